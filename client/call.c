@@ -626,6 +626,19 @@ static void watch_fill(struct kv_call *call, const struct kv_request *from,
 static void change_fill(struct rpc_request *q, const struct kv_request *from)
 {
     q->node = from->node;
+    q->count = (uint32_t)from->delta;
+    if ((from->change & KV_CHANGE_DISK_IS_GONE) != 0) {
+        q->options.disk_is_gone = true;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_disk_is_gone);
+    }
+    if ((from->change & KV_CHANGE_READER) != 0) {
+        q->options.reader = true;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_reader);
+    }
+    if (q->method == RPC_CLUSTER_REMOVE && q->value.len > 0) {
+        q->options.others = q->value;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_others);
+    }
     if (from->dry_run) {
         q->options.dry_run = true;
         q->options.has |= RPC_OPT_BIT(RPC_OPT_dry_run);
@@ -665,7 +678,7 @@ static void request_fill(struct kv_call *call, const struct kv_call_spec *spec)
     if (rpc_method_changes_map(q->method)) {
         change_fill(q, from);
     }
-    if (q->method == RPC_CLUSTER_SET_W || q->method == RPC_CLUSTER_SET_REPLICAS) {
+    if (rpc_method_kind(q->method) == RPC_KIND_GROUP) {
         q->group = from->group;
         q->w = from->w;
     } else if (from->w != 0) {

@@ -138,6 +138,19 @@ enum kv_op {
     KV_OP_NODE_ADD,     /* Another node may join. */
     KV_OP_NODE_REMOVE,  /* A node gives its replicas to others, and leaves. */
     KV_OP_SET_REPLICAS, /* How many replicas each group has. */
+    KV_OP_SET_HEAL,     /* When the replicas of a silent node are made elsewhere. */
+    KV_OP_REPLACE_WITH, /* Another machine takes the place of a node. */
+    KV_OP_MOVES,        /* Replicas on their way. */
+    KV_OP_MOVE_CANCEL,
+};
+
+/* Bits of kv_request.change. */
+enum {
+    /* replace: nothing will ever run on the old disk again, so that writes with a W of
+     * all need not wait for it. If something does, it may answer quorum reads with old
+     * values. */
+    KV_CHANGE_DISK_IS_GONE = 1,
+    KV_CHANGE_READER = 2, /* node_add: it learns all groups, and never votes. */
 };
 
 /* How fresh a read must be. */
@@ -231,6 +244,7 @@ struct kv_request {
     bool has_if_rev;
     bool no_forward; /* The node that is asked must answer by itself. */
     bool dry_run;    /* What changes the cluster: only say what would be done. */
+    uint8_t change;  /* KV_CHANGE_... */
     uint32_t node;   /* upgrade, replace, node_add, node_remove */
 
     struct kv_view owner; /* lock: names who asks; differs for each holder. */
@@ -436,6 +450,19 @@ static inline struct kv_request kv_replace(uint32_t node)
     return request;
 }
 
+/* The same for a node that is to run elsewhere; `secret` and `address` as in
+ * kv_node_add(). */
+static inline struct kv_request kv_replace_with(uint32_t node, uint64_t secret,
+                                                struct kv_view address)
+{
+    struct kv_request request = kv_request_make(KV_OP_REPLACE_WITH, kv_nil());
+
+    request.node = node;
+    request.lock_token = secret;
+    request.value = address;
+    return request;
+}
+
 /* Lets another node join, under a number that no node has: kvd is started there with
  * `--join NODE.SECRET@...` (kvctl node add prints the line). `secret` is any number
  * from 1 to 2^32 - 1 that is hard to guess, in hex digits there; `address` is where
@@ -453,7 +480,8 @@ static inline struct kv_request kv_node_add(uint32_t node, uint64_t secret,
 }
 
 /* The node's replicas are made anew on others, behind this call; then it leaves the
- * cluster, and its process ends. Again, while it is there: the same.
+ * cluster, and its process ends. Again, while it is there: the same. `value` may name
+ * more nodes that leave with it: "3,4".
  * -> replicas that are made anew, level, epoch */
 static inline struct kv_request kv_node_remove(uint32_t node)
 {
@@ -463,13 +491,40 @@ static inline struct kv_request kv_node_remove(uint32_t node)
     return request;
 }
 
-/* Each group gets so many replicas, behind this call.
+/* Each group gets so many replicas, behind this call. Where W was set by hand, `w` has
+ * to say what it shall be.
  * -> replicas that are made anew, level, epoch */
 static inline struct kv_request kv_set_replicas(uint32_t count)
 {
     struct kv_request request = kv_request_make(KV_OP_SET_REPLICAS, kv_nil());
 
-    request.w = count;
+    request.delta = count;
+    return request;
+}
+
+/* The replicas of a node that is silent for so long, a second at least, are made
+ * elsewhere; 0: never. -> level, epoch */
+static inline struct kv_request kv_set_heal(uint32_t ms)
+{
+    struct kv_request request = kv_request_make(KV_OP_SET_HEAL, kv_nil());
+
+    request.delta = ms;
+    return request;
+}
+
+/* -> moves, as the answering node knows them */
+static inline struct kv_request kv_moves(void)
+{
+    return kv_request_make(KV_OP_MOVES, kv_nil());
+}
+
+/* The group keeps the voters that it has; nodes among them that were to leave stay.
+ * -> level, epoch */
+static inline struct kv_request kv_move_cancel(uint32_t group)
+{
+    struct kv_request request = kv_request_make(KV_OP_MOVE_CANCEL, kv_nil());
+
+    request.group = group;
     return request;
 }
 
@@ -557,6 +612,29 @@ struct kv_cluster {
     size_t joining_count;
     const uint32_t *leaving; /* and those that give their replicas away. */
     size_t leaving_count;
+    const uint32_t *away; /* status: nodes whose replicas were made elsewhere, */
+    size_t away_count;
+    const uint32_t *readers; /* that learn all and never vote, */
+    size_t readers_count;
+    const uint32_t *silent;   /* and that the answering node does not hear, */
+    const uint32_t *silent_s; /* each for so many seconds. */
+    size_t silent_count;
+    uint32_t heal_ms; /* status: see kv_set_heal(). */
+};
+
+/* A group whose voters change. */
+struct kv_move {
+    uint32_t group;
+    uint32_t from[7]; /* Nodes that lose their vote; lost disks are none. */
+    uint32_t to[7];   /* Nodes that get one. */
+    uint32_t from_count;
+    uint32_t to_count;
+    uint32_t age_ms;      /* Since the group's leader began it, */
+    uint32_t still_ms;    /* and since it last got on. */
+    uint64_t bytes;       /* Of the group's keys and values, */
+    uint64_t copied;      /* and of those at the slowest new replica. */
+    struct kv_view state; /* "waiting", "copying", "voting" or "stuck" */
+    struct kv_view why;   /* stuck: the cause and what helps. */
 };
 
 enum {
@@ -602,10 +680,14 @@ struct kv_result {
         repeated; /* A write: an earlier sending did it, this is what came of it then. A
                     * txn then has no results, a getset not the value before; a cas that
                     * did not swap has a value only while that is the current one. */
-    uint32_t sendings;    /* How often the request went out: 0, 1, ... */
-    const char *endpoint; /* "host:port" asked last; "" for none. */
-    uint32_t level;       /* upgrade, replace: the cluster's feature level, */
-    uint64_t epoch;       /* and the epoch of its map. */
+    uint32_t sendings;           /* How often the request went out: 0, 1, ... */
+    const char *endpoint;        /* "host:port" asked last; "" for none. */
+    uint32_t level;              /* upgrade, replace: the cluster's feature level, */
+    uint64_t epoch;              /* the epoch of its map, */
+    uint64_t bytes;              /* what is copied for it, */
+    struct kv_view told;         /* and all that as a sentence. */
+    const struct kv_move *moves; /* moves */
+    size_t moves_count;
 };
 
 /* ---- a client ---- */

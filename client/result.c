@@ -136,11 +136,50 @@ static int build_status(struct kv_client *c, const struct rpc_reply *reply,
     cluster->level_max = reply->level_max;
     cluster->differing = reply->differing;
     cluster->moving = reply->moving;
+    cluster->heal_ms = reply->heal_ms;
     cluster->groups = groups;
     cluster->groups_count = reply->groups.count;
     out->cluster = cluster;
     return build_ids(c, &reply->joining, &cluster->joining, &cluster->joining_count) |
-           build_ids(c, &reply->leaving, &cluster->leaving, &cluster->leaving_count);
+           build_ids(c, &reply->leaving, &cluster->leaving, &cluster->leaving_count) |
+           build_ids(c, &reply->away, &cluster->away, &cluster->away_count) |
+           build_ids(c, &reply->readers, &cluster->readers, &cluster->readers_count) |
+           (reply->silent.count != reply->silent_s.count
+                ? 0
+                : build_ids(c, &reply->silent, &cluster->silent,
+                            &cluster->silent_count) |
+                      build_ids(c, &reply->silent_s, &cluster->silent_s,
+                                &cluster->silent_count));
+}
+
+static int build_moves(struct kv_client *c, const struct rpc_reply *reply,
+                       struct kv_result *out)
+{
+    struct kv_move *moves =
+        arena_zalloc(&c->results, (reply->moves.count + 1) * sizeof *moves);
+    struct rpc_move from;
+
+    _Static_assert(sizeof moves->to == sizeof from.to, "lists are copied whole");
+    if (moves == NULL) {
+        return KV_ENOMEM;
+    }
+    for (uint32_t i = 0; i < reply->moves.count; i++) {
+        rpc_reply_move_get(reply, i, &from);
+        moves[i] = (struct kv_move){.group = from.group,
+                                    .from_count = from.from_count,
+                                    .to_count = from.to_count,
+                                    .age_ms = from.age_ms,
+                                    .still_ms = from.still_ms,
+                                    .bytes = from.bytes,
+                                    .copied = from.copied,
+                                    .state = kv_result_view(from.state),
+                                    .why = kv_result_view(from.why)};
+        memcpy(moves[i].from, from.from, sizeof from.from);
+        memcpy(moves[i].to, from.to, sizeof from.to);
+    }
+    out->moves = moves;
+    out->moves_count = reply->moves.count;
+    return 0;
 }
 
 static int build_nodes(struct kv_client *c, const struct map *map,
@@ -285,6 +324,8 @@ int kv_result_build(struct kv_client *c, const struct kv_call *call,
     out->w = reply->w;
     out->level = reply->cluster_level;
     out->epoch = reply->epoch;
+    out->bytes = reply->bytes;
+    out->told = kv_result_view(reply->told);
     out->sendings = call->sendings;
     out->endpoint = call->last->name;
     rc = build_ats(c, reply, out);
@@ -306,6 +347,8 @@ int kv_result_build(struct kv_client *c, const struct kv_call *call,
         return build_holders(c, reply, out);
     case KV_OP_STATUS:
         return build_status(c, reply, out);
+    case KV_OP_MOVES:
+        return build_moves(c, reply, out);
     case KV_OP_MAP:
         return build_map(c, reply, out);
     default:
@@ -381,6 +424,25 @@ static const struct kv_txn_result *copy_results(struct arena *a,
     return results;
 }
 
+static const struct kv_move *copy_moves(struct arena *a, const struct kv_result *from,
+                                        bool *out_failed)
+{
+    struct kv_move *moves =
+        copy_bytes(a, from->moves, from->moves_count * sizeof *moves, out_failed);
+
+    for (size_t i = 0; moves != NULL && i < from->moves_count; i++) {
+        moves[i].state = copy_view(a, from->moves[i].state, out_failed);
+        moves[i].why = copy_view(a, from->moves[i].why, out_failed);
+    }
+    return moves;
+}
+
+static const uint32_t *copy_ids(struct arena *a, const uint32_t *from, size_t count,
+                                bool *out_failed)
+{
+    return copy_bytes(a, from, count * sizeof *from, out_failed);
+}
+
 static const struct kv_cluster *copy_cluster(struct arena *a,
                                              const struct kv_cluster *from,
                                              bool *out_failed)
@@ -405,10 +467,12 @@ static const struct kv_cluster *copy_cluster(struct arena *a,
     }
     to->nodes = nodes;
     to->groups = groups;
-    to->joining = copy_bytes(a, from->joining, from->joining_count * sizeof(uint32_t),
-                             out_failed);
-    to->leaving = copy_bytes(a, from->leaving, from->leaving_count * sizeof(uint32_t),
-                             out_failed);
+    to->joining = copy_ids(a, from->joining, from->joining_count, out_failed);
+    to->leaving = copy_ids(a, from->leaving, from->leaving_count, out_failed);
+    to->away = copy_ids(a, from->away, from->away_count, out_failed);
+    to->readers = copy_ids(a, from->readers, from->readers_count, out_failed);
+    to->silent = copy_ids(a, from->silent, from->silent_count, out_failed);
+    to->silent_s = copy_ids(a, from->silent_s, from->silent_count, out_failed);
     if (from->slots != NULL) {
         to->slots =
             copy_bytes(a, from->slots, KV_SLOTS * sizeof *from->slots, out_failed);
@@ -433,6 +497,8 @@ const struct kv_result *kv_result_copy(const struct kv_result *from)
     to->value = copy_view(&box->arena, from->value, &failed);
     to->next = copy_view(&box->arena, from->next, &failed);
     to->items = copy_items(&box->arena, from->items, from->items_count, &failed);
+    to->told = copy_view(&box->arena, from->told, &failed);
+    to->moves = copy_moves(&box->arena, from, &failed);
     to->results = copy_results(&box->arena, from, &failed);
     to->ats = copy_bytes(&box->arena, from->ats, from->ats_count * sizeof *from->ats,
                          &failed);

@@ -37,6 +37,10 @@ static const struct start_row {
     [KV_OP_NODE_ADD] = {RPC_CLUSTER_ADD, false, true},
     [KV_OP_NODE_REMOVE] = {RPC_CLUSTER_REMOVE, false, false},
     [KV_OP_SET_REPLICAS] = {RPC_CLUSTER_SET_REPLICAS, false, false},
+    [KV_OP_SET_HEAL] = {RPC_CLUSTER_SET_HEAL, false, false},
+    [KV_OP_REPLACE_WITH] = {RPC_CLUSTER_REPLACE_WITH, false, true},
+    [KV_OP_MOVES] = {RPC_CLUSTER_MOVES, false, false},
+    [KV_OP_MOVE_CANCEL] = {RPC_CLUSTER_CANCEL, false, false},
 };
 
 /* Notes a text and returns its error. */

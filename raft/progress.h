@@ -57,6 +57,7 @@ struct raft_progress {
     uint64_t moved_ms; /* When match, the probe or the snapshot's offset last moved. */
     bool probe_sent;   /* PROBE: the one message is under way. */
     bool amnesiac;     /* Its log went back behind what it acked: never counted. */
+    bool is_gone;      /* No write waits for it. */
     struct raft_echo echo;     /* Its stamps: how old its state can be. */
     struct raft_flight flight; /* REPLICATE. */
     /* SNAPSHOT */

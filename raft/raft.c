@@ -185,6 +185,8 @@ static int step_event(struct raft *r, const struct raft_event *ev)
     case RAFT_EV_PEER_DOWN:
         raft_election_peer_down(r, ev->u.peer);
         return 0;
+    case RAFT_EV_PEER_GONE:
+        return raft_replication_peer_gone(r, ev->u.peer);
     case RAFT_EV_STATE_LOST:
         KV_ASSERT(ev->u.index <= r->commit);
         raft_election_state_lost(r, ev->u.index);
@@ -283,7 +285,12 @@ void raft_status_get(const struct raft *r, struct raft_status *out)
             .active_ms = p->active_ms,
             .in_snapshot = p->state == RAFT_PROGRESS_SNAPSHOT,
             .amnesiac = p->amnesiac,
+            .is_gone = p->is_gone,
         };
+        if (out->peers[i].in_snapshot && p->snapshot_id != 0) {
+            out->peers[i].snapshot_stored = p->offset_acked;
+            out->peers[i].snapshot_bytes = r->outgoing.bytes;
+        }
     }
 }
 

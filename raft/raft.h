@@ -50,6 +50,10 @@ enum raft_event_kind {
     RAFT_EV_SNAPSHOT_FAILED,
     /* A hint that u.peer's process died. */
     RAFT_EV_PEER_DOWN,
+    /* u.peer will never answer anybody again, as an operator has vouched. For the rest
+     * of this term it counts as holding everything: towards W, never towards a
+     * majority. Leader only. */
+    RAFT_EV_PEER_GONE,
     /* u.impaired: an entry is damaged; no vote, ack or lead. Or all are whole. */
     RAFT_EV_IMPAIRED,
     /* The state is damaged. The replica does not lead until a snapshot has replaced it
@@ -93,7 +97,7 @@ struct raft_event {
              * asked only if it is slow. 0: all are asked at once. */
             raft_id ask;
         } read;
-        raft_id peer; /* TRANSFER, PEER_DOWN. */
+        raft_id peer; /* TRANSFER, PEER_DOWN, PEER_GONE. */
         struct raft_persisted persisted;
         raft_index index;      /* APPLIED, STATE_LOST. */
         struct raft_base base; /* COMPACTED. */
@@ -280,11 +284,14 @@ struct raft_base raft_last(const struct raft *r);
 
 struct raft_peer_status {
     raft_id id;
-    raft_index match;   /* Known durable there. */
-    raft_index next;    /* Next entry to send. */
-    uint64_t active_ms; /* When it last answered; 0 never in this term. */
-    bool in_snapshot;   /* A snapshot is on its way to it. */
-    bool amnesiac;      /* Its log went back behind what it acked: not counted. */
+    raft_index match;         /* Known durable there. */
+    raft_index next;          /* Next entry to send. */
+    uint64_t active_ms;       /* When it last answered; 0 never in this term. */
+    bool in_snapshot;         /* A snapshot is on its way to it. */
+    bool amnesiac;            /* Its log went back behind what it acked: not counted. */
+    bool is_gone;             /* RAFT_EV_PEER_GONE */
+    uint64_t snapshot_stored; /* in_snapshot: bytes that it has, */
+    uint64_t snapshot_bytes;  /* of so many; 0: none is made yet. */
 };
 
 struct raft_status {

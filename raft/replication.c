@@ -184,9 +184,48 @@ static uint64_t held_by(const void *ctx, raft_id id)
     return 0;
 }
 
+/* The same for W: who is gone holds nothing up. No reader can ask it either, so that R
+ * of the others still meet each write. */
+static uint64_t held_or_gone(const void *ctx, raft_id id)
+{
+    const struct raft *r = ctx;
+
+    for (uint32_t i = 0; i < r->peers_count; i++) {
+        if (r->peers[i].id == id && r->peers[i].is_gone) {
+            return r->log.last.index;
+        }
+    }
+    return held_by(r, id);
+}
+
+int raft_replication_peer_gone(struct raft *r, raft_id id)
+{
+    if (!raft_leads(r)) {
+        return KV_ENOTLEADER;
+    }
+    for (uint32_t i = 0; i < r->peers_count; i++) {
+        r->peers[i].is_gone = r->peers[i].is_gone || r->peers[i].id == id;
+    }
+    return 0;
+}
+
+/* What W replicas hold. */
+static raft_index written(const struct raft *r)
+{
+    const struct raft_config *c = &r->configs.now;
+
+    for (uint32_t i = 0; i < r->peers_count; i++) {
+        if (r->peers[i].is_gone) {
+            return KV_MIN(raft_quorum_written(c, held_or_gone, r),
+                          raft_quorum_majority(c, held_by, r));
+        }
+    }
+    return raft_quorum_written(c, held_by, r);
+}
+
 void raft_replication_commit(struct raft *r)
 {
-    raft_index agreed = raft_quorum_written(&r->configs.now, held_by, r);
+    raft_index agreed = written(r);
 
     KV_ASSERT(raft_leads(r));
     KV_ASSERT(agreed <= r->log.last.index);

@@ -31,6 +31,9 @@ KV_MUST_CHECK int raft_replication_propose(struct raft *r,
                                            const struct raft_proposal *items,
                                            uint32_t count);
 
+/* RAFT_EV_PEER_GONE. Returns 0 or KV_ENOTLEADER. */
+KV_MUST_CHECK int raft_replication_peer_gone(struct raft *r, raft_id id);
+
 /* Appends one entry of our own making; there must be room. The payload must live
  * until the next step. */
 void raft_replication_append(struct raft *r, enum raft_entry_type type,

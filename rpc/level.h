@@ -15,10 +15,10 @@
 #include <stdint.h>
 
 /* X(name, level, what it brings) */
-#define LEVEL_MAP(X)                                                             \
-    X(LEVEL_FIRST, 1, "all that kvd 0.1.0 reads")                                \
-    X(LEVEL_MEMBERS, 2, "nodes are replaced: map with \"v\": 2, the frame MAP")  \
-    X(LEVEL_NODES, 3, "nodes come and go: map with \"v\": 3, the frame FOLLOWS") \
+#define LEVEL_MAP(X)                                                            \
+    X(LEVEL_FIRST, 1, "all that kvd 0.1.0 reads")                               \
+    X(LEVEL_MEMBERS, 2, "nodes are replaced: map with \"v\": 2, the frame MAP") \
+    X(LEVEL_NODES, 3, "nodes come and go: map with \"v\": 3, the frame NEWS")   \
     X(LEVEL_FOUNDED, 4, "groups begin at founding numbers; the entry REFOUND")
 
 enum level {

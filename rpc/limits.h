@@ -64,6 +64,9 @@ enum {
     KV_NODES_MAX = 64,
     KV_GROUPS_MAX = 1024, /* The group `meta` included. */
     KV_REPLICAS_MAX = 7,
+    KV_READERS_MAX = 4,
+    KV_HEAL_MS_MIN = 1000,
+    KV_OTHERS_BYTES_MAX = 512, /* Of option `others`. */
     KV_SLOTS = 16384,
     KV_VNODES_DEFAULT = 512, /* Per group; the fullest of 8 has 9 % too many keys. */
     KV_VNODES_MAX = 4096,

@@ -57,6 +57,9 @@ static const char *map_check_nodes(const struct map *m)
             (n->incarnation == 0 || n->meta == 0 || n->meta >= m->next)) {
             return "a node needs an incarnation, and a replica of meta below next";
         }
+        if (n->gone != 0 && (n->gone >= m->next || map_node_of_meta(m, n->gone) != 0)) {
+            return "a number that is gone must be below next, and no node's";
+        }
         if (n->state >= MAP_STATES_COUNT) {
             return "a node's state is unknown";
         }
@@ -123,6 +126,9 @@ static const char *map_check(const struct map *m)
     }
     if (m->copies > KV_REPLICAS_MAX || (m->copies == 0) != (m->level < LEVEL_NODES)) {
         return "copies out of range";
+    }
+    if (m->w > m->copies || (m->w != 0 && m->w <= m->copies / 2)) {
+        return "w must be 0 or from the majority to the number of copies";
     }
     if (m->groups_count > KV_GROUPS_MAX) {
         return "too many groups";
@@ -196,7 +202,7 @@ static void encode_nodes(struct buf *b, const struct map *m, uint32_t format)
         if (!is_listed(n, format)) {
             continue;
         }
-        pack_map(b, format == MAP_FORMAT ? 6 : format == MAP_FORMAT_MEMBERS ? 8 : 9);
+        pack_map(b, format == MAP_FORMAT ? 6 : format == MAP_FORMAT_MEMBERS ? 8 : 11);
         pack_str(b, "id");
         pack_uint(b, n->id);
         pack_str(b, "host");
@@ -218,6 +224,10 @@ static void encode_nodes(struct buf *b, const struct map *m, uint32_t format)
         if (format >= MAP_FORMAT_NODES) {
             pack_str(b, "state");
             pack_uint(b, n->state);
+            pack_str(b, "reader");
+            pack_bool(b, n->is_reader);
+            pack_str(b, "gone");
+            pack_uint(b, n->gone);
         }
     }
 }
@@ -284,7 +294,7 @@ void map_encode(struct buf *b, const struct map *m)
 {
     uint32_t format = format_of(m);
 
-    pack_map(b, MAP_FIELDS_COUNT + (format >= MAP_FORMAT_NODES     ? 3
+    pack_map(b, MAP_FIELDS_COUNT + (format >= MAP_FORMAT_NODES     ? 5
                                     : format >= MAP_FORMAT_MEMBERS ? 2
                                                                    : 0));
     encode_fields(b, m, format);
@@ -297,6 +307,10 @@ void map_encode(struct buf *b, const struct map *m)
     if (format >= MAP_FORMAT_NODES) {
         pack_str(b, "copies");
         pack_uint(b, m->copies);
+        pack_str(b, "w");
+        pack_uint(b, m->w);
+        pack_str(b, "heal");
+        pack_uint(b, m->heal_ms);
     }
 }
 
@@ -355,6 +369,15 @@ raft_id map_replica_on_node(const struct map_group *g, uint32_t node)
         }
     }
     return 0;
+}
+
+raft_id map_replica_wanted(const struct map *m, const struct map_group *g,
+                           uint32_t node)
+{
+    raft_id replica = map_replica_on_node(g, node);
+    const struct map_node *n = replica != 0 ? NULL : map_node_find(m, node);
+
+    return n != NULL && n->is_reader && n->state == MAP_HERE ? n->meta : replica;
 }
 
 uint32_t map_node_of_meta(const struct map *m, raft_id replica)

@@ -12,8 +12,8 @@
  * From feature level 2 on (rpc/level.h) nodes are replaced, and "v" is 2. Then the map
  * has two more keys, "level" and "next", each node "incarnation" and "meta", and each
  * group "founders": [replica...]. From level 3 on nodes come and go, "v" is 3, the map
- * has "copies", each node "state" and
- * each group "since". Clients are always sent "v": 1, which all of them
+ * has "copies", "w" and "heal", each node "state", "reader" and "gone", and each group
+ * "since". Clients are always sent "v": 1, which all of them
  * read, without nodes that are still to come.
  *
  * Threads:  one owner at a time.
@@ -44,6 +44,8 @@ enum map_state {
     MAP_JOINING, /* It was added and has not come yet: `incarnation` is the secret that
                   * it will say. No replica is wanted there. */
     MAP_LEAVING, /* It goes once others hold what it has. */
+    /* It was silent for too long: others hold what it had until it is back. */
+    MAP_AWAY,
     MAP_STATES_COUNT,
 };
 
@@ -57,7 +59,11 @@ struct map_node {
     uint64_t incarnation; /* Of the data folder that this node is; 0: level 1. */
     /* The number of its replicas, in `meta` and all groups; 0 in replies. */
     raft_id meta;
-    uint8_t state; /* enum map_state */
+    uint8_t state;  /* enum map_state */
+    bool is_reader; /* It learns in all groups, and votes in none. */
+    /* The number that it had with a disk of which an operator said that nothing runs on
+     * it any more: no write waits for those replicas. 0: none. */
+    raft_id gone;
 };
 
 struct map_replica {
@@ -85,6 +91,8 @@ struct map {
     uint32_t level;   /* Feature level of the cluster (rpc/level.h); >= 1. */
     raft_id next;     /* From it on no replica's number was ever given; 0: level 1. */
     uint32_t copies;  /* Of each group, as far as there are nodes; 0: below level 3. */
+    uint32_t w;       /* Of a group that gets to so many; 0: the majority. */
+    uint32_t heal_ms; /* A node that is silent for so long is MAP_AWAY; 0: never. */
     uint32_t vnodes;
     uint32_t nodes_count;
     uint32_t groups_count;
@@ -144,9 +152,19 @@ uint16_t map_group_for_key(const struct map *m, struct kv_bytes key);
 const struct map_node *map_node_find(const struct map *m, uint32_t id);
 const struct map_group *map_group_find(const struct map *m, uint16_t id);
 
+/* May voters be placed there? */
+static inline bool map_node_holds(const struct map_node *n)
+{
+    return n->state == MAP_HERE && !n->is_reader;
+}
+
 /* The node that holds a replica of the group, 0 when none does; and the reverse. */
 uint32_t map_node_of_replica(const struct map_group *g, raft_id replica);
 raft_id map_replica_on_node(const struct map_group *g, uint32_t node);
+
+/* The same, but readers have one of each group. */
+raft_id map_replica_wanted(const struct map *m, const struct map_group *g,
+                           uint32_t node);
 
 /* The node that the replica of `meta` is on, 0 when none is. */
 uint32_t map_node_of_meta(const struct map *m, raft_id replica);

@@ -37,9 +37,10 @@ static int field_of(const msgpack_object *key, const char *const *names,
 
 static bool decode_node(const msgpack_object *o, uint32_t format, struct map_node *n)
 {
-    static const char *const names[] = {"id",   "host",        "client", "peer", "http",
-                                        "zone", "incarnation", "meta",   "state"};
-    uint32_t count = format == MAP_FORMAT ? 6 : format == MAP_FORMAT_MEMBERS ? 8 : 9;
+    static const char *const names[] = {"id",    "host",   "client",      "peer",
+                                        "http",  "zone",   "incarnation", "meta",
+                                        "state", "reader", "gone"};
+    uint32_t count = format == MAP_FORMAT ? 6 : format == MAP_FORMAT_MEMBERS ? 8 : 11;
     uint32_t seen = 0;
     uint32_t state = 0;
     bool ok = o->type == MSGPACK_OBJECT_MAP;
@@ -75,6 +76,12 @@ static bool decode_node(const msgpack_object *o, uint32_t format, struct map_nod
         case 8:
             ok = unpack_u32(value, MAP_STATES_COUNT - 1, &state);
             n->state = (uint8_t)state;
+            break;
+        case 9:
+            ok = unpack_bool(value, &n->is_reader);
+            break;
+        case 10:
+            ok = unpack_u32(value, UINT32_MAX, &n->gone);
             break;
         default:
             ok = false;
@@ -204,10 +211,11 @@ static uint32_t format_of(const msgpack_object *o)
 
 static int decode_map(const msgpack_object *o, bool extra, struct map *m)
 {
-    static const char *const names[] = {"v",      "cluster", "epoch", "vnodes", "nodes",
-                                        "groups", "level",   "next",  "copies"};
+    static const char *const names[] = {"v",      "cluster", "epoch", "vnodes",
+                                        "nodes",  "groups",  "level", "next",
+                                        "copies", "w",       "heal"};
     uint32_t format = format_of(o);
-    uint32_t count = format == MAP_FORMAT ? 6 : format == MAP_FORMAT_MEMBERS ? 8 : 9;
+    uint32_t count = format == MAP_FORMAT ? 6 : format == MAP_FORMAT_MEMBERS ? 8 : 11;
     uint32_t seen = 0;
     bool ok = format != 0;
 
@@ -247,6 +255,12 @@ static int decode_map(const msgpack_object *o, bool extra, struct map *m)
             break;
         case 8:
             ok = unpack_u32(value, KV_REPLICAS_MAX, &m->copies);
+            break;
+        case 9:
+            ok = unpack_u32(value, KV_REPLICAS_MAX, &m->w);
+            break;
+        case 10:
+            ok = unpack_u32(value, UINT32_MAX, &m->heal_ms);
             break;
         default:
             ok = false;

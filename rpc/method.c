@@ -3,10 +3,11 @@
 
 /* Facts of a method. */
 enum {
-    WRITE = 1,        /* rpc_method_is_write() */
-    ONCE = 2 | WRITE, /* rpc_method_is_once() */
-    FREES = 4,        /* rpc_method_frees_space() */
-    TELLS = 8,        /* rpc_method_tells_values() */
+    WRITE = 1,                /* rpc_method_is_write() */
+    ONCE = 2 | WRITE,         /* rpc_method_is_once() */
+    FREES = 4,                /* rpc_method_frees_space() */
+    TELLS = 8,                /* rpc_method_tells_values() */
+    MAP = 16 | WRITE | FREES, /* rpc_method_changes_map() */
 };
 
 /* ---- options that a method takes ---- */
@@ -30,6 +31,9 @@ enum {
 #define OPTIONS_RELEASE  (OPTIONS_ANY | BIT(owner))
 #define OPTIONS_HELLO    (OPTIONS_NODE | BIT(r) | BIT(max_age_ms) | BIT(leaders))
 #define OPTIONS_CHANGE   (OPTIONS_ANY | BIT(dry_run))
+#define OPTIONS_REPLACE  (OPTIONS_CHANGE | BIT(disk_is_gone))
+#define OPTIONS_ADD      (OPTIONS_CHANGE | BIT(reader))
+#define OPTIONS_REMOVE   (OPTIONS_CHANGE | BIT(others))
 #define OPTIONS_WATCH \
     (OPTIONS_ANY | BIT(prefix) | BIT(prev) | BIT(only) | BIT(pos) | BIT(group))
 
@@ -104,7 +108,7 @@ bool rpc_method_tells_values(enum rpc_method method)
 
 bool rpc_method_changes_map(enum rpc_method method)
 {
-    return method >= RPC_CLUSTER_UPGRADE && method <= RPC_CLUSTER_SET_REPLICAS;
+    return method_is(method, MAP);
 }
 
 enum rpc_method rpc_method_lock(enum rpc_method method)

@@ -31,6 +31,7 @@ enum method_param {
     P_PERMITS,
     P_TOKEN,
     P_NODE,
+    P_COUNT,
 };
 
 enum {

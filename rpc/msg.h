@@ -37,7 +37,7 @@ enum rpc_type {
 /* X(name, wire name, kind, facts, options, parameters...). What is known of a method
  * stands in its row:
  *   kind        who answers it: enum rpc_kind
- *   facts       0 for a read, else WRITE, ONCE, FREES, TELLS of rpc/method.c
+ *   facts       0 for a read, else WRITE, ONCE, FREES, TELLS, MAP of rpc/method.c
  *   options     the set OPTIONS_... of rpc/method.c that it takes
  *   parameters  in their order: enum method_param of rpc/method.h
  * The options' map is one more parameter, and may always be left out. */
@@ -75,13 +75,17 @@ enum rpc_type {
     X(RPC_KV_GETSET, "kv.getset", KEY, ONCE | TELLS, PUT, P_KEY, P_VALUE)              \
     X(RPC_KV_DELRANGE, "kv.delrange", RANGE, ONCE | FREES, DELRANGE, P_BEGIN, P_END)   \
     X(RPC_KV_COUNT, "kv.count", RANGE, 0, READ, P_BEGIN, P_END)                        \
-    X(RPC_CLUSTER_UPGRADE, "cluster.upgrade", GROUP, WRITE | FREES, CHANGE, P_NODE)    \
-    X(RPC_CLUSTER_REPLACE, "cluster.replace", GROUP, WRITE | FREES, CHANGE, P_NODE)    \
-    X(RPC_CLUSTER_ADD, "cluster.add", GROUP, WRITE | FREES, CHANGE, P_NODE, P_TOKEN,   \
-      P_TEXT)                                                                          \
-    X(RPC_CLUSTER_REMOVE, "cluster.remove", GROUP, WRITE | FREES, CHANGE, P_NODE)      \
-    X(RPC_CLUSTER_SET_REPLICAS, "cluster.set_replicas", GROUP, WRITE | FREES, CHANGE,  \
-      P_W)
+    X(RPC_CLUSTER_MOVES, "cluster.moves", NODE, 0, NODE, P_NONE)                       \
+    X(RPC_CLUSTER_UPGRADE, "cluster.upgrade", GROUP, MAP, CHANGE, P_NODE)              \
+    X(RPC_CLUSTER_REPLACE, "cluster.replace", GROUP, MAP, REPLACE, P_NODE)             \
+    X(RPC_CLUSTER_REPLACE_WITH, "cluster.replace_with", GROUP, MAP, REPLACE, P_NODE,   \
+      P_TOKEN, P_TEXT)                                                                 \
+    X(RPC_CLUSTER_ADD, "cluster.add", GROUP, MAP, ADD, P_NODE, P_TOKEN, P_TEXT)        \
+    X(RPC_CLUSTER_REMOVE, "cluster.remove", GROUP, MAP, REMOVE, P_NODE)                \
+    X(RPC_CLUSTER_SET_REPLICAS, "cluster.set_replicas", GROUP, MAP, CHANGE, P_COUNT,   \
+      P_W)                                                                             \
+    X(RPC_CLUSTER_SET_HEAL, "cluster.set_heal", GROUP, MAP, CHANGE, P_COUNT)           \
+    X(RPC_CLUSTER_CANCEL, "cluster.cancel", GROUP, MAP, CHANGE, P_GROUP)
 
 enum rpc_method {
     RPC_UNKNOWN = 0, /* A method that this version has never heard of. */
@@ -90,6 +94,14 @@ enum rpc_method {
 #undef RPC_METHOD_ENUM
     RPC_METHODS_COUNT,
 };
+
+/* For `case RPC_CHANGES:` in a switch: all methods that change the cluster map. */
+/* clang-format off */
+#define RPC_CHANGES                                                                \
+    RPC_CLUSTER_UPGRADE: case RPC_CLUSTER_REPLACE: case RPC_CLUSTER_REPLACE_WITH:  \
+    case RPC_CLUSTER_ADD: case RPC_CLUSTER_REMOVE: case RPC_CLUSTER_SET_REPLICAS:  \
+    case RPC_CLUSTER_SET_HEAL: case RPC_CLUSTER_CANCEL
+/* clang-format on */
 
 /* Who answers a method. */
 enum rpc_kind {

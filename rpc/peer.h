@@ -30,7 +30,8 @@
  *                      the first three
  *   HASHES             [[group, index, hash]...], from LEVEL_MEMBERS on
  *   MAP                [map (bin)], rpc/map.h; to nodes that speak LEVEL_MEMBERS
- *   FOLLOWS            [epoch, [group...]], from LEVEL_NODES on
+ *   NEWS               [epoch, missed, is_full, [[group, flags, w, bytes, copied,
+ *                      age_ms, still_ms, [voter...]]...]], from LEVEL_NODES on
  *
  * Entries travel as the records of raft/record.h, the same bytes as on disk.
  *
@@ -69,7 +70,7 @@ enum peer_kind {
     PEER_QUORUM_ANSWER,
     PEER_MAP,
     PEER_HASHES,
-    PEER_FOLLOWS,
+    PEER_NEWS,
     PEER_KINDS_END,
 };
 
@@ -233,12 +234,38 @@ KV_MUST_CHECK int peer_hashes_decode(struct rpc_decoder *d, struct kv_bytes body
                                      struct arena *arena, struct peer_hash **out,
                                      uint32_t *out_count);
 
-/* Groups that the sender leads, and that are as the map of this epoch wants them. */
-void peer_follows_encode(struct buf *b, uint64_t epoch, const uint32_t *groups,
-                         uint32_t count);
-KV_MUST_CHECK int peer_follows_decode(struct rpc_decoder *d, struct kv_bytes body,
-                                      struct arena *arena, uint64_t *out_epoch,
-                                      uint32_t **out_groups, uint32_t *out_count);
+enum {
+    PEER_NEWS_FOLLOWS = 1, /* The group is as the map of the frame's epoch wants it. */
+    PEER_NEWS_JOINT = 2,   /* Its former voters still count. */
+    PEER_NEWS_COPYING = 4, /* A replica that is to vote learns. */
+    PEER_NEWS_WAITING = 8, /* It lets other groups be copied first. */
+};
+
+/* A group that the sender leads. */
+struct peer_news_group {
+    uint32_t group;
+    uint32_t flags;
+    uint32_t w;      /* 0: the majority. */
+    uint64_t bytes;  /* Of its keys and values. */
+    uint64_t copied; /* While its voters change: of those at the slowest new replica, */
+    uint32_t age_ms; /* since when this leader sees to it, */
+    uint32_t still_ms; /* and since when it has not got on. */
+    uint32_t voters_count;
+    raft_id voters[RAFT_REPLICAS_MAX];
+};
+
+struct peer_news {
+    uint64_t epoch;  /* Of the sender's map. */
+    uint32_t missed; /* The node that it would do without; 0: none. */
+    bool is_full;    /* Its disk is. */
+    uint32_t groups_count;
+    struct peer_news_group *groups;
+};
+
+void peer_news_encode(struct buf *b, const struct peer_news *news);
+/* The groups lie in `arena`. */
+KV_MUST_CHECK int peer_news_decode(struct rpc_decoder *d, struct kv_bytes body,
+                                   struct arena *arena, struct peer_news *out);
 
 /* An encoded map of up to KV_VALUE_BYTES_MAX, as it is one row; not looked into. */
 void peer_map_encode(struct buf *b, struct kv_bytes map);

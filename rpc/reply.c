@@ -392,6 +392,16 @@ void rpc_reply_session_closed(struct buf *b, uint32_t msgid, const struct rpc_at
     pack_bool(b, true);
 }
 
+static void reply_pack_numbers(struct buf *b, const char *name, const uint32_t *numbers,
+                               uint32_t count)
+{
+    pack_str(b, name);
+    pack_array(b, count);
+    for (uint32_t i = 0; i < count; i++) {
+        pack_uint(b, numbers[i]);
+    }
+}
+
 static void reply_pack_group(struct buf *b, const struct rpc_group_status *g)
 {
     KV_ASSERT(g->voters_count <= KV_ARRAY_COUNT(g->voters));
@@ -408,29 +418,24 @@ static void reply_pack_group(struct buf *b, const struct rpc_group_status *g)
     pack_uint(b, g->applied);
     pack_str(b, "w");
     pack_uint(b, g->w);
-    pack_str(b, "voters");
-    pack_array(b, g->voters_count);
-    for (uint32_t i = 0; i < g->voters_count; i++) {
-        pack_uint(b, g->voters[i]);
-    }
+    reply_pack_numbers(b, "voters", g->voters, g->voters_count);
 }
 
-/* The nodes that are in this state. */
+/* The nodes that are in this state; MAP_STATES_COUNT: the readers. */
 static void reply_pack_nodes(struct buf *b, const struct map *map, const char *name,
                              enum map_state state)
 {
+    uint32_t ids[KV_NODES_MAX];
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < map->nodes_count; i++) {
-        count += map->nodes[i].state == state;
-    }
-    pack_str(b, name);
-    pack_array(b, count);
-    for (uint32_t i = 0; i < map->nodes_count; i++) {
-        if (map->nodes[i].state == state) {
-            pack_uint(b, map->nodes[i].id);
+        const struct map_node *n = &map->nodes[i];
+
+        if (state == MAP_STATES_COUNT ? n->is_reader : n->state == state) {
+            ids[count++] = n->id;
         }
     }
+    reply_pack_numbers(b, name, ids, count);
 }
 
 void rpc_reply_status(struct buf *b, uint32_t msgid, const struct rpc_at *at,
@@ -440,7 +445,7 @@ void rpc_reply_status(struct buf *b, uint32_t msgid, const struct rpc_at *at,
     char hex[TEXT_HEX64_BYTES];
 
     KV_ASSERT(groups_count <= KV_GROUPS_MAX);
-    reply_begin_at(b, msgid, 12, at);
+    reply_begin_at(b, msgid, 17, at);
     pack_str(b, "node");
     pack_uint(b, at->node);
     pack_str(b, "cluster");
@@ -457,12 +462,47 @@ void rpc_reply_status(struct buf *b, uint32_t msgid, const struct rpc_at *at,
     pack_uint(b, cluster->moving);
     reply_pack_nodes(b, map, "joining", MAP_JOINING);
     reply_pack_nodes(b, map, "leaving", MAP_LEAVING);
+    reply_pack_nodes(b, map, "away", MAP_AWAY);
+    reply_pack_nodes(b, map, "readers", MAP_STATES_COUNT);
+    reply_pack_numbers(b, "silent", cluster->silent, cluster->silent_count);
+    reply_pack_numbers(b, "silent_s", cluster->silent_s, cluster->silent_count);
+    pack_str(b, "heal_ms");
+    pack_uint(b, map->heal_ms);
     pack_str(b, "nodes");
     map_encode_nodes(b, map);
     pack_str(b, "groups");
     pack_array(b, groups_count);
     for (uint32_t i = 0; i < groups_count; i++) {
         reply_pack_group(b, &groups[i]);
+    }
+}
+
+void rpc_reply_moves(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                     const struct rpc_move *moves, uint32_t moves_count)
+{
+    reply_begin_at(b, msgid, 2, at);
+    pack_str(b, "moves");
+    pack_array(b, moves_count);
+    for (uint32_t i = 0; i < moves_count; i++) {
+        const struct rpc_move *m = &moves[i];
+
+        pack_map(b, 9);
+        pack_str(b, "group");
+        pack_uint(b, m->group);
+        reply_pack_numbers(b, "from", m->from, m->from_count);
+        reply_pack_numbers(b, "to", m->to, m->to_count);
+        pack_str(b, "bytes");
+        pack_uint(b, m->bytes);
+        pack_str(b, "copied");
+        pack_uint(b, m->copied);
+        pack_str(b, "age_ms");
+        pack_uint(b, m->age_ms);
+        pack_str(b, "still_ms");
+        pack_uint(b, m->still_ms);
+        pack_str(b, "state");
+        pack_str_bytes(b, m->state);
+        pack_str(b, "why");
+        pack_str_bytes(b, m->why);
     }
 }
 
@@ -483,13 +523,17 @@ void rpc_reply_map(struct buf *b, uint32_t msgid, const struct rpc_at *at,
 void rpc_reply_change(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                       const struct rpc_change *change)
 {
-    reply_begin_at(b, msgid, 4, at);
+    reply_begin_at(b, msgid, 6, at);
     pack_str(b, "epoch");
     pack_uint(b, change->epoch);
     pack_str(b, "level");
     pack_uint(b, change->level);
     pack_str(b, "replicas");
     pack_uint(b, change->replicas);
+    pack_str(b, "bytes");
+    pack_uint(b, change->bytes);
+    pack_str(b, "told");
+    pack_str_bytes(b, change->told);
 }
 
 void rpc_reply_set_w(struct buf *b, uint32_t msgid, const struct rpc_at *at, uint32_t w)

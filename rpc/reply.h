@@ -191,6 +191,10 @@ struct rpc_cluster {
     /* Groups of the answering node, `meta` among them, whose voters do not follow the
      * map yet. */
     uint32_t moving;
+    /* Nodes that it does not hear, and for how many seconds it has not. */
+    uint32_t silent_count;
+    uint32_t silent[KV_NODES_MAX];
+    uint32_t silent_s[KV_NODES_MAX];
 };
 
 /* One group in cluster.status, as the answering node knows it. */
@@ -208,15 +212,33 @@ void rpc_reply_status(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                       const struct map *map, const struct rpc_cluster *cluster,
                       const struct rpc_group_status *groups, uint32_t groups_count);
 
+/* A group whose voters are not those that the map wants. */
+struct rpc_move {
+    uint32_t group;
+    uint32_t age_ms;       /* Since its leader took it up, */
+    uint32_t still_ms;     /* and since it last got on. */
+    uint64_t bytes;        /* Of the group's keys and values, */
+    uint64_t copied;       /* and of them at the new replica that has the least. */
+    struct kv_bytes state; /* "waiting", "copying", "voting" or "stuck" */
+    struct kv_bytes why;   /* stuck: the cause, as words. */
+    uint32_t from_count, to_count;
+    uint32_t from[KV_REPLICAS_MAX]; /* Nodes that lose their vote; no lost disks. */
+    uint32_t to[KV_REPLICAS_MAX];   /* Nodes that get one. */
+};
+void rpc_reply_moves(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                     const struct rpc_move *moves, uint32_t moves_count);
+
 /* leaders: one node id (0 unknown) per group of the map, in its order; or NULL. */
 void rpc_reply_map(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                    const struct map *map, const uint32_t *leaders);
 
 /* What became of the cluster map. */
 struct rpc_change {
-    uint64_t epoch;    /* Of the map now, or with dry_run then. */
-    uint32_t level;    /* Of the cluster. */
-    uint32_t replicas; /* That are made anew, that of `meta` included. */
+    uint64_t epoch;       /* Of the map now, or with dry_run then. */
+    uint32_t level;       /* Of the cluster. */
+    uint32_t replicas;    /* That are made anew, that of `meta` included. */
+    uint64_t bytes;       /* That are copied for them. */
+    struct kv_bytes told; /* All that as a sentence. */
 };
 void rpc_reply_change(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                       const struct rpc_change *change);
@@ -266,34 +288,42 @@ struct rpc_reply {
     struct kv_bytes value;
     int64_t number;
     uint64_t rev;
-    struct rpc_list items;   /* range (rpc_reply_item_get()) */
-    struct kv_bytes next;    /* range, delrange */
-    struct rpc_list results; /* txn (rpc_reply_result_get()) */
-    uint32_t node;           /* hello, status, map */
-    uint32_t proto;          /* hello */
-    uint64_t cluster;        /* hello, status, map */
-    uint64_t epoch;          /* status, map, upgrade, replace */
-    uint32_t cluster_level;  /* status, upgrade, replace: `level` */
-    uint32_t level_max;      /* status: what all nodes speak; 0: not known */
-    uint32_t differing;      /* status */
-    uint32_t moving;         /* status */
-    struct rpc_list joining; /* status: nodes that are still to come, */
-    struct rpc_list leaving; /* and that go (rpc_reply_node_get()). */
-    uint32_t w;              /* set_w */
-    uint32_t replicas;       /* writes with option w; replace; else 0 */
-    struct kv_bytes token;   /* Where one was asked for. */
-    uint64_t time_ms;        /* hello, session.open, .keepalive */
-    uint64_t session;        /* session.open */
-    bool closed;             /* session.close */
-    bool repeated;           /* put del cas incr: see rpc_at. */
-    uint64_t watch;          /* watch */
-    struct kv_bytes pos;     /* watch */
-    bool ended;              /* unwatch */
-    struct kv_bytes server;  /* hello */
-    struct kv_bytes version; /* hello */
-    struct rpc_list groups;  /* status (rpc_reply_group_get()) */
-    struct rpc_list leaders; /* map (rpc_reply_node_get()) */
-    struct kv_bytes result;  /* The result's own bytes: map_decode_reply(). */
+    struct rpc_list items;    /* range (rpc_reply_item_get()) */
+    struct kv_bytes next;     /* range, delrange */
+    struct rpc_list results;  /* txn (rpc_reply_result_get()) */
+    uint32_t node;            /* hello, status, map */
+    uint32_t proto;           /* hello */
+    uint64_t cluster;         /* hello, status, map */
+    uint64_t epoch;           /* status, map, upgrade, replace */
+    uint32_t cluster_level;   /* status, upgrade, replace: `level` */
+    uint32_t level_max;       /* status: what all nodes speak; 0: not known */
+    uint32_t differing;       /* status */
+    uint32_t moving;          /* status */
+    struct rpc_list joining;  /* status: nodes that are still to come, */
+    struct rpc_list leaving;  /* and that go (rpc_reply_node_get()). */
+    struct rpc_list away;     /* status: nodes whose replicas were placed elsewhere, */
+    struct rpc_list readers;  /* that only learn, */
+    struct rpc_list silent;   /* that are not heard, */
+    struct rpc_list silent_s; /* and for how long. */
+    uint32_t heal_ms;         /* status */
+    struct rpc_list moves;    /* moves (rpc_reply_move_get()) */
+    uint64_t bytes;           /* What changes the map, */
+    struct kv_bytes told;     /* and this. */
+    uint32_t w;               /* set_w */
+    uint32_t replicas;        /* writes with option w; replace; else 0 */
+    struct kv_bytes token;    /* Where one was asked for. */
+    uint64_t time_ms;         /* hello, session.open, .keepalive */
+    uint64_t session;         /* session.open */
+    bool closed;              /* session.close */
+    bool repeated;            /* put del cas incr: see rpc_at. */
+    uint64_t watch;           /* watch */
+    struct kv_bytes pos;      /* watch */
+    bool ended;               /* unwatch */
+    struct kv_bytes server;   /* hello */
+    struct kv_bytes version;  /* hello */
+    struct rpc_list groups;   /* status (rpc_reply_group_get()) */
+    struct rpc_list leaders;  /* map (rpc_reply_node_get()) */
+    struct kv_bytes result;   /* The result's own bytes: map_decode_reply(). */
 };
 
 /* Reads one response that scan_feed() has let through with scan_limits_response.
@@ -315,6 +345,7 @@ void rpc_reply_at_get(const struct rpc_reply *r, uint32_t i, struct rpc_at *out)
 void rpc_reply_item_get(const struct rpc_reply *r, uint32_t i, struct rpc_item *out);
 void rpc_reply_group_get(const struct rpc_reply *r, uint32_t i,
                          struct rpc_group_status *out);
+void rpc_reply_move_get(const struct rpc_reply *r, uint32_t i, struct rpc_move *out);
 /* One operation's result in a reply to kv.txn. */
 struct rpc_reply_op {
     bool found, deleted, more;

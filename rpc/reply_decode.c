@@ -26,6 +26,7 @@ enum field_kind {
     FIELD_NODES,
     FIELD_RESULTS, /* txn: maps, one per operation */
     FIELD_HOLDERS, /* lock.info: maps */
+    FIELD_MOVES,   /* cluster.moves: maps */
     FIELD_TOKEN,   /* an int of lock.acquire, else bytes */
 };
 
@@ -75,7 +76,15 @@ enum field_kind {
     X(differing, FIELD_U32, differing)   \
     X(moving, FIELD_U32, moving)         \
     X(joining, FIELD_NODES, joining)     \
-    X(leaving, FIELD_NODES, leaving)
+    X(leaving, FIELD_NODES, leaving)     \
+    X(away, FIELD_NODES, away)           \
+    X(readers, FIELD_NODES, readers)     \
+    X(silent, FIELD_NODES, silent)       \
+    X(silent_s, FIELD_NODES, silent_s)   \
+    X(heal_ms, FIELD_U32, heal_ms)       \
+    X(moves, FIELD_MOVES, moves)         \
+    X(bytes, FIELD_U64, bytes)           \
+    X(told, FIELD_BYTES, told)
 
 enum field {
 #define FIELD_ENUM(name, kind, member) F_##name,
@@ -138,13 +147,11 @@ static uint64_t field_required(enum rpc_method method)
         return FBIT(at) | FBIT(ended);
     case RPC_CLUSTER_STATUS:
         return FBIT(at) | FBIT(node) | FBIT(cluster) | FBIT(epoch) | FBIT(groups);
+    case RPC_CLUSTER_MOVES:
+        return FBIT(at) | FBIT(moves);
     case RPC_CLUSTER_SET_W:
         return FBIT(at) | FBIT(w);
-    case RPC_CLUSTER_UPGRADE:
-    case RPC_CLUSTER_REPLACE:
-    case RPC_CLUSTER_ADD:
-    case RPC_CLUSTER_REMOVE:
-    case RPC_CLUSTER_SET_REPLICAS:
+    case RPC_CHANGES:
         return FBIT(at) | FBIT(epoch) | FBIT(level) | FBIT(replicas);
     case RPC_CLUSTER_MAP:
         return FBIT(at) | FBIT(node) | FBIT(cluster) | FBIT(epoch) | FBIT(groups);
@@ -199,60 +206,87 @@ static bool decode_item(const msgpack_object *o, struct rpc_item *out)
            unpack_uint(&items[2], UINT64_MAX, &out->rev);
 }
 
-static bool decode_voters(const msgpack_object *o, struct rpc_group_status *out)
+/* A key of a map inside of a list, and where its value goes: one of the first three, or
+ * a list of up to `room` numbers with its length. */
+struct member {
+    const char *name;
+    uint32_t *u32;
+    uint64_t *u64;
+    struct kv_bytes *bytes;
+    uint32_t *list;
+    uint32_t room;
+};
+
+static bool decode_member(const msgpack_object *o, const struct member *m)
 {
-    if (o->type != MSGPACK_OBJECT_ARRAY ||
-        o->via.array.size > KV_ARRAY_COUNT(out->voters)) {
+    if (m->list == NULL) {
+        return m->u32 != NULL   ? unpack_u32(o, UINT32_MAX, m->u32)
+               : m->u64 != NULL ? unpack_uint(o, UINT64_MAX, m->u64)
+                                : unpack_bytes(o, m->bytes);
+    }
+    if (o->type != MSGPACK_OBJECT_ARRAY || o->via.array.size > m->room) {
         return false;
     }
-    out->voters_count = o->via.array.size;
-    for (uint32_t i = 0; i < out->voters_count; i++) {
-        if (!unpack_u32(&o->via.array.ptr[i], UINT32_MAX, &out->voters[i])) {
+    *m->u32 = o->via.array.size;
+    for (uint32_t i = 0; i < o->via.array.size; i++) {
+        if (!unpack_u32(&o->via.array.ptr[i], UINT32_MAX, &m->list[i])) {
             return false;
         }
     }
     return true;
 }
 
-static bool decode_group_field(const msgpack_object_kv *pair, struct kv_bytes name,
-                               struct rpc_group_status *out)
+/* Other keys are passed over. */
+static bool decode_members(const msgpack_object *o, const struct member *members,
+                           size_t count)
 {
-    const struct {
-        const char *name;
-        uint32_t *u32;
-        uint64_t *u64;
-    } rows[] = {
-        {"id", &out->id, NULL},         {"leader", &out->leader, NULL},
-        {"w", &out->w, NULL},           {"term", NULL, &out->term},
-        {"commit", NULL, &out->commit}, {"applied", NULL, &out->applied},
-    };
+    bool ok = o->type == MSGPACK_OBJECT_MAP;
 
-    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        if (kv_bytes_equal(kv_bytes_str(rows[i].name), name)) {
-            return rows[i].u32 != NULL
-                       ? unpack_u32(&pair->val, UINT32_MAX, rows[i].u32)
-                       : unpack_uint(&pair->val, UINT64_MAX, rows[i].u64);
+    for (uint32_t i = 0; ok && i < o->via.map.size; i++) {
+        struct kv_bytes name;
+
+        ok = unpack_bytes(&o->via.map.ptr[i].key, &name);
+        for (size_t k = 0; ok && k < count; k++) {
+            ok = !kv_bytes_equal(kv_bytes_str(members[k].name), name) ||
+                 decode_member(&o->via.map.ptr[i].val, &members[k]);
         }
     }
-    return !kv_bytes_equal(kv_bytes_str("voters"), name) ||
-           decode_voters(&pair->val, out);
+    return ok;
 }
 
 static bool decode_group(const msgpack_object *o, struct rpc_group_status *out)
 {
-    *out = (struct rpc_group_status){0};
-    if (o->type != MSGPACK_OBJECT_MAP) {
-        return false;
-    }
-    for (uint32_t i = 0; i < o->via.map.size; i++) {
-        struct kv_bytes name;
+    const struct member members[] = {
+        {"id", .u32 = &out->id},
+        {"leader", .u32 = &out->leader},
+        {"w", .u32 = &out->w},
+        {"term", .u64 = &out->term},
+        {"commit", .u64 = &out->commit},
+        {"applied", .u64 = &out->applied},
+        {"voters", .u32 = &out->voters_count, .list = out->voters,
+         .room = KV_ARRAY_COUNT(out->voters)},
+    };
 
-        if (!unpack_bytes(&o->via.map.ptr[i].key, &name) ||
-            !decode_group_field(&o->via.map.ptr[i], name, out)) {
-            return false;
-        }
-    }
-    return true;
+    *out = (struct rpc_group_status){0};
+    return decode_members(o, members, KV_ARRAY_COUNT(members));
+}
+
+static bool decode_move(const msgpack_object *o, struct rpc_move *out)
+{
+    const struct member members[] = {
+        {"group", .u32 = &out->group},
+        {"from", .u32 = &out->from_count, .list = out->from, .room = KV_REPLICAS_MAX},
+        {"to", .u32 = &out->to_count, .list = out->to, .room = KV_REPLICAS_MAX},
+        {"bytes", .u64 = &out->bytes},
+        {"copied", .u64 = &out->copied},
+        {"age_ms", .u32 = &out->age_ms},
+        {"still_ms", .u32 = &out->still_ms},
+        {"state", .bytes = &out->state},
+        {"why", .bytes = &out->why},
+    };
+
+    *out = (struct rpc_move){0};
+    return decode_members(o, members, KV_ARRAY_COUNT(members));
 }
 
 static bool decode_list(const msgpack_object *o, enum field_kind kind,
@@ -306,29 +340,15 @@ static bool decode_op(const msgpack_object *o, struct rpc_reply_op *out)
 
 static bool decode_holder(const msgpack_object *o, struct rpc_lock_holder *out)
 {
-    *out = (struct rpc_lock_holder){0};
-    if (o->type != MSGPACK_OBJECT_MAP) {
-        return false;
-    }
-    for (uint32_t i = 0; i < o->via.map.size; i++) {
-        const msgpack_object_kv *pair = &o->via.map.ptr[i];
-        struct kv_bytes name;
-        bool ok = unpack_bytes(&pair->key, &name);
+    const struct member members[] = {
+        {"token", .u64 = &out->token},
+        {"owner", .bytes = &out->owner},
+        {"value", .bytes = &out->value},
+        {"left_ms", .u32 = &out->left_ms},
+    };
 
-        if (ok && kv_bytes_equal(kv_bytes_str("token"), name)) {
-            ok = unpack_uint(&pair->val, UINT64_MAX, &out->token);
-        } else if (ok && kv_bytes_equal(kv_bytes_str("owner"), name)) {
-            ok = unpack_bytes(&pair->val, &out->owner);
-        } else if (ok && kv_bytes_equal(kv_bytes_str("value"), name)) {
-            ok = unpack_bytes(&pair->val, &out->value);
-        } else if (ok && kv_bytes_equal(kv_bytes_str("left_ms"), name)) {
-            ok = unpack_u32(&pair->val, UINT32_MAX, &out->left_ms);
-        }
-        if (!ok) {
-            return false;
-        }
-    }
-    return true;
+    *out = (struct rpc_lock_holder){0};
+    return decode_members(o, members, KV_ARRAY_COUNT(members));
 }
 
 static bool decode_one(const msgpack_object *o, enum field_kind kind)
@@ -339,6 +359,7 @@ static bool decode_one(const msgpack_object *o, enum field_kind kind)
         struct rpc_group_status group;
         struct rpc_reply_op op;
         struct rpc_lock_holder holder;
+        struct rpc_move move;
         uint32_t leader;
     } sink;
 
@@ -353,6 +374,8 @@ static bool decode_one(const msgpack_object *o, enum field_kind kind)
         return decode_op(o, &sink.op);
     case FIELD_HOLDERS:
         return decode_holder(o, &sink.holder);
+    case FIELD_MOVES:
+        return decode_move(o, &sink.move);
     default:
         return unpack_u32(o, UINT32_MAX, &sink.leader);
     }
@@ -411,6 +434,13 @@ void rpc_reply_group_get(const struct rpc_reply *r, uint32_t i,
                          struct rpc_group_status *out)
 {
     bool ok = decode_group(list_object(&r->groups, i), out);
+
+    KV_ASSERT(ok);
+}
+
+void rpc_reply_move_get(const struct rpc_reply *r, uint32_t i, struct rpc_move *out)
+{
+    bool ok = decode_move(list_object(&r->moves, i), out);
 
     KV_ASSERT(ok);
 }
@@ -494,6 +524,7 @@ static bool decode_field(const struct field_row *row, const msgpack_object *o,
     case FIELD_NODES:
     case FIELD_RESULTS:
     case FIELD_HOLDERS:
+    case FIELD_MOVES:
         return decode_list(o, (enum field_kind)row->kind, at);
     }
     KV_UNREACHABLE();

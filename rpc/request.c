@@ -219,6 +219,12 @@ static int option_value(const struct request_parse *p, uint32_t option,
         return option_bool(p, option, o, &options->leaders);
     case RPC_OPT_dry_run:
         return option_bool(p, option, o, &options->dry_run);
+    case RPC_OPT_disk_is_gone:
+        return option_bool(p, option, o, &options->disk_is_gone);
+    case RPC_OPT_reader:
+        return option_bool(p, option, o, &options->reader);
+    case RPC_OPT_others:
+        return option_opaque(p, option, o, KV_OTHERS_BYTES_MAX, &options->others);
     case RPC_OPT_fence:
         return option_fence(p, o);
     case RPC_OPT_owner:
@@ -470,13 +476,15 @@ static int request_session(const struct request_parse *p, const msgpack_object *
     return 0;
 }
 
-static int request_node(const struct request_parse *p, const msgpack_object *o)
+/* The first parameter, which is any number. */
+static int request_number(const struct request_parse *p, const msgpack_object *o,
+                          const char *what, uint32_t *out)
 {
-    return unpack_u32(o, UINT32_MAX, &p->q->node)
+    return unpack_u32(o, UINT32_MAX, out)
                ? 0
                : rpc_error_set(p->error, KV_EBADREQUEST,
-                               "%s: parameter 1 (node) must be an int from 0 to %u",
-                               request_name(p), UINT32_MAX);
+                               "%s: parameter 1 (%s) must be an int from 0 to %u",
+                               request_name(p), what, UINT32_MAX);
 }
 
 /* A key, or [begin, end]. An empty key is the prefix of all; request_watch() checks. */
@@ -586,7 +594,9 @@ static int request_param(const struct request_parse *p, enum method_param param,
     case P_TOKEN:
         return request_token(p, o);
     case P_NODE:
-        return request_node(p, o);
+        return request_number(p, o, "node", &q->node);
+    case P_COUNT:
+        return request_number(p, o, "number", &q->count);
     case P_NONE:
         break;
     }

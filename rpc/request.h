@@ -41,7 +41,10 @@
     X(group)              \
     X(leaders)            \
     X(ttl)                \
-    X(dry_run)
+    X(dry_run)            \
+    X(disk_is_gone)       \
+    X(reader)             \
+    X(others)
 
 enum rpc_option {
 #define RPC_OPTION_ENUM(name) RPC_OPT_##name,
@@ -93,6 +96,9 @@ struct rpc_options {
     uint32_t group;             /* 0: all; a watch: only what this group owns. */
     bool leaders;               /* false: hello subscribes to cluster.leaders. */
     bool dry_run;               /* false: only say what would be done. */
+    bool disk_is_gone;          /* false: nothing runs on the replaced disk any more. */
+    bool reader;                /* false: the added node learns all, and never votes. */
+    struct kv_bytes others;     /* Empty: nodes that are removed as well, "3,4". */
 };
 
 /* What option `only` lets through: "put", or "del" (expired keys, too). */
@@ -122,8 +128,9 @@ struct rpc_request {
     bool is_range;       /* watch: begin and end, not `key`. */
     uint64_t watch;      /* unwatch */
     int64_t delta;       /* incr. */
-    uint32_t group;      /* set_w */
-    uint32_t w;          /* set_w: 0 is the majority; set_replicas: how many. */
+    uint32_t group;      /* set_w, cancel */
+    uint32_t w;          /* set_w: 0 is the majority; set_replicas: 0 is none said. */
+    uint32_t count;      /* set_replicas: how many; set_heal: ms. */
     /* add, replace, remove; upgrade: it need not be asked; 0: all are. */
     uint32_t node;
     struct rpc_txn_items txn[RPC_TXN_LISTS_COUNT]; /* txn, decoded. */

@@ -14,15 +14,23 @@ static void encode_flag(struct buf *b, const struct rpc_options *o,
         pack_bin(b, o->value);
     } else if (option == RPC_OPT_pos) {
         pack_bin(b, o->pos);
+    } else if (option == RPC_OPT_owner) {
+        pack_bin(b, o->owner);
+    } else if (option == RPC_OPT_idem) {
+        pack_bin(b, o->idem);
+    } else if (option == RPC_OPT_others) {
+        pack_bin(b, o->others);
     } else if (option == RPC_OPT_only) {
         pack_str(b, o->only == RPC_ONLY_PUT ? "put" : "del");
     } else {
-        pack_bool(b, option == RPC_OPT_forward   ? o->forward
-                     : option == RPC_OPT_prev    ? o->prev
-                     : option == RPC_OPT_leaders ? o->leaders
-                     : option == RPC_OPT_dry_run ? o->dry_run
-                     : option == RPC_OPT_ttl     ? o->ttl
-                                                 : o->prefix);
+        pack_bool(b, option == RPC_OPT_forward        ? o->forward
+                     : option == RPC_OPT_prev         ? o->prev
+                     : option == RPC_OPT_leaders      ? o->leaders
+                     : option == RPC_OPT_dry_run      ? o->dry_run
+                     : option == RPC_OPT_disk_is_gone ? o->disk_is_gone
+                     : option == RPC_OPT_reader       ? o->reader
+                     : option == RPC_OPT_ttl          ? o->ttl
+                                                      : o->prefix);
     }
 }
 
@@ -70,9 +78,6 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
     case RPC_OPT_idem_ttl_ms:
         pack_uint(b, o->idem_ttl_ms);
         break;
-    case RPC_OPT_idem:
-        pack_bin(b, o->idem);
-        break;
     case RPC_OPT_stamp:
         pack_uint(b, o->stamp);
         break;
@@ -92,8 +97,7 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
         pack_uint(b, o->limit);
         break;
     case RPC_OPT_owner:
-        pack_bin(b, o->owner);
-        break;
+    case RPC_OPT_idem:
     case RPC_OPT_forward:
     case RPC_OPT_prefix:
     case RPC_OPT_prev:
@@ -104,6 +108,9 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
     case RPC_OPT_leaders:
     case RPC_OPT_ttl:
     case RPC_OPT_dry_run:
+    case RPC_OPT_disk_is_gone:
+    case RPC_OPT_reader:
+    case RPC_OPT_others:
         encode_flag(b, o, option);
         break;
     case RPC_OPTIONS_COUNT:
@@ -188,6 +195,9 @@ static void encode_param(struct buf *b, const struct rpc_request *q,
         break;
     case P_TOKEN:
         pack_uint(b, q->token);
+        break;
+    case P_COUNT:
+        pack_uint(b, q->count);
         break;
     case P_NODE:
         pack_uint(b, q->node);

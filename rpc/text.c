@@ -1,6 +1,8 @@
 /* rpc/text.c - see text.h. */
 #include "rpc/text.h"
 
+#include <stdio.h>
+
 #include "raft/base/check.h"
 
 enum {
@@ -71,4 +73,41 @@ bool text_is_name(struct kv_bytes text, size_t max)
         }
     }
     return true;
+}
+
+const char *text_size(uint64_t bytes, char out[TEXT_AMOUNT_BYTES])
+{
+    static const char units[] = "kMGTPE";
+    uint64_t tenths = bytes / 100;
+    uint32_t unit = 0;
+
+    for (; tenths >= 10000; tenths /= 1000) {
+        unit++;
+    }
+    if (bytes < 1000) {
+        (void)snprintf(out, TEXT_AMOUNT_BYTES, "%u B", (unsigned)bytes);
+    } else if (tenths < 100) {
+        (void)snprintf(out, TEXT_AMOUNT_BYTES, "%u.%u %cB", (unsigned)tenths / 10,
+                       (unsigned)tenths % 10, units[unit]);
+    } else {
+        (void)snprintf(out, TEXT_AMOUNT_BYTES, "%u %cB", (unsigned)tenths / 10,
+                       units[unit]);
+    }
+    return out;
+}
+
+const char *text_span(uint64_t ms, char out[TEXT_AMOUNT_BYTES])
+{
+    unsigned long long s = ms / 1000;
+
+    if (s == 0) {
+        (void)snprintf(out, TEXT_AMOUNT_BYTES, "0.%u s", (unsigned)ms / 100);
+    } else if (s < 60) {
+        (void)snprintf(out, TEXT_AMOUNT_BYTES, "%llu s", s);
+    } else if (s < 7200) {
+        (void)snprintf(out, TEXT_AMOUNT_BYTES, "%llu min", s / 60);
+    } else {
+        (void)snprintf(out, TEXT_AMOUNT_BYTES, "%llu h", s / 3600);
+    }
+    return out;
 }

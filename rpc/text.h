@@ -29,4 +29,12 @@ bool text_parse_hex64(struct kv_bytes text, uint64_t *out);
 /* True when all bytes are printable ASCII (no space) and there are at most max. */
 bool text_is_name(struct kv_bytes text, size_t max);
 
+/* For people: "512 B", "80 MB", "2.1 GB"; "0.2 s", "3 s", "12 min", "5 h". Return
+ * out. */
+enum {
+    TEXT_AMOUNT_BYTES = 24
+};
+const char *text_size(uint64_t bytes, char out[TEXT_AMOUNT_BYTES]);
+const char *text_span(uint64_t ms, char out[TEXT_AMOUNT_BYTES]);
+
 #endif

@@ -17,6 +17,8 @@
 #include "server/watch/leaders.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers.h"
+#include "server/cluster/moves.h"
+#include "server/cluster/news.h"
 #include "server/cluster/roster.h"
 #include "server/cluster/unwanted.h"
 #include "server/request/index_read.h"
@@ -139,6 +141,8 @@ static int parts_new(struct node *n)
     rc = rc != 0 ? rc : leaders_new(n, n->config.max_connections, &n->leaders);
     rc = rc != 0 ? rc : balance_new(&n->balance);
     rc = rc != 0 ? rc : members_new(&n->members);
+    rc = rc != 0 ? rc : moves_new(&n->moves);
+    rc = rc != 0 ? rc : news_new(&n->news);
     rc = rc != 0 ? rc : roster_new(&n->roster);
     rc = rc != 0 ? rc : unwanted_new(&n->unwanted);
     rc = rc != 0 ? rc : agree_new(&n->agree);
@@ -237,6 +241,8 @@ void node_free(struct node *n)
     times_free(n->times);
     balance_free(n->balance);
     members_free(n->members);
+    moves_free(n->moves);
+    news_free(n->news);
     roster_free(n->roster);
     unwanted_free(n->unwanted);
     agree_free(n->agree);

@@ -99,6 +99,8 @@ struct leaders;
 struct warm;
 struct folder;
 struct members;
+struct moves;
+struct news;
 struct roster;
 struct unwanted;
 struct agree;
@@ -138,6 +140,8 @@ struct node {
     struct balance *balance;         /* server/cluster/balance.c */
     struct agree *agree;             /* cluster/agree.c: do replicas hold the same? */
     struct members *members;         /* server/cluster/members.c: who votes */
+    struct moves *moves;             /* cluster/moves.c: replicas on their way */
+    struct news *news;               /* cluster/news.c: groups that others lead */
     struct roster *roster;           /* cluster/roster.c: who comes and who goes */
     struct unwanted *unwanted;       /* cluster/unwanted.c: replicas that go */
     struct metrics *metrics;         /* server/admin/metrics.c */

@@ -85,7 +85,7 @@ raft_id node_replica_on(const struct node *n, group_id group, uint32_t node)
         return node_position(n, node) == UINT32_MAX ? 0 : node;
     }
     g = node_map_group(n, group);
-    return g == NULL ? 0 : map_replica_on_node(g, node);
+    return g == NULL ? 0 : map_replica_wanted(&n->map, g, node);
 }
 
 raft_id node_own_replica(const struct node *n, group_id group)
@@ -104,7 +104,7 @@ static void config_of_meta(const struct node *n, struct raft_config *out)
 
     *out = (struct raft_config){0};
     for (i = 0; i < n->config.nodes_count; i++) {
-        if (i < NODE_META_VOTERS_MAX) {
+        if (i < WISH_META_VOTERS_MAX) {
             out->voters[out->voters_count++] = n->config.nodes[i].id;
         } else {
             out->learners[out->learners_count++] = n->config.nodes[i].id;
@@ -207,7 +207,7 @@ int node_groups_open(struct node *n, bool is_start)
 
         if (g->id != NODE_META_GROUP && n->groups[g->id] == NULL &&
             !unwanted_is_going(n, g->id) &&
-            (map_replica_on_node(g, n->config.id) != 0 ||
+            (map_replica_wanted(&n->map, g, n->config.id) != 0 ||
              (is_start && is_stored(n, g->id)))) {
             rc = node_group_open(n, g->id);
         }

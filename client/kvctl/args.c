@@ -140,13 +140,14 @@ const struct ctl_command ctl_commands[] = {
     {"status", "", "show nodes and groups",
      "  kvctl status\n"
      "  kvctl status -o json\n"
-     "Exit status 1 when a node does not answer or a group has no leader.\n",
+     "Exit status 1 when a node does not answer, a group has no leader, or a move is\n"
+     "stuck.\n",
      0, 0, 0, ctl_status},
     {"ring", "[KEY]", "show where keys live",
      "  kvctl ring             each group's share of the ring\n"
      "  kvctl ring greeting    slot, group and replicas of a key\n",
      0, 0, 1, ctl_ring},
-    {"cluster", "set-w W | set-replicas N | upgrade",
+    {"cluster", "set-w W | set-replicas N | set-heal TIME | upgrade",
      "change what holds for the whole cluster",
      "  kvctl cluster set-w 3              of every group that owns keys\n"
      "  kvctl cluster set-w 2 --group 1    of one\n"
@@ -154,21 +155,34 @@ const struct ctl_command ctl_commands[] = {
      "W can be the majority of a group's voters up to all of them. A quorum read asks\n"
      "N-W+1 of them. With W = N one node that is down stops the group's writes.\n"
      "  kvctl cluster set-replicas 5       of each group; --wait 10m, --dry-run\n"
+     "  kvctl cluster set-replicas 5 --w majority    where W was set by hand\n"
+     "  kvctl cluster set-heal 30m         then others take what a silent node has\n"
+     "  kvctl cluster set-heal off\n"
+     "It heals with three replicas or more, a node to spare, and W below all; not\n"
+     "while a second node is down, or the node is all of its zone.\n"
      "  kvctl cluster upgrade              to what all nodes speak, after a new kvd\n"
      "  kvctl cluster upgrade --without 3  though node 3 is down for good\n"
      "There is no way back: no older kvd can read what is written from then on.\n",
-     CTL_BIT(GROUP) | CTL_BIT(DRY_RUN) | CTL_BIT(WITHOUT) | CTL_BIT(WAIT), 1, 2,
-     ctl_cluster},
-    {"node", "add | remove NODE | replace NODE",
+     CTL_BIT(GROUP) | CTL_BIT(DRY_RUN) | CTL_BIT(WITHOUT) | CTL_BIT(WAIT) | CTL_BIT(W),
+     1, 2, ctl_cluster},
+    {"node", "add | remove NODE... | replace NODE",
      "let nodes come, go, or have a new disk",
      "  kvctl node add --listen 10.0.0.4:7410    prints how to start it there\n"
      "  kvctl node remove 2 --wait 10m     others take what it has, then it ends\n"
      "  kvctl node replace 3               node 3 was started with an empty data-dir\n"
      "  kvctl node replace 3 --wait 10m    until all is copied\n"
+     "  kvctl node replace 3 --with 10.0.0.9:7410    on another machine\n"
      "The other nodes copy its data to it; it votes once it has all. The lost disk is\n"
      "refused from then on.\n",
-     CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(LISTEN) | CTL_BIT(ZONE), 1, 2,
-     ctl_node},
+     CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(LISTEN) | CTL_BIT(ZONE) |
+         CTL_BIT(READER) | CTL_BIT(WITH) | CTL_BIT(DISK_IS_GONE),
+     1, 1 + CTL_LEAVERS_MAX, ctl_node},
+    {"moves", "[cancel JOB]", "show replicas on their way to other nodes",
+     "  kvctl moves\n"
+     "  kvctl moves --wait 10m     until there are none\n"
+     "  kvctl moves cancel r4      group 4 stays where it is\n"
+     "Exit status 1 when one is stuck.\n",
+     CTL_BIT(DRY_RUN) | CTL_BIT(WAIT), 0, 2, ctl_moves},
     {"rescue", "plan REPORT...", "go on though a majority is lost for good",
      "Stop all nodes. On each that is left, then here, then there again:\n"
      "  kvd --data-dir DIR --report > n1.json\n"
@@ -427,7 +441,7 @@ static int numbers_check(struct ctl *ctl)
         }
         ctl->limit = (uint32_t)number;
     }
-    if (ctl_has(ctl, CTL_OPT_W)) {
+    if (ctl_has(ctl, CTL_OPT_W) && ctl->command->run != ctl_cluster) {
         if (!ctl_number_parse(ctl->values[CTL_OPT_W], WRITE_QUORUM_MAX, &number) ||
             number == 0) {
             return ctl_fail(CTL_USAGE,

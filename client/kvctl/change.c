@@ -1,13 +1,15 @@
 /* client/kvctl/change.c - `cluster ...`, `node ...`: what an operator changes. */
 #include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
 #include <uv.h>
 
 #include "client/kvctl/look.h"
 #include "rpc/address.h"
+#include "rpc/limits.h"
 
 enum {
     LOOK_MS = 200, /* Between looks while it waits. */
-    REPLICAS_MAX = 7,
     NS_PER_MS = 1000 * 1000,
 };
 
@@ -23,7 +25,7 @@ static int node_take(const char *word, uint32_t *out)
     return CTL_OK;
 }
 
-static void change_print(struct ctl *ctl, const struct kv_result *r, const char *text)
+static void change_print(struct ctl *ctl, const struct kv_result *r)
 {
     if (ctl->format == CTL_JSON) {
         json_t *out = json_object();
@@ -31,10 +33,11 @@ static void change_print(struct ctl *ctl, const struct kv_result *r, const char 
         ctl_json_set(out, "level", json_integer(r->level));
         ctl_json_set(out, "epoch", json_integer((json_int_t)r->epoch));
         ctl_json_set(out, "replicas", json_integer(r->replicas));
+        ctl_json_set(out, "bytes", json_integer((json_int_t)r->bytes));
         ctl_json_set(out, "at", ctl_json_at(&r->at));
         ctl_json_print(out);
     } else {
-        printf("%s\n", text);
+        printf("%s\n", ctl_escape(ctl, r->told));
     }
 }
 
@@ -75,7 +78,7 @@ static int wait_for_map(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch)
             return CTL_OK;
         }
         if (now_ms >= until_ms) {
-            return ctl_fail(CTL_UNKNOWN, "%s; the work goes on. Look: kvctl status",
+            return ctl_fail(CTL_UNKNOWN, "%s; the work goes on. Look: kvctl moves",
                             left);
         }
         uv_sleep(LOOK_MS);
@@ -95,73 +98,107 @@ static int change_ask(struct ctl *ctl, struct kv_request request, uint32_t *out_
     return status != CTL_OK ? status : ctl_call(ctl, request, out);
 }
 
-/* Says what was done, and waits if that is wanted. */
-static int change_end(struct ctl *ctl, const struct kv_result *r, uint32_t wait_ms,
-                      const char *text)
+/* Asks, says what the cluster has told, and waits if that is wanted. */
+static int change(struct ctl *ctl, struct kv_request request)
 {
-    uint64_t epoch = r->epoch;
+    const struct kv_result *r;
+    uint32_t wait_ms;
+    uint64_t epoch;
+    int status = change_ask(ctl, request, &wait_ms, &r);
 
-    change_print(ctl, r, text);
+    if (status != CTL_OK) {
+        return status;
+    }
+    epoch = r->epoch;
+    change_print(ctl, r);
     kv_result_free(r);
+    (void)fflush(stdout);
     return wait_ms > 0 ? wait_for_map(ctl, wait_ms, epoch) : CTL_OK;
 }
 
-/* ---- cluster upgrade, set-replicas ---- */
+int ctl_moves_wait(struct ctl *ctl)
+{
+    uint32_t wait_ms;
+    int status = wait_take(ctl, &wait_ms);
+
+    return status != CTL_OK ? status : wait_for_map(ctl, wait_ms, 0);
+}
+
+int ctl_move_cancel(struct ctl *ctl)
+{
+    const char *job = ctl->words[1];
+    uint64_t group;
+
+    if (job[0] != 'r' || !ctl_number_parse(job + 1, KV_GROUPS_MAX - 1, &group)) {
+        return ctl_fail(CTL_USAGE, "\"%s\" is not a job like r4; see: kvctl moves",
+                        job);
+    }
+    return change(ctl, kv_move_cancel((uint32_t)group));
+}
+
+/* ---- cluster upgrade, set-replicas, set-heal ---- */
 
 static int upgrade(struct ctl *ctl)
 {
-    const struct kv_result *r;
     struct kv_request request = kv_upgrade(0);
-    uint32_t wait_ms;
     int status = CTL_OK;
 
     if (ctl_has(ctl, CTL_OPT_WITHOUT)) {
         status = node_take(ctl->values[CTL_OPT_WITHOUT], &request.node);
     }
-    status = status != CTL_OK ? status : change_ask(ctl, request, &wait_ms, &r);
-    return status != CTL_OK ? status
-                            : change_end(ctl, r, wait_ms,
-                                         ctl_text(ctl, "%s level %u",
-                                                  ctl_has(ctl, CTL_OPT_DRY_RUN)
-                                                      ? "the cluster would be at"
-                                                      : "the cluster is at",
-                                                  r->level));
+    return status != CTL_OK ? status : change(ctl, request);
 }
 
 static int set_replicas(struct ctl *ctl)
 {
-    const struct kv_result *r;
-    uint32_t wait_ms;
-    uint64_t count;
-    int status;
+    const char *said = ctl->values[CTL_OPT_W];
+    struct kv_request request;
+    uint64_t count, w = 0;
 
-    if (!ctl_number_parse(ctl->words[1], REPLICAS_MAX, &count) || count == 0) {
+    if (!ctl_number_parse(ctl->words[1], KV_REPLICAS_MAX, &count) || count == 0) {
         return ctl_fail(CTL_USAGE, "\"%s\" is not a number of replicas from 1 to %d",
-                        ctl->words[1], REPLICAS_MAX);
+                        ctl->words[1], KV_REPLICAS_MAX);
     }
-    status = change_ask(ctl, kv_set_replicas((uint32_t)count), &wait_ms, &r);
-    return status != CTL_OK
-               ? status
-               : change_end(
-                     ctl, r, wait_ms,
-                     ctl_text(ctl, "each group %s %u replicas; %u %s made anew",
-                              ctl_has(ctl, CTL_OPT_DRY_RUN) ? "would get" : "gets",
-                              (uint32_t)count, r->replicas,
-                              ctl_has(ctl, CTL_OPT_DRY_RUN) ? "would be" : "are"));
+    if (said != NULL && strcmp(said, "majority") == 0) {
+        w = count / 2 + 1;
+    } else if (said != NULL &&
+               (!ctl_number_parse(said, KV_REPLICAS_MAX, &w) || w == 0)) {
+        return ctl_fail(CTL_USAGE,
+                        "\"%s\" is not a number of replicas, or the word majority",
+                        said);
+    }
+    request = kv_set_replicas((uint32_t)count);
+    request.w = (uint32_t)w;
+    return change(ctl, request);
+}
+
+static int set_heal(struct ctl *ctl)
+{
+    const char *word = ctl->words[1];
+    uint32_t ms = ctl_time_parse(word);
+
+    if (ms == 0 && strcmp(word, "off") != 0 && strcmp(word, "0") != 0) {
+        return ctl_fail(
+            CTL_USAGE,
+            "\"%s\" is not a time of up to 30 days like 30m, or the word off", word);
+    }
+    return change(ctl, kv_set_heal(ms));
 }
 
 /* The words behind `cluster`, with the options that they have. */
 static const struct word {
     const char *name;
     const char *usage;
-    int words;
+    int words; /* 0: two or more. */
     uint64_t options;
     int (*run)(struct ctl *ctl);
 } cluster_words[] = {
     {"set-w", "set-w W", 2, CTL_BIT(GROUP), ctl_set_w},
-    {"set-replicas", "set-replicas N", 2, CTL_BIT(DRY_RUN) | CTL_BIT(WAIT),
+    {"set-replicas", "set-replicas N", 2, CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(W),
      set_replicas},
-    {"upgrade", "upgrade", 1, CTL_BIT(DRY_RUN) | CTL_BIT(WITHOUT), upgrade},
+    {"set-heal", "set-heal TIME|off", 2, CTL_BIT(DRY_RUN) | CTL_BIT(WAIT), set_heal},
+    {"upgrade", "upgrade", 1, CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(WITHOUT),
+     upgrade},
 };
 
 /* Runs the word of a command that has several. */
@@ -185,10 +222,12 @@ static int word_run(struct ctl *ctl, const struct word *words, size_t count,
                             command);
         }
     }
-    if (ctl->words_count != words[i].words) {
+    if (words[i].words == 0 ? ctl->words_count < 2
+                            : ctl->words_count != words[i].words) {
         return ctl_fail(CTL_USAGE, "%s; usage: kvctl %s %s",
-                        ctl->words_count < words[i].words ? "an argument is missing"
-                                                          : "too many arguments",
+                        ctl->words_count < KV_MAX(words[i].words, 2)
+                            ? "an argument is missing"
+                            : "too many arguments",
                         command, words[i].usage);
     }
     return words[i].run(ctl);
@@ -197,40 +236,15 @@ static int word_run(struct ctl *ctl, const struct word *words, size_t count,
 int ctl_cluster(struct ctl *ctl)
 {
     return word_run(ctl, cluster_words, KV_ARRAY_COUNT(cluster_words),
-                    "set-w, set-replicas, upgrade");
+                    "set-w, set-replicas, set-heal, upgrade");
 }
 
-/* ---- node replace ---- */
+/* ---- nodes that are to come ---- */
 
-static int replace(struct ctl *ctl)
-{
-    struct kv_request request = kv_replace(0);
-    bool dry = ctl_has(ctl, CTL_OPT_DRY_RUN);
-    const struct kv_result *r;
-    uint32_t wait_ms;
-    int status = node_take(ctl->words[1], &request.node);
-
-    status = status != CTL_OK ? status : change_ask(ctl, request, &wait_ms, &r);
-    if (status != CTL_OK) {
-        return status;
-    }
-    return change_end(
-        ctl, r, wait_ms,
-        r->replicas == 0
-            ? ctl_text(ctl,
-                       "node %u: its new disk was admitted before. Look: kvctl status",
-                       request.node)
-            : ctl_text(ctl,
-                       "node %u: %s; %u replicas %s copied to it. Look: kvctl status",
-                       request.node,
-                       dry ? "an empty disk waits to be admitted" : "new disk admitted",
-                       r->replicas, dry ? "would be" : "are"));
-}
-
-/* ---- node add ---- */
-
-/* A number that no node has, the greatest one and one more. */
-static int number_next(struct ctl *ctl, uint32_t *out, const char **out_members)
+/* A number that no node has, the greatest one and one more; and the nodes to ask, all
+ * but one. */
+static int number_next(struct ctl *ctl, uint32_t but, uint32_t *out,
+                       const char **out_members)
 {
     const struct kv_result *r;
     const struct node_view *newest;
@@ -251,8 +265,10 @@ static int number_next(struct ctl *ctl, uint32_t *out, const char **out_members)
         char address[ADDRESS_TEXT_BYTES];
 
         *out = KV_MAX(*out, n->id + 1);
-        members = ctl_text(ctl, "%s%s%u=%s", members, i > 0 ? "," : "", n->id,
-                           address_print(n->host, n->peer_port, address));
+        if (n->id != but) {
+            members = ctl_text(ctl, "%s%s%u=%s", members, members[0] != '\0' ? "," : "",
+                               n->id, address_print(n->host, n->peer_port, address));
+        }
     }
     *out_members = members;
     kv_result_free(r);
@@ -273,91 +289,149 @@ static int secret_make(uint32_t *out)
 
 /* What starts the new node. kvd listens on other than loopback addresses only when it
  * is told that this is meant. */
-static const char *start_line(struct ctl *ctl, uint32_t node, uint32_t secret,
+static const char *start_line(struct ctl *ctl, const char *listen, const char *ticket,
                               const char *members)
 {
-    const char *listen = ctl->values[CTL_OPT_LISTEN];
     const char *zone = ctl->values[CTL_OPT_ZONE];
     bool is_near = strncmp(listen, "127.", 4) == 0 ||
                    strncmp(listen, "localhost:", 10) == 0 ||
                    strncmp(listen, "[::1]:", 6) == 0;
 
-    return ctl_text(ctl, "kvd --data-dir DIR --listen %s%s%s%s --join %u.%08x@%s",
-                    listen, zone != NULL ? " --zone " : "", zone != NULL ? zone : "",
-                    is_near ? "" : " --insecure", node, secret, members);
+    return ctl_text(ctl, "kvd --data-dir DIR --listen %s%s%s%s --join %s@%s", listen,
+                    zone != NULL ? " --zone " : "", zone != NULL ? zone : "",
+                    is_near ? "" : " --insecure", ticket, members);
 }
 
-static int add(struct ctl *ctl)
+static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
+                           const char *listen, const char *members)
 {
-    const char *listen = ctl->values[CTL_OPT_LISTEN];
-    const char *members = "";
-    const char *line;
-    const struct kv_result *r;
-    uint32_t node = 0, secret = 0, wait_ms;
-    int status;
+    const char *ticket = ctl_escape(ctl, r->told); /* NODE.SECRET */
+    const char *line = start_line(ctl, listen, ticket, members);
+    unsigned long node = strtoul(ticket, NULL, 10);
 
-    if (listen == NULL) {
-        return ctl_fail(CTL_USAGE, "where will clients reach the node? kvctl node add "
-                                   "--listen HOST:PORT");
-    }
-    status = number_next(ctl, &node, &members);
-    status = status != CTL_OK ? status : secret_make(&secret);
-    status =
-        status != CTL_OK
-            ? status
-            : change_ask(ctl, kv_node_add(node, secret, kv_str(listen)), &wait_ms, &r);
-    if (status != CTL_OK) {
-        return status;
-    }
-    line = start_line(ctl, node, secret, members);
     if (ctl->format == CTL_JSON) {
         json_t *out = json_object();
 
-        ctl_json_set(out, "node", json_integer(node));
+        ctl_json_set(out, "node", json_integer((json_int_t)node));
         ctl_json_set(out, "start", json_string(line));
         ctl_json_set(out, "epoch", json_integer((json_int_t)r->epoch));
         ctl_json_print(out);
     } else if (ctl_has(ctl, CTL_OPT_DRY_RUN)) {
-        printf("node %u could be added\n", node);
+        printf("node %lu could %s\n", node,
+               r->op == KV_OP_NODE_ADD ? "be added" : "run there");
+    } else if (r->op == KV_OP_NODE_ADD) {
+        printf(
+            "node %lu: added; replicas move to it once it is there\nstart there:  %s\n",
+            node, line);
     } else {
-        printf("node %u: added; replicas move to it once it is there\n"
-               "start there:  %s\n",
-               node, line);
+        printf("start there:  %s\n", line);
     }
     (void)fflush(stdout); /* Somebody may read it while we wait. */
+}
+
+/* Lets a machine come that has to say a secret; as a new node if the request names
+ * none. */
+static int newcomer(struct ctl *ctl, struct kv_request request, const char *listen)
+{
+    const char *members = "";
+    const struct kv_result *r;
+    uint32_t next = 0, secret = 0, wait_ms;
+    int status = number_next(ctl, request.node, &next, &members);
+
+    status = status != CTL_OK ? status : secret_make(&secret);
+    request.node = request.node != 0 ? request.node : next;
+    request.lock_token = secret;
+    request.value = kv_str(listen);
+    status = status != CTL_OK ? status : change_ask(ctl, request, &wait_ms, &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    newcomer_print(ctl, r, listen, members);
     status = wait_ms > 0 ? wait_for_map(ctl, wait_ms, r->epoch) : CTL_OK;
     kv_result_free(r);
     return status;
 }
 
-/* ---- node remove ---- */
+/* ---- node add, replace, remove ---- */
 
-static int remove_node(struct ctl *ctl)
+static int add(struct ctl *ctl)
 {
-    struct kv_request request = kv_node_remove(0);
-    bool dry = ctl_has(ctl, CTL_OPT_DRY_RUN);
-    const struct kv_result *r;
-    uint32_t wait_ms;
+    struct kv_request request = kv_node_add(0, 0, kv_nil());
+
+    if (!ctl_has(ctl, CTL_OPT_LISTEN)) {
+        return ctl_fail(CTL_USAGE, "where will clients reach the node? kvctl node add "
+                                   "--listen HOST:PORT");
+    }
+    request.change = ctl_has(ctl, CTL_OPT_READER) ? KV_CHANGE_READER : 0;
+    return newcomer(ctl, request, ctl->values[CTL_OPT_LISTEN]);
+}
+
+/* Nobody can check what the operator vouches for. */
+static int gone_confirm(uint32_t node)
+{
+    char line[32] = "";
+    uint64_t typed = 0;
+
+    (void)fprintf(
+        stderr,
+        "Writes will not wait for the old disk of node %u. If a kvd still runs on it, "
+        "it may answer "
+        "quorum reads with old values. Type the node's number again: ",
+        node);
+    if (fgets(line, sizeof line, stdin) != NULL) {
+        line[strcspn(line, "\r\n")] = '\0';
+    }
+    if (!isatty(STDIN_FILENO)) {
+        (void)fputc('\n', stderr);
+    }
+    return ctl_number_parse(line, UINT32_MAX, &typed) && typed == node
+               ? CTL_OK
+               : ctl_fail(CTL_USAGE, "that is not %u; nothing was done", node);
+}
+
+static int replace(struct ctl *ctl)
+{
+    const char *with = ctl->values[CTL_OPT_WITH];
+    struct kv_request request =
+        with != NULL ? kv_replace_with(0, 0, kv_nil()) : kv_replace(0);
     int status = node_take(ctl->words[1], &request.node);
 
-    status = status != CTL_OK ? status : change_ask(ctl, request, &wait_ms, &r);
+    if (status == CTL_OK && ctl_has(ctl, CTL_OPT_DISK_IS_GONE)) {
+        request.change = KV_CHANGE_DISK_IS_GONE;
+        status = ctl_has(ctl, CTL_OPT_DRY_RUN) ? CTL_OK : gone_confirm(request.node);
+    }
     if (status != CTL_OK) {
         return status;
     }
-    return change_end(
-        ctl, r, wait_ms,
-        r->replicas == 0
-            ? ctl_text(ctl, "node %u: nothing more is to be moved. Look: kvctl status",
-                       request.node)
-            : ctl_text(ctl, "node %u: %u replicas %s to other nodes; then it ends",
-                       request.node, r->replicas, dry ? "would move" : "move"));
+    return with != NULL ? newcomer(ctl, request, with) : change(ctl, request);
+}
+
+static int remove_nodes(struct ctl *ctl)
+{
+    struct kv_request request = kv_node_remove(0);
+    const char *others = "";
+    int status = node_take(ctl->words[1], &request.node);
+
+    for (int i = 2; status == CTL_OK && i < ctl->words_count; i++) {
+        uint32_t node = 0;
+
+        status = node_take(ctl->words[i], &node);
+        others = ctl_text(ctl, "%s%s%u", others, i > 2 ? "," : "", node);
+    }
+    request.value = kv_str(others);
+    return status != CTL_OK ? status : change(ctl, request);
 }
 
 static const struct word node_words[] = {
     {"add", "add --listen HOST:PORT", 1,
-     CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(LISTEN) | CTL_BIT(ZONE), add},
-    {"remove", "remove NODE", 2, CTL_BIT(DRY_RUN) | CTL_BIT(WAIT), remove_node},
-    {"replace", "replace NODE", 2, CTL_BIT(DRY_RUN) | CTL_BIT(WAIT), replace},
+     CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(LISTEN) | CTL_BIT(ZONE) |
+         CTL_BIT(READER),
+     add},
+    {"remove", "remove NODE...", 0, CTL_BIT(DRY_RUN) | CTL_BIT(WAIT), remove_nodes},
+    {"replace", "replace NODE", 2,
+     CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(WITH) | CTL_BIT(ZONE) |
+         CTL_BIT(DISK_IS_GONE),
+     replace},
 };
 
 int ctl_node(struct ctl *ctl)

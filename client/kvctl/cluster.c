@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/look.h"
+#include "rpc/text.h"
 
 /* Groups that the node leads, and groups of which it is a voter. */
 static void count_groups(const struct status *s, uint32_t node, uint32_t *out_leads,
@@ -57,11 +58,26 @@ static uint32_t level_max_of(const struct status *s)
     return level;
 }
 
+/* "(98 %)" of a group that is being copied, else "". */
+static const char *percent_text(struct ctl *ctl, const struct status *s, uint32_t group)
+{
+    for (size_t i = 0; i < s->moves_count; i++) {
+        const struct kv_move *m = &s->moves[i];
+
+        if (m->group == group && m->copied > 0 && m->copied <= m->bytes) {
+            return ctl_text(ctl, "(%u %%)",
+                            (unsigned)(100 * (double)m->copied / (double)m->bytes));
+        }
+    }
+    return "";
+}
+
 /* "1 2 3"; with "+3" that one is copied to, and votes soon. */
-static const char *nodes_text(struct ctl *ctl, const struct kv_cluster *map,
+static const char *nodes_text(struct ctl *ctl, const struct status *s,
                               const struct kv_group *g)
 {
-    const struct kv_group *wanted = look_group(map->groups, map->groups_count, g->id);
+    const struct kv_group *wanted =
+        look_group(s->map->groups, s->map->groups_count, g->id);
     const char *text = "";
 
     for (size_t i = 0; i < g->nodes_count; i++) {
@@ -69,7 +85,8 @@ static const char *nodes_text(struct ctl *ctl, const struct kv_cluster *map,
     }
     for (size_t i = 0; wanted != NULL && i < wanted->nodes_count; i++) {
         if (!look_has(g, wanted->nodes[i])) {
-            text = ctl_text(ctl, "%s +%u", text, wanted->nodes[i]);
+            text = ctl_text(ctl, "%s +%u%s", text, wanted->nodes[i],
+                            percent_text(ctl, s, g->id));
         }
     }
     return text;
@@ -92,13 +109,67 @@ static bool is_in(const uint32_t *nodes, size_t count, uint32_t node)
 
 /* ---- status ---- */
 
-/* A node that leads groups, as others say, is not down: only not reached from here. */
-static const char *state_text(struct ctl *ctl, const struct node_view *v,
-                              uint32_t leads, bool leaves)
+/* Replicas that the map wants on the node, that of `meta` too, and how many of them it
+ * has. */
+static void count_wanted(const struct status *s, uint32_t node, uint32_t *out_has,
+                         uint32_t *out_wanted)
 {
-    return v->is_up
-               ? (leaves ? "up, leaving" : "up")
-               : ctl_text(ctl, "%s (%s)", leads > 0 ? "not reached" : "down", v->error);
+    uint32_t coming = 0;
+
+    *out_wanted = 1;
+    for (size_t i = 0; i < s->map->groups_count; i++) {
+        *out_wanted += s->map->groups[i].id != 0 && look_has(&s->map->groups[i], node);
+    }
+    for (size_t i = 0; i < s->moves_count; i++) {
+        coming += is_in(s->moves[i].to, s->moves[i].to_count, node);
+    }
+    *out_has = *out_wanted - KV_MIN(coming, *out_wanted);
+}
+
+/* A node that leads groups, as others say, is not down: only not reached from here. */
+static const char *down_text(struct ctl *ctl, const struct node_view *newest,
+                             const struct node_view *v, uint32_t leads)
+{
+    char span[TEXT_AMOUNT_BYTES], left[TEXT_AMOUNT_BYTES], heal[TEXT_AMOUNT_BYTES];
+    uint32_t id = v->node->id;
+    uint64_t silent_ms = 0;
+
+    for (size_t i = 0; i < newest->silent_count; i++) {
+        silent_ms =
+            newest->silent[i] == id ? 1000 * (uint64_t)newest->silent_s[i] : silent_ms;
+    }
+    if (v->is_empty) {
+        return v->error;
+    }
+    if (is_in(newest->away, newest->away_count, id)) {
+        return ctl_text(
+            ctl, "away: others hold its replicas. If for good: kvctl node remove %u",
+            id);
+    }
+    if (silent_ms == 0 || newest->heal_ms == 0 ||
+        is_in(newest->readers, newest->readers_count, id)) {
+        return ctl_text(ctl, "%s (%s)", leads > 0 ? "not reached" : "down", v->error);
+    }
+    (void)text_span(silent_ms, span);
+    (void)text_span(newest->heal_ms, heal);
+    return silent_ms < newest->heal_ms
+               ? ctl_text(ctl, "down for %s, heals in %s (set-heal %s)", span,
+                          text_span(newest->heal_ms - silent_ms, left), heal)
+               : ctl_text(ctl, "down for %s, not healed yet: kvctl help cluster", span);
+}
+
+static const char *state_text(struct ctl *ctl, const struct status *s,
+                              const struct node_view *v, uint32_t leads)
+{
+    const struct node_view *newest = look_newest(s);
+    uint32_t has, wanted;
+
+    count_wanted(s, v->node->id, &has, &wanted);
+    return !v->is_up ? down_text(ctl, newest, v, leads)
+           : is_in(newest->leaving, newest->leaving_count, v->node->id) ? "up, leaving"
+           : is_in(newest->readers, newest->readers_count, v->node->id) ? "up, reader"
+           : has < wanted ? ctl_text(ctl, "joining, %u of %u replicas", has, wanted)
+                          : "up";
 }
 
 static void status_tables(struct ctl *ctl, const struct status *s)
@@ -118,13 +189,10 @@ static void status_tables(struct ctl *ctl, const struct status *s)
         const struct node_view *v = &s->views[i];
 
         count_groups(s, v->node->id, &leads, &votes);
-        ctl_table_row(
-            &t, (const char *[]){number(ctl, v->node->id), v->address,
-                                 state_text(ctl, v, leads,
-                                            is_in(newest->leaving,
-                                                  newest->leaving_count, v->node->id)),
-                                 ctl_text(ctl, "%u of %u", leads, votes),
-                                 v->is_up ? number(ctl, v->epoch) : "-"});
+        ctl_table_row(&t, (const char *[]){number(ctl, v->node->id), v->address,
+                                           state_text(ctl, s, v, leads),
+                                           ctl_text(ctl, "%u of %u", leads, votes),
+                                           v->is_up ? number(ctl, v->epoch) : "-"});
     }
     for (size_t i = 0; i < newest->joining_count; i++) {
         ctl_table_row(&t, (const char *[]){number(ctl, newest->joining[i]), "-",
@@ -141,23 +209,13 @@ static void status_tables(struct ctl *ctl, const struct status *s)
                               number(ctl, g->term), number(ctl, g->commit),
                               number(ctl, g->applied),
                               ctl_text(ctl, "%u of %zu", quorum_of(g), g->nodes_count),
-                              nodes_text(ctl, s->map, g)});
+                              nodes_text(ctl, s, g)});
     }
     ctl_table_print(&t);
     if (level_of(s) != 0 && level_max_of(s) > level_of(s)) {
         printf("\nlevel %u; %u is possible: kvctl cluster upgrade\n", level_of(s),
                level_max_of(s));
     }
-}
-
-static json_t *json_ids(const uint32_t *nodes, size_t count)
-{
-    json_t *out = json_array();
-
-    for (size_t i = 0; i < count; i++) {
-        (void)json_array_append_new(out, json_integer(nodes[i]));
-    }
-    return out;
 }
 
 /* Nodes that do not vote yet. */
@@ -204,7 +262,7 @@ static json_t *json_group_view(const struct kv_cluster *map, const struct kv_gro
     ctl_json_set(out, "commit", json_integer((json_int_t)g->commit));
     ctl_json_set(out, "applied", json_integer((json_int_t)g->applied));
     ctl_json_set(out, "w", json_integer(quorum_of(g)));
-    ctl_json_set(out, "voters", json_ids(g->nodes, g->nodes_count));
+    ctl_json_set(out, "voters", ctl_json_ids(g->nodes, g->nodes_count));
     ctl_json_set(out, "joining", json_joining(map, g));
     return out;
 }
@@ -229,8 +287,11 @@ static void status_json(const struct status *s)
     ctl_json_set(out, "level", json_integer(level_of(s)));
     ctl_json_set(out, "level_max", json_integer(level_max_of(s)));
     ctl_json_set(out, "nodes", nodes);
-    ctl_json_set(out, "joining", json_ids(newest->joining, newest->joining_count));
-    ctl_json_set(out, "leaving", json_ids(newest->leaving, newest->leaving_count));
+    ctl_json_set(out, "joining", ctl_json_ids(newest->joining, newest->joining_count));
+    ctl_json_set(out, "leaving", ctl_json_ids(newest->leaving, newest->leaving_count));
+    ctl_json_set(out, "away", ctl_json_ids(newest->away, newest->away_count));
+    ctl_json_set(out, "readers", ctl_json_ids(newest->readers, newest->readers_count));
+    ctl_json_set(out, "heal_ms", json_integer(newest->heal_ms));
     ctl_json_set(out, "groups", groups);
     ctl_json_print(out);
 }
@@ -248,6 +309,12 @@ static int status_judge(struct ctl *ctl, const struct status *s)
     }
     for (size_t i = 0; i < s->groups_count; i++) {
         leaderless += s->groups[i].leader == 0;
+    }
+    for (size_t i = 0; i < s->moves_count; i++) {
+        if (look_is_stuck(&s->moves[i])) {
+            return ctl_fail(CTL_NO, "move r%u is %s", s->moves[i].group,
+                            look_stuck_text(ctl, &s->moves[i]));
+        }
     }
     if (down > 0) {
         return ctl_fail(CTL_NO, "%u of %zu nodes do not answer. %s", down,
@@ -269,19 +336,21 @@ static int status_judge(struct ctl *ctl, const struct status *s)
 
 int ctl_status(struct ctl *ctl)
 {
-    const struct kv_result *r;
+    const struct kv_result *r, *moves;
     struct status s;
     int status = look_all(ctl, &s, &r);
 
     if (status != CTL_OK) {
         return status;
     }
+    moves = look_moves(&s);
     if (ctl->format == CTL_JSON) {
         status_json(&s);
     } else {
         status_tables(ctl, &s);
     }
     status = status_judge(ctl, &s);
+    kv_result_free(moves);
     kv_result_free(r);
     return status;
 }
@@ -381,7 +450,7 @@ static void ring_all_json(const struct kv_cluster *map)
         ctl_json_set(one, "slots", json_integer(g->slots_count));
         ctl_json_set(one, "share", json_real(share_of(g)));
         ctl_json_set(one, "leader", json_integer(g->leader));
-        ctl_json_set(one, "replicas", json_ids(g->nodes, g->nodes_count));
+        ctl_json_set(one, "replicas", ctl_json_ids(g->nodes, g->nodes_count));
         (void)json_array_append_new(groups, one);
     }
     ctl_json_set(out, "epoch", json_integer((json_int_t)map->epoch));
@@ -405,10 +474,11 @@ static void ring_all(struct ctl *ctl, const struct kv_cluster *map)
         const struct kv_group *g = &map->groups[i];
 
         if (g->id != 0) { /* `meta` owns no slots. */
-            ctl_table_row(&t, (const char *[]){
-                                  number(ctl, g->id), number(ctl, g->slots_count),
-                                  ctl_text(ctl, "%.1f %%", 100 * share_of(g)),
-                                  node_name(ctl, g->leader), nodes_text(ctl, map, g)});
+            ctl_table_row(
+                &t, (const char *[]){number(ctl, g->id), number(ctl, g->slots_count),
+                                     ctl_text(ctl, "%.1f %%", 100 * share_of(g)),
+                                     node_name(ctl, g->leader),
+                                     nodes_text(ctl, &(struct status){.map = map}, g)});
         }
     }
     ctl_table_print(&t);

@@ -92,6 +92,10 @@ enum ctl_format {
     X(WITHOUT, "without", 0, true, "NODE         it is down for good: do not ask it")  \
     X(LISTEN, "listen", 0, true, "HOST:PORT    where clients will reach the node")     \
     X(ZONE, "zone", 0, true, "NAME         where it stands")                           \
+    X(READER, "reader", 0, false, "it learns all groups, and never votes")             \
+    X(WITH, "with", 0, true, "HOST:PORT    the node runs there from now on")           \
+    X(DISK_IS_GONE, "disk-is-gone", 0, false,                                          \
+      "writes with a W of all go on without it")                                       \
     X(LOST, "lost", 0, true, "2,3          nodes whose disks are gone for good")
 
 enum ctl_option {
@@ -109,6 +113,7 @@ enum {
     CTL_WORDS_MAX = 1024, /* txn takes lists. */
     CTL_FAILURES_MAX = 1024,
     CTL_COLUMNS_MAX = 10,
+    CTL_LEAVERS_MAX = 16, /* Nodes that are removed at a time. */
 };
 
 struct ctl;
@@ -304,6 +309,7 @@ void ctl_print_escaped(struct kv_view bytes);
 /* Sets NAME to a string if the bytes are UTF-8, else NAME_b64 to base64. */
 void ctl_json_bytes(json_t *object, const char *name, struct kv_view bytes);
 void ctl_json_set(json_t *object, const char *name, json_t *value);
+json_t *ctl_json_ids(const uint32_t *nodes, size_t count);
 json_t *ctl_json_at(const struct kv_at *at);
 
 /* Prints one line of JSON and drops the object. */
@@ -376,6 +382,9 @@ int ctl_ring(struct ctl *ctl);
 int ctl_cluster(struct ctl *ctl);
 int ctl_set_w(struct ctl *ctl);
 int ctl_node(struct ctl *ctl);
+int ctl_moves(struct ctl *ctl);
+int ctl_moves_wait(struct ctl *ctl);
+int ctl_move_cancel(struct ctl *ctl);
 int ctl_rescue(struct ctl *ctl);
 int ctl_import(struct ctl *ctl);
 int ctl_export(struct ctl *ctl);

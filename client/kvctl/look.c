@@ -80,6 +80,14 @@ static void on_node_status(struct kv_client *client, const struct kv_result *r,
     view->joining = ids_copy(view, r->cluster->joining, &view->joining_count);
     view->leaving_count = r->cluster->leaving_count;
     view->leaving = ids_copy(view, r->cluster->leaving, &view->leaving_count);
+    view->away_count = r->cluster->away_count;
+    view->away = ids_copy(view, r->cluster->away, &view->away_count);
+    view->readers_count = r->cluster->readers_count;
+    view->readers = ids_copy(view, r->cluster->readers, &view->readers_count);
+    view->silent_count = r->cluster->silent_count;
+    view->silent = ids_copy(view, r->cluster->silent, &view->silent_count);
+    view->silent_s = ids_copy(view, r->cluster->silent_s, &view->silent_count);
+    view->heal_ms = r->cluster->heal_ms;
     kv_close(client, NULL, NULL);
 }
 
@@ -115,9 +123,10 @@ static void view_settle(struct node_view *view, const struct node_view *ends,
     if (view->is_up && (view->id != view->node->id || view->cluster != cluster)) {
         view->is_up = false;
         view->groups_count = 0;
+        view->is_empty = view->id == view->node->id && view->epoch == 0;
         view->error =
-            view->id == view->node->id && view->epoch == 0
-                ? ctl_text(view->ctl, "its disk is empty: kvctl node replace %u",
+            view->is_empty
+                ? ctl_text(view->ctl, "empty disk (mounted?): kvctl node replace %u",
                            view->id)
                 : "another node answers there";
     }
@@ -277,6 +286,34 @@ int look_all(struct ctl *ctl, struct status *s, const struct kv_result **out)
         kv_result_free(*out);
     }
     return status;
+}
+
+const struct kv_result *look_moves(struct status *s)
+{
+    const struct node_view *asked = NULL;
+    const struct kv_result *r;
+    struct kv_options options;
+    struct kv_client *client;
+
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        asked = s->views[i].is_up && s->views[i].moving > 0 &&
+                        (asked == NULL || s->views[i].epoch > asked->epoch)
+                    ? &s->views[i]
+                    : asked;
+    }
+    kv_options_init(&options);
+    options.endpoints = asked != NULL ? asked->address : NULL;
+    options.deadline_ms = NODE_MS_MAX;
+    options.connect_rounds = 1;
+    options.routing = KV_ROUTE_ENDPOINTS;
+    if (asked == NULL || kv_new(&options, &client) != 0) {
+        return NULL;
+    }
+    r = kv_wait(client, kv_moves());
+    kv_free(client);
+    s->moves = r->moves;
+    s->moves_count = r->moves_count;
+    return r;
 }
 
 const struct node_view *look_newest(const struct status *s)

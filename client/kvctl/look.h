@@ -16,6 +16,7 @@ struct node_view {
     const struct kv_node *node; /* Of the map; NULL: the node at an endpoint. */
     const char *address;
     bool is_up;
+    bool is_empty;     /* It answers, with a data folder that waits to be let in. */
     const char *error; /* Why not, when it is not. */
     uint32_t id;       /* The node that said it, */
     uint64_t cluster;  /* and of which cluster. */
@@ -28,6 +29,14 @@ struct node_view {
     size_t joining_count;
     const uint32_t *leaving; /* and that give their replicas away. */
     size_t leaving_count;
+    const uint32_t *away; /* The rest as in struct kv_cluster. */
+    size_t away_count;
+    const uint32_t *readers;
+    size_t readers_count;
+    const uint32_t *silent;
+    const uint32_t *silent_s;
+    size_t silent_count;
+    uint32_t heal_ms;
     struct kv_group *groups;
     size_t groups_count;
     struct kv_client *client;
@@ -40,11 +49,21 @@ struct status {
     struct kv_group *groups; /* The best view of each. */
     size_t groups_count;
     size_t groups_max;
+    const struct kv_move *moves; /* Behind look_moves(). */
+    size_t moves_count;
 };
 
 /* Asks for the map, then all nodes. The result is the caller's to free; it holds the
  * map. CTL_OK, or a status after a message. */
 int look_all(struct ctl *ctl, struct status *s, const struct kv_result **out);
+
+/* Adds the moves, if a node has said that there are any and tells them in time. The
+ * result, or NULL, is the caller's to free. */
+const struct kv_result *look_moves(struct status *s);
+
+/* moves.c. "STUCK for 3 min: node 4 is full. Free space, or: ..." */
+bool look_is_stuck(const struct kv_move *m);
+const char *look_stuck_text(struct ctl *ctl, const struct kv_move *m);
 
 /* NULL: there is none with this id. */
 const struct kv_group *look_group(const struct kv_group *groups, size_t count,

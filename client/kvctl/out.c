@@ -134,6 +134,16 @@ void ctl_json_bytes(json_t *object, const char *name, struct kv_view bytes)
     ctl_json_set(object, name_b64, base64(bytes));
 }
 
+json_t *ctl_json_ids(const uint32_t *nodes, size_t count)
+{
+    json_t *out = json_array();
+
+    for (size_t i = 0; i < count; i++) {
+        (void)json_array_append_new(out, json_integer(nodes[i]));
+    }
+    return out;
+}
+
 json_t *ctl_json_at(const struct kv_at *at)
 {
     json_t *out = json_object();

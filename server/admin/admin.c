@@ -10,6 +10,7 @@
 #include "rpc/msg.h"
 #include "server/cluster/folder.h"
 #include "server/cluster/forming.h"
+#include "server/cluster/moves.h"
 #include "server/admin/metrics.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers.h"
@@ -105,6 +106,8 @@ static int get_readyz(struct node *n, const char *query, struct buf *out)
     struct admin_check checks[ADMIN_CHECKS];
     bool ready = admin_checks(n, checks);
     bool verbose = query != NULL && strstr(query, "verbose") != NULL;
+    group_id group = 0;
+    struct move move;
     uint32_t i;
 
     for (i = 0; i < ADMIN_CHECKS && (verbose || !ready); i++) {
@@ -112,6 +115,12 @@ static int get_readyz(struct node *n, const char *query, struct buf *out)
             text(out, "[+]%s ok\n", checks[i].name);
         } else {
             text(out, "[-]%s failed: %s\n", checks[i].name, checks[i].reason);
+        }
+    }
+    /* They are the cluster's trouble, and no reason to send clients elsewhere. */
+    while (verbose && moves_next(n, &group, &move)) {
+        if (move.state == MOVE_STUCK) {
+            text(out, "[-]move r%u is stuck: %s\n", move.told.group, move.why);
         }
     }
     text(out, "%s\n",

@@ -14,6 +14,7 @@
 #include "server/cluster/balance.h"
 #include "server/request/conn.h"
 #include "server/cluster/forming.h"
+#include "server/cluster/moves.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers.h"
 #include "server/request/range.h"
@@ -277,6 +278,24 @@ static void write_groups(struct node *n, struct buf *b)
 
 static void write_cluster(struct node *n, struct buf *b)
 {
+    uint32_t states[MOVE_STATES_COUNT] = {0};
+    uint32_t missing = 0;
+    group_id group = 0;
+    struct move move;
+
+    while (moves_next(n, &group, &move)) {
+        states[move.state]++;
+        missing += move.told.to_count;
+    }
+    family(b, "moves", "gauge", "Groups whose replicas move, by state.");
+    for (uint32_t i = 0; i < MOVE_STATES_COUNT; i++) {
+        line(b, "kvd_moves{state=\"%s\"} %u", moves_state_word((enum move_state)i),
+             states[i]);
+    }
+    counter(b, "move_bytes_total", moves_bytes_copied(n),
+            "Bytes that groups led here copied to new replicas.");
+    gauge(b, "replicas_missing", missing,
+          "Replicas that the map wants and that do not vote yet.");
     gauge(b, "level", n->map.level, "Feature level of the cluster.");
     gauge(b, "groups_differing", agree_disputed(n),
           "Groups whose replicas hold different data.");

@@ -4,21 +4,14 @@
 #include <stdio.h>
 
 #include "raft/base/err.h"
-#include "rpc/address.h"
 #include "rpc/level.h"
+#include "rpc/text.h"
 #include "server/apply/apply.h"
+#include "server/cluster/change_parts.h"
+#include "server/cluster/news.h"
 #include "server/cluster/peers.h"
-#include "server/cluster/peers_parts.h"
-#include "server/cluster/refound.h"
 #include "server/node_parts.h"
 #include "server/request/reply.h"
-#include "server/watch/leaders.h"
-
-enum answer {
-    REFUSED, /* The request was answered. */
-    NOTHING, /* It is so already. */
-    CHANGED,
-};
 
 /* ---- cluster.upgrade ---- */
 
@@ -43,10 +36,11 @@ static uint32_t level_spoken(struct node *n, struct request *req)
             return 0;
         }
         if (speaks <= n->map.level && speaks < level) {
-            reply_error(req, KV_EBADREQUEST,
-                        "node %u runs a kvd that knows no level above %u. Restart it "
-                        "with the new kvd, then again",
-                        id, speaks);
+            reply_error(
+                req, KV_EBADREQUEST,
+                "node %u runs %s (level %u). Restart it with the new kvd, then again; "
+                "if it is dead: --without %u",
+                id, speaks == LEVEL_FIRST ? "0.1.0" : "an older kvd", speaks, id);
             return 0;
         }
         level = KV_MIN(level, speaks);
@@ -54,304 +48,189 @@ static uint32_t level_spoken(struct node *n, struct request *req)
     return level;
 }
 
-static enum answer upgrade(struct node *n, struct request *req, struct map *m,
-                           struct rpc_change *out)
+static enum answer upgrade(const struct asked *a)
 {
-    uint32_t level = level_spoken(n, req);
+    uint32_t level = level_spoken(a->n, a->req);
+    enum answer answer = level > a->m->level ? CHANGED : NOTHING;
 
-    if (level <= m->level) {
-        return level == 0 ? REFUSED : NOTHING;
+    if (level == 0) {
+        return REFUSED;
     }
-    change_level(m, level, &n->identity);
-    out->level = level;
-    return CHANGED;
+    change_level(a->m, KV_MAX(level, a->m->level), &a->n->identity);
+    a->out->told.level = a->m->level;
+    return change_tell(a, answer, "the cluster %s at level %u",
+                       a->req->rpc.options.dry_run ? "would be" : "is", a->m->level);
 }
 
-/* ---- cluster.replace ---- */
+/* ---- cluster.set_replicas ---- */
 
-static bool is_here(const struct node *n, uint32_t node)
+/* A W that was set by hand is not guessed for another number. False: the request was
+ * refused. */
+static bool w_is_said(const struct asked *a, uint32_t copies, uint32_t w)
 {
-    return node == n->config.id || peers_is_up(n, node);
-}
+    char groups[CHANGE_NAMES_BYTES], choices[CHANGE_LIST_BYTES] = "majority";
+    uint32_t voters = 0;
+    uint32_t by_hand = change_w_by_hand(a->n, 0, &voters, groups);
 
-/* Has the group a leader and a majority without the node? Of a group that has no
- * replica here only old news may be known. */
-static bool goes_on_without(const struct node *n, const struct map_group *g,
-                            uint32_t node)
-{
-    uint32_t leader = leaders_find(n, g->id);
-    uint32_t there = 0;
-
-    for (uint32_t i = 0; i < g->replicas_count; i++) {
-        there += g->replicas[i].node != node && is_here(n, g->replicas[i].node);
+    for (uint32_t i = copies / 2 + 1; i <= copies; i++) {
+        change_list_add(choices, " | ", i);
     }
-    return leader != 0 && leader != node && is_here(n, leader) &&
-           there >= g->replicas_count / 2u + 1;
-}
-
-/* Does every write of the group need the node? Known of groups that are here, too. */
-static bool waits_for(const struct node *n, const struct map_group *g, uint32_t node)
-{
-    const struct group *here = node_group(n, g->id);
-    const struct raft_config *c = here == NULL ? NULL : group_config(here);
-
-    (void)node;
-    return c != NULL && c->voters_count > 1 && c->w == c->voters_count;
-}
-
-typedef bool group_is(const struct node *n, const struct map_group *g, uint32_t node);
-
-/* The node's groups that are as `is` says, or are not: "1 2 5", or "". */
-static void groups_list(const struct node *n, uint32_t node, group_is *is, bool wanted,
-                        char *text, size_t room)
-{
-    size_t used = 0;
-
-    text[0] = '\0';
-    for (uint32_t i = 0; i < n->map.groups_count && used < room; i++) {
-        const struct map_group *g = &n->map.groups[i];
-
-        if (map_replica_on_node(g, node) != 0 && is(n, g, node) == wanted) {
-            int more =
-                snprintf(text + used, room - used, "%s%u", used > 0 ? " " : "", g->id);
-
-            used += more > 0 ? (size_t)more : 0;
-        }
-    }
-}
-
-/* May the node's old disk be given up? False: the request was refused. */
-static bool can_go_on(const struct node *n, struct request *req, uint32_t node)
-{
-    char groups[64];
-
-    groups_list(n, node, goes_on_without, false, groups, sizeof groups);
-    if (groups[0] != '\0') {
-        reply_error(req, KV_EBADREQUEST,
-                    "groups %s have no majority without node %u: start the other nodes "
-                    "first. If their disks are lost, too: kvctl help rescue",
-                    groups, node);
+    if (w != 0 && (w <= copies / 2 || w > copies)) {
+        (void)change_refuse(a, "W cannot be %u of %u. Say: --w %s", w, copies, choices);
         return false;
     }
-    groups_list(n, node, waits_for, true, groups, sizeof groups);
-    if (groups[0] != '\0') {
-        reply_error(req, KV_EBADREQUEST,
-                    "groups %s need all replicas for a write (W), so they wait for the "
-                    "old disk of node %u: bring it back. If it is lost: kvctl help "
-                    "rescue",
-                    groups, node);
+    if (w == 0 && by_hand != 0 && copies != a->m->copies) {
+        (void)change_refuse(
+            a, "W is %u of %u in %s, set by hand. Say what it shall be of %u: --w %s",
+            by_hand, voters, groups, copies, choices);
         return false;
     }
     return true;
 }
 
-/* False: the cluster's level is too low, and the request was refused. */
-static bool has_level(struct request *req, const struct map *m, uint32_t level,
-                      const char *what)
+static enum answer set_replicas(const struct asked *a)
 {
-    if (m->level < level) {
-        reply_error(req, KV_EBADREQUEST,
-                    "the cluster is at level %u, and %s from %u on. First: kvctl "
-                    "cluster upgrade",
-                    m->level, what, level);
-    }
-    return m->level >= level;
-}
-
-static enum answer replace(struct node *n, struct request *req, struct map *m,
-                           struct rpc_change *out)
-{
-    const struct map_node *now = map_node_find(m, req->rpc.node);
-    uint64_t blank = peers_blank(n, req->rpc.node);
-    uint32_t node = req->rpc.node;
-
-    if (now == NULL) {
-        reply_error(req, KV_EBADREQUEST, "there is no node %u; see: kvctl status",
-                    node);
-        return REFUSED;
-    }
-    if (!has_level(req, m, LEVEL_MEMBERS, "nodes are replaced")) {
-        return REFUSED;
-    }
-    if (now->state == MAP_JOINING) {
-        reply_error(req, KV_EBADREQUEST,
-                    "node %u was added and has not come yet. Start it with what kvctl "
-                    "node add printed; if that is lost: kvctl node remove %u, and add "
-                    "it again",
-                    node, node);
-        return REFUSED;
-    }
-    if (blank == now->incarnation ||
-        (blank == 0 && now->meta > now->id && is_here(n, node))) {
-        return NOTHING; /* It was done. */
-    }
-    if (blank == 0) {
-        reply_error(
-            req, KV_EBADREQUEST,
-            is_here(n, node)
-                ? "node %u is up and its disk is whole: nothing is to be "
-                  "replaced"
-                : "node %u is down, and no empty disk waits in its place. Start "
-                  "it there with its old flags and an empty --data-dir, then "
-                  "again",
-            node);
-        return REFUSED;
-    }
-    if (now->incarnation != REFOUND_NO_FOLDER && !can_go_on(n, req, node)) {
-        return REFUSED;
-    }
-    out->replicas = change_replace(m, node, blank);
-    return CHANGED;
-}
-
-/* ---- cluster.add, .remove, .set_replicas ---- */
-
-static uint32_t nodes_here(const struct map *m)
-{
-    uint32_t count = 0;
-
-    for (uint32_t i = 0; i < m->nodes_count; i++) {
-        count += m->nodes[i].state == MAP_HERE;
-    }
-    return count;
-}
-
-static enum answer add(struct request *req, struct map *m)
-{
-    const struct rpc_request *q = &req->rpc;
-    const struct map_node *old = map_node_find(m, q->node);
-    struct map_node node = {.id = q->node, .incarnation = q->token};
-    char host[ADDRESS_HOST_BYTES];
-    const char *wrong = address_parse(q->value, host, &node.client_port);
-
-    if (!has_level(req, m, LEVEL_NODES, "nodes come and go")) {
-        return REFUSED;
-    }
-    if (old != NULL && old->incarnation == q->token) {
-        return NOTHING; /* Again: it still has to come. */
-    }
-    if (q->node == 0) {
-        reply_error(req, KV_EBADREQUEST, "nodes have numbers from 1 on");
-        return REFUSED;
-    }
-    if (old != NULL) {
-        reply_error(req, KV_EBADREQUEST,
-                    "there is a node %u; see: kvctl status. To give it another disk: "
-                    "kvctl node replace %u",
-                    q->node, q->node);
-        return REFUSED;
-    }
-    if (wrong != NULL || strlen(host) > KV_HOST_BYTES_MAX ||
-        node.client_port == UINT16_MAX || q->token == 0 ||
-        q->token > PEERS_SECRET_MAX) {
-        reply_error(req, KV_EBADREQUEST,
-                    "the address of node %u: %s; write HOST:PORT, where clients reach "
-                    "it",
-                    q->node, wrong != NULL ? wrong : "it is too long");
-        return REFUSED;
-    }
-    if (m->nodes_count >= NODE_NODES_MAX) {
-        reply_error(req, KV_EBADREQUEST,
-                    "a cluster has %d nodes at most. First: kvctl node remove NODE",
-                    NODE_NODES_MAX);
-        return REFUSED;
-    }
-    memcpy(node.host, host, strlen(host));
-    node.peer_port = (uint16_t)(node.client_port + 1);
-    change_add(m, &node);
-    return CHANGED;
-}
-
-static enum answer remove_node(const struct node *n, struct request *req, struct map *m,
-                               struct rpc_change *out)
-{
-    const struct map_node *node = map_node_find(m, req->rpc.node);
-    uint32_t id = req->rpc.node;
-    uint32_t here = nodes_here(m);
-
-    if (!has_level(req, m, LEVEL_NODES, "nodes come and go")) {
-        return REFUSED;
-    }
-    if (node == NULL) {
-        reply_error(req, KV_EBADREQUEST, "there is no node %u; see: kvctl status", id);
-        return REFUSED;
-    }
-    if (node->state == MAP_LEAVING) {
-        return NOTHING; /* Again: it goes on. */
-    }
-    if (node->state == MAP_JOINING) {
-        change_forget(m, id);
-        return CHANGED;
-    }
-    if (here == 1) {
-        reply_error(req, KV_EBADREQUEST,
-                    "node %u is the last one; to end the cluster, stop it", id);
-        return REFUSED;
-    }
-    if (here - 1 < m->copies && here <= m->copies) {
-        reply_error(
-            req, KV_EBADREQUEST,
-            "%u nodes for %u replicas: nobody can take those of node %u. Add "
-            "one: kvctl node add   or keep fewer: kvctl cluster set-replicas %u",
-            here, m->copies, id, here > 3 ? 3 : 1);
-        return REFUSED;
-    }
-    if (!is_here(n, id) && !can_go_on(n, req, id)) {
-        return REFUSED;
-    }
-    out->replicas = change_remove(m, id);
-    return CHANGED;
-}
-
-static enum answer set_replicas(const struct node *n, struct request *req,
-                                struct map *m, struct rpc_change *out)
-{
-    uint32_t wanted = req->rpc.w;
-    uint32_t here = nodes_here(m);
+    const struct rpc_request *q = &a->req->rpc;
+    uint32_t here = change_holders(a->m);
+    char size[TEXT_AMOUNT_BYTES];
+    struct cost cost;
     uint64_t down = 0;
 
-    if (!has_level(req, m, LEVEL_NODES, "the number of replicas changes")) {
+    if (!change_has_level(a, LEVEL_NODES, "the number of replicas changes")) {
         return REFUSED;
     }
-    if (wanted < 1 || wanted > KV_REPLICAS_MAX) {
-        reply_error(req, KV_EBADREQUEST, "a group can have 1 to %d replicas, not %u",
-                    KV_REPLICAS_MAX, wanted);
+    if (q->count < 1 || q->count > KV_REPLICAS_MAX) {
+        return change_refuse(a, "a group can have 1 to %d replicas, not %u",
+                             KV_REPLICAS_MAX, q->count);
+    }
+    if (q->count > here) {
+        return change_refuse(
+            a, "%u replicas need %u nodes, and there are %u. First: kvctl node add",
+            q->count, q->count, here);
+    }
+    if (!w_is_said(a, q->count, q->w)) {
         return REFUSED;
     }
-    if (wanted > here) {
-        reply_error(
-            req, KV_EBADREQUEST,
-            "%u replicas need %u nodes, and there are %u. First: kvctl node add",
-            wanted, wanted, here);
+    for (uint32_t i = 0; i < a->m->nodes_count; i++) {
+        down |= (uint64_t)!change_is_here(a->n, a->m->nodes[i].id) << i;
+    }
+    if (q->count == a->m->copies) {
+        return change_tell(
+            a, NOTHING, "each group has %u replicas already, or gets them%s", q->count,
+            q->w != 0 ? ". To change W: kvctl cluster set-w" : "");
+    }
+    (void)change_copies(a->m, q->count, q->w, down);
+    cost = change_cost(a);
+    return change_tell(
+        a, CHANGED,
+        "each group %s %u replicas; %u (%s) %s made anew. Look: kvctl moves",
+        q->options.dry_run ? "would get" : "gets", q->count, cost.replicas,
+        text_size(cost.bytes, size), q->options.dry_run ? "would be" : "are");
+}
+
+/* ---- cluster.set_heal ---- */
+
+static enum answer set_heal(const struct asked *a)
+{
+    uint32_t ms = a->req->rpc.count;
+    enum answer answer = ms == a->m->heal_ms ? NOTHING : CHANGED;
+    const char *is = a->req->rpc.options.dry_run ? "would be" : "are";
+    char span[TEXT_AMOUNT_BYTES];
+
+    if (!change_has_level(a, LEVEL_NODES, "it heals")) {
         return REFUSED;
     }
-    if (wanted == m->copies) {
-        return NOTHING;
+    if (ms != 0 && ms < KV_HEAL_MS_MIN) {
+        return change_refuse(
+            a, "%u ms are too short: say 1s or more, usually 30m; or: off", ms);
     }
-    for (uint32_t i = 0; i < m->nodes_count; i++) {
-        down |= (uint64_t)!is_here(n, m->nodes[i].id) << i;
+    a->m->heal_ms = ms;
+    if (ms == 0) {
+        return change_tell(a, answer,
+                           "the replicas of a silent node %s left where they are", is);
     }
-    out->replicas = change_copies(m, wanted, down);
-    return CHANGED;
+    return change_tell(
+        a, answer, "the replicas of a node that is silent for %s %s made elsewhere%s",
+        text_span(ms, span), is,
+        a->m->copies < 3 ? ", once groups have 3 replicas: kvctl cluster set-replicas 3"
+        : change_holders(a->m) <= a->m->copies
+            ? ", once there is a node to spare: kvctl node add"
+            : "");
+}
+
+/* ---- cluster.cancel ---- */
+
+static enum answer cancel(const struct asked *a)
+{
+    group_id id = a->req->rpc.group;
+    const struct map_group *wanted = map_group_find(a->m, (uint16_t)id);
+    char nodes[CHANGE_LIST_BYTES] = "";
+    struct peer_news_group g;
+    bool is_same;
+
+    if (!change_has_level(a, LEVEL_NODES, "moves are called off")) {
+        return REFUSED;
+    }
+    if (wanted == NULL) {
+        return change_refuse(
+            a,
+            id == NODE_META_GROUP
+                ? "r%u follows the nodes that there are; see: kvctl help node"
+                : "there is no group %u; see: kvctl moves",
+            id);
+    }
+    if (!news_of_group(a->n, id, &g) || g.voters_count > KV_REPLICAS_MAX) {
+        return change_refuse(
+            a,
+            "group %u has no leader to say who votes. Start the nodes that are down, "
+            "then again",
+            id);
+    }
+    is_same = g.voters_count == wanted->replicas_count;
+    for (uint32_t i = 0; i < g.voters_count; i++) {
+        if (map_node_of_meta(a->m, g.voters[i]) == 0) {
+            return change_refuse(
+                a,
+                "r%u replaces a disk that is refused for good. To copy it to another "
+                "node: kvctl node remove NODE",
+                id);
+        }
+        is_same = is_same && map_node_of_replica(wanted, g.voters[i]) != 0;
+        change_list_add(nodes, " ", map_node_of_meta(a->m, g.voters[i]));
+    }
+    if (!is_same) {
+        change_back(a->m, (uint16_t)id, g.voters, g.voters_count);
+    }
+    return change_tell(a, is_same ? NOTHING : CHANGED, "group %u %s on nodes %s", id,
+                       a->req->rpc.options.dry_run ? "would stay" : "stays", nodes);
 }
 
 /* ---- the request ---- */
 
-static enum answer change_by_method(struct node *n, struct request *req, struct map *m,
-                                    struct rpc_change *out)
+static enum answer change_by_method(const struct asked *a)
 {
-    switch (req->rpc.method) {
+    switch (a->req->rpc.method) {
     case RPC_CLUSTER_UPGRADE:
-        return upgrade(n, req, m, out);
+        return upgrade(a);
     case RPC_CLUSTER_REPLACE:
-        return replace(n, req, m, out);
+    case RPC_CLUSTER_REPLACE_WITH:
+        return change_ask_replace(a);
     case RPC_CLUSTER_ADD:
-        return add(req, m);
+        return change_ask_add(a);
     case RPC_CLUSTER_REMOVE:
-        return remove_node(n, req, m, out);
+        return change_ask_remove(a);
+    case RPC_CLUSTER_SET_HEAL:
+        return set_heal(a);
+    case RPC_CLUSTER_CANCEL:
+        return cancel(a);
     default:
-        return set_replicas(n, req, m, out);
+        return set_replicas(a);
     }
+}
+
+bool change_is_hopeless(struct node *n, struct request *req)
+{
+    return !change_has_majorities(&(struct asked){.n = n, .req = req}, 0);
 }
 
 /* The map goes into the log as the request's own memory. */
@@ -381,7 +260,7 @@ static bool change_make(struct node *n, struct request *req, struct map *m,
     *m = n->map;
     out->epoch_replaced = m->epoch;
     told->level = m->level;
-    answer = change_by_method(n, req, m, told);
+    answer = change_by_method(&(struct asked){n, req, m, out});
     if (answer == CHANGED) {
         change_finish(m, &n->map);
     }

@@ -15,13 +15,18 @@
 /* What a request makes of the map. */
 struct change {
     uint64_t epoch_replaced;
-    struct rpc_change told; /* What the asker hears when it is done. */
-    struct kv_bytes map;    /* Encoded. */
+    struct rpc_change told;           /* What the asker hears when it is done. */
+    struct kv_bytes map;              /* Encoded. */
+    char text[KV_ERROR_TEXT_MAX + 1]; /* Of told.told. */
 };
 
 /* Works out what a request of this kind changes. True: req->change is filled, and goes
  * into the log. False: the request was answered, or refused. */
 KV_MUST_CHECK bool change_request(struct node *n, struct request *req);
+
+/* At any node, when no leader was found in time: true if `meta` has no majority as far
+ * as it sees, and the request was answered so. */
+KV_MUST_CHECK bool change_is_hopeless(struct node *n, struct request *req);
 
 /* This node's map is that of the group `meta`, and not a newer one that it was told of.
  * Only then may its leader make the next one. */
@@ -40,11 +45,19 @@ uint32_t change_replace(struct map *m, uint32_t node, uint64_t incarnation);
 void change_add(struct map *m, const struct map_node *node);
 /* It came, with this data folder: it gets its share. */
 uint32_t change_admit(struct map *m, uint32_t node, uint64_t incarnation);
-/* The node gives its replicas to others; once they have them it is forgotten. */
-uint32_t change_remove(struct map *m, uint32_t node);
+/* Nothing runs as this replica any more, which the node had before. */
+void change_gone(struct map *m, uint32_t node, raft_id replica);
+/* The node is away, or here again; replicas are placed accordingly. */
+uint32_t change_state(struct map *m, uint32_t node, enum map_state state);
+/* These nodes give their replicas to others; once they have them they are forgotten. */
+uint32_t change_remove(struct map *m, const uint32_t *nodes, uint32_t count);
 void change_forget(struct map *m, uint32_t node);
-/* So many replicas of each group; down: placement_change(). */
-uint32_t change_copies(struct map *m, uint32_t copies, uint64_t down);
+/* So many replicas of each group, with this W; down: placement_change(). */
+uint32_t change_copies(struct map *m, uint32_t copies, uint32_t w, uint64_t down);
+/* The group keeps these voters, all of which are nodes'; those stay in the cluster. */
+void change_back(struct map *m, uint16_t group, const raft_id *voters, uint32_t count);
+/* Does any group want a replica there? */
+bool change_is_wanted(const struct map *m, uint32_t node);
 
 /* The next epoch; what is wanted of a group since then is marked. */
 void change_finish(struct map *m, const struct map *before);

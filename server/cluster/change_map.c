@@ -98,10 +98,55 @@ uint32_t change_admit(struct map *m, uint32_t node, uint64_t incarnation)
     return placement_change(m, 0);
 }
 
-uint32_t change_remove(struct map *m, uint32_t node)
+uint32_t change_state(struct map *m, uint32_t node, enum map_state state)
 {
-    node_in(m, node)->state = MAP_LEAVING;
+    node_in(m, node)->state = (uint8_t)state;
     return placement_change(m, 0);
+}
+
+uint32_t change_remove(struct map *m, const uint32_t *nodes, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (node_in(m, nodes[i])->state == MAP_JOINING &&
+            !change_is_wanted(m, nodes[i])) {
+            change_forget(m, nodes[i]);
+        } else {
+            node_in(m, nodes[i])->state = MAP_LEAVING;
+        }
+    }
+    return placement_change(m, 0);
+}
+
+bool change_is_wanted(const struct map *m, uint32_t node)
+{
+    bool wanted = false;
+
+    for (uint32_t i = 0; i < m->groups_count; i++) {
+        wanted = wanted || map_replica_on_node(&m->groups[i], node) != 0;
+    }
+    return wanted;
+}
+
+void change_gone(struct map *m, uint32_t node, raft_id replica)
+{
+    node_in(m, node)->gone = replica;
+}
+
+void change_back(struct map *m, uint16_t group, const raft_id *voters, uint32_t count)
+{
+    struct map_group *g = &m->groups[map_group_find(m, group) - m->groups];
+    uint32_t leader = placement_preferred(g);
+
+    memset(g->replicas, 0, sizeof g->replicas);
+    g->replicas_count = (uint8_t)count;
+    for (uint32_t i = 0; i < count; i++) {
+        struct map_node *node = node_in(m, map_node_of_meta(m, voters[i]));
+        uint32_t at = node->id == leader ? 0 : i;
+
+        node->state = MAP_HERE;
+        g->replicas[i] = g->replicas[at];
+        g->replicas[at] = (struct map_replica){voters[i], node->id};
+    }
 }
 
 void change_forget(struct map *m, uint32_t node)
@@ -113,8 +158,9 @@ void change_forget(struct map *m, uint32_t node)
     m->nodes[m->nodes_count] = (struct map_node){0};
 }
 
-uint32_t change_copies(struct map *m, uint32_t copies, uint64_t down)
+uint32_t change_copies(struct map *m, uint32_t copies, uint32_t w, uint64_t down)
 {
+    m->w = w > copies / 2 + 1 ? w : 0;
     m->copies = copies;
     return placement_change(m, down);
 }

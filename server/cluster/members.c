@@ -4,34 +4,11 @@
 #include "raft/raft.h"
 #include "rpc/level.h"
 #include "server/apply/command.h"
-#include "server/cluster/peers_parts.h"
-#include "server/cluster/refound.h"
+#include "server/cluster/moves.h"
+#include "server/cluster/peers.h"
 #include "server/node_parts.h"
 
 /* ---- the decision ---- */
-
-bool members_list_has(const raft_id *ids, uint32_t count, raft_id id)
-{
-    bool has = false;
-
-    for (uint32_t i = 0; i < count; i++) {
-        has = has || ids[i] == id;
-    }
-    return has;
-}
-
-/* Puts an id into an ascending list. */
-static void list_add(raft_id *ids, uint32_t *count, raft_id id)
-{
-    uint32_t at = *count;
-
-    KV_ASSERT(*count < RAFT_REPLICAS_MAX);
-    for (; at > 0 && ids[at - 1] > id; at--) {
-        ids[at] = ids[at - 1];
-    }
-    ids[at] = id;
-    ++*count;
-}
 
 /* Takes an id out, if it is there. */
 static void list_drop(raft_id *ids, uint32_t *count, raft_id id)
@@ -48,9 +25,14 @@ static void list_drop(raft_id *ids, uint32_t *count, raft_id id)
     }
 }
 
-/* W stays what an operator made it, as far as these voters can have it. */
-static void w_next(struct raft_config *c)
+/* W stays what an operator made it, as far as these voters can have it; for another
+ * number of replicas the map says it. */
+static void w_next(const struct raft_config *now, const struct members_wish *wish,
+                   struct raft_config *c)
 {
+    if (c->voters_count != now->voters_count && c->voters_count == wish->voters_count) {
+        c->w = wish->w;
+    }
     if (c->w != 0 && c->w < c->voters_count / 2 + 1) {
         c->w = 0;
     }
@@ -69,13 +51,13 @@ static void learners_next(const struct raft_config *now,
     for (uint32_t i = 0; i < wish->voters_count; i++) {
         if (out->learners_count < room &&
             !members_list_has(now->voters, now->voters_count, wish->voters[i])) {
-            list_add(out->learners, &out->learners_count, wish->voters[i]);
+            members_list_add(out->learners, &out->learners_count, wish->voters[i]);
         }
     }
     for (uint32_t i = 0; i < wish->learners_count; i++) {
         if (out->learners_count < room &&
             !members_list_has(now->voters, now->voters_count, wish->learners[i])) {
-            list_add(out->learners, &out->learners_count, wish->learners[i]);
+            members_list_add(out->learners, &out->learners_count, wish->learners[i]);
         }
     }
 }
@@ -92,13 +74,13 @@ static void voters_next(const struct raft_config *now, const struct members_wish
         if (votes ||
             (members_list_has(wish->fit, wish->fit_count, wish->voters[i]) &&
              members_list_has(now->learners, now->learners_count, wish->voters[i]))) {
-            list_add(out->voters, &out->voters_count, wish->voters[i]);
+            members_list_add(out->voters, &out->voters_count, wish->voters[i]);
         }
     }
     for (uint32_t i = 0;
          i < now->voters_count && out->voters_count < wish->voters_count; i++) {
         if (!members_list_has(wish->voters, wish->voters_count, now->voters[i])) {
-            list_add(out->voters, &out->voters_count, now->voters[i]);
+            members_list_add(out->voters, &out->voters_count, now->voters[i]);
         }
     }
 }
@@ -113,7 +95,7 @@ static bool is_safe(const struct raft_config *now, const struct raft_config *nex
     for (uint32_t i = 0; i < next->voters_count; i++) {
         fit += members_list_has(wish->fit, wish->fit_count, next->voters[i]);
     }
-    return fit >= next->voters_count / 2 + 1 &&
+    return fit >= KV_MAX(next->w, next->voters_count / 2 + 1) &&
            (next->voters_count == wish->voters_count ||
             next->voters_count / 2 <= now->voters_count / 2 ||
             (next->voters_count - 1) / 2 > (now->voters_count - 1) / 2);
@@ -141,13 +123,13 @@ enum members_step members_next(const struct raft_config *now,
                    ? MEMBERS_DONE
                    : MEMBERS_WAIT;
     }
+    w_next(now, wish, out);
     if (!is_safe(now, out, wish)) {
         return MEMBERS_WAIT;
     }
     for (uint32_t i = 0; i < out->voters_count; i++) {
         list_drop(out->learners, &out->learners_count, out->voters[i]);
     }
-    w_next(out);
     return MEMBERS_CHANGE;
 }
 
@@ -189,44 +171,11 @@ void members_leading(struct node *n, group_id group)
     n->members->look[group / 64] |= (uint64_t)1 << (group % 64);
 }
 
-/* Of a node whose folder was lost in a rescue nobody waits for a replica. */
-static bool has_folder(const struct map *map, uint32_t node)
+static bool wish_here(const struct node *n, group_id group, struct members_wish *out)
 {
-    const struct map_node *m = map_node_find(map, node);
+    const struct raft_config *c = group_config(n->groups[group]);
 
-    return m == NULL || m->incarnation != REFOUND_NO_FOLDER;
-}
-
-/* The first five nodes vote in the group `meta`, the others learn. */
-static void wish_of_meta(const struct map *map, struct members_wish *out)
-{
-    for (uint32_t i = 0; i < map->nodes_count; i++) {
-        if (map->nodes[i].state != MAP_HERE || !has_folder(map, map->nodes[i].id)) {
-            continue;
-        }
-        if (out->voters_count < NODE_META_VOTERS_MAX) {
-            list_add(out->voters, &out->voters_count, map->nodes[i].meta);
-        } else {
-            list_add(out->learners, &out->learners_count, map->nodes[i].meta);
-        }
-    }
-}
-
-static bool wish_of(const struct node *n, group_id group, struct members_wish *out)
-{
-    const struct map_group *g = map_group_find(&n->map, (uint16_t)group);
-
-    *out = (struct members_wish){0};
-    if (group == NODE_META_GROUP) {
-        wish_of_meta(&n->map, out);
-        return true;
-    }
-    for (uint32_t i = 0; g != NULL && i < g->replicas_count; i++) {
-        if (has_folder(&n->map, g->replicas[i].node)) {
-            list_add(out->voters, &out->voters_count, g->replicas[i].replica);
-        }
-    }
-    return g != NULL;
+    return wish_of(&n->map, group, c->voters, c->voters_count, out);
 }
 
 /* Who holds what was committed at the last look, in the same term, can vote at once.
@@ -242,7 +191,7 @@ static bool look_at_peers(struct node *n, group_id group, struct members_wish *w
     commit = m->term[group] == status.term ? m->commit[group] : 0;
     knows = commit > 0 && status.applied >= commit;
     if (knows) {
-        list_add(wish->fit, &wish->fit_count, status.id);
+        members_list_add(wish->fit, &wish->fit_count, status.id);
     }
     for (uint32_t p = 0; knows && p < status.peers_count; p++) {
         const struct raft_peer_status *peer = &status.peers[p];
@@ -250,7 +199,7 @@ static bool look_at_peers(struct node *n, group_id group, struct members_wish *w
         if (KV_BUG(n->config, K83) ||
             (!peer->in_snapshot && !peer->amnesiac && peer->match >= commit &&
              peer->active_ms != 0 && n->now_ms - peer->active_ms < MEMBERS_LIVE_MS)) {
-            list_add(wish->fit, &wish->fit_count, peer->id);
+            members_list_add(wish->fit, &wish->fit_count, peer->id);
         }
     }
     if (m->term[group] != status.term) {
@@ -297,7 +246,7 @@ bool members_follow(const struct node *n, group_id group)
     struct raft_config next;
     struct members_wish wish;
 
-    return n->map.level < LEVEL_MEMBERS || !wish_of(n, group, &wish) ||
+    return n->map.level < LEVEL_MEMBERS || !wish_here(n, group, &wish) ||
            members_next(group_config(n->groups[group]), &wish, &next) == MEMBERS_DONE;
 }
 
@@ -336,21 +285,34 @@ static void propose(struct node *n, group_id group, const struct raft_config *ne
     }
 }
 
+/* Writes that need all voters wait for no disk that is gone. */
+static void gone_tell(struct node *n, group_id group)
+{
+    for (uint32_t i = 0; i < n->map.nodes_count; i++) {
+        if (n->map.nodes[i].gone != 0) {
+            group_on_peer_gone(n->groups[group], n->map.nodes[i].gone);
+        }
+    }
+}
+
 /* True when nothing is left to do. */
 static bool group_look(struct node *n, group_id group)
 {
     struct raft_config next;
     struct members_wish wish;
     enum members_step step;
+    bool is_turn;
 
-    if (!node_leads(n, group) || !wish_of(n, group, &wish)) {
+    if (!node_leads(n, group) || !wish_here(n, group, &wish)) {
         return true;
     }
-    if (!look_at_peers(n, group, &wish)) {
+    node_group_touch(n, group);
+    gone_tell(n, group);
+    is_turn = moves_look(n, group, &wish);
+    if (!look_at_peers(n, group, &wish) || !is_turn) {
         return false;
     }
     step = members_next(group_config(n->groups[group]), &wish, &next);
-    node_group_touch(n, group);
     if (step == MEMBERS_WAIT || !map_is_named(n, group)) {
         return false;
     }
@@ -367,6 +329,11 @@ static bool group_look(struct node *n, group_id group)
 bool members_have_followed(const struct node *n, group_id group)
 {
     return n->members->followed[group] == n->map.epoch;
+}
+
+void members_heard(struct node *n, group_id group, uint64_t epoch)
+{
+    n->members->followed[group] = KV_MAX(n->members->followed[group], epoch);
 }
 
 void members_tick(struct node *n)
@@ -397,44 +364,4 @@ uint64_t members_deadline_ms(const struct node *n)
                    node_bits_next(m->look, &cursor, &group)
                ? m->look_ms
                : UINT64_MAX;
-}
-
-/* ---- frames ---- */
-
-void members_frame(struct node *n, struct peer *p)
-{
-    struct peer_head head = peers_head(n, p->node, PEER_FOLLOWS);
-    uint32_t *groups;
-    uint32_t count = 0;
-    size_t mark;
-
-    groups = n->map.level < LEVEL_NODES
-                 ? NULL
-                 : arena_alloc(&n->peers->arena_out, n->groups_end * sizeof *groups);
-    for (group_id id = 0; groups != NULL && id < n->groups_end; id++) {
-        if (node_leads(n, id) && members_have_followed(n, id)) {
-            groups[count++] = id;
-        }
-    }
-    if (count > 0) {
-        mark = peer_frame_begin(&p->out, &head);
-        peer_follows_encode(&p->out, n->map.epoch, groups, count);
-        n->peers->stats.frames_out += peer_frame_end(&p->out, mark) == 0;
-    }
-    arena_reset(&n->peers->arena_out);
-}
-
-int members_take(struct node *n, struct kv_bytes body)
-{
-    uint64_t *followed = n->members->followed;
-    uint64_t epoch;
-    uint32_t *groups;
-    uint32_t count;
-    int rc = peer_follows_decode(&n->peers->decoder, body, &n->peers->arena, &epoch,
-                                 &groups, &count);
-
-    for (uint32_t i = 0; rc == 0 && i < count; i++) {
-        followed[groups[i]] = KV_MAX(followed[groups[i]], epoch);
-    }
-    return rc;
 }

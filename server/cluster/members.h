@@ -19,6 +19,7 @@
 #ifndef KV_SERVER_CLUSTER_MEMBERS_H
 #define KV_SERVER_CLUSTER_MEMBERS_H
 
+#include "server/cluster/wish.h"
 #include "server/node.h"
 
 enum {
@@ -28,23 +29,11 @@ enum {
 
 /* ---- the decision ---- */
 
-/* What the map wants of a group. */
-struct members_wish {
-    uint32_t voters_count;
-    uint32_t learners_count;
-    raft_id voters[RAFT_REPLICAS_MAX];   /* Ascending. */
-    raft_id learners[RAFT_REPLICAS_MAX]; /* Ascending; disjoint from voters. */
-    uint32_t fit_count;
-    raft_id fit[RAFT_REPLICAS_MAX]; /* Who holds what the leader has committed. */
-};
-
 enum members_step {
     MEMBERS_DONE,   /* The group is as the map wants it. */
     MEMBERS_WAIT,   /* For a change under way, or a replica to catch up. */
     MEMBERS_CHANGE, /* Propose *out. */
 };
-
-bool members_list_has(const raft_id *ids, uint32_t count, raft_id id);
 
 enum members_step members_next(const struct raft_config *now,
                                const struct members_wish *wish,
@@ -67,10 +56,8 @@ void members_leading(struct node *n, group_id group);
 void members_tick(struct node *n);
 /* Is the group as the newest map that this node knows wants it? */
 bool members_have_followed(const struct node *n, group_id group);
-/* Appends which groups led here are so; and what another node says of its own. */
-struct peer;
-void members_frame(struct node *n, struct peer *p);
-KV_MUST_CHECK int members_take(struct node *n, struct kv_bytes body);
+/* Its leader says that it is as the map of this epoch wants it. */
+void members_heard(struct node *n, group_id group, uint64_t epoch);
 uint64_t members_deadline_ms(const struct node *n);
 
 #endif

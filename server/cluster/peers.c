@@ -5,7 +5,7 @@
 #include "raft/base/err.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/forming.h"
-#include "server/cluster/members.h"
+#include "server/cluster/news.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers_parts.h"
 #include "server/request/router.h"
@@ -21,6 +21,7 @@ static void peer_init(const struct node *n, struct peer *p, uint32_t node)
 {
     *p = (struct peer){.node = node,
                        .dials = node != 0 && n->config.id > node,
+                       .heard_ms = n->now_ms,
                        .backoff_ms = PEERS_BACKOFF_MS_MIN};
     buf_init(&p->msgs, KV_PEER_BODY_BYTES_MAX);
     buf_init(&p->out, PEERS_OUT_BYTES_MAX);
@@ -153,6 +154,11 @@ void peers_tell_down(struct node *n, struct peer *p)
 
 /* ---- time ---- */
 
+static uint64_t heard_ms(const struct peer *p)
+{
+    return p->up_since_ms != 0 ? p->link->heard_ms : p->heard_ms;
+}
+
 /* A node that was removed while it was down is in nobody's map any more, so that nobody
  * dials it. It has to ask those with higher ids, who tell it. */
 static void alone_look(struct node *n)
@@ -191,6 +197,9 @@ void peers_tick(struct node *n)
     }
     if (n->now_ms >= ps->look_ms) {
         ps->look_ms = n->now_ms + PEERS_LOOK_MS;
+        for (i = 0; i < ps->count; i++) {
+            ps->peers[i].heard_ms = heard_ms(&ps->peers[i]);
+        }
         links_look(n);
         alone_look(n);
     }
@@ -260,7 +269,7 @@ static void peer_flush(struct node *n, struct peer *p)
     }
     if (p->state_due) {
         agree_frame(n, p);
-        members_frame(n, p);
+        news_frame(n, p);
     }
     if (p->out.len == 0) {
         return;
@@ -343,6 +352,13 @@ raft_id peers_first_replica(const struct node *n, group_id group)
         }
     }
     return 0;
+}
+
+uint64_t peers_silent_ms(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peer_get(n, node);
+
+    return p == NULL ? 0 : n->now_ms - KV_MAX(heard_ms(p), n->start_ms);
 }
 
 uint64_t peers_up_since_ms(const struct node *n, uint32_t node)

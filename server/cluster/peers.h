@@ -104,6 +104,9 @@ bool peers_is_responsive(const struct node *n, uint32_t node);
  * same node for all groups if it can be, so that the questions share a frame. Returns
  * that node's replica, 0: no node answers. */
 raft_id peers_first_replica(const struct node *n, group_id group);
+/* For how long nothing has come from it, since this process knows it; 0 for this
+ * node. */
+uint64_t peers_silent_ms(const struct node *n, uint32_t node);
 /* Since when, 0 when it is down. */
 uint64_t peers_up_since_ms(const struct node *n, uint32_t node);
 /* It has exchanged HELLO with us since our start. */

@@ -3,7 +3,7 @@
 #include "raft/base/err.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/balance.h"
-#include "server/cluster/members.h"
+#include "server/cluster/news.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers_parts.h"
 
@@ -187,8 +187,8 @@ static int frame_take(struct node *n, struct peer *p, const struct peer_frame *f
         return quorum_answer_take(n, p, f->body);
     case PEER_HASHES:
         return agree_take(n, p, f->body);
-    case PEER_FOLLOWS:
-        return members_take(n, f->body);
+    case PEER_NEWS:
+        return news_take(n, p->node, f->body);
     case PEER_HELLO:
     case PEER_MAP:
     case PEER_KINDS_END:

@@ -101,6 +101,7 @@ struct peer {
     uint32_t backoff_ms;
     uint64_t lost_ms; /* When its link was lost; 0 since then nothing is to be told. */
     uint64_t up_since_ms; /* 0: down. */
+    uint64_t heard_ms;    /* Over a link that was up, at the last look. */
     bool was_met;
     bool is_gone;      /* It leaves this table. */
     bool is_confirmed; /* It has stored our incarnation. */

@@ -190,7 +190,7 @@ static void placement_begin(struct placement *p, struct map *m)
     *p = (struct placement){.map = m};
     for (uint32_t i = 0; i < m->nodes_count; i++) {
         p->ids[i] = m->nodes[i].id;
-        p->away |= (uint64_t)(m->nodes[i].state != MAP_HERE) << i;
+        p->away |= (uint64_t)!map_node_holds(&m->nodes[i]) << i;
     }
     placement_number_zones(p);
 }

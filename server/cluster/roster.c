@@ -4,6 +4,7 @@
 #include "raft/base/err.h"
 #include "server/apply/command.h"
 #include "server/cluster/change.h"
+#include "server/cluster/heal.h"
 #include "server/cluster/members.h"
 #include "server/cluster/peers.h"
 #include "server/node_parts.h"
@@ -28,10 +29,10 @@ void roster_free(struct roster *r)
     kv_mem_free(r);
 }
 
-/* Is there a node that is to come or to go, and this one to see to it? */
+/* Is there a node that may come or go, and this one to see to it? */
 static bool is_waiting(const struct node *n)
 {
-    bool waiting = false;
+    bool waiting = n->map_known && n->map.heal_ms != 0;
 
     for (uint32_t i = 0; n->map_known && i < n->map.nodes_count; i++) {
         waiting = waiting || n->map.nodes[i].state != MAP_HERE;
@@ -53,6 +54,9 @@ static bool all_have_followed(const struct node *n)
 /* Changes *m for the first node that has come or may go. False: there is none. */
 static bool next_make(const struct node *n, struct map *m)
 {
+    bool is_healing = false;
+    uint32_t missed;
+
     for (uint32_t i = 0; i < n->map.nodes_count; i++) {
         const struct map_node *node = &n->map.nodes[i];
         const struct peer_hello *hello =
@@ -70,8 +74,17 @@ static bool next_make(const struct node *n, struct map *m)
             change_forget(m, node->id);
             return true;
         }
+        if (node->state == MAP_AWAY && heal_is_back(n, node->id)) {
+            (void)change_state(m, node->id, MAP_HERE);
+            return true;
+        }
+        is_healing = is_healing || (node->state == MAP_AWAY && !all_have_followed(n));
     }
-    return false;
+    missed = is_healing ? 0 : heal_next(n); /* One at a time. */
+    if (missed != 0) {
+        (void)change_state(m, missed, MAP_AWAY);
+    }
+    return missed != 0;
 }
 
 static void next_propose(struct node *n, const struct map *m)

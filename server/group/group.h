@@ -116,6 +116,9 @@ void group_on_job(struct group *g, struct disk_job *job);
 void group_on_warm(struct group *g);
 /* A hint that a peer's process died. */
 void group_on_peer_down(struct group *g, uint32_t node);
+/* An operator vouches that nothing runs as this replica any more
+ * (RAFT_EV_PEER_GONE). */
+void group_on_peer_gone(struct group *g, raft_id replica);
 /* A damaged entry or row was found, or a damaged entry came from a peer. */
 void group_on_damage(struct group *g, const struct store_damage *damage);
 void group_on_fetched(struct group *g, raft_index index, struct kv_bytes record);

@@ -89,11 +89,7 @@ struct command group_command_of(const struct group *g, const struct request *req
     case RPC_KV_DELRANGE:
         delrange_command(g, q, &c);
         return c;
-    case RPC_CLUSTER_UPGRADE:
-    case RPC_CLUSTER_REPLACE:
-    case RPC_CLUSTER_ADD:
-    case RPC_CLUSTER_REMOVE:
-    case RPC_CLUSTER_SET_REPLICAS:
+    case RPC_CHANGES:
         c.kind = COMMAND_MAP_SET;
         c.epoch_replaced = req->change->epoch_replaced;
         c.epoch = req->change->told.epoch;

@@ -29,6 +29,15 @@ int group_propose_config(struct group *g, const struct raft_config *config)
     return group_feed(g, &ev);
 }
 
+void group_on_peer_gone(struct group *g, raft_id replica)
+{
+    struct raft_event ev = {.kind = RAFT_EV_PEER_GONE, .u.peer = replica};
+
+    if (group_leads(g)) {
+        (void)group_feed(g, &ev);
+    }
+}
+
 /* ---- cluster.set_w ---- */
 
 void group_config_submit(struct group *g, struct request *req)

@@ -6,6 +6,9 @@
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/members.h"
+#include "server/cluster/moves.h"
+#include "server/cluster/news.h"
+#include "server/cluster/peers.h"
 #include "server/node_parts.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
@@ -146,8 +149,10 @@ void node_group_status(const struct node *n, group_id id, struct rpc_group_statu
 static void request_status(struct node *n, struct request *req)
 {
     struct rpc_at at = node_at(n);
-    struct rpc_cluster cluster = {n->map.level, cluster_map_level_max(n),
-                                  agree_disputed(n), members_moving(n)};
+    struct rpc_cluster cluster = {.level = n->map.level,
+                                  .level_max = cluster_map_level_max(n),
+                                  .differing = agree_disputed(n),
+                                  .moving = members_moving(n)};
     struct rpc_group_status *groups;
     uint32_t count = 0, i;
     struct buf b;
@@ -160,8 +165,41 @@ static void request_status(struct node *n, struct request *req)
     for (i = 0; i < n->map.groups_count; i++) {
         node_group_status(n, n->map.groups[i].id, &groups[count++]);
     }
+    for (i = 0; i < n->map.nodes_count; i++) {
+        uint64_t ms = peers_silent_ms(n, n->map.nodes[i].id);
+
+        if (ms >= NEWS_FRESH_MS) {
+            cluster.silent[cluster.silent_count] = n->map.nodes[i].id;
+            cluster.silent_s[cluster.silent_count++] = (uint32_t)(ms / 1000);
+        }
+    }
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
     rpc_reply_status(&b, 0, &at, &n->map, &cluster, groups, count);
+    node_reply_encoded(req, &b);
+    buf_close(&b);
+}
+
+static void request_moves(struct node *n, struct request *req)
+{
+    struct rpc_at at = node_at(n);
+    struct rpc_move *moves =
+        arena_alloc(&req->arena, (n->map.groups_count + 1) * sizeof *moves);
+    bool ok = moves != NULL;
+    uint32_t count = 0;
+    group_id group = 0;
+    struct move move;
+    struct buf b;
+
+    while (ok && moves_next(n, &group, &move)) {
+        moves[count] = move.told;
+        ok = arena_copy(&req->arena, move.told.why, &moves[count++].why) == 0;
+    }
+    if (!ok) {
+        reply_error(req, KV_EBUSY, "no memory for the reply");
+        return;
+    }
+    buf_init(&b, KV_RESPONSE_BYTES_MAX);
+    rpc_reply_moves(&b, 0, &at, moves, count);
     node_reply_encoded(req, &b);
     buf_close(&b);
 }
@@ -195,6 +233,9 @@ void node_answer(struct node *n, struct request *req)
         return;
     case RPC_CLUSTER_STATUS:
         request_status(n, req);
+        return;
+    case RPC_CLUSTER_MOVES:
+        request_moves(n, req);
         return;
     case RPC_CLUSTER_MAP:
         request_map(n, req);

@@ -140,11 +140,7 @@ static void encode_result(struct buf *b, struct request *req,
         encode_delrange(b, msgid, r);
         return;
     case RPC_CLUSTER_SET_W:
-    case RPC_CLUSTER_UPGRADE:
-    case RPC_CLUSTER_REPLACE:
-    case RPC_CLUSTER_ADD:
-    case RPC_CLUSTER_REMOVE:
-    case RPC_CLUSTER_SET_REPLICAS:
+    case RPC_CHANGES:
         encode_cluster(b, req, r);
         return;
     case RPC_KV_COUNT:
@@ -170,6 +166,7 @@ static void encode_result(struct buf *b, struct request *req,
     case RPC_HELLO: /* What a node answers by itself goes through reply_tail(). */
     case RPC_CLUSTER_STATUS:
     case RPC_CLUSTER_MAP:
+    case RPC_CLUSTER_MOVES:
     case RPC_KV_WATCH:
     case RPC_KV_UNWATCH:
     case RPC_SESSION_OPEN:

@@ -1,4 +1,5 @@
 /* server/request/router.c - finds the leader for a request, or lets it wait for one. */
+#include "server/cluster/change.h"
 #include "server/request/router.h"
 
 #include <stdio.h>
@@ -166,6 +167,8 @@ static void answer_late(struct node *n, struct request *req, uint32_t list)
     } else if (list == ROUTER_NO_GROUP) {
         reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
                     n->waiting_for);
+    } else if (rpc_method_changes_map(req->rpc.method) && change_is_hopeless(n, req)) {
+        return;
     } else if (leaders_find(n, list) == 0) {
         reply_error(
             req, KV_ENOLEADER,

@@ -582,7 +582,7 @@ static void replicas_that_were_given_away_are_no_copies(void **state)
     keys_put(net, 1, "old");
     net_run_ms(net, 120000); /* Until there is a checkpoint. */
     rpc_request_init(&q, RPC_CLUSTER_SET_REPLICAS, 0);
-    q.w = 1;
+    q.count = 1;
     assert_int_equal(net_call_once(net, 1, &q, &a), 0);
     assert_true(net_run_until(net, has_one_replica, NULL, 30000));
     net_run_ms(net, 3000); /* They are deleted on disk, too. */

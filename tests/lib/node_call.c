@@ -95,6 +95,8 @@ int net_call(struct net *net, struct net_client *c, struct rpc_request *q,
 
 static void answer_fill(struct net_answer *a, const struct rpc_reply *r)
 {
+    struct kv_bytes text = r->error != 0 ? r->error_text : r->told;
+
     KV_ASSERT(r->value.len < sizeof a->value);
     a->error = r->error;
     a->found = r->found;
@@ -102,8 +104,8 @@ static void answer_fill(struct net_answer *a, const struct rpc_reply *r)
     a->at = r->at;
     a->ats_count = r->ats.count;
     a->token_len = r->token.len;
-    (void)snprintf(a->text, sizeof a->text, "%.*s", (int)r->error_text.len,
-                   (const char *)r->error_text.data);
+    (void)snprintf(a->text, sizeof a->text, "%.*s", (int)text.len,
+                   (const char *)text.data);
     (void)snprintf(a->value, sizeof a->value, "%.*s", (int)r->value.len,
                    (const char *)r->value.data);
     if (r->token.len > 0) {
@@ -151,7 +153,8 @@ void net_request_of(struct rpc_request *q, enum rpc_method method)
     q->session = 7;
     q->permits = 3;
     q->group = 1;
-    q->w = 1;
+    q->w = method == RPC_CLUSTER_SET_REPLICAS ? 0 : 1;
+    q->count = method == RPC_CLUSTER_SET_REPLICAS;
     if (rpc_method_kind(method) == RPC_KIND_LOCK) {
         q->key =
             kv_bytes_str(rpc_method_name(method)); /* Each has a lock of its own. */
@@ -171,7 +174,7 @@ int net_error_of(enum rpc_method method)
     return rpc_method_lock(method) == RPC_LOCK_KEEPALIVE
                ? KV_EFENCED /* Nobody holds it. */
            : method == RPC_CLUSTER_REPLACE || method == RPC_CLUSTER_ADD ||
-                   method == RPC_CLUSTER_REMOVE
+                   method == RPC_CLUSTER_REPLACE_WITH || method == RPC_CLUSTER_REMOVE
                ? KV_EBADREQUEST /* There is no node 0. */
                : 0;
 }

@@ -124,6 +124,9 @@ static inline void param_sizes(enum method_param param, struct field out[FORMS_M
     case P_TOKEN:
         out[0] = ANY_INT("token");
         return;
+    case P_COUNT:
+        out[0] = NUMBER("number", 0, UINT32_MAX);
+        return;
     case P_NODE:
         out[0] = NUMBER("node", 0, UINT32_MAX);
         return;
@@ -192,6 +195,12 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return FLAG("leaders");
     case RPC_OPT_ttl:
         return FLAG("ttl");
+    case RPC_OPT_disk_is_gone:
+        return FLAG("disk_is_gone");
+    case RPC_OPT_reader:
+        return FLAG("reader");
+    case RPC_OPT_others:
+        return BYTES("others", 1, KV_OTHERS_BYTES_MAX);
     case RPC_OPT_dry_run:
         return FLAG("dry_run");
     case RPC_OPTIONS_COUNT:

@@ -319,24 +319,36 @@ struct body {
     uint8_t bytes[KV_RESPONSE_BYTES_MAX + 1];
 };
 
-static int follows_of(struct body *b, uint32_t more)
+static int news_of(struct body *b, uint32_t more)
 {
     struct buf *out = &b->f->b;
-    uint64_t epoch;
-    uint32_t *groups;
-    uint32_t count;
+    struct peer_news news;
     int rc;
 
-    pack_array(out, 2);
+    pack_array(out, 4);
     pack_uint(out, UINT64_MAX);
-    pack_array(out, KV_GROUPS_MAX + more);
-    for (uint32_t i = 0; i < KV_GROUPS_MAX + more; i++) {
-        pack_uint(out, KV_GROUPS_MAX - 1);
+    pack_uint(out, UINT32_MAX);
+    pack_bool(out, true);
+    pack_array(out, KV_GROUPS_MAX);
+    for (uint32_t i = 0; i < KV_GROUPS_MAX; i++) {
+        uint32_t voters = RAFT_REPLICAS_MAX + (i + 1 == KV_GROUPS_MAX ? more : 0);
+
+        pack_array(out, 8);
+        pack_uint(out, i);
+        pack_uint(out, UINT32_MAX);
+        pack_uint(out, RAFT_REPLICAS_MAX);
+        pack_uint(out, UINT64_MAX);
+        pack_uint(out, UINT64_MAX - i);
+        pack_uint(out, UINT32_MAX - 1);
+        pack_uint(out, UINT32_MAX - 2);
+        pack_array(out, voters);
+        for (uint32_t k = 0; k < voters; k++) {
+            pack_uint(out, UINT32_MAX - k);
+        }
     }
-    rc = peer_follows_decode(&b->f->decoder, buf_bytes(out), &b->f->arena, &epoch,
-                             &groups, &count);
+    rc = peer_news_decode(&b->f->decoder, buf_bytes(out), &b->f->arena, &news);
     if (rc == 0) {
-        peer_follows_encode(&b->again, epoch, groups, count);
+        peer_news_encode(&b->again, &news);
     }
     return rc;
 }
@@ -447,8 +459,8 @@ static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
             peer_hashes_encode(&b->again, hashes, count);
         }
         return rc;
-    case PEER_FOLLOWS:
-        return follows_of(b, more);
+    case PEER_NEWS:
+        return news_of(b, more);
     case PEER_MAP:
         peer_map_encode(out, map);
         rc = peer_map_decode(d, buf_bytes(out), &map);
@@ -645,8 +657,7 @@ static int decode_as(struct fixture *f, enum peer_kind kind)
     struct peer_state *states;
     struct peer_hash *hashes;
     struct kv_bytes map;
-    uint64_t epoch;
-    uint32_t *groups;
+    struct peer_news news;
     uint32_t count;
 
     switch (kind) {
@@ -668,8 +679,8 @@ static int decode_as(struct fixture *f, enum peer_kind kind)
         return peer_quorum_answer_decode(d, body, &answer);
     case PEER_HASHES:
         return peer_hashes_decode(d, body, &f->arena, &hashes, &count);
-    case PEER_FOLLOWS:
-        return peer_follows_decode(d, body, &f->arena, &epoch, &groups, &count);
+    case PEER_NEWS:
+        return peer_news_decode(d, body, &f->arena, &news);
     case PEER_MAP:
         return peer_map_decode(d, body, &map);
     case PEER_RAFT: /* test_peer_raft.c */

@@ -162,6 +162,8 @@ static void status_lists_nodes_and_groups(void **state)
                 "[1, 8, nil, {" AT ", \"node\"=>1, \"cluster\"=>\"0000000000000001\", "
                 "\"epoch\"=>6, \"level\"=>1, \"level_max\"=>2, "
                 "\"differing\"=>0, \"moving\"=>0, \"joining\"=>[], \"leaving\"=>[], "
+                "\"away\"=>[], \"readers\"=>[], \"silent\"=>[], \"silent_s\"=>[], "
+                "\"heal_ms\"=>0, "
                 "\"nodes\"=>[{\"id\"=>1, \"host\"=>\"h\", "
                 "\"client\"=>7410, \"peer\"=>7411, \"http\"=>7412, \"zone\"=>\"z\"}], "
                 "\"groups\"=>[{\"id\"=>1, \"leader\"=>2, \"term\"=>3, \"commit\"=>4, "

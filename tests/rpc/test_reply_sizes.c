@@ -23,6 +23,9 @@ struct said {
     struct rpc_group_status groups[KV_GROUPS_MAX];
     uint32_t leaders[KV_GROUPS_MAX];
     struct rpc_txn_result results[KV_TXN_OPS_MAX];
+    struct rpc_move moves[KV_GROUPS_MAX];
+    struct rpc_cluster cluster; /* Who is silent. */
+    uint32_t moves_count;
     uint32_t ats_count, items_count, holders_count, groups_count, results_count;
 };
 
@@ -91,7 +94,13 @@ static void greatest_lists(struct fixture *f, struct said *s)
             (struct rpc_group_status){UINT32_MAX, UINT32_MAX, UINT64_MAX, UINT64_MAX,
                                       UINT64_MAX, UINT32_MAX, VOTERS,     {0}};
         memset(s->groups[i].voters, 0xff, sizeof s->groups[i].voters);
+        memset(&s->moves[i], 0xff, sizeof s->moves[i]);
+        s->moves[i].state = s->moves[i].why = kv_bytes(f->fill, KV_ERROR_TEXT_MAX);
+        s->moves[i].from_count = s->moves[i].to_count = KV_REPLICAS_MAX;
     }
+    s->moves_count = KV_GROUPS_MAX;
+    memset(&s->cluster, 0xff, sizeof s->cluster);
+    s->cluster.silent_count = KV_NODES_MAX;
     s->holders_count = KV_LOCK_PERMITS_MAX;
     for (uint32_t i = 0; i < KV_LOCK_PERMITS_MAX; i++) {
         s->holders[i] = (struct rpc_lock_holder){
@@ -151,6 +160,8 @@ static void greatest(struct fixture *f, struct said *s)
         .level_max = UINT32_MAX,
         .differing = UINT32_MAX,
         .moving = UINT32_MAX,
+        .bytes = UINT64_MAX,
+        .told = kv_bytes(f->fill, KV_ERROR_TEXT_MAX),
         .w = UINT32_MAX,
         .replicas = UINT32_MAX,
         .token = token,
@@ -205,6 +216,8 @@ static void numbered(struct said *s)
         .level_max = 17,
         .differing = 18,
         .moving = 19,
+        .bytes = 21,
+        .told = kv_bytes_str("so"),
         .w = 3,
         .replicas = 1,
         .token = kv_bytes_str("t"),
@@ -234,6 +247,11 @@ static void numbered(struct said *s)
     s->groups_count = 1;
     s->groups[0] = (struct rpc_group_status){1, 2, 3, 4, 5, 6, 2, {7, 8}};
     s->leaders[0] = 2;
+    s->moves_count = 1;
+    s->moves[0] = (struct rpc_move){
+        1, 2, 3, 4, 5, kv_bytes_str("s"), kv_bytes_str("y"), 1, 2, {6}, {7, 8}};
+    s->cluster =
+        (struct rpc_cluster){.silent_count = 1, .silent = {22}, .silent_s = {23}};
     s->results_count = RPC_TXN_VERBS_COUNT;
     for (uint32_t i = 0; i < RPC_TXN_VERBS_COUNT; i++) {
         s->results[i] = (struct rpc_txn_result){
@@ -304,13 +322,18 @@ static void encode_node(struct buf *b, enum rpc_method method, const struct fixt
                                     .time_ms = r->time_ms,
                                     .clock_ms = r->time_ms / 2};
     const struct rpc_session session = {r->session, r->ttl_ms, r->time_ms};
-    const struct rpc_cluster levels = {r->cluster_level, r->level_max, r->differing,
-                                       r->moving};
+    struct rpc_cluster levels = s->cluster;
 
+    levels.level = r->cluster_level;
+    levels.level_max = r->level_max;
+    levels.differing = r->differing;
+    levels.moving = r->moving;
     if (method == RPC_HELLO) {
         rpc_reply_hello(b, 1, &r->at, &hello);
     } else if (method == RPC_CLUSTER_STATUS) {
         rpc_reply_status(b, 1, &r->at, &f->map, &levels, s->groups, s->groups_count);
+    } else if (method == RPC_CLUSTER_MOVES) {
+        rpc_reply_moves(b, 1, &r->at, s->moves, s->moves_count);
     } else if (method == RPC_CLUSTER_MAP) {
         rpc_reply_map(b, 1, &r->at, &f->map, s->leaders);
     } else {
@@ -324,7 +347,8 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
     const struct rpc_reply *r = &s->r;
     const struct rpc_item item = {.value = r->value, .rev = r->rev};
     const struct rpc_cas_result cas = {r->swapped, r->rev, r->has_value, r->value};
-    const struct rpc_change change = {r->epoch, r->cluster_level, r->replicas};
+    const struct rpc_change change = {r->epoch, r->cluster_level, r->replicas, r->bytes,
+                                      r->told};
     struct rpc_at at = r->at;
 
     buf_reset(b);
@@ -376,16 +400,13 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
     case RPC_CLUSTER_SET_W:
         rpc_reply_set_w(b, 1, &r->at, r->w);
         return;
-    case RPC_CLUSTER_UPGRADE:
-    case RPC_CLUSTER_REPLACE:
-    case RPC_CLUSTER_ADD:
-    case RPC_CLUSTER_REMOVE:
-    case RPC_CLUSTER_SET_REPLICAS:
+    case RPC_CHANGES:
         rpc_reply_change(b, 1, &r->at, &change);
         return;
     case RPC_HELLO:
     case RPC_CLUSTER_STATUS:
     case RPC_CLUSTER_MAP:
+    case RPC_CLUSTER_MOVES:
     case RPC_SESSION_OPEN:
     case RPC_SESSION_KEEPALIVE:
         encode_node(b, method, f, s);
@@ -433,6 +454,15 @@ static void lists_read(struct said *s, const struct said *sent)
     }
     for (uint32_t i = 0; i < s->groups_count; i++) {
         rpc_reply_group_get(r, i, &s->groups[i]);
+    }
+    s->moves_count = r->moves.count;
+    for (uint32_t i = 0; i < s->moves_count; i++) {
+        rpc_reply_move_get(r, i, &s->moves[i]);
+    }
+    s->cluster.silent_count = r->silent.count;
+    for (uint32_t i = 0; i < r->silent.count; i++) {
+        s->cluster.silent[i] = rpc_reply_node_get(&r->silent, i);
+        s->cluster.silent_s[i] = rpc_reply_node_get(&r->silent_s, i);
     }
     for (uint32_t i = 0; i < r->leaders.count; i++) {
         s->leaders[i] = rpc_reply_node_get(&r->leaders, i);
@@ -512,8 +542,9 @@ static void map_sample(struct map *m)
     m->epoch = 14;
     m->level = LEVEL_MEMBERS;
     m->next = 5;
+    m->heal_ms = 20;
     m->nodes_count = m->groups_count = 1;
-    m->nodes[0] = (struct map_node){1, 2, 3, 4, "h", "z", 5, 6, 0};
+    m->nodes[0] = (struct map_node){1, 2, 3, 4, "h", "z", 5, 6, 0, true, 0};
     m->groups[0] =
         (struct map_group){.id = 1, .w = 2, .replicas_count = 1, .founders_count = 1};
     m->groups[0].replicas[0] = (struct map_replica){3, 4};

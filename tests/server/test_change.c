@@ -355,7 +355,8 @@ static void a_disk_that_each_write_needs_is_kept(void **state)
     (void)state;
     assert_int_equal(set_w(net, 2, 3), 0);
     lose_disk(net, node);
-    refused(net, RPC_CLUSTER_REPLACE, node, "groups 2 need all replicas for a write");
+    refused(net, RPC_CLUSTER_REPLACE, node,
+            "W is 3 of 3 in group 2, so writes wait for the old disk of node 3");
     assert_int_equal(net->nodes[1].node->map.epoch, 1);
     net_free(net);
 }
@@ -410,7 +411,7 @@ static void a_group_without_a_majority_is_noticed_from_afar(void **state)
                      KV_EBADREQUEST);
     (void)snprintf(id, sizeof id, " %u ", g->id);
     assert_non_null(strstr(a.text, id));
-    assert_non_null(strstr(a.text, "have no majority without node"));
+    assert_non_null(strstr(a.text, " 1 of 3 voters. Start "));
     net_free(net);
 }
 
@@ -479,8 +480,10 @@ static void the_level_follows_the_oldest_node(void **state)
     (void)state;
     assert_int_equal(net->nodes[1].node->map.level, LEVEL_FIRST);
     assert_int_equal(cluster_map_level_max(net->nodes[1].node), LEVEL_FIRST);
-    refused(net, RPC_CLUSTER_UPGRADE, 0,
-            "node 2 runs a kvd that knows no level above 1");
+    refused(
+        net, RPC_CLUSTER_UPGRADE, 0,
+        "node 2 runs 0.1.0 (level 1). Restart it with the new kvd, then again; if it "
+        "is dead: --without 2");
     refused(net, RPC_CLUSTER_REPLACE, 3, "kvctl cluster upgrade");
     restart(net, 2, LEVEL_NEWEST);
     assert_int_equal(change(net, 3, RPC_CLUSTER_UPGRADE, 0, &a), 0);

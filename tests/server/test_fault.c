@@ -274,7 +274,7 @@ static void disks_may_fail_at_any_call(void **state)
             disk_fail(m, (enum disk_fault)fault, 1 + round / 3 % 5);
             for (int method = RPC_UNKNOWN + 1; method < RPC_METHODS_COUNT; method++) {
                 net_request_of(&q, (enum rpc_method)method);
-                q.w = 0;
+                q.w = q.count = 0;
                 if (method % 8 == (int)(round % 8)) {
                     (void)net_call_once(net, id, &q, &a);
                 }

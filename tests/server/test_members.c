@@ -42,7 +42,7 @@ static void add(raft_id *ids, uint32_t *count, raft_id id)
     ids[at] = id;
 }
 
-static struct members_wish wish_of(const struct story *s, uint32_t fit)
+static struct members_wish wish_in(const struct story *s, uint32_t fit)
 {
     struct members_wish w = {0};
 
@@ -112,7 +112,7 @@ static void walk(struct story *s, const struct raft_config *now)
     assert_true(s->seen_count < SEEN_MAX);
     s->seen[s->seen_count++] = *now;
     for (uint32_t fit = 0; fit < 1u << s->nodes; fit++) {
-        struct members_wish wish = wish_of(s, fit);
+        struct members_wish wish = wish_in(s, fit);
         struct raft_config next;
         enum members_step step;
 
@@ -165,7 +165,7 @@ static void each_way_ends_where_the_map_wants_it(void **state)
 static void a_full_group_has_room_for_a_new_disk(void **state)
 {
     struct story s = {.nodes = RAFT_REPLICAS_MAX, .voters = 5, .replaced = 1 << 2};
-    struct members_wish wish = wish_of(&s, s.replaced);
+    struct members_wish wish = wish_in(&s, s.replaced);
     struct raft_config now = founding(&s), next;
     enum members_step step = MEMBERS_CHANGE;
 
@@ -239,7 +239,7 @@ static void groups_grow_and_shrink_safely(void **state)
 static void waits_while_a_change_is_under_way(void **state)
 {
     struct story s = {.nodes = 3, .voters = 3, .replaced = 1};
-    struct members_wish wish = wish_of(&s, 1);
+    struct members_wish wish = wish_in(&s, 1);
     struct raft_config now = founding(&s), next;
 
     (void)state;

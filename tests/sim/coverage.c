@@ -26,6 +26,10 @@ static const struct exception {
     {"count", "watch_unclear", "what is told was seen being applied before"},
     {"reply", "DENIED", "comes with roles"},
     {"method", "cluster.set_w", "the operator proposes configurations himself"},
+    {"method", "cluster.replace_with", "addresses stay; server/test_moved.c"},
+    {"event", "peer_gone", "nobody vouches for a disk; server/test_moves.c"},
+    {"method", "cluster.set_heal", "server/test_heal.c"},
+    {"method", "cluster.cancel", "server/test_moves.c"},
     {"count", "refused_directory", "an empty folder waits until it is let in"},
 };
 
@@ -88,6 +92,7 @@ static const char *event_name(uint32_t event)
         [RAFT_EV_SNAPSHOT_INSTALLED] = "snapshot_installed",
         [RAFT_EV_SNAPSHOT_FAILED] = "snapshot_failed",
         [RAFT_EV_PEER_DOWN] = "peer_down",
+        [RAFT_EV_PEER_GONE] = "peer_gone",
         [RAFT_EV_IMPAIRED] = "impaired",
         [RAFT_EV_STATE_LOST] = "state_lost",
         [RAFT_EV_DOUBTED] = "doubted",
@@ -108,6 +113,9 @@ static const char *frame_name(uint32_t kind)
         [PEER_STATE] = "state",
         [PEER_QUORUM_ASK] = "quorum_ask",
         [PEER_QUORUM_ANSWER] = "quorum_answer",
+        [PEER_MAP] = "map",
+        [PEER_HASHES] = "hashes",
+        [PEER_NEWS] = "news",
     };
 
     return names[kind] == NULL ? "?" : names[kind];

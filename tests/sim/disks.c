@@ -254,7 +254,7 @@ void disks_member(struct sim *s, uint32_t node)
         return;
     }
     rpc_request_init(&q, RPC_CLUSTER_SET_REPLICAS, 0);
-    q.w = 1 + 2 * faults_draw_between(s, 0, (s->swarm.nodes - 1) / 2);
+    q.count = 1 + 2 * faults_draw_between(s, 0, (s->swarm.nodes - 1) / 2);
     (void)ask_for(s, &q);
 }
 

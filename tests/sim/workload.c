@@ -32,7 +32,9 @@ static void choose_other(struct sim *s, struct sim_client *c, struct rpc_request
         ask_begin(s, c, q, RPC_HELLO, LINEAR_READ);
         break;
     case 1:
-        ask_begin(s, c, q, RPC_CLUSTER_STATUS, LINEAR_READ);
+        ask_begin(s, c, q,
+                  prng_below(&c->prng, 2) == 0 ? RPC_CLUSTER_STATUS : RPC_CLUSTER_MOVES,
+                  LINEAR_READ);
         break;
     case 2:
         ask_begin(s, c, q, RPC_CLUSTER_MAP, LINEAR_READ);

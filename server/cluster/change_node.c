@@ -1,0 +1,337 @@
+/* server/cluster/change_node.c - nodes are replaced, added and removed, or why not. */
+#include <stdio.h>
+
+#include "rpc/address.h"
+#include "rpc/level.h"
+#include "rpc/text.h"
+#include "server/cluster/change_parts.h"
+#include "server/cluster/moves.h"
+#include "server/cluster/peers.h"
+#include "server/cluster/refound.h"
+#include "server/cluster/wish.h"
+#include "server/node_parts.h"
+
+static enum answer refuse_stranger(const struct asked *a, uint32_t node)
+{
+    return change_refuse(a, "there is no node %u; see: kvctl status", node);
+}
+
+/* May the node's disk be done without? False: the request was refused. */
+static bool can_go_on(const struct asked *a, uint32_t node)
+{
+    char groups[CHANGE_NAMES_BYTES];
+    uint32_t voters = 0;
+    uint32_t w = change_w_by_hand(a->n, node, &voters, groups);
+
+    if (!change_has_majorities(a, node)) {
+        return false;
+    }
+    if (w != 0 && !a->req->rpc.options.disk_is_gone) {
+        (void)change_refuse(
+            a,
+            "W is %u of %u in %s, so writes wait for the old disk of node %u: bring it "
+            "back. If nothing will run on it again: kvctl node replace %u "
+            "--disk-is-gone",
+            w, voters, groups, node, node);
+        return false;
+    }
+    return true;
+}
+
+/* Where a node that is to come will be, and its secret. False: the request was
+ * refused. */
+static bool newcomer_take(const struct asked *a, struct map_node *out)
+{
+    const struct rpc_request *q = &a->req->rpc;
+    char host[ADDRESS_HOST_BYTES];
+    const char *wrong;
+
+    *out = (struct map_node){
+        .id = q->node, .incarnation = q->token, .is_reader = q->options.reader};
+    wrong = address_parse(q->value, host, &out->client_port);
+    if (wrong != NULL || strlen(host) > KV_HOST_BYTES_MAX ||
+        out->client_port == UINT16_MAX) {
+        (void)change_refuse(
+            a, "the address of node %u: %s; write HOST:PORT, where clients reach it",
+            q->node, wrong != NULL ? wrong : "it is too long");
+        return false;
+    }
+    if (q->token == 0 || q->token > PEERS_SECRET_MAX) {
+        (void)change_refuse(a, "the secret of node %u must be from 1 to %u", q->node,
+                            PEERS_SECRET_MAX);
+        return false;
+    }
+    memcpy(out->host, host, strlen(host));
+    out->peer_port = (uint16_t)(out->client_port + 1);
+    return true;
+}
+
+/* The node of the map that has this one's address; NULL: none. */
+static const struct map_node *node_there(const struct map *map,
+                                         const struct map_node *node)
+{
+    for (const struct map_node *m = map->nodes; m < map->nodes + map->nodes_count;
+         m++) {
+        if (m->client_port == node->client_port && strcmp(m->host, node->host) == 0) {
+            return m;
+        }
+    }
+    return NULL;
+}
+
+/* What --join begins with. Who asks again for the same address hears the same. */
+static enum answer tell_secret(const struct asked *a, enum answer answer,
+                               const struct map_node *node)
+{
+    return change_tell(a, answer, "%u.%08x", node->id, (uint32_t)node->incarnation);
+}
+
+static enum answer refuse_address(const struct asked *a, const struct map_node *there)
+{
+    return change_refuse(
+        a,
+        "node %u has this address. Take another one; to give node %u an empty disk "
+        "there: kvctl node replace %u",
+        there->id, there->id, there->id);
+}
+
+/* ---- cluster.replace, .replace_with ---- */
+
+static enum answer refuse_whole(const struct asked *a, uint32_t node)
+{
+    char span[TEXT_AMOUNT_BYTES];
+
+    return change_refuse(
+        a,
+        "node %u is up and its disk is whole (heard %s ago). To empty it first: kvctl "
+        "node remove %u",
+        node, text_span(peers_silent_ms(a->n, node), span), node);
+}
+
+/* The node has another number in the next map; `old` is the one before. */
+static enum answer replaced(const struct asked *a, const struct map_node *old,
+                            const char *what)
+{
+    const struct rpc_options *o = &a->req->rpc.options;
+    struct cost cost = change_cost(a);
+    char size[TEXT_AMOUNT_BYTES], span[TEXT_AMOUNT_BYTES];
+
+    if (o->disk_is_gone) {
+        change_gone(a->m, old->id, old->meta);
+    }
+    a->out->told.replicas++; /* That of `meta`. */
+    return change_tell(
+        a, CHANGED,
+        "node %u: %s; %u replicas (%s) %s copied to it, %d at a time, about %s. Look: "
+        "kvctl moves",
+        old->id, what, a->out->told.replicas, text_size(cost.bytes, size),
+        o->dry_run ? "would be" : "are", MOVES_AT_A_TIME,
+        text_span(1000 + cost.bytes / CHANGE_BYTES_PER_MS, span));
+}
+
+static enum answer replace_disk(const struct asked *a, const struct map_node *now)
+{
+    uint64_t blank = peers_blank(a->n, now->id);
+    uint32_t node = now->id;
+
+    if (now->state == MAP_JOINING) {
+        return change_refuse(
+            a,
+            "node %u was added and has not come yet. Start it with what kvctl "
+            "node add printed; if that is lost: kvctl node remove %u, and add "
+            "it again",
+            node, node);
+    }
+    if (blank == now->incarnation ||
+        (blank == 0 && now->meta > now->id && change_is_here(a->n, node))) {
+        return change_tell(
+            a, NOTHING, "node %u: its new disk was admitted before. Look: kvctl moves",
+            node);
+    }
+    if (blank == 0 && change_is_here(a->n, node)) {
+        return refuse_whole(a, node);
+    }
+    if (blank == 0) {
+        return change_refuse(
+            a,
+            "node %u is down, and no empty disk waits in its place. Start "
+            "it there with its old flags and an empty --data-dir, then again",
+            node);
+    }
+    if (now->incarnation != REFOUND_NO_FOLDER && !can_go_on(a, node)) {
+        return REFUSED;
+    }
+    (void)change_replace(a->m, node, blank);
+    return replaced(a, now,
+                    a->req->rpc.options.dry_run ? "an empty disk waits to be admitted"
+                                                : "new disk admitted");
+}
+
+enum answer change_ask_replace(const struct asked *a)
+{
+    const struct rpc_request *q = &a->req->rpc;
+    const struct map_node *now = map_node_find(&a->n->map, q->node);
+
+    if (now == NULL) {
+        return refuse_stranger(a, q->node);
+    }
+    if (!change_has_level(a,
+                          q->method == RPC_CLUSTER_REPLACE && !q->options.disk_is_gone
+                              ? LEVEL_MEMBERS
+                              : LEVEL_NODES,
+                          "nodes are replaced so")) {
+        return REFUSED;
+    }
+    return replace_disk(a, now);
+}
+
+/* ---- cluster.add ---- */
+
+enum answer change_ask_add(const struct asked *a)
+{
+    const struct rpc_request *q = &a->req->rpc;
+    const struct map_node *old = map_node_find(a->m, q->node);
+    const struct map_node *there;
+    struct map_node node;
+    uint32_t readers = 0;
+
+    if (!change_has_level(a, LEVEL_NODES, "nodes come and go")) {
+        return REFUSED;
+    }
+    if (q->node == 0) {
+        return change_refuse(a, "nodes have numbers from 1 on");
+    }
+    if (!newcomer_take(a, &node)) {
+        return REFUSED;
+    }
+    there = node_there(a->m, &node);
+    if (there != NULL && there->state == MAP_JOINING) {
+        return tell_secret(a, NOTHING, there);
+    }
+    if (old != NULL) {
+        return change_refuse(
+            a,
+            "there is a node %u; see: kvctl status. To give it another disk: "
+            "kvctl node replace %u",
+            q->node, q->node);
+    }
+    if (a->m->nodes_count >= NODE_NODES_MAX) {
+        return change_refuse(
+            a, "a cluster has %d nodes at most. First: kvctl node remove NODE",
+            NODE_NODES_MAX);
+    }
+    for (uint32_t i = 0; i < a->m->nodes_count; i++) {
+        readers += a->m->nodes[i].is_reader;
+    }
+    if (q->options.reader && readers >= KV_READERS_MAX) {
+        return change_refuse(
+            a, "a cluster has %d readers at most. First: kvctl node remove NODE",
+            KV_READERS_MAX);
+    }
+    if (there != NULL) {
+        return refuse_address(a, there);
+    }
+    change_add(a->m, &node);
+    return tell_secret(a, CHANGED, &node);
+}
+
+/* ---- cluster.remove ---- */
+
+/* The node and option `others`, each once, ascending. 0: the request was refused. */
+static uint32_t leavers_take(const struct asked *a, uint32_t *out)
+{
+    struct kv_bytes rest = a->req->rpc.options.others;
+    uint32_t node = a->req->rpc.node;
+    uint32_t count = 0;
+    size_t at = 0;
+
+    for (bool has_more = true; has_more; at++) {
+        size_t begin = at;
+
+        if (map_node_find(a->m, node) == NULL) {
+            (void)refuse_stranger(a, node);
+            return 0;
+        }
+        if (!members_list_has(out, count, node) && count == RAFT_REPLICAS_MAX) {
+            (void)change_refuse(a, "%d nodes at most are removed at a time",
+                                RAFT_REPLICAS_MAX);
+            return 0;
+        }
+        if (!members_list_has(out, count, node)) {
+            members_list_add(out, &count, node);
+        }
+        has_more = at < rest.len;
+        for (node = 0; at < rest.len && rest.data[at] >= '0' && rest.data[at] <= '9' &&
+                       node < UINT32_MAX / 10;
+             at++) {
+            node = node * 10 + (uint32_t)(rest.data[at] - '0');
+        }
+        if (has_more && (at == begin || (at < rest.len && rest.data[at] != ','))) {
+            (void)change_refuse(a, "option others must be numbers of nodes, like 3,4");
+            return 0;
+        }
+    }
+    return count;
+}
+
+static enum answer removed(const struct asked *a, const char *who)
+{
+    struct cost cost = change_cost(a);
+    char size[TEXT_AMOUNT_BYTES];
+
+    if (cost.replicas == 0) {
+        return change_tell(a, CHANGED, "nothing is to be moved; %s may be stopped",
+                           who);
+    }
+    return change_tell(
+        a, CHANGED,
+        "moves %u of %u replicas (%u %%, %s) to node%s %s, hands %u leader%s over; "
+        "then %s may be stopped",
+        cost.replicas, cost.total, 100 * cost.replicas / cost.total,
+        text_size(cost.bytes, size), cost.nodes_count == 1 ? "" : "s", cost.nodes,
+        cost.leaders, cost.leaders == 1 ? "" : "s", who);
+}
+
+enum answer change_ask_remove(const struct asked *a)
+{
+    uint32_t nodes[RAFT_REPLICAS_MAX];
+    uint32_t here = change_holders(a->m);
+    uint32_t count, staying = 0, going = 0;
+    char who[CHANGE_NAMES_BYTES], list[CHANGE_LIST_BYTES] = "";
+
+    count = change_has_level(a, LEVEL_NODES, "nodes come and go")
+                ? leavers_take(a, nodes)
+                : 0;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct map_node *node = map_node_find(a->m, nodes[i]);
+
+        change_list_add(list, " ", node->id);
+        staying += node->state != MAP_LEAVING;
+        going += map_node_holds(node) || change_is_wanted(a->m, node->id);
+        here += !map_node_holds(node) && change_is_wanted(a->m, node->id);
+    }
+    (void)snprintf(who, sizeof who, "node%s %s", count == 1 ? "" : "s", list);
+    if (staying == 0) { /* Again: it goes on. */
+        return count == 0 ? REFUSED
+                          : change_tell(a, NOTHING,
+                                        "%s: leaving already. Look: kvctl moves", who);
+    }
+    if (going == here) {
+        return change_refuse(
+            a, "without %s nobody is left; to end the cluster, stop it", who);
+    }
+    if (going > 0 && here - going < a->m->copies) {
+        return change_refuse(
+            a,
+            "%u nodes for %u replicas: nobody can take those of %s. Add "
+            "one: kvctl node add   or keep fewer: kvctl cluster set-replicas %u",
+            here, a->m->copies, who, here - going >= 3 ? 3 : 1);
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        if (!change_is_here(a->n, nodes[i]) && !can_go_on(a, nodes[i])) {
+            return REFUSED;
+        }
+    }
+    (void)change_remove(a->m, nodes, count);
+    return removed(a, who);
+}

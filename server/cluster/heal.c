@@ -1,0 +1,83 @@
+/* server/cluster/heal.c - who is missed, and by enough others. */
+#include "server/cluster/heal.h"
+
+#include "server/cluster/news.h"
+#include "server/cluster/peers.h"
+#include "server/node_parts.h"
+
+bool heal_is_possible(const struct map *map, uint32_t node)
+{
+    const struct map_node *self = map_node_find(map, node);
+    uint32_t others = 0;
+    bool has_neighbour = false;
+
+    if (self == NULL || !map_node_holds(self)) {
+        return false;
+    }
+    for (const struct map_node *m = map->nodes; m < map->nodes + map->nodes_count;
+         m++) {
+        if (m != self && map_node_holds(m)) {
+            others++;
+            has_neighbour = has_neighbour || strcmp(m->zone, self->zone) == 0;
+        }
+    }
+    /* Of fewer than three replicas each is needed for a majority. */
+    return map->copies >= 3 && others >= map->copies &&
+           (has_neighbour || self->zone[0] == '\0');
+}
+
+uint32_t heal_missed(const struct node *n)
+{
+    uint32_t missed = 0;
+
+    for (uint32_t i = 0; n->map.heal_ms != 0 && i < n->map.nodes_count; i++) {
+        const struct map_node *m = &n->map.nodes[i];
+        uint64_t silent_ms = peers_silent_ms(n, m->id);
+
+        if (m->is_reader || m->state == MAP_JOINING || m->state == MAP_AWAY ||
+            silent_ms < NEWS_FRESH_MS) {
+            continue;
+        }
+        if (missed != 0 || silent_ms < n->map.heal_ms) {
+            return 0;
+        }
+        missed = m->id;
+    }
+    return missed;
+}
+
+/* Would a group's writes, and so the change itself, wait for the node? */
+static bool is_needed(const struct node *n, uint32_t node)
+{
+    bool needed = false;
+
+    for (uint32_t i = 0; !needed && i < n->map.groups_count; i++) {
+        struct peer_news_group g;
+
+        needed = map_replica_on_node(&n->map.groups[i], node) != 0 &&
+                 (!news_of_group(n, n->map.groups[i].id, &g) || g.w == g.voters_count);
+    }
+    return needed;
+}
+
+uint32_t heal_next(const struct node *n)
+{
+    const struct raft_config *c = group_config(n->groups[NODE_META_GROUP]);
+    uint32_t node = heal_missed(n);
+    uint32_t agree = 0;
+
+    for (uint32_t i = 0; node != 0 && i < c->voters_count; i++) {
+        agree += news_missed(n, map_node_of_meta(&n->map, c->voters[i])) == node;
+    }
+    return agree > c->voters_count / 2 && heal_is_possible(&n->map, node) &&
+                   !is_needed(n, node)
+               ? node
+               : 0;
+}
+
+bool heal_is_back(const struct node *n, uint32_t node)
+{
+    return node == n->config.id ||
+           (peers_is_responsive(n, node) &&
+            n->now_ms >= peers_up_since_ms(n, node) + HEAL_BACK_MS);
+}

@@ -1,0 +1,307 @@
+/* server/cluster/moves.c - how far copies are, as leaders see it and as others hear. */
+#include "server/cluster/moves.h"
+
+#include <stdio.h>
+
+#include "raft/base/portion.h"
+#include "rpc/level.h"
+#include "server/cluster/news.h"
+#include "server/cluster/peers.h"
+#include "server/node_parts.h"
+
+/* Of a group that is led here. */
+struct progress {
+    raft_term term;    /* In which all this was seen. */
+    uint64_t began_ms; /* 0: it does not move. */
+    uint64_t moved_ms;
+    uint64_t mark; /* Changes whenever it gets on. */
+    uint64_t copied;
+    uint32_t flags; /* PEER_NEWS_COPYING, PEER_NEWS_WAITING */
+};
+
+struct moves {
+    struct progress groups[KV_GROUPS_MAX];
+    uint64_t bytes_copied;
+};
+
+int moves_new(struct moves **out)
+{
+    *out = kv_mem_zalloc(sizeof **out);
+    return *out != NULL ? 0 : KV_ENOMEM;
+}
+
+void moves_free(struct moves *m)
+{
+    kv_mem_free(m);
+}
+
+/* ---- what moves ---- */
+
+/* The nodes of those replicas that `others` lacks; lost disks are no node's. */
+static uint32_t nodes_without(const struct map *map, const raft_id *ids, uint32_t count,
+                              const raft_id *others, uint32_t others_count,
+                              uint32_t *out)
+{
+    uint32_t found = 0;
+
+    for (uint32_t i = 0; i < count && found < KV_REPLICAS_MAX; i++) {
+        uint32_t node = map_node_of_meta(map, ids[i]);
+
+        if (node != 0 && !members_list_has(others, others_count, ids[i])) {
+            members_list_add(out, &found, node);
+        }
+    }
+    return found;
+}
+
+/* From where to where. False: the group does not move, as far as these news tell. */
+static bool way_of(const struct map *map, const struct peer_news_group *g,
+                   struct members_wish *wish, struct rpc_move *out)
+{
+    if (g->voters_count == 0 ||
+        !wish_of(map, g->group, g->voters, g->voters_count, wish)) {
+        return false;
+    }
+    *out = (struct rpc_move){.group = g->group,
+                             .age_ms = g->age_ms,
+                             .still_ms = g->still_ms,
+                             .bytes = g->bytes,
+                             .copied = g->copied};
+    out->from_count = nodes_without(map, g->voters, g->voters_count, wish->voters,
+                                    wish->voters_count, out->from);
+    out->to_count = nodes_without(map, wish->voters, wish->voters_count, g->voters,
+                                  g->voters_count, out->to);
+    return out->to_count > 0 || g->voters_count != wish->voters_count ||
+           (g->flags & PEER_NEWS_JOINT) != 0;
+}
+
+/* ---- turns ---- */
+
+static bool is_large(const struct peer_news_group *g)
+{
+    return g->group != NODE_META_GROUP && g->bytes > portion(MOVES_SMALL_BYTES);
+}
+
+/* Groups that are copied to the node or come before this one. Leaders agree on that
+ * without asking each other; where their news differ, one more is copied for a
+ * while. */
+static uint32_t ahead_of(const struct node *n, group_id group, uint32_t node)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < n->map.groups_count && count < MOVES_AT_A_TIME; i++) {
+        const struct map_group *other = &n->map.groups[i];
+        raft_id replica = map_replica_on_node(other, node);
+        struct peer_news_group g;
+
+        count += other->id != group && replica != 0 &&
+                 news_of_group(n, other->id, &g) && is_large(&g) &&
+                 !members_list_has(g.voters, g.voters_count, replica) &&
+                 g.still_ms < MOVES_STUCK_MS &&
+                 ((g.flags & PEER_NEWS_COPYING) != 0 || other->id < group);
+    }
+    return count;
+}
+
+static bool must_wait(const struct node *n, const struct peer_news_group *g,
+                      const struct rpc_move *way)
+{
+    bool waits = false;
+
+    for (uint32_t i = 0; is_large(g) && i < way->to_count; i++) {
+        waits = waits || ahead_of(n, g->group, way->to[i]) >= MOVES_AT_A_TIME;
+    }
+    return waits;
+}
+
+/* ---- at the leader ---- */
+
+/* How much of `bytes` a learner has: by its snapshot, else by its part of the log. */
+static uint64_t copied_to(const struct raft_status *s, const struct raft_peer_status *p,
+                          uint64_t bytes)
+{
+    uint64_t part = p->in_snapshot ? p->snapshot_stored : p->match;
+    uint64_t whole = p->in_snapshot ? p->snapshot_bytes : s->commit;
+
+    return whole == 0      ? 0
+           : part >= whole ? bytes
+                           : (uint64_t)((double)bytes * ((double)part / (double)whole));
+}
+
+/* Returns the mark; fills in what is copied, and whether anything is. */
+static uint64_t learners_look(const struct node *n, const struct peer_news_group *g,
+                              const struct members_wish *wish,
+                              const struct raft_status *s, struct progress *out)
+{
+    uint64_t copied = g->bytes;
+    raft_index mark;
+
+    (void)raft_config_get(group_raft(n->groups[g->group]), &mark);
+    out->flags = 0;
+    for (uint32_t i = 0; i < s->peers_count; i++) {
+        const struct raft_peer_status *p = &s->peers[i];
+
+        if (members_list_has(wish->voters, wish->voters_count, p->id) &&
+            !members_list_has(g->voters, g->voters_count, p->id)) {
+            uint64_t has = copied_to(s, p, g->bytes);
+
+            out->flags = PEER_NEWS_COPYING;
+            copied = KV_MIN(copied, has);
+            /* One that merely keeps up does not get on. */
+            mark += out->copied > 0 && has >= g->bytes - g->bytes / 100
+                        ? 0
+                        : p->match + p->snapshot_stored;
+        }
+    }
+    if (out->flags != 0 && copied > out->copied) {
+        n->moves->bytes_copied += copied - out->copied;
+        out->copied = copied;
+    }
+    return mark;
+}
+
+bool moves_look(struct node *n, group_id group, const struct members_wish *wish)
+{
+    struct progress *p = &n->moves->groups[group];
+    uint32_t flags = p->flags;
+    struct peer_news_group g;
+    struct members_wish same;
+    struct raft_status status;
+    struct rpc_move way;
+    uint64_t mark;
+
+    (void)news_of_group(n, group, &g);
+    group_raft_status(n->groups[group], &status);
+    if (!way_of(&n->map, &g, &same, &way)) {
+        *p = (struct progress){0};
+        return true;
+    }
+    if (p->began_ms == 0 || p->term != status.term) {
+        *p = (struct progress){.term = status.term, .began_ms = n->now_ms};
+    }
+    mark = learners_look(n, &g, wish, &status, p);
+    if (p->flags == 0 && must_wait(n, &g, &way)) {
+        p->flags = PEER_NEWS_WAITING;
+        p->began_ms = n->now_ms;
+    }
+    if (mark != p->mark || p->began_ms == n->now_ms) {
+        p->mark = mark;
+        p->moved_ms = n->now_ms;
+    }
+    if (p->flags != flags) {
+        peers_tell_state(n);
+    }
+    return p->flags != PEER_NEWS_WAITING;
+}
+
+void moves_tell(const struct node *n, group_id group, struct peer_news_group *out)
+{
+    const struct progress *p = &n->moves->groups[group];
+
+    if (p->began_ms != 0) {
+        out->flags |= p->flags;
+        out->copied = KV_MIN(p->copied, out->bytes);
+        out->age_ms = (uint32_t)KV_MIN(n->now_ms - p->began_ms, (uint64_t)UINT32_MAX);
+        out->still_ms = (uint32_t)KV_MIN(n->now_ms - p->moved_ms, (uint64_t)UINT32_MAX);
+    }
+}
+
+uint64_t moves_bytes_copied(const struct node *n)
+{
+    return n->moves->bytes_copied;
+}
+
+/* ---- at any node ---- */
+
+/* What is known to be wrong with a node that is to vote; NULL: nothing. */
+static const char *trouble_of(const struct node *n, uint32_t node)
+{
+    const struct map_node *m = map_node_find(&n->map, node);
+
+    return m != NULL && m->state == MAP_JOINING ? "has not come yet. Start it"
+           : peers_blank(n, node) != 0 && !peers_is_up(n, node)
+               ? "has an empty disk. Replace it"
+           : peers_silent_ms(n, node) >= NEWS_FRESH_MS ? "is down. Start it"
+           : news_is_full(n, node)                     ? "is full. Free space"
+                                                       : NULL;
+}
+
+/* False: none is known. */
+static bool cause_of(const struct node *n, const struct members_wish *wish,
+                     struct move *out)
+{
+    uint32_t nodes[2 * KV_REPLICAS_MAX];
+    uint32_t count = out->told.to_count; /* Those first, then who stays. */
+
+    memcpy(nodes, out->told.to, count * sizeof *nodes);
+    count += nodes_without(&n->map, wish->voters, wish->voters_count, NULL, 0,
+                           &nodes[count]);
+    for (uint32_t i = 0; i < count; i++) {
+        const char *trouble = trouble_of(n, nodes[i]);
+
+        if (trouble != NULL) {
+            (void)snprintf(out->why, sizeof out->why, "node %u %s", nodes[i], trouble);
+            return true;
+        }
+    }
+    return false;
+}
+
+static enum move_state state_of(const struct node *n, const struct peer_news_group *g,
+                                bool is_led, const struct members_wish *wish,
+                                struct move *out)
+{
+    if (!is_led) {
+        out->told.still_ms =
+            (uint32_t)KV_MIN(news_age_ms(n, g->group), (uint64_t)UINT32_MAX);
+    }
+    if (out->told.still_ms >= MOVES_STUCK_MS && !is_led) {
+        (void)snprintf(out->why, sizeof out->why,
+                       "the group has no leader. Start the nodes that are down");
+        return MOVE_STUCK;
+    }
+    if (out->told.still_ms >= MOVES_STUCK_MS && cause_of(n, wish, out)) {
+        return MOVE_STUCK;
+    }
+    if (out->told.still_ms >= MOVES_SLOW_MS) {
+        (void)snprintf(out->why, sizeof out->why,
+                       "no cause is known. Read the log of the group's leader");
+        return MOVE_STUCK;
+    }
+    return out->told.to_count == 0               ? MOVE_VOTING
+           : (g->flags & PEER_NEWS_COPYING) != 0 ? MOVE_COPYING
+                                                 : MOVE_WAITING;
+}
+
+bool moves_next(const struct node *n, group_id *io_group, struct move *out)
+{
+    const struct map *map = &n->map;
+
+    while (n->map_known && map->level >= LEVEL_MEMBERS && map->groups_count > 0 &&
+           *io_group <= map->groups[map->groups_count - 1].id) {
+        struct peer_news_group g;
+        struct members_wish wish;
+        bool is_led = news_of_group(n, (*io_group)++, &g);
+
+        if (way_of(map, &g, &wish, &out->told)) {
+            out->why[0] = '\0';
+            out->state =
+                state_of(n, &g, is_led || map->level < LEVEL_NODES, &wish, out);
+            out->told.state = kv_bytes_str(moves_state_word(out->state));
+            out->told.why = kv_bytes_str(out->why);
+            return true;
+        }
+    }
+    return false;
+}
+
+const char *moves_state_word(enum move_state state)
+{
+    static const char *const words[MOVE_STATES_COUNT] = {
+#define MOVE_STATE_WORD(name, word) [name] = (word),
+        MOVE_STATE_MAP(MOVE_STATE_WORD)
+#undef MOVE_STATE_WORD
+    };
+
+    return words[state];
+}

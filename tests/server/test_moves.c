@@ -1,0 +1,323 @@
+/* tests/server/test_moves.c - what is told of replicas on their way, and whose turn it
+ * is. */
+#include "tests/server/nodes_test.h"
+
+#include "raft/base/portion.h"
+#include "server/cluster/moves.h"
+#include "server/cluster/news.h"
+
+struct seen {
+    uint32_t count;
+    uint32_t by_state[MOVE_STATES_COUNT];
+    struct move last;
+};
+
+static void look(const struct net *net, uint32_t at, struct seen *out)
+{
+    group_id group = 0;
+
+    *out = (struct seen){0};
+    for (struct move m; moves_next(net->nodes[at].node, &group, &m); out->count++) {
+        out->by_state[m.state]++;
+        out->last = m;
+    }
+}
+
+static void lose_disk(struct net *net, uint32_t node)
+{
+    net_kill(net, node);
+    net_wipe(net, node);
+    net_run_ms(net, 3000);
+    assert_int_equal(net_start(net, node), 0);
+    net_run_ms(net, 2000);
+}
+
+static bool page_has(struct net *net, const char *path, const char *words)
+{
+    const char *type;
+    struct buf b;
+    bool has;
+
+    buf_init(&b, 1 << 20);
+    assert_int_equal(admin_get(net->nodes[1].node, path, "verbose", &b, &type), 200);
+    has = memmem(b.data, b.len, words, strlen(words)) != NULL;
+    buf_close(&b);
+    return has;
+}
+
+/* Each group counts as large here. */
+static void two_groups_at_a_time_are_copied_to_a_node(void **state)
+{
+    struct net *net = make(3, 3, 3);
+    uint32_t most = 0;
+
+    (void)state;
+    portion_set(3);
+    for (uint32_t round = 0; round < 2; round++) {
+        lose_disk(net, 3);
+        answered(net, asking(RPC_CLUSTER_REPLACE, 3, 0), 0,
+                 "node 3: new disk admitted; 7 replicas (");
+        assert_true(page_has(net, "/metrics", "\nkvd_replicas_missing 7\n"));
+        for (uint32_t ms = 0; !is_settled(net, NULL); ms += 10) {
+            uint32_t copied = 0;
+
+            assert_true(ms < 20000);
+            net_run_ms(net, 10);
+            for (group_id g = 1; g <= GROUPS; g++) {
+                uint32_t leader = net_leader(net, g);
+
+                copied +=
+                    leader != 0 && group_config(node_group(net->nodes[leader].node, g))
+                                           ->learners_count > 0;
+            }
+            most = KV_MAX(most, copied);
+        }
+        assert_int_equal(most, MOVES_AT_A_TIME);
+        net_run_ms(net, 1500);
+        assert_true(page_has(net, "/metrics", "\nkvd_replicas_missing 0\n"));
+        assert_true(moves_bytes_copied(net->nodes[1].node) +
+                        moves_bytes_copied(net->nodes[2].node) >
+                    0);
+    }
+    portion_set(0);
+    assert_keys(net);
+    net_free(net);
+}
+
+/* Node 4 dies when it has just been given replicas; node 1 was to leave. */
+static void a_stuck_move_says_why_and_is_called_off(void **state)
+{
+    struct net *net = make(4, 4, 3);
+    uint32_t lacks = GROUPS - replicas_on(net, 1, 4);
+    struct seen seen;
+
+    (void)state;
+    net_run_ms(net, 2000);
+    look(net, 2, &seen);
+    assert_int_equal(seen.count, 0);
+    net_kill(net, 4);
+    net_run_ms(net, 2000);
+    done(net, RPC_CLUSTER_REMOVE, 3, 0);
+    net_run_ms(net, MOVES_STUCK_MS - 2000);
+    look(net, 1, &seen);
+    assert_int_equal(seen.by_state[MOVE_STUCK], 0);
+    net_run_ms(net, 5 * MOVES_STUCK_MS);
+    for (uint32_t at = 1; at <= 3; at++) { /* Each node tells the same. */
+        look(net, at, &seen);
+        assert_int_equal(seen.count, lacks);
+        assert_int_equal(seen.by_state[MOVE_STUCK], lacks);
+        assert_string_equal(seen.last.why, "node 4 is down. Start it");
+        assert_true(seen.last.told.from_count == 1 && seen.last.told.from[0] == 3);
+        assert_true(seen.last.told.to_count == 1 && seen.last.told.to[0] == 4);
+        assert_true(seen.last.told.bytes > 0 && seen.last.told.copied == 0);
+    }
+    assert_true(page_has(net, "/readyz", " is stuck: node 4 is down. Start it\n"));
+    while (seen.count > 0) {
+        for (uint32_t again = 0; again < 2; again++) {
+            answered(net, asking(RPC_CLUSTER_CANCEL, seen.last.told.group, 0), 0,
+                     " stays on nodes 1 2 3");
+        }
+        net_run_ms(net, 1500);
+        look(net, 1, &seen);
+        assert_int_equal(seen.count, --lacks);
+    }
+    assert_int_equal(net_start(net, 4), 0);
+    settle(net);
+    assert_true(net->nodes[3].up);
+    assert_keys(net);
+    net_free(net);
+}
+
+static void what_cannot_be_called_off(void **state)
+{
+    struct net *net = make(3, 3, 3);
+    struct seen seen;
+
+    (void)state;
+    refused(net, RPC_CLUSTER_CANCEL, 0, 0, "r0 follows the nodes");
+    refused(net, RPC_CLUSTER_CANCEL, GROUPS + 1, 0, "there is no group 7");
+    lose_disk(net, 3);
+    done(net, RPC_CLUSTER_REPLACE, 3, 0);
+    net_kill(net, 3);
+    refused(net, RPC_CLUSTER_CANCEL, 1, 0,
+            "r1 replaces a disk that is refused for good");
+    /* And the next disk is lost before the first is copied. */
+    lose_disk(net, 2);
+    answered(
+        net, asking(RPC_CLUSTER_REPLACE, 2, 0), KV_ENOLEADER,
+        "meta and groups 1 to 6 have 1 of 3 voters: 3 is not copied yet. Start 2 with "
+        "its old disk; if it is lost: kvctl rescue");
+    net_run_ms(net, MOVES_STUCK_MS);
+    look(net, 1, &seen);
+    assert_int_equal(seen.by_state[MOVE_STUCK], GROUPS + 1);
+    assert_non_null(strstr(seen.last.why, "no leader"));
+    net_free(net);
+}
+
+static void nodes_leave_together_and_it_is_told_before(void **state)
+{
+    struct net *net = make(5, 5, 3);
+    struct rpc_request q = asking(RPC_CLUSTER_REMOVE, 5, 0);
+    uint32_t held = replicas_on(net, 1, 4) + replicas_on(net, 1, 5);
+    char words[64];
+
+    (void)state;
+    net_run_ms(net, 2000);
+    q.options.has = RPC_OPT_BIT(RPC_OPT_others) | RPC_OPT_BIT(RPC_OPT_dry_run);
+    q.options.dry_run = true;
+    q.options.others = kv_bytes_str("4,3");
+    answered(net, q, KV_EBADREQUEST,
+             "5 nodes for 3 replicas: nobody can take those of nodes 3 4 5");
+    q.options.others = kv_bytes_str("4,3,2,1");
+    answered(net, q, KV_EBADREQUEST, "nobody is left");
+    q.options.others = kv_bytes_str("4,9");
+    answered(net, q, KV_EBADREQUEST, "there is no node 9");
+    q.options.others = kv_bytes_str("4;3");
+    answered(net, q, KV_EBADREQUEST, "like 3,4");
+    q.options.others = kv_bytes_str("4,5,4");
+    (void)snprintf(words, sizeof words, "moves %u of 18 replicas (%u %%, ", held,
+                   100 * held / 18);
+    answered(net, q, 0, words);
+    assert_int_equal(net->nodes[1].node->map.epoch, 1);
+    q.options.dry_run = false;
+    answered(net, q, 0, " over; then nodes 4 5 may be stopped");
+    answered(net, q, 0, "nodes 4 5: leaving already");
+    settle(net);
+    assert_false(net->nodes[4].up || net->nodes[5].up);
+    assert_keys(net);
+    net_free(net);
+}
+
+static void set_w(struct net *net, uint32_t w)
+{
+    for (group_id g = 1; g <= GROUPS; g++) {
+        struct rpc_request q = asking(RPC_CLUSTER_SET_W, g, 0);
+
+        q.w = w;
+        answered(net, q, 0, "");
+    }
+    net_run_ms(net, 1500);
+}
+
+static void assert_w(struct net *net, uint32_t w, uint32_t voters)
+{
+    for (group_id g = 1; g <= GROUPS; g++) {
+        const struct raft_config *c =
+            group_config(node_group(net->nodes[net_leader(net, g)].node, g));
+
+        assert_int_equal(raft_quorum_w(c), w);
+        assert_int_equal(c->voters_count, voters);
+    }
+}
+
+static void a_w_set_by_hand_is_not_guessed(void **state)
+{
+    struct net *net = make(5, 5, 3);
+    struct rpc_request q = asking(RPC_CLUSTER_SET_REPLICAS, 0, 5);
+
+    (void)state;
+    set_w(net, 3);
+    answered(
+        net, q, KV_EBADREQUEST,
+        "W is 3 of 3 in groups 1 to 6, set by hand. Say what it shall be of 5: --w "
+        "majority | 3 | 4 | 5");
+    q.w = 2;
+    answered(net, q, KV_EBADREQUEST, "W cannot be 2 of 5");
+    q.w = 4;
+    answered(net, q, 0, "each group gets 5 replicas; 12 (");
+    settle(net);
+    assert_w(net, 4, 5);
+    q.count = 3;
+    q.w = 2;
+    answered(net, q, 0, "each group gets 3 replicas; 0 (0 B)");
+    settle(net);
+    assert_w(net, 2, 3);
+    assert_keys(net);
+    net_free(net);
+}
+
+/* A change of W that was tried first is in the way, too. */
+static void writes_of_all_go_on_when_a_disk_is_gone(void **state)
+{
+    struct net *net = make(3, 3, 3);
+
+    (void)state;
+    for (uint32_t node = 3; node >= 2; node--) {
+        struct rpc_request q = asking(RPC_CLUSTER_SET_W, 1, 0);
+        struct net_answer a;
+
+        set_w(net, 3);
+        lose_disk(net, node);
+        assert_int_not_equal(net_put(net, 1, "k0", "k0"), 0);
+        q.w = 3;
+        assert_int_not_equal(ask_with(net, q, &a), 0);
+        refused(net, RPC_CLUSTER_REPLACE, node, 0, "W is 3 of 3 in groups 1 to 6");
+        q = asking(RPC_CLUSTER_REPLACE, node, 0);
+        q.options.has = RPC_OPT_BIT(RPC_OPT_disk_is_gone);
+        q.options.disk_is_gone = true;
+        answered(net, q, 0, "new disk admitted");
+        settle(net);
+        assert_w(net, 3, 3);
+        assert_int_equal(net_put(net, 1, "k0", "k0"), 0);
+        assert_keys(net);
+    }
+    net_free(net);
+}
+
+static void a_reader_learns_all_and_never_votes(void **state)
+{
+    struct net *net = make(4, 3, 3);
+    struct rpc_request q = asking(RPC_CLUSTER_ADD, 4, 0);
+    struct net_answer a;
+
+    (void)state;
+    q.options.has = RPC_OPT_BIT(RPC_OPT_reader);
+    q.options.reader = true;
+    answered(net, q, 0, "4.1f0c9a7b");
+    start_joining(net, 4, SECRET + 4, 3);
+    settle(net);
+    assert_int_equal(replicas_on(net, 1, 4), 0);
+    assert_w(net, 2, 3);
+    assert_int_equal(group_config(node_group(net->nodes[1].node, 0))->voters_count, 3);
+    refused(net, RPC_CLUSTER_REMOVE, 3, 0, "3 nodes for 3 replicas");
+    assert_int_equal(net_put(net, 4, "k1", "new"), 0);
+    net_run_ms(net, 1000);
+
+    net_isolate(net, 4, true); /* It answers by itself. */
+    rpc_request_init(&q, RPC_KV_GET, 0);
+    q.key = kv_bytes_str("k1");
+    q.options.level = RPC_STALE;
+    q.options.has = RPC_OPT_BIT(RPC_OPT_level);
+    assert_int_equal(net_call_once(net, 4, &q, &a), 0);
+    assert_string_equal(a.value, "new");
+    assert_int_equal(net_put(net, 1, "k1", "k1"), 0);
+    net_isolate(net, 4, false);
+    net_run_ms(net, 6000);
+    q.options.level = RPC_QUORUM;
+    assert_int_equal(net_call_once(net, 4, &q, &a), 0);
+    assert_string_equal(a.value, "k1");
+
+    answered(net, asking(RPC_CLUSTER_REMOVE, 4, 0), 0, "nothing is to be moved");
+    settle(net);
+    assert_false(net->nodes[4].up);
+    assert_keys(net);
+    net_free(net);
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(two_groups_at_a_time_are_copied_to_a_node),
+        cmocka_unit_test(a_stuck_move_says_why_and_is_called_off),
+        cmocka_unit_test(what_cannot_be_called_off),
+        cmocka_unit_test(nodes_leave_together_and_it_is_told_before),
+        cmocka_unit_test(a_w_set_by_hand_is_not_guessed),
+        cmocka_unit_test(writes_of_all_go_on_when_a_disk_is_gone),
+        cmocka_unit_test(a_reader_learns_all_and_never_votes),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/moves", tests, NULL, NULL);
+}
