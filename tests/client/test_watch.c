@@ -185,6 +185,25 @@ static void compact_below(struct cluster *c, uint32_t node)
     drop(c);
 }
 
+/* One group that has lost the position ends the watch, however far the others are. */
+static bool asked_all_of_a_group(const struct cluster *c)
+{
+    bool any = false;
+
+    for (uint32_t i = 0; i < c->map->groups_count; i++) {
+        const struct map_group *g = &c->map->groups[i];
+        bool all = g->id != MAP_GROUP_META;
+
+        for (uint32_t r = 0; r < g->replicas_count; r++) {
+            struct fake_server *s = c->servers[g->replicas[r].node - 1];
+
+            all = all && fake_server_requests(s, RPC_KV_WATCH) > 0;
+        }
+        any = any || all;
+    }
+    return any;
+}
+
 static void ends_when_each_node_has_dropped_its_position(void **state)
 {
     struct cluster *c = *state;
@@ -194,9 +213,7 @@ static void ends_when_each_node_has_dropped_its_position(void **state)
     watch_until(c, &c->ended, 1);
     assert_int_equal(c->error, KV_ERR_COMPACTED);
     assert_int_equal(c->begun, 1);
-    for (uint32_t i = 0; i < NODES; i++) {
-        assert_true(fake_server_requests(c->servers[i], RPC_KV_WATCH) > 0);
-    }
+    assert_true(asked_all_of_a_group(c));
 }
 
 /* And says so once, each time. */
