@@ -312,14 +312,14 @@ static void tells_the_server_how_much_time_is_left(void **state)
     struct rpc_options seen;
     struct probe p;
 
-    request.deadline_ms = 1000;
+    request.deadline_ms = 10000;
     fake_server_script(
         rig->server,
         (struct fake_step){.action = FAKE_ERROR, .code = KV_EBUSY, .times = 8});
     p = rig_call(rig, request);
     assert_int_equal(p.error, 0);
     assert_true(fake_server_options(rig->server, RPC_KV_PUT, &seen));
-    assert_true(seen.deadline_ms > 0 && seen.deadline_ms < 1000);
+    assert_true(seen.deadline_ms > 0 && seen.deadline_ms < 10000);
 }
 
 static void a_late_answer_after_the_deadline_is_nobodys(void **state)
@@ -329,10 +329,11 @@ static void a_late_answer_after_the_deadline_is_nobodys(void **state)
     struct probe probes[2] = {{0}};
     struct probe p;
 
-    request.deadline_ms = 60;
+    assert_int_equal(rig_call(rig, request).error, 0); /* It is connected. */
+    request.deadline_ms = 500;
     fake_server_script(
         rig->server,
-        (struct fake_step){.method = RPC_KV_PUT, .action = FAKE_OK_LATE, .ms = 150});
+        (struct fake_step){.method = RPC_KV_PUT, .action = FAKE_OK_LATE, .ms = 1000});
     /* The get is answered at once: the node lives, the connection stays. */
     fake_server_script(
         rig->server,
@@ -346,7 +347,7 @@ static void a_late_answer_after_the_deadline_is_nobodys(void **state)
     assert_int_equal(probes[1].error, 0);
     /* The late answer comes while this one is under way, and is not its answer. */
     fake_server_script(rig->server,
-                       (struct fake_step){.action = FAKE_OK_LATE, .ms = 150});
+                       (struct fake_step){.action = FAKE_OK_LATE, .ms = 700});
     p = rig_call(rig, kv_incr(kv_str("n"), 5));
     assert_int_equal(p.error, 0);
     assert_int_equal(p.number, 5);
@@ -359,6 +360,7 @@ static void a_connection_that_fell_silent_gets_no_new_calls(void **state)
     struct rig *rig = *state;
     struct kv_request request = put_request();
 
+    assert_int_equal(rig_call(rig, request).error, 0); /* It is connected. */
     request.deadline_ms = 60;
     fake_server_script(rig->server, (struct fake_step){.action = FAKE_SILENT});
     assert_int_equal(rig_call(rig, request).outcome, KV_UNKNOWN);

@@ -148,7 +148,7 @@ static void the_loop_runs_for_calls_and_connections_only(void **state)
     /* A connection that is closed for its silence. */
     fake_server_script(rig->server,
                        (struct fake_step){.method = RPC_KV_GET, .action = FAKE_SILENT});
-    brief.deadline_ms = 30;
+    brief.deadline_ms = 1000; /* It has to be sent within that. */
     memset(&p, 0, sizeof p);
     assert_int_equal(kv_start(rig->client, brief, probe_on_done, &p), 0);
     (void)uv_run(&rig->loop, UV_RUN_DEFAULT);

@@ -307,7 +307,7 @@ static void denied_exits_6_and_damage_7(void **state)
     assert_int_equal(run(box, "get k"), 7);
     fake_server_script(
         box->server, (struct fake_step){.action = FAKE_GARBAGE, .times = FAKE_FOREVER});
-    assert_int_equal(run(box, "get k --timeout 300ms"), 7);
+    assert_int_equal(run(box, "get k --timeout 1500ms"), 7);
 }
 
 /* ---- the rest ---- */

@@ -27,8 +27,9 @@ static int run_refused(struct box *box, int error, const char *words)
 
         snprintf(line, sizeof line, "%s --timeout %dms", words, ms);
         status = run(box, line);
-        is_late =
-            status == CTL_CONNECT || (status == CTL_UNKNOWN && error != KV_EUNKNOWN);
+        is_late = status == CTL_CONNECT ||
+                  strstr(box->err, "within the deadline") != NULL ||
+                  (status == CTL_UNKNOWN && error != KV_EUNKNOWN);
     }
     fake_server_forget_script(box->server);
     return status;

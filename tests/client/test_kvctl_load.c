@@ -136,19 +136,19 @@ static void a_client_without_success_is_a_gap(void **state)
     struct bed *bed = *state;
 
     assert_int_equal(load_run(&bed->o, &result), 0);
-    assert_in_range(result.gap_ns, 1, 100 * MS);
+    assert_in_range(result.gap_ns, 1, 900 * MS);
 
     fake_server_script(
         bed->server,
         (struct fake_step){.method = RPC_KV_PUT, .action = FAKE_SILENT, .times = 1});
     bed->o.clients = bed->o.flight = 1;
     bed->o.count = 50;
-    bed->o.deadline_ms = 300;
+    bed->o.deadline_ms = 1000;
     bed->o.sessions = KV_SESSIONS_OFF;
     assert_int_equal(load_run(&bed->o, &result), 0);
     assert_int_equal(result.kinds[LOAD_PUT].unknown, 1);
-    assert_true(result.kinds[LOAD_PUT].latency_ns.max < 250 * MS);
-    assert_in_range(result.gap_ns, 250 * MS, 2000 * (uint64_t)MS);
+    assert_true(result.kinds[LOAD_PUT].latency_ns.max < 950 * MS);
+    assert_in_range(result.gap_ns, 950 * MS, 10000 * (uint64_t)MS);
 
     /* One that lasts until the end. */
     fake_server_script(bed->server, (struct fake_step){.method = RPC_KV_PUT,

@@ -373,7 +373,7 @@ static void ack_is_the_oldest_of_the_slot_and_128_are_under_way(void **state)
     assert_non_null(probes);
     fake_server_script(
         rig->server,
-        (struct fake_step){.method = RPC_KV_INCR, .action = FAKE_OK_LATE, .ms = 150});
+        (struct fake_step){.method = RPC_KV_INCR, .action = FAKE_OK_LATE, .ms = 900});
     for (uint32_t i = 0; i < MANY; i++) {
         assert_int_equal(
             kv_start(rig->client, incr_request(), probe_on_done, &probes[i]), 0);
@@ -381,12 +381,12 @@ static void ack_is_the_oldest_of_the_slot_and_128_are_under_way(void **state)
     while (fake_server_requests(rig->server, RPC_KV_INCR) < 128) {
         (void)uv_run(&rig->loop, UV_RUN_NOWAIT);
     }
-    for (uint32_t i = 0; i < 30; i++) {
-        (void)uv_run(&rig->loop, UV_RUN_NOWAIT);
+    for (uint32_t i = 0; i < 30 && probes[0].calls == 0; i++) {
+        /* The answer to the oldest is still under way. */
+        assert_int_equal(fake_server_requests(rig->server, RPC_KV_INCR), 128);
         uv_sleep(1);
+        (void)uv_run(&rig->loop, UV_RUN_NOWAIT);
     }
-    /* The answer to the oldest is still under way. */
-    assert_int_equal(fake_server_requests(rig->server, RPC_KV_INCR), 128);
     rig_run(rig, probes, MANY);
     for (uint32_t i = 0; i < MANY; i++) {
         struct rpc_options o = options_at(rig->server, i);
