@@ -167,7 +167,7 @@ static struct net_link *link_at(struct net *net, uint64_t id)
 
 static uint64_t link_new(struct net *net, uint32_t owner, uint32_t peer, uint64_t other)
 {
-    KV_ASSERT(net->links_count < NET_LINKS_MAX);
+    KV_ASSERT(net->links_count < net->links_max);
     net->links[net->links_count] = (struct net_link){.owner = owner,
                                                      .peer = peer,
                                                      .life = net->nodes[owner].life,
@@ -180,11 +180,13 @@ static uint64_t link_new(struct net *net, uint32_t owner, uint32_t peer, uint64_
 static uint64_t env_link_dial(struct env *e, const char *host, uint16_t port)
 {
     struct net_node *n = of_env(e);
-    uint32_t peer = (uint32_t)port - NET_PEER_PORT;
+    uint32_t peer = 0; /* It never runs: nobody listens there. */
     uint64_t id;
 
     (void)host;
-    peer = peer > NET_NODES_MAX ? 0 : peer; /* 0 never runs: nobody listens there. */
+    for (uint32_t i = 1; i <= n->net->nodes_count; i++) {
+        peer = n->net->nodes[i].peer_port == port ? i : peer;
+    }
     id = link_new(n->net, n->id, peer, 0);
     push(n->net, (struct net_event){.at_us = n->net->now_us + n->net->delay_us,
                                     .kind = NET_LINK_CONNECT,
@@ -386,7 +388,9 @@ struct net *net_new(const struct net_options *o)
 
     KV_ASSERT(net != NULL && o->nodes <= NET_NODES_MAX);
     net->lines = kv_mem_zalloc(NET_LOG_LINES * sizeof(net->lines[0]));
-    KV_ASSERT(net->lines != NULL);
+    net->links_max = 4096 * o->nodes;
+    net->links = kv_mem_realloc(NULL, net->links_max * sizeof(net->links[0]));
+    KV_ASSERT(net->lines != NULL && net->links != NULL);
     net->trace = getenv("NET_TRACE") != NULL;
     net->now_us = 1000000;
     net->delay_us = 200;
@@ -399,6 +403,7 @@ struct net *net_new(const struct net_options *o)
         n->env.ops = &net_ops;
         n->net = net;
         n->id = id;
+        n->peer_port = (uint16_t)(NET_PEER_PORT + id);
         n->fresh = true;
         n->boots = 1;
         config_make(net, o, id);
@@ -462,6 +467,7 @@ void net_free(struct net *net)
         buf_close(&net->links[i].raw);
     }
     kv_mem_free(net->heap);
+    kv_mem_free(net->links);
     kv_mem_free(net->lines);
     kv_mem_free(net);
 }

@@ -23,8 +23,7 @@
 #include "tests/lib/mem_store.h"
 
 enum {
-    NET_NODES_MAX = 8,
-    NET_LINKS_MAX = 4096,
+    NET_NODES_MAX = KV_NODES_MAX,
     NET_CLIENTS_MAX = 512,
     NET_LOG_LINES = 4096,
     NET_PEER_PORT = 2000, /* + id */
@@ -71,6 +70,7 @@ struct net_node {
     struct env env; /* First. */
     struct net *net;
     uint32_t id;
+    uint16_t peer_port; /* Where it listens: NET_PEER_PORT + id, unless it moved. */
     bool up;
     uint32_t life;
     bool fresh;          /* No node ever ran on this disk. */
@@ -93,8 +93,8 @@ struct net {
     uint32_t delay_us, disk_us;
     struct prng prng;
     struct net_node nodes[NET_NODES_MAX + 1]; /* By id. */
-    struct net_link links[NET_LINKS_MAX];     /* Id - 1. */
-    uint32_t links_count;
+    struct net_link *links;                   /* Id - 1. */
+    uint32_t links_count, links_max;
     struct net_client clients[NET_CLIENTS_MAX];
     uint64_t conn_id;
     bool cut[NET_NODES_MAX + 1][NET_NODES_MAX + 1]; /* [from][to]: nothing arrives. */
