@@ -64,8 +64,8 @@ static const char *config_wrong_node(const struct node_config *c)
     bool found = false;
     uint32_t i;
 
-    if (c->nodes_count < 1 || c->nodes_count > NODE_NODES_MAX) {
-        return "initial-cluster must name 1 to 16 nodes";
+    if (c->nodes_count < 1 || c->nodes_count > KV_NODES_MAX) {
+        return "initial-cluster must name 1 to 64 nodes";
     }
     for (i = 0; i < c->nodes_count; i++) {
         if (c->nodes[i].id == 0 || c->nodes[i].host[0] == '\0') {
@@ -206,7 +206,6 @@ int node_new(const struct node_config *c, struct env *env, struct store *store,
     }
     if (rc == 0) {
         rc = forming_start(n);
-        rc = rc != 0 ? rc : refound_start(n);
         snprintf(error_text, error_bytes, "the stored groups cannot be opened: %s",
                  kv_err_text(rc));
     }

@@ -96,14 +96,43 @@ raft_id node_own_replica(const struct node *n, group_id group)
     return self != NULL ? self->meta : node_replica_on(n, group, n->config.id);
 }
 
+bool node_is_in_meta(const struct node *n, uint32_t node)
+{
+    raft_id replica = node_replica_on(n, NODE_META_GROUP, node);
+    struct members_wish wish;
+
+    return !meta_is_mapped(n) || !wish_of(&n->map, NODE_META_GROUP, NULL, 0, &wish) ||
+           members_list_has(wish.voters, wish.voters_count, replica) ||
+           members_list_has(wish.learners, wish.learners_count, replica);
+}
+
+bool node_group_is_unwanted(const struct node *n, group_id id)
+{
+    const struct map_node *self;
+
+    if (n->groups[id] == NULL || !n->map_known) {
+        return false;
+    }
+    if (id != NODE_META_GROUP) {
+        return node_replica_on(n, id, n->config.id) == 0;
+    }
+    self = map_node_find(&n->map, n->config.id); /* One that leaves takes it along. */
+    return self != NULL && self->state == MAP_HERE && !node_is_in_meta(n, self->id);
+}
+
 /* ---- opening ---- */
 
+/* The replicas that `meta` began with: all founders, if a group can have so many. The
+ * flags of a node that was let in later say nothing of them. */
 static void config_of_meta(const struct node *n, struct raft_config *out)
 {
+    uint32_t count = n->config.nodes_count <= RAFT_REPLICAS_MAX
+                         ? n->config.nodes_count
+                         : (uint32_t)WISH_META_REPLICAS_MAX;
     uint32_t i;
 
     *out = (struct raft_config){0};
-    for (i = 0; i < n->config.nodes_count; i++) {
+    for (i = 0; i < count && forming_replica(n) == 0; i++) {
         if (i < WISH_META_VOTERS_MAX) {
             out->voters[out->voters_count++] = n->config.nodes[i].id;
         } else {
@@ -187,6 +216,20 @@ int node_group_open(struct node *n, group_id id)
     return 0;
 }
 
+int node_meta_open(struct node *n)
+{
+    struct raft_config initial;
+    struct log_state log;
+
+    config_initial(n, NODE_META_GROUP, node_own_replica(n, NODE_META_GROUP), &initial);
+    if (initial.voters_count == 0 &&
+        n->store->ops->log_load(n->store, NODE_META_GROUP, &log) == 0 &&
+        log.last.pos.index == 0) {
+        return 0;
+    }
+    return node_group_open(n, NODE_META_GROUP);
+}
+
 /* Is there a whole replica in the folder, which was open when the node ended? */
 static bool is_stored(const struct node *n, group_id id)
 {
@@ -202,6 +245,10 @@ int node_groups_open(struct node *n, bool is_start)
 {
     int rc = 0;
 
+    if (n->map_known && n->groups[NODE_META_GROUP] == NULL &&
+        node_is_in_meta(n, n->config.id)) {
+        rc = node_group_open(n, NODE_META_GROUP);
+    }
     for (uint32_t i = 0; rc == 0 && n->map_known && i < n->map.groups_count; i++) {
         const struct map_group *g = &n->map.groups[i];
 

@@ -17,7 +17,6 @@
 #endif
 
 enum {
-    NODE_NODES_MAX = 16,    /* RAFT_REPLICAS_MAX: each has a replica of meta. */
     NODE_HAND_OVER_MS = 50, /* How often a stopping node tries to hand over. */
     NODE_EXPIRE_MS = 20,    /* How often deadlines inside groups are looked at. */
     NODE_PASSES_MAX = 8,    /* Of a turn's end; what is left waits for the next turn. */
@@ -28,8 +27,16 @@ bool node_bits_next(const uint64_t *bits, uint32_t *cursor, group_id *out);
 
 /* ---- node_group.c ---- */
 
-/* Opens every replica that the map names and this node does not run yet; at the start
- * also those that it named before: their groups may still need them.
+/* Has the node a place in `meta`, by the map? Below level 2 each one has. */
+bool node_is_in_meta(const struct node *n, uint32_t node);
+/* Is this replica open here, though the map gives its place to another node? */
+bool node_group_is_unwanted(const struct node *n, group_id id);
+/* Before there is a map: opens `meta`, if this node began it or has a log of it.
+ * 0 or an error of group_open. */
+KV_MUST_CHECK int node_meta_open(struct node *n);
+/* Opens every replica that the map names and this node does not run yet; with the first
+ * map of this process also those that one named before: their groups may still need
+ * them.
  * 0 or an error of group_open. */
 KV_MUST_CHECK int node_groups_open(struct node *n, bool is_start);
 void node_groups_close(struct node *n);

@@ -47,9 +47,8 @@ struct agree_note {
 };
 
 struct agree_group {
-    struct agree_note notes[AGREE_NODES_MAX]
-                           [AGREE_KEPT]; /* By position, newest first. */
-    uint64_t noted_ms;                   /* Our newest one. */
+    struct agree_note notes[KV_NODES_MAX][AGREE_KEPT]; /* By position, newest first. */
+    uint64_t noted_ms;                                 /* Our newest one. */
     bool is_disputed;
 };
 
@@ -118,7 +117,7 @@ static void look(struct node *n, struct group *g, raft_index index)
     group_id id = group_id_get(g);
     struct agree_group *a = n->agree->groups[id];
     uint32_t own = node_position(n, n->config.id);
-    uint64_t hashes[AGREE_NODES_MAX] = {0};
+    uint64_t hashes[KV_NODES_MAX] = {0};
     uint32_t count = n->nodes_end;
     enum agree_verdict verdict;
 

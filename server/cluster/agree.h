@@ -18,7 +18,6 @@
 enum {
     AGREE_EVERY = 4096, /* Entries between two notes; the same on all nodes. */
     AGREE_KEPT = 8,     /* Notes of each replica: a slow one is that far behind. */
-    AGREE_NODES_MAX = 16,
 };
 
 /* ---- the decision ---- */

@@ -215,10 +215,10 @@ enum answer change_ask_add(const struct asked *a)
             "kvctl node replace %u",
             q->node, q->node);
     }
-    if (a->m->nodes_count >= NODE_NODES_MAX) {
+    if (a->m->nodes_count >= KV_NODES_MAX) {
         return change_refuse(
             a, "a cluster has %d nodes at most. First: kvctl node remove NODE",
-            NODE_NODES_MAX);
+            KV_NODES_MAX);
     }
     for (uint32_t i = 0; i < a->m->nodes_count; i++) {
         readers += a->m->nodes[i].is_reader;

@@ -13,6 +13,7 @@
 #include "server/cluster/members.h"
 #include "server/cluster/peers.h"
 #include "server/cluster/placement.h"
+#include "server/cluster/refound.h"
 #include "server/cluster/unwanted.h"
 #include "server/node_parts.h"
 #include "server/request/router.h"
@@ -20,6 +21,7 @@
 enum {
     CLUSTER_MAP_PROPOSE_MS = 500,     /* Between proposals of the first map. */
     CLUSTER_MAP_ZONES_MS = 15 * 1000, /* The leader waits so long for all zones. */
+    CLUSTER_MAP_NOTE_MS = 2000,       /* Between tries to note a map on a full disk. */
 };
 
 struct cluster_map {
@@ -28,6 +30,10 @@ struct cluster_map {
     uint64_t applied_epoch;
     uint64_t propose_ms; /* Not before. */
     uint64_t begin_ms;   /* When this node opened the meta group. */
+    bool is_note_due;
+    uint64_t note_ms; /* Not before. */
+    struct buf note;  /* On its way to the disk; empty: none is. */
+    struct disk_job job;
 };
 
 /* ---- the map before there is one ---- */
@@ -77,6 +83,7 @@ int cluster_map_new(struct node *n, uint64_t cluster, struct cluster_map **out)
     }
     buf_init(&m->applied, COMMAND_MAP_BYTES_MAX);
     buf_init(&m->told, COMMAND_MAP_BYTES_MAX);
+    buf_init(&m->note, STORE_NOTE_BYTES_MAX);
     map_of_config(n, cluster, &n->map);
     *out = m;
     return 0;
@@ -87,8 +94,52 @@ void cluster_map_free(struct cluster_map *m)
     if (m != NULL) {
         buf_close(&m->applied);
         buf_close(&m->told);
+        buf_close(&m->note);
         kv_mem_free(m);
     }
+}
+
+/* ---- the note of a node without a place in `meta` ---- */
+
+static void note_failed(struct node *n)
+{
+    n->cluster_map->is_note_due = true;
+    n->cluster_map->note_ms = n->now_ms + CLUSTER_MAP_NOTE_MS;
+}
+
+static void note_done(struct node *n, struct disk_job *job)
+{
+    buf_close(&n->cluster_map->note);
+    if (job->result == KV_ENOSPACE) {
+        note_failed(n);
+    } else if (job->result != 0) {
+        node_halt(n, job->result, "a note cannot be stored: %s",
+                  kv_err_text(job->result));
+    }
+}
+
+static uint64_t note_deadline_ms(const struct cluster_map *m)
+{
+    return m->is_note_due && m->note.len == 0 ? m->note_ms : UINT64_MAX;
+}
+
+static void note_write(struct node *n)
+{
+    struct cluster_map *m = n->cluster_map;
+
+    m->is_note_due = false;
+    buf_reset(&m->note);
+    map_encode(&m->note, &n->map);
+    if (m->note.error != 0) {
+        buf_close(&m->note);
+        note_failed(n);
+        return;
+    }
+    m->job = (struct disk_job){.kind = DISK_NOTE, .store = n->store};
+    m->job.u.note.name = CLUSTER_MAP_NOTE;
+    m->job.u.note.value = buf_bytes(&m->note);
+    m->job.u.note.done = note_done;
+    disk_submit(n->disk, &m->job);
 }
 
 /* ---- maps that were applied ---- */
@@ -138,6 +189,7 @@ static int map_adopt(struct node *n, struct kv_bytes encoded)
         nodes_adopt(n, &n->map);
         addresses_renew(n, &n->map);
         n->map_known = true;
+        n->cluster_map->is_note_due = !node_is_in_meta(n, n->config.id);
         node_log(n, LOG_INFO, "map epoch=%llu nodes=%u groups=%u adopted=yes",
                  (unsigned long long)n->map.epoch, n->map.nodes_count,
                  n->map.groups_count);
@@ -231,7 +283,7 @@ bool cluster_map_flush(struct node *n)
     if (is_replaced(n)) {
         return true;
     }
-    rc = node_groups_open(n, false);
+    rc = node_groups_open(n, epoch == 0);
     if (rc != 0) {
         node_halt(n, rc, "a group of the map cannot be opened: %s", kv_err_text(rc));
         return true;
@@ -259,12 +311,6 @@ static int map_load(struct node *n)
                         &epoch);
     if (rc == 0) {
         rc = map_adopt(n, encoded);
-        if (rc == 0 && !is_replaced(n)) {
-            n->waiting_for[0] = '\0';
-            members_map_changed(n);
-            unwanted_map_changed(n);
-            rc = node_groups_open(n, true);
-        }
     } else if (rc == KV_EDAMAGED) {
         struct store_damage damage = {.group = NODE_META_GROUP, .in_state = true};
 
@@ -278,6 +324,27 @@ static int map_load(struct node *n)
     return rc;
 }
 
+/* The map in the note, if any: it may be newer than that of `meta`. */
+static int note_load(struct node *n)
+{
+    struct kv_bytes noted;
+    struct arena arena;
+    int rc;
+
+    arena_init(&arena, 64 * 1024, 0);
+    rc = refound_note_read(n->store, &arena, &noted);
+    if (rc == 0) {
+        rc = map_adopt(n, noted);
+        n->cluster_map->is_note_due = false;
+    } else if (rc == KV_EDAMAGED) {
+        node_log(n, LOG_WARN,
+                 "node=%u damaged=note text=\"the other nodes send the map\"",
+                 n->config.id);
+    }
+    arena_close(&arena);
+    return rc == KV_ENOTFOUND || rc == KV_EDAMAGED ? 0 : rc;
+}
+
 int cluster_map_start(struct node *n)
 {
     int rc;
@@ -286,8 +353,16 @@ int cluster_map_start(struct node *n)
     n->map.cluster = n->identity.cluster;
     snprintf(n->waiting_for, sizeof(n->waiting_for),
              "the first cluster map: a majority of the nodes must be up");
-    rc = node_group_open(n, NODE_META_GROUP);
-    return rc != 0 ? rc : map_load(n);
+    rc = node_meta_open(n);
+    rc = rc != 0 ? rc : note_load(n);
+    rc = rc != 0 || n->groups[NODE_META_GROUP] == NULL ? rc : map_load(n);
+    if (rc != 0 || !n->map_known || is_replaced(n)) {
+        return rc;
+    }
+    n->waiting_for[0] = '\0';
+    members_map_changed(n);
+    unwanted_map_changed(n);
+    return node_groups_open(n, true);
 }
 
 /* ---- the first map ---- */
@@ -327,6 +402,9 @@ static bool zones_known(const struct node *n)
 static int map_first(const struct node *n, struct buf *b)
 {
     struct map *m = kv_mem_zalloc(sizeof(*m));
+    /* So many nodes are no cluster of a lower level, whoever is down right now. */
+    uint32_t least =
+        n->config.nodes_count > RAFT_REPLICAS_MAX ? LEVEL_NODES : LEVEL_FIRST;
     const char *why = "";
     int rc;
 
@@ -336,8 +414,7 @@ static int map_first(const struct node *n, struct buf *b)
     map_of_config(n, n->map.cluster, m);
     m->epoch = 1;
     rc = placement_make(m, n->config.groups, n->config.replicas);
-    change_level(m, KV_MAX(cluster_map_level_max(n), (uint32_t)LEVEL_FIRST),
-                 &n->identity);
+    change_level(m, KV_MAX(cluster_map_level_max(n), least), &n->identity);
     rc = rc != 0 ? rc : map_validate(m, &why);
     if (rc == 0) {
         map_encode(b, m);
@@ -370,6 +447,9 @@ void cluster_map_tick(struct node *n)
     struct cluster_map *m = n->cluster_map;
     struct raft_status status;
 
+    if (n->now_ms >= note_deadline_ms(m)) {
+        note_write(n);
+    }
     if (n->phase != NODE_RUNNING || n->map_known || m->applied.len > 0 ||
         n->now_ms < m->propose_ms) {
         return;
@@ -388,5 +468,5 @@ void cluster_map_tick(struct node *n)
 uint64_t cluster_map_deadline_ms(const struct node *n)
 {
     return n->phase == NODE_RUNNING && !n->map_known ? n->cluster_map->propose_ms
-                                                     : UINT64_MAX;
+                                                     : note_deadline_ms(n->cluster_map);
 }

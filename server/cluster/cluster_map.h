@@ -3,6 +3,9 @@
  *   the meta group is opened ──► its leader proposes the first map ──► applied ──►
  *   adopted at the turn's end ──► each node opens the groups that the map puts on it
  *
+ * Only 15 nodes have a place in `meta`. The others are sent each map (peers_hello.c),
+ * and keep it as a note for their next start.
+ *
  * Threads:  loop thread.
  */
 #ifndef KV_SERVER_CLUSTER_CLUSTER_MAP_H
@@ -11,13 +14,16 @@
 #include "rpc/peer.h"
 #include "server/node.h"
 
+/* The note that holds a map; a rescue writes it, too. */
+#define CLUSTER_MAP_NOTE "map"
+
 /* Also makes node.map, without groups, from the configuration. 0 or KV_ENOMEM. */
 KV_MUST_CHECK int cluster_map_new(struct node *n, uint64_t cluster,
                                   struct cluster_map **out);
 void cluster_map_free(struct cluster_map *m);
 
-/* The cluster is formed: opens the meta group and, if a map is stored, all groups of
- * this node. 0 or errors of group_open, map_decode. */
+/* The cluster is formed: opens this node's replica of `meta` and, if a map is stored,
+ * all its groups. 0 or errors of group_open, map_decode. */
 KV_MUST_CHECK int cluster_map_start(struct node *n);
 
 /* A group applied a map, or has one in its state: kept if it is newer, and adopted by
@@ -33,7 +39,8 @@ uint32_t cluster_map_level_max(const struct node *n);
 void cluster_map_met(struct node *n, uint32_t node, const struct peer_hello *hello);
 /* Turn end: adopts a map. True when there was one. */
 bool cluster_map_flush(struct node *n);
-/* The leader of the meta group proposes the first map. */
+/* The leader of the meta group proposes the first map; a node without a place there
+ * notes the newest. */
 void cluster_map_tick(struct node *n);
 uint64_t cluster_map_deadline_ms(const struct node *n);
 

@@ -61,7 +61,7 @@ static void node_add(struct node *n, const struct map_node *m)
     while (at < n->nodes_end && n->nodes[at].id != 0) {
         at++;
     }
-    if (at == NODE_NODES_MAX) {
+    if (at == KV_NODES_MAX) {
         return; /* change.c lets no more in. */
     }
     n->nodes_end = KV_MAX(n->nodes_end, at + 1);

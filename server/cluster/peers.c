@@ -208,6 +208,7 @@ void peers_tick(struct node *n)
         for (i = 0; i < ps->count; i++) {
             ps->peers[i].state_due = true;
         }
+        map_ask(n);
     }
 }
 

@@ -12,12 +12,16 @@
  *   HELLO (epoch 7) ──►        would refuse it by epoch 6, so it waits
  *                    ◄── HELLO (epoch 6)
  *   MAP (epoch 7) ──►          adopts it, closes the link; the next one begins anew
+ *
+ * The leader of `meta` sends a new map to the nodes that its log does not reach. For those
+ * that miss it, each node says HELLO again to one other node each second, in turn.
  */
 #include "raft/base/err.h"
 #include "rpc/level.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/folder.h"
 #include "server/cluster/forming.h"
+#include "server/cluster/members.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers_parts.h"
 #include "server/request/router.h"
@@ -127,21 +131,6 @@ bool peers_have_own_ids(const struct node *n)
     return all;
 }
 
-void peers_map_changed(struct node *n)
-{
-    struct peers *ps = n->peers;
-
-    for (uint32_t i = 0; i < ps->count && n->phase != NODE_HALTED; i++) {
-        struct peer *p = &ps->peers[i];
-
-        if (p->up_since_ms != 0 &&
-            forming_met(n, p->node, p->incarnation) == FORMING_REPLACED) {
-            link_drop(n, p->link);
-        }
-        p->trouble = REFUSAL_NONE;
-    }
-}
-
 /* ---- maps ---- */
 
 /* Whoever has an older map, and can read this one, gets it. */
@@ -167,6 +156,56 @@ static void map_offer(struct node *n, const struct link *l, uint32_t to,
     }
     buf_close(&b);
     buf_close(&map);
+}
+
+/* Does this node lead `meta`, and the other one has no replica there? */
+static bool is_beyond_meta(const struct node *n, uint32_t node)
+{
+    raft_id replica = node_replica_on(n, NODE_META_GROUP, node);
+    const struct raft_config *c;
+
+    if (!node_leads(n, NODE_META_GROUP)) {
+        return false;
+    }
+    c = group_config(n->groups[NODE_META_GROUP]);
+    return !members_list_has(c->voters, c->voters_count, replica) &&
+           !members_list_has(c->learners, c->learners_count, replica);
+}
+
+void peers_map_changed(struct node *n)
+{
+    struct peers *ps = n->peers;
+
+    for (uint32_t i = 0; i < ps->count && n->phase != NODE_HALTED; i++) {
+        struct peer *p = &ps->peers[i];
+
+        if (p->up_since_ms != 0 &&
+            forming_met(n, p->node, p->incarnation) == FORMING_REPLACED) {
+            link_drop(n, p->link);
+        } else if (p->up_since_ms != 0 && is_beyond_meta(n, p->node)) {
+            map_offer(n, p->link, p->node, &p->hello);
+        }
+        p->trouble = REFUSAL_NONE;
+    }
+}
+
+void map_ask(struct node *n)
+{
+    struct peers *ps = n->peers;
+
+    if (n->phase != NODE_RUNNING ||
+        (n->map.level < LEVEL_NODES && n->groups[NODE_META_GROUP] != NULL)) {
+        return;
+    }
+    for (uint32_t i = 0; i < ps->count; i++) {
+        struct peer *p = &ps->peers[++ps->asked % ps->count];
+
+        if (peers_is_responsive(n, p->node)) {
+            hello_send(n, p->link, p->node,
+                       p->link->told_stored ? PEERS_FLAG_STORED : 0);
+            return;
+        }
+    }
 }
 
 void link_part(struct node *n, struct link *l)

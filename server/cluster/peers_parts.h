@@ -135,12 +135,13 @@ struct peers {
     struct idmap links;
     uint32_t strangers;
     struct rpc_decoder decoder;
-    struct arena arena;                 /* Of the frame at hand. */
-    struct arena arena_out;             /* Of the frame being written. */
-    uint64_t fetch_id;                  /* Of the last FETCH_ENTRY. */
-    uint64_t state_ms;                  /* When the next STATE is due. */
-    uint64_t look_ms;                   /* When links are looked at. */
-    uint64_t linked_ms;                 /* When a link was up, or this node began. */
+    struct arena arena;     /* Of the frame at hand. */
+    struct arena arena_out; /* Of the frame being written. */
+    uint64_t fetch_id;      /* Of the last FETCH_ENTRY. */
+    uint64_t state_ms;      /* When the next STATE is due. */
+    uint64_t look_ms;       /* When links are looked at. */
+    uint64_t linked_ms;     /* When a link was up, or this node began. */
+    uint32_t asked; /* Counts through the nodes that are asked for a newer map. */
     uint64_t changed[NODE_GROUP_WORDS]; /* Groups to tell about. */
     bool any_changed;
     struct peers_stats stats;
@@ -178,6 +179,8 @@ void link_part(struct node *n, struct link *l);
 bool hello_matches(const struct node *n, const struct link *l,
                    const struct peer_head *h);
 const char *hello_refusal_text(enum peers_refusal r);
+/* Tells the next node which map this one has: if it has a newer one, it sends that. */
+void map_ask(struct node *n);
 /* Another node's cluster map. False: the link is gone. */
 bool map_take(struct node *n, struct link *l, const struct peer_frame *f);
 

@@ -25,7 +25,6 @@ enum {
     RECORD_BYTES = RAFT_RECORD_HEAD_BYTES + RAFT_CONFIG_BYTES_MAX,
 };
 
-static const char note_name[] = "map";
 static const char plan_head[] = "kvd-rescue 1\n";
 
 /* ---- reading a plan ---- */
@@ -278,9 +277,9 @@ int refound_note_read(struct store *s, struct arena *arena, struct kv_bytes *out
 {
     uint8_t *value = arena_alloc(arena, STORE_NOTE_BYTES_MAX);
     size_t bytes = 0;
-    int rc = value == NULL
-                 ? KV_ENOMEM
-                 : s->ops->note_load(s, note_name, value, STORE_NOTE_BYTES_MAX, &bytes);
+    int rc = value == NULL ? KV_ENOMEM
+                           : s->ops->note_load(s, CLUSTER_MAP_NOTE, value,
+                                               STORE_NOTE_BYTES_MAX, &bytes);
 
     *out = kv_bytes(value, bytes);
     return rc;
@@ -293,7 +292,7 @@ static int note_write(struct store *s, const struct map *m)
 
     buf_init(&b, STORE_NOTE_BYTES_MAX);
     map_encode(&b, m);
-    rc = b.error != 0 ? b.error : s->ops->note_save(s, note_name, buf_bytes(&b));
+    rc = b.error != 0 ? b.error : s->ops->note_save(s, CLUSTER_MAP_NOTE, buf_bytes(&b));
     buf_close(&b);
     return rc;
 }
@@ -457,7 +456,8 @@ static int folder_look(struct store *s, const struct refound_plan *plan,
         is_left = is_left || (plan->left[i].node == id->node &&
                               plan->left[i].incarnation == id->incarnation);
     }
-    if (rc == KV_ENOTFOUND || (rc == 0 && (plan->cluster != id->cluster || !is_left))) {
+    rc = rc == KV_ENOTFOUND ? 0 : rc; /* It has no place in `meta`. */
+    if (rc == 0 && (plan->cluster != id->cluster || !is_left)) {
         rc = refuse(text, "the plan was made without this folder's report. Make one "
                           "with it: kvctl rescue plan");
     } else if (rc == 0 && now->epoch > plan->map.epoch) {
@@ -509,24 +509,6 @@ int refound_carry_out(struct store *s, const struct refound_plan *plan,
 }
 
 /* ---- the node's part ---- */
-
-int refound_start(struct node *n)
-{
-    struct kv_bytes noted;
-    struct arena arena;
-    int rc;
-
-    if (n->phase != NODE_RUNNING) {
-        return 0;
-    }
-    arena_init(&arena, 64 * 1024, 0);
-    rc = refound_note_read(n->store, &arena, &noted);
-    if (rc == 0) {
-        cluster_map_told(n, noted); /* An older one is passed over. */
-    }
-    arena_close(&arena);
-    return rc == KV_ENOTFOUND ? 0 : rc;
-}
 
 static bool map_is_ahead(const struct node *n)
 {

@@ -91,9 +91,6 @@ uint64_t refound_incarnation(const struct map *m, const struct store_identity *i
 
 /* ---- the node's part ---- */
 
-/* A formed node has started: takes the noted map over if it is newer. 0, KV_ENOMEM,
- * errors of note_load. */
-KV_MUST_CHECK int refound_start(struct node *n);
 /* The leader of `meta` proposes the map that it knows if its log has an older one: only
  * a rescue leads to that. */
 void refound_tick(struct node *n);
