@@ -67,7 +67,7 @@ static void let_go(struct node *n, group_id id)
     }
     if (node_group_leave(n, id)) {
         bit_set(u->pressed, id, false);
-        bit_set(u->going, id, true);
+        bit_set(u->going, id, id != NODE_META_GROUP);
         node_log(n, LOG_INFO, "group=%u node=%u replica=closed", id, n->config.id);
     }
 }
@@ -94,16 +94,14 @@ void unwanted_tick(struct node *n)
         return;
     }
     u->look_ms = n->now_ms + UNWANTED_LOOK_MS;
-    for (group_id id = 1; u->any && id < n->groups_end; id++) {
-        if (n->groups[id] != NULL && node_replica_on(n, id, n->config.id) == 0 &&
-            members_have_followed(n, id)) {
+    for (group_id id = 0; u->any && id < n->groups_end; id++) {
+        if (node_group_is_unwanted(n, id) && members_have_followed(n, id)) {
             let_go(n, id);
         }
     }
     u->any = false;
-    for (group_id id = 1; id < n->groups_end; id++) {
-        u->any = u->any ||
-                 (n->groups[id] != NULL && node_replica_on(n, id, n->config.id) == 0);
+    for (group_id id = 0; id < n->groups_end; id++) {
+        u->any = u->any || node_group_is_unwanted(n, id);
     }
     drop_next(n);
 }

@@ -4,7 +4,7 @@
  *
  * Until then it votes, and serves what it is asked. What it promised stays on the disk:
  * term, vote, and how far its log went. So it can come back under its number, and gets
- * its rows by a snapshot.
+ * its rows by a snapshot. A replica of `meta` keeps its one row: an old map.
  *
  * Threads:  loop thread.
  */
