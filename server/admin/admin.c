@@ -65,7 +65,8 @@ static uint32_t groups_leaderless(const struct node *n, uint32_t *out_first)
     uint32_t count = 0, i;
 
     for (i = 0; i < n->groups_cap; i++) {
-        if (n->groups[i] != NULL && group_leader_node(n->groups[i]) == 0) {
+        if (n->groups[i] != NULL && group_leader_node(n->groups[i]) == 0 &&
+            !node_group_is_unwanted(n, i)) {
             *out_first = count == 0 ? i : *out_first;
             count++;
         }

@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "server/node_parts.h"
+
 void banner_state_get(const struct node *n, struct banner_state *out)
 {
     struct banner_state s = {.groups = n->config.groups};
@@ -16,7 +18,7 @@ void banner_state_get(const struct node *n, struct banner_state *out)
         }
         s.hosted += id != NODE_META_GROUP;
         s.led += id != NODE_META_GROUP && group_is_leader(g);
-        s.leaderless += group_leader_node(g) == 0;
+        s.leaderless += group_leader_node(g) == 0 && !node_group_is_unwanted(n, id);
     }
     s.ready = n->phase == NODE_RUNNING && n->map_known && s.leaderless == 0;
     *out = s;

@@ -9,11 +9,13 @@
 #include <string.h>
 
 #include "server/admin/banner.h"
+#include "server/node_parts.h"
 
 /* Stubs instead of server/group/group.c: a group is its leader's node. */
 struct group {
     uint32_t leader;
     bool led_here;
+    bool is_unwanted;
 };
 
 bool group_is_leader(const struct group *g)
@@ -24,6 +26,11 @@ bool group_is_leader(const struct group *g)
 uint32_t group_leader_node(const struct group *g)
 {
     return g->leader;
+}
+
+bool node_group_is_unwanted(const struct node *n, group_id id)
+{
+    return n->groups[id]->is_unwanted;
 }
 
 static struct node node;
@@ -119,6 +126,10 @@ static void readiness_needs_map_and_leaders(void **state)
     banner_status(&node, &s, text, sizeof text);
     assert_string_equal(text, "node=1 waiting: for a leader of 1 groups; a majority of "
                               "their nodes must be up");
+
+    groups[3].is_unwanted = true;
+    banner_state_get(&node, &s);
+    assert_true(s.ready);
 
     groups[3].leader = 2;
     node.phase = NODE_STOPPING;
