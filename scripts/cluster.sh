@@ -282,7 +282,7 @@ up() {
   if load; then
     if [ "${asked_nodes:-0}" -gt "$nodes" ] 2> /dev/null; then
       number NODES "$asked_nodes"
-      [ "$asked_nodes" -le 16 ] || die "NODES=$asked_nodes: a cluster has 16 nodes at most" 2
+      [ "$asked_nodes" -le 64 ] || die "NODES=$asked_nodes: a cluster has 64 nodes at most" 2
       wanted=$asked_nodes
     elif [ -n "$asked_nodes" ] && [ "$asked_nodes" != "$nodes" ]; then
       die "$CLUSTER_DIR/ is a cluster of $nodes nodes, not $asked_nodes. Either keep it (make up$here), or delete it and its data (make wipe$here) and then: make up NODES=$asked_nodes$here" 2
@@ -300,10 +300,9 @@ up() {
     number NODES "$nodes"
     number NGROUPS "$groups"
     number PORT_BASE "$base"
-    case $nodes in
-      1 | 3 | 5 | 7) ;;
-      *) die "NODES=$nodes: a cluster has 3 or 5 nodes (1 and 7 work too)" 2 ;;
-    esac
+    if [ "$nodes" -lt 1 ] || [ "$nodes" -eq 2 ] || [ "$nodes" -gt 64 ]; then
+      die "NODES=$nodes: a cluster has 3 to 64 nodes (1 works too)" 2
+    fi
     if [ "$groups" -lt 1 ] || [ "$groups" -gt 1023 ]; then
       die "NGROUPS=$groups: 1 to 1023" 2
     fi
