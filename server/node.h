@@ -58,7 +58,10 @@ struct node_config {
     uint64_t scrub_bytes_per_s;   /* Default 8 MiB; 0 off. */
     uint32_t scrub_pause_s;       /* Between two rounds over everything; default 600. */
     uint32_t request_deadline_ms; /* Default 5000; and at most 60000. */
-    uint64_t join;      /* Secret of a node that was added, for an empty data folder. */
+    uint64_t join; /* Secret of a node that was added, for an empty data folder. */
+    /* Nodes of --join without an id: they are asked for the map while none is known. */
+    struct node_address contacts[STORE_NODES_MAX];
+    uint32_t contacts_count;
     bool trust_data;    /* The data folder is the newest, wherever it lies now. */
     uint32_t level_max; /* Feature levels that it speaks; tests play older versions. */
     bool counts_from_one; /* Revisions of new groups: for tests that use them as places,

@@ -92,9 +92,9 @@ KV_MUST_CHECK const char *config_address_parse(const char *text,
 KV_MUST_CHECK int config_cluster_parse(const char *text, struct node_config *out,
                                        char *error, size_t error_bytes);
 
-/* Splits "4.1f0c9a77@1=host:peerport,...": id and secret of this node, and nodes that
- * it asks to let it in; this node itself is not among them. 0 or KV_EINVAL with
- * `error`. */
+/* Splits "4.1f0c9a77@host:peerport,...": id and secret of this node, and nodes that
+ * it asks to let it in, each perhaps with "ID=" before it; this node itself is not
+ * among them. 0 or KV_EINVAL with `error`. */
 KV_MUST_CHECK int config_join_parse(const char *text, struct node_config *out,
                                     char *error, size_t error_bytes);
 

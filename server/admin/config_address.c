@@ -138,16 +138,16 @@ static bool node_parse(struct kv_bytes text, uint32_t *out_id,
                          &out->port) == NULL;
 }
 
-/* Reads one "ID=HOST:PEERPORT". */
+/* Reads one "HOST:PEERPORT" or "ID=HOST:PEERPORT". */
 static bool member_parse(struct kv_bytes text, struct node_address *out)
 {
     const uint8_t *equal = memchr(text.data, '=', text.len);
+    size_t head = equal == NULL ? 0 : (size_t)(equal - text.data) + 1;
     char host[ADDRESS_HOST_BYTES];
 
-    if (equal == NULL ||
-        !number_parse(kv_bytes(text.data, (size_t)(equal - text.data)), 10, &out->id) ||
-        address_parse(kv_bytes(equal + 1, text.len - 1 - (size_t)(equal - text.data)),
-                      host, &out->peer_port) != NULL ||
+    if ((head > 0 && !number_parse(kv_bytes(text.data, head - 1), 10, &out->id)) ||
+        address_parse(kv_bytes(text.data + head, text.len - head), host,
+                      &out->peer_port) != NULL ||
         strlen(host) >= sizeof out->host) {
         return false;
     }
@@ -262,16 +262,22 @@ int config_join_parse(const char *text, struct node_config *out, char *error,
 
     out->join = secret;
     out->nodes_count = 0;
+    out->contacts_count = 0;
     while (ok && address_next(&list, &item)) {
         struct node_address node = {0};
 
         ok = member_parse(item, &node) && node.id != out->id &&
-             out->nodes_count < STORE_NODES_MAX - 1 && config_node_insert(out, &node);
+             out->nodes_count + out->contacts_count < STORE_NODES_MAX - 1;
+        if (ok && node.id == 0) {
+            out->contacts[out->contacts_count++] = node;
+        } else {
+            ok = ok && config_node_insert(out, &node);
+        }
     }
-    if (ok && out->nodes_count > 0) {
+    if (ok && out->nodes_count + out->contacts_count > 0) {
         return 0;
     }
     return config_fail(error, error_bytes,
-                       "--join: is not ID.SECRET@NODE=HOST:PEERPORT,...; take the line "
+                       "--join: is not ID.SECRET@HOST:PEERPORT,...; take the line "
                        "that this prints: kvctl node add --listen HOST:PORT");
 }

@@ -25,7 +25,7 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "ID=HOST:CLIENTPORT:PEERPORT,...",
      "all nodes, this one included, the same on every node; default: this one alone"},
     {"join", CONFIG_TEXT, AT(join), 1, CONFIG_CLUSTER_BYTES - 1,
-     "ID.SECRET@NODE=HOST:PEERPORT,...",
+     "ID.SECRET@HOST:PEERPORT,...",
      "join a running cluster, as kvctl node add prints it; in place of --id and "
      "--initial-cluster"},
     {"listen", CONFIG_ADDRESS, AT(listen), 0, 0, "HOST:PORT",

@@ -266,6 +266,10 @@ bool forming_join(struct node *n, const struct map *map)
         nodes_adopt(n, map); /* All of them are to hear of this one. */
         f->is_awaited = true;
     }
+    if (n->phase == NODE_FORMING && n->config.join != 0 &&
+        (self == NULL || self->incarnation != n->identity.incarnation)) {
+        forming_replaces(n);
+    }
     if (n->phase != NODE_FORMING || self == NULL ||
         self->incarnation != n->identity.incarnation || self->meta == self->id) {
         return false; /* As a founder it would have forgotten what it promised. */
@@ -316,6 +320,13 @@ static void forming_tell(struct node *n)
             "the cluster has not let node %u in yet. If that stays so, this --join "
             "is of a node that was removed or is there already: kvctl node add",
             n->config.id);
+        return;
+    }
+    if (n->config.join != 0) {
+        snprintf(
+            text, room,
+            "to join the cluster: no node of --join has answered. Are they up, and "
+            "are those their peer ports?");
         return;
     }
     if (n->forming->replaces) {

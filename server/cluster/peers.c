@@ -51,6 +51,7 @@ int peers_new(struct node *n, struct peers **out)
             peer_init(n, &ps->peers[ps->count++], n->nodes[i].id);
         }
     }
+    ps->has_contacts = n->config.contacts_count > 0;
     *out = ps;
     return 0;
 }
@@ -209,6 +210,7 @@ void peers_tick(struct node *n)
             ps->peers[i].state_due = true;
         }
         map_ask(n);
+        link_contact(n);
     }
 }
 
@@ -222,7 +224,7 @@ uint64_t peers_deadline_ms(const struct peers *ps)
     uint64_t first = KV_MIN(ps->look_ms, ps->state_ms);
     uint32_t i;
 
-    if (ps->count == 0) {
+    if (ps->count == 0 && !ps->has_contacts) {
         return UINT64_MAX;
     }
     for (i = 0; i < ps->count; i++) {

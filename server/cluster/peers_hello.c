@@ -13,8 +13,12 @@
  *                    ◄── HELLO (epoch 6)
  *   MAP (epoch 7) ──►          adopts it, closes the link; the next one begins anew
  *
- * The leader of `meta` sends a new map to the nodes that its log does not reach. For those
- * that miss it, each node says HELLO again to one other node each second, in turn.
+ * A node that joins may know addresses only. Its HELLO is to node 0, and is answered
+ * with the map alone; then it knows whom to dial.
+ *
+ * The leader of `meta` sends a new map to the nodes that its log does not reach. For
+ * those that miss it, each node says HELLO again to one other node each second, in
+ * turn.
  */
 #include "raft/base/err.h"
 #include "rpc/level.h"
@@ -490,6 +494,20 @@ static bool hello_decide(struct node *n, struct link *l, const struct peer_frame
     return false;
 }
 
+/* Answers a HELLO to node 0. The link is good for nothing else. */
+static void contact_answer(struct node *n, struct link *l, const struct peer_head *h,
+                           struct peer_hello *hello)
+{
+    bool joins = (h->flags & PEERS_FLAG_JOIN) != 0;
+
+    hello->epoch = 0; /* It has no map. */
+    if (joins || forming_is_ours(n, h->cluster)) {
+        map_offer(n, l, h->from, hello);
+    }
+    l->state = LINK_REFUSED;
+    l->begin_ms = n->now_ms;
+}
+
 /* Is it the node's newest start, and is this one's? Before any vote on this link. */
 static void start_look(struct node *n, struct link *l, const struct peer_head *h)
 {
@@ -526,6 +544,10 @@ bool hello_take(struct node *n, struct link *l, const struct peer_frame *f)
         ps->stats.closed_protocol++;
         link_drop(n, l);
         return false;
+    }
+    if (f->head.to == 0 && l->peer == NULL) {
+        contact_answer(n, l, &f->head, &hello);
+        return true;
     }
     if (n->identity.cluster == 0 && (f->head.flags & PEERS_FLAG_FORMED) != 0 &&
         !forming_told(n, f->head.from, f->head.incarnation, f->head.cluster) &&

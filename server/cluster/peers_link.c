@@ -75,6 +75,30 @@ void link_dial(struct node *n, struct peer *p, bool probe)
     }
 }
 
+void link_contact(struct node *n)
+{
+    struct peers *ps = n->peers;
+    const struct node_address *a;
+    struct link *l;
+    uint64_t id;
+
+    if (n->map_known || n->config.contacts_count == 0 ||
+        ps->strangers >= PEERS_STRANGERS_MAX) {
+        return;
+    }
+    a = &n->config.contacts[ps->contacted++ % n->config.contacts_count];
+    id = n->env->ops->link_dial(n->env, a->host, a->peer_port);
+    KV_ASSERT(id != 0);
+    l = link_new(n, id, LINK_DIALING);
+    if (l == NULL) {
+        n->env->ops->link_close(n->env, id);
+        return;
+    }
+    l->dialed = true;
+    l->awaits_map = true;
+    ps->strangers++;
+}
+
 /* An UP link is gone: what was under way on it is lost, and perhaps its process. */
 static void peer_lost(struct node *n, struct peer *p)
 {
@@ -152,7 +176,7 @@ void peers_link_open(struct node *n, uint64_t link, bool dialed)
     l->state = LINK_HELLO;
     l->begin_ms = n->now_ms;
     l->heard_ms = n->now_ms;
-    hello_send(n, l, l->peer->node, PEERS_FLAG_ASK);
+    hello_send(n, l, l->peer != NULL ? l->peer->node : 0, PEERS_FLAG_ASK);
 }
 
 void peers_link_closed(struct node *n, uint64_t link, bool refused)

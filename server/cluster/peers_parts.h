@@ -141,9 +141,11 @@ struct peers {
     uint64_t state_ms;      /* When the next STATE is due. */
     uint64_t look_ms;       /* When links are looked at. */
     uint64_t linked_ms;     /* When a link was up, or this node began. */
-    uint32_t asked; /* Counts through the nodes that are asked for a newer map. */
+    uint32_t asked;     /* Counts through the nodes that are asked for a newer map. */
+    uint32_t contacted; /* The same through the addresses of --join. */
     uint64_t changed[NODE_GROUP_WORDS]; /* Groups to tell about. */
     bool any_changed;
+    bool has_contacts; /* There is somebody to dial, though no node is known. */
     struct peers_stats stats;
 };
 
@@ -160,6 +162,9 @@ void peers_cut(struct node *n, struct peer *p);
 /* ---- peers_link.c ---- */
 
 void link_dial(struct node *n, struct peer *p, bool probe);
+/* A node without a map dials the next address of --join that has no id, to ask for
+ * one. */
+void link_contact(struct node *n);
 /* Closes it from our side and forgets it. */
 void link_drop(struct node *n, struct link *l);
 /* The same for what no node sends, with a word in the log. */
