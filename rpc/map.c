@@ -182,10 +182,11 @@ static uint32_t format_of(const struct map *m)
                                        : MAP_FORMAT;
 }
 
-/* Clients are not sent to a node that has not come yet. */
-static bool is_listed(const struct map_node *n, uint32_t format)
+/* Clients are not sent to a node that has not come yet, unless a group names it. */
+static bool is_listed(const struct map *m, const struct map_node *n, uint32_t format)
 {
-    return format != MAP_FORMAT || n->state != MAP_JOINING;
+    return format != MAP_FORMAT || n->state != MAP_JOINING ||
+           map_node_has_replicas(m, n->id);
 }
 
 static void encode_nodes(struct buf *b, const struct map *m, uint32_t format)
@@ -193,13 +194,13 @@ static void encode_nodes(struct buf *b, const struct map *m, uint32_t format)
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < m->nodes_count; i++) {
-        count += is_listed(&m->nodes[i], format);
+        count += is_listed(m, &m->nodes[i], format);
     }
     pack_array(b, count);
     for (uint32_t i = 0; i < m->nodes_count; i++) {
         const struct map_node *n = &m->nodes[i];
 
-        if (!is_listed(n, format)) {
+        if (!is_listed(m, n, format)) {
             continue;
         }
         pack_map(b, format == MAP_FORMAT ? 6 : format == MAP_FORMAT_MEMBERS ? 8 : 11);
@@ -378,6 +379,16 @@ raft_id map_replica_wanted(const struct map *m, const struct map_group *g,
     const struct map_node *n = replica != 0 ? NULL : map_node_find(m, node);
 
     return n != NULL && n->is_reader && n->state == MAP_HERE ? n->meta : replica;
+}
+
+bool map_node_has_replicas(const struct map *m, uint32_t node)
+{
+    bool has = false;
+
+    for (uint32_t i = 0; !has && i < m->groups_count; i++) {
+        has = map_replica_on_node(&m->groups[i], node) != 0;
+    }
+    return has;
 }
 
 uint32_t map_node_of_meta(const struct map *m, raft_id replica)

@@ -14,7 +14,7 @@
  * group "founders": [replica...]. From level 3 on nodes come and go, "v" is 3, the map
  * has "copies", "w" and "heal", each node "state", "reader" and "gone", and each group
  * "since". Clients are always sent "v": 1, which all of them
- * read, without nodes that are still to come.
+ * read, without nodes that are still to come and have no replicas.
  *
  * Threads:  one owner at a time.
  */
@@ -42,7 +42,8 @@ enum {
 enum map_state {
     MAP_HERE,
     MAP_JOINING, /* It was added and has not come yet: `incarnation` is the secret that
-                  * it will say. No replica is wanted there. */
+                  * it will say. No replica is wanted there, unless its id comes from
+                  * another machine. */
     MAP_LEAVING, /* It goes once others hold what it has. */
     /* It was silent for too long: others hold what it had until it is back. */
     MAP_AWAY,
@@ -165,6 +166,8 @@ raft_id map_replica_on_node(const struct map_group *g, uint32_t node);
 /* The same, but readers have one of each group. */
 raft_id map_replica_wanted(const struct map *m, const struct map_group *g,
                            uint32_t node);
+/* Does any group want a replica on the node? */
+bool map_node_has_replicas(const struct map *m, uint32_t node);
 
 /* The node that the replica of `meta` is on, 0 when none is. */
 uint32_t map_node_of_meta(const struct map *m, raft_id replica);

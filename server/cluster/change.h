@@ -41,6 +41,9 @@ void change_level(struct map *m, uint32_t level, const struct store_identity *id
 /* Node `node` is another disk from now on: its replicas get a new number; that of
  * `meta` is counted. */
 uint32_t change_replace(struct map *m, uint32_t node, uint64_t incarnation);
+/* The id of `node` goes to another machine, at its address: as change_replace(), but
+ * the disk is still to come, and its incarnation is the secret that it will say. */
+uint32_t change_move(struct map *m, const struct map_node *node);
 /* Another node is to come: its incarnation is the secret that it will say. */
 void change_add(struct map *m, const struct map_node *node);
 /* It came, with this data folder: it gets its share. */

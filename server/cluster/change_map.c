@@ -56,10 +56,18 @@ static struct map_node *node_in(struct map *m, uint32_t node)
     return &m->nodes[i];
 }
 
+/* A number that no replica had. That of the node's id is a founder's
+ * (forming_join()). */
+static raft_id number_next(struct map *m, uint32_t node)
+{
+    m->next += m->next == node;
+    return m->next++;
+}
+
 uint32_t change_replace(struct map *m, uint32_t node, uint64_t incarnation)
 {
     struct map_node *mn = node_in(m, node);
-    raft_id replica = m->next++;
+    raft_id replica = number_next(m, node);
     uint32_t count = 1;
 
     mn->incarnation = incarnation;
@@ -75,6 +83,18 @@ uint32_t change_replace(struct map *m, uint32_t node, uint64_t incarnation)
     return count;
 }
 
+uint32_t change_move(struct map *m, const struct map_node *node)
+{
+    struct map_node *mn = node_in(m, node->id);
+
+    memcpy(mn->host, node->host, sizeof mn->host);
+    mn->client_port = node->client_port;
+    mn->peer_port = node->peer_port;
+    mn->http_port = node->http_port;
+    mn->state = MAP_JOINING;
+    return change_replace(m, node->id, node->incarnation);
+}
+
 void change_add(struct map *m, const struct map_node *node)
 {
     uint32_t at = m->nodes_count++;
@@ -84,9 +104,7 @@ void change_add(struct map *m, const struct map_node *node)
     }
     m->nodes[at] = *node;
     m->nodes[at].state = MAP_JOINING;
-    /* The number of its id is a founder's (forming_join()). */
-    m->next += m->next == node->id;
-    m->nodes[at].meta = m->next++;
+    m->nodes[at].meta = number_next(m, node->id);
 }
 
 uint32_t change_admit(struct map *m, uint32_t node, uint64_t incarnation)
@@ -152,8 +170,12 @@ void change_back(struct map *m, uint16_t group, const raft_id *voters, uint32_t 
 void change_forget(struct map *m, uint32_t node)
 {
     struct map_node *mn = node_in(m, node);
-    size_t behind = (size_t)(&m->nodes[--m->nodes_count] - mn);
+    size_t behind;
 
+    if (map_node_has_replicas(m, node)) { /* It was to move, and never came. */
+        (void)placement_change(m, 0);
+    }
+    behind = (size_t)(&m->nodes[--m->nodes_count] - mn);
     memmove(mn, mn + 1, behind * sizeof *mn);
     m->nodes[m->nodes_count] = (struct map_node){0};
 }
