@@ -124,7 +124,8 @@ struct node {
     uint64_t now_ms;     /* Of this turn. */
 
     struct node_address nodes[STORE_NODES_MAX]; /* Who is there (cluster/nodes.h). */
-    uint32_t nodes_end;                         /* Places below it; id 0: free. */
+    uint64_t nodes_met[STORE_NODES_MAX]; /* The folder that was where the flags say. */
+    uint32_t nodes_end;                  /* Places below it; id 0: free. */
 
     struct map map; /* Current cluster map; epoch 0 until meta has one. */
     bool map_known;

@@ -146,27 +146,26 @@ static void note_write(struct node *n)
 
 /* Only the node itself knows it: until it said HELLO, what the map says. */
 static uint16_t http_port_of(const struct node *n, const struct node_address *a,
-                             uint16_t known)
+                             const struct map_node *m)
 {
-    const struct peer_hello *hello = peers_hello_get(n, a->id);
+    const struct peer_hello *hello =
+        m->state == MAP_JOINING ? NULL : peers_hello_get(n, a->id);
 
     return a->id == n->config.id ? a->http_port
            : hello != NULL       ? hello->http_port
-                                 : known;
+                                 : m->http_port;
 }
 
 /* A node may have moved since the map was made: clients are told where we reach it. */
-static void addresses_renew(const struct node *n, struct map *map)
+static void address_renew(const struct node *n, struct map_node *m)
 {
-    for (uint32_t i = 0; i < map->nodes_count; i++) {
-        const struct node_address *a = node_address_find(n, map->nodes[i].id);
+    const struct node_address *a = node_address_find(n, m->id);
 
-        if (a != NULL) {
-            snprintf(map->nodes[i].host, sizeof map->nodes[i].host, "%s", a->host);
-            map->nodes[i].client_port = a->client_port;
-            map->nodes[i].peer_port = a->peer_port;
-            map->nodes[i].http_port = http_port_of(n, a, map->nodes[i].http_port);
-        }
+    if (a != NULL) {
+        snprintf(m->host, sizeof m->host, "%s", a->host);
+        m->client_port = a->client_port;
+        m->peer_port = a->peer_port;
+        m->http_port = http_port_of(n, a, m);
     }
 }
 
@@ -187,7 +186,9 @@ static int map_adopt(struct node *n, struct kv_bytes encoded)
         (!n->map_known || fresh->epoch > n->map.epoch)) {
         n->map = *fresh;
         nodes_adopt(n, &n->map);
-        addresses_renew(n, &n->map);
+        for (uint32_t i = 0; i < n->map.nodes_count; i++) {
+            address_renew(n, &n->map.nodes[i]);
+        }
         n->map_known = true;
         n->cluster_map->is_note_due = !node_is_in_meta(n, n->config.id);
         node_log(n, LOG_INFO, "map epoch=%llu nodes=%u groups=%u adopted=yes",
@@ -225,11 +226,11 @@ void cluster_map_told(struct node *n, struct kv_bytes encoded)
     }
 }
 
-void cluster_map_met(struct node *n, uint32_t node, const struct peer_hello *hello)
+void cluster_map_met(struct node *n, uint32_t node)
 {
     for (uint32_t i = 0; i < n->map.nodes_count; i++) {
         if (n->map.nodes[i].id == node) {
-            n->map.nodes[i].http_port = hello->http_port;
+            address_renew(n, &n->map.nodes[i]);
         }
     }
 }

@@ -11,7 +11,6 @@
 #ifndef KV_SERVER_CLUSTER_CLUSTER_MAP_H
 #define KV_SERVER_CLUSTER_CLUSTER_MAP_H
 
-#include "rpc/peer.h"
 #include "server/node.h"
 
 /* The note that holds a map; a rescue writes it, too. */
@@ -36,7 +35,7 @@ uint64_t cluster_map_epoch(const struct node *n);
 /* The highest feature level that all nodes speak; 0: one is down. */
 uint32_t cluster_map_level_max(const struct node *n);
 /* A node said where it is now: clients are told so. */
-void cluster_map_met(struct node *n, uint32_t node, const struct peer_hello *hello);
+void cluster_map_met(struct node *n, uint32_t node);
 /* Turn end: adopts a map. True when there was one. */
 bool cluster_map_flush(struct node *n);
 /* The leader of the meta group proposes the first map; a node without a place there

@@ -33,16 +33,24 @@ _Static_assert(sizeof(((struct map_node *)0)->host) ==
                    sizeof(((struct node_address *)0)->host),
                "a host is copied whole");
 
-/* A cluster may have moved since its map was made: then the flags know better. Those of
- * a node that joined name only whom it asked. */
-static bool is_in_flags(const struct node *n, uint32_t node)
+/* What --initial-cluster says of a node; NULL: nothing. The flags of a node that joined
+ * name only whom it asked. */
+static const struct node_address *in_flags(const struct node *n, uint32_t node)
 {
-    bool is = false;
-
     for (uint32_t i = 0; n->config.join == 0 && i < n->config.nodes_count; i++) {
-        is = is || n->config.nodes[i].id == node;
+        if (n->config.nodes[i].id == node) {
+            return &n->config.nodes[i];
+        }
     }
-    return is;
+    return NULL;
+}
+
+/* A cluster may have moved since its map was made: then the flags know better. But a
+ * founder's id may have gone to another machine: then the map does. */
+static bool flags_count(const struct node *n, uint32_t at, const struct map_node *m)
+{
+    return in_flags(n, m->id) != NULL && (m->id == n->config.id || m->meta == m->id ||
+                                          m->incarnation == n->nodes_met[at]);
 }
 
 static void address_take(struct node_address *to, const struct map_node *m)
@@ -93,8 +101,30 @@ void nodes_adopt(struct node *n, const struct map *map)
 
         if (at == UINT32_MAX) {
             node_add(n, m);
-        } else if (!is_in_flags(n, m->id)) {
+        } else if (!flags_count(n, at, m)) {
             address_take(&n->nodes[at], m);
         }
+    }
+}
+
+const struct node_address *node_address_dial(const struct node *n, uint32_t node,
+                                             uint32_t failures)
+{
+    const struct node_address *flags = in_flags(n, node);
+
+    return flags != NULL && failures % 2 == 1 ? flags : node_address_find(n, node);
+}
+
+void nodes_met(struct node *n, uint32_t node, uint64_t incarnation,
+               const struct peer_hello *hello)
+{
+    const struct node_address *flags = in_flags(n, node);
+    uint32_t at = node_position(n, node);
+
+    if (flags != NULL && strcmp(flags->host, hello->host) == 0 &&
+        flags->client_port == hello->client_port &&
+        flags->peer_port == hello->peer_port) {
+        n->nodes[at] = *flags;
+        n->nodes_met[at] = incarnation;
     }
 }

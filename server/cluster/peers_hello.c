@@ -451,6 +451,7 @@ static void hello_accept(struct node *n, struct link *l, const struct peer_head 
     p->was_met = true;
     p->up_since_ms = n->now_ms;
     p->backoff_ms = PEERS_BACKOFF_MS_MIN;
+    p->failures = 0;
     p->state_due = true;
     l->state = LINK_UP;
     l->begin_ms = n->now_ms;
@@ -472,7 +473,8 @@ static bool hello_decide(struct node *n, struct link *l, const struct peer_frame
     if (r == REFUSAL_NONE) {
         peers_find(n->peers, f->head.from)->hello = *hello;
         hello_accept(n, l, &f->head);
-        cluster_map_met(n, f->head.from, hello);
+        nodes_met(n, f->head.from, f->head.incarnation, hello);
+        cluster_map_met(n, f->head.from);
         map_offer(n, l, f->head.from, hello);
         return true;
     }

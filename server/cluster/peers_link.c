@@ -45,13 +45,14 @@ static void peer_back_off(struct node *n, struct peer *p)
 {
     uint64_t jitter = n->env->ops->random(n->env) % (p->backoff_ms + 1);
 
+    p->failures++;
     p->dial_ms = n->now_ms + p->backoff_ms / 2 + jitter;
     p->backoff_ms = KV_MIN(2 * p->backoff_ms, (uint32_t)PEERS_BACKOFF_MS_MAX);
 }
 
 void link_dial(struct node *n, struct peer *p, bool probe)
 {
-    const struct node_address *a = node_address_find(n, p->node);
+    const struct node_address *a = node_address_dial(n, p->node, p->failures);
     uint64_t id;
     struct link *l;
 

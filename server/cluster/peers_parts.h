@@ -99,7 +99,8 @@ struct peer {
     struct link *link; /* DIALING, HELLO or UP; NULL: none. */
     uint64_t dial_ms;  /* Without a link: when to dial. */
     uint32_t backoff_ms;
-    uint64_t lost_ms; /* When its link was lost; 0 since then nothing is to be told. */
+    uint32_t failures; /* Of dials, since its last link. */
+    uint64_t lost_ms;  /* When its link was lost; 0 since then nothing is to be told. */
     uint64_t up_since_ms; /* 0: down. */
     uint64_t heard_ms;    /* Over a link that was up, at the last look. */
     bool was_met;
