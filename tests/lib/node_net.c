@@ -625,7 +625,11 @@ static void job_done(struct net_node *n, struct disk_job *job)
 
     KV_ASSERT(n->running[lane] == job);
     n->net->in_node = false;
-    disk_job_run(job);
+    if (job->kind == DISK_NOTE && n->net->notes_fail) {
+        job->result = KV_ENOSPACE;
+    } else {
+        disk_job_run(job);
+    }
     n->running[lane] = NULL;
     job_start(n, lane);
     job->done_us = n->net->now_us;

@@ -102,6 +102,7 @@ struct net {
     uint32_t heap_count, heap_cap;
     char (*lines)[160]; /* Log lines of all nodes. */
     uint32_t lines_count;
+    bool notes_fail;      /* No disk has space for a note. */
     bool trace;           /* Print them. */
     uint64_t link_queued; /* What each link says that waits in it. */
     uint64_t events;

@@ -551,6 +551,26 @@ static void more_nodes_than_there_may_be_are_refused(void **state)
     assert_non_null(strstr(error, "more than 64 nodes"));
 }
 
+static void join_takes_addresses_with_and_without_ids(void **state)
+{
+    (void)state;
+    assert_int_equal(PARSE("--data-dir", "d", "--join",
+                           "3.1f0c9a77@10.0.0.1:7411,2=10.0.0.2:7421,[::1]:7441"),
+                     0);
+    assert_int_equal(config.node.id, 3);
+    assert_int_equal(config.node.join, 0x1f0c9a77);
+    assert_int_equal(config.node.nodes_count, 2);
+    assert_int_equal(config.node.nodes[0].peer_port, 7421);
+    assert_int_equal(config.node.contacts_count, 2);
+    assert_string_equal(config.node.contacts[0].host, "10.0.0.1");
+    assert_int_equal(config.node.contacts[1].peer_port, 7441);
+    assert_int_equal(PARSE("--data-dir", "d", "--join", "3.1f@10.0.0.1:7411"), 0);
+    FAILS("--join: is not", "--data-dir", "d", "--join", "3.1f@");
+    FAILS("--join: is not", "--data-dir", "d", "--join", "3.1f@10.0.0.1");
+    FAILS("--join: is not", "--data-dir", "d", "--join", "3.1f@=10.0.0.1:7411");
+    FAILS("--join: is not", "--data-dir", "d", "--join", "3.1f@3=10.0.0.1:7411");
+}
+
 static void other_addresses_than_loopback_need_insecure(void **state)
 {
     (void)state;
@@ -722,6 +742,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(the_list_of_nodes_is_checked),
         cmocka_unit_test(the_list_takes_what_id_takes),
         cmocka_unit_test(more_nodes_than_there_may_be_are_refused),
+        cmocka_unit_test(join_takes_addresses_with_and_without_ids),
         cmocka_unit_test(other_addresses_than_loopback_need_insecure),
         cmocka_unit_test(listeners_must_agree_with_what_others_are_told),
         cmocka_unit_test(timers_and_replicas_must_fit),
