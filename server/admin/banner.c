@@ -50,6 +50,7 @@ size_t banner_start(const struct config *c, const struct node *n, char *out,
 {
     struct banner_state s;
     char cluster[64] = "not formed yet";
+    char of[16] = ""; /* The flags of a node that joins do not name all. */
     char status[256];
     char listen[ADDRESS_TEXT_BYTES];
     char peer[ADDRESS_TEXT_BYTES];
@@ -62,9 +63,12 @@ size_t banner_start(const struct config *c, const struct node *n, char *out,
         snprintf(cluster, sizeof cluster, "%016llx",
                  (unsigned long long)n->identity.cluster);
     }
+    if (n->config.join == 0) {
+        snprintf(of, sizeof of, " of %u", n->config.nodes_count);
+    }
     len = snprintf(out, size,
                    "kvd " KV_VERSION_STRING "\n"
-                   "  node      %u of %u%s%s\n"
+                   "  node      %u%s%s%s\n"
                    "  data      %s (start %llu)\n"
                    "  clients   %s\n"
                    "  peers     %s\n"
@@ -72,9 +76,8 @@ size_t banner_start(const struct config *c, const struct node *n, char *out,
                    "  cluster   %s\n"
                    "  groups    %u, %u replicas each\n"
                    "  %s%s\n",
-                   n->config.id, n->config.nodes_count,
-                   c->node.zone[0] != '\0' ? ", zone " : "", c->node.zone, c->data_dir,
-                   (unsigned long long)n->identity.boots,
+                   n->config.id, of, c->node.zone[0] != '\0' ? ", zone " : "",
+                   c->node.zone, c->data_dir, (unsigned long long)n->identity.boots,
                    address_print(c->listen.host, c->listen.port, listen),
                    address_print(c->peer.host, c->peer.port, peer),
                    address_print(c->http.host, c->http.port, http), cluster,

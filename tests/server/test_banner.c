@@ -78,6 +78,14 @@ static void a_forming_node_says_what_it_waits_for(void **state)
                               "  node=1 waiting: node 2; start kvd --id 2\n");
 }
 
+static void one_that_joins_does_not_count_the_nodes(void **state)
+{
+    (void)state;
+    node.config.join = 1;
+    banner_start(&config, &node, text, sizeof text);
+    assert_non_null(strstr(text, "  node      1\n"));
+}
+
 static void a_formed_one_names_its_cluster_and_zone_and_danger(void **state)
 {
     (void)state;
@@ -150,6 +158,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(a_forming_node_says_what_it_waits_for, setup),
+        cmocka_unit_test_setup(one_that_joins_does_not_count_the_nodes, setup),
         cmocka_unit_test_setup(a_formed_one_names_its_cluster_and_zone_and_danger,
                                setup),
         cmocka_unit_test_setup(readiness_needs_map_and_leaders, setup),
