@@ -83,7 +83,7 @@ static bool group_read(const json_t *o, struct rescue_replica *out, uint32_t *io
     const json_t *replicas = json_object_get(o, "replicas");
     uint64_t group = 0;
     bool ok = number_read(json_object_get(o, "id"), KV_GROUPS_MAX, &group) &&
-              json_array_size(replicas) <= RESCUE_VOTERS_MAX;
+              json_array_size(replicas) <= KV_NODES_MAX; /* `meta` names all nodes. */
 
     for (size_t i = 0; ok && i < json_array_size(replicas); i++) {
         const json_t *pair = json_array_get(replicas, i);
@@ -106,7 +106,7 @@ static bool lists_read(struct ctl *ctl, const json_t *o, struct rescue_report *o
     struct rescue_node *n =
         arena_zalloc(&ctl->arena, (json_array_size(nodes) + 1) * sizeof *n);
     struct rescue_replica *r = arena_zalloc(
-        &ctl->arena, (json_array_size(groups) * RESCUE_VOTERS_MAX + 1) * sizeof *r);
+        &ctl->arena, (json_array_size(groups) * KV_NODES_MAX + 1) * sizeof *r);
     struct rescue_log *l =
         arena_zalloc(&ctl->arena, (json_array_size(logs) + 1) * sizeof *l);
     bool ok = n != NULL && r != NULL && l != NULL;

@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "rpc/limits.h"
+
 /* What is asked all the time. */
 struct decision {
     const struct rescue_report *reports;
@@ -249,7 +251,7 @@ static uint32_t candidates_find(const struct decision *d, uint32_t group,
 {
     uint32_t count = 0;
 
-    for (uint32_t i = 0; i < d->count && count < RESCUE_VOTERS_MAX; i++) {
+    for (uint32_t i = 0; i < d->count && count < KV_NODES_MAX; i++) {
         const struct rescue_report *r = &d->reports[i];
         struct candidate c = {.node = r->self.id};
         uint32_t at = count;
@@ -271,10 +273,9 @@ static uint32_t candidates_find(const struct decision *d, uint32_t group,
 static void group_decide(const struct decision *d, uint32_t id, struct rescue_plan *io)
 {
     struct rescue_group g = {.id = id, .way = RESCUE_BEGIN};
-    struct candidate all[RESCUE_VOTERS_MAX];
+    struct candidate all[KV_NODES_MAX];
     uint32_t count = candidates_find(d, id, all);
     const struct rescue_log *best = count == 0 ? NULL : all[count - 1].log;
-    struct rescue_voters left = {0};
     uint32_t voters = 0; /* Of those that the best log knows. */
     bool all_go_on;
 
@@ -284,16 +285,15 @@ static void group_decide(const struct decision *d, uint32_t id, struct rescue_pl
         return;
     }
     for (uint32_t i = 0; i < count; i++) {
-        voter_add(&left, all[i].replica);
         g.term = all[i].log->term > g.term ? all[i].log->term : g.term;
         if (i == count - 1 || has(&best->voters, all[i].replica) ||
             has(&best->voters_old, all[i].replica)) {
             voter_add(&g.voters, all[i].replica); /* Perhaps the best only learned. */
         }
     }
-    voters = count_left(&best->voters, &left);
-    g.way = can_write(&best->voters, best->w, &left) &&
-                    can_write(&best->voters_old, best->w_old, &left)
+    voters = count_left(&best->voters, &g.voters);
+    g.way = can_write(&best->voters, best->w, &g.voters) &&
+                    can_write(&best->voters_old, best->w_old, &g.voters)
                 ? RESCUE_LEAVE
                 : RESCUE_GO_ON;
     if (g.way == RESCUE_GO_ON && best->is_damaged) { /* Nothing can go on. */

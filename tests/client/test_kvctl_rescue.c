@@ -43,7 +43,7 @@ static void report(struct net *net, uint32_t node)
 static struct refound_plan *plan_of(struct box *box, const char *words)
 {
     struct refound_plan *plan = kv_mem_zalloc(sizeof *plan);
-    char line[128];
+    char line[256];
 
     box->runs_here = true;
     (void)snprintf(line, sizeof line, "rescue plan %s", words);
@@ -660,6 +660,44 @@ static void a_group_of_which_nothing_is_left_begins_empty(void **state)
     files_drop();
 }
 
+static bool has_meta(struct net *net, void *ctx)
+{
+    const struct group *g = node_group(ctx, NODE_META_GROUP);
+
+    return g != NULL && group_map_epoch(g) > REFOUND_STEP && is_led(net, NULL);
+}
+
+/* Three voters of `meta` are lost; some nodes have only a note of the map. */
+static void nodes_without_a_place_in_meta_are_rescued_too(void **state)
+{
+    struct net *net = net_ready(18, GROUPS);
+    struct refound_plan *plan;
+    char words[200] = "--lost 1,2,3";
+
+    keys_put(net, 18, "old");
+    net_run_ms(net, 1000); /* Followers hear what is committed. */
+    for (uint32_t node = 1; node <= 3; node++) {
+        net_kill(net, node);
+    }
+    for (uint32_t node = 4; node <= 18; node++) {
+        report(net, node);
+        (void)snprintf(words + strlen(words), sizeof words - strlen(words), " n%u.json",
+                       node);
+    }
+    plan = plan_of(*state, words);
+    for (uint32_t node = 4; node <= 18; node++) {
+        rescued(net, node, plan);
+    }
+    for (uint32_t node = 4; node <= 18; node++) {
+        assert_int_equal(net_start(net, node), 0);
+    }
+    assert_true(net_run_until(net, has_meta, net->nodes[18].node, 20000));
+    keys_are(net, 18, "old");
+    kv_mem_free(plan);
+    net_free(net);
+    files_drop();
+}
+
 static const struct CMUnitTest tests[] = {
     WITH_BOX(one_node_of_three_is_enough),
     WITH_BOX(lost_disks_stay_out),
@@ -671,6 +709,7 @@ static const struct CMUnitTest tests[] = {
     WITH_BOX(copied_disks_go_on),
     WITH_BOX(replicas_that_were_given_away_are_no_copies),
     WITH_BOX(a_group_of_which_nothing_is_left_begins_empty),
+    WITH_BOX(nodes_without_a_place_in_meta_are_rescued_too),
 };
 
 BOX_MAIN("client/kvctl_rescue", tests)
