@@ -291,6 +291,15 @@ static void peer_trouble(struct node *n, struct peer *p, enum peers_refusal r,
                  : hello_refusal_text(r));
 }
 
+/* It has said its secret: nothing is wrong, the next map lets it in. */
+static bool is_awaited(const struct node *n, uint32_t node)
+{
+    const struct map_node *m = map_node_find(&n->map, node);
+
+    return m != NULL && m->state == MAP_JOINING &&
+           peers_joining(n, node, m->incarnation) != NULL;
+}
+
 static void hello_refuse(struct node *n, struct link *l, uint32_t from,
                          enum peers_refusal r)
 {
@@ -300,7 +309,7 @@ static void hello_refuse(struct node *n, struct link *l, uint32_t from,
     ps->stats.refused++;
     hello_send(n, l, from, (uint16_t)(PEERS_FLAG_REFUSED | (unsigned)r << 8));
     if (p != NULL) {
-        peer_trouble(n, p, r, false);
+        peer_trouble(n, p, is_awaited(n, from) ? REFUSAL_NONE : r, false);
     } else {
         node_log(n, LOG_WARN, "link=%llu node=%u peer=%u refused=yes why=\"%s\"",
                  (unsigned long long)l->id, n->config.id, from, hello_refusal_text(r));
@@ -350,7 +359,9 @@ static bool hello_refused(struct node *n, struct link *l, const struct peer_head
             return false;
         } /* Else by an old map: a newer one says so itself. */
     }
-    peer_trouble(n, p, r == REFUSAL_NONE ? REFUSAL_STRANGER : r, true);
+    if (r != REFUSAL_INCARNATION || !forming_is_awaited(n)) {
+        peer_trouble(n, p, r == REFUSAL_NONE ? REFUSAL_STRANGER : r, true);
+    }
     p->backoff_ms = PEERS_BACKOFF_MS_MAX;
     link_drop(n, l);
     return false;

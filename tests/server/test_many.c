@@ -357,6 +357,7 @@ static void a_cluster_grows_to_twenty(void **state)
         join(net, id, 0, id - 1);
         settle(net);
         assert_true(has_meta(net, id) == (id == 15));
+        assert_int_equal(net_lines(net, "lost or replaced"), 0);
     }
     assert_meta(net, 5, 10);
     restart_all(net);
