@@ -103,31 +103,41 @@ static void voter_add(struct rpc_group_status *out, uint32_t node)
     out->voters[at] = node;
 }
 
-/* Voters as node ids: from the replica's own log, else from the map. */
+static void voters_take(const struct node *n, const raft_id *voters, uint32_t count,
+                        uint32_t w, struct rpc_group_status *out)
+{
+    for (uint32_t i = 0; i < count && i < KV_ARRAY_COUNT(out->voters); i++) {
+        uint32_t node = node_of_replica(n, out->id, voters[i]);
+
+        if (node != 0) { /* Else it was replaced, and is on its way out. */
+            voter_add(out, node);
+        }
+    }
+    out->w = w != 0 ? w : count / 2 + 1;
+}
+
+/* Voters as node ids: from the replica's own log, else from the map or, of `meta`, from
+ * its leader. */
 static void status_voters(const struct node *n, group_id id,
                           struct rpc_group_status *out)
 {
     const struct group *g = node_group(n, id);
     const struct map_group *mg =
         n->map_known ? map_group_find(&n->map, (uint16_t)id) : NULL;
+    struct peer_news_group told;
     uint32_t i;
 
     if (g != NULL) {
         const struct raft_config *c = group_config(g);
 
-        for (i = 0; i < c->voters_count && i < KV_ARRAY_COUNT(out->voters); i++) {
-            uint32_t node = node_of_replica(n, id, c->voters[i]);
-
-            if (node != 0) { /* Else it was replaced, and is on its way out. */
-                voter_add(out, node);
-            }
-        }
-        out->w = c->w != 0 ? c->w : c->voters_count / 2 + 1;
+        voters_take(n, c->voters, c->voters_count, c->w, out);
     } else if (mg != NULL) {
         for (i = 0; i < mg->replicas_count; i++) {
             out->voters[out->voters_count++] = mg->replicas[i].node;
         }
         out->w = mg->w != 0 ? mg->w : (uint32_t)mg->replicas_count / 2 + 1;
+    } else if (id == NODE_META_GROUP && news_of_group(n, id, &told)) {
+        voters_take(n, told.voters, told.voters_count, told.w, out);
     }
 }
 

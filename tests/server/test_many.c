@@ -272,6 +272,8 @@ static void twenty_nodes_found_a_cluster(void **state)
     assert_keys(net);
     node_group_status(node_of(net, 20), NODE_META_GROUP, &status);
     assert_int_equal(status.leader, net_leader(net, NODE_META_GROUP));
+    assert_int_equal(status.voters_count, 5);
+    assert_int_equal(status.w, 3);
 
     done(net, 20, RPC_CLUSTER_SET_REPLICAS, 5);
     for (uint32_t id = 16; id <= 20; id++) { /* The map is as quick as the answer. */
