@@ -58,7 +58,10 @@ struct node_config {
     uint64_t scrub_bytes_per_s;   /* Default 8 MiB; 0 off. */
     uint32_t scrub_pause_s;       /* Between two rounds over everything; default 600. */
     uint32_t request_deadline_ms; /* Default 5000; and at most 60000. */
-    uint64_t join;      /* Secret of a node that was added, for an empty data folder. */
+    uint64_t join; /* Secret of a node that was added, for an empty data folder. */
+    /* Nodes of --join without an id: they are asked for the map while none is known. */
+    struct node_address contacts[STORE_NODES_MAX];
+    uint32_t contacts_count;
     bool trust_data;    /* The data folder is the newest, wherever it lies now. */
     uint32_t level_max; /* Feature levels that it speaks; tests play older versions. */
     bool counts_from_one; /* Revisions of new groups: for tests that use them as places,
@@ -121,7 +124,8 @@ struct node {
     uint64_t now_ms;     /* Of this turn. */
 
     struct node_address nodes[STORE_NODES_MAX]; /* Who is there (cluster/nodes.h). */
-    uint32_t nodes_end;                         /* Places below it; id 0: free. */
+    uint64_t nodes_met[STORE_NODES_MAX]; /* The folder that was where the flags say. */
+    uint32_t nodes_end;                  /* Places below it; id 0: free. */
 
     struct map map; /* Current cluster map; epoch 0 until meta has one. */
     bool map_known;

@@ -12,12 +12,20 @@
  *   HELLO (epoch 7) ──►        would refuse it by epoch 6, so it waits
  *                    ◄── HELLO (epoch 6)
  *   MAP (epoch 7) ──►          adopts it, closes the link; the next one begins anew
+ *
+ * A node that joins may know addresses only. Its HELLO is to node 0, and is answered
+ * with the map alone; then it knows whom to dial.
+ *
+ * The leader of `meta` sends a new map to the nodes that its log does not reach. For
+ * those that miss it, each node says HELLO again to one other node each second, in
+ * turn.
  */
 #include "raft/base/err.h"
 #include "rpc/level.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/folder.h"
 #include "server/cluster/forming.h"
+#include "server/cluster/members.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers_parts.h"
 #include "server/request/router.h"
@@ -127,21 +135,6 @@ bool peers_have_own_ids(const struct node *n)
     return all;
 }
 
-void peers_map_changed(struct node *n)
-{
-    struct peers *ps = n->peers;
-
-    for (uint32_t i = 0; i < ps->count && n->phase != NODE_HALTED; i++) {
-        struct peer *p = &ps->peers[i];
-
-        if (p->up_since_ms != 0 &&
-            forming_met(n, p->node, p->incarnation) == FORMING_REPLACED) {
-            link_drop(n, p->link);
-        }
-        p->trouble = REFUSAL_NONE;
-    }
-}
-
 /* ---- maps ---- */
 
 /* Whoever has an older map, and can read this one, gets it. */
@@ -167,6 +160,56 @@ static void map_offer(struct node *n, const struct link *l, uint32_t to,
     }
     buf_close(&b);
     buf_close(&map);
+}
+
+/* Does this node lead `meta`, and the other one has no replica there? */
+static bool is_beyond_meta(const struct node *n, uint32_t node)
+{
+    raft_id replica = node_replica_on(n, NODE_META_GROUP, node);
+    const struct raft_config *c;
+
+    if (!node_leads(n, NODE_META_GROUP)) {
+        return false;
+    }
+    c = group_config(n->groups[NODE_META_GROUP]);
+    return !members_list_has(c->voters, c->voters_count, replica) &&
+           !members_list_has(c->learners, c->learners_count, replica);
+}
+
+void peers_map_changed(struct node *n)
+{
+    struct peers *ps = n->peers;
+
+    for (uint32_t i = 0; i < ps->count && n->phase != NODE_HALTED; i++) {
+        struct peer *p = &ps->peers[i];
+
+        if (p->up_since_ms != 0 &&
+            forming_met(n, p->node, p->incarnation) == FORMING_REPLACED) {
+            link_drop(n, p->link);
+        } else if (p->up_since_ms != 0 && is_beyond_meta(n, p->node)) {
+            map_offer(n, p->link, p->node, &p->hello);
+        }
+        p->trouble = REFUSAL_NONE;
+    }
+}
+
+void map_ask(struct node *n)
+{
+    struct peers *ps = n->peers;
+
+    if (n->phase != NODE_RUNNING ||
+        (n->map.level < LEVEL_NODES && n->groups[NODE_META_GROUP] != NULL)) {
+        return;
+    }
+    for (uint32_t i = 0; i < ps->count; i++) {
+        struct peer *p = &ps->peers[++ps->asked % ps->count];
+
+        if (peers_is_responsive(n, p->node)) {
+            hello_send(n, p->link, p->node,
+                       p->link->told_stored ? PEERS_FLAG_STORED : 0);
+            return;
+        }
+    }
 }
 
 void link_part(struct node *n, struct link *l)
@@ -248,6 +291,15 @@ static void peer_trouble(struct node *n, struct peer *p, enum peers_refusal r,
                  : hello_refusal_text(r));
 }
 
+/* It has said its secret: nothing is wrong, the next map lets it in. */
+static bool is_awaited(const struct node *n, uint32_t node)
+{
+    const struct map_node *m = map_node_find(&n->map, node);
+
+    return m != NULL && m->state == MAP_JOINING &&
+           peers_joining(n, node, m->incarnation) != NULL;
+}
+
 static void hello_refuse(struct node *n, struct link *l, uint32_t from,
                          enum peers_refusal r)
 {
@@ -257,7 +309,7 @@ static void hello_refuse(struct node *n, struct link *l, uint32_t from,
     ps->stats.refused++;
     hello_send(n, l, from, (uint16_t)(PEERS_FLAG_REFUSED | (unsigned)r << 8));
     if (p != NULL) {
-        peer_trouble(n, p, r, false);
+        peer_trouble(n, p, is_awaited(n, from) ? REFUSAL_NONE : r, false);
     } else {
         node_log(n, LOG_WARN, "link=%llu node=%u peer=%u refused=yes why=\"%s\"",
                  (unsigned long long)l->id, n->config.id, from, hello_refusal_text(r));
@@ -307,7 +359,9 @@ static bool hello_refused(struct node *n, struct link *l, const struct peer_head
             return false;
         } /* Else by an old map: a newer one says so itself. */
     }
-    peer_trouble(n, p, r == REFUSAL_NONE ? REFUSAL_STRANGER : r, true);
+    if (r != REFUSAL_INCARNATION || !forming_is_awaited(n)) {
+        peer_trouble(n, p, r == REFUSAL_NONE ? REFUSAL_STRANGER : r, true);
+    }
     p->backoff_ms = PEERS_BACKOFF_MS_MAX;
     link_drop(n, l);
     return false;
@@ -408,6 +462,7 @@ static void hello_accept(struct node *n, struct link *l, const struct peer_head 
     p->was_met = true;
     p->up_since_ms = n->now_ms;
     p->backoff_ms = PEERS_BACKOFF_MS_MIN;
+    p->failures = 0;
     p->state_due = true;
     l->state = LINK_UP;
     l->begin_ms = n->now_ms;
@@ -429,7 +484,8 @@ static bool hello_decide(struct node *n, struct link *l, const struct peer_frame
     if (r == REFUSAL_NONE) {
         peers_find(n->peers, f->head.from)->hello = *hello;
         hello_accept(n, l, &f->head);
-        cluster_map_met(n, f->head.from, hello);
+        nodes_met(n, f->head.from, f->head.incarnation, hello);
+        cluster_map_met(n, f->head.from);
         map_offer(n, l, f->head.from, hello);
         return true;
     }
@@ -449,6 +505,20 @@ static bool hello_decide(struct node *n, struct link *l, const struct peer_frame
     }
     hello_refuse(n, l, f->head.from, r);
     return false;
+}
+
+/* Answers a HELLO to node 0. The link is good for nothing else. */
+static void contact_answer(struct node *n, struct link *l, const struct peer_head *h,
+                           struct peer_hello *hello)
+{
+    bool joins = (h->flags & PEERS_FLAG_JOIN) != 0;
+
+    hello->epoch = 0; /* It has no map. */
+    if (joins || forming_is_ours(n, h->cluster)) {
+        map_offer(n, l, h->from, hello);
+    }
+    l->state = LINK_REFUSED;
+    l->begin_ms = n->now_ms;
 }
 
 /* Is it the node's newest start, and is this one's? Before any vote on this link. */
@@ -487,6 +557,10 @@ bool hello_take(struct node *n, struct link *l, const struct peer_frame *f)
         ps->stats.closed_protocol++;
         link_drop(n, l);
         return false;
+    }
+    if (f->head.to == 0 && l->peer == NULL) {
+        contact_answer(n, l, &f->head, &hello);
+        return true;
     }
     if (n->identity.cluster == 0 && (f->head.flags & PEERS_FLAG_FORMED) != 0 &&
         !forming_told(n, f->head.from, f->head.incarnation, f->head.cluster) &&

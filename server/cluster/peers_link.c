@@ -45,13 +45,14 @@ static void peer_back_off(struct node *n, struct peer *p)
 {
     uint64_t jitter = n->env->ops->random(n->env) % (p->backoff_ms + 1);
 
+    p->failures++;
     p->dial_ms = n->now_ms + p->backoff_ms / 2 + jitter;
     p->backoff_ms = KV_MIN(2 * p->backoff_ms, (uint32_t)PEERS_BACKOFF_MS_MAX);
 }
 
 void link_dial(struct node *n, struct peer *p, bool probe)
 {
-    const struct node_address *a = node_address_find(n, p->node);
+    const struct node_address *a = node_address_dial(n, p->node, p->failures);
     uint64_t id;
     struct link *l;
 
@@ -73,6 +74,30 @@ void link_dial(struct node *n, struct peer *p, bool probe)
     if (!probe) {
         p->link = l;
     }
+}
+
+void link_contact(struct node *n)
+{
+    struct peers *ps = n->peers;
+    const struct node_address *a;
+    struct link *l;
+    uint64_t id;
+
+    if (n->map_known || n->config.contacts_count == 0 ||
+        ps->strangers >= PEERS_STRANGERS_MAX) {
+        return;
+    }
+    a = &n->config.contacts[ps->contacted++ % n->config.contacts_count];
+    id = n->env->ops->link_dial(n->env, a->host, a->peer_port);
+    KV_ASSERT(id != 0);
+    l = link_new(n, id, LINK_DIALING);
+    if (l == NULL) {
+        n->env->ops->link_close(n->env, id);
+        return;
+    }
+    l->dialed = true;
+    l->awaits_map = true;
+    ps->strangers++;
 }
 
 /* An UP link is gone: what was under way on it is lost, and perhaps its process. */
@@ -152,7 +177,7 @@ void peers_link_open(struct node *n, uint64_t link, bool dialed)
     l->state = LINK_HELLO;
     l->begin_ms = n->now_ms;
     l->heard_ms = n->now_ms;
-    hello_send(n, l, l->peer->node, PEERS_FLAG_ASK);
+    hello_send(n, l, l->peer != NULL ? l->peer->node : 0, PEERS_FLAG_ASK);
 }
 
 void peers_link_closed(struct node *n, uint64_t link, bool refused)

@@ -99,7 +99,8 @@ struct peer {
     struct link *link; /* DIALING, HELLO or UP; NULL: none. */
     uint64_t dial_ms;  /* Without a link: when to dial. */
     uint32_t backoff_ms;
-    uint64_t lost_ms; /* When its link was lost; 0 since then nothing is to be told. */
+    uint32_t failures; /* Of dials, since its last link. */
+    uint64_t lost_ms;  /* When its link was lost; 0 since then nothing is to be told. */
     uint64_t up_since_ms; /* 0: down. */
     uint64_t heard_ms;    /* Over a link that was up, at the last look. */
     bool was_met;
@@ -135,14 +136,17 @@ struct peers {
     struct idmap links;
     uint32_t strangers;
     struct rpc_decoder decoder;
-    struct arena arena;                 /* Of the frame at hand. */
-    struct arena arena_out;             /* Of the frame being written. */
-    uint64_t fetch_id;                  /* Of the last FETCH_ENTRY. */
-    uint64_t state_ms;                  /* When the next STATE is due. */
-    uint64_t look_ms;                   /* When links are looked at. */
-    uint64_t linked_ms;                 /* When a link was up, or this node began. */
+    struct arena arena;     /* Of the frame at hand. */
+    struct arena arena_out; /* Of the frame being written. */
+    uint64_t fetch_id;      /* Of the last FETCH_ENTRY. */
+    uint64_t state_ms;      /* When the next STATE is due. */
+    uint64_t look_ms;       /* When links are looked at. */
+    uint64_t linked_ms;     /* When a link was up, or this node began. */
+    uint32_t asked;     /* Counts through the nodes that are asked for a newer map. */
+    uint32_t contacted; /* The same through the addresses of --join. */
     uint64_t changed[NODE_GROUP_WORDS]; /* Groups to tell about. */
     bool any_changed;
+    bool has_contacts; /* There is somebody to dial, though no node is known. */
     struct peers_stats stats;
 };
 
@@ -159,6 +163,9 @@ void peers_cut(struct node *n, struct peer *p);
 /* ---- peers_link.c ---- */
 
 void link_dial(struct node *n, struct peer *p, bool probe);
+/* A node without a map dials the next address of --join that has no id, to ask for
+ * one. */
+void link_contact(struct node *n);
 /* Closes it from our side and forgets it. */
 void link_drop(struct node *n, struct link *l);
 /* The same for what no node sends, with a word in the log. */
@@ -178,6 +185,8 @@ void link_part(struct node *n, struct link *l);
 bool hello_matches(const struct node *n, const struct link *l,
                    const struct peer_head *h);
 const char *hello_refusal_text(enum peers_refusal r);
+/* Tells the next node which map this one has: if it has a newer one, it sends that. */
+void map_ask(struct node *n);
 /* Another node's cluster map. False: the link is gone. */
 bool map_take(struct node *n, struct link *l, const struct peer_frame *f);
 

@@ -9,11 +9,13 @@
 #include <string.h>
 
 #include "server/admin/banner.h"
+#include "server/node_parts.h"
 
 /* Stubs instead of server/group/group.c: a group is its leader's node. */
 struct group {
     uint32_t leader;
     bool led_here;
+    bool is_unwanted;
 };
 
 bool group_is_leader(const struct group *g)
@@ -24,6 +26,11 @@ bool group_is_leader(const struct group *g)
 uint32_t group_leader_node(const struct group *g)
 {
     return g->leader;
+}
+
+bool node_group_is_unwanted(const struct node *n, group_id id)
+{
+    return n->groups[id]->is_unwanted;
 }
 
 static struct node node;
@@ -69,6 +76,14 @@ static void a_forming_node_says_what_it_waits_for(void **state)
                               "  cluster   not formed yet\n"
                               "  groups    8, 3 replicas each\n"
                               "  node=1 waiting: node 2; start kvd --id 2\n");
+}
+
+static void one_that_joins_does_not_count_the_nodes(void **state)
+{
+    (void)state;
+    node.config.join = 1;
+    banner_start(&config, &node, text, sizeof text);
+    assert_non_null(strstr(text, "  node      1\n"));
 }
 
 static void a_formed_one_names_its_cluster_and_zone_and_danger(void **state)
@@ -120,6 +135,10 @@ static void readiness_needs_map_and_leaders(void **state)
     assert_string_equal(text, "node=1 waiting: for a leader of 1 groups; a majority of "
                               "their nodes must be up");
 
+    groups[3].is_unwanted = true;
+    banner_state_get(&node, &s);
+    assert_true(s.ready);
+
     groups[3].leader = 2;
     node.phase = NODE_STOPPING;
     banner_state_get(&node, &s);
@@ -139,6 +158,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(a_forming_node_says_what_it_waits_for, setup),
+        cmocka_unit_test_setup(one_that_joins_does_not_count_the_nodes, setup),
         cmocka_unit_test_setup(a_formed_one_names_its_cluster_and_zone_and_danger,
                                setup),
         cmocka_unit_test_setup(readiness_needs_map_and_leaders, setup),
