@@ -531,7 +531,7 @@ deps-build:
 deps-bench: ## what bench-versus compares with: etcd, redis, and nghttp2 to talk to etcd
 	@BUILD='$(BUILD)' scripts/deps.sh build test bench
 
-up: ## start a cluster: NODES=3|5 NGROUPS=8 PORT_BASE=7400
+up: ## start a cluster: NODES=3 (1, or 3 to 64) NGROUPS=8 PORT_BASE=7400
 	@scripts/deps.sh build
 	+@$(SUB) server client
 	@$(CLUSTER) up

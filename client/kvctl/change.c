@@ -266,8 +266,8 @@ static int number_next(struct ctl *ctl, uint32_t but, uint32_t *out,
 
         *out = KV_MAX(*out, n->id + 1);
         if (n->id != but) {
-            members = ctl_text(ctl, "%s%s%u=%s", members, members[0] != '\0' ? "," : "",
-                               n->id, address_print(n->host, n->peer_port, address));
+            members = ctl_text(ctl, "%s%s%s", members, members[0] != '\0' ? "," : "",
+                               address_print(n->host, n->peer_port, address));
         }
     }
     *out_members = members;

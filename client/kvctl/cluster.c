@@ -138,6 +138,9 @@ static const char *down_text(struct ctl *ctl, const struct node_view *newest,
         silent_ms =
             newest->silent[i] == id ? 1000 * (uint64_t)newest->silent_s[i] : silent_ms;
     }
+    if (is_in(newest->joining, newest->joining_count, id)) {
+        return "not there yet";
+    }
     if (v->is_empty) {
         return v->error;
     }
@@ -195,6 +198,9 @@ static void status_tables(struct ctl *ctl, const struct status *s)
                                            v->is_up ? number(ctl, v->epoch) : "-"});
     }
     for (size_t i = 0; i < newest->joining_count; i++) {
+        if (look_node(s, newest->joining[i]) != NULL) {
+            continue; /* It comes from another machine, and has its row. */
+        }
         ctl_table_row(&t, (const char *[]){number(ctl, newest->joining[i]), "-",
                                            "added, not there yet", "-", "-"});
     }

@@ -342,15 +342,22 @@ static const char *pending_epoch(struct ctl *ctl, const struct status *s,
     return s->map->epoch < epoch ? "the new map is not known everywhere" : "";
 }
 
+const struct node_view *look_node(const struct status *s, uint32_t node)
+{
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        if (s->views[i].node->id == node) {
+            return &s->views[i];
+        }
+    }
+    return NULL;
+}
+
 /* One that is down may be lost, as after a rescue: `moving` says what is expected. */
 static bool is_up(const struct status *s, uint32_t node)
 {
-    bool up = false;
+    const struct node_view *v = look_node(s, node);
 
-    for (size_t i = 0; i < s->map->nodes_count; i++) {
-        up = up || (s->views[i].node->id == node && s->views[i].is_up);
-    }
-    return up;
+    return v != NULL && v->is_up;
 }
 
 static const char *pending_group(struct ctl *ctl, const struct status *s,

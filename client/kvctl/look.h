@@ -66,6 +66,7 @@ bool look_is_stuck(const struct kv_move *m);
 const char *look_stuck_text(struct ctl *ctl, const struct kv_move *m);
 
 /* NULL: there is none with this id. */
+const struct node_view *look_node(const struct status *s, uint32_t node);
 const struct kv_group *look_group(const struct kv_group *groups, size_t count,
                                   uint32_t id);
 bool look_has(const struct kv_group *g, uint32_t node);

@@ -59,8 +59,6 @@ void change_forget(struct map *m, uint32_t node);
 uint32_t change_copies(struct map *m, uint32_t copies, uint32_t w, uint64_t down);
 /* The group keeps these voters, all of which are nodes'; those stay in the cluster. */
 void change_back(struct map *m, uint16_t group, const raft_id *voters, uint32_t count);
-/* Does any group want a replica there? */
-bool change_is_wanted(const struct map *m, uint32_t node);
 
 /* The next epoch; what is wanted of a group since then is marked. */
 void change_finish(struct map *m, const struct map *before);

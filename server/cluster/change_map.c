@@ -126,23 +126,13 @@ uint32_t change_remove(struct map *m, const uint32_t *nodes, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
         if (node_in(m, nodes[i])->state == MAP_JOINING &&
-            !change_is_wanted(m, nodes[i])) {
+            !map_node_has_replicas(m, nodes[i])) {
             change_forget(m, nodes[i]);
         } else {
             node_in(m, nodes[i])->state = MAP_LEAVING;
         }
     }
     return placement_change(m, 0);
-}
-
-bool change_is_wanted(const struct map *m, uint32_t node)
-{
-    bool wanted = false;
-
-    for (uint32_t i = 0; i < m->groups_count; i++) {
-        wanted = wanted || map_replica_on_node(&m->groups[i], node) != 0;
-    }
-    return wanted;
 }
 
 void change_gone(struct map *m, uint32_t node, raft_id replica)

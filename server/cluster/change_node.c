@@ -108,39 +108,63 @@ static enum answer refuse_whole(const struct asked *a, uint32_t node)
         node, text_span(peers_silent_ms(a->n, node), span), node);
 }
 
-/* The node has another number in the next map; `old` is the one before. */
-static enum answer replaced(const struct asked *a, const struct map_node *old,
-                            const char *what)
+/* The node has another number in the next map; `old` is the one before. Returns the
+ * bytes that are copied to it. */
+static uint64_t replaced(const struct asked *a, const struct map_node *old)
 {
-    const struct rpc_options *o = &a->req->rpc.options;
-    struct cost cost = change_cost(a);
-    char size[TEXT_AMOUNT_BYTES], span[TEXT_AMOUNT_BYTES];
+    uint64_t bytes = change_cost(a).bytes;
 
-    if (o->disk_is_gone) {
+    if (a->req->rpc.options.disk_is_gone) {
         change_gone(a->m, old->id, old->meta);
     }
     a->out->told.replicas++; /* That of `meta`. */
-    return change_tell(
-        a, CHANGED,
-        "node %u: %s; %u replicas (%s) %s copied to it, %d at a time, about %s. Look: "
-        "kvctl moves",
-        old->id, what, a->out->told.replicas, text_size(cost.bytes, size),
-        o->dry_run ? "would be" : "are", MOVES_AT_A_TIME,
-        text_span(1000 + cost.bytes / CHANGE_BYTES_PER_MS, span));
+    return bytes;
+}
+
+static enum answer replace_machine(const struct asked *a, const struct map_node *now)
+{
+    const struct map_node *there;
+    struct map_node node;
+
+    if (!newcomer_take(a, &node)) {
+        return REFUSED;
+    }
+    there = node_there(a->m, &node);
+    if (there != NULL && there->id != now->id) {
+        return refuse_address(a, there);
+    }
+    if (there != NULL && there->state == MAP_JOINING) {
+        return tell_secret(a, NOTHING, there);
+    }
+    if (change_is_here(a->n, now->id)) {
+        return refuse_whole(a, now->id);
+    }
+    if (now->state == MAP_LEAVING) {
+        return change_refuse(
+            a, "node %u is leaving. For another machine: kvctl node add", now->id);
+    }
+    if (now->incarnation != REFOUND_NO_FOLDER && !can_go_on(a, now->id)) {
+        return REFUSED;
+    }
+    (void)change_move(a->m, &node);
+    (void)replaced(a, now);
+    return tell_secret(a, CHANGED, &node);
 }
 
 static enum answer replace_disk(const struct asked *a, const struct map_node *now)
 {
     uint64_t blank = peers_blank(a->n, now->id);
     uint32_t node = now->id;
+    bool is_dry = a->req->rpc.options.dry_run;
+    char size[TEXT_AMOUNT_BYTES], span[TEXT_AMOUNT_BYTES], address[ADDRESS_TEXT_BYTES];
+    uint64_t bytes;
 
     if (now->state == MAP_JOINING) {
         return change_refuse(
             a,
-            "node %u was added and has not come yet. Start it with what kvctl "
-            "node add printed; if that is lost: kvctl node remove %u, and add "
-            "it again",
-            node, node);
+            "node %u has not come yet. Start it with the line that this prints again: "
+            "kvctl node replace %u --with %s",
+            node, node, address_print(now->host, now->client_port, address));
     }
     if (blank == now->incarnation ||
         (blank == 0 && now->meta > now->id && change_is_here(a->n, node))) {
@@ -162,9 +186,14 @@ static enum answer replace_disk(const struct asked *a, const struct map_node *no
         return REFUSED;
     }
     (void)change_replace(a->m, node, blank);
-    return replaced(a, now,
-                    a->req->rpc.options.dry_run ? "an empty disk waits to be admitted"
-                                                : "new disk admitted");
+    bytes = replaced(a, now);
+    return change_tell(
+        a, CHANGED,
+        "node %u: %s; %u replicas (%s) %s copied to it, %d at a time, about %s. Look: "
+        "kvctl moves",
+        node, is_dry ? "an empty disk waits to be admitted" : "new disk admitted",
+        a->out->told.replicas, text_size(bytes, size), is_dry ? "would be" : "are",
+        MOVES_AT_A_TIME, text_span(1000 + bytes / CHANGE_BYTES_PER_MS, span));
 }
 
 enum answer change_ask_replace(const struct asked *a)
@@ -179,10 +208,11 @@ enum answer change_ask_replace(const struct asked *a)
                           q->method == RPC_CLUSTER_REPLACE && !q->options.disk_is_gone
                               ? LEVEL_MEMBERS
                               : LEVEL_NODES,
-                          "nodes are replaced so")) {
+                          "nodes are replaced")) {
         return REFUSED;
     }
-    return replace_disk(a, now);
+    return q->method == RPC_CLUSTER_REPLACE ? replace_disk(a, now)
+                                            : replace_machine(a, now);
 }
 
 /* ---- cluster.add ---- */
@@ -307,8 +337,8 @@ enum answer change_ask_remove(const struct asked *a)
 
         change_list_add(list, " ", node->id);
         staying += node->state != MAP_LEAVING;
-        going += map_node_holds(node) || change_is_wanted(a->m, node->id);
-        here += !map_node_holds(node) && change_is_wanted(a->m, node->id);
+        going += map_node_holds(node) || map_node_has_replicas(a->m, node->id);
+        here += !map_node_holds(node) && map_node_has_replicas(a->m, node->id);
     }
     (void)snprintf(who, sizeof who, "node%s %s", count == 1 ? "" : "s", list);
     if (staying == 0) { /* Again: it goes on. */

@@ -172,8 +172,12 @@ static struct folder_start *start_of(struct node *n, uint32_t node)
 
 bool folder_start_seen(struct node *n, uint32_t node, uint64_t nonce)
 {
-    struct folder_start *s = start_of(n, node);
+    struct folder_start *s;
 
+    if (n->config.join != 0 && !n->map_known) {
+        return true; /* Only the map says which disk that node is. */
+    }
+    s = start_of(n, node);
     if (nonce == s->nonce) {
         return true;
     }

@@ -157,7 +157,7 @@ void peers_tell_down(struct node *n, struct peer *p)
 
 static uint64_t heard_ms(const struct peer *p)
 {
-    return p->up_since_ms != 0 ? p->link->heard_ms : p->heard_ms;
+    return p->up_since_ms != 0 && p->link != NULL ? p->link->heard_ms : p->heard_ms;
 }
 
 /* A node that was removed while it was down is in nobody's map any more, so that nobody

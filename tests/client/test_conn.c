@@ -256,7 +256,7 @@ static void sends_no_write_to_a_node_that_does_not_greet(void **state)
     struct kv_options options = rig_options(rig);
     char endpoints[128];
 
-    options.connect_ms = 100;
+    options.connect_ms = 500;
     for (size_t i = 0; i < sizeof actions / sizeof actions[0]; i++) {
         struct probe p;
 

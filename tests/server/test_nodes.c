@@ -128,7 +128,7 @@ static void what_cannot_be_is_refused(void **state)
     refused(net, RPC_CLUSTER_SET_REPLICAS, 0, 0, "1 to 7 replicas, not 0");
     /* One that was added and never came is forgotten at once. */
     done(net, RPC_CLUSTER_ADD, 4, 0);
-    refused(net, RPC_CLUSTER_REPLACE, 4, 0, "node 4 was added and has not come yet");
+    refused(net, RPC_CLUSTER_REPLACE, 4, 0, "node 4 has not come yet");
     done(net, RPC_CLUSTER_REMOVE, 4, 0);
     settle(net);
     assert_null(map_node_find(&net->nodes[1].node->map, 4));

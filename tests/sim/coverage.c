@@ -26,7 +26,7 @@ static const struct exception {
     {"count", "watch_unclear", "what is told was seen being applied before"},
     {"reply", "DENIED", "comes with roles"},
     {"method", "cluster.set_w", "the operator proposes configurations himself"},
-    {"method", "cluster.replace_with", "addresses stay; server/test_moved.c"},
+    {"method", "cluster.replace_with", "addresses stay; server/test_many.c"},
     {"event", "peer_gone", "nobody vouches for a disk; server/test_moves.c"},
     {"method", "cluster.set_heal", "server/test_heal.c"},
     {"method", "cluster.cancel", "server/test_moves.c"},
