@@ -462,7 +462,7 @@ LIBS_nghttp2 := $(call pkg,--libs,libnghttp2,-lnghttp2)
 $(O)/kvrival: $(call obj,$(RIVAL_SRC) client/kvctl/hist.c) $(LIBBASE)
 	$(call link,$(LIBS_nghttp2))
 
-.PHONY: bench-limits bench-versus bench-profile bench-failover bench-hour bench-stalls bench-growth
+.PHONY: bench-limits bench-versus bench-profile bench-failover bench-hour bench-stalls bench-growth bench-replace
 bench-limits: $(O)/tests/bench/bench_limits ## what the machine can do: sync, LMDB commits, loopback echo (SECONDS=1 ROUNDS=5)
 	@$< '$(or $(SECONDS),1)' '$(or $(TMPDIR),/tmp)' '$(or $(ROUNDS),5)'
 
@@ -477,6 +477,9 @@ bench-hour: all ## three nodes under full load for SECONDS=3600; fails at a spur
 
 bench-stalls: all ## what writers notice of checkpoints, snapshots and restarts (ROUNDS=5 SECONDS_EACH=6)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/stalls.sh
+
+bench-replace: all ## how long until a lost disk is mended, idle and under load (KEYS=100000)
+	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/replace.sh
 
 bench-growth: all ## puts and bytes written with more keys, groups, nodes (KEYS="100000 1000000 10000000" SVG=file)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/growth.sh

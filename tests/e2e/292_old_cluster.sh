@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/292_old_cluster.sh - three nodes go on with the folders of a cluster of kvd 0.1.0.
 . "$(dirname "$0")/lib.sh"
-plan 9
+plan 11
 
 tar xzf tests/data/0.1.0/three.tar.gz -C "$work" --no-same-owner
 for i in 1 2 3; do
@@ -23,6 +23,8 @@ for i in 1 2 3; do
   ok "every key is in the copy of node $i" within 20 same_at $i
 done
 ok "a key is written" ctl put greeting hello
+ok "the level is raised" within 30 ctl cluster upgrade
 ok "the nodes stop" cluster down
 ok "and start again" up 3
+is "with what was written" hello ctl get greeting
 done_testing

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/295_versions.sh - nodes of kvd 0.1.0 are replaced one by one, and put back.
+# tests/e2e/295_versions.sh - nodes of kvd 0.1.0 are replaced one by one, put back, and upgraded.
 #
 # kvd 0.1.0 is built from the git history into $BUILD/0.1.0, where it stays. Env:
 # VERSIONS=no skips this test: `make test` has no time for it.
@@ -27,7 +27,7 @@ git cat-file -e "$commit^{commit}" 2> /dev/null || skip_all "the git history is 
 if [ ! -e "$old/done" ]; then
   scripts/deps.sh old > "$work/deps.out" 2>&1 || skip_all "packages are missing: $(tail -n 1 "$work/deps.out")"
 fi
-plan 19
+plan 28
 ok "kvd 0.1.0 is built" build_old || exit 1
 old=$(cd "$old/build" && pwd)
 new=$("$BIN/kvd" --version)
@@ -87,6 +87,22 @@ for i in 1 2 3; do
   ok "node $i goes back to kvd 0.1.0" replace $i "$old"
 done
 is "all nodes are of kvd 0.1.0" "0.1.0 0.1.0 0.1.0" runs 1 2 3
+
+# Forth again, and for good. An old node that leads `meta` does not know the word.
+refuses() { [[ $(ctl cluster upgrade 2>&1) = "$1" ]]; }
+ok "node 1 is of today again" replace 1 "$BIN"
+ok "node 3, too" replace 3 "$BIN"
+ok "the last old one restarts, and leads no more" replace 2 "$old"
+ok "the level stays while it runs" within 30 refuses \
+  "refused: node 2 runs 0.1.0 (level 1). Restart it with the new kvd, then again; if it is dead: --without 2"
+ok "it is of today" replace 2 "$BIN"
+ok "the level is raised" within 30 ctl cluster upgrade
+ok "kvctl 0.1.0 still works" works "$old/kvctl"
+cluster stop 2
+rm -rf "$CLUSTER_DIR/n2/data"
+cluster start 2
+ok "a lost disk is replaced from then on" within 30 ctl node replace 2 --wait 2m
+ok "and the writers go on" load_goes_on 500
 
 touch "$work/stop"
 load_end
