@@ -22,9 +22,10 @@ struct options {
     const char *nemesis;
     uint32_t nodes;
     uint32_t groups;
-    uint32_t replicas; /* 0: as many as nodes. */
-    const char *env;   /* "auto", "netns", "veth", "proxy" */
-    const char *kvd;   /* Program; NULL: beside this one. */
+    uint32_t replicas;   /* 0: as many as nodes. */
+    const char *env;     /* "auto", "netns", "veth", "proxy" */
+    const char *kvd;     /* Program; NULL: beside this one. */
+    const char *kvd_old; /* kvd 0.1.0, for the nemesis upgrade; NULL: none. */
     const char *kvd_args;
     /* How much. */
     uint32_t time_s;      /* Clean phase and faults together. */

@@ -269,10 +269,39 @@ static int keeper_start(struct cluster *c, struct keeper_config *k,
     return rc;
 }
 
-static int options_check(const struct cluster_options *o, struct keeper_config *k,
-                         char *kvd, char *preload, char *error)
+/* Looks that a kvd can be run, and finds its LD_PRELOAD. */
+static int program_check(const struct cluster_options *o, const char *kvd,
+                         char *preload, char *error)
 {
     char layer[CLUSTER_PATH_BYTES];
+
+    if (access(kvd, X_OK) != 0) {
+        return open_fail(error, KV_EINVAL, "%.160s: %s", kvd);
+    }
+    if (o->bare_disk) {
+        return 0;
+    }
+    if (!preload_beside(LAYER_NAME, layer, sizeof layer)) {
+        return open_fail(error, KV_EINVAL, "%s: not found beside this program (%s)",
+                         LAYER_NAME);
+    }
+    if (!preload_text(kvd, layer, preload, CLUSTER_PATH_BYTES)) {
+        return open_fail(error, KV_EINVAL, "%.160s: %s", kvd);
+    }
+    return 0;
+}
+
+/* Texts that the keeper's config points to. */
+struct programs {
+    char kvd[CLUSTER_PATH_BYTES];
+    char preload[CLUSTER_PATH_BYTES];
+    char preload_old[CLUSTER_PATH_BYTES];
+};
+
+static int options_check(const struct cluster_options *o, struct keeper_config *k,
+                         struct programs *p, char *error)
+{
+    int rc;
 
     if (o->nodes < 1 || o->nodes > CLUSTER_NODES_MAX || o->dir == NULL) {
         snprintf(error, CLUSTER_ERROR_BYTES, "1 to %d nodes, and a folder",
@@ -281,26 +310,22 @@ static int options_check(const struct cluster_options *o, struct keeper_config *
     }
     k->kvd = o->kvd;
     if (o->kvd == NULL) {
-        if (!preload_beside("kvd", kvd, CLUSTER_PATH_BYTES)) {
+        if (!preload_beside("kvd", p->kvd, sizeof p->kvd)) {
             return open_fail(error, KV_EINVAL, "%s: not found beside this program (%s)",
                              "kvd");
         }
-        k->kvd = kvd;
+        k->kvd = p->kvd;
     }
-    if (access(k->kvd, X_OK) != 0) {
-        return open_fail(error, KV_EINVAL, "%.160s: %s", k->kvd);
-    }
+    k->kvd_old = o->kvd_old;
     if (!o->bare_disk) {
-        if (!preload_beside(LAYER_NAME, layer, sizeof layer)) {
-            return open_fail(error, KV_EINVAL, "%s: not found beside this program (%s)",
-                             LAYER_NAME);
-        }
-        if (!preload_text(k->kvd, layer, preload, CLUSTER_PATH_BYTES)) {
-            return open_fail(error, KV_EINVAL, "%.160s: %s", k->kvd);
-        }
-        k->preload = preload;
+        k->preload = p->preload;
+        k->preload_old = p->preload_old;
     }
-    return 0;
+    rc = program_check(o, k->kvd, p->preload, error);
+    if (rc == 0 && k->kvd_old != NULL) {
+        rc = program_check(o, k->kvd_old, p->preload_old, error);
+    }
+    return rc;
 }
 
 int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *error)
@@ -310,12 +335,11 @@ int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *
                               .seed = o->seed,
                               .pcap = o->pcap,
                               .kvd_args = o->kvd_args};
-    char kvd[CLUSTER_PATH_BYTES];
-    char preload[CLUSTER_PATH_BYTES];
+    struct programs programs;
     struct cluster *c;
     int rc;
 
-    rc = options_check(o, &k, kvd, preload, error);
+    rc = options_check(o, &k, &programs, error);
     if (rc != 0) {
         return rc;
     }
@@ -325,6 +349,8 @@ int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *
     }
     c->nodes = o->nodes;
     c->seed = o->seed;
+    snprintf(c->kvd, sizeof c->kvd, "%s", k.kvd);
+    c->has_old = k.kvd_old != NULL;
     c->control = -1;
     c->home_ns = -1;
     pthread_mutex_init(&c->lock, NULL);
@@ -368,6 +394,15 @@ void cluster_close(struct cluster *c)
 }
 
 /* ---- nodes ---- */
+
+void cluster_role_set(struct cluster *c, uint32_t node, const struct cluster_role *role)
+{
+    const struct keeper_request q = {.verb = KEEPER_ROLE, .node = node, .role = *role};
+    struct keeper_reply r;
+
+    KV_ASSERT(node >= 1 && node <= c->nodes && (c->has_old || !role->old));
+    (void)cluster_ask(c, &q, &r); /* Gone: then no node is started any more. */
+}
 
 int cluster_start(struct cluster *c, uint32_t mask)
 {
@@ -516,6 +551,8 @@ void cluster_node(struct cluster *c, uint32_t node, struct cluster_node_info *ou
         .exit_status = r.nodes[node - 1].exit_status,
         .starts = r.nodes[node - 1].starts,
         .deaths = r.nodes[node - 1].deaths,
+        .leaves = r.nodes[node - 1].leaves,
+        .role = r.nodes[node - 1].role,
     };
     snprintf(out->client, sizeof out->client, "%.40s:%d", c->host_seen[node],
              NET_PORT_CLIENT);
@@ -530,6 +567,11 @@ uint32_t cluster_up(struct cluster *c)
 
     nodes_ask(c, &r);
     return up_of(c, &r);
+}
+
+bool cluster_has_old(const struct cluster *c)
+{
+    return c->has_old;
 }
 
 bool cluster_is_stopped(struct cluster *c, uint32_t node)

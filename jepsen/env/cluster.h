@@ -51,13 +51,14 @@ KV_MUST_CHECK bool cluster_env_of(const char *name, enum cluster_env *out_env);
 
 struct cluster_options {
     enum cluster_env env;
-    uint32_t nodes;   /* 1 to CLUSTER_NODES_MAX. */
-    uint32_t groups;  /* 0: kvd's default. */
-    const char *kvd;  /* The program; NULL: "kvd" beside the running program. */
-    const char *dir;  /* Is made if missing; node I lives in DIR/nI. */
-    const char *pcap; /* netns: all packets of the switch go there; NULL: none. */
-    uint64_t seed;    /* Of delays, losses and torn writes. */
-    bool bare_disk;   /* Without the disk layer: no power, disk and clock faults. */
+    uint32_t nodes;      /* 1 to CLUSTER_NODES_MAX. */
+    uint32_t groups;     /* 0: kvd's default. */
+    const char *kvd;     /* The program; NULL: "kvd" beside the running program. */
+    const char *kvd_old; /* kvd 0.1.0, for nodes whose role says so; NULL: none. */
+    const char *dir;     /* Is made if missing; node I lives in DIR/nI. */
+    const char *pcap;    /* netns: all packets of the switch go there; NULL: none. */
+    uint64_t seed;       /* Of delays, losses and torn writes. */
+    bool bare_disk;      /* Without the disk layer: no power, disk and clock faults. */
     const char *const
         *kvd_args; /* More flags for each node, NULL-terminated; or NULL. */
 };
@@ -70,12 +71,22 @@ enum cluster_node_state {
     CLUSTER_NODE_DIED, /* Ended unasked, or crashed when asked: see exit_status. */
 };
 
+/* How a node is started, and how it may end. All 0: as one of the first nodes. */
+struct cluster_role {
+    bool held;       /* cluster_start() passes it over. */
+    bool old;        /* It runs kvd_old. */
+    bool leaving;    /* It may end unasked with status 0: see `leaves`. */
+    uint32_t secret; /* Not 0: it is started with --join, and this secret. */
+};
+
 struct cluster_node_info {
     enum cluster_node_state state;
     pid_t pid;       /* 0 unless up. */
     int exit_status; /* As of waitpid(); of the last process that ended. */
     uint32_t starts; /* Processes started so far. */
     uint32_t deaths; /* Of these, how many ended as CLUSTER_NODE_DIED. */
+    uint32_t leaves; /* And how many ended unasked and well, as their role allowed. */
+    struct cluster_role role;
     char client[CLUSTER_ADDRESS_BYTES]; /* "HOST:PORT" for clients (kv_open). */
     char http
         [CLUSTER_ADDRESS_BYTES]; /* "HOST:PORT", past all faults but cuts of netns. */
@@ -99,8 +110,12 @@ void cluster_close(struct cluster *c);
 
 /* ---- nodes ---- */
 
-/* Starts each node of the mask that is not up. 0, or KV_EIO with the reason in
- * cluster_error(). */
+/* Gives a node another role. A process that runs stays as it is. */
+void cluster_role_set(struct cluster *c, uint32_t node,
+                      const struct cluster_role *role);
+
+/* Starts each node of the mask that is neither up nor held. 0, or KV_EIO with the
+ * reason in cluster_error(). */
 KV_MUST_CHECK int cluster_start(struct cluster *c, uint32_t mask);
 
 /* The same with failpoints armed (storage/failpoint.h): "NAME=panic@3"; "" is none.
@@ -141,6 +156,9 @@ bool cluster_stands(struct cluster *c);
 /* Nodes that are up; a paused one counts. */
 uint32_t cluster_up(struct cluster *c);
 
+/* Was it opened with a kvd_old? */
+bool cluster_has_old(const struct cluster *c);
+
 /* Is the node's process stopped at this moment (/proc: T)? */
 bool cluster_is_stopped(struct cluster *c, uint32_t node);
 
@@ -152,8 +170,8 @@ const char *cluster_error(const struct cluster *c);
 KV_MUST_CHECK int cluster_http(struct cluster *c, uint32_t node, const char *path,
                                char *out, size_t room, uint32_t timeout_ms);
 
-/* The nodes that themselves believe to lead `group` (after a cut these may be two).
- * Nodes that do not answer within 300 ms are left out. */
+/* The nodes that themselves believe to lead `group` (after a cut these may be two);
+ * 0 is `meta`. Nodes that do not answer within 300 ms are left out. */
 uint32_t cluster_leaders(struct cluster *c, uint32_t group);
 
 /* Entries that a node has applied, over all groups that hold keys; 0 while it does not

@@ -121,8 +121,9 @@ static const char *groups_text(struct cluster *c, uint32_t node, char **out_all)
     char *all = kv_mem_zalloc(STATUS_BYTES);
 
     *out_all = all;
-    if (all != NULL && cluster_http(c, node, "/v1/status", all, STATUS_BYTES,
-                                    STATUS_ASK_MS) == HTTP_OK) {
+    if (all != NULL && !cluster_is_stopped(c, node) &&
+        cluster_http(c, node, "/v1/status", all, STATUS_BYTES, STATUS_ASK_MS) ==
+            HTTP_OK) {
         groups = strstr(all, "\"groups\":[");
     }
     return groups;
@@ -137,7 +138,7 @@ uint32_t cluster_leaders(struct cluster *c, uint32_t group)
     for (uint32_t i = 1; i <= c->nodes; i++) {
         char *all;
         const char *groups = groups_text(c, i, &all);
-        const char *one = groups == NULL ? NULL : strstr(groups, key);
+        const char *one = groups == NULL ? NULL : strstr(all, key);
 
         if (one != NULL && number_of(one, "\"leader\":") == i) {
             mask |= CLUSTER_BIT(i);

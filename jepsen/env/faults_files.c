@@ -3,11 +3,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/sendfile.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "jepsen/env/cluster_parts.h"
@@ -182,6 +184,38 @@ int fault_wipe(struct cluster *c, uint32_t node)
         rc = cluster_fail(c, KV_EIO, "wiping %.100s: %s", data, strerror(errno));
     }
     return rc;
+}
+
+int fault_back(struct cluster *c, uint32_t node)
+{
+    char data[CLUSTER_PATH_BYTES];
+    char log[CLUSTER_PATH_BYTES];
+    const char *const argv[] = {c->kvd, "--data-dir", data, "--back-to-0.1", NULL};
+    posix_spawn_file_actions_t files;
+    int status = 0;
+    pid_t pid;
+    int rc = data_of(c, node, data);
+
+    if (rc != 0) {
+        return rc;
+    }
+    cluster_path(c, node, "log", log);
+    posix_spawn_file_actions_init(&files);
+    posix_spawn_file_actions_addopen(&files, STDOUT_FILENO, log,
+                                     O_WRONLY | O_CREAT | O_APPEND, 0644);
+    posix_spawn_file_actions_adddup2(&files, STDOUT_FILENO, STDERR_FILENO);
+    rc = posix_spawn(&pid, c->kvd, &files, NULL, (char *const *)(uintptr_t)argv,
+                     environ);
+    posix_spawn_file_actions_destroy(&files);
+    if (rc != 0) {
+        return cluster_fail(c, KV_EIO, "%.160s: %s", c->kvd, strerror(rc));
+    }
+    while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
+    }
+    if (!WIFEXITED(status) || WEXITSTATUS(status) != 0) {
+        return cluster_fail(c, KV_EIO, "--back-to-0.1 failed, see %.200s", log);
+    }
+    return 0;
 }
 
 int fault_clone(struct cluster *c, uint32_t from, uint32_t node, bool shared)

@@ -92,10 +92,27 @@ struct places {
     char peer[CLUSTER_ADDRESS_BYTES + 8];
     char http[CLUSTER_ADDRESS_BYTES + 8];
     char groups[16];
+    char join[KEEPER_TEXT_BYTES];
     char data[KEEPER_TEXT_BYTES];
     char log[KEEPER_TEXT_BYTES];
     char text[KEEPER_TEXT_BYTES]; /* Scratch for the environment. */
 };
+
+/* Makes the text of --join, as `kvctl node add` prints it. */
+static void join_text(const struct keeper *s, uint32_t node, struct places *p)
+{
+    size_t at = (size_t)snprintf(p->join, sizeof p->join, "%u.%08x", node,
+                                 s->nodes[node - 1].seen.role.secret);
+    char before = '@';
+
+    for (uint32_t i = 1; i <= s->k->nodes; i++) {
+        if (i != node) {
+            at += (size_t)snprintf(p->join + at, sizeof p->join - at, "%c%u=%s:%d",
+                                   before, i, s->net.host_seen[i], NET_PORT_PEER);
+            before = ',';
+        }
+    }
+}
 
 static void places_fill(const struct keeper *s, uint32_t node, struct places *p)
 {
@@ -108,6 +125,7 @@ static void places_fill(const struct keeper *s, uint32_t node, struct places *p)
     snprintf(p->groups, sizeof p->groups, "%u", s->k->groups);
     snprintf(p->data, sizeof p->data, "%s/n%u/data", s->k->dir, node);
     snprintf(p->log, sizeof p->log, "%s/n%u/log", s->k->dir, node);
+    join_text(s, node, p);
 }
 
 static void environment_set(const struct keeper *s, uint32_t node, struct places *p,
@@ -119,7 +137,8 @@ static void environment_set(const struct keeper *s, uint32_t node, struct places
     if (s->k->preload == NULL) {
         return;
     }
-    setenv("LD_PRELOAD", s->k->preload, 1);
+    setenv("LD_PRELOAD",
+           s->nodes[node - 1].seen.role.old ? s->k->preload_old : s->k->preload, 1);
     setenv("KVLAYER_DIR", p->data, 1);
     snprintf(p->text, sizeof p->text, "%s/n%u/layer", s->k->dir, node);
     setenv("KVLAYER_STATE", p->text, 1);
@@ -129,6 +148,8 @@ static void environment_set(const struct keeper *s, uint32_t node, struct places
 static void child_exec(struct keeper *s, uint32_t node, pid_t keeper,
                        const char *points)
 {
+    const struct cluster_role *role = &s->nodes[node - 1].seen.role;
+    const char *const *more = s->k->kvd_args;
     const char *argv[KEEPER_ARGS_MAX];
     struct places p;
     size_t count = 0;
@@ -143,28 +164,32 @@ static void child_exec(struct keeper *s, uint32_t node, pid_t keeper,
     if (log < 0 || dup2(log, STDOUT_FILENO) < 0 || dup2(log, STDERR_FILENO) < 0) {
         return;
     }
-    argv[count++] = s->k->kvd;
+    argv[count++] = role->old ? s->k->kvd_old : s->k->kvd;
     const char *const fixed[] = {
-        "--id",     p.id,   "--data-dir", p.data, "--listen",   p.listen,
-        "--peer",   p.peer, "--http",     p.http, "--insecure", "--initial-cluster",
-        s->cluster,
+        "--id",   p.id,   "--data-dir", p.data, "--listen",   p.listen,
+        "--peer", p.peer, "--http",     p.http, "--insecure",
     };
     for (size_t i = 0; i < KV_ARRAY_COUNT(fixed); i++) {
         argv[count++] = fixed[i];
     }
+    argv[count++] = role->secret != 0 ? "--join" : "--initial-cluster";
+    argv[count++] = role->secret != 0 ? p.join : s->cluster;
     if (s->k->groups != 0) {
         argv[count++] = "--groups";
         argv[count++] = p.groups;
     }
-    for (size_t i = 0; s->k->kvd_args != NULL && s->k->kvd_args[i] != NULL; i++) {
-        if (count < KEEPER_ARGS_MAX - 1) {
-            argv[count++] = s->k->kvd_args[i];
+    for (size_t i = 0; more != NULL && more[i] != NULL; i++) {
+        if (role->old && strcmp(more[i], "--journal-bytes") == 0 &&
+            more[i + 1] != NULL) {
+            i++; /* kvd 0.1.0 has no journal. */
+        } else if (count < KEEPER_ARGS_MAX - 1) {
+            argv[count++] = more[i];
         }
     }
     argv[count] = NULL;
     environment_set(s, node, &p, points);
-    execv(s->k->kvd, (char *const *)(uintptr_t)argv);
-    dprintf(STDERR_FILENO, "keeper: cannot run %s: %s\n", s->k->kvd, strerror(errno));
+    execv(argv[0], (char *const *)(uintptr_t)argv);
+    dprintf(STDERR_FILENO, "keeper: cannot run %s: %s\n", argv[0], strerror(errno));
 }
 
 static int node_start(struct keeper *s, uint32_t node, const char *points)
@@ -174,7 +199,7 @@ static int node_start(struct keeper *s, uint32_t node, const char *points)
     sigset_t none;
     pid_t pid;
 
-    if (c->seen.state == CLUSTER_NODE_UP) {
+    if (c->seen.state == CLUSTER_NODE_UP || c->seen.role.held) {
         return 0;
     }
     pid = fork();
@@ -244,6 +269,11 @@ static void children_reap(struct keeper *s)
             continue;
         }
         as_asked = ended_as_asked(c, status);
+        if (!as_asked && c->seen.role.leaving && WIFEXITED(status) &&
+            WEXITSTATUS(status) == 0) {
+            c->seen.leaves++;
+            as_asked = true;
+        }
         c->seen.state = as_asked ? CLUSTER_NODE_DOWN : CLUSTER_NODE_DIED;
         c->seen.deaths += !as_asked;
         c->seen.exit_status = status;
@@ -319,6 +349,9 @@ static void request_do(struct keeper *s, const struct keeper_request *q)
     case KEEPER_START:
     case KEEPER_SIGNAL:
         masked(s, q, &r);
+        break;
+    case KEEPER_ROLE:
+        s->nodes[q->node - 1].seen.role = q->role;
         break;
     case KEEPER_NODES:
         children_reap(s);

@@ -24,6 +24,7 @@ enum keeper_verb {
     KEEPER_READY, /* Its own first word: the network stands, or why it does not. */
     KEEPER_START,
     KEEPER_SIGNAL,
+    KEEPER_ROLE,
     KEEPER_NODES,
     KEEPER_CPU,
     KEEPER_CUT,
@@ -38,13 +39,14 @@ struct keeper_request {
     uint32_t mask; /* START, SIGNAL: of nodes. */
     int signal;    /* SIGNAL. */
     bool expected; /* SIGNAL: an end of the process is what we want. */
-    uint32_t node; /* CPU. */
+    uint32_t node; /* CPU, ROLE. */
     uint32_t percent;
     uint32_t from; /* SHAPE, PROBE: ends. */
     uint32_t to;
     uint32_t count; /* PROBE. */
     uint32_t wait_ms;
     char points[KEEPER_POINTS_BYTES]; /* START: KVD_FAILPOINTS; "" for none. */
+    struct cluster_role role;
     struct fault_grudge grudge;
     struct fault_link link;
 };
@@ -56,6 +58,8 @@ struct keeper_node {
     int exit_status;
     uint32_t starts;
     uint32_t deaths;
+    uint32_t leaves;
+    struct cluster_role role;
 };
 
 struct keeper_reply {
@@ -75,9 +79,11 @@ struct keeper_config {
     uint32_t groups;
     uint64_t seed;
     const char *kvd;
-    const char *dir; /* Absolute. */
+    const char *kvd_old; /* NULL: none. */
+    const char *dir;     /* Absolute. */
     const char *pcap;
-    const char *preload; /* LD_PRELOAD of the nodes; NULL: no disk layer. */
+    const char *preload;     /* LD_PRELOAD of the nodes; NULL: no disk layer. */
+    const char *preload_old; /* The same for kvd_old. */
     const char *const *kvd_args;
 };
 
