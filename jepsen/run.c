@@ -51,6 +51,8 @@ struct run_loop {
     /* The nemesis. */
     uv_work_t job;
     bool job_runs;
+    bool job_works;  /* It is a turn of the task, not a step; or the last job was. */
+    int64_t work_ns; /* The next turn is not before. */
     bool has_step;
     struct nemesis_step step;
     struct nemesis_outcome outcome;
@@ -171,12 +173,27 @@ static struct run_fault *fault_note(struct run_loop *l)
     return f;
 }
 
+/* A fault with a task lasts until that is done, and only then it is proven. */
+static void task_note(struct run_loop *l)
+{
+    struct run_fault *f = fault_find(l->r, l->outcome.finished);
+
+    if (f != NULL) {
+        f->effective = true;
+        f->why[0] = '\0';
+        f->ended = true;
+        f->end_ns = f->ended_ns = now_ns(l);
+    }
+}
+
 static void job_work(uv_work_t *job)
 {
     struct run_loop *l = job->data;
 
     if (l->phase == RUN_HEAL) {
         nemesis_heal(l->nemesis, RUN_HEAL_MS, &l->outcome);
+    } else if (l->job_works) {
+        nemesis_work(l->nemesis, &l->outcome);
     } else {
         nemesis_do(l->nemesis, &l->step, &l->outcome);
     }
@@ -190,6 +207,7 @@ static void job_done(uv_work_t *job, int status)
 
     (void)status; /* It is never cancelled. */
     l->job_runs = false;
+    task_note(l);
     if (l->phase == RUN_HEAL) {
         nemesis_row(l, "healed", l->outcome.value);
         r->healed = l->outcome.effective;
@@ -197,6 +215,14 @@ static void job_done(uv_work_t *job, int status)
         r->times.heal_ns = now_ns(l);
         l->now_broken[0] = '\0';
         l->phase = RUN_QUIET;
+        return;
+    }
+    if (l->job_works) {
+        if (l->outcome.value[0] != '\0') {
+            nemesis_row(l, "task", l->outcome.value);
+        } else {
+            l->work_ns = now_ns(l) + NEMESIS_WORK_MS * NS_PER_MS;
+        }
         return;
     }
     nemesis_row(l, l->step.f, l->outcome.value);
@@ -225,6 +251,7 @@ static void faults_turn(struct run_loop *l)
 {
     struct run *r = l->r;
     int64_t ms = (now_ns(l) - r->times.clean_ns) / NS_PER_MS;
+    bool due = l->has_step && (int64_t)l->step.at_ms <= ms;
 
     if (l->job_runs) {
         return;
@@ -236,7 +263,13 @@ static void faults_turn(struct run_loop *l)
         job_begin(l);
         return;
     }
-    if (l->has_step && (int64_t)l->step.at_ms <= ms) {
+    /* Where both are due they take turns. */
+    if (nemesis_has_task(l->nemesis) && now_ns(l) >= l->work_ns &&
+        !(due && l->job_works)) {
+        l->job_works = true;
+        job_begin(l);
+    } else if (due) {
+        l->job_works = false;
         l->fault = fault_note(l);
         nemesis_row(l, l->step.f, l->step.value);
         if (l->step.begins) {
@@ -395,6 +428,7 @@ static int cluster_begin(struct run_loop *l)
         .nodes = r->o->nodes,
         .groups = r->o->groups,
         .kvd = r->o->kvd,
+        .kvd_old = r->o->kvd_old,
         .dir = r->dir,
         .seed = r->o->seed,
         .bare_disk = r->o->bare_disk,
@@ -405,6 +439,8 @@ static int cluster_begin(struct run_loop *l)
         .seed = l->seed_nemesis,
         .interval_ms = r->o->period_ms != 0 ? r->o->period_ms : r->o->interval_s * 1000,
         .fault_ms = r->o->fault_ms,
+        .replicas = r->o->replicas,
+        .late_ms = (r->o->time_s - r->o->clean_s) * UINT64_C(1000) * 2 / 3,
     };
 
     if (!cluster_env_of(r->o->env, &co.env)) {

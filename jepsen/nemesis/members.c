@@ -1,126 +1,174 @@
-/* jepsen/nemesis/members.c - member: a disk is lost, and an empty one replaces it. */
-#include <stdio.h>
+/* jepsen/nemesis/members.c - member: disks are replaced, nodes are removed and added,
+ * groups get more or fewer replicas. */
 #include <string.h>
-#include <uv.h>
 
-#include "client/kv.h"
 #include "jepsen/nemesis/nemesis_parts.h"
 
 enum {
-    REPLACE_MS = 30000, /* Until the new disk votes in all groups. */
-    LOOK_MS = 100,
-    ASK_MS = 1000,
+    MEMBER_COPIES_MAX = 7,
 };
 
-static uint64_t now_ms(void)
+static bool disk_empty(struct nemesis *n, struct task *t)
 {
-    return uv_hrtime() / 1000000;
+    task_hold(n, t);
+    return fault_wipe(n->c, t->node) == 0 || task_break(t, "%s", cluster_error(n->c));
 }
 
-static uint32_t node_of(const struct nemesis_fault *f)
+/* ---- a lost disk ---- */
+
+static bool disk_lose(struct nemesis *n, struct task *t)
 {
-    return (uint32_t)__builtin_ctz(f->mask) + 1;
+    t->before = t->epoch;
+    return disk_empty(n, t) && task_release(n, t);
 }
 
-/* A node whose disk is lost is copied to before the next one may lose its own. */
+/* Until the leader has met the empty disk, it may take the one before for it, and say
+ * that there is nothing to do: the node has no map before it is let in. */
+static bool disk_admit(struct nemesis *n, struct task *t)
+{
+    const struct kv_result *r = task_ask(n, t, t->node, kv_status());
+    bool is_in =
+        r != NULL && r->cluster->groups_count > 0 && r->cluster->epoch > t->before;
+
+    t->epoch = is_in ? KV_MAX(t->epoch, r->cluster->epoch) : t->epoch;
+    kv_result_free(r);
+    if (!is_in && task_change(n, t, kv_replace(t->node))) {
+        return task_wait(t, "the empty disk was let in, and has no new map");
+    }
+    return is_in;
+}
+
+static const struct task_stage replace_stages[] = {
+    {"counted", task_count},  {"disk-lost", disk_lose}, {"due", task_is_over},
+    {"replaced", disk_admit}, {"settled", task_settle}, {NULL, NULL},
+};
+
+/* ---- a node leaves, and joins ---- */
+
+static bool node_doom(struct nemesis *n, struct task *t)
+{
+    struct cluster_node_info info;
+
+    cluster_node(n->c, t->node, &info);
+    t->leaves = info.leaves;
+    info.role.leaving = true;
+    cluster_role_set(n->c, t->node, &info.role);
+    return true;
+}
+
+/* A removal whose answer was lost may be through, and is refused then. */
+static bool node_remove(struct nemesis *n, struct task *t)
+{
+    const struct kv_result *r;
+    bool is_in = false;
+
+    if (task_change(n, t, kv_node_remove(t->node))) {
+        return true;
+    }
+    r = task_map(n, t);
+    if (r == NULL) {
+        return false;
+    }
+    for (size_t i = 0; i < r->cluster->nodes_count; i++) {
+        is_in = is_in || r->cluster->nodes[i].id == t->node;
+    }
+    kv_result_free(r);
+    return !is_in;
+}
+
+/* If another fault ends it first, it is started again, and has to find out. */
+static bool node_leave(struct nemesis *n, struct task *t)
+{
+    struct cluster_node_info info;
+
+    cluster_node(n->c, t->node, &info);
+    if (info.leaves == t->leaves) {
+        return task_wait(t, "its process has not ended by itself with status 0");
+    }
+    t->secret = (uint32_t)prng_between(&t->prng, 1, UINT32_MAX);
+    if (!disk_empty(n, t)) {
+        return false;
+    }
+    cluster_role_set(n->c, t->node,
+                     &(struct cluster_role){.held = true, .secret = t->secret});
+    return true;
+}
+
+static bool node_add(struct nemesis *n, struct task *t)
+{
+    struct cluster_node_info info;
+
+    cluster_node(n->c, t->node, &info);
+    return task_change(n, t, kv_node_add(t->node, t->secret, kv_str(info.client))) &&
+           task_release(n, t);
+}
+
+static const struct task_stage remove_stages[] = {
+    {"counted", task_count},       {"replicas-set", task_copies_change},
+    {"chosen", node_doom},         {"removed", node_remove},
+    {"ended", node_leave},         {"due", task_is_over},
+    {"added", node_add},           {"joined", task_settle},
+    {"given-work", task_has_work}, {"replicas-back", task_copies_restore},
+    {"settled", task_settle},      {NULL, NULL},
+};
+
+/* ---- more or fewer replicas ---- */
+
+static bool copies_draw(struct nemesis *n, struct task *t)
+{
+    uint32_t most = KV_MIN(n->nodes, (uint32_t)MEMBER_COPIES_MAX);
+
+    if (!task_count(n, t)) {
+        return false;
+    }
+    t->wanted = (uint32_t)prng_between(&t->prng, 1, most - 1);
+    t->wanted += t->wanted >= t->copies;
+    t->hasty = prng_below(&t->prng, 2) == 0;
+    return true;
+}
+
+/* Half of the time the wish changes back whether or not the groups have followed. */
+static bool copies_follow(struct nemesis *n, struct task *t)
+{
+    return (t->hasty && t->over) || task_settle(n, t);
+}
+
+static const struct task_stage replicas_stages[] = {
+    {"counted", copies_draw},
+    {"replicas-set", task_copies_change},
+    {"followed", copies_follow},
+    {"due", task_is_over},
+    {"replicas-back", task_copies_restore},
+    {"settled", task_settle},
+    {NULL, NULL},
+};
+
+/* ---- the kind ---- */
+
+static const char *member_open(struct nemesis *n)
+{
+    return n->replicas < NEMESIS_REPLICAS ? "3 replicas or more" : NULL;
+}
+
 static bool member_begin(struct nemesis *n, struct nemesis_fault *f,
                          struct nemesis_outcome *out)
 {
-    uint32_t up = cluster_up(n->c);
-
-    f->mask = nemesis_targets(n, f) & up;
-    if (f->mask == 0) {
-        return nemesis_blame(out, "no node is %s", f->word);
+    if (strcmp(f->word, "replicas") == 0) {
+        return task_begin_move(n, f, replicas_stages, out);
     }
-    f->mask &= ~f->mask + 1; /* One of them. */
-    nemesis_say(out, "{:node %u, :disk :lost}", node_of(f));
-    cluster_kill(n->c, f->mask);
-    if (fault_wipe(n->c, node_of(f)) != 0) {
-        return nemesis_blame(out, "%s", cluster_error(n->c));
-    }
-    return nemesis_start(n, f->mask, out);
-}
-
-/* A client that asks this node and no other. */
-static int open_here(const char *endpoint, struct kv_client **out)
-{
-    struct kv_options options;
-
-    kv_options_init(&options);
-    options.endpoints = endpoint;
-    options.routing = KV_ROUTE_ENDPOINTS;
-    options.deadline_ms = ASK_MS;
-    return kv_new(&options, out);
-}
-
-/* Do all its groups, `meta` too, have the voters that the map wants? */
-static bool is_whole(struct kv_client *client)
-{
-    const struct kv_result *r = kv_wait(client, kv_status());
-    bool whole =
-        r->error == 0 && r->cluster->groups_count > 0 && r->cluster->moving == 0;
-
-    kv_result_free(r);
-    return whole;
-}
-
-/* Asks another node to let the new disk in. */
-static void replace(struct nemesis *n, uint32_t node, char *why, size_t room)
-{
-    uint32_t others = cluster_up(n->c) & ~CLUSTER_BIT(node);
-    struct cluster_node_info info;
-    const struct kv_result *r;
-    struct kv_client *client;
-
-    if (others == 0) {
-        return;
-    }
-    cluster_node(n->c, (uint32_t)__builtin_ctz(others) + 1, &info);
-    if (open_here(info.client, &client) != 0) {
-        return;
-    }
-    r = kv_wait(client, kv_replace(node));
-    (void)snprintf(why, room, "%s", r->text);
-    kv_result_free(r);
-    kv_free(client);
-}
-
-/* Asks again until all is copied: the others may not have noticed the loss yet. */
-static bool member_end(struct nemesis *n, struct nemesis_fault *f,
-                       struct nemesis_outcome *out)
-{
-    uint64_t until_ms = now_ms() + REPLACE_MS;
-    struct cluster_node_info info;
-    struct kv_client *client;
-    char why[128] = "";
-    bool whole = false;
-
-    if (f->mask == 0) {
-        return nemesis_blame(out, "it had not begun");
-    }
-    nemesis_say(out, "{:node %u, :disk :replaced}", node_of(f));
-    if (!nemesis_start(n, f->mask, out)) {
-        return false;
-    }
-    cluster_node(n->c, node_of(f), &info);
-    if (open_here(info.client, &client) != 0) {
-        return nemesis_blame(out, "no client for node %u", node_of(f));
-    }
-    while (!whole && now_ms() < until_ms) {
-        replace(n, node_of(f), why, sizeof why);
-        nemesis_sleep_ms(LOOK_MS);
-        whole = is_whole(client);
-    }
-    kv_free(client);
-    return whole ||
-           nemesis_blame(out, "node %u does not vote everywhere; %s", node_of(f), why);
+    return task_begin_move(
+        n, f, strstr(f->word, "remove") != NULL ? remove_stages : replace_stages, out);
 }
 
 const struct nemesis_action nemesis_member = {
-    .kind = {"member", "one leaders", "a disk is lost, and an empty one replaces it",
-             false, false, false},
-    .f_begin = "lose-disk",
-    .f_end = "replace",
+    .kind =
+        {"member", "one leaders remove remove-leaders replicas",
+         "a lost disk is replaced; a node is removed and added; replicas get more or "
+         "fewer",
+         false, false, false},
+    .f_begin = "start-member",
+    .f_end = "stop-member",
     .begin = member_begin,
-    .end = member_end,
+    .end = task_end,
+    .open = member_open,
 };

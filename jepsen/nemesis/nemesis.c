@@ -16,7 +16,7 @@ static const struct nemesis_action *const actions[] = {
     &nemesis_power,     &nemesis_storm,     &nemesis_packet,    &nemesis_slow_link,
     &nemesis_slow_cpu,  &nemesis_slow_disk, &nemesis_full_disk, &nemesis_clock,
     &nemesis_corrupt,   &nemesis_rollback,  &nemesis_wipe,      &nemesis_clone,
-    &nemesis_panic,     &nemesis_member,
+    &nemesis_panic,     &nemesis_member,    &nemesis_away,      &nemesis_upgrade,
 };
 
 const struct nemesis_kind *nemesis_kind(uint32_t i)
@@ -95,7 +95,7 @@ bool nemesis_start(struct nemesis *n, uint32_t mask, struct nemesis_outcome *out
     if (cluster_start(n->c, mask) != 0) {
         return nemesis_blame(out, "%s", cluster_error(n->c));
     }
-    down = mask & ~cluster_up(n->c);
+    down = mask & ~cluster_up(n->c) & ~task_excused(n);
     if (down != 0) {
         return nemesis_blame(out, "nodes %s did not stay up", nemesis_set(down, set));
     }
@@ -113,14 +113,20 @@ void nemesis_sleep_ms(uint32_t ms)
 /* ---- life ---- */
 
 /* Can the cluster's environment do what the text asks for? */
-static int kinds_check(const struct nemesis *n, char *error)
+static int kinds_check(struct nemesis *n, char *error)
 {
     struct fault_disk_seen seen;
     bool layer = fault_disk_seen(n->c, 1, &seen) == 0;
 
     for (uint32_t i = 0; i < n->plan.items_count; i++) {
-        const struct nemesis_kind *k = nemesis_kind(n->plan.items[i].kind);
+        const struct nemesis_action *a = actions[n->plan.items[i].kind];
+        const struct nemesis_kind *k = &a->kind;
+        const char *lack = a->open != NULL ? a->open(n) : NULL;
 
+        if (lack != NULL) {
+            snprintf(error, CLUSTER_ERROR_BYTES, "%s needs %s", k->name, lack);
+            return KV_EINVAL;
+        }
         if (k->needs_shape && cluster_env(n->c) == CLUSTER_VETH) {
             snprintf(error, CLUSTER_ERROR_BYTES,
                      "%s shapes links, which --env netns and proxy can", k->name);
@@ -147,6 +153,9 @@ int nemesis_open(struct cluster *c, const struct nemesis_options *o,
     }
     n->c = c;
     n->nodes = cluster_size(c);
+    n->replicas =
+        o->replicas != 0 ? o->replicas : KV_MIN(n->nodes, (uint32_t)NEMESIS_REPLICAS);
+    n->late_ms = o->late_ms != 0 ? o->late_ms : UINT64_MAX;
     rc = plan_init(&n->plan, o, error);
     if (rc == 0) {
         rc = kinds_check(n, error);
@@ -191,7 +200,8 @@ bool nemesis_next(struct nemesis *n, struct nemesis_step *out)
     };
     snprintf(out->value, sizeof out->value, ":%s", f->word);
     if (begins) {
-        n->faults[slot] = (struct nemesis_fault){.action = a};
+        n->faults[slot] = (struct nemesis_fault){
+            .action = a, .number = f->number, .at_ms = f->begin_ms};
         memcpy(n->faults[slot].word, f->word, sizeof f->word);
         prng_init(&n->faults[slot].prng, f->seed);
     }
@@ -218,7 +228,7 @@ void nemesis_do(struct nemesis *n, const struct nemesis_step *step,
     if (step->begins) {
         n->sum.begun++;
         f->begun = true;
-        out->effective = f->action->begin(n, f, out);
+        out->effective = f->action->begin(n, f, out) && !out->pending;
         if (out->effective) {
             n->sum.effective++;
             proven_note(n, f->action);
@@ -227,13 +237,72 @@ void nemesis_do(struct nemesis *n, const struct nemesis_step *step,
         f->begun = false;
         out->effective = f->action->end(n, f, out);
     }
-    n->sum.failed += !out->effective;
+    n->sum.failed += !out->effective && !out->pending;
     if (out->wrong && n->sum.wrongs++ == 0) {
         memcpy(n->sum.wrong, out->why, sizeof n->sum.wrong);
     }
     if (out->value[0] == '\0') {
         nemesis_say(out, "nil");
     }
+}
+
+bool nemesis_has_task(const struct nemesis *n)
+{
+    return n->task.stage != NULL && !n->task.broken;
+}
+
+void nemesis_work(struct nemesis *n, struct nemesis_outcome *out)
+{
+    *out = (struct nemesis_outcome){.effective = false};
+    if (!nemesis_has_task(n)) {
+        return;
+    }
+    task_turn(n, out);
+    if (n->task.stage == NULL && n->task.number != 0) {
+        out->effective = true;
+        out->finished = n->task.number;
+        n->sum.effective++;
+        proven_note(n, n->task.action);
+    }
+}
+
+/* With no fault in its way each stage of a task must end. */
+static bool task_finish(struct nemesis *n, uint32_t timeout_ms,
+                        struct nemesis_outcome *out)
+{
+    uint64_t until_ms = task_now_ms() + timeout_ms;
+    struct nemesis_outcome turn;
+
+    while (nemesis_has_task(n) && task_now_ms() < until_ms) {
+        nemesis_work(n, &turn);
+        if (turn.value[0] == '\0') {
+            nemesis_sleep_ms(NEMESIS_WORK_MS);
+        } else {
+            until_ms = task_now_ms() + timeout_ms;
+        }
+        out->finished = turn.finished != 0 ? turn.finished : out->finished;
+    }
+    return n->task.stage == NULL ||
+           nemesis_blame(out, "%s of node %u never got to \"%s\": %s",
+                         n->task.action->kind.name, n->task.node, n->task.stage->name,
+                         n->task.why);
+}
+
+/* The task under way, then those that kinds have for the end. */
+static bool tasks_finish(struct nemesis *n, uint32_t timeout_ms,
+                         struct nemesis_outcome *out)
+{
+    bool done = task_finish(n, timeout_ms, out);
+
+    for (uint32_t i = 0; done && i < n->plan.items_count; i++) {
+        const struct nemesis_action *a = actions[n->plan.items[i].kind];
+
+        if (a->last != NULL) {
+            a->last(n);
+            done = task_finish(n, timeout_ms, out);
+        }
+    }
+    return done;
 }
 
 /* A damaged node may go on for long before it meets the damage and ends: it gets the
@@ -263,7 +332,8 @@ void nemesis_heal(struct nemesis *n, uint32_t timeout_ms, struct nemesis_outcome
     }
     fault_heal_all(n->c);
     out->value[0] = '\0';
-    if (nemesis_start(n, CLUSTER_ALL(n->nodes), out)) {
+    if (nemesis_start(n, CLUSTER_ALL(n->nodes), out) &&
+        tasks_finish(n, timeout_ms, out)) {
         int rc = cluster_wait_ready(n->c, CLUSTER_ALL(n->nodes), timeout_ms);
 
         if (rc != 0 && damaged_restore(n) &&

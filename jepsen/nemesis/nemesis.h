@@ -6,6 +6,10 @@
  * that begins a fault ends with a probe: an outcome without effect says so, and a run
  * in which a nemesis had none is 'unknown'.
  *
+ * member, heal and upgrade are *tasks*: an operator's work of many stages, which goes
+ * on between the steps of other faults. While there is one, the runner calls
+ * nemesis_work() often. A task counts as effective when its last stage is done.
+ *
  * The plan depends on text, seed and number of nodes only; `leaders` are looked up
  * when the step is carried out.
  *
@@ -19,6 +23,7 @@
 enum {
     NEMESIS_VALUE_BYTES = 512,
     NEMESIS_WHY_BYTES = 256,
+    NEMESIS_WORK_MS = 50, /* Between two turns of a task that has to wait. */
 };
 
 /* A row of the registry. */
@@ -36,6 +41,8 @@ struct nemesis_options {
     uint64_t seed;
     uint32_t interval_ms; /* Length of a period; 0: 10,000. */
     uint32_t fault_ms;    /* Of each fault, from its period's start; 0: drawn. */
+    uint32_t replicas;    /* Of each group at first; 0: kvd's default. */
+    uint64_t late_ms;     /* An upgrade from then on raises the level; 0: at the end. */
 };
 
 struct nemesis;
@@ -57,6 +64,8 @@ struct nemesis_outcome {
     char value[NEMESIS_VALUE_BYTES]; /* :value of the row after, as EDN. */
     char why[NEMESIS_WHY_BYTES];     /* When not effective: what was seen; else "". */
     bool wrong; /* What was seen is the cluster's failure, not the nemesis': invalid. */
+    bool pending;      /* A task was begun; whether it is effective is told later: */
+    uint32_t finished; /* Number of the fault whose task is done now; 0: none. */
 };
 
 /* Sums over a run. */
@@ -93,8 +102,16 @@ bool nemesis_next(struct nemesis *n, struct nemesis_step *out);
 void nemesis_do(struct nemesis *n, const struct nemesis_step *step,
                 struct nemesis_outcome *out);
 
-/* Ends everything: heals, starts what is down, and waits until the cluster is ready
- * (at most timeout_ms). The outcome's `effective` says whether it is. */
+/* Is a task under way? */
+bool nemesis_has_task(const struct nemesis *n);
+
+/* Lets the task do what it can do now, one stage at most. The outcome's value is ""
+ * when it has to wait. */
+void nemesis_work(struct nemesis *n, struct nemesis_outcome *out);
+
+/* Ends everything: heals, starts what is down, finishes the task, and waits until the
+ * cluster is ready (at most timeout_ms for that, and for each stage). The outcome's
+ * `effective` says whether it is. */
 void nemesis_heal(struct nemesis *n, uint32_t timeout_ms, struct nemesis_outcome *out);
 
 /* ---- looking in ---- */

@@ -7,8 +7,10 @@
 
 #include "jepsen/nemesis/plan.h"
 #include "jepsen/nemesis/targets.h"
+#include "jepsen/nemesis/task.h"
 
 enum {
+    NEMESIS_REPLICAS = 3,     /* kvd's default; with fewer a group cannot lose one. */
     NEMESIS_POINTS_MAX = 256, /* Failpoints of a kvd. */
 };
 
@@ -17,12 +19,17 @@ struct nemesis_fault {
     const struct nemesis_action *action;
     struct prng prng; /* Of its own choices. */
     char word[PLAN_WORD_BYTES];
-    uint32_t mask; /* Nodes that it concerns. */
-    bool begun;    /* And not ended. */
+    uint32_t number; /* In the plan. */
+    uint64_t at_ms;  /* When it was to begin. */
+    uint32_t mask;   /* Nodes that it concerns. */
+    bool begun;      /* And not ended. */
 };
 
 /* What a kind does. Both set out->value, and where they fail out->why; true: the
- * probe saw the effect. `end` takes back what `begin` did and nothing else. */
+ * probe saw the effect. `end` takes back what `begin` did and nothing else.
+ * `open` and `last` may be NULL. The one is called before any node is started, and
+ * returns why the kind cannot act here, or NULL. The other is called when all is
+ * healed, and may begin a task. */
 struct nemesis_action {
     struct nemesis_kind kind;
     const char *f_begin;
@@ -31,11 +38,14 @@ struct nemesis_action {
                   struct nemesis_outcome *out);
     bool (*end)(struct nemesis *n, struct nemesis_fault *f,
                 struct nemesis_outcome *out);
+    const char *(*open)(struct nemesis *n);
+    void (*last)(struct nemesis *n);
 };
 
 struct nemesis {
     struct cluster *c;
     uint32_t nodes;
+    uint32_t replicas; /* Of each group, while no task is under way. */
     struct plan plan;
     struct nemesis_fault faults[PLAN_ITEMS_MAX]; /* By place in the plan. */
     struct nemesis_summary sum;
@@ -45,6 +55,10 @@ struct nemesis {
     struct fault_grudge cut; /* In force; one partition at a time. */
     bool shaping;            /* A fault has shaped links; only one may at a time. */
     bool points_hit[NEMESIS_POINTS_MAX]; /* By place in kvd's list. */
+    struct task task;                    /* One at a time. */
+    bool level_low;   /* The cluster began with kvd 0.1.0, and was not upgraded yet. */
+    uint32_t rolls;   /* Of all nodes to the other kvd; odd: they run the new one. */
+    uint64_t late_ms; /* See nemesis_options. */
 };
 
 extern const struct nemesis_action nemesis_partition;
@@ -65,6 +79,8 @@ extern const struct nemesis_action nemesis_rollback;
 extern const struct nemesis_action nemesis_wipe;
 extern const struct nemesis_action nemesis_clone;
 extern const struct nemesis_action nemesis_member;
+extern const struct nemesis_action nemesis_away;
+extern const struct nemesis_action nemesis_upgrade;
 
 /* ---- for the actions ---- */
 
@@ -83,7 +99,8 @@ bool nemesis_blame(struct nemesis_outcome *out, const char *format, ...)
 /* A set as EDN, "[1 3]", of at most 64 bytes, in `text`; returns it. */
 const char *nemesis_set(uint32_t mask, char text[64]);
 
-/* Starts what is down of the mask, and looks that it is up. */
+/* Starts what is down of the mask, and looks that it is up, unless a task keeps it
+ * down. */
 bool nemesis_start(struct nemesis *n, uint32_t mask, struct nemesis_outcome *out);
 
 void nemesis_sleep_ms(uint32_t ms);

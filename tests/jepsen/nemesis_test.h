@@ -101,6 +101,7 @@ static inline bool fault_once(struct env_test *t, const char *text, uint64_t see
     struct nemesis *n = NULL;
     struct nemesis_step s;
     struct nemesis_outcome out;
+    struct nemesis_summary sum;
     bool good = nemesis_open(t->c, &o, &n, error) == 0;
 
     if (!good) {
@@ -113,7 +114,7 @@ static inline bool fault_once(struct env_test *t, const char *text, uint64_t see
             nemesis_do(n, &s, &out);
             print_message("%s %s %s -> %s %s\n", text, s.f, s.value, out.value,
                           out.why);
-            good = out.effective;
+            good = out.effective || out.pending;
             rest_ms(i == 0 ? FAULT_MS : 0);
         }
     }
@@ -121,8 +122,9 @@ static inline bool fault_once(struct env_test *t, const char *text, uint64_t see
     if (!out.effective) {
         print_error("%s: not healed: %s\n", text, out.why);
     }
+    nemesis_summary(n, &sum);
     nemesis_close(n);
-    return good && out.effective;
+    return good && out.effective && sum.effective == 1;
 }
 
 /* All words of a kind, under writes. */

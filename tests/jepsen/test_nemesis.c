@@ -18,6 +18,9 @@ KIND_TEST(an_older_copy_costs_nothing, CLUSTER_AUTO, 3, "rollback:one",
           "rollback:holders-down", "rollback:holders-down")
 KIND_TEST(lost_disks_are_replaced, CLUSTER_AUTO, 3, "member:one", "member:leaders",
           "member:one")
+KIND_TEST(nodes_leave_and_join_and_replicas_change, CLUSTER_AUTO, 4, "member:remove",
+          "member:replicas", "member:remove-leaders")
+KIND_TEST(a_node_that_stays_down_is_healed, CLUSTER_AUTO, 4, "heal:leaders")
 KIND_TEST(empty_and_foreign_folders_are_refused, CLUSTER_AUTO, 3, "wipe:one",
           "clone:copy", "clone:shared")
 
@@ -32,6 +35,72 @@ static void nodes_end_at_failpoints(void **state)
     skip();
 }
 #endif
+
+/* Behind the back of the nemesis a node stays down, so its empty disk never asks. */
+static void a_task_that_never_ends_leaves_the_cluster_unhealed(void **state)
+{
+    struct nemesis_options o = {.text = "member:one", .seed = 1};
+    char error[CLUSTER_ERROR_BYTES] = "";
+    struct nemesis_outcome out;
+    struct nemesis_summary sum;
+    struct nemesis_step s;
+    struct nemesis *n;
+    struct env_test t;
+    uint32_t node;
+
+    (void)state;
+    env_open(&t, CLUSTER_AUTO, 3);
+    assert_int_equal(nemesis_open(t.c, &o, &n, error), 0);
+    assert_true(nemesis_next(n, &s));
+    nemesis_do(n, &s, &out);
+    assert_true(out.pending && !out.effective);
+    node = (uint32_t)strtoul(out.value + 1, NULL, 10);
+    for (uint64_t end_ns = net_now_ns() + ENV_READY_MS * 1000000ull;
+         strstr(out.value, ":disk-lost") == NULL;) {
+        assert_true(net_now_ns() < end_ns);
+        nemesis_work(n, &out);
+    }
+    cluster_role_set(t.c, node, &(struct cluster_role){.held = true});
+    cluster_kill(t.c, CLUSTER_BIT(node));
+
+    nemesis_heal(n, 500, &out);
+    nemesis_summary(n, &sum);
+    assert_false(out.effective);
+    assert_non_null(strstr(out.why, "never got to \"replaced\""));
+    assert_int_equal(sum.effective, 0);
+    assert_int_equal(sum.kinds_unproven, 1);
+
+    cluster_role_set(t.c, node, &(struct cluster_role){.held = false});
+    nemesis_heal(n, ENV_READY_MS, &out);
+    nemesis_summary(n, &sum);
+    assert_true(out.effective);
+    assert_int_equal(out.finished, s.fault);
+    assert_int_equal(sum.kinds_unproven, 0);
+    nemesis_close(n);
+    env_close(&t);
+}
+
+static void tasks_say_what_they_lack(void **state)
+{
+    static const char *const rows[][2] = {
+        {"member", "member needs 3 replicas or more"},
+        {"heal", "heal needs 4 nodes and 3 replicas, or more"},
+        {"kill,upgrade", "upgrade needs kvd 0.1.0: --kvd-old PATH"},
+    };
+    char error[CLUSTER_ERROR_BYTES] = "";
+    struct nemesis *n;
+    struct env_test t;
+
+    (void)state;
+    env_open(&t, CLUSTER_AUTO, 1);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        const struct nemesis_options o = {.text = rows[i][0]};
+
+        assert_int_equal(nemesis_open(t.c, &o, &n, error), KV_EINVAL);
+        assert_string_equal(error, rows[i][1]);
+    }
+    env_close(&t);
+}
 
 static void a_swarm_ends_with_a_ready_cluster(void **state)
 {
@@ -77,6 +146,10 @@ int main(int argc, char **argv)
         cmocka_unit_test(damaged_files_are_refused_or_healed),
         cmocka_unit_test(an_older_copy_costs_nothing),
         cmocka_unit_test(lost_disks_are_replaced),
+        cmocka_unit_test(nodes_leave_and_join_and_replicas_change),
+        cmocka_unit_test(a_node_that_stays_down_is_healed),
+        cmocka_unit_test(a_task_that_never_ends_leaves_the_cluster_unhealed),
+        cmocka_unit_test(tasks_say_what_they_lack),
         cmocka_unit_test(empty_and_foreign_folders_are_refused),
         cmocka_unit_test(nodes_end_at_failpoints),
         cmocka_unit_test(a_swarm_ends_with_a_ready_cluster),

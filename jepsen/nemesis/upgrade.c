@@ -1,0 +1,211 @@
+/* jepsen/nemesis/upgrade.c - upgrade: nodes go from kvd 0.1.0 to today's, and back.
+ *
+ * All nodes begin with the old kvd. Each fault is one roll of all of them, one after
+ * the other: the drawn ones when it begins, the rest when it ends. The last task goes
+ * on until they have been forth, back and forth again, and raises the level.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "jepsen/nemesis/nemesis_parts.h"
+#include "rpc/level.h"
+
+enum {
+    UPGRADE_STOP_MS = 30000,
+    UPGRADE_ASK_MS = 300,
+    UPGRADE_ROLLS_MIN = 3,
+    UPGRADE_TEXT_BYTES = 1024, /* The version is at the head of a status. */
+    HTTP_OK = 200,
+};
+
+#define UPGRADE_OLD "\"version\":\"0.1.0\""
+
+static bool goes_back(const struct nemesis *n)
+{
+    return n->rolls % 2 == 1;
+}
+
+/* Nodes of the mask that have not got the kvd of this roll yet. */
+static uint32_t rest_of(struct nemesis *n, uint32_t mask)
+{
+    for (uint32_t i = 1; i <= n->nodes; i++) {
+        struct cluster_node_info info;
+
+        cluster_node(n->c, i, &info);
+        mask &= info.role.old == goes_back(n) ? ~CLUSTER_BIT(i) : ~0u;
+    }
+    return mask;
+}
+
+/* ---- one node ---- */
+
+static bool node_swap(struct nemesis *n, struct task *t, uint32_t node)
+{
+    const struct cluster_role role = {.old = goes_back(n)};
+
+    t->node = node;
+    if (cluster_stop(n->c, CLUSTER_BIT(t->node), UPGRADE_STOP_MS) != 0 ||
+        (role.old && fault_back(n->c, t->node) != 0)) {
+        return task_break(t, "%s", cluster_error(n->c));
+    }
+    cluster_role_set(n->c, t->node, &role);
+    return task_release(n, t);
+}
+
+static bool node_is_ready(struct nemesis *n, struct task *t)
+{
+    char text[UPGRADE_TEXT_BYTES] = "";
+
+    if (cluster_is_stopped(n->c, t->node) ||
+        cluster_http(n->c, t->node, "/readyz", text, sizeof text, UPGRADE_ASK_MS) !=
+            HTTP_OK ||
+        cluster_http(n->c, t->node, "/v1/status", text, sizeof text, UPGRADE_ASK_MS) !=
+            HTTP_OK) {
+        return task_wait(t, "it is not ready: %.150s", text);
+    }
+    if ((strstr(text, UPGRADE_OLD) != NULL) != goes_back(n)) {
+        return task_break(t, "kvd 0.1.0 must be --kvd-old, and not --kvd: %.100s",
+                          text);
+    }
+    return true;
+}
+
+/* ---- stages ---- */
+
+/* Done once for each node of the mask. */
+static bool roll(struct nemesis *n, struct task *t, uint32_t mask)
+{
+    uint32_t rest = rest_of(n, mask);
+
+    if (!t->swapped && rest == 0) {
+        return true;
+    }
+    t->swapped = t->swapped || node_swap(n, t, targets_any(&t->prng, rest));
+    if (!t->swapped || !node_is_ready(n, t)) {
+        return false;
+    }
+    t->swapped = false;
+    t->again = rest_of(n, mask) != 0;
+    return true;
+}
+
+static bool roll_first(struct nemesis *n, struct task *t)
+{
+    return roll(n, t, t->first);
+}
+
+static bool roll_rest(struct nemesis *n, struct task *t)
+{
+    bool done = roll(n, t, CLUSTER_ALL(n->nodes));
+
+    n->rolls += done && !t->again;
+    return done;
+}
+
+static bool roll_on(struct nemesis *n, struct task *t)
+{
+    if (n->rolls >= UPGRADE_ROLLS_MIN && goes_back(n) && !t->swapped &&
+        rest_of(n, CLUSTER_ALL(n->nodes)) == CLUSTER_ALL(n->nodes)) {
+        t->node = 0;
+        return true;
+    }
+    t->again = roll_rest(n, t);
+    return t->again;
+}
+
+static bool level_raise(struct nemesis *n, struct task *t)
+{
+    return task_change(n, t, kv_upgrade(0));
+}
+
+static bool level_is_known(struct nemesis *n, struct task *t)
+{
+    for (uint32_t i = 1; i <= n->nodes; i++) {
+        const struct kv_result *r =
+            (t->seen & CLUSTER_BIT(i)) == 0 ? task_ask(n, t, i, kv_status()) : NULL;
+
+        if (r != NULL && r->cluster->level == LEVEL_NEWEST) {
+            t->seen |= CLUSTER_BIT(i);
+        } else if (r != NULL) {
+            (void)task_wait(t, "node %u is at level %u", i, r->cluster->level);
+        }
+        kv_result_free(r);
+    }
+    n->level_low = t->seen != CLUSTER_ALL(n->nodes);
+    return !n->level_low;
+}
+
+static const struct task_stage forth_stages[] = {
+    {"new", roll_first},
+    {"due", task_is_over},
+    {"new", roll_rest},
+    {NULL, NULL},
+};
+
+static const struct task_stage back_stages[] = {
+    {"old", roll_first},
+    {"due", task_is_over},
+    {"old", roll_rest},
+    {NULL, NULL},
+};
+
+static const struct task_stage last_stages[] = {
+    {"rolled", roll_on},
+    {"raised", level_raise},
+    {"at-the-level", level_is_known},
+    {NULL, NULL},
+};
+
+/* ---- the kind ---- */
+
+static const char *upgrade_open(struct nemesis *n)
+{
+    if (!cluster_has_old(n->c)) {
+        return "kvd 0.1.0: --kvd-old PATH";
+    }
+    for (uint32_t i = 1; i <= n->nodes; i++) {
+        cluster_role_set(n->c, i, &(struct cluster_role){.old = true});
+    }
+    n->level_low = true;
+    return NULL;
+}
+
+static bool upgrade_begin(struct nemesis *n, struct nemesis_fault *f,
+                          struct nemesis_outcome *out)
+{
+    char set[64];
+
+    if (!n->level_low) {
+        return nemesis_blame(out, "the level is raised: there is no way back");
+    }
+    if (f->at_ms >= n->late_ms) {
+        return task_begin(n, f, last_stages, out);
+    }
+    f->mask = nemesis_targets(n, f);
+    if (!task_begin(n, f, goes_back(n) ? back_stages : forth_stages, out)) {
+        return false;
+    }
+    n->task.first = f->mask;
+    nemesis_say(out, "%s", nemesis_set(f->mask, set));
+    return true;
+}
+
+static void upgrade_last(struct nemesis *n)
+{
+    if (n->level_low) {
+        n->task = (struct task){.stage = last_stages, .action = &nemesis_upgrade};
+        prng_init(&n->task.prng, prng_next(&n->plan.prng));
+    }
+}
+
+const struct nemesis_action nemesis_upgrade = {
+    .kind = {"upgrade", "one minority majority leaders",
+             "nodes roll from --kvd-old to --kvd and back; at last the level is raised",
+             false, false, false},
+    .f_begin = "start-roll",
+    .f_end = "stop-roll",
+    .begin = upgrade_begin,
+    .end = task_end,
+    .open = upgrade_open,
+    .last = upgrade_last,
+};
