@@ -16,10 +16,12 @@
 # stays there with its data, and its line says the command that repeats it.
 #
 # Env: BIN (build), STORE (jepsen/store), SEED (drawn), CELL_SECONDS (13; wide: 40),
-#      JEPSEN_ARGS (more options for each run), RUN_SECONDS (120, of the swarm's runs).
+#      JEPSEN_ARGS (more options for each run), RUN_SECONDS (120, of the swarm's runs),
+#      KVD_OLD (BUILD/0.1.0/build/kvd): cells with `upgrade` are skipped without it.
 set -u
 cd "$(dirname "$0")/.." || exit 1
 BIN=${BIN:-build}
+KVD_OLD=${KVD_OLD:-${BUILD:-build}/0.1.0/build/kvd}
 STORE=${STORE:-jepsen/store}
 SEED=${SEED:-$((RANDOM * 32768 + RANDOM + 1))}
 
@@ -41,11 +43,14 @@ quorum-reads register partition:leaders 5 --read-level quorum
 lock-set lock-set partition:leaders 3
 watch watch partition 5
 member append member:one 3
+member-remove set member:remove-leaders,kill:one 4 --replicas 3 --rate-min 100
+heal append heal:leaders,partition:one 4 --replicas 3 --rate-min 100
+upgrade register upgrade,pause:one 3 --rate-min 100
 END
 }
 
 wide_matrix() {
-  local shape workload
+  local shape workload task
   for shape in leaders majority one majorities-ring bridge minority-third leaders-in leaders-out; do
     for workload in register append txn set; do
       echo "partition-$shape-$workload $workload partition:$shape 5"
@@ -113,6 +118,12 @@ watch-ring-partition watch-ring partition:one 5 --replicas 3
 watch-ring-kill watch-ring kill:leaders 5 --replicas 3
 watch-ring-pause watch-ring pause 5 --replicas 3
 END
+  for task in member heal upgrade; do
+    echo "$task-append append $task 5 --replicas 3"
+    echo "$task-kill-set set $task,kill 5 --replicas 3"
+    echo "$task-pause-register register $task,pause 5 --replicas 3"
+    echo "$task-partition-append append $task,partition 5 --replicas 3"
+  done
 }
 
 # Small deltas and windows, so that checkpoints, compaction and snapshots are common.
@@ -161,6 +172,13 @@ cells() {
     if [[ $more == *veth* ]] && ! unshare -n nft add table bridge kvj 2> /dev/null; then
       echo "ok $n - $name # SKIP needs root and nft (Debian: nftables)"
       continue
+    fi
+    if [[ $nemesis == *upgrade* ]]; then
+      if [ ! -x "$KVD_OLD" ]; then
+        echo "ok $n - $name # SKIP needs kvd 0.1.0 as $KVD_OLD, which \`make e2e T=295\` builds"
+        continue
+      fi
+      more="$more --kvd-old $KVD_OLD"
     fi
     # shellcheck disable=SC2086
     run "$name" "$workload" "$nemesis" "$nodes" "$SEED" "$@" $more < /dev/null
