@@ -127,9 +127,17 @@
     X(K57, "an older copy votes before it has caught up", "")                         \
     X(K58, "a group's time follows its leader's wall clock", "")                      \
     X(K81, "a replica that came later believes to be a founder", "")                  \
+    X(K82, "a replica's number comes twice", "")                                      \
     X(K83, "a replica votes before it has caught up", "")                             \
     X(K84, "an old map undoes a change of members", "")                               \
-    X(K96, "a new disk believes maps from before it was let in", "")
+    X(K85, "a frame above the cluster's level is sent", "")                           \
+    X(K87, "a rescue without a new offset", "")                                       \
+    X(K92, "a map alone, however old, makes a node forget a voter", "")               \
+    X(K93, "a blank disk opens its predecessor's replica", "")                        \
+    X(K94, "a blank disk forms a cluster", "")                                        \
+    X(K95, "the level is raised above what a node speaks", "")                        \
+    X(K96, "a new disk believes maps from before it was let in", "")                  \
+    X(K116, "a replica skips an entry's effect", "etcd 3.5")
 
 #ifdef KV_MUTANTS
 enum kv_bug {
