@@ -78,7 +78,8 @@ raft_id node_replica_on(const struct node *n, group_id group, uint32_t node)
 
         return m == NULL ? 0 : m->meta;
     }
-    if (group == NODE_META_GROUP && node == n->config.id && forming_replica(n) != 0) {
+    if (group == NODE_META_GROUP && node == n->config.id && forming_replica(n) != 0 &&
+        !KV_BUG(n->config, K93)) {
         return forming_replica(n);
     }
     if (group == NODE_META_GROUP) {

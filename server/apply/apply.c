@@ -268,7 +268,7 @@ static int do_refound(struct apply *a, const struct command *c,
     uint64_t rev = KV_MAX(c->rev_least, out->rev + ((uint64_t)1 << FOUNDING_SHIFT));
     int rc;
 
-    if (!a->has_slots) {
+    if (!a->has_slots || KV_BUG(*a, K87)) {
         return 0; /* It never gave one: OWN_SLOTS is still to come. */
     }
     rc = put_slots(a, rev - index, a->slots, rev);

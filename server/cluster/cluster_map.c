@@ -237,7 +237,9 @@ void cluster_map_met(struct node *n, uint32_t node)
 
 uint64_t cluster_map_epoch(const struct node *n)
 {
-    return n->map_known && n->map.level >= LEVEL_MEMBERS ? n->map.epoch : 0;
+    return n->map_known && (n->map.level >= LEVEL_MEMBERS || KV_BUG(n->config, K85))
+               ? n->map.epoch
+               : 0;
 }
 
 /* Was this node removed, or its data folder replaced while it was away? */

@@ -271,7 +271,8 @@ bool forming_join(struct node *n, const struct map *map)
         forming_replaces(n);
     }
     if (n->phase != NODE_FORMING || self == NULL ||
-        self->incarnation != n->identity.incarnation || self->meta == self->id) {
+        self->incarnation != n->identity.incarnation ||
+        (self->meta == self->id && !KV_BUG(n->config, K82))) {
         return false; /* As a founder it would have forgotten what it promised. */
     }
     if (f->joining || f->wanted.cluster != 0) {
@@ -390,7 +391,8 @@ void forming_flush(struct node *n)
         f->wanted.node = n->config.id;
         f->wanted_dirty = true;
     }
-    if (f->wanted.cluster == 0 && !f->joining && forming_complete(n)) {
+    if (f->wanted.cluster == 0 && !f->joining &&
+        (forming_complete(n) || (KV_BUG(n->config, K94) && f->replaces))) {
         /* A kvd that knows the founding id only keeps all others at it. */
         f->wanted.cluster = f->told != 0            ? f->told
                             : peers_have_own_ids(n) ? cluster_own(n, &f->wanted)

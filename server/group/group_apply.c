@@ -304,6 +304,10 @@ static bool apply_one(struct group *g, raft_index index, struct done *out,
         return false;
     }
     out->req = match(g, &entry);
+    if (KV_BUG(g->node->config, K116) && index % 64 == 0 && !group_is_leader(g) &&
+        entry.type == RAFT_ENTRY_COMMAND) {
+        entry.type = RAFT_ENTRY_NOOP;
+    }
     (void)KV_FAILPOINT(apply);
     keep = out->req != NULL ? &out->req->arena : NULL;
     kept = keep != NULL ? keep->used_bytes : 0;
