@@ -301,6 +301,15 @@ void disks_config(struct sim *s, const struct judge_view *v,
     }
 }
 
+void disks_closed(struct sim *s, uint32_t node, uint32_t group)
+{
+    if (judge_votes(&s->judge, group, s->nodes[node].replica)) {
+        judge_fail(&s->judge, JUDGE_REMOVED,
+                   "group %u: node %u forgets replica %u, which votes", group, node,
+                   s->nodes[node].replica);
+    }
+}
+
 void disks_look(struct sim *s, uint32_t node)
 {
     const struct node *n = s->nodes[node].node;
@@ -308,5 +317,19 @@ void disks_look(struct sim *s, uint32_t node)
     if (n->map_known && n->map.level > n->config.level_max) {
         judge_fail(&s->judge, JUDGE_LEVEL, "node %u of level %u has a map of level %u",
                    node, n->config.level_max, n->map.level);
+    }
+}
+
+void disks_frame(struct sim *s, uint32_t node, uint32_t kind)
+{
+    const struct node *n = s->nodes[node].node;
+    uint32_t needed = kind <= PEER_QUORUM_ANSWER ? LEVEL_FIRST
+                      : kind <= PEER_HASHES      ? LEVEL_MEMBERS
+                                                 : LEVEL_NODES;
+
+    if (n != NULL && needed > (n->map_known ? n->map.level : LEVEL_FIRST)) {
+        judge_fail(&s->judge, JUDGE_LEVEL,
+                   "node %u sends a frame of kind %u before the cluster has level %u",
+                   node, kind, needed);
     }
 }

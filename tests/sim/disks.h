@@ -37,7 +37,12 @@ bool disks_left(struct sim *s, uint32_t node);
 void disks_config(struct sim *s, const struct judge_view *v,
                   const struct raft_config *before);
 
-/* 27. Nothing is written that a node's version cannot read. */
+/* 24. The node gives its replica of a group away: never one that votes. */
+void disks_closed(struct sim *s, uint32_t node, uint32_t group);
+
+/* 27. Nothing is written that a node's version cannot read, and no frame is sent that
+ * the cluster's level does not have. */
 void disks_look(struct sim *s, uint32_t node);
+void disks_frame(struct sim *s, uint32_t node, uint32_t kind);
 
 #endif

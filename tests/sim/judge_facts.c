@@ -119,6 +119,23 @@ bool judge_was_member(const struct judge *j, uint32_t group, raft_id id)
     return was;
 }
 
+bool judge_votes(const struct judge *j, uint32_t group, raft_id id)
+{
+    const struct judge_group *g = &j->groups[group];
+    const struct judge_conf *newest = NULL;
+
+    for (size_t i = 0; i < g->confs_count; i++) {
+        const struct judge_conf *c = &g->confs[i];
+
+        if (c->config.voters_count > 0 &&
+            (newest == NULL || c->index > newest->index) &&
+            (c->index == 0 || judge_committed(j, group, c->index) == c->hash)) {
+            newest = c;
+        }
+    }
+    return newest != NULL && raft_quorum_votes(&newest->config, id);
+}
+
 static void other_entry(struct judge *j, uint32_t node, uint32_t group)
 {
     judge_fail(j, JUDGE_LOG_MATCHING,

@@ -7,6 +7,10 @@
 #include "raft/base/arena.h"
 #include "tests/sim/sim.h"
 
+enum {
+    NET_MAP_LOSS_PPM = 500000,
+};
+
 static struct sim_link *link_at(struct sim *s, uint64_t id)
 {
     return id == 0 || id > s->links_cap ? NULL : &s->links[id - 1];
@@ -171,6 +175,13 @@ static bool is_full(const struct sim *s, uint32_t from, uint32_t to)
            s->under_way[from][to] >= s->swarm.f.capacity;
 }
 
+/* Maps are so few that chance alone would hardly ever meet one. */
+static uint32_t loss_ppm(const struct sim *s, struct kv_bytes frames)
+{
+    return s->swarm.f.loss_ppm != 0 && frames.data[5] == PEER_MAP ? NET_MAP_LOSS_PPM
+                                                                  : s->swarm.f.loss_ppm;
+}
+
 int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes frames)
 {
     struct sim_link *l = link_at(s, link), *other;
@@ -185,7 +196,7 @@ int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes f
         return KV_EBUSY;
     }
     s->counts.frames++;
-    watch_frames(s, frames);
+    watch_frames(s, from, frames);
     other = link_at(s, l->other);
     if (!other->open) {
         return 0; /* The close is on its way here. */
@@ -198,7 +209,7 @@ int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes f
         s->counts.frames_cut++;
         return 0;
     }
-    if (chance_ppm(s, CHANCE_LOSS, s->swarm.f.loss_ppm)) {
+    if (chance_ppm(s, CHANCE_LOSS, loss_ppm(s, frames))) {
         s->counts.frames_lost++;
         return 0;
     }

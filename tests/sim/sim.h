@@ -442,7 +442,7 @@ void watch_crash(struct sim *s, uint32_t id);
 void watch_closed(struct sim *s, uint32_t id, uint32_t group);
 /* A turn of the node ended. */
 void watch_turn(struct sim *s, uint32_t id);
-void watch_frames(struct sim *s, struct kv_bytes frames);
+void watch_frames(struct sim *s, uint32_t id, struct kv_bytes frames);
 
 /* ---- check.c ---- */
 void check_history(struct sim *s);

@@ -277,6 +277,7 @@ void watch_closed(struct sim *s, uint32_t id, uint32_t group)
 {
     struct sim_node *n = &s->nodes[id];
 
+    disks_closed(s, id, group);
     n->closed[group]++;
     s->counts.replicas_closed++;
     judge_start(&s->judge, n->replica, group, group_life(n, group));
@@ -332,7 +333,7 @@ void watch_turn(struct sim *s, uint32_t id)
     }
 }
 
-void watch_frames(struct sim *s, struct kv_bytes frames)
+void watch_frames(struct sim *s, uint32_t id, struct kv_bytes frames)
 {
     size_t at = 0;
 
@@ -341,6 +342,7 @@ void watch_frames(struct sim *s, struct kv_bytes frames)
         uint8_t kind = frames.data[at + 5];
 
         s->cover.frame[kind < PEER_KINDS_END ? kind : 0]++;
+        disks_frame(s, id, kind);
         at += PEER_HEAD_BYTES + kv_get_u32le(frames.data + at + 8);
     }
 }
