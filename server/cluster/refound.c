@@ -341,7 +341,7 @@ static void log_continue(const struct refound_group *g, const struct report_log 
     memcpy(config.voters, g->voters, sizeof config.voters);
     if (g->is_new) {
         config.voters[config.voters_count++] = self;
-        end.time_ms = wall_ms;
+        end.time_ms = KV_MAX(end.time_ms, wall_ms); /* A log's time never goes back. */
     }
     KV_ASSERT(raft_config_valid(&config));
     empty.config = config;
