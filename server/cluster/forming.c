@@ -194,6 +194,9 @@ enum forming_verdict forming_met(struct node *n, uint32_t node, uint64_t incarna
                    : FORMING_REPLACED;
     }
     p = peer_in(&f->wanted, node);
+    if (p != NULL && p->incarnation != incarnation && f->joining) {
+        return FORMING_STRANGER; /* Not formed yet: another empty folder would halt. */
+    }
     if (p != NULL) {
         return p->incarnation == incarnation ? FORMING_STORING : FORMING_REPLACED;
     }
