@@ -380,6 +380,18 @@ bool hello_matches(const struct node *n, const struct link *l,
             KV_BUG(n->config, B47));
 }
 
+/* An empty folder with a founder's flags speaks with the founding id, which a node that
+ * came later may not know: it goes by the address. */
+static bool is_founders_blank(const struct node *n, const struct peer_head *h,
+                              const struct peer_hello *hello)
+{
+    const struct node_address *a = node_address_find(n, h->from);
+
+    return (h->flags & PEERS_FLAG_FORMED) == 0 && n->identity.cluster != 0 &&
+           forming_replica(n) != 0 && a != NULL && a->peer_port == hello->peer_port &&
+           strcmp(a->host, hello->host) == 0;
+}
+
 static enum peers_refusal hello_judge(struct node *n, const struct link *l,
                                       const struct peer_head *h,
                                       const struct peer_hello *hello)
@@ -387,8 +399,9 @@ static enum peers_refusal hello_judge(struct node *n, const struct link *l,
     const struct peer *p = peers_find(n->peers, h->from);
     enum forming_verdict verdict;
 
-    if ((h->flags & PEERS_FLAG_JOIN) != 0 ? n->identity.cluster == 0
-                                          : !forming_is_ours(n, h->cluster)) {
+    if ((h->flags & PEERS_FLAG_JOIN) != 0
+            ? n->identity.cluster == 0
+            : !forming_is_ours(n, h->cluster) && !is_founders_blank(n, h, hello)) {
         return REFUSAL_CLUSTER;
     }
     if (h->to != n->config.id || (l->peer != NULL && l->peer->node != h->from)) {

@@ -27,6 +27,33 @@ static void a_node_is_added_and_takes_its_share(void **state)
     net_free(net);
 }
 
+/* Its flags do not say how the cluster was founded, as those of the empty disk do. */
+static void one_that_was_added_lets_a_founders_disk_in(void **state)
+{
+    struct net *net = make(4, 3, 3);
+    struct node *leader;
+
+    (void)state;
+    done(net, RPC_CLUSTER_ADD, 4, 0);
+    start_joining(net, 4, SECRET + 4, 2);
+    settle(net);
+    net_kill(net, 3);
+    net_wipe(net, 3);
+    assert_int_equal(net_start(net, 3), 0);
+    net_run_ms(net, 3000);
+    leader = net->nodes[net_leader(net, NODE_META_GROUP)].node;
+    if (leader->config.id != 4) {
+        assert_int_equal(group_transfer(node_group(leader, NODE_META_GROUP), 4), 0);
+        node_group_touch(leader, NODE_META_GROUP);
+        net_run_ms(net, 300);
+    }
+    assert_int_equal(net_leader(net, NODE_META_GROUP), 4);
+    done(net, RPC_CLUSTER_REPLACE, 3, 0);
+    settle(net);
+    assert_keys(net);
+    net_free(net);
+}
+
 static void a_node_is_removed_and_ends(void **state)
 {
     struct net *net = make(4, 4, 3);
@@ -142,6 +169,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_node_is_added_and_takes_its_share),
+        cmocka_unit_test(one_that_was_added_lets_a_founders_disk_in),
         cmocka_unit_test(a_node_is_removed_and_ends),
         cmocka_unit_test(one_that_was_removed_while_it_was_down_ends),
         cmocka_unit_test(groups_get_more_and_fewer_replicas),
