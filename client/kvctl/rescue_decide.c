@@ -203,6 +203,12 @@ static bool can_write(const struct rescue_voters *all, uint32_t w,
     return all->count == 0 || (count > all->count / 2 && count >= w);
 }
 
+/* Is one of those that are left in each majority of these voters? */
+static bool meets_all(const struct rescue_voters *all, const struct rescue_voters *left)
+{
+    return all->count - count_left(all, left) <= all->count / 2;
+}
+
 /* Nothing is left of the group: where it begins anew. A node that shall have a replica
  * of it comes first, then the one with the fewest logs; never one with an old log. */
 static uint32_t node_for_new(const struct decision *d, uint32_t group)
@@ -300,7 +306,8 @@ static void group_decide(const struct decision *d, uint32_t id, struct rescue_pl
         io->groups[io->groups_count++] = (struct rescue_group){id, .way = RESCUE_BEGIN};
         return;
     }
-    g.is_whole = best->voters.count - voters <= best->voters.count / 2;
+    g.is_whole =
+        meets_all(&best->voters, &g.voters) && meets_all(&best->voters_old, &g.voters);
     /* More than a majority could elect a leader without the best log. */
     all_go_on = g.way == RESCUE_GO_ON && voters > best->voters.count / 2 + 1;
     for (uint32_t i = all_go_on ? 0 : count - 1; i < count; i++) {

@@ -157,6 +157,19 @@ static void both_halves_of_a_change_need_a_majority(void **state)
     assert_voters(row(w), "11 12");
 }
 
+/* The old voters may have elected another leader, and gone on without the change. */
+static void a_change_that_was_begun_may_hide_writes(void **state)
+{
+    struct world *w = world(3, 3);
+
+    (void)state;
+    w->logs[0][GROUP].voters_old = w->logs[0][GROUP].voters;
+    w->logs[0][GROUP].voters = (struct rescue_voters){1, {11}};
+    assert_true(decide(w, 1));
+    assert_int_equal(row(w)->way, RESCUE_GO_ON);
+    assert_false(row(w)->is_whole);
+}
+
 /* W = 3 of 3, and one is lost: each write that was acknowledged is on both others. */
 static void a_group_that_cannot_write_is_rescued(void **state)
 {
@@ -328,6 +341,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(the_furthest_log_goes_on),
         cmocka_unit_test(a_majority_is_left_alone),
         cmocka_unit_test(both_halves_of_a_change_need_a_majority),
+        cmocka_unit_test(a_change_that_was_begun_may_hide_writes),
         cmocka_unit_test(a_group_that_cannot_write_is_rescued),
         cmocka_unit_test(several_logs_go_on_where_one_could_be_passed_over),
         cmocka_unit_test(only_replicas_of_the_newest_map_count),
