@@ -7,6 +7,7 @@
 #include "raft/base/arena.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/levels.h"
+#include "tests/sim/rescue.h"
 #include "tests/sim/workload.h"
 
 static void wake_at(struct sim *s, struct sim_client *c, uint64_t at_us)
@@ -47,6 +48,13 @@ void client_init_all(struct sim *s)
             c->kind->open(s, c);
         }
         wake_at(s, c, s->now_us + think_us(s, c));
+    }
+}
+
+void client_wake_all(struct sim *s)
+{
+    for (uint32_t i = 0; i < s->swarm.clients; i++) {
+        wake_at(s, &s->clients[i], s->now_us + think_us(s, &s->clients[i]));
     }
 }
 
@@ -163,8 +171,8 @@ static void client_begin(struct sim *s, struct sim_client *c)
     }
     at = client_connect(s, c, node);
     buf_init(&b, 1 << 20);
-    c->asking = c->kind;
-    if (c->kind->choose(s, c, &b)) {
+    c->asking = s->rescue != NULL ? &kind_rescue : c->kind;
+    if (c->asking->choose(s, c, &b)) {
         client_send(s, c, at, &b);
     } else {
         wake_later(s, c);

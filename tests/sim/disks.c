@@ -93,7 +93,7 @@ static bool ask_for(struct sim *s, const struct rpc_request *q)
     return true;
 }
 
-static void ask(struct sim *s, enum rpc_method method, uint32_t about)
+void disks_ask(struct sim *s, enum rpc_method method, uint32_t about)
 {
     struct rpc_request q;
 
@@ -134,7 +134,7 @@ void disks_replace(struct sim *s, uint32_t node)
         if (!world_is_up(s, i)) {
             world_start_node(s, i);
         }
-        ask(s, RPC_CLUSTER_REPLACE, i);
+        disks_ask(s, RPC_CLUSTER_REPLACE, i);
         return;
     }
 }
@@ -160,7 +160,7 @@ void disks_upgrade(struct sim *s, uint32_t node)
     if (s->is_upgrading || faults_draw_between(s, 1, 4) == 1) {
         s->is_upgrading = true; /* There is no way back. */
         n->level_max = LEVEL_NEWEST;
-        ask(s, RPC_CLUSTER_UPGRADE, 0);
+        disks_ask(s, RPC_CLUSTER_UPGRADE, 0);
     } else {
         n->level_max =
             faults_coin(s) && !is_above_first(s) ? LEVEL_FIRST : LEVEL_NEWEST;
@@ -174,7 +174,7 @@ void disks_upgrade(struct sim *s, uint32_t node)
 
 /* ---- who belongs to it ---- */
 
-static const struct map *newest_map(const struct sim *s)
+const struct map *disks_newest_map(const struct sim *s)
 {
     const struct map *newest = NULL;
 
@@ -191,7 +191,7 @@ static const struct map *newest_map(const struct sim *s)
 
 bool disks_is_member(const struct sim *s, uint32_t node)
 {
-    const struct map *map = newest_map(s);
+    const struct map *map = disks_newest_map(s);
     const struct map_node *m = map == NULL ? NULL : map_node_find(map, node);
     const struct node *n = s->nodes[node].node;
 
@@ -204,7 +204,7 @@ bool disks_is_member(const struct sim *s, uint32_t node)
 
 bool disks_left(struct sim *s, uint32_t node)
 {
-    const struct map *map = newest_map(s);
+    const struct map *map = disks_newest_map(s);
 
     if (map == NULL || map_node_find(map, node) != NULL) {
         return false;
@@ -250,7 +250,7 @@ void disks_member(struct sim *s, uint32_t node)
         }
     }
     if (faults_coin(s)) {
-        ask(s, RPC_CLUSTER_REMOVE, node);
+        disks_ask(s, RPC_CLUSTER_REMOVE, node);
         return;
     }
     rpc_request_init(&q, RPC_CLUSTER_SET_REPLICAS, 0);

@@ -19,6 +19,8 @@ void disks_wiped(struct sim *s, uint32_t node);
 /* Does the cluster's map let the node's new disk in? */
 bool disks_is_admitted(const struct sim *s, uint32_t node);
 
+/* Asks the leader of `meta` for a change about a node, if there is a leader. */
+void disks_ask(struct sim *s, enum rpc_method method, uint32_t about);
 /* The operator: lets an empty disk in; restarts a node with another version of kvd, or
  * raises the cluster's level. */
 void disks_replace(struct sim *s, uint32_t node);
@@ -26,6 +28,8 @@ void disks_upgrade(struct sim *s, uint32_t node);
 /* Removes a node, adds one again, or changes how many replicas groups have. */
 void disks_member(struct sim *s, uint32_t node);
 
+/* Of the nodes that run; NULL: none has one. */
+const struct map *disks_newest_map(const struct sim *s);
 /* Does the newest map want it? One that was removed ends, or never hears of it; one
  * that was added may not have come. */
 bool disks_is_member(const struct sim *s, uint32_t node);

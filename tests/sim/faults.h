@@ -95,8 +95,7 @@ enum sim_chance {
     X(limit_cold)         \
     X(limit_election)
 
-/* What belongs to them, and what happens all the time. ppm: of a million. Those that
- * share their name with one before come last: options.c has a bit for each name. */
+/* What belongs to them, and what happens all the time. ppm: of a million. */
 #define SIM_STRENGTH_MAP(X)                                          \
     SIM_LIMIT_MAP(X)                                                 \
     X(loss_ppm) /* Of deliveries between nodes. */                   \
@@ -106,6 +105,7 @@ enum sim_chance {
     X(stray_ppm)     /* A frame for another node or cluster, too. */ \
     X(capacity)      /* Deliveries under way between two nodes. */   \
     X(rate_ppm)      /* Clocks differ by up to this much. */         \
+    X(rescue_ms)     /* Faults again, before disks are lost. */      \
     X(capacity_busy) /* 1: more are refused; 0: they are lost. */    \
     X(crash_ms)      /* Until it is started again. */                \
     X(replay_ms)                                                     \

@@ -45,6 +45,7 @@ enum {
     X(19, JUDGE_WATCHES, "a watch tells each change once")                    \
     X(20, JUDGE_LOCK, "a lock is held as long as was promised, and fences")   \
     X(21, JUDGE_TIME, "a key ends in its time")                               \
+    X(23, JUDGE_NUMBERS, "revisions and tokens never come twice")             \
     X(24, JUDGE_REMOVED, "a replica's number belongs to one disk")            \
     X(25, JUDGE_MEMBERS, "no change of members takes a majority away")        \
     X(27, JUDGE_LEVEL, "nothing is written above the level")

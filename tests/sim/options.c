@@ -59,12 +59,12 @@ static uint32_t first_field(uint32_t number)
     return first;
 }
 
-uint64_t options_fault_bit(uint32_t number)
+options_faults options_fault_bit(uint32_t number)
 {
     uint32_t first = first_field(number);
 
-    KV_ASSERT(first < 64);
-    return (uint64_t)1 << first;
+    KV_ASSERT(first < 8 * sizeof(options_faults));
+    return (options_faults)1 << first;
 }
 
 const char *options_fault_name(uint32_t number)
@@ -92,9 +92,9 @@ void options_apply(const struct sim_options *o, struct sim_swarm *w)
     }
 }
 
-static uint64_t faults_all(void)
+static options_faults faults_all(void)
 {
-    uint64_t all = 0;
+    options_faults all = 0;
 
     for (uint32_t i = 0; i < KV_ARRAY_COUNT(strengths); i++) {
         all |= options_fault_bit(i);
@@ -103,7 +103,7 @@ static uint64_t faults_all(void)
 }
 
 /* "crash,loss" or "all": their bits. False: one is not known. */
-static bool faults_named(const char *list, uint64_t *out)
+static bool faults_named(const char *list, options_faults *out)
 {
     *out = 0;
     while (*list != '\0') {
@@ -307,9 +307,9 @@ enum option_code {
 
 static bool option(int code, const char *arg, struct sim_command *c)
 {
-    const uint64_t all = faults_all();
+    const options_faults all = faults_all();
     struct sim_swarm *f = &c->run.fixed;
-    uint64_t named;
+    options_faults named;
 
     switch ((enum option_code)code) {
     case OPT_SEED:
@@ -431,12 +431,12 @@ static void print_fixed(const char *name, uint32_t value, FILE *out)
     }
 }
 
-static void print_names(uint64_t bits, FILE *out)
+static void print_names(options_faults bits, FILE *out)
 {
     const char *separator = "";
 
     for (uint32_t i = 0; i < KV_ARRAY_COUNT(strengths); i++) {
-        uint64_t bit = options_fault_bit(i);
+        options_faults bit = options_fault_bit(i);
 
         if ((bits & bit) != 0) {
             fprintf(out, "%s%.*s", separator, (int)name_length(strengths[i].field),
@@ -447,18 +447,23 @@ static void print_names(uint64_t bits, FILE *out)
     }
 }
 
+static int faults_count(options_faults bits)
+{
+    return __builtin_popcountll((uint64_t)bits) +
+           __builtin_popcountll((uint64_t)(bits >> 64));
+}
+
 /* What is off, or what is left, whichever is less to read. */
 static void print_without(const struct sim_options *o, FILE *out)
 {
-    const uint64_t all = faults_all();
+    const options_faults all = faults_all();
 
     if (o->without == 0) {
         return;
     }
     if (o->without == all) {
         fputs(" --without all", out);
-    } else if ((uint32_t)__builtin_popcountll(o->without) * 2 >
-               (uint32_t)__builtin_popcountll(all)) {
+    } else if (faults_count(o->without) * 2 > faults_count(all)) {
         fputs(" --only ", out);
         print_names(all & ~o->without, out);
     } else {

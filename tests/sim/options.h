@@ -16,11 +16,14 @@ enum {
     OPTIONS_SKIP_MAX = 4096, /* Faults that can be left out by number. */
 };
 
+/* A bit for each fault: options_fault_bit(). */
+__extension__ typedef unsigned __int128 options_faults;
+
 /* How to run a seed. */
 struct sim_options {
     uint32_t time_ms;       /* Of faults. */
     struct sim_swarm fixed; /* What is not 0 stands in for what the seed draws. */
-    uint64_t without;       /* Bits: strengths that are off, options_fault_name(). */
+    options_faults without; /* Those that are off. */
     uint8_t skip[OPTIONS_SKIP_MAX / 8]; /* Bits: faults by number, from 1. */
     bool trace, heartbeats;
     bool silent;         /* No report of a failure. */
@@ -45,7 +48,7 @@ void options_print(const struct sim_options *o, FILE *out);
  * strengths of a fault share its name: all of them are meant. */
 const char *options_fault_name(uint32_t number);
 /* Its bit in `without`. */
-uint64_t options_fault_bit(uint32_t number);
+options_faults options_fault_bit(uint32_t number);
 bool options_fault_is_on(const struct sim_swarm *w, uint32_t number);
 /* Switches off what the options leave out. */
 void options_apply(const struct sim_options *o, struct sim_swarm *w);

@@ -13,6 +13,7 @@
 #include "tests/sim/levels.h"
 #include "tests/sim/options.h"
 #include "tests/sim/peace.h"
+#include "tests/sim/rescue.h"
 #include "tests/sim/truth.h"
 
 enum {
@@ -153,6 +154,15 @@ static bool step(struct sim *s, uint64_t until_us)
         accounts_look(s);
     }
     return true;
+}
+
+void sim_run_for(struct sim *s, uint32_t ms)
+{
+    uint64_t until_us = s->now_us + (uint64_t)ms * 1000;
+
+    while (step(s, until_us)) {
+    }
+    s->now_us = sim_failed(s) ? s->now_us : until_us;
 }
 
 /* The faults end at the worst moment of the next seconds, in half of the seeds. */
@@ -350,6 +360,7 @@ bool sim_run(struct sim *s, uint64_t seed, const struct sim_options *o,
              struct sim_result *out)
 {
     size_t held = memory_held();
+    uint64_t peace_us;
 
     s->seed = seed;
     s->trace.print = o->trace;
@@ -374,12 +385,16 @@ bool sim_run(struct sim *s, uint64_t seed, const struct sim_options *o,
     if (!sim_failed(s)) {
         check_history(s);
     }
+    peace_us = s->now_us - KV_MIN(s->now_us, s->end_us);
+    if (!sim_failed(s) && s->swarm.f.rescue_ms != 0) {
+        rescue_run(s);
+    }
     s->counts.leaders = s->judge.leaders;
     s->counts.commits = s->judge.commits;
     *out = (struct sim_result){.violated = s->judge.violated,
                                .sim_us = s->now_us,
                                .failed_us = s->now_us,
-                               .peace_us = s->now_us - KV_MIN(s->now_us, s->end_us),
+                               .peace_us = peace_us,
                                .digest = s->trace.digest,
                                .faults = s->faults,
                                .swarm = s->swarm,

@@ -141,6 +141,12 @@ struct sim_swarm {
     X(changes_done)      \
     X(changes_refused)   \
     X(versions_changed)  \
+    X(rescues)           \
+    X(rescues_refused)   \
+    X(rescue_left_alone) \
+    X(rescue_went_on)    \
+    X(rescue_began)      \
+    X(rescue_replaced)   \
     X(left_cut_off)      \
     X(probes)            \
     X(reconnects)        \
@@ -166,6 +172,7 @@ struct sim_options;
 struct peace;
 struct mem_store;
 struct holders;
+struct rescue;
 struct chains;
 struct store_lmdb;
 
@@ -350,7 +357,9 @@ struct sim {
     bool number_given[JUDGE_NODES_MAX + 1]; /* Replicas that there were (disks.h). */
     /* What was committed when a replica began to learn. */
     raft_index learns_at[SIM_GROUPS_MAX][JUDGE_NODES_MAX + 1];
-    bool is_upgrading; /* The operator asked for a higher level. */
+    bool is_upgrading;     /* The operator asked for a higher level. */
+    struct rescue *rescue; /* NULL: that act is not on (rescue.h). */
+    bool is_rescued;       /* The judge is told no more of logs and replicas. */
     uint64_t clogged_until_us[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1];
     uint32_t under_way[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1]; /* Deliveries. */
     struct sim_link *links;
@@ -416,6 +425,8 @@ uint64_t net_delay_us(struct sim *s);
 
 /* ---- client.c ---- */
 void client_init_all(struct sim *s);
+/* They had stopped asking, and begin again. */
+void client_wake_all(struct sim *s);
 void client_event(struct sim *s, struct sim_event *ev);
 void client_from_node(struct sim *s, uint32_t node, uint64_t conn,
                       struct kv_bytes bytes);
@@ -454,6 +465,8 @@ void report_failure(const struct sim *s, const struct sim_options *o);
 /* Notes a failure of invariant 18: a node does not work. Others: judge_fail(). */
 void sim_fail(struct sim *s, const char *format, ...) KV_PRINTF(2, 3);
 void sim_note(struct sim *s, uint32_t node, const char *line);
+/* The world goes on for so long, or until the seed fails. */
+void sim_run_for(struct sim *s, uint32_t ms);
 static inline bool sim_failed(const struct sim *s)
 {
     return s->judge.violated != JUDGE_NOTHING;

@@ -169,12 +169,17 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
         w->f.copy_every_ms = seldom(s, 6, 300, 4000);
     }
     w->f.replace_every_ms =
-        w->f.lose_node_every_ms != 0 && coin(s) ? draw(s, 200, 4000) : 0;
+        w->f.lose_node_every_ms != 0 && draw(s, 1, 4) != 1 ? draw(s, 200, 4000) : 0;
     w->f.upgrade_every_ms = seldom(s, 4, 500, 8000);
     /* With fewer replicas one harmed disk may be one too many. */
-    w->f.member_every_ms = seldom(s, 3, 300, 6000);
+    w->f.member_every_ms = draw(s, 1, 3) != 1 ? draw(s, 300, 4000) : 0;
     if (w->lmdb || w->f.config_every_ms != 0 || !peace_disks_are_whole(s)) {
         w->f.member_every_ms = 0;
+    }
+    /* What is left must be whole: nobody could mend it. */
+    w->f.rescue_ms = coin(s) ? draw(s, 1, 4000) : 0;
+    if (w->nodes == 1 || w->f.ruin_every_ms != 0 || !peace_disks_are_whole(s)) {
+        w->f.rescue_ms = 0;
     }
     w->replicas = KV_MIN(w->replicas, w->nodes);
     /* An even number of replicas is fine for Raft, but nobody runs it. */

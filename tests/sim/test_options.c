@@ -40,6 +40,7 @@ static void prints_the_options_that_repeat_a_run(void **ctx)
         " --time 60s --store lmdb",
         " --time 60s --without crash,loss",
         " --time 60s --only crash,loss",
+        " --time 60s --only member,rescue",
         " --time 60s --without all --skip 3,7..9,4000",
     };
 

@@ -112,7 +112,7 @@ void truth_look(struct sim *s, uint32_t node)
 {
     struct node *n = s->nodes[node].node;
 
-    if (n == NULL || (s->swarm.kinds & 1u << KINDS_watch) == 0) {
+    if (n == NULL || s->is_rescued || (s->swarm.kinds & 1u << KINDS_watch) == 0) {
         return;
     }
     for (uint32_t i = 1; i < n->groups_cap && i < SIM_GROUPS_MAX; i++) {

@@ -235,6 +235,9 @@ void watch_stepped(struct env *e, const struct env_step *step)
     if (n->dying || n->node == NULL) {
         return; /* Nothing that it does is seen. */
     }
+    if (s->is_rescued) {
+        return;
+    }
     raft_status_get(group_raft(step->group), &v.st);
     disks_seen(s, n->id, v.st.id);
     v.node = v.st.id;
@@ -277,6 +280,9 @@ void watch_closed(struct sim *s, uint32_t id, uint32_t group)
 {
     struct sim_node *n = &s->nodes[id];
 
+    if (s->is_rescued) {
+        return;
+    }
     disks_closed(s, id, group);
     n->closed[group]++;
     s->counts.replicas_closed++;
@@ -287,7 +293,7 @@ void watch_start(struct sim *s, uint32_t id)
 {
     uint32_t replica = s->nodes[id].replica;
 
-    for (uint32_t group = 0; group < SIM_GROUPS_MAX; group++) {
+    for (uint32_t group = 0; group < SIM_GROUPS_MAX && !s->is_rescued; group++) {
         const struct judge_last *last = s->judge.groups[group].last;
 
         if (last != NULL && replica != 0 && last[replica].life != 0) {
@@ -299,7 +305,7 @@ void watch_start(struct sim *s, uint32_t id)
 
 void watch_crash(struct sim *s, uint32_t id)
 {
-    if (s->nodes[id].replica != 0) {
+    if (s->nodes[id].replica != 0 && !s->is_rescued) {
         judge_crash(&s->judge, s->nodes[id].replica);
     }
 }

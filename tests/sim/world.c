@@ -322,7 +322,7 @@ static void world_config(const struct sim *s, uint32_t id, struct node_config *c
     c->bug = s->swarm.bug;
 #endif
     c->level_max = s->nodes[id].level_max;
-    c->counts_from_one = true;
+    c->counts_from_one = !s->is_rescued;
     limits_apply(s, c);
 }
 

@@ -1,0 +1,307 @@
+/* tests/sim/rescue.c - disks are lost for good; do numbers only grow all the same? */
+#include "tests/sim/rescue.h"
+
+#include <inttypes.h>
+
+#include "rpc/level.h"
+#include "server/cluster/members.h"
+#include "server/cluster/refound.h"
+#include "tests/lib/mem_store.h"
+#include "tests/sim/ask.h"
+#include "tests/sim/disks.h"
+
+enum {
+    RESCUE_CUT_MS = 1000, /* The others go on without those that will be left. */
+    RESCUE_NAME_BYTES = 40,
+};
+
+/* What clients were told of a group. */
+struct told {
+    uint64_t rev; /* The highest revision or token. */
+    int64_t count;
+};
+
+struct rescue {
+    struct told told[SIM_GROUPS_MAX];
+    struct told before[SIM_CLIENTS_MAX]; /* When the request under way was sent. */
+    uint32_t group[SIM_CLIENTS_MAX];     /* Where it goes. */
+    bool has_counted[SIM_GROUPS_MAX];    /* Since the rescue. */
+    bool has_locked[SIM_GROUPS_MAX];
+    bool left[SIM_NODES_MAX + 1]; /* By node: its disk is not lost. */
+    char why[256];                /* What is still missing. */
+};
+
+/* ---- clients ---- */
+
+/* The first group that has yet to do both; 0: there is none. */
+static uint32_t group_to_hear(const struct sim *s)
+{
+    for (uint32_t group = 1; group <= s->swarm.groups; group++) {
+        if (!s->rescue->has_counted[group] || !s->rescue->has_locked[group]) {
+            return group;
+        }
+    }
+    return 0;
+}
+
+static bool rescue_choose(struct sim *s, struct sim_client *c, struct buf *b)
+{
+    struct rescue *r = s->rescue;
+    uint32_t group = s->is_rescued && ask_chance(c, 2) ? group_to_hear(s) : 0;
+    char name[RESCUE_NAME_BYTES], owner[RESCUE_NAME_BYTES];
+    bool locks = ask_chance(c, 3);
+    uint32_t found = 0;
+    struct rpc_request q;
+
+    group = group != 0 ? group : (uint32_t)prng_between(&c->prng, 1, s->swarm.groups);
+    for (uint32_t i = 0; found != group; i++) {
+        snprintf(name, sizeof name, "rescue-%u", i);
+        found = kinds_group_of(s, kv_bytes_str(name));
+        if (found == 0) {
+            return false;
+        }
+    }
+    ask_begin(s, c, &q, locks ? RPC_LOCK_ACQUIRE : RPC_KV_INCR, LINEAR_ADD);
+    c->op.key = ASK_OTHER_KEYS + group;
+    r->group[c->number] = group;
+    r->before[c->number] = r->told[group];
+    q.key = kv_bytes_str(name);
+    if (locks) { /* As a new owner: what it gets is a new token. */
+        snprintf(owner, sizeof owner, "c%u-%u", c->number, c->msgid);
+        q.options.owner = kv_bytes_str(owner);
+        q.options.ttl_ms = KV_LOCK_TTL_MS_MIN;
+        q.options.has |= RPC_OPT_BIT(RPC_OPT_owner) | RPC_OPT_BIT(RPC_OPT_ttl_ms);
+    } else {
+        q.delta = 1;
+    }
+    ask_send(s, c, &q, b);
+    return true;
+}
+
+/* 23. Until the rescue a revision is the index of its entry. */
+static void number_given(struct sim *s, const struct sim_client *c, const char *what,
+                         uint64_t number)
+{
+    struct rescue *r = s->rescue;
+    uint32_t group = r->group[c->number];
+    uint64_t before = KV_MAX(r->before[c->number].rev, c->least[group]);
+
+    if (number <= before) {
+        judge_fail(&s->judge, JUDGE_NUMBERS,
+                   "group %u gives the %s %" PRIu64 ", and was at %" PRIu64 " before",
+                   group, what, number, before);
+    }
+    r->told[group].rev = KV_MAX(r->told[group].rev, number);
+}
+
+static void rescue_answer(struct sim *s, struct sim_client *c,
+                          const struct rpc_reply *reply)
+{
+    struct rescue *r = s->rescue;
+    uint32_t group = r->group[c->number];
+
+    if (reply->error == 0 && c->method == RPC_KV_INCR) {
+        number_given(s, c, "revision", reply->rev);
+        if (reply->number <= r->before[c->number].count) {
+            judge_fail(&s->judge, JUDGE_COMPLETENESS,
+                       "group %u counts %" PRId64 " and had acknowledged %" PRId64
+                       ", though nothing was to be missing",
+                       group, reply->number, r->before[c->number].count);
+        }
+        r->told[group].count = KV_MAX(r->told[group].count, reply->number);
+        r->has_counted[group] = s->is_rescued;
+    } else if (reply->error == 0 && reply->acquired) {
+        number_given(s, c, "token", reply->lock_token);
+        r->has_locked[group] = s->is_rescued;
+    }
+    ask_finish(s, c, reply->error == 0 ? LINEAR_OK : ask_outcome(reply->error),
+               reply->error);
+}
+
+const struct client_kind kind_rescue = {.choose = rescue_choose,
+                                        .answer = rescue_answer};
+
+/* ---- what is waited for ---- */
+
+static void await(struct sim *s, bool (*is_so)(struct sim *s))
+{
+    uint64_t until_us = s->now_us + (uint64_t)PEACE_LIMIT_MS * 1000;
+
+    while (!sim_failed(s) && !is_so(s)) {
+        if (s->now_us >= until_us) {
+            judge_fail(&s->judge, JUDGE_LIVENESS, "%d s on in a rescue: %s",
+                       PEACE_LIMIT_MS / 1000, s->rescue->why);
+        }
+        sim_run_for(s, PEACE_STEP_MS);
+    }
+}
+
+static bool clients_are_idle(struct sim *s)
+{
+    snprintf(s->rescue->why, sizeof s->rescue->why, "a client waits for an answer");
+    return client_all_idle(s);
+}
+
+static bool groups_write(struct sim *s)
+{
+    uint32_t group = group_to_hear(s);
+
+    snprintf(s->rescue->why, sizeof s->rescue->why, "group %u takes no write or lock",
+             group);
+    return group == 0;
+}
+
+/* The operator starts each lost node on an empty disk, and lets that in. */
+static bool disks_are_replaced(struct sim *s)
+{
+    const struct map *map = disks_newest_map(s);
+
+    for (uint32_t i = 0; i < map->nodes_count; i++) {
+        const struct map_node *m = &map->nodes[i];
+        struct sim_node *n = &s->nodes[m->id];
+
+        if (m->incarnation != REFOUND_NO_FOLDER || m->state == MAP_LEAVING) {
+            continue;
+        }
+        snprintf(s->rescue->why, sizeof s->rescue->why, "node %u is not let in", n->id);
+        if (n->is_gone) {
+            s->counts.rescue_replaced++;
+            n->is_gone = false;
+            mem_store_wipe(n->disk, faults_draw(s) | 1);
+            world_start_node(s, n->id);
+        } else {
+            disks_ask(s, RPC_CLUSTER_REPLACE, n->id);
+        }
+        return false;
+    }
+    return true;
+}
+
+/* Has each replica that the map wants on a node that runs what the leader has? */
+static bool group_is_whole(const struct sim *s, uint32_t group)
+{
+    uint32_t leader = operator_leader(s, group);
+    const struct node *at = s->nodes[leader].node;
+    const struct state_meta *wanted;
+
+    if (leader == 0 || (!s->swarm.lmdb && !members_follow(at, group))) {
+        return false;
+    }
+    wanted = group_state_meta(node_group(at, group));
+    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
+        const struct node *n = s->nodes[i].node;
+        const struct group *g = n == NULL ? NULL : node_group(n, group);
+
+        if (n != NULL && node_replica_on(at, group, i) != 0 &&
+            (g == NULL ||
+             group_state_meta(g)->applied.pos.index != wanted->applied.pos.index ||
+             group_state_meta(g)->changes_hash != wanted->changes_hash)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool groups_are_whole(struct sim *s)
+{
+    for (uint32_t group = 0; group <= s->swarm.groups; group++) {
+        if (!group_is_whole(s, group)) {
+            snprintf(s->rescue->why, sizeof s->rescue->why,
+                     "group %u lacks a leader or a member, or its replicas differ",
+                     group);
+            return false;
+        }
+    }
+    return true;
+}
+
+/* ---- the act ---- */
+
+static void clients_go_on(struct sim *s)
+{
+    s->end_us = UINT64_MAX;
+    client_wake_all(s);
+}
+
+static void clients_stop(struct sim *s)
+{
+    s->end_us = s->now_us;
+    await(s, clients_are_idle);
+}
+
+/* Some nodes, more often few than many, and never all. */
+static void left_choose(struct sim *s)
+{
+    uint32_t a = faults_draw_between(s, 1, s->swarm.nodes - 1);
+    uint32_t b = faults_draw_between(s, 1, s->swarm.nodes - 1);
+
+    for (uint32_t i = 0; i < KV_MIN(a, b); i++) {
+        s->rescue->left[faults_draw_between(s, 1, s->swarm.nodes)] = true;
+    }
+}
+
+/* It comes in the middle of whatever the faults and the operator had begun. */
+static void disaster(struct sim *s)
+{
+    bool *left = s->rescue->left;
+
+    faults_heal(s); /* Who was left out of the peace is back. */
+    s->healed = false;
+    faults_start(s);
+    clients_go_on(s);
+    sim_run_for(s, s->swarm.f.rescue_ms);
+    left_choose(s);
+    for (uint32_t a = 1; a <= s->swarm.nodes; a++) {
+        for (uint32_t b = 1; b <= s->swarm.nodes; b++) {
+            s->cut[a][b] = left[a] != left[b];
+        }
+    }
+    sim_note(s, 0, "who will be left is cut off");
+    sim_run_for(s, faults_draw_between(s, 0, 2 * RESCUE_CUT_MS));
+    s->healed = true;
+    for (uint32_t i = 1; i <= s->swarm.nodes && !sim_failed(s); i++) {
+        world_crash_node(s, i);
+        faults_disk_heal(s, i);
+        left[i] = left[i] && !s->nodes[i].is_gone;
+        s->nodes[i].is_gone = true;
+    }
+    clients_stop(s);
+}
+
+static void go_on(struct sim *s, const bool *is_whole)
+{
+    struct rescue *r = s->rescue;
+
+    s->counts.rescues++;
+    s->is_rescued = true;
+    for (uint32_t group = 1; group <= s->swarm.groups; group++) {
+        r->told[group].count = is_whole[group] ? r->told[group].count : 0;
+    }
+    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
+        s->nodes[i].is_gone = !r->left[i];
+        s->nodes[i].level_max = LEVEL_NEWEST; /* Only that kvd carries out a plan. */
+    }
+    faults_heal(s);
+    clients_go_on(s);
+    await(s, groups_write);
+    if (!s->swarm.lmdb) { /* The real stores get no empty folders here. */
+        await(s, disks_are_replaced);
+    }
+    clients_stop(s);
+    await(s, groups_are_whole);
+}
+
+void rescue_run(struct sim *s)
+{
+    struct rescue r = {0};
+    bool is_whole[SIM_GROUPS_MAX] = {false};
+
+    s->rescue = &r;
+    disaster(s);
+    if (!sim_failed(s) && rescue_carry_out(s, r.left, is_whole)) {
+        go_on(s, is_whole);
+    } else {
+        s->counts.rescues_refused++;
+    }
+    s->rescue = NULL;
+}

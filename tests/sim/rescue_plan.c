@@ -1,0 +1,244 @@
+/* tests/sim/rescue_plan.c - kvd --report, kvctl rescue plan and kvd --rescue.
+ *
+ * What reads, decides and writes is the product's own; only the files between them are
+ * left out.
+ */
+#include "client/kvctl/rescue.h"
+#include "raft/base/err.h"
+#include "rpc/level.h"
+#include "server/admin/report.h"
+#include "server/cluster/refound.h"
+#include "tests/sim/rescue.h"
+
+enum {
+    PLAN_REPLICAS_MAX = SIM_GROUPS_MAX * SIM_NODES_MAX,
+};
+
+/* What the lists of a report point to. */
+struct folder_facts {
+    struct map map;
+    struct rescue_node nodes[SIM_NODES_MAX];
+    struct rescue_replica replicas[PLAN_REPLICAS_MAX];
+    struct rescue_log logs[SIM_GROUPS_MAX];
+};
+
+struct desk {
+    struct folder_facts facts[SIM_NODES_MAX + 1]; /* By node. */
+    struct rescue_report reports[SIM_NODES_MAX];
+    uint32_t count;
+    struct rescue_group groups[PLAN_REPLICAS_MAX];
+    struct refound_plan plan;
+};
+
+/* ---- reports ---- */
+
+static struct rescue_voters voters_of(const raft_id *ids, uint32_t count)
+{
+    struct rescue_voters v = {.count = count};
+
+    memcpy(v.ids, ids, count * sizeof *ids);
+    return v;
+}
+
+static int logs_read(struct sim *s, struct store *store, struct folder_facts *f,
+                     struct rescue_report *r)
+{
+    for (group_id id = 0; id <= s->swarm.groups; id++) {
+        struct report_log log;
+        int rc = report_log_read(store, id, &log);
+
+        if (rc != 0) {
+            return rc;
+        }
+        if (log.end.pos.index > 0) {
+            f->logs[r->logs_count++] = (struct rescue_log){
+                .group = id,
+                .w = log.config.w,
+                .w_old = log.config.w_old,
+                .term = log.term,
+                .end_index = log.end.pos.index,
+                .end_term = log.end.pos.term,
+                .hash = log.end.hash,
+                .time_ms = log.end.time_ms,
+                .is_damaged = log.is_damaged,
+                .is_dropped = log.is_dropped,
+                .voters = voters_of(log.config.voters, log.config.voters_count),
+                .voters_old =
+                    voters_of(log.config.voters_old, log.config.voters_old_count)};
+        }
+    }
+    return 0;
+}
+
+static void map_list(const struct store_identity *id, struct folder_facts *f,
+                     struct rescue_report *r)
+{
+    const struct map *m = &f->map;
+
+    for (uint32_t i = 0; i < m->nodes_count; i++) {
+        const struct map_node *node = &m->nodes[i];
+
+        if (node->state != MAP_JOINING) {
+            f->nodes[r->nodes_count++] =
+                (struct rescue_node){node->id, refound_incarnation(m, id, node->id)};
+            f->replicas[r->replicas_count++] = (struct rescue_replica){
+                NODE_META_GROUP, m->level >= LEVEL_MEMBERS ? node->meta : node->id,
+                node->id};
+        }
+    }
+    for (uint32_t i = 0; i < m->groups_count; i++) {
+        const struct map_group *g = &m->groups[i];
+
+        for (uint32_t k = 0; k < g->replicas_count; k++) {
+            f->replicas[r->replicas_count++] = (struct rescue_replica){
+                g->id, g->replicas[k].replica, g->replicas[k].node};
+        }
+    }
+}
+
+/* False: the folder has no map, so it has nothing to report. */
+static bool report_read(struct sim *s, uint32_t node, struct folder_facts *f,
+                        struct rescue_report *out)
+{
+    struct store_identity id;
+    char text[256] = "";
+    int rc = store_start(&s->nodes[node], text, sizeof text);
+    struct store *store = store_of(&s->nodes[node]);
+
+    rc = rc != 0 ? rc : store->ops->identity_load(store, &id);
+    rc = rc != 0 ? rc : report_map_read(store, true, &f->map);
+    if (rc == 0) {
+        *out = (struct rescue_report){.name = "a report",
+                                      .cluster = id.cluster,
+                                      .self = {id.node, id.incarnation},
+                                      .epoch = f->map.epoch,
+                                      .nodes = f->nodes,
+                                      .replicas = f->replicas,
+                                      .logs = f->logs};
+        map_list(&id, f, out);
+        rc = logs_read(s, store, f, out);
+    }
+    if (rc != 0 && rc != KV_ENOTFOUND) {
+        sim_fail(s, "node %u gives no report: %s %s", node, kv_err_name(rc), text);
+    }
+    return rc == 0;
+}
+
+static const struct rescue_report *newest_of(const struct desk *d)
+{
+    const struct rescue_report *newest = &d->reports[0];
+
+    for (uint32_t i = 1; i < d->count; i++) {
+        newest = d->reports[i].epoch > newest->epoch ? &d->reports[i] : newest;
+    }
+    return newest;
+}
+
+static bool is_listed(const struct rescue_report *r, struct rescue_node node)
+{
+    bool listed = false;
+
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        listed = listed || (r->nodes[i].id == node.id &&
+                            r->nodes[i].incarnation == node.incarnation);
+    }
+    return listed;
+}
+
+/* As kvctl asks for it, reports of folders that the newest map lacks are left out. */
+static void reports_read(struct sim *s, struct desk *d, bool *io_left)
+{
+    uint32_t at = 0;
+
+    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
+        io_left[i] =
+            io_left[i] && report_read(s, i, &d->facts[i], &d->reports[d->count]);
+        d->count += io_left[i];
+    }
+    while (at < d->count) {
+        if (is_listed(newest_of(d), d->reports[at].self)) {
+            at++;
+        } else {
+            io_left[d->reports[at].self.id] = false;
+            d->reports[at] = d->reports[--d->count];
+            at = 0;
+        }
+    }
+}
+
+/* ---- the plan ---- */
+
+static void group_add(struct refound_plan *p, const struct rescue_group *g)
+{
+    struct refound_group *r = &p->groups[p->groups_count++];
+
+    *r = (struct refound_group){
+        .id = g->id, .node = g->node, .is_new = g->way == RESCUE_BEGIN};
+    if (!r->is_new) {
+        r->end = (struct raft_pos){g->log->end_index, g->log->end_term};
+        r->hash = g->log->hash;
+        r->term = g->term;
+        r->voters_count = g->voters.count;
+        memcpy(r->voters, g->voters.ids, g->voters.count * sizeof *r->voters);
+    }
+}
+
+static bool plan_make(struct sim *s, struct desk *d, const bool *left, bool *out_whole)
+{
+    const struct rescue_report *newest = newest_of(d);
+    struct rescue_plan decided = {.groups = d->groups};
+    struct refound_plan *p = &d->plan;
+    char why[RESCUE_WHY_BYTES];
+
+    for (uint32_t i = 0; i < newest->nodes_count; i++) {
+        if (!left[newest->nodes[i].id]) {
+            p->lost[p->lost_count++] = newest->nodes[i].id;
+        }
+    }
+    if (!rescue_decide(d->reports, d->count, p->lost, p->lost_count, &decided, why)) {
+        sim_note(s, 0, why);
+        return false;
+    }
+    p->cluster = decided.newest->cluster;
+    p->map = d->facts[decided.newest->self.id].map;
+    for (uint32_t i = 0; i < d->count; i++) {
+        p->left[p->left_count++] =
+            (struct store_peer){d->reports[i].self.id, d->reports[i].self.incarnation};
+    }
+    for (uint32_t i = 0; i < decided.groups_count; i++) {
+        const struct rescue_group *g = &d->groups[i];
+
+        out_whole[g->id] = g->is_whole;
+        s->counts.rescue_left_alone += g->way == RESCUE_LEAVE;
+        s->counts.rescue_went_on += g->way == RESCUE_GO_ON;
+        s->counts.rescue_began += g->way == RESCUE_BEGIN;
+        if (g->way != RESCUE_LEAVE) {
+            group_add(p, g);
+        }
+    }
+    return true;
+}
+
+bool rescue_carry_out(struct sim *s, bool *io_left, bool *out_whole)
+{
+    struct desk *d = kv_mem_zalloc(sizeof *d);
+    bool is_planned;
+
+    KV_ASSERT(d != NULL);
+    reports_read(s, d, io_left);
+    is_planned = d->count > 0 && plan_make(s, d, io_left, out_whole);
+    for (uint32_t i = 0; is_planned && i < d->count; i++) {
+        struct sim_node *n = &s->nodes[d->reports[i].self.id];
+        char text[REFOUND_TEXT_BYTES];
+        int rc = refound_carry_out(store_of(n), &d->plan, n->env.ops->wall_ms(&n->env),
+                                   text);
+
+        sim_note(s, n->id, text);
+        if (rc != 0) {
+            sim_fail(s, "node %u does not carry out the plan: %s %s", n->id,
+                     kv_err_name(rc), text);
+        }
+    }
+    kv_mem_free(d);
+    return is_planned && !sim_failed(s);
+}
