@@ -231,15 +231,18 @@ int node_meta_open(struct node *n)
     return node_group_open(n, NODE_META_GROUP);
 }
 
-/* Is there a whole replica in the folder, which was open when the node ended? */
-static bool is_stored(const struct node *n, group_id id)
+/* May the group still count on a replica here that the map does not list? On a whole
+ * one that was open when the node ended, and on a founder's that has nothing yet. */
+static bool may_be_needed(const struct node *n, const struct map_group *g)
 {
     struct log_state log;
     struct state_meta state;
 
-    return n->map.level >= LEVEL_NODES &&
-           n->store->ops->log_load(n->store, id, &log) == 0 && log.last.pos.index > 0 &&
-           n->store->ops->state_load(n->store, id, &state) == 0;
+    return n->map.level >= LEVEL_NODES && !members_have_followed(n, g->id) &&
+           n->store->ops->log_load(n->store, g->id, &log) == 0 &&
+           (log.last.pos.index > 0 || members_list_has(g->founders, g->founders_count,
+                                                       node_own_replica(n, g->id))) &&
+           n->store->ops->state_load(n->store, g->id, &state) == 0;
 }
 
 int node_groups_open(struct node *n, bool is_start)
@@ -256,7 +259,7 @@ int node_groups_open(struct node *n, bool is_start)
         if (g->id != NODE_META_GROUP && n->groups[g->id] == NULL &&
             !unwanted_is_going(n, g->id) &&
             (map_replica_wanted(&n->map, g, n->config.id) != 0 ||
-             (is_start && is_stored(n, g->id)))) {
+             may_be_needed(n, g))) {
             rc = node_group_open(n, g->id);
         }
         if (rc == 0 && is_start && n->groups[g->id] != NULL) {

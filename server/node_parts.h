@@ -34,9 +34,8 @@ bool node_group_is_unwanted(const struct node *n, group_id id);
 /* Before there is a map: opens `meta`, if this node began it or has a log of it.
  * 0 or an error of group_open. */
 KV_MUST_CHECK int node_meta_open(struct node *n);
-/* Opens every replica that the map names and this node does not run yet; with the first
- * map of this process also those that one named before: their groups may still need
- * them.
+/* Opens every replica that the map names and this node does not run yet, and those
+ * that an older one named: their groups may still need them.
  * 0 or an error of group_open. */
 KV_MUST_CHECK int node_groups_open(struct node *n, bool is_start);
 void node_groups_close(struct node *n);
