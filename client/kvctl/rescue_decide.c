@@ -209,18 +209,46 @@ static bool meets_all(const struct rescue_voters *all, const struct rescue_voter
     return all->count - count_left(all, left) <= all->count / 2;
 }
 
-/* Nothing is left of the group: where it begins anew. A node that shall have a replica
- * of it comes first, then the one with the fewest logs; never one with an old log. */
+static bool ends_before(const struct rescue_log *a, const struct rescue_log *b)
+{
+    return a->end_term != b->end_term ? a->end_term < b->end_term
+                                      : a->end_index < b->end_index;
+}
+
+/* A replica that was given away keeps its log, and takes none that contradicts it. The
+ * node with the furthest such log; 0: there is none. */
+static uint32_t node_that_dropped(const struct decision *d, uint32_t group)
+{
+    const struct rescue_log *furthest = NULL;
+    uint32_t node = 0;
+
+    for (uint32_t i = 0; i < d->count; i++) {
+        const struct rescue_log *log = log_of(&d->reports[i], group);
+
+        if (log != NULL && log->is_dropped &&
+            (furthest == NULL || ends_before(furthest, log))) {
+            furthest = log;
+            node = d->reports[i].self.id;
+        }
+    }
+    return node;
+}
+
+/* Nothing is left of the group: where it begins anew. Behind a log that was given away,
+ * else at a node that shall have a replica of it, else at the one with the fewest logs;
+ * never at one with an old log. */
 static uint32_t node_for_new(const struct decision *d, uint32_t group)
 {
     const struct rescue_report *best = NULL;
+    uint32_t dropped = node_that_dropped(d, group);
 
+    if (dropped != 0) {
+        return dropped;
+    }
     for (uint32_t i = 0; i < d->count; i++) {
         const struct rescue_report *r = &d->reports[i];
 
-        const struct rescue_log *log = log_of(r, group);
-
-        if (log != NULL && !log->is_dropped) {
+        if (log_of(r, group) != NULL) {
             continue;
         }
         if (replica_on(d->newest, group, r->self.id) != 0) {

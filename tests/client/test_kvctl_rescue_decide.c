@@ -264,6 +264,19 @@ static void a_learner_votes_if_it_has_most(void **state)
     assert_voters(row(w), "11 12");
 }
 
+/* A shorter one would contradict what the other node knows to be committed. */
+static void a_group_begins_behind_the_furthest_log_given_away(void **state)
+{
+    struct world *w = world(3, 3);
+
+    (void)state;
+    w->logs[0][GROUP].is_dropped = w->logs[1][GROUP].is_dropped = true;
+    w->logs[1][GROUP].end_index = 51;
+    assert_true(decide(w, 2));
+    assert_int_equal(row(w)->way, RESCUE_BEGIN);
+    assert_int_equal(row(w)->node, 2);
+}
+
 static void a_group_without_a_log_begins_anew(void **state)
 {
     struct world *w = world(5, 3);
@@ -347,6 +360,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(only_replicas_of_the_newest_map_count),
         cmocka_unit_test(a_log_counts_where_no_replica_shall_be),
         cmocka_unit_test(a_learner_votes_if_it_has_most),
+        cmocka_unit_test(a_group_begins_behind_the_furthest_log_given_away),
         cmocka_unit_test(a_group_without_a_log_begins_anew),
         cmocka_unit_test(a_damaged_log_only_follows),
         cmocka_unit_test(reports_must_fit_together),
