@@ -56,6 +56,7 @@ struct raft_progress {
     uint64_t active_ms;     /* When it last answered in this term; 0: never. */
     uint64_t moved_ms; /* When match, the probe or the snapshot's offset last moved. */
     bool probe_sent;   /* PROBE: the one message is under way. */
+    bool has_state;    /* So it said in its last answer to a heartbeat. */
     bool amnesiac;     /* Its log went back behind what it acked: never counted. */
     bool is_gone;      /* No write waits for it. */
     struct raft_echo echo;     /* Its stamps: how old its state can be. */

@@ -288,6 +288,7 @@ struct raft_peer_status {
     raft_index next;          /* Next entry to send. */
     uint64_t active_ms;       /* When it last answered; 0 never in this term. */
     bool in_snapshot;         /* A snapshot is on its way to it. */
+    bool has_state;           /* It said so: one that lost it acks all the same. */
     bool amnesiac;            /* Its log went back behind what it acked: not counted. */
     bool is_gone;             /* RAFT_EV_PEER_GONE */
     uint64_t snapshot_stored; /* in_snapshot: bytes that it has, */

@@ -197,8 +197,9 @@ static bool look_at_peers(struct node *n, group_id group, struct members_wish *w
         const struct raft_peer_status *peer = &status.peers[p];
 
         if (KV_BUG(n->config, K83) ||
-            (!peer->in_snapshot && !peer->amnesiac && peer->match >= commit &&
-             peer->active_ms != 0 && n->now_ms - peer->active_ms < MEMBERS_LIVE_MS)) {
+            (peer->has_state && !peer->in_snapshot && !peer->amnesiac &&
+             peer->match >= commit && peer->active_ms != 0 &&
+             n->now_ms - peer->active_ms < MEMBERS_LIVE_MS)) {
             members_list_add(wish->fit, &wish->fit_count, peer->id);
         }
     }

@@ -261,6 +261,21 @@ static void status_tells_about_peers(void **state)
     raft_cluster_free(c);
 }
 
+static void status_tells_which_peer_has_its_state(void **state)
+{
+    struct raft_cluster *c = cluster_of(3);
+
+    (void)state;
+    elect(c, 1);
+    raft_cluster_lose(c, 2);
+    pass_ms(c, 50);
+    raft_cluster_settle(c);
+    assert_int_equal(status_of(c, 1).peers[0].match, 1);
+    assert_false(status_of(c, 1).peers[0].has_state);
+    assert_true(status_of(c, 1).peers[1].has_state);
+    raft_cluster_free(c);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -277,6 +292,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(goes_on_when_the_messages_do_not_fit),
         cmocka_unit_test(alone_commits_what_is_durable),
         cmocka_unit_test(status_tells_about_peers),
+        cmocka_unit_test(status_tells_which_peer_has_its_state),
     };
 
     if (argc > 1) {
