@@ -35,6 +35,7 @@ struct forming {
     struct store_identity joins;
     uint8_t note[FORMING_NOTE_BYTES];
     struct disk_job note_job;
+    uint64_t removed;  /* Bits, by config.nodes: a map of the cluster lacks them. */
     uint64_t tell_ms;  /* When to say again what it waits for. */
     uint64_t store_ms; /* The disk was full: not before. */
 };
@@ -215,7 +216,9 @@ bool forming_was_met(const struct node *n, uint32_t node, uint64_t incarnation)
 {
     const struct store_peer *p = peer_in(&n->identity, node);
 
-    return p != NULL && (p->incarnation == incarnation || KV_BUG(n->config, B46));
+    /* One that was let in has its list from a map, which may name empty folders. */
+    return p != NULL && n->forming->replica == 0 &&
+           (p->incarnation == incarnation || KV_BUG(n->config, B46));
 }
 
 /* ---- in place of a lost folder ---- */
@@ -259,6 +262,17 @@ static void note_done(struct node *n, struct disk_job *job)
     }
 }
 
+/* The others have formed the cluster with this folder, and may have removed a node that
+ * it still waits for. */
+static void removed_note(struct node *n, const struct map *map)
+{
+    for (uint32_t i = 0; i < n->config.nodes_count; i++) {
+        if (map_node_find(map, n->config.nodes[i].id) == NULL) {
+            n->forming->removed |= (uint64_t)1 << i;
+        }
+    }
+}
+
 bool forming_join(struct node *n, const struct map *map)
 {
     const struct map_node *self = map_node_find(map, n->config.id);
@@ -272,6 +286,10 @@ bool forming_join(struct node *n, const struct map *map)
     if (n->phase == NODE_FORMING && n->config.join != 0 &&
         (self == NULL || self->incarnation != n->identity.incarnation)) {
         forming_replaces(n);
+    }
+    if (self != NULL && self->incarnation == n->identity.incarnation &&
+        map->cluster == f->told) {
+        removed_note(n, map);
     }
     if (n->phase != NODE_FORMING || self == NULL ||
         self->incarnation != n->identity.incarnation ||
@@ -375,7 +393,7 @@ static bool forming_complete(const struct node *n)
     for (i = 0; i < n->config.nodes_count; i++) {
         uint32_t id = n->config.nodes[i].id;
 
-        if (id != n->config.id &&
+        if (id != n->config.id && (n->forming->removed >> i & 1) == 0 &&
             (peer_in(&n->identity, id) == NULL || !peers_is_confirmed(n, id))) {
             return false;
         }

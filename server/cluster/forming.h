@@ -66,7 +66,7 @@ uint64_t forming_epoch(const struct node *n);
 /* A node said hello. */
 enum forming_verdict forming_met(struct node *n, uint32_t node, uint64_t incarnation);
 
-/* Is this incarnation stored here since the cluster was formed? */
+/* Is this incarnation stored here since this node formed the cluster? */
 bool forming_was_met(const struct node *n, uint32_t node, uint64_t incarnation);
 
 /* Turn end: stores what is to be stored. */
