@@ -47,6 +47,7 @@ static bool is_formed(struct sim *s)
 static void leave_out(struct sim *s, struct peace *p, uint32_t id)
 {
     p->core[id] = false;
+    p->is_out[id] = true;
     if (faults_coin(s)) {
         s->counts.left_dead++;
         world_crash_node(s, id);
@@ -227,14 +228,15 @@ bool peace_lives(const struct sim *s, const struct peace *p, uint32_t group)
     }
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
         const struct node *n = s->nodes[i].node;
-        const struct group *g = wanted_group(n, group);
+        const struct group *g = n == NULL ? NULL : node_group(n, group);
         const struct raft_config *c;
         raft_index index;
 
-        if (!p->core[i] || g == NULL) {
+        if (p->is_out[i] || g == NULL) {
             continue;
         }
-        any = true;
+        /* One that is to leave may have the newest configuration. */
+        any = any || (p->core[i] && wanted_group(n, group) != NULL);
         c = raft_config_get(group_raft(g), &index);
         /* The leader may not have heard of the newest one yet. */
         if (index >= committed && !has_quorums(s, p, group, c)) {
@@ -298,7 +300,9 @@ static bool replicas_agree(const struct sim *s, struct peace *p, uint32_t group)
             continue;
         }
         leader = group_leader_node(g);
-        if (leader == 0 || !p->core[leader] || group_requests_count(g) > 0) {
+        /* One that is to leave leads on until others have taken its place. */
+        if (!world_is_up(s, leader) || p->is_out[leader] ||
+            group_requests_count(g) > 0) {
             snprintf(p->why, sizeof p->why,
                      "group %u on node %u: leader %u, %u requests wait", group, i,
                      leader, group_requests_count(g));
@@ -319,12 +323,13 @@ static bool replicas_agree(const struct sim *s, struct peace *p, uint32_t group)
     return true;
 }
 
-/* A new disk may be let in by what was under way when the faults ended. */
+/* What was under way when the faults ended may let a new disk in, or remove a node. */
 static void core_look(const struct sim *s, struct peace *p)
 {
-    for (uint32_t i = 1; !p->partial && i <= s->swarm.nodes; i++) {
-        p->core[i] =
-            (!s->nodes[i].is_lost || disks_is_admitted(s, i)) && disks_is_member(s, i);
+    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
+        p->core[i] = !p->is_out[i] &&
+                     (!s->nodes[i].is_lost || disks_is_admitted(s, i)) &&
+                     disks_is_member(s, i);
     }
 }
 

@@ -183,6 +183,24 @@ static void group_add(struct refound_plan *p, const struct rescue_group *g)
     }
 }
 
+/* Has a node that is left the log of a replica that it gave away, further than the one
+ * that goes on? It cannot hold the group again (README.md, what is missing). */
+static bool is_contradicted(const struct desk *d, const struct rescue_group *g)
+{
+    for (uint32_t i = 0; g->way == RESCUE_GO_ON && i < d->count; i++) {
+        for (uint32_t k = 0; k < d->reports[i].logs_count; k++) {
+            const struct rescue_log *log = &d->reports[i].logs[k];
+
+            if (log->group == g->id && log->is_dropped &&
+                (log->end_term > g->log->end_term ||
+                 log->end_index > g->log->end_index)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 static bool plan_make(struct sim *s, struct desk *d, const bool *left, bool *out_whole)
 {
     const struct rescue_report *newest = newest_of(d);
@@ -208,6 +226,9 @@ static bool plan_make(struct sim *s, struct desk *d, const bool *left, bool *out
     for (uint32_t i = 0; i < decided.groups_count; i++) {
         const struct rescue_group *g = &d->groups[i];
 
+        if (is_contradicted(d, g)) {
+            return false;
+        }
         out_whole[g->id] = g->is_whole;
         s->counts.rescue_left_alone += g->way == RESCUE_LEAVE;
         s->counts.rescue_went_on += g->way == RESCUE_GO_ON;
