@@ -28,8 +28,6 @@ static const struct exception {
     {"method", "cluster.set_w", "the operator proposes configurations himself"},
     {"method", "cluster.replace_with", "addresses stay; server/test_many.c"},
     {"event", "peer_gone", "nobody vouches for a disk; server/test_moves.c"},
-    {"method", "cluster.set_heal", "server/test_heal.c"},
-    {"method", "cluster.cancel", "server/test_moves.c"},
     {"count", "refused_directory", "an empty folder waits until it is let in"},
 };
 

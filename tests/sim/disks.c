@@ -7,7 +7,8 @@
 #include "tests/lib/mem_store.h"
 
 enum {
-    ASK_MS = 3000, /* What the operator's requests get. */
+    HEAL_MS = 1500, /* The longest that the cluster is told to wait for a node. */
+    ASK_MS = 3000,  /* What the operator's requests get. */
 };
 
 /* ---- numbers ---- */
@@ -198,7 +199,7 @@ bool disks_is_member(const struct sim *s, uint32_t node)
     if (map == NULL || map->level < LEVEL_NODES) {
         return !s->nodes[node].is_gone;
     }
-    return m != NULL && m->state == MAP_HERE &&
+    return m != NULL && (m->state == MAP_HERE || m->state == MAP_AWAY) &&
            (n == NULL || n->identity.incarnation == m->incarnation);
 }
 
@@ -249,6 +250,12 @@ void disks_member(struct sim *s, uint32_t node)
             return;
         }
     }
+    if (faults_draw_between(s, 1, 5) == 1) {
+        rpc_request_init(&q, RPC_CLUSTER_CANCEL, 0);
+        q.group = faults_draw_between(s, 1, s->swarm.groups);
+        (void)ask_for(s, &q);
+        return;
+    }
     if (faults_coin(s)) {
         disks_ask(s, RPC_CLUSTER_REMOVE, node);
         return;
@@ -256,6 +263,28 @@ void disks_member(struct sim *s, uint32_t node)
     rpc_request_init(&q, RPC_CLUSTER_SET_REPLICAS, 0);
     q.count = 1 + 2 * faults_draw_between(s, 0, (s->swarm.nodes - 1) / 2);
     (void)ask_for(s, &q);
+}
+
+void disks_heal(struct sim *s, uint32_t node)
+{
+    const struct map *map = disks_newest_map(s);
+    struct rpc_request q;
+
+    if (map == NULL || map->heal_ms == 0 || faults_draw_between(s, 1, 4) == 1) {
+        rpc_request_init(&q, RPC_CLUSTER_SET_HEAL, 0);
+        q.count = faults_draw_between(s, 1, 4) == 1
+                      ? 0
+                      : faults_draw_between(s, KV_HEAL_MS_MIN, HEAL_MS);
+        (void)ask_for(s, &q);
+    } else if (world_is_up(s, node)) { /* It may be back in the middle of it. */
+        uint64_t until_us = faults_until_us(s, HEAL_MS) + (uint64_t)map->heal_ms * 1000;
+
+        world_crash_node(s, node);
+        heap_push(s, (struct sim_event){.at_us = until_us,
+                                        .kind = EV_RESTART,
+                                        .node = node,
+                                        .life = s->nodes[node].life});
+    }
 }
 
 /* Does the disk of a replica hold everything up to `index`? */
@@ -310,10 +339,26 @@ void disks_closed(struct sim *s, uint32_t node, uint32_t group)
     }
 }
 
+static void away_count(struct sim *s, const struct map *map)
+{
+    s->epoch_seen = map->epoch;
+    for (uint32_t i = 0; i < map->nodes_count; i++) {
+        const struct map_node *m = &map->nodes[i];
+        struct sim_node *n = &s->nodes[m->id];
+
+        s->counts.heal_away += !n->is_away && m->state == MAP_AWAY;
+        s->counts.heal_back += n->is_away && m->state == MAP_HERE;
+        n->is_away = m->state == MAP_AWAY;
+    }
+}
+
 void disks_look(struct sim *s, uint32_t node)
 {
     const struct node *n = s->nodes[node].node;
 
+    if (n->map_known && n->map.epoch > s->epoch_seen) {
+        away_count(s, &n->map);
+    }
     if (n->map_known && n->map.level > n->config.level_max) {
         judge_fail(&s->judge, JUDGE_LEVEL, "node %u of level %u has a map of level %u",
                    node, n->config.level_max, n->map.level);

@@ -25,13 +25,16 @@ void disks_ask(struct sim *s, enum rpc_method method, uint32_t about);
  * raises the cluster's level. */
 void disks_replace(struct sim *s, uint32_t node);
 void disks_upgrade(struct sim *s, uint32_t node);
-/* Removes a node, adds one again, or changes how many replicas groups have. */
+/* Removes a node, adds one again, changes how many replicas groups have, or calls a
+ * move off. */
 void disks_member(struct sim *s, uint32_t node);
+/* Sets the time after which silent nodes are healed, or keeps one down for longer. */
+void disks_heal(struct sim *s, uint32_t node);
 
 /* Of the nodes that run; NULL: none has one. */
 const struct map *disks_newest_map(const struct sim *s);
-/* Does the newest map want it? One that was removed ends, or never hears of it; one
- * that was added may not have come. */
+/* Does the newest map want it, now or when it is back? One that was removed ends, or
+ * never hears of it; one that was added may not have come. */
 bool disks_is_member(const struct sim *s, uint32_t node);
 /* The node ended, as the cluster does without it. False: it does not. */
 bool disks_left(struct sim *s, uint32_t node);

@@ -44,7 +44,8 @@ struct sim_swarm;
     X(copy_every_ms, faults_copy)               \
     X(replace_every_ms, disks_replace)          \
     X(upgrade_every_ms, disks_upgrade)          \
-    X(member_every_ms, disks_member)
+    X(member_every_ms, disks_member)            \
+    X(heal_every_ms, disks_heal)
 
 /* Each kind of fault has its own chance: without one of them the others come at the
  * same times and places. */

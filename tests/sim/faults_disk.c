@@ -35,14 +35,17 @@ static bool replica_is_whole(const struct sim *s, uint32_t node, group_id group)
     return group_halted(g) == 0 && !status.impaired;
 }
 
-/* The configuration of a group as some running node knows it. */
+/* The configuration of a group's newest leader, where a running node knows the group. A
+ * replica may go by an old one, or by none yet. */
 static const struct raft_config *config_of(const struct sim *s, group_id group)
 {
-    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
+    const struct raft_config *c = &s->judge.groups[group].config;
+
+    for (uint32_t i = 1; i <= s->swarm.nodes && c->voters_count > 0; i++) {
         const struct node *n = s->nodes[i].node;
 
         if (n != NULL && node_group(n, group) != NULL) {
-            return group_config(node_group(n, group));
+            return c;
         }
     }
     return NULL;

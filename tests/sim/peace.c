@@ -1,4 +1,5 @@
 /* tests/sim/peace.c - a core of nodes, what it must be able to do, whether it did. */
+#include "server/cluster/heal.h"
 #include "server/cluster/members.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/peace.h"
@@ -141,6 +142,10 @@ void peace_begin(struct sim *s, struct peace *p)
         p->core[i] = !s->nodes[i].is_lost && disks_is_member(s, i);
     }
     partial = may_be_partial(s) && faults_coin(s);
+    if (may_be_partial(s) && disks_newest_map(s)->heal_ms != 0 && !partial) {
+        partial = true;
+        spare = 1; /* Only a node that is missed alone is healed. */
+    }
     for (uint32_t i = 0; partial && i < 1 + prng_below(&s->prng, spare); i++) {
         uint32_t id = choose_left_out(s);
 
@@ -333,13 +338,51 @@ static void core_look(const struct sim *s, struct peace *p)
     }
 }
 
-/* Who votes follows the map, as long as no disk is missing. */
+static bool is_away(const struct sim *s, uint32_t node)
+{
+    const struct map *map = disks_newest_map(s);
+    const struct map_node *m = map == NULL ? NULL : map_node_find(map, node);
+
+    return m != NULL && m->state == MAP_AWAY;
+}
+
+/* Is it the only node that is missed, and can all groups do without it? */
+static bool must_be_healed(const struct sim *s, const struct peace *p, uint32_t node)
+{
+    const struct map *map = disks_newest_map(s);
+    bool must = p->is_out[node] && map->heal_ms != 0 && heal_is_possible(map, node);
+
+    for (uint32_t i = 0; i < map->nodes_count; i++) {
+        must = must && (map->nodes[i].id == node || p->core[map->nodes[i].id]);
+    }
+    for (uint32_t group = 1; group <= s->swarm.groups; group++) {
+        must = must && peace_lives(s, p, group);
+    }
+    return must;
+}
+
+/* A node that stays silent is away, and one that is heard is back. */
+static bool nodes_are_healed(const struct sim *s, struct peace *p)
+{
+    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
+        if (p->core[i] ? is_away(s, i) : must_be_healed(s, p, i)) {
+            snprintf(p->why, sizeof p->why, "node %u is not %s", i,
+                     p->core[i] ? "back" : "healed");
+            p->has_awaited_heal = p->has_awaited_heal || !p->core[i];
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Who votes follows the map, as long as no disk is missing that it wants. */
 static bool members_are_right(const struct sim *s, struct peace *p, uint32_t group)
 {
     uint32_t leader = operator_leader(s, group);
 
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
-        if (!p->core[i] && (s->nodes[i].is_lost || disks_is_member(s, i))) {
+        if (!p->core[i] && !is_away(s, i) &&
+            (s->nodes[i].is_lost || disks_is_member(s, i))) {
             return true;
         }
     }
@@ -360,7 +403,7 @@ bool peace_reached(struct sim *s, struct peace *p)
         snprintf(p->why, sizeof p->why, "a client waits for an answer");
         return false;
     }
-    if (!nodes_run(s, p)) {
+    if (!nodes_run(s, p) || (peace_lives(s, p, 0) && !nodes_are_healed(s, p))) {
         return false;
     }
     for (uint32_t group = 0; group <= s->swarm.groups; group++) {

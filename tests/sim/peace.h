@@ -24,6 +24,7 @@ struct peace {
     bool is_out[SIM_NODES_MAX + 1]; /* Dead or cut off for ever. */
     bool probed[SIM_GROUPS_MAX];    /* A new write of this group was answered. */
     bool partial;                   /* Some nodes are not in the core. */
+    bool has_awaited_heal;          /* Of one of those. */
     uint64_t calm_us; /* Since then only what happens by itself is missing; 0. */
     char why[256];    /* What is still missing. */
 };

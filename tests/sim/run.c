@@ -232,6 +232,7 @@ static void run_to_peace(struct sim *s)
         }
         s->now_us = KV_MAX(s->now_us, begin_us + ms * 1000);
         if (!sim_failed(s) && peace_reached(s, &p)) {
+            s->counts.heal_at_peace += p.has_awaited_heal;
             kinds_check(s, &p);
             run_to_quiet(s);
             return;

@@ -141,6 +141,9 @@ struct sim_swarm {
     X(changes_done)      \
     X(changes_refused)   \
     X(versions_changed)  \
+    X(heal_away)         \
+    X(heal_back)         \
+    X(heal_at_peace)     \
     X(rescues)           \
     X(rescues_refused)   \
     X(rescue_left_alone) \
@@ -203,6 +206,7 @@ struct sim_node {
     bool is_lost;     /* Its directory or a vote of it: it must not take part again. */
     uint32_t replica; /* Number of its replicas; 0: an empty disk (disks.h). */
     uint32_t level_max; /* What its version of kvd speaks. */
+    bool is_away;       /* So says the newest map that was seen: it is healed. */
     bool is_gone;       /* It was removed, and ended. */
     uint32_t join;      /* The secret that it was added with again; 0: a founder. */
     bool is_old;        /* An older copy of it lies there: it may have forgotten. */
@@ -357,6 +361,7 @@ struct sim {
     bool number_given[JUDGE_NODES_MAX + 1]; /* Replicas that there were (disks.h). */
     /* What was committed when a replica began to learn. */
     raft_index learns_at[SIM_GROUPS_MAX][JUDGE_NODES_MAX + 1];
+    uint64_t epoch_seen;   /* Of the newest map that was seen. */
     bool is_upgrading;     /* The operator asked for a higher level. */
     struct rescue *rescue; /* NULL: that act is not on (rescue.h). */
     bool is_rescued;       /* The judge is told no more of logs and replicas. */

@@ -176,6 +176,8 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
     if (w->lmdb || w->f.config_every_ms != 0 || !peace_disks_are_whole(s)) {
         w->f.member_every_ms = 0;
     }
+    /* It takes a node to spare. */
+    w->f.heal_every_ms = w->nodes > 3 && draw(s, 1, 3) != 1 ? draw(s, 1000, 8000) : 0;
     /* What is left must be whole: nobody could mend it. */
     w->f.rescue_ms = coin(s) ? draw(s, 1, 4000) : 0;
     if (w->nodes == 1 || w->f.ruin_every_ms != 0 || !peace_disks_are_whole(s)) {
