@@ -5,6 +5,7 @@
 #include "server/cluster/balance.h"
 #include "server/cluster/news.h"
 #include "server/node_parts.h"
+#include "server/cluster/forming.h"
 #include "server/cluster/peers_parts.h"
 
 /* ---- links ---- */
@@ -386,8 +387,10 @@ void links_look(struct node *n)
     for (i = 0; i < ps->count; i++) {
         struct peer *p = &ps->peers[i];
 
-        /* While forming, an answer may have been lost: ask again. */
-        if (p->up_since_ms != 0 && !p->is_confirmed) {
+        /* While forming, an answer may have been lost: ask again. So may the map,
+         * without which a disk that was let in knows no leader's number. */
+        if (p->up_since_ms != 0 &&
+            (!p->is_confirmed || (!n->map_known && forming_replica(n) != 0))) {
             hello_send(n, p->link, p->node, PEERS_FLAG_ASK);
         }
     }
