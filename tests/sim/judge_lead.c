@@ -53,7 +53,7 @@ static uint64_t patience_ms(const struct raft_status *st)
 {
     for (uint32_t i = 0; i < st->peers_count; i++) {
         if (st->peers[i].amnesiac) {
-            return LEAD_ALONE_MS / 2;
+            return LEAD_ALONE_MS;
         }
     }
     return 0;
