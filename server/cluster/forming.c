@@ -35,6 +35,7 @@ struct forming {
     struct store_identity joins;
     uint8_t note[FORMING_NOTE_BYTES];
     struct disk_job note_job;
+    uint64_t removed;  /* Bits, by config.nodes: a map of the cluster lacks them. */
     uint64_t tell_ms;  /* When to say again what it waits for. */
     uint64_t store_ms; /* The disk was full: not before. */
 };
@@ -194,6 +195,9 @@ enum forming_verdict forming_met(struct node *n, uint32_t node, uint64_t incarna
                    : FORMING_REPLACED;
     }
     p = peer_in(&f->wanted, node);
+    if (p != NULL && p->incarnation != incarnation && f->joining) {
+        return FORMING_STRANGER; /* Not formed yet: another empty folder would halt. */
+    }
     if (p != NULL) {
         return p->incarnation == incarnation ? FORMING_STORING : FORMING_REPLACED;
     }
@@ -212,7 +216,9 @@ bool forming_was_met(const struct node *n, uint32_t node, uint64_t incarnation)
 {
     const struct store_peer *p = peer_in(&n->identity, node);
 
-    return p != NULL && (p->incarnation == incarnation || KV_BUG(n->config, B46));
+    /* One that was let in has its list from a map, which may name empty folders. */
+    return p != NULL && n->forming->replica == 0 &&
+           (p->incarnation == incarnation || KV_BUG(n->config, B46));
 }
 
 /* ---- in place of a lost folder ---- */
@@ -256,6 +262,17 @@ static void note_done(struct node *n, struct disk_job *job)
     }
 }
 
+/* The others have formed the cluster with this folder, and may have removed a node that
+ * it still waits for. */
+static void removed_note(struct node *n, const struct map *map)
+{
+    for (uint32_t i = 0; i < n->config.nodes_count; i++) {
+        if (map_node_find(map, n->config.nodes[i].id) == NULL) {
+            n->forming->removed |= (uint64_t)1 << i;
+        }
+    }
+}
+
 bool forming_join(struct node *n, const struct map *map)
 {
     const struct map_node *self = map_node_find(map, n->config.id);
@@ -270,8 +287,13 @@ bool forming_join(struct node *n, const struct map *map)
         (self == NULL || self->incarnation != n->identity.incarnation)) {
         forming_replaces(n);
     }
+    if (self != NULL && self->incarnation == n->identity.incarnation &&
+        map->cluster == f->told) {
+        removed_note(n, map);
+    }
     if (n->phase != NODE_FORMING || self == NULL ||
-        self->incarnation != n->identity.incarnation || self->meta == self->id) {
+        self->incarnation != n->identity.incarnation ||
+        (self->meta == self->id && !KV_BUG(n->config, K82))) {
         return false; /* As a founder it would have forgotten what it promised. */
     }
     if (f->joining || f->wanted.cluster != 0) {
@@ -371,7 +393,7 @@ static bool forming_complete(const struct node *n)
     for (i = 0; i < n->config.nodes_count; i++) {
         uint32_t id = n->config.nodes[i].id;
 
-        if (id != n->config.id &&
+        if (id != n->config.id && (n->forming->removed >> i & 1) == 0 &&
             (peer_in(&n->identity, id) == NULL || !peers_is_confirmed(n, id))) {
             return false;
         }
@@ -390,7 +412,8 @@ void forming_flush(struct node *n)
         f->wanted.node = n->config.id;
         f->wanted_dirty = true;
     }
-    if (f->wanted.cluster == 0 && !f->joining && forming_complete(n)) {
+    if (f->wanted.cluster == 0 && !f->joining &&
+        (forming_complete(n) || (KV_BUG(n->config, K94) && f->replaces))) {
         /* A kvd that knows the founding id only keeps all others at it. */
         f->wanted.cluster = f->told != 0            ? f->told
                             : peers_have_own_ids(n) ? cluster_own(n, &f->wanted)

@@ -7,7 +7,8 @@
 #include "tests/lib/mem_store.h"
 
 enum {
-    ASK_MS = 3000, /* What the operator's requests get. */
+    HEAL_MS = 1500, /* The longest that the cluster is told to wait for a node. */
+    ASK_MS = 3000,  /* What the operator's requests get. */
 };
 
 /* ---- numbers ---- */
@@ -93,7 +94,7 @@ static bool ask_for(struct sim *s, const struct rpc_request *q)
     return true;
 }
 
-static void ask(struct sim *s, enum rpc_method method, uint32_t about)
+void disks_ask(struct sim *s, enum rpc_method method, uint32_t about)
 {
     struct rpc_request q;
 
@@ -134,7 +135,7 @@ void disks_replace(struct sim *s, uint32_t node)
         if (!world_is_up(s, i)) {
             world_start_node(s, i);
         }
-        ask(s, RPC_CLUSTER_REPLACE, i);
+        disks_ask(s, RPC_CLUSTER_REPLACE, i);
         return;
     }
 }
@@ -160,7 +161,7 @@ void disks_upgrade(struct sim *s, uint32_t node)
     if (s->is_upgrading || faults_draw_between(s, 1, 4) == 1) {
         s->is_upgrading = true; /* There is no way back. */
         n->level_max = LEVEL_NEWEST;
-        ask(s, RPC_CLUSTER_UPGRADE, 0);
+        disks_ask(s, RPC_CLUSTER_UPGRADE, 0);
     } else {
         n->level_max =
             faults_coin(s) && !is_above_first(s) ? LEVEL_FIRST : LEVEL_NEWEST;
@@ -174,7 +175,7 @@ void disks_upgrade(struct sim *s, uint32_t node)
 
 /* ---- who belongs to it ---- */
 
-static const struct map *newest_map(const struct sim *s)
+const struct map *disks_newest_map(const struct sim *s)
 {
     const struct map *newest = NULL;
 
@@ -191,20 +192,20 @@ static const struct map *newest_map(const struct sim *s)
 
 bool disks_is_member(const struct sim *s, uint32_t node)
 {
-    const struct map *map = newest_map(s);
+    const struct map *map = disks_newest_map(s);
     const struct map_node *m = map == NULL ? NULL : map_node_find(map, node);
     const struct node *n = s->nodes[node].node;
 
     if (map == NULL || map->level < LEVEL_NODES) {
         return !s->nodes[node].is_gone;
     }
-    return m != NULL && m->state == MAP_HERE &&
+    return m != NULL && (m->state == MAP_HERE || m->state == MAP_AWAY) &&
            (n == NULL || n->identity.incarnation == m->incarnation);
 }
 
 bool disks_left(struct sim *s, uint32_t node)
 {
-    const struct map *map = newest_map(s);
+    const struct map *map = disks_newest_map(s);
 
     if (map == NULL || map_node_find(map, node) != NULL) {
         return false;
@@ -249,13 +250,41 @@ void disks_member(struct sim *s, uint32_t node)
             return;
         }
     }
+    if (faults_draw_between(s, 1, 5) == 1) {
+        rpc_request_init(&q, RPC_CLUSTER_CANCEL, 0);
+        q.group = faults_draw_between(s, 1, s->swarm.groups);
+        (void)ask_for(s, &q);
+        return;
+    }
     if (faults_coin(s)) {
-        ask(s, RPC_CLUSTER_REMOVE, node);
+        disks_ask(s, RPC_CLUSTER_REMOVE, node);
         return;
     }
     rpc_request_init(&q, RPC_CLUSTER_SET_REPLICAS, 0);
     q.count = 1 + 2 * faults_draw_between(s, 0, (s->swarm.nodes - 1) / 2);
     (void)ask_for(s, &q);
+}
+
+void disks_heal(struct sim *s, uint32_t node)
+{
+    const struct map *map = disks_newest_map(s);
+    struct rpc_request q;
+
+    if (map == NULL || map->heal_ms == 0 || faults_draw_between(s, 1, 4) == 1) {
+        rpc_request_init(&q, RPC_CLUSTER_SET_HEAL, 0);
+        q.count = faults_draw_between(s, 1, 4) == 1
+                      ? 0
+                      : faults_draw_between(s, KV_HEAL_MS_MIN, HEAL_MS);
+        (void)ask_for(s, &q);
+    } else if (world_is_up(s, node)) { /* It may be back in the middle of it. */
+        uint64_t until_us = faults_until_us(s, HEAL_MS) + (uint64_t)map->heal_ms * 1000;
+
+        world_crash_node(s, node);
+        heap_push(s, (struct sim_event){.at_us = until_us,
+                                        .kind = EV_RESTART,
+                                        .node = node,
+                                        .life = s->nodes[node].life});
+    }
 }
 
 /* Does the disk of a replica hold everything up to `index`? */
@@ -301,12 +330,51 @@ void disks_config(struct sim *s, const struct judge_view *v,
     }
 }
 
+void disks_closed(struct sim *s, uint32_t node, uint32_t group)
+{
+    if (judge_votes(&s->judge, group, s->nodes[node].replica)) {
+        judge_fail(&s->judge, JUDGE_REMOVED,
+                   "group %u: node %u forgets replica %u, which votes", group, node,
+                   s->nodes[node].replica);
+    }
+}
+
+static void away_count(struct sim *s, const struct map *map)
+{
+    s->epoch_seen = map->epoch;
+    for (uint32_t i = 0; i < map->nodes_count; i++) {
+        const struct map_node *m = &map->nodes[i];
+        struct sim_node *n = &s->nodes[m->id];
+
+        s->counts.heal_away += !n->is_away && m->state == MAP_AWAY;
+        s->counts.heal_back += n->is_away && m->state == MAP_HERE;
+        n->is_away = m->state == MAP_AWAY;
+    }
+}
+
 void disks_look(struct sim *s, uint32_t node)
 {
     const struct node *n = s->nodes[node].node;
 
+    if (n->map_known && n->map.epoch > s->epoch_seen) {
+        away_count(s, &n->map);
+    }
     if (n->map_known && n->map.level > n->config.level_max) {
         judge_fail(&s->judge, JUDGE_LEVEL, "node %u of level %u has a map of level %u",
                    node, n->config.level_max, n->map.level);
+    }
+}
+
+void disks_frame(struct sim *s, uint32_t node, uint32_t kind)
+{
+    const struct node *n = s->nodes[node].node;
+    uint32_t needed = kind <= PEER_QUORUM_ANSWER ? LEVEL_FIRST
+                      : kind <= PEER_HASHES      ? LEVEL_MEMBERS
+                                                 : LEVEL_NODES;
+
+    if (n != NULL && needed > (n->map_known ? n->map.level : LEVEL_FIRST)) {
+        judge_fail(&s->judge, JUDGE_LEVEL,
+                   "node %u sends a frame of kind %u before the cluster has level %u",
+                   node, kind, needed);
     }
 }

@@ -19,15 +19,22 @@ void disks_wiped(struct sim *s, uint32_t node);
 /* Does the cluster's map let the node's new disk in? */
 bool disks_is_admitted(const struct sim *s, uint32_t node);
 
+/* Asks the leader of `meta` for a change about a node, if there is a leader. */
+void disks_ask(struct sim *s, enum rpc_method method, uint32_t about);
 /* The operator: lets an empty disk in; restarts a node with another version of kvd, or
  * raises the cluster's level. */
 void disks_replace(struct sim *s, uint32_t node);
 void disks_upgrade(struct sim *s, uint32_t node);
-/* Removes a node, adds one again, or changes how many replicas groups have. */
+/* Removes a node, adds one again, changes how many replicas groups have, or calls a
+ * move off. */
 void disks_member(struct sim *s, uint32_t node);
+/* Sets the time after which silent nodes are healed, or keeps one down for longer. */
+void disks_heal(struct sim *s, uint32_t node);
 
-/* Does the newest map want it? One that was removed ends, or never hears of it; one
- * that was added may not have come. */
+/* Of the nodes that run; NULL: none has one. */
+const struct map *disks_newest_map(const struct sim *s);
+/* Does the newest map want it, now or when it is back? One that was removed ends, or
+ * never hears of it; one that was added may not have come. */
 bool disks_is_member(const struct sim *s, uint32_t node);
 /* The node ended, as the cluster does without it. False: it does not. */
 bool disks_left(struct sim *s, uint32_t node);
@@ -37,7 +44,12 @@ bool disks_left(struct sim *s, uint32_t node);
 void disks_config(struct sim *s, const struct judge_view *v,
                   const struct raft_config *before);
 
-/* 27. Nothing is written that a node's version cannot read. */
+/* 24. The node gives its replica of a group away: never one that votes. */
+void disks_closed(struct sim *s, uint32_t node, uint32_t group);
+
+/* 27. Nothing is written that a node's version cannot read, and no frame is sent that
+ * the cluster's level does not have. */
 void disks_look(struct sim *s, uint32_t node);
+void disks_frame(struct sim *s, uint32_t node, uint32_t kind);
 
 #endif

@@ -45,6 +45,7 @@ enum {
     X(19, JUDGE_WATCHES, "a watch tells each change once")                    \
     X(20, JUDGE_LOCK, "a lock is held as long as was promised, and fences")   \
     X(21, JUDGE_TIME, "a key ends in its time")                               \
+    X(23, JUDGE_NUMBERS, "revisions and tokens never come twice")             \
     X(24, JUDGE_REMOVED, "a replica's number belongs to one disk")            \
     X(25, JUDGE_MEMBERS, "no change of members takes a majority away")        \
     X(27, JUDGE_LEVEL, "nothing is written above the level")
@@ -202,5 +203,7 @@ static inline raft_term judge_leader_term(const struct judge *j, uint32_t group)
 uint64_t judge_committed(const struct judge *j, uint32_t group, raft_index index);
 /* Was this replica a member by a configuration that was committed? */
 bool judge_was_member(const struct judge *j, uint32_t group, raft_id id);
+/* Does it vote by the newest configuration that is committed? */
+bool judge_votes(const struct judge *j, uint32_t group, raft_id id);
 
 #endif

@@ -13,6 +13,7 @@
 #include "tests/sim/levels.h"
 #include "tests/sim/options.h"
 #include "tests/sim/peace.h"
+#include "tests/sim/rescue.h"
 #include "tests/sim/truth.h"
 
 enum {
@@ -155,6 +156,15 @@ static bool step(struct sim *s, uint64_t until_us)
     return true;
 }
 
+void sim_run_for(struct sim *s, uint32_t ms)
+{
+    uint64_t until_us = s->now_us + (uint64_t)ms * 1000;
+
+    while (step(s, until_us)) {
+    }
+    s->now_us = sim_failed(s) ? s->now_us : until_us;
+}
+
 /* The faults end at the worst moment of the next seconds, in half of the seeds. */
 static void run_to_a_worse_moment(struct sim *s)
 {
@@ -222,6 +232,7 @@ static void run_to_peace(struct sim *s)
         }
         s->now_us = KV_MAX(s->now_us, begin_us + ms * 1000);
         if (!sim_failed(s) && peace_reached(s, &p)) {
+            s->counts.heal_at_peace += p.has_awaited_heal;
             kinds_check(s, &p);
             run_to_quiet(s);
             return;
@@ -350,6 +361,7 @@ bool sim_run(struct sim *s, uint64_t seed, const struct sim_options *o,
              struct sim_result *out)
 {
     size_t held = memory_held();
+    uint64_t peace_us;
 
     s->seed = seed;
     s->trace.print = o->trace;
@@ -374,12 +386,16 @@ bool sim_run(struct sim *s, uint64_t seed, const struct sim_options *o,
     if (!sim_failed(s)) {
         check_history(s);
     }
+    peace_us = s->now_us - KV_MIN(s->now_us, s->end_us);
+    if (!sim_failed(s) && s->swarm.f.rescue_ms != 0) {
+        rescue_run(s);
+    }
     s->counts.leaders = s->judge.leaders;
     s->counts.commits = s->judge.commits;
     *out = (struct sim_result){.violated = s->judge.violated,
                                .sim_us = s->now_us,
                                .failed_us = s->now_us,
-                               .peace_us = s->now_us - KV_MIN(s->now_us, s->end_us),
+                               .peace_us = peace_us,
                                .digest = s->trace.digest,
                                .faults = s->faults,
                                .swarm = s->swarm,

@@ -141,6 +141,15 @@ struct sim_swarm {
     X(changes_done)      \
     X(changes_refused)   \
     X(versions_changed)  \
+    X(heal_away)         \
+    X(heal_back)         \
+    X(heal_at_peace)     \
+    X(rescues)           \
+    X(rescues_refused)   \
+    X(rescue_left_alone) \
+    X(rescue_went_on)    \
+    X(rescue_began)      \
+    X(rescue_replaced)   \
     X(left_cut_off)      \
     X(probes)            \
     X(reconnects)        \
@@ -166,6 +175,7 @@ struct sim_options;
 struct peace;
 struct mem_store;
 struct holders;
+struct rescue;
 struct chains;
 struct store_lmdb;
 
@@ -196,6 +206,7 @@ struct sim_node {
     bool is_lost;     /* Its directory or a vote of it: it must not take part again. */
     uint32_t replica; /* Number of its replicas; 0: an empty disk (disks.h). */
     uint32_t level_max; /* What its version of kvd speaks. */
+    bool is_away;       /* So says the newest map that was seen: it is healed. */
     bool is_gone;       /* It was removed, and ended. */
     uint32_t join;      /* The secret that it was added with again; 0: a founder. */
     bool is_old;        /* An older copy of it lies there: it may have forgotten. */
@@ -350,7 +361,10 @@ struct sim {
     bool number_given[JUDGE_NODES_MAX + 1]; /* Replicas that there were (disks.h). */
     /* What was committed when a replica began to learn. */
     raft_index learns_at[SIM_GROUPS_MAX][JUDGE_NODES_MAX + 1];
-    bool is_upgrading; /* The operator asked for a higher level. */
+    uint64_t epoch_seen;   /* Of the newest map that was seen. */
+    bool is_upgrading;     /* The operator asked for a higher level. */
+    struct rescue *rescue; /* NULL: that act is not on (rescue.h). */
+    bool is_rescued;       /* The judge is told no more of logs and replicas. */
     uint64_t clogged_until_us[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1];
     uint32_t under_way[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1]; /* Deliveries. */
     struct sim_link *links;
@@ -416,6 +430,8 @@ uint64_t net_delay_us(struct sim *s);
 
 /* ---- client.c ---- */
 void client_init_all(struct sim *s);
+/* They had stopped asking, and begin again. */
+void client_wake_all(struct sim *s);
 void client_event(struct sim *s, struct sim_event *ev);
 void client_from_node(struct sim *s, uint32_t node, uint64_t conn,
                       struct kv_bytes bytes);
@@ -442,7 +458,7 @@ void watch_crash(struct sim *s, uint32_t id);
 void watch_closed(struct sim *s, uint32_t id, uint32_t group);
 /* A turn of the node ended. */
 void watch_turn(struct sim *s, uint32_t id);
-void watch_frames(struct sim *s, struct kv_bytes frames);
+void watch_frames(struct sim *s, uint32_t id, struct kv_bytes frames);
 
 /* ---- check.c ---- */
 void check_history(struct sim *s);
@@ -454,6 +470,8 @@ void report_failure(const struct sim *s, const struct sim_options *o);
 /* Notes a failure of invariant 18: a node does not work. Others: judge_fail(). */
 void sim_fail(struct sim *s, const char *format, ...) KV_PRINTF(2, 3);
 void sim_note(struct sim *s, uint32_t node, const char *line);
+/* The world goes on for so long, or until the seed fails. */
+void sim_run_for(struct sim *s, uint32_t ms);
 static inline bool sim_failed(const struct sim *s)
 {
     return s->judge.violated != JUDGE_NOTHING;

@@ -235,6 +235,9 @@ void watch_stepped(struct env *e, const struct env_step *step)
     if (n->dying || n->node == NULL) {
         return; /* Nothing that it does is seen. */
     }
+    if (s->is_rescued) {
+        return;
+    }
     raft_status_get(group_raft(step->group), &v.st);
     disks_seen(s, n->id, v.st.id);
     v.node = v.st.id;
@@ -277,6 +280,10 @@ void watch_closed(struct sim *s, uint32_t id, uint32_t group)
 {
     struct sim_node *n = &s->nodes[id];
 
+    if (s->is_rescued) {
+        return;
+    }
+    disks_closed(s, id, group);
     n->closed[group]++;
     s->counts.replicas_closed++;
     judge_start(&s->judge, n->replica, group, group_life(n, group));
@@ -286,7 +293,7 @@ void watch_start(struct sim *s, uint32_t id)
 {
     uint32_t replica = s->nodes[id].replica;
 
-    for (uint32_t group = 0; group < SIM_GROUPS_MAX; group++) {
+    for (uint32_t group = 0; group < SIM_GROUPS_MAX && !s->is_rescued; group++) {
         const struct judge_last *last = s->judge.groups[group].last;
 
         if (last != NULL && replica != 0 && last[replica].life != 0) {
@@ -298,7 +305,7 @@ void watch_start(struct sim *s, uint32_t id)
 
 void watch_crash(struct sim *s, uint32_t id)
 {
-    if (s->nodes[id].replica != 0) {
+    if (s->nodes[id].replica != 0 && !s->is_rescued) {
         judge_crash(&s->judge, s->nodes[id].replica);
     }
 }
@@ -332,7 +339,7 @@ void watch_turn(struct sim *s, uint32_t id)
     }
 }
 
-void watch_frames(struct sim *s, struct kv_bytes frames)
+void watch_frames(struct sim *s, uint32_t id, struct kv_bytes frames)
 {
     size_t at = 0;
 
@@ -341,6 +348,7 @@ void watch_frames(struct sim *s, struct kv_bytes frames)
         uint8_t kind = frames.data[at + 5];
 
         s->cover.frame[kind < PEER_KINDS_END ? kind : 0]++;
+        disks_frame(s, id, kind);
         at += PEER_HEAD_BYTES + kv_get_u32le(frames.data + at + 8);
     }
 }
