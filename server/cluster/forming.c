@@ -278,10 +278,10 @@ bool forming_join(struct node *n, const struct map *map)
     const struct map_node *self = map_node_find(map, n->config.id);
     struct forming *f = n->forming;
 
-    if (n->phase == NODE_FORMING && self != NULL && self->state == MAP_JOINING &&
-        self->incarnation == n->config.join) {
-        nodes_adopt(n, map); /* All of them are to hear of this one. */
-        f->is_awaited = true;
+    if (n->phase == NODE_FORMING && self != NULL && n->config.join != 0) {
+        nodes_adopt(n, map); /* Whoever leads `meta` is to hear of this folder. */
+        f->is_awaited = f->is_awaited || (self->state == MAP_JOINING &&
+                                          self->incarnation == n->config.join);
     }
     if (n->phase == NODE_FORMING && n->config.join != 0 &&
         (self == NULL || self->incarnation != n->identity.incarnation)) {

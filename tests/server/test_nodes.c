@@ -27,30 +27,49 @@ static void a_node_is_added_and_takes_its_share(void **state)
     net_free(net);
 }
 
-/* Its flags do not say how the cluster was founded, as those of the empty disk do. */
-static void one_that_was_added_lets_a_founders_disk_in(void **state)
+static bool meta_is_led_by(struct net *net, void *ctx)
 {
+    uint32_t node = *(uint32_t *)ctx;
+    uint32_t leader = net_leader(net, NODE_META_GROUP);
+
+    if (leader != 0 && leader != node) {
+        struct node *n = net->nodes[leader].node;
+
+        (void)!group_transfer(node_group(n, NODE_META_GROUP), node);
+        node_group_touch(n, NODE_META_GROUP);
+        net_run_ms(net, 500);
+    }
+    return leader == node;
+}
+
+/* Their flags have nothing in common. */
+static void founders_and_newcomers_replace_each_other(void **state)
+{
+    static const struct {
+        uint32_t lost, leader;
+    } rows[] = {{3, 4}, {4, 1}, {1, 4}, {4, 3}};
     struct net *net = make(4, 3, 3);
-    struct node *leader;
 
     (void)state;
     done(net, RPC_CLUSTER_ADD, 4, 0);
     start_joining(net, 4, SECRET + 4, 2);
     settle(net);
-    net_kill(net, 3);
-    net_wipe(net, 3);
-    assert_int_equal(net_start(net, 3), 0);
-    net_run_ms(net, 3000);
-    leader = net->nodes[net_leader(net, NODE_META_GROUP)].node;
-    if (leader->config.id != 4) {
-        assert_int_equal(group_transfer(node_group(leader, NODE_META_GROUP), 4), 0);
-        node_group_touch(leader, NODE_META_GROUP);
-        net_run_ms(net, 300);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        uint32_t leader = rows[i].leader;
+        struct rpc_request q = asking(RPC_CLUSTER_REPLACE, rows[i].lost, 0);
+        struct net_answer a;
+
+        assert_true(net_run_until(net, meta_is_led_by, &leader, 20000));
+        net_kill(net, rows[i].lost);
+        net_wipe(net, rows[i].lost);
+        assert_int_equal(net_start(net, rows[i].lost), 0);
+        net_run_ms(net, 5000);
+        if (net_call_once(net, leader, &q, &a) != 0) {
+            fail_msg("row %zu: %s", i, a.text);
+        }
+        settle(net);
+        assert_keys(net);
     }
-    assert_int_equal(net_leader(net, NODE_META_GROUP), 4);
-    done(net, RPC_CLUSTER_REPLACE, 3, 0);
-    settle(net);
-    assert_keys(net);
     net_free(net);
 }
 
@@ -169,7 +188,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_node_is_added_and_takes_its_share),
-        cmocka_unit_test(one_that_was_added_lets_a_founders_disk_in),
+        cmocka_unit_test(founders_and_newcomers_replace_each_other),
         cmocka_unit_test(a_node_is_removed_and_ends),
         cmocka_unit_test(one_that_was_removed_while_it_was_down_ends),
         cmocka_unit_test(groups_get_more_and_fewer_replicas),
