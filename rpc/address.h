@@ -1,7 +1,7 @@
 /* rpc/address.h - "host:port" as people write it, and as we print it.
  *
  * What address_print() writes address_parse() reads. A name may have all that DNS
- * allows; what nodes tell each other has room for KV_HOST_BYTES_MAX of it.
+ * allows.
  *
  * Threads:  any.
  */

@@ -70,7 +70,7 @@ enum {
     KV_SLOTS = 16384,
     KV_VNODES_DEFAULT = 512, /* Per group; the fullest of 8 has 9 % too many keys. */
     KV_VNODES_MAX = 4096,
-    KV_HOST_BYTES_MAX = 63,
+    KV_HOST_BYTES_MAX = 254, /* A name, and a dot behind it; kvd 0.1.0 reads 63. */
     KV_ZONE_BYTES_MAX = 31,
 
     /* Peer frames. */

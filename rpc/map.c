@@ -40,7 +40,7 @@ static const char *map_check_nodes(const struct map *m)
             return "node ids must be >= 1 and ascend";
         }
         if (!map_text_ok(n->host, sizeof n->host, 1)) {
-            return "a node's host must be 1 to 63 printable characters";
+            return "a node's host must be 1 to 254 printable characters";
         }
         if (!map_text_ok(n->zone, sizeof n->zone, 0)) {
             return "a node's zone must be at most 31 printable characters";

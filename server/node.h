@@ -27,7 +27,7 @@ enum {
 /* One node of --initial-cluster. */
 struct node_address {
     uint32_t id;
-    char host[64];
+    char host[KV_HOST_BYTES_MAX + 1];
     uint16_t client_port;
     uint16_t peer_port;
     uint16_t http_port; /* 0 unknown. */

@@ -196,7 +196,6 @@ static int own_settle(struct config *c, char *error, size_t error_bytes)
 {
     struct node_address own = {.id = c->node.id, .host = "127.0.0.1"};
     uint32_t port = 7400 + 10 * c->node.id;
-    int rc;
 
     if (!c->listen.given && port > 65533) {
         return config_fail(error, error_bytes,
@@ -204,10 +203,6 @@ static int own_settle(struct config *c, char *error, size_t error_bytes)
                            c->node.id);
     }
     if (c->listen.given) {
-        rc = config_host_fits(c->node.id, c->listen.host, error, error_bytes);
-        if (rc != 0) {
-            return rc;
-        }
         memcpy(own.host, c->listen.host, sizeof own.host);
     }
     own.client_port = c->listen.given ? c->listen.port : (uint16_t)port;

@@ -20,7 +20,6 @@
 #include "server/node.h"
 
 enum {
-    CONFIG_HOST_BYTES = 64,      /* With the NUL, of what other nodes are told. */
     CONFIG_PATH_BYTES = 512,     /* Of --data-dir and --config, with the NUL. */
     CONFIG_ERROR_BYTES = 768,    /* Enough for any of our error lines. */
     CONFIG_CLUSTER_BYTES = 8192, /* Of --initial-cluster as text. */

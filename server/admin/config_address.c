@@ -75,24 +75,6 @@ void config_name_explain(const struct config *c, char *error, size_t error_bytes
                       c->doubtful_name, gai_strerror(rc));
 }
 
-int config_host_fits(uint32_t id, const char *host, char *error, size_t error_bytes)
-{
-    const char *inner = strstr(host, ".svc.");
-    size_t short_len = inner == NULL ? 0 : (size_t)(inner - host);
-    bool has_short = short_len > 0 && short_len < CONFIG_HOST_BYTES;
-
-    if (strlen(host) < CONFIG_HOST_BYTES) {
-        return 0;
-    }
-    return config_fail(error, error_bytes,
-                       "--initial-cluster, --listen: the name of node %u has %zu "
-                       "characters, at most %d are possible: %.253s; %s%.*s",
-                       id, strlen(host), CONFIG_HOST_BYTES - 1, host,
-                       has_short ? "within Kubernetes this names the same: "
-                                 : "give a shorter name, or its address",
-                       has_short ? (int)short_len : 0, host);
-}
-
 /* Digits only, up to 2^32 - 1 and never 0. */
 static bool number_parse(struct kv_bytes text, uint32_t base, uint32_t *out)
 {
@@ -138,6 +120,8 @@ static bool node_parse(struct kv_bytes text, uint32_t *out_id,
                          &out->port) == NULL;
 }
 
+_Static_assert(ADDRESS_HOST_BYTES == KV_HOST_BYTES_MAX + 1, "each name fits a node");
+
 /* Reads one "HOST:PEERPORT" or "ID=HOST:PEERPORT". */
 static bool member_parse(struct kv_bytes text, struct node_address *out)
 {
@@ -147,8 +131,7 @@ static bool member_parse(struct kv_bytes text, struct node_address *out)
 
     if ((head > 0 && !number_parse(kv_bytes(text.data, head - 1), 10, &out->id)) ||
         address_parse(kv_bytes(text.data + head, text.len - head), host,
-                      &out->peer_port) != NULL ||
-        strlen(host) >= sizeof out->host) {
+                      &out->peer_port) != NULL) {
         return false;
     }
     memcpy(out->host, host, strlen(host) + 1);
@@ -212,9 +195,6 @@ int config_cluster_parse(const char *text, struct node_config *out, char *error,
                 "--initial-cluster: \"%.*s\" is not ID=HOST:CLIENTPORT:PEERPORT; "
                 "write for example 1=127.0.0.1:7410:7411,2=127.0.0.1:7420:7421",
                 (int)KV_MIN(item.len, (size_t)80), (const char *)item.data);
-        }
-        if (config_host_fits(node.id, client.host, error, error_bytes) != 0) {
-            return KV_EINVAL;
         }
         memcpy(node.host, client.host, strlen(client.host));
         node.client_port = client.port;

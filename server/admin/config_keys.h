@@ -72,10 +72,6 @@ bool config_host_is_number(const char *host);
 KV_MUST_CHECK bool config_node_insert(struct node_config *c,
                                       const struct node_address *node);
 
-/* Does the host of a node fit into what nodes tell each other? 0 or KV_EINVAL. */
-KV_MUST_CHECK int config_host_fits(uint32_t id, const char *host, char *error,
-                                   size_t error_bytes);
-
 /* Reads the file that --config names. 0 or KV_EINVAL. */
 KV_MUST_CHECK int config_file_read(struct config *c, char *error, size_t error_bytes);
 

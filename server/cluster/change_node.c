@@ -49,11 +49,10 @@ static bool newcomer_take(const struct asked *a, struct map_node *out)
     *out = (struct map_node){
         .id = q->node, .incarnation = q->token, .is_reader = q->options.reader};
     wrong = address_parse(q->value, host, &out->client_port);
-    if (wrong != NULL || strlen(host) > KV_HOST_BYTES_MAX ||
-        out->client_port == UINT16_MAX) {
+    if (wrong != NULL || out->client_port == UINT16_MAX) {
         (void)change_refuse(
             a, "the address of node %u: %s; write HOST:PORT, where clients reach it",
-            q->node, wrong != NULL ? wrong : "it is too long");
+            q->node, wrong != NULL ? wrong : "its port leaves none for peers");
         return false;
     }
     if (q->token == 0 || q->token > PEERS_SECRET_MAX) {

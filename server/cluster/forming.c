@@ -108,7 +108,7 @@ uint64_t forming_cluster(const struct node *n)
 
 uint64_t forming_founding_id(const struct node_config *c)
 {
-    char text[128];
+    char text[KV_HOST_BYTES_MAX + 32];
     uint64_t hash = 0;
     uint32_t i;
     int len;

@@ -452,21 +452,23 @@ static void wrong_addresses_are_named(void **state)
     assert_int_equal(config.http.port, 80);
 }
 
-/* Nodes tell each other at most 63 characters of a name. */
-static void a_long_name_gets_a_shorter_one(void **state)
+static void a_name_may_be_as_long_as_the_dns_allows(void **state)
 {
-    static const char name[] =
-        "kvd-0.kvd.a-long-name-for-the-namespace-of-a-team.svc.cluster.local:7410";
-    char cluster[128];
+    char name[KV_HOST_BYTES_MAX + 2] = "";
+    char cluster[2 * sizeof name];
 
     (void)state;
-    (void)snprintf(cluster, sizeof cluster, "1=%s:7411", name);
-    FAILS("the same: kvd-0.kvd.a-long-name-for-the-namespace-of-a-team", "--id", "1",
-          "--data-dir", "d", "--initial-cluster", cluster);
-    FAILS("at most 63", "--id", "1", "--data-dir", "d", "--listen", name);
-    assert_int_equal(
-        PARSE("--id", "2", "--data-dir", "d", "--http", name, "--insecure"), 0);
-    assert_int_equal(strlen(config.http.host), strlen(name) - strlen(":7410"));
+    for (size_t i = 0; i < KV_HOST_BYTES_MAX; i++) {
+        name[i] = i % 50 == 3 ? '.' : 'n';
+    }
+    (void)snprintf(cluster, sizeof cluster, "1=%s:7410:7411", name);
+    assert_int_equal(PARSE("--id", "1", "--data-dir", "d", "--insecure",
+                           "--initial-cluster", cluster),
+                     0);
+    assert_string_equal(config.node.nodes[0].host, name);
+    (void)snprintf(cluster, sizeof cluster, "1=n%s:7410:7411", name);
+    FAILS("--initial-cluster", "--id", "1", "--data-dir", "d", "--insecure",
+          "--initial-cluster", cluster);
 }
 
 static void a_name_that_may_be_anywhere_is_told(void **state)
@@ -737,7 +739,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(numbers_may_begin_with_any_digit_but_0),
         cmocka_unit_test(times_and_sizes_may_have_units),
         cmocka_unit_test(wrong_addresses_are_named),
-        cmocka_unit_test(a_long_name_gets_a_shorter_one),
+        cmocka_unit_test(a_name_may_be_as_long_as_the_dns_allows),
         cmocka_unit_test(a_name_that_may_be_anywhere_is_told),
         cmocka_unit_test(the_list_of_nodes_is_checked),
         cmocka_unit_test(the_list_takes_what_id_takes),
