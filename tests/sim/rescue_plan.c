@@ -240,6 +240,21 @@ static bool plan_make(struct sim *s, struct desk *d, const bool *left, bool *out
     return true;
 }
 
+/* ---- carrying it out ---- */
+
+struct errand {
+    const struct refound_plan *plan;
+    uint64_t wall_ms;
+    char text[REFOUND_TEXT_BYTES];
+};
+
+static int errand_run(struct store *store, void *ctx)
+{
+    struct errand *e = ctx;
+
+    return refound_carry_out(store, e->plan, e->wall_ms, e->text);
+}
+
 bool rescue_carry_out(struct sim *s, bool *io_left, bool *out_whole)
 {
     struct desk *d = kv_mem_zalloc(sizeof *d);
@@ -250,14 +265,13 @@ bool rescue_carry_out(struct sim *s, bool *io_left, bool *out_whole)
     is_planned = d->count > 0 && plan_make(s, d, io_left, out_whole);
     for (uint32_t i = 0; is_planned && i < d->count; i++) {
         struct sim_node *n = &s->nodes[d->reports[i].self.id];
-        char text[REFOUND_TEXT_BYTES];
-        int rc = refound_carry_out(store_of(n), &d->plan, n->env.ops->wall_ms(&n->env),
-                                   text);
+        struct errand e = {.plan = &d->plan, .wall_ms = n->env.ops->wall_ms(&n->env)};
+        int rc = store_call(n, errand_run, &e);
 
-        sim_note(s, n->id, text);
+        sim_note(s, n->id, e.text);
         if (rc != 0) {
             sim_fail(s, "node %u does not carry out the plan: %s %s", n->id,
-                     kv_err_name(rc), text);
+                     kv_err_name(rc), e.text);
         }
     }
     kv_mem_free(d);

@@ -410,6 +410,9 @@ void store_full_to_the_brim(struct sim_node *n);
 void store_crash_begin(struct sim_node *n);
 /* The node is gone: what is left can be looked at with store_of(). */
 void store_crash_end(struct sim_node *n);
+/* Another program works on the store of a node that is down, and then the power fails.
+ * Returns what `work` does. */
+int store_call(struct sim_node *n, int (*work)(struct store *s, void *ctx), void *ctx);
 /* Before a node starts. Returns as store_make(). */
 KV_MUST_CHECK int store_start(struct sim_node *n, char *text, size_t text_bytes);
 

@@ -139,6 +139,19 @@ void store_crash_end(struct sim_node *n)
     }
 }
 
+int store_call(struct sim_node *n, int (*work)(struct store *s, void *ctx), void *ctx)
+{
+    int rc;
+
+    if (n->lmdb == NULL) {
+        return work(store_of(n), ctx);
+    }
+    rc = store_lmdb_call(n->lmdb, work, ctx);
+    store_crash_begin(n);
+    store_crash_end(n);
+    return rc;
+}
+
 int store_start(struct sim_node *n, char *text, size_t text_bytes)
 {
 #ifdef KV_MUTANTS

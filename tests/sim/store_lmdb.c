@@ -66,6 +66,19 @@ static void replay(struct store_lmdb *l, struct fault_recording *r, size_t count
     fault_recording_close(r);
 }
 
+int store_lmdb_call(struct store_lmdb *l, int (*work)(struct store *s, void *ctx),
+                    void *ctx)
+{
+    struct fault_recording r;
+    int rc;
+
+    record_begin(l, &r);
+    rc = work(l->store, ctx);
+    record_end(l);
+    replay(l, &r, r.count);
+    return rc;
+}
+
 /* ---- crashes ---- */
 
 /* Draws what survives, and puts it in the place of the disk. */

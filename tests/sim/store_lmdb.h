@@ -41,6 +41,10 @@ bool store_lmdb_is_open(const struct store_lmdb *l);
 /* Runs a job as a whole. */
 void store_lmdb_run(struct store_lmdb *l, struct disk_job *job);
 
+/* The same with what another program does to the store. Returns what `work` does. */
+int store_lmdb_call(struct store_lmdb *l, int (*work)(struct store *s, void *ctx),
+                    void *ctx);
+
 /* The nth call on the disk from now (1: the next) fails with EIO, once; 0: none. Only
  * calls of jobs count, and those of this life. */
 void store_lmdb_fail(struct store_lmdb *l, uint64_t nth);
