@@ -36,6 +36,13 @@ static bool heard_from(struct raft *r, struct raft_progress *p,
     return true;
 }
 
+/* So answers a peer in doubt. It may need our entries to learn whom it has to ask, so
+ * it is not left with a log that we only believe it to have. */
+static bool promises_nothing(const struct raft_msg *m)
+{
+    return m->round == 0 && m->match == 0;
+}
+
 /* The peer said no: its log does not hold our entry at m->prev. */
 static void rejected(struct raft *r, struct raft_progress *p, const struct raft_msg *m)
 {
@@ -44,7 +51,9 @@ static void rejected(struct raft *r, struct raft_progress *p, const struct raft_
     if (m->prev.index <= p->match) {
         /* It acked that place before. Old news, unless it was said after we knew of
          * the ack: then its log went back behind what it had promised. */
-        if (m->round > p->match_round) {
+        if (m->round > p->match_round ||
+            (promises_nothing(m) && p->state == RAFT_PROGRESS_PROBE &&
+             m->prev.index == p->match)) {
             raft_progress_forgot(p, m->conflict.index + 1);
         }
         return;
@@ -128,7 +137,8 @@ int raft_recv_heartbeat_reply(struct raft *r, const struct raft_msg *m)
         break;
     case RAFT_PROGRESS_REPLICATE:
         /* Less than it acked: it started anew and has to be asked what it holds. */
-        if (stalled(r, p) || (m->match < p->match && m->round > p->match_round)) {
+        if (stalled(r, p) || (m->match < p->match &&
+                              (m->round > p->match_round || promises_nothing(m)))) {
             raft_progress_probe(p, p->match + 1);
         }
         break;

@@ -160,7 +160,7 @@ static void checkpoint_start(struct group *g)
 static bool checkpoint_may_begin(const struct group *g)
 {
     return !g->checkpoint_running && g->install_phase == GROUP_INSTALL_NONE &&
-           g->halted == 0 && !g->lost.is_lost &&
+           group_state_is_whole(g) &&
            /* The state on disk never runs ahead of this node's own durable log. */
            (g->checkpoint_retry || group_applied(g) <= g->durable ||
             KV_BUG(g->node->config, K11));

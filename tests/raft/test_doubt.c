@@ -117,6 +117,28 @@ static void ends_when_it_is_durable(void **state)
     raft_cluster_free(c);
 }
 
+/* The voter that its old log names is gone, and its leader believes that it has
+ * more. */
+static void ends_though_a_voter_of_the_copy_is_gone(void **state)
+{
+    struct raft_cluster *c = cluster_of(3);
+    struct raft_config config = voters_upto(2);
+
+    (void)state;
+    elect(c, 1);
+    raft_cluster_keep(c, 2);
+    assert_int_equal(raft_cluster_propose_config(c, 1, &config), 0);
+    idle(c, 500);
+    raft_cluster_crash(c, 3, 0);
+    raft_cluster_crash(c, 2, 0);
+    raft_cluster_roll_back(c, 2);
+    raft_cluster_start(c, 2);
+    idle(c, 5000);
+    assert_false(status_of(c, 2).doubtful);
+    assert_int_not_equal(raft_cluster_leader(c), 0);
+    raft_cluster_free(c);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -125,6 +147,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(ends_in_all_at_once),
         cmocka_unit_test(ends_in_a_learner_and_with_all_for_w),
         cmocka_unit_test(ends_when_it_is_durable),
+        cmocka_unit_test(ends_though_a_voter_of_the_copy_is_gone),
     };
 
     if (argc > 1) {

@@ -49,6 +49,21 @@ static void a_node_that_was_away_catches_up_from_the_log(void **state)
     fake_world_free(w);
 }
 
+/* It may have ended in the middle of an entry, for want of memory or by a failed
+ * read. */
+static void a_node_that_has_halted_stores_no_state(void **state)
+{
+    struct fake_world *w = *state;
+    struct fake_node *f = fake_leader(w);
+
+    fake_put_ok(f, "a", "1");
+    w->now_ms += w->options.checkpoint_ms_max;
+    fake_turn_begin(f);
+    node_halt(f->node, KV_ENOMEM, "no memory to apply an entry");
+    group_flush(f->group);
+    assert_int_equal(f->jobs_count[DISK_LANE_STATE], 0);
+}
+
 /* The state on disk never runs ahead of this node's own log, also where a majority
  * without it has committed. mem_store asserts it at each checkpoint. */
 static void a_slow_disk_holds_its_checkpoint_back(void **state)
@@ -222,6 +237,7 @@ int main(int argc, char **argv)
         CASE(all_crash_and_nothing_acknowledged_is_lost),
         cmocka_unit_test(a_node_that_was_away_catches_up_from_the_log),
         CASE(a_slow_disk_holds_its_checkpoint_back),
+        CASE(a_node_that_has_halted_stores_no_state),
         cmocka_unit_test(a_busy_group_is_checkpointed_later_than_a_quiet_one),
         cmocka_unit_test(survives_a_storm),
     };

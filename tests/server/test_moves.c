@@ -52,6 +52,10 @@ static void two_groups_at_a_time_are_copied_to_a_node(void **state)
     uint32_t most = 0;
 
     (void)state;
+#ifndef KV_DEBUG_CHECKS
+    net_free(net);
+    skip(); /* Only there a group can be made to count as large. */
+#endif
     portion_set(3);
     for (uint32_t round = 0; round < 2; round++) {
         lose_disk(net, 3);

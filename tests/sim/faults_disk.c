@@ -333,7 +333,11 @@ bool faults_excuse_halt(struct sim *s, uint32_t node, int code)
         s->counts.halts_memory++;
         return true;
     }
-    if (n->has_io_error && code == KV_EIO) {
+    /* A disk that is let in opens `meta` late, and may meet a misread meant for
+     * others. */
+    if (code == KV_EIO &&
+        (n->has_io_error ||
+         (n->has_misread && strstr(n->halt_why, "cannot be opened") != NULL))) {
         s->counts.halts_io_error++;
         return true;
     }
