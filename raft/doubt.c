@@ -1,6 +1,7 @@
 /* raft/doubt.c - promises that may be forgotten are made again. */
 #include "raft/doubt.h"
 
+#include "raft/base/hash.h"
 #include "raft/election.h"
 #include "raft/quorum.h"
 #include "raft/reply.h"
@@ -46,6 +47,7 @@ void raft_doubt_told(struct raft *r, const struct raft_msg *m)
     note(d->told, &d->told_count, m->from);
     if (is_newer(m->last, d->newest)) {
         d->newest = m->last;
+        d->newest_voters = m->hash;
     }
 }
 
@@ -60,20 +62,34 @@ void raft_doubt_follows(struct raft *r, const struct raft_msg *m)
     }
 }
 
-/* Is every voter but us in the list? */
+static raft_id voter_at(const struct raft_config *c, uint32_t i)
+{
+    return i < c->voters_count ? c->voters[i] : c->voters_old[i - c->voters_count];
+}
+
+uint64_t raft_doubt_voters(const struct raft *r)
+{
+    const struct raft_config *c = &r->configs.now;
+    uint64_t sum = 0;
+
+    for (uint32_t i = 0; i < c->voters_count + c->voters_old_count; i++) {
+        sum += kv_hash64_seed("", 0, voter_at(c, i));
+    }
+    return sum;
+}
+
+/* Do we know who votes, and is each of them but us in the list? */
 static bool all_in(const struct raft *r, const raft_id *ids, uint32_t count)
 {
     const struct raft_config *c = &r->configs.now;
 
     for (uint32_t i = 0; i < c->voters_count + c->voters_old_count; i++) {
-        raft_id id =
-            i < c->voters_count ? c->voters[i] : c->voters_old[i - c->voters_count];
-
-        if (id != r->o.id && !raft_quorum_lists(ids, count, id)) {
+        if (voter_at(c, i) != r->o.id &&
+            !raft_quorum_lists(ids, count, voter_at(c, i))) {
             return false;
         }
     }
-    return true;
+    return c->voters_count > 0;
 }
 
 /* Has our leader committed an entry of its own term, as far as it said? Only with one
@@ -115,7 +131,9 @@ void raft_doubt_settle(struct raft *r)
     if (!d->on) {
         return;
     }
-    if (!d->terms_known && all_in(r, d->heard, d->heard_count)) {
+    if (!all_in(r, d->heard, d->heard_count)) {
+        d->terms_known = false;
+    } else if (!d->terms_known) {
         d->terms_known = true;
         if (r->vote == 0 && r->term > 0) { /* Perhaps given away in this very term. */
             r->vote = r->o.id;
@@ -137,7 +155,19 @@ void raft_doubt_settle(struct raft *r)
 
 bool raft_doubt_silent(const struct raft *r)
 {
-    return r->doubt.on && !r->doubt.terms_known;
+    const struct raft_doubt *d = &r->doubt;
+
+    /* The event at hand may have brought other voters. */
+    return d->on && !(d->terms_known && all_in(r, d->heard, d->heard_count));
+}
+
+/* Does a newer log than ours name other voters? */
+static bool voters_changed(const struct raft *r)
+{
+    const struct raft_doubt *d = &r->doubt;
+
+    return is_newer(d->newest, r->log.last) && d->newest_voters != 0 &&
+           d->newest_voters != raft_doubt_voters(r);
 }
 
 bool raft_doubt_votes(const struct raft *r, struct raft_pos last)
@@ -145,5 +175,5 @@ bool raft_doubt_votes(const struct raft *r, struct raft_pos last)
     const struct raft_doubt *d = &r->doubt;
 
     return !d->on || (d->terms_known && all_in(r, d->told, d->told_count) &&
-                      !is_newer(d->newest, last));
+                      !is_newer(d->newest, last) && !voters_changed(r));
 }

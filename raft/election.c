@@ -68,6 +68,7 @@ static void ask_voters(struct raft *r, enum raft_msg_type type)
             return; /* Asked again after the next timeout. */
         }
         m->last = r->log.last;
+        m->hash = raft_doubt_voters(r);
         m->hint = r->hint;
         if (type == RAFT_MSG_PRE_VOTE) {
             m->term = r->term + 1;

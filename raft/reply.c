@@ -150,6 +150,25 @@ static void pay_ack(struct raft *r, bool persisted)
     }
 }
 
+/* What is committed needs no promise. Without this ack the leader would send no more,
+ * and what it has not sent may say who votes (doubt.h). */
+static void pay_ack_in_doubt(struct raft *r)
+{
+    struct raft_msg *m;
+    uint64_t hash;
+
+    if (r->log.last_durable < r->commit ||
+        raft_log_hash(&r->log, r->commit, &hash) != 0) {
+        return;
+    }
+    m = raft_update_message(r, RAFT_MSG_APPEND_REPLY, r->leader);
+    if (m != NULL) {
+        m->match = r->commit;
+        m->hash = hash;
+        r->owed.ack = false;
+    }
+}
+
 static void pay_heartbeat(struct raft *r)
 {
     struct raft_msg *m = answer_leader(r, RAFT_MSG_HEARTBEAT_REPLY);
@@ -185,6 +204,8 @@ void raft_reply_flush(struct raft *r, bool persisted)
     }
     if (owed->ack && !promises_nothing(r)) {
         pay_ack(r, persisted);
+    } else if (owed->ack && !r->impaired) {
+        pay_ack_in_doubt(r);
     }
     if (owed->heartbeat) {
         pay_heartbeat(r);

@@ -139,6 +139,84 @@ static void ends_though_a_voter_of_the_copy_is_gone(void **state)
     raft_cluster_free(c);
 }
 
+/* Replicas behind the first `voters` wait to be told. */
+static struct raft_cluster *cluster_joining(uint32_t n, uint32_t voters)
+{
+    struct raft_cluster *c = raft_cluster_new(1);
+    const struct raft_config config = voters_upto(voters), none = {0};
+
+    for (raft_id id = 1; id <= n; id++) {
+        (void)raft_cluster_make(c, id, id <= voters ? &config : &none);
+    }
+    for (raft_id id = 1; id <= n; id++) {
+        raft_cluster_start(c, id);
+    }
+    return c;
+}
+
+/* The copy is from before it was a replica. All that a leader sends at once does not
+ * tell it who votes. */
+static void a_copy_without_voters_promises_nothing(void **state)
+{
+    struct raft_cluster *c = cluster_joining(3, 2);
+    struct raft_config config = voters_upto(3);
+
+    (void)state;
+    elect(c, 1);
+    raft_cluster_keep(c, 3);
+    for (uint32_t i = 0; i < 300; i++) {
+        assert_int_equal(raft_cluster_propose(c, 1, 5), 0);
+        raft_cluster_settle(c);
+    }
+    assert_int_equal(raft_cluster_propose_config(c, 1, &config), 0);
+    idle(c, 1000);
+    raft_cluster_crash(c, 2, 0);
+    assert_int_equal(raft_cluster_propose(c, 1, 5), 0);
+    idle(c, 100);
+    raft_cluster_crash(c, 1, 0);
+    raft_cluster_crash(c, 3, 0);
+    raft_cluster_roll_back(c, 3);
+    raft_cluster_start(c, 3);
+    raft_cluster_start(c, 2);
+    idle(c, 5000);
+    assert_int_equal(raft_cluster_leader(c), 0);
+    raft_cluster_start(c, 1);
+    idle(c, 10000);
+    assert_false(status_of(c, 3).doubtful);
+    raft_cluster_free(c);
+}
+
+/* 4 has replaced 3, who does not know it. 1 and 4 commit an entry, and 1 forgets it. */
+static void the_voters_of_the_copy_do_not_speak_for_new_ones(void **state)
+{
+    struct raft_cluster *c = cluster_joining(4, 3);
+    struct raft_config config = voters_upto(3);
+
+    (void)state;
+    elect(c, 1);
+    idle(c, 500);
+    raft_cluster_keep(c, 1);
+    raft_cluster_crash(c, 3, 0);
+    config.voters[2] = 4;
+    assert_int_equal(raft_cluster_propose_config(c, 1, &config), 0);
+    idle(c, 1000);
+    raft_cluster_crash(c, 2, 0);
+    assert_int_equal(raft_cluster_propose(c, 1, 5), 0);
+    idle(c, 100);
+    raft_cluster_crash(c, 4, 0);
+    raft_cluster_crash(c, 1, 0);
+    raft_cluster_roll_back(c, 1);
+    for (raft_id id = 1; id <= 3; id++) {
+        raft_cluster_start(c, id);
+    }
+    idle(c, 5000);
+    assert_int_equal(raft_cluster_leader(c), 0);
+    raft_cluster_start(c, 4);
+    idle(c, 10000);
+    assert_false(status_of(c, 1).doubtful);
+    raft_cluster_free(c);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -148,6 +226,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(ends_in_a_learner_and_with_all_for_w),
         cmocka_unit_test(ends_when_it_is_durable),
         cmocka_unit_test(ends_though_a_voter_of_the_copy_is_gone),
+        cmocka_unit_test(a_copy_without_voters_promises_nothing),
+        cmocka_unit_test(the_voters_of_the_copy_do_not_speak_for_new_ones),
     };
 
     if (argc > 1) {
