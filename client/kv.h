@@ -463,11 +463,11 @@ static inline struct kv_request kv_replace_with(uint32_t node, uint64_t secret,
     return request;
 }
 
-/* Lets another node join, under a number that no node has: kvd is started there with
- * `--join NODE.SECRET@...` (kvctl node add prints the line). `secret` is any number
- * from 1 to 2^32 - 1 that is hard to guess, in hex digits there; `address` is where
- * clients will reach the node, "host:port". Again with the same secret: the same. ->
- * level, epoch */
+/* Lets another node join, under a number that no node has, or with 0 one that none ever
+ * had: kvd is started there with `--join NODE.SECRET@...` (kvctl node add prints the
+ * line). `secret` is any number from 1 to 2^32 - 1 that is hard to guess, in hex digits
+ * there; `address` is where clients will reach the node, "host:port". Again with the
+ * same secret: the same. -> level, epoch */
 static inline struct kv_request kv_node_add(uint32_t node, uint64_t secret,
                                             struct kv_view address)
 {

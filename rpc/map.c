@@ -295,7 +295,7 @@ void map_encode(struct buf *b, const struct map *m)
 {
     uint32_t format = format_of(m);
 
-    pack_map(b, MAP_FIELDS_COUNT + (format >= MAP_FORMAT_NODES     ? 5
+    pack_map(b, MAP_FIELDS_COUNT + (format >= MAP_FORMAT_NODES     ? 6
                                     : format >= MAP_FORMAT_MEMBERS ? 2
                                                                    : 0));
     encode_fields(b, m, format);
@@ -312,6 +312,8 @@ void map_encode(struct buf *b, const struct map *m)
         pack_uint(b, m->w);
         pack_str(b, "heal");
         pack_uint(b, m->heal_ms);
+        pack_str(b, "last_node");
+        pack_uint(b, m->last_node);
     }
 }
 

@@ -12,9 +12,9 @@
  * From feature level 2 on (rpc/level.h) nodes are replaced, and "v" is 2. Then the map
  * has two more keys, "level" and "next", each node "incarnation" and "meta", and each
  * group "founders": [replica...]. From level 3 on nodes come and go, "v" is 3, the map
- * has "copies", "w" and "heal", each node "state", "reader" and "gone", and each group
- * "since". Clients are always sent "v": 1, which all of them
- * read, without nodes that are still to come and have no replicas.
+ * has "copies", "w", "heal" and "last_node", each node "state", "reader" and "gone",
+ * and each group "since". Clients are always sent "v": 1, which all of them read,
+ * without nodes that are still to come and have no replicas.
  *
  * Threads:  one owner at a time.
  */
@@ -93,7 +93,8 @@ struct map {
     raft_id next;     /* From it on no replica's number was ever given; 0: level 1. */
     uint32_t copies;  /* Of each group, as far as there are nodes; 0: below level 3. */
     uint32_t w;       /* Of a group that gets to so many; 0: the majority. */
-    uint32_t heal_ms; /* A node that is silent for so long is MAP_AWAY; 0: never. */
+    uint32_t last_node; /* The highest id that a node ever had; 0: below level 3. */
+    uint32_t heal_ms;   /* A node that is silent for so long is MAP_AWAY; 0: never. */
     uint32_t vnodes;
     uint32_t nodes_count;
     uint32_t groups_count;

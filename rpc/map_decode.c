@@ -213,9 +213,11 @@ static int decode_map(const msgpack_object *o, bool extra, struct map *m)
 {
     static const char *const names[] = {"v",      "cluster", "epoch", "vnodes",
                                         "nodes",  "groups",  "level", "next",
-                                        "copies", "w",       "heal"};
+                                        "copies", "w",       "heal",  "last_node"};
+    uint32_t *const numbers[] = {&m->level, &m->next,    &m->copies,
+                                 &m->w,     &m->heal_ms, &m->last_node};
     uint32_t format = format_of(o);
-    uint32_t count = format == MAP_FORMAT ? 6 : format == MAP_FORMAT_MEMBERS ? 8 : 11;
+    uint32_t count = format == MAP_FORMAT ? 6 : format == MAP_FORMAT_MEMBERS ? 8 : 12;
     uint32_t seen = 0;
     bool ok = format != 0;
 
@@ -247,23 +249,8 @@ static int decode_map(const msgpack_object *o, bool extra, struct map *m)
         case 5:
             ok = decode_groups(value, format, m);
             break;
-        case 6:
-            ok = unpack_u32(value, UINT32_MAX, &m->level);
-            break;
-        case 7:
-            ok = unpack_u32(value, UINT32_MAX, &m->next);
-            break;
-        case 8:
-            ok = unpack_u32(value, KV_REPLICAS_MAX, &m->copies);
-            break;
-        case 9:
-            ok = unpack_u32(value, KV_REPLICAS_MAX, &m->w);
-            break;
-        case 10:
-            ok = unpack_u32(value, UINT32_MAX, &m->heal_ms);
-            break;
         default:
-            ok = false;
+            ok = field > 0 && unpack_u32(value, UINT32_MAX, numbers[field - 6]);
         }
     }
     if (ok && m->level > LEVEL_NEWEST) {

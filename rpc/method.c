@@ -33,7 +33,7 @@ enum {
 #define OPTIONS_CHANGE   (OPTIONS_ANY | BIT(dry_run))
 #define OPTIONS_REPLACE  (OPTIONS_CHANGE | BIT(disk_is_gone))
 #define OPTIONS_ADD      (OPTIONS_CHANGE | BIT(reader))
-#define OPTIONS_REMOVE   (OPTIONS_CHANGE | BIT(others))
+#define OPTIONS_REMOVE   (OPTIONS_REPLACE | BIT(others))
 #define OPTIONS_WATCH \
     (OPTIONS_ANY | BIT(prefix) | BIT(prev) | BIT(only) | BIT(pos) | BIT(group))
 

@@ -250,7 +250,7 @@ endpoints_write() {
 }
 
 # Adds nodes until there are so many. An `up` that ends in between goes on at the next one:
-# a node that was added and has no nI/join is added anew.
+# a node that was added and has no nI/join is told its line again.
 grow() {
   local i line ends
   for ((i = nodes + 1; i <= $1; i++)); do
@@ -258,9 +258,6 @@ grow() {
     ends=$(cat "$dir/endpoints")
     mkdir -p "$dir/n$i/data" || exit 1
     if [ ! -f "$dir/n$i/join" ]; then
-      if "$BIN/kvctl" --endpoints "$ends" status 2> /dev/null | grep -q "^ *$i .*added, not there yet"; then
-        "$BIN/kvctl" --endpoints "$ends" node remove $i > /dev/null 2>&1
-      fi
       line=$("$BIN/kvctl" --endpoints "$ends" node add --listen "127.0.0.1:$(client_port $i)") || exit 1
       line=${line##* --join }
       if [[ $line != "$i".* ]]; then
@@ -345,7 +342,7 @@ up() {
   [ "$CLUSTER_DIR" = cluster ] || ctl="$ctl --endpoints $(cat "$dir/endpoints")"
   cat << TEXT
 
-$nodes nodes are up, each of $groups groups has a leader. Next:
+$(table | grep -c ' running$') nodes are up, each of $groups groups has a leader. Next:
   $ctl put greeting hello
   $ctl get greeting
   $ctl status

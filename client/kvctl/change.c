@@ -57,7 +57,8 @@ static int wait_take(const struct ctl *ctl, uint32_t *out_ms)
 }
 
 /* Waits until the cluster is as the map of this epoch wants it. */
-static int wait_for_map(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch)
+static int wait_for_map(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch,
+                        uint32_t awaited)
 {
     uint64_t now_ms = uv_hrtime() / NS_PER_MS;
     uint64_t until_ms = now_ms + wait_ms;
@@ -67,7 +68,7 @@ static int wait_for_map(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch)
         int status;
 
         ctl->deadline_at = now_ms + ctl->timeout_ms; /* For each look. */
-        status = look_pending(ctl, epoch, &left);
+        status = look_pending(ctl, epoch, awaited, &left);
         if (status != CTL_OK) {
             return status;
         }
@@ -113,7 +114,7 @@ static int change(struct ctl *ctl, struct kv_request request)
     change_print(ctl, r);
     kv_result_free(r);
     (void)fflush(stdout);
-    return wait_ms > 0 ? wait_for_map(ctl, wait_ms, epoch) : CTL_OK;
+    return wait_ms > 0 ? wait_for_map(ctl, wait_ms, epoch, 0) : CTL_OK;
 }
 
 int ctl_moves_wait(struct ctl *ctl)
@@ -121,7 +122,7 @@ int ctl_moves_wait(struct ctl *ctl)
     uint32_t wait_ms;
     int status = wait_take(ctl, &wait_ms);
 
-    return status != CTL_OK ? status : wait_for_map(ctl, wait_ms, 0);
+    return status != CTL_OK ? status : wait_for_map(ctl, wait_ms, 0, LOOK_ALL);
 }
 
 int ctl_move_cancel(struct ctl *ctl)
@@ -241,36 +242,25 @@ int ctl_cluster(struct ctl *ctl)
 
 /* ---- nodes that are to come ---- */
 
-/* A number that no node has, the greatest one and one more; and the nodes to ask, all
- * but one. */
-static int number_next(struct ctl *ctl, uint32_t but, uint32_t *out,
-                       const char **out_members)
+/* The nodes that a newcomer asks: all but one. */
+static int members_list(struct ctl *ctl, uint32_t but, const char **out)
 {
     const struct kv_result *r;
-    const struct node_view *newest;
-    struct status s;
-    int status = look_all(ctl, &s, &r);
-    const char *members = "";
+    int status = ctl_call(ctl, kv_map(), &r);
 
     if (status != CTL_OK) {
         return status;
     }
-    *out = 1;
-    newest = look_newest(&s);
-    for (size_t i = 0; i < newest->joining_count; i++) {
-        *out = KV_MAX(*out, newest->joining[i] + 1);
-    }
-    for (size_t i = 0; i < s.map->nodes_count; i++) {
-        const struct kv_node *n = &s.map->nodes[i];
+    *out = "";
+    for (size_t i = 0; i < r->cluster->nodes_count; i++) {
+        const struct kv_node *n = &r->cluster->nodes[i];
         char address[ADDRESS_TEXT_BYTES];
 
-        *out = KV_MAX(*out, n->id + 1);
         if (n->id != but) {
-            members = ctl_text(ctl, "%s%s%s", members, members[0] != '\0' ? "," : "",
-                               address_print(n->host, n->peer_port, address));
+            *out = ctl_text(ctl, "%s%s%s", *out, (*out)[0] != '\0' ? "," : "",
+                            address_print(n->host, n->peer_port, address));
         }
     }
-    *out_members = members;
     kv_result_free(r);
     return CTL_OK;
 }
@@ -306,7 +296,8 @@ static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
                            const char *listen, const char *members)
 {
     const char *ticket = ctl_escape(ctl, r->told); /* NODE.SECRET */
-    const char *line = start_line(ctl, listen, ticket, members);
+    bool has_come = strchr(ticket, '.') == NULL;
+    const char *line = has_come ? "" : start_line(ctl, listen, ticket, members);
     unsigned long node = strtoul(ticket, NULL, 10);
 
     if (ctl->format == CTL_JSON) {
@@ -316,6 +307,8 @@ static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
         ctl_json_set(out, "start", json_string(line));
         ctl_json_set(out, "epoch", json_integer((json_int_t)r->epoch));
         ctl_json_print(out);
+    } else if (has_come) {
+        printf("node %lu is there already\n", node);
     } else if (ctl_has(ctl, CTL_OPT_DRY_RUN)) {
         printf("node %lu could %s\n", node,
                r->op == KV_OP_NODE_ADD ? "be added" : "run there");
@@ -335,11 +328,10 @@ static int newcomer(struct ctl *ctl, struct kv_request request, const char *list
 {
     const char *members = "";
     const struct kv_result *r;
-    uint32_t next = 0, secret = 0, wait_ms;
-    int status = number_next(ctl, request.node, &next, &members);
+    uint32_t secret = 0, wait_ms;
+    int status = members_list(ctl, request.node, &members);
 
     status = status != CTL_OK ? status : secret_make(&secret);
-    request.node = request.node != 0 ? request.node : next;
     request.lock_token = secret;
     request.value = kv_str(listen);
     status = status != CTL_OK ? status : change_ask(ctl, request, &wait_ms, &r);
@@ -347,7 +339,10 @@ static int newcomer(struct ctl *ctl, struct kv_request request, const char *list
         return status;
     }
     newcomer_print(ctl, r, listen, members);
-    status = wait_ms > 0 ? wait_for_map(ctl, wait_ms, r->epoch) : CTL_OK;
+    status = wait_ms > 0
+                 ? wait_for_map(ctl, wait_ms, r->epoch,
+                                (uint32_t)strtoul(ctl_escape(ctl, r->told), NULL, 10))
+                 : CTL_OK;
     kv_result_free(r);
     return status;
 }
@@ -389,6 +384,15 @@ static int gone_confirm(uint32_t node)
                : ctl_fail(CTL_USAGE, "that is not %u; nothing was done", node);
 }
 
+static int gone_take(const struct ctl *ctl, struct kv_request *request)
+{
+    if (!ctl_has(ctl, CTL_OPT_DISK_IS_GONE)) {
+        return CTL_OK;
+    }
+    request->change = KV_CHANGE_DISK_IS_GONE;
+    return ctl_has(ctl, CTL_OPT_DRY_RUN) ? CTL_OK : gone_confirm(request->node);
+}
+
 static int replace(struct ctl *ctl)
 {
     const char *with = ctl->values[CTL_OPT_WITH];
@@ -396,10 +400,7 @@ static int replace(struct ctl *ctl)
         with != NULL ? kv_replace_with(0, 0, kv_nil()) : kv_replace(0);
     int status = node_take(ctl->words[1], &request.node);
 
-    if (status == CTL_OK && ctl_has(ctl, CTL_OPT_DISK_IS_GONE)) {
-        request.change = KV_CHANGE_DISK_IS_GONE;
-        status = ctl_has(ctl, CTL_OPT_DRY_RUN) ? CTL_OK : gone_confirm(request.node);
-    }
+    status = status != CTL_OK ? status : gone_take(ctl, &request);
     if (status != CTL_OK) {
         return status;
     }
@@ -419,6 +420,10 @@ static int remove_nodes(struct ctl *ctl)
         others = ctl_text(ctl, "%s%s%u", others, i > 2 ? "," : "", node);
     }
     request.value = kv_str(others);
+    if (status == CTL_OK && ctl_has(ctl, CTL_OPT_DISK_IS_GONE) && others[0] != '\0') {
+        return ctl_fail(CTL_USAGE, "--disk-is-gone is for one node at a time");
+    }
+    status = status != CTL_OK ? status : gone_take(ctl, &request);
     return status != CTL_OK ? status : change(ctl, request);
 }
 
@@ -427,7 +432,8 @@ static const struct word node_words[] = {
      CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(LISTEN) | CTL_BIT(ZONE) |
          CTL_BIT(READER),
      add},
-    {"remove", "remove NODE...", 0, CTL_BIT(DRY_RUN) | CTL_BIT(WAIT), remove_nodes},
+    {"remove", "remove NODE...", 0,
+     CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(DISK_IS_GONE), remove_nodes},
     {"replace", "replace NODE", 2,
      CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(WITH) | CTL_BIT(ZONE) |
          CTL_BIT(DISK_IS_GONE),

@@ -377,7 +377,7 @@ static const char *pending_group(struct ctl *ctl, const struct status *s,
     return "";
 }
 
-int look_pending(struct ctl *ctl, uint64_t epoch, const char **out)
+int look_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char **out)
 {
     const struct kv_result *r;
     const struct node_view *newest;
@@ -389,8 +389,10 @@ int look_pending(struct ctl *ctl, uint64_t epoch, const char **out)
     }
     *out = pending_epoch(ctl, &s, epoch);
     newest = look_newest(&s);
-    if ((*out)[0] == '\0' && newest->joining_count > 0) {
-        *out = ctl_text(ctl, "node %u has not come yet", newest->joining[0]);
+    for (size_t i = 0; (*out)[0] == '\0' && i < newest->joining_count; i++) {
+        if (awaited == LOOK_ALL || awaited == newest->joining[i]) {
+            *out = ctl_text(ctl, "node %u has not come yet", newest->joining[i]);
+        }
     }
     for (size_t i = 0; (*out)[0] == '\0' && i < s.map->groups_count; i++) {
         *out = pending_group(ctl, &s, &s.map->groups[i]);

@@ -74,9 +74,12 @@ const char *look_address(struct ctl *ctl, const struct kv_node *node);
 /* What the node with the newest map says; its counts are 0 when none answered. */
 const struct node_view *look_newest(const struct status *s);
 
+#define LOOK_ALL UINT32_MAX
+
 /* What is still to be done until the cluster is as the map of this epoch, or a later
- * one, wants it: "group 3 is copied to node 4". "": nothing. CTL_OK, or a status after
- * a message. */
-int look_pending(struct ctl *ctl, uint64_t epoch, const char **out);
+ * one, wants it: "group 3 is copied to node 4". "": nothing. awaited: a node that has
+ * to come; 0: none, LOOK_ALL: each that was added. CTL_OK, or a status after a
+ * message. */
+int look_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char **out);
 
 #endif

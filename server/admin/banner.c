@@ -8,7 +8,8 @@
 
 void banner_state_get(const struct node *n, struct banner_state *out)
 {
-    struct banner_state s = {.groups = n->config.groups};
+    struct banner_state s = {.groups = n->map.groups_count > 0 ? n->map.groups_count
+                                                               : n->config.groups};
 
     for (group_id id = 0; id < n->groups_cap; id++) {
         const struct group *g = n->groups[id];

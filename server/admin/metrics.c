@@ -279,13 +279,11 @@ static void write_groups(struct node *n, struct buf *b)
 static void write_cluster(struct node *n, struct buf *b)
 {
     uint32_t states[MOVE_STATES_COUNT] = {0};
-    uint32_t missing = 0;
     group_id group = 0;
     struct move move;
 
     while (moves_next(n, &group, &move)) {
         states[move.state]++;
-        missing += move.told.to_count;
     }
     family(b, "moves", "gauge", "Groups whose replicas move, by state.");
     for (uint32_t i = 0; i < MOVE_STATES_COUNT; i++) {
@@ -294,7 +292,7 @@ static void write_cluster(struct node *n, struct buf *b)
     }
     counter(b, "move_bytes_total", moves_bytes_copied(n),
             "Bytes that groups led here copied to new replicas.");
-    gauge(b, "replicas_missing", missing,
+    gauge(b, "replicas_missing", moves_replicas_missing(n),
           "Replicas that the map wants and that do not vote yet.");
     gauge(b, "level", n->map.level, "Feature level of the cluster.");
     gauge(b, "groups_differing", agree_disputed(n),

@@ -94,6 +94,7 @@ static enum answer set_replicas(const struct asked *a)
     const struct rpc_request *q = &a->req->rpc;
     uint32_t here = change_holders(a->m);
     char size[TEXT_AMOUNT_BYTES];
+    bool is_so = q->count == a->m->copies;
     struct cost cost;
     uint64_t down = 0;
 
@@ -115,7 +116,10 @@ static enum answer set_replicas(const struct asked *a)
     for (uint32_t i = 0; i < a->m->nodes_count; i++) {
         down |= (uint64_t)!change_is_here(a->n, a->m->nodes[i].id) << i;
     }
-    if (q->count == a->m->copies) {
+    for (uint32_t i = 0; i < a->m->groups_count; i++) { /* A move may be called off. */
+        is_so = is_so && a->m->groups[i].replicas_count == q->count;
+    }
+    if (is_so) {
         return change_tell(
             a, NOTHING, "each group has %u replicas already, or gets them%s", q->count,
             q->w != 0 ? ". To change W: kvctl cluster set-w" : "");
@@ -165,7 +169,7 @@ static enum answer cancel(const struct asked *a)
 {
     group_id id = a->req->rpc.group;
     const struct map_group *wanted = map_group_find(a->m, (uint16_t)id);
-    char nodes[CHANGE_LIST_BYTES] = "";
+    char nodes[CHANGE_LIST_BYTES] = "", rest[96] = "";
     struct peer_news_group g;
     bool is_same;
 
@@ -202,8 +206,16 @@ static enum answer cancel(const struct asked *a)
     if (!is_same) {
         change_back(a->m, (uint16_t)id, g.voters, g.voters_count);
     }
-    return change_tell(a, is_same ? NOTHING : CHANGED, "group %u %s on nodes %s", id,
-                       a->req->rpc.options.dry_run ? "would stay" : "stays", nodes);
+    if (g.voters_count != a->m->copies) {
+        (void)snprintf(
+            rest, sizeof rest,
+            ". Others have %u replicas; to go on: kvctl cluster set-replicas %u",
+            a->m->copies, a->m->copies);
+    }
+    return change_tell(a, is_same ? NOTHING : CHANGED, "%sgroup %u %s on nodes %s%s",
+                       is_same ? "nothing moves: " : "", id,
+                       a->req->rpc.options.dry_run ? "would stay" : "stays", nodes,
+                       rest);
 }
 
 /* ---- the request ---- */

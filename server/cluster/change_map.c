@@ -190,6 +190,10 @@ static bool is_same_wish(const struct map_group *a, const struct map_group *b)
 void change_finish(struct map *m, const struct map *before)
 {
     m->epoch = before->epoch + 1;
+    if (m->level >= LEVEL_NODES) {
+        m->last_node = KV_MAX(m->last_node, before->nodes[before->nodes_count - 1].id);
+        m->last_node = KV_MAX(m->last_node, m->nodes[m->nodes_count - 1].id);
+    }
     for (uint32_t i = 0; m->level >= LEVEL_NODES && i < m->groups_count; i++) {
         const struct map_group *old = map_group_find(before, m->groups[i].id);
 

@@ -30,9 +30,9 @@ static bool can_go_on(const struct asked *a, uint32_t node)
         (void)change_refuse(
             a,
             "W is %u of %u in %s, so writes wait for the old disk of node %u: bring it "
-            "back. If nothing will run on it again: kvctl node replace %u "
-            "--disk-is-gone",
-            w, voters, groups, node, node);
+            "back. If nothing will run on it again: kvctl node %s %u --disk-is-gone",
+            w, voters, groups, node,
+            a->req->rpc.method == RPC_CLUSTER_REMOVE ? "remove" : "replace", node);
         return false;
     }
     return true;
@@ -49,15 +49,17 @@ static bool newcomer_take(const struct asked *a, struct map_node *out)
     *out = (struct map_node){
         .id = q->node, .incarnation = q->token, .is_reader = q->options.reader};
     wrong = address_parse(q->value, host, &out->client_port);
+    if (wrong == NULL && (strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0)) {
+        wrong = "nobody can connect to this host";
+    }
     if (wrong != NULL || out->client_port == UINT16_MAX) {
         (void)change_refuse(
-            a, "the address of node %u: %s; write HOST:PORT, where clients reach it",
-            q->node, wrong != NULL ? wrong : "its port leaves none for peers");
+            a, "the node's address: %s; write HOST:PORT, where clients reach it",
+            wrong != NULL ? wrong : "its port leaves none for peers");
         return false;
     }
     if (q->token == 0 || q->token > PEERS_SECRET_MAX) {
-        (void)change_refuse(a, "the secret of node %u must be from 1 to %u", q->node,
-                            PEERS_SECRET_MAX);
+        (void)change_refuse(a, "the secret must be from 1 to %u", PEERS_SECRET_MAX);
         return false;
     }
     memcpy(out->host, host, strlen(host));
@@ -65,33 +67,53 @@ static bool newcomer_take(const struct asked *a, struct map_node *out)
     return true;
 }
 
-/* The node of the map that has this one's address; NULL: none. */
+static bool has_port(const struct map_node *m, uint16_t port)
+{
+    return port == m->client_port || port == m->peer_port || port == m->http_port;
+}
+
+/* The node of the map that has a port which this one needs; NULL: none. */
 static const struct map_node *node_there(const struct map *map,
                                          const struct map_node *node)
 {
     for (const struct map_node *m = map->nodes; m < map->nodes + map->nodes_count;
          m++) {
-        if (m->client_port == node->client_port && strcmp(m->host, node->host) == 0) {
+        if (strcmp(m->host, node->host) == 0 &&
+            (has_port(m, node->client_port) || has_port(m, node->peer_port))) {
             return m;
         }
     }
     return NULL;
 }
 
-/* What --join begins with. Who asks again for the same address hears the same. */
+/* Was this asked for before: is the node at that very address expected, or has it
+ * come? */
+static bool is_there(const struct asked *a, const struct map_node *there,
+                     const struct map_node *node)
+{
+    return there->client_port == node->client_port &&
+           (node->id == 0 || node->id == there->id) &&
+           (there->state == MAP_JOINING ||
+            (there->state == MAP_HERE && change_is_here(a->n, there->id)));
+}
+
+/* What --join begins with; of a node that has come its number alone. */
 static enum answer tell_secret(const struct asked *a, enum answer answer,
                                const struct map_node *node)
 {
-    return change_tell(a, answer, "%u.%08x", node->id, (uint32_t)node->incarnation);
+    return answer == NOTHING && node->state != MAP_JOINING
+               ? change_tell(a, answer, "%u", node->id)
+               : change_tell(a, answer, "%u.%08x", node->id,
+                             (uint32_t)node->incarnation);
 }
 
 static enum answer refuse_address(const struct asked *a, const struct map_node *there)
 {
     return change_refuse(
         a,
-        "node %u has this address. Take another one; to give node %u an empty disk "
-        "there: kvctl node replace %u",
-        there->id, there->id, there->id);
+        "node %u has this port, or the next one, which is for peers. Take another; "
+        "see: kvctl status",
+        there->id);
 }
 
 /* ---- cluster.replace, .replace_with ---- */
@@ -132,7 +154,7 @@ static enum answer replace_machine(const struct asked *a, const struct map_node 
     if (there != NULL && there->id != now->id) {
         return refuse_address(a, there);
     }
-    if (there != NULL && there->state == MAP_JOINING) {
+    if (there != NULL && is_there(a, there, &node)) {
         return tell_secret(a, NOTHING, there);
     }
     if (change_is_here(a->n, now->id)) {
@@ -227,15 +249,19 @@ enum answer change_ask_add(const struct asked *a)
     if (!change_has_level(a, LEVEL_NODES, "nodes come and go")) {
         return REFUSED;
     }
-    if (q->node == 0) {
-        return change_refuse(a, "nodes have numbers from 1 on");
-    }
     if (!newcomer_take(a, &node)) {
         return REFUSED;
     }
     there = node_there(a->m, &node);
-    if (there != NULL && there->state == MAP_JOINING) {
+    if (there != NULL && is_there(a, there, &node)) {
         return tell_secret(a, NOTHING, there);
+    }
+    if (node.id == 0) {
+        node.id = KV_MAX(a->m->last_node, a->m->nodes[a->m->nodes_count - 1].id) + 1;
+    }
+    if (node.id == 0) {
+        return change_refuse(
+            a, "there is no number above that of the last node; name one");
     }
     if (old != NULL) {
         return change_refuse(
@@ -277,7 +303,8 @@ static uint32_t leavers_take(const struct asked *a, uint32_t *out)
     for (bool has_more = true; has_more; at++) {
         size_t begin = at;
 
-        if (map_node_find(a->m, node) == NULL) {
+        if (map_node_find(a->m, node) == NULL &&
+            (node == 0 || node > a->m->last_node)) {
             (void)refuse_stranger(a, node);
             return 0;
         }
@@ -325,7 +352,7 @@ enum answer change_ask_remove(const struct asked *a)
 {
     uint32_t nodes[RAFT_REPLICAS_MAX];
     uint32_t here = change_holders(a->m);
-    uint32_t count, staying = 0, going = 0;
+    uint32_t count, left = 0, staying = 0, going = 0;
     char who[CHANGE_NAMES_BYTES], list[CHANGE_LIST_BYTES] = "";
 
     count = change_has_level(a, LEVEL_NODES, "nodes come and go")
@@ -334,16 +361,22 @@ enum answer change_ask_remove(const struct asked *a)
     for (uint32_t i = 0; i < count; i++) {
         const struct map_node *node = map_node_find(a->m, nodes[i]);
 
-        change_list_add(list, " ", node->id);
+        change_list_add(list, " ", nodes[i]);
+        if (node == NULL) {
+            continue; /* It was removed. */
+        }
+        nodes[left++] = nodes[i];
         staying += node->state != MAP_LEAVING;
         going += map_node_holds(node) || map_node_has_replicas(a->m, node->id);
         here += !map_node_holds(node) && map_node_has_replicas(a->m, node->id);
     }
     (void)snprintf(who, sizeof who, "node%s %s", count == 1 ? "" : "s", list);
     if (staying == 0) { /* Again: it goes on. */
-        return count == 0 ? REFUSED
-                          : change_tell(a, NOTHING,
-                                        "%s: leaving already. Look: kvctl moves", who);
+        return count == 0
+                   ? REFUSED
+                   : change_tell(a, NOTHING, "%s: %s", who,
+                                 left == 0 ? "not in the cluster any more"
+                                           : "leaving already. Look: kvctl moves");
     }
     if (going == here) {
         return change_refuse(
@@ -356,11 +389,21 @@ enum answer change_ask_remove(const struct asked *a)
             "one: kvctl node add   or keep fewer: kvctl cluster set-replicas %u",
             here, a->m->copies, who, here - going >= 3 ? 3 : 1);
     }
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < left; i++) {
         if (!change_is_here(a->n, nodes[i]) && !can_go_on(a, nodes[i])) {
             return REFUSED;
         }
     }
-    (void)change_remove(a->m, nodes, count);
+    for (uint32_t i = 0; a->req->rpc.options.disk_is_gone && i < left; i++) {
+        raft_id replica = map_node_find(a->m, nodes[i])->meta;
+
+        if (change_is_here(a->n, nodes[i])) {
+            return refuse_whole(a, nodes[i]);
+        }
+        (void)change_replace(a->m, nodes[i],
+                             REFOUND_NO_FOLDER); /* It must not come back. */
+        change_gone(a->m, nodes[i], replica);
+    }
+    (void)change_remove(a->m, nodes, left);
     return removed(a, who);
 }

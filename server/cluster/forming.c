@@ -30,6 +30,7 @@ struct forming {
     raft_id replica; /* Of `meta`, when it was let in; 0: a founder. */
     uint64_t epoch;  /* Of the map that let it in. */
     bool replaces;   /* A lost folder: it waits to be let in. */
+    bool is_taken;   /* A cluster runs that has another folder as this node. */
     bool is_awaited; /* A map said that this folder is to come. */
     bool joining;    /* `joins` is to be stored once the note is. */
     struct store_identity joins;
@@ -206,6 +207,9 @@ enum forming_verdict forming_met(struct node *n, uint32_t node, uint64_t incarna
         n->identity.cluster != 0 || f->wanted.peers_count >= STORE_NODES_MAX) {
         return FORMING_STRANGER;
     }
+    if (f->is_taken && !f->joining) {
+        return FORMING_STORING; /* Never done: so the others form no cluster either. */
+    }
     f->wanted.peers[f->wanted.peers_count++] =
         (struct store_peer){.node = node, .incarnation = incarnation};
     f->wanted_dirty = true;
@@ -226,6 +230,11 @@ bool forming_was_met(const struct node *n, uint32_t node, uint64_t incarnation)
 raft_id forming_replica(const struct node *n)
 {
     return n->forming->replica;
+}
+
+bool forming_is_blank(const struct node *n)
+{
+    return n->phase == NODE_FORMING && n->forming->replaces && !n->forming->joining;
 }
 
 bool forming_is_awaited(const struct node *n)
@@ -285,6 +294,11 @@ bool forming_join(struct node *n, const struct map *map)
     }
     if (n->phase == NODE_FORMING && n->config.join != 0 &&
         (self == NULL || self->incarnation != n->identity.incarnation)) {
+        forming_replaces(n);
+    }
+    if (n->phase == NODE_FORMING && self != NULL && self->state != MAP_JOINING &&
+        self->incarnation != n->identity.incarnation) {
+        f->is_taken = true; /* No second one, though those in the flags would agree. */
         forming_replaces(n);
     }
     if (self != NULL && self->incarnation == n->identity.incarnation &&
@@ -413,7 +427,8 @@ void forming_flush(struct node *n)
         f->wanted_dirty = true;
     }
     if (f->wanted.cluster == 0 && !f->joining &&
-        (forming_complete(n) || (KV_BUG(n->config, K94) && f->replaces))) {
+        ((forming_complete(n) && !f->is_taken) ||
+         (KV_BUG(n->config, K94) && f->replaces))) {
         /* A kvd that knows the founding id only keeps all others at it. */
         f->wanted.cluster = f->told != 0            ? f->told
                             : peers_have_own_ids(n) ? cluster_own(n, &f->wanted)

@@ -63,6 +63,9 @@ bool forming_is_awaited(const struct node *n);
  * do not know it; 0: a founder. */
 uint64_t forming_epoch(const struct node *n);
 
+/* Does this empty folder wait until an operator lets it in? */
+bool forming_is_blank(const struct node *n);
+
 /* A node said hello. */
 enum forming_verdict forming_met(struct node *n, uint32_t node, uint64_t incarnation);
 

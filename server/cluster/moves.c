@@ -5,6 +5,7 @@
 
 #include "raft/base/portion.h"
 #include "rpc/level.h"
+#include "server/cluster/members.h"
 #include "server/cluster/news.h"
 #include "server/cluster/peers.h"
 #include "server/node_parts.h"
@@ -283,7 +284,9 @@ bool moves_next(const struct node *n, group_id *io_group, struct move *out)
         struct members_wish wish;
         bool is_led = news_of_group(n, (*io_group)++, &g);
 
-        if (way_of(map, &g, &wish, &out->told)) {
+        /* The replica here may be further than the news. */
+        if (way_of(map, &g, &wish, &out->told) &&
+            (node_group(n, g.group) == NULL || !members_follow(n, g.group))) {
             out->why[0] = '\0';
             out->state =
                 state_of(n, &g, is_led || map->level < LEVEL_NODES, &wish, out);
@@ -293,6 +296,25 @@ bool moves_next(const struct node *n, group_id *io_group, struct move *out)
         }
     }
     return false;
+}
+
+uint32_t moves_replicas_missing(const struct node *n)
+{
+    uint32_t missing = 0;
+
+    for (uint32_t i = 0; n->map_known && i < n->map.groups_count; i++) {
+        const struct map_group *wanted = &n->map.groups[i];
+        uint32_t lacks = KV_MAX(n->map.copies, (uint32_t)wanted->replicas_count);
+        struct peer_news_group g;
+
+        (void)news_of_group(n, wanted->id, &g);
+        for (uint32_t r = 0; r < wanted->replicas_count; r++) {
+            lacks -=
+                members_list_has(g.voters, g.voters_count, wanted->replicas[r].replica);
+        }
+        missing += g.voters_count > 0 ? lacks : 0;
+    }
+    return missing;
 }
 
 const char *moves_state_word(enum move_state state)

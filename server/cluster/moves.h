@@ -63,6 +63,9 @@ uint64_t moves_bytes_copied(const struct node *n);
 
 /* The move of the first group from *io_group on that has one. False: none has. */
 bool moves_next(const struct node *n, group_id *io_group, struct move *out);
+/* Of the replicas that groups with keys shall have, those that do not vote where they
+ * shall. */
+uint32_t moves_replicas_missing(const struct node *n);
 const char *moves_state_word(enum move_state state);
 
 #endif

@@ -101,6 +101,9 @@ void nodes_adopt(struct node *n, const struct map *map)
 
         if (at == UINT32_MAX) {
             node_add(n, m);
+        } else if (m->id == n->config.id && n->config.join != 0) {
+            /* Its ports are what it listens on: the map learns them from it. */
+            memcpy(n->nodes[at].host, m->host, sizeof m->host);
         } else if (!flags_count(n, at, m)) {
             address_take(&n->nodes[at], m);
         }

@@ -411,6 +411,7 @@ static enum peers_refusal hello_judge(struct node *n, const struct link *l,
         return REFUSAL_STRANGER;
     }
     if (p->up_since_ms != 0 && p->link != l && p->nonce != h->boot_nonce &&
+        (p->incarnation == h->incarnation || (h->flags & PEERS_FLAG_FORMED) == 0) &&
         n->now_ms < p->link->heard_ms + PEERS_TWIN_MS_MAX) {
         return REFUSAL_TWIN;
     }

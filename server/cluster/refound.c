@@ -230,6 +230,7 @@ static int group_place(const struct refound_plan *plan, const struct refound_gro
     if (node == NULL || (g == NULL && (r->id != NODE_META_GROUP || r->is_new))) {
         return KV_EINVAL;
     }
+    node->is_reader = false; /* It votes from now on. */
     if (g != NULL) {
         replica_place(plan, node, g);
     }

@@ -64,6 +64,7 @@ static bool next_make(const struct node *n, struct map *m)
                                        : NULL;
 
         if (hello != NULL && hello->level_max >= n->map.level) {
+            m->nodes[i].client_port = hello->client_port;
             m->nodes[i].peer_port = hello->peer_port;
             m->nodes[i].http_port = hello->http_port;
             memcpy(m->nodes[i].zone, hello->zone, sizeof hello->zone);

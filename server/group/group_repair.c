@@ -31,10 +31,15 @@ void group_state_damaged(struct group *g)
         return;
     }
     g->lost.is_lost = true;
-    group_log(
-        g, LOG_ERROR,
-        "is=state_lost why=\"a row of the state failed its checksum: this replica "
-        "serves again when it has a snapshot\"");
+    if (group_state_meta(g)->rows_count == STATE_ROWS_DROPPED) {
+        group_log(g, LOG_INFO,
+                  "is=back why=\"it was given away, and gets a snapshot\"");
+    } else {
+        group_log(
+            g, LOG_ERROR,
+            "is=state_lost why=\"a row of the state failed its checksum: this replica "
+            "serves again when it has a snapshot\"");
+    }
     group_wake(g);
 }
 

@@ -244,5 +244,10 @@ void node_request(struct node *n, struct request *req)
                     n->config.id);
         return;
     }
+    if (forming_is_blank(n) && req->rpc.method != RPC_HELLO &&
+        req->rpc.method != RPC_CLUSTER_STATUS) {
+        reply_error(req, KV_ENOLEADER, "%s", n->waiting_for); /* Others may answer. */
+        return;
+    }
     request_route(n, req);
 }

@@ -141,7 +141,7 @@ static const char *halt_advice(int code)
     case KV_ENOSPACE:
         return "mend the disk, then start this node again";
     case KV_ELOST:
-        return "bring the right data directory back";
+        return "bring the right data directory back, unless this one was replaced";
     default:
         return "keep the data directory as it is and report this";
     }

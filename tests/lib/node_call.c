@@ -175,7 +175,7 @@ int net_error_of(enum rpc_method method)
                ? KV_EFENCED /* Nobody holds it. */
            : method == RPC_CLUSTER_REPLACE || method == RPC_CLUSTER_ADD ||
                    method == RPC_CLUSTER_REPLACE_WITH || method == RPC_CLUSTER_REMOVE
-               ? KV_EBADREQUEST /* There is no node 0. */
+               ? KV_EBADREQUEST /* There is no node 0, and "1" is no address. */
                : 0;
 }
 

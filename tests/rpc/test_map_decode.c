@@ -40,7 +40,7 @@ static int decode(struct fixture *f)
 }
 
 enum {
-    KEYS_MAX = 11,
+    KEYS_MAX = 12,
 };
 
 /* The keys that each "v" has: the first ones. */
@@ -61,9 +61,9 @@ static uint32_t all_of(const struct format *format)
 static void pack_empty(struct fixture *f, uint32_t version, uint32_t level,
                        uint32_t keys)
 {
-    static const char *const names[KEYS_MAX] = {"v",      "cluster", "epoch", "vnodes",
-                                                "nodes",  "groups",  "level", "next",
-                                                "copies", "w",       "heal"};
+    static const char *const names[KEYS_MAX] = {
+        "v",     "cluster", "epoch",  "vnodes", "nodes", "groups",
+        "level", "next",    "copies", "w",      "heal",  "last_node"};
 
     buf_reset(&f->b);
     pack_map(&f->b, (uint32_t)__builtin_popcount(keys));
@@ -122,6 +122,7 @@ static void refuses_a_map_without_one_of_its_keys(void **state)
         assert_int_equal(f->got.next, k == 0 ? 0 : 7);
         assert_int_equal(f->got.copies, k < 2 ? 0 : 7);
         assert_int_equal(f->got.w, k < 2 ? 0 : 7);
+        assert_int_equal(f->got.last_node, k < 2 ? 0 : 7);
         assert_int_equal(f->got.heal_ms, k < 2 ? 0 : 7);
         for (uint32_t i = 0; i < formats[k].keys; i++) {
             pack_empty(f, formats[k].v, formats[k].level,

@@ -61,7 +61,7 @@ static void two_groups_at_a_time_are_copied_to_a_node(void **state)
         lose_disk(net, 3);
         answered(net, asking(RPC_CLUSTER_REPLACE, 3, 0), 0,
                  "node 3: new disk admitted; 7 replicas (");
-        assert_true(page_has(net, "/metrics", "\nkvd_replicas_missing 7\n"));
+        assert_true(page_has(net, "/metrics", "\nkvd_replicas_missing 6\n"));
         for (uint32_t ms = 0; !is_settled(net, NULL); ms += 10) {
             uint32_t copied = 0;
 
@@ -268,6 +268,53 @@ static void writes_of_all_go_on_when_a_disk_is_gone(void **state)
     net_free(net);
 }
 
+static void a_node_that_each_write_needs_is_removed(void **state)
+{
+    struct net *net = make(4, 4, 3);
+    struct rpc_request q = asking(RPC_CLUSTER_REMOVE, 4, 0);
+
+    (void)state;
+    set_w(net, 3);
+    q.options.has = RPC_OPT_BIT(RPC_OPT_disk_is_gone);
+    q.options.disk_is_gone = true;
+    answered(net, q, KV_EBADREQUEST, "node 4 is up");
+    net_kill(net, 4);
+    net_run_ms(net, 3000);
+    refused(net, RPC_CLUSTER_REMOVE, 4, 0, "kvctl node remove 4 --disk-is-gone");
+    answered(net, q, 0, "moves ");
+    assert_int_equal(net_start(net, 4), 0); /* The operator was wrong. */
+    settle(net);
+    assert_false(net->nodes[4].up);
+    assert_w(net, 3, 3);
+    assert_keys(net);
+    net_free(net);
+}
+
+static void a_group_that_was_left_short_is_counted_and_made_whole(void **state)
+{
+    struct net *net = make(4, 4, 3);
+    group_id group = 1;
+
+    (void)state;
+    while (node_replica_on(net->nodes[1].node, group, 4) != 0) {
+        group++;
+    }
+    net_kill(net, 4);
+    net_run_ms(net, 3000);
+    done(net, RPC_CLUSTER_SET_REPLICAS, 0, 4);
+    answered(net, asking(RPC_CLUSTER_CANCEL, group, 0), 0,
+             "to go on: kvctl cluster set-replicas 4");
+    assert_int_equal(net_start(net, 4), 0);
+    settle(net);
+    net_run_ms(net, 1500);
+    assert_int_equal(moves_replicas_missing(net->nodes[1].node), 1);
+    answered(net, asking(RPC_CLUSTER_SET_REPLICAS, 0, 4), 0,
+             "each group gets 4 replicas; 1 (");
+    settle(net);
+    assert_w(net, 3, 4);
+    net_free(net);
+}
+
 static void a_reader_learns_all_and_never_votes(void **state)
 {
     struct net *net = make(4, 3, 3);
@@ -317,6 +364,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(nodes_leave_together_and_it_is_told_before),
         cmocka_unit_test(a_w_set_by_hand_is_not_guessed),
         cmocka_unit_test(writes_of_all_go_on_when_a_disk_is_gone),
+        cmocka_unit_test(a_node_that_each_write_needs_is_removed),
+        cmocka_unit_test(a_group_that_was_left_short_is_counted_and_made_whole),
         cmocka_unit_test(a_reader_learns_all_and_never_votes),
     };
 

@@ -73,6 +73,73 @@ static void founders_and_newcomers_replace_each_other(void **state)
     net_free(net);
 }
 
+/* The other founders were removed, and are started again with empty folders, too. */
+static void an_empty_founder_forms_no_second_cluster(void **state)
+{
+    struct net *net = make(5, 3, 3);
+    uint64_t begin_us;
+    struct net_answer a;
+    struct rpc_request q;
+
+    (void)state;
+    for (uint32_t id = 4; id <= 5; id++) {
+        done(net, RPC_CLUSTER_ADD, id, 0);
+        start_joining(net, id, SECRET + id, 2);
+        settle(net);
+        done(net, RPC_CLUSTER_REMOVE, id - 2, 0);
+        settle(net);
+    }
+    net_kill(net, 1);
+    for (uint32_t id = 1; id <= 3; id++) {
+        net_wipe(net, id);
+        assert_int_equal(net_start(net, id), 0);
+        net_run_ms(net, 3000);
+    }
+    assert_int_equal(net->nodes[1].node->phase, NODE_FORMING);
+    begin_us = net->now_us;
+    answered(net, asking(RPC_CLUSTER_MAP, 0, 0), KV_ENOLEADER, "kvctl node replace 1");
+    assert_true(net->now_us - begin_us < 100000); /* Clients go on to the next node. */
+    for (uint32_t id = 2; id <= 3; id++) {
+        assert_int_equal(net->nodes[id].node->phase, NODE_FORMING);
+        net_kill(net, id);
+    }
+    q = asking(RPC_CLUSTER_REPLACE, 1, 0);
+    assert_int_equal(net_call_once(net, 4, &q, &a), 0);
+    settle(net);
+    assert_keys(net);
+    net_free(net);
+}
+
+/* A script that asks again after the work is done must harm nobody. */
+static void what_was_done_is_not_done_to_another_node(void **state)
+{
+    struct net *net = make(4, 3, 3);
+    struct rpc_request add = asking(RPC_CLUSTER_ADD, 4, 0);
+
+    (void)state;
+    add.node = 0;
+    answered(net, add, 0, "4.1f0c9a7b");
+    add.token++;
+    answered(net, add, 0, "4.1f0c9a7b");
+    start_joining(net, 4, SECRET + 4, 2);
+    settle(net);
+    answered(net, add, 0, "4");
+    answered(net, asking(RPC_CLUSTER_REPLACE_WITH, 4, 0), 0, "4");
+    assert_int_equal(net->nodes[1].node->map.nodes_count, 4);
+    done(net, RPC_CLUSTER_REMOVE, 4, 0);
+    settle(net);
+    assert_int_not_equal(net_lines(net, "is=back"), 0); /* And that is no damage. */
+    assert_int_equal(net_lines(net, "is=state_lost"), 0);
+    answered(net, add, 0, "5.1f0c9a7c");
+    answered(net, asking(RPC_CLUSTER_REMOVE, 4, 0), 0,
+             "node 4: not in the cluster any more");
+    add.value = kv_bytes_str("node1:2000");
+    answered(net, add, KV_EBADREQUEST, "node 1 has this port, or the next one");
+    add.value = kv_bytes_str("0.0.0.0:7410");
+    answered(net, add, KV_EBADREQUEST, "nobody can connect to this host");
+    net_free(net);
+}
+
 static void a_node_is_removed_and_ends(void **state)
 {
     struct net *net = make(4, 4, 3);
@@ -162,9 +229,11 @@ static void fewer_replicas_while_a_node_is_down(void **state)
 static void what_cannot_be_is_refused(void **state)
 {
     struct net *net = make(4, 3, 3);
+    struct rpc_request again = asking(RPC_CLUSTER_ADD, 2, 0);
 
     (void)state;
-    refused(net, RPC_CLUSTER_ADD, 2, 0, "there is a node 2");
+    again.value = kv_bytes_str("node9:1000");
+    answered(net, again, KV_EBADREQUEST, "there is a node 2");
     refused(net, RPC_CLUSTER_REMOVE, 9, 0, "there is no node 9");
     refused(net, RPC_CLUSTER_REMOVE, 2, 0,
             "3 nodes for 3 replicas: nobody can take those of node 2. Add one: kvctl "
@@ -189,6 +258,8 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_node_is_added_and_takes_its_share),
         cmocka_unit_test(founders_and_newcomers_replace_each_other),
+        cmocka_unit_test(an_empty_founder_forms_no_second_cluster),
+        cmocka_unit_test(what_was_done_is_not_done_to_another_node),
         cmocka_unit_test(a_node_is_removed_and_ends),
         cmocka_unit_test(one_that_was_removed_while_it_was_down_ends),
         cmocka_unit_test(groups_get_more_and_fewer_replicas),

@@ -199,6 +199,7 @@ static void a_group_gets_a_place_where_it_goes_on(void **state)
     p->groups[1].is_new = false;
     p->map = *m;
     p->map.nodes[0].state = MAP_LEAVING;
+    p->map.nodes[0].is_reader = true;
     for (uint32_t i = 0; i < 2; i++) {
         p->map.groups[1].replicas[i] =
             (struct map_replica){m->nodes[1 + i].meta, m->nodes[1 + i].id};
@@ -207,6 +208,7 @@ static void a_group_gets_a_place_where_it_goes_on(void **state)
     assert_int_equal(m->groups[1].replicas_count, 3);
     assert_int_equal(map_replica_on_node(&m->groups[1], 1), m->nodes[0].meta);
     assert_int_equal(m->nodes[0].state, MAP_HERE);
+    assert_false(m->nodes[0].is_reader);
     kv_mem_free(m);
     kv_mem_free(p);
 }
