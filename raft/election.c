@@ -49,6 +49,23 @@ static void tally_start(struct raft *r)
     r->tally.granted[0] = r->o.id;
 }
 
+static void ask(struct raft *r, enum raft_msg_type type, raft_id id)
+{
+    struct raft_msg *m = raft_update_message(r, type, id);
+
+    if (m == NULL) {
+        return; /* Asked again after the next timeout. */
+    }
+    m->last = r->log.last;
+    m->hash = raft_doubt_voters(r);
+    m->hint = r->hint;
+    if (type == RAFT_MSG_PRE_VOTE) {
+        m->term = r->term + 1;
+    } else {
+        m->transfer = r->campaign_transfer;
+    }
+}
+
 /* Asks every other voter of both halves. */
 static void ask_voters(struct raft *r, enum raft_msg_type type)
 {
@@ -57,23 +74,10 @@ static void ask_voters(struct raft *r, enum raft_msg_type type)
     for (uint32_t i = 0; i < c->voters_count + c->voters_old_count; i++) {
         bool old = i >= c->voters_count;
         raft_id id = old ? c->voters_old[i - c->voters_count] : c->voters[i];
-        struct raft_msg *m;
 
-        if (id == r->o.id ||
-            (old && raft_quorum_lists(c->voters, c->voters_count, id))) {
-            continue;
-        }
-        m = raft_update_message(r, type, id);
-        if (m == NULL) {
-            return; /* Asked again after the next timeout. */
-        }
-        m->last = r->log.last;
-        m->hash = raft_doubt_voters(r);
-        m->hint = r->hint;
-        if (type == RAFT_MSG_PRE_VOTE) {
-            m->term = r->term + 1;
-        } else {
-            m->transfer = r->campaign_transfer;
+        if (id != r->o.id &&
+            !(old && raft_quorum_lists(c->voters, c->voters_count, id))) {
+            ask(r, type, id);
         }
     }
 }
@@ -81,6 +85,12 @@ static void ask_voters(struct raft *r, enum raft_msg_type type)
 void raft_election_ask(struct raft *r)
 {
     ask_voters(r, RAFT_MSG_PRE_VOTE);
+    /* Who has asked us takes us for a voter, and may wait to hear of our log. */
+    for (uint32_t i = 0; i < r->doubt.told_count; i++) {
+        if (!raft_quorum_votes(&r->configs.now, r->doubt.told[i])) {
+            ask(r, RAFT_MSG_PRE_VOTE, r->doubt.told[i]);
+        }
+    }
 }
 
 void raft_election_vote(struct raft *r, raft_id candidate)

@@ -52,7 +52,8 @@ KV_MUST_CHECK int raft_election_impaired(struct raft *r,
 /* RAFT_EV_DOUBTED. */
 void raft_election_doubted(struct raft *r);
 
-/* Asks every other voter for a pre-vote: each says its term, and hears of our log. */
+/* In doubt: asks every other voter, and whoever has asked us, for a pre-vote. Each says
+ * its term, and hears of our log. */
 void raft_election_ask(struct raft *r);
 
 /* Gives our vote of this term; the reply waits for the disk. */

@@ -186,6 +186,28 @@ static void a_copy_without_voters_promises_nothing(void **state)
     raft_cluster_free(c);
 }
 
+/* It cannot ask voters that it does not know, and one of them waits to hear of its
+ * log. */
+static void a_copy_without_voters_lets_another_end_its_doubt(void **state)
+{
+    struct raft_cluster *c = cluster_joining(3, 2);
+    struct raft_config config = voters_upto(3);
+
+    (void)state;
+    elect(c, 1);
+    raft_cluster_keep(c, 3);
+    assert_int_equal(raft_cluster_propose_config(c, 1, &config), 0);
+    idle(c, 1000);
+    raft_cluster_crash(c, 3, 0);
+    raft_cluster_roll_back(c, 3);
+    doubt(c, 1);
+    raft_cluster_start(c, 3);
+    idle(c, 10000);
+    assert_false(status_of(c, 1).doubtful);
+    assert_false(status_of(c, 3).doubtful);
+    raft_cluster_free(c);
+}
+
 /* 4 has replaced 3, who does not know it. 1 and 4 commit an entry, and 1 forgets it. */
 static void the_voters_of_the_copy_do_not_speak_for_new_ones(void **state)
 {
@@ -227,6 +249,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(ends_when_it_is_durable),
         cmocka_unit_test(ends_though_a_voter_of_the_copy_is_gone),
         cmocka_unit_test(a_copy_without_voters_promises_nothing),
+        cmocka_unit_test(a_copy_without_voters_lets_another_end_its_doubt),
         cmocka_unit_test(the_voters_of_the_copy_do_not_speak_for_new_ones),
     };
 
