@@ -258,12 +258,8 @@ grow() {
     ends=$(cat "$dir/endpoints")
     mkdir -p "$dir/n$i/data" || exit 1
     if [ ! -f "$dir/n$i/join" ]; then
-      line=$("$BIN/kvctl" --endpoints "$ends" node add --listen "127.0.0.1:$(client_port $i)") || exit 1
+      line=$("$BIN/kvctl" --endpoints "$ends" node add $i --listen "127.0.0.1:$(client_port $i)") || exit 1
       line=${line##* --join }
-      if [[ $line != "$i".* ]]; then
-        "$BIN/kvctl" --endpoints "$ends" node remove "${line%%.*}" > /dev/null 2>&1
-        die "the cluster has other nodes than $CLUSTER_DIR/ knows of; add the next one by hand: $BIN/kvctl node add"
-      fi
       echo "$line" > "$dir/n$i/join.new" && mv "$dir/n$i/join.new" "$dir/n$i/join"
     fi
     nodes=$i

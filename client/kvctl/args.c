@@ -165,7 +165,7 @@ const struct ctl_command ctl_commands[] = {
      "There is no way back: no older kvd can read what is written from then on.\n",
      CTL_BIT(GROUP) | CTL_BIT(DRY_RUN) | CTL_BIT(WITHOUT) | CTL_BIT(WAIT) | CTL_BIT(W),
      1, 2, ctl_cluster},
-    {"node", "add | remove NODE... | replace NODE",
+    {"node", "add [NODE] | remove NODE... | replace NODE",
      "let nodes come, go, or have a new disk",
      "  kvctl node add --listen 10.0.0.4:7410    prints how to start it there\n"
      "  kvctl node remove 2 --wait 10m     others take what it has, then it ends\n"

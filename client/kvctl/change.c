@@ -190,7 +190,7 @@ static int set_heal(struct ctl *ctl)
 static const struct word {
     const char *name;
     const char *usage;
-    int words; /* 0: two or more. */
+    int words; /* 0: two or more; -1: one or two. */
     uint64_t options;
     int (*run)(struct ctl *ctl);
 } cluster_words[] = {
@@ -223,8 +223,9 @@ static int word_run(struct ctl *ctl, const struct word *words, size_t count,
                             command);
         }
     }
-    if (words[i].words == 0 ? ctl->words_count < 2
-                            : ctl->words_count != words[i].words) {
+    if (words[i].words == 0  ? ctl->words_count < 2
+        : words[i].words < 0 ? ctl->words_count > 2
+                             : ctl->words_count != words[i].words) {
         return ctl_fail(CTL_USAGE, "%s; usage: kvctl %s %s",
                         ctl->words_count < KV_MAX(words[i].words, 2)
                             ? "an argument is missing"
@@ -352,7 +353,12 @@ static int newcomer(struct ctl *ctl, struct kv_request request, const char *list
 static int add(struct ctl *ctl)
 {
     struct kv_request request = kv_node_add(0, 0, kv_nil());
+    int status =
+        ctl->words_count > 1 ? node_take(ctl->words[1], &request.node) : CTL_OK;
 
+    if (status != CTL_OK) {
+        return status;
+    }
     if (!ctl_has(ctl, CTL_OPT_LISTEN)) {
         return ctl_fail(CTL_USAGE, "where will clients reach the node? kvctl node add "
                                    "--listen HOST:PORT");
@@ -428,7 +434,7 @@ static int remove_nodes(struct ctl *ctl)
 }
 
 static const struct word node_words[] = {
-    {"add", "add --listen HOST:PORT", 1,
+    {"add", "add [NODE] --listen HOST:PORT", -1,
      CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(LISTEN) | CTL_BIT(ZONE) |
          CTL_BIT(READER),
      add},

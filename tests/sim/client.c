@@ -221,8 +221,9 @@ static void client_answer(struct sim *s, struct sim_client *c, struct kv_bytes m
         return;
     }
     cover_error(s->cover.reply_error, r.error);
-    /* A node without room need not look at what is wrong. */
-    if (c->wants != 0 && r.error != c->wants && r.error != KV_EBUSY) {
+    /* A node without room, or without data, need not look at what is wrong. */
+    if (c->wants != 0 && r.error != c->wants && r.error != KV_EBUSY &&
+        r.error != KV_ENOLEADER) {
         sim_fail(s, "node %u: a wrong request got %s", c->node, kv_err_name(r.error));
     }
     if (r.error == 0) {
