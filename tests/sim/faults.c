@@ -162,11 +162,23 @@ void faults_clocks_begin(struct sim *s)
     }
 }
 
+/* A group takes its time from a wall clock only at first. */
+static bool all_groups_have_a_time(struct sim *s)
+{
+    for (uint32_t g = 0; g <= s->swarm.groups; g++) {
+        if (judge_commit_max(&s->judge, g) == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
 void faults_clock_step(struct sim *s, uint32_t node)
 {
     bool is_mended = faults_coin(s);
     bool all = faults_draw_between(s, 1, 4) == 1;
 
+    s->counts.clocks_wrong_at_first += !is_mended && !all_groups_have_a_time(s);
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
         if (i != node && !all) {
             continue;
