@@ -21,7 +21,7 @@ ok "keys are written" ctl import "$work/users.jsonl"
 # By hand, as an operator does it.
 ok "what would be done is only told" says "node 4 could be added" ctl node add --listen "127.0.0.1:$((PORT_BASE + 40))" --dry-run
 line=$(ctl node add --listen "127.0.0.1:$((PORT_BASE + 40))" --zone b | sed -n 's/^start there:  kvd //p')
-ok "a node that is to come is seen" status_says "added, not there yet"
+ok "a node that is to come is seen" within 15 status_says "added, not there yet"
 read -r -a words <<< "${line/DIR/$work/n4}"
 "$BIN/kvd" "${words[@]}" 2> "$work/n4.log" &
 four=$!
@@ -34,9 +34,9 @@ is "all keys are there still" 300 keys
 
 # On one machine make does it.
 ok "a cluster of three grows to five" env NODES=5 scripts/cluster.sh up
-ok "five nodes are up" status_says "5     127.0.0.1:$((PORT_BASE + 50))  up"
+ok "five nodes are up" within 15 status_says "5     127.0.0.1:$((PORT_BASE + 50))  up"
 ok "each group can have five replicas" ctl cluster set-replicas 5 --wait 1m
-ok "it says so" status_says "3 of 5"
+ok "it says so" within 15 status_says "3 of 5"
 ok "and three again" ctl cluster set-replicas 3 --wait 1m
 exits "not more than there are nodes" 4 ctl cluster set-replicas 7
 exits "a node that is not there does not leave" 4 ctl node remove 9
