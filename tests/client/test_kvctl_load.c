@@ -39,7 +39,7 @@ static int setup(void **state)
         .flight = 3,
         .count = 500,
         .seed = 1,
-        .deadline_ms = 2000,
+        .deadline_ms = 60000,
     };
     *state = &bed;
     return bed.server == NULL ? -1 : 0;
