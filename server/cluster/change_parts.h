@@ -20,7 +20,7 @@ enum answer {
 enum {
     CHANGE_LIST_BYTES = 64,
     CHANGE_NAMES_BYTES = CHANGE_LIST_BYTES + 16, /* Of groups. */
-    /* What a guess of the time goes by: docs/nodes.md has a measured copy. */
+    /* What a guess of the time goes by: an idle copy in tests/bench/README.md. */
     CHANGE_BYTES_PER_MS = 35 * 1000,
 };
 
