@@ -19,9 +19,9 @@ exits "a node that is well is not replaced" 4 ctl node replace 2
 lose 2
 ok "a node with an empty directory says what to do" within 15 waits 2
 is "the other two serve" 300 keys
-ok "and say what is wrong with it" status_says "empty disk (mounted?): kvctl node replace 2"
-ok "what would be done is only told" ctl node replace 2 --dry-run
-ok "the empty disk is let in, and gets everything" ctl node replace 2 --wait 1m
+ok "and say what is wrong with it" within 15 status_says "empty disk (mounted?): kvctl node replace 2"
+ok "what would be done is only told" within 30 ctl node replace 2 --dry-run
+ok "the empty disk is let in, and gets everything" within 30 ctl node replace 2 --wait 1m
 ok "again: nothing is to be done" ctl node replace 2
 
 cluster stop 1
@@ -30,7 +30,8 @@ ok "and takes writes" ctl put user/301 301
 cluster start 1
 lose 1
 ok "the next disk is lost" within 15 waits 1
-ok "and replaced" ctl node replace 1 --wait 1m
+# The node that leads `meta` may meet the empty disk later than the one that refused it.
+ok "and replaced" within 30 ctl node replace 1 --wait 1m
 cluster stop 3
 is "the new disks have it all" 301 keys
 cluster start 3

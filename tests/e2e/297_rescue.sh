@@ -19,7 +19,7 @@ keys() { ctl count --prefix user/; }
 token() { ctl lock l -- sh -c 'echo ${KVCTL_FENCE##*:}'; }
 rev() { ctl get -o json "$1" | "$python" -c 'import json, sys; print(json.load(sys.stdin)["rev"])'; }
 replace() { # NODE: an empty disk takes its place.
-  cluster start "$1" && within 15 grep -q "kvctl node replace $1" "$CLUSTER_DIR/n$1/log" && ctl node replace "$1" --wait 1m
+  cluster start "$1" && within 15 grep -q "kvctl node replace $1" "$CLUSTER_DIR/n$1/log" && within 30 ctl node replace "$1" --wait 1m
 }
 
 ok "three nodes start" up $nodes
