@@ -105,9 +105,12 @@ LIBS_uv      := $(call pkg,--libs,libuv,-luv -lpthread -ldl)
 LIBS_msgpack := $(call pkg,--libs,msgpack-c msgpack,-lmsgpackc)
 LIBS_lmdb    := $(call pkg,--libs,lmdb,-llmdb)
 LIBS_jansson := $(call pkg,--libs,jansson,-ljansson)
+LIBS_lua     := $(call pkg,--libs,lua5.1-cjson,-llua5.1-cjson) $(call pkg,--libs,lua5.1,-llua5.1) \
+  $(call pkg,--libs,libmd,-lmd) -lm
 LIBS_cmocka  := $(call pkg,--libs,cmocka,-lcmocka)
 CFLAGS_pkg   := $(sort $(call pkg,--cflags,libuv,) $(call pkg,--cflags,msgpack-c msgpack,) \
-  $(call pkg,--cflags,lmdb,) $(call pkg,--cflags,jansson,))
+  $(call pkg,--cflags,lmdb,) $(call pkg,--cflags,jansson,)) \
+  $(patsubst -I%,-isystem%,$(call pkg,--cflags,lua5.1,-I/usr/include/lua5.1))
 
 # llhttp: the library where the system has it, else the C sources Debian ships.
 ifeq ($(shell $(PKG_CONFIG) --exists libllhttp 2>/dev/null && echo y),y)
@@ -164,7 +167,7 @@ LIBKV      := $(O)/libkv.a
 LIBKV_SO   := $(O)/libkv.so
 HOUSE      := $(LIBSERVER) $(LIBSTORAGE) $(LIBRPC) $(LIBRAFT) $(LIBBASE)
 HOUSE_LIBS := $(LIBS_lmdb) $(LIBS_msgpack) $(LIBS_uv) \
-  $(LIBS_llhttp) -lpthread
+  $(LIBS_llhttp) $(LIBS_lua) -lpthread
 JEPSEN_LIBS := $(LIBS_msgpack) $(LIBS_uv) $(LIBS_jansson) -lm -lpthread
 
 PROGRAMS := $(if $(wildcard server/main.c),$(O)/kvd) \

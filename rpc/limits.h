@@ -47,6 +47,13 @@ enum {
     KV_IDEM_TTL_MS_MAX = 24 * 3600 * 1000,  /* Option idem_ttl_ms. */
     KV_STAMP_AHEAD_MS_MAX = 60 * 60 * 1000, /* Option stamp, before the group's time. */
 
+    /* The Redis protocol. */
+    KV_RESP_LINE_BYTES_MAX = 64 * 1024,                      /* An inline command. */
+    KV_RESP_COMMAND_BYTES_MAX = KV_REQUEST_BYTES_MAX - 4096, /* Or a whole MULTI. */
+    KV_RUN_BYTES_MAX =
+        KV_REQUEST_BYTES_MAX - 1024, /* The body of redis.read, .write. */
+    KV_BLOOM_ITEMS_MAX = 1000,       /* Of bf.madd and bf.mexists. */
+
     /* What a response may hold; a client refuses more. */
     KV_RESPONSE_BYTES_MAX = 4 * 1024 * 1024,
     KV_RESPONSE_NODES_MAX = 64 * 1024,

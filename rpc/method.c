@@ -34,6 +34,9 @@ enum {
 #define OPTIONS_REPLACE  (OPTIONS_CHANGE | BIT(disk_is_gone))
 #define OPTIONS_ADD      (OPTIONS_CHANGE | BIT(reader))
 #define OPTIONS_REMOVE   (OPTIONS_REPLACE | BIT(others))
+#define OPTIONS_LOOK     (OPTIONS_NODE | BIT(max_age_ms))
+#define OPTIONS_RUN \
+    (OPTIONS_ANY | BIT(w) | BIT(session) | BIT(seq) | BIT(stamp) | BIT(fence))
 #define OPTIONS_WATCH \
     (OPTIONS_ANY | BIT(prefix) | BIT(prev) | BIT(only) | BIT(pos) | BIT(group))
 
@@ -88,7 +91,7 @@ bool rpc_method_reads_keys(enum rpc_method method)
     enum rpc_kind kind = rpc_method_kind(method);
 
     return !rpc_method_is_write(method) &&
-           (kind == RPC_KIND_KEY || kind == RPC_KIND_RANGE);
+           (kind == RPC_KIND_KEY || kind == RPC_KIND_RANGE || kind == RPC_KIND_RUN);
 }
 
 bool rpc_method_is_once(enum rpc_method method)

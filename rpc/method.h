@@ -32,6 +32,10 @@ enum method_param {
     P_TOKEN,
     P_NODE,
     P_COUNT,
+    P_ONE_IN, /* Of a filter. */
+    P_CAPACITY,
+    P_ITEMS,
+    P_RUN, /* server/run/run.h */
 };
 
 enum {

@@ -85,7 +85,15 @@ enum rpc_type {
     X(RPC_CLUSTER_SET_REPLICAS, "cluster.set_replicas", GROUP, MAP, CHANGE, P_COUNT,   \
       P_W)                                                                             \
     X(RPC_CLUSTER_SET_HEAL, "cluster.set_heal", GROUP, MAP, CHANGE, P_COUNT)           \
-    X(RPC_CLUSTER_CANCEL, "cluster.cancel", GROUP, MAP, CHANGE, P_GROUP)
+    X(RPC_CLUSTER_CANCEL, "cluster.cancel", GROUP, MAP, CHANGE, P_GROUP)               \
+    X(RPC_BF_RESERVE, "bf.reserve", RUN, WRITE, ANY, P_KEY, P_ONE_IN, P_CAPACITY)      \
+    X(RPC_BF_ADD, "bf.add", RUN, WRITE, ANY, P_KEY, P_VALUE)                           \
+    X(RPC_BF_MADD, "bf.madd", RUN, WRITE, ANY, P_KEY, P_ITEMS)                         \
+    X(RPC_BF_EXISTS, "bf.exists", RUN, 0, LOOK, P_KEY, P_VALUE)                        \
+    X(RPC_BF_MEXISTS, "bf.mexists", RUN, 0, LOOK, P_KEY, P_ITEMS)                      \
+    X(RPC_BF_INFO, "bf.info", RUN, 0, LOOK, P_KEY)                                     \
+    X(RPC_REDIS_READ, "redis.read", RUN, 0, LOOK, P_RUN)                               \
+    X(RPC_REDIS_WRITE, "redis.write", RUN, WRITE, RUN, P_RUN)
 
 enum rpc_method {
     RPC_UNKNOWN = 0, /* A method that this version has never heard of. */
@@ -101,6 +109,10 @@ enum rpc_method {
     RPC_CLUSTER_UPGRADE: case RPC_CLUSTER_REPLACE: case RPC_CLUSTER_REPLACE_WITH:  \
     case RPC_CLUSTER_ADD: case RPC_CLUSTER_REMOVE: case RPC_CLUSTER_SET_REPLICAS:  \
     case RPC_CLUSTER_SET_HEAL: case RPC_CLUSTER_CANCEL
+/* The same for all of RPC_KIND_RUN. */
+#define RPC_RUNS                                                                   \
+    RPC_BF_RESERVE: case RPC_BF_ADD: case RPC_BF_MADD: case RPC_BF_EXISTS:         \
+    case RPC_BF_MEXISTS: case RPC_BF_INFO: case RPC_REDIS_READ: case RPC_REDIS_WRITE
 /* clang-format on */
 
 /* Who answers a method. */
@@ -112,6 +124,7 @@ enum rpc_kind {
     RPC_KIND_LOCK,  /* The group of a lock, semaphore or election. */
     RPC_KIND_GROUP, /* The group that the request names. */
     RPC_KIND_WATCH, /* Any node with replicas of what is watched. */
+    RPC_KIND_RUN,   /* The group of a slot, which evaluates Redis commands. */
 };
 
 /* X(name, wire name). How fresh a read must be (docs/promises.md). */

@@ -32,6 +32,8 @@
  *   MAP                [map (bin)], rpc/map.h; to nodes that speak LEVEL_MEMBERS
  *   NEWS               [epoch, missed, is_full, [[group, flags, w, bytes, copied,
  *                      age_ms, still_ms, [voter...]]...]], from LEVEL_NODES on
+ *   CHANNELS           not MessagePack but RESP: server/redis/redis_channels.c; from
+ *                      LEVEL_REDIS on
  *
  * Entries travel as the records of raft/record.h, the same bytes as on disk.
  *
@@ -71,6 +73,7 @@ enum peer_kind {
     PEER_MAP,
     PEER_HASHES,
     PEER_NEWS,
+    PEER_CHANNELS,
     PEER_KINDS_END,
 };
 

@@ -3,6 +3,7 @@
 
 #include "rpc/map.h"
 #include "rpc/pack.h"
+#include "rpc/resp.h"
 #include "rpc/text.h"
 
 static void reply_begin(struct buf *b, uint32_t msgid, uint32_t pairs)
@@ -87,6 +88,48 @@ void rpc_reply_put(struct buf *b, uint32_t msgid, const struct rpc_at *at, uint6
 {
     reply_begin_at(b, msgid, 2, at);
     reply_pack_rev(b, rev);
+}
+
+void rpc_reply_run(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                   struct kv_bytes answers, uint32_t count)
+{
+    reply_begin_at(b, msgid, 3, at);
+    pack_str(b, "count");
+    pack_uint(b, count);
+    pack_str(b, "value");
+    pack_bin(b, answers);
+}
+
+void rpc_reply_bloom(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                     enum rpc_method method, struct kv_bytes answer)
+{
+    static const char *const facts[] = {"capacity", "bytes", "layers", "count",
+                                        "expansion"};
+    bool is_info = method == RPC_BF_INFO;
+    struct resp_item item;
+    size_t fact = 0;
+
+    reply_begin_at(b, msgid,
+                   is_info                    ? 1 + KV_ARRAY_COUNT(facts)
+                   : method == RPC_BF_RESERVE ? 1
+                                              : 2,
+                   at);
+    if (!is_info && method != RPC_BF_RESERVE) {
+        pack_str(b, method == RPC_BF_ADD      ? "added"
+                    : method == RPC_BF_EXISTS ? "found"
+                                              : "each");
+    }
+    while (resp_next(&answer, &item)) {
+        if (item.type == RESP_ARRAY) {
+            pack_array(b, (uint32_t)item.number);
+        } else if (item.type == '#') {
+            pack_bool(b, item.number == 1);
+        } else if ((item.type == ':' || item.type == '_') &&
+                   fact < KV_ARRAY_COUNT(facts)) {
+            pack_str(b, facts[fact++]);
+            pack_uint(b, (uint64_t)item.number);
+        }
+    }
 }
 
 void rpc_reply_getset(struct buf *b, uint32_t msgid, const struct rpc_at *at,

@@ -69,6 +69,13 @@ void rpc_reply_cas(struct buf *b, uint32_t msgid, const struct rpc_at *at,
 void rpc_reply_incr(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                     int64_t value, uint64_t rev);
 
+/* redis.read, redis.write: the answers of the first `count` commands, in RESP. */
+void rpc_reply_run(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                   struct kv_bytes answers, uint32_t count);
+/* bf.*: the command's answer in RESP3, which holds no error, as the method's result. */
+void rpc_reply_bloom(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                     enum rpc_method method, struct kv_bytes answer);
+
 /* lock.acquire and its kin. */
 struct rpc_lock_result {
     bool acquired;

@@ -172,6 +172,10 @@ static uint64_t field_required(enum rpc_method method)
     case RPC_ELECTION_LEADER:
         return FBIT(at) | FBIT(holders) | FBIT(waiting) | FBIT(permits) |
                FBIT(last_token);
+    case RPC_RUNS:
+        return method == RPC_REDIS_READ || method == RPC_REDIS_WRITE
+                   ? FBIT(at) | FBIT(count) | FBIT(value)
+                   : FBIT(at);
     case RPC_UNKNOWN:
     case RPC_METHODS_COUNT:
         break;

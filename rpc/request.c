@@ -9,6 +9,7 @@
 struct request_parse {
     struct rpc_request *q;
     struct rpc_error *error;
+    struct rpc_decoder *decoder;
 };
 
 static const char *request_name(const struct request_parse *p)
@@ -541,6 +542,43 @@ static int request_unwatch(const struct request_parse *p, const msgpack_object *
 
 #define FIELD(what, least, most) (&(struct request_field){what, number, least, most})
 
+static int request_size(const struct request_parse *p, const msgpack_object *o,
+                        const struct request_field *field, uint32_t *out)
+{
+    if (!unpack_u32(o, field->most, out) || *out < field->least) {
+        return rpc_error_set(p->error, KV_EBADREQUEST,
+                             "%s: parameter %u (%s) must be an int from %u to %u",
+                             request_name(p), field->number, field->what, field->least,
+                             field->most);
+    }
+    return 0;
+}
+
+static int request_items(const struct request_parse *p, const msgpack_object *o,
+                         uint32_t number)
+{
+    uint32_t count = o->type == MSGPACK_OBJECT_ARRAY ? o->via.array.size : 0;
+    struct kv_bytes *items;
+    int rc = 0;
+
+    if (count == 0 || count > KV_BLOOM_ITEMS_MAX) {
+        return rpc_error_set(p->error, count == 0 ? KV_EBADREQUEST : KV_ETOOLARGE,
+                             "%s: parameter 2 (items) must be an array of 1 to %d",
+                             request_name(p), KV_BLOOM_ITEMS_MAX);
+    }
+    items = msgpack_zone_malloc(p->decoder->zone, count * sizeof *items);
+    if (items == NULL) {
+        return rpc_error_set(p->error, KV_ENOMEM, "out of memory");
+    }
+    for (uint32_t i = 0; i < count && rc == 0; i++) {
+        rc = request_bytes(p, &o->via.array.ptr[i],
+                           FIELD("an item", 0, KV_VALUE_BYTES_MAX), &items[i]);
+    }
+    p->q->items = items;
+    p->q->items_count = count;
+    return rc;
+}
+
 /* One parameter; `number` counts from 1. */
 static int request_param(const struct request_parse *p, enum method_param param,
                          uint32_t number, const msgpack_object *o)
@@ -597,6 +635,14 @@ static int request_param(const struct request_parse *p, enum method_param param,
         return request_number(p, o, "node", &q->node);
     case P_COUNT:
         return request_number(p, o, "number", &q->count);
+    case P_ONE_IN:
+        return request_size(p, o, FIELD("one_in", 2, UINT32_MAX), &q->one_in);
+    case P_CAPACITY:
+        return request_size(p, o, FIELD("capacity", 1, UINT32_MAX), &q->capacity);
+    case P_ITEMS:
+        return request_items(p, o, number);
+    case P_RUN:
+        return request_bytes(p, o, FIELD("run", 1, KV_RUN_BYTES_MAX), &q->value);
     case P_NONE:
         break;
     }
@@ -700,7 +746,7 @@ static int request_body(const struct request_parse *p, const msgpack_object *par
 int rpc_request_decode(struct rpc_decoder *d, struct kv_bytes message,
                        struct rpc_request *out, struct rpc_error *out_error)
 {
-    struct request_parse p = {.q = out, .error = out_error};
+    struct request_parse p = {.q = out, .error = out_error, .decoder = d};
     const msgpack_object *method;
     msgpack_object o;
     int rc;

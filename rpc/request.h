@@ -139,6 +139,10 @@ struct rpc_request {
     uint32_t permits;           /* acquire of a lock: 1; of a semaphore: 1..most. */
     /* keepalive and release of a lock; 0: by owner; add: the secret of the node. */
     uint64_t token;
+    uint32_t one_in;              /* bf.reserve: one false positive in so many. */
+    uint32_t capacity;            /* bf.reserve */
+    const struct kv_bytes *items; /* bf.madd, bf.mexists; decoded: in the decoder. */
+    uint32_t items_count;
     struct rpc_options options;
 };
 

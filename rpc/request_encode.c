@@ -135,6 +135,14 @@ static void encode_options(struct buf *b, const struct rpc_options *o)
     }
 }
 
+static void encode_items(struct buf *b, const struct rpc_request *q)
+{
+    pack_array(b, q->items_count);
+    for (uint32_t i = 0; i < q->items_count; i++) {
+        pack_bin(b, q->items[i]);
+    }
+}
+
 static void encode_param(struct buf *b, const struct rpc_request *q,
                          enum method_param param)
 {
@@ -145,6 +153,7 @@ static void encode_param(struct buf *b, const struct rpc_request *q,
         break;
     case P_VALUE:
     case P_TEXT:
+    case P_RUN:
         pack_bin(b, q->value);
         break;
     case P_EXPECTED:
@@ -201,6 +210,13 @@ static void encode_param(struct buf *b, const struct rpc_request *q,
         break;
     case P_NODE:
         pack_uint(b, q->node);
+        break;
+    case P_ONE_IN:
+    case P_CAPACITY:
+        pack_uint(b, param == P_ONE_IN ? q->one_in : q->capacity);
+        break;
+    case P_ITEMS:
+        encode_items(b, q);
         break;
     }
 }

@@ -51,6 +51,8 @@ struct env_ops {
     /* Names the clock of now_ms: a later process that hears the same name reads the
      * same clock, which has not stopped meanwhile. 0: it has no name. */
     uint64_t (*steady_name)(struct env *e);
+    /* Processor time of this thread, for the bound of scripts. May be NULL. */
+    uint64_t (*cpu_us)(struct env *e);
     uint64_t (*random)(struct env *e); /* For seeds, nonces, incarnations. */
 
     /* ---- disk ---- */

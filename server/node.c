@@ -25,6 +25,8 @@
 #include "server/request/quorum_read.h"
 #include "server/request/range.h"
 #include "server/request/router.h"
+#include "server/redis/redis.h"
+#include "server/run/run.h"
 #include "server/times.h"
 #include "server/upkeep.h"
 #include "server/warm.h"
@@ -52,6 +54,7 @@ void node_config_init(struct node_config *c)
         .scrub_bytes_per_s = (uint64_t)8 * 1024 * 1024,
         .scrub_pause_s = 600,
         .request_deadline_ms = 5000,
+        .redis_deadline_ms = 1500, /* Some clients send again after 2 s. */
         .requests_max = 65536,
         .waiting_max = 8192,
         .level_max = LEVEL_NEWEST,
@@ -247,6 +250,8 @@ void node_free(struct node *n)
     agree_free(n->agree);
     peers_free(n->peers);
     conns_free(n->conns);
+    redis_free(n->redis);
+    run_free(n->run);
     watches_free(n->watches);
     leaders_free(n->leaders);
     warm_free(n->warm);
@@ -389,6 +394,7 @@ uint64_t node_deadline_ms(const struct node *n)
     first = KV_MIN(first, watches_deadline_ms(n));
     first = KV_MIN(first, leaders_deadline_ms(n));
     first = KV_MIN(first, conns_deadline_ms(n->conns));
+    first = KV_MIN(first, redis_deadline_ms(n));
     first = KV_MIN(first, disk_deadline_ms(n->disk));
     first = KV_MIN(first, forming_deadline_ms(n));
     first = KV_MIN(first, cluster_map_deadline_ms(n));
@@ -422,6 +428,7 @@ static void turn_settle(struct node *n)
     bool busy = true;
 
     for (pass = 0; busy && pass < NODE_PASSES_MAX && n->phase != NODE_HALTED; pass++) {
+        redis_flush(n);
         busy = router_flush(n);
         busy = node_groups_flush(n) || busy;
         if (n->phase != NODE_HALTED) {
@@ -456,6 +463,7 @@ void node_turn_end(struct node *n)
         times_flush(n);
         warm_flush(n);
         (void)KV_FAILPOINT(turn_peers);
+        redis_tell_peers(n);
         peers_flush(n);
         (void)KV_FAILPOINT(turn_clients);
         watches_flush(n);

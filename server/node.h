@@ -58,6 +58,7 @@ struct node_config {
     uint64_t scrub_bytes_per_s;   /* Default 8 MiB; 0 off. */
     uint32_t scrub_pause_s;       /* Between two rounds over everything; default 600. */
     uint32_t request_deadline_ms; /* Default 5000; and at most 60000. */
+    uint32_t redis_deadline_ms;   /* Of a Redis command; default 1500. */
     uint64_t join; /* Secret of a node that was added, for an empty data folder. */
     /* Nodes of --join without an id: they are asked for the map while none is known. */
     struct node_address contacts[STORE_NODES_MAX];
@@ -107,6 +108,8 @@ struct news;
 struct roster;
 struct unwanted;
 struct agree;
+struct redis;
+struct run;
 
 enum {
     NODE_MAGIC = 0x4e4f4445,
@@ -157,6 +160,8 @@ struct node {
     struct leaders *leaders;         /* server/watch/leaders.c */
     struct timers *timers;           /* server/timers.c: deadlines of the groups */
     struct times *times;             /* server/times.c: what time it is in them */
+    struct redis *redis; /* server/redis/: NULL until somebody speaks RESP */
+    struct run *run;     /* server/run/: NULL until a run is evaluated here */
     struct request_pool *requests;
     struct rpc_decoder decoder; /* For the message at hand. */
 

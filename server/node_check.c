@@ -2,6 +2,7 @@
 #include "server/cluster/balance.h"
 #include "server/cluster/peers.h"
 #include "server/node.h"
+#include "server/redis/redis.h"
 #include "server/request/conn.h"
 #include "server/request/quorum_read.h"
 #include "server/request/range.h"
@@ -33,6 +34,7 @@ void node_check(const struct node *n, bool is_quiet)
     }
     request_pool_check(n->requests, now_ms, is_quiet);
     conns_check(n, now_ms, is_quiet);
+    redis_check(n, is_quiet);
     ranges_check(n, is_quiet);
     router_check(n->router, is_quiet);
     quorums_check(n->quorums, is_quiet);

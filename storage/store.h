@@ -80,6 +80,7 @@ enum row_kind {
     ROW_FENCE = 18,   /* Tokens of other groups' locks that were seen here. */
     ROW_TTL = 19,     /* A key with a time to live: when it ends (apply_ttl.c). */
     ROW_DUE = 20,     /* The same by the time. */
+    ROW_BLOOM = 26,   /* Bits of a filter (server/run/run_bloom.c). */
 };
 
 /* One row of a group's state. Rows are ordered by (kind, key bytes). */

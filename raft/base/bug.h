@@ -137,7 +137,16 @@
     X(K94, "a blank disk forms a cluster", "")                                        \
     X(K95, "the level is raised above what a node speaks", "")                        \
     X(K96, "a new disk believes maps from before it was let in", "")                  \
-    X(K116, "a replica skips an entry's effect", "etcd 3.5")
+    X(K116, "a replica skips an entry's effect", "etcd 3.5")                          \
+    X(K117, "a command overtakes one of its slot", "")                                \
+    X(K118, "INCR takes a key's time away", "")                                       \
+    X(K119, "a run that is sent again is done again", "")                             \
+    X(K120, "a run does not wait for a put of its key", "")                           \
+    X(K121, "EXEC does not look at what is watched", "")                              \
+    X(K122, "a run does not see the run before it", "")                               \
+    X(K123, "a new leader evaluates before it has applied", "")                       \
+    X(K124, "a run that may be done is told as not done", "")                         \
+    X(K125, "answers leave as they come, not in order", "")
 
 #ifdef KV_MUTANTS
 enum kv_bug {

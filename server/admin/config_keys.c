@@ -54,6 +54,8 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "a leader speaks at least this often; at most half the former; default 50"},
     {"request-deadline-ms", CONFIG_MS, AT(node.request_deadline_ms), 10, 60000, "MS",
      "for requests that name no deadline; default 5000"},
+    {"redis-deadline-ms", CONFIG_MS, AT(node.redis_deadline_ms), 10, 60000, "MS",
+     "for commands of Redis clients, whose own patience must be longer; default 1500"},
     {"slow-ms", CONFIG_MS, AT(slow_ms), 100, 3600000, "MS",
      "a socket that stops in the middle of something is closed after this; default "
      "30000"},

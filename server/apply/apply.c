@@ -72,6 +72,7 @@ int apply_reload(struct apply *a)
     founded_set(a, 0, 0);
     a->map_epoch = 0;
     a->has_receipts = true;
+    a->has_blooms = true;
     a->due_ms = 0;
     a->marks_count = 0;
     memset(a->slots, 0, sizeof a->slots);
@@ -339,6 +340,9 @@ static int do_kind(struct apply *a, const struct command *c, struct arena *keep,
         return do_incr(a, c, out);
     case COMMAND_KV_TXN:
         return apply_txn(a, c, keep, out);
+    case COMMAND_RUN:
+    case COMMAND_RUN_FREES:
+        return apply_run(a, c, out);
     case COMMAND_KV_DELRANGE:
         return apply_delrange(a, c, keep, out);
     case COMMAND_LOCK_ACQUIRE:

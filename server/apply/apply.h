@@ -51,6 +51,7 @@ struct apply {
     uint32_t retention_ms;
     uint32_t results_max; /* <= RECEIPT_RESULTS_MAX */
     bool has_receipts;    /* There may be; a caller that found none may clear it. */
+    bool has_blooms;      /* The same for filters. */
 #ifdef KV_MUTANTS
     uint32_t bug; /* As node_config.bug. */
 #endif

@@ -15,6 +15,12 @@
 KV_MUST_CHECK int apply_txn(struct apply *a, const struct command *c,
                             struct arena *keep, struct apply_result *out);
 
+/* ---- server/apply/apply_run.c ---- */
+
+/* Writes the effects of a RUN. Returns as apply_entry(). */
+KV_MUST_CHECK int apply_run(struct apply *a, const struct command *c,
+                            struct apply_result *out);
+
 /* ---- server/apply/apply_delrange.c ---- */
 
 /* Carries out a KV_DELRANGE: deletes the first keys of the range that the group has.

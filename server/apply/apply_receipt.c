@@ -56,7 +56,8 @@ static bool value_fits(struct kv_bytes value)
 
 bool apply_receipt_until(struct kv_bytes value, uint64_t *out_until_ms)
 {
-    if (!value_fits(value)) {
+    if (!value_fits(value) &&
+        (value.len < RECEIPT_HEAD_BYTES || value.data[0] != RECEIPT_VERSION_RUN)) {
         return false;
     }
     *out_until_ms = kv_get_u64le(value.data + 1);

@@ -40,6 +40,8 @@ enum {
     RECEIPT_RESULTS_MAX = 128, /* Of one session in one slot, not yet acknowledged. */
     RECEIPT_SWEEP_ROWS_MAX = 256, /* Looked at by one RECEIPT_SWEEP. */
     RECEIPT_VALUE_BYTES_MAX = 8 * 1024,
+    /* Rows of server/run/run_receipt.c: only `until` is where it is here. */
+    RECEIPT_VERSION_RUN = 2,
 };
 
 /* What the row of a command says; made by apply_receipt_begin(). */

@@ -2,6 +2,7 @@
 #include "server/apply/command.h"
 
 #include "raft/base/err.h"
+#include "server/apply/effect.h"
 #include "server/apply/fields.h"
 #include "server/apply/txn.h"
 
@@ -113,6 +114,9 @@ static size_t body_bytes(const struct command *c)
         return 1 + 2 + 1 + c->key.len + c->owner.len;
     case COMMAND_KV_TXN:
         return c->txn.len;
+    case COMMAND_RUN:
+    case COMMAND_RUN_FREES:
+        return c->effects.len;
     case COMMAND_KV_DELRANGE:
         return 2 + 2 + 2 + c->begin.len + c->end.len;
     case COMMAND_EXPIRE:
@@ -208,6 +212,9 @@ static uint8_t *write_body(uint8_t *p, const struct command *c)
     case COMMAND_KV_TXN:
         KV_ASSERT(txn_is_valid(c->txn));
         return fields_put_bytes(p, c->txn);
+    case COMMAND_RUN:
+    case COMMAND_RUN_FREES:
+        return fields_put_bytes(p, c->effects);
     case COMMAND_KV_DELRANGE:
         KV_ASSERT(c->rows_max > 0 && c->rows_max <= KV_RANGE_ITEMS_MAX);
         KV_ASSERT(c->begin.len <= KV_BOUND_BYTES_MAX);
@@ -431,6 +438,11 @@ static int read_body(struct fields *r, struct command *c)
     case COMMAND_KV_TXN:
         c->txn = fields_bytes(r, r->left, 0, RAFT_RECORD_PAYLOAD_MAX);
         r->bad = r->bad || !txn_is_valid(c->txn);
+        return 0;
+    case COMMAND_RUN:
+    case COMMAND_RUN_FREES:
+        c->effects = fields_bytes(r, r->left, 0, RAFT_RECORD_PAYLOAD_MAX);
+        r->bad = r->bad || !effects_are_valid(c->effects);
         return 0;
     case COMMAND_KV_DELRANGE:
         read_delrange(r, c);

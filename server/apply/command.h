@@ -38,6 +38,7 @@
  *   KV_TXN     the body of server/apply/txn.h
  *   KV_DELRANGE  u16 keys at most, u16 begin bytes, u16 end bytes, begin, end. Its slot
  *              is any one of the group's: there its result is kept
+ *   RUN, RUN_FREES  the body of server/apply/effect.h
  *   EXPIRE     u16 keys at most
  *   RECEIPT_SWEEP u16 rows to look at, at most; u16 key bytes, key of the first
  *   MAP_SET    u64 epoch that it replaces, u64 its own epoch, u32 map bytes, map
@@ -74,6 +75,7 @@ enum command_keys {
     COMMAND_KEYS_NONE, /* It changes only rows that no client's key has. */
     COMMAND_KEYS_ONE,  /* `key` */
     COMMAND_KEYS_TXN,  /* Those that `txn` names, all in `slot`. */
+    COMMAND_KEYS_RUN,  /* Those that `effects` names, all in `slot`. */
 };
 
 /* What else is true of a kind. */
@@ -110,6 +112,10 @@ enum {
     X(COMMAND_LOCK_CANCEL, 11, 1, COMMAND_KEYS_NONE, COMMAND_SLOT | COMMAND_URGENT)   \
     /* A read that brings a higher token of a lock, whose slot is another group's. */ \
     X(COMMAND_FENCE_MARK, 12, 1, COMMAND_KEYS_NONE, COMMAND_URGENT)                   \
+    /* What Redis commands have done at the leader; the first only deletes. */        \
+    X(COMMAND_RUN_FREES, 14, LEVEL_REDIS, COMMAND_KEYS_RUN,                           \
+      COMMAND_SLOT | COMMAND_URGENT)                                                  \
+    X(COMMAND_RUN, 15, LEVEL_REDIS, COMMAND_KEYS_RUN, COMMAND_SLOT)                   \
     /* Results of writes whose time has passed are forgotten. */                      \
     X(COMMAND_RECEIPT_SWEEP, 16, 1, COMMAND_KEYS_NONE, COMMAND_URGENT)                \
     /* Keys whose time to live has ended are deleted. */                              \
@@ -175,6 +181,7 @@ struct command {
     uint64_t token;              /* LOCK_RELEASE, LOCK_EXPIRE, FENCE_MARK; > 0. */
     struct kv_bytes owner;       /* LOCK_*: 1..KV_LOCK_OWNER_BYTES_MAX bytes. */
     struct kv_bytes txn;         /* TXN: a valid body (server/apply/txn.h). */
+    struct kv_bytes effects;     /* RUN: a valid body (server/apply/effect.h). */
     uint16_t rows_max;           /* RECEIPT_SWEEP, DELRANGE, EXPIRE; >= 1. */
     struct kv_bytes begin;       /* DELRANGE; included; empty: from the first key. */
     struct kv_bytes end;         /* DELRANGE; excluded; empty: to the last key. */

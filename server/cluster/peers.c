@@ -6,6 +6,7 @@
 #include "server/cluster/agree.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/news.h"
+#include "server/redis/redis.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers_parts.h"
 #include "server/request/router.h"
@@ -296,6 +297,7 @@ void peers_cut(struct node *n, struct peer *p)
         router_forward_unsent(n, p->node, unsent);
     }
     router_link_lost(n, p->node);
+    redis_link_lost(n, p->node);
 }
 
 void peers_flush(struct node *n)

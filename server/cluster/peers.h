@@ -89,6 +89,9 @@ void peers_quorum_ask(struct node *n, uint32_t node, const struct peer_quorum_as
 void peers_quorum_answer(struct node *n, uint32_t node, uint64_t nonce,
                          const struct peer_quorum_answer *answer);
 
+/* Sends a CHANNELS frame. False: there is no link, or too much in it. */
+bool peers_channels(struct node *n, uint32_t node, struct kv_bytes body);
+
 /* All nodes hear at once what else a STATE says. */
 void peers_tell_state(struct node *n);
 /* This node leads a group now, or no longer: tell all at the turn's end. */

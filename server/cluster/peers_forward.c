@@ -165,6 +165,26 @@ void peers_forward_reply(struct node *n, const struct request_asker *to,
     }
 }
 
+bool peers_channels(struct node *n, uint32_t node, struct kv_bytes body)
+{
+    struct peer *p = peers_find(n->peers, node);
+    struct peer_head head = peers_head(n, node, PEER_CHANNELS);
+    size_t mark;
+
+    if (p == NULL || p->link == NULL || p->link->state != LINK_UP ||
+        n->env->ops->link_queued(n->env, p->link->id) + p->out.len >
+            FORWARD_VALUES_BYTES_MAX) {
+        return false;
+    }
+    mark = peer_frame_begin(&p->out, &head);
+    buf_append_bytes(&p->out, body);
+    if (peer_frame_end(&p->out, mark) != 0) {
+        return false;
+    }
+    n->peers->stats.frames_out++;
+    return true;
+}
+
 int forward_reply_take(struct node *n, struct peer *p, struct kv_bytes body)
 {
     struct peer_forward_reply reply;

@@ -4,6 +4,7 @@
 #include "server/cluster/agree.h"
 #include "server/cluster/balance.h"
 #include "server/cluster/news.h"
+#include "server/redis/redis.h"
 #include "server/node_parts.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/peers_parts.h"
@@ -215,6 +216,8 @@ static int frame_take(struct node *n, struct peer *p, const struct peer_frame *f
         return agree_take(n, p, f->body);
     case PEER_NEWS:
         return news_take(n, p->node, f->body);
+    case PEER_CHANNELS:
+        return redis_channels_take(n, p->node, f->body);
     case PEER_HELLO:
     case PEER_MAP:
     case PEER_KINDS_END:

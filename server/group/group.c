@@ -208,6 +208,7 @@ static void group_free(struct group *g)
     state_close(g->st);
     log_tail_close(&g->tail);
     pending_close(&g->pending);
+    ahead_close(&g->runs.ahead);
     history_close(&g->history);
     arena_close(&g->records_arena);
     arena_close(&g->ahead_arena);
@@ -432,7 +433,7 @@ void group_tick(struct group *g)
     if (now_ms >= group_store_deadline_ms(g) || now_ms >= group_repair_deadline_ms(g) ||
         now_ms >= group_snapshot_deadline_ms(g) ||
         now_ms >= group_receipt_deadline_ms(g) || now_ms >= group_ttl_deadline_ms(g) ||
-        now_ms >= group_lock_deadline_ms(g)) {
+        now_ms >= group_lock_deadline_ms(g) || now_ms >= group_bloom_deadline_ms(g)) {
         group_wake(g);
     }
 }
@@ -452,6 +453,8 @@ void group_flush(struct group *g)
         group_time_flush(g);
         group_receipt_flush(g);
         group_ttl_flush(g);
+        group_run_flush(g);
+        group_bloom_flush(g);
         g->local_first = !g->local_first; /* Neither may use up every turn's share. */
         if (!g->local_first) {
             group_read_serve(g);
@@ -499,6 +502,7 @@ uint64_t group_deadline_ms(const struct group *g)
     at = KV_MIN(at, group_receipt_deadline_ms(g));
     at = KV_MIN(at, group_ttl_deadline_ms(g));
     at = KV_MIN(at, group_lock_deadline_ms(g));
+    at = KV_MIN(at, group_bloom_deadline_ms(g));
     return KV_MIN(at, group_repair_deadline_ms(g));
 }
 

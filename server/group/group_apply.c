@@ -5,6 +5,7 @@
 #include "server/cluster/agree.h"
 #include "server/cluster/cluster_map.h"
 #include "server/group/group_parts.h"
+#include "server/redis/redis.h"
 #include "server/watch/watch.h"
 #include "storage/failpoint.h"
 
@@ -167,6 +168,7 @@ static void reply_done(struct group *g, struct done *d)
                         "it read; read the keys");
             return;
         }
+        redis_publish_all(g->node, d->req->run.published);
         group_held_reply(g, d->req, &reply);
         return;
     case KV_ETOOLARGE:
@@ -333,6 +335,7 @@ static bool apply_one(struct group *g, raft_index index, struct done *out,
     }
     if (out->result.is_change) {
         watches_on_batch(g->node, g);
+        redis_on_batch(g->node, &g->history);
     } else if (out->result.is_change_lost) {
         watches_on_reset(g->node, g);
     }

@@ -9,6 +9,7 @@
  * again.
  */
 #include "server/group/group_parts.h"
+#include "server/apply/effect.h"
 #include "server/apply/txn.h"
 #include "server/warm.h"
 
@@ -111,6 +112,18 @@ static void txn_fetch(struct group *g, struct kv_bytes body)
     }
 }
 
+static void effects_fetch(struct group *g, struct kv_bytes body)
+{
+    struct effect e;
+
+    while (effect_next(&body, &e)) {
+        if (e.kind == ROW_KV && (e.verb != EFFECT_PUT || g->apply.has_ttls ||
+                                 history_keeps_prev(&g->history))) {
+            key_fetch(g, e.key);
+        }
+    }
+}
+
 void group_command_fetch(struct group *g, const struct command *c)
 {
     enum command_keys keys = command_facts(c->kind)->keys;
@@ -120,6 +133,8 @@ void group_command_fetch(struct group *g, const struct command *c)
     }
     if (keys == COMMAND_KEYS_TXN) {
         txn_fetch(g, c->txn);
+    } else if (keys == COMMAND_KEYS_RUN) {
+        effects_fetch(g, c->effects);
     } else if (keys == COMMAND_KEYS_ONE &&
                (!command_is(c->kind, COMMAND_BLIND) || c->has_if_rev ||
                 g->apply.has_ttls || history_keeps_prev(&g->history))) {
@@ -138,6 +153,8 @@ bool group_cold_take(struct group *g, struct request *req)
         rc = group_key_want(g, req->rpc.key, &req->warm);
     } else if (req->warm == 0 && kind == RPC_KIND_RANGE) {
         rc = range_want(g, req, &req->warm);
+    } else if (req->warm == 0 && kind == RPC_KIND_RUN) {
+        group_run_want(g, req);
     }
     if (rc != 0) {
         g->stats.busy++;

@@ -22,8 +22,7 @@ static void prefixes_of(const struct rpc_options *o, struct command *c)
     }
 }
 
-/* Some slot that the group owns, the same as long as it owns the same ones. */
-static uint16_t slot_of_group(const struct group *g)
+uint16_t group_any_slot(const struct group *g)
 {
     uint16_t slot = 0;
 
@@ -39,7 +38,7 @@ static void delrange_command(const struct group *g, const struct rpc_request *q,
     uint32_t limit = q->options.limit;
 
     c->kind = COMMAND_KV_DELRANGE;
-    c->slot = slot_of_group(g);
+    c->slot = group_any_slot(g);
     c->begin = q->begin;
     c->end = q->end;
     c->rows_max = (uint16_t)(limit == 0 ? (uint32_t)KV_RANGE_ITEMS_DEFAULT : limit);

@@ -5,6 +5,8 @@
  *   group_feed.c      the one call of raft_step(), and the duties of its update
  *   group_write.c     writes in, proposals out
  *   group_command.c   the command that a request becomes
+ *   group_run.c       Redis commands, evaluated here
+ *   group_bloom.c     the leader sweeps the rows of filters that are gone
  *   group_apply.c     committed entries into the state, results to their requests
  *   group_config.c    the configuration, and changes of W
  *   group_held.c      writes that want more replicas than W
@@ -36,6 +38,7 @@
 #include "server/clock.h"
 #include "server/apply/command.h"
 #include "server/env.h"
+#include "server/group/ahead.h"
 #include "server/group/group.h"
 #include "server/apply/history.h"
 #include "server/group/lease.h"
@@ -133,6 +136,30 @@ struct group_ttl {
     uint64_t due_ms;     /* What apply.due_ms was when it did. */
     uint64_t look_ms;    /* Not before. */
     raft_index wait_for; /* An EXPIRE was proposed: not before this is applied; 0. */
+};
+
+/* Runs that write, while this replica leads; see group_run.c. */
+struct group_runs {
+    raft_term term;      /* Of `ahead`. */
+    raft_index wait_for; /* None is evaluated before this is applied. */
+    uint64_t count;      /* Evaluated: each has another chance. */
+    struct ahead ahead;
+};
+
+/* The leader's way through the filters. */
+struct group_blooms {
+    raft_index applied; /* When the last round began. */
+    uint64_t look_ms;
+    bool is_asking;    /* A sweep is under way. */
+    size_t cursor_len; /* 0: a round begins. */
+    uint8_t cursor[16];
+};
+
+/* A range's bounds as keys. */
+struct range_bounds {
+    struct kv_bytes begin, end;
+    uint8_t begin_room[KV_KEY_BYTES_MAX];
+    uint8_t end_room[KV_KEY_BYTES_MAX];
 };
 
 /* Leases of locks, while this replica leads; see group_lock.c. */
@@ -256,6 +283,8 @@ struct group {
     raft_term time_term;   /* Newest one in which group_time_flush() was of use. */
     struct group_locks locks;
     struct group_receipts receipts;
+    struct group_runs runs;
+    struct group_blooms blooms;
     struct apply apply;
     struct history history;
     struct log_tail tail;
@@ -359,6 +388,31 @@ struct rpc_at group_at(const struct group *g, uint64_t rev);
  * memory; or gives it back. */
 void group_read_answer(struct group *g, struct request *req);
 
+/* False: no key can lie between them. */
+bool group_range_bounds(struct kv_bytes begin, struct kv_bytes end,
+                        struct range_bounds *out);
+
+/* ---- group_run.c ---- */
+
+/* Has the rows of its keys fetched; req->warm says until when. */
+void group_run_want(struct group *g, struct request *req);
+/* Answers a run that reads, from the state as it is. */
+void group_run_serve(struct group *g, struct request *req, struct reply_result *reply);
+/* Evaluates a queued run as the entry behind `before`; all behind g->last are runs,
+ * too. 0: *out must be proposed now, or group_run_forget() called. KV_EAGAIN: not yet.
+ * Else the request has left the queue. */
+KV_MUST_CHECK int group_run_command(struct group *g, struct request *req,
+                                    raft_index before, struct command *out);
+/* What was evaluated and is not in the log never will be. */
+void group_run_forget(struct group *g);
+void group_run_flush(struct group *g);
+
+/* ---- group_bloom.c ---- */
+
+void group_bloom_flush(struct group *g);
+/* When it is due; UINT64_MAX: it leads nothing, or no filter can have gone. */
+uint64_t group_bloom_deadline_ms(const struct group *g);
+
 /* ---- group_local.c ---- */
 
 /* Does its token name a revision from before the group was founded? */
@@ -382,6 +436,9 @@ void group_cold_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 
 /* The command of a write, or the mark of a read's fence; views into the message. */
 struct command group_command_of(const struct group *g, const struct request *req);
+
+/* Some slot that the group owns, the same as long as it owns the same ones. */
+uint16_t group_any_slot(const struct group *g);
 
 /* ---- group_config.c ---- */
 

@@ -235,19 +235,12 @@ static int range_ttls(struct group *g, struct request *req, struct reply_result 
     return rc;
 }
 
-/* A range's bounds as keys. */
-struct range_bounds {
-    struct kv_bytes begin, end;
-    uint8_t begin_room[KV_KEY_BYTES_MAX];
-    uint8_t end_room[KV_KEY_BYTES_MAX];
-};
-
-/* False: no key can lie between them. */
-static bool range_bounds(const struct rpc_request *q, struct range_bounds *out)
+bool group_range_bounds(struct kv_bytes begin, struct kv_bytes end,
+                        struct range_bounds *out)
 {
-    out->begin = bound_fit(q->begin, out->begin_room);
-    out->end = bound_fit(q->end, out->end_room);
-    return (q->begin.len == 0 || out->begin.len > 0) &&
+    out->begin = bound_fit(begin, out->begin_room);
+    out->end = bound_fit(end, out->end_room);
+    return (begin.len == 0 || out->begin.len > 0) &&
            (out->end.len == 0 || kv_bytes_compare(out->begin, out->end) < 0);
 }
 
@@ -259,7 +252,7 @@ static int range_rows(struct group *g, struct request *req, struct reply_result 
     struct row *rows = NULL;
     int rc;
 
-    if (!range_bounds(&req->rpc, &bounds)) {
+    if (!group_range_bounds(req->rpc.begin, req->rpc.end, &bounds)) {
         return 0;
     }
     rc = state_range(g->st, ROW_KV, bounds.begin, bounds.end,
@@ -280,7 +273,7 @@ static int range_count(struct group *g, struct request *req, struct reply_result
     uint32_t count = 0;
     int rc = 0;
 
-    if (range_bounds(&req->rpc, &bounds)) {
+    if (group_range_bounds(req->rpc.begin, req->rpc.end, &bounds)) {
         rc =
             state_count(g->st, ROW_KV, bounds.begin, bounds.end,
                         g->options.limits.count_max, &req->arena, &count, &reply->next);
@@ -340,6 +333,8 @@ void group_read_answer(struct group *g, struct request *req)
         serve_get(g, req);
     } else if (rpc_method_kind(req->rpc.method) == RPC_KIND_RANGE) {
         serve_range(g, req);
+    } else if (request_is_run(req)) {
+        group_run_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else {
         KV_ASSERT(rpc_method_kind(req->rpc.method) == RPC_KIND_LOCK);
         group_lock_serve(g, req);

@@ -15,7 +15,7 @@
 /* Is it taken while the disk is full? Reads come here for a mark of their fence. */
 static bool goes_on_full(const struct request *req)
 {
-    return !req->is_write || rpc_method_frees_space(req->rpc.method);
+    return !req->is_write || rpc_method_frees_space(req->rpc.method) || req->run.frees;
 }
 
 /* Records that the disk still reads. The first chunk, the last and the spare one are
@@ -129,6 +129,9 @@ void group_submit(struct group *g, struct request *req)
             g->stats.busy++;
             reply_error(req, rc, "group %u: %s", g->id, why);
             return;
+        }
+        if (request_is_run(req)) {
+            group_run_want(g, req);
         }
         request_list_push(&g->queued, req);
     }
@@ -303,46 +306,80 @@ static struct kv_bytes command_payload(struct group *g, const struct command *c)
     return kv_bytes(payload, bytes);
 }
 
-/* Encodes queued writes, oldest first. Returns how many fit. */
-static uint32_t batch_encode(struct group *g, struct raft_proposal *items, uint32_t max)
+/* Queued writes on their way into one PROPOSE. */
+struct batch {
+    struct raft_proposal items[RAFT_PROPOSALS_MAX];
+    uint32_t count;
+    uint32_t runs; /* The first ones: `pending` does not know the others yet. */
+    bool waits;    /* The next one is a run that cannot be evaluated now. */
+};
+
+/* Encodes up to `max` of them, oldest first. */
+static void batch_encode(struct group *g, struct batch *b, uint32_t max)
 {
-    uint32_t count = 0;
+    struct request *next;
     size_t bytes = 0;
 
+    b->count = b->runs = 0;
+    b->waits = false;
     arena_reset(&g->batch);
-    for (const struct request *req = g->queued.head; req != NULL && count < max;
-         req = req->next) {
-        struct command c = group_command_of(g, req);
-        struct kv_bytes payload;
+    for (struct request *req = g->queued.head; req != NULL && b->count < max;
+         req = next) {
+        bool is_run = request_is_run(req);
+        struct command c;
+        int rc = 0;
 
+        next = req->next;
+        if (is_run &&
+            (b->runs < b->count || bytes > g->options.limits.batch_bytes_max)) {
+            return;
+        }
+        if (is_run) {
+            rc = group_run_command(g, req, g->last.index + b->count, &c);
+        } else {
+            c = group_command_of(g, req);
+        }
+        b->waits = rc != 0;
+        if (rc != 0) {
+            return;
+        }
+        b->runs += is_run;
         bytes += command_bytes(&c);
-        if (count > 0 && bytes > g->options.limits.batch_bytes_max) {
-            break;
+        if (!is_run && b->count > 0 && bytes > g->options.limits.batch_bytes_max) {
+            return;
         }
-        payload = command_payload(g, &c);
-        if (payload.data == NULL) {
-            break;
+        b->items[b->count] = (struct raft_proposal){.payload = command_payload(g, &c)};
+        if (b->items[b->count].payload.data == NULL) {
+            return;
         }
-        items[count++] = (struct raft_proposal){.payload = payload};
+        b->count++;
     }
-    return count;
 }
 
-/* Proposes up to `max` queued writes. 0, KV_ENOTLEADER, KV_EBUSY: none was taken. */
+/* Proposes up to `max` queued writes. 0, KV_ENOTLEADER, KV_EBUSY: none was taken;
+ * KV_EAGAIN: the first one waits. */
 static int propose_some(struct group *g, uint32_t max, uint32_t *out_count)
 {
-    struct raft_proposal items[RAFT_PROPOSALS_MAX];
     struct raft_event ev = {.kind = RAFT_EV_PROPOSE};
     struct raft_pos pos = {g->last.index, g->term};
-    uint32_t count = batch_encode(g, items, max);
+    uint32_t queued = g->queued.count, count;
+    struct batch b;
     int rc;
 
-    if (count == 0) {
-        return KV_EBUSY; /* No memory for a single one. */
+    batch_encode(g, &b, max);
+    count = b.count;
+    if (count == 0 && b.waits) {
+        return g->queued.count < queued ? 0 : KV_EAGAIN;
     }
-    ev.u.propose.items = items;
+    ev.u.propose.items = b.items;
     ev.u.propose.count = count;
-    rc = group_feed(g, &ev);
+    rc = count == 0 ? KV_EBUSY : group_feed(g, &ev); /* Else no memory for one. */
+    if (g->last.index < pos.index + b.runs) {
+        group_run_forget(g);
+    }
+    if (count == 0) {
+        return rc;
+    }
     if (rc != 0 && g->last.index < pos.index + count) {
         return rc; /* Else it met damage as well, and has appended them all the same. */
     }
@@ -369,6 +406,9 @@ static void propose_queued(struct group *g)
 
         max = KV_MIN(max, ring_room(g));
         rc = max == 0 ? KV_EBUSY : propose_some(g, max, &count);
+        if (rc == KV_EAGAIN) {
+            return; /* Apply, the disk or the next turn wakes the group. */
+        }
         if (rc == KV_EBUSY && max > 1) {
             max /= 8; /* The core takes all of a batch or nothing. */
             g->propose_blocked = max == 0;

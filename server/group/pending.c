@@ -9,6 +9,8 @@
 enum {
     PENDING_NO_KEY = 0,
     PENDING_ALL_KEYS = 1,
+    PENDING_OF_RUN = 1,               /* Bit beside the hash of a slot. */
+    PENDING_DUE_KEYS = KV_SLOTS << 3, /* Any whose time is over. */
     PENDING_CAP_MIN = 64,
     PENDING_CAP_MAX = 1024 * 1024, /* More are forgotten: they count for every key. */
 };
@@ -50,12 +52,17 @@ static uint64_t hash_of(const struct pending *p, const struct raft_entry *e,
         return hash_of_key(c->key);
     case COMMAND_KEYS_TXN:
         return hash_of_slot(c->slot);
+    case COMMAND_KEYS_RUN:
+        return hash_of_slot(c->slot) | PENDING_OF_RUN;
     case COMMAND_KEYS_NONE:
         return PENDING_NO_KEY;
     case COMMAND_KEYS_ALL:
         break;
     }
-    return KV_BUG(*p, K38) ? PENDING_NO_KEY : PENDING_ALL_KEYS;
+    if (KV_BUG(*p, K38)) {
+        return PENDING_NO_KEY;
+    }
+    return c->kind == COMMAND_EXPIRE ? PENDING_DUE_KEYS : PENDING_ALL_KEYS;
 }
 
 /* Makes room for one more. False: there is no memory. */
@@ -89,6 +96,10 @@ void pending_put(struct pending *p, const struct raft_entry *entry,
         p->begin = index;
     }
     p->end = index;
+    if (c == NULL || (command_facts(c->kind)->keys != COMMAND_KEYS_RUN &&
+                      c->kind != COMMAND_EXPIRE)) {
+        p->other = index;
+    }
     p->begin = KV_MIN(KV_MAX(p->begin, applied + 1), index);
     if (!grow(p)) {
         p->begin = p->end = index + 1;
@@ -98,8 +109,9 @@ void pending_put(struct pending *p, const struct raft_entry *entry,
     p->end = index + 1;
 }
 
-raft_index pending_find(const struct pending *p, struct kv_bytes key,
-                        raft_index applied, raft_index last)
+/* `all`: runs and the ends of keys count as well. */
+static raft_index find(const struct pending *p, struct kv_bytes key, raft_index applied,
+                       raft_index last, bool all)
 {
     uint64_t want = hash_of_key(key);
     uint64_t slot = hash_of_slot(slot_of(key));
@@ -108,9 +120,23 @@ raft_index pending_find(const struct pending *p, struct kv_bytes key,
         uint64_t hash =
             i >= p->begin && i < p->end ? p->hashes[i % p->cap] : PENDING_ALL_KEYS;
 
-        if (hash == PENDING_ALL_KEYS || hash == want || hash == slot) {
+        if (hash == PENDING_ALL_KEYS || hash == want || hash == slot ||
+            (all && (hash == PENDING_DUE_KEYS || hash == (slot | PENDING_OF_RUN)))) {
             return i;
         }
     }
     return 0;
+}
+
+raft_index pending_find(const struct pending *p, struct kv_bytes key,
+                        raft_index applied, raft_index last)
+{
+    return find(p, key, applied, last, true);
+}
+
+bool pending_has_other(const struct pending *p, struct kv_bytes key, raft_index applied,
+                       raft_index last)
+{
+    return p->other > applied &&
+           find(p, key, applied, KV_MIN(last, p->other), false) != 0;
 }

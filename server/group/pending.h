@@ -20,6 +20,7 @@
 struct pending {
     raft_index begin;
     raft_index end;
+    raft_index other; /* The last one noted that is neither a run nor an EXPIRE. */
     uint64_t *hashes; /* Of index i at i % cap; NULL at first. */
     uint32_t cap;     /* 0 or a power of two. */
 #ifdef KV_MUTANTS
@@ -39,5 +40,9 @@ void pending_put(struct pending *p, const struct raft_entry *entry,
 /* The highest entry in (applied, last] that may touch the key; 0: none. */
 raft_index pending_find(const struct pending *p, struct kv_bytes key,
                         raft_index applied, raft_index last);
+/* Is there such an entry, other than runs and the ends of keys? Needs that all in
+ * (applied, last] were noted. */
+bool pending_has_other(const struct pending *p, struct kv_bytes key, raft_index applied,
+                       raft_index last);
 
 #endif

@@ -5,6 +5,7 @@
 #include "server/node.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
+#include "server/request/run_request.h"
 
 /* A request with a copy of `q`, not decoded yet. NULL: no memory. */
 static struct request *ask_new(struct node *n, const struct rpc_request *q)
@@ -47,6 +48,8 @@ void ask_group(struct node *n, group_id group, const struct rpc_request *q,
     req->deadline_ms = deadline_ms;
     if (rc != 0) {
         reply_error(req, KV_EBUSY, "no memory to decode the request");
+    } else if (request_is_run(req)) {
+        run_request_submit(n, req);
     } else {
         router_submit(n, req);
     }

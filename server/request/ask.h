@@ -12,8 +12,8 @@
 
 #include "server/request/request.h"
 
-/* Asks `group` for its part of `q`, which is copied. Other nodes take parts of kv.range
- * and kv.delrange only.
+/* Asks `group` for its part of `q`, which is copied. Other nodes take parts of
+ * ranges and runs only.
  *
  * done  called exactly once, perhaps before this returns. `reply` has an error, or what
  *       the group said; it is gone with the next message that the node decodes. */

@@ -1,6 +1,7 @@
 /* server/request/conn.c - clients' connections: messages in, replies out, all bounded.
  *
- * What the bytes say is known to conn_rpc.c alone.
+ * The first byte says which protocol it is. What the others say is known to conn_rpc.c
+ * alone, or to server/redis/.
  *
  * Input: bytes are scanned where they lie; only the rest of a message that did not
  * arrive whole is copied. A message that finds no memory is scanned to its end
@@ -12,8 +13,10 @@
 #include <stdio.h>
 
 #include "raft/base/err.h"
+#include "rpc/resp.h"
 #include "server/idmap.h"
 #include "server/admin/metrics.h"
+#include "server/redis/redis.h"
 #include "server/request/conn_rpc.h"
 #include "server/watch/leaders.h"
 #include "server/watch/watch.h"
@@ -35,6 +38,8 @@ struct conn {
     struct conn *next_dirty;                  /* List of this turn. */
     struct conn *prev_slow, *next_slow;       /* Unread output. */
     struct conn_rpc rpc;
+    struct redis_session *resp; /* NULL: it speaks MessagePack. */
+    bool has_spoken;
     struct buf in;  /* Not paused: the message at hand, scanned. Paused: unscanned. */
     struct buf out; /* Replies of this turn. */
     bool is_dirty, is_partial, is_slow;
@@ -86,6 +91,9 @@ int conns_new(struct node *n, uint32_t connections_max, size_t memory_bytes_max,
 /* Gives a conn's buffers back. */
 static void conn_release(struct conns *cs, struct conn *c)
 {
+    if (c->resp != NULL) {
+        redis_closed(c->resp);
+    }
     cs->stats.input_bytes -= c->in.cap;
     buf_close(&c->in);
     buf_close(&c->out);
@@ -211,12 +219,18 @@ static void conn_forget(struct conns *cs, struct conn *c)
  * those behind them from being read. */
 static bool conn_has_room(const struct conn *c)
 {
+    if (c->resp != NULL) {
+        return redis_has_room(c->resp);
+    }
     return c->inflight < KV_INFLIGHT_PER_CONN_MAX &&
            c->queued <= CONN_OUTPUT_PAUSE_BYTES / 2;
 }
 
 static bool conn_is_full(const struct conn *c)
 {
+    if (c->resp != NULL) {
+        return redis_is_full(c->resp);
+    }
     return c->inflight >= KV_INFLIGHT_PER_CONN_MAX ||
            c->queued + c->out.len > CONN_OUTPUT_PAUSE_BYTES;
 }
@@ -277,7 +291,40 @@ static void conn_out_release(struct conns *cs, struct conn *c)
 /* Answers the message at hand with an error. */
 static void conn_refuse(struct conns *cs, struct conn *c, int code, const char *text)
 {
-    conn_rpc_refuse(&c->rpc, code, text, conn_out(cs, c));
+    if (c->resp != NULL) {
+        redis_dropped(c->resp);
+    } else {
+        conn_rpc_refuse(&c->rpc, code, text, conn_out(cs, c));
+    }
+}
+
+struct buf *conn_resp_out(struct node *n, uint64_t conn)
+{
+    return conn_out(n->conns, idmap_find(&n->conns->table, conn));
+}
+
+size_t conn_resp_unread(const struct node *n, uint64_t conn, bool *out_is_tight)
+{
+    const struct conns *cs = n->conns;
+    const struct conn *c = idmap_find(&cs->table, conn);
+
+    *out_is_tight = c->queued > 0 && cs->stats.output_bytes > cs->output_bytes_max / 2;
+    return c->queued + c->out.len;
+}
+
+void conn_resp_go_on(struct node *n, uint64_t conn)
+{
+    const struct conn *c = idmap_find(&n->conns->table, conn);
+
+    n->conns->resumable += c->is_paused && conn_has_room(c);
+}
+
+void conn_resp_finish(struct node *n, uint64_t conn, bool is_slow)
+{
+    struct conn *c = idmap_find(&n->conns->table, conn);
+
+    c->is_closing = true;
+    conn_out(n->conns, c)->error = is_slow ? KV_EBUSY : c->out.error;
 }
 
 struct buf *conn_reply_begin(struct node *n, const struct request *req)
@@ -344,6 +391,12 @@ static void conn_message(struct node *n, struct conn *c, struct kv_bytes message
     struct request *req = NULL;
     bool is_request;
 
+    if (c->resp != NULL) {
+        if (!redis_command(c->resp, message)) {
+            conn_break(n, c, "not a request");
+        }
+        return;
+    }
     if (conn_rpc_check(message, &is_request) != 0) {
         conn_break(n, c, "not a request");
         return;
@@ -435,14 +488,19 @@ static void conn_feed(struct node *n, struct conn *c, const uint8_t *data, size_
             conn_keep_rest(n, c, data, len);
             return;
         }
-        rc = conn_rpc_feed(&c->rpc, data, len, &part);
+        rc = c->resp != NULL ? redis_feed(c->resp, data, len, &part, &c->is_dropping)
+                             : conn_rpc_feed(&c->rpc, data, len, &part);
         if (rc == KV_EAGAIN) {
             partial_begin(n, c);
-            if (!c->is_dropping && !conn_keep(cs, c, data, len)) {
+            if (c->is_dropping || !conn_keep(cs, c, data, len)) {
                 c->is_dropping = true;
                 conn_in_release(cs, c);
             }
             return;
+        }
+        if (rc != 0 && c->resp != NULL) {
+            cs->stats.closed_protocol += rc == KV_EPROTO;
+            return; /* It closes when the commands before have their answers. */
         }
         if (rc != 0) {
             conn_refuse(cs, c, rc == KV_ETOOLARGE ? KV_ETOOLARGE : KV_EBADREQUEST,
@@ -493,6 +551,14 @@ void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len)
     }
     KV_ASSERT(c->magic == CONN_MAGIC);
     cs->stats.bytes_in += len;
+    if (!c->has_spoken && len > 0 && resp_begins(data[0])) {
+        conn_rpc_keep_head(&c->rpc, kv_bytes(data, len));
+        if (redis_open(n, id, &c->resp) != 0) {
+            conn_resp_finish(n, id, false);
+            return;
+        }
+    }
+    c->has_spoken |= len > 0;
     if (c->is_paused && c->in.len > 0 && !c->is_partial) {
         conn_keep_rest(n, c, data, len); /* Behind what waits already. */
         return;
@@ -581,6 +647,9 @@ static bool conn_send(struct node *n, struct conn *c)
         conn_end(n, c, false);
         return false;
     }
+    if (c->resp != NULL) {
+        redis_drained(c->resp);
+    }
     if (conn_is_full(c)) {
         conn_pause(n, c);
         cs->look_ms = KV_MIN(cs->look_ms, n->now_ms + 1); /* It may all be gone then. */
@@ -615,6 +684,9 @@ static void conns_look(struct node *n)
         slow_set(cs, c, (size_t)n->env->ops->conn_queued(n->env, c->id));
         if (c->is_paused && conn_has_room(c)) {
             cs->resumable++;
+        }
+        if (c->resp != NULL) {
+            redis_drained(c->resp);
         }
         worst = c->is_slow && (worst == NULL || c->queued > worst->queued) ? c : worst;
         c = next;

@@ -69,6 +69,18 @@ void conn_reply_end(struct node *n, const struct request *req, int code);
  * it has gone. */
 struct buf *conn_notify_begin(struct node *n, uint64_t conn);
 
+/* ---- Redis clients (server/redis/); the conn must be there ---- */
+
+/* Where answers are appended; they go out at the turn's end. */
+struct buf *conn_resp_out(struct node *n, uint64_t conn);
+/* Bytes that it has not read yet. *out_is_tight: it should get no more, since all
+ * clients together have too many. */
+size_t conn_resp_unread(const struct node *n, uint64_t conn, bool *out_is_tight);
+/* It may have room for input again. */
+void conn_resp_go_on(struct node *n, uint64_t conn);
+/* Closes it at the turn's end: behind its answers, or as a slow reader without them. */
+void conn_resp_finish(struct node *n, uint64_t conn, bool is_slow);
+
 /* ---- looking in ---- */
 
 struct conns_stats {

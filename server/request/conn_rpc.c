@@ -31,6 +31,12 @@ int conn_rpc_feed(struct conn_rpc *r, const uint8_t *data, size_t len, size_t *o
     return rc;
 }
 
+void conn_rpc_keep_head(struct conn_rpc *r, struct kv_bytes first)
+{
+    r->head_len = (uint8_t)KV_MIN(first.len, (size_t)CONN_RPC_HEAD_BYTES);
+    memcpy(r->head, first.data, r->head_len);
+}
+
 const char *conn_rpc_why(const struct conn_rpc *r)
 {
     return scan_why(&r->scan);
@@ -76,7 +82,7 @@ const char *conn_rpc_looks(const struct conn_rpc *r)
         {"GET ", "HTTP\" next=\"ask the port of --http"},
         {"HEAD", "HTTP\" next=\"ask the port of --http"},
         {"POST", "HTTP\" next=\"ask the port of --http"},
-        {"PRI ", "HTTP/2 or gRPC\" next=\"use MessagePack-RPC"},
+        {"PRI ", "HTTP/2 or gRPC\" next=\"use MessagePack-RPC or a Redis client"},
     };
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {

@@ -48,5 +48,7 @@ void conn_rpc_refuse(const struct conn_rpc *r, int code, const char *text,
 
 /* What speaks there, for a log line: it cannot be told in its own words. */
 const char *conn_rpc_looks(const struct conn_rpc *r);
+/* The first bytes of a stream that is not fed here, for that. */
+void conn_rpc_keep_head(struct conn_rpc *r, struct kv_bytes first);
 
 #endif

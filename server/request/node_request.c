@@ -10,6 +10,7 @@
 #include "server/request/range.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
+#include "server/request/run_request.h"
 #include "server/apply/txn.h"
 #include "server/watch/watch.h"
 
@@ -46,7 +47,8 @@ static int request_defaults(struct request *req)
     req->defaults = method == RPC_HELLO ? req->defaults : NULL;
     if (d == NULL || d->has == 0 || !rpc_method_reads_keys(method) ||
         (o->has & (RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_fence))) != 0 ||
-        (rpc_method_kind(method) == RPC_KIND_RANGE && d->level == RPC_QUORUM)) {
+        (rpc_method_kind(method) == RPC_KIND_RANGE && d->level == RPC_QUORUM) ||
+        request_is_run(req)) {
         return 0;
     }
     o->level = d->level;
@@ -208,6 +210,9 @@ static void request_route(struct node *n, struct request *req)
     case RPC_KIND_GROUP:
         router_submit(n, req);
         return;
+    case RPC_KIND_RUN:
+        run_request_submit(n, req);
+        return;
     case RPC_KIND_WATCH:
         watch_submit(n, req);
         return;
@@ -221,24 +226,25 @@ static bool is_of_keys(enum rpc_method method)
     enum rpc_kind kind = rpc_method_kind(method);
 
     return kind == RPC_KIND_KEY || kind == RPC_KIND_KEYS || kind == RPC_KIND_RANGE ||
-           kind == RPC_KIND_LOCK;
+           kind == RPC_KIND_LOCK || kind == RPC_KIND_RUN;
 }
 
 void node_request(struct node *n, struct request *req)
 {
     KV_ASSERT(req->phase == REQ_READING);
     req->begin_us = n->env->ops->now_us(n->env);
-    if (!request_decode(n, req)) {
+    if (req->origin != REQ_FROM_DOOR && !request_decode(n, req)) {
         return;
     }
     req->is_write = rpc_method_is_write(req->rpc.method);
     request_deadline(n, req);
-    if (req->is_part && rpc_method_kind(req->rpc.method) != RPC_KIND_RANGE) {
+    if (req->is_part && rpc_method_kind(req->rpc.method) != RPC_KIND_RANGE &&
+        !request_is_run(req)) {
         reply_error(req, KV_EBADREQUEST, "%s has no parts",
                     rpc_method_name(req->rpc.method));
         return;
     }
-    if (n->phase == NODE_STOPPING && req->origin == REQ_FROM_CONN &&
+    if (n->phase == NODE_STOPPING && req->origin != REQ_FROM_PEER &&
         is_of_keys(req->rpc.method)) {
         reply_error(req, KV_ENOLEADER, "node %u is stopping; ask another node",
                     n->config.id);

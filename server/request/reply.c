@@ -12,6 +12,7 @@
 #include "server/request/conn.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/peers.h"
+#include "server/request/run_request.h"
 #include "storage/failpoint.h"
 
 /* ---- encoding ---- */
@@ -107,6 +108,16 @@ static void encode_cluster(struct buf *b, const struct request *req,
     }
 }
 
+static void encode_run(struct buf *b, const struct request *req,
+                       const struct reply_result *r)
+{
+    if (req->rpc.method == RPC_REDIS_READ || req->rpc.method == RPC_REDIS_WRITE) {
+        rpc_reply_run(b, req->rpc.msgid, &r->at, req->run.answers, req->run.count);
+    } else {
+        rpc_reply_bloom(b, req->rpc.msgid, &r->at, req->rpc.method, req->run.answers);
+    }
+}
+
 static void encode_result(struct buf *b, struct request *req,
                           const struct reply_result *r)
 {
@@ -162,6 +173,9 @@ static void encode_result(struct buf *b, struct request *req,
     case RPC_ELECTION_RESIGN:
     case RPC_ELECTION_LEADER:
         encode_lock(b, req, r);
+        return;
+    case RPC_RUNS:
+        encode_run(b, req, r);
         return;
     case RPC_HELLO: /* What a node answers by itself goes through reply_tail(). */
     case RPC_CLUSTER_STATUS:
@@ -221,6 +235,29 @@ static void encode_answer(struct buf *b, struct request *req, const struct answe
 
 /* ---- sending ---- */
 
+/* What an earlier sending may have done is unknown, whatever the last one says. */
+static void tell(const struct request *req, struct rpc_reply *reply)
+{
+    if (req->may_be_held && reply->error != 0 && !KV_BUG(req->node->config, K124)) {
+        reply->error = KV_EUNKNOWN;
+    }
+    req->on_done(req->node, req->owner, reply);
+}
+
+/* The door gets its answers as they are. */
+static void tell_door(const struct request *req, const struct answer *a)
+{
+    struct rpc_reply reply = {.value = req->run.answers, .count = req->run.count};
+
+    if (a->error != NULL) {
+        reply.error = a->error->code;
+        reply.error_detail = kv_bytes(a->error->text, a->error->len);
+    } else {
+        reply.replicas = a->result->at.replicas;
+    }
+    tell(req, &reply);
+}
+
 static void tell_owner(const struct request *req, struct kv_bytes tail)
 {
     struct rpc_reply reply;
@@ -231,7 +268,7 @@ static void tell_owner(const struct request *req, struct kv_bytes tail)
                                    .error_detail =
                                        kv_bytes_str("no memory for a group's answer")};
     }
-    req->on_done(req->node, req->owner, &reply);
+    tell(req, &reply);
 }
 
 static void send_tail(struct request *req, struct kv_bytes tail)
@@ -275,7 +312,9 @@ static void send_answer(struct request *req, int code, const struct answer *a)
     KV_ASSERT(req->magic == REQUEST_MAGIC);
     (void)KV_FAILPOINT(reply);
     request_move(req, REQ_REPLIED); /* Asserts that it happens once. */
-    if (req->origin != REQ_FROM_CONN) {
+    if (req->origin == REQ_FROM_DOOR) {
+        tell_door(req, a);
+    } else if (req->origin != REQ_FROM_CONN) {
         send_as_tail(req, a);
     } else {
         b = conn_reply_begin(req->node, req);
@@ -339,7 +378,12 @@ void reply_result(struct request *req, const struct reply_result *result)
 {
     struct reply_result full = *result;
     struct answer answer = {.result = &full};
+    struct rpc_error error;
 
+    if (req->run.count > 0 && run_request_failed(req, &error)) {
+        send_answer(req, error.code, &(struct answer){.error = &error});
+        return;
+    }
     if (!reply_token(req, &result->at, 1, &full.at.token)) {
         reply_error(req, req->is_write ? KV_EUNKNOWN : KV_EBUSY,
                     req->is_write ? "no memory to say that the write was done; read "

@@ -38,6 +38,7 @@ enum request_origin {
     REQ_FROM_CONN,     /* A client's connection of this node. */
     REQ_FROM_PEER,     /* Another node forwarded it. */
     REQ_FROM_INTERNAL, /* This node itself (server/request/ask.h). */
+    REQ_FROM_DOOR,     /* A Redis client of this node (server/redis/). */
 };
 
 enum {
@@ -60,7 +61,16 @@ struct read_defaults {
     uint32_t max_age_ms;
 };
 
-/* Hears the end of a request FROM_INTERNAL. */
+/* Of a request that is a run (server/run/run.h); all in its arena. */
+struct request_run {
+    struct kv_bytes body;
+    bool frees;                /* It only deletes. */
+    uint32_t count;            /* Evaluated: so many commands, */
+    struct kv_bytes answers;   /* with these answers, */
+    struct kv_bytes published; /* and these messages for channels. */
+};
+
+/* Hears the end of a request FROM_INTERNAL or FROM_DOOR. */
 typedef void request_done(struct node *n, void *owner, const struct rpc_reply *reply);
 
 struct request {
@@ -74,20 +84,21 @@ struct request {
     /* FROM_CONN, READING: those of its connection; NULL otherwise. */
     struct read_defaults *defaults;
     struct request_asker asker; /* FROM_PEER */
-    void *owner;                /* FROM_INTERNAL */
-    request_done *on_done;      /* FROM_INTERNAL */
+    void *owner;                /* FROM_INTERNAL, FROM_DOOR */
+    request_done *on_done;      /* The same. */
 
     /* What is asked. */
-    struct kv_bytes message; /* The whole message, in `arena`. */
+    struct kv_bytes message; /* The whole message, in `arena`; FROM_DOOR: its body. */
     struct rpc_request rpc;  /* Views into message. */
     struct kv_bytes txn;     /* kv.txn: its command's body, in `arena`. */
     struct change *change;   /* cluster.upgrade, .replace: what it does, in `arena`. */
+    struct request_run run;
     uint16_t slot;
     group_id group;
     bool is_write;
-    bool is_part;         /* Part of a range: `group` is asked, not the key. */
-    bool is_local;        /* A read that this replica answers without leading. */
-    bool may_be_held;     /* Acquiring a lock: another node may have given it. */
+    bool is_part;     /* Part of a range: `group` is asked, not the key. */
+    bool is_local;    /* A read that this replica answers without leading. */
+    bool may_be_held; /* A write that is sent again: another node may have done it. */
     uint64_t deadline_ms; /* On the node's clock. */
     uint64_t begin_us;
 
@@ -106,6 +117,11 @@ struct request {
     struct request *prev, *next; /* Of the one list it is in. */
     struct arena arena;          /* Everything of this request; freed at its end. */
 };
+
+static inline bool request_is_run(const struct request *req)
+{
+    return rpc_method_kind(req->rpc.method) == RPC_KIND_RUN;
+}
 
 /* A list of requests; its owner knows what it means. */
 struct request_list {

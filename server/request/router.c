@@ -30,6 +30,7 @@ struct router {
     struct request_list forwarded[STORE_NODES_MAX]; /* By position of the node. */
     uint64_t forward_id;                            /* Of the last one. */
     uint32_t waiting_count;
+    struct buf message; /* Of a request that came as none, while it is passed on. */
     uint64_t sweep_ms, forward_sweep_ms;
     struct router_stats stats;
 };
@@ -50,6 +51,7 @@ int router_new(struct node *n, uint32_t requests_max, struct router **out)
         kv_mem_free(r);
         return KV_ENOMEM;
     }
+    buf_init(&r->message, KV_REQUEST_BYTES_MAX);
     *out = r;
     return 0;
 }
@@ -79,6 +81,7 @@ void router_free(struct router *r)
         }
     }
     idmap_close(&r->forwards);
+    buf_close(&r->message);
     kv_mem_free(r);
 }
 
@@ -136,6 +139,13 @@ static void back_off(struct node *n, struct request *req)
 
 static void answer_may_be_held(struct request *req)
 {
+    if (request_is_run(req)) {
+        reply_error(req, KV_EUNKNOWN,
+                    "group %u: no answer in time; read the key to see "
+                    "whether it was done",
+                    req->group);
+        return;
+    }
     reply_error(
         req, KV_EUNKNOWN,
         "group %u: no answer in time, and the lock may be held; ask again as the "
@@ -200,8 +210,13 @@ static void forward(struct node *n, struct request *req, uint32_t leader)
     };
     uint32_t position = node_position(n, leader);
 
+    if (req->origin == REQ_FROM_DOOR) {
+        buf_reset(&r->message);
+        rpc_request_encode(&r->message, &req->rpc);
+        f.request = r->message.error == 0 ? buf_bytes(&r->message) : kv_bytes(NULL, 0);
+    }
     if (position == UINT32_MAX || r->forwards.count >= r->forwards.max ||
-        peers_forward(n, &f) != 0) {
+        f.request.len == 0 || peers_forward(n, &f) != 0) {
         req->tries++;
         back_off(n, req);
         wait_push(n, req, req->group);
@@ -454,10 +469,11 @@ static void forward_again(struct node *n, struct request *req, uint32_t hint)
 }
 
 /* May it be sent again although it may have been done? An owner that asks again,
- * as the same owner, finds its token or its place. */
+ * as the same owner, finds its token or its place; a numbered run its receipt. */
 static bool may_repeat(const struct request *req)
 {
-    return !req->is_write || rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE;
+    return !req->is_write || rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE ||
+           (req->origin == REQ_FROM_DOOR && req->rpc.options.session != 0);
 }
 
 void router_new_leader(struct node *n, group_id group, uint32_t leader)
@@ -540,7 +556,6 @@ void router_link_lost(struct node *n, uint32_t node)
                 "read the key to see whether it was done",
                 req->group, node);
         } else {
-            /* The acquiring of a lock: other writes never come here. */
             req->may_be_held = req->is_write;
             forward_again(n, req, 0);
         }

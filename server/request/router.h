@@ -6,7 +6,8 @@
  *        └──► waiting list of the group ──►   until a leader is known, or the deadline
  *
  * What certainly did nothing is tried again within the deadline. A write whose
- * forward got no answer ends as UNKNOWN: it is never sent a second time.
+ * forward got no answer ends as UNKNOWN: it is sent a second time only where the
+ * server knows it again.
  *
  * Threads:  loop thread.
  */

@@ -47,6 +47,15 @@ static uint64_t op_now_ms(struct env *env)
     return uv_env_now_ms(env_of(env));
 }
 
+static uint64_t op_cpu_us(struct env *env)
+{
+    struct timespec t = {0};
+
+    (void)env;
+    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
+    return (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_nsec / 1000;
+}
+
 static uint64_t op_now_us(struct env *env)
 {
     (void)env;
@@ -226,6 +235,7 @@ static void op_conn_read(struct env *env, uint64_t conn, bool on)
 static const struct env_ops uv_env_ops = {
     .now_ms = op_now_ms,
     .now_us = op_now_us,
+    .cpu_us = op_cpu_us,
     .wall_ms = op_wall_ms,
     .steady_name = op_steady_name,
     .random = op_random,

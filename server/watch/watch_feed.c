@@ -2,6 +2,7 @@
 #include "raft/base/err.h"
 #include "raft/base/portion.h"
 #include "rpc/event.h"
+#include "server/redis/redis.h"
 #include "server/request/conn.h"
 #include "server/node_parts.h"
 #include "server/watch/watch_parts.h"
@@ -102,6 +103,7 @@ void watches_on_reset(struct node *n, struct group *g)
     uint32_t cursor = 0;
     struct watch *w;
 
+    redis_on_gap(n);
     if (ws->groups[group_id_get(g)].count == 0) {
         return;
     }

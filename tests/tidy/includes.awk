@@ -23,6 +23,7 @@ BEGIN {
                     "storage/failpoint.h " raft_public
     may["server/apply"] = base " server/apply/ rpc/ storage/store.h storage/state.h " \
                           raft_public
+    may["server/run"] = base " server/run/ server/apply/ rpc/ storage/store.h"
     may["client"] = base " client/ rpc/"
     may["jepsen"] = base " jepsen/ rpc/ client/kv.h"
 
@@ -32,6 +33,7 @@ BEGIN {
     only["uv.h"] = "server/main.c server/uv/ client/ jepsen/ tests/"
     only["uv/version.h"] = only["uv.h"]
     only["msgpack.h"] = "rpc/ server/ client/ jepsen/ tests/"
+    only["lua.h"] = "server/run/script tests/"
     only["llhttp.h"] = "server/uv/ tests/"
     only["jansson.h"] = "server/ client/kvctl/ jepsen/ tests/"
     only["editline/readline.h"] = "client/kvctl/"

@@ -1,0 +1,329 @@
+/* rpc/resp.c - commands: found in a stream, split, and their arguments read. */
+#include "rpc/resp.h"
+
+#include <errno.h>
+#include <math.h>
+#include <stdlib.h>
+
+#include "raft/base/err.h"
+
+enum {
+    RESP_ARGS_MAX = 1024 * 1024,             /* More are not RESP, */
+    RESP_BULK_BYTES_MAX = 512 * 1024 * 1024, /* and neither is this. */
+    RESP_ARG_BYTES_MIN = 6,                  /* $0\r\n\r\n */
+};
+
+enum scan_state {
+    AT_BEGIN,
+    IN_LINE,
+    IN_COUNT,
+    AT_COUNT_END,
+    AT_ARG,
+    IN_LENGTH,
+    AT_LENGTH_END,
+    IN_BULK,
+    AT_BULK_CR,
+    AT_BULK_LF,
+};
+
+/* ---- the scanner ---- */
+
+bool resp_begins(uint8_t byte)
+{
+    return byte == '*' || byte == '\r' || byte == '\n' || byte == ' ' ||
+           ((byte | 0x20) >= 'a' && (byte | 0x20) <= 'z');
+}
+
+static int scan_refuse(struct resp_scan *s, const char *why)
+{
+    s->why = why;
+    return KV_EPROTO;
+}
+
+static int scan_go(struct resp_scan *s, enum scan_state to)
+{
+    s->state = (uint8_t)to;
+    return to == AT_BEGIN ? 0 : KV_EAGAIN;
+}
+
+/* One byte of a count or length. */
+static int scan_number(struct resp_scan *s, uint8_t byte)
+{
+    bool is_count = s->state == IN_COUNT;
+    uint64_t next = (uint64_t)s->number * 10 + (uint8_t)(byte - '0');
+
+    if (byte == '\r' && s->has_digits) {
+        return scan_go(s, is_count ? AT_COUNT_END : AT_LENGTH_END);
+    }
+    if (byte == '-' && is_count && !s->has_digits && !s->is_negative) {
+        s->is_negative = true;
+        return KV_EAGAIN;
+    }
+    if (byte < '0' || byte > '9' || (s->has_digits && s->number == 0) ||
+        next > (is_count ? RESP_ARGS_MAX : RESP_BULK_BYTES_MAX)) {
+        return scan_refuse(s, is_count ? "invalid multibulk length"
+                                       : "invalid bulk length");
+    }
+    s->number = (uint32_t)next;
+    s->has_digits = true;
+    return KV_EAGAIN;
+}
+
+static int scan_line(struct resp_scan *s, uint8_t byte)
+{
+    if (s->seen > KV_RESP_LINE_BYTES_MAX) {
+        return scan_refuse(s, "too big inline request");
+    }
+    if (byte < ' ' && byte != '\t' && byte != '\r' && byte != '\n') {
+        return scan_refuse(s, "a control character in an inline request");
+    }
+    return scan_go(s, byte == '\n' ? AT_BEGIN : IN_LINE);
+}
+
+static int scan_expect(struct resp_scan *s, uint8_t byte, uint8_t wanted,
+                       enum scan_state to)
+{
+    if (byte == wanted) {
+        return scan_go(s, to);
+    }
+    return scan_refuse(s, wanted == '$' ? "expected '$'" : "expected CR LF");
+}
+
+static int scan_byte(struct resp_scan *s, uint8_t byte)
+{
+    switch ((enum scan_state)s->state) {
+    case AT_BEGIN:
+        *s = (struct resp_scan){.seen = 1, .is_inline = byte != '*'};
+        return s->is_inline ? scan_line(s, byte) : scan_go(s, IN_COUNT);
+    case IN_LINE:
+        return scan_line(s, byte);
+    case IN_COUNT:
+    case IN_LENGTH:
+        return scan_number(s, byte);
+    case AT_COUNT_END:
+        s->args_left = s->is_negative ? 0 : s->number;
+        return scan_expect(s, byte, '\n', s->args_left == 0 ? AT_BEGIN : AT_ARG);
+    case AT_ARG:
+        s->number = 0;
+        s->has_digits = false;
+        return scan_expect(s, byte, '$', IN_LENGTH);
+    case AT_LENGTH_END:
+        s->is_too_large |= s->number > KV_VALUE_BYTES_MAX;
+        return scan_expect(s, byte, '\n', s->number == 0 ? AT_BULK_CR : IN_BULK);
+    case AT_BULK_CR:
+        return scan_expect(s, byte, '\r', AT_BULK_LF);
+    case AT_BULK_LF:
+        return scan_expect(s, byte, '\n', --s->args_left == 0 ? AT_BEGIN : AT_ARG);
+    case IN_BULK:
+        break;
+    }
+    KV_UNREACHABLE();
+}
+
+int resp_scan_feed(struct resp_scan *s, const uint8_t *data, size_t len,
+                   size_t *out_used)
+{
+    size_t at = 0;
+    int rc = KV_EAGAIN;
+
+    while (at < len && rc == KV_EAGAIN) {
+        if (s->state == IN_BULK) {
+            uint32_t take = (uint32_t)KV_MIN(len - at, (size_t)s->number);
+
+            at += take;
+            s->seen += take;
+            s->number -= take;
+            s->state = s->number == 0 ? AT_BULK_CR : IN_BULK;
+        } else {
+            s->seen++;
+            rc = scan_byte(s, data[at++]);
+        }
+    }
+    s->is_too_large |= s->seen > KV_RESP_COMMAND_BYTES_MAX;
+    *out_used = at;
+    return rc;
+}
+
+/* ---- lines ---- */
+
+static bool is_blank(uint8_t c)
+{
+    return c == ' ' || c == '\t' || c == '\r' || c == '\n';
+}
+
+bool resp_line_is_foreign(struct kv_bytes line)
+{
+    size_t first = 0;
+
+    while (line.len > 0 && is_blank(line.data[line.len - 1])) {
+        line.len--;
+    }
+    while (first < line.len && !is_blank(line.data[first])) {
+        first++;
+    }
+    return resp_is(kv_bytes(line.data, first), "post") ||
+           resp_is(kv_bytes(line.data, KV_MIN(first, (size_t)5)), "host:") ||
+           resp_is(kv_bytes(line.data, first), "proxy") ||
+           (line.len >= 9 && memcmp(line.data + line.len - 9, " HTTP/", 6) == 0);
+}
+
+static int hex_value(uint8_t c)
+{
+    if (c >= '0' && c <= '9') {
+        return c - '0';
+    }
+    return (c | 0x20) >= 'a' && (c | 0x20) <= 'f' ? (c | 0x20) - 'a' + 10 : -1;
+}
+
+/* The byte that stands behind a backslash at *io_at; steps to the escape's last one. */
+static uint8_t line_escape(struct kv_bytes line, size_t *io_at)
+{
+    static const char from[] = "nrtba", to[] = "\n\r\t\b\a";
+    const uint8_t *p = line.data + ++*io_at;
+    const char *known = memchr(from, *p, sizeof from - 1);
+
+    if (*p == 'x' && *io_at + 2 < line.len && hex_value(p[1]) >= 0 &&
+        hex_value(p[2]) >= 0) {
+        *io_at += 2;
+        return (uint8_t)(hex_value(p[1]) * 16 + hex_value(p[2]));
+    }
+    return known == NULL ? *p : (uint8_t)to[known - from];
+}
+
+/* Reads the word at *io_at. False: its quote is not closed, or something follows it. */
+static bool line_word(struct kv_bytes line, size_t *io_at, struct buf *word)
+{
+    uint8_t quote = 0;
+    size_t at = *io_at;
+
+    for (; at < line.len && (quote != 0 || !is_blank(line.data[at])); at++) {
+        uint8_t c = line.data[at];
+
+        if (quote == 0 && (c == '"' || c == '\'')) {
+            quote = c;
+            continue;
+        }
+        if (quote != 0 && c == quote) {
+            *io_at = at + 1;
+            return at + 1 == line.len || is_blank(line.data[at + 1]);
+        }
+        if (c == '\\' && at + 1 < line.len &&
+            (quote == '"' || (quote == '\'' && line.data[at + 1] == '\''))) {
+            c = line_escape(line, &at);
+        }
+        buf_append(word, &c, 1);
+    }
+    *io_at = at;
+    return quote == 0;
+}
+
+bool resp_line_convert(struct kv_bytes line, struct buf *out)
+{
+    struct resp_out o = {.buf = out};
+    size_t mark = buf_mark(out), count = 0, at = 0;
+    struct buf word;
+    bool ok = true;
+
+    buf_init(&word, line.len + 1);
+    while (ok && at < line.len) {
+        if (is_blank(line.data[at])) {
+            at++;
+            continue;
+        }
+        buf_reset(&word);
+        ok = line_word(line, &at, &word);
+        resp_bulk(o, buf_bytes(&word));
+        out->error = word.error != 0 ? word.error : out->error;
+        count++;
+    }
+    buf_close(&word);
+    resp_list_before(o, mark, RESP_ARRAY, count);
+    return ok;
+}
+
+/* ---- arguments ---- */
+
+int resp_split(struct kv_bytes *io, struct arena *arena, struct resp_args *out)
+{
+    struct resp_item item;
+
+    *out = (struct resp_args){0};
+    if (io->len == 0 || io->data[0] != '*' || !resp_next(io, &item) ||
+        item.number > (int64_t)(io->len / RESP_ARG_BYTES_MIN)) {
+        return KV_EPROTO;
+    }
+    out->count = (uint32_t)KV_MAX(item.number, (int64_t)0);
+    out->v = arena_alloc(arena, (out->count + 1) * sizeof *out->v);
+    if (out->v == NULL) {
+        return KV_ENOMEM;
+    }
+    for (uint32_t i = 0; i < out->count; i++) {
+        if (!resp_next(io, &item) || item.type != '$') {
+            return KV_EPROTO;
+        }
+        out->v[i] = item.text;
+    }
+    return 0;
+}
+
+void resp_command(struct buf *b, struct resp_args args)
+{
+    struct resp_out o = {.buf = b};
+
+    resp_list(o, RESP_ARRAY, args.count);
+    for (uint32_t i = 0; i < args.count; i++) {
+        resp_bulk(o, args.v[i]);
+    }
+}
+
+bool resp_is(struct kv_bytes arg, const char *word)
+{
+    size_t i = 0;
+
+    for (; i < arg.len && word[i] != '\0'; i++) {
+        uint8_t c = arg.data[i];
+
+        if ((c >= 'A' && c <= 'Z' ? c | 0x20 : c) != (uint8_t)word[i]) {
+            return false;
+        }
+    }
+    return i == arg.len && word[i] == '\0';
+}
+
+bool resp_parse_int(struct kv_bytes text, int64_t *out)
+{
+    size_t first = text.len > 0 && text.data[0] == '-';
+    uint64_t value = 0;
+
+    if (text.len == first || text.len - first > 19 ||
+        (text.data[first] == '0' && text.len > 1)) {
+        return false;
+    }
+    for (size_t i = first; i < text.len; i++) {
+        if (text.data[i] < '0' || text.data[i] > '9') {
+            return false;
+        }
+        value = value * 10 + (uint64_t)(text.data[i] - '0');
+    }
+    if (value > (uint64_t)INT64_MAX + first) {
+        return false;
+    }
+    *out = (int64_t)(first == 1 ? 0 - value : value);
+    return true;
+}
+
+bool resp_parse_double(struct kv_bytes text, double *out)
+{
+    char room[400];
+    char *end;
+
+    if (text.len == 0 || text.len >= sizeof room || text.data[0] <= ' ') {
+        return false;
+    }
+    memcpy(room, text.data, text.len);
+    room[text.len] = '\0';
+    errno = 0;
+    *out = strtod(room, &end);
+    return end == room + text.len && !isnan(*out) &&
+           !(errno == ERANGE && (isinf(*out) || *out == 0));
+}

@@ -1,0 +1,123 @@
+/* server/group/group_bloom.c - the leader deletes the rows of filters whose key is
+ * gone.
+ *
+ * It walks over the filters, a stretch at a time, and only while something changes. For
+ * one that seems to have lost its key it asks for a run, which looks again and deletes
+ * (server/run/run_bloom.c). A group without filters is looked at once per term.
+ */
+#include "server/group/group_parts.h"
+
+#include "raft/base/portion.h"
+#include "server/request/ask.h"
+
+enum {
+    BLOOM_LOOK_FILTERS = 16,
+    BLOOM_LOOK_MS = 10,    /* Between two stretches, */
+    BLOOM_ROUND_MS = 1000, /* and between two rounds. */
+};
+
+uint64_t group_bloom_deadline_ms(const struct group *g)
+{
+    const struct group_blooms *b = &g->blooms;
+
+    if (!group_is_leader(g) || !g->apply.has_blooms || b->is_asking ||
+        g->node->map.level < LEVEL_REDIS || !g->apply.has_slots ||
+        (b->cursor_len == 0 && b->applied == group_applied(g))) {
+        return UINT64_MAX;
+    }
+    return b->look_ms;
+}
+
+static void swept(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    struct group *g =
+        n->phase == NODE_HALTED ? NULL : node_group(n, (group_id)(uintptr_t)owner);
+
+    if (g != NULL) {
+        g->blooms.is_asking = false;
+        g->blooms.look_ms =
+            n->now_ms + (reply->error == 0 ? BLOOM_LOOK_MS : BLOOM_ROUND_MS);
+        node_group_touch(n, g->id);
+    }
+}
+
+static void sweep_ask(struct group *g, struct kv_bytes owner_key)
+{
+    struct kv_bytes words[] = {kv_bytes_str("kvd.sweep"), owner_key};
+    struct rpc_request q;
+    struct buf body;
+
+    buf_init(&body, 1024);
+    run_head_encode(&body, &(struct run_head){.flags = RUN_FREES});
+    resp_command(&body, (struct resp_args){words, KV_ARRAY_COUNT(words)});
+    rpc_request_init(&q, RPC_REDIS_WRITE, 0);
+    q.value = buf_bytes(&body);
+    if (body.error == 0) {
+        g->blooms.is_asking = true;
+        /* NOLINTNEXTLINE(performance-no-int-to-ptr): the group may go before the
+         * answer. */
+        ask_group(g->node, g->id, &q, g->now_ms + BLOOM_ROUND_MS, swept,
+                  (void *)(uintptr_t)g->id);
+    }
+    buf_close(&body);
+}
+
+static int is_orphan(struct group *g, const struct row *owner, bool *out)
+{
+    struct row head;
+    int rc = owner->value.len == 0
+                 ? KV_ENOTFOUND
+                 : state_get(g->st, ROW_KV, owner->value, &g->records_arena, &head);
+
+    *out =
+        rc == KV_ENOTFOUND || (rc == 0 && !run_bloom_is_head(owner->key, head.value));
+    return rc == KV_ENOTFOUND ? 0 : rc;
+}
+
+static int look(struct group *g)
+{
+    static const uint8_t end[] = {RUN_BLOOM_OWNER[0] + 1};
+    struct group_blooms *b = &g->blooms;
+    bool begins = b->cursor_len == 0, more = false, is_lost = false;
+    struct row *rows;
+    uint32_t count = 0;
+    int rc = state_range(g->st, ROW_BLOOM, kv_bytes(b->cursor, b->cursor_len),
+                         kv_bytes(end, sizeof end), portion(BLOOM_LOOK_FILTERS),
+                         KV_RANGE_BYTES_MAX, &g->records_arena, &rows, &count, &more);
+
+    if (rc == 0 && begins) {
+        b->applied = group_applied(g);
+        g->apply.has_blooms = count > 0;
+    }
+    for (uint32_t i = 0; rc == 0 && i < count && !is_lost; i++) {
+        size_t len = KV_MIN(rows[i].key.len, sizeof b->cursor - 1);
+
+        rc = is_orphan(g, &rows[i], &is_lost);
+        memcpy(b->cursor, rows[i].key.data, len);
+        b->cursor[len] = 0;
+        b->cursor_len = len + !is_lost;
+        if (is_lost) {
+            sweep_ask(g, rows[i].key);
+        }
+    }
+    if (rc == 0 && !more && !is_lost) {
+        b->cursor_len = 0;
+    }
+    return rc;
+}
+
+void group_bloom_flush(struct group *g)
+{
+    int rc;
+
+    if (group_bloom_deadline_ms(g) > g->now_ms) {
+        return;
+    }
+    rc = look(g);
+    if (rc == KV_EDAMAGED) {
+        group_state_damaged(g);
+    }
+    g->blooms.look_ms =
+        g->now_ms +
+        (rc == 0 && g->blooms.cursor_len > 0 ? BLOOM_LOOK_MS : BLOOM_ROUND_MS);
+}

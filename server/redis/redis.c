@@ -1,0 +1,517 @@
+/* server/redis/redis.c - sessions: commands wait, and begin in the order they came. */
+#include "server/redis/redis_parts.h"
+
+#include "raft/base/portion.h"
+#include "rpc/slot.h"
+#include "server/request/conn.h"
+
+enum {
+    RECORD_HEAD_BYTES = 5,
+    REDIS_SCRATCH_BLOCK_BYTES = 4096,
+    REDIS_TURN_WORK_MAX = 4 * 1024 * 1024,
+    REDIS_WORK_COMMAND = 256,
+    REDIS_TURN_COMMANDS = 2 * REDIS_PART_COMMANDS_MAX, /* Of one session at a time. */
+};
+
+/* What waits in a session's input. */
+enum record {
+    RECORD_COMMAND,
+    RECORD_ERROR, /* In place of one: its answer. */
+    RECORD_LAST,  /* The same, and then the connection is closed. */
+};
+
+static void (*const door_commands[])(struct redis_call *c) = {
+#define DOOR_ROW(name, arity, flags, first, last, step, family, in_run, at_door) \
+    redis_cmd_##at_door,
+    RUN_COMMANDS(DOOR_ROW)
+#undef DOOR_ROW
+};
+
+/* ---- life ---- */
+
+struct redis *redis_door(struct node *n)
+{
+    struct redis *door = n->redis;
+    char room[RUN_PREFIX_BYTES];
+
+    if (door != NULL) {
+        return door;
+    }
+    door = kv_mem_zalloc(sizeof *door);
+    if (door == NULL) {
+        return NULL;
+    }
+    door->node = n;
+    door->ready_end = &door->ready;
+    door->bytes_max = n->config.memory_bytes_max / 8;
+    door->seed = n->env->ops->random(n->env);
+    door->scripts.seed = door->channels.seed = door->patterns.seed = door->seed;
+    for (uint8_t db = 1; db < RUN_DATABASES; db++) {
+        door->slots[db] = slot_of(run_prefix(db, room));
+    }
+    door->slots[RUN_DATABASES] = slot_of(kv_bytes_str(REDIS_OWN_PREFIX));
+    arena_init(&door->scratch, REDIS_SCRATCH_BLOCK_BYTES, 0);
+    buf_init(&door->text, REDIS_ANSWER_BYTES_MAX);
+    buf_init(&door->lanes_free, SIZE_MAX / 2);
+    buf_init(&door->news, KV_PEER_BODY_BYTES_MAX);
+    buf_init(&door->note, KV_RESPONSE_BYTES_MAX);
+    n->redis = door;
+    return door;
+}
+
+int redis_open(struct node *n, uint64_t conn, struct redis_session **out)
+{
+    struct redis *door = redis_door(n);
+    struct redis_session *s = door == NULL ? NULL : kv_mem_zalloc(sizeof *s);
+
+    if (s == NULL) {
+        return KV_ENOMEM;
+    }
+    s->door = door;
+    s->conn = conn;
+    s->begin_ms = s->last_ms = n->now_ms;
+    s->subscriptions.seed = door->seed;
+    buf_init(&s->in, 3 * (size_t)REDIS_INPUT_BYTES_MAX);
+    buf_init(&s->joined, REDIS_ANSWER_BYTES_MAX);
+    buf_init(&s->joined_error, REDIS_SPARE_BYTES_MAX);
+    buf_init(&s->fetched, REDIS_ANSWER_BYTES_MAX);
+    buf_init(&s->multi, KV_RESP_COMMAND_BYTES_MAX);
+    buf_init(&s->watched, KV_RESP_COMMAND_BYTES_MAX);
+    s->next = door->sessions;
+    if (s->next != NULL) {
+        s->next->prev = s;
+    }
+    door->sessions = s;
+    door->sessions_count++;
+    *out = s;
+    return 0;
+}
+
+static size_t waiting_bytes(const struct redis_session *s)
+{
+    return s->in.len - s->in_at;
+}
+
+static void session_free(struct redis_session *s)
+{
+    struct redis *door = s->door;
+    struct buf *all[] = {&s->in,      &s->joined, &s->joined_error,
+                         &s->fetched, &s->multi,  &s->watched};
+
+    redis_multi_end(s);
+    redis_unsubscribe_all(s);
+    redis_walk_free(s->walk);
+    while (s->head != NULL) { /* Only when the node ends. */
+        struct redis_part *p = s->head;
+
+        s->head = p->next;
+        p->next = door->spare;
+        door->spare = p;
+    }
+    door->in_bytes -= waiting_bytes(s);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(all); i++) {
+        buf_close(all[i]);
+    }
+    *(s->prev != NULL ? &s->prev->next : &door->sessions) = s->next;
+    if (s->next != NULL) {
+        s->next->prev = s->prev;
+    }
+    kv_mem_free(s);
+}
+
+void redis_free(struct redis *door)
+{
+    if (door == NULL) {
+        return;
+    }
+    for (struct redis_session *s = door->sessions, *next; s != NULL; s = next) {
+        next = s->next;
+        session_free(s);
+    }
+    redis_parts_free(door);
+    redis_scripts_free(door);
+    redis_places_free(door);
+    redis_channels_free(door);
+    arena_close(&door->scratch);
+    buf_close(&door->text);
+    buf_close(&door->lanes_free);
+    buf_close(&door->news);
+    buf_close(&door->note);
+    kv_mem_free(door);
+}
+
+void redis_wake(struct redis_session *s)
+{
+    s->is_stalled = false;
+    if (!s->is_ready) {
+        s->is_ready = true;
+        s->next_ready = NULL;
+        *s->door->ready_end = s;
+        s->door->ready_end = &s->next_ready;
+    }
+}
+
+void redis_closed(struct redis_session *s)
+{
+    s->is_gone = s->is_freed = true;
+    s->door->sessions_count--;
+    redis_wake(s);
+}
+
+void redis_finish(struct redis_session *s, bool is_slow)
+{
+    if (!s->is_gone) {
+        conn_resp_finish(s->door->node, s->conn, is_slow);
+    }
+    s->is_gone = s->is_deaf = true;
+}
+
+void redis_rest(struct buf *b)
+{
+    if (b->cap > REDIS_SPARE_BYTES_MAX) {
+        buf_close(b);
+    }
+    buf_reset(b);
+}
+
+/* ---- input ---- */
+
+static void record_add(struct redis_session *s, enum record kind, struct kv_bytes bytes)
+{
+    uint8_t *p;
+
+    if (s->in_at > s->in.len / 2) {
+        memmove(s->in.data, s->in.data + s->in_at, waiting_bytes(s));
+        buf_rewind(&s->in, waiting_bytes(s));
+        s->in_at = 0;
+    }
+    p = buf_reserve(&s->in, RECORD_HEAD_BYTES + bytes.len);
+    if (p == NULL) {
+        redis_finish(s, false); /* Later answers would be taken for this one's. */
+        return;
+    }
+    kv_put_u32le(p, (uint32_t)bytes.len);
+    p[4] = (uint8_t)kind;
+    memcpy(p + RECORD_HEAD_BYTES, bytes.data, bytes.len);
+    s->door->in_bytes += RECORD_HEAD_BYTES + bytes.len;
+    redis_wake(s);
+}
+
+static void record_last(struct redis_session *s, const char *why)
+{
+    struct buf *text = &s->door->text;
+
+    resp_error((struct resp_out){.buf = text}, "ERR Protocol error: %s", why);
+    record_add(s, RECORD_LAST,
+               text->error == 0 ? buf_bytes(text) : kv_bytes_str("-ERR\r\n"));
+    redis_rest(text);
+    s->is_deaf = true;
+}
+
+int redis_feed(struct redis_session *s, const uint8_t *data, size_t len,
+               size_t *out_part, bool *io_drops)
+{
+    int rc = s->is_deaf ? KV_ECLOSED : resp_scan_feed(&s->scan, data, len, out_part);
+
+    if (rc == KV_EPROTO) {
+        record_last(s, s->scan.why);
+    }
+    *io_drops |= s->scan.is_too_large;
+    return rc;
+}
+
+bool redis_command(struct redis_session *s, struct kv_bytes command)
+{
+    struct buf *text = &s->door->text;
+
+    if (!s->scan.is_inline) {
+        record_add(s, RECORD_COMMAND, command);
+    } else if (resp_line_is_foreign(command)) {
+        s->is_gone = s->is_deaf = true;
+        return false;
+    } else if (!resp_line_convert(command, text)) {
+        redis_rest(text);
+        record_last(s, "unbalanced quotes in request");
+    } else if (text->error != 0) {
+        redis_dropped(s);
+    } else {
+        record_add(s, RECORD_COMMAND, buf_bytes(text));
+    }
+    redis_rest(text);
+    return true;
+}
+
+void redis_dropped(struct redis_session *s)
+{
+    if (s->scan.is_inline) { /* It may have been the first line of a browser. */
+        record_last(s, "no memory for an inline request");
+        return;
+    }
+    record_add(
+        s, RECORD_ERROR,
+        kv_bytes_str(
+            s->scan.is_too_large
+                ? "-ERR string exceeds maximum allowed size (proto-max-bulk-len)\r\n"
+                : "-TRYAGAIN the node's memory for input is used up\r\n"));
+}
+
+bool redis_is_full(const struct redis_session *s)
+{
+    return waiting_bytes(s) >= REDIS_INPUT_BYTES_MAX ||
+           (!redis_has_room(s) && s->door->in_bytes >= s->door->bytes_max);
+}
+
+bool redis_has_room(const struct redis_session *s)
+{
+    return waiting_bytes(s) < REDIS_INPUT_BYTES_LEAST;
+}
+
+void redis_drained(struct redis_session *s)
+{
+    if (s->is_stalled) {
+        redis_wake(s);
+    }
+}
+
+/* ---- one command ---- */
+
+bool redis_sub_is(const struct redis_call *c, const char *word, int count)
+{
+    return (count < 0 ? c->a.count >= (uint32_t)-count
+                      : c->a.count == (uint32_t)count) &&
+           resp_is(c->a.v[1], word);
+}
+
+void redis_refuse_subcommand(struct redis_call *c)
+{
+    resp_error(
+        c->out,
+        "ERR unknown subcommand '%.*s', or wrong number of arguments for '%s'; see "
+        "docs/redis.md of kvd",
+        (int)KV_MIN(c->a.v[1].len, (size_t)REDIS_NAME_BYTES),
+        (const char *)c->a.v[1].data, c->command->name);
+}
+
+static bool is_keyed(const struct run_command *command)
+{
+    return door_commands[command - run_commands] == redis_cmd_keyed;
+}
+
+/* Takes `count` words off the front: the real command is behind them. */
+static void unwrap(struct redis_call *c, uint32_t count)
+{
+    c->a = (struct resp_args){c->a.v + count, c->a.count - count};
+    c->command = run_command_check(c->a, c->out);
+    c->is_write = true;
+}
+
+/* KVD FENCE lock token ..., KVD ONCE name ..., KVD REV key. False: it was refused. */
+static bool kvd_unwrap(struct redis_call *c)
+{
+    const struct run_command *kvd = c->command;
+    int64_t token;
+
+    if (redis_sub_is(c, "fence", -5)) {
+        if (!resp_parse_int(c->a.v[3], &token) || token < 1 || c->a.v[2].len == 0 ||
+            c->a.v[2].len > KV_LOCK_NAME_BYTES_MAX || c->s->is_multi) {
+            resp_error(c->out, "ERR KVD FENCE takes a lock, its token and a command, "
+                               "outside of MULTI");
+            return false;
+        }
+        c->lock = c->a.v[2];
+        c->token = (uint64_t)token;
+        unwrap(c, 4);
+        c->all = c->a;
+        c->raw.len = 0;
+    }
+    if (c->command == kvd && redis_sub_is(c, "once", -4)) {
+        unwrap(c, 3);
+    } else if (c->command == kvd && redis_sub_is(c, "rev", 3)) {
+        c->a = (struct resp_args){c->a.v + 1, 2};
+        c->command = run_command_find(kv_bytes_str("get")); /* It goes the same way. */
+    }
+    if (c->command != NULL && c->is_write && !is_keyed(c->command)) {
+        resp_error(c->out, "ERR KVD FENCE and KVD ONCE take a command that has a key");
+        return false;
+    }
+    return c->command != NULL;
+}
+
+static void call(struct redis_call *c)
+{
+    struct redis_session *s = c->s;
+
+    c->command = run_command_check(c->a, c->out);
+    if (c->command == NULL || (resp_is(c->a.v[0], "kvd") && !kvd_unwrap(c))) {
+        s->is_spoiled = s->is_multi;
+        return;
+    }
+    c->is_write |= (c->command->flags & CMD_W) != 0;
+    if (s->subscriptions.count > 0 && !s->is_3 &&
+        (c->command->flags & CMD_LISTENS) == 0) {
+        resp_error(
+            c->out,
+            "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / "
+            "QUIT / RESET are allowed in this context",
+            c->command->name);
+        return;
+    }
+    if ((c->command->flags & CMD_SCRIPT) != 0) {
+        redis_script_find(c);
+    }
+    if (c->stays) {
+        return;
+    }
+    if (s->is_multi && (c->command->flags & CMD_AT_ONCE) == 0) {
+        redis_multi_queue(c);
+    } else if ((c->command->flags & CMD_WAITS) != 0 && s->head != NULL) {
+        c->stays = true;
+    } else {
+        door_commands[c->command - run_commands](c);
+    }
+}
+
+/* Begins the first command that waits. False: it cannot now. */
+static bool step(struct redis_session *s)
+{
+    struct redis *door = s->door;
+    const uint8_t *record = s->in.data + s->in_at;
+    struct kv_bytes bytes = kv_bytes(record + RECORD_HEAD_BYTES, kv_get_u32le(record));
+    struct redis_call c = {
+        .n = door->node, .s = s, .raw = bytes, .out = {&door->text, s->is_3}};
+    bool has_failed = s->has_fetched && s->fetched.len > 0 && s->fetched.data[0] == '-';
+    struct kv_bytes rest = has_failed ? buf_bytes(&s->fetched) : bytes;
+
+    if (record[4] != RECORD_COMMAND || has_failed) {
+        const uint8_t *begin = rest.data;
+
+        c.stays = record[4] == RECORD_LAST && s->head != NULL;
+        buf_append(&door->text, begin,
+                   !c.stays && resp_skip(&rest) ? (size_t)(rest.data - begin) : 0);
+        s->is_spoiled = s->is_multi;
+    } else if (resp_split(&rest, &door->scratch, &c.a) != 0) {
+        door->text.error = KV_ENOMEM;
+        s->is_spoiled = s->is_multi;
+    } else if (c.a.count > 0) {
+        c.all = c.a;
+        call(&c);
+    }
+    redis_say(s, door->text.error == 0
+                     ? buf_bytes(&door->text)
+                     : kv_bytes_str("-ERR no memory for the answer\r\n"));
+    door->turn_work += REDIS_WORK_COMMAND + door->text.len + bytes.len / 4;
+    redis_rest(&door->text);
+    arena_reset(&door->scratch);
+    if (c.stays) {
+        return false;
+    }
+    if (record[4] == RECORD_LAST || (c.command != NULL && resp_is(c.a.v[0], "quit"))) {
+        redis_finish(s, false);
+    }
+    door->commands++;
+    door->in_bytes -= RECORD_HEAD_BYTES + bytes.len;
+    s->in_at += RECORD_HEAD_BYTES + bytes.len;
+    s->has_fetched = false;
+    redis_rest(&s->fetched);
+    return true;
+}
+
+/* ---- the turn ---- */
+
+static void session_flush(struct redis_session *s)
+{
+    uint32_t left = portion(REDIS_TURN_COMMANDS);
+    bool is_over;
+
+    s->last_ms = s->door->node->now_ms;
+    redis_parts_send(s, true);
+    while (waiting_bytes(s) > 0 && !s->is_waiting && !(s->is_gone && s->is_deaf) &&
+           s->parts < REDIS_PARTS_MAX && redis_may_answer(s) && step(s)) {
+        if (--left == 0 || s->door->turn_work > REDIS_TURN_WORK_MAX) {
+            redis_wake(s);
+            break;
+        }
+    }
+    redis_parts_send(s, false);
+    is_over = waiting_bytes(s) == 0 || (s->is_gone && s->is_deaf);
+    if (is_over) {
+        s->door->in_bytes -= waiting_bytes(s);
+        s->in_at = 0;
+        redis_rest(&s->in);
+    }
+    if (!s->is_freed) {
+        conn_resp_go_on(s->door->node, s->conn);
+    } else if (is_over && s->head == NULL && !s->is_waiting && !s->is_ready) {
+        session_free(s);
+    }
+}
+
+void redis_flush(struct node *n)
+{
+    struct redis *door = n->redis;
+    struct redis_session **end = door == NULL ? NULL : door->ready_end;
+    bool is_last = door == NULL;
+
+    /* Who is woken meanwhile comes in the next pass. */
+    while (!is_last && door->ready != NULL && door->turn_work <= REDIS_TURN_WORK_MAX) {
+        struct redis_session *s = door->ready;
+
+        is_last = end == &s->next_ready;
+        door->ready = s->next_ready;
+        door->ready_end = door->ready == NULL ? &door->ready : door->ready_end;
+        s->is_ready = false;
+        session_flush(s);
+    }
+}
+
+uint64_t redis_deadline_ms(const struct node *n)
+{
+    return n->redis != NULL && (n->redis->ready != NULL || n->redis->news.len > 0)
+               ? 0
+               : UINT64_MAX;
+}
+
+/* ---- accounts ---- */
+
+static void parts_check(const struct redis_session *s, uint32_t *io_lanes)
+{
+    uint32_t parts = 0, unfinished = 0, parked = 0;
+    size_t held = 0;
+
+    for (const struct redis_part *p = s->head; p != NULL; p = p->next) {
+        KV_ASSERT(p->state != PART_OPEN && (p->next != NULL || p == s->tail));
+        parts++;
+        unfinished += p->state != PART_DONE;
+        parked += p->state == PART_PARKED;
+        held += p->answer.len;
+        *io_lanes += p->state == PART_SENT && p->is_write;
+    }
+    KV_ASSERT(parts == s->parts && unfinished == s->unfinished && parked == s->parked);
+    KV_ASSERT(held == s->held_bytes);
+    /* Something will wake whoever has work left. */
+    KV_ASSERT_IMPLIES(waiting_bytes(s) > 0 || parked > 0,
+                      s->is_ready || s->is_stalled || s->is_waiting ||
+                          unfinished > parked || s->is_gone);
+}
+
+void redis_check(const struct node *n, bool is_quiet)
+{
+    const struct redis *door = n->redis;
+    uint32_t open = 0, lanes = 0, subscriptions = 0;
+    size_t in = 0, held = 0;
+
+    if (door == NULL) {
+        return;
+    }
+    for (const struct redis_session *s = door->sessions; s != NULL; s = s->next) {
+        parts_check(s, &lanes);
+        open += !s->is_freed;
+        in += waiting_bytes(s) + s->multi.len + s->watched.len;
+        held += s->held_bytes;
+        subscriptions += s->subscriptions.count;
+    }
+    KV_ASSERT(open == door->sessions_count && subscriptions == door->subscriptions);
+    KV_ASSERT(in == door->in_bytes && held == door->held_bytes);
+    KV_ASSERT(lanes + door->lanes_free.len / 4 <= door->lanes_count);
+    KV_ASSERT_IMPLIES(is_quiet, door->sessions == NULL || door->ready != NULL);
+}

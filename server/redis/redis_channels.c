@@ -1,0 +1,624 @@
+/* server/redis/redis_channels.c - publish and subscribe, over all nodes.
+ *
+ * A message goes to every other node in a CHANNELS frame, not through the log, and is
+ * lost where a link is. Nodes also tell each other how many subscribers a name has
+ * there, so that PUBLISH can answer the sum. A frame's body is records of three RESP
+ * items:
+ *
+ *   :kind  $name  $message        or        :kind  $name  :subscribers
+ *
+ * Changes of keys are no messages between nodes: each node tells its own subscribers
+ * what its replicas apply.
+ */
+#include "server/redis/redis_parts.h"
+
+#include <stdio.h>
+
+#include "server/cluster/nodes.h"
+#include "server/cluster/peers.h"
+#include "server/request/conn.h"
+
+#define KEYS_PREFIX "__key"
+
+enum {
+    NEWS_BYTES_ENOUGH = 1024 * 1024,
+    FAN_OUT_TIMES = 4, /* Of the door's bytes_max: all messages of a turn. */
+};
+
+enum channel_kind {
+    CHANNEL_PLAIN,
+    CHANNEL_PATTERN,
+    CHANNEL_SHARD,
+    CHANNEL_KINDS,
+};
+
+/* A name that has a subscriber on some node. */
+struct channel {
+    struct named named;
+    struct subscription *first;
+    uint32_t here, all;
+    uint32_t *there; /* By the node's position; NULL: none ever had one. */
+};
+
+struct subscription {
+    struct named named; /* In its session's table. */
+    struct channel *channel;
+    struct redis_session *session;
+    struct subscription *prev, *next; /* Of the channel. */
+};
+
+/* Of a command: PSUBSCRIBE, SUNSUBSCRIBE, ... */
+static enum channel_kind kind_of(const char *name)
+{
+    return name[0] == 'p' && name[2] != 'b'   ? CHANNEL_PATTERN
+           : name[0] == 's' && name[2] != 'b' ? CHANNEL_SHARD
+                                              : CHANNEL_PLAIN;
+}
+
+static bool is_of_keys(struct kv_bytes name)
+{
+    return name.len >= strlen(KEYS_PREFIX) &&
+           memcmp(name.data, KEYS_PREFIX, strlen(KEYS_PREFIX)) == 0;
+}
+
+/* ---- channels ---- */
+
+static struct names *table_of(struct redis *door, enum channel_kind kind)
+{
+    return kind == CHANNEL_PATTERN ? &door->patterns : &door->channels;
+}
+
+static struct channel *channel_get(struct redis *door, enum channel_kind kind,
+                                   struct kv_bytes name)
+{
+    struct channel *ch = names_find(table_of(door, kind), (uint8_t)kind, name);
+
+    if (ch == NULL) {
+        ch = kv_mem_zalloc(sizeof *ch + name.len);
+        if (ch != NULL) {
+            memcpy(ch + 1, name.data, name.len);
+            ch->named = (struct named){.kind = (uint8_t)kind,
+                                       .name = kv_bytes(ch + 1, name.len)};
+            names_add(table_of(door, kind), &ch->named);
+        }
+    }
+    return ch;
+}
+
+static void channel_release(struct redis *door, struct channel *ch)
+{
+    if (ch->all == 0) {
+        names_remove(table_of(door, (enum channel_kind)ch->named.kind), &ch->named);
+        kv_mem_free(ch->there);
+        kv_mem_free(ch);
+    }
+}
+
+/* Forgets the subscribers of one node, or with UINT32_MAX of all. */
+static void node_forget(struct redis *door, uint32_t position)
+{
+    struct names *tables[] = {&door->channels, &door->patterns};
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(tables); i++) {
+        for (struct channel *ch = names_next(tables[i], NULL), *next; ch != NULL;
+             ch = next) {
+            next = names_next(tables[i], &ch->named);
+            if (position == UINT32_MAX) {
+                ch->all = 0;
+            } else if (ch->there != NULL) {
+                ch->all -= ch->there[position];
+                ch->there[position] = 0;
+            }
+            channel_release(door, ch);
+        }
+    }
+}
+
+void redis_channels_free(struct redis *door)
+{
+    node_forget(door, UINT32_MAX);
+    names_close(&door->channels);
+    names_close(&door->patterns);
+}
+
+/* ---- other nodes ---- */
+
+static bool is_told(const struct node *n, uint32_t position)
+{
+    return n->nodes[position].id != 0 && n->nodes[position].id != n->config.id &&
+           n->map.level >= LEVEL_REDIS && n->phase != NODE_HALTED;
+}
+
+static void news_send(struct redis *door)
+{
+    struct node *n = door->node;
+
+    for (uint32_t i = 0; i < n->nodes_end && door->news.len > 0; i++) {
+        if (is_told(n, i) &&
+            (door->news.error != 0 ||
+             !peers_channels(n, n->nodes[i].id, buf_bytes(&door->news)))) {
+            door->told &= ~((uint64_t)1 << i);
+        }
+    }
+    redis_rest(&door->news);
+}
+
+static void record_begin(struct buf *b, uint8_t kind, struct kv_bytes name)
+{
+    resp_int((struct resp_out){.buf = b}, kind);
+    resp_bulk((struct resp_out){.buf = b}, name);
+}
+
+static void count_write(struct buf *b, const struct channel *ch)
+{
+    record_begin(b, ch->named.kind, ch->named.name);
+    resp_int((struct resp_out){.buf = b}, ch->here);
+}
+
+static void news_added(struct redis *door)
+{
+    if (door->news.len >= NEWS_BYTES_ENOUGH || door->news.error != 0) {
+        news_send(door);
+    }
+}
+
+/* All counts, behind a record of no kind, which voids the earlier ones. */
+static bool counts_send(struct redis *door, uint32_t node)
+{
+    struct names *tables[] = {&door->channels, &door->patterns};
+    struct buf *b = &door->news;
+    bool ok = true;
+
+    record_begin(b, CHANNEL_KINDS, kv_bytes(NULL, 0));
+    resp_int((struct resp_out){.buf = b}, 0);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(tables); i++) {
+        for (struct channel *ch = names_next(tables[i], NULL); ch != NULL && ok;
+             ch = names_next(tables[i], &ch->named)) {
+            if (ch->here > 0) {
+                count_write(b, ch);
+            }
+            if (b->len >= NEWS_BYTES_ENOUGH) {
+                ok = b->error == 0 && peers_channels(door->node, node, buf_bytes(b));
+                buf_reset(b);
+            }
+        }
+    }
+    ok = ok && b->error == 0 && peers_channels(door->node, node, buf_bytes(b));
+    redis_rest(b);
+    return ok;
+}
+
+void redis_tell_peers(struct node *n)
+{
+    struct redis *door = n->redis;
+
+    if (door == NULL) {
+        return;
+    }
+    door->turn_work = 0;
+    if (door->news.len > 0) {
+        news_send(door);
+    }
+    for (uint32_t i = 0;
+         door->has_listened && n->now_ms >= door->tell_ms && i < n->nodes_end; i++) {
+        if ((door->told >> i & 1) != 0 || !is_told(n, i) ||
+            !peers_is_up(n, n->nodes[i].id)) {
+            continue;
+        }
+        if (counts_send(door, n->nodes[i].id)) {
+            door->told |= (uint64_t)1 << i;
+        } else {
+            door->tell_ms =
+                n->now_ms + n->config.election_timeout_ms; /* Its link is full. */
+        }
+    }
+}
+
+void redis_link_lost(struct node *n, uint32_t node)
+{
+    uint32_t position = n->redis == NULL ? UINT32_MAX : node_position(n, node);
+
+    if (position != UINT32_MAX) {
+        n->redis->told &= ~((uint64_t)1 << position);
+        node_forget(n->redis, position);
+    }
+}
+
+/* ---- messages ---- */
+
+static void channel_deliver(struct redis *door, const struct channel *ch,
+                            struct kv_bytes name, struct kv_bytes message)
+{
+    static const char *const words[] = {"message", "pmessage", "smessage"};
+    bool is_pattern = ch->named.kind == CHANNEL_PATTERN;
+
+    for (const struct subscription *sub = ch->first; sub != NULL; sub = sub->next) {
+        struct redis_session *s = sub->session;
+        struct resp_out out = {&door->note, s->is_3};
+        bool is_tight = false;
+
+        if (s->is_gone) {
+            continue;
+        }
+        resp_list(out, RESP_PUSH, is_pattern ? 4 : 3);
+        resp_str(out, words[ch->named.kind]);
+        if (is_pattern) {
+            resp_bulk(out, ch->named.name);
+        }
+        resp_bulk(out, name);
+        resp_bulk(out, message);
+        door->turn_work += door->note.len;
+        if (door->note.error != 0 ||
+            door->turn_work > FAN_OUT_TIMES * door->bytes_max ||
+            conn_resp_unread(door->node, s->conn, &is_tight) + s->held_bytes >
+                2 * REDIS_UNREAD_BYTES_MAX) {
+            redis_finish(s, true); /* It must not miss one and not know. */
+        }
+        redis_say(s, buf_bytes(&door->note));
+        buf_reset(&door->note);
+    }
+    redis_rest(&door->note);
+}
+
+/* Gives it to this node's subscribers, if there is a message. Returns those of all
+ * nodes. `of_keys`: only to those that have asked for changes of keys by name. */
+static uint32_t deliver(struct redis *door, enum channel_kind kind,
+                        struct kv_bytes name, const struct kv_bytes *message,
+                        bool of_keys)
+{
+    const struct channel *ch = names_find(&door->channels, (uint8_t)kind, name);
+    uint32_t count = ch == NULL ? 0 : ch->all;
+
+    if (ch != NULL && message != NULL) {
+        channel_deliver(door, ch, name, *message);
+    }
+    for (ch = names_next(&door->patterns, NULL); ch != NULL && kind == CHANNEL_PLAIN;
+         ch = names_next(&door->patterns, &ch->named)) {
+        door->turn_work += ch->named.name.len * name.len / 4;
+        if ((of_keys && (ch->here == 0 || !is_of_keys(ch->named.name))) ||
+            !run_glob(ch->named.name, name)) {
+            continue;
+        }
+        count += ch->all;
+        if (message != NULL) {
+            channel_deliver(door, ch, name, *message);
+        }
+    }
+    return count;
+}
+
+static uint32_t publish(struct redis *door, enum channel_kind kind,
+                        struct kv_bytes name, struct kv_bytes message)
+{
+    record_begin(&door->news, (uint8_t)kind, name);
+    resp_bulk((struct resp_out){.buf = &door->news}, message);
+    news_added(door);
+    return deliver(door, kind, name, &message, false);
+}
+
+uint32_t redis_listeners(struct node *n, struct kv_bytes channel)
+{
+    return n->redis == NULL ? 0
+                            : deliver(n->redis, CHANNEL_PLAIN, channel, NULL, false);
+}
+
+void redis_publish_all(struct node *n, struct kv_bytes published)
+{
+    struct resp_item name, message;
+
+    while (published.len > 0 && resp_next(&published, &name) &&
+           resp_next(&published, &message) && redis_door(n) != NULL) {
+        (void)publish(n->redis, CHANNEL_PLAIN, name.text, message.text);
+    }
+}
+
+static int count_take(struct redis *door, uint32_t position, enum channel_kind kind,
+                      struct kv_bytes name, uint32_t count)
+{
+    struct channel *ch = channel_get(door, kind, name);
+
+    if (ch == NULL) {
+        return KV_ENOMEM;
+    }
+    ch->there = ch->there != NULL ? ch->there
+                                  : kv_mem_zalloc(STORE_NODES_MAX * sizeof *ch->there);
+    if (ch->there == NULL) {
+        channel_release(door, ch);
+        return KV_ENOMEM;
+    }
+    ch->all += count - ch->there[position];
+    ch->there[position] = count;
+    channel_release(door, ch);
+    return 0;
+}
+
+int redis_channels_take(struct node *n, uint32_t from, struct kv_bytes body)
+{
+    struct redis *door = redis_door(n);
+    uint32_t position = node_position(n, from);
+    int rc = door == NULL ? KV_ENOMEM : 0;
+
+    while (rc == 0 && body.len > 0 && position != UINT32_MAX) {
+        struct resp_item kind, name, what;
+
+        if (!resp_next(&body, &kind) || !resp_next(&body, &name) ||
+            !resp_next(&body, &what) || kind.type != ':' || kind.number < 0 ||
+            kind.number > CHANNEL_KINDS || name.type != '$' ||
+            name.text.len > RUN_CHANNEL_BYTES_MAX || what.number < 0 ||
+            what.number >
+                (what.type == '$' ? KV_VALUE_BYTES_MAX : REDIS_CHANNELS_MAX)) {
+            rc = KV_EPROTO;
+        } else if (kind.number == CHANNEL_KINDS) {
+            node_forget(door, position);
+        } else if (what.type == '$') {
+            (void)deliver(door, (enum channel_kind)kind.number, name.text, &what.text,
+                          false);
+        } else {
+            rc = count_take(door, position, (enum channel_kind)kind.number, name.text,
+                            (uint32_t)what.number);
+        }
+    }
+    return rc;
+}
+
+/* ---- changes of keys ---- */
+
+static const char *event_of(const struct history_change *change)
+{
+    const char *type = change->cause == HISTORY_PUT ? run_type_name(change->value) : "";
+
+    return change->cause == HISTORY_EXPIRE ? "expired"
+           : change->cause != HISTORY_PUT  ? "del"
+           : strcmp(type, "hash") == 0     ? "hset"
+           : strcmp(type, "set") == 0      ? "sadd"
+           : strcmp(type, "zset") == 0     ? "zadd"
+           : strcmp(type, "string") == 0   ? "set"
+                                           : "bf.add";
+}
+
+static bool begins_with(struct kv_bytes key, struct kv_bytes prefix)
+{
+    return key.len >= prefix.len && memcmp(key.data, prefix.data, prefix.len) == 0;
+}
+
+static void change_tell(struct redis *door, const struct history_change *change)
+{
+    struct kv_bytes event = kv_bytes_str(event_of(change)), key;
+    char name[RESP_NUMBER_BYTES + KV_KEY_BYTES_MAX];
+    uint8_t db = RUN_DATABASES - 1;
+    size_t len;
+
+    while (!begins_with(change->key, run_prefix(db, name))) {
+        db--;
+    }
+    len = run_prefix(db, name).len;
+    key = kv_bytes(change->key.data + len, change->key.len - len);
+    len = (size_t)snprintf(name, sizeof name, "__keyspace@%u__:", db);
+    memcpy(name + len, key.data, key.len);
+    (void)deliver(door, CHANNEL_PLAIN, kv_bytes(name, len + key.len), &event, true);
+    (void)snprintf(name, sizeof name, "__keyevent@%u__:%s", db,
+                   (const char *)event.data);
+    (void)deliver(door, CHANNEL_PLAIN, kv_bytes_str(name), &key, true);
+}
+
+void redis_on_batch(struct node *n, const struct history *h)
+{
+    struct history_change change;
+    struct history_batch batch;
+    struct history_place place;
+
+    if (n->redis == NULL || n->redis->key_subscriptions == 0) {
+        return;
+    }
+    place = history_newest(h);
+    if (!history_next(&place, &batch)) {
+        return;
+    }
+    while (history_take(&batch.changes, &change)) {
+        if (!begins_with(change.key, kv_bytes_str(REDIS_OWN_PREFIX))) {
+            change_tell(n->redis, &change);
+        }
+    }
+}
+
+void redis_on_gap(struct node *n)
+{
+    if (n->redis == NULL || n->redis->key_subscriptions == 0) {
+        return;
+    }
+    for (struct redis_session *s = n->redis->sessions; s != NULL; s = s->next) {
+        for (const struct named *sub = names_next(&s->subscriptions, NULL); sub != NULL;
+             sub = names_next(&s->subscriptions, sub)) {
+            if (is_of_keys(sub->name)) {
+                redis_finish(s, false);
+            }
+        }
+    }
+}
+
+/* ---- subscribers ---- */
+
+/* `change` is 1 or -1. */
+static void subscription_count(struct subscription *sub, uint32_t change)
+{
+    struct redis *door = sub->session->door;
+
+    sub->channel->here += change;
+    sub->channel->all += change;
+    sub->session->subscribed[sub->named.kind == CHANNEL_SHARD] += change;
+    door->subscriptions += change;
+    door->key_subscriptions += is_of_keys(sub->named.name) ? change : 0;
+    door->has_listened = true;
+    count_write(&door->news, sub->channel);
+    news_added(door);
+}
+
+static bool subscribe(struct redis_session *s, enum channel_kind kind,
+                      struct kv_bytes name)
+{
+    struct channel *ch = channel_get(s->door, kind, name);
+    struct subscription *sub = ch == NULL ? NULL : kv_mem_zalloc(sizeof *sub);
+
+    if (sub == NULL) {
+        if (ch != NULL) {
+            channel_release(s->door, ch);
+        }
+        return false;
+    }
+    *sub = (struct subscription){
+        .named = ch->named, .channel = ch, .session = s, .next = ch->first};
+    if (ch->first != NULL) {
+        ch->first->prev = sub;
+    }
+    ch->first = sub;
+    names_add(&s->subscriptions, &sub->named);
+    subscription_count(sub, 1);
+    return true;
+}
+
+static void unsubscribe(struct subscription *sub)
+{
+    *(sub->prev != NULL ? &sub->prev->next : &sub->channel->first) = sub->next;
+    if (sub->next != NULL) {
+        sub->next->prev = sub->prev;
+    }
+    names_remove(&sub->session->subscriptions, &sub->named);
+    subscription_count(sub, UINT32_MAX);
+    channel_release(sub->session->door, sub->channel);
+    kv_mem_free(sub);
+}
+
+void redis_unsubscribe_all(struct redis_session *s)
+{
+    for (struct subscription *sub = names_next(&s->subscriptions, NULL), *next;
+         sub != NULL; sub = next) {
+        next = names_next(&s->subscriptions, &sub->named);
+        unsubscribe(sub);
+    }
+    names_close(&s->subscriptions);
+}
+
+/* `name` NULL: there was none. `less`: it is about to go. */
+static void confirm(struct redis_call *c, const struct kv_bytes *name, uint32_t less)
+{
+    resp_list(c->out, RESP_PUSH, 3);
+    resp_str(c->out, c->command->name);
+    if (name == NULL) {
+        resp_nil(c->out);
+    } else {
+        resp_bulk(c->out, *name);
+    }
+    resp_int(c->out,
+             c->s->subscribed[kind_of(c->command->name) == CHANNEL_SHARD] - less);
+}
+
+static bool name_fits(struct redis_call *c, struct kv_bytes name)
+{
+    if (name.len > RUN_CHANNEL_BYTES_MAX) {
+        resp_error(c->out, "ERR a channel's name has %d bytes at most",
+                   RUN_CHANNEL_BYTES_MAX);
+    }
+    return name.len <= RUN_CHANNEL_BYTES_MAX;
+}
+
+void redis_cmd_subscribe(struct redis_call *c)
+{
+    enum channel_kind kind = kind_of(c->command->name);
+    const struct redis *door = c->s->door;
+
+    for (uint32_t i = 1; i < c->a.count && name_fits(c, c->a.v[i]); i++) {
+        if (names_find(&c->s->subscriptions, (uint8_t)kind, c->a.v[i]) == NULL &&
+            (door->subscriptions >= REDIS_CHANNELS_MAX ||
+             (kind == CHANNEL_PATTERN && door->patterns.count >= REDIS_PATTERNS_MAX &&
+              names_find(&door->patterns, CHANNEL_PATTERN, c->a.v[i]) == NULL) ||
+             !subscribe(c->s, kind, c->a.v[i]))) {
+            resp_error(c->out,
+                       "ERR a node has %d subscriptions at most, a cluster %d patterns",
+                       REDIS_CHANNELS_MAX, REDIS_PATTERNS_MAX);
+            return;
+        }
+        confirm(c, &c->a.v[i], 0);
+    }
+}
+
+void redis_cmd_unsubscribe(struct redis_call *c)
+{
+    enum channel_kind kind = kind_of(c->command->name);
+    struct names *mine = &c->s->subscriptions;
+    struct subscription *sub, *next;
+
+    for (uint32_t i = 1; i < c->a.count; i++) {
+        sub = names_find(mine, (uint8_t)kind, c->a.v[i]);
+        confirm(c, &c->a.v[i], sub != NULL);
+        if (sub != NULL) {
+            unsubscribe(sub);
+        }
+    }
+    for (sub = c->a.count == 1 ? names_next(mine, NULL) : NULL; sub != NULL;
+         sub = next) {
+        next = names_next(mine, &sub->named);
+        if (sub->named.kind == kind) {
+            confirm(c, &sub->named.name, 1);
+            unsubscribe(sub);
+        }
+    }
+    if (c->out.buf->len == 0) {
+        confirm(c, NULL, 0);
+    }
+}
+
+void redis_cmd_publish(struct redis_call *c)
+{
+    if (c->n->map_known && c->n->map.level < LEVEL_REDIS) {
+        resp_error(c->out,
+                   "ERR channels need feature level %d; run: kvctl cluster upgrade",
+                   LEVEL_REDIS);
+    } else if (name_fits(c, c->a.v[1])) {
+        resp_int(c->out,
+                 publish(c->s->door, kind_of(c->command->name), c->a.v[1], c->a.v[2]));
+    }
+}
+
+static void names_list(struct redis_call *c, enum channel_kind kind)
+{
+    const struct names *all = &c->s->door->channels;
+    size_t count = 0;
+
+    if (c->a.count > 2 && !name_fits(c, c->a.v[2])) {
+        return;
+    }
+    for (const struct named *ch = names_next(all, NULL); ch != NULL;
+         ch = names_next(all, ch)) {
+        if (ch->kind == kind && (c->a.count == 2 || run_glob(c->a.v[2], ch->name))) {
+            resp_bulk(c->out, ch->name);
+            count++;
+        }
+    }
+    c->s->door->turn_work += (size_t)all->count * 64;
+    resp_list_before(c->out, 0, RESP_ARRAY, count);
+}
+
+void redis_cmd_pubsub(struct redis_call *c)
+{
+    bool is_shard =
+        resp_is(c->a.v[1], "shardchannels") || resp_is(c->a.v[1], "shardnumsub");
+    enum channel_kind kind = is_shard ? CHANNEL_SHARD : CHANNEL_PLAIN;
+
+    if (redis_sub_is(c, is_shard ? "shardchannels" : "channels", -2) &&
+        c->a.count <= 3) {
+        names_list(c, kind);
+    } else if (redis_sub_is(c, "numpat", 2)) {
+        resp_int(c->out, c->s->door->patterns.count);
+    } else if (redis_sub_is(c, is_shard ? "shardnumsub" : "numsub", -2)) {
+        resp_list(c->out, RESP_ARRAY, 2 * (size_t)(c->a.count - 2));
+        for (uint32_t i = 2; i < c->a.count; i++) {
+            const struct channel *ch =
+                names_find(&c->s->door->channels, (uint8_t)kind, c->a.v[i]);
+
+            resp_bulk(c->out, c->a.v[i]);
+            resp_int(c->out, ch == NULL ? 0 : ch->all);
+        }
+    } else {
+        redis_refuse_subcommand(c);
+    }
+}

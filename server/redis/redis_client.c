@@ -1,0 +1,222 @@
+/* server/redis/redis_client.c - what a client says about itself and its connection. */
+#include "server/redis/redis_parts.h"
+
+void redis_cmd_ok(struct redis_call *c)
+{
+    resp_simple(c->out, "OK");
+}
+
+/* redis.c closes behind the answer. */
+void redis_cmd_quit(struct redis_call *c)
+{
+    redis_cmd_ok(c);
+}
+
+/* PING, ECHO */
+void redis_cmd_ping(struct redis_call *c)
+{
+    if (c->a.count > 2) {
+        run_command_refuse_arity(c->a.v[0], c->out);
+    } else if (c->s->subscriptions.count > 0 && !c->s->is_3) {
+        resp_list(c->out, RESP_ARRAY, 2);
+        resp_str(c->out, "pong");
+        resp_bulk(c->out, c->a.count == 2 ? c->a.v[1] : kv_bytes(NULL, 0));
+    } else if (c->a.count == 2) {
+        resp_bulk(c->out, c->a.v[1]);
+    } else {
+        resp_simple(c->out, "PONG");
+    }
+}
+
+void redis_cmd_select(struct redis_call *c)
+{
+    int64_t db;
+
+    if (!resp_parse_int(c->a.v[1], &db)) {
+        resp_error(c->out, "ERR value is not an integer or out of range");
+    } else if (db < 0 || db >= RUN_DATABASES) {
+        resp_error(c->out, "ERR DB index is out of range");
+    } else {
+        c->s->db = (uint8_t)db;
+        redis_cmd_ok(c);
+    }
+}
+
+void redis_cmd_reset(struct redis_call *c)
+{
+    struct redis_session *s = c->s;
+
+    redis_multi_end(s);
+    redis_unsubscribe_all(s);
+    s->is_3 = false;
+    s->db = 0;
+    s->max_age_ms = 0;
+    s->name[0] = '\0';
+    resp_simple(c->out, "RESET");
+}
+
+/* KVD LEVEL linearizable, KVD LEVEL stale MS; the other words of KVD are in redis.c. */
+void redis_cmd_kvd(struct redis_call *c)
+{
+    int64_t ms = 0;
+
+    if ((redis_sub_is(c, "level", 3) && resp_is(c->a.v[2], "linearizable")) ||
+        (redis_sub_is(c, "level", 4) && resp_is(c->a.v[2], "stale") &&
+         resp_parse_int(c->a.v[3], &ms) && ms >= 1 && ms <= KV_OPTION_MS_MAX)) {
+        c->s->max_age_ms = (uint32_t)ms;
+        redis_cmd_ok(c);
+    } else {
+        resp_error(c->out,
+                   "ERR KVD takes REV key, ONCE name command..., FENCE lock token "
+                   "command..., LEVEL stale ms, or LEVEL linearizable");
+    }
+}
+
+/* ---- who it is ---- */
+
+/* There is one user, and any password is his. */
+static bool is_known(struct redis_call *c, struct kv_bytes user)
+{
+    if (!kv_bytes_equal(user, kv_bytes_str("default"))) {
+        resp_error(c->out,
+                   "WRONGPASS invalid username-password pair or user is disabled.");
+        return false;
+    }
+    return true;
+}
+
+void redis_cmd_auth(struct redis_call *c)
+{
+    if (c->a.count == 2) {
+        resp_error(c->out,
+                   "ERR AUTH <password> called without any password configured for "
+                   "the default user. Are you sure your configuration is correct?");
+    } else if (c->a.count > 3) {
+        resp_error(c->out, "ERR syntax error");
+    } else if (is_known(c, c->a.v[1])) {
+        redis_cmd_ok(c);
+    }
+}
+
+/* Names stand in the lines of CLIENT LIST; a long one is cut. */
+static bool name_set(struct redis_call *c, char *name, struct kv_bytes text)
+{
+    size_t len = KV_MIN(text.len, (size_t)REDIS_NAME_BYTES - 1);
+
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.data[i] <= ' ' || text.data[i] > '~') {
+            resp_error(c->out,
+                       "ERR Client names cannot contain spaces, newlines or special "
+                       "characters.");
+            return false;
+        }
+    }
+    memcpy(name, text.data, len);
+    name[len] = '\0';
+    return true;
+}
+
+static bool hello_read(struct redis_call *c)
+{
+    int64_t version = c->s->is_3 ? 3 : 2;
+
+    if (c->a.count > 1 && !resp_parse_int(c->a.v[1], &version)) {
+        resp_error(c->out, "ERR Protocol version is not an integer or out of range");
+        return false;
+    }
+    if (version != 2 && version != 3) {
+        resp_error(c->out, "NOPROTO unsupported protocol version");
+        return false;
+    }
+    for (uint32_t i = 2; i < c->a.count; i += 2) {
+        bool is_auth = resp_is(c->a.v[i], "auth") && i + 2 < c->a.count;
+
+        if (!is_auth && (!resp_is(c->a.v[i], "setname") || i + 1 == c->a.count)) {
+            resp_error(c->out, "ERR Syntax error in HELLO option");
+            return false;
+        }
+        if (is_auth ? !is_known(c, c->a.v[i + 1])
+                    : !name_set(c, c->s->name, c->a.v[i + 1])) {
+            return false;
+        }
+        i += is_auth;
+    }
+    c->out.is_3 = c->s->is_3 = version == 3;
+    return true;
+}
+
+void redis_cmd_hello(struct redis_call *c)
+{
+    if (!hello_read(c)) {
+        return;
+    }
+    resp_list(c->out, RESP_MAP, 7);
+    resp_str(c->out, "server");
+    resp_str(c->out, "redis");
+    resp_str(c->out, "version");
+    resp_str(c->out, REDIS_VERSION);
+    resp_str(c->out, "proto");
+    resp_int(c->out, c->s->is_3 ? 3 : 2);
+    resp_str(c->out, "id");
+    resp_int(c->out, (int64_t)c->s->conn);
+    resp_str(c->out, "mode");
+    resp_str(c->out, "standalone"); /* Else some clients refuse databases above 0. */
+    resp_str(c->out, "role");
+    resp_str(c->out, "master");
+    resp_str(c->out, "modules");
+    resp_list(c->out, RESP_ARRAY, 0);
+}
+
+static void client_line(struct redis_call *c, const struct redis_session *s)
+{
+    redis_print(
+        c->out.buf,
+        "id=%llu addr=?:0 name=%s age=%llu idle=%llu flags=%s db=%u sub=%u psub=0 "
+        "ssub=%u "
+        "multi=%d qbuf=%zu qbuf-free=0 argv-mem=0 obl=0 oll=%u omem=%zu tot-mem=%zu "
+        "user=default resp=%d lib-name=%s lib-ver=%s\n",
+        (unsigned long long)s->conn, s->name,
+        (unsigned long long)(c->n->now_ms - s->begin_ms) / 1000,
+        (unsigned long long)(c->n->now_ms - s->last_ms) / 1000,
+        s->is_multi                  ? "x"
+        : s->subscriptions.count > 0 ? "P"
+                                     : "N",
+        s->db, s->subscribed[0], s->subscribed[1],
+        s->is_multi ? (int)s->multi_count : -1, s->in.len - s->in_at, s->parts,
+        s->held_bytes, sizeof *s + s->in.cap + s->held_bytes, s->is_3 ? 3 : 2,
+        s->library, s->version);
+}
+
+void redis_cmd_client(struct redis_call *c)
+{
+    struct redis_session *s = c->s;
+    char *name = redis_sub_is(c, "setname", 3)    ? s->name
+                 : !redis_sub_is(c, "setinfo", 4) ? NULL
+                 : resp_is(c->a.v[2], "lib-name") ? s->library
+                 : resp_is(c->a.v[2], "lib-ver")  ? s->version
+                                                  : NULL;
+
+    if (name != NULL) {
+        if (name_set(c, name, c->a.v[c->a.count - 1])) {
+            redis_cmd_ok(c);
+        }
+    } else if (redis_sub_is(c, "getname", 2) && s->name[0] == '\0') {
+        resp_nil(c->out);
+    } else if (redis_sub_is(c, "getname", 2)) {
+        resp_str(c->out, s->name);
+    } else if (redis_sub_is(c, "id", 2)) {
+        resp_int(c->out, (int64_t)s->conn);
+    } else if (redis_sub_is(c, "info", 2) || redis_sub_is(c, "list", 2)) {
+        for (const struct redis_session *at = s->door->sessions; at != NULL;
+             at = at->next) {
+            if (at == s || (!at->is_gone && resp_is(c->a.v[1], "list"))) {
+                client_line(c, at);
+            }
+        }
+        redis_answer_text(c);
+    } else if (redis_sub_is(c, "no-evict", 3) || redis_sub_is(c, "no-touch", 3)) {
+        redis_cmd_ok(c); /* Nothing is ever evicted. */
+    } else {
+        redis_refuse_subcommand(c);
+    }
+}

@@ -1,0 +1,259 @@
+/* server/redis/redis_cluster.c - the face for cluster clients, and for those of
+ * Sentinel.
+ *
+ * Any node answers any key, so the face only spreads clients: each node that is heard
+ * shows one range of slots, as a master without replicas. The ring's real ranges would
+ * be thousands. For Sentinel each node names itself as the master.
+ */
+#include "server/redis/redis_parts.h"
+
+#include <stdio.h>
+
+#include "rpc/slot.h"
+#include "server/cluster/forming.h"
+#include "server/cluster/nodes.h"
+#include "server/cluster/peers.h"
+
+enum {
+    FACE_SILENT_MS =
+        1500, /* Then a node is left out, and its neighbours have its part. */
+};
+
+struct face {
+    const struct map_node *nodes[KV_NODES_MAX];
+    uint32_t count;
+    bool is_up; /* Most nodes are heard; else clients must ask another one. */
+};
+
+void redis_node_name(const struct node *n, uint32_t node, char out[41])
+{
+    (void)snprintf(out, 41, "%016llx%024x", (unsigned long long)forming_cluster_told(n),
+                   node);
+}
+
+const struct map_node *redis_own_address(const struct node *n, struct map_node *room)
+{
+    const struct map_node *m = map_node_find(&n->map, n->config.id);
+    const struct node_address *own = node_address_find(n, n->config.id);
+
+    *room = (struct map_node){.id = n->config.id};
+    if (own != NULL) {
+        memcpy(room->host, own->host, sizeof room->host);
+        room->client_port = own->client_port;
+    }
+    return m != NULL ? m : room;
+}
+
+static struct face face_of(const struct node *n)
+{
+    struct face f = {0};
+    uint32_t all = 0, heard = 0;
+
+    for (uint32_t i = 0; n->map_known && i < n->map.nodes_count; i++) {
+        const struct map_node *m = &n->map.nodes[i];
+        bool counts =
+            !m->is_reader && (m->state == MAP_HERE || m->state == MAP_LEAVING);
+        bool is_heard =
+            m->state != MAP_JOINING && peers_silent_ms(n, m->id) < FACE_SILENT_MS;
+
+        all += counts;
+        heard += counts && is_heard;
+        if (is_heard) {
+            f.nodes[f.count++] = m;
+        }
+    }
+    f.is_up = 2 * heard > all;
+    return f;
+}
+
+static uint32_t first_slot(const struct face *f, uint32_t i)
+{
+    return i * KV_SLOTS / f->count;
+}
+
+/* Pairs of texts, as a map. */
+static void map_of(struct resp_out out, const char *const *texts, size_t count)
+{
+    resp_list(out, RESP_MAP, count / 2);
+    for (size_t i = 0; i < count; i++) {
+        resp_str(out, texts[i]);
+    }
+}
+
+/* ---- CLUSTER ---- */
+
+static void shard_write(struct resp_out out, const struct map_node *m, const char *name)
+{
+    const char *texts[] = {"id",    name,   "ip",     m->host,  "endpoint",
+                           m->host, "role", "master", "health", "online"};
+
+    resp_str(out, "nodes");
+    resp_list(out, RESP_ARRAY, 1);
+    resp_list(out, RESP_MAP, KV_ARRAY_COUNT(texts) / 2 + 2);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(texts); i++) {
+        resp_str(out, texts[i]);
+    }
+    resp_str(out, "port");
+    resp_int(out, m->client_port);
+    resp_str(out, "replication-offset");
+    resp_int(out, 0);
+}
+
+/* SLOTS, SHARDS */
+static void cluster_ranges(struct redis_call *c, const struct face *f, bool as_shards)
+{
+    char name[41];
+
+    resp_list(c->out, RESP_ARRAY, f->count);
+    for (uint32_t i = 0; i < f->count; i++) {
+        redis_node_name(c->n, f->nodes[i]->id, name);
+        if (as_shards) {
+            resp_list(c->out, RESP_MAP, 2);
+            resp_str(c->out, "slots");
+        }
+        resp_list(c->out, RESP_ARRAY, as_shards ? 2 : 3);
+        resp_int(c->out, first_slot(f, i));
+        resp_int(c->out, first_slot(f, i + 1) - 1);
+        if (as_shards) {
+            shard_write(c->out, f->nodes[i], name);
+        } else {
+            resp_list(c->out, RESP_ARRAY, 3);
+            resp_str(c->out, f->nodes[i]->host);
+            resp_int(c->out, f->nodes[i]->client_port);
+            resp_str(c->out, name);
+        }
+    }
+}
+
+static void cluster_nodes(struct redis_call *c, const struct face *f)
+{
+    char name[41];
+
+    for (uint32_t i = 0; i < f->count; i++) {
+        const struct map_node *m = f->nodes[i];
+
+        redis_node_name(c->n, m->id, name);
+        redis_print(c->out.buf, "%s %s:%u@%u %smaster - 0 0 %u connected %u-%u\n", name,
+                    m->host, m->client_port, m->peer_port,
+                    m->id == c->n->config.id ? "myself," : "", m->id, first_slot(f, i),
+                    first_slot(f, i + 1) - 1);
+    }
+    redis_answer_text(c);
+}
+
+static void cluster_info(struct redis_call *c, const struct face *f)
+{
+    redis_print(
+        c->out.buf,
+        "cluster_state:%s\r\ncluster_slots_assigned:%d\r\ncluster_slots_ok:%d\r\n"
+        "cluster_slots_pfail:0\r\ncluster_slots_fail:%d\r\ncluster_known_nodes:%u\r\n"
+        "cluster_size:%u\r\ncluster_current_epoch:%llu\r\ncluster_my_epoch:%u\r\n",
+        f->is_up ? "ok" : "fail", KV_SLOTS, f->is_up ? KV_SLOTS : 0,
+        f->is_up ? 0 : KV_SLOTS, f->count, f->count,
+        (unsigned long long)c->n->map.epoch, c->n->config.id);
+    redis_answer_text(c);
+}
+
+void redis_cmd_cluster(struct redis_call *c)
+{
+    static const char *const changes[] = {"meet",     "addslots",  "addslotsrange",
+                                          "delslots", "setslot",   "failover",
+                                          "forget",   "replicate", "reset"};
+    struct face f = face_of(c->n);
+    bool shows = redis_sub_is(c, "slots", 2) || redis_sub_is(c, "shards", 2) ||
+                 redis_sub_is(c, "nodes", 2);
+    char name[41];
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(changes); i++) {
+        if (resp_is(c->a.v[1], changes[i])) {
+            redis_cmd_replicate(c);
+            return;
+        }
+    }
+    if (strcmp(c->s->library, "SE.Redis") ==
+        0) { /* It refuses databases at a cluster. */
+        resp_error(c->out, "ERR This instance has cluster support disabled");
+    } else if (shows && !f.is_up) { /* One client cuts the first word off, and looks. */
+        resp_error(
+            c->out,
+            "CLUSTERDOWN CLUSTERDOWN this node hears no majority; ask another one");
+    } else if (redis_sub_is(c, "nodes", 2)) {
+        cluster_nodes(c, &f);
+    } else if (shows) {
+        cluster_ranges(c, &f, resp_is(c->a.v[1], "shards"));
+    } else if (redis_sub_is(c, "info", 2)) {
+        cluster_info(c, &f);
+    } else if (redis_sub_is(c, "myid", 2)) {
+        redis_node_name(c->n, c->n->config.id, name);
+        resp_str(c->out, name);
+    } else if (redis_sub_is(c, "keyslot", 3)) {
+        resp_int(c->out, slot_of(c->a.v[2]));
+    } else {
+        redis_refuse_subcommand(c);
+    }
+}
+
+/* ---- SENTINEL ---- */
+
+static void sentinel_describe(struct redis_call *c, const struct map_node *m,
+                              const char *name, const char *flags, uint32_t others)
+{
+    char port[RESP_NUMBER_BYTES], count[RESP_NUMBER_BYTES], id[41];
+    const char *texts[] = {"name",
+                           name,
+                           "ip",
+                           m->host,
+                           "port",
+                           port,
+                           "runid",
+                           id,
+                           "flags",
+                           flags,
+                           "num-slaves",
+                           "0",
+                           "num-other-sentinels",
+                           count,
+                           "quorum",
+                           "1"};
+
+    (void)snprintf(port, sizeof port, "%u", m->client_port);
+    (void)snprintf(count, sizeof count, "%u", others);
+    redis_node_name(c->n, m->id, id);
+    map_of(c->out, texts, KV_ARRAY_COUNT(texts));
+}
+
+void redis_cmd_sentinel(struct redis_call *c)
+{
+    struct face f = face_of(c->n);
+    struct map_node room;
+    const struct map_node *own = redis_own_address(c->n, &room);
+    uint32_t others = f.count - KV_MIN(f.count, 1u);
+    char port[RESP_NUMBER_BYTES];
+    size_t count = 0;
+
+    if (redis_sub_is(c, "get-master-addr-by-name", 3) && !f.is_up) {
+        resp_nil_array(c->out);
+    } else if (redis_sub_is(c, "get-master-addr-by-name", 3)) {
+        resp_list(c->out, RESP_ARRAY, 2);
+        resp_str(c->out, own->host);
+        resp_bulk(c->out, resp_print_int(own->client_port, port));
+    } else if (redis_sub_is(c, "masters", 2) || redis_sub_is(c, "master", 3)) {
+        if (c->a.count == 2) {
+            resp_list(c->out, RESP_ARRAY, 1);
+        }
+        sentinel_describe(c, own, "mymaster", f.is_up ? "master" : "master,s_down",
+                          others);
+    } else if (redis_sub_is(c, "sentinels", 3)) {
+        for (uint32_t i = 0; i < f.count; i++) {
+            if (f.nodes[i] != own) {
+                sentinel_describe(c, f.nodes[i], f.nodes[i]->host, "sentinel", others);
+                count++;
+            }
+        }
+        resp_list_before(c->out, 0, RESP_ARRAY, count);
+    } else if (redis_sub_is(c, "replicas", 3) || redis_sub_is(c, "slaves", 3)) {
+        resp_list(c->out, RESP_ARRAY, 0);
+    } else {
+        redis_refuse_subcommand(c);
+    }
+}

@@ -1,0 +1,343 @@
+/* server/redis/redis_info.c - what clients ask about the server: INFO, CONFIG,
+ * COMMAND. */
+#include "server/redis/redis_parts.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "server/request/conn.h"
+
+enum {
+    LINE_BYTES = 1024,
+};
+
+void redis_print(struct buf *b, const char *format, ...)
+{
+    char line[LINE_BYTES];
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(line, sizeof line, format, args);
+    va_end(args);
+    buf_append_bytes(b, kv_bytes_str(line));
+}
+
+void redis_answer_text(struct redis_call *c)
+{
+    struct kv_bytes text;
+
+    if (c->out.buf->error != 0 ||
+        arena_copy(&c->s->door->scratch, buf_bytes(c->out.buf), &text) != 0) {
+        c->out.buf->error = KV_ENOMEM;
+        return;
+    }
+    buf_reset(c->out.buf);
+    resp_verbatim(c->out, text);
+}
+
+/* ---- INFO ---- */
+
+static bool is_named(const struct redis_call *c, const char *word)
+{
+    for (uint32_t i = 1; i < c->a.count; i++) {
+        if (resp_is(c->a.v[i], word)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Writes its title if the section is wanted. */
+static bool section(struct redis_call *c, const char *word, const char *title)
+{
+    if (c->a.count > 1 && !is_named(c, word) && !is_named(c, "all") &&
+        !is_named(c, "default") && !is_named(c, "everything")) {
+        return false;
+    }
+    redis_print(c->out.buf, "%s# %s\r\n", c->out.buf->len > 0 ? "\r\n" : "", title);
+    return true;
+}
+
+static void info_node(struct redis_call *c)
+{
+    const struct node *n = c->n;
+    unsigned long long up_s = (n->now_ms - n->start_ms) / 1000;
+    struct map_node room;
+    struct conns_stats conns;
+    char name[41];
+
+    conns_stats_get(n->conns, &conns);
+    redis_node_name(n, n->config.id, name);
+    if (section(c, "server", "Server")) {
+        redis_print(
+            c->out.buf,
+            "redis_version:" REDIS_VERSION "\r\nkvd_version:" KV_VERSION_STRING
+            "\r\nredis_mode:standalone\r\narch_bits:%zu\r\nrun_id:%.24s%016llx\r\n"
+            "tcp_port:%u\r\nuptime_in_seconds:%llu\r\nuptime_in_days:%llu\r\n",
+            8 * sizeof(void *), name + 16, (unsigned long long)n->boot_nonce,
+            redis_own_address(n, &room)->client_port, up_s, up_s / 86400);
+    }
+    if (section(c, "clients", "Clients")) {
+        redis_print(c->out.buf,
+                    "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:0\r\n",
+                    c->s->door->sessions_count, n->config.max_connections);
+    }
+    if (section(c, "stats", "Stats")) {
+        redis_print(
+            c->out.buf,
+            "total_connections_received:%llu\r\ntotal_commands_processed:%llu\r\n"
+            "total_net_input_bytes:%llu\r\ntotal_net_output_bytes:%llu\r\n"
+            "rejected_connections:%llu\r\nevicted_keys:0\r\npubsub_channels:%u\r\n"
+            "pubsub_patterns:%u\r\n",
+            (unsigned long long)conns.accepted,
+            (unsigned long long)c->s->door->commands,
+            (unsigned long long)conns.bytes_in, (unsigned long long)conns.bytes_out,
+            (unsigned long long)conns.refused, c->s->door->channels.count,
+            c->s->door->patterns.count);
+    }
+}
+
+/* Keys and values of this node's replicas. */
+static uint64_t rows_bytes(const struct node *n)
+{
+    uint64_t bytes = 0;
+
+    for (group_id id = 1; id < n->groups_end; id++) {
+        bytes +=
+            n->groups[id] == NULL ? 0 : group_state_meta(n->groups[id])->rows_bytes;
+    }
+    return bytes;
+}
+
+/* It needs no leader: clients ask it before anything else. Only `INFO keyspace` waits
+ * for the keys to be counted. */
+void redis_cmd_info(struct redis_call *c)
+{
+    const uint64_t *keys = c->s->door->keys;
+
+    if (c->a.count == 1 || is_named(c, "keyspace") || is_named(c, "all")) {
+        c->stays = is_named(c, "keyspace") && c->s->head != NULL;
+        if (!c->stays) {
+            redis_census(c, is_named(c, "keyspace"));
+        }
+    }
+    if (c->stays || c->out.buf->len > 0) {
+        return;
+    }
+    info_node(c);
+    if (section(c, "memory", "Memory")) {
+        redis_print(c->out.buf,
+                    "used_memory:%llu\r\nused_memory_human:%.2fM\r\nmaxmemory:0\r\n"
+                    "maxmemory_policy:noeviction\r\n",
+                    (unsigned long long)rows_bytes(c->n),
+                    (double)rows_bytes(c->n) / (1 << 20));
+    }
+    if (section(c, "persistence", "Persistence")) {
+        redis_print(c->out.buf,
+                    "loading:0\r\nrdb_bgsave_in_progress:0\r\naof_enabled:1\r\n"
+                    "aof_rewrite_in_progress:0\r\n");
+    }
+    if (section(c, "replication", "Replication")) {
+        redis_print(c->out.buf, "role:master\r\nconnected_slaves:0\r\n");
+    }
+    if (section(c, "cluster", "Cluster")) {
+        redis_print(c->out.buf, "cluster_enabled:1\r\n");
+    }
+    if (section(c, "keyspace", "Keyspace")) {
+        for (uint32_t db = 0; db < RUN_DATABASES; db++) {
+            if (keys[db] > 0) {
+                redis_print(c->out.buf, "db%u:keys=%llu,expires=0,avg_ttl=0\r\n", db,
+                            (unsigned long long)keys[db]);
+            }
+        }
+    }
+    redis_answer_text(c);
+}
+
+void redis_cmd_role(struct redis_call *c)
+{
+    resp_list(c->out, RESP_ARRAY, 3);
+    resp_str(c->out, "master");
+    resp_int(c->out, 0);
+    resp_list(c->out, RESP_ARRAY, 0);
+}
+
+void redis_cmd_time(struct redis_call *c)
+{
+    int64_t ms = (int64_t)c->n->env->ops->wall_ms(c->n->env);
+    char room[RESP_NUMBER_BYTES];
+
+    resp_list(c->out, RESP_ARRAY, 2);
+    resp_bulk(c->out, resp_print_int(ms / 1000, room));
+    resp_bulk(c->out, resp_print_int(ms % 1000 * 1000, room));
+}
+
+/* ---- CONFIG ---- */
+
+void redis_cmd_config(struct redis_call *c)
+{
+    static const char *const settings[][2] = {
+        {"appendfsync", "always"},
+        {"appendonly", "yes"},
+        {"databases", "16"},
+        {"maxmemory", "0"},
+        {"maxmemory-policy", "noeviction"},
+        {"notify-keyspace-events", "AKE"},
+        {"proto-max-bulk-len", "1048576"},
+        {"replica-read-only", "no"},
+        {"save", ""},
+        {"slave-read-only", "no"},
+        {"timeout", "0"},
+    };
+    size_t count = 0;
+
+    if (redis_sub_is(c, "set", 4) && resp_is(c->a.v[2], "notify-keyspace-events")) {
+        resp_simple(c->out, "OK"); /* Whoever subscribes to them gets them. */
+        return;
+    }
+    if (!redis_sub_is(c, "get", -3)) {
+        resp_error(
+            c->out,
+            "ERR kvd has CONFIG GET only; it takes settings at its start, see kvd "
+            "--help");
+        return;
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(settings); i++) {
+        for (uint32_t k = 2; k < c->a.count; k++) {
+            if (resp_is(c->a.v[k], settings[i][0]) ||
+                (c->a.v[k].len < LINE_BYTES &&
+                 run_glob(c->a.v[k], kv_bytes_str(settings[i][0])))) {
+                resp_str(c->out, settings[i][0]);
+                resp_str(c->out, settings[i][1]);
+                count++;
+                break;
+            }
+        }
+    }
+    resp_list_before(c->out, 0, RESP_MAP, count);
+}
+
+/* ---- COMMAND ---- */
+
+static bool is_shown(const struct run_command *command)
+{
+    return command != NULL && (command->flags & (CMD_OURS | CMD_REFUSED)) == 0;
+}
+
+static void command_describe(struct resp_out out, const struct run_command *command)
+{
+    bool moves = (command->flags & CMD_SCRIPT) != 0;
+    const char *flag = (command->flags & CMD_W) != 0            ? "write"
+                       : (command->flags & CMD_R) != 0          ? "readonly"
+                       : strcmp(command->family, "pubsub") == 0 ? "pubsub"
+                                                                : "fast";
+
+    resp_list(out, RESP_ARRAY, 10);
+    resp_str(out, command->name);
+    resp_int(out, command->arity);
+    resp_list(out, RESP_SET, moves ? 2 : 1);
+    resp_simple(out, flag);
+    if (moves) {
+        resp_simple(out, "movablekeys");
+    }
+    resp_int(out, command->key_first);
+    resp_int(out, command->key_last);
+    resp_int(out, command->key_step);
+    for (int i = 0; i < 4;
+         i++) { /* Categories, tips, specifications of keys, subcommands. */
+        resp_list(out, i == 0 ? RESP_SET : RESP_ARRAY, 0);
+    }
+}
+
+static void command_keys(struct redis_call *c)
+{
+    struct resp_args a = {c->a.v + 2, c->a.count - 2};
+    const struct run_command *command = run_command_check(a, c->out);
+    struct run_keys keys =
+        command == NULL ? (struct run_keys){0} : run_command_keys(command, a);
+
+    if (command != NULL && keys.first == keys.end) {
+        resp_error(c->out, "ERR The command has no key arguments");
+    } else if (command != NULL) {
+        resp_list(c->out, RESP_ARRAY,
+                  (keys.end - keys.first + keys.step - 1) / keys.step);
+        for (uint32_t i = keys.first; i < keys.end; i += keys.step) {
+            resp_bulk(c->out, a.v[i]);
+        }
+    }
+}
+
+static void command_all(struct redis_call *c)
+{
+    bool counts = redis_sub_is(c, "count", 2);
+    size_t count = 0;
+
+    for (const struct run_command *at = run_commands;
+         at < run_commands + run_commands_count; at++) {
+        count += is_shown(at);
+        if (is_shown(at) && redis_sub_is(c, "list", 2)) {
+            resp_str(c->out, at->name);
+        } else if (is_shown(at) && !counts) {
+            command_describe(c->out, at);
+        }
+    }
+    if (counts) {
+        resp_int(c->out, (int64_t)count);
+    } else {
+        resp_list_before(c->out, 0, RESP_ARRAY, count);
+    }
+}
+
+void redis_cmd_command(struct redis_call *c)
+{
+    if (c->a.count == 1 || redis_sub_is(c, "count", 2) || redis_sub_is(c, "list", 2) ||
+        redis_sub_is(c, "info", 2)) {
+        command_all(c);
+    } else if (redis_sub_is(c, "info", -3)) {
+        resp_list(c->out, RESP_ARRAY, c->a.count - 2);
+        for (uint32_t i = 2; i < c->a.count; i++) {
+            if (is_shown(run_command_find(c->a.v[i]))) {
+                command_describe(c->out, run_command_find(c->a.v[i]));
+            } else {
+                resp_nil(c->out);
+            }
+        }
+    } else if (redis_sub_is(c, "getkeys", -3)) {
+        command_keys(c);
+    } else if (redis_sub_is(c, "docs", -2)) {
+        resp_list(c->out, RESP_MAP, 0);
+    } else {
+        redis_refuse_subcommand(c);
+    }
+}
+
+/* ---- what kvd has not ---- */
+
+/* SLOWLOG, LATENCY, MODULE, FUNCTION: tools ask for their lists. */
+void redis_cmd_nothing(struct redis_call *c)
+{
+    if (redis_sub_is(c, "list", -2) || redis_sub_is(c, "get", -2) ||
+        redis_sub_is(c, "latest", 2) || redis_sub_is(c, "history", 3) ||
+        redis_sub_is(c, "histogram", -2)) {
+        resp_list(c->out, RESP_ARRAY, 0);
+    } else if (redis_sub_is(c, "len", 2)) {
+        resp_int(c->out, 0);
+    } else if (redis_sub_is(c, "flush", -2) || redis_sub_is(c, "reset", -2)) {
+        resp_simple(c->out, "OK");
+    } else {
+        redis_refuse_subcommand(c);
+    }
+}
+
+void redis_cmd_save(struct redis_call *c)
+{
+    resp_error(
+        c->out,
+        "ERR every acknowledged write is on disk already; for a copy: kvctl export");
+}
+
+void redis_cmd_replicate(struct redis_call *c)
+{
+    resp_error(c->out,
+               "ERR kvd replicates and places slots by itself; see kvctl status");
+}

@@ -1,0 +1,218 @@
+/* server/redis/redis_multi.c - MULTI gathers commands for one unit; WATCH notes
+ * revisions, which that unit compares before anything else. */
+#include "server/redis/redis_parts.h"
+
+#include "rpc/slot.h"
+
+#define CROSSSLOT                                                                      \
+    "CROSSSLOT Keys in request don't hash to the same slot; in the databases 1 to 15 " \
+    "all keys do"
+
+static void unwatch(struct redis_session *s)
+{
+    s->door->in_bytes -= s->watched.len;
+    redis_rest(&s->watched);
+    s->watched_count = 0;
+    s->has_slot = false;
+}
+
+void redis_multi_end(struct redis_session *s)
+{
+    s->door->in_bytes -= s->multi.len;
+    redis_rest(&s->multi);
+    s->multi_count = 0;
+    s->is_multi = s->is_spoiled = s->multi_writes = false;
+    unwatch(s);
+}
+
+/* Do all keys lie in the transaction's slot? The first one says which that is. */
+static bool keys_fit(struct redis_call *c)
+{
+    struct redis_session *s = c->s;
+    struct run_keys keys = run_command_keys(c->command, c->a);
+    uint16_t slot;
+
+    if (!redis_slot_of(c, &slot)) {
+        return true;
+    }
+    for (uint32_t i = keys.first; s->db == 0 && i < keys.end; i += keys.step) {
+        if (slot_of(c->a.v[i]) != slot) {
+            return false;
+        }
+    }
+    if (s->has_slot && s->multi_slot != slot) {
+        return false;
+    }
+    s->has_slot = true;
+    s->multi_slot = slot;
+    return true;
+}
+
+/* What was appended behind `mark` counts as input. False: it is too much, and gone. */
+static bool keeps(struct redis_call *c, struct buf *b, size_t mark)
+{
+    struct redis_session *s = c->s;
+    bool is_large =
+        b->error != 0 || s->multi.len + s->watched.len > KV_RESP_COMMAND_BYTES_MAX;
+
+    if (is_large || (b->len > REDIS_INPUT_BYTES_LEAST &&
+                     s->door->in_bytes > 2 * s->door->bytes_max)) {
+        buf_rewind(b, mark);
+        resp_error(c->out, "%s",
+                   is_large ? "ERR a transaction has 1.5 MiB at most. For bulk loads: "
+                              "pipeline(transaction=False)"
+                            : "TRYAGAIN the node's memory for input is used up");
+        return false;
+    }
+    s->door->in_bytes += b->len - mark;
+    return true;
+}
+
+void redis_multi_queue(struct redis_call *c)
+{
+    struct redis_session *s = c->s;
+    size_t mark = buf_mark(&s->multi);
+
+    if (c->command->carry_out == NULL) {
+        resp_error(c->out, "ERR Command not allowed inside a transaction");
+    } else if (!keys_fit(c)) {
+        resp_error(c->out, CROSSSLOT);
+    } else {
+        resp_command(&s->multi, c->all);
+        if (keeps(c, &s->multi, mark)) {
+            s->multi_count++;
+            s->multi_writes |= c->is_write || resp_is(c->a.v[0], "publish");
+            resp_simple(c->out, "QUEUED");
+            return;
+        }
+    }
+    s->is_spoiled = true;
+}
+
+void redis_cmd_multi(struct redis_call *c)
+{
+    if (c->s->is_multi) {
+        resp_error(c->out, "ERR MULTI calls can not be nested");
+        return;
+    }
+    c->s->is_multi = true;
+    resp_simple(c->out, "OK");
+}
+
+void redis_cmd_discard(struct redis_call *c)
+{
+    if (!c->s->is_multi) {
+        resp_error(c->out, "ERR DISCARD without MULTI");
+        return;
+    }
+    redis_multi_end(c->s);
+    resp_simple(c->out, "OK");
+}
+
+void redis_cmd_exec(struct redis_call *c)
+{
+    struct redis_session *s = c->s;
+    struct run_head head = {
+        .db = s->db, .slot = s->has_slot ? s->multi_slot : s->door->slots[s->db]};
+    char room[RESP_NUMBER_BYTES];
+    struct redis_part *p;
+    struct resp_out body;
+
+    if (!s->is_multi) {
+        resp_error(c->out, "ERR EXEC without MULTI");
+        return;
+    }
+    if (s->is_spoiled) {
+        resp_error(c->out,
+                   "EXECABORT Transaction discarded because of previous errors.");
+        redis_multi_end(s);
+        return;
+    }
+    head.flags =
+        (s->is_3 ? RUN_RESP3 : 0) | (s->has_slot || s->db != 0 ? 0 : RUN_LOOSE);
+    p = redis_part_open(c, head, true);
+    if (p == NULL) {
+        return;
+    }
+    body = (struct resp_out){.buf = &p->body};
+    resp_list(body, RESP_ARRAY, 2 + 2 * (size_t)s->watched_count);
+    resp_str(body, "kvd.exec");
+    resp_bulk(body, resp_print_int(s->multi_count, room));
+    buf_append_bytes(&p->body, buf_bytes(&s->watched));
+    buf_append_bytes(&p->body, buf_bytes(&s->multi));
+    p->head = head;
+    p->count = 1;
+    /* A read might be asked of a replica that is behind what WATCH has seen. */
+    p->is_write = s->multi_writes || (s->watched_count > 0 && s->max_age_ms > 0);
+    redis_multi_end(s);
+}
+
+/* Argument `i` as its row's key, in the scratch arena; empty: no memory. */
+static struct kv_bytes row_key(struct redis_call *c, uint32_t i)
+{
+    char *key = arena_alloc(&c->s->door->scratch, RUN_PREFIX_BYTES + c->a.v[i].len);
+    size_t prefix;
+
+    if (key == NULL) {
+        return kv_bytes(NULL, 0);
+    }
+    prefix = run_prefix(c->s->db, key).len;
+    memcpy(key + prefix, c->a.v[i].data, c->a.v[i].len);
+    return kv_bytes(key, prefix + c->a.v[i].len);
+}
+
+static void watch_note(struct redis_call *c)
+{
+    struct redis_session *s = c->s;
+    struct resp_out watched = {.buf = &s->watched};
+    struct kv_bytes rest = buf_bytes(&s->fetched);
+    size_t mark = buf_mark(&s->watched);
+    struct resp_item rev;
+
+    for (uint32_t i = 1; i < c->a.count && resp_next(&rest, &rev); i++) {
+        if (rev.type != ':') {
+            buf_rewind(&s->watched, mark);
+            resp_line(c->out, '-', rev.text);
+            return;
+        }
+        resp_bulk(watched, row_key(c, i));
+        resp_bulk(watched, rev.text);
+    }
+    if (keeps(c, &s->watched, mark)) {
+        s->watched_count += c->a.count - 1;
+        resp_simple(c->out, "OK");
+    }
+}
+
+void redis_cmd_watch(struct redis_call *c)
+{
+    struct redis_session *s = c->s;
+    struct redis_part *p;
+
+    s->has_slot &= s->is_multi || s->watched_count > 0;
+    if (s->is_multi) {
+        resp_error(c->out, "ERR WATCH inside MULTI is not allowed");
+    } else if (c->a.count > REDIS_PART_COMMANDS_MAX) {
+        resp_error(c->out, "ERR one WATCH takes %d keys at most",
+                   REDIS_PART_COMMANDS_MAX - 1);
+    } else if (!keys_fit(c)) {
+        resp_error(c->out, CROSSSLOT);
+    } else if (s->has_fetched) {
+        watch_note(c);
+    } else {
+        p = redis_fetch(c, s->multi_slot);
+        for (uint32_t i = 1; p != NULL && i < c->a.count; i++) {
+            struct kv_bytes words[] = {kv_bytes_str("kvd"), kv_bytes_str("rev"),
+                                       row_key(c, i)};
+
+            redis_part_add(p, (struct resp_args){words, 3}, false);
+        }
+    }
+    s->has_slot &= s->is_multi || s->watched_count > 0 || c->stays;
+}
+
+void redis_cmd_unwatch(struct redis_call *c)
+{
+    unwatch(c->s);
+    resp_simple(c->out, "OK");
+}

@@ -1,0 +1,594 @@
+/* server/redis/redis_part.c - commands under way as runs, and their answers in order.
+ *
+ * A session has at most one part per slot under way, so the commands of a slot happen
+ * in the order in which they came. Parts of different slots go side by side.
+ */
+#include "server/redis/redis_parts.h"
+
+#include "rpc/slot.h"
+#include "server/admin/metrics.h"
+#include "server/request/conn.h"
+#include "server/times.h"
+
+enum {
+    PARTS_SPARE_MAX = 1024,
+    PART_TRIES_MAX = 2,      /* With another stamp or slot. */
+    PART_SMALL_BYTES = 1024, /* An answer that is kept in any case. */
+};
+
+void redis_error(struct resp_out out, const struct rpc_reply *reply)
+{
+    int code = reply->error;
+    /* Nobody tries again by himself after a word that he does not know. */
+    const char *word =
+        kv_err_outcome(code) != KV_OUTCOME_NOT_DONE ? "UNKNOWN"
+        : code == KV_ENOLEADER || code == KV_ENOTLEADER || code == KV_ETIMEOUT
+            ? "CLUSTERDOWN"
+        : code == KV_EBUSY || code == KV_EDAMAGED || code == KV_ESESSION ? "TRYAGAIN"
+        : code == KV_ENOSPACE                                            ? "OOM"
+        : code == KV_EFENCED                                             ? "FENCED"
+                                                                         : "ERR";
+
+    resp_error(out, "%s %.*s", word, (int)reply->error_detail.len,
+               reply->error_detail.len > 0 ? (const char *)reply->error_detail.data
+                                           : "");
+}
+
+/* ---- the list ---- */
+
+static struct redis_part *part_push(struct redis_session *s,
+                                    enum redis_part_state state)
+{
+    struct redis *door = s->door;
+    struct redis_part *p = door->spare;
+
+    if (p != NULL) {
+        door->spare = p->next;
+        door->spare_count--;
+    } else {
+        p = kv_mem_zalloc(sizeof *p);
+        if (p == NULL) {
+            redis_finish(s, false);
+            return NULL;
+        }
+        buf_init(&p->lock, KV_LOCK_NAME_BYTES_MAX);
+        buf_init(&p->body, KV_RUN_BYTES_MAX);
+        buf_init(&p->answer, 2 * (size_t)REDIS_ANSWER_BYTES_MAX);
+    }
+    *p = (struct redis_part){.session = s,
+                             .state = state,
+                             .lock = p->lock,
+                             .body = p->body,
+                             .answer = p->answer};
+    *(s->head == NULL ? &s->head : &s->tail->next) = p;
+    s->tail = p;
+    s->parts++;
+    s->unfinished += state != PART_DONE;
+    return p;
+}
+
+static void part_free(struct redis_part *p)
+{
+    buf_close(&p->lock);
+    buf_close(&p->body);
+    buf_close(&p->answer);
+    kv_mem_free(p);
+}
+
+static void part_pop(struct redis_session *s)
+{
+    struct redis_part *p = s->head;
+
+    s->head = p->next;
+    s->parts--;
+    if (s->door->spare_count >= PARTS_SPARE_MAX) {
+        part_free(p);
+        return;
+    }
+    buf_reset(&p->lock);
+    redis_rest(&p->body);
+    p->next = s->door->spare;
+    s->door->spare = p;
+    s->door->spare_count++;
+}
+
+void redis_parts_free(struct redis *door)
+{
+    while (door->spare != NULL) {
+        struct redis_part *p = door->spare;
+
+        door->spare = p->next;
+        part_free(p);
+    }
+}
+
+/* ---- answers ---- */
+
+static void write_out(struct redis_session *s, struct kv_bytes answer)
+{
+    if (!s->is_gone && answer.len > 0) {
+        buf_append_bytes(conn_resp_out(s->door->node, s->conn), answer);
+    }
+}
+
+static void hold(struct redis_part *p, struct kv_bytes answer)
+{
+    size_t before = p->answer.len;
+
+    buf_append_bytes(&p->answer, answer);
+    p->session->held_bytes += p->answer.len - before;
+    p->session->door->held_bytes += p->answer.len - before;
+    if (p->answer.error != 0) {
+        redis_finish(p->session,
+                     false); /* Later answers would be taken for this one. */
+    }
+}
+
+/* `is_first`: for what does not wait behind the answers that are held. */
+static bool has_room(struct redis_session *s, bool is_first)
+{
+    bool is_tight = false;
+    size_t unread =
+        s->is_gone ? 0 : conn_resp_unread(s->door->node, s->conn, &is_tight);
+
+    if (!is_first) {
+        unread += s->held_bytes;
+        is_tight |= s->door->held_bytes > s->door->bytes_max;
+    }
+    s->is_stalled |= is_tight || unread >= REDIS_UNREAD_BYTES_MAX;
+    return !is_tight && unread < REDIS_UNREAD_BYTES_MAX;
+}
+
+bool redis_may_answer(struct redis_session *s)
+{
+    return has_room(s, s->head == NULL);
+}
+
+/* One key's answer of a command that went key by key. */
+static void join(struct redis_session *s, const struct redis_part *p)
+{
+    struct resp_out out = {.buf = &s->joined};
+    struct kv_bytes rest = buf_bytes(&p->answer);
+    struct resp_item item = {0};
+
+    if (!resp_next(&rest, &item) || item.type == '-') {
+        if (s->joined_error.len == 0 ||
+            (item.text.len > 0 && item.text.data[0] == 'U')) {
+            buf_reset(&s->joined_error);
+            buf_append_bytes(&s->joined_error, buf_bytes(&p->answer));
+        }
+    } else {
+        s->joined_count += item.number;
+        buf_append_bytes(&s->joined, rest);
+    }
+    if (!p->is_last) {
+        return;
+    }
+    if (s->joined_error.len > 0 && !(p->is_write && s->joined_count > 0)) {
+        write_out(s, buf_bytes(&s->joined_error));
+    } else if (s->joined_error.len > 0 || s->joined_error.error != 0) {
+        write_out(s,
+                  kv_bytes_str(
+                      "-UNKNOWN some of the keys were deleted, others may not be\r\n"));
+    } else {
+        if (p->join == JOIN_SUM) {
+            resp_int(out, s->joined_count);
+        } else {
+            resp_list_before(out, 0, RESP_ARRAY, (size_t)s->joined_count);
+        }
+        write_out(
+            s,
+            s->joined.error == 0
+                ? buf_bytes(&s->joined)
+                : kv_bytes_str(
+                      "-ERR the answer has more than 16 MiB; ask for fewer keys\r\n"));
+    }
+    s->joined_count = 0;
+    redis_rest(&s->joined);
+    redis_rest(&s->joined_error);
+}
+
+/* Hands on the answers that have their turn. */
+static void drain(struct redis_session *s)
+{
+    while (s->head != NULL) {
+        struct redis_part *p = s->head;
+
+        if (p->join == JOIN_NONE) {
+            write_out(s, buf_bytes(&p->answer));
+        } else if (p->state != PART_DONE) {
+            return;
+        } else if (p->join != JOIN_FETCH) {
+            join(s, p);
+        } else {
+            buf_append_bytes(&s->fetched, buf_bytes(&p->answer));
+            s->has_fetched = true;
+            s->is_waiting = false;
+            if (s->fetched.error != 0) {
+                redis_finish(s, false);
+            }
+        }
+        s->held_bytes -= p->answer.len;
+        s->door->held_bytes -= p->answer.len;
+        redis_rest(&p->answer);
+        if (p->state != PART_DONE) {
+            return;
+        }
+        part_pop(s);
+    }
+}
+
+void redis_say(struct redis_session *s, struct kv_bytes answer)
+{
+    struct redis_part *p;
+
+    if (answer.len == 0 || s->is_gone) {
+        return;
+    }
+    redis_parts_send(s, false);
+    if (s->head == NULL) {
+        write_out(s, answer);
+        return;
+    }
+    p = s->tail->state == PART_DONE && s->tail->join == JOIN_NONE
+            ? s->tail
+            : part_push(s, PART_DONE);
+    if (p != NULL) {
+        hold(p, answer);
+    }
+}
+
+/* ---- a run has ended ---- */
+
+static void part_end(struct redis_part *p, bool goes_again)
+{
+    struct redis_session *s = p->session;
+
+    p->state = goes_again ? PART_PARKED : PART_DONE;
+    s->parked += goes_again;
+    s->unfinished -= !goes_again;
+    drain(s);
+    if (goes_again || s->in.len > 0 || s->is_freed || s->parked > 0) {
+        redis_wake(s);
+    }
+}
+
+/* The next `count` units have this error. */
+static void part_refuse(struct redis_part *p, uint32_t count,
+                        const struct rpc_reply *reply)
+{
+    struct buf text;
+
+    buf_init(&text, REDIS_SPARE_BYTES_MAX);
+    redis_error((struct resp_out){.buf = &text}, reply);
+    for (uint32_t i = 0; i < count; i++) {
+        hold(p, text.error == 0 ? buf_bytes(&text)
+                                : kv_bytes_str("-UNKNOWN no memory\r\n"));
+    }
+    buf_close(&text);
+    p->session->is_deaf |= p->session->is_gone; /* Nobody will see how the rest went. */
+}
+
+/* A number at the front of a text, behind `word`. */
+static bool number_behind(struct kv_bytes text, const char *word, int64_t *out)
+{
+    size_t begin = strlen(word), end = begin;
+
+    while (end < text.len && text.data[end] >= '0' && text.data[end] <= '9') {
+        end++;
+    }
+    return end > begin && memcmp(text.data, word, begin) == 0 &&
+           resp_parse_int(kv_bytes(text.data + begin, end - begin), out);
+}
+
+/* Did it do nothing, and is worth another try? */
+static bool part_corrects(struct node *n, struct redis_part *p,
+                          const struct rpc_reply *reply)
+{
+    struct redis_session *s = p->session;
+    int64_t number;
+
+    if (!p->is_write &&
+        (reply->error == 0
+             ? reply->value.len > PART_SMALL_BYTES && !has_room(s, p == s->head)
+             : reply->error == KV_EBUSY && p != s->head)) {
+        return true;
+    }
+    if (p->tries++ >= PART_TRIES_MAX) {
+        return false;
+    }
+    if (reply->error == KV_ESESSION &&
+        number_behind(reply->error_detail, "", &number)) {
+        s->door->skews_ms[n->map.slots[p->head.slot] % KV_GROUPS_MAX] =
+            (uint64_t)number - n->now_ms;
+        return true;
+    }
+    if ((p->head.flags & RUN_LOOSE) != 0 && reply->error == 0 &&
+        number_behind(reply->value, "-" RUN_ELSEWHERE, &number) && number < KV_SLOTS) {
+        p->head.slot = (uint16_t)number;
+        p->head.flags &= (uint8_t)~RUN_LOOSE;
+        return true;
+    }
+    p->tries = 0;
+    return false;
+}
+
+static void part_done(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    struct redis_part *p = owner;
+    struct redis_session *s = p->session;
+    uint32_t count =
+        (uint32_t)KV_MIN(KV_MAX(reply->count, (uint64_t)1), (uint64_t)p->count);
+    struct kv_bytes rest =
+        kv_bytes(p->body.data + RUN_HEAD_BYTES, p->body.len - RUN_HEAD_BYTES);
+    uint64_t now_us = n->env->ops->now_us(n->env);
+
+    metrics_count(n->metrics, p->is_write ? RPC_REDIS_WRITE : RPC_REDIS_READ,
+                  reply->error, now_us - KV_MIN(now_us, p->begin_us));
+    if (p->is_write) {
+        buf_append(&s->door->lanes_free, &p->lane, sizeof p->lane);
+        s->door->lanes_free.error = 0;
+    }
+    if (part_corrects(n, p, reply)) {
+        part_end(p, true);
+        return;
+    }
+    if (reply->error != 0) {
+        count = p->count;
+        part_refuse(p, count, reply);
+    } else if (p->join == JOIN_NONE && (p == s->head || KV_BUG(n->config, K125))) {
+        write_out(s, reply->value);
+    } else if (reply->value.len > PART_SMALL_BYTES && p != s->head &&
+               s->door->held_bytes > 2 * s->door->bytes_max) {
+        part_refuse(p, count,
+                    &(struct rpc_reply){
+                        .error = KV_EUNKNOWN,
+                        .error_detail = kv_bytes_str(
+                            "it was done, but there is no room for its answer")});
+    } else {
+        hold(p, reply->value);
+    }
+    p->count -= count;
+    for (uint32_t i = 0; p->count > 0 && i < count; i++) {
+        KV_ASSERT(resp_skip(&rest));
+    }
+    if (p->count > 0) {
+        memmove(p->body.data + RUN_HEAD_BYTES, rest.data, rest.len);
+        buf_rewind(&p->body, RUN_HEAD_BYTES + rest.len);
+    }
+    part_end(p, p->count > 0);
+}
+
+/* ---- sending ---- */
+
+/* Numbers a write, so that the router may send it again. */
+static void part_number(struct redis *door, struct redis_part *p, struct rpc_options *o)
+{
+    struct node *n = door->node;
+    group_id group = n->map.slots[p->head.slot] % KV_GROUPS_MAX;
+
+    if (door->lanes_free.len > 0) {
+        buf_rewind(&door->lanes_free, door->lanes_free.len - sizeof p->lane);
+        memcpy(&p->lane, door->lanes_free.data + door->lanes_free.len, sizeof p->lane);
+    } else {
+        p->lane = door->lanes_count++;
+    }
+    if (door->latest_at_ms != n->now_ms || door->latest_ms == 0) {
+        door->latest_at_ms = n->now_ms;
+        door->latest_ms = times_latest_ms(n);
+    }
+    o->session = (door->seed >> 1) + 1 + p->lane;
+    o->seq = ++door->seq;
+    o->stamp = door->skews_ms[group] != 0 ? n->now_ms + door->skews_ms[group]
+                                          : door->latest_ms;
+    o->has |= RPC_OPT_BIT(RPC_OPT_session) | RPC_OPT_BIT(RPC_OPT_seq) |
+              RPC_OPT_BIT(RPC_OPT_stamp);
+    p->session->written[group / 64] |= (uint64_t)1 << (group % 64);
+}
+
+static void part_send(struct redis_part *p)
+{
+    struct redis_session *s = p->session;
+    struct node *n = s->door->node;
+    struct request *req = NULL;
+    struct rpc_options *o;
+    size_t len = p->body.len;
+    bool is_whole = p->body.error == 0 && p->lock.error == 0;
+
+    p->state = PART_SENT;
+    buf_rewind(&p->body, 0);
+    run_head_encode(&p->body, &p->head);
+    p->body.len = len;
+    if (!is_whole || request_new(n->requests, buf_bytes(&p->body), &req) != 0) {
+        part_refuse(p, p->count,
+                    &(struct rpc_reply){
+                        .error = KV_EBUSY,
+                        .error_detail =
+                            kv_bytes_str("the node's memory for requests is used up")});
+        part_end(p, false);
+        return;
+    }
+    rpc_request_init(&req->rpc, p->is_write ? RPC_REDIS_WRITE : RPC_REDIS_READ, 0);
+    req->rpc.value = req->message;
+    o = &req->rpc.options;
+    o->deadline_ms = n->config.redis_deadline_ms;
+    o->has = RPC_OPT_BIT(RPC_OPT_deadline_ms);
+    if (p->is_write) {
+        part_number(s->door, p, o);
+    } else if (s->max_age_ms > 0 && p->join != JOIN_FETCH) {
+        o->level = RPC_STALE;
+        o->max_age_ms = s->max_age_ms;
+        o->has |= RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_max_age_ms);
+    }
+    if (p->token != 0) {
+        o->fence_lock = buf_bytes(&p->lock);
+        o->fence_token = p->token;
+        o->has |= RPC_OPT_BIT(RPC_OPT_fence);
+    }
+    req->origin = REQ_FROM_DOOR;
+    req->owner = p;
+    req->on_done = part_done;
+    p->begin_us = n->env->ops->now_us(n->env);
+    node_request(n, req);
+}
+
+/* The first that may go again. */
+static struct redis_part *parked_next(struct redis_session *s)
+{
+    for (struct redis_part *p = s->head; p != NULL && s->parked > 0; p = p->next) {
+        if (p->state == PART_PARKED && (p == s->head || p->is_write) &&
+            has_room(s, p == s->head)) {
+            return p;
+        }
+    }
+    return NULL;
+}
+
+void redis_parts_send(struct redis_session *s, bool parked)
+{
+    struct redis_part *p;
+
+    if (s->head != NULL && s->tail->state == PART_OPEN) {
+        part_send(s->tail);
+    }
+    for (uint32_t left = parked ? s->parked : 0;
+         left > 0 && (p = parked_next(s)) != NULL; left--) {
+        s->parked--;
+        part_send(p);
+    }
+}
+
+/* ---- gathering ---- */
+
+static bool is_in_the_way(const struct redis_session *s, struct run_head head)
+{
+    for (const struct redis_part *p = s->head; p != NULL; p = p->next) {
+        if (p->state != PART_DONE &&
+            (p->head.slot == head.slot ||
+             ((p->head.flags | head.flags) & RUN_LOOSE) != 0)) {
+            return !KV_BUG(s->door->node->config, K117);
+        }
+    }
+    return false;
+}
+
+struct redis_part *redis_part_open(struct redis_call *c, struct run_head head,
+                                   bool is_alone)
+{
+    struct redis_session *s = c->s;
+    struct redis_part *p =
+        s->head != NULL && s->tail->state == PART_OPEN ? s->tail : NULL;
+
+    if (p != NULL && !is_alone && !p->is_alone && p->head.slot == head.slot &&
+        p->head.db == head.db && p->count < REDIS_PART_COMMANDS_MAX && c->raw.len > 0 &&
+        p->body.len + c->raw.len < REDIS_PART_BYTES_ENOUGH) {
+        return p;
+    }
+    redis_parts_send(s, false);
+    p = s->parts < REDIS_PARTS_MAX && !is_in_the_way(s, head) ? part_push(s, PART_OPEN)
+                                                              : NULL;
+    c->stays = p == NULL;
+    if (p != NULL) {
+        p->head = head;
+        p->head.flags |= RUN_FREES;
+        p->is_alone = is_alone;
+        run_head_encode(&p->body, &head);
+    }
+    return p;
+}
+
+void redis_part_add(struct redis_part *p, struct resp_args a, bool is_write)
+{
+    resp_command(&p->body, a);
+    p->count++;
+    p->is_write |= is_write;
+}
+
+struct redis_part *redis_fetch(struct redis_call *c, uint16_t slot)
+{
+    struct redis_part *p = redis_part_open(c, (struct run_head){.slot = slot}, true);
+
+    if (p != NULL) {
+        p->join = JOIN_FETCH;
+        p->head.flags = 0;
+        c->s->is_waiting = true;
+    }
+    c->stays = true;
+    return p;
+}
+
+bool redis_slot_of(const struct redis_call *c, uint16_t *out)
+{
+    struct run_keys keys = run_command_keys(c->command, c->a);
+
+    if (c->s->db == 0 && keys.first == keys.end) {
+        return false;
+    }
+    *out = c->s->db == 0 ? slot_of(c->a.v[keys.first]) : c->s->door->slots[c->s->db];
+    return true;
+}
+
+static bool spreads(const struct redis_call *c, uint16_t slot)
+{
+    if ((c->command->flags & CMD_SPREADS) == 0 || c->s->db != 0 || c->token != 0 ||
+        c->a.count != c->all.count) {
+        return false;
+    }
+    for (uint32_t i = 2; i < c->a.count && c->s->spread_at == 0; i++) {
+        if (slot_of(c->a.v[i]) != slot) {
+            return true;
+        }
+    }
+    return c->s->spread_at != 0;
+}
+
+/* Key by key; where one has to wait, the command stays and goes on from there. */
+static void spread(struct redis_call *c, struct run_head head)
+{
+    struct redis_session *s = c->s;
+
+    s->door->turn_work += (size_t)c->a.count * 16;
+    for (s->spread_at = KV_MAX(s->spread_at, 1u); s->spread_at < c->a.count;
+         s->spread_at++) {
+        struct kv_bytes words[] = {c->a.v[0], c->a.v[s->spread_at]};
+        struct redis_part *p;
+
+        head.slot = slot_of(words[1]);
+        p = redis_part_open(c, head, true);
+        if (p == NULL) {
+            return;
+        }
+        redis_part_add(p, (struct resp_args){words, 2}, c->is_write);
+        p->join = resp_is(words[0], "mget") ? JOIN_LIST : JOIN_SUM;
+        p->is_last = s->spread_at + 1 == c->a.count;
+    }
+    s->spread_at = 0;
+}
+
+void redis_cmd_keyed(struct redis_call *c)
+{
+    struct run_head head = {.db = c->s->db, .flags = c->s->is_3 ? RUN_RESP3 : 0};
+    struct redis_part *p;
+
+    if (!redis_slot_of(c, &head.slot)) {
+        head.flags |= RUN_LOOSE;
+    } else if (spreads(c, head.slot)) {
+        spread(c, head);
+        return;
+    }
+    p = redis_part_open(c, head, c->token != 0 || (head.flags & RUN_LOOSE) != 0);
+    if (p == NULL) {
+        return;
+    }
+    buf_append_bytes(&p->body, c->raw.len > 0 ? c->raw : kv_bytes(NULL, 0));
+    if (c->raw.len == 0) {
+        resp_command(&p->body, c->all);
+    }
+    p->count++;
+    p->is_write |= c->is_write;
+    p->token = c->token;
+    buf_append_bytes(&p->lock, c->lock);
+    if (c->is_write && (c->command->flags & CMD_FREES) == 0) {
+        p->head.flags &= (uint8_t)~RUN_FREES;
+    }
+}

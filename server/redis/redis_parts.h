@@ -1,0 +1,259 @@
+/* server/redis/redis_parts.h - the door and its sessions. Private to server/redis/.
+ *
+ * Threads:  loop thread.
+ */
+#ifndef KV_SERVER_REDIS_REDIS_PARTS_H
+#define KV_SERVER_REDIS_REDIS_PARTS_H
+
+#include "raft/base/err.h"
+#include "rpc/level.h"
+#include "server/redis/redis.h"
+#include "server/run/run.h"
+#include "server/run/run_table.h"
+
+/* What clients are told that this is; kvd's own version stands beside it. */
+#define REDIS_VERSION "7.2.4"
+/* Before keys of the door's own, which no database shows. */
+#define REDIS_OWN_PREFIX "{redis}"
+
+enum {
+    /* Of one session. Some clients write a whole pipeline before they read. */
+    REDIS_INPUT_BYTES_MAX = 16 * 1024 * 1024,
+    REDIS_INPUT_BYTES_LEAST = 64 * 1024,      /* However much all others have. */
+    REDIS_UNREAD_BYTES_MAX = 8 * 1024 * 1024, /* Then no further command begins. */
+    REDIS_ANSWER_BYTES_MAX = 16 * 1024 * 1024,
+    REDIS_PARTS_MAX = 256,
+    REDIS_PART_COMMANDS_MAX = 1024,
+    REDIS_PART_BYTES_ENOUGH = 256 * 1024,
+    REDIS_NAME_BYTES = 128,       /* Of a client or its library, with a NUL. */
+    REDIS_SPARE_BYTES_MAX = 4096, /* Of a buffer that is kept when it is empty. */
+
+    REDIS_SCRIPTS_MAX = 500, /* In the cache. */
+    REDIS_SCRIPTS_BYTES_MAX = 8 * 1024 * 1024,
+    REDIS_CHANNELS_MAX = 128 * 1024, /* Subscriptions of a node, */
+    REDIS_PATTERNS_MAX = 4096,       /* and its patterns. */
+    REDIS_SCANS_MAX = 16384,         /* Whose places a node remembers. */
+};
+
+/* What becomes of a part's answer. */
+enum redis_join {
+    JOIN_NONE,  /* It goes to the client. */
+    JOIN_SUM,   /* One key of DEL or EXISTS. */
+    JOIN_LIST,  /* One key of MGET. */
+    JOIN_FETCH, /* The command at hand has asked for it, and is called again. */
+};
+
+/*  OPEN ──► SENT ──► DONE
+ *           ▲  └──► PARKED: the rest of it, or all once more, when there is room
+ *           └─────────┘ */
+enum redis_part_state {
+    PART_OPEN,
+    PART_SENT,
+    PART_PARKED,
+    PART_DONE,
+};
+
+/* Neighbours of one slot, which travel as one run; or answers that wait for their
+ * place. */
+struct redis_part {
+    struct redis_part *next;
+    struct redis_session *session;
+    enum redis_part_state state;
+    enum redis_join join;
+    bool is_last; /* Of those that are joined. */
+    bool is_write;
+    bool is_alone; /* No neighbour joins it. */
+    struct run_head head;
+    uint32_t count; /* Units of `body` that have no answer yet. */
+    uint32_t tries;
+    uint32_t lane; /* SENT, is_write */
+    uint64_t begin_us;
+    uint64_t token; /* KVD FENCE; 0: none. */
+    struct buf lock, body, answer;
+};
+
+struct redis_walk;
+struct redis_place;
+struct redis_script;
+
+struct redis_session {
+    struct redis *door;
+    struct redis_session *prev, *next; /* Of all. */
+    struct redis_session *next_ready;
+    uint64_t conn;
+    uint64_t begin_ms, last_ms;
+    bool is_gone;  /* The client has, or is being closed. */
+    bool is_freed; /* Its conn is. */
+    bool is_deaf;  /* No more input counts. */
+    bool is_ready, is_stalled;
+
+    /* What it has chosen. */
+    bool is_3;
+    uint8_t db;
+    uint32_t max_age_ms; /* KVD LEVEL stale; 0: reads are linearizable. */
+    char name[REDIS_NAME_BYTES], library[REDIS_NAME_BYTES], version[REDIS_NAME_BYTES];
+
+    /* Commands that have not begun: from `in_at` on, each u32 bytes, u8 kind, bytes. */
+    struct resp_scan scan;
+    struct buf in;
+    size_t in_at;
+    uint32_t spread_at; /* The next key of the first one; 0: none has gone. */
+
+    /* Commands that have. */
+    struct redis_part *head, *tail;
+    uint32_t parts, unfinished, parked;
+    size_t held_bytes;                  /* Answers in parts. */
+    uint64_t written[NODE_GROUP_WORDS]; /* Groups, for WAIT. */
+    int64_t joined_count;
+    struct buf joined, joined_error;
+
+    /* The first command needs the cluster: it is called again with what was fetched. */
+    bool is_waiting, has_fetched;
+    struct buf fetched;
+    struct redis_walk *walk;
+
+    /* MULTI and WATCH. */
+    bool is_multi, is_spoiled, multi_writes, has_slot;
+    uint16_t multi_slot;
+    uint32_t multi_count, watched_count;
+    struct buf multi, watched; /* Commands; bulk strings: a row's key, its revision. */
+
+    struct names subscriptions;
+    uint32_t subscribed[2]; /* Channels and patterns; shard channels. */
+};
+
+struct redis {
+    struct node *node;
+    struct redis_session *sessions, *ready, **ready_end;
+    uint32_t sessions_count;
+    size_t in_bytes, held_bytes; /* Of all sessions, */
+    size_t bytes_max;            /* and the bound of each of these. */
+    size_t turn_work;            /* About bytes, in this turn. */
+    uint64_t commands;
+    uint64_t seed;
+    uint16_t slots[RUN_DATABASES + 1]; /* Of the databases, and of REDIS_OWN_PREFIX. */
+    struct arena scratch;              /* Of the command at hand, */
+    struct buf text;                   /* and what it answers. */
+
+    /* Numbered writes (server/run/run_receipt.c). */
+    struct redis_part *spare;
+    uint32_t spare_count;
+    struct buf lanes_free; /* u32 each. */
+    uint32_t lanes_count;
+    uint64_t seq;
+    uint64_t latest_ms, latest_at_ms;
+    uint64_t skews_ms[KV_GROUPS_MAX]; /* A group's time less now_ms; 0: not heard. */
+
+    struct names scripts;
+    struct redis_script *scripts_oldest, *scripts_newest;
+    size_t scripts_bytes;
+
+    struct redis_place **places; /* REDIS_SCANS_MAX of them, or NULL. */
+    uint32_t place_next;
+    struct redis_walk *census;
+    uint64_t census_next_ms;
+    uint64_t keys[RUN_DATABASES]; /* What the last one has counted. */
+
+    struct names channels, patterns;
+    uint32_t subscriptions, key_subscriptions; /* Of this node's clients. */
+    struct buf news;                           /* For all other nodes. */
+    struct buf note;                           /* One message for one subscriber. */
+    uint64_t told;     /* Nodes that know all counts, by position. */
+    uint64_t tell_ms;  /* The others are not told before. */
+    bool has_listened; /* Somebody has subscribed here. */
+};
+
+/* The command at hand. */
+struct redis_call {
+    struct node *n;
+    struct redis_session *s;
+    const struct run_command *command;
+    struct resp_args a;   /* Its own name and arguments; */
+    struct resp_args all; /* with KVD ONCE before them. */
+    struct kv_bytes raw;  /* `all` as it came; empty: it was changed. */
+    bool is_write;
+    struct kv_bytes lock; /* KVD FENCE */
+    uint64_t token;
+    struct resp_out out;
+    bool stays; /* [out] It has not begun, and is called again. */
+};
+
+/* ---- redis.c ---- */
+
+/* NULL: no memory. */
+struct redis *redis_door(struct node *n);
+void redis_wake(struct redis_session *s);
+/* Empties a buffer, and gives large memory back. */
+void redis_rest(struct buf *b);
+/* Nothing more is carried out; the client is closed behind its answers, or at once. */
+void redis_finish(struct redis_session *s, bool is_slow);
+void redis_refuse_subcommand(struct redis_call *c);
+/* Is argument 1 this word, and are there `count` arguments, or at least -count? */
+bool redis_sub_is(const struct redis_call *c, const char *word, int count);
+
+/* ---- redis_part.c ---- */
+
+/* An answer of the door's own, behind all that came before. */
+void redis_say(struct redis_session *s, struct kv_bytes answer);
+/* Is there room for more answers? If not, redis_drained() wakes the session. */
+bool redis_may_answer(struct redis_session *s);
+/* A part that takes the next command; NULL: the call stays until one has ended. */
+struct redis_part *redis_part_open(struct redis_call *c, struct run_head head,
+                                   bool is_alone);
+void redis_part_add(struct redis_part *p, struct resp_args a, bool is_write);
+/* A part whose answer comes back to the call as s->fetched; keys are rows' keys. */
+struct redis_part *redis_fetch(struct redis_call *c, uint16_t slot);
+/* The slot of a command's first key. False: it names none. */
+bool redis_slot_of(const struct redis_call *c, uint16_t *out);
+/* Sends what is open, and with `parked` what may go again. */
+void redis_parts_send(struct redis_session *s, bool parked);
+void redis_parts_free(struct redis *door);
+/* One of kvd's errors in the words that Redis clients act on. */
+void redis_error(struct resp_out out, const struct rpc_reply *reply);
+
+/* ---- redis_multi.c ---- */
+
+void redis_multi_queue(struct redis_call *c);
+void redis_multi_end(struct redis_session *s);
+
+/* ---- redis_script.c ---- */
+
+/* EVAL notes its script; EVALSHA becomes an EVAL if the script is known. */
+void redis_script_find(struct redis_call *c);
+void redis_scripts_free(struct redis *door);
+
+/* ---- redis_walk.c ---- */
+
+/* Has the keys of all databases counted, if that is due; `waits`: now, for this
+ * call. */
+void redis_census(struct redis_call *c, bool waits);
+void redis_walk_free(struct redis_walk *w);
+void redis_places_free(struct redis *door);
+
+/* ---- redis_channels.c ---- */
+
+void redis_unsubscribe_all(struct redis_session *s);
+void redis_channels_free(struct redis *door);
+
+/* ---- redis_cluster.c ---- */
+
+/* 40 hex digits and a NUL. */
+void redis_node_name(const struct node *n, uint32_t node, char out[41]);
+/* Where clients reach this node. */
+const struct map_node *redis_own_address(const struct node *n, struct map_node *room);
+
+/* ---- redis_info.c ---- */
+
+/* Appends text. */
+void redis_print(struct buf *b, const char *format, ...) KV_PRINTF(2, 3);
+/* What the call has written so far becomes one verbatim string. */
+void redis_answer_text(struct redis_call *c);
+
+/* ---- the commands of server/run/run_table.h ---- */
+
+#define REDIS_DECLARE(name, arity, flags, first, last, step, family, in_run, at_door) \
+    void redis_cmd_##at_door(struct redis_call *c);
+RUN_COMMANDS(REDIS_DECLARE) /* NOLINT(readability-redundant-declaration) */
+#undef REDIS_DECLARE
+
+#endif

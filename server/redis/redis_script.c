@@ -1,0 +1,230 @@
+/* server/redis/redis_script.c - scripts by their names.
+ *
+ * A script always travels to its leader as text. SCRIPT LOAD stores it under
+ * {redis}script/NAME, where each node finds it, also after a restart. EVAL only fills
+ * this node's cache: some programs make a new text each time.
+ */
+#include "server/redis/redis_parts.h"
+
+#include <ctype.h>
+
+#include "server/apply/fields.h"
+
+#define SCRIPT_PREFIX REDIS_OWN_PREFIX "script/"
+
+enum {
+    SCRIPT_NAME_BYTES = 40,
+    SCRIPT_PREFIX_BYTES = sizeof SCRIPT_PREFIX - 1,
+    SCRIPT_KEY_BYTES = SCRIPT_PREFIX_BYTES + SCRIPT_NAME_BYTES,
+};
+
+struct redis_script {
+    struct named named; /* Its key. */
+    struct redis_script *newer;
+    struct kv_bytes text;
+};
+
+/* ---- the cache ---- */
+
+static void oldest_forget(struct redis *door)
+{
+    struct redis_script *s = door->scripts_oldest;
+
+    door->scripts_oldest = s->newer;
+    door->scripts_bytes -= s->text.len;
+    names_remove(&door->scripts, &s->named);
+    kv_mem_free(s);
+}
+
+void redis_scripts_free(struct redis *door)
+{
+    while (door->scripts_oldest != NULL) {
+        oldest_forget(door);
+    }
+    names_close(&door->scripts);
+}
+
+static void cache_put(struct redis *door, struct kv_bytes key, struct kv_bytes text)
+{
+    struct redis_script *s;
+    uint8_t *behind;
+
+    if (names_find(&door->scripts, 0, key) != NULL) {
+        return;
+    }
+    while (door->scripts.count >= REDIS_SCRIPTS_MAX ||
+           door->scripts_bytes + text.len > REDIS_SCRIPTS_BYTES_MAX) {
+        oldest_forget(door);
+    }
+    s = kv_mem_zalloc(sizeof *s + key.len + text.len);
+    if (s == NULL) {
+        return;
+    }
+    behind = fields_put_bytes((uint8_t *)(s + 1), key);
+    (void)fields_put_bytes(behind, text);
+    s->named.name = kv_bytes(s + 1, key.len);
+    s->text = kv_bytes(behind, text.len);
+    *(door->scripts_oldest == NULL ? &door->scripts_oldest
+                                   : &door->scripts_newest->newer) = s;
+    door->scripts_newest = s;
+    door->scripts_bytes += text.len;
+    names_add(&door->scripts, &s->named);
+}
+
+/* The key of a script's name; what is no name gets one that no script has. */
+static struct kv_bytes key_of_name(struct kv_bytes name,
+                                   char room[SCRIPT_KEY_BYTES + 1])
+{
+    size_t len = name.len == SCRIPT_NAME_BYTES ? name.len : 0;
+
+    memcpy(room, SCRIPT_PREFIX, SCRIPT_PREFIX_BYTES);
+    for (size_t i = 0; i < len; i++) {
+        room[SCRIPT_PREFIX_BYTES + i] = (char)tolower(name.data[i]);
+    }
+    return kv_bytes(room, SCRIPT_PREFIX_BYTES + len);
+}
+
+static struct kv_bytes key_of_text(struct redis *door, struct kv_bytes text,
+                                   char room[SCRIPT_KEY_BYTES + 1])
+{
+    memcpy(room, SCRIPT_PREFIX, SCRIPT_PREFIX_BYTES);
+    run_script_name(text, room + SCRIPT_PREFIX_BYTES);
+    door->turn_work += 2 * text.len;
+    return kv_bytes(room, SCRIPT_KEY_BYTES);
+}
+
+static struct redis_part *fetch(struct redis_call *c)
+{
+    return redis_fetch(c, c->s->door->slots[RUN_DATABASES]);
+}
+
+/* ---- EVAL, EVALSHA ---- */
+
+static void text_put_in(struct redis_call *c, struct kv_bytes text)
+{
+    size_t bytes = c->raw.len + text.len + RESP_NUMBER_BYTES;
+    struct buf *b = &c->s->fetched;
+
+    c->a.v[0] = kv_bytes_str((c->command->flags & CMD_W) != 0 ? "eval" : "eval_ro");
+    c->a.v[1] = text;
+    c->raw.len = 0;
+    if (bytes < REDIS_PART_BYTES_ENOUGH &&
+        !c->s->has_fetched) { /* It may join others. */
+        buf_reset(b);
+        resp_command(b, c->all);
+        c->raw = b->error == 0 ? buf_bytes(b) : c->raw;
+    }
+}
+
+void redis_script_find(struct redis_call *c)
+{
+    struct redis *door = c->s->door;
+    char room[SCRIPT_KEY_BYTES + 1];
+    struct kv_bytes words[] = {kv_bytes_str("get"), key_of_name(c->a.v[1], room)};
+    struct kv_bytes rest = buf_bytes(&c->s->fetched);
+    const struct redis_script *known;
+    struct redis_part *p;
+    struct resp_item item;
+
+    if (strstr(c->command->name, "sha") == NULL) {
+        cache_put(door, key_of_text(door, c->a.v[1], room), c->a.v[1]);
+        return;
+    }
+    known = names_find(&door->scripts, 0, words[1]);
+    if (known != NULL) {
+        text_put_in(c, known->text);
+    } else if (!c->s->has_fetched) {
+        buf_reset(&c->s->fetched);
+        p = fetch(c);
+        if (p != NULL) {
+            redis_part_add(p, (struct resp_args){words, 2}, false);
+        }
+    } else if (resp_next(&rest, &item) && item.type == '$') {
+        cache_put(door, words[1], item.text);
+        text_put_in(c, item.text);
+    }
+}
+
+/* ---- SCRIPT ---- */
+
+static uint64_t check_wall_ms(void *ctx)
+{
+    return ((struct env *)ctx)->ops->wall_ms(ctx);
+}
+
+static uint64_t check_cpu_us(void *ctx)
+{
+    return ((struct env *)ctx)->ops->cpu_us(ctx);
+}
+
+static bool compiles(struct redis_call *c, struct kv_bytes text)
+{
+    struct run_world w = {.ctx = c->n->env,
+                          .wall_ms = check_wall_ms,
+                          .cpu_us =
+                              c->n->env->ops->cpu_us != NULL ? check_cpu_us : NULL};
+
+    c->s->door->turn_work += 64 * text.len;
+    if (c->n->run == NULL && run_new(&c->n->run) != 0) {
+        resp_error(c->out, "TRYAGAIN no memory for the script");
+        return false;
+    }
+    return run_script_check(c->n->run, &w, text, c->out);
+}
+
+static void script_load(struct redis_call *c)
+{
+    char room[SCRIPT_KEY_BYTES + 1];
+    struct kv_bytes words[] = {kv_bytes_str("setnx"),
+                               key_of_text(c->s->door, c->a.v[2], room), c->a.v[2]};
+    struct redis_part *p;
+
+    if (c->s->has_fetched) {
+        cache_put(c->s->door, words[1], words[2]);
+        resp_str(c->out, room + SCRIPT_PREFIX_BYTES);
+    } else if (compiles(c, words[2])) {
+        p = fetch(c);
+        if (p != NULL) {
+            redis_part_add(p, (struct resp_args){words, 3}, true);
+        }
+    }
+}
+
+static void script_exists(struct redis_call *c)
+{
+    struct redis_part *p = c->s->has_fetched ? NULL : fetch(c);
+    struct kv_bytes rest = buf_bytes(&c->s->fetched);
+    char room[SCRIPT_KEY_BYTES + 1];
+
+    if (c->s->has_fetched) {
+        resp_list(c->out, RESP_ARRAY, c->a.count - 2);
+    }
+    for (uint32_t i = 2; i < c->a.count; i++) {
+        struct kv_bytes words[] = {kv_bytes_str("exists"),
+                                   key_of_name(c->a.v[i], room)};
+        struct resp_item stored;
+
+        if (p != NULL) {
+            redis_part_add(p, (struct resp_args){words, 2}, false);
+        } else if (c->s->has_fetched) {
+            resp_int(c->out, (resp_next(&rest, &stored) && stored.number == 1) ||
+                                 names_find(&c->s->door->scripts, 0, words[1]) != NULL);
+        }
+    }
+}
+
+void redis_cmd_script(struct redis_call *c)
+{
+    if (redis_sub_is(c, "load", 3)) {
+        script_load(c);
+    } else if (redis_sub_is(c, "exists", -3) && c->a.count <= REDIS_PART_COMMANDS_MAX) {
+        script_exists(c);
+    } else if (redis_sub_is(c, "flush", -2)) {
+        redis_scripts_free(c->s->door);
+        redis_cmd_flush(c);
+    } else if (redis_sub_is(c, "kill", 2)) {
+        resp_error(c->out, "NOTBUSY No scripts in execution right now.");
+    } else {
+        redis_refuse_subcommand(c);
+    }
+}

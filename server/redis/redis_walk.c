@@ -1,0 +1,642 @@
+/* server/redis/redis_walk.c - commands that go over all groups, a step at a time.
+ *
+ * A walk goes through the groups, and in each through the stretches of keys that belong
+ * to its databases. Database 0 is what lies around the prefixes of the others.
+ *
+ * A cursor of SCAN is a number, and keys are none. So the node keeps where each scan
+ * is, and the cursor names that place; one that is not known begins anew, as SCAN may.
+ */
+#include "server/redis/redis_parts.h"
+
+#include "server/apply/fields.h"
+#include "server/node_parts.h"
+#include "server/request/ask.h"
+#include "server/request/quorum_rule.h"
+
+enum {
+    WALK_OWN = RUN_DATABASES, /* The door's own keys, as one more database. */
+    WALK_PLACE_BITS = 14,
+    WALK_TICKET_BITS = 52 - WALK_PLACE_BITS, /* JavaScript keeps 53. */
+    WALK_STEP_KEYS = 1000,
+    WALK_SCAN_KEYS_MAX = 10000,
+    CENSUS_PAUSE_MS = 1000,  /* At least, */
+    CENSUS_PAUSE_TIMES = 20, /* and so many times what the last one took. */
+};
+
+_Static_assert(REDIS_SCANS_MAX == 1 << WALK_PLACE_BITS, "a cursor names any place");
+
+enum walk_kind {
+    WALK_KEYS,
+    WALK_COUNT,
+    WALK_DELETE,
+    WALK_WAIT,
+};
+
+struct bound {
+    size_t len;
+    uint8_t bytes[KV_BOUND_BYTES_MAX];
+};
+
+struct redis_place {
+    uint64_t cursor;
+    uint32_t group_at;
+    struct bound from;
+};
+
+struct redis_walk {
+    struct redis *door;
+    struct redis_session *session; /* NULL: a census that nobody waits for. */
+    enum walk_kind kind;
+    uint32_t databases;     /* A bit for each. */
+    bool only_led;          /* Groups that this node leads. */
+    struct bound low, high; /* No key outside matches; high empty: no end. */
+    struct buf filter;      /* KEYS: pattern and type, as bulk strings. */
+    uint64_t wanted;        /* KEYS: keys still to look at; WAIT: replicas. */
+    uint64_t begin_ms, end_ms;
+
+    uint32_t group_at; /* Of the map's groups. */
+    struct bound from, to;
+    uint32_t db; /* Of the stretch at hand. */
+
+    uint64_t counts[RUN_DATABASES + 1]; /* WAIT: [0] replicas that hold all. */
+    struct buf found;                   /* Bulk strings. */
+    bool is_through;
+};
+
+static struct kv_bytes bytes_of(const struct bound *b)
+{
+    return kv_bytes(b->bytes, b->len);
+}
+
+static void bound_set(struct bound *b, struct kv_bytes bytes)
+{
+    b->len = KV_MIN(bytes.len, sizeof b->bytes);
+    (void)fields_put_bytes(b->bytes, kv_bytes(bytes.data, b->len));
+}
+
+/* Makes it the least bytes behind all that begin with it; empty: there are none. */
+static void bound_behind(struct bound *b)
+{
+    while (b->len > 0 && b->bytes[b->len - 1] == 0xff) {
+        b->len--;
+    }
+    if (b->len > 0) {
+        b->bytes[b->len - 1]++;
+    }
+}
+
+static void bound_lower(struct bound *end, struct kv_bytes to)
+{
+    if (to.len > 0 && (end->len == 0 || kv_bytes_compare(to, bytes_of(end)) < 0)) {
+        bound_set(end, to);
+    }
+}
+
+/* ---- stretches ---- */
+
+/* Sets `db` and `to` for the stretch that begins at `from`. */
+static void stretch_at(struct redis_walk *w, group_id group)
+{
+    const struct node *n = w->door->node;
+    char room[RUN_PREFIX_BYTES];
+    struct bound behind;
+
+    w->db = 0;
+    w->to = w->high;
+    for (uint32_t db = 1; db <= WALK_OWN; db++) {
+        struct kv_bytes prefix = db == WALK_OWN ? kv_bytes_str(REDIS_OWN_PREFIX)
+                                                : run_prefix((uint8_t)db, room);
+
+        if (n->map.slots[w->door->slots[db]] != group) {
+            continue;
+        }
+        bound_set(&behind, prefix);
+        bound_behind(&behind);
+        if (kv_bytes_compare(bytes_of(&w->from), prefix) < 0) {
+            bound_lower(&w->to, prefix);
+        } else if (kv_bytes_compare(bytes_of(&w->from), bytes_of(&behind)) < 0) {
+            w->db = db;
+            bound_lower(&w->to, bytes_of(&behind));
+        }
+    }
+}
+
+static void group_leave_behind(struct redis_walk *w)
+{
+    w->group_at++;
+    w->from = w->low;
+}
+
+static void stretch_leave_behind(struct redis_walk *w)
+{
+    if (kv_bytes_equal(bytes_of(&w->to), bytes_of(&w->high))) {
+        group_leave_behind(w);
+    } else {
+        w->from = w->to;
+    }
+}
+
+static uint32_t w_of(const struct map_group *g)
+{
+    return quorum_w_of(g->replicas_count, g->w);
+}
+
+static bool is_wanted(struct redis_walk *w, const struct map_group *g)
+{
+    if (g->id == NODE_META_GROUP ||
+        (w->only_led && !node_leads(w->door->node, g->id))) {
+        return false;
+    }
+    if (w->kind != WALK_WAIT) {
+        return true;
+    }
+    if ((w->session->written[g->id / 64] >> (g->id % 64) & 1) == 0) {
+        w->counts[0] = KV_MIN(w->counts[0], (uint64_t)g->replicas_count);
+    } else if (KV_MIN(w->wanted, (uint64_t)g->replicas_count) > w_of(g)) {
+        return true;
+    } else {
+        w->counts[0] = KV_MIN(w->counts[0], (uint64_t)w_of(g));
+    }
+    return false;
+}
+
+/* The next stretch of the walk's databases; NULL: it is through. */
+static const struct map_group *stretch_next(struct redis_walk *w)
+{
+    const struct map *m = &w->door->node->map;
+
+    while (w->group_at < m->groups_count) {
+        const struct map_group *g = &m->groups[w->group_at];
+
+        if (!is_wanted(w, g)) {
+            group_leave_behind(w);
+            continue;
+        }
+        stretch_at(w, g->id);
+        if (w->kind == WALK_WAIT || (w->databases >> w->db & 1) != 0) {
+            return g;
+        }
+        stretch_leave_behind(w);
+    }
+    w->is_through = true;
+    return NULL;
+}
+
+/* ---- steps ---- */
+
+void redis_walk_free(struct redis_walk *w)
+{
+    if (w != NULL) {
+        buf_close(&w->filter);
+        buf_close(&w->found);
+        kv_mem_free(w);
+    }
+}
+
+static void census_note(struct redis_walk *w)
+{
+    uint64_t now_ms = w->door->node->now_ms;
+
+    if (w->is_through) {
+        memcpy(w->door->keys, w->counts, sizeof w->door->keys);
+    }
+    w->door->census_next_ms =
+        now_ms +
+        KV_MAX((uint64_t)CENSUS_PAUSE_MS, CENSUS_PAUSE_TIMES * (now_ms - w->begin_ms));
+}
+
+/* `failed` NULL: it has what it wanted. */
+static void walk_end(struct redis_walk *w, const struct rpc_reply *failed)
+{
+    struct redis_session *s = w->session;
+
+    if (s == NULL) {
+        census_note(w);
+        w->door->census = NULL;
+        redis_walk_free(w);
+        return;
+    }
+    if (failed != NULL) {
+        struct rpc_reply reply = *failed;
+
+        /* "Not done" is not true of the steps before. */
+        reply.error =
+            w->kind == WALK_DELETE && w->counts[0] > 0 ? KV_EUNKNOWN : reply.error;
+        redis_error((struct resp_out){.buf = &s->fetched}, &reply);
+        s->walk = NULL;
+        redis_walk_free(w);
+        if (s->fetched.error != 0) {
+            redis_finish(s, false);
+        }
+    }
+    s->is_waiting = false;
+    s->has_fetched = true;
+    redis_wake(s);
+}
+
+static void step_done(struct node *n, void *owner, const struct rpc_reply *reply);
+
+static void step_keys(struct redis_walk *w, struct buf *body)
+{
+    struct resp_out out = {.buf = body};
+    char room[RESP_NUMBER_BYTES];
+
+    run_head_encode(body, &(struct run_head){.db = (uint8_t)w->db});
+    resp_list(out, RESP_ARRAY, 6);
+    resp_str(out, "kvd.keys");
+    resp_bulk(out, bytes_of(&w->from));
+    resp_bulk(out, bytes_of(&w->to));
+    resp_bulk(out, resp_print_int((int64_t)KV_MIN(w->wanted, (uint64_t)WALK_STEP_KEYS),
+                                  room));
+    buf_append_bytes(body, buf_bytes(&w->filter));
+}
+
+static void step(struct redis_walk *w)
+{
+    static const enum rpc_method methods[] = {[WALK_KEYS] = RPC_REDIS_READ,
+                                              [WALK_COUNT] = RPC_KV_COUNT,
+                                              [WALK_DELETE] = RPC_KV_DELRANGE,
+                                              [WALK_WAIT] = RPC_REDIS_WRITE};
+    struct node *n = w->door->node;
+    const struct map_group *g = stretch_next(w);
+    uint64_t deadline_ms = n->now_ms + n->config.redis_deadline_ms;
+    struct kv_bytes ping = kv_bytes_str("ping");
+    struct rpc_request q;
+    struct buf body;
+
+    if (g == NULL ||
+        (w->kind == WALK_KEYS && (w->wanted == 0 || w->found.error != 0))) {
+        walk_end(w, NULL);
+        return;
+    }
+    buf_init(&body, KV_RUN_BYTES_MAX);
+    rpc_request_init(&q, methods[w->kind], 0);
+    if (w->kind == WALK_KEYS) {
+        step_keys(w, &body);
+    } else if (w->kind == WALK_WAIT) { /* Who holds this entry holds all before it. */
+        run_head_encode(&body, &(struct run_head){.flags = RUN_FREES});
+        resp_command(&body, (struct resp_args){&ping, 1});
+        q.options.w = (uint32_t)KV_MIN(w->wanted, (uint64_t)g->replicas_count);
+        q.options.deadline_ms = NODE_DEADLINE_MS_MAX;
+        q.options.has = RPC_OPT_BIT(RPC_OPT_w) | RPC_OPT_BIT(RPC_OPT_deadline_ms);
+        deadline_ms = KV_MAX(w->end_ms, n->now_ms + 1);
+    }
+    q.value = buf_bytes(&body);
+    q.begin = bytes_of(&w->from);
+    q.end = bytes_of(&w->to);
+    if (body.error != 0 || w->filter.error != 0 || n->phase != NODE_RUNNING) {
+        walk_end(w, &(struct rpc_reply){.error = KV_EBUSY,
+                                        .error_detail = kv_bytes_str(
+                                            "the node stops, or has no memory")});
+    } else {
+        ask_group(n, g->id, &q, deadline_ms, step_done, w);
+    }
+    buf_close(&body);
+}
+
+/* Takes the answer of kvd.keys. Returns where to go on. */
+static struct kv_bytes keys_take(struct redis_walk *w, struct kv_bytes answer)
+{
+    struct resp_item item = {0};
+
+    while (resp_next(&answer, &item) && item.type != ':') {
+        if (item.type == '$') {
+            resp_bulk((struct resp_out){.buf = &w->found}, item.text);
+            w->counts[0]++;
+        }
+    }
+    w->wanted -= KV_MIN(w->wanted, (uint64_t)item.number);
+    return resp_next(&answer, &item) ? item.text : kv_bytes(NULL, 0);
+}
+
+static void step_done(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    struct redis_walk *w = owner;
+    struct kv_bytes next = reply->more ? reply->next : kv_bytes(NULL, 0);
+
+    if (w->kind == WALK_WAIT) {
+        uint32_t least = w_of(&n->map.groups[w->group_at]);
+
+        w->counts[0] = KV_MIN(w->counts[0], (uint64_t)KV_MAX(reply->replicas, least));
+        group_leave_behind(w);
+        step(w);
+        return;
+    }
+    if (reply->error != 0) {
+        walk_end(w, reply);
+        return;
+    }
+    if (w->kind == WALK_KEYS) {
+        next = keys_take(w, reply->value);
+    } else {
+        w->counts[w->kind == WALK_COUNT ? w->db : 0] +=
+            reply->count + reply->deleted_count;
+    }
+    if (next.len > 0) {
+        bound_set(&w->from, next);
+    } else {
+        stretch_leave_behind(w);
+    }
+    step(w);
+}
+
+/* ---- commands ---- */
+
+/* A walk to be filled in and begun with step(). NULL: the call has its error. */
+static struct redis_walk *walk_new(struct redis_call *c, enum walk_kind kind,
+                                   uint32_t databases)
+{
+    struct redis_walk *w = c->n->map_known ? kv_mem_zalloc(sizeof *w) : NULL;
+
+    if (w == NULL) {
+        resp_error(c->out, "%s",
+                   c->n->map_known ? "TRYAGAIN no memory for it"
+                                   : "CLUSTERDOWN the cluster has no map yet");
+        return NULL;
+    }
+    *w = (struct redis_walk){.door = c->s->door,
+                             .session = c->s,
+                             .kind = kind,
+                             .databases = databases,
+                             .begin_ms = c->n->now_ms};
+    buf_init(&w->filter, REDIS_SPARE_BYTES_MAX);
+    buf_init(&w->found, REDIS_ANSWER_BYTES_MAX - REDIS_SPARE_BYTES_MAX);
+    c->s->walk = w;
+    c->s->is_waiting = c->stays = true;
+    return w;
+}
+
+static void walk_forget(struct redis_session *s)
+{
+    redis_walk_free(s->walk);
+    s->walk = NULL;
+}
+
+static struct redis_walk *keys_walk_new(struct redis_call *c,
+                                        const struct run_scan *scan)
+{
+    struct redis_walk *w = walk_new(c, WALK_KEYS, 1u << c->s->db);
+    struct kv_bytes match = scan->match;
+
+    if (w == NULL) {
+        return NULL;
+    }
+    w->low.len = run_prefix(c->s->db, (char *)w->low.bytes).len;
+    for (size_t i = 0; i < match.len && w->low.len < KV_KEY_BYTES_MAX &&
+                       strchr("*?[\\", match.data[i]) == NULL;
+         i++) {
+        w->low.bytes[w->low.len++] = match.data[i];
+    }
+    w->from = w->high = w->low;
+    bound_behind(&w->high);
+    w->wanted = KV_MIN(scan->count, (uint32_t)WALK_SCAN_KEYS_MAX);
+    resp_bulk((struct resp_out){.buf = &w->filter}, match);
+    resp_bulk((struct resp_out){.buf = &w->filter}, scan->type);
+    return w;
+}
+
+static void keys_answer(struct redis_call *c)
+{
+    struct redis_walk *w = c->s->walk;
+
+    if (w->found.error != 0) {
+        buf_reset(c->out.buf);
+        resp_error(c->out, "ERR these keys take more than 16 MiB; use SCAN");
+    } else {
+        resp_list(c->out, RESP_ARRAY, w->counts[0]);
+        buf_append_bytes(c->out.buf, buf_bytes(&w->found));
+    }
+    walk_forget(c->s);
+}
+
+void redis_cmd_keys(struct redis_call *c)
+{
+    struct kv_bytes words[] = {c->a.v[0], kv_bytes_str("match"), c->a.v[1]};
+    struct run_scan scan;
+    struct redis_walk *w;
+
+    if (c->s->has_fetched) {
+        keys_answer(c);
+    } else if (run_scan_options((struct resp_args){words, 3}, 1, c->out, &scan)) {
+        w = keys_walk_new(c, &scan);
+        if (w != NULL) {
+            w->wanted = UINT64_MAX;
+            step(w);
+        }
+    }
+}
+
+/* One of the first thousand. */
+void redis_cmd_randomkey(struct redis_call *c)
+{
+    struct run_scan scan = {.match = kv_bytes_str("*"), .count = WALK_STEP_KEYS};
+    struct redis_walk *w = c->s->has_fetched ? c->s->walk : keys_walk_new(c, &scan);
+    struct resp_item item = {0};
+    struct kv_bytes rest;
+
+    if (!c->s->has_fetched) {
+        if (w != NULL) {
+            step(w);
+        }
+        return;
+    }
+    rest = buf_bytes(&w->found);
+    for (uint64_t i =
+             c->n->env->ops->random(c->n->env) % KV_MAX(w->counts[0], (uint64_t)1);
+         resp_next(&rest, &item) && i > 0;) {
+        i--;
+    }
+    if (item.type == '$') {
+        resp_bulk(c->out, item.text);
+    } else {
+        resp_nil(c->out);
+    }
+    walk_forget(c->s);
+}
+
+void redis_places_free(struct redis *door)
+{
+    for (uint32_t i = 0; door->places != NULL && i < REDIS_SCANS_MAX; i++) {
+        kv_mem_free(door->places[i]);
+    }
+    kv_mem_free(door->places);
+}
+
+static struct redis_place **place_find(struct redis *door, uint64_t cursor)
+{
+    struct redis_place **at =
+        door->places == NULL ? NULL : &door->places[cursor % REDIS_SCANS_MAX];
+
+    return at != NULL && *at != NULL && (*at)->cursor == cursor ? at : NULL;
+}
+
+/* The cursor for where the walk is. A scan keeps its one place, so that a fast one does
+ * not push slow ones out. 0: no memory. */
+static uint64_t place_keep(struct redis *door, struct redis_place **at,
+                           const struct redis_walk *w)
+{
+    struct env *env = door->node->env;
+
+    if (door->places == NULL) {
+        door->places = kv_mem_zalloc(REDIS_SCANS_MAX * sizeof(struct redis_place *));
+    }
+    if (at == NULL && door->places != NULL) {
+        at = &door->places[door->place_next++ % REDIS_SCANS_MAX];
+        *at = *at != NULL ? *at : kv_mem_zalloc(sizeof **at);
+    }
+    if (at == NULL || *at == NULL) {
+        return 0;
+    }
+    **at = (struct redis_place){
+        .cursor = (1 + (env->ops->random(env) >> (64 - WALK_TICKET_BITS)))
+                      << WALK_PLACE_BITS |
+                  (uint64_t)(at - door->places),
+        .group_at = w->group_at,
+        .from = w->from};
+    return (*at)->cursor;
+}
+
+static void scan_answer(struct redis_call *c, struct redis_place **at)
+{
+    const struct redis_walk *w = c->s->walk;
+    uint64_t cursor = w->is_through ? 0 : place_keep(c->s->door, at, w);
+    char room[RESP_NUMBER_BYTES];
+
+    if (w->is_through && at != NULL) {
+        kv_mem_free(*at);
+        *at = NULL;
+    }
+    resp_list(c->out, RESP_ARRAY, 2);
+    resp_bulk(c->out, resp_print_int((int64_t)cursor, room));
+    c->out.buf->error = cursor == 0 && !w->is_through ? KV_ENOMEM : c->out.buf->error;
+    keys_answer(c);
+}
+
+void redis_cmd_scan(struct redis_call *c)
+{
+    struct redis_place **at;
+    struct redis_walk *w;
+    struct run_scan scan;
+    int64_t cursor;
+
+    if (!resp_parse_int(c->a.v[1], &cursor) || cursor < 0) {
+        resp_error(c->out, "ERR invalid cursor");
+        return;
+    }
+    at = place_find(c->s->door, (uint64_t)cursor);
+    if (c->s->has_fetched) {
+        scan_answer(c, at);
+        return;
+    }
+    w = run_scan_options(c->a, 2, c->out, &scan) ? keys_walk_new(c, &scan) : NULL;
+    if (w == NULL) {
+        return;
+    }
+    if (at != NULL) { /* Its pattern may be another one by now. */
+        w->group_at = (*at)->group_at;
+        if (w->high.len > 0 &&
+            kv_bytes_compare(bytes_of(&(*at)->from), bytes_of(&w->high)) >= 0) {
+            group_leave_behind(w);
+        } else if (kv_bytes_compare(bytes_of(&(*at)->from), bytes_of(&w->low)) > 0) {
+            w->from = (*at)->from;
+        }
+    }
+    step(w);
+}
+
+/* In database 0 what this node leads: cluster clients add up what all nodes say. */
+void redis_cmd_dbsize(struct redis_call *c)
+{
+    struct redis_walk *w =
+        c->s->has_fetched ? c->s->walk : walk_new(c, WALK_COUNT, 1u << c->s->db);
+
+    if (c->s->has_fetched) {
+        resp_int(c->out, (int64_t)w->counts[c->s->db]);
+        walk_forget(c->s);
+    } else if (w != NULL) {
+        w->only_led = c->s->db == 0;
+        step(w);
+    }
+}
+
+void redis_census(struct redis_call *c, bool waits)
+{
+    struct redis *door = c->s->door;
+    struct redis_walk *w;
+
+    if (c->s->has_fetched) {
+        census_note(c->s->walk);
+        walk_forget(c->s);
+        return;
+    }
+    if (!c->n->map_known ||
+        (!waits && (door->census != NULL || c->n->now_ms < door->census_next_ms))) {
+        return;
+    }
+    w = walk_new(c, WALK_COUNT, (1u << RUN_DATABASES) - 1);
+    if (w == NULL) {
+        return;
+    }
+    if (!waits) {
+        c->s->walk = NULL;
+        c->s->is_waiting = c->stays = false;
+        w->session = NULL;
+        door->census = w;
+    }
+    step(w);
+}
+
+/* FLUSHDB, FLUSHALL, SCRIPT FLUSH */
+void redis_cmd_flush(struct redis_call *c)
+{
+    bool is_script = resp_is(c->a.v[0], "script");
+    uint32_t first = is_script ? 2 : 1;
+    struct redis_walk *w;
+
+    if (c->s->has_fetched) {
+        resp_simple(c->out, "OK");
+        walk_forget(c->s);
+    } else if (c->a.count > first + 1 ||
+               (c->a.count > first && !resp_is(c->a.v[first], "sync") &&
+                !resp_is(c->a.v[first], "async"))) {
+        resp_error(c->out, "ERR syntax error");
+    } else {
+        w = walk_new(c, WALK_DELETE,
+                     is_script                        ? 1u << WALK_OWN
+                     : resp_is(c->a.v[0], "flushall") ? (1u << RUN_DATABASES) - 1
+                                                      : 1u << c->s->db);
+        if (w != NULL) {
+            step(w);
+        }
+    }
+}
+
+/* WAIT replicas ms, WAITAOF local replicas ms: each replica that holds a write has
+ * synced it. */
+void redis_cmd_wait(struct redis_call *c)
+{
+    struct redis_walk *w = c->s->walk;
+    int64_t replicas, ms;
+
+    if (!resp_parse_int(c->a.v[c->a.count - 2], &replicas) ||
+        !resp_parse_int(c->a.v[c->a.count - 1], &ms) || ms < 0) {
+        resp_error(c->out, "ERR value is not an integer or out of range");
+    } else if (c->s->has_fetched) {
+        if (c->a.count == 4) {
+            resp_list(c->out, RESP_ARRAY, 2);
+            resp_int(c->out, 1);
+        }
+        resp_int(c->out, (int64_t)w->counts[0] - 1);
+        walk_forget(c->s);
+    } else {
+        w = walk_new(c, WALK_WAIT, 0);
+        if (w != NULL) {
+            w->wanted = (uint64_t)KV_MAX(replicas, (int64_t)0) + 1;
+            w->counts[0] = KV_REPLICAS_MAX;
+            w->end_ms = c->n->now_ms + (uint64_t)(ms == 0 || ms > NODE_DEADLINE_MS_MAX
+                                                      ? NODE_DEADLINE_MS_MAX
+                                                      : ms);
+            step(w);
+        }
+    }
+}

@@ -1,0 +1,109 @@
+/* server/run/run_table.c - commands found by name; where their keys are. */
+#include "server/run/run_table.h"
+
+#include <stdio.h>
+
+#include "server/run/run_parts.h"
+
+enum {
+    NAME_BYTES_MAX = 20,
+    QUOTED_BYTES_MAX = 128, /* Of what an error repeats. */
+};
+
+#define run_cmd_none NULL
+
+const struct run_command run_commands[] = {
+#define COMMAND_ROW(name, arity, flags, first, last, step, family, in_run, at_door) \
+    {name, family, arity, first, last, step, flags, run_cmd_##in_run},
+    RUN_COMMANDS(COMMAND_ROW)
+#undef COMMAND_ROW
+};
+
+const uint32_t run_commands_count = KV_ARRAY_COUNT(run_commands);
+
+/* The order of a name in any case and one of the table. */
+static int name_compare(struct kv_bytes name, const char *ours)
+{
+    for (size_t i = 0; i < name.len; i++) {
+        int c = name.data[i] >= 'A' && name.data[i] <= 'Z' ? name.data[i] | 0x20
+                                                           : name.data[i];
+
+        if (ours[i] == '\0' || c != ours[i]) {
+            return ours[i] == '\0' ? 1 : c - ours[i];
+        }
+    }
+    return ours[name.len] == '\0' ? 0 : -1;
+}
+
+const struct run_command *run_command_find(struct kv_bytes name)
+{
+    uint32_t begin = 0, end = name.len > NAME_BYTES_MAX ? 0 : run_commands_count;
+
+    while (begin < end) {
+        uint32_t middle = (begin + end) / 2;
+        int order = name_compare(name, run_commands[middle].name);
+
+        if (order == 0) {
+            return &run_commands[middle];
+        }
+        begin = order > 0 ? middle + 1 : begin;
+        end = order < 0 ? middle : end;
+    }
+    return NULL;
+}
+
+static int quoted_len(struct kv_bytes text)
+{
+    return (int)KV_MIN(text.len, (size_t)QUOTED_BYTES_MAX);
+}
+
+static void refuse_unknown(struct resp_args a, struct resp_out out)
+{
+    char first[2 * QUOTED_BYTES_MAX + 8] = "";
+    size_t len = 0;
+
+    for (uint32_t i = 1; i < a.count && len < QUOTED_BYTES_MAX; i++) {
+        len += (size_t)snprintf(first + len, sizeof first - len, "'%.*s' ",
+                                quoted_len(a.v[i]), (const char *)a.v[i].data);
+    }
+    resp_error(out, "ERR unknown command '%.*s', with args beginning with: %s",
+               quoted_len(a.v[0]), (const char *)a.v[0].data, first);
+}
+
+void run_command_refuse_arity(struct kv_bytes name, struct resp_out out)
+{
+    resp_error(out, "ERR wrong number of arguments for '%s' command",
+               run_command_find(name)->name);
+}
+
+const struct run_command *run_command_check(struct resp_args a, struct resp_out out)
+{
+    const struct run_command *c = run_command_find(a.v[0]);
+
+    if (c == NULL || (c->flags & CMD_OURS) != 0) {
+        refuse_unknown(a, out);
+        return NULL;
+    }
+    if (!run_arity_fits(c, a)) {
+        run_command_refuse_arity(a.v[0], out);
+        return NULL;
+    }
+    return c;
+}
+
+struct run_keys run_command_keys(const struct run_command *c, struct resp_args a)
+{
+    int64_t count;
+
+    if ((c->flags & CMD_SCRIPT) != 0) {
+        return resp_parse_int(a.v[2], &count) && count > 0 && count <= a.count - 3
+                   ? (struct run_keys){3, 3 + (uint32_t)count, 1}
+                   : (struct run_keys){0, 0, 1};
+    }
+    if (c->key_first == 0 || (uint32_t)c->key_first >= a.count) {
+        return (struct run_keys){0, 0, 1};
+    }
+    return (struct run_keys){(uint32_t)c->key_first,
+                             c->key_last < 0 ? a.count : (uint32_t)c->key_last + 1,
+                             (uint32_t)c->key_step};
+}

@@ -1,0 +1,244 @@
+/* server/run/script.c - EVAL: a Lua state is made, bounded, used once and closed. */
+#include "server/run/script.h"
+
+#include <sha1.h>
+
+#include "raft/base/err.h"
+
+enum {
+    SCRIPT_HOOK_COUNT = 100, /* Instructions between two looks. */
+    SCRIPT_WORK_INSTRUCTION = 8,
+    SCRIPT_WORK_STATE = 20 * 1000,
+    SCRIPT_READ_BYTES = 256, /* For the compiler between two looks. */
+};
+
+/* ---- bounds ---- */
+
+struct script *script_of(lua_State *lua)
+{
+    void *s;
+
+    (void)lua_getallocf(lua, &s);
+    return s;
+}
+
+/* The processor's clock is dear, so it is asked when the wall clock has moved. */
+static bool goes_on(struct script *s, uint64_t work)
+{
+    const struct run_world *w = s->run->world;
+    uint64_t now_ms = w->cpu_us == NULL ? 0 : w->wall_ms(w->ctx);
+
+    if (now_ms != s->look_ms && s->look_ms != 0) {
+        uint64_t cpu_us = w->cpu_us(w->ctx);
+
+        s->cpu_us = s->cpu_us == 0 ? cpu_us : s->cpu_us;
+        work += cpu_us - s->cpu_us > RUN_CPU_US_MAX ? RUN_WORK_MAX : 0;
+    }
+    s->look_ms = now_ms;
+    return run_spend(s->run, work);
+}
+
+static void on_instructions(lua_State *lua, lua_Debug *where)
+{
+    (void)where;
+    script_spend(lua, (uint64_t)SCRIPT_HOOK_COUNT * SCRIPT_WORK_INSTRUCTION);
+}
+
+void script_spend(lua_State *lua, uint64_t work)
+{
+    if (!goes_on(script_of(lua), work)) {
+        /* Whoever catches it meets it again at the next instruction. */
+        (void)lua_sethook(lua, on_instructions, LUA_MASKCOUNT, 1);
+        lua_pushnil(lua);
+        (void)lua_error(lua);
+    }
+}
+
+static void *script_alloc(void *ctx, void *old, size_t old_bytes, size_t bytes)
+{
+    struct script *s = ctx;
+    void *p = NULL;
+
+    if (bytes > old_bytes && !s->may_exceed &&
+        s->memory + (bytes - old_bytes) > RUN_SCRIPT_MEMORY_MAX) {
+        run_fail(s->run, "ERR the script needs more than %d MiB; nothing was changed",
+                 RUN_SCRIPT_MEMORY_MAX >> 20);
+        return NULL;
+    }
+    if (bytes == 0) {
+        kv_mem_free(old);
+    } else {
+        p = kv_mem_realloc(old, bytes);
+    }
+    if (p == NULL && bytes > old_bytes) {
+        s->run->error = KV_ENOMEM;
+        return NULL;
+    }
+    s->run->work += bytes > old_bytes ? RUN_WORK_MEMBER + bytes / 4 : 0;
+    s->memory += bytes - old_bytes;
+    return p == NULL && bytes > 0 ? old : p; /* Lua counts on shrinking. */
+}
+
+/* ---- running ---- */
+
+struct kv_bytes script_text(lua_State *lua, int index)
+{
+    size_t len = 0;
+    const char *text = lua_tolstring(lua, index, &len);
+
+    return kv_bytes(text, len);
+}
+
+static const char *script_read(lua_State *lua, void *ctx, size_t *out_len)
+{
+    struct script *s = ctx;
+    const uint8_t *at = s->text.data;
+
+    (void)lua;
+    *out_len = KV_MIN(s->text.len, (size_t)SCRIPT_READ_BYTES);
+    *out_len = goes_on(s, *out_len * RUN_WORK_MEMBER) ? *out_len : 0;
+    s->text = kv_bytes(at + *out_len, s->text.len - *out_len);
+    return (const char *)at;
+}
+
+static void list_set(lua_State *lua, const char *name, const struct kv_bytes *v,
+                     uint32_t count)
+{
+    lua_createtable(lua, (int)count, 0);
+    for (uint32_t i = 0; i < count; i++) {
+        lua_pushlstring(lua, (const char *)v[i].data, v[i].len);
+        lua_rawseti(lua, -2, (int)i + 1);
+    }
+    lua_setglobal(lua, name);
+}
+
+/* All that may raise an error. */
+static int script_main(lua_State *lua)
+{
+    struct script *s = script_of(lua);
+
+    /* Compiled code is not checked by Lua, and could write anywhere. */
+    if (s->text.len > 0 && s->text.data[0] == (uint8_t)LUA_SIGNATURE[0]) {
+        return luaL_error(lua, "Error compiling script: it is no text");
+    }
+    if (lua_load(lua, script_read, s, "@user_script") != 0) {
+        return luaL_error(lua, "Error compiling script (new function): %s",
+                          lua_tostring(lua, -1));
+    }
+    script_spend(lua, SCRIPT_WORK_STATE);
+    if (s->only_compiles) {
+        return 0;
+    }
+    list_set(lua, "KEYS", s->args.v, s->keys_count);
+    list_set(lua, "ARGV", s->args.v + s->keys_count, s->args.count - s->keys_count);
+    script_open_library(lua);
+    (void)lua_sethook(lua, on_instructions, LUA_MASKCOUNT, SCRIPT_HOOK_COUNT);
+    lua_call(lua, 0, 1);
+    script_answer(lua, 0);
+    return 0;
+}
+
+/* Does it begin with a word like ERR or WRONGTYPE? */
+static bool has_code(struct kv_bytes text)
+{
+    size_t len = 0;
+
+    while (len < text.len && text.data[len] >= 'A' && text.data[len] <= 'Z') {
+        len++;
+    }
+    return len > 1 && (len == text.len || text.data[len] == ' ');
+}
+
+/* Its argument is the error. */
+static int script_failed(lua_State *lua)
+{
+    struct kv_bytes text;
+
+    if (lua_istable(lua, 1)) {
+        lua_pushliteral(lua, "err");
+        lua_rawget(lua, 1);
+    }
+    text = lua_isstring(lua, -1) ? script_text(lua, -1)
+                                 : kv_bytes_str("the script failed");
+    run_fail(script_of(lua)->run, "%s%.*s", has_code(text) ? "" : "ERR ", (int)text.len,
+             (const char *)text.data);
+    return 0;
+}
+
+static int script_guarded(lua_State *lua)
+{
+    lua_pushcfunction(lua, script_failed);
+    lua_pushcfunction(lua, script_main);
+    if (lua_pcall(lua, 0, 0, 0) != 0) {
+        lua_call(lua, 1, 0);
+    }
+    return 0;
+}
+
+static void script_run(struct script *s)
+{
+    struct run *r = s->run;
+    lua_State *lua = lua_newstate(script_alloc, s);
+
+    if (s->text.len > 5 && memcmp(s->text.data, "#!lua", 5) == 0) {
+        while (s->text.len > 0 && s->text.data[0] != '\n') {
+            s->text = kv_bytes(s->text.data + 1, s->text.len - 1);
+        }
+    }
+    r->in_script = true;
+    if (lua == NULL || lua_cpcall(lua, script_guarded, NULL) != 0) {
+        run_fail(r, "ERR the script failed for lack of memory; nothing was changed");
+    }
+    if (lua != NULL) {
+        lua_close(lua);
+    }
+    r->in_script = false;
+}
+
+/* EVAL, EVAL_RO */
+void run_cmd_eval(struct run *r, struct resp_args a)
+{
+    struct script s = {.run = r, .text = a.v[1], .args = {a.v + 3, a.count - 3}};
+    bool may_write = r->may_write;
+    int64_t keys;
+
+    if (!run_int(r, a.v[2], &keys)) {
+        return;
+    }
+    if (keys < 0 || keys > s.args.count) {
+        run_refuse(r, keys < 0
+                          ? "ERR Number of keys can't be negative"
+                          : "ERR Number of keys can't be greater than number of args");
+        return;
+    }
+    s.keys_count = (uint32_t)keys;
+    r->may_write = may_write && resp_is(a.v[0], "eval");
+    script_run(&s);
+    r->may_write = may_write;
+}
+
+/* The door has put the text in place of each name that it knows. */
+void run_cmd_evalsha(struct run *r, struct resp_args a)
+{
+    (void)a;
+    run_refuse(r, "NOSCRIPT No matching script. Please use EVAL.");
+}
+
+bool run_script_check(struct run *r, const struct run_world *w, struct kv_bytes text,
+                      struct resp_out out)
+{
+    struct script s = {.run = r, .text = text, .only_compiles = true};
+
+    r->world = w;
+    run_begin(r);
+    script_run(&s);
+    if (run_is_over(r)) {
+        resp_error(out, "%s", r->error != 0 ? "TRYAGAIN no memory for it" : r->failure);
+    }
+    return !run_is_over(r);
+}
+
+void run_script_name(struct kv_bytes text, char out[41])
+{
+    (void)SHA1Data(text.data, text.len, out);
+}
