@@ -28,8 +28,12 @@ enum {
 
 /* ---- export ---- */
 
-static void export_page(const struct kv_result *r)
+/* Returns how many times to live were longer than an import takes: Redis clients can
+ * set those. */
+static uint64_t export_page(const struct kv_result *r)
 {
+    uint64_t shortened = 0;
+
     for (size_t i = 0; i < r->items_count; i++) {
         json_t *line = json_object();
 
@@ -37,10 +41,13 @@ static void export_page(const struct kv_result *r)
         ctl_json_bytes(line, "value", r->items[i].value);
         ctl_json_set(line, "rev", json_integer((json_int_t)r->items[i].rev));
         if (r->items[i].ttl_ms > 0) {
-            ctl_json_set(line, "ttl_ms", json_integer(r->items[i].ttl_ms));
+            ctl_json_set(line, "ttl_ms",
+                         json_integer(KV_MIN(r->items[i].ttl_ms, KV_TTL_MS_MAX)));
         }
+        shortened += r->items[i].ttl_ms > KV_TTL_MS_MAX;
         ctl_json_print(line);
     }
+    return shortened;
 }
 
 /* How long the file is that is written to; -1: it is none. */
@@ -61,6 +68,7 @@ struct export
     struct kv_request request;
     enum kv_level fallback; /* Where there is no leader; DEFAULT: none. */
     uint64_t age_ms;        /* The oldest answer. */
+    uint64_t shortened;     /* Times to live. */
     bool is_old;            /* Some answer may lack writes. */
 };
 
@@ -134,7 +142,7 @@ static int export_write(struct export *e, const struct kv_result *r)
     off_t whole = file_end();
     int status;
 
-    export_page(r);
+    e->shortened += export_page(r);
     status = ctl_flush(CTL_OK);
     if (status != CTL_OK) {
         /* Half a line would stay on a full disk. */
@@ -186,6 +194,12 @@ int ctl_export(struct ctl *ctl)
     }
     ctl_progress_end(&e.progress);
     export_tell_age(&e);
+    if (e.shortened > 0) {
+        (void)ctl_fail(
+            CTL_OK,
+            "%llu keys live for more than 30 days; an import of this gives them 30",
+            (unsigned long long)e.shortened);
+    }
     if (status != CTL_OK && e.progress.count > 0) {
         ctl_go_on(ctl, &e.progress, "exported", kv_mem(e.begin, e.begin_len));
     }

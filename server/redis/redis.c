@@ -405,7 +405,9 @@ static bool step(struct redis_session *s)
     if (c.stays) {
         return false;
     }
-    if (record[4] == RECORD_LAST || (c.command != NULL && resp_is(c.a.v[0], "quit"))) {
+    if (record[4] == RECORD_LAST ||
+        (c.command != NULL &&
+         door_commands[c.command - run_commands] == redis_cmd_quit)) {
         redis_finish(s, false);
     }
     door->commands++;

@@ -415,9 +415,9 @@ static void part_send(struct redis_part *p)
     o->has = RPC_OPT_BIT(RPC_OPT_deadline_ms);
     if (p->is_write) {
         part_number(s->door, p, o);
-    } else if (s->max_age_ms > 0 && p->join != JOIN_FETCH) {
+    } else if (p->max_age_ms > 0) {
         o->level = RPC_STALE;
-        o->max_age_ms = s->max_age_ms;
+        o->max_age_ms = p->max_age_ms;
         o->has |= RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_max_age_ms);
     }
     if (p->token != 0) {
@@ -492,6 +492,7 @@ struct redis_part *redis_part_open(struct redis_call *c, struct run_head head,
         p->head = head;
         p->head.flags |= RUN_FREES;
         p->is_alone = is_alone;
+        p->max_age_ms = s->max_age_ms;
         run_head_encode(&p->body, &head);
     }
     return p;
@@ -511,6 +512,7 @@ struct redis_part *redis_fetch(struct redis_call *c, uint16_t slot)
     if (p != NULL) {
         p->join = JOIN_FETCH;
         p->head.flags = 0;
+        p->max_age_ms = 0;
         c->s->is_waiting = true;
     }
     c->stays = true;

@@ -66,7 +66,8 @@ struct redis_part {
     struct run_head head;
     uint32_t count; /* Units of `body` that have no answer yet. */
     uint32_t tries;
-    uint32_t lane; /* SENT, is_write */
+    uint32_t max_age_ms; /* Of a read; 0: it is linearizable. */
+    uint32_t lane;       /* SENT, is_write */
     uint64_t begin_us;
     uint64_t token; /* KVD FENCE; 0: none. */
     struct buf lock, body, answer;

@@ -244,8 +244,7 @@ static void conn_pause(struct node *n, struct conn *c)
     }
 }
 
-/* The client broke the protocol: what was answered is written, then it is closed. */
-static void conn_break(struct node *n, struct conn *c, const char *why)
+static void conn_blame(struct node *n, const struct conn *c, const char *why)
 {
     if (n->now_ms >= n->conns->broken_ms) { /* Rarely: there may be many. */
         n->conns->broken_ms = n->now_ms + CONN_BROKEN_MS;
@@ -253,10 +252,16 @@ static void conn_break(struct node *n, struct conn *c, const char *why)
                  n->config.id, why, conn_rpc_looks(&c->rpc));
     }
     n->conns->stats.closed_protocol++;
-    c->is_closing = true;
-    conn_mark(n->conns, c);
     node_log(n, LOG_DEBUG, "conn=%llu node=%u closed=protocol why=\"%s\"",
              (unsigned long long)c->id, n->config.id, why);
+}
+
+/* The client broke the protocol: what was answered is written, then it is closed. */
+static void conn_break(struct node *n, struct conn *c, const char *why)
+{
+    conn_blame(n, c, why);
+    c->is_closing = true;
+    conn_mark(n->conns, c);
 }
 
 /* ---- output ---- */
@@ -499,7 +504,9 @@ static void conn_feed(struct node *n, struct conn *c, const uint8_t *data, size_
             return;
         }
         if (rc != 0 && c->resp != NULL) {
-            cs->stats.closed_protocol += rc == KV_EPROTO;
+            if (rc == KV_EPROTO) {
+                conn_blame(n, c, "not a request");
+            }
             return; /* It closes when the commands before have their answers. */
         }
         if (rc != 0) {

@@ -1,0 +1,210 @@
+/* tests/server/test_group_run.c - runs at leaders that change, beside other entries. */
+#include "server/group/group_parts.h"
+#include "tests/server/redis_test.h"
+
+static struct group *leading(struct net *net, const char *key)
+{
+    return node_group(net->nodes[leader_of(net, key)].node, group_of(net, key));
+}
+
+static uint32_t rows_of(struct net *net, const char *key, uint8_t kind)
+{
+    struct kv_bytes next;
+    struct arena arena;
+    uint32_t count;
+
+    arena_init(&arena, 4096, 0);
+    assert_int_equal(state_count(leading(net, key)->st, kind, kv_bytes(NULL, 0),
+                                 kv_bytes(NULL, 0), 100000, &arena, &count, &next),
+                     0);
+    arena_close(&arena);
+    return count;
+}
+
+static void runs_of_one_key_do_not_wait_for_each_other(void **state)
+{
+    enum {
+        CLIENTS = 50
+    };
+    struct net *net = *state;
+    struct net_client *clients[CLIENTS];
+    struct group *g = leading(net, "n");
+    raft_index last;
+
+    assert_asks(net_connect(net, 1), "incr n", ":1");
+    last = g->last.index;
+    for (uint32_t id = 1; id <= NODES; id++) {
+        net_hang(net, id, true);
+    }
+    for (uint32_t i = 0; i < CLIENTS; i++) {
+        clients[i] = net_connect(net, 1 + i % NODES);
+        say(net, clients[i], "incr n\n");
+    }
+    net_run_ms(net, 20);
+    assert_int_equal(g->last.index, last + CLIENTS);
+    assert_false(has_answer(net, clients[0]));
+    for (uint32_t id = 1; id <= NODES; id++) {
+        net_hang(net, id, false);
+    }
+    net_run_ms(net, 50);
+    assert_asks(net_connect(net, 2), "get n", "51");
+    assert_int_equal(g->runs.ahead.bytes, 0);
+}
+
+static void a_run_waits_for_a_put_of_its_key_and_for_no_other(void **state)
+{
+    struct net *net = *state;
+    uint32_t leader = leader_of(net, "{a}");
+    struct net_client *c = net_connect(net, leader), *d = net_connect(net, leader);
+    struct group *g = leading(net, "{a}");
+    struct rpc_request q;
+    raft_index last;
+
+    assert_asks(c, "incr {a}n", ":1");
+    last = g->last.index;
+    for (uint32_t id = 1; id <= NODES; id++) {
+        net_hang(net, id, true);
+    }
+    rpc_request_init(&q, RPC_KV_PUT, 0);
+    q.key = kv_bytes_str("{a}n");
+    q.value = kv_bytes_str("10");
+    (void)net_ask(net, net_connect(net, leader), &q);
+    say(net, d, "incr {a}m\n");
+    say(net, c, "incr {a}n\n");
+    net_run_ms(net, 20);
+    assert_int_equal(g->last.index, last + 2);
+    for (uint32_t id = 1; id <= NODES; id++) {
+        net_hang(net, id, false);
+    }
+    assert_string_equal(hear(net, c, 1), ":11");
+}
+
+/* The leader dies at each moment between the sending and the answer. */
+static void a_leaders_death_leaves_no_doubt(void **state)
+{
+    struct net *net = *state;
+    char want[32];
+
+    for (uint32_t round = 1; round <= 12; round++) {
+        uint32_t leader = leader_of(net, "n");
+        struct net_client *c = net_connect(net, follower_of(net, "n"));
+
+        net->delay_us = 1000;
+        say(net, c, "incr n\n");
+        net_run_ms(net, round / 2 + 1);
+        net_kill(net, leader);
+        (void)snprintf(want, sizeof want, ":%u", round);
+        assert_string_equal(hear(net, c, 1), want);
+        assert_int_equal(net_start(net, leader), 0);
+        assert_true(net_run_until(net, net_is_ready, NULL, PATIENCE_MS));
+        net_run_ms(net, 1000);
+    }
+}
+
+static void a_write_that_may_be_done_is_never_told_as_not_done(void **state)
+{
+    struct net *net = *state;
+    uint32_t leader = leader_of(net, "n"), node = follower_of(net, "n");
+    struct net_client *c = net_connect(net, node);
+
+    net->delay_us = 1000;
+    say(net, c, "incr n\n");
+    net_run_ms(net, 3);
+    net_kill(net, leader);
+    net_kill(net, 6 - leader - node);
+    assert_has(hear(net, c, 1), "-UNKNOWN");
+    assert_has(ask(net, c, "incr n"), "-CLUSTERDOWN");
+}
+
+static void a_door_with_a_wrong_time_learns_the_groups(void **state)
+{
+    struct net *net = *state;
+    uint32_t node = follower_of(net, "n");
+    struct net_client *c = net_connect(net, node);
+    uint64_t *skew;
+
+    assert_asks(c, "incr n", ":1");
+    skew = &net->nodes[node].node->redis->skews_ms[group_of(net, "n")];
+    *skew = 1;
+    assert_asks(c, "incr n", ":2");
+    *skew += 2 * (uint64_t)KV_STAMP_AHEAD_MS_MAX;
+    assert_asks(c, "incr n", ":3");
+}
+
+static void times_are_kept_moved_and_end(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, follower_of(net, "n"));
+
+    assert_asks(c, "set n 1 ex 1\nincr n\nttl n\nexpire n 40000000\nttl n",
+                "+OK :2 :1 :1 :40000000");
+    net_run_ms(net, 2000);
+    assert_asks(c, "get n\npexpire n 500", "2 :1");
+    net_run_ms(net, 400);
+    assert_asks(c, "get n", "2");
+    net_run_ms(net, 150);
+    assert_asks(c, "get n", "_");
+    assert_int_equal(rows_of(net, "n", ROW_TTL) + rows_of(net, "n", ROW_DUE), 0);
+}
+
+static void receipts_of_lanes_are_few_and_forgotten(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, follower_of(net, "n"));
+
+    for (int i = 0; i < 20; i++) {
+        (void)ask(net, c, "incr n");
+    }
+    assert_int_equal(rows_of(net, "n", ROW_RECEIPT), 1);
+    net_run_ms(net, 3 * RETENTION_MS);
+    assert_int_equal(rows_of(net, "n", ROW_RECEIPT), 0);
+}
+
+static void rows_of_filters_go_when_their_key_has(void **state)
+{
+    static const char *const ends[] = {"del f", "set f v", "pexpire f 10", "flushdb"};
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+
+    assert_asks(c, "select 1", "+OK");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(ends); i++) {
+        uint32_t rows;
+
+        assert_asks(c, "del f\nbf.reserve g 0.01 10000000",
+                    i == 2 ? ":1 +OK" : ":0 +OK");
+        for (int k = 0; k < 300; k++) {
+            say(net, c, "bf.add g %d\n", k);
+        }
+        (void)hear(net, c, 300);
+        rows = rows_of(net, "{db1}", ROW_BLOOM);
+        assert_in_range(rows, 258, 301);
+        assert_asks(c, "rename g f", "+OK");
+        net_run_ms(net, 2500);
+        assert_int_equal(rows_of(net, "{db1}", ROW_BLOOM), rows);
+        assert_asks(c, "bf.exists f 299", ":1");
+        (void)ask(net, c, ends[i]);
+        net_run_ms(net, 8000);
+        assert_int_equal(rows_of(net, "{db1}", ROW_BLOOM), 0);
+        assert_int_equal(group_bloom_deadline_ms(leading(net, "{db1}")), UINT64_MAX);
+    }
+}
+
+static void a_script_that_never_ends_lets_the_write_behind_it_pass(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1), *d = net_connect(net, 1);
+
+    say(net, c, "eval \"redis.call('incr', KEYS[1]) while true do end\" 1 n\n");
+    assert_asks(d, "incr n", ":1");
+    assert_has(hear(net, c, 1), "-ERR the script takes more than");
+}
+
+REDIS_TESTS_MAIN(REDIS_TEST(runs_of_one_key_do_not_wait_for_each_other),
+                 REDIS_TEST(a_run_waits_for_a_put_of_its_key_and_for_no_other),
+                 REDIS_TEST(a_leaders_death_leaves_no_doubt),
+                 REDIS_TEST(a_write_that_may_be_done_is_never_told_as_not_done),
+                 REDIS_TEST(a_door_with_a_wrong_time_learns_the_groups),
+                 REDIS_TEST(times_are_kept_moved_and_end),
+                 REDIS_TEST(receipts_of_lanes_are_few_and_forgotten),
+                 REDIS_TEST(rows_of_filters_go_when_their_key_has),
+                 REDIS_TEST(a_script_that_never_ends_lets_the_write_behind_it_pass))

@@ -1,0 +1,126 @@
+/* tests/server/test_redis_channels.c - messages and counts between nodes; changes of
+ * keys. */
+#include "tests/server/redis_test.h"
+
+static void a_message_reaches_the_subscribers_of_all_nodes(void **state)
+{
+    struct net *net = *state;
+    struct net_client *a = net_connect(net, 1), *b = net_connect(net, 2),
+                      *c = net_connect(net, 3);
+
+    say(net, a, "subscribe news news\nssubscribe news\n");
+    assert_string_equal(
+        hear(net, a, 3),
+        "*3 subscribe news :1 *3 subscribe news :1 *3 ssubscribe news :1");
+    assert_has(ask(net, b, "hello 3\npsubscribe n*"), ">3 psubscribe n* :1");
+    net_run_ms(net, 10);
+    assert_asks(c, "publish news 1\nspublish news 2\npublish nix 3\npublish x 4",
+                ":2 :1 :1 :0");
+    assert_string_equal(hear(net, a, 2), "*3 message news 1 *3 smessage news 2");
+    assert_string_equal(hear(net, b, 2), ">4 pmessage n* news 1 >4 pmessage n* nix 3");
+    assert_asks(c, "pubsub channels\npubsub numsub news x\npubsub numpat",
+                "*1 news *4 news :1 x :0 :1");
+    assert_has(ask(net, a, "ping\nget k"), "*2 pong  -ERR Can't execute 'get'");
+    assert_asks(b, "get k", "_");
+    assert_asks(
+        a, "unsubscribe\nunsubscribe\nsunsubscribe news\nping",
+        "*3 unsubscribe news :0 *3 unsubscribe _ :0 *3 sunsubscribe news :0 +PONG");
+    net_disconnect(net, b);
+    net_run_ms(net, 10);
+    assert_asks(c, "publish news 5", ":0");
+    assert_int_equal(net->nodes[3].node->redis->channels.count, 0);
+}
+
+static void counts_follow_nodes_that_go_and_come(void **state)
+{
+    struct net *net = *state;
+
+    (void)ask(net, net_connect(net, 1), "subscribe a");
+    for (int round = 0; round < 2; round++) {
+        (void)ask(net, net_connect(net, 2), "subscribe a");
+        net_run_ms(net, 10);
+        assert_asks(net_connect(net, 3), "pubsub numsub a", "*2 a :2");
+        net_kill(net, 2);
+        net_run_ms(net, 100);
+        assert_int_equal(net_start(net, 2), 0);
+        net_run_ms(net, 2000);
+        assert_asks(net_connect(net, 3), "pubsub numsub a", "*2 a :1");
+        assert_asks(net_connect(net, 2), "pubsub numsub a", "*2 a :1");
+    }
+}
+
+static void a_run_publishes_only_if_it_is_done(void **state)
+{
+    struct net *net = *state;
+    struct net_client *sub = net_connect(net, follower_of(net, "k")),
+                      *c = net_connect(net, 1);
+
+    (void)ask(net, sub, "subscribe done");
+    net_run_ms(net, 10);
+    assert_has(ask(net, c, "multi\npublish done no\nset k x\nincr k\nexec"),
+               "-EXECABORT");
+    assert_has(ask(net, c, "multi\nset k v\npublish done yes\nexec"), "*2 +OK :1");
+    assert_string_equal(hear(net, sub, 1), "*3 message done yes");
+}
+
+static void a_subscriber_that_does_not_read_is_closed(void **state)
+{
+    struct net *net = *state;
+    struct net_client *sub = net_connect(net, 1), *c = net_connect(net, 1);
+    uint32_t sent = 0;
+
+    (void)ask(net, sub, "subscribe big");
+    net_stall(sub, true);
+    for (; sub->open && sent < 40; sent++) {
+        say_large(net, c, "publish", "big", KV_VALUE_BYTES_MAX);
+        (void)hear(net, c, 1);
+        net_run_ms(net, 5);
+    }
+    assert_in_range(sent, 8, 18);
+    assert_asks(c, "publish big x", ":0");
+}
+
+static void changes_of_keys_are_told_to_who_names_them(void **state)
+{
+    struct net *net = *state;
+    struct net_client *events = net_connect(net, 1), *space = net_connect(net, 2);
+    struct net_client *all = net_connect(net, 2), *c = net_connect(net, 3);
+
+    (void)ask(net, events, "subscribe __keyevent@11__:expired");
+    (void)ask(net, space, "psubscribe __keyspace@*");
+    (void)ask(net, all, "psubscribe *");
+    assert_asks(c, "select 11\nset k v px 100", "+OK +OK");
+    assert_string_equal(hear(net, events, 1), "*3 message __keyevent@11__:expired k");
+    assert_has(hear(net, space, 2),
+               "@11__:k set *4 pmessage __keyspace@* __keyspace@11__:k expired");
+    (void)ask(net, c, "script load return\nhset h a 1");
+    assert_has(hear(net, space, 1), "@11__:h hset");
+    assert_int_equal(net_put(net, 1, "plain", "v"), 0);
+    assert_has(hear(net, space, 1), "@0__:plain set");
+    assert_false(has_answer(net, all));
+
+    redis_on_gap(net->nodes[2].node);
+    net_run_ms(net, 100);
+    assert_true(!space->open && all->open);
+}
+
+static void frames_that_no_node_writes_are_refused(void **state)
+{
+    static const char *const bodies[] = {":0\r\n$1\r\na\r\n", ":4\r\n$1\r\na\r\n:1\r\n",
+                                         ":0\r\n:1\r\n:1\r\n",
+                                         ":0\r\n$1\r\na\r\n:-1\r\n"};
+    struct net *net = *state;
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(bodies); i++) {
+        assert_int_equal(
+            redis_channels_take(net->nodes[1].node, 2, kv_bytes_str(bodies[i])),
+            KV_EPROTO);
+    }
+}
+
+REDIS_TESTS_MAIN(REDIS_TEST(a_message_reaches_the_subscribers_of_all_nodes),
+                 REDIS_TEST(counts_follow_nodes_that_go_and_come),
+                 REDIS_TEST(a_run_publishes_only_if_it_is_done),
+                 REDIS_TEST(a_subscriber_that_does_not_read_is_closed),
+                 REDIS_TEST(changes_of_keys_are_told_to_who_names_them),
+                 REDIS_TEST(frames_that_no_node_writes_are_refused))
