@@ -46,8 +46,8 @@ struct redis *redis_door(struct node *n)
     door->bytes_max = n->config.memory_bytes_max / 8;
     door->seed = n->env->ops->random(n->env);
     door->scripts.seed = door->channels.seed = door->patterns.seed = door->seed;
-    for (uint8_t db = 1; db < RUN_DATABASES; db++) {
-        door->slots[db] = slot_of(run_prefix(db, room));
+    for (uint32_t db = 1; db < RUN_DATABASES; db++) {
+        door->slots[db] = slot_of(run_prefix((uint8_t)db, room));
     }
     door->slots[RUN_DATABASES] = slot_of(kv_bytes_str(REDIS_OWN_PREFIX));
     arena_init(&door->scratch, REDIS_SCRATCH_BLOCK_BYTES, 0);
