@@ -5,8 +5,8 @@
 #
 # As root it installs what is missing with apt-get. As another user it prints the
 # one line that root has to run and exits 2. With everything there it says nothing
-# and touches nothing. `test` also puts promtool and an npm MessagePack-RPC client
-# into $BUILD/tools (not into the system); without them their tests are skipped.
+# and touches nothing. `test` also puts promtool and npm's MessagePack-RPC and Redis
+# clients into $BUILD/tools (not the system); without them their tests are skipped.
 # `bench` is what `make bench-versus` compares with; etcd, too, is only unpacked there.
 # `old` is what kvd 0.1.0 needs beside `build`, for tests with nodes of both versions.
 set -u
@@ -15,7 +15,8 @@ build_packages="gcc libc6-dev make pkg-config libuv1-dev libmsgpack-dev liblmdb-
   libxxhash-dev node-llhttp libjansson-dev liblua5.1-0-dev lua-cjson-dev libmd-dev"
 test_packages="libcmocka-dev clang-14 libclang-rt-14-dev clang-format-14 clang-tidy-14 shellcheck curl
   python3 python3-msgpack python3-pynvim ca-certificates
-  iproute2 nftables"
+  iproute2 nftables redis-tools python3-redis libhiredis-dev"
+npm_packages="msgpack5rpc@1.1.0 ioredis@6.2.0 redis@6.4.0"
 
 bench_packages="libnghttp2-dev redis-tools curl"
 old_packages="libinih-dev"
@@ -110,11 +111,17 @@ if ! command -v promtool > /dev/null && [ ! -x "$tools/promtool" ]; then
   rm -rf "$tmp"
 fi
 
-if [ ! -d "$tools/npm/node_modules/msgpack5rpc" ]; then
+missing=
+for p in $npm_packages; do
+  grep -qsF "\"version\": \"${p#*@}\"" "$tools/npm/node_modules/${p%@*}/package.json" || missing="$missing $p"
+done
+if [ -n "$missing" ]; then
+  # All in one call: npm removes what it is not told of.
+  # shellcheck disable=SC2086
   if ! command -v npm > /dev/null ||
     ! npm install --prefix "$tools/npm" --no-package-lock --fetch-retries=1 --fetch-timeout=30000 --no-audit --no-fund \
-      --loglevel=error msgpack5rpc@1.1.0 > "$tools/npm.log" 2>&1; then
-    echo "deps: npm msgpack5rpc is not available, its test will be skipped" >&2
+      --ignore-scripts --save-exact --loglevel=error $npm_packages > "$tools/npm.log" 2>&1; then
+    echo "deps: npm does not give$missing; their tests will be skipped" >&2
   fi
 fi
 exit 0
