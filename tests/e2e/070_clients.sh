@@ -4,17 +4,6 @@
 plan 17
 
 ok "three nodes start" up 3
-# Prints one "ok"/"not ok" line per test; they are counted as ours.
-run_clients() {
-  local line
-  while IFS= read -r line; do
-    case $line in
-      "ok "*) test_number=$((test_number + 1)); echo "ok $test_number - ${line#ok }" ;;
-      "not ok "*) test_number=$((test_number + 1)); test_failed=1; echo "not ok $test_number - ${line#not ok }" ;;
-      *) echo "# $line" ;;
-    esac
-  done < <("$@" 2>&1)
-}
 if "$python" -c 'import msgpack' 2> /dev/null; then
   run_clients "$python" "$e2e/client_msgpack.py" "$(client_port 1)" "$(client_port 2)"
 else

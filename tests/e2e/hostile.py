@@ -80,8 +80,10 @@ def request(params_bytes, method=b"kv.get"):
 def other_protocols():
     refused(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
     refused(b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03" + b"\0" * 200)
-    refused(b"*1\r\n$4\r\nPING\r\n")
-    refused(b"SSH-2.0-OpenSSH_9.2\r\n")
+    s = connect(CLIENT)  # A letter begins a Redis command; hostile_redis.py has more.
+    send(s, b"SSH-2.0-OpenSSH_9.2\r\n")
+    assert ending(s).startswith(b"-ERR unknown command")
+    s.close()
 
 
 def forbidden_byte():

@@ -146,6 +146,24 @@ skip() {
   echo "ok $test_number - $1 # SKIP $2"
 }
 
+# run_clients COMMAND...: it prints one "ok"/"not ok" line per test; they count as ours.
+run_clients() {
+  local line
+  while IFS= read -r line; do
+    case $line in
+      "ok "*) test_number=$((test_number + 1)); echo "ok $test_number - ${line#ok }" ;;
+      "not ok "*) test_number=$((test_number + 1)); test_failed=1; echo "not ok $test_number - ${line#not ok }" ;;
+      *) echo "# $line" ;;
+    esac
+  done < <("$@" 2>&1)
+}
+
+# skip_all N "sentence" "reason"
+skip_all() {
+  local i
+  for i in $(seq "$1"); do skip "$2 $i" "$3"; done
+}
+
 # The last line of each script.
 done_testing() {
   if [ $test_failed -ne 0 ] && [ -d "$CLUSTER_DIR" ]; then
@@ -201,6 +219,37 @@ ctl_at() {
   local i=$1
   shift
   "$BIN/kvctl" --endpoints "127.0.0.1:$(client_port "$i")" "$@"
+}
+
+# redis_at I ...: redis-cli through node I.
+redis_at() {
+  local i=$1
+  shift
+  redis-cli -h 127.0.0.1 -p "$(client_port "$i")" "$@"
+}
+
+# Is this Redis library there: python, hiredis, or npm's ioredis or redis?
+has_library() {
+  case $1 in
+    python) "$python" -c 'import redis' ;;
+    hiredis) pkg-config --exists hiredis ;;
+    *) NODE_PATH=$tools/npm/node_modules node -e "require('$1')" ;;
+  esac 2> /dev/null
+}
+
+# with_library LIBRARY ARG...: the program of this folder that uses it.
+with_library() {
+  local library=$1
+  shift
+  case $library in
+    python) "$python" "$e2e/client_redis.py" "$@" ;;
+    hiredis)
+      # shellcheck disable=SC2046
+      gcc -Wall -Wextra -Wshadow -Wconversion -Werror "$e2e/client_hiredis.c" \
+        -o "$work/hiredis" $(pkg-config --cflags --libs hiredis) && "$work/hiredis" "$@"
+      ;;
+    *) NODE_PATH=$tools/npm/node_modules node "$e2e/client_redis.js" "$library" "$@" ;;
+  esac
 }
 
 # Prints the node that leads most data groups.

@@ -1,0 +1,21 @@
+#!/bin/bash
+# tests/e2e/305_redis_clients.sh - Redis libraries do what their users do.
+. "$(dirname "$0")/lib.sh"
+plan 52
+
+export KVD_ARGS="--redis-deadline-ms 60000" # A busy machine does not reach it.
+ok "three nodes start" up 3
+
+# library NAME TESTS
+library() {
+  if has_library "$1"; then
+    run_clients with_library "$1" uses "$(client_port 1)" "$(client_port 2)"
+  else
+    skip_all "$2" "$1" "the library is not installed"
+  fi
+}
+library hiredis 6
+library python 19
+library ioredis 13
+library redis 13
+done_testing
