@@ -54,10 +54,11 @@ stat_line() {
 ok "--stat shows keys, memory, clients and requests" \
   says '^[0-9]+ +[0-9.]+[BKM] +[1-9][0-9]* +0 +[1-9][0-9]* ' stat_line
 
-# Half of them go to keys of all groups, half to one counter.
+# The first half goes to keys of all groups, the second, inline, to one counter.
 pipe() {
-  awk 'BEGIN { for (i = 0; i < 50000; i++)
-    printf "*3\r\n$3\r\nSET\r\n$10\r\npipe:%05d\r\n$5\r\n%05d\r\n*2\r\n$4\r\nINCR\r\n$5\r\npiped\r\n", i, i }' |
+  awk 'BEGIN {
+    for (i = 0; i < 50000; i++) printf "*3\r\n$3\r\nSET\r\n$10\r\npipe:%05d\r\n$1\r\nv\r\n", i
+    for (i = 0; i < 50000; i++) printf "INCR piped\r\n" }' |
     redis_at 1 --pipe --pipe-timeout 0
 }
 ok "--pipe takes 100,000 commands" says "^errors: 0, replies: 100000$" pipe
