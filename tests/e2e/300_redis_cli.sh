@@ -47,12 +47,12 @@ check() { redis-cli --cluster check "127.0.0.1:$(client_port 1)"; }
 ok "--cluster check: the nodes agree" says "All nodes agree about slots" check
 ok "and cover all slots" says "All 16384 slots covered" check
 ok "--latency has samples" says '^[0-9]+ [0-9]+ [0-9.]+ [1-9][0-9]*$' redis_at 1 --latency -i 0.2
-# It ends at the first line that nobody reads.
-stat_line() {
-  stdbuf -oL redis-cli -h 127.0.0.1 -p "$(client_port 1)" --stat -i 0.1 | sed -n '3{p;q}'
-}
+stdbuf -oL redis-cli -h 127.0.0.1 -p "$(client_port 1)" --stat -i 0.1 > "$work/stat" 2>&1 &
+stat_pid=$!
 ok "--stat shows keys, memory, clients and requests" \
-  says '^[0-9]+ +[0-9.]+[BKM] +[1-9][0-9]* +0 +[1-9][0-9]* ' stat_line
+  within 60 says '^[0-9]+ +[0-9.]+[BKM] +[1-9][0-9]* +0 +[1-9][0-9]* ' cat "$work/stat"
+kill $stat_pid
+wait $stat_pid
 
 # The first half goes to keys of all groups, the second, inline, to one counter.
 pipe() {
