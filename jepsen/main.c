@@ -47,7 +47,7 @@ static int list_all(void)
 
     printf("workloads:\n");
     for (uint32_t i = 0; (w = workload_at(i)) != NULL; i++) {
-        printf("  %-12s %s\n", w->name, w->what);
+        printf("  %-17s %s\n", w->name, w->what);
     }
     printf("nemeses (NAME, NAME:TARGET, several with commas):\n");
     for (uint32_t i = 0; (k = nemesis_kind(i)) != NULL; i++) {

@@ -301,6 +301,12 @@ int options_finish(struct options *o, char *error, size_t error_bytes)
                  "served at that level");
         return KV_EINVAL;
     }
+    if (o->kvd_old != NULL && w != NULL && w->speaks_redis) {
+        snprintf(error, error_bytes,
+                 "--kvd-old: the workload %s speaks RESP, which kvd 0.1.0 does not",
+                 o->workload);
+        return KV_EINVAL;
+    }
     name_derive(o);
     return args_split(o, error, error_bytes);
 }

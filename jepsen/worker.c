@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "jepsen/redis.h"
 #include "raft/base/arena.h"
 #include "raft/base/check.h"
 #include "raft/base/err.h"
@@ -25,6 +26,7 @@ enum {
 struct worker {
     struct workers *all;
     struct kv_client *client;
+    struct redis_client *redis; /* In its place, where the workload speaks_redis. */
     struct work work;
     struct kv_watch *watch; /* Open, of an operation HISTORY_WATCH. */
     uint32_t number;        /* 0..workers-1 */
@@ -231,6 +233,10 @@ static void worker_on_result(struct kv_client *client, const struct kv_result *r
     struct workers *all = w->all;
 
     (void)client;
+    if (w->redis != NULL && r->error == KV_ERR_PROTOCOL) {
+        worker_end_bad(w, r);
+        return;
+    }
     if (r->error != 0 || r->outcome != KV_DONE) {
         if (w->work.is_settled) {
             worker_end(w, HISTORY_OK, NULL, NULL);
@@ -274,6 +280,10 @@ static void worker_send(struct worker *w)
     }
     request.deadline_ms =
         w->end_ns <= now ? 1 : (uint32_t)((w->end_ns - now) / NS_PER_MS + 1);
+    if (w->redis != NULL) {
+        redis_client_start(w->redis, request);
+        return;
+    }
     error = kv_start(w->client, request, worker_on_result, w);
     if (error != 0 && w->work.is_settled) {
         worker_end(w, HISTORY_OK, NULL, NULL);
@@ -477,6 +487,18 @@ static int worker_open(struct workers *all, uint32_t number)
     w->process = (int32_t)number;
     w->former = -1;
     w->node = workload_node(&all->o.setup, number);
+    if (all->o.workload->speaks_redis) {
+        const struct redis_client_options redis = {
+            .loop = all->o.loop,
+            .endpoint = all->o.endpoints[w->node - 1],
+            .node = w->node,
+            .connect_ms = WORKER_CONNECT_MS,
+            .on_result = worker_on_result,
+            .ctx = w,
+        };
+
+        return redis_client_new(&redis, &w->redis);
+    }
     kv_options_init(&options);
     options.endpoints = all->o.endpoints[w->node - 1];
     options.loop = all->o.loop;
@@ -550,6 +572,7 @@ void workers_close(struct workers *w)
     w->running = w->reading = w->idle_owed = false;
     for (uint32_t i = 0; w->list != NULL && i < w->o.setup.workers; i++) {
         kv_free(w->list[i].client);
+        redis_client_free(w->list[i].redis);
         workload_work_close(&w->list[i].work);
     }
     if (w->timer_open) {

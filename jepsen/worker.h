@@ -1,10 +1,11 @@
 /* jepsen/worker.h - the clients of a run: who sends what when, and what came of it.
  *
- * Each worker has a client of libkv that knows one node only and sends each request
- * once, unless the workload is about clients that send again. Operations are begun at
- * a common, seeded rate and given to a free worker. An operation ends as ok, fail
- * (certainly not done) or info (unknown); after an info the worker goes on under a new
- * process number. All that goes into the history, in the order in which it was seen.
+ * Each worker has a client, of libkv or of redis.h, that knows one node only and sends
+ * each request once, unless the workload is about clients that send again. Operations
+ * are begun at a common, seeded rate and given to a free worker. An operation ends as
+ * ok, fail (certainly not done) or info (unknown); after an info the worker goes on
+ * under a new process number. All that goes into the history, in the order in which it
+ * was seen.
  *
  * Threads:  loop thread.
  * Source:   jepsen.generator's stagger, jepsen.generator.interpreter.

@@ -20,7 +20,7 @@ LIMIT_SECONDS=300
 small='--delta-bytes 64K --checkpoint-ms 300 --log-window 64'
 
 # bug cell workload nemesis nodes concurrency small?
-# Not found in 30 s, so without a row: B03 B04 B18 B40 B42 B44 B49 K05 K10 K11.
+# Not found in 30 s, so without a row: B03 B04 B18 B40 B42 B44 B49 K05 K10 K11 K124.
 bugs() {
   cat << 'END'
 B35 leaders-cut-set set partition:leaders 5 200 -
@@ -41,6 +41,10 @@ K51 watch-partition watch partition 5 40 -
 K52 watch-partition watch partition 5 40 -
 K53 watch-pause-small watch pause:minority 5 40 small
 K54 watch-kill-all-small watch kill:all 3 40 small
+K119 leaders-cut-redis-counter redis-counter partition:leaders 5 200 -
+K121 pause-redis-register redis-register pause:leaders 3 24 -
+K122 kill-redis-counter redis-counter kill:leaders 3 24 -
+K123 leaders-killed-redis-counter redis-counter kill:leaders 5 200 -
 END
 }
 

@@ -42,6 +42,8 @@ once once kill:leaders 5 --deadline 5000
 quorum-reads register partition:leaders 5 --read-level quorum
 lock-set lock-set partition:leaders 3
 watch watch partition 5
+redis-register redis-register partition,pause 3 --rate-min 100 --kvd-args --redis-deadline-ms=300
+redis-counter redis-counter kill:leaders 3 --rate-min 100
 member append member:one 3
 member-remove set member:remove-leaders,kill:one 4 --replicas 3 --rate-min 100
 heal append heal:leaders,partition:one 4 --replicas 3 --rate-min 100
@@ -117,6 +119,10 @@ watch-swarm watch swarm 5
 watch-ring-partition watch-ring partition:one 5 --replicas 3
 watch-ring-kill watch-ring kill:leaders 5 --replicas 3
 watch-ring-pause watch-ring pause 5 --replicas 3
+redis-register-partition redis-register partition 5 --deadline 2000
+redis-register-swarm redis-register swarm 5
+redis-counter-kill redis-counter kill:leaders 5
+redis-counter-swarm redis-counter swarm 5
 END
   for task in member heal upgrade; do
     echo "$task-append append $task 5 --replicas 3"
@@ -198,7 +204,8 @@ cells() {
 long() {
   local end n=0 bad=0 rc seed
   end=$(awk -v now="$(date +%s)" -v hours="${1:-1}" 'BEGIN { printf "%d", now + hours * 3600 }')
-  local -a workloads=(register set counter append ids txn bank once session lock-set watch)
+  local -a workloads=(register set counter append ids txn bank once session lock-set watch
+    redis-register redis-counter)
   RANDOM=$((SEED % 32768))
   while [ "$(date +%s)" -lt "$end" ]; do
     n=$((n + 1))

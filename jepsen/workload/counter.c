@@ -5,6 +5,9 @@
  * `once` is the same by clients with sessions and retries that know every node: an
  * increment whose answer was lost is sent again, and must count once. So a counter is
  * in the end exactly what was acknowledged, and hardly anything is unknown.
+ *
+ * In `redis-counter` it is the client's node that sends again, to the next leader.
+ * Each fault of that node leaves unknown increments, too many for the checker `once`.
  */
 #include <stdio.h>
 
@@ -102,6 +105,20 @@ const struct workload workload_once = {
     .fs_count = 2,
     .takes_level = true,
     .retries = true,
+    .next = once_next,
+    .request = counter_request,
+    .result = counter_result,
+    .last = counter_last,
+};
+
+const struct workload workload_redis_counter = {
+    .name = "redis-counter",
+    .what = "INCRBY and GET in RESP; what a node sends again counts once",
+    .history = HISTORY_COUNTER,
+    .checks = {WORKLOAD_CHECK_COUNTER},
+    .fs = {HISTORY_READ, HISTORY_ADD},
+    .fs_count = 2,
+    .speaks_redis = true,
     .next = once_next,
     .request = counter_request,
     .result = counter_result,

@@ -111,3 +111,18 @@ const struct workload workload_register = {
     .result = register_result,
     .last = register_last,
 };
+
+/* Answers in RESP have no revisions: there is nothing to replay. */
+const struct workload workload_redis_register = {
+    .name = "redis-register",
+    .what = "register in RESP: GET, SET, and cas by IFEQ, a script or WATCH",
+    .history = HISTORY_REGISTER,
+    .checks = {WORKLOAD_CHECK_LINEAR},
+    .fs = {HISTORY_READ, HISTORY_WRITE, HISTORY_CAS},
+    .fs_count = 3,
+    .speaks_redis = true,
+    .next = register_next,
+    .request = register_request,
+    .result = register_result,
+    .last = register_last,
+};

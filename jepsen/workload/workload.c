@@ -23,6 +23,8 @@ static const struct workload *const workloads[] = {
     &workload_watch_ring,
     &workload_lockset,
     &workload_lockset_unfenced,
+    &workload_redis_register,
+    &workload_redis_counter,
 };
 
 const struct workload *workload_at(uint32_t at)

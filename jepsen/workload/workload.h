@@ -129,6 +129,7 @@ struct workload {
     bool passes_tokens; /* Before some reads a client is given another one's token; its
                          * process is the value that the read begins with. After an
                          * unknown outcome that is the client's own former process. */
+    bool speaks_redis;  /* Its requests go as commands of Redis: jepsen/redis.h. */
     bool takes_level;   /* Its reads are gets or ranges: --read-level is for them. */
     enum kv_level level; /* Of reads, where --read-level does not say another one. */
 
@@ -249,10 +250,12 @@ void workload_work_close(struct work *w);
 
 /* ---- the workloads, one per file ---- */
 
-extern const struct workload workload_register;
+extern const struct workload workload_register; /* Both in register.c. */
+extern const struct workload workload_redis_register;
 extern const struct workload workload_set;
-extern const struct workload workload_counter; /* Both in counter.c. */
+extern const struct workload workload_counter; /* All three in counter.c. */
 extern const struct workload workload_once;
+extern const struct workload workload_redis_counter;
 extern const struct workload workload_append;
 extern const struct workload workload_ids;
 extern const struct workload workload_txn;

@@ -67,6 +67,16 @@ static void a_read_level_is_checked(void **state)
     assert_int_equal(options_level(&o), KV_LEVEL_DEFAULT);
 }
 
+static void the_old_kvd_is_refused_for_a_workload_in_resp(void **state)
+{
+    (void)state;
+    assert_int_equal(parse("--workload", "redis-counter"), 0);
+    assert_int_equal(options_finish(&o, error, sizeof error), 0);
+    o.kvd_old = "old";
+    assert_int_equal(options_finish(&o, error, sizeof error), KV_EINVAL);
+    assert_non_null(strstr(error, "speaks RESP"));
+}
+
 static void an_environment_is_checked(void **state)
 {
     (void)state;
@@ -148,6 +158,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(refuses_what_it_does_not_know),
         cmocka_unit_test(numbers_have_bounds),
         cmocka_unit_test(a_read_level_is_checked),
+        cmocka_unit_test(the_old_kvd_is_refused_for_a_workload_in_resp),
         cmocka_unit_test(an_environment_is_checked),
         cmocka_unit_test(derives_what_was_not_given),
         cmocka_unit_test(splits_the_flags_for_kvd),
