@@ -463,15 +463,18 @@ bench: all $(patsubst %.c,$(O)/%,$(BENCH_SRC)) ## measure failover and throughpu
 # Load on etcd and redis; the only program that needs nghttp2, so `make all` leaves it out.
 RIVAL_SRC := $(wildcard tests/bench/rival*.c)
 LIBS_nghttp2 := $(call pkg,--libs,libnghttp2,-lnghttp2)
-$(O)/kvrival: $(call obj,$(RIVAL_SRC) client/kvctl/hist.c) $(LIBBASE)
+$(O)/kvrival: $(call obj,$(RIVAL_SRC) client/kvctl/hist.c) $(LIBRPC) $(LIBBASE)
 	$(call link,$(LIBS_nghttp2))
 
-.PHONY: bench-limits bench-versus bench-profile bench-failover bench-hour bench-stalls bench-growth bench-replace
+.PHONY: bench-limits bench-versus bench-redis bench-profile bench-failover bench-hour bench-stalls bench-growth bench-replace
 bench-limits: $(O)/tests/bench/bench_limits ## what the machine can do: sync, LMDB commits, loopback echo (SECONDS=1 ROUNDS=5)
 	@$< '$(or $(SECONDS),1)' '$(or $(TMPDIR),/tmp)' '$(or $(ROUNDS),5)'
 
 bench-versus: deps-bench all $(O)/kvrival ## kvd, etcd and redis in turn, same work (ROUNDS=5 SECONDS_EACH=5)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/versus.sh
+
+bench-redis: deps-bench all $(O)/kvrival ## kvd by RESP, kvd by MessagePack and redis in turn (ROUNDS=5 SECONDS_EACH=5)
+	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/redis.sh
 
 bench-failover: deps-bench all $(O)/kvrival ## longest time without a write when a leader goes, kvd and etcd (RUNS=10 HOW="kill pause stop")
 	@BUILD='$(BUILD)' BIN='$(O)' SYSTEMS='kvd etcd' tests/bench/failover.sh '$(or $(RUNS),10)' $(or $(HOW),kill pause stop)

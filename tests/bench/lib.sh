@@ -1,7 +1,8 @@
 #!/bin/bash
 # tests/bench/lib.sh - what the measuring scripts share beyond tests/e2e/lib.sh.
 #
-# Sourced. Three nodes of etcd beside the cluster, processor time, counters of the nodes.
+# Sourced. Three nodes of etcd and a redis-server beside the cluster, processor time,
+# counters of the nodes.
 # Everything is ended with the script; one with a trap of its own calls bench_finish.
 . "$(dirname "${BASH_SOURCE[0]}")/../e2e/lib.sh"
 
@@ -87,6 +88,26 @@ leaders_rest() {
     [ "$now" = "$before" ] || rest=0
     before=$now
   done
+}
+
+# ---- redis-server: a job like others, which bench_finish ends ----
+
+redis_port=$((PORT_BASE + 70))
+redis_pid=
+
+redis_needed() {
+  [ -x /usr/bin/redis-check-rdb ] || die "redis-tools is not there; run: make deps-bench"
+}
+
+redis_start() {
+  # redis-tools holds the server under the name of its checker; argv[0] decides.
+  mkdir -p "$work/redis"
+  (exec -a redis-server /usr/bin/redis-check-rdb --port "$redis_port" --bind 127.0.0.1 \
+    --appendonly yes --appendfsync always --save '' --dir "$work/redis") \
+    > "$work/redis.log" 2>&1 &
+  redis_pid=$!
+  sleep 0.5
+  kill -0 $redis_pid 2> /dev/null || { tail "$work/redis.log"; die "redis did not start"; }
 }
 
 # ---- etcd ----

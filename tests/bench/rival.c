@@ -1,7 +1,7 @@
-/* tests/bench/rival.c - kvrival: puts or gets per second of an etcd or a redis-server.
+/* tests/bench/rival.c - kvrival: puts or gets per second of etcd, redis-server or kvd.
  *
- *     kvrival etcd|redis -e H:P,... [-m put|get|fill|gap] [-c 64] [-f 1] [-t 10] [-w 1]
- *             [-v 256] [-k 100000]
+ *     kvrival etcd|redis|kvd -e H:P,... [-m put|get|fill|gap] [-c 64] [-f 1] [-t 10]
+ *             [-w 1] [-v 256] [-k 100000]
  *
  *     -e  endpoints; clients are dealt out to them in turn
  *     -m  fill: puts every key once, with 1,024 requests under way, and ends
@@ -326,6 +326,19 @@ static const char *options_read(struct rival *r, int argc, char **argv, bool *ou
     return endpoints;
 }
 
+static const struct rival_wire *wire_find(const char *name)
+{
+    static const struct rival_wire *const wires[] = {&rival_etcd, &rival_redis,
+                                                     &rival_kvd};
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(wires); i++) {
+        if (strcmp(wires[i]->name, name) == 0) {
+            return wires[i];
+        }
+    }
+    rival_die("say which: kvrival etcd|redis|kvd -e 127.0.0.1:PORT,...");
+}
+
 int main(int argc, char **argv)
 {
     uint8_t *value;
@@ -335,10 +348,7 @@ int main(int argc, char **argv)
     const char *endpoints;
     bool gap = false;
 
-    if (argc < 2 || (strcmp(argv[1], "etcd") != 0 && strcmp(argv[1], "redis") != 0)) {
-        rival_die("say which: kvrival etcd|redis -e 127.0.0.1:PORT,...");
-    }
-    r.wire = strcmp(argv[1], "etcd") == 0 ? &rival_etcd : &rival_redis;
+    r.wire = wire_find(argc < 2 ? "" : argv[1]);
     endpoints = options_read(&r, argc - 1, argv + 1, &gap, &warmup_s, &seconds);
     if (endpoints == NULL) {
         rival_die("say where: -e 127.0.0.1:PORT,...");

@@ -65,7 +65,7 @@ struct rival {
     struct hist hist;
 };
 
-extern const struct rival_wire rival_etcd, rival_redis;
+extern const struct rival_wire rival_etcd, rival_redis, rival_kvd;
 
 uint64_t rival_now_ns(void);
 _Noreturn void rival_die(const char *what);

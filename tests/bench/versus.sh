@@ -23,30 +23,9 @@ bytes=${VALUE_BYTES:-256}
 systems=${SYSTEMS:-kvd etcd redis}
 out=${OUT:-${BUILD:-build}/versus}
 shapes=${SHAPES:-get:1:1 get:16:1 get:64:1 get:256:1 get:64:16 put:1:1 put:16:1 put:64:1 put:256:1 put:64:16}
-redis_pid=
 
 etcd_needed
-[ -x /usr/bin/redis-check-rdb ] || die "redis-tools is not there; run: make deps-bench"
-
-redis_stop() {
-  # shellcheck disable=SC2086
-  stop_pids $redis_pid
-  redis_pid=
-}
-trap 'redis_stop; bench_finish' EXIT
-
-redis_port=$((PORT_BASE + 70))
-
-redis_start() {
-  # redis-tools holds the server under the name of its checker; argv[0] decides.
-  mkdir -p "$work/redis"
-  (exec -a redis-server /usr/bin/redis-check-rdb --port "$redis_port" --bind 127.0.0.1 \
-    --appendonly yes --appendfsync always --save '' --dir "$work/redis") \
-    > "$work/redis.log" 2>&1 &
-  redis_pid=$!
-  sleep 0.5
-  kill -0 $redis_pid 2> /dev/null || { tail "$work/redis.log"; die "redis did not start"; }
-}
+redis_needed
 
 pids_of() {
   case $1 in

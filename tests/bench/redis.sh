@@ -1,0 +1,81 @@
+#!/bin/bash
+# tests/bench/redis.sh - kvd by RESP, kvd by MessagePack and a redis-server, in turn.
+#
+#   redis.sh             `make bench-redis`; needs `make deps-bench`
+#
+#   resp    three nodes of kvd; kvrival deals its clients out to them, and they forward
+#   any     the same in MessagePack: same program, same nodes; writes have no numbers
+#   libkv   MessagePack as libkv sends by default: to the leaders, with numbered writes
+#   redis   one redis-server that syncs each write before it answers, without a replica
+#
+# All have the same keys. Each round runs every shape on one after the other. The table
+# has medians; ratios are taken within a round. Processor time is that of all servers,
+# user and system. A request that fails ends the script.
+#
+# Env: ROUNDS (5), SECONDS_EACH (5), KEYS (100000), VALUE_BYTES (256),
+#      SHAPES ("get:1:1 ...": op, clients, requests under way on each).
+# shellcheck source=tests/bench/lib.sh
+. "$(dirname "$0")/lib.sh"
+
+rounds=${ROUNDS:-5}
+seconds=${SECONDS_EACH:-5}
+keys=${KEYS:-100000}
+bytes=${VALUE_BYTES:-256}
+shapes=${SHAPES:-get:1:1 get:64:1 get:64:16 put:1:1 put:64:1 put:64:16}
+systems=(resp any libkv redis)
+
+[ -x "$BIN/kvrival" ] || die "$BIN/kvrival is not built; run: make $BIN/kvrival"
+redis_needed
+
+# rival WIRE ENDPOINTS OPTION...
+rival() {
+  "$BIN/kvrival" "$1" -e "$2" -k "$keys" -v "$bytes" "${@:3}"
+}
+
+# run_one SYSTEM OP CLIENTS FLIGHT. Prints: done per_s failed
+run_one() {
+  local -a load=(-m "$2" -c "$3" -f "$4" -w 0 -t "$seconds")
+  if [ "$1" = libkv ]; then
+    ctl -o simple bench --mix "$2" --clients "$3" --flight "$4" --session on --warmup 0s \
+      --duration "${seconds}s" --keys "$keys" --bytes "$bytes" |
+      awk 'NR == 2 { print $2, $3, $9 + $10 }'
+    return
+  fi
+  case $1 in
+    resp) rival redis "$(endpoints)" "${load[@]}" ;;
+    any) rival kvd "$(endpoints)" "${load[@]}" ;;
+    redis) rival redis "127.0.0.1:$redis_port" "${load[@]}" ;;
+  esac | awk '{ print $1, $2, $7 }'
+}
+
+# measure SYSTEM SHAPE. Prints: per_s us_per_op
+measure() {
+  local op clients flight before count per_s failed
+  local -a pids=("$redis_pid")
+  [ "$1" = redis ] || mapfile -t pids < <(node_pids)
+  IFS=: read -r op clients flight <<< "$2"
+  before=$(cpu_us "${pids[@]}")
+  read -r count per_s failed <<< "$(run_one "$1" "$op" "$clients" "$flight")"
+  [ "${count:-0}" -gt 0 ] || die "$1 gave no numbers for $2"
+  [ "$failed" -eq 0 ] || die "$1, $2: $failed requests failed, $count were done"
+  awk -v per_s="$per_s" -v us=$(($(cpu_us "${pids[@]}") - before)) -v count="$count" \
+    'BEGIN { print per_s, us / count }'
+}
+
+quietly up 3
+redis_start
+quietly ctl bench --fill --keys "$keys" --bytes "$bytes" --duration 1s
+quietly rival redis "127.0.0.1:$redis_port" -m fill
+leaders_rest
+for ((round = 1; round <= rounds; round++)); do
+  for shape in $shapes; do
+    for system in "${systems[@]}"; do
+      row=$(measure "$system" "$shape") || exit
+      echo "$round $shape $system $row" >> "$work/rows"
+    done
+  done
+  # Who is first pays for the checkpoints of the puts before: each is first in turn.
+  systems=("${systems[@]:1}" "${systems[0]}")
+  echo "round $round of $rounds done, load average $(cut -d' ' -f1-3 /proc/loadavg)" >&2
+done
+awk -f tests/bench/redis.awk "$work/rows"
