@@ -43,6 +43,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     check_within(c.slots, data, size);
     check_within(c.idem.key, data, size);
     check_within(c.fence.lock, data, size);
+    check_within(c.effects, data, size);
     check_within(c.body, data, size);
     KV_ASSERT(command_bytes(&c) == size);
     command_encode(&c, again);

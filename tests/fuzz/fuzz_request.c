@@ -21,6 +21,11 @@ static void assert_same(const struct rpc_request *a, const struct rpc_request *b
     KV_ASSERT(kv_bytes_equal(a->replacement, b->replacement));
     KV_ASSERT(kv_bytes_equal(a->begin, b->begin) && kv_bytes_equal(a->end, b->end));
     KV_ASSERT(a->delta == b->delta && a->options.has == b->options.has);
+    KV_ASSERT(a->one_in == b->one_in && a->capacity == b->capacity);
+    KV_ASSERT(a->items_count == b->items_count);
+    for (uint32_t i = 0; i < a->items_count; i++) {
+        KV_ASSERT(kv_bytes_equal(a->items[i], b->items[i]));
+    }
     KV_ASSERT(a->options.level == b->options.level);
     KV_ASSERT(a->options.forward == b->options.forward);
     KV_ASSERT(a->options.deadline_ms == b->options.deadline_ms);

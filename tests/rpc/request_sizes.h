@@ -30,6 +30,8 @@ enum as {
     AS_END,      /* ["", so many bytes] */
     AS_COMPARES, /* So many items. */
     AS_OPS,
+    AS_ITEMS, /* So many, for a filter. */
+    AS_ITEM,  /* ["", so many bytes] */
 };
 
 struct field {
@@ -130,6 +132,19 @@ static inline void param_sizes(enum method_param param, struct field out[FORMS_M
     case P_NODE:
         out[0] = NUMBER("node", 0, UINT32_MAX);
         return;
+    case P_ONE_IN:
+        out[0] = NUMBER("one_in", 2, UINT32_MAX);
+        return;
+    case P_CAPACITY:
+        out[0] = NUMBER("capacity", 1, UINT32_MAX);
+        return;
+    case P_ITEMS:
+        out[0] = (struct field){"items", AS_ITEMS, 1, KV_BLOOM_ITEMS_MAX, KV_ETOOLARGE};
+        out[1] = (struct field){"item", AS_ITEM, 0, KV_VALUE_BYTES_MAX, KV_ETOOLARGE};
+        return;
+    case P_RUN:
+        out[0] = DATA("run", 1, KV_RUN_BYTES_MAX);
+        return;
     case P_NONE:
         break;
     }
@@ -219,6 +234,9 @@ static inline uint64_t needs(enum rpc_method method, uint64_t options)
     if (lock == RPC_LOCK_ACQUIRE || lock == RPC_LOCK_RELEASE) {
         options |= BIT(owner);
     }
+    if (method == RPC_REDIS_WRITE && (options & BIT(stamp)) != 0) {
+        options |= BIT(session); /* It takes no idem. */
+    }
     if ((options & (BIT(session) | BIT(seq) | BIT(ack))) != 0) {
         return options | BIT(session) | BIT(seq) | BIT(stamp);
     }
@@ -290,7 +308,7 @@ static inline void compare_sizes(enum rpc_txn_what what, struct field out[ITEM_F
 
 static inline struct kv_bytes bytes_of(uint64_t len)
 {
-    static uint8_t fill[KV_VALUE_BYTES_MAX + 1];
+    static uint8_t fill[KV_RUN_BYTES_MAX + 1];
 
     assert_true(len <= sizeof fill);
     memset(fill, 'x', len);
@@ -337,9 +355,16 @@ static inline void pack_field(struct buf *b, const struct field *f, uint64_t siz
         return;
     case AS_BEGIN:
     case AS_END:
+    case AS_ITEM:
         pack_array(b, 2);
         pack_bin(b, bytes_of(f->as == AS_BEGIN ? size : 0));
-        pack_bin(b, bytes_of(f->as == AS_END ? size : 0));
+        pack_bin(b, bytes_of(f->as == AS_BEGIN ? 0 : size));
+        return;
+    case AS_ITEMS:
+        pack_array(b, (uint32_t)size);
+        for (uint64_t i = 0; i < size; i++) {
+            pack_bin(b, bytes_of(i % 7));
+        }
         return;
     case AS_COMPARES:
     case AS_OPS:

@@ -96,6 +96,7 @@ static void request_seed(const char *name, struct rpc_request *q, struct buf *b)
 
 static void request_seeds(void **state)
 {
+    const struct kv_bytes items[] = {BYTES("one"), BYTES("")};
     struct rpc_request q;
     struct buf b;
 
@@ -118,6 +119,10 @@ static void request_seeds(void **state)
         q.permits = 3;
         q.group = 1;
         q.w = 2;
+        q.one_in = 100;
+        q.capacity = 1000;
+        q.items = items;
+        q.items_count = 2;
         q.options.deadline_ms = 1000;
         q.options.has = RPC_OPT_BIT(RPC_OPT_deadline_ms);
         if (rpc_method_lock(q.method) == RPC_LOCK_ACQUIRE) {
@@ -278,6 +283,10 @@ static void response_seeds(void **state)
     response_seed("map", RPC_CLUSTER_MAP, &b);
     rpc_reply_change(&b, 1, &at, &change);
     response_seed("replace", RPC_CLUSTER_REPLACE, &b);
+    rpc_reply_run(&b, 1, &at, BYTES("+OK\r\n:1\r\n"), 2);
+    response_seed("run", RPC_REDIS_WRITE, &b);
+    rpc_reply_bloom(&b, 1, &at, RPC_BF_MADD, BYTES("*2\r\n#t\r\n#f\r\n"));
+    response_seed("bloom", RPC_BF_MADD, &b);
     (void)rpc_error_set(&error, KV_ENOTLEADER, "127.0.0.1:7410");
     rpc_reply_error(&b, 1, &error);
     response_seed("error", RPC_KV_PUT, &b);
@@ -383,11 +392,34 @@ static void peer_seeds(void **state)
     buf_close(&b);
 }
 
+/* For whole nodes. fuzz_conn's choice is the size of a piece; fuzz_link's the kind of
+ * a frame, with two bytes of flags behind it. */
+static void resp_seeds(void **state)
+{
+    (void)state;
+    seed("conn", "resp_pieces", 3,
+         BYTES("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"
+               "*2\r\n$3\r\nGET\r\n$1\r\nk\r\n"));
+    seed("conn", "resp_inline", 0,
+         BYTES("HELLO 3\r\nSET k \"v\" PX 5\r\nMGET a b\r\nSCAN 0\r\nINFO\r\n"));
+    seed("conn", "resp_types", 0,
+         BYTES("HSET h f 1\r\nSADD s m\r\nZADD z 1 m\r\nBF.MADD f x y\r\n"
+               "DEL h s z f\r\n"));
+    seed("conn", "resp_multi", 0, BYTES("WATCH a\r\nMULTI\r\nINCR a\r\nEXEC\r\n"));
+    seed("conn", "resp_script", 0,
+         BYTES("EVAL \"return redis.call('get', KEYS[1])\" 1 a\r\n"));
+    seed("conn", "resp_channels", 0,
+         BYTES("HELLO 3\r\nSUBSCRIBE c\r\nPSUBSCRIBE *\r\nPUBLISH c m\r\nQUIT\r\n"));
+    seed("link", "channels_message", PEER_CHANNELS,
+         BYTES("\0\0:0\r\n$1\r\nc\r\n$1\r\nm\r\n"));
+    seed("link", "channels_counts", PEER_CHANNELS,
+         BYTES("\0\0:3\r\n$0\r\n\r\n:0\r\n:1\r\n$2\r\nc*\r\n:2\r\n"));
+}
+
 static const struct CMUnitTest tests[] = {
-    cmocka_unit_test(scan_seeds),
-    cmocka_unit_test(request_seeds),
-    cmocka_unit_test(response_seeds),
-    cmocka_unit_test(peer_seeds),
+    cmocka_unit_test(scan_seeds),     cmocka_unit_test(request_seeds),
+    cmocka_unit_test(response_seeds), cmocka_unit_test(peer_seeds),
+    cmocka_unit_test(resp_seeds),
 };
 
 TEST_MAIN("rpc/fuzz_seeds", tests)

@@ -33,6 +33,14 @@ static void knows_which_methods_write(void **state)
     assert_true(rpc_method_reads_keys(RPC_KV_RANGE));
     assert_false(rpc_method_reads_keys(RPC_KV_PUT));
     assert_false(rpc_method_reads_keys(RPC_LOCK_INFO));
+    assert_true(rpc_method_is_write(RPC_BF_RESERVE));
+    assert_true(rpc_method_is_write(RPC_BF_ADD));
+    assert_true(rpc_method_is_write(RPC_BF_MADD));
+    assert_true(rpc_method_is_write(RPC_REDIS_WRITE));
+    assert_true(rpc_method_reads_keys(RPC_BF_EXISTS));
+    assert_true(rpc_method_reads_keys(RPC_BF_MEXISTS));
+    assert_true(rpc_method_reads_keys(RPC_BF_INFO));
+    assert_true(rpc_method_reads_keys(RPC_REDIS_READ));
     /* An unknown method may write. */
     assert_true(rpc_method_is_write(RPC_UNKNOWN));
 }
@@ -43,8 +51,8 @@ static void knows_which_writes_are_done_once(void **state)
     for (int m = RPC_UNKNOWN; m < RPC_METHODS_COUNT; m++) {
         enum rpc_method method = (enum rpc_method)m;
 
-        /* Exactly those can be given a session. */
-        assert_int_equal(rpc_method_is_once(method),
+        /* Exactly those can be given a session; and nodes number their runs. */
+        assert_int_equal(rpc_method_is_once(method) || method == RPC_REDIS_WRITE,
                          (method_rows[m].options & RPC_OPT_BIT(RPC_OPT_session)) != 0);
         assert_true(rpc_method_is_write(method) || !rpc_method_is_once(method));
     }

@@ -400,7 +400,8 @@ static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
         rc = peer_hello_decode(d, buf_bytes(out), &hello);
         peer_hello_encode(&b->again, &hello);
         return rc;
-    case PEER_RAFT: /* test_peer_raft.c */
+    case PEER_RAFT:     /* test_peer_raft.c */
+    case PEER_CHANNELS: /* RESP, which the server reads: server/test_peers.c */
         return more == 0 ? 0 : KV_ETOOLARGE;
     case PEER_FORWARD:
         peer_forward_encode(out, &forward);
@@ -684,6 +685,7 @@ static int decode_as(struct fixture *f, enum peer_kind kind)
     case PEER_MAP:
         return peer_map_decode(d, body, &map);
     case PEER_RAFT: /* test_peer_raft.c */
+    case PEER_CHANNELS:
     case PEER_KINDS_END:
         break;
     }
@@ -707,8 +709,8 @@ static void a_body_with_one_wrong_type_is_refused(void **state)
         buf_reset(&whole);
         assert_int_equal(body_of(b, (enum peer_kind)kind, 0), 0);
         buf_append_bytes(&whole, buf_bytes(&f->b));
-        for (uint32_t n = 0;
-             n < 20 && kind != PEER_RAFT && spoil(buf_bytes(&whole), n, &f->b, field);
+        for (uint32_t n = 0; n < 20 && kind != PEER_RAFT && kind != PEER_CHANNELS &&
+                             spoil(buf_bytes(&whole), n, &f->b, field);
              n++) {
             if (decode_as(f, (enum peer_kind)kind) != KV_EPROTO) {
                 fail_msg("value %u of kind %d is taken", n, kind);

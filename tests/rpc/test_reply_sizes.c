@@ -8,6 +8,7 @@
 #include "rpc/level.h"
 #include "rpc/map.h"
 #include "rpc/msg.h"
+#include "rpc/resp.h"
 #include "rpc/scan.h"
 
 enum {
@@ -26,6 +27,8 @@ struct said {
     struct rpc_move moves[KV_GROUPS_MAX];
     struct rpc_cluster cluster; /* Who is silent. */
     uint32_t moves_count;
+    uint32_t each_count; /* Of a filter: items that were asked for, less one, */
+    uint32_t fact;       /* and the last of its five numbers. */
     uint32_t ats_count, items_count, holders_count, groups_count, results_count;
 };
 
@@ -99,6 +102,8 @@ static void greatest_lists(struct fixture *f, struct said *s)
         s->moves[i].from_count = s->moves[i].to_count = KV_REPLICAS_MAX;
     }
     s->moves_count = KV_GROUPS_MAX;
+    s->each_count = KV_BLOOM_ITEMS_MAX - 1;
+    s->fact = UINT32_MAX;
     memset(&s->cluster, 0xff, sizeof s->cluster);
     s->cluster.silent_count = KV_NODES_MAX;
     s->holders_count = KV_LOCK_PERMITS_MAX;
@@ -247,6 +252,8 @@ static void numbered(struct said *s)
     s->groups_count = 1;
     s->groups[0] = (struct rpc_group_status){1, 2, 3, 4, 5, 6, 2, {7, 8}};
     s->leaders[0] = 2;
+    s->each_count = 2;
+    s->fact = 35;
     s->moves_count = 1;
     s->moves[0] = (struct rpc_move){
         1, 2, 3, 4, 5, kv_bytes_str("s"), kv_bytes_str("y"), 1, 2, {6}, {7, 8}};
@@ -341,6 +348,39 @@ static void encode_node(struct buf *b, enum rpc_method method, const struct fixt
     }
 }
 
+/* From the answer in RESP3. libkv reads only `at` of it, so the rest is as sent. */
+static void encode_bloom(struct buf *b, enum rpc_method method, const struct rpc_at *at,
+                         const struct said *sent)
+{
+    struct buf answer;
+    struct resp_out out = {.buf = &answer, .is_3 = true};
+
+    buf_init(&answer, KV_RESPONSE_BYTES_MAX);
+    if (method == RPC_BF_RESERVE) {
+        resp_simple(out, "OK");
+    } else if (method == RPC_BF_ADD || method == RPC_BF_EXISTS) {
+        resp_bool(out, sent->r.found);
+    } else if (method == RPC_BF_INFO) {
+        resp_list(out, RESP_MAP, 5);
+        for (uint32_t i = 0; i < 5; i++) {
+            resp_simple(out, "Name");
+            if (i == 4 && sent->fact == 0) {
+                resp_nil(out); /* It does not expand. */
+            } else {
+                resp_int(out, sent->fact == 0 ? 0 : sent->fact - (4 - i));
+            }
+        }
+    } else {
+        resp_list(out, RESP_ARRAY, sent->each_count + 1);
+        for (uint32_t i = 0; i <= sent->each_count; i++) {
+            resp_bool(out, i % 2 == 1);
+        }
+    }
+    assert_int_equal(answer.error, 0);
+    rpc_reply_bloom(b, 1, at, method, buf_bytes(&answer));
+    buf_close(&answer);
+}
+
 static void encode(struct buf *b, enum rpc_method method, const struct fixture *f,
                    struct said *s)
 {
@@ -424,6 +464,13 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
     case RPC_ELECTION_RESIGN:
     case RPC_ELECTION_LEADER:
         encode_lock(b, method, s);
+        return;
+    case RPC_RUNS:
+        if (method == RPC_REDIS_READ || method == RPC_REDIS_WRITE) {
+            rpc_reply_run(b, 1, &at, r->value, (uint32_t)r->count);
+        } else {
+            encode_bloom(b, method, &at, &f->sent);
+        }
         return;
     case RPC_UNKNOWN:
     case RPC_METHODS_COUNT:
@@ -578,6 +625,9 @@ static void every_reply_is_as_documented(void **state)
         for (uint32_t i = 0; i < 2; i++) {
             memset(&f->sent, 0, sizeof f->sent);
             f->sent.r.pos = kv_bytes_str("p");
+            if (m == RPC_REDIS_READ || m == RPC_REDIS_WRITE) {
+                f->sent.r.value = kv_bytes_str("_"); /* A run answers something. */
+            }
             f->sent.ats_count = 1;
             f->map.nodes_count = f->map.groups_count = i;
             if (i == 1) {
@@ -618,8 +668,9 @@ static void every_reply_comes_back_as_it_was(void **state)
 /* What clients pass over, whatever it is. */
 static bool is_passed_over(enum rpc_method method, const char *field)
 {
-    static const char *const names[] = {"features", "clock",  "nodes",
-                                        "v",        "vnodes", "done"};
+    static const char *const names[] = {"features", "clock",  "nodes",    "v",
+                                        "vnodes",   "done",   "added",    "each",
+                                        "capacity", "layers", "expansion"};
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
         if (strcmp(field, names[i]) == 0) {
