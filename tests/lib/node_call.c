@@ -137,6 +137,24 @@ int net_call_once(struct net *net, uint32_t node, struct rpc_request *q,
     return a.error;
 }
 
+/* bf.reserve makes a new filter each time; the others ask for the last one. */
+static void filter_request(struct rpc_request *q)
+{
+    static const struct kv_bytes items[] = {{(const uint8_t *)"1", 1},
+                                            {(const uint8_t *)"2", 1}};
+    static char key[16] = "f";
+    static uint32_t filters;
+
+    if (q->method == RPC_BF_RESERVE) {
+        (void)snprintf(key, sizeof key, "{f}%u", ++filters);
+    }
+    q->key = kv_bytes_str(key);
+    q->one_in = 100;
+    q->capacity = 10;
+    q->items = items;
+    q->items_count = KV_ARRAY_COUNT(items);
+}
+
 void net_request_of(struct rpc_request *q, enum rpc_method method)
 {
     static const uint8_t lists[] = {0x90, 0x91, 0x92, 0xa3, 'g',
@@ -160,6 +178,9 @@ void net_request_of(struct rpc_request *q, enum rpc_method method)
             kv_bytes_str(rpc_method_name(method)); /* Each has a lock of its own. */
         q->token = 1;                              /* Nobody holds it. */
     }
+    if (rpc_method_kind(method) == RPC_KIND_RUN) {
+        filter_request(q);
+    }
     if (method == RPC_KV_WATCH) {
         q->key = kv_bytes_str("w"); /* Nobody writes it: no event comes between. */
     }
@@ -169,8 +190,16 @@ void net_request_of(struct rpc_request *q, enum rpc_method method)
     }
 }
 
+bool net_is_for_nodes(enum rpc_method method)
+{
+    return method == RPC_REDIS_READ || method == RPC_REDIS_WRITE;
+}
+
 int net_error_of(enum rpc_method method)
 {
+    if (net_is_for_nodes(method)) {
+        return KV_EBADREQUEST;
+    }
     return rpc_method_lock(method) == RPC_LOCK_KEEPALIVE
                ? KV_EFENCED /* Nobody holds it. */
            : method == RPC_CLUSTER_REPLACE || method == RPC_CLUSTER_ADD ||

@@ -190,6 +190,8 @@ int net_call_once(struct net *net, uint32_t node, struct rpc_request *q,
 void net_request_of(struct rpc_request *q, enum rpc_method method);
 /* What it is answered with: 0, or the error that this request must get. */
 int net_error_of(enum rpc_method method);
+/* Is it refused whenever a client sends it? */
+bool net_is_for_nodes(enum rpc_method method);
 /* Shorthands for net_call_once(). */
 int net_put(struct net *net, uint32_t node, const char *key, const char *value);
 /* *out_found false: no such key. value: at least 64 bytes. */

@@ -38,6 +38,7 @@
 #include "server/warm.h"
 #include "server/watch/watch.h"
 #include "server/cluster/peers.h"
+#include "server/redis/redis.h"
 #include "server/request/reply.h"
 #include "server/times.h"
 #include "tests/lib/mem_store.h"
@@ -287,6 +288,26 @@ void times_look(struct node *n, group_id group, raft_term term,
     (void)group;
     (void)term;
     (void)clock;
+}
+
+/* No client speaks RESP here. */
+uint32_t redis_listeners(struct node *n, struct kv_bytes channel)
+{
+    (void)n;
+    (void)channel;
+    return 0;
+}
+
+void redis_publish_all(struct node *n, struct kv_bytes published)
+{
+    (void)n;
+    assert_int_equal(published.len, 0);
+}
+
+void redis_on_batch(struct node *n, const struct history *h)
+{
+    (void)n;
+    (void)h;
 }
 
 /* Nobody watches here. */

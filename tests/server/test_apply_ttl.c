@@ -10,6 +10,7 @@
 #include "raft/base/err.h"
 #include "raft/base/prng.h"
 #include "rpc/slot.h"
+#include "server/apply/effect.h"
 #include "server/apply/txn.h"
 #include "tests/lib/machine.h"
 
@@ -429,6 +430,66 @@ static void random_writes_and_time_do_what_the_model_says(void **state)
     }
 }
 
+static void effect_add(struct buf *b, enum effect_verb verb, uint32_t key,
+                       uint64_t until_ms, struct kv_bytes value,
+                       const struct kv_bytes *old)
+{
+    char name[16];
+
+    effect_encode(b, &(struct effect){verb, ROW_KV, key_of(key, name), until_ms, value},
+                  old);
+}
+
+static void a_run_puts_patches_and_deletes_and_each_key_ends_as_it_says(void **state)
+{
+    struct machine *m = *state;
+    struct command c = {.kind = COMMAND_RUN, .slot = slot_of(kv_bytes_str("{t}"))};
+    const struct kv_bytes v = kv_bytes_str("v");
+    char before[1000] = {0}, after[1000], name[16];
+    const struct kv_bytes old = kv_bytes(before, sizeof before - 1);
+    struct apply_result r;
+    struct row row;
+    struct buf b;
+
+    memset(before, 'a', old.len);
+    memcpy(after, before, sizeof after);
+    after[500] = 'b';
+    (void)put(m, 1, before, 50);
+    (void)put(m, 2, "deleted", 50);
+    buf_init(&b, 4096);
+    effect_add(&b, EFFECT_PUT, 1, 0, kv_bytes_str(after), &old);
+    assert_true(b.data[0] == EFFECT_PATCH && b.len < 50);
+    effect_add(&b, EFFECT_DEL, 2, 0, v, NULL);
+    effect_add(&b, EFFECT_PUT, 3, T0 + 100, v, NULL);
+    effect_add(&b, EFFECT_PUT, 4, T0 + 100, v, NULL);
+    effect_encode(&b, &(struct effect){EFFECT_PUT, ROW_BLOOM, v, 0, v}, NULL);
+    c.effects = buf_bytes(&b);
+    r = run(m, &c);
+    assert_int_equal(r.code, 0);
+    assert_int_equal(state_get(m->st, ROW_KV, key_of(1, name), &m->keep, &row), 0);
+    assert_true(kv_bytes_equal(row.value, kv_bytes_str(after)) && row.rev == r.rev);
+    assert_false(is_there(m, 2));
+    assert_int_equal(rows_of(m, ROW_DUE), 2);
+    assert_int_equal(rows_of(m, ROW_BLOOM), 1);
+
+    m->time_ms = T0 + 99;
+    expire(m, 10);
+    assert_int_equal(rows_of(m, ROW_KV), 3);
+    m->time_ms = T0 + 100;
+    expire(m, 10);
+    assert_true(is_there(m, 1) && !is_there(m, 3) && !is_there(m, 4));
+
+    buf_reset(&b);
+    effect_encode(&b, &(struct effect){.verb = EFFECT_DEL, .kind = ROW_BLOOM, .key = v},
+                  NULL);
+    c.kind = COMMAND_RUN_FREES;
+    c.effects = buf_bytes(&b);
+    assert_int_equal(run(m, &c).code, 0);
+    assert_int_equal(rows_of(m, ROW_BLOOM) + rows_of(m, ROW_TTL) + rows_of(m, ROW_DUE),
+                     0);
+    buf_close(&b);
+}
+
 int main(int argc, char **argv)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -442,6 +503,7 @@ int main(int argc, char **argv)
         T(who_opens_the_state_knows_what_is_due),
         T(keys_of_one_transaction_end_each_by_itself),
         T(a_transaction_that_fails_gives_the_time_back),
+        T(a_run_puts_patches_and_deletes_and_each_key_ends_as_it_says),
         T(leases_compare_by_what_is_left),
         T(random_writes_and_time_do_what_the_model_says),
     };

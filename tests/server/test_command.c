@@ -6,13 +6,17 @@
 #include "raft/base/err.h"
 #include "raft/base/prng.h"
 #include "server/apply/command.h"
+#include "server/apply/effect.h"
 #include "tests/lib/machine.h"
 
 static uint8_t slots[COMMAND_SLOTS_BYTES];
 
 static const struct command *examples(size_t *out_count)
 {
-    static struct command c[22];
+    static const uint8_t put[] = {EFFECT_PUT, ROW_KV, 1, 0, 'k', 9, 0, 0, 0,
+                                  0,          0,      0, 0, 1,   0, 0, 0, 'v'};
+    static const uint8_t del[] = {EFFECT_DEL, ROW_BLOOM, 1, 0, 'k'};
+    static struct command c[24];
 
     c[0] = (struct command){.kind = COMMAND_KV_PUT, .slot = 77};
     c[0].key = kv_bytes_str("key");
@@ -71,6 +75,10 @@ static const struct command *examples(size_t *out_count)
     c[20] = c[19];
     c[20].fence.oldest = 9;
     c[21] = (struct command){.kind = COMMAND_REFOUND, .rev_least = UINT64_MAX};
+    c[22] = (struct command){.kind = COMMAND_RUN, .slot = 6};
+    c[22].effects = kv_bytes(put, sizeof put);
+    c[23] = (struct command){.kind = COMMAND_RUN_FREES, .slot = 7};
+    c[23].effects = kv_bytes(del, sizeof del);
     *out_count = KV_ARRAY_COUNT(c);
     return c;
 }
@@ -99,6 +107,7 @@ static void assert_same(const struct command *a, const struct command *b)
     assert_int_equal(a->ttl_ms, b->ttl_ms);
     assert_true(a->token == b->token);
     assert_true(kv_bytes_equal(a->owner, b->owner));
+    assert_true(kv_bytes_equal(a->effects, b->effects));
     assert_true(kv_bytes_equal(a->slots, b->slots));
     assert_true(a->session.session == b->session.session &&
                 a->session.seq == b->session.seq && a->session.ack == b->session.ack &&
@@ -143,7 +152,11 @@ static void refuses_every_other_length(void **state)
         memset(out, 0, sizeof out);
         command_encode(&c[i], out);
         for (size_t cut = 0; cut < len; cut++) {
-            assert_int_equal(command_decode(kv_bytes(out, cut), &back), KV_ECORRUPT);
+            /* Nothing counts the effects of a run, and it may have none. */
+            bool is_whole = c[i].effects.len > 0 && cut == len - c[i].effects.len;
+
+            assert_int_equal(command_decode(kv_bytes(out, cut), &back),
+                             is_whole ? 0 : KV_ECORRUPT);
         }
         assert_int_equal(command_decode(kv_bytes(out, len + 1), &back), KV_ECORRUPT);
     }

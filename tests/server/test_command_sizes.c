@@ -11,6 +11,7 @@
 
 #include "raft/base/err.h"
 #include "server/apply/command.h"
+#include "server/apply/effect.h"
 #include "tests/lib/machine.h"
 
 enum {
@@ -71,6 +72,7 @@ static bool is_lock(enum command_kind kind)
 static struct command command_of_kind(struct fixture *f, enum command_kind kind)
 {
     static const uint8_t slots[COMMAND_SLOTS_BYTES];
+    static const uint8_t del[] = {EFFECT_DEL, ROW_KV, 1, 0, 'k'};
     const struct rpc_txn_op ops[] = {{.verb = RPC_TXN_GET, .key = kv_bytes_str("k")}};
     const struct rpc_txn txn = {NULL, {ops, NULL}, 0, {1, 0}};
     struct command c = machine_command(kind, "k");
@@ -85,6 +87,7 @@ static struct command command_of_kind(struct fixture *f, enum command_kind kind)
     c.epoch = 1;
     c.map = kv_bytes_str("m");
     c.slots = kv_bytes(slots, sizeof slots);
+    c.effects = kv_bytes(del, sizeof del);
     c.idem.ttl_ms = 1;
     c.fence.token = 1;
     assert_int_equal(txn_make(&txn, &f->m->keep, &c.txn, &c.slot, &error), 0);
@@ -226,11 +229,52 @@ static void each_number_has_its_limits(void **state)
     free(f);
 }
 
+/* So many PUTs, written by hand as effect.h has them: no encoder goes beyond. */
+static void each_effect_of_a_run_has_its_limits(void **state)
+{
+    static const struct {
+        uint32_t count, key, value;
+        int want;
+    } rows[] = {
+        {1, 1, 0, 0},
+        {1, KV_KEY_BYTES_MAX, KV_VALUE_BYTES_MAX, 0},
+        {EFFECTS_MAX, 1, 0, 0},
+        {1, 0, 0, KV_ECORRUPT},
+        {1, KV_KEY_BYTES_MAX + 1, 0, KV_ECORRUPT},
+        {1, 1, KV_VALUE_BYTES_MAX + 1, KV_ECORRUPT},
+        {EFFECTS_MAX + 1, 1, 0, KV_ECORRUPT},
+    };
+    struct fixture *f = calloc(1, sizeof *f);
+
+    (void)state;
+    assert_non_null(f);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        size_t each = 4 + rows[i].key + 12 + rows[i].value;
+        struct command c = {.kind = COMMAND_RUN,
+                            .effects = kv_bytes(f->other, rows[i].count * each)};
+        struct command back;
+
+        memset(f->other, 0, c.effects.len);
+        for (uint8_t *p = f->other; p < f->other + c.effects.len; p += each) {
+            p[0] = EFFECT_PUT;
+            p[1] = ROW_KV;
+            kv_put_u16le(p + 2, (uint16_t)rows[i].key);
+            kv_put_u32le(p + 4 + rows[i].key + 8, rows[i].value);
+        }
+        command_encode(&c, f->payload);
+        assert_int_equal(command_decode(kv_bytes(f->payload, command_bytes(&c)), &back),
+                         rows[i].want);
+        assert_true(rows[i].want != 0 || kv_bytes_equal(back.effects, c.effects));
+    }
+    free(f);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_field_of_each_kind_has_its_limits),
         cmocka_unit_test(each_number_has_its_limits),
+        cmocka_unit_test(each_effect_of_a_run_has_its_limits),
     };
 
     if (argc > 1) {

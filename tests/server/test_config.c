@@ -92,7 +92,8 @@ static void every_setting_can_be_a_flag(void **state)
               "--heartbeat-ms", "100", "--log-window", "64", "--quota-bytes", "64M",
               "--memory-bytes", "1G", "--delta-bytes", "128K", "--checkpoint-ms", "500",
               "--scrub-bytes-per-s", "0", "--request-deadline-ms", "2000", "--slow-ms",
-              "1000", "--map-bytes", "2G", "--reserve-bytes", "1M"),
+              "1000", "--map-bytes", "2G", "--reserve-bytes", "1M",
+              "--redis-deadline-ms", "900"),
         0);
 
     assert_int_equal(config.node.groups, 16);
@@ -108,6 +109,7 @@ static void every_setting_can_be_a_flag(void **state)
     assert_int_equal(config.node.memory_bytes_max, 1 << 30);
     assert_int_equal(config.node.delta_bytes_max, 128 << 10);
     assert_int_equal(config.node.scrub_bytes_per_s, 0);
+    assert_int_equal(config.node.redis_deadline_ms, 900);
     assert_int_equal(config.slow_ms, 1000);
     assert_int_equal(config.map_bytes, 2ull << 30);
 }

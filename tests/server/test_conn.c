@@ -214,7 +214,7 @@ static void closes_on_other_protocols_first_bytes(void **state)
 
     expect_closed(net, "GET / HTTP/1.1\r\n\r\n", 18);
     expect_closed(net, "\x16\x03\x01\x02", 4);
-    expect_closed(net, "*1\r\n$4\r\nPING\r\n", 14);
+    expect_closed(net, "{\"get\":1}\n", 10);
     expect_closed(net, "\x00\x00\x00\x00", 4);
     expect_closed(net, "\xc1", 1);
     /* A response and an array of the wrong size are no requests either. */
@@ -223,6 +223,27 @@ static void closes_on_other_protocols_first_bytes(void **state)
     assert_int_equal(stats(net).closed_protocol, 7);
     assert_int_equal(net_lines(net, "client=closed"), 1); /* Once for all of them. */
     assert_int_equal(stats(net).open, 0);
+}
+
+static void the_first_byte_says_who_speaks_resp(void **state)
+{
+    static const char *const pings[] = {
+        "*1\r\n$4\r\nPING\r\n", "PING\r\n", "ping\n", " PING\r\n",
+        "\r\nPING\r\n",         "\nPING\n"};
+    struct net *net = *state;
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(pings); i++) {
+        struct net_client *c = net_connect(net, 1);
+
+        net_send(net, c, pings[i], strlen(pings[i]));
+        net_run_ms(net, 20);
+        assert_true(c->open);
+        assert_true(
+            kv_bytes_equal(kv_bytes(c->in.data, c->in.len), kv_bytes_str("+PONG\r\n")));
+        net_disconnect(net, c);
+    }
+    /* Later bytes change nothing. */
+    expect_closed(net, "\x93\x02\xa1m\x90PING\r\n", 11);
 }
 
 static void answers_garbage_whose_number_is_known_then_closes(void **state)
@@ -724,6 +745,7 @@ int main(int argc, char **argv)
         T(waiting_requests_do_not_keep_a_conn_paused),
         T(pauses_above_the_requests_in_flight),
         T(closes_on_other_protocols_first_bytes),
+        T(the_first_byte_says_who_speaks_resp),
         T(answers_garbage_whose_number_is_known_then_closes),
         T(answers_a_bad_request_and_goes_on),
         T(passes_over_notifications),

@@ -7,6 +7,7 @@
 #include <cmocka.h>
 
 #include "raft/base/err.h"
+#include "rpc/level.h"
 #include "server/node_parts.h"
 #include "tests/lib/node_net.h"
 
@@ -128,7 +129,8 @@ static void each_method_keeps_the_deadline(void **state)
             struct rpc_request q;
             uint64_t ms;
 
-            if (!needs_leader((enum rpc_method)method)) {
+            if (!needs_leader((enum rpc_method)method) ||
+                net_is_for_nodes((enum rpc_method)method)) {
                 continue;
             }
             net_request_of(&q, (enum rpc_method)method);
@@ -221,7 +223,10 @@ static void without_a_map_each_method_says_what_is_missing(void **state)
             (void)net_call_once(net, 1, &q, &a);
             if (kind == RPC_KIND_NODE) {
                 assert_int_equal(a.error, 0);
-            } else if (level == RPC_QUORUM && kind == RPC_KIND_RANGE) {
+            } else if (net_is_for_nodes(q.method)) {
+                assert_non_null(strstr(a.text, "is for nodes; speak RESP"));
+            } else if (level == RPC_QUORUM &&
+                       (kind == RPC_KIND_RANGE || kind == RPC_KIND_RUN)) {
                 assert_int_equal(a.error, KV_EBADREQUEST);
             } else if (a.error != KV_ENOLEADER ||
                        strstr(a.text, "the cluster has no map yet") == NULL) {
@@ -344,7 +349,74 @@ static void a_txn_that_reads_too_much_changes_nothing(void **state)
     net_free(net);
 }
 
+/* Through each node, so that two of them pass it on; the list fills a request. */
+static void filters_take_the_smallest_and_the_greatest(void **state)
+{
+    static uint8_t fill[KV_VALUE_BYTES_MAX + KV_BLOOM_ITEMS_MAX];
+    static struct kv_bytes items[KV_BLOOM_ITEMS_MAX];
+    struct net *net = net_ready(3, 1);
+
+    (void)state;
+    memset(fill, 'x', sizeof fill);
+    for (uint32_t i = 0; i < KV_BLOOM_ITEMS_MAX; i++) {
+        items[i] = kv_bytes(fill, i == 1 ? KV_VALUE_BYTES_MAX : i);
+    }
+    for (uint32_t node = 1; node <= 3; node++) {
+        struct rpc_request q;
+        struct net_answer a;
+
+        rpc_request_init(&q, RPC_BF_RESERVE, 0);
+        q.key = kv_bytes(fill, KV_KEY_BYTES_MAX - 3 + node);
+        q.one_in = UINT32_MAX;
+        q.capacity = UINT32_MAX;
+        assert_int_equal(net_call_once(net, node, &q, &a), KV_EBADREQUEST);
+        assert_non_null(strstr(a.text, "at this error rate the capacity is"));
+        q.capacity = node == 1 ? 1 : node == 2 ? 1000 : 10 * 1000 * 1000;
+        assert_int_equal(net_call_once(net, node, &q, &a), 0);
+        assert_int_equal(net_call_once(net, node, &q, &a), KV_EBADREQUEST);
+        assert_string_equal(a.text, "BAD_REQUEST bf.reserve: item exists");
+
+        q.items = items;
+        q.items_count = KV_BLOOM_ITEMS_MAX;
+        for (int i = 0; i < 2; i++) {
+            q.method = i == 0 ? RPC_BF_MADD : RPC_BF_MEXISTS;
+            if (net_call_once(net, node, &q, &a) != 0) {
+                fail_msg("node %u: %s", node, a.text);
+            }
+        }
+        q.method = RPC_BF_EXISTS;
+        for (uint32_t i = 0; i <= 3; i++) {
+            q.value = i < 3 ? items[i] : kv_bytes_str("never added");
+            assert_int_equal(net_call_once(net, node, &q, &a), 0);
+            assert_int_equal(a.found, i < 3);
+        }
+    }
+    net_free(net);
+}
+
+static void filters_wait_for_their_feature_level(void **state)
+{
+    struct net_options o = {.nodes = 1, .groups = 1, .replicas = 1};
+    struct net *net = net_new(&o);
+
+    (void)state;
+    net->nodes[1].config.level_max = LEVEL_REDIS - 1;
+    net_start_all(net);
+    assert_true(net_run_until(net, net_is_ready, NULL, 20000));
+    for (int m = RPC_BF_RESERVE; m <= RPC_BF_INFO; m++) {
+        struct net_answer a;
+        struct rpc_request q;
+
+        net_request_of(&q, (enum rpc_method)m);
+        assert_int_equal(net_call_once(net, 1, &q, &a), KV_EBADREQUEST);
+        assert_non_null(strstr(a.text, "need feature level 5, the cluster has 4"));
+    }
+    net_free(net);
+}
+
 static const struct CMUnitTest tests[] = {
+    cmocka_unit_test(filters_take_the_smallest_and_the_greatest),
+    cmocka_unit_test(filters_wait_for_their_feature_level),
     cmocka_unit_test(a_txn_that_reads_too_much_changes_nothing),
     cmocka_unit_test(without_a_map_each_method_says_what_is_missing),
     cmocka_unit_test(writes_that_cannot_be_done_say_why),

@@ -12,6 +12,7 @@
 #include "server/cluster/forming.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers_parts.h"
+#include "server/run/run.h"
 #include "tests/lib/node_net.h"
 
 static struct net *ready(void)
@@ -286,6 +287,7 @@ static void a_link_ends_with_the_first_frame_that_no_node_sends(void **state)
         {PEER_FETCH_ENTRY, 0, 0, 0, 0, 0},
         {PEER_QUORUM_ANSWER, 0, 0, 0, 0, 0},
         {PEER_FETCH_ENTRY_REPLY, 0, 0, 0, 0, 0},
+        {PEER_CHANNELS, 0, 0, 0, 0, 0},
         {PEER_MAP, 0, 0, 0, 0, 0},
         {PEER_MAP, 1, 0, 0, 0, 0},
     };
@@ -326,6 +328,52 @@ static void a_link_ends_with_the_first_frame_that_no_node_sends(void **state)
         buf_close(&b);
     }
     net_free(net);
+}
+
+/* Its one record has a name and a message of so many bytes. */
+static void a_channels_frame_has_its_limits(void **state)
+{
+    static const uint8_t fill[KV_VALUE_BYTES_MAX + 1];
+    static const struct {
+        int kind;
+        uint32_t name, message;
+        bool is_taken;
+    } rows[] = {
+        {0, 0, 0, true},
+        {2, RUN_CHANNEL_BYTES_MAX, KV_VALUE_BYTES_MAX, true},
+        {0, RUN_CHANNEL_BYTES_MAX + 1, 0, false},
+        {0, 1, KV_VALUE_BYTES_MAX + 1, false},
+        {-1, 1, 1, false},
+        {4, 1, 1, false},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct net *net = ready();
+        struct peer_head h = head_of(net, 3, 1, PEER_HELLO);
+        struct buf b;
+        struct resp_out out = {.buf = &b};
+        uint64_t link;
+        size_t mark;
+        bool open;
+
+        net_kill(net, 3);
+        net_run_ms(net, 10);
+        link = link_up(net, &h);
+        h.kind = PEER_CHANNELS;
+        buf_init(&b, PEER_FRAME_BYTES_MAX);
+        mark = peer_frame_begin(&b, &h);
+        resp_int(out, rows[i].kind);
+        resp_bulk(out, kv_bytes(fill, rows[i].name));
+        resp_bulk(out, kv_bytes(fill, rows[i].message));
+        assert_int_equal(peer_frame_end(&b, mark), 0);
+        net_raw_send(net, link, buf_bytes(&b));
+        net_run_ms(net, 2);
+        net_raw_received(net, link, &open);
+        assert_int_equal(open, rows[i].is_taken);
+        buf_close(&b);
+        net_free(net);
+    }
 }
 
 static void frames_may_come_in_any_pieces(void **state)
@@ -778,6 +826,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(nothing_is_believed_before_hello),
         cmocka_unit_test(closes_on_broken_bytes),
         cmocka_unit_test(a_link_ends_with_the_first_frame_that_no_node_sends),
+        cmocka_unit_test(a_channels_frame_has_its_limits),
         cmocka_unit_test(frames_may_come_in_any_pieces),
         cmocka_unit_test(strangers_are_bounded),
         cmocka_unit_test(heartbeats_of_all_groups_share_a_frame),

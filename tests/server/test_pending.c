@@ -163,6 +163,59 @@ static void a_transaction_counts_for_the_keys_of_its_slot(void **state)
     arena_close(&arena);
 }
 
+/* Reads wait for them; later runs do not, as they are evaluated on top of them. */
+static void runs_and_ends_of_keys_count_for_reads_only(void **state)
+{
+    const struct kv_bytes key = kv_bytes_str("{t}1"), elsewhere = kv_bytes_str("{u}1");
+    struct command run = {.kind = COMMAND_RUN, .slot = slot_of(key)};
+    struct command frees = {.kind = COMMAND_RUN_FREES, .slot = slot_of(key)};
+    struct command expire = {.kind = COMMAND_EXPIRE, .rows_max = 1};
+    struct pending p;
+
+    (void)state;
+    pending_init(&p);
+    put_command(&p, 1, &run);
+    put_command(&p, 2, &frees);
+    assert_true(pending_find(&p, key, 0, 1) == 1);
+    assert_true(pending_find(&p, key, 0, 2) == 2);
+    assert_true(pending_find(&p, elsewhere, 0, 2) == 0);
+    put_command(&p, 3, &expire);
+    assert_true(pending_find(&p, elsewhere, 0, 3) == 3);
+    assert_false(pending_has_other(&p, key, 0, 3));
+    put(&p, 4, 7, 0); /* Now they are looked at one by one. */
+    assert_false(pending_has_other(&p, key, 0, 4));
+    pending_close(&p);
+}
+
+static void other_writes_count_for_runs_until_they_are_applied(void **state)
+{
+    const struct kv_bytes key = kv_bytes_str("{t}1"), near = kv_bytes_str("{t}2");
+    const struct command others[] = {
+        {.kind = COMMAND_KV_DEL, .slot = slot_of(key), .key = key},
+        {.kind = COMMAND_KV_TXN, .slot = slot_of(key)},
+        {.kind = COMMAND_KV_DELRANGE, .rows_max = 1},
+    };
+    struct command run = {.kind = COMMAND_RUN, .slot = slot_of(key)};
+
+    (void)state;
+    for (size_t i = 0; i <= KV_ARRAY_COUNT(others); i++) {
+        struct pending p;
+
+        pending_init(&p);
+        put_command(&p, 1, &run);
+        put_command(&p, 2, i < KV_ARRAY_COUNT(others) ? &others[i] : NULL);
+        put_command(&p, 3, &run);
+        assert_true(pending_has_other(&p, key, 0, 3));
+        assert_true(pending_has_other(&p, key, 1, 3));
+        assert_false(pending_has_other(&p, key, 2, 3));
+        assert_int_equal(pending_has_other(&p, near, 0, 3), i >= 1);
+        assert_int_equal(pending_has_other(&p, kv_bytes_str("{u}1"), 0, 3), i >= 2);
+        put_command(&p, 2, &run); /* It is cut off. */
+        assert_false(pending_has_other(&p, key, 0, 2));
+        pending_close(&p);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -172,6 +225,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_range_delete_counts_for_every_key),
         cmocka_unit_test(locks_and_records_count_for_no_key),
         cmocka_unit_test(a_transaction_counts_for_the_keys_of_its_slot),
+        cmocka_unit_test(runs_and_ends_of_keys_count_for_reads_only),
+        cmocka_unit_test(other_writes_count_for_runs_until_they_are_applied),
     };
 
     if (argc > 1) {

@@ -12,6 +12,7 @@
 #include "server/cluster/peers.h"
 #include "server/node.h"
 #include "server/request/reply.h"
+#include "server/request/router.h"
 
 static struct {
     struct buf out;
@@ -78,6 +79,13 @@ void peers_forward_reply(struct node *n, const struct request_asker *to,
     seen.peer = to->node;
     seen.peer_id = to->id;
     keep_tail(tail);
+}
+
+void router_submit(struct node *n, struct request *req)
+{
+    (void)n;
+    (void)req;
+    fail_msg("an answer asks nobody");
 }
 
 static void on_done(struct node *n, void *owner, const struct rpc_reply *reply)
@@ -182,6 +190,34 @@ static void each_method_gets_its_own_fields(void **state)
         if (methods[i] == RPC_KV_INCR) {
             assert_int_equal(r.number, -5);
         }
+    }
+}
+
+static void an_error_of_a_filter_says_whether_items_were_taken(void **state)
+{
+    static const struct {
+        enum rpc_method method;
+        const char *answers;
+        const char *want;
+    } rows[] = {
+        {RPC_BF_ADD, "-ERR full\r\n", "BAD_REQUEST bf.add: full"},
+        {RPC_BF_MADD, "-WRONGTYPE no\r\n", "BAD_REQUEST bf.madd: WRONGTYPE no"},
+        {RPC_BF_MADD, "*2\r\n#t\r\n-ERR full\r\n", "UNKNOWN bf.madd: full"},
+        {RPC_BF_MADD, "*1\r\n#t\r\n", ""},
+        {RPC_REDIS_WRITE, "-ERR full\r\n", ""}, /* The Redis client's to hear. */
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct request *req = request(rows[i].method);
+
+        buf_reset(&seen.out);
+        seen.ends = 0;
+        req->run.count = 1;
+        req->run.answers = kv_bytes_str(rows[i].answers);
+        reply_result(req, &(struct reply_result){.at = at});
+        assert_true(kv_bytes_equal(decode(rows[i].method).error_text,
+                                   kv_bytes_str(rows[i].want)));
     }
 }
 
@@ -420,6 +456,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         CASE(an_error_carries_its_word_and_text),
         CASE(each_method_gets_its_own_fields),
+        CASE(an_error_of_a_filter_says_whether_items_were_taken),
         CASE(a_range_lists_its_rows),
         CASE(a_forwarded_request_is_answered_to_its_node),
         CASE(a_relayed_answer_keeps_the_clients_number_and_code),
