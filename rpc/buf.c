@@ -30,6 +30,7 @@ int buf_grow(struct buf *b, size_t bytes)
     if (b->error != 0) {
         return b->error;
     }
+    b->is_starved = false;
     if (bytes > b->max - b->len) {
         b->error = KV_ENOMEM;
         return b->error;
@@ -45,6 +46,7 @@ int buf_grow(struct buf *b, size_t bytes)
     cap = KV_MIN(cap, b->max);
     data = kv_mem_realloc(b->data, cap);
     if (data == NULL) {
+        b->is_starved = true;
         b->error = KV_ENOMEM;
         return b->error;
     }

@@ -18,11 +18,12 @@
 
 /* len <= cap <= max. */
 struct buf {
-    uint8_t *data; /* kv_mem_realloc()ed; NULL while nothing was written. */
-    size_t len;    /* Bytes written. */
-    size_t cap;    /* Bytes taken. */
-    size_t max;    /* Never grows beyond; a cap of bytes, at least 1. */
-    int error;     /* 0 or KV_ENOMEM; sticky until buf_reset() or buf_rewind(). */
+    uint8_t *data;   /* kv_mem_realloc()ed; NULL while nothing was written. */
+    size_t len;      /* Bytes written. */
+    size_t cap;      /* Bytes taken. */
+    size_t max;      /* Never grows beyond; a cap of bytes, at least 1. */
+    int error;       /* 0 or KV_ENOMEM; sticky until buf_reset() or buf_rewind(). */
+    bool is_starved; /* With an error: memory was missing, the cap was not reached. */
 };
 
 /* ---- life ---- */

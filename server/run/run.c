@@ -124,6 +124,14 @@ bool run_int(struct run *r, struct kv_bytes arg, int64_t *out)
     return true;
 }
 
+/* Memory that is missing now is no limit: the same run may be sent again. */
+static void memory_check(struct run *r, const struct buf *b)
+{
+    if (r->error == 0 && b->error != 0 && b->is_starved) {
+        r->error = KV_ENOMEM;
+    }
+}
+
 static void carry_out(struct run *r, const struct run_command *c, struct resp_args a)
 {
     size_t mark = buf_mark(&r->answers);
@@ -134,10 +142,12 @@ static void carry_out(struct run *r, const struct run_command *c, struct resp_ar
         c->carry_out(r, a);
     }
     r->work += RUN_WORK_COMMAND + (r->answers.len - mark) / 2;
+    memory_check(r, &r->answers);
+    memory_check(r, &r->published);
     if (r->answers.error != 0 || r->published.error != 0) {
         run_fail(r,
-                 "ERR the answer has more than %d bytes, or there is no memory for it; "
-                 "nothing was changed, ask for less at a time",
+                 "ERR the answer has more than %d bytes; nothing was changed, "
+                 "ask for less at a time",
                  RUN_ANSWER_BYTES_MAX);
     }
 }
@@ -310,6 +320,10 @@ static uint32_t evaluate(struct run *r, struct run_head head, struct kv_bytes bo
                      RUN_MEMORY_MAX >> 20);
         }
         if (r->error != 0 || (r->failure[0] == '\0' && effects_fit(r))) {
+            return count;
+        }
+        memory_check(r, &r->effects);
+        if (r->error != 0) {
             return count;
         }
         most = r->failure[0] != '\0' ? count : count / 2;
