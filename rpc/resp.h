@@ -75,6 +75,8 @@ KV_MUST_CHECK bool resp_parse_double(struct kv_bytes text, double *out);
 /* The shortest text that reads back as the number; a view into `room`. */
 struct kv_bytes resp_print_int(int64_t number, char room[RESP_NUMBER_BYTES]);
 struct kv_bytes resp_print_double(double number, char room[RESP_NUMBER_BYTES]);
+/* Has it few digits? Others take a microsecond or two to print. */
+bool resp_double_is_short(double number);
 
 /* ---- answers: errors stay in the buffer ---- */
 

@@ -26,10 +26,58 @@ struct kv_bytes resp_print_int(int64_t number, char room[RESP_NUMBER_BYTES])
     return kv_bytes(room + at, RESP_NUMBER_BYTES - at);
 }
 
+/* The number as digits with so many of them behind the point; -1: it has too many.
+ * Dividing two doubles that are exact rounds as reading the text does. */
+static int short_digits(double number, int64_t *out_digits)
+{
+    double size = number < 0 ? -number : number, scale = 1;
+
+    if (size < 1e17 && number == (double)(int64_t)number) {
+        *out_digits = (int64_t)number;
+        return 0;
+    }
+    for (int places = 1; size >= 1e-4 && size * scale * 10 < 0x1p52; places++) {
+        scale *= 10;
+        *out_digits = (int64_t)(number * scale + (number < 0 ? -0.5 : 0.5));
+        if ((double)*out_digits / scale == number) {
+            return places;
+        }
+    }
+    return -1;
+}
+
+bool resp_double_is_short(double number)
+{
+    int64_t digits;
+
+    return short_digits(number, &digits) >= 0;
+}
+
+static struct kv_bytes print_point(int64_t digits, int places,
+                                   char room[RESP_NUMBER_BYTES])
+{
+    int64_t left = digits < 0 ? -digits : digits;
+    size_t at = RESP_NUMBER_BYTES;
+
+    for (; left > 0 || places >= 0; left /= 10) {
+        room[--at] = (char)('0' + left % 10);
+        if (--places == 0) {
+            room[--at] = '.';
+        }
+    }
+    if (digits < 0) {
+        room[--at] = '-';
+    }
+    return kv_bytes(room + at, RESP_NUMBER_BYTES - at);
+}
+
 struct kv_bytes resp_print_double(double number, char room[RESP_NUMBER_BYTES])
 {
-    if (number > -1e17 && number < 1e17 && number == (double)(int64_t)number) {
-        return resp_print_int((int64_t)number, room);
+    int64_t whole = 0;
+    int places = short_digits(number, &whole);
+
+    if (places >= 0) {
+        return print_point(whole, places, room);
     }
     for (int digits = 15; digits <= 17; digits++) {
         (void)snprintf(room, RESP_NUMBER_BYTES, "%.*g", digits, number);

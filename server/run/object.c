@@ -11,6 +11,8 @@ enum {
     OBJECT_LOOKS_PLAIN = 4,
     OBJECT_WORK_MEMBER = 20, /* Unpacked, packed or indexed. */
     OBJECT_WORK_SORT = 300,
+    OBJECT_CACHED_MEMBERS = 8192, /* More are not in the processor's cache, */
+    OBJECT_WORK_FAR = 100,        /* and finding one takes this. */
 };
 
 /* ---- the packed form ---- */
@@ -191,7 +193,7 @@ struct kv_bytes object_pack(struct object *o)
         }
     }
     KV_ASSERT(p == value + o->bytes);
-    *o->work += (uint64_t)o->count * OBJECT_WORK_MEMBER;
+    *o->work += (uint64_t)o->count * OBJECT_WORK_MEMBER + o->bytes / 4;
     return kv_bytes(value, o->bytes);
 }
 
@@ -220,7 +222,8 @@ struct member *object_find(struct object *o, struct kv_bytes name)
     }
     o->looks += !is_indexed(o);
     if (is_indexed(o)) {
-        *o->work += OBJECT_WORK_MEMBER;
+        *o->work +=
+            o->used > OBJECT_CACHED_MEMBERS ? OBJECT_WORK_FAR : OBJECT_WORK_MEMBER;
         return names_find(&o->index, 0, name);
     }
     *o->work += o->used;

@@ -132,16 +132,16 @@ static void memory_check(struct run *r, const struct buf *b)
     }
 }
 
-static void carry_out(struct run *r, const struct run_command *c, struct resp_args a)
+void run_score(struct run *r, struct resp_out out, double score)
 {
-    size_t mark = buf_mark(&r->answers);
-
-    if ((c->flags & CMD_W) != 0 && !r->may_write) {
-        run_refuse(r, "ERR Write commands are not allowed from read-only scripts.");
-    } else {
-        c->carry_out(r, a);
+    if (out.buf->error == 0 &&
+        run_spend(r, resp_double_is_short(score) ? RUN_WORK_MEMBER : RUN_WORK_DIGITS)) {
+        resp_double(out, score);
     }
-    r->work += RUN_WORK_COMMAND + (r->answers.len - mark) / 2;
+}
+
+static void answers_check(struct run *r)
+{
     memory_check(r, &r->answers);
     memory_check(r, &r->published);
     if (r->answers.error != 0 || r->published.error != 0) {
@@ -152,18 +152,30 @@ static void carry_out(struct run *r, const struct run_command *c, struct resp_ar
     }
 }
 
+static void carry_out(struct run *r, const struct run_command *c, struct resp_args a)
+{
+    size_t mark = buf_mark(&r->answers);
+
+    if ((c->flags & CMD_W) != 0 && !r->may_write) {
+        run_refuse(r, "ERR Write commands are not allowed from read-only scripts.");
+    } else {
+        c->carry_out(r, a);
+    }
+    r->work += RUN_WORK_COMMAND + (r->answers.len - mark) / 2;
+    answers_check(r);
+}
+
 void run_call(struct run *r, struct resp_args a)
 {
     const struct run_command *c = run_command_check(a, r->out);
 
-    if (c == NULL) {
-        return;
-    }
-    if (c->carry_out == NULL || (r->in_script && (c->flags & CMD_SCRIPT) != 0)) {
+    if (c != NULL &&
+        (c->carry_out == NULL || (r->in_script && (c->flags & CMD_SCRIPT) != 0))) {
         run_refuse(r, "ERR This Redis command is not allowed from script");
-    } else if (run_spend(r, 0)) {
+    } else if (c != NULL && run_spend(r, 0)) {
         carry_out(r, c, a);
     }
+    answers_check(r);
 }
 
 /* ---- MULTI ---- */
@@ -198,8 +210,7 @@ void run_cmd_exec(struct run *r, struct resp_args a)
     struct resp_args next;
     int64_t count;
 
-    if (!run_int(r, a.v[1], &count) || is_overtaken(r, a)) {
-        buf_reset(&r->answers);
+    if (!resp_parse_int(a.v[1], &count) || count < 0 || is_overtaken(r, a)) {
         resp_nil_array(r->out);
         r->rest.len = 0;
         return;

@@ -4,6 +4,7 @@
 
 enum {
     RANDOM_COUNT_MAX = 1000 * 1000,
+    RANDOM_WORK_DRAW = 250, /* A member from anywhere, and its answer. */
 };
 
 static struct object *object_for(struct run *r, struct resp_args a,
@@ -59,12 +60,24 @@ void run_cmd_remove(struct run *r, struct resp_args a)
     resp_int(r->out, count);
 }
 
+static bool cursor_read(struct run *r, struct kv_bytes arg)
+{
+    for (size_t i = 0; i < arg.len; i++) {
+        if (arg.data[i] < '0' || arg.data[i] > '9') {
+            run_refuse(r, "ERR invalid cursor");
+            return false;
+        }
+    }
+    return true;
+}
+
 /* HSCAN, SSCAN, ZSCAN: all in one step, as Redis does for small ones. */
 void run_cmd_members_scan(struct run *r, struct resp_args a)
 {
     struct run_scan scan;
-    struct object *o =
-        run_scan_options(a, 3, r->out, &scan) ? object_for(r, a, NULL) : NULL;
+    struct object *o = cursor_read(r, a.v[2]) && run_scan_options(a, 3, r->out, &scan)
+                           ? object_for(r, a, NULL)
+                           : NULL;
     struct resp_out plain = {.buf = r->out.buf};
     struct member **list;
     size_t mark, count = 0;
@@ -84,7 +97,7 @@ void run_cmd_members_scan(struct run *r, struct resp_args a)
         resp_bulk(plain, list[i]->named.name);
         count += o->type == OBJECT_SET || scan.no_values ? 1 : 2;
         if (o->type == OBJECT_ZSET) {
-            resp_double(plain, list[i]->score);
+            run_score(r, plain, list[i]->score);
         } else if (o->type == OBJECT_HASH && !scan.no_values) {
             resp_bulk(plain, list[i]->value);
         }
@@ -111,7 +124,9 @@ static bool draw_read(struct run *r, struct resp_args a, struct draw *d)
         run_refuse(r, RUN_SYNTAX_ERROR);
         return false;
     }
-    if (a.count > 2 && !run_int(r, a.v[2], &d->count)) {
+    if (a.count > 2 && d->pops && !resp_parse_int(a.v[2], &d->count)) {
+        d->count = -1;
+    } else if (a.count > 2 && !run_int(r, a.v[2], &d->count)) {
         return false;
     }
     if (d->count < (d->pops ? 0 : -RANDOM_COUNT_MAX)) {
@@ -132,7 +147,7 @@ static void draw_answer(struct run *r, const struct object *o, const struct memb
     if (with_values && o->type == OBJECT_HASH) {
         resp_bulk(r->out, m->value);
     } else if (with_values) {
-        resp_double(r->out, m->score);
+        run_score(r, r->out, m->score);
     }
 }
 
@@ -157,7 +172,9 @@ void run_cmd_random(struct run *r, struct resp_args a)
     } else if (count == 0) {
         resp_nil(r->out);
     }
-    for (uint32_t at = 0; count > 0 && run_spend(r, RUN_WORK_MEMBER); at++) {
+    for (uint32_t at = 0;
+         count > 0 && run_spend(r, d.count < 0 ? RANDOM_WORK_DRAW : RUN_WORK_MEMBER);
+         at++) {
         struct member *m =
             list[d.count < 0 || a.count == 2 ? prng_below(&r->prng, all) : at];
 

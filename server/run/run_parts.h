@@ -17,6 +17,7 @@ enum {
     RUN_WORK_COMMAND = 300,
     RUN_WORK_ROW = 500,
     RUN_WORK_MEMBER = 20,
+    RUN_WORK_DIGITS = 1000, /* To print a double that is not short. */
 };
 
 #define RUN_NOT_AN_INT   "ERR value is not an integer or out of range"
@@ -55,6 +56,8 @@ void run_fail(struct run *r, const char *format, ...) KV_PRINTF(2, 3);
 bool run_spend(struct run *r, uint64_t work);
 void *run_alloc(struct run *r, size_t bytes);
 void run_refuse(struct run *r, const char *error);
+/* Writes a double of an answer that may have many, and counts that. */
+void run_score(struct run *r, struct resp_out out, double score);
 KV_MUST_CHECK bool run_int(struct run *r, struct kv_bytes arg, int64_t *out);
 static inline bool run_arity_fits(const struct run_command *c, struct resp_args a)
 {

@@ -139,7 +139,9 @@ static bool options_read(struct run *r, struct resp_args a, uint32_t first,
 
     *o = (struct set_options){0};
     for (uint32_t i = first; ok && i < a.count; i++) {
-        if (time_option(a.v[i], &next) && i + 1 < a.count && !o->has_time) {
+        if (time_option(a.v[i], &next) && i + 1 < a.count &&
+            (!o->has_time ||
+             (next.unit_ms == time.unit_ms && next.is_absolute == time.is_absolute))) {
             o->has_time = true;
             time = next;
             when = a.v[++i];

@@ -112,7 +112,7 @@ void run_cmd_zscore(struct run *r, struct resp_args a)
         if (m == NULL) {
             resp_nil(r->out);
         } else {
-            resp_double(r->out, m->score);
+            run_score(r, r->out, m->score);
         }
     }
 }
@@ -276,7 +276,7 @@ static void range_answer(struct run *r, struct object *o, const struct range *g,
         }
         resp_bulk(r->out, m->named.name);
         if (g->with_scores) {
-            resp_double(r->out, m->score);
+            run_score(r, r->out, m->score);
         }
     }
 }
@@ -406,7 +406,12 @@ static bool mix_read(struct run *r, struct resp_args a, struct mix *o)
     if (!run_int(r, a.v[2], &sets)) {
         return false;
     }
-    ok = sets >= 1 && sets <= a.count - 3;
+    if (sets < 1) {
+        resp_error(r->out, "ERR at least 1 input key is needed for '%s' command",
+                   run_command_find(a.v[0])->name);
+        return false;
+    }
+    ok = sets <= a.count - 3;
     *o = (struct mix){.sets = (uint32_t)sets, .how = 'u'};
     for (uint32_t i = 3 + o->sets; ok && i < a.count; i++) {
         if (resp_is(a.v[i], "weights") && o->sets < a.count - i) {

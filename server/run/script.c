@@ -10,6 +10,10 @@ enum {
     SCRIPT_WORK_INSTRUCTION = 8,
     SCRIPT_WORK_STATE = 20 * 1000,
     SCRIPT_READ_BYTES = 256, /* For the compiler between two looks. */
+    /* One instruction may go through the largest string or table: so many bytes of
+     * that between two looks. */
+    SCRIPT_HOOK_BYTES = 1024 * 1024,
+    SCRIPT_LARGE_BYTES = 4096, /* To take as many is a reason for a look. */
 };
 
 /* ---- bounds ---- */
@@ -41,7 +45,7 @@ static bool goes_on(struct script *s, uint64_t work)
 static void on_instructions(lua_State *lua, lua_Debug *where)
 {
     (void)where;
-    script_spend(lua, (uint64_t)SCRIPT_HOOK_COUNT * SCRIPT_WORK_INSTRUCTION);
+    script_spend(lua, (uint64_t)lua_gethookcount(lua) * SCRIPT_WORK_INSTRUCTION);
 }
 
 void script_spend(lua_State *lua, uint64_t work)
@@ -54,15 +58,37 @@ void script_spend(lua_State *lua, uint64_t work)
     }
 }
 
+/* May it have more memory? This also stops a library in the middle of a long text. */
+static bool may_grow(struct script *s, size_t old_bytes, size_t bytes)
+{
+    size_t count = KV_MAX(SCRIPT_HOOK_BYTES / bytes, (size_t)1);
+    bool ok = true;
+
+    if (s->memory + (bytes - old_bytes) > RUN_SCRIPT_MEMORY_MAX) {
+        run_fail(s->run, "ERR the script needs more than %d MiB; nothing was changed",
+                 RUN_SCRIPT_MEMORY_MAX >> 20);
+        ok = false;
+    } else if (bytes >= SCRIPT_LARGE_BYTES || s->json.len > 0) {
+        ok = goes_on(s, 0);
+    }
+    count = ok ? count : 1;
+    if (s->lua != NULL && count < (size_t)lua_gethookcount(s->lua)) {
+        (void)lua_sethook(s->lua, on_instructions, LUA_MASKCOUNT, (int)count);
+    }
+    if (!ok && s->json.len > 0) {
+        /* cjson finds its text at an end, and cleans up. Nobody reads it again. */
+        memset((uint8_t *)(uintptr_t)s->json.data, 0, s->json.len); /* NOLINT */
+        s->json.len = 0;
+    }
+    return ok || s->json.data != NULL;
+}
+
 static void *script_alloc(void *ctx, void *old, size_t old_bytes, size_t bytes)
 {
     struct script *s = ctx;
     void *p = NULL;
 
-    if (bytes > old_bytes && !s->may_exceed &&
-        s->memory + (bytes - old_bytes) > RUN_SCRIPT_MEMORY_MAX) {
-        run_fail(s->run, "ERR the script needs more than %d MiB; nothing was changed",
-                 RUN_SCRIPT_MEMORY_MAX >> 20);
+    if (bytes > old_bytes && !may_grow(s, old_bytes, bytes)) {
         return NULL;
     }
     if (bytes == 0) {
@@ -117,6 +143,8 @@ static int script_main(lua_State *lua)
 {
     struct script *s = script_of(lua);
 
+    s->lua = lua;
+    (void)lua_sethook(lua, on_instructions, LUA_MASKCOUNT, SCRIPT_HOOK_COUNT);
     /* Compiled code is not checked by Lua, and could write anywhere. */
     if (s->text.len > 0 && s->text.data[0] == (uint8_t)LUA_SIGNATURE[0]) {
         return luaL_error(lua, "Error compiling script: it is no text");
@@ -132,7 +160,6 @@ static int script_main(lua_State *lua)
     list_set(lua, "KEYS", s->args.v, s->keys_count);
     list_set(lua, "ARGV", s->args.v + s->keys_count, s->args.count - s->keys_count);
     script_open_library(lua);
-    (void)lua_sethook(lua, on_instructions, LUA_MASKCOUNT, SCRIPT_HOOK_COUNT);
     lua_call(lua, 0, 1);
     script_answer(lua, 0);
     return 0;
@@ -189,6 +216,7 @@ static void script_run(struct script *s)
     if (lua == NULL || lua_cpcall(lua, script_guarded, NULL) != 0) {
         run_fail(r, "ERR the script failed for lack of memory; nothing was changed");
     }
+    s->lua = NULL;
     if (lua != NULL) {
         lua_close(lua);
     }

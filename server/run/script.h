@@ -21,8 +21,10 @@ struct script {
     struct resp_args args; /* KEYS, then ARGV. */
     uint32_t keys_count;
     bool only_compiles;
-    bool is_3;       /* redis.setresp(3) */
-    bool may_exceed; /* A library is at work that would leak if it got no memory. */
+    bool is_3;      /* redis.setresp(3) */
+    lua_State *lua; /* NULL while it is made or closed. */
+    struct kv_bytes
+        json; /* What cjson is reading; it would leak if it got no memory. */
     size_t memory;
     uint64_t cpu_us;  /* When it began; 0: not looked yet. */
     uint64_t look_ms; /* Of the wall clock, when the processor's was looked at. */
@@ -50,8 +52,9 @@ void script_open_library(lua_State *lua);
 /* ---- script_pattern.c ---- */
 
 /* Steps that Lua's own matcher takes for the first match at or behind `from`, or with
- * `all` for each one. More than `most` if it would take more, or nest too deeply. */
+ * `each` > 0 for all, and so many more for each one. More than `most` if it would take
+ * more, or nest too deeply. */
 uint64_t script_pattern_steps(struct kv_bytes pattern, struct kv_bytes text,
-                              size_t from, bool all, uint64_t most);
+                              size_t from, uint32_t each, uint64_t most);
 
 #endif

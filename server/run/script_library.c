@@ -7,7 +7,9 @@
 #include <math.h>
 
 enum {
-    PATTERN_WORK_STEP = 6, /* Once measured, once done. */
+    PATTERN_WORK_STEP = 6,   /* Once measured, once done. */
+    PATTERN_STEPS_MATCH = 8, /* What is made of a match, but for its replacement. */
+    JSON_WORK_NUMBER = 400,
     JSON_DEPTH_MAX = 100,
 };
 
@@ -30,8 +32,11 @@ static void wrap_all(lua_State *lua, const luaL_Reg *wrappers)
     }
 }
 
+/* Into a new table: one that the script has had could catch what is not wrapped yet. */
 static void open_with(lua_State *lua, lua_CFunction open)
 {
+    lua_pushnil(lua);
+    lua_setfield(lua, LUA_REGISTRYINDEX, "_LOADED");
     lua_pushcfunction(lua, open);
     lua_call(lua, 0, 1);
 }
@@ -53,16 +58,16 @@ static size_t place_arg(lua_State *lua, size_t len)
 }
 
 static void pattern_spend(lua_State *lua, struct kv_bytes pattern, size_t from,
-                          bool all)
+                          uint32_t each)
 {
     script_spend(lua, PATTERN_WORK_STEP *
-                          script_pattern_steps(pattern, text_arg(lua, 1), from, all,
+                          script_pattern_steps(pattern, text_arg(lua, 1), from, each,
                                                RUN_WORK_MAX / PATTERN_WORK_STEP));
 }
 
 static int string_match(lua_State *lua)
 {
-    pattern_spend(lua, text_arg(lua, 2), place_arg(lua, text_arg(lua, 1).len), false);
+    pattern_spend(lua, text_arg(lua, 2), place_arg(lua, text_arg(lua, 1).len), 0);
     return call_wrapped(lua);
 }
 
@@ -92,10 +97,10 @@ static int string_find(lua_State *lua)
 /* Each match costs its replacement, even if nothing comes of that. */
 static int string_gsub(lua_State *lua)
 {
-    size_t each = lua_type(lua, 3) == LUA_TSTRING ? script_text(lua, 3).len : 0;
+    size_t each = lua_type(lua, 3) == LUA_TSTRING ? script_text(lua, 3).len
+                                                  : 3 * (size_t)PATTERN_STEPS_MATCH;
 
-    script_spend(lua, each > RUN_WORK_ROW / 4 ? each * (text_arg(lua, 1).len + 1) : 0);
-    pattern_spend(lua, text_arg(lua, 2), 0, true);
+    pattern_spend(lua, text_arg(lua, 2), 0, PATTERN_STEPS_MATCH + 2 * (uint32_t)each);
     return call_wrapped(lua);
 }
 
@@ -107,7 +112,7 @@ static int string_gmatch(lua_State *lua)
     lua_pushstring(lua, luaL_checkstring(lua, 2)[0] == '^' ? "%" : "");
     lua_pushvalue(lua, 2);
     lua_concat(lua, 2);
-    pattern_spend(lua, script_text(lua, -1), 0, true);
+    pattern_spend(lua, script_text(lua, -1), 0, 1);
     lua_settop(lua, top);
     return call_wrapped(lua);
 }
@@ -202,9 +207,10 @@ static int math_randomseed(lua_State *lua)
 /* NOLINTNEXTLINE(misc-no-recursion): JSON_DEPTH_MAX */
 static void json_measure(lua_State *lua, int depth)
 {
-    script_spend(lua,
-                 10 * RUN_WORK_MEMBER +
-                     (lua_type(lua, -1) == LUA_TSTRING ? 6 * lua_objlen(lua, -1) : 0));
+    script_spend(lua, 10 * RUN_WORK_MEMBER +
+                          (lua_type(lua, -1) == LUA_TSTRING   ? 6 * lua_objlen(lua, -1)
+                           : lua_type(lua, -1) == LUA_TNUMBER ? JSON_WORK_NUMBER
+                                                              : 0));
     if (!lua_istable(lua, -1)) {
         return;
     }
@@ -237,9 +243,9 @@ static int json_decode(lua_State *lua)
     script_spend(lua, 4 * text_arg(lua, 1).len);
     lua_pushvalue(lua, lua_upvalueindex(1));
     lua_pushvalue(lua, 1);
-    s->may_exceed = true;
+    s->json = script_text(lua, 1);
     rc = lua_pcall(lua, 1, 1, 0);
-    s->may_exceed = false;
+    s->json = kv_bytes(NULL, 0);
     return rc != 0 ? lua_error(lua) : 1;
 }
 
@@ -279,6 +285,28 @@ static int base_xpcall(lua_State *lua)
     return 2;
 }
 
+/* Lua's own counts the values in an int, and writes behind its stack if that wraps. */
+static int base_unpack(lua_State *lua)
+{
+    int64_t first, last;
+
+    luaL_checktype(lua, 1, LUA_TTABLE);
+    first = (int)luaL_optinteger(lua, 2, 1);
+    last = (int)luaL_optinteger(lua, 3, (lua_Integer)lua_objlen(lua, 1));
+    if (last < first) {
+        return 0;
+    }
+    if (last - first >= LUAI_MAXCSTACK ||
+        !lua_checkstack(lua, (int)(last - first + 1))) {
+        return luaL_error(lua, "too many results to unpack");
+    }
+    script_spend(lua, (uint64_t)(last - first) * 8);
+    for (int64_t i = first; i <= last; i++) {
+        lua_rawgeti(lua, 1, (int)i);
+    }
+    return (int)(last - first + 1);
+}
+
 /* Most scripts use few libraries: each is opened when it is first named. */
 static int global_missing(lua_State *lua)
 {
@@ -290,6 +318,7 @@ static int global_missing(lua_State *lua)
         {"random", math_random}, {"randomseed", math_randomseed}, {NULL, NULL}};
     const char *name = luaL_checkstring(lua, 2);
 
+    name = strlen(name) == lua_objlen(lua, 2) ? name : "";
     if (strcmp(name, "redis") == 0 || strcmp(name, "server") == 0) {
         script_open_redis(lua);
     } else if (strcmp(name, "table") == 0) {
@@ -328,8 +357,11 @@ void script_open_library(lua_State *lua)
         lua_setglobal(lua, gone[i]);
     }
     lua_register(lua, "xpcall", base_xpcall);
+    lua_register(lua, "unpack", base_unpack);
     open_string(lua);
-    lua_createtable(lua, 0, 1);
+    lua_createtable(lua, 0, 2);
+    lua_pushboolean(lua, false);
+    lua_setfield(lua, -2, "__metatable");
     lua_pushcfunction(lua, global_missing);
     lua_setfield(lua, -2, "__index");
     (void)lua_setmetatable(lua, LUA_GLOBALSINDEX);

@@ -225,7 +225,7 @@ static size_t match(struct trial *t, size_t p, size_t at)
 /* NOLINTEND(misc-no-recursion) */
 
 uint64_t script_pattern_steps(struct kv_bytes pattern, struct kv_bytes text,
-                              size_t from, bool all, uint64_t most)
+                              size_t from, uint32_t each, uint64_t most)
 {
     struct trial t = {
         .pattern =
@@ -239,9 +239,10 @@ uint64_t script_pattern_steps(struct kv_bytes pattern, struct kv_bytes text,
 
         t.count = 0;
         end = deeper(&t, is_anchored, from);
-        if (is_anchored || (end != NO_MATCH && !all)) {
+        if (is_anchored || (end != NO_MATCH && each == 0)) {
             break;
         }
+        t.steps += end != NO_MATCH ? each : 0;
         from = end != NO_MATCH && end > from ? end : from + 1;
     }
     return t.steps;

@@ -137,7 +137,8 @@ static int redis_error_reply(lua_State *lua)
 {
     const char *text = luaL_checkstring(lua, 1);
 
-    lua_pushstring(lua, text + (text[0] == '-'));
+    text += text[0] == '-';
+    lua_pushfstring(lua, "%s%s", strchr(text, ' ') == NULL ? "ERR " : "", text);
     wrap(lua, "err");
     return 1;
 }
@@ -243,7 +244,7 @@ static void answer_table(lua_State *lua, struct resp_out out, int depth)
     } else if (field_is(lua, "ok", LUA_TSTRING)) {
         resp_line(out, '+', script_text(lua, -1));
     } else if (field_is(lua, "double", LUA_TNUMBER)) {
-        resp_double(out, lua_tonumber(lua, -1));
+        run_score(script_of(lua)->run, out, lua_tonumber(lua, -1));
     } else if (field_is(lua, "map", LUA_TTABLE)) {
         resp_list_before(out, mark, RESP_MAP, answer_pairs(lua, depth, true));
     } else if (field_is(lua, "set", LUA_TTABLE)) {
