@@ -239,10 +239,10 @@ uint64_t script_pattern_steps(struct kv_bytes pattern, struct kv_bytes text,
 
         t.count = 0;
         end = deeper(&t, is_anchored, from);
+        t.steps += end != NO_MATCH ? each : 0;
         if (is_anchored || (end != NO_MATCH && each == 0)) {
             break;
         }
-        t.steps += end != NO_MATCH ? each : 0;
         from = end != NO_MATCH && end > from ? end : from + 1;
     }
     return t.steps;
