@@ -307,6 +307,7 @@ static bool effects_fit(struct run *r)
 static void begin(struct run *r, const struct run_head *head, struct kv_bytes body)
 {
     run_begin(r);
+    (void)buf_grow(&r->answers, 1); /* So a mark in it is always an address. */
     r->head = *head;
     r->out = (struct resp_out){&r->answers, (head->flags & RUN_RESP3) != 0};
     r->rest = kv_bytes(body.data + RUN_HEAD_BYTES, body.len - RUN_HEAD_BYTES);

@@ -128,7 +128,7 @@ static size_t special(struct trial *t, size_t *io_p, size_t at)
         return at;
     }
     len = t->captures[number].end - t->captures[number].begin;
-    t->steps += len / 8;
+    t->steps += KV_MIN(len, t->text.len) / 8;
     return t->captures[number].end >= t->captures[number].begin &&
                    len <= t->text.len - at &&
                    memcmp(text + t->captures[number].begin, text + at, len) == 0

@@ -1,8 +1,6 @@
 /* tests/rpc/test_resp.c - the scanner, lines, numbers, writers and the reader. */
 #include "tests/rpc/rpc_test.h"
 
-#include <math.h>
-
 #include "raft/base/err.h"
 #include "raft/base/prng.h"
 #include "rpc/resp.h"
@@ -192,7 +190,7 @@ static void doubles_are_printed_short_and_read_back(void **state)
                                       "10000000000000000"};
     char room[RESP_NUMBER_BYTES];
     struct prng prng;
-    double number, again;
+    double number, again, scale = 1;
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(all); i++) {
@@ -201,7 +199,8 @@ static void doubles_are_printed_short_and_read_back(void **state)
     }
     prng_init(&prng, 1);
     for (int i = 0; i < 50000; i++) {
-        number = (double)(prng_next(&prng) >> i % 64) / pow(-10, i % 23);
+        scale = i % 23 == 0 ? 1 : scale * -10;
+        number = (double)(prng_next(&prng) >> i % 64) / scale;
         assert_true(resp_parse_double(resp_print_double(number, room), &again));
         assert_true(again == number);
     }
