@@ -32,7 +32,7 @@ static bool goes_on(struct script *s, uint64_t work)
     const struct run_world *w = s->run->world;
     uint64_t now_ms = w->cpu_us == NULL ? 0 : w->wall_ms(w->ctx);
 
-    if (now_ms != s->look_ms && s->look_ms != 0) {
+    if (w->cpu_us != NULL && now_ms != s->look_ms && s->look_ms != 0) {
         uint64_t cpu_us = w->cpu_us(w->ctx);
 
         s->cpu_us = s->cpu_us == 0 ? cpu_us : s->cpu_us;

@@ -93,7 +93,7 @@ static inline void fake_run_write(struct fake_run *f, const struct effect *e)
     if (e->verb == EFFECT_DEL) {
         return;
     }
-    memory = malloc(e->key.len + e->value.len);
+    memory = malloc(e->key.len + e->value.len + 1);
     f->rows = realloc(f->rows, (f->count | 1023) * sizeof *f->rows + sizeof *f->rows);
     KV_ASSERT(memory != NULL && f->rows != NULL);
     memmove(f->rows + i + 1, f->rows + i, (f->count++ - i) * sizeof *f->rows);
@@ -267,7 +267,7 @@ static inline void fake_run_add_with(struct fake_run *f, const char *line,
     resp_bulk((struct resp_out){.buf = &f->body}, last);
 }
 
-/* Answers as words: a bulk string is its bytes, nil is _, others begin with their type. */
+/* Answers as words: a bulk string is its bytes, others begin with their type. */
 static inline void fake_run_print(struct buf *text, struct kv_bytes answers)
 {
     struct resp_item item;

@@ -22,7 +22,7 @@ static const char *const strings[] = {
     "set n 01; incr n -> +OK -ERR value is not an integer or out of range",
     "incrbyfloat x 0.1; incrbyfloat x 0.2; incrbyfloat x -0.3 -> 0.1 0.3 0",
     "incrbyfloat x inf -> -ERR increment would produce NaN or Infinity",
-    "set m \"\\xff\\xfekvd\\x00\\x01\\xfds\\x01a\"; type m; strlen m -> +OK +string :11",
+    "set m \"\\xff\\xfekvd\\x00\\x01\\xfds\\x01a\"; strlen m -> +OK :11",
     "append m \"\\x01b\"; type m; getrange m 8 8 -> :13 +string s",
     NULL,
 };
