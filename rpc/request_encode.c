@@ -135,6 +135,17 @@ static void encode_options(struct buf *b, const struct rpc_options *o)
     }
 }
 
+static void encode_watched(struct buf *b, const struct rpc_request *q)
+{
+    if (q->is_range) {
+        pack_array(b, 2);
+        pack_bin(b, q->begin);
+        pack_bin(b, q->end);
+    } else {
+        pack_bin(b, q->key);
+    }
+}
+
 static void encode_items(struct buf *b, const struct rpc_request *q)
 {
     pack_array(b, q->items_count);
@@ -188,13 +199,7 @@ static void encode_param(struct buf *b, const struct rpc_request *q,
         pack_uint(b, q->session);
         break;
     case P_WATCHED:
-        if (q->is_range) {
-            pack_array(b, 2);
-            pack_bin(b, q->begin);
-            pack_bin(b, q->end);
-        } else {
-            pack_bin(b, q->key);
-        }
+        encode_watched(b, q);
         break;
     case P_WATCH:
         pack_uint(b, q->watch);

@@ -190,13 +190,15 @@ static void client_line(struct redis_call *c, const struct redis_session *s)
 void redis_cmd_client(struct redis_call *c)
 {
     struct redis_session *s = c->s;
-    char *name = redis_sub_is(c, "setname", 3)    ? s->name
-                 : !redis_sub_is(c, "setinfo", 4) ? NULL
-                 : resp_is(c->a.v[2], "lib-name") ? s->library
-                 : resp_is(c->a.v[2], "lib-ver")  ? s->version
-                                                  : NULL;
+    bool names = redis_sub_is(c, "setname", 3);
+    bool tells = redis_sub_is(c, "setinfo", 4) &&
+                 (resp_is(c->a.v[2], "lib-name") || resp_is(c->a.v[2], "lib-ver"));
 
-    if (name != NULL) {
+    if (names || tells) {
+        char *name = names                            ? s->name
+                     : resp_is(c->a.v[2], "lib-name") ? s->library
+                                                      : s->version;
+
         if (name_set(c, name, c->a.v[c->a.count - 1])) {
             redis_cmd_ok(c);
         }

@@ -74,7 +74,7 @@ static void info_node(struct redis_call *c)
             "redis_version:" REDIS_VERSION "\r\nkvd_version:" KV_VERSION_STRING
             "\r\nredis_mode:standalone\r\narch_bits:%zu\r\nrun_id:%.24s%016llx\r\n"
             "tcp_port:%u\r\nuptime_in_seconds:%llu\r\nuptime_in_days:%llu\r\n",
-            8 * sizeof(void *), name + 16, (unsigned long long)n->boot_nonce,
+            8 * sizeof(void *), name, (unsigned long long)n->boot_nonce,
             redis_own_address(n, &room)->client_port, up_s, up_s / 86400);
     }
     if (section(c, "clients", "Clients")) {

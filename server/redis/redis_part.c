@@ -1,11 +1,6 @@
-/* server/redis/redis_part.c - commands under way as runs, and their answers in order.
- *
- * A session has at most one part per slot under way, so the commands of a slot happen
- * in the order in which they came. Parts of different slots go side by side.
- */
+/* server/redis/redis_part.c - parts under way as runs, and their answers in order. */
 #include "server/redis/redis_parts.h"
 
-#include "rpc/slot.h"
 #include "server/admin/metrics.h"
 #include "server/request/conn.h"
 #include "server/times.h"
@@ -36,8 +31,7 @@ void redis_error(struct resp_out out, const struct rpc_reply *reply)
 
 /* ---- the list ---- */
 
-static struct redis_part *part_push(struct redis_session *s,
-                                    enum redis_part_state state)
+struct redis_part *redis_part_push(struct redis_session *s, enum redis_part_state state)
 {
     struct redis *door = s->door;
     struct redis_part *p = door->spare;
@@ -225,14 +219,13 @@ void redis_say(struct redis_session *s, struct kv_bytes answer)
     if (answer.len == 0 || s->is_gone) {
         return;
     }
-    redis_parts_send(s, false);
     if (s->head == NULL) {
         write_out(s, answer);
         return;
     }
     p = s->tail->state == PART_DONE && s->tail->join == JOIN_NONE
             ? s->tail
-            : part_push(s, PART_DONE);
+            : redis_part_push(s, PART_DONE);
     if (p != NULL) {
         hold(p, answer);
     }
@@ -240,31 +233,77 @@ void redis_say(struct redis_session *s, struct kv_bytes answer)
 
 /* ---- a run has ended ---- */
 
-static void part_end(struct redis_part *p, bool goes_again)
+/* Gives `count` answers to the parts that they are for. `is_one`: it is the same for
+ * all. */
+static void hand_out(struct redis_part *p, struct kv_bytes answers, uint32_t count,
+                     bool is_one)
 {
     struct redis_session *s = p->session;
 
-    p->state = goes_again ? PART_PARKED : PART_DONE;
-    s->parked += goes_again;
-    s->unfinished -= !goes_again;
+    p->count -= count;
+    for (; count > 0; p = p->next_rider) {
+        uint32_t own = KV_MIN(p->own, count);
+        struct kv_bytes mine = answers;
+
+        for (uint32_t i = 0; i < own && (is_one || own < count); i++) {
+            if (is_one) {
+                hold(p, answers);
+            } else if (!resp_skip(&answers)) {
+                redis_finish(s, false);
+            }
+        }
+        mine.len = is_one ? 0 : own < count ? mine.len - answers.len : mine.len;
+        if (p->join == JOIN_NONE && p->answer.len == 0 &&
+            (p == s->head || KV_BUG(s->door->node->config, K125))) {
+            write_out(s, mine);
+        } else {
+            hold(p, mine);
+        }
+        p->own -= own;
+        count -= own;
+    }
+}
+
+/* The first part that still lacks an answer carries what is left. */
+static void part_end(struct redis_part *p)
+{
+    struct redis_session *s = p->session;
+    struct redis_part *next = p;
+
+    for (; next != NULL && next->own == 0; next = next->next_rider) {
+        next->state = PART_DONE;
+        s->unfinished--;
+    }
+    if (next != NULL) {
+        struct buf empty = next->body;
+
+        next->body = p->body;
+        p->body = next == p ? p->body : empty;
+        next->count = p->count;
+        next->head = p->head;
+        next->is_write = p->is_write;
+        next->max_age_ms = p->max_age_ms;
+        next->state = PART_PARKED;
+        s->parked++;
+    }
     drain(s);
-    if (goes_again || s->in.len > 0 || s->is_freed || s->parked > 0) {
+    if (s->in.len > 0 || s->is_freed || s->parked > 0) {
         redis_wake(s);
     }
 }
 
 /* The next `count` units have this error. */
-static void part_refuse(struct redis_part *p, uint32_t count,
-                        const struct rpc_reply *reply)
+static void part_refuse(struct redis_part *p, uint32_t count, int code,
+                        struct kv_bytes why)
 {
     struct buf text;
 
     buf_init(&text, REDIS_SPARE_BYTES_MAX);
-    redis_error((struct resp_out){.buf = &text}, reply);
-    for (uint32_t i = 0; i < count; i++) {
-        hold(p, text.error == 0 ? buf_bytes(&text)
-                                : kv_bytes_str("-UNKNOWN no memory\r\n"));
-    }
+    redis_error((struct resp_out){.buf = &text},
+                &(struct rpc_reply){.error = code, .error_detail = why});
+    hand_out(
+        p, text.error == 0 ? buf_bytes(&text) : kv_bytes_str("-UNKNOWN no memory\r\n"),
+        count, true);
     buf_close(&text);
     p->session->is_deaf |= p->session->is_gone; /* Nobody will see how the rest went. */
 }
@@ -330,25 +369,18 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
         s->door->lanes_free.error = 0;
     }
     if (part_corrects(n, p, reply)) {
-        part_end(p, true);
+        part_end(p);
         return;
     }
     if (reply->error != 0) {
-        count = p->count;
-        part_refuse(p, count, reply);
-    } else if (p->join == JOIN_NONE && (p == s->head || KV_BUG(n->config, K125))) {
-        write_out(s, reply->value);
+        part_refuse(p, p->count, reply->error, reply->error_detail);
     } else if (reply->value.len > PART_SMALL_BYTES && p != s->head &&
                s->door->held_bytes > 2 * s->door->bytes_max) {
-        part_refuse(p, count,
-                    &(struct rpc_reply){
-                        .error = KV_EUNKNOWN,
-                        .error_detail = kv_bytes_str(
-                            "it was done, but there is no room for its answer")});
+        part_refuse(p, count, KV_EUNKNOWN,
+                    kv_bytes_str("it was done, but there is no room for its answer"));
     } else {
-        hold(p, reply->value);
+        hand_out(p, reply->value, count, false);
     }
-    p->count -= count;
     for (uint32_t i = 0; p->count > 0 && i < count; i++) {
         KV_ASSERT(resp_skip(&rest));
     }
@@ -356,7 +388,7 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
         memmove(p->body.data + RUN_HEAD_BYTES, rest.data, rest.len);
         buf_rewind(&p->body, RUN_HEAD_BYTES + rest.len);
     }
-    part_end(p, p->count > 0);
+    part_end(p);
 }
 
 /* ---- sending ---- */
@@ -400,12 +432,9 @@ static void part_send(struct redis_part *p)
     run_head_encode(&p->body, &p->head);
     p->body.len = len;
     if (!is_whole || request_new(n->requests, buf_bytes(&p->body), &req) != 0) {
-        part_refuse(p, p->count,
-                    &(struct rpc_reply){
-                        .error = KV_EBUSY,
-                        .error_detail =
-                            kv_bytes_str("the node's memory for requests is used up")});
-        part_end(p, false);
+        part_refuse(p, p->count, KV_EBUSY,
+                    kv_bytes_str("the node's memory for requests is used up"));
+        part_end(p);
         return;
     }
     rpc_request_init(&req->rpc, p->is_write ? RPC_REDIS_WRITE : RPC_REDIS_READ, 0);
@@ -448,149 +477,14 @@ void redis_parts_send(struct redis_session *s, bool parked)
 {
     struct redis_part *p;
 
-    if (s->head != NULL && s->tail->state == PART_OPEN) {
-        part_send(s->tail);
+    while (s->open != NULL) {
+        p = s->open;
+        s->open = p->next_open;
+        part_send(p);
     }
     for (uint32_t left = parked ? s->parked : 0;
          left > 0 && (p = parked_next(s)) != NULL; left--) {
         s->parked--;
         part_send(p);
-    }
-}
-
-/* ---- gathering ---- */
-
-static bool is_in_the_way(const struct redis_session *s, struct run_head head)
-{
-    for (const struct redis_part *p = s->head; p != NULL; p = p->next) {
-        if (p->state != PART_DONE &&
-            (p->head.slot == head.slot ||
-             ((p->head.flags | head.flags) & RUN_LOOSE) != 0)) {
-            return !KV_BUG(s->door->node->config, K117);
-        }
-    }
-    return false;
-}
-
-struct redis_part *redis_part_open(struct redis_call *c, struct run_head head,
-                                   bool is_alone)
-{
-    struct redis_session *s = c->s;
-    struct redis_part *p =
-        s->head != NULL && s->tail->state == PART_OPEN ? s->tail : NULL;
-
-    if (p != NULL && !is_alone && !p->is_alone && p->head.slot == head.slot &&
-        p->head.db == head.db && p->count < REDIS_PART_COMMANDS_MAX && c->raw.len > 0 &&
-        p->body.len + c->raw.len < REDIS_PART_BYTES_ENOUGH) {
-        return p;
-    }
-    redis_parts_send(s, false);
-    p = s->parts < REDIS_PARTS_MAX && !is_in_the_way(s, head) ? part_push(s, PART_OPEN)
-                                                              : NULL;
-    c->stays = p == NULL;
-    if (p != NULL) {
-        p->head = head;
-        p->head.flags |= RUN_FREES;
-        p->is_alone = is_alone;
-        p->max_age_ms = s->max_age_ms;
-        run_head_encode(&p->body, &head);
-    }
-    return p;
-}
-
-void redis_part_add(struct redis_part *p, struct resp_args a, bool is_write)
-{
-    resp_command(&p->body, a);
-    p->count++;
-    p->is_write |= is_write;
-}
-
-struct redis_part *redis_fetch(struct redis_call *c, uint16_t slot)
-{
-    struct redis_part *p = redis_part_open(c, (struct run_head){.slot = slot}, true);
-
-    if (p != NULL) {
-        p->join = JOIN_FETCH;
-        p->head.flags = 0;
-        p->max_age_ms = 0;
-        c->s->is_waiting = true;
-    }
-    c->stays = true;
-    return p;
-}
-
-bool redis_slot_of(const struct redis_call *c, uint16_t *out)
-{
-    struct run_keys keys = run_command_keys(c->command, c->a);
-
-    if (c->s->db == 0 && keys.first == keys.end) {
-        return false;
-    }
-    *out = c->s->db == 0 ? slot_of(c->a.v[keys.first]) : c->s->door->slots[c->s->db];
-    return true;
-}
-
-static bool spreads(const struct redis_call *c, uint16_t slot)
-{
-    if ((c->command->flags & CMD_SPREADS) == 0 || c->s->db != 0 || c->token != 0 ||
-        c->a.count != c->all.count) {
-        return false;
-    }
-    for (uint32_t i = 2; i < c->a.count && c->s->spread_at == 0; i++) {
-        if (slot_of(c->a.v[i]) != slot) {
-            return true;
-        }
-    }
-    return c->s->spread_at != 0;
-}
-
-/* Key by key; where one has to wait, the command stays and goes on from there. */
-static void spread(struct redis_call *c, struct run_head head)
-{
-    struct redis_session *s = c->s;
-
-    s->door->turn_work += (size_t)c->a.count * 16;
-    for (s->spread_at = KV_MAX(s->spread_at, 1u); s->spread_at < c->a.count;
-         s->spread_at++) {
-        struct kv_bytes words[] = {c->a.v[0], c->a.v[s->spread_at]};
-        struct redis_part *p;
-
-        head.slot = slot_of(words[1]);
-        p = redis_part_open(c, head, true);
-        if (p == NULL) {
-            return;
-        }
-        redis_part_add(p, (struct resp_args){words, 2}, c->is_write);
-        p->join = resp_is(words[0], "mget") ? JOIN_LIST : JOIN_SUM;
-        p->is_last = s->spread_at + 1 == c->a.count;
-    }
-    s->spread_at = 0;
-}
-
-void redis_cmd_keyed(struct redis_call *c)
-{
-    struct run_head head = {.db = c->s->db, .flags = c->s->is_3 ? RUN_RESP3 : 0};
-    struct redis_part *p;
-
-    if (!redis_slot_of(c, &head.slot)) {
-        head.flags |= RUN_LOOSE;
-    } else if (spreads(c, head.slot)) {
-        spread(c, head);
-        return;
-    }
-    p = redis_part_open(c, head, c->token != 0 || (head.flags & RUN_LOOSE) != 0);
-    if (p == NULL) {
-        return;
-    }
-    buf_append_bytes(&p->body, c->raw.len > 0 ? c->raw : kv_bytes(NULL, 0));
-    if (c->raw.len == 0) {
-        resp_command(&p->body, c->all);
-    }
-    p->count++;
-    p->is_write |= c->is_write;
-    p->token = c->token;
-    buf_append_bytes(&p->lock, c->lock);
-    if (c->is_write && (c->command->flags & CMD_FREES) == 0) {
-        p->head.flags &= (uint8_t)~RUN_FREES;
     }
 }

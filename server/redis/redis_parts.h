@@ -43,20 +43,23 @@ enum redis_join {
     JOIN_FETCH, /* The command at hand has asked for it, and is called again. */
 };
 
-/*  OPEN ──► SENT ──► DONE
- *           ▲  └──► PARKED: the rest of it, or all once more, when there is room
+/*  OPEN ──► SENT ──► DONE ◄── RIDING
+ *           ▲  └──► PARKED ◄────┘    the rest, or all once more, when there is room
  *           └─────────┘ */
 enum redis_part_state {
     PART_OPEN,
     PART_SENT,
     PART_PARKED,
+    PART_RIDING, /* Its commands travel in an earlier part of their slot. */
     PART_DONE,
 };
 
-/* Neighbours of one slot, which travel as one run; or answers that wait for their
- * place. */
+/* A place in the order of answers: for neighbours of one slot, or for what the door has
+ * said itself. The first part of a slot carries the commands of its riders, too. */
 struct redis_part {
     struct redis_part *next;
+    struct redis_part *next_open;
+    struct redis_part *next_rider, *last_rider;
     struct redis_session *session;
     enum redis_part_state state;
     enum redis_join join;
@@ -65,6 +68,7 @@ struct redis_part {
     bool is_alone; /* No neighbour joins it. */
     struct run_head head;
     uint32_t count; /* Units of `body` that have no answer yet. */
+    uint32_t own;   /* Of them, the first ones, whose answers come here. */
     uint32_t tries;
     uint32_t max_age_ms; /* Of a read; 0: it is linearizable. */
     uint32_t lane;       /* SENT, is_write */
@@ -102,6 +106,7 @@ struct redis_session {
 
     /* Commands that have. */
     struct redis_part *head, *tail;
+    struct redis_part *open, *open_last; /* Not sent yet. */
     uint32_t parts, unfinished, parked;
     size_t held_bytes;                  /* Answers in parts. */
     uint64_t written[NODE_GROUP_WORDS]; /* Groups, for WAIT. */
@@ -198,19 +203,26 @@ bool redis_sub_is(const struct redis_call *c, const char *word, int count);
 void redis_say(struct redis_session *s, struct kv_bytes answer);
 /* Is there room for more answers? If not, redis_drained() wakes the session. */
 bool redis_may_answer(struct redis_session *s);
-/* A part that takes the next command; NULL: the call stays until one has ended. */
-struct redis_part *redis_part_open(struct redis_call *c, struct run_head head,
-                                   bool is_alone);
-void redis_part_add(struct redis_part *p, struct resp_args a, bool is_write);
-/* A part whose answer comes back to the call as s->fetched; keys are rows' keys. */
-struct redis_part *redis_fetch(struct redis_call *c, uint16_t slot);
-/* The slot of a command's first key. False: it names none. */
-bool redis_slot_of(const struct redis_call *c, uint16_t *out);
+/* A new place behind all others; NULL: no memory, and the session is over. */
+struct redis_part *redis_part_push(struct redis_session *s,
+                                   enum redis_part_state state);
 /* Sends what is open, and with `parked` what may go again. */
 void redis_parts_send(struct redis_session *s, bool parked);
 void redis_parts_free(struct redis *door);
 /* One of kvd's errors in the words that Redis clients act on. */
 void redis_error(struct resp_out out, const struct rpc_reply *reply);
+
+/* ---- redis_gather.c ---- */
+
+/* The part whose body takes one more command, counted already. NULL: the call stays
+ * until one has ended. */
+struct redis_part *redis_part_open(struct redis_call *c, struct run_head head,
+                                   bool is_alone);
+/* A part whose answer comes back to the call as s->fetched; keys are rows' keys. */
+struct redis_part *redis_fetch(struct redis_call *c, uint16_t slot);
+void redis_part_add(struct redis_part *p, struct resp_args a, bool is_write);
+/* The slot of a command's first key. False: it names none. */
+bool redis_slot_of(const struct redis_call *c, uint16_t *out);
 
 /* ---- redis_multi.c ---- */
 

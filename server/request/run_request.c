@@ -52,10 +52,10 @@ void run_request_submit(struct node *n, struct request *req)
     if (is_of_nodes(req->rpc.method) && req->origin == REQ_FROM_CONN) {
         reply_error(req, KV_EBADREQUEST, "%s is for nodes; speak RESP to this port",
                     name);
-    } else if (req->rpc.options.level == RPC_QUORUM) {
-        reply_error(
-            req, KV_EBADREQUEST,
-            "%s is not served at level quorum; linearizable is the same promise", name);
+    } else if (req->rpc.options.level == RPC_QUORUM ||
+               req->rpc.options.level == RPC_SESSION) {
+        reply_error(req, KV_EBADREQUEST,
+                    "%s is served at the levels linearizable and stale", name);
     } else if (n->map_known && n->map.level < LEVEL_REDIS &&
                req->origin == REQ_FROM_PEER) {
         reply_error(req, KV_ENOLEADER, "this node has not heard of the new level yet");

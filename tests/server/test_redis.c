@@ -77,6 +77,33 @@ static void neighbours_of_one_slot_travel_together(void **state)
                 runs_of(net, node, RPC_REDIS_WRITE) < 20);
 }
 
+static void commands_of_one_slot_travel_together_with_others_between(void **state)
+{
+    enum {
+        COUNT = 2000
+    };
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    char want[32];
+
+    for (int i = 1; i <= COUNT; i++) {
+        say(net, c, "incr a\nping\nincrby b 2\nget b\n");
+    }
+    for (int i = 1; i <= COUNT; i++) {
+        (void)snprintf(want, sizeof want, ":%d +PONG :%d %d", i, 2 * i, 2 * i);
+        assert_string_equal(hear(net, c, 4), want);
+    }
+    assert_true(getenv("KV_PORTION") != NULL ||
+                runs_of(net, 1, RPC_REDIS_WRITE) < COUNT / 10);
+    net_kill(net, 2);
+    net_kill(net, 3);
+    net_run_ms(net, 2000);
+    say(net, c, "get a\necho 1\nget a\nget a\necho 2\n");
+    for (int i = 0; i < 5; i++) {
+        assert_int_equal(hear(net, c, 1)[0], "-1--2"[i]);
+    }
+}
+
 static void keys_of_many_slots_go_one_by_one(void **state)
 {
     enum {
@@ -455,6 +482,7 @@ REDIS_TESTS_MAIN(REDIS_TEST(nodes_that_nobody_asks_by_resp_have_no_door),
                  REDIS_TEST(any_node_answers_any_key_in_the_order_asked),
                  REDIS_TEST(hello_and_select_count_from_their_place),
                  REDIS_TEST(neighbours_of_one_slot_travel_together),
+                 REDIS_TEST(commands_of_one_slot_travel_together_with_others_between),
                  REDIS_TEST(keys_of_many_slots_go_one_by_one),
                  REDIS_TEST(a_pipeline_of_large_answers_waits_for_its_reader),
                  REDIS_TEST(input_is_read_on_up_to_its_bound),

@@ -1,0 +1,179 @@
+/* server/redis/redis_gather.c - which commands travel together, and which must wait.
+ *
+ * A session has at most one run per slot under way, so the commands of a slot happen in
+ * the order in which they came. Runs of different slots go side by side. Until a run is
+ * sent, later commands of its slot join it, also with others between them.
+ */
+#include "server/redis/redis_parts.h"
+
+#include "rpc/slot.h"
+
+/* The run that one of this slot cannot pass; NULL: there is none. */
+static struct redis_part *in_the_way(const struct redis_session *s,
+                                     struct run_head head)
+{
+    for (struct redis_part *p = s->head; p != NULL; p = p->next) {
+        if (p->state != PART_DONE && p->state != PART_RIDING &&
+            (p->head.slot == head.slot ||
+             ((p->head.flags | head.flags) & RUN_LOOSE) != 0)) {
+            return p;
+        }
+    }
+    return NULL;
+}
+
+static bool may_join(const struct redis_call *c, const struct redis_part *p,
+                     struct run_head head)
+{
+    return p->state == PART_OPEN && !p->is_alone && p->head.db == head.db &&
+           ((p->head.flags ^ head.flags) & RUN_RESP3) == 0 &&
+           p->max_age_ms == c->s->max_age_ms && p->count < REDIS_PART_COMMANDS_MAX &&
+           c->raw.len > 0 && p->body.len + c->raw.len < REDIS_PART_BYTES_ENOUGH;
+}
+
+/* False: there is no place for its answer. */
+static bool join(struct redis_session *s, struct redis_part *p)
+{
+    struct redis_part *place = p->last_rider;
+
+    if (place != s->tail) {
+        place = redis_part_push(s, PART_RIDING);
+        if (place == NULL) {
+            return false;
+        }
+        p->last_rider->next_rider = place;
+        p->last_rider = place;
+    }
+    place->own++;
+    p->count++;
+    return true;
+}
+
+struct redis_part *redis_part_open(struct redis_call *c, struct run_head head,
+                                   bool is_alone)
+{
+    struct redis_session *s = c->s;
+    struct redis_part *p = KV_BUG(c->n->config, K117) ? NULL : in_the_way(s, head);
+
+    c->stays = true;
+    if (s->parts >= REDIS_PARTS_MAX) {
+        return NULL;
+    }
+    if (p != NULL) {
+        c->stays = is_alone || !may_join(c, p, head) || !join(s, p);
+        return c->stays ? NULL : p;
+    }
+    p = redis_part_push(s, PART_OPEN);
+    if (p == NULL) {
+        return NULL;
+    }
+    *(s->open == NULL ? &s->open : &s->open_last->next_open) = p;
+    s->open_last = p->last_rider = p;
+    p->head = head;
+    p->head.flags |= RUN_FREES;
+    p->is_alone = is_alone;
+    p->max_age_ms = s->max_age_ms;
+    p->count = p->own = 1;
+    run_head_encode(&p->body, &head);
+    c->stays = false;
+    return p;
+}
+
+void redis_part_add(struct redis_part *p, struct resp_args a, bool is_write)
+{
+    resp_command(&p->body, a);
+    p->count++;
+    p->own++;
+    p->is_write |= is_write;
+}
+
+struct redis_part *redis_fetch(struct redis_call *c, uint16_t slot)
+{
+    struct redis_part *p = redis_part_open(c, (struct run_head){.slot = slot}, true);
+
+    if (p != NULL) {
+        p->join = JOIN_FETCH;
+        p->head.flags = 0;
+        p->max_age_ms = 0;
+        p->count = p->own = 0;
+        c->s->is_waiting = true;
+    }
+    c->stays = true;
+    return p;
+}
+
+bool redis_slot_of(const struct redis_call *c, uint16_t *out)
+{
+    struct run_keys keys = run_command_keys(c->command, c->a);
+
+    if (c->s->db == 0 && keys.first == keys.end) {
+        return false;
+    }
+    *out = c->s->db == 0 ? slot_of(c->a.v[keys.first]) : c->s->door->slots[c->s->db];
+    return true;
+}
+
+static bool spreads(const struct redis_call *c, uint16_t slot)
+{
+    if ((c->command->flags & CMD_SPREADS) == 0 || c->s->db != 0 || c->token != 0 ||
+        c->a.count != c->all.count) {
+        return false;
+    }
+    for (uint32_t i = 2; i < c->a.count && c->s->spread_at == 0; i++) {
+        if (slot_of(c->a.v[i]) != slot) {
+            return true;
+        }
+    }
+    return c->s->spread_at != 0;
+}
+
+/* Key by key; where one has to wait, the command stays and goes on from there. */
+static void spread(struct redis_call *c, struct run_head head)
+{
+    struct redis_session *s = c->s;
+
+    s->door->turn_work += (size_t)c->a.count * 16;
+    for (s->spread_at = KV_MAX(s->spread_at, 1u); s->spread_at < c->a.count;
+         s->spread_at++) {
+        struct kv_bytes words[] = {c->a.v[0], c->a.v[s->spread_at]};
+        struct redis_part *p;
+
+        head.slot = slot_of(words[1]);
+        p = redis_part_open(c, head, true);
+        if (p == NULL) {
+            return;
+        }
+        resp_command(&p->body, (struct resp_args){words, 2});
+        p->is_write = c->is_write;
+        p->join = resp_is(words[0], "mget") ? JOIN_LIST : JOIN_SUM;
+        p->is_last = s->spread_at + 1 == c->a.count;
+    }
+    s->spread_at = 0;
+}
+
+void redis_cmd_keyed(struct redis_call *c)
+{
+    struct run_head head = {.db = c->s->db, .flags = c->s->is_3 ? RUN_RESP3 : 0};
+    struct redis_part *p;
+
+    if (!redis_slot_of(c, &head.slot)) {
+        head.flags |= RUN_LOOSE;
+    } else if (spreads(c, head.slot)) {
+        spread(c, head);
+        return;
+    }
+    p = redis_part_open(c, head, c->token != 0 || (head.flags & RUN_LOOSE) != 0);
+    if (p == NULL) {
+        return;
+    }
+    buf_append_bytes(&p->body, c->raw);
+    if (c->raw.len == 0) {
+        resp_command(&p->body, c->all);
+    }
+    p->is_write |= c->is_write;
+    p->token = c->token;
+    buf_append_bytes(&p->lock, c->lock);
+    if (c->is_write && (c->command->flags & CMD_FREES) == 0) {
+        p->head.flags &= (uint8_t)~RUN_FREES;
+    }
+}
