@@ -52,7 +52,9 @@ struct redis *redis_door(struct node *n)
     door->slots[RUN_DATABASES] = slot_of(kv_bytes_str(REDIS_OWN_PREFIX));
     arena_init(&door->scratch, REDIS_SCRATCH_BLOCK_BYTES, 0);
     buf_init(&door->text, REDIS_ANSWER_BYTES_MAX);
-    buf_init(&door->lanes_free, SIZE_MAX / 2);
+    for (group_id group = 0; group < KV_GROUPS_MAX; group++) {
+        buf_init(&door->lanes[group].idle, SIZE_MAX / 2);
+    }
     buf_init(&door->news, KV_PEER_BODY_BYTES_MAX);
     buf_init(&door->note, KV_RESPONSE_BYTES_MAX);
     n->redis = door;
@@ -134,7 +136,9 @@ void redis_free(struct redis *door)
     redis_channels_free(door);
     arena_close(&door->scratch);
     buf_close(&door->text);
-    buf_close(&door->lanes_free);
+    for (group_id group = 0; group < KV_GROUPS_MAX; group++) {
+        buf_close(&door->lanes[group].idle);
+    }
     buf_close(&door->news);
     buf_close(&door->note);
     kv_mem_free(door);
@@ -502,7 +506,7 @@ void redis_check(const struct node *n, bool is_quiet)
 {
     const struct redis *door = n->redis;
     uint32_t open = 0, lanes = 0, subscriptions = 0;
-    size_t in = 0, held = 0;
+    size_t in = 0, held = 0, taken = 0;
 
     if (door == NULL) {
         return;
@@ -516,6 +520,10 @@ void redis_check(const struct node *n, bool is_quiet)
     }
     KV_ASSERT(open == door->sessions_count && subscriptions == door->subscriptions);
     KV_ASSERT(in == door->in_bytes && held == door->held_bytes);
-    KV_ASSERT(lanes + door->lanes_free.len / 4 <= door->lanes_count);
+    for (group_id group = 0; group < KV_GROUPS_MAX; group++) {
+        taken +=
+            door->lanes[group].count - door->lanes[group].idle.len / sizeof(uint32_t);
+    }
+    KV_ASSERT(lanes <= taken); /* One for which there was no memory stays taken. */
     KV_ASSERT_IMPLIES(is_quiet, door->sessions == NULL || door->ready != NULL);
 }

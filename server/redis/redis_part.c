@@ -338,8 +338,7 @@ static bool part_corrects(struct node *n, struct redis_part *p,
     }
     if (reply->error == KV_ESESSION &&
         number_behind(reply->error_detail, "", &number)) {
-        s->door->skews_ms[n->map.slots[p->head.slot] % KV_GROUPS_MAX] =
-            (uint64_t)number - n->now_ms;
+        s->door->lanes[p->group].skew_ms = (uint64_t)number - n->now_ms;
         return true;
     }
     if ((p->head.flags & RUN_LOOSE) != 0 && reply->error == 0 &&
@@ -365,8 +364,10 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
     metrics_count(n->metrics, p->is_write ? RPC_REDIS_WRITE : RPC_REDIS_READ,
                   reply->error, now_us - KV_MIN(now_us, p->begin_us));
     if (p->is_write) {
-        buf_append(&s->door->lanes_free, &p->lane, sizeof p->lane);
-        s->door->lanes_free.error = 0;
+        struct buf *idle = &s->door->lanes[p->group].idle;
+
+        buf_append(idle, &p->lane, sizeof p->lane);
+        buf_rewind(idle, idle->len);
     }
     if (part_corrects(n, p, reply)) {
         part_end(p);
@@ -398,21 +399,22 @@ static void part_number(struct redis *door, struct redis_part *p, struct rpc_opt
 {
     struct node *n = door->node;
     group_id group = n->map.slots[p->head.slot] % KV_GROUPS_MAX;
+    struct redis_lanes *lanes = &door->lanes[group];
 
-    if (door->lanes_free.len > 0) {
-        buf_rewind(&door->lanes_free, door->lanes_free.len - sizeof p->lane);
-        memcpy(&p->lane, door->lanes_free.data + door->lanes_free.len, sizeof p->lane);
+    p->group = group;
+    if (lanes->idle.len > 0) {
+        buf_rewind(&lanes->idle, lanes->idle.len - sizeof p->lane);
+        memcpy(&p->lane, lanes->idle.data + lanes->idle.len, sizeof p->lane);
     } else {
-        p->lane = door->lanes_count++;
+        p->lane = lanes->count++;
     }
     if (door->latest_at_ms != n->now_ms || door->latest_ms == 0) {
         door->latest_at_ms = n->now_ms;
         door->latest_ms = times_latest_ms(n);
     }
-    o->session = (door->seed >> 1) + 1 + p->lane;
+    o->session = (door->seed >> 1) + 1 + ((uint64_t)group << 32 | p->lane);
     o->seq = ++door->seq;
-    o->stamp = door->skews_ms[group] != 0 ? n->now_ms + door->skews_ms[group]
-                                          : door->latest_ms;
+    o->stamp = lanes->skew_ms != 0 ? n->now_ms + lanes->skew_ms : door->latest_ms;
     o->has |= RPC_OPT_BIT(RPC_OPT_session) | RPC_OPT_BIT(RPC_OPT_seq) |
               RPC_OPT_BIT(RPC_OPT_stamp);
     p->session->written[group / 64] |= (uint64_t)1 << (group % 64);

@@ -71,6 +71,7 @@ struct redis_part {
     uint32_t own;   /* Of them, the first ones, whose answers come here. */
     uint32_t tries;
     uint32_t max_age_ms; /* Of a read; 0: it is linearizable. */
+    group_id group;      /* SENT, is_write */
     uint32_t lane;       /* SENT, is_write */
     uint64_t begin_us;
     uint64_t token; /* KVD FENCE; 0: none. */
@@ -128,6 +129,13 @@ struct redis_session {
     uint32_t subscribed[2]; /* Channels and patterns; shard channels. */
 };
 
+/* What numbered writes to one group need. A lane has one under way at a time. */
+struct redis_lanes {
+    struct buf idle; /* u32 each; the last one is taken first. */
+    uint32_t count;
+    uint64_t skew_ms; /* The group's time less now_ms; 0: not heard. */
+};
+
 struct redis {
     struct node *node;
     struct redis_session *sessions, *ready, **ready_end;
@@ -144,11 +152,9 @@ struct redis {
     /* Numbered writes (server/run/run_receipt.c). */
     struct redis_part *spare;
     uint32_t spare_count;
-    struct buf lanes_free; /* u32 each. */
-    uint32_t lanes_count;
     uint64_t seq;
     uint64_t latest_ms, latest_at_ms;
-    uint64_t skews_ms[KV_GROUPS_MAX]; /* A group's time less now_ms; 0: not heard. */
+    struct redis_lanes lanes[KV_GROUPS_MAX];
 
     struct names scripts;
     struct redis_script *scripts_oldest, *scripts_newest;

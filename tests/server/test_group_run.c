@@ -124,7 +124,7 @@ static void a_door_with_a_wrong_time_learns_the_groups(void **state)
     uint64_t *skew;
 
     assert_asks(c, "incr n", ":1");
-    skew = &net->nodes[node].node->redis->skews_ms[group_of(net, "n")];
+    skew = &net->nodes[node].node->redis->lanes[group_of(net, "n")].skew_ms;
     *skew = 1;
     assert_asks(c, "incr n", ":2");
     *skew += 2 * (uint64_t)KV_STAMP_AHEAD_MS_MAX;

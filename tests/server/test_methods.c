@@ -225,8 +225,9 @@ static void without_a_map_each_method_says_what_is_missing(void **state)
                 assert_int_equal(a.error, 0);
             } else if (net_is_for_nodes(q.method)) {
                 assert_non_null(strstr(a.text, "is for nodes; speak RESP"));
-            } else if (level == RPC_QUORUM &&
-                       (kind == RPC_KIND_RANGE || kind == RPC_KIND_RUN)) {
+            } else if ((level == RPC_QUORUM && kind == RPC_KIND_RANGE) ||
+                       (kind == RPC_KIND_RUN &&
+                        (level == RPC_QUORUM || level == RPC_SESSION))) {
                 assert_int_equal(a.error, KV_EBADREQUEST);
             } else if (a.error != KV_ENOLEADER ||
                        strstr(a.text, "the cluster has no map yet") == NULL) {
