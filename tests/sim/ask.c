@@ -107,10 +107,15 @@ void ask_begin(struct sim *s, struct sim_client *c, struct rpc_request *q,
     }
 }
 
+void ask_tell(struct sim *s, const struct sim_client *c)
+{
+    tell(s, c, TRACE_CALL, 0);
+}
+
 void ask_send(struct sim *s, struct sim_client *c, const struct rpc_request *q,
               struct buf *b)
 {
-    tell(s, c, TRACE_CALL, 0);
+    ask_tell(s, c);
     rpc_request_encode(b, q);
     KV_ASSERT(b->error == 0);
 }

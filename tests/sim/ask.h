@@ -36,7 +36,9 @@ static inline bool ask_chance(struct sim_client *c, uint32_t of)
  * be older than. */
 void ask_begin(struct sim *s, struct sim_client *c, struct rpc_request *q,
                enum rpc_method method, enum linear_kind kind);
-/* Tells the trace and encodes it. */
+/* Tells the trace. */
+void ask_tell(struct sim *s, const struct sim_client *c);
+/* The same, and encodes it. */
 void ask_send(struct sim *s, struct sim_client *c, const struct rpc_request *q,
               struct buf *b);
 /* Takes a success of a request for one shared key into c->op, and checks revisions. */

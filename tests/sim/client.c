@@ -237,6 +237,19 @@ static void client_answer(struct sim *s, struct sim_client *c, struct kv_bytes m
     client_end(s, c);
 }
 
+/* For a kind that finds its answers itself. */
+static void client_hear(struct sim *s, struct sim_client *c)
+{
+    struct kv_bytes rest = kv_bytes(c->in, c->in_len);
+    bool is_over = c->asking->hear(s, c, &rest);
+
+    memmove(c->in, rest.data, rest.len);
+    c->in_len = rest.len;
+    if (is_over && c->busy) {
+        client_end(s, c);
+    }
+}
+
 static void client_data(struct sim *s, struct sim_client *c, struct sim_event *ev)
 {
     size_t from = c->in_len, used;
@@ -249,6 +262,10 @@ static void client_data(struct sim *s, struct sim_client *c, struct sim_event *e
     }
     memcpy(c->in + c->in_len, ev->data, ev->len);
     c->in_len += ev->len;
+    if (c->asking->hear != NULL) {
+        client_hear(s, c);
+        return;
+    }
     while (from < c->in_len) {
         rc = scan_feed(&c->scan, c->in + from, c->in_len - from, &used);
         if (rc == KV_EAGAIN) {

@@ -27,6 +27,12 @@ static const struct exception {
     {"reply", "DENIED", "comes with roles"},
     {"method", "cluster.set_w", "the operator proposes configurations himself"},
     {"method", "cluster.replace_with", "addresses stay; server/test_many.c"},
+    {"method", "bf.reserve", "a run like those of BF.ADD and BF.EXISTS"},
+    {"method", "bf.add", "its run is that of BF.ADD, which is sent in RESP"},
+    {"method", "bf.madd", "a run like those of BF.ADD and BF.EXISTS"},
+    {"method", "bf.exists", "its run is that of BF.EXISTS, which is sent in RESP"},
+    {"method", "bf.mexists", "a run like those of BF.ADD and BF.EXISTS"},
+    {"method", "bf.info", "a run like those of BF.ADD and BF.EXISTS"},
     {"event", "peer_gone", "nobody vouches for a disk; server/test_moves.c"},
     {"count", "refused_directory", "an empty folder waits until it is let in"},
 };
@@ -114,6 +120,7 @@ static const char *frame_name(uint32_t kind)
         [PEER_MAP] = "map",
         [PEER_HASHES] = "hashes",
         [PEER_NEWS] = "news",
+        [PEER_CHANNELS] = "channels",
     };
 
     return names[kind] == NULL ? "?" : names[kind];

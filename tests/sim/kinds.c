@@ -8,6 +8,10 @@
 #include "tests/lib/mem_store.h"
 #include "tests/sim/ask.h"
 
+enum {
+    KINDS_REDIS_ONE_IN = 5, /* Of the seeds. */
+};
+
 static const struct {
     const char *name;
     const struct client_kind *kind;
@@ -22,9 +26,10 @@ const char *kinds_name(uint32_t number)
     return number < KINDS_COUNT ? kinds[number].name : NULL;
 }
 
-uint32_t kinds_draw(struct sim *s)
+/* Of the kinds that speak MessagePack: those before `redis`. */
+static uint32_t packed_draw(struct sim *s)
 {
-    const uint32_t plain = 1u << KINDS_plain, all = (1u << KINDS_COUNT) - 1;
+    const uint32_t plain = 1u << KINDS_plain, all = (1u << KINDS_redis) - 1;
     uint32_t some = faults_draw_between(s, 1, all);
     uint32_t dice = faults_draw_between(s, 1, 8);
 
@@ -32,16 +37,28 @@ uint32_t kinds_draw(struct sim *s)
     return dice <= 3 ? plain : dice <= 5 ? all : dice <= 7 ? plain | some : some;
 }
 
+uint32_t kinds_draw(struct sim *s)
+{
+    struct prng own; /* It takes nothing from the chance of the others. */
+
+    prng_init(&own, ~s->seed);
+    return packed_draw(s) |
+           (prng_below(&own, KINDS_REDIS_ONE_IN) == 0 ? 1u << KINDS_redis : 0);
+}
+
 const struct client_kind *kinds_of(struct sim *s, struct sim_client *c)
 {
-    uint32_t mask = s->swarm.kinds, others = mask & ~(1u << KINDS_plain);
-    uint32_t pick = KINDS_plain;
+    uint32_t mask = s->swarm.kinds & ~(1u << KINDS_redis);
+    uint32_t others = mask & ~(1u << KINDS_plain), pick = KINDS_plain;
 
+    if (mask != s->swarm.kinds && (mask == 0 || ask_chance(c, 2))) {
+        return kinds[KINDS_redis].kind;
+    }
     if (others == 0 || ((mask & 1u << KINDS_plain) != 0 && ask_chance(c, 2))) {
         return kinds[KINDS_plain].kind;
     }
     do {
-        pick = (uint32_t)prng_below(&c->prng, KINDS_COUNT);
+        pick = (uint32_t)prng_below(&c->prng, KINDS_redis);
     } while ((others >> pick & 1) == 0);
     return kinds[pick].kind;
 }

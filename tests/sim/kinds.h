@@ -26,6 +26,9 @@ struct client_kind {
     bool (*choose)(struct sim *s, struct sim_client *c, struct buf *b);
     /* The answer, a success or an error. Ends the request with ask_finish(). */
     void (*answer)(struct sim *s, struct sim_client *c, const struct rpc_reply *r);
+    /* In place of `answer`, for another protocol: takes whole answers off the front of
+     * what has come. True: the request is over. */
+    bool (*hear)(struct sim *s, struct sim_client *c, struct kv_bytes *io);
     /* It ended without one. NULL: nothing but ask_finish() as unknown. */
     void (*silence)(struct sim *s, struct sim_client *c);
     /* A notification, at any time. NULL: it must not get any. */
@@ -45,7 +48,8 @@ struct client_kind {
     X(bank, kind_bank)   \
     X(watch, kind_watch) \
     X(lock, kind_lock)   \
-    X(ends, kind_ends)
+    X(ends, kind_ends)   \
+    X(redis, kind_redis)
 
 enum kinds_number {
 #define KINDS_ENUM(name, table) KINDS_##name,

@@ -123,6 +123,15 @@ struct sim_swarm {
     X(locks_fenced_far)  \
     X(locks_made_up)     \
     X(locks_unsure)      \
+    X(redis_pipelines)   \
+    X(redis_scripts)     \
+    X(redis_execs)       \
+    X(redis_overtaken)   \
+    X(redis_ttls)        \
+    X(redis_items)       \
+    X(redis_refused)     \
+    X(redis_unknown)     \
+    X(redis_too_early)   \
     X(frames)            \
     X(nodes_left)        \
     X(replicas_closed)   \
