@@ -11,6 +11,7 @@
 #include "raft/base/arena.h"
 #include "rpc/resp.h"
 #include "tests/sim/ask.h"
+#include "tests/sim/disks.h"
 #include "tests/sim/ledger.h"
 #include "tests/sim/vanish.h"
 
@@ -92,6 +93,7 @@ struct redis_client {
     bool is_watched;  /* WATCH was answered, */
     bool has_watched; /* and so was the GET behind it: */
     uint64_t watched;
+    bool is_too_early; /* It was told that the cluster's level is too low. */
     struct ledger ledger;
     uint32_t timed_page;         /* 1 + the page that was given a time to live. */
     uint32_t filter;             /* Number of its name. */
@@ -331,6 +333,11 @@ static bool redis_choose(struct sim *s, struct sim_client *c, struct buf *b)
     struct redis_client *r = c->own;
     uint64_t steps = ask_chance(c, 2) ? 1 : prng_between(&c->prng, 2, REDIS_STEPS_MAX);
 
+    /* A cluster that formed without one of its nodes has the first level. */
+    if (r->is_too_early && s->swarm.f.upgrade_every_ms == 0 && ask_chance(c, 4)) {
+        disks_ask(s, RPC_CLUSTER_UPGRADE, 0);
+    }
+    r->is_too_early = false;
     if (r->conn != c->conn) {
         r->conn = c->conn;
         r->is_lost = r->is_watching = false;
@@ -379,6 +386,10 @@ static bool has_text(struct kv_bytes text, const char *part, bool is_first)
 static enum linear_outcome error_outcome(struct sim *s, const struct sim_client *c,
                                          struct kv_bytes text)
 {
+    struct redis_client *r = c->own;
+    /* A buffer that cannot grow is told as the limit of that buffer. */
+    bool may_lack = s->swarm.f.memory_every_ms != 0 && has_text(text, "ERR ", true);
+
     if (has_text(text, "UNKNOWN ", true)) {
         s->counts.redis_unknown++;
         return LINEAR_UNKNOWN;
@@ -388,7 +399,9 @@ static enum linear_outcome error_outcome(struct sim *s, const struct sim_client 
         s->counts.redis_refused++;
     } else if (has_text(text, "feature level", false)) {
         s->counts.redis_too_early++;
-    } else if (!has_text(text, "overflow", false) && !has_text(text, "memory", false)) {
+        r->is_too_early = true;
+    } else if (!may_lack && !has_text(text, "overflow", false) &&
+               !has_text(text, "memory", false)) {
         sim_fail(s, "node %u refuses a good command of client %u: %.*s", c->node,
                  c->number, (int)text.len, (const char *)text.data);
     }
