@@ -21,6 +21,7 @@
 
 #include "raft/base/hash.h"
 #include "server/redis/redis.h"
+#include "server/request/run_request.h"
 #include "server/warm.h"
 
 enum {
@@ -281,21 +282,6 @@ static int keep(struct group *g, struct request *req, const struct run_result *r
     return rc;
 }
 
-/* It came when this node had no map, so nobody has looked at the level yet. */
-static void refuse_early(struct group *g, struct request *req)
-{
-    request_list_remove(&g->queued, req);
-    g->stats.not_done++;
-    if (req->origin == REQ_FROM_PEER) {
-        reply_error(req, KV_ENOLEADER, "this node has not heard of the new level yet");
-        return;
-    }
-    reply_error(req, KV_EBADREQUEST,
-                "Redis commands and filters need feature level %d, the cluster has %u; "
-                "run: kvctl cluster upgrade",
-                LEVEL_REDIS, g->node->map.level);
-}
-
 int group_run_command(struct group *g, struct request *req, raft_index before,
                       struct command *out)
 {
@@ -306,8 +292,9 @@ int group_run_command(struct group *g, struct request *req, raft_index before,
     struct run_result result;
     int rc;
 
-    if (n->map.level < LEVEL_REDIS) {
-        refuse_early(g, req);
+    if (n->map.level < LEVEL_REDIS) { /* It came when this node had no map. */
+        request_list_remove(&g->queued, req);
+        run_request_refuse_level(n, req);
         return KV_EBADREQUEST;
     }
     if (must_wait(g, req, before)) {

@@ -532,9 +532,11 @@ void redis_cmd_subscribe(struct redis_call *c)
              (kind == CHANNEL_PATTERN && door->patterns.count >= REDIS_PATTERNS_MAX &&
               names_find(&door->patterns, CHANNEL_PATTERN, c->a.v[i]) == NULL) ||
              !subscribe(c->s, kind, c->a.v[i]))) {
-            resp_error(c->out,
-                       "ERR a node has %d subscriptions at most, a cluster %d patterns",
-                       REDIS_CHANNELS_MAX, REDIS_PATTERNS_MAX);
+            resp_error(
+                c->out,
+                "ERR a node has %d subscriptions at most, a cluster %d patterns; or "
+                "there is no memory",
+                REDIS_CHANNELS_MAX, REDIS_PATTERNS_MAX);
             return;
         }
         confirm(c, &c->a.v[i], 0);

@@ -52,11 +52,12 @@ static bool keys_fit(struct redis_call *c)
 static bool keeps(struct redis_call *c, struct buf *b, size_t mark)
 {
     struct redis_session *s = c->s;
-    bool is_large =
-        b->error != 0 || s->multi.len + s->watched.len > KV_RESP_COMMAND_BYTES_MAX;
+    bool is_large = (b->error != 0 && !b->is_starved) ||
+                    s->multi.len + s->watched.len > KV_RESP_COMMAND_BYTES_MAX;
 
-    if (is_large || (b->len > REDIS_INPUT_BYTES_LEAST &&
-                     s->door->in_bytes > 2 * s->door->bytes_max)) {
+    if (is_large || b->error != 0 ||
+        (b->len > REDIS_INPUT_BYTES_LEAST &&
+         s->door->in_bytes > 2 * s->door->bytes_max)) {
         buf_rewind(b, mark);
         resp_error(c->out, "%s",
                    is_large ? "ERR a transaction has 1.5 MiB at most. For bulk loads: "

@@ -43,6 +43,18 @@ static int bloom_body(struct request *req)
     return rc;
 }
 
+void run_request_refuse_level(const struct node *n, struct request *req)
+{
+    if (req->origin == REQ_FROM_PEER) {
+        reply_error(req, KV_ENOLEADER, "this node has not heard of the new level yet");
+        return;
+    }
+    reply_error(req, KV_EBADREQUEST,
+                "Redis commands and filters need feature level %d, the cluster has %u; "
+                "run: kvctl cluster upgrade",
+                LEVEL_REDIS, n->map.level);
+}
+
 void run_request_submit(struct node *n, struct request *req)
 {
     const char *name = rpc_method_name(req->rpc.method);
@@ -56,15 +68,8 @@ void run_request_submit(struct node *n, struct request *req)
                req->rpc.options.level == RPC_SESSION) {
         reply_error(req, KV_EBADREQUEST,
                     "%s is served at the levels linearizable and stale", name);
-    } else if (n->map_known && n->map.level < LEVEL_REDIS &&
-               req->origin == REQ_FROM_PEER) {
-        reply_error(req, KV_ENOLEADER, "this node has not heard of the new level yet");
     } else if (n->map_known && n->map.level < LEVEL_REDIS) {
-        reply_error(
-            req, KV_EBADREQUEST,
-            "Redis commands and filters need feature level %d, the cluster has %u; "
-            "run: kvctl cluster upgrade",
-            LEVEL_REDIS, n->map.level);
+        run_request_refuse_level(n, req);
     } else if (!is_of_nodes(req->rpc.method) && bloom_body(req) != 0) {
         reply_error(req, KV_EBUSY, "no memory for the request; try again");
     } else if (!run_head_decode(req->run.body, &head)) {
