@@ -542,7 +542,7 @@ deps-bench: ## what bench-versus compares with: etcd, redis, and nghttp2 to talk
 	@BUILD='$(BUILD)' scripts/deps.sh build test bench
 
 up: ## start a cluster: NODES=3 (1, or 3 to 64) NGROUPS=8 PORT_BASE=7400
-	@scripts/deps.sh build
+	@scripts/deps.sh up
 	+@$(SUB) server client
 	@$(CLUSTER) up
 

@@ -1,12 +1,13 @@
 #!/bin/bash
 # scripts/deps.sh - installs the Debian packages that building or testing needs.
 #
-#   deps.sh build|test|bench|old ...
+#   deps.sh build|up|test|bench|old ...
 #
 # As root it installs what is missing with apt-get. As another user it prints the
 # one line that root has to run and exits 2. With everything there it says nothing
 # and touches nothing. `test` also puts promtool and npm's MessagePack-RPC and Redis
 # clients into $BUILD/tools (not the system); without them their tests are skipped.
+# `up` is `build`, and for root also redis-cli, which the README goes on with.
 # `bench` is what `make bench-versus` compares with; etcd, too, is only unpacked there.
 # `old` is what kvd 0.1.0 needs beside `build`, for tests with nodes of both versions.
 set -u
@@ -27,6 +28,10 @@ want_etcd=
 for kind in "${@:-build}"; do
   case $kind in
     build) want="$want $build_packages" ;;
+    up)
+      want="$want $build_packages"
+      [ "$(id -u)" -ne 0 ] || want="$want redis-tools"
+      ;;
     test)
       want="$want $test_packages"
       # npm conflicts with a Node.js that came from elsewhere.
@@ -38,7 +43,7 @@ for kind in "${@:-build}"; do
       want_etcd=1
       ;;
     old) want="$want $build_packages $old_packages" ;;
-    *) echo "usage: deps.sh build|test|bench|old" >&2; exit 2 ;;
+    *) echo "usage: deps.sh build|up|test|bench|old" >&2; exit 2 ;;
   esac
 done
 

@@ -3,6 +3,7 @@
 #include "raft/base/err.h"
 #include "server/apply/apply_parts.h"
 #include "server/apply/effect.h"
+#include "server/apply/history.h"
 
 static int value_of(struct apply *a, const struct effect *e, struct kv_bytes *out)
 {
@@ -47,6 +48,9 @@ int apply_run(struct apply *a, const struct command *c, struct apply_result *out
     struct effect e;
     int rc = 0;
 
+    if (a->history != NULL) {
+        a->history->is_distinct = true;
+    }
     for (uint16_t ordinal = 0; rc == 0 && effect_next(&rest, &e); ordinal++) {
         struct row row = {
             .kind = e.kind, .slot = c->slot, .rev = out->rev, .key = e.key};

@@ -118,6 +118,7 @@ void history_begin(struct history *h, uint64_t rev, enum history_cause cause)
     KV_ASSERT(!h->is_open);
     h->is_open = true;
     h->is_lost = false;
+    h->is_distinct = false;
     h->rev = rev;
     h->cause = cause;
     h->count = 0;
@@ -206,7 +207,7 @@ void history_changing(void *ctx, const struct row *before, const struct row *aft
         before == NULL || !history_keeps_prev(h) ? kv_bytes(NULL, 0) : before->value;
     buf_init(&earlier, HISTORY_BATCH_BYTES_MAX);
     /* Only a list of operations meets a key twice; what else is long does not. */
-    if (h->cause == HISTORY_DEL && h->count > 0 &&
+    if (h->cause == HISTORY_DEL && !h->is_distinct && h->count > 0 &&
         take_earlier(h, c.key, &earlier, &c.has_prev)) {
         c.prev = buf_bytes(&earlier);
     }

@@ -63,6 +63,8 @@ struct history {
     /* The batch that is being made. */
     bool is_open;
     bool is_lost; /* No memory for it. */
+    bool
+        is_distinct; /* Its maker may say so: no key comes twice, none is looked for. */
     uint64_t rev;
     enum history_cause cause;
     uint32_t count;

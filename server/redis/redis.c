@@ -103,6 +103,7 @@ static void session_free(struct redis_session *s)
     redis_multi_end(s);
     redis_unsubscribe_all(s);
     redis_walk_free(s->walk);
+    redis_gathered(door, &s->joined);
     while (s->head != NULL) { /* Only when the node ends. */
         struct redis_part *p = s->head;
 
@@ -497,9 +498,9 @@ static void parts_check(const struct redis_session *s, uint32_t *io_lanes)
     KV_ASSERT(parts == s->parts && unfinished == s->unfinished && parked == s->parked);
     KV_ASSERT(held == s->held_bytes);
     /* Something will wake whoever has work left. */
-    KV_ASSERT_IMPLIES(waiting_bytes(s) > 0 || parked > 0,
-                      s->is_ready || s->is_stalled || s->is_waiting || sent > 0 ||
-                          s->is_gone);
+    KV_ASSERT_IMPLIES(waiting_bytes(s) > 0 || parts > 0, s->is_ready || s->is_stalled ||
+                                                             s->is_waiting ||
+                                                             sent > 0 || s->is_gone);
 }
 
 void redis_check(const struct node *n, bool is_quiet)
@@ -525,5 +526,6 @@ void redis_check(const struct node *n, bool is_quiet)
             door->lanes[group].count - door->lanes[group].idle.len / sizeof(uint32_t);
     }
     KV_ASSERT(lanes <= taken); /* One for which there was no memory stays taken. */
+    KV_ASSERT_IMPLIES(door->sessions == NULL, door->gathered_bytes == 0);
     KV_ASSERT_IMPLIES(is_quiet, door->sessions == NULL || door->ready != NULL);
 }

@@ -195,7 +195,7 @@ void redis_tell_peers(struct node *n)
     if (door == NULL) {
         return;
     }
-    door->turn_work = 0;
+    door->turn_work = door->turn_messages = 0;
     if (door->news.len > 0) {
         news_send(door);
     }
@@ -248,8 +248,9 @@ static void channel_deliver(struct redis *door, const struct channel *ch,
         resp_bulk(out, name);
         resp_bulk(out, message);
         door->turn_work += door->note.len;
+        door->turn_messages += door->note.len;
         if (door->note.error != 0 ||
-            door->turn_work > FAN_OUT_TIMES * door->bytes_max ||
+            door->turn_messages > FAN_OUT_TIMES * door->bytes_max ||
             conn_resp_unread(door->node, s->conn, &is_tight) + s->held_bytes >
                 2 * REDIS_UNREAD_BYTES_MAX) {
             redis_finish(s, true); /* It must not miss one and not know. */
@@ -272,11 +273,16 @@ static uint32_t deliver(struct redis *door, enum channel_kind kind,
     if (ch != NULL && message != NULL) {
         channel_deliver(door, ch, name, *message);
     }
-    for (ch = names_next(&door->patterns, NULL); ch != NULL && kind == CHANNEL_PLAIN;
-         ch = names_next(&door->patterns, &ch->named)) {
+    for (uint32_t i = 0; of_keys && i < door->key_patterns_count; i++) {
+        if (run_glob(door->key_patterns[i]->named.name, name)) {
+            channel_deliver(door, door->key_patterns[i], name, *message);
+        }
+    }
+    for (ch = of_keys || kind != CHANNEL_PLAIN ? NULL
+                                               : names_next(&door->patterns, NULL);
+         ch != NULL; ch = names_next(&door->patterns, &ch->named)) {
         door->turn_work += ch->named.name.len * name.len / 4;
-        if ((of_keys && (ch->here == 0 || !is_of_keys(ch->named.name))) ||
-            !run_glob(ch->named.name, name)) {
+        if (!run_glob(ch->named.name, name)) {
             continue;
         }
         count += ch->all;
@@ -438,6 +444,27 @@ void redis_on_gap(struct node *n)
 
 /* ---- subscribers ---- */
 
+static bool is_key_pattern(uint8_t kind, struct kv_bytes name)
+{
+    return kind == CHANNEL_PATTERN && is_of_keys(name);
+}
+
+/* It has got its first subscriber here, or lost its last. */
+static void key_pattern_note(struct redis *door, const struct channel *ch)
+{
+    uint32_t at = 0;
+
+    if (ch->here > 0) {
+        KV_ASSERT(door->key_patterns_count < REDIS_KEY_PATTERNS_MAX);
+        door->key_patterns[door->key_patterns_count++] = ch;
+        return;
+    }
+    while (door->key_patterns[at] != ch) {
+        at++;
+    }
+    door->key_patterns[at] = door->key_patterns[--door->key_patterns_count];
+}
+
 /* `change` is 1 or -1. */
 static void subscription_count(struct subscription *sub, uint32_t change)
 {
@@ -449,6 +476,10 @@ static void subscription_count(struct subscription *sub, uint32_t change)
     door->subscriptions += change;
     door->key_subscriptions += is_of_keys(sub->named.name) ? change : 0;
     door->has_listened = true;
+    if (is_key_pattern(sub->named.kind, sub->named.name) &&
+        sub->channel->here == (change == 1 ? 1 : 0)) {
+        key_pattern_note(door, sub->channel);
+    }
     count_write(&door->news, sub->channel);
     news_added(door);
 }
@@ -521,22 +552,35 @@ static bool name_fits(struct redis_call *c, struct kv_bytes name)
     return name.len <= RUN_CHANNEL_BYTES_MAX;
 }
 
+static bool has_place(struct redis *door, enum channel_kind kind, struct kv_bytes name)
+{
+    const struct channel *ch = names_find(table_of(door, kind), (uint8_t)kind, name);
+
+    return door->subscriptions < REDIS_CHANNELS_MAX &&
+           (kind != CHANNEL_PATTERN || ch != NULL ||
+            door->patterns.count < REDIS_PATTERNS_MAX) &&
+           (!is_key_pattern((uint8_t)kind, name) || (ch != NULL && ch->here > 0) ||
+            door->key_patterns_count < REDIS_KEY_PATTERNS_MAX);
+}
+
 void redis_cmd_subscribe(struct redis_call *c)
 {
     enum channel_kind kind = kind_of(c->command->name);
-    const struct redis *door = c->s->door;
 
     for (uint32_t i = 1; i < c->a.count && name_fits(c, c->a.v[i]); i++) {
-        if (names_find(&c->s->subscriptions, (uint8_t)kind, c->a.v[i]) == NULL &&
-            (door->subscriptions >= REDIS_CHANNELS_MAX ||
-             (kind == CHANNEL_PATTERN && door->patterns.count >= REDIS_PATTERNS_MAX &&
-              names_find(&door->patterns, CHANNEL_PATTERN, c->a.v[i]) == NULL) ||
-             !subscribe(c->s, kind, c->a.v[i]))) {
+        bool is_new =
+            names_find(&c->s->subscriptions, (uint8_t)kind, c->a.v[i]) == NULL;
+
+        if (is_new && !has_place(c->s->door, kind, c->a.v[i])) {
             resp_error(
                 c->out,
-                "ERR a node has %d subscriptions at most, a cluster %d patterns; or "
-                "there is no memory",
-                REDIS_CHANNELS_MAX, REDIS_PATTERNS_MAX);
+                "ERR a node has %d subscriptions at most, and %d patterns of keys; a "
+                "cluster has %d patterns",
+                REDIS_CHANNELS_MAX, REDIS_KEY_PATTERNS_MAX, REDIS_PATTERNS_MAX);
+            return;
+        }
+        if (is_new && !subscribe(c->s, kind, c->a.v[i])) {
+            resp_error(c->out, "TRYAGAIN no memory for the subscription");
             return;
         }
         confirm(c, &c->a.v[i], 0);
@@ -584,13 +628,19 @@ void redis_cmd_publish(struct redis_call *c)
 static void names_list(struct redis_call *c, enum channel_kind kind)
 {
     const struct names *all = &c->s->door->channels;
-    size_t count = 0;
+    size_t count = 0, work = 0;
 
     if (c->a.count > 2 && !name_fits(c, c->a.v[2])) {
         return;
     }
     for (const struct named *ch = names_next(all, NULL); ch != NULL;
          ch = names_next(all, ch)) {
+        work += c->a.count == 2 ? 0 : c->a.v[2].len * ch->name.len;
+        if (work > 4 * (size_t)RUN_WORK_MAX) {
+            buf_reset(c->out.buf);
+            resp_error(c->out, "ERR the pattern is too long for so many channels");
+            return;
+        }
         if (ch->kind == kind && (c->a.count == 2 || run_glob(c->a.v[2], ch->name))) {
             resp_bulk(c->out, ch->name);
             count++;

@@ -8,17 +8,28 @@
 
 #include "rpc/slot.h"
 
-/* The run that one of this slot cannot pass; NULL: there is none. */
+/* The run that one of this slot cannot pass; NULL: there is none, and *out_is_full says
+ * whether the session has enough under way. */
 static struct redis_part *in_the_way(const struct redis_session *s,
-                                     struct run_head head)
+                                     struct run_head head, bool *out_is_full)
 {
+    uint32_t runs = 0;
+    size_t bytes = 0;
+
     for (struct redis_part *p = s->head; p != NULL; p = p->next) {
-        if (p->state != PART_DONE && p->state != PART_RIDING &&
-            (p->head.slot == head.slot ||
-             ((p->head.flags | head.flags) & RUN_LOOSE) != 0)) {
+        if (p->state == PART_DONE || p->state == PART_RIDING) {
+            continue;
+        }
+        if ((p->head.slot == head.slot ||
+             ((p->head.flags | head.flags) & RUN_LOOSE) != 0) &&
+            !KV_BUG(s->door->node->config, K117)) {
             return p;
         }
+        runs += p->is_write && p->tells;
+        bytes += p->body.len;
     }
+    *out_is_full =
+        runs >= REDIS_WINDOW_LEAST + s->window || bytes >= REDIS_SENT_BYTES_MAX;
     return NULL;
 }
 
@@ -53,16 +64,18 @@ struct redis_part *redis_part_open(struct redis_call *c, struct run_head head,
                                    bool is_alone)
 {
     struct redis_session *s = c->s;
-    struct redis_part *p = KV_BUG(c->n->config, K117) ? NULL : in_the_way(s, head);
+    bool is_full = false;
+    struct redis_part *p = in_the_way(s, head, &is_full);
 
     c->stays = true;
-    if (s->parts >= REDIS_PARTS_MAX) {
+    if (is_full || s->parts >= REDIS_PARTS_MAX) {
         return NULL;
     }
     if (p != NULL) {
         c->stays = is_alone || !may_join(c, p, head) || !join(s, p);
         return c->stays ? NULL : p;
     }
+    s->window = s->head == NULL && s->in_at == 0 ? 0 : s->window;
     p = redis_part_push(s, PART_OPEN);
     if (p == NULL) {
         return NULL;
@@ -171,6 +184,8 @@ void redis_cmd_keyed(struct redis_call *c)
         resp_command(&p->body, c->all);
     }
     p->is_write |= c->is_write;
+    p->tells |=
+        (c->command->flags & (CMD_R | CMD_SCRIPT)) != 0 || c->command->name[0] == 'g';
     p->token = c->token;
     buf_append_bytes(&p->lock, c->lock);
     if (c->is_write && (c->command->flags & CMD_FREES) == 0) {

@@ -142,6 +142,7 @@ void redis_cmd_exec(struct redis_call *c)
     buf_append_bytes(&p->body, buf_bytes(&s->watched));
     buf_append_bytes(&p->body, buf_bytes(&s->multi));
     p->head = head;
+    p->tells = true;
     /* A read might be asked of a replica that is behind what WATCH has seen. */
     p->is_write = s->multi_writes || (s->watched_count > 0 && s->max_age_ms > 0);
     redis_multi_end(s);

@@ -7,7 +7,8 @@
 
 enum {
     PARTS_SPARE_MAX = 1024,
-    PART_TRIES_MAX = 2,      /* With another stamp or slot. */
+    PART_TRIES_MAX = 2, /* With another stamp or slot. */
+    PART_LARGE_BYTES = 64 * 1024,
     PART_SMALL_BYTES = 1024, /* An answer that is kept in any case. */
 };
 
@@ -138,10 +139,52 @@ bool redis_may_answer(struct redis_session *s)
     return has_room(s, s->head == NULL);
 }
 
+void redis_gather(struct redis *door, struct buf *b, struct kv_bytes bytes)
+{
+    size_t before = b->len;
+    struct conns_stats conns;
+
+    if (b->error == 0 && b->len + bytes.len > PART_LARGE_BYTES) {
+        conns_stats_get(door->node->conns, &conns);
+        b->is_starved =
+            door->gathered_bytes + conns.output_bytes > 2 * door->bytes_max + b->len;
+        b->error = b->is_starved ? KV_ENOMEM : 0;
+    }
+    buf_append_bytes(b, bytes);
+    door->gathered_bytes += b->len - before;
+}
+
+void redis_gathered(struct redis *door, struct buf *b)
+{
+    door->gathered_bytes -= b->len;
+    redis_rest(b);
+}
+
+/* What all keys have said, as one answer. */
+static void joined_answer(struct redis_session *s, const struct redis_part *last)
+{
+    struct resp_out out = {.buf = conn_resp_out(s->door->node, s->conn)};
+
+    if (s->joined_error.len > 0 && !(last->is_write && s->joined_count > 0)) {
+        buf_append_bytes(out.buf, buf_bytes(&s->joined_error));
+    } else if (s->joined_error.len > 0 || s->joined_error.error != 0) {
+        resp_error(out, "UNKNOWN some of the keys were deleted, others may not be");
+    } else if (s->joined.error != 0) {
+        resp_error(out, "%s",
+                   s->joined.is_starved
+                       ? "TRYAGAIN the node's memory for answers is used up"
+                       : "ERR the answer has more than 16 MiB; ask for fewer keys");
+    } else if (last->join == JOIN_SUM) {
+        resp_int(out, s->joined_count);
+    } else {
+        resp_list(out, RESP_ARRAY, (size_t)s->joined_count);
+        buf_append_bytes(out.buf, buf_bytes(&s->joined));
+    }
+}
+
 /* One key's answer of a command that went key by key. */
 static void join(struct redis_session *s, const struct redis_part *p)
 {
-    struct resp_out out = {.buf = &s->joined};
     struct kv_bytes rest = buf_bytes(&p->answer);
     struct resp_item item = {0};
 
@@ -153,32 +196,16 @@ static void join(struct redis_session *s, const struct redis_part *p)
         }
     } else {
         s->joined_count += item.number;
-        buf_append_bytes(&s->joined, rest);
+        redis_gather(s->door, &s->joined, rest);
     }
     if (!p->is_last) {
         return;
     }
-    if (s->joined_error.len > 0 && !(p->is_write && s->joined_count > 0)) {
-        write_out(s, buf_bytes(&s->joined_error));
-    } else if (s->joined_error.len > 0 || s->joined_error.error != 0) {
-        write_out(s,
-                  kv_bytes_str(
-                      "-UNKNOWN some of the keys were deleted, others may not be\r\n"));
-    } else {
-        if (p->join == JOIN_SUM) {
-            resp_int(out, s->joined_count);
-        } else {
-            resp_list_before(out, 0, RESP_ARRAY, (size_t)s->joined_count);
-        }
-        write_out(
-            s,
-            s->joined.error == 0
-                ? buf_bytes(&s->joined)
-                : kv_bytes_str(
-                      "-ERR the answer has more than 16 MiB; ask for fewer keys\r\n"));
+    if (!s->is_gone) {
+        joined_answer(s, p);
     }
     s->joined_count = 0;
-    redis_rest(&s->joined);
+    redis_gathered(s->door, &s->joined);
     redis_rest(&s->joined_error);
 }
 
@@ -188,6 +215,9 @@ static void drain(struct redis_session *s)
     while (s->head != NULL) {
         struct redis_part *p = s->head;
 
+        if (p->answer.len > PART_SMALL_BYTES && !has_room(s, true)) {
+            return;
+        }
         if (p->join == JOIN_NONE) {
             write_out(s, buf_bytes(&p->answer));
         } else if (p->state != PART_DONE) {
@@ -254,6 +284,7 @@ static void hand_out(struct redis_part *p, struct kv_bytes answers, uint32_t cou
         }
         mine.len = is_one ? 0 : own < count ? mine.len - answers.len : mine.len;
         if (p->join == JOIN_NONE && p->answer.len == 0 &&
+            (mine.len <= PART_SMALL_BYTES || has_room(s, true)) &&
             (p == s->head || KV_BUG(s->door->node->config, K125))) {
             write_out(s, mine);
         } else {
@@ -282,6 +313,7 @@ static void part_end(struct redis_part *p)
         next->count = p->count;
         next->head = p->head;
         next->is_write = p->is_write;
+        next->tells = p->tells;
         next->max_age_ms = p->max_age_ms;
         next->state = PART_PARKED;
         s->parked++;
@@ -369,6 +401,9 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
         buf_append(idle, &p->lane, sizeof p->lane);
         buf_rewind(idle, idle->len);
     }
+    s->window = reply->value.len > PART_LARGE_BYTES
+                    ? 0
+                    : KV_MIN(s->window + 1, (uint32_t)REDIS_PARTS_MAX);
     if (part_corrects(n, p, reply)) {
         part_end(p);
         return;
@@ -479,6 +514,9 @@ void redis_parts_send(struct redis_session *s, bool parked)
 {
     struct redis_part *p;
 
+    if (parked) {
+        drain(s);
+    }
     while (s->open != NULL) {
         p = s->open;
         s->open = p->next_open;

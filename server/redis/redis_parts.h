@@ -23,6 +23,11 @@ enum {
     REDIS_UNREAD_BYTES_MAX = 8 * 1024 * 1024, /* Then no further command begins. */
     REDIS_ANSWER_BYTES_MAX = 16 * 1024 * 1024,
     REDIS_PARTS_MAX = 256,
+    /* Runs that write and tell values cannot be asked again, and nobody knows how much
+     * they will say. So many are under way at first and behind a large answer; each
+     * small answer of the pipeline lets in one more. */
+    REDIS_WINDOW_LEAST = 16,
+    REDIS_SENT_BYTES_MAX = 4 * 1024 * 1024,
     REDIS_PART_COMMANDS_MAX = 1024,
     REDIS_PART_BYTES_ENOUGH = 256 * 1024,
     REDIS_NAME_BYTES = 128,       /* Of a client or its library, with a NUL. */
@@ -32,6 +37,7 @@ enum {
     REDIS_SCRIPTS_BYTES_MAX = 8 * 1024 * 1024,
     REDIS_CHANNELS_MAX = 128 * 1024, /* Subscriptions of a node, */
     REDIS_PATTERNS_MAX = 4096,       /* and its patterns. */
+    REDIS_KEY_PATTERNS_MAX = 64,     /* Each change of a key is held against these. */
     REDIS_SCANS_MAX = 16384,         /* Whose places a node remembers. */
 };
 
@@ -65,6 +71,7 @@ struct redis_part {
     enum redis_join join;
     bool is_last; /* Of those that are joined. */
     bool is_write;
+    bool tells;    /* Values. */
     bool is_alone; /* No neighbour joins it. */
     struct run_head head;
     uint32_t count; /* Units of `body` that have no answer yet. */
@@ -78,6 +85,7 @@ struct redis_part {
     struct buf lock, body, answer;
 };
 
+struct channel;
 struct redis_walk;
 struct redis_place;
 struct redis_script;
@@ -109,6 +117,7 @@ struct redis_session {
     struct redis_part *head, *tail;
     struct redis_part *open, *open_last; /* Not sent yet. */
     uint32_t parts, unfinished, parked;
+    uint32_t window;                    /* Above REDIS_WINDOW_LEAST. */
     size_t held_bytes;                  /* Answers in parts. */
     uint64_t written[NODE_GROUP_WORDS]; /* Groups, for WAIT. */
     int64_t joined_count;
@@ -142,6 +151,8 @@ struct redis {
     uint32_t sessions_count;
     size_t in_bytes, held_bytes; /* Of all sessions, */
     size_t bytes_max;            /* and the bound of each of these. */
+    size_t gathered_bytes;       /* Of answers that are put together: MGET, KEYS. */
+    size_t turn_messages;        /* Bytes for subscribers in this turn. */
     size_t turn_work;            /* About bytes, in this turn. */
     uint64_t commands;
     uint64_t seed;
@@ -168,8 +179,10 @@ struct redis {
 
     struct names channels, patterns;
     uint32_t subscriptions, key_subscriptions; /* Of this node's clients. */
-    struct buf news;                           /* For all other nodes. */
-    struct buf note;                           /* One message for one subscriber. */
+    const struct channel *key_patterns[REDIS_KEY_PATTERNS_MAX]; /* Of them. */
+    uint32_t key_patterns_count;
+    struct buf news;   /* For all other nodes. */
+    struct buf note;   /* One message for one subscriber. */
     uint64_t told;     /* Nodes that know all counts, by position. */
     uint64_t tell_ms;  /* The others are not told before. */
     bool has_listened; /* Somebody has subscribed here. */
@@ -209,10 +222,14 @@ bool redis_sub_is(const struct redis_call *c, const char *word, int count);
 void redis_say(struct redis_session *s, struct kv_bytes answer);
 /* Is there room for more answers? If not, redis_drained() wakes the session. */
 bool redis_may_answer(struct redis_session *s);
+/* Adds to an answer that is put together from many. Where all clients have too much of
+ * that or unread, the buffer is starved instead. redis_gathered() gives it back. */
+void redis_gather(struct redis *door, struct buf *b, struct kv_bytes bytes);
+void redis_gathered(struct redis *door, struct buf *b);
 /* A new place behind all others; NULL: no memory, and the session is over. */
 struct redis_part *redis_part_push(struct redis_session *s,
                                    enum redis_part_state state);
-/* Sends what is open, and with `parked` what may go again. */
+/* Sends what is open; with `parked` what may go again, and answers that had no room. */
 void redis_parts_send(struct redis_session *s, bool parked);
 void redis_parts_free(struct redis *door);
 /* One of kvd's errors in the words that Redis clients act on. */

@@ -188,6 +188,7 @@ void redis_walk_free(struct redis_walk *w)
 {
     if (w != NULL) {
         buf_close(&w->filter);
+        redis_gathered(w->door, &w->found);
         buf_close(&w->found);
         kv_mem_free(w);
     }
@@ -297,11 +298,13 @@ static void step(struct redis_walk *w)
 /* Takes the answer of kvd.keys. Returns where to go on. */
 static struct kv_bytes keys_take(struct redis_walk *w, struct kv_bytes answer)
 {
+    const uint8_t *begin = answer.data;
     struct resp_item item = {0};
 
-    while (resp_next(&answer, &item) && item.type != ':') {
+    for (; resp_next(&answer, &item) && item.type != ':'; begin = answer.data) {
         if (item.type == '$') {
-            resp_bulk((struct resp_out){.buf = &w->found}, item.text);
+            redis_gather(w->door, &w->found,
+                         kv_bytes(begin, (size_t)(answer.data - begin)));
             w->counts[0]++;
         }
     }
@@ -401,7 +404,10 @@ static void keys_answer(struct redis_call *c)
 
     if (w->found.error != 0) {
         buf_reset(c->out.buf);
-        resp_error(c->out, "ERR these keys take more than 16 MiB; use SCAN");
+        resp_error(c->out, "%s",
+                   w->found.is_starved
+                       ? "TRYAGAIN the node's memory for answers is used up"
+                       : "ERR these keys take more than 16 MiB; use SCAN");
     } else {
         resp_list(c->out, RESP_ARRAY, w->counts[0]);
         buf_append_bytes(c->out.buf, buf_bytes(&w->found));

@@ -20,6 +20,8 @@ cd "$tree" || exit 1
 for line in "${lines[@]}"; do
   command=${line%%#*}
   command=${command%"${command##*[! ]}"}
+  command=${command/-p 7410/-p $(client_port 1)} # The copy has ports of its own.
+  command=${command/-p 7420/-p $(client_port 2)}
   if [[ $line == *"# -> "* ]]; then
     is "$command" "${line##*# -> }" env -u CLUSTER_DIR -u BIN -u BUILD bash -c "$command"
   else

@@ -54,11 +54,10 @@ ok "--stat shows keys, memory, clients and requests" \
 kill $stat_pid
 wait $stat_pid
 
-# The first half goes to keys of all groups, the second, inline, to one counter.
+# Keys of all groups take turns with one counter, which is inline.
 pipe() {
   awk 'BEGIN {
-    for (i = 0; i < 50000; i++) printf "*3\r\n$3\r\nSET\r\n$10\r\npipe:%05d\r\n$1\r\nv\r\n", i
-    for (i = 0; i < 50000; i++) printf "INCR piped\r\n" }' |
+    for (i = 0; i < 50000; i++) printf "*3\r\n$3\r\nSET\r\n$10\r\npipe:%05d\r\n$1\r\nv\r\nINCR piped\r\n", i }' |
     redis_at 1 --pipe --pipe-timeout 0
 }
 ok "--pipe takes 100,000 commands" says "^errors: 0, replies: 100000$" pipe

@@ -166,6 +166,57 @@ static void a_pipeline_of_large_answers_waits_for_its_reader(void **state)
     net_disconnect(net, c);
 }
 
+static void writes_beside_large_reads_keep_their_answers(void **state)
+{
+    enum {
+        COUNT = 100
+    };
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    char key[16];
+
+    for (int i = 0; i < COUNT; i++) {
+        (void)snprintf(key, sizeof key, "{%d}b", i);
+        say_large(net, c, "set", key, KV_VALUE_BYTES_MAX / 2);
+        if (i % 25 == 24) {
+            net_run_ms(net, 1);
+            assert_true(request_pool_bytes(net->nodes[1].node->requests) <
+                        2 * (size_t)REDIS_SENT_BYTES_MAX);
+            assert_null(strchr(hear(net, c, 25), '-'));
+        }
+    }
+    for (int i = 0; i < COUNT; i++) {
+        say(net, c, "incr {%d}n\nget {%d}b\n", i, i);
+    }
+    net_stall(c, true);
+    net_run_ms(net, 1000);
+    assert_true(c->open && c->queued < 2 * (uint64_t)REDIS_UNREAD_BYTES_MAX);
+    assert_true(net->nodes[1].node->redis->held_bytes <
+                2 * (size_t)REDIS_UNREAD_BYTES_MAX);
+    net_stall(c, false);
+    net_run_ms(net, 2000);
+    assert_null(memchr(c->in.data, '-', c->in.len));
+    assert_asks(net_connect(net, 2), "get {99}n", "1");
+}
+
+static void answers_that_are_put_together_have_a_bound_together(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    struct redis *door;
+
+    say_large(net, c, "set", "a", KV_VALUE_BYTES_MAX);
+    (void)hear(net, c, 1);
+    door = net->nodes[1].node->redis;
+    door->gathered_bytes += 2 * door->bytes_max + 1; /* Of others. */
+    assert_has(ask(net, c, "mget b a c\nmget b c"), "for answers is used up *2 _ _");
+    door->gathered_bytes -= 2 * door->bytes_max + 1;
+    say(net, c, "mget b a c\nmget b a a a a a a a a a a a a a a a a\n");
+    assert_true(hear_raw(net, c).len > KV_VALUE_BYTES_MAX);
+    assert_has(hear(net, c, 1), "-ERR the answer has more than 16 MiB");
+    assert_int_equal(door->gathered_bytes, 0);
+}
+
 static void input_is_read_on_up_to_its_bound(void **state)
 {
     struct net *net = *state;
@@ -485,6 +536,8 @@ REDIS_TESTS_MAIN(REDIS_TEST(nodes_that_nobody_asks_by_resp_have_no_door),
                  REDIS_TEST(commands_of_one_slot_travel_together_with_others_between),
                  REDIS_TEST(keys_of_many_slots_go_one_by_one),
                  REDIS_TEST(a_pipeline_of_large_answers_waits_for_its_reader),
+                 REDIS_TEST(writes_beside_large_reads_keep_their_answers),
+                 REDIS_TEST(answers_that_are_put_together_have_a_bound_together),
                  REDIS_TEST(input_is_read_on_up_to_its_bound),
                  REDIS_TEST(what_is_too_large_is_refused_and_the_connection_lives),
                  REDIS_TEST(broken_input_closes_behind_the_answers_before_it),

@@ -104,6 +104,26 @@ static void changes_of_keys_are_told_to_who_names_them(void **state)
     assert_true(!space->open && all->open);
 }
 
+static void patterns_of_keys_are_few_and_others_cost_keys_nothing(void **state)
+{
+    struct net *net = *state;
+    struct net_client *a = net_connect(net, 1), *b = net_connect(net, 1);
+
+    for (int round = 0; round < 2; round++) {
+        for (int i = 0; i < REDIS_KEY_PATTERNS_MAX; i++) {
+            say(net, a, "psubscribe __keyspace@0__:k%d other%d*\n", i, i);
+        }
+        assert_null(strchr(hear(net, a, 2 * REDIS_KEY_PATTERNS_MAX), '-'));
+        assert_has(ask(net, b, "psubscribe __key*"), "64 patterns of keys");
+        assert_has(ask(net, b, "psubscribe __keyspace@0__:k63"), ":1");
+        assert_asks(a, "reset", "+RESET");
+        assert_int_equal(net->nodes[1].node->redis->key_patterns_count, 1);
+        assert_int_equal(net_put(net, 2, "k63", "v"), 0);
+        assert_has(hear(net, b, 1), "k63 set");
+        assert_asks(b, "reset", "+RESET");
+    }
+}
+
 static void frames_that_no_node_writes_are_refused(void **state)
 {
     static const char *const bodies[] = {":0\r\n$1\r\na\r\n", ":4\r\n$1\r\na\r\n:1\r\n",
@@ -123,4 +143,5 @@ REDIS_TESTS_MAIN(REDIS_TEST(a_message_reaches_the_subscribers_of_all_nodes),
                  REDIS_TEST(a_run_publishes_only_if_it_is_done),
                  REDIS_TEST(a_subscriber_that_does_not_read_is_closed),
                  REDIS_TEST(changes_of_keys_are_told_to_who_names_them),
+                 REDIS_TEST(patterns_of_keys_are_few_and_others_cost_keys_nothing),
                  REDIS_TEST(frames_that_no_node_writes_are_refused))
