@@ -4,6 +4,7 @@
  * the client when it has gone, and answers another one.
  */
 #include "raft/base/err.h"
+#include "server/redis/redis_parts.h"
 #include "server/request/conn.h"
 #include "tests/lib/node_net.h"
 
@@ -19,6 +20,16 @@ static struct net *net_make(void)
     KV_ASSERT(net_run_until(net, net_is_ready, NULL, 5000));
     KV_ASSERT(net_put(net, 1, "a", "1") == 0 && net_put(net, 1, "b", "1") == 0);
     return net;
+}
+
+/* What a Redis client has sent is done after it has gone, and filters are swept. */
+static bool is_quiet(struct net *net, void *ctx)
+{
+    const struct node *n = net->nodes[1].node;
+
+    (void)ctx;
+    return request_pool_count(n->requests) == 0 &&
+           (n->redis == NULL || n->redis->sessions == NULL);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
@@ -47,7 +58,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 
     conns_stats_get(net->nodes[1].node->conns, &stats);
     KV_ASSERT(stats.open == 0 && stats.input_bytes == 0 && stats.paused == 0);
-    KV_ASSERT(request_pool_count(net->nodes[1].node->requests) == 0);
+    KV_ASSERT(is_quiet(net, NULL) || net_run_until(net, is_quiet, NULL, 60000));
     KV_ASSERT(net->nodes[1].halt_code == 0);
     if (++runs % 64 == 0) {
         KV_ASSERT(net_put(net, 1, "a", "1") == 0);
