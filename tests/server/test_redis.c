@@ -473,6 +473,31 @@ static void an_old_cluster_says_what_to_run(void **state)
     net_free(net);
 }
 
+static void a_full_disk_refuses_what_adds_and_takes_what_deletes(void **state)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 1, .groups = 1, .replicas = 1});
+    struct net_client *c;
+
+    (void)state;
+    net_start_all(net);
+    assert_true(net_run_until(net, net_is_ready, NULL, PATIENCE_MS));
+    c = net_connect(net, 1);
+    assert_asks(c, "select 1\nmset a 1 b 2", "+OK +OK");
+    mem_store_full(net->nodes[1].store, true);
+    (void)ask(net, c, "incr met"); /* By this one it is noticed. */
+    assert_has(ask(net, c, "set c 3"), "-OOM");
+    assert_has(ask(net, c, "multi\nset c 3\nexec"), "+OK +QUEUED -OOM");
+    assert_has(ask(net, c, "eval \"redis.call('set', 'c', 3)\" 0"), "-OOM");
+    assert_has(ask(net, c, "del b\nset c 3"), "-OOM");
+    assert_asks(c, "get a", "1");
+    assert_asks(c, "del a", ":1");
+    mem_store_full(net->nodes[1].store, false);
+    net_run_ms(net, 2000);
+    assert_asks(c, "mget a b c met\nset c 3", "*4 _ 2 _ 1 +OK");
+    net_free(net);
+}
+
 /* Each command with each number of odd arguments has exactly one answer. */
 static void every_command_answers_once(void **state)
 {
@@ -550,5 +575,6 @@ REDIS_TESTS_MAIN(REDIS_TEST(nodes_that_nobody_asks_by_resp_have_no_door),
                  REDIS_TEST(once_and_fence_and_stale_reads),
                  REDIS_TEST(the_face_leaves_silent_nodes_out_and_says_when_it_is_alone),
                  cmocka_unit_test(an_old_cluster_says_what_to_run),
+                 cmocka_unit_test(a_full_disk_refuses_what_adds_and_takes_what_deletes),
                  REDIS_TEST(every_command_answers_once),
                  cmocka_unit_test(the_manual_lists_the_table))
