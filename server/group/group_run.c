@@ -85,9 +85,9 @@ static int sight_range(void *ctx, struct run_range *io, struct arena *arena)
                        KV_RANGE_BYTES_MAX, arena, &io->rows, &io->count, &io->more);
 }
 
-static uint32_t sight_listeners(void *ctx, struct kv_bytes channel)
+static uint32_t sight_listeners(void *ctx, struct kv_bytes channel, uint64_t *io_work)
 {
-    return redis_listeners(((const struct sight *)ctx)->g->node, channel);
+    return redis_listeners(((const struct sight *)ctx)->g->node, channel, io_work);
 }
 
 static uint64_t sight_wall_ms(void *ctx)

@@ -57,8 +57,8 @@ void redis_check(const struct node *n, bool is_quiet);
 
 /* ---- channels ---- */
 
-/* Subscribers on all nodes that a message would reach. */
-uint32_t redis_listeners(struct node *n, struct kv_bytes channel);
+/* Subscribers on all nodes that a message would reach. Adds what it costs. */
+uint32_t redis_listeners(struct node *n, struct kv_bytes channel, uint64_t *io_work);
 /* Publishes what a run has: run_result.published. */
 void redis_publish_all(struct node *n, struct kv_bytes published);
 /* Keys have changed: the newest batch. */

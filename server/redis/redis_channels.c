@@ -22,14 +22,8 @@
 
 enum {
     NEWS_BYTES_ENOUGH = 1024 * 1024,
+    PATTERN_WORK = 16,
     FAN_OUT_TIMES = 4, /* Of the door's bytes_max: all messages of a turn. */
-};
-
-enum channel_kind {
-    CHANNEL_PLAIN,
-    CHANNEL_PATTERN,
-    CHANNEL_SHARD,
-    CHANNEL_KINDS,
 };
 
 /* A name that has a subscriber on some node. */
@@ -80,6 +74,7 @@ static struct channel *channel_get(struct redis *door, enum channel_kind kind,
             ch->named = (struct named){.kind = (uint8_t)kind,
                                        .name = kv_bytes(ch + 1, name.len)};
             names_add(table_of(door, kind), &ch->named);
+            door->patterns_bytes += kind == CHANNEL_PATTERN ? name.len : 0;
         }
     }
     return ch;
@@ -89,6 +84,8 @@ static void channel_release(struct redis *door, struct channel *ch)
 {
     if (ch->all == 0) {
         names_remove(table_of(door, (enum channel_kind)ch->named.kind), &ch->named);
+        door->patterns_bytes -=
+            ch->named.kind == CHANNEL_PATTERN ? ch->named.name.len : 0;
         kv_mem_free(ch->there);
         kv_mem_free(ch);
     }
@@ -261,6 +258,13 @@ static void channel_deliver(struct redis *door, const struct channel *ch,
     redis_rest(&door->note);
 }
 
+/* At worst, to hold a name against all patterns. */
+static size_t patterns_work(const struct redis *door, struct kv_bytes name)
+{
+    return (size_t)door->patterns.count * PATTERN_WORK +
+           door->patterns_bytes * name.len / 4;
+}
+
 /* Gives it to this node's subscribers, if there is a message. Returns those of all
  * nodes. `of_keys`: only to those that have asked for changes of keys by name. */
 static uint32_t deliver(struct redis *door, enum channel_kind kind,
@@ -278,10 +282,12 @@ static uint32_t deliver(struct redis *door, enum channel_kind kind,
             channel_deliver(door, door->key_patterns[i], name, *message);
         }
     }
-    for (ch = of_keys || kind != CHANNEL_PLAIN ? NULL
-                                               : names_next(&door->patterns, NULL);
-         ch != NULL; ch = names_next(&door->patterns, &ch->named)) {
-        door->turn_work += ch->named.name.len * name.len / 4;
+    if (of_keys || kind != CHANNEL_PLAIN) {
+        return count;
+    }
+    door->turn_work += patterns_work(door, name);
+    for (ch = names_next(&door->patterns, NULL); ch != NULL;
+         ch = names_next(&door->patterns, &ch->named)) {
         if (!run_glob(ch->named.name, name)) {
             continue;
         }
@@ -302,10 +308,13 @@ static uint32_t publish(struct redis *door, enum channel_kind kind,
     return deliver(door, kind, name, &message, false);
 }
 
-uint32_t redis_listeners(struct node *n, struct kv_bytes channel)
+uint32_t redis_listeners(struct node *n, struct kv_bytes channel, uint64_t *io_work)
 {
-    return n->redis == NULL ? 0
-                            : deliver(n->redis, CHANNEL_PLAIN, channel, NULL, false);
+    if (n->redis == NULL) {
+        return 0;
+    }
+    *io_work += 2 * patterns_work(n->redis, channel); /* Now, and when it is sent. */
+    return deliver(n->redis, CHANNEL_PLAIN, channel, NULL, false);
 }
 
 void redis_publish_all(struct node *n, struct kv_bytes published)
@@ -472,7 +481,7 @@ static void subscription_count(struct subscription *sub, uint32_t change)
 
     sub->channel->here += change;
     sub->channel->all += change;
-    sub->session->subscribed[sub->named.kind == CHANNEL_SHARD] += change;
+    sub->session->subscribed[sub->named.kind] += change;
     door->subscriptions += change;
     door->key_subscriptions += is_of_keys(sub->named.name) ? change : 0;
     door->has_listened = true;
@@ -532,6 +541,9 @@ void redis_unsubscribe_all(struct redis_session *s)
 /* `name` NULL: there was none. `less`: it is about to go. */
 static void confirm(struct redis_call *c, const struct kv_bytes *name, uint32_t less)
 {
+    uint32_t shards = c->s->subscribed[CHANNEL_SHARD]; /* They are counted apart. */
+    bool is_shard = kind_of(c->command->name) == CHANNEL_SHARD;
+
     resp_list(c->out, RESP_PUSH, 3);
     resp_str(c->out, c->command->name);
     if (name == NULL) {
@@ -539,8 +551,7 @@ static void confirm(struct redis_call *c, const struct kv_bytes *name, uint32_t 
     } else {
         resp_bulk(c->out, *name);
     }
-    resp_int(c->out,
-             c->s->subscribed[kind_of(c->command->name) == CHANNEL_SHARD] - less);
+    resp_int(c->out, (is_shard ? shards : c->s->subscriptions.count - shards) - less);
 }
 
 static bool name_fits(struct redis_call *c, struct kv_bytes name)
@@ -558,7 +569,8 @@ static bool has_place(struct redis *door, enum channel_kind kind, struct kv_byte
 
     return door->subscriptions < REDIS_CHANNELS_MAX &&
            (kind != CHANNEL_PATTERN || ch != NULL ||
-            door->patterns.count < REDIS_PATTERNS_MAX) &&
+            (door->patterns.count < REDIS_PATTERNS_MAX &&
+             door->patterns_bytes + name.len <= REDIS_PATTERNS_BYTES_MAX)) &&
            (!is_key_pattern((uint8_t)kind, name) || (ch != NULL && ch->here > 0) ||
             door->key_patterns_count < REDIS_KEY_PATTERNS_MAX);
 }
@@ -575,8 +587,9 @@ void redis_cmd_subscribe(struct redis_call *c)
             resp_error(
                 c->out,
                 "ERR a node has %d subscriptions at most, and %d patterns of keys; a "
-                "cluster has %d patterns",
-                REDIS_CHANNELS_MAX, REDIS_KEY_PATTERNS_MAX, REDIS_PATTERNS_MAX);
+                "cluster has %d patterns, of %d bytes together",
+                REDIS_CHANNELS_MAX, REDIS_KEY_PATTERNS_MAX, REDIS_PATTERNS_MAX,
+                REDIS_PATTERNS_BYTES_MAX);
             return;
         }
         if (is_new && !subscribe(c->s, kind, c->a.v[i])) {

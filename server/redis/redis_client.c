@@ -171,9 +171,9 @@ static void client_line(struct redis_call *c, const struct redis_session *s)
 {
     redis_print(
         c->out.buf,
-        "id=%llu addr=?:0 name=%s age=%llu idle=%llu flags=%s db=%u sub=%u psub=0 "
-        "ssub=%u "
-        "multi=%d qbuf=%zu qbuf-free=0 argv-mem=0 obl=0 oll=%u omem=%zu tot-mem=%zu "
+        "id=%llu addr=?:0 name=%s age=%llu idle=%llu flags=%s db=%u sub=%u psub=%u "
+        "ssub=%u multi=%d qbuf=%zu qbuf-free=0 argv-mem=0 obl=0 oll=%u omem=%zu "
+        "tot-mem=%zu "
         "user=default resp=%d lib-name=%s lib-ver=%s\n",
         (unsigned long long)s->conn, s->name,
         (unsigned long long)(c->n->now_ms - s->begin_ms) / 1000,
@@ -181,10 +181,10 @@ static void client_line(struct redis_call *c, const struct redis_session *s)
         s->is_multi                  ? "x"
         : s->subscriptions.count > 0 ? "P"
                                      : "N",
-        s->db, s->subscribed[0], s->subscribed[1],
-        s->is_multi ? (int)s->multi_count : -1, s->in.len - s->in_at, s->parts,
-        s->held_bytes, sizeof *s + s->in.cap + s->held_bytes, s->is_3 ? 3 : 2,
-        s->library, s->version);
+        s->db, s->subscribed[CHANNEL_PLAIN], s->subscribed[CHANNEL_PATTERN],
+        s->subscribed[CHANNEL_SHARD], s->is_multi ? (int)s->multi_count : -1,
+        s->in.len - s->in_at, s->parts, s->held_bytes,
+        sizeof *s + s->in.cap + s->held_bytes, s->is_3 ? 3 : 2, s->library, s->version);
 }
 
 void redis_cmd_client(struct redis_call *c)

@@ -35,10 +35,11 @@ enum {
 
     REDIS_SCRIPTS_MAX = 500, /* In the cache. */
     REDIS_SCRIPTS_BYTES_MAX = 8 * 1024 * 1024,
-    REDIS_CHANNELS_MAX = 128 * 1024, /* Subscriptions of a node, */
-    REDIS_PATTERNS_MAX = 4096,       /* and its patterns. */
-    REDIS_KEY_PATTERNS_MAX = 64,     /* Each change of a key is held against these. */
-    REDIS_SCANS_MAX = 16384,         /* Whose places a node remembers. */
+    REDIS_CHANNELS_MAX = 128 * 1024,       /* Subscriptions of a node, */
+    REDIS_PATTERNS_MAX = 4096,             /* and its patterns. */
+    REDIS_PATTERNS_BYTES_MAX = 128 * 1024, /* Each message is held against them. */
+    REDIS_KEY_PATTERNS_MAX = 64, /* Each change of a key is held against these. */
+    REDIS_SCANS_MAX = 16384,     /* Whose places a node remembers. */
 };
 
 /* What becomes of a part's answer. */
@@ -83,6 +84,13 @@ struct redis_part {
     uint64_t begin_us;
     uint64_t token; /* KVD FENCE; 0: none. */
     struct buf lock, body, answer;
+};
+
+enum channel_kind {
+    CHANNEL_PLAIN,
+    CHANNEL_PATTERN,
+    CHANNEL_SHARD,
+    CHANNEL_KINDS,
 };
 
 struct channel;
@@ -135,7 +143,7 @@ struct redis_session {
     struct buf multi, watched; /* Commands; bulk strings: a row's key, its revision. */
 
     struct names subscriptions;
-    uint32_t subscribed[2]; /* Channels and patterns; shard channels. */
+    uint32_t subscribed[CHANNEL_KINDS];
 };
 
 /* What numbered writes to one group need. A lane has one under way at a time. */
@@ -178,6 +186,7 @@ struct redis {
     uint64_t keys[RUN_DATABASES]; /* What the last one has counted. */
 
     struct names channels, patterns;
+    size_t patterns_bytes;
     uint32_t subscriptions, key_subscriptions; /* Of this node's clients. */
     const struct channel *key_patterns[REDIS_KEY_PATTERNS_MAX]; /* Of them. */
     uint32_t key_patterns_count;

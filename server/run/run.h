@@ -74,7 +74,7 @@ struct run_world {
     int (*get)(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *arena,
                struct run_row *out);
     int (*range)(void *ctx, struct run_range *io, struct arena *arena);
-    uint32_t (*listeners)(void *ctx, struct kv_bytes channel);
+    uint32_t (*listeners)(void *ctx, struct kv_bytes channel, uint64_t *io_work);
     uint64_t (*wall_ms)(void *ctx);
     /* Processor time of this thread; NULL: nobody measures. */
     uint64_t (*cpu_us)(void *ctx);

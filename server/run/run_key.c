@@ -296,6 +296,6 @@ void run_cmd_publish(struct run *r, struct resp_args a)
         resp_bulk(published, a.v[1]);
         resp_bulk(published, a.v[2]);
         r->work += 10 * RUN_WORK_ROW + a.v[2].len;
-        resp_int(r->out, r->world->listeners(r->world->ctx, a.v[1]));
+        resp_int(r->out, r->world->listeners(r->world->ctx, a.v[1], &r->work));
     }
 }

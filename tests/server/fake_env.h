@@ -291,10 +291,10 @@ void times_look(struct node *n, group_id group, raft_term term,
 }
 
 /* No client speaks RESP here. */
-uint32_t redis_listeners(struct node *n, struct kv_bytes channel)
+uint32_t redis_listeners(struct node *n, struct kv_bytes channel, uint64_t *io_work)
 {
     (void)n;
-    (void)channel;
+    *io_work += channel.len;
     return 0;
 }
 

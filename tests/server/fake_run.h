@@ -142,9 +142,11 @@ static inline int fake_run_range(void *ctx, struct run_range *io, struct arena *
     return io->rows == NULL ? KV_ENOMEM : f->error;
 }
 
-static inline uint32_t fake_run_listeners(void *ctx, struct kv_bytes channel)
+static inline uint32_t fake_run_listeners(void *ctx, struct kv_bytes channel,
+                                          uint64_t *io_work)
 {
     (void)ctx;
+    *io_work += channel.len;
     return (uint32_t)channel.len;
 }
 

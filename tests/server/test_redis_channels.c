@@ -124,6 +124,45 @@ static void patterns_of_keys_are_few_and_others_cost_keys_nothing(void **state)
     }
 }
 
+/* Each message is held against each pattern, on the loop of every node. */
+static void what_patterns_cost_a_message_has_a_bound(void **state)
+{
+    struct net *net = *state;
+    struct net_client *a = net_connect(net, 1), *b = net_connect(net, 2);
+    const int fitting = 128 * 1024 / RUN_CHANNEL_BYTES_MAX;
+
+    for (int i = 0; i < fitting; i++) {
+        say(net, a, "psubscribe %0*d\n", RUN_CHANNEL_BYTES_MAX, i);
+    }
+    for (int i = 0; i < fitting; i++) {
+        assert_has(hear(net, a, 1), "*3 psubscribe");
+    }
+    net_run_ms(net, 100);
+    assert_has(ask(net, b, "psubscribe one-more"), "131072 bytes together");
+
+    say(net, b, "eval \"for i = 1, 100 do redis.call('publish', '%0*d', 'm') end\" 0\n",
+        RUN_CHANNEL_BYTES_MAX, 7);
+    assert_has(hear(net, b, 1), "nothing was changed");
+    assert_asks(b, "eval \"return redis.call('publish', 'short', 'm')\" 0", ":0");
+    net_run_ms(net, 100);
+    assert_false(has_answer(net, a));
+
+    assert_asks(a, "reset", "+RESET");
+    net_run_ms(net, 100);
+    assert_asks(b, "psubscribe one-more", "*3 psubscribe one-more :1");
+}
+
+static void client_info_counts_each_kind_of_subscription(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+
+    (void)ask(net, c, "hello 3");
+    say(net, c, "subscribe a\npsubscribe b c\nssubscribe d e f\n");
+    assert_has(hear(net, c, 6), "psubscribe c :3 >3 ssubscribe d :1");
+    assert_has(ask(net, c, "client info"), " sub=1 psub=2 ssub=3 ");
+}
+
 static void frames_that_no_node_writes_are_refused(void **state)
 {
     static const char *const bodies[] = {":0\r\n$1\r\na\r\n", ":4\r\n$1\r\na\r\n:1\r\n",
@@ -144,4 +183,6 @@ REDIS_TESTS_MAIN(REDIS_TEST(a_message_reaches_the_subscribers_of_all_nodes),
                  REDIS_TEST(a_subscriber_that_does_not_read_is_closed),
                  REDIS_TEST(changes_of_keys_are_told_to_who_names_them),
                  REDIS_TEST(patterns_of_keys_are_few_and_others_cost_keys_nothing),
+                 REDIS_TEST(what_patterns_cost_a_message_has_a_bound),
+                 REDIS_TEST(client_info_counts_each_kind_of_subscription),
                  REDIS_TEST(frames_that_no_node_writes_are_refused))
