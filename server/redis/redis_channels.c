@@ -6,19 +6,12 @@
  * items:
  *
  *   :kind  $name  $message        or        :kind  $name  :subscribers
- *
- * Changes of keys are no messages between nodes: each node tells its own subscribers
- * what its replicas apply.
  */
 #include "server/redis/redis_parts.h"
-
-#include <stdio.h>
 
 #include "server/cluster/nodes.h"
 #include "server/cluster/peers.h"
 #include "server/request/conn.h"
-
-#define KEYS_PREFIX "__key"
 
 enum {
     NEWS_BYTES_ENOUGH = 1024 * 1024,
@@ -47,12 +40,6 @@ static enum channel_kind kind_of(const char *name)
     return name[0] == 'p' && name[2] != 'b'   ? CHANNEL_PATTERN
            : name[0] == 's' && name[2] != 'b' ? CHANNEL_SHARD
                                               : CHANNEL_PLAIN;
-}
-
-static bool is_of_keys(struct kv_bytes name)
-{
-    return name.len >= strlen(KEYS_PREFIX) &&
-           memcmp(name.data, KEYS_PREFIX, strlen(KEYS_PREFIX)) == 0;
 }
 
 /* ---- channels ---- */
@@ -266,10 +253,9 @@ static size_t patterns_work(const struct redis *door, struct kv_bytes name)
 }
 
 /* Gives it to this node's subscribers, if there is a message. Returns those of all
- * nodes. `of_keys`: only to those that have asked for changes of keys by name. */
+ * nodes. */
 static uint32_t deliver(struct redis *door, enum channel_kind kind,
-                        struct kv_bytes name, const struct kv_bytes *message,
-                        bool of_keys)
+                        struct kv_bytes name, const struct kv_bytes *message)
 {
     const struct channel *ch = names_find(&door->channels, (uint8_t)kind, name);
     uint32_t count = ch == NULL ? 0 : ch->all;
@@ -277,12 +263,7 @@ static uint32_t deliver(struct redis *door, enum channel_kind kind,
     if (ch != NULL && message != NULL) {
         channel_deliver(door, ch, name, *message);
     }
-    for (uint32_t i = 0; of_keys && i < door->key_patterns_count; i++) {
-        if (run_glob(door->key_patterns[i]->named.name, name)) {
-            channel_deliver(door, door->key_patterns[i], name, *message);
-        }
-    }
-    if (of_keys || kind != CHANNEL_PLAIN) {
+    if (kind != CHANNEL_PLAIN) {
         return count;
     }
     door->turn_work += patterns_work(door, name);
@@ -299,13 +280,28 @@ static uint32_t deliver(struct redis *door, enum channel_kind kind,
     return count;
 }
 
+void redis_deliver_of_keys(struct redis *door, struct kv_bytes name,
+                           struct kv_bytes message)
+{
+    const struct channel *ch = names_find(&door->channels, CHANNEL_PLAIN, name);
+
+    if (ch != NULL) {
+        channel_deliver(door, ch, name, message);
+    }
+    for (uint32_t i = 0; i < door->key_patterns_count; i++) {
+        if (run_glob(door->key_patterns[i]->named.name, name)) {
+            channel_deliver(door, door->key_patterns[i], name, message);
+        }
+    }
+}
+
 static uint32_t publish(struct redis *door, enum channel_kind kind,
                         struct kv_bytes name, struct kv_bytes message)
 {
     record_begin(&door->news, (uint8_t)kind, name);
     resp_bulk((struct resp_out){.buf = &door->news}, message);
     news_added(door);
-    return deliver(door, kind, name, &message, false);
+    return deliver(door, kind, name, &message);
 }
 
 uint32_t redis_listeners(struct node *n, struct kv_bytes channel, uint64_t *io_work)
@@ -314,7 +310,7 @@ uint32_t redis_listeners(struct node *n, struct kv_bytes channel, uint64_t *io_w
         return 0;
     }
     *io_work += 2 * patterns_work(n->redis, channel); /* Now, and when it is sent. */
-    return deliver(n->redis, CHANNEL_PLAIN, channel, NULL, false);
+    return deliver(n->redis, CHANNEL_PLAIN, channel, NULL);
 }
 
 void redis_publish_all(struct node *n, struct kv_bytes published)
@@ -366,8 +362,7 @@ int redis_channels_take(struct node *n, uint32_t from, struct kv_bytes body)
         } else if (kind.number == CHANNEL_KINDS) {
             node_forget(door, position);
         } else if (what.type == '$') {
-            (void)deliver(door, (enum channel_kind)kind.number, name.text, &what.text,
-                          false);
+            (void)deliver(door, (enum channel_kind)kind.number, name.text, &what.text);
         } else {
             rc = count_take(door, position, (enum channel_kind)kind.number, name.text,
                             (uint32_t)what.number);
@@ -376,86 +371,11 @@ int redis_channels_take(struct node *n, uint32_t from, struct kv_bytes body)
     return rc;
 }
 
-/* ---- changes of keys ---- */
-
-static const char *event_of(const struct history_change *change)
-{
-    const char *type = change->cause == HISTORY_PUT ? run_type_name(change->value) : "";
-
-    return change->cause == HISTORY_EXPIRE ? "expired"
-           : change->cause != HISTORY_PUT  ? "del"
-           : strcmp(type, "hash") == 0     ? "hset"
-           : strcmp(type, "set") == 0      ? "sadd"
-           : strcmp(type, "zset") == 0     ? "zadd"
-           : strcmp(type, "string") == 0   ? "set"
-                                           : "bf.add";
-}
-
-static bool begins_with(struct kv_bytes key, struct kv_bytes prefix)
-{
-    return key.len >= prefix.len && memcmp(key.data, prefix.data, prefix.len) == 0;
-}
-
-static void change_tell(struct redis *door, const struct history_change *change)
-{
-    struct kv_bytes event = kv_bytes_str(event_of(change)), key;
-    char name[RESP_NUMBER_BYTES + KV_KEY_BYTES_MAX];
-    uint8_t db = RUN_DATABASES - 1;
-    size_t len;
-
-    while (!begins_with(change->key, run_prefix(db, name))) {
-        db--;
-    }
-    len = run_prefix(db, name).len;
-    key = kv_bytes(change->key.data + len, change->key.len - len);
-    len = (size_t)snprintf(name, sizeof name, "__keyspace@%u__:", db);
-    memcpy(name + len, key.data, key.len);
-    (void)deliver(door, CHANNEL_PLAIN, kv_bytes(name, len + key.len), &event, true);
-    (void)snprintf(name, sizeof name, "__keyevent@%u__:%s", db,
-                   (const char *)event.data);
-    (void)deliver(door, CHANNEL_PLAIN, kv_bytes_str(name), &key, true);
-}
-
-void redis_on_batch(struct node *n, const struct history *h)
-{
-    struct history_change change;
-    struct history_batch batch;
-    struct history_place place;
-
-    if (n->redis == NULL || n->redis->key_subscriptions == 0) {
-        return;
-    }
-    place = history_newest(h);
-    if (!history_next(&place, &batch)) {
-        return;
-    }
-    while (history_take(&batch.changes, &change)) {
-        if (!begins_with(change.key, kv_bytes_str(REDIS_OWN_PREFIX))) {
-            change_tell(n->redis, &change);
-        }
-    }
-}
-
-void redis_on_gap(struct node *n)
-{
-    if (n->redis == NULL || n->redis->key_subscriptions == 0) {
-        return;
-    }
-    for (struct redis_session *s = n->redis->sessions; s != NULL; s = s->next) {
-        for (const struct named *sub = names_next(&s->subscriptions, NULL); sub != NULL;
-             sub = names_next(&s->subscriptions, sub)) {
-            if (is_of_keys(sub->name)) {
-                redis_finish(s, false);
-            }
-        }
-    }
-}
-
 /* ---- subscribers ---- */
 
 static bool is_key_pattern(uint8_t kind, struct kv_bytes name)
 {
-    return kind == CHANNEL_PATTERN && is_of_keys(name);
+    return kind == CHANNEL_PATTERN && redis_is_of_keys(name);
 }
 
 /* It has got its first subscriber here, or lost its last. */
@@ -483,7 +403,7 @@ static void subscription_count(struct subscription *sub, uint32_t change)
     sub->channel->all += change;
     sub->session->subscribed[sub->named.kind] += change;
     door->subscriptions += change;
-    door->key_subscriptions += is_of_keys(sub->named.name) ? change : 0;
+    door->key_subscriptions += redis_is_of_keys(sub->named.name) ? change : 0;
     door->has_listened = true;
     if (is_key_pattern(sub->named.kind, sub->named.name) &&
         sub->channel->here == (change == 1 ? 1 : 0)) {

@@ -279,6 +279,14 @@ void redis_places_free(struct redis *door);
 
 void redis_unsubscribe_all(struct redis_session *s);
 void redis_channels_free(struct redis *door);
+/* To this node's subscribers of the name, and of patterns of keys that match it. */
+void redis_deliver_of_keys(struct redis *door, struct kv_bytes name,
+                           struct kv_bytes message);
+
+/* ---- redis_notify.c ---- */
+
+/* Does this name or pattern ask for changes of keys? */
+bool redis_is_of_keys(struct kv_bytes name);
 
 /* ---- redis_cluster.c ---- */
 

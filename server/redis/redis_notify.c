@@ -1,0 +1,86 @@
+/* server/redis/redis_notify.c - keyspace notifications: changes of keys as messages.
+ *
+ * They do not travel between nodes: each node tells its own subscribers what its
+ * replicas apply.
+ */
+#include "server/redis/redis_parts.h"
+
+#include <stdio.h>
+
+static const char *event_of(const struct history_change *change)
+{
+    const char *type = change->cause == HISTORY_PUT ? run_type_name(change->value) : "";
+
+    return change->cause == HISTORY_EXPIRE ? "expired"
+           : change->cause != HISTORY_PUT  ? "del"
+           : strcmp(type, "hash") == 0     ? "hset"
+           : strcmp(type, "set") == 0      ? "sadd"
+           : strcmp(type, "zset") == 0     ? "zadd"
+           : strcmp(type, "string") == 0   ? "set"
+                                           : "bf.add";
+}
+
+static bool begins_with(struct kv_bytes key, struct kv_bytes prefix)
+{
+    return key.len >= prefix.len && memcmp(key.data, prefix.data, prefix.len) == 0;
+}
+
+bool redis_is_of_keys(struct kv_bytes name)
+{
+    return begins_with(name, kv_bytes_str("__key"));
+}
+
+static void change_tell(struct redis *door, const struct history_change *change)
+{
+    struct kv_bytes event = kv_bytes_str(event_of(change)), key;
+    char name[RESP_NUMBER_BYTES + KV_KEY_BYTES_MAX];
+    uint8_t db = RUN_DATABASES - 1;
+    size_t len;
+
+    while (!begins_with(change->key, run_prefix(db, name))) {
+        db--;
+    }
+    len = run_prefix(db, name).len;
+    key = kv_bytes(change->key.data + len, change->key.len - len);
+    len = (size_t)snprintf(name, sizeof name, "__keyspace@%u__:", db);
+    memcpy(name + len, key.data, key.len);
+    redis_deliver_of_keys(door, kv_bytes(name, len + key.len), event);
+    (void)snprintf(name, sizeof name, "__keyevent@%u__:%s", db,
+                   (const char *)event.data);
+    redis_deliver_of_keys(door, kv_bytes_str(name), key);
+}
+
+void redis_on_batch(struct node *n, const struct history *h)
+{
+    struct history_change change;
+    struct history_batch batch;
+    struct history_place place;
+
+    if (n->redis == NULL || n->redis->key_subscriptions == 0) {
+        return;
+    }
+    place = history_newest(h);
+    if (!history_next(&place, &batch)) {
+        return;
+    }
+    while (history_take(&batch.changes, &change)) {
+        if (!begins_with(change.key, kv_bytes_str(REDIS_OWN_PREFIX))) {
+            change_tell(n->redis, &change);
+        }
+    }
+}
+
+void redis_on_gap(struct node *n)
+{
+    if (n->redis == NULL || n->redis->key_subscriptions == 0) {
+        return;
+    }
+    for (struct redis_session *s = n->redis->sessions; s != NULL; s = s->next) {
+        for (const struct named *sub = names_next(&s->subscriptions, NULL); sub != NULL;
+             sub = names_next(&s->subscriptions, sub)) {
+            if (redis_is_of_keys(sub->name)) {
+                redis_finish(s, false);
+            }
+        }
+    }
+}
