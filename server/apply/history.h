@@ -62,9 +62,8 @@ struct history {
     uint64_t added_bytes; /* Of all batches ever added. */
     /* The batch that is being made. */
     bool is_open;
-    bool is_lost; /* No memory for it. */
-    bool
-        is_distinct; /* Its maker may say so: no key comes twice, none is looked for. */
+    bool is_lost;     /* No memory for it. */
+    bool is_distinct; /* Its maker says that no key comes twice. */
     uint64_t rev;
     enum history_cause cause;
     uint32_t count;

@@ -54,8 +54,7 @@ static void sweep_ask(struct group *g, struct kv_bytes owner_key)
     q.value = buf_bytes(&body);
     if (body.error == 0) {
         g->blooms.is_asking = true;
-        /* NOLINTNEXTLINE(performance-no-int-to-ptr): the group may go before the
-         * answer. */
+        /* Its number: the group may go before the answer. */
         ask_group(g->node, g->id, &q, g->now_ms + BLOOM_ROUND_MS, swept,
                   (void *)(uintptr_t)g->id);
     }

@@ -358,7 +358,7 @@ static void batch_encode(struct group *g, struct batch *b, uint32_t max)
 
 /* Proposes up to `max` queued writes. 0, KV_ENOTLEADER, KV_EBUSY: none was taken;
  * KV_EAGAIN: the first one waits. */
-static int propose_some(struct group *g, uint32_t max, uint32_t *out_count)
+static int propose_some(struct group *g, uint32_t max)
 {
     struct raft_event ev = {.kind = RAFT_EV_PROPOSE};
     struct raft_pos pos = {g->last.index, g->term};
@@ -392,7 +392,6 @@ static int propose_some(struct group *g, uint32_t max, uint32_t *out_count)
         ring_put(g, req, pos);
     }
     g->stats.proposals += count;
-    *out_count = count;
     return 0;
 }
 
@@ -401,11 +400,10 @@ static void propose_queued(struct group *g)
     uint32_t max = g->options.limits.batch_max;
 
     while (g->queued.head != NULL && !g->propose_blocked) {
-        uint32_t count = 0;
         int rc;
 
         max = KV_MIN(max, ring_room(g));
-        rc = max == 0 ? KV_EBUSY : propose_some(g, max, &count);
+        rc = max == 0 ? KV_EBUSY : propose_some(g, max);
         if (rc == KV_EAGAIN) {
             return; /* Apply, the disk or the next turn wakes the group. */
         }

@@ -482,20 +482,19 @@ uint64_t redis_deadline_ms(const struct node *n)
 
 static void parts_check(const struct redis_session *s, uint32_t *io_lanes)
 {
-    uint32_t parts = 0, unfinished = 0, parked = 0, sent = 0;
+    uint32_t parts = 0, parked = 0, sent = 0;
     size_t held = 0;
 
     for (const struct redis_part *p = s->head; p != NULL; p = p->next) {
         KV_ASSERT((p->own == 0) == (p->state == PART_DONE));
         KV_ASSERT(p->state != PART_OPEN && (p->next != NULL || p == s->tail));
         parts++;
-        unfinished += p->state != PART_DONE;
         sent += p->state == PART_SENT;
         parked += p->state == PART_PARKED;
         held += p->answer.len;
         *io_lanes += p->state == PART_SENT && p->is_write;
     }
-    KV_ASSERT(parts == s->parts && unfinished == s->unfinished && parked == s->parked);
+    KV_ASSERT(parts == s->parts && parked == s->parked);
     KV_ASSERT(held == s->held_bytes);
     /* Something will wake whoever has work left. */
     KV_ASSERT_IMPLIES(waiting_bytes(s) > 0 || parts > 0, s->is_ready || s->is_stalled ||

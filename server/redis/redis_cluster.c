@@ -15,8 +15,8 @@
 #include "server/cluster/peers.h"
 
 enum {
-    FACE_SILENT_MS =
-        1500, /* Then a node is left out, and its neighbours have its part. */
+    /* Then a node is left out, and its neighbours have its part. */
+    FACE_SILENT_MS = 1500,
 };
 
 struct face {
@@ -170,8 +170,8 @@ void redis_cmd_cluster(struct redis_call *c)
             return;
         }
     }
-    if (strcmp(c->s->library, "SE.Redis") ==
-        0) { /* It refuses databases at a cluster. */
+    if (strcmp(c->s->library, "SE.Redis") == 0) {
+        /* It refuses databases at a cluster. */
         resp_error(c->out, "ERR This instance has cluster support disabled");
     } else if (shows && !f.is_up) { /* One client cuts the first word off, and looks. */
         resp_error(

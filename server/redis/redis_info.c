@@ -243,8 +243,8 @@ static void command_describe(struct resp_out out, const struct run_command *comm
     resp_int(out, command->key_first);
     resp_int(out, command->key_last);
     resp_int(out, command->key_step);
-    for (int i = 0; i < 4;
-         i++) { /* Categories, tips, specifications of keys, subcommands. */
+    /* Categories, tips, specifications of keys, subcommands. */
+    for (int i = 0; i < 4; i++) {
         resp_list(out, i == 0 ? RESP_SET : RESP_ARRAY, 0);
     }
 }

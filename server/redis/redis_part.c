@@ -58,7 +58,6 @@ struct redis_part *redis_part_push(struct redis_session *s, enum redis_part_stat
     *(s->head == NULL ? &s->head : &s->tail->next) = p;
     s->tail = p;
     s->parts++;
-    s->unfinished += state != PART_DONE;
     return p;
 }
 
@@ -114,8 +113,8 @@ static void hold(struct redis_part *p, struct kv_bytes answer)
     p->session->held_bytes += p->answer.len - before;
     p->session->door->held_bytes += p->answer.len - before;
     if (p->answer.error != 0) {
-        redis_finish(p->session,
-                     false); /* Later answers would be taken for this one. */
+        /* Later answers would be taken for this one. */
+        redis_finish(p->session, false);
     }
 }
 
@@ -303,7 +302,6 @@ static void part_end(struct redis_part *p)
 
     for (; next != NULL && next->own == 0; next = next->next_rider) {
         next->state = PART_DONE;
-        s->unfinished--;
     }
     if (next != NULL) {
         struct buf empty = next->body;

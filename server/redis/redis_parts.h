@@ -124,7 +124,7 @@ struct redis_session {
     /* Commands that have. */
     struct redis_part *head, *tail;
     struct redis_part *open, *open_last; /* Not sent yet. */
-    uint32_t parts, unfinished, parked;
+    uint32_t parts, parked;
     uint32_t window;                    /* Above REDIS_WINDOW_LEAST. */
     size_t held_bytes;                  /* Answers in parts. */
     uint64_t written[NODE_GROUP_WORDS]; /* Groups, for WAIT. */

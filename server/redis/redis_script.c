@@ -108,8 +108,8 @@ static void text_put_in(struct redis_call *c, struct kv_bytes text)
     c->a.v[0] = kv_bytes_str((c->command->flags & CMD_W) != 0 ? "eval" : "eval_ro");
     c->a.v[1] = text;
     c->raw.len = 0;
-    if (bytes < REDIS_PART_BYTES_ENOUGH &&
-        !c->s->has_fetched) { /* It may join others. */
+    /* So it may join others. */
+    if (bytes < REDIS_PART_BYTES_ENOUGH && !c->s->has_fetched) {
         buf_reset(b);
         resp_command(b, c->all);
         c->raw = b->error == 0 ? buf_bytes(b) : c->raw;

@@ -379,17 +379,15 @@ static struct redis_walk *keys_walk_new(struct redis_call *c,
                                         const struct run_scan *scan)
 {
     struct redis_walk *w = walk_new(c, WALK_KEYS, 1u << c->s->db);
-    struct kv_bytes match = scan->match;
+    struct kv_bytes match = scan->match, head;
 
     if (w == NULL) {
         return NULL;
     }
     w->low.len = run_prefix(c->s->db, (char *)w->low.bytes).len;
-    for (size_t i = 0; i < match.len && w->low.len < KV_KEY_BYTES_MAX &&
-                       strchr("*?[\\", match.data[i]) == NULL;
-         i++) {
-        w->low.bytes[w->low.len++] = match.data[i];
-    }
+    head = run_glob_head(match, KV_KEY_BYTES_MAX - w->low.len);
+    (void)fields_put_bytes(w->low.bytes + w->low.len, head);
+    w->low.len += head.len;
     w->from = w->high = w->low;
     bound_behind(&w->high);
     w->wanted = KV_MIN(scan->count, (uint32_t)WALK_SCAN_KEYS_MAX);

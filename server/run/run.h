@@ -154,6 +154,8 @@ void run_keys_each(struct kv_bytes body, struct arena *arena,
 /* Does the text match a pattern with * ? [a-z] and \? Takes no longer than both lengths
  * multiplied. */
 bool run_glob(struct kv_bytes pattern, struct kv_bytes text);
+/* What every text that matches begins with; `most` bytes of it at most. */
+struct kv_bytes run_glob_head(struct kv_bytes pattern, size_t most);
 
 /* "string", "hash", "set", "zset" or "MBbloom--" */
 const char *run_type_name(struct kv_bytes value);

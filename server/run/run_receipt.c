@@ -109,8 +109,8 @@ void run_receipt_keep(struct run *r, uint32_t count)
     struct receipt old;
 
     if (k != NULL) {
-        if (receipt_read(r, k,
-                         &old)) { /* Copies of that one are refused by this row. */
+        if (receipt_read(r, k, &old)) {
+            /* Copies of that one are refused by this row. */
             rec.until_ms = KV_MAX(rec.until_ms, old.until_ms);
         }
         receipt_write(r, k, rec);

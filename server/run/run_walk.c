@@ -72,6 +72,17 @@ bool run_glob(struct kv_bytes pattern, struct kv_bytes text)
     return p == pattern.len;
 }
 
+struct kv_bytes run_glob_head(struct kv_bytes pattern, size_t most)
+{
+    size_t len = 0;
+
+    while (len < KV_MIN(pattern.len, most) &&
+           strchr("*?[\\", pattern.data[len]) == NULL) {
+        len++;
+    }
+    return kv_bytes(pattern.data, len);
+}
+
 bool run_scan_options(struct resp_args a, uint32_t first, struct resp_out out,
                       struct run_scan *scan)
 {
@@ -183,7 +194,9 @@ static bool database_read(struct run *r, struct kv_bytes match)
     uint8_t begin[KV_KEY_BYTES_MAX], end[RUN_PREFIX_BYTES];
     struct run_range range = {
         .kind = ROW_KV, .rows_max = portion(WALK_ROWS), .more = true};
-    size_t prefix = run_prefix(r->head.db, (char *)begin).len, len = prefix;
+    size_t prefix = run_prefix(r->head.db, (char *)begin).len;
+    struct kv_bytes head = run_glob_head(match, sizeof begin - prefix);
+    size_t len = prefix + head.len;
 
     if (r->head.db == 0) {
         run_fail(
@@ -193,11 +206,7 @@ static bool database_read(struct run *r, struct kv_bytes match)
     }
     range.end = run_prefix(r->head.db, (char *)end);
     end[prefix - 1]++;
-    for (size_t i = 0;
-         i < match.len && len < sizeof begin && strchr("*?[\\", match.data[i]) == NULL;
-         i++) {
-        begin[len++] = match.data[i];
-    }
+    (void)fields_put_bytes(begin + prefix, head);
     range.begin = kv_bytes(begin, len);
     while (range.more && run_spend(r, 0) && range_read(r, &range)) {
         for (uint32_t i = 0; i < range.count && !run_is_over(r); i++) {
