@@ -8,7 +8,8 @@
 
 #include "raft/base/err.h"
 
-#define ARENA_ALIGN ((size_t)16)
+#define ARENA_ALIGN         ((size_t)16)
+#define ARENA_SPOILED_BYTES ((size_t)4096) /* Of what a test build gives back. */
 
 struct arena_block {
     struct arena_block *next;
@@ -53,6 +54,21 @@ static void held_remove(void *object)
     (void)object;
 }
 
+/* Gives `object` back; NULL is fine. Who reads it afterwards must not find it whole. */
+static void give_back(void *object)
+{
+#ifdef KV_DEBUG_CHECKS
+    void *(*volatile fill)(void *, int, size_t) = memset; /* Not optimized away. */
+
+    if (object != NULL) {
+        (void)fill(object, 0xdb,
+                   KV_MIN(malloc_usable_size(object), ARENA_SPOILED_BYTES));
+    }
+#endif
+    held_remove(object);
+    free(object);
+}
+
 /* ---- arenas ---- */
 
 void arena_init(struct arena *a, size_t block_bytes, size_t max_bytes)
@@ -70,8 +86,7 @@ static void arena_free_blocks(struct arena *a, struct arena_block *keep)
 
         if (block != keep) {
             a->taken_bytes -= block->size_bytes;
-            held_remove(block);
-            free(block);
+            give_back(block);
         }
         block = next;
     }
@@ -206,6 +221,5 @@ void *kv_mem_realloc(void *old, size_t bytes)
 
 void kv_mem_free(void *object)
 {
-    held_remove(object);
-    free(object);
+    give_back(object);
 }

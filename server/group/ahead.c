@@ -18,35 +18,64 @@ static void forget(struct ahead *a, struct ahead_row *r)
     kv_mem_free(r);
 }
 
+/* A row of its own, in no list yet; NULL: no memory. */
+static struct ahead_row *copy_of(const struct run_key *k, raft_index index)
+{
+    struct kv_bytes key = k->named.name;
+    struct ahead_row *r = kv_mem_realloc(NULL, bytes_of(key, &k->row));
+    uint8_t *value;
+
+    if (r == NULL) {
+        return NULL;
+    }
+    *r = (struct ahead_row){
+        .named = {.kind = k->named.kind, .name = kv_bytes(r + 1, key.len)},
+        .index = index,
+        .exists = k->exists,
+        .row = k->row};
+    value = fields_put_bytes((uint8_t *)(r + 1), key);
+    (void)fields_put_bytes(value, k->row.value);
+    r->row.value.data = value;
+    return r;
+}
+
+static void take(struct ahead *a, struct ahead_row *r)
+{
+    struct ahead_row *old = names_find(&a->rows, r->named.kind, r->named.name);
+
+    if (old != NULL) {
+        forget(a, old);
+    }
+    r->older = a->newest;
+    r->newer = NULL;
+    *(a->newest != NULL ? &a->newest->newer : &a->oldest) = r;
+    a->newest = r;
+    a->bytes += bytes_of(r->named.name, &r->row);
+    names_add(&a->rows, &r->named);
+}
+
 int ahead_put(struct ahead *a, const struct run_key *changed, raft_index index)
 {
-    for (const struct run_key *k = changed; k != NULL; k = k->next_changed) {
-        struct kv_bytes key = k->named.name;
-        struct ahead_row *r = names_find(&a->rows, k->named.kind, key);
-        uint8_t *value;
+    struct ahead_row *copies = NULL;
+    int rc = 0;
 
-        if (r != NULL) {
-            forget(a, r);
-        }
-        r = kv_mem_realloc(NULL, bytes_of(key, &k->row));
+    /* All are copied before one is replaced: the value that EXPIRE or RENAME writes
+     * still lies in the row that it was read from. */
+    for (const struct run_key *k = changed; k != NULL && rc == 0; k = k->next_changed) {
+        struct ahead_row *r = copy_of(k, index);
+
         if (r == NULL) {
-            return KV_ENOMEM;
+            rc = KV_ENOMEM;
+        } else {
+            r->newer = copies;
+            copies = r;
         }
-        *r = (struct ahead_row){
-            .named = {.kind = k->named.kind, .name = kv_bytes(r + 1, key.len)},
-            .older = a->newest,
-            .index = index,
-            .exists = k->exists,
-            .row = k->row};
-        value = fields_put_bytes((uint8_t *)(r + 1), key);
-        (void)fields_put_bytes(value, k->row.value);
-        r->row.value.data = value;
-        *(a->newest != NULL ? &a->newest->newer : &a->oldest) = r;
-        a->newest = r;
-        a->bytes += bytes_of(key, &k->row);
-        names_add(&a->rows, &r->named);
     }
-    return 0;
+    for (struct ahead_row *next; copies != NULL; copies = next) {
+        next = copies->newer;
+        take(a, copies);
+    }
+    return rc;
 }
 
 void ahead_drop(struct ahead *a, raft_index index)

@@ -27,7 +27,8 @@ struct ahead {
     size_t bytes;
 };
 
-/* Copies the rows that a run has changed. 0, or KV_ENOMEM: only some of them. */
+/* Copies the rows that a run has changed; their values may lie in `a`, and are not
+ * valid afterwards. 0, or KV_ENOMEM: only some of them. */
 KV_MUST_CHECK int ahead_put(struct ahead *a, const struct run_key *changed,
                             raft_index index);
 /* Forgets the rows of entries up to `index`. */

@@ -169,7 +169,7 @@ done_testing() {
   if [ $test_failed -ne 0 ] && [ -d "$CLUSTER_DIR" ]; then
     for log in "$CLUSTER_DIR"/n*/log; do
       echo "# ---- $log"
-      tail -n 30 "$log" | sed 's/^/# /'
+      { grep -m 1 -A 60 'Sanitizer:' "$log" || tail -n 30 "$log"; } | sed 's/^/# /'
     done
   fi
   exit $test_failed

@@ -51,6 +51,73 @@ static void runs_of_one_key_do_not_wait_for_each_other(void **state)
     assert_int_equal(g->runs.ahead.bytes, 0);
 }
 
+/* Answers to `lines`, each sent by a client of its own. `is_ahead`: no entry is applied
+ * before the last has been evaluated. */
+static void play(struct net *net, struct net_client **clients, const char **lines,
+                 uint32_t count, bool is_ahead, char out[1024])
+{
+    struct group *g = leading(net, "{db1}");
+    raft_index last;
+    size_t len = 0;
+
+    (void)ask(net, clients[0], "del a b");
+    last = g->last.index;
+    for (uint32_t id = 1; id <= NODES; id++) {
+        net_hang(net, id, is_ahead);
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        say(net, clients[i], "%s\n", lines[i]);
+        net_run_ms(net, 1);
+        assert_true(is_ahead || has_answer(net, clients[i]) ||
+                    net_run_until(net, has_answer, clients[i], PATIENCE_MS));
+    }
+    assert_true(!is_ahead ||
+                (g->last.index >= last + count && group_applied(g) <= last));
+    for (uint32_t id = 1; id <= NODES; id++) {
+        net_hang(net, id, false);
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        len += (size_t)snprintf(out + len, 1024 - len, "%s: %s\n", lines[i],
+                                hear(net, clients[i], 1));
+    }
+}
+
+static void runs_say_the_same_whether_those_before_are_applied_or_not(void **state)
+{
+    static const char *const firsts[] = {"set a 41", "set a 41 ex 500", "hset a f 1",
+                                         "sadd a x y", "zadd a 1 x"};
+    static const char *const thens[] = {
+        "expire a 900",    "persist a",     "getex a ex 900",   "rename a b",
+        "rename b a",      "copy a b",      "incr a",           "append a 7",
+        "set a 5 keepttl", "getdel a",      "hincrby a f 2",    "smove a b x",
+        "sunionstore b a", "zincrby a 2 x", "zunionstore b 1 a"};
+    const char *lines[4] = {
+        [3] = "eval \"local all = {} for _, k in ipairs(KEYS) do "
+              "for _, c in ipairs{'get', 'hvals', 'smembers'} do "
+              "local r = redis.pcall(c, k) all[#all + 1] = r and not r.err and r end "
+              "all[#all + 1] = redis.call('ttl', k) > 600 "
+              "local r = redis.pcall('zscore', k, 'x') "
+              "all[#all + 1] = r and not r.err and r end return all\" 2 a b"};
+    struct net *net = *state;
+    struct net_client *clients[KV_ARRAY_COUNT(lines)];
+    size_t count = KV_ARRAY_COUNT(thens);
+    char applied[1024], ahead[1024];
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(clients); i++) {
+        clients[i] = net_connect(net, leader_of(net, "{db1}"));
+        assert_asks(clients[i], "select 1", "+OK");
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(firsts) * count * count; i++) {
+        lines[0] = firsts[i / count / count];
+        lines[1] = thens[i / count % count];
+        lines[2] = thens[i % count];
+        play(net, clients, lines, KV_ARRAY_COUNT(lines), false, applied);
+        play(net, clients, lines, KV_ARRAY_COUNT(lines), true, ahead);
+        assert_non_null(strstr(applied, "2 a b: *10 "));
+        assert_string_equal(ahead, applied);
+    }
+}
+
 static void a_run_waits_for_a_put_of_its_key_and_for_no_other(void **state)
 {
     struct net *net = *state;
@@ -200,6 +267,7 @@ static void a_script_that_never_ends_lets_the_write_behind_it_pass(void **state)
 }
 
 REDIS_TESTS_MAIN(REDIS_TEST(runs_of_one_key_do_not_wait_for_each_other),
+                 REDIS_TEST(runs_say_the_same_whether_those_before_are_applied_or_not),
                  REDIS_TEST(a_run_waits_for_a_put_of_its_key_and_for_no_other),
                  REDIS_TEST(a_leaders_death_leaves_no_doubt),
                  REDIS_TEST(a_write_that_may_be_done_is_never_told_as_not_done),
