@@ -107,6 +107,7 @@ LIBS_lmdb    := $(call pkg,--libs,lmdb,-llmdb)
 LIBS_jansson := $(call pkg,--libs,jansson,-ljansson)
 LIBS_lua     := $(call pkg,--libs,lua5.1-cjson,-llua5.1-cjson) $(call pkg,--libs,lua5.1,-llua5.1) \
   $(call pkg,--libs,libmd,-lmd) -lm
+LIBS_tls     := $(call pkg,--libs,openssl,-lssl -lcrypto)
 LIBS_cmocka  := $(call pkg,--libs,cmocka,-lcmocka)
 CFLAGS_pkg   := $(sort $(call pkg,--cflags,libuv,) $(call pkg,--cflags,msgpack-c msgpack,) \
   $(call pkg,--cflags,lmdb,) $(call pkg,--cflags,jansson,)) \
@@ -137,6 +138,7 @@ pic  = $(patsubst %.c,$(O)/pic/%.o,$(1))
 BASE_SRC    := $(wildcard raft/base/*.c)
 RAFT_SRC    := $(wildcard raft/*.c)
 RPC_SRC     := $(wildcard rpc/*.c)
+TLS_SRC     := $(wildcard tls/*.c)
 STORAGE_SRC := $(wildcard storage/*.c)
 SERVER_SRC  := $(filter-out server/main.c,$(wildcard server/*.c server/*/*.c))
 KVCTL_SRC   := $(wildcard client/kvctl/*.c)
@@ -150,12 +152,13 @@ LOAD_SRC    := $(wildcard tests/bench/load*.c)
 PRESS_SRC   := $(wildcard tests/bench/press*.c)
 # What libkv carries besides its own objects, so that it can be used alone.
 # Peer frames are between servers only; they would pull in raft/.
-KVBASE_SRC  := $(filter-out rpc/peer%,$(RPC_SRC)) $(BASE_SRC)
+KVBASE_SRC  := $(filter-out rpc/peer%,$(RPC_SRC)) $(TLS_SRC) $(BASE_SRC)
 LLHTTP_OBJ  := $(patsubst $(LLHTTP_DIR)/%.c,$(O)/llhttp/%.o,$(LLHTTP_SRC))
 
 LIBBASE    := $(O)/libbase.a
 LIBRAFT    := $(O)/libraft.a
 LIBRPC     := $(O)/librpc.a
+LIBTLS     := $(O)/libtls.a
 LIBSTORAGE := $(O)/libstorage.a
 LIBSERVER  := $(O)/libserver.a
 LIBSIM     := $(O)/libsim.a
@@ -165,10 +168,10 @@ LIBLAYER   := $(O)/libkvlayer.so
 LIBCLIENT  := $(O)/libclient.a
 LIBKV      := $(O)/libkv.a
 LIBKV_SO   := $(O)/libkv.so
-HOUSE      := $(LIBSERVER) $(LIBSTORAGE) $(LIBRPC) $(LIBRAFT) $(LIBBASE)
+HOUSE      := $(LIBSERVER) $(LIBSTORAGE) $(LIBTLS) $(LIBRPC) $(LIBRAFT) $(LIBBASE)
 HOUSE_LIBS := $(LIBS_lmdb) $(LIBS_msgpack) $(LIBS_uv) \
-  $(LIBS_llhttp) $(LIBS_lua) -lpthread
-JEPSEN_LIBS := $(LIBS_msgpack) $(LIBS_uv) $(LIBS_jansson) -lm -lpthread
+  $(LIBS_llhttp) $(LIBS_lua) $(LIBS_tls) -lpthread
+JEPSEN_LIBS := $(LIBS_tls) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_jansson) -lm -lpthread
 
 PROGRAMS := $(if $(wildcard server/main.c),$(O)/kvd) \
   $(if $(KVCTL_SRC),$(O)/kvctl) \
@@ -176,7 +179,7 @@ PROGRAMS := $(if $(wildcard server/main.c),$(O)/kvd) \
   $(if $(wildcard jepsen/main.c),$(O)/kvjepsen) \
   $(if $(LOAD_SRC),$(O)/kvload) $(if $(PRESS_SRC),$(O)/kvpress) \
   $(if $(LAYER_SRC),$(LIBLAYER)) $(if $(filter mutants,$(MODE)),$(O)/kvmutants)
-LIBRARIES := $(LIBBASE) $(LIBRAFT) $(LIBRPC) $(LIBSTORAGE) $(LIBSERVER) \
+LIBRARIES := $(LIBBASE) $(LIBRAFT) $(LIBRPC) $(LIBTLS) $(LIBSTORAGE) $(LIBSERVER) \
   $(if $(CLIENT_SRC),$(LIBCLIENT) $(LIBKV) $(LIBKV_SO)) $(if $(JEPSEN_SRC),$(LIBJEPSEN))
 
 # ---- what to build --------------------------------------------------------------
@@ -228,6 +231,7 @@ endef
 $(eval $(call archive,$(LIBBASE),$(call obj,$(BASE_SRC))))
 $(eval $(call archive,$(LIBRAFT),$(call obj,$(RAFT_SRC))))
 $(eval $(call archive,$(LIBRPC),$(call obj,$(RPC_SRC))))
+$(eval $(call archive,$(LIBTLS),$(call obj,$(TLS_SRC))))
 $(eval $(call archive,$(LIBSTORAGE),$(call obj,$(STORAGE_SRC))))
 $(eval $(call archive,$(LIBSERVER),$(call obj,$(SERVER_SRC)) $(LLHTTP_OBJ)))
 $(eval $(call archive,$(LIBSIM),$(call obj,$(SIM_SRC))))
@@ -249,7 +253,7 @@ $(LIBKV_LINK): $(call pic,$(CLIENT_SRC) $(KVBASE_SRC)) $(LIBCLIENT).list $(wildc
 	$(Q)$(CC) -shared -Wl,-soname,libkv.so.$(SOVERSION) \
 	  $(if $(filter release,$(MODE)),-Wl$(comma)-z$(comma)defs) \
 	  $(patsubst %,-Wl$(comma)--version-script=%,$(wildcard client/libkv.map)) \
-	  $(filter-out -pie,$(ALL_LDFLAGS)) -o $@ $(filter %.o,$^) $(LIBS_msgpack) $(LIBS_uv)
+	  $(filter-out -pie,$(ALL_LDFLAGS)) -o $@ $(filter %.o,$^) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_tls)
 
 $(LIBKV_SO): $(LIBKV_LINK)
 	$(Q)ln -sf $(<F) $@
@@ -273,10 +277,10 @@ $(O)/kvd: $(call obj,server/main.c) $(HOUSE)
 	$(call link,$(HOUSE_LIBS))
 
 $(O)/kvctl: $(call obj,$(KVCTL_SRC)) $(LIBCLIENT)
-	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_jansson) -lm)
+	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_tls) $(LIBS_jansson) -lm)
 
 $(O)/kvload: $(call obj,$(LOAD_SRC)) $(LIBCLIENT)
-	$(call link,$(LIBS_msgpack) $(LIBS_uv))
+	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_tls))
 
 $(O)/kvpress: $(call obj,$(PRESS_SRC)) $(LIBRPC) $(LIBRAFT) $(LIBBASE)
 	$(call link,$(LIBS_msgpack))
@@ -308,6 +312,8 @@ TEST_DEPS_base    := $(LIBTEST) $(LIBBASE)
 TEST_DEPS_raft    := $(LIBTEST) $(LIBRAFT) $(LIBBASE)
 TEST_DEPS_rpc     := $(LIBTEST) $(LIBRPC) $(LIBRAFT) $(LIBBASE)
 TEST_LIBS_rpc     := $(LIBS_msgpack)
+TEST_DEPS_tls     := $(LIBTEST) $(LIBTLS) $(LIBRPC) $(LIBRAFT) $(LIBBASE)
+TEST_LIBS_tls     := $(LIBS_tls) $(LIBS_msgpack)
 TEST_DEPS_storage := $(LIBTEST) $(LIBSTORAGE) $(LIBRAFT) $(LIBBASE)
 TEST_LIBS_storage := $(LIBS_lmdb) -lpthread
 TEST_DEPS_client  := $(LIBTEST) $(LIBCLIENT) $(HOUSE)
@@ -321,7 +327,7 @@ TEST_LIBS_other   := $(HOUSE_LIBS) $(LIBS_jansson)
 
 # $(1) a test's source; its folder is the word after tests/.
 test_folder = $(word 2,$(subst /, ,$(1)))
-test_kind = $(or $(filter base raft rpc storage client jepsen,$(call test_folder,$(1))),other)
+test_kind = $(or $(filter base raft rpc tls storage client jepsen,$(call test_folder,$(1))),other)
 # Tests of kvctl's parts need its objects, all but the one with main().
 KVCTL_PARTS := $(call obj,$(filter-out client/kvctl/main.c,$(KVCTL_SRC)))
 # held.o comes first, and by name: nothing asks the archive for it.
@@ -496,7 +502,7 @@ bench-profile: all ## where a request's microseconds go, over all nodes (SHAPES=
 
 # ---- the tree's own rules -------------------------------------------------------
 
-C_FILES := $(shell find raft rpc storage server client jepsen tests -name "*.[ch]" 2>/dev/null)
+C_FILES := $(shell find raft rpc tls storage server client jepsen tests -name "*.[ch]" 2>/dev/null)
 
 .PHONY: tidy selftest fmt fmt-check lint check test ci ladder
 tidy: $(LIBRAFT) $(LIBBASE) $(LIBRPC) $(LIBSTORAGE) $(LIBSERVER) $(LIBJEPSEN) ## includes, purity, banned calls, READMEs, sizes

@@ -29,29 +29,33 @@ enum {
 #define OPTIONS_CAMPAIGN (OPTIONS_ANY | BIT(ttl_ms) | BIT(wait_ms) | BIT(owner))
 #define OPTIONS_ACQUIRE  (OPTIONS_CAMPAIGN | BIT(value))
 #define OPTIONS_RELEASE  (OPTIONS_ANY | BIT(owner))
-#define OPTIONS_HELLO    (OPTIONS_NODE | BIT(r) | BIT(max_age_ms) | BIT(leaders))
-#define OPTIONS_CHANGE   (OPTIONS_ANY | BIT(dry_run))
-#define OPTIONS_REPLACE  (OPTIONS_CHANGE | BIT(disk_is_gone))
-#define OPTIONS_ADD      (OPTIONS_CHANGE | BIT(reader))
-#define OPTIONS_REMOVE   (OPTIONS_REPLACE | BIT(others))
-#define OPTIONS_LOOK     (OPTIONS_NODE | BIT(max_age_ms))
+#define OPTIONS_HELLO \
+    (OPTIONS_NODE | BIT(r) | BIT(max_age_ms) | BIT(leaders) | BIT(user) | BIT(secret))
+#define OPTIONS_CHANGE  (OPTIONS_ANY | BIT(dry_run))
+#define OPTIONS_REPLACE (OPTIONS_CHANGE | BIT(disk_is_gone))
+#define OPTIONS_ADD     (OPTIONS_CHANGE | BIT(reader))
+#define OPTIONS_REMOVE  (OPTIONS_REPLACE | BIT(others))
+#define OPTIONS_LOOK    (OPTIONS_NODE | BIT(max_age_ms))
 #define OPTIONS_RUN \
-    (OPTIONS_ANY | BIT(w) | BIT(session) | BIT(seq) | BIT(stamp) | BIT(fence))
+    (OPTIONS_ANY | BIT(w) | BIT(session) | BIT(seq) | BIT(stamp) | BIT(fence) | BIT(by))
+#define OPTIONS_RUN_READ (OPTIONS_LOOK | BIT(by))
+#define OPTIONS_USER     (OPTIONS_ANY | BIT(if_rev) | BIT(by))
 #define OPTIONS_WATCH \
     (OPTIONS_ANY | BIT(prefix) | BIT(prev) | BIT(only) | BIT(pos) | BIT(group))
 
 /* ---- the table ---- */
 
 const struct method_row method_rows[RPC_METHODS_COUNT] = {
-    [RPC_UNKNOWN] = {.name = "?", .facts = WRITE}, /* It may write. */
-#define METHOD_ROW(id, wire, of, is, takes, ...) \
-    [id] = {                                     \
-        .name = (wire),                          \
-        .options = OPTIONS_##takes,              \
-        .name_len = sizeof(wire) - 1,            \
-        .kind = RPC_KIND_##of,                   \
-        .facts = (is),                           \
-        .params = {__VA_ARGS__},                 \
+    [RPC_UNKNOWN] = {.name = "?", .facts = WRITE, .needs = RPC_NEEDS_NODE},
+#define METHOD_ROW(id, wire, of, is, takes, asks, ...) \
+    [id] = {                                           \
+        .name = (wire),                                \
+        .options = OPTIONS_##takes,                    \
+        .name_len = sizeof(wire) - 1,                  \
+        .kind = RPC_KIND_##of,                         \
+        .needs = RPC_NEEDS_##asks,                     \
+        .facts = (is),                                 \
+        .params = {__VA_ARGS__},                       \
     },
     RPC_METHOD_MAP(METHOD_ROW)
 #undef METHOD_ROW
@@ -73,6 +77,12 @@ enum rpc_kind rpc_method_kind(enum rpc_method method)
 {
     KV_ASSERT(method < RPC_METHODS_COUNT);
     return (enum rpc_kind)method_rows[method].kind;
+}
+
+enum rpc_needs rpc_method_needs(enum rpc_method method)
+{
+    KV_ASSERT(method < RPC_METHODS_COUNT);
+    return (enum rpc_needs)method_rows[method].needs;
 }
 
 static bool method_is(enum rpc_method method, uint8_t facts)

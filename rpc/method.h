@@ -36,6 +36,8 @@ enum method_param {
     P_CAPACITY,
     P_ITEMS,
     P_RUN, /* server/run/run.h */
+    P_USER,
+    P_ROW, /* rpc/user.h, or nil. */
 };
 
 enum {
@@ -45,6 +47,7 @@ enum {
 struct method_row {
     const char *name;
     uint64_t options; /* RPC_OPT_BIT(...) of each that it takes. */
+    uint16_t needs;   /* enum rpc_needs */
     uint8_t name_len;
     uint8_t kind; /* enum rpc_kind */
     uint8_t facts;

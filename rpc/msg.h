@@ -22,6 +22,7 @@
 #include "raft/base/err.h"
 #include "rpc/buf.h"
 #include "rpc/limits.h"
+#include "rpc/user.h"
 
 /* The number of the client protocol: `proto` in hello's reply. */
 enum {
@@ -34,66 +35,78 @@ enum rpc_type {
     RPC_NOTIFICATION = 2,
 };
 
-/* X(name, wire name, kind, facts, options, parameters...). What is known of a method
- * stands in its row:
+/* X(name, wire name, kind, facts, options, needs, parameters...). What is known of a
+ * method stands in its row:
  *   kind        who answers it: enum rpc_kind
  *   facts       0 for a read, else WRITE, ONCE, FREES, TELLS, MAP of rpc/method.c
  *   options     the set OPTIONS_... of rpc/method.c that it takes
+ *   needs       RPC_NEEDS_... behind a locked door; txns and runs: and what they touch
  *   parameters  in their order: enum method_param of rpc/method.h
  * The options' map is one more parameter, and may always be left out. */
 #define RPC_METHOD_MAP(X)                                                              \
-    X(RPC_HELLO, "hello", NODE, 0, HELLO, P_NONE)                                      \
-    X(RPC_KV_GET, "kv.get", KEY, 0, READ, P_KEY)                                       \
-    X(RPC_KV_PUT, "kv.put", KEY, ONCE, PUT, P_KEY, P_VALUE)                            \
-    X(RPC_KV_DEL, "kv.del", KEY, ONCE | FREES, DEL, P_KEY)                             \
-    X(RPC_KV_CAS, "kv.cas", KEY, ONCE | TELLS, WRITE, P_KEY, P_EXPECTED, P_NEW)        \
-    X(RPC_KV_INCR, "kv.incr", KEY, ONCE, WRITE, P_KEY, P_DELTA)                        \
-    X(RPC_KV_RANGE, "kv.range", RANGE, 0, RANGE, P_BEGIN, P_END)                       \
-    X(RPC_CLUSTER_STATUS, "cluster.status", NODE, 0, NODE, P_NONE)                     \
-    X(RPC_CLUSTER_MAP, "cluster.map", NODE, 0, NODE, P_NONE)                           \
-    X(RPC_CLUSTER_SET_W, "cluster.set_w", GROUP, WRITE, ANY, P_GROUP, P_W)             \
-    X(RPC_KV_TXN, "kv.txn", KEYS, ONCE | TELLS, WRITE, P_COMPARE, P_THEN, P_ELSE)      \
-    X(RPC_KV_WATCH, "kv.watch", WATCH, 0, WATCH, P_WATCHED)                            \
-    X(RPC_KV_UNWATCH, "kv.unwatch", NODE, 0, NODE, P_WATCH)                            \
-    X(RPC_SESSION_OPEN, "session.open", NODE, 0, NODE, P_NONE)                         \
-    X(RPC_SESSION_KEEPALIVE, "session.keepalive", NODE, 0, NODE, P_SESSION)            \
-    X(RPC_SESSION_CLOSE, "session.close", NODE, 0, NODE, P_SESSION)                    \
-    X(RPC_LOCK_ACQUIRE, "lock.acquire", LOCK, WRITE, ACQUIRE, P_NAME)                  \
-    X(RPC_LOCK_KEEPALIVE, "lock.keepalive", LOCK, 0, ANY, P_NAME, P_TOKEN)             \
-    X(RPC_LOCK_RELEASE, "lock.release", LOCK, WRITE | FREES, RELEASE, P_NAME, P_TOKEN) \
-    X(RPC_LOCK_INFO, "lock.info", LOCK, 0, ANY, P_NAME)                                \
-    X(RPC_SEM_ACQUIRE, "sem.acquire", LOCK, WRITE, ACQUIRE, P_NAME, P_PERMITS)         \
-    X(RPC_SEM_KEEPALIVE, "sem.keepalive", LOCK, 0, ANY, P_NAME, P_TOKEN)               \
-    X(RPC_SEM_RELEASE, "sem.release", LOCK, WRITE | FREES, RELEASE, P_NAME, P_TOKEN)   \
-    X(RPC_SEM_INFO, "sem.info", LOCK, 0, ANY, P_NAME)                                  \
-    X(RPC_ELECTION_CAMPAIGN, "election.campaign", LOCK, WRITE, CAMPAIGN, P_NAME,       \
-      P_TEXT)                                                                          \
-    X(RPC_ELECTION_KEEPALIVE, "election.keepalive", LOCK, 0, ANY, P_NAME, P_TOKEN)     \
-    X(RPC_ELECTION_RESIGN, "election.resign", LOCK, WRITE | FREES, RELEASE, P_NAME,    \
+    X(RPC_HELLO, "hello", NODE, 0, HELLO, NOTHING, P_NONE)                             \
+    X(RPC_KV_GET, "kv.get", KEY, 0, READ, READ, P_KEY)                                 \
+    X(RPC_KV_PUT, "kv.put", KEY, ONCE, PUT, WRITE, P_KEY, P_VALUE)                     \
+    X(RPC_KV_DEL, "kv.del", KEY, ONCE | FREES, DEL, DELETE, P_KEY)                     \
+    X(RPC_KV_CAS, "kv.cas", KEY, ONCE | TELLS, WRITE, CHANGE, P_KEY, P_EXPECTED,       \
+      P_NEW)                                                                           \
+    X(RPC_KV_INCR, "kv.incr", KEY, ONCE, WRITE, CHANGE, P_KEY, P_DELTA)                \
+    X(RPC_KV_RANGE, "kv.range", RANGE, 0, RANGE, READ, P_BEGIN, P_END)                 \
+    X(RPC_CLUSTER_STATUS, "cluster.status", NODE, 0, NODE, LOGIN, P_NONE)              \
+    X(RPC_CLUSTER_MAP, "cluster.map", NODE, 0, NODE, LOGIN, P_NONE)                    \
+    X(RPC_CLUSTER_SET_W, "cluster.set_w", GROUP, WRITE, ANY, ADMIN, P_GROUP, P_W)      \
+    X(RPC_KV_TXN, "kv.txn", KEYS, ONCE | TELLS, WRITE, LOGIN, P_COMPARE, P_THEN,       \
+      P_ELSE)                                                                          \
+    X(RPC_KV_WATCH, "kv.watch", WATCH, 0, WATCH, WATCH, P_WATCHED)                     \
+    X(RPC_KV_UNWATCH, "kv.unwatch", NODE, 0, NODE, LOGIN, P_WATCH)                     \
+    X(RPC_SESSION_OPEN, "session.open", NODE, 0, NODE, LOGIN, P_NONE)                  \
+    X(RPC_SESSION_KEEPALIVE, "session.keepalive", NODE, 0, NODE, LOGIN, P_SESSION)     \
+    X(RPC_SESSION_CLOSE, "session.close", NODE, 0, NODE, LOGIN, P_SESSION)             \
+    X(RPC_LOCK_ACQUIRE, "lock.acquire", LOCK, WRITE, ACQUIRE, LOCK, P_NAME)            \
+    X(RPC_LOCK_KEEPALIVE, "lock.keepalive", LOCK, 0, ANY, LOCK, P_NAME, P_TOKEN)       \
+    X(RPC_LOCK_RELEASE, "lock.release", LOCK, WRITE | FREES, RELEASE, LOCK, P_NAME,    \
       P_TOKEN)                                                                         \
-    X(RPC_ELECTION_LEADER, "election.leader", LOCK, 0, ANY, P_NAME)                    \
-    X(RPC_KV_GETSET, "kv.getset", KEY, ONCE | TELLS, PUT, P_KEY, P_VALUE)              \
-    X(RPC_KV_DELRANGE, "kv.delrange", RANGE, ONCE | FREES, DELRANGE, P_BEGIN, P_END)   \
-    X(RPC_KV_COUNT, "kv.count", RANGE, 0, READ, P_BEGIN, P_END)                        \
-    X(RPC_CLUSTER_MOVES, "cluster.moves", NODE, 0, NODE, P_NONE)                       \
-    X(RPC_CLUSTER_UPGRADE, "cluster.upgrade", GROUP, MAP, CHANGE, P_NODE)              \
-    X(RPC_CLUSTER_REPLACE, "cluster.replace", GROUP, MAP, REPLACE, P_NODE)             \
-    X(RPC_CLUSTER_REPLACE_WITH, "cluster.replace_with", GROUP, MAP, REPLACE, P_NODE,   \
-      P_TOKEN, P_TEXT)                                                                 \
-    X(RPC_CLUSTER_ADD, "cluster.add", GROUP, MAP, ADD, P_NODE, P_TOKEN, P_TEXT)        \
-    X(RPC_CLUSTER_REMOVE, "cluster.remove", GROUP, MAP, REMOVE, P_NODE)                \
-    X(RPC_CLUSTER_SET_REPLICAS, "cluster.set_replicas", GROUP, MAP, CHANGE, P_COUNT,   \
-      P_W)                                                                             \
-    X(RPC_CLUSTER_SET_HEAL, "cluster.set_heal", GROUP, MAP, CHANGE, P_COUNT)           \
-    X(RPC_CLUSTER_CANCEL, "cluster.cancel", GROUP, MAP, CHANGE, P_GROUP)               \
-    X(RPC_BF_RESERVE, "bf.reserve", RUN, WRITE, ANY, P_KEY, P_ONE_IN, P_CAPACITY)      \
-    X(RPC_BF_ADD, "bf.add", RUN, WRITE, ANY, P_KEY, P_VALUE)                           \
-    X(RPC_BF_MADD, "bf.madd", RUN, WRITE, ANY, P_KEY, P_ITEMS)                         \
-    X(RPC_BF_EXISTS, "bf.exists", RUN, 0, LOOK, P_KEY, P_VALUE)                        \
-    X(RPC_BF_MEXISTS, "bf.mexists", RUN, 0, LOOK, P_KEY, P_ITEMS)                      \
-    X(RPC_BF_INFO, "bf.info", RUN, 0, LOOK, P_KEY)                                     \
-    X(RPC_REDIS_READ, "redis.read", RUN, 0, LOOK, P_RUN)                               \
-    X(RPC_REDIS_WRITE, "redis.write", RUN, WRITE, RUN, P_RUN)
+    X(RPC_LOCK_INFO, "lock.info", LOCK, 0, ANY, LOCK, P_NAME)                          \
+    X(RPC_SEM_ACQUIRE, "sem.acquire", LOCK, WRITE, ACQUIRE, LOCK, P_NAME, P_PERMITS)   \
+    X(RPC_SEM_KEEPALIVE, "sem.keepalive", LOCK, 0, ANY, LOCK, P_NAME, P_TOKEN)         \
+    X(RPC_SEM_RELEASE, "sem.release", LOCK, WRITE | FREES, RELEASE, LOCK, P_NAME,      \
+      P_TOKEN)                                                                         \
+    X(RPC_SEM_INFO, "sem.info", LOCK, 0, ANY, LOCK, P_NAME)                            \
+    X(RPC_ELECTION_CAMPAIGN, "election.campaign", LOCK, WRITE, CAMPAIGN, LOCK, P_NAME, \
+      P_TEXT)                                                                          \
+    X(RPC_ELECTION_KEEPALIVE, "election.keepalive", LOCK, 0, ANY, LOCK, P_NAME,        \
+      P_TOKEN)                                                                         \
+    X(RPC_ELECTION_RESIGN, "election.resign", LOCK, WRITE | FREES, RELEASE, LOCK,      \
+      P_NAME, P_TOKEN)                                                                 \
+    X(RPC_ELECTION_LEADER, "election.leader", LOCK, 0, ANY, LOCK, P_NAME)              \
+    X(RPC_KV_GETSET, "kv.getset", KEY, ONCE | TELLS, PUT, CHANGE, P_KEY, P_VALUE)      \
+    X(RPC_KV_DELRANGE, "kv.delrange", RANGE, ONCE | FREES, DELRANGE, DELETE, P_BEGIN,  \
+      P_END)                                                                           \
+    X(RPC_KV_COUNT, "kv.count", RANGE, 0, READ, READ, P_BEGIN, P_END)                  \
+    X(RPC_CLUSTER_MOVES, "cluster.moves", NODE, 0, NODE, LOGIN, P_NONE)                \
+    X(RPC_CLUSTER_UPGRADE, "cluster.upgrade", GROUP, MAP, CHANGE, ADMIN, P_NODE)       \
+    X(RPC_CLUSTER_REPLACE, "cluster.replace", GROUP, MAP, REPLACE, ADMIN, P_NODE)      \
+    X(RPC_CLUSTER_REPLACE_WITH, "cluster.replace_with", GROUP, MAP, REPLACE, ADMIN,    \
+      P_NODE, P_TOKEN, P_TEXT)                                                         \
+    X(RPC_CLUSTER_ADD, "cluster.add", GROUP, MAP, ADD, ADMIN, P_NODE, P_TOKEN, P_TEXT) \
+    X(RPC_CLUSTER_REMOVE, "cluster.remove", GROUP, MAP, REMOVE, ADMIN, P_NODE)         \
+    X(RPC_CLUSTER_SET_REPLICAS, "cluster.set_replicas", GROUP, MAP, CHANGE, ADMIN,     \
+      P_COUNT, P_W)                                                                    \
+    X(RPC_CLUSTER_SET_HEAL, "cluster.set_heal", GROUP, MAP, CHANGE, ADMIN, P_COUNT)    \
+    X(RPC_CLUSTER_CANCEL, "cluster.cancel", GROUP, MAP, CHANGE, ADMIN, P_GROUP)        \
+    X(RPC_BF_RESERVE, "bf.reserve", RUN, WRITE, ANY, CHANGE, P_KEY, P_ONE_IN,          \
+      P_CAPACITY)                                                                      \
+    X(RPC_BF_ADD, "bf.add", RUN, WRITE, ANY, CHANGE, P_KEY, P_VALUE)                   \
+    X(RPC_BF_MADD, "bf.madd", RUN, WRITE, ANY, CHANGE, P_KEY, P_ITEMS)                 \
+    X(RPC_BF_EXISTS, "bf.exists", RUN, 0, LOOK, READ, P_KEY, P_VALUE)                  \
+    X(RPC_BF_MEXISTS, "bf.mexists", RUN, 0, LOOK, READ, P_KEY, P_ITEMS)                \
+    X(RPC_BF_INFO, "bf.info", RUN, 0, LOOK, READ, P_KEY)                               \
+    X(RPC_REDIS_READ, "redis.read", RUN, 0, RUN_READ, LOGIN, P_RUN)                    \
+    X(RPC_REDIS_WRITE, "redis.write", RUN, WRITE, RUN, LOGIN, P_RUN)                   \
+    X(RPC_USER_SET, "user.set", GROUP, WRITE | FREES, USER, ADMIN, P_USER, P_ROW)      \
+    X(RPC_USER_LIST, "user.list", NODE, 0, NODE, ADMIN, P_USER)                        \
+    X(RPC_USER_FETCH, "user.fetch", GROUP, 0, USER, NODE, P_NONE)                      \
+    X(RPC_CLUSTER_DOOR, "cluster.door", NODE, 0, NODE, LOGIN, P_NONE)
 
 enum rpc_method {
     RPC_UNKNOWN = 0, /* A method that this version has never heard of. */
@@ -114,6 +127,20 @@ enum rpc_method {
     RPC_BF_RESERVE: case RPC_BF_ADD: case RPC_BF_MADD: case RPC_BF_EXISTS:         \
     case RPC_BF_MEXISTS: case RPC_BF_INFO: case RPC_REDIS_READ: case RPC_REDIS_WRITE
 /* clang-format on */
+
+/* Actions of rpc/user.h on all keys that a request names, or one of the first three. */
+enum rpc_needs {
+    RPC_NEEDS_NOTHING = 256,
+    RPC_NEEDS_NODE = 512, /* No client may, in an open cluster either. */
+    RPC_NEEDS_LOGIN = 0,
+    RPC_NEEDS_READ = USER_READ,
+    RPC_NEEDS_WRITE = USER_WRITE,
+    RPC_NEEDS_CHANGE = USER_READ | USER_WRITE, /* It shows what was there. */
+    RPC_NEEDS_DELETE = USER_DELETE,
+    RPC_NEEDS_LOCK = USER_LOCK,
+    RPC_NEEDS_WATCH = USER_READ | USER_WATCH,
+    RPC_NEEDS_ADMIN = USER_ADMIN,
+};
 
 /* Who answers a method. */
 enum rpc_kind {
@@ -164,6 +191,7 @@ void rpc_decoder_close(struct rpc_decoder *d);
 
 const char *rpc_method_name(enum rpc_method method); /* "?" for RPC_UNKNOWN. */
 enum rpc_kind rpc_method_kind(enum rpc_method method);
+enum rpc_needs rpc_method_needs(enum rpc_method method);
 /* A read of keys: it has a level, and a follower may answer it. */
 bool rpc_method_reads_keys(enum rpc_method method);
 /* May change state: never sent twice. */

@@ -375,7 +375,11 @@ void rpc_reply_hello(struct buf *b, uint32_t msgid, const struct rpc_at *at,
 {
     char hex[TEXT_HEX64_BYTES];
 
-    reply_begin_at(b, msgid, 9, at);
+    reply_begin_at(b, msgid, hello->user.len > 0 ? 10 : 9, at);
+    if (hello->user.len > 0) {
+        pack_str(b, "user");
+        pack_str_bytes(b, hello->user);
+    }
     pack_str(b, "server");
     pack_str_bytes(b, hello->server);
     pack_str(b, "version");
@@ -586,6 +590,34 @@ void rpc_reply_set_w(struct buf *b, uint32_t msgid, const struct rpc_at *at, uin
     pack_uint(b, w);
     pack_str(b, "done");
     pack_bool(b, true);
+}
+
+void rpc_reply_door(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                    const struct rpc_door *door)
+{
+    reply_begin_at(b, msgid, 6, at);
+    pack_str(b, "door");
+    pack_uint(b, door->state);
+    reply_pack_rev(b, door->users_rev);
+    pack_str(b, "until");
+    pack_uint(b, door->until_ms);
+    pack_str(b, "strangers");
+    pack_str(b, door->strangers);
+    pack_str(b, "authorities");
+    pack_array(b, door->authorities_count);
+    for (uint32_t i = 0; i < door->authorities_count; i++) {
+        const struct rpc_authority *a = &door->authorities[i];
+
+        pack_map(b, 4);
+        pack_str(b, "hash");
+        pack_bin(b, kv_bytes(a->hash, sizeof a->hash));
+        pack_str(b, "until");
+        pack_uint(b, a->until_ms);
+        pack_str(b, "connections");
+        pack_uint(b, a->connections);
+        pack_str(b, "signs_node");
+        pack_uint(b, a->signs_node);
+    }
 }
 
 /* A word that a client understands, without claiming more than is known. */

@@ -166,9 +166,10 @@ struct rpc_hello {
     struct kv_bytes version; /* "0.1.0" */
     uint32_t proto;          /* RPC_PROTO */
     uint32_t node;
-    uint64_t cluster;  /* On the wire: 16 hex digits. */
-    uint64_t time_ms;  /* Of the cluster, as far as the node knows. */
-    uint64_t clock_ms; /* The node's wall clock. */
+    uint64_t cluster;     /* On the wire: 16 hex digits. */
+    uint64_t time_ms;     /* Of the cluster, as far as the node knows. */
+    uint64_t clock_ms;    /* The node's wall clock. */
+    struct kv_bytes user; /* Who is logged in; empty: nobody. */
 };
 void rpc_reply_hello(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                      const struct rpc_hello *hello);
@@ -250,6 +251,11 @@ struct rpc_change {
 void rpc_reply_change(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                       const struct rpc_change *change);
 
+/* cluster.door. user.list and user.fetch are answered as a get: `value` is the table,
+ * `rev` its revision; user.set as a cas. */
+void rpc_reply_door(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                    const struct rpc_door *door);
+
 /* The group's W is `w` now, durably. */
 void rpc_reply_set_w(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                      uint32_t w);
@@ -330,7 +336,12 @@ struct rpc_reply {
     struct kv_bytes version;  /* hello */
     struct rpc_list groups;   /* status (rpc_reply_group_get()) */
     struct rpc_list leaders;  /* map (rpc_reply_node_get()) */
-    struct kv_bytes result;   /* The result's own bytes: map_decode_reply(). */
+    struct kv_bytes user;     /* hello: who is logged in */
+    uint32_t door;            /* door: all of these by rpc_reply_door_get() */
+    uint64_t until_ms;
+    struct rpc_list authorities;
+    struct kv_bytes strangers;
+    struct kv_bytes result; /* The result's own bytes: map_decode_reply(). */
 };
 
 /* Reads one response that scan_feed() has let through with scan_limits_response.
@@ -353,6 +364,7 @@ void rpc_reply_item_get(const struct rpc_reply *r, uint32_t i, struct rpc_item *
 void rpc_reply_group_get(const struct rpc_reply *r, uint32_t i,
                          struct rpc_group_status *out);
 void rpc_reply_move_get(const struct rpc_reply *r, uint32_t i, struct rpc_move *out);
+void rpc_reply_door_get(const struct rpc_reply *r, struct rpc_door *out);
 /* One operation's result in a reply to kv.txn. */
 struct rpc_reply_op {
     bool found, deleted, more;

@@ -24,66 +24,72 @@ enum field_kind {
     FIELD_ITEMS,
     FIELD_GROUPS, /* status: maps with a leader; map: passed over */
     FIELD_NODES,
-    FIELD_RESULTS, /* txn: maps, one per operation */
-    FIELD_HOLDERS, /* lock.info: maps */
-    FIELD_MOVES,   /* cluster.moves: maps */
-    FIELD_TOKEN,   /* an int of lock.acquire, else bytes */
+    FIELD_RESULTS,     /* txn: maps, one per operation */
+    FIELD_HOLDERS,     /* lock.info: maps */
+    FIELD_MOVES,       /* cluster.moves: maps */
+    FIELD_AUTHORITIES, /* cluster.door: maps */
+    FIELD_TOKEN,       /* an int of lock.acquire, else bytes */
 };
 
 /* X(name on the wire, kind, member of struct rpc_reply) */
-#define FIELD_MAP(X)                     \
-    X(at, FIELD_AT, ats)                 \
-    X(rev, FIELD_U64, rev)               \
-    X(value, FIELD_VALUE, value)         \
-    X(found, FIELD_BOOL, found)          \
-    X(deleted, FIELD_DELETED, deleted)   \
-    X(swapped, FIELD_BOOL, swapped)      \
-    X(items, FIELD_ITEMS, items)         \
-    X(more, FIELD_BOOL, more)            \
-    X(next, FIELD_BYTES_OR_NIL, next)    \
-    X(node, FIELD_U32, node)             \
-    X(cluster, FIELD_HEX64, cluster)     \
-    X(epoch, FIELD_U64, epoch)           \
-    X(groups, FIELD_GROUPS, groups)      \
-    X(leaders, FIELD_NODES, leaders)     \
-    X(server, FIELD_BYTES, server)       \
-    X(version, FIELD_BYTES, version)     \
-    X(proto, FIELD_U32, proto)           \
-    X(time, FIELD_U64, time_ms)          \
-    X(w, FIELD_U32, w)                   \
-    X(replicas, FIELD_U32, replicas)     \
-    X(succeeded, FIELD_BOOL, succeeded)  \
-    X(results, FIELD_RESULTS, results)   \
-    X(session, FIELD_U64, session)       \
-    X(closed, FIELD_BOOL, closed)        \
-    X(repeated, FIELD_BOOL, repeated)    \
-    X(acquired, FIELD_BOOL, acquired)    \
-    X(released, FIELD_BOOL, released)    \
-    X(token, FIELD_TOKEN, lock_token)    \
-    X(ttl_ms, FIELD_U32, ttl_ms)         \
-    X(place, FIELD_U32, place)           \
-    X(oldest, FIELD_U64, oldest)         \
-    X(waiting, FIELD_U32, waiting)       \
-    X(permits, FIELD_U32, permits)       \
-    X(last_token, FIELD_U64, last_token) \
-    X(holders, FIELD_HOLDERS, holders)   \
-    X(watch, FIELD_U64, watch)           \
-    X(pos, FIELD_BYTES, pos)             \
-    X(ended, FIELD_BOOL, ended)          \
-    X(count, FIELD_U64, count)           \
-    X(level, FIELD_U32, cluster_level)   \
-    X(level_max, FIELD_U32, level_max)   \
-    X(differing, FIELD_U32, differing)   \
-    X(moving, FIELD_U32, moving)         \
-    X(joining, FIELD_NODES, joining)     \
-    X(leaving, FIELD_NODES, leaving)     \
-    X(away, FIELD_NODES, away)           \
-    X(readers, FIELD_NODES, readers)     \
-    X(silent, FIELD_NODES, silent)       \
-    X(silent_s, FIELD_NODES, silent_s)   \
-    X(heal_ms, FIELD_U32, heal_ms)       \
-    X(moves, FIELD_MOVES, moves)         \
-    X(bytes, FIELD_U64, bytes)           \
+#define FIELD_MAP(X)                               \
+    X(at, FIELD_AT, ats)                           \
+    X(rev, FIELD_U64, rev)                         \
+    X(value, FIELD_VALUE, value)                   \
+    X(found, FIELD_BOOL, found)                    \
+    X(deleted, FIELD_DELETED, deleted)             \
+    X(swapped, FIELD_BOOL, swapped)                \
+    X(items, FIELD_ITEMS, items)                   \
+    X(more, FIELD_BOOL, more)                      \
+    X(next, FIELD_BYTES_OR_NIL, next)              \
+    X(node, FIELD_U32, node)                       \
+    X(cluster, FIELD_HEX64, cluster)               \
+    X(epoch, FIELD_U64, epoch)                     \
+    X(groups, FIELD_GROUPS, groups)                \
+    X(leaders, FIELD_NODES, leaders)               \
+    X(server, FIELD_BYTES, server)                 \
+    X(version, FIELD_BYTES, version)               \
+    X(proto, FIELD_U32, proto)                     \
+    X(time, FIELD_U64, time_ms)                    \
+    X(w, FIELD_U32, w)                             \
+    X(replicas, FIELD_U32, replicas)               \
+    X(succeeded, FIELD_BOOL, succeeded)            \
+    X(results, FIELD_RESULTS, results)             \
+    X(session, FIELD_U64, session)                 \
+    X(closed, FIELD_BOOL, closed)                  \
+    X(repeated, FIELD_BOOL, repeated)              \
+    X(acquired, FIELD_BOOL, acquired)              \
+    X(released, FIELD_BOOL, released)              \
+    X(token, FIELD_TOKEN, lock_token)              \
+    X(ttl_ms, FIELD_U32, ttl_ms)                   \
+    X(place, FIELD_U32, place)                     \
+    X(oldest, FIELD_U64, oldest)                   \
+    X(waiting, FIELD_U32, waiting)                 \
+    X(permits, FIELD_U32, permits)                 \
+    X(last_token, FIELD_U64, last_token)           \
+    X(holders, FIELD_HOLDERS, holders)             \
+    X(watch, FIELD_U64, watch)                     \
+    X(pos, FIELD_BYTES, pos)                       \
+    X(ended, FIELD_BOOL, ended)                    \
+    X(count, FIELD_U64, count)                     \
+    X(level, FIELD_U32, cluster_level)             \
+    X(level_max, FIELD_U32, level_max)             \
+    X(differing, FIELD_U32, differing)             \
+    X(moving, FIELD_U32, moving)                   \
+    X(joining, FIELD_NODES, joining)               \
+    X(leaving, FIELD_NODES, leaving)               \
+    X(away, FIELD_NODES, away)                     \
+    X(readers, FIELD_NODES, readers)               \
+    X(silent, FIELD_NODES, silent)                 \
+    X(silent_s, FIELD_NODES, silent_s)             \
+    X(heal_ms, FIELD_U32, heal_ms)                 \
+    X(moves, FIELD_MOVES, moves)                   \
+    X(bytes, FIELD_U64, bytes)                     \
+    X(user, FIELD_BYTES, user)                     \
+    X(door, FIELD_U32, door)                       \
+    X(until, FIELD_U64, until_ms)                  \
+    X(authorities, FIELD_AUTHORITIES, authorities) \
+    X(strangers, FIELD_BYTES, strangers)           \
     X(told, FIELD_BYTES, told)
 
 enum field {
@@ -114,14 +120,16 @@ static uint64_t field_required(enum rpc_method method)
 {
     switch (method) {
     case RPC_KV_GET:
-        return FBIT(at) | FBIT(found) | FBIT(value) | FBIT(rev);
     case RPC_KV_GETSET:
+    case RPC_USER_LIST:
+    case RPC_USER_FETCH:
         return FBIT(at) | FBIT(found) | FBIT(value) | FBIT(rev);
     case RPC_KV_PUT:
         return FBIT(at) | FBIT(rev);
     case RPC_KV_DEL:
         return FBIT(at) | FBIT(deleted) | FBIT(rev);
     case RPC_KV_CAS:
+    case RPC_USER_SET:
         return FBIT(at) | FBIT(swapped) | FBIT(rev) | FBIT(value);
     case RPC_KV_INCR:
         return FBIT(at) | FBIT(value) | FBIT(rev);
@@ -149,6 +157,8 @@ static uint64_t field_required(enum rpc_method method)
         return FBIT(at) | FBIT(node) | FBIT(cluster) | FBIT(epoch) | FBIT(groups);
     case RPC_CLUSTER_MOVES:
         return FBIT(at) | FBIT(moves);
+    case RPC_CLUSTER_DOOR:
+        return FBIT(at) | FBIT(door) | FBIT(rev) | FBIT(authorities);
     case RPC_CLUSTER_SET_W:
         return FBIT(at) | FBIT(w);
     case RPC_CHANGES:
@@ -293,6 +303,27 @@ static bool decode_move(const msgpack_object *o, struct rpc_move *out)
     return decode_members(o, members, KV_ARRAY_COUNT(members));
 }
 
+static bool decode_authority(const msgpack_object *o, struct rpc_authority *out)
+{
+    struct kv_bytes hash = {0};
+    uint32_t signs = 0;
+    const struct member members[] = {
+        {"hash", .bytes = &hash},
+        {"until", .u64 = &out->until_ms},
+        {"connections", .u32 = &out->connections},
+        {"signs_node", .u32 = &signs},
+    };
+
+    *out = (struct rpc_authority){0};
+    if (!decode_members(o, members, KV_ARRAY_COUNT(members)) ||
+        hash.len != sizeof out->hash) {
+        return false;
+    }
+    memcpy(out->hash, hash.data, hash.len);
+    out->signs_node = signs != 0;
+    return true;
+}
+
 static bool decode_list(const msgpack_object *o, enum field_kind kind,
                         struct rpc_list *out);
 
@@ -364,6 +395,7 @@ static bool decode_one(const msgpack_object *o, enum field_kind kind)
         struct rpc_reply_op op;
         struct rpc_lock_holder holder;
         struct rpc_move move;
+        struct rpc_authority authority;
         uint32_t leader;
     } sink;
 
@@ -378,6 +410,8 @@ static bool decode_one(const msgpack_object *o, enum field_kind kind)
         return decode_op(o, &sink.op);
     case FIELD_HOLDERS:
         return decode_holder(o, &sink.holder);
+    case FIELD_AUTHORITIES:
+        return decode_authority(o, &sink.authority);
     case FIELD_MOVES:
         return decode_move(o, &sink.move);
     default:
@@ -447,6 +481,26 @@ void rpc_reply_move_get(const struct rpc_reply *r, uint32_t i, struct rpc_move *
     bool ok = decode_move(list_object(&r->moves, i), out);
 
     KV_ASSERT(ok);
+}
+
+void rpc_reply_door_get(const struct rpc_reply *r, struct rpc_door *out)
+{
+    *out = (struct rpc_door){
+        .state = (enum rpc_door_state)KV_MIN(r->door, (uint32_t)RPC_DOOR_LOCKED),
+        .users_rev = r->rev,
+        .until_ms = r->until_ms,
+        .authorities_count =
+            KV_MIN(r->authorities.count, (uint32_t)RPC_DOOR_AUTHORITIES_MAX)};
+    for (uint32_t i = 0; i < out->authorities_count; i++) {
+        bool ok =
+            decode_authority(list_object(&r->authorities, i), &out->authorities[i]);
+
+        KV_ASSERT(ok);
+    }
+    if (r->strangers.len > 0) {
+        memcpy(out->strangers, r->strangers.data,
+               KV_MIN(r->strangers.len, sizeof out->strangers - 1));
+    }
 }
 
 void rpc_reply_holder_get(const struct rpc_reply *r, uint32_t i,
@@ -529,6 +583,7 @@ static bool decode_field(const struct field_row *row, const msgpack_object *o,
     case FIELD_RESULTS:
     case FIELD_HOLDERS:
     case FIELD_MOVES:
+    case FIELD_AUTHORITIES:
         return decode_list(o, (enum field_kind)row->kind, at);
     }
     KV_UNREACHABLE();

@@ -166,6 +166,29 @@ static int option_level(const struct request_parse *p, const msgpack_object *o)
     return 0;
 }
 
+static int option_bytes(const struct request_parse *p, uint32_t option,
+                        const msgpack_object *o)
+{
+    struct rpc_options *options = &p->q->options;
+
+    switch (option) {
+    case RPC_OPT_idem:
+        return option_opaque(p, option, o, KV_IDEM_BYTES_MAX, &options->idem);
+    case RPC_OPT_others:
+        return option_opaque(p, option, o, KV_OTHERS_BYTES_MAX, &options->others);
+    case RPC_OPT_owner:
+        return option_opaque(p, option, o, KV_LOCK_OWNER_BYTES_MAX, &options->owner);
+    case RPC_OPT_value:
+        return option_opaque(p, option, o, KV_LOCK_VALUE_BYTES_MAX, &options->value);
+    case RPC_OPT_user:
+        return option_opaque(p, option, o, USER_NAME_BYTES_MAX, &options->user);
+    case RPC_OPT_secret:
+        return option_opaque(p, option, o, USER_SECRET_BYTES_MAX, &options->secret);
+    default:
+        return option_opaque(p, option, o, USER_BY_BYTES_MAX, &options->by);
+    }
+}
+
 static int option_value(const struct request_parse *p, uint32_t option,
                         const msgpack_object *o)
 {
@@ -200,8 +223,6 @@ static int option_value(const struct request_parse *p, uint32_t option,
         return option_u32(p, option, o, 1, &options->idem_ttl_ms);
     case RPC_OPT_stamp:
         return option_u64(p, option, o, &options->stamp);
-    case RPC_OPT_idem:
-        return option_opaque(p, option, o, KV_IDEM_BYTES_MAX, &options->idem);
     case RPC_OPT_token:
         return option_token(p, option, o, &options->token);
     case RPC_OPT_pos:
@@ -224,14 +245,16 @@ static int option_value(const struct request_parse *p, uint32_t option,
         return option_bool(p, option, o, &options->disk_is_gone);
     case RPC_OPT_reader:
         return option_bool(p, option, o, &options->reader);
-    case RPC_OPT_others:
-        return option_opaque(p, option, o, KV_OTHERS_BYTES_MAX, &options->others);
     case RPC_OPT_fence:
         return option_fence(p, o);
+    case RPC_OPT_idem:
+    case RPC_OPT_others:
     case RPC_OPT_owner:
-        return option_opaque(p, option, o, KV_LOCK_OWNER_BYTES_MAX, &options->owner);
     case RPC_OPT_value:
-        return option_opaque(p, option, o, KV_LOCK_VALUE_BYTES_MAX, &options->value);
+    case RPC_OPT_user:
+    case RPC_OPT_secret:
+    case RPC_OPT_by:
+        return option_bytes(p, option, o);
     case RPC_OPT_forward:
         return option_bool(p, option, o, &options->forward);
     case RPC_OPTIONS_COUNT:
@@ -643,6 +666,11 @@ static int request_param(const struct request_parse *p, enum method_param param,
         return request_items(p, o, number);
     case P_RUN:
         return request_bytes(p, o, FIELD("run", 1, KV_RUN_BYTES_MAX), &q->value);
+    case P_USER:
+        return request_bytes(p, o, FIELD("name", 0, USER_NAME_BYTES_MAX), &q->key);
+    case P_ROW:
+        return request_bytes_or_nil(p, o, FIELD("row", 1, USER_ROW_BYTES_MAX),
+                                    &q->has_replacement, &q->replacement);
     case P_NONE:
         break;
     }

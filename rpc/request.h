@@ -44,7 +44,10 @@
     X(dry_run)            \
     X(disk_is_gone)       \
     X(reader)             \
-    X(others)
+    X(others)             \
+    X(user)               \
+    X(secret)             \
+    X(by)
 
 enum rpc_option {
 #define RPC_OPTION_ENUM(name) RPC_OPT_##name,
@@ -99,6 +102,8 @@ struct rpc_options {
     bool disk_is_gone;          /* false: nothing runs on the replaced disk any more. */
     bool reader;                /* false: the added node learns all, and never votes. */
     struct kv_bytes others;     /* Empty: nodes that are removed as well, "3,4". */
+    struct kv_bytes user, secret; /* Empty: hello logs nobody in. */
+    struct kv_bytes by; /* Empty: between nodes, for whom it is done (rpc/user.h). */
 };
 
 /* What option `only` lets through: "put", or "del" (expired keys, too). */
@@ -139,6 +144,7 @@ struct rpc_request {
     uint32_t permits;           /* acquire of a lock: 1; of a semaphore: 1..most. */
     /* keepalive and release of a lock; 0: by owner; add: the secret of the node. */
     uint64_t token;
+    /* user.set, user.list: `key` is the name, `replacement` the row. */
     uint32_t one_in;              /* bf.reserve: one false positive in so many. */
     uint32_t capacity;            /* bf.reserve */
     const struct kv_bytes *items; /* bf.madd, bf.mexists; decoded: in the decoder. */

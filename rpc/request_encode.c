@@ -20,6 +20,12 @@ static void encode_flag(struct buf *b, const struct rpc_options *o,
         pack_bin(b, o->idem);
     } else if (option == RPC_OPT_others) {
         pack_bin(b, o->others);
+    } else if (option == RPC_OPT_user) {
+        pack_bin(b, o->user);
+    } else if (option == RPC_OPT_secret) {
+        pack_bin(b, o->secret);
+    } else if (option == RPC_OPT_by) {
+        pack_bin(b, o->by);
     } else if (option == RPC_OPT_only) {
         pack_str(b, o->only == RPC_ONLY_PUT ? "put" : "del");
     } else {
@@ -111,6 +117,9 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
     case RPC_OPT_disk_is_gone:
     case RPC_OPT_reader:
     case RPC_OPT_others:
+    case RPC_OPT_user:
+    case RPC_OPT_secret:
+    case RPC_OPT_by:
         encode_flag(b, o, option);
         break;
     case RPC_OPTIONS_COUNT:
@@ -160,6 +169,7 @@ static void encode_param(struct buf *b, const struct rpc_request *q,
     switch (param) {
     case P_KEY:
     case P_NAME:
+    case P_USER:
         pack_bin(b, q->key);
         break;
     case P_VALUE:
@@ -171,6 +181,7 @@ static void encode_param(struct buf *b, const struct rpc_request *q,
         pack_bin_or_nil(b, q->has_expected, q->expected);
         break;
     case P_NEW:
+    case P_ROW:
         pack_bin_or_nil(b, q->has_replacement, q->replacement);
         break;
     case P_DELTA:

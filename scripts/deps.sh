@@ -13,10 +13,10 @@
 set -u
 
 build_packages="gcc libc6-dev make pkg-config libuv1-dev libmsgpack-dev liblmdb-dev
-  libxxhash-dev node-llhttp libjansson-dev liblua5.1-0-dev lua-cjson-dev libmd-dev"
+  libxxhash-dev node-llhttp libjansson-dev liblua5.1-0-dev lua-cjson-dev libmd-dev libssl-dev"
 test_packages="libcmocka-dev clang-14 libclang-rt-14-dev clang-format-14 clang-tidy-14 shellcheck curl
   python3 python3-msgpack python3-pynvim ca-certificates
-  iproute2 nftables redis-tools python3-redis libhiredis-dev"
+  iproute2 nftables openssl redis-tools python3-redis libhiredis-dev"
 npm_packages="msgpack5rpc@1.1.0 ioredis@6.2.0 redis@6.4.0"
 
 bench_packages="libnghttp2-dev redis-tools curl"

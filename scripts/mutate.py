@@ -45,7 +45,7 @@ from mistakes import places
 
 BUILD = os.environ.get("BUILD") or "build"
 OUT = f"{BUILD}/mutate"
-SOURCES = ("raft", "rpc", "storage", "server", "client")
+SOURCES = ("raft", "rpc", "tls", "storage", "server", "client")
 CHECKS = ("raft/check.c", "server/node_check.c", "server/group/group_check.c")  # They are tests themselves.
 LISTED = "tests/mutate.tsv"
 SLOW = 60  # Seconds; a folder's test that takes longer is left out.

@@ -4,7 +4,7 @@
 # Aims: comments 12-20 %, at least two asserts per function in raft/ and storage/.
 set -u
 printf '%-14s %6s %7s %9s %9s %10s %8s %8s\n' folder files lines comment% functions asserts/f longest public
-for folder in raft/base raft rpc storage server client jepsen tests; do
+for folder in raft/base raft rpc tls storage server client jepsen tests; do
   depth=1
   [ "$folder" = tests ] && depth=3
   find "$folder" -maxdepth $depth -name '*.[ch]' -print0 2> /dev/null | xargs -0 -r awk -v folder="$folder" '

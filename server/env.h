@@ -19,6 +19,7 @@
 #include <stdint.h>
 
 #include "raft/base/bytes.h"
+#include "tls/name.h"
 
 struct disk_job;
 struct env;
@@ -26,6 +27,7 @@ struct group;
 struct node;
 struct raft_event;
 struct raft_update;
+struct rpc_door;
 
 enum log_level {
     LOG_ERROR, /* A person must act. */
@@ -40,6 +42,15 @@ struct env_step {
     const struct raft_event *event;   /* Borrowed, as all of it. */
     const struct raft_update *update; /* Valid when rc is not fatal. */
     int rc;                           /* What raft_step() returned. */
+};
+
+/* Who is at the other end of a link or a conn. */
+struct env_from {
+    char address[46]; /* Numeric, without the port; IPv4 never as "::ffff:...". */
+    bool is_loopback;
+    bool is_tls;
+    struct tls_name name; /* Of its certificate, which was checked, and is of this
+                           * cluster; else TLS_NOBODY. */
 };
 
 struct env_ops {
@@ -87,6 +98,9 @@ struct env_ops {
     /* Stops or goes on reading from a client (back pressure). */
     void (*conn_read)(struct env *e, uint64_t conn, bool on);
 
+    /* Fills in what `out` says of certificates. May be NULL. */
+    void (*certificates)(struct env *e, struct rpc_door *out);
+
     /* ---- speaking ---- */
 
     /* One structured line without time and level: "group=3 node=1 became=leader". */
@@ -110,15 +124,18 @@ struct env {
 
 /* ---- events: what the environment tells a node (server/node.h) ---- */
 
-/* A link is up. dialed: the id came from link_dial(); else a peer connected. */
-void node_link_open(struct node *n, uint64_t link, bool dialed);
+/* A link is up. dialed: the id came from link_dial(); else a peer connected. `from` is
+ * borrowed; NULL: plain, on loopback. */
+void node_link_open(struct node *n, uint64_t link, bool dialed,
+                    const struct env_from *from);
 /* Bytes of a link, in order, in any portions. Borrowed for the call. */
 void node_link_data(struct node *n, uint64_t link, const uint8_t *data, size_t len);
 /* A link ended, or a dial failed. refused: nobody listens there (ECONNREFUSED). */
 void node_link_closed(struct node *n, uint64_t link, bool refused);
 
-/* A client connected. Returns false when it must be closed at once (too many). */
-bool node_conn_open(struct node *n, uint64_t conn);
+/* A client connected; `from` as of a link. Returns false when it must be closed at once
+ * (too many). */
+bool node_conn_open(struct node *n, uint64_t conn, const struct env_from *from);
 void node_conn_data(struct node *n, uint64_t conn, const uint8_t *data, size_t len);
 void node_conn_closed(struct node *n, uint64_t conn);
 

@@ -279,10 +279,11 @@ static bool node_event_begin(struct node *n)
     return n->phase != NODE_HALTED;
 }
 
-void node_link_open(struct node *n, uint64_t link, bool dialed)
+void node_link_open(struct node *n, uint64_t link, bool dialed,
+                    const struct env_from *from)
 {
     if (node_event_begin(n)) {
-        peers_link_open(n, link, dialed);
+        peers_link_open(n, link, dialed, from);
     }
 }
 
@@ -300,8 +301,9 @@ void node_link_closed(struct node *n, uint64_t link, bool refused)
     }
 }
 
-bool node_conn_open(struct node *n, uint64_t conn)
+bool node_conn_open(struct node *n, uint64_t conn, const struct env_from *from)
 {
+    (void)from;
     return node_event_begin(n) && conn_open(n, conn);
 }
 

@@ -152,8 +152,15 @@ void link_drop(struct node *n, struct link *l)
 
 /* ---- events ---- */
 
-void peers_link_open(struct node *n, uint64_t link, bool dialed)
+void peers_judge_anew(struct node *n)
 {
+    (void)n;
+}
+
+void peers_link_open(struct node *n, uint64_t link, bool dialed,
+                     const struct env_from *from)
+{
+    (void)from;
     struct peers *ps = n->peers;
     struct link *l;
 

@@ -127,6 +127,7 @@ static void encode_result(struct buf *b, struct request *req,
 
     switch (req->rpc.method) {
     case RPC_KV_GET:
+    case RPC_USER_FETCH:
         rpc_reply_get(b, msgid, &r->at, r->found ? &item : NULL);
         return;
     case RPC_KV_PUT:
@@ -136,6 +137,7 @@ static void encode_result(struct buf *b, struct request *req,
         rpc_reply_del(b, msgid, &r->at, r->deleted, r->rev);
         return;
     case RPC_KV_CAS:
+    case RPC_USER_SET:
         rpc_reply_cas(b, msgid, &r->at, &cas);
         return;
     case RPC_KV_GETSET:
@@ -181,6 +183,8 @@ static void encode_result(struct buf *b, struct request *req,
     case RPC_CLUSTER_STATUS:
     case RPC_CLUSTER_MAP:
     case RPC_CLUSTER_MOVES:
+    case RPC_CLUSTER_DOOR:
+    case RPC_USER_LIST:
     case RPC_KV_WATCH:
     case RPC_KV_UNWATCH:
     case RPC_SESSION_OPEN:

@@ -437,8 +437,8 @@ void uv_sock_open(struct uv_sock *s)
     }
     uv_env_touch(e);
     if (s->kind != UV_SOCK_CLIENT) {
-        node_link_open(e->node, s->id, s->kind == UV_SOCK_LINK_OUT);
-    } else if (!node_conn_open(e->node, s->id)) {
+        node_link_open(e->node, s->id, s->kind == UV_SOCK_LINK_OUT, NULL);
+    } else if (!node_conn_open(e->node, s->id, NULL)) {
         s->tell = false;
         s->net->stats.turned_away++;
         uv_sock_close(s);

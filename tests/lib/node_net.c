@@ -565,7 +565,7 @@ uint64_t net_raw_open(struct net *net, uint32_t node)
 {
     uint64_t id = link_new(net, node, 0, 0);
 
-    node_link_open(net->nodes[node].node, id, false);
+    node_link_open(net->nodes[node].node, id, false, NULL);
     node_turn_end(net->nodes[node].node);
     return id;
 }
@@ -616,7 +616,7 @@ static void connect_done(struct net *net, const struct net_event *ev)
                                  .node = l->owner,
                                  .life = l->life,
                                  .id = ev->id});
-    node_link_open(to->node, l->other, false);
+    node_link_open(to->node, l->other, false, NULL);
 }
 
 static void job_done(struct net_node *n, struct disk_job *job)
@@ -658,7 +658,7 @@ static void node_event(struct net *net, const struct net_event *ev)
     switch ((enum net_kind)ev->kind) {
     case NET_LINK_OPEN:
         if (link_at(net, ev->id)->open) {
-            node_link_open(n->node, ev->id, true);
+            node_link_open(n->node, ev->id, true, NULL);
         }
         break;
     case NET_LINK_DATA:
@@ -845,7 +845,7 @@ struct net_client *net_connect(struct net *net, uint32_t node)
     }
     KV_ASSERT(c != NULL);
     if (!net->nodes[node].up ||
-        !node_conn_open(net->nodes[node].node, net->conn_id + 1)) {
+        !node_conn_open(net->nodes[node].node, net->conn_id + 1, NULL)) {
         return NULL;
     }
     *c = (struct net_client){.used = true, .open = true, .reading = true, .node = node};

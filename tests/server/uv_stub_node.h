@@ -58,8 +58,10 @@ void node_config_init(struct node_config *c)
     memset(c, 0, sizeof *c);
 }
 
-void node_link_open(struct node *n, uint64_t link, bool dialed)
+void node_link_open(struct node *n, uint64_t link, bool dialed,
+                    const struct env_from *from)
 {
+    (void)from;
     (void)n;
     stub_event();
     stub.links_open++;
@@ -88,8 +90,9 @@ void node_link_closed(struct node *n, uint64_t link, bool refused)
     stub.last_refused = refused;
 }
 
-bool node_conn_open(struct node *n, uint64_t conn)
+bool node_conn_open(struct node *n, uint64_t conn, const struct env_from *from)
 {
+    (void)from;
     (void)n;
     stub_event();
     stub.conns_open++;

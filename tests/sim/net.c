@@ -94,7 +94,7 @@ static void net_connect(struct sim *s, struct sim_event *ev)
     link_at(s, ev->id)->other = accepted;
     s->counts.reconnects++;
     memory_enter(&s->nodes[to].memory_in);
-    node_link_open(s->nodes[to].node, accepted, false);
+    node_link_open(s->nodes[to].node, accepted, false, NULL);
     memory_leave();
     world_turn_end(s, to);
     heap_push(s, (struct sim_event){.at_us = s->now_us + net_delay_us(s),
@@ -304,7 +304,7 @@ void net_event(struct sim *s, struct sim_event *ev)
     memory_enter(&s->nodes[ev->node].memory_in);
     switch (ev->kind) {
     case EV_LINK_OPEN:
-        node_link_open(s->nodes[ev->node].node, ev->id, true);
+        node_link_open(s->nodes[ev->node].node, ev->id, true, NULL);
         break;
     case EV_LINK_DATA:
         node_link_data(s->nodes[ev->node].node, ev->id, ev->data, ev->len);

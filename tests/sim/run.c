@@ -79,7 +79,7 @@ static void dispatch(struct sim *s, struct sim_event *ev)
         world_disk_event(s, ev->node, (enum disk_lane)ev->arg);
         return;
     case EV_CONN_OPEN:
-        if (!node_conn_open(n->node, ev->id)) {
+        if (!node_conn_open(n->node, ev->id, NULL)) {
             client_close_from_node(s, ev->node, ev->id);
         }
         break;

@@ -18,14 +18,15 @@ BEGIN {
     may["raft/base"] = base
     may["raft"] = base " raft/"
     may["rpc"] = base " rpc/ " raft_public
+    may["tls"] = base " tls/ rpc/buf.h rpc/text.h"
     may["storage"] = base " storage/ " raft_public
-    may["server"] = base " server/ rpc/ storage/store.h storage/state.h " \
+    may["server"] = base " server/ rpc/ tls/ storage/store.h storage/state.h " \
                     "storage/failpoint.h " raft_public
     may["server/apply"] = base " server/apply/ rpc/ storage/store.h storage/state.h " \
                           raft_public
     may["server/run"] = base " server/run/ server/apply/ rpc/ storage/store.h"
-    may["client"] = base " client/ rpc/"
-    may["jepsen"] = base " jepsen/ rpc/ client/kv.h"
+    may["client"] = base " client/ rpc/ tls/"
+    may["jepsen"] = base " jepsen/ rpc/ tls/ client/kv.h"
 
     # A library's header, and the only files that may include it.
     only["xxhash.h"] = "raft/base/hash.c"
@@ -33,6 +34,7 @@ BEGIN {
     only["uv.h"] = "server/main.c server/uv/ client/ jepsen/ tests/"
     only["uv/version.h"] = only["uv.h"]
     only["msgpack.h"] = "rpc/ server/ client/ jepsen/ tests/"
+    only["openssl"] = "tls/ tests/"
     only["lua.h"] = "server/run/script tests/"
     only["llhttp.h"] = "server/uv/ tests/"
     only["jansson.h"] = "server/ client/kvctl/ jepsen/ tests/"
@@ -70,6 +72,9 @@ FNR == 1 {
     name = part[2]
     if (name ~ /^msgpack\//) {
         name = "msgpack.h"
+    }
+    if (name ~ /^openssl\//) {
+        name = "openssl"
     }
     if (name in only) {
         n = split(only[name], words, " ")

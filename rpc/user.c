@@ -1,0 +1,294 @@
+/* rpc/user.c - rows read strictly; rights as prefixes. */
+#include "rpc/user.h"
+
+#include "rpc/limits.h"
+
+enum {
+    USER_FORMAT = 1,
+    USER_HEAD_BYTES = 17,
+    USER_SECRET_BYTES = 9 + USER_SALT_BYTES + USER_HASH_BYTES,
+};
+
+/* The next `len` bytes; NULL: there are fewer. */
+static const uint8_t *take(struct kv_bytes *io, size_t len)
+{
+    const uint8_t *at = io->data;
+
+    if (io->len < len || at == NULL) {
+        return NULL;
+    }
+    *io = kv_bytes(at + len, io->len - len);
+    return at;
+}
+
+static bool take_name(struct kv_bytes *io, struct kv_bytes *out)
+{
+    const uint8_t *len = take(io, 1);
+
+    *out = kv_bytes(len == NULL ? NULL : take(io, *len), len == NULL ? 0 : *len);
+    return out->data != NULL;
+}
+
+static void append_number(struct buf *b, uint64_t number, size_t bytes)
+{
+    uint8_t le[8];
+
+    kv_put_u64le(le, number);
+    buf_append(b, le, bytes);
+}
+
+static bool begins_with(struct kv_bytes key, struct kv_bytes prefix)
+{
+    return key.len >= prefix.len &&
+           (prefix.len == 0 || memcmp(key.data, prefix.data, prefix.len) == 0);
+}
+
+/* ---- names ---- */
+
+bool user_name_is_valid(struct kv_bytes name)
+{
+    for (size_t i = 0; i < name.len; i++) {
+        if (name.data[i] == '\0' ||
+            strchr("abcdefghijklmnopqrstuvwxyz0123456789._@-", name.data[i]) == NULL) {
+            return false;
+        }
+    }
+    return name.len > 0 && name.len <= USER_NAME_BYTES_MAX &&
+           !user_name_is_reserved(name);
+}
+
+bool user_name_is_reserved(struct kv_bytes name)
+{
+    size_t at = strlen(USER_NODE_PREFIX);
+
+    if (!begins_with(name, kv_bytes_str(USER_NODE_PREFIX))) {
+        return kv_bytes_equal(name, kv_bytes_str(USER_ROOT));
+    }
+    if (name.len == at || name.len > at + 10 || name.data[at] == '0') {
+        return false;
+    }
+    while (at < name.len && name.data[at] >= '0' && name.data[at] <= '9') {
+        at++;
+    }
+    return at == name.len;
+}
+
+const char *user_action_word(uint32_t actions)
+{
+#define USER_ACTION_WORD(name, bit, word) \
+    if ((actions & (bit)) != 0) {         \
+        return word;                      \
+    }
+    USER_ACTION_MAP(USER_ACTION_WORD)
+#undef USER_ACTION_WORD
+    return "";
+}
+
+/* ---- rows ---- */
+
+bool user_right_next(struct kv_bytes *io_rights, struct user_right *out)
+{
+    const uint8_t *head = take(io_rights, 4);
+
+    if (head == NULL) {
+        return false;
+    }
+    out->actions = kv_get_u16le(head);
+    out->prefix.len = kv_get_u16le(head + 2);
+    out->prefix.data = take(io_rights, out->prefix.len);
+    return out->prefix.data != NULL && out->prefix.len <= KV_KEY_BYTES_MAX;
+}
+
+void user_right_append(struct buf *b, struct user_right right)
+{
+    KV_ASSERT(right.prefix.len <= KV_KEY_BYTES_MAX);
+    append_number(b, right.actions, 2);
+    append_number(b, right.prefix.len, 2);
+    buf_append_bytes(b, right.prefix);
+}
+
+static bool rights_are_valid(struct kv_bytes rights)
+{
+    struct user_right right;
+
+    for (uint32_t count = 0; rights.len > 0; count++) {
+        if (count == USER_RIGHTS_MAX || !user_right_next(&rights, &right) ||
+            right.actions == 0 || right.actions > USER_ACTIONS ||
+            ((right.actions & USER_ADMIN) != 0 && right.prefix.len > 0)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool take_secret(struct kv_bytes *io, struct user_secret *out)
+{
+    const uint8_t *at = take(io, USER_SECRET_BYTES);
+
+    if (at == NULL) {
+        return false;
+    }
+    out->kind = at[0];
+    out->until_ms = kv_get_u64le(at + 1);
+    memcpy(out->salt, at + 9, USER_SALT_BYTES);
+    memcpy(out->hash, at + 9 + USER_SALT_BYTES, USER_HASH_BYTES);
+    return out->kind == USER_SECRET_MADE || out->kind == USER_SECRET_PASSWORD;
+}
+
+bool user_decode(struct kv_bytes row, struct user *out)
+{
+    const uint8_t *at =
+        row.len > USER_ROW_BYTES_MAX ? NULL : take(&row, USER_HEAD_BYTES + 1);
+
+    if (at == NULL || at[0] != USER_FORMAT || at[USER_HEAD_BYTES] > USER_SECRETS_MAX) {
+        return false;
+    }
+    *out = (struct user){.certificates_from_ms = kv_get_u64le(at + 1),
+                         .connections_max = kv_get_u32le(at + 9),
+                         .per_s_max = kv_get_u32le(at + 13),
+                         .secrets_count = at[USER_HEAD_BYTES]};
+    for (uint32_t i = 0; i < out->secrets_count; i++) {
+        if (!take_secret(&row, &out->secrets[i])) {
+            return false;
+        }
+    }
+    at = take(&row, 1);
+    if (at == NULL || *at > USER_LIKES_MAX) {
+        return false;
+    }
+    out->likes_count = *at;
+    for (uint32_t i = 0; i < out->likes_count; i++) {
+        if (!take_name(&row, &out->likes[i]) || !user_name_is_valid(out->likes[i])) {
+            return false;
+        }
+    }
+    out->rights = row;
+    return rights_are_valid(row);
+}
+
+void user_encode(struct buf *b, const struct user *u)
+{
+    KV_ASSERT(u->secrets_count <= USER_SECRETS_MAX && u->likes_count <= USER_LIKES_MAX);
+    append_number(b, USER_FORMAT, 1);
+    append_number(b, u->certificates_from_ms, 8);
+    append_number(b, u->connections_max, 4);
+    append_number(b, u->per_s_max, 4);
+    append_number(b, u->secrets_count, 1);
+    for (uint32_t i = 0; i < u->secrets_count; i++) {
+        append_number(b, u->secrets[i].kind, 1);
+        append_number(b, u->secrets[i].until_ms, 8);
+        buf_append(b, u->secrets[i].salt, USER_SALT_BYTES);
+        buf_append(b, u->secrets[i].hash, USER_HASH_BYTES);
+    }
+    append_number(b, u->likes_count, 1);
+    for (uint32_t i = 0; i < u->likes_count; i++) {
+        KV_ASSERT(u->likes[i].len <= USER_NAME_BYTES_MAX);
+        append_number(b, u->likes[i].len, 1);
+        buf_append_bytes(b, u->likes[i]);
+    }
+    buf_append_bytes(b, u->rights);
+}
+
+bool user_item_next(struct kv_bytes *io_table, struct user_item *out)
+{
+    const uint8_t *at = take_name(io_table, &out->name) ? take(io_table, 12) : NULL;
+
+    if (at == NULL) {
+        return false;
+    }
+    out->rev = kv_get_u64le(at);
+    out->row.len = kv_get_u32le(at + 8);
+    out->row.data = take(io_table, out->row.len);
+    return out->row.data != NULL;
+}
+
+void user_item_append(struct buf *b, const struct user_item *item)
+{
+    KV_ASSERT(item->name.len <= USER_NAME_BYTES_MAX);
+    append_number(b, item->name.len, 1);
+    buf_append_bytes(b, item->name);
+    append_number(b, item->rev, 8);
+    append_number(b, item->row.len, 4);
+    buf_append_bytes(b, item->row);
+}
+
+/* ---- who may what ---- */
+
+uint32_t user_actions_on(struct kv_bytes rights, struct kv_bytes key)
+{
+    struct user_right right;
+    uint32_t actions = 0;
+
+    while (user_right_next(&rights, &right)) {
+        actions |= begins_with(key, right.prefix) ? right.actions : 0;
+    }
+    return actions;
+}
+
+/* The shortest prefix of `key` that allows `action`; SIZE_MAX: none does. */
+static size_t widest(struct kv_bytes rights, struct kv_bytes key, uint32_t action)
+{
+    struct user_right right;
+    size_t len = SIZE_MAX;
+
+    while (user_right_next(&rights, &right)) {
+        if ((right.actions & action) != 0 && begins_with(key, right.prefix)) {
+            len = KV_MIN(len, right.prefix.len);
+        }
+    }
+    return len;
+}
+
+/* From one prefix to the first key behind it, until the range has ended. */
+static bool covers(struct kv_bytes rights, struct kv_bytes at, struct kv_bytes end,
+                   uint32_t action)
+{
+    uint8_t behind[KV_KEY_BYTES_MAX];
+
+    do {
+        size_t len = widest(rights, at, action);
+
+        if (len == SIZE_MAX) {
+            return false;
+        }
+        while (len > 0 && at.data[len - 1] == 0xff) {
+            len--;
+        }
+        if (len == 0) {
+            return true;
+        }
+        memmove(behind, at.data, len);
+        behind[len - 1]++;
+        at = kv_bytes(behind, len);
+    } while (end.len == 0 || kv_bytes_compare(at, end) < 0);
+    return true;
+}
+
+uint32_t user_actions_over(struct kv_bytes rights, struct kv_bytes begin,
+                           struct kv_bytes end)
+{
+    uint32_t actions = user_actions_on(rights, begin);
+
+    for (uint32_t action = 1; action <= actions; action <<= 1) {
+        if ((actions & action) != 0 && !covers(rights, begin, end, action)) {
+            actions &= ~action;
+        }
+    }
+    return actions;
+}
+
+uint32_t user_actions_within(struct kv_bytes rights, struct kv_bytes begin,
+                             struct kv_bytes end)
+{
+    struct user_right right;
+    uint32_t actions = 0;
+
+    while (user_right_next(&rights, &right)) {
+        if (begins_with(begin, right.prefix) ||
+            (kv_bytes_compare(begin, right.prefix) < 0 &&
+             (end.len == 0 || kv_bytes_compare(right.prefix, end) < 0))) {
+            actions |= right.actions;
+        }
+    }
+    return actions;
+}
