@@ -661,7 +661,7 @@ static void request_fill(struct kv_call *call, const struct kv_call_spec *spec)
         watch_fill(call, from, spec->watch, spec->watch_group);
     } else if (q->method == RPC_KV_UNWATCH) {
         q->watch = spec->watch_id;
-    } else if (q->method == RPC_KV_CAS) {
+    } else if (q->method == RPC_KV_CAS || q->method == RPC_USER_SET) {
         q->has_expected = from->expected.data != NULL;
         q->has_replacement = from->value.data != NULL;
         q->expected = bytes_take(call, from->expected);

@@ -15,13 +15,18 @@ enum {
 
 /* ---- options ---- */
 
-void kv_options_init(struct kv_options *options)
+void kv_options_init_sized(struct kv_options *options, size_t size)
 {
-    memset(options, 0, sizeof *options);
-    options->size = sizeof *options;
+    memset(options, 0, size);
+    options->size = size;
     options->deadline_ms = DEADLINE_MS_DEFAULT;
     options->connect_ms = CONNECT_MS_DEFAULT;
     options->retries = KV_RETRIES_UNLIMITED;
+}
+
+void(kv_options_init)(struct kv_options *options)
+{
+    kv_options_init_sized(options, offsetof(struct kv_options, user));
 }
 
 /* Makes a connection for each endpoint of the list. Returns 0, KV_EINVAL, KV_ENOMEM. */
@@ -360,6 +365,17 @@ void kv_client_log(const struct kv_client *c, enum kv_log_level level,
 const char *kv_last_error(const struct kv_client *c)
 {
     return c->last_error;
+}
+
+const char *kv_user(const struct kv_client *c)
+{
+    return c->user;
+}
+
+const char *kv_authority_pem(struct kv_client *c)
+{
+    (void)c;
+    return "";
 }
 
 size_t kv_calls_count(const struct kv_client *c)

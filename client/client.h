@@ -310,6 +310,7 @@ struct kv_client {
     void (*on_closed)(void *ctx);
     void *on_closed_ctx;
     char last_error[CLIENT_TEXT_MAX];
+    char user[USER_NAME_BYTES_MAX + 1]; /* As the last hello has said. */
 };
 
 /* ---- client.c ---- */

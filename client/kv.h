@@ -142,6 +142,9 @@ enum kv_op {
     KV_OP_REPLACE_WITH, /* Another machine takes the place of a node. */
     KV_OP_MOVES,        /* Replicas on their way. */
     KV_OP_MOVE_CANCEL,
+    KV_OP_USER_SET, /* An administrator makes, changes or deletes a user. */
+    KV_OP_USER_LIST,
+    KV_OP_DOOR, /* What the answering node says of its certificates and logins. */
 };
 
 /* Bits of kv_request.change. */
@@ -528,6 +531,29 @@ static inline struct kv_request kv_move_cancel(uint32_t group)
     return request;
 }
 
+/* Writes a user's row (docs/protocol.md); kv_nil() deletes him. With if_rev only if the
+ * row has that revision, 0: if there is none. -> swapped, rev */
+static inline struct kv_request kv_user_set(struct kv_view name, struct kv_view row)
+{
+    struct kv_request request = kv_request_make(KV_OP_USER_SET, name);
+
+    request.value = row;
+    return request;
+}
+
+/* The users that the answering node judges by; an empty name: all of them.
+ * -> value: their table (docs/protocol.md), rev: its revision */
+static inline struct kv_request kv_user_list(struct kv_view name)
+{
+    return kv_request_make(KV_OP_USER_LIST, name);
+}
+
+/* -> door, of the answering node */
+static inline struct kv_request kv_door(void)
+{
+    return kv_request_make(KV_OP_DOOR, kv_nil());
+}
+
 /* -> cluster with groups' leaders, terms and positions */
 static inline struct kv_request kv_status(void)
 {
@@ -637,6 +663,30 @@ struct kv_move {
     struct kv_view why;   /* stuck: the cause and what helps. */
 };
 
+enum kv_door_state {
+    KV_DOOR_OPEN,   /* kvd runs without --tls. */
+    KV_DOOR_MOVING, /* With --tls and --insecure. */
+    KV_DOOR_LOCKED,
+};
+
+/* A certificate authority that a node believes. */
+struct kv_authority {
+    uint8_t hash[32];     /* SHA-256 of its public key. */
+    uint64_t until_ms;    /* Since 1970. */
+    uint32_t connections; /* Of nodes and clients there that it has vouched for. */
+    bool signs_node;      /* It vouches for that node. */
+};
+
+struct kv_door_info {
+    enum kv_door_state state;
+    uint64_t users_rev; /* Of the table of users that the node judges by. */
+    uint64_t until_ms;  /* When its certificate ends, since 1970. */
+    const struct kv_authority *authorities;
+    size_t authorities_count;
+    const char *strangers; /* KV_DOOR_MOVING: some addresses that come without a login,
+                            * with commas; else "". */
+};
+
 enum {
     KV_SLOTS_COUNT = 16384
 };
@@ -688,6 +738,7 @@ struct kv_result {
     struct kv_view told;         /* and all that as a sentence. */
     const struct kv_move *moves; /* moves */
     size_t moves_count;
+    const struct kv_door_info *door; /* door; NULL otherwise. */
 };
 
 /* ---- a client ---- */
@@ -718,7 +769,7 @@ enum {
 
 struct kv_options {
     size_t size;             /* Of this struct: kv_options_init() sets it. */
-    const char *endpoints;   /* "host:port,host:port": some nodes, [v6]:port too. */
+    const char *endpoints;   /* Some nodes, or a URL: see kv_new(). */
     struct uv_loop_s *loop;  /* Yours, for kv_start(); NULL: a private one, for
                              * kv_wait(). */
     uint32_t deadline_ms;    /* Total per call: 5000. */
@@ -743,15 +794,38 @@ struct kv_options {
     enum kv_level level;
     uint32_t max_age_ms;
     uint32_t r;
+    /* Who logs in, and his secret or password; they go before those of the URL. NULL or
+     * "": not given. Only with TLS. */
+    const char *user;
+    const char *secret;
+    /* A folder: its ca.crt names the authorities, before the URL's `ca`; its tls.crt
+     * and tls.key log in by themselves. It may lack either. Makes "host:port" use
+     * TLS. */
+    const char *tls_dir;
 };
 
-/* Sets the defaults. */
+/* Sets the defaults: write kv_options_init(&options). The function of that name is for
+ * programs whose struct ends before `user`. */
+KV_API void kv_options_init_sized(struct kv_options *options, size_t size);
 KV_API void kv_options_init(struct kv_options *options);
+#define kv_options_init(options) \
+    kv_options_init_sized((options), sizeof(struct kv_options))
 
 /* Makes a client; connects to no node until there is something to send. An open
  * connection keeps your loop alive until kv_close() or kv_free().
- * Returns 0; KV_ERR_INVALID (an endpoint is not host:port, none is given, or
- * options->size is not from kv_options_init()); KV_ERR_NO_MEMORY; KV_ERR_IO. */
+ *
+ *   host:port,[v6]:port    kvd://host:port,host:port                    without TLS
+ *   kvds://[user[:secret]@]host:port,host:port[/?ca=FILE or HASH]       with TLS
+ *
+ * User, secret and FILE are percent-encoded. HASH is 64 hex digits: the SHA-256 of the
+ * authority's public key. Without `ca` and tls_dir the system's authorities count. Each
+ * node's certificate must be for the host that is dialled, also those of the map. A
+ * secret goes out over TLS only. A call ends with KV_ERR_DENIED when two nodes have
+ * refused the login, or the only one that can be reached.
+ *
+ * Returns 0; KV_ERR_INVALID (endpoints or certificates are wrong, and options->log is
+ * told how; or options->size is not from kv_options_init()); KV_ERR_NO_MEMORY;
+ * KV_ERR_IO. */
 KV_API int kv_new(const struct kv_options *options, struct kv_client **out_client);
 
 /* kv_new() with a private loop and defaults, for blocking calls. */
@@ -878,7 +952,8 @@ KV_API void kv_watch_options_init(struct kv_watch_options *options);
  * is one watch per group, of those that exist when it begins. It goes on by itself, at
  * any node, when a connection breaks, and ends only with an error: KV_ERR_COMPACTED
  * (each node has said that it no longer keeps what came behind the position: read the
- * keys anew), KV_ERR_BAD_REQUEST, KV_ERR_CLOSED (the client was closed),
+ * keys anew), KV_ERR_DENIED (the right or the login is gone; a watch that begins at its
+ * position misses nothing), KV_ERR_BAD_REQUEST, KV_ERR_CLOSED (the client was closed),
  * KV_ERR_NO_MEMORY.
  * Returns 0; KV_ERR_INVALID (options, or a client with a private loop),
  * KV_ERR_TOO_LARGE, KV_ERR_CLOSED, KV_ERR_NO_MEMORY. */
@@ -900,6 +975,14 @@ KV_API size_t kv_calls_count(const struct kv_client *client);
 
 /* The epoch of the map that the client routes by; 0: none yet. */
 KV_API uint64_t kv_map_epoch(const struct kv_client *client);
+
+/* As whom the node that was connected to last has logged the client in: "shop", "root";
+ * "": as nobody, or no call has reached a node yet. Lives as long as the client. */
+KV_API const char *kv_user(const struct kv_client *client);
+
+/* The certificate of the authority that has vouched for a node that is connected, as
+ * PEM: to be kept after `ca=HASH`. "": there is none. Valid until it is asked again. */
+KV_API const char *kv_authority_pem(struct kv_client *client);
 
 /* The slot of a key, 0..KV_SLOTS_COUNT-1. */
 KV_API uint32_t kv_slot(struct kv_view key);

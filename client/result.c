@@ -182,6 +182,37 @@ static int build_moves(struct kv_client *c, const struct rpc_reply *reply,
     return 0;
 }
 
+static int build_door(struct kv_client *c, const struct rpc_reply *reply,
+                      struct kv_result *out)
+{
+    struct {
+        struct kv_door_info info;
+        struct kv_authority authorities[RPC_DOOR_AUTHORITIES_MAX];
+        struct rpc_door from;
+    } *all = arena_zalloc(&c->results, sizeof *all);
+
+    if (all == NULL) {
+        return KV_ENOMEM;
+    }
+    rpc_reply_door_get(reply, &all->from);
+    for (uint32_t i = 0; i < all->from.authorities_count; i++) {
+        const struct rpc_authority *from = &all->from.authorities[i];
+
+        memcpy(all->authorities[i].hash, from->hash, sizeof from->hash);
+        all->authorities[i].until_ms = from->until_ms;
+        all->authorities[i].connections = from->connections;
+        all->authorities[i].signs_node = from->signs_node;
+    }
+    all->info = (struct kv_door_info){.state = (enum kv_door_state)all->from.state,
+                                      .users_rev = all->from.users_rev,
+                                      .until_ms = all->from.until_ms,
+                                      .authorities = all->authorities,
+                                      .authorities_count = all->from.authorities_count,
+                                      .strangers = all->from.strangers};
+    out->door = &all->info;
+    return 0;
+}
+
 static int build_nodes(struct kv_client *c, const struct map *map,
                        struct kv_cluster *cluster)
 {
@@ -349,6 +380,8 @@ int kv_result_build(struct kv_client *c, const struct kv_call *call,
         return build_status(c, reply, out);
     case KV_OP_MOVES:
         return build_moves(c, reply, out);
+    case KV_OP_DOOR:
+        return build_door(c, reply, out);
     case KV_OP_MAP:
         return build_map(c, reply, out);
     default:
@@ -437,6 +470,21 @@ static const struct kv_move *copy_moves(struct arena *a, const struct kv_result 
     return moves;
 }
 
+static const struct kv_door_info *copy_door(struct arena *a,
+                                            const struct kv_door_info *from,
+                                            bool *out_failed)
+{
+    struct kv_door_info *to = copy_bytes(a, from, sizeof *from, out_failed);
+
+    if (to != NULL) {
+        to->authorities =
+            copy_bytes(a, from->authorities,
+                       from->authorities_count * sizeof *from->authorities, out_failed);
+        to->strangers = copy_text(a, from->strangers, out_failed);
+    }
+    return to;
+}
+
 static const uint32_t *copy_ids(struct arena *a, const uint32_t *from, size_t count,
                                 bool *out_failed)
 {
@@ -504,6 +552,9 @@ const struct kv_result *kv_result_copy(const struct kv_result *from)
                          &failed);
     if (from->cluster != NULL) {
         to->cluster = copy_cluster(&box->arena, from->cluster, &failed);
+    }
+    if (from->door != NULL) {
+        to->door = copy_door(&box->arena, from->door, &failed);
     }
     if (failed) {
         kv_result_free(to);

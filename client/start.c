@@ -41,6 +41,9 @@ static const struct start_row {
     [KV_OP_REPLACE_WITH] = {RPC_CLUSTER_REPLACE_WITH, false, true},
     [KV_OP_MOVES] = {RPC_CLUSTER_MOVES, false, false},
     [KV_OP_MOVE_CANCEL] = {RPC_CLUSTER_CANCEL, false, false},
+    [KV_OP_USER_SET] = {RPC_USER_SET, false, false},
+    [KV_OP_USER_LIST] = {RPC_USER_LIST, false, false},
+    [KV_OP_DOOR] = {RPC_CLUSTER_DOOR, false, false},
 };
 
 /* Notes a text and returns its error. */
@@ -88,6 +91,19 @@ static int lock_check(struct kv_client *c, const struct kv_request *q)
         (q->fence_lock.len > 0) != (q->fence_token > 0) ||
         q->fence_oldest > q->fence_token) {
         return refuse(c, KV_EINVAL, "a fence is a lock of up to 256 bytes and a token");
+    }
+    return 0;
+}
+
+/* What concerns users. */
+static int user_check(struct kv_client *c, const struct kv_request *q)
+{
+    if (q->key.len > USER_NAME_BYTES_MAX ||
+        (q->op == KV_OP_USER_SET && q->key.len == 0)) {
+        return refuse(c, KV_EINVAL, "a user's name has 1 to 64 bytes");
+    }
+    if (q->value.len > USER_ROW_BYTES_MAX) {
+        return refuse(c, KV_ETOOLARGE, "a user's row has more than 16 KiB");
     }
     return 0;
 }
@@ -155,7 +171,8 @@ static int request_check(struct kv_client *c, const struct kv_request *q)
     if ((uint32_t)q->level > KV_LEVEL_STALE) {
         return refuse(c, KV_EINVAL, "no such level");
     }
-    return lock_check(c, q);
+    return q->op == KV_OP_USER_SET || q->op == KV_OP_USER_LIST ? user_check(c, q)
+                                                               : lock_check(c, q);
 }
 
 /* ---- starting ---- */

@@ -1,0 +1,305 @@
+/* client/url.c - reads and writes the URL of a cluster. */
+#include "client/url.h"
+
+#include "tls/secret.h"
+
+static const char digits[] = "0123456789abcdef";
+
+/* ---- pieces of a text ---- */
+
+static struct kv_bytes rest_of(struct kv_bytes text, size_t from)
+{
+    return kv_bytes(text.data + from, text.len - from);
+}
+
+/* The place of the first byte that is one of `set`; text.len: there is none. */
+static size_t first_of(struct kv_bytes text, const char *set)
+{
+    size_t i = 0;
+
+    while (i < text.len && (text.data[i] == 0 || strchr(set, text.data[i]) == NULL)) {
+        i++;
+    }
+    return i;
+}
+
+static bool has_any(struct kv_bytes text, const char *set)
+{
+    return first_of(text, set) < text.len;
+}
+
+static uint8_t lower(uint8_t c)
+{
+    return c >= 'A' && c <= 'Z' ? (uint8_t)(c + 'a' - 'A') : c;
+}
+
+/* Takes a word off the front, in capitals as well. False: it does not stand there. */
+static bool word_take(struct kv_bytes *io_text, const char *word)
+{
+    size_t len = strlen(word);
+
+    for (size_t i = 0; i < len; i++) {
+        if (i == io_text->len || lower(io_text->data[i]) != (uint8_t)word[i]) {
+            return false;
+        }
+    }
+    *io_text = rest_of(*io_text, len);
+    return true;
+}
+
+/* Without the blanks, line ends and quotes that files and shells leave around it. */
+static struct kv_bytes trimmed(struct kv_bytes text)
+{
+    static const char around[] = " \t\r\n\"'";
+
+    (void)word_take(&text, "\xef\xbb\xbf");
+    while (text.len > 0 && first_of(text, around) == 0) {
+        text = rest_of(text, 1);
+    }
+    while (text.len > 0 && has_any(rest_of(text, text.len - 1), around)) {
+        text.len--;
+    }
+    return text;
+}
+
+/* Two hex digits; -1: they are none. */
+static int hex_byte(const uint8_t *at)
+{
+    const char *high = memchr(digits, lower(at[0]), sizeof digits - 1);
+    const char *low = memchr(digits, lower(at[1]), sizeof digits - 1);
+
+    return high == NULL || low == NULL ? -1
+                                       : (int)((high - digits) * 16 + (low - digits));
+}
+
+/* ---- reading ---- */
+
+/* Returns NULL, `too_long`, or what else is wrong. */
+static const char *decode(struct kv_bytes text, char *out, size_t room,
+                          const char *too_long)
+{
+    size_t len = 0;
+
+    for (size_t i = 0; i < text.len; i++) {
+        int c = text.data[i];
+
+        if (c == '%') {
+            c = text.len - i > 2 ? hex_byte(text.data + i + 1) : -1;
+            i += 2;
+        }
+        if (c <= 0) {
+            return c < 0 ? "has a % without two hex digits; write a % itself as %25"
+                         : "has a zero byte";
+        }
+        if (len + 1 == room) {
+            return too_long;
+        }
+        out[len++] = (char)c;
+    }
+    out[len] = '\0';
+    return NULL;
+}
+
+static const char *login_parse(struct kv_bytes text, struct url *out)
+{
+    static const char no_name[] =
+        "has no user's name before the @: 1 to 64 of a-z0-9._@-";
+    size_t colon = first_of(text, ":");
+    const char *wrong =
+        decode(kv_bytes(text.data, colon), out->user, sizeof out->user, no_name);
+
+    if (wrong != NULL) {
+        return wrong;
+    }
+    if (!user_name_is_valid(kv_bytes_str(out->user)) &&
+        strcmp(out->user, USER_ROOT) != 0) {
+        return no_name;
+    }
+    return colon == text.len
+               ? NULL
+               : decode(rest_of(text, colon + 1), out->secret, sizeof out->secret,
+                        "has a secret of more than 256 bytes");
+}
+
+static bool hash_parse(struct kv_bytes text, uint8_t out[TLS_HASH_BYTES])
+{
+    uint8_t hash[TLS_HASH_BYTES];
+
+    if (text.len != 2 * sizeof hash) {
+        return false;
+    }
+    for (size_t i = 0; i < sizeof hash; i++) {
+        int byte = hex_byte(text.data + 2 * i);
+
+        if (byte < 0) {
+            return false;
+        }
+        hash[i] = (uint8_t)byte;
+    }
+    memcpy(out, hash, sizeof hash);
+    return true;
+}
+
+/* What stands behind the hosts. */
+static const char *tail_parse(struct kv_bytes text, struct url *out)
+{
+    (void)word_take(&text, "/");
+    if (text.len == 0) {
+        return NULL;
+    }
+    if (!word_take(&text, "?ca=") || has_any(text, "&#")) {
+        return "has something else behind its hosts than /?ca=FILE or /?ca=HASH; in a "
+               "secret or a file's name write / ? & # as %2f %3f %26 %23";
+    }
+    if (text.len == 0) {
+        return "has nothing behind ca=; name the file ca.crt, or the authority's hash";
+    }
+    out->has_ca_hash = hash_parse(text, out->ca_hash);
+    return out->has_ca_hash ? NULL
+                            : decode(text, out->ca_file, sizeof out->ca_file,
+                                     "names a file of more than 4095 bytes");
+}
+
+/* What stands behind kvds://. */
+static const char *tls_parse(struct kv_bytes text, struct url *out)
+{
+    size_t end = first_of(text, "/?#");
+    size_t at = end;
+    const char *wrong = NULL;
+
+    while (at > 0 && text.data[at - 1] != '@') { /* The last: names may have one. */
+        at--;
+    }
+    out->hosts = kv_bytes(text.data + at, end - at);
+    if (at > 0) {
+        wrong = login_parse(kv_bytes(text.data, at - 1), out);
+    }
+    if (wrong == NULL) {
+        wrong = tail_parse(rest_of(text, end), out);
+    }
+    if (wrong == NULL && out->hosts.len == 0) {
+        wrong = "has no host; write kvds://HOST:PORT";
+    }
+    return wrong;
+}
+
+/* A list without TLS, whose items may have schemes of their own (rpc/address.h). */
+static const char *plain_check(struct kv_bytes text)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        struct kv_bytes rest = rest_of(text, i);
+
+        if (word_take(&rest, "kvds://")) {
+            return "has kvds:// in its middle; write it once, in front of all hosts";
+        }
+    }
+    if (has_any(text, "@")) {
+        return "has a user but no TLS, and a secret goes out over TLS only; write "
+               "kvds://USER@HOST:PORT";
+    }
+    return has_any(text, "?") ? "has options but no TLS; write kvds://" : NULL;
+}
+
+const char *url_parse(struct kv_bytes text, struct url *out)
+{
+    struct kv_bytes rest = trimmed(text);
+    const char *wrong;
+
+    memset(out, 0, sizeof *out);
+    if (word_take(&rest, "kvds://")) {
+        out->scheme = URL_TLS;
+        wrong = tls_parse(rest, out);
+    } else {
+        out->scheme = word_take(&rest, "kvd://") ? URL_PLAIN : URL_BARE;
+        out->hosts = out->scheme == URL_PLAIN ? rest : text;
+        wrong = plain_check(text);
+    }
+    if (wrong != NULL) {
+        url_wipe(out);
+    }
+    return wrong;
+}
+
+/* ---- writing ---- */
+
+static void text_append(struct buf *out, const char *text)
+{
+    buf_append(out, text, strlen(text));
+}
+
+static void hex_append(struct buf *out, uint8_t byte)
+{
+    buf_append(out, &digits[byte >> 4], 1);
+    buf_append(out, &digits[byte & 15], 1);
+}
+
+/* Letters, digits and what is in `kept` stay as they are. */
+static void encode(struct buf *out, const char *text, const char *kept)
+{
+    for (; *text != '\0'; text++) {
+        uint8_t c = lower((uint8_t)*text);
+
+        if ((c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') ||
+            strchr(kept, c) != NULL) {
+            buf_append(out, text, 1);
+        } else {
+            text_append(out, "%");
+            hex_append(out, (uint8_t)*text);
+        }
+    }
+}
+
+static void ca_print(const struct url *url, struct buf *out)
+{
+    uint8_t hash[TLS_HASH_BYTES];
+    const char *file = url->ca_file;
+
+    if (file[0] != '\0') {
+        text_append(out, "/?ca=");
+        if (hash_parse(kv_bytes_str(file), hash)) { /* A name that looks like one. */
+            text_append(out, "%");
+            hex_append(out, (uint8_t)*file++);
+        }
+        encode(out, file, "-._~/");
+    } else if (url->has_ca_hash) {
+        text_append(out, "/?ca=");
+        for (size_t i = 0; i < sizeof url->ca_hash; i++) {
+            hex_append(out, url->ca_hash[i]);
+        }
+    }
+}
+
+static void print(const struct url *url, bool with_secret, struct buf *out)
+{
+    bool is_tls = url->scheme == URL_TLS;
+
+    text_append(out, is_tls ? "kvds://" : url->scheme == URL_PLAIN ? "kvd://" : "");
+    if (is_tls && url->user[0] != '\0') {
+        encode(out, url->user, "-._");
+        if (with_secret && url->secret[0] != '\0') {
+            text_append(out, ":");
+            encode(out, url->secret, "-._~");
+        }
+        text_append(out, "@");
+    }
+    buf_append_bytes(out, url->hosts);
+    if (is_tls) {
+        ca_print(url, out);
+    }
+    buf_append(out, "", 1);
+}
+
+void url_print(const struct url *url, struct buf *out)
+{
+    print(url, false, out);
+}
+
+void url_print_whole(const struct url *url, struct buf *out)
+{
+    print(url, true, out);
+}
+
+void url_wipe(struct url *url)
+{
+    secret_wipe(url, sizeof *url);
+}
