@@ -14,7 +14,9 @@
 #include "tls/context.h"
 
 enum {
-    TLS_FIRST_BYTE = 0x16, /* Of each handshake. */
+    TLS_FIRST_BYTE = 0x16,           /* Of each handshake. */
+    TLS_SHAKE_BYTES_MAX = 16 * 1024, /* Of a handshake, from a stranger. */
+    TLS_EARLY_MS = 5 * 60 * 1000, /* A certificate counts so long before it begins. */
 };
 
 enum tls_role {
@@ -49,6 +51,9 @@ KV_MUST_CHECK int tls_seal(struct tls *t, struct kv_bytes plain, struct buf *out
 KV_MUST_CHECK int tls_open(struct tls *t, struct kv_bytes *io_in, uint8_t *to,
                            size_t room, size_t *out_len, struct buf *out);
 void tls_goodbye(struct tls *t, struct buf *out);
+
+/* What a port without TLS answers to TLS_FIRST_BYTE: an alert. */
+struct kv_bytes tls_refusal(void);
 
 /* After KV_EDENIED: one line for a person. */
 const char *tls_why(const struct tls *t);

@@ -12,6 +12,8 @@
 
 #include "raft/base/bytes.h"
 
+#define TLS_URI_SCHEME "kvd://"
+
 enum {
     TLS_WORD_BYTES_MAX = 64, /* Of a cluster's or a user's name: a-z0-9._@- */
     TLS_URI_BYTES = 160,     /* Holds any, with a NUL. */
@@ -35,8 +37,12 @@ struct tls_name {
     uint64_t from_ms, until_ms;
 };
 
-/* Reads a URI into kind, node, cluster and user. False: it is none of ours. */
+/* May it stand in the name of a cluster or a user? */
+bool tls_name_has_letter(uint8_t c);
+/* Reads a URI into kind, node, cluster and user; the times are 0. False: it is none of
+ * ours. */
 bool tls_name_parse(struct kv_bytes uri, struct tls_name *out);
+/* TLS_NOBODY: "". */
 void tls_name_print(const struct tls_name *name, char out[TLS_URI_BYTES]);
 
 #endif

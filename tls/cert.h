@@ -1,0 +1,37 @@
+/* tls/cert.h - what one certificate says. Private to tls/.
+ *
+ * Threads:  any.
+ */
+#ifndef KV_TLS_CERT_H
+#define KV_TLS_CERT_H
+
+#include <openssl/x509.h>
+
+#include "tls/context.h"
+
+enum {
+    CERT_DAY_BYTES = 16,
+    CERT_HOSTS_BYTES = 96,
+};
+
+/* Since 1970; 0: before that, or not readable. */
+uint64_t cert_from_ms(const X509 *cert);
+uint64_t cert_until_ms(const X509 *cert);
+/* "2031-12-19" */
+void cert_day(uint64_t ms, char out[CERT_DAY_BYTES]);
+
+/* False: no memory. */
+KV_MUST_CHECK bool cert_key_hash(const X509 *cert, uint8_t out[TLS_HASH_BYTES]);
+
+/* NULL, or what is wrong, as it goes on behind "the certificate ". */
+const char *cert_name(const X509 *cert, struct tls_name *out);
+
+/* host: a name or a numeric address. Common names never count. */
+bool cert_is_for(X509 *cert, const char *host);
+bool cert_host_is_address(const char *host);
+/* Its hosts and addresses for a person, as far as they fit; loopback's addresses are
+ * left out. `given` has "+" between them, and lacks localhost too. */
+void cert_hosts(const X509 *cert, char shown[CERT_HOSTS_BYTES],
+                char given[CERT_HOSTS_BYTES]);
+
+#endif

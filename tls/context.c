@@ -1,0 +1,506 @@
+/* tls/context.c - reads the files, and checks that they belong together. */
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
+
+#include "raft/base/arena.h"
+#include "raft/base/err.h"
+#include "tls/parts.h"
+
+#define CIPHERS_1_2 "ECDHE+AES128+AESGCM:ECDHE+AESGCM:ECDHE+CHACHA20"
+#define CIPHERS_1_3 \
+    "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
+
+enum {
+    FILE_BYTES_MAX = 1024 * 1024,
+    SECURITY_LEVEL = 2, /* 112 bits: RSA from 2048 on, no SHA-1. */
+};
+
+/* One making of a context. */
+struct load {
+    const struct tls_source *source;
+    struct tls_context *context;
+    struct tls_face own;
+    char *why;
+};
+
+struct text {
+    char *data; /* Ends with a NUL. */
+    size_t len;
+    bool is_readable; /* By others. */
+};
+
+KV_PRINTF(2, 3) static int wrong(struct load *l, const char *format, ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(l->why, TLS_WHY_BYTES, format, args);
+    va_end(args);
+    return KV_EINVAL;
+}
+
+/* ---- files ---- */
+
+static bool is_there(const char *dir, const char *name)
+{
+    char path[PATH_MAX];
+
+    (void)snprintf(path, sizeof path, "%s/%s", dir, name);
+    return access(path, F_OK) == 0 || errno != ENOENT;
+}
+
+static void text_close(struct text *text)
+{
+    if (text->data != NULL) {
+        OPENSSL_cleanse(text->data, text->len);
+    }
+    kv_mem_free(text->data);
+}
+
+static int text_fill(struct load *l, int fd, const char *name, struct text *text)
+{
+    struct stat st;
+
+    if (fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) || st.st_size > FILE_BYTES_MAX) {
+        return wrong(l, "%s is no plain file of at most 1 MiB", name);
+    }
+    text->is_readable = (st.st_mode & S_IROTH) != 0;
+    text->data = kv_mem_zalloc((size_t)st.st_size + 1);
+    if (text->data == NULL) {
+        return KV_ENOMEM;
+    }
+    while (text->len < (size_t)st.st_size) {
+        ssize_t got = read(fd, text->data + text->len, (size_t)st.st_size - text->len);
+
+        if (got == 0) {
+            break;
+        }
+        if (got < 0 && errno != EINTR) {
+            return wrong(l, "%s cannot be read: %s", name, strerror(errno));
+        }
+        text->len += got > 0 ? (size_t)got : 0;
+    }
+    return 0;
+}
+
+/* dir may be NULL. text_close() is owed also after an error. */
+static int text_read(struct load *l, const char *dir, const char *name,
+                     struct text *text)
+{
+    char path[PATH_MAX];
+    int fd, rc;
+
+    (void)snprintf(path, sizeof path, "%s%s%s", dir != NULL ? dir : "",
+                   dir != NULL ? "/" : "", name);
+    fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    if (fd < 0 && errno == ENOENT && l->source->node != 0) {
+        return wrong(l,
+                     "%s is missing; copy the folder node%u that kvctl cert create has "
+                     "made",
+                     name, l->source->node);
+    }
+    if (fd < 0) {
+        return wrong(l, "%s cannot be read: %s", name, strerror(errno));
+    }
+    rc = text_fill(l, fd, name, text);
+    (void)close(fd);
+    return rc;
+}
+
+/* Else OpenSSL would ask at the terminal. */
+/* NOLINTNEXTLINE(readability-non-const-parameter) */
+static int no_passphrase(char *to, int room, int is_writing, void *unused)
+{
+    (void)to;
+    (void)room;
+    (void)is_writing;
+    (void)unused;
+    return -1;
+}
+
+static int certs_parse(struct load *l, const char *name, const struct text *text,
+                       STACK_OF(X509) * certs)
+{
+    BIO *bio = BIO_new_mem_buf(text->data, (int)text->len);
+    const char *rest = text->data;
+    bool is_whole;
+
+    if (bio == NULL) {
+        return KV_ENOMEM;
+    }
+    for (;;) {
+        X509 *cert = PEM_read_bio_X509(bio, NULL, no_passphrase, NULL);
+
+        if (cert == NULL) {
+            break;
+        }
+        if (sk_X509_push(certs, cert) <= 0) {
+            X509_free(cert);
+            BIO_free(bio);
+            return KV_ENOMEM;
+        }
+        rest = text->data + text->len - BIO_ctrl_pending(bio);
+    }
+    BIO_free(bio);
+    /* OpenSSL takes half a first line for a comment. */
+    rest = strrchr(rest, '\n') != NULL ? strrchr(rest, '\n') + 1 : rest;
+    is_whole =
+        ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE && rest[0] != '-';
+    if (!is_whole) {
+        return wrong(l, "%s ends half-way or is damaged; copy it again", name);
+    }
+    if (sk_X509_num(certs) == 0) {
+        return wrong(l, "%s holds no certificate in the form PEM; copy it again", name);
+    }
+    return 0;
+}
+
+/* *out is the caller's also after an error. */
+static int certs_read(struct load *l, const char *dir, const char *name,
+                      STACK_OF(X509) * *out)
+{
+    struct text text = {0};
+    int rc;
+
+    *out = sk_X509_new_null();
+    rc = *out != NULL ? text_read(l, dir, name, &text) : KV_ENOMEM;
+    if (rc == 0) {
+        rc = certs_parse(l, name, &text, *out);
+    }
+    text_close(&text);
+    return rc;
+}
+
+static int key_read(struct load *l, const char *name, EVP_PKEY **out)
+{
+    struct text text = {0};
+    int rc = text_read(l, l->source->dir, name, &text);
+
+    if (rc == 0) {
+        BIO *bio = BIO_new_mem_buf(text.data, (int)text.len);
+
+        *out = bio != NULL ? PEM_read_bio_PrivateKey(bio, NULL, no_passphrase, NULL)
+                           : NULL;
+        BIO_free(bio);
+        l->context->facts.is_key_readable |= text.is_readable;
+        if (*out == NULL) {
+            rc = wrong(l,
+                       "%s holds no whole key in the form PEM, without a passphrase; "
+                       "copy it again",
+                       name);
+        }
+    }
+    text_close(&text);
+    return rc;
+}
+
+static void face_close(struct tls_face *face)
+{
+    X509_free(face->cert);
+    sk_X509_pop_free(face->chain, X509_free);
+    EVP_PKEY_free(face->key);
+}
+
+static int face_read(struct load *l, const char *cert_file, const char *key_file,
+                     struct tls_face *face)
+{
+    int rc = certs_read(l, l->source->dir, cert_file, &face->chain);
+
+    if (rc == 0) {
+        face->cert = sk_X509_shift(face->chain);
+        rc = key_read(l, key_file, &face->key);
+    }
+    if (rc == 0 && X509_check_private_key(face->cert, face->key) != 1) {
+        rc = wrong(l, "%s is not the key of %s; copy both again", key_file, cert_file);
+    }
+    if (rc == 0 && EVP_PKEY_get_security_bits(face->key) < 112) {
+        rc = wrong(l, "%s is too weak; take P-256, or RSA from 2048 bits on", key_file);
+    }
+    return rc;
+}
+
+/* ---- authorities ---- */
+
+static int authority_add(struct load *l, const char *name, X509 *cert)
+{
+    struct tls_facts *facts = &l->context->facts;
+    struct tls_authority one = {.until_ms = cert_until_ms(cert)};
+
+    if (l->source->node != 0 && X509_check_ca(cert) != 1) {
+        return wrong(l, "%s holds a certificate that is no authority's; copy it again",
+                     name);
+    }
+    if (!cert_key_hash(cert, one.hash) ||
+        X509_STORE_add_cert(SSL_CTX_get_cert_store(l->context->ssl), cert) != 1) {
+        return KV_ENOMEM;
+    }
+    for (uint32_t i = 0; i < facts->authorities_count; i++) {
+        if (memcmp(facts->authorities[i].hash, one.hash, sizeof one.hash) == 0) {
+            return 0;
+        }
+    }
+    if (facts->authorities_count < TLS_AUTHORITIES_MAX) {
+        facts->authorities[facts->authorities_count++] = one;
+    } else if (l->source->node != 0) {
+        return wrong(l,
+                     "%s holds more than %d authorities, and each could make itself "
+                     "root; keep only this cluster's",
+                     name, TLS_AUTHORITIES_MAX);
+    }
+    return 0;
+}
+
+static int authorities_read(struct load *l, const char *dir, const char *name)
+{
+    STACK_OF(X509) *certs = NULL;
+    int rc = certs_read(l, dir, name, &certs);
+
+    for (int i = 0; rc == 0 && i < sk_X509_num(certs); i++) {
+        rc = authority_add(l, name, sk_X509_value(certs, i));
+    }
+    sk_X509_pop_free(certs, X509_free);
+    l->context->trust = TLS_TRUSTS_FILE;
+    return rc;
+}
+
+static int authorities_load(struct load *l)
+{
+    const struct tls_source *s = l->source;
+
+    if (s->node != 0 || (s->dir != NULL && is_there(s->dir, "ca.crt"))) {
+        return authorities_read(l, s->dir, "ca.crt");
+    }
+    if (s->ca_file != NULL) {
+        return authorities_read(l, NULL, s->ca_file);
+    }
+    if (s->ca_hash != NULL) {
+        l->context->trust = TLS_TRUSTS_HASH;
+        memcpy(l->context->ca_hash, s->ca_hash, TLS_HASH_BYTES);
+        return 0;
+    }
+    l->context->trust = TLS_TRUSTS_SYSTEM;
+    return SSL_CTX_set_default_verify_paths(l->context->ssl) == 1 ? 0 : KV_ENOMEM;
+}
+
+/* ---- who we are ---- */
+
+/* Notes who signs our certificate, and makes that chain the one to be shown: clients
+ * that know only the authority's hash need its certificate. */
+static int chain_adopt(struct load *l, X509_STORE_CTX *store)
+{
+    struct tls_facts *facts = &l->context->facts;
+    STACK_OF(X509) *chain = X509_STORE_CTX_get1_chain(store);
+    uint8_t hash[TLS_HASH_BYTES];
+
+    if (chain == NULL ||
+        !cert_key_hash(sk_X509_value(chain, sk_X509_num(chain) - 1), hash)) {
+        sk_X509_pop_free(chain, X509_free);
+        return KV_ENOMEM;
+    }
+    for (uint32_t i = 0; i < facts->authorities_count; i++) {
+        facts->authorities[i].signs_own =
+            memcmp(facts->authorities[i].hash, hash, sizeof hash) == 0;
+    }
+    X509_free(sk_X509_shift(chain));
+    sk_X509_pop_free(l->own.chain, X509_free);
+    l->own.chain = chain;
+    return 0;
+}
+
+static int chain_check(struct load *l, int purpose)
+{
+    X509_STORE_CTX *store = X509_STORE_CTX_new();
+    int rc = KV_ENOMEM;
+
+    if (store != NULL &&
+        X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(l->context->ssl), l->own.cert,
+                            l->own.chain) == 1 &&
+        X509_STORE_CTX_set_purpose(store, purpose) == 1) {
+        X509_STORE_CTX_set_flags(store,
+                                 X509_V_FLAG_PARTIAL_CHAIN | X509_V_FLAG_NO_CHECK_TIME);
+        X509_VERIFY_PARAM_set_auth_level(X509_STORE_CTX_get0_param(store),
+                                         SECURITY_LEVEL);
+        if (X509_verify_cert(store) == 1) {
+            rc = chain_adopt(l, store);
+        } else if (l->source->node == 0) {
+            rc = 0; /* The nodes' ca.crt decides, not a client's. */
+        } else if (X509_STORE_CTX_get_error(store) == X509_V_ERR_INVALID_PURPOSE) {
+            rc = wrong(l, "tls.crt must be for both server and client use; kvctl cert "
+                          "node makes such a one");
+        } else {
+            rc =
+                wrong(l,
+                      "no authority in ca.crt vouches for tls.crt (%s); copy the whole "
+                      "folder again",
+                      X509_verify_cert_error_string(X509_STORE_CTX_get_error(store)));
+        }
+    }
+    X509_STORE_CTX_free(store);
+    return rc;
+}
+
+static int name_check(struct load *l)
+{
+    struct tls_name *own = &l->context->facts.own;
+    const char *what = cert_name(l->own.cert, own);
+    uint32_t node = l->source->node;
+    char uri[TLS_URI_BYTES];
+
+    if (what != NULL) {
+        return wrong(l, "tls.crt %s; kvctl cert makes a right one", what);
+    }
+    if (node != 0 && own->kind != TLS_NODE) {
+        tls_name_print(own, uri);
+        return wrong(l,
+                     "tls.crt is that of %s, not a node's; copy the folder of node %u",
+                     uri, node);
+    }
+    if (node != 0 && own->node != node) {
+        return wrong(l,
+                     "tls.crt is that of node %u, and --id says %u; copy the folder of "
+                     "node %u",
+                     own->node, node, node);
+    }
+    return 0;
+}
+
+static int own_load(struct load *l)
+{
+    int rc = face_read(l, "tls.crt", "tls.key", &l->own);
+
+    if (rc == 0) {
+        rc = name_check(l);
+    }
+    if (rc == 0) {
+        rc = chain_check(l, X509_PURPOSE_SSL_CLIENT);
+    }
+    if (rc == 0 && l->source->node != 0) {
+        rc = chain_check(l, X509_PURPOSE_SSL_SERVER);
+    }
+    if (rc == 0 && SSL_CTX_use_cert_and_key(l->context->ssl, l->own.cert, l->own.key,
+                                            l->own.chain, 1) != 1) {
+        const char *reason = ERR_reason_error_string(ERR_peek_last_error());
+
+        rc = wrong(l, "tls.crt cannot be used (%s); kvctl cert makes a right one",
+                   reason != NULL ? reason : "OpenSSL refuses it");
+    }
+    return rc;
+}
+
+static int faces_load(struct load *l)
+{
+    const struct tls_source *s = l->source;
+    struct tls_context *c = l->context;
+    int rc = 0;
+
+    if (s->node != 0 || is_there(s->dir, "tls.crt") || is_there(s->dir, "tls.key")) {
+        rc = own_load(l);
+    }
+    if (rc != 0 || s->node == 0) {
+        return rc;
+    }
+    if (is_there(s->dir, "public.crt") != is_there(s->dir, "public.key")) {
+        return wrong(l,
+                     "there is only one of public.crt and public.key; copy the other");
+    }
+    if (is_there(s->dir, "public.crt")) {
+        rc = face_read(l, "public.crt", "public.key", &c->public_face);
+        c->facts.public_until_ms = rc == 0 ? cert_until_ms(c->public_face.cert) : 0;
+    }
+    return rc;
+}
+
+/* ---- life ---- */
+
+/* No tickets and no cache: a resumed session passes over the checks of certificates.
+ * Without RELEASE_BUFFERS an idle connection takes three times the memory. */
+static bool settings_make(SSL_CTX *ssl)
+{
+    (void)SSL_CTX_set_options(ssl, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION |
+                                       SSL_OP_NO_COMPRESSION |
+                                       SSL_OP_CIPHER_SERVER_PREFERENCE);
+    (void)SSL_CTX_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN |
+                                    SSL_MODE_AUTO_RETRY);
+    (void)SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
+    SSL_CTX_set_security_level(ssl, SECURITY_LEVEL);
+    return SSL_CTX_set_num_tickets(ssl, 0) == 1 &&
+           SSL_CTX_set_min_proto_version(ssl, TLS1_2_VERSION) == 1 &&
+           SSL_CTX_set_cipher_list(ssl, CIPHERS_1_2) == 1 &&
+           SSL_CTX_set_ciphersuites(ssl, CIPHERS_1_3) == 1 &&
+           SSL_CTX_set1_groups_list(ssl, "X25519:P-256:P-384") == 1;
+}
+
+static int load(struct load *l)
+{
+    const char *dir = l->source->dir;
+    struct stat st;
+    int rc;
+
+    if (dir != NULL && (stat(dir, &st) != 0 || !S_ISDIR(st.st_mode))) {
+        return wrong(l, "there is no such folder, or it is closed to this user; kvctl "
+                        "cert create makes one");
+    }
+    l->context->ssl = SSL_CTX_new(TLS_method());
+    if (l->context->ssl == NULL || !settings_make(l->context->ssl)) {
+        return KV_ENOMEM;
+    }
+    rc = authorities_load(l);
+    if (rc == 0 && dir != NULL) {
+        rc = faces_load(l);
+    }
+    if (rc == 0 && !tls_channels_prepare(l->context)) {
+        rc = KV_ENOMEM;
+    }
+    return rc;
+}
+
+int tls_context_new(const struct tls_source *source, struct tls_context **out,
+                    char why[TLS_WHY_BYTES])
+{
+    struct load l = {.source = source, .why = why};
+    int rc = KV_ENOMEM;
+
+    KV_ASSERT(source->node == 0 || source->dir != NULL);
+    why[0] = '\0';
+    l.context = kv_mem_zalloc(sizeof *l.context);
+    if (l.context != NULL) {
+        l.context->holders = 1;
+        rc = load(&l);
+    }
+    face_close(&l.own);
+    ERR_clear_error();
+    if (rc != 0) {
+        if (rc == KV_ENOMEM) {
+            (void)wrong(&l, "there is no memory for the certificates");
+        }
+        tls_context_free(l.context);
+        return rc;
+    }
+    *out = l.context;
+    return 0;
+}
+
+void tls_context_free(struct tls_context *c)
+{
+    if (c == NULL || --c->holders > 0) {
+        return;
+    }
+    SSL_CTX_free(c->ssl);
+    BIO_meth_free(c->wire);
+    face_close(&c->public_face);
+    kv_mem_free(c);
+}
+
+const struct tls_facts *tls_context_facts(const struct tls_context *c)
+{
+    return &c->facts;
+}
