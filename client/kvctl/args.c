@@ -34,217 +34,14 @@ static const struct option_row {
 #undef CTL_OPTION_ROW
 };
 
-static const uint64_t options_global = CTL_BIT(ENDPOINTS) | CTL_BIT(TIMEOUT) |
-                                       CTL_BIT(OUTPUT) | CTL_BIT(HELP) |
-                                       CTL_BIT(VERSION);
-
-#define OPTIONS_WRITE \
-    (CTL_BIT(W) | CTL_BIT(TOKEN) | CTL_BIT(IDEM) | CTL_BIT(IDEM_TTL) | CTL_BIT(EXPLAIN))
-#define OPTIONS_FENCED (CTL_BIT(FENCE) | OPTIONS_WRITE)
-#define OPTIONS_READ                                                       \
-    (CTL_BIT(FENCE) | CTL_BIT(TOKEN) | CTL_BIT(LEVEL) | CTL_BIT(MAX_AGE) | \
-     CTL_BIT(EXPLAIN))
+static const uint64_t options_global =
+    CTL_BIT(ENDPOINTS) | CTL_BIT(TIMEOUT) | CTL_BIT(OUTPUT) | CTL_BIT(HELP) |
+    CTL_BIT(VERSION) | CTL_BIT(CONTEXT) | CTL_BIT(SECRET_FILE);
 
 const char *ctl_option_name(enum ctl_option option)
 {
     return option_rows[option].name;
 }
-
-const struct ctl_command ctl_commands[] = {
-    {"put", "KEY VALUE|-", "set a key",
-     "  kvctl put greeting hello\n"
-     "  kvctl put config - < file      the value comes from stdin, any bytes\n"
-     "  kvctl put -- KEY --VALUE       -- ends the options\n"
-     "  kvctl put --w 3 greeting hello done when 3 replicas hold it\n"
-     "  kvctl put --if-rev 12 greeting hi  status 1 if somebody wrote since\n"
-     "  kvctl put --ttl 10s greeting hi    ends after that, unless written again\n",
-     CTL_BIT(TTL) | CTL_BIT(IF_REV) | OPTIONS_FENCED, 2, 2, ctl_put},
-    {"getset", "KEY VALUE|-", "set a key, print what it held",
-     "  kvctl getset owner me\n"
-     "Exit status 1 when there was no such key: it is set all the same.\n",
-     CTL_BIT(TTL) | CTL_BIT(IF_REV) | CTL_BIT(RAW) | OPTIONS_FENCED, 2, 2, ctl_getset},
-    {"get", "KEY", "print the value of a key",
-     "  kvctl get greeting\n"
-     "  kvctl get --raw blob > file    exactly the bytes, no newline\n"
-     "  kvctl get --level quorum --explain greeting     without the leader\n"
-     "  kvctl get --level stale --max-age 1s greeting   from the node that is asked\n"
-     "  kvctl get --level session --token seen greeting what `seen` says, at least\n"
-     "Exit status 1 when there is no such key.\n",
-     OPTIONS_READ | CTL_BIT(R) | CTL_BIT(RAW), 1, 1, ctl_get},
-    {"del", "KEY | --prefix P | --range BEGIN END", "delete a key, or many",
-     "  kvctl del greeting\n"
-     "  kvctl del --prefix user/\n"
-     "  kvctl del --range a b                  keys from a on, b not included\n"
-     "  kvctl del --range a b --from aaz       goes on where one ended\n"
-     "Many keys are deleted in steps, 1,000 of each group at a time, and not at one\n"
-     "moment; prints how many they were. --timeout is for each step.\n"
-     "Exit status 1 when there was no such key.\n",
-     CTL_BIT(IF_REV) | CTL_BIT(PREFIX) | CTL_BIT(RANGE) | CTL_BIT(FROM) |
-         OPTIONS_FENCED,
-     0, 2, ctl_del},
-    {"cas", "KEY EXPECTED NEW", "set a key if it holds the expected value",
-     "  kvctl cas greeting hello hi\n"
-     "  kvctl cas --absent greeting hello    only if there is no such key\n"
-     "  kvctl cas --delete greeting hello    deletes it if it holds hello\n"
-     "EXPECTED or NEW may be - for stdin. Exit status 1 when it held something else.\n",
-     CTL_BIT(ABSENT) | CTL_BIT(DELETE) | OPTIONS_FENCED, 2, 3, ctl_cas},
-    {"incr", "KEY [DELTA]", "add to a number, print the sum",
-     "  kvctl incr counter\n"
-     "  kvctl incr counter -5\n"
-     "  kvctl incr visits --idem order-4711    again: the same answer, added once\n"
-     "A key that does not exist counts as 0.\n",
-     OPTIONS_FENCED, 1, 2, ctl_incr},
-    {"range", "[BEGIN [END]]", "list keys in order, END not included",
-     "  kvctl range\n"
-     "  kvctl range a b --limit 10\n"
-     "  kvctl range --prefix user/\n"
-     "Prints KEY, a tab, VALUE; unprintable bytes as \\xNN unless --raw.\n",
-     OPTIONS_READ | CTL_BIT(PREFIX) | CTL_BIT(LIMIT) | CTL_BIT(KEYS_ONLY) |
-         CTL_BIT(RAW),
-     0, 2, ctl_range},
-    {"count", "[BEGIN [END]]", "print how many keys there are, END not included",
-     "  kvctl count\n"
-     "  kvctl count --prefix user/\n"
-     "The servers count: no key is sent.\n",
-     OPTIONS_READ | CTL_BIT(PREFIX), 0, 2, ctl_count},
-    {"txn", "[if ...] [then ...] [else ...]", "compare and change keys at once",
-     "  kvctl txn then put {a}x 1 then incr {a}n 5\n"
-     "  kvctl txn if value {a}x = 1 then put {a}x 2 else get {a}x\n"
-     "Each item begins with its word:\n"
-     "  if value KEY OP VALUE | if rev KEY OP N | if exists KEY = true|false\n"
-     "  if lock NAME = TOKEN | if lease KEY OP MS\n"
-     "  then|else  get KEY | put KEY VALUE [ttl 10s] | del KEY | incr KEY DELTA |\n"
-     "             range BEGIN END\n"
-     "OP is = != '<' '>' '<=' or '>='. All keys must have the same {tag}. Where all\n"
-     "that stands behind `if` is true, what stands behind `then` is carried out, else\n"
-     "what stands behind `else`; all of it at one moment, or nothing.\n"
-     "Prints one line per operation. Exit status 1 when a compare was false.\n",
-     OPTIONS_FENCED, 3, CTL_WORDS_MAX, ctl_txn},
-    {"lock", "NAME -- COMMAND...", "run a command under a lock",
-     "  kvctl lock backup -- ./backup.sh        waits as long as somebody answers\n"
-     "  kvctl lock backup --wait 0 -- true      not at all; status 1 when it is held\n"
-     "  kvctl lock info backup                  who holds it\n"
-     "The command gets KVCTL_FENCE=NAME:TOKEN, which kvctl get, put... take as\n"
-     "--fence: they are refused (status 4) once a newer holder was seen. When the\n"
-     "lock is lost the command, and all that it started, gets SIGTERM, 5s later\n"
-     "SIGKILL. Ends with the command's status.\n",
-     CTL_BIT(TTL) | CTL_BIT(WAIT), 1, CTL_WORDS_MAX, ctl_lock},
-    {"sem", "NAME N -- COMMAND...", "the same, for up to N commands at a time",
-     "  kvctl sem cpu 4 -- make\n"
-     "  kvctl sem info cpu\n",
-     CTL_BIT(TTL) | CTL_BIT(WAIT), 2, CTL_WORDS_MAX, ctl_sem},
-    {"election", "NAME [VALUE -- COMMAND...]", "the same, and VALUE is shown",
-     "  kvctl election web 10.0.0.7:80 -- ./serve   runs while it leads\n"
-     "  kvctl election web                          who leads\n",
-     CTL_BIT(TTL) | CTL_BIT(WAIT), 1, CTL_WORDS_MAX, ctl_election},
-    {"status", "", "show nodes and groups",
-     "  kvctl status\n"
-     "  kvctl status -o json\n"
-     "Exit status 1 when a node does not answer, a group has no leader, or a move is\n"
-     "stuck.\n",
-     0, 0, 0, ctl_status},
-    {"ring", "[KEY]", "show where keys live",
-     "  kvctl ring             each group's share of the ring\n"
-     "  kvctl ring greeting    slot, group and replicas of a key\n",
-     0, 0, 1, ctl_ring},
-    {"cluster", "set-w W | set-replicas N | set-heal TIME | upgrade",
-     "change what holds for the whole cluster",
-     "  kvctl cluster set-w 3              of every group that owns keys\n"
-     "  kvctl cluster set-w 2 --group 1    of one\n"
-     "  kvctl cluster set-w majority\n"
-     "W can be the majority of a group's voters up to all of them. A quorum read asks\n"
-     "N-W+1 of them. With W = N one node that is down stops the group's writes.\n"
-     "  kvctl cluster set-replicas 5       of each group; --wait 10m, --dry-run\n"
-     "  kvctl cluster set-replicas 5 --w majority    where W was set by hand\n"
-     "  kvctl cluster set-heal 30m         then others take what a silent node has\n"
-     "  kvctl cluster set-heal off\n"
-     "It heals with three replicas or more, a node to spare, and W below all; not\n"
-     "while a second node is down, or the node is all of its zone.\n"
-     "  kvctl cluster upgrade              to what all nodes speak, after a new kvd\n"
-     "  kvctl cluster upgrade --without 3  though node 3 is down for good\n"
-     "There is no way back: no older kvd can read what is written from then on.\n",
-     CTL_BIT(GROUP) | CTL_BIT(DRY_RUN) | CTL_BIT(WITHOUT) | CTL_BIT(WAIT) | CTL_BIT(W),
-     1, 2, ctl_cluster},
-    {"node", "add [NODE] | remove NODE... | replace NODE",
-     "let nodes come, go, or have a new disk",
-     "  kvctl node add --listen 10.0.0.4:7410    prints how to start it there\n"
-     "  kvctl node remove 2 --wait 10m     others take what it has, then it ends\n"
-     "  kvctl node replace 3               node 3 was started with an empty data-dir\n"
-     "  kvctl node replace 3 --wait 10m    until all is copied\n"
-     "  kvctl node replace 3 --with 10.0.0.9:7410    on another machine\n"
-     "The other nodes copy its data to it; it votes once it has all. The lost disk is\n"
-     "refused from then on.\n",
-     CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(LISTEN) | CTL_BIT(ZONE) |
-         CTL_BIT(READER) | CTL_BIT(WITH) | CTL_BIT(DISK_IS_GONE),
-     1, 1 + CTL_LEAVERS_MAX, ctl_node},
-    {"moves", "[cancel JOB]", "show replicas on their way to other nodes",
-     "  kvctl moves\n"
-     "  kvctl moves --wait 10m     until there are none\n"
-     "  kvctl moves cancel r4      group 4 stays where it is\n"
-     "Exit status 1 when one is stuck.\n",
-     CTL_BIT(DRY_RUN) | CTL_BIT(WAIT), 0, 2, ctl_moves},
-    {"rescue", "plan REPORT...", "go on though a majority is lost for good",
-     "Stop all nodes. On each that is left, then here, then there again:\n"
-     "  kvd --data-dir DIR --report > n1.json\n"
-     "  kvctl rescue plan --lost 2,3 n1.json > plan\n"
-     "  kvd --data-dir DIR --rescue plan\n"
-     "The plan says on stderr what may be missing. See docs/data-folder.md.\n",
-     CTL_BIT(LOST), 2, CTL_WORDS_MAX, ctl_rescue},
-    {"export", "[PREFIX]", "print keys and values as JSON lines",
-     "  kvctl export > all.jsonl\n"
-     "  kvctl export user/ --from user/7 >> users.jsonl    goes on where one ended\n"
-     "Bytes that are not UTF-8 are key_b64, value_b64. Each page is read by itself:\n"
-     "what is written meanwhile may be in it or not. --timeout is for each page.\n"
-     "  kvctl export --level stale > rest.jsonl    without a majority: what is left\n",
-     CTL_BIT(FENCE) | CTL_BIT(FROM) | CTL_BIT(LEVEL) | CTL_BIT(MAX_AGE) |
-         CTL_BIT(EXPLAIN),
-     0, 1, ctl_export},
-    {"import", "FILE|-", "put keys and values from JSON lines",
-     "  kvctl import all.jsonl\n"
-     "  kvctl import all.jsonl --skip 1200    goes on where one ended, as it was told\n"
-     "  consul kv export | kvctl import -\n"
-     "  etcdctl get --prefix '' -w json | kvctl import -\n"
-     "A line looks like: {\"key\":\"user/1\",\"value\":\"ann\",\"ttl_ms\":2000}\n"
-     "Only key and value are needed; key_b64 and value_b64 take any bytes.\n"
-     "Keeps --flight puts (64) under way. Lines of the same key are done in their\n"
-     "order. It ends at the first line that cannot be done, or by Ctrl-C, and says\n"
-     "which are. --timeout is for each put.\n",
-     CTL_BIT(FENCE) | CTL_BIT(SKIP) | CTL_BIT(FLIGHT), 1, 1, ctl_import},
-    {"bench", "", "measure the cluster under load",
-     "  kvctl bench                                          64 clients, puts\n"
-     "  kvctl bench --mix get=9,put=1 --fill --flight 16\n"
-     "  kvctl bench --mix get=1 --spread zipfian --rate 20000 --duration 30s\n"
-     "Closed loop: each client keeps --flight calls under way. With --rate, calls\n"
-     "are due at times of their own and latency counts from there, also for those\n"
-     "that had to wait. Keys begin with bench/ and stay. Ctrl-C ends it early, with\n"
-     "numbers. Without --session on, a write has no number.\n"
-     "Exit status 4 or 5 when no call was done.\n",
-     CTL_BIT(MIX) | CTL_BIT(CLIENTS) | CTL_BIT(FLIGHT) | CTL_BIT(RATE) |
-         CTL_BIT(DURATION) | CTL_BIT(COUNT) | CTL_BIT(WARMUP) | CTL_BIT(KEYS) |
-         CTL_BIT(SPREAD) | CTL_BIT(BYTES) | CTL_BIT(FILL) | CTL_BIT(ROUTING) |
-         CTL_BIT(SEED) | CTL_BIT(SESSION),
-     0, 0, ctl_bench},
-    {"watch", "KEY | --prefix P | --range BEGIN END [-- COMMAND...]",
-     "print changes of keys as they happen",
-     "  kvctl watch greeting                    one key\n"
-     "  kvctl watch --prefix user/              all keys that begin with user/\n"
-     "  kvctl watch --range a b                 keys from a on, b not included\n"
-     "  kvctl watch --count 3 --pos greeting    ends after 3 changes\n"
-     "  kvctl watch --from 01ab... greeting     goes on where --pos said\n"
-     "  kvctl watch greeting -- ./reload        runs a command for each change\n"
-     "The command reads the value from stdin, any bytes, and gets KVCTL_EVENT,\n"
-     "KVCTL_KEY, KVCTL_REV, KVCTL_POS; KVCTL_VALUE and KVCTL_PREV where they are text\n"
-     "of less than 64 KiB. When it fails the watch ends with its status. Positions\n"
-     "are behind what was told in full: going on from one misses nothing.\n"
-     "It goes on by itself when nodes die. Exit status 4 when no node keeps what came\n"
-     "behind the position any more. --timeout is for the first answer only.\n",
-     CTL_BIT(PREFIX) | CTL_BIT(RANGE) | CTL_BIT(FROM) | CTL_BIT(PREV) | CTL_BIT(ONLY) |
-         CTL_BIT(POS) | CTL_BIT(COUNT),
-     0, CTL_WORDS_MAX, ctl_watch},
-    {"help", "[COMMAND]", "show this, or more on a command", "", 0, 0, 1, ctl_help},
-    {"version", "", "print the version", "", 0, 0, 0, ctl_version},
-    {NULL, NULL, NULL, NULL, 0, 0, 0, NULL},
-};
 
 /* ---- did you mean ---- */
 
@@ -585,6 +382,35 @@ static int command_check(struct ctl *ctl)
                         command->words);
     }
     return CTL_OK;
+}
+
+int ctl_word_run(struct ctl *ctl, const struct ctl_word *words, size_t count)
+{
+    const char *command = ctl->command->name;
+    const char *names = "";
+    size_t i = 0;
+
+    for (; i < count && strcmp(ctl->words[0], words[i].name) != 0; i++) {
+        names = ctl_text(ctl, "%s%s%s", names, i > 0 ? ", " : "", words[i].name);
+    }
+    if (i == count) {
+        return ctl_fail(CTL_USAGE, "%s has no command \"%s\"; it has: %s", command,
+                        ctl->words[0], names);
+    }
+    for (uint32_t o = 0; o < CTL_OPTIONS_COUNT; o++) {
+        if (((ctl->given & ctl->command->options & ~words[i].options) >> o & 1) != 0) {
+            return ctl_fail(CTL_USAGE, "%s %s has no option --%s; see: kvctl help %s",
+                            command, words[i].name, option_rows[o].name, command);
+        }
+    }
+    if (ctl->words_count < words[i].words_min ||
+        ctl->words_count > words[i].words_max) {
+        return ctl_fail(CTL_USAGE, "%s; usage: kvctl %s %s",
+                        ctl->words_count < words[i].words_min ? "an argument is missing"
+                                                              : "too many arguments",
+                        command, words[i].usage);
+    }
+    return words[i].run(ctl);
 }
 
 int ctl_args_parse(struct ctl *ctl, int argc, char **argv)

@@ -187,58 +187,18 @@ static int set_heal(struct ctl *ctl)
 }
 
 /* The words behind `cluster`, with the options that they have. */
-static const struct word {
-    const char *name;
-    const char *usage;
-    int words; /* 0: two or more; -1: one or two. */
-    uint64_t options;
-    int (*run)(struct ctl *ctl);
-} cluster_words[] = {
-    {"set-w", "set-w W", 2, CTL_BIT(GROUP), ctl_set_w},
-    {"set-replicas", "set-replicas N", 2, CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(W),
-     set_replicas},
-    {"set-heal", "set-heal TIME|off", 2, CTL_BIT(DRY_RUN) | CTL_BIT(WAIT), set_heal},
-    {"upgrade", "upgrade", 1, CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(WITHOUT),
+static const struct ctl_word cluster_words[] = {
+    {"set-w", "set-w W", 2, 2, CTL_BIT(GROUP), ctl_set_w},
+    {"set-replicas", "set-replicas N", 2, 2,
+     CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(W), set_replicas},
+    {"set-heal", "set-heal TIME|off", 2, 2, CTL_BIT(DRY_RUN) | CTL_BIT(WAIT), set_heal},
+    {"upgrade", "upgrade", 1, 1, CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(WITHOUT),
      upgrade},
 };
 
-/* Runs the word of a command that has several. */
-static int word_run(struct ctl *ctl, const struct word *words, size_t count,
-                    const char *names)
-{
-    const char *command = ctl->command->name;
-    size_t i = 0;
-
-    while (i < count && strcmp(ctl->words[0], words[i].name) != 0) {
-        i++;
-    }
-    if (i == count) {
-        return ctl_fail(CTL_USAGE, "%s has no command \"%s\"; it has: %s", command,
-                        ctl->words[0], names);
-    }
-    for (uint32_t o = 0; o < CTL_OPTIONS_COUNT; o++) {
-        if (((ctl->given & ctl->command->options & ~words[i].options) >> o & 1) != 0) {
-            return ctl_fail(CTL_USAGE, "%s %s has no option --%s; see: kvctl help %s",
-                            command, words[i].name, ctl_option_name((enum ctl_option)o),
-                            command);
-        }
-    }
-    if (words[i].words == 0  ? ctl->words_count < 2
-        : words[i].words < 0 ? ctl->words_count > 2
-                             : ctl->words_count != words[i].words) {
-        return ctl_fail(CTL_USAGE, "%s; usage: kvctl %s %s",
-                        ctl->words_count < KV_MAX(words[i].words, 2)
-                            ? "an argument is missing"
-                            : "too many arguments",
-                        command, words[i].usage);
-    }
-    return words[i].run(ctl);
-}
-
 int ctl_cluster(struct ctl *ctl)
 {
-    return word_run(ctl, cluster_words, KV_ARRAY_COUNT(cluster_words),
-                    "set-w, set-replicas, set-heal, upgrade");
+    return ctl_word_run(ctl, cluster_words, KV_ARRAY_COUNT(cluster_words));
 }
 
 /* ---- nodes that are to come ---- */
@@ -433,14 +393,14 @@ static int remove_nodes(struct ctl *ctl)
     return status != CTL_OK ? status : change(ctl, request);
 }
 
-static const struct word node_words[] = {
-    {"add", "add [NODE] --listen HOST:PORT", -1,
+static const struct ctl_word node_words[] = {
+    {"add", "add [NODE] --listen HOST:PORT", 1, 2,
      CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(LISTEN) | CTL_BIT(ZONE) |
          CTL_BIT(READER),
      add},
-    {"remove", "remove NODE...", 0,
+    {"remove", "remove NODE...", 2, CTL_WORDS_MAX,
      CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(DISK_IS_GONE), remove_nodes},
-    {"replace", "replace NODE", 2,
+    {"replace", "replace NODE", 2, 2,
      CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(WITH) | CTL_BIT(ZONE) |
          CTL_BIT(DISK_IS_GONE),
      replace},
@@ -448,6 +408,5 @@ static const struct word node_words[] = {
 
 int ctl_node(struct ctl *ctl)
 {
-    return word_run(ctl, node_words, KV_ARRAY_COUNT(node_words),
-                    "add, remove, replace");
+    return ctl_word_run(ctl, node_words, KV_ARRAY_COUNT(node_words));
 }

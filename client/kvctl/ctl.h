@@ -96,7 +96,17 @@ enum ctl_format {
     X(WITH, "with", 0, true, "HOST:PORT    the node runs there from now on")           \
     X(DISK_IS_GONE, "disk-is-gone", 0, false,                                          \
       "writes with a W of all go on without it")                                       \
-    X(LOST, "lost", 0, true, "2,3          nodes whose disks are gone for good")
+    X(LOST, "lost", 0, true, "2,3          nodes whose disks are gone for good")       \
+    X(CONTEXT, "context", 0, true,                                                     \
+      "NAME         a cluster and a login (KVCTL_CONTEXT)")                            \
+    X(SECRET_FILE, "secret-file", 0, true, "FILE         has the secret; - is stdin")  \
+    X(FOR, "for", 0, true, "24h|PERSON   a secret's time; who will be root")           \
+    X(NO_LOGIN, "no-login", 0, false, "a role: others are like it")                    \
+    X(PASSWORD, "password", 0, false, "asks for one, instead of making a secret")      \
+    X(CONNECTIONS, "connections", 0, true, "N            at each node; 0: no limit")   \
+    X(NOW, "now", 0, false, "all steps at once, whoever that cuts off")                \
+    X(NEW, "new", 0, false, "ca.key is gone: go on with a new one")                    \
+    X(YES, "yes", 0, false, "all clients have the new ca.crt: do not ask")
 
 enum ctl_option {
 #define CTL_OPTION_ENUM(bit, name, letter, has_value, help) CTL_OPT_##bit,
@@ -113,7 +123,8 @@ enum {
     CTL_WORDS_MAX = 1024, /* txn takes lists. */
     CTL_FAILURES_MAX = 1024,
     CTL_COLUMNS_MAX = 10,
-    CTL_LEAVERS_MAX = 16, /* Nodes that are removed at a time. */
+    CTL_ENDPOINTS_MAX = 32, /* As many as libkv takes. */
+    CTL_LEAVERS_MAX = 16,   /* Nodes that are removed at a time. */
 };
 
 struct ctl;
@@ -127,6 +138,15 @@ struct ctl_command {
     int words_min;
     int words_max;
     int (*run)(struct ctl *ctl); /* Returns an enum ctl_exit. */
+};
+
+/* The first word of a command that has several: `node add`. */
+struct ctl_word {
+    const char *name;
+    const char *usage;
+    int words_min, words_max; /* With itself. */
+    uint64_t options;
+    int (*run)(struct ctl *ctl);
 };
 
 /* One run of kvctl. */
@@ -178,9 +198,12 @@ static inline bool ctl_has(const struct ctl *ctl, enum ctl_option option)
     return (ctl->given & (UINT64_C(1) << option)) != 0;
 }
 
-/* The commands, ended by one without a name; by name, or NULL. */
+/* commands.c: all of them, ended by one without a name; by name, or NULL. */
 extern const struct ctl_command ctl_commands[];
 const struct ctl_command *ctl_command_find(const char *name);
+
+/* Runs the one of `words` that the command line names. */
+int ctl_word_run(struct ctl *ctl, const struct ctl_word *words, size_t count);
 
 /* "dry-run" */
 const char *ctl_option_name(enum ctl_option option);
@@ -306,6 +329,14 @@ const char *ctl_escape(struct ctl *ctl, struct kv_view bytes);
 /* The same, straight to stdout. */
 void ctl_print_escaped(struct kv_view bytes);
 
+/* A word as a shell needs it. In the arena, as the next two. */
+const char *ctl_quoted(struct ctl *ctl, const char *word);
+const char *ctl_hex(struct ctl *ctl, const uint8_t *bytes, size_t len);
+/* "2026-12-27" in UTC; with the time of day if it is less than two days away. */
+const char *ctl_date(struct ctl *ctl, uint64_t ms);
+/* Since 1970. */
+uint64_t ctl_clock_ms(void);
+
 /* Sets NAME to a string if the bytes are UTF-8, else NAME_b64 to base64. */
 void ctl_json_bytes(json_t *object, const char *name, struct kv_view bytes);
 void ctl_json_set(json_t *object, const char *name, json_t *value);
@@ -390,5 +421,6 @@ int ctl_import(struct ctl *ctl);
 int ctl_export(struct ctl *ctl);
 int ctl_bench(struct ctl *ctl);
 int ctl_watch(struct ctl *ctl);
+int ctl_cert(struct ctl *ctl);
 
 #endif

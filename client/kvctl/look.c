@@ -9,7 +9,6 @@
 
 enum {
     NODE_MS_MAX = 2000, /* What a node gets for its status, of what is left. */
-    ENDPOINTS_MAX = 32, /* As many as libkv takes. */
 };
 
 /* The cause alone: what the log says is longer than a table's cell. */
@@ -147,7 +146,7 @@ static void view_settle(struct node_view *view, const struct node_view *ends,
 static int ask_nodes(struct ctl *ctl, struct status *s)
 {
     struct kv_bytes list = kv_bytes_str(ctl->endpoints);
-    struct node_view ends[ENDPOINTS_MAX] = {0};
+    struct node_view ends[CTL_ENDPOINTS_MAX] = {0};
     struct kv_options options;
     struct kv_bytes item;
     size_t ends_count = 0;
@@ -170,7 +169,7 @@ static int ask_nodes(struct ctl *ctl, struct status *s)
         s->views[i].address = look_address(ctl, s->views[i].node);
         view_ask(&s->views[i], &options);
     }
-    while (ends_count < ENDPOINTS_MAX && address_next(&list, &item)) {
+    while (ends_count < CTL_ENDPOINTS_MAX && address_next(&list, &item)) {
         ends[ends_count].ctl = ctl;
         ends[ends_count].address =
             ctl_text(ctl, "%.*s", (int)item.len, (const char *)item.data);

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <time.h>
 
 #include "rpc/typed.h"
 
@@ -79,6 +80,55 @@ void ctl_print_escaped(struct kv_view bytes)
         i += escape_next(p + i, bytes.len - i, out, &len);
         (void)fwrite(out, 1, len, stdout);
     }
+}
+
+const char *ctl_quoted(struct ctl *ctl, const char *word)
+{
+    const char *out = "'";
+    const char *quote;
+
+    if (word[0] != '\0' &&
+        word[strspn(word, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+                          "0123456789._-/:@+,=%")] == '\0') {
+        return word;
+    }
+    for (; (quote = strchr(word, '\'')) != NULL; word = quote + 1) {
+        out = ctl_text(ctl, "%s%.*s'\\''", out, (int)(quote - word), word);
+    }
+    return ctl_text(ctl, "%s%s'", out, word);
+}
+
+const char *ctl_hex(struct ctl *ctl, const uint8_t *bytes, size_t len)
+{
+    char *out = arena_zalloc(&ctl->arena, 2 * len + 1);
+
+    for (size_t i = 0; out != NULL && i < len; i++) {
+        (void)snprintf(out + 2 * i, 3, "%02x", bytes[i]);
+    }
+    return out != NULL ? out : "";
+}
+
+uint64_t ctl_clock_ms(void)
+{
+    struct timespec now;
+
+    (void)clock_gettime(CLOCK_REALTIME, &now);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
+
+const char *ctl_date(struct ctl *ctl, uint64_t ms)
+{
+    const uint64_t near_ms = UINT64_C(48) * 3600 * 1000;
+    uint64_t now_ms = ctl_clock_ms();
+    time_t s = (time_t)(ms / 1000);
+    struct tm t = {0};
+    const char *day;
+
+    (void)gmtime_r(&s, &t);
+    day = ctl_text(ctl, "%04d-%02d-%02d", t.tm_year + 1900, t.tm_mon + 1, t.tm_mday);
+    return KV_MAX(ms, now_ms) - KV_MIN(ms, now_ms) < near_ms
+               ? ctl_text(ctl, "%s %02d:%02d UTC", day, t.tm_hour, t.tm_min)
+               : day;
 }
 
 /* ---- JSON ---- */

@@ -17,7 +17,8 @@ tools=$PWD/build/tools
 export tools
 export BIN
 export CLUSTER_DIR=$work/cluster
-unset NODES NGROUPS KVCTL_ENDPOINTS NODES_ORIGIN NGROUPS_ORIGIN PORT_BASE_ORIGIN
+export XDG_CONFIG_HOME=$work/config # kvctl keeps its contexts there.
+unset NODES NGROUPS SECURE KVCTL_CONTEXT KVCTL_SECRET KVCTL_ENDPOINTS NODES_ORIGIN NGROUPS_ORIGIN PORT_BASE_ORIGIN
 python=/usr/bin/python3 # Debian's modules belong to this one, whatever PATH finds first.
 
 test_number=0
