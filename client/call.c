@@ -7,6 +7,8 @@
 
 #include <stdio.h>
 
+#include "client/door.h"
+
 enum {
     CALL_MAGIC = 0x6b766361,
     HEAP_CAP_FIRST = 64,
@@ -183,6 +185,20 @@ static enum kv_outcome silence_outcome(const struct kv_call *call)
                                                     : KV_OUTCOME_NOT_DONE;
 }
 
+/* A call has got no connection: a node that has refused says more about that than one
+ * that was not reached. Returns the error to end with. */
+static int refusal_take(struct kv_call *call, int error)
+{
+    struct kv_conn *refuser = kv_door_refuser(call->client);
+
+    if (refuser == NULL) {
+        return error;
+    }
+    call->last = refuser;
+    memcpy(call->last_cause, refuser->cause, sizeof call->last_cause);
+    return KV_EDENIED;
+}
+
 /* Ends a call with an error; the outcome is that of its last sending. */
 static void call_end_error(struct kv_call *call, int error, enum kv_outcome outcome)
 {
@@ -190,6 +206,9 @@ static void call_end_error(struct kv_call *call, int error, enum kv_outcome outc
     char text[CLIENT_TEXT_MAX];
     struct kv_result result;
 
+    if (error == KV_ECONNECT) {
+        error = refusal_take(call, error);
+    }
     if (call->is_unknown && outcome == KV_OUTCOME_NOT_DONE && !is_decisive(error)) {
         error = KV_EUNKNOWN;
         outcome = KV_OUTCOME_UNKNOWN;
@@ -271,6 +290,11 @@ static void call_dispatch(struct kv_call *call)
         return;
     }
     wake_next(call);
+    if (conn == NULL && kv_door_is_shut(c)) {
+        call->last_error = refusal_take(call, KV_ECONNECT);
+        call_end_error(call, call->last_error, KV_OUTCOME_NOT_DONE);
+        return;
+    }
     if (conn == NULL) {
         wake_set(call, kv_client_now(c) + wait_ms);
         return;
@@ -769,7 +793,7 @@ int kv_call_begin(struct kv_client *c, const struct kv_call_spec *spec,
     if (!kv_session_admit(call)) {
         timer_arm(c);
     } else if (conn == NULL) {
-        wake_set(call, kv_client_now(c) + wait_ms);
+        wake_set(call, kv_client_now(c) + (kv_door_is_shut(c) ? 0 : wait_ms));
     } else {
         timer_arm(c);
         kv_conn_take(conn, call);

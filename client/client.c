@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "client/door.h"
 #include "rpc/slot.h"
 
 enum {
@@ -30,9 +31,9 @@ void(kv_options_init)(struct kv_options *options)
 }
 
 /* Makes a connection for each endpoint of the list. Returns 0, KV_EINVAL, KV_ENOMEM. */
-static int endpoints_parse(struct kv_client *c, const char *text)
+static int endpoints_parse(struct kv_client *c, const struct url *url)
 {
-    struct kv_bytes list = kv_bytes_str(text == NULL ? "" : text);
+    struct kv_bytes list = url->hosts;
     struct kv_bytes item;
     char host[ADDRESS_HOST_BYTES];
     uint16_t port;
@@ -43,6 +44,12 @@ static int endpoints_parse(struct kv_client *c, const char *text)
                                 : address_parse(item, host, &port);
         struct kv_conn *conn;
 
+        if (wrong != NULL && url->scheme == URL_TLS) {
+            /* It may be a secret whose @ is missing. */
+            kv_client_log(c, KV_LOG_WARN, "host %u of the URL %s", c->conns_count + 1,
+                          wrong);
+            return KV_EINVAL;
+        }
         if (wrong != NULL) {
             kv_client_log(c, KV_LOG_WARN, "%.*s: %s", (int)KV_MIN(item.len, 255u),
                           (const char *)item.data, wrong);
@@ -58,6 +65,31 @@ static int endpoints_parse(struct kv_client *c, const char *text)
     return c->endpoints_count == 0 ? KV_EINVAL : 0;
 }
 
+/* Takes the nodes, and how to get in there. Returns 0, KV_EINVAL, KV_ENOMEM. */
+static int url_take(struct kv_client *c)
+{
+    const char *text = c->options.endpoints == NULL ? "" : c->options.endpoints;
+    struct url url;
+    const char *wrong = url_parse(kv_bytes_str(text), &url);
+    int rc;
+
+    if (wrong != NULL) {
+        kv_client_log(c, KV_LOG_WARN, "the URL %s", wrong);
+        return KV_EINVAL;
+    }
+    rc = endpoints_parse(c, &url);
+    if (rc == 0) {
+        rc = kv_door_init(c, &url);
+    }
+    url_wipe(&url);
+    /* The caller's texts need not live on. */
+    c->options.endpoints = NULL;
+    c->options.user = NULL;
+    c->options.secret = NULL;
+    c->options.tls_dir = NULL;
+    return rc;
+}
+
 /* ---- life ---- */
 
 /* Gives back all memory; handles have closed or never were. */
@@ -71,6 +103,7 @@ static void client_destroy(struct kv_client *c)
         kv_conn_free(c->conns[i]);
     }
     kv_route_close(c);
+    kv_door_close(c);
     rpc_decoder_close(&c->decoder);
     arena_close(&c->results);
     kv_mem_free(c->heap);
@@ -154,12 +187,11 @@ static int client_init(struct kv_client *c, const struct kv_options *options)
         rc = rpc_decoder_init(&c->decoder);
     }
     if (rc == 0) {
-        rc = endpoints_parse(c, c->options.endpoints);
+        rc = url_take(c);
     }
     if (rc != 0) {
         return rc;
     }
-    c->options.endpoints = NULL; /* The caller's text need not live on. */
     c->loop = c->options.loop;
     seed = c->options.seed != 0 ? c->options.seed : uv_hrtime() ^ (uintptr_t)c;
     prng_init(&c->prng, seed);
@@ -365,17 +397,6 @@ void kv_client_log(const struct kv_client *c, enum kv_log_level level,
 const char *kv_last_error(const struct kv_client *c)
 {
     return c->last_error;
-}
-
-const char *kv_user(const struct kv_client *c)
-{
-    return c->user;
-}
-
-const char *kv_authority_pem(struct kv_client *c)
-{
-    (void)c;
-    return "";
 }
 
 size_t kv_calls_count(const struct kv_client *c)

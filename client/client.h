@@ -25,13 +25,14 @@
 #include "rpc/leaders.h"
 #include "rpc/scan.h"
 #include "rpc/token.h"
+#include "tls/channel.h"
 
 enum {
     CLIENT_CALLS_MAX = 8192,             /* Under way per client. */
     CLIENT_CONNS_MAX = 2 * KV_NODES_MAX, /* Endpoints and nodes of the map. */
     CLIENT_ENDPOINTS_MAX = 32,           /* That the user may name. */
     CLIENT_TEXT_MAX = 1024,              /* A line for people, with its NUL. */
-    CLIENT_CAUSE_MAX = 192,              /* Part of such a line. */
+    CLIENT_CAUSE_MAX = TLS_WHY_BYTES,    /* Part of such a line. */
     CONN_INFLIGHT_MAX = KV_INFLIGHT_PER_CONN_MAX,
     CONN_BYTES_MAX = 64 * 1024 * 1024, /* Keys and values of a conn's calls. */
     CONN_BATCH_BYTES = 256 * 1024,     /* A write is hardly longer. */
@@ -148,9 +149,9 @@ struct kv_call_spec {
 /*  IDLE ──► RESOLVING ──► CONNECTING ──► GREETING ──► OPEN
  *   ▲           │              │            │          │
  *   └───────────┴── CLOSING ◄──┴────────────┴──────────┘
- * GREETING: `hello` is under way. A process that was stopped, or is no kvd, accepts
- * connections too; no request is sent before the other side has answered once. CLOSING:
- * the socket's handle closes. */
+ * GREETING: the TLS handshake, then `hello`, is under way. A process that was stopped,
+ * or is no kvd, accepts connections too; no request is sent before the other side has
+ * answered once. CLOSING: the socket's handle closes. */
 enum conn_state {
     CONN_IDLE,
     CONN_RESOLVING,
@@ -204,11 +205,18 @@ struct kv_conn {
     size_t in_scanned; /* Of the message at in.data, bytes the scan has seen. */
     struct scan scan;
 
-    uint64_t heard_at; /* Last byte received, ms. */
-    uint64_t asked_at; /* For a sign of life, for its watches. */
-    uint64_t retry_at; /* No connecting before that. */
-    uint32_t failures; /* In a row. */
-    int error;         /* is_failing: KV_E*. */
+    struct tls *tls;     /* From GREETING to CLOSING; NULL: it is plain. */
+    bool is_shaking;     /* Its handshake is not done. */
+    struct buf received; /* Room for what comes sealed. */
+    struct buf sealed;   /* Goes out with the next write. */
+
+    uint64_t refused_at; /* When its last try ended in a refusal; 0: it did not. */
+    uint64_t heard_at;   /* Last byte received, ms. */
+    uint64_t asked_at;   /* For a sign of life, for its watches. */
+    uint64_t retry_at;   /* No connecting before that. */
+    uint32_t waits_ms;   /* For the connection, and then for the login. */
+    uint32_t failures;   /* In a row. */
+    int error;           /* is_failing: KV_E*. */
     char cause[CLIENT_CAUSE_MAX];
 };
 
@@ -265,6 +273,16 @@ struct kv_seen {
     uint8_t token[KV_TOKEN_BYTES_MAX]; /* Made when it is asked for. */
 };
 
+/* How the client gets in; see door.h. */
+struct kv_door {
+    struct kv_trust *trust; /* NULL: it speaks no TLS. */
+    char user[USER_NAME_BYTES_MAX + 1];
+    char secret[USER_SECRET_BYTES_MAX + 1]; /* "": hello logs nobody in. */
+    char known_as[USER_NAME_BYTES_MAX + 1]; /* As the last hello has said. */
+    bool wants_pem; /* The authority is known by its hash only. */
+    struct buf pem; /* With a NUL, or empty. */
+};
+
 enum client_state {
     CLIENT_OPEN,
     CLIENT_CLOSING, /* kv_close(): no new calls. */
@@ -300,6 +318,7 @@ struct kv_client {
     struct kv_route route;
     struct kv_session session;
     struct kv_seen seen;
+    struct kv_door door;
 
     struct kv_watch *watches;
     uv_timer_t watch_timer; /* When one of them is due; live with has_watch_timer. */
@@ -310,7 +329,6 @@ struct kv_client {
     void (*on_closed)(void *ctx);
     void *on_closed_ctx;
     char last_error[CLIENT_TEXT_MAX];
-    char user[USER_NAME_BYTES_MAX + 1]; /* As the last hello has said. */
 };
 
 /* ---- client.c ---- */

@@ -6,7 +6,9 @@
  */
 #include "client/client.h"
 
+#include "client/door.h"
 #include "raft/base/portion.h"
+#include "tls/secret.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,7 +16,11 @@
 enum {
     RECONNECT_FIRST_MS = 20, /* Doubles with each failure in a row, */
     RECONNECT_MAX_MS = 1000, /* up to this; then jitter over all of it. */
-    OUT_BYTES_MAX = CONN_BATCH_BYTES + KV_REQUEST_BYTES_MAX + 4096,
+    REFUSED_MS = 1000, /* Until a node that has refused the client is asked again. */
+    PASSWORD_MS =
+        5000, /* For hello, at least: passwords wait in a queue to be hashed. */
+    SEALING_BYTES = 64 * 1024, /* What TLS adds to a write, at most. */
+    OUT_BYTES_MAX = CONN_BATCH_BYTES + KV_REQUEST_BYTES_MAX + 4096 + SEALING_BYTES,
     IN_BYTES_MAX = KV_RESPONSE_BYTES_MAX + 2 * CONN_READ_BYTES,
     IN_BYTES_KEPT = 4 * CONN_READ_BYTES, /* Of memory, while idle. */
     CAUSE_PART_MAX = 96,
@@ -23,6 +29,7 @@ enum {
 
 static void conn_connect(struct kv_conn *conn);
 static void conn_greet(struct kv_conn *conn);
+static void conn_write_sealed(struct kv_conn *conn);
 static void conn_break(struct kv_conn *conn, int error, const char *cause);
 
 /* ---- rings of calls ---- */
@@ -56,6 +63,7 @@ void kv_conn_name(struct kv_conn *conn, const char *host, uint32_t port)
     conn->addrs_count = 0;
     conn->failures = 0;
     conn->retry_at = 0;
+    conn->refused_at = 0;
 }
 
 struct kv_conn *kv_conn_new(struct kv_client *c, const char *host, uint32_t port)
@@ -75,6 +83,8 @@ struct kv_conn *kv_conn_new(struct kv_client *c, const char *host, uint32_t port
     conn->slots_free_count = CONN_INFLIGHT_MAX;
     buf_init(&conn->out, OUT_BYTES_MAX);
     buf_init(&conn->in, IN_BYTES_MAX);
+    buf_init(&conn->received, CONN_READ_BYTES);
+    buf_init(&conn->sealed, OUT_BYTES_MAX);
     return conn;
 }
 
@@ -101,6 +111,7 @@ static void on_tcp_closed(uv_handle_t *handle)
 
     conn->state = CONN_IDLE;
     conn->is_writing = false;
+    kv_conn_tls_end(conn);
     if (ring_first(&conn->queued) != NULL) {
         conn_connect(conn);
     }
@@ -159,8 +170,10 @@ static void on_timer(uv_timer_t *timer)
     } else if (conn->state == CONN_CONNECTING || conn->state == CONN_RESOLVING ||
                conn->state == CONN_GREETING) {
         (void)snprintf(cause, sizeof cause, "no %s within %u ms",
-                       conn->state == CONN_GREETING ? "answer to hello" : "connection",
-                       conn->client->options.connect_ms);
+                       conn->is_shaking               ? "TLS handshake"
+                       : conn->state == CONN_GREETING ? "answer to hello"
+                                                      : "connection",
+                       conn->waits_ms);
         conn_break(conn, KV_ECONNECT, cause);
     } else if (conn->state == CONN_IDLE && ring_first(&conn->queued) != NULL) {
         conn_connect(conn);
@@ -203,7 +216,17 @@ void kv_conn_empty(struct kv_conn *conn)
     kv_conn_settle(conn);
 }
 
-/* The connection is of no use any more: closes it and fails its calls. */
+/* The error of calls that have waited for a connection in vain. */
+static int unsent_error(const struct kv_conn *conn, int error)
+{
+    if (error == KV_EDENIED) {
+        return kv_door_is_shut(conn->client) ? KV_EDENIED : KV_ECONNECT;
+    }
+    return error == KV_EBUSY || error == KV_ENOLEADER ? error : KV_ECONNECT;
+}
+
+/* The connection is of no use any more: closes it and fails its calls. KV_EDENIED: the
+ * node has refused the client, or the client the node. */
 static void conn_break(struct kv_conn *conn, int error, const char *cause)
 {
     struct kv_client *c = conn->client;
@@ -228,14 +251,34 @@ static void conn_break(struct kv_conn *conn, int error, const char *cause)
         conn->retry_at =
             kv_client_now(c) + prng_between(&c->prng, 1, KV_MIN(top, RECONNECT_MAX_MS));
     }
+    conn->refused_at = error == KV_EDENIED ? kv_client_now(c) : 0;
+    if (error == KV_EDENIED) {
+        conn->retry_at = conn->refused_at + REFUSED_MS;
+    }
     kv_client_log(c, KV_LOG_WARN, "%s: %s", conn->name, conn->cause);
     ring_move(&conn->queued, &queued);
     ring_move(&conn->sent, &sent);
     kv_route_doubt(c, conn);
     /* Those that were never handed to the system are certainly not done. */
     calls_fail(&sent, error, KV_OUTCOME_UNKNOWN, conn->cause);
-    calls_fail(&queued, was_open ? KV_ECLOSED : KV_ECONNECT, KV_OUTCOME_NOT_DONE,
-               conn->cause);
+    calls_fail(&queued, was_open ? KV_ECLOSED : unsent_error(conn, error),
+               KV_OUTCOME_NOT_DONE, conn->cause);
+}
+
+/* TLS has failed with `error`. An address that only the map has may lead to anybody, so
+ * what happens there is no refusal. */
+static void conn_break_tls(struct kv_conn *conn, int error)
+{
+    if (error == KV_EDENIED) {
+        conn_break(conn,
+                   conn->state == CONN_GREETING && conn->is_endpoint ? KV_EDENIED
+                                                                     : KV_ECLOSED,
+                   tls_why(conn->tls));
+    } else {
+        conn_break(conn, error,
+                   error == KV_ENOMEM ? "out of memory for TLS"
+                                      : "the server closed the connection");
+    }
 }
 
 /* ---- connecting ---- */
@@ -243,11 +286,13 @@ static void conn_break(struct kv_conn *conn, int error, const char *cause)
 /* Room for bytes that come; NULL if there is no memory. */
 static uv_buf_t in_room(struct kv_conn *conn)
 {
-    if (buf_grow(&conn->in, CONN_READ_BYTES) != 0) {
-        conn->in.error = 0;
+    struct buf *in = conn->tls != NULL ? &conn->received : &conn->in;
+
+    if (buf_grow(in, CONN_READ_BYTES) != 0) {
+        in->error = 0;
         return uv_buf_init(NULL, 0);
     }
-    return uv_buf_init((char *)conn->in.data + conn->in.len, CONN_READ_BYTES);
+    return uv_buf_init((char *)in->data + in->len, CONN_READ_BYTES);
 }
 
 /* Without a buffer on_read gets UV_ENOBUFS. */
@@ -285,6 +330,22 @@ bool kv_conn_room(struct kv_conn *conn, uv_buf_t *out)
     return out->base != NULL;
 }
 
+/* Messages that came before an error still count. */
+static void conn_read_sealed(struct kv_conn *conn, size_t count)
+{
+    bool was_shaking = conn->is_shaking;
+    int rc = kv_conn_tls_take(conn, count);
+
+    if (rc == 0 && was_shaking && !conn->is_shaking) {
+        conn_greet(conn);
+    }
+    conn_write_sealed(conn);
+    conn_parse(conn);
+    if (rc != 0 && has_tcp(conn)) {
+        conn_break_tls(conn, rc);
+    }
+}
+
 void kv_conn_read(struct kv_conn *conn, ssize_t count)
 {
     char cause[CLIENT_CAUSE_MAX];
@@ -293,16 +354,24 @@ void kv_conn_read(struct kv_conn *conn, ssize_t count)
         return;
     }
     if (count < 0) {
-        (void)snprintf(cause, sizeof cause, "%s",
-                       count == UV_EOF ? "the server closed the connection"
-                                       : uv_strerror((int)count));
+        (void)snprintf(
+            cause, sizeof cause, "%s%s",
+            count == UV_EOF ? "the server closed the connection"
+                            : uv_strerror((int)count),
+            conn->is_shaking
+                ? " in the TLS handshake; if kvd runs without --tls there, write kvd://"
+                : "");
         conn_break(conn, KV_ECLOSED, cause);
         return;
     }
     conn->heard_at = kv_client_now(conn->client);
     conn->is_suspect = false;
-    conn->in.len += (size_t)count;
-    conn_parse(conn);
+    if (conn->tls != NULL) {
+        conn_read_sealed(conn, (size_t)count);
+    } else {
+        conn->in.len += (size_t)count;
+        conn_parse(conn);
+    }
     kv_conn_settle(conn);
 }
 
@@ -332,7 +401,16 @@ static void on_connect(uv_connect_t *request, int status)
         conn_break(conn, KV_ECONNECT, uv_strerror(rc));
         return;
     }
-    conn_greet(conn);
+    if (conn->client->door.trust == NULL) {
+        conn_greet(conn);
+        return;
+    }
+    rc = kv_conn_tls_begin(conn);
+    if (rc != 0) {
+        conn_break_tls(conn, rc);
+        return;
+    }
+    conn_write_sealed(conn);
 }
 
 /* Tries the next known address. */
@@ -432,7 +510,8 @@ static void conn_connect(struct kv_conn *conn)
         timer_start(conn, conn->retry_at - now);
         return;
     }
-    timer_start(conn, c->options.connect_ms);
+    conn->waits_ms = c->options.connect_ms;
+    timer_start(conn, conn->waits_ms);
     if (conn->gai_busy) { /* One that was given up may be in time for this try. */
         conn->state = CONN_RESOLVING;
         return;
@@ -459,6 +538,7 @@ static void on_written(uv_write_t *request, int status)
         return;
     }
     kv_conn_flush(conn);
+    conn_write_sealed(conn);
 }
 
 /* Gives the call a slot and appends its request. Returns 0 or the buffer's error. */
@@ -514,6 +594,27 @@ static void conn_write(struct kv_conn *conn)
     kv_conn_wrote(conn, uv_try_write((uv_stream_t *)&conn->tcp, &all, 1));
 }
 
+static bool conn_seal(struct kv_conn *conn)
+{
+    if (kv_conn_tls_seal(conn) != 0) {
+        conn_fail_soon(conn, KV_ENOMEM, UV_ENOMEM, "write buffer");
+        return false;
+    }
+    return true;
+}
+
+/* What TLS has to say, and hello. */
+static void conn_write_sealed(struct kv_conn *conn)
+{
+    if (conn->sealed.len == 0 || conn->is_writing || conn->is_failing) {
+        return;
+    }
+    buf_reset(&conn->out);
+    if (conn_seal(conn)) {
+        conn_write(conn);
+    }
+}
+
 /* Up to a batch of what is queued. */
 bool kv_conn_encode(struct kv_conn *conn)
 {
@@ -541,13 +642,28 @@ bool kv_conn_encode(struct kv_conn *conn)
         call_link_append(&conn->sent, &call->link);
         kv_call_sent(call);
     }
-    return conn->out.len > 0;
+    return conn->out.len > 0 && (conn->tls == NULL || conn_seal(conn));
 }
 
 void kv_conn_flush(struct kv_conn *conn)
 {
     while (kv_conn_encode(conn)) {
         conn_write(conn);
+    }
+}
+
+/* The handshake is done, so a node is there: the login has a time of its own. */
+static void conn_log_in(struct kv_conn *conn, struct rpc_request *hello)
+{
+    struct kv_bytes secret = kv_bytes_str(conn->client->door.secret);
+
+    if (secret.len > 0 && !secret_is_made(secret)) {
+        conn->waits_ms = KV_MAX(conn->waits_ms, PASSWORD_MS);
+    }
+    if (kv_conn_tls_hello(conn, hello) != 0) {
+        conn_fail_soon(conn, KV_ENOMEM, UV_ENOMEM, "write buffer");
+    } else if (!conn->is_failing) {
+        timer_start(conn, conn->waits_ms);
     }
 }
 
@@ -559,6 +675,10 @@ static void conn_greet(struct kv_conn *conn)
     rpc_request_init(&hello, RPC_HELLO, GREETING_MSGID);
     hello.options.leaders = conn->client->options.routing == KV_ROUTE_LEADER;
     hello.options.has |= hello.options.leaders ? RPC_OPT_BIT(RPC_OPT_leaders) : 0;
+    if (conn->tls != NULL) {
+        conn_log_in(conn, &hello);
+        return;
+    }
     buf_reset(&conn->out);
     rpc_request_encode(&conn->out, &hello);
     if (conn->out.error != 0) {
@@ -614,7 +734,12 @@ static bool conn_greeted(struct kv_conn *conn, const struct rpc_reply *reply)
 {
     struct kv_client *c = conn->client;
     char why[CLIENT_CAUSE_MAX];
+    int rc = kv_door_greeted(conn, reply, why);
 
+    if (rc != 0) {
+        conn_break(conn, rc, why);
+        return false;
+    }
     KV_ASSERT(conn->addr_next > 0);
     conn->is_local = is_loopback(&conn->addrs[conn->addr_next - 1]);
     if (!kv_route_meet(c, conn, reply, why)) {
@@ -622,8 +747,11 @@ static bool conn_greeted(struct kv_conn *conn, const struct rpc_reply *reply)
         return false;
     }
     kv_session_time(c, reply->time_ms);
-    (void)uv_timer_stop(&conn->timer);
+    if (!conn->is_failing) {
+        (void)uv_timer_stop(&conn->timer);
+    }
     conn->state = CONN_OPEN;
+    conn->refused_at = 0;
     conn->failures = 0;
     conn->addr_next = 0; /* From the first one on, when it breaks. */
     kv_client_log(c, KV_LOG_INFO, "connected to %s", conn->name);

@@ -4,6 +4,8 @@
 #include "tls/secret.h"
 
 static const char digits[] = "0123456789abcdef";
+/* What files and shells leave around a text. */
+static const char around[] = " \t\r\n\"'";
 
 /* ---- pieces of a text ---- */
 
@@ -47,19 +49,21 @@ static bool word_take(struct kv_bytes *io_text, const char *word)
     return true;
 }
 
-/* Without the blanks, line ends and quotes that files and shells leave around it. */
-static struct kv_bytes trimmed(struct kv_bytes text)
+static struct kv_bytes end_trimmed(struct kv_bytes text)
 {
-    static const char around[] = " \t\r\n\"'";
-
-    (void)word_take(&text, "\xef\xbb\xbf");
-    while (text.len > 0 && first_of(text, around) == 0) {
-        text = rest_of(text, 1);
-    }
     while (text.len > 0 && has_any(rest_of(text, text.len - 1), around)) {
         text.len--;
     }
     return text;
+}
+
+static struct kv_bytes trimmed(struct kv_bytes text)
+{
+    (void)word_take(&text, "\xef\xbb\xbf");
+    while (text.len > 0 && first_of(text, around) == 0) {
+        text = rest_of(text, 1);
+    }
+    return end_trimmed(text);
 }
 
 /* Two hex digits; -1: they are none. */
@@ -160,6 +164,18 @@ static const char *tail_parse(struct kv_bytes text, struct url *out)
                                      "names a file of more than 4095 bytes");
 }
 
+static bool has_scheme_within(struct kv_bytes text)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        struct kv_bytes rest = rest_of(text, i);
+
+        if (word_take(&rest, "kvds://")) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* What stands behind kvds://. */
 static const char *tls_parse(struct kv_bytes text, struct url *out)
 {
@@ -170,7 +186,7 @@ static const char *tls_parse(struct kv_bytes text, struct url *out)
     while (at > 0 && text.data[at - 1] != '@') { /* The last: names may have one. */
         at--;
     }
-    out->hosts = kv_bytes(text.data + at, end - at);
+    out->hosts = end_trimmed(kv_bytes(text.data + at, end - at));
     if (at > 0) {
         wrong = login_parse(kv_bytes(text.data, at - 1), out);
     }
@@ -186,13 +202,6 @@ static const char *tls_parse(struct kv_bytes text, struct url *out)
 /* A list without TLS, whose items may have schemes of their own (rpc/address.h). */
 static const char *plain_check(struct kv_bytes text)
 {
-    for (size_t i = 0; i < text.len; i++) {
-        struct kv_bytes rest = rest_of(text, i);
-
-        if (word_take(&rest, "kvds://")) {
-            return "has kvds:// in its middle; write it once, in front of all hosts";
-        }
-    }
     if (has_any(text, "@")) {
         return "has a user but no TLS, and a secret goes out over TLS only; write "
                "kvds://USER@HOST:PORT";
@@ -206,11 +215,14 @@ const char *url_parse(struct kv_bytes text, struct url *out)
     const char *wrong;
 
     memset(out, 0, sizeof *out);
-    if (word_take(&rest, "kvds://")) {
-        out->scheme = URL_TLS;
+    out->scheme = word_take(&rest, "kvds://")  ? URL_TLS
+                  : word_take(&rest, "kvd://") ? URL_PLAIN
+                                               : URL_BARE;
+    if (has_scheme_within(rest)) {
+        wrong = "has kvds:// in its middle; write it once, in front of all hosts";
+    } else if (out->scheme == URL_TLS) {
         wrong = tls_parse(rest, out);
     } else {
-        out->scheme = word_take(&rest, "kvd://") ? URL_PLAIN : URL_BARE;
         out->hosts = out->scheme == URL_PLAIN ? rest : text;
         wrong = plain_check(text);
     }

@@ -248,7 +248,7 @@ static void watch_refused(struct kv_watch *w, const struct kv_call *call)
     int error = call->last_error;
     uint32_t at = conn_place(c, call->last);
 
-    if (error == KV_ECOMPACTED || w->refused_count > 0) {
+    if (error == KV_ECOMPACTED || (w->refused_count > 0 && error != KV_EDENIED)) {
         /* A node without a replica does not keep it either. With other errors nodes
          * were busy or silent, and the call ended at one that had said no before. */
         bool is_no =
@@ -340,10 +340,20 @@ void kv_watch_conn_lost(struct kv_conn *conn)
 }
 
 /* The server ended it: "CODE text". */
-static void watch_ended(struct kv_watch *w, struct kv_bytes pos)
+static void watch_ended(struct kv_watch *w, struct kv_bytes why, struct kv_bytes pos)
 {
+    static const char denied[] = "DENIED ";
+    size_t skip = sizeof denied - 1;
+    char text[CLIENT_TEXT_MAX];
+
     if (pos.len > 0 && kv_watch_pos(w, pos) != 0) {
         kv_watch_fail(w, KV_ENOMEM, "NO_MEMORY: for the position of a watch");
+        return;
+    }
+    if (why.len >= skip && memcmp(why.data, denied, skip) == 0) {
+        (void)snprintf(text, sizeof text, "DENIED: %.*s", (int)(why.len - skip),
+                       (const char *)why.data + skip);
+        kv_watch_fail(w, KV_EDENIED, text);
         return;
     }
     w->avoid = w->conn;
@@ -410,7 +420,7 @@ int kv_watch_deliver(struct kv_conn *conn, struct kv_bytes message)
     }
     rpc_event_get(&events, 0, &first);
     if (first.type == RPC_EVENT_END) {
-        watch_ended(w, events.pos);
+        watch_ended(w, first.value, events.pos);
         return 0;
     }
     memset(&batch, 0, sizeof batch);

@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/110_install.sh - make install, and a program that uses the installed libkv.
 . "$(dirname "$0")/lib.sh"
-plan 16
+plan 17
 
 dest=$work/dest
 ok "make install into DESTDIR" make install DESTDIR="$dest" PREFIX=/usr LIBDIR=/usr/lib/kv
@@ -39,6 +39,29 @@ use_static() {
 }
 ok "a program links with the shared library" use_shared
 ok "and with the static one" use_static
+# Compiled when struct kv_options ended before `user`: nothing behind it may be written.
+cat > "$work/old.c" << 'C'
+#include <kv.h>
+#undef kv_options_init
+int main(void)
+{
+    struct kv_options options;
+    struct kv_client *c = NULL;
+    options.user = options.secret = options.tls_dir = "not of this struct";
+    kv_options_init(&options);
+    options.endpoints = "127.0.0.1:1";
+    if (options.size != offsetof(struct kv_options, user) || options.user == NULL) {
+        return 1;
+    }
+    return kv_new(&options, &c) == 0 ? (kv_free(c), 0) : 1;
+}
+C
+use_old() {
+  # shellcheck disable=SC2046
+  gcc -Wall -Wextra -Werror $(pc --cflags libkv) "$work/old.c" -o "$work/old" $(pc --libs libkv) &&
+    LD_LIBRARY_PATH=$dest/usr/lib/kv "$work/old"
+}
+ok "a program with the shorter options of an earlier header works" use_old
 examples() {
   # shellcheck disable=SC2046
   for f in client/examples/*.c; do gcc -fsyntax-only $(pc --cflags libkv) "$f" || return 1; done

@@ -10,6 +10,7 @@
 #include "rpc/leaders.h"
 #include "rpc/level.h"
 #include "rpc/scan.h"
+#include "tests/lib/fake_server_door.h"
 #include "tests/lib/fake_store.h"
 #include "tests/lib/fake_watch.h"
 
@@ -30,6 +31,7 @@ struct fake_conn {
     size_t scanned;
     struct scan scan;
     struct fake_watches watches;
+    struct fake_door door;
     bool is_open;
 };
 
@@ -71,6 +73,7 @@ struct fake_server {
     uint32_t leaders[KV_GROUPS_MAX];
     struct buf *record; /* Of the messages that came; NULL: none. */
     struct fake_store store;
+    struct fake_lock door;
 
     /* The thread's own. */
     struct fake_conn *conns;
@@ -112,13 +115,8 @@ static void write_now(struct fake_write *w)
     }
 }
 
-static void on_late(uv_timer_t *timer)
-{
-    write_now(timer->data);
-}
-
-static void send_bytes(struct fake_conn *conn, const void *bytes, size_t len,
-                       uint32_t late_ms)
+static struct fake_write *write_new(struct fake_conn *conn, const void *bytes,
+                                    size_t len)
 {
     struct fake_write *w = kv_mem_zalloc(sizeof *w + len);
 
@@ -127,8 +125,39 @@ static void send_bytes(struct fake_conn *conn, const void *bytes, size_t len,
     w->len = len;
     w->write.data = w;
     memcpy(w->bytes, bytes, len);
-    if (late_ms == 0) {
+    return w;
+}
+
+/* Seals only now, as records must leave in the order in which they were made. */
+static void write_due(struct fake_write *w)
+{
+    struct fake_conn *conn = w->conn;
+    struct buf sealed;
+
+    if (conn->door.tls == NULL || !conn->is_open) {
         write_now(w);
+        return;
+    }
+    buf_init(&sealed, 2 * KV_RESPONSE_BYTES_MAX);
+    if (tls_seal(conn->door.tls, kv_bytes(w->bytes, w->len), &sealed) == 0) {
+        write_now(write_new(conn, sealed.data, sealed.len));
+    }
+    buf_close(&sealed);
+    write_end(w);
+}
+
+static void on_late(uv_timer_t *timer)
+{
+    write_due(timer->data);
+}
+
+static void send_bytes(struct fake_conn *conn, const void *bytes, size_t len,
+                       uint32_t late_ms)
+{
+    struct fake_write *w = write_new(conn, bytes, len);
+
+    if (late_ms == 0) {
+        write_due(w);
         return;
     }
     (void)uv_timer_init(&conn->server->loop, &w->timer);
@@ -178,6 +207,15 @@ static void answer(struct fake_conn *conn, const struct rpc_request *q, struct b
     }
     if (q->method == RPC_CLUSTER_MAP) {
         rpc_reply_map(b, q->msgid, &at, s->map, s->leaders);
+    } else if (q->method == RPC_HELLO && conn->door.tls != NULL) {
+        fake_door_hello(&conn->door, q,
+                        (struct rpc_hello){.server = kv_bytes_str("kvd"),
+                                           .version = kv_bytes_str("0.1.0"),
+                                           .proto = RPC_PROTO,
+                                           .node = s->node,
+                                           .cluster = s->store.cluster,
+                                           .time_ms = s->store.time_ms},
+                        b);
     } else if (q->method == RPC_CLUSTER_STATUS) {
         reply_status(s, b, q->msgid, &at);
     } else if (q->method == RPC_KV_WATCH || q->method == RPC_KV_UNWATCH) {
@@ -390,6 +428,7 @@ static void on_conn_closed(uv_handle_t *handle)
 
     buf_close(&conn->in);
     fake_watches_close(&conn->watches);
+    fake_door_close(&conn->door);
 }
 
 static void conn_close(struct fake_conn *conn)
@@ -414,6 +453,23 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *out)
                : uv_buf_init((char *)conn->in.data + conn->in.len, FAKE_READ_BYTES);
 }
 
+/* The last `count` bytes of the input are sealed. */
+static void conn_open_bytes(struct fake_conn *conn, size_t count)
+{
+    struct buf out;
+    bool goes_on;
+
+    buf_init(&out, FAKE_READ_BYTES);
+    goes_on = fake_door_take(&conn->door, &conn->in, conn->in.len - count, &out);
+    if (out.len > 0) {
+        write_now(write_new(conn, out.data, out.len));
+    }
+    buf_close(&out);
+    if (!goes_on) {
+        conn_close(conn);
+    }
+}
+
 static void on_read(uv_stream_t *stream, ssize_t count, const uv_buf_t *unused)
 {
     struct fake_conn *conn = stream->data;
@@ -429,6 +485,9 @@ static void on_read(uv_stream_t *stream, ssize_t count, const uv_buf_t *unused)
     conn->server->reads += count > 0;
     uv_mutex_unlock(&conn->server->lock);
     conn->in.len += (size_t)count;
+    if (conn->door.tls != NULL) {
+        conn_open_bytes(conn, (size_t)count);
+    }
     while (conn->is_open && conn->in.len > conn->scanned) {
         rc = scan_feed(&conn->scan, conn->in.data + conn->scanned,
                        conn->in.len - conn->scanned, &used);
@@ -464,6 +523,7 @@ static void on_connection(uv_stream_t *listener, int status)
     (void)uv_tcp_nodelay(&conn->tcp, 1);
     conn->is_open = true;
     uv_mutex_lock(&s->lock);
+    fake_door_open(&conn->door, &s->door, s->node);
     s->connections++;
     s->open++;
     uv_mutex_unlock(&s->lock);
@@ -636,6 +696,13 @@ void fake_server_script(struct fake_server *s, struct fake_step step)
     uv_mutex_lock(&s->lock);
     KV_ASSERT(s->steps_count < FAKE_STEPS_MAX);
     s->steps[s->steps_count++] = step;
+    uv_mutex_unlock(&s->lock);
+}
+
+void fake_server_lock(struct fake_server *s, struct fake_lock lock)
+{
+    uv_mutex_lock(&s->lock);
+    s->door = lock;
     uv_mutex_unlock(&s->lock);
 }
 

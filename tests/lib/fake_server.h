@@ -57,6 +57,12 @@ struct fake_step {
     struct kv_bytes tail;
 };
 
+/* Who gets in. The texts stay where they are until the server is stopped. */
+struct fake_lock {
+    const char *dir;           /* The node's certificates; NULL: it speaks no TLS. */
+    const char *user, *secret; /* The one user besides root; NULL: there is none. */
+};
+
 /* ---- life ---- */
 
 /* Starts a node; port 0: a free one. NULL when the port is taken. */
@@ -74,6 +80,9 @@ const char *fake_server_endpoint(const struct fake_server *s); /* "127.0.0.1:por
 
 /* Adds a step behind the others. */
 void fake_server_script(struct fake_server *s, struct fake_step step);
+
+/* Holds for connections that come from now on. */
+void fake_server_lock(struct fake_server *s, struct fake_lock lock);
 
 /* Forgets all steps. */
 void fake_server_forget_script(struct fake_server *s);

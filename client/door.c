@@ -1,0 +1,305 @@
+/* client/door.c - certificates and login of a client, and nodes that refuse them.
+ *
+ * One node's refusal ends no call while there are others: its clock may be wrong, or it
+ * may not have heard of the user yet.
+ */
+#include "client/door.h"
+
+#include <stdio.h>
+#include <sys/stat.h>
+
+#include "raft/base/hash.h"
+#include "tls/secret.h"
+
+enum {
+    REFUSAL_COUNTS_MS = 10000,
+    PEM_BYTES_MAX = 64 * 1024,
+};
+
+/* Where certificates come from. What is not used is zero, so that two compare. */
+struct trust_source {
+    char dir[URL_FILE_BYTES];
+    char ca_file[URL_FILE_BYTES];
+    uint8_t ca_hash[TLS_HASH_BYTES];
+    bool has_ca_hash;
+};
+
+/* Clients that are made beside each other share it, if their source is the same. */
+struct kv_trust {
+    uint32_t clients_count;
+    struct trust_source source;
+    struct tls_context *context;
+    uint64_t files; /* files_mark() of when they were read. */
+};
+
+/* ---- certificates ---- */
+
+static uint64_t file_mark(const char *path, uint64_t before)
+{
+    struct stat st = {0};
+    uint64_t facts[] = {before, 0, 0, 0, 0};
+
+    if (stat(path, &st) == 0) {
+        facts[1] = (uint64_t)st.st_ino;
+        facts[2] = (uint64_t)st.st_size;
+        facts[3] = (uint64_t)st.st_ctim.tv_sec;
+        facts[4] = (uint64_t)st.st_ctim.tv_nsec;
+    }
+    return kv_hash64(facts, sizeof facts);
+}
+
+/* A number that changes when one of the files does. */
+static uint64_t files_mark(const struct trust_source *source)
+{
+    static const char *const names[] = {"ca.crt", "tls.crt", "tls.key"};
+    uint64_t mark = source->ca_file[0] != '\0' ? file_mark(source->ca_file, 0) : 0;
+    char path[URL_FILE_BYTES + 16];
+
+    for (size_t i = 0; source->dir[0] != '\0' && i < KV_ARRAY_COUNT(names); i++) {
+        (void)snprintf(path, sizeof path, "%s/%s", source->dir, names[i]);
+        mark = file_mark(path, mark);
+    }
+    return mark;
+}
+
+/* After an error the context is the one before, and the log says why. */
+static int trust_load(const struct kv_client *c, struct kv_trust *trust)
+{
+    const struct trust_source *from = &trust->source;
+    const struct tls_source source = {
+        .dir = from->dir[0] != '\0' ? from->dir : NULL,
+        .ca_file = from->ca_file[0] != '\0' ? from->ca_file : NULL,
+        .ca_hash = from->has_ca_hash ? from->ca_hash : NULL,
+    };
+    struct tls_context *context = NULL;
+    char why[TLS_WHY_BYTES];
+    int rc;
+
+    trust->files = files_mark(from);
+    rc = tls_context_new(&source, &context, why);
+    if (rc == KV_EINVAL) {
+        kv_client_log(c, KV_LOG_WARN, "%s", why);
+    }
+    if (rc != 0) {
+        return rc;
+    }
+    if (trust->context != NULL) {
+        tls_context_free(trust->context);
+    }
+    trust->context = context;
+    return 0;
+}
+
+struct tls_context *kv_door_context(struct kv_client *c)
+{
+    struct kv_trust *trust = c->door.trust;
+
+    if (files_mark(&trust->source) != trust->files && trust_load(c, trust) == 0) {
+        kv_client_log(c, KV_LOG_INFO, "certificates were read anew");
+    }
+    return trust->context;
+}
+
+static int trust_take(struct kv_client *c, const struct url *url, const char *dir)
+{
+    const struct kv_client *beside = c->options.beside;
+    struct kv_trust *trust = kv_mem_zalloc(sizeof *trust);
+    struct trust_source *source;
+
+    if (trust == NULL) {
+        return KV_ENOMEM;
+    }
+    source = &trust->source;
+    (void)snprintf(source->dir, sizeof source->dir, "%s", dir);
+    (void)snprintf(source->ca_file, sizeof source->ca_file, "%s", url->ca_file);
+    memcpy(source->ca_hash, url->ca_hash, sizeof source->ca_hash);
+    source->has_ca_hash = url->has_ca_hash;
+    if (beside != NULL && beside->door.trust != NULL &&
+        memcmp(&beside->door.trust->source, source, sizeof *source) == 0) {
+        kv_mem_free(trust);
+        trust = beside->door.trust;
+    }
+    trust->clients_count++;
+    c->door.trust = trust;
+    return trust->context != NULL ? 0 : trust_load(c, trust);
+}
+
+/* ---- life ---- */
+
+static const char *given(const char *option, const char *otherwise)
+{
+    return option != NULL && option[0] != '\0' ? option : otherwise;
+}
+
+/* Returns NULL, or what is wrong. */
+static const char *login_check(const char *user, const char *secret, const char *dir,
+                               bool is_tls)
+{
+    if (!is_tls && (user[0] != '\0' || secret[0] != '\0')) {
+        return "a login needs TLS, as a secret goes out over nothing else; write "
+               "kvds://HOST:PORT";
+    }
+    if (!is_tls && dir[0] != '\0') {
+        return "kvd:// is without TLS, and there is a folder of certificates; write "
+               "kvds://HOST:PORT";
+    }
+    if (user[0] != '\0' && !user_name_is_valid(kv_bytes_str(user)) &&
+        strcmp(user, USER_ROOT) != 0) {
+        return "the user's name is not 1 to 64 of a-z0-9._@-";
+    }
+    if (secret[0] != '\0' && user[0] == '\0') {
+        return "there is a secret but no user; write kvds://USER@HOST:PORT";
+    }
+    if (strlen(dir) >= URL_FILE_BYTES) {
+        return "the folder of certificates has a name of more than 4095 bytes";
+    }
+    return strlen(secret) > USER_SECRET_BYTES_MAX ? "the secret has more than 256 bytes"
+                                                  : NULL;
+}
+
+int kv_door_init(struct kv_client *c, const struct url *url)
+{
+    const char *user = given(c->options.user, url->user);
+    const char *secret = given(c->options.secret, url->secret);
+    const char *dir = given(c->options.tls_dir, "");
+    bool is_tls = url->scheme == URL_TLS || (url->scheme == URL_BARE && dir[0] != '\0');
+    const char *wrong = login_check(user, secret, dir, is_tls);
+
+    buf_init(&c->door.pem, PEM_BYTES_MAX);
+    if (wrong != NULL) {
+        kv_client_log(c, KV_LOG_WARN, "%s", wrong);
+        return KV_EINVAL;
+    }
+    (void)snprintf(c->door.user, sizeof c->door.user, "%s", user);
+    memcpy(c->door.secret, secret, strlen(secret) + 1);
+    c->door.wants_pem = url->has_ca_hash;
+    return is_tls ? trust_take(c, url, dir) : 0;
+}
+
+void kv_door_close(struct kv_client *c)
+{
+    struct kv_trust *trust = c->door.trust;
+
+    secret_wipe(c->door.secret, sizeof c->door.secret);
+    if (trust == NULL) {
+        return;
+    }
+    buf_close(&c->door.pem);
+    if (--trust->clients_count > 0) {
+        return;
+    }
+    if (trust->context != NULL) {
+        tls_context_free(trust->context);
+    }
+    kv_mem_free(trust);
+}
+
+/* ---- who gets in ---- */
+
+/* A locked node has answered hello, and knows nobody. */
+static void nobody_say(const struct kv_conn *conn, char *why)
+{
+    const struct kv_door *door = &conn->client->door;
+    const struct tls_name *own = &tls_context_facts(door->trust->context)->own;
+    char uri[TLS_URI_BYTES];
+
+    if (own->kind == TLS_NOBODY) {
+        (void)snprintf(why, CLIENT_CAUSE_MAX,
+                       "log in first%s: kvctl login kvds://%s@%.160s",
+                       door->user[0] != '\0' ? ", with a secret" : "",
+                       given(door->user, "USER"), conn->name);
+        return;
+    }
+    tls_name_print(own, uri);
+    (void)snprintf(why, CLIENT_CAUSE_MAX, "the certificate of %s logs nobody in: %s",
+                   uri,
+                   own->kind == TLS_NODE ? "it is a node's. Take a user's, or root's"
+                   : own->kind == TLS_ROOT
+                       ? "it was cut. Make a new one: kvctl cert root"
+                       : "it was cut, or there is no such user. See: kvctl user list");
+}
+
+int kv_door_greeted(struct kv_conn *conn, const struct rpc_reply *hello, char *why)
+{
+    struct kv_door *door = &conn->client->door;
+    int error = hello->error;
+
+    /* Without TLS nothing depends on hello, and other errors show that a kvd lives. */
+    if (error == KV_EDENIED || (error != 0 && conn->tls != NULL)) {
+        (void)snprintf(why, CLIENT_CAUSE_MAX, "%.*s", (int)hello->error_detail.len,
+                       (const char *)hello->error_detail.data);
+        return error == KV_EDENIED || error == KV_EBUSY || error == KV_ENOLEADER
+                   ? error
+                   : KV_ECONNECT;
+    }
+    if (conn->tls == NULL) {
+        return 0;
+    }
+    if (hello->node == 0 && hello->user.len == 0) {
+        nobody_say(conn, why);
+        return KV_EDENIED;
+    }
+    (void)snprintf(door->known_as, sizeof door->known_as, "%.*s", (int)hello->user.len,
+                   hello->user.len > 0 ? (const char *)hello->user.data : "");
+    return 0;
+}
+
+/* How many nodes have refused of late; 0 while a connection is open. */
+static uint32_t refusers_count(const struct kv_client *c, struct kv_conn **out_last)
+{
+    uint64_t now = kv_client_now(c);
+    uint32_t count = 0;
+
+    *out_last = NULL;
+    for (uint32_t i = 0; i < c->conns_count; i++) {
+        struct kv_conn *conn = c->conns[i];
+
+        if (conn->state == CONN_OPEN && !conn->is_suspect && !conn->is_retired) {
+            *out_last = NULL;
+            return 0;
+        }
+        if (conn->refused_at == 0 || now - conn->refused_at > REFUSAL_COUNTS_MS) {
+            continue;
+        }
+        count++;
+        if (*out_last == NULL || (*out_last)->refused_at < conn->refused_at) {
+            *out_last = conn;
+        }
+    }
+    return count;
+}
+
+struct kv_conn *kv_door_refuser(const struct kv_client *c)
+{
+    struct kv_conn *last;
+
+    (void)refusers_count(c, &last);
+    return last;
+}
+
+bool kv_door_is_shut(const struct kv_client *c)
+{
+    struct kv_conn *last;
+
+    return refusers_count(c, &last) >= (kv_route_has_choice(c) ? 2u : 1u);
+}
+
+/* ---- looking in ---- */
+
+const char *kv_user(const struct kv_client *c)
+{
+    return c->door.known_as;
+}
+
+const char *kv_authority_pem(struct kv_client *c)
+{
+    struct buf *pem = &c->door.pem;
+
+    for (uint32_t i = 0; i < c->conns_count; i++) {
+        if (c->conns[i]->state == CONN_OPEN && c->conns[i]->tls != NULL) {
+            kv_conn_tls_note_authority(c->conns[i]);
+            break;
+        }
+    }
+    return pem->len > 0 ? (const char *)pem->data : "";
+}

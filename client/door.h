@@ -1,0 +1,54 @@
+/* client/door.h - how a client gets in: whom it believes, who it is, who refused it.
+ *
+ *   door.c      certificates and login, from the options; refusals
+ *   conn_tls.c  the bytes of one connection, sealed and opened
+ *
+ * Threads:  the loop's thread only.
+ */
+#ifndef KV_CLIENT_DOOR_H
+#define KV_CLIENT_DOOR_H
+
+#include "client/client.h"
+#include "client/url.h"
+
+/* ---- door.c ---- */
+
+/* Takes what URL and options say. 0; KV_EINVAL (the log says why), KV_ENOMEM. */
+KV_MUST_CHECK int kv_door_init(struct kv_client *c, const struct url *url);
+void kv_door_close(struct kv_client *c);
+
+/* For a new connection: made anew if its files have changed and are in order. */
+struct tls_context *kv_door_context(struct kv_client *c);
+
+/* What an answer to hello means. 0: calls may go there. Else KV_EDENIED, or an error
+ * that may pass, and why[CLIENT_CAUSE_MAX]. */
+KV_MUST_CHECK int kv_door_greeted(struct kv_conn *conn, const struct rpc_reply *hello,
+                                  char *why);
+
+/* The connection that has refused the client last, if that was a short while ago and no
+ * other one is open; else NULL. Its `cause` says why. */
+struct kv_conn *kv_door_refuser(const struct kv_client *c);
+
+/* A second node has refused as well, or there is none: calls end. */
+bool kv_door_is_shut(const struct kv_client *c);
+
+/* ---- conn_tls.c: what is to be sent gathers in conn->sealed ---- */
+
+/* The socket is connected: begins the handshake. 0, KV_ENOMEM, KV_EDENIED. */
+KV_MUST_CHECK int kv_conn_tls_begin(struct kv_conn *conn);
+void kv_conn_tls_end(struct kv_conn *conn);
+
+/* Keeps the certificate of the node's authority for kv_authority_pem(). */
+void kv_conn_tls_note_authority(struct kv_conn *conn);
+
+/* Takes `count` bytes that came into conn->received; plain ones are appended to
+ * conn->in, also before an error. 0; KV_ECLOSED, KV_EDENIED (tls_why()), KV_ENOMEM. */
+KV_MUST_CHECK int kv_conn_tls_take(struct kv_conn *conn, size_t count);
+
+/* Seals hello, with the login. 0 or an error. */
+KV_MUST_CHECK int kv_conn_tls_hello(struct kv_conn *conn, struct rpc_request *hello);
+
+/* Seals conn->out, and makes all that is sealed the new conn->out. 0 or an error. */
+KV_MUST_CHECK int kv_conn_tls_seal(struct kv_conn *conn);
+
+#endif

@@ -1,0 +1,164 @@
+/* tests/client/test_url.c - URLs: what is read, what is refused, what is printed. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+
+#include <cmocka.h>
+
+#include "client/url.h"
+
+#define HASH "00ff102030405060708090a0b0c0d0e0f0112233445566778899aabbccddeeff"
+
+static struct url parsed(const char *text)
+{
+    struct url url;
+
+    assert_null(url_parse(kv_bytes_str(text), &url));
+    return url;
+}
+
+static void assert_printed(const struct url *url, bool whole, const char *text)
+{
+    struct buf b;
+
+    buf_init(&b, 64 * 1024);
+    (whole ? url_print_whole : url_print)(url, &b);
+    assert_int_equal(b.len, strlen(text) + 1);
+    assert_string_equal(b.data, text);
+    buf_close(&b);
+}
+
+static void each_form_is_read_and_printed_without_its_secret(void **state)
+{
+    static const struct {
+        const char *text;
+        enum url_scheme scheme;
+        const char *user, *secret, *hosts, *file, *printed;
+    } rows[] = {
+        {"", URL_BARE, "", "", "", "", ""},
+        {"a:1; http://b:2/", URL_BARE, "", "", "a:1; http://b:2/", "",
+         "a:1; http://b:2/"},
+        {"kvd://a:1,[::1]:2", URL_PLAIN, "", "", "a:1,[::1]:2", "",
+         "kvd://a:1,[::1]:2"},
+        {" 'KVDS://a:1/'\r\n", URL_TLS, "", "", "a:1", "", "kvds://a:1"},
+        {"kvds://shop@a:1,b:2", URL_TLS, "shop", "", "a:1,b:2", "",
+         "kvds://shop@a:1,b:2"},
+        {"kvds://shop:@a:1", URL_TLS, "shop", "", "a:1", "", "kvds://shop@a:1"},
+        {"kvds://a@b.c:p:w@d@a:1", URL_TLS, "a@b.c", "p:w@d", "a:1", "",
+         "kvds://a%40b.c@a:1"},
+        {"kvds://u:%2F%3f%25+@a:1?ca=/a%20b/c@d", URL_TLS, "u", "/?%+", "a:1",
+         "/a b/c@d", "kvds://u@a:1/?ca=/a%20b/c%40d"},
+        {"kvds://a:1/?ca=" HASH "0", URL_TLS, "", "", "a:1", HASH "0",
+         "kvds://a:1/?ca=" HASH "0"},
+        {"kvds://a:1/?ca=" HASH, URL_TLS, "", "", "a:1", "", "kvds://a:1/?ca=" HASH},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct url url = parsed(rows[i].text);
+
+        assert_int_equal(url.scheme, rows[i].scheme);
+        assert_string_equal(url.user, rows[i].user);
+        assert_string_equal(url.secret, rows[i].secret);
+        assert_int_equal(url.hosts.len, strlen(rows[i].hosts));
+        assert_memory_equal(url.hosts.data, rows[i].hosts, url.hosts.len);
+        assert_string_equal(url.ca_file, rows[i].file);
+        assert_printed(&url, false, rows[i].printed);
+    }
+}
+
+static void a_hash_is_read_as_bytes(void **state)
+{
+    struct url url = parsed("kvds://a:1/?ca=" HASH);
+
+    (void)state;
+    assert_true(url.has_ca_hash);
+    assert_memory_equal(url.ca_hash, "\x00\xff\x10", 3);
+    assert_int_equal(url.ca_hash[TLS_HASH_BYTES - 1], 0xff);
+}
+
+static void the_whole_url_has_the_secret_encoded(void **state)
+{
+    struct url url = parsed("kvds://u:a@b%2f%c3%a4 c@a:1");
+
+    (void)state;
+    assert_printed(&url, true, "kvds://u:a%40b%2f%c3%a4%20c@a:1");
+}
+
+static void what_is_wrong_is_named_and_nothing_is_kept(void **state)
+{
+    static const struct {
+        const char *text, *why;
+    } rows[] = {
+        {"kvd://u:hush@a:1", "over TLS only"},
+        {"u:hush@a:1", "over TLS only"},
+        {"kvd://a:1/?ca=f", "no TLS"},
+        {"a:1,kvds://b:2", "in its middle"},
+        {"kvds://a:1,kvds://b:2", "once"},
+        {"kvds://", "no host"},
+        {"kvds://u:hush@/", "no host"},
+        {"kvds://:hush@a:1", "user's name"},
+        {"kvds://Ann:hush@a:1", "user's name"},
+        {"kvds://u:hush%@a:1", "%25"},
+        {"kvds://u:hush%4@a:1", "%25"},
+        {"kvds://u:hush%4g@a:1", "%25"},
+        {"kvds://u:hush%00@a:1", "zero byte"},
+        {"kvds://u:hu/sh@a:1", "%2f"},
+        {"kvds://u:hush@a:1/0", "behind its hosts"},
+        {"kvds://u:hush@a:1/?ca=f&x=1", "behind its hosts"},
+        {"kvds://u:hush@a:1/?ca=", "nothing behind ca="},
+    };
+    static const struct url wiped;
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct url url;
+        const char *why = url_parse(kv_bytes_str(rows[i].text), &url);
+
+        assert_non_null(why);
+        if (strstr(why, rows[i].why) == NULL) {
+            fail_msg("%s: %s", rows[i].text, why);
+        }
+        assert_memory_equal(&url, &wiped, sizeof url);
+    }
+}
+
+static void each_part_may_be_as_long_as_its_limit(void **state)
+{
+    static const struct {
+        const char *before, *behind;
+        int most;
+    } rows[] = {
+        {"kvds://", "@a:1", USER_NAME_BYTES_MAX},
+        {"kvds://u:", "@a:1", USER_SECRET_BYTES_MAX},
+        {"kvds://a:1/?ca=", "", URL_FILE_BYTES - 1},
+    };
+    char text[2 * URL_FILE_BYTES];
+    struct url url;
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        for (int more = 0; more < 2; more++) {
+            (void)snprintf(text, sizeof text, "%s%0*d%s", rows[i].before,
+                           rows[i].most + more, 0, rows[i].behind);
+            assert_int_equal(url_parse(kv_bytes_str(text), &url) != NULL, more);
+        }
+    }
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(each_form_is_read_and_printed_without_its_secret),
+        cmocka_unit_test(a_hash_is_read_as_bytes),
+        cmocka_unit_test(the_whole_url_has_the_secret_encoded),
+        cmocka_unit_test(what_is_wrong_is_named_and_nothing_is_kept),
+        cmocka_unit_test(each_part_may_be_as_long_as_its_limit),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("client/url", tests, NULL, NULL);
+}
