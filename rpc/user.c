@@ -1,8 +1,6 @@
 /* rpc/user.c - rows read strictly; rights as prefixes. */
 #include "rpc/user.h"
 
-#include "rpc/limits.h"
-
 enum {
     USER_FORMAT = 1,
     USER_HEAD_BYTES = 17,
@@ -71,6 +69,17 @@ bool user_name_is_reserved(struct kv_bytes name)
         at++;
     }
     return at == name.len;
+}
+
+struct kv_bytes user_by_name(struct kv_bytes by, struct kv_bytes *out_rights)
+{
+    struct kv_bytes name;
+    bool is_whole = take_name(&by, &name);
+
+    if (out_rights != NULL) {
+        *out_rights = is_whole ? by : kv_bytes(NULL, 0);
+    }
+    return is_whole ? name : kv_bytes(NULL, 0);
 }
 
 const char *user_action_word(uint32_t actions)
@@ -225,43 +234,50 @@ uint32_t user_actions_on(struct kv_bytes rights, struct kv_bytes key)
     return actions;
 }
 
-/* The shortest prefix of `key` that allows `action`; SIZE_MAX: none does. */
-static size_t widest(struct kv_bytes rights, struct kv_bytes key, uint32_t action)
+bool user_stretch(struct kv_bytes rights, uint32_t action, struct kv_bytes from,
+                  uint8_t room[KV_KEY_BYTES_MAX], struct kv_bytes *out_until)
 {
+    struct kv_bytes next = {0};
     struct user_right right;
     size_t len = SIZE_MAX;
 
     while (user_right_next(&rights, &right)) {
-        if ((right.actions & action) != 0 && begins_with(key, right.prefix)) {
+        if ((right.actions & action) == 0) {
+            continue;
+        }
+        if (begins_with(from, right.prefix)) {
             len = KV_MIN(len, right.prefix.len);
+        } else if (kv_bytes_compare(from, right.prefix) < 0 &&
+                   (next.len == 0 || kv_bytes_compare(right.prefix, next) < 0)) {
+            next = right.prefix;
         }
     }
-    return len;
+    *out_until = next;
+    if (len == SIZE_MAX) {
+        return false;
+    }
+    while (len > 0 && from.data[len - 1] == 0xff) {
+        len--;
+    }
+    if (len > 0) {
+        memmove(room, from.data, len);
+        room[len - 1]++;
+    }
+    *out_until = kv_bytes(room, len);
+    return true;
 }
 
-/* From one prefix to the first key behind it, until the range has ended. */
 static bool covers(struct kv_bytes rights, struct kv_bytes at, struct kv_bytes end,
                    uint32_t action)
 {
-    uint8_t behind[KV_KEY_BYTES_MAX];
+    uint8_t room[KV_KEY_BYTES_MAX];
 
-    do {
-        size_t len = widest(rights, at, action);
-
-        if (len == SIZE_MAX) {
-            return false;
-        }
-        while (len > 0 && at.data[len - 1] == 0xff) {
-            len--;
-        }
-        if (len == 0) {
+    while (user_stretch(rights, action, at, room, &at)) {
+        if (at.len == 0 || (end.len > 0 && kv_bytes_compare(at, end) >= 0)) {
             return true;
         }
-        memmove(behind, at.data, len);
-        behind[len - 1]++;
-        at = kv_bytes(behind, len);
-    } while (end.len == 0 || kv_bytes_compare(at, end) < 0);
-    return true;
+    }
+    return false;
 }
 
 uint32_t user_actions_over(struct kv_bytes rights, struct kv_bytes begin,

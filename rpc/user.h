@@ -18,6 +18,7 @@
 #include <stdbool.h>
 
 #include "rpc/buf.h"
+#include "rpc/limits.h"
 
 #define USER_ROOT        "root"
 #define USER_NODE_PREFIX "node/"
@@ -112,6 +113,9 @@ bool user_item_next(struct kv_bytes *io_table, struct user_item *out);
 void user_right_append(struct buf *b, struct user_right right);
 void user_item_append(struct buf *b, const struct user_item *item);
 
+/* The name in option `by`, and the rights behind it (may be NULL). */
+struct kv_bytes user_by_name(struct kv_bytes by, struct kv_bytes *out_rights);
+
 /* Of the lowest bit: "read". */
 const char *user_action_word(uint32_t actions);
 
@@ -125,6 +129,11 @@ uint32_t user_actions_over(struct kv_bytes rights, struct kv_bytes begin,
 /* Those allowed on some key of it. */
 uint32_t user_actions_within(struct kv_bytes rights, struct kv_bytes begin,
                              struct kv_bytes end);
+/* Does `from` lie under a prefix that allows `action`? Then *out_until is the first key
+ * behind the widest such; else where the next such prefix begins. It lies in `room` or
+ * in the rights; empty: there is no such key. */
+bool user_stretch(struct kv_bytes rights, uint32_t action, struct kv_bytes from,
+                  uint8_t room[KV_KEY_BYTES_MAX], struct kv_bytes *out_until);
 
 /* ---- cluster.door ---- */
 

@@ -1,4 +1,4 @@
-/* server/disk.h - work for the three disk threads, and the group commit.
+/* server/disk.h - work for the threads, and the group commit.
  *
  * A job is filled in on the loop thread, run by a thread (or by the simulator, at a
  * time of its choosing) and comes back through node_disk_done(). The log lane
@@ -6,7 +6,8 @@
  * one: that is the group commit. The state lane carries checkpoints, snapshots,
  * sweeping and scrubbing, one job at a time; a snapshot is made or installed in steps,
  * so that a large group does not hold up the checkpoints of others. The read lane
- * brings into memory what reads are going to look at (server/warm.h).
+ * brings into memory what reads are going to look at (server/warm.h). The door's lane
+ * hashes passwords, when nothing else wants the processor.
  *
  * Threads:  disk_job_run: the job's lane; everything else: loop thread. A short commit
  *           may be written by the loop itself (server/uv/uv_disk.h).
@@ -16,6 +17,7 @@
 
 #include "raft/base/arena.h"
 #include "raft/raft.h"
+#include "rpc/user.h"
 #include "storage/state.h"
 #include "storage/store.h"
 
@@ -26,6 +28,7 @@ enum disk_lane {
     DISK_LANE_LOG,
     DISK_LANE_STATE,
     DISK_LANE_READ,
+    DISK_LANE_DOOR,
     DISK_LANES_COUNT
 };
 
@@ -43,7 +46,8 @@ enum disk_lane {
     X(DISK_SCRUB, DISK_LANE_STATE, "scrub")                 \
     X(DISK_NOTE, DISK_LANE_STATE, "note")                   \
     X(DISK_DROP, DISK_LANE_STATE, "drop")                   \
-    X(DISK_WARM, DISK_LANE_READ, "warm")
+    X(DISK_WARM, DISK_LANE_READ, "warm")                    \
+    X(DISK_HASH, DISK_LANE_DOOR, "hash")
 
 enum disk_kind {
 #define DISK_KIND_ENUM(name, lane, text) name,
@@ -57,6 +61,17 @@ struct disk_span {
     struct disk_span *next;
     struct store_span span; /* Its bytes: */
     uint8_t bytes[];
+};
+
+/* A password, and the secrets of the user that it is said to be of. */
+struct disk_hash {
+    uint8_t password[USER_SECRET_BYTES_MAX];
+    size_t len;
+    struct user_secret secrets[USER_SECRETS_MAX];
+    uint32_t count;
+    bool is_done;  /* Out; false: there was no memory. */
+    bool is_right; /* Out: it is the secret */
+    uint8_t place; /* at this place. */
 };
 
 /* One job. Its submitter (usually a group that embeds it) owns it until it is done. */
@@ -101,6 +116,7 @@ struct disk_job {
             bool look;               /* At the whole state: */
             bool all;                /* Out: it is in memory. */
         } warm;
+        struct disk_hash *hash;
     } u;
 };
 

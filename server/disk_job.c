@@ -2,6 +2,7 @@
 #include "raft/base/bug.h"
 #include "raft/base/err.h"
 #include "server/disk.h"
+#include "tls/secret.h"
 
 static const struct {
     enum disk_lane lane;
@@ -22,6 +23,27 @@ const char *disk_kind_text(enum disk_kind kind)
 {
     KV_ASSERT(kind < DISK_KINDS_COUNT);
     return disk_kinds[kind].text;
+}
+
+/* A user without a password takes as long as one who has one. */
+static void hash_run(struct disk_hash *h)
+{
+    struct kv_bytes password = kv_bytes(h->password, h->len);
+    uint8_t hash[SECRET_HASH_BYTES];
+    uint32_t hashed = 0;
+
+    h->is_done = true;
+    for (uint8_t i = 0; i < h->count && h->is_done && !h->is_right; i++) {
+        if (h->secrets[i].kind == USER_SECRET_PASSWORD) {
+            h->is_done = secret_hash_password(h->secrets[i].salt, password, hash);
+            h->is_right = h->is_done && secret_equal(hash, h->secrets[i].hash);
+            h->place = i;
+            hashed++;
+        }
+    }
+    if (hashed == 0) {
+        h->is_done = secret_hash_password(h->secrets[0].salt, password, hash);
+    }
 }
 
 static int job_run(struct disk_job *job)
@@ -69,6 +91,9 @@ static int job_run(struct disk_job *job)
         }
         job->u.warm.all = job->u.warm.look && ops->all_is_warm(s);
         return 0; /* What cannot be read is met again by the read itself. */
+    case DISK_HASH:
+        hash_run(job->u.hash);
+        return 0;
     case DISK_KINDS_COUNT:
         break;
     }

@@ -15,6 +15,7 @@
 #include "server/cluster/refound.h"
 #include "server/admin/metrics.h"
 #include "server/watch/leaders.h"
+#include "server/door/door.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers.h"
 #include "server/cluster/moves.h"
@@ -135,6 +136,7 @@ static int parts_new(struct node *n)
     rc = rc != 0 ? rc : disk_new(n, n->env, n->store, &n->disk);
     rc = rc != 0 ? rc : warm_new(n, &n->warm);
     rc = rc != 0 ? rc : conns_new(n, n->config.max_connections, memory / 4, &n->conns);
+    rc = rc != 0 ? rc : door_new(n, &n->door);
     rc = rc != 0 ? rc : peers_new(n, &n->peers);
     rc = rc != 0 ? rc : router_new(n, n->config.requests_max, &n->router);
     rc = rc != 0 ? rc : ranges_new(n, memory / 8, &n->ranges);
@@ -212,6 +214,13 @@ int node_new(const struct node_config *c, struct env *env, struct store *store,
         snprintf(error_text, error_bytes, "the stored groups cannot be opened: %s",
                  kv_err_text(rc));
     }
+    if (rc == 0) {
+        rc = door_start(n);
+        snprintf(
+            error_text, error_bytes, "%s",
+            "has users, and without --tls everybody passes them by. Add --tls DIR, or "
+            "--insecure");
+    }
     if (rc != 0) {
         node_free(n);
         return rc;
@@ -252,6 +261,7 @@ void node_free(struct node *n)
     conns_free(n->conns);
     redis_free(n->redis);
     run_free(n->run);
+    door_free(n->door);
     watches_free(n->watches);
     leaders_free(n->leaders);
     warm_free(n->warm);
@@ -303,8 +313,7 @@ void node_link_closed(struct node *n, uint64_t link, bool refused)
 
 bool node_conn_open(struct node *n, uint64_t conn, const struct env_from *from)
 {
-    (void)from;
-    return node_event_begin(n) && conn_open(n, conn);
+    return node_event_begin(n) && conn_open(n, conn, from);
 }
 
 void node_conn_data(struct node *n, uint64_t conn, const uint8_t *data, size_t len)
@@ -334,6 +343,8 @@ static void node_on_job(struct node *n, struct disk_job *job)
         warm_on_job(n, job);
     } else if (job->kind == DISK_DROP) {
         unwanted_on_job(n, job);
+    } else if (job->kind == DISK_HASH) {
+        door_on_job(n, job);
     }
 }
 
@@ -368,6 +379,7 @@ void node_tick(struct node *n)
     quorum_tick(n);
     watches_tick(n);
     conns_tick(n);
+    door_tick(n);
     cluster_map_tick(n);
     folder_tick(n);
     balance_tick(n);
@@ -397,6 +409,7 @@ uint64_t node_deadline_ms(const struct node *n)
     first = KV_MIN(first, leaders_deadline_ms(n));
     first = KV_MIN(first, conns_deadline_ms(n->conns));
     first = KV_MIN(first, redis_deadline_ms(n));
+    first = KV_MIN(first, door_deadline_ms(n));
     first = KV_MIN(first, disk_deadline_ms(n->disk));
     first = KV_MIN(first, forming_deadline_ms(n));
     first = KV_MIN(first, cluster_map_deadline_ms(n));

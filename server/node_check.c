@@ -2,6 +2,7 @@
 #include "server/cluster/balance.h"
 #include "server/cluster/peers.h"
 #include "server/node.h"
+#include "server/door/door.h"
 #include "server/redis/redis.h"
 #include "server/request/conn.h"
 #include "server/request/quorum_read.h"
@@ -35,6 +36,7 @@ void node_check(const struct node *n, bool is_quiet)
     request_pool_check(n->requests, now_ms, is_quiet);
     conns_check(n, now_ms, is_quiet);
     redis_check(n, is_quiet);
+    door_check(n, is_quiet);
     ranges_check(n, is_quiet);
     router_check(n->router, is_quiet);
     quorums_check(n->quorums, is_quiet);

@@ -362,6 +362,8 @@ static int do_kind(struct apply *a, const struct command *c, struct arena *keep,
         return do_own_slots(a, c, out);
     case COMMAND_REFOUND:
         return do_refound(a, c, out);
+    case COMMAND_USER_SET:
+        return apply_user_set(a, c, out);
     }
     return KV_EFORMAT;
 }

@@ -93,6 +93,7 @@ struct apply_result {
     bool is_change;      /* Keys changed: the newest batch of the history; or, */
     bool is_change_lost; /* without memory for it, the history begins anew. */
     bool is_slots;       /* The slots of the group are known from here on. */
+    bool is_users;       /* A user has changed. */
     bool is_founded;     /* Revisions begin anew, from higher up. */
     bool is_lock;        /* A lock's command: */
     struct kv_bytes lock_name; /* a view into the entry, */
@@ -184,5 +185,9 @@ static inline uint64_t apply_rev(const struct apply *a, raft_index index)
  * 0; KV_ENOTFOUND (none yet), KV_EDAMAGED, KV_ENOMEM. */
 KV_MUST_CHECK int apply_map_read(struct state *st, struct arena *arena,
                                  struct kv_bytes *out_map, uint64_t *out_epoch);
+
+/* Group meta: the revision of the table of users; 0: there never was one. */
+KV_MUST_CHECK int apply_users_rev(struct apply *a, struct arena *arena,
+                                  uint64_t *out_rev);
 
 #endif

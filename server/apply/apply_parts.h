@@ -21,6 +21,13 @@ KV_MUST_CHECK int apply_txn(struct apply *a, const struct command *c,
 KV_MUST_CHECK int apply_run(struct apply *a, const struct command *c,
                             struct apply_result *out);
 
+/* ---- server/apply/apply_user.c ---- */
+
+/* Carries out a USER_SET: out->swapped, or KV_ETOOLARGE in out->code. Returns as
+ * apply_entry(). */
+KV_MUST_CHECK int apply_user_set(struct apply *a, const struct command *c,
+                                 struct apply_result *out);
+
 /* ---- server/apply/apply_delrange.c ---- */
 
 /* Carries out a KV_DELRANGE: deletes the first keys of the range that the group has.

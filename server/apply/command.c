@@ -2,6 +2,7 @@
 #include "server/apply/command.h"
 
 #include "raft/base/err.h"
+#include "rpc/user.h"
 #include "server/apply/effect.h"
 #include "server/apply/fields.h"
 #include "server/apply/txn.h"
@@ -129,6 +130,8 @@ static size_t body_bytes(const struct command *c)
         return 8 + COMMAND_SLOTS_BYTES;
     case COMMAND_REFOUND:
         return 8;
+    case COMMAND_USER_SET:
+        return 8 + 1 + 1 + 4 + c->owner.len + c->key.len + c->value.len;
     }
     KV_UNREACHABLE();
 }
@@ -182,6 +185,17 @@ static uint8_t *write_lock(uint8_t *p, const struct command *c)
         p = fields_put_u16(p, c->key.len);
         return fields_put_bytes(p, c->key);
     }
+}
+
+static uint8_t *write_user(uint8_t *p, const struct command *c)
+{
+    p = fields_put_u64(p, c->rev_replaced);
+    p = fields_put_u8(p, c->owner.len);
+    p = fields_put_u8(p, c->key.len);
+    p = fields_put_u32(p, c->value.len);
+    p = fields_put_bytes(p, c->owner);
+    p = fields_put_bytes(p, c->key);
+    return fields_put_bytes(p, c->value);
 }
 
 static uint8_t *write_body(uint8_t *p, const struct command *c)
@@ -245,6 +259,8 @@ static uint8_t *write_body(uint8_t *p, const struct command *c)
         return fields_put_bytes(p, c->slots);
     case COMMAND_REFOUND:
         return fields_put_u64(p, c->rev_least);
+    case COMMAND_USER_SET:
+        return write_user(p, c);
     }
     KV_UNREACHABLE();
 }
@@ -407,6 +423,21 @@ static void read_map(struct fields *r, struct command *c)
     r->bad = r->bad || c->epoch <= c->epoch_replaced;
 }
 
+static void read_user(struct fields *r, struct command *c)
+{
+    size_t author_len, name_len, row_len;
+    struct user row;
+
+    c->rev_replaced = fields_u64(r);
+    author_len = fields_u8(r);
+    name_len = fields_u8(r);
+    row_len = fields_u32(r);
+    c->owner = fields_bytes(r, author_len, 1, USER_NAME_BYTES_MAX);
+    c->key = fields_bytes(r, name_len, 1, USER_NAME_BYTES_MAX);
+    c->value = fields_bytes(r, row_len, 0, USER_ROW_BYTES_MAX);
+    r->bad = r->bad || (row_len > 0 && !user_decode(c->value, &row));
+}
+
 static int read_body(struct fields *r, struct command *c)
 {
     switch (c->kind) {
@@ -466,6 +497,9 @@ static int read_body(struct fields *r, struct command *c)
         return 0;
     case COMMAND_REFOUND:
         c->rev_least = fields_u64(r);
+        return 0;
+    case COMMAND_USER_SET:
+        read_user(r, c);
         return 0;
     }
     return KV_EFORMAT; /* A kind of a later version. */

@@ -45,6 +45,8 @@
  *   OWN_SLOTS  u64 revision offset, bitmap of KV_SLOTS bits (slot s: bit s % 8 of byte
  *              s / 8)
  *   REFOUND    u64 least revision that it may have itself
+ *   USER_SET   u64 revision of the row that it replaces (0: none), u8 author bytes, u8
+ *              name bytes, u32 row bytes (0: it is deleted), author, name, row
  *
  * A replica that meets a version, kind or prefix that it does not know must not go on:
  * it would apply something else than the others.
@@ -125,7 +127,9 @@ enum {
     /* Data groups: which slots they own, once. */                                    \
     X(COMMAND_OWN_SLOTS, 33, 1, COMMAND_KEYS_ALL, COMMAND_URGENT)                     \
     /* Data groups whose majority was lost: revisions go on from higher up. */        \
-    X(COMMAND_REFOUND, 44, LEVEL_FOUNDED, COMMAND_KEYS_ALL, COMMAND_URGENT)
+    X(COMMAND_REFOUND, 44, LEVEL_FOUNDED, COMMAND_KEYS_ALL, COMMAND_URGENT)           \
+    /* Group meta. Urgent: a full disk must not keep rights alive. */                 \
+    X(COMMAND_USER_SET, 48, LEVEL_USERS, COMMAND_KEYS_NONE, COMMAND_URGENT)
 
 enum command_kind {
 #define COMMAND_ENUM(name, number, since, keys, flags) name = (number),
@@ -190,6 +194,7 @@ struct command {
     struct kv_bytes map;         /* MAP_SET: map_encode() of rpc/map.h. */
     uint64_t rev_offset;         /* OWN_SLOTS. */
     uint64_t rev_least;          /* REFOUND. */
+    uint64_t rev_replaced;       /* USER_SET, with `owner`, `key` and `value`. */
     struct kv_bytes slots;       /* OWN_SLOTS: COMMAND_SLOTS_BYTES bytes. */
     bool has_if_rev;             /* PUT, DEL, GETSET: the prefix is there. */
     uint64_t if_rev;

@@ -164,6 +164,10 @@ uint64_t group_age_ms(const struct group *g);
 uint64_t group_rev(const struct group *g);
 /* Of the cluster map in its state; the group `meta` only. */
 uint64_t group_map_epoch(const struct group *g);
+/* Group meta: its users as a table (rpc/user.h), unless that has `known_rev`. */
+KV_MUST_CHECK int group_users_read(struct group *g, uint64_t known_rev,
+                                   struct arena *arena, struct kv_bytes *out_table,
+                                   uint64_t *out_rev);
 /* What it changed lately, for watches. */
 struct history *group_history(struct group *g);
 /* The bound of that: of a group that is watched, or is not. */

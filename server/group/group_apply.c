@@ -4,6 +4,7 @@
 #include "raft/base/portion.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/cluster_map.h"
+#include "server/door/door.h"
 #include "server/group/group_parts.h"
 #include "server/redis/redis.h"
 #include "server/watch/watch.h"
@@ -124,12 +125,30 @@ static void reply_record(struct group *g, struct request *req,
     }
 }
 
+static void reply_too_large(struct request *req)
+{
+    if (req->rpc.method == RPC_USER_SET) {
+        reply_error(req, KV_ETOOLARGE,
+                    "a cluster has %d users at most, of %d bytes together; nothing was "
+                    "changed. Users may share rights: kvctl user allow NAME like:ROLE",
+                    USERS_MAX, USERS_BYTES_MAX);
+        return;
+    }
+    reply_error(req, KV_ETOOLARGE,
+                "the transaction reads more than %d bytes or %d items, or replaces "
+                "more than %d bytes; nothing was changed",
+                APPLY_TXN_RESULT_BYTES_MAX, KV_RANGE_ITEMS_MAX,
+                APPLY_TXN_UNDO_BYTES_MAX);
+}
+
 /* What stands beside `at`. */
 static void at_fill(struct rpc_at *at, const struct request *req,
                     const struct apply_result *r)
 {
     at->repeated = r->is_repeated;
-    at->has_swapped = (req->rpc.options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0;
+    at->has_swapped =
+        (req->rpc.options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0 &&
+        req->rpc.method != RPC_USER_SET; /* Its answer is that of a cas. */
     at->swapped = r->swapped;
 }
 
@@ -172,11 +191,7 @@ static void reply_done(struct group *g, struct done *d)
         group_held_reply(g, d->req, &reply);
         return;
     case KV_ETOOLARGE:
-        reply_error(d->req, r->code,
-                    "the transaction reads more than %d bytes or %d items, or replaces "
-                    "more than %d bytes; nothing was changed",
-                    APPLY_TXN_RESULT_BYTES_MAX, KV_RANGE_ITEMS_MAX,
-                    APPLY_TXN_UNDO_BYTES_MAX);
+        reply_too_large(d->req);
         return;
     case KV_EBADREQUEST:
         reply_error(
@@ -345,6 +360,9 @@ static bool apply_one(struct group *g, raft_index index, struct done *out,
         group_write_founded(g);
     }
     group_lock_applied(g, &entry, &out->result, &out->req);
+    if (out->result.is_users) {
+        door_heard(g->node, out->result.rev);
+    }
     if (out->result.is_map) {
         cluster_map_applied(g->node, out->result.map, g->apply.map_epoch);
     }

@@ -88,6 +88,12 @@ struct command group_command_of(const struct group *g, const struct request *req
     case RPC_KV_DELRANGE:
         delrange_command(g, q, &c);
         return c;
+    case RPC_USER_SET:
+        return (struct command){.kind = COMMAND_USER_SET,
+                                .rev_replaced = q->options.if_rev,
+                                .owner = user_by_name(q->options.by, NULL),
+                                .key = q->key,
+                                .value = q->value};
     case RPC_CHANGES:
         c.kind = COMMAND_MAP_SET;
         c.epoch_replaced = req->change->epoch_replaced;

@@ -570,4 +570,13 @@ void group_repair_job(struct group *g, struct disk_job *job);
 /* Looks for the first damaged entry in [from, last]; 0 when there is none. */
 raft_index group_repair_scan(struct group *g, raft_index from, raft_index last);
 
+/* ---- group_user.c ---- */
+
+/* user.set: its whole row becomes rpc.value, and the revision that it replaces option
+ * if_rev. False: it was answered. */
+bool group_user_request(struct group *g, struct request *req);
+/* user.fetch */
+void group_users_serve(struct group *g, struct request *req,
+                       struct reply_result *reply);
+
 #endif

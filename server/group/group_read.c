@@ -333,6 +333,8 @@ void group_read_answer(struct group *g, struct request *req)
         serve_get(g, req);
     } else if (rpc_method_kind(req->rpc.method) == RPC_KIND_RANGE) {
         serve_range(g, req);
+    } else if (req->rpc.method == RPC_USER_FETCH) {
+        group_users_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else if (request_is_run(req)) {
         group_run_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else {

@@ -135,12 +135,17 @@ static struct run_world world_of(struct sight *s)
 }
 
 /* Evaluates, and keeps the answers in the request. The caller ends with run_rest(). */
-static int evaluate(struct group *g, struct request *req, const struct run_world *w,
+static int evaluate(struct group *g, struct request *req, struct run_world *w,
                     struct run_result *out)
 {
     struct node *n = g->node;
-    int rc = run_evaluate(n->run, w, req->run.body, out);
+    int rc;
 
+    w->is_judged = req->rpc.options.by.len > 0;
+    if (w->is_judged) {
+        w->user = user_by_name(req->rpc.options.by, &w->rights);
+    }
+    rc = run_evaluate(n->run, w, req->run.body, out);
     g->runs.count++;
     n->served_bytes += out->work;
     n->served_last = g->id;

@@ -92,8 +92,8 @@ void group_submit(struct group *g, struct request *req)
     int rc;
 
     KV_ASSERT(g->magic == GROUP_MAGIC);
-    if (g->id == NODE_META_GROUP && req->rpc.method != RPC_CLUSTER_SET_W &&
-        !rpc_method_changes_map(req->rpc.method)) {
+    if (g->id == NODE_META_GROUP &&
+        rpc_method_kind(req->rpc.method) != RPC_KIND_GROUP) {
         reply_error(req, KV_EBADREQUEST, "the group meta holds no keys");
         return;
     }
@@ -103,7 +103,8 @@ void group_submit(struct group *g, struct request *req)
         router_submit(g->node, req);
         return;
     }
-    if (rpc_method_changes_map(req->rpc.method) && !change_request(g->node, req)) {
+    if ((rpc_method_changes_map(req->rpc.method) && !change_request(g->node, req)) ||
+        (req->rpc.method == RPC_USER_SET && !group_user_request(g, req))) {
         return;
     }
     if (group_fence_doubts(g, req)) {

@@ -61,7 +61,8 @@ struct redis *redis_door(struct node *n)
     return door;
 }
 
-int redis_open(struct node *n, uint64_t conn, struct redis_session **out)
+int redis_open(struct node *n, uint64_t conn, struct guest *guest,
+               struct redis_session **out)
 {
     struct redis *door = redis_door(n);
     struct redis_session *s = door == NULL ? NULL : kv_mem_zalloc(sizeof *s);
@@ -71,6 +72,7 @@ int redis_open(struct node *n, uint64_t conn, struct redis_session **out)
     }
     s->door = door;
     s->conn = conn;
+    s->guest = guest_keep(guest);
     s->begin_ms = s->last_ms = n->now_ms;
     s->subscriptions.seed = door->seed;
     buf_init(&s->in, 3 * (size_t)REDIS_INPUT_BYTES_MAX);
@@ -103,6 +105,7 @@ static void session_free(struct redis_session *s)
     redis_multi_end(s);
     redis_unsubscribe_all(s);
     redis_walk_free(s->walk);
+    guest_release(s->guest);
     redis_gathered(door, &s->joined);
     while (s->head != NULL) { /* Only when the node ends. */
         struct redis_part *p = s->head;
@@ -166,7 +169,7 @@ void redis_closed(struct redis_session *s)
 void redis_finish(struct redis_session *s, bool is_slow)
 {
     if (!s->is_gone) {
-        conn_resp_finish(s->door->node, s->conn, is_slow);
+        conn_finish(s->door->node, s->conn, is_slow);
     }
     s->is_gone = s->is_deaf = true;
 }
@@ -260,15 +263,21 @@ void redis_dropped(struct redis_session *s)
                 : "-TRYAGAIN the node's memory for input is used up\r\n"));
 }
 
+/* What comes behind a stranger's command may be a user's, with other bounds. */
+static bool is_at_the_door(const struct redis_session *s)
+{
+    return s->guest != NULL && waiting_bytes(s) > 0 && guest_is_outside(s->guest);
+}
+
 bool redis_is_full(const struct redis_session *s)
 {
-    return waiting_bytes(s) >= REDIS_INPUT_BYTES_MAX ||
+    return waiting_bytes(s) >= REDIS_INPUT_BYTES_MAX || is_at_the_door(s) ||
            (!redis_has_room(s) && s->door->in_bytes >= s->door->bytes_max);
 }
 
 bool redis_has_room(const struct redis_session *s)
 {
-    return waiting_bytes(s) < REDIS_INPUT_BYTES_LEAST;
+    return waiting_bytes(s) < REDIS_INPUT_BYTES_LEAST && !is_at_the_door(s);
 }
 
 void redis_drained(struct redis_session *s)
@@ -347,6 +356,13 @@ static void call(struct redis_call *c)
     struct redis_session *s = c->s;
 
     c->command = run_command_check(c->a, c->out);
+    if (s->guest != NULL && !redis_admits(c)) {
+        s->is_spoiled |= s->is_multi && !c->stays;
+        if (!c->stays && c->command != NULL && strcmp(c->command->name, "exec") == 0) {
+            redis_multi_end(s);
+        }
+        return;
+    }
     if (c->command == NULL || (resp_is(c->a.v[0], "kvd") && !kvd_unwrap(c))) {
         s->is_spoiled = s->is_multi;
         return;
@@ -407,12 +423,11 @@ static bool step(struct redis_session *s)
     door->turn_work += REDIS_WORK_COMMAND + door->text.len + bytes.len / 4;
     redis_rest(&door->text);
     arena_reset(&door->scratch);
+    s->is_begun = c.stays;
     if (c.stays) {
         return false;
     }
-    if (record[4] == RECORD_LAST ||
-        (c.command != NULL &&
-         door_commands[c.command - run_commands] == redis_cmd_quit)) {
+    if (record[4] == RECORD_LAST || c.is_last) {
         redis_finish(s, false);
     }
     door->commands++;
@@ -497,9 +512,9 @@ static void parts_check(const struct redis_session *s, uint32_t *io_lanes)
     KV_ASSERT(parts == s->parts && parked == s->parked);
     KV_ASSERT(held == s->held_bytes);
     /* Something will wake whoever has work left. */
-    KV_ASSERT_IMPLIES(waiting_bytes(s) > 0 || parts > 0, s->is_ready || s->is_stalled ||
-                                                             s->is_waiting ||
-                                                             sent > 0 || s->is_gone);
+    KV_ASSERT_IMPLIES(waiting_bytes(s) > 0 || parts > 0,
+                      s->is_ready || s->is_stalled || s->is_waiting || sent > 0 ||
+                          s->is_gone || guest_waits(s->guest));
 }
 
 void redis_check(const struct node *n, bool is_quiet)

@@ -23,7 +23,8 @@ void redis_free(struct redis *door);
 /* ---- a connection (server/request/conn.c) ---- */
 
 /* 0 or KV_ENOMEM. */
-KV_MUST_CHECK int redis_open(struct node *n, uint64_t conn, struct redis_session **out);
+KV_MUST_CHECK int redis_open(struct node *n, uint64_t conn, struct guest *guest,
+                             struct redis_session **out);
 /* The client has gone. What it has sent is carried out, up to the first failure. */
 void redis_closed(struct redis_session *s);
 
@@ -41,6 +42,8 @@ void redis_dropped(struct redis_session *s);
 /* Should reading stop; may it go on? */
 bool redis_is_full(const struct redis_session *s);
 bool redis_has_room(const struct redis_session *s);
+/* Its guest may have other rights, or wait no more. */
+void redis_judge_anew(struct redis_session *s);
 /* The client may have read some of its answers. */
 void redis_drained(struct redis_session *s);
 

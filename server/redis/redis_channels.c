@@ -210,8 +210,10 @@ void redis_link_lost(struct node *n, uint32_t node)
 
 /* ---- messages ---- */
 
+/* To those who may watch `watched`. */
 static void channel_deliver(struct redis *door, const struct channel *ch,
-                            struct kv_bytes name, struct kv_bytes message)
+                            struct kv_bytes watched, struct kv_bytes name,
+                            struct kv_bytes message)
 {
     static const char *const words[] = {"message", "pmessage", "smessage"};
     bool is_pattern = ch->named.kind == CHANNEL_PATTERN;
@@ -221,7 +223,7 @@ static void channel_deliver(struct redis *door, const struct channel *ch,
         struct resp_out out = {&door->note, s->is_3};
         bool is_tight = false;
 
-        if (s->is_gone) {
+        if (s->is_gone || !guest_may(s->guest, USER_WATCH, watched)) {
             continue;
         }
         resp_list(out, RESP_PUSH, is_pattern ? 4 : 3);
@@ -261,7 +263,7 @@ static uint32_t deliver(struct redis *door, enum channel_kind kind,
     uint32_t count = ch == NULL ? 0 : ch->all;
 
     if (ch != NULL && message != NULL) {
-        channel_deliver(door, ch, name, *message);
+        channel_deliver(door, ch, name, name, *message);
     }
     if (kind != CHANNEL_PLAIN) {
         return count;
@@ -274,23 +276,23 @@ static uint32_t deliver(struct redis *door, enum channel_kind kind,
         }
         count += ch->all;
         if (message != NULL) {
-            channel_deliver(door, ch, name, *message);
+            channel_deliver(door, ch, name, name, *message);
         }
     }
     return count;
 }
 
-void redis_deliver_of_keys(struct redis *door, struct kv_bytes name,
-                           struct kv_bytes message)
+void redis_deliver_of_keys(struct redis *door, struct kv_bytes key,
+                           struct kv_bytes name, struct kv_bytes message)
 {
     const struct channel *ch = names_find(&door->channels, CHANNEL_PLAIN, name);
 
     if (ch != NULL) {
-        channel_deliver(door, ch, name, message);
+        channel_deliver(door, ch, key, name, message);
     }
     for (uint32_t i = 0; i < door->key_patterns_count; i++) {
         if (run_glob(door->key_patterns[i]->named.name, name)) {
-            channel_deliver(door, door->key_patterns[i], name, message);
+            channel_deliver(door, door->key_patterns[i], key, name, message);
         }
     }
 }
@@ -458,6 +460,43 @@ void redis_unsubscribe_all(struct redis_session *s)
     names_close(&s->subscriptions);
 }
 
+/* Might he hear anything by it? Each message is looked at again. */
+static bool may_subscribe(const struct redis_session *s, uint8_t kind,
+                          struct kv_bytes name)
+{
+    struct kv_bytes rights, head = run_glob_head(name, name.len);
+    struct user_right right;
+
+    if (!guest_rights(s->guest, &rights)) {
+        return true;
+    }
+    if (kind != CHANNEL_PATTERN && !redis_is_of_keys(name)) {
+        return (user_actions_on(rights, name) & USER_WATCH) != 0;
+    }
+    head.len = redis_is_of_keys(name) ? 0 : head.len;
+    while (user_right_next(&rights, &right)) {
+        if ((right.actions & USER_WATCH) != 0 &&
+            memcmp(right.prefix.data, head.data, KV_MIN(right.prefix.len, head.len)) ==
+                0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void redis_judge_anew(struct redis_session *s)
+{
+    for (const struct named *sub = names_next(&s->subscriptions, NULL); sub != NULL;
+         sub = names_next(&s->subscriptions, sub)) {
+        if (!may_subscribe(s, sub->kind, sub->name)) {
+            redis_finish(s, false); /* The protocol has no other way to say so. */
+        }
+    }
+    if (s->is_begun) {
+        redis_wake(s);
+    }
+}
+
 /* `name` NULL: there was none. `less`: it is about to go. */
 static void confirm(struct redis_call *c, const struct kv_bytes *name, uint32_t less)
 {
@@ -503,6 +542,10 @@ void redis_cmd_subscribe(struct redis_call *c)
         bool is_new =
             names_find(&c->s->subscriptions, (uint8_t)kind, c->a.v[i]) == NULL;
 
+        if (!may_subscribe(c->s, (uint8_t)kind, c->a.v[i])) {
+            redis_refuse(c, USER_WATCH);
+            return;
+        }
         if (is_new && !has_place(c->s->door, kind, c->a.v[i])) {
             resp_error(
                 c->out,
@@ -552,7 +595,7 @@ void redis_cmd_publish(struct redis_call *c)
         resp_error(c->out,
                    "ERR channels need feature level %d; run: kvctl cluster upgrade",
                    LEVEL_REDIS);
-    } else if (name_fits(c, c->a.v[1])) {
+    } else if (name_fits(c, c->a.v[1]) && redis_may(c, USER_WRITE, c->a.v[1])) {
         resp_int(c->out,
                  publish(c->s->door, kind_of(c->command->name), c->a.v[1], c->a.v[2]));
     }
@@ -574,7 +617,8 @@ static void names_list(struct redis_call *c, enum channel_kind kind)
             resp_error(c->out, "ERR the pattern is too long for so many channels");
             return;
         }
-        if (ch->kind == kind && (c->a.count == 2 || run_glob(c->a.v[2], ch->name))) {
+        if (ch->kind == kind && (c->a.count == 2 || run_glob(c->a.v[2], ch->name)) &&
+            guest_may(c->s->guest, USER_WATCH, ch->name)) {
             resp_bulk(c->out, ch->name);
             count++;
         }
@@ -601,7 +645,9 @@ void redis_cmd_pubsub(struct redis_call *c)
                 names_find(&c->s->door->channels, (uint8_t)kind, c->a.v[i]);
 
             resp_bulk(c->out, c->a.v[i]);
-            resp_int(c->out, ch == NULL ? 0 : ch->all);
+            resp_int(c->out, ch != NULL && guest_may(c->s->guest, USER_WATCH, c->a.v[i])
+                                 ? ch->all
+                                 : 0);
         }
     } else {
         redis_refuse_subcommand(c);

@@ -6,9 +6,9 @@ void redis_cmd_ok(struct redis_call *c)
     resp_simple(c->out, "OK");
 }
 
-/* redis.c closes behind the answer. */
 void redis_cmd_quit(struct redis_call *c)
 {
+    c->is_last = true;
     redis_cmd_ok(c);
 }
 
@@ -48,6 +48,7 @@ void redis_cmd_reset(struct redis_call *c)
 
     redis_multi_end(s);
     redis_unsubscribe_all(s);
+    guest_logout(s->guest);
     s->is_3 = false;
     s->db = 0;
     s->max_age_ms = 0;
@@ -73,30 +74,6 @@ void redis_cmd_kvd(struct redis_call *c)
 }
 
 /* ---- who it is ---- */
-
-/* There is one user, and any password is his. */
-static bool is_known(struct redis_call *c, struct kv_bytes user)
-{
-    if (!kv_bytes_equal(user, kv_bytes_str("default"))) {
-        resp_error(c->out,
-                   "WRONGPASS invalid username-password pair or user is disabled.");
-        return false;
-    }
-    return true;
-}
-
-void redis_cmd_auth(struct redis_call *c)
-{
-    if (c->a.count == 2) {
-        resp_error(c->out,
-                   "ERR AUTH <password> called without any password configured for "
-                   "the default user. Are you sure your configuration is correct?");
-    } else if (c->a.count > 3) {
-        resp_error(c->out, "ERR syntax error");
-    } else if (is_known(c, c->a.v[1])) {
-        redis_cmd_ok(c);
-    }
-}
 
 /* Names stand in the lines of CLIENT LIST; a long one is cut. */
 static bool name_set(struct redis_call *c, char *name, struct kv_bytes text)
@@ -135,11 +112,16 @@ static bool hello_read(struct redis_call *c)
             resp_error(c->out, "ERR Syntax error in HELLO option");
             return false;
         }
-        if (is_auth ? !is_known(c, c->a.v[i + 1])
+        if (is_auth ? !redis_login(c, c->a.v[i + 1], c->a.v[i + 2])
                     : !name_set(c, c->s->name, c->a.v[i + 1])) {
             return false;
         }
         i += is_auth;
+    }
+    if (guest_is_outside(c->s->guest)) {
+        resp_error(c->out, "NOAUTH HELLO must be called with the client already "
+                           "authenticated, or with its option AUTH user secret");
+        return false;
     }
     c->out.is_3 = c->s->is_3 = version == 3;
     return true;
@@ -174,7 +156,7 @@ static void client_line(struct redis_call *c, const struct redis_session *s)
         "id=%llu addr=?:0 name=%s age=%llu idle=%llu flags=%s db=%u sub=%u psub=%u "
         "ssub=%u multi=%d qbuf=%zu qbuf-free=0 argv-mem=0 obl=0 oll=%u omem=%zu "
         "tot-mem=%zu "
-        "user=default resp=%d lib-name=%s lib-ver=%s\n",
+        "user=%.*s resp=%d lib-name=%s lib-ver=%s\n",
         (unsigned long long)s->conn, s->name,
         (unsigned long long)(c->n->now_ms - s->begin_ms) / 1000,
         (unsigned long long)(c->n->now_ms - s->last_ms) / 1000,
@@ -184,7 +166,8 @@ static void client_line(struct redis_call *c, const struct redis_session *s)
         s->db, s->subscribed[CHANNEL_PLAIN], s->subscribed[CHANNEL_PATTERN],
         s->subscribed[CHANNEL_SHARD], s->is_multi ? (int)s->multi_count : -1,
         s->in.len - s->in_at, s->parts, s->held_bytes,
-        sizeof *s + s->in.cap + s->held_bytes, s->is_3 ? 3 : 2, s->library, s->version);
+        sizeof *s + s->in.cap + s->held_bytes, (int)redis_user(s).len,
+        (const char *)redis_user(s).data, s->is_3 ? 3 : 2, s->library, s->version);
 }
 
 void redis_cmd_client(struct redis_call *c)
@@ -209,9 +192,12 @@ void redis_cmd_client(struct redis_call *c)
     } else if (redis_sub_is(c, "id", 2)) {
         resp_int(c->out, (int64_t)s->conn);
     } else if (redis_sub_is(c, "info", 2) || redis_sub_is(c, "list", 2)) {
+        bool sees_all = resp_is(c->a.v[1], "list") &&
+                        guest_may(s->guest, USER_ADMIN, kv_bytes(NULL, 0));
+
         for (const struct redis_session *at = s->door->sessions; at != NULL;
              at = at->next) {
-            if (at == s || (!at->is_gone && resp_is(c->a.v[1], "list"))) {
+            if (at == s || (!at->is_gone && sees_all)) {
                 client_line(c, at);
             }
         }

@@ -44,10 +44,10 @@ static void change_tell(struct redis *door, const struct history_change *change)
     key = kv_bytes(change->key.data + len, change->key.len - len);
     len = (size_t)snprintf(name, sizeof name, "__keyspace@%u__:", db);
     memcpy(name + len, key.data, key.len);
-    redis_deliver_of_keys(door, kv_bytes(name, len + key.len), event);
+    redis_deliver_of_keys(door, change->key, kv_bytes(name, len + key.len), event);
     (void)snprintf(name, sizeof name, "__keyevent@%u__:%s", db,
                    (const char *)event.data);
-    redis_deliver_of_keys(door, kv_bytes_str(name), key);
+    redis_deliver_of_keys(door, change->key, kv_bytes_str(name), key);
 }
 
 void redis_on_batch(struct node *n, const struct history *h)

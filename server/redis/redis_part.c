@@ -22,6 +22,7 @@ void redis_error(struct resp_out out, const struct rpc_reply *reply)
             ? "CLUSTERDOWN"
         : code == KV_EBUSY || code == KV_EDAMAGED || code == KV_ESESSION ? "TRYAGAIN"
         : code == KV_ENOSPACE                                            ? "OOM"
+        : code == KV_EDENIED                                             ? "NOPERM"
         : code == KV_EFENCED                                             ? "FENCED"
                                                                          : "ERR";
 
@@ -490,6 +491,8 @@ static void part_send(struct redis_part *p)
         o->has |= RPC_OPT_BIT(RPC_OPT_fence);
     }
     req->origin = REQ_FROM_DOOR;
+    req->guest = s->guest;
+    req->run.is_own = p->is_own;
     req->owner = p;
     req->on_done = part_done;
     p->begin_us = n->env->ops->now_us(n->env);

@@ -7,6 +7,7 @@
 
 #include "raft/base/err.h"
 #include "rpc/level.h"
+#include "server/door/guest.h"
 #include "server/redis/redis.h"
 #include "server/run/run.h"
 #include "server/run/run_table.h"
@@ -74,6 +75,7 @@ struct redis_part {
     bool is_write;
     bool tells;    /* Values. */
     bool is_alone; /* No neighbour joins it. */
+    bool is_own;   /* As request_run.is_own. */
     struct run_head head;
     uint32_t count; /* Units of `body` that have no answer yet. */
     uint32_t own;   /* Of them, the first ones, whose answers come here. */
@@ -103,6 +105,7 @@ struct redis_session {
     struct redis_session *prev, *next; /* Of all. */
     struct redis_session *next_ready;
     uint64_t conn;
+    struct guest *guest; /* NULL: the node has no door. */
     uint64_t begin_ms, last_ms;
     bool is_gone;  /* The client has, or is being closed. */
     bool is_freed; /* Its conn is. */
@@ -119,6 +122,7 @@ struct redis_session {
     struct resp_scan scan;
     struct buf in;
     size_t in_at;
+    bool is_begun;      /* The first one has been called, and stays. */
     uint32_t spread_at; /* The next key of the first one; 0: none has gone. */
 
     /* Commands that have. */
@@ -209,7 +213,8 @@ struct redis_call {
     struct kv_bytes lock; /* KVD FENCE */
     uint64_t token;
     struct resp_out out;
-    bool stays; /* [out] It has not begun, and is called again. */
+    bool stays;   /* [out] It has not begun, and is called again. */
+    bool is_last; /* [out] The connection is closed behind its answer. */
 };
 
 /* ---- redis.c ---- */
@@ -224,6 +229,18 @@ void redis_finish(struct redis_session *s, bool is_slow);
 void redis_refuse_subcommand(struct redis_call *c);
 /* Is argument 1 this word, and are there `count` arguments, or at least -count? */
 bool redis_sub_is(const struct redis_call *c, const char *word, int count);
+
+/* ---- redis_acl.c ---- */
+
+/* May a command of this session begin at all? If not, the call has its error, or stays.
+ * c->command is NULL for one that is not known. */
+bool redis_admits(struct redis_call *c);
+/* An action on a channel, or USER_ADMIN. False: the call has its error. */
+bool redis_may(struct redis_call *c, uint32_t action, struct kv_bytes name);
+void redis_refuse(struct redis_call *c, uint32_t action);
+/* False: the call has its error, or stays. */
+bool redis_login(struct redis_call *c, struct kv_bytes user, struct kv_bytes secret);
+struct kv_bytes redis_user(const struct redis_session *s);
 
 /* ---- redis_part.c ---- */
 
@@ -279,9 +296,10 @@ void redis_places_free(struct redis *door);
 
 void redis_unsubscribe_all(struct redis_session *s);
 void redis_channels_free(struct redis *door);
-/* To this node's subscribers of the name, and of patterns of keys that match it. */
-void redis_deliver_of_keys(struct redis *door, struct kv_bytes name,
-                           struct kv_bytes message);
+/* To this node's subscribers of the name, and of patterns of keys that match it, who
+ * may watch `key`. */
+void redis_deliver_of_keys(struct redis *door, struct kv_bytes key,
+                           struct kv_bytes name, struct kv_bytes message);
 
 /* ---- redis_notify.c ---- */
 

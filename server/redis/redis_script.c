@@ -95,7 +95,12 @@ static struct kv_bytes key_of_text(struct redis *door, struct kv_bytes text,
 
 static struct redis_part *fetch(struct redis_call *c)
 {
-    return redis_fetch(c, c->s->door->slots[RUN_DATABASES]);
+    struct redis_part *p = redis_fetch(c, c->s->door->slots[RUN_DATABASES]);
+
+    if (p != NULL) {
+        p->is_own = true;
+    }
+    return p;
 }
 
 /* ---- EVAL, EVALSHA ---- */
@@ -220,8 +225,10 @@ void redis_cmd_script(struct redis_call *c)
     } else if (redis_sub_is(c, "exists", -3) && c->a.count <= REDIS_PART_COMMANDS_MAX) {
         script_exists(c);
     } else if (redis_sub_is(c, "flush", -2)) {
-        redis_scripts_free(c->s->door);
-        redis_cmd_flush(c);
+        if (c->s->has_fetched || redis_may(c, USER_ADMIN, kv_bytes(NULL, 0))) {
+            redis_scripts_free(c->s->door);
+            redis_cmd_flush(c);
+        }
     } else if (redis_sub_is(c, "kill", 2)) {
         resp_error(c->out, "NOTBUSY No scripts in execution right now.");
     } else {

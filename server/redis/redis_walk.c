@@ -48,6 +48,7 @@ struct redis_walk {
     struct redis_session *session; /* NULL: a census that nobody waits for. */
     enum walk_kind kind;
     uint32_t databases;     /* A bit for each. */
+    uint32_t needs;         /* Keys on which the client lacks this are passed over. */
     bool only_led;          /* Groups that this node leads. */
     struct bound low, high; /* No key outside matches; high empty: no end. */
     struct buf filter;      /* KEYS: pattern and type, as bulk strings. */
@@ -121,6 +122,21 @@ static void stretch_at(struct redis_walk *w, group_id group)
     }
 }
 
+/* Ends the stretch where the client's rights change. False: he lacks them in it. */
+static bool stretch_is_his(struct redis_walk *w)
+{
+    uint8_t room[KV_KEY_BYTES_MAX];
+    struct kv_bytes rights, until;
+    bool is_his;
+
+    if (w->needs == 0 || !guest_rights(w->session->guest, &rights)) {
+        return true;
+    }
+    is_his = user_stretch(rights, w->needs, bytes_of(&w->from), room, &until);
+    bound_lower(&w->to, until);
+    return is_his;
+}
+
 static void group_leave_behind(struct redis_walk *w)
 {
     w->group_at++;
@@ -173,7 +189,8 @@ static const struct map_group *stretch_next(struct redis_walk *w)
             continue;
         }
         stretch_at(w, g->id);
-        if (w->kind == WALK_WAIT || (w->databases >> w->db & 1) != 0) {
+        if (w->kind == WALK_WAIT ||
+            ((w->databases >> w->db & 1) != 0 && stretch_is_his(w))) {
             return g;
         }
         stretch_leave_behind(w);
@@ -361,6 +378,7 @@ static struct redis_walk *walk_new(struct redis_call *c, enum walk_kind kind,
                              .session = c->s,
                              .kind = kind,
                              .databases = databases,
+                             .needs = kind == WALK_DELETE ? USER_DELETE : USER_READ,
                              .begin_ms = c->n->now_ms};
     buf_init(&w->filter, REDIS_SPARE_BYTES_MAX);
     buf_init(&w->found, REDIS_ANSWER_BYTES_MAX - REDIS_SPARE_BYTES_MAX);
@@ -581,6 +599,7 @@ void redis_census(struct redis_call *c, bool waits)
     if (w == NULL) {
         return;
     }
+    w->needs = 0; /* Its counts are for all. */
     if (!waits) {
         c->s->walk = NULL;
         c->s->is_waiting = c->stays = false;
@@ -610,6 +629,7 @@ void redis_cmd_flush(struct redis_call *c)
                      : resp_is(c->a.v[0], "flushall") ? (1u << RUN_DATABASES) - 1
                                                       : 1u << c->s->db);
         if (w != NULL) {
+            w->needs = is_script ? 0 : w->needs;
             step(w);
         }
     }

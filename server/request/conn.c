@@ -16,6 +16,7 @@
 #include "rpc/resp.h"
 #include "server/idmap.h"
 #include "server/admin/metrics.h"
+#include "server/door/guest.h"
 #include "server/redis/redis.h"
 #include "server/request/conn_rpc.h"
 #include "server/watch/leaders.h"
@@ -39,6 +40,7 @@ struct conn {
     struct conn *prev_slow, *next_slow;       /* Unread output. */
     struct conn_rpc rpc;
     struct redis_session *resp; /* NULL: it speaks MessagePack. */
+    struct guest *guest;        /* NULL: the node has no door. */
     bool has_spoken;
     struct buf in;  /* Not paused: the message at hand, scanned. Paused: unscanned. */
     struct buf out; /* Replies of this turn. */
@@ -94,6 +96,7 @@ static void conn_release(struct conns *cs, struct conn *c)
     if (c->resp != NULL) {
         redis_closed(c->resp);
     }
+    guest_release(c->guest);
     cs->stats.input_bytes -= c->in.cap;
     buf_close(&c->in);
     buf_close(&c->out);
@@ -110,6 +113,7 @@ void conns_free(struct conns *cs)
         return;
     }
     while ((c = idmap_next(&cs->table, &cursor)) != NULL) {
+        guest_closed(c->guest);
         conn_release(cs, c);
     }
     idmap_close(&cs->table);
@@ -199,6 +203,7 @@ static void conn_forget(struct conns *cs, struct conn *c)
 {
     struct conn **at = &cs->dirty;
 
+    guest_closed(c->guest);
     if (c->is_dirty) {
         while (*at != c) {
             at = &(*at)->next_dirty;
@@ -223,7 +228,7 @@ static bool conn_has_room(const struct conn *c)
         return redis_has_room(c->resp);
     }
     return c->inflight < KV_INFLIGHT_PER_CONN_MAX &&
-           c->queued <= CONN_OUTPUT_PAUSE_BYTES / 2;
+           c->queued <= CONN_OUTPUT_PAUSE_BYTES / 2 && !guest_waits(c->guest);
 }
 
 static bool conn_is_full(const struct conn *c)
@@ -232,7 +237,7 @@ static bool conn_is_full(const struct conn *c)
         return redis_is_full(c->resp);
     }
     return c->inflight >= KV_INFLIGHT_PER_CONN_MAX ||
-           c->queued + c->out.len > CONN_OUTPUT_PAUSE_BYTES;
+           c->queued + c->out.len > CONN_OUTPUT_PAUSE_BYTES || guest_waits(c->guest);
 }
 
 static void conn_pause(struct node *n, struct conn *c)
@@ -324,12 +329,26 @@ void conn_resp_go_on(struct node *n, uint64_t conn)
     n->conns->resumable += c->is_paused && conn_has_room(c);
 }
 
-void conn_resp_finish(struct node *n, uint64_t conn, bool is_slow)
+void conn_finish(struct node *n, uint64_t conn, bool is_slow)
 {
     struct conn *c = idmap_find(&n->conns->table, conn);
 
     c->is_closing = true;
     conn_out(n->conns, c)->error = is_slow ? KV_EBUSY : c->out.error;
+}
+
+void conn_judge_anew(struct node *n, uint64_t conn)
+{
+    const struct conn *c = conn == 0 ? NULL : idmap_find(&n->conns->table, conn);
+
+    if (c == NULL) {
+        return;
+    }
+    if (c->resp != NULL) {
+        redis_judge_anew(c->resp);
+    }
+    watches_judge_anew(n, conn, c->guest);
+    conn_resp_go_on(n, conn);
 }
 
 struct buf *conn_reply_begin(struct node *n, const struct request *req)
@@ -418,8 +437,12 @@ static void conn_message(struct node *n, struct conn *c, struct kv_bytes message
     req->origin = REQ_FROM_CONN;
     req->conn = c->id;
     req->defaults = &c->reads;
+    req->guest = c->guest;
     c->inflight++;
     node_request(n, req);
+    if (c->guest != NULL && guest_is_plain(c->guest)) {
+        conn_finish(n, c->id, false);
+    }
 }
 
 static bool conn_append(struct conns *cs, struct conn *c, const uint8_t *data,
@@ -495,6 +518,10 @@ static void conn_feed(struct node *n, struct conn *c, const uint8_t *data, size_
         }
         rc = c->resp != NULL ? redis_feed(c->resp, data, len, &part, &c->is_dropping)
                              : conn_rpc_feed(&c->rpc, data, len, &part);
+        if (c->guest != NULL && !guest_takes(c->guest, rc == 0 ? part : len, rc == 0)) {
+            conn_break(n, c, "too much input before a login");
+            return;
+        }
         if (rc == KV_EAGAIN) {
             partial_begin(n, c);
             if (c->is_dropping || !conn_keep(cs, c, data, len)) {
@@ -523,13 +550,17 @@ static void conn_feed(struct node *n, struct conn *c, const uint8_t *data, size_
 
 /* ---- events ---- */
 
-bool conn_open(struct node *n, uint64_t id)
+bool conn_open(struct node *n, uint64_t id, const struct env_from *from)
 {
     struct conns *cs = n->conns;
     struct conn *c = NULL;
 
     if (cs->table.count < cs->table.max) {
         c = kv_mem_zalloc(sizeof(*c));
+    }
+    if (c != NULL && n->door != NULL && (c->guest = guest_new(n, id, from)) == NULL) {
+        kv_mem_free(c);
+        c = NULL;
     }
     if (c == NULL) {
         cs->stats.refused++;
@@ -560,8 +591,8 @@ void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len)
     cs->stats.bytes_in += len;
     if (!c->has_spoken && len > 0 && resp_begins(data[0])) {
         conn_rpc_keep_head(&c->rpc, kv_bytes(data, len));
-        if (redis_open(n, id, &c->resp) != 0) {
-            conn_resp_finish(n, id, false);
+        if (redis_open(n, id, c->guest, &c->resp) != 0) {
+            conn_finish(n, id, false);
             return;
         }
     }

@@ -38,7 +38,7 @@ void conns_free(struct conns *cs);
 /* ---- events (server/node.c hands them on) ---- */
 
 /* False when there are too many. */
-bool conn_open(struct node *n, uint64_t id);
+bool conn_open(struct node *n, uint64_t id, const struct env_from *from);
 void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len);
 void conn_closed(struct node *n, uint64_t id);
 /* Turn end, first: goes on with those that have room again. */
@@ -79,7 +79,12 @@ size_t conn_resp_unread(const struct node *n, uint64_t conn, bool *out_is_tight)
 /* It may have room for input again. */
 void conn_resp_go_on(struct node *n, uint64_t conn);
 /* Closes it at the turn's end: behind its answers, or as a slow reader without them. */
-void conn_resp_finish(struct node *n, uint64_t conn, bool is_slow);
+void conn_finish(struct node *n, uint64_t conn, bool is_slow);
+
+/* ---- the door (server/door/) ---- */
+
+/* Its guest may have other rights, or wait no more. It may have gone. */
+void conn_judge_anew(struct node *n, uint64_t conn);
 
 /* ---- looking in ---- */
 

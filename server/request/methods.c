@@ -9,6 +9,8 @@
 #include "server/cluster/moves.h"
 #include "server/cluster/news.h"
 #include "server/cluster/peers.h"
+#include "server/door/door.h"
+#include "server/door/guest.h"
 #include "server/node_parts.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
@@ -41,29 +43,49 @@ static struct rpc_at node_at(const struct node *n)
     return (struct rpc_at){.node = n->config.id, .level = RPC_LINEARIZABLE};
 }
 
+/* False: it was answered, or comes again when its password is hashed. */
+static bool hello_login(struct request *req)
+{
+    const struct rpc_options *o = &req->rpc.options;
+    struct rpc_error error;
+    int rc = req->guest == NULL || o->user.len + o->secret.len == 0
+                 ? 0
+                 : guest_login(req->guest, o->user, o->secret, req, &error);
+
+    if (rc != 0 && rc != KV_EAGAIN) {
+        reply_error(req, rc, "%s", error.text);
+    }
+    return rc == 0;
+}
+
 static void request_hello(struct node *n, struct request *req)
 {
     const struct rpc_options *o = &req->rpc.options;
-    struct rpc_at at = node_at(n);
-    struct rpc_hello hello = {
-        .server = kv_bytes_str("kvd"),
-        .version = kv_bytes_str(KV_VERSION_STRING),
-        .proto = RPC_PROTO,
-        .node = n->config.id,
-        .cluster = forming_cluster_told(n),
-        .time_ms = times_latest_ms(n),
-        .clock_ms = n->env->ops->wall_ms(n->env), /* kvjepsen sees which are wrong. */
-    };
+    struct rpc_hello hello = {.server = kv_bytes_str("kvd"), .proto = RPC_PROTO};
+    struct rpc_at at = {0};
     struct buf b;
 
-    if (req->rpc.options.leaders && req->origin == REQ_FROM_CONN) {
-        leaders_subscribe(n, req->conn);
-    }
     if (req->defaults != NULL && (o->has & read_defaults) != 0) {
         *req->defaults = (struct read_defaults){.has = o->has & read_defaults,
                                                 .level = o->level,
                                                 .r = o->r,
                                                 .max_age_ms = o->max_age_ms};
+    }
+    req->defaults = NULL;
+    if (!hello_login(req)) {
+        return;
+    }
+    if (!guest_is_outside(req->guest)) {
+        at = node_at(n);
+        hello.version = kv_bytes_str(KV_VERSION_STRING);
+        hello.node = n->config.id;
+        hello.cluster = forming_cluster_told(n);
+        hello.time_ms = times_latest_ms(n);
+        hello.clock_ms = n->env->ops->wall_ms(n->env); /* kvjepsen sees wrong ones. */
+        hello.user = guest_name(req->guest);
+        if (o->leaders && req->origin == REQ_FROM_CONN) {
+            leaders_subscribe(n, req->conn);
+        }
     }
     buf_init(&b, 64 * 1024);
     rpc_reply_hello(&b, 0, &at, &hello);
@@ -254,6 +276,10 @@ void node_answer(struct node *n, struct request *req)
     case RPC_SESSION_KEEPALIVE:
     case RPC_SESSION_CLOSE:
         request_session(n, req);
+        return;
+    case RPC_USER_LIST:
+    case RPC_CLUSTER_DOOR:
+        door_answer(n, req);
         return;
     case RPC_KV_UNWATCH:
         watch_end_submit(n, req);

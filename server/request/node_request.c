@@ -5,6 +5,7 @@
 #include "server/request/count.h"
 #include "server/request/delrange.h"
 #include "server/cluster/forming.h"
+#include "server/door/door.h"
 #include "server/node_parts.h"
 #include "server/request/quorum_read.h"
 #include "server/request/range.h"
@@ -238,8 +239,15 @@ void node_request(struct node *n, struct request *req)
     }
     req->is_write = rpc_method_is_write(req->rpc.method);
     request_deadline(n, req);
+    if (!rights_check(n, req)) {
+        return;
+    }
+    if (req->rpc.method == RPC_USER_SET && request_rewrite(req) != 0) { /* With `by`. */
+        reply_error(req, KV_EBUSY, "no memory for the request; try again");
+        return;
+    }
     if (req->is_part && rpc_method_kind(req->rpc.method) != RPC_KIND_RANGE &&
-        !request_is_run(req)) {
+        !request_is_run(req) && req->rpc.method != RPC_USER_FETCH) {
         reply_error(req, KV_EBADREQUEST, "%s has no parts",
                     rpc_method_name(req->rpc.method));
         return;

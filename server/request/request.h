@@ -22,6 +22,7 @@
 struct node;
 struct reply_result;
 struct change;
+struct guest;
 struct rpc_reply;
 
 enum request_phase {
@@ -65,6 +66,7 @@ struct read_defaults {
 struct request_run {
     struct kv_bytes body;
     bool frees;                /* It only deletes. */
+    bool is_own;               /* It touches only keys that the door keeps for all. */
     uint32_t count;            /* Evaluated: so many commands, */
     struct kv_bytes answers;   /* with these answers, */
     struct kv_bytes published; /* and these messages for channels. */
@@ -83,6 +85,8 @@ struct request {
     uint64_t conn; /* FROM_CONN */
     /* FROM_CONN, READING: those of its connection; NULL otherwise. */
     struct read_defaults *defaults;
+    /* FROM_CONN, FROM_DOOR, READING: who asks, at a node that has a door. */
+    struct guest *guest;
     struct request_asker asker; /* FROM_PEER */
     void *owner;                /* FROM_INTERNAL, FROM_DOOR */
     request_done *on_done;      /* The same. */

@@ -327,7 +327,8 @@ static bool group_find(struct node *n, struct request *req)
     bool is_named = req->is_part || req->rpc.method == RPC_CLUSTER_SET_W;
     uint16_t owner;
 
-    if (rpc_method_changes_map(req->rpc.method)) {
+    if (rpc_method_kind(req->rpc.method) == RPC_KIND_GROUP &&
+        req->rpc.method != RPC_CLUSTER_SET_W) {
         req->group = n->map_known ? NODE_META_GROUP : ROUTER_NO_GROUP;
         return true;
     }

@@ -87,6 +87,10 @@ struct run_world {
     uint64_t rev;     /* That its entry will have. */
     uint64_t seed;
 
+    /* Whose run it is, and what he may (rpc/user.h); else it may everything. */
+    bool is_judged;
+    struct kv_bytes user, rights;
+
     /* A run that may come twice. Each lane has one under way at a time, so one receipt
      * per lane and group is enough. */
     uint64_t lane; /* 0: it comes once. */
@@ -106,7 +110,8 @@ struct run_key {
     bool is_changed;
     bool has_before; /* `before` is what the state will hold when the entry comes. */
     struct kv_bytes before;
-    uint8_t *room; /* row.value, if it may be changed in place, */
+    uint64_t until_before_ms; /* row.until_ms as it was read. */
+    uint8_t *room;            /* row.value, if it may be changed in place, */
     size_t room_bytes;
     struct object *object; /* or unpacked; then row.value is old until the run ends. */
 };

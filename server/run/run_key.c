@@ -76,7 +76,7 @@ void run_cmd_expire(struct run *r, struct resp_args a)
         !run_until(r, a.v[0], number, time, &until_ms)) {
         return;
     }
-    k = run_key(r, a.v[1]);
+    k = run_key_for(r, a.v[1], USER_WRITE | USER_DELETE);
     if (k == NULL) {
         return;
     }
@@ -112,7 +112,7 @@ void run_cmd_ttl(struct run *r, struct resp_args a)
 
 void run_cmd_persist(struct run *r, struct resp_args a)
 {
-    struct run_key *k = run_key(r, a.v[1]);
+    struct run_key *k = run_key_for(r, a.v[1], USER_WRITE);
 
     if (k == NULL) {
         return;
@@ -131,7 +131,7 @@ static void count_keys(struct run *r, struct resp_args a, bool deletes)
     int64_t count = 0;
 
     for (uint32_t i = 1; i < a.count && run_spend(r, 0); i++) {
-        struct run_key *k = run_key(r, a.v[i]);
+        struct run_key *k = run_key_for(r, a.v[i], deletes ? USER_DELETE : USER_READ);
 
         if (k != NULL && k->exists) {
             count++;
@@ -195,8 +195,8 @@ void run_cmd_memory(struct run *r, struct resp_args a)
 
 static void duplicate(struct run *r, struct run_key *from, struct run_key *to)
 {
-    run_key_put(r, to, run_key_value(r, from));
     to->row.until_ms = from->row.until_ms;
+    run_key_put(r, to, run_key_value(r, from));
     from->room = NULL; /* Both have these bytes now. */
     r->work += to->row.value.len / 4;
 }
@@ -205,7 +205,7 @@ static void duplicate(struct run *r, struct run_key *from, struct run_key *to)
 void run_cmd_rename(struct run *r, struct resp_args a)
 {
     struct run_key *from = run_key(r, a.v[1]);
-    struct run_key *to = from == NULL ? NULL : run_key(r, a.v[2]);
+    struct run_key *to = from == NULL ? NULL : run_key_for(r, a.v[2], USER_WRITE);
     bool is_nx = !resp_is(a.v[0], "rename"), moves;
 
     if (to == NULL) {
@@ -231,7 +231,7 @@ void run_cmd_rename(struct run *r, struct resp_args a)
 void run_cmd_copy(struct run *r, struct resp_args a)
 {
     struct run_key *from = run_key(r, a.v[1]);
-    struct run_key *to = from == NULL ? NULL : run_key(r, a.v[2]);
+    struct run_key *to = from == NULL ? NULL : run_key_for(r, a.v[2], USER_WRITE);
     bool replaces = a.count == 4 && resp_is(a.v[3], "replace");
 
     if (to == NULL) {
@@ -292,7 +292,7 @@ void run_cmd_publish(struct run *r, struct resp_args a)
                    RUN_CHANNEL_BYTES_MAX);
     } else if (!r->may_write) {
         run_refuse(r, "ERR Write commands are not allowed from read-only scripts.");
-    } else {
+    } else if (run_needs(r, USER_WRITE, a.v[1])) {
         resp_bulk(published, a.v[1]);
         resp_bulk(published, a.v[2]);
         r->work += 10 * RUN_WORK_ROW + a.v[2].len;

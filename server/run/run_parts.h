@@ -9,6 +9,7 @@
 #define KV_SERVER_RUN_RUN_PARTS_H
 
 #include "raft/base/prng.h"
+#include "rpc/user.h"
 #include "server/run/object.h"
 #include "server/run/run.h"
 #include "server/run/run_table.h"
@@ -77,18 +78,26 @@ void run_receipt_keep(struct run *r, uint32_t count);
 
 /* ---- run_view.c ---- */
 
+/* Has the run's user these actions on a row's key or a channel? */
+bool run_may(struct run *r, uint32_t actions, struct kv_bytes key);
+/* The same; if not, the unit ends. */
+bool run_needs(struct run *r, uint32_t actions, struct kv_bytes key);
+
 /* A row of any kind, whether it exists or not. */
 struct run_key *run_row(struct run *r, uint8_t kind, struct kv_bytes key);
 /* A client's key in the run's database; and the same for a command that replaces it
  * unseen. */
 struct run_key *run_key(struct run *r, struct kv_bytes name);
 struct run_key *run_key_blind(struct run *r, struct kv_bytes name);
-/* The same, if it is of this type or missing. */
+/* For a command that tells only whether it is there, and so needs no right to read. */
+struct run_key *run_key_for(struct run *r, struct kv_bytes name, uint32_t actions);
+/* As run_key(), if it is of this type or missing. */
 struct run_key *run_key_of(struct run *r, struct kv_bytes name, enum object_type type);
 enum object_type run_key_type(struct run *r, const struct run_key *k);
 /* Its row's value as of now, packed if it is an object. */
 struct kv_bytes run_key_value(struct run *r, struct run_key *k);
 
+/* Needs the right to write, and to delete if it is gone or has got a time. */
 void run_key_changed(struct run *r, struct run_key *k);
 /* Both leave its time as it is. */
 void run_key_put(struct run *r, struct run_key *k, struct kv_bytes value);

@@ -124,6 +124,9 @@ static uint64_t hash_of(const struct run *r, struct resp_args a)
     uint64_t hash = (uint64_t)r->head.db << 1 | r->out.is_3;
     const struct run_command *c = run_command_find(a.v[0]);
 
+    if (r->world->is_judged) { /* Nobody is told what another was answered. */
+        hash = kv_hash64_seed(r->world->user.data, r->world->user.len, hash);
+    }
     for (uint32_t i = 0; i < a.count; i++) {
         struct kv_bytes arg = i == 0 && c != NULL ? kv_bytes_str(c->name) : a.v[i];
 
@@ -148,6 +151,12 @@ static void once(struct run *r, struct kv_bytes name, struct resp_args a)
     if (name.len == 0 || name.len > KV_IDEM_BYTES_MAX || resp_is(a.v[0], "kvd")) {
         resp_error(r->out, "ERR KVD ONCE takes a name of 1 to %d bytes, and a command",
                    KV_IDEM_BYTES_MAX);
+        return;
+    }
+    if (r->world->is_judged &&
+        (user_actions_within(r->world->rights, kv_bytes(NULL, 0), kv_bytes(NULL, 0)) &
+         (USER_WRITE | USER_DELETE)) == 0) {
+        run_refuse(r, "NOPERM KVD ONCE stores its answer, and you may write nothing");
         return;
     }
     (void)fields_put_bytes(key + RECEIPT_KEY_HEAD_BYTES, name);

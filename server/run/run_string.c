@@ -172,7 +172,7 @@ static void set(struct run *r, struct kv_bytes name, struct kv_bytes value,
                 const struct set_options *o)
 {
     struct run_key *k = o->get || o->has_ifeq       ? run_key_of(r, name, OBJECT_STRING)
-                        : o->nx || o->xx || o->keep ? run_key(r, name)
+                        : o->nx || o->xx || o->keep ? run_key_for(r, name, USER_WRITE)
                                                     : run_key_blind(r, name);
     bool holds;
 
@@ -232,7 +232,7 @@ void run_cmd_mset(struct run *r, struct resp_args a)
         return;
     }
     for (uint32_t i = 1; is_nx && i < a.count; i += 2) {
-        k = run_spend(r, 0) ? run_key(r, a.v[i]) : NULL;
+        k = run_spend(r, 0) ? run_key_for(r, a.v[i], USER_WRITE) : NULL;
         if (k == NULL || k->exists) {
             resp_int(r->out, 0);
             return;

@@ -11,16 +11,17 @@
 
 /* What is true of a command. */
 enum {
-    CMD_R = 1,         /* It reads keys. */
-    CMD_W = 2,         /* It may change some: its run is logged. */
-    CMD_FREES = 4,     /* It is taken while the disk is full. */
-    CMD_SPREADS = 8,   /* With keys of several slots it goes key by key. */
-    CMD_SCRIPT = 16,   /* A script, the number of keys, the keys. */
-    CMD_WAITS = 32,    /* At the door it waits for all commands before it. */
-    CMD_AT_ONCE = 64,  /* MULTI does not queue it. */
-    CMD_LISTENS = 128, /* A subscriber may send it in RESP2. */
-    CMD_OURS = 256,    /* Nodes send it; no client may. */
-    CMD_REFUSED = 512, /* It is known only to say what to do instead. */
+    CMD_R = 1,          /* It reads keys. */
+    CMD_W = 2,          /* It may change some: its run is logged. */
+    CMD_FREES = 4,      /* It is taken while the disk is full. */
+    CMD_SPREADS = 8,    /* With keys of several slots it goes key by key. */
+    CMD_SCRIPT = 16,    /* A script, the number of keys, the keys. */
+    CMD_WAITS = 32,     /* At the door it waits for all commands before it. */
+    CMD_AT_ONCE = 64,   /* MULTI does not queue it. */
+    CMD_LISTENS = 128,  /* A subscriber may send it in RESP2. */
+    CMD_OURS = 256,     /* Nodes send it; no client may. */
+    CMD_REFUSED = 512,  /* It is known only to say what to do instead. */
+    CMD_LOGS_IN = 1024, /* It changes who the client is; a stranger may send it. */
 };
 
 /* X(name, arity, flags, first key, last key, step, family, in a run, at the door)
@@ -31,9 +32,10 @@ enum {
  * scripts refuse it, `keyed`: it becomes a run. */
 /* clang-format off */
 #define RUN_COMMANDS(X) \
+    X("acl", -2, 0, 0, 0, 0, "server", none, acl) \
     X("append", 3, CMD_W, 1, 1, 1, "string", append, keyed) \
     X("asking", 1, 0, 0, 0, 0, "cluster", ok, ok) \
-    X("auth", -2, 0, 0, 0, 0, "connection", none, auth) \
+    X("auth", -2, CMD_LOGS_IN, 0, 0, 0, "connection", none, auth) \
     X("bf.add", 3, CMD_W, 1, 1, 1, "bloom", bf_items, keyed) \
     X("bf.exists", 3, CMD_R, 1, 1, 1, "bloom", bf_items, keyed) \
     X("bf.info", -2, CMD_R, 1, 1, 1, "bloom", bf_info, keyed) \
@@ -74,7 +76,7 @@ enum {
     X("getrange", 4, CMD_R, 1, 1, 1, "string", getrange, keyed) \
     X("getset", 3, CMD_W, 1, 1, 1, "string", getset, keyed) \
     X("hdel", -3, CMD_W|CMD_FREES, 1, 1, 1, "hash", remove, keyed) \
-    X("hello", -1, 0, 0, 0, 0, "connection", none, hello) \
+    X("hello", -1, CMD_LOGS_IN, 0, 0, 0, "connection", none, hello) \
     X("hexists", 3, CMD_R, 1, 1, 1, "hash", has, keyed) \
     X("hget", 3, CMD_R, 1, 1, 1, "hash", hget, keyed) \
     X("hgetall", 2, CMD_R, 1, 1, 1, "hash", hgetall, keyed) \
@@ -118,7 +120,7 @@ enum {
     X("publish", 3, CMD_WAITS, 0, 0, 0, "pubsub", publish, publish) \
     X("pubsub", -2, 0, 0, 0, 0, "pubsub", none, pubsub) \
     X("punsubscribe", -1, CMD_WAITS|CMD_LISTENS, 0, 0, 0, "pubsub", none, unsubscribe) \
-    X("quit", -1, CMD_AT_ONCE|CMD_WAITS|CMD_LISTENS, 0, 0, 0, \
+    X("quit", -1, CMD_AT_ONCE|CMD_WAITS|CMD_LISTENS|CMD_LOGS_IN, 0, 0, 0, \
       "connection", none, quit) \
     X("randomkey", 1, CMD_R|CMD_WAITS, 0, 0, 0, "generic", none, randomkey) \
     X("readonly", 1, 0, 0, 0, 0, "cluster", ok, ok) \
@@ -126,7 +128,8 @@ enum {
     X("rename", 3, CMD_W, 1, 2, 1, "generic", rename, keyed) \
     X("renamenx", 3, CMD_W, 1, 2, 1, "generic", rename, keyed) \
     X("replicaof", -1, CMD_REFUSED, 0, 0, 0, "server", none, replicate) \
-    X("reset", 1, CMD_AT_ONCE|CMD_LISTENS, 0, 0, 0, "connection", none, reset) \
+    X("reset", 1, CMD_AT_ONCE|CMD_LISTENS|CMD_LOGS_IN, 0, 0, 0, \
+      "connection", none, reset) \
     X("role", 1, 0, 0, 0, 0, "server", none, role) \
     X("sadd", -3, CMD_W, 1, 1, 1, "set", sadd, keyed) \
     X("save", -1, CMD_REFUSED, 0, 0, 0, "server", none, save) \

@@ -4,6 +4,7 @@
 
 #include "raft/base/err.h"
 #include "rpc/slot.h"
+#include "rpc/text.h"
 #include "server/apply/fields.h"
 #include "server/run/run_parts.h"
 
@@ -21,6 +22,31 @@ struct kv_bytes run_prefix(uint8_t db, char room[RUN_PREFIX_BYTES])
     room[len++] = (char)('0' + db % 10);
     room[len++] = '}';
     return kv_bytes(room, len);
+}
+
+/* ---- rights ---- */
+
+bool run_may(struct run *r, uint32_t actions, struct kv_bytes key)
+{
+    const struct run_world *w = r->world;
+
+    r->work += w->rights.len / 2;
+    return !w->is_judged || (user_actions_on(w->rights, key) & actions) == actions;
+}
+
+bool run_needs(struct run *r, uint32_t actions, struct kv_bytes key)
+{
+    const struct run_world *w = r->world;
+    char quoted[TEXT_QUOTE_BYTES];
+
+    if (run_may(r, actions, key)) {
+        return true;
+    }
+    run_fail(r, "NOPERM %.*s may not %s %s; nothing was changed, see kvctl user allow",
+             (int)w->user.len, (const char *)w->user.data,
+             user_action_word(actions & ~user_actions_on(w->rights, key)),
+             text_quote(key, quoted));
+    return false;
 }
 
 /* ---- finding ---- */
@@ -42,6 +68,7 @@ static bool row_read(struct run *r, struct run_key *k)
     k->has_before =
         k->exists ? k->named.kind != ROW_RECEIPT : k->named.kind == ROW_BLOOM;
     k->before = k->row.value;
+    k->until_before_ms = k->row.until_ms;
     r->work += RUN_WORK_ROW + k->row.value.len / 4;
     return true;
 }
@@ -89,7 +116,8 @@ static bool is_in_slot(struct run *r, struct kv_bytes key)
     return false;
 }
 
-static struct run_key *key_find(struct run *r, struct kv_bytes name, bool is_blind)
+static struct run_key *key_find(struct run *r, struct kv_bytes name, uint32_t actions,
+                                bool is_blind)
 {
     uint8_t room[KV_KEY_BYTES_MAX];
     struct kv_bytes prefix = run_prefix(r->head.db, (char *)room);
@@ -101,17 +129,24 @@ static struct run_key *key_find(struct run *r, struct kv_bytes name, bool is_bli
         return NULL;
     }
     (void)fields_put_bytes(room + prefix.len, name);
-    return is_in_slot(r, key) ? row_find(r, ROW_KV, key, is_blind) : NULL;
+    return run_needs(r, actions, key) && is_in_slot(r, key)
+               ? row_find(r, ROW_KV, key, is_blind)
+               : NULL;
 }
 
 struct run_key *run_key(struct run *r, struct kv_bytes name)
 {
-    return key_find(r, name, false);
+    return key_find(r, name, USER_READ, false);
+}
+
+struct run_key *run_key_for(struct run *r, struct kv_bytes name, uint32_t actions)
+{
+    return key_find(r, name, actions, false);
 }
 
 struct run_key *run_key_blind(struct run *r, struct kv_bytes name)
 {
-    return key_find(r, name, true);
+    return key_find(r, name, USER_WRITE, true);
 }
 
 enum object_type run_key_type(struct run *r, const struct run_key *k)
@@ -146,8 +181,16 @@ struct kv_bytes run_key_value(struct run *r, struct run_key *k)
 
 void run_key_changed(struct run *r, struct run_key *k)
 {
+    bool has_new_end = k->row.until_ms != 0 && k->row.until_ms != k->until_before_ms;
+
     KV_ASSERT(r->may_write);
     r->changes++;
+    if (r->world->is_judged && k->named.kind == ROW_KV) {
+        (void)run_needs(r,
+                        (k->exists ? USER_WRITE : 0) |
+                            (!k->exists || has_new_end ? USER_DELETE : 0),
+                        k->named.name);
+    }
     k->row.rev = k->exists ? r->world->rev : 0;
     if (!k->is_changed) {
         k->is_changed = true;
@@ -266,7 +309,8 @@ void run_object_changed(struct run *r, struct run_key *k)
 
 void run_object_store(struct run *r, struct run_key *k, struct object *o)
 {
-    run_key_del(r, k);
+    k->row = (struct run_row){0};
+    k->room = NULL;
     k->object = o;
     run_object_changed(r, k);
 }

@@ -243,7 +243,8 @@ static size_t database_each(struct run *r, const struct run_scan *scan, enum dee
          k = names_next(&r->keys, &k->named)) {
         struct kv_bytes key = k->named.name, name;
 
-        if (k->named.kind != ROW_KV || !k->exists || key.len < prefix) {
+        if (k->named.kind != ROW_KV || !k->exists || key.len < prefix ||
+            !run_may(r, deed == DEED_DELETE ? USER_DELETE : USER_READ, key)) {
             continue;
         }
         name = kv_bytes(key.data + prefix, key.len - prefix);

@@ -1,6 +1,8 @@
 /* server/uv/uv_disk.c - three threads, their queues, and the way back to the loop. */
 #include "server/uv/uv_disk.h"
 
+#include <sys/resource.h>
+
 #include <time.h>
 
 #include "raft/base/err.h"
@@ -46,6 +48,9 @@ static void lane_main(void *arg)
 {
     struct uv_disk_lane *lane = arg;
 
+    if (lane == &lane->disk->lanes[DISK_LANE_DOOR]) {
+        (void)setpriority(PRIO_PROCESS, 0, 10); /* On Linux: of this thread. */
+    }
     for (;;) {
         struct disk_job *job = lane_take(lane);
 

@@ -2,6 +2,7 @@
 #include "raft/base/err.h"
 #include "raft/base/portion.h"
 #include "rpc/event.h"
+#include "server/door/guest.h"
 #include "server/redis/redis.h"
 #include "server/request/conn.h"
 #include "server/node_parts.h"
@@ -128,6 +129,24 @@ void watches_on_reset(struct node *n, struct group *g)
     }
 }
 
+void watches_judge_anew(struct node *n, uint64_t conn, const struct guest *guest)
+{
+    struct watch *w = idmap_find(&n->watches->by_conn, conn);
+    uint32_t needs = rpc_method_needs(RPC_KV_WATCH);
+    struct kv_bytes rights;
+
+    for (w = w != NULL && guest_rights(guest, &rights) ? w : NULL; w != NULL;
+         w = w->next_of_conn) {
+        uint32_t has = w->node.is_key
+                           ? user_actions_on(rights, w->node.begin)
+                           : user_actions_over(rights, w->node.begin, w->node.end);
+
+        if ((has & needs) != needs && w->end_code == 0) {
+            watch_over(n->watches, w, KV_EDENIED, 0);
+        }
+    }
+}
+
 /* ---- writing ---- */
 
 static bool holds(const struct watch_node *node, struct kv_bytes key)
@@ -249,7 +268,10 @@ static bool write_end(struct watches *ws, struct watch *w, struct buf *b)
                          "pos at another node",
                    kv_err_word(w->end_code), ws->node->config.id,
                    (unsigned long long)w->end_floor);
-    event.value = kv_bytes_str(text);
+    event.value = kv_bytes_str(w->end_code == KV_EDENIED
+                                   ? "DENIED you may not watch these keys any more; "
+                                     "once you may again, go on from pos"
+                                   : text);
     rpc_event_begin(&out, b, w->id);
     rpc_event_add(&out, &event);
     rpc_event_end(&out, watch_token(ws, w));

@@ -837,6 +837,12 @@ struct net *net_ready(uint32_t nodes, uint32_t groups)
 
 struct net_client *net_connect(struct net *net, uint32_t node)
 {
+    return net_connect_from(net, node, NULL);
+}
+
+struct net_client *net_connect_from(struct net *net, uint32_t node,
+                                    const struct env_from *from)
+{
     struct net_client *c = NULL;
     uint32_t i;
 
@@ -845,7 +851,7 @@ struct net_client *net_connect(struct net *net, uint32_t node)
     }
     KV_ASSERT(c != NULL);
     if (!net->nodes[node].up ||
-        !node_conn_open(net->nodes[node].node, net->conn_id + 1, NULL)) {
+        !node_conn_open(net->nodes[node].node, net->conn_id + 1, from)) {
         return NULL;
     }
     *c = (struct net_client){.used = true, .open = true, .reading = true, .node = node};

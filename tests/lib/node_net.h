@@ -158,6 +158,8 @@ bool net_is_ready(struct net *net, void *ctx);
 
 /* Connects to a node; NULL when it refuses or is down. */
 struct net_client *net_connect(struct net *net, uint32_t node);
+struct net_client *net_connect_from(struct net *net, uint32_t node,
+                                    const struct env_from *from);
 void net_disconnect(struct net *net, struct net_client *c);
 /* Sends raw bytes. */
 void net_send(struct net *net, struct net_client *c, const void *data, size_t len);

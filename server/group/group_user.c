@@ -1,0 +1,292 @@
+/* server/group/group_user.c - the leader of meta hands out the users, and sees that a
+ * change of one makes sense before it is proposed.
+ *
+ * Only the revision and the size of the table are decided at apply. Two changes that
+ * cross may leave a like that names nobody, or a role with likes: both give nothing.
+ */
+#include "server/group/group_parts.h"
+
+#include "raft/base/portion.h"
+#include "rpc/level.h"
+#include "rpc/text.h"
+#include "server/apply/fields.h"
+
+enum {
+    USER_PAGE_ROWS = 1000,
+    USER_AHEAD_MS_MAX = 5000, /* Of a cut. */
+};
+
+/* ---- the table ---- */
+
+static int table_append(struct group *g, struct buf *table)
+{
+    uint8_t behind[USER_NAME_BYTES_MAX + 1];
+    struct kv_bytes begin = {0};
+    struct arena page;
+    bool more = true;
+    int rc = 0;
+
+    arena_init(&page, 64 * 1024, 0);
+    while (rc == 0 && more) {
+        struct row *rows;
+        uint32_t count = 0;
+
+        arena_reset(&page);
+        rc = state_range(g->st, ROW_USER, begin, kv_bytes(NULL, 0),
+                         portion(USER_PAGE_ROWS), KV_RANGE_BYTES_MAX, &page, &rows,
+                         &count, &more);
+        for (uint32_t i = 0; rc == 0 && i < count; i++) {
+            user_item_append(
+                table, &(struct user_item){rows[i].key, rows[i].value, rows[i].rev});
+            *fields_put_bytes(behind, rows[i].key) = 0;
+            begin = kv_bytes(behind, rows[i].key.len + 1);
+        }
+    }
+    arena_close(&page);
+    return rc != 0 ? rc : table->error;
+}
+
+int group_users_read(struct group *g, uint64_t known_rev, struct arena *arena,
+                     struct kv_bytes *out_table, uint64_t *out_rev)
+{
+    struct buf table;
+    int rc = apply_users_rev(&g->apply, arena, out_rev);
+
+    *out_table = kv_bytes(NULL, 0);
+    if (rc != 0 || *out_rev == known_rev) {
+        return rc;
+    }
+    buf_init(&table, USERS_BYTES_MAX);
+    rc = table_append(g, &table);
+    rc = rc != 0 ? rc : arena_copy(arena, buf_bytes(&table), out_table);
+    buf_close(&table);
+    return rc;
+}
+
+static void refuse_unread(struct group *g, struct request *req, int rc)
+{
+    if (rc == KV_ENOMEM) {
+        reply_error(req, KV_EBUSY, "no memory for the users; try again");
+        return;
+    }
+    reply_error(req, KV_EDAMAGED,
+                "node %u cannot read its copy of the users; another replica will take "
+                "over, try again",
+                g->node->config.id);
+    group_state_damaged(g);
+}
+
+void group_users_serve(struct group *g, struct request *req, struct reply_result *reply)
+{
+    uint64_t known_rev = req->rpc.options.if_rev;
+    int rc = group_users_read(g, known_rev, &req->arena, &reply->value, &reply->rev);
+
+    if (rc != 0) {
+        refuse_unread(g, req, rc);
+        return;
+    }
+    g->node->served_bytes += reply->value.len;
+    reply->found = reply->rev != known_rev;
+    reply_result(req, reply);
+}
+
+/* ---- user.set ---- */
+
+/* One request while it is looked at. */
+struct setting {
+    struct group *g;
+    struct request *req;
+    char name[USER_NAME_BYTES_MAX + 1];
+    struct user row, old; /* Zeroed where there is none. */
+    uint64_t old_rev;
+    struct rpc_error error; /* Without a text: a row could not be read. */
+};
+
+static int user_get(struct setting *s, struct kv_bytes name, struct user *out,
+                    uint64_t *out_rev)
+{
+    struct row row;
+    int rc = state_get(s->g->st, ROW_USER, name, &s->req->arena, &row);
+
+    *out = (struct user){0};
+    *out_rev = rc == 0 ? row.rev : 0;
+    return rc == KV_ENOTFOUND                        ? 0
+           : rc == 0 && !user_decode(row.value, out) ? KV_ECORRUPT
+                                                     : rc;
+}
+
+static int request_check(struct setting *s)
+{
+    const struct rpc_request *q = &s->req->rpc;
+    struct kv_bytes by = user_by_name(q->options.by, NULL);
+    bool is_reserved = user_name_is_reserved(q->key);
+    char quoted[TEXT_QUOTE_BYTES];
+
+    if (s->g->node->map.level < LEVEL_USERS) {
+        return rpc_error_set(&s->error, KV_EBADREQUEST,
+                             "users need feature level %d, the cluster has %u; run: "
+                             "kvctl cluster upgrade",
+                             LEVEL_USERS, s->g->node->map.level);
+    }
+    if (!is_reserved && !user_name_is_valid(q->key)) {
+        return rpc_error_set(&s->error, KV_EBADREQUEST,
+                             "%s is no name of a user: 1 to 64 of a-z 0-9 . _ @ -",
+                             text_quote(q->key, quoted));
+    }
+    memcpy(s->name, q->key.data, q->key.len);
+    if (by.len == 0 || (is_reserved && !kv_bytes_equal(by, kv_bytes_str(USER_ROOT)))) {
+        return rpc_error_set(&s->error, KV_EDENIED,
+                             "only root may change %s: kvctl cert root makes his "
+                             "certificate",
+                             s->name);
+    }
+    if (q->has_replacement && !user_decode(q->replacement, &s->row)) {
+        return rpc_error_set(&s->error, KV_EBADREQUEST,
+                             "user.set: this is no row of a user, or it has more than "
+                             "%d secrets, %d likes or %d rights",
+                             USER_SECRETS_MAX, USER_LIKES_MAX, USER_RIGHTS_MAX);
+    }
+    if (is_reserved &&
+        (s->row.secrets_count + s->row.likes_count + s->row.rights.len > 0 ||
+         s->row.certificates_from_ms == USER_NEVER)) {
+        return rpc_error_set(
+            &s->error, KV_EBADREQUEST,
+            "%s comes in by a certificate, and has no secrets or rights "
+            "of his own; he can only be cut",
+            s->name);
+    }
+    return 0;
+}
+
+/* A cut that lies ahead would shut out certificates that are yet to be made. */
+static int moment_check(struct setting *s)
+{
+    uint64_t from_ms = s->row.certificates_from_ms;
+    uint64_t wall_ms = s->g->node->env->ops->wall_ms(s->g->node->env);
+
+    if (from_ms == s->old.certificates_from_ms || from_ms == USER_NEVER ||
+        from_ms <= wall_ms + USER_AHEAD_MS_MAX) {
+        return 0;
+    }
+    return rpc_error_set(&s->error, KV_EBADREQUEST,
+                         "your clock is %llu s ahead of that of node %u; set the one "
+                         "that is wrong, nothing was changed",
+                         (unsigned long long)(from_ms - wall_ms) / 1000,
+                         s->g->node->config.id);
+}
+
+static int likes_check(struct setting *s)
+{
+    for (uint32_t i = 0; i < s->row.likes_count; i++) {
+        struct kv_bytes name = s->row.likes[i];
+        struct user like;
+        uint64_t rev;
+        int rc = user_get(s, name, &like, &rev);
+
+        if (rc != 0) {
+            return rc;
+        }
+        if (rev == 0 || like.likes_count > 0 || kv_bytes_equal(name, s->req->rpc.key)) {
+            return rpc_error_set(&s->error, KV_EBADREQUEST,
+                                 "%s cannot be like %.*s, %s; see kvctl user list",
+                                 s->name, (int)name.len, (const char *)name.data,
+                                 rev == 0 ? "who does not exist"
+                                          : "who is like somebody himself");
+        }
+    }
+    return 0;
+}
+
+/* Whom others are like stays, and stays without likes. */
+static int role_check(struct setting *s)
+{
+    const struct rpc_request *q = &s->req->rpc;
+    struct kv_bytes table;
+    struct user_item item;
+    struct user other;
+    uint64_t rev;
+    int rc;
+
+    if (s->old_rev == 0 || s->old.likes_count > 0 ||
+        (q->has_replacement && s->row.likes_count == 0)) {
+        return 0;
+    }
+    rc = group_users_read(s->g, 0, &s->req->arena, &table, &rev);
+    while (rc == 0 && user_item_next(&table, &item) && user_decode(item.row, &other)) {
+        for (uint32_t i = 0; i < other.likes_count; i++) {
+            if (kv_bytes_equal(other.likes[i], q->key)) {
+                return rpc_error_set(
+                    &s->error, KV_EBADREQUEST,
+                    "%.*s is like %s; first: kvctl user revoke %.*s like:%s",
+                    (int)item.name.len, (const char *)item.name.data, s->name,
+                    (int)item.name.len, (const char *)item.name.data, s->name);
+            }
+        }
+    }
+    return rc;
+}
+
+/* A hash of zeroes stands for the one that is stored. */
+static int secret_keep(struct setting *s, struct user_secret *secret)
+{
+    static const uint8_t none[USER_HASH_BYTES];
+
+    if (memcmp(secret->hash, none, sizeof none) != 0) {
+        return 0;
+    }
+    for (uint32_t i = 0; i < s->old.secrets_count; i++) {
+        if (memcmp(s->old.secrets[i].salt, secret->salt, USER_SALT_BYTES) == 0) {
+            secret->kind = s->old.secrets[i].kind;
+            memcpy(secret->hash, s->old.secrets[i].hash, USER_HASH_BYTES);
+            return 0;
+        }
+    }
+    return rpc_error_set(&s->error, KV_EBADREQUEST,
+                         "user.set: %s has no secret with this salt to be kept",
+                         s->name);
+}
+
+static int row_complete(struct setting *s)
+{
+    struct rpc_request *q = &s->req->rpc;
+    struct buf b;
+    int rc = 0;
+
+    for (uint32_t i = 0; rc == 0 && i < s->row.secrets_count; i++) {
+        rc = secret_keep(s, &s->row.secrets[i]);
+    }
+    if (rc != 0 || !q->has_replacement) {
+        return rc;
+    }
+    buf_init(&b, USER_ROW_BYTES_MAX);
+    user_encode(&b, &s->row);
+    rc = b.error != 0 ? b.error : arena_copy(&s->req->arena, buf_bytes(&b), &q->value);
+    buf_close(&b);
+    return rc;
+}
+
+bool group_user_request(struct group *g, struct request *req)
+{
+    struct rpc_options *o = &req->rpc.options;
+    struct setting s = {.g = g, .req = req};
+    int rc = request_check(&s);
+
+    rc = rc != 0 ? rc : user_get(&s, req->rpc.key, &s.old, &s.old_rev);
+    if (rc == 0 && (o->has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0 &&
+        o->if_rev != s.old_rev) {
+        reply_result(req, &(struct reply_result){.at = group_at(g, group_rev(g)),
+                                                 .rev = s.old_rev});
+        return false;
+    }
+    o->if_rev = s.old_rev;
+    rc = rc != 0 ? rc : moment_check(&s);
+    rc = rc != 0 ? rc : likes_check(&s);
+    rc = rc != 0 ? rc : role_check(&s);
+    rc = rc != 0 ? rc : row_complete(&s);
+    if (s.error.len > 0) {
+        reply_error(req, rc, "%s", s.error.text);
+    } else if (rc != 0) {
+        refuse_unread(g, req, rc);
+    }
+    return rc == 0;
+}

@@ -1,0 +1,207 @@
+/* server/redis/redis_acl.c - logins and users in the words of Redis. */
+#include "server/redis/redis_parts.h"
+
+#include "raft/base/err.h"
+#include "server/door/door.h"
+
+#define WRONGPASS "WRONGPASS invalid username-password pair or user is disabled."
+
+static void refuse(struct redis_call *c, const struct rpc_error *error)
+{
+    redis_error(c->out,
+                &(struct rpc_reply){.error = error->code,
+                                    .error_detail = kv_bytes(error->text, error->len)});
+}
+
+bool redis_admits(struct redis_call *c)
+{
+    struct guest *g = c->s->guest;
+    bool logs_in = c->command != NULL && (c->command->flags & CMD_LOGS_IN) != 0;
+    struct rpc_error error;
+
+    if (logs_in && c->s->head != NULL) { /* What is under way stays his who asked. */
+        c->stays = true;
+        return false;
+    }
+    if ((logs_in && !guest_is_plain(g)) || c->s->is_begun ||
+        guest_admit(g, true, &error) == 0) {
+        return true;
+    }
+    buf_reset(c->out.buf);
+    if (guest_is_plain(g)) {
+        resp_error(c->out, "DENIED this port wants TLS: redis-cli --tls, or rediss://. "
+                           "What you sent could be read on the way");
+        c->is_last = true;
+    } else if (error.code == KV_EDENIED) {
+        resp_error(c->out, "NOAUTH Authentication required.");
+    } else {
+        refuse(c, &error);
+    }
+    return false;
+}
+
+void redis_refuse(struct redis_call *c, uint32_t action)
+{
+    struct kv_bytes user = redis_user(c->s);
+
+    resp_error(c->out, "NOPERM %.*s may not %s%s; see kvctl user allow", (int)user.len,
+               (const char *)user.data,
+               action == USER_ADMIN ? "administer" : user_action_word(action),
+               action == USER_ADMIN ? "" : " this channel");
+}
+
+bool redis_may(struct redis_call *c, uint32_t action, struct kv_bytes name)
+{
+    bool may = guest_may(c->s->guest, action, name);
+
+    if (!may) {
+        redis_refuse(c, action);
+    }
+    return may;
+}
+
+bool redis_login(struct redis_call *c, struct kv_bytes user, struct kv_bytes secret)
+{
+    struct rpc_error error;
+    int rc;
+
+    if (c->s->guest == NULL) { /* There is one user, and any password is his. */
+        if (!kv_bytes_equal(user, kv_bytes_str("default"))) {
+            resp_error(c->out, WRONGPASS);
+        }
+        return c->out.buf->len == 0;
+    }
+    rc = c->s->is_gone ? rpc_error_set(&error, KV_EDENIED, "gone")
+                       : guest_login(c->s->guest, user, secret, NULL, &error);
+    c->is_last = c->s->is_gone; /* What follows is not done for somebody else. */
+    if (rc == KV_EAGAIN) {
+        c->stays = true;
+    } else if (rc == KV_EDENIED && strncmp(error.text, "wrong", 5) == 0) {
+        resp_error(c->out, WRONGPASS);
+    } else if (rc == KV_EDENIED) {
+        resp_error(c->out, "WRONGPASS %s", error.text);
+    } else if (rc != 0) {
+        refuse(c, &error);
+    }
+    return rc == 0;
+}
+
+void redis_cmd_auth(struct redis_call *c)
+{
+    struct kv_bytes user = c->a.count == 3 ? c->a.v[1] : kv_bytes_str("default");
+
+    if (c->a.count == 2 && c->s->guest == NULL) {
+        resp_error(c->out,
+                   "ERR AUTH <password> called without any password configured for "
+                   "the default user. Are you sure your configuration is correct?");
+    } else if (c->a.count > 3) {
+        resp_error(c->out, "ERR syntax error");
+    } else if (redis_login(c, user, c->a.v[c->a.count - 1])) {
+        redis_cmd_ok(c);
+    }
+}
+
+struct kv_bytes redis_user(const struct redis_session *s)
+{
+    return guest_name(s->guest).len > 0 ? guest_name(s->guest)
+                                        : kv_bytes_str("default");
+}
+
+/* ---- ACL ---- */
+
+/* As kvctl user takes them: "like:web read,write:shop/". */
+static void rights_print(struct buf *b, const struct user *row)
+{
+    struct kv_bytes rest = row->rights;
+    struct user_right right;
+
+    for (uint32_t i = 0; i < row->likes_count; i++) {
+        redis_print(b, "%slike:", b->len > 0 ? " " : "");
+        buf_append_bytes(b, row->likes[i]);
+    }
+    while (user_right_next(&rest, &right)) {
+        const char *between = b->len > 0 ? " " : "";
+
+        for (uint32_t left = right.actions; left != 0; left &= left - 1) {
+            redis_print(b, "%s%s", between, user_action_word(left));
+            between = ",";
+        }
+        redis_print(b, "%s", right.actions == USER_ADMIN ? "" : ":");
+        buf_append_bytes(b, right.prefix);
+    }
+}
+
+static void user_tell(struct redis_call *c, const struct user_item *item)
+{
+    struct buf line;
+    struct user row;
+
+    KV_ASSERT(user_decode(item->row, &row));
+    buf_init(&line, 4 * (size_t)USER_ROW_BYTES_MAX);
+    if (resp_is(c->a.v[1], "getuser")) {
+        resp_list(c->out, RESP_MAP, 2);
+        resp_str(c->out, "flags");
+        resp_list(c->out, RESP_ARRAY, 1);
+        resp_str(c->out, row.secrets_count > 0 || row.certificates_from_ms != USER_NEVER
+                             ? "on"
+                             : "off");
+        resp_str(c->out, "rights");
+    } else {
+        redis_print(&line, "%s", resp_is(c->a.v[1], "list") ? "user " : "");
+        buf_append_bytes(&line, item->name);
+    }
+    if (!resp_is(c->a.v[1], "users")) {
+        rights_print(&line, &row);
+    }
+    resp_bulk(c->out, buf_bytes(&line));
+    c->out.buf->error = line.error != 0 ? line.error : c->out.buf->error;
+    buf_close(&line);
+}
+
+/* USERS, LIST, GETUSER name */
+static void users_tell(struct redis_call *c)
+{
+    struct user_item item;
+    size_t count = 0;
+
+    if (guest_name(c->s->guest).len == 0) {
+        resp_error(c->out,
+                   "NOPERM users are shown to administrators who are logged in, "
+                   "over TLS; see docs/door.md of kvd");
+        return;
+    }
+    if (!redis_may(c, USER_ADMIN, kv_bytes(NULL, 0))) {
+        return;
+    }
+    for (uint32_t i = 0; door_user_at(c->n, i, &item); i++) {
+        if (!user_name_is_reserved(item.name) &&
+            (c->a.count == 2 || kv_bytes_equal(item.name, c->a.v[2]))) {
+            user_tell(c, &item);
+            count++;
+        }
+    }
+    if (c->a.count == 2) {
+        resp_list_before(c->out, 0, RESP_ARRAY, count);
+    } else if (count == 0) {
+        resp_nil(c->out);
+    }
+}
+
+void redis_cmd_acl(struct redis_call *c)
+{
+    if (redis_sub_is(c, "whoami", 2)) {
+        resp_bulk(c->out, redis_user(c->s));
+    } else if (redis_sub_is(c, "users", 2) || redis_sub_is(c, "list", 2) ||
+               redis_sub_is(c, "getuser", 3)) {
+        users_tell(c);
+    } else if (redis_sub_is(c, "cat", 2)) {
+        resp_list(c->out, RESP_ARRAY, (size_t)__builtin_popcount(USER_ACTIONS));
+        for (uint32_t left = USER_ACTIONS; left != 0; left &= left - 1) {
+            resp_str(c->out, user_action_word(left));
+        }
+    } else if (resp_is(c->a.v[1], "setuser") || resp_is(c->a.v[1], "deluser")) {
+        resp_error(c->out, "ERR users of kvd are changed by: kvctl user");
+    } else {
+        redis_refuse_subcommand(c);
+    }
+}
