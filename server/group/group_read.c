@@ -73,7 +73,7 @@ void group_read_flush(struct group *g)
         group_reroute_list(g, &g->reads_queued, g->handing_over);
         return;
     }
-    if (g->reads_blocked || !g->apply.has_slots ||
+    if (g->reads_blocked || (!g->apply.has_slots && g->id != NODE_META_GROUP) ||
         g->tag_end - g->tag_begin >= g->options.limits.read_batches_max) {
         return;
     }

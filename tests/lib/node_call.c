@@ -64,6 +64,9 @@ static void reply_check(const struct net *net, const struct rpc_request *q,
                         const struct rpc_reply *r)
 {
     KV_ASSERT(r->msgid == q->msgid);
+    if (q->method == RPC_HELLO && r->error == 0 && r->node == 0) {
+        return; /* A stranger is told nothing. */
+    }
     KV_ASSERT_IMPLIES(r->error != 0, r->error_text.len > 0);
     for (uint32_t i = 0; r->error == 0 && i < r->ats.count; i++) {
         struct rpc_at at;
@@ -192,11 +195,16 @@ void net_request_of(struct rpc_request *q, enum rpc_method method)
 
 bool net_is_for_nodes(enum rpc_method method)
 {
-    return method == RPC_REDIS_READ || method == RPC_REDIS_WRITE;
+    return method == RPC_REDIS_READ || method == RPC_REDIS_WRITE ||
+           rpc_method_needs(method) == RPC_NEEDS_NODE;
 }
 
 int net_error_of(enum rpc_method method)
 {
+    if (rpc_method_needs(method) == RPC_NEEDS_NODE || method == RPC_USER_SET ||
+        method == RPC_USER_LIST) {
+        return KV_EDENIED; /* Without a login. */
+    }
     if (net_is_for_nodes(method)) {
         return KV_EBADREQUEST;
     }
