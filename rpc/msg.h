@@ -126,6 +126,12 @@ enum rpc_method {
 #define RPC_RUNS                                                                   \
     RPC_BF_RESERVE: case RPC_BF_ADD: case RPC_BF_MADD: case RPC_BF_EXISTS:         \
     case RPC_BF_MEXISTS: case RPC_BF_INFO: case RPC_REDIS_READ: case RPC_REDIS_WRITE
+/* The same for all of RPC_KIND_LOCK. */
+#define RPC_LOCKS                                                                  \
+    RPC_LOCK_ACQUIRE: case RPC_LOCK_KEEPALIVE: case RPC_LOCK_RELEASE:              \
+    case RPC_LOCK_INFO: case RPC_SEM_ACQUIRE: case RPC_SEM_KEEPALIVE:              \
+    case RPC_SEM_RELEASE: case RPC_SEM_INFO: case RPC_ELECTION_CAMPAIGN:           \
+    case RPC_ELECTION_KEEPALIVE: case RPC_ELECTION_RESIGN: case RPC_ELECTION_LEADER
 /* clang-format on */
 
 /* Actions of rpc/user.h on all keys that a request names, or one of the first three. */

@@ -115,6 +115,20 @@ _Static_assert(FIELDS_COUNT <= 64, "each field has a bit");
 
 #define FBIT(name) ((uint64_t)1 << F_##name)
 
+static uint64_t field_required_of_lock(enum rpc_method method)
+{
+    switch (method) {
+    case RPC_LOCK_ACQUIRE:
+        return FBIT(acquired) | FBIT(token) | FBIT(ttl_ms) | FBIT(place);
+    case RPC_LOCK_KEEPALIVE:
+        return FBIT(ttl_ms);
+    case RPC_LOCK_RELEASE:
+        return FBIT(released);
+    default:
+        return FBIT(holders) | FBIT(waiting) | FBIT(permits) | FBIT(last_token);
+    }
+}
+
 /* Fields without which a reply of this method is none. */
 static uint64_t field_required(enum rpc_method method)
 {
@@ -165,23 +179,8 @@ static uint64_t field_required(enum rpc_method method)
         return FBIT(at) | FBIT(epoch) | FBIT(level) | FBIT(replicas);
     case RPC_CLUSTER_MAP:
         return FBIT(at) | FBIT(node) | FBIT(cluster) | FBIT(epoch) | FBIT(groups);
-    case RPC_LOCK_ACQUIRE:
-    case RPC_SEM_ACQUIRE:
-    case RPC_ELECTION_CAMPAIGN:
-        return FBIT(at) | FBIT(acquired) | FBIT(token) | FBIT(ttl_ms) | FBIT(place);
-    case RPC_LOCK_KEEPALIVE:
-    case RPC_SEM_KEEPALIVE:
-    case RPC_ELECTION_KEEPALIVE:
-        return FBIT(at) | FBIT(ttl_ms);
-    case RPC_LOCK_RELEASE:
-    case RPC_SEM_RELEASE:
-    case RPC_ELECTION_RESIGN:
-        return FBIT(at) | FBIT(released);
-    case RPC_LOCK_INFO:
-    case RPC_SEM_INFO:
-    case RPC_ELECTION_LEADER:
-        return FBIT(at) | FBIT(holders) | FBIT(waiting) | FBIT(permits) |
-               FBIT(last_token);
+    case RPC_LOCKS:
+        return FBIT(at) | field_required_of_lock(rpc_method_lock(method));
     case RPC_RUNS:
         return method == RPC_REDIS_READ || method == RPC_REDIS_WRITE
                    ? FBIT(at) | FBIT(count) | FBIT(value)

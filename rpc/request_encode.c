@@ -12,6 +12,8 @@ static void encode_flag(struct buf *b, const struct rpc_options *o,
         pack_uint(b, o->group);
     } else if (option == RPC_OPT_value) {
         pack_bin(b, o->value);
+    } else if (option == RPC_OPT_token) {
+        pack_bin(b, o->token);
     } else if (option == RPC_OPT_pos) {
         pack_bin(b, o->pos);
     } else if (option == RPC_OPT_owner) {
@@ -63,9 +65,6 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
     case RPC_OPT_w:
         pack_uint(b, o->w);
         break;
-    case RPC_OPT_token:
-        pack_bin(b, o->token);
-        break;
     case RPC_OPT_max_age_ms:
         pack_uint(b, o->max_age_ms);
         break;
@@ -102,6 +101,7 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
     case RPC_OPT_limit:
         pack_uint(b, o->limit);
         break;
+    case RPC_OPT_token:
     case RPC_OPT_owner:
     case RPC_OPT_idem:
     case RPC_OPT_forward:

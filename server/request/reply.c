@@ -162,18 +162,7 @@ static void encode_result(struct buf *b, struct request *req,
     case RPC_KV_RANGE:
         encode_range(b, req, &req->arena, r);
         return;
-    case RPC_LOCK_ACQUIRE:
-    case RPC_LOCK_KEEPALIVE:
-    case RPC_LOCK_RELEASE:
-    case RPC_LOCK_INFO:
-    case RPC_SEM_ACQUIRE:
-    case RPC_SEM_KEEPALIVE:
-    case RPC_SEM_RELEASE:
-    case RPC_SEM_INFO:
-    case RPC_ELECTION_CAMPAIGN:
-    case RPC_ELECTION_KEEPALIVE:
-    case RPC_ELECTION_RESIGN:
-    case RPC_ELECTION_LEADER:
+    case RPC_LOCKS:
         encode_lock(b, req, r);
         return;
     case RPC_RUNS:

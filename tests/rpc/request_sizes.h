@@ -145,6 +145,12 @@ static inline void param_sizes(enum method_param param, struct field out[FORMS_M
     case P_RUN:
         out[0] = DATA("run", 1, KV_RUN_BYTES_MAX);
         return;
+    case P_USER:
+        out[0] = DATA("name", 0, USER_NAME_BYTES_MAX);
+        return;
+    case P_ROW:
+        out[0] = DATA("row", 1, USER_ROW_BYTES_MAX);
+        return;
     case P_NONE:
         break;
     }
@@ -216,6 +222,12 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return FLAG("reader");
     case RPC_OPT_others:
         return BYTES("others", 1, KV_OTHERS_BYTES_MAX);
+    case RPC_OPT_user:
+        return BYTES("user", 1, USER_NAME_BYTES_MAX);
+    case RPC_OPT_secret:
+        return BYTES("secret", 1, USER_SECRET_BYTES_MAX);
+    case RPC_OPT_by:
+        return BYTES("by", 1, USER_BY_BYTES_MAX);
     case RPC_OPT_dry_run:
         return FLAG("dry_run");
     case RPC_OPTIONS_COUNT:

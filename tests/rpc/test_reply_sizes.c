@@ -26,6 +26,7 @@ struct said {
     struct rpc_txn_result results[KV_TXN_OPS_MAX];
     struct rpc_move moves[KV_GROUPS_MAX];
     struct rpc_cluster cluster; /* Who is silent. */
+    struct rpc_door door;
     uint32_t moves_count;
     uint32_t each_count; /* Of a filter: items that were asked for, less one, */
     uint32_t fact;       /* and the last of its five numbers. */
@@ -104,6 +105,13 @@ static void greatest_lists(struct fixture *f, struct said *s)
     s->moves_count = KV_GROUPS_MAX;
     s->each_count = KV_BLOOM_ITEMS_MAX - 1;
     s->fact = UINT32_MAX;
+    s->door = (struct rpc_door){RPC_DOOR_LOCKED, UINT64_MAX, UINT64_MAX - 1,
+                                RPC_DOOR_AUTHORITIES_MAX, .strangers = ""};
+    memset(s->door.strangers, 'x', sizeof s->door.strangers - 1);
+    for (uint8_t i = 0; i < RPC_DOOR_AUTHORITIES_MAX; i++) {
+        s->door.authorities[i] =
+            (struct rpc_authority){{[31] = i}, UINT64_MAX, UINT32_MAX, i == 1};
+    }
     memset(&s->cluster, 0xff, sizeof s->cluster);
     s->cluster.silent_count = KV_NODES_MAX;
     s->holders_count = KV_LOCK_PERMITS_MAX;
@@ -400,6 +408,8 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
     s->ats[0].repeated = r->repeated;
     switch (method) {
     case RPC_KV_GET:
+    case RPC_USER_LIST:
+    case RPC_USER_FETCH:
         at.ttl_ms = r->ttl_ms;
         rpc_reply_get(b, 1, &at, r->found ? &item : NULL);
         return;
@@ -415,6 +425,7 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
         rpc_reply_del(b, 1, &at, r->deleted, r->rev);
         return;
     case RPC_KV_CAS:
+    case RPC_USER_SET:
         rpc_reply_cas(b, 1, &at, &cas);
         return;
     case RPC_KV_INCR:
@@ -436,6 +447,9 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
         return;
     case RPC_SESSION_CLOSE:
         rpc_reply_session_closed(b, 1, &r->at);
+        return;
+    case RPC_CLUSTER_DOOR:
+        rpc_reply_door(b, 1, &r->at, &s->door);
         return;
     case RPC_CLUSTER_SET_W:
         rpc_reply_set_w(b, 1, &r->at, r->w);
@@ -485,6 +499,7 @@ static void lists_read(struct said *s, const struct said *sent)
     static struct rpc_item items[KV_TXN_OPS_MAX][10];
     const struct rpc_reply *r = &s->r;
 
+    rpc_reply_door_get(r, &s->door);
     s->ats_count = r->ats.count;
     s->items_count = r->items.count;
     s->holders_count = r->holders.count;

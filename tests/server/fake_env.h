@@ -34,6 +34,7 @@
 #include "server/group/group.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/members.h"
+#include "server/door/door.h"
 #include "server/node.h"
 #include "server/warm.h"
 #include "server/watch/watch.h"
@@ -251,6 +252,12 @@ void agree_forget(struct node *n, group_id group)
 {
     (void)n;
     (void)group;
+}
+
+void door_heard(struct node *n, uint64_t users_rev)
+{
+    (void)n;
+    (void)users_rev;
 }
 
 /* No test here changes the map. */

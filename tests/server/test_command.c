@@ -414,6 +414,7 @@ static struct command command_of_kind(enum command_kind kind, uint64_t rev,
     struct rpc_error error;
 
     c.value = c.replacement = kv_bytes_str("2");
+    c.value.len = kind == COMMAND_USER_SET ? 0 : c.value.len; /* That is no row. */
     c.expected = kv_bytes_str("1");
     c.has_expected = c.has_replacement = true;
     c.has_if_rev = command_is(kind, COMMAND_IF_REV);

@@ -12,6 +12,7 @@
 #include "raft/base/err.h"
 #include "server/apply/command.h"
 #include "server/apply/effect.h"
+#include "rpc/user.h"
 #include "tests/lib/machine.h"
 
 enum {
@@ -165,6 +166,10 @@ static void each_field_of_each_kind_has_its_limits(void **state)
             const struct field *field = &bytes_fields[i];
             uint32_t most = is_lock(c.kind) ? field->lock_most : field->most;
 
+            if (c.kind == COMMAND_USER_SET && strcmp(field->name, "value") == 0) {
+                continue; /* A row: tests/rpc/test_user.c */
+            }
+            most = c.kind == COMMAND_USER_SET ? USER_NAME_BYTES_MAX : most;
             if ((field->is_prefix && !command_is(c.kind, COMMAND_SLOT)) ||
                 encode(f, c, field, 1, f->payload) ==
                     encode(f, c, field, 2, f->payload)) {

@@ -179,7 +179,7 @@ static void without_a_leader_all_go_on_until_they_hear_of_more(void **state)
 
 static void a_node_without_a_place_in_meta_has_the_users(void **state)
 {
-    struct net *net = door_net((struct net_options){17, 2, 3, {0}}, RPC_DOOR_LOCKED);
+    struct net *net = door_net((struct net_options){20, 2, 3, {0}}, RPC_DOOR_LOCKED);
     uint32_t node = 1;
 
     (void)state;

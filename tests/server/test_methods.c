@@ -105,7 +105,8 @@ static bool needs_leader(enum rpc_method method)
 {
     enum rpc_kind kind = rpc_method_kind(method);
 
-    return kind != RPC_KIND_NODE && kind != RPC_KIND_WATCH;
+    return kind != RPC_KIND_NODE && kind != RPC_KIND_WATCH &&
+           net_error_of(method) != KV_EDENIED;
 }
 
 /* A node that nobody hears answers at the deadline, and not much earlier. */
@@ -221,8 +222,8 @@ static void without_a_map_each_method_says_what_is_missing(void **state)
             q.options.level = (enum rpc_level)level;
             q.options.has |= level == RPC_LINEARIZABLE ? 0 : RPC_OPT_BIT(RPC_OPT_level);
             (void)net_call_once(net, 1, &q, &a);
-            if (kind == RPC_KIND_NODE) {
-                assert_int_equal(a.error, 0);
+            if (kind == RPC_KIND_NODE || net_error_of(q.method) == KV_EDENIED) {
+                assert_int_equal(a.error, net_error_of(q.method));
             } else if (net_is_for_nodes(q.method)) {
                 assert_non_null(strstr(a.text, "is for nodes; speak RESP"));
             } else if ((level == RPC_QUORUM && kind == RPC_KIND_RANGE) ||
