@@ -40,13 +40,12 @@ stop_pids() {
   done
 }
 
-# Processor time that processes have used, in microseconds: the sum is exact, only its
-# parts (user, system) are sampled.
+# Processor time that the threads of processes have used, in microseconds.
 cpu_us() {
   local pid
   for pid in "$@"; do
-    awk '{ print $14 + $15 }' "/proc/$pid/stat"
-  done | awk -v hz="$(getconf CLK_TCK)" '{ t += $1 } END { printf "%.0f\n", t * 1e6 / hz }'
+    cat "/proc/$pid"/task/*/schedstat
+  done | awk '{ ns += $1 } END { printf "%.0f\n", ns / 1000 }'
 }
 
 node_pids() {

@@ -8,17 +8,17 @@
 #   libkv   MessagePack as libkv sends by default: to the leaders, with numbered writes
 #   redis   one redis-server that syncs each write before it answers, without a replica
 #
-# All have the same keys. Each round runs every shape on one after the other. The table
+# All have the same keys. Each round runs a shape on one after the other. The table
 # has medians; ratios are taken within a round. Processor time is that of all servers,
 # user and system. A request that fails ends the script.
 #
-# Env: ROUNDS (5), SECONDS_EACH (5), KEYS (100000), VALUE_BYTES (256),
+# Env: ROUNDS (15), SECONDS_EACH (1), KEYS (100000), VALUE_BYTES (256),
 #      SHAPES ("get:1:1 ...": op, clients, requests under way on each).
 # shellcheck source=tests/bench/lib.sh
 . "$(dirname "$0")/lib.sh"
 
-rounds=${ROUNDS:-5}
-seconds=${SECONDS_EACH:-5}
+rounds=${ROUNDS:-15}
+seconds=${SECONDS_EACH:-1}
 keys=${KEYS:-100000}
 bytes=${VALUE_BYTES:-256}
 shapes=${SHAPES:-get:1:1 get:64:1 get:64:16 put:1:1 put:64:1 put:64:16}
@@ -67,15 +67,15 @@ redis_start
 quietly ctl bench --fill --keys "$keys" --bytes "$bytes" --duration 1s
 quietly rival redis "127.0.0.1:$redis_port" -m fill
 leaders_rest
-for ((round = 1; round <= rounds; round++)); do
-  for shape in $shapes; do
+for shape in $shapes; do
+  for ((round = 1; round <= rounds; round++)); do
     for system in "${systems[@]}"; do
       row=$(measure "$system" "$shape") || exit
       echo "$round $shape $system $row" >> "$work/rows"
     done
+    # Who follows puts pays for their checkpoints: the order is another in each round.
+    mapfile -t systems < <(shuf -e "${systems[@]}")
   done
-  # Who is first pays for the checkpoints of the puts before: each is first in turn.
-  systems=("${systems[@]:1}" "${systems[0]}")
-  echo "round $round of $rounds done, load average $(cut -d' ' -f1-3 /proc/loadavg)" >&2
+  echo "$shape done, load average $(cut -d' ' -f1-3 /proc/loadavg)" >&2
 done
 awk -f tests/bench/redis.awk "$work/rows"
