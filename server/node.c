@@ -23,6 +23,7 @@
 #include "server/cluster/roster.h"
 #include "server/cluster/unwanted.h"
 #include "server/request/index_read.h"
+#include "server/request/lock_view.h"
 #include "server/request/quorum_read.h"
 #include "server/request/range.h"
 #include "server/request/router.h"
@@ -142,6 +143,7 @@ static int parts_new(struct node *n)
     rc = rc != 0 ? rc : ranges_new(n, memory / 8, &n->ranges);
     rc = rc != 0 ? rc : quorums_new(&n->quorums);
     rc = rc != 0 ? rc : index_reads_new(&n->index_reads);
+    rc = rc != 0 ? rc : lock_views_new(&n->lock_views);
     rc = rc != 0 ? rc : watches_new(n, memory / 8, &n->watches);
     rc = rc != 0 ? rc : leaders_new(n, n->config.max_connections, &n->leaders);
     rc = rc != 0 ? rc : balance_new(&n->balance);
@@ -242,6 +244,7 @@ void node_free(struct node *n)
         node_groups_close(n);
     }
     index_reads_free(n);
+    lock_views_free(n);
     router_free(n->router);
     quorums_free(n->quorums);
     ranges_free(n->ranges);
@@ -453,6 +456,7 @@ static void turn_settle(struct node *n)
     }
     if (n->phase != NODE_HALTED) {
         index_reads_flush(n);
+        lock_views_flush(n);
         quorum_flush(n);
     }
     node_groups_settle(n);

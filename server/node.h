@@ -98,6 +98,7 @@ struct metrics;
 struct ranges;
 struct quorums;
 struct index_reads;
+struct lock_views;
 struct timers;
 struct times;
 struct upkeep;
@@ -160,6 +161,7 @@ struct node {
     struct ranges *ranges;           /* server/request/range.c */
     struct quorums *quorums;         /* server/request/quorum_read.c: quorum reads */
     struct index_reads *index_reads; /* server/request/index_read.c */
+    struct lock_views *lock_views;   /* server/request/lock_view.c */
     struct watches *watches;         /* server/watch/watch.c */
     struct leaders *leaders;         /* server/watch/leaders.c */
     struct timers *timers;           /* server/timers.c: deadlines of the groups */

@@ -146,7 +146,8 @@
     X(K122, "a run does not see the run before it", "")                               \
     X(K123, "a new leader evaluates before it has applied", "")                       \
     X(K124, "a run that may be done is told as not done", "")                         \
-    X(K125, "answers leave as they come, not in order", "")
+    X(K125, "answers leave as they come, not in order", "")                           \
+    X(K126, "any revision of a lock's group passes for its token", "")
 
 #ifdef KV_MUTANTS
 enum kv_bug {

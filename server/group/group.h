@@ -88,10 +88,11 @@ KV_MUST_CHECK bool group_submit_local(struct group *g, struct request *req);
  * leader named behind a round that began later than the read; or given back to the
  * router when that takes too long. False: not taken; nothing was done. */
 KV_MUST_CHECK bool group_submit_at(struct group *g, struct request *req, uint64_t rev);
-/* The group `home` of the lock in a request's fence is at revision `rev`; 0: it did not
- * say. The request, in no list, goes to its own group, or is refused. */
-void group_fence_heard(struct node *n, struct request *req, group_id home,
-                       uint64_t rev);
+/* The lock in a request's fence was like `view` after the request came; NULL: its group
+ * did not say. The request, in no list, goes to its own group, or is refused. */
+struct lock_view;
+void group_fence_heard(struct node *n, struct request *req,
+                       const struct lock_view *view);
 /* What this replica says to a quorum read of a key; out->ok false: nothing. The value
  * lies in `arena` or in the state, valid until it changes. */
 struct peer_quorum_answer;

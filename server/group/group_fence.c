@@ -1,10 +1,17 @@
 /* server/group/group_fence.c - requests that carry a lock's token.
  *
  * A group notes the highest token that it is shown, and refuses lower ones from then
- * on. A made-up token would therefore shut the true holders out for good. A token is
- * the revision of the entry that granted it. So before a leader proposes a token that
- * is new to its group, it has to know that the lock's own group has reached that
- * revision. While that group has no leader, new tokens get BUSY.
+ * on. A made-up token would therefore shut the true holders out. So a leader compares a
+ * token with a view of its lock (server/request/lock_view.h) before it proposes it:
+ *
+ *   above the newest token   never given: refused
+ *   above the oldest holder  a semaphore's: only the oldest holder's token is noted
+ *   any other                below all that hold or will hold: it shuts none out
+ *
+ * Any view may let a token in: one that was kept, or that of a replica on this node,
+ * however far behind. Only the lock's leader refuses one, asked after the request came.
+ * So no true token is refused, and none that an earlier sending was let in with. While
+ * the lock's group has no leader, tokens that no view covers get BUSY.
  *
  * A fenced read is linearizable, and a group that sees a higher token than before
  * says nothing until an entry has noted it: such a read goes through the log
@@ -14,11 +21,12 @@
 #include "raft/base/err.h"
 #include "rpc/slot.h"
 #include "server/group/group_parts.h"
-#include "server/request/index_read.h"
+#include "server/request/lock_view.h"
 
 enum {
     /* Less is left to a request: its lock's group is not asked a second time. */
     FENCE_ASK_MS_MIN = 200,
+    FENCE_ARENA_BYTES = 1024, /* Most rows of locks fit. */
 };
 
 static struct command_fence fence_of(const struct request *req)
@@ -41,50 +49,109 @@ void group_fence_refused(struct group *g, struct request *req)
 
 /* ---- tokens that nobody was given ---- */
 
+static group_id home_of(const struct node *n, struct kv_bytes lock)
+{
+    return n->map.slots[slot_of(lock)];
+}
+
+/* Notes what this node's replica of the lock's group says, if it has reached the
+ * token. A row that cannot be read is left to the leader. */
+static void view_from_replica(struct node *n, const struct command_fence *fence)
+{
+    struct group *home = node_group(n, home_of(n, fence->lock));
+    struct lock_view view;
+    struct arena arena;
+    struct lock lock;
+
+    if (home == NULL || !group_can_show(home) || group_rev(home) < fence->token ||
+        !apply_owns(&home->apply, slot_of(fence->lock))) {
+        return;
+    }
+    view.rev = view.newest = view.oldest = group_rev(home);
+    arena_init(&arena, FENCE_ARENA_BYTES, 0);
+    if (apply_lock_read(home->st, fence->lock, &arena, &lock) == 0) {
+        if (lock.holders_count > 0) {
+            view.oldest = lock.claims[0].id;
+            view.newest = lock.last_token;
+        }
+        lock_view_note(n, fence->lock, &view);
+    }
+    arena_close(&arena);
+}
+
+/* Does the view that is kept cover the token? Then the mark that the request may leave
+ * is lowered to the oldest holder's token. */
+static bool view_lets_in(const struct node *n, struct rpc_options *o)
+{
+    struct lock_view view = lock_view_find(n, o->fence_lock);
+
+    if (KV_BUG(n->config, K126)) {
+        return o->fence_token <= view.rev;
+    }
+    if (o->fence_token > view.newest) {
+        return false;
+    }
+    if ((o->fence_oldest != 0 ? o->fence_oldest : o->fence_token) > view.oldest) {
+        o->fence_oldest = view.oldest;
+    }
+    return true;
+}
+
+/* Is the token the group's mark, or below it? That stays so: marks only grow. */
+static bool mark_decides(struct group *g, const struct command_fence *fence)
+{
+    struct command_fence alone = {.lock = fence->lock, .token = fence->token};
+    enum fence_verdict verdict;
+
+    return apply_fence_look(&g->apply, &alone, &verdict) == 0 && verdict != FENCE_MARK;
+}
+
 bool group_fence_doubts(struct group *g, struct request *req)
 {
     struct command_fence fence = fence_of(req);
     struct node *n = g->node;
-    enum fence_verdict verdict;
     group_id home;
 
     if (fence.lock.len == 0 || KV_BUG(n->config, K45)) {
         return false;
     }
-    home = n->map.slots[slot_of(fence.lock)];
-    if (home == g->id || home >= KV_GROUPS_MAX ||
-        fence.token <= index_read_known(n, home)) {
+    home = home_of(n, fence.lock);
+    if (home == g->id || home >= KV_GROUPS_MAX || view_lets_in(n, &req->rpc.options) ||
+        mark_decides(g, &fence)) {
         return false;
     }
-    if (apply_fence_look(&g->apply, &fence, &verdict) == 0 && verdict != FENCE_MARK) {
-        return false; /* Nothing will be noted. */
+    view_from_replica(n, &fence);
+    if (view_lets_in(n, &req->rpc.options)) {
+        return false;
     }
-    index_read_ask(n, home, req);
+    lock_view_ask(n, req);
     return true;
 }
 
-void group_fence_heard(struct node *n, struct request *req, group_id home, uint64_t rev)
+void group_fence_heard(struct node *n, struct request *req,
+                       const struct lock_view *view)
 {
     uint64_t token = req->rpc.options.fence_token;
+    group_id home = home_of(n, req->rpc.options.fence_lock);
     struct group *g = node_group(n, req->group);
 
-    if (rev >= token && g != NULL && group_is_leader(g)) {
-        group_submit(g, req);
+    if (view != NULL && token > view->newest) {
+        reply_error(req, KV_EFENCED,
+                    "token %llu of the lock was never given: group %u, where the lock "
+                    "lives, has given none above %llu; is it mistyped, or of another "
+                    "lock or cluster? take the lock again",
+                    (unsigned long long)token, home, (unsigned long long)view->newest);
+    } else if (view != NULL && g != NULL && group_is_leader(g)) {
         node_group_touch(n, req->group);
-    } else if (rev == 0 && req->deadline_ms <= n->now_ms + FENCE_ASK_MS_MIN) {
+        group_submit(g, req);
+    } else if (view == NULL && req->deadline_ms <= n->now_ms + FENCE_ASK_MS_MIN) {
         reply_error(req, KV_EBUSY,
                     "group %u, where the lock lives, did not say in time whether its "
                     "token is real; nothing was done, see kvctl status",
                     home);
-    } else if (rev == 0 || rev >= token) {
+    } else {
         req->tries++;
         router_submit(n, req);
-    } else {
-        reply_error(req, KV_EFENCED,
-                    "token %llu of the lock was never given: group %u, where the lock "
-                    "lives, is at revision %llu; is it of another cluster? take the "
-                    "lock again",
-                    (unsigned long long)token, home, (unsigned long long)rev);
     }
 }
 

@@ -512,9 +512,9 @@ void group_lock_command(const struct request *req, struct command *out);
 
 /* Puts the fence of a request into its command: a write's prefix, or a read's mark. */
 void group_fence_command(const struct request *req, struct command *out);
-/* Takes a request whose token may be made up: this group has seen none as high, and
- * this node does not know that the lock's group has reached it. It comes back to
- * group_submit(), or is refused. False: it may go on. */
+/* Takes a request whose token may be made up: neither this group's mark nor what this
+ * node knows of the lock covers it. It comes back to group_submit(), or is refused.
+ * False: it may go on, and its fence shuts no holder out. */
 bool group_fence_doubts(struct group *g, struct request *req);
 /* A read whose token is higher than all that was seen: to be proposed. */
 bool group_fence_wants_mark(struct group *g, const struct request *req);

@@ -2,6 +2,7 @@
 #include "server/request/ask.h"
 
 #include "raft/base/err.h"
+#include "rpc/slot.h"
 #include "server/node.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
@@ -22,8 +23,9 @@ static struct request *ask_new(struct node *n, const struct rpc_request *q)
     return req;
 }
 
-void ask_group(struct node *n, group_id group, const struct rpc_request *q,
-               uint64_t deadline_ms, request_done *done, void *owner)
+/* group NULL: that of the key. */
+static void ask(struct node *n, const group_id *group, const struct rpc_request *q,
+                uint64_t deadline_ms, request_done *done, void *owner)
 {
     struct request *req = ask_new(n, q);
     struct rpc_error error;
@@ -43,8 +45,12 @@ void ask_group(struct node *n, group_id group, const struct rpc_request *q,
     req->owner = owner;
     req->on_done = done;
     req->is_write = rpc_method_is_write(q->method);
-    req->is_part = true;
-    req->group = group;
+    req->is_part = group != NULL;
+    if (req->is_part) {
+        req->group = *group;
+    } else {
+        req->slot = slot_of(q->key);
+    }
     req->deadline_ms = deadline_ms;
     if (rc != 0) {
         reply_error(req, KV_EBUSY, "no memory to decode the request");
@@ -53,4 +59,16 @@ void ask_group(struct node *n, group_id group, const struct rpc_request *q,
     } else {
         router_submit(n, req);
     }
+}
+
+void ask_group(struct node *n, group_id group, const struct rpc_request *q,
+               uint64_t deadline_ms, request_done *done, void *owner)
+{
+    ask(n, &group, q, deadline_ms, done, owner);
+}
+
+void ask_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
+             request_done *done, void *owner)
+{
+    ask(n, NULL, q, deadline_ms, done, owner);
 }

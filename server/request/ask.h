@@ -3,7 +3,8 @@
  *   ask_group ──► router ──► the group's leader, here or on another node ──► done
  *
  * It is routed, forwarded and tried again like a client's. Ranges (range.h,
- * delrange.h) and questions about a leader's index (index_read.h) are made of these.
+ * delrange.h) and questions about a leader's index (index_read.h) or a lock
+ * (lock_view.h) are made of these.
  *
  * Threads:  loop thread.
  */
@@ -19,5 +20,8 @@
  *       the group said; it is gone with the next message that the node decodes. */
 void ask_group(struct node *n, group_id group, const struct rpc_request *q,
                uint64_t deadline_ms, request_done *done, void *owner);
+/* The same for a whole request, which goes to the group of its key or lock. */
+void ask_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
+             request_done *done, void *owner);
 
 #endif

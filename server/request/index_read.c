@@ -13,16 +13,8 @@ enum {
     INDEX_READ_ASK_MS = 100,
 };
 
-/* The reader. */
-enum index_ask_kind {
-    INDEX_ASK_READS,  /* Of this group, to be answered here. */
-    INDEX_ASK_FENCES, /* Of other groups: is their token real? */
-    INDEX_ASK_KINDS,
-};
-
 /* A question to a group's leader. */
 struct index_ask {
-    enum index_ask_kind kind;
     group_id group;
     uint64_t deadline_ms;
     struct request_list waiting; /* For the answer. */
@@ -30,9 +22,8 @@ struct index_ask {
 };
 
 struct index_reads {
-    struct index_ask *open[INDEX_ASK_KINDS][KV_GROUPS_MAX]; /* Not sent yet, or NULL. */
-    struct index_ask *first;                                /* The same, as a list. */
-    uint64_t heard[KV_GROUPS_MAX]; /* The highest revision that a leader named. */
+    struct index_ask *open[KV_GROUPS_MAX]; /* Not sent yet, or NULL. */
+    struct index_ask *first;               /* The same, as a list. */
 };
 
 int index_reads_new(struct index_reads **out)
@@ -47,7 +38,7 @@ static struct index_ask *open_take(struct index_reads *rs)
     struct index_ask *ask = rs->first;
 
     rs->first = ask->next;
-    rs->open[ask->kind][ask->group] = NULL;
+    rs->open[ask->group] = NULL;
     return ask;
 }
 
@@ -60,9 +51,7 @@ static void ask_end(struct node *n, struct index_ask *ask, uint64_t rev)
         struct request *req = ask->waiting.head;
 
         request_list_remove(&ask->waiting, req);
-        if (ask->kind == INDEX_ASK_FENCES) {
-            group_fence_heard(n, req, ask->group, rev);
-        } else if (rev == 0 || g == NULL || !group_submit_at(g, req, rev)) {
+        if (rev == 0 || g == NULL || !group_submit_at(g, req, rev)) {
             req->tries++; /* Not here again. */
             router_submit(n, req);
         }
@@ -84,15 +73,7 @@ void index_reads_free(struct node *n)
 
 static void ask_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
-    struct index_ask *ask = owner;
-    uint64_t rev = reply->error == 0 ? reply->at.rev : 0;
-
-    if (n->index_reads != NULL) { /* Else the node ends. */
-        uint64_t *heard = &n->index_reads->heard[ask->group];
-
-        *heard = KV_MAX(*heard, rev);
-    }
-    ask_end(n, ask, rev);
+    ask_end(n, owner, reply->error == 0 ? reply->at.rev : 0);
 }
 
 /* ---- the question ---- */
@@ -119,21 +100,19 @@ void index_reads_flush(struct node *n)
 }
 
 /* The question of this turn that is not sent yet, or a new one. NULL: no memory. */
-static struct index_ask *ask_open(struct node *n, group_id group,
-                                  enum index_ask_kind kind)
+static struct index_ask *ask_open(struct node *n, group_id group)
 {
     struct index_reads *rs = n->index_reads;
-    struct index_ask *ask = rs->open[kind][group];
+    struct index_ask *ask = rs->open[group];
 
     if (ask == NULL) {
         ask = kv_mem_zalloc(sizeof *ask);
         if (ask != NULL) {
-            *ask = (struct index_ask){.kind = kind,
-                                      .group = group,
+            *ask = (struct index_ask){.group = group,
                                       .deadline_ms = n->now_ms + INDEX_READ_ASK_MS,
                                       .next = rs->first};
             rs->first = ask;
-            rs->open[kind][group] = ask;
+            rs->open[group] = ask;
         }
     }
     return ask;
@@ -158,37 +137,11 @@ bool index_read_submit(struct node *n, struct request *req)
     if (g == NULL || !is_for_followers(n, req) || !group_can_show(g)) {
         return false;
     }
-    ask = ask_open(n, req->group, INDEX_ASK_READS);
+    ask = ask_open(n, req->group);
     if (ask == NULL) {
         return false;
     }
     request_move(req, REQ_WAITING);
     request_list_push(&ask->waiting, req);
     return true;
-}
-
-uint64_t index_read_known(const struct node *n, group_id group)
-{
-    const struct group *g = node_group(n, group);
-    uint64_t heard = n->index_reads->heard[group];
-
-    return g == NULL ? heard : KV_MAX(heard, group_rev(g));
-}
-
-void index_read_ask(struct node *n, group_id group, struct request *req)
-{
-    struct index_ask *ask = ask_open(n, group, INDEX_ASK_FENCES);
-    uint64_t left = req->deadline_ms - KV_MIN(req->deadline_ms, n->now_ms);
-    uint64_t until = req->deadline_ms - KV_MIN(left / 4, (uint64_t)INDEX_READ_ASK_MS);
-
-    KV_ASSERT(req->phase == REQ_WAITING);
-    if (ask == NULL) {
-        reply_error(req, KV_EBUSY, "no memory for a question");
-        return;
-    }
-    /* No other node can say it, so the question lasts as long as the request, less what
-     * the answer needs on its way back. */
-    ask->deadline_ms =
-        ask->waiting.head == NULL ? until : KV_MIN(ask->deadline_ms, until);
-    request_list_push(&ask->waiting, req);
 }

@@ -1,6 +1,5 @@
 /* server/request/index_read.h - how far a group's leader is: for linearizable reads
- * that followers answer, and for locks' tokens, which are revisions of the lock's
- * group.
+ * that followers answer.
  *
  *   submitted ──► asked ──revision──► applied here ──► answered
  *                   │                     │
@@ -28,12 +27,6 @@ void index_reads_free(struct node *n);
 /* Takes a read of a group that this node follows in. False: it is not one that can be
  * answered here, or not now; nothing was done with it. */
 bool index_read_submit(struct node *n, struct request *req);
-
-/* The highest revision of a group that this node knows of. */
-uint64_t index_read_known(const struct node *n, group_id group);
-/* Asks for it on behalf of a request in phase WAITING, which goes to
- * group_fence_heard() with the answer. Without memory it is refused. */
-void index_read_ask(struct node *n, group_id group, struct request *req);
 
 /* Turn end: sends the questions of this turn. */
 void index_reads_flush(struct node *n);

@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/190_lock.sh - kvctl lock, sem, election, and fences.
 . "$(dirname "$0")/lib.sh"
-plan 35
+plan 36
 
 ok "three nodes start" up 3
 KVCTL_ENDPOINTS=$(endpoints)
@@ -38,6 +38,16 @@ exits "whose idempotency key is as good as new" 4 ctl put c y --fence "$old" --i
 ok "for who holds the lock" ctl lock l --wait 20s -- "$BIN/kvctl" put c x --idem job
 exits "a token that nobody was ever given is refused" 4 ctl put c y --fence "l:$((${old##*:} + 1000000))"
 ok "and shuts nobody out" ctl lock l --wait 20s -- "$BIN/kvctl" put c x
+# The revision of a put in the lock's group is no token. Eight keys reach other groups.
+mistyped() {
+  ctl lock '{m}l' --wait 20s -- sh -c '
+    "$kvctl" put "{m}k" v || exit 1
+    for i in 1 2 3 4 5 6 7 8; do
+      "$kvctl" put m$i wrong --fence "{m}l:$((${KVCTL_FENCE##*:} + 1))"
+      [ $? -eq 4 ] && "$kvctl" put m$i right || exit 1
+    done'
+}
+ok "nor does one just above the holder's" mistyped
 exits "the fence of a lock that nobody got is refused" 2 ctl put c y --fence ""
 is "which changed nothing" x ctl get c
 exits "and for a transaction" 4 ctl txn then put c y --fence "$old"

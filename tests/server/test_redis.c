@@ -425,6 +425,10 @@ static void once_and_fence_and_stale_reads(void **state)
     rpc_decoder_close(&d);
     say(net, c, "kvd fence lock %llu incr n\n", (unsigned long long)tokens[0]);
     assert_has(hear(net, c, 1), "-FENCED");
+    say(net, c, "kvd fence lock %llu incr n\n", (unsigned long long)tokens[1] + 1000);
+    assert_has(hear(net, c, 1), "-FENCED");
+    say(net, c, "kvd fence lock %llu get n\n", (unsigned long long)tokens[1]);
+    assert_string_equal(hear(net, c, 1), "4");
 
     net_isolate(net, 1, true);
     assert_asks(c, "kvd level stale 60000\nget n\nkvd level linearizable", "+OK 4 +OK");

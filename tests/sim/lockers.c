@@ -4,7 +4,8 @@
  * in the last moment), reads a list and writes it back with its token, sleeps longer
  * than its lease in between, gives the lock back, or just forgets it. After an
  * unknown outcome the client does nothing more with that token: the write may come
- * later. Each round is another owner. Ended tokens are shown again on purpose.
+ * later. Each round is another owner. Ended tokens are shown again on purpose, and
+ * so are made-up ones: none of them may get a holder refused (fenced()).
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -16,6 +17,7 @@
 
 enum {
     LOCKER_TTL_MS_MAX = 4000,
+    LOCKER_TYPO_MAX = 6,   /* Above the true token: its group may well be that far. */
     LOCKER_ROUNDS_MAX = 8, /* That one asks as the same owner. */
 };
 
@@ -44,6 +46,7 @@ struct locker {
     enum locker_wish wish;
     bool is_old;     /* The request shows a token that has ended, or will soon, */
     bool is_made_up; /* or one that was never given. */
+    bool is_typo;    /* A holder reads with a token a little above its own. */
     uint32_t lock, ttl_ms, wait_ms, rounds, owners;
     char owner[ASK_NAME_BYTES];
     uint64_t token;
@@ -118,6 +121,7 @@ static void choose_wish(struct sim *s, struct sim_client *c, struct locker *l)
 
     l->is_old = false;
     l->is_made_up = false;
+    l->is_typo = false;
     switch (l->stage) {
     case LOCKER_FREE:
         if (l->old_token != 0 && dice < 12) {
@@ -230,7 +234,8 @@ static void ask_list(struct sim *s, struct sim_client *c, struct locker *l,
 
     holders_shown(s, lock, l->shown);
     if (l->wish == LOCKER_READ || l->is_old) {
-        l->at = chain_choose(s, lock, ask_chance(c, 2));
+        l->is_typo = !l->is_old && ask_chance(c, 5);
+        l->at = chain_choose(s, lock, l->is_typo || ask_chance(c, 2));
         l->list.count = 0;
         l->stage = l->is_old ? l->stage : LOCKER_HOLDS; /* What it had read is gone. */
     }
@@ -253,6 +258,8 @@ static void ask_list(struct sim *s, struct sim_client *c, struct locker *l,
     l->is_made_up = l->is_old && l->wish == LOCKER_READ && l->old_token % 4 == 0;
     if (l->is_made_up) {
         q.options.fence_token += MADE_UP;
+    } else if (l->is_typo) {
+        q.options.fence_token += prng_between(&c->prng, 1, LOCKER_TYPO_MAX);
     }
     q.options.has |= RPC_OPT_BIT(RPC_OPT_fence);
     c->op.value = q.options.fence_token;
@@ -446,7 +453,9 @@ static void locker_answer(struct sim *s, struct sim_client *c,
     struct locker *l = c->own;
     enum linear_outcome outcome = r->error == 0 ? LINEAR_OK : ask_outcome(r->error);
 
-    if (r->error == 0) {
+    if (l->is_typo) { /* It passes if the lease has ended meanwhile. */
+        s->counts.locks_made_up += r->error == KV_EFENCED;
+    } else if (r->error == 0) {
         success(s, l, r);
     } else {
         failure(s, l, outcome);

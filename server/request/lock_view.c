@@ -1,0 +1,161 @@
+/* server/request/lock_view.c - keeps views of locks, and asks for new ones. */
+#include "server/request/lock_view.h"
+
+#include "raft/base/err.h"
+#include "raft/base/hash.h"
+#include "server/node_parts.h"
+#include "server/request/ask.h"
+#include "server/request/reply.h"
+
+enum {
+    LOCK_VIEWS_MAX = 256,
+    LOCK_VIEW_ANSWER_MS = 100, /* Left of a request's deadline for its answer. */
+};
+
+/* A question to a lock's group. Its requests all name the same lock. */
+struct lock_question {
+    uint64_t deadline_ms;
+    struct request_list waiting; /* For the answer; never empty. */
+    struct lock_question *next;  /* Of those that are not sent yet. */
+};
+
+/* Of all locks whose names hash to it. */
+struct lock_place {
+    struct lock_question *open; /* The last one that is not sent yet, or NULL. */
+    struct lock_view view;
+    size_t name_len; /* 0: no view. */
+    uint8_t name[KV_LOCK_NAME_BYTES_MAX];
+};
+
+struct lock_views {
+    struct lock_question *first; /* Not sent yet. */
+    struct lock_place places[LOCK_VIEWS_MAX];
+};
+
+/* ---- the table ---- */
+
+static struct lock_place *place_of(const struct node *n, struct kv_bytes name)
+{
+    return &n->lock_views->places[kv_hash64(name.data, name.len) % LOCK_VIEWS_MAX];
+}
+
+struct lock_view lock_view_find(const struct node *n, struct kv_bytes name)
+{
+    const struct lock_place *p = place_of(n, name);
+
+    return kv_bytes_equal(kv_bytes(p->name, p->name_len), name) ? p->view
+                                                                : (struct lock_view){0};
+}
+
+void lock_view_note(struct node *n, struct kv_bytes name, const struct lock_view *view)
+{
+    struct lock_place *p = place_of(n, name);
+
+    KV_ASSERT(name.len >= 1 && name.len <= sizeof p->name);
+    if (view->rev > lock_view_find(n, name).rev) {
+        p->view = *view;
+        p->name_len = name.len;
+        memcpy(p->name, name.data, name.len);
+    }
+}
+
+/* ---- questions ---- */
+
+static struct kv_bytes name_of(const struct lock_question *q)
+{
+    return q->waiting.head->rpc.options.fence_lock;
+}
+
+void lock_view_ask(struct node *n, struct request *req)
+{
+    struct kv_bytes name = req->rpc.options.fence_lock;
+    struct lock_place *p = place_of(n, name);
+    struct lock_question *q = p->open;
+    uint64_t left = req->deadline_ms - KV_MIN(req->deadline_ms, n->now_ms);
+
+    KV_ASSERT(req->phase == REQ_WAITING);
+    if (q == NULL || !kv_bytes_equal(name_of(q), name)) {
+        q = kv_mem_zalloc(sizeof *q);
+        if (q == NULL) {
+            reply_error(req, KV_EBUSY, "no memory for a question; try again");
+            return;
+        }
+        q->deadline_ms = UINT64_MAX;
+        q->next = n->lock_views->first;
+        n->lock_views->first = p->open = q;
+    }
+    /* No other group can say it, so the question lasts as long as the request. */
+    q->deadline_ms =
+        KV_MIN(q->deadline_ms,
+               req->deadline_ms - KV_MIN(left / 4, (uint64_t)LOCK_VIEW_ANSWER_MS));
+    request_list_push(&q->waiting, req);
+}
+
+/* Takes a question that is not sent yet. */
+static struct lock_question *open_take(struct node *n)
+{
+    struct lock_question *q = n->lock_views->first;
+
+    n->lock_views->first = q->next;
+    place_of(n, name_of(q))->open = NULL;
+    return q;
+}
+
+/* What waits for it goes on. view NULL: there was no answer. */
+static void question_end(struct node *n, struct lock_question *q,
+                         const struct lock_view *view)
+{
+    struct request *req;
+
+    while ((req = request_list_pop(&q->waiting)) != NULL) {
+        group_fence_heard(n, req, view);
+    }
+    kv_mem_free(q);
+}
+
+static void question_done(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    struct lock_view view = {reply->at.rev, reply->at.rev, reply->at.rev};
+    struct rpc_lock_holder first;
+
+    if (reply->error != 0 || n->lock_views == NULL) { /* NULL: the node ends. */
+        question_end(n, owner, NULL);
+        return;
+    }
+    if (reply->holders.count > 0) {
+        rpc_reply_holder_get(reply, 0, &first);
+        view.oldest = first.token;
+        view.newest = reply->last_token;
+    }
+    lock_view_note(n, name_of(owner), &view);
+    question_end(n, owner, &view);
+}
+
+void lock_views_flush(struct node *n)
+{
+    while (n->lock_views->first != NULL) {
+        struct lock_question *q = open_take(n);
+        struct rpc_request info;
+
+        rpc_request_init(&info, RPC_LOCK_INFO, 0);
+        info.key = name_of(q);
+        ask_key(n, &info, q->deadline_ms, question_done, q);
+    }
+}
+
+/* ---- life ---- */
+
+int lock_views_new(struct lock_views **out)
+{
+    *out = kv_mem_zalloc(sizeof **out);
+    return *out == NULL ? KV_ENOMEM : 0;
+}
+
+void lock_views_free(struct node *n)
+{
+    while (n->lock_views != NULL && n->lock_views->first != NULL) {
+        question_end(n, open_take(n), NULL);
+    }
+    kv_mem_free(n->lock_views);
+    n->lock_views = NULL;
+}
