@@ -1,0 +1,342 @@
+/* tests/server/test_lock_view.c - made-up tokens, and what it takes to know them. */
+#include "tests/server/lock_test.h"
+
+/* A made-up token would shut out all true ones. */
+static void a_token_that_nobody_was_given_changes_nothing(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t token = acquire(f, "l", "ann");
+    struct rpc_request q = request_of(RPC_KV_RANGE, "");
+    char key[16];
+
+    key_near(f, "l", false, key);
+    assert_int_equal(fenced_put(f, key, "l", token + 1000), KV_EFENCED);
+    assert_int_equal(fenced_get(f, key, "l", token + 1000), KV_EFENCED);
+    fence(&q, "l", token + 1000);
+    assert_int_equal(call(f, &q), KV_EFENCED);
+
+    assert_int_equal(fenced_put(f, key, "l", token), 0);
+    assert_int_equal(fenced_get(f, key, "l", token), 0);
+}
+
+/* The leader of the key's group knows nothing of the lock at first: it asks, once. */
+static void a_new_token_is_believed_everywhere_at_once(void **state)
+{
+    struct fixture *f = *state;
+
+    for (uint32_t i = 0; i < 12; i++) {
+        uint64_t token = acquire(f, "l", "ann");
+        char key[16];
+
+        assert_true(token > 0);
+        for (uint32_t k = 0; k < 8; k++) {
+            uint64_t begin_us = f->net->now_us;
+
+            (void)snprintf(key, sizeof key, "key%u", k);
+            assert_int_equal(k % 2 == 0 ? fenced_put(f, key, "l", token)
+                                        : fenced_get(f, key, "l", token),
+                             0);
+            assert_true(f->net->now_us - begin_us < 5000);
+        }
+        assert_true(release(f, "l", token));
+    }
+}
+
+/* Loses everything that one group's leader could be asked with, and its answers. */
+static bool lose_forwards(struct net *net, uint32_t from, uint32_t to,
+                          struct kv_bytes frames)
+{
+    uint32_t home = *(const uint32_t *)net->lose_ctx;
+
+    return (from == home || to == home) && frames.len > 5 &&
+           (frames.data[5] == PEER_FORWARD || frames.data[5] == PEER_FORWARD_REPLY);
+}
+
+/* It is unknown whether the token is real: certainly not done, and in time. */
+static void without_the_locks_group_nothing_is_done(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t token = acquire(f, "l", "ann");
+    uint32_t home = net_leader(f->net, group_of(f, "l"));
+    uint32_t leader = 0;
+    uint64_t begin_ms;
+    char key[16];
+
+    for (uint32_t i = 0; i < 1000 && (leader == 0 || leader == home); i++) {
+        (void)snprintf(key, sizeof key, "key%u", i);
+        leader = net_leader(f->net, group_of(f, key));
+    }
+    assert_int_not_equal(leader, home);
+    f->client = net_connect(f->net, leader);
+    f->net->lose_ctx = &home;
+    f->net->lose = lose_forwards;
+    begin_ms = f->net->now_us / 1000;
+    assert_int_equal(fenced_put(f, key, "l", token + 1000), KV_EBUSY);
+    assert_true(f->net->now_us / 1000 - begin_ms <= 4000);
+    f->net->lose = NULL;
+    assert_int_equal(fenced_put(f, key, "l", token), 0);
+}
+
+/* Lets the group of `lock` reach a revision above all tokens so far, and returns it. */
+static uint64_t rev_unused(struct fixture *f, const char *lock)
+{
+    char key[16];
+    struct rpc_request q;
+
+    key_near(f, lock, true, key);
+    q = request_of(RPC_KV_PUT, key);
+    q.value = kv_bytes_str("v");
+    assert_int_equal(call(f, &q), 0);
+    return f->reply.at.rev;
+}
+
+/* A key whose group is led by another node than that of `lock`, which is returned. */
+static uint32_t key_led_elsewhere(struct fixture *f, const char *lock, char *out)
+{
+    uint32_t home = net_leader(f->net, group_of(f, lock));
+
+    for (uint32_t i = 0; i < 1000; i++) {
+        (void)snprintf(out, 16, "key%u", i);
+        if (net_leader(f->net, group_of(f, out)) != home) {
+            return home;
+        }
+    }
+    fail_msg("one node leads all groups");
+    return 0;
+}
+
+/* The lock's group has had this revision, but for something else. */
+static void a_revision_that_was_no_token_changes_nothing(void **state)
+{
+    static const enum rpc_method methods[] = {
+        RPC_KV_PUT, RPC_KV_GET,   RPC_KV_DEL,   RPC_KV_GETSET,   RPC_KV_INCR,
+        RPC_KV_CAS, RPC_KV_RANGE, RPC_KV_COUNT, RPC_KV_DELRANGE, RPC_KV_TXN};
+    struct fixture *f = *state;
+    uint64_t token = acquire(f, "l", "ann");
+    uint64_t made_up = rev_unused(f, "l");
+    char key[16];
+
+    (void)key_led_elsewhere(f, "l", key);
+    for (size_t i = 0; i < sizeof methods / sizeof *methods; i++) {
+        struct rpc_request q;
+
+        net_request_of(&q, methods[i]);
+        q.key = kv_bytes_str(key);
+        fence(&q, "l", made_up);
+        assert_int_equal(call(f, &q), KV_EFENCED);
+        assert_int_equal(fenced_put(f, key, "l", token), 0);
+    }
+    for (uint32_t k = 0; k < 32; k++) { /* Ranges went to all groups. */
+        (void)snprintf(key, sizeof key, "key%u", k);
+        assert_int_equal(fenced_put(f, key, "l", token), 0);
+    }
+}
+
+/* Nobody can tell it from a made-up one, and it is below all tokens to come. */
+static void a_former_token_passes_where_no_newer_one_was_seen(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t first = acquire(f, "l", "ann"), second, third;
+    char key[16];
+
+    (void)key_led_elsewhere(f, "l", key);
+    assert_true(release(f, "l", first));
+    second = acquire(f, "l", "bob");
+    assert_int_equal(fenced_put(f, key, "l", first), 0); /* Another holds. */
+    assert_true(release(f, "l", second));
+    third = acquire(f, "l", "cy");
+    assert_true(release(f, "l", third));
+    assert_int_equal(fenced_put(f, key, "l", third), 0); /* Nobody holds. */
+    assert_int_equal(fenced_put(f, key, "l", second), KV_EFENCED);
+    assert_int_equal(fenced_put(f, key, "l", third + 1000), KV_EFENCED);
+    assert_int_equal(fenced_put(f, key, "l", acquire(f, "l", "di")), 0);
+}
+
+static uint64_t permit(struct fixture *f, const char *owner)
+{
+    struct rpc_request q = acquire_of("s", owner, 0);
+
+    q.method = RPC_SEM_ACQUIRE;
+    q.permits = 2;
+    assert_int_equal(call(f, &q), 0);
+    assert_true(f->reply.acquired);
+    return f->reply.lock_token;
+}
+
+static void no_fence_shuts_out_a_semaphores_oldest_holder(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t first = permit(f, "ann");
+    uint64_t between = rev_unused(f, "s");
+    uint64_t second = permit(f, "bob");
+    const uint64_t wrong[][2] = {{between, 0}, {second, between}, {second, 0}};
+    char key[16];
+
+    (void)key_led_elsewhere(f, "s", key);
+    for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
+        assert_int_equal(fenced_put_beside(f, key, wrong[i][0], wrong[i][1]), 0);
+        assert_int_equal(fenced_get(f, key, "s", wrong[i][0]), 0);
+        assert_int_equal(fenced_put_beside(f, key, first, 0), 0);
+    }
+}
+
+/* It would leave the mark as it is. */
+static void a_true_oldest_lets_no_made_up_token_in(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t token = permit(f, "ann");
+    char key[16];
+
+    (void)key_led_elsewhere(f, "s", key);
+    assert_int_equal(fenced_put_beside(f, key, token, 0), 0);
+    assert_int_equal(fenced_put_beside(f, key, token + 1000, token), KV_EFENCED);
+}
+
+/* From now on, requests go to the leader of a key's group, which cannot ask `home`. */
+static void cut_questions(struct fixture *f, const char *key, uint32_t *home)
+{
+    f->client = net_connect(f->net, net_leader(f->net, group_of(f, key)));
+    f->net->lose_ctx = home;
+    f->net->lose = lose_forwards;
+}
+
+static void a_replica_of_the_locks_group_saves_the_question(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t token = acquire(f, "l", "ann");
+    char key[16];
+    uint32_t home = key_led_elsewhere(f, "l", key);
+
+    (void)rev_unused(f, "l"); /* With it the followers hear that the grant counts. */
+    cut_questions(f, key, &home);
+    assert_int_equal(fenced_put(f, key, "l", token), 0);
+    f->net->lose = NULL;
+}
+
+/* A later holder's token stays above the mark. */
+static void an_answer_saves_the_next_question(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t first = permit(f, "ann");
+    uint64_t second = permit(f, "bob");
+    char key[16];
+    uint32_t home = key_led_elsewhere(f, "s", key);
+
+    assert_int_equal(fenced_put_beside(f, key, second, first), 0);
+    cut_questions(f, key, &home);
+    assert_int_equal(fenced_put_beside(f, key, second, first), 0);
+    f->net->lose = NULL;
+}
+
+/* The result is kept with the key: a node that knows nothing of the lock tells it. */
+static void a_repeated_write_needs_no_question(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t token = acquire(f, "l", "ann");
+    char key[16];
+    uint32_t home = key_led_elsewhere(f, "l", key);
+    uint32_t leader = net_leader(f->net, group_of(f, key));
+    struct rpc_request q = request_of(RPC_KV_INCR, key);
+    struct env *env = f->net->nodes[1].node->env;
+
+    q.delta = 1;
+    q.options.idem = kv_bytes_str("job");
+    q.options.stamp = env->ops->wall_ms(env);
+    q.options.has |= RPC_OPT_BIT(RPC_OPT_idem) | RPC_OPT_BIT(RPC_OPT_stamp);
+    fence(&q, "l", token);
+    assert_int_equal(call(f, &q), 0);
+    net_kill(f->net, leader);
+    assert_int_equal(net_start(f->net, leader), 0);
+    assert_true(net_run_until(f->net, net_is_ready, NULL, 20000));
+
+    cut_questions(f, key, &home);
+    assert_int_equal(call(f, &q), 0);
+    assert_int_equal(f->reply.number, 1);
+    f->net->lose = NULL;
+}
+
+/* More locks than views are kept of, in one turn: each is judged by its own. */
+static void many_locks_are_asked_about_at_once(void **state)
+{
+    enum {
+        LOCKS = 400
+    };
+    struct fixture *f = *state;
+    uint64_t tokens[LOCKS];
+    uint32_t passed = 0, refused = 0;
+    struct kv_bytes message;
+    char key[16], name[16];
+
+    (void)key_led_elsewhere(f, "l", key);
+    f->client = net_connect(f->net, net_leader(f->net, group_of(f, key)));
+    for (uint32_t i = 0; i < LOCKS; i++) {
+        (void)snprintf(name, sizeof name, "{l}%u", i);
+        tokens[i] = acquire(f, name, "ann");
+    }
+    for (uint32_t i = 0; i < 2 * LOCKS; i++) { /* The next lock's token, and its own. */
+        struct rpc_request q = request_of(RPC_KV_GET, key);
+
+        (void)snprintf(name, sizeof name, "{l}%u", i / 2);
+        fence(&q, name, tokens[i / 2] + (i % 2 == 0));
+        (void)net_ask(f->net, f->client, &q);
+    }
+    for (uint32_t ms = 0; ms < 5000 && passed + refused < 2 * LOCKS; ms++) {
+        net_run_ms(f->net, 1);
+        while (net_take(f->client, &message)) {
+            assert_int_equal(
+                rpc_reply_decode(&f->decoder, message, RPC_KV_GET, &f->reply), 0);
+            passed += f->reply.error == 0;
+            refused += f->reply.error == KV_EFENCED;
+        }
+    }
+    assert_int_equal(passed, LOCKS);
+    assert_int_equal(refused, LOCKS);
+}
+
+static bool has_question(struct net *net, void *leader)
+{
+    return request_pool_count(net->nodes[*(uint32_t *)leader].node->requests) == 2;
+}
+
+static void a_node_ends_while_it_asks_about_a_lock(void **state)
+{
+    struct fixture *f = *state;
+    char key[16];
+    uint32_t home = key_led_elsewhere(f, "l", key);
+    uint32_t leader = net_leader(f->net, group_of(f, key));
+    struct rpc_request q = request_of(RPC_KV_GET, key);
+
+    fence(&q, "l", acquire(f, "l", "ann"));
+    cut_questions(f, key, &home);
+    (void)net_ask(f->net, f->client, &q);
+    assert_true(net_run_until(f->net, has_question, &leader, 1000));
+    net_kill(f->net, leader); /* The sanitizers see what is left or used too late. */
+    f->net->lose = NULL;
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        CASE(a_token_that_nobody_was_given_changes_nothing),
+        CASE(a_new_token_is_believed_everywhere_at_once),
+        SPREAD(a_new_token_is_believed_everywhere_at_once),
+        CASE(without_the_locks_group_nothing_is_done),
+        CASE(a_revision_that_was_no_token_changes_nothing),
+        SPREAD(a_revision_that_was_no_token_changes_nothing),
+        CASE(a_former_token_passes_where_no_newer_one_was_seen),
+        SPREAD(a_former_token_passes_where_no_newer_one_was_seen),
+        CASE(no_fence_shuts_out_a_semaphores_oldest_holder),
+        SPREAD(no_fence_shuts_out_a_semaphores_oldest_holder),
+        CASE(a_true_oldest_lets_no_made_up_token_in),
+        CASE(a_replica_of_the_locks_group_saves_the_question),
+        SPREAD(an_answer_saves_the_next_question),
+        SPREAD(a_repeated_write_needs_no_question),
+        SPREAD(many_locks_are_asked_about_at_once),
+        SPREAD(a_node_ends_while_it_asks_about_a_lock),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/lock_view", tests, NULL, NULL);
+}
