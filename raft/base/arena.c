@@ -8,7 +8,8 @@
 
 #include "raft/base/err.h"
 
-#define ARENA_ALIGN         ((size_t)16)
+#define ARENA_ALIGN ((size_t)16)
+
 #define ARENA_SPOILED_BYTES ((size_t)4096) /* Of what a test build gives back. */
 
 struct arena_block {
