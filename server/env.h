@@ -53,6 +53,14 @@ struct env_from {
                            * cluster; else TLS_NOBODY. */
 };
 
+/* The node's own certificates, and what TLS has done since the start. */
+struct env_tls {
+    struct tls_name own;
+    uint64_t authority_until_ms; /* Of the one that vouches for it. */
+    uint64_t public_until_ms;    /* 0: there is no public.crt. */
+    uint64_t handshakes, refusals, reloads, reloads_failed;
+};
+
 struct env_ops {
     /* ---- time and chance ---- */
 
@@ -100,6 +108,8 @@ struct env_ops {
 
     /* Fills in what `out` says of certificates. May be NULL. */
     void (*certificates)(struct env *e, struct rpc_door *out);
+    /* False: without --tls. May be NULL. */
+    bool (*tls)(struct env *e, struct env_tls *out);
 
     /* ---- speaking ---- */
 

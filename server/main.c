@@ -5,12 +5,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
 #include "raft/base/arena.h"
 #include "raft/base/err.h"
 #include "rpc/level.h"
+#include "rpc/typed.h"
 #include "server/admin/banner.h"
 #include "server/admin/config.h"
 #include "server/admin/log.h"
@@ -38,7 +40,7 @@ struct kvd {
     struct uv_env env;
     struct store *store;
     struct node *node;
-    uv_signal_t terminate, interrupt;
+    uv_signal_t terminate, interrupt, hangup;
     uv_timer_t status;
     struct banner_state shown; /* What the last status line said. */
     bool shown_once;
@@ -80,6 +82,14 @@ static void on_terminate(uv_signal_t *handle, int number)
     }
     uv_env_log(&k->env, LOG_INFO, "signal=%d stop=begin", number);
     uv_env_stop(&k->env);
+}
+
+static void on_hangup(uv_signal_t *handle, int number)
+{
+    struct kvd *k = handle->data;
+
+    (void)number;
+    uv_tls_reload(&k->env.tls);
 }
 
 /* ---- limits ---- */
@@ -351,12 +361,37 @@ static int kvd_rescue(struct kvd *k)
     return status;
 }
 
-/* Opens store, node and ports. 0 or an exit status. */
+/* Reads the certificates. 0 or an exit status. */
+static int kvd_tls_open(struct kvd *k)
+{
+    const struct config *c = &k->config;
+    struct sigaction ignore = {.sa_handler = SIG_IGN};
+    char why[TLS_WHY_BYTES], error[CONFIG_ERROR_BYTES + TLS_WHY_BYTES];
+    char line[sizeof error];
+
+    if (c->node.door == RPC_DOOR_OPEN) {
+        return 0;
+    }
+    sigaction(SIGHUP, &ignore, NULL); /* Until the loop runs. */
+    (void)prctl(PR_SET_DUMPABLE, 0);  /* A core file would hold the key. */
+    if (uv_tls_start(&k->env, c->tls_dir, c->node.id, c->node.door, why) != 0) {
+        snprintf(line, sizeof line, "--tls %s: %s", c->tls_dir, why);
+        typed_escape(line, error, sizeof error);
+        complain(error);
+        return EXIT_USAGE;
+    }
+    return 0;
+}
+
+/* Opens certificates, store, node and ports. 0 or an exit status. */
 static int kvd_open(struct kvd *k)
 {
     char error[CONFIG_ERROR_BYTES] = "cannot start";
-    int rc = kvd_store_open(k);
+    int rc = kvd_tls_open(k);
 
+    if (rc == 0) {
+        rc = kvd_store_open(k);
+    }
     if (rc != 0) {
         return rc;
     }
@@ -373,11 +408,15 @@ static int kvd_handles_start(struct kvd *k)
 {
     uv_loop_t *loop = &k->env.loop;
     int rc = uv_signal_init(loop, &k->terminate) | uv_signal_init(loop, &k->interrupt) |
-             uv_timer_init(loop, &k->status);
+             uv_signal_init(loop, &k->hangup) | uv_timer_init(loop, &k->status);
 
     k->terminate.data = k;
     k->interrupt.data = k;
+    k->hangup.data = k;
     k->status.data = k;
+    if (k->config.node.door != RPC_DOOR_OPEN) {
+        rc |= uv_signal_start(&k->hangup, on_hangup, SIGHUP);
+    }
     return rc | uv_signal_start(&k->terminate, on_terminate, SIGTERM) |
            uv_signal_start(&k->interrupt, on_terminate, SIGINT) |
            uv_timer_start(&k->status, on_status, STATUS_MS, STATUS_MS);
@@ -387,6 +426,7 @@ static void kvd_handles_close(struct kvd *k)
 {
     uv_close((uv_handle_t *)&k->terminate, NULL);
     uv_close((uv_handle_t *)&k->interrupt, NULL);
+    uv_close((uv_handle_t *)&k->hangup, NULL);
     uv_close((uv_handle_t *)&k->status, NULL);
 }
 
@@ -408,7 +448,7 @@ static void kvd_close(struct kvd *k)
 
 static int kvd_run(struct kvd *k)
 {
-    char text[2048];
+    char text[4096];
     int status;
 
     banner_start(&k->config, k->node, text, sizeof text);

@@ -11,6 +11,7 @@
 #include "server/cluster/folder.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/moves.h"
+#include "server/admin/expiry.h"
 #include "server/admin/metrics.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers.h"
@@ -102,23 +103,68 @@ bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS])
     return all;
 }
 
+/* False: without --tls. */
+static bool expiry_get(const struct node *n, struct expiry *out)
+{
+    struct env_tls tls;
+
+    if (n->env->ops->tls == NULL || !n->env->ops->tls(n->env, &tls)) {
+        return false;
+    }
+    expiry_judge(&tls, n->env->ops->wall_ms(n->env), out);
+    return true;
+}
+
+/* Nodes believe each other, so one open door is everybody's. Where no node has --tls,
+ * that is no news. */
+static void doors_tell(const struct node *n, struct buf *out)
+{
+    enum rpc_door_state door;
+    bool has_tls = false;
+
+    for (uint32_t i = 0; i < n->map.nodes_count; i++) {
+        has_tls |= peers_door(n, n->map.nodes[i].id, &door) && door != RPC_DOOR_OPEN;
+    }
+    for (uint32_t i = 0; has_tls && i < n->map.nodes_count; i++) {
+        if (peers_door(n, n->map.nodes[i].id, &door) && door != RPC_DOOR_LOCKED) {
+            text(out, "[-]door open at node %u: %s\n", n->map.nodes[i].id,
+                 door == RPC_DOOR_OPEN
+                     ? "start it with --tls DIR --insecure"
+                     : "once all have --tls and everybody logs in, start it "
+                       "without --insecure");
+        }
+    }
+}
+
 static int get_readyz(struct node *n, const char *query, struct buf *out)
 {
     struct admin_check checks[ADMIN_CHECKS];
-    bool ready = admin_checks(n, checks);
+    struct expiry expiry = {0};
+    bool has_tls = expiry_get(n, &expiry);
+    bool ready = admin_checks(n, checks) && !expiry.bars_client;
     bool verbose = query != NULL && strstr(query, "verbose") != NULL;
+    bool tells = verbose || (!ready && (query == NULL || strcmp(query, "brief") != 0));
     group_id group = 0;
     struct move move;
     uint32_t i;
 
-    for (i = 0; i < ADMIN_CHECKS && (verbose || !ready); i++) {
+    for (i = 0; i < ADMIN_CHECKS && tells; i++) {
         if (checks[i].ok) {
             text(out, "[+]%s ok\n", checks[i].name);
         } else {
             text(out, "[-]%s failed: %s\n", checks[i].name, checks[i].reason);
         }
     }
+    if (tells && expiry.has_ended) {
+        text(out, "[-]certificates failed: %s\n", expiry.words);
+    } else if (tells && has_tls) {
+        text(out, "[+]certificates ok%s%s\n", expiry.words[0] != '\0' ? ", " : "",
+             expiry.words);
+    }
     /* They are the cluster's trouble, and no reason to send clients elsewhere. */
+    if (verbose) {
+        doors_tell(n, out);
+    }
     while (verbose && moves_next(n, &group, &move)) {
         if (move.state == MOVE_STUCK) {
             text(out, "[-]move r%u is stuck: %s\n", move.told.group, move.why);

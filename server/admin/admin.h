@@ -3,6 +3,7 @@
  *   /livez              200 "ok": the loop turns
  *   /readyz[?verbose]   200 or 503: should clients be sent here? One line per check;
  *                       a full disk is said, and is no reason against it
+ *   /readyz?brief       the same without those lines: what strangers get
  *   /health             as /readyz
  *   /metrics            Prometheus text 0.0.4
  *   /v1/status          JSON: the facts of cluster.status and what the node waits for

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 
 #include "server/node_parts.h"
 
@@ -46,6 +47,27 @@ void banner_status(const struct node *n, const struct banner_state *s, char *out
     }
 }
 
+/* The line on --tls, or "". */
+static void tls_line(const struct config *c, const struct node *n, char *out,
+                     size_t size)
+{
+    char uri[TLS_URI_BYTES], day[16] = "?";
+    struct env_tls tls;
+    time_t until;
+    struct tm tm;
+
+    out[0] = '\0';
+    if (n->env->ops->tls == NULL || !n->env->ops->tls(n->env, &tls)) {
+        return;
+    }
+    until = (time_t)(tls.own.until_ms / 1000);
+    if (gmtime_r(&until, &tm) != NULL) {
+        (void)strftime(day, sizeof day, "%Y-%m-%d", &tm);
+    }
+    tls_name_print(&tls.own, uri);
+    snprintf(out, size, "  tls       %s: %s, until %s\n", c->tls_dir, uri, day);
+}
+
 size_t banner_start(const struct config *c, const struct node *n, char *out,
                     size_t size)
 {
@@ -56,8 +78,10 @@ size_t banner_start(const struct config *c, const struct node *n, char *out,
     char listen[ADDRESS_TEXT_BYTES];
     char peer[ADDRESS_TEXT_BYTES];
     char http[ADDRESS_TEXT_BYTES];
+    char tls[CONFIG_PATH_BYTES + TLS_URI_BYTES + 48];
     int len;
 
+    tls_line(c, n, tls, sizeof tls);
     banner_state_get(n, &s);
     banner_status(n, &s, status, sizeof status);
     if (n->identity.cluster != 0) {
@@ -73,7 +97,7 @@ size_t banner_start(const struct config *c, const struct node *n, char *out,
                    "  data      %s (start %llu)\n"
                    "  clients   %s\n"
                    "  peers     %s\n"
-                   "  http      http://%s/readyz?verbose\n"
+                   "  http      %s://%s/readyz?verbose\n%s"
                    "  cluster   %s\n"
                    "  groups    %u, %u replicas each\n"
                    "  %s%s\n",
@@ -81,9 +105,13 @@ size_t banner_start(const struct config *c, const struct node *n, char *out,
                    c->node.zone, c->data_dir, (unsigned long long)n->identity.boots,
                    address_print(c->listen.host, c->listen.port, listen),
                    address_print(c->peer.host, c->peer.port, peer),
-                   address_print(c->http.host, c->http.port, http), cluster,
+                   tls[0] != '\0' ? "https" : "http",
+                   address_print(c->http.host, c->http.port, http), tls, cluster,
                    n->config.groups, n->config.replicas,
-                   c->insecure ? "INSECURE: no TLS, no authentication; " : "", status);
+                   !c->insecure     ? ""
+                   : tls[0] != '\0' ? "INSECURE: also without TLS and login; "
+                                    : "INSECURE: no TLS, no authentication; ",
+                   status);
     KV_ASSERT(len > 0);
     return KV_MIN((size_t)len, size - 1);
 }

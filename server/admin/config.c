@@ -172,7 +172,10 @@ static int loopback_check(struct config *c, char *error, size_t error_bytes)
     static const char *const flags[] = {"listen", "peer", "http"};
     char text[ADDRESS_TEXT_BYTES];
 
-    for (size_t i = 0; i < KV_ARRAY_COUNT(addresses) && !c->insecure; i++) {
+    if (c->insecure || c->tls_dir[0] != '\0') {
+        return 0;
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(addresses); i++) {
         const char *host = addresses[i]->host;
 
         if (config_host_is_loopback(host)) {
@@ -183,9 +186,9 @@ static int loopback_check(struct config *c, char *error, size_t error_bytes)
         }
         return config_fail(
             error, error_bytes,
-            "--%s %s: is not a loopback address, and this version has neither TLS nor "
-            "authentication: anybody who reaches it can read and write all data; use "
-            "127.0.0.1, or add --insecure in a network that you trust",
+            "--%s %s: is no loopback address, so anybody could read and write all "
+            "data. Add --tls DIR (kvctl cert create makes it), or --insecure in a "
+            "network that you trust",
             flags[i], address_print(host, addresses[i]->port, text));
     }
     return 0;
@@ -281,6 +284,14 @@ static int join_settle(struct config *c, char *error, size_t error_bytes)
     return 0;
 }
 
+static void door_settle(struct config *c)
+{
+    c->node.is_insecure = c->insecure;
+    c->node.door = c->tls_dir[0] == '\0' ? RPC_DOOR_OPEN
+                   : c->insecure         ? RPC_DOOR_MOVING
+                                         : RPC_DOOR_LOCKED;
+}
+
 static int config_settle(struct config *c, char *error, size_t error_bytes)
 {
     int rc = c->join[0] == '\0' ? 0 : join_settle(c, error, error_bytes);
@@ -304,6 +315,7 @@ static int config_settle(struct config *c, char *error, size_t error_bytes)
     if (rc != 0) {
         return rc;
     }
+    door_settle(c);
     if (c->node.heartbeat_ms * 2 > c->node.election_timeout_ms) {
         return config_fail(
             error, error_bytes,

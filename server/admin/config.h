@@ -39,7 +39,9 @@ struct config {
     struct config_address listen;
     struct config_address peer;
     struct config_address http;
-    bool insecure; /* Other addresses than loopback are wanted, without TLS. */
+    char tls_dir[CONFIG_PATH_BYTES]; /* "": without TLS. */
+    bool
+        insecure; /* Plain connections are wanted, also from elsewhere than loopback. */
     enum log_level log_level;
     bool network_disk;      /* The data folder may be made on a network file system. */
     uint64_t quota_bytes;   /* Of each LMDB environment; 0: 7/8 of the map. */

@@ -34,8 +34,12 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "for the other nodes; default: its entry in --initial-cluster, else listen + 1"},
     {"http", CONFIG_ADDRESS, AT(http), 0, 0, "HOST:PORT",
      "for health checks and metrics; default: the peer port + 1"},
+    {"tls", CONFIG_PATH, AT(tls_dir), 1, CONFIG_PATH_BYTES - 1, "DIR",
+     "encrypt everything and demand logins; DIR is this node's from kvctl cert "
+     "create, and is read again when it changes and at SIGHUP"},
     {"insecure", CONFIG_SWITCH, AT(insecure), 0, 0, "",
-     "listen on other than loopback addresses, without TLS and authentication"},
+     "serve anybody without TLS and login, also on other than loopback addresses; "
+     "with --tls: while an open cluster becomes a secured one"},
     {"trust-data", CONFIG_SWITCH, AT(node.trust_data), 0, 0, "",
      "a data folder that was copied is the newest: do not wait for the other nodes"},
     {"groups", CONFIG_U32, AT(node.groups), 1, KV_GROUPS_MAX - 1, "N",
@@ -252,6 +256,8 @@ void config_help(FILE *to)
           "  The first of three; start the others with --id 2 and --id 3:\n"
           "    kvd --id 1 --data-dir n1 --initial-cluster "
           "1=127.0.0.1:7410:7411,2=127.0.0.1:7420:7421,3=127.0.0.1:7430:7431\n"
+          "  With TLS and logins, after kvctl cert create prod 10.0.0.1:\n"
+          "    kvd --id 1 --data-dir data --listen 10.0.0.1:7410 --tls prod/node1\n"
           "  Settings from a file (key = value, the names below):\n"
           "    kvd --config /etc/kvd.ini\n"
           "  Is it well?\n"

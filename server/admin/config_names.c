@@ -19,6 +19,9 @@ static const struct {
     {" peer-port peer-addr listen-peer-urls initial-advertise-peer-urls ", "peer"},
     {" http-port http-addr metrics metrics-port health listen-metrics-urls ", "http"},
     {" peers nodes cluster members retry-join seeds endpoints ", "initial-cluster"},
+    {" ssl certs certs-dir tls-dir cert-file key-file trusted-ca-file "
+     "tls-cert-file tls-key-file tls-ca-cert-file requirepass ",
+     "tls"},
     {" shards partitions ", "groups"},
     {" replication replication-factor ", "replicas"},
     {" rack region datacenter az availability-zone ", "zone"},

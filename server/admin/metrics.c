@@ -433,6 +433,37 @@ static void write_node(struct node *n, struct buf *b)
     gauge(b, "ranges", ranges_count(n->ranges), "Range requests under way.");
 }
 
+static void seconds_left(struct buf *b, const char *file, uint64_t until_ms,
+                         uint64_t wall_ms)
+{
+    line(b, "kvd_certificate_seconds{file=\"%s\"} %" PRId64, file,
+         ((int64_t)until_ms - (int64_t)wall_ms) / 1000);
+}
+
+static void write_tls(struct node *n, struct buf *b)
+{
+    struct env_tls tls;
+    uint64_t wall_ms;
+
+    if (n->env->ops->tls == NULL || !n->env->ops->tls(n->env, &tls)) {
+        return;
+    }
+    wall_ms = n->env->ops->wall_ms(n->env);
+    family(b, "certificate_seconds", "gauge",
+           "Until a certificate ends; below 0: since.");
+    seconds_left(b, "tls.crt", tls.own.until_ms, wall_ms);
+    seconds_left(b, "ca.crt", tls.authority_until_ms, wall_ms);
+    if (tls.public_until_ms != 0) {
+        seconds_left(b, "public.crt", tls.public_until_ms, wall_ms);
+    }
+    counter(b, "tls_handshakes_total", tls.handshakes, "Handshakes that were done.");
+    counter(b, "tls_refusals_total", tls.refusals,
+            "Connections that ended for their TLS, or for the lack of it.");
+    counter(b, "tls_reloads_total", tls.reloads, "New sets of certificates taken.");
+    counter(b, "tls_reloads_failed_total", tls.reloads_failed,
+            "New sets of certificates refused; the old one stayed.");
+}
+
 void metrics_write(struct node *n, struct buf *b)
 {
     write_node(n, b);
@@ -442,5 +473,6 @@ void metrics_write(struct node *n, struct buf *b)
     write_cluster(n, b);
     write_disk(n, b);
     write_network(n, b);
+    write_tls(n, b);
     write_watches(n, b);
 }

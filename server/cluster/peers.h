@@ -129,6 +129,9 @@ uint64_t peers_blank(const struct node *n, uint32_t node);
 /* What that folder said of itself, if it knows the secret; else NULL. */
 const struct peer_hello *peers_joining(const struct node *n, uint32_t node,
                                        uint64_t secret);
+/* How its door stood when it spoke last; this node's own, too. False: it has not spoken
+ * since our start. */
+bool peers_door(const struct node *n, uint32_t node, enum rpc_door_state *out);
 /* Why it refuses us or we refuse it, "" when nothing is wrong. Static text. */
 const char *peers_trouble(const struct node *n, uint32_t node);
 

@@ -26,6 +26,7 @@
 #include "server/cluster/folder.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/members.h"
+#include "server/door/door.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers_parts.h"
 #include "server/request/router.h"
@@ -316,6 +317,27 @@ static void hello_refuse(struct node *n, struct link *l, uint32_t from,
     }
     l->state = LINK_REFUSED;
     l->begin_ms = n->now_ms;
+}
+
+bool hello_prove(struct node *n, struct link *l, const struct env_from *from)
+{
+    if (from == NULL || !from->is_tls) {
+        /* The edge lets plain links through only while the door is open. */
+        return true;
+    }
+    KV_ASSERT(from->name.kind == TLS_NODE);
+    l->proven = from->name;
+    if (l->peer != NULL && l->peer->node != l->proven.node) {
+        hello_refuse(n, l, l->proven.node, REFUSAL_WRONG_NODE);
+    } else if (door_is_cut(n, &l->proven)) {
+        hello_refuse(n, l, l->proven.node, REFUSAL_CUT);
+    }
+    return l->state != LINK_REFUSED;
+}
+
+void hello_disprove(struct node *n, struct link *l)
+{
+    hello_refuse(n, l, l->proven.node, REFUSAL_CERTIFICATE);
 }
 
 /* A formed node of a cluster that this one does not belong to, or not yet: it knows. */

@@ -4,6 +4,7 @@
 #include "server/cluster/agree.h"
 #include "server/cluster/balance.h"
 #include "server/cluster/news.h"
+#include "server/door/door.h"
 #include "server/redis/redis.h"
 #include "server/node_parts.h"
 #include "server/cluster/forming.h"
@@ -152,15 +153,25 @@ void link_drop(struct node *n, struct link *l)
 
 /* ---- events ---- */
 
+/* A link's frames may be on the stack, so links_look() closes it. */
 void peers_judge_anew(struct node *n)
 {
-    (void)n;
+    struct peers *ps = n->peers;
+    uint32_t cursor = 0;
+    struct link *l;
+
+    while ((l = idmap_next(&ps->links, &cursor)) != NULL) {
+        if (l->proven.kind == TLS_NODE && l->state != LINK_REFUSED &&
+            door_is_cut(n, &l->proven)) {
+            l->is_cut = true;
+            ps->look_ms = n->now_ms;
+        }
+    }
 }
 
 void peers_link_open(struct node *n, uint64_t link, bool dialed,
                      const struct env_from *from)
 {
-    (void)from;
     struct peers *ps = n->peers;
     struct link *l;
 
@@ -172,6 +183,7 @@ void peers_link_open(struct node *n, uint64_t link, bool dialed,
             return;
         }
         ps->strangers++;
+        (void)hello_prove(n, l, from);
         return;
     }
     l = idmap_find(&ps->links, link);
@@ -186,7 +198,9 @@ void peers_link_open(struct node *n, uint64_t link, bool dialed,
     l->state = LINK_HELLO;
     l->begin_ms = n->now_ms;
     l->heard_ms = n->now_ms;
-    hello_send(n, l, l->peer != NULL ? l->peer->node : 0, PEERS_FLAG_ASK);
+    if (hello_prove(n, l, from)) {
+        hello_send(n, l, l->peer != NULL ? l->peer->node : 0, PEERS_FLAG_ASK);
+    }
 }
 
 void peers_link_closed(struct node *n, uint64_t link, bool refused)
@@ -250,7 +264,15 @@ static bool link_frame(struct node *n, struct link *l, const struct peer_frame *
     int rc;
 
     ps->stats.frames_in++;
-    if (l->state == LINK_REFUSED) {
+    if (l->state == LINK_REFUSED || l->is_cut) {
+        return true;
+    }
+    if (l->proven.kind == TLS_NODE && f->head.from != l->proven.node) {
+        if (l->state == LINK_UP) {
+            link_broken(n, l, KV_EPROTO, "the sender differs from its certificate");
+            return false;
+        }
+        hello_disprove(n, l);
         return true;
     }
     if (f->head.kind == PEER_HELLO) {
@@ -387,7 +409,7 @@ void links_look(struct node *n)
         again = false;
         cursor = 0;
         while ((l = idmap_next(&ps->links, &cursor)) != NULL) {
-            if (link_is_overdue(n, l)) {
+            if (l->is_cut || link_is_overdue(n, l)) {
                 link_drop(n, l); /* Moves others in the table: begin anew. */
                 again = true;
                 break;

@@ -46,7 +46,9 @@ enum {
     PEERS_FLAG_OLDER = 0x0040, /* The receiver's data folder was further before. */
     PEERS_FLAG_DOUBT = 0x0080, /* The sender knows that, and has stored it. */
     /* STATE: */
-    PEERS_FLAG_PREV = 0x0001, /* A watch there wants values before. */
+    PEERS_FLAG_PREV = 0x0001,   /* A watch there wants values before. */
+    PEERS_FLAG_TLS = 0x0002,    /* The sender runs with --tls, */
+    PEERS_FLAG_LOCKED = 0x0004, /* and without --insecure. */
     /* FORWARD: */
     PEERS_FLAG_PART = 0x8000, /* Part of a range; the group: the other bits. */
 };
@@ -61,7 +63,9 @@ enum {
     X(REFUSAL_STRANGER, "it is no node of this cluster")                            \
     X(REFUSAL_INCARNATION, "its data directory was lost or replaced")               \
     X(REFUSAL_TWIN, "two processes run with the same id")                           \
-    X(REFUSAL_LEVEL, "its kvd is too old for this cluster: start a newer one")
+    X(REFUSAL_LEVEL, "its kvd is too old for this cluster: start a newer one")      \
+    X(REFUSAL_CERTIFICATE, "its certificate is that of another node")               \
+    X(REFUSAL_CUT, "its certificate was cut: make a new one with kvctl cert node")
 
 enum peers_refusal {
 #define PEERS_REFUSAL_ENUM(name, text) name,
@@ -88,9 +92,11 @@ struct link {
     bool dialed;
     bool told_stored; /* A HELLO with STORED went out. */
     bool awaits_map;  /* The other end has a newer map, and sends it before all else. */
-    uint64_t begin_ms; /* Of its state. */
-    uint64_t heard_ms; /* Last byte. */
-    struct buf in;     /* A frame that did not arrive whole. */
+    bool is_cut; /* Since it was opened: nothing of it counts, and it is closed soon. */
+    struct tls_name proven; /* By its certificate; TLS_NOBODY: a plain link. */
+    uint64_t begin_ms;      /* Of its state. */
+    uint64_t heard_ms;      /* Last byte. */
+    struct buf in;          /* A frame that did not arrive whole. */
 };
 
 struct peer {
@@ -111,6 +117,8 @@ struct peer {
     uint64_t incarnation;
     struct peer_hello hello;
     enum peers_refusal trouble;
+    bool has_told_door; /* Since our start. */
+    enum rpc_door_state door;
 
     /* An empty data folder in place of this node's, as it was heard of last. */
     uint64_t blank;    /* Its incarnation; 0: none. */
@@ -176,6 +184,10 @@ void links_look(struct node *n);
 /* ---- peers_hello.c ---- */
 
 void hello_send(struct node *n, struct link *l, uint32_t to, uint16_t flags);
+/* A link is open: notes its certificate. False: it is refused for that. */
+bool hello_prove(struct node *n, struct link *l, const struct env_from *from);
+/* A frame names another sender than the link's certificate does: it is refused. */
+void hello_disprove(struct node *n, struct link *l);
 /* A HELLO arrived. False: the link is gone. */
 bool hello_take(struct node *n, struct link *l, const struct peer_frame *f);
 /* The node at the other end has left the cluster: it gets the map that says so, and the

@@ -30,7 +30,10 @@ void state_frame(struct node *n, struct peer *p, bool whole)
                                               .term = status.term,
                                               .applied = status.applied};
     }
-    head.flags = watches_want_prev(n) ? PEERS_FLAG_PREV : 0;
+    head.flags =
+        (uint16_t)((watches_want_prev(n) ? PEERS_FLAG_PREV : 0) |
+                   (n->config.door != RPC_DOOR_OPEN ? PEERS_FLAG_TLS : 0) |
+                   (n->config.door == RPC_DOOR_LOCKED ? PEERS_FLAG_LOCKED : 0));
     mark = peer_frame_begin(&p->out, &head);
     peer_state_encode(&p->out, states, count);
     if (peer_frame_end(&p->out, mark) == 0) {
@@ -49,6 +52,10 @@ int state_take(struct node *n, struct peer *p, const struct peer_frame *f)
     if (rc != 0) {
         return rc;
     }
+    p->has_told_door = true;
+    p->door = (f->head.flags & PEERS_FLAG_LOCKED) != 0 ? RPC_DOOR_LOCKED
+              : (f->head.flags & PEERS_FLAG_TLS) != 0  ? RPC_DOOR_MOVING
+                                                       : RPC_DOOR_OPEN;
     if ((f->head.flags & PEERS_FLAG_PREV) != 0) {
         watches_prev_wanted(n);
     }

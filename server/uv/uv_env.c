@@ -232,6 +232,16 @@ static void op_conn_read(struct env *env, uint64_t conn, bool on)
     uv_sock_read(&env_of(env)->net, conn, on);
 }
 
+static void op_certificates(struct env *env, struct rpc_door *out)
+{
+    uv_tls_door(&env_of(env)->tls, out);
+}
+
+static bool op_tls(struct env *env, struct env_tls *out)
+{
+    return uv_tls_state(&env_of(env)->tls, out);
+}
+
 static const struct env_ops uv_env_ops = {
     .now_ms = op_now_ms,
     .now_us = op_now_us,
@@ -248,6 +258,8 @@ static const struct env_ops uv_env_ops = {
     .conn_queued = op_conn_queued,
     .conn_close = op_conn_close,
     .conn_read = op_conn_read,
+    .certificates = op_certificates,
+    .tls = op_tls,
     .log = op_log,
     .halt = op_halt,
 };
@@ -339,6 +351,9 @@ static void on_check(uv_check_t *check)
     struct uv_env *e = check->data;
 
     uv_sock_read_all(&e->net);
+    if (e->http.has_asking) {
+        uv_http_ask_again(&e->http);
+    }
     turn_end(e);
 }
 
@@ -369,6 +384,7 @@ static void on_sweep(uv_timer_t *timer)
 
     uv_net_sweep(&e->net, now);
     uv_http_sweep(&e->http, now);
+    uv_tls_sweep(&e->tls, now);
     memory_rest(e, now);
     if (e->log != NULL) {
         log_sink_flush(e->log, wall_ms(), false);
@@ -518,9 +534,12 @@ void uv_env_close(struct uv_env *e)
     uv_disk_stop(&e->disk);
     uv_net_stop(&e->net);
     uv_http_stop(&e->http);
+    uv_shakes_stop(&e->shakes);
     if (loop_drain(e)) {
         uv_net_close(&e->net);
         uv_http_close(&e->http);
+        uv_shakes_close(&e->shakes);
+        uv_tls_close(&e->tls);
         kv_mem_free(e->read_buf);
     }
     if (e->log != NULL) {

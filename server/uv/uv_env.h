@@ -21,6 +21,8 @@
 #include "server/uv/uv_disk.h"
 #include "server/uv/uv_http.h"
 #include "server/uv/uv_net.h"
+#include "server/uv/uv_shake.h"
+#include "server/uv/uv_tls.h"
 
 enum {
     UV_ENV_READ_BYTES = 64 * 1024, /* Of the one buffer that sockets are read into. */
@@ -83,6 +85,8 @@ struct uv_env {
     struct uv_disk disk;
     struct uv_net net;
     struct uv_http http;
+    struct uv_tls tls;
+    struct uv_shakes shakes;
 };
 
 /* ---- life ---- */

@@ -9,10 +9,12 @@
 #include "raft/base/err.h"
 #include "server/node.h"
 #include "server/uv/uv_env.h"
+#include "tls/secret.h"
 
-/* Room for the answers of one read: what UV_HTTP_OUT_BYTES lets wait, and one more. */
+/* Room for the answers of one read: what UV_HTTP_OUT_BYTES lets wait, and one more,
+ * sealed. */
 enum {
-    OUT_BYTES_MAX = UV_HTTP_OUT_BYTES + UV_HTTP_BODY_BYTES_MAX + 1024
+    OUT_BYTES_MAX = UV_HTTP_OUT_BYTES + UV_HTTP_BODY_BYTES_MAX / 8 * 9
 };
 
 static const char *status_text(int status)
@@ -22,6 +24,8 @@ static const char *status_text(int status)
         return "OK";
     case 400:
         return "Bad Request";
+    case 401:
+        return "Unauthorized";
     case 404:
         return "Not Found";
     case 405:
@@ -55,6 +59,9 @@ static void on_closed(uv_handle_t *handle)
     KV_ASSERT(c->magic == UV_HTTP_MAGIC && c->used && !c->writing);
     buf_close(&c->out);
     buf_close(&c->flying);
+    buf_close(&c->held);
+    tls_free(c->tls);
+    secret_wipe(c->login, sizeof c->login);
     c->used = false;
     h->count--;
     if (h->open && h->blocked) {
@@ -62,7 +69,7 @@ static void on_closed(uv_handle_t *handle)
     }
 }
 
-static void conn_close(struct uv_http_conn *c)
+void uv_http_conn_close(struct uv_http_conn *c)
 {
     if (!c->closing) {
         c->closing = true;
@@ -73,7 +80,7 @@ static void conn_close(struct uv_http_conn *c)
 static void on_shutdown(uv_shutdown_t *request, int status)
 {
     if (status != 0) {
-        conn_close(request->data);
+        uv_http_conn_close(request->data);
     }
 }
 
@@ -83,7 +90,7 @@ static void on_written(uv_write_t *request, int status);
 
 /* Writes what waits; when all is written and the connection is to end, ends our side
  * and waits for the other: closing with unread input would cut off the answer. */
-static void conn_flush(struct uv_http_conn *c)
+void uv_http_conn_flush(struct uv_http_conn *c)
 {
     struct buf none = c->flying;
     uv_buf_t bytes;
@@ -92,6 +99,9 @@ static void conn_flush(struct uv_http_conn *c)
 
     if (c->closing || c->writing) {
         return;
+    }
+    if (c->ending && c->tls != NULL) {
+        tls_goodbye(c->tls, &c->out);
     }
     if (c->out.len > 0) {
         bytes = uv_buf_init((char *)c->out.data, (unsigned)c->out.len);
@@ -108,7 +118,7 @@ static void conn_flush(struct uv_http_conn *c)
             if (uv_write(&c->write, (uv_stream_t *)&c->tcp, &bytes, 1, on_written) !=
                 0) {
                 c->writing = false;
-                conn_close(c);
+                uv_http_conn_close(c);
             }
             return;
         }
@@ -130,12 +140,12 @@ static void on_written(uv_write_t *request, int status)
     c->writing = false;
     buf_close(&c->flying);
     if (status != 0) {
-        conn_close(c);
+        uv_http_conn_close(c);
         return;
     }
     c->deadline_ms = uv_env_now_ms(c->http->e) +
                      (uint64_t)(c->head_begun ? UV_HTTP_HEAD_MS : UV_HTTP_IDLE_MS);
-    conn_flush(c);
+    uv_http_conn_flush(c);
 }
 
 /* Appends an answer. with_body: false for HEAD, which only names the length. */
@@ -152,25 +162,27 @@ static void answer(struct uv_http_conn *c, int status, const char *type,
                    "Cache-Control: no-store\r\n"
                    "%s%s\r\n",
                    status, status_text(status), type, body.len,
-                   status == 405 ? "Allow: GET, HEAD\r\n" : "",
+                   status == 405   ? "Allow: GET, HEAD\r\n"
+                   : status == 401 ? "WWW-Authenticate: Basic realm=\"kvd\"\r\n"
+                                   : "",
                    c->ending              ? "Connection: close\r\n"
                    : c->parser.http_minor ? ""
                                           : "Connection: keep-alive\r\n");
     KV_ASSERT(len > 0 && (size_t)len < sizeof head);
-    buf_append(&c->out, head, (size_t)len);
+    uv_http_put(c, kv_bytes(head, (size_t)len));
     if (with_body) {
-        buf_append_bytes(&c->out, body);
+        uv_http_put(c, body);
     }
     c->http->requests++;
     if (c->out.error != 0) {
-        conn_close(c);
+        uv_http_conn_close(c);
     }
 }
 
 /* Answers with an error of our own and ends the connection. */
 static void refuse(struct uv_http_conn *c, int status, const char *why)
 {
-    char text[128];
+    char text[192];
     int len =
         snprintf(text, sizeof text, "%d %s: %s\n", status, status_text(status), why);
 
@@ -213,19 +225,64 @@ static bool host_is_right(const struct uv_http_conn *c)
     return c->hosts <= 1 && !c->host_wrong && (c->hosts == 1 || is_old);
 }
 
-/* Answers the request whose head is complete. */
-static void request_end(struct uv_http_conn *c)
+static void door_refuse(struct uv_http_conn *c, int rc)
+{
+    if (rc == KV_EPROTO) {
+        refuse(
+            c, 400,
+            "this node wants TLS; write https://. What you sent could be read on the "
+            "way");
+    } else if (rc != KV_EDENIED) {
+        refuse(c, 503, "logins cannot be judged now; try again, or another node");
+    } else if (c->login_bytes > 0) {
+        refuse(c, 401, "wrong user or secret");
+    } else {
+        refuse(c, 401, "log in first, with Basic or a certificate: curl --user NAME");
+    }
+}
+
+/* Answers the request for c->url, or leaves it ASKING. */
+static void request_serve(struct uv_http_conn *c)
 {
     struct uv_http *h = c->http;
     const char *type = "text/plain; charset=utf-8";
-    bool is_head = c->parser.method == HTTP_HEAD;
+    const char *query = c->url + c->query_at;
+    int status, rc;
+
+    c->phase = UV_HTTP_SERVING;
+    if (h->e->node == NULL || h->e->halted) {
+        refuse(c, 503, "the node is not running");
+        return;
+    }
+    rc = uv_http_judge(c, c->url + c->path_at, &query);
+    if (rc == KV_EAGAIN) {
+        c->phase = UV_HTTP_ASKING;
+        h->has_asking = true;
+        return;
+    }
+    secret_wipe(c->login, sizeof c->login);
+    if (rc != 0) {
+        door_refuse(c, rc);
+        return;
+    }
+    c->ending |= !c->keep_alive || c->out.len > UV_HTTP_OUT_BYTES;
+    buf_reset(&h->body);
+    status = admin_get(h->e->node, c->url + c->path_at, query, &h->body, &type);
+    if (h->body.error != 0) {
+        refuse(c, 503, "the answer is too large; out of memory");
+        return;
+    }
+    answer(c, status, type, buf_bytes(&h->body), c->parser.method != HTTP_HEAD);
+}
+
+/* Looks at the request whose head is complete. */
+static void request_end(struct uv_http_conn *c)
+{
     char *path = target_path(c->url);
     char *query;
-    int status;
 
-    c->used_at = ++h->uses;
-    c->ending |= !c->keep_alive || c->out.len > UV_HTTP_OUT_BYTES;
-    if (c->parser.method != HTTP_GET && !is_head) {
+    c->used_at = ++c->http->uses;
+    if (c->parser.method != HTTP_GET && c->parser.method != HTTP_HEAD) {
         refuse(c, 405, "this port only answers GET and HEAD");
         return;
     }
@@ -245,21 +302,13 @@ static void request_end(struct uv_http_conn *c)
         refuse(c, 400, "HTTP/1.1 needs one Host header, with a host");
         return;
     }
-    query = strchr(path, '?');
-    if (query != NULL) {
+    query = path + strcspn(path, "?");
+    if (*query == '?') {
         *query++ = '\0';
     }
-    buf_reset(&h->body);
-    if (h->e->node == NULL || h->e->halted) {
-        refuse(c, 503, "the node is not running");
-        return;
-    }
-    status = admin_get(h->e->node, path, query == NULL ? "" : query, &h->body, &type);
-    if (h->body.error != 0) {
-        refuse(c, 503, "the answer is too large; out of memory");
-        return;
-    }
-    answer(c, status, type, buf_bytes(&h->body), !is_head);
+    c->path_at = (uint32_t)(path - c->url);
+    c->query_at = (uint32_t)(query - c->url);
+    request_serve(c);
 }
 
 /* ---- llhttp's callbacks ---- */
@@ -274,6 +323,7 @@ static int on_message_begin(llhttp_t *parser)
     c->has_body = false;
     c->name_len = 0;
     c->in_value = false;
+    c->login_bytes = 0;
     c->hosts = 0;
     c->host_wrong = false;
     return 0;
@@ -300,24 +350,45 @@ static int on_header_field(llhttp_t *parser, const char *at, size_t len)
 
     c->name_len = c->in_value ? 0 : c->name_len;
     c->in_value = false;
-    for (size_t i = 0; i < len; i++) {
-        bool same = c->name_len < 4 && (at[i] | 0x20) == "host"[c->name_len];
-
-        c->name_len = same ? c->name_len + 1 : UINT8_MAX;
+    for (size_t i = 0; i < len && c->name_len < sizeof c->name; i++) {
+        c->name[c->name_len++] = at[i];
     }
     return 0;
+}
+
+static bool name_is(const struct uv_http_conn *c, const char *name)
+{
+    return c->name_len == strlen(name) && strncasecmp(c->name, name, c->name_len) == 0;
+}
+
+static void value_begin(struct uv_http_conn *c)
+{
+    c->in_value = true;
+    c->header = UV_HTTP_OTHER;
+    if (name_is(c, "host")) {
+        c->header = UV_HTTP_HOST;
+        c->hosts++;
+        c->host_over = false;
+    } else if (name_is(c, "authorization")) {
+        c->header = UV_HTTP_AUTHORIZATION;
+        c->login_bytes = c->login_bytes > 0 ? UV_HTTP_LOGIN_BYTES + 1 : 0; /* Twice. */
+    }
 }
 
 static int on_header_value(llhttp_t *parser, const char *at, size_t len)
 {
     struct uv_http_conn *c = parser->data;
 
-    if (c->name_len == 4 && !c->in_value) {
-        c->hosts++;
-        c->host_over = false;
+    if (!c->in_value) {
+        value_begin(c);
     }
-    c->in_value = true;
-    for (size_t i = 0; c->name_len == 4 && i < len; i++) {
+    if (c->header == UV_HTTP_AUTHORIZATION) {
+        if (c->login_bytes + len <= UV_HTTP_LOGIN_BYTES) {
+            memcpy(c->login + c->login_bytes, at, len);
+        }
+        c->login_bytes += (uint32_t)len;
+    }
+    for (size_t i = 0; c->header == UV_HTTP_HOST && i < len; i++) {
         bool blank = at[i] == ' ' || at[i] == '\t';
 
         c->host_wrong |=
@@ -376,11 +447,13 @@ static size_t conn_feed(struct uv_http_conn *c, const char *data, size_t len)
         c->head_begun = false;
         c->head_bytes = 0;
         if (rc == HPE_PAUSED_UPGRADE) {
-            c->ending = true;
+            c->ending |= c->phase != UV_HTTP_ASKING;
         } else {
             llhttp_resume(&c->parser);
         }
-        c->deadline_ms = uv_env_now_ms(c->http->e) + UV_HTTP_IDLE_MS;
+        c->deadline_ms =
+            uv_env_now_ms(c->http->e) +
+            (uint64_t)(c->phase == UV_HTTP_ASKING ? UV_HTTP_HEAD_MS : UV_HTTP_IDLE_MS);
         return used;
     case HPE_INVALID_METHOD:
         refuse(c, 405, "this port only answers GET and HEAD, in HTTP/1.1");
@@ -391,18 +464,20 @@ static size_t conn_feed(struct uv_http_conn *c, const char *data, size_t len)
     }
 }
 
-static void conn_data(struct uv_http_conn *c, const char *data, size_t len)
+void uv_http_conn_data(struct uv_http_conn *c, struct kv_bytes bytes)
 {
-    while (len > 0 && !c->ending && !c->closing) {
-        size_t used = conn_feed(c, data, len);
+    while (bytes.len > 0 && c->phase == UV_HTTP_SERVING && !c->ending && !c->closing) {
+        size_t used = conn_feed(c, (const char *)bytes.data, bytes.len);
 
         if (used == 0) {
             break;
         }
-        data += used;
-        len -= used;
+        bytes = kv_bytes(bytes.data + used, bytes.len - used);
     }
-    conn_flush(c);
+    if (c->phase == UV_HTTP_ASKING) {
+        uv_http_conn_hold(c, UV_HTTP_ASKING, bytes);
+    }
+    uv_http_conn_flush(c);
 }
 
 static void on_read(uv_stream_t *stream, ssize_t nread, const uv_buf_t *buf)
@@ -411,11 +486,53 @@ static void on_read(uv_stream_t *stream, ssize_t nread, const uv_buf_t *buf)
 
     KV_ASSERT(c->magic == UV_HTTP_MAGIC);
     if (nread < 0) {
-        conn_close(c);
+        uv_http_conn_close(c);
         return;
     }
     if (nread > 0 && !c->ending && !c->closing) {
-        conn_data(c, buf->base, (size_t)nread);
+        uv_http_received(c, kv_bytes(buf->base, (size_t)nread));
+    }
+}
+
+void uv_http_conn_hold(struct uv_http_conn *c, enum uv_http_phase phase,
+                       struct kv_bytes bytes)
+{
+    c->phase = phase;
+    (void)uv_read_stop((uv_stream_t *)&c->tcp);
+    buf_append_bytes(&c->held, bytes);
+    if (c->held.error != 0) {
+        uv_http_conn_close(c);
+    }
+}
+
+struct buf uv_http_conn_resume(struct uv_http_conn *c)
+{
+    struct buf held = c->held;
+
+    buf_init(&c->held, held.max);
+    if (uv_read_start((uv_stream_t *)&c->tcp, uv_env_alloc, on_read) != 0) {
+        uv_http_conn_close(c);
+    }
+    return held;
+}
+
+void uv_http_ask_again(struct uv_http *h)
+{
+    h->has_asking = false;
+    for (uint32_t i = 0; i < UV_HTTP_PLACES; i++) {
+        struct uv_http_conn *c = &h->conns[i];
+        struct buf held;
+
+        if (!c->used || c->closing || c->phase != UV_HTTP_ASKING) {
+            continue;
+        }
+        request_serve(c);
+        if (c->phase != UV_HTTP_ASKING) {
+            c->deadline_ms = uv_env_now_ms(h->e) + UV_HTTP_HEAD_MS;
+            held = uv_http_conn_resume(c);
+            uv_http_conn_data(c, buf_bytes(&held));
+            buf_close(&held);
+        }
     }
 }
 
@@ -465,7 +582,7 @@ static bool conn_make_room(struct uv_http *h, const struct uv_http_conn *c)
     if (victim == c) {
         return false;
     }
-    conn_close(victim);
+    uv_http_conn_close(victim);
     return true;
 }
 
@@ -483,7 +600,7 @@ static void on_connection(uv_stream_t *stream, int status)
     if (h->blocked) {
         c = conn_useless(h, true);
         if (c != NULL) {
-            conn_close(c);
+            uv_http_conn_close(c);
         }
         return;
     }
@@ -492,6 +609,7 @@ static void on_connection(uv_stream_t *stream, int status)
     c->http = h;
     buf_init(&c->out, OUT_BYTES_MAX);
     buf_init(&c->flying, OUT_BYTES_MAX);
+    buf_init(&c->held, UV_TLS_PLAIN_BYTES);
     llhttp_init(&c->parser, HTTP_REQUEST, &h->settings);
     c->parser.data = c;
     if (uv_tcp_init(&h->e->loop, &c->tcp) != 0) {
@@ -504,14 +622,14 @@ static void on_connection(uv_stream_t *stream, int status)
     if (uv_accept(stream, (uv_stream_t *)&c->tcp) != 0 ||
         !uv_net_has_files(&h->e->net) ||
         uv_read_start((uv_stream_t *)&c->tcp, uv_env_alloc, on_read) != 0) {
-        conn_close(c);
+        uv_http_conn_close(c);
         return;
     }
     uv_tcp_nodelay(&c->tcp, 1);
     c->deadline_ms = uv_env_now_ms(h->e) + UV_HTTP_HEAD_MS;
     if (!conn_make_room(h, c)) {
         refuse(c, 503, "too many connections to this port");
-        conn_flush(c);
+        uv_http_conn_flush(c);
     }
 }
 
@@ -557,9 +675,9 @@ void uv_http_sweep(struct uv_http *h, uint64_t now_ms)
         }
         if (c->head_begun && !c->writing && !c->ending) {
             refuse(c, 408, "the request did not come in time");
-            conn_flush(c);
+            uv_http_conn_flush(c);
         } else {
-            conn_close(c);
+            uv_http_conn_close(c);
         }
     }
 }
@@ -572,7 +690,7 @@ void uv_http_stop(struct uv_http *h)
     }
     for (uint32_t i = 0; h->conns != NULL && i < UV_HTTP_PLACES; i++) {
         if (h->conns[i].used) {
-            conn_close(&h->conns[i]);
+            uv_http_conn_close(&h->conns[i]);
         }
     }
 }

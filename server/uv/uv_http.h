@@ -5,6 +5,9 @@
  * hold its few connections: when all are taken, the one that was of no use for the
  * longest time makes room, so that a health check gets through.
  *
+ * With --tls, /livez and /readyz stay open to all. For the other pages loopback may
+ * speak plainly; who comes with TLS is judged by door_http().
+ *
  * Threads:  loop thread.
  * Source:   RFC 9110, RFC 9112.
  */
@@ -20,6 +23,7 @@
 #include "rpc/buf.h"
 #include "server/admin/config.h"
 
+struct tls;
 struct uv_env;
 struct uv_http;
 
@@ -35,7 +39,25 @@ enum {
     UV_HTTP_IDLE_MS = 60000,        /* Between requests. */
     UV_HTTP_WRITE_MS = 10000,       /* A client that does not read its answer. */
     UV_HTTP_LINGER_MS = 1000,       /* After the last byte out. */
+    UV_HTTP_LOGIN_BYTES = 512,      /* Of the header Authorization. */
     UV_HTTP_MAGIC = 0x48545450,
+};
+
+/*  LISTENING ──► SERVING ◄──► ASKING
+ *      │            ▲
+ *      └──► SHAKING ◄──► STEP_DUE      */
+enum uv_http_phase {
+    UV_HTTP_LISTENING, /* For its first byte. */
+    UV_HTTP_SHAKING,
+    UV_HTTP_STEP_DUE, /* `held` waits for a step of the handshake (uv_shake.h). */
+    UV_HTTP_SERVING,
+    UV_HTTP_ASKING, /* A request waits for the door; `held` is what came behind it. */
+};
+
+enum uv_http_header {
+    UV_HTTP_OTHER,
+    UV_HTTP_HOST,
+    UV_HTTP_AUTHORIZATION,
 };
 
 /* One HTTP connection; all of them lie in uv_http.conns. */
@@ -47,6 +69,8 @@ struct uv_http_conn {
     bool ending;     /* No further request is read; closes when all is written. */
     bool shut;       /* Our side is shut down; input is dropped. */
     bool head_begun; /* Bytes of a request came, and it is not complete. */
+    enum uv_http_phase phase;
+    struct tls *tls; /* NULL: plain. */
     struct uv_http *http;
     uv_tcp_t tcp;
     uv_write_t write;
@@ -54,20 +78,24 @@ struct uv_http_conn {
     llhttp_t parser;
     uint32_t head_bytes; /* Of the request that is being read. */
     uint32_t url_bytes;
+    uint32_t path_at, query_at; /* In `url`, once the request is whole. */
     bool url_too_long;
     bool has_body;
     bool keep_alive;
-    /* Headers: only Host matters. */
-    uint8_t
-        name_len;  /* Letters of "host" that the name at hand has; more: another one. */
-    bool in_value; /* The name at hand is complete. */
+    char name[16]; /* Of the header at hand, as far as it fits. */
+    uint32_t name_len;
+    enum uv_http_header header;
+    bool in_value;    /* The name at hand is complete. */
     uint32_t hosts;   /* Of this request. */
     bool host_over;   /* A blank behind its value. */
     bool host_wrong;  /* No host and port. */
     uint64_t used_at; /* uv_http.uses at its accept or its last whole request. */
     uint64_t deadline_ms;
-    struct buf out;    /* Answers that are not yet written. */
-    struct buf flying; /* Given to libuv. */
+    struct buf out;       /* Answers that are not yet written. */
+    struct buf flying;    /* Given to libuv. */
+    struct buf held;      /* Received; nothing is read while it waits. */
+    uint32_t login_bytes; /* More than UV_HTTP_LOGIN_BYTES: it is of no use. */
+    char login[UV_HTTP_LOGIN_BYTES];
     char url[UV_HTTP_URL_BYTES_MAX + 1];
 };
 
@@ -75,9 +103,10 @@ struct uv_http {
     struct uv_env *e;
     uv_tcp_t listener;
     bool open;
-    bool blocked;   /* A connection waits to be accepted: all places are taken. */
-    uint32_t count; /* Of conns in use. */
-    uint64_t uses;  /* Counts accepts and requests. */
+    bool blocked;    /* A connection waits to be accepted: all places are taken. */
+    bool has_asking; /* A connection may be ASKING. */
+    uint32_t count;  /* Of conns in use. */
+    uint64_t uses;   /* Counts accepts and requests. */
     struct uv_http_conn *conns; /* UV_HTTP_PLACES */
     llhttp_settings_t settings;
     struct buf body;   /* Of the answer that is being made. */
@@ -95,5 +124,28 @@ void uv_http_sweep(struct uv_http *h, uint64_t now_ms);
 void uv_http_stop(struct uv_http *h);
 /* Gives memory back; `count` must be 0. */
 void uv_http_close(struct uv_http *h);
+/* Requests that wait for the door ask it again. */
+void uv_http_ask_again(struct uv_http *h);
+/* Makes one step of one handshake. False: none waits. */
+bool uv_http_step(struct uv_http *h);
+
+/* ---- uv_http.c, for uv_http_door.c ---- */
+
+void uv_http_conn_close(struct uv_http_conn *c);
+void uv_http_conn_flush(struct uv_http_conn *c);
+/* Plain bytes of requests. */
+void uv_http_conn_data(struct uv_http_conn *c, struct kv_bytes bytes);
+/* Stops reading and keeps the bytes; resume reads again and hands them over. */
+void uv_http_conn_hold(struct uv_http_conn *c, enum uv_http_phase phase,
+                       struct kv_bytes bytes);
+struct buf uv_http_conn_resume(struct uv_http_conn *c);
+
+/* ---- uv_http_door.c ---- */
+
+/* Bytes as they came from the socket; plain bytes on their way out. */
+void uv_http_received(struct uv_http_conn *c, struct kv_bytes bytes);
+void uv_http_put(struct uv_http_conn *c, struct kv_bytes bytes);
+/* As door_http(), or KV_EPROTO: not without TLS. A stranger's query may be replaced. */
+int uv_http_judge(struct uv_http_conn *c, const char *path, const char **io_query);
 
 #endif

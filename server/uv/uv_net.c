@@ -109,10 +109,14 @@ static void accept_one(struct uv_listener *l)
     struct uv_net *net = l->net;
     bool client = l->kind == UV_SOCK_CLIENT;
     uint32_t max = client ? net->max_connections : UV_NET_LINKS_IN_MAX;
+    bool has_tls = net->e->tls.context != NULL;
     bool has_files = uv_net_has_files(net);
     struct uv_sock *s;
 
-    l->blocked = false;
+    l->blocked = has_tls && !uv_shakes_make_room(&net->e->shakes, l->kind, max);
+    if (l->blocked) {
+        return;
+    }
     if (net->e->node == NULL || net->e->halted || !has_files ||
         net->counts[l->kind] >= max) {
         away_log(l, max, has_files);
@@ -129,12 +133,25 @@ static void accept_one(struct uv_listener *l)
         }
         return;
     }
-    s->phase = UV_SOCK_OPEN;
+    s->phase = has_tls ? UV_SOCK_LISTENING : UV_SOCK_OPEN;
+    s->is_wary = true;
     if (uv_accept((uv_stream_t *)&l->tcp, (uv_stream_t *)&s->tcp) != 0) {
         uv_sock_close(s);
-        return;
+    } else if (has_tls) {
+        uv_shake_begin(s);
+    } else {
+        uv_sock_open(s);
     }
-    uv_sock_open(s);
+}
+
+void uv_net_accept_again(struct uv_net *net)
+{
+    if (net->clients.blocked) {
+        accept_one(&net->clients);
+    }
+    if (net->peers.blocked) {
+        accept_one(&net->peers);
+    }
 }
 
 static void on_connection(uv_stream_t *stream, int status)
@@ -286,6 +303,10 @@ static void dial_done(struct uv_sock *s, int status)
         uv_sock_close(s);
         return;
     }
+    if (s->net->e->tls.context != NULL && !s->is_redialed) {
+        uv_shake_begin(s);
+        return;
+    }
     uv_sock_move(s, UV_SOCK_OPEN);
     uv_sock_open(s);
 }
@@ -295,16 +316,25 @@ static void on_connect(uv_connect_t *request, int status)
     dial_done(request->data, status);
 }
 
-static void dial_connect(struct uv_sock *s, const struct sockaddr_storage *address)
+void uv_net_connect(struct uv_sock *s)
 {
     int rc;
 
-    s->dial.connect.data = s;
-    rc = uv_tcp_connect(&s->dial.connect, &s->tcp, (const struct sockaddr *)address,
-                        on_connect);
+    if (s->deadline_ms == 0) {
+        uv_sock_deadline(s, uv_env_now_ms(s->net->e) + UV_NET_DIAL_MS);
+    }
+    s->dial.connect.request.data = s;
+    rc = uv_tcp_connect(&s->dial.connect.request, &s->tcp,
+                        (const struct sockaddr *)&s->dial.connect.address, on_connect);
     if (rc != 0) {
         dial_done(s, rc);
     }
+}
+
+static void dial_connect(struct uv_sock *s, const struct sockaddr_storage *address)
+{
+    s->dial.connect.address = *address;
+    uv_net_connect(s);
 }
 
 static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *found)
@@ -390,7 +420,11 @@ void uv_net_sweep(struct uv_net *net, uint64_t now_ms)
                 s->deadline_ms = now_ms + net->slow_ms;
             }
         }
-        if (now_ms < s->deadline_ms) {
+        if (s->deadline_ms == 0 || now_ms < s->deadline_ms) {
+            continue;
+        }
+        if (s->shake != NULL) {
+            uv_shake_give_up(s);
             continue;
         }
         if (s->writing) {
@@ -402,12 +436,7 @@ void uv_net_sweep(struct uv_net *net, uint64_t now_ms)
         uv_sock_close(s);
     }
     files_look(net, now_ms);
-    if (net->clients.blocked) {
-        accept_one(&net->clients);
-    }
-    if (net->peers.blocked) {
-        accept_one(&net->peers);
-    }
+    uv_net_accept_again(net);
 }
 
 uint32_t uv_net_count(const struct uv_net *net)

@@ -47,8 +47,7 @@ struct uv_listener {
     enum uv_sock_kind kind;
     uv_tcp_t tcp;
     bool open;
-    bool
-        blocked; /* A connection waits that could not be accepted for want of memory. */
+    bool blocked; /* A connection waits, for memory or for a place to shake hands. */
     uint64_t away_ms; /* When a line may tell of connections turned away; */
     uint32_t away;    /* so many since the last one. */
 };
@@ -117,6 +116,10 @@ void uv_net_close(struct uv_net *net);
 
 /* As env_ops.link_dial. */
 uint64_t uv_net_dial(struct uv_net *net, const char *host, uint16_t port);
+/* Connects a DIALING socket to dial.connect.address. */
+void uv_net_connect(struct uv_sock *s);
+/* Tries again what had to wait at the listeners. */
+void uv_net_accept_again(struct uv_net *net);
 /* Looks after deadlines; to be called every UV_ENV_SWEEP_MS. */
 void uv_net_sweep(struct uv_net *net, uint64_t now_ms);
 /* Sockets that are not yet given back, those turned away included. */

@@ -23,11 +23,16 @@ enum {
 
 /* Where each phase may go; the picture is in the header. */
 static const unsigned phase_moves[UV_SOCK_PHASES_COUNT] = {
-    [UV_SOCK_DIALING] = PHASE_BIT(UV_SOCK_OPEN) | PHASE_BIT(UV_SOCK_CLOSING),
+    [UV_SOCK_DIALING] = PHASE_BIT(UV_SOCK_SHAKING) | PHASE_BIT(UV_SOCK_OPEN) |
+                        PHASE_BIT(UV_SOCK_CLOSING),
+    [UV_SOCK_LISTENING] = PHASE_BIT(UV_SOCK_SHAKING) | PHASE_BIT(UV_SOCK_OPEN) |
+                          PHASE_BIT(UV_SOCK_CLOSING),
+    [UV_SOCK_SHAKING] = PHASE_BIT(UV_SOCK_OPEN) | PHASE_BIT(UV_SOCK_FLUSHING) |
+                        PHASE_BIT(UV_SOCK_CLOSING),
     [UV_SOCK_OPEN] = PHASE_BIT(UV_SOCK_FLUSHING) | PHASE_BIT(UV_SOCK_CLOSING),
     [UV_SOCK_FLUSHING] = PHASE_BIT(UV_SOCK_LINGERING) | PHASE_BIT(UV_SOCK_CLOSING),
     [UV_SOCK_LINGERING] = PHASE_BIT(UV_SOCK_CLOSING),
-    [UV_SOCK_CLOSING] = 0,
+    [UV_SOCK_CLOSING] = PHASE_BIT(UV_SOCK_DIALING),
 };
 
 void uv_sock_move(struct uv_sock *s, enum uv_sock_phase to)
@@ -130,6 +135,14 @@ static void buf_return(struct uv_net *net, struct buf *b)
     }
 }
 
+static void queued_add(struct uv_sock *s, size_t bytes)
+{
+    s->queued += bytes;
+    if (s->kind == UV_SOCK_CLIENT) {
+        s->net->clients_queued += bytes;
+    }
+}
+
 /* Takes `bytes` out of what counts as queued. */
 static void queued_sub(struct uv_sock *s, size_t bytes)
 {
@@ -186,8 +199,27 @@ void uv_sock_free(struct uv_sock *s)
     } else {
         net->unplaced--;
     }
+    tls_free(s->tls);
     s->magic = 0;
     kv_mem_free(s);
+}
+
+/* The same id on a new connection, without TLS. False: it stays closed. */
+static bool sock_redial(struct uv_sock *s)
+{
+    if (uv_tcp_init(&s->net->e->loop, &s->tcp) != 0) {
+        return false;
+    }
+    s->tcp.data = s;
+    tls_free(s->tls);
+    s->tls = NULL;
+    queued_sub(s, s->queued);
+    buf_return(s->net, &s->out);
+    s->reading = s->is_wary = s->may_redial = false;
+    s->is_redialed = true;
+    uv_sock_move(s, UV_SOCK_DIALING);
+    uv_net_connect(s);
+    return true;
 }
 
 static void on_closed(uv_handle_t *handle)
@@ -196,6 +228,9 @@ static void on_closed(uv_handle_t *handle)
     struct uv_env *e = s->net->e;
 
     KV_ASSERT(s->magic == UV_SOCK_MAGIC);
+    if (s->may_redial && s->tell && !e->halted && sock_redial(s)) {
+        return;
+    }
     s->closed = true;
     if (s->tell && e->node != NULL && !e->halted) {
         uv_env_touch(e);
@@ -218,6 +253,7 @@ void uv_sock_close(struct uv_sock *s)
     }
     uv_sock_move(s, UV_SOCK_CLOSING);
     uv_sock_deadline(s, 0);
+    uv_shake_leave(s);
     if (s->in_flush) {
         struct uv_sock **at = &net->flush;
 
@@ -257,24 +293,31 @@ void uv_sock_close(struct uv_sock *s)
  * no buffer: then it only says which sockets are readable, and all are read together.
  */
 
-/* The socket gave `count` bytes; 0 at its end, or an error. */
-static void sock_received(struct uv_sock *s, const uint8_t *data, ssize_t count)
+void uv_sock_deliver(struct uv_sock *s, struct kv_bytes bytes)
 {
     struct uv_env *e = s->net->e;
 
-    KV_ASSERT(s->magic == UV_SOCK_MAGIC);
-    if (count <= 0) {
-        uv_sock_close(s);
-        return;
-    }
     if (s->phase != UV_SOCK_OPEN || e->node == NULL || e->halted) {
         return;
     }
     uv_env_touch(e);
     if (s->kind == UV_SOCK_CLIENT) {
-        node_conn_data(e->node, s->id, data, (size_t)count);
+        node_conn_data(e->node, s->id, bytes.data, bytes.len);
     } else {
-        node_link_data(e->node, s->id, data, (size_t)count);
+        node_link_data(e->node, s->id, bytes.data, bytes.len);
+    }
+}
+
+/* The socket gave `count` bytes; 0 at its end, or an error. */
+static void sock_received(struct uv_sock *s, const uint8_t *data, ssize_t count)
+{
+    KV_ASSERT(s->magic == UV_SOCK_MAGIC);
+    if (count <= 0) {
+        uv_sock_close(s);
+    } else if (!s->is_wary) {
+        uv_sock_deliver(s, kv_bytes(data, (size_t)count));
+    } else if (s->net->e->node != NULL && !s->net->e->halted) {
+        uv_shake_received(s, kv_bytes(data, (size_t)count));
     }
 }
 
@@ -372,8 +415,7 @@ void uv_sock_read_all(struct uv_net *net)
     }
 }
 
-/* Reads, or goes on reading; an error closes. */
-static void read_begin(struct uv_sock *s)
+void uv_sock_read_begin(struct uv_sock *s)
 {
     if (s->reading) {
         return;
@@ -381,6 +423,14 @@ static void read_begin(struct uv_sock *s)
     s->reading = uv_read_start((uv_stream_t *)&s->tcp, on_alloc, on_read) == 0;
     if (!s->reading) {
         uv_sock_close(s);
+    }
+}
+
+void uv_sock_read_end(struct uv_sock *s)
+{
+    if (s->reading) {
+        uv_read_stop((uv_stream_t *)&s->tcp);
+        s->reading = false;
     }
 }
 
@@ -421,6 +471,7 @@ void uv_sock_look_all(struct uv_net *net, uint64_t now_ms)
 void uv_sock_open(struct uv_sock *s)
 {
     struct uv_env *e = s->net->e;
+    struct env_from from;
 
     uv_tcp_nodelay(&s->tcp, 1);
     uv_tcp_keepalive(&s->tcp, 1, 30);
@@ -430,15 +481,16 @@ void uv_sock_open(struct uv_sock *s)
         s->net->links = s;
     }
     s->tell = true;
-    read_begin(s);
+    uv_sock_read_begin(s);
     if (s->phase == UV_SOCK_CLOSING) {
         s->tell = s->kind == UV_SOCK_LINK_OUT; /* Others were never announced. */
         return;
     }
+    uv_tls_from(&s->tcp, s->tls, &from);
     uv_env_touch(e);
     if (s->kind != UV_SOCK_CLIENT) {
-        node_link_open(e->node, s->id, s->kind == UV_SOCK_LINK_OUT, NULL);
-    } else if (!node_conn_open(e->node, s->id, NULL)) {
+        node_link_open(e->node, s->id, s->kind == UV_SOCK_LINK_OUT, &from);
+    } else if (!node_conn_open(e->node, s->id, &from)) {
         s->tell = false;
         s->net->stats.turned_away++;
         uv_sock_close(s);
@@ -467,7 +519,7 @@ static void sock_linger(struct uv_sock *s)
     uv_sock_deadline(s, uv_env_now_ms(s->net->e) + UV_SOCK_LINGER_MS);
     /* If that fails, the deadline ends it. */
     (void)uv_shutdown(&s->shutdown, (uv_stream_t *)&s->tcp, on_shutdown);
-    read_begin(s); /* It may have been stopped for back pressure. */
+    uv_sock_read_begin(s); /* It may have been stopped for back pressure. */
 }
 
 static void on_written(uv_write_t *request, int status)
@@ -481,7 +533,8 @@ static void on_written(uv_write_t *request, int status)
     if (s->phase == UV_SOCK_CLOSING) {
         return;
     }
-    uv_sock_deadline(s, 0);
+    uv_sock_deadline(
+        s, s->phase == UV_SOCK_SHAKING ? uv_env_now_ms(s->net->e) + UV_SHAKE_MS : 0);
     if (status != 0) {
         uv_sock_close(s);
         return;
@@ -562,6 +615,14 @@ static void flush_later(struct uv_sock *s)
     }
 }
 
+void uv_sock_wrote(struct uv_sock *s, size_t mark)
+{
+    queued_add(s, s->out.len - mark);
+    if (!s->in_flush) {
+        sock_flush(s);
+    }
+}
+
 void uv_sock_flush_all(struct uv_net *net)
 {
     struct uv_sock *socks[URING_ENTRIES];
@@ -621,15 +682,20 @@ int uv_sock_send(struct uv_net *net, uint64_t id, bool client, struct kv_bytes b
     }
     buf_borrow(net, &s->out);
     mark = buf_mark(&s->out);
-    buf_append_bytes(&s->out, bytes);
+    if (s->tls == NULL) {
+        buf_append_bytes(&s->out, bytes);
+    } else if (buf_grow(&s->out, tls_sealed_bytes(bytes.len)) == 0 &&
+               tls_seal(s->tls, bytes, &s->out) != 0) {
+        /* Sealing cannot be taken back: so room is made before. */
+        buf_rewind(&s->out, mark);
+        uv_sock_close(s);
+        return KV_ECLOSED;
+    }
     if (s->out.error != 0) {
         buf_rewind(&s->out, mark);
         return KV_EBUSY;
     }
-    s->queued += bytes.len;
-    if (client) {
-        net->clients_queued += bytes.len;
-    }
+    queued_add(s, s->out.len - mark);
     flush_later(s);
     return 0;
 }
@@ -652,6 +718,12 @@ void uv_sock_end(struct uv_net *net, uint64_t id, bool client, bool now)
     if (now) {
         uv_sock_close(s);
     } else if (s->phase == UV_SOCK_OPEN) {
+        size_t mark = s->out.len;
+
+        if (s->tls != NULL) {
+            tls_goodbye(s->tls, &s->out);
+            queued_add(s, s->out.len - mark);
+        }
         uv_sock_move(s, UV_SOCK_FLUSHING);
         flush_later(s);
     }
@@ -665,9 +737,8 @@ void uv_sock_read(struct uv_net *net, uint64_t id, bool on)
         return;
     }
     if (on) {
-        read_begin(s);
-    } else if (s->reading) {
-        uv_read_stop((uv_stream_t *)&s->tcp);
-        s->reading = false;
+        uv_sock_read_begin(s);
+    } else {
+        uv_sock_read_end(s);
     }
 }

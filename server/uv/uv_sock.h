@@ -18,7 +18,9 @@
 #include "rpc/buf.h"
 #include "rpc/limits.h"
 
+struct tls;
 struct uv_net;
+struct uv_shake;
 
 enum {
     UV_SOCK_CLIENT_OUT_MAX = 33 * 1024 * 1024, /* Queued for one client. */
@@ -37,10 +39,14 @@ enum uv_sock_kind {
 };
 
 /*  DIALING ──► OPEN ──► FLUSHING ──► LINGERING ──► CLOSING ──► (free)
- *     │          │          │                          ▲
- *     └──────────┴──────────┴──────────────────────────┘  */
+ *     │         ▲ ▲        ▲                          │
+ *     └─────────┼►SHAKING ─┘                          └──► DIALING, without TLS
+ *               │ ▲
+ *               LISTENING                 Each may go to CLOSING. */
 enum uv_sock_phase {
-    UV_SOCK_DIALING, /* Resolving or connecting. */
+    UV_SOCK_DIALING,   /* Resolving or connecting. */
+    UV_SOCK_LISTENING, /* With --tls: accepted, and its first byte has not come. */
+    UV_SOCK_SHAKING,
     UV_SOCK_OPEN,
     UV_SOCK_FLUSHING,  /* The node closed it; output is still being written. */
     UV_SOCK_LINGERING, /* Our side is shut down; input is read and dropped. */
@@ -65,7 +71,13 @@ struct uv_sock {
     bool resolving;   /* A name is being looked up; memory stays until that ends. */
     bool in_links;    /* Is in net->links. */
     bool closed;      /* The close callback came. */
-    uint16_t port;    /* Where a dial goes. */
+    bool is_wary;     /* What it receives goes to uv_shake_received(). */
+    bool may_redial;  /* If it closes now, it is dialled again without TLS. */
+    bool is_redialed;
+    uint16_t port; /* Where a dial goes. */
+
+    struct tls *tls;        /* NULL: plain. */
+    struct uv_shake *shake; /* NULL: it has no place there. */
 
     struct buf out;    /* Gathered in this turn, or while `writing`. */
     struct buf flying; /* Given to libuv. */
@@ -78,7 +90,10 @@ struct uv_sock {
 
     uv_tcp_t tcp;
     union {
-        uv_connect_t connect;
+        struct {
+            uv_connect_t request;
+            struct sockaddr_storage address;
+        } connect;
         struct {
             uv_getaddrinfo_t request;
             char host[KV_HOST_BYTES_MAX + 1]; /* For the log. */
@@ -104,6 +119,16 @@ void uv_sock_close(struct uv_sock *s);
 void uv_sock_free(struct uv_sock *s);
 /* Sets or moves the deadline; 0 takes it away. */
 void uv_sock_deadline(struct uv_sock *s, uint64_t deadline_ms);
+
+/* ---- for uv_shake.c ---- */
+
+/* Reads, or goes on reading; an error closes. */
+void uv_sock_read_begin(struct uv_sock *s);
+void uv_sock_read_end(struct uv_sock *s);
+/* Hands plain bytes to the node, if the socket is OPEN. */
+void uv_sock_deliver(struct uv_sock *s, struct kv_bytes bytes);
+/* TLS has appended to `out` behind `mark` by itself: that goes out now. */
+void uv_sock_wrote(struct uv_sock *s, size_t mark);
 
 /* ---- work: the contract of struct env_ops ---- */
 

@@ -15,6 +15,7 @@
 
 #include "raft/base/err.h"
 #include "rpc/buf.h"
+#include "server/door/door.h"
 #include "server/env.h"
 #include "server/node.h"
 #include "server/uv/uv_env.h"
@@ -32,9 +33,13 @@ struct stub {
     uint64_t conns_open, conns_closed, links_open, links_closed;
     uint64_t last_conn, last_link, last_link_in;
     bool last_refused;
-    uint64_t bytes;       /* From clients. */
-    uint64_t link_bytes;  /* From links. */
-    uint64_t data_events; /* node_conn_data() calls. */
+    struct env_from from; /* Of the last conn or link, or of door_http(). */
+    int door_rc;          /* door_http()'s answer. */
+    uint64_t door_asks;
+    char login[UV_HTTP_LOGIN_BYTES + 1]; /* What it was given: "user/secret". */
+    uint64_t bytes;                      /* From clients. */
+    uint64_t link_bytes;                 /* From links. */
+    uint64_t data_events;                /* node_conn_data() calls. */
     uint64_t jobs_done;
     struct disk_job *last_job;
     int send_rc;       /* Of the last conn_send(). */
@@ -61,8 +66,8 @@ void node_config_init(struct node_config *c)
 void node_link_open(struct node *n, uint64_t link, bool dialed,
                     const struct env_from *from)
 {
-    (void)from;
     (void)n;
+    stub.from = *from;
     stub_event();
     stub.links_open++;
     if (dialed) {
@@ -92,8 +97,8 @@ void node_link_closed(struct node *n, uint64_t link, bool refused)
 
 bool node_conn_open(struct node *n, uint64_t conn, const struct env_from *from)
 {
-    (void)from;
     (void)n;
+    stub.from = *from;
     stub_event();
     stub.conns_open++;
     stub.last_conn = conn;
@@ -166,6 +171,19 @@ bool node_stopped(const struct node *n)
 {
     (void)n;
     return stub.stopped && stub.stop_at_once;
+}
+
+int door_http(struct node *n, const struct env_from *from, struct kv_bytes user,
+              struct kv_bytes secret)
+{
+    (void)n;
+    stub_event();
+    stub.from = *from;
+    stub.door_asks++;
+    snprintf(stub.login, sizeof stub.login, "%.*s/%.*s", (int)user.len,
+             user.len > 0 ? (const char *)user.data : "", (int)secret.len,
+             secret.len > 0 ? (const char *)secret.data : "");
+    return stub.door_rc;
 }
 
 int admin_get(struct node *n, const char *path, const char *query, struct buf *out,
@@ -261,6 +279,7 @@ static inline void sock_check(const struct uv_sock *s)
     uint64_t most_ms = s->writing                      ? s->net->slow_ms
                        : s->phase == UV_SOCK_DIALING   ? UV_NET_DIAL_MS
                        : s->phase == UV_SOCK_LINGERING ? UV_SOCK_LINGER_MS
+                       : s->shake != NULL              ? UV_SHAKE_MS
                                                        : 0;
 
     assert_true(s->magic == UV_SOCK_MAGIC);
@@ -274,8 +293,9 @@ static inline void sock_check(const struct uv_sock *s)
     assert_true(s->writing || s->queued == s->out.len);
     assert_true(!s->writing || uv_stream_get_write_queue_size(
                                    (const uv_stream_t *)&s->tcp) <= s->stalled_bytes);
-    assert_int_equal(s->in_links,
-                     s->kind != UV_SOCK_CLIENT && s->phase != UV_SOCK_DIALING);
+    assert_int_equal(s->in_links, s->kind != UV_SOCK_CLIENT &&
+                                      s->phase != UV_SOCK_DIALING && s->shake == NULL);
+    assert_true(s->shake == NULL || (s->shake->sock == s && s->phase != UV_SOCK_OPEN));
 }
 
 static inline void edge_check(struct edge *edge)

@@ -1,0 +1,41 @@
+/* server/admin/expiry.c - days left, and what to do. */
+#include "server/admin/expiry.h"
+
+#include <stdio.h>
+
+static const uint64_t DAY_MS = 24ull * 3600 * 1000;
+
+/* True: it has ended. */
+static bool say(struct expiry *out, const char *which, uint64_t until_ms,
+                uint64_t wall_ms, const char *help, const char *cluster)
+{
+    size_t len = strlen(out->words);
+    bool has_ended = until_ms <= wall_ms;
+    uint64_t days = has_ended ? 0 : (until_ms - wall_ms + DAY_MS - 1) / DAY_MS;
+    char left[32] = "has ended";
+
+    if (days > EXPIRY_WARN_DAYS) {
+        return false;
+    }
+    if (!has_ended) {
+        (void)snprintf(left, sizeof left, "%u day%s left", (unsigned)days,
+                       days == 1 ? "" : "s");
+    }
+    (void)snprintf(out->words + len, sizeof out->words - len, "%s%s %s: %s%s",
+                   len > 0 ? "; " : "", which, left, help, cluster);
+    out->has_ended |= has_ended;
+    return has_ended;
+}
+
+void expiry_judge(const struct env_tls *tls, uint64_t wall_ms, struct expiry *out)
+{
+    *out = (struct expiry){0};
+    out->bars_client |= say(out, "node", tls->own.until_ms, wall_ms,
+                            "kvctl cert renew ", tls->own.cluster);
+    out->bars_client |= say(out, "authority", tls->authority_until_ms, wall_ms,
+                            "kvctl cert rotate ", tls->own.cluster);
+    if (tls->public_until_ms != 0) {
+        (void)say(out, "public", tls->public_until_ms, wall_ms,
+                  "replace public.crt and public.key", "");
+    }
+}

@@ -1,0 +1,22 @@
+/* server/admin/expiry.h - what is said of certificates that end soon.
+ *
+ * Threads:  any.
+ */
+#ifndef KV_SERVER_ADMIN_EXPIRY_H
+#define KV_SERVER_ADMIN_EXPIRY_H
+
+#include "server/env.h"
+
+enum {
+    EXPIRY_WARN_DAYS = 60,
+};
+
+struct expiry {
+    bool has_ended;   /* One of them. */
+    bool bars_client; /* The node's or its authority's: no client believes the node. */
+    char words[360];  /* "node 31 days left: kvctl cert renew prod"; "": all is well. */
+};
+
+void expiry_judge(const struct env_tls *tls, uint64_t wall_ms, struct expiry *out);
+
+#endif

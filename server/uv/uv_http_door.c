@@ -1,0 +1,188 @@
+/* server/uv/uv_http_door.c - TLS at the HTTP port, and who may see which page.
+ *
+ * Source: RFC 7617.
+ */
+#include <strings.h>
+
+#include "raft/base/err.h"
+#include "server/door/door.h"
+#include "server/uv/uv_env.h"
+#include "tls/secret.h"
+
+/* ---- TLS ---- */
+
+void uv_http_put(struct uv_http_conn *c, struct kv_bytes bytes)
+{
+    if (c->tls == NULL) {
+        buf_append_bytes(&c->out, bytes);
+    } else if (tls_seal(c->tls, bytes, &c->out) != 0) {
+        uv_http_conn_close(c);
+    }
+}
+
+static void records_open(struct uv_http_conn *c, struct kv_bytes in)
+{
+    uint8_t *plain = c->http->e->tls.plain;
+    size_t len = 1;
+    int rc = 0;
+
+    while (rc == 0 && len > 0 && !c->ending && !c->closing) {
+        rc = tls_open(c->tls, &in, plain, UV_TLS_PLAIN_BYTES, &len, &c->out);
+        if (rc == 0) {
+            uv_http_conn_data(c, kv_bytes(plain, len));
+        }
+    }
+    if (rc != 0) {
+        c->ending = true;
+        uv_http_conn_flush(c);
+    }
+}
+
+bool uv_http_step(struct uv_http *h)
+{
+    struct uv_tls *t = &h->e->tls;
+    struct uv_http_conn *c = NULL;
+    struct kv_bytes in;
+    struct buf came;
+    int rc;
+
+    for (uint32_t i = 0; i < UV_HTTP_PLACES; i++) {
+        struct uv_http_conn *one = &h->conns[i];
+
+        if (one->used && !one->closing && one->phase == UV_HTTP_STEP_DUE &&
+            (c == NULL || one->used_at > c->used_at)) {
+            c = one;
+        }
+    }
+    if (c == NULL) {
+        return false;
+    }
+    came = uv_http_conn_resume(c);
+    in = buf_bytes(&came);
+    rc = tls_shake(c->tls, &in, &c->out);
+    c->phase = UV_HTTP_SHAKING;
+    if (rc == 0 && uv_tls_admit(t, c->tls)) {
+        c->phase = UV_HTTP_SERVING;
+        c->deadline_ms = uv_env_now_ms(h->e) + UV_HTTP_HEAD_MS;
+        records_open(c, in);
+    } else if (rc != KV_EAGAIN) {
+        if (rc == KV_EDENIED) {
+            uv_tls_refused(t, "http", &c->tcp, tls_why(c->tls));
+        }
+        c->ending = true;
+    }
+    uv_http_conn_flush(c);
+    buf_close(&came);
+    return true;
+}
+
+static void handshake_begin(struct uv_http_conn *c)
+{
+    struct uv_env *e = c->http->e;
+
+    if (e->tls.context == NULL) {
+        buf_append_bytes(&c->out, tls_refusal());
+        c->ending = true;
+        uv_http_conn_flush(c);
+    } else if (tls_new(e->tls.context, TLS_SERVES_HTTP, NULL, &c->tls) != 0) {
+        uv_http_conn_close(c);
+    } else {
+        c->phase = UV_HTTP_SHAKING;
+        c->deadline_ms = KV_MIN(c->deadline_ms, uv_env_now_ms(e) + UV_SHAKE_MS);
+    }
+}
+
+void uv_http_received(struct uv_http_conn *c, struct kv_bytes bytes)
+{
+    if (c->phase == UV_HTTP_LISTENING && bytes.data[0] == TLS_FIRST_BYTE) {
+        handshake_begin(c);
+    } else if (c->phase == UV_HTTP_LISTENING) {
+        c->phase = UV_HTTP_SERVING;
+    }
+    if (c->phase == UV_HTTP_SHAKING) {
+        uv_http_conn_hold(c, UV_HTTP_STEP_DUE, bytes);
+        uv_shakes_wake(&c->http->e->shakes);
+    } else if (c->phase == UV_HTTP_SERVING && c->tls != NULL) {
+        records_open(c, bytes);
+    } else if (c->phase == UV_HTTP_SERVING) {
+        uv_http_conn_data(c, bytes);
+    }
+}
+
+/* ---- logins ---- */
+
+/* "Basic dXNlcjpzZWNyZXQ=" to "user:secret". Returns its bytes; 0: it is none. */
+static size_t basic_decode(const struct uv_http_conn *c,
+                           uint8_t out[UV_HTTP_LOGIN_BYTES])
+{
+    static const char digits[] =
+        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    size_t at = strlen("Basic "), end = c->login_bytes, len = 0;
+    uint32_t bits = 0, bits_count = 0;
+
+    if (end < at || end > UV_HTTP_LOGIN_BYTES ||
+        strncasecmp(c->login, "Basic ", at) != 0) {
+        return 0;
+    }
+    while (at < end && c->login[at] == ' ') {
+        at++;
+    }
+    while (end > at && strchr("= \t", c->login[end - 1]) != NULL) {
+        end--;
+    }
+    for (; at < end; at++) {
+        const char *digit = memchr(digits, c->login[at], sizeof digits - 1);
+
+        if (digit == NULL) {
+            return 0;
+        }
+        bits = (bits & 0xff) << 6 | (uint32_t)(digit - digits);
+        bits_count += 6;
+        if (bits_count >= 8) {
+            bits_count -= 8;
+            out[len++] = (uint8_t)(bits >> bits_count);
+        }
+    }
+    return len;
+}
+
+static int door_ask(struct uv_http_conn *c, const struct env_from *from)
+{
+    uint8_t text[UV_HTTP_LOGIN_BYTES];
+    size_t len = basic_decode(c, text);
+    const uint8_t *colon = len > 0 ? memchr(text, ':', len) : NULL;
+    struct kv_bytes user = {0}, secret = {0};
+    int rc = KV_EDENIED;
+
+    if (colon != NULL) {
+        user = kv_bytes(text, (size_t)(colon - text));
+        secret = kv_bytes(colon + 1, len - user.len - 1);
+    }
+    if (colon != NULL || c->login_bytes == 0) {
+        uv_env_touch(c->http->e);
+        rc = door_http(c->http->e->node, from, user, secret);
+    }
+    secret_wipe(text, sizeof text);
+    return rc;
+}
+
+int uv_http_judge(struct uv_http_conn *c, const char *path, const char **io_query)
+{
+    enum rpc_door_state door = c->http->e->tls.door;
+    bool is_health = strcmp(path, "/readyz") == 0 || strcmp(path, "/health") == 0;
+    struct env_from from;
+
+    if (door == RPC_DOOR_OPEN || strcmp(path, "/livez") == 0 ||
+        (door == RPC_DOOR_MOVING && c->tls == NULL)) {
+        return 0;
+    }
+    uv_tls_from(&c->tcp, c->tls, &from);
+    if (c->tls == NULL && from.is_loopback) {
+        return 0;
+    }
+    if (is_health && strstr(*io_query, "verbose") == NULL) {
+        *io_query = from.is_loopback ? *io_query : "brief";
+        return 0;
+    }
+    return c->tls == NULL ? KV_EPROTO : door_ask(c, &from);
+}

@@ -1,0 +1,312 @@
+/* server/uv/uv_tls.c - the folder of --tls over time. */
+#include "server/uv/uv_tls.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <sys/stat.h>
+
+#include "raft/base/arena.h"
+#include "raft/base/err.h"
+#include "raft/base/hash.h"
+#include "server/admin/expiry.h"
+#include "server/uv/uv_env.h"
+
+enum {
+    WARN_MS = 24 * 3600 * 1000,
+};
+
+_Static_assert((int)TLS_AUTHORITIES_MAX == (int)RPC_DOOR_AUTHORITIES_MAX,
+               "all are told");
+
+/* ---- who is there ---- */
+
+void uv_tls_from(const uv_tcp_t *tcp, const struct tls *channel, struct env_from *out)
+{
+    struct sockaddr_storage at = {0};
+    const struct in6_addr *v6 = &((const struct sockaddr_in6 *)&at)->sin6_addr;
+    const uint8_t *v4 = (const uint8_t *)&((const struct sockaddr_in *)&at)->sin_addr;
+    int len = sizeof at;
+
+    *out = (struct env_from){.is_tls = channel != NULL, .address = "?"};
+    if (channel != NULL) {
+        out->name = *tls_peer(channel);
+    }
+    if (uv_tcp_getpeername(tcp, (struct sockaddr *)&at, &len) != 0) {
+        return; /* It is gone already. */
+    }
+    if (at.ss_family == AF_INET6 && !IN6_IS_ADDR_V4MAPPED(v6)) {
+        out->is_loopback = IN6_IS_ADDR_LOOPBACK(v6);
+        (void)uv_inet_ntop(AF_INET6, v6, out->address, sizeof out->address);
+        return;
+    }
+    v4 = at.ss_family == AF_INET6 ? &v6->s6_addr[12] : v4;
+    out->is_loopback = v4[0] == 127;
+    (void)uv_inet_ntop(AF_INET, v4, out->address, sizeof out->address);
+}
+
+/* Its place among the authorities; TLS_AUTHORITIES_MAX: it has none there. */
+static uint32_t authority_find(const struct uv_tls *t, const uint8_t *hash)
+{
+    const struct tls_facts *facts = tls_context_facts(t->context);
+
+    for (uint32_t i = 0; hash != NULL && i < facts->authorities_count; i++) {
+        if (memcmp(facts->authorities[i].hash, hash, TLS_HASH_BYTES) == 0) {
+            return i;
+        }
+    }
+    return TLS_AUTHORITIES_MAX;
+}
+
+static const struct tls_authority *authority_own(const struct tls_context *c)
+{
+    const struct tls_authority *one = tls_context_facts(c)->authorities;
+
+    while (!one->signs_own) {
+        one++;
+    }
+    return one;
+}
+
+static bool is_orphan(const struct uv_tls *t, const struct tls *channel)
+{
+    const uint8_t *hash = channel != NULL ? tls_peer_authority(channel) : NULL;
+
+    return hash != NULL && authority_find(t, hash) == TLS_AUTHORITIES_MAX;
+}
+
+bool uv_tls_admit(struct uv_tls *t, const struct tls *channel)
+{
+    if (is_orphan(t, channel)) {
+        t->refusals++;
+        return false;
+    }
+    t->handshakes++;
+    return true;
+}
+
+void uv_tls_refused(struct uv_tls *t, const char *port, const uv_tcp_t *tcp,
+                    const char *why)
+{
+    struct env_from from;
+
+    t->refusals++;
+    uv_tls_from(tcp, NULL, &from);
+    /* The log's budget goes by a line's letters: those of IPv6 would give each address
+     * one of its own. */
+    if (t->said_count++ < UV_TLS_LINES_MAX) {
+        uv_env_log(t->e, LOG_WARN, "tls=refused port=%s other=%s why=\"%s\"", port,
+                   from.address, why);
+    }
+}
+
+void uv_tls_door(const struct uv_tls *t, struct rpc_door *out)
+{
+    const struct tls_facts *facts;
+    const struct uv_net *net;
+
+    if (t->context == NULL) {
+        return;
+    }
+    facts = tls_context_facts(t->context);
+    net = &t->e->net;
+    out->until_ms = facts->own.until_ms;
+    out->authorities_count = facts->authorities_count;
+    for (uint32_t i = 0; i < facts->authorities_count; i++) {
+        out->authorities[i] =
+            (struct rpc_authority){.until_ms = facts->authorities[i].until_ms,
+                                   .signs_node = facts->authorities[i].signs_own};
+        memcpy(out->authorities[i].hash, facts->authorities[i].hash, TLS_HASH_BYTES);
+    }
+    for (uint32_t i = 0; i < net->slots_cap; i++) {
+        const struct uv_sock *s = net->slots[i];
+        uint32_t at = s != NULL && s->tls != NULL && s->phase == UV_SOCK_OPEN
+                          ? authority_find(t, tls_peer_authority(s->tls))
+                          : TLS_AUTHORITIES_MAX;
+
+        if (at < TLS_AUTHORITIES_MAX) {
+            out->authorities[at].connections++;
+        }
+    }
+}
+
+bool uv_tls_state(const struct uv_tls *t, struct env_tls *out)
+{
+    if (t->context == NULL) {
+        return false;
+    }
+    *out = (struct env_tls){
+        .own = tls_context_facts(t->context)->own,
+        .authority_until_ms = authority_own(t->context)->until_ms,
+        .public_until_ms = tls_context_facts(t->context)->public_until_ms,
+        .handshakes = t->handshakes,
+        .refusals = t->refusals,
+        .reloads = t->reloads,
+        .reloads_failed = t->reloads_failed,
+    };
+    return true;
+}
+
+/* ---- reading ---- */
+
+/* Another when a file was written, replaced, made or removed; links are followed, as
+ * Kubernetes turns one to change them all. */
+static uint64_t stamp_take(const char *dir)
+{
+    static const char *const names[] = {"ca.crt", "tls.crt", "tls.key", "public.crt",
+                                        "public.key"};
+    uint64_t facts[KV_ARRAY_COUNT(names)][4] = {{0}};
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
+        char path[PATH_MAX];
+        struct stat st;
+
+        (void)snprintf(path, sizeof path, "%s/%s", dir, names[i]);
+        if (stat(path, &st) == 0) {
+            facts[i][0] = st.st_ino;
+            facts[i][1] = (uint64_t)st.st_size;
+            facts[i][2] = (uint64_t)st.st_ctim.tv_sec;
+            facts[i][3] = (uint64_t)st.st_ctim.tv_nsec;
+        }
+    }
+    return kv_hash64(facts, sizeof facts);
+}
+
+static int context_read(struct uv_tls *t, struct tls_context **out,
+                        char why[TLS_WHY_BYTES])
+{
+    int rc;
+
+    t->stamp = stamp_take(t->source.dir); /* First: what changes later is seen. */
+    t->changed_ms = 0;
+    rc = tls_context_new(&t->source, out, why);
+    if (rc == 0 && tls_context_facts(*out)->is_key_readable) {
+        uv_env_log(t->e, LOG_WARN,
+                   "tls=odd why=\"everybody on this machine can read a key\" "
+                   "next=\"chmod 600 %s/*.key\"",
+                   t->source.dir);
+    }
+    return rc;
+}
+
+/* Returns how many were ended. */
+static uint32_t connections_judge(struct uv_tls *t, bool with_links)
+{
+    const struct uv_net *net = &t->e->net;
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < net->slots_cap; i++) {
+        struct uv_sock *s = net->slots[i];
+
+        if (s != NULL && s->tls != NULL && s->phase != UV_SOCK_CLOSING &&
+            (is_orphan(t, s->tls) || (with_links && s->kind != UV_SOCK_CLIENT))) {
+            uv_sock_close(s);
+            count++;
+        }
+    }
+    for (uint32_t i = 0; i < UV_HTTP_PLACES; i++) {
+        struct uv_http_conn *c = &t->e->http.conns[i];
+
+        if (c->used && !c->closing && is_orphan(t, c->tls)) {
+            uv_http_conn_close(c);
+            count++;
+        }
+    }
+    return count;
+}
+
+void uv_tls_reload(struct uv_tls *t)
+{
+    const char *cluster = tls_context_facts(t->context)->own.cluster;
+    struct tls_context *next = NULL;
+    char why[TLS_WHY_BYTES];
+    bool has_moved;
+    int rc = context_read(t, &next, why);
+
+    if (rc == 0 && strcmp(tls_context_facts(next)->own.cluster, cluster) != 0) {
+        (void)snprintf(why, sizeof why,
+                       "tls.crt is of the cluster %s, and this is %s; copy the right "
+                       "folder",
+                       tls_context_facts(next)->own.cluster, cluster);
+        rc = KV_EINVAL;
+    }
+    if (rc != 0) {
+        tls_context_free(next);
+        t->reloads_failed++;
+        uv_env_log(t->e, LOG_ERROR, "tls=not_reloaded old=stays dir=%s why=\"%s\"",
+                   t->source.dir, why);
+        return;
+    }
+    has_moved = memcmp(authority_own(next)->hash, authority_own(t->context)->hash,
+                       TLS_HASH_BYTES) != 0;
+    tls_context_free(t->context);
+    t->context = next;
+    t->reloads++;
+    t->warn_ms = 0;
+    uv_env_log(t->e, LOG_INFO, "tls=reloaded authorities=%u connections_ended=%u",
+               tls_context_facts(next)->authorities_count,
+               connections_judge(t, has_moved));
+}
+
+static void expiry_warn(struct uv_tls *t, uint64_t now_ms)
+{
+    struct env *env = &t->e->env;
+    struct expiry expiry;
+    struct env_tls state;
+
+    if (now_ms < t->warn_ms || !uv_tls_state(t, &state)) {
+        return;
+    }
+    expiry_judge(&state, env->ops->wall_ms(env), &expiry);
+    if (expiry.words[0] != '\0') {
+        t->warn_ms = now_ms + WARN_MS;
+        uv_env_log(t->e, expiry.has_ended ? LOG_ERROR : LOG_WARN,
+                   "certificates=%s why=\"%s\"", expiry.has_ended ? "ended" : "ending",
+                   expiry.words);
+    }
+}
+
+void uv_tls_sweep(struct uv_tls *t, uint64_t now_ms)
+{
+    uint64_t stamp;
+
+    if (t->context == NULL || now_ms < t->look_ms) {
+        return;
+    }
+    t->look_ms = now_ms + UV_TLS_LOOK_MS;
+    t->said_count = 0;
+    stamp = stamp_take(t->source.dir);
+    if (stamp != t->stamp) {
+        t->stamp = stamp;
+        t->changed_ms = now_ms;
+    } else if (t->changed_ms != 0 && now_ms >= t->changed_ms + t->rest_ms) {
+        uv_tls_reload(t);
+    }
+    expiry_warn(t, now_ms);
+}
+
+/* ---- life ---- */
+
+int uv_tls_start(struct uv_env *e, const char *dir, uint32_t node,
+                 enum rpc_door_state door, char why[TLS_WHY_BYTES])
+{
+    struct uv_tls *t = &e->tls;
+
+    KV_ASSERT(door != RPC_DOOR_OPEN && t->context == NULL);
+    *t = (struct uv_tls){.e = e,
+                         .door = door,
+                         .source = {.dir = dir, .node = node},
+                         .rest_ms = UV_TLS_REST_MS,
+                         .plain = kv_mem_zalloc(UV_TLS_PLAIN_BYTES)};
+    if (t->plain == NULL || uv_shakes_start(&e->shakes, e) != 0) {
+        (void)snprintf(why, TLS_WHY_BYTES, "out of memory");
+        return KV_ENOMEM;
+    }
+    return context_read(t, &t->context, why);
+}
+
+void uv_tls_close(struct uv_tls *t)
+{
+    tls_context_free(t->context);
+    kv_mem_free(t->plain);
+    *t = (struct uv_tls){0};
+}
