@@ -97,7 +97,9 @@ static inline int locked_setup(void **state)
     static struct locked all[1];
     struct locked *l = &all[0];
     char why[TLS_WHY_BYTES];
+    struct timespec now;
 
+    (void)clock_gettime(CLOCK_REALTIME, &now);
     (void)sigaction(SIGPIPE, &ignore, NULL);
     *l = (struct locked){.dir = "/tmp/kv-locked-XXXXXX"};
     assert_non_null(mkdtemp(l->dir));
@@ -105,7 +107,7 @@ static inline int locked_setup(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(clusters); i++) {
         assert_int_equal(tls_make_cluster(locked_path(l, clusters[i]), clusters[i],
                                           NULL, LOCKED_NODES,
-                                          (uint64_t)time(NULL) * 1000, why),
+                                          (uint64_t)now.tv_sec * 1000, why),
                          0);
     }
     for (uint32_t i = 0; i < LOCKED_NODES; i++) {

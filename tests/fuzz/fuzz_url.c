@@ -18,7 +18,7 @@ static void check_printed(const struct url *url, bool whole)
 
     buf_init(&b, 4 * sizeof *url + url->hosts.len);
     (whole ? url_print_whole : url_print)(url, &b);
-    KV_ASSERT(b.error == 0);
+    KV_ASSERT(b.error == 0 && b.data != NULL);
     KV_ASSERT(url_parse(kv_bytes(b.data, b.len - 1), &again) == NULL);
     KV_ASSERT(again.scheme == url->scheme);
     KV_ASSERT(strcmp(again.user, url->user) == 0);
