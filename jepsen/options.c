@@ -39,6 +39,7 @@ static const struct option_row rows[] = {
     {"kvd", OPTION_TEXT, AT(kvd), 0, 0, "the program (kvd beside kvjepsen)"},
     {"kvd-old", OPTION_TEXT, AT(kvd_old), 0, 0, "kvd 0.1.0, for the nemesis upgrade"},
     {"kvd-args", OPTION_TEXT, AT(kvd_args), 0, 0, "more flags for kvd, in one word"},
+    {"secure", OPTION_FLAG, AT(secure), 0, 0, "nodes with --tls, clients that log in"},
     {"time", OPTION_U32, AT(time_s), 1, 86400, "seconds, the clean phase included"},
     {"clean", OPTION_U32, AT(clean_s), 0, 3600, "seconds before the first fault"},
     {"quiet", OPTION_U32, AT(quiet_s), 0, 3600, "seconds of work after the healing"},
@@ -248,6 +249,24 @@ static uint32_t node_without(const struct options *o)
     return left == 0 ? 0 : (uint32_t)__builtin_ctz(left) + 1;
 }
 
+/* What the nodes must speak. */
+static int protocols_check(const struct options *o, const struct workload *w,
+                           char *error, size_t error_bytes)
+{
+    if (o->kvd_old != NULL && w != NULL && w->speaks_redis) {
+        snprintf(error, error_bytes,
+                 "--kvd-old: the workload %s speaks RESP, which kvd 0.1.0 does not",
+                 o->workload);
+        return KV_EINVAL;
+    }
+    if (o->secure && o->kvd_old != NULL) {
+        snprintf(error, error_bytes,
+                 "--secure: kvd 0.1.0 has no TLS; leave out --kvd-old");
+        return KV_EINVAL;
+    }
+    return 0;
+}
+
 int options_finish(struct options *o, char *error, size_t error_bytes)
 {
     const struct workload *w = workload_find(o->workload);
@@ -301,10 +320,7 @@ int options_finish(struct options *o, char *error, size_t error_bytes)
                  "served at that level");
         return KV_EINVAL;
     }
-    if (o->kvd_old != NULL && w != NULL && w->speaks_redis) {
-        snprintf(error, error_bytes,
-                 "--kvd-old: the workload %s speaks RESP, which kvd 0.1.0 does not",
-                 o->workload);
+    if (protocols_check(o, w, error, error_bytes) != 0) {
         return KV_EINVAL;
     }
     name_derive(o);

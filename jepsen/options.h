@@ -27,6 +27,7 @@ struct options {
     const char *kvd;     /* Program; NULL: beside this one. */
     const char *kvd_old; /* kvd 0.1.0, for the nemesis upgrade; NULL: none. */
     const char *kvd_args;
+    bool secure; /* TLS everywhere, and clients log in. */
     /* How much. */
     uint32_t time_s;      /* Clean phase and faults together. */
     uint32_t clean_s;     /* Before the first fault. */

@@ -7,10 +7,12 @@
 #include "raft/base/arena.h"
 #include "raft/base/err.h"
 #include "rpc/resp.h"
+#include "tls/channel.h"
 
 enum {
     REDIS_BYTES = 1024, /* Of a command, and of an answer. */
     REDIS_TEXT_BYTES = 160,
+    REDIS_SEALED_BYTES = 16 * 1024,
 };
 
 /* The command whose answer is awaited. Those of a transaction go one by one: a SET
@@ -35,6 +37,10 @@ struct redis_conn {
     uv_tcp_t tcp;
     uv_connect_t connect;
     struct redis_client *client;
+    struct tls *tls; /* NULL: it is plain. */
+    bool is_shaking;
+    bool is_logging_in; /* The answer to AUTH is awaited. */
+    uint8_t sealed[REDIS_BYTES];
     size_t in_len;
     uint8_t in[REDIS_BYTES];
 };
@@ -44,7 +50,9 @@ struct redis_client {
     struct sockaddr_in address;
     uv_timer_t timer;
     struct redis_conn *conn; /* NULL: none. */
+    char host[INET_ADDRSTRLEN + 1];
     struct buf out;
+    struct buf sealed; /* Goes out with the next write. */
     struct kv_request request;
     enum redis_step step;
     uint64_t end_ms; /* Its deadline, as uv_now() counts. */
@@ -66,6 +74,7 @@ static void on_closed(uv_handle_t *handle)
 static void conn_drop(struct redis_client *c)
 {
     if (c->conn != NULL) {
+        tls_free(c->conn->tls);
         uv_close((uv_handle_t *)&c->conn->tcp, on_closed);
         c->conn = NULL;
     }
@@ -157,17 +166,30 @@ static void command_write(struct redis_client *c)
     resp_command(&c->out, args);
 }
 
+/* Writes c->out, with TLS behind what that has to say. False: not all of it went. */
+static bool out_write(struct redis_client *c)
+{
+    struct tls *tls = c->conn->tls;
+    struct buf *out = tls != NULL ? &c->sealed : &c->out;
+    uv_buf_t b;
+
+    if (c->out.error != 0 || (tls != NULL && c->out.len > 0 &&
+                              tls_seal(tls, buf_bytes(&c->out), out) != 0)) {
+        return false;
+    }
+    b = uv_buf_init((char *)out->data, (unsigned)out->len);
+    buf_reset(out);
+    return b.len == 0 ||
+           uv_try_write((uv_stream_t *)&c->conn->tcp, &b, 1) == (int)b.len;
+}
+
 /* A socket on which all was answered takes one short command whole. Where it does not,
  * no command went out, and the timer says so. */
 static void command_send(struct redis_client *c, enum redis_step step)
 {
-    uv_buf_t b;
-
     c->step = step;
     command_write(c);
-    b = uv_buf_init((char *)c->out.data, (unsigned)c->out.len);
-    if (c->out.error != 0 ||
-        uv_try_write((uv_stream_t *)&c->conn->tcp, &b, 1) != (int)c->out.len) {
+    if (!out_write(c)) {
         conn_drop(c);
         uv_timer_start(&c->timer, on_late, 0, 0);
         return;
@@ -186,6 +208,8 @@ static bool error_take(struct redis_client *c, struct kv_bytes line)
         {"CLUSTERDOWN ", KV_ERR_NO_LEADER}, {"TRYAGAIN ", KV_ERR_BUSY},
         {"OOM ", KV_ERR_NO_SPACE},          {"ERR ", KV_ERR_BAD_REQUEST},
         {"EXECABORT ", KV_ERR_BAD_REQUEST}, {"UNKNOWN ", KV_ERR_UNKNOWN},
+        {"NOAUTH ", KV_ERR_DENIED},         {"WRONGPASS ", KV_ERR_DENIED},
+        {"NOPERM ", KV_ERR_DENIED},
     };
     char text[REDIS_TEXT_BYTES];
 
@@ -197,7 +221,8 @@ static bool error_take(struct redis_client *c, struct kv_bytes line)
             continue;
         }
         c->may_be_done = c->may_be_done && error == KV_ERR_UNKNOWN;
-        if (error == KV_ERR_UNKNOWN || c->step >= STEP_WATCH) {
+        if (error == KV_ERR_UNKNOWN || c->step >= STEP_WATCH ||
+            c->conn->is_logging_in) {
             broken(c, error, text);
         } else {
             finish(c, (struct kv_result){
@@ -247,6 +272,14 @@ static bool answer_take(struct redis_client *c, struct kv_bytes answer)
     if (c->step == STEP_NONE || !resp_next(&answer, &item)) {
         return false;
     }
+    if (c->conn->is_logging_in && says(&item, "ok")) {
+        c->conn->is_logging_in = false;
+        command_send(c, c->step);
+        return true;
+    }
+    if (c->conn->is_logging_in) {
+        return item.type == '-' && error_take(c, item.text);
+    }
     if (c->step == STEP_EXEC && item.type != '_' && item.type != '-' &&
         (item.type != '*' || item.number != 1 || !resp_next(&answer, &item) ||
          item.type == '_')) {
@@ -285,8 +318,69 @@ static void on_room(uv_handle_t *handle, size_t wanted, uv_buf_t *out)
     struct redis_conn *conn = handle->data;
 
     (void)wanted;
-    *out = uv_buf_init((char *)conn->in + conn->in_len,
-                       (unsigned)(sizeof conn->in - conn->in_len));
+    *out = conn->tls != NULL ? uv_buf_init((char *)conn->sealed, sizeof conn->sealed)
+                             : uv_buf_init((char *)conn->in + conn->in_len,
+                                           (unsigned)(sizeof conn->in - conn->in_len));
+}
+
+/* Goes on with the handshake, and says AUTH behind it. */
+static int conn_shake(struct redis_client *c, struct kv_bytes *io_in)
+{
+    struct kv_bytes v[] = {word("AUTH"), word(c->o.user), word(c->o.secret)};
+    int rc = tls_shake(c->conn->tls, io_in, &c->sealed);
+
+    buf_reset(&c->out);
+    if (rc == 0) {
+        c->conn->is_shaking = false;
+        c->conn->is_logging_in = true;
+        resp_command(&c->out, (struct resp_args){.v = v, .count = KV_ARRAY_COUNT(v)});
+    } else if (rc != KV_EAGAIN) {
+        return rc;
+    }
+    return out_write(c) ? 0 : KV_ECLOSED;
+}
+
+/* Takes sealed bytes; plain ones go to conn->in. False: the connection is over. */
+static bool sealed_take(struct redis_client *c, struct kv_bytes in)
+{
+    struct redis_conn *conn = c->conn;
+    int rc = conn->is_shaking ? conn_shake(c, &in) : 0;
+    char why[TLS_WHY_BYTES];
+    size_t len = 1;
+
+    while (rc == 0 && !conn->is_shaking && len > 0 && conn->in_len < sizeof conn->in) {
+        len = 0;
+        rc = tls_open(conn->tls, &in, conn->in + conn->in_len,
+                      sizeof conn->in - conn->in_len, &len, &c->sealed);
+        conn->in_len += len;
+    }
+    if (rc != 0) {
+        snprintf(why, sizeof why, "%s",
+                 rc == KV_EDENIED ? tls_why(conn->tls) : kv_err_text(rc));
+        broken(c, rc, why);
+    }
+    return rc == 0;
+}
+
+/* Certificates are read for each connection: the authority may be another by now. */
+static void tls_begin(struct redis_client *c)
+{
+    const struct tls_source source = {.dir = c->o.tls_dir};
+    struct tls_context *context = NULL;
+    char why[TLS_WHY_BYTES] = "no memory";
+    int rc = tls_context_new(&source, &context, why);
+
+    if (rc == 0) {
+        rc = tls_new(context, TLS_IS_CLIENT, c->host, &c->conn->tls);
+        tls_context_free(context);
+    }
+    if (rc != 0) {
+        broken(c, rc, why);
+        return;
+    }
+    buf_reset(&c->sealed);
+    c->conn->is_shaking = true;
+    (void)sealed_take(c, kv_bytes(NULL, 0));
 }
 
 static void on_read(uv_stream_t *stream, ssize_t got, const uv_buf_t *unused)
@@ -300,7 +394,11 @@ static void on_read(uv_stream_t *stream, ssize_t got, const uv_buf_t *unused)
         broken(c, KV_ERR_CLOSED, uv_strerror((int)got));
         return;
     }
-    conn->in_len += (size_t)got;
+    if (conn->tls == NULL) {
+        conn->in_len += (size_t)got;
+    } else if (!sealed_take(c, kv_bytes(conn->sealed, (size_t)got))) {
+        return;
+    }
     all = rest = kv_bytes(conn->in, conn->in_len);
     if (!resp_skip(&rest) && conn->in_len < sizeof conn->in) {
         return;
@@ -328,7 +426,11 @@ static void on_connect(uv_connect_t *connect, int status)
     }
     uv_timer_start(&c->timer, on_late, c->end_ms - KV_MIN(c->end_ms, uv_now(c->o.loop)),
                    0);
-    command_send(c, c->step);
+    if (c->o.tls_dir != NULL) {
+        tls_begin(c);
+    } else {
+        command_send(c, c->step);
+    }
 }
 
 static void conn_open(struct redis_client *c)
@@ -374,7 +476,9 @@ int redis_client_new(const struct redis_client_options *o, struct redis_client *
     }
     c->o = *o;
     c->address = address;
+    memcpy(c->host, host, sizeof host);
     buf_init(&c->out, REDIS_BYTES);
+    buf_init(&c->sealed, REDIS_SEALED_BYTES);
     uv_timer_init(o->loop, &c->timer);
     c->timer.data = c;
     *out = c;
@@ -411,6 +515,7 @@ void redis_client_free(struct redis_client *c)
     if (c != NULL) {
         broken(c, KV_ERR_CLOSED, "the client was closed");
         buf_close(&c->out);
+        buf_close(&c->sealed);
         uv_close((uv_handle_t *)&c->timer, on_closed);
     }
 }

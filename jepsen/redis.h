@@ -8,7 +8,8 @@
  * again. Certainly not done: the errors CLUSTERDOWN, TRYAGAIN, OOM, ERR and EXECABORT,
  * and whatever ends before a command that writes went out. Unknown: the error UNKNOWN,
  * a broken connection, silence; the next request then has a new connection. An answer
- * that no kvd may give is KV_ERR_PROTOCOL, with its bytes as the value.
+ * that no kvd may give is KV_ERR_PROTOCOL, with its bytes as the value. A refusal
+ * of the login, of a right or in the handshake is KV_ERR_DENIED.
  *
  * Threads:  loop thread.
  */
@@ -28,6 +29,8 @@ struct redis_client_options {
     const char *endpoint; /* "127.0.0.1:7410": IPv4, no name. */
     uint32_t node;        /* What results say in at.node. */
     uint32_t connect_ms;
+    /* With TLS: a folder with ca.crt, and what AUTH says; borrowed. NULL: without. */
+    const char *tls_dir, *user, *secret;
     /* Once per request, with no client; the result is borrowed for the call. */
     void (*on_result)(struct kv_client *none, const struct kv_result *r, void *ctx);
     void *ctx;

@@ -362,6 +362,7 @@ static int loop_open(struct run_loop *l)
                   .nodes = r->o->nodes,
                   .ops_per_key = r->o->ops_per_key},
         .endpoints = l->endpoints,
+        .cluster = l->cluster,
         .rate = r->o->rate,
         .deadline_ms = r->o->deadline_ms,
         .level = options_level(r->o) == KV_LEVEL_DEFAULT ? r->workload->level
@@ -432,6 +433,7 @@ static int cluster_begin(struct run_loop *l)
         .dir = r->dir,
         .seed = r->o->seed,
         .bare_disk = r->o->bare_disk,
+        .secure = r->o->secure,
         .kvd_args = r->o->args,
     };
     const struct nemesis_options no = {
@@ -456,7 +458,8 @@ static int cluster_begin(struct run_loop *l)
         return KV_EIO;
     }
     if (cluster_start(l->cluster, CLUSTER_ALL(r->o->nodes)) != 0 ||
-        cluster_wait_ready(l->cluster, CLUSTER_ALL(r->o->nodes), RUN_READY_MS) != 0) {
+        cluster_wait_ready(l->cluster, CLUSTER_ALL(r->o->nodes), RUN_READY_MS) != 0 ||
+        (co.secure && !door_admit(l->cluster, RUN_READY_MS))) {
         snprintf(r->error, sizeof r->error, "the cluster does not start: %s",
                  cluster_error(l->cluster));
         return KV_EIO;

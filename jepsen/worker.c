@@ -124,10 +124,22 @@ static void worker_end_error(struct worker *w, enum kv_result_outcome outcome,
 }
 
 /* An answer that no kvd may give: kept for the verdict. */
+/* The workers' user never loses a right, and a node that may be behind must not
+ * judge. */
+static void denied_note(struct worker *w, const char *text)
+{
+    if (w->all->bad[0] == '\0') {
+        snprintf(w->all->bad, sizeof w->all->bad, "through node %u: %s", w->node, text);
+    }
+}
+
 static void worker_end_bad(struct worker *w, const struct kv_result *r)
 {
     struct workers *all = w->all;
 
+    if (r->error == KV_ERR_DENIED) {
+        denied_note(w, r->text);
+    }
     if (all->bad[0] == '\0') {
         snprintf(
             all->bad, sizeof all->bad,
@@ -170,6 +182,9 @@ static void worker_on_watch(struct kv_client *client, struct kv_watch *watch,
 
     (void)client;
     (void)watch;
+    if (batch->error == KV_ERR_DENIED) {
+        denied_note(w, batch->text);
+    }
     if (batch->error != 0) {
         w->watch = NULL; /* Freed behind this call. */
     }
@@ -233,7 +248,8 @@ static void worker_on_result(struct kv_client *client, const struct kv_result *r
     struct workers *all = w->all;
 
     (void)client;
-    if (w->redis != NULL && r->error == KV_ERR_PROTOCOL) {
+    if ((w->redis != NULL && r->error == KV_ERR_PROTOCOL) ||
+        r->error == KV_ERR_DENIED) {
         worker_end_bad(w, r);
         return;
     }
@@ -487,8 +503,15 @@ static int worker_open(struct workers *all, uint32_t number)
     w->process = (int32_t)number;
     w->former = -1;
     w->node = workload_node(&all->o.setup, number);
+    kv_options_init(&options);
+    if (all->o.cluster != NULL) {
+        door_options(all->o.cluster, door_worker(all->o.cluster), &options);
+    }
     if (all->o.workload->speaks_redis) {
         const struct redis_client_options redis = {
+            .tls_dir = options.tls_dir,
+            .user = options.user,
+            .secret = options.secret,
             .loop = all->o.loop,
             .endpoint = all->o.endpoints[w->node - 1],
             .node = w->node,
@@ -499,7 +522,6 @@ static int worker_open(struct workers *all, uint32_t number)
 
         return redis_client_new(&redis, &w->redis);
     }
-    kv_options_init(&options);
     options.endpoints = all->o.endpoints[w->node - 1];
     options.loop = all->o.loop;
     options.deadline_ms = all->o.deadline_ms;

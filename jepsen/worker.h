@@ -17,6 +17,7 @@
 #include <stdint.h>
 #include <uv.h>
 
+#include "jepsen/env/door.h"
 #include "jepsen/history.h"
 #include "jepsen/workload/workload.h"
 #include "raft/base/prng.h"
@@ -35,10 +36,11 @@ struct workers_options {
     uv_loop_t *loop;
     const struct workload *workload;
     struct workload_setup setup;
-    const char *const *endpoints; /* [nodes], "host:port" of node i + 1. Borrowed. */
-    uint32_t rate;                /* Operations per second, all workers together. */
-    uint32_t deadline_ms;         /* Of one operation. */
-    enum kv_level level;          /* Of reads. */
+    const char *const *endpoints;  /* [nodes], "host:port" of node i + 1. Borrowed. */
+    const struct cluster *cluster; /* Says how to log in; NULL: nobody does. */
+    uint32_t rate;                 /* Operations per second, all workers together. */
+    uint32_t deadline_ms;          /* Of one operation. */
+    enum kv_level level;           /* Of reads. */
     uint64_t seed;
     uint64_t begin_ns;       /* uv_hrtime() of the history's time 0. */
     struct history *history; /* Others write to it on the same thread only. */

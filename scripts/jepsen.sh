@@ -48,6 +48,8 @@ member append member:one 3
 member-remove set member:remove-leaders,kill:one 4 --replicas 3 --rate-min 100
 heal append heal:leaders,partition:one 4 --replicas 3 --rate-min 100
 upgrade register upgrade,pause:one 3 --rate-min 100
+secure-certs append certs,partition:one 3 --secure --rate-min 100
+secure-users watch users,kill:one 3 --secure --rate-min 100
 END
 }
 

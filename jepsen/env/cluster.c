@@ -86,22 +86,39 @@ static int reply_take(struct cluster *c, struct keeper_reply *r, int *out_fd)
     return r->rc;
 }
 
-int cluster_ask(struct cluster *c, const struct keeper_request *q,
-                struct keeper_reply *r)
+static int keeper_ask(struct cluster *c, const struct keeper_request *q,
+                      struct keeper_reply *r, int *out_fd)
 {
-    int fd = -1;
     int rc = KV_ECLOSED;
 
     *r = (struct keeper_reply){.rc = KV_ECLOSED, .error = "the keeper is gone"};
     pthread_mutex_lock(&c->lock);
     if (send(c->control, q, sizeof *q, MSG_NOSIGNAL) == (ssize_t)sizeof *q) {
-        rc = reply_take(c, r, &fd);
+        rc = reply_take(c, r, out_fd);
     }
     if (rc != 0) {
         memcpy(c->error, r->error, sizeof c->error);
     }
     pthread_mutex_unlock(&c->lock);
     return rc;
+}
+
+int cluster_ask(struct cluster *c, const struct keeper_request *q,
+                struct keeper_reply *r)
+{
+    int none = -1;
+
+    return keeper_ask(c, q, r, &none);
+}
+
+int cluster_socket(struct cluster *c, uint32_t node)
+{
+    const struct keeper_request q = {.verb = KEEPER_SOCKET, .node = node};
+    struct keeper_reply r;
+    int fd = -1;
+
+    (void)keeper_ask(c, &q, &r, &fd);
+    return fd;
 }
 
 static void nodes_ask(struct cluster *c, struct keeper_reply *r)
@@ -334,6 +351,7 @@ int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *
                               .groups = o->groups,
                               .seed = o->seed,
                               .pcap = o->pcap,
+                              .secure = o->secure,
                               .kvd_args = o->kvd_args};
     struct programs programs;
     struct cluster *c;
@@ -351,6 +369,7 @@ int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *
     c->seed = o->seed;
     snprintf(c->kvd, sizeof c->kvd, "%s", k.kvd);
     c->has_old = k.kvd_old != NULL;
+    c->door.is_locked = o->secure;
     c->control = -1;
     c->home_ns = -1;
     pthread_mutex_init(&c->lock, NULL);
@@ -362,6 +381,17 @@ int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *
     }
     if (rc == KV_EDENIED && o->env == CLUSTER_AUTO) {
         rc = keeper_start(c, &k, CLUSTER_PROXY, error);
+    }
+    if (rc == 0 && o->secure && o->bare_disk && c->env == CLUSTER_PROXY) {
+        snprintf(
+            error, CLUSTER_ERROR_BYTES,
+            "the proxy knows whose an encrypted link is only by the disk layer; leave "
+            "out --bare-disk");
+        rc = KV_EINVAL;
+    }
+    if (rc == 0 && o->secure && !cluster_door_open(c)) {
+        memcpy(error, c->error, sizeof c->error);
+        rc = KV_EIO;
     }
     if (rc != 0) {
         cluster_close(c);
@@ -428,6 +458,11 @@ static void nodes_signal(struct cluster *c, uint32_t mask, int number, bool expe
     struct keeper_reply r;
 
     (void)cluster_ask(c, &q, &r); /* Gone: then the nodes are as well. */
+}
+
+void cluster_hang_up(struct cluster *c, uint32_t mask)
+{
+    nodes_signal(c, mask, SIGHUP, false);
 }
 
 /* Waits until none of the mask is up; false when one still is. */

@@ -7,8 +7,18 @@
 
 #include <pthread.h>
 
+#include "jepsen/env/door.h"
 #include "jepsen/env/keeper.h"
 #include "jepsen/layer/layer.h"
+
+struct cluster_door {
+    bool is_locked;
+    char dir[CLUSTER_PATH_BYTES];
+    char root_dir[CLUSTER_PATH_BYTES];
+    struct door_user worker;
+    enum door_rotation rotation;
+    uint64_t until_ms[CLUSTER_NODES_MAX + 1]; /* [node]: of its last certificate. */
+};
 
 struct cluster {
     pthread_mutex_t lock; /* One request to the keeper at a time; also `error`. */
@@ -25,6 +35,7 @@ struct cluster {
     char host_seen[FAULT_ENDS_MAX][CLUSTER_ADDRESS_BYTES];
     char host_own[FAULT_ENDS_MAX][CLUSTER_ADDRESS_BYTES];
     struct layer_control *layers[CLUSTER_NODES_MAX + 1]; /* [node]; NULL: bare disk. */
+    struct cluster_door door;
     char error[CLUSTER_ERROR_BYTES];
 };
 
@@ -34,6 +45,15 @@ int cluster_ask(struct cluster *c, const struct keeper_request *q,
 
 /* Notes why a verb failed; returns `rc`. */
 int cluster_fail(struct cluster *c, int rc, const char *format, ...) KV_PRINTF(3, 4);
+
+/* A TCP socket in the node's own network, or -1. */
+int cluster_socket(struct cluster *c, uint32_t node);
+
+/* Sends SIGHUP to those of the mask that are up. */
+void cluster_hang_up(struct cluster *c, uint32_t mask);
+
+/* door.c: makes all certificates. */
+KV_MUST_CHECK bool cluster_door_open(struct cluster *c);
 
 void cluster_sleep_ms(uint32_t ms);
 

@@ -43,6 +43,15 @@ static int read_all(int fd, char *out, size_t room, uint64_t end_ns)
     return (int)len;
 }
 
+static int http_connect(struct cluster *c, uint32_t node, uint64_t end_ns, int *out_fd)
+{
+    const char *host = keeper_http_host(c->door.is_locked, c->host_own[node]);
+
+    return c->door.is_locked ? socket_connect_by(cluster_socket(c, node), host,
+                                                 NET_PORT_HTTP, end_ns, out_fd)
+                             : socket_connect(host, NET_PORT_HTTP, end_ns, out_fd);
+}
+
 int cluster_http(struct cluster *c, uint32_t node, const char *path, char *out,
                  size_t room, uint32_t timeout_ms)
 {
@@ -51,7 +60,7 @@ int cluster_http(struct cluster *c, uint32_t node, const char *path, char *out,
     char *body;
     int fd = -1;
     int len;
-    int rc = socket_connect(c->host_own[node], NET_PORT_HTTP, end_ns, &fd);
+    int rc = http_connect(c, node, end_ns, &fd);
 
     if (rc != 0) {
         return rc;

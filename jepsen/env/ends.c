@@ -4,10 +4,12 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <net/if.h>
 #include <sched.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -27,6 +29,7 @@ void ends_init(struct ends *e)
 int ends_make(struct net *n, struct ends *e, uint32_t end)
 {
     struct sockaddr_in a = {.sin_family = AF_INET, .sin_port = htons(ENDS_PROBE_PORT)};
+    struct ifreq loopback = {.ifr_name = "lo", .ifr_flags = IFF_UP};
 
     if (unshare(CLONE_NEWNET) != 0) {
         return net_fail(n, "a network namespace", errno);
@@ -37,6 +40,9 @@ int ends_make(struct net *n, struct ends *e, uint32_t end)
         bind(e->udp[end], (const struct sockaddr *)&a, sizeof a) != 0 ||
         net_watch(n, e->udp[end], ENDS_TAG_PROBE + end, EPOLLIN) != 0) {
         return net_fail(n, "probe socket", errno);
+    }
+    if (ioctl(e->udp[end], SIOCSIFFLAGS, &loopback) != 0) {
+        return net_fail(n, "loopback", errno);
     }
     snprintf(n->host_own[end], sizeof n->host_own[end], "10.119.0.%u", end + 1);
     memcpy(n->host_seen[end], n->host_own[end], sizeof n->host_seen[end]);

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -95,6 +96,7 @@ struct places {
     char join[KEEPER_TEXT_BYTES];
     char data[KEEPER_TEXT_BYTES];
     char log[KEEPER_TEXT_BYTES];
+    char tls[KEEPER_TEXT_BYTES];
     char text[KEEPER_TEXT_BYTES]; /* Scratch for the environment. */
 };
 
@@ -121,10 +123,12 @@ static void places_fill(const struct keeper *s, uint32_t node, struct places *p)
     snprintf(p->id, sizeof p->id, "%u", node);
     snprintf(p->listen, sizeof p->listen, "%s:%d", host, NET_PORT_CLIENT);
     snprintf(p->peer, sizeof p->peer, "%s:%d", host, NET_PORT_PEER);
-    snprintf(p->http, sizeof p->http, "%s:%d", host, NET_PORT_HTTP);
+    snprintf(p->http, sizeof p->http, "%s:%d", keeper_http_host(s->k->secure, host),
+             NET_PORT_HTTP);
     snprintf(p->groups, sizeof p->groups, "%u", s->k->groups);
     snprintf(p->data, sizeof p->data, "%s/n%u/data", s->k->dir, node);
     snprintf(p->log, sizeof p->log, "%s/n%u/log", s->k->dir, node);
+    snprintf(p->tls, sizeof p->tls, "--tls=%s/tls/node%u", s->k->dir, node);
     join_text(s, node, p);
 }
 
@@ -139,6 +143,9 @@ static void environment_set(const struct keeper *s, uint32_t node, struct places
     }
     setenv("LD_PRELOAD",
            s->nodes[node - 1].seen.role.old ? s->k->preload_old : s->k->preload, 1);
+    if (s->k->secure) {
+        setenv("KVLAYER_FROM", s->net.host_own[node], 1);
+    }
     setenv("KVLAYER_DIR", p->data, 1);
     snprintf(p->text, sizeof p->text, "%s/n%u/layer", s->k->dir, node);
     setenv("KVLAYER_STATE", p->text, 1);
@@ -166,8 +173,17 @@ static void child_exec(struct keeper *s, uint32_t node, pid_t keeper,
     }
     argv[count++] = role->old ? s->k->kvd_old : s->k->kvd;
     const char *const fixed[] = {
-        "--id",   p.id,   "--data-dir", p.data, "--listen",   p.listen,
-        "--peer", p.peer, "--http",     p.http, "--insecure",
+        "--id",
+        p.id,
+        "--data-dir",
+        p.data,
+        "--listen",
+        p.listen,
+        "--peer",
+        p.peer,
+        "--http",
+        p.http,
+        s->k->secure ? p.tls : "--insecure",
     };
     for (size_t i = 0; i < KV_ARRAY_COUNT(fixed); i++) {
         argv[count++] = fixed[i];
@@ -341,6 +357,28 @@ static void masked(struct keeper *s, const struct keeper_request *q,
     }
 }
 
+/* A socket stays in the network in which it was made. */
+static void socket_send(struct keeper *s, uint32_t node)
+{
+    struct keeper_reply r = {.rc = 0};
+    int home = open("/proc/self/ns/net", O_RDONLY | O_CLOEXEC);
+    int fd = -1;
+
+    if (home >= 0 && s->net.ops->enter(&s->net, node) == 0) {
+        fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+        if (s->net.clients_ns >= 0) {
+            s->closing = setns(home, CLONE_NEWNET) != 0;
+        }
+    }
+    reply_send(s, &r, fd);
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    if (home >= 0) {
+        (void)close(home);
+    }
+}
+
 static void request_do(struct keeper *s, const struct keeper_request *q)
 {
     struct keeper_reply r = {.rc = 0};
@@ -371,6 +409,9 @@ static void request_do(struct keeper *s, const struct keeper_request *q)
     case KEEPER_PROBE:
         net_probe_start(&s->net, q->from, q->to, q->count, q->wait_ms);
         return; /* Answered when it has ended. */
+    case KEEPER_SOCKET:
+        socket_send(s, q->node);
+        return;
     case KEEPER_CLOSE:
     case KEEPER_READY:
         s->closing = true;

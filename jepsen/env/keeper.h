@@ -9,6 +9,8 @@
 #ifndef KV_JEPSEN_ENV_KEEPER_H
 #define KV_JEPSEN_ENV_KEEPER_H
 
+#include <string.h>
+
 #include "jepsen/env/net.h"
 
 enum {
@@ -31,6 +33,7 @@ enum keeper_verb {
     KEEPER_SHAPE,
     KEEPER_HEAL,
     KEEPER_PROBE,
+    KEEPER_SOCKET, /* Its reply brings one of the node's network. */
     KEEPER_CLOSE,
 };
 
@@ -39,7 +42,7 @@ struct keeper_request {
     uint32_t mask; /* START, SIGNAL: of nodes. */
     int signal;    /* SIGNAL. */
     bool expected; /* SIGNAL: an end of the process is what we want. */
-    uint32_t node; /* CPU, ROLE. */
+    uint32_t node; /* CPU, ROLE, SOCKET. */
     uint32_t percent;
     uint32_t from; /* SHAPE, PROBE: ends. */
     uint32_t to;
@@ -85,7 +88,15 @@ struct keeper_config {
     const char *preload;     /* LD_PRELOAD of the nodes; NULL: no disk layer. */
     const char *preload_old; /* The same for kvd_old. */
     const char *const *kvd_args;
+    bool secure; /* Nodes get --tls DIR/tls/nodeI. */
 };
+
+/* A secure node serves plain HTTP to its own loopback only: it listens there, and is
+ * asked by a socket of its own network. */
+static inline const char *keeper_http_host(bool secure, const char *host)
+{
+    return secure && strncmp(host, "127.", 4) != 0 ? "127.0.0.1" : host;
+}
 
 /* The keeper's life, in the new process. `control` is its end of the socket. */
 __attribute__((noreturn)) void keeper_main(int control, const struct keeper_config *k);

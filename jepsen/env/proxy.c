@@ -2,9 +2,10 @@
  *
  * Node I is known to all as 127.X.Y.I, where the proxy listens, and listens itself at
  * 127.X.Y.(100 + I). X and Y are this run's own. A stream between nodes names in its
- * first frame its sender; a client's needs no name. Pieces of a stream wait until
- * they are due, and while their direction is cut. A new stream is not passed on before
- * both directions are open, as no handshake could come about.
+ * first frame its sender, or with TLS comes from that node's own address; a client's
+ * needs no name. Pieces of a stream wait until they are due, and while their direction
+ * is cut. A new stream is not passed on before both directions are open, as no
+ * handshake could come about.
  */
 #include <arpa/inet.h>
 #include <errno.h>
@@ -21,6 +22,7 @@
 #include "raft/base/bytes.h"
 #include "raft/base/err.h"
 #include "rpc/peer.h"
+#include "tls/channel.h"
 
 enum {
     PROXY_STREAMS_MAX = 1024,
@@ -328,12 +330,28 @@ static void stream_dialed(struct net *n, struct stream *s)
     stream_pump(n, s, net_now_ns());
 }
 
+/* The node whose own address the stream comes from; UINT32_MAX: none's. */
+static uint32_t node_dialing(const struct net *n, const struct stream *s)
+{
+    struct sockaddr_in from = {0};
+    socklen_t len = sizeof from;
+
+    (void)getpeername(s->fd[0], (struct sockaddr *)&from, &len);
+    for (uint32_t i = 1; i <= n->nodes; i++) {
+        if (address_of(n->host_own[i], 0).sin_addr.s_addr == from.sin_addr.s_addr) {
+            return i;
+        }
+    }
+    return UINT32_MAX;
+}
+
 /* Looks which node sends, without taking the bytes. */
 static void stream_name(struct net *n, struct stream *s)
 {
     uint8_t head[PROXY_NAME_BYTES];
     ssize_t len = recv(s->fd[0], head, sizeof head, MSG_PEEK);
     uint32_t magic;
+    bool is_tls;
 
     if (len > 0 && len < PROXY_NAME_BYTES) {
         return; /* The rest comes. */
@@ -343,14 +361,15 @@ static void stream_name(struct net *n, struct stream *s)
         return;
     }
     magic = kv_get_u32le(head);
-    s->end[0] = kv_get_u32le(head + 24);
+    is_tls = head[0] == TLS_FIRST_BYTE;
+    s->end[0] = is_tls ? node_dialing(n, s) : kv_get_u32le(head + 24);
     if (magic == PROXY_PROBE_MAGIC) {
         s->probe = true;
         s->end[1] = kv_get_u32le(head + 4);
         s->port = NET_PORT_PEER;
         (void)recv(s->fd[0], head, sizeof head, 0);
     }
-    if ((magic != PEER_MAGIC && !s->probe) || s->end[0] > n->nodes ||
+    if ((magic != PEER_MAGIC && !is_tls && !s->probe) || s->end[0] > n->nodes ||
         s->end[1] > n->nodes || s->end[0] == s->end[1]) {
         stream_free(s);
         return;

@@ -34,11 +34,18 @@ static int ready_wait(int fd, short events, uint64_t end_ns)
 
 int socket_connect(const char *host, uint16_t port, uint64_t end_ns, int *out_fd)
 {
+    return socket_connect_by(
+        socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0), host, port,
+        end_ns, out_fd);
+}
+
+int socket_connect_by(int fd, const char *host, uint16_t port, uint64_t end_ns,
+                      int *out_fd)
+{
     struct sockaddr_in a = {.sin_family = AF_INET, .sin_port = htons(port)};
     socklen_t len = sizeof(int);
     int error = 0;
     int rc = 0;
-    int fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 
     if (fd < 0 || inet_pton(AF_INET, host, &a.sin_addr) != 1) {
         rc = KV_ECONNECT;

@@ -20,4 +20,8 @@ KV_MUST_CHECK int socket_write(int fd, const void *data, size_t len, uint64_t en
 KV_MUST_CHECK int socket_read(int fd, void *out, size_t room, uint64_t end_ns,
                               size_t *out_len);
 
+/* socket_connect() with a socket that is there, or -1; it is closed after an error. */
+KV_MUST_CHECK int socket_connect_by(int fd, const char *host, uint16_t port,
+                                    uint64_t end_ns, int *out_fd);
+
 #endif

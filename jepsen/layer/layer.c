@@ -520,7 +520,6 @@ static int mkdir_any(int dir_fd, const char *name, mode_t mode)
 
 /* ---- the names that libc has for these; off_t has 64 bits, so both do ---- */
 
-#define LAYER_API       __attribute__((visibility("default")))
 #define LAYER_SAME(old) __attribute__((visibility("default"), alias(#old)))
 
 #define LAYER_MODE(flags, mode)                         \

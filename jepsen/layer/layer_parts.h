@@ -17,6 +17,8 @@
 
 #include "jepsen/layer/layer.h"
 
+#define LAYER_API __attribute__((visibility("default")))
+
 enum {
     LAYER_FDS_MAX = 65536,  /* Descriptors above are not followed: that breaks it. */
     LAYER_FILES_MAX = 4096, /* Files with something not synced; a power of two. */

@@ -17,6 +17,7 @@ static const struct nemesis_action *const actions[] = {
     &nemesis_slow_cpu,  &nemesis_slow_disk, &nemesis_full_disk, &nemesis_clock,
     &nemesis_corrupt,   &nemesis_rollback,  &nemesis_wipe,      &nemesis_clone,
     &nemesis_panic,     &nemesis_member,    &nemesis_away,      &nemesis_upgrade,
+    &nemesis_certs,     &nemesis_users,
 };
 
 const struct nemesis_kind *nemesis_kind(uint32_t i)
@@ -218,6 +219,13 @@ static void proven_note(struct nemesis *n, const struct nemesis_action *a)
     }
 }
 
+static void wrong_note(struct nemesis *n, const struct nemesis_outcome *out)
+{
+    if (out->wrong && n->sum.wrongs++ == 0) {
+        memcpy(n->sum.wrong, out->why, sizeof n->sum.wrong);
+    }
+}
+
 void nemesis_do(struct nemesis *n, const struct nemesis_step *step,
                 struct nemesis_outcome *out)
 {
@@ -238,9 +246,7 @@ void nemesis_do(struct nemesis *n, const struct nemesis_step *step,
         out->effective = f->action->end(n, f, out);
     }
     n->sum.failed += !out->effective && !out->pending;
-    if (out->wrong && n->sum.wrongs++ == 0) {
-        memcpy(n->sum.wrong, out->why, sizeof n->sum.wrong);
-    }
+    wrong_note(n, out);
     if (out->value[0] == '\0') {
         nemesis_say(out, "nil");
     }
@@ -328,6 +334,8 @@ void nemesis_heal(struct nemesis *n, uint32_t timeout_ms, struct nemesis_outcome
         if (f->begun) {
             f->begun = false;
             out->effective = f->action->end(n, f, out) && out->effective;
+            wrong_note(n, out);
+            out->wrong = false;
         }
     }
     fault_heal_all(n->c);

@@ -5,6 +5,7 @@
 #ifndef KV_JEPSEN_NEMESIS_NEMESIS_PARTS_H
 #define KV_JEPSEN_NEMESIS_NEMESIS_PARTS_H
 
+#include "jepsen/env/door.h"
 #include "jepsen/nemesis/plan.h"
 #include "jepsen/nemesis/targets.h"
 #include "jepsen/nemesis/task.h"
@@ -19,10 +20,12 @@ struct nemesis_fault {
     const struct nemesis_action *action;
     struct prng prng; /* Of its own choices. */
     char word[PLAN_WORD_BYTES];
-    uint32_t number; /* In the plan. */
-    uint64_t at_ms;  /* When it was to begin. */
-    uint32_t mask;   /* Nodes that it concerns. */
-    bool begun;      /* And not ended. */
+    uint32_t number;        /* In the plan. */
+    uint64_t at_ms;         /* When it was to begin. */
+    uint32_t mask;          /* Nodes that it concerns. */
+    bool begun;             /* And not ended. */
+    struct door_user guest; /* users */
+    uint64_t guest_rev;     /* Of his row; 0: none is known to be written. */
 };
 
 /* What a kind does. Both set out->value, and where they fail out->why; true: the
@@ -81,6 +84,8 @@ extern const struct nemesis_action nemesis_clone;
 extern const struct nemesis_action nemesis_member;
 extern const struct nemesis_action nemesis_away;
 extern const struct nemesis_action nemesis_upgrade;
+extern const struct nemesis_action nemesis_certs;
+extern const struct nemesis_action nemesis_users;
 
 /* ---- for the actions ---- */
 

@@ -87,7 +87,7 @@ const struct nemesis_action nemesis_term = {
 
 static bool answers(struct nemesis *n, uint32_t node)
 {
-    char text[64];
+    char text[512]; /* The head of the answer, too. */
 
     return cluster_http(n->c, node, "/livez", text, sizeof text, ANSWER_MS) > 0;
 }

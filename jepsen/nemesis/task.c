@@ -138,7 +138,6 @@ const struct kv_result *task_ask(struct nemesis *n, struct task *t, uint32_t nod
                                  struct kv_request request)
 {
     struct cluster_node_info info;
-    struct kv_options options;
     const struct kv_result *r;
     struct kv_client *client;
 
@@ -147,12 +146,8 @@ const struct kv_result *task_ask(struct nemesis *n, struct task *t, uint32_t nod
         (void)task_wait(t, "node %u does not run", node);
         return NULL;
     }
-    kv_options_init(&options);
-    options.endpoints = info.client;
-    options.routing = KV_ROUTE_ENDPOINTS;
-    options.deadline_ms = TASK_ASK_MS;
-    options.retries = 0;
-    if (kv_new(&options, &client) != 0) {
+    client = door_client(n->c, node, NULL, TASK_ASK_MS);
+    if (client == NULL) {
         (void)task_wait(t, "no client for node %u", node);
         return NULL;
     }

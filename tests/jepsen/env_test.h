@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "client/kv.h"
+#include "jepsen/env/door.h"
 #include "jepsen/env/faults.h"
 #include "jepsen/env/net.h"
 #include "raft/base/err.h"
@@ -56,7 +57,8 @@ static inline void env_needs_root(enum cluster_env env)
 }
 
 /* Opens a cluster of n nodes with two groups and waits until it is ready. */
-static inline void env_open(struct env_test *t, enum cluster_env env, uint32_t n)
+static inline void env_open_as(struct env_test *t, enum cluster_env env, uint32_t n,
+                               bool secure)
 {
     static const char *const args[] = {"--checkpoint-ms",
                                        "200",
@@ -66,8 +68,12 @@ static inline void env_open(struct env_test *t, enum cluster_env env, uint32_t n
                                        "16M",
                                        NULL};
     char error[CLUSTER_ERROR_BYTES] = "";
-    struct cluster_options o = {
-        .env = env, .nodes = n, .groups = 2, .seed = 1, .kvd_args = args};
+    struct cluster_options o = {.env = env,
+                                .nodes = n,
+                                .groups = 2,
+                                .seed = 1,
+                                .secure = secure,
+                                .kvd_args = args};
 
     env_needs_root(env);
     *t = (struct env_test){.c = NULL};
@@ -78,9 +84,15 @@ static inline void env_open(struct env_test *t, enum cluster_env env, uint32_t n
         fail_msg("cluster_open: %s", error);
     }
     assert_int_equal(cluster_start(t->c, CLUSTER_ALL(n)), 0);
-    if (cluster_wait_ready(t->c, CLUSTER_ALL(n), ENV_READY_MS) != 0) {
+    if (cluster_wait_ready(t->c, CLUSTER_ALL(n), ENV_READY_MS) != 0 ||
+        (secure && !door_admit(t->c, ENV_READY_MS))) {
         fail_msg("%s", cluster_error(t->c));
     }
+}
+
+static inline void env_open(struct env_test *t, enum cluster_env env, uint32_t n)
+{
+    env_open_as(t, env, n, false);
 }
 
 static inline void env_close(struct env_test *t)
@@ -96,6 +108,7 @@ static inline void env_close(struct env_test *t)
 static inline struct kv_client *env_client(struct env_test *t)
 {
     char list[CLUSTER_NODES_MAX * CLUSTER_ADDRESS_BYTES] = "";
+    struct kv_options options;
     size_t at = 0;
 
     for (uint32_t i = 1; t->kv == NULL && i <= cluster_size(t->c); i++) {
@@ -106,7 +119,10 @@ static inline struct kv_client *env_client(struct env_test *t)
                                info.client);
     }
     if (t->kv == NULL) {
-        assert_int_equal(kv_open(list, &t->kv), 0);
+        kv_options_init(&options);
+        options.endpoints = list;
+        door_options(t->c, door_worker(t->c), &options);
+        assert_int_equal(kv_new(&options, &t->kv), 0);
     }
     return t->kv;
 }

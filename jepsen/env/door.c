@@ -1,0 +1,305 @@
+/* jepsen/env/door.c - certificates and users of a secure cluster. */
+#include "jepsen/env/door.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <time.h>
+
+#include "jepsen/env/cluster_parts.h"
+#include "raft/base/err.h"
+#include "rpc/user.h"
+#include "tls/make.h"
+
+#define DOOR_CLUSTER  "jepsen"
+#define DOOR_NEXT_KEY "next.key"
+
+enum {
+    DOOR_ASK_MS = 1000,
+    DOOR_STEP_MS = 20,
+    DOOR_PATH_BYTES = CLUSTER_PATH_BYTES + 32,
+};
+
+static bool failed(struct cluster *c, const char *why)
+{
+    (void)cluster_fail(c, KV_EIO, "%s", why);
+    return false;
+}
+
+static uint64_t now_ms(void)
+{
+    return net_now_ns() / 1000000;
+}
+
+/* Certificates begin a day ago, so that they count at a node whose clock is set
+ * back. */
+static uint64_t begin_ms(void)
+{
+    struct timespec now;
+
+    (void)clock_gettime(CLOCK_REALTIME, &now);
+    return (uint64_t)now.tv_sec * 1000 - TLS_DAY_MS;
+}
+
+/* ---- clients ---- */
+
+bool door_is_locked(const struct cluster *c)
+{
+    return c->door.is_locked;
+}
+
+const struct door_user *door_worker(const struct cluster *c)
+{
+    return &c->door.worker;
+}
+
+void door_options(const struct cluster *c, const struct door_user *user,
+                  struct kv_options *options)
+{
+    if (c->door.is_locked) {
+        options->tls_dir = user != NULL ? c->door.dir : c->door.root_dir;
+        options->user = user != NULL ? user->name : NULL;
+        options->secret = user != NULL ? user->secret : NULL;
+    }
+}
+
+struct kv_client *door_client(struct cluster *c, uint32_t node,
+                              const struct door_user *user, uint32_t deadline_ms)
+{
+    struct cluster_node_info info;
+    struct kv_options options;
+    struct kv_client *client;
+
+    cluster_node(c, node, &info);
+    kv_options_init(&options);
+    options.endpoints = info.client;
+    options.routing = KV_ROUTE_ENDPOINTS;
+    options.deadline_ms = deadline_ms;
+    options.retries = 0;
+    door_options(c, user, &options);
+    return kv_new(&options, &client) == 0 ? client : NULL;
+}
+
+/* As root. NULL: it failed. */
+static const struct kv_result *ask(struct cluster *c, uint32_t node,
+                                   struct kv_request request)
+{
+    struct kv_client *client = door_client(c, node, NULL, DOOR_ASK_MS);
+    const struct kv_result *r;
+
+    if (client == NULL) {
+        (void)failed(c, "no client for root");
+        return NULL;
+    }
+    r = kv_wait(client, request);
+    kv_free(client);
+    if (r->error != 0) {
+        (void)failed(c, r->text);
+        kv_result_free(r);
+        return NULL;
+    }
+    return r;
+}
+
+/* Those of the mask whose users have this revision at least, and with `fresh` whose
+ * certificate is the last one. Each is asked once at least. */
+static uint32_t doors_wait(struct cluster *c, uint32_t mask, uint64_t rev, bool fresh,
+                           uint32_t timeout_ms)
+{
+    uint64_t end_ms = now_ms() + timeout_ms;
+    uint32_t done = 0;
+
+    for (;;) {
+        for (uint32_t i = 1; i <= c->nodes; i++) {
+            const struct kv_result *r =
+                (mask & ~done & CLUSTER_BIT(i)) != 0 ? ask(c, i, kv_door()) : NULL;
+
+            if (r != NULL && r->door->users_rev >= rev &&
+                (!fresh || r->door->until_ms == c->door.until_ms[i])) {
+                done |= CLUSTER_BIT(i);
+            }
+            kv_result_free(r);
+        }
+        if (done == mask || now_ms() >= end_ms) {
+            return done;
+        }
+        cluster_sleep_ms(DOOR_STEP_MS);
+    }
+}
+
+/* ---- users ---- */
+
+static void row_make(const struct door_user *user, const char *const *prefixes,
+                     struct buf *out)
+{
+    struct user row = {.certificates_from_ms = USER_NEVER, .secrets_count = 1};
+    struct user_secret *secret = &row.secrets[0];
+    struct buf rights;
+
+    /* The same secret has the same salt, so that its connections stay. */
+    secret->kind = USER_SECRET_MADE;
+    secret_hash(kv_bytes_str(user->secret), kv_bytes_str(user->name), secret->hash);
+    memcpy(secret->salt, secret->hash, sizeof secret->salt);
+    secret_hash(kv_bytes(secret->salt, sizeof secret->salt), kv_bytes_str(user->secret),
+                secret->hash);
+    buf_init(&rights, USER_ROW_BYTES_MAX);
+    for (; *prefixes != NULL; prefixes++) {
+        user_right_append(&rights,
+                          (struct user_right){USER_ALL, kv_bytes_str(*prefixes)});
+    }
+    row.rights = buf_bytes(&rights);
+    user_encode(out, &row);
+    buf_close(&rights);
+}
+
+uint64_t door_user_set(struct cluster *c, const struct door_user *user,
+                       const char *const *prefixes, const uint64_t *if_rev)
+{
+    struct kv_request request = kv_user_set(kv_str(user->name), kv_nil());
+    uint32_t leaders = cluster_leaders(c, 0);
+    const struct kv_result *r;
+    uint64_t rev = 0;
+    struct buf row;
+
+    if (leaders == 0) {
+        (void)failed(c, "meta has no leader");
+        return 0;
+    }
+    buf_init(&row, USER_ROW_BYTES_MAX);
+    if (prefixes != NULL) {
+        row_make(user, prefixes, &row);
+        request.value = kv_mem(row.data, row.len);
+    }
+    request.has_if_rev = if_rev != NULL;
+    request.if_rev = if_rev != NULL ? *if_rev : 0;
+    r = ask(c, (uint32_t)__builtin_ctz(leaders) + 1, request);
+    if (r != NULL && r->swapped) {
+        rev = r->rev;
+    } else if (r != NULL) {
+        (void)failed(c, "the user's row has another revision");
+    }
+    kv_result_free(r);
+    buf_close(&row);
+    return rev;
+}
+
+uint32_t door_users_wait(struct cluster *c, uint32_t mask, uint64_t rev,
+                         uint32_t timeout_ms)
+{
+    return doors_wait(c, mask, rev, false, timeout_ms);
+}
+
+bool door_admit(struct cluster *c, uint32_t timeout_ms)
+{
+    static const char *const all_keys[] = {"", NULL};
+    uint64_t end_ms = now_ms() + timeout_ms;
+    uint32_t all = CLUSTER_ALL(c->nodes);
+    uint64_t rev = door_user_set(c, &c->door.worker, all_keys, NULL);
+
+    while (rev == 0 && now_ms() < end_ms) {
+        cluster_sleep_ms(DOOR_STEP_MS);
+        rev = door_user_set(c, &c->door.worker, all_keys, NULL);
+    }
+    return rev != 0 && (door_users_wait(c, all, rev, timeout_ms) == all ||
+                        failed(c, "not all nodes have heard of the clients' user"));
+}
+
+/* ---- certificates ---- */
+
+static const char *node_dir(const struct cluster *c, uint32_t node,
+                            char out[DOOR_PATH_BYTES])
+{
+    snprintf(out, DOOR_PATH_BYTES, "%s/node%u", c->door.dir, node);
+    return out;
+}
+
+/* Each certificate ends at a second of its own: by that a node shows which it has. */
+static bool node_make(struct cluster *c, uint32_t node)
+{
+    struct tls_order order = {
+        .name = {.kind = TLS_NODE, .node = node, .from_ms = begin_ms()},
+        .wants_new_key = true};
+    char path[DOOR_PATH_BYTES];
+    char why[TLS_WHY_BYTES];
+
+    order.name.until_ms = KV_MAX(c->door.until_ms[node] + 1000,
+                                 order.name.from_ms + TLS_NODE_DAYS * TLS_DAY_MS);
+    snprintf(order.hosts, sizeof order.hosts, "%s", c->host_seen[node]);
+    if (tls_make_folder(c->door.dir, &order, node_dir(c, node, path), why) != 0) {
+        return failed(c, why);
+    }
+    c->door.until_ms[node] = order.name.until_ms;
+    return true;
+}
+
+static bool root_make(struct cluster *c)
+{
+    const struct tls_order order = {.name = {.kind = TLS_ROOT, .from_ms = begin_ms()}};
+    char why[TLS_WHY_BYTES];
+
+    return tls_make_folder(c->door.dir, &order, c->door.root_dir, why) == 0 ||
+           failed(c, why);
+}
+
+bool door_renew(struct cluster *c, uint32_t mask)
+{
+    for (uint32_t i = 1; i <= c->nodes; i++) {
+        if ((mask & CLUSTER_BIT(i)) != 0 && !node_make(c, i)) {
+            return false;
+        }
+    }
+    cluster_hang_up(c, mask);
+    return true;
+}
+
+bool cluster_door_open(struct cluster *c)
+{
+    struct cluster_door *door = &c->door;
+    char why[TLS_WHY_BYTES];
+
+    snprintf(door->dir, sizeof door->dir, "%.460s/tls", c->dir);
+    snprintf(door->root_dir, sizeof door->root_dir, "%.460s/tls/root", c->dir);
+    snprintf(door->worker.name, sizeof door->worker.name, "worker");
+    if (!secret_make(door->worker.secret)) {
+        return failed(c, "no random bytes for a secret");
+    }
+    if (tls_make_authority(door->dir, TLS_CA_KEY, DOOR_CLUSTER, begin_ms(), why) != 0) {
+        return failed(c, why);
+    }
+    return root_make(c) && door_renew(c, CLUSTER_ALL(c->nodes));
+}
+
+uint32_t door_certificates_wait(struct cluster *c, uint32_t mask, uint32_t timeout_ms)
+{
+    return doors_wait(c, mask, 0, true, timeout_ms);
+}
+
+enum door_rotation door_rotation(const struct cluster *c)
+{
+    return c->door.rotation;
+}
+
+bool door_rotate(struct cluster *c)
+{
+    struct cluster_door *door = &c->door;
+    char from[DOOR_PATH_BYTES];
+    char to[DOOR_PATH_BYTES];
+    char why[TLS_WHY_BYTES];
+    int rc;
+
+    if (door->rotation == DOOR_SOLE) {
+        rc =
+            tls_make_authority(door->dir, DOOR_NEXT_KEY, DOOR_CLUSTER, begin_ms(), why);
+    } else if (door->rotation == DOOR_KNOWN) {
+        snprintf(from, sizeof from, "%s/%s", door->dir, DOOR_NEXT_KEY);
+        snprintf(to, sizeof to, "%s/%s", door->dir, TLS_CA_KEY);
+        rc = rename(from, to);
+        snprintf(why, sizeof why, "%.200s: %s", from, strerror(errno));
+    } else {
+        rc = tls_make_sole(door->dir, why);
+    }
+    if (rc != 0) {
+        return failed(c, why);
+    }
+    door->rotation = door->rotation == DOOR_SIGNS ? DOOR_SOLE : door->rotation + 1;
+    return root_make(c) && door_renew(c, CLUSTER_ALL(c->nodes));
+}

@@ -1,0 +1,23 @@
+/* jepsen/layer/dial.c - a node dials from the address KVLAYER_FROM, if that is set.
+ *
+ * By it the proxy knows whose an encrypted stream is.
+ */
+#include <arpa/inet.h>
+#include <stdlib.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "jepsen/layer/layer_parts.h"
+
+LAYER_API int connect(int fd, __CONST_SOCKADDR_ARG to, socklen_t len)
+{
+    struct sockaddr_in from = {.sin_family = AF_INET};
+    const char *host = getenv("KVLAYER_FROM");
+
+    if (host != NULL && to.__sockaddr__->sa_family == AF_INET &&
+        inet_pton(AF_INET, host, &from.sin_addr) == 1) {
+        (void)bind(fd, (const struct sockaddr *)&from, sizeof from);
+    }
+    return (int)syscall(SYS_connect, fd, to.__sockaddr__, len);
+}

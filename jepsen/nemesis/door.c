@@ -1,0 +1,256 @@
+/* jepsen/nemesis/door.c - certs, users: what changes at the door while clients work. */
+#include <stdio.h>
+
+#include "jepsen/env/door.h"
+#include "jepsen/nemesis/nemesis_parts.h"
+#include "raft/base/err.h"
+
+enum {
+    DOOR_ANSWER_MS = 300,
+    DOOR_TAKE_MS = 2000, /* Until a node has a new certificate, or a new row. */
+    DOOR_GET_MS = 1000,
+};
+
+static const char *locked_open(struct nemesis *n)
+{
+    return door_is_locked(n->c) ? NULL : "--secure";
+}
+
+/* A node that is just starting reads its files at any moment, and would end at
+ * SIGHUP. */
+static uint32_t answering(struct nemesis *n, uint32_t mask)
+{
+    char text[512]; /* The head of the answer, too. */
+
+    for (uint32_t i = 1; i <= n->nodes; i++) {
+        if ((mask & CLUSTER_BIT(i)) != 0 &&
+            (cluster_is_stopped(n->c, i) ||
+             cluster_http(n->c, i, "/livez", text, sizeof text, DOOR_ANSWER_MS) <= 0)) {
+            mask &= ~CLUSTER_BIT(i);
+        }
+    }
+    return mask;
+}
+
+/* ---- certs ---- */
+
+static bool certificates_look(struct nemesis *n, uint32_t mask,
+                              struct nemesis_outcome *out)
+{
+    uint32_t left = mask & ~door_certificates_wait(n->c, mask, DOOR_TAKE_MS);
+    char set[64];
+
+    return left == 0 || nemesis_blame(out, "nodes %s do not show their new certificate",
+                                      nemesis_set(left, set));
+}
+
+/* A step waits until each node that is up has the one before; else the rotation stays
+ * where it is, and the next fault goes on with it. */
+static bool rotate_to(struct nemesis *n, enum door_rotation goal,
+                      struct nemesis_outcome *out)
+{
+    uint32_t up = cluster_up(n->c);
+
+    nemesis_say(out, goal == DOOR_SIGNS ? ":new-authority" : ":old-authority-gone");
+    if (up == 0 || answering(n, up) != up) {
+        return nemesis_blame(out, "not all nodes that are up answer");
+    }
+    while (certificates_look(n, up, out)) {
+        if (door_rotation(n->c) == goal) {
+            return true;
+        }
+        if (!door_rotate(n->c)) {
+            return nemesis_blame(out, "%s", cluster_error(n->c));
+        }
+    }
+    return false;
+}
+
+static bool certs_begin(struct nemesis *n, struct nemesis_fault *f,
+                        struct nemesis_outcome *out)
+{
+    char set[64];
+
+    if (strcmp(f->word, "authority") == 0) {
+        return rotate_to(n, DOOR_SIGNS, out);
+    }
+    f->mask = answering(n, nemesis_targets(n, f));
+    nemesis_say(out, "%s", nemesis_set(f->mask, set));
+    if (f->mask == 0) {
+        return nemesis_blame(out, "no node that is %s answers", f->word);
+    }
+    return door_renew(n->c, f->mask) ? certificates_look(n, f->mask, out)
+                                     : nemesis_blame(out, "%s", cluster_error(n->c));
+}
+
+static bool certs_end(struct nemesis *n, struct nemesis_fault *f,
+                      struct nemesis_outcome *out)
+{
+    return strcmp(f->word, "authority") != 0 || rotate_to(n, DOOR_SOLE, out);
+}
+
+const struct nemesis_action nemesis_certs = {
+    .kind = {"certs", "one all leaders authority",
+             "new keys and certificates, and SIGHUP; needs --secure", false, false,
+             false},
+    .f_begin = "renew-certs",
+    .f_end = "rest-certs",
+    .begin = certs_begin,
+    .end = certs_end,
+    .open = locked_open,
+};
+
+/* ---- users ---- */
+
+/* The error of a read; no key is written, so that workloads find only their own. */
+static int get_error(struct kv_client *client, const char *key)
+{
+    struct kv_request request = kv_get(kv_str(key));
+    const struct kv_result *r;
+    int error;
+
+    if (client == NULL) {
+        return KV_ERR_NO_MEMORY;
+    }
+    request.level = KV_LEVEL_STALE;
+    r = kv_wait(client, request);
+    error = r->error;
+    kv_result_free(r);
+    return error;
+}
+
+static bool blame_node(struct nemesis_outcome *out, uint32_t node, const char *what)
+{
+    out->wrong = true;
+    return nemesis_blame(out, "node %u has the guest's newest row, and %s", node, what);
+}
+
+/* Each of these nodes judges by the guest's row. True: one has let him in. */
+static bool guest_visits(struct nemesis *n, const struct nemesis_fault *f,
+                         uint32_t mask, struct kv_client **out_clients,
+                         struct nemesis_outcome *out)
+{
+    bool is_in = false;
+
+    for (uint32_t i = 1; i <= n->nodes; i++) {
+        int error;
+
+        if ((mask & CLUSTER_BIT(i)) == 0) {
+            continue;
+        }
+        out_clients[i] = door_client(n->c, i, &f->guest, DOOR_GET_MS);
+        error = get_error(out_clients[i], "guest/key");
+        if (error == KV_ERR_DENIED) {
+            return blame_node(out, i, "refuses him");
+        }
+        if (get_error(out_clients[i], "guest0") == 0) {
+            return blame_node(out, i, "lets him read outside of his prefix");
+        }
+        is_in = is_in || error == 0;
+    }
+    return is_in || nemesis_blame(out, "no node has answered the guest");
+}
+
+static void clients_free(struct kv_client **clients)
+{
+    for (uint32_t i = 1; i <= CLUSTER_NODES_MAX; i++) {
+        kv_free(clients[i]);
+    }
+}
+
+static uint32_t judging(struct nemesis *n, uint64_t rev)
+{
+    return door_users_wait(n->c, answering(n, cluster_up(n->c)), rev, DOOR_TAKE_MS);
+}
+
+/* Each fault has a guest of its own, so a change that comes late confuses no other. The
+ * workers' row changes, too, but loses nothing. */
+static bool users_begin(struct nemesis *n, struct nemesis_fault *f,
+                        struct nemesis_outcome *out)
+{
+    static const char *const rights[] = {"guest/", NULL};
+    const char *const more[] = {"", f->guest.name, NULL};
+    struct kv_client *clients[CLUSTER_NODES_MAX + 1] = {0};
+    bool is_in;
+
+    snprintf(f->guest.name, sizeof f->guest.name, "guest%u-%04x", f->number,
+             (unsigned)prng_below(&f->prng, 0x10000));
+    nemesis_say(out, "\"%s\"", f->guest.name);
+    if (!secret_make(f->guest.secret)) {
+        return nemesis_blame(out, "no random bytes for a secret");
+    }
+    if (door_user_set(n->c, door_worker(n->c), more, NULL) != 0) {
+        f->guest_rev = door_user_set(n->c, &f->guest, rights, NULL);
+    }
+    if (f->guest_rev == 0) {
+        return nemesis_blame(out, "%s", cluster_error(n->c));
+    }
+    is_in = guest_visits(n, f, judging(n, f->guest_rev), clients, out);
+    clients_free(clients);
+    return is_in;
+}
+
+/* Takes from the guest what the fault's word says. The row's revision, or 0. */
+static uint64_t guest_cut(struct nemesis *n, const struct nemesis_fault *f)
+{
+    static const char *const same[] = {"guest/", NULL};
+    static const char *const other[] = {"other/", NULL};
+    struct door_user guest = f->guest;
+
+    if (strcmp(f->word, "secret") == 0) {
+        guest.secret[sizeof SECRET_PREFIX] = '-';
+        return door_user_set(n->c, &guest, same, &f->guest_rev);
+    }
+    return door_user_set(n->c, &guest, strcmp(f->word, "rights") == 0 ? other : NULL,
+                         &f->guest_rev);
+}
+
+/* He is connected when it goes. Neither that connection nor a new one may read. */
+static bool guest_leaves(struct nemesis *n, const struct nemesis_fault *f,
+                         struct kv_client **clients, struct nemesis_outcome *out)
+{
+    uint64_t rev = guest_cut(n, f);
+    uint32_t mask = rev != 0 ? judging(n, rev) : 0;
+
+    for (uint32_t i = 1; i <= n->nodes; i++) {
+        if ((mask & CLUSTER_BIT(i)) == 0) {
+            continue;
+        }
+        if (get_error(clients[i], "guest/key") == 0) {
+            return blame_node(out, i, "still serves his connection");
+        }
+        kv_free(clients[i]);
+        clients[i] = door_client(n->c, i, &f->guest, DOOR_GET_MS);
+        if (get_error(clients[i], "guest/key") == 0) {
+            return blame_node(out, i, "still lets him in");
+        }
+    }
+    return mask != 0 || nemesis_blame(out, "%s", cluster_error(n->c));
+}
+
+static bool users_end(struct nemesis *n, struct nemesis_fault *f,
+                      struct nemesis_outcome *out)
+{
+    struct kv_client *clients[CLUSTER_NODES_MAX + 1] = {0};
+    bool is_out;
+
+    nemesis_say(out, "\"%s\"", f->guest.name);
+    if (f->guest_rev == 0) {
+        return true;
+    }
+    is_out = guest_visits(n, f, judging(n, f->guest_rev), clients, out) &&
+             guest_leaves(n, f, clients, out);
+    clients_free(clients);
+    return is_out;
+}
+
+const struct nemesis_action nemesis_users = {
+    .kind = {"users", "secret rights row",
+             "a guest comes, and loses that while he is in; needs --secure", false,
+             false, false},
+    .f_begin = "add-user",
+    .f_end = "cut-user",
+    .begin = users_begin,
+    .end = users_end,
+    .open = locked_open,
+};
