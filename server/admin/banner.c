@@ -57,7 +57,7 @@ static void tls_line(const struct config *c, const struct node *n, char *out,
     struct tm tm;
 
     out[0] = '\0';
-    if (n->env->ops->tls == NULL || !n->env->ops->tls(n->env, &tls)) {
+    if (c->tls_dir[0] == '\0' || !n->env->ops->tls(n->env, &tls)) {
         return;
     }
     until = (time_t)(tls.own.until_ms / 1000);

@@ -52,9 +52,12 @@ static void check_config(const struct config *c)
     KV_ASSERT(c->node.replicas >= 1 && c->node.replicas <= c->node.nodes_count);
     KV_ASSERT(c->node.max_connections <= KV_CONNECTIONS_MAX);
     KV_ASSERT(2 * c->node.heartbeat_ms <= c->node.election_timeout_ms);
-    KV_ASSERT(c->insecure || config_host_is_loopback(c->listen.host));
-    KV_ASSERT(c->insecure || config_host_is_loopback(c->peer.host));
-    KV_ASSERT(c->insecure || config_host_is_loopback(c->http.host));
+    KV_ASSERT(c->insecure || c->tls_dir[0] != '\0' ||
+              config_host_is_loopback(c->listen.host));
+    KV_ASSERT(c->insecure || c->tls_dir[0] != '\0' ||
+              config_host_is_loopback(c->peer.host));
+    KV_ASSERT(c->insecure || c->tls_dir[0] != '\0' ||
+              config_host_is_loopback(c->http.host));
     KV_ASSERT(c->listen.port != c->peer.port && c->http.port != 0);
 }
 

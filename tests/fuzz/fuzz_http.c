@@ -75,6 +75,7 @@ static void check_answer(const char *text, size_t len)
 {
     static const char status[] = "HTTP/1.1 ";
 
+    /* The alert that TLS gets is shorter. */
     KV_ASSERT(len == 0 || len < sizeof status ||
               memcmp(text, status, sizeof status - 1) == 0);
 }

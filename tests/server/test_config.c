@@ -476,10 +476,10 @@ static void a_name_may_be_as_long_as_the_dns_allows(void **state)
 static void a_name_that_may_be_anywhere_is_told(void **state)
 {
     (void)state;
-    FAILS("is not a loopback address", "--id", "1", "--data-dir", "d", "--listen",
+    FAILS("is no loopback address", "--id", "1", "--data-dir", "d", "--listen",
           "old-name.invalid:1");
     assert_string_equal(config.doubtful_name, "old-name.invalid");
-    FAILS("is not a loopback address", "--id", "1", "--data-dir", "d", "--listen",
+    FAILS("is no loopback address", "--id", "1", "--data-dir", "d", "--listen",
           "10.0.0.1:1");
     assert_string_equal(config.doubtful_name, "");
 }
@@ -578,8 +578,15 @@ static void join_takes_addresses_with_and_without_ids(void **state)
 static void other_addresses_than_loopback_need_insecure(void **state)
 {
     (void)state;
-    FAILS("--listen 0.0.0.0:7410: is not a loopback address", "--id", "1", "--data-dir",
+    FAILS("--listen 0.0.0.0:7410: is no loopback address", "--id", "1", "--data-dir",
           "d", "--listen", "0.0.0.0:7410");
+    assert_int_equal(
+        PARSE("--id", "1", "--data-dir", "d", "--listen", "0.0.0.0:7410", "--tls", "t"),
+        0);
+    assert_true(config.node.door == RPC_DOOR_LOCKED && !config.node.is_insecure);
+    assert_int_equal(PARSE("--id", "1", "--data-dir", "d", "--tls", "t", "--insecure"),
+                     0);
+    assert_true(config.node.door == RPC_DOOR_MOVING && config.node.is_insecure);
     FAILS("--insecure", "--id", "1", "--data-dir", "d", "--initial-cluster",
           "1=10.1.2.3:1:2");
     FAILS("--http", "--id", "1", "--data-dir", "d", "--http", "192.168.0.1:80");

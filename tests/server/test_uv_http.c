@@ -257,7 +257,7 @@ static void bad_requests_get_a_status_and_an_end(void **state)
     refused("BREW /x HTTP/1.1\r\n\r\n", "HTTP/1.1 405 ");
     refused("CONNECT x:1 HTTP/1.1\r\nHost: x\r\n\r\n", "HTTP/1.1 405 ");
     refused("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "HTTP/1.1 4");
-    refused("\x16\x03\x01\x02hello hello hello\r\n\r\n", "HTTP/1.1 40");
+    refused("\x17\x03\x01\x02hello hello hello\r\n\r\n", "HTTP/1.1 40");
     refused("\x93\x01\x02\x03", "HTTP/1.1 40");
     refused("GET /x HTTP/3.7\r\n\r\n", "HTTP/1.1 400 ");
     refused("GET /x SMTP/1.1\r\n\r\n", "HTTP/1.1 400 ");

@@ -834,11 +834,11 @@ static void reads_all_that_many_clients_send(void **state)
     EDGE_UNTIL(&edge, stub.conns_open == CLIENTS);
     for (int count = CLIENTS; count > 0; count = count == 1 ? 0 : 1) {
         for (int i = 0; i < count; i++) {
-            sent[0] = (char)i;
+            sent[0] = (char)(' ' + i); /* Never TLS_FIRST_BYTE. */
             give(fds[i], sent, BYTES);
         }
         for (int i = 0; i < count; i++) {
-            sent[0] = (char)i;
+            sent[0] = (char)(' ' + i); /* Never TLS_FIRST_BYTE. */
             expect(fds[i], got, BYTES);
             assert_memory_equal(got, sent, BYTES);
         }

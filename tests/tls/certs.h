@@ -6,9 +6,12 @@
 #ifndef KV_TESTS_TLS_CERTS_H
 #define KV_TESTS_TLS_CERTS_H
 
+#include <ftw.h>
 #include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
@@ -144,6 +147,44 @@ static inline void made_folder(const char *dir, struct made believed, struct mad
     made_write_cert(dir, "tls.crt", "w", m);
     made_write_key(dir, "tls.key", m);
     made_free(m);
+}
+
+/* Goes into a new folder; made_leave() removes it. */
+static inline void made_enter(void)
+{
+    const char *tmp = getenv("TMPDIR");
+    char path[PATH_MAX];
+
+    (void)snprintf(path, sizeof path, "%s/kvd-tls.XXXXXX", tmp != NULL ? tmp : "/tmp");
+    KV_ASSERT(mkdtemp(path) != NULL && chdir(path) == 0);
+}
+
+static inline int made_remove(const char *path, const struct stat *st, int kind,
+                              struct FTW *at)
+{
+    (void)st, (void)kind, (void)at;
+    return remove(path);
+}
+
+static inline void made_leave(void)
+{
+    char path[PATH_MAX];
+
+    KV_ASSERT(getcwd(path, sizeof path) != NULL && strstr(path, "/kvd-tls.") != NULL);
+    KV_ASSERT(chdir("..") == 0 &&
+              nftw(path, made_remove, 8, FTW_DEPTH | FTW_PHYS) == 0);
+}
+
+static inline struct tls_context *made_context(struct tls_source source)
+{
+    char why[TLS_WHY_BYTES];
+    struct tls_context *c = NULL;
+
+    if (tls_context_new(&source, &c, why) != 0) {
+        (void)fprintf(stderr, "%s\n", why);
+    }
+    KV_ASSERT(c != NULL);
+    return c;
 }
 
 /* ---- two ends ---- */

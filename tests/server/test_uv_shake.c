@@ -1,0 +1,369 @@
+/* tests/server/test_uv_shake.c - TLS over real sockets: steps, bounds, reloads,
+ * HTTP. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <sys/socket.h>
+
+#include "tests/server/uv_stub_node.h"
+#include "tests/tls/certs.h"
+#include "tls/parts.h"
+
+#define NODE_1 "URI:kvd://prod/node/1,IP:10.0.0.1,DNS:localhost,IP:127.0.0.1,IP:::1"
+
+static struct made ca, foreign;
+static struct edge edge;
+static struct tls_context *root;
+
+/* The far end of a socket. */
+struct guest {
+    int fd;
+    struct end end, wire; /* wire.out: received, and not yet opened. */
+    struct buf plain;
+    bool has_ended;
+};
+
+static int setup(void **state)
+{
+    char why[TLS_WHY_BYTES];
+
+    (void)state;
+    made_enter();
+    ca = made_authority();
+    foreign = made_authority();
+    made_folder("n", ca, ca, (struct wish){.names = NODE_1});
+    made_folder("root", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
+    root = made_context((struct tls_source){.dir = "root"});
+    edge_open(&edge, 1000, 30000, -1);
+    return uv_tls_start(&edge.e, "n", 1, RPC_DOOR_LOCKED, why);
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    edge_close(&edge);
+    tls_context_free(root);
+    made_free(ca);
+    made_free(foreign);
+    made_leave();
+    return 0;
+}
+
+static int dial(uint16_t port)
+{
+    struct sockaddr_in at = {.sin_family = AF_INET,
+                             .sin_port = htons(port),
+                             .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+
+    assert_int_equal(connect(fd, (struct sockaddr *)&at, sizeof at), 0);
+    return fd;
+}
+
+static bool is_ended(int fd)
+{
+    char byte;
+    ssize_t got = recv(fd, &byte, 1, MSG_DONTWAIT);
+
+    return got == 0 || (got < 0 && errno != EAGAIN);
+}
+
+static void guest_send(struct guest *g)
+{
+    ssize_t sent = g->end.out.len == 0 ? 0
+                                       : send(g->fd, g->end.out.data, g->end.out.len,
+                                              MSG_DONTWAIT | MSG_NOSIGNAL);
+
+    end_drop(&g->end, sent > 0 ? (size_t)sent : 0);
+}
+
+/* Sends what it has made before, then takes what came. */
+static struct guest *guest_pump(struct guest *g)
+{
+    uint8_t block[65536];
+    ssize_t got;
+
+    guest_send(g);
+    while ((got = recv(g->fd, block, sizeof block, MSG_DONTWAIT)) > 0) {
+        buf_append(&g->wire.out, block, (size_t)got);
+    }
+    g->has_ended |= got == 0 || errno != EAGAIN;
+    end_step(&g->end, &g->wire, SIZE_MAX);
+    if (g->end.rc == 0) {
+        g->end.rc = end_open(&g->end, &g->wire, &g->plain);
+    }
+    return g;
+}
+
+static void guest_init(struct guest *g, struct tls_context *c, uint16_t port)
+{
+    bool is_node = port == edge.peer_port;
+
+    *g = (struct guest){.fd = dial(port)};
+    end_init(&g->end, c, is_node ? TLS_DIALS_NODE : TLS_IS_CLIENT,
+             is_node ? NULL : "localhost");
+    assert_int_equal(SSL_set_alpn_protos(g->end.tls->ssl, NULL, 0), 0);
+    buf_init(&g->wire.out, 64u << 20);
+    buf_init(&g->plain, 64u << 20);
+    guest_send(guest_pump(g));
+}
+
+/* Its last message of the handshake is not sent yet. */
+static void guest_shake(struct guest *g, struct tls_context *c, uint16_t port)
+{
+    guest_init(g, c, port);
+    EDGE_UNTIL(&edge, g->end.rc == 0 || guest_pump(g)->end.rc == 0);
+}
+
+static void guest_say(struct guest *g, const char *text)
+{
+    assert_int_equal(tls_seal(g->end.tls, kv_bytes_str(text), &g->end.out), 0);
+}
+
+static bool guest_has(struct guest *g, const char *text)
+{
+    guest_pump(g);
+    return g->plain.len > 0 &&
+           memmem(g->plain.data, g->plain.len, text, strlen(text)) != NULL;
+}
+
+static void guest_close(struct guest *g)
+{
+    close(g->fd);
+    end_close(&g->end);
+    buf_close(&g->wire.out);
+    buf_close(&g->plain);
+}
+
+static void the_node_hears_who_it_is_and_then_plain_bytes(void **state)
+{
+    static uint8_t big[3000000];
+    struct guest g;
+
+    (void)state;
+    for (size_t i = 0; i < sizeof big; i++) {
+        big[i] = (uint8_t)(i % 251);
+    }
+    guest_shake(&g, root, edge.client_port);
+    assert_int_equal(stub.conns_open, 0);
+    assert_int_equal(tls_seal(g.end.tls, kv_bytes(big, sizeof big), &g.end.out), 0);
+    EDGE_UNTIL(&edge, guest_pump(&g)->plain.len == sizeof big);
+    assert_memory_equal(g.plain.data, big, sizeof big);
+    assert_true(stub.from.is_tls && stub.from.is_loopback);
+    assert_string_equal(stub.from.address, "127.0.0.1");
+    assert_int_equal(stub.from.name.kind, TLS_ROOT);
+
+    uv_env_touch(&edge.e);
+    stub.env->ops->conn_close(stub.env, stub.last_conn, false);
+    EDGE_UNTIL(&edge, guest_pump(&g)->end.rc == KV_ECLOSED);
+    guest_close(&g);
+}
+
+static void plain_clients_are_handed_on_and_plain_links_only_while_moving(void **state)
+{
+    int client = dial(edge.client_port), link = dial(edge.peer_port), later;
+
+    (void)state;
+    assert_int_equal(write(client, "PING", 4) + write(link, "KVP1", 4), 8);
+    EDGE_UNTIL(&edge, stub.bytes == 4 && is_ended(link));
+    assert_false(stub.from.is_tls);
+    assert_int_equal(stub.links_open, 0);
+    edge.e.tls.door = RPC_DOOR_MOVING;
+    later = dial(edge.peer_port);
+    assert_int_equal(write(later, "KVP1", 4), 4);
+    EDGE_UNTIL(&edge, stub.link_bytes == 4);
+    close(client);
+    close(link);
+    close(later);
+}
+
+static void the_silent_end_but_not_while_moving(void **state)
+{
+    int fd = dial(edge.client_port);
+
+    (void)state;
+    EDGE_UNTIL(&edge, edge.e.shakes.counts[UV_SOCK_CLIENT] == 1);
+    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + UV_SHAKE_MS);
+    EDGE_UNTIL(&edge, is_ended(fd));
+    assert_int_equal(stub.conns_open + stub.conns_closed, 0);
+    close(fd);
+
+    edge.e.tls.door = RPC_DOOR_MOVING;
+    fd = dial(edge.client_port);
+    EDGE_UNTIL(&edge, edge.e.shakes.counts[UV_SOCK_CLIENT] == 1);
+    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + UV_SHAKE_MS);
+    assert_int_equal(stub.conns_open, 1);
+    close(fd);
+}
+
+static void a_round_makes_one_step_and_the_newest_is_first(void **state)
+{
+    struct guest g[3];
+
+    (void)state;
+    for (int i = 0; i < 3; i++) {
+        guest_init(&g[i], root, edge.client_port);
+    }
+    EDGE_UNTIL(&edge, edge.e.shakes.tickets == 3);
+    for (int left = 3; left > 0; left--) {
+        struct uv_shake *places = edge.e.shakes.places, *newest = places;
+        int waiting = 0;
+
+        for (int i = 0; i < 3; i++) {
+            waiting += places[i].ticket != 0;
+            newest = places[i].ticket > newest->ticket ? &places[i] : newest;
+        }
+        assert_true(waiting <= left);
+        uv_run(&edge.e.loop, UV_RUN_NOWAIT);
+        for (int i = 0; i < 3; i++) {
+            waiting -= places[i].ticket != 0;
+        }
+        assert_true(newest->ticket == 0 && waiting <= 1);
+    }
+    for (int i = 0; i < 3; i++) {
+        guest_close(&g[i]);
+    }
+}
+
+static void in_a_flood_the_oldest_makes_room(void **state)
+{
+    struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
+    int fds[UV_SHAKE_PEER_PLACES + 20];
+    struct guest g;
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
+        fds[i] = dial(edge.peer_port);
+    }
+    guest_shake(&g, node, edge.peer_port);
+    EDGE_UNTIL(&edge, guest_pump(&g) != NULL && stub.links_open == 1);
+    assert_int_equal(stub.from.name.node, 1);
+    assert_true(is_ended(fds[0]));
+    assert_true(edge.e.shakes.counts[UV_SOCK_LINK_IN] < UV_SHAKE_PEER_PLACES);
+    assert_int_equal(edge.e.net.stats.turned_away, 0);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
+        close(fds[i]);
+    }
+    guest_close(&g);
+    tls_context_free(node);
+}
+
+static void who_moves_dials_again_without_tls(void **state)
+{
+    struct sockaddr_in at = {.sin_family = AF_INET,
+                             .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    int listener = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0), fd = -1;
+    socklen_t len = sizeof at;
+    uint64_t link = 0;
+
+    (void)state;
+    assert_int_equal(bind(listener, (struct sockaddr *)&at, len) | listen(listener, 4),
+                     0);
+    assert_int_equal(getsockname(listener, (struct sockaddr *)&at, &len), 0);
+    for (int moves = 0; moves < 2; moves++) {
+        uint8_t first = 0;
+
+        edge.e.tls.door = moves ? RPC_DOOR_MOVING : RPC_DOOR_LOCKED;
+        link = stub.env->ops->link_dial(stub.env, "127.0.0.1", ntohs(at.sin_port));
+        fd = -1;
+        EDGE_UNTIL(&edge, fd >= 0 || (fd = accept(listener, NULL, NULL)) >= 0);
+        EDGE_UNTIL(&edge, first != 0 || recv(fd, &first, 1, MSG_DONTWAIT) == 1);
+        assert_int_equal(first, TLS_FIRST_BYTE);
+        close(fd);
+        EDGE_UNTIL(&edge, stub.links_closed == 1 && stub.links_open == (uint64_t)moves);
+    }
+    assert_int_equal(stub.last_link, link);
+    assert_false(stub.from.is_tls);
+    close(listener);
+}
+
+static void a_removed_authority_ends_only_its_connections(void **state)
+{
+    struct tls_context *old;
+    struct rpc_door door = {0};
+    struct guest stays, goes, late;
+
+    (void)state;
+    made_folder("old", ca, foreign, (struct wish){.names = "URI:kvd://prod/user/a"});
+    old = made_context((struct tls_source){.dir = "old"});
+    made_write_cert("n", "ca.crt", "a", foreign);
+    edge.e.tls.rest_ms = 0;
+    EDGE_UNTIL(&edge, edge.e.tls.reloads == 1);
+    guest_shake(&stays, root, edge.client_port);
+    guest_shake(&goes, old, edge.client_port);
+    guest_send(&stays);
+    guest_send(&goes);
+    EDGE_UNTIL(&edge, stub.conns_open == 2);
+    stub.env->ops->certificates(stub.env, &door);
+    assert_int_equal(door.authorities_count, 2);
+    assert_true(door.authorities[0].signs_node && door.authorities[1].connections == 1);
+    guest_shake(&late, old, edge.client_port);
+
+    made_write_cert("n", "ca.crt", "w", ca);
+    uv_tls_reload(&edge.e.tls);
+    EDGE_UNTIL(&edge, guest_pump(&goes)->has_ended && guest_pump(&late)->has_ended);
+    guest_say(&stays, "still here");
+    EDGE_UNTIL(&edge, guest_has(&stays, "still here"));
+    assert_true(stub.conns_open == 2 && stub.conns_closed == 1);
+
+    made_folder("n", ca, ca, (struct wish){.names = "URI:kvd://test/node/1"});
+    uv_tls_reload(&edge.e.tls);
+    assert_int_equal(edge.e.tls.reloads_failed, 1);
+    guest_close(&stays);
+    guest_close(&goes);
+    guest_close(&late);
+    tls_context_free(old);
+}
+
+static void http_waits_for_the_door_and_keeps_the_order(void **state)
+{
+    struct guest g;
+
+    (void)state;
+    stub.door_rc = KV_EAGAIN;
+    guest_shake(&g, root, edge.http_port);
+    guest_say(&g, "GET /livez HTTP/1.1\r\nHost: a\r\n\r\n"
+                  "GET /metrics?x HTTP/1.1\r\nHost: a\r\n"
+                  "authorization: basic YW5uOmE6Yg==\r\n\r\n"
+                  "GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n");
+    EDGE_UNTIL(&edge, guest_has(&g, "path=/livez") && stub.door_asks >= 3);
+    assert_string_equal(stub.login, "ann/a:b");
+    assert_false(guest_has(&g, "path=/metrics") || guest_has(&g, "path=/readyz"));
+    stub.door_rc = 0;
+    EDGE_UNTIL(&edge,
+               guest_has(&g, "path=/metrics query=x") && guest_has(&g, "path=/readyz"));
+
+    stub.door_rc = KV_EDENIED;
+    guest_say(&g, "GET /readyz?verbose HTTP/1.1\r\nHost: a\r\n\r\n");
+    EDGE_UNTIL(&edge, guest_has(&g, "WWW-Authenticate: Basic"));
+    assert_string_equal(stub.login, "/");
+    assert_false(guest_has(&g, "query=verbose"));
+    guest_close(&g);
+}
+
+#define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        T(the_node_hears_who_it_is_and_then_plain_bytes),
+        T(plain_clients_are_handed_on_and_plain_links_only_while_moving),
+        T(the_silent_end_but_not_while_moving),
+        T(a_round_makes_one_step_and_the_newest_is_first),
+        T(in_a_flood_the_oldest_makes_room),
+        T(who_moves_dials_again_without_tls),
+        T(a_removed_authority_ends_only_its_connections),
+        T(http_waits_for_the_door_and_keeps_the_order),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/uv_shake", tests, NULL, NULL);
+}
