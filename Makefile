@@ -536,7 +536,7 @@ stats: ## lines, asserts, comments per folder
 
 CLUSTER = BIN='$(O)' NODES='$(NODES)' NODES_ORIGIN='$(origin NODES)' NGROUPS='$(NGROUPS)' \
   NGROUPS_ORIGIN='$(origin NGROUPS)' PORT_BASE='$(PORT_BASE)' PORT_BASE_ORIGIN='$(origin PORT_BASE)' \
-  CLUSTER_DIR='$(CLUSTER_DIR)' scripts/cluster.sh
+  SECURE='$(SECURE)' CLUSTER_DIR='$(CLUSTER_DIR)' scripts/cluster.sh
 .PHONY: deps deps-build deps-bench up down wipe
 deps: ## install the Debian packages for building and testing
 	@BUILD='$(BUILD)' scripts/deps.sh build test
@@ -547,7 +547,7 @@ deps-build:
 deps-bench: ## what bench-versus compares with: etcd, redis, and nghttp2 to talk to etcd
 	@BUILD='$(BUILD)' scripts/deps.sh build test bench
 
-up: ## start a cluster: NODES=3 (1, or 3 to 64) NGROUPS=8 PORT_BASE=7400
+up: ## start a cluster: NODES=3 (1, or 3 to 64) NGROUPS=8 PORT_BASE=7400; SECURE=1: TLS, logins
 	@scripts/deps.sh up
 	+@$(SUB) server client
 	@$(CLUSTER) up

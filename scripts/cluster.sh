@@ -14,9 +14,12 @@
 # A cluster lives in $CLUSTER_DIR: `params` (its size and ports), `endpoints` (for
 # kvctl), and nI/{data,log,pid} per node, with nI/join where it was added later. A process
 # is ended only by its pid, and only when that pid runs our kvd with that node's data.
+# A secured one also has tls/ (of kvctl cert create; tls/root is kvctl's context), and
+# `door`, which says "moving" or "locked".
 #
 # Env: BIN (build), CLUSTER_DIR (cluster), NODES (3), NGROUPS (8), PORT_BASE (7400),
-#      KVD_ARGS (more flags for kvd). X_ORIGIN=file says that X is make's default.
+#      SECURE (1: with TLS and logins), KVD_ARGS (more flags for kvd).
+#      X_ORIGIN=file says that X is make's default.
 set -u
 
 BIN=${BIN:-build}
@@ -28,6 +31,8 @@ here= # What make needs to hear, so that it means this cluster and no other.
 asked_nodes=${NODES//[[:space:]]/} # Files of variables leave line ends.
 asked_groups=${NGROUPS//[[:space:]]/}
 asked_base=${PORT_BASE//[[:space:]]/}
+asked_secure=${SECURE:-}
+asked_secure=${asked_secure//[[:space:]]/}
 [ "${NODES_ORIGIN:-}" = file ] && asked_nodes=
 [ "${NGROUPS_ORIGIN:-}" = file ] && asked_groups=
 [ "${PORT_BASE_ORIGIN:-}" = file ] && asked_base=
@@ -162,13 +167,23 @@ ports_free() {
   die "port $p is taken by $(holder "$socket"); choose others, for example: make up PORT_BASE=$((base + 200))$here"
 }
 
+# "open", "moving" or "locked".
+door() {
+  local state=open
+  { read -r state < "$dir/door"; } 2> /dev/null
+  echo "$state"
+}
+
 start() {
-  local i=$1 home=$dir/n$1
+  local i=$1 home=$dir/n$1 secure=()
+  [ "$(door)" = open ] || secure=(--tls "$dir/tls/node$i")
+  [ "$(door)" != moving ] || secure+=(--insecure)
   mkdir -p "$home/data" || exit 1
   # shellcheck disable=SC2046,SC2086 # Both are words without spaces of their own.
   setsid nohup "$kvd" $(membership "$i") --data-dir "$home/data" \
     --listen "127.0.0.1:$(client_port "$i")" --peer "127.0.0.1:$(peer_port "$i")" \
-    --http "127.0.0.1:$(http_port "$i")" --groups "$groups" $KVD_ARGS < /dev/null >> "$home/log" 2>&1 &
+    --http "127.0.0.1:$(http_port "$i")" --groups "$groups" "${secure[@]}" $KVD_ARGS \
+    < /dev/null >> "$home/log" 2>&1 &
   echo $! > "$home/pid"
   # Until the new process has become kvd, pid_of may know it at one moment and not at the next.
   for _ in {1..100}; do
@@ -247,20 +262,119 @@ endpoints_write() {
     removed $i || all=$all,127.0.0.1:$(client_port $i)
   done
   echo "${all#,}" > "$dir/endpoints"
+  [ ! -f "$dir/tls/root/url" ] || url_write
+}
+
+# From now on kvctl comes with TLS, as root.
+url_write() {
+  echo "kvds://$(cut -d , -f 1-32 "$dir/endpoints")" | tee "$dir/tls/url" > "$dir/tls/root/url"
+}
+
+# kvctl for this cluster, whatever the environment names.
+ctl() {
+  local where=(--endpoints "$(cat "$dir/endpoints")")
+  [ ! -f "$dir/tls/root/url" ] || where=(--context "$dir/tls/root")
+  KVCTL_ENDPOINTS='' KVCTL_CONTEXT='' KVCTL_OUTPUT=simple "$BIN/kvctl" "${where[@]}" "$@"
+}
+
+# ---- the door ----
+
+# The cluster is named "local". Its folder gets its own name when it is whole.
+certificates_make() {
+  local i hosts=()
+  [ -d "$dir/tls" ] && return
+  [ -x "$BIN/kvctl" ] || die "$BIN/kvctl does not exist; build it with: make"
+  for ((i = 1; i <= nodes; i++)); do
+    hosts+=("127.0.0.1:$(client_port $i)")
+  done
+  rm -rf "$dir/local"
+  "$BIN/kvctl" cert create "$dir/local" "${hosts[@]}" --context none > /dev/null || exit 1
+  rm "$dir/local/url" "$dir/local/root/url"
+  mv "$dir/local" "$dir/tls" || exit 1
+}
+
+# Root's certificate lasts a week: one that is older than a day is made anew.
+root_renew() {
+  [ -n "$(find "$dir/tls/root/tls.crt" -mmin -1440 2> /dev/null)" ] ||
+    "$BIN/kvctl" cert root "$dir/tls" > /dev/null || exit 1
+}
+
+# The door of the process that node I is.
+door_of() {
+  local pid line
+  pid=$(pid_of "$1") && line=$(tr '\0' '\n' < "/proc/$pid/cmdline") || return
+  if ! grep -qx -e --tls <<< "$line"; then
+    echo open
+  elif grep -qx -e --insecure <<< "$line"; then
+    echo moving
+  else
+    echo locked
+  fi
+}
+
+# Starts those nodes again, one at a time, whose door is not yet as the file says.
+door_roll() {
+  local i
+  for ((i = 1; i <= nodes; i++)); do
+    if removed $i || [ "$(door_of $i)" = "$(door)" ]; then
+      continue
+    fi
+    echo "node $i starts again with $1"
+    end TERM $i
+    start $i
+    wait_ready || exit 1
+  done
+}
+
+# Secures a cluster that runs; it goes on where an earlier run ended. The door stays open
+# while a program comes without a login.
+door_move() {
+  local strangers
+  if [ "$(door)" = open ]; then
+    echo moving > "$dir/door"
+  fi
+  if [ "$(door)" = moving ]; then
+    door_roll "--tls --insecure"
+    url_write
+    ctl --timeout 30s cluster upgrade > /dev/null || exit 1
+    strangers=$(ctl status 2> /dev/null | grep 'without a login come')
+    if [ -n "$strangers" ]; then
+      echo "$strangers"
+      echo "Give these programs users (kvctl help user) and kvds:// URLs, or end them. Then: make up SECURE=1$here"
+      return
+    fi
+    echo locked > "$dir/door"
+  fi
+  door_roll --tls
+}
+
+# Before nodes start: where none runs, there is nothing to move.
+door_prepare() {
+  local i
+  if [ "$asked_secure" = 1 ]; then
+    certificates_make
+    for ((i = 1; i <= nodes; i++)); do
+      pid_of $i > /dev/null && break
+    done
+    [ $i -le "$nodes" ] || { echo locked > "$dir/door" && url_write; }
+  fi
+  [ ! -d "$dir/tls" ] || root_renew
 }
 
 # Adds nodes until there are so many. An `up` that ends in between goes on at the next one:
 # a node that was added and has no nI/join is told its line again.
 grow() {
-  local i line ends
+  local i line
   for ((i = nodes + 1; i <= $1; i++)); do
     ports_free $i
-    ends=$(cat "$dir/endpoints")
     mkdir -p "$dir/n$i/data" || exit 1
     if [ ! -f "$dir/n$i/join" ]; then
-      line=$("$BIN/kvctl" --endpoints "$ends" node add $i --listen "127.0.0.1:$(client_port $i)") || exit 1
+      line=$(ctl node add $i --listen "127.0.0.1:$(client_port $i)") || exit 1
       line=${line##* --join }
       echo "$line" > "$dir/n$i/join.new" && mv "$dir/n$i/join.new" "$dir/n$i/join"
+    fi
+    if [ -d "$dir/tls" ] && [ ! -f "$dir/tls/node$i/tls.crt" ]; then
+      ctl cert node "$dir/tls" $i 127.0.0.1 > /dev/null || exit 1
     fi
     nodes=$i
     echo "$nodes $groups $base" > "$CLUSTER_DIR/params"
@@ -272,7 +386,16 @@ grow() {
 
 up() {
   local i to_start='' wanted=''
+  case ${asked_secure,,} in
+    '') ;;
+    1 | yes | true | on) asked_secure=1 ;;
+    0 | no | false | off) asked_secure=0 ;;
+    *) die "SECURE=$asked_secure: write SECURE=1 for TLS and logins, or leave it out" 2 ;;
+  esac
   if load; then
+    if [ "$asked_secure" = 0 ] && [ "$(door)" != open ]; then
+      die "$CLUSTER_DIR/ is a secured cluster. Either keep it (make up$here), or delete it and its data (make wipe$here) and then: make up$here" 2
+    fi
     if [ "${asked_nodes:-0}" -gt "$nodes" ] 2> /dev/null; then
       number NODES "$asked_nodes"
       [ "$asked_nodes" -le 64 ] || die "NODES=$asked_nodes: a cluster has 64 nodes at most" 2
@@ -322,6 +445,7 @@ up() {
     to_start="$to_start $i"
   done
   endpoints_write
+  door_prepare
   if [ -n "$to_start" ]; then
     echo "starting node$to_start, data in $CLUSTER_DIR/"
     for i in $to_start; do
@@ -329,19 +453,26 @@ up() {
     done
   fi
   wait_ready || exit 1
+  [ "$asked_secure" != 1 ] || door_move
   if [ -n "$wanted" ]; then
     grow "$wanted"
     wait_ready || exit 1
   fi
   table
-  local ctl=$BIN/kvctl
-  [ "$CLUSTER_DIR" = cluster ] || ctl="$ctl --endpoints $(cat "$dir/endpoints")"
+  local ctl=$BIN/kvctl secured=
+  if [ -f "$dir/tls/root/url" ]; then
+    [ "$CLUSTER_DIR" = cluster ] || ctl="$ctl --context $(printf %q "$CLUSTER_DIR/tls/root")"
+    secured=$'\n'"  $ctl user add shop all:shop/     (you are root; others need $CLUSTER_DIR/tls/ca.crt)"
+    [ "$(door)" = locked ] || secured="$secured"$'\n'"  make up SECURE=1$here     (closes the door, which is still open)"
+  elif [ "$CLUSTER_DIR" != cluster ]; then
+    ctl="$ctl --endpoints $(cat "$dir/endpoints")"
+  fi
   cat << TEXT
 
 $(table | grep -c ' running$') nodes are up, each of $groups groups has a leader. Next:
   $ctl put greeting hello
   $ctl get greeting
-  $ctl status
+  $ctl status$secured
   make down$here          (stops it, keeps data)
   make wipe$here          (also deletes its data)
 TEXT
@@ -405,7 +536,8 @@ case ${1:-} in
     for ((i = 1; i <= nodes; i++)); do
       rm -rf "${dir:?}/n$i"
     done
-    rm -f "$dir/params" "$dir/endpoints"
+    rm -rf "${dir:?}/tls" "${dir:?}/local"
+    rm -f "$dir/params" "$dir/endpoints" "$dir/door"
     rmdir "$dir" 2> /dev/null
     echo "stopped and deleted $CLUSTER_DIR/"
     ;;

@@ -76,6 +76,9 @@ static const struct {
     {" mutex unlock ", "lock NAME -- COMMAND"},
     {" info health ping member members endpoint nodes operator ", "status"},
     {" benchmark perf ", "bench"},
+    {" auth signin ", "login kvds://USER@HOST:PORT"},
+    {" logout ", "context del NAME"},
+    {" acl role users grant passwd ", "user add|allow|secret|list"},
     {" man usage ", "help"},
 };
 
@@ -90,6 +93,9 @@ static const struct {
     {" ex px expire expiry lease ", "ttl 10s"},
     {" dial-timeout command-timeout wait-time deadline ", "timeout 5s"},
     {" consistency ", "level LEVEL"},
+    {" secret pass askpass auth ", "secret-file FILE"},
+    {" user username tls cacert ca ", "endpoints 'kvds://USER@HOST:PORT/?ca=FILE'"},
+    {" cert certs-dir tls-dir profile ", "context NAME|FOLDER/"},
     {" prev-kv ", "prev"},
     {" recurse recursive ", "prefix P"},
 };
@@ -229,7 +235,7 @@ static int numbers_check(struct ctl *ctl)
 {
     uint64_t number = 0;
 
-    if (ctl_has(ctl, CTL_OPT_LIMIT)) {
+    if (ctl_has(ctl, CTL_OPT_LIMIT) && ctl->command->run != ctl_user) {
         if (!ctl_number_parse(ctl->values[CTL_OPT_LIMIT], INT_MAX, &number) ||
             number == 0) {
             return ctl_fail(
@@ -436,6 +442,11 @@ int ctl_args_parse(struct ctl *ctl, int argc, char **argv)
         } else {
             ctl->words[ctl->words_count++] = argv[i];
         }
+    }
+    if (ctl_secret_refuse(name) != CTL_OK ||
+        ctl_secret_refuse(ctl->values[CTL_OPT_ENDPOINTS]) != CTL_OK ||
+        ctl_secret_refuse(ctl->values[CTL_OPT_CONTEXT]) != CTL_OK) {
+        return CTL_USAGE;
     }
     if (ctl_has(ctl, CTL_OPT_VERSION)) {
         name = "version";

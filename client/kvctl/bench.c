@@ -375,7 +375,9 @@ int ctl_bench(struct ctl *ctl)
     if (status != CTL_OK) {
         return status;
     }
-    o.endpoints = ctl->endpoints;
+    o.endpoints = ctl_url(ctl, ctl->endpoints, false);
+    o.secret = ctl->url.secret;
+    o.tls_dir = ctl->tls_dir;
     o.progress = is_shown ? on_progress : NULL;
     r = arena_zalloc(&ctl->arena, sizeof *r);
     if (r == NULL) {
@@ -389,7 +391,9 @@ int ctl_bench(struct ctl *ctl)
         return ctl_endpoints_wrong(ctl);
     }
     if (rc != 0) {
-        return ctl_fail(rc == KV_ERR_CONNECT ? CTL_CONNECT : CTL_REFUSED,
+        return ctl_fail(rc == KV_ERR_CONNECT  ? CTL_CONNECT
+                        : rc == KV_ERR_DENIED ? CTL_AUTH
+                                              : CTL_REFUSED,
                         "%s. Try: kvctl status",
                         r->error[0] != '\0' ? r->error : kv_strerror(rc));
     }

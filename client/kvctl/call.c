@@ -61,8 +61,7 @@ int ctl_open(struct ctl *ctl)
         return rc;
     }
     ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
-    kv_options_init(&options);
-    options.endpoints = ctl->endpoints;
+    ctl_options(ctl, ctl->endpoints, &options);
     /* A node that stands still takes connections and says nothing: on to the next. */
     options.connect_ms = KV_MIN((ctl->timeout_ms + 2) / 3, CONNECT_MS);
     options.connect_rounds = 1;
@@ -144,12 +143,10 @@ static bool is_refusal(const struct kv_result *result, int status)
            result->error != KV_ERR_CLOSED;
 }
 
-/* Prints what the server said, out of "METHOD: CODE: what it said (HOST:PORT)...". */
-static void refusal_print(struct ctl *ctl, const struct kv_result *result)
+/* What the server said, out of "METHOD: CODE: what it said (HOST:PORT)...". */
+static const char *said_of(struct ctl *ctl, const char *text, const char *endpoint)
 {
-    const char *end = ctl_text(ctl, " (%s)", result->endpoint);
-    const char *text = result->text;
-    char shown[MESSAGE_BYTES];
+    const char *end = ctl_text(ctl, " (%s)", endpoint);
     size_t len;
 
     for (int i = 0; i < 2; i++) {
@@ -161,9 +158,26 @@ static void refusal_print(struct ctl *ctl, const struct kv_result *result)
     for (const char *at = text; (at = strstr(at, end)) != NULL; at++) {
         len = (size_t)(at - text);
     }
-    typed_escape(ctl_text(ctl, "%.*s", (int)len, text), shown, sizeof shown);
+    return ctl_text(ctl, "%.*s", (int)len, text);
+}
+
+static void refusal_print(struct ctl *ctl, const struct kv_result *result)
+{
+    char shown[MESSAGE_BYTES];
+
+    typed_escape(said_of(ctl, result->text, result->endpoint), shown, sizeof shown);
     (void)fflush(stdout);
     (void)fprintf(stderr, "refused: %s\n", shown);
+}
+
+const char *ctl_denial(struct ctl *ctl, const char *text, const char *endpoint)
+{
+    const char *said = said_of(ctl, text, endpoint);
+
+    /* Nothing stands behind a command that is to be copied. */
+    return ctl->context == NULL || strstr(said, "kvctl ") != NULL
+               ? ctl_text(ctl, "DENIED %s", said)
+               : ctl_text(ctl, "DENIED %s (context %s)", said, ctl->context);
 }
 
 int ctl_result_fail(struct ctl *ctl, const struct kv_result *result)
@@ -174,9 +188,14 @@ int ctl_result_fail(struct ctl *ctl, const struct kv_result *result)
     size_t len;
 
     if (status == CTL_CONNECT) {
-        return ctl_fail(status, "cannot reach any endpoint: %s. %s",
+        return ctl_fail(status, "cannot reach any endpoint%s%s: %s. %s",
+                        ctl->context != NULL ? " of the context " : "",
+                        ctl->context != NULL ? ctl->context : "",
                         ctl->failures[0] != '\0' ? ctl->failures : ctl->endpoints,
                         ctl_advice_up(ctl));
+    }
+    if (status == CTL_AUTH) {
+        return ctl_fail(status, "%s", ctl_denial(ctl, result->text, result->endpoint));
     }
     if (is_refusal(result, status)) {
         refusal_print(ctl, result);

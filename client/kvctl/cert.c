@@ -79,6 +79,15 @@ static void cert_init(struct ctl *ctl, struct cert *out)
     }
 }
 
+int cert_keyless(const struct cert *c)
+{
+    return ctl_fail(
+        CTL_DATA,
+        "there is no %s/ca.key. Put your copy there; if it is gone for good: "
+        "kvctl cert rotate %s --new",
+        c->dir, c->typed);
+}
+
 int cert_begin(struct ctl *ctl, const char *key_file, struct cert *out)
 {
     char why[TLS_WHY_BYTES];
@@ -94,11 +103,7 @@ int cert_begin(struct ctl *ctl, const char *key_file, struct cert *out)
     }
     if (key_file != NULL && access(cert_path(out, key_file), F_OK) != 0 &&
         errno == ENOENT) {
-        return ctl_fail(
-            CTL_DATA,
-            "there is no %s/%s. Put your copy there; if it is gone for good: "
-            "kvctl cert rotate %s --new",
-            out->dir, key_file, out->typed);
+        return cert_keyless(out);
     }
     status = cert_status(tls_signers_read(out->dir, key_file, &out->signers, why), why);
     if (out->signers.cluster[0] != '\0') {
@@ -212,14 +217,17 @@ int cert_key_retire(const struct cert *c, const char *name)
     return status;
 }
 
-static int folder_make(struct cert *c, const char *name, const struct tls_order *order)
+/* Always with a new key: whoever has stolen the old one could use a new certificate for
+ * it, which a node shows to everybody. */
+static int folder_make(struct cert *c, const char *name, struct tls_order *order)
 {
     const char *path = cert_path(c, name);
     char why[TLS_WHY_BYTES];
     int status = CTL_OK;
     const char *old;
 
-    if (order->wants_new_key && file_exists(c->ctl, path, "tls.key")) {
+    order->wants_new_key = true;
+    if (file_exists(c->ctl, path, "tls.key")) {
         status = old_make(c, name, &old);
         status = status != CTL_OK ? status : file_copy(c->ctl, path, old, "tls.key");
         if (status == CTL_OK && file_exists(c->ctl, path, "tls.crt")) {
@@ -232,7 +240,7 @@ static int folder_make(struct cert *c, const char *name, const struct tls_order 
     return status != CTL_OK ? status : folder_done(c, name);
 }
 
-int cert_again(struct cert *c, const char *name, bool wants_new_key)
+int cert_again(struct cert *c, const char *name)
 {
     char why[TLS_WHY_BYTES];
     struct tls_order o;
@@ -245,7 +253,6 @@ int cert_again(struct cert *c, const char *name, bool wants_new_key)
     o.name.from_ms = ctl_clock_ms();
     /* One that was made for a short time does not become one for years. */
     o.name.until_ms = o.name.kind == TLS_NODE ? 0 : o.name.from_ms + span_ms;
-    o.wants_new_key = wants_new_key;
     return folder_make(c, name, &o);
 }
 
@@ -475,6 +482,7 @@ static int context_write(struct cert *c, const char *name, const char *folder)
     status = status != CTL_OK ? status : context_use(c->ctl, name);
     if (status == CTL_OK) {
         cert_say(c, "kvctl uses the context \"%s\" from now on, as root", name);
+        context_warn(c->ctl);
     }
     return status;
 }
@@ -563,8 +571,6 @@ static int create(struct ctl *ctl)
 
 /* ---- node, user, root, renew ---- */
 
-/* Each has a new key: whoever has stolen the old one could use a new certificate for
- * it, which a node shows to everybody. */
 static int issue(struct cert *c, const char *name, struct tls_order *o)
 {
     const char *ttl = c->ctl->values[CTL_OPT_TTL];
@@ -581,7 +587,6 @@ static int issue(struct cert *c, const char *name, struct tls_order *o)
     memcpy(o->name.cluster, c->cluster, sizeof c->cluster);
     o->name.from_ms = ctl_clock_ms();
     o->name.until_ms = ms != 0 ? o->name.from_ms + ms : 0;
-    o->wants_new_key = true;
     status = folder_make(c, name, o);
     return status != CTL_OK ? status : cert_contexts_refresh(c);
 }
@@ -664,8 +669,6 @@ static int root_issue(struct cert *c)
     return issue(c, USER_ROOT, &o);
 }
 
-/* Users only by name: a new certificate would undo `user cut` for a key that is
- * stolen. */
 static int renew_all(struct cert *c)
 {
     struct ctl *ctl = c->ctl;
@@ -674,13 +677,8 @@ static int renew_all(struct cert *c)
     int status = CTL_OK;
 
     for (const char *const *name = names; status == CTL_OK && *name != NULL; name++) {
-        if (ctl->words_count == 2 && strncmp(*name, "user-", 5) == 0) {
-            cert_say(c, "%s/%s/ stays; again with: kvctl cert user %s %s", c->dir,
-                     *name, c->typed, *name + 5);
-            continue;
-        }
         has_nodes = has_nodes || strncmp(*name, "node", 4) == 0;
-        status = cert_again(c, *name, false);
+        status = cert_again(c, *name);
     }
     status = status != CTL_OK ? status : cert_contexts_refresh(c);
     if (status == CTL_OK && has_nodes) {
@@ -710,6 +708,8 @@ int ctl_cert(struct ctl *ctl)
         {"user", "user DIR USER", 3, 3, CTL_BIT(TTL), signing},
         {"root", "root DIR [--for PERSON]", 2, 2, CTL_BIT(TTL) | CTL_BIT(FOR), signing},
         {"renew", "renew DIR [FOLDER...]", 2, CTL_WORDS_MAX, 0, signing},
+        {"rotate", "rotate DIR", 2, 2, CTL_BIT(NOW) | CTL_BIT(NEW) | CTL_BIT(YES),
+         cert_rotate},
     };
 
     return ctl_word_run(ctl, words, KV_ARRAY_COUNT(words));

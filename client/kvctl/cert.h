@@ -27,6 +27,8 @@ struct cert {
  * owed after an error, too; it returns `status`. */
 int cert_begin(struct ctl *ctl, const char *key_file, struct cert *out);
 int cert_end(struct cert *c, int status);
+/* Says what to do without ca.key; returns CTL_DATA. */
+int cert_keyless(const struct cert *c);
 
 void cert_say(struct cert *c, const char *format, ...) KV_PRINTF(2, 3);
 /* The status of what a function of tls/make.h has returned. */
@@ -35,8 +37,8 @@ const char *cert_path(const struct cert *c, const char *name);
 /* The folders with a certificate; a NULL ends them. */
 const char *const *cert_folders(const struct cert *c);
 
-/* Signs one of them again, from now on. */
-int cert_again(struct cert *c, const char *name, bool wants_new_key);
+/* Gives one of them a new key and certificate. */
+int cert_again(struct cert *c, const char *name);
 /* Moves the key in dir/name, if there is one, to old/. */
 int cert_key_retire(const struct cert *c, const char *name);
 /* Contexts of this cluster get ca.crt; those with a certificate from here the

@@ -7,6 +7,7 @@
 #include "client/kvctl/look.h"
 #include "rpc/address.h"
 #include "rpc/limits.h"
+#include "tls/make.h"
 
 enum {
     LOOK_MS = 200, /* Between looks while it waits. */
@@ -226,7 +227,7 @@ static int members_list(struct ctl *ctl, uint32_t but, const char **out)
     return CTL_OK;
 }
 
-static int secret_make(uint32_t *out)
+static int ticket_make(uint32_t *out)
 {
     do {
         int rc = uv_random(NULL, NULL, out, sizeof *out, 0, NULL);
@@ -250,7 +251,30 @@ static const char *start_line(struct ctl *ctl, const char *listen, const char *t
 
     return ctl_text(ctl, "kvd --data-dir DIR --listen %s%s%s%s --join %s@%s", listen,
                     zone != NULL ? " --zone " : "", zone != NULL ? zone : "",
-                    is_near ? "" : " --insecure", ticket, members);
+                    ctl->url.scheme == URL_TLS ? " --tls /etc/kvd/tls"
+                    : is_near                  ? ""
+                                               : " --insecure",
+                    ticket, members);
+}
+
+/* What makes the node's certificate; "" in an open cluster. */
+static const char *certificate_line(struct ctl *ctl, unsigned long node,
+                                    const char *listen)
+{
+    char host[ADDRESS_HOST_BYTES], why[TLS_WHY_BYTES];
+    struct tls_signers signers = {0};
+    uint16_t port;
+
+    if (ctl->url.scheme != URL_TLS ||
+        address_parse(kv_bytes_str(listen), host, &port) != NULL) {
+        return "";
+    }
+    if (ctl->tls_dir == NULL ||
+        tls_signers_read(ctl->tls_dir, NULL, &signers, why) != 0) {
+        signers.cluster[0] = '\0';
+    }
+    return ctl_text(ctl, "kvctl cert node %s %lu %s",
+                    signers.cluster[0] != '\0' ? signers.cluster : "DIR", node, host);
 }
 
 static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
@@ -260,12 +284,18 @@ static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
     bool has_come = strchr(ticket, '.') == NULL;
     const char *line = has_come ? "" : start_line(ctl, listen, ticket, members);
     unsigned long node = strtoul(ticket, NULL, 10);
+    const char *certificate = has_come ? "" : certificate_line(ctl, node, listen);
+    const char *first =
+        certificate[0] == '\0' ? "" : ctl_text(ctl, "first here:   %s\n", certificate);
 
     if (ctl->format == CTL_JSON) {
         json_t *out = json_object();
 
         ctl_json_set(out, "node", json_integer((json_int_t)node));
         ctl_json_set(out, "start", json_string(line));
+        if (certificate[0] != '\0') {
+            ctl_json_set(out, "certificate", json_string(certificate));
+        }
         ctl_json_set(out, "epoch", json_integer((json_int_t)r->epoch));
         ctl_json_print(out);
     } else if (has_come) {
@@ -274,11 +304,11 @@ static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
         printf("node %lu could %s\n", node,
                r->op == KV_OP_NODE_ADD ? "be added" : "run there");
     } else if (r->op == KV_OP_NODE_ADD) {
-        printf(
-            "node %lu: added; replicas move to it once it is there\nstart there:  %s\n",
-            node, line);
+        printf("node %lu: added; replicas move to it once it is there\n%sstart there:  "
+               "%s\n",
+               node, first, line);
     } else {
-        printf("start there:  %s\n", line);
+        printf("%sstart there:  %s\n", first, line);
     }
     (void)fflush(stdout); /* Somebody may read it while we wait. */
 }
@@ -292,7 +322,7 @@ static int newcomer(struct ctl *ctl, struct kv_request request, const char *list
     uint32_t secret = 0, wait_ms;
     int status = members_list(ctl, request.node, &members);
 
-    status = status != CTL_OK ? status : secret_make(&secret);
+    status = status != CTL_OK ? status : ticket_make(&secret);
     request.lock_token = secret;
     request.value = kv_str(listen);
     status = status != CTL_OK ? status : change_ask(ctl, request, &wait_ms, &r);

@@ -255,6 +255,7 @@ static json_t *json_node_view(const struct status *s, const struct node_view *v)
     ctl_json_set(out, "votes", json_integer(votes));
     ctl_json_set(out, "epoch", json_integer((json_int_t)v->epoch));
     ctl_json_set(out, "zone", json_string(v->node->zone));
+    door_json_node_add(v, out);
     return out;
 }
 
@@ -273,7 +274,7 @@ static json_t *json_group_view(const struct kv_cluster *map, const struct kv_gro
     return out;
 }
 
-static void status_json(const struct status *s)
+static void status_json(struct ctl *ctl, const struct status *s)
 {
     json_t *out = json_object();
     json_t *nodes = json_array();
@@ -299,6 +300,7 @@ static void status_json(const struct status *s)
     ctl_json_set(out, "readers", ctl_json_ids(newest->readers, newest->readers_count));
     ctl_json_set(out, "heal_ms", json_integer(newest->heal_ms));
     ctl_json_set(out, "groups", groups);
+    door_json_add(ctl, out);
     ctl_json_print(out);
 }
 
@@ -344,16 +346,18 @@ int ctl_status(struct ctl *ctl)
 {
     const struct kv_result *r, *moves;
     struct status s;
-    int status = look_all(ctl, &s, &r);
+    int status = look_doors(ctl, &s, &r);
 
     if (status != CTL_OK) {
         return status;
     }
     moves = look_moves(&s);
     if (ctl->format == CTL_JSON) {
-        status_json(&s);
+        status_json(ctl, &s);
     } else {
+        door_head_print(ctl);
         status_tables(ctl, &s);
+        door_lines_print(ctl, &s);
     }
     status = status_judge(ctl, &s);
     kv_result_free(moves);

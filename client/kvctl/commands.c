@@ -148,17 +148,50 @@ const struct ctl_command ctl_commands[] = {
      "  kvd --data-dir DIR --rescue plan\n"
      "The plan says on stderr what may be missing. See docs/data-folder.md.\n",
      CTL_BIT(LOST), 2, CTL_WORDS_MAX, ctl_rescue},
+    {"user", "add|del|list|allow|revoke|can|secret|cut|limit ...",
+     "say who may do what",
+     "  kvctl user add shop all:shop/ read:rates/    prints his secret, once\n"
+     "  kvctl user add ann admin --password          asks for it, or reads stdin\n"
+     "  kvctl user add web all:web/ --no-login       a role; others get like:web\n"
+     "  kvctl user allow shop read,watch:pay/        and back: revoke\n"
+     "  kvctl user can shop write pay/7              status 1 if he cannot\n"
+     "  kvctl user secret shop --for 30d   the old ones end in 24 h, or --now\n"
+     "  kvctl user cut shop                his secrets and certificates end now;\n"
+     "                                     also: cut root, cut node/3\n"
+     "  kvctl user limit shop --limit 1000/s --connections 50    0: no limit\n"
+     "A right is ACTIONS:PREFIX, admin, or like:USER. Actions are read, write, "
+     "delete,\n"
+     "lock, watch, all of these, and audit, which notes what he does there. all: with\n"
+     "no prefix is for every key; \\xNN is any byte. It returns when each node that "
+     "is\n"
+     "up has the change; status 5 if one has not after 5 s.\n",
+     CTL_BIT(FOR) | CTL_BIT(NO_LOGIN) | CTL_BIT(PASSWORD) | CTL_BIT(LIMIT) |
+         CTL_BIT(CONNECTIONS) | CTL_BIT(NOW),
+     1, CTL_WORDS_MAX, ctl_user},
+    {"login", "URL", "log in, and keep that as a context",
+     "  kvctl login 'kvds://shop@10.0.0.1:7410/?ca=9c1e...'    as user add prints it\n"
+     "  kvctl login 'kvds://shop@db1:7410/?ca=ca.crt' --secret-file - --context shop\n"
+     "It asks for the secret, tries it, and keeps it in ~/.config/kvctl/ (0600).\n",
+     0, 1, 1, ctl_login},
+    {"context", "[NAME | del NAME]", "list or change where kvctl goes, and as whom",
+     "  kvctl context             lists them; * is the current one\n"
+     "  kvctl context prod        or none, or a folder: prod/user-shop\n"
+     "  kvctl context del prod    forgets it, with its secret or key\n"
+     "The first of these counts: --endpoints, KVCTL_ENDPOINTS, --context,\n"
+     "KVCTL_CONTEXT, a local cluster/, the current context. With --context, endpoints\n"
+     "that are among its own choose the node that is asked.\n",
+     0, 0, 2, ctl_context},
     {"cert", "create|node|user|root|renew|rotate DIR ...", "make certificates",
      "  kvctl cert create prod 10.0.0.1 10.0.0.2 10.0.0.3    all that a cluster needs\n"
      "  kvctl cert node prod 4 10.0.0.4+db4.example    one more node, or other names\n"
      "  kvctl cert user prod shop          logs shop in without a secret, for a year\n"
      "  kvctl cert root prod --for ann     every right, for 7 days; --ttl up to 31d\n"
-     "  kvctl cert renew prod              nodes and root, with the same keys\n"
+     "  kvctl cert renew prod              all that is in prod/; or: node1 root\n"
      "  kvctl cert rotate prod             a new authority: one of three steps per "
      "run\n"
      "DIR is a folder here; create names the cluster after it, and writes a context\n"
-     "(--context NAME, or none). Its hosts may have ports: HOST:CLIENT[:PEER]. node,\n"
-     "user and root make a new key, and keep the one before in DIR/old/.\n",
+     "(--context NAME, or none). Its hosts may have ports: HOST:CLIENT[:PEER]. Each\n"
+     "certificate has a new key; the one before is kept in DIR/old/.\n",
      CTL_BIT(TTL) | CTL_BIT(FOR) | CTL_BIT(NOW) | CTL_BIT(NEW) | CTL_BIT(YES), 1,
      CTL_WORDS_MAX, ctl_cert},
     {"export", "[PREFIX]", "print keys and values as JSON lines",

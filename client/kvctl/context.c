@@ -240,6 +240,15 @@ int context_use(struct ctl *ctl, const char *name)
                             : file_write(ctl, context_home(ctl), ".current", name);
 }
 
+void context_warn(struct ctl *ctl)
+{
+    const char *first = ctl_endpoints_first(ctl);
+
+    if (first != NULL) {
+        ctl_say("here %s goes before the current context", first);
+    }
+}
+
 const char *context_free_name(struct ctl *ctl, const char *wanted)
 {
     const char *home = context_home(ctl);

@@ -39,6 +39,8 @@ const char *context_current(struct ctl *ctl);
 /* Makes the folders above a context. */
 int context_home_make(struct ctl *ctl);
 int context_use(struct ctl *ctl, const char *name);
+/* Says so if something goes before the current one. */
+void context_warn(struct ctl *ctl);
 /* `wanted`, or "wanted-2" and so on: the first that no context has. */
 const char *context_free_name(struct ctl *ctl, const char *wanted);
 

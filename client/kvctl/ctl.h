@@ -15,6 +15,7 @@
 #include <sys/types.h>
 
 #include "client/kv.h"
+#include "client/url.h"
 #include "raft/base/arena.h"
 #include "raft/base/check.h"
 
@@ -58,7 +59,7 @@ enum ctl_format {
       "N            only if the key has this revision, 0: none")                       \
     X(SKIP, "skip", 0, true, "N            go on behind line N")                       \
     X(GROUP, "group", 0, true, "G            only this group")                         \
-    X(LIMIT, "limit", 0, true, "N            at most N items")                         \
+    X(LIMIT, "limit", 0, true, "N            at most N items; user: 1000/s at a node") \
     X(KEYS_ONLY, "keys-only", 0, false, "without the values")                          \
     X(MIX, "mix", 0, true, "get=9,put=1  parts: get put del incr cas range")           \
     X(CLIENTS, "clients", 0, true, "64           clients, with their own connections") \
@@ -74,7 +75,7 @@ enum ctl_format {
     X(FILL, "fill", 0, false, "write every key once before")                           \
     X(ROUTING, "routing", 0, true, "leader       or endpoints: they forward")          \
     X(SEED, "seed", 0, true, "1            of keys, mix and values")                   \
-    X(TTL, "ttl", 0, true, "10s          of the lease or key")                         \
+    X(TTL, "ttl", 0, true, "10s          of the lease, key or certificate")            \
     X(WAIT, "wait", 0, true, "1m           at most so long; 0: not at all")            \
     X(FENCE, "fence", 0, true,                                                         \
       "NAME:TOKEN   only as the lock's newest holder (KVCTL_FENCE)")                   \
@@ -104,7 +105,7 @@ enum ctl_format {
     X(NO_LOGIN, "no-login", 0, false, "a role: others are like it")                    \
     X(PASSWORD, "password", 0, false, "asks for one, instead of making a secret")      \
     X(CONNECTIONS, "connections", 0, true, "N            at each node; 0: no limit")   \
-    X(NOW, "now", 0, false, "all steps at once, whoever that cuts off")                \
+    X(NOW, "now", 0, false, "at once, whoever that cuts off")                          \
     X(NEW, "new", 0, false, "ca.key is gone: go on with a new one")                    \
     X(YES, "yes", 0, false, "all clients have the new ca.crt: do not ask")
 
@@ -165,13 +166,17 @@ struct ctl {
     bool is_short;   /* A write is done, but w replicas are not known to hold it. */
     uint64_t if_rev; /* IF_REV, where it is given. */
     uint32_t group;  /* GROUP, where it is given. */
-    const char *endpoints;
-    const char *endpoints_from;      /* Where they were found, for messages. */
-    const char *cluster_folder;      /* Above the cluster/ that says them, or NULL. */
-    struct kv_client *client;        /* Opened by ctl_open(). */
-    struct ctl_loop *loop;           /* Where signals end calls; NULL: they end us. */
-    int ended_by;                    /* The signal that ended this run; 0: none. */
-    struct arena arena;              /* Texts and tables, until the end. */
+    const char *endpoints;      /* "host:port,host:port", out of the URL. */
+    struct url url;             /* With the secret, wherever that came from. */
+    const char *context;        /* Its name; NULL: none is used. */
+    const char *tls_dir;        /* Its folder. */
+    bool is_secret_typed;       /* Or from --secret-file: no other run can find it. */
+    const char *endpoints_from; /* Where they were found, for messages. */
+    const char *cluster_folder; /* Above the cluster/ that says them, or NULL. */
+    struct kv_client *client;   /* Opened by ctl_open(). */
+    struct ctl_loop *loop;      /* Where signals end calls; NULL: they end us. */
+    int ended_by;               /* The signal that ended this run; 0: none. */
+    struct arena arena;         /* Texts and tables, until the end. */
     char failures[CTL_FAILURES_MAX]; /* "h:p (connection refused), ..." */
 };
 
@@ -241,19 +246,44 @@ uint32_t ctl_left_ms(const struct ctl *ctl);
 int ctl_call(struct ctl *ctl, struct kv_request request,
              const struct kv_result **out_result);
 
+/* "DENIED shop may not...", out of libkv's text. In the arena. */
+const char *ctl_denial(struct ctl *ctl, const char *text, const char *endpoint);
+
 /* The exit status of a failed result, and its message. */
 int ctl_result_fail(struct ctl *ctl, const struct kv_result *result);
 
 /* ---- ends.c ---- */
 
-/* Sets endpoints and endpoints_from. Returns CTL_OK, or CTL_CONNECT after a message. */
+/* Sets where to go, and as whom. Returns CTL_OK, or a status after a message. */
 int ctl_endpoints(struct ctl *ctl);
+/* The same from a URL on the command line; from a context, whose login also goes to the
+ * nodes of --endpoints. */
+int ctl_endpoints_typed(struct ctl *ctl, const char *url, const char *from);
+int ctl_endpoints_as(struct ctl *ctl, const char *context);
+/* What goes before the current context; NULL: nothing. */
+const char *ctl_endpoints_first(struct ctl *ctl);
 
-/* Says what is wrong with the endpoints; returns CTL_USAGE. */
-int ctl_endpoints_wrong(const struct ctl *ctl);
+/* The defaults, and that login, for a client of these hosts. */
+void ctl_options(struct ctl *ctl, const char *hosts, struct kv_options *out);
+/* The URL with other hosts; in the arena. */
+const char *ctl_url(struct ctl *ctl, const char *hosts, bool with_secret);
+/* Two variables of struct ctl_child, with which a command's kvctl does as this one. */
+void ctl_variables(struct ctl *ctl, const char *out[2]);
+
+/* Says why kv_new() has found the options invalid; returns CTL_USAGE. */
+int ctl_endpoints_wrong(struct ctl *ctl);
 
 /* What to do about nodes that do not answer: a sentence whose command works here. */
 const char *ctl_advice_up(struct ctl *ctl);
+
+/* ---- login.c ---- */
+
+/* CTL_USAGE after a message if a word of the command line is a URL with a secret. */
+int ctl_secret_refuse(const char *word);
+/* These give a secret in out[USER_SECRET_BYTES_MAX + 1]; CTL_OK, or a status after a
+ * message. "-" is stdin. */
+int ctl_secret_read(struct ctl *ctl, const char *path, char *out);
+int ctl_secret_ask(const char *prompt, char *out);
 
 /* ---- level.c ---- */
 
@@ -422,5 +452,8 @@ int ctl_export(struct ctl *ctl);
 int ctl_bench(struct ctl *ctl);
 int ctl_watch(struct ctl *ctl);
 int ctl_cert(struct ctl *ctl);
+int ctl_login(struct ctl *ctl);
+int ctl_context(struct ctl *ctl);
+int ctl_user(struct ctl *ctl);
 
 #endif

@@ -37,7 +37,8 @@ static void options_print(uint64_t bits)
 
 void ctl_help_print(const struct ctl_command *command)
 {
-    const uint64_t global = CTL_BIT(ENDPOINTS) | CTL_BIT(TIMEOUT) | CTL_BIT(OUTPUT);
+    const uint64_t global = CTL_BIT(ENDPOINTS) | CTL_BIT(TIMEOUT) | CTL_BIT(OUTPUT) |
+                            CTL_BIT(CONTEXT) | CTL_BIT(SECRET_FILE);
 
     if (command != NULL) {
         printf("usage: kvctl [OPTIONS] %s%s%s\n%s: %s\n", command->name,
@@ -65,8 +66,10 @@ void ctl_help_print(const struct ctl_command *command)
     printf("\noptions, before or behind the command; -- ends them:\n");
     options_print(global);
     printf(
-        "\nWithout endpoints it reads cluster/endpoints beside its build folder, then\n"
-        "below the current folder: a local cluster writes its nodes there.\n\n"
+        "\nWithout endpoints or a context it reads cluster/endpoints beside its build\n"
+        "folder, then below the current folder: a local cluster writes its nodes "
+        "there.\n"
+        "Else the current context counts: kvctl context.\n\n"
         "exit status:\n"
         "  0 done                          4 certainly not applied\n"
         "  1 not found, condition false    5 outcome unknown, --w not reached\n"

@@ -109,6 +109,7 @@ static void on_put(struct kv_client *client, const struct kv_result *r, void *ct
     line_wrong(im,
                r->outcome == KV_UNKNOWN         ? CTL_UNKNOWN
                : r->error == KV_ERR_CONNECT     ? CTL_CONNECT
+               : r->error == KV_ERR_DENIED      ? CTL_AUTH
                : r->error == KV_ERR_BAD_REQUEST ? CTL_USAGE
                                                 : CTL_REFUSED,
                slot->line, r->text);
@@ -359,8 +360,7 @@ static int import_open(struct import *im)
         return rc;
     }
     im->loop = ctl_loop_uv(ctl);
-    kv_options_init(&options);
-    options.endpoints = ctl->endpoints;
+    ctl_options(ctl, ctl->endpoints, &options);
     options.deadline_ms = ctl->timeout_ms;
     options.connect_rounds = 1;
     options.loop = im->loop;

@@ -373,6 +373,8 @@ static int clients_open(struct load *l)
 
     kv_options_init(&options);
     options.endpoints = l->o->endpoints;
+    options.secret = l->o->secret;
+    options.tls_dir = l->o->tls_dir;
     options.routing = l->o->routing;
     options.sessions = l->o->sessions;
     options.loop = &l->loop;

@@ -43,7 +43,7 @@ enum {
 };
 
 struct load_options {
-    const char *endpoints;
+    const char *endpoints, *secret, *tls_dir; /* As in struct kv_options. */
     enum kv_routing routing;
     enum kv_sessions sessions;
     uint32_t weights[LOAD_OPS_COUNT]; /* Of the mix; at least one is not 0. */

@@ -278,14 +278,14 @@ static uint64_t lock_keep(struct ctl_lock *l)
 static int child_start(struct ctl_lock *l, const char *const *words)
 {
     unsigned long long token = l->token;
-    const char *const variables[] = {
+    const char *variables[4] = {
         l->oldest == l->token ? ctl_text(l->ctl, "KVCTL_FENCE=%s:%llu", l->name, token)
                               : ctl_text(l->ctl, "KVCTL_FENCE=%s:%llu,%llu", l->name,
-                                         token, (unsigned long long)l->oldest),
-        ctl_text(l->ctl, "KVCTL_ENDPOINTS=%s", l->ctl->endpoints), NULL};
+                                         token, (unsigned long long)l->oldest)};
     const struct ctl_child c = {
         .words = words, .variables = variables, .input = -1, .is_bound = true};
 
+    ctl_variables(l->ctl, variables + 1);
     return ctl_child_start(&c, &l->scratch, &l->child);
 }
 

@@ -35,6 +35,27 @@ static const uint32_t *ids_copy(struct node_view *view, const uint32_t *ids,
     return (const uint32_t *)(const void *)copy.data;
 }
 
+static void on_node_door(struct kv_client *client, const struct kv_result *r, void *ctx)
+{
+    struct node_view *view = ctx;
+    struct kv_bytes copy = {0};
+
+    view->code = r->error;
+    view->has_door =
+        r->door != NULL &&
+        (r->door->authorities_count == 0 ||
+         arena_copy(&view->ctl->arena,
+                    kv_bytes(r->door->authorities,
+                             r->door->authorities_count * sizeof *r->door->authorities),
+                    &copy) == 0);
+    if (view->has_door) {
+        view->door = *r->door;
+        view->door.authorities = (const struct kv_authority *)(const void *)copy.data;
+        view->door.strangers = ctl_escape(view->ctl, kv_str(r->door->strangers));
+    }
+    kv_close(client, NULL, NULL);
+}
+
 static void on_node_status(struct kv_client *client, const struct kv_result *r,
                            void *ctx)
 {
@@ -42,6 +63,7 @@ static void on_node_status(struct kv_client *client, const struct kv_result *r,
     struct arena *arena = &view->ctl->arena;
     size_t count;
 
+    view->code = r->error;
     if (r->error != 0) {
         if (view->error == NULL) {
             view->error = ctl_text(view->ctl, "%s", kv_strerror(r->error));
@@ -87,7 +109,9 @@ static void on_node_status(struct kv_client *client, const struct kv_result *r,
     view->silent = ids_copy(view, r->cluster->silent, &view->silent_count);
     view->silent_s = ids_copy(view, r->cluster->silent_s, &view->silent_count);
     view->heal_ms = r->cluster->heal_ms;
-    kv_close(client, NULL, NULL);
+    if (!view->wants_door || kv_start(client, kv_door(), on_node_door, view) != 0) {
+        kv_close(client, NULL, NULL);
+    }
 }
 
 const char *look_address(struct ctl *ctl, const struct kv_node *node)
@@ -98,13 +122,20 @@ const char *look_address(struct ctl *ctl, const struct kv_node *node)
 }
 
 /* Asks which node is at the view's address. */
-static void view_ask(struct node_view *view, struct kv_options *options)
+static void view_ask(struct node_view *view, uv_loop_t *loop)
 {
+    struct kv_options options;
     int rc;
 
-    options->endpoints = view->address;
-    options->log_ctx = view;
-    rc = kv_new(options, &view->client);
+    ctl_options(view->ctl, view->address, &options);
+    options.loop = loop;
+    options.deadline_ms = KV_MAX(KV_MIN(ctl_left_ms(view->ctl), NODE_MS_MAX), 1);
+    options.connect_ms = options.deadline_ms;
+    options.connect_rounds = 1;
+    options.routing = KV_ROUTE_ENDPOINTS;
+    options.log = on_node_log;
+    options.log_ctx = view;
+    rc = kv_new(&options, &view->client);
     if (rc == 0) {
         rc = kv_start(view->client, kv_status(), on_node_status, view);
     }
@@ -120,7 +151,7 @@ static void view_settle(struct node_view *view, const struct node_view *ends,
                         size_t ends_count, uint64_t cluster)
 {
     if (view->is_up && (view->id != view->node->id || view->cluster != cluster)) {
-        view->is_up = false;
+        view->is_up = view->has_door = false;
         view->groups_count = 0;
         view->is_empty = view->id == view->node->id && view->epoch == 0;
         view->error =
@@ -143,11 +174,10 @@ static void view_settle(struct node_view *view, const struct node_view *ends,
 }
 
 /* Asks each node of the map by itself, and each endpoint, all at once. */
-static int ask_nodes(struct ctl *ctl, struct status *s)
+static int ask_nodes(struct ctl *ctl, struct status *s, bool wants_door)
 {
     struct kv_bytes list = kv_bytes_str(ctl->endpoints);
     struct node_view ends[CTL_ENDPOINTS_MAX] = {0};
-    struct kv_options options;
     struct kv_bytes item;
     size_t ends_count = 0;
     uv_loop_t loop;
@@ -156,24 +186,20 @@ static int ask_nodes(struct ctl *ctl, struct status *s)
     if (rc != 0) {
         return ctl_fail(CTL_DATA, "cannot make a loop: %s", uv_strerror(rc));
     }
-    kv_options_init(&options);
-    options.loop = &loop;
-    options.deadline_ms = KV_MAX(KV_MIN(ctl_left_ms(ctl), NODE_MS_MAX), 1);
-    options.connect_ms = options.deadline_ms;
-    options.connect_rounds = 1;
-    options.routing = KV_ROUTE_ENDPOINTS;
-    options.log = on_node_log;
     for (size_t i = 0; i < s->map->nodes_count; i++) {
-        s->views[i].ctl = ctl;
-        s->views[i].node = &s->map->nodes[i];
-        s->views[i].address = look_address(ctl, s->views[i].node);
-        view_ask(&s->views[i], &options);
+        s->views[i] =
+            (struct node_view){.ctl = ctl,
+                               .node = &s->map->nodes[i],
+                               .address = look_address(ctl, &s->map->nodes[i]),
+                               .wants_door = wants_door};
+        view_ask(&s->views[i], &loop);
     }
     while (ends_count < CTL_ENDPOINTS_MAX && address_next(&list, &item)) {
-        ends[ends_count].ctl = ctl;
-        ends[ends_count].address =
-            ctl_text(ctl, "%.*s", (int)item.len, (const char *)item.data);
-        view_ask(&ends[ends_count++], &options);
+        ends[ends_count] = (struct node_view){
+            .ctl = ctl,
+            .address = ctl_text(ctl, "%.*s", (int)item.len, (const char *)item.data),
+            .wants_door = wants_door};
+        view_ask(&ends[ends_count++], &loop);
     }
     (void)uv_run(&loop, UV_RUN_DEFAULT);
     (void)uv_loop_close(&loop);
@@ -270,7 +296,8 @@ const struct kv_group *look_group(const struct kv_group *groups, size_t count,
     return NULL;
 }
 
-int look_all(struct ctl *ctl, struct status *s, const struct kv_result **out)
+static int look(struct ctl *ctl, struct status *s, bool wants_door,
+                const struct kv_result **out)
 {
     int status = ctl_call(ctl, kv_map(), out);
 
@@ -279,12 +306,28 @@ int look_all(struct ctl *ctl, struct status *s, const struct kv_result **out)
     }
     *s = (struct status){.map = (*out)->cluster};
     s->views = arena_zalloc(&ctl->arena, (s->map->nodes_count + 1) * sizeof *s->views);
-    status = s->views == NULL ? ctl_fail(CTL_DATA, "out of memory") : ask_nodes(ctl, s);
+    status = s->views == NULL ? ctl_fail(CTL_DATA, "out of memory")
+                              : ask_nodes(ctl, s, wants_door);
     status = status != CTL_OK ? status : merge(ctl, s);
     if (status != CTL_OK) {
         kv_result_free(*out);
     }
     return status;
+}
+
+int look_all(struct ctl *ctl, struct status *s, const struct kv_result **out)
+{
+    return look(ctl, s, false, out);
+}
+
+int look_doors(struct ctl *ctl, struct status *s, const struct kv_result **out)
+{
+    return look(ctl, s, true, out);
+}
+
+int look_doors_again(struct ctl *ctl, struct status *s)
+{
+    return ask_nodes(ctl, s, true);
 }
 
 const struct kv_result *look_moves(struct status *s)
@@ -300,12 +343,14 @@ const struct kv_result *look_moves(struct status *s)
                     ? &s->views[i]
                     : asked;
     }
-    kv_options_init(&options);
-    options.endpoints = asked != NULL ? asked->address : NULL;
+    if (asked == NULL) {
+        return NULL;
+    }
+    ctl_options(asked->ctl, asked->address, &options);
     options.deadline_ms = NODE_MS_MAX;
     options.connect_rounds = 1;
     options.routing = KV_ROUTE_ENDPOINTS;
-    if (asked == NULL || kv_new(&options, &client) != 0) {
+    if (kv_new(&options, &client) != 0) {
         return NULL;
     }
     r = kv_wait(client, kv_moves());

@@ -40,6 +40,10 @@ struct node_view {
     struct kv_group *groups;
     size_t groups_count;
     struct kv_client *client;
+    int code; /* Of the call that has failed; 0: none has. */
+    bool wants_door;
+    bool has_door; /* An older kvd has none. */
+    struct kv_door_info door;
 };
 
 /* The cluster as all nodes together see it. */
@@ -56,6 +60,16 @@ struct status {
 /* Asks for the map, then all nodes. The result is the caller's to free; it holds the
  * map. CTL_OK, or a status after a message. */
 int look_all(struct ctl *ctl, struct status *s, const struct kv_result **out);
+
+/* The same with each node's door; and once more by the same map. */
+int look_doors(struct ctl *ctl, struct status *s, const struct kv_result **out);
+int look_doors_again(struct ctl *ctl, struct status *s);
+
+/* door.c. What `status` says of contexts, doors and certificates. */
+void door_head_print(struct ctl *ctl);
+void door_lines_print(struct ctl *ctl, const struct status *s);
+void door_json_add(struct ctl *ctl, json_t *out);
+void door_json_node_add(const struct node_view *v, json_t *out);
 
 /* Adds the moves, if a node has said that there are any and tells them in time. The
  * result, or NULL, is the caller's to free. */

@@ -26,7 +26,8 @@ static void streams_hold(void)
 static void environment_tidy(struct ctl *ctl)
 {
     static const char *const names[] = {"KVCTL_ENDPOINTS", "KVCTL_OUTPUT",
-                                        "KVCTL_LEVEL", "KVCTL_MAX_AGE", "KVCTL_FENCE"};
+                                        "KVCTL_LEVEL",     "KVCTL_MAX_AGE",
+                                        "KVCTL_FENCE",     "KVCTL_CONTEXT"};
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
         const char *text = getenv(names[i]);
@@ -65,6 +66,7 @@ int ctl_run(int argc, char **argv)
     status = ctl_flush(status);
     kv_free(ctl.client);
     ctl_loop_close(&ctl);
+    url_wipe(&ctl.url);
     arena_close(&ctl.arena);
     if (ctl.ended_by != 0) {
         /* Our parent sees that, as if the signal had never been caught. */

@@ -24,6 +24,7 @@ static const char *const type_names[] = {
 /* One run. */
 struct run {
     struct ctl *ctl;
+    const char *variables[2]; /* ctl_variables() */
     struct kv_client *client;
     struct kv_watch *watch;
     const char *const *command; /* NULL: lines. */
@@ -159,6 +160,8 @@ static int run_command(struct run *r, const struct kv_event *e, const char *pos)
         variable(a, "KVCTL_KEY", e->key),
         variable(a, "KVCTL_VALUE", e->value),
         variable(a, "KVCTL_PREV", e->prev),
+        r->variables[0],
+        r->variables[1],
         NULL};
     struct ctl_child c = {
         .words = r->command, .variables = variables, .input = value_file(e->value)};
@@ -299,8 +302,8 @@ static int watch_run(struct run *r, const struct kv_watch_options *o)
     uv_loop_t loop;
     int rc;
 
-    kv_options_init(&options);
-    options.endpoints = r->ctl->endpoints;
+    ctl_options(r->ctl, r->ctl->endpoints, &options);
+    ctl_variables(r->ctl, r->variables);
     options.loop = &loop;
     if (uv_loop_init(&loop) != 0) {
         return ctl_fail(CTL_DATA, "no event loop");

@@ -36,6 +36,7 @@ enum {
 struct box {
     struct fake_server *server;
     char folder[256];
+    char config[300]; /* Below it, instead of ~/.config. */
     char in[OUT_MAX];
     size_t in_len;
     char out[OUT_MAX]; /* stdout, with a NUL behind. */
@@ -307,6 +308,9 @@ static inline int setup(void **state)
                    tmp == NULL ? "/tmp" : tmp);
     assert_non_null(mkdtemp(box->folder));
     assert_int_equal(chdir(box->folder), 0);
+    (void)snprintf(box->config, sizeof box->config, "%s/config", box->folder);
+    assert_int_equal(setenv("XDG_CONFIG_HOME", box->config, 1), 0);
+    (void)unsetenv("KVCTL_CONTEXT");
     (void)unsetenv("KVCTL_ENDPOINTS");
     (void)unsetenv("KVCTL_OUTPUT");
     (void)unsetenv("KVCTL_LEVEL");

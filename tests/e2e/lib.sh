@@ -18,7 +18,7 @@ export tools
 export BIN
 export CLUSTER_DIR=$work/cluster
 export XDG_CONFIG_HOME=$work/config # kvctl keeps its contexts there.
-unset NODES NGROUPS SECURE KVCTL_CONTEXT KVCTL_SECRET KVCTL_ENDPOINTS NODES_ORIGIN NGROUPS_ORIGIN PORT_BASE_ORIGIN
+unset NODES NGROUPS SECURE KVCTL_CONTEXT KVCTL_ENDPOINTS NODES_ORIGIN NGROUPS_ORIGIN PORT_BASE_ORIGIN
 python=/usr/bin/python3 # Debian's modules belong to this one, whatever PATH finds first.
 
 test_number=0
@@ -198,7 +198,8 @@ cluster() {
   scripts/cluster.sh "$@"
 }
 
-# up [NODES]: starts the cluster of this script.
+# up [NODES]: starts the cluster of this script. After `SECURE=1 up` its certificates are
+# in $CLUSTER_DIR/tls/ (ca.crt, node1/, root/), and ctl and ctl_at come as root.
 up() {
   NODES=${1:-3} cluster up
 }
@@ -211,15 +212,22 @@ client_port() { echo $((PORT_BASE + 10 * $1)); }
 peer_port() { echo $((PORT_BASE + 10 * $1 + 1)); }
 http_port() { echo $((PORT_BASE + 10 * $1 + 2)); }
 
+# ctl_to ENDPOINTS ...
+ctl_to() {
+  local context=()
+  [ ! -f "$CLUSTER_DIR/tls/root/url" ] || context=(--context "$CLUSTER_DIR/tls/root")
+  "$BIN/kvctl" "${context[@]}" --endpoints "$@"
+}
+
 ctl() {
-  "$BIN/kvctl" --endpoints "$(endpoints)" "$@"
+  ctl_to "$(endpoints)" "$@"
 }
 
 # ctl_at I ...: through node I only.
 ctl_at() {
   local i=$1
   shift
-  "$BIN/kvctl" --endpoints "127.0.0.1:$(client_port "$i")" "$@"
+  ctl_to "127.0.0.1:$(client_port "$i")" "$@"
 }
 
 # redis_at I ...: redis-cli through node I.

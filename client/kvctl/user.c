@@ -1,0 +1,628 @@
+/* client/kvctl/user.c - `user`: what changes a row.
+ *
+ *   read the row ──► edit it ──► set it, if it is still that ──► wait for all nodes
+ *        ▲                          │ it is not, or that is unknown
+ *        └──────────────────────────┘
+ */
+#include "client/kvctl/user.h"
+
+#include <stdio.h>
+#include <strings.h>
+#include <unistd.h>
+#include <uv.h>
+
+#include "client/kvctl/look.h"
+#include "rpc/typed.h"
+#include "tls/make.h"
+#include "tls/secret.h"
+
+enum {
+    LOOK_MS = 50,
+    SPREAD_MS = 5000, /* For all nodes to have a change. */
+    SECRET_DAYS_MAX = 100 * 365,
+    NS_PER_MS = 1000 * 1000,
+};
+
+struct change {
+    struct ctl *ctl;
+    const char *name;
+    /* Makes `found.user` what it is to be. */
+    int (*edit)(struct change *c);
+    bool deletes;
+    /* From the command line: */
+    struct user_right rights[CTL_WORDS_MAX];
+    int rights_count;
+    uint32_t per_s_max, connections_max;
+    uint64_t for_ms;              /* 0: the secret does not end. */
+    struct user_secret secret;    /* kind 0: there is no new one. */
+    char text[SECRET_TEXT_BYTES]; /* Of one that was made. */
+    /* Of the last try: */
+    struct user_found found;
+    struct kv_bytes tried; /* The row as user.list would show it. */
+    bool is_unknown;       /* That one, or one before it, may have been done. */
+    bool is_own;           /* The login of this run may end by it. */
+    uint64_t rev;          /* Of the table that has it; 0: not known. */
+    const char *login;     /* The URL that he logs in with. */
+};
+
+/* ---- the command line ---- */
+
+static int limit_take(struct ctl *ctl, enum ctl_option option, uint32_t *out)
+{
+    const char *given = ctl->values[option];
+    size_t len = given == NULL ? 0 : strlen(given);
+    bool has_unit =
+        option == CTL_OPT_LIMIT && len > 2 && strcasecmp(given + len - 2, "/s") == 0;
+    uint64_t number = 0;
+
+    if (given != NULL && strcmp(given, "off") != 0 &&
+        !ctl_number_parse(ctl_text(ctl, "%.*s", (int)len - 2 * has_unit, given),
+                          UINT32_MAX, &number)) {
+        return ctl_fail(
+            CTL_USAGE,
+            "\"%s\" is no limit; write it like: --limit 1000/s --connections 50, "
+            "or 0 for none",
+            given);
+    }
+    *out = (uint32_t)number;
+    return CTL_OK;
+}
+
+static int arguments_take(struct change *c, bool also_reserved)
+{
+    struct ctl *ctl = c->ctl;
+    const char *span = ctl->values[CTL_OPT_FOR];
+    int status = user_name_check(c->name, also_reserved);
+
+    for (int i = 2; status == CTL_OK && i < ctl->words_count; i++) {
+        status = rights_parse(ctl, ctl->words[i], &c->rights[c->rights_count++]);
+    }
+    if (status == CTL_OK && span != NULL &&
+        (!typed_time(span, 1000, &c->for_ms) || c->for_ms == 0 ||
+         c->for_ms > SECRET_DAYS_MAX * TLS_DAY_MS)) {
+        return ctl_fail(CTL_USAGE, "\"%s\" is not a time; write it like: --for 24h",
+                        span);
+    }
+    status = status != CTL_OK ? status : limit_take(ctl, CTL_OPT_LIMIT, &c->per_s_max);
+    return status != CTL_OK ? status
+                            : limit_take(ctl, CTL_OPT_CONNECTIONS, &c->connections_max);
+}
+
+static int password_check(const char *password)
+{
+    size_t chars = 0;
+
+    for (const char *at = password; *at != '\0'; at++) {
+        chars += ((uint8_t)*at & 0xc0) != 0x80;
+    }
+    if (secret_is_made(kv_bytes_str(password))) {
+        return ctl_fail(CTL_USAGE, "a password may not begin with " SECRET_PREFIX
+                                   ", as secrets do that kvctl makes; choose another");
+    }
+    return chars >= USER_PASSWORD_CHARS_MIN
+               ? CTL_OK
+               : ctl_fail(
+                     CTL_USAGE,
+                     "a password has %d characters at least; choose a longer one, or "
+                     "leave --password out and get a secret",
+                     USER_PASSWORD_CHARS_MIN);
+}
+
+static int password_take(struct change *c)
+{
+    char first[USER_SECRET_BYTES_MAX + 1] = "", again[USER_SECRET_BYTES_MAX + 1] = "";
+    bool is_typed = isatty(STDIN_FILENO);
+    int status =
+        is_typed
+            ? ctl_secret_ask(ctl_text(c->ctl, "new password of %s: ", c->name), first)
+            : ctl_secret_read(c->ctl, "-", first);
+
+    status = status != CTL_OK ? status : password_check(first);
+    status =
+        status != CTL_OK || !is_typed ? status : ctl_secret_ask("once more: ", again);
+    if (status == CTL_OK && is_typed && strcmp(first, again) != 0) {
+        status = ctl_fail(CTL_USAGE, "the two passwords differ; nothing was done");
+    }
+    if (status == CTL_OK &&
+        !secret_hash_password(c->secret.salt, kv_bytes_str(first), c->secret.hash)) {
+        status = ctl_fail(CTL_DATA, "out of memory");
+    }
+    secret_wipe(first, sizeof first);
+    secret_wipe(again, sizeof again);
+    return status;
+}
+
+static int secret_new(struct change *c)
+{
+    bool is_password = ctl_has(c->ctl, CTL_OPT_PASSWORD);
+    int status = CTL_OK;
+
+    if (!secret_random(c->secret.salt, sizeof c->secret.salt) ||
+        (!is_password && !secret_make(c->text))) {
+        return ctl_fail(CTL_DATA, "the system gives no random numbers");
+    }
+    if (is_password) {
+        status = password_take(c);
+    } else {
+        secret_hash(kv_bytes(c->secret.salt, sizeof c->secret.salt),
+                    kv_bytes_str(c->text), c->secret.hash);
+    }
+    c->secret.kind = is_password ? USER_SECRET_PASSWORD : USER_SECRET_MADE;
+    c->secret.until_ms = c->for_ms == 0 ? 0 : ctl_clock_ms() + c->for_ms;
+    return status;
+}
+
+/* ---- edits ---- */
+
+static int edit_allow(struct change *c)
+{
+    int status = CTL_OK;
+
+    for (int i = 0; status == CTL_OK && i < c->rights_count; i++) {
+        status = rights_allow(c->ctl, &c->found.user, c->rights[i]);
+    }
+    return status;
+}
+
+static int edit_limit(struct change *c)
+{
+    if (ctl_has(c->ctl, CTL_OPT_LIMIT)) {
+        c->found.user.per_s_max = c->per_s_max;
+    }
+    if (ctl_has(c->ctl, CTL_OPT_CONNECTIONS)) {
+        c->found.user.connections_max = c->connections_max;
+    }
+    return CTL_OK;
+}
+
+static int edit_add(struct change *c)
+{
+    struct user *u = &c->found.user;
+
+    if (c->found.rev != 0) {
+        return ctl_fail(
+            CTL_NO,
+            "the user %s exists; nothing was done. More rights: kvctl user allow "
+            "%s RIGHT. A new secret: kvctl user secret %s",
+            c->name, c->name, c->name);
+    }
+    /* Certificates of one who had this name before do not count. */
+    u->certificates_from_ms =
+        c->secret.kind == 0 ? USER_NEVER : ctl_clock_ms() / 1000 * 1000;
+    u->secrets[0] = c->secret;
+    u->secrets_count = c->secret.kind != 0;
+    (void)edit_limit(c);
+    return edit_allow(c);
+}
+
+static int edit_revoke(struct change *c)
+{
+    struct user before = c->found.user;
+
+    for (int i = 0; i < c->rights_count; i++) {
+        struct user copy = before;
+        bool had = false, still = false;
+        int status = rights_revoke(c->ctl, &copy, c->rights[i], &had);
+
+        if (status == CTL_OK && !had && !c->is_unknown) {
+            return ctl_fail(
+                CTL_NO, "%s has no right written as %s; nothing was done. He has: %s",
+                c->name, c->ctl->words[2 + i], rights_text(c->ctl, &before));
+        }
+        status = status != CTL_OK
+                     ? status
+                     : rights_revoke(c->ctl, &c->found.user, c->rights[i], &still);
+        if (status != CTL_OK) {
+            return status;
+        }
+    }
+    return CTL_OK;
+}
+
+static int edit_secret(struct change *c)
+{
+    struct user *u = &c->found.user;
+    uint64_t now_ms = ctl_clock_ms(), end_ms = now_ms + TLS_DAY_MS;
+    uint32_t kept = 0;
+
+    if (u->certificates_from_ms == USER_NEVER && u->secrets_count == 0) {
+        return ctl_fail(CTL_NO,
+                        "%s is a role, and does not log in. One who does: kvctl user "
+                        "add NAME like:%s",
+                        c->name, c->name);
+    }
+    for (uint32_t i = 0; i < u->secrets_count && !ctl_has(c->ctl, CTL_OPT_NOW); i++) {
+        struct user_secret old = u->secrets[i];
+
+        old.until_ms = old.until_ms == 0 ? end_ms : KV_MIN(old.until_ms, end_ms);
+        if (old.until_ms > now_ms &&
+            memcmp(old.salt, c->secret.salt, sizeof old.salt) != 0) {
+            u->secrets[kept++] = old;
+        }
+    }
+    if (kept == USER_SECRETS_MAX) {
+        return ctl_fail(
+            CTL_NO,
+            "%s has %d secrets that still count, and no room for more. Wait, or "
+            "end them: kvctl user secret %s --now",
+            c->name, USER_SECRETS_MAX, c->name);
+    }
+    u->secrets[kept] = c->secret;
+    u->secrets_count = kept + 1;
+    return CTL_OK;
+}
+
+/* Certificates tell only the second in which they were made. */
+static int edit_cut(struct change *c)
+{
+    struct user *u = &c->found.user;
+
+    u->certificates_from_ms =
+        KV_MAX(u->certificates_from_ms, (ctl_clock_ms() / 1000 + 1) * 1000);
+    u->secrets_count = 0;
+    return CTL_OK;
+}
+
+static int edit_del(struct change *c)
+{
+    c->deletes = true;
+    return CTL_OK;
+}
+
+/* ---- trying ---- */
+
+static int row_encode(struct ctl *ctl, const struct user *u, struct kv_bytes *out)
+{
+    struct buf b;
+    int rc;
+
+    buf_init(&b, USER_ROW_BYTES_MAX);
+    user_encode(&b, u);
+    rc = b.error != 0 ? b.error : arena_copy(&ctl->arena, buf_bytes(&b), out);
+    buf_close(&b);
+    return rc == 0
+               ? CTL_OK
+               : ctl_fail(CTL_USAGE,
+                          "a user has %d bytes at most; put some rights into a role: "
+                          "kvctl user add ROLE --no-login",
+                          USER_ROW_BYTES_MAX);
+}
+
+static const struct kv_result *ask(struct ctl *ctl, struct kv_request request)
+{
+    request.deadline_ms = KV_MAX(ctl_left_ms(ctl), 1);
+    return kv_wait(ctl->client, request);
+}
+
+static int unknown_fail(const struct change *c)
+{
+    return ctl_fail(
+        CTL_UNKNOWN,
+        "it is not known whether %s was changed. Look: kvctl user list %s%s", c->name,
+        c->name,
+        c->secret.kind != 0 ? "; if so, make a new secret: kvctl user secret" : "");
+}
+
+/* *out_is_done: a try whose outcome was unknown has had its effect. */
+static int row_read(struct change *c, bool *out_is_done)
+{
+    const struct kv_result *r = ask(c->ctl, kv_user_list(kv_str(c->name)));
+    int status;
+
+    if (r->error == 0) {
+        status = user_take(c->ctl, r, c->name, &c->found);
+        *out_is_done =
+            c->is_unknown &&
+            (c->deletes ? c->found.rev == 0 : kv_bytes_equal(c->found.row, c->tried));
+        c->rev = c->found.table_rev;
+    } else if (c->is_unknown) {
+        *out_is_done = c->is_own && r->error == KV_ERR_DENIED;
+        status = *out_is_done ? CTL_OK : unknown_fail(c);
+        c->rev = 0;
+    } else {
+        status = ctl_result_fail(c->ctl, r);
+    }
+    kv_result_free(r);
+    return status;
+}
+
+static int row_write(struct change *c, bool *out_is_done)
+{
+    struct user shown = c->found.user;
+    struct kv_bytes row = {0};
+    struct kv_request request;
+    const struct kv_result *r;
+    int status = row_encode(c->ctl, &shown, &row);
+
+    for (uint32_t i = 0; i < shown.secrets_count; i++) {
+        memset(shown.secrets[i].hash, 0, USER_HASH_BYTES);
+    }
+    status = status != CTL_OK ? status : row_encode(c->ctl, &shown, &c->tried);
+    if (status != CTL_OK) {
+        return status;
+    }
+    request =
+        kv_user_set(kv_str(c->name), c->deletes ? kv_nil() : kv_mem(row.data, row.len));
+    request.has_if_rev = true;
+    request.if_rev = c->found.rev;
+    r = ask(c->ctl, request);
+    c->is_unknown = c->is_unknown || (r->error != 0 && r->outcome == KV_UNKNOWN);
+    *out_is_done = r->error == 0 && r->swapped;
+    c->rev = r->rev;
+    status = r->error == 0 || c->is_unknown ? CTL_OK : ctl_result_fail(c->ctl, r);
+    kv_result_free(r);
+    return status;
+}
+
+static int change_make(struct change *c)
+{
+    bool may_lack = c->edit == edit_add || user_name_is_reserved(kv_bytes_str(c->name));
+
+    for (;;) {
+        bool is_done = false;
+        int status = row_read(c, &is_done);
+
+        if (status == CTL_OK && !is_done) {
+            status =
+                c->found.rev == 0 && !may_lack ? user_missing(c->name) : c->edit(c);
+            status = status != CTL_OK ? status : row_write(c, &is_done);
+        }
+        if (status != CTL_OK || is_done) {
+            return status;
+        }
+        if (ctl_left_ms(c->ctl) <= LOOK_MS) {
+            return c->is_unknown
+                       ? unknown_fail(c)
+                       : ctl_fail(CTL_REFUSED,
+                                  "others change %s at the same time, or the node "
+                                  "that is asked is behind. Try it again",
+                                  c->name);
+        }
+        uv_sleep(LOOK_MS);
+    }
+}
+
+/* ---- afterwards ---- */
+
+/* "2, 3": those that answer, and judge by an older table. */
+static const char *nodes_behind(const struct change *c, const struct status *s)
+{
+    const char *list = "";
+
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        const struct node_view *v = &s->views[i];
+        bool is_down = v->code == KV_ERR_CONNECT || (!v->is_up && v->code == 0);
+        bool is_cut =
+            strcmp(c->name, ctl_text(c->ctl, USER_NODE_PREFIX "%u", v->node->id)) == 0;
+        bool has_it = v->has_door ? c->rev != 0 && v->door.users_rev >= c->rev
+                                  : c->is_own && v->code == KV_ERR_DENIED;
+
+        if (!is_down && !is_cut && !has_it) {
+            list = ctl_text(c->ctl, "%s%s%u", list, list[0] != '\0' ? ", " : "",
+                            v->node->id);
+        }
+    }
+    return list;
+}
+
+static int nodes_wait(const struct change *c, struct status *s)
+{
+    uint64_t until_ms = uv_hrtime() / NS_PER_MS + SPREAD_MS;
+
+    for (;;) {
+        uint64_t now_ms = uv_hrtime() / NS_PER_MS;
+        const char *behind;
+        int status;
+
+        c->ctl->deadline_at = now_ms + SPREAD_MS;
+        status = look_doors_again(c->ctl, s);
+        behind = nodes_behind(c, s);
+        if (status != CTL_OK || behind[0] == '\0') {
+            return status;
+        }
+        if (now_ms >= until_ms) {
+            return ctl_fail(
+                CTL_UNKNOWN,
+                "done, but after 5 s these nodes do not have it: %s. See: kvctl status",
+                behind);
+        }
+        uv_sleep(LOOK_MS);
+    }
+}
+
+/* With the authority's hash, unless this run has believed those of the system. */
+static int login_find(struct change *c)
+{
+    struct ctl *ctl = c->ctl;
+    bool has_ca = ctl->url.has_ca_hash || ctl->url.ca_file[0] != '\0' ||
+                  (ctl->tls_dir != NULL &&
+                   access(ctl_text(ctl, "%s/ca.crt", ctl->tls_dir), F_OK) == 0);
+    const struct kv_result *r;
+    const char *ca = "";
+    int status = ctl_call(ctl, kv_door(), &r);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    for (size_t i = 0; has_ca && i < r->door->authorities_count; i++) {
+        const struct kv_authority *a = &r->door->authorities[i];
+
+        ca = a->signs_node
+                 ? ctl_text(ctl, "/?ca=%s", ctl_hex(ctl, a->hash, sizeof a->hash))
+                 : ca;
+    }
+    c->login = ctl_text(ctl, "kvds://%s@%s%s", c->name, r->endpoint, ca);
+    kv_result_free(r);
+    return CTL_OK;
+}
+
+static const char *cut_text(const struct change *c)
+{
+    const char *name = c->name;
+
+    return strcmp(name, USER_ROOT) == 0
+               ? "all its certificates have ended, yours too. Next: "
+                 "kvctl cert root DIR, then look at: kvctl user list"
+           : user_name_is_reserved(kv_bytes_str(name))
+               ? ctl_text(
+                     c->ctl,
+                     "it is out until it has a new certificate: kvctl cert node DIR "
+                     "%s. "
+                     "Clients believe the old one until: kvctl cert rotate DIR",
+                     name + strlen(USER_NODE_PREFIX))
+               : ctl_text(c->ctl,
+                          "his secrets, certificates and connections have ended. Next: "
+                          "kvctl "
+                          "user secret %s",
+                          name);
+}
+
+static void change_print(const struct change *c)
+{
+    struct ctl *ctl = c->ctl;
+    struct user u = {0};
+    json_t *out;
+
+    (void)user_decode(c->tried, &u);
+    if (ctl->format == CTL_JSON) {
+        out = user_json(c->name, &u, c->rev);
+        ctl_json_set(out, "deleted", c->deletes ? json_true() : NULL);
+        ctl_json_set(out, "secret", c->text[0] != '\0' ? json_string(c->text) : NULL);
+        ctl_json_set(out, "login", json_string(c->login));
+        ctl_json_print(out);
+    } else if (c->deletes || c->edit == edit_cut) {
+        printf("%s: %s\n", c->name, c->deletes ? "deleted" : cut_text(c));
+    } else {
+        printf("%s\n", user_text(ctl, c->name, &u));
+    }
+    if (ctl->format != CTL_JSON && c->login != NULL) {
+        printf("%s%s%sOn %s's machine: kvctl login '%s'\n",
+               c->text[0] != '\0' ? "secret, shown only now: " : "", c->text,
+               c->text[0] != '\0' ? "    " : "", c->name, c->login);
+        if (u.secrets_count > 1) {
+            printf("the one before ends %s\n",
+                   ctl_date(ctl, u.secrets[u.secrets_count - 2].until_ms));
+        }
+    }
+    (void)fflush(stdout);
+}
+
+/* What was taken may still come from a shorter prefix, or from a role. */
+static int remains_say(const struct change *c)
+{
+    struct user u = {0};
+    int status = CTL_OK;
+
+    (void)user_decode(c->tried, &u);
+    c->ctl->deadline_at = uv_hrtime() / NS_PER_MS + c->ctl->timeout_ms;
+    for (int i = 0; status == CTL_OK && i < c->rights_count; i++) {
+        const char *reason = NULL;
+
+        status = user_reason(c->ctl, &u, c->rights[i], &reason);
+        if (reason != NULL) {
+            ctl_say("%s still has %s, by: %s", c->name, c->ctl->words[2 + i], reason);
+        }
+    }
+    return status;
+}
+
+static int change_run(struct change *c)
+{
+    const struct kv_result *map = NULL;
+    struct status s = {0};
+    struct user u = {0};
+    /* First: afterwards this login may count no more. */
+    int status = ctl_call(c->ctl, kv_map(), &map);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    s.map = map->cluster;
+    s.views = arena_zalloc(&c->ctl->arena, (s.map->nodes_count + 1) * sizeof *s.views);
+    c->is_own = strcmp(kv_user(c->ctl->client), c->name) == 0;
+    status = s.views == NULL       ? ctl_fail(CTL_DATA, "out of memory")
+             : c->secret.kind != 0 ? login_find(c)
+                                   : CTL_OK;
+    status = status != CTL_OK ? status : change_make(c);
+    if (status == CTL_OK) {
+        change_print(c);
+        status = nodes_wait(c, &s);
+    }
+    /* So that the next certificate counts. */
+    while (c->edit == edit_cut && user_decode(c->tried, &u) &&
+           u.certificates_from_ms > ctl_clock_ms() &&
+           u.certificates_from_ms <= ctl_clock_ms() + 2 * (uint64_t)SPREAD_MS) {
+        uv_sleep(LOOK_MS);
+    }
+    kv_result_free(map);
+    return status == CTL_OK && c->edit == edit_revoke && !c->is_own ? remains_say(c)
+                                                                    : status;
+}
+
+static int change(struct ctl *ctl, int (*edit)(struct change *c))
+{
+    struct change c = {.ctl = ctl, .name = ctl->words[1], .edit = edit};
+    bool has_secret =
+        edit == edit_secret || (edit == edit_add && !ctl_has(ctl, CTL_OPT_NO_LOGIN));
+    int status = arguments_take(&c, edit == edit_cut);
+
+    status = status != CTL_OK ? status : ctl_endpoints(ctl);
+    status = status != CTL_OK || !has_secret ? status : secret_new(&c);
+    status = status != CTL_OK ? status : change_run(&c);
+    secret_wipe(c.text, sizeof c.text);
+    return status;
+}
+
+/* ---- the words ---- */
+
+static int add(struct ctl *ctl)
+{
+    return ctl_has(ctl, CTL_OPT_NO_LOGIN) &&
+                   (ctl_has(ctl, CTL_OPT_PASSWORD) || ctl_has(ctl, CTL_OPT_FOR))
+               ? ctl_fail(CTL_USAGE,
+                          "--no-login makes a role, which has no secret; leave "
+                          "--password and --for out")
+               : change(ctl, edit_add);
+}
+
+static int limit(struct ctl *ctl)
+{
+    return ctl_has(ctl, CTL_OPT_LIMIT) || ctl_has(ctl, CTL_OPT_CONNECTIONS)
+               ? change(ctl, edit_limit)
+               : ctl_fail(CTL_USAGE,
+                          "which limit? kvctl user limit %s --limit 1000/s "
+                          "--connections 50",
+                          ctl->words[1]);
+}
+
+static int other(struct ctl *ctl)
+{
+    const char *word = ctl->words[0];
+
+    return change(ctl, strcmp(word, "allow") == 0    ? edit_allow
+                       : strcmp(word, "revoke") == 0 ? edit_revoke
+                       : strcmp(word, "secret") == 0 ? edit_secret
+                       : strcmp(word, "cut") == 0    ? edit_cut
+                                                     : edit_del);
+}
+
+#define OPTIONS_SECRET (CTL_BIT(FOR) | CTL_BIT(PASSWORD))
+#define OPTIONS_LIMIT  (CTL_BIT(LIMIT) | CTL_BIT(CONNECTIONS))
+
+int ctl_user(struct ctl *ctl)
+{
+    static const struct ctl_word words[] = {
+        {"add", "add USER [RIGHT...]", 2, CTL_WORDS_MAX,
+         OPTIONS_SECRET | OPTIONS_LIMIT | CTL_BIT(NO_LOGIN), add},
+        {"del", "del USER", 2, 2, 0, other},
+        {"list", "list [USER]", 1, 2, 0, user_list},
+        {"allow", "allow USER RIGHT...", 3, CTL_WORDS_MAX, 0, other},
+        {"revoke", "revoke USER RIGHT...", 3, CTL_WORDS_MAX, 0, other},
+        {"can", "can USER [ACTION KEY]", 2, 4, 0, user_can},
+        {"secret", "secret USER", 2, 2, OPTIONS_SECRET | CTL_BIT(NOW), other},
+        {"cut", "cut USER|root|node/N", 2, 2, 0, other},
+        {"limit", "limit USER --limit N/s --connections N", 2, 2, OPTIONS_LIMIT, limit},
+    };
+
+    return ctl_word_run(ctl, words, KV_ARRAY_COUNT(words));
+}
