@@ -472,7 +472,7 @@ LIBS_nghttp2 := $(call pkg,--libs,libnghttp2,-lnghttp2)
 $(O)/kvrival: $(call obj,$(RIVAL_SRC) client/kvctl/hist.c) $(LIBRPC) $(LIBBASE)
 	$(call link,$(LIBS_nghttp2))
 
-.PHONY: bench-limits bench-versus bench-redis bench-profile bench-failover bench-hour bench-stalls bench-growth bench-replace
+.PHONY: bench-limits bench-versus bench-redis bench-profile bench-failover bench-hour bench-stalls bench-growth bench-replace bench-door bench-storm
 bench-limits: $(O)/tests/bench/bench_limits ## what the machine can do: sync, LMDB commits, loopback echo (SECONDS=1 ROUNDS=5)
 	@$< '$(or $(SECONDS),1)' '$(or $(TMPDIR),/tmp)' '$(or $(ROUNDS),5)'
 
@@ -481,6 +481,15 @@ bench-versus: deps-bench all $(O)/kvrival ## kvd, etcd and redis in turn, same w
 
 bench-redis: deps-bench all $(O)/kvrival ## kvd by RESP, kvd by MessagePack and redis in turn (ROUNDS=5 SECONDS_EACH=5)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/redis.sh
+
+$(O)/kvstorm: $(call obj,tests/bench/storm.c client/kvctl/hist.c) $(LIBCLIENT)
+	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_tls))
+
+bench-door: all $(O)/kvstorm ## TLS and users on and off in turn; memory per idle connection (ROUNDS=15 SECONDS_EACH=1)
+	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/door.sh
+
+bench-storm: all $(O)/kvstorm ## 4,096 clients log in at once while 64 write (ROUNDS=5 CLIENTS=4096)
+	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/storm.sh
 
 bench-failover: deps-bench all $(O)/kvrival ## longest time without a write when a leader goes, kvd and etcd (RUNS=10 HOW="kill pause stop")
 	@BUILD='$(BUILD)' BIN='$(O)' SYSTEMS='kvd etcd' tests/bench/failover.sh '$(or $(RUNS),10)' $(or $(HOW),kill pause stop)

@@ -1,0 +1,62 @@
+#!/bin/bash
+# tests/bench/locked.sh - a locked cluster beside the open one, for door.sh and storm.sh.
+#
+# Sourced. After both_up there are three ways in:
+#
+#   open   the cluster without --tls
+#   root   the locked one, by root's certificate: TLS, and no rights to look up
+#   user   the locked one, by a secret: he has rights on 16 prefixes, and is like a role
+#          with 16 more, among which are those that the load needs
+# shellcheck source=tests/bench/lib.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+
+locked_dir=$work/locked
+locked_base=$((PORT_BASE + 5))
+user_url=
+
+# at WAY COMMAND...: with the cluster, and for kvctl the login, of that way.
+at() {
+  case $1 in
+    open) KVCTL_ENDPOINTS=$(hosts) "${@:2}" ;;
+    root) CLUSTER_DIR=$locked_dir PORT_BASE=$locked_base KVCTL_CONTEXT=bench "${@:2}" ;;
+    user) CLUSTER_DIR=$locked_dir PORT_BASE=$locked_base KVCTL_ENDPOINTS=$user_url "${@:2}" ;;
+  esac
+}
+
+hosts() {
+  echo "127.0.0.1:$(client_port 1),127.0.0.1:$(client_port 2),127.0.0.1:$(client_port 3)"
+}
+
+first_pid() {
+  cat "$CLUSTER_DIR/n1/pid"
+}
+
+locked_finish() {
+  local status=$?
+  [ ! -d "$locked_dir" ] || at root cluster wipe > /dev/null 2>&1
+  (exit $status)
+  bench_finish
+}
+trap locked_finish EXIT
+
+users_make() {
+  local secret context=$XDG_CONFIG_HOME/kvctl/bench
+  mkdir -p "${context%/*}"
+  cp -rp "$locked_dir/tls/root" "$context"
+  echo "kvds://$(at root hosts)" > "$context/url"
+  quietly at root "$BIN/kvctl" user add role --no-login all:bench/ all:storm/ all:role{1..14}/
+  secret=$(at root "$BIN/kvctl" user add shop like:role all:shop{1..16}/ | grep -m 1 -oE 'kvd_[A-Za-z0-9]{32}') ||
+    die "the user was not made"
+  user_url="kvds://shop:$secret@$(at root hosts)/?ca=$context/ca.crt"
+}
+
+# both_up CLIENTS: so many may come to one node at once.
+both_up() {
+  [ -x "$BIN/kvstorm" ] || die "$BIN/kvstorm is not built; run: make $BIN/kvstorm"
+  ulimit -n "$(ulimit -Hn)"
+  [ "$(ulimit -n)" -gt $(($1 + 1000)) ] || die "$1 clients need more open files than $(ulimit -n); ask for fewer"
+  export KVD_ARGS="${KVD_ARGS:-} --max-connections $(($1 + 1000))"
+  quietly up 3
+  SECURE=1 quietly at root up 3
+  users_make
+}

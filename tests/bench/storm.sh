@@ -1,0 +1,48 @@
+#!/bin/bash
+# tests/bench/storm.sh - many clients come back at once, all to one node, while others write.
+#
+#   storm.sh             `make bench-storm`
+#
+# Each round has a storm at the open cluster and one at the locked cluster (locked.sh), where
+# each client shakes hands and logs in by a secret. The clients are one thread on the same
+# machine: they cannot be in sooner than their own processor time, which the table shows.
+# Fails when a client or a put fails, or at an election that no leader asked for.
+#
+# Env: ROUNDS (5), CLIENTS (4096), WRITERS (64), QUIET_MS (2000).
+# shellcheck source=tests/bench/locked.sh
+. "$(dirname "$0")/locked.sh"
+
+clients=${CLIENTS:-4096}
+status=0
+
+# Terms that have begun in all groups, without those that a leader asked for.
+elections() {
+  { node_metrics max | grep '^kvd_group_term'; node_metrics sum | grep '^kvd_group_elections_asked_total'; } |
+    awk '{ sum += /^kvd_group_term/ ? $2 : -$2 } END { print sum + 0 }'
+}
+
+# storm ROUND NAME: prints a row. Fails if a client, a put or a leader did.
+storm() {
+  local before in_ms failed quiet_us storm_us puts_failed clients_ms lost spurious
+  before=$(elections)
+  read -r in_ms failed quiet_us storm_us puts_failed clients_ms lost _ < \
+    <("$BIN/kvstorm" "$clients" "${WRITERS:-64}" "${QUIET_MS:-2000}") || die "kvstorm gave no numbers"
+  spurious=$(($(elections) - before))
+  echo "| $1 | $2 | $in_ms | $clients_ms | $lost | $quiet_us | $storm_us |" \
+    "$(awk -v a="$storm_us" -v b="$quiet_us" 'BEGIN { printf "%.2f", (b > 0 ? a / b : 0) }') |" \
+    "$failed | $puts_failed | $spurious |"
+  [ $((failed + puts_failed)) -eq 0 ] && [ "$spurious" -le 0 ]
+}
+
+both_up "$clients"
+at open leaders_rest
+at user leaders_rest
+echo "| round | door | $clients in after ms | their CPU ms | connections lost | p99 of puts before, us | meanwhile | ratio" \
+  "| clients failed | puts failed | elections |"
+echo "|---|---|---|---|---|---|---|---|---|---|---|"
+for ((round = 1; round <= ${ROUNDS:-5}; round++)); do
+  at open storm $round open || status=1
+  at user storm $round locked || status=1
+done
+[ $status -eq 0 ] || echo "storm: a client or a put has failed, or there was an election" >&2
+exit $status
