@@ -359,7 +359,7 @@ void kv_conn_read(struct kv_conn *conn, ssize_t count)
             count == UV_EOF ? "the server closed the connection"
                             : uv_strerror((int)count),
             conn->is_shaking
-                ? " in the TLS handshake; if kvd runs without --tls there, write kvd://"
+                ? " in the TLS handshake; it is too busy, or runs without --tls"
                 : "");
         conn_break(conn, KV_ECLOSED, cause);
         return;
