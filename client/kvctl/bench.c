@@ -360,7 +360,10 @@ static int status_of(const struct load_result *r)
         done += r->kinds[i].done;
         unknown += r->kinds[i].unknown;
     }
-    return done > 0 ? CTL_OK : unknown > 0 ? CTL_UNKNOWN : CTL_REFUSED;
+    return done > 0                              ? CTL_OK
+           : unknown > 0                         ? CTL_UNKNOWN
+           : r->errors[0].error == KV_ERR_DENIED ? CTL_AUTH
+                                                 : CTL_REFUSED;
 }
 
 int ctl_bench(struct ctl *ctl)

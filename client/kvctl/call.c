@@ -170,14 +170,17 @@ static void refusal_print(struct ctl *ctl, const struct kv_result *result)
     (void)fprintf(stderr, "refused: %s\n", shown);
 }
 
-const char *ctl_denial(struct ctl *ctl, const char *text, const char *endpoint)
+static int denial_print(struct ctl *ctl, const struct kv_result *result)
 {
-    const char *said = said_of(ctl, text, endpoint);
-
+    const char *said = said_of(ctl, result->text, result->endpoint);
+    /* It has not come to a request, or to a login. */
+    bool is_early = strncmp(said, "the certificate of ", 19) == 0 ||
+                    strstr(said, " wants TLS; write ") != NULL;
     /* Nothing stands behind a command that is to be copied. */
-    return ctl->context == NULL || strstr(said, "kvctl ") != NULL
-               ? ctl_text(ctl, "DENIED %s", said)
-               : ctl_text(ctl, "DENIED %s (context %s)", said, ctl->context);
+    bool names = ctl->context != NULL && strstr(said, "kvctl ") == NULL;
+
+    return ctl_fail(CTL_AUTH, "%s%s%s", is_early ? "" : "DENIED ", said,
+                    names ? ctl_text(ctl, " (context %s)", ctl->context) : "");
 }
 
 int ctl_result_fail(struct ctl *ctl, const struct kv_result *result)
@@ -195,7 +198,7 @@ int ctl_result_fail(struct ctl *ctl, const struct kv_result *result)
                         ctl_advice_up(ctl));
     }
     if (status == CTL_AUTH) {
-        return ctl_fail(status, "%s", ctl_denial(ctl, result->text, result->endpoint));
+        return denial_print(ctl, result);
     }
     if (is_refusal(result, status)) {
         refusal_print(ctl, result);

@@ -14,6 +14,8 @@
 #include "client/kvctl/context.h"
 #include "tls/make.h"
 
+#define NAME_RULE "1 to 64 of a-z 0-9 . _ @ -"
+
 struct cert {
     struct ctl *ctl;
     const char *dir;
@@ -26,6 +28,8 @@ struct cert {
 /* Of the command line's second word. key_file: as for tls_signers_read(). cert_end() is
  * owed after an error, too; it returns `status`. */
 int cert_begin(struct ctl *ctl, const char *key_file, struct cert *out);
+/* The same for a folder that has no authority yet. */
+void cert_init(struct ctl *ctl, struct cert *out);
 int cert_end(struct cert *c, int status);
 /* Says what to do without ca.key; returns CTL_DATA. */
 int cert_keyless(const struct cert *c);
@@ -37,6 +41,9 @@ const char *cert_path(const struct cert *c, const char *name);
 /* The folders with a certificate; a NULL ends them. */
 const char *const *cert_folders(const struct cert *c);
 
+/* Writes one of them; says what is in one that was written. */
+int cert_folder_make(struct cert *c, const char *name, struct tls_order *order);
+int cert_folder_done(struct cert *c, const char *name);
 /* Gives one of them a new key and certificate. */
 int cert_again(struct cert *c, const char *name);
 /* Moves the key in dir/name, if there is one, to old/. */
@@ -46,6 +53,12 @@ int cert_key_retire(const struct cert *c, const char *name);
 int cert_contexts_refresh(struct cert *c);
 /* Says how files get to each node: "ca.crt", or "*". */
 void cert_copies_say(struct cert *c, const char *files);
+void cert_copy_say(struct cert *c, const char *name, const char *files);
+
+bool cert_word_is_valid(const char *word); /* By NAME_RULE. */
+bool cert_host_is_near(const char *host);
+/* With brackets if it needs them. */
+const char *cert_host_text(struct ctl *ctl, const char *host);
 
 /* rotate.c */
 int cert_rotate(struct ctl *ctl);

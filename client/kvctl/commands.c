@@ -222,7 +222,7 @@ const struct ctl_command ctl_commands[] = {
      "are due at times of their own and latency counts from there, also for those\n"
      "that had to wait. Keys begin with bench/ and stay. Ctrl-C ends it early, with\n"
      "numbers. Without --session on, a write has no number.\n"
-     "Exit status 4 or 5 when no call was done.\n",
+     "Exit status 4, 5 or 6 when no call was done.\n",
      CTL_BIT(MIX) | CTL_BIT(CLIENTS) | CTL_BIT(FLIGHT) | CTL_BIT(RATE) |
          CTL_BIT(DURATION) | CTL_BIT(COUNT) | CTL_BIT(WARMUP) | CTL_BIT(KEYS) |
          CTL_BIT(SPREAD) | CTL_BIT(BYTES) | CTL_BIT(FILL) | CTL_BIT(ROUTING) |

@@ -246,9 +246,6 @@ uint32_t ctl_left_ms(const struct ctl *ctl);
 int ctl_call(struct ctl *ctl, struct kv_request request,
              const struct kv_result **out_result);
 
-/* "DENIED shop may not...", out of libkv's text. In the arena. */
-const char *ctl_denial(struct ctl *ctl, const char *text, const char *endpoint);
-
 /* The exit status of a failed result, and its message. */
 int ctl_result_fail(struct ctl *ctl, const struct kv_result *result);
 

@@ -1,9 +1,4 @@
-/* client/kvctl/user.c - `user`: what changes a row.
- *
- *   read the row ──► edit it ──► set it, if it is still that ──► wait for all nodes
- *        ▲                          │ it is not, or that is unknown
- *        └──────────────────────────┘
- */
+/* client/kvctl/user.c - `user`: what changes a row. */
 #include "client/kvctl/user.h"
 
 #include <stdio.h>
@@ -11,38 +6,13 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include "client/kvctl/look.h"
 #include "rpc/typed.h"
 #include "tls/make.h"
 #include "tls/secret.h"
 
 enum {
-    LOOK_MS = 50,
-    SPREAD_MS = 5000, /* For all nodes to have a change. */
     SECRET_DAYS_MAX = 100 * 365,
     NS_PER_MS = 1000 * 1000,
-};
-
-struct change {
-    struct ctl *ctl;
-    const char *name;
-    /* Makes `found.user` what it is to be. */
-    int (*edit)(struct change *c);
-    bool deletes;
-    /* From the command line: */
-    struct user_right rights[CTL_WORDS_MAX];
-    int rights_count;
-    uint32_t per_s_max, connections_max;
-    uint64_t for_ms;              /* 0: the secret does not end. */
-    struct user_secret secret;    /* kind 0: there is no new one. */
-    char text[SECRET_TEXT_BYTES]; /* Of one that was made. */
-    /* Of the last try: */
-    struct user_found found;
-    struct kv_bytes tried; /* The row as user.list would show it. */
-    bool is_unknown;       /* That one, or one before it, may have been done. */
-    bool is_own;           /* The login of this run may end by it. */
-    uint64_t rev;          /* Of the table that has it; 0: not known. */
-    const char *login;     /* The URL that he logs in with. */
 };
 
 /* ---- the command line ---- */
@@ -269,166 +239,7 @@ static int edit_del(struct change *c)
     return CTL_OK;
 }
 
-/* ---- trying ---- */
-
-static int row_encode(struct ctl *ctl, const struct user *u, struct kv_bytes *out)
-{
-    struct buf b;
-    int rc;
-
-    buf_init(&b, USER_ROW_BYTES_MAX);
-    user_encode(&b, u);
-    rc = b.error != 0 ? b.error : arena_copy(&ctl->arena, buf_bytes(&b), out);
-    buf_close(&b);
-    return rc == 0
-               ? CTL_OK
-               : ctl_fail(CTL_USAGE,
-                          "a user has %d bytes at most; put some rights into a role: "
-                          "kvctl user add ROLE --no-login",
-                          USER_ROW_BYTES_MAX);
-}
-
-static const struct kv_result *ask(struct ctl *ctl, struct kv_request request)
-{
-    request.deadline_ms = KV_MAX(ctl_left_ms(ctl), 1);
-    return kv_wait(ctl->client, request);
-}
-
-static int unknown_fail(const struct change *c)
-{
-    return ctl_fail(
-        CTL_UNKNOWN,
-        "it is not known whether %s was changed. Look: kvctl user list %s%s", c->name,
-        c->name,
-        c->secret.kind != 0 ? "; if so, make a new secret: kvctl user secret" : "");
-}
-
-/* *out_is_done: a try whose outcome was unknown has had its effect. */
-static int row_read(struct change *c, bool *out_is_done)
-{
-    const struct kv_result *r = ask(c->ctl, kv_user_list(kv_str(c->name)));
-    int status;
-
-    if (r->error == 0) {
-        status = user_take(c->ctl, r, c->name, &c->found);
-        *out_is_done =
-            c->is_unknown &&
-            (c->deletes ? c->found.rev == 0 : kv_bytes_equal(c->found.row, c->tried));
-        c->rev = c->found.table_rev;
-    } else if (c->is_unknown) {
-        *out_is_done = c->is_own && r->error == KV_ERR_DENIED;
-        status = *out_is_done ? CTL_OK : unknown_fail(c);
-        c->rev = 0;
-    } else {
-        status = ctl_result_fail(c->ctl, r);
-    }
-    kv_result_free(r);
-    return status;
-}
-
-static int row_write(struct change *c, bool *out_is_done)
-{
-    struct user shown = c->found.user;
-    struct kv_bytes row = {0};
-    struct kv_request request;
-    const struct kv_result *r;
-    int status = row_encode(c->ctl, &shown, &row);
-
-    for (uint32_t i = 0; i < shown.secrets_count; i++) {
-        memset(shown.secrets[i].hash, 0, USER_HASH_BYTES);
-    }
-    status = status != CTL_OK ? status : row_encode(c->ctl, &shown, &c->tried);
-    if (status != CTL_OK) {
-        return status;
-    }
-    request =
-        kv_user_set(kv_str(c->name), c->deletes ? kv_nil() : kv_mem(row.data, row.len));
-    request.has_if_rev = true;
-    request.if_rev = c->found.rev;
-    r = ask(c->ctl, request);
-    c->is_unknown = c->is_unknown || (r->error != 0 && r->outcome == KV_UNKNOWN);
-    *out_is_done = r->error == 0 && r->swapped;
-    c->rev = r->rev;
-    status = r->error == 0 || c->is_unknown ? CTL_OK : ctl_result_fail(c->ctl, r);
-    kv_result_free(r);
-    return status;
-}
-
-static int change_make(struct change *c)
-{
-    bool may_lack = c->edit == edit_add || user_name_is_reserved(kv_bytes_str(c->name));
-
-    for (;;) {
-        bool is_done = false;
-        int status = row_read(c, &is_done);
-
-        if (status == CTL_OK && !is_done) {
-            status =
-                c->found.rev == 0 && !may_lack ? user_missing(c->name) : c->edit(c);
-            status = status != CTL_OK ? status : row_write(c, &is_done);
-        }
-        if (status != CTL_OK || is_done) {
-            return status;
-        }
-        if (ctl_left_ms(c->ctl) <= LOOK_MS) {
-            return c->is_unknown
-                       ? unknown_fail(c)
-                       : ctl_fail(CTL_REFUSED,
-                                  "others change %s at the same time, or the node "
-                                  "that is asked is behind. Try it again",
-                                  c->name);
-        }
-        uv_sleep(LOOK_MS);
-    }
-}
-
 /* ---- afterwards ---- */
-
-/* "2, 3": those that answer, and judge by an older table. */
-static const char *nodes_behind(const struct change *c, const struct status *s)
-{
-    const char *list = "";
-
-    for (size_t i = 0; i < s->map->nodes_count; i++) {
-        const struct node_view *v = &s->views[i];
-        bool is_down = v->code == KV_ERR_CONNECT || (!v->is_up && v->code == 0);
-        bool is_cut =
-            strcmp(c->name, ctl_text(c->ctl, USER_NODE_PREFIX "%u", v->node->id)) == 0;
-        bool has_it = v->has_door ? c->rev != 0 && v->door.users_rev >= c->rev
-                                  : c->is_own && v->code == KV_ERR_DENIED;
-
-        if (!is_down && !is_cut && !has_it) {
-            list = ctl_text(c->ctl, "%s%s%u", list, list[0] != '\0' ? ", " : "",
-                            v->node->id);
-        }
-    }
-    return list;
-}
-
-static int nodes_wait(const struct change *c, struct status *s)
-{
-    uint64_t until_ms = uv_hrtime() / NS_PER_MS + SPREAD_MS;
-
-    for (;;) {
-        uint64_t now_ms = uv_hrtime() / NS_PER_MS;
-        const char *behind;
-        int status;
-
-        c->ctl->deadline_at = now_ms + SPREAD_MS;
-        status = look_doors_again(c->ctl, s);
-        behind = nodes_behind(c, s);
-        if (status != CTL_OK || behind[0] == '\0') {
-            return status;
-        }
-        if (now_ms >= until_ms) {
-            return ctl_fail(
-                CTL_UNKNOWN,
-                "done, but after 5 s these nodes do not have it: %s. See: kvctl status",
-                behind);
-        }
-        uv_sleep(LOOK_MS);
-    }
-}
 
 /* With the authority's hash, unless this run has believed those of the system. */
 static int login_find(struct change *c)
@@ -546,13 +357,13 @@ static int change_run(struct change *c)
     status = status != CTL_OK ? status : change_make(c);
     if (status == CTL_OK) {
         change_print(c);
-        status = nodes_wait(c, &s);
+        status = change_wait(c, &s);
     }
     /* So that the next certificate counts. */
     while (c->edit == edit_cut && user_decode(c->tried, &u) &&
            u.certificates_from_ms > ctl_clock_ms() &&
-           u.certificates_from_ms <= ctl_clock_ms() + 2 * (uint64_t)SPREAD_MS) {
-        uv_sleep(LOOK_MS);
+           u.certificates_from_ms <= ctl_clock_ms() + 2 * (uint64_t)CHANGE_SPREAD_MS) {
+        uv_sleep(CHANGE_LOOK_MS);
     }
     kv_result_free(map);
     return status == CTL_OK && c->edit == edit_revoke && !c->is_own ? remains_say(c)
@@ -561,7 +372,8 @@ static int change_run(struct change *c)
 
 static int change(struct ctl *ctl, int (*edit)(struct change *c))
 {
-    struct change c = {.ctl = ctl, .name = ctl->words[1], .edit = edit};
+    struct change c = {
+        .ctl = ctl, .name = ctl->words[1], .edit = edit, .adds = edit == edit_add};
     bool has_secret =
         edit == edit_secret || (edit == edit_add && !ctl_has(ctl, CTL_OPT_NO_LOGIN));
     int status = arguments_take(&c, edit == edit_cut);

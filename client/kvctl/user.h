@@ -8,7 +8,14 @@
 #ifndef KV_CLIENT_KVCTL_USER_H
 #define KV_CLIENT_KVCTL_USER_H
 
+#include "client/kvctl/look.h"
 #include "client/kvctl/rights.h"
+#include "tls/secret.h"
+
+enum {
+    CHANGE_LOOK_MS = 50,
+    CHANGE_SPREAD_MS = 5000, /* For all nodes to have a change. */
+};
 
 /* A user as the node that was asked has him. */
 struct user_found {
@@ -18,6 +25,37 @@ struct user_found {
     struct user user;
     uint64_t table_rev;
 };
+
+struct change {
+    struct ctl *ctl;
+    const char *name;
+    /* Makes `found.user` what it is to be. */
+    int (*edit)(struct change *c);
+    bool adds, deletes;
+    /* From the command line: */
+    struct user_right rights[CTL_WORDS_MAX];
+    int rights_count;
+    uint32_t per_s_max, connections_max;
+    uint64_t for_ms;              /* 0: the secret does not end. */
+    struct user_secret secret;    /* kind 0: there is no new one. */
+    char text[SECRET_TEXT_BYTES]; /* Of one that was made. */
+    /* Of the last try: */
+    struct user_found found;
+    struct kv_bytes tried; /* The row as user.list would show it. */
+    bool is_unknown;       /* That one, or one before it, may have been done. */
+    bool is_own;           /* The login of this run may end by it. */
+    uint64_t rev;          /* Of the table that has it; 0: not known. */
+    const char *login;     /* The URL that he logs in with. */
+};
+
+/* ---- user_set.c ---- */
+
+/* Reads, edits and sets the row until that has worked, or the time is over. */
+int change_make(struct change *c);
+/* Until each node that is up has it. s: a map, and room for its views. */
+int change_wait(const struct change *c, struct status *s);
+
+/* ---- user_show.c ---- */
 
 /* Of an answer to kv_user_list(). */
 int user_take(struct ctl *ctl, const struct kv_result *r, const char *name,

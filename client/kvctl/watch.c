@@ -192,6 +192,7 @@ static void finish(struct run *r, int status)
 static int status_of(int error)
 {
     return error == KV_ERR_BAD_REQUEST || error == KV_ERR_INVALID ? CTL_USAGE
+           : error == KV_ERR_DENIED                               ? CTL_AUTH
                                                                   : CTL_REFUSED;
 }
 
