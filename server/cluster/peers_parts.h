@@ -49,6 +49,8 @@ enum {
     PEERS_FLAG_PREV = 0x0001,   /* A watch there wants values before. */
     PEERS_FLAG_TLS = 0x0002,    /* The sender runs with --tls, */
     PEERS_FLAG_LOCKED = 0x0004, /* and without --insecure. */
+    /* STATE: its last item is of no group; `applied` is the revision of the users. */
+    PEERS_FLAG_USERS = 0x0008,
     /* FORWARD: */
     PEERS_FLAG_PART = 0x8000, /* Part of a range; the group: the other bits. */
 };

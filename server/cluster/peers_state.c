@@ -1,6 +1,7 @@
 /* server/cluster/peers_state.c - who leads what, told to each other. */
 #include "raft/base/err.h"
 #include "server/cluster/peers_parts.h"
+#include "server/door/door.h"
 #include "server/node_parts.h"
 #include "server/watch/leaders.h"
 #include "server/watch/watch.h"
@@ -10,6 +11,7 @@ void state_frame(struct node *n, struct peer *p, bool whole)
     struct peers *ps = n->peers;
     struct peer_head head = peers_head(n, p->node, PEER_STATE);
     struct peer_state *states;
+    struct door_stats door;
     uint32_t count = 0, i;
     size_t mark;
 
@@ -34,6 +36,11 @@ void state_frame(struct node *n, struct peer *p, bool whole)
         (uint16_t)((watches_want_prev(n) ? PEERS_FLAG_PREV : 0) |
                    (n->config.door != RPC_DOOR_OPEN ? PEERS_FLAG_TLS : 0) |
                    (n->config.door == RPC_DOOR_LOCKED ? PEERS_FLAG_LOCKED : 0));
+    door_stats_get(n, &door);
+    if (door.users_rev != 0 && !door.is_behind && count < KV_GROUPS_MAX) {
+        head.flags |= PEERS_FLAG_USERS;
+        states[count++] = (struct peer_state){.applied = door.users_rev};
+    }
     mark = peer_frame_begin(&p->out, &head);
     peer_state_encode(&p->out, states, count);
     if (peer_frame_end(&p->out, mark) == 0) {
@@ -58,6 +65,9 @@ int state_take(struct node *n, struct peer *p, const struct peer_frame *f)
                                                        : RPC_DOOR_OPEN;
     if ((f->head.flags & PEERS_FLAG_PREV) != 0) {
         watches_prev_wanted(n);
+    }
+    if ((f->head.flags & PEERS_FLAG_USERS) != 0 && count > 0) {
+        door_heard(n, states[--count].applied);
     }
     for (i = 0; i < count; i++) {
         const struct peer_state *s = &states[i];

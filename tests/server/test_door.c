@@ -162,19 +162,25 @@ static void without_a_leader_all_go_on_until_they_hear_of_more(void **state)
     struct net *net = *state;
     uint32_t node = beside_meta(net);
     struct net_client *c;
+    struct said said;
 
     user_put(net, "ann", "r:");
     net_isolate(net, node, true);
     net_run_ms(net, 30 * 1000);
     c = come_as(net, node, "ann");
-    door_heard(net->nodes[node].node, UINT64_MAX);
+
+    net_isolate(net, node, false);
+    net_cut(net, node, net_leader(net, NODE_META_GROUP), true);
+    said = user_ask(net, come(net, net_leader(net, NODE_META_GROUP), "root"), "ann",
+                    with_secret(SECRET), "");
+    assert_true(said.reply.swapped);
     net_run_ms(net, 4000);
     assert_int_equal(on_key(net, c, RPC_CLUSTER_MAP, "a").error, 0);
-    net_run_ms(net, 1500);
+    net_run_ms(net, 5000);
     assert_int_equal(on_key(net, c, RPC_CLUSTER_MAP, "a").error, KV_ENOLEADER);
     net_isolate(net, node, false);
-    assert_true(net_run_until(net, all_judge, NULL, PATIENCE_MS));
-    assert_int_equal(on_key(net, c, RPC_CLUSTER_MAP, "a").error, 0);
+    assert_true(net_run_until(net, all_judge, &said.reply.rev, PATIENCE_MS));
+    assert_int_equal(on_key(net, c, RPC_KV_GET, "a").error, KV_EDENIED);
 }
 
 static void a_node_without_a_place_in_meta_has_the_users(void **state)
