@@ -104,9 +104,18 @@ static int judge_chain(struct tls *t, X509_STORE_CTX *store)
     return code;
 }
 
+/* Channels run at the edge and in clients, never in the simulator. */
+static uint64_t wall_ms(void)
+{
+    struct timespec now = {0};
+
+    (void)clock_gettime(CLOCK_REALTIME, &now);
+    return (uint64_t)now.tv_sec * 1000;
+}
+
 static int judge_times(struct tls *t, STACK_OF(X509) * chain)
 {
-    uint64_t now_ms = (uint64_t)time(NULL) * 1000;
+    uint64_t now_ms = wall_ms();
     char day[CERT_DAY_BYTES];
 
     for (int i = 0; i < sk_X509_num(chain); i++) {

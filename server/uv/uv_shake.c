@@ -1,6 +1,9 @@
 /* server/uv/uv_shake.c - first bytes, handshakes by turns, and records that come in. */
 #include "server/uv/uv_shake.h"
 
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+
 #include "raft/base/arena.h"
 #include "raft/base/err.h"
 #include "server/uv/uv_env.h"
@@ -80,14 +83,29 @@ void uv_shake_give_up(struct uv_sock *s)
     uv_sock_close(s);
 }
 
-static bool dawdles(const struct uv_shake *place, uint64_t now_ms)
+static uint64_t patience_ms(const struct uv_net *net, enum uv_sock_kind kind)
+{
+    struct tcp_info info;
+    socklen_t len = sizeof info;
+    uv_os_fd_t fd;
+
+    /* Of a listener these two say how many wait to be accepted, and how many may. */
+    return kind == UV_SOCK_CLIENT &&
+                   uv_fileno((const uv_handle_t *)&net->clients.tcp, &fd) == 0 &&
+                   getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 &&
+                   info.tcpi_unacked < info.tcpi_sacked / 8 * 7
+               ? UV_SHAKE_PATIENT_MS
+               : UV_SHAKE_DAWDLE_MS;
+}
+
+static bool dawdles(const struct uv_shake *place, uint64_t now_ms, uint64_t most_ms)
 {
     uint64_t waited_ms = place->waited_ms;
 
     if (place->ticket == 0 && now_ms > place->silent_ms) {
         waited_ms += now_ms - place->silent_ms;
     }
-    return waited_ms >= UV_SHAKE_DAWDLE_MS || place->steps >= UV_SHAKE_DAWDLE_STEPS;
+    return waited_ms >= most_ms || place->steps >= UV_SHAKE_DAWDLE_STEPS;
 }
 
 static void on_retry(uv_timer_t *timer)
@@ -104,15 +122,17 @@ bool uv_shakes_make_room(struct uv_shakes *all, enum uv_sock_kind kind, uint32_t
     bool has_socket = all->e->net.counts[kind] < max;
     uint64_t now_ms = uv_env_now_ms(all->e);
     struct uv_sock *oldest = NULL;
+    uint64_t most_ms;
 
     /* Where all sockets belong to those who are in, the newcomer is turned away. */
     if (all->counts[kind] == 0 || (has_socket && all->counts[kind] < places_count)) {
         return true;
     }
+    most_ms = patience_ms(&all->e->net, kind);
     for (uint32_t i = 0; i < UV_SHAKE_PLACES; i++) {
         const struct uv_shake *place = &places_of(all, kind)[i];
 
-        if (place->sock != NULL && dawdles(place, now_ms) &&
+        if (place->sock != NULL && dawdles(place, now_ms, most_ms) &&
             (oldest == NULL || place->sock->id < oldest->id)) {
             oldest = place->sock;
         }

@@ -24,6 +24,9 @@ enum {
     UV_SHAKE_MS = 5000,         /* From the connection to the handshake's end. */
     /* He dawdles who has let us wait so long in all, or has needed so many steps. */
     UV_SHAKE_DAWDLE_MS = 100,
+    /* The same of a client while the backlog has room: a program that opens a thousand
+     * connections at once is slow at each. */
+    UV_SHAKE_PATIENT_MS = 2000,
     UV_SHAKE_DAWDLE_STEPS = 8,
     UV_SHAKE_RETRY_MS = 20, /* Of a listener that found no place. */
 };

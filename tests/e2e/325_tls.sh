@@ -18,7 +18,7 @@ start() {
 stop() { kill "${pids[$1]}" && wait "${pids[$1]}"; }
 plain() { curl -sS -m 20 "http://127.0.0.1:$(http_port "$1")$2"; }
 secure() { curl -sS -m 20 --cacert "$certs/ca.crt" "${@:3}" "https://127.0.0.1:$(http_port "$1")$2"; }
-all_ready() { for i in 1 2 3; do [ "$(plain $i /readyz)" = ok ] || return; done; }
+all_ready() { for i in 1 2 3; do [ "$(plain "$i" /readyz)" = ok ] || return; done; }
 # says PATTERN COMMAND...
 says() { "${@:2}" > "$work/says.out" 2>&1; cat "$work/says.out"; grep -aEq -- "$1" "$work/says.out"; }
 lacks() { ! says "$@"; }

@@ -321,6 +321,28 @@ static void a_removed_authority_ends_only_its_connections(void **state)
     tls_context_free(old);
 }
 
+static void links_begin_anew_only_below_another_authority(void **state)
+{
+    struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
+    struct guest g;
+
+    (void)state;
+    guest_shake(&g, node, edge.peer_port);
+    guest_send(&g);
+    EDGE_UNTIL(&edge, stub.links_open == 1);
+    made_folder("n", ca, ca, (struct wish){.names = NODE_1});
+    uv_tls_reload(&edge.e.tls);
+    guest_say(&g, "ping");
+    EDGE_UNTIL(&edge, guest_pump(&g) != NULL && stub.link_bytes == 4);
+
+    made_folder("n", foreign, foreign, (struct wish){.names = NODE_1});
+    made_write_cert("n", "ca.crt", "a", ca);
+    uv_tls_reload(&edge.e.tls);
+    EDGE_UNTIL(&edge, stub.links_closed == 1);
+    guest_close(&g);
+    tls_context_free(node);
+}
+
 static void http_waits_for_the_door_and_keeps_the_order(void **state)
 {
     struct guest g;
@@ -359,6 +381,7 @@ int main(int argc, char **argv)
         T(in_a_flood_the_oldest_makes_room),
         T(who_moves_dials_again_without_tls),
         T(a_removed_authority_ends_only_its_connections),
+        T(links_begin_anew_only_below_another_authority),
         T(http_waits_for_the_door_and_keeps_the_order),
     };
 

@@ -69,13 +69,14 @@ static inline struct made made_new(const struct made *by, struct wish wish)
     const char *common_name = wish.common_name != NULL ? wish.common_name
                               : wish.is_authority      ? "authority"
                                                        : "holder";
-    time_t now = time(NULL);
+    struct timespec now;
 
+    (void)clock_gettime(CLOCK_REALTIME, &now);
     X509_set_version(m.cert, 2);
     ASN1_INTEGER_set(X509_get_serialNumber(m.cert), 1);
-    X509_time_adj(X509_getm_notBefore(m.cert), wish.from_s, &now);
+    X509_time_adj(X509_getm_notBefore(m.cert), wish.from_s, &now.tv_sec);
     X509_time_adj(X509_getm_notAfter(m.cert),
-                  wish.until_s != 0 ? wish.until_s : 7 * DAY_S, &now);
+                  wish.until_s != 0 ? wish.until_s : 7 * DAY_S, &now.tv_sec);
     X509_NAME_add_entry_by_txt(X509_get_subject_name(m.cert), "CN", MBSTRING_UTF8,
                                (const uint8_t *)common_name, -1, -1, 0);
     X509_set_issuer_name(m.cert, X509_get_subject_name(issuer));
