@@ -424,7 +424,7 @@ void uv_net_sweep(struct uv_net *net, uint64_t now_ms)
             continue;
         }
         if (s->shake != NULL) {
-            uv_shake_give_up(s);
+            uv_shake_overdue(s, now_ms);
             continue;
         }
         if (s->writing) {

@@ -68,7 +68,7 @@ static void admit(struct uv_sock *s)
     uv_sock_open(s);
 }
 
-void uv_shake_give_up(struct uv_sock *s)
+static void give_up(struct uv_sock *s)
 {
     struct uv_env *e = s->net->e;
 
@@ -98,14 +98,25 @@ static uint64_t patience_ms(const struct uv_net *net, enum uv_sock_kind kind)
                : UV_SHAKE_DAWDLE_MS;
 }
 
+static uint64_t waited_ms(const struct uv_shake *place, uint64_t now_ms)
+{
+    bool is_silent = place->ticket == 0 && now_ms > place->silent_ms;
+
+    return place->waited_ms + (is_silent ? now_ms - place->silent_ms : 0);
+}
+
 static bool dawdles(const struct uv_shake *place, uint64_t now_ms, uint64_t most_ms)
 {
-    uint64_t waited_ms = place->waited_ms;
+    return waited_ms(place, now_ms) >= most_ms || place->steps >= UV_SHAKE_DAWDLE_STEPS;
+}
 
-    if (place->ticket == 0 && now_ms > place->silent_ms) {
-        waited_ms += now_ms - place->silent_ms;
+void uv_shake_overdue(struct uv_sock *s, uint64_t now_ms)
+{
+    if (s->phase == UV_SOCK_SHAKING && !dawdles(s->shake, now_ms, UV_SHAKE_MS)) {
+        uv_sock_deadline(s, now_ms + UV_SHAKE_MS - waited_ms(s->shake, now_ms));
+    } else {
+        give_up(s);
     }
-    return waited_ms >= most_ms || place->steps >= UV_SHAKE_DAWDLE_STEPS;
 }
 
 static void on_retry(uv_timer_t *timer)
@@ -138,7 +149,7 @@ bool uv_shakes_make_room(struct uv_shakes *all, enum uv_sock_kind kind, uint32_t
         }
     }
     if (oldest != NULL) {
-        uv_shake_give_up(oldest);
+        give_up(oldest);
     }
     if (oldest != NULL && has_socket) {
         return true;

@@ -21,7 +21,7 @@ struct uv_env;
 enum {
     UV_SHAKE_PLACES = 256,
     UV_SHAKE_PEER_PLACES = 128, /* Links that are up need the other sockets. */
-    UV_SHAKE_MS = 5000,         /* From the connection to the handshake's end. */
+    UV_SHAKE_MS = 5000,         /* For so long in all we wait for the other side. */
     /* He dawdles who has let us wait so long in all, or has needed so many steps. */
     UV_SHAKE_DAWDLE_MS = 100,
     /* The same of a client while the backlog has room: a program that opens a thousand
@@ -68,8 +68,8 @@ bool uv_shakes_make_room(struct uv_shakes *all, enum uv_sock_kind kind, uint32_t
 
 /* With --tls in place of uv_sock_open(): it is connected. */
 void uv_shake_begin(struct uv_sock *s);
-/* Its time is over. */
-void uv_shake_give_up(struct uv_sock *s);
+/* Its deadline has come. The time that it has waited for us does not count. */
+void uv_shake_overdue(struct uv_sock *s, uint64_t now_ms);
 /* It closes, and gives its place back if it has one. */
 void uv_shake_leave(struct uv_sock *s);
 /* What a socket with `is_wary` has received. */

@@ -231,6 +231,23 @@ static void a_round_makes_one_step_and_the_newest_is_first(void **state)
     }
 }
 
+static void only_the_time_that_we_wait_counts(void **state)
+{
+    struct uv_shake *place = edge.e.shakes.places;
+    struct guest g;
+
+    (void)state;
+    guest_init(&g, root, edge.client_port);
+    EDGE_UNTIL(&edge, place->ticket != 0);
+    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + UV_SHAKE_MS);
+    assert_non_null(place->sock);
+    uv_run(&edge.e.loop, UV_RUN_NOWAIT);
+    assert_int_equal(place->steps, 1);
+    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + 2ull * UV_SHAKE_MS);
+    assert_null(place->sock);
+    guest_close(&g);
+}
+
 static void in_a_flood_the_oldest_makes_room(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
@@ -378,6 +395,7 @@ int main(int argc, char **argv)
         T(plain_clients_are_handed_on_and_plain_links_only_while_moving),
         T(the_silent_end_but_not_while_moving),
         T(a_round_makes_one_step_and_the_newest_is_first),
+        T(only_the_time_that_we_wait_counts),
         T(in_a_flood_the_oldest_makes_room),
         T(who_moves_dials_again_without_tls),
         T(a_removed_authority_ends_only_its_connections),

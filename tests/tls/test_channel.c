@@ -147,7 +147,8 @@ static void a_request_behind_the_handshake_stays_for_open(void **state)
     end_step(&server, &client, SIZE_MAX);
     assert_int_equal(server.rc, 0);
     assert_int_equal(end_open(&server, &client, &plain), KV_ECLOSED);
-    assert_true(kv_bytes_equal(buf_bytes(&plain), kv_bytes(big, sizeof big)));
+    assert_int_equal(plain.len, sizeof big);
+    assert_memory_equal(plain.data, big, sizeof big);
     buf_close(&plain);
 }
 
