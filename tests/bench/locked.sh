@@ -40,14 +40,14 @@ locked_finish() {
 trap locked_finish EXIT
 
 users_make() {
-  local secret context=$XDG_CONFIG_HOME/kvctl/bench
-  mkdir -p "${context%/*}"
-  cp -rp "$locked_dir/tls/root" "$context"
-  echo "kvds://$(at root hosts)" > "$context/url"
+  local secret folder=$XDG_CONFIG_HOME/kvctl/bench
+  mkdir -p "${folder%/*}"
+  cp -rp "$locked_dir/tls/root" "$folder"
+  echo "kvds://$(at root hosts)" > "$folder/url"
   quietly at root "$BIN/kvctl" user add role --no-login all:bench/ all:storm/ all:role{1..14}/
   secret=$(at root "$BIN/kvctl" user add shop like:role all:shop{1..16}/ | grep -m 1 -oE 'kvd_[A-Za-z0-9]{32}') ||
     die "the user was not made"
-  user_url="kvds://shop:$secret@$(at root hosts)/?ca=$context/ca.crt"
+  user_url="kvds://shop:$secret@$(at root hosts)/?ca=$folder/ca.crt"
 }
 
 # both_up CLIENTS: so many may come to one node at once.
