@@ -21,7 +21,7 @@
     X(LEVEL_NODES, 3, "nodes come and go: map with \"v\": 3, the frame NEWS")        \
     X(LEVEL_FOUNDED, 4, "groups begin at founding numbers; the entry REFOUND")       \
     X(LEVEL_REDIS, 5, "Redis clients, filters: the entries RUN, the frame CHANNELS") \
-    X(LEVEL_USERS, 6, "users: the entry USER_SET, the method user.fetch, option by")
+    X(LEVEL_USERS, 6, "users: entries USER_SET, AUDIT_SEAL; user.fetch; option by")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),

@@ -106,7 +106,9 @@ enum rpc_type {
     X(RPC_USER_SET, "user.set", GROUP, WRITE | FREES, USER, ADMIN, P_USER, P_ROW)      \
     X(RPC_USER_LIST, "user.list", NODE, 0, NODE, ADMIN, P_USER)                        \
     X(RPC_USER_FETCH, "user.fetch", GROUP, 0, USER, NODE, P_NONE)                      \
-    X(RPC_CLUSTER_DOOR, "cluster.door", NODE, 0, NODE, LOGIN, P_NONE)
+    X(RPC_CLUSTER_DOOR, "cluster.door", NODE, 0, NODE, LOGIN, P_NONE)                  \
+    X(RPC_AUDIT_SEAL, "audit.seal", GROUP, WRITE, ANY, NODE, P_TEXT)                   \
+    X(RPC_AUDIT_SEALS, "audit.seals", GROUP, 0, ANY, ADMIN, P_NODE)
 
 enum rpc_method {
     RPC_UNKNOWN = 0, /* A method that this version has never heard of. */

@@ -137,8 +137,10 @@ static uint64_t field_required(enum rpc_method method)
     case RPC_KV_GETSET:
     case RPC_USER_LIST:
     case RPC_USER_FETCH:
+    case RPC_AUDIT_SEALS:
         return FBIT(at) | FBIT(found) | FBIT(value) | FBIT(rev);
     case RPC_KV_PUT:
+    case RPC_AUDIT_SEAL:
         return FBIT(at) | FBIT(rev);
     case RPC_KV_DEL:
         return FBIT(at) | FBIT(deleted) | FBIT(rev);

@@ -7,7 +7,7 @@
  * sweeping and scrubbing, one job at a time; a snapshot is made or installed in steps,
  * so that a large group does not hold up the checkpoints of others. The read lane
  * brings into memory what reads are going to look at (server/warm.h). The door's lane
- * hashes passwords, when nothing else wants the processor.
+ * hashes passwords and writes the audit log, when nothing else wants the processor.
  *
  * Threads:  disk_job_run: the job's lane; everything else: loop thread. A short commit
  *           may be written by the loop itself (server/uv/uv_disk.h).
@@ -21,6 +21,7 @@
 #include "storage/state.h"
 #include "storage/store.h"
 
+struct audit_writer;
 struct env;
 struct node;
 
@@ -47,7 +48,8 @@ enum disk_lane {
     X(DISK_NOTE, DISK_LANE_STATE, "note")                   \
     X(DISK_DROP, DISK_LANE_STATE, "drop")                   \
     X(DISK_WARM, DISK_LANE_READ, "warm")                    \
-    X(DISK_HASH, DISK_LANE_DOOR, "hash")
+    X(DISK_HASH, DISK_LANE_DOOR, "hash")                    \
+    X(DISK_AUDIT, DISK_LANE_DOOR, "audit")
 
 enum disk_kind {
 #define DISK_KIND_ENUM(name, lane, text) name,
@@ -117,6 +119,7 @@ struct disk_job {
             bool all;                /* Out: it is in memory. */
         } warm;
         struct disk_hash *hash;
+        struct audit_writer *audit;
     } u;
 };
 

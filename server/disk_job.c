@@ -2,6 +2,7 @@
 #include "raft/base/bug.h"
 #include "raft/base/err.h"
 #include "server/disk.h"
+#include "server/door/audit_write.h"
 #include "tls/secret.h"
 
 static const struct {
@@ -94,6 +95,9 @@ static int job_run(struct disk_job *job)
     case DISK_HASH:
         hash_run(job->u.hash);
         return 0;
+    case DISK_AUDIT:
+        audit_write(job->u.audit, s);
+        return 0; /* Lost lines stop nothing. */
     case DISK_KINDS_COUNT:
         break;
     }

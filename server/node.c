@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "raft/base/err.h"
+#include "rpc/audit.h"
 #include "rpc/level.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/balance.h"
@@ -15,6 +16,7 @@
 #include "server/cluster/refound.h"
 #include "server/admin/metrics.h"
 #include "server/watch/leaders.h"
+#include "server/door/audit.h"
 #include "server/door/door.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers.h"
@@ -57,6 +59,8 @@ void node_config_init(struct node_config *c)
         .scrub_pause_s = 600,
         .request_deadline_ms = 5000,
         .redis_deadline_ms = 1500, /* Some clients send again after 2 s. */
+        .audit_file_bytes = AUDIT_FILE_BYTES,
+        .audit_seal_ms = 10 * 60 * 1000,
         .requests_max = 65536,
         .waiting_max = 8192,
         .level_max = LEVEL_NEWEST,
@@ -348,6 +352,8 @@ static void node_on_job(struct node *n, struct disk_job *job)
         unwanted_on_job(n, job);
     } else if (job->kind == DISK_HASH) {
         door_on_job(n, job);
+    } else if (job->kind == DISK_AUDIT) {
+        audit_on_job(n);
     }
 }
 

@@ -64,9 +64,11 @@ struct node_config {
     /* Nodes of --join without an id: they are asked for the map while none is known. */
     struct node_address contacts[STORE_NODES_MAX];
     uint32_t contacts_count;
-    enum rpc_door_state door; /* By --tls and --insecure. */
-    bool is_insecure;         /* --insecure was said. */
-    bool trust_data;          /* The data folder is the newest, wherever it lies now. */
+    enum rpc_door_state door;  /* By --tls and --insecure. */
+    bool is_insecure;          /* --insecure was said. */
+    uint32_t audit_file_bytes; /* Of one file of the audit log; 16 MiB. */
+    uint32_t audit_seal_ms;    /* Between two of its seals; 10 minutes. */
+    bool trust_data;    /* The data folder is the newest, wherever it lies now. */
     uint32_t level_max; /* Feature levels that it speaks; tests play older versions. */
     bool counts_from_one; /* Revisions of new groups: for tests that use them as places,
                            * not as server/apply/founding.h says. */

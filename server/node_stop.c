@@ -1,6 +1,7 @@
 /* server/node_stop.c - the clean end: hand over, finish what is under way, be done. */
 #include "raft/base/err.h"
 #include "server/request/conn.h"
+#include "server/door/audit.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers.h"
 #include "server/request/router.h"
@@ -99,7 +100,7 @@ bool node_stopped(const struct node *n)
         return true;
     }
     if (n->phase != NODE_STOPPING || request_pool_count(n->requests) > 0 ||
-        !times_are_noted(n)) {
+        !times_are_noted(n) || !audit_is_through(n)) {
         return false;
     }
     for (i = 0; i < n->groups_cap; i++) {

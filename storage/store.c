@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "raft/base/err.h"
+#include "storage/audit_files.h"
 #include "storage/failpoint.h"
 #include "storage/folder.h"
 #include "storage/lmdb_store.h"
@@ -137,6 +138,10 @@ static const struct store_ops lmdb_ops = {
     .note_load = note_load,
     .note_save = note_save,
     .place = note_place,
+    .audit_list = audit_files_list,
+    .audit_tail = audit_files_tail,
+    .audit_append = audit_files_append,
+    .audit_cut = audit_files_cut,
     .log_write = disklog_write,
     .log_begin = disklog_begin,
     .log_end = disklog_end,

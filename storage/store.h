@@ -13,6 +13,7 @@
  *   scrub, note_save                   one thread at a time: the checkpoint thread
  *   span_fetch, span_warm,
  *   all_is_warm                        one thread at a time: the reading thread
+ *   audit_*                            one thread at a time: the door's thread
  *   everything else                    the loop thread
  * Verbs of different threads may run at the same time.
  *
@@ -81,6 +82,7 @@ enum row_kind {
     ROW_TTL = 19,     /* A key with a time to live: when it ends (apply_ttl.c). */
     ROW_DUE = 20,     /* The same by the time. */
     ROW_USER = 22,    /* In meta: a user (rpc/user.h). */
+    ROW_SEAL = 23,    /* In meta: where a node's audit log stood (apply_seal.c). */
     ROW_BLOOM = 26,   /* Bits of a filter (server/run/run_bloom.c). */
 };
 
@@ -180,6 +182,13 @@ struct store_io {
     uint32_t bytes;
     uint64_t offset;
     const uint8_t *data; /* [borrowed until log_end] */
+};
+
+/* The end of a file. */
+struct store_tail {
+    uint8_t *data;
+    size_t len;          /* In: room at `data`. Out: how much of it is used. */
+    uint64_t file_bytes; /* Out. */
 };
 
 /* ---- the table ---- */
@@ -310,6 +319,17 @@ struct store_ops {
     /* Verifies about `bytes` bytes of records from where it stopped, but never more
      * than one pass. 0 even if it found damage. */
     int (*scrub)(struct store *s, size_t bytes, struct store_scrub *out);
+
+    /* Files of the folder audit/, which is made with the first. No failure of these is
+     * fatal: 0, KV_ENOSPACE, KV_EIO. tail: also KV_ENOTFOUND. append is durable, and
+     * leaves nothing after a failure; KV_ELOST: the file does not end at `offset`. cut
+     * to 0 bytes removes it. */
+    int (*audit_list)(struct store *s, void (*found)(void *ctx, const char *name),
+                      void *ctx);
+    int (*audit_tail)(struct store *s, const char *name, struct store_tail *io);
+    int (*audit_append)(struct store *s, const char *name, uint64_t offset,
+                        struct kv_bytes bytes);
+    int (*audit_cut)(struct store *s, const char *name, uint64_t bytes);
 
     void (*stats)(struct store *s, struct store_stats *out);
     /* Closes files and frees the object. No verb may be running. */

@@ -364,6 +364,8 @@ static int do_kind(struct apply *a, const struct command *c, struct arena *keep,
         return do_refound(a, c, out);
     case COMMAND_USER_SET:
         return apply_user_set(a, c, out);
+    case COMMAND_AUDIT_SEAL:
+        return apply_seal(a, c, out);
     }
     return KV_EFORMAT;
 }

@@ -62,6 +62,12 @@ struct apply {
     uint8_t slots[COMMAND_SLOTS_BYTES]; /* has_slots: which they are. */
 };
 
+/* Views that live until the next entry is applied. */
+struct apply_user {
+    struct kv_bytes by, name;
+    struct kv_bytes before, after; /* His row; empty: there is none. */
+};
+
 /* What came of an entry. */
 struct apply_result {
     /* 0, or why nothing was changed: KV_EBADREQUEST (not a number), KV_EOVERFLOW,
@@ -93,9 +99,10 @@ struct apply_result {
     bool is_change;      /* Keys changed: the newest batch of the history; or, */
     bool is_change_lost; /* without memory for it, the history begins anew. */
     bool is_slots;       /* The slots of the group are known from here on. */
-    bool is_users;       /* A user has changed. */
-    bool is_founded;     /* Revisions begin anew, from higher up. */
-    bool is_lock;        /* A lock's command: */
+    bool is_users;       /* A user has changed: */
+    struct apply_user user;
+    bool is_founded;           /* Revisions begin anew, from higher up. */
+    bool is_lock;              /* A lock's command: */
     struct kv_bytes lock_name; /* a view into the entry, */
     struct lock_change lock;   /* views that live until the next call. */
 };
@@ -189,5 +196,8 @@ KV_MUST_CHECK int apply_map_read(struct state *st, struct arena *arena,
 /* Group meta: the revision of the table of users; 0: there never was one. */
 KV_MUST_CHECK int apply_users_rev(struct apply *a, struct arena *arena,
                                   uint64_t *out_rev);
+/* The seals of a node's audit log (rpc/audit.h), oldest first, in `arena`. */
+KV_MUST_CHECK int apply_seals_read(struct apply *a, uint32_t node, struct arena *arena,
+                                   struct kv_bytes *out);
 
 #endif

@@ -28,6 +28,12 @@ KV_MUST_CHECK int apply_run(struct apply *a, const struct command *c,
 KV_MUST_CHECK int apply_user_set(struct apply *a, const struct command *c,
                                  struct apply_result *out);
 
+/* ---- server/apply/apply_seal.c ---- */
+
+/* Carries out an AUDIT_SEAL. Returns as apply_entry(). */
+KV_MUST_CHECK int apply_seal(struct apply *a, const struct command *c,
+                             struct apply_result *out);
+
 /* ---- server/apply/apply_delrange.c ---- */
 
 /* Carries out a KV_DELRANGE: deletes the first keys of the range that the group has.

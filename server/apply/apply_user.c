@@ -65,6 +65,11 @@ int apply_user_set(struct apply *a, const struct command *c, struct apply_result
     kv_put_u32le(value, count);
     kv_put_u32le(value + 4, bytes);
     out->swapped = out->is_users = true;
+    out->user = (struct apply_user){.by = c->owner, .name = c->key, .after = c->value};
+    /* Before the write: the row may be a view into what it changes. */
+    if (arena_copy(&a->scratch, old.value, &out->user.before) != 0) {
+        return KV_ENOMEM;
+    }
     rc = c->value.len == 0 ? state_del(a->st, ROW_USER, c->key, &existed)
                            : state_put(a->st, &(struct row){.kind = ROW_USER,
                                                             .rev = out->rev,

@@ -130,6 +130,8 @@ static size_t body_bytes(const struct command *c)
         return 8 + COMMAND_SLOTS_BYTES;
     case COMMAND_REFOUND:
         return 8;
+    case COMMAND_AUDIT_SEAL:
+        return AUDIT_SEAL_BYTES;
     case COMMAND_USER_SET:
         return 8 + 1 + 1 + 4 + c->owner.len + c->key.len + c->value.len;
     }
@@ -261,6 +263,9 @@ static uint8_t *write_body(uint8_t *p, const struct command *c)
         return fields_put_u64(p, c->rev_least);
     case COMMAND_USER_SET:
         return write_user(p, c);
+    case COMMAND_AUDIT_SEAL:
+        audit_seal_encode(&c->seal, p);
+        return p + AUDIT_SEAL_BYTES;
     }
     KV_UNREACHABLE();
 }
@@ -423,6 +428,13 @@ static void read_map(struct fields *r, struct command *c)
     r->bad = r->bad || c->epoch <= c->epoch_replaced;
 }
 
+static void read_seal(struct fields *r, struct command *c)
+{
+    struct kv_bytes seal = fields_bytes(r, AUDIT_SEAL_BYTES, 0, AUDIT_SEAL_BYTES);
+
+    (void)audit_seal_next(&seal, &c->seal);
+}
+
 static void read_user(struct fields *r, struct command *c)
 {
     size_t author_len, name_len, row_len;
@@ -500,6 +512,9 @@ static int read_body(struct fields *r, struct command *c)
         return 0;
     case COMMAND_USER_SET:
         read_user(r, c);
+        return 0;
+    case COMMAND_AUDIT_SEAL:
+        read_seal(r, c);
         return 0;
     }
     return KV_EFORMAT; /* A kind of a later version. */

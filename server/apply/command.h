@@ -47,6 +47,7 @@
  *   REFOUND    u64 least revision that it may have itself
  *   USER_SET   u64 revision of the row that it replaces (0: none), u8 author bytes, u8
  *              name bytes, u32 row bytes (0: it is deleted), author, name, row
+ *   AUDIT_SEAL a seal of rpc/audit.h
  *
  * A replica that meets a version, kind or prefix that it does not know must not go on:
  * it would apply something else than the others.
@@ -61,6 +62,7 @@
 
 #include "raft/base/bytes.h"
 #include "raft/base/check.h"
+#include "rpc/audit.h"
 #include "rpc/level.h"
 #include "rpc/limits.h"
 
@@ -129,7 +131,9 @@ enum {
     /* Data groups whose majority was lost: revisions go on from higher up. */        \
     X(COMMAND_REFOUND, 44, LEVEL_FOUNDED, COMMAND_KEYS_ALL, COMMAND_URGENT)           \
     /* Group meta. Urgent: a full disk must not keep rights alive. */                 \
-    X(COMMAND_USER_SET, 48, LEVEL_USERS, COMMAND_KEYS_NONE, COMMAND_URGENT)
+    X(COMMAND_USER_SET, 48, LEVEL_USERS, COMMAND_KEYS_NONE, COMMAND_URGENT)           \
+    /* Group meta: where a node's audit log stands. */                                \
+    X(COMMAND_AUDIT_SEAL, 49, LEVEL_USERS, COMMAND_KEYS_NONE, 0)
 
 enum command_kind {
 #define COMMAND_ENUM(name, number, since, keys, flags) name = (number),
@@ -195,6 +199,7 @@ struct command {
     uint64_t rev_offset;         /* OWN_SLOTS. */
     uint64_t rev_least;          /* REFOUND. */
     uint64_t rev_replaced;       /* USER_SET, with `owner`, `key` and `value`. */
+    struct audit_seal seal;      /* AUDIT_SEAL. */
     struct kv_bytes slots;       /* OWN_SLOTS: COMMAND_SLOTS_BYTES bytes. */
     bool has_if_rev;             /* PUT, DEL, GETSET: the prefix is there. */
     uint64_t if_rev;

@@ -39,7 +39,8 @@ int door_new(struct node *n, struct door **out)
     }
     (*out)->node = n;
     (*out)->ends_ms = UINT64_MAX;
-    return passwords_new(n, &(*out)->passwords);
+    return audit_new(n, &(*out)->audit) != 0 ? KV_ENOMEM
+                                             : passwords_new(n, &(*out)->passwords);
 }
 
 void door_free(struct door *d)
@@ -48,6 +49,7 @@ void door_free(struct door *d)
         KV_ASSERT(d->guests[GUESTS_OUTSIDE].count + d->guests[GUESTS_INSIDE].count ==
                   0);
         passwords_free(d->passwords);
+        audit_free(d->audit);
         users_close(&d->users);
         kv_mem_free(d);
     }
@@ -185,6 +187,7 @@ void door_tick(struct node *n)
         }
         d->look_ms = n->now_ms + DOOR_LOOK_MS;
     }
+    audit_tick(d->audit);
 }
 
 uint64_t door_deadline_ms(const struct node *n)
@@ -198,6 +201,7 @@ uint64_t door_deadline_ms(const struct node *n)
     }
     first = d->look_ms + (d->waiting_count > 0 ? 0 : DOOR_FETCH_MS);
     first = may_fetch(d) ? KV_MIN(first, d->fetch_ms) : first;
+    first = KV_MIN(first, audit_deadline_ms(d->audit));
     oldest = d->guests[GUESTS_OUTSIDE].head;
     return oldest != NULL ? KV_MIN(first, oldest->outside_ms + GUEST_PATIENCE_MS)
                           : first;
@@ -308,7 +312,12 @@ int door_http(struct node *n, const struct env_from *from, struct kv_bytes user,
         return n->config.door != RPC_DOOR_LOCKED || from->is_loopback ? 0 : KV_EDENIED;
     }
     if (user.len > 0) {
-        return door_login(d, from, user, secret, &which, &error);
+        int rc = door_login(d, from, user, secret, &which, &error);
+
+        if (rc != KV_EAGAIN) {
+            audit_login(d, from, user, "http", rc);
+        }
+        return rc;
     }
     if (n->config.door == RPC_DOOR_MOVING) {
         return 0;

@@ -63,7 +63,8 @@ struct door_stats {
     uint64_t logins, logins_refused, hashes;
     uint64_t denied, limited; /* Requests. */
     uint64_t thrown_out;
-    bool is_behind; /* It serves nobody but root. */
+    uint64_t audit_lines, audit_lost; /* Written; without room in memory or on disk. */
+    bool is_behind;                   /* It serves nobody but root. */
 };
 /* All zero for an open door. */
 void door_stats_get(const struct node *n, struct door_stats *out);

@@ -6,6 +6,7 @@
 #define KV_SERVER_DOOR_DOOR_PARTS_H
 
 #include "raft/base/err.h"
+#include "server/door/audit.h"
 #include "server/door/door.h"
 #include "server/door/guest.h"
 #include "server/door/password.h"
@@ -54,6 +55,7 @@ struct door {
     struct node *node;
     struct users users;
     struct passwords *passwords;
+    struct audit *audit;
     struct guest_list guests[GUESTS_COUNT];
     uint32_t waiting_count;
     uint64_t ends_ms; /* On the wall: nobody's secret or certificate ends before. */

@@ -134,6 +134,8 @@ static void certificate_try(struct guest *g)
     } else {
         become(g, GUEST_USER, a);
     }
+    audit_login(d, &g->from, kv_bytes_str(guest_is_root(g) ? USER_ROOT : name->user),
+                "certificate", g->state == GUEST_REFUSED ? KV_EBUSY : 0);
 }
 
 struct guest *guest_new(struct node *n, uint64_t conn, const struct env_from *from)
@@ -235,6 +237,7 @@ int guest_login(struct guest *g, struct kv_bytes user, struct kv_bytes secret,
         return rc;
     }
     rc = rc != 0 ? rc : room_check(g, a, out_error);
+    audit_login(d, &g->from, user, "secret", rc);
     if (rc != 0) {
         refuse(g, rc);
     } else {
@@ -289,6 +292,7 @@ static void judge_anew(struct guest *g)
         become(g, g->state, a);
     } else if (g->state != GUEST_REFUSED) {
         g->door->stats.thrown_out++;
+        audit_thrown_out(g);
         show_out(g);
     }
     conn_judge_anew(g->door->node, g->conn);

@@ -306,6 +306,9 @@ bool rights_check(struct node *n, struct request *req)
     if (rc == 0 && is_of_users(method) && guest_name(req->guest).len == 0) {
         rc = refuse_nameless(n, &error);
     }
+    if (req->guest != NULL) {
+        audit_request(req, rc);
+    }
     req->guest = method == RPC_HELLO && rc == 0 ? req->guest : NULL;
     if (rc != 0) {
         if (n->door != NULL) {

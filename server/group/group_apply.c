@@ -4,6 +4,7 @@
 #include "raft/base/portion.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/cluster_map.h"
+#include "server/door/audit.h"
 #include "server/door/door.h"
 #include "server/group/group_parts.h"
 #include "server/redis/redis.h"
@@ -362,6 +363,7 @@ static bool apply_one(struct group *g, raft_index index, struct done *out,
     group_lock_applied(g, &entry, &out->result, &out->req);
     if (out->result.is_users) {
         door_heard(g->node, out->result.rev);
+        audit_user_changed(g->node, index, &out->result);
     }
     if (out->result.is_map) {
         cluster_map_applied(g->node, out->result.map, g->apply.map_epoch);

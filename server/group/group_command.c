@@ -94,6 +94,11 @@ struct command group_command_of(const struct group *g, const struct request *req
                                 .owner = user_by_name(q->options.by, NULL),
                                 .key = q->key,
                                 .value = q->value};
+    case RPC_AUDIT_SEAL:
+        c = (struct command){.kind = COMMAND_AUDIT_SEAL};
+        KV_ASSERT(
+            audit_seal_next(&(struct kv_bytes){q->value.data, q->value.len}, &c.seal));
+        return c;
     case RPC_CHANGES:
         c.kind = COMMAND_MAP_SET;
         c.epoch_replaced = req->change->epoch_replaced;

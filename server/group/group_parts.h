@@ -578,5 +578,10 @@ bool group_user_request(struct group *g, struct request *req);
 /* user.fetch */
 void group_users_serve(struct group *g, struct request *req,
                        struct reply_result *reply);
+/* audit.seal. False: it was answered. */
+bool group_seal_request(struct group *g, struct request *req);
+/* audit.seals */
+void group_seals_serve(struct group *g, struct request *req,
+                       struct reply_result *reply);
 
 #endif

@@ -65,14 +65,16 @@ int group_users_read(struct group *g, uint64_t known_rev, struct arena *arena,
 
 static void refuse_unread(struct group *g, struct request *req, int rc)
 {
+    const char *what = req->rpc.method == RPC_AUDIT_SEALS ? "seals" : "users";
+
     if (rc == KV_ENOMEM) {
-        reply_error(req, KV_EBUSY, "no memory for the users; try again");
+        reply_error(req, KV_EBUSY, "no memory for the %s; try again", what);
         return;
     }
     reply_error(req, KV_EDAMAGED,
-                "node %u cannot read its copy of the users; another replica will take "
+                "node %u cannot read its copy of the %s; another replica will take "
                 "over, try again",
-                g->node->config.id);
+                g->node->config.id, what);
     group_state_damaged(g);
 }
 
@@ -87,6 +89,40 @@ void group_users_serve(struct group *g, struct request *req, struct reply_result
     }
     g->node->served_bytes += reply->value.len;
     reply->found = reply->rev != known_rev;
+    reply_result(req, reply);
+}
+
+/* ---- seals of audit logs ---- */
+
+bool group_seal_request(struct group *g, struct request *req)
+{
+    uint32_t asker =
+        req->origin == REQ_FROM_PEER ? req->asker.node : g->node->config.id;
+    struct kv_bytes rest = req->rpc.value;
+    struct audit_seal seal;
+
+    if (g->node->map.level < LEVEL_USERS || !audit_seal_next(&rest, &seal) ||
+        rest.len > 0 || seal.node != asker) {
+        reply_error(req, KV_EBADREQUEST,
+                    "audit.seal takes a seal of the node that sends it, from feature "
+                    "level %d on",
+                    LEVEL_USERS);
+        return false;
+    }
+    return true;
+}
+
+void group_seals_serve(struct group *g, struct request *req, struct reply_result *reply)
+{
+    int rc = apply_seals_read(&g->apply, req->rpc.node, &req->arena, &reply->value);
+
+    if (rc != 0) {
+        refuse_unread(g, req, rc);
+        return;
+    }
+    g->node->served_bytes += reply->value.len;
+    reply->found = reply->value.len > 0;
+    reply->rev = reply->at.rev;
     reply_result(req, reply);
 }
 

@@ -104,7 +104,8 @@ void group_submit(struct group *g, struct request *req)
         return;
     }
     if ((rpc_method_changes_map(req->rpc.method) && !change_request(g->node, req)) ||
-        (req->rpc.method == RPC_USER_SET && !group_user_request(g, req))) {
+        (req->rpc.method == RPC_USER_SET && !group_user_request(g, req)) ||
+        (req->rpc.method == RPC_AUDIT_SEAL && !group_seal_request(g, req))) {
         return;
     }
     if (group_fence_doubts(g, req)) {

@@ -3,6 +3,7 @@
 
 #include "raft/base/portion.h"
 #include "rpc/slot.h"
+#include "server/door/audit.h"
 #include "server/request/conn.h"
 
 enum {
@@ -388,6 +389,9 @@ static void call(struct redis_call *c)
     } else if ((c->command->flags & CMD_WAITS) != 0 && s->head != NULL) {
         c->stays = true;
     } else {
+        if (s->guest != NULL && !s->has_fetched) {
+            audit_walk(s->guest, c->command, s->db);
+        }
         door_commands[c->command - run_commands](c);
     }
 }

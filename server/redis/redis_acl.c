@@ -2,6 +2,7 @@
 #include "server/redis/redis_parts.h"
 
 #include "raft/base/err.h"
+#include "server/door/audit.h"
 #include "server/door/door.h"
 
 #define WRONGPASS "WRONGPASS invalid username-password pair or user is disabled."
@@ -27,6 +28,7 @@ bool redis_admits(struct redis_call *c)
         guest_admit(g, true, &error) == 0) {
         return true;
     }
+    audit_command(g, c->command, 0, kv_bytes(NULL, 0), error.code);
     buf_reset(c->out.buf);
     if (guest_is_plain(g)) {
         resp_error(c->out, "DENIED this port wants TLS: redis-cli --tls, or rediss://. "
@@ -44,6 +46,8 @@ void redis_refuse(struct redis_call *c, uint32_t action)
 {
     struct kv_bytes user = redis_user(c->s);
 
+    audit_command(c->s->guest, c->command, action,
+                  action == USER_WRITE ? c->a.v[1] : kv_bytes(NULL, 0), KV_EDENIED);
     resp_error(c->out, "NOPERM %.*s may not %s%s; see kvctl user allow", (int)user.len,
                (const char *)user.data,
                action == USER_ADMIN ? "administer" : user_action_word(action),
@@ -56,6 +60,9 @@ bool redis_may(struct redis_call *c, uint32_t action, struct kv_bytes name)
 
     if (!may) {
         redis_refuse(c, action);
+    } else if (!c->s->is_begun) {
+        audit_command(c->s->guest, c->command, action,
+                      action == USER_ADMIN ? c->a.v[1] : name, 0);
     }
     return may;
 }

@@ -247,7 +247,7 @@ void node_request(struct node *n, struct request *req)
         return;
     }
     if (req->is_part && rpc_method_kind(req->rpc.method) != RPC_KIND_RANGE &&
-        !request_is_run(req) && req->rpc.method != RPC_USER_FETCH) {
+        !request_is_run(req) && rpc_method_needs(req->rpc.method) != RPC_NEEDS_NODE) {
         reply_error(req, KV_EBADREQUEST, "%s has no parts",
                     rpc_method_name(req->rpc.method));
         return;

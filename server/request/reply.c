@@ -12,6 +12,7 @@
 #include "server/request/conn.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/peers.h"
+#include "server/door/audit.h"
 #include "server/request/run_request.h"
 #include "storage/failpoint.h"
 
@@ -128,9 +129,11 @@ static void encode_result(struct buf *b, struct request *req,
     switch (req->rpc.method) {
     case RPC_KV_GET:
     case RPC_USER_FETCH:
+    case RPC_AUDIT_SEALS:
         rpc_reply_get(b, msgid, &r->at, r->found ? &item : NULL);
         return;
     case RPC_KV_PUT:
+    case RPC_AUDIT_SEAL:
         rpc_reply_put(b, msgid, &r->at, r->rev);
         return;
     case RPC_KV_DEL:
@@ -234,6 +237,9 @@ static void tell(const struct request *req, struct rpc_reply *reply)
     if (req->may_be_held && reply->error != 0 && !KV_BUG(req->node->config, K124)) {
         reply->error = KV_EUNKNOWN;
     }
+    if (req->note != NULL) {
+        audit_answered(req, reply);
+    }
     req->on_done(req->node, req->owner, reply);
 }
 
@@ -247,6 +253,7 @@ static void tell_door(const struct request *req, const struct answer *a)
         reply.error_detail = kv_bytes(a->error->text, a->error->len);
     } else {
         reply.replicas = a->result->at.replicas;
+        reply.at = a->result->at;
     }
     tell(req, &reply);
 }
@@ -298,6 +305,16 @@ static void send_as_tail(struct request *req, const struct answer *a)
     buf_close(&b);
 }
 
+static void tell_audit(const struct request *req, int code,
+                       const struct reply_result *r)
+{
+    audit_answered(req, code != 0 ? &(struct rpc_reply){.error = code}
+                                  : &(struct rpc_reply){.at = r->at,
+                                                        .rev = r->rev,
+                                                        .swapped = r->swapped,
+                                                        .succeeded = r->succeeded});
+}
+
 static void send_answer(struct request *req, int code, const struct answer *a)
 {
     struct buf *b;
@@ -310,6 +327,9 @@ static void send_answer(struct request *req, int code, const struct answer *a)
     } else if (req->origin != REQ_FROM_CONN) {
         send_as_tail(req, a);
     } else {
+        if (req->note != NULL) {
+            tell_audit(req, code, a->result);
+        }
         b = conn_reply_begin(req->node, req);
         if (b != NULL && req->rpc.type == RPC_REQUEST) {
             encode_answer(b, req, a);
@@ -399,6 +419,9 @@ void reply_tail(struct request *req, struct kv_bytes tail)
     if (req->origin != REQ_FROM_CONN) {
         send_tail(req, tail);
     } else {
+        if (req->note != NULL) {
+            audit_answered_tail(req, tail);
+        }
         b = conn_reply_begin(req->node, req);
         if (b != NULL && req->rpc.type == RPC_REQUEST) {
             mark = buf_mark(b);

@@ -19,6 +19,7 @@
 #include "rpc/msg.h"
 #include "storage/store.h"
 
+struct audit_note;
 struct node;
 struct reply_result;
 struct change;
@@ -87,6 +88,7 @@ struct request {
     struct read_defaults *defaults;
     /* FROM_CONN, FROM_DOOR, READING: who asks, at a node that has a door. */
     struct guest *guest;
+    struct audit_note *note;    /* For the audit log, in `arena`; or NULL. */
     struct request_asker asker; /* FROM_PEER */
     void *owner;                /* FROM_INTERNAL, FROM_DOOR */
     request_done *on_done;      /* The same. */

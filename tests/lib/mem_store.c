@@ -648,6 +648,10 @@ static const struct store_ops mem_ops = {
     .note_load = mem_note_load,
     .note_save = mem_note_save,
     .place = mem_place,
+    .audit_list = mem_audit_list,
+    .audit_tail = mem_audit_tail,
+    .audit_append = mem_audit_append,
+    .audit_cut = mem_audit_cut,
     .log_write = mem_log_write,
     .log_load = mem_log_load,
     .log_meta = mem_log_meta_verb,
@@ -702,6 +706,7 @@ void mem_store_empty(struct mem_store *m)
     }
     m->groups_end = 0;
     mem_notes_close(m);
+    mem_audit_close(m);
     m->place++;
 }
 

@@ -81,6 +81,13 @@ struct mem_note {
     struct kv_bytes value; /* Owned; NULL: there is none. */
 };
 
+struct mem_audit_file {
+    struct mem_audit_file *next;
+    char name[40];
+    size_t len;
+    uint8_t data[];
+};
+
 struct mem_undo {
     struct mem_undo *older;
     enum mem_undo_kind kind;
@@ -104,6 +111,7 @@ struct mem_store {
     pthread_mutex_t lock;
     struct store_identity identity;
     struct mem_note notes[MEM_NOTES_MAX];
+    struct mem_audit_file *audit;
     uint64_t place;
     struct mem_group *groups[MEM_GROUPS_MAX];
     uint32_t groups_end;     /* Group numbers in use are below it. */
@@ -157,6 +165,16 @@ int mem_notes_save(struct mem_store *m, const char *name, struct kv_bytes value)
 void mem_notes_undo(struct mem_store *m, struct mem_undo *u);
 void mem_notes_forget(struct mem_undo *u);
 void mem_notes_close(struct mem_store *m);
+
+/* ---- mem_audit.c ---- */
+
+int mem_audit_list(struct store *s, void (*found)(void *ctx, const char *name),
+                   void *ctx);
+int mem_audit_tail(struct store *s, const char *name, struct store_tail *io);
+int mem_audit_append(struct store *s, const char *name, uint64_t offset,
+                     struct kv_bytes bytes);
+int mem_audit_cut(struct store *s, const char *name, uint64_t bytes);
+void mem_audit_close(struct mem_store *m);
 
 /* ---- mem_scrub.c ---- */
 

@@ -179,6 +179,7 @@ void store_dir_copy(const char *from, const char *to)
 static const char *const may_hold[] = {
     "LOCK",
     "PLACE",
+    "audit/(admin-)?[0-9]+[.]jsonl",
     "ballast",
     "log/[0-9a-f]{16}[.]journal",
     "(log|state)/(data|lock)[.]mdb",
@@ -207,7 +208,7 @@ static bool is_allowed(const char *name)
 
 const char *store_dir_stray(const char *path)
 {
-    static const char *const folders[] = {"", "log/", "state/", "snap/"};
+    static const char *const folders[] = {"", "log/", "state/", "snap/", "audit/"};
     static char name[STORE_DIR_BYTES + 16];
     uint32_t journals = 0;
     bool found = false;

@@ -410,10 +410,12 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
     case RPC_KV_GET:
     case RPC_USER_LIST:
     case RPC_USER_FETCH:
+    case RPC_AUDIT_SEALS:
         at.ttl_ms = r->ttl_ms;
         rpc_reply_get(b, 1, &at, r->found ? &item : NULL);
         return;
     case RPC_KV_PUT:
+    case RPC_AUDIT_SEAL:
         at.has_swapped = true;
         at.swapped = r->swapped;
         rpc_reply_put(b, 1, &at, r->rev);

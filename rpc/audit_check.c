@@ -1,0 +1,176 @@
+/* rpc/audit_check.c - one pass over the lines, up to the first that is wrong. */
+#include "rpc/audit_check.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+struct walk {
+    const struct audit_check *c;
+    struct audit_verdict *v;
+    char name[AUDIT_NAME_BYTES];
+    unsigned long long line; /* Of the file, from 1. */
+    struct audit_head head;
+    uint64_t seal_n; /* The next line that a seal names. */
+};
+
+/* Returns false. */
+KV_PRINTF(2, 3) static bool found(struct walk *w, const char *format, ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(w->v->finding, sizeof w->v->finding, format, args);
+    va_end(args);
+    return false;
+}
+
+static bool line_next(struct kv_bytes *io, struct kv_bytes *out)
+{
+    const uint8_t *end = io->len == 0 ? NULL : memchr(io->data, '\n', io->len);
+
+    if (end == NULL) {
+        return false;
+    }
+    *out = kv_bytes(io->data, (size_t)(end - io->data));
+    *io = kv_bytes(end + 1, io->len - out->len - 1);
+    return true;
+}
+
+/* ---- seals ---- */
+
+/* Holds the head against the seals that name it, and finds the next that is named. */
+static bool seals_agree(struct walk *w)
+{
+    struct kv_bytes rest = w->c->seals;
+    struct audit_seal seal;
+    bool is_named = false, differs = false;
+
+    w->seal_n = UINT64_MAX;
+    while (audit_seal_next(&rest, &seal)) {
+        const struct audit_head *h = &seal.heads[w->c->chain];
+
+        if (seal.folder == w->c->folder && h->n > w->head.n) {
+            w->seal_n = KV_MIN(w->seal_n, h->n);
+        } else if (seal.folder == w->c->folder && h->n == w->head.n) {
+            is_named = true;
+            differs |= memcmp(h->hash, w->head.hash, sizeof h->hash) != 0;
+        }
+    }
+    if (differs) {
+        return found(w,
+                     "%s line %llu: does not fit its seal; one of the lines n=%llu to "
+                     "n=%llu was changed, removed or added, and the hashes made anew",
+                     w->name, w->line,
+                     (unsigned long long)KV_MAX(w->v->sealed_n + 1, w->v->first_n),
+                     (unsigned long long)w->head.n);
+    }
+    w->v->sealed_n = is_named ? w->head.n : w->v->sealed_n;
+    return true;
+}
+
+/* ---- lines ---- */
+
+/* This line does not follow. The one behind it tells what has happened. */
+static bool line_blame(struct walk *w, struct kv_bytes line, struct kv_bytes rest)
+{
+    unsigned long long due = w->head.n + 1;
+    struct audit_head said = {0}, behind = {0};
+    struct kv_bytes next = {0};
+    bool is_line = audit_line_parse(line, &said);
+
+    if (!line_next(&rest, &next) || !audit_line_parse(next, &behind)) {
+        behind.n = 0;
+    }
+    if (is_line && said.n + 1 == due && behind.n != due + 1) {
+        return found(w,
+                     "%s line %llu: was added, or the one before it: both are n=%llu",
+                     w->name, w->line, due - 1);
+    }
+    if (audit_line_follows(next, &w->head, w->c->sha256)) {
+        return found(w, "%s line %llu: was added", w->name, w->line);
+    }
+    if (is_line && said.n > due && behind.n != due + 1) {
+        return found(w, "%s line %llu: before it %llu %s removed, from n=%llu on",
+                     w->name, w->line, said.n - due,
+                     said.n - due == 1 ? "line was" : "lines were", due);
+    }
+    return found(w, "%s line %llu: was changed (n=%llu)", w->name, w->line, due);
+}
+
+/* The oldest file that is left says where the chain stood before it. */
+static bool chain_begin(struct walk *w, struct kv_bytes line, uint64_t number)
+{
+    struct audit_opening o;
+
+    if (number > 1 && !audit_opening_parse(line, &o)) {
+        return found(w, "%s line 1: was changed, removed or added", w->name);
+    }
+    w->head = number > 1 ? o.before : w->head;
+    w->v->first_n = w->head.n + 1;
+    return seals_agree(w);
+}
+
+static bool is_ours(struct walk *w, struct kv_bytes line)
+{
+    struct audit_opening o;
+
+    return (audit_opening_parse(line, &o) && o.node == w->c->node &&
+            o.folder == w->c->folder) ||
+           found(w, "%s: is no file of this folder of node %u", w->name, w->c->node);
+}
+
+static bool file_check(struct walk *w, uint64_t number)
+{
+    struct kv_bytes rest, line;
+
+    if (!w->c->read(w->c->ctx, audit_file_name(w->c->chain, number, w->name), &rest)) {
+        return found(w, "%s: is missing", w->name);
+    }
+    for (w->line = 1; line_next(&rest, &line); w->line++) {
+        if (w->v->first_n == 0 && !chain_begin(w, line, number)) {
+            return false;
+        }
+        if (!audit_line_follows(line, &w->head, w->c->sha256)) {
+            return line_blame(w, line, rest);
+        }
+        (void)audit_line_parse(line, &w->head);
+        if ((w->line == 1 && !is_ours(w, line)) ||
+            (w->head.n == w->seal_n && !seals_agree(w))) {
+            return false;
+        }
+        w->v->last_n = w->head.n;
+    }
+    w->v->is_torn = rest.len > 0;
+    if (number < w->c->newest && (rest.len > 0 || w->line == 1)) {
+        return found(w, "%s line %llu: was cut off", w->name, w->line);
+    }
+    return true;
+}
+
+void audit_check(const struct audit_check *c, struct audit_verdict *out)
+{
+    struct walk w = {.c = c, .v = out};
+    uint32_t kept = audit_files_max(c->chain);
+    char next[AUDIT_NAME_BYTES];
+
+    *out = (struct audit_verdict){0};
+    if (!seals_agree(&w)) {
+        return;
+    }
+    for (uint64_t i = c->newest > kept ? c->newest - kept + 1 : 1; i <= c->newest;
+         i++) {
+        if (!file_check(&w, i)) {
+            return;
+        }
+    }
+    (void)audit_file_name(c->chain, c->newest + 1, next);
+    if (w.seal_n != UINT64_MAX && c->newest == 0) {
+        (void)found(&w, "%s: is missing, or a later one: n=%llu is sealed", next,
+                    (unsigned long long)w.seal_n);
+    } else if (w.seal_n != UINT64_MAX) {
+        (void)found(&w,
+                    "%s line %llu: was removed with all behind it, or %s is missing: "
+                    "n=%llu is sealed",
+                    w.name, w.line, next, (unsigned long long)w.seal_n);
+    }
+}

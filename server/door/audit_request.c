@@ -1,0 +1,506 @@
+/* server/door/audit_request.c - requests: refused, of administrators, on audited keys.
+ *
+ * When a request ends its guest may be gone, and so are the lists of a txn: what its
+ * lines will say is copied into a note while it is let in. A run's keys are those that
+ * its commands name; what a script touches beyond its KEYS is not seen here.
+ */
+#include "server/door/audit_parts.h"
+
+#include <stdio.h>
+
+#include "server/run/run.h"
+#include "server/run/run_table.h"
+
+enum {
+    REFUSED_KEY_BYTES = 128, /* So much of a key is kept with a refusal. */
+    WHAT_BYTES = 128,
+};
+
+/* One line to be. */
+struct audit_item {
+    struct audit_item *next;
+    const char *did;
+    const char *what;       /* Or NULL. */
+    enum rpc_txn_list list; /* It counts only in this branch; COMPARES: in any case. */
+    bool has_key, has_end;
+    struct kv_bytes key, end;
+};
+
+struct audit_note {
+    struct audit_who who;
+    enum audit_chain chain;
+    struct audit_item *items, **items_end;
+};
+
+struct noting {
+    struct request *req;
+    struct kv_bytes rights;
+    bool is_lost;
+};
+
+static struct audit *audit_of(const struct request *req)
+{
+    return req->node->door->audit;
+}
+
+static bool is_audited(struct kv_bytes rights, struct kv_bytes key)
+{
+    return (user_actions_on(rights, key) & USER_AUDIT) != 0;
+}
+
+/* Is any key audited that begins so? */
+static bool has_audited(struct kv_bytes rights, struct kv_bytes prefix)
+{
+    struct user_right right;
+
+    while (user_right_next(&rights, &right)) {
+        size_t len = KV_MIN(prefix.len, right.prefix.len);
+
+        if ((right.actions & USER_AUDIT) != 0 &&
+            (len == 0 || memcmp(prefix.data, right.prefix.data, len) == 0)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* What a stranger names is not kept: he can make up any number of keys. */
+static void refusal_count(struct audit *a, const struct audit_who *who, const char *did,
+                          struct kv_bytes key, int code)
+{
+    struct buf *b = audit_begin(a, who, did);
+
+    if (who->name.len > 0 && key.len > 0 && code == KV_EDENIED) {
+        audit_put_string(
+            b, "key", kv_bytes(key.data, KV_MIN(key.len, (size_t)REFUSED_KEY_BYTES)));
+    }
+    audit_put_outcome(b, code);
+    audit_count(a, TALLY_REFUSALS);
+}
+
+/* ---- a request is let in ---- */
+
+static bool note_make(struct noting *x)
+{
+    struct request *req = x->req;
+    struct audit_note *note;
+    struct audit_who who;
+
+    if (req->note != NULL) {
+        return true;
+    }
+    who = audit_who_of(req->guest);
+    note = arena_alloc(&req->arena, sizeof *note);
+    if (note != NULL) {
+        *note = (struct audit_note){.chain = AUDIT_USE, .items_end = &note->items};
+    }
+    if (note == NULL || arena_copy(&req->arena, who.name, &note->who.name) != 0 ||
+        arena_copy(&req->arena, who.person, &note->who.person) != 0 ||
+        arena_copy(&req->arena, who.from, &note->who.from) != 0) {
+        x->is_lost = true;
+        return false;
+    }
+    req->note = note;
+    return true;
+}
+
+/* Its bytes lie in the request's arena. */
+static void item_add(struct noting *x, struct audit_item item)
+{
+    struct audit_item *kept =
+        note_make(x) ? arena_alloc(&x->req->arena, sizeof *kept) : NULL;
+
+    x->is_lost |= kept == NULL;
+    if (kept != NULL) {
+        *kept = item;
+        *x->req->note->items_end = kept;
+        x->req->note->items_end = &kept->next;
+    }
+}
+
+static void item_consider(struct noting *x, struct audit_item item)
+{
+    item.has_key = true;
+    if (item.has_end
+            ? (user_actions_within(x->rights, item.key, item.end) & USER_AUDIT) != 0
+            : is_audited(x->rights, item.key)) {
+        item_add(x, item);
+    }
+}
+
+static void txn_consider(struct noting *x, const char *did)
+{
+    static const char *const verbs[RPC_TXN_VERBS_COUNT] = {
+        [RPC_TXN_GET] = "get",   [RPC_TXN_PUT] = "put",     [RPC_TXN_DEL] = "del",
+        [RPC_TXN_INCR] = "incr", [RPC_TXN_RANGE] = "range",
+    };
+    const struct rpc_txn_items *lists = x->req->rpc.txn;
+
+    for (uint32_t i = 0; i < lists[RPC_TXN_COMPARES].count; i++) {
+        struct rpc_txn_compare compare;
+
+        rpc_txn_compare_get(&lists[RPC_TXN_COMPARES], i, &compare);
+        item_consider(
+            x, (struct audit_item){.did = did, .what = "compare", .key = compare.key});
+    }
+    for (int list = RPC_TXN_THEN; list < RPC_TXN_LISTS_COUNT; list++) {
+        for (uint32_t i = 0; i < lists[list].count; i++) {
+            struct rpc_txn_op op;
+
+            rpc_txn_op_get(&lists[list], i, &op);
+            item_consider(x, (struct audit_item){.did = did,
+                                                 .what = verbs[op.verb],
+                                                 .list = (enum rpc_txn_list)list,
+                                                 .has_end = op.verb == RPC_TXN_RANGE,
+                                                 .key = op.key,
+                                                 .end = op.value});
+        }
+    }
+}
+
+static void keys_consider(struct noting *x)
+{
+    const struct rpc_request *q = &x->req->rpc;
+    enum rpc_kind kind = rpc_method_kind(q->method);
+    struct audit_item item = {.did = rpc_method_name(q->method), .key = q->key};
+
+    if (kind == RPC_KIND_KEYS) {
+        txn_consider(x, item.did);
+    } else if (kind == RPC_KIND_RANGE || (kind == RPC_KIND_WATCH && q->is_range)) {
+        item.key = q->begin;
+        item.end = q->end;
+        item.has_end = true;
+        item_consider(x, item);
+    } else if (kind == RPC_KIND_WATCH && q->options.prefix) {
+        item.what = "prefix";
+        item.has_key = true;
+        if (has_audited(x->rights, q->key)) {
+            item_add(x, item);
+        }
+    } else if (kind != RPC_KIND_NODE && kind != RPC_KIND_GROUP) {
+        item_consider(x, item);
+    }
+}
+
+/* Its parameters, but no row of a user and no secret of a node. */
+static void admin_describe(const struct request *req, char out[WHAT_BYTES])
+{
+    const struct rpc_request *q = &req->rpc;
+    const char *dry = q->options.dry_run ? " --dry-run" : "";
+    struct kv_bytes more =
+        q->method == RPC_CLUSTER_REMOVE ? q->options.others : q->value;
+
+    out[0] = '\0';
+    if (q->method == RPC_USER_SET || q->method == RPC_USER_LIST) {
+        if (users_find(&req->node->door->users, q->key) != NULL) {
+            (void)snprintf(out, WHAT_BYTES, "%.*s", (int)q->key.len,
+                           (const char *)q->key.data);
+        }
+    } else if (q->method == RPC_CLUSTER_SET_W) {
+        (void)snprintf(out, WHAT_BYTES, "group %u w %u", q->group, q->w);
+    } else if (q->method == RPC_CLUSTER_CANCEL) {
+        (void)snprintf(out, WHAT_BYTES, "group %u%s", q->group, dry);
+    } else if (q->method == RPC_CLUSTER_SET_REPLICAS) {
+        (void)snprintf(out, WHAT_BYTES, "replicas %u w %u%s", q->count, q->w, dry);
+    } else if (q->method == RPC_CLUSTER_SET_HEAL) {
+        (void)snprintf(out, WHAT_BYTES, "%u ms%s", q->count, dry);
+    } else {
+        (void)snprintf(out, WHAT_BYTES, "node %u%s%s%.*s", q->node, dry,
+                       more.len > 0 ? " " : "", (int)more.len,
+                       more.len > 0 ? (const char *)more.data : "");
+    }
+}
+
+/* At a door that is moving anybody may ask this, and could flood the files. */
+static enum audit_chain admin_chain(const struct guest *g)
+{
+    return guest_name(g).len > 0 ? AUDIT_ADMIN : AUDIT_USE;
+}
+
+void audit_request(struct request *req, int code)
+{
+    const struct rpc_request *q = &req->rpc;
+    const char *did = rpc_method_name(q->method);
+    enum audit_chain chain = AUDIT_USE;
+    struct noting x = {.req = req};
+
+    if (code != 0) {
+        struct audit_who who = audit_who_of(req->guest);
+        bool names_user = q->method == RPC_USER_SET || q->method == RPC_USER_LIST;
+        struct kv_bytes key = q->key.len > 0 ? q->key : q->begin;
+
+        refusal_count(audit_of(req), &who, did, names_user ? kv_bytes(NULL, 0) : key,
+                      code);
+    } else if (rpc_method_needs(q->method) == RPC_NEEDS_ADMIN) {
+        char *what = arena_alloc(&req->arena, WHAT_BYTES);
+
+        chain = admin_chain(req->guest);
+        if (what != NULL) {
+            admin_describe(req, what);
+        }
+        item_add(&x, (struct audit_item){.did = did, .what = what});
+    } else if (req->origin == REQ_FROM_DOOR) {
+        if (q->options.by.len > 0) { /* It has rights, and may be refused by them. */
+            (void)note_make(&x);
+        }
+    } else if (guest_rights(req->guest, &x.rights) &&
+               has_audited(x.rights, kv_bytes(NULL, 0))) {
+        keys_consider(&x);
+    }
+    if (req->note != NULL) {
+        req->note->chain = chain;
+    }
+    if (x.is_lost) {
+        audit_lose(audit_of(req), chain);
+    }
+}
+
+/* ---- runs ---- */
+
+/* One unit of a run that has ended. */
+struct unit {
+    struct audit *audit;
+    const struct audit_who *who;
+    struct kv_bytes rights;
+    uint8_t db;
+    int code;
+    uint64_t rev;
+};
+
+static bool walks(const struct run_command *c)
+{
+    return (c->flags & CMD_WAITS) != 0 && (c->flags & (CMD_R | CMD_W)) != 0 &&
+           c->key_first == 0;
+}
+
+static void unit_end(const struct unit *u, struct buf *b)
+{
+    audit_put_outcome(b, u->code);
+    if (u->rev != 0) {
+        audit_put_number(b, "rev", u->rev);
+    }
+    audit_queue(u->audit, AUDIT_USE, (struct audit_record){0});
+}
+
+static void walk_note(const struct unit *u, const struct run_command *c)
+{
+    char room[RUN_PREFIX_BYTES];
+    bool is_of_all = strcmp(c->name, "flushall") == 0;
+
+    if (has_audited(u->rights, run_prefix(is_of_all ? 0 : u->db, room))) {
+        struct buf *b = audit_begin(u->audit, u->who, c->name);
+
+        audit_put_number(b, "db", u->db);
+        unit_end(u, b);
+    }
+}
+
+/* The key as kvd has it, as far as one can be long. */
+static struct kv_bytes key_of(const struct unit *u, struct kv_bytes name,
+                              char room[KV_KEY_BYTES_MAX])
+{
+    size_t prefix = run_prefix(u->db, room).len;
+    size_t len = KV_MIN(name.len, KV_KEY_BYTES_MAX - prefix);
+
+    if (len > 0) {
+        memcpy(room + prefix, name.data, len);
+    }
+    return kv_bytes(room, prefix + len);
+}
+
+static void command_note(const struct unit *u, struct resp_args a)
+{
+    const struct run_command *c;
+    char room[KV_KEY_BYTES_MAX];
+    struct run_keys keys;
+
+    if (a.count > 3 && resp_is(a.v[0], "kvd") && resp_is(a.v[1], "once")) {
+        a = (struct resp_args){a.v + 3, a.count - 3};
+    }
+    c = a.count > 0 ? run_command_find(a.v[0]) : NULL;
+    if (c == NULL || (c->flags & CMD_OURS) != 0 ||
+        a.count < (uint32_t)(c->arity < 0 ? -c->arity : c->arity)) {
+        return;
+    }
+    keys = resp_is(a.v[0], "kvd") ? (struct run_keys){2, 3, 1} /* KVD REV key */
+                                  : run_command_keys(c, a);
+    if (u->code == KV_EDENIED) {
+        refusal_count(u->audit, u->who, c->name,
+                      keys.first < keys.end ? key_of(u, a.v[keys.first], room)
+                                            : kv_bytes(NULL, 0),
+                      u->code);
+        return;
+    }
+    if (walks(c)) {
+        walk_note(u, c);
+    }
+    for (uint32_t i = keys.first; i < keys.end; i += keys.step) {
+        struct kv_bytes key = key_of(u, a.v[i], room);
+
+        if (is_audited(u->rights, key)) {
+            struct buf *b = audit_begin(u->audit, u->who, c->name);
+
+            audit_put_string(b, "key", key);
+            unit_end(u, b);
+        }
+    }
+}
+
+/* Takes an answer off. KV_EAGAIN: nothing was done, as it is sent again, or is a MULTI
+ * that was overtaken. */
+static int answer_code(struct kv_bytes *io, bool is_multi)
+{
+    struct kv_bytes first = *io;
+    struct resp_item item = {0};
+    bool is_there = resp_next(&first, &item) && resp_skip(io);
+
+    if (!is_there || item.type != '-') {
+        return is_there && !(is_multi && item.type == '_') ? 0 : KV_EAGAIN;
+    }
+    if (item.text.len >= strlen(RUN_ELSEWHERE) &&
+        memcmp(item.text.data, RUN_ELSEWHERE, strlen(RUN_ELSEWHERE)) == 0) {
+        return KV_EAGAIN;
+    }
+    return memmem(item.text.data, item.text.len, "NOPERM ", 7) != NULL ? KV_EDENIED
+                                                                       : KV_EBADREQUEST;
+}
+
+static void run_answered(const struct request *req, const struct rpc_reply *reply)
+{
+    struct unit u = {.audit = audit_of(req), .who = &req->note->who};
+    struct kv_bytes rest = req->rpc.value, answers = reply->value;
+    bool in_multi = false, is_watched;
+    struct run_head head;
+    struct arena scratch;
+    struct resp_args a;
+    int rc = 0;
+
+    (void)user_by_name(req->rpc.options.by, &u.rights);
+    is_watched = has_audited(u.rights, kv_bytes(NULL, 0));
+    if ((!is_watched && (answers.len == 0 ||
+                         memmem(answers.data, answers.len, "NOPERM ", 7) == NULL)) ||
+        !run_head_decode(rest, &head)) {
+        return;
+    }
+    u.db = head.db;
+    u.rev = reply->error == 0 ? reply->at.rev : 0;
+    rest = kv_bytes(rest.data + RUN_HEAD_BYTES, rest.len - RUN_HEAD_BYTES);
+    arena_init(&scratch, 4096, 0);
+    while (rest.len > 0 && (rc = resp_split(&rest, &scratch, &a)) == 0) {
+        if (!in_multi) { /* All that follows it has its one answer. */
+            in_multi = a.count > 0 && resp_is(a.v[0], "kvd.exec");
+            u.code = reply->error != 0 ? reply->error : answer_code(&answers, in_multi);
+        }
+        if (u.code != KV_EAGAIN) {
+            command_note(&u, a);
+        }
+        arena_reset(&scratch);
+    }
+    arena_close(&scratch);
+    if (rc != 0) {
+        audit_lose(u.audit, AUDIT_USE);
+    }
+}
+
+void audit_walk(const struct guest *g, const struct run_command *command, uint8_t db)
+{
+    struct audit_who who;
+    struct unit u = {.who = &who, .db = db};
+
+    if (g != NULL && walks(command) && guest_rights(g, &u.rights)) {
+        who = audit_who_of(g);
+        u.audit = g->door->audit;
+        walk_note(&u, command);
+    }
+}
+
+void audit_command(const struct guest *g, const struct run_command *command,
+                   uint32_t action, struct kv_bytes name, int code)
+{
+    const char *did = command != NULL ? command->name : "?";
+    struct kv_bytes rights;
+    struct audit_who who;
+    struct buf *b;
+
+    if (g == NULL) {
+        return;
+    }
+    who = audit_who_of(g);
+    if (code != 0) {
+        refusal_count(g->door->audit, &who, did, name, code);
+    } else if (action == USER_ADMIN ||
+               (guest_rights(g, &rights) && is_audited(rights, name))) {
+        b = audit_begin(g->door->audit, &who, did);
+        audit_put_string(b, action == USER_ADMIN ? "what" : "key", name);
+        audit_put_outcome(b, 0);
+        audit_queue(g->door->audit, action == USER_ADMIN ? admin_chain(g) : AUDIT_USE,
+                    (struct audit_record){0});
+    }
+}
+
+/* ---- a request ends ---- */
+
+static bool has_condition(const struct rpc_request *q)
+{
+    return q->method == RPC_KV_CAS || q->method == RPC_USER_SET ||
+           (q->options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0;
+}
+
+static void item_tell(const struct request *req, const struct audit_item *item,
+                      const struct rpc_reply *reply)
+{
+    struct buf *b = audit_begin(audit_of(req), &req->note->who, item->did);
+    uint64_t rev = reply->rev != 0 ? reply->rev : reply->at.rev;
+
+    if (item->what != NULL && item->what[0] != '\0') {
+        audit_put_string(b, "what", kv_bytes_str(item->what));
+    }
+    if (item->has_key) {
+        audit_put_string(b, "key", item->key);
+    }
+    if (item->has_end) {
+        audit_put_string(b, "end", item->end);
+    }
+    audit_put_outcome(b, reply->error);
+    if (reply->error == 0 && has_condition(&req->rpc)) {
+        audit_put_bool(b, "swapped", reply->swapped);
+    }
+    /* A range has one revision for each group. */
+    if (reply->error == 0 && rev != 0 &&
+        rpc_method_kind(req->rpc.method) != RPC_KIND_RANGE &&
+        rpc_method_kind(req->rpc.method) != RPC_KIND_WATCH) {
+        audit_put_number(b, "rev", rev);
+    }
+    audit_queue(audit_of(req), req->note->chain, (struct audit_record){0});
+}
+
+void audit_answered(const struct request *req, const struct rpc_reply *reply)
+{
+    enum rpc_txn_list passed = reply->succeeded ? RPC_TXN_ELSE : RPC_TXN_THEN;
+
+    if (req->node->phase == NODE_HALTED) {
+        return;
+    }
+    if (req->origin == REQ_FROM_DOOR) {
+        run_answered(req, reply);
+    }
+    for (const struct audit_item *i = req->note->items; i != NULL; i = i->next) {
+        if (reply->error != 0 || i->list != passed) {
+            item_tell(req, i, reply);
+        }
+    }
+}
+
+void audit_answered_tail(const struct request *req, struct kv_bytes tail)
+{
+    struct rpc_reply reply;
+
+    if (req->node->phase == NODE_HALTED) {
+        return;
+    }
+    if (rpc_reply_decode_tail(&audit_of(req)->decoder, tail, req->rpc.method, &reply) !=
+        0) {
+        reply = (struct rpc_reply){.error = KV_EUNKNOWN};
+    }
+    audit_answered(req, &reply);
+}

@@ -1,0 +1,329 @@
+/* tests/rpc/test_audit.c - the form of lines, and what a check says of each
+ * tampering. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+#include <stdio.h>
+
+#include "raft/base/hash.h"
+#include "rpc/audit_check.h"
+
+enum {
+    FILES = 6, /* Of the chain that keeps 4. */
+    LINES = 5, /* Of each. */
+    NODE = 3,
+    FOLDER = 0xf01d,
+};
+
+/* Stands in for SHA-256, which tests/e2e/335_audit.sh computes. */
+static void hash(struct kv_bytes first, struct kv_bytes second, uint8_t out[32])
+{
+    for (size_t i = 0; i < 4; i++) {
+        kv_put_u64le(out + 8 * i, kv_hash64_seed(second.data, second.len,
+                                                 kv_hash64(first.data, first.len) + i));
+    }
+}
+
+struct log {
+    struct buf files[FILES + 1];
+    bool is_gone[FILES + 1];
+    struct audit_head heads[FILES * LINES + 1];
+    struct buf seals;
+    struct audit_verdict verdict;
+};
+
+/* Line n=`forged` says something else, and all hashes fit. */
+static void log_write(struct log *l, uint64_t forged)
+{
+    struct audit_head head = {0};
+
+    for (int f = 1; f <= FILES; f++) {
+        buf_reset(&l->files[f]);
+        l->is_gone[f] = f <= FILES - 4;
+        for (int i = 0; i < LINES; i++) {
+            size_t mark = audit_line_begin(&l->files[f], &head);
+
+            if (i == 0) {
+                audit_put_opening(&l->files[f],
+                                  &(struct audit_opening){NODE, FOLDER, head});
+            }
+            audit_put_bool(&l->files[f], "ok", head.n + 1 != forged);
+            audit_line_end(&l->files[f], mark, hash, &head);
+            l->heads[head.n] = head;
+        }
+    }
+}
+
+static void seal(struct log *l, uint64_t n, uint64_t folder)
+{
+    struct audit_seal s = {NODE, folder, {[AUDIT_ADMIN] = l->heads[n]}};
+
+    audit_seal_encode(&s, buf_reserve(&l->seals, AUDIT_SEAL_BYTES));
+}
+
+static int setup(void **state)
+{
+    static struct log l;
+
+    for (int f = 0; f <= FILES; f++) {
+        buf_init(&l.files[f], 4096);
+    }
+    buf_init(&l.seals, 4096);
+    log_write(&l, 0);
+    *state = &l;
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    struct log *l = *state;
+
+    for (int f = 0; f <= FILES; f++) {
+        buf_close(&l->files[f]);
+    }
+    buf_close(&l->seals);
+    return 0;
+}
+
+static bool file_read(void *ctx, const char *name, struct kv_bytes *out)
+{
+    struct log *l = ctx;
+    uint64_t f = audit_file_number(AUDIT_ADMIN, name);
+
+    *out = buf_bytes(&l->files[f]);
+    return !l->is_gone[f];
+}
+
+static const char *finding(struct log *l)
+{
+    struct audit_check c = {AUDIT_ADMIN, NODE, FOLDER,    buf_bytes(&l->seals),
+                            FILES,       hash, file_read, l};
+
+    while (c.newest > 0 && l->is_gone[c.newest]) {
+        c.newest--;
+    }
+    audit_check(&c, &l->verdict);
+    return l->verdict.finding;
+}
+
+static void assert_finds(struct log *l, const char *format, ...)
+{
+    char want[AUDIT_FINDING_BYTES];
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(want, sizeof want, format, args);
+    va_end(args);
+    if (strncmp(finding(l), want, strlen(want)) != 0) {
+        fail_msg("\"%s\" does not begin with \"%s\"", finding(l), want);
+    }
+}
+
+/* Where a line begins; they count from 1. */
+static size_t line_at(const struct buf *b, int line)
+{
+    size_t at = 0;
+
+    while (line > 1) {
+        line -= b->data[at++] == '\n';
+    }
+    return at;
+}
+
+static void splice(struct buf *b, size_t begin, size_t end, struct kv_bytes with)
+{
+    uint8_t all[4096];
+    size_t len = b->len - end;
+
+    memcpy(all, with.data, with.len);
+    memcpy(all + with.len, b->data + end, len);
+    buf_rewind(b, begin);
+    buf_append(b, all, with.len + len);
+}
+
+/* ---- the form ---- */
+
+static void any_bytes_become_printable_text_inside_one_string(void **state)
+{
+    struct buf *b = &((struct log *)*state)->files[0];
+    uint64_t number;
+
+    for (int c = 0; c < 256; c++) {
+        char want[32];
+        uint8_t byte = (uint8_t)c;
+
+        buf_reset(b);
+        audit_put_string(b, "key", kv_bytes(&byte, 1));
+        buf_append(b, "", 1);
+        (void)snprintf(want, sizeof want,
+                       c == '"'                          ? ",\"key\":\"\\%c\""
+                       : c < ' ' || c > '~' || c == '\\' ? ",\"key\":\"\\\\x%02x\""
+                                                         : ",\"key\":\"%c\"",
+                       c);
+        assert_string_equal(b->data, want);
+    }
+    buf_reset(b);
+    audit_put_string(b, "key", kv_bytes_str("\",\"users\":7,\\\",\"users\":8"));
+    assert_false(audit_line_number(buf_bytes(b), "users", &number));
+    audit_put_number(b, "users", 9);
+    assert_true(audit_line_number(buf_bytes(b), "users", &number));
+    assert_int_equal(number, 9);
+
+    buf_reset(b);
+    audit_put_time(b, "t", 1798278067003);
+    buf_append(b, "", 1);
+    assert_string_equal(b->data, ",\"t\":\"2026-12-26T09:41:07.003Z\"");
+}
+
+static void only_its_own_names_are_files_of_a_chain(void **state)
+{
+    static const char *const others[] = {
+        "",          ".jsonl",   "0.jsonl",       "07.jsonl",
+        "7.jsonl.1", "-7.jsonl", "admin-7.jsonl", "18446744073709551623.jsonl"};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(others); i++) {
+        assert_int_equal(audit_file_number(AUDIT_USE, others[i]), 0);
+    }
+    assert_int_equal(audit_file_number(AUDIT_USE, "17.jsonl"), 17);
+    assert_int_equal(audit_file_number(AUDIT_ADMIN, "17.jsonl"), 0);
+    assert_int_equal(audit_file_number(AUDIT_ADMIN, "admin-17.jsonl"), 17);
+}
+
+static void no_part_of_a_line_is_one(void **state)
+{
+    const struct buf *b = &((struct log *)*state)->files[2];
+    size_t len = line_at(b, 2) - 1;
+    struct audit_opening o;
+
+    for (size_t i = 0; i < len; i++) {
+        assert_false(audit_opening_parse(kv_bytes(b->data, i), &o));
+        assert_false(audit_opening_parse(kv_bytes(b->data + i + 1, len - i - 1), &o));
+    }
+    assert_true(audit_opening_parse(kv_bytes(b->data, len), &o));
+    assert_true(o.node == NODE && o.folder == FOLDER && o.before.n == LINES);
+}
+
+/* ---- the check ---- */
+
+static void what_was_left_alone_is_right(void **state)
+{
+    struct log *l = *state;
+
+    seal(l, 4, FOLDER); /* Its file is gone. */
+    seal(l, 22, FOLDER);
+    seal(l, 22, FOLDER);
+    l->heads[25].hash[0]++;
+    seal(l, 25, FOLDER + 1);
+    buf_append(&l->files[FILES], "{\"n\":3", 6);
+
+    assert_string_equal(finding(l), "");
+    assert_int_equal(l->verdict.first_n, 11);
+    assert_int_equal(l->verdict.last_n, 30);
+    assert_int_equal(l->verdict.sealed_n, 22);
+    assert_true(l->verdict.is_torn);
+}
+
+static void each_changed_byte_is_found_in_its_line(void **state)
+{
+    struct log *l = *state;
+
+    seal(l, 30, FOLDER);
+    for (int f = 3; f <= FILES; f++) {
+        struct buf *b = &l->files[f];
+        int line = 1;
+
+        for (size_t i = 0; i < b->len; line += b->data[i++] == '\n') {
+            b->data[i] ^= 1;
+            assert_finds(l, "admin-%d.jsonl line %d: ", f, line);
+            b->data[i] ^= 1;
+        }
+    }
+    l->files[4].data[line_at(&l->files[4], 3) + 10]++;
+    assert_finds(l, "admin-4.jsonl line 3: was changed (n=18)");
+}
+
+static void removed_and_added_lines_are_named(void **state)
+{
+    struct log *l = *state;
+    struct buf *b = &l->files[4];
+
+    for (int line = 1; line < LINES; line++) {
+        log_write(l, 0);
+        splice(b, line_at(b, line), line_at(b, line + 1), kv_bytes_str(""));
+        assert_finds(l,
+                     "admin-4.jsonl line %d: before it 1 line was removed, from n=%d",
+                     line, 15 + line);
+        log_write(l, 0);
+        splice(b, line_at(b, line), line_at(b, line), kv_bytes_str("{}\n"));
+        assert_finds(l, "admin-4.jsonl line %d: was added", line);
+        log_write(l, 0);
+        splice(b, line_at(b, line), line_at(b, line),
+               kv_bytes(b->data + line_at(b, line),
+                        line_at(b, line + 1) - line_at(b, line)));
+        assert_finds(l, "admin-4.jsonl line %d: was added, or the one before",
+                     line + 1);
+    }
+    log_write(l, 0);
+    buf_rewind(b, line_at(b, 3));
+    assert_finds(l, "admin-5.jsonl line 1: before it 3 lines were removed, from n=18");
+    buf_rewind(b, 0);
+    assert_finds(l, "admin-4.jsonl line 1: was cut off");
+}
+
+static void missing_files_are_named(void **state)
+{
+    struct log *l = *state;
+
+    for (int f = 3; f < FILES; f++) {
+        l->is_gone[f] = true;
+        assert_finds(l, "admin-%d.jsonl: is missing", f);
+        l->is_gone[f] = false;
+    }
+    seal(l, 30, FOLDER);
+    l->is_gone[2] = false;
+    l->is_gone[FILES] = true;
+    assert_finds(l, "admin-5.jsonl line 6: was removed with all behind it, or "
+                    "admin-6.jsonl is missing");
+    memset(l->is_gone, true, sizeof l->is_gone);
+    assert_finds(l, "admin-1.jsonl: is missing");
+}
+
+static void seals_find_what_the_hashes_cannot(void **state)
+{
+    struct log *l = *state;
+
+    seal(l, 13, FOLDER);
+    seal(l, 22, FOLDER);
+    seal(l, 28, FOLDER);
+    log_write(l, 29);
+    assert_string_equal(finding(l), "");
+    buf_rewind(&l->files[FILES], line_at(&l->files[FILES], 3));
+    assert_finds(l, "admin-6.jsonl line 3: was removed with all behind it");
+    log_write(l, 17);
+    assert_finds(l, "admin-5.jsonl line 2: does not fit its seal; one of the lines "
+                    "n=14 to n=22 ");
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(any_bytes_become_printable_text_inside_one_string),
+        TEST(only_its_own_names_are_files_of_a_chain),
+        TEST(no_part_of_a_line_is_one),
+        TEST(what_was_left_alone_is_right),
+        TEST(each_changed_byte_is_found_in_its_line),
+        TEST(removed_and_added_lines_are_named),
+        TEST(missing_files_are_named),
+        TEST(seals_find_what_the_hashes_cannot),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
