@@ -251,6 +251,9 @@ static const char *words_of(const struct tls *t, int reason)
     switch (reason) {
     case SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE:
     case SSL_R_WRONG_VERSION_NUMBER:
+        if (t->authority != NULL) {
+            return NULL; /* It has shown a certificate. */
+        }
         if (t->role == TLS_IS_CLIENT) {
             return "does not speak TLS: it runs without --tls. If that is right, write "
                    "kvd:// for kvds://";

@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "raft/base/err.h"
+#include "server/door/door.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/balance.h"
 #include "server/request/conn.h"
@@ -464,6 +465,29 @@ static void write_tls(struct node *n, struct buf *b)
             "New sets of certificates refused; the old one stayed.");
 }
 
+static void write_door(struct node *n, struct buf *b)
+{
+    struct door_stats d;
+
+    if (n->door == NULL) {
+        return;
+    }
+    door_stats_get(n, &d);
+    gauge(b, "users", d.users, "Users, roles and cuts in this node's table.");
+    gauge(b, "users_behind", d.is_behind,
+          "1: it serves no user; its table may be old.");
+    gauge(b, "connections_outside", d.strangers, "Clients that have not logged in.");
+    counter(b, "logins_total", d.logins, "Logins by a secret or password.");
+    counter(b, "logins_refused_total", d.logins_refused, "Wrong ones.");
+    counter(b, "password_hashes_total", d.hashes, "Passwords that were hashed.");
+    counter(b, "denied_total", d.denied, "Requests that were answered with DENIED.");
+    counter(b, "limited_total", d.limited, "Requests beyond their user's limit.");
+    counter(b, "thrown_out_total", d.thrown_out,
+            "Connections whose secret or certificate counted no more.");
+    counter(b, "audit_lines_total", d.audit_lines, "Lines of the audit log.");
+    counter(b, "audit_lost_total", d.audit_lost, "Lines that found no room.");
+}
+
 void metrics_write(struct node *n, struct buf *b)
 {
     write_node(n, b);
@@ -474,5 +498,6 @@ void metrics_write(struct node *n, struct buf *b)
     write_disk(n, b);
     write_network(n, b);
     write_tls(n, b);
+    write_door(n, b);
     write_watches(n, b);
 }

@@ -1,5 +1,6 @@
 /* tests/server/test_guest.c - strangers, logins, limits, and the end of a stay. */
 #include "rpc/event.h"
+#include "server/admin/metrics.h"
 #include "tests/server/door_test.h"
 
 static void a_stranger_is_told_nothing(void **state)
@@ -7,6 +8,7 @@ static void a_stranger_is_told_nothing(void **state)
     struct net *net = *state;
     struct net_client *c = come(net, 1, NULL);
     struct said said = on_key(net, c, RPC_HELLO, "a");
+    struct buf page;
 
     assert_int_equal(said.error, 0);
     assert_true(said.reply.node == 0 && said.reply.cluster == 0 &&
@@ -18,7 +20,15 @@ static void a_stranger_is_told_nothing(void **state)
     assert_string_equal(login(net, c, "bob", SECRET).text, "wrong user or secret");
     assert_string_equal(login(net, c, "root", SECRET).text, "wrong user or secret");
     assert_int_equal(login(net, c, "ann", SECRET).reply.node, 1);
+    assert_int_equal(on_key(net, c, RPC_HELLO, "a").reply.node, 1); /* She stays. */
     assert_int_equal(on_key(net, c, RPC_KV_GET, "a").error, 0);
+
+    buf_init(&page, (size_t)1024 * 1024);
+    metrics_write(net->nodes[1].node, &page);
+    buf_append(&page, "", 1);
+    assert_has((const char *)page.data, "\nkvd_logins_refused_total 3\n");
+    assert_has((const char *)page.data, "\nkvd_denied_total 1\n");
+    buf_close(&page);
 }
 
 static void a_plain_client_hears_one_sentence(void **state)
