@@ -50,7 +50,7 @@ static bool ports_parse(struct ctl *ctl, const char *ports, struct place *p)
 
 static int place_parse(struct ctl *ctl, const char *word, struct place *out)
 {
-    *out = (struct place){.hosts = ""};
+    *out = (struct place){.hosts = "", .first = ""};
     for (const char *rest = word; rest != NULL;) {
         size_t len = strcspn(rest, "+");
         const char *host = ctl_text(ctl, "%.*s", (int)len, rest);
@@ -64,8 +64,8 @@ static int place_parse(struct ctl *ctl, const char *word, struct place *out)
                 word);
         }
         out->hosts =
-            ctl_text(ctl, "%s%s%s", out->hosts, out->first != NULL ? "+" : "", host);
-        out->first = out->first != NULL ? out->first : host;
+            ctl_text(ctl, "%s%s%s", out->hosts, out->first[0] != '\0' ? "+" : "", host);
+        out->first = out->first[0] != '\0' ? out->first : host;
         rest = rest[len] == '+' ? rest + len + 1 : NULL;
     }
     return strlen(out->hosts) < TLS_HOSTS_BYTES

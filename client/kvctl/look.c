@@ -109,7 +109,7 @@ static void on_node_status(struct kv_client *client, const struct kv_result *r,
     view->silent = ids_copy(view, r->cluster->silent, &view->silent_count);
     view->silent_s = ids_copy(view, r->cluster->silent_s, &view->silent_count);
     view->heal_ms = r->cluster->heal_ms;
-    if (!view->wants_door || kv_start(client, kv_door(), on_node_door, view) != 0) {
+    if (!view->wants_door) {
         kv_close(client, NULL, NULL);
     }
 }
@@ -140,8 +140,30 @@ static void view_ask(struct node_view *view, uv_loop_t *loop)
         rc = kv_start(view->client, kv_status(), on_node_status, view);
     }
     if (rc != 0) {
+        view->code = rc;
         view->error = kv_strerror(rc);
         kv_free(view->client);
+    }
+}
+
+static bool views_wait(const struct node_view *views, size_t count)
+{
+    bool waits = false;
+
+    for (size_t i = 0; i < count; i++) {
+        waits = waits || (!views[i].is_up && views[i].code == 0);
+    }
+    return waits;
+}
+
+static void doors_ask(struct node_view *views, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        struct node_view *v = &views[i];
+
+        if (v->is_up && kv_start(v->client, kv_door(), on_node_door, v) != 0) {
+            kv_close(v->client, NULL, NULL);
+        }
     }
 }
 
@@ -200,6 +222,14 @@ static int ask_nodes(struct ctl *ctl, struct status *s, bool wants_door)
             .address = ctl_text(ctl, "%.*s", (int)item.len, (const char *)item.data),
             .wants_door = wants_door};
         view_ask(&ends[ends_count++], &loop);
+    }
+    if (wants_door) { /* Last, so that they are as new as they can be. */
+        while (views_wait(s->views, s->map->nodes_count) ||
+               views_wait(ends, ends_count)) {
+            (void)uv_run(&loop, UV_RUN_ONCE);
+        }
+        doors_ask(s->views, s->map->nodes_count);
+        doors_ask(ends, ends_count);
     }
     (void)uv_run(&loop, UV_RUN_DEFAULT);
     (void)uv_loop_close(&loop);
