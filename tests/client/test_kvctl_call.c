@@ -76,12 +76,14 @@ static void assert_failure(const struct failure *f, enum kv_op op, const char *t
                                 .error = f->error,
                                 .outcome = f->outcome,
                                 .sendings = f->sendings,
+                                .endpoint = "",
                                 .text = text};
     char got[256];
     char wanted[256];
 
     /* One mark ends a sentence. */
-    (void)snprintf(wanted, sizeof wanted, "kvctl: %s%s\n", text,
+    (void)snprintf(wanted, sizeof wanted, "kvctl: %s%s%s\n",
+                   f->status == CTL_AUTH ? "DENIED " : "", text,
                    f->next + (text[strlen(text) - 1] == '?' && f->next[0] == '.'));
     assert_int_equal(failure_print(&ctl, &r, got, sizeof got), f->status);
     assert_string_equal(got, wanted);
