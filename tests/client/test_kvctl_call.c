@@ -85,7 +85,9 @@ static void assert_failure(const struct failure *f, enum kv_op op, const char *t
     (void)snprintf(wanted, sizeof wanted, "kvctl: %s%s%s\n",
                    f->status == CTL_AUTH ? "DENIED " : "", text,
                    f->next + (text[strlen(text) - 1] == '?' && f->next[0] == '.'));
+    arena_init(&ctl.arena, 1024, 0);
     assert_int_equal(failure_print(&ctl, &r, got, sizeof got), f->status);
+    arena_close(&ctl.arena);
     assert_string_equal(got, wanted);
 }
 

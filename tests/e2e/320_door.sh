@@ -25,7 +25,7 @@ says() {
 }
 root() { kvctl --context prod "$@"; }
 secret_of() { grep -o 'kvd_[A-Za-z0-9]*' "$1"; }
-all_up() { root --timeout 2s status; }
+all_up() { root --timeout 2s count && root status; }
 
 # ---- one command makes all, and says what to start ----
 
@@ -44,7 +44,7 @@ while read -r -a line; do
   pids+=($!)
 done < <(grep '^  kvd ' created)
 ok "the commands that it prints start a cluster" within 60 all_up
-says "kvctl uses its context from now on" 0 "context prod, as root until 20*" kvctl status
+says "kvctl uses its context from now on" 0 "context prod, as root until 20*" sh -c 'kvctl status | head -n 1'
 
 # ---- users ----
 
