@@ -202,6 +202,9 @@ static const char *tls_parse(struct kv_bytes text, struct url *out)
 /* A list without TLS, whose items may have schemes of their own (rpc/address.h). */
 static const char *plain_check(struct kv_bytes text)
 {
+    if (text.len > 7 && memcmp(text.data, "rediss:", 7) == 0) {
+        return "is one for Redis clients; write kvds://USER@HOST:PORT";
+    }
     if (has_any(text, "@")) {
         return "has a user but no TLS, and a secret goes out over TLS only; write "
                "kvds://USER@HOST:PORT";

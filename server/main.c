@@ -397,6 +397,10 @@ static int kvd_open(struct kvd *k)
     }
     rc =
         node_new(&k->config.node, &k->env.env, k->store, &k->node, error, sizeof error);
+    if (rc == KV_EDENIED) {
+        (void)fprintf(stderr, "kvd: --data-dir %s %s\n", k->config.data_dir, error);
+        return UV_ENV_EXIT_DATA;
+    }
     if (rc != 0) {
         complain(error);
         return rc == KV_EINVAL ? EXIT_USAGE : UV_ENV_EXIT_DATA;

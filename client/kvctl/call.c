@@ -9,6 +9,7 @@
 #include "rpc/typed.h"
 
 enum {
+    RENEW_MS = 250, /* Between the new key and the new certificate of a context. */
     MESSAGE_BYTES = 8192,
     CONNECT_MS = 1000,
     NS_PER_MS = 1000 * 1000,
@@ -74,6 +75,10 @@ int ctl_open(struct ctl *ctl)
     }
     options.loop = ctl->loop == NULL ? NULL : ctl_loop_uv(ctl);
     rc = kv_new(&options, &ctl->client);
+    if (rc == KV_ERR_INVALID && ctl->tls_dir != NULL) {
+        uv_sleep(RENEW_MS);
+        rc = kv_new(&options, &ctl->client);
+    }
     if (rc == KV_ERR_INVALID) {
         return ctl_endpoints_wrong(ctl);
     }

@@ -67,6 +67,24 @@ static const char *node_lines(struct ctl *ctl, const struct node_view *v)
                              v->door.until_ms, "renew"));
 }
 
+/* It answers, and most of the others do not hear it. */
+static const char *outcast_line(struct ctl *ctl, const struct status *s, uint32_t id)
+{
+    size_t deaf = 0;
+
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        for (size_t k = 0; k < s->views[i].silent_count; k++) {
+            deaf += s->views[i].silent[k] == id;
+        }
+    }
+    return 2 * deaf < s->map->nodes_count
+               ? ""
+               : ctl_text(ctl,
+                          "the others do not hear node %u: its certificate may be cut "
+                          "or of another authority; see their logs\n",
+                          id);
+}
+
 void door_lines_print(struct ctl *ctl, const struct status *s)
 {
     uint64_t authority_ms = UINT64_MAX;
@@ -80,7 +98,8 @@ void door_lines_print(struct ctl *ctl, const struct status *s)
             continue;
         }
         has_tls = has_tls || v->door.state != KV_DOOR_OPEN;
-        lines = ctl_text(ctl, "%s%s", lines, node_lines(ctl, v));
+        lines = ctl_text(ctl, "%s%s%s", lines, node_lines(ctl, v),
+                         outcast_line(ctl, s, v->node->id));
         for (size_t k = 0; k < v->door.authorities_count; k++) {
             if (v->door.authorities[k].signs_node) {
                 authority_ms = KV_MIN(authority_ms, v->door.authorities[k].until_ms);

@@ -429,6 +429,7 @@ static int certificates_wrong(struct ctl *ctl)
     options.log_ctx = ctl;
     if (kv_new(&options, &client) == 0) {
         kv_free(client);
+        return ctl_fail(CTL_USAGE, "the certificates have just changed; try again");
     }
     return ctl_fail(CTL_USAGE, "%s", ctl->failures);
 }

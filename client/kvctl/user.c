@@ -365,6 +365,10 @@ static int change_run(struct change *c)
            u.certificates_from_ms <= ctl_clock_ms() + 2 * (uint64_t)CHANGE_SPREAD_MS) {
         uv_sleep(CHANGE_LOOK_MS);
     }
+    /* So that none of his counts for the next user of this name. */
+    if (status == CTL_OK && c->edit == edit_del) {
+        uv_sleep((unsigned)(1000 - ctl_clock_ms() % 1000));
+    }
     kv_result_free(map);
     return status == CTL_OK && c->edit == edit_revoke && !c->is_own ? remains_say(c)
                                                                     : status;

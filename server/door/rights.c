@@ -13,7 +13,7 @@
 #include "server/request/reply.h"
 
 enum {
-    RIGHTS_LIST_BYTES = 100,        /* Of the prefixes that a refusal names. */
+    RIGHTS_LIST_BYTES = 64,         /* Of the prefixes that a refusal names. */
     RIGHTS_RUN_BESIDE_BYTES = 1024, /* What else a forwarded run has. */
 };
 
@@ -64,34 +64,49 @@ static int need_key(const struct asking *a, uint32_t actions, struct kv_bytes ke
     return lacking == 0 ? 0 : refuse_key(a, lacking, key);
 }
 
+/* The least prefix above *io_last that allows some of the range. False: there is
+ * none. */
+static bool part_next(const struct asking *a, uint32_t action, struct kv_bytes begin,
+                      struct kv_bytes end, struct kv_bytes *io_last)
+{
+    struct kv_bytes rest = a->rights, least = {0};
+    struct user_right right;
+
+    for (struct kv_bytes one = rest; user_right_next(&rest, &right); one = rest) {
+        one.len -= rest.len;
+        if (kv_bytes_compare(right.prefix, *io_last) > 0 &&
+            (least.len == 0 || kv_bytes_compare(right.prefix, least) < 0) &&
+            (user_actions_within(one, begin, end) & action) != 0 &&
+            is_word(right.prefix)) {
+            least = right.prefix;
+        }
+    }
+    *io_last = least.len > 0 ? least : *io_last;
+    return least.len > 0;
+}
+
 /* Names what he has of it, so that nobody takes a part for the whole. */
 static int refuse_part(const struct asking *a, uint32_t action, struct kv_bytes begin,
                        struct kv_bytes end)
 {
-    const char *prefixes =
-        action == USER_READ || action == USER_DELETE ? "range" : "watch";
-    char list[RIGHTS_LIST_BYTES] = "";
-    struct kv_bytes rest = a->rights, first = kv_bytes_str("PREFIX");
-    struct user_right right;
+    const char *command = action == USER_READ     ? "range"
+                          : action == USER_DELETE ? "del"
+                                                  : "watch";
+    char list[RIGHTS_LIST_BYTES + USER_NAME_BYTES_MAX + 2] = "";
+    struct kv_bytes last = {0};
     size_t len = 0;
 
-    for (struct kv_bytes one = rest; user_right_next(&rest, &right); one = rest) {
-        one.len -= rest.len;
-        if ((user_actions_within(one, begin, end) & action) != 0 &&
-            is_word(right.prefix) && len + right.prefix.len + 2 <= sizeof list) {
-            first = len == 0 ? right.prefix : first;
-            len += (size_t)snprintf(list + len, sizeof list - len, " %.*s",
-                                    (int)right.prefix.len,
-                                    (const char *)right.prefix.data);
-        }
+    while (len < RIGHTS_LIST_BYTES && part_next(a, action, begin, end, &last)) {
+        len += (size_t)snprintf(list + len, sizeof list - len, " %.*s", (int)last.len,
+                                (const char *)last.data);
     }
+    last = last.len > 0 ? last : kv_bytes_str("PREFIX");
     return rpc_error_set(a->error, KV_EDENIED,
                          "%.*s may %s only a part of this range%s%s. Try: kvctl %s "
                          "--prefix %.*s",
                          (int)a->name.len, (const char *)a->name.data,
-                         user_action_word(action), len > 0 ? ":" : "", list,
-                         action == USER_DELETE ? "del" : prefixes, (int)first.len,
-                         (const char *)first.data);
+                         user_action_word(action), len > 0 ? ":" : "", list, command,
+                         (int)last.len, (const char *)last.data);
 }
 
 static int need_range(const struct asking *a, uint32_t actions, struct kv_bytes begin,

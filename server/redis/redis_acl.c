@@ -51,7 +51,9 @@ void redis_refuse(struct redis_call *c, uint32_t action)
     resp_error(c->out, "NOPERM %.*s may not %s%s; see kvctl user allow", (int)user.len,
                (const char *)user.data,
                action == USER_ADMIN ? "administer" : user_action_word(action),
-               action == USER_ADMIN ? "" : " this channel");
+               action == USER_ADMIN    ? ""
+               : action == USER_DELETE ? " all of these keys"
+                                       : " this channel");
 }
 
 bool redis_may(struct redis_call *c, uint32_t action, struct kv_bytes name)

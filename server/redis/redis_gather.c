@@ -146,6 +146,12 @@ static void spread(struct redis_call *c, struct run_head head)
     struct redis_session *s = c->s;
 
     s->door->turn_work += (size_t)c->a.count * 16;
+    /* A key that is refused must not find others deleted already. */
+    for (uint32_t i = 1; c->is_write && s->spread_at == 0 && i < c->a.count; i++) {
+        if (!redis_may(c, USER_DELETE, c->a.v[i])) {
+            return;
+        }
+    }
     for (s->spread_at = KV_MAX(s->spread_at, 1u); s->spread_at < c->a.count;
          s->spread_at++) {
         struct kv_bytes words[] = {c->a.v[0], c->a.v[s->spread_at]};

@@ -2,7 +2,7 @@
 # tests/e2e/320_door.sh - a secured cluster as its users see it: what they type, and each refusal.
 # shellcheck disable=SC2016,SC2317  # scripts for other shells; functions that ok() calls
 source "$(dirname "$0")/lib.sh"
-plan 61
+plan 64
 
 PATH=$BIN:$PATH
 cd "$work" || exit 1
@@ -67,7 +67,7 @@ says "and not elsewhere" 6 \
   "kvctl: DENIED shop may not write pay/7. An administrator can allow it: kvctl user allow shop write:pay/" \
   kvctl put pay/7 x
 says "a range is refused, not filtered" 6 \
-  "kvctl: DENIED shop may read only a part of this range: *. Try: kvctl range --prefix shop/" kvctl range
+  "kvctl: DENIED shop may read only a part of this range: rates/ shop/. Try: kvctl range --prefix shop/" kvctl range
 says "so is a watch" 6 "kvctl: *DENIED*shop may not * pay/7*" kvctl watch pay/7
 exits "a benchmark" 6 kvctl bench --clients 1 --count 5 --warmup 0
 echo '{"key":"pay/7","value":"x"}' > lines
@@ -186,6 +186,15 @@ kvctl cert user prod shop > /dev/null
 is "one that is made right after it counts" 1 kvctl --context prod/user-shop get shop/a
 root user del shop > /dev/null
 exits "until he is deleted" 6 kvctl --context prod/user-shop get shop/a
+root user add shop all:shop/ > /dev/null
+exits "nor does it count for the next of his name" 6 kvctl --context prod/user-shop get shop/a
+root user cut node/3 > /dev/null 2>&1
+is_out() { root status | grep 'the others do not hear node 3: its certificate may be cut'; }
+ok "a node that is cut is out, and status says so" within 60 is_out
+kvctl cert renew prod node3 > /dev/null
+kill -HUP "${pids[2]}"
+is_in() { ! is_out && all_up; }
+ok "with a new certificate it is in again" within 60 is_in
 ok "root cuts himself" root user cut root
 exits "and is out" 6 root status
 kvctl cert root prod --for ann > /dev/null
@@ -202,7 +211,7 @@ kill "${pids[@]}"
 wait "${pids[@]}"
 read -r -a line < <(sed -n 's/ --tls [^ ]*//p' created)
 says "kvd without --tls, on data that has users" 7 \
-  "*kvd: *has users, and without --tls everybody passes them by. Add --tls DIR, or --insecure*" \
+  "*kvd: --data-dir * has users, and without --tls everybody passes them by. Add --tls DIR, or --insecure*" \
   timeout 20 "${line[@]}" --http "127.0.0.1:$(http_port 1)"
 secret_of again | cat - secret password > secrets
 exits "no log, and no file of a node, has a secret" 1 grep -rlaFf secrets log? data?

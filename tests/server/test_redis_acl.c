@@ -139,6 +139,9 @@ static void a_refused_unit_leaves_nothing(void **state)
     assert_has(ask(net, c, "sadd a2 x\nsmove a2 b x"), ":1 -NOPERM");
     assert_asks(c, "mget a b\nscard a2\nkvd once n incr a", "*2 _ _ :1 :1");
     assert_has(ask(net, c, "kvd fence l 1 incr a"), "-NOPERM ann may not lock l");
+    user_put(net, "eve", "*:e");
+    assert_has(ask(net, come(net, 1, "eve"), "set e 1\ndel e z\nget e"), "+OK -NOPERM");
+    assert_asks(come(net, 1, "eve"), "get e", "1");
     assert_has(ask(net, come(net, 1, "bob"), "select 1\nkvd once n incr a"),
                "+OK -ERR");
 }

@@ -196,7 +196,7 @@ static void refusals_say_what_to_do(void **state)
     struct net *net = *state;
     struct net_client *c;
 
-    user_put(net, "shop", "r:rates/ *:shop/");
+    user_put(net, "shop", "*:shop/ r:rates/");
     c = come_as(net, 1, "shop");
     assert_string_equal(
         on_key(net, c, RPC_KV_PUT, "pay/7").text,
@@ -204,7 +204,7 @@ static void refusals_say_what_to_do(void **state)
         "user allow shop write:pay/");
     assert_string_equal(over(net, c, RPC_KV_RANGE, "", "").text,
                         "shop may read only a part of this range: rates/ shop/. Try: "
-                        "kvctl range --prefix rates/");
+                        "kvctl range --prefix shop/");
     assert_has(on_key(net, c, RPC_KV_GET, "$(reboot)/a").text,
                "allow shop read:PREFIX");
     assert_has(on_key(net, c, RPC_USER_LIST, "shop").text, "user allow shop admin");
