@@ -11,6 +11,7 @@ struct walk {
     unsigned long long line; /* Of the file, from 1. */
     struct audit_head head;
     uint64_t seal_n; /* The next line that a seal names. */
+    bool has_seal;
 };
 
 /* Returns false. */
@@ -49,6 +50,7 @@ static bool seals_agree(struct walk *w)
     while (audit_seal_next(&rest, &seal)) {
         const struct audit_head *h = &seal.heads[w->c->chain];
 
+        w->has_seal |= seal.folder == w->c->folder && h->n > 0;
         if (seal.folder == w->c->folder && h->n > w->head.n) {
             w->seal_n = KV_MIN(w->seal_n, h->n);
         } else if (seal.folder == w->c->folder && h->n == w->head.n) {
@@ -172,5 +174,10 @@ void audit_check(const struct audit_check *c, struct audit_verdict *out)
                     "%s line %llu: was removed with all behind it, or %s is missing: "
                     "n=%llu is sealed",
                     w.name, w.line, next, (unsigned long long)w.seal_n);
+    } else if (w.has_seal && out->sealed_n == 0) {
+        (void)found(&w,
+                    "%s: no line that was sealed is left; the files were replaced, or "
+                    "all were written while the node could not reach meta",
+                    w.name);
     }
 }

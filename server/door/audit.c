@@ -241,7 +241,14 @@ void audit_on_job(struct node *n)
     n->door->stats.audit_lines += w->written;
     n->door->stats.audit_lost += w->lost;
     for (int chain = 0; chain < AUDIT_CHAINS; chain++) {
-        a->durable.heads[chain] = w->pens[chain].end.head;
+        const struct audit_end *end = &w->pens[chain].end;
+
+        /* Else a flood could take lines away before any of them is sealed. */
+        if (a->files[chain] != 0 && end->file > a->files[chain]) {
+            a->seal_ms = n->now_ms;
+        }
+        a->files[chain] = end->file;
+        a->durable.heads[chain] = end->head;
     }
     if (w->error != 0 && a->error == 0) {
         node_log(n, LOG_ERROR,

@@ -52,6 +52,7 @@ struct audit {
     int error;         /* Of the last job. */
     uint64_t write_ms; /* No job before. */
 
+    uint64_t files[AUDIT_CHAINS]; /* The newest ones. */
     struct audit_seal durable, asked, sealed;
     bool is_sealing;
     uint64_t seal_ms;

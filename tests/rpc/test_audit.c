@@ -295,6 +295,8 @@ static void seals_find_what_the_hashes_cannot(void **state)
 {
     struct log *l = *state;
 
+    seal(l, 9, FOLDER);
+    assert_finds(l, "admin-6.jsonl: no line that was sealed is left");
     seal(l, 13, FOLDER);
     seal(l, 22, FOLDER);
     seal(l, 28, FOLDER);

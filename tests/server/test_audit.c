@@ -440,7 +440,12 @@ static void a_flood_of_lines_takes_only_its_own_oldest_files(void **state)
     uint32_t count;
 
     user_put(net, "shop", "rU:");
+    net->nodes[1].node->config.audit_seal_ms = 600 * 1000;
+    net_run_ms(net, 2 * SEAL_MS);
     reads_make(net, 20 * FILE_BYTES / 150);
+    assert_true(checked(net, AUDIT_USE).sealed_n > checked(net, AUDIT_USE).first_n);
+    net->nodes[1].node->door->audit->seal_ms = 0;
+    net->nodes[1].node->config.audit_seal_ms = SEAL_MS;
     net_run_ms(net, 2 * SEAL_MS);
 
     assert_true(newest_of(net, 1, AUDIT_USE, &count) > 17);
