@@ -161,7 +161,8 @@ struct rpc_door {
     uint64_t until_ms;  /* Of the node's certificate. */
     uint32_t authorities_count;
     struct rpc_authority authorities[RPC_DOOR_AUTHORITIES_MAX];
-    /* RPC_DOOR_MOVING: some addresses that are served without a login, with commas. */
+    /* RPC_DOOR_MOVING: addresses that are served without a login, with commas; behind
+     * one that has gone: " 95 s ago". */
     char strangers[RPC_DOOR_STRANGERS_BYTES];
 };
 

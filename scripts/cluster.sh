@@ -337,7 +337,7 @@ door_move() {
     door_roll "--tls --insecure"
     url_write
     ctl --timeout 30s cluster upgrade > /dev/null || exit 1
-    strangers=$(ctl status 2> /dev/null | grep 'without a login come')
+    strangers=$(ctl status 2> /dev/null | grep -E 'without a login come: [^ ,]+(,|$)') # Now.
     if [ -n "$strangers" ]; then
       echo "$strangers"
       echo "Give these programs users (kvctl help user) and kvds:// URLs, or end them. Then: make up SECURE=1$here"

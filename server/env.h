@@ -59,6 +59,7 @@ struct env_tls {
     uint64_t authority_until_ms; /* Of the one that vouches for it. */
     uint64_t public_until_ms;    /* 0: there is no public.crt. */
     uint64_t handshakes, refusals, reloads, reloads_failed;
+    bool is_stale; /* The folder has files that were refused. */
 };
 
 struct env_ops {

@@ -112,6 +112,13 @@ static bool expiry_get(const struct node *n, struct expiry *out)
         return false;
     }
     expiry_judge(&tls, n->env->ops->wall_ms(n->env), out);
+    if (tls.is_stale) {
+        size_t len = strlen(out->words);
+
+        (void)snprintf(out->words + len, sizeof out->words - len,
+                       "%sthe new files were refused, see the log",
+                       len > 0 ? "; " : "");
+    }
     return true;
 }
 

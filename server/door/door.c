@@ -364,25 +364,42 @@ static void list_encode(const struct users *u, const struct rpc_at *at,
     buf_close(&table);
 }
 
-/* Each address once, as many as fit. */
+/* `list` begins with a comma, and each item ends with one. */
+static void stranger_add(char list[RPC_DOOR_STRANGERS_BYTES], const char *address,
+                         const char *when)
+{
+    char item[RPC_DOOR_STRANGERS_BYTES];
+    size_t len = strlen(list);
+
+    (void)snprintf(item, sizeof item, ",%s,", address);
+    if (strstr(list, item) == NULL &&
+        len + strlen(address) + strlen(when) + 1 < RPC_DOOR_STRANGERS_BYTES) {
+        (void)snprintf(list + len, RPC_DOOR_STRANGERS_BYTES - len, "%s%s,", address,
+                       when);
+    }
+}
+
+/* Each address once, as many as fit: those that are there, then those that were. */
 static void strangers_tell(const struct door *d, char out[RPC_DOOR_STRANGERS_BYTES])
 {
-    char all[RPC_DOOR_STRANGERS_BYTES] = ",";
-    size_t len = 1;
+    char list[RPC_DOOR_STRANGERS_BYTES] = ",";
 
     for (const struct guest *g = d->guests[GUESTS_INSIDE].head; g != NULL;
          g = g->next) {
-        char one[sizeof g->from.address + 2];
-        size_t one_len = (size_t)snprintf(one, sizeof one, ",%s,", g->from.address);
-
-        if (g->state == GUEST_STRANGER && g->messages > 0 &&
-            len + one_len <= sizeof all && strstr(all, one) == NULL) {
-            memcpy(all + len, one + 1, one_len);
-            len += one_len - 1;
+        if (g->state == GUEST_STRANGER && g->messages > 0 && g->conn != 0) {
+            stranger_add(list, g->from.address, "");
         }
     }
-    (void)snprintf(out, RPC_DOOR_STRANGERS_BYTES, "%.*s", len > 1 ? (int)len - 2 : 0,
-                   all + 1);
+    for (const struct passer_by *p = d->passers_by;
+         p < d->passers_by + DOOR_PASSERS_BY && p->address[0] != '\0'; p++) {
+        char when[32];
+
+        (void)snprintf(when, sizeof when, " %llu s ago",
+                       (unsigned long long)(d->node->now_ms - p->gone_ms) / 1000);
+        stranger_add(list, p->address, when);
+    }
+    list[strlen(list) - 1] = '\0';
+    (void)snprintf(out, RPC_DOOR_STRANGERS_BYTES, "%s", list + (list[0] != '\0'));
 }
 
 void door_answer(struct node *n, struct request *req)

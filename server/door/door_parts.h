@@ -12,6 +12,10 @@
 #include "server/door/password.h"
 #include "server/door/users.h"
 
+enum {
+    DOOR_PASSERS_BY = 8,
+};
+
 enum guest_state {
     GUEST_STRANGER,
     GUEST_REFUSED, /* What he has sent behind that login must not be done for nobody. */
@@ -51,6 +55,12 @@ struct guest {
     struct request *hello; /* is_waiting; NULL: a Redis client. */
 };
 
+/* An address that was served without a login, and has gone. */
+struct passer_by {
+    char address[sizeof((struct env_from *)0)->address];
+    uint64_t gone_ms;
+};
+
 struct door {
     struct node *node;
     struct users users;
@@ -58,6 +68,7 @@ struct door {
     struct audit *audit;
     struct guest_list guests[GUESTS_COUNT];
     uint32_t waiting_count;
+    struct passer_by passers_by[DOOR_PASSERS_BY]; /* The latest first. */
     uint64_t ends_ms; /* On the wall: nobody's secret or certificate ends before. */
 
     bool has_heard; /* A leader of meta, since the start. */

@@ -169,6 +169,20 @@ static struct request *wait_end(struct guest *g)
     return hello;
 }
 
+/* A job that comes once an hour must be known before the door is closed. */
+static void passer_by_note(const struct guest *g)
+{
+    struct passer_by *all = g->door->passers_by;
+    size_t at = 0;
+
+    while (at < DOOR_PASSERS_BY - 1 && strcmp(all[at].address, g->from.address) != 0) {
+        at++;
+    }
+    memmove(all + 1, all, at * sizeof *all);
+    memcpy(all->address, g->from.address, sizeof all->address);
+    all->gone_ms = g->door->node->now_ms;
+}
+
 void guest_closed(struct guest *g)
 {
     struct request *hello;
@@ -177,6 +191,9 @@ void guest_closed(struct guest *g)
         return;
     }
     hello = g->hello != NULL ? wait_end(g) : NULL;
+    if (g->state == GUEST_STRANGER && !guest_is_outside(g) && g->messages > 0) {
+        passer_by_note(g);
+    }
     if (g->account != NULL) {
         g->account->connections -= g->conn != 0;
     }

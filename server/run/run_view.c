@@ -30,7 +30,7 @@ bool run_may(struct run *r, uint32_t actions, struct kv_bytes key)
 {
     const struct run_world *w = r->world;
 
-    r->work += w->rights.len / 2;
+    r->work += w->rights.len / 8;
     return !w->is_judged || (user_actions_on(w->rights, key) & actions) == actions;
 }
 

@@ -142,6 +142,7 @@ bool uv_tls_state(const struct uv_tls *t, struct env_tls *out)
         .refusals = t->refusals,
         .reloads = t->reloads,
         .reloads_failed = t->reloads_failed,
+        .is_stale = t->is_stale,
     };
     return true;
 }
@@ -229,6 +230,7 @@ void uv_tls_reload(struct uv_tls *t)
                        tls_context_facts(next)->own.cluster, cluster);
         rc = KV_EINVAL;
     }
+    t->is_stale = rc != 0;
     if (rc != 0) {
         tls_context_free(next);
         t->reloads_failed++;

@@ -40,6 +40,7 @@ struct uv_tls {
     uint64_t said_count; /* Refusals since the last look. */
     uint64_t warn_ms;    /* When a line may tell again of a certificate's end. */
     uint64_t handshakes, refusals, reloads, reloads_failed; /* Since start. */
+    bool is_stale; /* The last reload has failed. */
 };
 
 /* ---- life ---- */

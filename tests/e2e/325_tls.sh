@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/325_tls.sh - TLS as other programs see it; reloads; nodes with and without it.
 . "$(dirname "$0")/lib.sh"
-plan 43
+plan 44
 
 certs=$work/prod
 pids=()
@@ -115,6 +115,7 @@ cp -a "$certs/node1" "$work/good"
 refused() { kill -HUP "${pids[1]}" && within 30 grep -q "tls=not_reloaded.*$1" "$work/log1" && [ "$(serial)" = "$before" ]; }
 { cat "$work/good/ca.crt"; head -c 300 "$work/good/ca.crt"; } > "$certs/node1/ca.crt"
 ok "half a copy is not taken" refused "ca.crt ends half-way"
+ok "and /readyz says so" says 'certificates.*the new files were refused' plain 1 '/readyz?verbose'
 cp "$work/good/ca.crt" "$certs/node1/"
 cp "$certs/node2/tls.key" "$certs/node1/"
 ok "nor a key that does not fit" refused "tls.key is not the key of tls.crt"

@@ -232,7 +232,6 @@ static void a_moving_door_serves_strangers_but_not_behind_a_wrong_login(void **s
     struct net *net = *state;
     struct net_client *plain = net_connect(net, 1), *c = come(net, 1, NULL);
     struct rpc_door door;
-    struct rpc_request q;
 
     user_put(net, "ann", "r:");
     net_run_ms(net, 2 * (uint64_t)GUEST_PATIENCE_MS);
@@ -240,14 +239,17 @@ static void a_moving_door_serves_strangers_but_not_behind_a_wrong_login(void **s
     assert_int_equal(on_key(net, c, RPC_KV_PUT, "a").error, 0);
     assert_int_equal(user_ask(net, c, "eve", (struct user){0}, "A").error, KV_EDENIED);
     assert_int_equal(on_key(net, c, RPC_USER_LIST, "ann").error, KV_EDENIED);
-    net_request_of(&q, RPC_CLUSTER_DOOR);
-    {
-        struct said said = call(net, c, &q);
+    for (int round = 0; round < 2; round++) {
+        struct said said = on_key(net, c, RPC_CLUSTER_DOOR, "a");
 
         rpc_reply_door_get(&said.reply, &door);
+        assert_int_equal(door.state, RPC_DOOR_MOVING);
+        assert_string_equal(door.strangers, round == 0 ? "127.0.0.1,10.0.0.7"
+                                                       : "10.0.0.7,127.0.0.1 3 s ago");
+        net_disconnect(net, plain);
+        net_run_ms(net, 3100);
+        plain = net_connect(net, 1);
     }
-    assert_int_equal(door.state, RPC_DOOR_MOVING);
-    assert_string_equal(door.strangers, "127.0.0.1,10.0.0.7");
 
     assert_has(login(net, plain, "ann", SECRET).text, "a login needs TLS");
     assert_int_equal(login(net, c, "ann", "kvd_other").error, KV_EDENIED);
