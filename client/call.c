@@ -699,7 +699,7 @@ static void request_fill(struct kv_call *call, const struct kv_call_spec *spec)
         q->options.if_rev = from->if_rev;
         q->options.has |= RPC_OPT_BIT(RPC_OPT_if_rev);
     }
-    if (rpc_method_changes_map(q->method)) {
+    if (rpc_method_changes_map(q->method) || q->method == RPC_AUDIT_SEALS) {
         change_fill(q, from);
     }
     if (rpc_method_kind(q->method) == RPC_KIND_GROUP) {

@@ -145,6 +145,7 @@ enum kv_op {
     KV_OP_USER_SET, /* An administrator makes, changes or deletes a user. */
     KV_OP_USER_LIST,
     KV_OP_DOOR, /* What the answering node says of its certificates and logins. */
+    KV_OP_AUDIT_SEALS, /* -> value: the seals of the audit log of request.node */
 };
 
 /* Bits of kv_request.change. */

@@ -44,6 +44,7 @@ static const struct start_row {
     [KV_OP_USER_SET] = {RPC_USER_SET, false, false},
     [KV_OP_USER_LIST] = {RPC_USER_LIST, false, false},
     [KV_OP_DOOR] = {RPC_CLUSTER_DOOR, false, false},
+    [KV_OP_AUDIT_SEALS] = {RPC_AUDIT_SEALS, false, false},
 };
 
 /* Notes a text and returns its error. */

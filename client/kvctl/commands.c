@@ -1,4 +1,5 @@
 /* client/kvctl/commands.c - each command with its words, options and help. */
+#include "client/kvctl/audit.h"
 #include "client/kvctl/ctl.h"
 
 #define OPTIONS_WRITE \
@@ -194,6 +195,13 @@ const struct ctl_command ctl_commands[] = {
      "certificate has a new key; the one before is kept in DIR/old/.\n",
      CTL_BIT(TTL) | CTL_BIT(FOR) | CTL_BIT(NOW) | CTL_BIT(NEW) | CTL_BIT(YES), 1,
      CTL_WORDS_MAX, ctl_cert},
+    {"audit", "check DIR", "see that a node's audit log is as it was written",
+     "  kvctl audit check /var/lib/kvd    its data folder, or a copy of its audit/\n"
+     "Holds the lines against their hashes, and against the seals in the cluster; so "
+     "it\n"
+     "needs an administrator. Status 1: it names the first line that was changed,\n"
+     "removed or added, or the file that is missing.\n",
+     0, 1, 2, ctl_audit},
     {"export", "[PREFIX]", "print keys and values as JSON lines",
      "  kvctl export > all.jsonl\n"
      "  kvctl export user/ --from user/7 >> users.jsonl    goes on where one ended\n"
