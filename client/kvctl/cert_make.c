@@ -211,7 +211,7 @@ static int create_write(struct cert *c, const struct place *places, uint32_t cou
     (void)chmod(c->dir, 0700); /* If it was there, empty. */
     status = cert_status(
         tls_make_cluster(c->dir, c->cluster, hosts, count, ctl_clock_ms(), why), why);
-    status = status != CTL_OK ? status : file_write(ctl, c->dir, "url", url);
+    status = status != CTL_OK ? status : file_put(ctl, c->dir, "url", url);
     if (status == CTL_OK) {
         cert_say(
             c, "%s/ca.key    signs everything: keep it off the nodes, and keep a copy",

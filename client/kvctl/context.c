@@ -86,7 +86,7 @@ static int bytes_write(const char *dir, const char *name, struct kv_bytes bytes)
                : ctl_fail(CTL_DATA, "%s", why);
 }
 
-int file_write(struct ctl *ctl, const char *dir, const char *name, const char *line)
+int file_put(struct ctl *ctl, const char *dir, const char *name, const char *line)
 {
     size_t len = strlen(line);
     char *text = arena_alloc(&ctl->arena, len + 1);
@@ -237,7 +237,7 @@ int context_use(struct ctl *ctl, const char *name)
         name = path;
     }
     return status != CTL_OK ? status
-                            : file_write(ctl, context_home(ctl), ".current", name);
+                            : file_put(ctl, context_home(ctl), ".current", name);
 }
 
 void context_warn(struct ctl *ctl)

@@ -21,7 +21,7 @@ bool file_exists(struct ctl *ctl, const char *dir, const char *name);
 /* The text of a file as people save it, without its last line ends; "-" is stdin. NULL:
  * errno says why. */
 char *file_text(struct ctl *ctl, const char *path);
-int file_write(struct ctl *ctl, const char *dir, const char *name, const char *line);
+int file_put(struct ctl *ctl, const char *dir, const char *name, const char *line);
 int file_copy(struct ctl *ctl, const char *from, const char *to, const char *name);
 /* The names in a folder that do not begin with a dot, in order; a NULL ends them. */
 const char *const *file_names(struct ctl *ctl, const char *dir);

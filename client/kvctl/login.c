@@ -153,7 +153,7 @@ static int authority_keep(struct ctl *ctl, const char *folder)
         (void)unlink(ctl_text(ctl, "%s/ca.crt", folder));
         return CTL_OK;
     }
-    return file_write(ctl, folder, "ca.crt", pem);
+    return file_put(ctl, folder, "ca.crt", pem);
 }
 
 static int login_keep(struct ctl *ctl, const char *name, const char *folder,
@@ -169,9 +169,9 @@ static int login_keep(struct ctl *ctl, const char *name, const char *folder,
     status = authority_keep(ctl, folder);
     status = status != CTL_OK
                  ? status
-                 : file_write(ctl, folder, "url", ctl_url(ctl, hosts, false));
+                 : file_put(ctl, folder, "url", ctl_url(ctl, hosts, false));
     status =
-        status != CTL_OK ? status : file_write(ctl, folder, "secret", ctl->url.secret);
+        status != CTL_OK ? status : file_put(ctl, folder, "secret", ctl->url.secret);
     return status != CTL_OK ? status : context_use(ctl, name);
 }
 

@@ -218,12 +218,9 @@ static int step_trust(struct cert *c)
             "Give %s/ca.crt to each client, too: as its ?ca=FILE, or into its context.",
             c->dir);
         cert_say(c, "One whose URL has ?ca=HASH needs ?ca=FILE from now on.");
-        cert_say(
-            c, "%s: kvctl cert rotate %s",
-            is_new
-                ? "Root is of the new authority, and comes in once the nodes have it. Then"
-                : "Then",
-            c->typed);
+        cert_say(c, "%s: kvctl cert rotate %s",
+                 is_new ? "Root comes in again once the nodes have it. Then" : "Then",
+                 c->typed);
     }
     return status;
 }

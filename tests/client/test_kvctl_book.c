@@ -394,7 +394,7 @@ static void files_remove(void)
     globfree(&found);
 }
 
-static void file_write(char *text)
+static void file_put(char *text)
 {
     char *bytes = cut(text);
     FILE *file = fopen(text, "we");
@@ -538,7 +538,7 @@ static void prepare(struct book *book, char *line)
                                               .action = FAKE_OK_LATE,
                                               .ms = (uint32_t)strtoul(ms, NULL, 10)});
     } else if (strcmp(line, "file") == 0) {
-        file_write(rest);
+        file_put(rest);
     } else if (prepare_run(book->box, line, rest)) {
         book->is_special = book->is_special || strcmp(line, "stdin") != 0;
     } else {

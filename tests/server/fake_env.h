@@ -34,6 +34,7 @@
 #include "server/group/group.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/members.h"
+#include "server/door/audit.h"
 #include "server/door/door.h"
 #include "server/node.h"
 #include "server/warm.h"
@@ -252,6 +253,28 @@ void agree_forget(struct node *n, group_id group)
 {
     (void)n;
     (void)group;
+}
+
+/* These nodes have no door. */
+void audit_answered(const struct request *req, const struct rpc_reply *reply)
+{
+    (void)req;
+    (void)reply;
+    KV_UNREACHABLE();
+}
+
+void audit_answered_tail(const struct request *req, struct kv_bytes tail)
+{
+    (void)req;
+    (void)tail;
+    KV_UNREACHABLE();
+}
+
+void audit_user_changed(struct node *n, raft_index index, const struct apply_result *r)
+{
+    (void)n;
+    (void)index;
+    (void)r;
 }
 
 void door_heard(struct node *n, uint64_t users_rev)
