@@ -147,7 +147,19 @@
     X(K123, "a new leader evaluates before it has applied", "")                       \
     X(K124, "a run that may be done is told as not done", "")                         \
     X(K125, "answers leave as they come, not in order", "")                           \
-    X(K126, "any revision of a lock's group passes for its token", "")
+    X(K126, "any revision of a lock's group passes for its token", "")                \
+    X(K127, "an empty end is an empty range", "")                                     \
+    X(K128, "a transaction is not checked inside", "")                                \
+    X(K129, "a fence needs no right", "")                                             \
+    X(K130, "a watch outlives its right", "")                                         \
+    X(K131, "a request without a guest may everything", "")                           \
+    X(K132, "a forward is checked at neither node", "")                               \
+    X(K133, "a restarted node judges by its stored users", "")                        \
+    X(K134, "a password that was seen outlives its row", "")                          \
+    X(K135, "a script has the leader's rights", "")                                   \
+    X(K136, "users are made while the door is open", "")                              \
+    X(K137, "a node that is cut comes back", "")                                      \
+    X(K138, "who fails to log in may everything", "")
 
 #ifdef KV_MUTANTS
 enum kv_bug {

@@ -6,6 +6,7 @@
  */
 #include "raft/base/arena.h"
 #include "tests/sim/ask.h"
+#include "tests/sim/doors.h"
 #include "tests/sim/levels.h"
 #include "tests/sim/rescue.h"
 #include "tests/sim/workload.h"
@@ -118,6 +119,24 @@ static void client_silence(struct sim *s, struct sim_client *c)
     client_end(s, c);
 }
 
+/* Who he is, as the data of an event; NULL: there are no doors. */
+static uint8_t *client_from(struct sim *s, struct sim_client *c)
+{
+    struct env_from *from;
+
+    if (s->tables == NULL) {
+        return NULL;
+    }
+    from = kv_mem_zalloc(sizeof *from);
+    KV_ASSERT(from != NULL);
+    if (c->asking->come != NULL) {
+        c->asking->come(s, c, from);
+    } else {
+        *from = doors_ordinary(s, c->node);
+    }
+    return (uint8_t *)from;
+}
+
 /* Connects to this node, if need be. Returns when the first bytes arrive. */
 static uint64_t client_connect(struct sim *s, struct sim_client *c, uint32_t node)
 {
@@ -135,7 +154,8 @@ static uint64_t client_connect(struct sim *s, struct sim_client *c, uint32_t nod
                                     .kind = EV_CONN_OPEN,
                                     .node = c->node,
                                     .life = s->nodes[c->node].life,
-                                    .id = c->conn});
+                                    .id = c->conn,
+                                    .data = client_from(s, c)});
     return at + 1;
 }
 
@@ -169,9 +189,9 @@ static void client_begin(struct sim *s, struct sim_client *c)
         wake_at(s, c, s->now_us + think_us(s, c)); /* Refused; nothing was asked. */
         return;
     }
+    c->asking = s->rescue != NULL ? &kind_rescue : c->kind;
     at = client_connect(s, c, node);
     buf_init(&b, 1 << 20);
-    c->asking = s->rescue != NULL ? &kind_rescue : c->kind;
     if (c->asking->choose(s, c, &b)) {
         client_send(s, c, at, &b);
     } else {
@@ -197,9 +217,9 @@ void client_probe(struct sim *s, struct peace *p, uint32_t group)
         return; /* Later. */
     }
     client_drop_conn(s, c, true);
+    c->asking = &kind_plain;
     at = client_connect(s, c, node);
     buf_init(&b, 1 << 20);
-    c->asking = &kind_plain;
     workload_probe(s, c, group, &b);
     c->probe = &p->probed[group];
     client_send(s, c, at, &b);

@@ -10,6 +10,7 @@
 
 enum {
     KINDS_REDIS_ONE_IN = 5, /* Of the seeds. */
+    KINDS_GUESTS_ONE_IN = 6,
 };
 
 static const struct {
@@ -40,18 +41,23 @@ static uint32_t packed_draw(struct sim *s)
 uint32_t kinds_draw(struct sim *s)
 {
     struct prng own; /* It takes nothing from the chance of the others. */
+    uint32_t mask = packed_draw(s);
 
     prng_init(&own, ~s->seed);
-    return packed_draw(s) |
-           (prng_below(&own, KINDS_REDIS_ONE_IN) == 0 ? 1u << KINDS_redis : 0);
+    mask |= prng_below(&own, KINDS_REDIS_ONE_IN) == 0 ? 1u << KINDS_redis : 0;
+    return mask | (prng_below(&own, KINDS_GUESTS_ONE_IN) == 0 ? 1u << KINDS_guests : 0);
 }
 
 const struct client_kind *kinds_of(struct sim *s, struct sim_client *c)
 {
-    uint32_t mask = s->swarm.kinds & ~(1u << KINDS_redis);
+    uint32_t rest = s->swarm.kinds & ~(1u << KINDS_guests);
+    uint32_t mask = rest & ~(1u << KINDS_redis);
     uint32_t others = mask & ~(1u << KINDS_plain), pick = KINDS_plain;
 
-    if (mask != s->swarm.kinds && (mask == 0 || ask_chance(c, 2))) {
+    if (rest != s->swarm.kinds && (rest == 0 || c->number < KINDS_GUESTS_MIN)) {
+        return c->number % 4 == 3 ? &kind_guests_redis : kinds[KINDS_guests].kind;
+    }
+    if (mask != rest && (mask == 0 || ask_chance(c, 2))) {
         return kinds[KINDS_redis].kind;
     }
     if (others == 0 || ((mask & 1u << KINDS_plain) != 0 && ask_chance(c, 2))) {

@@ -14,13 +14,17 @@
 #include "tests/sim/sim.h"
 
 enum {
-    KINDS_OVER_MS = 3500
+    KINDS_OVER_MS = 3500,
+    KINDS_GUESTS_MIN = 4, /* The first clients of a seed with guests. */
 };
 
 struct client_kind {
     /* Makes c->own; NULL: it has none. kv_mem_free() frees it, after `close`. */
     void (*open)(struct sim *s, struct sim_client *c);
     void (*close)(struct sim *s, struct sim_client *c);
+    /* Who he is on a new connection to c->node, which has a door. NULL: one who may
+     * everything. */
+    void (*come)(struct sim *s, struct sim_client *c, struct env_from *out);
     /* Picks the client's next request, notes it with ask_begin(), and encodes it.
      * False: nothing now, it thinks again. */
     bool (*choose)(struct sim *s, struct sim_client *c, struct buf *b);
@@ -49,7 +53,8 @@ struct client_kind {
     X(watch, kind_watch) \
     X(lock, kind_lock)   \
     X(ends, kind_ends)   \
-    X(redis, kind_redis)
+    X(redis, kind_redis) \
+    X(guests, kind_guests)
 
 enum kinds_number {
 #define KINDS_ENUM(name, table) KINDS_##name,
@@ -61,6 +66,8 @@ enum kinds_number {
 #define KINDS_DECLARE(name, table) extern const struct client_kind table;
 KINDS_MAP(KINDS_DECLARE)
 #undef KINDS_DECLARE
+/* Those of the guests who speak RESP. */
+extern const struct client_kind kind_guests_redis;
 
 /* "once"; NULL behind the last. */
 const char *kinds_name(uint32_t number);

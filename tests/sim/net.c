@@ -5,7 +5,7 @@
  * this is harder than the real network: Raft must stand it anyway.
  */
 #include "raft/base/arena.h"
-#include "tests/sim/sim.h"
+#include "tests/sim/doors.h"
 
 enum {
     NET_MAP_LOSS_PPM = 500000,
@@ -77,6 +77,7 @@ static void net_connect(struct sim *s, struct sim_event *ev)
 {
     uint32_t to = ev->node, from = (uint32_t)ev->arg;
     struct sim_link *dialer = link_at(s, ev->id);
+    struct env_from room;
     uint64_t accepted;
 
     if (!dialer->open || s->nodes[from].life != ev->life) {
@@ -94,7 +95,8 @@ static void net_connect(struct sim *s, struct sim_event *ev)
     link_at(s, ev->id)->other = accepted;
     s->counts.reconnects++;
     memory_enter(&s->nodes[to].memory_in);
-    node_link_open(s->nodes[to].node, accepted, false, NULL);
+    node_link_open(s->nodes[to].node, accepted, false,
+                   doors_link(s, link_at(s, accepted), &room));
     memory_leave();
     world_turn_end(s, to);
     heap_push(s, (struct sim_event){.at_us = s->now_us + net_delay_us(s),
@@ -197,6 +199,7 @@ int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes f
     }
     s->counts.frames++;
     watch_frames(s, from, frames);
+    doors_frames(s, l, frames);
     other = link_at(s, l->other);
     if (!other->open) {
         return 0; /* The close is on its way here. */
@@ -290,6 +293,7 @@ void net_reset(struct sim *s, uint32_t node, uint32_t other)
 void net_event(struct sim *s, struct sim_event *ev)
 {
     struct sim_link *l = link_at(s, ev->id);
+    struct env_from room;
 
     if (ev->kind == EV_LINK_CONNECT) {
         net_connect(s, ev);
@@ -304,7 +308,7 @@ void net_event(struct sim *s, struct sim_event *ev)
     memory_enter(&s->nodes[ev->node].memory_in);
     switch (ev->kind) {
     case EV_LINK_OPEN:
-        node_link_open(s->nodes[ev->node].node, ev->id, true, NULL);
+        node_link_open(s->nodes[ev->node].node, ev->id, true, doors_link(s, l, &room));
         break;
     case EV_LINK_DATA:
         node_link_data(s->nodes[ev->node].node, ev->id, ev->data, ev->len);

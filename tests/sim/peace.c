@@ -9,6 +9,7 @@
 #include "raft/quorum.h"
 #include "tests/sim/holders.h"
 #include "tests/sim/kinds.h"
+#include "tests/sim/tables.h"
 
 /* Its replica, if the map wants one there. Another one may be open until it hears that
  * its group does without it. */
@@ -403,7 +404,8 @@ bool peace_reached(struct sim *s, struct peace *p)
         snprintf(p->why, sizeof p->why, "a client waits for an answer");
         return false;
     }
-    if (!nodes_run(s, p) || (peace_lives(s, p, 0) && !nodes_are_healed(s, p))) {
+    if (!nodes_run(s, p) ||
+        (peace_lives(s, p, 0) && (!nodes_are_healed(s, p) || !tables_agree(s, p)))) {
         return false;
     }
     for (uint32_t group = 0; group <= s->swarm.groups; group++) {
@@ -417,7 +419,9 @@ bool peace_reached(struct sim *s, struct peace *p)
         all = false;
     }
     for (uint32_t group = 1; group <= s->swarm.groups; group++) {
-        if (!p->probed[group] && peace_lives(s, p, group)) {
+        /* A node with a door passes nothing on before it has heard a leader of meta. */
+        if (!p->probed[group] && peace_lives(s, p, group) &&
+            (s->tables == NULL || peace_lives(s, p, 0))) {
             snprintf(p->why, sizeof p->why, "group %u takes no new write", group);
             client_probe(s, p, group);
             all = false;

@@ -8,6 +8,7 @@
 #include "rpc/level.h"
 #include "server/request/conn.h"
 #include "tests/sim/chain.h"
+#include "tests/sim/doors.h"
 #include "tests/sim/holders.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/levels.h"
@@ -79,7 +80,8 @@ static void dispatch(struct sim *s, struct sim_event *ev)
         world_disk_event(s, ev->node, (enum disk_lane)ev->arg);
         return;
     case EV_CONN_OPEN:
-        if (!node_conn_open(n->node, ev->id, NULL)) {
+        if (!node_conn_open(n->node, ev->id,
+                            (const struct env_from *)(void *)ev->data)) {
             client_close_from_node(s, ev->node, ev->id);
         }
         break;
@@ -196,8 +198,18 @@ static bool is_quiet(const struct sim *s)
     return true;
 }
 
+/* A door that finds no leader of meta asks for the users again and again. */
+static void run_to_pause_of_door(struct sim *s, const struct sim_node *n)
+{
+    uint64_t until_us = s->now_us + (uint64_t)RUN_QUIET_MS * 1000;
+
+    while (s->tables != NULL && n->node != NULL &&
+           request_pool_count(n->node->requests) > 0 && step(s, until_us)) {
+    }
+}
+
 /* All clients go: then no node has anything left of them. */
-static void run_to_quiet(struct sim *s)
+static void run_to_quiet(struct sim *s, const struct peace *p)
 {
     uint64_t begin_us = s->now_us;
 
@@ -213,8 +225,14 @@ static void run_to_quiet(struct sim *s)
         }
     }
     for (uint32_t i = 1; !sim_failed(s) && i <= s->swarm.nodes; i++) {
-        if (s->nodes[i].node != NULL) {
-            node_check(s->nodes[i].node, true);
+        /* At a leader of meta that cannot commit, some door's question always waits. */
+        bool may_rest = s->tables == NULL || peace_lives(s, p, NODE_META_GROUP);
+
+        if (may_rest) {
+            run_to_pause_of_door(s, &s->nodes[i]);
+        }
+        if (s->nodes[i].node != NULL && !sim_failed(s)) {
+            node_check(s->nodes[i].node, may_rest);
         }
     }
 }
@@ -234,7 +252,7 @@ static void run_to_peace(struct sim *s)
         if (!sim_failed(s) && peace_reached(s, &p)) {
             s->counts.heal_at_peace += p.has_awaited_heal;
             kinds_check(s, &p);
-            run_to_quiet(s);
+            run_to_quiet(s, &p);
             return;
         }
     }
@@ -258,6 +276,7 @@ static void world_free(struct sim *s)
     truth_close(s);
     holders_free(s);
     chain_free(s);
+    tables_free(s);
     judge_close(&s->judge);
     kv_mem_free(s->heap);
     kv_mem_free(s->links);
@@ -328,6 +347,7 @@ static void chances_init(struct sim *s)
     for (uint32_t i = 0; i < SIM_CLIENTS_MAX; i++) {
         prng_init(&s->clients[i].prng, at++);
     }
+    prng_init(&s->door_prng, at++);
     KV_ASSERT(at <= (s->seed + 1) << 8);
 }
 
@@ -373,6 +393,7 @@ bool sim_run(struct sim *s, uint64_t seed, const struct sim_options *o,
     options_apply(o, &s->swarm);
     arena_init(&s->peek, 4096, 0);
     watch_init(s);
+    doors_init(s);
     world_make(s);
     client_init_all(s);
     faults_start(s);

@@ -132,6 +132,16 @@ struct sim_swarm {
     X(redis_refused)     \
     X(redis_unknown)     \
     X(redis_too_early)   \
+    X(users_changes)     \
+    X(users_tables)      \
+    X(users_nodes_cut)   \
+    X(guests_logins)     \
+    X(guests_passwords)  \
+    X(guests_refused)    \
+    X(guests_let_in)     \
+    X(guests_denied)     \
+    X(guests_events)     \
+    X(guests_watch_ends) \
     X(frames)            \
     X(nodes_left)        \
     X(replicas_closed)   \
@@ -187,6 +197,7 @@ struct holders;
 struct rescue;
 struct chains;
 struct store_lmdb;
+struct tables;
 
 struct sim_node {
     struct env env; /* First: the node's env pointer is this. */
@@ -228,6 +239,9 @@ struct sim_node {
     uint64_t boots;        /* Names its steady clock; 0: that has no name. */
     int64_t wall_off_ms;   /* What its wall clock is wrong by. */
     uint64_t tick_at_us;   /* When the next tick event fires; 0 none. */
+    /* Moments (doors.h): of its certificate, and of the one that it gets later. */
+    uint64_t certificate, cut;
+    uint64_t renews_us;
     struct disk_job *running[DISK_LANES_COUNT];
     struct disk_job *queue_head[DISK_LANES_COUNT], *queue_tail[DISK_LANES_COUNT];
 };
@@ -238,6 +252,7 @@ struct sim_link {
     uint64_t life;  /* Of the owner. */
     uint64_t other; /* The other end, 0 while dialing. */
     uint64_t last_at_us;
+    uint64_t certificate; /* Its moment, of the other end (doors.h). */
     bool open;
 };
 
@@ -387,6 +402,10 @@ struct sim {
     struct sim_truth_seen truth_seen[SIM_NODES_MAX + 1][SIM_GROUPS_MAX];
     struct holders *holders;   /* Locks; NULL: no client locks. */
     struct chains *chains;     /* What is changed under them. */
+    struct tables *tables;     /* Of users; NULL: the nodes have no doors. */
+    struct prng door_prng;     /* Seeds without doors draw nothing for them. */
+    uint32_t locked_of_4;      /* Starts of a node; else its door is moving. */
+    uint64_t moment;           /* Of the last cut. */
     struct arena peek;         /* kinds.c: a value of the state. */
     char dir[STORE_DIR_BYTES]; /* With the folders of all nodes; "": none. */
     struct sim_cover cover;

@@ -103,6 +103,34 @@ static void only_real_stores(struct sim *s, struct sim_strengths *f)
     *f = none;
 }
 
+static void take_fixed(struct sim_swarm *w, const struct sim_swarm *fixed)
+{
+    if (fixed->nodes != 0) {
+        w->nodes = fixed->nodes;
+    }
+    if (fixed->groups != 0) {
+        w->groups = fixed->groups;
+    }
+    if (fixed->replicas != 0) {
+        w->replicas = fixed->replicas;
+    }
+    if (fixed->clients != 0) {
+        w->clients = fixed->clients;
+    }
+    if (fixed->keys != 0) {
+        w->keys = fixed->keys;
+    }
+    if (fixed->kinds != 0) {
+        w->kinds = fixed->kinds;
+    }
+    if (fixed->ops_per_s != 0) {
+        w->ops_per_s = fixed->ops_per_s;
+    }
+    if ((w->kinds & 1u << KINDS_guests) != 0 && fixed->clients == 0) {
+        w->clients += KINDS_GUESTS_MIN; /* They take no other client's place. */
+    }
+}
+
 void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
 {
     struct sim_swarm *w = &s->swarm;
@@ -142,27 +170,7 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
     if ((w->kinds & 1u << KINDS_watch) != 0 && draw(s, 1, 4) == 1) {
         w->f.limit_history = draw(s, 200, 4000); /* Too little for deaf watchers. */
     }
-    if (fixed->nodes != 0) {
-        w->nodes = fixed->nodes;
-    }
-    if (fixed->groups != 0) {
-        w->groups = fixed->groups;
-    }
-    if (fixed->replicas != 0) {
-        w->replicas = fixed->replicas;
-    }
-    if (fixed->clients != 0) {
-        w->clients = fixed->clients;
-    }
-    if (fixed->keys != 0) {
-        w->keys = fixed->keys;
-    }
-    if (fixed->kinds != 0) {
-        w->kinds = fixed->kinds;
-    }
-    if (fixed->ops_per_s != 0) {
-        w->ops_per_s = fixed->ops_per_s;
-    }
+    take_fixed(w, fixed);
     /* A copy may have damage that was mended since: no faults that make any. */
     if (!w->lmdb && w->f.lose_node_every_ms == 0 && w->f.rot_entry_every_ms == 0 &&
         w->f.rot_row_every_ms == 0 && w->f.misread_every_ms == 0) {

@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "tests/sim/sim.h"
+#include "tests/sim/doors.h"
 #include "tests/sim/truth.h"
 
 static struct sim_node *of_env(struct env *e)
@@ -76,7 +76,7 @@ static void disk_start(struct sim_node *n, enum disk_lane lane)
         s->counts.log_jobs++;
     } else if (lane == DISK_LANE_READ) {
         s->counts.read_jobs++;
-    } else {
+    } else if (lane != DISK_LANE_DOOR) {
         s->counts.state_jobs++;
         s->counts.checkpoints += job->kind == DISK_CHECKPOINT;
         s->counts.snapshots += job->kind == DISK_INSTALL;
@@ -134,7 +134,11 @@ void world_disk_event(struct sim *s, uint32_t id, enum disk_lane lane)
         faults_node_died(s, id);
         return;
     }
-    store_run(n, job);
+    if (job->kind == DISK_HASH) {
+        doors_hash(job);
+    } else {
+        store_run(n, job);
+    }
     s->cover.job[job->kind]++;
     cover_error(s->cover.job_error, job->result);
     n->running[lane] = NULL;
@@ -189,6 +193,7 @@ static int env_conn_send(struct env *e, uint64_t conn, struct kv_bytes messages)
         return 0;
     }
     truth_look(of_env(e)->sim, of_env(e)->id);
+    tables_look(of_env(e)->sim, of_env(e)->id);
     client_from_node(of_env(e)->sim, of_env(e)->id, conn, messages);
     return 0;
 }
@@ -339,6 +344,8 @@ void world_start_node(struct sim *s, uint32_t id)
     n->tick_at_us = 0;
     s->counts.restarts++;
     world_config(s, id, &c);
+    doors_config(s, &c);
+    tables_start(s, id);
     rc = store_start(n, text, sizeof text);
     if (rc == 0) {
         memory_enter(&n->memory_in);
@@ -385,6 +392,10 @@ void world_crash_node(struct sim *s, uint32_t id)
         return;
     }
     sim_note(s, id, "crashed");
+    if (n->running[DISK_LANE_DOOR] != NULL &&
+        n->running[DISK_LANE_DOOR]->kind == DISK_HASH) {
+        n->running[DISK_LANE_DOOR] = NULL; /* It leaves nothing on the disk. */
+    }
     store_crash_begin(n);
     world_drop_jobs(n);
     n->dying = true; /* What node_free() says to clients is not heard. */
@@ -458,4 +469,5 @@ void world_turn_end(struct sim *s, uint32_t id)
     }
     watch_turn(s, id);
     truth_look(s, id);
+    tables_look(s, id);
 }

@@ -1,0 +1,127 @@
+/* tests/sim/doors.c - locked and moving doors, certificates, the hash thread. */
+#include "tests/sim/doors.h"
+
+#include <inttypes.h>
+
+#include "tests/sim/kinds.h"
+#include "tls/secret.h"
+
+enum {
+    DOORS_RENEW_MS = 3000, /* So long a node that is cut may keep its certificate. */
+    DOORS_AUDIT_BYTES = 16 * 1024,
+    DOORS_SEAL_MS = 4000,
+};
+
+void doors_init(struct sim *s)
+{
+    static const uint32_t locked[] = {0, 2, 4, 4};
+
+    if ((s->swarm.kinds & 1u << KINDS_guests) != 0) {
+        s->locked_of_4 = locked[prng_below(&s->door_prng, KV_ARRAY_COUNT(locked))];
+        tables_init(s);
+    }
+}
+
+void doors_config(struct sim *s, struct node_config *c)
+{
+    if (s->tables != NULL) {
+        c->is_insecure = prng_below(&s->door_prng, 4) >= s->locked_of_4;
+        c->door = c->is_insecure ? RPC_DOOR_MOVING : RPC_DOOR_LOCKED;
+        c->audit_file_bytes = DOORS_AUDIT_BYTES;
+        c->audit_seal_ms = DOORS_SEAL_MS;
+    }
+}
+
+/* ---- who connects ---- */
+
+struct env_from doors_certificate(uint32_t name, uint64_t made)
+{
+    struct env_from from = {
+        .address = "10.0.0.1",
+        .is_tls = true,
+        .name = {.cluster = "sim", .from_ms = made, .until_ms = INT64_MAX}};
+
+    if (name < TABLES_USERS) {
+        from.name.kind = TLS_USER;
+        snprintf(from.name.user, sizeof from.name.user, "%s", tables_name(name));
+    } else {
+        from.name.kind = name == TABLES_ROOT ? TLS_ROOT : TLS_NODE;
+        from.name.node = name - TABLES_ROOT;
+    }
+    return from;
+}
+
+struct env_from doors_ordinary(struct sim *s, uint32_t node)
+{
+    const struct node *n = s->nodes[node].node;
+
+    if (n != NULL && n->config.door == RPC_DOOR_MOVING &&
+        prng_below(&s->door_prng, 2) == 0) {
+        return (struct env_from){.address = "10.0.0.2"};
+    }
+    return doors_certificate(TABLES_ROOT, DOORS_NEVER_CUT);
+}
+
+const struct env_from *doors_link(struct sim *s, struct sim_link *l,
+                                  struct env_from *room)
+{
+    struct sim_node *peer = &s->nodes[l->peer_node];
+
+    if (s->tables == NULL) {
+        return NULL;
+    }
+    if (s->healed || s->now_us >= peer->renews_us) {
+        peer->certificate = peer->cut;
+    }
+    l->certificate = peer->certificate;
+    *room = doors_certificate(TABLES_ROOT + l->peer_node, l->certificate);
+    return room;
+}
+
+/* ---- nodes that are cut ---- */
+
+void doors_cut(struct sim *s, uint32_t node, uint64_t moment)
+{
+    s->nodes[node].cut = moment;
+    s->nodes[node].renews_us =
+        s->now_us + 1000 * prng_below(&s->door_prng, DOORS_RENEW_MS);
+    s->counts.users_nodes_cut++;
+}
+
+void doors_frames(struct sim *s, const struct sim_link *l, struct kv_bytes frames)
+{
+    uint64_t rev;
+
+    /* Kind at 5 (rpc/peer.h). HELLO may tell why it is refused. */
+    if (s->tables == NULL || s->is_rescued || frames.data[5] == PEER_HELLO ||
+        l->certificate == s->nodes[l->peer_node].cut) {
+        return;
+    }
+    rev = tables_floor(s, l->owner, s->now_us).had;
+    if (l->certificate < tables_cut(s, rev, TABLES_ROOT + l->peer_node)) {
+        judge_fail(&s->judge, JUDGE_CUT,
+                   "node %u speaks with node %u, whose certificate its table %" PRIu64
+                   " has cut",
+                   l->owner, l->peer_node, rev);
+    }
+}
+
+/* ---- passwords ---- */
+
+void doors_hash(struct disk_job *job)
+{
+    struct disk_hash *h = job->u.hash;
+
+    for (uint8_t i = 0; i < h->count && !h->is_right; i++) {
+        const struct user_secret *secret = &h->secrets[i];
+        uint8_t hash[SECRET_HASH_BYTES];
+
+        secret_hash(kv_bytes(secret->salt, sizeof secret->salt),
+                    kv_bytes(h->password, h->len), hash);
+        h->is_right =
+            secret->kind == USER_SECRET_PASSWORD && secret_equal(hash, secret->hash);
+        h->place = i;
+    }
+    h->is_done = true;
+    job->result = 0;
+}
