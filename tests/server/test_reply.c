@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "raft/base/err.h"
+#include "server/door/audit.h"
 #include "server/request/conn.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/peers.h"
@@ -79,6 +80,21 @@ void peers_forward_reply(struct node *n, const struct request_asker *to,
     seen.peer = to->node;
     seen.peer_id = to->id;
     keep_tail(tail);
+}
+
+/* No request here is noted. */
+void audit_answered(const struct request *req, const struct rpc_reply *reply)
+{
+    (void)req;
+    (void)reply;
+    KV_UNREACHABLE();
+}
+
+void audit_answered_tail(const struct request *req, struct kv_bytes tail)
+{
+    (void)req;
+    (void)tail;
+    KV_UNREACHABLE();
 }
 
 void router_submit(struct node *n, struct request *req)
