@@ -184,6 +184,13 @@ static int map_adopt(struct node *n, struct kv_bytes encoded)
     arena_close(&scratch);
     if (rc == 0 && (fresh->epoch >= forming_epoch(n) || KV_BUG(n->config, K96)) &&
         (!n->map_known || fresh->epoch > n->map.epoch)) {
+        /* What a group has to do may wait for a level. */
+        for (group_id id = 0; fresh->level != n->map.level && id < n->groups_end;
+             id++) {
+            if (n->groups[id] != NULL) {
+                node_group_touch(n, id);
+            }
+        }
         n->map = *fresh;
         nodes_adopt(n, &n->map);
         for (uint32_t i = 0; i < n->map.nodes_count; i++) {

@@ -150,7 +150,7 @@ void door_heard(struct node *n, uint64_t users_rev)
 
 bool door_is_behind(const struct door *d)
 {
-    return !d->has_heard ||
+    return (!d->has_heard && !KV_BUG(d->node->config, K133)) ||
            (d->wanted_rev != 0 && d->node->now_ms >= d->wanted_ms + DOOR_BEHIND_MS);
 }
 

@@ -387,9 +387,10 @@ bool guest_is_plain(const struct guest *g)
 
 bool guest_is_outside(const struct guest *g)
 {
-    return g != NULL && (g->state == GUEST_REFUSED ||
-                         (g->state == GUEST_STRANGER &&
-                          g->door->node->config.door == RPC_DOOR_LOCKED));
+    return g != NULL &&
+           ((g->state == GUEST_REFUSED && !KV_BUG(g->door->node->config, K138)) ||
+            (g->state == GUEST_STRANGER &&
+             g->door->node->config.door == RPC_DOOR_LOCKED));
 }
 
 bool guest_waits(const struct guest *g)

@@ -20,6 +20,7 @@ enum {
 struct asking {
     struct kv_bytes name, rights;
     struct rpc_error *error;
+    const struct node *node;
 };
 
 /* ---- keys and ranges ---- */
@@ -115,7 +116,7 @@ static int need_range(const struct asking *a, uint32_t actions, struct kv_bytes 
     uint32_t lacking = actions & ~user_actions_over(a->rights, begin, end);
     uint32_t action = lacking & -lacking;
 
-    if (lacking == 0) {
+    if (lacking == 0 || (KV_BUG(a->node->config, K127) && end.len == 0)) {
         return 0;
     }
     return (user_actions_within(a->rights, begin, end) & action) != 0
@@ -194,7 +195,7 @@ static int need_method(const struct asking *a, const struct rpc_request *q)
                       : put_needs(actions, q->options.ttl_ms);
         return need_key(a, actions, q->key);
     case RPC_KIND_KEYS:
-        return need_txn(a, q);
+        return KV_BUG(a->node->config, K128) ? 0 : need_txn(a, q);
     case RPC_KIND_RANGE:
         return need_range(a, actions, q->begin, q->end);
     case RPC_KIND_WATCH: /* Who may a prefix may all that begin with it. */
@@ -274,7 +275,7 @@ static int guest_check(struct node *n, struct request *req, struct rpc_error *er
 {
     const struct rpc_request *q = &req->rpc;
     struct guest *g = req->guest;
-    struct asking a = {.name = guest_name(g), .error = error};
+    struct asking a = {.name = guest_name(g), .error = error, .node = n};
     int rc;
 
     if (g == NULL) {
@@ -291,8 +292,11 @@ static int guest_check(struct node *n, struct request *req, struct rpc_error *er
                    ? sign(req, &a, kv_bytes(NULL, 0))
                    : rc;
     }
-    rc = need_method(&a, q);
-    if (rc == 0 && q->options.fence_lock.len > 0) {
+    rc = KV_BUG(n->config, K132) && q->key.len > 0 && n->map_known &&
+                 node_group(n, map_group_for_key(&n->map, q->key)) == NULL
+             ? 0
+             : need_method(&a, q);
+    if (rc == 0 && q->options.fence_lock.len > 0 && !KV_BUG(n->config, K129)) {
         rc = need_key(&a, USER_LOCK, q->options.fence_lock);
     }
     if (rc == 0 && (q->method == RPC_USER_SET ||
@@ -315,10 +319,11 @@ bool rights_check(struct node *n, struct request *req)
         rc = rpc_error_set(&error, KV_EDENIED, "%s is for nodes",
                            req->rpc.options.by.len > 0 ? "option by"
                                                        : rpc_method_name(method));
-    } else if (n->door != NULL) {
+    } else if (n->door != NULL && !(KV_BUG(n->config, K131) && req->guest == NULL)) {
         rc = guest_check(n, req, &error);
     }
-    if (rc == 0 && is_of_users(method) && guest_name(req->guest).len == 0) {
+    if (rc == 0 && is_of_users(method) && guest_name(req->guest).len == 0 &&
+        !KV_BUG(n->config, K136)) {
         rc = refuse_nameless(n, &error);
     }
     if (req->guest != NULL) {

@@ -141,7 +141,8 @@ static int evaluate(struct group *g, struct request *req, struct run_world *w,
     struct node *n = g->node;
     int rc;
 
-    w->is_judged = req->rpc.options.by.len > 0;
+    w->is_judged = req->rpc.options.by.len > 0 &&
+                   !(KV_BUG(n->config, K135) && req->origin == REQ_FROM_PEER);
     if (w->is_judged) {
         w->user = user_by_name(req->rpc.options.by, &w->rights);
     }

@@ -141,7 +141,7 @@ void watches_judge_anew(struct node *n, uint64_t conn, const struct guest *guest
                            ? user_actions_on(rights, w->node.begin)
                            : user_actions_over(rights, w->node.begin, w->node.end);
 
-        if ((has & needs) != needs && w->end_code == 0) {
+        if ((has & needs) != needs && w->end_code == 0 && !KV_BUG(n->config, K130)) {
             watch_over(n->watches, w, KV_EDENIED, 0);
         }
     }
