@@ -55,7 +55,7 @@ both_up() {
   [ -x "$BIN/kvstorm" ] || die "$BIN/kvstorm is not built; run: make $BIN/kvstorm"
   ulimit -n "$(ulimit -Hn)"
   [ "$(ulimit -n)" -gt $(($1 + 1000)) ] || die "$1 clients need more open files than $(ulimit -n); ask for fewer"
-  export KVD_ARGS="${KVD_ARGS:-} --max-connections $(($1 + 1000))"
+  export KVD_ARGS="${KVD_ARGS:-} --max-connections $((($1 + 500) * 4 / 3))" # A quarter is for logins.
   quietly up 3
   SECURE=1 quietly at root up 3
   users_make
