@@ -36,7 +36,7 @@ enum {
     UV_NET_SPARE_BYTES_MAX = 64 * 1024,      /* Larger ones are given back. */
     UV_NET_DIAL_MS = 1000,                   /* Resolving and connecting. */
     UV_NET_RESOLVES_MAX = 64, /* Look-ups that outlive their dial; then names fail. */
-    UV_NET_BACKLOG = 1024,
+    UV_NET_BACKLOG = 8192,
     UV_NET_PIECE_BYTES = 16 * 1024, /* Read from each of many sockets at once. */
     UV_NET_SPARE_FILES = 4,         /* See uv_net_accept_failed(). */
     UV_NET_AWAY_MS = 60000,         /* Between two lines on connections turned away. */

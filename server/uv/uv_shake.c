@@ -41,7 +41,10 @@ static void place_take(struct uv_shakes *all, struct uv_sock *s)
     }
     *place = (struct uv_shake){.sock = s, .silent_ms = uv_env_now_ms(all->e)};
     buf_init(&place->in, UV_ENV_READ_BYTES);
-    all->counts[s->kind]++;
+    if (all->counts[s->kind]++ == 0 && s->kind == UV_SOCK_CLIENT) {
+        all->patient_ms =
+            place->silent_ms + UV_SHAKE_PATIENT_MS; /* A crowd begins so. */
+    }
     s->shake = place;
 }
 
@@ -89,6 +92,9 @@ static uint64_t patience_ms(const struct uv_net *net, enum uv_sock_kind kind)
     socklen_t len = sizeof info;
     uv_os_fd_t fd;
 
+    if (kind == UV_SOCK_CLIENT && uv_env_now_ms(net->e) < net->e->shakes.patient_ms) {
+        return UV_SHAKE_PATIENT_MS;
+    }
     /* Of a listener these two say how many wait to be accepted, and how many may. */
     return kind == UV_SOCK_CLIENT &&
                    uv_fileno((const uv_handle_t *)&net->clients.tcp, &fd) == 0 &&
@@ -210,6 +216,16 @@ static void step_failed(struct uv_sock *s, size_t mark)
     uv_sock_wrote(s, mark);
 }
 
+/* Many who come at once are slow, and get through. To throw them out for newcomers who
+ * are as slow would let nobody in. */
+static void progress_note(struct uv_shakes *all)
+{
+    uint64_t now_ms = uv_env_now_ms(all->e);
+
+    all->patient_ms = KV_MIN(KV_MAX(all->patient_ms, now_ms) + UV_SHAKE_DAWDLE_MS,
+                             now_ms + UV_SHAKE_PATIENT_MS);
+}
+
 static void step(struct uv_shake *place)
 {
     struct uv_sock *s = place->sock;
@@ -230,6 +246,7 @@ static void step(struct uv_shake *place)
     if (s->phase == UV_SOCK_SHAKING && rc == KV_EAGAIN) {
         uv_sock_read_begin(s);
     } else if (s->phase == UV_SOCK_SHAKING && uv_tls_admit(&s->net->e->tls, s->tls)) {
+        progress_note(&s->net->e->shakes);
         admit(s);
         records_open(s, in); /* A first request may have come with the last message. */
     } else if (s->phase == UV_SOCK_SHAKING) {

@@ -24,8 +24,8 @@ enum {
     UV_SHAKE_MS = 5000,         /* For so long in all we wait for the other side. */
     /* He dawdles who has let us wait so long in all, or has needed so many steps. */
     UV_SHAKE_DAWDLE_MS = 100,
-    /* The same of a client while the backlog has room: a program that opens a thousand
-     * connections at once is slow at each. */
+    /* The same of a client while the backlog has room, or others get through: a program
+     * that opens a thousand connections at once is slow at each. */
     UV_SHAKE_PATIENT_MS = 2000,
     UV_SHAKE_DAWDLE_STEPS = 8,
     UV_SHAKE_RETRY_MS = 20, /* Of a listener that found no place. */
@@ -45,6 +45,7 @@ struct uv_shakes {
     struct uv_env *e;
     struct uv_shake *places; /* UV_SHAKE_PLACES for each kind; NULL: without --tls. */
     uint32_t counts[UV_SOCK_KINDS_COUNT];
+    uint64_t patient_ms; /* Until then a full backlog is no flood. */
     uint64_t tickets;
     uint32_t port;  /* Whose step was the last; behind the kinds comes HTTP. */
     uv_idle_t idle; /* Runs while somebody waits. */
