@@ -271,6 +271,43 @@ static void in_a_flood_the_oldest_makes_room(void **state)
     tls_context_free(node);
 }
 
+static void a_crowd_that_gets_through_is_no_flood(void **state)
+{
+    struct uv_shakes *all = &edge.e.shakes;
+    struct uv_shake *places = &all->places[(size_t)UV_SOCK_CLIENT * UV_SHAKE_PLACES];
+    int fds[UV_SHAKE_PLACES];
+    uv_os_fd_t listener;
+    struct guest g;
+
+    (void)state;
+    guest_shake(&g, root, edge.client_port);
+    assert_true(all->patient_ms >=
+                UV_SHAKE_PATIENT_MS); /* The first one has earned it, */
+    all->patient_ms = 0;
+    EDGE_UNTIL(&edge, guest_pump(&g) != NULL && stub.conns_open == 1);
+    assert_true(all->patient_ms > 0); /* and each who is through. */
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
+        fds[i] = dial(edge.client_port);
+    }
+    EDGE_UNTIL(&edge, all->counts[UV_SOCK_CLIENT] == UV_SHAKE_PLACES);
+    assert_int_equal(uv_fileno((uv_handle_t *)&edge.e.net.clients.tcp, &listener), 0);
+    assert_int_equal(listen(listener, 0), 0); /* Its backlog is full. */
+    for (uint32_t is_flood = 0; is_flood < 2; is_flood++) {
+        for (size_t i = 0; i < UV_SHAKE_PLACES; i++) {
+            places[i].waited_ms = UV_SHAKE_DAWDLE_MS;
+            places[i].silent_ms = UINT64_MAX;
+        }
+        all->patient_ms = is_flood ? 0 : UINT64_MAX;
+        assert_int_equal(uv_shakes_make_room(all, UV_SOCK_CLIENT, UINT32_MAX),
+                         is_flood);
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
+        close(fds[i]);
+    }
+    guest_close(&g);
+}
+
 static void who_moves_dials_again_without_tls(void **state)
 {
     struct sockaddr_in at = {.sin_family = AF_INET,
@@ -397,6 +434,7 @@ int main(int argc, char **argv)
         T(a_round_makes_one_step_and_the_newest_is_first),
         T(only_the_time_that_we_wait_counts),
         T(in_a_flood_the_oldest_makes_room),
+        T(a_crowd_that_gets_through_is_no_flood),
         T(who_moves_dials_again_without_tls),
         T(a_removed_authority_ends_only_its_connections),
         T(links_begin_anew_only_below_another_authority),
