@@ -79,7 +79,11 @@ def request(params_bytes, method=b"kv.get"):
 
 def other_protocols():
     refused(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
-    refused(b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03" + b"\0" * 200)
+    s = connect(CLIENT)  # Who begins TLS is told in TLS that there is none: a fatal alert.
+    send(s, b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03" + b"\0" * 200)
+    assert ending(s).startswith(b"\x15\x03\x03\x00\x02\x02")
+    assert ending(s) == b"closed"
+    s.close()
     s = connect(CLIENT)  # A letter begins a Redis command; hostile_redis.py has more.
     send(s, b"SSH-2.0-OpenSSH_9.2\r\n")
     assert ending(s).startswith(b"-ERR unknown command")
