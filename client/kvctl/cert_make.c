@@ -356,8 +356,13 @@ static int renew_all(struct cert *c)
         status = cert_again(c, *name);
     }
     status = status != CTL_OK ? status : cert_contexts_refresh(c);
-    if (status == CTL_OK && has_nodes) {
+    if (status == CTL_OK && has_nodes && ctl->words_count == 2) {
         cert_copies_say(c, "*");
+    } else if (status == CTL_OK && has_nodes) {
+        cert_say(c, "Next (kvd takes it after 10 s, or at SIGHUP):");
+        for (const char *const *name = names; *name != NULL; name++) {
+            cert_copy_say(c, *name, "*");
+        }
     }
     return status;
 }

@@ -324,6 +324,12 @@ static int status_judge(struct ctl *ctl, const struct status *s)
                             look_stuck_text(ctl, &s->moves[i]));
         }
     }
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        if (!s->views[i].is_up && s->views[i].code == KV_ERR_DENIED) {
+            return ctl_fail(CTL_NO, "node %u runs, but kvctl does not get in: %s",
+                            s->views[i].node->id, s->views[i].error);
+        }
+    }
     if (down > 0) {
         return ctl_fail(CTL_NO, "%u of %zu nodes do not answer. %s", down,
                         s->map->nodes_count, ctl_advice_up(ctl));

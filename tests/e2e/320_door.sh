@@ -2,7 +2,7 @@
 # tests/e2e/320_door.sh - a secured cluster as its users see it: what they type, and each refusal.
 # shellcheck disable=SC2016,SC2317  # scripts for other shells; functions that ok() calls
 source "$(dirname "$0")/lib.sh"
-plan 64
+plan 66
 
 PATH=$BIN:$PATH
 cd "$work" || exit 1
@@ -191,7 +191,9 @@ exits "nor does it count for the next of his name" 6 kvctl --context prod/user-s
 root user cut node/3 > /dev/null 2>&1
 is_out() { root status | grep 'the others do not hear node 3: its certificate may be cut'; }
 ok "a node that is cut is out, and status says so" within 60 is_out
-kvctl cert renew prod node3 > /dev/null
+says "cert renew says what to copy, for the named node only" 0 "prod/node3/*
+Next (kvd takes it after 10 s, or at SIGHUP):
+  cp -p prod/node3/? DIR/    unless it runs with --tls prod/node3" kvctl cert renew prod node3
 kill -HUP "${pids[2]}"
 is_in() { ! is_out && all_up; }
 ok "with a new certificate it is in again" within 60 is_in
@@ -203,6 +205,13 @@ kvctl cert node prod 2 --ttl 30d > /dev/null
 kill -HUP "${pids[1]}"
 warned() { root status | grep 'the certificate of node 2 ends 20.*: kvctl cert renew prod'; }
 ok "status warns of a certificate that ends soon" within 30 warned
+kill "${pids[2]}"
+wait "${pids[2]}"
+read -r -a line < <(sed -n 's/ --tls [^ ]*//p' created | sed -n 3p)
+"${line[@]}" --insecure --http "127.0.0.1:$(http_port 3)" < /dev/null >> log3 2>&1 &
+pids[2]=$!
+told() { root status 2>&1 | grep '^kvctl: node 3 runs, but .* does not speak TLS'; }
+ok "status does not call for starting a node that runs without TLS" within 30 told
 says "node add says how the node gets its certificate" 0 \
   "*kvctl cert node prod 4 127.0.0.5*kvd --data-dir DIR --listen 127.0.0.5:$port --tls /etc/kvd/tls --join 4.*" \
   root node add --listen "127.0.0.5:$port"
