@@ -239,7 +239,7 @@ int guest_login(struct guest *g, struct kv_bytes user, struct kv_bytes secret,
 {
     struct door *d = g->door;
     struct account *a = users_find(&d->users, user);
-    struct user_secret which;
+    struct user_secret which = {0};
     int rc = g->from.is_tls
                  ? door_login(d, &g->from, user, secret, &which, out_error)
                  : rpc_error_set(out_error, KV_EDENIED,

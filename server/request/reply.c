@@ -308,7 +308,7 @@ static void send_as_tail(struct request *req, const struct answer *a)
 static void tell_audit(const struct request *req, int code,
                        const struct reply_result *r)
 {
-    audit_answered(req, code != 0 ? &(struct rpc_reply){.error = code}
+    audit_answered(req, r == NULL ? &(struct rpc_reply){.error = code}
                                   : &(struct rpc_reply){.at = r->at,
                                                         .rev = r->rev,
                                                         .swapped = r->swapped,

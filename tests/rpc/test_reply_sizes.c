@@ -108,7 +108,7 @@ static void greatest_lists(struct fixture *f, struct said *s)
     s->door = (struct rpc_door){RPC_DOOR_LOCKED, UINT64_MAX, UINT64_MAX - 1,
                                 RPC_DOOR_AUTHORITIES_MAX, .strangers = ""};
     memset(s->door.strangers, 'x', sizeof s->door.strangers - 1);
-    for (uint8_t i = 0; i < RPC_DOOR_AUTHORITIES_MAX; i++) {
+    for (uint8_t i = 0; i < (uint8_t)RPC_DOOR_AUTHORITIES_MAX; i++) {
         s->door.authorities[i] =
             (struct rpc_authority){{[31] = i}, UINT64_MAX, UINT32_MAX, i == 1};
     }

@@ -90,7 +90,7 @@ static void a_row_comes_back_and_is_read_only_whole(void **state)
     size_t head;
 
     (void)state;
-    for (uint8_t i = 0; i < USER_LIKES_MAX; i++) {
+    for (uint8_t i = 0; i < (uint8_t)USER_LIKES_MAX; i++) {
         u.secrets[i % USER_SECRETS_MAX] =
             (struct user_secret){(uint8_t)(1 + i % 2), i, {[15] = i}, {[31] = i}};
         u.likes[i] = kv_bytes_str("a.b@c-d_0");
