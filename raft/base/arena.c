@@ -58,6 +58,7 @@ static void held_remove(void *object)
 /* Gives `object` back; NULL is fine. Who reads it afterwards must not find it whole. */
 static void give_back(void *object)
 {
+    held_remove(object);
 #ifdef KV_DEBUG_CHECKS
     void *(*volatile fill)(void *, int, size_t) = memset; /* Not optimized away. */
 
@@ -66,7 +67,6 @@ static void give_back(void *object)
                    KV_MIN(malloc_usable_size(object), ARENA_SPOILED_BYTES));
     }
 #endif
-    held_remove(object);
     free(object);
 }
 

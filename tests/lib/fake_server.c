@@ -16,6 +16,7 @@
 
 enum {
     FAKE_STEPS_MAX = 32,
+    FAKE_TAILS_BYTES_MAX = 1024 * 1024 * 1024,
     FAKE_READ_BYTES = 64 * 1024,
     FAKE_IN_BYTES_MAX = KV_REQUEST_BYTES_MAX + 2 * FAKE_READ_BYTES,
     FAKE_BACKLOG = 128,
@@ -63,6 +64,7 @@ struct fake_server {
     uint64_t term;
     struct fake_step steps[FAKE_STEPS_MAX];
     uint32_t steps_count;
+    struct arena tails; /* Copies, so that a test may free its own at any time. */
     uint32_t requests[RPC_METHODS_COUNT];
     struct rpc_options options[RPC_METHODS_COUNT][FAKE_OPTIONS_KEPT];
     struct kv_bytes heard[RPC_METHODS_COUNT]; /* The newest one; its own bytes. */
@@ -623,6 +625,7 @@ struct fake_server *fake_server_start(uint32_t node, uint16_t port)
     KV_ASSERT(s != NULL);
     (void)uv_ip4_addr("127.0.0.1", port, &addr);
     (void)uv_mutex_init(&s->lock);
+    arena_init(&s->tails, 4096, FAKE_TAILS_BYTES_MAX);
     (void)uv_loop_init(&s->loop);
     (void)uv_tcp_init(&s->loop, &s->listener);
     (void)uv_async_init(&s->loop, &s->async, on_async);
@@ -671,6 +674,7 @@ void fake_server_stop(struct fake_server *s)
     for (uint32_t i = 0; i < RPC_METHODS_COUNT; i++) {
         fake_bytes_free(s->heard[i]);
     }
+    arena_close(&s->tails);
     rpc_decoder_close(&s->decoder);
     fake_store_close(&s->store);
     uv_mutex_destroy(&s->lock);
@@ -695,6 +699,11 @@ void fake_server_script(struct fake_server *s, struct fake_step step)
     step.times = step.times == 0 ? 1 : step.times;
     uv_mutex_lock(&s->lock);
     KV_ASSERT(s->steps_count < FAKE_STEPS_MAX);
+    if (step.tail.len > 0) {
+        int rc = arena_copy(&s->tails, step.tail, &step.tail);
+
+        KV_ASSERT(rc == 0);
+    }
     s->steps[s->steps_count++] = step;
     uv_mutex_unlock(&s->lock);
 }

@@ -52,8 +52,7 @@ struct fake_step {
     uint32_t times;   /* 0 counts as 1. */
     /* For FAKE_SAYS: whole messages; called in the server's thread. */
     void (*says)(struct buf *b, const struct rpc_request *q);
-    /* For FAKE_TAIL: a response behind its msgid, and messages behind that. They stay
-     * where they are until the server is stopped. */
+    /* For FAKE_TAIL: a response behind its msgid, and messages behind that; copied. */
     struct kv_bytes tail;
 };
 
