@@ -6,6 +6,7 @@
 
 #include "raft/base/err.h"
 #include "server/node_parts.h"
+#include "server/cluster/forming.h"
 #include "server/cluster/peers.h"
 
 enum {
@@ -174,7 +175,7 @@ bool folder_start_seen(struct node *n, uint32_t node, uint64_t nonce)
 {
     struct folder_start *s;
 
-    if (n->config.join != 0 && !n->map_known) {
+    if ((n->config.join != 0 && !n->map_known) || forming_is_blank(n)) {
         return true; /* Only the map says which disk that node is. */
     }
     s = start_of(n, node);
