@@ -147,7 +147,7 @@ JEPSEN_SRC  := $(filter-out jepsen/main.c jepsen/layer/%,$(wildcard jepsen/*.c j
 LAYER_SRC   := $(wildcard jepsen/layer/*.c)
 TESTLIB_SRC := $(filter-out tests/lib/held.c,$(wildcard tests/lib/*.c))
 SIM_SRC     := $(filter-out tests/sim/%main.c tests/sim/test_%,$(wildcard tests/sim/*.c)) \
-  client/kvctl/rescue_decide.c
+  client/kvctl/rescue_decide.c $(wildcard client/kvctl/backup_merge.c)
 LOAD_SRC    := $(wildcard tests/bench/load*.c)
 PRESS_SRC   := $(wildcard tests/bench/press*.c)
 # What libkv carries besides its own objects, so that it can be used alone.
@@ -264,6 +264,7 @@ $(O)/commit: FORCE
 	$(call keep_text,$(COMMIT))
 $(O)/tests/sim/report.o: ALL_CPPFLAGS += -DKV_COMMIT_STRING='"$(COMMIT)"'
 $(O)/tests/sim/report.o: $(O)/commit
+$(O)/server/admin/page.o: server/admin/page.html
 # The examples include <kv.h>, as programs elsewhere do.
 $(O)/tests/client/test_examples.o: ALL_CPPFLAGS += -Iclient
 

@@ -34,7 +34,7 @@ static const struct option_row {
 #undef CTL_OPTION_ROW
 };
 
-static const uint64_t options_global =
+static const ctl_bits options_global =
     CTL_BIT(ENDPOINTS) | CTL_BIT(TIMEOUT) | CTL_BIT(OUTPUT) | CTL_BIT(HELP) |
     CTL_BIT(VERSION) | CTL_BIT(CONTEXT) | CTL_BIT(SECRET_FILE);
 
@@ -69,8 +69,9 @@ static const struct {
     {" decr decrby decrement ", "incr KEY -1"},
     {" multi exec transaction begin ", "txn if ... then ..."},
     {" subscribe psubscribe listen observe follow tail monitor ", "watch KEY"},
-    {" backup snapshot dump ", "export > FILE"},
-    {" restore load ", "import FILE"},
+    {" snapshot dump bgsave ", "backup FILE"},
+    {" load ", "import FILE"},
+    {" doctor ", "check"},
     {" elect leader campaign ", "election NAME"},
     {" semaphore ", "sem NAME N -- COMMAND"},
     {" mutex unlock ", "lock NAME -- COMMAND"},
@@ -344,7 +345,7 @@ static int option_parse(struct ctl *ctl, int argc, char **argv, int *at)
                                   "options)",
                                   text);
     }
-    ctl->given |= UINT64_C(1) << found;
+    ctl->given |= (ctl_bits)1 << found;
     if (!option_rows[found].has_value) {
         return name[len] == '\0' ? CTL_OK
                                  : ctl_fail(CTL_USAGE, "option --%s takes no value",
@@ -371,10 +372,10 @@ static bool is_option(const char *text)
 static int command_check(struct ctl *ctl)
 {
     const struct ctl_command *command = ctl->command;
-    uint64_t foreign = ctl->given & ~(options_global | command->options);
+    ctl_bits foreign = ctl->given & ~(options_global | command->options);
 
     for (int i = 0; foreign != 0 && i < CTL_OPTIONS_COUNT; i++) {
-        if ((foreign & (UINT64_C(1) << i)) != 0) {
+        if ((foreign & ((ctl_bits)1 << i)) != 0) {
             return ctl_fail(CTL_USAGE, "%s has no option --%s; see: kvctl help %s",
                             command->name, option_rows[i].name, command->name);
         }

@@ -2,8 +2,9 @@
 #include "client/kvctl/audit.h"
 #include "client/kvctl/ctl.h"
 
-#define OPTIONS_WRITE \
-    (CTL_BIT(W) | CTL_BIT(TOKEN) | CTL_BIT(IDEM) | CTL_BIT(IDEM_TTL) | CTL_BIT(EXPLAIN))
+#define OPTIONS_WRITE                                                  \
+    (CTL_BIT(W) | CTL_BIT(TOKEN) | CTL_BIT(IDEM) | CTL_BIT(IDEM_TTL) | \
+     CTL_BIT(EXPLAIN) | CTL_BIT(TRACE))
 #define OPTIONS_FENCED (CTL_BIT(FENCE) | OPTIONS_WRITE)
 #define OPTIONS_READ                                                       \
     (CTL_BIT(FENCE) | CTL_BIT(TOKEN) | CTL_BIT(LEVEL) | CTL_BIT(MAX_AGE) | \
@@ -29,7 +30,7 @@ const struct ctl_command ctl_commands[] = {
      "  kvctl get --level stale --max-age 1s greeting   from the node that is asked\n"
      "  kvctl get --level session --token seen greeting what `seen` says, at least\n"
      "Exit status 1 when there is no such key.\n",
-     OPTIONS_READ | CTL_BIT(R) | CTL_BIT(RAW), 1, 1, ctl_get},
+     OPTIONS_READ | CTL_BIT(R) | CTL_BIT(RAW) | CTL_BIT(TRACE), 1, 1, ctl_get},
     {"del", "KEY | --prefix P | --range BEGIN END", "delete a key, or many",
      "  kvctl del greeting\n"
      "  kvctl del --prefix user/\n"
@@ -102,6 +103,16 @@ const struct ctl_command ctl_commands[] = {
      "Exit status 1 when a node does not answer, a group has no leader, or a move is\n"
      "stuck.\n",
      0, 0, 0, ctl_status},
+    {"check", "", "say what needs doing, and how",
+     "  kvctl check\n"
+     "  kvctl check --all          also what is in order\n"
+     "  kvctl check --without 2    would all groups go on without node 2?\n"
+     "Exit status 1 when somebody has to do something.\n",
+     CTL_BIT(ALL) | CTL_BIT(WITHOUT), 0, 0, ctl_check},
+    {"top", "", "show what each node does, every second",
+     "  kvctl top\n"
+     "  kvctl top -o json    once, as always without a terminal\n",
+     CTL_BIT(COUNT), 0, 0, ctl_top},
     {"ring", "[KEY]", "show where keys live",
      "  kvctl ring             each group's share of the ring\n"
      "  kvctl ring greeting    slot, group and replicas of a key\n",
@@ -202,6 +213,20 @@ const struct ctl_command ctl_commands[] = {
      "needs an administrator. Status 1: it names the first line that was changed,\n"
      "removed or added, or the file that is missing.\n",
      0, 1, 2, ctl_audit},
+    {"backup", "FILE|DIR/|- | verify FILE | drill FILE",
+     "save all keys and users as of one moment",
+     "  kvctl backup kvd.jsonl           what fails leaves the old file alone\n"
+     "  kvctl backup backups/ --keep 7   a new file there; older ones go\n"
+     "  kvctl backup - | zstd > kvd.jsonl.zst\n"
+     "  kvctl backup verify kvd.jsonl    is it whole? Status 7 if not\n"
+     "  kvctl backup drill kvd.jsonl     restores it into a node here, and compares\n"
+     "Writes go on meanwhile. --timeout is for each page. See docs/backup.md.\n",
+     CTL_BIT(FAST) | CTL_BIT(KEEP), 1, 2, ctl_backup},
+    {"restore", "FILE|-", "fill an empty cluster from a backup",
+     "  kvctl restore kvd.jsonl\n"
+     "The cluster is closed to all others until it is whole. If kvctl ends before,\n"
+     "the same command goes on. Status 4 if the cluster has keys.\n",
+     CTL_BIT(FLIGHT), 1, 1, ctl_restore},
     {"export", "[PREFIX]", "print keys and values as JSON lines",
      "  kvctl export > all.jsonl\n"
      "  kvctl export user/ --from user/7 >> users.jsonl    goes on where one ended\n"
@@ -211,9 +236,10 @@ const struct ctl_command ctl_commands[] = {
      CTL_BIT(FENCE) | CTL_BIT(FROM) | CTL_BIT(LEVEL) | CTL_BIT(MAX_AGE) |
          CTL_BIT(EXPLAIN),
      0, 1, ctl_export},
-    {"import", "FILE|-", "put keys and values from JSON lines",
+    {"import", "FILE|- [PREFIX]", "put keys from JSON, a backup, etcd or Consul",
      "  kvctl import all.jsonl\n"
      "  kvctl import all.jsonl --skip 1200    goes on where one ended, as it was told\n"
+     "  kvctl import kvd.jsonl user/ --missing    what somebody deleted there\n"
      "  consul kv export | kvctl import -\n"
      "  etcdctl get --prefix '' -w json | kvctl import -\n"
      "A line looks like: {\"key\":\"user/1\",\"value\":\"ann\",\"ttl_ms\":2000}\n"
@@ -221,7 +247,9 @@ const struct ctl_command ctl_commands[] = {
      "Keeps --flight puts (64) under way. Lines of the same key are done in their\n"
      "order. It ends at the first line that cannot be done, or by Ctrl-C, and says\n"
      "which are. --timeout is for each put.\n",
-     CTL_BIT(FENCE) | CTL_BIT(SKIP) | CTL_BIT(FLIGHT), 1, 1, ctl_import},
+     CTL_BIT(FENCE) | CTL_BIT(SKIP) | CTL_BIT(FLIGHT) | CTL_BIT(MISSING) |
+         CTL_BIT(LEASED),
+     1, 2, ctl_import},
     {"bench", "", "measure the cluster under load",
      "  kvctl bench                                          64 clients, puts\n"
      "  kvctl bench --mix get=9,put=1 --fill --flight 16\n"
@@ -253,7 +281,16 @@ const struct ctl_command ctl_commands[] = {
      CTL_BIT(PREFIX) | CTL_BIT(RANGE) | CTL_BIT(FROM) | CTL_BIT(PREV) | CTL_BIT(ONLY) |
          CTL_BIT(POS) | CTL_BIT(COUNT),
      0, CTL_WORDS_MAX, ctl_watch},
-    {"help", "[COMMAND]", "show this, or more on a command", "", 0, 0, 1, ctl_help},
+    {"demo", "", "run five nodes that you may kill, pause and cut off",
+     "  kvctl demo\n"
+     "  kvctl demo --nodes 3 --script 'k2 3s b2 p1 3s a q'\n"
+     "1-5 choose a node; k kills it, p pauses it, c cuts it off, b brings it back;\n"
+     "a brings all back, q ends. Exit status 1 if an acknowledged write was lost.\n",
+     CTL_BIT(NODES) | CTL_BIT(SCRIPT) | CTL_BIT(KEEP), 0, 0, ctl_demo},
+    {"completion", "bash|zsh|fish", "print what lets a shell complete commands",
+     "  source <(kvctl completion bash)\n", 0, 1, 1, ctl_completion},
+    {"help", "[COMMAND]", "show this, or more on a command", "", CTL_BIT(MAN), 0, 1,
+     ctl_help},
     {"version", "", "print the version", "", 0, 0, 0, ctl_version},
     {NULL, NULL, NULL, NULL, 0, 0, 0, NULL},
 };

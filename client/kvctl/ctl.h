@@ -107,7 +107,16 @@ enum ctl_format {
     X(CONNECTIONS, "connections", 0, true, "N            at each node; 0: no limit")   \
     X(NOW, "now", 0, false, "at once, whoever that cuts off")                          \
     X(NEW, "new", 0, false, "ca.key is gone: go on with a new one")                    \
-    X(YES, "yes", 0, false, "all clients have the new ca.crt: do not ask")
+    X(YES, "yes", 0, false, "all clients have the new ca.crt: do not ask")             \
+    X(FAST, "fast", 0, false, "no pauses: writers notice it")                          \
+    X(KEEP, "keep", 0, true, "N|DIR        backup: the newest N; demo: its folder")    \
+    X(MISSING, "missing", 0, false, "only where there is no such key")                 \
+    X(LEASED, "leased", 0, false, "also keys that had a lease in etcd")                \
+    X(ALL, "all", 0, false, "also what is in order")                                   \
+    X(NODES, "nodes", 0, true, "5            or 3")                                    \
+    X(SCRIPT, "script", 0, true, "'k2 3s a q'  keys to press, and times between")      \
+    X(TRACE, "trace", 0, false, "say on stderr where the time went")                   \
+    X(MAN, "man", 0, false, "all of it as a manual page")
 
 enum ctl_option {
 #define CTL_OPTION_ENUM(bit, name, letter, has_value, help) CTL_OPT_##bit,
@@ -116,9 +125,11 @@ enum ctl_option {
     CTL_OPTIONS_COUNT,
 };
 
-_Static_assert(CTL_OPTIONS_COUNT <= 64, "each option has a bit");
+/* A set of options. */
+__extension__ typedef unsigned __int128 ctl_bits;
+_Static_assert(CTL_OPTIONS_COUNT <= 128, "each option has a bit");
 
-#define CTL_BIT(bit) (UINT64_C(1) << CTL_OPT_##bit)
+#define CTL_BIT(bit) ((ctl_bits)1 << CTL_OPT_##bit)
 
 enum {
     CTL_WORDS_MAX = 1024, /* txn takes lists. */
@@ -135,7 +146,7 @@ struct ctl_command {
     const char *words; /* What the usage line says behind the name. */
     const char *help;  /* One line. */
     const char *more;  /* Examples and details, with newlines. */
-    uint64_t options;  /* CTL_BIT() of those that it has besides the global ones. */
+    ctl_bits options;  /* CTL_BIT() of those that it has besides the global ones. */
     int words_min;
     int words_max;
     int (*run)(struct ctl *ctl); /* Returns an enum ctl_exit. */
@@ -146,7 +157,7 @@ struct ctl_word {
     const char *name;
     const char *usage;
     int words_min, words_max; /* With itself. */
-    uint64_t options;
+    ctl_bits options;
     int (*run)(struct ctl *ctl);
 };
 
@@ -156,7 +167,7 @@ struct ctl {
     const char *words[CTL_WORDS_MAX + 1]; /* Behind the command; a NULL ends them. */
     int words_count;
     int words_ended; /* How many stood before "--"; -1: it was not there. */
-    uint64_t given;  /* CTL_BIT() of the options given. */
+    ctl_bits given;  /* CTL_BIT() of the options given. */
     const char *values[CTL_OPTIONS_COUNT]; /* Theirs. */
     enum ctl_format format;
     uint32_t timeout_ms;  /* For all calls of this run together, */
@@ -200,7 +211,7 @@ int ctl_args_parse(struct ctl *ctl, int argc, char **argv);
 
 static inline bool ctl_has(const struct ctl *ctl, enum ctl_option option)
 {
-    return (ctl->given & (UINT64_C(1) << option)) != 0;
+    return (ctl->given & ((ctl_bits)1 << option)) != 0;
 }
 
 /* commands.c: all of them, ended by one without a name; by name, or NULL. */
@@ -452,5 +463,12 @@ int ctl_cert(struct ctl *ctl);
 int ctl_login(struct ctl *ctl);
 int ctl_context(struct ctl *ctl);
 int ctl_user(struct ctl *ctl);
+int ctl_backup(struct ctl *ctl);
+int ctl_drill(struct ctl *ctl);
+int ctl_restore(struct ctl *ctl);
+int ctl_check(struct ctl *ctl);
+int ctl_top(struct ctl *ctl);
+int ctl_demo(struct ctl *ctl);
+int ctl_completion(struct ctl *ctl);
 
 #endif

@@ -9,7 +9,7 @@ enum {
 };
 
 /* X(bit, name, letter, has_value, help) as one line, when the bit is in `bits`. */
-static void options_print(uint64_t bits)
+static void options_print(ctl_bits bits)
 {
     static const struct {
         const char *name;
@@ -24,7 +24,7 @@ static void options_print(uint64_t bits)
     };
 
     for (int i = 0; i < CTL_OPTIONS_COUNT; i++) {
-        if ((bits & (UINT64_C(1) << i)) == 0 || rows[i].help[0] == '\0') {
+        if ((bits & ((ctl_bits)1 << i)) == 0 || rows[i].help[0] == '\0') {
             continue;
         }
         if (rows[i].letter != 0) {
@@ -37,7 +37,7 @@ static void options_print(uint64_t bits)
 
 void ctl_help_print(const struct ctl_command *command)
 {
-    const uint64_t global = CTL_BIT(ENDPOINTS) | CTL_BIT(TIMEOUT) | CTL_BIT(OUTPUT) |
+    const ctl_bits global = CTL_BIT(ENDPOINTS) | CTL_BIT(TIMEOUT) | CTL_BIT(OUTPUT) |
                             CTL_BIT(CONTEXT) | CTL_BIT(SECRET_FILE);
 
     if (command != NULL) {
