@@ -1,0 +1,52 @@
+/* rpc/advice.h - from the facts of all nodes to what somebody has to do.
+ *
+ * `kvctl check` and the page show the same, since both call this.
+ *
+ * Threads:  any.
+ */
+#ifndef KV_RPC_ADVICE_H
+#define KV_RPC_ADVICE_H
+
+#include "rpc/facts.h"
+#include "rpc/spare.h"
+
+enum advice_severity {
+    ADVICE_OK,   /* It was looked at, and is in order. */
+    ADVICE_NOTE, /* Worth knowing; nobody has to act. */
+    ADVICE_WARN, /* Somebody has to do something, */
+    ADVICE_BAD,  /* and now: requests fail, or data is in danger. */
+};
+
+enum {
+    ADVICE_EACH_MAX =
+        8, /* Findings with one id; one more says how many are left out. */
+};
+
+/* The texts are printable ASCII, but may hold what a node or an operator chose. */
+struct advice_finding {
+    enum advice_severity severity;
+    const char *id;      /* "node-down": stays as it is, for programs. */
+    uint32_t node;       /* That it is about; 0: none, or several. */
+    const char *what;    /* A sentence without a full stop. */
+    const char *command; /* What to type or do; "": nothing. */
+};
+
+struct advice {
+    const struct advice_finding *findings; /* The worst first, those in order last. */
+    uint32_t count;
+    enum advice_severity worst;
+    struct spare spare;
+    const char *verdict; /* "This cluster can lose 1 more node."; "": not known. */
+    uint32_t down;       /* Nodes that gave no answer, and that nobody hears. */
+    uint32_t leaderless; /* Groups. */
+};
+
+/* Judges a report, decoded or made by hand; the result lives in the arena.
+ * Returns 0 or KV_ENOMEM. */
+KV_MUST_CHECK int advice_give(const struct facts_report *r, struct arena *arena,
+                              struct advice *out);
+
+/* "ok", "note", "warn", "bad" */
+const char *advice_severity_word(enum advice_severity severity);
+
+#endif

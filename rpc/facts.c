@@ -1,0 +1,564 @@
+/* rpc/facts.c - one table of names for each struct; writer and reader walk them. */
+#include "rpc/facts.h"
+
+#include <stddef.h>
+
+#include "rpc/pack.h"
+#include "rpc/scan.h"
+#include "rpc/unpack.h"
+
+const uint64_t facts_bucket_us[FACTS_BUCKETS] = {
+    100,   250,   500,    1000,   2500,    5000,     10000,
+    25000, 50000, 100000, 250000, 1000000, 10000000, UINT64_MAX,
+};
+
+enum kind {
+    KIND_NUMBER,
+    KIND_SIGNED,
+    KIND_FLAG,
+    KIND_TEXT,
+    KIND_IDS,
+    KIND_NUMBERS, /* `most` of them, in place. */
+    KIND_STRUCT,
+    KIND_LIST, /* A pointer to structs, and at `count_at` how many; up to `most`. */
+};
+
+struct field {
+    const char *name;
+    const struct shape *shape;
+    size_t at, count_at;
+    enum kind kind;
+    uint32_t most;
+};
+
+struct shape {
+    const struct field *fields;
+    size_t bytes;
+    uint32_t count;
+    bool ascends; /* In a list, by its first field. */
+};
+
+enum {
+    COLUMNS_MAX = 255, /* Of a list, with those of later versions. */
+    ITEMS_MAX = 1024 * 1024,
+};
+
+/* ---- the names ---- */
+
+#define FIELD(type, field, its_kind) \
+    .name = #field, .at = offsetof(struct type, field), .kind = KIND_##its_kind
+#define PLAIN(type, field, kind) \
+    {                            \
+        FIELD(type, field, kind) \
+    }
+#define NUMBERS(type, field, count)                  \
+    {                                                \
+        FIELD(type, field, NUMBERS), .most = (count) \
+    }
+#define STRUCT(type, field, of)                    \
+    {                                              \
+        FIELD(type, field, STRUCT), .shape = &(of) \
+    }
+#define LIST(type, field, of, count)                                               \
+    {                                                                              \
+        FIELD(type, field, LIST), .shape = &(of), .most = (count),                 \
+                                  .count_at = offsetof(struct type, field##_count) \
+    }
+#define SHAPE(name, type, is_sorted, ...)                                        \
+    static const struct field name##_fields[] = {__VA_ARGS__};                   \
+    _Static_assert(KV_ARRAY_COUNT(name##_fields) <= 64, "each field has a bit"); \
+    static const struct shape name = {name##_fields, sizeof(struct type),        \
+                                      KV_ARRAY_COUNT(name##_fields), is_sorted}
+
+/* clang-format off */
+SHAPE(stages_shape, facts_stages, false,
+      PLAIN(facts_stages, count, NUMBER),
+      NUMBERS(facts_stages, us, FACTS_STAGES));
+
+SHAPE(slow_shape, facts_slow, false,
+      PLAIN(facts_slow, ago_ms, NUMBER),
+      PLAIN(facts_slow, method, TEXT),
+      PLAIN(facts_slow, group, NUMBER),
+      NUMBERS(facts_slow, us, FACTS_STAGES),
+      PLAIN(facts_slow, trace, TEXT));
+
+SHAPE(peer_shape, facts_peer, false,
+      PLAIN(facts_peer, id, NUMBER),
+      PLAIN(facts_peer, is_heard, FLAG),
+      PLAIN(facts_peer, silent_ms, NUMBER),
+      PLAIN(facts_peer, trouble, TEXT));
+
+SHAPE(replica_shape, facts_replica, true,
+      PLAIN(facts_replica, group, NUMBER),
+      PLAIN(facts_replica, term, NUMBER),
+      PLAIN(facts_replica, leader, NUMBER),
+      PLAIN(facts_replica, leader_ms, NUMBER),
+      PLAIN(facts_replica, last, NUMBER),
+      PLAIN(facts_replica, commit, NUMBER),
+      PLAIN(facts_replica, applied, NUMBER),
+      PLAIN(facts_replica, age_ms, NUMBER),
+      PLAIN(facts_replica, is_unaged, FLAG),
+      PLAIN(facts_replica, is_damaged, FLAG),
+      PLAIN(facts_replica, is_doubtful, FLAG),
+      PLAIN(facts_replica, bytes, NUMBER),
+      PLAIN(facts_replica, voters, IDS),
+      PLAIN(facts_replica, voters_old, IDS),
+      PLAIN(facts_replica, w, NUMBER),
+      PLAIN(facts_replica, w_old, NUMBER),
+      PLAIN(facts_replica, uncounted, IDS));
+
+SHAPE(facts_shape, facts, false,
+      PLAIN(facts, id, NUMBER),
+      PLAIN(facts, version, TEXT),
+      PLAIN(facts, level, NUMBER),
+      PLAIN(facts, level_max, NUMBER),
+      PLAIN(facts, epoch, NUMBER),
+      PLAIN(facts, uptime_ms, NUMBER),
+      PLAIN(facts, is_stopping, FLAG),
+      PLAIN(facts, wall_at_ms, NUMBER),
+      PLAIN(facts, is_clock_unsynced, FLAG),
+      PLAIN(facts, machine, NUMBER),
+      PLAIN(facts, data_dir, TEXT),
+      PLAIN(facts, fs, TEXT),
+      PLAIN(facts, is_cow, FLAG),
+      PLAIN(facts, disk_bytes, NUMBER),
+      PLAIN(facts, disk_free_bytes, NUMBER),
+      PLAIN(facts, log_bytes, NUMBER),
+      PLAIN(facts, log_quota_bytes, NUMBER),
+      PLAIN(facts, state_bytes, NUMBER),
+      PLAIN(facts, state_quota_bytes, NUMBER),
+      PLAIN(facts, is_full, FLAG),
+      PLAIN(facts, is_reserve_gone, FLAG),
+      NUMBERS(facts, syncs, FACTS_BUCKETS),
+      PLAIN(facts, sync_p99_us, NUMBER),
+      PLAIN(facts, sync_slow_ms, NUMBER),
+      PLAIN(facts, is_uring_off, FLAG),
+      PLAIN(facts, scrub_bytes_per_s, NUMBER),
+      PLAIN(facts, scrub_rounds, NUMBER),
+      PLAIN(facts, damages, NUMBER),
+      PLAIN(facts, differing, NUMBER),
+      PLAIN(facts, files_open, NUMBER),
+      PLAIN(facts, files_max, NUMBER),
+      PLAIN(facts, connections, NUMBER),
+      PLAIN(facts, connections_max, NUMBER),
+      PLAIN(facts, memory_bytes, NUMBER),
+      PLAIN(facts, swap_bytes, NUMBER),
+      PLAIN(facts, door, NUMBER),
+      PLAIN(facts, tls_cluster, TEXT),
+      PLAIN(facts, cert_until_at_ms, NUMBER),
+      PLAIN(facts, authority_until_at_ms, NUMBER),
+      PLAIN(facts, public_until_at_ms, NUMBER),
+      PLAIN(facts, reads, NUMBER),
+      PLAIN(facts, writes, NUMBER),
+      NUMBERS(facts, gets, FACTS_BUCKETS),
+      NUMBERS(facts, puts, FACTS_BUCKETS),
+      STRUCT(facts, read_stages, stages_shape),
+      STRUCT(facts, write_stages, stages_shape),
+      LIST(facts, peers, peer_shape, KV_NODES_MAX),
+      LIST(facts, replicas, replica_shape, KV_GROUPS_MAX),
+      LIST(facts, slow, slow_shape, FACTS_SLOW_MAX));
+
+SHAPE(node_shape, facts_node, true,
+      PLAIN(facts_node, id, NUMBER),
+      PLAIN(facts_node, host, TEXT),
+      PLAIN(facts_node, zone, TEXT),
+      PLAIN(facts_node, client_port, NUMBER),
+      PLAIN(facts_node, http_port, NUMBER),
+      PLAIN(facts_node, state, NUMBER),
+      PLAIN(facts_node, is_reader, FLAG),
+      PLAIN(facts_node, answer, NUMBER),
+      PLAIN(facts_node, clock_ms, SIGNED),
+      PLAIN(facts_node, trip_ms, NUMBER),
+      STRUCT(facts_node, facts, facts_shape));
+
+SHAPE(group_shape, facts_group, true,
+      PLAIN(facts_group, id, NUMBER),
+      PLAIN(facts_group, slots, NUMBER),
+      PLAIN(facts_group, wanted, IDS));
+
+SHAPE(move_shape, facts_move, false,
+      PLAIN(facts_move, group, NUMBER),
+      PLAIN(facts_move, state, TEXT),
+      PLAIN(facts_move, why, TEXT),
+      PLAIN(facts_move, age_ms, NUMBER),
+      PLAIN(facts_move, bytes, NUMBER),
+      PLAIN(facts_move, copied, NUMBER),
+      PLAIN(facts_move, from, IDS),
+      PLAIN(facts_move, to, IDS));
+
+SHAPE(note_shape, facts_note, false,
+      PLAIN(facts_note, name, TEXT),
+      PLAIN(facts_note, at_ms, NUMBER));
+
+SHAPE(report_shape, facts_report, false,
+      PLAIN(facts_report, cluster, NUMBER),
+      PLAIN(facts_report, epoch, NUMBER),
+      PLAIN(facts_report, level, NUMBER),
+      PLAIN(facts_report, asked, NUMBER),
+      PLAIN(facts_report, wall_at_ms, NUMBER),
+      PLAIN(facts_report, founded_at_ms, NUMBER),
+      PLAIN(facts_report, keeps_notes, FLAG),
+      PLAIN(facts_report, is_restoring, FLAG),
+      LIST(facts_report, nodes, node_shape, KV_NODES_MAX),
+      LIST(facts_report, groups, group_shape, KV_GROUPS_MAX),
+      LIST(facts_report, moves, move_shape, KV_GROUPS_MAX),
+      LIST(facts_report, notes, note_shape, FACTS_NOTES_MAX));
+/* clang-format on */
+
+/* ---- writing ---- */
+
+static const void *part_of(const void *base, size_t at)
+{
+    return (const char *)base + at;
+}
+
+static const char *text_of(const void *at)
+{
+    const char *text = *(const char *const *)at;
+
+    return text != NULL ? text : "";
+}
+
+static bool is_empty(const struct field *f, const void *base)
+{
+    const void *at = part_of(base, f->at);
+
+    switch (f->kind) {
+    case KIND_NUMBER:
+    case KIND_SIGNED:
+        return *(const uint64_t *)at == 0;
+    case KIND_FLAG:
+        return !*(const bool *)at;
+    case KIND_TEXT:
+        return text_of(at)[0] == '\0';
+    case KIND_IDS:
+        return ((const struct facts_ids *)at)->count == 0;
+    case KIND_LIST:
+        return *(const uint32_t *)part_of(base, f->count_at) == 0;
+    case KIND_NUMBERS:
+    case KIND_STRUCT:
+        break;
+    }
+    return false;
+}
+
+static void struct_write(struct buf *b, const struct shape *s, const void *base);
+static void value_write(struct buf *b, const struct field *f, const void *base);
+
+static void list_write(struct buf *b, const struct field *f, const void *base)
+{
+    const struct shape *s = f->shape;
+    uint32_t count = KV_MIN(*(const uint32_t *)part_of(base, f->count_at), f->most);
+    const void *rows;
+
+    memcpy(&rows, part_of(base, f->at), sizeof rows);
+    pack_array(b, count + 1);
+    pack_array(b, s->count);
+    for (uint32_t k = 0; k < s->count; k++) {
+        pack_str(b, s->fields[k].name);
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        pack_array(b, s->count);
+        for (uint32_t k = 0; k < s->count; k++) {
+            value_write(b, &s->fields[k], part_of(rows, i * s->bytes));
+        }
+    }
+}
+
+static void value_write(struct buf *b, const struct field *f, const void *base)
+{
+    const void *at = part_of(base, f->at);
+    const struct facts_ids *ids = at;
+
+    switch (f->kind) {
+    case KIND_NUMBER:
+        pack_uint(b, *(const uint64_t *)at);
+        break;
+    case KIND_SIGNED:
+        pack_int(b, *(const int64_t *)at);
+        break;
+    case KIND_FLAG:
+        pack_bool(b, *(const bool *)at);
+        break;
+    case KIND_TEXT:
+        pack_str_bytes(b, kv_bytes(text_of(at), strnlen(text_of(at), FACTS_TEXT_MAX)));
+        break;
+    case KIND_IDS:
+        pack_array(b, ids->count);
+        for (uint32_t i = 0; i < ids->count; i++) {
+            pack_uint(b, ids->ids[i]);
+        }
+        break;
+    case KIND_NUMBERS:
+        pack_array(b, f->most);
+        for (uint32_t i = 0; i < f->most; i++) {
+            pack_uint(b, ((const uint64_t *)at)[i]);
+        }
+        break;
+    case KIND_STRUCT:
+        struct_write(b, f->shape, at);
+        break;
+    case KIND_LIST:
+        list_write(b, f, base);
+        break;
+    }
+}
+
+static void struct_write(struct buf *b, const struct shape *s, const void *base)
+{
+    uint32_t count = 0;
+
+    for (uint32_t k = 0; k < s->count; k++) {
+        count += !is_empty(&s->fields[k], base);
+    }
+    pack_map(b, count);
+    for (uint32_t k = 0; k < s->count; k++) {
+        if (!is_empty(&s->fields[k], base)) {
+            pack_str(b, s->fields[k].name);
+            value_write(b, &s->fields[k], base);
+        }
+    }
+}
+
+void facts_encode(struct buf *b, const struct facts_report *r)
+{
+    struct_write(b, &report_shape, r);
+}
+
+/* ---- reading ---- */
+
+static void *place_of(void *base, size_t at)
+{
+    return (char *)base + at;
+}
+
+static void texts_empty(const struct shape *s, void *base)
+{
+    for (uint32_t k = 0; k < s->count; k++) {
+        const struct field *f = &s->fields[k];
+
+        if (f->kind == KIND_TEXT) {
+            *(const char **)place_of(base, f->at) = "";
+        } else if (f->kind == KIND_STRUCT) {
+            texts_empty(f->shape, place_of(base, f->at));
+        }
+    }
+}
+
+/* *out is NULL for a name of a later version. False: it is no name, or came before. */
+static bool field_find(const struct shape *s, const msgpack_object *name,
+                       uint64_t *io_seen, const struct field **out)
+{
+    struct kv_bytes text;
+
+    *out = NULL;
+    if (!unpack_bytes(name, &text)) {
+        return false;
+    }
+    for (uint32_t k = 0; k < s->count; k++) {
+        if (strlen(s->fields[k].name) == text.len &&
+            memcmp(s->fields[k].name, text.data, text.len) == 0) {
+            bool is_new = (*io_seen >> k & 1) == 0;
+
+            *io_seen |= 1ull << k;
+            *out = &s->fields[k];
+            return is_new;
+        }
+    }
+    return true;
+}
+
+static int text_read(const msgpack_object *o, struct arena *arena, const char **out)
+{
+    struct kv_bytes text;
+    char *copy;
+
+    if (!unpack_bytes(o, &text)) {
+        return KV_EPROTO;
+    }
+    if (text.len == 0) {
+        return 0;
+    }
+    text.len = KV_MIN(text.len, FACTS_TEXT_MAX);
+    copy = arena_zalloc(arena, text.len + 1);
+    if (copy == NULL) {
+        return KV_ENOMEM;
+    }
+    for (size_t i = 0; i < text.len; i++) {
+        copy[i] =
+            (char)(text.data[i] >= ' ' && text.data[i] <= '~' ? text.data[i] : '?');
+    }
+    *out = copy;
+    return 0;
+}
+
+static int ids_read(const msgpack_object *o, struct arena *arena, struct facts_ids *out)
+{
+    uint32_t *ids;
+
+    if (o->type != MSGPACK_OBJECT_ARRAY || o->via.array.size > KV_NODES_MAX) {
+        return KV_EPROTO;
+    }
+    if (o->via.array.size == 0) {
+        return 0;
+    }
+    ids = arena_alloc(arena, o->via.array.size * sizeof *ids);
+    if (ids == NULL) {
+        return KV_ENOMEM;
+    }
+    for (uint32_t i = 0; i < o->via.array.size; i++) {
+        if (!unpack_u32(&o->via.array.ptr[i], UINT32_MAX, &ids[i])) {
+            return KV_EPROTO;
+        }
+    }
+    *out = (struct facts_ids){ids, o->via.array.size};
+    return 0;
+}
+
+static int numbers_read(const msgpack_object *o, uint32_t most, uint64_t *out)
+{
+    if (o->type != MSGPACK_OBJECT_ARRAY) {
+        return KV_EPROTO;
+    }
+    for (uint32_t i = 0; i < o->via.array.size && i < most; i++) {
+        if (!unpack_uint(&o->via.array.ptr[i], UINT64_MAX, &out[i])) {
+            return KV_EPROTO;
+        }
+    }
+    return 0;
+}
+
+static int struct_read(const struct shape *s, const msgpack_object *o,
+                       struct arena *arena, void *base);
+static int value_read(const struct field *f, const msgpack_object *o,
+                      struct arena *arena, void *base);
+
+/* list: the names, then `count` rows. */
+static int rows_read(const struct shape *s, const msgpack_object *list, uint32_t count,
+                     struct arena *arena, void *rows)
+{
+    const struct field *columns[COLUMNS_MAX];
+    uint32_t width = list[0].via.array.size;
+    uint64_t seen = 0, before = 0;
+    int rc = 0;
+
+    for (uint32_t k = 0; k < width; k++) {
+        if (!field_find(s, &list[0].via.array.ptr[k], &seen, &columns[k])) {
+            return KV_EPROTO;
+        }
+    }
+    for (uint32_t i = 0; i < count && rc == 0; i++) {
+        void *row = place_of(rows, i * s->bytes);
+
+        texts_empty(s, row);
+        rc = unpack_is_array(&list[i + 1], width) ? 0 : KV_EPROTO;
+        for (uint32_t k = 0; k < width && rc == 0; k++) {
+            if (columns[k] != NULL) {
+                rc = value_read(columns[k], &list[i + 1].via.array.ptr[k], arena, row);
+            }
+        }
+        if (rc == 0 && s->ascends) {
+            uint64_t id = *(const uint64_t *)part_of(row, s->fields[0].at);
+
+            rc = id <= UINT32_MAX && (i == 0 || id > before) ? 0 : KV_EPROTO;
+            before = id;
+        }
+    }
+    return rc;
+}
+
+static int list_read(const struct field *f, const msgpack_object *o,
+                     struct arena *arena, void *base)
+{
+    uint32_t count;
+    void *rows;
+
+    if (o->type != MSGPACK_OBJECT_ARRAY || o->via.array.size == 0 ||
+        o->via.array.size - 1 > f->most ||
+        o->via.array.ptr[0].type != MSGPACK_OBJECT_ARRAY ||
+        o->via.array.ptr[0].via.array.size > COLUMNS_MAX) {
+        return KV_EPROTO;
+    }
+    count = o->via.array.size - 1;
+    if (count == 0) {
+        return 0;
+    }
+    rows = arena_zalloc(arena, count * f->shape->bytes);
+    if (rows == NULL) {
+        return KV_ENOMEM;
+    }
+    memcpy(place_of(base, f->at), &rows, sizeof rows);
+    *(uint32_t *)place_of(base, f->count_at) = count;
+    return rows_read(f->shape, o->via.array.ptr, count, arena, rows);
+}
+
+static int value_read(const struct field *f, const msgpack_object *o,
+                      struct arena *arena, void *base)
+{
+    void *at = place_of(base, f->at);
+
+    switch (f->kind) {
+    case KIND_NUMBER:
+        return unpack_uint(o, UINT64_MAX, at) ? 0 : KV_EPROTO;
+    case KIND_SIGNED:
+        return unpack_int(o, at) ? 0 : KV_EPROTO;
+    case KIND_FLAG:
+        return unpack_bool(o, at) ? 0 : KV_EPROTO;
+    case KIND_TEXT:
+        return text_read(o, arena, at);
+    case KIND_IDS:
+        return ids_read(o, arena, at);
+    case KIND_NUMBERS:
+        return numbers_read(o, f->most, at);
+    case KIND_STRUCT:
+        return struct_read(f->shape, o, arena, at);
+    case KIND_LIST:
+        return list_read(f, o, arena, base);
+    }
+    KV_UNREACHABLE();
+}
+
+static int struct_read(const struct shape *s, const msgpack_object *o,
+                       struct arena *arena, void *base)
+{
+    uint64_t seen = 0;
+    int rc = o->type == MSGPACK_OBJECT_MAP ? 0 : KV_EPROTO;
+
+    for (uint32_t i = 0; rc == 0 && i < o->via.map.size; i++) {
+        const struct field *f;
+
+        if (!field_find(s, &o->via.map.ptr[i].key, &seen, &f)) {
+            return KV_EPROTO;
+        }
+        rc = f != NULL ? value_read(f, &o->via.map.ptr[i].val, arena, base) : 0;
+    }
+    return rc;
+}
+
+int facts_decode(struct kv_bytes bytes, struct arena *arena, struct facts_report *out)
+{
+    static const struct scan_limits limits = {.bytes_max = KV_RESPONSE_BYTES_MAX,
+                                              .nodes_max = ITEMS_MAX,
+                                              .depth_max = KV_MSG_DEPTH_MAX};
+    struct rpc_decoder decoder;
+    msgpack_object top;
+    int rc;
+
+    *out = (struct facts_report){0};
+    if (scan_whole(&limits, bytes.data, bytes.len) != 0) {
+        return KV_EPROTO;
+    }
+    rc = rpc_decoder_init(&decoder);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = unpack_message(&decoder, bytes, &top);
+    if (rc == 0) {
+        rc = struct_read(&report_shape, &top, arena, out);
+    }
+    rpc_decoder_close(&decoder);
+    if (rc != 0) {
+        *out = (struct facts_report){0};
+    }
+    return rc;
+}

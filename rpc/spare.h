@@ -1,0 +1,45 @@
+/* rpc/spare.h - how many more nodes a cluster can lose, found by trying.
+ *
+ * A group goes on while one of its voters hears enough of them: the higher of W and the
+ * majority, in both halves of a joint configuration. Two hear each other if both say
+ * so. A replica does not count if its node gave no facts, is full or stops, or if it
+ * lags, is damaged or in doubt. So what is not known makes the number lower.
+ *
+ * Threads:  any.
+ */
+#ifndef KV_RPC_SPARE_H
+#define KV_RPC_SPARE_H
+
+#include "rpc/facts.h"
+
+enum {
+    SPARE_BEHIND_ENTRIES = 10000, /* A replica lags with so many still to apply, */
+    SPARE_BEHIND_MS = 5000,       /* or with any, if its state may be so old. */
+};
+
+/* -1: a group lacks voters already. */
+struct spare {
+    bool is_known;       /* False: a voter's kvd is too old to say. The rest is 0. */
+    int32_t nodes;       /* Any so many may fail, and all groups go on. */
+    uint32_t group;      /* The first that allows no more; 0: `meta`. */
+    int32_t nodes_whole; /* The same if all were up and well. */
+    bool has_zones;      /* The map names at least two. */
+    int32_t zones;       /* A node without one is a zone of its own. */
+    uint32_t zones_group;
+};
+
+/* without: a node that is taken to be down; 0: none. */
+struct spare spare_find(const struct facts_report *r, uint64_t without);
+
+/* The replica that knows most of a group: of the highest term, its leader before
+ * others, then the longest log. NULL: no node that gave facts has one. */
+const struct facts_replica *spare_view(const struct facts_report *r, uint64_t group);
+
+/* The node that says itself that it leads the group in the highest term, or that has
+ * given no facts and is followed by one that hears it; 0: none. */
+uint64_t spare_leader(const struct facts_report *r, uint64_t group);
+
+/* Entries that are committed in `view` and that the replica has not applied. */
+uint64_t spare_behind(const struct facts_replica *view, const struct facts_replica *of);
+
+#endif
