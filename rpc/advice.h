@@ -20,6 +20,7 @@ enum advice_severity {
 enum {
     ADVICE_EACH_MAX =
         8, /* Findings with one id; one more says how many are left out. */
+    ADVICE_VERDICT_BYTES = 96,
 };
 
 /* The texts are printable ASCII, but may hold what a node or an operator chose. */
@@ -45,6 +46,15 @@ struct advice {
  * Returns 0 or KV_ENOMEM. */
 KV_MUST_CHECK int advice_give(const struct facts_report *r, struct arena *arena,
                               struct advice *out);
+
+/* May the node be stopped for a while? Only if the cluster is whole, and all groups go
+ * on without it: then there is no finding. What is no reason to wait, as an old backup,
+ * is left out. `spare` and `verdict` are those without the node. */
+KV_MUST_CHECK int advice_without(const struct facts_report *r, uint32_t node,
+                                 struct arena *arena, struct advice *out);
+
+/* "This cluster can lose 1 more node."; "": it is not known. Returns out. */
+const char *advice_verdict(const struct spare *s, char out[ADVICE_VERDICT_BYTES]);
 
 /* "ok", "note", "warn", "bad" */
 const char *advice_severity_word(enum advice_severity severity);

@@ -13,8 +13,9 @@
 #include "rpc/facts.h"
 
 enum {
-    SPARE_BEHIND_ENTRIES = 10000, /* A replica lags with so many still to apply, */
-    SPARE_BEHIND_MS = 5000,       /* or with any, if its state may be so old. */
+    SPARE_BEHIND_ENTRIES = 10000,
+    SPARE_BEHIND_MS = 5000,
+    SPARE_NODES_MAX = 4, /* More is not tried: seven voters can lose three. */
 };
 
 /* -1: a group lacks voters already. */
@@ -31,8 +32,8 @@ struct spare {
 /* without: a node that is taken to be down; 0: none. */
 struct spare spare_find(const struct facts_report *r, uint64_t without);
 
-/* The replica that knows most of a group: of the highest term, its leader before
- * others, then the longest log. NULL: no node that gave facts has one. */
+/* The replica that knows most of a group: the highest commit, then its leader, then the
+ * highest term. NULL: no node that gave facts has one. */
 const struct facts_replica *spare_view(const struct facts_report *r, uint64_t group);
 
 /* The node that says itself that it leads the group in the highest term, or that has
@@ -41,5 +42,15 @@ uint64_t spare_leader(const struct facts_report *r, uint64_t group);
 
 /* Entries that are committed in `view` and that the replica has not applied. */
 uint64_t spare_behind(const struct facts_replica *view, const struct facts_replica *of);
+
+/* Is it SPARE_BEHIND_ENTRIES behind, or behind at all with a state older than `ms`? */
+bool spare_lags(const struct facts_replica *view, const struct facts_replica *of,
+                uint64_t ms);
+
+/* Does the node vote in one of the halves? */
+static inline bool spare_votes(const struct facts_replica *view, uint64_t node)
+{
+    return facts_ids_have(view->voters, node) || facts_ids_have(view->voters_old, node);
+}
 
 #endif

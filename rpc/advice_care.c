@@ -1,0 +1,251 @@
+/* rpc/advice_care.c - what an operator forgets: backups, upgrades, where replicas are. */
+#include "rpc/advice_parts.h"
+
+enum {
+    BACKUP_DAYS = 8,
+    DRILL_DAYS = 90,
+};
+
+bool advice_is_loopback(const char *host)
+{
+    host = advice_or_empty(host);
+    return (strncmp(host, "127.", 4) == 0 &&
+            host[strspn(host, "0123456789.")] == '\0') ||
+           strcmp(host, "::1") == 0 || strcmp(host, "localhost") == 0;
+}
+
+bool advice_share_machine(const struct facts_node *a, const struct facts_node *b)
+{
+    if (a->facts.machine != 0 && b->facts.machine != 0) {
+        return a->facts.machine == b->facts.machine;
+    }
+    return strcmp(advice_or_empty(a->host), advice_or_empty(b->host)) == 0 ||
+           (advice_is_loopback(a->host) && advice_is_loopback(b->host));
+}
+
+/* ---- backups ---- */
+
+static uint64_t since(const struct facts_report *r, uint64_t at_ms)
+{
+    return r->wall_at_ms - KV_MIN(at_ms, r->wall_at_ms);
+}
+
+/* How old the cluster is at least. */
+static uint64_t cluster_age_ms(const struct facts_report *r)
+{
+    uint64_t ms = 0;
+
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        ms = KV_MAX(ms, r->nodes[i].facts.uptime_ms);
+    }
+    return r->founded_at_ms != 0 ? since(r, r->founded_at_ms) : ms;
+}
+
+static void of_note(struct judge *j, const char *name, uint64_t days,
+                    const char *command)
+{
+    uint64_t at_ms = facts_note_at_ms(j->r, name);
+    uint64_t age_ms = at_ms != 0 ? since(j->r, at_ms) : cluster_age_ms(j->r);
+    bool is_due = age_ms > days * ADVICE_DAY_MS;
+
+    if (at_ms == 0) {
+        advice_add(j, (struct topic){is_due ? ADVICE_WARN : ADVICE_NOTE, name, 0},
+                   command, "there has been no %s yet", name);
+    } else if (is_due) {
+        advice_add(j, (struct topic){ADVICE_WARN, name, 0}, command,
+                   "the last %s is %s old", name, advice_span(j, age_ms));
+    } else {
+        advice_ok(j, name, "the last %s is %s old", name, advice_span(j, age_ms));
+    }
+}
+
+/* ---- versions ---- */
+
+static const char *version_of(const struct facts_node *n)
+{
+    return n->answer == FACTS_NO_MORE ? "an older kvd"
+                                      : advice_or_empty(n->facts.version);
+}
+
+static uint64_t uptime_of(const struct facts_node *n)
+{
+    return n->answer == FACTS_NO_MORE ? UINT64_MAX : n->facts.uptime_ms;
+}
+
+/* Two versions have run side by side for as long as the younger of two such nodes. */
+static void of_versions(struct judge *j)
+{
+    const struct facts_node *a = NULL, *b = NULL, *any = NULL;
+    struct advice_list old = {0};
+    uint64_t longest = 0;
+
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        const struct facts_node *x = &j->r->nodes[i];
+
+        any = x->answer == FACTS_GIVEN ? x : any;
+        if (x->answer == FACTS_NO_MORE) {
+            advice_list_add(&old, x->id);
+        }
+        for (uint32_t k = 0; k < i && x->answer != FACTS_NONE; k++) {
+            const struct facts_node *y = &j->r->nodes[k];
+            uint64_t ms = KV_MIN(uptime_of(x), uptime_of(y));
+
+            if (y->answer != FACTS_NONE && strcmp(version_of(x), version_of(y)) != 0 &&
+                (a == NULL || ms > longest)) {
+                a = y;
+                b = x;
+                longest = ms;
+            }
+        }
+    }
+    if (old.count > 0) {
+        advice_add(j,
+                   (struct topic){ADVICE_NOTE, "says-no-more", advice_list_one(&old)},
+                   "kvctl status", "%s: up, but kvd there is too old to say more",
+                   advice_nodes(j, &old));
+    }
+    if (a != NULL && b != NULL) {
+        advice_add(j,
+                   (struct topic){longest > ADVICE_DAY_MS ? ADVICE_WARN : ADVICE_NOTE,
+                                  "versions", 0},
+                   "restart the older nodes with the new kvd, one at a time",
+                   "several versions for %s: node %" PRIu64 " runs %s, node %" PRIu64
+                   " %s",
+                   advice_span(j, longest), a->id, version_of(a), b->id, version_of(b));
+    } else if (any != NULL) {
+        advice_ok(j, "versions", "version %s", version_of(any));
+    }
+}
+
+static void of_level(struct judge *j)
+{
+    uint64_t most = UINT64_MAX, ms = UINT64_MAX;
+
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) { /* Without facts: 0. */
+        most = KV_MIN(most, j->r->nodes[i].facts.level_max);
+        ms = KV_MIN(ms, j->r->nodes[i].facts.uptime_ms);
+    }
+    if (j->r->nodes_count == 0 || j->r->level == 0) {
+        return;
+    }
+    if (most > j->r->level) {
+        advice_add(
+            j,
+            (struct topic){ms > ADVICE_DAY_MS ? ADVICE_WARN : ADVICE_NOTE, "level", 0},
+            "kvctl cluster upgrade",
+            "the cluster has level %" PRIu64 "; %" PRIu64 " is possible", j->r->level,
+            most);
+    }
+    advice_ok(j, "level", "level %" PRIu64, j->r->level);
+}
+
+/* ---- who has what ---- */
+
+/* The mean is over nodes that could lead, and rounded up: groups are not divided. */
+static void of_balance(struct judge *j)
+{
+    uint32_t voters = 0, mean;
+
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        const struct facts_node *n = &j->r->nodes[i];
+
+        voters += n->answer != FACTS_NONE && !n->is_reader &&
+                  (n->answer == FACTS_NO_MORE || n->facts.replicas_count > 0);
+    }
+    if (voters < 2 || j->r->groups_count == 0) {
+        return;
+    }
+    mean = (j->r->groups_count + voters - 1) / voters;
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        const struct facts_node *n = &j->r->nodes[i];
+        uint32_t leads = 0;
+
+        for (uint32_t k = 0; k < n->facts.replicas_count; k++) {
+            leads += n->facts.replicas[k].leader == n->id &&
+                     n->facts.replicas[k].leader_ms >= 10 * ADVICE_MINUTE_MS;
+        }
+        /* Nobody takes groups over who has only just come. */
+        for (uint32_t k = 0; k < j->r->nodes_count; k++) {
+            const struct facts_node *other = &j->r->nodes[k];
+
+            if (other->answer == FACTS_GIVEN &&
+                uptime_of(other) < 10 * ADVICE_MINUTE_MS) {
+                leads = 0;
+            }
+        }
+        if (leads > 2 * mean) {
+            advice_add(j, (struct topic){ADVICE_WARN, "leaders-uneven", n->id},
+                       "kvctl top: the others may be too slow to take over",
+                       "node %" PRIu64 " leads %u of %u groups", n->id, leads,
+                       j->r->groups_count);
+        }
+    }
+    advice_ok(j, "leaders-uneven", "leaders are spread");
+}
+
+static bool share_zone(const struct facts_node *a, const struct facts_node *b)
+{
+    return advice_or_empty(a->zone)[0] != '\0' &&
+           strcmp(a->zone, advice_or_empty(b->zone)) == 0;
+}
+
+typedef bool share_fn(const struct facts_node *a, const struct facts_node *b);
+
+/* Groups of several voters that all share it. */
+static struct advice_list groups_that(const struct judge *j, share_fn *share)
+{
+    struct advice_list l = {0};
+
+    for (uint32_t i = 0; i < j->r->groups_count; i++) {
+        struct facts_ids voters =
+            j->views[i] != NULL ? j->views[i]->voters : j->r->groups[i].wanted;
+        const struct facts_node *first =
+            voters.count > 1 ? facts_node_find(j->r, voters.ids[0]) : NULL;
+
+        for (uint32_t k = 1; k < voters.count && first != NULL; k++) {
+            const struct facts_node *n = facts_node_find(j->r, voters.ids[k]);
+
+            first = n != NULL && share(first, n) ? first : NULL;
+        }
+        if (first != NULL) {
+            advice_list_add(&l, j->r->groups[i].id);
+        }
+    }
+    return l;
+}
+
+/* Where the whole cluster is in one place, its operator knows. */
+static void of_place(struct judge *j, const char *id, share_fn *share,
+                     const char *place)
+{
+    struct advice_list l = groups_that(j, share);
+    bool is_all = true;
+
+    for (uint32_t i = 1; i < j->r->nodes_count; i++) {
+        is_all = is_all &&
+                 (j->r->nodes[i].is_reader || share(&j->r->nodes[0], &j->r->nodes[i]));
+    }
+    if (l.count > 0 && is_all) {
+        advice_add(j, (struct topic){ADVICE_NOTE, id, 0}, "",
+                   "all nodes are %s, and fail with it", place);
+    } else if (l.count > 0) {
+        advice_add(j, (struct topic){ADVICE_WARN, id, 0},
+                   "give each machine or site its own --zone; see: kvctl ring",
+                   "all replicas of %s are %s", advice_groups(j, &l), place);
+    }
+}
+
+void advice_of_care(struct judge *j)
+{
+    if (j->r->keeps_notes) {
+        of_note(j, "backup", BACKUP_DAYS, "kvctl backup FILE");
+    }
+    if (j->r->keeps_notes && facts_note_at_ms(j->r, "backup") != 0) {
+        of_note(j, "drill", DRILL_DAYS, "kvctl backup drill FILE");
+    }
+    of_versions(j);
+    of_level(j);
+    of_balance(j);
+    of_place(j, "one-machine", advice_share_machine, "on one machine");
+    of_place(j, "one-zone", share_zone, "in one zone");
+}

@@ -1,0 +1,422 @@
+/* rpc/advice_node.c - what a node's machine may lack: room, speed, time, certificates. */
+#include "rpc/advice_parts.h"
+#include "rpc/user.h"
+
+enum {
+    FULL_PERCENT = 80,
+    TRIAL_FREE_BYTES = 1000 * 1000 * 1000,
+    CLOCKS_MS = 500,
+    FILES_LEAST = 4096,
+    SWAP_BYTES = 16 * 1024 * 1024,
+    CERTIFICATE_DAYS = 60,
+    SCRUB_TIMES = 4, /* As long as its pace says that a round takes. */
+};
+
+/* The nodes that gave facts, and of which something is true. */
+static struct advice_list nodes_that(const struct judge *j,
+                                     bool (*is_so)(const struct facts *f))
+{
+    struct advice_list l = {0};
+
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        if (j->r->nodes[i].answer == FACTS_GIVEN && is_so(&j->r->nodes[i].facts)) {
+            advice_list_add(&l, j->r->nodes[i].id);
+        }
+    }
+    return l;
+}
+
+/* One finding for all of them, if there are any. */
+static void say_of(struct judge *j, struct topic t, bool (*is_so)(const struct facts *),
+                   const char *what, const char *command)
+{
+    struct advice_list l = nodes_that(j, is_so);
+
+    t.node = advice_list_one(&l);
+    if (l.count > 0) {
+        advice_add(j, t, command, "%s: %s", advice_nodes(j, &l), what);
+    }
+}
+
+static enum advice_severity unless_trial(const struct judge *j)
+{
+    return j->is_trial ? ADVICE_NOTE : ADVICE_WARN;
+}
+
+static uint32_t percent(uint64_t part, uint64_t whole)
+{
+    return whole == 0 ? 0
+                      : (uint32_t)(100 * (double)KV_MIN(part, whole) / (double)whole);
+}
+
+/* ---- disks ---- */
+
+/* Returns how full it is. */
+static uint32_t of_room(struct judge *j, const struct facts_node *n)
+{
+    const struct facts *f = &n->facts;
+    uint32_t disk = percent(f->disk_bytes - KV_MIN(f->disk_free_bytes, f->disk_bytes),
+                            f->disk_bytes);
+    uint32_t quota = KV_MAX(percent(f->log_bytes, f->log_quota_bytes),
+                            percent(f->state_bytes, f->state_quota_bytes));
+    const char *help = quota > disk
+                           ? "delete keys, or raise --quota-bytes and --map-bytes"
+                           : "free or add space there, or delete keys";
+
+    if (f->is_full || f->is_reserve_gone) {
+        advice_add(j, (struct topic){ADVICE_BAD, "disk-full", n->id}, help,
+                   "node %" PRIu64 " is full%s%s", n->id,
+                   f->is_full ? ", and refuses writes" : "",
+                   f->is_reserve_gone ? "; no reserve is left for deletes" : "");
+    } else if (quota > FULL_PERCENT && quota > disk) {
+        advice_add(j, (struct topic){ADVICE_WARN, "disk-full", n->id}, help,
+                   "node %" PRIu64 " has used %u %% of its quota", n->id, quota);
+    } else if (disk > FULL_PERCENT) {
+        advice_add(j,
+                   (struct topic){f->disk_free_bytes < TRIAL_FREE_BYTES
+                                      ? ADVICE_WARN
+                                      : unless_trial(j),
+                                  "disk-full", n->id},
+                   help, "node %" PRIu64 ": its disk is %u %% full, %s are free", n->id,
+                   disk, advice_size(j, f->disk_free_bytes));
+    }
+    return KV_MAX(disk, quota);
+}
+
+static void of_syncs(struct judge *j, const struct facts_node *n)
+{
+    struct advice_list led = {0};
+
+    if (n->facts.sync_p99_us <= FACTS_SYNC_SLOW_US) {
+        return;
+    }
+    for (uint32_t i = 0; i < j->r->groups_count; i++) {
+        if (j->leaders[i] == n->id && j->r->groups[i].id != 0) {
+            advice_list_add(&led, j->r->groups[i].id);
+        }
+    }
+    advice_add(
+        j,
+        (struct topic){n->facts.sync_slow_ms >= 10 * ADVICE_MINUTE_MS ? ADVICE_WARN
+                                                                      : ADVICE_NOTE,
+                       "disk-slow", n->id},
+        "iostat -x 1; move it to another disk",
+        "node %" PRIu64 ": a sync of its disk takes %" PRIu64 " ms (p99)%s", n->id,
+        n->facts.sync_p99_us / 1000,
+        led.count > 0
+            ? advice_text(j, "; writes to %s wait for it", advice_groups(j, &led))
+            : "");
+}
+
+static bool is_on(const struct facts *f, const char *fs)
+{
+    return strcmp(advice_or_empty(f->fs), fs) == 0;
+}
+
+static bool is_on_network(const struct facts *f)
+{
+    return is_on(f, "nfs") || is_on(f, "smb") || is_on(f, "cifs");
+}
+
+static bool is_in_memory(const struct facts *f)
+{
+    return is_on(f, "tmpfs") || is_on(f, "ramfs");
+}
+
+static bool is_on_overlay(const struct facts *f)
+{
+    return is_on(f, "overlay");
+}
+
+static bool is_cow(const struct facts *f)
+{
+    return f->is_cow;
+}
+
+static void of_file_systems(struct judge *j)
+{
+    struct topic t = {unless_trial(j), "file-system", 0};
+
+    say_of(j, t, is_on_network,
+           "the data folder is on a network file system, where a sync may promise "
+           "more than it does",
+           "move it to a local disk");
+    say_of(j, t, is_in_memory,
+           "the data folder is in memory, and ends with the machine",
+           "move it to a disk");
+    say_of(j, t, is_on_overlay,
+           "the data folder is on an overlay, and ends with its container",
+           "move it to a volume");
+    say_of(j, t, is_cow, "the data folder is on btrfs without NOCOW, which slows syncs",
+           "stop the node, and copy its files into an empty folder with: chattr +C");
+    advice_ok(j, "file-system", "file systems are fit");
+}
+
+static void of_damage(struct judge *j, const struct facts_node *n)
+{
+    const struct facts *f = &n->facts;
+    double round_ms = 1000 * ((double)f->log_bytes + (double)f->state_bytes) /
+                      (double)KV_MAX(f->scrub_bytes_per_s, 1);
+
+    if (f->damages > 0) {
+        advice_add(j, (struct topic){ADVICE_WARN, "damage-found", n->id},
+                   "see its log, and test its disk and memory",
+                   "node %" PRIu64 " has found %" PRIu64
+                   " damaged record%s since its start",
+                   n->id, f->damages, f->damages == 1 ? "" : "s");
+    }
+    if (f->scrub_bytes_per_s > 0 && f->scrub_rounds == 0 &&
+        f->uptime_ms > ADVICE_DAY_MS && (double)f->uptime_ms > SCRUB_TIMES * round_ms) {
+        advice_add(j, (struct topic){ADVICE_WARN, "scrubber", n->id},
+                   "see its log; raise --scrub-bytes-per-s",
+                   "node %" PRIu64 ": the scrubber has not read everything once in %s",
+                   n->id, advice_span(j, f->uptime_ms));
+    }
+}
+
+static bool sees_differences(const struct facts *f)
+{
+    return f->differing > 0;
+}
+
+static bool never_scrubs(const struct facts *f)
+{
+    return f->scrub_bytes_per_s == 0;
+}
+
+/* ---- limits ---- */
+
+static void of_limits(struct judge *j, const struct facts_node *n)
+{
+    const struct facts *f = &n->facts;
+    const char *raise = "raise its limit: LimitNOFILE, or ulimit -n";
+
+    if (percent(f->files_open, f->files_max) > FULL_PERCENT) {
+        advice_add(j, (struct topic){ADVICE_WARN, "open-files", n->id}, raise,
+                   "node %" PRIu64 " has %" PRIu64 " of %" PRIu64 " files open", n->id,
+                   f->files_open, f->files_max);
+    } else if (percent(f->connections, f->connections_max) > FULL_PERCENT) {
+        advice_add(j, (struct topic){ADVICE_WARN, "open-files", n->id},
+                   "raise --max-connections, and its limit of open files",
+                   "node %" PRIu64 " has %" PRIu64 " of %" PRIu64 " connections", n->id,
+                   f->connections, f->connections_max);
+    } else if (f->files_max > 0 && f->files_max < FILES_LEAST) {
+        advice_add(j, (struct topic){ADVICE_NOTE, "open-files", n->id}, raise,
+                   "node %" PRIu64 " may open only %" PRIu64 " files", n->id,
+                   f->files_max);
+    }
+    /* A few pages that are never used again may lie there. */
+    if (f->swap_bytes > SWAP_BYTES && f->swap_bytes > f->memory_bytes / 10) {
+        advice_add(j, (struct topic){unless_trial(j), "swap", n->id},
+                   "add memory, or forbid it: MemorySwapMax=0",
+                   "node %" PRIu64 " has %s in swap, and stalls when it needs them",
+                   n->id, advice_size(j, f->swap_bytes));
+    }
+}
+
+static bool lacks_uring(const struct facts *f)
+{
+    return f->is_uring_off;
+}
+
+/* ---- clocks ---- */
+
+static bool is_unsynced(const struct facts *f)
+{
+    return f->is_clock_unsynced;
+}
+
+/* Only what the trips cannot explain counts. */
+static void of_clocks(struct judge *j)
+{
+    const struct facts_node *ahead = NULL, *late = NULL, *first = NULL;
+    double ahead_ms = 0, late_ms = 0, low = 0, high = 0;
+    bool is_one_machine = true;
+
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        const struct facts_node *n = &j->r->nodes[i];
+        double ms = (double)n->clock_ms, doubt = (double)n->trip_ms / 2;
+
+        if (n->answer != FACTS_GIVEN) {
+            continue;
+        }
+        low = first == NULL || ms - doubt < low ? ms - doubt : low;
+        high = first == NULL || ms + doubt > high ? ms + doubt : high;
+        first = first == NULL ? n : first;
+        is_one_machine = is_one_machine && advice_share_machine(first, n);
+        if (ahead == NULL || ms - doubt > ahead_ms) {
+            ahead = n;
+            ahead_ms = ms - doubt;
+        }
+        if (late == NULL || ms + doubt < late_ms) {
+            late = n;
+            late_ms = ms + doubt;
+        }
+    }
+    if (ahead != NULL && late != NULL && ahead_ms - late_ms > CLOCKS_MS) {
+        advice_add(j, (struct topic){ADVICE_WARN, "clocks", 0},
+                   "timedatectl, on both machines",
+                   "the clock of node %" PRIu64 " is %s ahead of that of node %" PRIu64
+                   ": keys and locks may end early",
+                   ahead->id,
+                   advice_span(j, (uint64_t)KV_MIN(ahead_ms - late_ms, 1e18)),
+                   late->id);
+    } else if (j->r->nodes_count > 1) {
+        advice_ok(j, "clocks", "clocks within %.0f ms", KV_MAX(high - low, 1));
+    }
+    say_of(
+        j,
+        (struct topic){is_one_machine ? ADVICE_NOTE : ADVICE_WARN, "clock-unsynced", 0},
+        is_unsynced, "the clock is not synchronised", "timedatectl set-ntp true");
+}
+
+/* ---- doors ---- */
+
+struct certificate {
+    const char *name;
+    const char *command;
+    uint64_t until_at_ms;
+    uint64_t node;
+};
+
+/* Returns what is left of it; UINT64_MAX: there is none. */
+static uint64_t of_certificate(struct judge *j, struct certificate c)
+{
+    uint64_t now_ms = j->r->wall_at_ms;
+
+    if (c.until_at_ms == 0) {
+        return UINT64_MAX;
+    }
+    if (c.until_at_ms <= now_ms) {
+        advice_add(j, (struct topic){ADVICE_BAD, "certificate", c.node}, c.command,
+                   "%s has ended", c.name);
+        return 0;
+    }
+    if (c.until_at_ms - now_ms <= CERTIFICATE_DAYS * ADVICE_DAY_MS) {
+        advice_add(j, (struct topic){ADVICE_WARN, "certificate", c.node}, c.command,
+                   "%s ends in %s", c.name, advice_span(j, c.until_at_ms - now_ms));
+    }
+    return c.until_at_ms - now_ms;
+}
+
+/* It stands in a command, so it must be nothing but a word. */
+static const char *folder_of(const struct facts *f)
+{
+    const char *name = advice_or_empty(f->tls_cluster);
+    size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+                              "0123456789._-");
+
+    return len > 0 && name[len] == '\0' && name[0] != '-' ? name : "DIR";
+}
+
+static void of_certificates(struct judge *j)
+{
+    struct certificate authority = {.name = "the authority's certificate"};
+    uint64_t least = UINT64_MAX, left;
+
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        const struct facts *f = &j->r->nodes[i].facts;
+        uint64_t id = j->r->nodes[i].id;
+
+        left = of_certificate(
+            j,
+            (struct certificate){advice_text(j, "the certificate of node %" PRIu64, id),
+                                 advice_text(j, "kvctl cert renew %s", folder_of(f)),
+                                 f->cert_until_at_ms, id});
+        least = KV_MIN(least, left);
+        left = of_certificate(
+            j, (struct certificate){advice_text(j, "public.crt of node %" PRIu64, id),
+                                    "replace public.crt and public.key",
+                                    f->public_until_at_ms, id});
+        least = KV_MIN(least, left);
+        if (f->authority_until_at_ms != 0 &&
+            (authority.until_at_ms == 0 ||
+             f->authority_until_at_ms < authority.until_at_ms)) {
+            authority.until_at_ms = f->authority_until_at_ms;
+            authority.command = advice_text(j, "kvctl cert rotate %s", folder_of(f));
+        }
+    }
+    left = of_certificate(j, authority);
+    if (KV_MIN(least, left) != UINT64_MAX) {
+        advice_ok(j, "certificate", "certificates %s",
+                  advice_span(j, KV_MIN(least, left)));
+    }
+}
+
+static bool has_tls(const struct facts *f)
+{
+    return f->door != RPC_DOOR_OPEN;
+}
+
+static bool lacks_tls(const struct facts *f)
+{
+    return f->door == RPC_DOOR_OPEN;
+}
+
+static bool admits_strangers(const struct facts *f)
+{
+    return f->door == RPC_DOOR_MOVING;
+}
+
+/* Nodes believe each other, so one open door is everybody's. Where no node has --tls,
+ * the operator has said --insecure, and knows. */
+static void of_doors(struct judge *j)
+{
+    struct topic t = {ADVICE_WARN, "door-open", 0};
+    bool is_local = true;
+
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        is_local = is_local && advice_is_loopback(j->r->nodes[i].host);
+    }
+    if (nodes_that(j, has_tls).count > 0) {
+        say_of(j, t, lacks_tls, "the door is open, there is no --tls",
+               "start it with --tls DIR --insecure");
+        say_of(j, t, admits_strangers, "the door is open, there is --insecure",
+               "once all have --tls and everybody logs in, start it without");
+        advice_ok(j, t.id, "doors are locked");
+    } else if (!is_local) {
+        advice_add(
+            j, (struct topic){ADVICE_NOTE, t.id, 0}, "kvctl help cert",
+            "the door is open: whoever reaches a node reads and writes all keys");
+    }
+}
+
+void advice_of_machines(struct judge *j)
+{
+    uint64_t sync_us = 0;
+    uint32_t full = 0, given = 0;
+
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        const struct facts_node *n = &j->r->nodes[i];
+
+        if (n->answer == FACTS_GIVEN) {
+            uint32_t room = of_room(j, n);
+
+            given++;
+            full = KV_MAX(full, room);
+            sync_us = KV_MAX(sync_us, n->facts.sync_p99_us);
+            of_syncs(j, n);
+            of_damage(j, n);
+            of_limits(j, n);
+        }
+    }
+    if (given == 0) {
+        return;
+    }
+    of_clocks(j);
+    advice_ok(j, "disk-full", "disks %u %% full", full);
+    of_certificates(j);
+    of_doors(j);
+    advice_ok(j, "disk-slow", "syncs within %.1f ms", (double)sync_us / 1000);
+    of_file_systems(j);
+    say_of(j, (struct topic){ADVICE_BAD, "differing", 0}, sees_differences,
+           "replicas of a group hold different data",
+           "the logs name them: state=differs");
+    say_of(j, (struct topic){ADVICE_NOTE, "scrubber", 0}, never_scrubs,
+           "the scrubber is off, so damage is found late", "set --scrub-bytes-per-s");
+    say_of(j, (struct topic){ADVICE_NOTE, "io-uring", 0}, lacks_uring,
+           "io_uring is off, so writes take a little longer", "");
+    advice_ok(j, "damage-found", "no damage found");
+    advice_ok(j, "open-files", "enough open files");
+    advice_ok(j, "swap", "no node swaps");
+}

@@ -1,0 +1,100 @@
+/* rpc/advice_parts.h - what the files of the advice share.
+ *
+ * Private to rpc/. Want of memory is remembered, and looked at once, at the end.
+ *
+ * Threads:  one owner at a time.
+ */
+#ifndef KV_RPC_ADVICE_PARTS_H
+#define KV_RPC_ADVICE_PARTS_H
+
+#include <inttypes.h>
+
+#include "rpc/advice.h"
+
+#define ADVICE_MINUTE_MS UINT64_C(60000)
+#define ADVICE_DAY_MS    UINT64_C(86400000)
+
+enum {
+    ADVICE_FINDINGS_MAX = 384,
+    ADVICE_SILENT_MS = 5000, /* Then a node is down, or a link broken. */
+};
+
+struct judge {
+    const struct facts_report *r;
+    struct arena *arena;
+    struct advice *out;
+    const struct facts_replica **views; /* spare_view() of each of r->groups, */
+    uint64_t *leaders;                  /* and spare_leader(). */
+    /* Several nodes, all on loopback: somebody tries kvd out. What would endanger data
+     * that matter is only a note there. */
+    bool is_trial;
+    bool is_strict; /* For advice_without(): nothing is given time to pass. */
+    bool is_starved;
+    struct advice_finding *findings; /* In the order of their making. */
+    uint32_t count;
+};
+
+/* What a finding is, without its words. */
+struct topic {
+    enum advice_severity severity;
+    const char *id;
+    uint64_t node;
+};
+
+/* Numbers for a sentence: "nodes 1 2", "groups meta 3 4 and 9 more". */
+struct advice_list {
+    uint64_t first[8];
+    uint32_t count;
+};
+
+static inline void advice_list_add(struct advice_list *l, uint64_t id)
+{
+    if (l->count < KV_ARRAY_COUNT(l->first)) {
+        l->first[l->count] = id;
+    }
+    l->count++;
+}
+
+/* The node of a topic. */
+static inline uint64_t advice_list_one(const struct advice_list *l)
+{
+    return l->count == 1 ? l->first[0] : 0;
+}
+
+static inline const char *advice_or_empty(const char *text)
+{
+    return text != NULL ? text : "";
+}
+
+/* ---- advice.c ---- */
+
+/* These give texts in the arena; "" without memory. */
+const char *advice_text(struct judge *j, const char *format, ...) KV_PRINTF(2, 3);
+const char *advice_nodes(struct judge *j, const struct advice_list *l);
+const char *advice_groups(struct judge *j, const struct advice_list *l);
+const char *advice_span(struct judge *j, uint64_t ms);
+const char *advice_size(struct judge *j, uint64_t bytes);
+
+/* `command` must outlive the advice. */
+void advice_add(struct judge *j, struct topic t, const char *command,
+                const char *format, ...) KV_PRINTF(4, 5);
+/* Says that it is in order, unless there is a finding with this id. */
+void advice_ok(struct judge *j, const char *id, const char *format, ...)
+    KV_PRINTF(3, 4);
+
+/* ---- advice_whole.c: is everything there? ---- */
+
+void advice_of_whole(struct judge *j);
+void advice_of_spare(struct judge *j);
+
+/* ---- advice_node.c: disks, clocks, limits, doors ---- */
+
+void advice_of_machines(struct judge *j);
+
+/* ---- advice_care.c: backups, versions, placement ---- */
+
+void advice_of_care(struct judge *j);
+bool advice_is_loopback(const char *host);
+bool advice_share_machine(const struct facts_node *a, const struct facts_node *b);
+
+#endif

@@ -1,0 +1,331 @@
+/* rpc/advice_whole.c - are all nodes, links, leaders and replicas there? */
+#include "rpc/advice_parts.h"
+#include "rpc/map.h"
+
+enum {
+    BEHIND_MS = 30000,
+    START_MS = 1000, /* A node has tried all others so long after its start. */
+};
+
+/* Of what passes by itself, as a rule. */
+static enum advice_severity passing(const struct judge *j)
+{
+    return j->is_strict ? ADVICE_WARN : ADVICE_NOTE;
+}
+
+/* ---- nodes ---- */
+
+/* What the others say of one node. */
+struct hearsay {
+    bool is_heard;
+    bool is_told; /* Somebody says anything. */
+    uint64_t silent_ms;
+    const char *trouble;
+};
+
+static struct hearsay hearsay_of(const struct facts_report *r, uint64_t id)
+{
+    struct hearsay h = {.trouble = ""};
+    uint64_t exact_ms = UINT64_MAX;
+
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        const struct facts *f = &r->nodes[i].facts;
+        const struct facts_peer *p = facts_peer_find(f, id);
+
+        if (p == NULL) {
+            continue;
+        }
+        h.is_told = true;
+        h.is_heard = h.is_heard || p->is_heard;
+        h.silent_ms = KV_MAX(h.silent_ms, p->silent_ms);
+        h.trouble = h.trouble[0] != '\0' ? h.trouble : advice_or_empty(p->trouble);
+        /* One that has started since only knows how long it has waited. */
+        if (f->uptime_ms > START_MS && p->silent_ms < f->uptime_ms - START_MS) {
+            exact_ms = KV_MIN(exact_ms, p->silent_ms);
+        }
+    }
+    h.silent_ms = KV_MIN(h.silent_ms, exact_ms);
+    return h;
+}
+
+static void of_silent_node(struct judge *j, const struct facts_node *n)
+{
+    struct hearsay h = hearsay_of(j->r, n->id);
+    bool is_new = h.is_told && h.silent_ms < ADVICE_SILENT_MS;
+
+    if (h.is_heard) {
+        advice_add(j, (struct topic){passing(j), "no-answer", n->id}, "kvctl check",
+                   "node %" PRIu64 " is heard, but has not answered in time", n->id);
+        return;
+    }
+    if (n->state == MAP_JOINING) {
+        advice_add(j, (struct topic){ADVICE_NOTE, "node-awaited", n->id},
+                   advice_text(j, "start it, or: kvctl node remove %" PRIu64, n->id),
+                   "node %" PRIu64 " was added, and has not come yet", n->id);
+        return;
+    }
+    j->out->down++;
+    advice_add(j, (struct topic){is_new ? passing(j) : ADVICE_WARN, "node-down", n->id},
+               advice_text(j, "start kvd on %s; if it is lost: kvctl node %s %" PRIu64,
+                           advice_or_empty(n->host),
+                           n->state == MAP_HERE && !n->is_reader ? "replace" : "remove",
+                           n->id),
+               "node %" PRIu64 " is down%s%s%s%s%s", n->id, h.is_told ? " for " : "",
+               h.is_told ? advice_span(j, h.silent_ms) : "",
+               n->state == MAP_AWAY ? "; others hold its replicas" : "",
+               h.trouble[0] != '\0' ? ": " : "", h.trouble);
+}
+
+static void of_nodes(struct judge *j)
+{
+    uint32_t answers = 0;
+
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        const struct facts_node *n = &j->r->nodes[i];
+
+        if (n->answer != FACTS_GIVEN && n->answer != FACTS_NO_MORE) {
+            of_silent_node(j, n);
+            continue;
+        }
+        answers++;
+        if (n->facts.is_stopping) {
+            advice_add(j, (struct topic){passing(j), "stopping", n->id}, "",
+                       "node %" PRIu64 " is stopping", n->id);
+        }
+    }
+    advice_ok(j, "node-down", "%u node%s up", answers, answers == 1 ? "" : "s");
+}
+
+/* ---- links ---- */
+
+/* NULL: `a` hears `b`, or it is too early to say. */
+static const struct facts_peer *missed(const struct judge *j,
+                                       const struct facts_node *a,
+                                       const struct facts_node *b)
+{
+    const struct facts_peer *p = facts_peer_find(&a->facts, b->id);
+
+    return p != NULL && !p->is_heard &&
+                   (j->is_strict || p->silent_ms >= ADVICE_SILENT_MS)
+               ? p
+               : NULL;
+}
+
+static void of_links(struct judge *j)
+{
+    const struct facts_report *r = j->r;
+    bool runs[KV_NODES_MAX];
+    uint32_t count = KV_MIN(r->nodes_count, (uint32_t)KV_NODES_MAX), asked = 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        runs[i] =
+            r->nodes[i].answer != FACTS_NONE || hearsay_of(r, r->nodes[i].id).is_heard;
+        asked += r->nodes[i].facts.peers_count > 0;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        const struct facts_node *a = &r->nodes[i];
+        struct advice_list others = {0};
+        const char *trouble = "";
+
+        for (uint32_t k = 0; k < count; k++) {
+            const struct facts_peer *p = missed(j, a, &r->nodes[k]);
+
+            /* A link is named once, by the first of its ends that misses it. */
+            if (p != NULL && runs[k] && (k > i || missed(j, &r->nodes[k], a) == NULL)) {
+                advice_list_add(&others, p->id);
+                trouble = trouble[0] != '\0' ? trouble : advice_or_empty(p->trouble);
+            }
+        }
+        if (others.count > 0) {
+            advice_add(
+                j, (struct topic){ADVICE_WARN, "link-down", a->id},
+                trouble[0] != '\0'
+                    ? "see the logs of both"
+                    : "look at the network and firewalls between their peer ports",
+                "node %" PRIu64 " does not hear %s, which run%s%s%s", a->id,
+                advice_nodes(j, &others), others.count == 1 ? "s" : "",
+                trouble[0] != '\0' ? ": " : "", trouble);
+        }
+    }
+    if (asked > 1) {
+        advice_ok(j, "link-down", "nodes that run hear each other");
+    }
+}
+
+/* ---- groups ---- */
+
+/* Might a node that is too old to say so hold the group? */
+static bool is_hidden(const struct judge *j, const struct facts_group *g)
+{
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        const struct facts_node *n = &j->r->nodes[i];
+
+        if (n->answer == FACTS_NO_MORE &&
+            (g->wanted.count == 0 || facts_ids_have(g->wanted, n->id))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void of_leaders(struct judge *j)
+{
+    struct advice_list without = {0};
+    uint32_t led = 0;
+
+    for (uint32_t i = 0; i < j->r->groups_count; i++) {
+        const struct facts_group *g = &j->r->groups[i];
+
+        led += j->leaders[i] != 0;
+        if (j->leaders[i] == 0 && (j->views[i] != NULL || !is_hidden(j, g))) {
+            advice_list_add(&without, g->id);
+        }
+    }
+    j->out->leaderless = without.count;
+    if (without.count > 0) {
+        advice_add(j, (struct topic){ADVICE_BAD, "no-leader", 0},
+                   j->out->down > 0 ? "start the nodes that are down; if most are lost "
+                                      "for good: kvctl help rescue"
+                                    : "kvctl status",
+                   "%s %s no leader, and cannot be written", advice_groups(j, &without),
+                   without.count == 1 ? "has" : "have");
+    } else if (led > 0) {
+        advice_ok(j, "no-leader", "%u groups have a leader", led);
+    }
+}
+
+static bool is_behind(const struct judge *j, const struct facts_node *n, uint32_t at)
+{
+    const struct facts_replica *view = j->views[at];
+    const struct facts_replica *x = facts_replica_find(&n->facts, view->group);
+    const struct facts_node *leader = facts_node_find(j->r, j->leaders[at]);
+    const struct facts_replica *leading =
+        leader != NULL ? facts_replica_find(&leader->facts, view->group) : NULL;
+
+    if (j->is_strict) {
+        return x == NULL || x->leader == 0 || spare_lags(view, x, SPARE_BEHIND_MS) ||
+               (leading != NULL && facts_ids_have(leading->uncounted, n->id));
+    }
+    return x != NULL && spare_lags(view, x, BEHIND_MS) &&
+           (!x->is_unaged || n->facts.uptime_ms > BEHIND_MS ||
+            spare_behind(view, x) >= SPARE_BEHIND_ENTRIES);
+}
+
+static void of_replicas(struct judge *j, const struct facts_node *n)
+{
+    struct advice_list behind = {0}, damaged = {0};
+    bool is_doubtful = false;
+    uint64_t most = 0;
+
+    for (uint32_t i = 0; i < j->r->groups_count; i++) {
+        const struct facts_replica *view = j->views[i];
+        const struct facts_replica *x =
+            facts_replica_find(&n->facts, j->r->groups[i].id);
+
+        is_doubtful = is_doubtful || (x != NULL && x->is_doubtful);
+        if (x != NULL && x->is_damaged) {
+            advice_list_add(&damaged, x->group);
+        } else if (view != NULL && j->leaders[i] != 0 &&
+                   (spare_votes(view, n->id) || (n->is_reader && x != NULL)) &&
+                   is_behind(j, n, i)) {
+            advice_list_add(&behind, view->group);
+            most = KV_MAX(most, x != NULL ? spare_behind(view, x) : view->commit);
+        }
+    }
+    if (behind.count > 0) {
+        advice_add(j, (struct topic){ADVICE_WARN, "behind", n->id},
+                   "kvctl top; if it does not catch up, see its disk and its log",
+                   "node %" PRIu64 " is behind in %s, by up to %" PRIu64 " entries",
+                   n->id, advice_groups(j, &behind), most);
+    }
+    if (damaged.count > 0) {
+        advice_add(j, (struct topic){ADVICE_BAD, "damaged", n->id},
+                   "others mend it, if they run; see its log, and test its disk",
+                   "node %" PRIu64 " has damaged data in %s", n->id,
+                   advice_groups(j, &damaged));
+    }
+    if (is_doubtful) {
+        advice_add(j, (struct topic){ADVICE_WARN, "doubtful", n->id},
+                   "start all other nodes",
+                   "node %" PRIu64 ": its data folder was copied or put back; it votes "
+                   "again once it has heard all others",
+                   n->id);
+    }
+}
+
+/* ---- work under way ---- */
+
+static void of_work(struct judge *j)
+{
+    struct advice_list moving = {0};
+
+    for (uint32_t i = 0; i < j->r->moves_count; i++) {
+        const struct facts_move *m = &j->r->moves[i];
+
+        if (strcmp(advice_or_empty(m->state), "stuck") != 0) {
+            advice_list_add(&moving, m->group);
+        } else {
+            advice_add(j, (struct topic){ADVICE_WARN, "move-stuck", 0}, "kvctl moves",
+                       "move r%" PRIu64 " is stuck: %s", m->group,
+                       advice_or_empty(m->why));
+        }
+    }
+    if (moving.count > 0) {
+        advice_add(j, (struct topic){passing(j), "moving", 0}, "kvctl moves",
+                   "replicas of %s are moving", advice_groups(j, &moving));
+    }
+    if (j->r->is_restoring) {
+        advice_add(j, (struct topic){ADVICE_WARN, "restoring", 0},
+                   "if none runs, go on with it: kvctl restore FILE",
+                   "the cluster is closed until its restore has ended");
+    }
+}
+
+void advice_of_whole(struct judge *j)
+{
+    of_nodes(j);
+    of_links(j);
+    of_leaders(j);
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        if (j->r->nodes[i].answer == FACTS_GIVEN) {
+            of_replicas(j, &j->r->nodes[i]);
+        }
+    }
+    if (j->r->groups_count > 0) {
+        advice_ok(j, "behind", "no replica is behind");
+    }
+    of_work(j);
+}
+
+/* ---- what may still fail ---- */
+
+void advice_of_spare(struct judge *j)
+{
+    const struct spare *s = &j->out->spare;
+    const char *group = advice_groups(j, &(struct advice_list){{s->group}, 1});
+
+    if (!s->is_known) {
+        return;
+    }
+    if (s->nodes < 0) {
+        advice_add(j, (struct topic){ADVICE_BAD, "no-spare", 0}, "kvctl status",
+                   "%s has too few voters that are well and hear each other", group);
+    } else if (s->nodes == 0 && s->nodes_whole > 0) {
+        advice_add(j, (struct topic){ADVICE_WARN, "no-spare", 0},
+                   "stop no node until the others are back: kvctl status",
+                   "no other node may fail: %s would stop", group);
+    } else if (s->nodes == 0) {
+        advice_add(
+            j, (struct topic){ADVICE_NOTE, "no-spare", 0},
+            j->r->nodes_count < 3 ? "kvctl help node" : "kvctl help cluster",
+            "no node may fail: that takes 3 replicas, and a W below their number");
+    }
+    if (s->has_zones && s->zones == 0 && s->nodes > 0) {
+        advice_add(j, (struct topic){ADVICE_NOTE, "no-spare-zone", 0}, "kvctl ring",
+                   "no zone may fail: %s would stop",
+                   advice_groups(j, &(struct advice_list){{s->zones_group}, 1}));
+    } else if (s->has_zones && s->zones > 0) {
+        advice_ok(j, "no-spare-zone", "%d zone%s may fail", s->zones,
+                  s->zones == 1 ? "" : "s");
+    }
+}

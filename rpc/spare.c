@@ -1,0 +1,305 @@
+/* rpc/spare.c - tries which voters of a group may be missing, the fewest first. */
+#include "rpc/spare.h"
+
+enum {
+    SEATS_MAX = RAFT_REPLICAS_MAX,
+    /* Nodes are not asked in the same moment: a replica whose state is younger than
+     * this only seems to be behind. */
+    FRESH_MS = 1000,
+};
+
+/* The voters of a group. Sets of them are bits, by their place in `nodes`. */
+struct seats {
+    const struct facts_node *nodes[SEATS_MAX]; /* NULL: no node has that disk. */
+    uint32_t count;
+    uint32_t half[2], need[2];
+    uint32_t well;             /* Those that count. */
+    uint32_t hears[SEATS_MAX]; /* Itself too. */
+};
+
+/* What fails together: a node, or a zone. */
+struct units {
+    uint32_t seats[SEATS_MAX];
+    uint32_t count;
+};
+
+/* ---- one group, as all nodes see it ---- */
+
+static const struct facts_replica *replica_on(const struct facts_node *n,
+                                              uint64_t group)
+{
+    return n != NULL && n->answer == FACTS_GIVEN ? facts_replica_find(&n->facts, group)
+                                                 : NULL;
+}
+
+const struct facts_replica *spare_view(const struct facts_report *r, uint64_t group)
+{
+    const struct facts_replica *best = NULL;
+    bool best_leads = false;
+
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        const struct facts_replica *x = replica_on(&r->nodes[i], group);
+        bool leads = x != NULL && x->leader == r->nodes[i].id;
+
+        if (x == NULL || x->voters.count == 0) { /* A new one knows nothing yet. */
+            continue;
+        }
+        if (best == NULL || (x->commit != best->commit ? x->commit > best->commit
+                             : leads != best_leads     ? leads
+                                                       : x->term > best->term)) {
+            best = x;
+            best_leads = leads;
+        }
+    }
+    return best;
+}
+
+static bool says_it_hears(const struct facts_node *n, uint64_t other)
+{
+    const struct facts_peer *p = facts_peer_find(&n->facts, other);
+
+    return p != NULL && p->is_heard;
+}
+
+uint64_t spare_leader(const struct facts_report *r, uint64_t group)
+{
+    uint64_t leader = 0, term = 0;
+
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        const struct facts_node *n = &r->nodes[i];
+        const struct facts_replica *x = replica_on(n, group);
+        const struct facts_node *named;
+
+        if (x == NULL || x->leader == 0 || x->term < term) {
+            continue;
+        }
+        named = facts_node_find(r, x->leader);
+        if (named == n || (named != NULL && named->answer != FACTS_GIVEN &&
+                           says_it_hears(n, x->leader))) {
+            leader = x->leader;
+            term = x->term;
+        }
+    }
+    return leader;
+}
+
+uint64_t spare_behind(const struct facts_replica *view, const struct facts_replica *of)
+{
+    return view->commit - KV_MIN(of->applied, view->commit);
+}
+
+bool spare_lags(const struct facts_replica *view, const struct facts_replica *of,
+                uint64_t ms)
+{
+    uint64_t behind = spare_behind(view, of);
+
+    if (of->is_unaged) {
+        return behind > 0;
+    }
+    return (behind >= SPARE_BEHIND_ENTRIES && of->age_ms > FRESH_MS) ||
+           (behind > 0 && of->age_ms > ms);
+}
+
+/* ---- its seats ---- */
+
+static void half_add(struct seats *s, const struct facts_report *r, uint32_t half,
+                     struct facts_ids voters, uint64_t w)
+{
+    for (uint32_t i = 0; i < voters.count; i++) {
+        const struct facts_node *n = facts_node_find(r, voters.ids[i]);
+        uint32_t seat = 0;
+
+        while (seat < s->count && (n == NULL || s->nodes[seat] != n)) {
+            seat++;
+        }
+        if (seat < SEATS_MAX) { /* Else it is needed, and does not count. */
+            s->nodes[seat] = n;
+            s->count = KV_MAX(s->count, seat + 1);
+            s->half[half] |= 1u << seat;
+        }
+    }
+    s->need[half] = (uint32_t)KV_MAX(KV_MIN(w, voters.count), voters.count / 2 + 1);
+}
+
+static bool is_well(const struct facts_node *n, const struct facts_replica *view,
+                    const struct facts_replica *leader)
+{
+    const struct facts_replica *x = replica_on(n, view->group);
+
+    return x != NULL && !n->facts.is_full && !n->facts.is_stopping && !x->is_damaged &&
+           !x->is_doubtful && !spare_lags(view, x, SPARE_BEHIND_MS) &&
+           (leader == NULL || !facts_ids_have(leader->uncounted, n->id));
+}
+
+static void seats_fill(struct seats *s, const struct facts_report *r,
+                       const struct facts_replica *view, uint64_t without)
+{
+    const struct facts_replica *leader =
+        replica_on(facts_node_find(r, spare_leader(r, view->group)), view->group);
+
+    *s = (struct seats){0};
+    half_add(s, r, 0, view->voters, view->w);
+    if (view->voters_old.count > 0) {
+        half_add(s, r, 1, view->voters_old, view->w_old);
+    }
+    for (uint32_t i = 0; i < s->count; i++) {
+        const struct facts_node *n = s->nodes[i];
+
+        if (n == NULL || n->id == without || !is_well(n, view, leader)) {
+            continue;
+        }
+        s->hears[i] = 1u << i;
+        for (uint32_t k = 0; k < i; k++) {
+            if ((s->well >> k & 1) != 0 && says_it_hears(n, s->nodes[k]->id) &&
+                says_it_hears(s->nodes[k], n->id)) {
+                s->hears[i] |= 1u << k;
+                s->hears[k] |= 1u << i;
+            }
+        }
+        s->well |= 1u << i;
+    }
+}
+
+static bool has_zone(const struct facts_node *n)
+{
+    return n != NULL && n->zone != NULL && n->zone[0] != '\0';
+}
+
+static bool share_zone(const struct facts_node *a, const struct facts_node *b)
+{
+    return has_zone(a) && has_zone(b) && strcmp(a->zone, b->zone) == 0;
+}
+
+static struct units units_of(const struct seats *s, bool by_zone)
+{
+    struct units u = {0};
+    uint32_t left = s->well;
+
+    for (uint32_t i = 0; i < s->count; i++) {
+        if ((left >> i & 1) == 0) {
+            continue;
+        }
+        u.seats[u.count] = 1u << i;
+        for (uint32_t k = i + 1; by_zone && k < s->count; k++) {
+            u.seats[u.count] |= share_zone(s->nodes[i], s->nodes[k]) ? 1u << k : 0;
+        }
+        left &= ~u.seats[u.count++];
+    }
+    return u;
+}
+
+/* ---- trying ---- */
+
+static bool is_enough(const struct seats *s, uint32_t set, uint32_t half)
+{
+    return (uint32_t)__builtin_popcount(set & s->half[half]) >= s->need[half];
+}
+
+/* Who is on its way out is not relied on to lead. */
+static bool goes_on(const struct seats *s, uint32_t alive)
+{
+    for (uint32_t i = 0; i < s->count; i++) {
+        if (((alive & s->half[0]) >> i & 1) != 0 &&
+            is_enough(s, s->hears[i] & alive, 0) &&
+            is_enough(s, s->hears[i] & alive, 1)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whichever `more` of the units from `first` on fail? */
+static bool survives(const struct seats *s, const struct units *u, uint32_t alive,
+                     uint32_t first, int32_t more)
+{
+    if (more == 0) {
+        return goes_on(s, alive);
+    }
+    for (uint32_t i = first; i < u->count; i++) {
+        if (!survives(s, u, alive & ~u->seats[i], i + 1, more - 1)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Lowers *io_spare to what this group can lose. True: it was higher. */
+static bool lowers(const struct seats *s, bool by_zone, int32_t *io_spare)
+{
+    struct units u = units_of(s, by_zone);
+
+    for (int32_t lost = 0; lost <= *io_spare; lost++) {
+        if (!survives(s, &u, s->well, 0, lost)) {
+            *io_spare = lost - 1;
+            return true;
+        }
+    }
+    return false;
+}
+
+static int32_t whole_of(struct facts_ids voters, uint64_t w)
+{
+    uint64_t need = KV_MAX(KV_MIN(w, voters.count), voters.count / 2 + 1);
+
+    return voters.count == 0 ? SPARE_NODES_MAX : (int32_t)(voters.count - need);
+}
+
+static bool is_too_old(const struct facts_report *r, const struct facts_replica *view)
+{
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        if (r->nodes[i].answer == FACTS_NO_MORE &&
+            (view->voters.count == 0 || spare_votes(view, r->nodes[i].id))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool has_zones(const struct facts_report *r)
+{
+    const struct facts_node *first = NULL;
+
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        const struct facts_node *n = &r->nodes[i];
+
+        if (first != NULL && has_zone(n) && !share_zone(first, n)) {
+            return true;
+        }
+        first = first == NULL && has_zone(n) ? n : first;
+    }
+    return false;
+}
+
+struct spare spare_find(const struct facts_report *r, uint64_t without)
+{
+    struct spare out = {.is_known = true,
+                        .nodes = SPARE_NODES_MAX,
+                        .nodes_whole = SPARE_NODES_MAX,
+                        .has_zones = has_zones(r),
+                        .zones = SPARE_NODES_MAX};
+
+    for (uint32_t i = 0; i < r->groups_count; i++) {
+        const struct facts_group *g = &r->groups[i];
+        const struct facts_replica unseen = {.group = g->id, .voters = g->wanted};
+        const struct facts_replica *view = spare_view(r, g->id);
+        struct seats s;
+
+        view = view != NULL ? view : &unseen;
+        if (is_too_old(r, view)) {
+            return (struct spare){0};
+        }
+        seats_fill(&s, r, view, without);
+        s.well = view != &unseen ? s.well : 0;
+        if (lowers(&s, false, &out.nodes)) {
+            out.group = (uint32_t)g->id;
+        }
+        if (out.has_zones && lowers(&s, true, &out.zones)) {
+            out.zones_group = (uint32_t)g->id;
+        }
+        out.nodes_whole = KV_MIN(out.nodes_whole, whole_of(view->voters, view->w));
+        out.nodes_whole =
+            KV_MIN(out.nodes_whole, whole_of(view->voters_old, view->w_old));
+    }
+    out.zones = out.has_zones ? out.zones : 0;
+    return r->groups_count > 0 ? out : (struct spare){0};
+}
