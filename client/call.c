@@ -669,6 +669,19 @@ static void change_fill(struct rpc_request *q, const struct kv_request *from)
     }
 }
 
+/* Of what is no read or write of keys there is no trace. */
+static void trace_fill(struct kv_call *call)
+{
+    struct rpc_options *o = &call->request.options;
+    enum rpc_kind kind = rpc_method_kind(call->request.method);
+
+    if (kind == RPC_KIND_KEY || kind == RPC_KIND_KEYS || kind == RPC_KIND_RANGE) {
+        o->trace = true;
+        o->trace_parent = bytes_take(call, kv_str(call->client->trace_parent));
+        o->has |= RPC_OPT_BIT(RPC_OPT_trace);
+    }
+}
+
 /* Fills in what goes over the wire, but msgid and the time left. */
 static void request_fill(struct kv_call *call, const struct kv_call_spec *spec)
 {
@@ -748,7 +761,8 @@ int kv_call_begin(struct kv_client *c, const struct kv_call_spec *spec,
 {
     const struct kv_request *from = &spec->request;
     size_t bytes = from->key.len + from->value.len + from->expected.len +
-                   from->owner.len + from->fence_lock.len + from->idem.len;
+                   from->owner.len + from->fence_lock.len + from->idem.len +
+                   (from->trace ? TRACE_PARENT_BYTES : 0);
     uint64_t wait_ms = 0;
     struct kv_conn *conn;
     struct kv_call *call;
@@ -777,6 +791,9 @@ int kv_call_begin(struct kv_client *c, const struct kv_call_spec *spec,
     rpc_request_init(&call->request, from->permits > 1 ? RPC_SEM_ACQUIRE : spec->method,
                      0);
     request_fill(call, spec);
+    if (from->trace) {
+        trace_fill(call);
+    }
     call->hint = spec->conn;
     kv_session_join(call);
     conn = kv_route_pick(c, call, &wait_ms);

@@ -328,6 +328,7 @@ struct kv_client {
     struct arena results; /* Lists of the result being called back. */
     void (*on_closed)(void *ctx);
     void *on_closed_ctx;
+    char trace_parent[TRACE_PARENT_BYTES + 1]; /* Or "". */
     char last_error[CLIENT_TEXT_MAX];
 };
 

@@ -146,6 +146,7 @@ enum kv_op {
     KV_OP_USER_LIST,
     KV_OP_DOOR, /* What the answering node says of its certificates and logins. */
     KV_OP_AUDIT_SEALS, /* -> value: the seals of the audit log of request.node */
+    KV_OP_FACTS,       /* What each node says of itself. */
 };
 
 /* Bits of kv_request.change. */
@@ -237,6 +238,7 @@ struct kv_request {
                            * it takes. KV_ERR_BAD_QUORUM: too few, or too many. */
     uint32_t limit; /* range: items at most; 0: the server's default. */
     bool with_ttl;  /* range: items say what is left of their time to live. */
+    bool trace;     /* Reads and writes of keys: -> trace; see kv_trace_parent(). */
     /* Writes: how many replicas must hold it durably, if more than the group's W; 0: W.
      * If they are fewer at the deadline, the write is done, and `replicas` of the
      * result says how many hold it. set_w: the new W; 0: the majority. */
@@ -555,6 +557,13 @@ static inline struct kv_request kv_door(void)
     return kv_request_make(KV_OP_DOOR, kv_nil());
 }
 
+/* The answering node asks all others, for 300 ms at most; with no_forward none.
+ * -> value: the report, as MessagePack (docs/protocol.md) */
+static inline struct kv_request kv_facts(void)
+{
+    return kv_request_make(KV_OP_FACTS, kv_nil());
+}
+
 /* -> cluster with groups' leaders, terms and positions */
 static inline struct kv_request kv_status(void)
 {
@@ -688,6 +697,17 @@ struct kv_door_info {
                             * with commas; else "". */
 };
 
+/* Where the time of a request went on the node that carried it out (docs/slow.md). */
+struct kv_trace {
+    uint32_t node;
+    uint32_t asked;     /* The node that got it from this client. */
+    uint32_t queue_us;  /* It waited for its turn, or for a leader, */
+    uint32_t disk_us;   /* for that node's disk, */
+    uint32_t peers_us;  /* for other nodes, */
+    uint32_t apply_us;  /* until the log was applied, */
+    uint32_t answer_us; /* and until its answer was made. */
+};
+
 enum {
     KV_SLOTS_COUNT = 16384
 };
@@ -740,6 +760,7 @@ struct kv_result {
     const struct kv_move *moves; /* moves */
     size_t moves_count;
     const struct kv_door_info *door; /* door; NULL otherwise. */
+    const struct kv_trace *trace;    /* With request.trace; NULL otherwise. */
 };
 
 /* ---- a client ---- */
@@ -886,6 +907,13 @@ KV_API struct kv_view kv_token(struct kv_client *client);
 /* From now on this client's reads of KV_LEVEL_SESSION also see what the token stands
  * for. Returns 0; KV_ERR_INVALID: it is none, was changed, or is another cluster's. */
 KV_API int kv_token_add(struct kv_client *client, struct kv_view token);
+
+/* ---- traces ---- */
+
+/* Calls with request.trace that begin from now on carry this W3C traceparent,
+ * "00-(32 hex digits)-(16 hex digits)-01"; a node logs its id with a slow request. NULL:
+ * none. It is copied. Returns 0; KV_ERR_INVALID: it is none, and none is sent. */
+KV_API int kv_trace_parent(struct kv_client *client, const char *traceparent);
 
 /* ---- watches ---- */
 

@@ -325,6 +325,24 @@ static int build_holders(struct kv_client *c, const struct rpc_reply *reply,
     return 0;
 }
 
+/* Without memory the result has none. */
+static const struct kv_trace *build_trace(struct kv_client *c,
+                                          const struct rpc_trace *from)
+{
+    struct kv_trace *to = from->node == 0 ? NULL : arena_alloc(&c->results, sizeof *to);
+
+    if (to != NULL) {
+        *to = (struct kv_trace){.node = from->node,
+                                .asked = from->asked,
+                                .queue_us = from->us[TRACE_QUEUE],
+                                .disk_us = from->us[TRACE_DISK],
+                                .peers_us = from->us[TRACE_PEERS],
+                                .apply_us = from->us[TRACE_APPLY],
+                                .answer_us = from->us[TRACE_ANSWER]};
+    }
+    return to;
+}
+
 int kv_result_build(struct kv_client *c, const struct kv_call *call,
                     const struct rpc_reply *reply, struct kv_result *out)
 {
@@ -359,6 +377,7 @@ int kv_result_build(struct kv_client *c, const struct kv_call *call,
     out->told = kv_result_view(reply->told);
     out->sendings = call->sendings;
     out->endpoint = call->last->name;
+    out->trace = build_trace(c, &reply->trace);
     rc = build_ats(c, reply, out);
     if (rc != 0) {
         return call->is_write ? 0 : rc; /* A write without its `at` is still done. */
@@ -555,6 +574,9 @@ const struct kv_result *kv_result_copy(const struct kv_result *from)
     }
     if (from->door != NULL) {
         to->door = copy_door(&box->arena, from->door, &failed);
+    }
+    if (from->trace != NULL) {
+        to->trace = copy_bytes(&box->arena, from->trace, sizeof *from->trace, &failed);
     }
     if (failed) {
         kv_result_free(to);

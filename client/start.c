@@ -45,6 +45,7 @@ static const struct start_row {
     [KV_OP_USER_LIST] = {RPC_USER_LIST, false, false},
     [KV_OP_DOOR] = {RPC_CLUSTER_DOOR, false, false},
     [KV_OP_AUDIT_SEALS] = {RPC_AUDIT_SEALS, false, false},
+    [KV_OP_FACTS] = {RPC_CLUSTER_FACTS, false, false},
 };
 
 /* Notes a text and returns its error. */
@@ -240,6 +241,19 @@ int kv_start(struct kv_client *c, struct kv_request request, kv_callback callbac
                                        : "kv_start() needs a client on your own loop");
     }
     return start(c, &request, callback, ctx);
+}
+
+int kv_trace_parent(struct kv_client *c, const char *traceparent)
+{
+    c->trace_parent[0] = '\0';
+    if (traceparent == NULL) {
+        return 0;
+    }
+    if (!rpc_trace_parent_is_valid(kv_bytes_str(traceparent))) {
+        return refuse(c, KV_EINVAL, "a traceparent is 00-(32 hex digits)-(16)-(2)");
+    }
+    memcpy(c->trace_parent, traceparent, sizeof c->trace_parent);
+    return 0;
 }
 
 /* ---- waiting ---- */

@@ -108,7 +108,8 @@ enum rpc_type {
     X(RPC_USER_FETCH, "user.fetch", GROUP, 0, USER, NODE, P_NONE)                      \
     X(RPC_CLUSTER_DOOR, "cluster.door", NODE, 0, NODE, LOGIN, P_NONE)                  \
     X(RPC_AUDIT_SEAL, "audit.seal", GROUP, WRITE, ANY, NODE, P_TEXT)                   \
-    X(RPC_AUDIT_SEALS, "audit.seals", GROUP, 0, ANY, ADMIN, P_NODE)
+    X(RPC_AUDIT_SEALS, "audit.seals", GROUP, 0, ANY, ADMIN, P_NODE)                    \
+    X(RPC_CLUSTER_FACTS, "cluster.facts", NODE, 0, NODE, LOGIN, P_NONE)
 
 enum rpc_method {
     RPC_UNKNOWN = 0, /* A method that this version has never heard of. */

@@ -10,6 +10,7 @@
 #define KV_RPC_REPLY_H
 
 #include "rpc/msg.h"
+#include "rpc/trace.h"
 #include "rpc/txn.h"
 
 struct map;
@@ -252,7 +253,8 @@ void rpc_reply_change(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                       const struct rpc_change *change);
 
 /* cluster.door. user.list and user.fetch are answered as a get: `value` is the table,
- * `rev` its revision; user.set as a cas. */
+ * `rev` its revision; user.set as a cas. cluster.facts as a get: `value` is the report
+ * (rpc/facts.h). */
 void rpc_reply_door(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                     const struct rpc_door *door);
 
@@ -341,6 +343,7 @@ struct rpc_reply {
     uint64_t until_ms;
     struct rpc_list authorities;
     struct kv_bytes strangers;
+    struct rpc_trace trace; /* With option trace. */
     struct kv_bytes result; /* The result's own bytes: map_decode_reply(). */
 };
 

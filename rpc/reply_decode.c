@@ -29,6 +29,7 @@ enum field_kind {
     FIELD_MOVES,       /* cluster.moves: maps */
     FIELD_AUTHORITIES, /* cluster.door: maps */
     FIELD_TOKEN,       /* an int of lock.acquire, else bytes */
+    FIELD_TRACE,
 };
 
 /* X(name on the wire, kind, member of struct rpc_reply) */
@@ -90,6 +91,7 @@ enum field_kind {
     X(until, FIELD_U64, until_ms)                  \
     X(authorities, FIELD_AUTHORITIES, authorities) \
     X(strangers, FIELD_BYTES, strangers)           \
+    X(trace, FIELD_TRACE, trace)                   \
     X(told, FIELD_BYTES, told)
 
 enum field {
@@ -138,6 +140,7 @@ static uint64_t field_required(enum rpc_method method)
     case RPC_USER_LIST:
     case RPC_USER_FETCH:
     case RPC_AUDIT_SEALS:
+    case RPC_CLUSTER_FACTS:
         return FBIT(at) | FBIT(found) | FBIT(value) | FBIT(rev);
     case RPC_KV_PUT:
     case RPC_AUDIT_SEAL:
@@ -283,6 +286,20 @@ static bool decode_group(const msgpack_object *o, struct rpc_group_status *out)
     };
 
     *out = (struct rpc_group_status){0};
+    return decode_members(o, members, KV_ARRAY_COUNT(members));
+}
+
+static bool decode_trace(const msgpack_object *o, struct rpc_trace *out)
+{
+    struct member members[TRACE_STAGES + 2] = {
+        {"node", .u32 = &out->node},
+        {"asked", .u32 = &out->asked},
+    };
+
+    for (uint32_t i = 0; i < TRACE_STAGES; i++) {
+        members[i + 2] = (struct member){rpc_trace_stage_word((enum trace_stage)i),
+                                         .u32 = &out->us[i]};
+    }
     return decode_members(o, members, KV_ARRAY_COUNT(members));
 }
 
@@ -567,6 +584,8 @@ static bool decode_field(const struct field_row *row, const msgpack_object *o,
         return rpc_method_kind(method) != RPC_KIND_LOCK
                    ? unpack_bytes(o, &out->token)
                    : unpack_uint(o, UINT64_MAX, at);
+    case FIELD_TRACE:
+        return decode_trace(o, at);
     case FIELD_HEX64:
         return unpack_bytes(o, &text) && text_parse_hex64(text, at);
     case FIELD_VALUE:

@@ -166,6 +166,23 @@ static int option_level(const struct request_parse *p, const msgpack_object *o)
     return 0;
 }
 
+static int option_trace(const struct request_parse *p, const msgpack_object *o)
+{
+    struct rpc_options *options = &p->q->options;
+    struct kv_bytes parent;
+
+    if (unpack_bytes(o, &parent) && rpc_trace_parent_is_valid(parent)) {
+        options->trace = true;
+        options->trace_parent = parent;
+    } else if (!unpack_bool(o, &options->trace)) {
+        return rpc_error_set(p->error, KV_EBADREQUEST,
+                             "%s: option trace must be true, false or a traceparent: "
+                             "00-(32 hex digits)-(16 hex digits)-01",
+                             request_name(p));
+    }
+    return 0;
+}
+
 static int option_bytes(const struct request_parse *p, uint32_t option,
                         const msgpack_object *o)
 {
@@ -245,6 +262,8 @@ static int option_value(const struct request_parse *p, uint32_t option,
         return option_bool(p, option, o, &options->disk_is_gone);
     case RPC_OPT_reader:
         return option_bool(p, option, o, &options->reader);
+    case RPC_OPT_trace:
+        return option_trace(p, o);
     case RPC_OPT_fence:
         return option_fence(p, o);
     case RPC_OPT_idem:

@@ -47,7 +47,8 @@
     X(others)             \
     X(user)               \
     X(secret)             \
-    X(by)
+    X(by)                 \
+    X(trace)
 
 enum rpc_option {
 #define RPC_OPTION_ENUM(name) RPC_OPT_##name,
@@ -104,6 +105,8 @@ struct rpc_options {
     struct kv_bytes others;     /* Empty: nodes that are removed as well, "3,4". */
     struct kv_bytes user, secret; /* Empty: hello logs nobody in. */
     struct kv_bytes by; /* Empty: between nodes, for whom it is done (rpc/user.h). */
+    bool trace;         /* false: the result says where the time went. */
+    struct kv_bytes trace_parent; /* Empty: `trace` as a traceparent (rpc/trace.h). */
 };
 
 /* What option `only` lets through: "put", or "del" (expired keys, too). */

@@ -28,6 +28,10 @@ static void encode_flag(struct buf *b, const struct rpc_options *o,
         pack_bin(b, o->secret);
     } else if (option == RPC_OPT_by) {
         pack_bin(b, o->by);
+    } else if (option == RPC_OPT_trace && o->trace_parent.len > 0) {
+        pack_str_bytes(b, o->trace_parent);
+    } else if (option == RPC_OPT_trace) {
+        pack_bool(b, o->trace);
     } else if (option == RPC_OPT_only) {
         pack_str(b, o->only == RPC_ONLY_PUT ? "put" : "del");
     } else {
@@ -120,6 +124,7 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
     case RPC_OPT_user:
     case RPC_OPT_secret:
     case RPC_OPT_by:
+    case RPC_OPT_trace:
         encode_flag(b, o, option);
         break;
     case RPC_OPTIONS_COUNT:

@@ -23,6 +23,7 @@
 
 struct disk_job;
 struct env;
+struct facts;
 struct group;
 struct node;
 struct raft_event;
@@ -111,6 +112,10 @@ struct env_ops {
     void (*certificates)(struct env *e, struct rpc_door *out);
     /* False: without --tls. May be NULL. */
     bool (*tls)(struct env *e, struct env_tls *out);
+    /* Fills in what only the machine can tell (rpc/facts.h): file system, free space,
+     * the clock's state, files, memory, io_uring. Texts live as long as `e`. May be
+     * NULL. */
+    void (*machine)(struct env *e, struct facts *out);
 
     /* ---- speaking ---- */
 

@@ -14,6 +14,7 @@
 #include "server/cluster/forming.h"
 #include "server/cluster/members.h"
 #include "server/cluster/refound.h"
+#include "server/admin/gather.h"
 #include "server/admin/metrics.h"
 #include "server/watch/leaders.h"
 #include "server/door/audit.h"
@@ -31,6 +32,7 @@
 #include "server/request/router.h"
 #include "server/redis/redis.h"
 #include "server/run/run.h"
+#include "server/stages.h"
 #include "server/times.h"
 #include "server/upkeep.h"
 #include "server/warm.h"
@@ -138,6 +140,7 @@ static int parts_new(struct node *n)
      * queues and ranges, which have bounds of their own. */
     rc = request_pool_new(n, n->config.requests_max, memory / 2, &n->requests);
     rc = rc != 0 ? rc : metrics_new(&n->metrics);
+    rc = rc != 0 ? rc : stages_new(&n->stages);
     rc = rc != 0 ? rc : disk_new(n, n->env, n->store, &n->disk);
     rc = rc != 0 ? rc : warm_new(n, &n->warm);
     rc = rc != 0 ? rc : conns_new(n, n->config.max_connections, memory / 4, &n->conns);
@@ -249,6 +252,7 @@ void node_free(struct node *n)
     }
     index_reads_free(n);
     lock_views_free(n);
+    gather_free(n);
     router_free(n->router);
     quorums_free(n->quorums);
     ranges_free(n->ranges);
@@ -274,6 +278,7 @@ void node_free(struct node *n)
     warm_free(n->warm);
     disk_free(n->disk);
     metrics_free(n->metrics);
+    stages_free(n->stages);
     request_pool_free(n->requests);
     if (n->decoder_open) {
         rpc_decoder_close(&n->decoder);
@@ -293,6 +298,7 @@ static bool node_event_begin(struct node *n)
 
     KV_ASSERT(n->magic == NODE_MAGIC && !n->in_turn_end);
     n->now_ms = KV_MAX(n->now_ms, now);
+    n->now_us = 0;
     return n->phase != NODE_HALTED;
 }
 
@@ -365,6 +371,7 @@ void node_disk_done(struct node *n, struct disk_job *job)
         return;
     }
     if (job->kind == DISK_LOG) {
+        stages_synced(n, job->done_us - KV_MIN(job->done_us, job->submit_us));
         for (i = 0; i < job->u.log.count; i++) {
             node_group_touch(n, job->u.log.writes[i].group);
         }
@@ -385,6 +392,7 @@ void node_tick(struct node *n)
     node_groups_tick(n);
     peers_tick(n);
     router_tick(n);
+    gather_tick(n);
     quorum_tick(n);
     watches_tick(n);
     conns_tick(n);
@@ -413,6 +421,7 @@ uint64_t node_deadline_ms(const struct node *n)
     first = timers_first_ms(n->timers);
     first = KV_MIN(first, peers_deadline_ms(n->peers));
     first = KV_MIN(first, router_deadline_ms(n->router));
+    first = KV_MIN(first, gather_deadline_ms(n));
     first = KV_MIN(first, quorum_deadline_ms(n));
     first = KV_MIN(first, watches_deadline_ms(n));
     first = KV_MIN(first, leaders_deadline_ms(n));

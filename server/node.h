@@ -117,6 +117,8 @@ struct agree;
 struct door;
 struct redis;
 struct run;
+struct stages;
+struct gather;
 
 enum {
     NODE_MAGIC = 0x4e4f4445,
@@ -132,6 +134,7 @@ struct node {
     struct store_identity identity;
     uint64_t boot_nonce; /* Random per process. */
     uint64_t now_ms;     /* Of this turn. */
+    uint64_t now_us;     /* The last reading of that clock in this event; 0: none. */
 
     struct node_address nodes[STORE_NODES_MAX]; /* Who is there (cluster/nodes.h). */
     uint64_t nodes_met[STORE_NODES_MAX]; /* The folder that was where the flags say. */
@@ -159,6 +162,8 @@ struct node {
     struct roster *roster;           /* cluster/roster.c: who comes and who goes */
     struct unwanted *unwanted;       /* cluster/unwanted.c: replicas that go */
     struct metrics *metrics;         /* server/admin/metrics.c */
+    struct gather *gather;           /* admin/gather.c: NULL until somebody looks */
+    struct stages *stages;           /* server/stages.c */
     struct upkeep *upkeep;           /* server/upkeep.c: sweeping and scrubbing */
     struct ranges *ranges;           /* server/request/range.c */
     struct quorums *quorums;         /* server/request/quorum_read.c: quorum reads */
@@ -224,6 +229,19 @@ static inline struct group *node_group(const struct node *n, group_id id)
 static inline void node_group_touch(struct node *n, group_id id)
 {
     n->touched[id / 64] |= (uint64_t)1 << (id % 64);
+}
+
+/* Reads the clock for latency figures. */
+static inline uint64_t node_clock_us(struct node *n)
+{
+    n->now_us = n->env->ops->now_us(n->env);
+    return n->now_us;
+}
+
+/* The same, but a reading that was made in this event will do. */
+static inline uint64_t node_recent_us(struct node *n)
+{
+    return n->now_us != 0 ? n->now_us : node_clock_us(n);
 }
 
 /* Logs through the environment, printf-like. */

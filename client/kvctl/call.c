@@ -251,11 +251,69 @@ static bool takes_fence(enum kv_op op)
            op < KV_OP_UPGRADE && (op < KV_OP_LOCK || op > KV_OP_LOCK_INFO);
 }
 
+/* Carries out a request. *out_result may be an error. */
+static int call_wait(struct ctl *ctl, struct kv_request request,
+                     const struct kv_result **out_result)
+{
+    request.deadline_ms = ctl_left_ms(ctl);
+    if (request.deadline_ms == 0) {
+        return ctl_fail(CTL_REFUSED, "not done within %u ms. Try a longer --timeout",
+                        ctl->timeout_ms);
+    }
+    if (ctl->loop != NULL) {
+        return ctl_loop_call(ctl, request, out_result);
+    }
+    *out_result = kv_wait(ctl->client, request);
+    return CTL_OK;
+}
+
+/* The same, but an error is said. */
+static int call_done(struct ctl *ctl, struct kv_request request,
+                     const struct kv_result **out_result)
+{
+    int status = call_wait(ctl, request, out_result);
+
+    if (status == CTL_OK && (*out_result)->error != 0) {
+        status = ctl_result_fail(ctl, *out_result);
+        kv_result_free(*out_result);
+    }
+    return status;
+}
+
+/* --trace: connects and logs in first, since that is no part of a request's time. */
+static int trace_prepare(struct ctl *ctl)
+{
+    const char *parent = getenv("TRACEPARENT");
+    const struct kv_result *result;
+    int status;
+
+    if (parent != NULL && parent[0] != '\0' &&
+        kv_trace_parent(ctl->client, parent) != 0) {
+        ctl_say("TRACEPARENT is left out: it is not 00-(32 hex digits)-(16)-(2)");
+    }
+    status = call_done(ctl, kv_status(), &result);
+    if (status == CTL_OK) {
+        kv_result_free(result);
+    }
+    return status;
+}
+
+static void trace_print(const struct kv_trace *t, uint64_t total_ns)
+{
+    (void)fprintf(stderr,
+                  "node %u asked, %.1f ms in all; node %u: queue %.2f  disk %.2f  "
+                  "peers %.2f  apply %.2f  answer %.2f ms\n",
+                  t->asked, (double)total_ns / NS_PER_MS, t->node, t->queue_us / 1e3,
+                  t->disk_us / 1e3, t->peers_us / 1e3, t->apply_us / 1e3,
+                  t->answer_us / 1e3);
+}
+
 int ctl_call(struct ctl *ctl, struct kv_request request,
              const struct kv_result **out_result)
 {
-    const struct kv_result *result;
+    const struct kv_result *result = NULL;
     int status = ctl->client == NULL ? ctl_open(ctl) : CTL_OK;
+    uint64_t begin_ns;
 
     if (status != CTL_OK) {
         return status;
@@ -269,27 +327,18 @@ int ctl_call(struct ctl *ctl, struct kv_request request,
     request.has_if_rev = ctl_has(ctl, CTL_OPT_IF_REV); /* So does --if-rev. */
     request.if_rev = ctl->if_rev;
     request.w = ctl->w != 0 ? ctl->w : request.w; /* Only writes have --w. */
-    request.deadline_ms = ctl_left_ms(ctl);
-    if (request.deadline_ms == 0) {
-        return ctl_fail(CTL_REFUSED, "not done within %u ms. Try a longer --timeout",
-                        ctl->timeout_ms);
-    }
+    request.trace = ctl_has(ctl, CTL_OPT_TRACE);
     status = idem_take(ctl, &request);
+    if (status == CTL_OK && request.trace) {
+        status = trace_prepare(ctl);
+    }
+    begin_ns = uv_hrtime();
+    status = status == CTL_OK ? call_done(ctl, request, &result) : status;
     if (status != CTL_OK) {
         return status;
     }
-    if (ctl->loop == NULL) {
-        result = kv_wait(ctl->client, request);
-    } else {
-        status = ctl_loop_call(ctl, request, &result);
-        if (status != CTL_OK) {
-            return status;
-        }
-    }
-    if (result->error != 0) {
-        status = ctl_result_fail(ctl, result);
-        kv_result_free(result);
-        return status;
+    if (result->trace != NULL) {
+        trace_print(result->trace, uv_hrtime() - begin_ns);
     }
     ctl_explain(ctl, result);
     if (ctl->w != 0 && result->replicas < ctl->w) {

@@ -329,6 +329,7 @@ void group_on_log_done(struct group *g, const struct raft_persisted *persisted,
     KV_ASSERT(g->writes_done <= g->writes_added);
     log_tail_written(&g->tail, g->writes_done);
     if (persisted->last.index > 0) {
+        group_write_stage(g, g->durable, persisted->last.index, TRACE_PEERS);
         g->durable = persisted->last.index;
     }
     g->propose_blocked = false;
@@ -591,6 +592,7 @@ bool group_state_is_whole(const struct group *g)
 void group_stats_get(const struct group *g, struct group_stats *out)
 {
     *out = g->stats;
+    out->founded_ms = g->apply.founded_ms;
     out->tail_bytes = g->tail.bytes;
     out->delta_bytes = state_delta_bytes(g->st);
     out->state_lost = g->lost.is_lost;

@@ -193,6 +193,8 @@ struct group_stats {
         snapshots_installed;
     uint64_t elections_asked; /* Of elections_won: the leader before handed over. */
     uint64_t compactions;
+    uint64_t leader_since_ms; /* Who leads has been so, on the node's clock; 0: ever. */
+    uint64_t founded_ms;      /* As in struct apply. */
     size_t tail_bytes, delta_bytes;
     bool state_lost; /* It waits for a snapshot of a leader. */
 };

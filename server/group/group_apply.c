@@ -379,6 +379,7 @@ static uint32_t apply_batch(struct group *g, uint32_t max, size_t *io_bytes)
     struct done done[GROUP_APPLY_BATCH];
     uint32_t done_count = 0;
     uint32_t count = 0;
+    uint64_t now_us;
 
     while (count < max && *io_bytes < portion(GROUP_APPLY_BYTES) && may_apply(g) &&
            has_room(g)) {
@@ -393,7 +394,9 @@ static uint32_t apply_batch(struct group *g, uint32_t max, size_t *io_bytes)
             done_count++;
         }
     }
+    now_us = done_count > 0 ? node_clock_us(g->node) : 0;
     for (uint32_t i = 0; i < done_count; i++) {
+        stages_enter(done[i].req, TRACE_ANSWER, now_us);
         reply_done(g, &done[i]);
     }
     return count;

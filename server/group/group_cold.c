@@ -166,6 +166,7 @@ bool group_cold_take(struct group *g, struct request *req)
         return false;
     }
     g->stats.reads_cold++;
+    stages_enter(req, TRACE_DISK, node_recent_us(g->node));
     request_list_push(&g->reads_cold, req);
     return true;
 }

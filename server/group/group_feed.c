@@ -131,6 +131,9 @@ static void note_role(struct group *g, const struct raft_update *up)
     }
     if (up->role != g->role || up->leader != g->leader || up->term != g->term) {
         g->stats.role_changes++;
+        if (up->leader != g->leader) {
+            g->stats.leader_since_ms = g->now_ms;
+        }
         if (up->role == RAFT_LEADER && g->role != RAFT_LEADER) {
             struct raft_status status;
 
@@ -151,6 +154,7 @@ static void note_commit(struct group *g, const struct raft_update *up)
 {
     KV_ASSERT(up->commit >= g->commit);
     if (up->commit > g->commit) {
+        group_write_stage(g, g->commit, up->commit, TRACE_APPLY);
         g->commit = up->commit;
         group_wake(g);
     }

@@ -35,6 +35,7 @@ bool group_held_refuses(const struct group *g, const struct request *req)
 
 static void held_push(struct group *g, struct request *req)
 {
+    stages_enter(req, TRACE_PEERS, node_recent_us(g->node));
     request_list_push(&g->held, req);
     g->held_bytes += req->arena.used_bytes;
 }

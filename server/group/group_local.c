@@ -76,6 +76,7 @@ bool group_token_is_older(const struct group *g, const struct request *req)
 static void local_add(struct group *g, struct request *req)
 {
     request_move(req, REQ_WAITING);
+    stages_enter(req, TRACE_APPLY, node_recent_us(g->node));
     req->is_local = true;
     req->local_ms = g->node->now_ms;
     req->look_ms = req->local_ms + GROUP_BEHIND_MS;

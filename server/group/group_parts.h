@@ -46,6 +46,7 @@
 #include "server/group/pending.h"
 #include "server/request/reply.h"
 #include "server/group/log_tail.h"
+#include "server/stages.h"
 
 enum {
     GROUP_MAGIC = 0x47524f50,
@@ -356,6 +357,10 @@ void group_write_flush(struct group *g);
 void group_write_lost(struct group *g, raft_index index);
 /* Requests proposed at `index`, chained by `next`, taken out; NULL when none. */
 struct request *group_write_take(struct group *g, raft_index index);
+/* The writes at (after, upto] wait no more for the disk, or for anybody: they are in the
+ * stage `next`, which is TRACE_PEERS or TRACE_APPLY. */
+void group_write_stage(struct group *g, raft_index after, raft_index upto,
+                       enum trace_stage next);
 /* An entry of `term` is committed at `after`: what was proposed behind it in older
  * terms never will be, and goes to the leader. */
 void group_write_outdated(struct group *g, raft_index after, raft_term term);

@@ -43,6 +43,7 @@ static void batch_fill(struct group *g, struct group_read_batch *b)
 
         request_list_remove(&g->reads_queued, req);
         request_move(req, REQ_READ_INDEX);
+        stages_enter(req, TRACE_PEERS, node_recent_us(g->node));
         request_list_push(&b->requests, req);
         g->reads_waiting++;
     }
@@ -56,6 +57,7 @@ static void batch_undo(struct group *g, struct group_read_batch *b)
     while ((req = request_list_pop(&b->requests)) != NULL) {
         g->reads_waiting--;
         request_move(req, REQ_WAITING);
+        stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
         request_list_push(&g->reads_queued, req);
     }
 }
@@ -119,6 +121,9 @@ void group_read_confirmed(struct group *g, const struct raft_read *read)
     } else {
         b->confirmed = true;
         b->index = read->index;
+        for (struct request *req = b->requests.head; req != NULL; req = req->next) {
+            stages_enter(req, TRACE_APPLY, node_recent_us(g->node));
+        }
     }
 }
 
@@ -327,6 +332,7 @@ void group_read_answer(struct group *g, struct request *req)
     if (group_cold_take(g, req)) {
         return;
     }
+    stages_enter(req, TRACE_ANSWER, node_recent_us(g->node));
     g->stats.reads++;
     g->stats.reads_following += req->is_local && req->wanted_rev != 0;
     if (req->rpc.method == RPC_KV_GET) {

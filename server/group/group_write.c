@@ -98,6 +98,7 @@ void group_submit(struct group *g, struct request *req)
         return;
     }
     request_move(req, REQ_WAITING);
+    stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
     req->is_local = false;
     if (!group_is_leader(g)) {
         router_submit(g->node, req);
@@ -146,6 +147,7 @@ void group_submit(struct group *g, struct request *req)
 void group_reroute(struct group *g, struct request *req, bool later)
 {
     request_move(req, REQ_WAITING);
+    stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
     req->tries++;
     if (later) {
         req->retry_ms = g->now_ms + GROUP_REROUTE_MS;
@@ -230,6 +232,22 @@ struct request *group_write_take(struct group *g, raft_index index)
         g->ring_begin++;
     }
     return chain;
+}
+
+void group_write_stage(struct group *g, raft_index after, raft_index upto,
+                       enum trace_stage next)
+{
+    for (raft_index i = KV_MAX(g->ring_begin, after + 1);
+         g->proposed_count > 0 && i <= upto && i < g->ring_end; i++) {
+        for (struct request *req = *ring_slot(g, i); req != NULL; req = req->next) {
+            if (next == TRACE_APPLY && req->stages.now == TRACE_DISK) {
+                req->stages.now = TRACE_PEERS; /* They were enough without this disk. */
+            }
+            if (req->stages.now < next) {
+                stages_enter(req, next, node_recent_us(g->node));
+            }
+        }
+    }
 }
 
 void group_write_outdated(struct group *g, raft_index after, raft_term term)
@@ -365,6 +383,7 @@ static int propose_some(struct group *g, uint32_t max)
     struct raft_event ev = {.kind = RAFT_EV_PROPOSE};
     struct raft_pos pos = {g->last.index, g->term};
     uint32_t queued = g->queued.count, count;
+    uint64_t now_us;
     struct batch b;
     int rc;
 
@@ -386,9 +405,11 @@ static int propose_some(struct group *g, uint32_t max)
         return rc; /* Else it met damage as well, and has appended them all the same. */
     }
     KV_ASSERT(g->last.index >= pos.index + count && g->last.term == pos.term);
+    now_us = node_clock_us(g->node);
     for (uint32_t i = 0; i < count; i++) {
         struct request *req = request_list_pop(&g->queued);
 
+        stages_enter(req, TRACE_DISK, now_us);
         request_move(req, REQ_PROPOSED);
         pos.index++;
         ring_put(g, req, pos);

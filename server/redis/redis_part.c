@@ -4,6 +4,7 @@
 #include "server/admin/metrics.h"
 #include "server/request/conn.h"
 #include "server/times.h"
+#include "server/stages.h"
 
 enum {
     PARTS_SPARE_MAX = 1024,
@@ -390,10 +391,11 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
         (uint32_t)KV_MIN(KV_MAX(reply->count, (uint64_t)1), (uint64_t)p->count);
     struct kv_bytes rest =
         kv_bytes(p->body.data + RUN_HEAD_BYTES, p->body.len - RUN_HEAD_BYTES);
-    uint64_t now_us = n->env->ops->now_us(n->env);
+    uint64_t now_us = node_recent_us(n); /* reply.c has just read it. */
 
     metrics_count(n->metrics, p->is_write ? RPC_REDIS_WRITE : RPC_REDIS_READ,
                   reply->error, now_us - KV_MIN(now_us, p->begin_us));
+    stages_commands(n, p->is_write, count, now_us - KV_MIN(now_us, p->begin_us));
     if (p->is_write) {
         struct buf *idle = &s->door->lanes[p->group].idle;
 

@@ -12,10 +12,12 @@
 static struct request *ask_new(struct node *n, const struct rpc_request *q)
 {
     struct request *req = NULL;
+    struct rpc_request plain = *q;
     struct buf b;
 
+    plain.options.has &= ~RPC_OPT_BIT(RPC_OPT_trace); /* It is of the whole. */
     buf_init(&b, KV_REQUEST_BYTES_MAX);
-    rpc_request_encode(&b, q);
+    rpc_request_encode(&b, &plain);
     if (b.error != 0 || request_new(n->requests, buf_bytes(&b), &req) != 0) {
         req = NULL;
     }

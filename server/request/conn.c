@@ -393,7 +393,7 @@ void conn_reply_end(struct node *n, const struct request *req, int code)
 {
     struct conns *cs = n->conns;
     struct conn *c = idmap_find(&cs->table, req->conn);
-    uint64_t now_us = n->env->ops->now_us(n->env);
+    uint64_t now_us = node_clock_us(n);
 
     metrics_count(n->metrics, req->rpc.method, code,
                   now_us > req->begin_us ? now_us - req->begin_us : 0);

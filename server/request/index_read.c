@@ -6,6 +6,7 @@
 #include "server/request/ask.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
+#include "server/stages.h"
 
 enum {
     /* A question that is not answered by then is given up: its reads go to the leader.
@@ -142,6 +143,7 @@ bool index_read_submit(struct node *n, struct request *req)
         return false;
     }
     request_move(req, REQ_WAITING);
+    stages_enter(req, TRACE_PEERS, node_recent_us(n));
     request_list_push(&ask->waiting, req);
     return true;
 }

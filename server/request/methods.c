@@ -2,6 +2,7 @@
  * sessions. */
 #include "raft/base/err.h"
 #include "rpc/msg.h"
+#include "server/admin/gather.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/forming.h"
@@ -268,6 +269,9 @@ void node_answer(struct node *n, struct request *req)
         return;
     case RPC_CLUSTER_MOVES:
         request_moves(n, req);
+        return;
+    case RPC_CLUSTER_FACTS:
+        gather_request(n, req);
         return;
     case RPC_CLUSTER_MAP:
         request_map(n, req);

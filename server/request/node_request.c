@@ -13,6 +13,7 @@
 #include "server/request/router.h"
 #include "server/request/run_request.h"
 #include "server/apply/txn.h"
+#include "server/stages.h"
 #include "server/watch/watch.h"
 
 enum {
@@ -173,9 +174,14 @@ static void request_range(struct node *n, struct request *req)
             req, KV_EBADREQUEST,
             "%s is not served at level quorum; linearizable is the same promise",
             rpc_method_name(req->rpc.method));
-    } else if (req->is_part) {
+        return;
+    }
+    if (req->is_part) {
         router_submit(n, req);
-    } else if (req->rpc.method == RPC_KV_DELRANGE) {
+        return;
+    }
+    stages_enter(req, TRACE_PEERS, req->begin_us);
+    if (req->rpc.method == RPC_KV_DELRANGE) {
         delrange_submit(n, req);
     } else if (req->rpc.method == RPC_KV_COUNT) {
         count_submit(n, req);
@@ -193,6 +199,7 @@ static void request_route(struct node *n, struct request *req)
     case RPC_KIND_KEY:
         req->slot = slot_of(req->rpc.key);
         if (req->rpc.options.level == RPC_QUORUM) {
+            stages_enter(req, TRACE_PEERS, req->begin_us);
             quorum_submit(n, req);
         } else {
             router_submit(n, req);
@@ -233,7 +240,8 @@ static bool is_of_keys(enum rpc_method method)
 void node_request(struct node *n, struct request *req)
 {
     KV_ASSERT(req->phase == REQ_READING);
-    req->begin_us = n->env->ops->now_us(n->env);
+    req->begin_us = node_clock_us(n);
+    req->stages.since_us = req->begin_us;
     if (req->origin != REQ_FROM_DOOR && !request_decode(n, req)) {
         return;
     }
@@ -259,9 +267,11 @@ void node_request(struct node *n, struct request *req)
         return;
     }
     if (forming_is_blank(n) && req->rpc.method != RPC_HELLO &&
-        req->rpc.method != RPC_CLUSTER_STATUS) {
+        req->rpc.method != RPC_CLUSTER_STATUS && req->rpc.method != RPC_CLUSTER_FACTS) {
         reply_error(req, KV_ENOLEADER, "%s", n->waiting_for); /* Others may answer. */
         return;
     }
+    req->stages.counts = is_of_keys(req->rpc.method) && req->rpc.options.wait_ms == 0 &&
+                         (!req->is_part || request_is_run(req));
     request_route(n, req);
 }

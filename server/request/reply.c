@@ -13,7 +13,9 @@
 #include "server/cluster/forming.h"
 #include "server/cluster/peers.h"
 #include "server/door/audit.h"
+#include "server/request/router.h"
 #include "server/request/run_request.h"
+#include "server/stages.h"
 #include "storage/failpoint.h"
 
 /* ---- encoding ---- */
@@ -176,6 +178,7 @@ static void encode_result(struct buf *b, struct request *req,
     case RPC_CLUSTER_MAP:
     case RPC_CLUSTER_MOVES:
     case RPC_CLUSTER_DOOR:
+    case RPC_CLUSTER_FACTS:
     case RPC_USER_LIST:
     case RPC_KV_WATCH:
     case RPC_KV_UNWATCH:
@@ -213,6 +216,17 @@ static void encode_without_room(struct buf *b, size_t mark, const struct request
     }
 }
 
+/* Option trace, for the response that begins at `mark`. */
+static void encode_trace(struct buf *b, size_t mark, struct request *req)
+{
+    struct rpc_trace trace;
+
+    if (req->rpc.options.trace) {
+        stages_trace(req, &trace);
+        rpc_trace_add(b, mark, &trace);
+    }
+}
+
 /* Appends the whole response. When it does not fit into the buffer, an error takes its
  * place: a write that was done must not look as if it was not. */
 static void encode_answer(struct buf *b, struct request *req, const struct answer *a)
@@ -223,6 +237,7 @@ static void encode_answer(struct buf *b, struct request *req, const struct answe
         rpc_reply_error(b, req->rpc.msgid, a->error);
     } else {
         encode_result(b, req, a->result);
+        encode_trace(b, mark, req);
     }
     if (b->error != 0) {
         encode_without_room(b, mark, req, a->error != NULL ? a->error->code : 0);
@@ -323,6 +338,7 @@ static void send_answer(struct request *req, int code, const struct answer *a)
     (void)KV_FAILPOINT(reply);
     request_move(req, REQ_REPLIED); /* Asserts that it happens once. */
     if (req->origin == REQ_FROM_DOOR) {
+        (void)node_clock_us(req->node); /* For the door's figures, and the stages. */
         tell_door(req, a);
     } else if (req->origin != REQ_FROM_CONN) {
         send_as_tail(req, a);
@@ -336,6 +352,7 @@ static void send_answer(struct request *req, int code, const struct answer *a)
         }
         conn_reply_end(req->node, req, code);
     }
+    stages_end(req, code);
     (void)KV_FAILPOINT(replied);
     request_free(req);
 }
@@ -426,11 +443,15 @@ void reply_tail(struct request *req, struct kv_bytes tail)
         if (b != NULL && req->rpc.type == RPC_REQUEST) {
             mark = buf_mark(b);
             rpc_response_join(b, req->rpc.msgid, tail);
+            if (!router_passes_trace(req->node, req->stages.passed_to)) {
+                encode_trace(b, mark, req); /* Else the tail has one. */
+            }
             if (b->error != 0) {
                 encode_without_room(b, mark, req, code);
             }
         }
         conn_reply_end(req->node, req, code);
     }
+    stages_end(req, code);
     request_free(req);
 }

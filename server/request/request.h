@@ -73,6 +73,15 @@ struct request_run {
     struct kv_bytes published; /* and these messages for channels. */
 };
 
+/* Where its time on this node went so far (server/stages.h). */
+struct request_stages {
+    uint64_t since_us; /* It has been in `now`. */
+    uint32_t us[TRACE_STAGES];
+    enum trace_stage now;
+    uint32_t passed_to; /* The node whose answer it gets, or waits for; 0: none. */
+    bool counts;        /* A client's, of keys, and not meant to wait. */
+};
+
 /* Hears the end of a request FROM_INTERNAL or FROM_DOOR. */
 typedef void request_done(struct node *n, void *owner, const struct rpc_reply *reply);
 
@@ -107,6 +116,7 @@ struct request {
     bool may_be_held; /* A write that is sent again: another node may have done it. */
     uint64_t deadline_ms; /* On the node's clock. */
     uint64_t begin_us;
+    struct request_stages stages;
 
     /* How it stands. */
     struct raft_pos pos;       /* PROPOSED: where its entry is. */

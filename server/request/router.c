@@ -7,12 +7,15 @@
 #include "raft/base/bug.h"
 #include "raft/base/err.h"
 #include "rpc/address.h"
+#include "rpc/level.h"
+#include "server/admin/gather.h"
 #include "server/idmap.h"
 #include "server/request/index_read.h"
 #include "server/node_parts.h"
 #include "server/watch/leaders.h"
 #include "server/cluster/peers.h"
 #include "server/request/reply.h"
+#include "server/stages.h"
 
 enum {
     ROUTER_LISTS = KV_GROUPS_MAX + 1, /* The last one: no map yet. */
@@ -30,7 +33,7 @@ struct router {
     struct request_list forwarded[STORE_NODES_MAX]; /* By position of the node. */
     uint64_t forward_id;                            /* Of the last one. */
     uint32_t waiting_count;
-    struct buf message; /* Of a request that came as none, while it is passed on. */
+    struct buf message; /* Of a request that is passed on otherwise than it came. */
     uint64_t sweep_ms, forward_sweep_ms;
     struct router_stats stats;
 };
@@ -110,6 +113,8 @@ static void wait_push(struct node *n, struct request *req, uint32_t list)
                     "too many requests wait for a leader; try again later");
         return;
     }
+    stages_enter(req, TRACE_QUEUE, node_recent_us(n));
+    req->stages.passed_to = 0;
     request_move(req, REQ_WAITING);
     request_list_push(&r->waiting[list], req);
     r->lists_waiting[list / 64] |= (uint64_t)1 << (list % 64);
@@ -193,6 +198,29 @@ static void answer_late(struct node *n, struct request *req, uint32_t list)
 
 /* ---- forwarding ---- */
 
+bool router_passes_trace(const struct node *n, uint32_t node)
+{
+    return node != 0 && peers_level(n, node) >= LEVEL_NEWEST;
+}
+
+/* The message that `node` gets for a request. Empty: no memory. */
+static struct kv_bytes forward_message(struct node *n, const struct request *req,
+                                       uint32_t node)
+{
+    struct buf *b = &n->router->message;
+
+    buf_reset(b);
+    if (req->origin == REQ_FROM_DOOR) {
+        rpc_request_encode(b, &req->rpc);
+    } else if ((req->rpc.options.has & RPC_OPT_BIT(RPC_OPT_trace)) != 0 &&
+               !router_passes_trace(n, node)) {
+        rpc_trace_strip(b, req->message);
+    } else {
+        return req->message;
+    }
+    return b->error == 0 ? buf_bytes(b) : kv_bytes(NULL, 0);
+}
+
 static void forward(struct node *n, struct request *req, uint32_t leader)
 {
     struct router *r = n->router;
@@ -206,15 +234,10 @@ static void forward(struct node *n, struct request *req, uint32_t leader)
         .deadline_ms = (uint32_t)KV_MAX(theirs, (uint64_t)1),
         .is_part = req->is_part,
         .group = req->group,
-        .request = req->message,
+        .request = forward_message(n, req, leader),
     };
     uint32_t position = node_position(n, leader);
 
-    if (req->origin == REQ_FROM_DOOR) {
-        buf_reset(&r->message);
-        rpc_request_encode(&r->message, &req->rpc);
-        f.request = r->message.error == 0 ? buf_bytes(&r->message) : kv_bytes(NULL, 0);
-    }
     if (position == UINT32_MAX || r->forwards.count >= r->forwards.max ||
         f.request.len == 0 || peers_forward(n, &f) != 0) {
         req->tries++;
@@ -226,9 +249,22 @@ static void forward(struct node *n, struct request *req, uint32_t leader)
     r->stats.forwards++;
     req->sent_forward_id = f.id;
     req->sent_to = leader;
+    req->stages.passed_to = leader;
+    stages_enter(req, TRACE_PEERS, node_recent_us(n));
     request_move(req, REQ_FORWARDED);
     request_list_push(&r->forwarded[position], req);
     KV_ASSERT(idmap_add(&r->forwards, f.id, req) == 0);
+}
+
+uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
+                    uint32_t deadline_ms)
+{
+    struct peers_forward f = {.node = node,
+                              .id = n->router->forward_id + 1,
+                              .deadline_ms = deadline_ms,
+                              .request = message};
+
+    return peers_forward(n, &f) == 0 ? ++n->router->forward_id : 0;
 }
 
 static void forward_remove(struct node *n, struct request *req)
@@ -505,7 +541,7 @@ void router_forward_done(struct node *n, uint32_t from_node, uint64_t forward_id
     int code;
 
     if (req == NULL || req->sent_to != from_node) {
-        r->stats.forwards_stale++;
+        r->stats.forwards_stale += !gather_heard(n, from_node, forward_id, tail);
         return;
     }
     forward_remove(n, req);

@@ -52,7 +52,17 @@ bool router_flush(struct node *n);
 void router_tick(struct node *n);
 uint64_t router_deadline_ms(const struct router *r);
 
+/* ---- work ---- */
+
+/* Sends one node a request of this node's own, once. Returns the number that its answer
+ * will carry (server/admin/gather.h hears it); 0: it cannot be sent. */
+uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
+                    uint32_t deadline_ms);
+
 /* ---- looking in ---- */
+
+/* Does a request go to this node (0: none) with its option trace? */
+bool router_passes_trace(const struct node *n, uint32_t node);
 
 struct router_stats {
     uint32_t waiting, forwarded; /* Now. */

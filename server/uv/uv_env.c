@@ -15,6 +15,7 @@
 #include "raft/base/err.h"
 #include "raft/base/hash.h"
 #include "server/node.h"
+#include "server/uv/uv_machine.h"
 
 static struct uv_env *env_of(struct env *env)
 {
@@ -242,6 +243,14 @@ static bool op_tls(struct env *env, struct env_tls *out)
     return uv_tls_state(&env_of(env)->tls, out);
 }
 
+static void op_machine(struct env *env, struct facts *out)
+{
+    const struct uv_env *e = env_of(env);
+
+    uv_machine_facts(e->data_dir, out);
+    out->is_uring_off = e->net.ring.fd < 0;
+}
+
 static const struct env_ops uv_env_ops = {
     .now_ms = op_now_ms,
     .now_us = op_now_us,
@@ -260,6 +269,7 @@ static const struct env_ops uv_env_ops = {
     .conn_read = op_conn_read,
     .certificates = op_certificates,
     .tls = op_tls,
+    .machine = op_machine,
     .log = op_log,
     .halt = op_halt,
 };
@@ -459,6 +469,7 @@ int uv_env_init(struct uv_env *e, const struct uv_env_options *o)
     *e = (struct uv_env){.magic = UV_ENV_MAGIC, .log = o->log};
     e->env.ops = &uv_env_ops;
     e->steady_name = steady_name();
+    e->data_dir = o->data_dir;
     if (uv_loop_init(&e->loop) != 0) {
         return KV_ENOMEM;
     }

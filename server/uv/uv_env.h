@@ -47,6 +47,7 @@ struct uv_env_options {
     bool files_short;       /* struct uv_net. */
     size_t clients_out_max; /* Bytes queued for all clients together. */
     struct log_sink *log;   /* [borrowed until uv_env_close] */
+    const char *data_dir;   /* The same; may be NULL. */
 };
 
 struct uv_env {
@@ -56,6 +57,7 @@ struct uv_env {
     struct node *node; /* [borrowed] NULL: nobody is told anything. */
     struct log_sink *log;
     uint64_t steady_name; /* struct env_ops */
+    const char *data_dir;
 
     /* The turn. */
     bool dirty;           /* The node was told something since its last turn end. */

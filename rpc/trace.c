@@ -1,0 +1,160 @@
+/* rpc/trace.c - traceparents checked; the field added to, the option taken out of, a
+ * message that is encoded already. */
+#include "rpc/trace.h"
+
+#include "rpc/msg.h"
+#include "rpc/pack.h"
+#include "rpc/scan.h"
+
+/* First bytes of MessagePack's items. */
+enum {
+    FIXMAP = 0x80,
+    FIXMAP_FULL = 0x8f,
+    NIL = 0xc0,
+    ARRAY16 = 0xdc,
+    MAP16 = 0xde,
+};
+
+const char *rpc_trace_stage_word(enum trace_stage stage)
+{
+    static const char *const words[TRACE_STAGES] = {
+#define STAGE_WORD(name, word) [name] = (word),
+        TRACE_STAGE_MAP(STAGE_WORD)
+#undef STAGE_WORD
+    };
+
+    KV_ASSERT(stage < TRACE_STAGES);
+    return words[stage];
+}
+
+/* ---- traceparent ---- */
+
+/* Small hex digits; an id must have one that is not 0. */
+static bool is_hex(const uint8_t *text, size_t len, bool is_id)
+{
+    bool is_zero = true;
+
+    for (size_t i = 0; i < len; i++) {
+        if ((text[i] < '0' || text[i] > '9') && (text[i] < 'a' || text[i] > 'f')) {
+            return false;
+        }
+        is_zero = is_zero && text[i] == '0';
+    }
+    return !is_id || !is_zero;
+}
+
+bool rpc_trace_parent_is_valid(struct kv_bytes text)
+{
+    const uint8_t *t = text.data;
+
+    return text.len == TRACE_PARENT_BYTES && memcmp(t, "00-", 3) == 0 &&
+           is_hex(t + TRACE_ID_AT, TRACE_ID_BYTES, true) && t[35] == '-' &&
+           is_hex(t + 36, 16, true) && t[52] == '-' && is_hex(t + 53, 2, false);
+}
+
+/* ---- the result ---- */
+
+void rpc_trace_add(struct buf *b, size_t mark, const struct rpc_trace *t)
+{
+    size_t end = buf_mark(b), map_at;
+    struct kv_bytes tail;
+    uint32_t msgid;
+
+    if (b->error != 0 || end == mark ||
+        rpc_response_split(kv_bytes(b->data + mark, end - mark), &msgid, &tail) != 0 ||
+        tail.len < 2 || tail.data[0] != NIL || tail.data[1] < FIXMAP ||
+        tail.data[1] >= FIXMAP_FULL) {
+        return;
+    }
+    map_at = end - tail.len + 1;
+    pack_str(b, "trace");
+    pack_map(b, 2 + TRACE_STAGES);
+    pack_str(b, "node");
+    pack_uint(b, t->node);
+    pack_str(b, "asked");
+    pack_uint(b, t->asked);
+    for (uint32_t i = 0; i < TRACE_STAGES; i++) {
+        pack_str(b, rpc_trace_stage_word((enum trace_stage)i));
+        pack_uint(b, t->us[i]);
+    }
+    if (b->error != 0) {
+        buf_rewind(b, end);
+    } else {
+        b->data[map_at]++;
+    }
+}
+
+/* ---- the request ---- */
+
+static struct kv_bytes take(struct kv_bytes *io_rest, size_t len)
+{
+    struct kv_bytes taken = kv_bytes(io_rest->data, len);
+
+    KV_ASSERT(len <= io_rest->len);
+    *io_rest = kv_bytes(io_rest->data + len, io_rest->len - len);
+    return taken;
+}
+
+/* Takes the head of an array or map; returns its count. */
+static uint32_t take_head(struct kv_bytes *io_rest)
+{
+    uint8_t first = take(io_rest, 1).data[0];
+    struct kv_bytes digits;
+    uint32_t count = 0;
+
+    if (first < ARRAY16) {
+        return first & 0x0fu;
+    }
+    digits = take(io_rest, first == ARRAY16 || first == MAP16 ? 2 : 4);
+    for (size_t i = 0; i < digits.len; i++) {
+        count = count << 8 | digits.data[i];
+    }
+    return count;
+}
+
+static struct kv_bytes take_item(struct kv_bytes *io_rest)
+{
+    struct scan_limits limits = scan_limits_request;
+    struct scan s;
+    size_t used = 0;
+    int rc;
+
+    limits.is_rpc = false;
+    scan_init(&s, &limits);
+    rc = scan_feed(&s, io_rest->data, io_rest->len, &used);
+    KV_ASSERT(rc == 0);
+    return take(io_rest, used);
+}
+
+/* Goes to the last item of the array that begins here. */
+static void enter_last(struct kv_bytes *io_rest)
+{
+    for (uint32_t left = take_head(io_rest); left > 1; left--) {
+        (void)take_item(io_rest);
+    }
+}
+
+void rpc_trace_strip(struct buf *b, struct kv_bytes message)
+{
+    static const char name[] = "trace"; /* No other option's name ends like it. */
+    const size_t name_len = sizeof name - 1;
+    struct kv_bytes rest = message;
+    uint32_t pairs;
+
+    enter_last(&rest); /* The parameters, */
+    enter_last(&rest); /* and their options. */
+    buf_append(b, message.data, message.len - rest.len);
+    pairs = take_head(&rest);
+    KV_ASSERT(pairs > 0);
+    pack_map(b, pairs - 1);
+    for (; pairs > 0; pairs--) {
+        struct kv_bytes key = take_item(&rest);
+        struct kv_bytes value = take_item(&rest);
+
+        if (key.len <= name_len ||
+            memcmp(key.data + key.len - name_len, name, name_len) != 0) {
+            buf_append_bytes(b, key);
+            buf_append_bytes(b, value);
+        }
+    }
+}

@@ -1,0 +1,279 @@
+/* server/stages.c - ended requests into histograms, the list of the slowest, the log. */
+#include "server/stages.h"
+
+#include <stdio.h>
+
+#include "raft/base/err.h"
+
+const uint64_t stages_bucket_us[STAGES_BUCKETS] = {
+    10,    25,    50,    100,    250,    500,     1000,     2500,       5000,
+    10000, 25000, 50000, 100000, 250000, 1000000, 10000000, UINT64_MAX,
+};
+
+/* Commits to the log. Each STAGES_SYNCS_MS `all` becomes `newer`, and that `older`. */
+struct syncs {
+    struct facts_times all, newer, older;
+    uint64_t newer_ms;
+    uint64_t slow_ms; /* Since when they have been slow; 0: they are not. */
+};
+
+struct stages {
+    struct stages_histogram histograms[STAGES_KINDS][TRACE_STAGES];
+    uint64_t asked[STAGES_KINDS];                 /* By this node's own clients, */
+    struct facts_times asked_times[STAGES_KINDS]; /* and without ranges their times. */
+    struct syncs syncs;
+    struct stages_slow slowest[STAGES_SLOWEST]; /* In no order; total_us 0: free. */
+    uint64_t least_us;                          /* The quickest of them, */
+    uint64_t least_until_ms;                    /* until the first one is too old. */
+    uint64_t log_ms;                            /* No line before. */
+    uint64_t unlogged;                          /* Slow ones since the last line. */
+};
+
+int stages_new(struct stages **out)
+{
+    *out = kv_mem_zalloc(sizeof **out);
+    return *out == NULL ? KV_ENOMEM : 0;
+}
+
+void stages_free(struct stages *s)
+{
+    kv_mem_free(s);
+}
+
+static void times_add(struct facts_times *times, uint64_t us, uint32_t count)
+{
+    uint32_t i = 0;
+
+    while (us > facts_bucket_us[i]) {
+        i++;
+    }
+    times->buckets[i] += count;
+}
+
+/* ---- syncs ---- */
+
+static uint64_t syncs_p99_us(const struct syncs *s)
+{
+    return facts_quantile_us(&s->all, &s->older, 990);
+}
+
+static void syncs_age(struct syncs *s, uint64_t now_ms)
+{
+    if (now_ms < s->newer_ms + STAGES_SYNCS_MS) {
+        return;
+    }
+    s->older = now_ms < s->newer_ms + 2 * (uint64_t)STAGES_SYNCS_MS ? s->newer : s->all;
+    s->newer = s->all;
+    s->newer_ms = now_ms;
+    if (syncs_p99_us(s) <= FACTS_SYNC_SLOW_US) {
+        s->slow_ms = 0;
+    } else if (s->slow_ms == 0) {
+        s->slow_ms = now_ms;
+    }
+}
+
+void stages_synced(struct node *n, uint64_t us)
+{
+    syncs_age(&n->stages->syncs, n->now_ms);
+    times_add(&n->stages->syncs.all, us, 1);
+}
+
+/* ---- the slowest ---- */
+
+/* Its time; 0 if the place is free, or it is too old. */
+static uint64_t kept_us(const struct stages_slow *slow, uint64_t now_ms)
+{
+    return now_ms < slow->end_ms + STAGES_SLOWEST_MS ? slow->total_us : 0;
+}
+
+static struct stages_slow *quickest(struct stages *s, uint64_t now_ms)
+{
+    struct stages_slow *found = &s->slowest[0];
+
+    for (uint32_t i = 1; i < STAGES_SLOWEST; i++) {
+        if (kept_us(&s->slowest[i], now_ms) < kept_us(found, now_ms)) {
+            found = &s->slowest[i];
+        }
+    }
+    return found;
+}
+
+/* Takes the place of the quickest. */
+static void slowest_add(struct stages *s, const struct stages_slow *slow)
+{
+    *quickest(s, slow->end_ms) = *slow;
+    s->least_us = kept_us(quickest(s, slow->end_ms), slow->end_ms);
+    s->least_until_ms = UINT64_MAX;
+    for (uint32_t i = 0; i < STAGES_SLOWEST; i++) {
+        s->least_until_ms =
+            KV_MIN(s->least_until_ms, s->slowest[i].end_ms + STAGES_SLOWEST_MS);
+    }
+}
+
+uint32_t stages_slowest(const struct node *n, struct stages_slow out[STAGES_SLOWEST])
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < STAGES_SLOWEST; i++) {
+        const struct stages_slow *slow = &n->stages->slowest[i];
+        uint32_t at = count;
+
+        if (kept_us(slow, n->now_ms) == 0) {
+            continue;
+        }
+        for (; at > 0 && out[at - 1].total_us < slow->total_us; at--) {
+            out[at] = out[at - 1];
+        }
+        out[at] = *slow;
+        count++;
+    }
+    return count;
+}
+
+static void slow_log(struct node *n, const struct stages_slow *slow)
+{
+    char to[32] = "";
+
+    if (slow->passed_to != 0) {
+        (void)snprintf(to, sizeof to, " passed_to=%u", slow->passed_to);
+    }
+    node_log(n, LOG_WARN,
+             "request=slow method=%s group=%u outcome=%s ms=%u queue=%u disk=%u "
+             "peers=%u apply=%u answer=%u others=%llu%s%s%s",
+             rpc_method_name(slow->method), slow->group,
+             slow->code == 0 ? "ok" : kv_err_word(slow->code),
+             (uint32_t)(slow->total_us / 1000), slow->us[TRACE_QUEUE] / 1000,
+             slow->us[TRACE_DISK] / 1000, slow->us[TRACE_PEERS] / 1000,
+             slow->us[TRACE_APPLY] / 1000, slow->us[TRACE_ANSWER] / 1000,
+             (unsigned long long)n->stages->unlogged, to,
+             slow->trace_id[0] != '\0' ? " trace=" : "", slow->trace_id);
+}
+
+static void slow_note(const struct request *req, int code, uint64_t total_us)
+{
+    struct node *n = req->node;
+    struct stages *s = n->stages;
+    struct kv_bytes parent = req->rpc.options.trace_parent;
+    struct stages_slow slow = {.end_ms = n->now_ms,
+                               .total_us = total_us,
+                               .method = req->rpc.method,
+                               .code = code,
+                               .group = req->group < KV_GROUPS_MAX ? req->group : 0,
+                               .passed_to = req->stages.passed_to};
+
+    memcpy(slow.us, req->stages.us, sizeof slow.us);
+    if (parent.len == TRACE_PARENT_BYTES) { /* The decoder has checked it. */
+        memcpy(slow.trace_id, parent.data + TRACE_ID_AT, TRACE_ID_BYTES);
+    }
+    if (total_us > s->least_us || n->now_ms >= s->least_until_ms) {
+        slowest_add(s, &slow);
+    }
+    if (total_us >= STAGES_SLOW_US && n->now_ms < s->log_ms) {
+        s->unlogged++;
+    } else if (total_us >= STAGES_SLOW_US) {
+        slow_log(n, &slow);
+        s->log_ms = n->now_ms + STAGES_LOG_MS;
+        s->unlogged = 0;
+    }
+}
+
+/* ---- the end of a request ---- */
+
+static void histogram_add(struct stages_histogram *h, uint32_t us)
+{
+    uint32_t i = 0;
+
+    while (us > stages_bucket_us[i]) {
+        i++;
+    }
+    h->buckets[i]++;
+    h->sum_us += us;
+}
+
+void stages_end(struct request *req, int code)
+{
+    struct node *n = req->node;
+    uint64_t total_us = 0;
+
+    if (!req->stages.counts) {
+        return;
+    }
+    stages_enter(req, TRACE_ANSWER, node_recent_us(n));
+    for (uint32_t i = 0; i < TRACE_STAGES; i++) {
+        total_us += req->stages.us[i];
+        if (req->stages.passed_to == 0) {
+            histogram_add(&n->stages->histograms[req->is_write][i], req->stages.us[i]);
+        }
+    }
+    if (req->origin == REQ_FROM_CONN) {
+        n->stages->asked[req->is_write]++;
+        if (rpc_method_kind(req->rpc.method) != RPC_KIND_RANGE) {
+            times_add(&n->stages->asked_times[req->is_write], total_us, 1);
+        }
+    }
+    if (total_us >= STAGES_NOTED_US) {
+        slow_note(req, code, total_us);
+    }
+}
+
+void stages_commands(struct node *n, bool is_write, uint32_t count, uint64_t us)
+{
+    n->stages->asked[is_write] += count;
+    times_add(&n->stages->asked_times[is_write], us, count);
+}
+
+void stages_trace(struct request *req, struct rpc_trace *out)
+{
+    struct node *n = req->node;
+
+    stages_enter(req, TRACE_ANSWER, node_clock_us(n));
+    out->node = n->config.id;
+    out->asked = req->origin == REQ_FROM_PEER ? req->asker.node : n->config.id;
+    memcpy(out->us, req->stages.us, sizeof out->us);
+}
+
+/* ---- looking in ---- */
+
+const char *stages_kind_word(enum stages_kind kind)
+{
+    return kind == STAGES_WRITE ? "write" : "read";
+}
+
+const struct stages_histogram *stages_histogram(const struct node *n,
+                                                enum stages_kind kind,
+                                                enum trace_stage stage)
+{
+    KV_ASSERT(kind < STAGES_KINDS && stage < TRACE_STAGES);
+    return &n->stages->histograms[kind][stage];
+}
+
+static struct facts_stages sums_of(const struct stages_histogram *histograms)
+{
+    struct facts_stages sums = {0};
+
+    for (uint32_t i = 0; i < STAGES_BUCKETS; i++) {
+        sums.count += histograms[TRACE_QUEUE].buckets[i];
+    }
+    for (uint32_t i = 0; i < TRACE_STAGES; i++) {
+        sums.us[i] = histograms[i].sum_us;
+    }
+    return sums;
+}
+
+void stages_facts(struct node *n, struct facts *out)
+{
+    struct stages *s = n->stages;
+
+    out->reads = s->asked[STAGES_READ];
+    out->writes = s->asked[STAGES_WRITE];
+    out->gets = s->asked_times[STAGES_READ];
+    out->puts = s->asked_times[STAGES_WRITE];
+    out->read_stages = sums_of(s->histograms[STAGES_READ]);
+    out->write_stages = sums_of(s->histograms[STAGES_WRITE]);
+    syncs_age(&s->syncs, n->now_ms);
+    out->syncs = s->syncs.all;
+    out->sync_p99_us = syncs_p99_us(&s->syncs);
+    if (s->syncs.slow_ms != 0 && out->sync_p99_us > FACTS_SYNC_SLOW_US) {
+        out->sync_slow_ms = n->now_ms - s->syncs.slow_ms;
+    }
+}
