@@ -2,7 +2,7 @@
  *
  * Keeps puts under way and counts the lines before the first one that is not done:
  * after a failure it goes on from there (--skip). Puts of one key never overlap: the
- * last one wins.
+ * last one wins. A backup is known by its first bytes, and goes to import_backup.c.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -13,6 +13,7 @@
 #include <uv.h>
 
 #include "client/kvctl/import.h"
+#include "client/kvctl/restore.h"
 #include "rpc/typed.h"
 
 enum {
@@ -53,7 +54,15 @@ struct import {
     struct record record;
     uint64_t hand; /* From where on the object can be read that is not under way yet;
                     * 0: there is none. */
+    struct kv_bytes prefix;
     uint64_t imported;
+    struct {
+        uint64_t elsewhere; /* Without the prefix. */
+        uint64_t there, leased, too_long;
+    } left;
+    bool is_foreign; /* A dump of another store, */
+    bool is_partial; /* which says that it is not all. */
+    bool is_backup;
     uint32_t flight;
     uint32_t flight_max;
     bool is_ended;   /* No more objects. */
@@ -102,7 +111,8 @@ static void on_put(struct kv_client *client, const struct kv_result *r, void *ct
     uv_stop(im->loop); /* The waiting loop looks again. */
     if (r->error == 0) {
         slot->line = 0;
-        im->imported++;
+        im->imported += !im->put.has_if_rev || r->swapped;
+        im->left.there += im->put.has_if_rev && !r->swapped;
         return;
     }
     /* Its slot stays: that line is not done. */
@@ -201,6 +211,26 @@ static void record_put(struct import *im)
     lost_count(im);
 }
 
+/* Counts a record that is not to be put. */
+static bool record_is_left(struct import *im)
+{
+    const struct record *r = &im->record;
+    bool has_key = r->key.len > 0;
+
+    if (has_key && (r->key.len < im->prefix.len ||
+                    memcmp(r->key.data, im->prefix.data, im->prefix.len) != 0)) {
+        im->left.elsewhere++;
+    } else if ((r->lost & RECORD_LOSS(LEASE)) != 0 &&
+               !ctl_has(im->ctl, CTL_OPT_LEASED)) {
+        im->left.leased++;
+    } else if (r->is_long) {
+        im->left.too_long++;
+    } else {
+        return false;
+    }
+    return true;
+}
+
 /* ---- input ---- */
 
 /* Waits for input, which may take its time; calls go on meanwhile. False: a line has
@@ -247,7 +277,12 @@ static bool input_begin(struct import *im)
 
     while (im->raw_len < UTF_HEAD && raw_read(im)) {
     }
-    what = utf_detect(kv_bytes(im->raw, im->raw_len));
+    if (!im->is_ended && backup_is_one(kv_mem(im->raw, im->raw_len))) {
+        im->is_backup = true;
+        im->is_ended = true;
+        return false;
+    }
+    what = utf_detect(im->ctl, kv_bytes(im->raw, im->raw_len), "import");
     im->high = typed_utf16_high(kv_bytes(im->raw, im->raw_len));
     if (what != NULL && im->status == CTL_OK) {
         im->is_refused = true;
@@ -309,9 +344,11 @@ static void object_next(struct import *im)
     if (object != NULL) {
         why = record_read(im->ctl, object, im->objects.list, &im->record);
     }
+    im->is_foreign = im->is_foreign || im->record.is_foreign;
+    im->is_partial = im->is_partial || im->record.is_partial;
     if (why != NULL) {
         line_wrong(im, CTL_DATA, im->objects.begin, why);
-    } else if (im->record.is_frame) {
+    } else if (im->record.is_frame || record_is_left(im)) {
         im->hand = 0;
     } else {
         record_put(im);
@@ -343,7 +380,7 @@ static void import_run(struct import *im)
         (void)uv_run(im->loop, UV_RUN_ONCE);
         import_look(im);
     }
-    if (im->status == CTL_OK || im->ctl->ended_by != 0) {
+    if (!im->is_backup && (im->status == CTL_OK || im->ctl->ended_by != 0)) {
         import_progress(im);
         ctl_progress_end(&im->progress);
     }
@@ -374,19 +411,21 @@ static int import_open(struct import *im)
 static int input_open(struct import *im)
 {
     const char *path = im->ctl->words[0];
-    bool is_stdin = strcmp(path, "-") == 0;
+    int status = source_file(im->ctl, path, &im->file);
     struct stat about;
 
-    im->name = is_stdin ? "stdin" : ctl_escape(im->ctl, kv_str(path));
-    im->file = is_stdin ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
-    if (im->file < 0 || fstat(im->file, &about) != 0) {
-        return ctl_fail(CTL_USAGE, "cannot open %s: %s", im->name, strerror(errno));
+    im->name = strcmp(path, "-") == 0 ? "stdin" : ctl_escape(im->ctl, kv_str(path));
+    if (status == CTL_OK && fstat(im->file, &about) == 0 && S_ISREG(about.st_mode)) {
+        im->file_bytes = (uint64_t)about.st_size;
     }
-    if (S_ISDIR(about.st_mode)) {
-        return ctl_fail(CTL_DATA, "%s is a directory; import takes one file", im->name);
+    return status;
+}
+
+static void left_print(const struct import *im, uint64_t count, const char *why)
+{
+    if (count > 0) {
+        fprintf(stderr, "; %s %s", restore_count(im->ctl, count, NULL), why);
     }
-    im->file_bytes = S_ISREG(about.st_mode) ? (uint64_t)about.st_size : 0;
-    return CTL_OK;
 }
 
 static void import_report(const struct import *im, uint64_t skip)
@@ -407,7 +446,24 @@ static void import_report(const struct import *im, uint64_t skip)
                     (unsigned long long)im->lost[i].line);
         }
     }
-    fprintf(stderr, "kvctl: %llu lines imported", (unsigned long long)im->imported);
+    if (im->is_partial) {
+        ctl_say(
+            "%s says that there are more keys than it has: was it made with --limit?",
+            im->name);
+    }
+    if (im->is_foreign) { /* All its keys may stand in one line. */
+        fprintf(stderr, "kvctl: %s imported",
+                restore_count(im->ctl, im->imported, "key"));
+    } else {
+        fprintf(stderr, "kvctl: %llu lines imported", (unsigned long long)im->imported);
+    }
+    left_print(im, im->left.there, "there already");
+    left_print(im, im->left.elsewhere, "without the prefix");
+    left_print(im, im->left.leased,
+               "left out: they had a lease in etcd and would never end here (--leased "
+               "takes them)");
+    left_print(im, im->left.too_long,
+               "left out: a key has at most 480 bytes here, a value 1 MiB");
     if (im->status != CTL_OK) {
         fprintf(stderr, "; go on with: --skip %llu", (unsigned long long)skip);
     } else if (im->bytes_read == 0) {
@@ -438,6 +494,10 @@ static int import_all(struct import *im)
         kv_close(im->client, NULL, NULL);
     }
     (void)uv_run(im->loop, UV_RUN_DEFAULT);
+    if (im->is_backup) {
+        ctl_loop_close(ctl); /* While that is checked, a signal simply ends kvctl. */
+        return import_backup(ctl, im->file, kv_mem(im->raw, im->raw_len));
+    }
     import_report(im, skip);
     return im->status;
 }
@@ -472,6 +532,9 @@ int ctl_import(struct ctl *ctl)
     }
     objects_init(&im->objects, object, IO_OBJECT_MAX, skip);
     im->put = kv_put(kv_nil(), kv_nil());
+    im->put.has_if_rev = ctl_has(ctl, CTL_OPT_MISSING);
+    im->prefix = kv_bytes_str(ctl->words_count > 1 ? ctl->words[1] : "");
+    im->file = -1;
     status = ctl_fence(ctl, &im->put);
     if (status == CTL_OK) {
         status = ctl_loop_open(ctl);

@@ -14,12 +14,13 @@
 /* ---- utf.c ---- */
 
 enum {
-    UTF_HEAD = 6, /* Bytes that tell what a file is. */
+    UTF_HEAD = 20, /* Bytes that tell what a file is. */
 };
 
 /* What the first bytes of a file say, UTF_HEAD of them or all that there are: NULL, or
- * that it is no text, as in "it is ...". */
-const char *utf_detect(struct kv_bytes head);
+ * that it is no text, as in "it is ...", and what to do. `command` is kvctl's that was
+ * given the file: "import". */
+const char *utf_detect(struct ctl *ctl, struct kv_bytes head, const char *command);
 
 /* Writes the bytes as UTF-8, at most 3 for each 2; returns how many of them it took:
  * half a character stays. `high` is typed_utf16_high() of the file. */
@@ -118,7 +119,10 @@ struct record {
     struct kv_view value;
     uint32_t ttl_ms;           /* 0: it does not end. */
     uint32_t lost;             /* RECORD_LOSS() of what it had. */
-    bool is_frame;             /* It only held a list. */
+    bool is_frame;             /* It only held a list, */
+    bool is_partial;           /* which says that there is more. */
+    bool is_foreign;           /* Of another store's dump, */
+    bool is_long;              /* and too long for kvd; key or value are empty then. */
     enum record_coding coding; /* Of all records of a file; unknown before the first. */
     uint8_t *bytes;            /* RECORD_BYTES, the caller's. */
 };

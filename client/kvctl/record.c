@@ -88,6 +88,22 @@ static const char *words_of(struct ctl *ctl, struct kv_view text)
     return ctl_escape(ctl, kv_mem(words.data, words.len));
 }
 
+/* How Miller makes lines of a table that begins with this line; "": it is none. */
+static const char *table_advice(struct ctl *ctl, struct kv_view text)
+{
+    const char *format = memchr(text.data, '\t', text.len) != NULL  ? "--itsv"
+                         : memchr(text.data, ';', text.len) != NULL ? "--icsv --ifs ';'"
+                         : memchr(text.data, ',', text.len) != NULL ? "--icsv"
+                                                                    : NULL;
+
+    return format == NULL
+               ? ""
+               : ctl_text(ctl,
+                          ". For columns named key and value: mlr %s --ojsonl "
+                          "-S cat FILE | kvctl import -",
+                          format);
+}
+
 static const char *error_text(struct ctl *ctl, const struct objects *o,
                               const json_error_t *error)
 {
@@ -127,9 +143,9 @@ json_t *record_parse(struct ctl *ctl, const struct objects *o, enum objects_foun
         return NULL;
     }
     if (found == OBJECTS_TEXT && memchr(text.data, '\0', text.len) == NULL) {
-        *out_why =
-            ctl_text(ctl, "\"%s\" is no JSON object; is it text or CSV? " LINE_LOOKS,
-                     words_of(ctl, text));
+        *out_why = ctl_text(
+            ctl, "\"%s\" is no JSON object; is it text or CSV? " LINE_LOOKS "%s",
+            words_of(ctl, text), o->end == 0 ? table_advice(ctl, text) : "");
         return NULL;
     }
     /* Whole numbers as others write them are greater than jansson's. */
@@ -168,7 +184,31 @@ static bool says_nothing(const json_t *value)
                               strcmp(text, "default") == 0;
 }
 
-static const char *field_unknown(struct ctl *ctl, const char *name)
+/* An object without a key is of another shape: how jq makes lines of it. */
+static const char *shape_advice(struct ctl *ctl, const json_t *object,
+                                enum objects_list list, const char *name)
+{
+    const json_t *value = json_object_get(object, name);
+
+    if (json_object_get(object, "key") != NULL ||
+        json_object_get(object, "key_b64") != NULL) {
+        return "";
+    }
+    if (list == OBJECTS_LINES && json_is_object(json_array_get(value, 0))) {
+        return ". For a list in a field: jq -c '.FIELD[]' FILE | kvctl import -";
+    }
+    return ctl_text(ctl,
+                    ". For records: jq -c '%s{key: \"user/\\(.id)\", value: tojson}' "
+                    "FILE%s",
+                    list == OBJECTS_ARRAY ? ".[] | " : "",
+                    list == OBJECTS_ARRAY
+                        ? ""
+                        : "; for one object of names and values: jq -c "
+                          "'to_entries[] | .value |= tostring' FILE");
+}
+
+static const char *field_unknown(struct ctl *ctl, const json_t *object,
+                                 enum objects_list list, const char *name)
 {
     static const char *const own[][2] = {
         {"key", "\"key\":\"user/1\""},
@@ -177,6 +217,13 @@ static const char *field_unknown(struct ctl *ctl, const char *name)
     };
     const char *shown = ctl_escape(ctl, kv_str(name));
 
+    if (strcmp(name, "kvd") == 0 || strcmp(name, "until") == 0 ||
+        strcmp(name, "gone") == 0) {
+        return ctl_text(ctl,
+                        "\"%s\" is a field of backups, which are taken whole and as "
+                        "kvctl wrote them; for some keys: kvctl import BACKUP PREFIX",
+                        name);
+    }
     for (size_t i = 0; i < KV_ARRAY_COUNT(own); i++) {
         if (strncasecmp(name, own[i][0], ALIKE) == 0 ||
             words_distance(name, own[i][0]) <= TYPO_EDITS) {
@@ -184,12 +231,13 @@ static const char *field_unknown(struct ctl *ctl, const char *name)
                             own[i][1]);
         }
     }
-    return ctl_text(ctl, "there is no field \"%s\". " LINE_LOOKS, shown);
+    return ctl_text(ctl, "there is no field \"%s\". " LINE_LOOKS "%s", shown,
+                    shape_advice(ctl, object, list, name));
 }
 
 /* NULL, or which field is none of this form's. */
 static const char *fields_check(struct ctl *ctl, const json_t *object, enum form form,
-                                uint32_t *out_lost)
+                                enum objects_list list, uint32_t *out_lost)
 {
     const char *name;
     json_t *value;
@@ -204,7 +252,7 @@ static const char *fields_check(struct ctl *ctl, const json_t *object, enum form
             }
         }
         if (row == NULL) {
-            return field_unknown(ctl, name);
+            return field_unknown(ctl, object, list, name);
         }
         *out_lost |= says_nothing(value) ? 0 : row->lost;
     }
@@ -270,6 +318,8 @@ struct part {
     bool is_foreign;   /* The text is base64, too, unless it was decoded. */
     size_t most;       /* So many bytes, */
     uint8_t *bytes;    /* with room for them, should they have to be decoded. */
+    bool may_be_long;  /* Other stores take more, and nobody can mend their dumps. */
+    bool *is_long;     /* Set if it is. */
 };
 
 static const char *string_read(struct ctl *ctl, const struct part *p, const char *name,
@@ -290,9 +340,11 @@ static const char *string_read(struct ctl *ctl, const struct part *p, const char
         data = p->bytes;
         is_long = len > p->most;
     }
-    *out = kv_mem(data, len);
-    return is_long ? ctl_text(ctl, "\"%s\" is longer than %zu bytes", name, p->most)
-                   : NULL;
+    *out = kv_mem(data, is_long ? 0 : len);
+    *p->is_long = *p->is_long || is_long;
+    return is_long && !p->may_be_long
+               ? ctl_text(ctl, "\"%s\" is longer than %zu bytes", name, p->most)
+               : NULL;
 }
 
 /* Another store's string: is it still base64? NULL, or that nothing tells. */
@@ -367,21 +419,27 @@ const char *record_read(struct ctl *ctl, const json_t *object, enum objects_list
 {
     enum form form = form_of(object, list);
     bool is_api = form == CONSUL_API;
-    const struct part key = {is_api ? "Key" : "key", "key_b64", form == ETCD,
-                             RECORD_KEY_MAX, out->bytes};
-    const struct part value = {is_api ? "Value" : "value", "value_b64", form != KVCTL,
-                               RECORD_VALUE_MAX, out->bytes + RECORD_KEY_MAX + 2};
+    const struct part key = {is_api ? "Key" : "key", "key_b64",  form == ETCD,
+                             RECORD_KEY_MAX,         out->bytes, form != KVCTL,
+                             &out->is_long};
+    const struct part value = {
+        is_api ? "Value" : "value",      "value_b64",   form != KVCTL, RECORD_VALUE_MAX,
+        out->bytes + RECORD_KEY_MAX + 2, form != KVCTL, &out->is_long};
     const json_t *text = json_object_get(object, value.name);
     const char *why;
 
     out->lost = 0;
     out->is_frame = form == FRAME;
-    why = fields_check(ctl, object, form, &out->lost);
+    out->is_partial = form == FRAME && json_is_true(json_object_get(object, "more"));
+    out->is_foreign =
+        form == FRAME ? json_object_get(object, "header") != NULL : form != KVCTL;
+    out->is_long = false;
+    why = fields_check(ctl, object, form, list, &out->lost);
     if (why != NULL || form == FRAME) {
         return why;
     }
     why = part_read(ctl, object, &key, out, &out->key);
-    if (why == NULL && out->key.len == 0) {
+    if (why == NULL && out->key.len == 0 && !out->is_long) {
         why = "the key is empty";
     }
     if (why != NULL) {

@@ -49,6 +49,8 @@ static bool see_object(struct seen *s, struct ctl *ctl, const struct objects *o,
     }
     if (why != NULL) {
         see(s, "%d: %s", (int)o->begin, why);
+    } else if (r->is_long || r->is_partial) {
+        see(s, r->is_long ? "(long) " : "(partial) ");
     } else if (!r->is_frame) {
         see(s, "%.*s=%.*s ", (int)r->key.len, (const char *)r->key.data,
             (int)r->value.len, (const char *)r->value.data);
@@ -105,6 +107,22 @@ static void assert_reads(const char *text, const char *wanted)
     }
 }
 
+/* The text holds until the next call. */
+static const char *detect(struct kv_bytes head)
+{
+    static char text[ROOM];
+    struct ctl ctl = {.timeout_ms = 0};
+    const char *what;
+    bool is_known;
+
+    arena_init(&ctl.arena, ARENA_BYTES, 0);
+    what = utf_detect(&ctl, head, "import");
+    is_known = what != NULL;
+    (void)snprintf(text, sizeof text, "%s", is_known ? what : "");
+    arena_close(&ctl.arena);
+    return is_known ? text : NULL;
+}
+
 #define A "{\"key\":\"a\",\"value\":\"1\"}"
 #define B "{\"key\":\"b\",\"value\":\"2\",\"rev\":7,\"ttl_ms\":5}"
 
@@ -132,7 +150,7 @@ static void utf_16_is_decoded(void **state)
     size_t len;
 
     (void)state;
-    assert_null(utf_detect(in));
+    assert_null(detect(in));
     assert_int_equal(utf_decode(typed_utf16_high(in), in, out, &len), in.len);
     assert_memory_equal(out, "\xef\xbb\xbfK\xc3\xb6\xf0\x9f\x98\x80", 10);
     /* Half of a pair waits for the other one. */
@@ -143,7 +161,7 @@ static void utf_16_is_decoded(void **state)
     assert_int_equal(utf_decode(typed_utf16_high(in), in, out, &len), in.len);
     assert_memory_equal(out, "K\xc3\xb6\xf0\x9f\x98\x80", 7);
     assert_int_equal(typed_utf16_high(kv_bytes_str(A)), -1);
-    assert_string_equal(utf_detect(kv_bytes_str("\x1f\x8b\x08")),
+    assert_string_equal(detect(kv_bytes_str("\x1f\x8b\x08")),
                         "compressed by gzip; try: zcat FILE | kvctl import -");
 }
 
@@ -399,19 +417,70 @@ static void other_files_are_told_by_their_first_bytes(void **state)
         const char *bytes;
         size_t len;
         const char *what;
-    } rows[] = {{"\x1f\x8b", 2, "zcat"},          {"\x28\xb5\x2f\xfd", 4, "zstdcat"},
-                {"\xfd\x37zXZ", 5, "xzcat"},      {"BZh", 3, "bzcat"},
-                {"PK\x03\x04", 4, "spreadsheet"}, {"\xff\xfe\0\0", 4, "UTF-32"},
-                {"\0\0\xfe\xff", 4, "UTF-32"}};
+    } rows[] = {
+        {"\x1f\x8b", 2, "zcat"},
+        {"\x28\xb5\x2f\xfd", 4, "zstdcat"},
+        {"\xfd\x37zXZ", 5, "xzcat"},
+        {"BZh", 3, "bzcat"},
+        {"PK\x03\x04", 4, "spreadsheet"},
+        {"\xff\xfe\0\0", 4, "UTF-32"},
+        {"\0\0\xfe\xff", 4, "UTF-32"},
+        {"age-encryption.org/", 19, "age -d"},
+        {"-----BEGIN AGE ", 15, "age -d"},
+        {"meta.json\0", 10, "consul snapshot restore"},
+        {"REDIS0", 6, "from-redis.py"},
+        {"\0\0\0\0\0\0\0\0\4\0\0\0\0\0\0\0\xed\xda\x0c\xed", 20,
+         "etcdctl snapshot restore"},
+        {"\0\0\0\0\0\0\0\0\0\0\b\0\0\0\0\0\xde\xc0\xef\xbe", 20, "kvctl export"}};
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        const char *what = utf_detect(kv_bytes(rows[i].bytes, rows[i].len));
+        const char *what = detect(kv_bytes(rows[i].bytes, rows[i].len));
 
+        assert_true(rows[i].len <= UTF_HEAD);
         assert_non_null(what);
         assert_non_null(strstr(what, rows[i].what));
-        assert_null(utf_detect(kv_bytes(rows[i].bytes, rows[i].len - 1)));
+        assert_null(detect(kv_bytes(rows[i].bytes, rows[i].len - 1)));
     }
+}
+
+static void assert_advises(const char *text, const char *advice)
+{
+    struct seen s = read_file(text, strlen(text), 1000, 0);
+
+    if (strstr(s.text, advice) == NULL) {
+        print_message("read:   %s\nwanted: %s\n", s.text, advice);
+        fail();
+    }
+}
+
+static void other_shapes_are_told_how_to_become_lines(void **state)
+{
+    (void)state;
+    assert_advises("{\"user/1\":\"ann\"}", "jq -c 'to_entries[] | .value |= tostring'");
+    assert_advises("[{\"id\":1}]",
+                   "jq -c '.[] | {key: \"user/\\(.id)\", value: tojson}'");
+    assert_advises("{\"id\":1}", "jq -c '{key: ");
+    assert_advises("{\"data\":[" A "]}", "jq -c '.FIELD[]'");
+    assert_advises("key,value\n", "mlr --icsv --ojsonl");
+    assert_advises("key;value\n", "mlr --icsv --ifs ';' --ojsonl");
+    assert_advises("key\tvalue\n", "mlr --itsv --ojsonl");
+    assert_advises("{\"key\":\"a\",\"gone\":true}", "kvctl import BACKUP PREFIX");
+    assert_advises("{\"key\":\"a\",\"value\":\"\",\"until\":1}", "a field of backups");
+}
+
+static void a_dump_goes_on_behind_what_is_too_long(void **state)
+{
+    char text[ROOM];
+
+    (void)state;
+    (void)snprintf(text, sizeof text,
+                   "[{\"key\":\"%0481d\",\"flags\":0,\"value\":\"NQ==\"},"
+                   "{\"key\":\"b\",\"flags\":0,\"value\":\"NQ==\"}]",
+                   1);
+    assert_reads(text, "(long) b=5 ");
+    assert_reads("{\"header\":{},\"kvs\":[],\"more\":true}", "(partial) ");
+    assert_reads("{\"header\":{},\"kvs\":[],\"more\":false}", "");
 }
 
 int main(int argc, char **argv)
@@ -422,6 +491,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(keys_and_values_have_their_most_bytes),
         cmocka_unit_test(losses_are_those_that_say_something),
         cmocka_unit_test(long_lines_are_cut),
+        cmocka_unit_test(other_shapes_are_told_how_to_become_lines),
+        cmocka_unit_test(a_dump_goes_on_behind_what_is_too_long),
         cmocka_unit_test(other_files_are_told_by_their_first_bytes),
         cmocka_unit_test(a_layout_does_not_matter),
         cmocka_unit_test(utf_16_is_decoded),

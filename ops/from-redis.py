@@ -1,0 +1,184 @@
+#!/usr/bin/python3
+"""usage: from-redis.py HOST:PORT [DB] | kvctl import -
+
+Prints the keys of a running Redis as JSON lines: strings, hashes, sets and sorted sets, with
+their times to live. Other types, and what is too long for kvd, are counted on stderr.
+Without DB it takes all databases; key K of database 3 becomes {db3}K, where kvd's Redis
+clients find it again. A password comes from REDISCLI_AUTH, a user from REDISCLI_USER.
+Keys that are written meanwhile may be in it or not.
+"""
+import base64
+import collections
+import json
+import os
+import re
+import socket
+import struct
+import sys
+
+KEY_MAX, VALUE_MAX, TTL_MAX, DATABASES = 480, 1 << 20, 30 * 86400 * 1000, 16
+MAGIC = b"\xff\xfekvd\x00\x01\xfd"  # The packed values of server/run/object.h.
+TOO_LONG = "too long for kvd"
+# For each type: what tells its size, the most that can fit, and what reads it.
+TYPES = {
+    b"string": ("STRLEN", VALUE_MAX, ["GET"]),
+    b"hash": ("HLEN", VALUE_MAX // 2, ["HGETALL"]),
+    b"set": ("SCARD", VALUE_MAX, ["SMEMBERS"]),
+    b"zset": ("ZCARD", VALUE_MAX // 9, ["ZRANGE", 0, -1, "WITHSCORES"]),
+}
+
+
+class Refusal(Exception):
+    """An error that Redis answers."""
+
+
+class Redis:
+    def __init__(self, host, port):
+        self.file = socket.create_connection((host, port), timeout=60).makefile("rwb")
+
+    def read(self):
+        line = self.file.readline(1 << 16)
+        kind, rest = line[:1], line[1:-2]
+        if not line.endswith(b"\r\n") or kind not in b"*$:+-":
+            raise OSError("the connection ended, or this is no Redis without TLS")
+        if kind == b"*":
+            return [self.read() for _ in range(int(rest))]
+        if kind == b"$" and rest != b"-1":
+            data = self.file.read(int(rest) + 2)
+            if len(data) < int(rest) + 2:
+                raise OSError("the connection ended")
+            return data[:-2]
+        if kind == b"-":
+            return Refusal(rest.decode(errors="replace"))
+        return int(rest) if kind == b":" else rest if kind == b"+" else None
+
+    def answers(self, commands):
+        """Sends all, and yields an answer each: None if the key has another type by now."""
+        for command in commands:
+            words = [w if isinstance(w, bytes) else os.fsencode(str(w)) for w in command]
+            self.file.write(b"*%d\r\n" % len(words))
+            self.file.writelines(b"$%d\r\n%s\r\n" % (len(w), w) for w in words)
+        self.file.flush()
+        for _ in commands:
+            answer = self.read()
+            if isinstance(answer, Refusal) and not str(answer).startswith("WRONGTYPE"):
+                raise answer
+            yield None if isinstance(answer, Refusal) else answer
+
+    def ask(self, *command):
+        return list(self.answers([command]))[0]
+
+
+def sized(data):
+    head, left = bytearray(), len(data)
+    while left >= 128:
+        head.append(left & 127 | 128)
+        left >>= 7
+    return bytes(head) + bytes([left]) + data
+
+
+def packed(kind, value):
+    if kind == b"string":
+        return MAGIC + b"t" + value if value.startswith(MAGIC) else value
+    if kind == b"zset":
+        pairs = zip(value[::2], value[1::2])
+        return MAGIC + b"z" + b"".join(sized(m) + struct.pack("<d", float(s)) for m, s in pairs)
+    return MAGIC + kind[:1] + b"".join(map(sized, value))
+
+
+def field(name, data):
+    try:
+        return {name: data.decode()}
+    except UnicodeDecodeError:
+        return {name + "_b64": base64.b64encode(data).decode()}
+
+
+def chosen(redis, prefix, keys, left):
+    """Those of the keys that may fit, with their types."""
+    known = []
+    for key, kind in zip(keys, list(redis.answers([["TYPE", k] for k in keys]))):
+        if kind not in TYPES:
+            left["of type " + kind.decode()] += kind != b"none"
+        elif not prefix and re.match(rb"\Z|\{(db([1-9]|1[0-5])|redis)\}", key):
+            left["whose name is empty, or that of another database in kvd"] += 1
+        elif len(prefix + key) > KEY_MAX:
+            left[TOO_LONG] += 1
+        else:
+            known.append((key, kind))
+    sizes = list(redis.answers([[TYPES[kind][0], key] for key, kind in known]))
+    fitting = [(k, kind) for (k, kind), n in zip(known, sizes) if (n or 0) <= TYPES[kind][1]]
+    left[TOO_LONG] += len(known) - len(fitting)
+    return fitting
+
+
+def print_keys(redis, prefix, keys, done, left):
+    commands = []
+    for key, kind in keys:
+        verb, *rest = TYPES[kind][2]
+        commands += [[verb, key, *rest], ["PTTL", key]]
+    answers = redis.answers(commands)
+    for (key, kind), value, ttl in zip(keys, answers, answers):
+        if value is None or value == [] or ttl == -2:
+            left["that went or changed their type meanwhile"] += 1
+            continue
+        value = packed(kind, value)
+        if len(value) > VALUE_MAX:
+            left[TOO_LONG] += 1
+            continue
+        line = {**field("key", prefix + key), **field("value", value)}
+        if ttl >= 0:
+            line["ttl_ms"] = max(1, min(ttl, TTL_MAX))
+        print(json.dumps(line))
+        done["keys"] += 1
+        done["shortened"] += ttl > TTL_MAX
+
+
+def print_all(redis, wanted):
+    done, left = collections.Counter(), collections.Counter()
+    if os.environ.get("REDISCLI_AUTH"):
+        user = os.environ.get("REDISCLI_USER")
+        redis.ask("AUTH", *([user] if user else []), os.environ["REDISCLI_AUTH"])
+    for db, count in re.findall(rb"^db(\d+):keys=(\d+)", redis.ask("INFO", "keyspace"), re.M):
+        db = int(db)
+        if wanted not in (None, db):
+            continue
+        if db >= DATABASES:
+            left[f"of database {db}, which kvd lacks"] += int(count)
+            continue
+        if db > 0:  # INFO names them in their order, and a cluster has no SELECT.
+            redis.ask("SELECT", db)
+        prefix, cursor = b"{db%d}" % db if db > 0 else b"", None
+        while cursor != b"0":
+            cursor, keys = redis.ask("SCAN", cursor or 0, "COUNT", 200)
+            print_keys(redis, prefix, chosen(redis, prefix, keys, left), done, left)
+    sys.stdout.flush()
+    told = [f"{done['keys']} keys"]
+    if done["shortened"]:
+        told.append(f"{done['shortened']} had more than 30 days to live, and get 30")
+    told += [f"left out: {n} {why}" for why, n in sorted(left.items()) if n]
+    print("from-redis: " + "; ".join(told), file=sys.stderr)
+
+
+def main(words):
+    address = re.fullmatch(r"(?:redis://)?\[?([^@/]+?)\]?:(\d{1,5})", words[0]) if words else None
+    if words in (["-h"], ["--help"]):
+        print(__doc__, end="")
+        return 0
+    if not address or len(words) > 2 or not all(w.isdecimal() for w in words[1:]):
+        print("from-redis: " + __doc__.splitlines()[0], file=sys.stderr)
+        return 2
+    try:
+        print_all(Redis(address[1], int(address[2])), int(words[1]) if words[1:] else None)
+    except BrokenPipeError:
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        print("from-redis: the pipe or the connection was closed; not all was copied", file=sys.stderr)
+        return 1
+    except (OSError, Refusal, ValueError, OverflowError) as error:
+        hint = " Set REDISCLI_AUTH" if str(error).startswith("NOAUTH") else ""
+        print(f"from-redis: {words[0]}: {error}{hint}", file=sys.stderr)
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
