@@ -1,0 +1,224 @@
+#!/bin/bash
+# tests/e2e/345_drill.sh - the drill: a backup under load and faults, and every way back from it.
+# shellcheck disable=SC2016,SC2317  # scripts for other shells; functions that ok() calls
+. "$(dirname "$0")/lib.sh"
+plan 60
+
+file=$work/kvd.jsonl
+mkdir "$work/tmp"
+export TMPDIR=$work/tmp
+
+# says "sentence" STATUS PATTERN COMMAND...: all that it prints fits the shell's pattern.
+says() {
+  local sentence=$1 status=$2 pattern=$3 got rc
+  shift 3
+  got=$("$@" 2>&1)
+  rc=$?
+  fits() {
+    echo "status $rc: $got"
+    # shellcheck disable=SC2053
+    [[ $rc == $status && $got == $pattern ]]
+  }
+  ok "$sentence" fits
+}
+slow() { ctl --timeout 1m "$@"; }
+# How many keys a backup or an export holds, and their sum; read without kvctl.
+sum_of() {
+  "$python" -c '
+import hashlib, json, sys
+keys = {}
+for line in map(json.loads, sys.stdin):
+    key = line.get("key", line.get("key_b64"))
+    if "again" in line:
+        keys = {}
+    elif key is not None:
+        keys[key] = None if "gone" in line else line.get("value", line.get("value_b64"))
+pairs = sorted(p for p in keys.items() if p[1] is not None)
+print(len(pairs), hashlib.sha256(repr(pairs).encode()).hexdigest())'
+}
+# A numbered write, as a client sends it again that has not heard what came of it.
+numbered() {
+  PYTHONPATH=$e2e "$python" -B -c '
+import rpc, sys
+try:
+    rpc.Conn(int(sys.argv[1])).call("kv.incr", b"paid", 5, {"session": 77, "seq": 1, "stamp": int(sys.argv[2])})
+    print("done")
+except rpc.RpcError as error:
+    print(error)' "$(client_port 2)" "$stamp"
+}
+
+# ---- a cluster that is in use ----
+
+ok "three nodes start" up 3
+seq -f '{"key":"user/%05g","value":"ann"}' 20000 | slow import - --flight 512 2> /dev/null
+echo '{"key_b64":"/wA=","value_b64":"AAH/"}' | slow import - 2> /dev/null
+slow put --ttl 1h session 1 > /dev/null
+stamp=$(date +%s%3N)
+is "a numbered write is done" "done" numbered
+slow put --token "$work/token" seen 1 > /dev/null
+rev=$(slow get -o json seen | sed 's/.*"rev":\([0-9]*\).*/\1/')
+fence=$(slow lock job --wait 1m -- sh -c 'echo "$KVCTL_FENCE"')
+"$BIN/kvctl" --endpoints "$(endpoints)" watch --pos --prefix user/ > /dev/null 2> "$work/pos" &
+within 60 test -s "$work/pos"
+kill $! && wait $! 2> /dev/null
+pos=$(grep -oE '[0-9a-f]{16,}' "$work/pos" | tail -n 1)
+if command -v redis-cli > /dev/null; then
+  printf '%s\n' 'sadd tags a' 'select 3' 'hset cart pears 2' 'zadd best 1.5 ann' | redis_at 1 > /dev/null
+  script=$(redis_at 1 script load 'return 42')
+fi
+load_begin --writers 2
+load_goes_on 100 > /dev/null
+head -n -1 "$work/acked" > "$work/before"
+
+# kvctl stands still in the middle of its scan, while keys behind it change and a node dies.
+"$BIN/kvctl" --endpoints "$(endpoints)" --timeout 1m backup "$file" > "$work/backup.out" 2>&1 &
+backup=$!
+until grep -qs user/00002 "$file.part" || ! kill -0 $backup 2> /dev/null; do sleep 0.01; done
+kill -STOP $backup
+ok "a backup is under way" test ! -e "$file"
+slow del user/00001 > /dev/null
+slow put user/00002 changed > /dev/null
+cluster kill 1 > /dev/null
+kill -CONT $backup
+ended() { wait "$backup"; }
+ok "it outlives a node" ended
+says "and says what it holds" 0 "*,??? keys, * in * s, as of 20??-??-?? ??:??:??.??? UTC, within * ms*" cat "$work/backup.out"
+load_end > /dev/null
+cluster start 1 > /dev/null
+ok "it is whole" ctl backup verify "$file"
+sum=$(sum_of < "$file")
+keys=$(sed -E ':a; s/([0-9])([0-9]{3})($|,)/\1,\2\3/; ta' <<< "${sum% *}")
+head -n 8000 "$file" > "$work/cut"
+sed 's|"user/12345","value":"ann"|"user/12345","value":"anm"|' "$file" > "$work/flipped"
+says "a part of it is not" 7 "*not whole: it stops behind line 8*000" ctl backup verify - < "$work/cut"
+
+# ---- the drill ----
+
+says "a drill restores it here, and compares" 0 \
+  "restored into a node in $TMPDIR/kvd-drill.*: $keys keys in * s, read back, equal. Deleted" ctl backup drill "$file"
+is "nothing is left of it" "" ls -A "$TMPDIR"
+noted() { ctl check --all | grep -i 'last drill' | grep '^ok'; }
+ok "the cluster knows of it" within 30 noted
+says "a changed byte fails a drill" 7 "kvctl: */flipped: *" ctl backup drill "$work/flipped"
+
+# ---- somebody has deleted keys ----
+
+says "a cluster with keys is not restored" 4 \
+  "refused: this cluster has keys, the first is \"*\". Restore into an empty one. To add to this one: kvctl import $file" slow restore "$file"
+ok "and stays open" slow put user/00003 newer
+slow del --prefix user/1 > /dev/null
+slow del seen > /dev/null
+says "a damaged backup is not imported" 7 "kvctl: */flipped: *" slow import "$work/flipped"
+is "not a key of it" 0 slow count user/1
+says "a prefix is put back where it is missing" 0 "kvctl: 10,000 keys imported; 9,999 there already" \
+  slow import "$file" user/ --missing
+is "what was written since stays" newer slow get user/00003
+exits "what was gone at the moment is not put" 1 slow get user/00001
+exits "nor what has another prefix" 1 slow get seen
+says "without --missing the backup's value counts" 0 "kvctl: 1 key imported" slow import - user/00003 < <(cat "$file")
+is "also from a pipe" ann slow get user/00003
+slow backup "$work/other" --fast > /dev/null 2>&1
+
+# ---- all is lost ----
+
+ok "the cluster is wiped" nodes_end
+NGROUPS=16 ok "five nodes with 16 groups start" up 5
+says "a cut file is not restored" 7 "kvctl: */cut: not whole: *" slow restore "$work/cut"
+says "nor an export" 7 "kvctl: stdin is no backup: * kvctl import -" slow restore - <<< '{"key":"a","value":"1"}'
+says "nor what is compressed" 7 "kvctl: stdin is compressed by gzip; try: zcat FILE | kvctl restore -" \
+  slow restore - < <(gzip -c "$work/cut")
+is "which leaves the cluster open and empty" 0 slow count
+
+entries() { slow status -o json | grep -o '"commit":[0-9]*' | awk -F : '{ n += $2 } END { print n }'; }
+wanted=$(($(entries) + 300))
+"$BIN/kvctl" --endpoints "$(endpoints)" restore "$file" --flight 2 > "$work/first.out" 2>&1 &
+restore=$!
+has_begun() { [ "$(entries)" -ge "$wanted" ]; }
+ok "a restore puts keys" within 60 has_begun
+kill -KILL $restore
+killed() { wait "$restore"; [ $? -eq 137 ]; }
+ok "and is killed half-way" killed 2> /dev/null
+says "nobody writes" 4 "*being restored*" ctl --timeout 1s put intruder 1
+says "nobody reads" 4 "*being restored*" ctl --timeout 1s get paid
+says "not even what is stale" 4 "*being restored*" ctl_at 5 --timeout 1s range --level stale
+if command -v redis-cli > /dev/null; then
+  says "nor does a Redis client" 0 "*being restored*" redis_at 4 set intruder 1
+else
+  skip "nor does a Redis client" "redis-cli is not there"
+fi
+exits "another backup is refused" 4 slow restore "$work/other"
+says "the same one goes on, also from a pipe" 0 "kvctl: this backup is being restored here: going on
+restored $keys keys in * s, as of 20* UTC; read back, equal
+W was 2 of 3; *
+The cluster is open. *" ctl restore - < <(cat "$file")
+exported() { slow export | sum_of; }
+is "number and sum are the backup's" "$sum" exported
+is "the last line of a key has counted" changed slow get user/00002
+ok "all is there that was acknowledged before the backup" \
+  "$BIN/kvload" verify --endpoints "$(endpoints)" --acked "$work/before"
+says "a key has the time that it had left" 0 '*"ttl_ms":3??????[,\}]*' slow get -o json session
+if command -v redis-cli > /dev/null; then
+  asked() { printf '%s\n' 'smembers tags' "evalsha $script 0" 'select 3' 'hget cart pears' 'zscore best ann' | redis_at 5 | xargs; }
+  is "Redis clients find their databases, types and scripts" "a 42 OK 2 1.5" asked
+else
+  skip "Redis clients find their databases, types and scripts" "redis-cli is not there"
+fi
+
+# ---- what old clients still hold ----
+
+says "an old token is refused" '[247]' "*token*" slow get --level session --token "$work/token" seen
+says "an old position, too" 4 "*COMPACTED*" timeout 60 "$BIN/kvctl" --endpoints "$(endpoints)" watch --prefix user/ --from "$pos"
+says "a write that is sent again" 0 "SESSION_EXPIRED*" numbered
+is "is not done twice" 5 slow get paid
+exits "an old revision does not fit" 1 slow put --if-rev "$rev" seen 2
+slow lock job --wait 1m -- "$BIN/kvctl" put seen 3 > /dev/null
+says "an old lock token loses against a new one" 4 "*FENCED*" slow put --fence "$fence" seen 4
+
+# ---- with users ----
+
+ok "that cluster is wiped" nodes_end
+SECURE=1 ok "a secured node starts" up 1
+slow user add web all:web/ --no-login > /dev/null
+slow user add ann like:web | grep -o 'kvd_[A-Za-z0-9]*' > "$work/secret"
+slow user add ops admin > /dev/null
+slow put web/a 1 > /dev/null
+ok "its backup is taken" slow backup "$work/users"
+nodes_end
+says "a drill needs no cluster" 0 "restored into a node in *: 1 key in * s, read back, equal. Deleted" \
+  "$BIN/kvctl" --endpoints "127.0.0.1:$(client_port 1)" backup drill - < <(cat "$work/users")
+up 1 > /dev/null
+says "users are not dropped for a cluster without TLS" 4 "*the backup has 3 users, *" slow restore "$work/users"
+slow put newer 1 > /dev/null
+says "import leaves them out, and says so" 0 "kvctl: 1 key imported; 3 users left out: *" slow import "$work/users"
+nodes_end
+SECURE=1 ok "another secured node starts" up 1
+slow user add ops read:ops/ > /dev/null
+says "restore names the users" 0 "restored 1 key in *
+users, as they were then: web, ann. *
+users who stay as this cluster has them: ops
+*" ctl restore "$work/users"
+as_ann() {
+  "$BIN/kvctl" --endpoints "kvds://ann@$(endpoints)/?ca=$CLUSTER_DIR/tls/ca.crt" --secret-file "$work/secret" --timeout 1m "$@"
+}
+is "who log in with their old secrets" 1 as_ann get web/a
+exits "and have no more than their old rights" 6 as_ann put other 1
+
+# ---- a cluster that is older than the backup's ----
+
+slow del web/a > /dev/null
+old_dir=$CLUSTER_DIR
+cluster down > /dev/null
+founded=$(date +%s)
+later() { [ "$(date +%s)" -gt "$founded" ]; }
+within 5 later
+export CLUSTER_DIR=$work/newer
+up 1 > /dev/null
+slow put a 1 > /dev/null
+slow backup "$work/ahead" > /dev/null 2>&1
+nodes_end
+export CLUSTER_DIR=$old_dir
+cluster up > /dev/null
+says "higher revisions than the cluster's are refused" 4 "refused: the backup has revisions up to * first-rev = *" \
+  slow restore "$work/ahead"
+says "within one cluster they go on" 0 "restored 1 key in *" slow restore "$work/users"
+done_testing

@@ -1,0 +1,83 @@
+/* tests/fuzz/fuzz_kvctl_import.c - a file as `kvctl import` reads it, unless it is a backup.
+ *
+ * What is accepted is a key and a value that kvd takes. It does not matter in which
+ * pieces the bytes come.
+ */
+#include "client/kvctl/import.h"
+#include "raft/base/hash.h"
+#include "rpc/limits.h"
+#include "rpc/typed.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
+
+enum {
+    INPUT_MAX = 16 * 1024,
+    ROOM = 2048, /* Of an object: small, so that some have none. */
+};
+
+/* Adds what was found to the hash. False: nothing is read behind it. */
+static bool take(struct ctl *ctl, const struct objects *o, enum objects_found found,
+                 struct record *r, uint64_t *io_hash)
+{
+    const char *why = NULL;
+    json_t *object = record_parse(ctl, o, found, &why);
+
+    KV_ASSERT((object == NULL) == (why != NULL));
+    if (object != NULL) {
+        why = record_read(ctl, object, o->list, r);
+    }
+    if (why != NULL) {
+        KV_ASSERT(why[0] != '\0' && strchr(why, '\n') == NULL);
+        *io_hash = kv_hash64_seed(why, strlen(why), *io_hash);
+    } else if (!r->is_frame && !r->is_long) {
+        KV_ASSERT(r->key.len >= 1 && r->key.len <= KV_KEY_BYTES_MAX);
+        KV_ASSERT(r->value.len <= KV_VALUE_BYTES_MAX && r->ttl_ms <= KV_TTL_MS_MAX);
+        *io_hash = kv_hash64_seed(r->key.data, r->key.len, *io_hash);
+        *io_hash = kv_hash64_seed(r->value.data, r->value.len, *io_hash);
+    }
+    json_decref(object);
+    return why == NULL;
+}
+
+static uint64_t text_read(struct ctl *ctl, const char *text, size_t len, size_t step)
+{
+    static uint8_t decoded[RECORD_BYTES];
+    static char room[ROOM];
+    struct record r = {.bytes = decoded};
+    enum objects_found found;
+    bool goes_on = true;
+    uint64_t hash = 0;
+    struct objects o;
+
+    objects_init(&o, room, sizeof room, 0);
+    for (size_t at = 0; at < len && goes_on;) {
+        at += objects_take(&o, text + at, KV_MIN(step, len - at), &found);
+        goes_on = found == OBJECTS_NONE || take(ctl, &o, found, &r, &hash);
+    }
+    found = goes_on ? objects_end(&o) : OBJECTS_NONE;
+    if (found != OBJECTS_NONE) {
+        (void)take(ctl, &o, found, &r, &hash);
+    }
+    return hash;
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
+{
+    static char text[INPUT_MAX * 3 / 2];
+    struct kv_bytes in = kv_bytes(data, KV_MIN(len, (size_t)INPUT_MAX));
+    struct ctl ctl = {.timeout_ms = 0};
+    size_t text_len;
+
+    arena_init(&ctl.arena, INPUT_MAX, 0);
+    if (len > 0 && utf_detect(&ctl, in, "import") == NULL) {
+        uint64_t whole;
+        uint64_t bytewise;
+
+        (void)utf_decode(typed_utf16_high(in), in, text, &text_len);
+        whole = text_read(&ctl, text, text_len, sizeof text);
+        bytewise = text_read(&ctl, text, text_len, 1);
+        KV_ASSERT(whole == bytewise);
+    }
+    arena_close(&ctl.arena);
+    return 0;
+}
