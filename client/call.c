@@ -5,6 +5,8 @@
  */
 #include "client/client.h"
 
+#include "rpc/method.h"
+
 #include <stdio.h>
 
 #include "client/door.h"
@@ -637,12 +639,14 @@ static void watch_fill(struct kv_call *call, const struct kv_request *from,
     o->pos = bytes_take(call, from->expected);
     o->prefix = watch->what == KV_WATCH_PREFIX;
     o->prev = watch->prev;
+    o->ttl = watch->ttl;
     o->only = (uint8_t)watch->only;
     o->group = group;
     o->has |= (group != 0 ? RPC_OPT_BIT(RPC_OPT_group) : 0) |
               (o->pos.len > 0 ? RPC_OPT_BIT(RPC_OPT_pos) : 0) |
               (o->prefix ? RPC_OPT_BIT(RPC_OPT_prefix) : 0) |
               (o->prev ? RPC_OPT_BIT(RPC_OPT_prev) : 0) |
+              (o->ttl ? RPC_OPT_BIT(RPC_OPT_ttl) : 0) |
               (o->only != 0 ? RPC_OPT_BIT(RPC_OPT_only) : 0);
 }
 
@@ -682,6 +686,18 @@ static void trace_fill(struct kv_call *call)
     }
 }
 
+/* What only backups and restores ask. */
+static void backup_fill(struct kv_call *call, const struct kv_request *from)
+{
+    struct rpc_options *o = &call->request.options;
+    uint64_t takes = method_rows[call->request.method].options;
+
+    o->restore = call->client->restore;
+    o->hashes = from->with_hashes;
+    o->has |= takes & ((o->restore != 0 ? RPC_OPT_BIT(RPC_OPT_restore) : 0) |
+                       (o->hashes ? RPC_OPT_BIT(RPC_OPT_hashes) : 0));
+}
+
 /* Fills in what goes over the wire, but msgid and the time left. */
 static void request_fill(struct kv_call *call, const struct kv_call_spec *spec)
 {
@@ -708,6 +724,7 @@ static void request_fill(struct kv_call *call, const struct kv_call_spec *spec)
     }
     q->delta = from->delta;
     lock_fill(call, from);
+    backup_fill(call, from);
     if (from->has_if_rev) {
         q->options.if_rev = from->if_rev;
         q->options.has |= RPC_OPT_BIT(RPC_OPT_if_rev);

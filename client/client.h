@@ -300,6 +300,7 @@ struct kv_client {
     uint32_t handles;     /* uv handles and lookups that must still call back. */
     uint32_t calls_count; /* Of the user. */
     uint64_t cluster;     /* The first one that a node named; 0: none yet. */
+    uint64_t restore;     /* The id that it has closed the cluster with; 0: none. */
 
     struct kv_io *io;
     bool is_writer; /* In io->writers: calls wait to be written. */

@@ -147,6 +147,12 @@ enum kv_op {
     KV_OP_DOOR, /* What the answering node says of its certificates and logins. */
     KV_OP_AUDIT_SEALS, /* -> value: the seals of the audit log of request.node */
     KV_OP_FACTS,       /* What each node says of itself. */
+    /* What kvctl backup and restore are made of; docs/protocol.md has their bytes. */
+    KV_OP_NOTE,  /* value: "backup", "drill" or "restore"; lock_token: when, ms. */
+    KV_OP_CLOSE, /* lock_token: an id. From then on only this client gets at keys. */
+    KV_OP_OPEN,  /* lock_token: that id. */
+    KV_OP_FILTER_DUMP, /* key; value: from which part, and its head. -> value */
+    KV_OP_FILTER_LOAD, /* key; value: parts. */
 };
 
 /* Bits of kv_request.change. */
@@ -234,11 +240,12 @@ struct kv_request {
     enum kv_level level;  /* get, range */
     uint32_t max_age_ms;  /* KV_LEVEL_SESSION, STALE: a replica that may be older
                            * leaves the answer to the leader; 0: any age. */
-    uint32_t r;     /* KV_LEVEL_QUORUM: replicas that have to answer; 0: as many as
+    uint32_t r;       /* KV_LEVEL_QUORUM: replicas that have to answer; 0: as many as
                            * it takes. KV_ERR_BAD_QUORUM: too few, or too many. */
-    uint32_t limit; /* range: items at most; 0: the server's default. */
-    bool with_ttl;  /* range: items say what is left of their time to live. */
-    bool trace;     /* Reads and writes of keys: -> trace; see kv_trace_parent(). */
+    uint32_t limit;   /* range: items at most; 0: the server's default. */
+    bool with_ttl;    /* range: items say what is left of their time to live. */
+    bool trace;       /* Reads and writes of keys: -> trace; see kv_trace_parent(). */
+    bool with_hashes; /* user_list: those of the secrets, not zeroes. */
     /* Writes: how many replicas must hold it durably, if more than the group's W; 0: W.
      * If they are fewer at the deadline, the write is done, and `replicas` of the
      * result says how many hold it. set_w: the new W; 0: the majority. */
@@ -942,8 +949,10 @@ struct kv_watch_batch {
                        * it from going on: it waits, and you may stop it. */
     const struct kv_event *events;
     size_t events_count;
-    struct kv_view pos; /* Everything before it was told: keep it, and a watch that
+    struct kv_view pos;     /* Everything before it was told: keep it, and a watch that
                          * begins with it goes on here without a gap or a repetition. */
+    const uint64_t *ttl_ms; /* With options.ttl: what is left of each event's key; 0: it
+ * does not end. Else NULL. */
 };
 
 enum kv_watch_what {
@@ -967,6 +976,7 @@ struct kv_watch_options {
     struct kv_view key, end;
     struct kv_view pos; /* Where to go on; nil or empty: from now. */
     bool prev;          /* Events carry the value before. */
+    bool ttl;           /* Batches have ttl_ms. KV_ERR_BAD_REQUEST from older nodes. */
     enum kv_watch_only only;
     kv_watch_callback callback;
     void *ctx;

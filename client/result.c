@@ -383,6 +383,12 @@ int kv_result_build(struct kv_client *c, const struct kv_call *call,
         return call->is_write ? 0 : rc; /* A write without its `at` is still done. */
     }
     switch (call->op) {
+    case KV_OP_CLOSE:
+    case KV_OP_OPEN:
+        if (!call->request.options.dry_run) {
+            c->restore = call->op == KV_OP_CLOSE ? call->request.token : 0;
+        }
+        return 0;
     case KV_OP_DELRANGE:
         out->number = (int64_t)reply->deleted_count;
         return build_range(c, reply, out);

@@ -46,6 +46,11 @@ static const struct start_row {
     [KV_OP_DOOR] = {RPC_CLUSTER_DOOR, false, false},
     [KV_OP_AUDIT_SEALS] = {RPC_AUDIT_SEALS, false, false},
     [KV_OP_FACTS] = {RPC_CLUSTER_FACTS, false, false},
+    [KV_OP_NOTE] = {RPC_CLUSTER_NOTE, false, true},
+    [KV_OP_CLOSE] = {RPC_CLUSTER_CLOSE, false, false},
+    [KV_OP_OPEN] = {RPC_CLUSTER_OPEN, false, false},
+    [KV_OP_FILTER_DUMP] = {RPC_BF_DUMP, true, true},
+    [KV_OP_FILTER_LOAD] = {RPC_BF_LOAD, true, true},
 };
 
 /* Notes a text and returns its error. */

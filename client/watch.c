@@ -363,7 +363,7 @@ static void watch_ended(struct kv_watch *w, struct kv_bytes why, struct kv_bytes
 
 /* Makes the user's list, in c->results. Returns 0 or KV_ENOMEM. */
 static int events_build(struct kv_client *c, const struct rpc_events *from,
-                        struct kv_watch_batch *out)
+                        bool wants_ttl, struct kv_watch_batch *out)
 {
     static const enum kv_event_type types[RPC_EVENTS_COUNT] = {
         [RPC_EVENT_PUT] = KV_EVENT_PUT,
@@ -372,10 +372,13 @@ static int events_build(struct kv_client *c, const struct rpc_events *from,
         [RPC_EVENT_DELRANGE] = KV_EVENT_DELRANGE,
     };
     struct kv_event *events;
+    uint64_t *ttls;
 
     arena_reset(&c->results);
     events = arena_zalloc(&c->results, from->events.count * sizeof *events);
-    if (events == NULL) {
+    ttls =
+        wants_ttl ? arena_zalloc(&c->results, from->events.count * sizeof *ttls) : NULL;
+    if (events == NULL || (wants_ttl && ttls == NULL)) {
         return KV_ENOMEM;
     }
     for (uint32_t i = 0; i < from->events.count; i++) {
@@ -390,9 +393,13 @@ static int events_build(struct kv_client *c, const struct rpc_events *from,
         events[out->events_count].value =
             e.has_value ? kv_result_view(e.value) : kv_nil();
         events[out->events_count].prev = e.has_prev ? kv_result_view(e.prev) : kv_nil();
+        if (ttls != NULL) {
+            ttls[out->events_count] = e.ttl_ms;
+        }
         events[out->events_count++].rev = e.rev;
     }
     out->events = events;
+    out->ttl_ms = ttls;
     return 0;
 }
 
@@ -425,7 +432,7 @@ int kv_watch_deliver(struct kv_conn *conn, struct kv_bytes message)
     }
     memset(&batch, 0, sizeof batch);
     batch.text = "";
-    rc = events_build(c, &events, &batch);
+    rc = events_build(c, &events, w->options.ttl, &batch);
     if (rc == 0) {
         rc = kv_watch_pos(w, events.pos);
     }

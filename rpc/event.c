@@ -36,12 +36,15 @@ void rpc_event_begin(struct rpc_event_writer *w, struct buf *b, uint64_t watch)
 
 void rpc_event_add(struct rpc_event_writer *w, const struct rpc_event *event)
 {
-    pack_array(w->b, 5);
+    pack_array(w->b, event->ttl_ms == 0 ? 5 : 6);
     pack_str(w->b, event_names[event->type]);
     pack_bin_or_nil(w->b, event->key.len > 0, event->key);
     pack_bin_or_nil(w->b, event->has_value, event->value);
     pack_uint(w->b, event->rev);
     pack_bin_or_nil(w->b, event->has_prev, event->prev);
+    if (event->ttl_ms != 0) {
+        pack_uint(w->b, event->ttl_ms);
+    }
     w->count++;
 }
 
@@ -84,8 +87,11 @@ static bool read_event(const msgpack_object *o, struct rpc_event *out)
     bool has_key;
 
     *out = (struct rpc_event){0};
-    return unpack_is_array(o, 5) && unpack_bytes(&items[0], &name) &&
-           type_find(name, &out->type) && read_bytes(&items[1], &has_key, &out->key) &&
+    return (unpack_is_array(o, 5) ||
+            (unpack_is_array(o, 6) &&
+             unpack_u32(&items[5], UINT32_MAX, &out->ttl_ms))) &&
+           unpack_bytes(&items[0], &name) && type_find(name, &out->type) &&
+           read_bytes(&items[1], &has_key, &out->key) &&
            read_bytes(&items[2], &out->has_value, &out->value) &&
            unpack_uint(&items[3], UINT64_MAX, &out->rev) &&
            read_bytes(&items[4], &out->has_prev, &out->prev);

@@ -21,13 +21,14 @@
     X(LEVEL_NODES, 3, "nodes come and go: map with \"v\": 3, the frame NEWS")        \
     X(LEVEL_FOUNDED, 4, "groups begin at founding numbers; the entry REFOUND")       \
     X(LEVEL_REDIS, 5, "Redis clients, filters: the entries RUN, the frame CHANNELS") \
-    X(LEVEL_USERS, 6, "users: entries USER_SET, AUDIT_SEAL; user.fetch; option by")
+    X(LEVEL_USERS, 6, "users: entries USER_SET, AUDIT_SEAL; user.fetch; option by")  \
+    X(LEVEL_NOTES, 7, "backups: map with \"v\": 4; option restore; bf.dump, bf.load")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),
     LEVEL_MAP(LEVEL_ENUM)
 #undef LEVEL_ENUM
-    LEVEL_NEWEST = LEVEL_USERS,
+    LEVEL_NEWEST = LEVEL_NOTES,
 };
 
 #endif

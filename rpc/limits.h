@@ -56,7 +56,7 @@ enum {
 
     /* What a response may hold; a client refuses more. */
     KV_RESPONSE_BYTES_MAX = 4 * 1024 * 1024,
-    KV_RESPONSE_NODES_MAX = 64 * 1024,
+    KV_RESPONSE_NODES_MAX = 72 * 1024,
     KV_ERROR_TEXT_MAX = 255, /* Bytes of "CODE text". */
 
     /* One MessagePack message of any kind. */

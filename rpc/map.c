@@ -174,12 +174,12 @@ int map_derive_slots(struct map *m, struct arena *scratch)
 
 /* ---- as bytes ---- */
 
-/* What a map of this level is written as. */
-static uint32_t format_of(const struct map *m)
+uint32_t map_format_of(uint32_t level)
 {
-    return m->level >= LEVEL_NODES     ? MAP_FORMAT_NODES
-           : m->level >= LEVEL_MEMBERS ? MAP_FORMAT_MEMBERS
-                                       : MAP_FORMAT;
+    return level >= LEVEL_NOTES     ? MAP_FORMAT_NOTES
+           : level >= LEVEL_NODES   ? MAP_FORMAT_NODES
+           : level >= LEVEL_MEMBERS ? MAP_FORMAT_MEMBERS
+                                    : MAP_FORMAT;
 }
 
 /* Clients are not sent to a node that has not come yet, unless a group names it. */
@@ -293,9 +293,10 @@ void map_encode_fields(struct buf *b, const struct map *m)
 
 void map_encode(struct buf *b, const struct map *m)
 {
-    uint32_t format = format_of(m);
+    uint32_t format = map_format_of(m->level);
 
-    pack_map(b, MAP_FIELDS_COUNT + (format >= MAP_FORMAT_NODES     ? 6
+    pack_map(b, MAP_FIELDS_COUNT + (format >= MAP_FORMAT_NOTES     ? 7 + MAP_NOTES_COUNT
+                                    : format >= MAP_FORMAT_NODES   ? 6
                                     : format >= MAP_FORMAT_MEMBERS ? 2
                                                                    : 0));
     encode_fields(b, m, format);
@@ -315,9 +316,25 @@ void map_encode(struct buf *b, const struct map *m)
         pack_str(b, "last_node");
         pack_uint(b, m->last_node);
     }
+    if (format >= MAP_FORMAT_NOTES) {
+        pack_str(b, "closed");
+        pack_uint(b, m->closed);
+        for (uint32_t i = 0; i < MAP_NOTES_COUNT; i++) {
+            pack_str(b, map_note_name((enum map_note)i));
+            pack_uint(b, m->notes_ms[i]);
+        }
+    }
 }
 
 /* ---- looking in ---- */
+
+const char *map_note_name(enum map_note note)
+{
+    static const char *const names[MAP_NOTES_COUNT] = {"backup", "drill", "restore"};
+
+    KV_ASSERT(note < MAP_NOTES_COUNT);
+    return names[note];
+}
 
 uint16_t map_group_for_key(const struct map *m, struct kv_bytes key)
 {

@@ -13,7 +13,8 @@
  * has two more keys, "level" and "next", each node "incarnation" and "meta", and each
  * group "founders": [replica...]. From level 3 on nodes come and go, "v" is 3, the map
  * has "copies", "w", "heal" and "last_node", each node "state", "reader" and "gone",
- * and each group "since". Clients are always sent "v": 1, which all of them read,
+ * and each group "since". From level 7 on "v" is 4, and the map has "closed", "backup",
+ * "drill" and "restore". Clients are always sent "v": 1, which all of them read,
  * without nodes that are still to come and have no replicas.
  *
  * Threads:  one owner at a time.
@@ -36,7 +37,16 @@ enum {
     MAP_FORMAT = 1,
     MAP_FORMAT_MEMBERS = 2, /* From LEVEL_MEMBERS on. */
     MAP_FORMAT_NODES = 3,   /* From LEVEL_NODES on. */
+    MAP_FORMAT_NOTES = 4,   /* From LEVEL_NOTES on. */
     MAP_GROUP_META = 0,     /* The group `meta`: may be listed, never owns a slot. */
+};
+
+/* What kvctl notes the time of. */
+enum map_note {
+    MAP_NOTE_BACKUP, /* The moment of the newest backup that is known to be whole. */
+    MAP_NOTE_DRILL,
+    MAP_NOTE_RESTORE,
+    MAP_NOTES_COUNT,
 };
 
 enum map_state {
@@ -95,6 +105,8 @@ struct map {
     uint32_t w;       /* Of a group that gets to so many; 0: the majority. */
     uint32_t last_node; /* The highest id that a node ever had; 0: below level 3. */
     uint32_t heal_ms;   /* A node that is silent for so long is MAP_AWAY; 0: never. */
+    uint64_t closed; /* The id of the restore that it is closed for; 0: it is open. */
+    uint64_t notes_ms[MAP_NOTES_COUNT]; /* Since 1970; 0: never. */
     uint32_t vnodes;
     uint32_t nodes_count;
     uint32_t groups_count;
@@ -118,6 +130,9 @@ KV_MUST_CHECK int map_validate(const struct map *m, const char **out_why);
 KV_MUST_CHECK int map_derive_slots(struct map *m, struct arena *scratch);
 
 /* ---- as bytes ---- */
+
+/* What a map of this level is written as. */
+uint32_t map_format_of(uint32_t level);
 
 /* Appends the encoding, in the format of the map's level; the buffer's error tells
  * whether it fitted. */
@@ -149,6 +164,9 @@ KV_MUST_CHECK int map_decode_reply(struct kv_bytes result, struct arena *scratch
 
 /* The group that owns the key's slot, RING_NO_GROUP while the map has none. */
 uint16_t map_group_for_key(const struct map *m, struct kv_bytes key);
+
+/* "backup", "drill", "restore" */
+const char *map_note_name(enum map_note note);
 
 /* NULL when the map has no such node or group. Borrowed from the map. */
 const struct map_node *map_node_find(const struct map *m, uint32_t id);

@@ -213,15 +213,19 @@ static int decode_map(const msgpack_object *o, bool extra, struct map *m)
 {
     static const char *const names[] = {"v",      "cluster", "epoch", "vnodes",
                                         "nodes",  "groups",  "level", "next",
-                                        "copies", "w",       "heal",  "last_node"};
+                                        "copies", "w",       "heal",  "last_node",
+                                        "closed", "backup",  "drill", "restore"};
     uint32_t *const numbers[] = {&m->level, &m->next,    &m->copies,
                                  &m->w,     &m->heal_ms, &m->last_node};
     uint32_t format = format_of(o);
-    uint32_t count = format == MAP_FORMAT ? 6 : format == MAP_FORMAT_MEMBERS ? 8 : 12;
+    uint32_t count = format == MAP_FORMAT           ? 6
+                     : format == MAP_FORMAT_MEMBERS ? 8
+                     : format == MAP_FORMAT_NODES   ? 12
+                                                    : 16;
     uint32_t seen = 0;
     bool ok = format != 0;
 
-    if (ok && format > (extra ? MAP_FORMAT : MAP_FORMAT_NODES)) {
+    if (ok && format > (extra ? MAP_FORMAT : MAP_FORMAT_NOTES)) {
         return KV_EFORMAT;
     }
     for (uint32_t i = 0; ok && i < o->via.map.size; i++) {
@@ -249,17 +253,19 @@ static int decode_map(const msgpack_object *o, bool extra, struct map *m)
         case 5:
             ok = decode_groups(value, format, m);
             break;
+        case 12:
+            ok = unpack_uint(value, UINT64_MAX, &m->closed);
+            break;
         default:
-            ok = field > 0 && unpack_u32(value, UINT32_MAX, numbers[field - 6]);
+            ok = field > 12
+                     ? unpack_uint(value, UINT64_MAX, &m->notes_ms[field - 13])
+                     : field > 0 && unpack_u32(value, UINT32_MAX, numbers[field - 6]);
         }
     }
     if (ok && m->level > LEVEL_NEWEST) {
         return KV_EFORMAT;
     }
-    /* "v" follows from the level. */
-    ok = ok && format == (m->level >= LEVEL_NODES     ? MAP_FORMAT_NODES
-                          : m->level >= LEVEL_MEMBERS ? MAP_FORMAT_MEMBERS
-                                                      : MAP_FORMAT);
+    ok = ok && format == map_format_of(m->level);
     return ok && seen == (1u << count) - 1 ? 0 : KV_EPROTO;
 }
 

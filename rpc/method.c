@@ -18,11 +18,12 @@ enum {
 #define OPTIONS_NODE (OPTIONS_ANY | BIT(level))
 #define OPTIONS_READ                                                                 \
     (OPTIONS_ANY | BIT(level) | BIT(r) | BIT(token) | BIT(max_age_ms) | BIT(fence) | \
-     BIT(wait_ms) | BIT(trace))
+     BIT(wait_ms) | BIT(trace) | BIT(restore))
 #define OPTIONS_RANGE (OPTIONS_READ | BIT(limit) | BIT(ttl))
 #define OPTIONS_WRITE                                                         \
     (OPTIONS_ANY | BIT(w) | BIT(token) | BIT(session) | BIT(seq) | BIT(ack) | \
-     BIT(idem) | BIT(idem_ttl_ms) | BIT(stamp) | BIT(fence) | BIT(trace))
+     BIT(idem) | BIT(idem_ttl_ms) | BIT(stamp) | BIT(fence) | BIT(trace) |    \
+     BIT(restore))
 #define OPTIONS_PUT      (OPTIONS_WRITE | BIT(ttl_ms) | BIT(if_rev))
 #define OPTIONS_DEL      (OPTIONS_WRITE | BIT(if_rev))
 #define OPTIONS_DELRANGE (OPTIONS_WRITE | BIT(limit))
@@ -40,8 +41,11 @@ enum {
     (OPTIONS_ANY | BIT(w) | BIT(session) | BIT(seq) | BIT(stamp) | BIT(fence) | BIT(by))
 #define OPTIONS_RUN_READ (OPTIONS_LOOK | BIT(by))
 #define OPTIONS_USER     (OPTIONS_ANY | BIT(if_rev) | BIT(by))
-#define OPTIONS_WATCH \
-    (OPTIONS_ANY | BIT(prefix) | BIT(prev) | BIT(only) | BIT(pos) | BIT(group))
+#define OPTIONS_USERS    (OPTIONS_NODE | BIT(hashes))
+#define OPTIONS_LOAD     (OPTIONS_ANY | BIT(restore))
+#define OPTIONS_WATCH                                                            \
+    (OPTIONS_ANY | BIT(prefix) | BIT(prev) | BIT(only) | BIT(pos) | BIT(group) | \
+     BIT(ttl))
 
 /* ---- the table ---- */
 

@@ -94,6 +94,9 @@ enum rpc_type {
       P_COUNT, P_W)                                                                    \
     X(RPC_CLUSTER_SET_HEAL, "cluster.set_heal", GROUP, MAP, CHANGE, ADMIN, P_COUNT)    \
     X(RPC_CLUSTER_CANCEL, "cluster.cancel", GROUP, MAP, CHANGE, ADMIN, P_GROUP)        \
+    X(RPC_CLUSTER_NOTE, "cluster.note", GROUP, MAP, CHANGE, ADMIN, P_TEXT, P_TOKEN)    \
+    X(RPC_CLUSTER_CLOSE, "cluster.close", GROUP, MAP, CHANGE, ADMIN, P_TOKEN)          \
+    X(RPC_CLUSTER_OPEN, "cluster.open", GROUP, MAP, CHANGE, ADMIN, P_TOKEN)            \
     X(RPC_BF_RESERVE, "bf.reserve", RUN, WRITE, ANY, CHANGE, P_KEY, P_ONE_IN,          \
       P_CAPACITY)                                                                      \
     X(RPC_BF_ADD, "bf.add", RUN, WRITE, ANY, CHANGE, P_KEY, P_VALUE)                   \
@@ -101,10 +104,12 @@ enum rpc_type {
     X(RPC_BF_EXISTS, "bf.exists", RUN, 0, LOOK, READ, P_KEY, P_VALUE)                  \
     X(RPC_BF_MEXISTS, "bf.mexists", RUN, 0, LOOK, READ, P_KEY, P_ITEMS)                \
     X(RPC_BF_INFO, "bf.info", RUN, 0, LOOK, READ, P_KEY)                               \
+    X(RPC_BF_DUMP, "bf.dump", RUN, 0, LOOK, ADMIN, P_KEY, P_VALUE)                     \
+    X(RPC_BF_LOAD, "bf.load", RUN, WRITE, LOAD, CHANGE, P_KEY, P_VALUE)                \
     X(RPC_REDIS_READ, "redis.read", RUN, 0, RUN_READ, LOGIN, P_RUN)                    \
     X(RPC_REDIS_WRITE, "redis.write", RUN, WRITE, RUN, LOGIN, P_RUN)                   \
     X(RPC_USER_SET, "user.set", GROUP, WRITE | FREES, USER, ADMIN, P_USER, P_ROW)      \
-    X(RPC_USER_LIST, "user.list", NODE, 0, NODE, ADMIN, P_USER)                        \
+    X(RPC_USER_LIST, "user.list", NODE, 0, USERS, ADMIN, P_USER)                       \
     X(RPC_USER_FETCH, "user.fetch", GROUP, 0, USER, NODE, P_NONE)                      \
     X(RPC_CLUSTER_DOOR, "cluster.door", NODE, 0, NODE, LOGIN, P_NONE)                  \
     X(RPC_AUDIT_SEAL, "audit.seal", GROUP, WRITE, ANY, NODE, P_TEXT)                   \
@@ -124,11 +129,13 @@ enum rpc_method {
 #define RPC_CHANGES                                                                \
     RPC_CLUSTER_UPGRADE: case RPC_CLUSTER_REPLACE: case RPC_CLUSTER_REPLACE_WITH:  \
     case RPC_CLUSTER_ADD: case RPC_CLUSTER_REMOVE: case RPC_CLUSTER_SET_REPLICAS:  \
-    case RPC_CLUSTER_SET_HEAL: case RPC_CLUSTER_CANCEL
+    case RPC_CLUSTER_SET_HEAL: case RPC_CLUSTER_CANCEL: case RPC_CLUSTER_NOTE:     \
+    case RPC_CLUSTER_CLOSE: case RPC_CLUSTER_OPEN
 /* The same for all of RPC_KIND_RUN. */
 #define RPC_RUNS                                                                   \
     RPC_BF_RESERVE: case RPC_BF_ADD: case RPC_BF_MADD: case RPC_BF_EXISTS:         \
-    case RPC_BF_MEXISTS: case RPC_BF_INFO: case RPC_REDIS_READ: case RPC_REDIS_WRITE
+    case RPC_BF_MEXISTS: case RPC_BF_INFO: case RPC_BF_DUMP: case RPC_BF_LOAD:     \
+    case RPC_REDIS_READ: case RPC_REDIS_WRITE
 /* The same for all of RPC_KIND_LOCK. */
 #define RPC_LOCKS                                                                  \
     RPC_LOCK_ACQUIRE: case RPC_LOCK_KEEPALIVE: case RPC_LOCK_RELEASE:              \

@@ -106,15 +106,17 @@ void rpc_reply_bloom(struct buf *b, uint32_t msgid, const struct rpc_at *at,
     static const char *const facts[] = {"capacity", "bytes", "layers", "count",
                                         "expansion"};
     bool is_info = method == RPC_BF_INFO;
+    bool is_bare = method == RPC_BF_RESERVE || method == RPC_BF_LOAD;
     struct resp_item item;
     size_t fact = 0;
 
-    reply_begin_at(b, msgid,
-                   is_info                    ? 1 + KV_ARRAY_COUNT(facts)
-                   : method == RPC_BF_RESERVE ? 1
-                                              : 2,
-                   at);
-    if (!is_info && method != RPC_BF_RESERVE) {
+    reply_begin_at(b, msgid, is_info ? 1 + KV_ARRAY_COUNT(facts) : is_bare ? 1 : 2, at);
+    if (method == RPC_BF_DUMP) {
+        bool has = resp_next(&answer, &item) && item.type == '$';
+
+        pack_str(b, "value");
+        pack_bin_or_nil(b, has, has ? item.text : kv_bytes(NULL, 0));
+    } else if (!is_info && !is_bare) {
         pack_str(b, method == RPC_BF_ADD      ? "added"
                     : method == RPC_BF_EXISTS ? "found"
                                               : "each");

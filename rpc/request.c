@@ -260,6 +260,10 @@ static int option_value(const struct request_parse *p, uint32_t option,
         return option_bool(p, option, o, &options->dry_run);
     case RPC_OPT_disk_is_gone:
         return option_bool(p, option, o, &options->disk_is_gone);
+    case RPC_OPT_restore:
+        return option_u64(p, option, o, &options->restore);
+    case RPC_OPT_hashes:
+        return option_bool(p, option, o, &options->hashes);
     case RPC_OPT_reader:
         return option_bool(p, option, o, &options->reader);
     case RPC_OPT_trace:

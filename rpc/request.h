@@ -45,6 +45,8 @@
     X(disk_is_gone)       \
     X(reader)             \
     X(others)             \
+    X(restore)            \
+    X(hashes)             \
     X(user)               \
     X(secret)             \
     X(by)                 \
@@ -94,7 +96,7 @@ struct rpc_options {
     struct kv_bytes value;      /* Empty: what info shows of a lock's holder. */
     bool prefix;                /* false: all keys that begin with `key` are watched. */
     bool prev;                  /* false: events carry the value before. */
-    bool ttl;                   /* false: items of a range say what is left of them. */
+    bool ttl;                   /* false: items and events say what is left of keys. */
     uint8_t only;               /* 0: all; else RPC_ONLY_PUT or RPC_ONLY_DEL. */
     struct kv_bytes pos;        /* Empty: where a watch goes on (a token). */
     uint32_t group;             /* 0: all; a watch: only what this group owns. */
@@ -103,6 +105,8 @@ struct rpc_options {
     bool disk_is_gone;          /* false: nothing runs on the replaced disk any more. */
     bool reader;                /* false: the added node learns all, and never votes. */
     struct kv_bytes others;     /* Empty: nodes that are removed as well, "3,4". */
+    uint64_t restore;           /* 0: the id that the cluster was closed with. */
+    bool hashes; /* false: user.list gives the hashes of secrets, not zeroes. */
     struct kv_bytes user, secret; /* Empty: hello logs nobody in. */
     struct kv_bytes by; /* Empty: between nodes, for whom it is done (rpc/user.h). */
     bool trace;         /* false: the result says where the time went. */

@@ -40,6 +40,7 @@ static void encode_flag(struct buf *b, const struct rpc_options *o,
                      : option == RPC_OPT_leaders      ? o->leaders
                      : option == RPC_OPT_dry_run      ? o->dry_run
                      : option == RPC_OPT_disk_is_gone ? o->disk_is_gone
+                     : option == RPC_OPT_hashes       ? o->hashes
                      : option == RPC_OPT_reader       ? o->reader
                      : option == RPC_OPT_ttl          ? o->ttl
                                                       : o->prefix);
@@ -90,6 +91,9 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
     case RPC_OPT_stamp:
         pack_uint(b, o->stamp);
         break;
+    case RPC_OPT_restore:
+        pack_uint(b, o->restore);
+        break;
     case RPC_OPT_fence:
         pack_fence(b, o);
         break;
@@ -119,6 +123,7 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
     case RPC_OPT_ttl:
     case RPC_OPT_dry_run:
     case RPC_OPT_disk_is_gone:
+    case RPC_OPT_hashes:
     case RPC_OPT_reader:
     case RPC_OPT_others:
     case RPC_OPT_user:

@@ -1,23 +1,25 @@
 #!/bin/bash
 # scripts/deps.sh - installs the Debian packages that building or testing needs.
 #
-#   deps.sh build|up|test|bench|old ...
+#   deps.sh build|up|test|bench|old|deb|deb-test ...
 #
 # As root it installs what is missing with apt-get. As another user it prints the
 # one line that root has to run and exits 2. With everything there it says nothing
-# and touches nothing. `test` also puts promtool and npm's MessagePack-RPC and Redis
+# and touches nothing. `test` also puts promtool, etcd, and from npm axe-core and some
 # clients into $BUILD/tools (not the system); without them their tests are skipped.
 # `up` is `build`, and for root also redis-cli, which the README goes on with.
-# `bench` is what `make bench-versus` compares with; etcd, too, is only unpacked there.
+# `bench` is what `make bench-versus` compares with.
 # `old` is what kvd 0.1.0 needs beside `build`, for tests with nodes of both versions.
+# `deb` is what `make deb` needs, `deb-test` what tests/e2e/deb.sh needs beside that.
 set -u
 
 build_packages="gcc libc6-dev make pkg-config libuv1-dev libmsgpack-dev liblmdb-dev
   libxxhash-dev node-llhttp libjansson-dev liblua5.1-0-dev lua-cjson-dev libmd-dev libssl-dev"
 test_packages="libcmocka-dev clang-14 libclang-rt-14-dev clang-format-14 clang-tidy-14 shellcheck curl
   python3 python3-msgpack python3-pynvim ca-certificates
-  iproute2 nftables openssl redis-tools python3-redis libhiredis-dev"
-npm_packages="msgpack5rpc@1.1.0 ioredis@6.2.0 redis@6.4.0"
+  iproute2 nftables openssl redis-tools python3-redis libhiredis-dev jq zstd
+  mandoc zsh fish systemd"
+npm_packages="msgpack5rpc@1.1.0 ioredis@6.2.0 redis@6.4.0 axe-core@4.14.1"
 
 bench_packages="libnghttp2-dev redis-tools curl"
 old_packages="libinih-dev"
@@ -43,7 +45,9 @@ for kind in "${@:-build}"; do
       want_etcd=1
       ;;
     old) want="$want $build_packages $old_packages" ;;
-    *) echo "usage: deps.sh build|up|test|bench|old" >&2; exit 2 ;;
+    deb) want="$want $build_packages build-essential debhelper" ;;
+    deb-test) want="$want lintian mmdebstrap iproute2" ;;
+    *) echo "usage: deps.sh build|up|test|bench|old|deb|deb-test" >&2; exit 2 ;;
   esac
 done
 
@@ -89,16 +93,16 @@ unpack() {
 }
 
 # Like prometheus below, etcd-server would start a service.
-if [ -n "$want_etcd" ] && ! command -v etcd > /dev/null && [ ! -x "$tools/etcd/usr/bin/etcd" ]; then
+if [ ! -x "$tools/etcd/usr/bin/etcdctl" ] && ! { command -v etcd && command -v etcdctl; } > /dev/null; then
   tmp=$(mktemp -d "$tools/deb.XXXXXX")
   chmod 755 "$tmp"
-  if unpack etcd-server "$tmp"; then
-    rm -f "$tmp"/*.deb
+  if unpack etcd-server "$tmp" && unpack etcd-client "$tmp"; then
+    rm -rf "$tmp"/*.deb "$tools/etcd"
     mv "$tmp" "$tools/etcd"
   else
     rm -rf "$tmp"
-    echo "deps: etcd-server cannot be downloaded; bench-versus needs it" >&2
-    exit 2
+    echo "deps: etcd cannot be downloaded; bench-versus needs it, and its test will be skipped" >&2
+    [ -z "$want_etcd" ] || exit 2
   fi
 fi
 

@@ -72,6 +72,7 @@ struct node_config {
     uint32_t level_max; /* Feature levels that it speaks; tests play older versions. */
     bool counts_from_one; /* Revisions of new groups: for tests that use them as places,
                            * not as server/apply/founding.h says. */
+    uint64_t first_rev;   /* Groups that it founds begin there at least; 0. */
 #ifdef KV_MUTANTS
     uint32_t bug; /* Planted: enum kv_bug in raft/base/bug.h; 0: none. */
 #endif

@@ -12,6 +12,7 @@
  */
 #include "raft/base/err.h"
 #include "server/apply/apply_parts.h"
+#include "server/apply/history.h"
 
 enum {
     TTL_ROW_BYTES = 8 + 2,
@@ -107,6 +108,9 @@ int apply_key_put(struct apply *a, const struct row *row, const struct ttl *t)
 {
     int rc = lease_clear(a, row->key);
 
+    if (a->history != NULL) {
+        a->history->until_ms = t->until_ms;
+    }
     if (rc == 0) {
         rc = state_put(a->st, row);
     }

@@ -2,7 +2,7 @@
  *
  * A batch: u64 rev, u32 count, u32 bytes of changes, u32 bytes of keys and values, u32
  * bytes of values before; then each change: u8 cause, u8 has_prev, u16 key bytes, u32
- * value bytes, u32 prev bytes, key, value, prev. In this process' memory only.
+ * value bytes, u32 prev bytes, u64 until, key, value, prev. In this process' memory only.
  */
 #include "server/apply/history.h"
 
@@ -11,7 +11,7 @@
 
 enum {
     HISTORY_BATCH_HEAD = 24,
-    HISTORY_CHANGE_HEAD = 12,
+    HISTORY_CHANGE_HEAD = 20,
     CHANGE_HAS_PREV = 1, /* Where that is in it. */
     HISTORY_CHUNK_MIN = 4 * 1024,
     HISTORY_CHUNK_MAX = 64 * 1024,
@@ -128,7 +128,8 @@ void history_begin(struct history *h, uint64_t rev, enum history_cause cause)
 static struct history_change change_read(const uint8_t *p)
 {
     struct history_change c = {.cause = (enum history_cause)p[0],
-                               .has_prev = p[CHANGE_HAS_PREV] != 0};
+                               .has_prev = p[CHANGE_HAS_PREV] != 0,
+                               .until_ms = kv_get_u64le(p + 12)};
     size_t key = (size_t)p[2] | (size_t)p[3] << 8;
     size_t value = kv_get_u32le(p + 4);
     size_t prev = kv_get_u32le(p + 8);
@@ -162,6 +163,7 @@ static void change_append(struct buf *b, const struct history_change *c)
 
     kv_put_u32le(head + 4, (uint32_t)c->value.len);
     kv_put_u32le(head + 8, (uint32_t)c->prev.len);
+    kv_put_u64le(head + 12, c->until_ms);
     buf_append(b, head, sizeof head);
     buf_append_bytes(b, c->key);
     buf_append_bytes(b, c->value);
@@ -196,7 +198,8 @@ void history_changing(void *ctx, const struct row *before, const struct row *aft
     struct history *h = ctx;
     struct history_change c = {.cause = after->deleted ? h->cause : HISTORY_PUT,
                                .has_prev = before != NULL,
-                               .key = after->key};
+                               .key = after->key,
+                               .until_ms = after->deleted ? 0 : h->until_ms};
     struct buf earlier;
 
     if (after->kind != ROW_KV || !h->is_open) {

@@ -49,6 +49,7 @@ struct history_change {
     struct kv_bytes key;
     struct kv_bytes value; /* put */
     struct kv_bytes prev;
+    uint64_t until_ms; /* put: when the key ends, in replicated time; 0: never. */
 };
 
 /* taken_bytes <= bytes_max, or there is one chunk only. */
@@ -67,6 +68,7 @@ struct history {
     uint64_t rev;
     enum history_cause cause;
     uint32_t count;
+    uint64_t until_ms; /* Of the key that is put next; its maker sets it. */
     struct buf batch;
 };
 

@@ -234,6 +234,11 @@ static enum answer change_by_method(const struct asked *a)
         return change_ask_remove(a);
     case RPC_CLUSTER_SET_HEAL:
         return set_heal(a);
+    case RPC_CLUSTER_NOTE:
+        return change_ask_note(a);
+    case RPC_CLUSTER_CLOSE:
+    case RPC_CLUSTER_OPEN:
+        return change_ask_closed(a);
     case RPC_CLUSTER_CANCEL:
         return cancel(a);
     default:

@@ -2,6 +2,7 @@
  *
  *   change.c        the request; what holds for the whole cluster
  *   change_node.c   nodes are replaced, added, removed
+ *   change_note.c   notes of backups; the cluster is closed for a restore
  *   change_words.c  which groups something is true of; what a change takes
  *
  * Threads:  loop thread.
@@ -47,6 +48,11 @@ struct cost {
 enum answer change_ask_replace(const struct asked *a);
 enum answer change_ask_add(const struct asked *a);
 enum answer change_ask_remove(const struct asked *a);
+
+/* ---- change_note.c ---- */
+
+enum answer change_ask_note(const struct asked *a);
+enum answer change_ask_closed(const struct asked *a);
 
 /* ---- change_words.c ---- */
 

@@ -99,7 +99,7 @@ void cluster_map_free(struct cluster_map *m)
     }
 }
 
-/* ---- the note of a node without a place in `meta` ---- */
+/* ---- the note of a node without a place in `meta`, or of a closed cluster ---- */
 
 static void note_failed(struct node *n)
 {
@@ -174,6 +174,7 @@ static int map_adopt(struct node *n, struct kv_bytes encoded)
 {
     struct map *fresh = kv_mem_zalloc(sizeof(*fresh));
     struct arena scratch;
+    bool is_noted;
     int rc;
 
     if (fresh == NULL) {
@@ -191,13 +192,15 @@ static int map_adopt(struct node *n, struct kv_bytes encoded)
                 node_group_touch(n, id);
             }
         }
+        /* A node that starts during a restore knows of it before `meta` has a leader. */
+        is_noted = fresh->closed != 0 || n->map.closed != 0;
         n->map = *fresh;
         nodes_adopt(n, &n->map);
         for (uint32_t i = 0; i < n->map.nodes_count; i++) {
             address_renew(n, &n->map.nodes[i]);
         }
         n->map_known = true;
-        n->cluster_map->is_note_due = !node_is_in_meta(n, n->config.id);
+        n->cluster_map->is_note_due = is_noted || !node_is_in_meta(n, n->config.id);
         node_log(n, LOG_INFO, "map epoch=%llu nodes=%u groups=%u adopted=yes",
                  (unsigned long long)n->map.epoch, n->map.nodes_count,
                  n->map.groups_count);

@@ -193,8 +193,11 @@ static void admin_describe(const struct request *req, char out[WHAT_BYTES])
     out[0] = '\0';
     if (q->method == RPC_USER_SET || q->method == RPC_USER_LIST) {
         if (users_find(&req->node->door->users, q->key) != NULL) {
-            (void)snprintf(out, WHAT_BYTES, "%.*s", (int)q->key.len,
-                           (const char *)q->key.data);
+            (void)snprintf(out, WHAT_BYTES, "%.*s%s", (int)q->key.len,
+                           (const char *)q->key.data,
+                           q->options.hashes ? " with hashes" : "");
+        } else if (q->options.hashes) {
+            (void)snprintf(out, WHAT_BYTES, "with hashes");
         }
     } else if (q->method == RPC_CLUSTER_SET_W) {
         (void)snprintf(out, WHAT_BYTES, "group %u w %u", q->group, q->w);
@@ -202,6 +205,16 @@ static void admin_describe(const struct request *req, char out[WHAT_BYTES])
         (void)snprintf(out, WHAT_BYTES, "group %u%s", q->group, dry);
     } else if (q->method == RPC_CLUSTER_SET_REPLICAS) {
         (void)snprintf(out, WHAT_BYTES, "replicas %u w %u%s", q->count, q->w, dry);
+    } else if (q->method == RPC_CLUSTER_NOTE) {
+        (void)snprintf(out, WHAT_BYTES, "%.*s %llu%s",
+                       (int)KV_MIN(q->value.len, (size_t)16),
+                       q->value.len > 0 ? (const char *)q->value.data : "",
+                       (unsigned long long)q->token, dry);
+    } else if (q->method == RPC_CLUSTER_CLOSE || q->method == RPC_CLUSTER_OPEN) {
+        (void)snprintf(out, WHAT_BYTES, "restore %016llx%s",
+                       (unsigned long long)q->token, dry);
+    } else if (q->method == RPC_BF_DUMP) {
+        (void)snprintf(out, WHAT_BYTES, "a filter's bits");
     } else if (q->method == RPC_CLUSTER_SET_HEAL) {
         (void)snprintf(out, WHAT_BYTES, "%u ms%s", q->count, dry);
     } else {

@@ -330,12 +330,13 @@ int door_http(struct node *n, const struct env_from *from, struct kv_bytes user,
 
 /* ---- user.list, cluster.door ---- */
 
-static void list_add(const struct account *a, struct buf *row, struct buf *table)
+static void list_add(const struct account *a, bool with_hashes, struct buf *row,
+                     struct buf *table)
 {
     struct user_item item = a->item;
     struct user u = users_row(a);
 
-    for (uint32_t i = 0; i < u.secrets_count; i++) {
+    for (uint32_t i = 0; !with_hashes && i < u.secrets_count; i++) {
         memset(u.secrets[i].hash, 0, USER_HASH_BYTES);
     }
     buf_reset(row);
@@ -346,15 +347,16 @@ static void list_add(const struct account *a, struct buf *row, struct buf *table
 }
 
 static void list_encode(const struct users *u, const struct rpc_at *at,
-                        struct kv_bytes name, struct buf *out)
+                        const struct rpc_request *q, struct buf *out)
 {
+    struct kv_bytes name = q->key;
     struct buf row, table;
 
     buf_init(&row, USER_ROW_BYTES_MAX);
     buf_init(&table, USERS_BYTES_MAX);
     for (uint32_t i = 0; i < u->count; i++) {
         if (name.len == 0 || kv_bytes_equal(name, u->accounts[i].item.name)) {
-            list_add(&u->accounts[i], &row, &table);
+            list_add(&u->accounts[i], q->options.hashes, &row, &table);
         }
     }
     rpc_reply_get(out, 0, at,
@@ -410,7 +412,7 @@ void door_answer(struct node *n, struct request *req)
 
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
     if (req->rpc.method == RPC_USER_LIST) {
-        list_encode(&n->door->users, &at, req->rpc.key, &b);
+        list_encode(&n->door->users, &at, &req->rpc, &b);
     } else {
         if (n->door != NULL && n->env->ops->certificates != NULL) {
             n->env->ops->certificates(n->env, &door);

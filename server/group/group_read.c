@@ -141,21 +141,20 @@ static struct rpc_at at_now(const struct group *g, const struct request *req)
     return at;
 }
 
-/* What is left of a key's time to live, as far as this replica knows; 0: no end. */
+uint32_t group_left_ms(const struct group *g, uint64_t until_ms)
+{
+    uint64_t now_ms = until_ms == 0 ? 0 : KV_MIN(group_time_ms(g), until_ms - 1);
+
+    return (uint32_t)KV_MIN(until_ms - now_ms, (uint64_t)UINT32_MAX);
+}
+
 static int ttl_left(struct group *g, struct kv_bytes key, struct arena *arena,
                     uint32_t *out)
 {
-    uint64_t now_ms;
     struct ttl ttl;
     int rc = apply_ttl_find(&g->apply, key, arena, &ttl);
 
-    *out = 0;
-    if (rc == 0 && ttl.until_ms != 0) {
-        now_ms = group_time_ms(g);
-        *out = ttl.until_ms <= now_ms
-                   ? 1
-                   : (uint32_t)KV_MIN(ttl.until_ms - now_ms, (uint64_t)UINT32_MAX);
-    }
+    *out = rc == 0 ? group_left_ms(g, ttl.until_ms) : 0;
     return rc;
 }
 

@@ -502,7 +502,7 @@ static void propose_slots(struct group *g)
         }
     }
     if (n->map.level >= LEVEL_FOUNDED && !n->config.counts_from_one) {
-        c.rev_offset = founding_rev(group_time_ms(g));
+        c.rev_offset = KV_MAX(founding_rev(group_time_ms(g)), n->config.first_rev);
     }
     if (group_propose(g, &c) == 0) {
         g->slots_term = g->term;

@@ -56,7 +56,7 @@ void redis_on_batch(struct node *n, const struct history *h)
     struct history_batch batch;
     struct history_place place;
 
-    if (n->redis == NULL || n->redis->key_subscriptions == 0) {
+    if (n->redis == NULL || n->redis->key_subscriptions == 0 || n->map.closed != 0) {
         return;
     }
     place = history_newest(h);

@@ -273,5 +273,7 @@ void node_request(struct node *n, struct request *req)
     }
     req->stages.counts = is_of_keys(req->rpc.method) && req->rpc.options.wait_ms == 0 &&
                          (!req->is_part || request_is_run(req));
-    request_route(n, req);
+    if (!router_refuses_closed(n, req)) {
+        request_route(n, req);
+    }
 }

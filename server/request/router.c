@@ -174,6 +174,31 @@ void router_send_to(struct node *n, struct request *req, uint32_t leader)
     }
 }
 
+bool router_refuses_closed(struct node *n, struct request *req)
+{
+    enum rpc_kind kind;
+
+    if (req->rpc.options.restore == n->map.closed) {
+        return false;
+    }
+    kind = rpc_method_kind(req->rpc.method);
+    if (kind == RPC_KIND_NODE || kind == RPC_KIND_GROUP || req->is_part) {
+        return false;
+    }
+    if (req->may_be_held) {
+        answer_may_be_held(req);
+    } else if (req->rpc.options.restore == 0) {
+        reply_error(req, KV_ENOLEADER,
+                    "the cluster is being restored, and opens when it is whole; if "
+                    "kvctl restore has ended, run it again");
+    } else {
+        reply_error(req, KV_ENOLEADER,
+                    "node %u does not know the cluster to be closed for this restore",
+                    n->config.id);
+    }
+    return true;
+}
+
 /* The deadline passed while it waited: certainly not done. */
 static void answer_late(struct node *n, struct request *req, uint32_t list)
 {
@@ -332,7 +357,7 @@ static void route(struct node *n, struct request *req)
     struct group *g = node_group(n, req->group);
     uint32_t leader;
 
-    if (route_local(n, req, g)) {
+    if (router_refuses_closed(n, req) || route_local(n, req, g)) {
         return;
     }
     if (g != NULL && group_is_leader(g)) {

@@ -72,4 +72,8 @@ struct router_stats {
 void router_check(const struct router *r, bool is_quiet);
 void router_stats_get(const struct router *r, struct router_stats *out);
 
+/* While a restore runs only it gets at keys, and only where that is known: asked when a
+ * request comes, and again when it has waited. True: it was refused. */
+KV_MUST_CHECK bool router_refuses_closed(struct node *n, struct request *req);
+
 #endif

@@ -16,7 +16,8 @@ static int bloom_body(struct request *req)
 {
     const struct rpc_request *q = &req->rpc;
     bool reserves = q->method == RPC_BF_RESERVE;
-    bool has_item = q->method == RPC_BF_ADD || q->method == RPC_BF_EXISTS;
+    bool has_item = q->method == RPC_BF_ADD || q->method == RPC_BF_EXISTS ||
+                    q->method == RPC_BF_DUMP || q->method == RPC_BF_LOAD;
     char room[RESP_NUMBER_BYTES];
     struct buf b;
     struct resp_out out = {.buf = &b};

@@ -35,6 +35,8 @@ enum {
     BLOOM_LAYER_BYTES = 8 + 8 + 4 + 1,
     BLOOM_KEY_BYTES = 1 + BLOOM_ID_BYTES + 1 + 4,
     BLOOM_SWEEP_ROWS = 256,
+    BLOOM_DUMP_ROWS = 64,
+    BLOOM_PART_BYTES = 4 + BLOOM_ROW_BYTES,
     BLOOM_CAPACITY_DEFAULT = 100,
     BLOOM_EXPANSION_DEFAULT = 2,
 };
@@ -420,4 +422,99 @@ void run_cmd_bf_sweep(struct run *r, struct resp_args a)
     } else {
         run_key_del(r, owner);
     }
+}
+
+/* ---- backups: a filter's rows as (u32be part, 4 KiB)...; part = layer << 16 | number ---- */
+
+static struct kv_bytes part_key(const struct filter *f, uint32_t part,
+                                uint8_t out[BLOOM_KEY_BYTES])
+{
+    out[0] = 'r';
+    memcpy(out + 1, f->id, BLOOM_ID_BYTES);
+    out[1 + BLOOM_ID_BYTES] = (uint8_t)(part >> 16);
+    kv_put_u32be(out + 2 + BLOOM_ID_BYTES, part & 0xffff);
+    return kv_bytes(out, BLOOM_KEY_BYTES);
+}
+
+/* bf.dump KEY FROM+HEAD: some rows from part FROM on; nil: they are being deleted. They
+ * are found by the head, as the key may have been renamed since it was read. */
+void run_cmd_bf_dump(struct run *r, struct resp_args a)
+{
+    uint8_t begin[BLOOM_KEY_BYTES], end[BLOOM_KEY_BYTES], *parts, *p;
+    struct run_range range = {.kind = ROW_BLOOM, .rows_max = portion(BLOOM_DUMP_ROWS)};
+    const struct run_key *owner;
+    struct filter f;
+
+    if (a.v[2].len < 4 || kv_get_u32be(a.v[2].data) > BLOOM_LAYERS_MAX << 16 ||
+        !filter_decode(kv_bytes(a.v[2].data + 4, a.v[2].len - 4), &f)) {
+        resp_nil(r->out);
+        return;
+    }
+    owner = owner_row(r, f.id);
+    if (owner == NULL || owner->row.value.len == 0) {
+        resp_nil(r->out);
+        return;
+    }
+    range.begin = part_key(&f, KV_MIN(kv_get_u32be(a.v[2].data), f.count << 16), begin);
+    range.end = part_key(&f, f.count << 16, end);
+    r->error = r->world->range(r->world->ctx, &range, &r->arena);
+    parts =
+        r->error == 0 ? run_alloc(r, (size_t)range.count * BLOOM_PART_BYTES + 1) : NULL;
+    if (parts == NULL) {
+        return;
+    }
+    p = parts;
+    for (uint32_t i = 0; i < range.count; i++) {
+        const struct row *row = &range.rows[i];
+
+        if (row->key.len == BLOOM_KEY_BYTES && row->value.len == BLOOM_ROW_BYTES) {
+            kv_put_u32be(p, (uint32_t)row->key.data[1 + BLOOM_ID_BYTES] << 16 |
+                                kv_get_u32be(row->key.data + 2 + BLOOM_ID_BYTES));
+            p = fields_put_bytes(p + 4, row->value);
+        }
+    }
+    resp_bulk(r->out, kv_bytes(parts, (size_t)(p - parts)));
+}
+
+static bool parts_fit(const struct filter *f, struct kv_bytes parts)
+{
+    bool fit = parts.len % BLOOM_PART_BYTES == 0;
+
+    for (size_t at = 0; fit && at < parts.len; at += BLOOM_PART_BYTES) {
+        uint32_t part = kv_get_u32be(parts.data + at);
+
+        fit = part >> 16 < f->count && (part & 0xffff) < f->layers[part >> 16].rows;
+    }
+    return fit;
+}
+
+/* bf.load KEY PARTS: sets these bits, too. A head without rows becomes a filter of this
+ * group by it, with another id. */
+void run_cmd_bf_load(struct run *r, struct resp_args a)
+{
+    struct run_key *k = run_key_of(r, a.v[1], OBJECT_BLOOM);
+    struct kv_bytes parts = a.v[2];
+    struct filter f;
+
+    if (k == NULL) {
+        return;
+    }
+    if (!k->exists || !filter_decode(k->row.value, &f) || !parts_fit(&f, parts)) {
+        run_refuse(r, "ERR the key holds no filter that these rows belong to");
+        return;
+    }
+    if (filter_find(r, k, &f) == NULL && !filter_make(r, k, &f)) {
+        return;
+    }
+    for (size_t at = 0; at < parts.len && !run_is_over(r); at += BLOOM_PART_BYTES) {
+        uint8_t key[BLOOM_KEY_BYTES];
+        struct run_key *row =
+            run_row(r, ROW_BLOOM, part_key(&f, kv_get_u32be(parts.data + at), key));
+        uint8_t *room = row != NULL ? run_key_room(r, row, BLOOM_ROW_BYTES) : NULL;
+
+        for (size_t i = 0; room != NULL && i < BLOOM_ROW_BYTES; i++) {
+            room[i] |= parts.data[at + 4 + i];
+        }
+    }
+    resp_simple(r->out, "OK");
 }

@@ -37,8 +37,10 @@ enum {
     X("asking", 1, 0, 0, 0, 0, "cluster", ok, ok) \
     X("auth", -2, CMD_LOGS_IN, 0, 0, 0, "connection", none, auth) \
     X("bf.add", 3, CMD_W, 1, 1, 1, "bloom", bf_items, keyed) \
+    X("bf.dump", 3, CMD_R|CMD_OURS, 1, 1, 1, "bloom", bf_dump, keyed) \
     X("bf.exists", 3, CMD_R, 1, 1, 1, "bloom", bf_items, keyed) \
     X("bf.info", -2, CMD_R, 1, 1, 1, "bloom", bf_info, keyed) \
+    X("bf.load", 3, CMD_W|CMD_OURS, 1, 1, 1, "bloom", bf_load, keyed) \
     X("bf.madd", -3, CMD_W, 1, 1, 1, "bloom", bf_items, keyed) \
     X("bf.mexists", -3, CMD_R, 1, 1, 1, "bloom", bf_items, keyed) \
     X("bf.reserve", -4, CMD_W, 1, 1, 1, "bloom", bf_reserve, keyed) \

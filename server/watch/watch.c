@@ -369,6 +369,7 @@ static struct watch *watch_new(struct watches *ws, struct request *req,
     w->parts_count = parts;
     w->conn = req->conn;
     w->wants_prev = req->rpc.options.prev;
+    w->wants_ttl = req->rpc.options.ttl;
     w->only = req->rpc.options.only;
     return w;
 }

@@ -2,6 +2,7 @@
 #include "raft/base/err.h"
 #include "raft/base/portion.h"
 #include "rpc/event.h"
+#include "server/apply/effect.h"
 #include "server/door/guest.h"
 #include "server/redis/redis.h"
 #include "server/request/conn.h"
@@ -14,7 +15,7 @@ enum {
     WATCH_LOOK_MS = 20,                      /* Until a blocked one is tried again. */
     WATCH_FLUSH_BYTES = 8 * 1024 * 1024,     /* Of changes that a turn looks at. */
     WATCH_BATCH_BYTES_MAX = 3 * 1024 * 1024, /* More: without the values before. */
-    WATCH_EVENT_BYTES = 40,       /* Of one event, beside key and values, at most. */
+    WATCH_EVENT_BYTES = 48,       /* Of one event, beside key and values, at most. */
     WATCH_NOTE_EVENTS = 4096,     /* In a notification, but for a larger batch alone. */
     WATCH_CUT_OFF_MS = 10 * 1000, /* Without a leader: others know more. */
     WATCH_SWEEP_COUNT = 512,      /* Positions told in a turn. */
@@ -24,6 +25,8 @@ _Static_assert((int)KV_REQUEST_BYTES_MAX < (int)WATCH_BATCH_BYTES_MAX,
                "what one request changed fits into a notification");
 _Static_assert(6 * KV_RANGE_ITEMS_MAX + 64 <= KV_RESPONSE_NODES_MAX,
                "a range that one entry deleted does, too");
+_Static_assert(7 * EFFECTS_MAX + 64 <= KV_RESPONSE_NODES_MAX,
+               "and the keys of one run, with their times");
 
 /* ---- what a batch belongs to ---- */
 
@@ -177,7 +180,7 @@ static bool prevs_fit(const struct watch *w, const struct history_batch *batch)
 }
 
 static void add_batch(struct rpc_event_writer *out, const struct watch *w,
-                      const struct history_batch *batch)
+                      const struct group *g, const struct history_batch *batch)
 {
     static const enum rpc_event_type types[] = {
         [HISTORY_PUT] = RPC_EVENT_PUT,
@@ -199,6 +202,7 @@ static void add_batch(struct rpc_event_writer *out, const struct watch *w,
                                   .prev = c.prev};
 
         if (is_wanted(w, c.cause) && holds(&w->node, c.key)) {
+            event.ttl_ms = w->wants_ttl ? group_left_ms(g, c.until_ms) : 0;
             rpc_event_add(out, &event);
         }
     }
@@ -208,7 +212,8 @@ static void add_batch(struct rpc_event_writer *out, const struct watch *w,
 static bool part_write(struct watches *ws, struct watch *w, struct watch_part *part,
                        struct buf *b)
 {
-    const struct history *h = group_history(node_group(ws->node, part->group));
+    struct group *g = node_group(ws->node, part->group);
+    const struct history *h = group_history(g);
     struct watch_part before = *part;
     struct rpc_event_writer out;
     struct history_batch batch;
@@ -229,7 +234,7 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
         }
         ws->looked_bytes += batch.changes.len;
         if (batch.rev > part->after) {
-            add_batch(&out, w, &batch);
+            add_batch(&out, w, g, &batch);
             part->after = batch.rev;
         }
         part->at = next;
@@ -291,7 +296,8 @@ static void watch_write(struct watches *ws, struct watch *w)
     struct buf *b = conn_notify_begin(n, w->conn);
     uint32_t i;
 
-    if (b == NULL) {
+    if (b == NULL ||
+        n->map.closed != 0) { /* It hears of a restore when that is whole. */
         watch_move(ws, w, WATCH_BLOCKED);
         return;
     }

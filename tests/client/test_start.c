@@ -204,7 +204,7 @@ static void refuses_what_does_not_fit_together(void **state)
         rows[i] = kv_get(k);
     }
     rows[0].op = (enum kv_op)0;
-    rows[1].op = (enum kv_op)(KV_OP_FACTS + 1);
+    rows[1].op = (enum kv_op)1000;
     rows[2].level = (enum kv_level)(KV_LEVEL_STALE + 1);
     rows[3].r = 1;
     rows[4] = kv_get(no_bytes);

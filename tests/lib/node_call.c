@@ -184,6 +184,12 @@ void net_request_of(struct rpc_request *q, enum rpc_method method)
     if (rpc_method_kind(method) == RPC_KIND_RUN) {
         filter_request(q);
     }
+    if (method == RPC_BF_LOAD) {
+        q->value = kv_bytes_str("");
+    }
+    if (method == RPC_CLUSTER_NOTE) {
+        q->value = kv_bytes_str("drill");
+    }
     if (method == RPC_KV_WATCH) {
         q->key = kv_bytes_str("w"); /* Nobody writes it: no event comes between. */
     }
@@ -205,8 +211,9 @@ int net_error_of(enum rpc_method method)
         method == RPC_USER_LIST) {
         return KV_EDENIED; /* Without a login. */
     }
-    if (net_is_for_nodes(method)) {
-        return KV_EBADREQUEST;
+    if (net_is_for_nodes(method) || method == RPC_CLUSTER_CLOSE ||
+        method == RPC_CLUSTER_OPEN) {
+        return KV_EBADREQUEST; /* The last two for their id, 0. */
     }
     return rpc_method_lock(method) == RPC_LOCK_KEEPALIVE
                ? KV_EFENCED /* Nobody holds it. */

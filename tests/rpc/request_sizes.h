@@ -218,6 +218,10 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return FLAG("ttl");
     case RPC_OPT_disk_is_gone:
         return FLAG("disk_is_gone");
+    case RPC_OPT_restore:
+        return ANY_INT("restore");
+    case RPC_OPT_hashes:
+        return FLAG("hashes");
     case RPC_OPT_reader:
         return FLAG("reader");
     case RPC_OPT_others:

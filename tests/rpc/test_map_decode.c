@@ -40,7 +40,7 @@ static int decode(struct fixture *f)
 }
 
 enum {
-    KEYS_MAX = 12,
+    KEYS_MAX = 16,
 };
 
 /* The keys that each "v" has: the first ones. */
@@ -49,7 +49,8 @@ static const struct format {
 } formats[] = {
     {MAP_FORMAT, LEVEL_FIRST, 6},
     {MAP_FORMAT_MEMBERS, LEVEL_MEMBERS, 8},
-    {MAP_FORMAT_NODES, LEVEL_NODES, KEYS_MAX},
+    {MAP_FORMAT_NODES, LEVEL_NODES, 12},
+    {MAP_FORMAT_NOTES, LEVEL_NOTES, KEYS_MAX},
 };
 
 static uint32_t all_of(const struct format *format)
@@ -62,8 +63,9 @@ static void pack_empty(struct fixture *f, uint32_t version, uint32_t level,
                        uint32_t keys)
 {
     static const char *const names[KEYS_MAX] = {
-        "v",     "cluster", "epoch",  "vnodes", "nodes", "groups",
-        "level", "next",    "copies", "w",      "heal",  "last_node"};
+        "v",      "cluster", "epoch",  "vnodes", "nodes", "groups",
+        "level",  "next",    "copies", "w",      "heal",  "last_node",
+        "closed", "backup",  "drill",  "restore"};
 
     buf_reset(&f->b);
     pack_map(&f->b, (uint32_t)__builtin_popcount(keys));
@@ -124,6 +126,10 @@ static void refuses_a_map_without_one_of_its_keys(void **state)
         assert_int_equal(f->got.w, k < 2 ? 0 : 7);
         assert_int_equal(f->got.last_node, k < 2 ? 0 : 7);
         assert_int_equal(f->got.heal_ms, k < 2 ? 0 : 7);
+        assert_int_equal(f->got.closed, k < 3 ? 0 : 7);
+        for (uint32_t i = 0; i < MAP_NOTES_COUNT; i++) {
+            assert_int_equal(f->got.notes_ms[i], k < 3 ? 0 : 7);
+        }
         for (uint32_t i = 0; i < formats[k].keys; i++) {
             pack_empty(f, formats[k].v, formats[k].level,
                        all_of(&formats[k]) & ~(1u << i));
@@ -171,7 +177,7 @@ static void pack_with_pair(struct fixture *f, const struct format *format,
                            const char *key)
 {
     pack_format(f, format);
-    f->b.data[0]++;
+    f->b.data[format->keys < 16 ? 0 : 2]++; /* Above 15 the count has two bytes. */
     pack_str(&f->b, key);
     pack_uint(&f->b, 7);
 }

@@ -364,8 +364,12 @@ static void encode_bloom(struct buf *b, enum rpc_method method, const struct rpc
     struct resp_out out = {.buf = &answer, .is_3 = true};
 
     buf_init(&answer, KV_RESPONSE_BYTES_MAX);
-    if (method == RPC_BF_RESERVE) {
+    if (method == RPC_BF_RESERVE || method == RPC_BF_LOAD) {
         resp_simple(out, "OK");
+    } else if (method == RPC_BF_DUMP && sent->r.has_value) {
+        resp_bulk(out, sent->r.value);
+    } else if (method == RPC_BF_DUMP) {
+        resp_nil(out);
     } else if (method == RPC_BF_ADD || method == RPC_BF_EXISTS) {
         resp_bool(out, sent->r.found);
     } else if (method == RPC_BF_INFO) {

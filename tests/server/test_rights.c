@@ -11,7 +11,7 @@ static const char *needs_of(enum rpc_method method)
         {"kv.get kv.range kv.count bf.exists bf.mexists bf.info ", "r"},
         {"kv.put ", "w"},
         {"kv.del kv.delrange ", "d"},
-        {"kv.cas kv.incr kv.getset bf.reserve bf.add bf.madd ", "rw"},
+        {"kv.cas kv.incr kv.getset bf.reserve bf.add bf.madd bf.load ", "rw"},
         {"kv.txn ", "r"},
         {"kv.watch ", "rn"},
         {"hello kv.unwatch session.open session.keepalive session.close cluster.status "

@@ -1,6 +1,8 @@
 /* tests/server/test_run_bloom.c - filters: their error rates measured; rows; sweeps. */
 #include "tests/server/run_test.h"
 
+#include "server/run/object.h"
+
 enum {
     BATCH = 500,
     QUESTIONS = 100 * 1000,
@@ -129,6 +131,70 @@ static void a_head_without_its_rows_is_no_filter(void **state)
     says(f, "bf.exists g a -> -ERR this key is only the head of a filter...");
 }
 
+/* The answer of bf.dump from this part on; NULL: nil. Until the next run. */
+static struct kv_bytes dump(struct fake_run *f, struct kv_bytes head, uint32_t from)
+{
+    uint8_t asked[1024];
+    struct kv_bytes answers;
+    struct resp_item item;
+
+    kv_put_u32be(asked, from);
+    memcpy(asked + 4, head.data, head.len);
+    fake_run_add_with(f, "bf.dump f", kv_bytes(asked, 4 + head.len));
+    assert_int_equal(fake_run_body(f, buf_bytes(&f->body)), 0);
+    buf_reset(&f->body);
+    answers = f->result.answers;
+    assert_true(resp_next(&answers, &item));
+    return item.type == '$' && item.number >= 0 ? item.text : kv_bytes(NULL, 0);
+}
+
+static void a_filter_of_many_layers_is_dumped_and_loaded(void **state)
+{
+    enum {
+        PART = 4 + 4096,
+        COUNT = 200 * BATCH
+    };
+    struct fake_run *f = *state;
+    struct buf head, parts;
+    struct kv_bytes got;
+
+    buf_init(&head, 1000);
+    buf_init(&parts, 1 << 24);
+    says(f, "bf.reserve f 0.001 3000 -> +OK");
+    (void)items(f, "bf.madd", 0, COUNT);
+    buf_append_bytes(&head, f->rows[0].row.value);
+    says(f, "rename f g -> +OK");
+    for (uint32_t from = 0; (got = dump(f, buf_bytes(&head), from)).len > 0;) {
+        buf_append_bytes(&parts, got);
+        from = kv_get_u32be(got.data + got.len - PART) + 1;
+    }
+    assert_non_null(got.data);
+    assert_int_equal(parts.len, (fake_run_rows(f, ROW_BLOOM) - 1) * PART);
+    assert_true(parts.len > 64 * (size_t)PART);
+
+    fake_run_write(f, &(struct effect){.verb = EFFECT_PUT,
+                                       .kind = ROW_KV,
+                                       .key = kv_bytes_str("{db1}f"),
+                                       .value = buf_bytes(&head)});
+    fake_run_add_with(f, "bf.load f", kv_bytes(parts.data, PART - 1));
+    answers_are(f, "a cut row", "-ERR the key holds no filter...");
+    for (size_t at = 0; at < parts.len; at += PART) {
+        fake_run_add_with(f, "bf.load f", kv_bytes(parts.data + at, PART));
+        answers_are(f, "bf.load", "+OK");
+    }
+    assert_int_equal(items(f, "bf.mexists", 0, COUNT), COUNT);
+    assert_in_range(items(f, "bf.mexists", COUNT, COUNT), 0, COUNT / 1000);
+    assert_int_equal(fake_run_rows(f, ROW_BLOOM), 2 * (parts.len / PART + 1));
+
+    kv_put_u32be(parts.data, 31u << 16);
+    fake_run_add_with(f, "bf.load f", kv_bytes(parts.data, PART));
+    answers_are(f, "another layer", "-ERR the key holds no filter...");
+    head.data[OBJECT_HEAD_BYTES] ^= 1; /* No filter has this id. */
+    assert_null(dump(f, buf_bytes(&head), 0).data);
+    buf_close(&head);
+    buf_close(&parts);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -139,6 +205,7 @@ int main(int argc, char **argv)
         WORLD_TEST(a_renamed_filter_keeps_its_rows),
         WORLD_TEST(sweeps_delete_the_rows_of_a_filter_that_is_gone),
         WORLD_TEST(a_head_without_its_rows_is_no_filter),
+        WORLD_TEST(a_filter_of_many_layers_is_dumped_and_loaded),
     };
 
     if (argc > 1) {

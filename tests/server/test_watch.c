@@ -34,9 +34,10 @@ struct watcher {
     size_t pos_len;
     uint32_t count;
     uint32_t progress;
-    uint32_t most; /* Events of one notification. */
-    int ended;     /* Word of an "end" as KV_E*. */
-    uint64_t rev;  /* Of the last event. */
+    uint32_t most;   /* Events of one notification. */
+    int ended;       /* Word of an "end" as KV_E*. */
+    uint64_t rev;    /* Of the last event. */
+    uint32_t ttl_ms; /* The same. */
     char heard[HEARD_MAX][TEXT_MAX];
     struct rpc_decoder decoder;
 };
@@ -158,6 +159,7 @@ static void watcher_listen(struct watcher *w)
             } else {
                 hear(w, &e);
                 w->rev = e.rev;
+                w->ttl_ms = e.ttl_ms;
             }
         }
         pos_take(w, events.pos);
@@ -224,6 +226,71 @@ static void a_watch_hears_puts_and_deletes_of_its_key(void **state)
     assert_non_null(strstr(w->heard[1], "put a 2 "));
     assert_non_null(strstr(w->heard[2], "del a "));
     assert_non_null(strstr(w->heard[2], " was 2"));
+    watcher_free(w);
+    net_free(net);
+}
+
+static void a_watch_that_asks_hears_what_is_left_of_a_key(void **state)
+{
+    struct net *net = net_ready(3, 1);
+    struct watcher *w = watcher_new(net, "k", false),
+                   *plain = watcher_new(net, "k", false);
+    struct net_answer a;
+    struct rpc_request q;
+
+    (void)state;
+    w->request.options.ttl = true;
+    w->request.options.has = RPC_OPT_BIT(RPC_OPT_ttl);
+    assert_int_equal(watcher_open(w, 2), 0);
+    assert_int_equal(watcher_open(plain, 2), 0);
+    rpc_request_init(&q, RPC_KV_PUT, 0);
+    q.key = q.value = kv_bytes_str("k");
+    q.options.ttl_ms = 60000;
+    for (uint32_t i = 0; i < 4; i++) {
+        q.options.has = i % 2 == 0 ? RPC_OPT_BIT(RPC_OPT_ttl_ms) : 0;
+        assert_int_equal(net_call_once(net, 1, &q, &a), 0);
+        net_run_ms(net, 500);
+        watcher_listen(w);
+        watcher_listen(plain);
+        assert_int_equal(w->count, i + 1);
+        assert_in_range(w->ttl_ms, i % 2 == 0 ? 59000 : 0, i % 2 == 0 ? 60000 : 0);
+        assert_int_equal(plain->ttl_ms, 0);
+    }
+    watcher_close(w);
+    watcher_close(plain);
+    watcher_free(w);
+    watcher_free(plain);
+    net_free(net);
+}
+
+static void a_watch_hears_of_a_restore_when_that_is_whole(void **state)
+{
+    struct net *net = net_ready(3, 1);
+    struct watcher *w = watcher_new(net, "k", false);
+    struct rpc_request change, put;
+    struct net_answer a;
+
+    (void)state;
+    assert_int_equal(watcher_open(w, 2), 0);
+    rpc_request_init(&change, RPC_CLUSTER_CLOSE, 0);
+    change.token = 7;
+    rpc_request_init(&put, RPC_KV_PUT, 0);
+    put.key = put.value = kv_bytes_str("k");
+    put.options.restore = 7;
+    put.options.has = RPC_OPT_BIT(RPC_OPT_restore);
+    assert_int_equal(net_call_once(net, 1, &change, &a), 0);
+    net_run_ms(net, 500);
+    assert_int_equal(net_call_once(net, 1, &put, &a), 0);
+    net_run_ms(net, 6000);
+    watcher_listen(w);
+    assert_int_equal(w->count, 0);
+
+    change.method = RPC_CLUSTER_OPEN;
+    assert_int_equal(net_call_once(net, 1, &change, &a), 0);
+    net_run_ms(net, 500);
+    watcher_listen(w);
+    assert_int_equal(w->count, 1);
+    watcher_close(w);
     watcher_free(w);
     net_free(net);
 }
@@ -846,6 +913,8 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_watch_hears_puts_and_deletes_of_its_key),
         cmocka_unit_test(a_filter_keeps_other_changes_back),
+        cmocka_unit_test(a_watch_that_asks_hears_what_is_left_of_a_key),
+        cmocka_unit_test(a_watch_hears_of_a_restore_when_that_is_whole),
         cmocka_unit_test(a_filtered_watch_hears_of_its_progress),
         cmocka_unit_test(a_resumed_watch_hears_of_its_progress),
         cmocka_unit_test(an_ended_watch_hears_nothing_more),

@@ -238,7 +238,7 @@ check_mirror() { # each source has a test of its name or a line in tests/README.
 
 check_scripts() { # scripts are executable, say what they are, and pass bash -n
   local f
-  find scripts tests .ci -type f \( -name '*.sh' -o -path '.ci/run' \) 2> /dev/null | sort | while read -r f; do
+  find scripts tests .ci ops -type f \( -name '*.sh' -o -path '.ci/run' \) 2> /dev/null | sort | while read -r f; do
     [ -x "$f" ] || [[ $f == tests/lib/* || $f == tests/e2e/lib.sh ]] || echo "$f:1: is not executable"
     sed -n 2p "$f" | grep -qF "# $f - " || echo "$f:2: say \"# $f - what it is\""
     bash -n "$f" || echo "$f:1: does not parse"

@@ -1,0 +1,72 @@
+/* server/cluster/change_note.c - when the last backup was, and that a restore runs.
+ *
+ * Both stand in the map, which each node has and keeps: so any node tells the age of a
+ * backup, and refuses requests while the cluster is closed, without asking anybody.
+ */
+#include "rpc/level.h"
+#include "rpc/text.h"
+#include "server/cluster/change_parts.h"
+#include "server/node_parts.h"
+
+enum {
+    NOTE_AHEAD_MS_MAX =
+        3600 * 1000, /* A note from the future would hide old backups. */
+};
+
+enum answer change_ask_note(const struct asked *a)
+{
+    const struct rpc_request *q = &a->req->rpc;
+    uint64_t wall_ms = a->n->env->ops->wall_ms(a->n->env);
+    char quoted[TEXT_QUOTE_BYTES];
+    enum map_note note = MAP_NOTE_BACKUP;
+
+    if (!change_has_level(a, LEVEL_NOTES, "backups are noted")) {
+        return REFUSED;
+    }
+    while (note < MAP_NOTES_COUNT &&
+           !kv_bytes_equal(q->value, kv_bytes_str(map_note_name(note)))) {
+        note++;
+    }
+    if (note == MAP_NOTES_COUNT) {
+        return change_refuse(a,
+                             "there is no note %s; there are: backup, drill, restore",
+                             text_quote(q->value, quoted));
+    }
+    if (q->token > wall_ms + NOTE_AHEAD_MS_MAX) {
+        return change_refuse(
+            a,
+            "this %s lies %llu s ahead of the clock of node %u; set the "
+            "clock that is wrong",
+            map_note_name(note), (unsigned long long)(q->token - wall_ms) / 1000,
+            a->n->config.id);
+    }
+    if (q->token <= a->m->notes_ms[note]) {
+        return change_tell(a, NOTHING, "this %s or a later one is noted",
+                           map_note_name(note));
+    }
+    a->m->notes_ms[note] = q->token;
+    return change_tell(a, CHANGED, "the %s is noted", map_note_name(note));
+}
+
+enum answer change_ask_closed(const struct asked *a)
+{
+    const struct rpc_request *q = &a->req->rpc;
+    uint64_t closed = q->method == RPC_CLUSTER_CLOSE ? q->token : 0;
+
+    if (!change_has_level(a, LEVEL_NOTES, "a backup is restored")) {
+        return REFUSED;
+    }
+    if (q->token == 0) {
+        return change_refuse(a, "a restore needs a number above 0");
+    }
+    if (a->m->closed != 0 && a->m->closed != q->token) {
+        return change_refuse(a, "the restore of another backup has begun. Run that one "
+                                "again, or begin with empty data folders");
+    }
+    if (a->m->closed == closed) {
+        return change_tell(a, NOTHING, "it is %s already",
+                           closed != 0 ? "closed" : "open");
+    }
+    a->m->closed = closed;
+    return change_tell(a, CHANGED, "%s", closed != 0 ? "closed" : "open");
+}
