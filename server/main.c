@@ -501,6 +501,7 @@ static int kvd_main(struct kvd *k, enum config_action action)
                              4 * k->config.node.election_timeout_ms),
         .clients_out_max = k->config.node.memory_bytes_max / CLIENTS_OUT_SHARE,
         .log = &k->log,
+        .data_dir = k->config.data_dir,
     };
     int status;
 

@@ -2,6 +2,7 @@
 #include "server/admin/facts.h"
 
 #include "raft/base/err.h"
+#include "rpc/level.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/moves.h"
@@ -335,6 +336,23 @@ static uint64_t founded_at_ms(const struct node *n)
     return first_ms == UINT64_MAX ? 0 : first_ms;
 }
 
+static void notes_fill(struct making *m, struct facts_report *out)
+{
+    const struct map *map = &m->node->map;
+    struct facts_note *notes = arena_alloc(m->arena, MAP_NOTES_COUNT * sizeof *notes);
+
+    m->has_failed |= notes == NULL;
+    out->keeps_notes = map->level >= LEVEL_NOTES;
+    out->is_restoring = map->closed != 0;
+    out->notes = notes;
+    for (enum map_note i = 0; notes != NULL && i < MAP_NOTES_COUNT; i++) {
+        if (map->notes_ms[i] != 0) {
+            notes[out->notes_count++] =
+                (struct facts_note){map_note_name(i), map->notes_ms[i]};
+        }
+    }
+}
+
 int facts_own_report(struct node *n, bool is_whole, struct arena *arena,
                      struct facts_report *out)
 {
@@ -358,6 +376,7 @@ int facts_own_report(struct node *n, bool is_whole, struct arena *arena,
     if (is_whole) {
         groups_fill(&m, out);
         moves_fill(&m, out);
+        notes_fill(&m, out);
     }
     return m.has_failed ? KV_ENOMEM : 0;
 }

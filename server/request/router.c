@@ -225,7 +225,7 @@ static void answer_late(struct node *n, struct request *req, uint32_t list)
 
 bool router_passes_trace(const struct node *n, uint32_t node)
 {
-    return node != 0 && peers_level(n, node) >= LEVEL_NEWEST;
+    return node != 0 && peers_level(n, node) >= LEVEL_NOTES;
 }
 
 /* The message that `node` gets for a request. Empty: no memory. */
