@@ -159,7 +159,12 @@
     X(K135, "a script has the leader's rights", "")                                   \
     X(K136, "users are made while the door is open", "")                              \
     X(K137, "a node that is cut comes back", "")                                      \
-    X(K138, "who fails to log in may everything", "")
+    X(K138, "who fails to log in may everything", "")                                 \
+    X(K140, "a backup's pages do not name what the watch has told", "")               \
+    X(K141, "a backup drops changes that come during a page", "")                     \
+    X(K142, "a backup does not wait for the watch to pass its moment", "")            \
+    X(K143, "a backup holds changes from behind its moment", "")                      \
+    X(K144, "a backup's moment is not confirmed", "")
 
 #ifdef KV_MUTANTS
 enum kv_bug {
