@@ -1,0 +1,235 @@
+# ops/alerts_test.yml - each alert fires, and stays silent: promtool test rules ops/alerts_test.yml
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+
+- name: one node answers, then none; the targets of another job vanish
+  interval: 1m
+  input_series:
+  - {series: 'up{job="kvd",instance="n1"}', values: '1x10 0x10'}
+  - {series: 'up{job="kvd",instance="n2"}', values: '1 0x20'}
+  - {series: 'up{job="web",instance="w"}', values: '0x20'}
+  - {series: 'kvd_node_info{job="store",cluster="d",node="1",instance="m1"}', values: '1x10 stale'}
+  alert_rule_test:
+  - {eval_time: 10m, alertname: KvdNobodyAnswers, exp_alerts: []}
+  - eval_time: 15m
+    alertname: KvdNobodyAnswers
+    exp_alerts:
+    - exp_labels: {severity: page, job: kvd}
+      exp_annotations:
+        summary: "no node of kvd answers"
+        action: "systemctl status kvd; journalctl -u kvd -p err"
+    - exp_labels: {severity: page, job: store}
+      exp_annotations:
+        summary: "no node of store answers"
+        action: "systemctl status kvd; journalctl -u kvd -p err"
+
+- name: an election meets a scrape, a node is cut off; then the leader is gone, though another cluster's is there
+  interval: 1m
+  input_series:
+  - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x130'}
+  - {series: 'kvd_node_info{cluster="c",node="2",instance="n2"}', values: '1x130'}
+  - {series: 'kvd_node_info{cluster="d",node="1",instance="m1"}', values: '1x130'}
+  - {series: 'kvd_group_has_leader{group="3",instance="n1"}', values: '1 0 1x5 0x12'}
+  - {series: 'kvd_group_has_leader{group="3",instance="n2"}', values: '0x20'}
+  - {series: 'kvd_group_has_leader{group="3",instance="m1"}', values: '1x20'}
+  alert_rule_test:
+  - {eval_time: 1m, alertname: KvdGroupWithoutLeader, exp_alerts: []}
+  - {eval_time: 6m, alertname: KvdGroupWithoutLeader, exp_alerts: []}
+  - eval_time: 12m
+    alertname: KvdGroupWithoutLeader
+    exp_alerts:
+    - exp_labels: {severity: page, cluster: c, group: "3"}
+      exp_annotations:
+        summary: "group 3 has no leader: its keys cannot be written"
+        action: "kvctl check"
+
+- name: a node restarts, and later stays away; one that is cut off sees too little; a node alone
+  interval: 1m
+  input_series:
+  - {series: 'kvd_spare_nodes{cluster="c",instance="n1"}', values: '1x4 0x4 1x10 0x20'}
+  - {series: 'kvd_spare_nodes{cluster="c",instance="n2"}', values: '-1x40'}
+  - {series: 'kvd_spare_nodes_whole{cluster="c",instance="n1"}', values: '1x40'}
+  - {series: 'kvd_spare_nodes{cluster="d",instance="m1"}', values: '0x40'}
+  - {series: 'kvd_spare_nodes_whole{cluster="d",instance="m1"}', values: '0x40'}
+  alert_rule_test:
+  - {eval_time: 9m, alertname: KvdNextFailureIsFatal, exp_alerts: []}
+  - {eval_time: 20m, alertname: KvdNextFailureIsFatal, exp_alerts: []}
+  - eval_time: 38m
+    alertname: KvdNextFailureIsFatal
+    exp_alerts:
+    - exp_labels: {severity: page, cluster: c}
+      exp_annotations:
+        summary: "cluster c cannot lose another node"
+        action: "kvctl check"
+
+- name: full at one scrape, then for good
+  interval: 1m
+  input_series:
+  - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x130'}
+  - {series: 'kvd_disk_no_space{instance="n1"}', values: '0 1 0x3 1x5'}
+  alert_rule_test:
+  - {eval_time: 1m, alertname: KvdNoSpace, exp_alerts: []}
+  - {eval_time: 5m, alertname: KvdNoSpace, exp_alerts: []}
+  - eval_time: 8m
+    alertname: KvdNoSpace
+    exp_alerts:
+    - exp_labels: {severity: page, cluster: c, instance: n1}
+      exp_annotations:
+        summary: "n1 is full and refuses writes"
+        action: "delete keys, or give it more disk or quota"
+
+- name: damage of long ago; new damage, damage at the start, replicas that differ
+  interval: 1m
+  input_series:
+  - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x130'}
+  - {series: 'kvd_node_info{cluster="c",node="2",instance="n2"}', values: '1x130'}
+  - {series: 'kvd_node_info{cluster="c",node="3",instance="n3"}', values: '1x130'}
+  - {series: 'kvd_damages_found_total{instance="n1"}', values: '1x9 2x120'}
+  - {series: 'kvd_uptime_seconds{instance="n1"}', values: '90000+60x130'}
+  - {series: 'kvd_damages_found_total{instance="n2"}', values: '_x10 1x120'}
+  - {series: 'kvd_uptime_seconds{instance="n2"}', values: '_x10 20+60x120'}
+  - {series: 'kvd_groups_differing{instance="n3"}', values: '0x9 1x5 0x115'}
+  alert_rule_test:
+  - {eval_time: 9m, alertname: KvdDamageFound, exp_alerts: []}
+  - eval_time: 11m
+    alertname: KvdDamageFound
+    exp_alerts:
+    - exp_labels: {severity: page, cluster: c, instance: n1}
+      exp_annotations:
+        summary: "n1 found damaged data, or replicas that differ"
+        action: "kvctl check"
+    - exp_labels: {severity: page, cluster: c, instance: n2}
+      exp_annotations:
+        summary: "n2 found damaged data, or replicas that differ"
+        action: "kvctl check"
+    - exp_labels: {severity: page, cluster: c, instance: n3}
+      exp_annotations:
+        summary: "n3 found damaged data, or replicas that differ"
+        action: "kvctl check"
+  - {eval_time: 80m, alertname: KvdDamageFound, exp_alerts: []}
+
+- name: one link is broken, then the node is gone
+  interval: 1m
+  input_series:
+  - {series: 'kvd_hears{cluster="c",node="3",instance="n1"}', values: '0x40'}
+  - {series: 'kvd_hears{cluster="c",node="3",instance="n2"}', values: '1x19 0x20'}
+  alert_rule_test:
+  - {eval_time: 19m, alertname: KvdNodeDown, exp_alerts: []}
+  - {eval_time: 30m, alertname: KvdNodeDown, exp_alerts: []}
+  - eval_time: 36m
+    alertname: KvdNodeDown
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c, node: "3"}
+      exp_annotations:
+        summary: "nobody hears node 3"
+        action: "start it; if its disk is lost: kvctl node replace 3"
+
+- name: a disk fills up; another is nearly full and stays so
+  interval: 1m
+  input_series:
+  - {series: 'kvd_store_free_bytes{cluster="c",env="state",instance="n1"}', values: '1000-5x190'}
+  - {series: 'kvd_store_used_bytes{env="state",instance="n1"}', values: '0+5x190'}
+  - {series: 'kvd_store_free_bytes{cluster="c",env="state",instance="n2"}', values: '100x190'}
+  - {series: 'kvd_store_used_bytes{env="state",instance="n2"}', values: '900x190'}
+  alert_rule_test:
+  - {eval_time: 2h, alertname: KvdDiskFillsUp, exp_alerts: []}
+  - eval_time: 3h
+    alertname: KvdDiskFillsUp
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c, env: state, instance: n1}
+      exp_annotations:
+        summary: "the state of n1 is full within a day"
+        action: "delete keys, or give it more disk or quota"
+
+- name: a disk turns slow; another has nothing to write
+  interval: 1m
+  input_series:
+  - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x130'}
+  - {series: 'kvd_node_info{cluster="c",node="2",instance="n2"}', values: '1x130'}
+  - {series: 'kvd_log_commit_duration_seconds_sum{instance="n1"}', values: '0+1x20 104+84x20'}
+  - {series: 'kvd_log_commit_duration_seconds_count{instance="n1"}', values: '0+1000x41'}
+  - {series: 'kvd_log_commit_duration_seconds_sum{instance="n2"}', values: '9x41'}
+  - {series: 'kvd_log_commit_duration_seconds_count{instance="n2"}', values: '9x41'}
+  alert_rule_test:
+  - {eval_time: 28m, alertname: KvdSlowDisk, exp_alerts: []}
+  - eval_time: 40m
+    alertname: KvdSlowDisk
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c, instance: n1}
+      exp_annotations:
+        summary: "a sync of the disk of n1 takes 84ms"
+        action: "iostat -x 1; move it to another disk"
+
+- name: one clock of three falls behind, and thinks the others ahead
+  interval: 1m
+  input_series:
+  - {series: 'kvd_clock_offset_seconds{cluster="c",node="1",instance="n1"}', values: '0x20'}
+  - {series: 'kvd_clock_offset_seconds{cluster="c",node="1",instance="n2"}', values: '0x20'}
+  - {series: 'kvd_clock_offset_seconds{cluster="c",node="1",instance="n3"}', values: '0.1x9 2x10'}
+  - {series: 'kvd_clock_offset_seconds{cluster="c",node="3",instance="n1"}', values: '-0.1x9 -2x10'}
+  - {series: 'kvd_clock_offset_seconds{cluster="c",node="3",instance="n2"}', values: '-0.1x9 -2x10'}
+  - {series: 'kvd_clock_offset_seconds{cluster="c",node="3",instance="n3"}', values: '0x20'}
+  alert_rule_test:
+  - {eval_time: 12m, alertname: KvdClockOff, exp_alerts: []}
+  - eval_time: 18m
+    alertname: KvdClockOff
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c, node: "3"}
+      exp_annotations:
+        summary: "the clock of node 3 is off by 2s"
+        action: "timedatectl status"
+
+- name: group 1 is handed over often; group 2 is lost often, by two nodes in turn
+  interval: 1m
+  input_series:
+  - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x130'}
+  - {series: 'kvd_node_info{cluster="c",node="2",instance="n2"}', values: '1x130'}
+  - {series: 'kvd_group_elections_won_total{group="1",instance="n1"}', values: '0+1x70'}
+  - {series: 'kvd_group_elections_asked_total{group="1",instance="n1"}', values: '0+1x70'}
+  - {series: 'kvd_group_elections_won_total{group="2",instance="n1"}', values: '0x49 1+1x3 4x17'}
+  - {series: 'kvd_group_elections_asked_total{group="2",instance="n1"}', values: '0x70'}
+  - {series: 'kvd_group_elections_won_total{group="2",instance="n2"}', values: '0x49 1+1x3 4x17'}
+  - {series: 'kvd_group_elections_asked_total{group="2",instance="n2"}', values: '0x70'}
+  alert_rule_test:
+  - {eval_time: 51m, alertname: KvdElectionsOften, exp_alerts: []}
+  - eval_time: 65m
+    alertname: KvdElectionsOften
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c, group: "2"}
+      exp_annotations:
+        summary: "group 2 loses its leader again and again"
+        action: "kvctl check; look for lost packets, and for nodes that stand still"
+
+- name: backups have stopped; in another cluster only one node has not heard of the last
+  interval: 1m
+  input_series:
+  - {series: 'kvd_note_timestamp_seconds{cluster="c",note="backup",instance="n1"}', values: '-690600x30'}
+  - {series: 'kvd_note_timestamp_seconds{cluster="d",note="backup",instance="m1"}', values: '-900000x30'}
+  - {series: 'kvd_note_timestamp_seconds{cluster="d",note="backup",instance="m2"}', values: '0x30'}
+  - {series: 'kvd_note_timestamp_seconds{cluster="d",note="drill",instance="m2"}', values: '-900000x30'}
+  alert_rule_test:
+  - {eval_time: 10m, alertname: KvdBackupTooOld, exp_alerts: []}
+  - eval_time: 20m
+    alertname: KvdBackupTooOld
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c}
+      exp_annotations:
+        summary: "cluster c has no backup of the last 8 days"
+        action: "kvctl backup FILE"
+
+- name: a certificate comes near its end
+  interval: 1m
+  input_series:
+  - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x130'}
+  - {series: 'kvd_certificate_seconds{file="tls.crt",instance="n1"}', values: '5184600-60x30'}
+  - {series: 'kvd_certificate_seconds{file="ca.crt",instance="n1"}', values: '600000000x30'}
+  alert_rule_test:
+  - {eval_time: 10m, alertname: KvdCertificateEnds, exp_alerts: []}
+  - eval_time: 20m
+    alertname: KvdCertificateEnds
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c, file: tls.crt, instance: n1}
+      exp_annotations:
+        summary: "tls.crt of n1 ends within 60 days, or has ended"
+        action: "kvctl check"
