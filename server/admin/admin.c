@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "raft/base/err.h"
 #include "rpc/buf.h"
@@ -12,34 +13,26 @@
 #include "server/cluster/forming.h"
 #include "server/cluster/moves.h"
 #include "server/admin/expiry.h"
+#include "server/admin/gather.h"
 #include "server/admin/metrics.h"
+#include "server/admin/overview.h"
+#include "server/admin/page.h"
+#include "server/admin/print.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers.h"
 #include "server/request/router.h"
 #include "storage/failpoint.h"
 
 enum {
-    ADMIN_LINE_BYTES = 512,
     HTTP_OK = 200,
+    HTTP_BAD_REQUEST = 400,
     HTTP_NOT_FOUND = 404,
     HTTP_ERROR = 500,
     HTTP_UNAVAILABLE = 503,
     CHECK_DISK = 3,
+    REPORT_FRESH_MS = 2000, /* An older one is not shown: the next is waited for. */
+    ADVICE_BLOCK_BYTES = 16 * 1024,
 };
-
-static void text(struct buf *b, const char *format, ...) KV_PRINTF(2, 3);
-static void text(struct buf *b, const char *format, ...)
-{
-    char line[ADMIN_LINE_BYTES];
-    va_list args;
-    int len;
-
-    va_start(args, format);
-    len = vsnprintf(line, sizeof(line), format, args);
-    va_end(args);
-    KV_ASSERT(len >= 0);
-    buf_append(b, line, KV_MIN((size_t)len, sizeof(line) - 1));
-}
 
 /* ---- readiness ---- */
 
@@ -134,11 +127,11 @@ static void doors_tell(const struct node *n, struct buf *out)
     }
     for (uint32_t i = 0; has_tls && i < n->map.nodes_count; i++) {
         if (peers_door(n, n->map.nodes[i].id, &door) && door != RPC_DOOR_LOCKED) {
-            text(out, "[-]door open at node %u: %s\n", n->map.nodes[i].id,
-                 door == RPC_DOOR_OPEN
-                     ? "start it with --tls DIR --insecure"
-                     : "once all have --tls and everybody logs in, start it "
-                       "without --insecure");
+            print_text(out, "[-]door open at node %u: %s\n", n->map.nodes[i].id,
+                       door == RPC_DOOR_OPEN
+                           ? "start it with --tls DIR --insecure"
+                           : "once all have --tls and everybody logs in, start it "
+                             "without --insecure");
         }
     }
 }
@@ -157,16 +150,16 @@ static int get_readyz(struct node *n, const char *query, struct buf *out)
 
     for (i = 0; i < ADMIN_CHECKS && tells; i++) {
         if (checks[i].ok) {
-            text(out, "[+]%s ok\n", checks[i].name);
+            print_text(out, "[+]%s ok\n", checks[i].name);
         } else {
-            text(out, "[-]%s failed: %s\n", checks[i].name, checks[i].reason);
+            print_text(out, "[-]%s failed: %s\n", checks[i].name, checks[i].reason);
         }
     }
     if (tells && expiry.has_ended) {
-        text(out, "[-]certificates failed: %s\n", expiry.words);
+        print_text(out, "[-]certificates failed: %s\n", expiry.words);
     } else if (tells && has_tls) {
-        text(out, "[+]certificates ok%s%s\n", expiry.words[0] != '\0' ? ", " : "",
-             expiry.words);
+        print_text(out, "[+]certificates ok%s%s\n", expiry.words[0] != '\0' ? ", " : "",
+                   expiry.words);
     }
     /* They are the cluster's trouble, and no reason to send clients elsewhere. */
     if (verbose) {
@@ -174,33 +167,16 @@ static int get_readyz(struct node *n, const char *query, struct buf *out)
     }
     while (verbose && moves_next(n, &group, &move)) {
         if (move.state == MOVE_STUCK) {
-            text(out, "[-]move r%u is stuck: %s\n", move.told.group, move.why);
+            print_text(out, "[-]move r%u is stuck: %s\n", move.told.group, move.why);
         }
     }
-    text(out, "%s\n",
-         ready ? (verbose ? "readyz check passed" : "ok") : "readyz check failed");
+    print_text(out, "%s\n",
+               ready ? (verbose ? "readyz check passed" : "ok")
+                     : "readyz check failed");
     return ready ? HTTP_OK : HTTP_UNAVAILABLE;
 }
 
 /* ---- status as JSON ---- */
-
-/* A JSON string; what is not printable ASCII becomes an escape. */
-static void json_string(struct buf *b, const char *s)
-{
-    text(b, "\"");
-    for (; *s != '\0'; s++) {
-        unsigned char c = (unsigned char)*s;
-
-        if (c == '"' || c == '\\') {
-            text(b, "\\%c", c);
-        } else if (c < 0x20 || c >= 0x7f) {
-            text(b, "\\u%04x", c);
-        } else {
-            text(b, "%c", c);
-        }
-    }
-    text(b, "\"");
-}
 
 static const char *phase_text(enum node_phase phase)
 {
@@ -218,22 +194,23 @@ static void status_nodes(const struct node *n, struct buf *b)
 {
     uint32_t i;
 
-    text(b, "\"nodes\":[");
+    print_text(b, "\"nodes\":[");
     for (i = 0; i < n->map.nodes_count; i++) {
         const struct map_node *m = &n->map.nodes[i];
         bool self = m->id == n->config.id;
 
-        text(b, "%s{\"id\":%u,\"host\":", i > 0 ? "," : "", m->id);
-        json_string(b, m->host);
-        text(b, ",\"client\":%u,\"peer\":%u,\"http\":%u,\"zone\":", m->client_port,
-             m->peer_port, m->http_port);
-        json_string(b, m->zone);
-        text(b, ",\"up\":%s,\"trouble\":",
-             self || peers_is_up(n, m->id) ? "true" : "false");
-        json_string(b, self ? "" : peers_trouble(n, m->id));
-        text(b, "}");
+        print_text(b, "%s{\"id\":%u,\"host\":", i > 0 ? "," : "", m->id);
+        print_json_string(b, m->host);
+        print_text(b,
+                   ",\"client\":%u,\"peer\":%u,\"http\":%u,\"zone\":", m->client_port,
+                   m->peer_port, m->http_port);
+        print_json_string(b, m->zone);
+        print_text(b, ",\"up\":%s,\"trouble\":",
+                   self || peers_is_up(n, m->id) ? "true" : "false");
+        print_json_string(b, self ? "" : peers_trouble(n, m->id));
+        print_text(b, "}");
     }
-    text(b, "]");
+    print_text(b, "]");
 }
 
 static void status_group(const struct node *n, group_id id, struct buf *b)
@@ -243,43 +220,126 @@ static void status_group(const struct node *n, group_id id, struct buf *b)
     uint32_t i;
 
     node_group_status(n, id, &s);
-    text(b,
-         "{\"id\":%u,\"leader\":%u,\"term\":%" PRIu64 ",\"commit\":%" PRIu64
-         ",\"applied\":%" PRIu64 ",\"w\":%u,\"voters\":[",
-         s.id, s.leader, s.term, s.commit, s.applied, s.w);
+    print_text(b,
+               "{\"id\":%u,\"leader\":%u,\"term\":%" PRIu64 ",\"commit\":%" PRIu64
+               ",\"applied\":%" PRIu64 ",\"w\":%u,\"voters\":[",
+               s.id, s.leader, s.term, s.commit, s.applied, s.w);
     for (i = 0; i < s.voters_count; i++) {
-        text(b, "%s%u", i > 0 ? "," : "", s.voters[i]);
+        print_text(b, "%s%u", i > 0 ? "," : "", s.voters[i]);
     }
-    text(b, "]");
+    print_text(b, "]");
     if (g != NULL) { /* Equal on all replicas at the same index. */
         const struct state_meta *m = group_state_meta(g);
 
-        text(b, ",\"state_index\":%" PRIu64 ",\"state_hash\":\"%016" PRIx64 "\"",
-             m->applied.pos.index, m->changes_hash);
+        print_text(b, ",\"state_index\":%" PRIu64 ",\"state_hash\":\"%016" PRIx64 "\"",
+                   m->applied.pos.index, m->changes_hash);
     }
-    text(b, "}");
+    print_text(b, "}");
 }
 
 static int get_status(struct node *n, struct buf *b)
 {
     uint32_t i;
 
-    text(b,
-         "{\"node\":%u,\"cluster\":\"%016" PRIx64
-         "\",\"version\":\"%s\",\"phase\":\"%s\",",
-         n->config.id, forming_cluster(n), KV_VERSION_STRING, phase_text(n->phase));
-    text(b, "\"uptime_ms\":%" PRIu64 ",\"waiting_for\":", n->now_ms - n->start_ms);
-    json_string(b, n->waiting_for);
-    text(b, ",\"epoch\":%" PRIu64 ",", n->map.epoch);
+    print_text(b,
+               "{\"node\":%u,\"cluster\":\"%016" PRIx64
+               "\",\"version\":\"%s\",\"phase\":\"%s\",",
+               n->config.id, forming_cluster(n), KV_VERSION_STRING,
+               phase_text(n->phase));
+    print_text(b,
+               "\"uptime_ms\":%" PRIu64 ",\"waiting_for\":", n->now_ms - n->start_ms);
+    print_json_string(b, n->waiting_for);
+    print_text(b, ",\"epoch\":%" PRIu64 ",", n->map.epoch);
     status_nodes(n, b);
-    text(b, ",\"meta\":");
+    print_text(b, ",\"meta\":");
     status_group(n, NODE_META_GROUP, b);
-    text(b, ",\"groups\":[");
+    print_text(b, ",\"groups\":[");
     for (i = 0; i < n->map.groups_count; i++) {
-        text(b, "%s", i > 0 ? "," : "");
+        print_text(b, "%s", i > 0 ? "," : "");
         status_group(n, n->map.groups[i].id, b);
     }
-    text(b, "]}\n");
+    print_text(b, "]}\n");
+    return HTTP_OK;
+}
+
+/* ---- for the page ---- */
+
+#define JSON "application/json"
+
+/* If not, it says why. */
+static bool is_in_cluster(const struct node *n, struct buf *b)
+{
+    if (n->phase == NODE_STOPPING || n->phase == NODE_HALTED) {
+        print_text(b, "node %u is stopping\n", n->config.id);
+        return false;
+    }
+    if (!n->map_known) {
+        print_text(b, "node %u is waiting: %s\n", n->config.id, n->waiting_for);
+    }
+    return n->map_known;
+}
+
+static int get_cluster(struct node *n, struct buf *b, const char **out_type)
+{
+    const struct facts_report *report;
+    struct advice advice;
+    struct arena arena;
+    uint64_t age_ms = 0;
+
+    if (!is_in_cluster(n, b)) {
+        return HTTP_UNAVAILABLE;
+    }
+    report = gather_newest(n, GATHER_PAGE, &age_ms);
+    if (report == NULL || age_ms > REPORT_FRESH_MS) {
+        return ADMIN_LATER;
+    }
+    arena_init(&arena, ADVICE_BLOCK_BYTES, FACTS_ARENA_BYTES);
+    if (advice_give(report, &arena, &advice) == 0) {
+        overview_write(report, &advice, b);
+    } else {
+        b->error = KV_ENOMEM;
+    }
+    arena_close(&arena);
+    *out_type = JSON;
+    return HTTP_OK;
+}
+
+/* "n=12182"; KV_SLOTS: it is something else. */
+static uint32_t slot_parse(const char *query)
+{
+    size_t digits;
+
+    if (query == NULL || strncmp(query, "n=", 2) != 0) {
+        return KV_SLOTS;
+    }
+    digits = strspn(query + 2, "0123456789");
+    if (digits == 0 || digits > 5 || query[2 + digits] != '\0') {
+        return KV_SLOTS;
+    }
+    return (uint32_t)KV_MIN(strtoul(query + 2, NULL, 10), (unsigned long)KV_SLOTS);
+}
+
+static int get_slot(struct node *n, const char *query, struct buf *b,
+                    const char **out_type)
+{
+    uint32_t slot = slot_parse(query);
+    struct rpc_group_status s;
+
+    if (slot == KV_SLOTS) {
+        print_text(b, "name a slot from 0 to %d: /v1/slot?n=12182\n", KV_SLOTS - 1);
+        return HTTP_BAD_REQUEST;
+    }
+    if (!is_in_cluster(n, b)) {
+        return HTTP_UNAVAILABLE;
+    }
+    node_group_status(n, n->map.slots[slot], &s);
+    print_text(b, "{\"slot\":%u,\"group\":%u,\"leader\":%u,\"replicas\":[", slot, s.id,
+               s.leader);
+    for (uint32_t i = 0; i < s.voters_count; i++) {
+        print_text(b, "%s%u", i > 0 ? "," : "", s.voters[i]);
+    }
+    print_text(b, "]}\n");
+    *out_type = JSON;
     return HTTP_OK;
 }
 
@@ -292,11 +352,11 @@ static int get_failpoints(const char *query, struct buf *b)
     struct failpoint_about about;
 
     if (query != NULL && query[0] != '\0' && !failpoint_arm(query)) {
-        text(b, "no such point, or it cannot do that; see kvd --failpoints\n");
+        print_text(b, "no such point, or it cannot do that; see kvd --failpoints\n");
         return HTTP_NOT_FOUND;
     }
     for (size_t i = 0; failpoint_about(i, &about); i++) {
-        text(b, "%s %" PRIu64 "\n", about.name, about.hits);
+        print_text(b, "%s %" PRIu64 "\n", about.name, about.hits);
     }
     return HTTP_OK;
 }
@@ -311,7 +371,7 @@ int admin_get(struct node *n, const char *path, const char *query, struct buf *o
 
     *out_type = "text/plain; charset=utf-8";
     if (strcmp(path, "/livez") == 0) {
-        text(out, "ok\n");
+        print_text(out, "ok\n");
         status = HTTP_OK;
     } else if (strcmp(path, "/readyz") == 0 || strcmp(path, "/health") == 0) {
         status = get_readyz(n, query, out);
@@ -320,20 +380,29 @@ int admin_get(struct node *n, const char *path, const char *query, struct buf *o
         metrics_write(n, out);
         status = HTTP_OK;
     } else if (strcmp(path, "/v1/status") == 0) {
-        *out_type = "application/json";
+        *out_type = JSON;
         status = get_status(n, out);
+    } else if (strcmp(path, "/v1/cluster") == 0) {
+        status = get_cluster(n, out, out_type);
+    } else if (strcmp(path, "/v1/slot") == 0) {
+        status = get_slot(n, query, out, out_type);
+    } else if (strcmp(path, PAGE_PATH) == 0) {
+        *out_type = PAGE_TYPE;
+        buf_append_bytes(out, page_html());
+        status = HTTP_OK;
 #ifdef KV_FAILPOINTS
     } else if (strcmp(path, "/debug/failpoints") == 0) {
         status = get_failpoints(query, out);
 #endif
     } else {
-        text(out, "not found; try /livez, /readyz?verbose, /metrics or /v1/status\n");
+        print_text(out, "not found; try /livez, /readyz?verbose, /metrics, /v1/status, "
+                        "/v1/cluster, or / in a browser\n");
         status = HTTP_NOT_FOUND;
     }
     if (out->error != 0) {
         buf_reset(out);
         *out_type = "text/plain; charset=utf-8";
-        text(out, "no memory for the answer\n");
+        print_text(out, "no memory for the answer\n");
         status = HTTP_ERROR;
     }
     return status;

@@ -1,4 +1,4 @@
-/* server/admin/admin.h - what the HTTP port says: livez, readyz, metrics, status.
+/* server/admin/admin.h - what the HTTP port says: health, metrics, status, the page.
  *
  *   /livez              200 "ok": the loop turns
  *   /readyz[?verbose]   200 or 503: should clients be sent here? One line per check;
@@ -7,6 +7,9 @@
  *   /health             as /readyz
  *   /metrics            Prometheus text 0.0.4
  *   /v1/status          JSON: the facts of cluster.status and what the node waits for
+ *   /v1/cluster         JSON: facts and findings of all nodes (overview.h)
+ *   /v1/slot?n=12182    JSON: its group, and that one's leader and voters
+ *   /index.html         the page (page.h); uv_http.c takes a browser's / for it
  *
  * admin_get() itself is declared in server/node.h.
  *
@@ -27,7 +30,10 @@ struct admin_check {
 };
 
 enum {
-    ADMIN_CHECKS = 6
+    ADMIN_CHECKS = 6,
+    /* Of admin_get(), in place of a status: other nodes are being asked. Call again in a
+     * later turn; the answer is there within a second. */
+    ADMIN_LATER = 0,
 };
 
 /* Asks all of them; true when clients can be sent here. */

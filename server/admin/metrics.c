@@ -10,6 +10,9 @@
 #include <stdio.h>
 
 #include "raft/base/err.h"
+#include "rpc/spare.h"
+#include "server/admin/facts.h"
+#include "server/admin/gather.h"
 #include "server/door/door.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/balance.h"
@@ -20,12 +23,14 @@
 #include "server/cluster/peers.h"
 #include "server/request/range.h"
 #include "server/request/router.h"
+#include "server/stages.h"
 #include "server/upkeep.h"
 #include "server/watch/watch.h"
 
 enum {
     METRICS_CODES = KV_ERR_LAST - KV_ERR_FIRST + 2, /* 0, and each KV_E*. */
     METRICS_LINE_BYTES = 512,
+    METRICS_BLOCK_BYTES = 16 * 1024,
 };
 
 /* Upper bounds of the buckets in microseconds; the last one is infinity. */
@@ -156,31 +161,39 @@ static void write_requests(const struct metrics *m, struct buf *b)
     }
 }
 
-#define HISTOGRAM "kvd_request_duration_seconds"
+/* One series of a histogram. The last bound is UINT64_MAX. */
+struct series {
+    const char *name;
+    char labels[96];
+    const uint64_t *bounds_us, *buckets;
+    uint64_t sum_us;
+};
+
+static void write_series(struct buf *b, const struct series *s)
+{
+    uint64_t sum = s->buckets[0];
+
+    for (uint32_t i = 0; s->bounds_us[i] != UINT64_MAX; sum += s->buckets[++i]) {
+        line(b, "kvd_%s_bucket{%s,le=\"%g\"} %" PRIu64, s->name, s->labels,
+             seconds(s->bounds_us[i]), sum);
+    }
+    line(b, "kvd_%s_bucket{%s,le=\"+Inf\"} %" PRIu64, s->name, s->labels, sum);
+    line(b, "kvd_%s_sum{%s} %.6f", s->name, s->labels, seconds(s->sum_us));
+    line(b, "kvd_%s_count{%s} %" PRIu64, s->name, s->labels, sum);
+}
 
 static void write_latency(const struct metrics *m, struct buf *b)
 {
-    uint32_t method, i;
+    struct series s = {.name = "request_duration_seconds", .bounds_us = bucket_us};
 
-    family(b, "request_duration_seconds", "histogram",
+    family(b, s.name, "histogram",
            "Time from a request's last byte to its reply, by method.");
-    for (method = RPC_UNKNOWN + 1; method < RPC_METHODS_COUNT; method++) {
-        const struct histogram *h = &m->latency[method];
-        const char *label = method_label(method);
-        uint64_t sum = 0;
-
-        for (i = 0; i < METRICS_BUCKETS; i++) {
-            sum += h->buckets[i];
-            if (bucket_us[i] == UINT64_MAX) {
-                line(b, HISTOGRAM "_bucket{method=\"%s\",le=\"+Inf\"} %" PRIu64, label,
-                     sum);
-            } else {
-                line(b, HISTOGRAM "_bucket{method=\"%s\",le=\"%g\"} %" PRIu64, label,
-                     seconds(bucket_us[i]), sum);
-            }
-        }
-        line(b, HISTOGRAM "_sum{method=\"%s\"} %.6f", label, seconds(h->sum_us));
-        line(b, HISTOGRAM "_count{method=\"%s\"} %" PRIu64, label, sum);
+    for (uint32_t method = RPC_UNKNOWN + 1; method < RPC_METHODS_COUNT; method++) {
+        (void)snprintf(s.labels, sizeof s.labels, "method=\"%s\"",
+                       method_label(method));
+        s.buckets = m->latency[method].buckets;
+        s.sum_us = m->latency[method].sum_us;
+        write_series(b, &s);
     }
 }
 
@@ -488,6 +501,109 @@ static void write_door(struct node *n, struct buf *b)
     counter(b, "audit_lost_total", d.audit_lost, "Lines that found no room.");
 }
 
+/* ---- from the report of the cluster ---- */
+
+#define CLUSTER "cluster=\"%016" PRIx64 "\""
+
+/* is_gathered: the other nodes were asked. Else nothing is said of them. */
+static void write_spare(struct buf *b, const struct facts_report *r, bool is_gathered)
+{
+    struct spare spare = is_gathered ? spare_find(r, 0) : (struct spare){0};
+
+    family(b, "spare_nodes", "gauge",
+           "Nodes that the cluster can still lose; -1: a group has too few already.");
+    if (spare.is_known) {
+        line(b, "kvd_spare_nodes{" CLUSTER "} %d", r->cluster, spare.nodes);
+    }
+    family(b, "spare_nodes_whole", "gauge", "Nodes that it could lose if all were up.");
+    if (spare.is_known) {
+        line(b, "kvd_spare_nodes_whole{" CLUSTER "} %d", r->cluster, spare.nodes_whole);
+    }
+    family(b, "clock_offset_seconds", "gauge", "A node's clock less that of this one.");
+    for (uint32_t i = 0; is_gathered && i < r->nodes_count; i++) {
+        if (r->nodes[i].answer == FACTS_GIVEN) {
+            line(b, "kvd_clock_offset_seconds{" CLUSTER ",node=\"%" PRIu64 "\"} %.3f",
+                 r->cluster, r->nodes[i].id, (double)r->nodes[i].clock_ms / 1e3);
+        }
+    }
+}
+
+static uint64_t free_bytes(const struct facts *f, uint64_t used, uint64_t quota)
+{
+    uint64_t left = quota - KV_MIN(used, quota);
+
+    return f->disk_bytes != 0 ? KV_MIN(left, f->disk_free_bytes) : left;
+}
+
+static void write_own(struct buf *b, const struct facts_report *r)
+{
+    static const char *const notes[] = {"backup", "drill"};
+    const struct facts *f = &facts_node_find(r, r->asked)->facts;
+
+    family(b, "hears", "gauge", "1 when this node hears that other one.");
+    for (uint32_t i = 0; i < f->peers_count; i++) {
+        line(b, "kvd_hears{" CLUSTER ",node=\"%" PRIu64 "\"} %d", r->cluster,
+             f->peers[i].id, f->peers[i].is_heard);
+    }
+    family(b, "store_free_bytes", "gauge",
+           "What is left of the quota, or of the disk if that is less.");
+    line(b, "kvd_store_free_bytes{" CLUSTER ",env=\"log\"} %" PRIu64, r->cluster,
+         free_bytes(f, f->log_bytes, f->log_quota_bytes));
+    line(b, "kvd_store_free_bytes{" CLUSTER ",env=\"state\"} %" PRIu64, r->cluster,
+         free_bytes(f, f->state_bytes, f->state_quota_bytes));
+    family(
+        b, "note_timestamp_seconds", "gauge",
+        "Time of the last backup, or drill; without one, of the cluster's founding.");
+    for (size_t i = 0; r->keeps_notes && i < KV_ARRAY_COUNT(notes); i++) {
+        uint64_t at_ms = facts_note_at_ms(r, notes[i]);
+
+        line(b, "kvd_note_timestamp_seconds{" CLUSTER ",note=\"%s\"} %" PRIu64,
+             r->cluster, notes[i], (at_ms != 0 ? at_ms : r->founded_at_ms) / 1000);
+    }
+}
+
+/* A scrape never waits for other nodes: the first one only has them asked. */
+static void write_report(struct node *n, struct buf *b)
+{
+    const struct facts_report *gathered;
+    struct facts_report own;
+    struct arena arena;
+    uint64_t age_ms;
+
+    if (!n->map_known) {
+        return;
+    }
+    gathered = gather_newest(n, GATHER_METRICS, &age_ms);
+    arena_init(&arena, METRICS_BLOCK_BYTES, FACTS_ARENA_BYTES);
+    if (facts_own_report(n, true, &arena, &own) != 0) {
+        b->error = KV_ENOMEM;
+    } else if (facts_node_find(&own, own.asked) != NULL) { /* Not if it was removed. */
+        write_own(b, &own);
+        write_spare(b, gathered != NULL ? gathered : &own, gathered != NULL);
+    }
+    arena_close(&arena);
+}
+
+static void write_stages(const struct node *n, struct buf *b)
+{
+    struct series s = {.name = "stage_duration_seconds", .bounds_us = stages_bucket_us};
+
+    family(b, s.name, "histogram",
+           "Time that the requests carried out here spent in each stage.");
+    for (enum stages_kind kind = 0; kind < STAGES_KINDS; kind++) {
+        for (enum trace_stage stage = 0; stage < TRACE_STAGES; stage++) {
+            const struct stages_histogram *h = stages_histogram(n, kind, stage);
+
+            (void)snprintf(s.labels, sizeof s.labels,
+                           CLUSTER ",kind=\"%s\",stage=\"%s\"", forming_cluster(n),
+                           stages_kind_word(kind), rpc_trace_stage_word(stage));
+            s.buckets = h->buckets;
+            s.sum_us = h->sum_us;
+            write_series(b, &s);
+        }
+    }
+}
+
 void metrics_write(struct node *n, struct buf *b)
 {
     write_node(n, b);
@@ -500,4 +616,6 @@ void metrics_write(struct node *n, struct buf *b)
     write_tls(n, b);
     write_door(n, b);
     write_watches(n, b);
+    write_stages(n, b);
+    write_report(n, b);
 }

@@ -7,6 +7,8 @@
 
 #include "raft/base/arena.h"
 #include "raft/base/err.h"
+#include "server/admin/admin.h"
+#include "server/admin/page.h"
 #include "server/node.h"
 #include "server/uv/uv_env.h"
 #include "tls/secret.h"
@@ -16,6 +18,8 @@
 enum {
     OUT_BYTES_MAX = UV_HTTP_OUT_BYTES + UV_HTTP_BODY_BYTES_MAX / 8 * 9
 };
+
+static const char HTML[] = "text/html";
 
 static const char *status_text(int status)
 {
@@ -152,16 +156,22 @@ static void on_written(uv_write_t *request, int status)
 static void answer(struct uv_http_conn *c, int status, const char *type,
                    struct kv_bytes body, bool with_body)
 {
-    char head[512];
+    char head[512 + PAGE_POLICY_BYTES];
+    char policy[PAGE_POLICY_BYTES] = "default-src 'none'";
     int len;
 
+    if (strcmp(type, PAGE_TYPE) == 0) {
+        page_policy(policy);
+    }
     len = snprintf(head, sizeof head,
                    "HTTP/1.1 %d %s\r\n"
                    "Content-Type: %s\r\n"
                    "Content-Length: %zu\r\n"
                    "Cache-Control: no-store\r\n"
+                   "Content-Security-Policy: %s\r\n"
+                   "X-Content-Type-Options: nosniff\r\n"
                    "%s%s\r\n",
-                   status, status_text(status), type, body.len,
+                   status, status_text(status), type, body.len, policy,
                    status == 405   ? "Allow: GET, HEAD\r\n"
                    : status == 401 ? "WWW-Authenticate: Basic realm=\"kvd\"\r\n"
                                    : "",
@@ -241,11 +251,18 @@ static void door_refuse(struct uv_http_conn *c, int rc)
     }
 }
 
+static void request_put_off(struct uv_http_conn *c)
+{
+    c->phase = UV_HTTP_ASKING;
+    c->http->has_asking = true;
+}
+
 /* Answers the request for c->url, or leaves it ASKING. */
 static void request_serve(struct uv_http_conn *c)
 {
     struct uv_http *h = c->http;
     const char *type = "text/plain; charset=utf-8";
+    const char *path = c->url + c->path_at;
     const char *query = c->url + c->query_at;
     int status, rc;
 
@@ -254,10 +271,12 @@ static void request_serve(struct uv_http_conn *c)
         refuse(c, 503, "the node is not running");
         return;
     }
-    rc = uv_http_judge(c, c->url + c->path_at, &query);
+    if (strcmp(path, "/") == 0 && c->html_bytes == strlen(HTML)) {
+        path = PAGE_PATH;
+    }
+    rc = c->is_admitted ? 0 : uv_http_judge(c, path, &query);
     if (rc == KV_EAGAIN) {
-        c->phase = UV_HTTP_ASKING;
-        h->has_asking = true;
+        request_put_off(c);
         return;
     }
     secret_wipe(c->login, sizeof c->login);
@@ -265,9 +284,15 @@ static void request_serve(struct uv_http_conn *c)
         door_refuse(c, rc);
         return;
     }
-    c->ending |= !c->keep_alive || c->out.len > UV_HTTP_OUT_BYTES;
+    c->is_admitted = true;
+    uv_env_touch(h->e); /* A look may give the node something to do. */
     buf_reset(&h->body);
-    status = admin_get(h->e->node, c->url + c->path_at, query, &h->body, &type);
+    status = admin_get(h->e->node, path, query, &h->body, &type);
+    if (status == ADMIN_LATER) {
+        request_put_off(c);
+        return;
+    }
+    c->ending |= !c->keep_alive || c->out.len > UV_HTTP_OUT_BYTES;
     if (h->body.error != 0) {
         refuse(c, 503, "the answer is too large; out of memory");
         return;
@@ -321,6 +346,8 @@ static int on_message_begin(llhttp_t *parser)
     c->url[0] = '\0';
     c->url_too_long = false;
     c->has_body = false;
+    c->is_admitted = false;
+    c->html_bytes = 0;
     c->name_len = 0;
     c->in_value = false;
     c->login_bytes = 0;
@@ -372,6 +399,8 @@ static void value_begin(struct uv_http_conn *c)
     } else if (name_is(c, "authorization")) {
         c->header = UV_HTTP_AUTHORIZATION;
         c->login_bytes = c->login_bytes > 0 ? UV_HTTP_LOGIN_BYTES + 1 : 0; /* Twice. */
+    } else if (name_is(c, "accept")) {
+        c->header = UV_HTTP_ACCEPT;
     }
 }
 
@@ -387,6 +416,11 @@ static int on_header_value(llhttp_t *parser, const char *at, size_t len)
             memcpy(c->login + c->login_bytes, at, len);
         }
         c->login_bytes += (uint32_t)len;
+    }
+    for (size_t i = 0; c->header == UV_HTTP_ACCEPT && i < len; i++) {
+        if (c->html_bytes < strlen(HTML)) {
+            c->html_bytes = at[i] == HTML[c->html_bytes] ? c->html_bytes + 1 : 0;
+        }
     }
     for (size_t i = 0; c->header == UV_HTTP_HOST && i < len; i++) {
         bool blank = at[i] == ' ' || at[i] == '\t';

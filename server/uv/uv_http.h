@@ -1,7 +1,7 @@
 /* server/uv/uv_http.h - the HTTP port: GET and HEAD of what operators look at.
  *
  * HTTP/1.0 and 1.1 with keep-alive and pipelining. Requests are small and have no
- * body; answers come from admin_get() at once. Never blocks the loop. No client can
+ * body; answers come from admin_get(), nearly all at once. Never blocks the loop. No client can
  * hold its few connections: when all are taken, the one that was of no use for the
  * longest time makes room, so that a health check gets through.
  *
@@ -51,13 +51,14 @@ enum uv_http_phase {
     UV_HTTP_SHAKING,
     UV_HTTP_STEP_DUE, /* `held` waits for a step of the handshake (uv_shake.h). */
     UV_HTTP_SERVING,
-    UV_HTTP_ASKING, /* A request waits for the door; `held` is what came behind it. */
+    UV_HTTP_ASKING, /* A request waits for the door, or for its answer; `held` is what came behind it. */
 };
 
 enum uv_http_header {
     UV_HTTP_OTHER,
     UV_HTTP_HOST,
     UV_HTTP_AUTHORIZATION,
+    UV_HTTP_ACCEPT,
 };
 
 /* One HTTP connection; all of them lie in uv_http.conns. */
@@ -82,7 +83,9 @@ struct uv_http_conn {
     bool url_too_long;
     bool has_body;
     bool keep_alive;
-    char name[16]; /* Of the header at hand, as far as it fits. */
+    bool is_admitted;    /* The door has let this request in. */
+    uint32_t html_bytes; /* So much of "text/html" came in Accept. */
+    char name[16];       /* Of the header at hand, as far as it fits. */
     uint32_t name_len;
     enum uv_http_header header;
     bool in_value;    /* The name at hand is complete. */
@@ -124,7 +127,7 @@ void uv_http_sweep(struct uv_http *h, uint64_t now_ms);
 void uv_http_stop(struct uv_http *h);
 /* Gives memory back; `count` must be 0. */
 void uv_http_close(struct uv_http *h);
-/* Requests that wait for the door ask it again. */
+/* Requests that wait ask again. */
 void uv_http_ask_again(struct uv_http *h);
 /* Makes one step of one handshake. False: none waits. */
 bool uv_http_step(struct uv_http *h);

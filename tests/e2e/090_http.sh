@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/090_http.sh - health, readiness, status and metrics over HTTP.
 . "$(dirname "$0")/lib.sh"
-plan 11
+plan 15
 
 ok "three nodes start" up 3
 load write --seconds 1 > /dev/null 2>&1
@@ -20,6 +20,18 @@ is "an unknown path answers 404" 404 code "$url/nothing"
 is "POST is refused with 405" 405 code -X POST -d x "$url/livez"
 json() { http 1 /v1/status | "$python" -c 'import json,sys; json.load(sys.stdin)'; }
 ok "/v1/status is JSON" json
+is "/ stays 404 for scripts" 404 code "$url/"
+is "and is the page for browsers" 200 code -H 'Accept: text/html' "$url/"
+policy() {
+  local hash
+  hash=$(http 1 /index.html | "$python" -c 'import base64, hashlib, sys
+script = sys.stdin.buffer.read().split(b"<script>")[1].split(b"</script>")[0]
+print(base64.b64encode(hashlib.sha256(script).digest()).decode())')
+  curl -sSI --max-time 5 "$url/index.html" | grep -F "Content-Security-Policy: default-src 'none'; script-src 'sha256-$hash';"
+}
+ok "whose policy names the hash of its script" policy
+nodes() { http 1 /v1/cluster | "$python" -c 'import json,sys; print(*(n["id"] for n in json.load(sys.stdin)["nodes"]))'; }
+is "/v1/cluster has all nodes, at the first call" "1 2 3" nodes
 http 1 /metrics > "$work/metrics"
 ok "/metrics has counters of this node" grep -q '^kvd_' "$work/metrics"
 promtool=$(command -v promtool || echo "$tools/promtool")

@@ -24,7 +24,7 @@ static int get(struct net *net, const char *path, const char *query)
     buf_init(&b, sizeof(body) - 1);
     status = admin_get(net->nodes[1].node, path, query, &b, &type);
     assert_int_equal(b.error, 0);
-    memcpy(body, b.data, b.len);
+    memcpy(body, b.len > 0 ? (char *)b.data : "", b.len);
     body[b.len] = '\0';
     buf_close(&b);
     return status;
@@ -68,6 +68,7 @@ static void each_path_says_what_it_sends(void **state)
         {"/readyz", "text/plain; charset=utf-8"},
         {"/metrics", "text/plain; version=0.0.4; charset=utf-8"},
         {"/v1/status", "application/json"},
+        {"/index.html", "text/html; charset=utf-8"},
     };
     struct net *net = make();
 
@@ -284,6 +285,65 @@ static void replicas_show_equal_states_and_others_none(void **state)
     net_free(net);
 }
 
+static void a_slot_is_where_the_map_says(void **state)
+{
+    static const char *const wrong[] = {NULL,   "",     "n=",    "n=16384",
+                                        "n=-1", "n=1x", "key=a", "n=4294967297"};
+    struct net *net = make();
+    const struct node *n;
+
+    (void)state;
+    assert_int_equal(net_start(net, 1), 0);
+    assert_int_equal(get(net, "/v1/slot", "n=1"), 503);
+    assert_int_equal(net_start(net, 2), 0);
+    assert_int_equal(net_start(net, 3), 0);
+    assert_true(net_run_until(net, net_is_ready, NULL, 5000));
+    n = net->nodes[1].node;
+    for (uint32_t slot = 0; slot < KV_SLOTS; slot += 381) { /* The last one, too. */
+        char query[16], want[128];
+
+        snprintf(query, sizeof query, "n=%u", slot);
+        snprintf(want, sizeof want,
+                 "{\"slot\":%u,\"group\":%u,\"leader\":%u,\"replicas\":[", slot,
+                 n->map.slots[slot],
+                 group_leader_node(node_group(n, n->map.slots[slot])));
+        assert_int_equal(get(net, "/v1/slot", query), 200);
+        assert_memory_equal(body, want, strlen(want));
+        assert_int_equal(strlen(body), strlen(want) + strlen("1,2,3]}\n"));
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(wrong); i++) {
+        assert_int_equal(get(net, "/v1/slot", wrong[i]), 400);
+        assert_string_equal(body, "name a slot from 0 to 16383: /v1/slot?n=12182\n");
+    }
+    net_free(net);
+}
+
+static void the_cluster_is_never_shown_as_it_was_long_ago(void **state)
+{
+    struct net *net = make();
+
+    (void)state;
+    assert_int_equal(net_start(net, 1), 0);
+    assert_int_equal(get(net, "/v1/cluster", NULL), 503);
+    assert_non_null(strstr(body, "node 1 is waiting: "));
+    assert_int_equal(net_start(net, 2), 0);
+    assert_int_equal(net_start(net, 3), 0);
+    assert_true(net_run_until(net, net_is_ready, NULL, 5000));
+    assert_int_equal(get(net, "/metrics", NULL), 200); /* Keeps an old report. */
+    for (int round = 0; round < 2; round++) {
+        net_run_ms(net, 10000);
+        assert_int_equal(get(net, "/v1/cluster", NULL), ADMIN_LATER);
+        assert_string_equal(body, "");
+        net_run_ms(net, 1000);
+        assert_int_equal(get(net, "/v1/cluster", NULL), 200);
+        assert_string_equal(type, "application/json");
+        assert_non_null(strstr(body, "\"spare\":{\"nodes\":1,"));
+    }
+    node_stop(net->nodes[1].node);
+    assert_int_equal(get(net, "/v1/cluster", NULL), 503);
+    net_free(net);
+}
+
 static void other_paths_are_not_found(void **state)
 {
     struct net *net = make();
@@ -321,6 +381,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(status_is_this_text),
         cmocka_unit_test(status_is_json_with_the_facts),
         cmocka_unit_test(replicas_show_equal_states_and_others_none),
+        cmocka_unit_test(a_slot_is_where_the_map_says),
+        cmocka_unit_test(the_cluster_is_never_shown_as_it_was_long_ago),
         cmocka_unit_test(other_paths_are_not_found),
         cmocka_unit_test(too_small_a_buffer_is_an_error_not_half_an_answer),
     };

@@ -108,6 +108,62 @@ static void groups_have_their_figures(void **state)
     net_free(net);
 }
 
+/* A sample with the label `cluster`, and `more` behind it. */
+static double of_cluster(struct net *net, const char *family, const char *more)
+{
+    char name[160];
+
+    snprintf(name, sizeof name, "kvd_%s{cluster=\"%016llx\"%s}", family,
+             (unsigned long long)net->nodes[1].node->identity.cluster, more);
+    return value(name);
+}
+
+static void scrapes_alone_keep_the_spare_nodes_up_to_date(void **state)
+{
+    struct net *net = ready();
+
+    (void)state;
+    scrape(net, 1);
+    assert_null(strstr(text, "\nkvd_spare_nodes"));
+    assert_int_equal(of_cluster(net, "hears", ",node=\"3\""), 1);
+    net_run_ms(net, 60000);
+    scrape(net, 1);
+    assert_int_equal(of_cluster(net, "spare_nodes", ""), 1);
+    assert_non_null(strstr(text, "\nkvd_clock_offset_seconds{"));
+
+    net_kill(net, 3);
+    net_run_ms(net, 60000);
+    scrape(net, 1);
+    assert_int_equal(of_cluster(net, "spare_nodes", ""), 0);
+    assert_int_equal(of_cluster(net, "spare_nodes_whole", ""), 1);
+    assert_int_equal(of_cluster(net, "hears", ",node=\"2\""), 1);
+    assert_int_equal(of_cluster(net, "hears", ",node=\"3\""), 0);
+    assert_true(of_cluster(net, "clock_offset_seconds", ",node=\"3\"") == -1);
+    net_free(net);
+}
+
+static void a_write_counts_once_in_each_stage(void **state)
+{
+    struct net *net = ready();
+    double disk = 0, apply = 0, reads = 0;
+
+    (void)state;
+    assert_int_equal(net_put(net, 1, "a", "1"), 0);
+    for (uint32_t id = 1; id <= 3; id++) {
+        scrape(net, id);
+        disk += of_cluster(net, "stage_duration_seconds_count",
+                           ",kind=\"write\",stage=\"disk\"");
+        apply += of_cluster(net, "stage_duration_seconds_bucket",
+                            ",kind=\"write\",stage=\"apply\",le=\"+Inf\"");
+        reads += of_cluster(net, "stage_duration_seconds_count",
+                            ",kind=\"read\",stage=\"disk\"");
+    }
+    assert_int_equal(disk, 1);
+    assert_int_equal(apply, 1);
+    assert_int_equal(reads, 0);
+    net_free(net);
+}
+
 /* What promtool would say: HELP and TYPE before each family, once; names in order. */
 static void follows_the_text_format(void **state)
 {
@@ -519,6 +575,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(figures_of_links_are_those_of_the_wire),
         cmocka_unit_test(counts_by_method_and_outcome),
         cmocka_unit_test(groups_have_their_figures),
+        cmocka_unit_test(scrapes_alone_keep_the_spare_nodes_up_to_date),
+        cmocka_unit_test(a_write_counts_once_in_each_stage),
         cmocka_unit_test(follows_the_text_format),
         cmocka_unit_test(every_family_is_listed),
         cmocka_unit_test(buckets_add_up),

@@ -153,9 +153,54 @@ static void answers_get_and_keeps_the_connection(void **state)
         assert_string_equal(answer, "HTTP/1.1 200 OK\r\n"
                                     "Content-Type: text/plain; charset=utf-8\r\n"
                                     "Content-Length: 27\r\n"
-                                    "Cache-Control: no-store\r\n\r\n"
+                                    "Cache-Control: no-store\r\n"
+                                    "Content-Security-Policy: default-src 'none'\r\n"
+                                    "X-Content-Type-Options: nosniff\r\n\r\n"
                                     "path=/readyz query=verbose\n");
     }
+    close(fd);
+}
+
+static void only_a_browser_gets_the_page_at_the_root(void **state)
+{
+    static const char *const rows[][3] = {
+        {"/", "Accept: text/html,application/xml;q=0.9\r\n", "path=/index.html "},
+        {"/", "Accept: */*\r\n", "path=/ "},
+        {"/?a", "accept: text/plain, text/html\r\n", "path=/index.html "},
+        {"/", "", "path=/ "},
+        {"/", "X-Accept: text/html\r\n", "path=/ "},
+        {"/metrics", "Accept: text/html\r\n", "path=/metrics "},
+    };
+    int fd = dial();
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        char get[128];
+        int len = snprintf(get, sizeof get, "GET %s HTTP/1.1\r\nHost: x\r\n%s\r\n",
+                           rows[i][0], rows[i][1]);
+
+        for (int at = 0; at < len; at++) {
+            send_all(fd, get + at, 1);
+        }
+        assert_false(receive(fd, "query="));
+        assert_non_null(strstr(answer, rows[i][2]));
+    }
+    close(fd);
+}
+
+static void an_answer_that_comes_later_keeps_its_place(void **state)
+{
+    const char *two = "GET /later HTTP/1.1\r\nHost: x\r\n\r\n"
+                      "GET /next HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
+    int fd = dial();
+
+    (void)state;
+    stub.laters = 20;
+    send_all(fd, two, strlen(two));
+    assert_true(receive(fd, NULL));
+    assert_int_equal(stub.laters, 0);
+    assert_non_null(strstr(answer, "path=/later query=\nHTTP/1.1 200 OK"));
+    assert_non_null(strstr(answer, "path=/next"));
     close(fd);
 }
 
@@ -512,6 +557,8 @@ int main(int argc, char **argv)
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
         T(answers_get_and_keeps_the_connection),
+        T(only_a_browser_gets_the_page_at_the_root),
+        T(an_answer_that_comes_later_keeps_its_place),
         T(answers_head_without_a_body),
         T(answers_byte_by_byte),
         T(answers_pipelined_requests_in_order),

@@ -15,6 +15,7 @@
 
 #include "raft/base/err.h"
 #include "rpc/buf.h"
+#include "server/admin/admin.h"
 #include "server/door/door.h"
 #include "server/env.h"
 #include "server/node.h"
@@ -36,6 +37,7 @@ struct stub {
     struct env_from from; /* Of the last conn or link, or of door_http(). */
     int door_rc;          /* door_http()'s answer. */
     uint64_t door_asks;
+    uint32_t laters;                     /* So often /later is put off. */
     char login[UV_HTTP_LOGIN_BYTES + 1]; /* What it was given: "user/secret". */
     uint64_t bytes;                      /* From clients. */
     uint64_t link_bytes;                 /* From links. */
@@ -194,6 +196,10 @@ int admin_get(struct node *n, const char *path, const char *query, struct buf *o
 
     (void)n;
     *out_type = "text/plain; charset=utf-8";
+    if (strcmp(path, "/later") == 0 && stub.laters > 0) {
+        stub.laters--;
+        return ADMIN_LATER;
+    }
     if (strcmp(path, "/big") == 0) {
         for (int i = 0; i < 1024; i++) {
             memset(buf_reserve(out, 1024), 'x', 1024);

@@ -1,0 +1,77 @@
+#!/bin/bash
+# tests/e2e/351_alerts.sh - ops/alerts.yml: its own tests, and that kvd prints what it reads.
+. "$(dirname "$0")/lib.sh"
+plan 12
+
+promtool=$(command -v promtool || echo "$tools/promtool")
+if [ -x "$promtool" ]; then
+  ok "the alerts pass their tests" "$promtool" test rules ops/alerts_test.yml
+else
+  skip "the alerts pass their tests" "promtool is not available"
+fi
+
+untested() {
+  local alert
+  sed -n 's/^ *- alert: //p' ops/alerts.yml | while read -r alert; do
+    grep -q "alertname: $alert, exp_alerts: \[\]" ops/alerts_test.yml || echo "$alert is never silent"
+    grep -q "alertname: $alert\$" ops/alerts_test.yml || echo "$alert never fires"
+    grep -q "$alert" docs/page.md || echo "$alert is not in docs/page.md"
+  done
+}
+is "each one fires there, stays silent, and is documented" "" untested
+
+SECURE=1 ok "three secured nodes start" up 3
+# shows LINE...: /metrics of node 1 has these lines; C stands for the label `cluster`.
+shows() {
+  local line
+  curl -sS --max-time 5 -o /dev/null "http://127.0.0.1:$(http_port 1)/v1/cluster" # Spares 15 s.
+  curl -sS --max-time 5 "http://127.0.0.1:$(http_port 1)/metrics" > "$work/metrics" || return
+  for line in "$@"; do
+    sed -E 's/cluster="[0-9a-f]{16}"/C/' "$work/metrics" | grep -qxF "$line" || { echo "no $line" && return 1; }
+  done
+}
+ok "whole, the cluster has a node to spare" within 60 shows \
+  'kvd_spare_nodes{C} 1' 'kvd_spare_nodes_whole{C} 1' 'kvd_hears{C,node="3"} 1'
+
+# Prints "name label label ..." of each series of kvd in a file, without Prometheus's own labels.
+shapes() {
+  grep -oE 'kvd_[a-z_]+\{[^}]*\}' "$1" | sed -E 's/="[^"]*"//g; s/[{},]/ /g; s/ (job|instance)\b//g; s/ +$//'
+  grep -oE '^kvd_[a-z_]+ ' "$1" | tr -d ' '
+}
+unknown_names() {
+  grep -oE 'kvd_[a-z_]+' ops/alerts.yml | sort -u | grep -vxFf <(grep -oE '^kvd_[a-z_]+' "$work/metrics")
+}
+unknown_shapes() {
+  sorted() { "$python" -c 'import sys; [print(*sorted(line.split())) for line in sys.stdin]'; }
+  shapes ops/alerts_test.yml | sorted | sort -u | grep -vxFf <(shapes "$work/metrics" | sorted)
+}
+is "kvd prints each metric that an alert names" "" unknown_names
+is "with the labels that the alerts' tests give it" "" unknown_shapes
+recent() {
+  awk -v now="$(date +%s)" '/^kvd_note_timestamp_seconds.*note="backup"/ { f = $2 > now - 600 && $2 <= now + 1 }
+    END { exit !f }' "$work/metrics"
+}
+ok "before the first backup its age is the cluster's" recent
+noted() {
+  ctl backup "$work/backup.jsonl" && shows &&
+    awk '/note="backup"/ { backup = $2 } /note="drill"/ { drill = $2 } END { exit !(backup > drill) }' "$work/metrics"
+}
+ok "a backup makes it younger" within 60 noted
+has_room() {
+  awk '/^kvd_store_[a-z]+_bytes.*env="state"/ { split($1, word, "_"); of[word[3]] = $2 }
+    END { exit !(of["free"] > 0 && of["free"] <= of["quota"] - of["used"]) }' "$work/metrics"
+}
+ok "free bytes are what the quota leaves at most" has_room
+if [ -x "$promtool" ]; then
+  check_metrics() { "$promtool" check metrics < "$work/metrics"; }
+  ok "promtool finds nothing wrong in the metrics" check_metrics
+else
+  skip "promtool finds nothing wrong in the metrics" "promtool is not available"
+fi
+
+cluster kill 3
+ok "without node 3 it has none" within 60 shows \
+  'kvd_spare_nodes{C} 0' 'kvd_spare_nodes_whole{C} 1' 'kvd_hears{C,node="3"} 0' 'kvd_hears{C,node="2"} 1'
+cluster start 3
+ok "and with it one again" within 60 shows 'kvd_spare_nodes{C} 1' 'kvd_hears{C,node="3"} 1'
+done_testing

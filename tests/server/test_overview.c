@@ -1,0 +1,173 @@
+/* tests/server/test_overview.c - /v1/cluster from reports made by hand. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <jansson.h>
+
+#include "rpc/map.h"
+#include "server/admin/overview.h"
+
+#define NASTY "\"},<b>\\\n\x7f"
+
+static json_t *written(const struct facts_report *r, const struct advice *a)
+{
+    struct buf b;
+    json_t *json;
+
+    buf_init(&b, 1 << 20);
+    overview_write(r, a, &b);
+    assert_int_equal(b.error, 0);
+    assert_ptr_equal(memchr(b.data, '\n', b.len), b.data + b.len - 1);
+    json = json_loadb((const char *)b.data, b.len, JSON_REJECT_DUPLICATES, NULL);
+    assert_non_null(json);
+    buf_close(&b);
+    return json;
+}
+
+/* `want` is written with ' for ". */
+static void assert_json(const json_t *got, const char *want)
+{
+    char text[1024];
+
+    text[json_dumpb(got, text, sizeof text - 1, JSON_COMPACT | JSON_ENCODE_ANY)] = '\0';
+    for (char *c = strchr(text, '"'); c != NULL; c = strchr(c, '"')) {
+        *c = '\'';
+    }
+    assert_string_equal(text, want);
+}
+
+static json_t *item(const json_t *json, const char *list, size_t i)
+{
+    return json_array_get(json_object_get(json, list), i);
+}
+
+static void nothing_known_is_still_json(void **state)
+{
+    json_t *json = written(&(struct facts_report){0}, &(struct advice){0});
+
+    (void)state;
+    assert_json(json_object_get(json, "spare"), "null");
+    assert_json(json_object_get(json, "nodes"), "[]");
+    json_decref(json);
+}
+
+static void texts_come_back_as_they_were(void **state)
+{
+    struct facts_slow slow = {.method = NASTY, .trace = NASTY};
+    struct facts_node node = {
+        .id = 1,
+        .host = NASTY,
+        .zone = NASTY,
+        .answer = FACTS_GIVEN,
+        .facts = {.version = NASTY, .fs = NASTY, .slow = &slow, .slow_count = 1}};
+    struct facts_move move = {.state = NASTY, .why = NASTY};
+    struct facts_note note = {.name = NASTY};
+    struct facts_report r = {.nodes = &node,
+                             .nodes_count = 1,
+                             .moves = &move,
+                             .moves_count = 1,
+                             .notes = &note,
+                             .notes_count = 1};
+    struct advice_finding finding = {.id = NASTY, .what = NASTY, .command = NASTY};
+    json_t *json = written(
+        &r, &(struct advice){.findings = &finding, .count = 1, .verdict = NASTY});
+    const char *got[13];
+
+    (void)state;
+    assert_int_equal(json_unpack(json,
+                                 "{s:s,s:[{s:s,s:s,s:s}],s:[{s:s,s:s}],s:[{s:s}]}",
+                                 "verdict", &got[0], "findings", "id", &got[1], "what",
+                                 &got[2], "command", &got[3], "moves", "state", &got[4],
+                                 "why", &got[5], "notes", "name", &got[6]),
+                     0);
+    assert_int_equal(
+        json_unpack(item(json, "nodes", 0), "{s:s,s:s,s:{s:s,s:s,s:[{s:s,s:s}]}}",
+                    "host", &got[7], "zone", &got[8], "facts", "version", &got[9], "fs",
+                    &got[10], "slow", "method", &got[11], "trace", &got[12]),
+        0);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(got); i++) {
+        assert_string_equal(got[i], NASTY);
+    }
+    json_decref(json);
+}
+
+static void a_group_is_shown_as_its_leader_sees_it(void **state)
+{
+    static const uint32_t all[] = {1, 2, 3, 4};
+    const struct facts_replica replicas[] = {
+        {.group = 7,
+         .term = 2,
+         .leader = 2,
+         .commit = 10,
+         .applied = 10,
+         .is_damaged = true,
+         .voters = {all, 2}},
+        {.group = 7,
+         .term = 2,
+         .leader = 2,
+         .last = 50,
+         .commit = 50,
+         .applied = 50,
+         .bytes = 900,
+         .voters = {all, 4}},
+    };
+    const struct facts_peer peers[] = {{.id = 3, .is_heard = true}, {.id = 4}};
+    struct facts_node nodes[] = {
+        {.id = 1,
+         .answer = FACTS_GIVEN,
+         .facts = {.id = 1, .replicas = replicas, .replicas_count = 1}},
+        {.id = 2,
+         .answer = FACTS_GIVEN,
+         .clock_ms = -3,
+         .facts = {.id = 2,
+                   .replicas = replicas + 1,
+                   .replicas_count = 1,
+                   .peers = peers,
+                   .peers_count = 2}},
+        {.id = 3, .answer = FACTS_NO_MORE},
+        {.id = 4, .host = "d", .client_port = 7410, .state = MAP_AWAY},
+    };
+    const struct facts_group groups[] = {{.id = 7, .slots = 5},
+                                         {.id = 8, .wanted = {all + 3, 1}}};
+    struct facts_report r = {
+        .nodes = nodes, .nodes_count = 4, .groups = groups, .groups_count = 2};
+    json_t *json = written(
+        &r,
+        &(struct advice){
+            .spare = {.is_known = true, .nodes = -1, .nodes_whole = 1, .group = 8}});
+
+    (void)state;
+    assert_json(item(json, "groups", 0),
+                "{'id':7,'slots':5,'leader':2,'term':2,'bytes':900,'voters':[1,2,3,4],"
+                "'replicas':[{'node':1,'behind':40,'damaged':true},"
+                "{'node':2,'behind':0,'damaged':false}]}");
+    assert_json(item(json, "groups", 1),
+                "{'id':8,'slots':0,'leader':0,'term':0,'bytes':0,'voters':[4],"
+                "'replicas':[]}");
+    assert_json(json_object_get(item(json, "nodes", 1), "clock_ms"), "-3");
+    assert_json(json_object_get(item(json, "nodes", 2), "answer"), "'old'");
+    assert_json(json_object_get(item(json, "nodes", 2), "heard"), "true");
+    assert_json(item(json, "nodes", 3),
+                "{'id':4,'host':'d','client':7410,'http':0,'zone':'','state':'away',"
+                "'reader':false,'heard':false,'answer':'none'}");
+    assert_json(json_object_get(json, "spare"),
+                "{'nodes':-1,'nodes_whole':1,'group':8}");
+    json_decref(json);
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(nothing_known_is_still_json),
+        cmocka_unit_test(texts_come_back_as_they_were),
+        cmocka_unit_test(a_group_is_shown_as_its_leader_sees_it),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/overview", tests, NULL, NULL);
+}
