@@ -177,11 +177,16 @@ static void head_draw(struct page *p, const struct demo_view *v)
     add(p, BOLD, "kvd demo:");
     add(p, PLAIN, " %u nodes in %s", v->nodes_count, folder);
     (void)snprintf(text, sizeof text,
-                   "other terminals:%ckvctl --endpoints " LOCAL_HOST ":%u status",
-                   p->columns < 60 ? '|' : ' ', n->client_port);
-    flow_all(p, PLAIN, p->columns < 60 ? COLUMNS_MAX : 6, "|", text);
+                   "other terminals: kvctl --endpoints " LOCAL_HOST ":%u status",
+                   n->client_port);
+    if (strlen(text) <= p->columns) {
+        flow(p, PLAIN, 6, text, strlen(text));
+    } else {
+        line_new(p, RANK_HEAD);
+        flow_all(p, PLAIN, 1, " ", text);
+    }
     (void)snprintf(text, sizeof text, "page: http://" LOCAL_HOST ":%u", n->http_port);
-    flow_all(p, PLAIN, 6, "|", text);
+    flow(p, PLAIN, 6, text, strlen(text));
 }
 
 static void node_draw(struct page *p, const struct demo_view *v, uint32_t id)

@@ -14,7 +14,7 @@
 #include <uv.h>
 
 enum {
-    PORT_BASE = 26000,
+    PORT_BASE = 15000,
     PORT_STEP = 100,
     PORT_TRIES = 50,
     SERVE_MS = 120 * 1000,

@@ -40,7 +40,7 @@ struct local_options {
     const char *keep;   /* Instead: this folder, new or empty, which stays. Or NULL. */
     uint32_t nodes;     /* 1 to LOCAL_NODES_MAX; their ids count from 1. */
     uint16_t port_base; /* Node I gets base + 10 * I, or where one of the ports is taken
-                         * those 100 further, and so on. 0: from 26000. */
+                         * those 100 further, and so on. 0: from 15000. */
     bool is_behind;     /* The peer ports of LOCAL_HOST are left to the caller, who
                          * passes on to the same ports of LOCAL_HOST_BEHIND. */
     const char *const *flags; /* More for kvd, ended by a NULL; or NULL. */

@@ -1,0 +1,141 @@
+/* tests/client/test_kvctl_demo_frame.c - the demo's screen at every size. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "client/kvctl/demo_frame.h"
+
+static const struct demo_view sample = {
+    .folder = "/tmp/kvd-demo.x81f",
+    .nodes_count = 5,
+    .nodes = {[1] = {.state = DEMO_KILLED, .since_ms = 4200},
+              [2] = {.leads = 3, .client_port = 21020, .http_port = 21022},
+              [3] = {.leads = 4},
+              [4] = {.leads = 1},
+              [5] = {.state = DEMO_CUT, .since_ms = 180000}},
+    .chosen = 3,
+    .bars = {[17] = 1, [18] = 500, [20] = 1155, [21] = 1155},
+    .gap_ms = 210,
+    .acknowledged = 48212,
+};
+
+static const char *drawn(const struct demo_view *v, struct demo_screen screen)
+{
+    static char text[DEMO_FRAME_BYTES_MAX + 1];
+    struct buf b;
+
+    buf_init(&b, DEMO_FRAME_BYTES_MAX);
+    demo_frame(v, &screen, &b);
+    buf_append(&b, "", 1);
+    assert_int_equal(b.error, 0);
+    memcpy(text, b.data, b.len);
+    buf_close(&b);
+    return text;
+}
+
+static const char *usual(const struct demo_view *v)
+{
+    return drawn(v, (struct demo_screen){.columns = 100, .rows = 24});
+}
+
+static void a_frame_is_this_text(void **state)
+{
+    (void)state;
+    assert_string_equal(
+        drawn(&sample, (struct demo_screen){.columns = 79, .rows = 24}),
+        "kvd demo: 5 nodes in /tmp/kvd-demo.x81f\n"
+        "other terminals: kvctl --endpoints 127.0.0.1:21020 status\n"
+        "page: http://127.0.0.1:21022\n"
+        "\n"
+        "   node 1   killed, 4 s         "
+        "writes  _________________.=_##   2,310 a second\n"
+        "   node 2   leads 3             longest time without a write: 0.21 s\n"
+        " > node 3   leads 4\n"
+        "   node 4   leads 1             48,212 acknowledged\n"
+        "   node 5   cut off, 3 min           0 lost\n"
+        "\n"
+        " 1-5 choose   k kill   p pause   c cut off   b bring back   a all back   "
+        "q quit");
+}
+
+static void it_fits_every_screen(void **state)
+{
+    struct demo_view v = sample;
+
+    (void)state;
+    v.nodes[2].state = DEMO_PAUSED;
+    v.acknowledged = UINT64_MAX;
+    for (uint32_t columns = 0; columns <= 200; columns++) {
+        for (uint32_t rows = 1; rows <= 50; rows += 7) {
+            const char *at =
+                drawn(&v, (struct demo_screen){columns, rows, true, false});
+            uint32_t width = 0, lines = 1;
+
+            assert_true(columns < 40 || strstr(at, " 0 lost") != NULL);
+            for (; *at != '\0'; at++) {
+                lines += *at == '\n';
+                width = *at == '\n' ? 0 : width + (((uint8_t)*at & 0xc0) != 0x80);
+                assert_true(width <= columns);
+            }
+            assert_true(lines <= rows);
+        }
+    }
+}
+
+static void it_says_when_the_majority_is_gone(void **state)
+{
+    struct demo_view v = sample;
+
+    (void)state;
+    v.trouble = "disk full";
+    assert_null(strstr(usual(&v), "No majority"));
+    assert_non_null(strstr(usual(&v), "disk full"));
+    v.nodes[4] = (struct demo_node_view){.state = DEMO_ENDED, .ended = 137};
+    assert_non_null(strstr(usual(&v), "No majority: 3 of 5 nodes are out"));
+    assert_non_null(strstr(usual(&v), "node 4   ended, status 137"));
+    v.nodes_count = 3;
+    assert_null(strstr(usual(&v), "No majority"));
+    assert_null(strstr(usual(&v), "node 4"));
+}
+
+static void names_do_not_steer_the_terminal(void **state)
+{
+    struct demo_view v = sample;
+
+    (void)state;
+    v.folder = "/tmp/\033[2J\n%s";
+    v.trouble = "\033[2J";
+    assert_null(strchr(usual(&v), '\033'));
+    assert_non_null(strstr(usual(&v), "/tmp/\\x1b[2J"));
+}
+
+static void a_loss_is_red(void **state)
+{
+    struct demo_view v = sample;
+
+    (void)state;
+    v.lost = 1000;
+    assert_non_null(strstr(drawn(&v, (struct demo_screen){100, 24, true, true}),
+                           "\033[1;31m 1,000 lost\033[m"));
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_frame_is_this_text),
+        cmocka_unit_test(it_fits_every_screen),
+        cmocka_unit_test(it_says_when_the_majority_is_gone),
+        cmocka_unit_test(names_do_not_steer_the_terminal),
+        cmocka_unit_test(a_loss_is_red),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("client/kvctl_demo_frame", tests, NULL, NULL);
+}
