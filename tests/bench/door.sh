@@ -4,7 +4,8 @@
 #   door.sh              `make bench-door`
 #
 # Both have three nodes and the same keys; locked.sh says what the ways `open`, `root` and
-# `user` are. Each round runs a shape on one after the other, by `kvctl bench`. The table
+# `user` are. Each round runs a shape on one after the other, by `kvctl bench`, whose
+# first second, with the handshakes, does not count (storm.sh measures those). The table
 # has medians; ratios are taken within a round. Processor time is that of the nodes. A
 # request that fails ends the script. Before the rounds CONNS clients get one key each at a
 # node and stay: it fails when one of them with TLS costs the node more than MAX_KB.
@@ -28,10 +29,12 @@ measure() {
   local -a pids
   mapfile -t pids < <(node_pids)
   IFS=: read -r op clients flight <<< "$1"
+  "$BIN/kvctl" -o simple bench --mix "$op" --clients "$clients" --flight "$flight" --warmup 1s \
+    --duration "${seconds}s" "${keys[@]}" > "$work/bench" &
+  sleep 1
   before=$(cpu_us "${pids[@]}")
-  read -r count per_s failed < <("$BIN/kvctl" -o simple bench --mix "$op" --clients "$clients" \
-    --flight "$flight" --warmup 0s --duration "${seconds}s" "${keys[@]}" |
-    awk 'NR == 2 { print $2, $3, $9 + $10 }')
+  wait $!
+  read -r count per_s failed < <(awk 'NR == 2 { print $2, $3, $9 + $10 }' "$work/bench")
   [ "${count:-0}" -gt 0 ] || die "no numbers for $1"
   [ "$failed" -eq 0 ] || die "$1: $failed requests failed, $count were done"
   awk -v per_s="$per_s" -v us=$(($(cpu_us "${pids[@]}") - before)) -v count="$count" \
