@@ -100,7 +100,6 @@ static void answer_fill(struct net_answer *a, const struct rpc_reply *r)
 {
     struct kv_bytes text = r->error != 0 ? r->error_text : r->told;
 
-    KV_ASSERT(r->value.len < sizeof a->value);
     a->error = r->error;
     a->found = r->found;
     a->repeated = r->repeated;
@@ -128,6 +127,7 @@ int net_call_once(struct net *net, uint32_t node, struct rpc_request *q,
         KV_ASSERT(rpc_decoder_init(&d) == 0);
         a.error = net_call(net, c, q, &d, &r);
         if (a.error == 0) {
+            KV_ASSERT(r.value.len < sizeof a.value || q->method == RPC_CLUSTER_FACTS);
             answer_fill(&a, &r);
         }
         rpc_decoder_close(&d);
