@@ -195,7 +195,7 @@ void stages_end(struct request *req, int code)
     struct node *n = req->node;
     uint64_t total_us = 0;
 
-    if (!req->stages.counts) {
+    if (!req->stages.counts || code == KV_ENOTLEADER) { /* That one goes elsewhere. */
         return;
     }
     stages_enter(req, TRACE_ANSWER, node_recent_us(n));

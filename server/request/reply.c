@@ -13,7 +13,6 @@
 #include "server/cluster/forming.h"
 #include "server/cluster/peers.h"
 #include "server/door/audit.h"
-#include "server/request/router.h"
 #include "server/request/run_request.h"
 #include "server/stages.h"
 #include "storage/failpoint.h"
@@ -443,8 +442,8 @@ void reply_tail(struct request *req, struct kv_bytes tail)
         if (b != NULL && req->rpc.type == RPC_REQUEST) {
             mark = buf_mark(b);
             rpc_response_join(b, req->rpc.msgid, tail);
-            if (!router_passes_trace(req->node, req->stages.passed_to)) {
-                encode_trace(b, mark, req); /* Else the tail has one. */
+            if (!req->stages.is_traced_there) {
+                encode_trace(b, mark, req);
             }
             if (b->error != 0) {
                 encode_without_room(b, mark, req, code);

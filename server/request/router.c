@@ -115,6 +115,7 @@ static void wait_push(struct node *n, struct request *req, uint32_t list)
     }
     stages_enter(req, TRACE_QUEUE, node_recent_us(n));
     req->stages.passed_to = 0;
+    req->stages.is_traced_there = false;
     request_move(req, REQ_WAITING);
     request_list_push(&r->waiting[list], req);
     r->lists_waiting[list / 64] |= (uint64_t)1 << (list % 64);
@@ -223,9 +224,9 @@ static void answer_late(struct node *n, struct request *req, uint32_t list)
 
 /* ---- forwarding ---- */
 
-bool router_passes_trace(const struct node *n, uint32_t node)
+static bool knows_trace(const struct node *n, uint32_t node)
 {
-    return node != 0 && peers_level(n, node) >= LEVEL_NOTES;
+    return peers_level(n, node) >= LEVEL_NOTES;
 }
 
 /* The message that `node` gets for a request. Empty: no memory. */
@@ -238,7 +239,7 @@ static struct kv_bytes forward_message(struct node *n, const struct request *req
     if (req->origin == REQ_FROM_DOOR) {
         rpc_request_encode(b, &req->rpc);
     } else if ((req->rpc.options.has & RPC_OPT_BIT(RPC_OPT_trace)) != 0 &&
-               !router_passes_trace(n, node)) {
+               !knows_trace(n, node)) {
         rpc_trace_strip(b, req->message);
     } else {
         return req->message;
@@ -275,6 +276,7 @@ static void forward(struct node *n, struct request *req, uint32_t leader)
     req->sent_forward_id = f.id;
     req->sent_to = leader;
     req->stages.passed_to = leader;
+    req->stages.is_traced_there = knows_trace(n, leader);
     stages_enter(req, TRACE_PEERS, node_recent_us(n));
     request_move(req, REQ_FORWARDED);
     request_list_push(&r->forwarded[position], req);

@@ -61,9 +61,6 @@ uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
 
 /* ---- looking in ---- */
 
-/* Does a request go to this node (0: none) with its option trace? */
-bool router_passes_trace(const struct node *n, uint32_t node);
-
 struct router_stats {
     uint32_t waiting, forwarded; /* Now. */
     uint64_t forwards, retries, forwards_unknown, forwards_stale;

@@ -99,6 +99,7 @@ static void each_request_has_its_method_and_parameters(void **state)
         {kv_set_w(5, 3), WIRE(RPC_CLUSTER_SET_W, .group = 5, .w = 3)},
         {kv_status(), WIRE(RPC_CLUSTER_STATUS)},
         {kv_map(), WIRE(RPC_CLUSTER_MAP)},
+        {kv_facts(), WIRE(RPC_CLUSTER_FACTS)},
     };
 
     expect_all(*state, rows, KV_ARRAY_COUNT(rows));
@@ -362,6 +363,54 @@ static void the_server_answers_before_the_client_gives_up(void **state)
     }
 }
 
+static void says_a_trace(struct buf *b, const struct rpc_request *q)
+{
+    size_t mark = buf_mark(b);
+
+    rpc_reply_get(b, q->msgid, &(struct rpc_at){0}, NULL);
+    rpc_trace_add(b, mark, &(struct rpc_trace){2, 1, {3, 4, 5, 6, 7}});
+}
+
+static void check_trace(struct kv_client *c, const struct kv_result *r, void *ctx)
+{
+    const struct kv_result *copy = kv_result_copy(r);
+
+    (void)c;
+    assert_true(copy->trace != NULL && copy->trace != r->trace);
+    assert_memory_equal(copy->trace, &((struct kv_trace){2, 1, 3, 4, 5, 6, 7}),
+                        sizeof *copy->trace);
+    kv_result_free(copy);
+    *(bool *)ctx = true;
+}
+
+static void a_trace_is_asked_for_with_the_clients_traceparent(void **state)
+{
+    static const char parent[] =
+        "00-0123456789abcdef0123456789abcdef-0123456789abcdef-01";
+    struct rig *rig = *state;
+    struct row get = {kv_get(kv_str("k")), WIRE(RPC_KV_GET, .key = BYTES("k"))};
+    struct row map = {kv_map(), WIRE(RPC_CLUSTER_MAP)};
+    bool is_done = false;
+
+    assert_int_equal(kv_trace_parent(rig->client, parent), 0);
+    expect_all(rig, &get, 1);
+    get.from.trace = map.from.trace = get.to.options.trace = true;
+    get.to.options.has = RPC_OPT_BIT(RPC_OPT_trace);
+    get.to.options.trace_parent = kv_bytes_str(parent);
+    expect_all(rig, &get, 1);
+    expect_all(rig, &map, 1);
+    assert_int_equal(kv_trace_parent(rig->client, "00-1"), KV_ERR_INVALID);
+    get.to.options.trace_parent = kv_bytes(NULL, 0);
+    expect_all(rig, &get, 1);
+
+    fake_server_script(rig->server,
+                       (struct fake_step){RPC_KV_GET, FAKE_SAYS, .says = says_a_trace});
+    assert_int_equal(kv_start(rig->client, get.from, check_trace, &is_done), 0);
+    while (!is_done) {
+        (void)uv_run(&rig->loop, UV_RUN_ONCE);
+    }
+}
+
 #define WITH_RIG(test) cmocka_unit_test_setup_teardown(test, rig_setup, rig_teardown)
 
 int main(int argc, char **argv)
@@ -373,6 +422,7 @@ int main(int argc, char **argv)
         WITH_RIG(a_put_may_end_and_a_range_may_be_short),
         WITH_RIG(a_lock_has_an_owner_and_a_lease),
         WITH_RIG(a_watch_has_its_keys_and_options),
+        WITH_RIG(a_trace_is_asked_for_with_the_clients_traceparent),
         WITH_RIG(the_server_answers_before_the_client_gives_up),
     };
 

@@ -209,7 +209,7 @@ static void passes_over_what_later_servers_add(void **state)
     pack_at(f);
     pack_bin(&f->b, BYTES("rev"));
     pack_uint(&f->b, 5);
-    pack_str(&f->b, "trace");
+    pack_str(&f->b, "later");
     pack_array(&f->b, 1);
     pack_map(&f->b, 0);
     assert_int_equal(decode(f, RPC_KV_PUT), 0);
