@@ -22,7 +22,7 @@ else ifneq ($(filter ~%,$(firstword $($(1)))),)
   $$(error $(1)=$($(1)): write the whole path of that folder)
 endif
 endef
-$(foreach v,BUILD PREFIX LIBDIR BINDIR INCDIR DESTDIR CLUSTER_DIR,$(eval $(call open_home,$(v))))
+$(foreach v,BUILD PREFIX LIBDIR BINDIR INCDIR DATADIR MANDIR DESTDIR CLUSTER_DIR,$(eval $(call open_home,$(v))))
 
 # ---- mode and folders -----------------------------------------------------------
 
@@ -45,6 +45,10 @@ PREFIX  ?= /usr/local
 LIBDIR  ?= $(PREFIX)/lib
 BINDIR  ?= $(PREFIX)/bin
 INCDIR  ?= $(PREFIX)/include
+DATADIR ?= $(PREFIX)/share
+MANDIR  ?= $(DATADIR)/man
+ZSHDIR  ?= $(DATADIR)/zsh/site-functions
+UNITDIR ?= $(PREFIX)/lib/systemd/system
 VERSION := 0.2.0
 SOVERSION := 0
 # libkv.pc names it, for compilers that run elsewhere.
@@ -259,7 +263,8 @@ $(LIBKV_SO): $(LIBKV_LINK)
 	$(Q)ln -sf $(<F) $@
 
 # The commit, for failure reports of kvsim: its file changes only when the commit does.
-COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null || echo unknown)
+# `make dist` leaves it in .commit.
+COMMIT := $(shell cat .commit 2>/dev/null || git rev-parse --short HEAD 2>/dev/null || echo unknown)
 $(O)/commit: FORCE
 	$(call keep_text,$(COMMIT))
 $(O)/tests/sim/report.o: ALL_CPPFLAGS += -DKV_COMMIT_STRING='"$(COMMIT)"'
@@ -419,8 +424,8 @@ endif
 FUZZ_SRC := $(wildcard tests/fuzz/fuzz_*.c)
 FUZZ_BIN := $(patsubst %.c,$(O)/%,$(FUZZ_SRC))
 define fuzz_rule
-$(O)/$(1:.c=): $(O)/$(1:.c=.o) $(LIBTEST) $(LIBJEPSEN) $(HOUSE)
-	$$(call link,-fsanitize=fuzzer $(HOUSE_LIBS) -lm)
+$(O)/$(1:.c=): $(O)/$(1:.c=.o) $(if $(findstring kvctl,$(1)),$(KVCTL_PARTS) $(LIBCLIENT)) $(LIBTEST) $(LIBJEPSEN) $(HOUSE)
+	$$(call link,-fsanitize=fuzzer $(HOUSE_LIBS) $(LIBS_jansson) -lm)
 endef
 $(foreach f,$(FUZZ_SRC),$(eval $(call fuzz_rule,$(f))))
 .PHONY: fuzz fuzzers
@@ -473,7 +478,7 @@ LIBS_nghttp2 := $(call pkg,--libs,libnghttp2,-lnghttp2)
 $(O)/kvrival: $(call obj,$(RIVAL_SRC) client/kvctl/hist.c) $(LIBRPC) $(LIBBASE)
 	$(call link,$(LIBS_nghttp2))
 
-.PHONY: bench-limits bench-versus bench-redis bench-profile bench-failover bench-hour bench-stalls bench-growth bench-replace bench-door bench-storm
+.PHONY: bench-limits bench-versus bench-redis bench-profile bench-failover bench-hour bench-stalls bench-growth bench-replace bench-door bench-storm bench-backup
 bench-limits: $(O)/tests/bench/bench_limits ## what the machine can do: sync, LMDB commits, loopback echo (SECONDS=1 ROUNDS=5)
 	@$< '$(or $(SECONDS),1)' '$(or $(TMPDIR),/tmp)' '$(or $(ROUNDS),5)'
 
@@ -503,6 +508,9 @@ bench-stalls: all ## what writers notice of checkpoints, snapshots and restarts 
 
 bench-replace: all ## how long until a lost disk is mended, idle and under load (KEYS=100000)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/replace.sh
+
+bench-backup: all ## puts during a backup, beside those before it
+	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/backup.sh
 
 bench-growth: all ## puts and bytes written with more keys, groups, nodes (KEYS="100000 1000000 10000000" SVG=file)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/growth.sh
@@ -570,8 +578,28 @@ wipe: ## stop the cluster and delete its data
 
 # ---- installing -----------------------------------------------------------------
 
-.PHONY: install uninstall clean help
-install: server client ## install kvd, kvctl, libkv, kv.h (DESTDIR= PREFIX= LIBDIR=)
+# Manual pages and completion: the programs print them from the tables of their --help.
+MADE := $(addprefix $(O)/share/,kvd.8 kvd.conf.5 kvctl.1 kvctl.bash kvctl.zsh kvctl.fish)
+$(O)/share/kvd.%: $(O)/kvd
+	$(Q)mkdir -p $(@D) && $< $(if $(filter 8,$*),--man,--man-conf) > $@
+$(O)/share/kvctl.%: $(O)/kvctl
+	$(Q)mkdir -p $(@D) && $< $(if $(filter 1,$*),help --man,completion $*) > $@
+
+# What is installed, each as MODE:FILE:FOLDER's variable:NAME there.
+SHARED := 644:$(O)/share/kvd.8:MANDIR:man8/kvd.8 644:$(O)/share/kvd.conf.5:MANDIR:man5/kvd.conf.5 \
+  644:$(O)/share/kvctl.1:MANDIR:man1/kvctl.1 644:$(O)/share/kvctl.zsh:ZSHDIR:_kvctl \
+  644:$(O)/share/kvctl.bash:DATADIR:bash-completion/completions/kvctl \
+  644:$(O)/share/kvctl.fish:DATADIR:fish/vendor_completions.d/kvctl.fish \
+  $(foreach f,$(wildcard ops/alerts*.yml),644:$(f):DATADIR:kvd/$(notdir $(f))) \
+  $(foreach f,$(wildcard ops/*.py),755:$(f):DATADIR:kvd/$(notdir $(f)))
+SERVICE := $(foreach f,$(wildcard ops/*.service ops/*.timer),644:$(f):UNITDIR:$(notdir $(f))) \
+  755:ops/restart.sh:PREFIX:lib/kvd/restart 644:ops/sysusers.conf:PREFIX:lib/sysusers.d/kvd.conf
+part = $(word $(1),$(subst :, ,$(2)))
+place = '$(DESTDIR)$($(call part,3,$(1)))/$(call part,4,$(1))'
+put = $(foreach f,$(1),install -D -m $(call part,1,$(f)) $(call part,2,$(f)) $(call place,$(f)) &&) true
+
+.PHONY: install install-service uninstall dist deb deb-test clean help
+install: server client $(MADE) ## install programs, libkv, manual pages, completion (DESTDIR= PREFIX= LIBDIR= MANDIR=)
 	$(Q)install -d '$(DESTDIR)$(BINDIR)' '$(DESTDIR)$(LIBDIR)/pkgconfig' '$(DESTDIR)$(INCDIR)'
 	$(Q)install -m 755 $(O)/kvd $(O)/kvctl '$(DESTDIR)$(BINDIR)/'
 	$(Q)install -m 644 $(LIBKV) '$(DESTDIR)$(LIBDIR)/'
@@ -581,12 +609,39 @@ install: server client ## install kvd, kvctl, libkv, kv.h (DESTDIR= PREFIX= LIBD
 	$(Q)install -m 644 client/kv.h '$(DESTDIR)$(INCDIR)/kv.h'
 	$(Q)sed -e 's|@PREFIX@|$(PREFIX)|' -e 's|@LIBDIR@|$(LIBDIR)|' -e 's|@INCDIR@|$(INCDIR)|' \
 	  -e 's|@VERSION@|$(VERSION)|' scripts/libkv.pc.in > '$(DESTDIR)$(LIBDIR)/pkgconfig/libkv.pc'
+	$(Q)$(call put,$(SHARED))
 	$(Q)[ -n '$(DESTDIR)' ] || [ "$$(id -u)" -ne 0 ] || ldconfig
 
-uninstall: ## remove what install put there
+install-service: install ## the same, and systemd's units, the user kvd, /etc/kvd/kvd.conf
+	$(Q)$(call put,$(SERVICE))
+	$(Q)sed -i -e 's|=/usr/bin/|=$(BINDIR)/|' -e 's|=/usr/lib/kvd/|=$(PREFIX)/lib/kvd/|' \
+	  -e 's|=PATH=/usr/bin:|=PATH=$(BINDIR):|' $(foreach f,$(SERVICE),$(call place,$(f)))
+	$(Q)install -D -m 755 ops/needrestart.sh '$(DESTDIR)/etc/needrestart/restart.d/kvd.service'
+	$(Q)[ -e '$(DESTDIR)/etc/kvd/kvd.conf' ] || install -D -m 644 ops/kvd.conf '$(DESTDIR)/etc/kvd/kvd.conf'
+	$(Q)[ -n '$(DESTDIR)' ] || { systemd-sysusers '$(PREFIX)/lib/sysusers.d/kvd.conf' && \
+	  { [ ! -d /run/systemd/system ] || systemctl daemon-reload; } && \
+	  echo 'Start it: systemctl enable --now kvd    After a new version: systemctl start kvd-restart'; }
+
+uninstall: ## remove what install and install-service put there, but for settings and data
+	$(Q)[ ! -e '$(DESTDIR)$(PREFIX)/lib/kvd/restart' ] || rm -f '$(DESTDIR)/etc/needrestart/restart.d/kvd.service'
+	$(Q)rm -f $(foreach f,$(SHARED) $(SERVICE),$(call place,$(f)))
+	$(Q)rmdir '$(DESTDIR)$(DATADIR)/kvd' '$(DESTDIR)$(PREFIX)/lib/kvd' 2> /dev/null || true
 	$(Q)rm -f '$(DESTDIR)$(BINDIR)/kvd' '$(DESTDIR)$(BINDIR)/kvctl' '$(DESTDIR)$(INCDIR)/kv.h' \
 	  '$(DESTDIR)$(LIBDIR)'/libkv.a '$(DESTDIR)$(LIBDIR)'/libkv.so* \
 	  '$(DESTDIR)$(LIBDIR)/pkgconfig/libkv.pc'
+
+dist: ## pack the sources: $(BUILD)/kvd-VERSION.tar.gz
+	@BUILD='$(BUILD)' scripts/package.sh dist '$(VERSION)'
+
+# The package's own make is not to hear of this one's variables.
+deb: ## Debian packages in $(BUILD)/deb: kvd, kvctl, libkv0, libkv-dev
+	@scripts/deps.sh deb
+	@env -i PATH="$$PATH" HOME="$$HOME" TMPDIR="$${TMPDIR:-/tmp}" BUILD='$(BUILD)' JOBS='$(JOBS)' \
+	  scripts/package.sh deb '$(VERSION)'
+
+deb-test: ## build them, then install, upgrade, remove and purge them in a fresh root
+	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh deb deb-test
+	@mkdir -p '$(BUILD)' && BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n deb -t 900 -j 1 tests/e2e/deb.sh
 
 clean: ## delete $(BUILD)
 	rm -rf '$(BUILD)'

@@ -16,10 +16,13 @@
 #include "server/admin/banner.h"
 #include "server/admin/config.h"
 #include "server/admin/log.h"
+#include "server/admin/preflight.h"
 #include "server/admin/report.h"
+#include "server/admin/service.h"
 #include "server/cluster/refound.h"
 #include "server/node.h"
 #include "server/uv/uv_env.h"
+#include "server/uv/uv_machine.h"
 #include "storage/failpoint.h"
 #include "storage/store.h"
 
@@ -44,6 +47,7 @@ struct kvd {
     uv_timer_t status;
     struct banner_state shown; /* What the last status line said. */
     bool shown_once;
+    struct service service;
     uint64_t files_short; /* The limit of open files, if it is too low; else 0. */
 };
 
@@ -81,6 +85,7 @@ static void on_terminate(uv_signal_t *handle, int number)
         _exit(128 + number);
     }
     uv_env_log(&k->env, LOG_INFO, "signal=%d stop=begin", number);
+    service_stopping(&k->service);
     uv_env_stop(&k->env);
 }
 
@@ -126,6 +131,18 @@ static uint64_t files_raise(struct config *c)
 
 /* ---- status ---- */
 
+/* The status line, which systemd hears whenever it changes; ops/restart.sh reads it. */
+static void status_tell(struct kvd *k, struct banner_state *now, char *line,
+                        size_t size)
+{
+    char text[SERVICE_STATUS_BYTES];
+
+    banner_state_get(k->node, now);
+    banner_status(k->node, now, line, size);
+    snprintf(text, sizeof text, "%.400s; nodes=%u", line, now->nodes);
+    service_ready(&k->service, text);
+}
+
 /* Prints a status line when readiness changes. */
 static void on_status(uv_timer_t *timer)
 {
@@ -136,21 +153,28 @@ static void on_status(uv_timer_t *timer)
     if (k->env.stopping) {
         return;
     }
-    banner_state_get(k->node, &now);
+    status_tell(k, &now, line, sizeof line);
     if (k->shown_once && now.ready == k->shown.ready) {
         return;
     }
     k->shown_once = true;
     k->shown = now;
-    banner_status(k->node, &now, line, sizeof line);
     uv_env_log(&k->env, now.ready ? LOG_INFO : LOG_WARN, "%s", line);
 }
 
 /* ---- from start to end ---- */
 
+/* What a line on stderr begins with, if it does not go through the log. */
+static const char *mark(enum log_level level)
+{
+    return service_is_journal(getenv("JOURNAL_STREAM"), STDERR_FILENO)
+               ? log_journal_mark(level)
+               : "";
+}
+
 static int complain(const char *text)
 {
-    fprintf(stderr, "kvd: %s\n", text);
+    fprintf(stderr, "%skvd: %s\n", mark(LOG_ERROR), text);
     return -1;
 }
 
@@ -190,7 +214,8 @@ static int kvd_store_open(struct kvd *k)
     int rc = store_open(&o, &k->store, text, sizeof text);
 
     if (rc != 0) {
-        fprintf(stderr, "kvd: --data-dir: %s%s\n", text, store_advice(rc));
+        fprintf(stderr, "%skvd: --data-dir: %s%s\n", mark(LOG_ERROR), text,
+                store_advice(rc));
         return UV_ENV_EXIT_DATA;
     }
     while ((warning = strsep(&rest, "\n")) != NULL) {
@@ -398,7 +423,8 @@ static int kvd_open(struct kvd *k)
     rc =
         node_new(&k->config.node, &k->env.env, k->store, &k->node, error, sizeof error);
     if (rc == KV_EDENIED) {
-        (void)fprintf(stderr, "kvd: --data-dir %s %s\n", k->config.data_dir, error);
+        (void)fprintf(stderr, "%skvd: --data-dir %s %s\n", mark(LOG_ERROR),
+                      k->config.data_dir, error);
         return UV_ENV_EXIT_DATA;
     }
     if (rc != 0) {
@@ -452,11 +478,15 @@ static void kvd_close(struct kvd *k)
 
 static int kvd_run(struct kvd *k)
 {
+    struct banner_state now;
     char text[4096];
+    char *rest = text;
     int status;
 
     banner_start(&k->config, k->node, text, sizeof text);
-    fputs(text, stderr);
+    while (rest != NULL && rest[0] != '\0') {
+        fprintf(stderr, "%s%s\n", mark(LOG_INFO), strsep(&rest, "\n"));
+    }
     if (k->files_short != 0) {
         uv_env_log(
             &k->env, LOG_WARN,
@@ -468,12 +498,36 @@ static int kvd_run(struct kvd *k)
         return UV_ENV_EXIT_BROKEN;
     }
     uv_env_attach(&k->env, k->node);
+    /* Ready with open ports, not with a leader: the first of three has none. */
+    if (!service_open(&k->service, getenv("NOTIFY_SOCKET"))) {
+        uv_env_log(&k->env, LOG_WARN, "systemd=not_told why=\"NOTIFY_SOCKET: %s\"",
+                   strerror(errno));
+    }
+    status_tell(k, &now, text, sizeof text);
     status = uv_env_run(&k->env);
     if (status != 0) {
         _exit(status); /* Nothing in memory may be believed any more. */
     }
     kvd_handles_close(k);
+    service_close(&k->service);
     return 0;
+}
+
+/* --check: what a start would meet. 0, or the status that it would end with. */
+static int kvd_check(struct kvd *k)
+{
+    struct preflight p;
+    int status = kvd_tls_open(k);
+
+    if (status != 0) {
+        return status;
+    }
+    preflight_look(&k->config, &p);
+    uv_machine_facts(p.dir, &p.machine);
+    p.files_short = k->files_short;
+    status = p.is_in_use ? 0 : kvd_listen(k);
+    p.is_deaf = status != 0;
+    return preflight_print(&k->config, &p, stdout) ? status : UV_ENV_EXIT_DATA;
 }
 
 static int kvd_do(struct kvd *k, enum config_action action)
@@ -481,6 +535,8 @@ static int kvd_do(struct kvd *k, enum config_action action)
     int status;
 
     switch (action) {
+    case CONFIG_CHECK:
+        return kvd_check(k);
     case CONFIG_BACK:
         return kvd_go_back(k);
     case CONFIG_REPORT:
@@ -510,6 +566,7 @@ static int kvd_main(struct kvd *k, enum config_action action)
     o.files_short = k->files_short != 0;
     signals_prepare();
     log_sink_init(&k->log, STDERR_FILENO, k->config.log_level);
+    k->log.is_journal = service_is_journal(getenv("JOURNAL_STREAM"), STDERR_FILENO);
     if (uv_env_init(&k->env, &o) != 0) {
         complain("cannot start: out of memory or threads");
         return UV_ENV_EXIT_BROKEN;
@@ -517,7 +574,7 @@ static int kvd_main(struct kvd *k, enum config_action action)
     status = kvd_do(k, action);
     kvd_close(k);
     if (status == 0 && action == CONFIG_RUN) {
-        fputs("kvd: stopped\n", stderr);
+        fprintf(stderr, "%skvd: stopped\n", mark(LOG_INFO));
     }
     return status;
 }
@@ -611,6 +668,9 @@ int main(int argc, char **argv)
     } else if (action == CONFIG_HELP) {
         config_help(stdout);
         status = 0;
+    } else if (action == CONFIG_MAN || action == CONFIG_MAN_FILE) {
+        (action == CONFIG_MAN ? config_man : config_man_file)(stdout);
+        status = fflush(stdout) == 0 ? 0 : UV_ENV_EXIT_DATA;
     } else if (action == CONFIG_VERSION) {
         puts("kvd " KV_VERSION_STRING);
         status = 0;

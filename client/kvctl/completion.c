@@ -1,7 +1,294 @@
-#include "client/kvctl/ctl.h"
+/* client/kvctl/completion.c - what lets bash, zsh and fish complete kvctl's words, from
+ * the tables of commands and options.
+ *
+ * The scripts ask no cluster and run nothing: they offer commands, the word behind a
+ * command, its options, their values where these are few, and files.
+ */
+#include <stdio.h>
+
+#include "client/kvctl/help.h"
+
+#define SMALL "abcdefghijklmnopqrstuvwxyz"
+
+static const char *const choices[CTL_OPTIONS_COUNT] = {
+    [CTL_OPT_OUTPUT] = "simple json table",
+    [CTL_OPT_LEVEL] = "linearizable quorum session stale",
+    [CTL_OPT_ROUTING] = "leader endpoints",
+    [CTL_OPT_SESSION] = "on off",
+    [CTL_OPT_ONLY] = "put del",
+};
+
+/* ---- what the tables say ---- */
+
+static const char *joined(struct ctl *ctl, const char *list, const char *word)
+{
+    return ctl_text(ctl, "%s%s%s", list, list[0] != '\0' ? " " : "", word);
+}
+
+/* The words that may stand behind a command: those in small letters of its usage. */
+static const char *words_of(struct ctl *ctl, const struct ctl_command *command)
+{
+    const char *list = "";
+
+    if (command->run == ctl_help) {
+        for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
+            list = joined(ctl, list, c->name);
+        }
+    }
+    for (const char *p = command->words; *p != '\0'; p += strspn(p, " []|")) {
+        size_t len = strcspn(p, " []|");
+
+        if (len > 0 && *p != '-' && strspn(p, SMALL "-") == len) {
+            list = joined(ctl, list, ctl_text(ctl, "%.*s", (int)len, p));
+        }
+        p += len;
+    }
+    return list;
+}
+
+static bool names_files(const char *usage)
+{
+    return strstr(usage, "FILE") != NULL || strstr(usage, "DIR") != NULL ||
+           strstr(usage, "REPORT") != NULL;
+}
+
+static bool takes_file(struct ctl *ctl, const struct help_option *o)
+{
+    return names_files(ctl_text(ctl, "%.*s", (int)help_option_value(o).len, o->help));
+}
+
+/* "--output -o", or with another mark between them. */
+static const char *spellings(struct ctl *ctl, const struct help_option *o, char between)
+{
+    return o->letter == 0 ? ctl_text(ctl, "--%s", o->name)
+                          : ctl_text(ctl, "--%s%c-%c", o->name, between, o->letter);
+}
+
+/* All options that take a value. */
+static const char *valued(struct ctl *ctl, char between)
+{
+    const char *list = "";
+
+    for (int i = 0; i < CTL_OPTIONS_COUNT; i++) {
+        if (help_options[i].has_value) {
+            list = ctl_text(ctl, "%s%c%s", list, between,
+                            spellings(ctl, &help_options[i], between));
+        }
+    }
+    return list + (list[0] != '\0');
+}
+
+/* Text between single quotes; fish takes a backslash there as an escape. */
+static void quoted_print(const char *text, bool is_fish)
+{
+    putchar('\'');
+    for (; *text != '\0'; text++) {
+        if (*text == '\'' || (is_fish && *text == '\\')) {
+            printf("'\\%c'", *text);
+        } else {
+            putchar(*text);
+        }
+    }
+    putchar('\'');
+}
+
+/* ---- bash and zsh ---- */
+
+/* A `case` over the option in $option: it sets `offers` and `files`. */
+static void values_print(struct ctl *ctl)
+{
+    printf("    case $option in\n");
+    for (int i = 0; i < CTL_OPTIONS_COUNT; i++) {
+        const char *names = spellings(ctl, &help_options[i], '|');
+
+        if (choices[i] != NULL) {
+            printf("      %s) offers=(%s) ;;\n", names, choices[i]);
+        } else if (takes_file(ctl, &help_options[i])) {
+            printf("      %s) files=1 ;;\n", names);
+        }
+    }
+    printf("    esac\n");
+}
+
+/* "NAME", or for zsh "NAME:what it is". */
+static void offer_print(struct ctl *ctl, const char *name, const char *text,
+                        bool is_zsh)
+{
+    putchar(' ');
+    quoted_print(is_zsh ? ctl_text(ctl, "%s:%s", name, text) : name, false);
+}
+
+static void options_print(struct ctl *ctl, ctl_bits bits, bool is_zsh)
+{
+    for (int i = 0; i < CTL_OPTIONS_COUNT; i++) {
+        if (help_has(bits, i)) {
+            offer_print(ctl, ctl_text(ctl, "--%s", help_options[i].name),
+                        help_option_text(&help_options[i]), is_zsh);
+        }
+    }
+}
+
+/* What both shells do with `before`, the words between kvctl and `now`. */
+static void offers_print(struct ctl *ctl, bool is_zsh)
+{
+    printf("  local word command='' option='' count=0 files=0\n"
+           "  local -a offers\n"
+           "  for word in \"${before[@]}\"; do\n"
+           "    if [[ -n $option ]]; then\n"
+           "      option=''\n"
+           "      continue\n"
+           "    fi\n"
+           "    case $word in\n"
+           "      --) option=-- files=1; break ;;\n"
+           "      %s) option=$word ;;\n"
+           "      -?*) ;;\n"
+           "      *) command=${command:-$word} count=$((count + 1)) ;;\n"
+           "    esac\n"
+           "  done\n"
+           "  if [[ -n $option ]]; then\n",
+           valued(ctl, '|'));
+    values_print(ctl);
+    printf("  elif [[ $now == -* ]]; then\n    offers=(");
+    options_print(ctl, HELP_GLOBAL, is_zsh);
+    printf(" )\n    case $command in\n");
+    for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
+        printf("      %s) offers+=(", c->name);
+        options_print(ctl, c->options, is_zsh);
+        printf(" ) ;;\n");
+    }
+    printf("    esac\n  elif ((count == 0)); then\n    offers=(");
+    for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
+        offer_print(ctl, c->name, c->help, is_zsh);
+    }
+    printf(" )\n  else\n    case $command in\n");
+    for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
+        printf("      %s) offers=(%s) files=%d ;;\n", c->name, words_of(ctl, c),
+               names_files(c->words));
+    }
+    printf("    esac\n    ((count == 1)) || offers=()\n  fi\n");
+}
+
+static void bash_print(struct ctl *ctl)
+{
+    /* COMP_WORDS is cut at each colon, and addresses have them. */
+    printf(
+        "# bash completes kvctl; made by: kvctl completion bash\n"
+        "_kvctl() {\n"
+        "  local line=${COMP_LINE:0:COMP_POINT} now=${2-}\n"
+        "  local -a before\n"
+        "  read -ra before <<< \"${line}x\"\n"
+        "  [[ ${before[-1]} != --*=* ]] || before=(\"${before[@]:0:${#before[@]}-1}\" \"${before[-1]%%%%=*}\" x)\n"
+        "  before=(\"${before[@]:1:${#before[@]}-2}\")\n");
+    offers_print(ctl, false);
+    printf(
+        "  COMPREPLY=()\n"
+        "  for word in \"${offers[@]}\"; do\n"
+        "    [[ $word != \"$now\"* ]] || COMPREPLY+=(\"$word\")\n"
+        "  done\n"
+        "  if ((files)); then\n"
+        "    compopt -o filenames 2> /dev/null\n"
+        "    mapfile -t -O \"${#COMPREPLY[@]}\" COMPREPLY < <(compgen -f -- \"$now\")\n"
+        "  fi\n"
+        "}\n"
+        "complete -F _kvctl kvctl\n");
+}
+
+static void zsh_print(struct ctl *ctl)
+{
+    printf("#compdef kvctl\n"
+           "# zsh completes kvctl; made by: kvctl completion zsh\n"
+           "_kvctl() {\n"
+           "  local now=${words[CURRENT]} result=1\n"
+           "  local -a before\n"
+           "  before=(${words[2,CURRENT-1]})\n"
+           "  compset -P '--*=' && before+=(${now%%%%=*})\n");
+    offers_print(ctl, true);
+    printf(
+        "  (($#offers)) && _describe kvctl offers && result=0\n"
+        "  ((files)) && _files && result=0\n"
+        "  return result\n"
+        "}\n"
+        "if [[ $funcstack[1] == _kvctl ]]; then _kvctl \"$@\"; else compdef _kvctl kvctl; fi\n");
+}
+
+/* ---- fish ---- */
+
+static void fish_options_print(struct ctl *ctl, const char *when, ctl_bits bits)
+{
+    for (int i = 0; i < CTL_OPTIONS_COUNT; i++) {
+        const struct help_option *o = &help_options[i];
+
+        if (!help_has(bits, i)) {
+            continue;
+        }
+        printf("complete -c kvctl%s -l %s", when, o->name);
+        if (o->letter != 0) {
+            printf(" -s %c", o->letter);
+        }
+        if (choices[i] != NULL) {
+            printf(" -a '%s'", choices[i]);
+        }
+        printf("%s -d ", takes_file(ctl, o) ? " -r -F" : o->has_value ? " -x" : "");
+        quoted_print(help_option_text(o), true);
+        putchar('\n');
+    }
+}
+
+static void fish_print(struct ctl *ctl)
+{
+    printf(
+        "# fish completes kvctl; made by: kvctl completion fish\n"
+        "# Do the words so far, without options and each behind a blank, fit the pattern?\n"
+        "function __kvctl_at\n"
+        "    set -l line ''\n"
+        "    set -l is_value 0\n"
+        "    for word in (commandline -opc)[2..]\n"
+        "        if test $is_value = 1\n"
+        "            set is_value 0\n"
+        "        else if contains -- $word %s\n"
+        "            set is_value 1\n"
+        "        else if not string match -qr -- '^-.' $word\n"
+        "            set line \"$line $word\"\n"
+        "        end\n"
+        "    end\n"
+        "    string match -qr -- \"^$argv[1]\\$\" \"$line\"\n"
+        "end\n"
+        "complete -c kvctl -f\n",
+        valued(ctl, ' '));
+    fish_options_print(ctl, "", HELP_GLOBAL);
+    for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
+        const char *when = ctl_text(ctl, " -n '__kvctl_at \" %s( .*)?\"'", c->name);
+        const char *words = words_of(ctl, c);
+
+        printf("complete -c kvctl -n '__kvctl_at \"\"' -a %s -d ", c->name);
+        quoted_print(c->help, true);
+        putchar('\n');
+        if (words[0] != '\0') {
+            printf("complete -c kvctl -n '__kvctl_at \" %s\"' -a '%s'\n", c->name,
+                   words);
+        }
+        if (names_files(c->words)) {
+            printf("complete -c kvctl%s -F\n", when);
+        }
+        fish_options_print(ctl, when, c->options);
+    }
+}
 
 int ctl_completion(struct ctl *ctl)
 {
-    (void)ctl;
-    return CTL_USAGE;
+    const char *shell = ctl->words[0];
+
+    if (strcmp(shell, "bash") == 0) {
+        bash_print(ctl);
+    } else if (strcmp(shell, "zsh") == 0) {
+        zsh_print(ctl);
+    } else if (strcmp(shell, "fish") == 0) {
+        fish_print(ctl);
+    } else {
+        return ctl_fail(
+            CTL_USAGE,
+            "there is no completion for \"%s\"; write: kvctl completion bash, zsh or fish",
+            ctl_escape(ctl, kv_str(shell)));
+    }
+    return CTL_OK;
 }

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "client/kvctl/context.h"
+#include "client/kvctl/installed.h"
 #include "rpc/address.h"
 #include "rpc/typed.h"
 #include "rpc/words.h"
@@ -23,6 +24,7 @@ enum {
 
 static const char endpoints_path[] = "cluster/endpoints";
 static const char local_context[] = "cluster/tls/root"; /* Of make up SECURE=1. */
+static const char installed_conf[] = "/etc/kvd/kvd.conf";
 
 /* ---- beside the program, or here ---- */
 
@@ -98,6 +100,9 @@ const char *ctl_advice_up(struct ctl *ctl)
 {
     const char *command = make_up(ctl, ctl->cluster_folder);
 
+    if (ctl->endpoints_from == installed_conf) {
+        return "Does the node of this machine run? See: systemctl status kvd";
+    }
     return command == NULL ? "Start kvd there, or name nodes that run: --endpoints "
                              "HOST:PORT,..."
                            : ctl_text(ctl, "Is the cluster up? Try: %s", command);
@@ -283,6 +288,50 @@ static int nothing_found(struct ctl *ctl)
         command == NULL ? "Name them" : ", or name them");
 }
 
+/* The settings of this machine's node; NULL: none count. Only a kvctl that was installed
+ * looks for them: one in a build folder is not to write into a real cluster. */
+static const char *installed_path(void)
+{
+    char path[PATH_MAX] = "";
+
+    if (variable("KVD_CONF") != NULL) {
+        return variable("KVD_CONF");
+    }
+    return readlink("/proc/self/exe", path, sizeof path - 1) > 0 &&
+                   strstr(path, "/bin/kvctl") != NULL &&
+                   access(installed_conf, F_OK) == 0
+               ? installed_conf
+               : NULL;
+}
+
+/* The node of this machine; if it demands a login, by the context beside its settings. */
+static int installed_take(struct ctl *ctl, const char *path)
+{
+    const char *text = file_text(ctl, path);
+    const char *slash = strrchr(path, '/');
+    const char *login = slash == NULL
+                            ? "./login"
+                            : ctl_text(ctl, "%.*s/login", (int)(slash - path), path);
+    struct installed node;
+
+    if (text == NULL || !installed_parse(kv_bytes_str(text), &node)) {
+        ctl->endpoints_from = ctl_text(
+            ctl, "%s: %s", path, text == NULL ? strerror(errno) : "it names no node");
+        return nothing_found(ctl);
+    }
+    if (node.has_tls && access(ctl_text(ctl, "%s/url", login), R_OK) == 0) {
+        return context_take(ctl, login);
+    }
+    if (node.has_tls && !node.is_insecure) {
+        return ctl_fail(
+            CTL_AUTH,
+            "the node of %s demands a login, and this user can read none in %s/. "
+            "Log in: kvctl login 'kvds://USER@%s/?ca=FILE'",
+            path, login, node.address);
+    }
+    return url_take(ctl, ctl_text(ctl, "%s", node.address), path);
+}
+
 /* Where neither option nor variable says anything. */
 static int default_take(struct ctl *ctl, bool takes_current)
 {
@@ -301,8 +350,15 @@ static int default_take(struct ctl *ctl, bool takes_current)
                    : url_take(ctl, text, ctl->endpoints_from);
     }
     /* A local cluster that cannot be read is no reason to write into another one. */
-    text = takes_current && ctl->endpoints_from == NULL ? context_current(ctl) : NULL;
-    return text != NULL ? context_take(ctl, text) : nothing_found(ctl);
+    if (ctl->endpoints_from != NULL) {
+        return nothing_found(ctl);
+    }
+    text = takes_current ? context_current(ctl) : NULL;
+    if (text != NULL) {
+        return context_take(ctl, text);
+    }
+    text = installed_path();
+    return text != NULL ? installed_take(ctl, text) : nothing_found(ctl);
 }
 
 /* ---- what the others call ---- */

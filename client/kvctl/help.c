@@ -1,5 +1,5 @@
 /* client/kvctl/help.c - what kvctl says about itself. */
-#include "client/kvctl/ctl.h"
+#include "client/kvctl/help.h"
 
 #include <stdio.h>
 
@@ -8,38 +8,45 @@ enum {
     HELP_COLUMN = 30, /* Where the texts begin. */
 };
 
-/* X(bit, name, letter, has_value, help) as one line, when the bit is in `bits`. */
-static void options_print(ctl_bits bits)
-{
-    static const struct {
-        const char *name;
-        const char *help;
-        char letter;
-        bool has_value;
-    } rows[] = {
+const struct help_option help_options[CTL_OPTIONS_COUNT] = {
 #define CTL_HELP_ROW(bit, name, letter, has_value, help) \
     {name, help, letter, has_value},
-        CTL_OPTION_MAP(CTL_HELP_ROW)
+    CTL_OPTION_MAP(CTL_HELP_ROW)
 #undef CTL_HELP_ROW
-    };
+};
 
+struct kv_bytes help_option_value(const struct help_option *o)
+{
+    const char *end = o->has_value ? strstr(o->help, "  ") : NULL;
+
+    return kv_bytes(o->help, end == NULL ? 0 : (size_t)(end - o->help));
+}
+
+const char *help_option_text(const struct help_option *o)
+{
+    const char *text = o->help + help_option_value(o).len;
+
+    return text + strspn(text, " ");
+}
+
+static void options_print(ctl_bits bits)
+{
     for (int i = 0; i < CTL_OPTIONS_COUNT; i++) {
-        if ((bits & ((ctl_bits)1 << i)) == 0 || rows[i].help[0] == '\0') {
+        const struct help_option *o = &help_options[i];
+
+        if (!help_has(bits, i)) {
             continue;
         }
-        if (rows[i].letter != 0) {
-            printf("  -%c, --%-10s %s\n", rows[i].letter, rows[i].name, rows[i].help);
+        if (o->letter != 0) {
+            printf("  -%c, --%-10s %s\n", o->letter, o->name, o->help);
         } else {
-            printf("  --%-14s %s\n", rows[i].name, rows[i].help);
+            printf("  --%-14s %s\n", o->name, o->help);
         }
     }
 }
 
 void ctl_help_print(const struct ctl_command *command)
 {
-    const ctl_bits global = CTL_BIT(ENDPOINTS) | CTL_BIT(TIMEOUT) | CTL_BIT(OUTPUT) |
-                            CTL_BIT(CONTEXT) | CTL_BIT(SECRET_FILE);
-
     if (command != NULL) {
         printf("usage: kvctl [OPTIONS] %s%s%s\n%s: %s\n", command->name,
                command->words[0] != '\0' ? " " : "", command->words, command->name,
@@ -48,7 +55,7 @@ void ctl_help_print(const struct ctl_command *command)
             printf("\n%s", command->more);
         }
         printf("\noptions, before or behind the command:\n");
-        options_print(command->options | global);
+        options_print(command->options | HELP_GLOBAL);
         return;
     }
     printf("kvctl reads and writes keys of a kvd cluster, and shows how it is.\n\n"
@@ -64,12 +71,13 @@ void ctl_help_print(const struct ctl_command *command)
         }
     }
     printf("\noptions, before or behind the command; -- ends them:\n");
-    options_print(global);
+    options_print(HELP_GLOBAL);
     printf(
         "\nWithout endpoints or a context it reads cluster/endpoints beside its build\n"
         "folder, then below the current folder: a local cluster writes its nodes "
         "there.\n"
-        "Else the current context counts: kvctl context.\n\n"
+        "Else the current context counts: kvctl context. Else the node of this machine,\n"
+        "by /etc/kvd/kvd.conf (KVD_CONF).\n\n"
         "exit status:\n"
         "  0 done                          4 certainly not applied\n"
         "  1 not found, condition false    5 outcome unknown, --w not reached\n"
@@ -81,6 +89,10 @@ int ctl_help(struct ctl *ctl)
 {
     const struct ctl_command *command = NULL;
 
+    if (ctl_has(ctl, CTL_OPT_MAN)) {
+        help_man_print();
+        return CTL_OK;
+    }
     if (ctl->words_count == 1) {
         command = ctl_command_find(ctl->words[0]);
         if (command == NULL) {

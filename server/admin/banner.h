@@ -15,6 +15,7 @@
 /* What a node has to show for itself. */
 struct banner_state {
     bool ready;          /* It runs, knows the map, and its groups have leaders. */
+    uint32_t nodes;      /* Of the cluster; 0 while the map is not known. */
     uint32_t groups;     /* Data groups of the cluster, by the map or the settings. */
     uint32_t hosted;     /* Of them with a replica here. */
     uint32_t led;        /* Of them led here. */

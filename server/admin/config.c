@@ -17,8 +17,23 @@ enum {
     OPTION_BACK,
     OPTION_REPORT,
     OPTION_RESCUE,
+    OPTION_CHECK,
+    OPTION_MAN,
+    OPTION_MAN_FILE,
     OPTION_KEY, /* And above: the keys. */
-    OPTIONS_COUNT = CONFIG_KEYS_COUNT + 7,
+    OPTIONS_COUNT = CONFIG_KEYS_COUNT + OPTION_KEY - OPTION_CONFIG + 1,
+};
+
+static const struct option others[OPTION_KEY - OPTION_CONFIG] = {
+    {"config", required_argument, NULL, OPTION_CONFIG},
+    {"help", no_argument, NULL, OPTION_HELP},
+    {"version", no_argument, NULL, OPTION_VERSION},
+    {"back-to-0.1", no_argument, NULL, OPTION_BACK},
+    {"report", no_argument, NULL, OPTION_REPORT},
+    {"rescue", required_argument, NULL, OPTION_RESCUE},
+    {"check", no_argument, NULL, OPTION_CHECK},
+    {"man", no_argument, NULL, OPTION_MAN},
+    {"man-conf", no_argument, NULL, OPTION_MAN_FILE},
 };
 
 static void options_fill(struct option options[OPTIONS_COUNT])
@@ -32,18 +47,7 @@ static void options_fill(struct option options[OPTIONS_COUNT])
             .val = OPTION_KEY + (int)i,
         };
     }
-    options[CONFIG_KEYS_COUNT] =
-        (struct option){"config", required_argument, NULL, OPTION_CONFIG};
-    options[CONFIG_KEYS_COUNT + 1] =
-        (struct option){"help", no_argument, NULL, OPTION_HELP};
-    options[CONFIG_KEYS_COUNT + 2] =
-        (struct option){"version", no_argument, NULL, OPTION_VERSION};
-    options[CONFIG_KEYS_COUNT + 3] =
-        (struct option){"back-to-0.1", no_argument, NULL, OPTION_BACK};
-    options[CONFIG_KEYS_COUNT + 4] =
-        (struct option){"report", no_argument, NULL, OPTION_REPORT};
-    options[CONFIG_KEYS_COUNT + 5] =
-        (struct option){"rescue", required_argument, NULL, OPTION_RESCUE};
+    memcpy(options + CONFIG_KEYS_COUNT, others, sizeof others);
 }
 
 /* One pass over the command line. first: only --config, --help and --version count;
@@ -75,6 +79,10 @@ static int flags_read(int argc, char **argv, bool first, struct config *c,
             *action = CONFIG_HELP;
         } else if (option == OPTION_VERSION || option == 'V') {
             *action = CONFIG_VERSION;
+        } else if (option == OPTION_MAN || option == OPTION_MAN_FILE) {
+            *action = option == OPTION_MAN ? CONFIG_MAN : CONFIG_MAN_FILE;
+        } else if (option == OPTION_CHECK) {
+            c->is_check = true;
         } else if (option == OPTION_BACK) {
             *action = CONFIG_BACK;
         } else if (option == OPTION_REPORT) {
@@ -349,7 +357,8 @@ int config_parse(int argc, char **argv, struct config *out,
     c->log_level = LOG_INFO;
     c->slow_ms = 30000;
     rc = flags_read(argc, argv, true, c, &action, error, error_bytes);
-    if (rc == 0 && (action == CONFIG_HELP || action == CONFIG_VERSION)) {
+    if (rc == 0 && (action == CONFIG_HELP || action == CONFIG_VERSION ||
+                    action == CONFIG_MAN || action == CONFIG_MAN_FILE)) {
         *out_action = action;
         return 0;
     }
@@ -359,7 +368,11 @@ int config_parse(int argc, char **argv, struct config *out,
     if (rc == 0) {
         rc = flags_read(argc, argv, false, c, &action, error, error_bytes);
     }
-    if (rc == 0 && action != CONFIG_RUN && c->data_dir[0] == '\0') {
+    if (rc == 0 && action != CONFIG_RUN && c->is_check) {
+        rc = config_fail(error, error_bytes,
+                         "--check: is about a start, and does not go with --report, "
+                         "--rescue or --back-to-0.1; leave one of them out");
+    } else if (rc == 0 && action != CONFIG_RUN && c->data_dir[0] == '\0') {
         rc = config_fail(error, error_bytes,
                          "--data-dir is missing; write kvd --data-dir DIR %s",
                          action == CONFIG_BACK     ? "--back-to-0.1"
@@ -369,7 +382,7 @@ int config_parse(int argc, char **argv, struct config *out,
         rc = config_settle(c, error, error_bytes);
     }
     if (rc == 0) {
-        *out_action = action;
+        *out_action = c->is_check ? CONFIG_CHECK : action;
     }
     return rc;
 }

@@ -54,6 +54,7 @@ struct config {
     char cluster[CONFIG_CLUSTER_BYTES];
     char join[CONFIG_CLUSTER_BYTES]; /* The same of --join. */
     bool replicas_given;
+    bool is_check;                /* --check was said. */
     char plan[CONFIG_PATH_BYTES]; /* Of --rescue. */
     /* The name for which config_parse() failed, as nobody knows whether it is a
      * loopback address: see config_name_explain(). "" when something else is wrong. */
@@ -62,8 +63,11 @@ struct config {
 
 enum config_action {
     CONFIG_RUN,
-    CONFIG_HELP,    /* --help: config_help(), exit 0. */
-    CONFIG_VERSION, /* --version: print it, exit 0. */
+    CONFIG_HELP,     /* --help: config_help(), exit 0. */
+    CONFIG_VERSION,  /* --version: print it, exit 0. */
+    CONFIG_MAN,      /* --man: kvd(8), exit 0. */
+    CONFIG_MAN_FILE, /* --man-conf: kvd.conf(5), exit 0. */
+    CONFIG_CHECK,    /* --check: could it start? (server/admin/preflight.h) */
     /* For a stopped node; only --data-dir has to be given: */
     CONFIG_BACK,   /* --back-to-0.1: rewrite the data directory, exit 0. */
     CONFIG_REPORT, /* --report: print what it holds (server/admin/report.h), exit 0. */
@@ -109,5 +113,9 @@ bool config_host_is_loopback(const char *host);
 
 /* Prints --help: examples first, then every setting with its default. */
 void config_help(FILE *to);
+
+/* The same as the manual pages kvd(8) and kvd.conf(5). */
+void config_man(FILE *to);
+void config_man_file(FILE *to);
 
 #endif

@@ -92,6 +92,8 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "kept free for elections and deletes when the disk is full; default 64M"},
     {"network-disk", CONFIG_SWITCH, AT(network_disk), 0, 0, "",
      "make the data directory also on NFS, SMB or another network file system"},
+    {"first-rev", CONFIG_REV, AT(node.first_rev), 0, (uint64_t)1 << 52, "N",
+     "a new cluster's revisions begin above it, where kvctl restore asks for that; the same on every node; default: by the clock"},
 };
 
 /* ---- one setting ---- */
@@ -113,6 +115,7 @@ static bool number_parse(const struct config_key *key, const char *text, uint64_
 
     switch (key->type) {
     case CONFIG_U32:
+    case CONFIG_REV:
         return count_parse(text, out);
     case CONFIG_MS:
         return typed_time(text, 1, out);
@@ -136,14 +139,14 @@ static int number_set(struct config *c, const struct config_key *key, const char
                            "--%s %.40s: must be a number from %llu to %llu%s",
                            key->name, value, (unsigned long long)key->min,
                            (unsigned long long)key->max,
-                           key->type == CONFIG_U32  ? ""
+                           key->type == CONFIG_U32 || key->type == CONFIG_REV ? ""
                            : key->type == CONFIG_MS ? " ms, or a time like 1s"
                            : key->type == CONFIG_S  ? " s, or a time like 10m"
                                                     : ", or a size like 64M or 1GiB");
     }
     if (key->type == CONFIG_SIZE) {
         *(size_t *)at = (size_t)number;
-    } else if (key->type == CONFIG_U64) {
+    } else if (key->type == CONFIG_U64 || key->type == CONFIG_REV) {
         *(uint64_t *)at = number;
     } else {
         *(uint32_t *)at = (uint32_t)number;
@@ -202,6 +205,7 @@ int config_key_set(struct config *c, const struct config_key *key, const char *v
     bare[view.len] = '\0';
     switch (key->type) {
     case CONFIG_U32:
+    case CONFIG_REV:
     case CONFIG_MS:
     case CONFIG_S:
     case CONFIG_U64:
@@ -244,43 +248,4 @@ int config_key_set(struct config *c, const struct config_key *key, const char *v
                                  key->name, bare);
     }
     KV_UNREACHABLE();
-}
-
-void config_help(FILE *to)
-{
-    fputs("kvd - one node of a replicated key-value store\n"
-          "\n"
-          "Examples:\n"
-          "  A node alone, on 127.0.0.1:7410:\n"
-          "    kvd --id 1 --data-dir data\n"
-          "  The first of three; start the others with --id 2 and --id 3:\n"
-          "    kvd --id 1 --data-dir n1 --initial-cluster "
-          "1=127.0.0.1:7410:7411,2=127.0.0.1:7420:7421,3=127.0.0.1:7430:7431\n"
-          "  With TLS and logins, after kvctl cert create prod 10.0.0.1:\n"
-          "    kvd --id 1 --data-dir data --listen 10.0.0.1:7410 --tls prod/node1\n"
-          "  Settings from a file (key = value, the names below):\n"
-          "    kvd --config /etc/kvd.ini\n"
-          "  Is it well?\n"
-          "    curl 'http://127.0.0.1:7412/readyz?verbose'\n"
-          "\n"
-          "Settings:\n",
-          to);
-    for (size_t i = 0; i < CONFIG_KEYS_COUNT; i++) {
-        fprintf(to, "  --%s %s\n        %s\n", config_keys[i].name, config_keys[i].arg,
-                config_keys[i].help);
-    }
-    fputs("  --config FILE\n        lines \"name = value\" with any of these; # and ; "
-          "begin "
-          "comments; flags win over it\n"
-          "  --back-to-0.1\n        make the data directory readable for kvd 0.1.0 "
-          "again, and end\n"
-          "  --report\n        print what the data directory of a stopped node holds, "
-          "for kvctl rescue\n"
-          "  --rescue PLAN\n        let it go on as kvctl rescue plan has planned, and "
-          "end\n"
-          "  --help, --version\n"
-          "\n"
-          "Exit status: 0 stopped when asked to; 2 wrong settings; 3 cannot listen;\n"
-          "7 data or I/O error; 70 a broken invariant. Logs go to standard error.\n",
-          to);
 }

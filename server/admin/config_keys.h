@@ -12,13 +12,14 @@
 #include "server/admin/config.h"
 
 enum {
-    CONFIG_KEYS_COUNT = 33,
+    CONFIG_KEYS_COUNT = 34,
     CONFIG_KEY_CLUSTER = 2, /* Position of initial-cluster. */
     CONFIG_NAME_BYTES = 64, /* More than any name of ours. */
 };
 
 enum config_key_type {
     CONFIG_U32,
+    CONFIG_REV,  /* Digits into a uint64_t. */
     CONFIG_MS,   /* A time into a uint32_t; a number alone is in ms, */
     CONFIG_S,    /* in s. */
     CONFIG_U64,  /* Bytes; may end in K, M or G. */

@@ -40,12 +40,39 @@ bool log_level_parse(const char *text, enum log_level *out)
     return false;
 }
 
+const char *log_journal_mark(enum log_level level)
+{
+    static const char *const marks[] = {
+        [LOG_ERROR] = "<3>",
+        [LOG_WARN] = "<4>",
+        [LOG_INFO] = "<6>",
+        [LOG_DEBUG] = "<7>",
+    };
+
+    KV_ASSERT(level <= LOG_DEBUG);
+    return marks[level];
+}
+
+/* Puts the text and a newline behind the `head` bytes that `out` has. */
+static size_t line_finish(char *out, size_t size, int head, const char *text)
+{
+    size_t len = KV_MIN((size_t)KV_MAX(head, 0), size - 2);
+
+    for (const char *p = text; *p != '\0' && len < size - 2; p++) {
+        unsigned char byte = (unsigned char)*p;
+
+        out[len++] = byte < 0x20 || byte == 0x7f ? '?' : *p;
+    }
+    out[len++] = '\n';
+    out[len] = '\0';
+    return len;
+}
+
 size_t log_line_format(char *out, size_t size, enum log_level level, uint64_t wall_ms,
                        const char *text)
 {
     time_t seconds = (time_t)(wall_ms / 1000);
     struct tm tm;
-    size_t len;
     int head;
 
     KV_ASSERT(size >= 64);
@@ -56,15 +83,7 @@ size_t log_line_format(char *out, size_t size, enum log_level level, uint64_t wa
     head = snprintf(out, size, "%04d-%02d-%02dT%02d:%02d:%02d.%03uZ %-5s ",
                     tm.tm_year + 1900, tm.tm_mon + 1, tm.tm_mday, tm.tm_hour, tm.tm_min,
                     tm.tm_sec, (unsigned)(wall_ms % 1000), level_texts[level]);
-    len = KV_MIN((size_t)KV_MAX(head, 0), size - 2);
-    for (const char *p = text; *p != '\0' && len < size - 2; p++) {
-        unsigned char byte = (unsigned char)*p;
-
-        out[len++] = byte < 0x20 || byte == 0x7f ? '?' : *p;
-    }
-    out[len++] = '\n';
-    out[len] = '\0';
-    return len;
+    return line_finish(out, size, head, text);
 }
 
 /* Hash of a line without its digits: what tells one call site from another. */
@@ -89,7 +108,12 @@ static bool line_write(struct log_sink *s, enum log_level level, uint64_t wall_m
 {
     struct pollfd out = {.fd = s->fd, .events = POLLOUT};
     char line[LOG_LINE_BYTES_MAX];
-    size_t len = log_line_format(line, sizeof line, level, wall_ms, text);
+    size_t len =
+        s->is_journal
+            ? line_finish(line, sizeof line,
+                          snprintf(line, sizeof line, "%s", log_journal_mark(level)),
+                          text)
+            : log_line_format(line, sizeof line, level, wall_ms, text);
     ssize_t wrote;
 
     if (poll(&out, 1, 0) == 0) {

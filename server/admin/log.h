@@ -3,6 +3,8 @@
  *
  * One event, one line, written with one write(2):
  *   2026-11-23T09:41:07.123Z INFO  group=3 node=1 term=7 became=leader votes=2/3
+ * systemd's journal has the time, and takes the level as syslog's number:
+ *   <6>group=3 node=1 term=7 became=leader votes=2/3
  * Lines of the same shape (equal but for their digits) share a budget per window;
  * what exceeds it is counted and reported when the window ends, so that no peer and
  * no client can fill a disk. Bytes that could move a terminal's cursor are replaced.
@@ -40,6 +42,7 @@ struct log_sink {
     int fd;
     enum log_level level; /* Lines above it are dropped. */
     uint32_t lost;        /* Lines that nobody took; told with the next that is. */
+    bool is_journal;      /* Lines are for systemd's journal. */
     struct log_shape shapes[LOG_SHAPES];
 };
 
@@ -55,6 +58,9 @@ void log_sink_write(struct log_sink *s, enum log_level level, uint64_t wall_ms,
 /* Reports what was dropped in windows that ended by now; to be called each second or
  * so. `all`: also of windows that have not ended, at the end of a process. */
 void log_sink_flush(struct log_sink *s, uint64_t wall_ms, bool all);
+
+/* What a line of this level begins with in the journal: "<3>". */
+const char *log_journal_mark(enum log_level level);
 
 /* "error", "warn", "info", "debug" to a level; false for anything else. */
 KV_MUST_CHECK bool log_level_parse(const char *text, enum log_level *out);

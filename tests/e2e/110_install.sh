@@ -1,12 +1,13 @@
 #!/bin/bash
 # tests/e2e/110_install.sh - make install, and a program that uses the installed libkv.
 . "$(dirname "$0")/lib.sh"
-plan 17
+plan 24
 
 dest=$work/dest
 ok "make install into DESTDIR" make install DESTDIR="$dest" PREFIX=/usr LIBDIR=/usr/lib/kv
 for f in /usr/bin/kvd /usr/bin/kvctl /usr/lib/kv/libkv.a /usr/lib/kv/libkv.so.0 \
-  /usr/include/kv.h /usr/lib/kv/pkgconfig/libkv.pc; do
+  /usr/include/kv.h /usr/lib/kv/pkgconfig/libkv.pc /usr/share/man/man1/kvctl.1 \
+  /usr/share/man/man5/kvd.conf.5 /usr/share/bash-completion/completions/kvctl; do
   ok "$f is there" test -e "$dest$f"
 done
 cat > "$work/use.c" << 'C'
@@ -99,4 +100,12 @@ used_soname() { objdump -p "$work/shared" | grep -q 'NEEDED.*libkv.so.0'; }
 ok "its soname is libkv.so.0" used_soname
 uninstalled() { make uninstall DESTDIR="$dest" PREFIX=/usr LIBDIR=/usr/lib/kv && [ -z "$(find "$dest" -type f)" ]; }
 ok "make uninstall leaves no file" uninstalled
+service() { make "$1" DESTDIR="$work/a b" PREFIX=/opt/kvd MANDIR=/opt/man; }
+ok "make install-service" service install-service
+is "its units name the programs where they are" "/opt/kvd/bin/kvctl /opt/kvd/lib/kvd/restart /opt/kvd/bin/kvd" \
+  sh -c 'sed -n "s/^ExecStart=\([^ ]*\).*/\1/p" "$0"/*.service | paste -sd " "' "$work/a b/opt/kvd/lib/systemd/system"
+echo "id = 7" > "$work/a b/etc/kvd/kvd.conf"
+again() { service install-service && test -s "$work/a b/opt/man/man8/kvd.8" && service uninstall; }
+ok "again, then uninstall" again
+is "only the settings are left, as they were" "id = 7" find "$work/a b" -type f -exec cat {} +
 done_testing

@@ -297,6 +297,7 @@ static void wrong_numbers_say_their_units(void **state)
 {
     static const char *const rows[][2] = {
         {"--groups", "to 1023"},
+        {"--first-rev", "to 4503599627370496"},
         {"--slow-ms", " ms, or a time like 1s"},
         {"--scrub-pause-s", " s, or a time like 10m"},
         {"--memory-bytes", ", or a size like 64M or 1GiB"},
@@ -335,9 +336,9 @@ static uint64_t number_at(const struct config *c, const struct config_key *key)
 {
     const void *at = (const char *)c + key->offset;
 
-    return key->type == CONFIG_SIZE  ? *(const size_t *)at
-           : key->type == CONFIG_U64 ? *(const uint64_t *)at
-                                     : *(const uint32_t *)at;
+    return key->type == CONFIG_SIZE                             ? *(const size_t *)at
+           : key->type == CONFIG_U64 || key->type == CONFIG_REV ? *(const uint64_t *)at
+                                                                : *(const uint32_t *)at;
 }
 
 static int set(struct config *c, const struct config_key *key, uint64_t number)
@@ -725,6 +726,20 @@ static void a_rescue_needs_the_directory_only(void **state)
     FAILS("--rescue: needs a value", "--data-dir", "/d", "--rescue");
 }
 
+static void a_check_needs_all_that_a_start_needs(void **state)
+{
+    (void)state;
+    assert_int_equal(PARSE("--check", "--id", "1", "--data-dir", "d"), 0);
+    assert_int_equal(action, CONFIG_CHECK);
+    assert_int_equal(config.listen.port, 7410);
+    FAILS("--id is missing", "--check", "--data-dir", "d");
+    FAILS("leave one of them out", "--report", "--check", "--data-dir", "d");
+    assert_int_equal(PARSE("--man"), 0);
+    assert_int_equal(action, CONFIG_MAN);
+    assert_int_equal(PARSE("--man-conf"), 0);
+    assert_int_equal(action, CONFIG_MAN_FILE);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -760,6 +775,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(mistyped_flags_get_a_hint),
         cmocka_unit_test(help_and_version_win_over_mistakes_elsewhere),
         cmocka_unit_test(going_back_needs_the_directory_only),
+        cmocka_unit_test(a_check_needs_all_that_a_start_needs),
         cmocka_unit_test(a_rescue_needs_the_directory_only),
     };
 

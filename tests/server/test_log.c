@@ -67,6 +67,20 @@ static void writes_time_level_and_text_as_one_line(void **state)
         f->text, "2026-11-23T09:41:07.123Z INFO  group=3 node=1 became=leader\n");
 }
 
+static void the_journal_gets_the_level_as_a_number_and_no_time(void **state)
+{
+    struct fixture *f = *state;
+
+    f->sink.is_journal = true;
+    f->sink.level = LOG_DEBUG;
+    log_sink_write(&f->sink, LOG_ERROR, 1000, "a");
+    log_sink_write(&f->sink, LOG_WARN, 1000, "b\n<0>c");
+    log_sink_write(&f->sink, LOG_INFO, 1000, "d");
+    log_sink_write(&f->sink, LOG_DEBUG, 1000, "e");
+    assert_int_equal(lines(f), 4);
+    assert_string_equal(f->text, "<3>a\n<4>b?<0>c\n<6>d\n<7>e\n");
+}
+
 static void drops_what_is_above_the_level(void **state)
 {
     struct fixture *f = *state;
@@ -201,6 +215,7 @@ int main(int argc, char **argv)
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
         T(writes_time_level_and_text_as_one_line),
+        T(the_journal_gets_the_level_as_a_number_and_no_time),
         T(drops_what_is_above_the_level),
         T(replaces_bytes_that_could_forge_a_line),
         T(cuts_long_lines),

@@ -1,0 +1,37 @@
+/* client/kvctl/help.h - the options as --help, the manual page and completion show them.
+ *
+ * Threads:  one.
+ */
+#ifndef KV_CLIENT_KVCTL_HELP_H
+#define KV_CLIENT_KVCTL_HELP_H
+
+#include "client/kvctl/ctl.h"
+#include "raft/base/bytes.h"
+
+/* Those that each command has. */
+#define HELP_GLOBAL                                                               \
+    (CTL_BIT(ENDPOINTS) | CTL_BIT(TIMEOUT) | CTL_BIT(OUTPUT) | CTL_BIT(CONTEXT) | \
+     CTL_BIT(SECRET_FILE))
+
+struct help_option {
+    const char *name;
+    const char *help; /* What stands for the value, two blanks or more, the text. */
+    char letter;
+    bool has_value;
+};
+
+extern const struct help_option help_options[CTL_OPTIONS_COUNT];
+
+static inline bool help_has(ctl_bits bits, int option)
+{
+    return (bits >> option & 1) != 0;
+}
+
+/* The two parts of its help: "FILE", or nothing; the text. */
+struct kv_bytes help_option_value(const struct help_option *o);
+const char *help_option_text(const struct help_option *o);
+
+/* man.c: kvctl(1). */
+void help_man_print(void);
+
+#endif

@@ -1,0 +1,64 @@
+#!/bin/bash
+# scripts/package.sh - the sources as a tar file, and Debian packages made of that.
+#
+#   package.sh dist VERSION    $BUILD/kvd-VERSION.tar.gz
+#   package.sh deb VERSION     the same, then $BUILD/deb/*.deb; symbols in $BUILD/deb/debug/
+#
+# It packs the files that git knows, as they are now; without git, those that the tar file
+# had. Nothing is written outside $BUILD.
+# Env: BUILD (build), JOBS (1).
+set -euo pipefail
+umask 022
+name=kvd-${2:?usage: package.sh dist|deb VERSION}
+mkdir -p "${BUILD:-build}"
+build=$(cd "${BUILD:-build}" && pwd)
+
+die() {
+  echo "$1" >&2
+  exit 1
+}
+
+dist() {
+  local file stage=$build/dist
+  rm -rf "$stage"
+  mkdir "$stage"
+  if [ -e .git ]; then
+    git ls-files | while IFS= read -r file; do
+      [ ! -e "$file" ] || echo "$file"
+    done > "$stage/.files"
+    git describe --always --dirty --exclude '*' > "$stage/.commit"
+  elif [ -f .files ]; then
+    cp .files .commit "$stage/"
+  else
+    die "this is neither a checkout nor what make dist has packed: it is not known which files are sources"
+  fi
+  tar -c --owner=0 --group=0 --numeric-owner --mode=go=rX --transform "s,^,$name/,S" \
+    --mtime "$(sed -n '/^ -- /{s/.*>  //p;q}' debian/changelog)" \
+    --verbatim-files-from -T "$stage/.files" -C "$stage" .files .commit | gzip -n > "$stage/tar"
+  mv "$stage/tar" "$build/$name.tar.gz"
+  rm -rf "$stage"
+}
+
+deb() {
+  local out=$build/deb
+  [ "kvd-$(dpkg-parsechangelog -S Version)" = "$name" ] ||
+    die "debian/changelog does not begin with ${name#kvd-}, the Makefile's VERSION; add an entry there"
+  rm -rf "$out"
+  mkdir -p "$out/debug"
+  tar -xf "$build/$name.tar.gz" -C "$out"
+  echo "building the packages; the log is $out/log"
+  if ! (cd "$out/$name" && dpkg-buildpackage -b -us -uc "-J${JOBS:-1}") > "$out/log" 2>&1; then
+    tail -n 30 "$out/log" >&2
+    die "the packages could not be built"
+  fi
+  rm -rf "${out:?}/$name" "$out"/*.changes "$out"/*.buildinfo
+  mv "$out"/*-dbgsym_* "$out/debug/"
+  printf '  %s\n' "$out"/*.deb
+  echo "Install them: sudo apt install $(printf %q "$out")/*.deb"
+}
+
+case $1 in
+  dist) dist; echo "$build/$name.tar.gz" ;;
+  deb) dist; deb ;;
+  *) die "usage: package.sh dist|deb VERSION" ;;
+esac

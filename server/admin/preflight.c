@@ -1,0 +1,210 @@
+/* server/admin/preflight.c - trying the data directory, and the lines of --check. */
+#include "server/admin/preflight.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "rpc/typed.h"
+#include "rpc/words.h"
+
+enum {
+    SYNCS = 3,
+    SYNC_SLOW_US = 50 * 1000,
+    DISK_FULL_PERCENT = 80,
+    PATH_BYTES = CONFIG_PATH_BYTES + 32,
+};
+
+/* ---- looking ---- */
+
+static uint64_t now_us(void)
+{
+    struct timespec t = {0};
+
+    (void)clock_gettime(CLOCK_MONOTONIC, &t);
+    return (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_nsec / 1000;
+}
+
+/* Asks for the lock of storage/folder.c without taking it. */
+static bool is_locked(const char *dir)
+{
+    struct flock all = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
+    char path[PATH_BYTES];
+    bool is;
+    int fd;
+
+    snprintf(path, sizeof path, "%s/LOCK", dir);
+    fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    is = fd >= 0 && fcntl(fd, F_OFD_GETLK, &all) == 0 && all.l_type != F_UNLCK;
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return is;
+}
+
+/* A file without a name; -1 and errno. */
+static int scratch_open(const char *dir)
+{
+    char path[PATH_BYTES];
+    int fd = open(dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+
+    if (fd < 0 && errno == EOPNOTSUPP) {
+        snprintf(path, sizeof path, "%s/.kvd-check.XXXXXX", dir);
+        fd = mkostemp(path, O_CLOEXEC);
+        if (fd >= 0) {
+            (void)unlink(path);
+        }
+    }
+    return fd;
+}
+
+/* 0 or errno. */
+static int syncs_time(const char *dir, uint32_t *out_us)
+{
+    static const uint8_t block[4096];
+    int fd = scratch_open(dir);
+    int error = fd < 0 ? errno : 0;
+
+    /* The first one makes the block. */
+    for (int i = 0; error == 0 && i <= SYNCS; i++) {
+        uint64_t begin = now_us();
+
+        errno = ENOSPC; /* Of a short write. */
+        if (pwrite(fd, block, sizeof block, 0) != (ssize_t)sizeof block ||
+            fdatasync(fd) != 0) {
+            error = errno;
+        } else if (i > 0) {
+            *out_us = KV_MAX(*out_us,
+                             (uint32_t)KV_MIN(now_us() - begin, (uint64_t)UINT32_MAX));
+        }
+    }
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return error;
+}
+
+void preflight_look(const struct config *c, struct preflight *out)
+{
+    static const char *const parts[] = {"log", "state", "state/data.mdb", "LOCK"};
+    char path[PATH_BYTES];
+    struct stat st;
+    bool is_missing = lstat(c->data_dir, &st) != 0 && errno == ENOENT;
+
+    snprintf(path, sizeof path, "%s", c->data_dir);
+    *out =
+        (struct preflight){.is_new = true, .failed = is_missing ? "make" : "write to"};
+    snprintf(out->dir, sizeof out->dir, "%s", is_missing ? dirname(path) : c->data_dir);
+    out->is_in_use = is_locked(c->data_dir);
+    for (size_t i = 0; out->error == 0 && i < KV_ARRAY_COUNT(parts); i++) {
+        snprintf(path, sizeof path, "%s/%s", c->data_dir, parts[i]);
+        if (access(path, R_OK | W_OK) == 0) {
+            out->is_new = false;
+        } else if (errno != ENOENT) {
+            out->error = errno;
+        }
+    }
+    if (out->error == 0) {
+        out->error = syncs_time(out->dir, &out->sync_us);
+    }
+}
+
+/* ---- saying ---- */
+
+KV_PRINTF(3, 4)
+static void say(FILE *to, const char *mark, const char *format, ...)
+{
+    char text[2 * CONFIG_ERROR_BYTES], shown[sizeof text];
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    typed_escape(text, shown, sizeof shown);
+    fprintf(to, "%-2s %s\n", mark, shown);
+}
+
+static void disk_print(const struct preflight *p, FILE *to)
+{
+    const struct facts *m = &p->machine;
+    bool is_full = m->disk_free_bytes < m->disk_bytes / 100 * (100 - DISK_FULL_PERCENT);
+    bool is_slow = p->sync_us > SYNC_SLOW_US;
+
+    say(to, is_full ? "!" : "ok", "disk: %.1f of %.1f GB are free%s",
+        (double)m->disk_free_bytes / 1e9, (double)m->disk_bytes / 1e9,
+        is_full ? "; writes stop when it is full" : "");
+    if (p->error == 0) {
+        say(to, is_slow ? "!" : "ok", "disk: the slowest of %d syncs took %.1f ms%s",
+            SYNCS, p->sync_us / 1e3,
+            is_slow ? "; each write waits that long. Use a faster disk" : "");
+    }
+}
+
+static bool folder_print(const struct config *c, const struct preflight *p, FILE *to)
+{
+    const char *fs = p->machine.fs != NULL ? p->machine.fs : "other";
+    bool is_remote = words_one_of(fs, " nfs cifs ceph ");
+    /* A node that has data starts on its reserve. */
+    bool is_full = !p->is_new && (p->error == ENOSPC || p->error == EDQUOT);
+
+    if (p->error != 0 && !is_full) {
+        say(to, "NO",
+            "data: user %lu cannot %s %s: %s; give a --data-dir that this user may write to, or make in a folder that exists",
+            (unsigned long)geteuid(), p->failed, c->data_dir, strerror(p->error));
+        return false;
+    }
+    if (is_remote && p->is_new && !c->network_disk) {
+        say(to, "NO",
+            "data: %s is on %s; give a folder on a local disk, or add --network-disk",
+            c->data_dir, fs);
+        return false;
+    }
+    if (is_remote || words_one_of(fs, " tmpfs ramfs overlay fuse 9p ")) {
+        say(to, "!",
+            "data: %s is on %s, which may lose acknowledged writes; use a local disk, or a volume",
+            c->data_dir, fs);
+    } else {
+        say(to, "ok", "data: %s, %s", c->data_dir,
+            p->is_new ? "new" : "has a node's data");
+    }
+    disk_print(p, to);
+    return true;
+}
+
+bool preflight_print(const struct config *c, const struct preflight *p, FILE *to)
+{
+    char listen[ADDRESS_TEXT_BYTES], peer[ADDRESS_TEXT_BYTES], http[ADDRESS_TEXT_BYTES];
+    bool is_fit;
+
+    say(to, c->insecure ? "!" : "ok", "settings: node %u, %s", c->node.id,
+        c->insecure ? "insecure: who can connect may read and write all data"
+        : c->tls_dir[0] != '\0' ? "its certificates can be read"
+                                : "on loopback only");
+    is_fit = folder_print(c, p, to);
+    say(to, p->is_deaf ? "NO" : "ok", "ports: %s %s %s%s",
+        address_print(c->listen.host, c->listen.port, listen),
+        address_print(c->peer.host, c->peer.port, peer),
+        address_print(c->http.host, c->http.port, http),
+        p->is_in_use ? ", not tried" : "");
+    say(to, p->files_short != 0 ? "!" : "ok", "open files: enough for %u clients%s",
+        c->node.max_connections,
+        p->files_short != 0 ? " only; raise the limit with ulimit -n, or LimitNOFILE"
+                            : "");
+    say(to, p->machine.is_clock_unsynced ? "!" : "ok", "clock: %s",
+        p->machine.is_clock_unsynced
+            ? "not synchronised; certificates and backups go by it. Run chrony or systemd-timesyncd"
+            : "synchronised");
+    fputs(
+        !is_fit || p->is_deaf ? "This node cannot start.\n"
+        : p->is_in_use
+            ? "A node runs on this data directory; this one could start in its place.\n"
+            : "This node can start.\n",
+        to);
+    return is_fit;
+}

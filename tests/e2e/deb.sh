@@ -1,0 +1,156 @@
+#!/bin/bash
+# tests/e2e/deb.sh - make deb; the packages in a fresh Debian: install, upgrade, remove, purge.
+#
+# For `make deb-test`; needs root. The root is made by mmdebstrap from the Debian mirror that
+# this machine's apt has. No systemd runs there: a stand-in for systemctl notes what the
+# packages ask of it. kvd runs in a network of its own.
+# Env: DEBS, a folder with packages that are built already.
+. "$(dirname "$0")/lib.sh"
+tests=26
+
+if [ -z "${KVD_DEB_INSIDE:-}" ]; then
+  plan $tests
+  why=
+  command -v mmdebstrap > /dev/null || why="mmdebstrap is not installed"
+  unshare -mnpf true 2> /dev/null || why="no namespaces here"
+  [ "$(id -u)" -eq 0 ] || why="not root"
+  if [ -n "$why" ]; then
+    skip_all $tests packages "$why"
+    done_testing
+  fi
+  KVD_DEB_INSIDE=1 unshare -m "$BASH" "$0"
+  exit
+fi
+
+root=$work/root
+debs=${DEBS:-$BIN/deb}
+version=$(dpkg-parsechangelog -S Version)
+chmod 755 "$work"
+
+# Essential packages and apt, as debian:12-slim has them.
+root_make() {
+  local suite sources
+  suite=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
+  sources=$(apt-get indextargets --format 'deb $(REPO_URI) $(RELEASE) main' 'Created-By: Packages' 'Origin: Debian' 'Component: main' | sort -u)
+  [ -n "$sources" ] || { echo "apt knows no Debian mirror; run apt-get update"; return 1; }
+  apt-config dump Acquire::http Acquire::https > "$work/apt.conf"
+  mmdebstrap --quiet --mode=root --variant=apt --aptopt="$work/apt.conf" --dpkgopt=force-unsafe-io \
+    "$suite" "$root" - <<< "$sources"
+}
+root_make > "$work/root.log" 2>&1 &
+maker=$!
+
+if [ -n "${DEBS:-}" ]; then
+  skip_all 2 "make deb" "DEBS is set"
+else
+  before=$(git status --porcelain 2>&1)
+  ok "make deb" make deb BUILD="$BIN"
+  is "the checkout stays as it was" "$before" sh -c 'git status --porcelain 2>&1'
+fi
+is "there are four packages" "kvctl kvd libkv-dev libkv0" sh -c "cd '$debs' && ls *.deb | sed 's/_.*//' | paste -sd ' '"
+lintian --fail-on error,warning "$debs"/*.deb > "$work/lintian.log" 2>&1 &
+linter=$!
+waited() { wait "$1" || ! cat "$2"; }
+ok "a fresh Debian is made" waited $maker "$work/root.log" || done_testing
+
+# inside COMMAND: with the network, for apt. Its processes and mounts end with it.
+inside() {
+  unshare -mpf --kill-child --mount-proc="$root/proc" "${apart[@]}" env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
+    DEBIAN_FRONTEND=noninteractive chroot "$root" sh -ec "$1"
+}
+apart=()
+# alone COMMAND: with loopback only.
+alone() {
+  local apart=(-n sh -c 'ip link set lo up && exec "$@"' -)
+  inside "$1"
+}
+# serving START COMMAND: the command, while a node runs.
+serving() {
+  alone "$1 2> /tmp/log & for i in \$(seq 300); do kvctl status > /dev/null 2>&1 && break; sleep 0.2; done; $2"
+}
+node="setpriv --reuid kvd --regid kvd --clear-groups $(sed -n 's/^ExecStart=//p' ops/kvd.service)"
+
+# ---- ops/Containerfile ----
+
+image_build() {
+  local verb rest
+  while read -r verb rest; do
+    case $verb in
+      COPY) (cd "$debs" && eval "cp ${rest% *} '$root${rest##* }'") ;;
+      RUN) inside "$rest" ;;
+      USER) image_user=$rest ;;
+      ENTRYPOINT | CMD) image_command="$image_command ${rest//[][,]/}" ;;
+      FROM | VOLUME | EXPOSE | '#') ;;
+      *) echo "$verb is not known here"; false ;;
+    esac || return
+  done < ops/Containerfile
+}
+image_user='' image_command=''
+cp -a "$root" "$work/image"
+root=$work/image
+ok "the lines of the Containerfile work" image_build
+is "its command serves, as user 10001" "hello 10001" serving \
+  "setpriv --reuid ${image_user%:*} --regid ${image_user#*:} --clear-groups $image_command" \
+  'kvctl put greeting hello > /dev/null; echo $(kvctl get greeting) $(stat -c %u /data/kvd)'
+root=$work/root
+
+# ---- a machine ----
+
+cp -r "$debs" "$root/debs"
+ok "what the packages depend on can be installed" inside "apt-get update && apt-get install -y --no-install-recommends \
+  systemd-standalone-sysusers gcc libc6-dev pkgconf /debs/*.deb && dpkg --purge kvd && userdel kvd"
+mkdir -p "$root/run/systemd/system"
+cat > "$root/usr/bin/systemctl" << 'SH'
+#!/bin/sh
+case "$*" in
+  *is-active*kvd.service) [ -e /run/active ] ;;
+  *is-enabled*) ls /etc/systemd/system/*.wants/kvd.service > /dev/null 2>&1 && echo enabled ;;
+  *start*kvd.service*) touch /run/active; echo "$*" >> /run/asked ;;
+  *stop*kvd.service*) rm -f /run/active; echo stop >> /run/asked ;;
+  *start* | *stop*) echo "$*" >> /run/asked ;;
+  *preset*) exit 1 ;;
+esac
+SH
+chmod 755 "$root/usr/bin/systemctl"
+# asked COMMAND: what it has made systemd start and stop. Its output is in $work/said.
+asked() {
+  : > "$root/run/asked"
+  alone "$1" > "$work/said" 2>&1 || cat "$work/said"
+  sed 's/--[a-z]* //g' "$root/run/asked"
+}
+is "installing kvd starts it" "start kvd.service" asked "dpkg -i /debs/kvd_*.deb"
+ok "and says where it is" grep '^kvd runs on 127.0.0.1:7410, alone' "$work/said"
+is "kvd is enabled, the backup is not" kvd.service find "$root/etc/systemd/system" -name 'kvd*' -printf '%f\n'
+is "kvctl finds the node" hello serving "$node" 'kvctl put greeting hello > /dev/null; kvctl get greeting'
+is "without the node it says where to look" 1 alone "kvctl get greeting 2>&1 | grep -c 'systemctl status kvd'"
+ok "the command of kvd-backup.service makes a backup" serving "$node" \
+  "install -d -o kvd /var/lib/kvd-backup; runuser -u kvd -- $(sed -n 's/^ExecStart=//p' ops/kvd-backup.service)
+   kvctl backup verify /var/lib/kvd-backup/*.jsonl"
+ok "pages, completion and the rest are in their places" inside "cd /usr/share; ls man/man1/kvctl.1.gz man/man5/kvd.conf.5.gz \
+  man/man8/kvd.8.gz bash-completion/completions/kvctl zsh/vendor-completions/_kvctl fish/vendor_completions.d/kvctl.fish \
+  kvd/alerts.yml kvd/from-redis.py doc/kvd/install.md; test -x /usr/lib/kvd/restart"
+ok "the examples build with libkv-dev, shared and static" inside 'cd /tmp; for f in /usr/share/doc/libkv-dev/examples/*.c; do
+  gcc $f $(pkg-config --cflags --libs libkv libuv) -o $(basename $f .c)
+  gcc $f $(pkg-config --cflags --libs --static libkv | sed s/-lkv/-l:libkv.a/) -o static; done'
+is "and one runs" hello serving "$node" "/tmp/sync 127.0.0.1:7410"
+
+newer() {
+  dpkg-deb -R "$debs"/kvd_*.deb "$work/newer"
+  sed -i "s/^Version: .*/Version: $version+1/" "$work/newer/DEBIAN/control"
+  dpkg-deb -Znone -b "$work/newer" "$root/newer.deb" > /dev/null
+}
+newer
+echo "zone = mine" >> "$root/etc/kvd/kvd.conf"
+is "an upgrade stops nothing, and leaves the restart to kvd-restart" "start --no-block kvd-restart.service" asked "dpkg -i /newer.deb"
+is "as does needrestart" "start --no-block kvd-restart.service" asked /etc/needrestart/restart.d/kvd.service
+is "a stopped node stays so" "" asked "rm /run/active; dpkg -i /newer.deb"
+is "settings and data are kept" "zone = mine hello" serving "$node" 'echo $(tail -n 1 /etc/kvd/kvd.conf) $(kvctl get greeting)'
+is "removing stops it" stop asked "touch /run/active; dpkg --remove kvd"
+is "installing it again starts it" "start kvd.service" asked "dpkg -i /debs/kvd_*.deb"
+asked "dpkg --purge kvd kvctl libkv0 libkv-dev" > /dev/null
+ok "purging says that the data stays" grep 'the data in /var/lib/kvd stays' "$work/said"
+is "and leaves nothing else" "" find "$root/etc" "$root/usr" -name 'kvd*' -o -name '*kvctl*' -o -name 'libkv*'
+asked "dpkg -i /debs/kvd_*.deb /debs/kvctl_*.deb" > /dev/null
+is "the next installation has it again" hello serving "$node" 'kvctl get greeting'
+ok "lintian has no error and no warning" waited $linter "$work/lintian.log"
+done_testing
