@@ -45,7 +45,7 @@ is "and stdout has the value alone" hello cat "$work/out"
 others() {
   ctl put a 0 && traced 1 '[123]' getset a 1 && traced 2 '[123]' cas a 1 2 && traced 3 '[123]' incr a &&
     traced 1 '[123]' txn if value a = 3 'then' put a 4 && traced 2 '[123]' del a &&
-    traced 3 3 del --prefix a
+    ctl put a 0 && traced 3 3 del --prefix a
 }
 ok "so have the other writes" others
 is "without --trace nothing is said" hello ctl_at 1 get secret-key

@@ -238,6 +238,57 @@ static void an_old_leader_never_sees_the_option(void **state)
     assert_string_equal(stages_of(f), "0 0 1100 0 0");
 }
 
+/* ---- the cost ---- */
+
+static const struct env_ops *true_ops;
+static uint32_t readings;
+
+static uint64_t count_reading(struct env *e)
+{
+    readings++;
+    return true_ops->now_us(e);
+}
+
+/* The leader's readings of the clock for so many requests that come together. */
+static uint32_t readings_for(struct fixture *f, uint32_t node, enum rpc_method method,
+                             uint32_t count)
+{
+    struct net_client *c = net_connect(f->net, node);
+    struct env *env = &f->net->nodes[f->leader].env;
+    struct env_ops ops = *env->ops;
+    struct kv_bytes answer;
+    struct rpc_request q;
+    struct buf b;
+
+    net_request_of(&q, method);
+    buf_init(&b, 65536);
+    for (q.msgid = 0; q.msgid < count; q.msgid++) {
+        rpc_request_encode(&b, &q);
+    }
+    true_ops = env->ops;
+    ops.now_us = count_reading;
+    env->ops = &ops;
+    readings = 0;
+    net_send(f->net, c, b.data, b.len);
+    net_run_ms(f->net, 5);
+    env->ops = true_ops;
+    buf_close(&b);
+    for (uint32_t i = 0; i < count; i++) {
+        assert_true(net_take(c, &answer));
+    }
+    return readings;
+}
+
+/* /metrics has one reading where a request begins, and one where a client's ends. */
+static void no_clock_is_read_for_one_requests_stages(void **state)
+{
+    struct fixture *f = *state;
+
+    assert_in_range(readings_for(f, f->leader, RPC_KV_PUT, 60), 120, 130);
+    assert_in_range(readings_for(f, f->leader, RPC_KV_GET, 60), 120, 130);
+    assert_in_range(readings_for(f, f->other, RPC_KV_PUT, 60), 60, 70);
+}
+
 /* ---- slow requests ---- */
 
 static void a_failed_request_says_where_it_stood_and_few_are_logged(void **state)
@@ -347,6 +398,7 @@ static const struct CMUnitTest tests[] = {
     TEST(what_is_passed_on_has_the_leaders_stages_and_counts_there),
     TEST(each_method_of_keys_has_a_trace_only_when_asked),
     TEST(an_old_leader_never_sees_the_option),
+    TEST(no_clock_is_read_for_one_requests_stages),
     TEST(a_failed_request_says_where_it_stood_and_few_are_logged),
     TEST(the_slowest_are_kept_in_order_until_they_are_old),
     TEST(waiting_for_a_lock_is_not_slow),
