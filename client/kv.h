@@ -918,8 +918,8 @@ KV_API int kv_token_add(struct kv_client *client, struct kv_view token);
 /* ---- traces ---- */
 
 /* Calls with request.trace that begin from now on carry this W3C traceparent,
- * "00-(32 hex digits)-(16 hex digits)-01"; a node logs its id with a slow request. NULL:
- * none. It is copied. Returns 0; KV_ERR_INVALID: it is none, and none is sent. */
+ * "00-(32 hex digits)-(16 hex digits)-01"; a node logs its id with a slow request.
+ * NULL: none. It is copied. Returns 0; KV_ERR_INVALID: it is none, and none is sent. */
 KV_API int kv_trace_parent(struct kv_client *client, const char *traceparent);
 
 /* ---- watches ---- */

@@ -206,6 +206,32 @@ static int option_bytes(const struct request_parse *p, uint32_t option,
     }
 }
 
+static bool *flag_of(struct rpc_options *options, uint32_t option)
+{
+    switch (option) {
+    case RPC_OPT_prefix:
+        return &options->prefix;
+    case RPC_OPT_prev:
+        return &options->prev;
+    case RPC_OPT_ttl:
+        return &options->ttl;
+    case RPC_OPT_leaders:
+        return &options->leaders;
+    case RPC_OPT_dry_run:
+        return &options->dry_run;
+    case RPC_OPT_disk_is_gone:
+        return &options->disk_is_gone;
+    case RPC_OPT_hashes:
+        return &options->hashes;
+    case RPC_OPT_reader:
+        return &options->reader;
+    case RPC_OPT_forward:
+        return &options->forward;
+    default:
+        KV_UNREACHABLE();
+    }
+}
+
 static int option_value(const struct request_parse *p, uint32_t option,
                         const msgpack_object *o)
 {
@@ -248,24 +274,18 @@ static int option_value(const struct request_parse *p, uint32_t option,
         return option_u32(p, option, o, 1, &options->group);
     case RPC_OPT_only:
         return option_only(p, o);
-    case RPC_OPT_prefix:
-        return option_bool(p, option, o, &options->prefix);
-    case RPC_OPT_prev:
-        return option_bool(p, option, o, &options->prev);
-    case RPC_OPT_ttl:
-        return option_bool(p, option, o, &options->ttl);
-    case RPC_OPT_leaders:
-        return option_bool(p, option, o, &options->leaders);
-    case RPC_OPT_dry_run:
-        return option_bool(p, option, o, &options->dry_run);
-    case RPC_OPT_disk_is_gone:
-        return option_bool(p, option, o, &options->disk_is_gone);
     case RPC_OPT_restore:
         return option_u64(p, option, o, &options->restore);
+    case RPC_OPT_prefix:
+    case RPC_OPT_prev:
+    case RPC_OPT_ttl:
+    case RPC_OPT_leaders:
+    case RPC_OPT_dry_run:
+    case RPC_OPT_disk_is_gone:
     case RPC_OPT_hashes:
-        return option_bool(p, option, o, &options->hashes);
     case RPC_OPT_reader:
-        return option_bool(p, option, o, &options->reader);
+    case RPC_OPT_forward:
+        return option_bool(p, option, o, flag_of(options, option));
     case RPC_OPT_trace:
         return option_trace(p, o);
     case RPC_OPT_fence:
@@ -278,8 +298,6 @@ static int option_value(const struct request_parse *p, uint32_t option,
     case RPC_OPT_secret:
     case RPC_OPT_by:
         return option_bytes(p, option, o);
-    case RPC_OPT_forward:
-        return option_bool(p, option, o, &options->forward);
     case RPC_OPTIONS_COUNT:
         break;
     }

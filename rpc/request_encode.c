@@ -57,6 +57,42 @@ static void pack_fence(struct buf *b, const struct rpc_options *o)
     }
 }
 
+static uint64_t number_of(const struct rpc_options *o, enum rpc_option option)
+{
+    switch (option) {
+    case RPC_OPT_r:
+        return o->r;
+    case RPC_OPT_w:
+        return o->w;
+    case RPC_OPT_max_age_ms:
+        return o->max_age_ms;
+    case RPC_OPT_session:
+        return o->session;
+    case RPC_OPT_if_rev:
+        return o->if_rev;
+    case RPC_OPT_seq:
+        return o->seq;
+    case RPC_OPT_ack:
+        return o->ack;
+    case RPC_OPT_idem_ttl_ms:
+        return o->idem_ttl_ms;
+    case RPC_OPT_stamp:
+        return o->stamp;
+    case RPC_OPT_restore:
+        return o->restore;
+    case RPC_OPT_ttl_ms:
+        return o->ttl_ms;
+    case RPC_OPT_wait_ms:
+        return o->wait_ms;
+    case RPC_OPT_deadline_ms:
+        return o->deadline_ms;
+    case RPC_OPT_limit:
+        return o->limit;
+    default:
+        KV_UNREACHABLE();
+    }
+}
+
 static void encode_option(struct buf *b, const struct rpc_options *o,
                           enum rpc_option option)
 {
@@ -65,49 +101,23 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
         pack_str(b, rpc_level_name(o->level));
         break;
     case RPC_OPT_r:
-        pack_uint(b, o->r);
-        break;
     case RPC_OPT_w:
-        pack_uint(b, o->w);
-        break;
     case RPC_OPT_max_age_ms:
-        pack_uint(b, o->max_age_ms);
-        break;
     case RPC_OPT_session:
-        pack_uint(b, o->session);
-        break;
     case RPC_OPT_if_rev:
-        pack_uint(b, o->if_rev);
-        break;
     case RPC_OPT_seq:
-        pack_uint(b, o->seq);
-        break;
     case RPC_OPT_ack:
-        pack_uint(b, o->ack);
-        break;
     case RPC_OPT_idem_ttl_ms:
-        pack_uint(b, o->idem_ttl_ms);
-        break;
     case RPC_OPT_stamp:
-        pack_uint(b, o->stamp);
-        break;
     case RPC_OPT_restore:
-        pack_uint(b, o->restore);
+    case RPC_OPT_ttl_ms:
+    case RPC_OPT_wait_ms:
+    case RPC_OPT_deadline_ms:
+    case RPC_OPT_limit:
+        pack_uint(b, number_of(o, option));
         break;
     case RPC_OPT_fence:
         pack_fence(b, o);
-        break;
-    case RPC_OPT_ttl_ms:
-        pack_uint(b, o->ttl_ms);
-        break;
-    case RPC_OPT_wait_ms:
-        pack_uint(b, o->wait_ms);
-        break;
-    case RPC_OPT_deadline_ms:
-        pack_uint(b, o->deadline_ms);
-        break;
-    case RPC_OPT_limit:
-        pack_uint(b, o->limit);
         break;
     case RPC_OPT_token:
     case RPC_OPT_owner:

@@ -1,4 +1,4 @@
-/* server/stages.c - ended requests into histograms, the list of the slowest, the log. */
+/* server/stages.c - ended requests into histograms, the slowest, the log. */
 #include "server/stages.h"
 
 #include <stdio.h>

@@ -10,7 +10,7 @@
 
 /* Makes a report in which only this node has facts; the others are FACTS_NONE.
  *
- * is_whole  false: it has this node alone, and nothing of the map: for a node that asks.
+ * is_whole  false: this node alone, without the map: for a node that asks.
  * out       points into `arena` and into the node: encode it before the next event.
  * Returns 0 or KV_ENOMEM. */
 KV_MUST_CHECK int facts_own_report(struct node *n, bool is_whole, struct arena *arena,

@@ -99,7 +99,7 @@ static uint64_t renew_ms(const struct gather *g, uint64_t now_ms)
 
 /* ---- reports ---- */
 
-/* Writes what this node knows and what `g` (may be NULL) has heard into a new buffer. */
+/* What this node knows and what `g` (may be NULL) has heard, in a new buffer. */
 static void report_make(struct node *n, const struct gather *g, bool is_whole,
                         struct buf *out)
 {

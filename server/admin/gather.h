@@ -1,7 +1,7 @@
 /* server/admin/gather.h - the facts of all nodes, for cluster.facts and the HTTP port.
  *
  *   somebody looks ──► a round: each node with a link is asked ──► all have answered,
- *                                                      or GATHER_ROUND_MS ──► the report
+ *                                                   or GATHER_ROUND_MS ──► the report
  *
  * There is one round at a time: whoever comes meanwhile gets its report. While nobody
  * looks, n->gather is NULL and nothing is asked or kept.

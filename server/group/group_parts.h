@@ -357,8 +357,8 @@ void group_write_flush(struct group *g);
 void group_write_lost(struct group *g, raft_index index);
 /* Requests proposed at `index`, chained by `next`, taken out; NULL when none. */
 struct request *group_write_take(struct group *g, raft_index index);
-/* The writes at (after, upto] wait no more for the disk, or for anybody: they are in the
- * stage `next`, which is TRACE_PEERS or TRACE_APPLY. */
+/* The writes at (after, upto] wait no more for the disk, or for anybody: they are in
+ * the stage `next`, which is TRACE_PEERS or TRACE_APPLY. */
 void group_write_stage(struct group *g, raft_index after, raft_index upto,
                        enum trace_stage next);
 /* An entry of `term` is committed at `after`: what was proposed behind it in older
