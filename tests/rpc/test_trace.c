@@ -9,7 +9,7 @@ static void only_a_whole_traceparent_is_one(void **state)
 {
     static const char *const wrong[] = {
         "",
-        PARENT "0",
+        "00-0123456789abcdef0123456789abcdef-0123456789abcdef-010",
         "00-00000000000000000000000000000000-0123456789abcdef-01",
         "00-0123456789abcdef0123456789abcdef-0000000000000000-01",
         "01-0123456789abcdef0123456789abcdef-0123456789abcdef-01",
