@@ -1,7 +1,7 @@
 /* client/kvctl/cluster.c - the commands on the cluster: status and ring. */
 #include <stdio.h>
 
-#include "client/kvctl/look.h"
+#include "client/kvctl/check.h"
 #include "rpc/text.h"
 
 /* Groups that the node leads, and groups of which it is a voter. */
@@ -274,7 +274,8 @@ static json_t *json_group_view(const struct kv_cluster *map, const struct kv_gro
     return out;
 }
 
-static void status_json(struct ctl *ctl, const struct status *s)
+static void status_json(struct ctl *ctl, const struct status *s,
+                        const struct spare *spare)
 {
     json_t *out = json_object();
     json_t *nodes = json_array();
@@ -301,6 +302,9 @@ static void status_json(struct ctl *ctl, const struct status *s)
     ctl_json_set(out, "heal_ms", json_integer(newest->heal_ms));
     ctl_json_set(out, "groups", groups);
     door_json_add(ctl, out);
+    if (spare->is_known) {
+        ctl_json_set(out, "spare", check_json_spare(spare));
+    }
     ctl_json_print(out);
 }
 
@@ -351,6 +355,9 @@ static int status_judge(struct ctl *ctl, const struct status *s)
 int ctl_status(struct ctl *ctl)
 {
     const struct kv_result *r, *moves;
+    char verdict[ADVICE_VERDICT_BYTES];
+    struct facts_report report;
+    struct spare spare;
     struct status s;
     int status = look_doors(ctl, &s, &r);
 
@@ -358,12 +365,17 @@ int ctl_status(struct ctl *ctl)
         return status;
     }
     moves = look_moves(&s);
+    kv_result_free(check_ask(ctl, &s, &report));
+    spare = spare_find(&report, 0);
     if (ctl->format == CTL_JSON) {
-        status_json(ctl, &s);
+        status_json(ctl, &s, &spare);
     } else {
         door_head_print(ctl);
         status_tables(ctl, &s);
         door_lines_print(ctl, &s);
+        if (spare.is_known) {
+            printf("\n%s\n", advice_verdict(&spare, verdict));
+        }
     }
     status = status_judge(ctl, &s);
     kv_result_free(moves);

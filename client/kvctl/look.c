@@ -127,6 +127,7 @@ static void view_ask(struct node_view *view, uv_loop_t *loop)
     struct kv_options options;
     int rc;
 
+    view->reached_at = view->address;
     ctl_options(view->ctl, view->address, &options);
     options.loop = loop;
     options.deadline_ms = KV_MAX(KV_MIN(ctl_left_ms(view->ctl), NODE_MS_MAX), 1);

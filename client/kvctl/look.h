@@ -15,6 +15,7 @@ struct node_view {
     struct ctl *ctl;
     const struct kv_node *node; /* Of the map; NULL: the node at an endpoint. */
     const char *address;
+    const char *reached_at; /* That, or the endpoint at which it answered. */
     bool is_up;
     bool is_empty;     /* It answers, with a data folder that waits to be let in. */
     const char *error; /* Why not, when it is not. */
