@@ -115,7 +115,7 @@ static bool is_on(const struct facts *f, const char *fs)
 
 static bool is_on_network(const struct facts *f)
 {
-    return is_on(f, "nfs") || is_on(f, "smb") || is_on(f, "cifs");
+    return is_on(f, "nfs") || is_on(f, "cifs") || is_on(f, "ceph") || is_on(f, "9p");
 }
 
 static bool is_in_memory(const struct facts *f)

@@ -51,7 +51,9 @@ static struct hearsay hearsay_of(const struct facts_report *r, uint64_t id)
 static void of_silent_node(struct judge *j, const struct facts_node *n)
 {
     struct hearsay h = hearsay_of(j->r, n->id);
-    bool is_new = h.is_told && h.silent_ms < ADVICE_SILENT_MS;
+    /* It may be restarted just now; that is not waited for if it was the last spare. */
+    bool is_new = h.is_told && h.silent_ms < ADVICE_SILENT_MS &&
+                  (!j->out->spare.is_known || j->out->spare.nodes > 0);
 
     if (h.is_heard) {
         advice_add(j, (struct topic){passing(j), "no-answer", n->id}, "kvctl check",

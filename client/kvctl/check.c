@@ -120,9 +120,9 @@ static void findings_print(const struct advice *a, bool all)
         }
         if (f->command[0] == '\0') {
             printf("%s %s\n", marks[f->severity], f->what);
-        } else if (shares_line(f, width)) {
-            printf("%s %-*s   %s\n", marks[f->severity], (int)width, f->what,
-                   f->command);
+        } else if (shares_line(f, 0)) {
+            printf("%s %-*s   %s\n", marks[f->severity],
+                   shares_line(f, width) ? (int)width : 0, f->what, f->command);
         } else {
             printf("%s %s\n      %s\n", marks[f->severity], f->what, f->command);
         }

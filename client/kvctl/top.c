@@ -32,7 +32,8 @@ struct sample {
 struct top {
     struct ctl *ctl;
     struct ctl *frame;              /* For texts that last one picture. */
-    const char *places[PLACES_MAX]; /* The endpoints, then the nodes of the map. */
+    const char *places[PLACES_MAX]; /* URLs: the endpoints, then the map's nodes. */
+    struct kv_options options;
     uint32_t places_count, place;
     struct kv_client *client;       /* Of that place; NULL: none yet. */
     const struct kv_result *result; /* Of the last question; NULL: none has come. */
@@ -122,6 +123,10 @@ static void places_take(struct top *t, const struct kv_cluster *map)
         t->places[k] = address;
         t->places_count = KV_MAX(t->places_count, k + 1);
     }
+    for (uint32_t i = 0; i < t->places_count; i++) {
+        ctl_options(t->ctl, t->places[i], &t->options);
+        t->places[i] = t->options.endpoints;
+    }
 }
 
 static void place_leave(struct top *t)
@@ -145,12 +150,12 @@ static void on_facts(struct kv_client *client, const struct kv_result *r, void *
 
 static void ask(struct top *t)
 {
-    struct kv_options options;
-
     kv_result_free(t->result);
     t->result = NULL;
     if (t->client == NULL) {
-        ctl_options(t->ctl, t->places[t->place], &options);
+        struct kv_options options = t->options;
+
+        options.endpoints = t->places[t->place];
         options.loop = ctl_loop_uv(t->ctl);
         options.deadline_ms = ASK_MS;
         options.connect_rounds = 1;
@@ -312,7 +317,6 @@ int ctl_top(struct ctl *ctl)
     status = run(&t, cluster, count);
     screen_close(&t);
     kv_free(t.client);
-    ctl_loop_turn(ctl, 0); /* A question that is left is told so while `t` lives. */
     kv_result_free(t.result);
     arena_close(&t.samples[0].arena);
     arena_close(&t.samples[1].arena);

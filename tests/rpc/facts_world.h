@@ -1,0 +1,172 @@
+/* tests/rpc/facts_world.h - the report of a cluster in which all is well, to be spoilt.
+ *
+ * Node i is nodes[i - 1]; group g has its voters on the nodes from g + 1 on, and the
+ * first of them leads. A program has one world at a time.
+ *
+ * Threads:  one.
+ */
+#ifndef KV_TESTS_RPC_FACTS_WORLD_H
+#define KV_TESTS_RPC_FACTS_WORLD_H
+
+#include "tests/rpc/rpc_test.h"
+
+#include "rpc/facts.h"
+#include "rpc/user.h"
+
+#define WORLD_DAY_MS UINT64_C(86400000)
+#define WORLD_NOW_MS UINT64_C(1800000000000)
+#define WORLD_GB     UINT64_C(1000000000)
+#define WORLD_INDEX  UINT64_C(32000000000000)
+
+static struct {
+    struct facts_report r;
+    struct facts_node nodes[KV_NODES_MAX];
+    struct facts_group groups[KV_GROUPS_MAX];
+    struct facts_peer peers[KV_NODES_MAX][KV_NODES_MAX];
+    struct facts_replica replicas[KV_NODES_MAX][KV_GROUPS_MAX];
+    uint32_t voters[KV_GROUPS_MAX][2 * KV_REPLICAS_MAX];
+    char hosts[KV_NODES_MAX][24];
+    struct facts_note notes[2];
+} world;
+
+static inline struct facts *world_facts(uint32_t node)
+{
+    return &world.nodes[node - 1].facts;
+}
+
+static inline struct facts_replica *world_replica(uint32_t node, uint32_t group)
+{
+    for (uint32_t i = 0; i < world_facts(node)->replicas_count; i++) {
+        if (world.replicas[node - 1][i].group == group) {
+            return &world.replicas[node - 1][i];
+        }
+    }
+    return NULL;
+}
+
+static inline void world_node_make(uint32_t id, uint32_t nodes)
+{
+    (void)snprintf(world.hosts[id - 1], sizeof world.hosts[0], "db%u.example", id);
+    world.nodes[id - 1] = (struct facts_node){
+        .id = id,
+        .host = world.hosts[id - 1],
+        .answer = FACTS_GIVEN,
+        .trip_ms = 2,
+        .facts = {.id = id,
+                  .version = "0.2.0",
+                  .level = 7,
+                  .level_max = 7,
+                  .uptime_ms = 30 * WORLD_DAY_MS,
+                  .machine = id,
+                  .fs = "ext4",
+                  .disk_bytes = 100 * WORLD_GB,
+                  .disk_free_bytes = 69 * WORLD_GB,
+                  .log_quota_bytes = 40 * WORLD_GB,
+                  .state_quota_bytes = 40 * WORLD_GB,
+                  .sync_p99_us = 900,
+                  .scrub_bytes_per_s = 8000000,
+                  .scrub_rounds = 9,
+                  .files_max = 5000,
+                  .connections_max = 4000,
+                  .memory_bytes = WORLD_GB,
+                  .door = RPC_DOOR_LOCKED,
+                  .tls_cluster = "prod",
+                  .cert_until_at_ms = WORLD_NOW_MS + 341 * WORLD_DAY_MS,
+                  .authority_until_at_ms = WORLD_NOW_MS + 3000 * WORLD_DAY_MS,
+                  .peers = world.peers[id - 1],
+                  .replicas = world.replicas[id - 1]}};
+    for (uint32_t other = 1; other <= nodes; other++) {
+        if (other != id) {
+            world.peers[id - 1][world_facts(id)->peers_count++] =
+                (struct facts_peer){.id = other, .is_heard = true};
+        }
+    }
+}
+
+/* groups: with `meta`. shift: the old half of a joint configuration lies so many nodes
+ * further on; 0: there is none. */
+static inline void world_make_joint(uint32_t nodes, uint32_t groups, uint32_t copies,
+                                    uint32_t shift)
+{
+    world.notes[0] = (struct facts_note){"backup", WORLD_NOW_MS - WORLD_DAY_MS};
+    world.notes[1] = (struct facts_note){"drill", WORLD_NOW_MS - 9 * WORLD_DAY_MS};
+    world.r = (struct facts_report){.cluster = 0xc1,
+                                    .level = 7,
+                                    .asked = 1,
+                                    .wall_at_ms = WORLD_NOW_MS,
+                                    .founded_at_ms = WORLD_NOW_MS - 200 * WORLD_DAY_MS,
+                                    .keeps_notes = true,
+                                    .nodes = world.nodes,
+                                    .nodes_count = nodes,
+                                    .groups = world.groups,
+                                    .groups_count = groups,
+                                    .notes = world.notes,
+                                    .notes_count = 2};
+    for (uint32_t id = 1; id <= nodes; id++) {
+        world_node_make(id, nodes);
+    }
+    for (uint32_t g = 0; g < groups; g++) {
+        uint32_t *voters = world.voters[g];
+
+        world.groups[g] = (struct facts_group){g, 0, {voters, g > 0 ? copies : 0}};
+        for (uint32_t i = 0; i < copies + shift; i++) {
+            uint32_t id = voters[i] = (g + i) % nodes + 1;
+
+            world.replicas[id - 1][world_facts(id)->replicas_count++] =
+                (struct facts_replica){
+                    .group = g,
+                    .term = 3,
+                    .leader = voters[0],
+                    .leader_ms = WORLD_DAY_MS,
+                    .last = WORLD_INDEX,
+                    .commit = WORLD_INDEX,
+                    .applied = WORLD_INDEX,
+                    .age_ms = 50,
+                    .voters = {voters, copies},
+                    .voters_old = {voters + shift, shift > 0 ? copies : 0}};
+        }
+    }
+}
+
+static inline void world_make(uint32_t nodes, uint32_t groups, uint32_t copies)
+{
+    world_make_joint(nodes, groups, copies, 0);
+}
+
+/* One way only. */
+static inline struct facts_peer *world_deafen(uint32_t node, uint32_t to, uint64_t ms)
+{
+    struct facts_peer *p = &world.peers[node - 1][to - (to > node ? 2 : 1)];
+
+    *p = (struct facts_peer){.id = to, .silent_ms = ms};
+    return p;
+}
+
+static inline void world_mute(uint32_t node, enum facts_answer answer)
+{
+    world.nodes[node - 1].answer = answer;
+    *world_facts(node) = (struct facts){0};
+}
+
+/* The next voter that is up leads what it led. */
+static inline void world_kill(uint32_t node, uint64_t ms)
+{
+    world_mute(node, FACTS_NONE);
+    for (uint32_t id = 1; id <= world.r.nodes_count; id++) {
+        if (id != node) {
+            (void)world_deafen(id, node, ms);
+        }
+        for (uint32_t i = 0; i < world_facts(id)->replicas_count; i++) {
+            struct facts_replica *x = &world.replicas[id - 1][i];
+
+            for (uint32_t k = 0; x->leader == node && k < x->voters.count; k++) {
+                if (x->voters.ids[k] != 0 &&
+                    world.nodes[x->voters.ids[k] - 1].answer == FACTS_GIVEN) {
+                    x->leader = x->voters.ids[k];
+                }
+            }
+        }
+    }
+}
+
+#endif

@@ -1,0 +1,491 @@
+/* tests/rpc/test_advice.c - each finding, just off and just on. */
+#include "tests/rpc/facts_world.h"
+
+#include "rpc/advice.h"
+#include "rpc/map.h"
+
+static struct arena arena;
+static struct advice advice;
+
+static int set_up(void **state)
+{
+    (void)state;
+    arena_init(&arena, 64 * 1024, FACTS_ARENA_BYTES);
+    world_make(3, 9, 3);
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    arena_close(&arena);
+    return 0;
+}
+
+/* All that is not in order: "warn backup, note level". */
+static const char *listed(void)
+{
+    static char text[1024];
+    size_t len = 0;
+
+    text[0] = '\0';
+    for (uint32_t i = 0; i < advice.count; i++) {
+        const struct advice_finding *f = &advice.findings[i];
+
+        if (f->severity != ADVICE_OK) {
+            assert_true(f->severity <= advice.worst);
+            len += (size_t)snprintf(text + len, sizeof text - len, "%s%s %s",
+                                    len > 0 ? ", " : "",
+                                    advice_severity_word(f->severity), f->id);
+            assert_true(len < sizeof text);
+        }
+    }
+    assert_true((len == 0) == (advice.worst == ADVICE_OK));
+    return text;
+}
+
+static const char *found(void)
+{
+    assert_int_equal(advice_give(&world.r, &arena, &advice), 0);
+    return listed();
+}
+
+static const char *found_without(uint32_t node)
+{
+    assert_int_equal(advice_without(&world.r, node, &arena, &advice), 0);
+    return listed();
+}
+
+#define FINDS(want) assert_string_equal(found(), want)
+#define SAYS(want)  assert_string_equal(advice.findings[0].what, want)
+
+static void a_healthy_cluster_has_only_things_in_order(void **state)
+{
+    (void)state;
+    FINDS("");
+    assert_true(advice.count >= 16);
+    assert_string_equal(advice.verdict, "This cluster can lose 1 more node.");
+    world_make(5, 9, 5);
+    FINDS("");
+    assert_string_equal(advice.verdict, "This cluster can lose 2 more nodes.");
+}
+
+static void a_trial_on_one_machine_has_only_notes(void **state)
+{
+    (void)state;
+    world.r.notes_count = 0;
+    world.r.founded_at_ms = WORLD_NOW_MS - 5000;
+    for (uint32_t id = 1; id <= 3; id++) {
+        struct facts *f = world_facts(id);
+
+        world.nodes[id - 1].host = "127.0.0.1";
+        f->machine = 7;
+        f->fs = "overlay";
+        f->door = RPC_DOOR_OPEN;
+        f->is_clock_unsynced = f->is_uring_off = true;
+        f->disk_free_bytes = 5 * WORLD_GB;
+    }
+    (void)found();
+    assert_int_equal(advice.worst, ADVICE_NOTE);
+    world_facts(1)->disk_free_bytes = WORLD_GB / 2;
+    (void)found();
+    assert_int_equal(advice.worst, ADVICE_WARN);
+}
+
+static void a_node_is_down(void **state)
+{
+    (void)state;
+    world_make(5, 5, 5);
+    world_mute(2, FACTS_NONE);
+    FINDS("note no-answer");
+    world_kill(2, 4999);
+    FINDS("note node-down");
+    world_kill(2, 65000);
+    world_facts(3)->uptime_ms =
+        world_deafen(3, 2, 2000)->silent_ms; /* Started since. */
+    FINDS("warn node-down");
+    SAYS("node 2 is down for 1 min");
+    assert_int_equal(advice.findings[0].node, 2);
+    assert_int_equal(advice.down, 1);
+    assert_string_equal(
+        advice.findings[0].command,
+        "start kvd on db2.example; if it is lost: kvctl node replace 2");
+    world.nodes[1].state = MAP_AWAY;
+    FINDS("warn node-down");
+    SAYS("node 2 is down for 1 min; others hold its replicas");
+    world.nodes[1].state = MAP_JOINING;
+    FINDS("note node-awaited");
+}
+
+static void one_does_not_hear_another(void **state)
+{
+    (void)state;
+    (void)world_deafen(3, 1, 4999);
+    FINDS("warn no-spare");
+    (void)world_deafen(3, 1, 5000);
+    FINDS("warn link-down, warn no-spare");
+    SAYS("node 3 does not hear node 1, which runs");
+    world_deafen(1, 3, 5000)->trouble = "its certificate has ended";
+    FINDS("warn link-down, warn no-spare");
+    SAYS("node 1 does not hear node 3, which runs: its certificate has ended");
+}
+
+static void no_other_node_may_fail(void **state)
+{
+    (void)state;
+    world_kill(3, 100);
+    FINDS("warn node-down, warn no-spare");
+    assert_string_equal(advice.findings[1].what,
+                        "no other node may fail: group meta would stop");
+    assert_string_equal(advice.verdict, "This cluster cannot lose another node.");
+    world_facts(2)->is_stopping = true;
+    FINDS("bad no-spare, warn node-down, note stopping");
+    assert_string_equal(advice.verdict, "This cluster lacks nodes already.");
+    world_make(1, 9, 1);
+    FINDS("note no-spare");
+}
+
+static void groups_have_no_leader(void **state)
+{
+    (void)state;
+    world_replica(2, 4)->leader = 0;
+    FINDS("bad no-leader");
+    SAYS("group 4 has no leader, and cannot be written");
+    for (uint32_t g = 0; g < 9; g++) {
+        world_replica(g % 3 + 1, g)->leader = 0;
+    }
+    FINDS("bad no-leader");
+    SAYS("groups meta 1 2 3 4 5 6 7 and 1 more have no leader, and cannot be written");
+    assert_int_equal(advice.leaderless, 9);
+}
+
+static void a_replica_is_behind(void **state)
+{
+    struct facts_replica *x;
+
+    (void)state;
+    world_make(5, 5, 5);
+    x = world_replica(3, 1);
+    x->applied -= 9999;
+    x->age_ms = 30000;
+    FINDS("");
+    x->age_ms++;
+    FINDS("warn behind");
+    x->age_ms = 2000;
+    x->applied--;
+    FINDS("warn behind");
+    SAYS("node 3 is behind in group 1, by up to 10000 entries");
+}
+
+static void leaders_are_uneven(void **state)
+{
+    (void)state;
+    for (uint32_t g = 0; g < 8; g++) { /* Group 8 stays with node 3. */
+        for (uint32_t id = 1; id <= 3; id++) {
+            world_replica(id, g)->leader = 1;
+        }
+    }
+    world_replica(1, 0)->leader_ms = world_replica(1, 1)->leader_ms = 599999;
+    FINDS("");
+    world_replica(1, 1)->leader_ms++;
+    FINDS("warn leaders-uneven");
+    world_facts(2)->uptime_ms = 60000;
+    FINDS("");
+}
+
+static void versions_differ(void **state)
+{
+    (void)state;
+    world_facts(2)->version = "0.3.0";
+    world_facts(2)->uptime_ms = WORLD_DAY_MS;
+    FINDS("note versions");
+    world_facts(2)->uptime_ms++;
+    FINDS("warn versions");
+    SAYS("several versions for 24 h: node 1 runs 0.2.0, node 2 0.3.0");
+    world_mute(2, FACTS_NO_MORE);
+    FINDS("warn versions, note says-no-more");
+    assert_string_equal(advice.verdict, "");
+}
+
+static void a_higher_level_is_possible(void **state)
+{
+    (void)state;
+    world_facts(1)->level_max = world_facts(2)->level_max = 8;
+    FINDS("");
+    world_facts(3)->level_max = 8;
+    FINDS("warn level");
+    world_facts(3)->uptime_ms = WORLD_DAY_MS;
+    FINDS("note level");
+}
+
+static void all_replicas_are_in_one_place(void **state)
+{
+    (void)state;
+    world_make(4, 4, 3);
+    world_facts(2)->machine = world_facts(3)->machine = 9;
+    FINDS("");
+    world_facts(4)->machine = 9;
+    FINDS("warn one-machine");
+    SAYS("all replicas of group 1 are on one machine");
+    world_facts(1)->machine = 9;
+    FINDS("note one-machine");
+    world_make(4, 4, 3);
+    for (uint32_t i = 0; i < 4; i++) {
+        world.nodes[i].zone = &"abcd"[i];
+    }
+    FINDS("");
+    world.nodes[2].zone = world.nodes[3].zone;
+    FINDS("note no-spare-zone");
+    world.nodes[1].zone = world.nodes[3].zone;
+    FINDS("warn one-zone, note no-spare-zone");
+}
+
+static void backup_and_drill_are_old(void **state)
+{
+    (void)state;
+    world.notes[0].at_ms = WORLD_NOW_MS - 8 * WORLD_DAY_MS;
+    world.notes[1].at_ms = WORLD_NOW_MS - 90 * WORLD_DAY_MS;
+    FINDS("");
+    world.r.wall_at_ms += WORLD_DAY_MS;
+    FINDS("warn backup, warn drill");
+    SAYS("the last backup is 9 days old");
+    assert_string_equal(advice.findings[0].command, "kvctl backup FILE");
+    world.r.notes_count = 0;
+    FINDS("warn backup");
+    world.r.founded_at_ms = WORLD_NOW_MS;
+    FINDS("note backup");
+    world.r.keeps_notes = false;
+    FINDS("");
+}
+
+static void clocks_differ(void **state)
+{
+    (void)state;
+    world.nodes[1].clock_ms = 300;
+    world.nodes[2].clock_ms = -202;
+    FINDS("");
+    world.nodes[2].clock_ms--;
+    FINDS("warn clocks");
+    world.nodes[2].trip_ms = 4;
+    FINDS("");
+    world_facts(1)->is_clock_unsynced = world_facts(3)->is_clock_unsynced = true;
+    FINDS("warn clock-unsynced");
+    SAYS("nodes 1 3: the clock is not synchronised");
+}
+
+static void a_disk_fills_up(void **state)
+{
+    struct facts *f = world_facts(2);
+
+    (void)state;
+    f->disk_free_bytes = 20 * WORLD_GB;
+    f->state_bytes = 32 * WORLD_GB;
+    FINDS("");
+    f->disk_free_bytes = 19 * WORLD_GB;
+    FINDS("warn disk-full");
+    SAYS("node 2: its disk is 81 % full, 19 GB are free");
+    f->state_bytes = 36 * WORLD_GB;
+    FINDS("warn disk-full");
+    SAYS("node 2 has used 90 % of its quota");
+    f->is_reserve_gone = true;
+    FINDS("bad disk-full");
+    f->is_reserve_gone = false;
+    f->is_full = true;
+    FINDS("bad disk-full, warn no-spare");
+}
+
+static void a_disk_is_slow(void **state)
+{
+    (void)state;
+    world_facts(2)->sync_p99_us = FACTS_SYNC_SLOW_US;
+    FINDS("");
+    world_facts(2)->sync_p99_us = 84000;
+    world_facts(2)->sync_slow_ms = 599999;
+    FINDS("note disk-slow");
+    world_facts(2)->sync_slow_ms++;
+    FINDS("warn disk-slow");
+    SAYS("node 2: a sync of its disk takes 84 ms (p99); writes to groups 1 4 7 wait "
+         "for it");
+}
+
+static void a_file_system_is_unfit(void **state)
+{
+    static const char *const unfit[] = {"nfs", "cifs", "tmpfs", "overlay"};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(unfit); i++) {
+        world_facts(1)->fs = unfit[i];
+        FINDS("warn file-system");
+    }
+    world_facts(1)->fs = "btrfs";
+    FINDS("");
+    world_facts(1)->is_cow = true;
+    FINDS("warn file-system");
+}
+
+static void the_system_is_tight(void **state)
+{
+    struct facts *f = world_facts(3);
+
+    (void)state;
+    f->files_open = 4000;
+    f->connections = 3200;
+    f->swap_bytes = WORLD_GB / 10;
+    FINDS("");
+    f->connections = 3300;
+    f->swap_bytes++;
+    f->is_uring_off = true;
+    FINDS("warn open-files, warn swap, note io-uring");
+    f->files_open = 4100;
+    f->connections = 0;
+    FINDS("warn open-files, warn swap, note io-uring");
+    f->files_open = f->swap_bytes = 0;
+    f->files_max = 1024;
+    FINDS("note open-files, note io-uring");
+}
+
+static void a_certificate_ends(void **state)
+{
+    struct facts *f = world_facts(2);
+
+    (void)state;
+    f->cert_until_at_ms = WORLD_NOW_MS + 60 * WORLD_DAY_MS + 1;
+    FINDS("");
+    f->cert_until_at_ms--;
+    FINDS("warn certificate");
+    SAYS("the certificate of node 2 ends in 60 days");
+    assert_string_equal(advice.findings[0].command, "kvctl cert renew prod");
+    f->authority_until_at_ms = WORLD_NOW_MS;
+    f->public_until_at_ms = WORLD_NOW_MS + 1;
+    f->tls_cluster = "a; b";
+    FINDS("bad certificate, warn certificate, warn certificate");
+    assert_string_equal(advice.findings[0].command, "kvctl cert rotate DIR");
+}
+
+static void a_door_is_open(void **state)
+{
+    (void)state;
+    world_facts(1)->door = RPC_DOOR_MOVING;
+    FINDS("warn door-open");
+    world_facts(1)->door = world_facts(2)->door = RPC_DOOR_OPEN;
+    FINDS("warn door-open");
+    world_facts(3)->door = RPC_DOOR_OPEN;
+    FINDS("note door-open");
+}
+
+static void data_are_damaged(void **state)
+{
+    (void)state;
+    world_facts(1)->damages = 1;
+    FINDS("warn damage-found");
+    world_replica(1, 2)->is_damaged = true;
+    world_replica(1, 3)->is_doubtful = true;
+    world_facts(2)->differing = 1;
+    FINDS(
+        "bad damaged, bad differing, warn doubtful, warn no-spare, warn damage-found");
+}
+
+static void the_scrubber_does_not_finish(void **state)
+{
+    struct facts *f = world_facts(1);
+
+    (void)state;
+    f->scrub_rounds = 0;
+    FINDS("warn scrubber");
+    f->uptime_ms = WORLD_DAY_MS;
+    FINDS("");
+    f->uptime_ms++;
+    f->state_bytes = 30 * WORLD_GB;
+    f->scrub_bytes_per_s = 1000000;
+    FINDS("");
+    f->scrub_bytes_per_s = 0;
+    FINDS("note scrubber");
+}
+
+static void work_is_under_way(void **state)
+{
+    static struct facts_move move = {.group = 4, .why = "node 4 is full"};
+
+    (void)state;
+    world.r.moves = &move;
+    world.r.moves_count = 1;
+    move.state = "copying";
+    FINDS("note moving");
+    assert_string_equal(found_without(1), "warn moving");
+    move.state = "stuck";
+    world.r.is_restoring = true;
+    FINDS("warn move-stuck, warn restoring");
+    SAYS("move r4 is stuck: node 4 is full");
+}
+
+static void many_of_one_kind_are_counted(void **state)
+{
+    (void)state;
+    world_make(20, 20, 3);
+    for (uint32_t id = 1; id <= 20; id++) {
+        world_facts(id)->damages = 1;
+    }
+    (void)found();
+    assert_string_equal(advice.findings[ADVICE_EACH_MAX].what,
+                        "and 12 more of this kind");
+    assert_int_equal(advice.findings[ADVICE_EACH_MAX + 1].severity, ADVICE_OK);
+}
+
+static void a_node_may_stop_only_in_a_whole_cluster(void **state)
+{
+    (void)state;
+    world.r.notes_count = 0; /* No reason to wait. */
+    assert_string_equal(found_without(2), "");
+    assert_string_equal(advice.verdict,
+                        "The cluster is whole, and goes on without node 2.");
+    world_kill(3, 1);
+    assert_string_equal(found_without(2), "warn node-down, warn needed");
+    assert_string_equal(advice.verdict, "Do not stop node 2 now.");
+    world_make(2, 3, 2);
+    assert_string_equal(found_without(2), "warn needed");
+    world_make(5, 5, 5); /* All would go on. */
+    (void)world_deafen(4, 5, 1);
+    assert_string_equal(found_without(2), "warn link-down");
+    world_make(5, 5, 5);
+    world_replica(4, 1)->leader = 0;
+    assert_string_equal(found_without(2), "warn behind");
+    world_replica(4, 1)->leader = 2;
+    world_replica(4, 1)->is_unaged = true;
+    world_replica(4, 1)->applied--;
+    assert_string_equal(found_without(2), "warn behind");
+    world_mute(4, FACTS_NONE);
+    assert_string_equal(found_without(2), "warn no-answer");
+    world_mute(4, FACTS_NO_MORE);
+    assert_string_equal(found_without(2), "warn needed");
+}
+
+#define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+
+static const struct CMUnitTest tests[] = {
+    CASE(a_healthy_cluster_has_only_things_in_order),
+    CASE(a_trial_on_one_machine_has_only_notes),
+    CASE(a_node_is_down),
+    CASE(one_does_not_hear_another),
+    CASE(no_other_node_may_fail),
+    CASE(groups_have_no_leader),
+    CASE(a_replica_is_behind),
+    CASE(leaders_are_uneven),
+    CASE(versions_differ),
+    CASE(a_higher_level_is_possible),
+    CASE(all_replicas_are_in_one_place),
+    CASE(backup_and_drill_are_old),
+    CASE(clocks_differ),
+    CASE(a_disk_fills_up),
+    CASE(a_disk_is_slow),
+    CASE(a_file_system_is_unfit),
+    CASE(the_system_is_tight),
+    CASE(a_certificate_ends),
+    CASE(a_door_is_open),
+    CASE(data_are_damaged),
+    CASE(the_scrubber_does_not_finish),
+    CASE(work_is_under_way),
+    CASE(many_of_one_kind_are_counted),
+    CASE(a_node_may_stop_only_in_a_whole_cluster),
+};
+
+TEST_MAIN("rpc/advice", tests)
