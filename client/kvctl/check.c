@@ -81,11 +81,12 @@ static void json_print(const struct facts_report *r, const struct advice *a, boo
         ctl_json_set(one, "severity", json_string(advice_severity_word(f->severity)));
         ctl_json_set(one, "node", json_integer(f->node));
         ctl_json_set(one, "what", json_string(f->what));
-        ctl_json_set(one, "do", json_string(f->command));
+        ctl_json_set(one, "command", json_string(f->command));
         (void)json_array_append_new(findings, one);
     }
     ctl_json_set(out, "cluster", json_string(text_hex64(r->cluster, id)));
     ctl_json_set(out, "ok", json_boolean(a->worst < ADVICE_WARN));
+    ctl_json_set(out, "worst", json_string(advice_severity_word(a->worst)));
     ctl_json_set(out, "verdict", json_string(a->verdict));
     ctl_json_set(out, "spare", check_json_spare(&a->spare));
     ctl_json_set(out, "findings", findings);
