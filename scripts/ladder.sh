@@ -102,6 +102,7 @@ case ${1:-} in
     [ -f server/main.c ] && rung versions 600 e2e T=295
     [ -f server/main.c ] && KV_PORTION=2 rung e2e-asan 600 e2e MODE=asan T='0[3478]'
     [ -f server/main.c ] && rung redis-asan 600 e2e MODE=asan T='3[01]'
+    [ -f debian/control ] && rung deb 900 deb-test
     [ -f tests/mutants.tsv ] && rung mutants-unit 900 mutants-unit
     [ -f tests/sim/mutants.tsv ] && rung mutants 900 mutants-quick
     [ -f jepsen/main.c ] && rung jepsen 420 jepsen

@@ -190,8 +190,8 @@ const struct ctl_command ctl_commands[] = {
      "  kvctl context prod        or none, or a folder: prod/user-shop\n"
      "  kvctl context del prod    forgets it, with its secret or key\n"
      "The first of these counts: --endpoints, KVCTL_ENDPOINTS, --context,\n"
-     "KVCTL_CONTEXT, a local cluster/, the current context. With --context, endpoints\n"
-     "that are among its own choose the node that is asked.\n",
+     "KVCTL_CONTEXT, a local cluster/, the current context, /etc/kvd/kvd.conf. With\n"
+     "--context, endpoints that are among its own choose the node that is asked.\n",
      0, 0, 2, ctl_context},
     {"cert", "create|node|user|root|renew|rotate DIR ...", "make certificates",
      "  kvctl cert create prod 10.0.0.1 10.0.0.2 10.0.0.3    all that a cluster needs\n"

@@ -4,7 +4,6 @@
 #include <stdio.h>
 
 enum {
-    HELP_WORDS = 18,  /* Longer ones have a line of their own. */
     HELP_COLUMN = 30, /* Where the texts begin. */
 };
 
@@ -64,11 +63,13 @@ void ctl_help_print(const struct ctl_command *command)
            "  kvctl status\n\n"
            "commands (more: kvctl help COMMAND):\n");
     for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
-        if (strlen(c->words) > HELP_WORDS) {
-            printf("  %-8s %s\n%*s%s\n", c->name, c->words, HELP_COLUMN, "", c->help);
-        } else {
-            printf("  %-8s %-18s %s\n", c->name, c->words, c->help);
+        int len = printf("  %-8s %s", c->name, c->words);
+
+        if (len >= HELP_COLUMN) {
+            printf("\n");
+            len = 0;
         }
+        printf("%*s%s\n", HELP_COLUMN - len, "", c->help);
     }
     printf("\noptions, before or behind the command; -- ends them:\n");
     options_print(HELP_GLOBAL);

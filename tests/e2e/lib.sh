@@ -34,16 +34,16 @@ ports_taken() {
 }
 
 # Scripts that run side by side have different slots (scripts/rung.sh), so they never
-# choose the same ports.
+# choose the same ports. Drills and demos take lower ones.
 pick_ports() {
   local base i
   for i in $(seq 50); do
-    base=$((20000 + 100 * ((${RUNG_SLOT:-0} + 10 * (BASHPID + 7 * i)) % 120)))
+    base=$((23000 + 100 * ((${RUNG_SLOT:-0} + 10 * (BASHPID + 7 * i)) % 90)))
     ports_taken $((base + 10)) $((base + 79)) && continue
     echo $base
     return
   done
-  echo 20000
+  echo 23000
 }
 PORT_BASE=$(pick_ports)
 export PORT_BASE
