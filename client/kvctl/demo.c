@@ -3,9 +3,9 @@
 #include <signal.h>
 #include <stdio.h>
 
-#include "client/kvctl/cut.h"
 #include "client/kvctl/demo_keys.h"
 #include "client/kvctl/demo_load.h"
+#include "client/kvctl/demo_nodes.h"
 #include "client/kvctl/demo_term.h"
 
 enum {
@@ -13,23 +13,9 @@ enum {
     TURN_MS = 20,
     DRAW_MS = 100,
     ASK_MS = 250,
-    SILENT_MS = 2000,
     MENDING_MS = 5000, /* For so long behind b or a, errors are no news. */
     READ_BACK_MS = 90 * 1000,
-    LOG_BYTES_MAX = 4 * 1024 * 1024,
     TYPED_BYTES = 64,
-};
-
-struct demo_node {
-    struct demo *demo;
-    uint32_t id;
-    struct kv_client *client; /* Asks only it. */
-    bool is_asked;
-    bool has_answered; /* Since it was started. */
-    uint64_t heard_at; /* Or was brought back. */
-    uint32_t leads;
-    enum demo_state fault; /* The last one that was made; DEMO_SERVES: none. */
-    uint64_t fault_at;
 };
 
 /* Times are those of now(). */
@@ -37,9 +23,8 @@ struct demo {
     struct ctl *ctl;
     uint32_t nodes_count;
     uint32_t chosen;
-    struct demo_node nodes[DEMO_NODES_MAX + 1]; /* By id. */
     struct local local;
-    struct cut cut;
+    struct demo_nodes nodes;
     struct demo_load load;
     bool has_screen;
     struct term term;
@@ -59,67 +44,12 @@ static uint64_t now(const struct demo *d)
     return demo_load_now(&d->load);
 }
 
-/* ---- how the nodes are ---- */
-
-static void on_status(struct kv_client *client, const struct kv_result *r, void *ctx)
-{
-    struct demo_node *n = ctx;
-
-    (void)client;
-    n->is_asked = false;
-    if (r->error != 0) {
-        return;
-    }
-    n->has_answered = true;
-    n->heard_at = now(n->demo);
-    n->leads = 0;
-    for (size_t i = 0; i < r->cluster->groups_count; i++) {
-        n->leads +=
-            r->cluster->groups[i].id != 0 && r->cluster->groups[i].leader == n->id;
-    }
-}
-
-static void nodes_ask(struct demo *d)
-{
-    for (uint32_t id = 1; id <= d->nodes_count; id++) {
-        struct demo_node *n = &d->nodes[id];
-
-        if (local_runs(&d->local, id) && n->fault == DEMO_SERVES && !n->is_asked) {
-            n->is_asked = kv_start(n->client, kv_status(), on_status, n) == 0;
-        }
-        local_log_trim(&d->local, id, LOG_BYTES_MAX);
-    }
-}
-
-static struct demo_node_view node_view(const struct demo *d, const struct demo_node *n)
-{
-    struct demo_node_view v = {
-        .state = n->fault,
-        .since_ms = now(d) - (n->fault != DEMO_SERVES ? n->fault_at : n->heard_at),
-        .leads = n->leads,
-        .ended = d->local.nodes[n->id].ended,
-        .client_port = local_port(&d->local, n->id, LOCAL_CLIENT),
-        .http_port = local_port(&d->local, n->id, LOCAL_HTTP),
-    };
-
-    if (n->fault != DEMO_KILLED && d->local.nodes[n->id].pid == 0) {
-        v.state = DEMO_ENDED;
-    } else if (n->fault == DEMO_SERVES && !n->has_answered) {
-        v.state = DEMO_STARTS;
-    } else if (n->fault == DEMO_SERVES && v.since_ms > SILENT_MS) {
-        v.state = DEMO_SILENT;
-    }
-    return v;
-}
-
 static struct demo_view view_of(const struct demo *d)
 {
     struct demo_view v = {
         .folder = d->local.folder, .nodes_count = d->nodes_count, .chosen = d->chosen};
 
-    for (uint32_t id = 1; id <= d->nodes_count; id++) {
-        v.nodes[id] = node_view(d, &d->nodes[id]);
-    }
+    demo_nodes_view(&d->nodes, &v);
     demo_load_view(&d->load, &v);
     if (now(d) - d->mended_at < MENDING_MS) {
         v.trouble = NULL;
@@ -136,39 +66,6 @@ static void break_off(struct demo *d, const char *what, const char *why)
     d->is_over = true;
 }
 
-static void node_break(struct demo *d, struct demo_node *n, enum demo_state fault)
-{
-    if (!local_runs(&d->local, n->id) || n->fault == fault) {
-        return;
-    }
-    if (fault == DEMO_KILLED) {
-        local_kill(&d->local, n->id);
-    }
-    /* One fault at a time, so that the screen can say it. */
-    cut_set(&d->cut, n->id, fault == DEMO_CUT);
-    local_pause(&d->local, n->id, fault == DEMO_PAUSED);
-    n->fault = fault;
-    n->fault_at = now(d);
-    n->leads = 0;
-}
-
-static void node_mend(struct demo *d, struct demo_node *n)
-{
-    bool runs = local_runs(&d->local, n->id);
-    int error = runs ? 0 : local_start(&d->local, n->id);
-
-    if (error != 0) {
-        break_off(d, "cannot start a node again", strerror(error));
-    }
-    cut_set(&d->cut, n->id, false);
-    local_pause(&d->local, n->id, false);
-    if (!runs || n->fault != DEMO_SERVES) {
-        n->heard_at = now(d);
-    }
-    n->has_answered = n->has_answered && runs;
-    n->fault = DEMO_SERVES;
-}
-
 static void press(struct demo *d, struct demo_step step)
 {
     bool is_for_all = step.key == 'a' || step.key == 'q';
@@ -182,14 +79,17 @@ static void press(struct demo *d, struct demo_step step)
     d->chosen += step.key == DEMO_DOWN && d->chosen < d->nodes_count;
     d->draw_at = 0;
     if (step.key == 'k' || step.key == 'p' || step.key == 'c') {
-        node_break(d, &d->nodes[d->chosen],
-                   step.key == 'k'   ? DEMO_KILLED
-                   : step.key == 'p' ? DEMO_PAUSED
-                                     : DEMO_CUT);
+        demo_nodes_break(&d->nodes, d->chosen,
+                         step.key == 'k'   ? DEMO_KILLED
+                         : step.key == 'p' ? DEMO_PAUSED
+                                           : DEMO_CUT);
     }
     for (uint32_t id = 1; id <= d->nodes_count && !d->is_over; id++) {
         if (is_for_all || (step.key == 'b' && id == d->chosen)) {
-            node_mend(d, &d->nodes[id]);
+            rc = demo_nodes_mend(&d->nodes, id);
+            if (rc != 0) {
+                break_off(d, "cannot start a node again", strerror(rc));
+            }
             d->mended_at = now(d);
         }
     }
@@ -279,15 +179,11 @@ static void suspend(struct demo *d)
     uint64_t from = now(d);
 
     term_leave(&d->term);
-    for (uint32_t id = 1; id <= d->nodes_count; id++) {
-        local_pause(&d->local, id, true);
-    }
+    demo_nodes_hold(&d->nodes, true);
     (void)uv_signal_stop(&d->suspend);
     (void)raise(SIGTSTP);
     signal_watch(d, &d->suspend, SIGTSTP);
-    for (uint32_t id = 1; id <= d->nodes_count; id++) {
-        local_pause(&d->local, id, d->nodes[id].fault == DEMO_PAUSED);
-    }
+    demo_nodes_hold(&d->nodes, false);
     d->load.asleep_ms += now(d) - from;
 }
 
@@ -326,7 +222,7 @@ static void demo_turn(struct demo *d)
     demo_load_turn(&d->load);
     if (now(d) >= d->ask_at) {
         d->ask_at = now(d) + ASK_MS;
-        nodes_ask(d);
+        demo_nodes_ask(&d->nodes);
     }
     if (d->has_screen && now(d) >= d->draw_at) {
         struct demo_view v = view_of(d);
@@ -391,17 +287,9 @@ static int demo_start(struct demo *d)
 {
     struct local *l = &d->local;
     int status = l->options.keep != NULL ? flags_write(l) : CTL_OK;
-    int rc = 0;
+    int rc;
 
-    for (uint32_t id = 1; id <= d->nodes_count && status == CTL_OK; id++) {
-        uint16_t port = local_port(l, id, LOCAL_PEER);
-
-        rc = cut_listen(&d->cut, ctl_loop_uv(d->ctl), id, port);
-        if (rc != 0) {
-            return ctl_fail(CTL_DATA, "cannot listen on port %u: %s. Try again", port,
-                            uv_strerror(rc));
-        }
-    }
+    status = status == CTL_OK ? demo_nodes_open(&d->nodes, l, &d->load) : status;
     if (status == CTL_OK) {
         (void)fprintf(stderr, "kvd demo: %u nodes in %s\n", d->nodes_count,
                       ctl_escape(d->ctl, kv_str(l->folder)));
@@ -410,14 +298,7 @@ static int demo_start(struct demo *d)
     if (status != CTL_OK) {
         return status;
     }
-    for (uint32_t id = 1; id <= d->nodes_count && rc == 0; id++) {
-        d->nodes[id] = (struct demo_node){
-            .demo = d, .id = id, .has_answered = true, .heard_at = now(d)};
-        rc = demo_client(
-            d->ctl, ctl_text(d->ctl, LOCAL_HOST ":%u", local_port(l, id, LOCAL_CLIENT)),
-            KV_ROUTE_ENDPOINTS, &d->nodes[id].client);
-    }
-    rc = rc != 0 ? rc : demo_load_open(&d->load, d->ctl, l->endpoints);
+    rc = demo_load_open(&d->load, d->ctl, l->endpoints);
     if (rc == 0 && !d->has_screen) {
         (void)fprintf(stderr,
                       "other terminals: kvctl --endpoints %s status\n"
@@ -542,10 +423,7 @@ static int demo_run(struct demo *d)
         demo_play(d);
     }
     demo_load_close(&d->load);
-    for (uint32_t id = 1; id <= d->nodes_count; id++) {
-        kv_free(d->nodes[id].client);
-    }
-    cut_close(&d->cut);
+    demo_nodes_close(&d->nodes);
     is_clean = local_close(&d->local);
     if (status == CTL_OK) {
         status = demo_judge(d, is_clean && options.keep == NULL);
