@@ -399,14 +399,17 @@ static int options_take(struct demo *d)
 static int demo_run(struct demo *d)
 {
     /* Each node has all keys, so any majority goes on. Small files are enough. */
+    const char *replicas = ctl_text(d->ctl, "%u", d->nodes_count);
     const char *const flags[] = {"--replicas",
-                                 ctl_text(d->ctl, "%u", d->nodes_count),
+                                 replicas,
                                  "--journal-bytes",
                                  "16M",
                                  "--reserve-bytes",
                                  "8M",
                                  "--log-window",
                                  "8192",
+                                 "--quota-bytes",
+                                 "1G",
                                  NULL};
     const struct local_options options = {.name = "demo",
                                           .parent = "/tmp",

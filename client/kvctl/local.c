@@ -282,7 +282,8 @@ void local_log_trim(const struct local *l, uint32_t id, uint64_t bytes_max)
 
 /* ---- waiting ---- */
 
-static bool node_serves(const struct local *l, uint32_t id)
+/* Returns 0 if it serves; else EAGAIN, or why it cannot be reached. */
+static int node_ask(const struct local *l, uint32_t id)
 {
     static const char ask[] = "GET /readyz?brief HTTP/1.1\r\nHost: " LOCAL_HOST
                               "\r\nConnection: close\r\n\r\n";
@@ -292,9 +293,10 @@ static bool node_serves(const struct local *l, uint32_t id)
     struct sockaddr_in a = address_of(LOCAL_HOST, local_port(l, id, LOCAL_HTTP));
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     char got[sizeof yes] = "";
+    int error = EAGAIN;
 
     if (fd < 0) {
-        return false;
+        return errno;
     }
     (void)setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &most, sizeof most);
     (void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &most, sizeof most);
@@ -302,9 +304,11 @@ static bool node_serves(const struct local *l, uint32_t id)
     if (connect(fd, (const struct sockaddr *)&a, sizeof a) == 0 &&
         send(fd, ask, sizeof ask - 1, MSG_NOSIGNAL) > 0) {
         (void)recv(fd, got, sizeof got - 1, MSG_WAITALL);
+    } else if (errno == ENETUNREACH) {
+        error = errno;
     }
     (void)close(fd);
-    return strcmp(got, yes) == 0;
+    return strcmp(got, yes) == 0 ? 0 : error;
 }
 
 /* The last line of its log, which is deleted before anybody could look. */
@@ -369,14 +373,20 @@ int local_run(struct local *l)
         }
     }
     while (next <= l->options.nodes) {
+        int error = node_ask(l, next);
+
         for (uint32_t id = 1; id <= l->options.nodes; id++) {
             if (!local_runs(l, id)) {
                 return ctl_fail(CTL_DATA, "node %u has ended with status %d: %s", id,
                                 l->nodes[id].ended, last_words(l, id));
             }
         }
-        if (node_serves(l, next)) {
+        if (error == 0) {
             next++;
+        } else if (error != EAGAIN) {
+            return ctl_fail(CTL_CONNECT,
+                            "cannot reach " LOCAL_HOST ": %s. See: ip address show lo",
+                            strerror(error));
         } else if (now_ms() > until) {
             return ctl_fail(CTL_CONNECT, "node %u does not serve after %d s: %s", next,
                             SERVE_MS / 1000, last_words(l, next));
