@@ -111,7 +111,8 @@ const struct ctl_command ctl_commands[] = {
      CTL_BIT(ALL) | CTL_BIT(WITHOUT), 0, 0, ctl_check},
     {"top", "", "show what each node does, every second",
      "  kvctl top\n"
-     "  kvctl top -o json    once, as always without a terminal\n",
+     "  kvctl top --count 10   ten tables, one below the other\n"
+     "  kvctl top -o json      once, as always without a terminal\n",
      CTL_BIT(COUNT), 0, 0, ctl_top},
     {"ring", "[KEY]", "show where keys live",
      "  kvctl ring             each group's share of the ring\n"

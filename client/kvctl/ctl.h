@@ -66,7 +66,7 @@ enum ctl_format {
     X(FLIGHT, "flight", 0, true, "1            calls under way per client")            \
     X(RATE, "rate", 0, true, "N            open loop: N calls a second")               \
     X(DURATION, "duration", 0, true, "10s          how long to measure")               \
-    X(COUNT, "count", 0, true, "N            or how many calls")                       \
+    X(COUNT, "count", 0, true, "N            how many calls, events or tables")        \
     X(WARMUP, "warmup", 0, true, "1s           before it, not counted")                \
     X(KEYS, "keys", 0, true, "100000       different keys")                            \
     X(SPREAD, "spread", 0, true,                                                       \
@@ -90,7 +90,7 @@ enum ctl_format {
     X(ONLY, "only", 0, true, "put|del      only those changes")                        \
     X(POS, "pos", 0, false, "say on stderr where the watch stands")                    \
     X(DRY_RUN, "dry-run", 0, false, "only say what would be done")                     \
-    X(WITHOUT, "without", 0, true, "NODE         it is down for good: do not ask it")  \
+    X(WITHOUT, "without", 0, true, "NODE         take this node to be down")           \
     X(LISTEN, "listen", 0, true, "HOST:PORT    where clients will reach the node")     \
     X(ZONE, "zone", 0, true, "NAME         where it stands")                           \
     X(READER, "reader", 0, false, "it learns all groups, and never votes")             \

@@ -169,7 +169,7 @@ uint64_t group_map_epoch(const struct group *g);
 KV_MUST_CHECK int group_users_read(struct group *g, uint64_t known_rev,
                                    struct arena *arena, struct kv_bytes *out_table,
                                    uint64_t *out_rev);
-/* What is left of a key that ends then, as far as this replica knows, at least 1; 0 for 0. */
+/* What is left of a key that ends then: at least 1, but 0 for 0. */
 uint32_t group_left_ms(const struct group *g, uint64_t until_ms);
 /* What it changed lately, for watches. */
 struct history *group_history(struct group *g);
