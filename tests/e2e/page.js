@@ -42,14 +42,21 @@ async function looksRight(tab, name, widths = [360, 860, 1120]) {
   for (const width of widths) {
     for (const scheme of ['light', 'dark']) {
       await tab.shape(width, scheme);
-      const seen = await tab.run(async () => ({
-        violations: (await axe.run({resultTypes: ['violations'], preload: false})).violations.map(v => `${v.id} at ${v.nodes[0].html}`),
+      const violations = await tab.run(async () => {
+        // Over a table's shade axe-core would not judge the contrast.
+        const plain = document.head.appendChild(document.createElement('style'));
+        plain.append('.scroll { background: none }');
+        const found = await axe.run({resultTypes: ['violations'], preload: false});
+        plain.remove();
+        return found.violations.map(v => `${v.id} at ${v.nodes[0].html}`);
+      });
+      const seen = await tab.run(() => ({
         beyond: document.documentElement.scrollWidth - document.documentElement.clientWidth,
         ground: getComputedStyle(document.body).backgroundColor,
         debris: document.body.innerText.match(/.*(NaN|undefined|Infinity|\[object).*/)?.[0],
       }));
       grounds.add(seen.ground);
-      for (const what of [...seen.violations, seen.debris, seen.beyond > 0 && `${seen.beyond} px too wide`]) {
+      for (const what of [...violations, seen.debris, seen.beyond > 0 && `${seen.beyond} px too wide`]) {
         if (what) wrong.push(`${width} px, ${scheme}: ${what}`);
       }
       if (process.env.PICTURES) fs.writeFileSync(`${process.env.PICTURES}/${name}-${width}-${scheme}.png`, await tab.picture());
