@@ -53,7 +53,7 @@ recent() {
 }
 ok "before the first backup its age is the cluster's" recent
 noted() {
-  ctl backup "$work/backup.jsonl" && shows &&
+  ctl backup "$work/backup.jsonl" && shows 'kvd_spare_nodes{C} 1' &&
     awk '/note="backup"/ { backup = $2 } /note="drill"/ { drill = $2 } END { exit !(backup > drill) }' "$work/metrics"
 }
 ok "a backup makes it younger" within 60 noted
