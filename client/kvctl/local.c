@@ -194,6 +194,7 @@ int local_start(struct local *l, uint32_t id)
     pid_t parent = getpid(), pid;
     int log, error;
 
+    KV_ASSERT(l->kvd != NULL);
     KV_ASSERT(l->nodes[id].pid == 0);
     (void)snprintf(number, sizeof number, "%u", id);
     (void)snprintf(peer, sizeof peer, "%s:%u",
@@ -384,9 +385,9 @@ int local_run(struct local *l)
         if (error == 0) {
             next++;
         } else if (error != EAGAIN) {
-            return ctl_fail(CTL_CONNECT,
-                            "cannot reach " LOCAL_HOST ": %s. See: ip address show lo",
-                            strerror(error));
+            return ctl_fail(CTL_CONNECT, "cannot reach " LOCAL_HOST ": %s. See: %s",
+                            strerror(error),
+                            error == ENETUNREACH ? "ip address show lo" : "ulimit -n");
         } else if (now_ms() > until) {
             return ctl_fail(CTL_CONNECT, "node %u does not serve after %d s: %s", next,
                             SERVE_MS / 1000, last_words(l, next));
