@@ -38,14 +38,6 @@ static int refuse(const char *why)
     return CTL_REFUSED;
 }
 
-/* For notes.h, whose calls take what is left of the timeout. */
-static struct ctl *timed(struct ctl *ctl)
-{
-    uv_update_time(ctl_loop_uv(ctl));
-    ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
-    return ctl;
-}
-
 /* ---- may it be restored here? ---- */
 
 static struct kv_request first_key(void)
@@ -141,7 +133,7 @@ static int cluster_close(struct restore *re, bool *out_is_closed)
 {
     uint64_t id = re->source.head.id;
     const struct kv_result *r = NULL;
-    int status = ctl_restore_close(timed(re->ctl), id, &re->goes_on);
+    int status = ctl_restore_close(re->ctl, id, &re->goes_on);
 
     *out_is_closed = status == CTL_OK;
     if (status != CTL_OK || re->goes_on) {
@@ -151,7 +143,7 @@ static int cluster_close(struct restore *re, bool *out_is_closed)
     status = status != CTL_OK ? status : empty_check(re, r);
     kv_result_free(r);
     if (status != CTL_OK) {
-        *out_is_closed = ctl_restore_open(timed(re->ctl), id) != CTL_OK;
+        *out_is_closed = ctl_restore_open(re->ctl, id) != CTL_OK;
     }
     return status;
 }
@@ -218,16 +210,22 @@ static int restore_run(struct restore *re)
     if (status == CTL_OK) {
         status = restore_users_put(ctl, &re->source, re->users, re->kept);
     }
-    if (status == CTL_OK) {
-        status = ctl_restore_open(timed(ctl), re->source.head.id);
+    if (status != CTL_OK) {
+        if (is_closed) {
+            ctl_say("the cluster stays closed; go on with: kvctl restore %s",
+                    re->source.word);
+        }
+        return status;
     }
-    if (status == CTL_OK) {
-        report(re);
-    } else if (is_closed) {
-        ctl_say("the cluster stays closed; go on with: kvctl restore %s",
-                re->source.word);
+    status = ctl_restore_open(ctl, re->source.head.id);
+    if (status != CTL_OK) {
+        return ctl_fail(status,
+                        "all is restored and equal, but the cluster may still be "
+                        "closed; if kvctl check says so: kvctl restore %s",
+                        re->source.word);
     }
-    return status;
+    report(re);
+    return CTL_OK;
 }
 
 /* Who is there, before a long file is read for nobody. */

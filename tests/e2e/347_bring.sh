@@ -69,7 +69,7 @@ fi
 old() { REDISCLI_AUTH=word redis-cli -h 127.0.0.1 -p "$(client_port 7)" "$@"; }
 from_redis() { "$python" ops/from-redis.py "127.0.0.1:$(client_port 7)" "$@"; }
 # The answers of both to commands on stdin.
-alike() { tee "$work/asked" | old > "$work/theirs" && redis_at 1 < "$work/asked" | diff -a "$work/theirs" -; }
+alike() { tee "$work/asked" | old --raw > "$work/theirs" && redis_at 1 < "$work/asked" | diff -a "$work/theirs" -; }
 if command -v redis-check-rdb > /dev/null; then
   # Debian's redis-server is this link, and a service.
   ln -s "$(command -v redis-check-rdb)" "$work/redis-server"
@@ -93,7 +93,7 @@ select 3
 hset hash of three
 save
 END
-  } | old > /dev/null
+  } | old --raw > /dev/null
   exits "from-redis.py needs the password" 1 from_redis
   ok "and says so" grep -x "from-redis: .* NOAUTH .* Set REDISCLI_AUTH" "$work/exits.out"
   bring() { REDISCLI_AUTH=word from_redis 2> "$work/redis.err" | ctl --timeout 1m import - 2>&1; }
