@@ -69,6 +69,27 @@ int source_walk(struct source *s, int (*take)(void *ctx, const struct backup_lin
 /* $TMPDIR, or where large files may lie for a while. */
 const char *source_folder(void);
 
+/* ---- restore_filter.c ---- */
+
+/* The Bloom filters of one walk. Zeroed, there are none. */
+struct filters {
+    json_t *heads;    /* Not begun yet: key -> [hash of the head, is it empty?] */
+    struct buf parts; /* Of this one, not sent yet: */
+    uint8_t key[KV_KEY_BYTES_MAX];
+    size_t key_len;
+    bool is_wanted;
+};
+
+bool filter_is_head(struct kv_view value);
+/* Of a head, without what loading changes. */
+uint64_t filter_hash(struct kv_view value, uint64_t seed);
+/* For each key that is put. */
+int filters_note(struct filters *f, const struct backup_line *l);
+/* For each row, once no put is under way. */
+int filters_put(struct filters *f, struct ctl *ctl, const struct backup_line *l);
+/* Loads the rest, unless `status` is a failure, and forgets all. */
+int filters_end(struct filters *f, struct ctl *ctl, int status);
+
 /* ---- restore_put.c ---- */
 
 /* Of keys and their values, in any order. */
@@ -88,7 +109,7 @@ struct putter {
     bool reads_back;       /* Each key that ends, right behind its put. */
     uint64_t done, there;  /* Put; not put, because of if_rev. */
     uint64_t shortened;    /* Times to live. */
-    uint64_t parts;        /* Rows of filters that were left out. */
+    struct filters filters;
     struct ctl_progress progress;
     int status; /* The first failure. */
     struct putter_slot *free;

@@ -71,7 +71,7 @@ static int staying_put(void *ctx, const struct backup_line *l)
         return putter_turn(f->putter);
     }
     sum_add(&f->staying, l->key, l->value);
-    if (f->goes_on) {
+    if (f->goes_on && !filter_is_head(l->value)) { /* It may lack bits. */
         status = is_there(f, l->key, &is_done);
     }
     return status != CTL_OK ? status
@@ -83,10 +83,10 @@ static int ending_put(void *ctx, const struct backup_line *l)
 {
     struct fill *f = ctx;
 
-    if (l->kind != BACKUP_KEY || l->until_ms == 0) {
+    if (l->kind == BACKUP_KEY && l->until_ms == 0) {
         return putter_turn(f->putter);
     }
-    f->ending++;
+    f->ending += l->kind == BACKUP_KEY;
     return putter_put(f->putter, l);
 }
 

@@ -33,8 +33,11 @@ struct putter_slot {
 
 void sum_add(struct sum *s, struct kv_view key, struct kv_view value)
 {
+    uint64_t seed = kv_hash64(key.data, key.len);
+
     s->count++;
-    s->hash += kv_hash64_seed(value.data, value.len, kv_hash64(key.data, key.len));
+    s->hash += filter_is_head(value) ? filter_hash(value, seed)
+                                     : kv_hash64_seed(value.data, value.len, seed);
 }
 
 const char *restore_count(struct ctl *ctl, uint64_t count, const char *one)
@@ -204,34 +207,29 @@ static uint32_t ttl_of(struct putter *p, const struct backup_line *l)
     return l->until_ms == 0 ? 0 : (uint32_t)KV_MIN(left_ms, (uint64_t)KV_TTL_MS_MAX);
 }
 
-/* The request for a line. False: there is none. */
-static bool request_of(struct putter *p, const struct backup_line *l,
-                       struct kv_request *out)
+static void flight_wait(struct putter *p)
 {
-    if (l->kind == BACKUP_FILTER) { /* Row l->part of the filter l->key. */
-        p->parts++;
-        return false;
+    while (p->flight > 0 && p->ctl->ended_by == 0) {
+        loop_run(p, UV_RUN_ONCE);
     }
-    *out = p->put;
-    out->key = l->key;
-    out->value = l->value;
-    out->ttl_ms = ttl_of(p, l);
-    out->deadline_ms = p->ctl->timeout_ms;
-    return true;
 }
 
-int putter_put(struct putter *p, const struct backup_line *l)
+static int key_put(struct putter *p, const struct backup_line *l)
 {
-    struct kv_request request;
+    struct kv_request request = p->put;
     struct putter_slot *slot;
 
     while (p->status == CTL_OK && (p->free == NULL || p->flight_bytes > PUTTER_BYTES)) {
         loop_run(p, UV_RUN_ONCE);
     }
-    slot = p->free;
-    if (p->status != CTL_OK || !request_of(p, l, &request)) {
+    if (p->status != CTL_OK) {
         return p->status;
     }
+    request.key = l->key;
+    request.value = l->value;
+    request.ttl_ms = ttl_of(p, l);
+    request.deadline_ms = p->ctl->timeout_ms;
+    slot = p->free;
     slot->bytes = l->key.len + l->value.len;
     slot->sum = (struct sum){0};
     if (p->reads_back && request.ttl_ms != 0) {
@@ -252,12 +250,23 @@ int putter_put(struct putter *p, const struct backup_line *l)
     return putter_turn(p);
 }
 
+int putter_put(struct putter *p, const struct backup_line *l)
+{
+    int status;
+
+    if (l->kind == BACKUP_KEY) {
+        status = filters_note(&p->filters, l);
+        return status != CTL_OK ? status : key_put(p, l);
+    }
+    flight_wait(p);
+    return p->status != CTL_OK ? p->status : filters_put(&p->filters, p->ctl, l);
+}
+
 int putter_end(struct putter *p, int status)
 {
     p->status = status != CTL_OK ? status : p->status;
-    while (p->flight > 0 && p->ctl->ended_by == 0) {
-        loop_run(p, UV_RUN_ONCE);
-    }
+    flight_wait(p);
+    p->status = filters_end(&p->filters, p->ctl, p->status);
     ctl_progress_end(&p->progress);
     p->progress.shown_ms = 0;
     return p->status;
@@ -268,9 +277,5 @@ void putter_tell(const struct putter *p)
     if (p->shortened > 0) {
         ctl_say("%s had more than 30 days to live, and got 30",
                 restore_count(p->ctl, p->shortened, "key"));
-    }
-    if (p->parts > 0) {
-        ctl_say("%s of Bloom filters left out: fill those filters again",
-                restore_count(p->ctl, p->parts, "row"));
     }
 }

@@ -5,6 +5,7 @@
 plan 60
 
 file=$work/kvd.jsonl
+items=$(seq -s ' ' 500)
 mkdir "$work/tmp"
 export TMPDIR=$work/tmp
 
@@ -33,8 +34,19 @@ for line in map(json.loads, sys.stdin):
         keys = {}
     elif key is not None:
         keys[key] = None if "gone" in line else line.get("value", line.get("value_b64"))
+        if key.startswith("seen/"):  # A filter gets another id.
+            keys[key] = "filter"
 pairs = sorted(p for p in keys.items() if p[1] is not None)
 print(len(pairs), hashlib.sha256(repr(pairs).encode()).hexdigest())'
+}
+with_redis() {
+  if command -v redis-cli > /dev/null; then "$@"; else skip "$2" "redis-cli is not there"; fi
+}
+# How many of their items the filters know; then what is left of one's time, in hours.
+filters() {
+  printf '%s\n' "bf.mexists seen/large $items" "bf.mexists seen/layers $items" 'bf.exists seen/ends 1' | redis_at 2 | grep -cx 1
+  redis_at 2 bf.exists seen/empty 1
+  echo $((($(redis_at 2 ttl seen/ends) + 1800) / 3600))
 }
 # A numbered write, as a client sends it again that has not heard what came of it.
 numbered() {
@@ -64,6 +76,11 @@ kill $! && wait $! 2> /dev/null
 pos=$(grep -oE '[0-9a-f]{16,}' "$work/pos" | tail -n 1)
 if command -v redis-cli > /dev/null; then
   printf '%s\n' 'sadd tags a' 'select 3' 'hset cart pears 2' 'zadd best 1.5 ann' | redis_at 1 > /dev/null
+  {
+    printf '%s\n' 'bf.reserve seen/large 0.001 200000' 'bf.reserve seen/empty 0.01 10' 'bf.add seen/ends 1' 'expire seen/ends 3600'
+    echo "bf.madd seen/large $items"
+    echo "bf.madd seen/layers $items"
+  } | redis_at 1 > /dev/null
   script=$(redis_at 1 script load 'return 42')
 fi
 load_begin --writers 2
@@ -117,6 +134,9 @@ exits "what was gone at the moment is not put" 1 slow get user/00001
 exits "nor what has another prefix" 1 slow get seen
 says "without --missing the backup's value counts" 0 "kvctl: 1 key imported" slow import - user/00003 < <(cat "$file")
 is "also from a pipe" ann slow get user/00003
+slow del --prefix seen/ > /dev/null
+slow import "$file" seen/ --missing 2> /dev/null
+with_redis is "Bloom filters come back with their bits" $'1001\n0\n1' filters
 slow backup "$work/other" --fast > /dev/null 2>&1
 
 # ---- all is lost ----
@@ -141,11 +161,7 @@ ok "and is killed half-way" killed 2> /dev/null
 says "nobody writes" 4 "*being restored*" ctl --timeout 1s put intruder 1
 says "nobody reads" 4 "*being restored*" ctl --timeout 1s get paid
 says "not even what is stale" 4 "*being restored*" ctl_at 5 --timeout 1s range --level stale
-if command -v redis-cli > /dev/null; then
-  says "nor does a Redis client" 0 "*being restored*" redis_at 4 set intruder 1
-else
-  skip "nor does a Redis client" "redis-cli is not there"
-fi
+with_redis says "nor does a Redis client" 0 "*being restored*" redis_at 4 set intruder 1
 exits "another backup is refused" 4 slow restore "$work/other"
 says "the same one goes on, also from a pipe" 0 "kvctl: this backup is being restored here: going on
 restored $keys keys in * s, as of 20* UTC; read back, equal
@@ -157,12 +173,9 @@ is "the last line of a key has counted" changed slow get user/00002
 ok "all is there that was acknowledged before the backup" \
   "$BIN/kvload" verify --endpoints "$(endpoints)" --acked "$work/before"
 says "a key has the time that it had left" 0 '*"ttl_ms":3??????[,\}]*' slow get -o json session
-if command -v redis-cli > /dev/null; then
-  asked() { printf '%s\n' 'smembers tags' "evalsha $script 0" 'select 3' 'hget cart pears' 'zscore best ann' | redis_at 5 | xargs; }
-  is "Redis clients find their databases, types and scripts" "a 42 OK 2 1.5" asked
-else
-  skip "Redis clients find their databases, types and scripts" "redis-cli is not there"
-fi
+asked() { printf '%s\n' 'smembers tags' "evalsha $script 0" 'select 3' 'hget cart pears' 'zscore best ann' | redis_at 5 | xargs; }
+with_redis is "Redis clients find their databases, types and scripts" "a 42 OK 2 1.5" asked
+with_redis is "Bloom filters know their items" $'1001\n0\n1' filters
 
 # ---- what old clients still hold ----
 
