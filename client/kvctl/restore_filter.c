@@ -149,7 +149,9 @@ int filters_end(struct filters *f, struct ctl *ctl, int status)
         }
     }
     json_decref(f->heads);
-    buf_close(&f->parts);
+    if (f->parts.max > 0) {
+        buf_close(&f->parts);
+    }
     *f = (struct filters){0};
     return status;
 }

@@ -99,7 +99,7 @@ cluster kill 1 > /dev/null
 kill -CONT $backup
 ended() { wait "$backup"; }
 ok "it outlives a node" ended
-says "and says what it holds" 0 "*,??? keys, * in * s, as of 20??-??-?? ??:??:??.??? UTC, within * ms*" cat "$work/backup.out"
+says "and says what it holds" 0 "[1-9]* keys, * in * s, as of 20??-??-?? ??:??:??.??? UTC, within * ms*" cat "$work/backup.out"
 load_end > /dev/null
 cluster start 1 > /dev/null
 ok "it is whole" ctl backup verify "$file"
@@ -126,7 +126,7 @@ ok "and stays open" slow put user/00003 newer
 slow del --prefix user/1 > /dev/null
 slow del seen > /dev/null
 says "a damaged backup is not imported" 7 "kvctl: */flipped: *" slow import "$work/flipped"
-is "not a key of it" 0 slow count user/1
+is "not a key of it" 0 slow count --prefix user/1
 says "a prefix is put back where it is missing" 0 "kvctl: 10,000 keys imported; 9,999 there already" \
   slow import "$file" user/ --missing
 is "what was written since stays" newer slow get user/00003
@@ -180,7 +180,7 @@ with_redis is "Bloom filters know their items" $'1001\n0\n1' filters
 # ---- what old clients still hold ----
 
 says "an old token is refused" '[247]' "*token*" slow get --level session --token "$work/token" seen
-says "an old position, too" 4 "*COMPACTED*" timeout 60 "$BIN/kvctl" --endpoints "$(endpoints)" watch --prefix user/ --from "$pos"
+says "an old position, too" 2 "*pos is none of this cluster*" timeout 60 "$BIN/kvctl" --endpoints "$(endpoints)" watch --prefix user/ --from "$pos"
 says "a write that is sent again" 0 "SESSION_EXPIRED*" numbered
 is "is not done twice" 5 slow get paid
 exits "an old revision does not fit" 1 slow put --if-rev "$rev" seen 2

@@ -47,9 +47,9 @@ if command -v etcd > /dev/null && type -P etcdctl > /dev/null; then
   is "they are imported, and what is left out is counted" \
     "kvctl: 3,002 keys imported; 17 left out: they had a lease in etcd and would never end here (--leased takes them); 2 left out: a key has at most 480 bytes here, a value 1 MiB" from_etcd
   is "byte for byte" "3002 True" same_as_etcd
-  is "none had a lease" 0 ctl count leased/
+  is "none had a lease" 0 ctl count --prefix leased/
   from_etcd leased/ --leased > /dev/null
-  is "--leased takes those" 17 ctl count leased/
+  is "--leased takes those" 17 ctl count --prefix leased/
   etcdctl snapshot save "$work/snapshot.db" > /dev/null 2>&1
   exits "a snapshot is not read" 7 ctl import "$work/snapshot.db"
   ok "but known" grep -x "kvctl: .* is a snapshot of etcd, .* etcdctl snapshot restore FILE .*" "$work/exits.out"
