@@ -383,7 +383,6 @@ static void of_doors(struct judge *j)
 
 void advice_of_machines(struct judge *j)
 {
-    uint64_t sync_us = 0;
     uint32_t full = 0, given = 0;
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
@@ -394,7 +393,6 @@ void advice_of_machines(struct judge *j)
 
             given++;
             full = KV_MAX(full, room);
-            sync_us = KV_MAX(sync_us, n->facts.sync_p99_us);
             of_syncs(j, n);
             of_damage(j, n);
             of_limits(j, n);
@@ -407,7 +405,7 @@ void advice_of_machines(struct judge *j)
     advice_ok(j, "disk-full", "disks %u %% full", full);
     of_certificates(j);
     of_doors(j);
-    advice_ok(j, "disk-slow", "syncs within %.1f ms", (double)sync_us / 1000);
+    advice_ok(j, "disk-slow", "no disk is slow");
     of_file_systems(j);
     say_of(j, (struct topic){ADVICE_BAD, "differing", 0}, sees_differences,
            "replicas of a group hold different data",

@@ -6,7 +6,7 @@
 #include "rpc/text.h"
 
 enum {
-    LINE_COLUMNS = 120, /* A finding and its command share a line up to this. */
+    LINE_COLUMNS = 128, /* A finding and its command share a line up to this. */
     OK_SHOWN = 3,
 };
 

@@ -1,0 +1,92 @@
+"""tests/e2e/check.py - parts of 355_check.sh; prints "ok" or "not ok" for each test.
+
+    check.py link BIN FOLDER    three nodes, of which two do not hear each other
+    check.py screen KVCTL ...   kvctl top on a terminal
+"""
+import json
+import os
+import pty
+import select
+import signal
+import subprocess
+import sys
+import termios
+import time
+
+from faults import Cluster, back
+
+
+def report(good, sentence, shown):
+    if not good:
+        print(shown)
+    print("ok" if good else "not ok", sentence, flush=True)
+
+
+def link(bin_folder, folder):
+    cluster = Cluster(f"{bin_folder}/kvd", folder)
+
+    def ctl(nodes, *words):
+        ends = ",".join(f"{back(i)}:{cluster.client[i]}" for i in nodes)
+        return subprocess.run([f"{bin_folder}/kvctl", "--endpoints", ends, *words],
+                              capture_output=True, text=True, timeout=60, check=False)
+
+    def until(sentence, nodes, spare, findings):
+        """findings: what is said of nodes and links."""
+        end = time.monotonic() + 60
+        while True:
+            run = ctl(nodes, "check", "-o", "json")
+            said = json.loads(run.stdout or '{"findings": []}')
+            good = findings == [f["what"] for f in said["findings"]
+                                if f["id"] in ("link-down", "node-down")]
+            good = good and (said.get("spare") or {}).get("nodes") == spare
+            if good or time.monotonic() > end:
+                return report(good, sentence, run.stdout + run.stderr)
+            time.sleep(0.3)
+
+    try:
+        until("with all links one node may fail", (1,), 1, [])
+        cluster.proxy.cuts = {frozenset((1, 3))}
+        for nodes in (1, 2, 3), (2,), (1,):
+            until(f"a broken link is named, and no node may fail: asked {nodes}", nodes, 0,
+                  ["node 1 does not hear node 3, which runs"])
+        run = ctl((1, 2, 3), "check", "--without", "2")
+        report(run.returncode == 1 and "would stop without node 2" in run.stdout,
+               "the node between them may not be stopped", run.stdout)
+        cluster.proxy.cuts = set()
+        until("the finding goes with its cause", (3,), 1, [])
+    finally:
+        cluster.stop()
+
+
+def screen(command):
+    for name, end, status in (("q", lambda p, fd: os.write(fd, b"q"), 0),
+                              ("SIGTERM", lambda p, fd: p.terminate(), -signal.SIGTERM)):
+        ours, theirs = pty.openpty()
+        before = termios.tcgetattr(theirs)
+        path = os.ttyname(theirs)
+        top = subprocess.Popen(  # Opening it makes it the terminal of the new session.
+            ["sh", "-c", 'exec "$@" <> "$0" >&0 2>&0', path, *command, "top"],
+            start_new_session=True)
+        shown, has_ended, until = b"", False, time.monotonic() + 60
+        while time.monotonic() < until:
+            is_over = top.poll() is not None
+            if select.select([ours], [], [], 0.1)[0]:
+                shown += os.read(ours, 65536)
+            elif is_over:
+                break
+            if shown.count(b"READS/s") >= 2 and not has_ended:
+                end(top, ours)
+                has_ended = True
+        top.kill()
+        report(has_ended and top.wait() == status and shown.startswith(b"\033[?1049h")
+               and shown.endswith(b"\033[?1049l") and termios.tcgetattr(theirs) == before,
+               f"top draws until {name}, and leaves the terminal as it was", shown)
+        os.close(ours)
+        os.close(theirs)
+
+
+if __name__ == "__main__":
+    if sys.argv[1] == "link":
+        link(*sys.argv[2:])
+    else:
+        screen(sys.argv[2:])
