@@ -22,7 +22,7 @@ json() {
 spare_is() { [ "$(json 'j["spare"]["nodes"]' ctl status)" = "$1" ]; }
 spare_at_most() { [ "$(json 'j["spare"]["nodes"]' ctl status)" -le "$1" ]; }
 pid_of() { cat "$CLUSTER_DIR/n$1/pid"; }
-as_shop() { "$BIN/kvctl" --context "$CLUSTER_DIR/tls/shop" --endpoints "$(endpoints)" "$@"; }
+as_shop() { "$BIN/kvctl" --context "$CLUSTER_DIR/tls/user-shop" --endpoints "$(endpoints)" "$@"; }
 fails() { ! "$@"; }
 
 # ---- five nodes behind a door, each with all groups ----
