@@ -1,4 +1,4 @@
-/* rpc/advice_care.c - what an operator forgets: backups, upgrades, where replicas are. */
+/* rpc/advice_care.c - what an operator forgets: backups, upgrades, placement. */
 #include "rpc/advice_parts.h"
 
 enum {

@@ -1,4 +1,4 @@
-/* rpc/advice_node.c - what a node's machine may lack: room, speed, time, certificates. */
+/* rpc/advice_node.c - what a machine may lack: room, speed, time, certificates. */
 #include "rpc/advice_parts.h"
 #include "rpc/user.h"
 

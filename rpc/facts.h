@@ -157,7 +157,7 @@ struct facts_node {
     uint64_t state; /* enum map_state */
     bool is_reader;
     uint64_t answer; /* enum facts_answer */
-    /* Its clock less the asked node's in the middle of the trip: exact to trip_ms / 2. */
+    /* Its clock less the asked node's, halfway through the trip: +- trip_ms / 2. */
     int64_t clock_ms;
     uint64_t trip_ms;
     struct facts facts; /* With FACTS_GIVEN; else zeroes. */

@@ -1,4 +1,4 @@
-/* tests/rpc/test_facts.c - reports as bytes: there and back, later names, wrong ones. */
+/* tests/rpc/test_facts.c - reports as bytes: there and back, later names, junk. */
 #include "tests/rpc/facts_world.h"
 
 #include "raft/base/err.h"
