@@ -1,0 +1,249 @@
+/* tests/client/test_kvctl_backup_file.c - a backup's lines: read back, cut, changed. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+
+#include "client/kvctl/backup_file.h"
+#include "raft/base/portion.h"
+#include "rpc/level.h"
+
+#define V(text)                \
+    {                          \
+        text, sizeof(text) - 1 \
+    }
+
+static const struct backup_head head = {LEVEL_NEWEST, 7, UINT64_MAX, 1797735641007};
+static const struct backup_end end = {1797735641207, 410, 14, "2 of 3"};
+static const struct backup_line lines[] = {
+    {.kind = BACKUP_KEY, .key = V("z"), .value = V("void"), .rev = 1},
+    {.kind = BACKUP_AGAIN, .key = V("COMPACTED")},
+    {.kind = BACKUP_KEY, .key = V("\0"), .value = V(""), .rev = 2},
+    {.kind = BACKUP_KEY, .key = V("a\"\\"), .value = V("\xc3\xa4\t\r\n\x7f"), .rev = 3},
+    {.kind = BACKUP_KEY, .key = V("b"), .value = V("\xff\1"), .rev = 4, .until_ms = 99},
+    {.kind = BACKUP_GONE, .key = V("b"), .rev = 5, .is_later = true},
+    {.kind = BACKUP_KEY, .key = V("a"), .value = V("\xc3"), .rev = 6, .is_later = true},
+    {.kind = BACKUP_USER, .key = V("shop"), .value = V("row")},
+    {.kind = BACKUP_FILTER, .key = V("\xfe"), .value = V("bits"), .part = 65537},
+};
+
+static struct buf text;
+static struct backup_reader r;
+
+/* With a check behind every few lines. */
+static void text_make(const struct backup_head *h, const struct backup_line *all,
+                      size_t count)
+{
+    struct backup_writer w;
+
+    buf_close(&text);
+    portion_set(200);
+    backup_write_head(&w, &text, h);
+    for (size_t i = 0; i < count; i++) {
+        backup_write_line(&w, &all[i]);
+    }
+    backup_write_end(&w, &end);
+    portion_set(0);
+    assert_int_equal(text.error, 0);
+    assert_int_equal(w.tally.bytes, text.len);
+}
+
+static int setup(void **state)
+{
+    (void)state;
+    buf_init(&text, 4 * (size_t)BACKUP_LINE_BYTES_MAX);
+    text_make(&head, lines, KV_ARRAY_COUNT(lines));
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    buf_close(&text);
+    return 0;
+}
+
+static void assert_view(struct kv_view a, struct kv_view b)
+{
+    assert_true(kv_bytes_equal(kv_bytes(a.data, a.len), kv_bytes(b.data, b.len)));
+}
+
+/* Is it whole? Its lines must be `want`, unless that is NULL. */
+static bool is_whole(const void *data, size_t len, const struct backup_line *want)
+{
+    int fd = memfd_create("backup", MFD_CLOEXEC);
+    size_t first = KV_MIN(len, (size_t)5);
+    struct backup_line l = {.kind = BACKUP_HEAD};
+    bool is_good = backup_reader_open(&r, fd, kv_mem(data, first));
+
+    assert_int_equal(pwrite(fd, (const char *)data + first, len - first, 0),
+                     len - first);
+    while (is_good && l.kind != BACKUP_END) {
+        is_good = backup_read(&r, &l);
+        if (want != NULL && is_good && l.kind != BACKUP_HEAD && l.kind != BACKUP_END) {
+            assert_int_equal(l.kind, want->kind);
+            assert_view(l.key, want->key);
+            assert_view(l.value, want->value);
+            assert_true(l.rev == want->rev && l.until_ms == want->until_ms);
+            assert_true(l.part == want->part && l.is_later == want->is_later);
+            want++;
+        }
+    }
+    backup_reader_close(&r);
+    (void)close(fd);
+    return is_good;
+}
+
+static void assert_refused(struct kv_view file, const char *why)
+{
+    assert_false(is_whole(file.data, file.len, NULL));
+    if (strstr(r.why, why) == NULL) {
+        fail_msg("%s", r.why);
+    }
+}
+
+static void all_is_read_as_it_was_written(void **state)
+{
+    (void)state;
+    assert_true(backup_is_one(kv_mem(text.data, 32)));
+    assert_true(is_whole(text.data, text.len, lines));
+    assert_true(r.head.id == 7 && r.head.cluster == UINT64_MAX);
+    assert_true(r.head.began_ms == head.began_ms && r.head.level == LEVEL_NEWEST);
+    assert_memory_equal(&r.end, &end, sizeof end);
+    assert_true(r.tally.counts.keys == 3 && r.tally.counts.changes == 2);
+    assert_true(r.tally.counts.users == 1 && r.tally.counts.parts == 1);
+}
+
+static void the_longest_lines_are_read(void **state)
+{
+    static char quotes[KV_VALUE_BYTES_MAX];
+    static const char zeroes[KV_VALUE_BYTES_MAX];
+    const struct backup_line big[] = {
+        {BACKUP_KEY,
+         {zeroes, KV_KEY_BYTES_MAX},
+         {zeroes, sizeof zeroes},
+         1,
+         0,
+         0,
+         false},
+        {BACKUP_KEY,
+         {quotes, KV_KEY_BYTES_MAX},
+         {quotes, sizeof quotes},
+         INT64_MAX,
+         INT64_MAX,
+         0,
+         false},
+    };
+
+    (void)state;
+    memset(quotes, '"', sizeof quotes);
+    text_make(&head, big, 2);
+    assert_true(is_whole(text.data, text.len, big));
+}
+
+static void cut_at_any_byte_it_is_not_whole(void **state)
+{
+    (void)state;
+    for (size_t len = 0; len < text.len - 1; len++) {
+        assert_refused(kv_mem(text.data, len), "not whole");
+    }
+    assert_true(is_whole(text.data, text.len - 1, lines)); /* Only a newline. */
+}
+
+static void any_other_bit_is_noticed(void **state)
+{
+    (void)state;
+    for (size_t bit = 0; bit < 8 * text.len; bit++) {
+        text.data[bit / 8] ^= (uint8_t)(1 << bit % 8);
+        if (is_whole(text.data, text.len, NULL)) {
+            fail_msg("bit %zu of byte %zu", bit % 8, bit / 8);
+        }
+        text.data[bit / 8] ^= (uint8_t)(1 << bit % 8);
+    }
+}
+
+static void a_line_that_is_lost_or_doubled_is_noticed(void **state)
+{
+    struct buf other;
+
+    (void)state;
+    buf_init(&other, 2 * text.len);
+    for (size_t at = 0, next; at < text.len; at = next) {
+        next = (size_t)((uint8_t *)memchr(text.data + at, '\n', text.len - at) -
+                        text.data) +
+               1;
+        for (int twice = 0; twice < 2; twice++) {
+            size_t from = twice ? at : next;
+
+            buf_reset(&other);
+            buf_append(&other, text.data, twice ? next : at);
+            buf_append(&other, text.data + from, text.len - from);
+            assert_false(is_whole(other.data, other.len, NULL));
+        }
+    }
+    buf_close(&other);
+}
+
+static void an_editor_does_no_harm(void **state)
+{
+    struct buf other;
+
+    (void)state;
+    buf_init(&other, 2 * text.len);
+    buf_append(&other, "\xef\xbb\xbf", 3);
+    for (size_t i = 0; i < text.len; i++) {
+        buf_append(&other, "\r\n\r", text.data[i] == '\n' ? 3 : 0);
+        buf_append(&other, text.data + i, 1);
+    }
+    assert_true(backup_is_one(kv_mem(other.data, 32)));
+    assert_true(is_whole(other.data, other.len, lines));
+    buf_close(&other);
+}
+
+static void other_files_are_called_by_name(void **state)
+{
+    struct backup_head newer = head;
+
+    (void)state;
+    assert_refused((struct kv_view)V("\xff\xfe{\0\"\0"), "UTF-16");
+    assert_refused((struct kv_view)V("\x28\xb5\x2f\xfd\n"), "zstd -dc");
+    assert_refused((struct kv_view)V("{\"key\":\"a\",\"value\":\"b\"}\n"), "import");
+    assert_refused((struct kv_view)V("{\n  \"kvd\": \"backup\""), "no backup");
+    newer.level++;
+    text_make(&newer, lines, 0);
+    assert_refused(kv_mem(text.data, text.len), "newer kvctl");
+}
+
+static void a_line_without_end_is_not_kept(void **state)
+{
+    size_t len = 3 * (size_t)BACKUP_LINE_BYTES_MAX;
+
+    (void)state;
+    buf_rewind(&text, text.len - 3);
+    memset(buf_reserve(&text, len), 'x', len);
+    assert_refused(kv_mem(text.data, text.len), "damaged");
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(all_is_read_as_it_was_written),
+        TEST(the_longest_lines_are_read),
+        TEST(cut_at_any_byte_it_is_not_whole),
+        TEST(any_other_bit_is_noticed),
+        TEST(a_line_that_is_lost_or_doubled_is_noticed),
+        TEST(an_editor_does_no_harm),
+        TEST(other_files_are_called_by_name),
+        TEST(a_line_without_end_is_not_kept),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("client/kvctl_backup_file", tests, NULL, NULL);
+}

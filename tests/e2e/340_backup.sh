@@ -1,0 +1,194 @@
+#!/bin/bash
+# tests/e2e/340_backup.sh - kvctl backup and verify: one moment, all kinds of keys, and outputs that fail.
+# shellcheck disable=SC2016,SC2317  # scripts for other shells; functions that ok() calls
+. "$(dirname "$0")/lib.sh"
+plan 57
+
+file=$work/kvd.jsonl
+
+# says "sentence" STATUS PATTERN COMMAND...: it prints one line, which fits the shell's pattern.
+says() {
+  local sentence=$1 status=$2 pattern=$3 got rc
+  shift 3
+  got=$("$@" 2>&1)
+  rc=$?
+  fits() {
+    echo "status $rc: $got"
+    # shellcheck disable=SC2053
+    [[ $rc == "$status" && $got == $pattern && $got != *$'\n'* ]]
+  }
+  ok "$sentence" fits
+}
+slow() { ctl --timeout 1m "$@"; }
+verify() { ctl backup verify "$@"; }
+py() { "$python" -B "$e2e/backup.py" "$@"; }
+has_lines() { [ "$(wc -l < "$1")" -ge "$2" ]; }
+
+# stalled NAME FLAGS...: a backup, $saver, into a pipe that stands still behind its first
+# line. `flows NAME` reads the rest into that file, and has the status of kvctl.
+stalled() {
+  mkfifo "$work/$1.fifo"
+  "$BIN/kvctl" --endpoints "$(endpoints)" --timeout 1m backup - "${@:2}" > "$work/$1.fifo" 2> "$work/$1.err" &
+  saver=$!
+  exec 7< "$work/$1.fifo"
+  head -c 1000 <&7 > "$work/$1"
+}
+flows() {
+  cat <&7 >> "$work/$1"
+  exec 7<&-
+  wait "$saver"
+}
+
+# ---- five nodes, of which none has all groups ----
+
+NGROUPS=5 ok "five nodes start" up 5
+says "an empty cluster has a backup" 0 '0 keys, 0.? kB in * s, as of 20??-??-?? ??:??:??.??? UTC, within * ms' \
+  slow backup "$file"
+is "only its owner may read it, and no part is left" "600 $file" stat -c '%a %n' "$file"*
+py rows 6000 | slow import - --flight 256 2> /dev/null
+
+"$python" -B "$e2e/backup.py" write "$(endpoints)" > "$work/acked" &
+writers=$!
+within 60 has_lines "$work/acked" 50
+stalled moving
+# Node 1 is the first that kvctl asks.
+cluster kill 1 > /dev/null
+within 60 has_lines "$work/acked" $(($(wc -l < "$work/acked") + 300))
+ok "a backup waits for its pipe, and outlives a node" kill -0 $saver
+flows moving
+is "it ends well" 0 echo $?
+kill $writers
+wait $writers
+ok "it has all that was acknowledged before its moment, and nothing that began after it" \
+  py judge "$work/moving" "$work/acked"
+ok "which it has said on stderr" grep -E '^[0-9]+ keys, [0-9]+ changes meanwhile, ' "$work/moving.err"
+says "a pipe is verified" 0 'whole: * keys, * changes meanwhile, *' verify - < "$work/moving"
+cluster wipe > /dev/null
+
+# ---- all kinds of keys ----
+
+NGROUPS=2 ok "one node starts" up 1
+port=$(client_port 1)
+py rows 6000 | slow import - --flight 256 2> /dev/null
+echo '{"key_b64":"AP8=","value_b64":"AAH/"}' | slow import - 2> /dev/null
+slow put --ttl 1h a-session 1 > /dev/null
+slow put a-kept 1 > /dev/null
+slow put --ttl 1h a-saved 1 > /dev/null
+py redis "$port" 'hset a-hash name ada' 'sadd a-set x' 'bf.add a-filter x' 'bf.reserve a-empty 0.01 100' 'select 15' 'zadd z 1 x'
+stalled kinds --fast
+# Behind the scan: these come by the watch.
+slow put --ttl 1h a-code 1 > /dev/null
+slow del --prefix k000 > /dev/null
+py redis "$port" 'expire a-kept 3600' 'persist a-saved' 'hset a-hash age 36' 'bf.add a-later y'
+ok "a backup of all kinds of keys" flows kinds
+slow export > "$work/export"
+is "has the keys and values of an export" "$(py sum "$work/export")" py sum "$work/kinds"
+is "knows which keys end, and when" "a-code a-kept a-session" py ending "$work/kinds" 3600
+ok "has those of other databases" grep -F '{"key":"{db15}z"' "$work/kinds"
+is "and the bits of Bloom filters" "a-filter a-later" \
+  sh -c 'sed -n "s/^{\"filter\":\"\([^\"]*\)\".*/\1/p" "$1" | sort -u | paste -sd " "' - "$work/kinds"
+ok "the drill brings all that back" slow backup drill "$work/kinds"
+
+stalled anew --fast
+cluster kill 1 > /dev/null
+cluster start 1 > /dev/null 7<&-
+cluster wait > /dev/null
+ok "a backup outlives the restart of the only node" flows anew
+ok "and is whole" verify "$work/anew"
+is "and right" "$(py sum "$work/export")" py sum "$work/anew"
+
+# While kvctl stands still the node forgets what has changed.
+stalled again --fast
+kill -STOP $saver
+cluster kill 1 > /dev/null
+cluster start 1 > /dev/null 7<&-
+cluster wait > /dev/null
+slow del k00100 > /dev/null
+for i in $(seq 12); do printf '{"key":"k00101","value":"%01000000d"}\n' "$i"; done | slow import - 2> /dev/null
+slow del k00101 > /dev/null
+kill -CONT $saver
+ok "a backup whose changes are forgotten begins anew" flows again
+is "in a pipe it says that all above is void" 1 grep -c '^{"again"' "$work/again"
+slow export > "$work/export"
+is "and is right" "$(py sum "$work/export")" py sum "$work/again"
+
+# ---- verify ----
+
+says "a file replaces the old one" 0 '5??? keys, ?.? MB in *' slow backup "$file" --fast
+ok "and is whole" verify "$file"
+ok "also after Windows" verify - < <(printf '\xef\xbb\xbf' && sed 's/$/\r/' "$file")
+says "a cut one is not" 7 'kvctl: stdin: not whole: it stops behind line 812' verify - < <(head -n 812 "$file")
+says "nor one with another byte" 7 'kvctl: stdin: damaged: lines 1 to * are not as they were written' \
+  verify - < <(sed '100s/vv/vw/' "$file")
+says "a packed one is known" 7 '*it is packed*gzip -dc' verify - < <(gzip -1 < "$file")
+says "and an export" 7 '*kvctl import' verify "$work/export"
+says "no cluster is needed" 0 'whole: *' ctl_to "127.0.0.1:$(client_port 7)" backup verify "$file"
+
+# ---- what fails leaves the old file alone ----
+
+before=$(sha256sum "$file"*)
+limited() { (ulimit -f 500 && slow backup "$file"); }
+says "a file that cannot grow" 7 "kvctl: cannot write $file.part: File too large. No backup was made*" limited
+says "a full disk" 7 'kvctl: cannot write /dev/full: No space left on device*' slow backup /dev/full
+says "a folder that is not there" 7 'kvctl: cannot make *: No such file*' slow backup "$work/no/kvd.jsonl"
+says "a cluster that is not there" 3 'kvctl: cannot reach *' ctl_to "127.0.0.1:$(client_port 7)" backup "$file"
+left() { slow backup - > >(head -c 1 > /dev/null); }
+says "a pipe whose reader has left" 7 'kvctl: cannot write to stdout: Broken pipe*' left
+
+# It is stopped as soon as its file is there.
+exec 8< <(py catch "$file.part" "$BIN/kvctl" --endpoints "$(endpoints)" --timeout 1m backup "$file")
+read -r saver <&8
+says "a second backup to the same file is refused" 4 'kvctl: another backup is writing *' slow backup "$file"
+ok "and leaves the part of the first" test -f "$file.part"
+kill -TERM "$saver"
+kill -CONT "$saver"
+is "a signal ends a backup" -15 cat <&8
+is "after all that the old file is as it was, and alone" "$before" sh -c 'sha256sum "$1"*' - "$file"
+stalled deaf
+kill -TERM $saver
+wait $saver
+is "a signal also ends one whose pipe stands still" 143 echo $?
+exec 7<&-
+echo left over > "$file.part"
+chmod 644 "$file.part"
+ln -s "$file" "$work/link"
+ok "the part of one that was killed is no obstacle" slow backup "$work/link" --fast
+is "nor lends it its mode; a link stays one" "600 777" sh -c 'stat -c %a "$1"* "$2" | paste -sd " "' - "$file" "$work/link"
+
+# ---- a folder ----
+
+slow del --prefix k > /dev/null
+says "a folder is made" 0 "$work/all/kvd-20*Z-*.jsonl: * keys, *" slow backup "$work/all/"
+first=$(echo "$work"/all/*)
+touch "$work/all/notes.txt" "$work/all/kvd-20200101T000000.000Z-0123456789abcdef.jsonl"
+slow backup "$work/all" --keep 2 > /dev/null
+ok "--keep 2 keeps two" test -f "$first"
+says "and deletes the third" 0 '*, 1 older one deleted' slow backup "$work/all/" --keep 2
+ok "which is the oldest" test ! -f "$first"
+is "other files stay, and the backups of other clusters" 4 sh -c 'ls "$1" | wc -l' - "$work/all"
+says "--keep needs a folder" 2 'kvctl: --keep is *' slow backup "$file" --keep 2
+says "and keeps one at least" 2 'kvctl: --keep is *' slow backup "$work/all/" --keep 0
+says "verify needs a file" 2 'kvctl: backup verify takes a file*' slow backup verify
+cluster wipe > /dev/null
+
+# ---- a secured cluster ----
+
+SECURE=1 NGROUPS=2 ok "a secured node starts" up 1
+slow put shop/1 x > /dev/null
+says "root makes a backup without users" 0 '1 key, 0.? kB *' slow backup "$file"
+secret=$(slow user add saver all:shop/ | grep -m 1 -oE 'kvd_[A-Za-z0-9]{32}')
+saver() {
+  KVCTL_ENDPOINTS="kvds://saver:$secret@127.0.0.1:$(client_port 1)/?ca=$CLUSTER_DIR/tls/ca.crt" \
+    "$BIN/kvctl" --timeout 1m backup "$work/saved"
+}
+says "who may not read all is refused" 6 'kvctl: DENIED a backup needs all keys, *kvctl user allow saver read,watch: admin' saver
+slow user allow saver read: > /dev/null
+says "and who may not see the users" 6 'kvctl: DENIED a backup needs the users, *' saver
+slow user allow saver admin > /dev/null
+says "and who may not watch" 6 'kvctl: DENIED a backup needs a watch *' saver
+ok "he gets no file" test ! -e "$work/saved" -a ! -e "$work/saved.part"
+slow user allow saver read,watch: admin > /dev/null
+says "the rights that were named are enough" 0 '1 key, 1 user, *' saver
+ok "users come with the hashes of their secrets" py knows "$work/saved" saver "$secret"
+
+done_testing
