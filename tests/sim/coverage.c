@@ -34,6 +34,9 @@ static const struct exception {
     {"method", "bf.exists", "its run is that of BF.EXISTS, which is sent in RESP"},
     {"method", "bf.mexists", "a run like those of BF.ADD and BF.EXISTS"},
     {"method", "bf.info", "a run like those of BF.ADD and BF.EXISTS"},
+    {"method", "bf.load", "nobody restores; e2e/340_backup.sh"},
+    {"method", "cluster.close", "nobody restores; server/test_change_note.c"},
+    {"method", "cluster.open", "nobody restores; server/test_change_note.c"},
     {"event", "peer_gone", "nobody vouches for a disk; server/test_moves.c"},
     {"count", "refused_directory", "an empty folder waits until it is let in"},
 };

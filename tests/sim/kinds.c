@@ -11,6 +11,7 @@
 enum {
     KINDS_REDIS_ONE_IN = 5, /* Of the seeds. */
     KINDS_GUESTS_ONE_IN = 6,
+    KINDS_BACKUP_ONE_IN = 6,
 };
 
 static const struct {
@@ -45,16 +46,22 @@ uint32_t kinds_draw(struct sim *s)
 
     prng_init(&own, ~s->seed);
     mask |= prng_below(&own, KINDS_REDIS_ONE_IN) == 0 ? 1u << KINDS_redis : 0;
-    return mask | (prng_below(&own, KINDS_GUESTS_ONE_IN) == 0 ? 1u << KINDS_guests : 0);
+    mask |= prng_below(&own, KINDS_GUESTS_ONE_IN) == 0 ? 1u << KINDS_guests : 0;
+    return mask | (prng_below(&own, KINDS_BACKUP_ONE_IN) == 0 ? 1u << KINDS_backup : 0);
 }
 
 const struct client_kind *kinds_of(struct sim *s, struct sim_client *c)
 {
-    uint32_t rest = s->swarm.kinds & ~(1u << KINDS_guests);
+    uint32_t all = s->swarm.kinds & ~(1u << KINDS_backup);
+    uint32_t rest = all & ~(1u << KINDS_guests);
     uint32_t mask = rest & ~(1u << KINDS_redis);
     uint32_t others = mask & ~(1u << KINDS_plain), pick = KINDS_plain;
 
-    if (rest != s->swarm.kinds && (rest == 0 || c->number < KINDS_GUESTS_MIN)) {
+    if (all != s->swarm.kinds && c->number + KINDS_SAVERS >= s->swarm.clients &&
+        c->number >= (rest != all ? KINDS_GUESTS_MIN : 1)) {
+        return kinds[KINDS_backup].kind;
+    }
+    if (rest != all && (rest == 0 || c->number < KINDS_GUESTS_MIN)) {
         return c->number % 4 == 3 ? &kind_guests_redis : kinds[KINDS_guests].kind;
     }
     if (mask != rest && (mask == 0 || ask_chance(c, 2))) {

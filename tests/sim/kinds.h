@@ -16,6 +16,7 @@
 enum {
     KINDS_OVER_MS = 3500,
     KINDS_GUESTS_MIN = 4, /* The first clients of a seed with guests. */
+    KINDS_SAVERS = 2,     /* The last ones of a seed with backups. */
 };
 
 struct client_kind {
@@ -46,15 +47,16 @@ struct client_kind {
 };
 
 /* X(name for --kinds, its table) */
-#define KINDS_MAP(X)     \
-    X(plain, kind_plain) \
-    X(once, kind_once)   \
-    X(bank, kind_bank)   \
-    X(watch, kind_watch) \
-    X(lock, kind_lock)   \
-    X(ends, kind_ends)   \
-    X(redis, kind_redis) \
-    X(guests, kind_guests)
+#define KINDS_MAP(X)       \
+    X(plain, kind_plain)   \
+    X(once, kind_once)     \
+    X(bank, kind_bank)     \
+    X(watch, kind_watch)   \
+    X(lock, kind_lock)     \
+    X(ends, kind_ends)     \
+    X(redis, kind_redis)   \
+    X(guests, kind_guests) \
+    X(backup, kind_backup)
 
 enum kinds_number {
 #define KINDS_ENUM(name, table) KINDS_##name,

@@ -142,6 +142,14 @@ struct sim_swarm {
     X(guests_denied)     \
     X(guests_events)     \
     X(guests_watch_ends) \
+    X(backups)           \
+    X(backups_by_group)  \
+    X(backup_keys)       \
+    X(backup_changes)    \
+    X(backup_held)       \
+    X(backup_anew)       \
+    X(backup_filters)    \
+    X(backup_notes)      \
     X(frames)            \
     X(nodes_left)        \
     X(replicas_closed)   \

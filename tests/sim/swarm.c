@@ -129,6 +129,9 @@ static void take_fixed(struct sim_swarm *w, const struct sim_swarm *fixed)
     if ((w->kinds & 1u << KINDS_guests) != 0 && fixed->clients == 0) {
         w->clients += KINDS_GUESTS_MIN; /* They take no other client's place. */
     }
+    if ((w->kinds & 1u << KINDS_backup) != 0 && fixed->clients == 0) {
+        w->clients += KINDS_SAVERS;
+    }
 }
 
 void swarm_draw(struct sim *s, const struct sim_swarm *fixed)

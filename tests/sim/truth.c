@@ -9,10 +9,6 @@
 #include "server/apply/history.h"
 #include "tests/sim/kinds.h"
 
-enum {
-    TRUTH_KEYS = 4096, /* Of a seed, at most half of that. */
-};
-
 /* ---- taking in ---- */
 
 static struct sim_truth_rev *rev_of(struct sim *s, uint32_t group, uint64_t rev)
@@ -112,7 +108,8 @@ void truth_look(struct sim *s, uint32_t node)
 {
     struct node *n = s->nodes[node].node;
 
-    if (n == NULL || s->is_rescued || (s->swarm.kinds & 1u << KINDS_watch) == 0) {
+    if (n == NULL || s->is_rescued ||
+        (s->swarm.kinds & (1u << KINDS_watch | 1u << KINDS_backup)) == 0) {
         return;
     }
     for (uint32_t i = 1; i < n->groups_cap && i < SIM_GROUPS_MAX; i++) {
@@ -152,17 +149,9 @@ void truth_close(struct sim *s)
     }
 }
 
-/* ---- at peace ---- */
+/* ---- keys ---- */
 
-/* The last change of a key. */
-struct last {
-    struct kv_bytes key; /* len 0: the cell is free. */
-    struct kv_bytes value;
-    bool is_there;
-    uint64_t rev;
-};
-
-static struct last *last_of(struct last *table, struct kv_bytes key)
+struct truth_key *truth_key_of(struct truth_key *table, struct kv_bytes key)
 {
     uint64_t at = kv_hash64(key.data, key.len);
 
@@ -173,10 +162,39 @@ static struct last *last_of(struct last *table, struct kv_bytes key)
     return &table[at % TRUTH_KEYS];
 }
 
-static void follow(struct sim *s, struct last *table, uint32_t group, uint64_t rev,
+static struct truth_key key_after(const struct history_change *c, uint64_t rev)
+{
+    return (struct truth_key){.key = c->key,
+                              .value = c->value,
+                              .is_there = c->cause == HISTORY_PUT,
+                              .rev = rev};
+}
+
+bool truth_keys(const struct sim *s, uint32_t group, uint64_t at, struct truth_key *out)
+{
+    struct kv_bytes changes;
+    struct history_change c;
+    uint64_t rev = at;
+
+    memset(out, 0, TRUTH_KEYS * sizeof *out);
+    for (; rev > 0 && truth_find(s, group, rev, &changes); rev--) {
+        while (history_take(&changes, &c)) {
+            struct truth_key *k = truth_key_of(out, c.key);
+
+            if (k->rev <= rev) {
+                *k = key_after(&c, rev);
+            }
+        }
+    }
+    return rev == 0;
+}
+
+/* ---- at peace ---- */
+
+static void follow(struct sim *s, struct truth_key *table, uint32_t group, uint64_t rev,
                    const struct history_change *c)
 {
-    struct last *l = last_of(table, c->key);
+    struct truth_key *l = truth_key_of(table, c->key);
 
     if (l->key.len > 0 && has_prevs(s, group, rev) &&
         (l->is_there != c->has_prev ||
@@ -187,13 +205,10 @@ static void follow(struct sim *s, struct last *table, uint32_t group, uint64_t r
                    group, (int)c->key.len, (const char *)c->key.data, rev, l->rev);
     }
     s->counts.ttl_ended += c->cause == HISTORY_EXPIRE;
-    *l = (struct last){.key = c->key,
-                       .value = c->value,
-                       .is_there = c->cause == HISTORY_PUT,
-                       .rev = rev};
+    *l = key_after(c, rev);
 }
 
-static void group_compare(struct sim *s, const struct peace *p, struct last *table,
+static void group_compare(struct sim *s, const struct peace *p, struct truth_key *table,
                           uint32_t group)
 {
     const struct sim_truth *t = &s->truth[group];
@@ -227,7 +242,7 @@ static void group_compare(struct sim *s, const struct peace *p, struct last *tab
 
 void truth_check(struct sim *s, const struct peace *p)
 {
-    struct last *table = kv_mem_zalloc(TRUTH_KEYS * sizeof *table);
+    struct truth_key *table = kv_mem_zalloc(TRUTH_KEYS * sizeof *table);
 
     KV_ASSERT(table != NULL);
     for (uint32_t g = 1; g <= s->swarm.groups && !sim_failed(s); g++) {

@@ -16,14 +16,34 @@
 #include "tests/sim/peace.h"
 #include "tests/sim/sim.h"
 
+enum {
+    TRUTH_KEYS = 4096, /* Cells of a table; a seed has at most half as many keys. */
+};
+
+/* The last change of a key. */
+struct truth_key {
+    struct kv_bytes key; /* len 0: the cell is free. */
+    struct kv_bytes value;
+    bool is_there;
+    uint64_t rev;
+};
+
 /* Takes in what this node has applied since the last look: before it sends to clients,
- * and at the end of its turns. Nothing, where the seed has no watchers. */
+ * and at the end of its turns. Nothing, where nobody in the seed watches. */
 void truth_look(struct sim *s, uint32_t node);
 
 /* The changes of a revision, for history_take(); empty: it changed no keys. False: no
  * node has shown it. */
 bool truth_find(const struct sim *s, uint32_t group, uint64_t rev,
                 struct kv_bytes *out);
+
+/* A key's cell in a table, or the free one that it would get. */
+struct truth_key *truth_key_of(struct truth_key *table, struct kv_bytes key);
+
+/* Fills a table with a group's keys at a revision; views until the next truth_look().
+ * False: it lacks those that last changed before a revision that is not known. */
+bool truth_keys(const struct sim *s, uint32_t group, uint64_t at,
+                struct truth_key *out);
 
 /* At peace: do the changes follow one from another, and lead to what is there? */
 void truth_check(struct sim *s, const struct peace *p);

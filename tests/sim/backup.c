@@ -1,0 +1,420 @@
+/* tests/sim/backup.c - clients that make backups as kvctl does, one after the other.
+ *
+ * The merge is kvctl's own. A client has one connection, so it moves from node to node
+ * where kvctl has several: its watch goes on from its position, and pages are also
+ * asked for while there is none. A backup that is done must be what truth.h says of the
+ * revisions of its moment, and these must have all that was committed before (31).
+ */
+#include <inttypes.h>
+
+#include "client/kvctl/backup_merge.h"
+#include "raft/base/arena.h"
+#include "raft/base/bug.h"
+#include "rpc/event.h"
+#include "server/apply/history.h"
+#include "server/run/object.h"
+#include "tests/sim/ask.h"
+#include "tests/sim/kinds.h"
+#include "tests/sim/truth.h"
+
+enum {
+    SAVER_HELD_BYTES = 16 * 1024 * 1024,
+    SAVER_ARENA_BYTES = 64 * 1024,
+    SAVER_ALL = 0, /* In place of a group: one watch of all. */
+};
+
+/* Of a group, or of all. */
+struct saver_watch {
+    uint64_t conn; /* Where it was asked for last, */
+    uint64_t id;   /* and its number there; 0: that node does not serve it. */
+};
+
+struct saver {
+    struct backup_merge merge;
+    struct truth_key *keys; /* The last line of each. */
+    struct arena arena;     /* Their bytes. */
+    bool by_group;          /* Some node has not all groups. */
+    uint32_t limit;         /* Of a page. */
+    uint32_t moves_of;      /* It leaves its node at one turn of so many. */
+    uint32_t asked;         /* The watch that it has asked for last. */
+    struct saver_watch watches[SIM_GROUPS_MAX];
+    uint32_t cluster;
+    uint64_t told[SIM_GROUPS_MAX];    /* Also before all groups have a position. */
+    raft_index least[SIM_GROUPS_MAX]; /* Committed when the moment was asked for. */
+    bool is_void;                     /* It begins anew, on another connection. */
+    bool is_done;                     /* And it has yet to ask what kvctl asks then. */
+    struct sim *sim;
+};
+
+/* ---- lines ---- */
+
+static void line_write(struct saver *v, const struct backup_change *c)
+{
+    struct truth_key *k = truth_key_of(v->keys, c->key);
+
+    KV_ASSERT(k->key.len > 0 || arena_copy(&v->arena, c->key, &k->key) == 0);
+    KV_ASSERT(arena_copy(&v->arena, c->value, &k->value) == 0);
+    k->is_there = !c->is_gone;
+    k->rev = c->rev;
+}
+
+static void on_keep(void *ctx, const struct backup_change *c)
+{
+    struct saver *v = ctx;
+
+    v->sim->counts.backup_changes++;
+    line_write(v, c);
+}
+
+static void saver_begin(struct sim *s, struct sim_client *c)
+{
+    struct saver *v = c->own;
+
+    backup_merge_close(&v->merge);
+    backup_merge_init(&v->merge, SAVER_HELD_BYTES, on_keep, v);
+#ifdef KV_MUTANTS
+    v->merge.bug = s->swarm.bug;
+#endif
+    arena_reset(&v->arena);
+    memset(v->keys, 0, TRUTH_KEYS * sizeof *v->keys);
+    memset(v->watches, 0, sizeof v->watches);
+    memset(v->told, 0, sizeof v->told);
+    v->limit = 1 + s->swarm.keys / (uint32_t)prng_between(&c->prng, 1, 8);
+    v->moves_of = (uint32_t)prng_between(&c->prng, 3, 30);
+    v->is_void = false;
+}
+
+/* ---- the verdict ---- */
+
+static bool is_same(const struct truth_key *a, const struct truth_key *b)
+{
+    return a->is_there == b->is_there &&
+           (!a->is_there || (a->rev == b->rev && kv_bytes_equal(a->value, b->value)));
+}
+
+static void differs(struct sim *s, const struct sim_client *c, uint32_t group,
+                    const struct truth_key *got, const struct truth_key *want)
+{
+    const struct saver *v = c->own;
+    struct kv_bytes key = got->key.len > 0 ? got->key : want->key;
+
+    judge_fail(&s->judge, JUDGE_BACKUP,
+               "client %u: at revision %" PRIu64
+               " of group %u %.*s is %s since %" PRIu64
+               ", in the backup %s since %" PRIu64,
+               c->number, v->merge.goal[group], group, (int)key.len,
+               (const char *)key.data, want->is_there ? "there" : "missing", want->rev,
+               got->is_there ? "there" : "missing", got->rev);
+}
+
+static void group_judge(struct sim *s, const struct sim_client *c, uint32_t group,
+                        struct truth_key *truth)
+{
+    struct saver *v = c->own;
+    bool is_all = truth_keys(s, group, v->merge.goal[group], truth);
+
+    if (v->merge.goal[group] < v->least[group]) {
+        judge_fail(&s->judge, JUDGE_BACKUP,
+                   "client %u: the moment has revision %" PRIu64
+                   " of group %u, and %" PRIu64 " was committed before it",
+                   c->number, v->merge.goal[group], group, v->least[group]);
+    }
+    for (uint32_t i = 0; i < TRUTH_KEYS && !sim_failed(s); i++) {
+        const struct truth_key *want = &truth[i], *got = &v->keys[i];
+
+        if (want->key.len > 0 && !is_same(truth_key_of(v->keys, want->key), want)) {
+            differs(s, c, group, truth_key_of(v->keys, want->key), want);
+        } else if (is_all && got->is_there && kinds_group_of(s, got->key) == group &&
+                   !truth_key_of(truth, got->key)->is_there) {
+            differs(s, c, group, got, truth_key_of(truth, got->key));
+        }
+        s->counts.backup_keys += want->is_there;
+    }
+}
+
+static void done_look(struct sim *s, struct sim_client *c)
+{
+    struct saver *v = c->own;
+    struct truth_key *truth;
+
+    if (v->merge.phase != BACKUP_DONE || v->is_void || s->is_rescued) {
+        return;
+    }
+    truth = kv_mem_zalloc(TRUTH_KEYS * sizeof *truth);
+    KV_ASSERT(truth != NULL);
+    for (uint32_t g = 1; g <= s->swarm.groups && !sim_failed(s); g++) {
+        group_judge(s, c, g, truth);
+    }
+    kv_mem_free(truth);
+    s->counts.backups++;
+    v->is_done = true;
+    s->counts.backups_by_group += v->by_group;
+    v->is_void = true;
+}
+
+/* ---- asking ---- */
+
+static struct kv_bytes pos_of(const struct saver *v, uint8_t *room)
+{
+    return kv_bytes(room, token_pack(v->cluster, v->told, SIM_GROUPS_MAX, room));
+}
+
+static bool ask_watch(struct sim *s, struct sim_client *c, uint32_t group,
+                      struct buf *b)
+{
+    struct saver *v = c->own;
+    uint8_t room[KV_TOKEN_BYTES_MAX];
+    struct rpc_request q;
+
+    ask_begin(s, c, &q, RPC_KV_WATCH, LINEAR_READ);
+    c->op.key = ASK_OTHER_KEYS;
+    q.key = kv_bytes_str("");
+    q.options.prefix = true;
+    q.options.group = group;
+    q.options.pos = pos_of(v, room);
+    q.options.has |= RPC_OPT_BIT(RPC_OPT_prefix) |
+                     (group != SAVER_ALL ? RPC_OPT_BIT(RPC_OPT_group) : 0) |
+                     (q.options.pos.len > 0 ? RPC_OPT_BIT(RPC_OPT_pos) : 0);
+    v->asked = group;
+    v->watches[group] = (struct saver_watch){.conn = c->conn};
+    ask_send(s, c, &q, b);
+    return true;
+}
+
+/* A page, or the moment. */
+static bool ask_range(struct sim *s, struct sim_client *c, struct buf *b)
+{
+    struct saver *v = c->own;
+    struct rpc_request q;
+
+    ask_begin(s, c, &q, RPC_KV_RANGE, LINEAR_READ);
+    c->op.key = ASK_OTHER_KEYS;
+    q.options.limit = v->limit;
+    if (v->merge.phase == BACKUP_MOMENT) {
+        q.end = kv_bytes("", 1);
+        q.options.level = KV_BUG(v->merge, K144) ? RPC_STALE : RPC_LINEARIZABLE;
+    } else {
+        q.begin = backup_merge_page_begin(&v->merge, &q.options.token);
+        q.options.level = RPC_SESSION;
+    }
+    q.options.has |= RPC_OPT_BIT(RPC_OPT_limit) | RPC_OPT_BIT(RPC_OPT_level) |
+                     (q.options.token.len > 0 ? RPC_OPT_BIT(RPC_OPT_token) : 0);
+    ask_send(s, c, &q, b);
+    return true;
+}
+
+/* Behind a backup: the bits of a filter, or the note, or the facts that show it. */
+static bool ask_after(struct sim *s, struct sim_client *c, struct buf *b)
+{
+    struct saver *v = c->own;
+    const struct truth_key *filter = NULL;
+    struct rpc_request q;
+
+    for (uint32_t i = 0; i < TRUTH_KEYS; i++) {
+        if (v->keys[i].is_there && object_type_of(v->keys[i].value) == OBJECT_BLOOM) {
+            filter = &v->keys[i];
+        }
+    }
+    if (filter != NULL && ask_chance(c, 2)) {
+        uint8_t *from = arena_zalloc(&v->arena, 4 + filter->value.len);
+
+        KV_ASSERT(from != NULL);
+        memcpy(from + 4, filter->value.data, filter->value.len);
+        ask_begin(s, c, &q, RPC_BF_DUMP, LINEAR_READ);
+        q.key = filter->key;
+        q.value = kv_bytes(from, 4 + filter->value.len);
+    } else if (ask_chance(c, 2)) {
+        ask_begin(s, c, &q, RPC_CLUSTER_NOTE, LINEAR_READ);
+        q.value = kv_bytes_str("backup");
+        q.token = s->now_us / 1000;
+    } else {
+        ask_begin(s, c, &q, RPC_CLUSTER_FACTS, LINEAR_READ);
+    }
+    c->op.key = ASK_OTHER_KEYS;
+    v->is_done = false;
+    ask_send(s, c, &q, b);
+    return true;
+}
+
+static bool saver_choose(struct sim *s, struct sim_client *c, struct buf *b)
+{
+    struct saver *v = c->own;
+    enum backup_phase phase = v->merge.phase;
+    bool waits = phase == BACKUP_UNPLACED || phase == BACKUP_LAST;
+    bool is_in_vain = false; /* It waits for what this node does not tell. */
+
+    if (v->is_done) {
+        return ask_after(s, c, b);
+    }
+    if (v->is_void) {
+        client_hang_up(s, c);
+        saver_begin(s, c);
+        return false;
+    }
+    for (uint32_t g = v->by_group; g <= (v->by_group ? s->swarm.groups : 0); g++) {
+        if (v->watches[g].conn != c->conn && (waits || ask_chance(c, 2))) {
+            return ask_watch(s, c, g, b);
+        }
+        is_in_vain |= waits && v->watches[g].id == 0 &&
+                      (g == SAVER_ALL || v->told[g] < KV_MAX(v->merge.goal[g], 1u));
+    }
+    if (is_in_vain || (!waits && ask_chance(c, v->moves_of))) {
+        client_hang_up(s, c);
+        return false;
+    }
+    return !waits && ask_range(s, c, b);
+}
+
+/* ---- hearing ---- */
+
+static void pos_take(struct sim *s, struct sim_client *c, struct kv_bytes pos)
+{
+    struct saver *v = c->own;
+    uint8_t room[KV_TOKEN_BYTES_MAX];
+    bool is_placed = true;
+
+    if (pos.len == 0 || !token_is_valid(pos, 0)) {
+        sim_fail(s, "node %u: the position of a watch is no token", c->node);
+        return;
+    }
+    v->cluster = token_cluster(pos);
+    for (uint32_t g = 1; g <= s->swarm.groups; g++) {
+        v->told[g] = KV_MAX(v->told[g], token_rev(pos, g));
+        is_placed = is_placed && v->told[g] > 0;
+    }
+    if (is_placed) {
+        backup_merge_told(&v->merge, pos_of(v, room));
+        done_look(s, c);
+    }
+}
+
+static void saver_notice(struct sim *s, struct sim_client *c, struct kv_bytes message)
+{
+    struct saver *v = c->own;
+    struct saver_watch *w = NULL;
+    struct rpc_events events;
+
+    if (rpc_events_decode(&c->decoder, message, &events) != 0) {
+        sim_fail(s, "node %u sent a notification that is none", c->node);
+        return;
+    }
+    for (uint32_t g = 0; g <= s->swarm.groups; g++) {
+        if (v->watches[g].conn == c->conn && v->watches[g].id == events.watch) {
+            w = &v->watches[g];
+        }
+    }
+    for (uint32_t i = 0; w != NULL && i < events.events.count; i++) {
+        struct rpc_event e;
+
+        rpc_event_get(&events, i, &e);
+        if (e.type == RPC_EVENT_END) {
+            w->id = 0;
+        } else if (e.type != RPC_EVENT_PROGRESS) {
+            s->counts.backup_held += v->merge.phase == BACKUP_PAGE;
+            backup_merge_change(
+                &v->merge, &(struct backup_change){.key = e.key,
+                                                   .value = e.value,
+                                                   .rev = e.rev,
+                                                   .group = kinds_group_of(s, e.key),
+                                                   .is_gone = e.type != RPC_EVENT_PUT});
+        }
+    }
+    if (w != NULL) {
+        pos_take(s, c, events.pos);
+    }
+}
+
+static void watch_answer(struct sim *s, struct sim_client *c, const struct rpc_reply *r)
+{
+    struct saver *v = c->own;
+
+    if (r->error == 0) {
+        v->watches[v->asked].id = r->watch;
+        pos_take(s, c, r->pos);
+    } else if (r->error == KV_EBADREQUEST) {
+        v->by_group = true;
+    } else if (r->error == KV_ECOMPACTED &&
+               ask_chance(c, 3)) { /* Or another keeps it. */
+        s->counts.backup_anew++;
+        v->is_void = true;
+    }
+}
+
+static void moment_answer(struct sim *s, struct sim_client *c,
+                          const struct rpc_reply *r)
+{
+    struct saver *v = c->own;
+    struct token_at ats[SIM_GROUPS_MAX];
+
+    KV_ASSERT(r->ats.count <= SIM_GROUPS_MAX);
+    for (uint32_t i = 0; i < r->ats.count; i++) {
+        struct rpc_at at;
+
+        rpc_reply_at_get(r, i, &at);
+        ats[i] = (struct token_at){at.group, at.rev};
+    }
+    memcpy(v->least, c->least, sizeof v->least);
+    v->is_void |= !backup_merge_moment(&v->merge, ats, r->ats.count);
+    done_look(s, c);
+}
+
+static void page_answer(struct saver *v, const struct rpc_reply *r)
+{
+    for (uint32_t i = 0; i < r->items.count; i++) {
+        struct rpc_item item;
+
+        rpc_reply_item_get(r, i, &item);
+        line_write(v, &(struct backup_change){
+                          .key = item.key, .value = item.value, .rev = item.rev});
+    }
+    backup_merge_page_end(&v->merge, r->more, r->next);
+}
+
+static void saver_answer(struct sim *s, struct sim_client *c, const struct rpc_reply *r)
+{
+    struct saver *v = c->own;
+
+    if (c->method == RPC_KV_WATCH) {
+        watch_answer(s, c, r);
+    } else if (c->method == RPC_BF_DUMP) {
+        s->counts.backup_filters += r->error == 0 && r->value.len > 0;
+    } else if (c->method != RPC_KV_RANGE) {
+        s->counts.backup_notes += r->error == 0 && c->method == RPC_CLUSTER_NOTE;
+    } else if (r->error == 0 && v->merge.phase == BACKUP_MOMENT) {
+        moment_answer(s, c, r);
+    } else if (r->error == 0) {
+        page_answer(v, r);
+    }
+    ask_finish(s, c, r->error == 0 ? LINEAR_OK : ask_outcome(r->error), r->error);
+}
+
+/* ---- life ---- */
+
+static void saver_open(struct sim *s, struct sim_client *c)
+{
+    struct saver *v = c->own = kv_mem_zalloc(sizeof *v);
+
+    KV_ASSERT(v != NULL);
+    v->keys = kv_mem_zalloc(TRUTH_KEYS * sizeof *v->keys);
+    KV_ASSERT(v->keys != NULL);
+    v->sim = s;
+    arena_init(&v->arena, SAVER_ARENA_BYTES, 0);
+    buf_init(&v->merge.held, SAVER_HELD_BYTES);
+    saver_begin(s, c);
+}
+
+static void saver_close(struct sim *s, struct sim_client *c)
+{
+    struct saver *v = c->own;
+
+    (void)s;
+    backup_merge_close(&v->merge);
+    arena_close(&v->arena);
+    kv_mem_free(v->keys);
+}
+
+const struct client_kind kind_backup = {.open = saver_open,
+                                        .close = saver_close,
+                                        .choose = saver_choose,
+                                        .answer = saver_answer,
+                                        .notice = saver_notice};
