@@ -162,6 +162,7 @@ enum {
      * values. */
     KV_CHANGE_DISK_IS_GONE = 1,
     KV_CHANGE_READER = 2, /* node_add: it learns all groups, and never votes. */
+    KV_CHANGE_FILL = 4,   /* get, put: made by kv_get_fill() and its kin. */
 };
 
 /* How fresh a read must be. */
@@ -303,6 +304,41 @@ static inline struct kv_request kv_put(struct kv_view key, struct kv_view value)
     struct kv_request request = kv_request_make(KV_OP_PUT, key);
 
     request.value = value;
+    return request;
+}
+
+/* What kv_fill() is made of (docs/cache.md). A get; if the key is missing, or ends
+ * within early_ms, the first who asks is given a token for fill_ms. Others get the old
+ * value, or wait request.wait_ms for the new one. -> found, value, ttl_ms, token */
+static inline struct kv_request kv_get_fill(struct kv_view key, uint32_t fill_ms,
+                                            uint32_t early_ms)
+{
+    struct kv_request request = kv_get(key);
+
+    request.change = KV_CHANGE_FILL;
+    request.delta = fill_ms;
+    request.node = early_ms;
+    return request;
+}
+
+/* The token stands for another fill_ms; 0 gives it back. -> token; 0: it has ended */
+static inline struct kv_request kv_keep_fill(struct kv_view key, uint64_t token,
+                                             uint32_t fill_ms)
+{
+    struct kv_request request = kv_get_fill(key, fill_ms, 0);
+
+    request.lock_token = token;
+    return request;
+}
+
+/* A put, only while the token stands. -> swapped (not known with `repeated`), rev */
+static inline struct kv_request kv_put_fill(struct kv_view key, struct kv_view value,
+                                            uint64_t token)
+{
+    struct kv_request request = kv_put(key, value);
+
+    request.change = KV_CHANGE_FILL;
+    request.lock_token = token;
     return request;
 }
 
@@ -737,7 +773,7 @@ struct kv_result {
     uint32_t w;           /* set_w: what W is now. */
     bool held;            /* lock */
     bool released;        /* release */
-    uint64_t token;       /* lock: only grows for this lock. */
+    uint64_t token;       /* lock: only grows for this lock. kv_get_fill(). */
     uint64_t oldest;      /* lock: the oldest token that is held, of a semaphore. */
     uint32_t ttl_ms;      /* lock, keepalive; get: left of its time, 0: no end, or not
                            * known (KV_LEVEL_QUORUM). */

@@ -362,7 +362,7 @@ int kv_result_build(struct kv_client *c, const struct kv_call *call,
     out->rev = reply->rev;
     out->held = reply->acquired;
     out->released = reply->released;
-    out->token = reply->lock_token;
+    out->token = call->op == KV_OP_GET ? reply->fill : reply->lock_token;
     out->oldest = reply->oldest != 0 ? reply->oldest : reply->lock_token;
     out->ttl_ms = reply->ttl_ms;
     out->place = reply->place;

@@ -198,6 +198,22 @@ static void level_take(const struct kv_options *o, struct kv_request *q)
     q->r = q->r != 0 ? q->r : o->r;
 }
 
+/* Options of fill tokens; the call is not encoded before the loop turns. */
+static void fill_take(const struct kv_request *q, struct rpc_options *o)
+{
+    o->fill = q->lock_token;
+    if (q->op == KV_OP_PUT || o->fill != 0) {
+        o->has |= RPC_OPT_BIT(RPC_OPT_fill);
+    }
+    if (q->op != KV_OP_PUT) {
+        o->fill_ms = (uint32_t)q->delta;
+        o->early_ms = q->node;
+        o->wait_ms = q->wait_ms;
+        o->has |= RPC_OPT_BIT(RPC_OPT_fill_ms) | RPC_OPT_BIT(RPC_OPT_early_ms) |
+                  RPC_OPT_BIT(RPC_OPT_wait_ms);
+    }
+}
+
 /* The common part. */
 static int start(struct kv_client *c, const struct kv_request *request,
                  kv_callback callback, void *ctx)
@@ -232,6 +248,9 @@ static int start(struct kv_client *c, const struct kv_request *request,
     if (rc != 0) {
         return refuse(c, rc,
                       rc == KV_EBUSY ? "too many calls under way" : kv_strerror(rc));
+    }
+    if ((request->change & KV_CHANGE_FILL) != 0) {
+        fill_take(request, &call->request.options);
     }
     kv_route_refresh(c);
     return 0;

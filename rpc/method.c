@@ -19,12 +19,14 @@ enum {
 #define OPTIONS_READ                                                                 \
     (OPTIONS_ANY | BIT(level) | BIT(r) | BIT(token) | BIT(max_age_ms) | BIT(fence) | \
      BIT(wait_ms) | BIT(trace) | BIT(restore))
+#define OPTIONS_GET   (OPTIONS_READ | BIT(fill) | BIT(fill_ms) | BIT(early_ms))
 #define OPTIONS_RANGE (OPTIONS_READ | BIT(limit) | BIT(ttl))
 #define OPTIONS_WRITE                                                         \
     (OPTIONS_ANY | BIT(w) | BIT(token) | BIT(session) | BIT(seq) | BIT(ack) | \
      BIT(idem) | BIT(idem_ttl_ms) | BIT(stamp) | BIT(fence) | BIT(trace) |    \
      BIT(restore))
 #define OPTIONS_PUT      (OPTIONS_WRITE | BIT(ttl_ms) | BIT(if_rev))
+#define OPTIONS_FILL     (OPTIONS_PUT | BIT(fill))
 #define OPTIONS_DEL      (OPTIONS_WRITE | BIT(if_rev))
 #define OPTIONS_DELRANGE (OPTIONS_WRITE | BIT(limit))
 #define OPTIONS_CAMPAIGN (OPTIONS_ANY | BIT(ttl_ms) | BIT(wait_ms) | BIT(owner))

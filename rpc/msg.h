@@ -45,8 +45,8 @@ enum rpc_type {
  * The options' map is one more parameter, and may always be left out. */
 #define RPC_METHOD_MAP(X)                                                              \
     X(RPC_HELLO, "hello", NODE, 0, HELLO, NOTHING, P_NONE)                             \
-    X(RPC_KV_GET, "kv.get", KEY, 0, READ, READ, P_KEY)                                 \
-    X(RPC_KV_PUT, "kv.put", KEY, ONCE, PUT, WRITE, P_KEY, P_VALUE)                     \
+    X(RPC_KV_GET, "kv.get", KEY, 0, GET, READ, P_KEY)                                  \
+    X(RPC_KV_PUT, "kv.put", KEY, ONCE, FILL, WRITE, P_KEY, P_VALUE)                    \
     X(RPC_KV_DEL, "kv.del", KEY, ONCE | FREES, DEL, DELETE, P_KEY)                     \
     X(RPC_KV_CAS, "kv.cas", KEY, ONCE | TELLS, WRITE, CHANGE, P_KEY, P_EXPECTED,       \
       P_NEW)                                                                           \

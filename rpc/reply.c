@@ -29,7 +29,8 @@ static void reply_pack_at(struct buf *b, const struct rpc_at *at)
 static uint32_t reply_extras(const struct rpc_at *at)
 {
     return (at->token.len > 0 ? 1u : 0u) + (at->ttl_ms > 0 ? 1u : 0u) +
-           (at->replicas > 0 ? 1u : 0u) + at->has_swapped + at->repeated;
+           (at->replicas > 0 ? 1u : 0u) + (at->fill > 0 ? 1u : 0u) + at->has_swapped +
+           at->repeated;
 }
 
 /* The pairs that stand beside `at` where they are set. */
@@ -46,6 +47,10 @@ static void reply_pack_extras(struct buf *b, const struct rpc_at *at)
     if (at->replicas > 0) {
         pack_str(b, "replicas");
         pack_uint(b, at->replicas);
+    }
+    if (at->fill > 0) {
+        pack_str(b, "fill");
+        pack_uint(b, at->fill);
     }
     if (at->has_swapped) {
         pack_str(b, "swapped");

@@ -28,6 +28,7 @@ struct rpc_at {
     struct kv_bytes token; /* Empty: none. */
     uint32_t ttl_ms;       /* 0: none; a get: what is left of the key's time to live. */
     uint32_t replicas;     /* 0: none; a write with option w: replicas that hold it. */
+    uint64_t fill;         /* 0: none; a get: the fill token that its asker holds. */
     bool has_swapped;      /* A write with option if_rev: it was carried out; */
     bool swapped;
     bool repeated; /* A write that was applied before: this is what came of it then. */
@@ -291,6 +292,7 @@ struct rpc_reply {
     bool has_value;               /* `value` holds bytes (get, cas). */
     bool acquired;                /* acquire */
     bool released;                /* release */
+    uint64_t fill;                /* get with fill_ms; 0: no token. */
     uint64_t lock_token;          /* acquire: `token` */
     uint32_t ttl_ms;         /* get; acquire, keepalive; session.open, .keepalive */
     uint32_t place;          /* acquire */

@@ -39,6 +39,7 @@ enum field_kind {
     X(value, FIELD_VALUE, value)                   \
     X(found, FIELD_BOOL, found)                    \
     X(deleted, FIELD_DELETED, deleted)             \
+    X(fill, FIELD_U64, fill)                       \
     X(swapped, FIELD_BOOL, swapped)                \
     X(items, FIELD_ITEMS, items)                   \
     X(more, FIELD_BOOL, more)                      \

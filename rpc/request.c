@@ -49,7 +49,7 @@ static int option_u32(const struct request_parse *p, uint32_t option,
         most = KV_QUORUM_MAX;
     } else if (option == RPC_OPT_limit) {
         most = KV_RANGE_ITEMS_MAX;
-    } else if (option == RPC_OPT_ttl_ms &&
+    } else if ((option == RPC_OPT_ttl_ms || option == RPC_OPT_early_ms) &&
                rpc_method_kind(p->q->method) != RPC_KIND_LOCK) {
         most = KV_TTL_MS_MAX;
     } else if (option == RPC_OPT_idem_ttl_ms) {
@@ -274,6 +274,13 @@ static int option_value(const struct request_parse *p, uint32_t option,
         return option_u32(p, option, o, 1, &options->group);
     case RPC_OPT_only:
         return option_only(p, o);
+    case RPC_OPT_fill:
+        return option_u64(p, option, o, &options->fill);
+    case RPC_OPT_fill_ms:
+    case RPC_OPT_early_ms:
+        return option_u32(p, option, o, 0,
+                          option == RPC_OPT_fill_ms ? &options->fill_ms
+                                                    : &options->early_ms);
     case RPC_OPT_restore:
         return option_u64(p, option, o, &options->restore);
     case RPC_OPT_prefix:

@@ -46,6 +46,9 @@
     X(reader)             \
     X(others)             \
     X(restore)            \
+    X(fill)               \
+    X(fill_ms)            \
+    X(early_ms)           \
     X(hashes)             \
     X(user)               \
     X(secret)             \
@@ -106,6 +109,9 @@ struct rpc_options {
     bool reader;                /* false: the added node learns all, and never votes. */
     struct kv_bytes others;     /* Empty: nodes that are removed as well, "3,4". */
     uint64_t restore;           /* 0: the id that the cluster was closed with. */
+    uint64_t fill;              /* 0: a fill token (server/group/fill.h). */
+    uint32_t fill_ms;           /* 0: how long it stands. */
+    uint32_t early_ms;          /* 0: a key with no more time left is filled anew. */
     bool hashes; /* false: user.list gives the hashes of secrets, not zeroes. */
     struct kv_bytes user, secret; /* Empty: hello logs nobody in. */
     struct kv_bytes by; /* Empty: between nodes, for whom it is done (rpc/user.h). */

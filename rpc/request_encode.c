@@ -80,6 +80,12 @@ static uint64_t number_of(const struct rpc_options *o, enum rpc_option option)
         return o->stamp;
     case RPC_OPT_restore:
         return o->restore;
+    case RPC_OPT_fill:
+        return o->fill;
+    case RPC_OPT_fill_ms:
+        return o->fill_ms;
+    case RPC_OPT_early_ms:
+        return o->early_ms;
     case RPC_OPT_ttl_ms:
         return o->ttl_ms;
     case RPC_OPT_wait_ms:
@@ -110,6 +116,9 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
     case RPC_OPT_idem_ttl_ms:
     case RPC_OPT_stamp:
     case RPC_OPT_restore:
+    case RPC_OPT_fill:
+    case RPC_OPT_fill_ms:
+    case RPC_OPT_early_ms:
     case RPC_OPT_ttl_ms:
     case RPC_OPT_wait_ms:
     case RPC_OPT_deadline_ms:

@@ -137,6 +137,7 @@
     X(K94, "a blank disk forms a cluster", "")                                        \
     X(K95, "the level is raised above what a node speaks", "")                        \
     X(K96, "a new disk believes maps from before it was let in", "")                  \
+    X(K115, "a fill token survives a change of term", "")                             \
     X(K116, "a replica skips an entry's effect", "etcd 3.5")                          \
     X(K117, "a command overtakes one of its slot", "")                                \
     X(K118, "INCR takes a key's time away", "")                                       \
@@ -164,7 +165,10 @@
     X(K141, "a backup drops changes that come during a page", "")                     \
     X(K142, "a backup does not wait for the watch to pass its moment", "")            \
     X(K143, "a backup holds changes from behind its moment", "")                      \
-    X(K144, "a backup's moment is not confirmed", "")
+    X(K144, "a backup's moment is not confirmed", "")                                 \
+    X(K153, "a del ends no fill token", "")                                           \
+    X(K154, "a fill token is given before a write is applied", "")                    \
+    X(K155, "a range delete ends no fill token", "")
 
 #ifdef KV_MUTANTS
 enum kv_bug {

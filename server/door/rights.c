@@ -193,6 +193,9 @@ static int need_method(const struct asking *a, const struct rpc_request *q)
         actions = q->method == RPC_KV_CAS && !q->has_replacement
                       ? USER_READ | USER_DELETE
                       : put_needs(actions, q->options.ttl_ms);
+        if ((q->options.has & RPC_OPT_BIT(RPC_OPT_fill_ms)) != 0) {
+            actions |= USER_WRITE; /* Who holds a token keeps others waiting. */
+        }
         return need_key(a, actions, q->key);
     case RPC_KIND_KEYS:
         return KV_BUG(a->node->config, K128) ? 0 : need_txn(a, q);

@@ -262,6 +262,7 @@ int group_open(struct node *n, const struct group_options *o, struct group **out
 static void drop_requests(struct group *g, const char *why)
 {
     group_lock_stop(g);
+    fill_stop(g);
     group_config_end_all(g, why);
     group_held_end_all(g);
     group_write_end_all(g, why);
@@ -411,6 +412,7 @@ void group_expire(struct group *g, uint64_t now_ms)
     group_read_expire(g, now_ms, &next_ms);
     group_local_expire(g, now_ms, &next_ms);
     group_cold_expire(g, now_ms, &next_ms);
+    fill_expire(g, now_ms, &next_ms);
     group_lock_expire(g, now_ms, &next_ms);
     group_config_expire(g, now_ms, &next_ms);
     group_held_expire(g, now_ms, &next_ms);
@@ -455,6 +457,7 @@ void group_flush(struct group *g)
         group_receipt_flush(g);
         group_ttl_flush(g);
         group_run_flush(g);
+        fill_flush(g);
         group_bloom_flush(g);
         g->local_first = !g->local_first; /* Neither may use up every turn's share. */
         if (!g->local_first) {
@@ -576,7 +579,8 @@ uint32_t group_requests_count(const struct group *g)
 {
     return g->queued.count + g->proposed_count + g->reads_queued.count +
            g->reads_waiting + g->reads_local.count + g->reads_cold.count +
-           g->locks.held.count + g->set_w.count + g->held.count;
+           g->locks.held.count + g->set_w.count + g->held.count +
+           g->fills.waiting_count;
 }
 
 int group_halted(const struct group *g)

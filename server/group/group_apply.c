@@ -151,6 +151,10 @@ static void at_fill(struct rpc_at *at, const struct request *req,
         (req->rpc.options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0 &&
         req->rpc.method != RPC_USER_SET; /* Its answer is that of a cas. */
     at->swapped = r->swapped;
+    if (fill_is_asked(req)) { /* A receipt does not tell a put from a refused one. */
+        at->has_swapped = !r->is_repeated;
+        at->swapped = r->rev == r->entry_rev;
+    }
 }
 
 static void reply_done(struct group *g, struct done *d)

@@ -39,6 +39,7 @@
 #include "server/apply/command.h"
 #include "server/env.h"
 #include "server/group/ahead.h"
+#include "server/group/fill.h"
 #include "server/group/group.h"
 #include "server/apply/history.h"
 #include "server/group/lease.h"
@@ -285,6 +286,7 @@ struct group {
     struct group_locks locks;
     struct group_receipts receipts;
     struct group_runs runs;
+    struct fills fills;
     struct group_blooms blooms;
     struct apply apply;
     struct history history;

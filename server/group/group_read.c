@@ -185,9 +185,11 @@ static void serve_get(struct group *g, struct request *req)
         reply.value = row.value;
         reply.rev = row.rev;
         served(g, row.value.len);
-        reply_result(req, &reply);
-    } else if (rc == KV_ENOTFOUND) {
-        reply_result(req, &reply);
+    }
+    if (rc == 0 || rc == KV_ENOTFOUND) {
+        if (!fill_is_asked(req) || fill_get(g, req, &reply)) {
+            reply_result(req, &reply);
+        }
     } else if (rc == KV_ENOMEM) {
         reply_error(req, KV_EBUSY, "no memory for the value; try again");
     } else {

@@ -47,6 +47,9 @@ static int sight_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena 
     struct row row;
     int rc;
 
+    if (s->writes && kind == ROW_KV && g->fills.keys.count > 0) {
+        fill_end_key(g, key, s->before + 1); /* DEL of a missing key has no effect. */
+    }
     if (s->writes && kind == ROW_KV && !KV_BUG(g->node->config, K120) &&
         pending_has_other(&g->pending, key, group_applied(g), g->last.index)) {
         return KV_EAGAIN;
@@ -77,6 +80,9 @@ static int sight_range(void *ctx, struct run_range *io, struct arena *arena)
     io->more = false;
     if (s->writes && group_applied(s->g) < s->before) {
         return KV_EAGAIN;
+    }
+    if (s->writes && io->kind == ROW_KV && s->g->fills.keys.count > 0) {
+        fill_end_range(s->g, io->begin, io->end, s->before + 1);
     }
     if (!group_range_bounds(io->begin, io->end, &bounds)) {
         return 0;

@@ -363,6 +363,11 @@ static void batch_encode(struct group *g, struct batch *b, uint32_t max)
         if (rc != 0) {
             return;
         }
+        if (fill_is_asked(req)) {
+            fill_put(g, req, &c);
+        } else if (g->fills.keys.count > 0) {
+            fill_end_command(g, &c, g->last.index + b->count + 1);
+        }
         b->runs += is_run;
         bytes += command_bytes(&c);
         if (!is_run && b->count > 0 && bytes > g->options.limits.batch_bytes_max) {
@@ -413,6 +418,9 @@ static int propose_some(struct group *g, uint32_t max)
         request_move(req, REQ_PROPOSED);
         pos.index++;
         ring_put(g, req, pos);
+        if (fill_is_asked(req)) {
+            fill_put_appended(g, req);
+        }
     }
     g->stats.proposals += count;
     return 0;

@@ -6,6 +6,7 @@
 #include "server/request/delrange.h"
 #include "server/cluster/forming.h"
 #include "server/door/door.h"
+#include "server/group/fill.h"
 #include "server/node_parts.h"
 #include "server/request/quorum_read.h"
 #include "server/request/range.h"
@@ -113,7 +114,7 @@ static bool request_decode(struct node *n, struct request *req)
     }
     asked = req->rpc.options;
     if (rc == 0) {
-        if (rpc_method_lock(req->rpc.method) != RPC_UNKNOWN) {
+        if (rpc_method_lock(req->rpc.method) != RPC_UNKNOWN || fill_is_asked(req)) {
             asked.has &= ~RPC_OPT_BIT(RPC_OPT_wait_ms);
         }
         rc = rpc_options_refuse(&asked, NODE_LEVELS, &error);
@@ -198,7 +199,10 @@ static void request_route(struct node *n, struct request *req)
         return;
     case RPC_KIND_KEY:
         req->slot = slot_of(req->rpc.key);
-        if (req->rpc.options.level == RPC_QUORUM) {
+        if (fill_is_asked(req) && fill_refuses(n, req)) {
+            return;
+        }
+        if (req->rpc.options.level == RPC_QUORUM && !fill_is_asked(req)) {
             stages_enter(req, TRACE_PEERS, req->begin_us);
             quorum_submit(n, req);
         } else {

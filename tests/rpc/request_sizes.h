@@ -218,6 +218,12 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return FLAG("ttl");
     case RPC_OPT_disk_is_gone:
         return FLAG("disk_is_gone");
+    case RPC_OPT_fill:
+        return ANY_INT("fill");
+    case RPC_OPT_fill_ms:
+        return NUMBER("fill_ms", 0, KV_OPTION_MS_MAX);
+    case RPC_OPT_early_ms:
+        return NUMBER("early_ms", 0, KV_TTL_MS_MAX);
     case RPC_OPT_restore:
         return ANY_INT("restore");
     case RPC_OPT_hashes:

@@ -1,0 +1,451 @@
+/* server/group/fill.c - the leader's table of fill tokens, and who waits for them. */
+#include "server/group/fill.h"
+
+#include "raft/base/portion.h"
+#include "server/apply/effect.h"
+#include "server/apply/txn.h"
+#include "server/group/group_parts.h"
+
+enum {
+    FILL_LOOK_MS = 20, /* The table is walked no more often than that. */
+};
+
+/* Tokens are below it: clients whose numbers are doubles keep them exactly. */
+#define FILL_TOKEN_MAX ((uint64_t)1 << 53)
+
+/* A key that is being filled, or waited for. Without a token it is among `changed`, or
+ * being looked at. */
+struct fill {
+    struct named named;
+    struct fill *next_changed;
+    bool is_changed;
+    uint64_t token;     /* 0: none stands. */
+    uint64_t until_ms;  /* Of the token. */
+    raft_index written; /* The last entry that may write the key. */
+    struct request_list waiting;
+    uint8_t key[];
+};
+
+static bool has_option(const struct request *req, enum rpc_option option)
+{
+    return (req->rpc.options.has & RPC_OPT_BIT(option)) != 0;
+}
+
+/* ---- the table ---- */
+
+static struct fill *find(const struct group *g, struct kv_bytes key)
+{
+    return names_find(&g->fills.keys, 0, key);
+}
+
+static bool is_outdated(const struct group *g)
+{
+    return (g->fills.term != g->term || !group_leads(g)) &&
+           !KV_BUG(g->node->config, K115);
+}
+
+/* The key's entry, if this token stands. */
+static struct fill *find_standing(const struct group *g, const struct request *req)
+{
+    struct fill *f = is_outdated(g) ? NULL : find(g, req->rpc.key);
+
+    return f != NULL && f->token != 0 && f->token == req->rpc.options.fill ? f : NULL;
+}
+
+static void look_at(struct group *g, uint64_t ms)
+{
+    g->fills.look_ms = KV_MIN(g->fills.look_ms, ms);
+    g->expire_ms = KV_MIN(g->expire_ms, ms);
+}
+
+static void changed(struct group *g, struct fill *f)
+{
+    if (!f->is_changed) {
+        f->is_changed = true;
+        f->next_changed = g->fills.changed;
+        g->fills.changed = f;
+    }
+}
+
+/* `index`: by this entry; 0: by none. */
+static void token_end(struct group *g, struct fill *f, raft_index index)
+{
+    f->token = 0;
+    f->written = KV_MAX(f->written, index);
+    changed(g, f);
+    group_wake(g);
+}
+
+/* A write that was encoded may not have been appended. */
+static bool is_settled(const struct group *g, const struct fill *f)
+{
+    return group_applied(g) >= KV_MIN(f->written, g->last.index) ||
+           KV_BUG(g->node->config, K154);
+}
+
+/* NULL: there are too many, or no memory. */
+static struct fill *add(struct group *g, struct kv_bytes key)
+{
+    struct fills *all = &g->fills;
+    uint32_t most = portion(FILL_KEYS_MAX / KV_MAX(g->node->map.groups_count, 1u));
+    struct fill *f =
+        all->keys.count >= most ? NULL : kv_mem_zalloc(sizeof *f + key.len);
+
+    if (f == NULL) {
+        return NULL;
+    }
+    if (all->keys.count == 0) {
+        all->term = g->term;
+        all->keys.seed = g->node->boot_nonce;
+    }
+    memcpy(f->key, key.data, key.len);
+    f->named.name = kv_bytes(f->key, key.len);
+    names_add(&all->keys, &f->named);
+    token_end(g, f, pending_find(&g->pending, key, group_applied(g), g->last.index));
+    return f;
+}
+
+static void drop(struct group *g, struct fill *f)
+{
+    KV_ASSERT(f->waiting.count == 0);
+    names_remove(&g->fills.keys, &f->named);
+    kv_mem_free(f);
+}
+
+void fill_stop(struct group *g)
+{
+    struct fill *next;
+
+    for (struct fill *f = names_next(&g->fills.keys, NULL); f != NULL; f = next) {
+        next = names_next(&g->fills.keys, &f->named);
+        group_reroute_list(g, &f->waiting, false);
+        drop(g, f);
+    }
+    names_close(&g->fills.keys);
+    g->fills = (struct fills){0};
+}
+
+/* ---- a request comes ---- */
+
+static const char *why_wrong(const struct request *req)
+{
+    if (req->is_write) {
+        return has_option(req, RPC_OPT_if_rev) ? "takes fill or if_rev, not both"
+                                               : NULL;
+    }
+    if (!has_option(req, RPC_OPT_fill_ms)) {
+        return "options fill and early_ms need fill_ms";
+    }
+    if (req->rpc.options.fill_ms == 0 && !has_option(req, RPC_OPT_fill)) {
+        return "option fill_ms is 0 only with fill, to give that token back";
+    }
+    return has_option(req, RPC_OPT_fence) ? "takes fill_ms or fence, not both" : NULL;
+}
+
+bool fill_refuses(struct node *n, struct request *req)
+{
+    const char *why = why_wrong(req);
+
+    if (why != NULL) {
+        reply_error(req, KV_EBADREQUEST, "%s: %s", rpc_method_name(req->rpc.method),
+                    why);
+    } else if (n->map_known && n->map.level >= LEVEL_PATTERNS) {
+        return false;
+    } else if (!n->map_known || req->origin == REQ_FROM_PEER) {
+        reply_error(req, KV_ENOLEADER, "this node has not heard of the level yet");
+    } else {
+        reply_error(req, KV_EBADREQUEST,
+                    "fill tokens need feature level %d, the cluster has %u; run: kvctl "
+                    "cluster upgrade",
+                    LEVEL_PATTERNS, n->map.level);
+    }
+    return true;
+}
+
+/* ---- gets ---- */
+
+/* What this replica has is not enough: the leader looks, behind a read index. */
+static void ask_leader(struct group *g, struct request *req)
+{
+    struct rpc_options *o = &req->rpc.options;
+
+    o->has |= o->level == RPC_SESSION ? RPC_OPT_BIT(RPC_OPT_token) : 0;
+    o->level = RPC_LINEARIZABLE;
+    req->look_ms = req->is_local ? 0 : req->look_ms;
+    group_reroute(g, req, false);
+}
+
+static void token_hold(struct group *g, struct fill *f, const struct request *req,
+                       struct reply_result *io)
+{
+    f->until_ms = g->now_ms + req->rpc.options.fill_ms;
+    look_at(g, f->until_ms);
+    io->at.fill = f->token;
+}
+
+/* The filler needs more time, or gives up. No new token: it would not cover the writes
+ * since the computation began. */
+static void renew(struct group *g, const struct request *req, struct reply_result *io)
+{
+    struct fill *f = find_standing(g, req);
+
+    if (f != NULL && req->rpc.options.fill_ms == 0) {
+        token_end(g, f, 0);
+    } else if (f != NULL) {
+        token_hold(g, f, req, io);
+    }
+}
+
+/* Until when it waits: for a filler as long as it has asked to, for apply to its end. */
+static uint64_t due_ms(const struct fill *f, const struct request *req)
+{
+    return f->token != 0 ? KV_MIN(req->look_ms, req->deadline_ms) : req->deadline_ms;
+}
+
+/* A key that has its old value is answered with that. */
+static bool refuse_busy(struct group *g, struct request *req, bool found)
+{
+    if (!found) {
+        g->stats.busy++;
+        reply_error(
+            req, KV_EBUSY,
+            "group %u: too many keys are being filled, or waited for; try again",
+            g->id);
+    }
+    return found;
+}
+
+bool fill_get(struct group *g, struct request *req, struct reply_result *io)
+{
+    const struct rpc_options *o = &req->rpc.options;
+    struct env *env = g->node->env;
+    struct fill *f;
+
+    if (io->found && !has_option(req, RPC_OPT_fill) &&
+        (io->at.ttl_ms == 0 || io->at.ttl_ms > o->early_ms)) {
+        return true;
+    }
+    if (req->is_local || !group_leads(g) ||
+        (g->fills.keys.count > 0 && is_outdated(g))) {
+        ask_leader(g, req);
+        return false;
+    }
+    if (has_option(req, RPC_OPT_fill)) {
+        renew(g, req, io);
+        return true;
+    }
+    f = find(g, req->rpc.key);
+    f = f != NULL ? f : add(g, req->rpc.key);
+    if (f == NULL) {
+        return refuse_busy(g, req, io->found);
+    }
+    if (f->token == 0 && is_settled(g, f)) {
+        f->token = 1 + env->ops->random(env) % (FILL_TOKEN_MAX - 1);
+        token_hold(g, f, req, io);
+        return true;
+    }
+    req->look_ms = req->look_ms != 0 ? req->look_ms : g->now_ms + o->wait_ms;
+    if ((f->token != 0 && io->found) || due_ms(f, req) <= g->now_ms) {
+        return true;
+    }
+    if (g->fills.waiting_count >= portion(FILL_WAITERS_MAX)) {
+        return refuse_busy(g, req, io->found);
+    }
+    /* Where it has missed the key: its answer, should it wait in vain. */
+    req->wanted_rev = io->found ? 0 : io->at.rev;
+    request_move(req, REQ_WAITING);
+    stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
+    request_list_push(&f->waiting, req);
+    g->fills.waiting_count++;
+    look_at(g, due_ms(f, req));
+    return false;
+}
+
+/* ---- writes ---- */
+
+void fill_put(struct group *g, const struct request *req, struct command *io)
+{
+    if (find_standing(g, req) == NULL) {
+        /* No key has this revision, and a receipt takes it for the plain put. */
+        io->has_if_rev = true;
+        io->if_rev = UINT64_MAX;
+    }
+}
+
+void fill_put_appended(struct group *g, const struct request *req)
+{
+    struct fill *f = find_standing(g, req);
+
+    if (f != NULL) {
+        token_end(g, f, req->pos.index);
+    }
+}
+
+void fill_end_key(struct group *g, struct kv_bytes key, raft_index index)
+{
+    struct fill *f = find(g, key);
+
+    if (f != NULL) {
+        token_end(g, f, index);
+    }
+}
+
+void fill_end_range(struct group *g, struct kv_bytes begin, struct kv_bytes end,
+                    raft_index index)
+{
+    for (struct fill *f = names_next(&g->fills.keys, NULL); f != NULL;
+         f = names_next(&g->fills.keys, &f->named)) {
+        if (kv_bytes_compare(f->named.name, begin) >= 0 &&
+            (end.len == 0 || kv_bytes_compare(f->named.name, end) < 0)) {
+            token_end(g, f, index);
+        }
+    }
+}
+
+/* Of both lists: which one it will be is decided when it is applied. */
+static void end_txn(struct group *g, struct kv_bytes body, raft_index index)
+{
+    struct rpc_txn_compare compare;
+    struct txn_reader r;
+    struct rpc_txn_op op;
+
+    txn_reader_init(&r, body);
+    for (uint32_t i = 0; i < r.counts[RPC_TXN_COMPARES]; i++) {
+        txn_next_compare(&r, &compare);
+    }
+    for (int list = RPC_TXN_THEN; list < RPC_TXN_LISTS_COUNT; list++) {
+        for (uint32_t i = 0; i < r.counts[list]; i++) {
+            txn_next_op(&r, &op);
+            if (op.verb != RPC_TXN_GET && op.verb != RPC_TXN_RANGE) {
+                fill_end_key(g, op.key, index);
+            }
+        }
+    }
+}
+
+void fill_end_command(struct group *g, const struct command *c, raft_index index)
+{
+    struct kv_bytes rest = c->effects;
+    struct effect effect;
+
+    switch (command_facts(c->kind)->keys) {
+    case COMMAND_KEYS_NONE:
+        return;
+    case COMMAND_KEYS_ONE:
+        if (c->kind != COMMAND_KV_DEL || !KV_BUG(g->node->config, K153)) {
+            fill_end_key(g, c->key, index);
+        }
+        return;
+    case COMMAND_KEYS_TXN:
+        end_txn(g, c->txn, index);
+        return;
+    case COMMAND_KEYS_RUN:
+        while (effect_next(&rest, &effect)) {
+            if (effect.kind == ROW_KV) {
+                fill_end_key(g, effect.key, index);
+            }
+        }
+        return;
+    case COMMAND_KEYS_ALL:
+        if (!KV_BUG(g->node->config, K155)) {
+            fill_end_range(g, c->begin, c->end, index);
+        }
+        return;
+    }
+}
+
+/* ---- the group's turn ---- */
+
+/* Those who wait read anew, oldest first. False: the turn had no room for all. */
+static bool serve_waiting(struct group *g, struct fill *f)
+{
+    for (uint32_t left = f->waiting.count; left > 0; left--) {
+        if (group_share_is_used(g)) {
+            return false;
+        }
+        g->fills.waiting_count--;
+        group_note_deadline(g, f->waiting.head);
+        group_read_answer(g, request_list_pop(&f->waiting));
+    }
+    return true;
+}
+
+void fill_flush(struct group *g)
+{
+    struct fill *next = g->fills.changed;
+
+    if (g->fills.keys.count == 0) {
+        return;
+    }
+    if (is_outdated(g) || !group_can_show(g)) {
+        fill_stop(g);
+        return;
+    }
+    g->fills.changed = NULL;
+    while (next != NULL) {
+        struct fill *f = next;
+        bool is_done = is_settled(g, f) && serve_waiting(g, f);
+
+        next = f->next_changed;
+        f->is_changed = false;
+        if (!is_done || (f->token == 0 && f->waiting.count > 0)) {
+            changed(g, f);
+        } else if (f->token == 0) {
+            drop(g, f);
+        }
+    }
+}
+
+/* Returns when the first of those that stay is due. */
+static uint64_t expire_waiting(struct group *g, struct fill *f)
+{
+    uint64_t first_ms = UINT64_MAX;
+    struct request *next;
+
+    for (struct request *req = f->waiting.head; req != NULL; req = next) {
+        next = req->next;
+        if (due_ms(f, req) > g->now_ms) {
+            first_ms = KV_MIN(first_ms, due_ms(f, req));
+            continue;
+        }
+        request_list_remove(&f->waiting, req);
+        g->fills.waiting_count--;
+        if (req->wanted_rev == 0 && req->deadline_ms > g->now_ms) {
+            group_reroute(g, req, false); /* For its old value. */
+        } else if (f->token == 0 || req->wanted_rev == 0) {
+            g->stats.not_done++;
+            reply_error(req, KV_ETIMEOUT,
+                        "group %u: the deadline passed before a write of the key was "
+                        "decided; try again",
+                        g->id);
+        } else {
+            reply_result(req,
+                         &(struct reply_result){.at = group_at(g, req->wanted_rev)});
+        }
+    }
+    return first_ms;
+}
+
+void fill_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+{
+    struct fills *all = &g->fills;
+    uint64_t first_ms = UINT64_MAX;
+
+    if (all->keys.count == 0) {
+        return;
+    }
+    if (now_ms >= all->look_ms) {
+        for (struct fill *f = names_next(&all->keys, NULL); f != NULL;
+             f = names_next(&all->keys, &f->named)) {
+            uint64_t waiting_ms = expire_waiting(g, f);
+
+            if (f->token != 0 && f->until_ms <= now_ms) {
+                token_end(g, f, 0);
+            }
+            first_ms = KV_MIN(first_ms, waiting_ms);
+            first_ms = f->token != 0 ? KV_MIN(first_ms, f->until_ms) : first_ms;
+        }
+        all->look_ms = KV_MAX(first_ms, now_ms + FILL_LOOK_MS);
+    }
+    *io_next_ms = KV_MIN(*io_next_ms, all->look_ms);
+}
