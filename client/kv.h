@@ -153,6 +153,7 @@ enum kv_op {
     KV_OP_OPEN,  /* lock_token: that id. */
     KV_OP_FILTER_DUMP, /* key; value: from which part, and its head. -> value */
     KV_OP_FILTER_LOAD, /* key; value: parts. */
+    KV_OP_ADD,         /* Writes a numbered key. */
 };
 
 /* Bits of kv_request.change. */
@@ -206,8 +207,8 @@ struct kv_compare {
     bool exists;
 };
 
-/* KV_OP_GET, PUT, DEL, INCR or RANGE; fields as in struct kv_request. A range's bounds
- * must begin with the same {tag}. */
+/* KV_OP_GET, PUT, DEL, INCR, RANGE or ADD; fields as in struct kv_request. A range's
+ * bounds must begin with the same {tag}. */
 struct kv_txn_op {
     enum kv_op op;
     struct kv_view key;
@@ -377,6 +378,17 @@ static inline struct kv_request kv_incr(struct kv_view key, int64_t delta)
     struct kv_request request = kv_request_make(KV_OP_INCR, key);
 
     request.delta = delta;
+    return request;
+}
+
+/* Writes a new key: `prefix`, which has a {tag} and up to 462 bytes, and 18 hex digits
+ * that grow with each commit. Who reads on behind the last key that he saw misses none.
+ * May have ttl_ms. -> value: the key, also with `repeated`; rev */
+static inline struct kv_request kv_add(struct kv_view prefix, struct kv_view value)
+{
+    struct kv_request request = kv_request_make(KV_OP_ADD, prefix);
+
+    request.value = value;
     return request;
 }
 

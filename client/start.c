@@ -23,6 +23,7 @@ static const struct start_row {
     [KV_OP_RANGE] = {RPC_KV_RANGE, false, false},
     [KV_OP_STATUS] = {RPC_CLUSTER_STATUS, false, false},
     [KV_OP_MAP] = {RPC_CLUSTER_MAP, false, false},
+    [KV_OP_ADD] = {RPC_KV_ADD, true, true},
     [KV_OP_TXN] = {RPC_KV_TXN, false, false},
     [KV_OP_LOCK] = {RPC_LOCK_ACQUIRE, true, false},
     [KV_OP_LOCK_KEEPALIVE] = {RPC_LOCK_KEEPALIVE, true, false},
@@ -91,7 +92,8 @@ static int lock_check(struct kv_client *c, const struct kv_request *q)
         return refuse(c, KV_EINVAL, "a lease has 100 ms to 7 days");
     }
     if (!is_lock && q->ttl_ms > 0 &&
-        ((q->op != KV_OP_PUT && q->op != KV_OP_GETSET) || q->ttl_ms > KV_TTL_MS_MAX)) {
+        ((q->op != KV_OP_PUT && q->op != KV_OP_GETSET && q->op != KV_OP_ADD) ||
+         q->ttl_ms > KV_TTL_MS_MAX)) {
         return refuse(c, KV_EINVAL, "ttl_ms is for put and getset, up to 30 days");
     }
     if (q->fence_lock.len > KV_LOCK_NAME_BYTES_MAX ||

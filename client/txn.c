@@ -96,7 +96,8 @@ static int op_take(const struct kv_txn_op *from, struct kv_view *io_first,
         out->verb = RPC_TXN_GET;
         return 0;
     case KV_OP_PUT:
-        out->verb = RPC_TXN_PUT;
+    case KV_OP_ADD:
+        out->verb = from->op == KV_OP_ADD ? RPC_TXN_ADD : RPC_TXN_PUT;
         out->ttl_ms = from->ttl_ms;
         return from->ttl_ms > KV_TTL_MS_MAX
                    ? wrong_set(out_wrong, KV_EINVAL, "a ttl_ms is more than 30 days")
@@ -114,7 +115,7 @@ static int op_take(const struct kv_txn_op *from, struct kv_view *io_first,
                    : value_take(from->value, &out->value, out_wrong);
     default:
         return wrong_set(out_wrong, KV_EINVAL,
-                         "a transaction holds get, put, del, incr and range only");
+                         "a transaction holds get, put, del, incr, range and add only");
     }
 }
 

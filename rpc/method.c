@@ -28,6 +28,7 @@ enum {
 #define OPTIONS_PUT      (OPTIONS_WRITE | BIT(ttl_ms) | BIT(if_rev))
 #define OPTIONS_FILL     (OPTIONS_PUT | BIT(fill))
 #define OPTIONS_DEL      (OPTIONS_WRITE | BIT(if_rev))
+#define OPTIONS_APPEND   (OPTIONS_WRITE | BIT(ttl_ms))
 #define OPTIONS_DELRANGE (OPTIONS_WRITE | BIT(limit))
 #define OPTIONS_CAMPAIGN (OPTIONS_ANY | BIT(ttl_ms) | BIT(wait_ms) | BIT(owner))
 #define OPTIONS_ACQUIRE  (OPTIONS_CAMPAIGN | BIT(value))

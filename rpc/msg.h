@@ -57,6 +57,7 @@ enum rpc_type {
     X(RPC_CLUSTER_SET_W, "cluster.set_w", GROUP, WRITE, ANY, ADMIN, P_GROUP, P_W)      \
     X(RPC_KV_TXN, "kv.txn", KEYS, ONCE | TELLS, WRITE, LOGIN, P_COMPARE, P_THEN,       \
       P_ELSE)                                                                          \
+    X(RPC_KV_ADD, "kv.add", KEY, ONCE, APPEND, WRITE, P_KEY, P_VALUE)                  \
     X(RPC_KV_WATCH, "kv.watch", WATCH, 0, WATCH, WATCH, P_WATCHED)                     \
     X(RPC_KV_UNWATCH, "kv.unwatch", NODE, 0, NODE, LOGIN, P_WATCH)                     \
     X(RPC_SESSION_OPEN, "session.open", NODE, 0, NODE, LOGIN, P_NONE)                  \

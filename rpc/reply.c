@@ -355,10 +355,25 @@ static void reply_pack_op(struct buf *b, const struct rpc_txn_result *r)
         pack_bin_or_nil(b, r->more, r->next);
         reply_pack_items(b, r->items, r->items_count);
         return;
+    case RPC_TXN_ADD:
+        pack_map(b, 2);
+        pack_str(b, "key");
+        pack_bin(b, r->value);
+        reply_pack_rev(b, r->rev);
+        return;
     case RPC_TXN_VERBS_COUNT:
         break;
     }
     KV_UNREACHABLE();
+}
+
+void rpc_reply_add(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                   struct kv_bytes key, uint64_t rev)
+{
+    reply_begin_at(b, msgid, 3, at);
+    pack_str(b, "key");
+    pack_bin(b, key);
+    reply_pack_rev(b, rev);
 }
 
 void rpc_reply_txn(struct buf *b, uint32_t msgid, const struct rpc_at *at,

@@ -151,13 +151,16 @@ struct rpc_txn_result {
     bool found;                   /* get */
     bool deleted;                 /* del */
     bool more;                    /* range */
-    struct kv_bytes value;        /* get: found */
+    struct kv_bytes value;        /* get: found; add: the key */
     struct kv_bytes next;         /* range: more */
     int64_t number;               /* incr */
     uint64_t rev;                 /* get: of the value; put, del, incr: of the write. */
     const struct rpc_item *items; /* range */
     uint32_t items_count;
 };
+/* key: the one that was made. A client finds it in `value`. */
+void rpc_reply_add(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                   struct kv_bytes key, uint64_t rev);
 /* results: of the list that was carried out, in its order. */
 void rpc_reply_txn(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                    bool succeeded, uint64_t rev, const struct rpc_txn_result *results,
@@ -375,7 +378,7 @@ struct rpc_reply_op {
     bool found, deleted, more;
     bool has_value;        /* get */
     bool has_number;       /* incr */
-    struct kv_bytes value; /* get */
+    struct kv_bytes value; /* get; add: the key */
     int64_t number;        /* incr */
     uint64_t rev;
     struct rpc_list items; /* range (rpc_reply_list_item_get()) */

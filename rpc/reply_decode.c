@@ -56,6 +56,7 @@ enum field_kind {
     X(w, FIELD_U32, w)                             \
     X(replicas, FIELD_U32, replicas)               \
     X(succeeded, FIELD_BOOL, succeeded)            \
+    X(key, FIELD_VALUE, value)                     \
     X(results, FIELD_RESULTS, results)             \
     X(session, FIELD_U64, session)                 \
     X(closed, FIELD_BOOL, closed)                  \
@@ -159,6 +160,8 @@ static uint64_t field_required(enum rpc_method method)
         return FBIT(at) | FBIT(count) | FBIT(more) | FBIT(next);
     case RPC_KV_DELRANGE:
         return FBIT(at) | FBIT(deleted) | FBIT(more) | FBIT(next);
+    case RPC_KV_ADD:
+        return FBIT(at) | FBIT(key) | FBIT(rev);
     case RPC_KV_TXN:
         return FBIT(at) | FBIT(succeeded) | FBIT(results) | FBIT(rev);
     case RPC_HELLO:
@@ -367,7 +370,8 @@ static bool decode_op_field(const msgpack_object_kv *pair, struct kv_bytes name,
     if (kv_bytes_equal(kv_bytes_str("items"), name)) {
         return decode_list(&pair->val, FIELD_ITEMS, &out->items);
     }
-    if (kv_bytes_equal(kv_bytes_str("value"), name)) {
+    if (kv_bytes_equal(kv_bytes_str("value"), name) ||
+        kv_bytes_equal(kv_bytes_str("key"), name)) {
         out->has_number = unpack_int(&pair->val, &out->number);
         out->has_value = !out->has_number && !unpack_is_nil(&pair->val);
         return !out->has_value || unpack_bytes(&pair->val, &out->value);

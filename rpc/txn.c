@@ -63,6 +63,27 @@ bool rpc_txn_verb_find(struct kv_bytes name, enum rpc_txn_verb *out)
     return *out < RPC_TXN_VERBS_COUNT;
 }
 
+/* ---- numbered keys ---- */
+
+_Static_assert(KV_TXN_OPS_MAX <= 256, "a place has two hex digits");
+
+struct kv_bytes rpc_txn_numbered(struct kv_bytes prefix, uint64_t rev, uint32_t place,
+                                 uint8_t room[KV_KEY_BYTES_MAX])
+{
+    static const uint8_t digits[] = "0123456789abcdef";
+    uint8_t *p = room + prefix.len;
+
+    KV_ASSERT(prefix.len > 0 && prefix.len <= RPC_TXN_PREFIX_BYTES_MAX);
+    KV_ASSERT(place < KV_TXN_OPS_MAX);
+    memcpy(room, prefix.data, prefix.len);
+    for (int shift = 60; shift >= 0; shift -= 4) {
+        *p++ = digits[rev >> shift & 15];
+    }
+    *p++ = digits[place >> 4];
+    *p = digits[place & 15];
+    return kv_bytes(room, prefix.len + RPC_TXN_NUMBER_BYTES);
+}
+
 /* ---- one item; the text names what is wrong with it ---- */
 
 struct item {
@@ -184,11 +205,16 @@ static bool put_read(struct item *it, struct rpc_txn_op *out)
             refuse(it, KV_EBADREQUEST, "its ttl_ms must be an int from 1 to 30 days"));
 }
 
+static bool verb_has_ttl(enum rpc_txn_verb verb)
+{
+    return verb == RPC_TXN_PUT || verb == RPC_TXN_ADD;
+}
+
 static bool op_read(struct item *it, const msgpack_object *o, struct rpc_txn_op *out)
 {
     static const uint8_t fields[RPC_TXN_VERBS_COUNT] = {
         [RPC_TXN_GET] = 2,  [RPC_TXN_PUT] = 3,   [RPC_TXN_DEL] = 2,
-        [RPC_TXN_INCR] = 3, [RPC_TXN_RANGE] = 3,
+        [RPC_TXN_INCR] = 3, [RPC_TXN_RANGE] = 3, [RPC_TXN_ADD] = 3,
     };
     struct kv_bytes name;
 
@@ -197,10 +223,11 @@ static bool op_read(struct item *it, const msgpack_object *o, struct rpc_txn_op 
         return false;
     }
     if (!unpack_bytes(&it->fields[0], &name) || !rpc_txn_verb_find(name, &out->verb)) {
-        return refuse(it, KV_EBADREQUEST, "it must be get, put, del, incr or range");
+        return refuse(it, KV_EBADREQUEST,
+                      "it must be get, put, del, incr, range or add");
     }
     if (it->count != fields[out->verb] &&
-        !((out->verb == RPC_TXN_RANGE || out->verb == RPC_TXN_PUT) && it->count == 4)) {
+        !((out->verb == RPC_TXN_RANGE || verb_has_ttl(out->verb)) && it->count == 4)) {
         return refuse(it, KV_EBADREQUEST, "it has a wrong number of arguments");
     }
     if (!item_key(it, 1, &out->key)) {
@@ -208,6 +235,7 @@ static bool op_read(struct item *it, const msgpack_object *o, struct rpc_txn_op 
     }
     switch (out->verb) {
     case RPC_TXN_PUT:
+    case RPC_TXN_ADD:
         return put_read(it, out);
     case RPC_TXN_INCR:
         return unpack_int(&it->fields[2], &out->delta) ||
@@ -311,7 +339,7 @@ static void compare_pack(struct buf *b, const struct rpc_txn_compare *c)
 static void op_pack(struct buf *b, const struct rpc_txn_op *op)
 {
     bool has_limit = op->verb == RPC_TXN_RANGE && op->limit > 0;
-    bool has_ttl = op->verb == RPC_TXN_PUT && op->ttl_ms > 0;
+    bool has_ttl = verb_has_ttl(op->verb) && op->ttl_ms > 0;
     bool is_short = op->verb == RPC_TXN_GET || op->verb == RPC_TXN_DEL;
 
     pack_array(b, (is_short ? 2u : 3u) + (has_limit || has_ttl ? 1u : 0u));

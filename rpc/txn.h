@@ -5,6 +5,7 @@
  *                                            "lease": ms that its time to live has left
  *   operation  ["get", key]  ["put", key, value, ttl_ms?]  ["del", key]
  *              ["incr", key, delta]  ["range", begin, end, limit?]
+ *              ["add", prefix, value, ttl_ms?]
  *   result     a map per operation that was carried out, as of the method of that name
  *
  * The request's lists are checked when it is decoded, so that the getters cannot fail.
@@ -21,6 +22,7 @@
 
 #include "raft/base/bytes.h"
 #include "raft/base/check.h"
+#include "rpc/limits.h"
 
 struct buf;
 struct rpc_error;
@@ -50,12 +52,13 @@ enum rpc_txn_test {
     RPC_TXN_TEST_MAP(RPC_TXN_ENUM) RPC_TXN_TESTS_COUNT,
 };
 
-#define RPC_TXN_VERB_MAP(X) \
-    X(RPC_TXN_GET, "get")   \
-    X(RPC_TXN_PUT, "put")   \
-    X(RPC_TXN_DEL, "del")   \
-    X(RPC_TXN_INCR, "incr") \
-    X(RPC_TXN_RANGE, "range")
+#define RPC_TXN_VERB_MAP(X)   \
+    X(RPC_TXN_GET, "get")     \
+    X(RPC_TXN_PUT, "put")     \
+    X(RPC_TXN_DEL, "del")     \
+    X(RPC_TXN_INCR, "incr")   \
+    X(RPC_TXN_RANGE, "range") \
+    X(RPC_TXN_ADD, "add")
 
 enum rpc_txn_verb {
     RPC_TXN_VERB_MAP(RPC_TXN_ENUM)
@@ -84,11 +87,11 @@ struct rpc_txn_compare {
 
 struct rpc_txn_op {
     enum rpc_txn_verb verb;
-    struct kv_bytes key;   /* range: where it begins. 1..KV_KEY_BYTES_MAX bytes. */
-    struct kv_bytes value; /* put: the value. range: the end, not empty. */
+    struct kv_bytes key;   /* range: where it begins; add: the prefix. */
+    struct kv_bytes value; /* put, add: the value. range: the end, not empty. */
     int64_t delta;         /* incr */
     uint32_t limit;  /* range: items at most, 1..KV_RANGE_ITEMS_MAX; 0: default. */
-    uint32_t ttl_ms; /* put: 1..KV_TTL_MS_MAX; 0: the key does not end. */
+    uint32_t ttl_ms; /* put, add: 1..KV_TTL_MS_MAX; 0: the key does not end. */
 };
 
 /* A list of a decoded request. Valid until the decoder's next message. */
@@ -96,6 +99,19 @@ struct rpc_txn_items {
     const void *objects; /* msgpack-c's, in the decoder's zone. */
     uint32_t count;      /* 0..KV_TXN_OPS_MAX */
 };
+
+/* ---- numbered keys ---- */
+
+enum {
+    RPC_TXN_NUMBER_BYTES = 18,
+    RPC_TXN_PREFIX_BYTES_MAX = KV_KEY_BYTES_MAX - RPC_TXN_NUMBER_BYTES,
+};
+
+/* Makes the key that an add writes: the prefix, 16 hex digits of the entry's revision,
+ * and 2 of the operation's place in its list, from 0. So the keys of a prefix ascend in
+ * the order of their commits. prefix.len <= RPC_TXN_PREFIX_BYTES_MAX. */
+struct kv_bytes rpc_txn_numbered(struct kv_bytes prefix, uint64_t rev, uint32_t place,
+                                 uint8_t room[KV_KEY_BYTES_MAX]);
 
 /* ---- servers ---- */
 

@@ -247,8 +247,9 @@ static int idem_take(const struct ctl *ctl, struct kv_request *out)
 /* All that reads or writes keys. */
 static bool takes_fence(enum kv_op op)
 {
-    return op != KV_OP_STATUS && op != KV_OP_MAP && op != KV_OP_SET_W &&
-           op < KV_OP_UPGRADE && (op < KV_OP_LOCK || op > KV_OP_LOCK_INFO);
+    return op == KV_OP_ADD ||
+           (op != KV_OP_STATUS && op != KV_OP_MAP && op != KV_OP_SET_W &&
+            op < KV_OP_UPGRADE && (op < KV_OP_LOCK || op > KV_OP_LOCK_INFO));
 }
 
 /* Carries out a request. *out_result may be an error. */

@@ -74,7 +74,7 @@ const struct ctl_command ctl_commands[] = {
      "  if value KEY OP VALUE | if rev KEY OP N | if exists KEY = true|false\n"
      "  if lock NAME = TOKEN | if lease KEY OP MS\n"
      "  then|else  get KEY | put KEY VALUE [ttl 10s] | del KEY | incr KEY DELTA |\n"
-     "             range BEGIN END\n"
+     "             range BEGIN END | add PREFIX VALUE [ttl 10s]\n"
      "OP is = != '<' '>' '<=' or '>='. All keys must have the same {tag}. Where all\n"
      "that stands behind `if` is true, what stands behind `then` is carried out, else\n"
      "what stands behind `else`; all of it at one moment, or nothing.\n"

@@ -25,7 +25,7 @@ static const struct verb_row {
     int words; /* Behind the name. */
 } verb_rows[] = {
     {"get", KV_OP_GET, 1},   {"put", KV_OP_PUT, 2},     {"del", KV_OP_DEL, 1},
-    {"incr", KV_OP_INCR, 2}, {"range", KV_OP_RANGE, 2},
+    {"incr", KV_OP_INCR, 2}, {"range", KV_OP_RANGE, 2}, {"add", KV_OP_ADD, 2},
 };
 
 static const char *const test_names[] = {"=", "!=", "<", ">", "<=", ">="};
@@ -101,7 +101,7 @@ static int parse_compare(struct parse *p)
     return CTL_OK;
 }
 
-/* `ttl 10s` behind a put. */
+/* `ttl 10s` behind a put or add. */
 static int parse_ttl(struct parse *p, struct kv_txn_op *op)
 {
     const char *const *w;
@@ -133,7 +133,7 @@ static int parse_op(struct parse *p, int list)
         row = strcmp(name[0], verb_rows[i].name) == 0 ? &verb_rows[i] : row;
     }
     if (row == NULL) {
-        return ctl_fail(CTL_USAGE, "txn: \"%s\" is none of get put del incr range",
+        return ctl_fail(CTL_USAGE, "txn: \"%s\" is none of get put del incr range add",
                         name[0]);
     }
     w = take(p, row->words, row->name);
@@ -146,9 +146,9 @@ static int parse_op(struct parse *p, int list)
     p->ops_count[list]++;
     op->op = row->op;
     op->key = kv_str(w[0]);
-    if (row->op == KV_OP_PUT || row->op == KV_OP_RANGE) {
+    if (row->op == KV_OP_PUT || row->op == KV_OP_ADD || row->op == KV_OP_RANGE) {
         op->value = kv_str(w[1]);
-        return row->op == KV_OP_PUT ? parse_ttl(p, op) : CTL_OK;
+        return row->op != KV_OP_RANGE ? parse_ttl(p, op) : CTL_OK;
     }
     if (row->op == KV_OP_INCR && !number_read(w[1], true, &op->delta)) {
         return ctl_fail(CTL_USAGE, "txn: \"%s\" is not a whole number of 64 bits",
@@ -199,7 +199,7 @@ static json_t *json_one(const struct kv_txn_op *op, const struct kv_txn_result *
 {
     json_t *out = json_object();
 
-    ctl_json_bytes(out, "key", op->key);
+    ctl_json_bytes(out, "key", op->op == KV_OP_ADD ? r->value : op->key);
     if (op->op == KV_OP_RANGE) {
         ctl_json_set(out, "items", json_items(r));
         ctl_json_set(out, "more", json_boolean(r->more));
@@ -228,6 +228,10 @@ static void print_one(const struct kv_txn_op *op, const struct kv_txn_result *r)
         } else {
             (void)puts("(not found)");
         }
+        return;
+    case KV_OP_ADD:
+        ctl_print_escaped(r->value);
+        (void)fputc('\n', stdout);
         return;
     case KV_OP_DEL:
         (void)puts(r->deleted ? "deleted" : "(not found)");

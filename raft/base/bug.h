@@ -168,7 +168,10 @@
     X(K144, "a backup's moment is not confirmed", "")                                 \
     X(K153, "a del ends no fill token", "")                                           \
     X(K154, "a fill token is given before a write is applied", "")                    \
-    X(K155, "a range delete ends no fill token", "")
+    X(K155, "a range delete ends no fill token", "")                                  \
+    X(K150, "keys are numbered by the clock", "")                                     \
+    X(K151, "the adds of one transaction have one number", "")                        \
+    X(K152, "a repeated kv.add names another key", "")
 
 #ifdef KV_MUTANTS
 enum kv_bug {

@@ -4,6 +4,7 @@
  * Operations change the state one after the other and see what the ones before them
  * did. If one fails, the rows as they were are put back, newest first.
  */
+#include "raft/base/bug.h"
 #include "raft/base/err.h"
 #include "server/apply/apply_parts.h"
 #include "server/apply/number.h"
@@ -264,6 +265,22 @@ static int do_incr(struct txn_run *t, const struct rpc_txn_op *op,
     return row_set(t, op->key, kv_bytes(text, number_print(number, text)), 0);
 }
 
+static int do_add(struct txn_run *t, const struct rpc_txn_op *op, uint32_t place,
+                  struct rpc_txn_result *out)
+{
+    uint8_t *room = arena_alloc(&t->a->scratch, KV_KEY_BYTES_MAX); /* For the undo. */
+    struct kv_bytes key;
+
+    if (room == NULL) {
+        return KV_ENOMEM;
+    }
+    key = rpc_txn_numbered(op->key, KV_BUG(*t->a, K150) ? t->a->time_ms : t->rev,
+                           KV_BUG(*t->a, K151) ? 0 : place, room);
+    out->rev = t->rev;
+    out->value = keep_bytes(t, key);
+    return row_set(t, key, op->value, op->ttl_ms);
+}
+
 /* Copies rows for the answer, and where a range goes on. */
 static void keep_rows(struct txn_run *t, const struct row *rows, uint32_t count,
                       struct rpc_txn_result *out)
@@ -325,7 +342,7 @@ static int do_range(struct txn_run *t, const struct rpc_txn_op *op,
     return 0;
 }
 
-static int op_run(struct txn_run *t, const struct rpc_txn_op *op,
+static int op_run(struct txn_run *t, const struct rpc_txn_op *op, uint32_t place,
                   struct rpc_txn_result *out)
 {
     *out = (struct rpc_txn_result){.verb = op->verb};
@@ -341,6 +358,8 @@ static int op_run(struct txn_run *t, const struct rpc_txn_op *op,
         return do_incr(t, op, out);
     case RPC_TXN_RANGE:
         return do_range(t, op, out);
+    case RPC_TXN_ADD:
+        return do_add(t, op, place, out);
     case RPC_TXN_VERBS_COUNT:
         break;
     }
@@ -386,7 +405,7 @@ static int list_run(struct txn_run *t, struct txn_reader *r, uint32_t count)
     }
     for (uint32_t i = 0; i < count && rc == 0 && t->code == 0; i++) {
         txn_next_op(r, &op);
-        rc = op_run(t, &op, t->results == NULL ? &dropped : &t->results[i]);
+        rc = op_run(t, &op, i, t->results == NULL ? &dropped : &t->results[i]);
     }
     t->results_count = count;
     return rc;

@@ -5,10 +5,47 @@
 #include "rpc/text.h"
 
 enum {
-    TXN_PUT_TTL = RPC_TXN_VERBS_COUNT + 1, /* The number of a put that ends. */
+    TXN_PUT_TTL = 6, /* The number of a put that ends. */
+    TXN_ADD = 7,
 };
 
-_Static_assert((int)TXN_PUT_TTL == 6, "it is written in logs");
+_Static_assert(RPC_TXN_RANGE + 2 == TXN_PUT_TTL && RPC_TXN_VERBS_COUNT + 1 == TXN_ADD,
+               "they are written in logs");
+
+/* ---- the lists of a request ---- */
+
+static uint32_t list_count(const struct rpc_request *q, enum rpc_txn_list list)
+{
+    return q->method == RPC_KV_ADD ? list == RPC_TXN_THEN : q->txn[list].count;
+}
+
+static void list_op(const struct rpc_request *q, enum rpc_txn_list list, uint32_t i,
+                    struct rpc_txn_op *out)
+{
+    if (q->method == RPC_KV_ADD) {
+        *out = (struct rpc_txn_op){.verb = RPC_TXN_ADD,
+                                   .key = q->key,
+                                   .value = q->value,
+                                   .ttl_ms = q->options.ttl_ms};
+    } else {
+        rpc_txn_op_get(&q->txn[list], i, out);
+    }
+}
+
+bool txn_adds(const struct rpc_request *q)
+{
+    struct rpc_txn_op op;
+
+    for (enum rpc_txn_list l = RPC_TXN_THEN; l < RPC_TXN_LISTS_COUNT; l++) {
+        for (uint32_t i = 0; i < list_count(q, l); i++) {
+            list_op(q, l, i, &op);
+            if (op.verb == RPC_TXN_ADD) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
 
 /* ---- one slot ---- */
 
@@ -58,6 +95,27 @@ static int slot_add_range(struct slot_check *c, struct kv_bytes begin,
     return slot_add(c, begin);
 }
 
+/* Whatever number stands behind it, the key has the prefix's slot. */
+static int slot_add_prefix(struct slot_check *c, struct kv_bytes prefix)
+{
+    char quoted[TEXT_QUOTE_BYTES];
+
+    if (prefix.len > RPC_TXN_PREFIX_BYTES_MAX) {
+        return rpc_error_set(c->error, KV_ETOOLARGE,
+                             "add: the prefix has %zu bytes; %d are allowed, since %d "
+                             "digits follow",
+                             prefix.len, RPC_TXN_PREFIX_BYTES_MAX,
+                             RPC_TXN_NUMBER_BYTES);
+    }
+    if (slot_tag(prefix).len == prefix.len) {
+        return rpc_error_set(c->error, KV_ECROSSSLOT,
+                             "add: each key behind the prefix %s would have another "
+                             "slot; give it a {tag}, like {mail}q/",
+                             text_quote(prefix, quoted));
+    }
+    return slot_add(c, prefix);
+}
+
 /* ---- sizes ---- */
 
 static size_t compare_bytes(const struct rpc_txn_compare *c)
@@ -74,7 +132,7 @@ static size_t compare_bytes(const struct rpc_txn_compare *c)
 static size_t op_bytes(const struct rpc_txn_op *op)
 {
     static const uint8_t argument[RPC_TXN_VERBS_COUNT] = {
-        [RPC_TXN_PUT] = 4, [RPC_TXN_INCR] = 8, [RPC_TXN_RANGE] = 6};
+        [RPC_TXN_PUT] = 4, [RPC_TXN_INCR] = 8, [RPC_TXN_RANGE] = 6, [RPC_TXN_ADD] = 8};
 
     return 3 + op->key.len + argument[op->verb] + op->value.len +
            (op->verb == RPC_TXN_PUT && op->ttl_ms > 0 ? 4u : 0u);
@@ -89,15 +147,16 @@ static int list_measure(const struct rpc_request *q, enum rpc_txn_list list,
     struct rpc_txn_op op;
     int rc = 0;
 
-    for (uint32_t i = 0; i < items->count && rc == 0; i++) {
+    for (uint32_t i = 0; i < list_count(q, list) && rc == 0; i++) {
         if (list == RPC_TXN_COMPARES) {
             rpc_txn_compare_get(items, i, &compare);
             *io_bytes += compare_bytes(&compare);
             rc = slot_add(slots, compare.key);
         } else {
-            rpc_txn_op_get(items, i, &op);
+            list_op(q, list, i, &op);
             *io_bytes += op_bytes(&op);
             rc = op.verb == RPC_TXN_RANGE ? slot_add_range(slots, op.key, op.value)
+                 : op.verb == RPC_TXN_ADD ? slot_add_prefix(slots, op.key)
                                           : slot_add(slots, op.key);
         }
     }
@@ -132,15 +191,17 @@ static uint8_t *write_compare(uint8_t *p, const struct rpc_txn_compare *c)
 static uint8_t *write_op(uint8_t *p, const struct rpc_txn_op *op)
 {
     bool ends = op->verb == RPC_TXN_PUT && op->ttl_ms > 0;
+    bool adds = op->verb == RPC_TXN_ADD;
 
-    *p++ = (uint8_t)(ends ? TXN_PUT_TTL : op->verb + 1);
+    *p++ = (uint8_t)(adds ? TXN_ADD : ends ? TXN_PUT_TTL : op->verb + 1);
     p = fields_put_u16(p, op->key.len);
     p = fields_put_bytes(p, op->key);
-    if (ends) {
+    if (ends || adds) {
         p = fields_put_u32(p, op->ttl_ms);
     }
     switch (op->verb) {
     case RPC_TXN_PUT:
+    case RPC_TXN_ADD:
         p = fields_put_u32(p, op->value.len);
         return fields_put_bytes(p, op->value);
     case RPC_TXN_INCR:
@@ -165,12 +226,12 @@ static uint8_t *write_list(uint8_t *p, const struct rpc_request *q,
     struct rpc_txn_compare compare;
     struct rpc_txn_op op;
 
-    for (uint32_t i = 0; i < items->count; i++) {
+    for (uint32_t i = 0; i < list_count(q, list); i++) {
         if (list == RPC_TXN_COMPARES) {
             rpc_txn_compare_get(items, i, &compare);
             p = write_compare(p, &compare);
         } else {
-            rpc_txn_op_get(items, i, &op);
+            list_op(q, list, i, &op);
             p = write_op(p, &op);
         }
     }
@@ -209,8 +270,10 @@ int txn_encode(const struct rpc_request *q, struct arena *arena,
     }
     p = body + TXN_HEAD_BYTES;
     for (uint32_t l = 0; l < RPC_TXN_LISTS_COUNT; l++) {
-        KV_ASSERT(q->txn[l].count <= KV_TXN_OPS_MAX);
-        body[l] = (uint8_t)q->txn[l].count;
+        uint32_t count = list_count(q, (enum rpc_txn_list)l);
+
+        KV_ASSERT(count <= KV_TXN_OPS_MAX);
+        body[l] = (uint8_t)count;
         p = write_list(p, q, (enum rpc_txn_list)l);
     }
     KV_ASSERT(p == body + bytes);
@@ -288,17 +351,23 @@ void txn_next_compare(struct txn_reader *r, struct rpc_txn_compare *out)
 void txn_next_op(struct txn_reader *r, struct rpc_txn_op *out)
 {
     struct fields *f = &r->fields;
-    uint32_t number = read_enum(f, TXN_PUT_TTL) + 1;
+    uint32_t number = read_enum(f, TXN_ADD) + 1;
 
     *out = (struct rpc_txn_op){0};
-    out->verb = number == TXN_PUT_TTL ? RPC_TXN_PUT : (enum rpc_txn_verb)(number - 1);
+    out->verb = number == TXN_PUT_TTL ? RPC_TXN_PUT
+                : number == TXN_ADD   ? RPC_TXN_ADD
+                                      : (enum rpc_txn_verb)(number - 1);
     out->key = read_key(f);
     if (number == TXN_PUT_TTL) {
         out->ttl_ms = fields_u32(f);
         f->bad = f->bad || out->ttl_ms == 0;
+    } else if (number == TXN_ADD) {
+        out->ttl_ms = fields_u32(f);
+        f->bad = f->bad || out->key.len > RPC_TXN_PREFIX_BYTES_MAX;
     }
     switch (out->verb) {
     case RPC_TXN_PUT:
+    case RPC_TXN_ADD:
         out->value = read_value(f);
         return;
     case RPC_TXN_INCR:

@@ -132,7 +132,7 @@ static void txn_consider(struct noting *x, const char *did)
 {
     static const char *const verbs[RPC_TXN_VERBS_COUNT] = {
         [RPC_TXN_GET] = "get",   [RPC_TXN_PUT] = "put",     [RPC_TXN_DEL] = "del",
-        [RPC_TXN_INCR] = "incr", [RPC_TXN_RANGE] = "range",
+        [RPC_TXN_INCR] = "incr", [RPC_TXN_RANGE] = "range", [RPC_TXN_ADD] = "add",
     };
     const struct rpc_txn_items *lists = x->req->rpc.txn;
 

@@ -138,6 +138,7 @@ static int need_op(const struct asking *a, const struct rpc_txn_op *op)
     case RPC_TXN_GET:
         return need_key(a, rpc_method_needs(RPC_KV_GET), op->key);
     case RPC_TXN_PUT:
+    case RPC_TXN_ADD: /* Who may a prefix may all that begin with it. */
         return need_key(a, put_needs(rpc_method_needs(RPC_KV_PUT), op->ttl_ms),
                         op->key);
     case RPC_TXN_DEL:

@@ -82,6 +82,7 @@ struct command group_command_of(const struct group *g, const struct request *req
         c.delta = q->delta;
         return c;
     case RPC_KV_TXN:
+    case RPC_KV_ADD:
         c.kind = COMMAND_KV_TXN;
         c.txn = req->txn;
         return c;

@@ -1,5 +1,6 @@
 /* server/request/node_request.c - decodes requests and hands them on by their kind. */
 #include "raft/base/err.h"
+#include "rpc/level.h"
 #include "rpc/slot.h"
 #include "rpc/token.h"
 #include "server/request/count.h"
@@ -155,6 +156,24 @@ static void request_deadline(struct node *n, struct request *req)
 
 /* ---- routing ---- */
 
+/* Numbered keys wait for their level. True: it was answered. */
+static bool request_is_early(const struct node *n, struct request *req)
+{
+    if ((n->map_known && n->map.level >= LEVEL_PATTERNS) || !txn_adds(&req->rpc)) {
+        return false;
+    }
+    if (!n->map_known || req->origin == REQ_FROM_PEER) {
+        reply_error(req, KV_ENOLEADER,
+                    "this node has not heard of the cluster's feature level yet");
+    } else {
+        reply_error(req, KV_EBADREQUEST,
+                    "numbered keys need feature level %d, the cluster has %u; run: "
+                    "kvctl cluster upgrade",
+                    LEVEL_PATTERNS, n->map.level);
+    }
+    return true;
+}
+
 /* A txn's lists live in the decoder: its command is made here. */
 static void request_txn(struct node *n, struct request *req)
 {
@@ -163,9 +182,9 @@ static void request_txn(struct node *n, struct request *req)
 
     if (rc != 0) {
         reply_error(req, rc == KV_ENOMEM ? KV_EBUSY : rc, "%s", error.text);
-        return;
+    } else if (!request_is_early(n, req)) {
+        router_submit(n, req);
     }
-    router_submit(n, req);
 }
 
 static void request_range(struct node *n, struct request *req)
@@ -202,7 +221,9 @@ static void request_route(struct node *n, struct request *req)
         if (fill_is_asked(req) && fill_refuses(n, req)) {
             return;
         }
-        if (req->rpc.options.level == RPC_QUORUM && !fill_is_asked(req)) {
+        if (req->rpc.method == RPC_KV_ADD) {
+            request_txn(n, req);
+        } else if (req->rpc.options.level == RPC_QUORUM && !fill_is_asked(req)) {
             stages_enter(req, TRACE_PEERS, req->begin_us);
             quorum_submit(n, req);
         } else {

@@ -77,9 +77,23 @@ static void encode_delrange(struct buf *b, uint32_t msgid, const struct reply_re
     rpc_reply_delrange(b, msgid, &result);
 }
 
-static void encode_txn(struct buf *b, uint32_t msgid, const struct reply_result *r)
+/* The key of a kv.add follows from its revision, which a receipt keeps. */
+static void encode_txn(struct buf *b, const struct request *req,
+                       const struct reply_result *r)
 {
-    rpc_reply_txn(b, msgid, &r->at, r->succeeded, r->rev, r->results, r->results_count);
+    const struct rpc_request *q = &req->rpc;
+    uint8_t room[KV_KEY_BYTES_MAX];
+
+    if (q->method == RPC_KV_ADD) {
+        uint64_t rev =
+            KV_BUG(req->node->config, K152) ? r->at.rev + r->at.repeated : r->rev;
+
+        rpc_reply_add(b, q->msgid, &r->at, rpc_txn_numbered(q->key, rev, 0, room),
+                      r->rev);
+    } else {
+        rpc_reply_txn(b, q->msgid, &r->at, r->succeeded, r->rev, r->results,
+                      r->results_count);
+    }
 }
 
 /* Of a lock, semaphore or election. */
@@ -151,7 +165,8 @@ static void encode_result(struct buf *b, struct request *req,
         rpc_reply_incr(b, msgid, &r->at, r->number, r->rev);
         return;
     case RPC_KV_TXN:
-        encode_txn(b, msgid, r);
+    case RPC_KV_ADD:
+        encode_txn(b, req, r);
         return;
     case RPC_KV_DELRANGE:
         encode_delrange(b, msgid, r);

@@ -116,7 +116,7 @@ static void operations_are_checked(void **state)
         int error;
         const char *why;
     } wrongs[] = {
-        {KV_ERR_INVALID, "a transaction holds get, put, del, incr and range only"},
+        {KV_ERR_INVALID, "a transaction holds get, put, del, incr, range and add only"},
         {KV_ERR_TOO_LARGE, "a key of the transaction is longer than 480 bytes"},
         {KV_ERR_INVALID, "a value of the transaction is nil"},
         {KV_ERR_TOO_LARGE, "a value of the transaction is longer than 1 MiB"},

@@ -283,6 +283,7 @@ static inline void op_sizes(enum rpc_txn_verb verb, struct field out[ITEM_FIELDS
     case RPC_TXN_DEL:
         return;
     case RPC_TXN_PUT:
+    case RPC_TXN_ADD:
         out[1] = VALUE("value");
         out[2] = NUMBER("ttl_ms", 1, KV_TTL_MS_MAX);
         return;

@@ -438,6 +438,10 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
     case RPC_KV_INCR:
         rpc_reply_incr(b, 1, &at, r->number, r->rev);
         return;
+    case RPC_KV_ADD:
+        rpc_reply_add(b, 1, &at, r->value.len > 0 ? r->value : kv_bytes_str("k"),
+                      r->rev);
+        return;
     case RPC_KV_TXN:
         rpc_reply_txn(b, 1, &at, r->succeeded, r->rev, s->results, s->results_count);
         return;

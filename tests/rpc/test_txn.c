@@ -125,11 +125,12 @@ static void sample_make(struct sample *s, struct prng *p)
 
             op->verb = (enum rpc_txn_verb)prng_below(p, RPC_TXN_VERBS_COUNT);
             op->key = random_bytes(p, room[0], 1, 64);
-            if (op->verb == RPC_TXN_PUT || op->verb == RPC_TXN_RANGE) {
+            if (op->verb == RPC_TXN_PUT || op->verb >= RPC_TXN_RANGE) {
                 op->value = random_bytes(p, room[1], op->verb == RPC_TXN_RANGE, 64);
             }
             op->delta = op->verb == RPC_TXN_INCR ? (int64_t)test_random_u64(p) : 0;
-            op->ttl_ms = op->verb == RPC_TXN_PUT && prng_below(p, 2) == 0
+            op->ttl_ms = (op->verb == RPC_TXN_PUT || op->verb == RPC_TXN_ADD) &&
+                                 prng_below(p, 2) == 0
                              ? 1 + (uint32_t)prng_below(p, KV_TTL_MS_MAX)
                              : 0;
             op->limit = op->verb == RPC_TXN_RANGE ? (uint32_t)prng_below(p, 10001) : 0;

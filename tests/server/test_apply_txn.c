@@ -390,7 +390,7 @@ static bool model_run(struct model *m, const struct rpc_txn_op *ops, uint32_t co
 static struct rpc_txn_op random_op(struct prng *p)
 {
     static const char *const values[] = {"0", "1", "2", "w"};
-    struct rpc_txn_op op = op_of((enum rpc_txn_verb)prng_below(p, RPC_TXN_VERBS_COUNT),
+    struct rpc_txn_op op = op_of((enum rpc_txn_verb)prng_below(p, RPC_TXN_ADD),
                                  model_keys[prng_below(p, MODEL_KEYS)], NULL);
 
     if (op.verb == RPC_TXN_PUT) {

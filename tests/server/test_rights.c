@@ -9,7 +9,7 @@ static const char *needs_of(enum rpc_method method)
         const char *names, *needs;
     } rows[] = {
         {"kv.get kv.range kv.count bf.exists bf.mexists bf.info ", "r"},
-        {"kv.put ", "w"},
+        {"kv.put kv.add ", "w"},
         {"kv.del kv.delrange ", "d"},
         {"kv.cas kv.incr kv.getset bf.reserve bf.add bf.madd bf.load ", "rw"},
         {"kv.txn ", "r"},
@@ -134,11 +134,9 @@ static void assert_txn_needs(struct net *net, const struct rpc_txn *txn,
 
 static void each_item_of_a_transaction_needs_what_its_method_does(void **state)
 {
-    static const char *const needs[RPC_TXN_VERBS_COUNT] = {[RPC_TXN_GET] = "r",
-                                                           [RPC_TXN_PUT] = "w",
-                                                           [RPC_TXN_DEL] = "d",
-                                                           [RPC_TXN_INCR] = "rw",
-                                                           [RPC_TXN_RANGE] = "r"};
+    static const char *const needs[RPC_TXN_VERBS_COUNT] = {
+        [RPC_TXN_GET] = "r",   [RPC_TXN_PUT] = "w",   [RPC_TXN_DEL] = "d",
+        [RPC_TXN_INCR] = "rw", [RPC_TXN_RANGE] = "r", [RPC_TXN_ADD] = "w"};
     struct rpc_txn_compare compare = {.key = kv_bytes_str("{a}x"), .rev = 1};
     struct rpc_txn_op op = {.key = compare.key, .value = kv_bytes_str("{a}y")};
     struct net *net = *state;

@@ -251,7 +251,7 @@ static void wish_key(struct wish *w)
 
 static struct rpc_txn_op op_new(struct wish *w)
 {
-    struct rpc_txn_op op = {.verb = guests_draw(w->c, RPC_TXN_VERBS_COUNT), .delta = 1};
+    struct rpc_txn_op op = {.verb = guests_draw(w->c, RPC_TXN_ADD), .delta = 1};
 
     if (op.verb == RPC_TXN_RANGE) {
         uint32_t from = guests_draw(w->c, GUESTS_TAG_PLACES - 1);
