@@ -614,6 +614,11 @@ static void lock_fill(struct kv_call *call, const struct kv_request *from)
     if (q->options.owner.len > 0) {
         q->options.has |= RPC_OPT_BIT(RPC_OPT_owner);
     }
+    if (from->op == KV_OP_LOCK_INFO && from->wait_ms > 0) {
+        q->options.after = from->lock_token;
+        q->options.wait_ms = from->wait_ms;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_after) | RPC_OPT_BIT(RPC_OPT_wait_ms);
+    }
     if (from->op != KV_OP_LOCK) {
         q->options.ttl_ms = from->ttl_ms;
         q->options.has |= from->ttl_ms > 0 ? RPC_OPT_BIT(RPC_OPT_ttl_ms) : 0;
@@ -621,6 +626,8 @@ static void lock_fill(struct kv_call *call, const struct kv_request *from)
     }
     q->permits = from->permits == 0 ? 1 : from->permits;
     q->options.value = q->value;
+    q->options.under = bytes_take(call, from->expected);
+    q->options.has |= q->options.under.len > 0 ? RPC_OPT_BIT(RPC_OPT_under) : 0;
     q->options.ttl_ms = from->ttl_ms == 0 ? KV_LOCK_TTL_MS_DEFAULT : from->ttl_ms;
     q->options.wait_ms = from->wait_ms;
     q->options.has |= RPC_OPT_BIT(RPC_OPT_ttl_ms) | RPC_OPT_BIT(RPC_OPT_wait_ms) |

@@ -154,6 +154,7 @@ enum kv_op {
     KV_OP_FILTER_DUMP, /* key; value: from which part, and its head. -> value */
     KV_OP_FILTER_LOAD, /* key; value: parts. */
     KV_OP_ADD,         /* Writes a numbered key. */
+    KV_OP_WAITS,       /* -> value: who waits for which lock (docs/deadlocks.md) */
 };
 
 /* Bits of kv_request.change. */
@@ -452,6 +453,23 @@ static inline struct kv_request kv_lock(struct kv_view name, struct kv_view owne
     return request;
 }
 
+/* A lock that the caller holds. */
+struct kv_held {
+    struct kv_view name;
+    uint64_t token;
+};
+
+/* Adds to a kv_lock(): these, up to 16, stay held until it has this one. If that closes
+ * a ring, one wait of the ring ends: not held, place 0, and `told` says why. Release
+ * yours then. `held` is read until the call began. */
+static inline struct kv_request kv_under(struct kv_request lock,
+                                         const struct kv_held *held, size_t count)
+{
+    lock.expected = kv_mem(held, count * sizeof *held);
+    lock.delta = (int64_t)count;
+    return lock;
+}
+
 /* -> ttl_ms; KV_ERR_FENCED: it is lost */
 static inline struct kv_request kv_lock_keepalive(struct kv_view name, uint64_t token)
 {
@@ -470,10 +488,24 @@ static inline struct kv_request kv_lock_release(struct kv_view name, uint64_t to
     return request;
 }
 
-/* -> items (key: owner, value: what it shows, rev: token), permits, waiting */
+/* -> items (key: owner, value: what it shows, rev: token), permits, waiting,
+ * token: the last that was given, 0 while nobody holds it */
 static inline struct kv_request kv_lock_info(struct kv_view name)
 {
     return kv_request_make(KV_OP_LOCK_INFO, name);
+}
+
+/* The same, as soon as `token` is another than `after`, or else after wait_ms: 1 to
+ * 45,000. Ask again with the token of the result. */
+static inline struct kv_request kv_lock_next(struct kv_view name, uint64_t after,
+                                             uint32_t wait_ms)
+{
+    struct kv_request request = kv_lock_info(name);
+
+    request.lock_token = after;
+    request.wait_ms = wait_ms;
+    request.deadline_ms = 3 * wait_ms + 3000; /* A third of it is no silence yet. */
+    return request;
 }
 
 /* Changes W, the replicas of a group that must hold a write before it is acknowledged:
@@ -811,7 +843,7 @@ struct kv_result {
     uint32_t level;              /* upgrade, replace: the cluster's feature level, */
     uint64_t epoch;              /* the epoch of its map, */
     uint64_t bytes;              /* what is copied for it, */
-    struct kv_view told;         /* and all that as a sentence. */
+    struct kv_view told;         /* and all that as a sentence. lock: a deadlock. */
     const struct kv_move *moves; /* moves */
     size_t moves_count;
     const struct kv_door_info *door; /* door; NULL otherwise. */

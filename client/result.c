@@ -400,6 +400,7 @@ int kv_result_build(struct kv_client *c, const struct kv_call *call,
     case KV_OP_TXN:
         return kv_txn_results(c, reply, out);
     case KV_OP_LOCK_INFO:
+        out->token = reply->last_token;
         return build_holders(c, reply, out);
     case KV_OP_STATUS:
         return build_status(c, reply, out);

@@ -4,6 +4,8 @@
 #include <signal.h>
 #include <stdio.h>
 
+#include "rpc/waits.h"
+
 enum {
     CATCH_UP_TURNS = 3, /* Of the private loop, before it takes a new call. */
 };
@@ -46,6 +48,7 @@ static const struct start_row {
     [KV_OP_USER_LIST] = {RPC_USER_LIST, false, false},
     [KV_OP_DOOR] = {RPC_CLUSTER_DOOR, false, false},
     [KV_OP_AUDIT_SEALS] = {RPC_AUDIT_SEALS, false, false},
+    [KV_OP_WAITS] = {RPC_CLUSTER_WAITS, false, false},
     [KV_OP_FACTS] = {RPC_CLUSTER_FACTS, false, false},
     [KV_OP_NOTE] = {RPC_CLUSTER_NOTE, false, true},
     [KV_OP_CLOSE] = {RPC_CLUSTER_CLOSE, false, false},
@@ -216,6 +219,29 @@ static void fill_take(const struct kv_request *q, struct rpc_options *o)
     }
 }
 
+/* Makes `expected` of a lock what kv_under() has named, as bytes in `packed`. */
+static int under_pack(struct kv_client *c, struct kv_request *q, struct buf *packed)
+{
+    const struct kv_held *held = (const void *)q->expected.data;
+    size_t count = q->delta > 0 ? q->expected.len / sizeof *held : 0;
+    uint8_t bytes[RPC_UNDER_BYTES_MAX], *end = bytes;
+
+    for (size_t i = 0; i < count; i++) {
+        struct rpc_under one = {kv_bytes(held[i].name.data, held[i].name.len),
+                                held[i].token};
+
+        if (i == RPC_UNDER_MAX || one.lock.data == NULL || one.lock.len == 0 ||
+            one.lock.len > KV_LOCK_NAME_BYTES_MAX || one.token == 0) {
+            return refuse(c, KV_EINVAL,
+                          "under takes 16 locks of up to 256 bytes, with their tokens");
+        }
+        end = rpc_under_put(end, &one);
+    }
+    buf_append(packed, bytes, (size_t)(end - bytes));
+    q->expected = kv_mem(packed->data, packed->len);
+    return packed->error == 0 ? 0 : refuse(c, KV_ENOMEM, kv_strerror(KV_ENOMEM));
+}
+
 /* The common part. */
 static int start(struct kv_client *c, const struct kv_request *request,
                  kv_callback callback, void *ctx)
@@ -243,6 +269,11 @@ static int start(struct kv_client *c, const struct kv_request *request,
             return refuse(c, rc, wrong);
         }
         spec.request.value = kv_mem(packed.data, packed.len);
+    }
+    rc = request->op == KV_OP_LOCK ? under_pack(c, &spec.request, &packed) : 0;
+    if (rc != 0) {
+        buf_close(&packed);
+        return rc;
     }
     spec.method = start_rows[request->op].method;
     rc = kv_call_begin(c, &spec, &call);

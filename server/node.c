@@ -17,6 +17,7 @@
 #include "server/admin/gather.h"
 #include "server/admin/metrics.h"
 #include "server/watch/leaders.h"
+#include "server/deadlock.h"
 #include "server/door/audit.h"
 #include "server/door/door.h"
 #include "server/node_parts.h"
@@ -254,6 +255,7 @@ void node_free(struct node *n)
     lock_views_free(n);
     gather_free(n);
     router_free(n->router);
+    deadlock_free(n);
     quorums_free(n->quorums);
     ranges_free(n->ranges);
     cluster_map_free(n->cluster_map);
@@ -393,6 +395,7 @@ void node_tick(struct node *n)
     peers_tick(n);
     router_tick(n);
     gather_tick(n);
+    deadlock_tick(n);
     quorum_tick(n);
     watches_tick(n);
     conns_tick(n);
@@ -422,6 +425,7 @@ uint64_t node_deadline_ms(const struct node *n)
     first = KV_MIN(first, peers_deadline_ms(n->peers));
     first = KV_MIN(first, router_deadline_ms(n->router));
     first = KV_MIN(first, gather_deadline_ms(n));
+    first = KV_MIN(first, deadlock_deadline_ms(n));
     first = KV_MIN(first, quorum_deadline_ms(n));
     first = KV_MIN(first, watches_deadline_ms(n));
     first = KV_MIN(first, leaders_deadline_ms(n));

@@ -115,6 +115,7 @@ struct news;
 struct roster;
 struct unwanted;
 struct agree;
+struct deadlock;
 struct door;
 struct redis;
 struct run;
@@ -164,10 +165,11 @@ struct node {
     struct unwanted *unwanted;       /* cluster/unwanted.c: replicas that go */
     struct metrics *metrics;         /* server/admin/metrics.c */
     struct gather *gather;           /* admin/gather.c: NULL until somebody looks */
-    struct stages *stages;           /* server/stages.c */
-    struct upkeep *upkeep;           /* server/upkeep.c: sweeping and scrubbing */
-    struct ranges *ranges;           /* server/request/range.c */
-    struct quorums *quorums;         /* server/request/quorum_read.c: quorum reads */
+    struct deadlock *deadlock; /* server/deadlock.c: NULL while none is looked for */
+    struct stages *stages;     /* server/stages.c */
+    struct upkeep *upkeep;     /* server/upkeep.c: sweeping and scrubbing */
+    struct ranges *ranges;     /* server/request/range.c */
+    struct quorums *quorums;   /* server/request/quorum_read.c: quorum reads */
     struct index_reads *index_reads; /* server/request/index_read.c */
     struct lock_views *lock_views;   /* server/request/lock_view.c */
     struct watches *watches;         /* server/watch/watch.c */

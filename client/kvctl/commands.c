@@ -87,7 +87,9 @@ const struct ctl_command ctl_commands[] = {
      "The command gets KVCTL_FENCE=NAME:TOKEN, which kvctl get, put... take as\n"
      "--fence: they are refused (status 4) once a newer holder was seen. When the\n"
      "lock is lost the command, and all that it started, gets SIGTERM, 5s later\n"
-     "SIGKILL. Ends with the command's status.\n",
+     "SIGKILL. Ends with the command's status.\n"
+     "A lock within the command knows of this one by KVCTL_UNDER: of those that wait\n"
+     "for each other, the last that came ends with status 1, and says why.\n",
      CTL_BIT(TTL) | CTL_BIT(WAIT), 1, CTL_WORDS_MAX, ctl_lock},
     {"sem", "NAME N -- COMMAND...", "the same, for up to N commands at a time",
      "  kvctl sem cpu 4 -- make\n"
@@ -95,8 +97,15 @@ const struct ctl_command ctl_commands[] = {
      CTL_BIT(TTL) | CTL_BIT(WAIT), 2, CTL_WORDS_MAX, ctl_sem},
     {"election", "NAME [VALUE -- COMMAND...]", "the same, and VALUE is shown",
      "  kvctl election web 10.0.0.7:80 -- ./serve   runs while it leads\n"
-     "  kvctl election web                          who leads\n",
-     CTL_BIT(TTL) | CTL_BIT(WAIT), 1, CTL_WORDS_MAX, ctl_election},
+     "  kvctl election web                          who leads\n"
+     "  kvctl election web --follow                 and who leads next\n",
+     CTL_BIT(TTL) | CTL_BIT(WAIT) | CTL_BIT(FOLLOW) | CTL_BIT(COUNT), 1, CTL_WORDS_MAX,
+     ctl_election},
+    {"waits", "", "show who waits for which lock",
+     "  kvctl waits\n"
+     "  kvctl waits -o json\n"
+     "Locks, semaphores and elections of all groups, the longest wait first.\n",
+     0, 0, 0, ctl_waits},
     {"status", "", "show nodes and groups",
      "  kvctl status\n"
      "  kvctl status -o json\n"

@@ -76,6 +76,7 @@ enum ctl_format {
     X(ROUTING, "routing", 0, true, "leader       or endpoints: they forward")          \
     X(SEED, "seed", 0, true, "1            of keys, mix and values")                   \
     X(TTL, "ttl", 0, true, "10s          of the lease, key or certificate")            \
+    X(FOLLOW, "follow", 0, false, "a line for each leader, until it is ended")         \
     X(WAIT, "wait", 0, true, "1m           at most so long; 0: not at all")            \
     X(FENCE, "fence", 0, true,                                                         \
       "NAME:TOKEN   only as the lock's newest holder (KVCTL_FENCE)")                   \
@@ -434,6 +435,12 @@ int ctl_fence(struct ctl *ctl, struct kv_request *request);
 int ctl_lock(struct ctl *ctl);
 int ctl_sem(struct ctl *ctl);
 int ctl_election(struct ctl *ctl);
+
+/* ---- waits.c ---- */
+
+int ctl_waits(struct ctl *ctl);
+/* `election NAME --follow` */
+int ctl_election_follow(struct ctl *ctl);
 
 /* ---- the commands: the other kvctl_*.c ---- */
 

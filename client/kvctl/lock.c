@@ -4,6 +4,9 @@
  * lease may have run out because no node answers, the command and all that it started
  * are told to end (SIGTERM), and ended 5 s later (SIGKILL). Time counts from before a
  * call was sent. A run that is ended while it waits gives its place back.
+ *
+ * KVCTL_UNDER tells a kvctl within the command which locks are held around it:
+ * TOKEN:NAME in hex, with commas between.
  */
 #include "client/kvctl/ctl.h"
 
@@ -15,6 +18,8 @@
 #include <sys/random.h>
 #include <unistd.h>
 #include <uv.h>
+
+#include "rpc/waits.h"
 
 enum {
     LOCK_TTL_MS_DEFAULT = 10000,
@@ -35,6 +40,10 @@ struct ctl_lock {
     const char *name;
     struct kv_request ask; /* What acquire says. */
     char owner[LOCK_OWNER_BYTES];
+    struct kv_held under[RPC_UNDER_MAX]; /* The innermost first. */
+    size_t under_count;
+    bool must_ask;  /* Once more, whatever the time is. */
+    bool is_victim; /* Of a deadlock; that was said. */
     uint32_t ttl_ms;
     uint64_t wait_until;  /* UINT64_MAX: as long as a node answers. */
     uint64_t answered_at; /* When one did last, or the waiting began. */
@@ -86,6 +95,53 @@ static int owner_draw(struct ctl_lock *l)
     return CTL_OK;
 }
 
+/* Reads KVCTL_UNDER, as far as it is what kvctl writes. */
+static void under_read(struct ctl_lock *l)
+{
+    const char *text = getenv("KVCTL_UNDER");
+
+    while (text != NULL && *text >= '1' && *text <= '9' &&
+           l->under_count < RPC_UNDER_MAX) {
+        char *colon = NULL;
+        uint64_t token = strtoull(text, &colon, 10);
+        size_t digits = *colon == ':' ? strcspn(colon + 1, ",") : 0;
+        uint8_t *name = arena_alloc(&l->ctl->arena, KV_LOCK_NAME_BYTES_MAX);
+
+        if (name == NULL || digits == 0 || digits / 2 > KV_LOCK_NAME_BYTES_MAX ||
+            ctl_hex_read(kv_mem(colon + 1, digits), name) == 0) {
+            return;
+        }
+        l->under[l->under_count++] = (struct kv_held){kv_mem(name, digits / 2), token};
+        text = colon[1 + digits] == ',' ? colon + digits + 2 : NULL;
+    }
+}
+
+/* The same for the command, with this lock. */
+static const char *under_variable(const struct ctl_lock *l)
+{
+    struct ctl *ctl = l->ctl;
+    const char *text =
+        ctl_text(ctl, "KVCTL_UNDER=%llu:%s", (unsigned long long)l->token,
+                 ctl_hex(ctl, (const uint8_t *)l->name, strlen(l->name)));
+
+    for (size_t i = 0; i < l->under_count && i + 1 < RPC_UNDER_MAX; i++) {
+        const struct kv_held *h = &l->under[i];
+
+        text = ctl_text(ctl, "%s,%llu:%s", text, (unsigned long long)h->token,
+                        ctl_hex(ctl, (const uint8_t *)h->name.data, h->name.len));
+    }
+    return text;
+}
+
+/* What others are shown of this run: "host:pid". */
+static const char *who_am_i(struct ctl *ctl)
+{
+    char host[64 + 1] = "";
+
+    (void)gethostname(host, sizeof host - 1);
+    return ctl_text(ctl, "%s:%ld", host, (long)getpid());
+}
+
 /* The lock is in the arena: a keepalive may still be answered when its command is over.
  * CTL_OK, or a status after a message. */
 static int lock_begin(struct ctl *ctl, struct ctl_lock **out)
@@ -126,6 +182,9 @@ static int lock_begin(struct ctl *ctl, struct ctl_lock **out)
     l->answered_at = now_ms();
     l->ask = kv_lock(kv_str(l->name), kv_str(l->owner));
     l->ask.ttl_ms = ttl_ms;
+    l->ask.value = kv_str(who_am_i(ctl));
+    under_read(l);
+    l->ask = kv_under(l->ask, l->under, l->under_count);
     *out = l;
     return CTL_OK;
 }
@@ -163,6 +222,12 @@ static int lock_unanswered(struct ctl_lock *l, const struct kv_result *r)
                        ? next >= l->answered_at + l->ctl->timeout_ms
                        : next >= l->wait_until;
 
+    if (l->ask.expected.len > 0 && is_final(r->error)) {
+        /* An older cluster, or another user than around it: the lock works without. */
+        l->ask = kv_under(l->ask, NULL, 0);
+        l->must_ask = true;
+        return CTL_NO;
+    }
     if (is_over || is_final(r->error)) {
         return ctl_result_fail(l->ctl, r);
     }
@@ -189,6 +254,7 @@ static int lock_ask(struct ctl_lock *l)
          * after half of it. The place in the queue is kept between questions. */
         l->ask.deadline_ms = KV_MIN(l->ask.deadline_ms, l->ttl_ms / 2);
     }
+    l->must_ask = false;
     status = ctl_loop_call(l->ctl, l->ask, &r);
     if (status != CTL_OK) {
         return status;
@@ -201,6 +267,11 @@ static int lock_ask(struct ctl_lock *l)
         l->oldest = r->oldest;
         l->valid_until = begin + r->ttl_ms;
         l->keepalive_at = begin + r->ttl_ms / 3;
+    } else if (r->error == 0 && r->told.len > 0) {
+        l->is_victim = true;
+        status = ctl_fail(CTL_NO, "%s %s: deadlock: %s; gave up the place",
+                          l->ctl->command->name, ctl_escape(l->ctl, kv_str(l->name)),
+                          ctl_escape(l->ctl, r->told));
     } else {
         status = r->error == 0 ? CTL_NO : lock_unanswered(l, r);
     }
@@ -220,8 +291,9 @@ static int lock_get(struct ctl_lock *l)
             l->token = 0;
             status = CTL_NO;
         }
-    } while (status == CTL_NO && now_ms() < l->wait_until);
-    if (status == CTL_NO) {
+    } while (status == CTL_NO && !l->is_victim &&
+             (l->must_ask || now_ms() < l->wait_until));
+    if (status == CTL_NO && !l->is_victim) {
         lock_leave(l);
         return ctl_fail(CTL_NO, "%s is held by somebody else. See: kvctl lock info %s",
                         l->name, l->name);
@@ -274,18 +346,19 @@ static uint64_t lock_keep(struct ctl_lock *l)
 
 /* ---- the command ---- */
 
-/* Starts the command with KVCTL_FENCE. CTL_OK or an exit status. */
+/* Starts the command with KVCTL_FENCE and KVCTL_UNDER. CTL_OK or an exit status. */
 static int child_start(struct ctl_lock *l, const char *const *words)
 {
     unsigned long long token = l->token;
-    const char *variables[4] = {
+    const char *variables[5] = {
         l->oldest == l->token ? ctl_text(l->ctl, "KVCTL_FENCE=%s:%llu", l->name, token)
                               : ctl_text(l->ctl, "KVCTL_FENCE=%s:%llu,%llu", l->name,
                                          token, (unsigned long long)l->oldest)};
     const struct ctl_child c = {
         .words = words, .variables = variables, .input = -1, .is_bound = true};
 
-    ctl_variables(l->ctl, variables + 1);
+    variables[1] = under_variable(l);
+    ctl_variables(l->ctl, variables + 2);
     return ctl_child_start(&c, &l->scratch, &l->child);
 }
 
@@ -479,6 +552,9 @@ int ctl_election(struct ctl *ctl)
     struct ctl_lock *l;
     int status;
 
+    if (ctl_has(ctl, CTL_OPT_FOLLOW) || ctl_has(ctl, CTL_OPT_COUNT)) {
+        return ctl_election_follow(ctl);
+    }
     if (ctl->words_count == 1 && ctl->words_ended < 0) {
         return info_print(ctl, ctl->words[0]);
     }

@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #include "rpc/text.h"
+#include "rpc/waits.h"
 #include "server/apply/fields.h"
 #include "server/request/reply.h"
 
@@ -176,6 +177,19 @@ static int need_txn(const struct asking *a, const struct rpc_request *q)
     return rc;
 }
 
+/* Who names a lock as his own can get its waiters given up. */
+static int need_lock(const struct asking *a, const struct rpc_request *q)
+{
+    struct kv_bytes rest = q->options.under;
+    struct rpc_under one;
+    int rc = need_key(a, USER_LOCK, q->key);
+
+    while (rc == 0 && rpc_under_next(&rest, &one)) {
+        rc = need_key(a, USER_LOCK, one.lock);
+    }
+    return rc;
+}
+
 static int need_method(const struct asking *a, const struct rpc_request *q)
 {
     uint32_t actions = rpc_method_needs(q->method);
@@ -206,6 +220,7 @@ static int need_method(const struct asking *a, const struct rpc_request *q)
         return q->is_range ? need_range(a, actions, q->begin, q->end)
                            : need_key(a, actions, q->key);
     case RPC_KIND_LOCK:
+        return need_lock(a, q);
     case RPC_KIND_RUN:
         return need_key(a, actions, q->key);
     case RPC_KIND_NODE:
@@ -302,6 +317,9 @@ static int guest_check(struct node *n, struct request *req, struct rpc_error *er
              : need_method(&a, q);
     if (rc == 0 && q->options.fence_lock.len > 0 && !KV_BUG(n->config, K129)) {
         rc = need_key(&a, USER_LOCK, q->options.fence_lock);
+    }
+    if (rc == 0 && q->method == RPC_CLUSTER_WAITS) {
+        rc = sign(req, &a, a.rights);
     }
     if (rc == 0 && (q->method == RPC_USER_SET ||
                     (req->origin == REQ_FROM_DOOR && !req->run.is_own))) {

@@ -4,6 +4,7 @@
  *   acquire ──applied──► holds ──────────────────────────────► answered
  *                          └► waits ──granted───────────────► answered
  *                               ├──wait_ms over──CANCEL────► answered: not acquired
+ *                               ├──in a deadlock──CANCEL───► answered: why not
  *                               └──deadline first───────► answered: the place is kept
  *
  * The state says who holds and who waits; the leader only decides when to propose
@@ -15,6 +16,7 @@
 #include "server/group/group_parts.h"
 
 #include "raft/base/portion.h"
+#include "server/deadlock.h"
 
 enum {
     LOCK_LOOK_MS = 100,   /* While there are leases, the loop should come by. */
@@ -22,6 +24,7 @@ enum {
     LOCK_GRACE_MS = 1000, /* Nothing ends then, for so long: keepalives may queue. */
     LOCK_RETRY_MS = 20,   /* Until a proposal that was not taken is made again. */
     LOCK_ANSWER_MS = 50,  /* Left of a deadline for the answer to come back. */
+    LOCK_REREAD_MS = 250, /* The same for a follower, who is read for again. */
     LOCK_DUE_MAX = 128,   /* Looked at in a turn. */
     LOCK_SCAN_ROWS = 256, /* Rows of locks read in a turn, when a term begins. */
     LOCK_SCAN_BYTES = 256 * 1024,
@@ -67,6 +70,16 @@ static void answer_not_held(struct group *g, struct request *req, uint32_t place
     reply_result(req, &reply);
 }
 
+/* Its place is gone, by its own will or as the victim of a deadlock. */
+static void answer_gave_up(struct group *g, struct request *req, const struct lease *l)
+{
+    struct reply_result reply = {.at = at_applied(g)};
+
+    reply.lock =
+        (struct rpc_lock_result){.ttl_ms = ttl_of(req), .deadlock = l->deadlock};
+    reply_result(req, &reply);
+}
+
 static void answer_release(struct group *g, struct request *req, bool released)
 {
     struct reply_result reply = {.at = at_applied(g), .released = released};
@@ -83,6 +96,7 @@ static void lease_begin(struct group *g, struct kv_bytes name, uint16_t slot,
     struct lease_ask ask = {.name = name,
                             .owner = c->owner,
                             .id = c->id,
+                            .since_ms = g->now_ms,
                             .deadline_ms = g->now_ms + c->ttl_ms,
                             .ttl_ms = c->ttl_ms,
                             .slot = slot,
@@ -113,7 +127,7 @@ static void lease_end(struct group *g, const struct apply_result *r)
     struct request *req = l == NULL ? NULL : lease_take_request(l);
 
     if (req != NULL && (l->gave_up || r->lock.gave_back)) {
-        answer_not_held(g, req, 0);
+        answer_gave_up(g, req, l);
     } else if (req != NULL) {
         group_reroute(g, req, false); /* It asked behind what ended its claim. */
     }
@@ -144,15 +158,64 @@ static void lease_renew(struct group *g, struct lease *l)
     }
 }
 
-/* ---- what was applied ---- */
+/* ---- followers: `info` that waits for another holder ---- */
 
 static uint64_t wait_end_ms(const struct group *g, const struct request *req)
 {
     uint64_t left = req->deadline_ms - KV_MIN(req->deadline_ms, g->now_ms);
-    uint64_t hard = req->deadline_ms - KV_MIN(left / 4, (uint64_t)LOCK_ANSWER_MS);
+    uint64_t answer_ms = req->is_write ? LOCK_ANSWER_MS : LOCK_REREAD_MS;
 
-    return KV_MIN(g->now_ms + req->rpc.options.wait_ms, hard);
+    return KV_MIN(g->now_ms + req->rpc.options.wait_ms,
+                  req->deadline_ms - KV_MIN(left / 4, answer_ms));
 }
+
+static void follower_begin(struct group *g, struct request *req)
+{
+    struct lease_ask ask = {.name = req->rpc.key,
+                            .owner = kv_bytes_str("-"),
+                            .id = LEASE_FOLLOWER,
+                            .deadline_ms = wait_end_ms(g, req)};
+    struct lease *l;
+
+    if (!is_active(g)) {
+        group_reroute(g, req, true);
+        return;
+    }
+    if (g->locks.leases.count == 0) {
+        g->locks.seen_ms = g->now_ms;
+    }
+    l = leases_add(&g->locks.leases, &ask);
+    if (l == NULL) {
+        reply_error(req, KV_EBUSY, "no memory to wait; try again");
+        return;
+    }
+    request_move(req, REQ_WAITING);
+    l->req = req;
+}
+
+/* It is read for again, with what is left of its time. */
+static void follower_end(struct group *g, struct lease *l)
+{
+    struct request *req = lease_take_request(l);
+
+    req->rpc.options.wait_ms =
+        (uint32_t)(l->deadline_ms - KV_MIN(l->deadline_ms, g->now_ms));
+    leases_remove(&g->locks.leases, l);
+    request_list_push(&g->reads_queued, req);
+    group_note_deadline(g, req);
+    group_wake(g);
+}
+
+static void followers_wake(struct group *g, struct kv_bytes name)
+{
+    struct lease *l;
+
+    while ((l = leases_find(&g->locks.leases, name, LEASE_FOLLOWER)) != NULL) {
+        follower_end(g, l);
+    }
+}
+
+/* ---- what was applied ---- */
 
 /* The request waits with its claim. One that waited there before hears its place. */
 static void wait_begin(struct group *g, struct lease *l, struct request *req,
@@ -166,6 +229,13 @@ static void wait_begin(struct group *g, struct lease *l, struct request *req,
     request_move(req, REQ_WAITING);
     l->req = req;
     l->gave_up = false;
+    if (!l->deciding) {
+        (void)lease_text_set(&l->deadlock, kv_bytes(NULL, 0));
+    }
+    if (!l->is_holder && lease_text_set(&l->under, req->rpc.options.under) &&
+        l->under.len > 0 && g->locks.leases.tell_ms == 0) {
+        g->locks.leases.tell_ms = g->now_ms + DEADLOCK_OLD_MS;
+    }
     leases_set(&g->locks.leases, l,
                l->deciding ? req->deadline_ms : wait_end_ms(g, req));
 }
@@ -238,6 +308,9 @@ void group_lock_applied(struct group *g, const struct raft_entry *entry,
         }
         if (c->changed && (c->held || c->place > 0)) {
             lease_begin(g, r->lock_name, slot, &c->own, c->held);
+        }
+        if (c->released || (c->changed && c->held)) {
+            followers_wake(g, r->lock_name);
         }
         group_lock_unhold(g);
         group_wake(g);
@@ -319,7 +392,7 @@ void group_lock_stop(struct group *g)
         struct request *req = lease_take_request(g->locks.leases.heap[i]);
 
         if (req != NULL) {
-            req->may_be_held = true; /* Or has its place in the queue. */
+            req->may_be_held = req->is_write; /* Or has its place in the queue. */
             group_reroute(g, req, false);
         }
     }
@@ -367,6 +440,7 @@ static void wait_pause(struct group *g, struct lease *l)
 {
     struct request *req = lease_take_request(l);
 
+    (void)lease_text_set(&l->deadlock, kv_bytes(NULL, 0));
     answer_not_held(g, req, place_of(g, l, &req->arena));
     leases_set(&g->locks.leases, l, g->now_ms + l->ttl_ms);
 }
@@ -375,6 +449,10 @@ static void lease_due(struct group *g, struct lease *l)
 {
     struct request *req = l->req;
 
+    if (l->id == LEASE_FOLLOWER) {
+        follower_end(g, l);
+        return;
+    }
     if (l->deciding) {
         /* The end is proposed, and a waiting request's deadline has come. */
         leases_set(&g->locks.leases, l, UINT64_MAX);
@@ -428,6 +506,9 @@ void group_lock_flush(struct group *g)
             break;
         }
         lease_due(g, l);
+    }
+    if (is_active(g)) {
+        group_waits_flush(g);
     }
 }
 
@@ -537,6 +618,9 @@ void group_lock_serve(struct group *g, struct request *req)
     if (rc == 0) {
         if (rpc_method_lock(req->rpc.method) == RPC_LOCK_KEEPALIVE) {
             serve_keepalive(g, req, &lock);
+        } else if (req->rpc.options.wait_ms > 0 &&
+                   req->rpc.options.after == lock.last_token) {
+            follower_begin(g, req);
         } else {
             serve_info(g, req, &lock);
         }

@@ -18,6 +18,7 @@
  *   group_quorum.c    what this replica says to a quorum read
  *   group_cold.c      reads that wait until their rows are in memory
  *   group_lock.c      leases of locks, and requests that wait for one
+ *   group_waits.c     who waits for them; victims of deadlocks
  *   group_fence.c     reads that carry a lock's token
  *   group_store.c     checkpoints, compaction, the tail's front, reading the log
  *   group_snapshot.c  snapshots out and in
@@ -576,6 +577,14 @@ uint64_t group_repair_deadline_ms(const struct group *g);
 void group_repair_job(struct group *g, struct disk_job *job);
 /* Looks for the first damaged entry in [from, last]; 0 when there is none. */
 raft_index group_repair_scan(struct group *g, raft_index from, raft_index last);
+
+/* ---- group_waits.c ---- */
+
+/* A leader tells meta of old waits with `under`, when that is due. */
+void group_waits_flush(struct group *g);
+/* lock.waits */
+void group_waits_serve(struct group *g, struct request *req,
+                       struct reply_result *reply);
 
 /* ---- group_user.c ---- */
 

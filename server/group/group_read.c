@@ -342,6 +342,8 @@ void group_read_answer(struct group *g, struct request *req)
         serve_range(g, req);
     } else if (req->rpc.method == RPC_USER_FETCH) {
         group_users_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
+    } else if (req->rpc.method == RPC_LOCK_WAITS) {
+        group_waits_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else if (req->rpc.method == RPC_AUDIT_SEALS) {
         group_seals_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else if (request_is_run(req)) {

@@ -54,6 +54,16 @@ static uint32_t cell_of(const struct leases *t, struct kv_bytes name, uint64_t i
     return (uint32_t)kv_hash64_seed(name.data, name.len, id) & (t->cells_count - 1);
 }
 
+static void cell_push(struct leases *t, struct lease *l)
+{
+    l->link = &t->cells[cell_of(t, l->name, l->id)];
+    l->next = *l->link;
+    *l->link = l;
+    if (l->next != NULL) {
+        l->next->link = &l->next;
+    }
+}
+
 static bool cells_grow(struct leases *t)
 {
     struct leases grown = *t;
@@ -64,11 +74,7 @@ static bool cells_grow(struct leases *t)
         return false;
     }
     for (uint32_t i = 0; i < t->count; i++) {
-        struct lease *l = t->heap[i];
-        uint32_t cell = cell_of(&grown, l->name, l->id);
-
-        l->next = grown.cells[cell];
-        grown.cells[cell] = l;
+        cell_push(&grown, t->heap[i]);
     }
     kv_mem_free(t->cells);
     *t = grown;
@@ -97,11 +103,30 @@ static bool make_room(struct leases *t)
 
 /* ---- outside ---- */
 
+bool lease_text_set(struct kv_bytes *text, struct kv_bytes to)
+{
+    uint8_t *copy = to.len == 0 ? NULL : kv_mem_zalloc(to.len);
+
+    if (copy != NULL) {
+        memcpy(copy, to.data, to.len);
+    }
+    kv_mem_free((void *)(uintptr_t)text->data);
+    *text = kv_bytes(copy, copy == NULL ? 0 : to.len);
+    return text->len == to.len;
+}
+
+static void lease_free(struct lease *l)
+{
+    KV_ASSERT(l->req == NULL);
+    (void)lease_text_set(&l->under, kv_bytes(NULL, 0));
+    (void)lease_text_set(&l->deadlock, kv_bytes(NULL, 0));
+    kv_mem_free(l);
+}
+
 void leases_clear(struct leases *t)
 {
     for (uint32_t i = 0; i < t->count; i++) {
-        KV_ASSERT(t->heap[i]->req == NULL);
-        kv_mem_free(t->heap[i]);
+        lease_free(t->heap[i]);
     }
     kv_mem_free(t->heap);
     kv_mem_free(t->cells);
@@ -112,15 +137,15 @@ struct lease *leases_add(struct leases *t, const struct lease_ask *ask)
 {
     size_t bytes = ask->name.len + ask->owner.len;
     struct lease *l;
-    uint32_t cell;
 
     KV_ASSERT(ask->name.len > 0 && ask->owner.len > 0 && ask->id > 0);
-    KV_ASSERT(leases_find(t, ask->name, ask->id) == NULL);
+    KV_ASSERT(ask->id == LEASE_FOLLOWER || leases_find(t, ask->name, ask->id) == NULL);
     l = make_room(t) ? kv_mem_zalloc(sizeof *l + bytes) : NULL;
     if (l == NULL) {
         return NULL;
     }
     l->id = ask->id;
+    l->since_ms = ask->since_ms;
     l->deadline_ms = ask->deadline_ms;
     l->ttl_ms = ask->ttl_ms;
     l->slot = ask->slot;
@@ -129,9 +154,7 @@ struct lease *leases_add(struct leases *t, const struct lease_ask *ask)
     memcpy(l->data + ask->name.len, ask->owner.data, ask->owner.len);
     l->name = kv_bytes(l->data, ask->name.len);
     l->owner = kv_bytes(l->data + ask->name.len, ask->owner.len);
-    cell = cell_of(t, l->name, l->id);
-    l->next = t->cells[cell];
-    t->cells[cell] = l;
+    cell_push(t, l);
     t->heap[t->count] = l;
     heap_up(t, t->count++);
     return l;
@@ -149,22 +172,21 @@ struct lease *leases_find(const struct leases *t, struct kv_bytes name, uint64_t
 
 void leases_remove(struct leases *t, struct lease *l)
 {
-    struct lease **link = &t->cells[cell_of(t, l->name, l->id)];
     uint32_t at = l->heap_at;
     struct lease *last = t->heap[t->count - 1];
 
     KV_ASSERT(l->req == NULL && t->heap[at] == l);
-    while (*link != l) {
-        link = &(*link)->next;
+    *l->link = l->next;
+    if (l->next != NULL) {
+        l->next->link = l->link;
     }
-    *link = l->next;
     t->count--;
     if (last != l) {
         heap_put(t, at, last);
         heap_up(t, at);
         heap_down(t, last->heap_at);
     }
-    kv_mem_free(l);
+    lease_free(l);
 }
 
 struct lease *leases_first(const struct leases *t)
@@ -186,6 +208,7 @@ void leases_check(const struct leases *t)
     for (uint32_t i = 0; i < t->cells_count; i++) {
         for (const struct lease *l = t->cells[i]; l != NULL; l = l->next) {
             KV_ASSERT(l->heap_at < t->count && t->heap[l->heap_at] == l);
+            KV_ASSERT(*l->link == l);
             count++;
         }
     }

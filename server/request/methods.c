@@ -14,6 +14,7 @@
 #include "server/door/guest.h"
 #include "server/node_parts.h"
 #include "server/request/reply.h"
+#include "server/request/waiting.h"
 #include "server/request/router.h"
 #include "server/times.h"
 #include "server/watch/leaders.h"
@@ -272,6 +273,9 @@ void node_answer(struct node *n, struct request *req)
         return;
     case RPC_CLUSTER_FACTS:
         gather_request(n, req);
+        return;
+    case RPC_CLUSTER_WAITS:
+        waiting_list_submit(n, req);
         return;
     case RPC_CLUSTER_MAP:
         request_map(n, req);

@@ -14,6 +14,7 @@
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/request/run_request.h"
+#include "server/request/waiting.h"
 #include "server/apply/txn.h"
 #include "server/stages.h"
 #include "server/watch/watch.h"
@@ -237,8 +238,7 @@ static void request_route(struct node *n, struct request *req)
         request_range(n, req);
         return;
     case RPC_KIND_LOCK:
-        req->slot = slot_of(req->rpc.key);
-        router_submit(n, req);
+        waiting_lock_submit(n, req);
         return;
     case RPC_KIND_GROUP:
         router_submit(n, req);

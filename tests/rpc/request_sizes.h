@@ -14,6 +14,7 @@
 #include "rpc/method.h"
 #include "rpc/msg.h"
 #include "rpc/pack.h"
+#include "rpc/waits.h"
 
 /* How a size becomes bytes of a message. */
 enum as {
@@ -26,6 +27,7 @@ enum as {
     AS_ONLY,
     AS_TEST,     /* The operator with this number. */
     AS_FENCE,    /* A lock's name of so many bytes, with the greatest tokens. */
+    AS_UNDER,    /* So many locks, with the longest names. */
     AS_BEGIN,    /* [so many bytes, ""] */
     AS_END,      /* ["", so many bytes] */
     AS_COMPARES, /* So many items. */
@@ -226,6 +228,10 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return NUMBER("early_ms", 0, KV_TTL_MS_MAX);
     case RPC_OPT_restore:
         return ANY_INT("restore");
+    case RPC_OPT_under:
+        return (struct field){"under", AS_UNDER, 0, RPC_UNDER_MAX, 0};
+    case RPC_OPT_after:
+        return ANY_INT("after");
     case RPC_OPT_hashes:
         return FLAG("hashes");
     case RPC_OPT_reader:
@@ -257,6 +263,9 @@ static inline uint64_t needs(enum rpc_method method, uint64_t options)
 
     if (lock == RPC_LOCK_ACQUIRE || lock == RPC_LOCK_RELEASE) {
         options |= BIT(owner);
+    }
+    if (lock == RPC_LOCK_INFO && (options & BIT(wait_ms)) != 0) {
+        options |= BIT(after);
     }
     if (method == RPC_REDIS_WRITE && (options & BIT(stamp)) != 0) {
         options |= BIT(session); /* It takes no idem. */
@@ -377,6 +386,14 @@ static inline void pack_field(struct buf *b, const struct field *f, uint64_t siz
         pack_bin(b, bytes_of(size));
         pack_uint(b, UINT64_MAX);
         pack_uint(b, UINT64_MAX);
+        return;
+    case AS_UNDER:
+        pack_array(b, (uint32_t)size);
+        for (uint64_t i = 0; i < size; i++) {
+            pack_array(b, 2);
+            pack_bin(b, bytes_of(KV_LOCK_NAME_BYTES_MAX));
+            pack_uint(b, UINT64_MAX);
+        }
         return;
     case AS_BEGIN:
     case AS_END:

@@ -15,7 +15,7 @@ static const char *needs_of(enum rpc_method method)
         {"kv.txn ", "r"},
         {"kv.watch ", "rn"},
         {"hello kv.unwatch session.open session.keepalive session.close cluster.status "
-         "cluster.map cluster.moves cluster.door cluster.facts ",
+         "cluster.map cluster.moves cluster.door cluster.facts cluster.waits ",
          ""},
     };
     char name[64];
