@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/364_manual.sh - manual pages, completion in three shells, units, kvd --check.
 . "$(dirname "$0")/lib.sh"
-plan 24
+plan 25
 
 # with TOOL "sentence" COMMAND...: a test that needs this tool.
 with() {
@@ -106,7 +106,7 @@ if [ "$(stat -f -c %T /dev/shm)" = tmpfs ]; then
 else
   skip "as is a folder in memory" "/dev/shm is no tmpfs"
 fi
-up 1 > /dev/null
+KVD_ARGS="--first-rev 4000000000000000" up 1 > /dev/null
 ok "a port that is taken is 3" says 3 '^NO ports' --data-dir "$work/place"
 ok "but not by the node of this very folder" says 0 '^A node runs on this' --data-dir "$CLUSTER_DIR/n1/data"
 
@@ -116,6 +116,8 @@ sed "s/^id = 1/&\nlisten = 127.0.0.1:$(client_port 1)/" ops/kvd.conf > "$work/kv
 install -D "$BIN/kvctl" "$work/shell/far/kvctl" # From any cluster/ beside its folder.
 found() { (cd "$work/shell" && KVD_CONF=$work/kvd.conf far/kvctl "$@"); }
 ok "kvctl finds the node of kvd.conf" found put greeting hello
+first_rev() { found get -o json greeting | grep -E '"rev": ?400000000000000[1-9]'; }
+ok "its revisions begin above first-rev" first_rev
 echo "tls = /etc/kvd/tls" >> "$work/kvd.conf"
 exits "and wants a login where it has TLS" 6 found get greeting
 three() {

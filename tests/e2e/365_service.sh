@@ -4,7 +4,7 @@
 # Three secured nodes, each with a folder as if it were a machine. service.py stands in for
 # systemd and systemctl.
 . "$(dirname "$0")/lib.sh"
-plan 27
+plan 29
 
 jailed=
 if ! command -v systemd-analyze > /dev/null; then
@@ -101,8 +101,9 @@ script() {
 }
 if command -v redis-cli > /dev/null; then is "runs scripts" "[1]" script; else skip "runs scripts" "no redis-cli"; fi
 pages() {
-  for page in metrics 'readyz?verbose' ''; do
-    curl -fsS --cacert prod/ca.crt --cert prod/root/tls.crt --key prod/root/tls.key "https://localhost:$(http_port "$1")/$page" || return
+  for page in metrics 'readyz?verbose' v1/cluster ''; do
+    curl -fsS -H 'Accept: text/html' --cacert prod/ca.crt --cert prod/root/tls.crt --key prod/root/tls.key \
+      "https://localhost:$(http_port "$1")/$page" || return
   done
 }
 ok "and serves its pages" within 30 pages 1
@@ -132,6 +133,20 @@ ok "all three are upgraded at once, and never two are down" in_turn
 is "then nothing is left to do" "0 " turns together
 is "reads come from the disk afterwards" hello root get greeting
 root range --prefix bench/ > /dev/null
+
+root cluster set-w 3 > /dev/null
+KVD_WHOLE_S=1 is "a node that each write needs is not restarted" "1 " turns restart n1 --always
+root cluster set-w majority > /dev/null
+
+# With the rights that docs/install.md names.
+backup() {
+  local command jail=("$e2e/service.py" jail "$e2e/../../ops/kvd-backup.service")
+  [ -z "$jailed" ] || jail=()
+  read -ra command < <(sed -n "s,/var/lib/kvd-backup,$work/n1/state/backup,; s,^ExecStart=/usr,$work,p" "$e2e/../../ops/kvd-backup.service")
+  mkdir n1/state/backup && give n1/state/backup n1/login && root user allow restart admin read,watch: &&
+    at n1 "${jail[@]}" "${command[@]}" && bin/kvctl backup verify n1/state/backup/*.jsonl
+}
+ok "the command of kvd-backup.service works under its restrictions" backup
 
 # Node 1 is replaced by something that does not start.
 upgrade n2

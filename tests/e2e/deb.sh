@@ -3,7 +3,7 @@
 #
 # For `make deb-test`; needs root. The root is made by mmdebstrap from the Debian mirror that
 # this machine's apt has. No systemd runs there: a stand-in for systemctl notes what the
-# packages ask of it. kvd runs in a network of its own.
+# packages start and stop. kvd runs in a network of its own.
 # Env: DEBS, a folder with packages that are built already.
 . "$(dirname "$0")/lib.sh"
 tests=26
@@ -97,21 +97,23 @@ root=$work/root
 # ---- a machine ----
 
 cp -r "$debs" "$root/debs"
-ok "what the packages depend on can be installed" inside "apt-get update && apt-get install -y --no-install-recommends \
-  systemd-standalone-sysusers gcc libc6-dev pkgconf /debs/*.deb && dpkg --purge kvd && userdel kvd"
+ok "the packages can be installed, and systemd takes their units" inside "apt-get update && apt-get install -y --no-install-recommends \
+  systemd gcc libc6-dev pkgconf /debs/*.deb && systemd-analyze verify --man=no /lib/systemd/system/kvd* &&
+  dpkg --purge kvd && userdel kvd"
 mkdir -p "$root/run/systemd/system"
-cat > "$root/usr/bin/systemctl" << 'SH'
+mv "$root/bin/systemctl" "$root/opt/systemctl"
+cat > "$root/bin/systemctl" << 'SH'
 #!/bin/sh
-case "$*" in
-  *is-active*kvd.service) [ -e /run/active ] ;;
-  *is-enabled*) ls /etc/systemd/system/*.wants/kvd.service > /dev/null 2>&1 && echo enabled ;;
-  *start*kvd.service*) touch /run/active; echo "$*" >> /run/asked ;;
-  *stop*kvd.service*) rm -f /run/active; echo stop >> /run/asked ;;
-  *start* | *stop*) echo "$*" >> /run/asked ;;
-  *preset*) exit 1 ;;
+case " $* " in
+  *" is-active "*) [ -e /run/active ] ;;
+  *" daemon-reload "*) ;;
+  *" stop "*"kvd.service "*) rm -f /run/active; echo stop >> /run/asked ;;
+  *" start kvd.service "*) touch /run/active; echo "$*" >> /run/asked ;;
+  *"start "* | *" stop "*) echo "$*" >> /run/asked ;;
+  *) SYSTEMD_OFFLINE=1 exec /opt/systemctl "$@" ;;
 esac
 SH
-chmod 755 "$root/usr/bin/systemctl"
+chmod 755 "$root/bin/systemctl"
 # asked COMMAND: what it has made systemd start and stop. Its output is in $work/said.
 asked() {
   : > "$root/run/asked"
@@ -119,7 +121,7 @@ asked() {
   sed 's/--[a-z]* //g' "$root/run/asked"
 }
 is "installing kvd starts it" "start kvd.service" asked "dpkg -i /debs/kvd_*.deb"
-ok "and says where it is" grep '^kvd runs on 127.0.0.1:7410, alone' "$work/said"
+ok "and says where it is" grep '^kvd runs on 127.0.0.1:7410, alone' "$work/said" || sed 's/^/# /' "$work/said"
 is "kvd is enabled, the backup is not" kvd.service find "$root/etc/systemd/system" -name 'kvd*' -printf '%f\n'
 is "kvctl finds the node" hello serving "$node" 'kvctl put greeting hello > /dev/null; kvctl get greeting'
 is "without the node it says where to look" 1 alone "kvctl get greeting 2>&1 | grep -c 'systemctl status kvd'"
