@@ -20,7 +20,7 @@ shows() {
     grep -qF -e "$line" "$work/page" || { echo "not in $1: $line"; return 1; }
     count=$((count + 1))
   done < <(tr -s ' ')
-  [ $count -gt 30 ]
+  [ "$count" -gt 30 ]
 }
 kvd_page() { "$BIN/kvd" --help | grep '^  ' | shows kvd.8; }
 conf_page() { "$BIN/kvd" --help | sed -n '/--config FILE/q; s/^  --\([^ ]*\) .*/\1 =/p' | shows kvd.conf.5; }
@@ -85,7 +85,7 @@ says() {
   local said status=0
   said=$(check "${@:3}" 2>&1) || status=$?
   echo "status $status: $said"
-  [ $status = "$1" ] && grep -q -e "$2" <<< "$said"
+  [ "$status" = "$1" ] && grep -q -e "$2" <<< "$said"
 }
 mkdir "$work/place"
 ok "--check: a new node can start" says 0 '^This node can start' --data-dir "$work/place/data"

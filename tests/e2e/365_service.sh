@@ -122,13 +122,26 @@ upgrade n3
 together() {
   local i status=0 pids=()
   for i in 1 2 3; do
-    restart n$i &
+    restart "n$i" &
     pids+=($!)
   done
   for i in "${pids[@]}"; do wait "$i" || status=1; done
-  return $status
+  return "$status"
 }
-in_turn() { turns together | tee /dev/stderr | grep -xE '0( down (n[123]) up \2){3}'; }
+# The lock is ours until all three wait for it.
+queued() {
+  local all
+  mkfifo gate
+  root lock kvd/restart -- cat gate &
+  within 30 root lock info kvd/restart
+  together &
+  all=$!
+  three_wait() { root lock info kvd/restart | grep '3 waiting'; }
+  within 30 three_wait || echo "they did not queue" >> turns
+  : > gate
+  wait $all
+}
+in_turn() { turns queued | tee >(cat >&2) | grep -xE '0( down (n[123]) up \2){3}'; }
 ok "all three are upgraded at once, and never two are down" in_turn
 is "then nothing is left to do" "0 " turns together
 is "reads come from the disk afterwards" hello root get greeting
