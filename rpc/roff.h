@@ -16,7 +16,7 @@ static inline void roff_head(FILE *to, const char *title, int section)
             title, section);
 }
 
-/* Writes text so that it is shown as it is, and a command can be copied from the page. */
+/* Writes text so that it is shown as it is, and can be copied from the page. */
 static inline void roff_bytes(FILE *to, struct kv_bytes text)
 {
     for (size_t i = 0; i < text.len; i++) {

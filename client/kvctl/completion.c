@@ -171,14 +171,14 @@ static void offers_print(struct ctl *ctl, bool is_zsh)
 static void bash_print(struct ctl *ctl)
 {
     /* COMP_WORDS is cut at each colon, and addresses have them. */
-    printf(
-        "# bash completes kvctl; made by: kvctl completion bash\n"
-        "_kvctl() {\n"
-        "  local line=${COMP_LINE:0:COMP_POINT} now=${2-}\n"
-        "  local -a before\n"
-        "  read -ra before <<< \"${line}x\"\n"
-        "  [[ ${before[-1]} != --*=* ]] || before=(\"${before[@]:0:${#before[@]}-1}\" \"${before[-1]%%%%=*}\" x)\n"
-        "  before=(\"${before[@]:1:${#before[@]}-2}\")\n");
+    printf("# bash completes kvctl; made by: kvctl completion bash\n"
+           "_kvctl() {\n"
+           "  local line=${COMP_LINE:0:COMP_POINT} now=${2-}\n"
+           "  local -a before\n"
+           "  read -ra before <<< \"${line}x\"\n"
+           "  [[ ${before[-1]} != --*=* ]] || "
+           "before=(\"${before[@]:0:${#before[@]}-1}\" \"${before[-1]%%%%=*}\" x)\n"
+           "  before=(\"${before[@]:1:${#before[@]}-2}\")\n");
     offers_print(ctl, false);
     printf(
         "  COMPREPLY=()\n"
@@ -203,12 +203,12 @@ static void zsh_print(struct ctl *ctl)
            "  before=(${words[2,CURRENT-1]})\n"
            "  compset -P '--*=' && before+=(${now%%%%=*})\n");
     offers_print(ctl, true);
-    printf(
-        "  (($#offers)) && _describe kvctl offers && result=0\n"
-        "  ((files)) && _files && result=0\n"
-        "  return result\n"
-        "}\n"
-        "if [[ $funcstack[1] == _kvctl ]]; then _kvctl \"$@\"; else compdef _kvctl kvctl; fi\n");
+    printf("  (($#offers)) && _describe kvctl offers && result=0\n"
+           "  ((files)) && _files && result=0\n"
+           "  return result\n"
+           "}\n"
+           "if [[ $funcstack[1] == _kvctl ]]; then _kvctl \"$@\"; else compdef "
+           "_kvctl kvctl; fi\n");
 }
 
 /* ---- fish ---- */
@@ -236,25 +236,25 @@ static void fish_options_print(struct ctl *ctl, const char *when, ctl_bits bits)
 
 static void fish_print(struct ctl *ctl)
 {
-    printf(
-        "# fish completes kvctl; made by: kvctl completion fish\n"
-        "# Do the words so far, without options and each behind a blank, fit the pattern?\n"
-        "function __kvctl_at\n"
-        "    set -l line ''\n"
-        "    set -l is_value 0\n"
-        "    for word in (commandline -opc)[2..]\n"
-        "        if test $is_value = 1\n"
-        "            set is_value 0\n"
-        "        else if contains -- $word %s\n"
-        "            set is_value 1\n"
-        "        else if not string match -qr -- '^-.' $word\n"
-        "            set line \"$line $word\"\n"
-        "        end\n"
-        "    end\n"
-        "    string match -qr -- \"^$argv[1]\\$\" \"$line\"\n"
-        "end\n"
-        "complete -c kvctl -f\n",
-        valued(ctl, ' '));
+    printf("# fish completes kvctl; made by: kvctl completion fish\n"
+           "# Do the words so far, without options and each behind a blank, fit "
+           "the pattern?\n"
+           "function __kvctl_at\n"
+           "    set -l line ''\n"
+           "    set -l is_value 0\n"
+           "    for word in (commandline -opc)[2..]\n"
+           "        if test $is_value = 1\n"
+           "            set is_value 0\n"
+           "        else if contains -- $word %s\n"
+           "            set is_value 1\n"
+           "        else if not string match -qr -- '^-.' $word\n"
+           "            set line \"$line $word\"\n"
+           "        end\n"
+           "    end\n"
+           "    string match -qr -- \"^$argv[1]\\$\" \"$line\"\n"
+           "end\n"
+           "complete -c kvctl -f\n",
+           valued(ctl, ' '));
     fish_options_print(ctl, "", HELP_GLOBAL);
     for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
         const char *when = ctl_text(ctl, " -n '__kvctl_at \" %s( .*)?\"'", c->name);
@@ -287,7 +287,8 @@ int ctl_completion(struct ctl *ctl)
     } else {
         return ctl_fail(
             CTL_USAGE,
-            "there is no completion for \"%s\"; write: kvctl completion bash, zsh or fish",
+            "there is no completion for \"%s\"; write: kvctl completion bash, "
+            "zsh or fish",
             ctl_escape(ctl, kv_str(shell)));
     }
     return CTL_OK;

@@ -288,7 +288,7 @@ static int nothing_found(struct ctl *ctl)
         command == NULL ? "Name them" : ", or name them");
 }
 
-/* The settings of this machine's node; NULL: none count. Only a kvctl that was installed
+/* The settings of this machine's node; NULL: none count. Only an installed kvctl
  * looks for them: one in a build folder is not to write into a real cluster. */
 static const char *installed_path(void)
 {
@@ -304,7 +304,7 @@ static const char *installed_path(void)
                : NULL;
 }
 
-/* The node of this machine; if it demands a login, by the context beside its settings. */
+/* The node of this machine; with TLS, by the context beside its settings. */
 static int installed_take(struct ctl *ctl, const char *path)
 {
     const char *text = file_text(ctl, path);

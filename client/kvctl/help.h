@@ -1,4 +1,4 @@
-/* client/kvctl/help.h - the options as --help, the manual page and completion show them.
+/* client/kvctl/help.h - the options, for --help, the manual page and completion.
  *
  * Threads:  one.
  */

@@ -25,7 +25,7 @@ static uint32_t id_read(struct kv_bytes text)
     return id;
 }
 
-/* Takes the next "name = value" off the text. The name is in small letters, with hyphens
+/* Takes the next "name = value" off the text. The name gets small letters, and hyphens
  * between its words only. False: none is left. */
 static bool setting_next(struct kv_bytes *text, char name[NAME_BYTES],
                          struct kv_bytes *value)
@@ -64,7 +64,7 @@ static bool setting_next(struct kv_bytes *text, char name[NAME_BYTES],
     return false;
 }
 
-/* "HOST:CLIENTPORT" of node `id` in a list; `first` is the id of an item without one. */
+/* "HOST:CLIENTPORT" of node `id` in a list; `first`: the id of an item without one. */
 static void entry_find(struct kv_bytes list, uint32_t first, uint32_t id,
                        struct kv_bytes *out)
 {

@@ -20,9 +20,11 @@ static const struct {
     const char *name, *arg, *help;
 } flags[] = {
     {"config", "FILE",
-     "lines \"name = value\" with any of these; # and ; begin comments; flags win over it"},
+     "lines \"name = value\" with any of these; # and ; begin comments; flags "
+     "win over it"},
     {"check", "",
-     "look at settings, certificates, data directory, limits, ports, clock and disk, change nothing, and end with the status that a start would fail with"},
+     "look at settings, certificates, data directory, limits, ports, clock and "
+     "disk, change nothing, and end with the status that a start would fail with"},
     {"back-to-0.1", "",
      "make the data directory readable for kvd 0.1.0 again, and end"},
     {"report", "",
@@ -40,7 +42,8 @@ static const struct roff_row statuses[] = {
 
 static const struct roff_row signals[] = {
     {"SIGTERM, SIGINT",
-     "hands the groups that it leads to others, and stops; a second one ends it at once"},
+     "hands the groups that it leads to others, and stops; a second one ends it "
+     "at once"},
     {"SIGHUP", "with --tls: reads the certificates again"},
 };
 
@@ -87,17 +90,17 @@ void config_help(FILE *to)
 void config_man(FILE *to)
 {
     roff_head(to, "KVD", 8);
-    fputs(
-        ".SH NAME\nkvd \\- one node of a replicated key-value store\n"
-        ".SH SYNOPSIS\n.B kvd\n[\\fB\\-\\-config\\fR \\fIFILE\\fR] [\\fB\\-\\-\\fISETTING VALUE\\fR]...\n"
-        ".SH DESCRIPTION\n"
-        "kvd keeps keys and values on three or five nodes, or on one alone.\n"
-        "A write is acknowledged once a majority of its replicas hold it on disk.\n"
-        "A node has three ports: for clients (kvctl, libkv, any client of Redis),\n"
-        "for the other nodes, and for HTTP (a page, /readyz, /metrics).\n"
-        "It stays in the foreground and logs to standard error.\n"
-        ".SH OPTIONS\n",
-        to);
+    fputs(".SH NAME\nkvd \\- one node of a replicated key-value store\n"
+          ".SH SYNOPSIS\n.B kvd\n[\\fB\\-\\-config\\fR \\fIFILE\\fR] "
+          "[\\fB\\-\\-\\fISETTING VALUE\\fR]...\n"
+          ".SH DESCRIPTION\n"
+          "kvd keeps keys and values on three or five nodes, or on one alone.\n"
+          "A write is acknowledged once a majority of its replicas hold it on disk.\n"
+          "A node has three ports: for clients (kvctl, libkv, any client of Redis),\n"
+          "for the other nodes, and for HTTP (a page, /readyz, /metrics).\n"
+          "It stays in the foreground and logs to standard error.\n"
+          ".SH OPTIONS\n",
+          to);
     for (size_t i = 0; i < CONFIG_KEYS_COUNT; i++) {
         roff_item(to, "--", config_keys[i].name, kv_bytes_str(config_keys[i].arg),
                   config_keys[i].help);
@@ -122,9 +125,11 @@ void config_man_file(FILE *to)
           to);
     roff_line(
         to,
-        "Each line is \"name = value\", with the name of a flag of kvd(8); flags win over\n"
+        "Each line is \"name = value\", with the name of a flag of kvd(8); "
+        "flags win over\n"
         "the file. # and ; begin comments, behind a value only after a blank. A line\n"
-        "whose name is a number is a node of initial-cluster. Sizes may be written like\n"
+        "whose name is a number is a node of initial-cluster. Sizes may be "
+        "written like\n"
         "64M or 1GiB, times like 500ms or 10m.");
     fputs(".PP\n", to);
     roff_line(to, "The file is read when the node starts. To see whether it would:");
@@ -139,9 +144,10 @@ void config_man_file(FILE *to)
                   key->help);
     }
     fputs(".SH EXAMPLES\n", to);
-    roff_block(
-        to,
-        "# The second of three nodes.\nid = 2\ndata-dir = /var/lib/kvd/node\ntls = /etc/kvd/tls\n\n"
-        "[initial-cluster]\n1 = 10.0.0.1:7410:7411\n2 = 10.0.0.2:7410:7411\n3 = 10.0.0.3:7410:7411\n");
+    roff_block(to,
+               "# The second of three nodes.\nid = 2\n"
+               "data-dir = /var/lib/kvd/node\ntls = /etc/kvd/tls\n\n"
+               "[initial-cluster]\n1 = 10.0.0.1:7410:7411\n2 = 10.0.0.2:7410:7411\n"
+               "3 = 10.0.0.3:7410:7411\n");
     fputs(".SH SEE ALSO\n.BR kvctl (1),\n.BR kvd (8)\n", to);
 }

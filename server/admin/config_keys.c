@@ -93,7 +93,8 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
     {"network-disk", CONFIG_SWITCH, AT(network_disk), 0, 0, "",
      "make the data directory also on NFS, SMB or another network file system"},
     {"first-rev", CONFIG_REV, AT(node.first_rev), 0, (uint64_t)1 << 52, "N",
-     "a new cluster's revisions begin above it, where kvctl restore asks for that; the same on every node; default: by the clock"},
+     "a new cluster's revisions begin above it, where kvctl restore asks for "
+     "that; the same on every node; default: by the clock"},
 };
 
 /* ---- one setting ---- */

@@ -155,7 +155,8 @@ static bool folder_print(const struct config *c, const struct preflight *p, FILE
 
     if (p->error != 0 && !is_full) {
         say(to, "NO",
-            "data: user %lu cannot %s %s: %s; give a --data-dir that this user may write to, or make in a folder that exists",
+            "data: user %lu cannot %s %s: %s; give a --data-dir that this user "
+            "may write to, or make in a folder that exists",
             (unsigned long)geteuid(), p->failed, c->data_dir, strerror(p->error));
         return false;
     }
@@ -167,7 +168,8 @@ static bool folder_print(const struct config *c, const struct preflight *p, FILE
     }
     if (is_remote || words_one_of(fs, " tmpfs ramfs overlay fuse 9p ")) {
         say(to, "!",
-            "data: %s is on %s, which may lose acknowledged writes; use a local disk, or a volume",
+            "data: %s is on %s, which may lose acknowledged writes; use a local "
+            "disk, or a volume",
             c->data_dir, fs);
     } else {
         say(to, "ok", "data: %s, %s", c->data_dir,
@@ -198,7 +200,8 @@ bool preflight_print(const struct config *c, const struct preflight *p, FILE *to
                             : "");
     say(to, p->machine.is_clock_unsynced ? "!" : "ok", "clock: %s",
         p->machine.is_clock_unsynced
-            ? "not synchronised; certificates and backups go by it. Run chrony or systemd-timesyncd"
+            ? "not synchronised; certificates and backups go by it. Run chrony "
+              "or systemd-timesyncd"
             : "synchronised");
     fputs(
         !is_fit || p->is_deaf ? "This node cannot start.\n"

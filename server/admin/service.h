@@ -26,7 +26,7 @@ struct service {
     char told[SERVICE_STATUS_BYTES]; /* The status that was sent last. */
 };
 
-/* name  the value of NOTIFY_SOCKET: a path, or an abstract name behind an @; NULL or "":
+/* name  NOTIFY_SOCKET: a path, or an abstract name behind an @; NULL or "":
  *       nobody listens. False: errno says why. */
 KV_MUST_CHECK bool service_open(struct service *s, const char *name);
 void service_close(struct service *s);

@@ -111,7 +111,9 @@ ok "and serves its pages" within 30 pages 1
 upgrade n1 && upgrade n2 && upgrade n3
 is "without a login no node is restarted" "1 " turns restart n1
 root cert user prod restart > /dev/null
-for i in 1 2 3; do cp -r prod/user-restart n$i/login; done
+cp -r prod/user-restart n1/login
+cp -r prod/user-restart n2/login
+bin/kvctl login "kvds://restart@${hosts[0]}/?ca=prod/ca.crt" --secret-file secret --context "$work/n3/login" > /dev/null
 KVD_WHOLE_S=1 is "nor while another one is down" "1 " turns restart n1
 unit n3 start
 ok "node 3 catches up" within 60 whole
@@ -139,7 +141,7 @@ queued() {
   three_wait() { root lock info kvd/restart | grep '3 waiting'; }
   within 30 three_wait || echo "they did not queue" >> turns
   : > gate
-  wait $all
+  wait "$all"
 }
 in_turn() { turns queued | tee >(cat >&2) | grep -xE '0( down (n[123]) up \2){3}'; }
 ok "all three are upgraded at once, and never two are down" in_turn
