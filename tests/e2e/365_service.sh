@@ -90,8 +90,9 @@ unit n3 start
 whole() { root check --without 1; }
 ok "the cluster forms" within 60 whole
 unit n3 stop
+echo 'twelve letters' > secret
 work_do() {
-  root put greeting hello && root user add restart lock:kvd/ > secret &&
+  root put greeting hello && root user add restart lock:kvd/ --password < secret &&
     root bench --mix get=4,put=4,range=1,incr=1,del=1 --clients 8 --keys 2000 --fill --count 4000 --warmup 0s
 }
 ok "it works under load, while node 3 is away" work_do
