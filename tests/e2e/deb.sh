@@ -43,9 +43,10 @@ maker=$!
 if [ -n "${DEBS:-}" ]; then
   skip_all 2 "make deb" "DEBS is set"
 else
-  before=$(git status --porcelain 2>&1)
+  around() { git status --porcelain 2>&1; find "$BIN" -maxdepth 1 -name 'kvd' -o -name debug -o -name log; }
+  before=$(around)
   ok "make deb" make deb BUILD="$BIN"
-  is "the checkout stays as it was" "$before" sh -c 'git status --porcelain 2>&1'
+  is "the checkout and its builds stay as they were" "$before" around
 fi
 is "there are four packages" "kvctl kvd libkv-dev libkv0" sh -c "cd '$debs' && ls *.deb | sed 's/_.*//' | paste -sd ' '"
 lintian --fail-on error,warning "$debs"/*.deb > "$work/lintian.log" 2>&1 &
