@@ -44,16 +44,22 @@ bool backup_out_is_folder(const char *where)
            (strcmp(where, "-") != 0 && stat(where, &st) == 0 && S_ISDIR(st.st_mode));
 }
 
-/* Sets o->part only when the file is ours. */
+/* Sets o->part only when the file is ours: new, so that nobody else has it open. */
 static int part_open(struct backup_out *o, const char *part)
 {
-    struct stat st = {0};
+    const int flags = O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC;
+    struct stat st;
     struct stat named;
 
     o->is_file = true;
     for (int i = 0; i < OUT_LOCK_TRIES; i++) {
-        o->fd =
-            open(part, O_WRONLY | O_CREAT | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600);
+        bool is_new;
+
+        o->fd = open(part, flags | O_CREAT | O_EXCL, 0600);
+        is_new = o->fd >= 0;
+        if (!is_new && errno == EEXIST) {
+            o->fd = open(part, flags | O_CREAT, 0600);
+        }
         if (o->fd < 0 || fstat(o->fd, &st) != 0) {
             return cannot(o, "make", part);
         }
@@ -62,12 +68,11 @@ static int part_open(struct backup_out *o, const char *part)
         }
         /* Else who had the lock has just given it its name. */
         if (lstat(part, &named) == 0 && named.st_ino == st.st_ino) {
-            if (i > 0 || (st.st_size == 0 && st.st_uid == geteuid() &&
-                          (st.st_mode & 077) == 0 && st.st_nlink == 1)) {
+            if (is_new) {
                 o->part = part;
-                return backup_out_rewind(o);
+                return CTL_OK;
             }
-            if (unlink(part) != 0) { /* It was left over; others may have it open. */
+            if (unlink(part) != 0) { /* It was left over. */
                 return cannot(o, "remove", part);
             }
         }
