@@ -32,7 +32,7 @@ done
 while :; do
   ctl_at 1 put "k$RANDOM" value
   ctl_at 1 get k1
-  sleep 0.2
+  sleep 0.5
 done > /dev/null 2>&1 &
 
 export NODE_PATH=$tools/npm/node_modules

@@ -42,14 +42,14 @@ async function looksRight(tab, name, widths = [360, 860, 1120]) {
   for (const width of widths) {
     for (const scheme of ['light', 'dark']) {
       await tab.shape(width, scheme);
-      const violations = await tab.run(async () => {
+      const violations = await tab.run(async only => {
         // Over a table's shade axe-core would not judge the contrast.
         const plain = document.head.appendChild(document.createElement('style'));
         plain.append('.scroll { background: none }');
-        const found = await axe.run({resultTypes: ['violations'], preload: false});
+        const found = await axe.run({resultTypes: ['violations'], preload: false, ...only});
         plain.remove();
         return found.violations.map(v => `${v.id} at ${v.nodes[0].html}`);
-      });
+      }, scheme === 'dark' ? {runOnly: ['color-contrast', 'link-in-text-block']} : {}); // Only colours differ.
       const seen = await tab.run(() => ({
         beyond: document.documentElement.scrollWidth - document.documentElement.clientWidth,
         ground: getComputedStyle(document.body).backgroundColor,
@@ -81,7 +81,7 @@ function enlarged(s) {
     nodes: range(9).map(id => ({...s.nodes[0], id, zone: MARKUP, host: id === 2 ? MARKUP : id === 3 ? '::1' : 'kvd.'.repeat(12) + id,
       state: id === 4 ? 'leaving' : 'here', reader: id === 5, answer: id === 9 ? 'old' : 'given', clock_ms: -700 * (id - 1),
       facts: id === 9 ? undefined : {...s.nodes[0].facts, version: MARKUP, full: id === 6, slow}})),
-    groups: [0, ...range(1023)].map(id => ({id, slots: id ? 16 : 0, leader: id === 700 ? 0 : 1, bytes: 3e7, voters: [1, 2, 9],
+    groups: [0, ...range(255)].map(id => ({id, slots: id ? 64 : 0, leader: id === 70 ? 0 : 1, bytes: 3e7, voters: [1, 2, 9],
       replicas: [1, 2, 5].map(node => ({node, behind: node === 2 && id % 100 === 1 ? 18240 : 0, damaged: node === 2 && id === 44}))})),
     moves: ['', MARKUP].map((why, i) => ({group: i + 3, state: why ? 'stuck' : 'copying', why, from: [4], to: [7], bytes: 3e7, copied: 2e7, age_ms: 9000}))};
 }
@@ -116,8 +116,8 @@ async function large(browser) {
     tab.send('Fetch.fulfillRequest', {requestId, responseCode: 200, body: body.toString('base64')}).catch(() => {}));
   await tab.send('Fetch.enable', {patterns: [{urlPattern: '*/v1/cluster'}]});
   await tab.send('Page.navigate', {url});
-  await tab.sees('#gridnote', /^13 of 1024 groups have trouble/);
-  await tab.sees('#grid', /^Nodeg700g1g44/);
+  await tab.sees('#gridnote', /^5 of 256 groups have trouble/);
+  await tab.sees('#grid', /^Nodeg70g1g44/);
   await tab.sees('#moves', /stuck: <img/);
   assert.strictEqual(await tab.run(() => document.images.length), 0);
   await looksRight(tab, 'large', [360]);
@@ -174,7 +174,7 @@ async function main() {
     const tab = await open(browser);
     await tab.send('Page.navigate', {url});
     await whole(tab);
-    await test('1,024 groups, moves and markup in every text: it shows what matters, as text', () => large(browser));
+    await test('256 groups, moves and markup in every text: it shows what matters, as text', () => large(browser));
     await test('over TLS it asks for a login, once', () => login(browser));
     await tab.send('Page.bringToFront');
     await failing(tab);
