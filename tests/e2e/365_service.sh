@@ -4,7 +4,7 @@
 # Three secured nodes, each with a folder as if it were a machine. service.py stands in for
 # systemd and systemctl.
 . "$(dirname "$0")/lib.sh"
-plan 27
+plan 29
 
 jailed=
 if ! command -v systemd-analyze > /dev/null; then
@@ -90,8 +90,9 @@ unit n3 start
 whole() { root check --without 1; }
 ok "the cluster forms" within 60 whole
 unit n3 stop
+echo 'twelve letters' > secret
 work_do() {
-  root put greeting hello && root user add restart lock:kvd/ > secret &&
+  root put greeting hello && root user add restart lock:kvd/ --password < secret &&
     root bench --mix get=4,put=4,range=1,incr=1,del=1 --clients 8 --keys 2000 --fill --count 4000 --warmup 0s
 }
 ok "it works under load, while node 3 is away" work_do
@@ -101,8 +102,9 @@ script() {
 }
 if command -v redis-cli > /dev/null; then is "runs scripts" "[1]" script; else skip "runs scripts" "no redis-cli"; fi
 pages() {
-  for page in metrics 'readyz?verbose' ''; do
-    curl -fsS --cacert prod/ca.crt --cert prod/root/tls.crt --key prod/root/tls.key "https://localhost:$(http_port "$1")/$page" || return
+  for page in metrics 'readyz?verbose' v1/cluster ''; do
+    curl -fsS -H 'Accept: text/html' --cacert prod/ca.crt --cert prod/root/tls.crt --key prod/root/tls.key \
+      "https://localhost:$(http_port "$1")/$page" || return
   done
 }
 ok "and serves its pages" within 30 pages 1
@@ -110,7 +112,9 @@ ok "and serves its pages" within 30 pages 1
 upgrade n1 && upgrade n2 && upgrade n3
 is "without a login no node is restarted" "1 " turns restart n1
 root cert user prod restart > /dev/null
-for i in 1 2 3; do cp -r prod/user-restart n$i/login; done
+cp -r prod/user-restart n1/login
+cp -r prod/user-restart n2/login
+bin/kvctl login "kvds://restart@${hosts[0]}/?ca=prod/ca.crt" --secret-file secret --context "$work/n3/login" > /dev/null
 KVD_WHOLE_S=1 is "nor while another one is down" "1 " turns restart n1
 unit n3 start
 ok "node 3 catches up" within 60 whole
@@ -121,17 +125,44 @@ upgrade n3
 together() {
   local i status=0 pids=()
   for i in 1 2 3; do
-    restart n$i &
+    restart "n$i" &
     pids+=($!)
   done
   for i in "${pids[@]}"; do wait "$i" || status=1; done
-  return $status
+  return "$status"
 }
-in_turn() { turns together | tee /dev/stderr | grep -xE '0( down (n[123]) up \2){3}'; }
+# The lock is ours until all three wait for it.
+queued() {
+  local all
+  mkfifo gate
+  root lock kvd/restart -- cat gate &
+  within 30 root lock info kvd/restart
+  together &
+  all=$!
+  three_wait() { root lock info kvd/restart | grep '3 waiting'; }
+  within 30 three_wait || echo "they did not queue" >> turns
+  : > gate
+  wait "$all"
+}
+in_turn() { turns queued | tee >(cat >&2) | grep -xE '0( down (n[123]) up \2){3}'; }
 ok "all three are upgraded at once, and never two are down" in_turn
 is "then nothing is left to do" "0 " turns together
 is "reads come from the disk afterwards" hello root get greeting
 root range --prefix bench/ > /dev/null
+
+root cluster set-w 3 > /dev/null
+KVD_WHOLE_S=1 is "a node that each write needs is not restarted" "1 " turns restart n1 --always
+root cluster set-w majority > /dev/null
+
+# With the rights that docs/install.md names.
+backup() {
+  local command jail=("$e2e/service.py" jail "$e2e/../../ops/kvd-backup.service")
+  [ -z "$jailed" ] || jail=()
+  read -ra command < <(sed -n "s,/var/lib/kvd-backup,$work/n1/state/backup,; s,^ExecStart=/usr,$work,p" "$e2e/../../ops/kvd-backup.service")
+  mkdir n1/state/backup && give n1/state/backup n1/login && root user allow restart admin read,watch: &&
+    at n1 "${jail[@]}" "${command[@]}" && bin/kvctl backup verify n1/state/backup/*.jsonl
+}
+ok "the command of kvd-backup.service works under its restrictions" backup
 
 # Node 1 is replaced by something that does not start.
 upgrade n2
