@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "rpc/method.h"
 #include "rpc/pack.h"
 #include "rpc/scan.h"
 
@@ -188,6 +189,19 @@ static bool msg_read_text(struct kv_bytes m, struct kv_bytes *out)
     }
     *out = kv_bytes(m.data + 1 + width, len);
     return true;
+}
+
+enum rpc_method rpc_head_method(struct kv_bytes head)
+{
+    struct kv_bytes name;
+    enum rpc_type type;
+    uint32_t msgid;
+    size_t at;
+
+    return msg_read_head(head, &at, &type, &msgid) == 0 && type == RPC_REQUEST &&
+                   msg_read_text(kv_bytes(head.data + at, head.len - at), &name)
+               ? method_find(name)
+               : RPC_UNKNOWN;
 }
 
 int rpc_tail_error(struct kv_bytes tail, struct kv_bytes *out_text)

@@ -138,6 +138,7 @@
     X(K95, "the level is raised above what a node speaks", "")                        \
     X(K96, "a new disk believes maps from before it was let in", "")                  \
     X(K115, "a fill token survives a change of term", "")                             \
+    X(K114, "keepalives share the lane of a flood", "etcd")                           \
     X(K116, "a replica skips an entry's effect", "etcd 3.5")                          \
     X(K117, "a command overtakes one of its slot", "")                                \
     X(K118, "INCR takes a key's time away", "")                                       \
@@ -148,10 +149,6 @@
     X(K123, "a new leader evaluates before it has applied", "")                       \
     X(K124, "a run that may be done is told as not done", "")                         \
     X(K125, "answers leave as they come, not in order", "")                           \
-    X(K113, "a wait counts as soon as one round has it", "")                          \
-    X(K156, "a semaphore stands still when one of its holders does", "")              \
-    X(K157, "who only queues behind a deadlock is its victim", "")                    \
-    X(K158, "some groups do not tell meta of their waits", "")                        \
     X(K126, "any revision of a lock's group passes for its token", "")                \
     X(K127, "an empty end is an empty range", "")                                     \
     X(K128, "a transaction is not checked inside", "")                                \
@@ -165,6 +162,8 @@
     X(K136, "users are made while the door is open", "")                              \
     X(K137, "a node that is cut comes back", "")                                      \
     X(K138, "who fails to log in may everything", "")                                 \
+    X(K159, "a full queue of writes refuses a release", "")                           \
+    X(K160, "a keepalive finds no room to wait for a leader", "")                     \
     X(K140, "a backup's pages do not name what the watch has told", "")               \
     X(K141, "a backup drops changes that come during a page", "")                     \
     X(K142, "a backup does not wait for the watch to pass its moment", "")            \
