@@ -30,9 +30,11 @@ enum {
 #define OPTIONS_DEL      (OPTIONS_WRITE | BIT(if_rev))
 #define OPTIONS_APPEND   (OPTIONS_WRITE | BIT(ttl_ms))
 #define OPTIONS_DELRANGE (OPTIONS_WRITE | BIT(limit))
-#define OPTIONS_CAMPAIGN (OPTIONS_ANY | BIT(ttl_ms) | BIT(wait_ms) | BIT(owner))
-#define OPTIONS_ACQUIRE  (OPTIONS_CAMPAIGN | BIT(value))
-#define OPTIONS_RELEASE  (OPTIONS_ANY | BIT(owner))
+#define OPTIONS_CAMPAIGN \
+    (OPTIONS_ANY | BIT(ttl_ms) | BIT(wait_ms) | BIT(owner) | BIT(under))
+#define OPTIONS_INFO    (OPTIONS_ANY | BIT(wait_ms) | BIT(after))
+#define OPTIONS_ACQUIRE (OPTIONS_CAMPAIGN | BIT(value))
+#define OPTIONS_RELEASE (OPTIONS_ANY | BIT(owner))
 #define OPTIONS_HELLO \
     (OPTIONS_NODE | BIT(r) | BIT(max_age_ms) | BIT(leaders) | BIT(user) | BIT(secret))
 #define OPTIONS_CHANGE  (OPTIONS_ANY | BIT(dry_run))

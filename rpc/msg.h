@@ -67,19 +67,19 @@ enum rpc_type {
     X(RPC_LOCK_KEEPALIVE, "lock.keepalive", LOCK, 0, ANY, LOCK, P_NAME, P_TOKEN)       \
     X(RPC_LOCK_RELEASE, "lock.release", LOCK, WRITE | FREES, RELEASE, LOCK, P_NAME,    \
       P_TOKEN)                                                                         \
-    X(RPC_LOCK_INFO, "lock.info", LOCK, 0, ANY, LOCK, P_NAME)                          \
+    X(RPC_LOCK_INFO, "lock.info", LOCK, 0, INFO, LOCK, P_NAME)                         \
     X(RPC_SEM_ACQUIRE, "sem.acquire", LOCK, WRITE, ACQUIRE, LOCK, P_NAME, P_PERMITS)   \
     X(RPC_SEM_KEEPALIVE, "sem.keepalive", LOCK, 0, ANY, LOCK, P_NAME, P_TOKEN)         \
     X(RPC_SEM_RELEASE, "sem.release", LOCK, WRITE | FREES, RELEASE, LOCK, P_NAME,      \
       P_TOKEN)                                                                         \
-    X(RPC_SEM_INFO, "sem.info", LOCK, 0, ANY, LOCK, P_NAME)                            \
+    X(RPC_SEM_INFO, "sem.info", LOCK, 0, INFO, LOCK, P_NAME)                           \
     X(RPC_ELECTION_CAMPAIGN, "election.campaign", LOCK, WRITE, CAMPAIGN, LOCK, P_NAME, \
       P_TEXT)                                                                          \
     X(RPC_ELECTION_KEEPALIVE, "election.keepalive", LOCK, 0, ANY, LOCK, P_NAME,        \
       P_TOKEN)                                                                         \
     X(RPC_ELECTION_RESIGN, "election.resign", LOCK, WRITE | FREES, RELEASE, LOCK,      \
       P_NAME, P_TOKEN)                                                                 \
-    X(RPC_ELECTION_LEADER, "election.leader", LOCK, 0, ANY, LOCK, P_NAME)              \
+    X(RPC_ELECTION_LEADER, "election.leader", LOCK, 0, INFO, LOCK, P_NAME)             \
     X(RPC_KV_GETSET, "kv.getset", KEY, ONCE | TELLS, PUT, CHANGE, P_KEY, P_VALUE)      \
     X(RPC_KV_DELRANGE, "kv.delrange", RANGE, ONCE | FREES, DELRANGE, DELETE, P_BEGIN,  \
       P_END)                                                                           \
@@ -115,6 +115,8 @@ enum rpc_type {
     X(RPC_CLUSTER_DOOR, "cluster.door", NODE, 0, NODE, LOGIN, P_NONE)                  \
     X(RPC_AUDIT_SEAL, "audit.seal", GROUP, WRITE, ANY, NODE, P_TEXT)                   \
     X(RPC_AUDIT_SEALS, "audit.seals", GROUP, 0, ANY, ADMIN, P_NODE)                    \
+    X(RPC_LOCK_WAITS, "lock.waits", GROUP, 0, ANY, NODE, P_VALUE)                      \
+    X(RPC_CLUSTER_WAITS, "cluster.waits", NODE, 0, NODE, LOGIN, P_NONE)                \
     X(RPC_CLUSTER_FACTS, "cluster.facts", NODE, 0, NODE, LOGIN, P_NONE)
 
 enum rpc_method {

@@ -186,7 +186,7 @@ void rpc_reply_acquire(struct buf *b, uint32_t msgid, const struct rpc_at *at,
 {
     bool is_among_older = result->oldest != result->token;
 
-    reply_begin_at(b, msgid, 5u + is_among_older, at);
+    reply_begin_at(b, msgid, 5u + is_among_older + (result->deadlock.len > 0), at);
     pack_str(b, "acquired");
     pack_bool(b, result->acquired);
     pack_str(b, "token");
@@ -198,6 +198,10 @@ void rpc_reply_acquire(struct buf *b, uint32_t msgid, const struct rpc_at *at,
     if (is_among_older) {
         pack_str(b, "oldest");
         pack_uint(b, result->oldest);
+    }
+    if (result->deadlock.len > 0) {
+        pack_str(b, "deadlock");
+        pack_str_bytes(b, result->deadlock);
     }
 }
 

@@ -85,6 +85,8 @@ struct rpc_lock_result {
     uint64_t oldest; /* acquired: the oldest token that is held beside it, or it. */
     uint32_t ttl_ms; /* Of the lease, or of the place in the queue. */
     uint32_t place;  /* Not acquired: 1 is the next; 0: not in the queue. */
+    struct kv_bytes
+        deadlock; /* Place 0: why it was given up; empty: for no deadlock. */
 };
 void rpc_reply_acquire(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                        const struct rpc_lock_result *result);
@@ -328,7 +330,7 @@ struct rpc_reply {
     uint32_t heal_ms;         /* status */
     struct rpc_list moves;    /* moves (rpc_reply_move_get()) */
     uint64_t bytes;           /* What changes the map, */
-    struct kv_bytes told;     /* and this. */
+    struct kv_bytes told;     /* and this. acquire: `deadlock` */
     uint32_t w;               /* set_w */
     uint32_t replicas;        /* writes with option w; replace; else 0 */
     struct kv_bytes token;    /* Where one was asked for. */

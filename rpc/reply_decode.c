@@ -66,6 +66,7 @@ enum field_kind {
     X(token, FIELD_TOKEN, lock_token)              \
     X(ttl_ms, FIELD_U32, ttl_ms)                   \
     X(place, FIELD_U32, place)                     \
+    X(deadlock, FIELD_BYTES, told)                 \
     X(oldest, FIELD_U64, oldest)                   \
     X(waiting, FIELD_U32, waiting)                 \
     X(permits, FIELD_U32, permits)                 \
@@ -142,6 +143,8 @@ static uint64_t field_required(enum rpc_method method)
     case RPC_USER_LIST:
     case RPC_USER_FETCH:
     case RPC_AUDIT_SEALS:
+    case RPC_LOCK_WAITS:
+    case RPC_CLUSTER_WAITS:
     case RPC_CLUSTER_FACTS:
         return FBIT(at) | FBIT(found) | FBIT(value) | FBIT(rev);
     case RPC_KV_PUT:

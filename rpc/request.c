@@ -4,6 +4,7 @@
 #include "rpc/method.h"
 #include "rpc/text.h"
 #include "rpc/unpack.h"
+#include "rpc/waits.h"
 
 /* Where an error text is to say it happened. */
 struct request_parse {
@@ -153,6 +154,38 @@ static int option_fence(const struct request_parse *p, const msgpack_object *o)
     return 0;
 }
 
+static bool under_read(const msgpack_object *o, struct rpc_under *out)
+{
+    return unpack_is_array(o, 2) && unpack_bytes(&o->via.array.ptr[0], &out->lock) &&
+           out->lock.len >= 1 && out->lock.len <= KV_LOCK_NAME_BYTES_MAX &&
+           unpack_uint(&o->via.array.ptr[1], UINT64_MAX, &out->token) && out->token > 0;
+}
+
+static int option_under(const struct request_parse *p, const msgpack_object *o)
+{
+    bool ok = o->type == MSGPACK_OBJECT_ARRAY && o->via.array.size <= RPC_UNDER_MAX;
+    uint8_t *bytes = msgpack_zone_malloc(p->decoder->zone, RPC_UNDER_BYTES_MAX);
+    uint8_t *end = bytes;
+    struct rpc_under one;
+
+    if (bytes == NULL) {
+        return rpc_error_set(p->error, KV_ENOMEM, "out of memory");
+    }
+    for (uint32_t i = 0; ok && i < o->via.array.size; i++) {
+        ok = under_read(&o->via.array.ptr[i], &one);
+        end = ok ? rpc_under_put(end, &one) : end;
+    }
+    if (!ok) {
+        return rpc_error_set(
+            p->error, KV_EBADREQUEST,
+            "%s: option under must be up to %d of [lock, token], with a "
+            "lock of 1 to %d bytes and a token of at least 1",
+            request_name(p), RPC_UNDER_MAX, KV_LOCK_NAME_BYTES_MAX);
+    }
+    p->q->options.under = kv_bytes(bytes, (size_t)(end - bytes));
+    return 0;
+}
+
 static int option_level(const struct request_parse *p, const msgpack_object *o)
 {
     struct kv_bytes name;
@@ -272,6 +305,10 @@ static int option_value(const struct request_parse *p, uint32_t option,
         return option_token(p, option, o, &options->pos);
     case RPC_OPT_group:
         return option_u32(p, option, o, 1, &options->group);
+    case RPC_OPT_under:
+        return option_under(p, o);
+    case RPC_OPT_after:
+        return option_u64(p, option, o, &options->after);
     case RPC_OPT_only:
         return option_only(p, o);
     case RPC_OPT_fill:
@@ -519,6 +556,13 @@ static int request_lock_check(const struct request_parse *p)
         o->owner.len == 0) {
         return rpc_error_set(p->error, KV_EBADREQUEST,
                              "%s: token 0 needs the option owner", request_name(p));
+    }
+    if (rpc_method_lock(q->method) == RPC_LOCK_INFO &&
+        (o->has & (BIT(wait_ms) | BIT(after))) == BIT(wait_ms)) {
+        return rpc_error_set(p->error, KV_EBADREQUEST,
+                             "%s: option wait_ms needs after: the last_token that is "
+                             "known, or 0",
+                             request_name(p));
     }
     if ((o->has & BIT(value)) != 0) {
         q->value = o->value;

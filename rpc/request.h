@@ -49,6 +49,8 @@
     X(fill)               \
     X(fill_ms)            \
     X(early_ms)           \
+    X(under)              \
+    X(after)              \
     X(hashes)             \
     X(user)               \
     X(secret)             \
@@ -112,6 +114,9 @@ struct rpc_options {
     uint64_t fill;              /* 0: a fill token (server/group/fill.h). */
     uint32_t fill_ms;           /* 0: how long it stands. */
     uint32_t early_ms;          /* 0: a key with no more time left is filled anew. */
+    struct kv_bytes under;      /* Empty: locks that stay held meanwhile (rpc/waits.h);
+                            * decoded: in the decoder. */
+    uint64_t after;             /* 0: info waits while this is the lock's last token. */
     bool hashes; /* false: user.list gives the hashes of secrets, not zeroes. */
     struct kv_bytes user, secret; /* Empty: hello logs nobody in. */
     struct kv_bytes by; /* Empty: between nodes, for whom it is done (rpc/user.h). */

@@ -3,6 +3,7 @@
 #include "rpc/pack.h"
 #include "rpc/request.h"
 #include "rpc/scan.h"
+#include "rpc/waits.h"
 
 /* Flags, what else a watch takes, and what a lock shows. */
 static void encode_flag(struct buf *b, const struct rpc_options *o,
@@ -54,6 +55,23 @@ static void pack_fence(struct buf *b, const struct rpc_options *o)
     pack_uint(b, o->fence_token);
     if (o->fence_oldest != 0) {
         pack_uint(b, o->fence_oldest);
+    }
+}
+
+static void pack_under(struct buf *b, struct kv_bytes under)
+{
+    struct kv_bytes rest = under;
+    struct rpc_under one;
+    uint32_t count = 0;
+
+    while (rpc_under_next(&rest, &one)) {
+        count++;
+    }
+    pack_array(b, count);
+    while (rpc_under_next(&under, &one)) {
+        pack_array(b, 2);
+        pack_bin(b, one.lock);
+        pack_uint(b, one.token);
     }
 }
 
@@ -124,6 +142,12 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
     case RPC_OPT_deadline_ms:
     case RPC_OPT_limit:
         pack_uint(b, number_of(o, option));
+        break;
+    case RPC_OPT_under:
+        pack_under(b, o->under);
+        break;
+    case RPC_OPT_after:
+        pack_uint(b, o->after);
         break;
     case RPC_OPT_fence:
         pack_fence(b, o);

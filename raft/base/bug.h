@@ -149,6 +149,10 @@
     X(K123, "a new leader evaluates before it has applied", "")                       \
     X(K124, "a run that may be done is told as not done", "")                         \
     X(K125, "answers leave as they come, not in order", "")                           \
+    X(K113, "a wait counts as soon as one round has it", "")                          \
+    X(K156, "a semaphore stands still when one of its holders does", "")              \
+    X(K157, "who only queues behind a deadlock is its victim", "")                    \
+    X(K158, "some groups do not tell meta of their waits", "")                        \
     X(K126, "any revision of a lock's group passes for its token", "")                \
     X(K127, "an empty end is an empty range", "")                                     \
     X(K128, "a transaction is not checked inside", "")                                \
