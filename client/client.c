@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "client/door.h"
+#include "client/fill.h"
 #include "rpc/slot.h"
 
 enum {
@@ -107,6 +108,7 @@ static void client_destroy(struct kv_client *c)
     rpc_decoder_close(&c->decoder);
     arena_close(&c->results);
     kv_mem_free(c->heap);
+    kv_mem_free(c->fills);
     c->magic = 0;
     kv_mem_free(c);
     if (on_closed != NULL) {
@@ -271,6 +273,7 @@ void kv_client_unhold(struct kv_client *c)
 static void client_end(struct kv_client *c)
 {
     KV_ASSERT(c->state != CLIENT_ENDING && c->heap_count == 0);
+    kv_fill_end_all(c);
     c->state = CLIENT_ENDING;
     for (uint32_t i = 0; i < c->conns_count; i++) {
         kv_conn_end(c->conns[i]);

@@ -1083,6 +1083,53 @@ KV_API int kv_watch_start(struct kv_client *client,
 /* Ends a watch without a further callback; not to be called once it told an error. */
 KV_API void kv_watch_stop(struct kv_watch *watch);
 
+/* ---- values that are computed once ---- */
+
+struct kv_filling;
+
+/* Computes the value of `key`, and calls kv_fill_done() once: at once or, on your loop,
+ * later. `key` is valid until then, `ctx` only as long as its call has not ended. */
+typedef void (*kv_compute)(struct kv_client *client, struct kv_filling *filling,
+                           struct kv_view key, void *ctx);
+
+struct kv_fill_options {
+    size_t size; /* Of this struct: kv_fill_options_init() sets it. */
+    struct kv_view key;
+    uint32_t ttl_ms;     /* How long a value is fresh; 0: until it is deleted. */
+    uint32_t stale_ms;   /* So much longer it is told while it is refreshed: 0. */
+    uint32_t wait_ms;    /* For somebody else's computation: 30000. */
+    uint32_t fill_ms;    /* Who dies computing is replaced after that: 10000. */
+    uint32_t compute_ms; /* What a computation takes, until one was measured: 0. */
+    enum kv_level level; /* Of reads that find the value. */
+    double beta; /* Refresh about beta * compute_ms before it is stale: 1; 0: never. */
+    kv_compute compute;
+    kv_callback callback; /* kv_fill() */
+    void *ctx;            /* Of both. */
+};
+
+/* Sets the defaults: write kv_fill_options_init(&options). */
+KV_API void kv_fill_options_init_sized(struct kv_fill_options *options, size_t size);
+#define kv_fill_options_init(options) \
+    kv_fill_options_init_sized((options), sizeof(struct kv_fill_options))
+
+/* Gets a key's value on your loop; if there is none, one of all who ask computes it
+ * (docs/cache.md). Calls of a client for one key join, with the options of the oldest.
+ * A value that is due is told at once, and refreshed behind the call. Returns and calls
+ * back as kv_start() does; closing the client ends calls that wait for `compute`.
+ * -> found (false: the computation failed), value, ttl_ms (up to stale_ms: it is
+ * stale), swapped (computed here, and stored). KV_ERR_TIMEOUT: wait_ms have passed. */
+KV_API int kv_fill(struct kv_client *client, const struct kv_fill_options *options);
+
+/* The same for a client with a private loop; the result as that of kv_wait(). `compute`
+ * may use the client, and has fill_ms for its value to be stored. The one caller who is
+ * to refresh a value does that before he returns; if it fails he gets the old one. */
+KV_API const struct kv_result *kv_fill_wait(struct kv_client *client,
+                                            const struct kv_fill_options *options);
+
+/* Ends a computation, also when the client is gone. The value is copied; above 1 MiB it
+ * is told but not stored. kv_nil(): it failed, and the next who asks computes. */
+KV_API void kv_fill_done(struct kv_filling *filling, struct kv_view value);
+
 /* ---- looking in ---- */
 
 /* The last error of this client as one line, "" when there was none. Valid until its

@@ -80,6 +80,14 @@ const struct ctl_command ctl_commands[] = {
      "what stands behind `else`; all of it at one moment, or nothing.\n"
      "Prints one line per operation. Exit status 1 when a compare was false.\n",
      OPTIONS_FENCED, 3, CTL_WORDS_MAX, ctl_txn},
+    {"cache", "KEY --ttl 5m -- COMMAND...",
+     "print a command's output; one of all runs it",
+     "  kvctl cache rates --ttl 5m -- ./fetch.sh\n"
+     "  kvctl cache rates --ttl 5m --stale 1h -- ./fetch.sh   the old output at once\n"
+     "  kvctl del rates                                       the next one runs it\n"
+     "Others wait while the command runs; status 1 when --wait is over. A command\n"
+     "that fails stores nothing, and kvctl ends with its status. Up to 1 MiB is kept.\n",
+     CTL_BIT(TTL) | CTL_BIT(STALE) | CTL_BIT(WAIT), 1, CTL_WORDS_MAX, ctl_cache},
     {"lock", "NAME -- COMMAND...", "run a command under a lock",
      "  kvctl lock backup -- ./backup.sh        waits as long as somebody answers\n"
      "  kvctl lock backup --wait 0 -- true      not at all; status 1 when it is held\n"

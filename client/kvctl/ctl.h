@@ -78,6 +78,7 @@ enum ctl_format {
     X(TTL, "ttl", 0, true, "10s          of the lease, key or certificate")            \
     X(FOLLOW, "follow", 0, false, "a line for each leader, until it is ended")         \
     X(WAIT, "wait", 0, true, "1m           at most so long; 0: not at all")            \
+    X(STALE, "stale", 0, true, "1h           so much longer, while it is refreshed")   \
     X(FENCE, "fence", 0, true,                                                         \
       "NAME:TOKEN   only as the lock's newest holder (KVCTL_FENCE)")                   \
     X(SESSION, "session", 0, true, "off          or on: writes happen once")           \
@@ -466,6 +467,7 @@ int ctl_import(struct ctl *ctl);
 int ctl_export(struct ctl *ctl);
 int ctl_bench(struct ctl *ctl);
 int ctl_watch(struct ctl *ctl);
+int ctl_cache(struct ctl *ctl);
 int ctl_cert(struct ctl *ctl);
 int ctl_login(struct ctl *ctl);
 int ctl_context(struct ctl *ctl);

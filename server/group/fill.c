@@ -305,6 +305,7 @@ void fill_end_range(struct group *g, struct kv_bytes begin, struct kv_bytes end,
 /* Of both lists: which one it will be is decided when it is applied. */
 static void end_txn(struct group *g, struct kv_bytes body, raft_index index)
 {
+    uint8_t room[KV_KEY_BYTES_MAX];
     struct rpc_txn_compare compare;
     struct txn_reader r;
     struct rpc_txn_op op;
@@ -316,6 +317,9 @@ static void end_txn(struct group *g, struct kv_bytes body, raft_index index)
     for (int list = RPC_TXN_THEN; list < RPC_TXN_LISTS_COUNT; list++) {
         for (uint32_t i = 0; i < r.counts[list]; i++) {
             txn_next_op(&r, &op);
+            if (op.verb == RPC_TXN_ADD) {
+                op.key = rpc_txn_numbered(op.key, apply_rev(&g->apply, index), i, room);
+            }
             if (op.verb != RPC_TXN_GET && op.verb != RPC_TXN_RANGE) {
                 fill_end_key(g, op.key, index);
             }

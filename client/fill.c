@@ -1,0 +1,565 @@
+/* client/fill.c - kv_fill(): a key's value, computed by one of all who want it.
+ *
+ *   asking ──token──► computing ──kv_fill_done()──► storing ──► told
+ *    │  ▲ └──the value──► told
+ *    └──┘ somebody else computes
+ *
+ * Calls for one key share a filling. A call is told only what a request has confirmed
+ * that began after it: else it could get a value from before its own kv_del(). Those
+ * that came too late for one stay for the next. A refresh of a key that still has its
+ * value is a filling without callers, which nobody joins.
+ */
+#include "client/fill.h"
+
+#include <stdio.h>
+
+#include "client/client.h"
+#include "raft/base/hash.h"
+
+enum {
+    FILL_BUCKETS = 1024,
+    FILL_MS_DEFAULT = 10000,
+    FILL_MS_MIN = 100,
+    FILL_WAIT_MS_DEFAULT = 30000,
+    FILL_KEEPS = 3, /* The token is renewed so often in its time. */
+    FILL_WAIT_PART =
+        4, /* Of the deadline: a node that is silent for a third is left. */
+    FILL_LOG_BITS = 16,
+};
+
+struct caller {
+    struct call_link link; /* First member. */
+    struct kv_fill_options options;
+    uint64_t number;   /* In the order of coming. */
+    uint64_t until_at; /* It waits for others. */
+};
+
+struct kv_filling {
+    struct call_link link;    /* First member. In its bucket. */
+    struct kv_client *client; /* NULL: it has ended. */
+    struct call_link callers;
+    struct kv_fill_options options; /* Of who computes; its key is `key`. */
+    uint64_t asked, stored; /* The newest caller when the get, and the put, began. */
+    uint64_t token;
+    uint64_t began_at; /* The computation. */
+    bool is_computing;
+    bool is_blocking; /* Of kv_fill_wait(): no loop looks after it. */
+    bool has_timer;
+    uv_timer_t timer;
+    int error;      /* Of keeping the value. */
+    uint8_t *value; /* Computed; NULL: none. */
+    size_t value_len;
+    uint8_t key[KV_KEY_BYTES_MAX];
+};
+
+struct kv_fills {
+    struct call_link buckets[FILL_BUCKETS];
+    uint32_t compute_ms[FILL_BUCKETS]; /* The last computation of a key of each. */
+    uint64_t callers;                  /* So far. */
+    uint32_t waiting;                  /* Of them not told yet. */
+};
+
+/* ---- what both ways share ---- */
+
+/* -ln((random + 1) / 2^32), without libm. */
+static double exponential(uint32_t random)
+{
+    double u = ((double)random + 1) / 4294967296.0, halvings = 0, bit = 1;
+
+    while (u < 1) {
+        u *= 2;
+        halvings++;
+    }
+    for (int i = 0; i < FILL_LOG_BITS; i++) {
+        u *= u;
+        bit /= 2;
+        if (u >= 2) {
+            u /= 2;
+            halvings -= bit;
+        }
+    }
+    return halvings * 0.6931471805599453;
+}
+
+uint32_t kv_fill_early_ms(const struct kv_fill_options *o, uint32_t compute_ms,
+                          uint32_t random)
+{
+    double ms = compute_ms * o->beta * exponential(random);
+    uint32_t most = o->ttl_ms / 2;
+
+    return o->stale_ms + (ms < most ? (uint32_t)ms : most);
+}
+
+void kv_fill_options_init_sized(struct kv_fill_options *options, size_t size)
+{
+    memset(options, 0, size);
+    options->size = size;
+    options->wait_ms = FILL_WAIT_MS_DEFAULT;
+    options->fill_ms = FILL_MS_DEFAULT;
+    options->beta = 1;
+}
+
+static uint32_t bucket_of(struct kv_view key)
+{
+    return (uint32_t)(kv_hash64(key.data, key.len) % FILL_BUCKETS);
+}
+
+static int refuse(struct kv_client *c, int error, const char *what)
+{
+    (void)snprintf(c->last_error, sizeof c->last_error, "%s: %s", kv_errname(error),
+                   what);
+    return error;
+}
+
+/* Checks a call, and makes the table with the first one. */
+static int admit(struct kv_client *c, const struct kv_fill_options *o)
+{
+    if (c->state != CLIENT_OPEN) {
+        return refuse(c, KV_ECLOSED, "the client was closed");
+    }
+    if (o == NULL || o->size != sizeof *o || o->compute == NULL) {
+        return refuse(c, KV_EINVAL, "a fill needs kv_fill_options_init(), and compute");
+    }
+    if (o->key.data == NULL || o->key.len == 0 || o->key.len > KV_KEY_BYTES_MAX) {
+        return refuse(c, o->key.len > KV_KEY_BYTES_MAX ? KV_ETOOLARGE : KV_EINVAL,
+                      "a key has 1 to 480 bytes");
+    }
+    if ((uint64_t)o->ttl_ms + o->stale_ms > KV_TTL_MS_MAX ||
+        (o->ttl_ms == 0 && o->stale_ms > 0)) {
+        return refuse(c, KV_EINVAL, "stale_ms needs ttl_ms; together 30 days at most");
+    }
+    if (o->fill_ms < FILL_MS_MIN || o->fill_ms > KV_OPTION_MS_MAX || !(o->beta >= 0)) {
+        return refuse(c, KV_EINVAL, "fill_ms is 100 ms to 7 days, beta not negative");
+    }
+    if (c->fills == NULL) {
+        c->fills = kv_mem_zalloc(sizeof *c->fills);
+        for (uint32_t i = 0; c->fills != NULL && i < FILL_BUCKETS; i++) {
+            call_link_init(&c->fills->buckets[i]);
+        }
+    }
+    return c->fills == NULL ? refuse(c, KV_ENOMEM, kv_strerror(KV_ENOMEM)) : 0;
+}
+
+static struct kv_request get_request(const struct kv_filling *f, uint64_t until_at)
+{
+    struct kv_client *c = f->client;
+    const struct kv_fill_options *o = &f->options;
+    uint32_t compute_ms = c->fills->compute_ms[bucket_of(o->key)];
+    uint32_t random = (uint32_t)prng_below(&c->prng, (uint64_t)1 << 32);
+    struct kv_request q = kv_get_fill(
+        o->key, o->fill_ms,
+        kv_fill_early_ms(o, compute_ms != 0 ? compute_ms : o->compute_ms, random));
+    uint64_t now = kv_client_now(c);
+
+    q.level = o->level;
+    q.wait_ms = (uint32_t)KV_MIN(until_at - KV_MIN(until_at, now),
+                                 (uint64_t)c->options.deadline_ms / FILL_WAIT_PART);
+    return q;
+}
+
+/* Stores what was computed, or gives the token back. */
+static struct kv_request end_request(const struct kv_filling *f)
+{
+    const struct kv_fill_options *o = &f->options;
+    struct kv_request q;
+
+    if (f->value == NULL || f->value_len > KV_VALUE_BYTES_MAX) {
+        return kv_keep_fill(o->key, f->token, 0);
+    }
+    q = kv_put_fill(o->key, kv_mem(f->value, f->value_len), f->token);
+    q.ttl_ms = o->ttl_ms + o->stale_ms;
+    return q;
+}
+
+static struct kv_result failure(int error, const char *text)
+{
+    return (struct kv_result){.op = KV_OP_GET,
+                              .error = error,
+                              .outcome = KV_NOT_DONE,
+                              .text = text,
+                              .endpoint = ""};
+}
+
+static struct kv_result too_late(void)
+{
+    return failure(KV_ETIMEOUT, "TIMEOUT: somebody else still computes the value; ask "
+                                "again, or with a longer wait_ms");
+}
+
+/* The computed value is the result, whatever became of `put` (NULL: it was not sent). */
+static struct kv_result computed(const struct kv_filling *f,
+                                 const struct kv_result *put)
+{
+    struct kv_result r = {.op = KV_OP_GET, .text = "", .endpoint = ""};
+
+    if (f->error != 0) {
+        return failure(f->error, "NO_MEMORY: no memory for the computed value");
+    }
+    if (put != NULL && put->error == 0 && put->swapped) {
+        r = *put;
+        r.op = KV_OP_GET;
+        r.ttl_ms = f->options.ttl_ms + f->options.stale_ms;
+    } else if (put != NULL && put->error != 0) {
+        kv_client_log(f->client, KV_LOG_WARN, "a value may not be kept: %s", put->text);
+    }
+    r.found = f->value != NULL;
+    r.value = r.found ? kv_mem(f->value, f->value_len) : kv_nil();
+    return r;
+}
+
+static void compute(struct kv_filling *f, uint64_t token)
+{
+    f->token = token;
+    f->began_at = kv_client_now(f->client);
+    f->is_computing = true;
+    f->options.compute(f->client, f, f->options.key, f->options.ctx);
+}
+
+/* ---- on a loop: fillings ---- */
+
+/* NULL: no memory. */
+static struct kv_filling *filling_new(struct kv_client *c,
+                                      const struct kv_fill_options *o)
+{
+    struct kv_filling *f = kv_mem_zalloc(sizeof *f);
+
+    if (f == NULL) {
+        return NULL;
+    }
+    f->client = c;
+    f->options = *o;
+    memcpy(f->key, o->key.data, o->key.len);
+    f->options.key.data = f->key;
+    call_link_init(&f->callers);
+    call_link_append(&c->fills->buckets[bucket_of(o->key)], &f->link);
+    (void)uv_timer_init(c->loop, &f->timer);
+    f->timer.data = c;
+    f->has_timer = true;
+    c->handles++;
+    return f;
+}
+
+static struct kv_filling *filling_of(uv_timer_t *timer)
+{
+    return (void *)((char *)timer - offsetof(struct kv_filling, timer));
+}
+
+static void filling_release(struct kv_filling *f)
+{
+    if (!f->has_timer && !f->is_computing) {
+        kv_mem_free(f->value);
+        kv_mem_free(f);
+    }
+}
+
+static void on_closed(uv_handle_t *handle)
+{
+    struct kv_filling *f = filling_of((uv_timer_t *)handle);
+    struct kv_client *c = handle->data;
+
+    f->has_timer = false;
+    filling_release(f);
+    kv_client_unhold(c);
+}
+
+/* Its memory stays until the loop has turned. */
+static void filling_end(struct kv_filling *f)
+{
+    call_link_remove(&f->link);
+    f->client = NULL;
+    uv_close((uv_handle_t *)&f->timer, on_closed);
+}
+
+static bool has_callers(const struct kv_filling *f)
+{
+    return f->callers.next != &f->callers;
+}
+
+static struct kv_filling *filling_find(struct kv_client *c, struct kv_view key)
+{
+    struct call_link *ring = &c->fills->buckets[bucket_of(key)];
+
+    for (struct call_link *l = ring->next; l != ring; l = l->next) {
+        struct kv_filling *f = (struct kv_filling *)l;
+
+        if (has_callers(f) && f->options.key.len == key.len &&
+            memcmp(f->key, key.data, key.len) == 0) {
+            return f;
+        }
+    }
+    return NULL;
+}
+
+/* ---- on a loop: the steps ---- */
+
+static void on_got(struct kv_client *c, const struct kv_result *r, void *ctx);
+
+/* Asks for all its callers, with the options of the oldest. */
+static int ask(struct kv_filling *f)
+{
+    struct kv_view key = f->options.key;
+    uint64_t until_at = UINT64_MAX;
+
+    for (struct call_link *l = f->callers.next; l != &f->callers; l = l->next) {
+        until_at = KV_MIN(until_at, ((struct caller *)l)->until_at);
+    }
+    f->options = ((struct caller *)f->callers.next)->options;
+    f->options.key = key;
+    f->asked = f->client->fills->callers;
+    return kv_start(f->client, get_request(f, until_at), on_got, f);
+}
+
+static void call_back(struct kv_client *c, struct call_link *ring,
+                      const struct kv_result *r)
+{
+    struct call_link *next;
+
+    for (struct call_link *l = ring->next; l != ring; l = next) {
+        struct caller *caller = (struct caller *)l;
+
+        next = l->next;
+        caller->options.callback(c, r, caller->options.ctx);
+        kv_mem_free(caller);
+    }
+}
+
+/* Moves the callers up to `number` who wait no longer than `until_at` into `out`. */
+static void callers_take(struct kv_filling *f, uint64_t number, uint64_t until_at,
+                         struct call_link *out)
+{
+    struct call_link *next;
+
+    for (struct call_link *l = f->callers.next; l != &f->callers; l = next) {
+        const struct caller *caller = (struct caller *)l;
+
+        next = l->next;
+        if (caller->number <= number && caller->until_at <= until_at) {
+            call_link_remove(l);
+            call_link_append(out, l);
+            f->client->fills->waiting--;
+        }
+    }
+}
+
+/* Tells those callers, and asks again for the others. Callbacks come last: they may
+ * begin fills, and free the client. */
+static void tell(struct kv_filling *f, const struct kv_result *r, uint64_t number,
+                 uint64_t until_at)
+{
+    struct kv_client *c = f->client;
+    struct call_link told, failed;
+    const struct kv_result *copy = NULL;
+    int rc;
+
+    call_link_init(&told);
+    call_link_init(&failed);
+    callers_take(f, number, until_at, &told);
+    rc = has_callers(f) ? ask(f) : 0;
+    if (rc != 0) {
+        callers_take(f, UINT64_MAX, UINT64_MAX, &failed);
+    }
+    if (!has_callers(f)) {
+        filling_end(f);
+    }
+    if (told.next != told.prev) { /* A reply's bytes may go with the first callback. */
+        copy = kv_result_copy(r);
+    }
+    call_back(c, &told, copy != NULL ? copy : r);
+    kv_result_free(copy);
+    if (rc != 0) {
+        struct kv_result error = failure(rc, kv_strerror(rc));
+
+        call_back(c, &failed, &error);
+    }
+}
+
+static void on_kept(struct kv_client *c, const struct kv_result *r, void *ctx)
+{
+    (void)c; /* A token that has ended shows when the value is put. */
+    (void)r;
+    (void)ctx;
+}
+
+static void on_timer(uv_timer_t *timer)
+{
+    const struct kv_filling *f = filling_of(timer);
+
+    (void)kv_start(f->client,
+                   kv_keep_fill(f->options.key, f->token, f->options.fill_ms), on_kept,
+                   NULL);
+}
+
+static void compute_on_loop(struct kv_filling *f, uint64_t token)
+{
+    uint32_t ms = f->options.fill_ms / FILL_KEEPS;
+
+    (void)uv_timer_start(&f->timer, on_timer, ms, ms);
+    compute(f, token);
+}
+
+static void on_got(struct kv_client *c, const struct kv_result *r, void *ctx)
+{
+    struct kv_filling *f = ctx;
+    struct kv_filling *refresh;
+
+    if (r->error != 0) {
+        tell(f, r, UINT64_MAX, UINT64_MAX);
+    } else if (r->found) {
+        refresh = r->token != 0 ? filling_new(c, &f->options) : NULL;
+        if (refresh != NULL) {
+            compute_on_loop(refresh, r->token); /* While its caller's ctx lives. */
+        }
+        if (f->client != NULL) {
+            tell(f, r, f->asked, UINT64_MAX);
+        }
+    } else if (r->token != 0) {
+        compute_on_loop(f, r->token);
+    } else {
+        struct kv_result late = too_late();
+
+        tell(f, &late, f->asked, kv_client_now(c));
+    }
+}
+
+static void on_stored(struct kv_client *c, const struct kv_result *put, void *ctx)
+{
+    struct kv_filling *f = ctx;
+    struct kv_result r = computed(f, put);
+    uint8_t *value = f->value;
+
+    (void)c;
+    f->value = NULL;
+    tell(f, &r, r.swapped || !r.found ? f->stored : f->asked, UINT64_MAX);
+    kv_mem_free(value);
+}
+
+void kv_fill_done(struct kv_filling *f, struct kv_view value)
+{
+    struct kv_client *c = f->client;
+
+    KV_ASSERT(f->is_computing);
+    f->is_computing = false;
+    if (c == NULL) {
+        filling_release(f);
+        return;
+    }
+    f->error = 0;
+    if (value.data != NULL) {
+        c->fills->compute_ms[bucket_of(f->options.key)] =
+            (uint32_t)KV_MIN(kv_client_now(c) - f->began_at + 1, (uint64_t)UINT32_MAX);
+        f->value = kv_mem_zalloc(value.len + 1);
+        f->value_len = value.len;
+        f->error = f->value == NULL ? KV_ENOMEM : 0;
+    }
+    if (f->value != NULL) {
+        memcpy(f->value, value.data, value.len);
+    }
+    if (f->is_blocking) {
+        return;
+    }
+    (void)uv_timer_stop(&f->timer);
+    f->stored = c->fills->callers;
+    if (kv_start(c, end_request(f), on_stored, f) != 0) {
+        on_stored(c, NULL, f);
+    }
+}
+
+int kv_fill(struct kv_client *c, const struct kv_fill_options *o)
+{
+    struct kv_filling *f;
+    struct caller *caller;
+    bool is_first;
+    int rc = admit(c, o);
+
+    if (rc != 0) {
+        return rc;
+    }
+    if (o->callback == NULL || c->own_loop != NULL) {
+        return refuse(c, KV_EINVAL, "kv_fill() needs a callback, and your own loop");
+    }
+    if (c->fills->waiting >= CLIENT_CALLS_MAX) {
+        return refuse(c, KV_EBUSY, "too many fills under way");
+    }
+    caller = kv_mem_zalloc(sizeof *caller);
+    f = filling_find(c, o->key);
+    is_first = f == NULL;
+    f = is_first && caller != NULL ? filling_new(c, o) : f;
+    if (f == NULL || caller == NULL) {
+        kv_mem_free(caller);
+        return refuse(c, KV_ENOMEM, kv_strerror(KV_ENOMEM));
+    }
+    *caller = (struct caller){.options = *o,
+                              .number = ++c->fills->callers,
+                              .until_at = kv_client_now(c) + o->wait_ms};
+    call_link_append(&f->callers, &caller->link);
+    rc = is_first ? ask(f) : 0;
+    if (rc != 0) {
+        kv_mem_free(caller);
+        filling_end(f);
+        return rc;
+    }
+    c->fills->waiting++;
+    return 0;
+}
+
+void kv_fill_end_all(struct kv_client *c)
+{
+    struct kv_result closed = failure(
+        KV_ECLOSED, "CLOSED: the client was closed while the value was computed");
+
+    for (uint32_t i = 0; c->fills != NULL && i < FILL_BUCKETS; i++) {
+        struct call_link *ring = &c->fills->buckets[i];
+
+        while (ring->next != ring) {
+            tell((struct kv_filling *)ring->next, &closed, UINT64_MAX, UINT64_MAX);
+        }
+    }
+}
+
+/* ---- blocking ---- */
+
+/* `old` has brought the token, and is taken. */
+static const struct kv_result *compute_here(struct kv_filling *f,
+                                            const struct kv_result *old)
+{
+    const struct kv_result *put, *out = old;
+    struct kv_result r;
+
+    compute(f, old->token);
+    put = kv_wait(f->client, end_request(f));
+    r = computed(f, put);
+    if (r.found || !old->found) {
+        out = kv_result_copy(&r);
+        kv_result_free(old);
+    }
+    kv_result_free(put);
+    kv_mem_free(f->value);
+    return out;
+}
+
+const struct kv_result *kv_fill_wait(struct kv_client *c,
+                                     const struct kv_fill_options *o)
+{
+    struct kv_filling f = {.client = c, .is_blocking = true};
+    struct kv_result late = too_late();
+    uint64_t until_at;
+    int rc = admit(c, o);
+
+    if (rc != 0) {
+        return kv_result_error(KV_OP_GET, rc, c->last_error);
+    }
+    f.options = *o;
+    until_at = kv_client_now(c) + o->wait_ms;
+    do {
+        const struct kv_result *r = kv_wait(c, get_request(&f, until_at));
+
+        if (r->token != 0) {
+            return compute_here(&f, r);
+        }
+        if (r->error != 0 || r->found) {
+            return r;
+        }
+        kv_result_free(r);
+    } while (kv_client_now(c) < until_at);
+    return kv_result_copy(&late);
+}
