@@ -661,7 +661,6 @@ static void watch_fill(struct kv_call *call, const struct kv_request *from,
 static void change_fill(struct rpc_request *q, const struct kv_request *from)
 {
     q->node = from->node;
-    q->count = (uint32_t)from->delta;
     if ((from->change & KV_CHANGE_DISK_IS_GONE) != 0) {
         q->options.disk_is_gone = true;
         q->options.has |= RPC_OPT_BIT(RPC_OPT_disk_is_gone);
@@ -730,6 +729,7 @@ static void request_fill(struct kv_call *call, const struct kv_call_spec *spec)
         q->value = bytes_take(call, from->value);
     }
     q->delta = from->delta;
+    q->count = (uint32_t)from->delta;
     lock_fill(call, from);
     backup_fill(call, from);
     if (from->has_if_rev) {

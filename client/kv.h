@@ -155,6 +155,7 @@ enum kv_op {
     KV_OP_FILTER_LOAD, /* key; value: parts. */
     KV_OP_ADD,         /* Writes a numbered key. */
     KV_OP_WAITS,       /* -> value: who waits for which lock (docs/deadlocks.md) */
+    KV_OP_TOUCH,       /* Gives a key another time to live. */
 };
 
 /* Bits of kv_request.change. */
@@ -351,6 +352,16 @@ static inline struct kv_request kv_getset(struct kv_view key, struct kv_view val
     struct kv_request request = kv_request_make(KV_OP_GETSET, key);
 
     request.value = value;
+    return request;
+}
+
+/* The key ends in ttl_ms, up to 30 days; 0: never. Its value and revision stay, and no
+ * watch hears of it. -> swapped (false: no such key, or not if_rev), rev of the key */
+static inline struct kv_request kv_touch(struct kv_view key, uint32_t ttl_ms)
+{
+    struct kv_request request = kv_request_make(KV_OP_TOUCH, key);
+
+    request.delta = ttl_ms;
     return request;
 }
 

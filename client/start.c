@@ -32,6 +32,7 @@ static const struct start_row {
     [KV_OP_LOCK_RELEASE] = {RPC_LOCK_RELEASE, true, false},
     [KV_OP_LOCK_INFO] = {RPC_LOCK_INFO, true, false},
     [KV_OP_GETSET] = {RPC_KV_GETSET, true, true},
+    [KV_OP_TOUCH] = {RPC_KV_TOUCH, true, false},
     [KV_OP_SET_W] = {RPC_CLUSTER_SET_W, false, false},
     [KV_OP_DELRANGE] = {RPC_KV_DELRANGE, false, false},
     [KV_OP_COUNT] = {RPC_KV_COUNT, false, false},

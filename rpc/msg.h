@@ -81,6 +81,7 @@ enum rpc_type {
       P_NAME, P_TOKEN)                                                                 \
     X(RPC_ELECTION_LEADER, "election.leader", LOCK, 0, INFO, LOCK, P_NAME)             \
     X(RPC_KV_GETSET, "kv.getset", KEY, ONCE | TELLS, PUT, CHANGE, P_KEY, P_VALUE)      \
+    X(RPC_KV_TOUCH, "kv.touch", KEY, ONCE, DEL, TOUCH, P_KEY, P_COUNT)                 \
     X(RPC_KV_DELRANGE, "kv.delrange", RANGE, ONCE | FREES, DELRANGE, DELETE, P_BEGIN,  \
       P_END)                                                                           \
     X(RPC_KV_COUNT, "kv.count", RANGE, 0, READ, READ, P_BEGIN, P_END)                  \
@@ -156,6 +157,7 @@ enum rpc_needs {
     RPC_NEEDS_WRITE = USER_WRITE,
     RPC_NEEDS_CHANGE = USER_READ | USER_WRITE, /* It shows what was there. */
     RPC_NEEDS_DELETE = USER_DELETE,
+    RPC_NEEDS_TOUCH = USER_WRITE | USER_DELETE,
     RPC_NEEDS_LOCK = USER_LOCK,
     RPC_NEEDS_WATCH = USER_READ | USER_WATCH,
     RPC_NEEDS_ADMIN = USER_ADMIN,

@@ -153,6 +153,7 @@ static uint64_t field_required(enum rpc_method method)
     case RPC_KV_DEL:
         return FBIT(at) | FBIT(deleted) | FBIT(rev);
     case RPC_KV_CAS:
+    case RPC_KV_TOUCH:
     case RPC_USER_SET:
         return FBIT(at) | FBIT(swapped) | FBIT(rev) | FBIT(value);
     case RPC_KV_INCR:

@@ -51,7 +51,7 @@ static const struct {
     const char *ours;
 } command_others[] = {
     {" set add insert store write save create update upsert ", "put KEY VALUE"},
-    {" setex psetex expire pexpire lease touch ", "put --ttl 10s KEY VALUE"},
+    {" setex psetex expire pexpire lease ", "put --ttl 10s KEY VALUE"},
     {" ttl pttl ", "get -o json KEY (its field ttl_ms)"},
     {" kv ", "put KEY VALUE, get KEY, del KEY"},
     {" read fetch show cat print find exists getkey ", "get KEY"},

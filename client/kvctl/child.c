@@ -12,6 +12,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -112,6 +113,27 @@ int ctl_child_start(const struct ctl_child *c, struct arena *scratch, pid_t *out
         child_become(c, env, parent);
     }
     return CTL_OK;
+}
+
+int ctl_child_input(struct kv_view value)
+{
+    int file = memfd_create("kvctl value", MFD_CLOEXEC);
+    size_t written = 0;
+
+    while (file >= 0 && written < value.len) {
+        ssize_t len =
+            write(file, (const char *)value.data + written, value.len - written);
+
+        if (len <= 0) {
+            (void)close(file);
+            return -1;
+        }
+        written += (size_t)len;
+    }
+    if (file >= 0) {
+        (void)lseek(file, 0, SEEK_SET);
+    }
+    return file;
 }
 
 bool ctl_child_ended(pid_t child, bool waits, int *out)

@@ -1,6 +1,7 @@
 /* client/kvctl/commands.c - each command with its words, options and help. */
 #include "client/kvctl/audit.h"
 #include "client/kvctl/ctl.h"
+#include "client/kvctl/service.h"
 
 #define OPTIONS_WRITE                                                  \
     (CTL_BIT(W) | CTL_BIT(TOKEN) | CTL_BIT(IDEM) | CTL_BIT(IDEM_TTL) | \
@@ -42,6 +43,11 @@ const struct ctl_command ctl_commands[] = {
      CTL_BIT(IF_REV) | CTL_BIT(PREFIX) | CTL_BIT(RANGE) | CTL_BIT(FROM) |
          OPTIONS_FENCED,
      0, 2, ctl_del},
+    {"touch", "KEY TIME|never", "give a key another time to live",
+     "  kvctl touch greeting 10s\n"
+     "Value and revision stay, and no watch wakes. Exit status 1 when there is no\n"
+     "such key.\n",
+     CTL_BIT(IF_REV) | OPTIONS_FENCED, 2, 2, ctl_touch},
     {"cas", "KEY EXPECTED NEW", "set a key if it holds the expected value",
      "  kvctl cas greeting hello hi\n"
      "  kvctl cas --absent greeting hello    only if there is no such key\n"
@@ -114,6 +120,15 @@ const struct ctl_command ctl_commands[] = {
      "  kvctl waits -o json\n"
      "Locks, semaphores and elections of all groups, the longest wait first.\n",
      0, 0, 0, ctl_waits},
+    {"service", "join NAME ADDRESS | list NAME | follow NAME",
+     "say where a service runs, and find it",
+     "  kvctl service join web 10.0.0.7:80 --ttl 15s -- ./server    while that runs\n"
+     "  kvctl service join web 10.0.0.7:80 --check 'curl -fs localhost/health'\n"
+     "  kvctl service list web\n"
+     "  kvctl service follow web -- ./reload.sh    all addresses on stdin, at each change\n"
+     "An instance is gone when it ends, when its check has failed three times, or\n"
+     "--ttl (15s) after it was last heard. See docs/services.md.\n",
+     CTL_BIT(TTL) | CTL_BIT(CHECK) | CTL_BIT(COUNT), 1, CTL_WORDS_MAX, ctl_service},
     {"status", "", "show nodes and groups",
      "  kvctl status\n"
      "  kvctl status -o json\n"

@@ -110,6 +110,7 @@ enum ctl_format {
     X(NOW, "now", 0, false, "at once, whoever that cuts off")                          \
     X(NEW, "new", 0, false, "ca.key is gone: go on with a new one")                    \
     X(YES, "yes", 0, false, "all clients have the new ca.crt: do not ask")             \
+    X(CHECK, "check", 0, true, "'COMMAND'    for sh; listed only while it succeeds")   \
     X(FAST, "fast", 0, false, "no pauses: writers notice it")                          \
     X(KEEP, "keep", 0, true, "N|DIR        backup: the newest N; demo: its folder")    \
     X(MISSING, "missing", 0, false, "only where there is no such key")                 \
@@ -344,6 +345,8 @@ struct ctl_child {
 /* Starts a command. CTL_OK, or CTL_DATA after a message; one that cannot be run says so
  * itself and ends with 127. */
 int ctl_child_start(const struct ctl_child *c, struct arena *scratch, pid_t *out);
+/* A file without a name that holds the value; -1: there is no room for it. */
+int ctl_child_input(struct kv_view value);
 /* Has it ended, or wait for that? Then *out is its status, as a shell would say it. */
 bool ctl_child_ended(pid_t child, bool waits, int *out);
 /* Sends a signal (0: none) to all that a bound command started, and it, but not to the
@@ -472,6 +475,7 @@ int ctl_cert(struct ctl *ctl);
 int ctl_login(struct ctl *ctl);
 int ctl_context(struct ctl *ctl);
 int ctl_user(struct ctl *ctl);
+int ctl_touch(struct ctl *ctl);
 int ctl_backup(struct ctl *ctl);
 int ctl_drill(struct ctl *ctl);
 int ctl_restore(struct ctl *ctl);

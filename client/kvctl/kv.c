@@ -357,6 +357,34 @@ int ctl_cas(struct ctl *ctl)
     return status;
 }
 
+int ctl_touch(struct ctl *ctl)
+{
+    bool is_never = strcmp(ctl->words[1], "never") == 0;
+    uint32_t ttl_ms = is_never ? 0 : ctl_time_parse(ctl->words[1]);
+    const struct kv_result *r;
+    int status;
+
+    if (ttl_ms == 0 && !is_never) {
+        return ctl_fail(CTL_USAGE,
+                        "\"%s\" is no time up to 30d; write it like 10s, or: never",
+                        ctl_escape(ctl, kv_str(ctl->words[1])));
+    }
+    status = ctl_call(ctl, kv_touch(kv_str(ctl->words[0]), ttl_ms), &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (ctl->format == CTL_JSON) {
+        ctl_json_print(json_pack("{sb sI so}", "swapped", r->swapped, "rev",
+                                 (json_int_t)r->rev, "at", ctl_json_at(&r->at)));
+    }
+    if (!r->swapped) {
+        status = ctl_fail(CTL_NO, "%s %s", ctl_escape(ctl, kv_str(ctl->words[0])),
+                          r->rev == 0 ? "does not exist" : "has another revision");
+    }
+    kv_result_free(r);
+    return status;
+}
+
 int ctl_incr(struct ctl *ctl)
 {
     const struct kv_result *r;

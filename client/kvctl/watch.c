@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/mman.h>
 #include <unistd.h>
 #include <uv.h>
 
@@ -125,28 +124,6 @@ static const char *variable(struct arena *a, const char *name, struct kv_view va
     return text;
 }
 
-/* A file without a name that holds the value; -1: there is no room for it. */
-static int value_file(struct kv_view value)
-{
-    int file = memfd_create("kvctl value", MFD_CLOEXEC);
-    size_t written = 0;
-
-    while (file >= 0 && written < value.len) {
-        ssize_t len =
-            write(file, (const char *)value.data + written, value.len - written);
-
-        if (len <= 0) {
-            (void)close(file);
-            return -1;
-        }
-        written += (size_t)len;
-    }
-    if (file >= 0) {
-        (void)lseek(file, 0, SEEK_SET);
-    }
-    return file;
-}
-
 /* Runs the command and waits for it. Returns its status; CTL_DATA after a message. */
 static int run_command(struct run *r, const struct kv_event *e, const char *pos)
 {
@@ -163,8 +140,9 @@ static int run_command(struct run *r, const struct kv_event *e, const char *pos)
         r->variables[0],
         r->variables[1],
         NULL};
-    struct ctl_child c = {
-        .words = r->command, .variables = variables, .input = value_file(e->value)};
+    struct ctl_child c = {.words = r->command,
+                          .variables = variables,
+                          .input = ctl_child_input(e->value)};
     pid_t pid;
     int status;
 

@@ -334,6 +334,8 @@ static int do_kind(struct apply *a, const struct command *c, struct arena *keep,
         return do_getset(a, c, keep, out);
     case COMMAND_KV_DEL:
         return apply_key_del(a, c->key, &out->deleted);
+    case COMMAND_KV_TOUCH:
+        return apply_touch(a, c, out);
     case COMMAND_KV_CAS:
         return do_cas(a, c, keep, out);
     case COMMAND_KV_INCR:
@@ -418,6 +420,7 @@ static enum history_cause cause_of(enum command_kind kind)
 {
     return kind == COMMAND_KV_DELRANGE ? HISTORY_DELRANGE
            : kind == COMMAND_EXPIRE    ? HISTORY_EXPIRE
+           : kind == COMMAND_KV_TOUCH  ? HISTORY_TOUCH
                                        : HISTORY_DEL;
 }
 

@@ -30,6 +30,10 @@ KV_MUST_CHECK int apply_user_set(struct apply *a, const struct command *c,
 
 /* ---- server/apply/apply_seal.c ---- */
 
+/* Carries out a KV_TOUCH. Returns as apply_entry(). */
+KV_MUST_CHECK int apply_touch(struct apply *a, const struct command *c,
+                              struct apply_result *out);
+
 /* Carries out an AUDIT_SEAL. Returns as apply_entry(). */
 KV_MUST_CHECK int apply_seal(struct apply *a, const struct command *c,
                              struct apply_result *out);

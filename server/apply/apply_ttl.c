@@ -6,8 +6,8 @@
  *   ROW_DUE    key: u64be until, u64be rev,     value: the key
  *                   u16be ordinal
  *
- * little-endian where nothing else is said; rev is that of the key's row, and the
- * ordinal tells the keys of one transaction apart. ROW_DUE is the order in which keys
+ * little-endian where nothing else is said; rev is that of the entry that gave the
+ * time, and the ordinal tells its keys apart. ROW_DUE is the order in which keys
  * end: finding the next ones takes no walk.
  */
 #include "raft/base/err.h"
@@ -74,6 +74,7 @@ static int rows_add(struct apply *a, const struct row *kv, const struct ttl *t)
     kv_put_u64le(bytes, t->until_ms);
     kv_put_u16le(bytes + 8, t->ordinal);
     row.kind = ROW_TTL;
+    row.rev = t->rev;
     row.key = kv->key;
     row.value = kv_bytes(bytes, TTL_ROW_BYTES);
     a->has_ttls = true;
@@ -122,6 +123,26 @@ int apply_key_del(struct apply *a, struct kv_bytes key, bool *out_existed)
     int rc = lease_clear(a, key);
 
     return rc != 0 ? rc : state_del(a->st, ROW_KV, key, out_existed);
+}
+
+int apply_touch(struct apply *a, const struct command *c, struct apply_result *out)
+{
+    struct ttl t = apply_ttl_of(a, c->ttl_ms, out->rev, 0);
+    struct row row;
+    int rc = state_get(a->st, ROW_KV, c->key, &a->scratch, &row);
+
+    out->swapped = rc == 0;
+    out->rev = rc == 0 ? row.rev : 0;
+    if (rc != 0) {
+        return rc == KV_ENOTFOUND ? 0 : rc;
+    }
+    if (a->history != NULL) { /* While the value is a view that holds. */
+        a->history->until_ms = t.until_ms;
+        history_changing(a->history, &row, &row);
+    }
+    row.key = c->key;
+    rc = lease_clear(a, c->key);
+    return rc == 0 && t.until_ms != 0 ? rows_add(a, &row, &t) : rc;
 }
 
 /* ---- what is due ---- */

@@ -100,6 +100,7 @@ static size_t body_bytes(const struct command *c)
     case COMMAND_KV_GETSET:
         return 2 + 4 + c->key.len + c->value.len;
     case COMMAND_KV_DEL:
+    case COMMAND_KV_TOUCH:
         return 2 + c->key.len;
     case COMMAND_KV_CAS:
         return 1 + 2 + 4 + 4 + c->key.len + c->expected.len + c->replacement.len;
@@ -211,6 +212,7 @@ static uint8_t *write_body(uint8_t *p, const struct command *c)
         p = fields_put_bytes(p, c->key);
         return fields_put_bytes(p, c->value);
     case COMMAND_KV_DEL:
+    case COMMAND_KV_TOUCH:
         p = fields_put_u16(p, c->key.len);
         return fields_put_bytes(p, c->key);
     case COMMAND_KV_CAS:
@@ -458,6 +460,7 @@ static int read_body(struct fields *r, struct command *c)
         read_put(r, c);
         return 0;
     case COMMAND_KV_DEL:
+    case COMMAND_KV_TOUCH:
         c->key = read_key(r, fields_u16(r));
         return 0;
     case COMMAND_KV_CAS:

@@ -25,7 +25,8 @@
  *
  *   KV_PUT, KV_GETSET
  *              u16 key bytes, u32 value bytes, key, value
- *   KV_DEL     u16 key bytes, key
+ *   KV_DEL, KV_TOUCH
+ *              u16 key bytes, key
  *   KV_CAS     u8 flags (1: expects a value, 2: brings a value), u16 key bytes,
  *              u32 expected bytes, u32 replacement bytes, key, expected, replacement
  *   KV_INCR    i64 delta, u16 key bytes, key
@@ -122,6 +123,9 @@ enum {
     X(COMMAND_RUN, 15, LEVEL_REDIS, COMMAND_KEYS_RUN, COMMAND_SLOT)                   \
     /* Results of writes whose time has passed are forgotten. */                      \
     X(COMMAND_RECEIPT_SWEEP, 16, 1, COMMAND_KEYS_NONE, COMMAND_URGENT)                \
+    /* A key gets another time to live, or none; its value and revision stay. */      \
+    X(COMMAND_KV_TOUCH, 17, LEVEL_PATTERNS, COMMAND_KEYS_ONE,                         \
+      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL | COMMAND_URGENT)                   \
     /* Keys whose time to live has ended are deleted. */                              \
     X(COMMAND_EXPIRE, 20, 1, COMMAND_KEYS_ALL, COMMAND_URGENT)                        \
     /* Group meta: the whole cluster map. */                                          \

@@ -196,10 +196,11 @@ static bool take_earlier(struct history *h, struct kv_bytes key, struct buf *out
 void history_changing(void *ctx, const struct row *before, const struct row *after)
 {
     struct history *h = ctx;
-    struct history_change c = {.cause = after->deleted ? h->cause : HISTORY_PUT,
-                               .has_prev = before != NULL,
-                               .key = after->key,
-                               .until_ms = after->deleted ? 0 : h->until_ms};
+    struct history_change c = {
+        .cause = after->deleted || h->cause == HISTORY_TOUCH ? h->cause : HISTORY_PUT,
+        .has_prev = before != NULL,
+        .key = after->key,
+        .until_ms = after->deleted ? 0 : h->until_ms};
     struct buf earlier;
 
     if (after->kind != ROW_KV || !h->is_open) {

@@ -24,6 +24,7 @@ enum history_cause {
     HISTORY_DEL,
     HISTORY_EXPIRE,   /* Its time to live ended. */
     HISTORY_DELRANGE, /* One of a range that was deleted. */
+    HISTORY_TOUCH,    /* Only its time to live changed: for those who ask for times. */
 };
 
 struct history_chunk;

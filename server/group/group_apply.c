@@ -149,7 +149,8 @@ static void at_fill(struct rpc_at *at, const struct request *req,
     at->repeated = r->is_repeated;
     at->has_swapped =
         (req->rpc.options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0 &&
-        req->rpc.method != RPC_USER_SET; /* Its answer is that of a cas. */
+        req->rpc.method != RPC_USER_SET && /* Their answer is that of a cas. */
+        req->rpc.method != RPC_KV_TOUCH;
     at->swapped = r->swapped;
     if (fill_is_asked(req)) { /* A receipt does not tell a put from a refused one. */
         at->has_swapped = !r->is_repeated;

@@ -65,6 +65,10 @@ struct command group_command_of(const struct group *g, const struct request *req
     case RPC_KV_DEL:
         c.kind = COMMAND_KV_DEL;
         return c;
+    case RPC_KV_TOUCH:
+        c.kind = COMMAND_KV_TOUCH;
+        c.ttl_ms = q->count;
+        return c;
     case RPC_KV_CAS:
         c.kind = COMMAND_KV_CAS;
         c.has_expected = q->has_expected;

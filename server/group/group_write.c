@@ -86,6 +86,24 @@ void group_write_founded(struct group *g)
     }
 }
 
+/* False: it was refused. */
+static bool touch_request(const struct group *g, struct request *req)
+{
+    uint32_t level = g->node->map.level;
+
+    if (level < LEVEL_PATTERNS) {
+        reply_error(req, KV_EBADREQUEST,
+                    "kv.touch needs feature level %d, the cluster has %u; run: kvctl "
+                    "cluster upgrade",
+                    LEVEL_PATTERNS, level);
+    } else if (req->rpc.count > KV_TTL_MS_MAX) {
+        reply_error(req, KV_EBADREQUEST, "kv.touch: a time to live has up to 30 days");
+    } else {
+        return true;
+    }
+    return false;
+}
+
 void group_submit(struct group *g, struct request *req)
 {
     const char *why = "";
@@ -105,6 +123,7 @@ void group_submit(struct group *g, struct request *req)
         return;
     }
     if ((rpc_method_changes_map(req->rpc.method) && !change_request(g->node, req)) ||
+        (req->rpc.method == RPC_KV_TOUCH && !touch_request(g, req)) ||
         (req->rpc.method == RPC_USER_SET && !group_user_request(g, req)) ||
         (req->rpc.method == RPC_AUDIT_SEAL && !group_seal_request(g, req))) {
         return;

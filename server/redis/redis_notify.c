@@ -65,7 +65,9 @@ void redis_on_batch(struct node *n, const struct history *h)
     }
     while (history_take(&batch.changes, &change)) {
         if (!begins_with(change.key, kv_bytes_str(REDIS_OWN_PREFIX))) {
-            change_tell(n->redis, &change);
+            if (change.cause != HISTORY_TOUCH) {
+                change_tell(n->redis, &change);
+            }
         }
     }
 }

@@ -157,6 +157,7 @@ static void encode_result(struct buf *b, struct request *req,
         rpc_reply_del(b, msgid, &r->at, r->deleted, r->rev);
         return;
     case RPC_KV_CAS:
+    case RPC_KV_TOUCH:
     case RPC_USER_SET:
         rpc_reply_cas(b, msgid, &r->at, &cas);
         return;

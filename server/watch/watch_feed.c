@@ -40,6 +40,9 @@ struct watch_found {
 
 static bool is_wanted(const struct watch *w, enum history_cause cause)
 {
+    if (cause == HISTORY_TOUCH) {
+        return w->wants_ttl && w->only != RPC_ONLY_DEL;
+    }
     return w->only == 0 || (w->only == RPC_ONLY_PUT) == (cause == HISTORY_PUT);
 }
 
@@ -183,9 +186,8 @@ static void add_batch(struct rpc_event_writer *out, const struct watch *w,
                       const struct group *g, const struct history_batch *batch)
 {
     static const enum rpc_event_type types[] = {
-        [HISTORY_PUT] = RPC_EVENT_PUT,
-        [HISTORY_DEL] = RPC_EVENT_DEL,
-        [HISTORY_EXPIRE] = RPC_EVENT_EXPIRE,
+        [HISTORY_PUT] = RPC_EVENT_PUT,           [HISTORY_TOUCH] = RPC_EVENT_PUT,
+        [HISTORY_DEL] = RPC_EVENT_DEL,           [HISTORY_EXPIRE] = RPC_EVENT_EXPIRE,
         [HISTORY_DELRANGE] = RPC_EVENT_DELRANGE,
     };
     bool prev = w->wants_prev && prevs_fit(w, batch);
@@ -195,7 +197,7 @@ static void add_batch(struct rpc_event_writer *out, const struct watch *w,
     while (history_take(&rest, &c)) {
         struct rpc_event event = {.type = types[c.cause],
                                   .key = c.key,
-                                  .has_value = c.cause == HISTORY_PUT,
+                                  .has_value = types[c.cause] == RPC_EVENT_PUT,
                                   .value = c.value,
                                   .rev = batch->rev,
                                   .has_prev = prev && c.has_prev,

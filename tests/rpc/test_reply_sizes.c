@@ -434,6 +434,7 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
         rpc_reply_del(b, 1, &at, r->deleted, r->rev);
         return;
     case RPC_KV_CAS:
+    case RPC_KV_TOUCH:
     case RPC_USER_SET:
         rpc_reply_cas(b, 1, &at, &cas);
         return;

@@ -10,6 +10,7 @@ static const char *needs_of(enum rpc_method method)
     } rows[] = {
         {"kv.get kv.range kv.count bf.exists bf.mexists bf.info ", "r"},
         {"kv.put kv.add ", "w"},
+        {"kv.touch ", "wd"},
         {"kv.del kv.delrange ", "d"},
         {"kv.cas kv.incr kv.getset bf.reserve bf.add bf.madd bf.load ", "rw"},
         {"kv.txn ", "r"},
