@@ -68,12 +68,13 @@ static const struct {
     {" incrby inc increment counter ", "incr KEY [DELTA]"},
     {" decr decrby decrement ", "incr KEY -1"},
     {" multi exec transaction begin ", "txn if ... then ..."},
-    {" subscribe psubscribe listen observe follow tail monitor ", "watch KEY"},
+    {" subscribe psubscribe listen observe tail monitor ", "watch KEY"},
     {" snapshot dump bgsave ", "backup FILE"},
     {" load ", "import FILE"},
     {" doctor ", "check"},
     {" elect leader campaign ", "election NAME"},
     {" semaphore ", "sem NAME N -- COMMAND"},
+    {" enqueue lpush rpush xadd ", "queue push NAME VALUE"},
     {" mutex unlock ", "lock NAME -- COMMAND"},
     {" info health ping member members endpoint nodes operator ", "status"},
     {" benchmark perf ", "bench"},
@@ -260,7 +261,7 @@ static int numbers_check(struct ctl *ctl)
                         "\"%s\" is not a revision; kvctl get -o json shows it",
                         ctl->values[CTL_OPT_IF_REV]);
     }
-    if (ctl_has(ctl, CTL_OPT_GROUP)) {
+    if (ctl_has(ctl, CTL_OPT_GROUP) && ctl->command->run != ctl_follow) {
         if (!ctl_number_parse(ctl->values[CTL_OPT_GROUP], GROUP_MAX, &number)) {
             return ctl_fail(CTL_USAGE, "\"%s\" is not a group; see: kvctl status",
                             ctl->values[CTL_OPT_GROUP]);

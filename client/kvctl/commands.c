@@ -85,7 +85,7 @@ const struct ctl_command ctl_commands[] = {
      "that stands behind `if` is true, what stands behind `then` is carried out, else\n"
      "what stands behind `else`; all of it at one moment, or nothing.\n"
      "Prints one line per operation. Exit status 1 when a compare was false.\n",
-     OPTIONS_FENCED, 3, CTL_WORDS_MAX, ctl_txn},
+     OPTIONS_FENCED | CTL_BIT(AT_END), 3, CTL_WORDS_MAX, ctl_txn},
     {"cache", "KEY --ttl 5m -- COMMAND...",
      "print a command's output; one of all runs it",
      "  kvctl cache rates --ttl 5m -- ./fetch.sh\n"
@@ -94,6 +94,27 @@ const struct ctl_command ctl_commands[] = {
      "Others wait while the command runs; status 1 when --wait is over. A command\n"
      "that fails stores nothing, and kvctl ends with its status. Up to 1 MiB is kept.\n",
      CTL_BIT(TTL) | CTL_BIT(STALE) | CTL_BIT(WAIT), 1, CTL_WORDS_MAX, ctl_cache},
+    {"queue", "push|work|list|dead|retry|drop NAME ...", "hand out jobs to workers",
+     "  kvctl queue push mail hello        prints the job's ID; - is stdin\n"
+     "  kvctl queue work mail --lease 30s --tries 5 -- ./send.sh\n"
+     "  kvctl queue list mail              how many are ready, at work, later, dead\n"
+     "  kvctl queue dead mail              those whose tries are used up\n"
+     "  kvctl queue retry mail --all       or some IDs; the same for drop\n"
+     "The command reads the job from stdin, and gets KVCTL_JOB, the same in all tries,\n"
+     "and KVCTL_TRY. Status 0 ends the job. It may run more than once; what it notes\n"
+     "with kvctl txn --at-end is done once. A signal lets it finish, a second ends it.\n",
+     CTL_BIT(LEASE) | CTL_BIT(TRIES) | CTL_BIT(BACKOFF) | CTL_BIT(DRAIN) |
+         CTL_BIT(COUNT) | CTL_BIT(ALL) | CTL_BIT(TTL) | CTL_BIT(IDEM) |
+         CTL_BIT(IDEM_TTL) | CTL_BIT(FENCE) | CTL_BIT(W),
+     1, CTL_WORDS_MAX, ctl_queue},
+    {"follow", "NAME [--group G -- COMMAND...]", "read all that is pushed, in order",
+     "  kvctl follow orders                prints all, then what comes; --from ID\n"
+     "  kvctl follow orders --group billing -- ./project.sh\n"
+     "Each group goes on behind its own offset; one follower of it runs, others wait.\n"
+     "The command is run as by queue work. When it fails, follow ends with its status,\n"
+     "and the next one begins with the same job. Nothing is deleted.\n",
+     CTL_BIT(GROUP) | CTL_BIT(LEASE) | CTL_BIT(DRAIN) | CTL_BIT(COUNT) | CTL_BIT(FROM),
+     1, CTL_WORDS_MAX, ctl_follow},
     {"lock", "NAME -- COMMAND...", "run a command under a lock",
      "  kvctl lock backup -- ./backup.sh        waits as long as somebody answers\n"
      "  kvctl lock backup --wait 0 -- true      not at all; status 1 when it is held\n"

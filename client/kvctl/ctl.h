@@ -81,6 +81,12 @@ enum ctl_format {
     X(STALE, "stale", 0, true, "1h           so much longer, while it is refreshed")   \
     X(FENCE, "fence", 0, true,                                                         \
       "NAME:TOKEN   only as the lock's newest holder (KVCTL_FENCE)")                   \
+    X(LEASE, "lease", 0, true, "30s          then others take what a dead one had")    \
+    X(TRIES, "tries", 0, true, "5            then a job is dead")                      \
+    X(BACKOFF, "backoff", 0, true,                                                     \
+      "1s           before a second try; then twice as long")                          \
+    X(DRAIN, "drain", 0, false, "end when nothing is left")                            \
+    X(AT_END, "at-end", 0, false, "in a job's command: done with the job's end, once") \
     X(SESSION, "session", 0, true, "off          or on: writes happen once")           \
     X(TOKEN, "token", 0, true, "FILE         what was seen, kept from run to run")     \
     X(IDEM, "idem", 0, true, "KEY          done once under this name, in any run")     \
@@ -432,6 +438,15 @@ size_t ctl_unescape(const char *text, uint8_t *out, size_t room);
 /* `del` of a prefix or range. */
 int ctl_del_range(struct ctl *ctl);
 
+/* ---- kv.c, txn.c ---- */
+
+/* A value of the command line, or stdin for "-". */
+int ctl_value_take(struct ctl *ctl, const char *word, struct kv_view *out);
+/* Reads the words of `txn`, which the lists point into. CTL_OK, or a status after a
+ * message. */
+int ctl_txn_parse(struct arena *arena, const char *const *words, int count,
+                  struct kv_txn *out);
+
 /* ---- lock.c ---- */
 
 /* Puts --fence or KVCTL_FENCE into a request on keys. CTL_OK or CTL_USAGE. */
@@ -457,6 +472,8 @@ int ctl_incr(struct ctl *ctl);
 int ctl_range(struct ctl *ctl);
 int ctl_count(struct ctl *ctl);
 int ctl_txn(struct ctl *ctl);
+int ctl_queue(struct ctl *ctl);
+int ctl_follow(struct ctl *ctl);
 int ctl_status(struct ctl *ctl);
 int ctl_ring(struct ctl *ctl);
 int ctl_cluster(struct ctl *ctl);

@@ -45,8 +45,7 @@ static int stdin_read(struct ctl *ctl, struct kv_view *out)
                     "several keys");
 }
 
-/* A value of the command line, or stdin for "-". */
-static int value_take(struct ctl *ctl, const char *word, struct kv_view *out)
+int ctl_value_take(struct ctl *ctl, const char *word, struct kv_view *out)
 {
     if (strcmp(word, "-") == 0) {
         return stdin_read(ctl, out);
@@ -130,7 +129,7 @@ static int ttl_take(const struct ctl *ctl, struct kv_request *out)
 static int set_call(struct ctl *ctl, enum kv_op op, const struct kv_result **out)
 {
     struct kv_request request = kv_request_make(op, kv_str(ctl->words[0]));
-    int status = value_take(ctl, ctl->words[1], &request.value);
+    int status = ctl_value_take(ctl, ctl->words[1], &request.value);
 
     if (status == CTL_OK) {
         status = ttl_take(ctl, &request);
@@ -298,10 +297,10 @@ static int cas_request(struct ctl *ctl, struct kv_request *out)
         return ctl_fail(CTL_USAGE, "only one of EXPECTED and NEW can come from stdin");
     }
     if (!is_absent) {
-        status = value_take(ctl, ctl->words[1], &expected);
+        status = ctl_value_take(ctl, ctl->words[1], &expected);
     }
     if (status == CTL_OK && !is_delete) {
-        status = value_take(ctl, ctl->words[ctl->words_count - 1], &value);
+        status = ctl_value_take(ctl, ctl->words[ctl->words_count - 1], &value);
     }
     *out = kv_cas(kv_str(ctl->words[0]), expected, value);
     return status;

@@ -1,5 +1,5 @@
 /* client/kvctl/txn.c - the command txn: a transaction word by word. */
-#include "client/kvctl/ctl.h"
+#include "client/kvctl/job.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -11,7 +11,8 @@ enum {
 
 /* The words on their way into lists. */
 struct parse {
-    struct ctl *ctl;
+    const char *const *words;
+    int words_count;
     int at; /* The next word. */
     struct kv_compare compares[TXN_ITEMS_MAX];
     struct kv_txn_op ops[2][TXN_ITEMS_MAX];
@@ -33,9 +34,9 @@ static const char *const test_names[] = {"=", "!=", "<", ">", "<=", ">="};
 /* The words from here on, when there are so many. NULL after a message otherwise. */
 static const char *const *take(struct parse *p, int count, const char *what)
 {
-    const char *const *words = p->ctl->words + p->at;
+    const char *const *words = p->words + p->at;
 
-    if (p->ctl->words_count - p->at < count) {
+    if (p->words_count - p->at < count) {
         (void)ctl_fail(CTL_USAGE, "txn: %s takes %d words; see: kvctl help txn", what,
                        count);
         return NULL;
@@ -106,7 +107,7 @@ static int parse_ttl(struct parse *p, struct kv_txn_op *op)
 {
     const char *const *w;
 
-    if (p->at >= p->ctl->words_count || strcmp(p->ctl->words[p->at], "ttl") != 0) {
+    if (p->at >= p->words_count || strcmp(p->words[p->at], "ttl") != 0) {
         return CTL_OK;
     }
     w = take(p, 2, "put KEY VALUE ttl");
@@ -161,8 +162,8 @@ static int parse_words(struct parse *p)
 {
     int status = CTL_OK;
 
-    while (status == CTL_OK && p->at < p->ctl->words_count) {
-        const char *word = p->ctl->words[p->at++];
+    while (status == CTL_OK && p->at < p->words_count) {
+        const char *word = p->words[p->at++];
 
         if (strcmp(word, "if") == 0) {
             status = parse_compare(p);
@@ -174,6 +175,31 @@ static int parse_words(struct parse *p)
                               "see: kvctl help txn",
                               word);
         }
+    }
+    return status;
+}
+
+int ctl_txn_parse(struct arena *arena, const char *const *words, int count,
+                  struct kv_txn *out)
+{
+    struct parse *p = arena_zalloc(arena, sizeof *p);
+    int status;
+
+    if (p == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    p->words = words;
+    p->words_count = count;
+    status = parse_words(p);
+    if (status == CTL_OK) {
+        *out = (struct kv_txn){
+            .compares = p->compares,
+            .then = p->ops[0],
+            .otherwise = p->ops[1],
+            .compares_count = p->compares_count,
+            .then_count = p->ops_count[0],
+            .otherwise_count = p->ops_count[1],
+        };
     }
     return status;
 }
@@ -256,10 +282,10 @@ static void print_one(const struct kv_txn_op *op, const struct kv_txn_result *r)
     }
 }
 
-static void print_result(struct ctl *ctl, const struct parse *p,
+static void print_result(struct ctl *ctl, const struct kv_txn *txn,
                          const struct kv_result *r)
 {
-    const struct kv_txn_op *ops = p->ops[r->succeeded ? 0 : 1];
+    const struct kv_txn_op *ops = r->succeeded ? txn->then : txn->otherwise;
     json_t *object;
     json_t *list;
 
@@ -287,42 +313,42 @@ static void print_result(struct ctl *ctl, const struct parse *p,
     ctl_json_print(object);
 }
 
+/* --at-end: the job's worker carries it out. */
+static int txn_note(struct ctl *ctl, const struct kv_txn *txn)
+{
+    if (txn->otherwise_count > 0 ||
+        (ctl->given & ctl->command->options) != CTL_BIT(AT_END)) {
+        return ctl_fail(CTL_USAGE,
+                        "txn --at-end takes if and then, but no else and no "
+                        "other option: a compare that is false fails the try");
+    }
+    return job_at_end_note(ctl);
+}
+
 int ctl_txn(struct ctl *ctl)
 {
-    struct parse *p = arena_zalloc(&ctl->arena, sizeof *p);
     const struct kv_result *r;
     struct kv_txn txn;
-    int status;
+    int status = ctl_txn_parse(&ctl->arena, ctl->words, ctl->words_count, &txn);
 
-    if (p == NULL) {
-        return ctl_fail(CTL_DATA, "out of memory");
+    if (status == CTL_OK && ctl_has(ctl, CTL_OPT_AT_END)) {
+        return txn_note(ctl, &txn);
     }
-    p->ctl = ctl;
-    status = parse_words(p);
-    if (status == CTL_OK) {
-        txn = (struct kv_txn){
-            .compares = p->compares,
-            .then = p->ops[0],
-            .otherwise = p->ops[1],
-            .compares_count = p->compares_count,
-            .then_count = p->ops_count[0],
-            .otherwise_count = p->ops_count[1],
-        };
-        status = ctl_call(ctl, kv_transact(&txn), &r);
-    }
+    status = status == CTL_OK ? ctl_call(ctl, kv_transact(&txn), &r) : status;
     if (status != CTL_OK) {
         return status;
     }
     if (r->repeated) {
         (void)ctl_fail(CTL_OK, "it was done before; its results are not kept");
         if (ctl->format == CTL_JSON) {
-            print_result(ctl, p, r);
+            print_result(ctl, &txn, r);
         }
         status = r->succeeded ? CTL_OK : CTL_NO;
-    } else if (r->results_count != p->ops_count[r->succeeded ? 0 : 1]) {
+    } else if (r->results_count !=
+               (r->succeeded ? txn.then_count : txn.otherwise_count)) {
         status = ctl_fail(CTL_DATA, "the node's results do not fit the operations");
     } else {
-        print_result(ctl, p, r);
+        print_result(ctl, &txn, r);
         status = r->succeeded ? CTL_OK : CTL_NO;
     }
     kv_result_free(r);

@@ -1,0 +1,35 @@
+#!/bin/bash
+# docs/examples/outbox.sh - a mail goes out if, and only if, its order was stored.
+#
+#   outbox.sh                  all of it: two orders, one of them twice, and their mails
+#   outbox.sh order ID ITEM    stores an order and its mail in one transaction
+#   outbox.sh relay [OPTION]   sends mails until there are none; options of `queue work`
+#
+# Orders and queue share the tag {shop}. The folder $OUTSIDE stands for the mail server.
+set -eu
+export OUTSIDE=${OUTSIDE:-$(mktemp -d)}
+
+case ${1:-} in
+  order) # Status 1: it was there already, and no second mail is queued.
+    kvctl txn if exists "{shop}order/$2" = false \
+      then put "{shop}order/$2" "$3" then add '{shop}q/' "order $2: thank you for the $3" > /dev/null
+    ;;
+  relay)
+    kvctl queue work shop --drain "${@:2}" -- "$0" send
+    ;;
+  send) # May run again for the same job: the mail server knows it by KVCTL_JOB.
+    cat > "$OUTSIDE/mail-$KVCTL_JOB"
+    kvctl txn --at-end then incr '{shop}sent' 1
+    ;;
+  '')
+    "$0" order "$$-1" lamp
+    "$0" order "$$-2" chair
+    "$0" order "$$-2" chair || echo "order $$-2 was there already"
+    "$0" relay
+    awk 1 "$OUTSIDE"/mail-*
+    ;;
+  *)
+    echo "usage: $0 [order ID ITEM | relay]" >&2
+    exit 2
+    ;;
+esac

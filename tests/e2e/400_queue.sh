@@ -1,0 +1,227 @@
+#!/bin/bash
+# tests/e2e/400_queue.sh - numbered keys, queues and feeds, while workers and nodes die.
+#
+# Leases are long, and where a worker was killed the test ends its lease by deleting the
+# key: so nothing depends on how fast the machine is. One case lets a lease run out.
+# shellcheck disable=SC2016,SC2317,SC1010  # scripts for other shells; functions that ok() calls; txn's then
+. "$(dirname "$0")/lib.sh"
+plan 55
+
+ok "three nodes start" up 3
+PATH=$BIN:$PATH
+KVCTL_ENDPOINTS=$(endpoints)
+export KVCTL_ENDPOINTS OUTSIDE=$work/outside
+mkdir "$OUTSIDE"
+run() { timeout 120 "$@"; }
+values() { kvctl range --prefix "$1" | cut -f 2 | paste -sd ,; }
+counts() { kvctl queue list "$1" | sed 's/  oldest.*//'; }
+shows() { [ "$(counts "$1")" = "$2" ]; }
+holds() { [ "$(kvctl get "$1")" = "$2" ]; }
+# says PATTERN: what the last `exits` has printed.
+says() { grep -E -- "$1" "$work/exits.out"; }
+nodes() { cat "$CLUSTER_DIR"/n*/pid; }
+
+# ---- numbered keys ----
+
+two=$(kvctl txn then add '{n}q/' a then put '{n}x' 1 then add '{n}q/' b | paste -sd ' ')
+ok "an add answers its key: revision and place" grep -E '^\{n\}q/([0-9a-f]{16})00 OK \{n\}q/\102$' <<< "$two"
+added() { "$python" "$e2e/rpc.py" call "127.0.0.1:$(client_port 2)" kv.add '{n}q/' c | grep '"key": "{n}q/'; }
+ok "so does kv.add" added
+is "keys are in the order of their commits" a,b,c values '{n}q/'
+exits "a prefix without a tag is refused" 4 kvctl txn then add q/ a
+ok "with advice" says 'CROSS_SLOT.*give it a \{tag\}'
+first=$(kvctl queue push n once --idem order-1)
+is "a push that is repeated is the same job" "$first" kvctl queue push n once --idem order-1
+kvctl queue push n brief --ttl 100ms > /dev/null
+is_four() { [ "$(values '{n}q/')" = a,b,c,once ]; }
+ok "and one with a time to live ends" within 30 is_four
+
+# ---- one job after the other ----
+
+id=$(kvctl queue push mail '{"to":"ann"}')
+printf 'two\0lines\n' | kvctl queue push mail - > /dev/null
+ok "list counts, and tells the age" grep -Ex 'ready 2  at work 0  later 0  dead 0  oldest [0-9ms]+' <(kvctl queue list mail)
+is "a worker gives the command value, ID and try" "{\"to\":\"ann\"} $id 1" \
+  run kvctl queue work mail --lease 30s --tries 5 --count 1 -- sh -c 'echo "$(cat) $KVCTL_JOB $KVCTL_TRY"'
+is "any bytes; --drain ends when none is left" 'two_lines' run kvctl queue work mail --drain -- tr '\0' _
+is "and no key stays" 0 kvctl count --prefix '{mail}'
+
+id=$(kvctl queue push mail bad)
+exits "a command that is not there takes no job" 2 kvctl queue work mail -- ./no-such-thing
+is "a job that fails is tried again" $'1\n2\n3' run kvctl queue work mail --drain --tries 3 --backoff 10ms -- \
+  sh -c 'kvctl txn --at-end then incr {mail}n 1; echo $KVCTL_TRY; exit 9'
+ok "and its worker says why" grep "job $id, try 3: status 9; it is dead" "$work/is.err"
+exits "what it has noted is not done" 1 kvctl get '{mail}n'
+is "then it is dead" "$id"$'\tbad' kvctl queue dead mail
+is "until somebody retries it" 1 kvctl queue retry mail "$id"
+run kvctl queue work mail --count 1 --backoff 1h -- false 2> /dev/null
+kvctl queue push mail good > /dev/null
+is "a job for later" "ready 1  at work 0  later 1  dead 0" counts mail
+is "hides no other" good run kvctl queue work mail --count 1 -- cat
+kvctl del --prefix '{mail}w/' > /dev/null
+exits "what cannot be done at the end fails the try" 0 run kvctl queue work mail --drain --tries 2 -- kvctl txn --at-end then put other 1
+ok "and says so" says "try 2: its txn --at-end was refused; it is dead"
+is "the dead can be dropped" $'1\n0' sh -c 'kvctl queue drop mail --all; kvctl count --prefix {mail}'
+exits "--at-end is for jobs" 2 kvctl txn --at-end then put a 1
+
+for i in $(seq 40); do printf 'then add {far}q/ %s ' "$i"; done | xargs kvctl txn > /dev/null
+run kvctl queue work far --count 39 --backoff 1h -- false 2> /dev/null
+is "nor do pages of them" 40 run kvctl queue work far --count 1 -- cat
+
+# ---- workers that wait, and are told to end ----
+
+kvctl queue work idle -- sh -c 'cat > "$OUTSIDE/began"; until [ -e "$OUTSIDE/go" ]; do sleep 0.05; done' 2> "$work/idle.err" &
+worker=$!
+watches() { curl -s "127.0.0.1:$(http_port 1)/metrics" "127.0.0.1:$(http_port 2)/metrics" "127.0.0.1:$(http_port 3)/metrics" |
+  awk '/^kvd_watches / { n += $2 } END { exit n < 2 }'; }
+ok "an idle worker watches" within 30 watches
+kvctl queue push idle wake > /dev/null
+ok "and is woken" within 20 grep wake "$OUTSIDE/began"
+is "its job is at work" "ready 0  at work 1  later 0  dead 0" counts idle
+kill -TERM $worker
+within 30 grep 'ending behind job' "$work/idle.err"
+touch "$OUTSIDE/go"
+wait $worker 2> /dev/null
+is "a signal lets it finish" "143 0" echo "$? $(kvctl count --prefix '{idle}')"
+kvctl queue push idle long > /dev/null
+kvctl queue work idle -- sh -c 'cat > "$OUTSIDE/began"; sleep 100' 2> "$work/idle.err" &
+worker=$!
+within 30 grep long "$OUTSIDE/began"
+kill -TERM $worker
+within 30 grep 'ending behind job' "$work/idle.err"
+kill -TERM $worker
+wait $worker 2> /dev/null
+is "a second one gives the job back, with its try" 1 run kvctl queue work idle --drain -- sh -c 'echo $KVCTL_TRY'
+
+# ---- workers that die ----
+
+# Try N of each job kills its worker before the Nth command of its script, or behind the last.
+cat > "$work/die.bash" <<'END'
+die_step() { [ $((++die_count)) -ne "$KVCTL_TRY" ] || kill -9 "${KVCTL_AT_END%%:*}" $$; }
+if [ -n "${KVCTL_TRY:-}" ]; then
+  die_count=0
+  set -T
+  trap : EXIT
+  trap die_step DEBUG
+fi
+END
+# dying NAME COMMAND...: runs the worker until it ends by itself; prints how often it died.
+dying() {
+  local deaths=0 rc
+  while :; do
+    BASH_ENV=$work/die.bash run "${@:2}" > /dev/null 2>&1
+    rc=$?
+    [ $rc -eq 137 ] || break
+    kvctl del --prefix "{$1}w/" > /dev/null
+    deaths=$((deaths + 1))
+  done 2> /dev/null
+  echo "status $rc, $deaths deaths"
+}
+cat > "$work/job.sh" <<'END'
+#!/bin/bash
+name=$(cat)
+echo "$name" >> "$OUTSIDE/runs"
+kvctl txn --at-end then incr "{kill}n/$name" 1
+END
+chmod +x "$work/job.sh"
+once() { # COUNT: so many jobs are done, each once inside and at least once outside.
+  [ "$(kvctl range --prefix '{kill}n/' | cut -f 2 | sort | uniq -c | xargs)" = "$1 1" ] &&
+    [ "$(sort -u "$OUTSIDE/runs" | wc -l)" = "$1" ] && [ "$(kvctl count --prefix '{kill}')" = "$1" ]
+}
+
+for i in 1 2; do kvctl queue push kill "step-$i" > /dev/null; done
+is "workers are killed before and behind each step" "status 0, 8 deaths" dying kill kvctl queue work kill --drain --tries 9 -- "$work/job.sh"
+ok "each job is done once inside" once 2
+is "and more often outside" 6 grep -c step "$OUTSIDE/runs"
+
+kvctl queue push kill lease > /dev/null
+{ BASH_ENV=$work/die.bash run kvctl queue work kill --lease 1s -- "$work/job.sh"; } 2> /dev/null
+ok "a dead worker's lease runs out, which wakes the next" timeout 25 kvctl queue work kill --drain -- "$work/job.sh"
+
+kvctl queue push kill late > /dev/null
+kvctl queue work kill --count 1 -- sh -c '"$0"; kill -STOP $PPID; touch "$OUTSIDE/stopped"' "$work/job.sh" 2> "$work/late.err" &
+worker=$!
+within 30 test -e "$OUTSIDE/stopped"
+kvctl del --prefix '{kill}w/' > /dev/null
+run kvctl queue work kill --drain -- "$work/job.sh"
+kill -CONT $worker
+wait $worker
+ok "a worker that wakes up late ends nothing" grep 'another worker has taken it' "$work/late.err"
+
+# The end lies in the socket of a node that stands still when its worker dies.
+kvctl queue push kill unanswered > /dev/null
+kvctl queue work kill -- sh -c '"$0"; kill -STOP $1; touch "$OUTSIDE/frozen"' "$work/job.sh" "$(nodes)" &
+worker=$!
+within 30 test -e "$OUTSIDE/frozen"
+unread() { awk -v ports="$(printf ':%04X|' "$(client_port 1)" "$(client_port 2)" "$(client_port 3)")" '
+  index(ports, substr($2, length($2) - 4)) && $4 == "01" && $5 !~ /:00000000$/ { f = 1 } END { exit !f }' /proc/net/tcp; }
+ok "a worker sends a job's end to nodes that stand still" within 30 unread
+{ kill -9 $worker && wait $worker; } 2> /dev/null
+nodes | xargs kill -CONT
+kvctl --timeout 30s del --prefix '{kill}w/' > /dev/null
+run kvctl --timeout 30s queue work kill --drain -- "$work/job.sh"
+ok "and dies: all are done once" once 5
+
+kvctl queue push poison x > /dev/null
+is "a job that kills its workers" "status 0, 2 deaths" dying poison kvctl queue work poison --drain --tries 2 -- sh -c 'kill -9 $PPID'
+is "is dead behind its tries" "ready 0  at work 0  later 0  dead 1" counts poison
+
+# ---- feeds ----
+
+for i in 1 2 3; do last=$(kvctl queue push orders "o$i"); done
+is "follow prints all in order" o1,o2,o3 sh -c 'kvctl follow orders --drain | cut -f 2 | paste -sd ,'
+project='v=$(cat); echo "$KVCTL_JOB" >> "$OUTSIDE/$0"; kvctl txn --at-end then add "{orders}$0/" "$v"'
+exits "a follower ends with the status of a command that fails" 9 run kvctl follow orders --group billing -- \
+  sh -c "$project"'; [ $v != o2 ] || exit 9' billing
+{ run kvctl follow orders --group billing -- sh -c "$project"'; [ $v != o3 ] || kill -9 $PPID' billing; } 2> /dev/null
+kvctl follow orders --group billing -- sh -c "$project" billing 2> "$work/follow.err" &
+follower=$!
+kvctl follow orders --group billing -- sh -c "$project" billing 2>> "$work/follow.err" &
+standby=$!
+run kvctl follow orders --group stock --drain -- sh -c "$project" stock
+is "each group goes by itself, and one waits for a dead follower's lease" "o1,o2,o3 o1,o2" echo "$(values '{orders}stock/') $(values '{orders}billing/')"
+kvctl del '{orders}l/billing' > /dev/null
+ok "then it goes on" within 20 holds '{orders}o/billing' "$last"
+is "with the last one again, under the same ID" "1 2 2" sh -c 'uniq -c "$OUTSIDE/billing" | awk "{ print \$1 }" | xargs'
+
+# ---- nodes that die ----
+
+workers=()
+for i in 1 2 3; do
+  kvctl queue work kill --lease 2s --tries 100 -- "$work/job.sh" 2>> "$work/workers.err" &
+  workers+=($!)
+done
+for round in 1 2 3; do
+  for i in $(seq 10); do printf 'then add {kill}q/ %s ' "$round-$i"; done | xargs kvctl --timeout 30s txn > /dev/null
+  last=$(kvctl --timeout 30s queue push orders "r$round")
+  cluster kill "$round" > /dev/null
+  within 60 grep "^$round-" "$OUTSIDE/runs"
+  up 3 > /dev/null
+done
+ok "three workers go on while each node is killed" within 90 shows kill "ready 0  at work 0  later 0  dead 0"
+ok "each job is done once" once 35
+ok "and so do two followers" within 90 holds '{orders}o/billing' "$last"
+is "in order, each once" o1,o2,o3,r1,r2,r3 values '{orders}billing/'
+kill -TERM "${workers[@]}" $follower $standby
+wait "${workers[@]}" $follower $standby 2> /dev/null
+is "a follower that ends gives its lease back" 0 kvctl count --prefix '{orders}l/'
+
+# ---- the examples ----
+
+ok "outbox.sh runs" grep -c 'thank you' <(OUTSIDE='' TMPDIR=$work run docs/examples/outbox.sh | tail -n 1)
+docs/examples/outbox.sh order 7 lamp
+docs/examples/outbox.sh order 7 lamp
+ok "its relay is killed at each step" grep -E '^status 0, [4-9] deaths' <(dying shop docs/examples/outbox.sh relay --tries 99)
+is "an order has one mail" "3 order 7: thank you for the lamp" echo "$(kvctl get '{shop}sent') $(cat "$OUTSIDE"/mail-*)"
+
+trips='rome: flight booked,venice: flight booked,rome: hotel booked,venice: hotel booked,rome: car booked'
+trips+=',venice: car refused,venice: hotel cancelled,venice: flight cancelled'
+is "saga.sh books one trip, and cancels the other" "$trips,{trips}state/rome"$'\tbooked,{trips}state/venice\tcancelled' \
+  paste -sd , <(OUTSIDE='' TMPDIR=$work run docs/examples/saga.sh)
+kvctl del --prefix '{trips}' > /dev/null
+docs/examples/saga.sh start rome
+docs/examples/saga.sh start venice
+ok "its workers are killed at each step" grep -E '^status 0, [0-9]{2,} deaths' <(dying trips docs/examples/saga.sh work --tries 99)
+is "with the same end, inside and outside" "$trips rome-car rome-flight rome-hotel" \
+  echo "$(values '{trips}log/') $(find "$OUTSIDE" -name 'rome-*' -printf '%f\n' -o -name 'venice-*' -printf '%f\n' | sort | xargs)"
+done_testing
