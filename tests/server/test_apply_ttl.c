@@ -192,6 +192,72 @@ static void who_overwrites_a_key_takes_its_time_away(void **state)
     assert_int_equal(rows_of(m, ROW_KV), 5);
 }
 
+static struct apply_result touch(struct machine *m, uint32_t key, uint32_t ttl_ms)
+{
+    char name[16];
+    struct command c = command_for(COMMAND_KV_TOUCH, key, name);
+
+    c.ttl_ms = ttl_ms;
+    return run(m, &c);
+}
+
+static void a_touch_changes_the_time_and_nothing_else(void **state)
+{
+    struct machine *m = *state;
+    uint64_t rev = put(m, 1, "v", 1000).rev;
+    struct apply_result r = touch(m, 2, 1000);
+
+    assert_false(r.swapped);
+    assert_int_equal(r.rev, 0);
+    for (uint32_t round = 0; round < 3; round++) {
+        m->time_ms += 900;
+        r = touch(m, 1, 1000);
+        assert_true(r.swapped);
+        assert_int_equal(r.rev, rev);
+        expire(m, 100);
+        assert_int_equal(rows_of(m, ROW_DUE), 1);
+    }
+    assert_true(touch(m, 1, 0).swapped);
+    assert_int_equal(rows_of(m, ROW_DUE) + rows_of(m, ROW_TTL), 0);
+    assert_true(touch(m, 1, 1000).swapped);
+    m->time_ms += 999;
+    expire(m, 100);
+    assert_true(is_there(m, 1));
+    m->time_ms += 1;
+    expire(m, 100);
+    assert_int_equal(rows_of(m, ROW_KV) + rows_of(m, ROW_DUE) + rows_of(m, ROW_TTL), 0);
+}
+
+/* They share a revision, and now the moment at which they end. */
+static void keys_of_one_entry_that_are_touched_alike_all_end(void **state)
+{
+    struct machine *m = *state;
+    char name[16];
+    struct command c = command_for(COMMAND_RUN, 0, name);
+    struct buf effects;
+
+    buf_init(&effects, 1024);
+    for (uint32_t key = 0; key < 3; key++) {
+        effect_encode(&effects,
+                      &(struct effect){.verb = EFFECT_PUT,
+                                       .kind = ROW_KV,
+                                       .key = key_of(key, name),
+                                       .value = kv_bytes_str("v")},
+                      NULL);
+    }
+    c.key = kv_bytes(NULL, 0);
+    c.effects = buf_bytes(&effects);
+    (void)run(m, &c);
+    buf_close(&effects);
+    for (uint32_t key = 0; key < 3; key++) {
+        assert_true(touch(m, key, 1000).swapped);
+    }
+    assert_int_equal(rows_of(m, ROW_DUE), 3);
+    m->time_ms += 1000;
+    expire(m, 100);
+    assert_int_equal(rows_of(m, ROW_KV) + rows_of(m, ROW_DUE) + rows_of(m, ROW_TTL), 0);
+}
+
 static void what_does_not_write_leaves_the_time_alone(void **state)
 {
     struct machine *m = *state;
@@ -496,6 +562,8 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         T(a_key_ends_when_an_entry_says_so_and_not_before_its_time),
         T(who_overwrites_a_key_takes_its_time_away),
+        T(a_touch_changes_the_time_and_nothing_else),
+        T(keys_of_one_entry_that_are_touched_alike_all_end),
         T(what_does_not_write_leaves_the_time_alone),
         T(one_entry_ends_so_many_the_first_ones_first),
         T(one_entry_ends_about_a_megabyte),

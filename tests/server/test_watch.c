@@ -256,6 +256,15 @@ static void a_watch_that_asks_hears_what_is_left_of_a_key(void **state)
         assert_in_range(w->ttl_ms, i % 2 == 0 ? 59000 : 0, i % 2 == 0 ? 60000 : 0);
         assert_int_equal(plain->ttl_ms, 0);
     }
+    rpc_request_init(&q, RPC_KV_TOUCH, 0);
+    q.key = kv_bytes_str("k");
+    q.count = 9000;
+    assert_int_equal(net_call_once(net, 1, &q, &a), 0);
+    net_run_ms(net, 500);
+    watcher_listen(w);
+    watcher_listen(plain);
+    assert_in_range(w->ttl_ms, 8000, 9000);
+    assert_int_equal(plain->count, 4); /* A touch wakes nobody else. */
     watcher_close(w);
     watcher_close(plain);
     watcher_free(w);
