@@ -225,7 +225,7 @@ static int restore_run(struct restore *re)
                         re->source.word);
     }
     report(re);
-    return CTL_OK;
+    return ctl_note(ctl, "restore", ctl_clock_ms());
 }
 
 /* Who is there, before a long file is read for nobody. */

@@ -39,6 +39,12 @@ for line in map(json.loads, sys.stdin):
 pairs = sorted(p for p in keys.items() if p[1] is not None)
 print(len(pairs), hashlib.sha256(repr(pairs).encode()).hexdigest())'
 }
+# Clusters that are founded within one second begin at the same revision.
+next_second() {
+  local now
+  now=$(date +%s)
+  while [ "$(date +%s)" -le "$now" ]; do sleep 0.05; done
+}
 with_redis() {
   if command -v redis-cli > /dev/null; then "$@"; else skip "$2" "redis-cli is not there"; fi
 }
@@ -197,6 +203,7 @@ slow user add ops admin > /dev/null
 slow put web/a 1 > /dev/null
 ok "its backup is taken" slow backup "$work/users"
 nodes_end
+next_second
 says "a drill needs no cluster" 0 "restored into a node in *: 1 key in * s, read back, equal. Deleted" \
   "$BIN/kvctl" --endpoints "127.0.0.1:$(client_port 1)" backup drill - < <(cat "$work/users")
 up 1 > /dev/null
@@ -221,9 +228,7 @@ exits "and have no more than their old rights" 6 as_ann put other 1
 slow del web/a > /dev/null
 old_dir=$CLUSTER_DIR
 cluster down > /dev/null
-founded=$(date +%s)
-later() { [ "$(date +%s)" -gt "$founded" ]; }
-within 5 later
+next_second
 export CLUSTER_DIR=$work/newer
 up 1 > /dev/null
 slow put a 1 > /dev/null

@@ -1,8 +1,12 @@
-/* tests/fuzz/fuzz_kvctl_import.c - a file as `kvctl import` reads it, unless it is a backup.
+/* tests/fuzz/fuzz_kvctl_import.c - a file as `kvctl import` reads it, a backup too.
  *
  * What is accepted is a key and a value that kvd takes. It does not matter in which
  * pieces the bytes come.
  */
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "client/kvctl/backup_file.h"
 #include "client/kvctl/import.h"
 #include "raft/base/hash.h"
 #include "rpc/limits.h"
@@ -61,6 +65,23 @@ static uint64_t text_read(struct ctl *ctl, const char *text, size_t len, size_t 
     return hash;
 }
 
+static void backup_take(struct kv_view all)
+{
+    int nothing = open("/dev/null", O_RDONLY | O_CLOEXEC);
+    struct backup_line l = {.kind = BACKUP_HEAD};
+    struct backup_reader r;
+    bool is_open = backup_reader_open(&r, nothing, all);
+
+    while (is_open && l.kind != BACKUP_END && backup_read(&r, &l)) {
+        if (l.kind == BACKUP_KEY || l.kind == BACKUP_FILTER) {
+            KV_ASSERT(l.key.len >= 1 && l.key.len <= KV_KEY_BYTES_MAX);
+            KV_ASSERT(l.value.len <= KV_VALUE_BYTES_MAX);
+        }
+    }
+    backup_reader_close(&r);
+    (void)close(nothing);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     static char text[INPUT_MAX * 3 / 2];
@@ -69,7 +90,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     size_t text_len;
 
     arena_init(&ctl.arena, INPUT_MAX, 0);
-    if (len > 0 && utf_detect(&ctl, in, "import") == NULL) {
+    if (backup_is_one(kv_mem(in.data, in.len))) {
+        backup_take(kv_mem(in.data, in.len));
+    } else if (len > 0 && utf_detect(&ctl, in, "import") == NULL) {
         uint64_t whole;
         uint64_t bytewise;
 
