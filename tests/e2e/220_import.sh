@@ -130,7 +130,7 @@ printf '[\n\t{\n\t\t"key": "c/1",\n\t\t"flags": 0,\n\t\t"value": "NQ=="\n\t}\n]\
 ok "Consul's export is taken" ctl import "$work/consul.json"
 is "with its values decoded" 5 ctl get c/1
 echo '{"header":{"revision":2},"kvs":[{"key":"Zm9v","mod_revision":2,"lease":7,"value":"YmFy"}],"count":1}' > "$work/etcd.json"
-exits "that of etcd, too" 0 ctl import "$work/etcd.json"
+exits "that of etcd, too" 0 ctl import "$work/etcd.json" --leased
 is "keys as well" bar ctl get foo
 ok "what cannot be kept is said" grep "a lease, .*: 1, from line 1 on" "$work/exits.out"
 gzip -c "$work/one.jsonl" > "$work/one.gz"
