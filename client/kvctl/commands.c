@@ -226,7 +226,8 @@ const struct ctl_command ctl_commands[] = {
     {"restore", "FILE|-", "fill an empty cluster from a backup",
      "  kvctl restore kvd.jsonl\n"
      "The cluster is closed to all others until it is whole. If kvctl ends before,\n"
-     "the same command goes on. Status 4 if the cluster has keys.\n",
+     "the same command goes on. Status 4 if the cluster has keys.\n"
+     "See docs/restore.md.\n",
      CTL_BIT(FLIGHT), 1, 1, ctl_restore},
     {"export", "[PREFIX]", "print keys and values as JSON lines",
      "  kvctl export > all.jsonl\n"
