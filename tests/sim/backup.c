@@ -310,6 +310,7 @@ static void saver_notice(struct sim *s, struct sim_client *c, struct kv_bytes me
         if (e.type == RPC_EVENT_END) {
             w->id = 0;
         } else if (e.type != RPC_EVENT_PROGRESS) {
+            v->is_void |= kinds_group_of(s, e.key) == 0; /* All nodes are down. */
             s->counts.backup_held += v->merge.phase == BACKUP_PAGE;
             backup_merge_change(
                 &v->merge, &(struct backup_change){.key = e.key,
