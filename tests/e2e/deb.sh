@@ -8,18 +8,14 @@
 . "$(dirname "$0")/lib.sh"
 tests=26
 
-if [ -z "${KVD_DEB_INSIDE:-}" ]; then
-  plan $tests
-  why=
-  command -v mmdebstrap > /dev/null || why="mmdebstrap is not installed"
-  unshare -mnpf true 2> /dev/null || why="no namespaces here"
-  [ "$(id -u)" -eq 0 ] || why="not root"
-  if [ -n "$why" ]; then
-    skip_all $tests packages "$why"
-    done_testing
-  fi
-  KVD_DEB_INSIDE=1 unshare -m "$BASH" "$0"
-  exit
+plan $tests
+why=
+command -v mmdebstrap > /dev/null || why="mmdebstrap is not installed"
+unshare -mnpf true 2> /dev/null || why="no namespaces here"
+[ "$(id -u)" -eq 0 ] || why="not root"
+if [ -n "$why" ]; then
+  skip_all $tests packages "$why"
+  done_testing
 fi
 
 root=$work/root
@@ -34,8 +30,9 @@ root_make() {
   sources=$(apt-get indextargets --format 'deb $(REPO_URI) $(RELEASE) main' 'Created-By: Packages' 'Origin: Debian' 'Component: main' | sort -u)
   [ -n "$sources" ] || { echo "apt knows no Debian mirror; run apt-get update"; return 1; }
   apt-config dump Acquire::http Acquire::https > "$work/apt.conf"
-  mmdebstrap --quiet --mode=root --variant=apt --aptopt="$work/apt.conf" --dpkgopt=force-unsafe-io \
-    "$suite" "$root" - <<< "$sources"
+  # It mounts this machine's /dev/shm and /sys there: never where $work is deleted.
+  exec unshare -mpf --kill-child --mount-proc mmdebstrap --quiet --mode=root --variant=apt \
+    --aptopt="$work/apt.conf" --dpkgopt=force-unsafe-io "$suite" "$root" - <<< "$sources"
 }
 root_make > "$work/root.log" 2>&1 &
 maker=$!
