@@ -8,6 +8,7 @@
 #include "server/node_parts.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
+#include "server/request/busy.h"
 
 enum {
     GATHER_BLOCK_BYTES = 16 * 1024,
@@ -261,7 +262,8 @@ void gather_request(struct node *n, struct request *req)
     }
     g = gather_get(n);
     if (g == NULL || g->waiting.count >= GATHER_WAITING_MAX) {
-        reply_error(req, KV_EBUSY, "too many wait for the nodes' facts; try again");
+        busy_reply(req, GATHER_WAITING_MAX,
+                   "too many wait for the nodes' facts; try again");
         return;
     }
     if (!g->is_asking) {

@@ -409,6 +409,11 @@ static void write_network(struct node *n, struct buf *b)
     line(b, "kvd_client_bytes_total{direction=\"out\"} %" PRIu64, c.bytes_out);
     counter(b, "requests_busy_total", c.busy,
             "Requests refused before they were read.");
+    family(b, "lane_busy_total", "counter", "Requests refused for load, by lane.");
+    for (enum lane lane = 0; lane < LANES_COUNT; lane++) {
+        line(b, "kvd_lane_busy_total{lane=\"%s\"} %" PRIu64, lane_name(lane),
+             request_pool_refusals(n->requests)[lane]);
+    }
     gauge(b, "requests_waiting_for_leader", r.waiting,
           "Requests that wait for a leader.");
     gauge(b, "requests_forwarded", r.forwarded, "Requests under way at other nodes.");

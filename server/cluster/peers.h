@@ -17,6 +17,7 @@
 
 #include "rpc/peer.h"
 #include "server/node.h"
+#include "server/request/lane.h"
 
 #define PEERS_SECRET_MAX UINT32_MAX /* What `node add` gives out. */
 
@@ -71,6 +72,7 @@ struct peers_forward {
     uint32_t deadline_ms; /* Time left. */
     bool is_part;         /* Part of a range: serve only `group`. */
     group_id group;
+    enum lane lane;
     struct kv_bytes request; /* Copied. */
 };
 KV_MUST_CHECK int peers_forward(struct node *n, const struct peers_forward *f);

@@ -4,6 +4,7 @@
 #include "server/node_parts.h"
 #include "server/cluster/peers_parts.h"
 #include "server/request/router.h"
+#include "server/request/busy.h"
 #include "storage/failpoint.h"
 
 enum {
@@ -27,7 +28,7 @@ int peers_forward(struct node *n, const struct peers_forward *f)
         return KV_ECLOSED;
     }
     if (n->env->ops->link_queued(n->env, p->link->id) + p->out.len >
-        FORWARD_QUEUE_BYTES_MAX) {
+        lane_bound(f->lane, FORWARD_QUEUE_BYTES_MAX)) {
         return KV_EBUSY;
     }
     if (f->is_part) {
@@ -83,8 +84,8 @@ static void forward_refuse(struct node *n, struct peer *p, uint64_t id, int code
     buf_init(&b, 1024);
     rpc_reply_error(&b, 0, &e);
     if (b.error == 0 && rpc_response_split(buf_bytes(&b), &msgid, &tail) == 0) {
-        peers_forward_reply(n, &(struct request_asker){p->node, p->nonce, id}, tail,
-                            true);
+        peers_forward_reply(n, &(struct request_asker){p->node, p->nonce, id, false},
+                            tail, true);
     }
     buf_close(&b);
 }
@@ -92,6 +93,7 @@ static void forward_refuse(struct node *n, struct peer *p, uint64_t id, int code
 int forward_take(struct node *n, struct peer *p, const struct peer_frame *f)
 {
     struct peer_forward body;
+    struct rpc_error error;
     struct request *req;
     int rc = peer_forward_decode(&n->peers->decoder, f->body, &body);
 
@@ -109,13 +111,14 @@ int forward_take(struct node *n, struct peer *p, const struct peer_frame *f)
         forward_refuse(n, p, body.id, KV_EBADREQUEST, "not a request");
         return 0;
     }
-    if (request_new(n->requests, body.request, &req) != 0) {
-        forward_refuse(n, p, body.id, KV_EBUSY,
-                       "the node's memory for requests is used up; try again later");
+    req = busy_admit(n, body.request, &error);
+    if (req == NULL) {
+        forward_refuse(n, p, body.id, KV_EBUSY, error.text);
         return 0;
     }
     req->origin = REQ_FROM_PEER;
-    req->asker = (struct request_asker){p->node, p->nonce, body.id};
+    req->asker =
+        (struct request_asker){p->node, p->nonce, body.id, req->lane == LANE_URGENT};
     req->deadline_ms =
         n->now_ms + KV_MIN(body.deadline_ms, (uint32_t)NODE_DEADLINE_MS_MAX);
     if ((f->head.flags & PEERS_FLAG_PART) != 0) {
@@ -126,13 +129,20 @@ int forward_take(struct node *n, struct peer *p, const struct peer_frame *f)
     return 0;
 }
 
+/* Unsent bytes of a link, above which no request is carried out for that node. */
+static uint64_t answer_bound(const struct request_asker *to)
+{
+    return lane_bound(to->is_urgent ? LANE_URGENT : LANE_ORDINARY,
+                      FORWARD_QUEUE_BYTES_MAX);
+}
+
 bool peers_forward_has_room(const struct node *n, const struct request_asker *to)
 {
     const struct peer *p = peers_find(n->peers, to->node);
 
     return p != NULL && p->link != NULL && p->link->state == LINK_UP &&
            n->env->ops->link_queued(n->env, p->link->id) + p->out.len <
-               FORWARD_QUEUE_BYTES_MAX;
+               answer_bound(to);
 }
 
 void peers_forward_reply(struct node *n, const struct request_asker *to,
@@ -149,9 +159,13 @@ void peers_forward_reply(struct node *n, const struct request_asker *to,
     }
     if (!is_write && tail.len > FORWARD_SMALL_BYTES &&
         n->env->ops->link_queued(n->env, p->link->id) + p->out.len >
-            FORWARD_VALUES_BYTES_MAX) {
-        forward_refuse(n, p, to->id, KV_EBUSY,
-                       "the link to the node that was asked is full; try again");
+            (to->is_urgent ? answer_bound(to) : FORWARD_VALUES_BYTES_MAX)) {
+        struct rpc_error error;
+
+        busy_error(n, to->is_urgent ? LANE_URGENT : LANE_ORDINARY,
+                   FORWARD_VALUES_BYTES_MAX / 1024,
+                   "the link to the node that was asked is full; try again", &error);
+        forward_refuse(n, p, to->id, KV_EBUSY, error.text);
         return;
     }
     mark = peer_frame_begin(&p->out, &head);

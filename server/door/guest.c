@@ -450,7 +450,9 @@ static int refuse_outside(const struct guest *g, struct rpc_error *out_error)
                          "log in first: kvctl login kvds://USER@%s", address);
 }
 
-int guest_admit(struct guest *g, bool is_counted, struct rpc_error *out_error)
+/* spend NULL: it is not counted. */
+static int admit(struct guest *g, bool (*spend)(struct account *a, uint64_t now_ms),
+                 struct rpc_error *out_error)
 {
     if (guest_is_outside(g)) {
         return refuse_outside(g, out_error);
@@ -461,7 +463,7 @@ int guest_admit(struct guest *g, bool is_counted, struct rpc_error *out_error)
     if (door_is_behind(g->door)) {
         return door_refuse_behind(g->door, out_error);
     }
-    if (is_counted && !users_spend(g->account, g->door->node->now_ms)) {
+    if (spend != NULL && !spend(g->account, g->door->node->now_ms)) {
         g->door->stats.limited++;
         return rpc_error_set(out_error, KV_EBUSY,
                              "%.*s has had his %u requests of this second at this node",
@@ -470,6 +472,16 @@ int guest_admit(struct guest *g, bool is_counted, struct rpc_error *out_error)
                              g->account->per_s_max);
     }
     return 0;
+}
+
+int guest_admit(struct guest *g, bool is_counted, struct rpc_error *out_error)
+{
+    return admit(g, is_counted ? users_spend : NULL, out_error);
+}
+
+int guest_admit_lease(struct guest *g, struct rpc_error *out_error)
+{
+    return admit(g, users_spend_lease, out_error);
 }
 
 bool guest_rights(const struct guest *g, struct kv_bytes *out_rights)

@@ -53,6 +53,8 @@ void guest_logout(struct guest *g);
 /* 0: he is served. Else why not. `is_counted`: as one request of his limit. */
 KV_MUST_CHECK int guest_admit(struct guest *g, bool is_counted,
                               struct rpc_error *out_error);
+/* The same for a keepalive or release, which are counted apart. */
+KV_MUST_CHECK int guest_admit_lease(struct guest *g, struct rpc_error *out_error);
 /* Is he behind a locked door without TLS? Then he gets one answer. */
 bool guest_is_plain(const struct guest *g);
 /* Has he to log in before he is served? */

@@ -304,7 +304,9 @@ static int guest_check(struct node *n, struct request *req, struct rpc_error *er
         return 0;
     }
     /* A Redis client's commands were counted one by one. */
-    rc = guest_admit(g, req->origin == REQ_FROM_CONN, error);
+    rc = lane_is_of_lease(q->method)
+             ? guest_admit_lease(g, error)
+             : guest_admit(g, req->origin == REQ_FROM_CONN, error);
     rc = rc == 0 && guest_is_root(g) ? root_check(n->door, req, error) : rc;
     if (rc != 0 || !guest_rights(g, &a.rights)) {
         return rc == 0 && q->method == RPC_USER_SET && a.name.len > 0

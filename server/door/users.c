@@ -42,6 +42,7 @@ static void account_fill(const struct users *u, struct account *a,
     }
     if (old != NULL) {
         a->requests = old->requests;
+        a->leases = old->leases;
         a->second_ms = old->second_ms;
     }
 }
@@ -120,18 +121,28 @@ struct kv_bytes users_rights(const struct users *u, const struct account *a,
     return kv_bytes(room, len);
 }
 
-bool users_spend(struct account *a, uint64_t now_ms)
+static bool spend(struct account *a, uint32_t *spent, uint64_t now_ms)
 {
     if (a->per_s_max == 0) {
         return true;
     }
     if (now_ms - a->second_ms >= 1000) {
         a->second_ms = now_ms;
-        a->requests = 0;
+        a->requests = a->leases = 0;
     }
-    if (a->requests >= a->per_s_max) {
+    if (*spent >= a->per_s_max) {
         return false;
     }
-    a->requests++;
+    (*spent)++;
     return true;
+}
+
+bool users_spend(struct account *a, uint64_t now_ms)
+{
+    return spend(a, &a->requests, now_ms);
+}
+
+bool users_spend_lease(struct account *a, uint64_t now_ms)
+{
+    return spend(a, &a->leases, now_ms);
 }

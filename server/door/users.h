@@ -15,7 +15,8 @@ struct account {
     uint16_t likes[USER_LIKES_MAX]; /* by their places. */
     uint32_t connections, connections_max;
     uint32_t per_s_max;
-    uint32_t requests; /* Since second_ms. */
+    uint32_t requests; /* Since second_ms, */
+    uint32_t leases;   /* and apart from them keepalives and releases. */
     uint64_t second_ms;
 };
 
@@ -40,5 +41,7 @@ struct kv_bytes users_rights(const struct users *u, const struct account *a,
                              uint8_t room[USER_BY_BYTES_MAX]);
 /* Counts a request. False: he has had his share of this second. */
 bool users_spend(struct account *a, uint64_t now_ms);
+/* The same for a keepalive or release: his other requests do not use up their share. */
+bool users_spend_lease(struct account *a, uint64_t now_ms);
 
 #endif

@@ -12,6 +12,7 @@
 #include "server/apply/effect.h"
 #include "server/apply/txn.h"
 #include "server/warm.h"
+#include "server/request/busy.h"
 
 enum {
     COLD_RANGE_SLACK = 264, /* Rows that state_range() may read behind its last one. */
@@ -158,8 +159,8 @@ bool group_cold_take(struct group *g, struct request *req)
     }
     if (rc != 0) {
         g->stats.busy++;
-        reply_error(req, KV_EBUSY,
-                    "group %u: too many reads wait for the disk; try again", g->id);
+        busy_reply(req, g->reads_cold.count,
+                   "group %u: too many reads wait for the disk; try again", g->id);
         return true;
     }
     if (warm_is_done(g->node, req->warm)) {

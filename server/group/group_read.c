@@ -9,6 +9,7 @@
 #include "server/group/group_parts.h"
 #include "server/cluster/peers.h"
 #include "server/request/range.h"
+#include "server/request/busy.h"
 #include "storage/failpoint.h"
 
 #include "raft/base/err.h"
@@ -58,7 +59,7 @@ static void batch_undo(struct group *g, struct group_read_batch *b)
         g->reads_waiting--;
         request_move(req, REQ_WAITING);
         stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
-        request_list_push(&g->reads_queued, req);
+        request_list_push_read(&g->reads_queued, req);
     }
 }
 
@@ -318,8 +319,8 @@ void group_read_answer(struct group *g, struct request *req)
 {
     if (!reply_has_room(req)) {
         g->stats.busy++;
-        reply_error(req, KV_EBUSY,
-                    "too many answers were not read yet; read them and try again");
+        busy_reply(req, g->reads_waiting,
+                   "too many answers were not read yet; read them and try again");
         return;
     }
     if (group_token_is_older(g, req)) {
@@ -368,13 +369,14 @@ bool group_share_is_used(struct group *g)
     return true;
 }
 
-/* Serves what a turn may; the rest of the batch is served in the next ones. */
+/* Serves what a turn may; the rest of the batch is served in the next ones. Urgent reads
+ * stand first in it, and take nothing of the share. */
 static void serve_batch(struct group *g, struct group_read_batch *b)
 {
     while (b->requests.head != NULL) {
         struct request *req = b->requests.head;
 
-        if (group_share_is_used(g)) {
+        if (req->lane != LANE_URGENT && group_share_is_used(g)) {
             return;
         }
         request_list_remove(&b->requests, req);
@@ -390,6 +392,7 @@ static void serve_batch(struct group *g, struct group_read_batch *b)
 
 void group_read_serve(struct group *g)
 {
+    struct group_read_batch *before = NULL; /* The last one that was served. */
     uint64_t tag_begin = g->tag_begin;
 
     if (g->install_phase != GROUP_INSTALL_NONE) {
@@ -404,6 +407,12 @@ void group_read_serve(struct group *g)
         if (b->failed || (b->confirmed && (b->index <= group_applied(g) ||
                                            KV_BUG(g->node->config, K05)))) {
             serve_batch(g, b);
+            /* A later index is as good: what is left waits in one batch, and the others
+             * are free for the next keepalive. */
+            if (before != NULL && !before->failed && !b->failed) {
+                request_list_join(&before->requests, &b->requests);
+            }
+            before = b->failed ? before : b;
         }
     }
     /* An empty batch is still open while the core may yet answer it. */

@@ -9,6 +9,7 @@
 #include "server/apply/founding.h"
 #include "server/cluster/change.h"
 #include "server/group/group_parts.h"
+#include "server/request/busy.h"
 
 /* ---- admission ---- */
 
@@ -31,6 +32,8 @@ static bool undurable_full(const struct group *g)
 static int write_refusal(const struct group *g, const struct request *req,
                          const char **out_why)
 {
+    enum lane lane = KV_BUG(g->node->config, K159) ? LANE_ORDINARY : req->lane;
+
     if (disk_no_space(g->node->disk) && !goes_on_full(req)) {
         *out_why = "the disk or quota of the leader is full; delete keys or free space";
         return KV_ENOSPACE;
@@ -39,17 +42,30 @@ static int write_refusal(const struct group *g, const struct request *req,
         *out_why = "too many answers were not read yet; read them and try again";
         return KV_EBUSY;
     }
-    if (state_full(g->st)) {
+    if (lane != LANE_URGENT && state_full(g->st)) {
         *out_why =
             "the leader's memory for changes is full until its disk has caught up; "
             "try again";
         return KV_EBUSY;
     }
-    if (g->queued.count >= g->options.limits.queued_max || undurable_full(g)) {
+    if (g->queued.count >= lane_bound(lane, g->options.limits.queued_max) ||
+        (lane != LANE_URGENT && undurable_full(g))) {
         *out_why = "too many writes of this group are under way; try again";
         return KV_EBUSY;
     }
     return 0;
+}
+
+static void write_refuse(struct group *g, struct request *req, int code,
+                         const char *why)
+{
+    g->stats.busy++;
+    if (code == KV_EBUSY) {
+        busy_reply(req, g->queued.count + g->proposed_count, "group %u: %s", g->id,
+                   why);
+    } else {
+        reply_error(req, code, "group %u: %s", g->id, why);
+    }
 }
 
 /* Was the write first sent before the group was founded? Then it may be in data that
@@ -133,7 +149,7 @@ void group_submit(struct group *g, struct request *req)
     }
     if (!req->is_write && !group_fence_wants_mark(g, req)) {
         group_lock_arrived(g, req);
-        request_list_push(&g->reads_queued, req);
+        request_list_push_read(&g->reads_queued, req);
     } else if (req->rpc.method == RPC_CLUSTER_SET_W) {
         group_config_submit(g, req);
         return;
@@ -148,14 +164,13 @@ void group_submit(struct group *g, struct request *req)
     } else {
         rc = write_refusal(g, req, &why);
         if (rc != 0) {
-            g->stats.busy++;
-            reply_error(req, rc, "group %u: %s", g->id, why);
+            write_refuse(g, req, rc, why);
             return;
         }
         if (request_is_run(req)) {
             group_run_want(g, req);
         }
-        request_list_push(&g->queued, req);
+        request_list_push_write(&g->queued, req);
     }
     group_note_deadline(g, req);
     group_wake(g);

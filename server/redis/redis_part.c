@@ -5,6 +5,7 @@
 #include "server/request/conn.h"
 #include "server/times.h"
 #include "server/stages.h"
+#include "server/request/busy.h"
 
 enum {
     PARTS_SPARE_MAX = 1024,
@@ -470,8 +471,10 @@ static void part_send(struct redis_part *p)
     run_head_encode(&p->body, &p->head);
     p->body.len = len;
     if (!is_whole || request_new(n->requests, buf_bytes(&p->body), &req) != 0) {
-        part_refuse(p, p->count, KV_EBUSY,
-                    kv_bytes_str("the node's memory for requests is used up"));
+        struct rpc_error error;
+
+        busy_pool_error(n, LANE_ORDINARY, &error);
+        part_refuse(p, p->count, KV_EBUSY, kv_bytes(error.text, error.len));
         part_end(p);
         return;
     }

@@ -7,9 +7,11 @@
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/request/run_request.h"
+#include "server/request/busy.h"
 
-/* A request with a copy of `q`, not decoded yet. NULL: no memory. */
-static struct request *ask_new(struct node *n, const struct rpc_request *q)
+/* A request with a copy of `q`, not decoded yet. NULL: *out_error says why not. */
+static struct request *ask_new(struct node *n, const struct rpc_request *q,
+                               struct rpc_error *out_error)
 {
     struct request *req = NULL;
     struct rpc_request plain = *q;
@@ -18,8 +20,11 @@ static struct request *ask_new(struct node *n, const struct rpc_request *q)
     plain.options.has &= ~RPC_OPT_BIT(RPC_OPT_trace); /* It is of the whole. */
     buf_init(&b, KV_REQUEST_BYTES_MAX);
     rpc_request_encode(&b, &plain);
-    if (b.error != 0 || request_new(n->requests, buf_bytes(&b), &req) != 0) {
-        req = NULL;
+    if (b.error == 0) {
+        req = busy_admit(n, buf_bytes(&b), out_error);
+    } else {
+        (void)rpc_error_set(out_error, KV_EBUSY,
+                            "no memory for the request; try again");
     }
     buf_close(&b);
     return req;
@@ -29,14 +34,13 @@ static struct request *ask_new(struct node *n, const struct rpc_request *q)
 static void ask(struct node *n, const group_id *group, const struct rpc_request *q,
                 uint64_t deadline_ms, request_done *done, void *owner)
 {
-    struct request *req = ask_new(n, q);
     struct rpc_error error;
+    struct request *req = ask_new(n, q, &error);
     int rc;
 
     if (req == NULL) {
-        const struct rpc_reply busy = {
-            .error = KV_EBUSY,
-            .error_detail = kv_bytes_str("the node's memory for requests is used up")};
+        const struct rpc_reply busy = {.error = KV_EBUSY,
+                                       .error_detail = kv_bytes(error.text, error.len)};
 
         done(n, owner, &busy);
         return;

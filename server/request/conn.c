@@ -21,6 +21,7 @@
 #include "server/request/conn_rpc.h"
 #include "server/watch/leaders.h"
 #include "server/watch/watch.h"
+#include "server/request/busy.h"
 
 enum {
     CONN_MAGIC = 0x434f4e4e,
@@ -28,8 +29,9 @@ enum {
     CONN_SPARE_BUFS = 64,                   /* Output buffers kept for the next turn. */
     CONN_SPARE_BYTES_MAX = 64 * 1024,
     CONN_OUTPUT_LEAST = 256 * 1024, /* Room for answers, however much is unread. */
-    CONN_LOOK_MS = 20,              /* How often slow readers are looked at. */
-    CONN_BROKEN_MS = 60000,         /* Between two lines about what is no request. */
+    CONN_HEAD_BYTES = 64,   /* So many of a request hold the name of its method. */
+    CONN_LOOK_MS = 20,      /* How often slow readers are looked at. */
+    CONN_BROKEN_MS = 60000, /* Between two lines about what is no request. */
 };
 
 struct conn {
@@ -236,8 +238,25 @@ static bool conn_is_full(const struct conn *c)
     if (c->resp != NULL) {
         return redis_is_full(c->resp);
     }
-    return c->inflight >= KV_INFLIGHT_PER_CONN_MAX ||
+    return c->inflight >= lane_bound(LANE_URGENT, KV_INFLIGHT_PER_CONN_MAX) ||
            c->queued + c->out.len > CONN_OUTPUT_PAUSE_BYTES || guest_waits(c->guest);
+}
+
+/* Must the message that begins here wait? With all its requests open a conn is still
+ * read, until one comes that is not urgent. What is too short to tell is taken. */
+static bool conn_holds_back(const struct conn *c, const uint8_t *data, size_t len)
+{
+    struct kv_bytes head;
+
+    if (conn_is_full(c)) {
+        return true;
+    }
+    if (c->inflight < KV_INFLIGHT_PER_CONN_MAX) {
+        return false;
+    }
+    head = kv_bytes(data, KV_MIN(len, (size_t)CONN_HEAD_BYTES));
+    return lane_of_message(head) != LANE_URGENT &&
+           (len >= CONN_HEAD_BYTES || rpc_head_method(head) != RPC_UNKNOWN);
 }
 
 static void conn_pause(struct node *n, struct conn *c)
@@ -372,6 +391,10 @@ bool conn_reply_has_room(const struct node *n, const struct request *req)
         return false;
     }
     unread = n->env->ops->conn_queued(n->env, c->id);
+    if (req->lane == LANE_URGENT && (lane_is_of_lease(req->rpc.method) ||
+                                     unread + c->out.len < CONN_OUTPUT_LEAST)) {
+        return true; /* Small; or whatever other clients leave unread. */
+    }
     return unread + c->out.len + KV_RESPONSE_BYTES_MAX <= CONN_OUTPUT_BYTES_MAX &&
            (unread == 0 || cs->stats.output_bytes <= cs->output_bytes_max / 2);
 }
@@ -412,7 +435,8 @@ void conn_reply_end(struct node *n, const struct request *req, int code)
 /* One whole message. */
 static void conn_message(struct node *n, struct conn *c, struct kv_bytes message)
 {
-    struct request *req = NULL;
+    struct rpc_error error;
+    struct request *req;
     bool is_request;
 
     if (c->resp != NULL) {
@@ -428,10 +452,10 @@ static void conn_message(struct node *n, struct conn *c, struct kv_bytes message
     if (!is_request) {
         return;
     }
-    if (request_new(n->requests, message, &req) != 0) {
+    req = busy_admit(n, message, &error);
+    if (req == NULL) {
         n->conns->stats.busy++;
-        conn_refuse(n->conns, c, KV_EBUSY,
-                    "the node's memory for requests is used up; try again later");
+        conn_refuse(n->conns, c, KV_EBUSY, error.text);
         return;
     }
     req->origin = REQ_FROM_CONN;
@@ -455,10 +479,12 @@ static bool conn_append(struct conns *cs, struct conn *c, const uint8_t *data,
     return c->in.error == 0;
 }
 
-/* Keeps bytes of the message at hand; false when there is no memory for them. */
+/* Keeps bytes of the message at hand; false when there is no memory for them. As many
+ * as an urgent request has are kept for each conn, whatever the others hold. */
 static bool conn_keep(struct conns *cs, struct conn *c, const uint8_t *data, size_t len)
 {
-    return cs->stats.input_bytes + len <= cs->input_bytes_max &&
+    return (cs->stats.input_bytes + len <= cs->input_bytes_max ||
+            c->in.len + len <= LANE_URGENT_BYTES_MAX) &&
            conn_append(cs, c, data, len);
 }
 
@@ -490,9 +516,12 @@ static void conn_whole(struct node *n, struct conn *c, const uint8_t *data, size
         c->is_dropping = true;
     }
     if (c->is_dropping) {
+        struct rpc_error error;
+
         cs->stats.busy++;
-        conn_refuse(cs, c, KV_EBUSY,
-                    "the node's memory for input is used up; try again later");
+        busy_error(n, LANE_ORDINARY, cs->stats.input_bytes / 1024,
+                   "the node's memory for input is used up; try again later", &error);
+        conn_refuse(cs, c, KV_EBUSY, error.text);
     } else if (c->in.len > 0) {
         conn_message(n, c, buf_bytes(&c->in));
     } else {
@@ -511,7 +540,7 @@ static void conn_feed(struct node *n, struct conn *c, const uint8_t *data, size_
         size_t part;
         int rc;
 
-        if (conn_is_full(c) && !c->is_partial) {
+        if (!c->is_partial && conn_holds_back(c, data, len)) {
             conn_pause(n, c);
             conn_keep_rest(n, c, data, len);
             return;

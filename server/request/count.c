@@ -5,6 +5,7 @@
 #include "server/node_parts.h"
 #include "server/request/ask.h"
 #include "server/request/reply.h"
+#include "server/request/busy.h"
 
 /* One group's way through the range. */
 struct count_part {
@@ -147,6 +148,9 @@ void count_submit(struct node *n, struct request *req)
 {
     struct count *c;
 
+    if (busy_refuses_bulk(n, req)) {
+        return;
+    }
     if (!n->map_known) {
         reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
                     n->waiting_for);

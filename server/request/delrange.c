@@ -5,6 +5,7 @@
 #include "server/node_parts.h"
 #include "server/request/ask.h"
 #include "server/request/reply.h"
+#include "server/request/busy.h"
 
 /* One group's step. */
 struct delrange_part {
@@ -209,6 +210,9 @@ void delrange_submit(struct node *n, struct request *req)
     struct delrange *d = NULL;
     struct rpc_request q;
 
+    if (busy_refuses_bulk(n, req)) {
+        return;
+    }
     if (!n->map_known) {
         reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
                     n->waiting_for);

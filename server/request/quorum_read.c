@@ -8,6 +8,7 @@
 #include "server/request/quorum_rule.h"
 #include "server/request/reply.h"
 #include "server/warm.h"
+#include "server/request/busy.h"
 
 /* A replica of the group, and what it said last. */
 struct quorum_target {
@@ -425,7 +426,8 @@ void quorum_submit(struct node *n, struct request *req)
         q = kv_mem_zalloc(sizeof *q);
     }
     if (q == NULL) {
-        reply_error(req, KV_EBUSY, "too many quorum reads are under way; try again");
+        busy_reply(req, request_pool_count(n->requests),
+                   "too many quorum reads are under way; try again");
         return;
     }
     request_move(req, REQ_WAITING);

@@ -8,6 +8,7 @@
 #include "server/request/ask.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
+#include "server/request/busy.h"
 
 /* One group's share. `items` from `at` on are not merged yet. */
 struct range_part {
@@ -378,8 +379,12 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
     g->asked--;
     if (reply->error != 0) {
         range_fail(g, reply->error, reply->error_detail);
-    } else if (!g->has_items && range_memory_is_used(n)) {
-        range_fail(g, KV_EBUSY, kv_bytes_str(RANGE_BUSY_TEXT)); /* Others get on. */
+    } else if (g->parent != NULL && !g->has_items && range_memory_is_used(n)) {
+        struct rpc_error error;
+
+        busy_error(n, g->parent->lane, n->ranges->bytes / 1024, RANGE_BUSY_TEXT,
+                   &error);
+        range_fail(g, KV_EBUSY, kv_bytes(error.text, error.len)); /* Others get on. */
     } else if (g->parent != NULL) {
         g->has_items = true;
         if (part_take(p, reply) != 0) {
@@ -432,6 +437,9 @@ void range_submit(struct node *n, struct request *req)
 {
     struct range *g;
 
+    if (busy_refuses_bulk(n, req)) {
+        return;
+    }
     if (!n->map_known) {
         reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
                     n->waiting_for);
@@ -445,7 +453,7 @@ void range_submit(struct node *n, struct request *req)
     }
     g = range_memory_is_used(n) ? NULL : range_make(n, req);
     if (g == NULL) {
-        reply_error(req, KV_EBUSY, RANGE_BUSY_TEXT);
+        busy_reply(req, n->ranges->bytes / 1024, RANGE_BUSY_TEXT);
         return;
     }
     request_move(req, REQ_WAITING);

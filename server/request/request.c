@@ -9,6 +9,8 @@ enum {
     REQUEST_ARENA_BYTES_MAX =
         16 * 1024 * 1024, /* The largest range reply, with room. */
     REQUEST_SLAB_COUNT = 64,
+    /* Of one write: none starves, and passing takes time in proportion to writes. */
+    REQUEST_PASSED_MAX = 64,
     REQUEST_MAGIC_FREE = 0x46524545,
     REQUEST_LATE_MS = 100, /* No request is under way so long after its deadline. */
 };
@@ -26,11 +28,12 @@ struct request_slab {
     struct pooled items[REQUEST_SLAB_COUNT];
 };
 
-/* count <= requests_max; bytes <= bytes_max + one message. */
+/* count and bytes are within the urgent lane's bounds, and one block of an arena. */
 struct request_pool {
     struct node *node;
-    uint32_t requests_max;
-    size_t bytes_max;
+    uint32_t requests_max; /* For ordinary requests, */
+    size_t bytes_max;      /* as this. */
+    uint64_t refusals[LANES_COUNT];
     uint32_t count; /* In use. */
     size_t bytes;   /* Of messages in use. */
     struct pooled *free;
@@ -40,17 +43,72 @@ struct request_pool {
 
 /* ---- lists ---- */
 
+/* before NULL: it is the first. */
+static void list_insert(struct request_list *l, struct request *before,
+                        struct request *req)
+{
+    struct request **link = before == NULL ? &l->head : &before->next;
+
+    KV_ASSERT(req->prev == NULL && req->next == NULL && l->head != req);
+    req->prev = before;
+    req->next = *link;
+    *link = req;
+    if (req->next == NULL) {
+        l->tail = req;
+    } else {
+        req->next->prev = req;
+    }
+    l->count++;
+}
+
 void request_list_push(struct request_list *l, struct request *req)
 {
-    KV_ASSERT(req->prev == NULL && req->next == NULL && l->head != req);
-    req->prev = l->tail;
-    if (l->tail == NULL) {
-        l->head = req;
-    } else {
-        l->tail->next = req;
+    list_insert(l, l->tail, req);
+}
+
+void request_list_push_read(struct request_list *l, struct request *req)
+{
+    if (req->lane != LANE_URGENT) {
+        request_list_push(l, req);
+        return;
     }
-    l->tail = req;
-    l->count++;
+    list_insert(l, l->ahead, req);
+    l->ahead = req;
+}
+
+/* Its own acquire, and what was written with its token, must come before a release. */
+static bool may_pass(const struct request *release, const struct request *other)
+{
+    return other->passed < REQUEST_PASSED_MAX && other->lane != LANE_URGENT &&
+           other->slot != release->slot &&
+           !kv_bytes_equal(other->rpc.options.fence_lock, release->rpc.key);
+}
+
+void request_list_push_write(struct request_list *l, struct request *req)
+{
+    bool passes = req->lane == LANE_URGENT && lane_is_of_lease(req->rpc.method);
+    struct request *before = l->tail;
+
+    while (passes && before != NULL && may_pass(req, before)) {
+        before->passed++;
+        before = before->prev;
+    }
+    list_insert(l, before, req);
+}
+
+void request_list_join(struct request_list *first, struct request_list *l)
+{
+    if (first->head == NULL) {
+        return;
+    }
+    first->tail->next = l->head;
+    if (l->head != NULL) {
+        l->head->prev = first->tail;
+        first->tail = l->tail;
+    }
+    first->count += l->count;
+    *l = *first;
+    *first = (struct request_list){0};
 }
 
 void request_list_remove(struct request_list *l, struct request *req)
@@ -58,6 +116,9 @@ void request_list_remove(struct request_list *l, struct request *req)
     KV_ASSERT(l->count > 0);
     KV_ASSERT(req->prev != NULL || l->head == req);
     KV_ASSERT(req->next != NULL || l->tail == req);
+    if (l->ahead == req) {
+        l->ahead = req->prev;
+    }
     if (req->prev == NULL) {
         l->head = req->next;
     } else {
@@ -152,7 +213,7 @@ int request_pool_new(struct node *n, uint32_t requests_max, size_t bytes_max,
     }
     p->node = n;
     p->requests_max = requests_max;
-    p->bytes_max = bytes_max;
+    p->bytes_max = bytes_max - bytes_max / 9; /* And an eighth of that is the rest. */
     p->slab_used = REQUEST_SLAB_COUNT;
     *out = p;
     return 0;
@@ -217,13 +278,33 @@ static void pool_give(struct request_pool *p, struct pooled *item)
     p->free = item;
 }
 
+/* May there be so many, with so many bytes? */
+static bool pool_holds(const struct request_pool *p, enum lane lane, uint32_t count,
+                       size_t bytes)
+{
+    return count <= lane_bound(lane, p->requests_max) &&
+           bytes <= lane_bound(lane, p->bytes_max);
+}
+
+bool request_fits_lane(const struct request *req)
+{
+    const struct request_pool *p = ((const struct pooled *)(const void *)req)->pool;
+
+    return pool_holds(p, req->lane, p->count, p->bytes);
+}
+
 int request_new(struct request_pool *p, struct kv_bytes message, struct request **out)
+{
+    return request_new_in(p, LANE_ORDINARY, message, out);
+}
+
+int request_new_in(struct request_pool *p, enum lane lane, struct kv_bytes message,
+                   struct request **out)
 {
     struct pooled *item;
     struct arena arena;
 
-    if (p->count >= p->requests_max || message.len > p->bytes_max ||
-        p->bytes > p->bytes_max - message.len) {
+    if (!pool_holds(p, lane, p->count + 1, p->bytes + message.len)) {
         return KV_EBUSY;
     }
     item = pool_take(p);
@@ -231,8 +312,11 @@ int request_new(struct request_pool *p, struct kv_bytes message, struct request 
         return KV_EBUSY;
     }
     arena = item->req.arena;
-    item->req = (struct request){
-        .magic = REQUEST_MAGIC, .phase = REQ_READING, .node = p->node, .arena = arena};
+    item->req = (struct request){.magic = REQUEST_MAGIC,
+                                 .phase = REQ_READING,
+                                 .node = p->node,
+                                 .lane = lane,
+                                 .arena = arena};
     if (arena_copy(&item->req.arena, message, &item->req.message) != 0) {
         pool_give(p, item);
         return KV_EBUSY;
@@ -267,6 +351,11 @@ uint32_t request_pool_count(const struct request_pool *p)
 size_t request_pool_bytes(const struct request_pool *p)
 {
     return p->bytes;
+}
+
+uint64_t *request_pool_refusals(struct request_pool *p)
+{
+    return p->refusals;
 }
 
 /* ---- accounts ---- */

@@ -17,6 +17,7 @@
 #include "raft/base/arena.h"
 #include "raft/types.h"
 #include "rpc/msg.h"
+#include "server/request/lane.h"
 #include "storage/store.h"
 
 struct audit_note;
@@ -53,6 +54,7 @@ struct request_asker {
     uint32_t node;
     uint64_t nonce; /* Of its process. */
     uint64_t id;    /* Its number for the request. */
+    bool is_urgent; /* Its answer has more room on the link. */
 };
 
 /* Of a connection: what its reads get that name no level themselves (hello). */
@@ -111,6 +113,8 @@ struct request {
     struct request_run run;
     uint16_t slot;
     group_id group;
+    enum lane lane;
+    uint8_t passed; /* By so many urgent writes, in its group's queue. */
     bool is_write;
     bool is_part;     /* Part of a range: `group` is asked, not the key. */
     bool is_local;    /* A read that this replica answers without leading. */
@@ -143,10 +147,17 @@ static inline bool request_is_run(const struct request *req)
 /* A list of requests; its owner knows what it means. */
 struct request_list {
     struct request *head, *tail;
+    struct request *ahead; /* The last one that request_list_push_read() put ahead. */
     uint32_t count;
 };
 
 void request_list_push(struct request_list *l, struct request *req);
+/* The same; but an urgent read goes ahead of all other lanes. */
+void request_list_push_read(struct request_list *l, struct request *req);
+/* The same; but a release passes the writes that have nothing to do with its lock. */
+void request_list_push_write(struct request_list *l, struct request *req);
+/* Moves all of `first` in front of those of `l`. */
+void request_list_join(struct request_list *first, struct request_list *l);
 void request_list_remove(struct request_list *l, struct request *req);
 /* Takes the first one; NULL: the list is empty. */
 struct request *request_list_pop(struct request_list *l);
@@ -157,6 +168,7 @@ struct request_list request_list_expire(struct request_list *l, uint64_t now_ms,
 
 struct request_pool; /* One per node; bounded in number and in bytes. */
 
+/* requests_max  of ordinary requests (lane.h); bytes_max: of all. */
 KV_MUST_CHECK int request_pool_new(struct node *n, uint32_t requests_max,
                                    size_t bytes_max, struct request_pool **out);
 void request_pool_free(struct request_pool *p);
@@ -165,12 +177,19 @@ void request_pool_free(struct request_pool *p);
  * 0, or KV_EBUSY when the number or the memory budget is used up. */
 KV_MUST_CHECK int request_new(struct request_pool *p, struct kv_bytes message,
                               struct request **out);
+/* The same, with the room of another lane than the ordinary one. */
+KV_MUST_CHECK int request_new_in(struct request_pool *p, enum lane lane,
+                                 struct kv_bytes message, struct request **out);
+/* Would the pool have taken it in the lane that it is in now? */
+bool request_fits_lane(const struct request *req);
 /* Gives it back; reply.c only. Must be REQ_REPLIED and in no list. */
 void request_free(struct request *req);
 /* Requests in use. */
 uint32_t request_pool_count(const struct request_pool *p);
 /* Bytes of the budget that they hold. */
 size_t request_pool_bytes(const struct request_pool *p);
+/* Requests that were refused for load, by lane; busy.c counts them. */
+uint64_t *request_pool_refusals(struct request_pool *p);
 
 /* Calls `found` for each request in use. */
 void request_pool_each(const struct request_pool *p,

@@ -16,6 +16,7 @@
 #include "server/cluster/peers.h"
 #include "server/request/reply.h"
 #include "server/stages.h"
+#include "server/request/busy.h"
 
 enum {
     ROUTER_LISTS = KV_GROUPS_MAX + 1, /* The last one: no map yet. */
@@ -50,7 +51,8 @@ int router_new(struct node *n, uint32_t requests_max, struct router **out)
     if (r == NULL) {
         return KV_ENOMEM;
     }
-    if (idmap_init(&r->forwards, requests_max) != 0) {
+    if (idmap_init(&r->forwards, (uint32_t)lane_bound(LANE_URGENT, requests_max)) !=
+        0) {
         kv_mem_free(r);
         return KV_ENOMEM;
     }
@@ -107,10 +109,11 @@ void router_wake_all(struct node *n)
 static void wait_push(struct node *n, struct request *req, uint32_t list)
 {
     struct router *r = n->router;
+    enum lane lane = KV_BUG(n->config, K160) ? LANE_ORDINARY : req->lane;
 
-    if (r->waiting[list].count >= n->config.waiting_max) {
-        reply_error(req, KV_EBUSY,
-                    "too many requests wait for a leader; try again later");
+    if (r->waiting[list].count >= lane_bound(lane, n->config.waiting_max)) {
+        busy_reply(req, r->waiting[list].count,
+                   "too many requests wait for a leader; try again later");
         return;
     }
     stages_enter(req, TRACE_QUEUE, node_recent_us(n));
@@ -260,6 +263,7 @@ static void forward(struct node *n, struct request *req, uint32_t leader)
         .deadline_ms = (uint32_t)KV_MAX(theirs, (uint64_t)1),
         .is_part = req->is_part,
         .group = req->group,
+        .lane = req->lane,
         .request = forward_message(n, req, leader),
     };
     uint32_t position = node_position(n, leader);
@@ -289,6 +293,7 @@ uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
     struct peers_forward f = {.node = node,
                               .id = n->router->forward_id + 1,
                               .deadline_ms = deadline_ms,
+                              .lane = LANE_URGENT,
                               .request = message};
 
     return peers_forward(n, &f) == 0 ? ++n->router->forward_id : 0;
@@ -427,7 +432,7 @@ void router_submit(struct node *n, struct request *req)
         reply_error(req, KV_ENOLEADER, "the node has stopped");
         return;
     }
-    if (!group_find(n, req)) {
+    if ((is_new && busy_refuses_bulk(n, req)) || !group_find(n, req)) {
         return;
     }
     if (n->now_ms >= req->deadline_ms) {

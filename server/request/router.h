@@ -24,7 +24,7 @@ enum {
 
 /* ---- life ---- */
 
-/* requests_max  how many can be under way at once. 0 or KV_ENOMEM. */
+/* requests_max  how many ordinary ones can be under way. 0 or KV_ENOMEM. */
 KV_MUST_CHECK int router_new(struct node *n, uint32_t requests_max,
                              struct router **out);
 /* Ends what still waits. */

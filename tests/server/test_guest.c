@@ -90,8 +90,10 @@ static void limits_count_per_user_and_node(void **state)
 {
     struct net *net = *state;
     struct user u = with_secret(SECRET);
+    struct rpc_decoder decoder;
     struct net_client *c[2];
 
+    assert_int_equal(rpc_decoder_init(&decoder), 0);
     u.connections_max = 2;
     u.per_s_max = 3;
     user_store(net, "ann", u, "r:");
@@ -104,6 +106,15 @@ static void limits_count_per_user_and_node(void **state)
         user_put(net, "bob", "");
         assert_int_equal(on_key(net, c[0], RPC_KV_GET, "a").error, KV_EBUSY);
         assert_has(ask(net, c[1], "get a"), "-TRYAGAIN ann has had his 3 requests");
+        for (int i = 0; i < 4;
+             i++) { /* Leases count apart; he has no right to this one. */
+            struct rpc_request q;
+            struct rpc_reply r;
+
+            net_request_of(&q, RPC_LOCK_KEEPALIVE);
+            assert_int_equal(net_call(net, c[0], &q, &decoder, &r), 0);
+            assert_int_equal(r.error, i < 3 ? KV_EDENIED : KV_EBUSY);
+        }
         assert_int_equal(login(net, come(net, 1, NULL), "ann", SECRET).error, KV_EBUSY);
         assert_int_equal(login(net, c[0], "ann", SECRET).error, 0);
         net_disconnect(net, c[0]);
@@ -111,6 +122,7 @@ static void limits_count_per_user_and_node(void **state)
         c[0] = come_as(net, 1, "ann");
     }
     assert_int_equal(on_key(net, come_as(net, 2, "ann"), RPC_KV_GET, "a").error, 0);
+    rpc_decoder_close(&decoder);
 }
 
 static void a_connection_ends_with_what_it_came_by(void **state)

@@ -782,8 +782,8 @@ static void an_answer_to_a_process_that_is_gone_reaches_nobody(void **state)
     uint32_t group = map_group_for_key(&net->nodes[1].node->map, kv_bytes_str("n"));
     uint32_t leader = net_leader(net, group), other = leader % 3 + 1;
     struct node *n = net->nodes[leader].node;
-    struct request_asker gone = {other, peers_find(n->peers, other)->nonce,
-                                 1}; /* Its first request. */
+    struct request_asker gone = {other, peers_find(n->peers, other)->nonce, 1,
+                                 false}; /* Its first request. */
     struct request_asker now;
     struct net_client *c;
     struct rpc_request q;

@@ -7,6 +7,7 @@
 #include "raft/base/arena.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/doors.h"
+#include "tests/sim/flood.h"
 #include "tests/sim/levels.h"
 #include "tests/sim/rescue.h"
 #include "tests/sim/workload.h"
@@ -253,6 +254,7 @@ static void client_answer(struct sim *s, struct sim_client *c, struct kv_bytes m
         sim_fail(s, "node %u refuses a good token: %.*s", c->node,
                  (int)r.error_text.len, (const char *)r.error_text.data);
     }
+    flood_judge(s, c, &r);
     c->asking->answer(s, c, &r);
     client_end(s, c);
 }

@@ -52,7 +52,8 @@ enum {
     X(28, JUDGE_RIGHTS, "everybody gets what his rights allow, and no more")  \
     X(29, JUDGE_TABLES, "nodes have the users that were made")                \
     X(30, JUDGE_CUT, "a node that is cut is out")                             \
-    X(31, JUDGE_BACKUP, "a backup is the keys of its moment")
+    X(31, JUDGE_BACKUP, "a backup is the keys of its moment")                 \
+    X(35, JUDGE_FLOOD, "no flood ends a lease whose client asks")
 
 enum judge_number {
     JUDGE_NOTHING = 0,

@@ -12,6 +12,7 @@ enum {
     KINDS_REDIS_ONE_IN = 5, /* Of the seeds. */
     KINDS_GUESTS_ONE_IN = 6,
     KINDS_BACKUP_ONE_IN = 6,
+    KINDS_FLOOD_ONE_IN = 12,
 };
 
 static const struct {
@@ -44,20 +45,24 @@ uint32_t kinds_draw(struct sim *s)
     struct prng own; /* It takes nothing from the chance of the others. */
     uint32_t mask = packed_draw(s);
 
+    prng_init(&own, s->seed ^ 0x666c6f6f64);
+    mask |= prng_below(&own, KINDS_FLOOD_ONE_IN) == 0 ? 1u << KINDS_flood : 0;
     prng_init(&own, ~s->seed);
     mask |= prng_below(&own, KINDS_REDIS_ONE_IN) == 0 ? 1u << KINDS_redis : 0;
     mask |= prng_below(&own, KINDS_GUESTS_ONE_IN) == 0 ? 1u << KINDS_guests : 0;
     return mask | (prng_below(&own, KINDS_BACKUP_ONE_IN) == 0 ? 1u << KINDS_backup : 0);
 }
 
-const struct client_kind *kinds_of(struct sim *s, struct sim_client *c)
+/* Of a seed's first `clients`, which have these kinds. */
+static const struct client_kind *kind_among(struct sim_client *c, uint32_t clients,
+                                            uint32_t drawn)
 {
-    uint32_t all = s->swarm.kinds & ~(1u << KINDS_backup);
+    uint32_t all = drawn & ~(1u << KINDS_backup);
     uint32_t rest = all & ~(1u << KINDS_guests);
     uint32_t mask = rest & ~(1u << KINDS_redis);
     uint32_t others = mask & ~(1u << KINDS_plain), pick = KINDS_plain;
 
-    if (all != s->swarm.kinds && c->number + KINDS_SAVERS >= s->swarm.clients &&
+    if (all != drawn && c->number + KINDS_SAVERS >= clients &&
         c->number >= (rest != all ? KINDS_GUESTS_MIN : 1)) {
         return kinds[KINDS_backup].kind;
     }
@@ -74,6 +79,19 @@ const struct client_kind *kinds_of(struct sim *s, struct sim_client *c)
         pick = (uint32_t)prng_below(&c->prng, KINDS_redis);
     } while ((others >> pick & 1) == 0);
     return kinds[pick].kind;
+}
+
+const struct client_kind *kinds_of(struct sim *s, struct sim_client *c)
+{
+    uint32_t drawn = s->swarm.kinds & ~(1u << KINDS_flood), clients = s->swarm.clients;
+
+    if (drawn != s->swarm.kinds) {
+        clients -= KV_MIN(clients, (uint32_t)KINDS_FLOODERS);
+    }
+    if (c->number >= clients) {
+        return c->number % 2 == 0 ? &kind_flood : &kind_lock;
+    }
+    return kind_among(c, clients, drawn);
 }
 
 /* ---- at peace ---- */

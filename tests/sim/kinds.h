@@ -17,6 +17,7 @@ enum {
     KINDS_OVER_MS = 3500,
     KINDS_GUESTS_MIN = 4, /* The first clients of a seed with guests. */
     KINDS_SAVERS = 2,     /* The last ones of a seed with backups. */
+    KINDS_FLOODERS = 4,   /* Behind those, in a seed with a flood: every other locks. */
 };
 
 struct client_kind {
@@ -56,7 +57,8 @@ struct client_kind {
     X(ends, kind_ends)     \
     X(redis, kind_redis)   \
     X(guests, kind_guests) \
-    X(backup, kind_backup)
+    X(backup, kind_backup) \
+    X(flood, kind_flood)
 
 enum kinds_number {
 #define KINDS_ENUM(name, table) KINDS_##name,

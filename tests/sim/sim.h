@@ -150,6 +150,9 @@ struct sim_swarm {
     X(backup_anew)       \
     X(backup_filters)    \
     X(backup_notes)      \
+    X(flood_waves)       \
+    X(flood_refused)     \
+    X(flood_leases)      \
     X(frames)            \
     X(nodes_left)        \
     X(replicas_closed)   \

@@ -3,6 +3,7 @@
  * Swarm testing (Groce et al. 2012): a seed with everything on would hide what only a
  * quiet or a one-sided run shows. About half of the seeds have a given fault.
  */
+#include "tests/sim/flood.h"
 #include "tests/sim/kinds.h"
 
 static uint32_t draw(struct sim *s, uint32_t low, uint32_t high)
@@ -132,6 +133,10 @@ static void take_fixed(struct sim_swarm *w, const struct sim_swarm *fixed)
     if ((w->kinds & 1u << KINDS_backup) != 0 && fixed->clients == 0) {
         w->clients += KINDS_SAVERS;
     }
+    if ((w->kinds & 1u << KINDS_flood) != 0 && fixed->clients == 0) {
+        w->clients += KINDS_FLOODERS;
+    }
+    flood_swarm(w);
 }
 
 void swarm_draw(struct sim *s, const struct sim_swarm *fixed)

@@ -1,0 +1,69 @@
+/* server/request/lane.c - which lane a request is in, and what that gives it. */
+#include "server/request/lane.h"
+
+enum {
+    LANE_SERVED_PER_MS = 50, /* About what a loaded node gets done. */
+};
+
+bool lane_is_of_lease(enum rpc_method method)
+{
+    enum rpc_method lock = rpc_method_lock(method);
+
+    return lock == RPC_LOCK_KEEPALIVE || lock == RPC_LOCK_RELEASE;
+}
+
+enum lane lane_of_message(struct kv_bytes message)
+{
+    enum rpc_method method =
+        message.len > LANE_URGENT_BYTES_MAX ? RPC_UNKNOWN : rpc_head_method(message);
+    enum rpc_kind kind = rpc_method_kind(method);
+
+    /* One question for waits becomes one to each group, and none is in a hurry. */
+    if (method == RPC_UNKNOWN || method == RPC_CLUSTER_WAITS ||
+        method == RPC_LOCK_WAITS) {
+        return LANE_ORDINARY;
+    }
+    return kind == RPC_KIND_NODE || kind == RPC_KIND_GROUP || lane_is_of_lease(method)
+               ? LANE_URGENT
+               : LANE_ORDINARY;
+}
+
+bool lane_is_bulk(const struct rpc_request *q, bool is_part)
+{
+    uint32_t limit = q->options.limit == 0 ? KV_RANGE_ITEMS_DEFAULT : q->options.limit;
+
+    if (q->method == RPC_KV_DELRANGE) {
+        return !is_part; /* What has begun to delete goes on. */
+    }
+    if (q->method == RPC_KV_RANGE) { /* An empty one asks a leader how far it is. */
+        return limit > LANE_RANGE_ITEMS_MAX &&
+               (q->end.len == 0 || !kv_bytes_equal(q->begin, q->end));
+    }
+    /* Parts that run are steps of KEYS and SCAN. */
+    return q->method == RPC_KV_COUNT || (q->method == RPC_REDIS_READ && is_part);
+}
+
+uint64_t lane_bound(enum lane lane, uint64_t bound)
+{
+    if (lane == LANE_URGENT) {
+        return bound + KV_MAX(bound / 8, (uint64_t)LANE_RESERVE_MIN);
+    }
+    return lane == LANE_BULK ? bound - bound / 2 : bound;
+}
+
+uint32_t lane_wait_ms(enum lane lane, uint64_t length)
+{
+    uint64_t ms = KV_MAX(length / LANE_SERVED_PER_MS, (uint64_t)LANE_WAIT_MS_MIN);
+
+    ms = KV_MIN(ms, (uint64_t)LANE_WAIT_MS_MAX);
+    return (uint32_t)(lane == LANE_BULK ? 2 * ms : ms);
+}
+
+const char *lane_name(enum lane lane)
+{
+    static const char *const names[LANES_COUNT] = {
+        [LANE_ORDINARY] = "ordinary", [LANE_URGENT] = "urgent", [LANE_BULK] = "bulk"};
+
+    KV_ASSERT(lane < LANES_COUNT);
+    return names[lane];
+}

@@ -1,0 +1,19 @@
+#!/bin/bash
+# tests/bench/flood.sh - a flood that the nodes refuse in part, with lockers beside it.
+#
+# The flood goes to all three nodes, and does not wait after BUSY (tests/e2e/flood.py).
+# Fails when a lease ends, when an urgent request hears BUSY, or when nothing is refused.
+#
+# Env: TIME_S (20), CONNECTIONS (64, each with 1,024 requests open), LOCKS (50),
+#      TTL_MS (2000), MEMORY (16M, of each node).
+# shellcheck source=tests/bench/lib.sh
+. "$(dirname "$0")/lib.sh"
+
+export KVD_ARGS="--memory-bytes ${MEMORY:-16M} ${KVD_ARGS:-}"
+quietly up 3
+"$python" -B "$e2e/flood.py" "$(client_port 1),$(client_port 2),$(client_port 3)" "${TIME_S:-20}" \
+  "${CONNECTIONS:-64}" "${LOCKS:-50}" "${TTL_MS:-2000}" > "$work/flood" || die "the flood gave no numbers"
+tr _ ' ' < "$work/flood"
+node_metrics sum | grep '^kvd_lane_busy_total' | sort
+awk '{ v[$1] = $2 } END { exit !(v["requests_refused"] > 0 && v["leases_ended"] + v["urgent_refused"] == 0) }' \
+  "$work/flood" || die "a lease has ended, an urgent request was refused, or the flood was too small"
