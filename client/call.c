@@ -14,18 +14,13 @@
 enum {
     CALL_MAGIC = 0x6b766361,
     HEAP_CAP_FIRST = 64,
-    FAST_RETRIES = 3,      /* The first ones need no waiting, if the cause allows. */
-    BACKOFF_FIRST_MS = 10, /* Doubles each time, */
-    BACKOFF_MAX_MS = 500,  /* up to this; then jitter over the whole of it. */
-    TRY_PART = 3,          /* A call waits a third of its deadline for one node, */
-    TRY_MIN_MS = 100,      /* but not less than this. */
-    READ_MOVES_MAX = 1,    /* What is slow everywhere gets the rest of the time. */
+    TRY_PART = 3,       /* A call waits a third of its deadline for one node, */
+    TRY_MIN_MS = 100,   /* but not less than this. */
+    READ_MOVES_MAX = 1, /* What is slow everywhere gets the rest of the time. */
     WRITE_MOVES_MAX = 2,
     CONN_IDLE_MS = 1000,    /* After that a connection may be dead without knowing. */
     OUTDATED_MS = 10,       /* The old leader may have answered already. */
-    SERVER_MS_MAX = 60000,  /* No server waits longer. */
-    SERVER_SLACK_PART = 20, /* The server's deadline comes so much before ours, */
-    SERVER_SLACK_MS_MAX = 100, /* so that its answer is in time. */
+    SERVER_SLACK_PART = 20, /* The server's deadline comes so much before ours. */
 };
 
 /* ---- the heap ---- */
@@ -215,6 +210,7 @@ static void call_end_error(struct kv_call *call, int error, enum kv_outcome outc
         error = KV_EUNKNOWN;
         outcome = KV_OUTCOME_UNKNOWN;
     }
+    kv_hedge_leave(call);
     kv_call_text(call, error, outcome, text);
     if (call->hook != NULL) {
         call_finish(call, NULL, NULL);
@@ -311,58 +307,6 @@ static void call_dispatch(struct kv_call *call)
     }
 }
 
-/* Whether the whole call may go on after a try that was certainly not done. */
-static bool may_retry(const struct kv_call *call, int error)
-{
-    const struct kv_client *c = call->client;
-    const struct kv_options *o = &c->options;
-
-    /* A watch has its number at one connection; elsewhere it is another one's. */
-    if (call->request.method == RPC_KV_UNWATCH) {
-        return false;
-    }
-    if (o->retries >= 0 && call->failures > (uint32_t)o->retries) {
-        return false;
-    }
-    /* A call that was sent has reached a node: then the endpoints are right. */
-    if (o->connect_rounds != 0 && error == KV_ECONNECT && call->sendings == 0 &&
-        call->connect_failures >= o->connect_rounds * c->endpoints_count) {
-        return false;
-    }
-    switch (error) {
-    case KV_ENOTLEADER:
-    case KV_ENOLEADER:
-    case KV_EBUSY:
-    case KV_ECONNECT:
-    case KV_ECLOSED: /* A write: not sent yet, or repeatable. */
-        return true;
-    case KV_ETIMEOUT:
-        return call->deadline_ms > SERVER_MS_MAX &&
-               call->deadline_at > kv_client_now(c) + SERVER_SLACK_MS_MAX;
-    case KV_EPROTO:
-    case KV_EUNKNOWN:
-        return !call->is_write || call->is_repeatable;
-    default:
-        return false;
-    }
-}
-
-/* How long to wait before the next try: exponential, with jitter over all of it. */
-static uint64_t retry_delay_ms(struct kv_call *call, int error)
-{
-    uint32_t doublings = KV_MIN(call->failures, 8);
-    uint64_t top = KV_MIN((uint64_t)BACKOFF_FIRST_MS << doublings, BACKOFF_MAX_MS);
-
-    /* Another node may be asked at once; a busy one gets time. */
-    if (error != KV_EBUSY && error != KV_ENOLEADER && call->failures <= FAST_RETRIES) {
-        return 0;
-    }
-    if (error == KV_ECONNECT) {
-        return 0; /* kv_route_pick() waits if every endpoint was just refused. */
-    }
-    return prng_between(&call->client->prng, 1, top);
-}
-
 void kv_call_failed(struct kv_call *call, int error, enum kv_outcome outcome,
                     const char *cause)
 {
@@ -387,11 +331,12 @@ void kv_call_failed(struct kv_call *call, int error, enum kv_outcome outcome,
     /* Never again once the outcome of a write is unknown, unless the server would know
      * it again. */
     if ((outcome == KV_OUTCOME_UNKNOWN && !call->is_repeatable) ||
-        !may_retry(call, error)) {
+        !kv_retry_may(call, error)) {
         call_end_error(call, error, outcome);
         return;
     }
-    delay = retry_delay_ms(call, error);
+    delay = kv_retry_pause_ms(call, error, left);
+    call->is_turned_away = false;
     if (call->is_unknown) {
         delay = KV_MIN(delay, left / 2); /* The next answer may tell. */
     }
@@ -408,11 +353,10 @@ void kv_call_failed(struct kv_call *call, int error, enum kv_outcome outcome,
 void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
 {
     struct kv_client *c = call->client;
-    struct kv_result result;
     char cause[CLIENT_CAUSE_MAX];
-    int rc;
 
     kv_route_learn(c, call, reply);
+    kv_health_reply(call, reply);
     if (reply->error != 0) {
         if (reply->error == KV_ENOTLEADER) {
             kv_route_doubt(c, call->last);
@@ -427,6 +371,7 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
             kv_call_failed(call, KV_EBUSY, KV_OUTCOME_NOT_DONE, cause);
             return;
         }
+        call->is_turned_away = true;
         kv_call_failed(call, reply->error, kv_err_outcome(reply->error), cause);
         return;
     }
@@ -434,6 +379,18 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
         call_finish(call, NULL, reply);
         return;
     }
+    kv_call_done(call, reply);
+}
+
+void kv_call_done(struct kv_call *call, const struct rpc_reply *reply)
+{
+    struct kv_client *c = call->client;
+    struct kv_result result;
+    int rc;
+
+    kv_budget_success(&c->budget);
+    kv_hedge_leave(call);
+    kv_hedge_answered(call);
     kv_session_saw(c, reply);
     rc = kv_result_build(c, call, reply, &result);
     if (rc != 0) {
@@ -449,7 +406,7 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
 /* Whether the call may leave a node that does not answer. */
 static bool may_move(const struct kv_call *call)
 {
-    if (call->client->options.retries == 0) {
+    if (call->client->options.retries == 0 || call->is_copy) {
         return false;
     }
     return call->is_write ? call->is_repeatable && call->moves < WRITE_MOVES_MAX
@@ -462,12 +419,21 @@ void kv_call_sent(struct kv_call *call)
 
     call->phase = CALL_SENT;
     call->is_outdated = false;
-    call->sent_at = kv_client_now(c);
+    call->sent_us = kv_client_now_us();
+    call->sent_at = call->sent_us / 1000;
     call->sendings++;
+    call->move_at = call->deadline_at;
+    call->hedge_at = kv_hedge_at(call);
     if (may_move(call) && (kv_route_has_choice(c) ||
                            call->sent_at - call->conn->heard_at >= CONN_IDLE_MS)) {
-        wake_set(call,
-                 call->sent_at + KV_MAX(call->deadline_ms / TRY_PART, TRY_MIN_MS));
+        call->move_at =
+            call->sent_at + KV_MAX(call->deadline_ms / TRY_PART, TRY_MIN_MS);
+        wake_set(call, call->move_at);
+    }
+    if (call->hedge_at != 0 && call->hedge_at < call->move_at) {
+        wake_set(call, call->hedge_at);
+    } else {
+        call->hedge_at = 0;
     }
 }
 
@@ -486,7 +452,8 @@ uint32_t kv_call_server_ms(const struct kv_call *call)
     uint64_t now = kv_client_now(call->client);
     uint64_t left = call->deadline_at > now ? call->deadline_at - now : 1;
 
-    return (uint32_t)(left - KV_MIN(left / SERVER_SLACK_PART, SERVER_SLACK_MS_MAX));
+    return (uint32_t)(left -
+                      KV_MIN(left / SERVER_SLACK_PART, CALL_SERVER_SLACK_MS_MAX));
 }
 
 /* ---- the timer ---- */
@@ -501,6 +468,7 @@ static void call_expire(struct kv_call *call)
     kv_call_detach(call);
     if (was_sent && conn->heard_at <= call->sent_at) {
         conn->is_suspect = true; /* Not a byte since: maybe nobody is there. */
+        kv_health_silence(call);
         kv_route_doubt(call->client, conn);
     }
     if (conn != NULL) {
@@ -550,6 +518,7 @@ static void call_try_elsewhere(struct kv_call *call)
     }
     call->moves++;
     kv_call_detach(call);
+    kv_health_silence(call);
     if (is_silent) {
         conn->is_suspect = true;
     }
@@ -570,10 +539,20 @@ void kv_call_on_timer(uv_timer_t *timer)
     while (c->heap_count > 0 && c->heap[0]->wake_at <= now) {
         struct kv_call *call = c->heap[0];
 
-        if (call->deadline_at <= now) {
+        if (call->deadline_at <= now && call->is_copy && call->moves == 0) {
+            /* A private loop has rested since its read ended: the answer may be here. */
+            call->moves++;
+            call->deadline_at = now + OUTDATED_MS;
+            wake_set(call, call->deadline_at);
+        } else if (call->deadline_at <= now) {
             call_expire(call);
         } else if (call->phase == CALL_WAITING) {
             call_dispatch(call);
+        } else if (call->phase == CALL_SENT && call->hedge_at != 0 &&
+                   !call->is_outdated) {
+            call->hedge_at = 0;
+            wake_set(call, call->move_at);
+            kv_hedge_begin(call);
         } else if (call->phase == CALL_SENT) {
             call_try_elsewhere(call);
         } else {

@@ -159,6 +159,9 @@ static int options_take(struct kv_client *c, const struct kv_options *options)
         c->options.connect_ms > KV_OPTION_MS_MAX ||
         c->options.retries < KV_RETRIES_UNLIMITED ||
         (uint32_t)c->options.sessions > KV_SESSIONS_OFF ||
+        (uint32_t)c->options.jitter > KV_JITTER_NONE ||
+        (c->options.hedge_ms > KV_OPTION_MS_MAX &&
+         c->options.hedge_ms != KV_HEDGE_AUTO) ||
         (uint32_t)c->options.level > KV_LEVEL_STALE ||
         c->options.max_age_ms > KV_OPTION_MS_MAX || c->options.r > KV_QUORUM_MAX ||
         (c->options.r != 0 && c->options.level != KV_LEVEL_QUORUM)) {
@@ -380,6 +383,11 @@ uint64_t kv_client_now(const struct kv_client *c)
 {
     (void)c;
     return uv_hrtime() / 1000000;
+}
+
+uint64_t kv_client_now_us(void)
+{
+    return uv_hrtime() / 1000;
 }
 
 void kv_client_log(const struct kv_client *c, enum kv_log_level level,

@@ -12,7 +12,10 @@
 
 #include <uv.h>
 
+#include "client/breaker.h"
+#include "client/budget.h"
 #include "client/kv.h"
+#include "client/latency.h"
 #include "raft/base/arena.h"
 #include "raft/base/check.h"
 #include "raft/base/err.h"
@@ -39,6 +42,8 @@ enum {
     CONN_READ_BYTES = 64 * 1024,
     CONN_ADDRS_MAX = 4, /* Of one host name. */
     SESSION_BUCKETS = 256,
+    CALL_SERVER_MS_MAX = 60000,     /* No server waits longer. */
+    CALL_SERVER_SLACK_MS_MAX = 100, /* For its answer to be in time. */
 };
 
 /* A ring with a sentinel: empty when it points at itself. */
@@ -103,6 +108,8 @@ struct kv_call {
     bool is_unknown;       /* A sending of it ended without saying what it did. */
     bool is_outdated;      /* Another node leads than the one that it was sent to. */
     bool is_restamped;     /* Its stamp was refused; a second one is the last. */
+    bool is_turned_away;   /* The error at hand is a node's answer. */
+    bool is_copy;          /* A hedge or a probe: one sending, at one node. */
     uint16_t slot;         /* Of a repeatable write with a number. */
     uint64_t ordinal;      /* Among the numbered ones of the slot. */
     uint64_t newest;       /* Of the oldest one: the last ordinal that was given. */
@@ -116,13 +123,18 @@ struct kv_call {
     uint64_t deadline_at;          /* On the client's clock, ms. */
     uint64_t wake_at;              /* When the timer must look at it. */
     uint64_t sent_at;              /* Last sending. */
-    uint32_t heap_at;              /* Its place in client->heap. */
-    uint32_t msgid;                /* Of this sending; the low bits are the slot. */
-    uint32_t group;                /* Of its key, by the map of when it was routed. */
-    uint32_t sendings;             /* How often it went out. */
-    uint32_t failures;             /* Tries that ended in an error, sent or not. */
-    uint32_t connect_failures;     /* Those that found nobody at an endpoint. */
-    int last_error;                /* KV_E* of the last try; 0. */
+    uint64_t sent_us;              /* The same, for latencies. */
+    uint64_t move_at;              /* When this sending has waited long enough. */
+    uint64_t hedge_at;             /* When it is hedged, before that; 0: not. */
+    struct kv_call *twin;      /* Of a read its hedge, and the other way round; NULL. */
+    uint32_t pause_ms;         /* The last one between two tries. */
+    uint32_t heap_at;          /* Its place in client->heap. */
+    uint32_t msgid;            /* Of this sending; the low bits are the slot. */
+    uint32_t group;            /* Of its key, by the map of when it was routed. */
+    uint32_t sendings;         /* How often it went out. */
+    uint32_t failures;         /* Tries that ended in an error, sent or not. */
+    uint32_t connect_failures; /* Those that found nobody at an endpoint. */
+    int last_error;            /* KV_E* of the last try; 0. */
     char last_cause[CLIENT_CAUSE_MAX]; /* Its text. */
     struct rpc_request request;        /* Views into bytes[]. */
     uint32_t bytes_count;
@@ -159,6 +171,18 @@ enum conn_state {
     CONN_GREETING,
     CONN_OPEN,
     CONN_CLOSING,
+};
+
+/* What calls have shown of a node; see health.c. */
+struct kv_health {
+    struct kv_breaker breaker;
+    bool
+        lacks_others; /* A call that needs other nodes has failed, and none worked since. */
+    enum kv_endpoint_state state; /* As of changed_at. */
+    uint64_t changed_at;
+    uint64_t calls, failures;
+    struct kv_latency latency;
+    char why[CLIENT_CAUSE_MAX]; /* Of the last failure. */
 };
 
 /* calls_count = calls on queued and sent <= CONN_INFLIGHT_MAX. */
@@ -218,6 +242,7 @@ struct kv_conn {
     uint32_t failures;   /* In a row. */
     int error;           /* is_failing: KV_E*. */
     char cause[CLIENT_CAUSE_MAX];
+    struct kv_health health;
 };
 
 /* ---- when connections are read and written ---- */
@@ -320,6 +345,9 @@ struct kv_client {
     struct kv_session session;
     struct kv_seen seen;
     struct kv_door door;
+    struct kv_budget budget;
+    struct kv_latency reads; /* With KV_HEDGE_AUTO, */
+    uint32_t hedge_auto_ms;  /* and what follows from them; 0: too few yet. */
 
     struct kv_fills *fills; /* fill.c; NULL until the first kv_fill(). */
     struct kv_watch *watches;
@@ -338,6 +366,9 @@ struct kv_client {
 
 /* Milliseconds on the client's monotonic clock. */
 uint64_t kv_client_now(const struct kv_client *c);
+
+/* Microseconds on the same. */
+uint64_t kv_client_now_us(void);
 
 /* Goes on closing when nothing is left to wait for. */
 void kv_client_settle(struct kv_client *c);
@@ -360,6 +391,9 @@ KV_MUST_CHECK int kv_call_begin(struct kv_client *c, const struct kv_call_spec *
 
 /* An answer for a sent call, already taken off its connection. */
 void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply);
+
+/* Ends a call of the user, which is on no connection, with an answer that is no error. */
+void kv_call_done(struct kv_call *call, const struct rpc_reply *reply);
 
 /* A try has failed, the call is off its connection: again, or the end. The outcome is
  * that of this try; for a read it is always KV_OUTCOME_NOT_DONE. */
@@ -388,6 +422,40 @@ void kv_call_on_timer(uv_timer_t *timer);
 /* errors.c: a line about a failed call into text[CLIENT_TEXT_MAX]. */
 void kv_call_text(const struct kv_call *call, int error, enum kv_outcome outcome,
                   char *text);
+
+/* ---- retry.c ---- */
+
+/* Whether the whole call may go on after a try that was certainly not done. */
+bool kv_retry_may(const struct kv_call *call, int error);
+
+/* How long it waits before that; takes the retry out of the budget. */
+uint64_t kv_retry_pause_ms(struct kv_call *call, int error, uint64_t left_ms);
+
+/* ---- health.c ---- */
+
+/* The node call->last has answered the call; or has not, in time. */
+void kv_health_reply(const struct kv_call *call, const struct rpc_reply *reply);
+void kv_health_silence(const struct kv_call *call);
+
+/* Would a success of this call close the node's breaker? */
+bool kv_health_may_clear(const struct kv_call *call, const struct kv_conn *conn);
+
+/* The node's state may be another one now. */
+void kv_health_changed(struct kv_conn *conn);
+
+/* ---- hedge.c ---- */
+
+/* When a call that was just sent is to be hedged; 0: never. */
+uint64_t kv_hedge_at(const struct kv_call *call);
+
+/* That time has come: sends a copy, if there is a node for it and the budget allows. */
+void kv_hedge_begin(struct kv_call *call);
+
+/* The call is about to end: its hedge, if it has one, runs out by itself. */
+void kv_hedge_leave(struct kv_call *call);
+
+/* The call has its answer: a read earns hedges, and is copied for probes. */
+void kv_hedge_answered(const struct kv_call *call);
 
 /* ---- conn.c ---- */
 
@@ -495,6 +563,12 @@ KV_MUST_CHECK bool kv_route_meet(struct kv_client *c, struct kv_conn *conn,
 /* Chooses a connection for a call; NULL: wait *out_wait_ms, then ask again. */
 struct kv_conn *kv_route_pick(struct kv_client *c, struct kv_call *call,
                               uint64_t *out_wait_ms);
+
+/* Another node than the call's that is not avoided and takes it now; NULL. */
+struct kv_conn *kv_route_other(struct kv_client *c, const struct kv_call *call);
+
+/* Is the connection open for calls? If not, it may be next time. */
+bool kv_route_reach(struct kv_conn *conn);
 
 /* There is more than one connection to choose from. */
 bool kv_route_has_choice(const struct kv_client *c);

@@ -64,6 +64,7 @@ void kv_conn_name(struct kv_conn *conn, const char *host, uint32_t port)
     conn->failures = 0;
     conn->retry_at = 0;
     conn->refused_at = 0;
+    conn->health = (struct kv_health){.changed_at = kv_client_now(conn->client)};
 }
 
 struct kv_conn *kv_conn_new(struct kv_client *c, const char *host, uint32_t port)
@@ -256,6 +257,7 @@ static void conn_break(struct kv_conn *conn, int error, const char *cause)
         conn->retry_at = conn->refused_at + REFUSED_MS;
     }
     kv_client_log(c, KV_LOG_WARN, "%s: %s", conn->name, conn->cause);
+    kv_health_changed(conn);
     ring_move(&conn->queued, &queued);
     ring_move(&conn->sent, &sent);
     kv_route_doubt(c, conn);
@@ -755,6 +757,7 @@ static bool conn_greeted(struct kv_conn *conn, const struct rpc_reply *reply)
     conn->failures = 0;
     conn->addr_next = 0; /* From the first one on, when it breaks. */
     kv_client_log(c, KV_LOG_INFO, "connected to %s", conn->name);
+    kv_health_changed(conn);
     kv_conn_flush(conn);
     return true;
 }

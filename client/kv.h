@@ -887,6 +887,16 @@ enum {
     KV_RETRIES_UNLIMITED = -1
 };
 
+/* The pause before a retry, where T is 20 ms at first and doubles up to 500. */
+enum kv_jitter {
+    KV_JITTER_FULL,         /* 1 ms to T. */
+    KV_JITTER_EQUAL,        /* T / 2 to T. */
+    KV_JITTER_DECORRELATED, /* 10 ms to three times the last pause, 500 at most. */
+    KV_JITTER_NONE,         /* T: clients that fail together come back together. */
+};
+
+#define KV_HEDGE_AUTO UINT32_MAX
+
 struct kv_options {
     size_t size;             /* Of this struct: kv_options_init() sets it. */
     const char *endpoints;   /* Some nodes, or a URL: see kv_new(). */
@@ -922,6 +932,11 @@ struct kv_options {
      * and tls.key log in by themselves. It may lack either. Makes "host:port" use
      * TLS. */
     const char *tls_dir;
+    enum kv_jitter jitter;
+    /* A get or range without an answer after so long is also sent to another node, and
+     * the first answer counts; one in twenty at most. 0: never; KV_HEDGE_AUTO: when it
+     * takes longer than 95 % of the recent ones. */
+    uint32_t hedge_ms;
 };
 
 /* Sets the defaults: write kv_options_init(&options). The function of that name is for
@@ -1149,6 +1164,32 @@ KV_API const char *kv_last_error(const struct kv_client *client);
 
 /* Calls that have begun and not ended. */
 KV_API size_t kv_calls_count(const struct kv_client *client);
+
+enum kv_endpoint_state {
+    KV_ENDPOINT_UNTRIED, /* No call on keys went there yet. */
+    KV_ENDPOINT_SERVING,
+    KV_ENDPOINT_FAILING, /* It could not serve the last call. */
+    KV_ENDPOINT_AVOIDED, /* Nor several: it is asked only if no other node is better. */
+    KV_ENDPOINT_PROBED,  /* The same, while one request finds out whether it is back. */
+    KV_ENDPOINT_DOWN,    /* The last attempt to connect and log in has failed. */
+};
+
+/* A node as this client has found it. */
+struct kv_endpoint {
+    const char *name; /* "host:port" */
+    const char *why;  /* It does not serve; else "". */
+    enum kv_endpoint_state state;
+    uint32_t node;           /* 0: it has not said. */
+    uint64_t since_ms;       /* For so long it has been in that state. */
+    uint64_t calls;          /* Sendings on keys, but those that wait on purpose; */
+    uint64_t failures;       /* of them: NO_LEADER, TIMEOUT, UNKNOWN or silence. */
+    uint32_t p50_us, p99_us; /* Of recent successes, up to a quarter too high. */
+};
+
+/* Your endpoints in your order, then other nodes of the map. Fills in up to `room`, and
+ * returns how many there are. The texts are valid until the client's loop runs again. */
+KV_API size_t kv_endpoints(const struct kv_client *client, struct kv_endpoint *out,
+                           size_t room);
 
 /* The epoch of the map that the client routes by; 0: none yet. */
 KV_API uint64_t kv_map_epoch(const struct kv_client *client);

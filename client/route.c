@@ -300,18 +300,14 @@ static void others_wake(struct kv_client *c)
     }
 }
 
-struct kv_conn *kv_route_pick(struct kv_client *c, struct kv_call *call,
-                              uint64_t *out_wait_ms)
+/* The choice as if there were no breakers. */
+static struct kv_conn *pick(struct kv_client *c, struct kv_call *call, uint64_t now,
+                            uint64_t *out_wait_ms)
 {
-    uint64_t now = kv_client_now(c);
     uint64_t soonest = UINT64_MAX;
     struct kv_conn *idle = NULL;
-    struct kv_conn *conn = call->hint;
+    struct kv_conn *conn = leader_conn(c, call);
 
-    if (conn != NULL && is_usable(conn, now)) {
-        return conn;
-    }
-    conn = leader_conn(c, call);
     if (conn != NULL && conn != call->avoid && is_usable(conn, now)) {
         if (may_queue(conn)) {
             return conn;
@@ -343,6 +339,62 @@ struct kv_conn *kv_route_pick(struct kv_client *c, struct kv_call *call,
     }
     *out_wait_ms = soonest > now && soonest != UINT64_MAX ? soonest - now : 1;
     return NULL;
+}
+
+bool kv_route_reach(struct kv_conn *conn)
+{
+    if (conn->is_retired) {
+        return false;
+    }
+    kv_conn_wake(conn);
+    return conn->state == CONN_OPEN && !conn->is_suspect;
+}
+
+/* The best one by its breaker, `best` (may be NULL) if none is better. Only what is open
+ * counts: no call waits for a connection on a breaker's advice. */
+static struct kv_conn *steer(struct kv_client *c, const struct kv_call *call,
+                             struct kv_conn *best)
+{
+    for (uint32_t i = 0; i < candidates_count(c); i++) {
+        struct kv_conn *conn = candidate(c, i);
+
+        if (conn != call->avoid && conn != call->conn &&
+            (best == NULL ||
+             kv_breaker_is_better(&conn->health.breaker, &best->health.breaker)) &&
+            kv_route_reach(conn) && kv_conn_has_room(conn, call->bytes_count)) {
+            best = conn;
+        }
+    }
+    return best;
+}
+
+struct kv_conn *kv_route_other(struct kv_client *c, const struct kv_call *call)
+{
+    struct kv_conn *conn = steer(c, call, NULL);
+
+    return conn != NULL && conn->health.breaker.state == BREAKER_CLOSED ? conn : NULL;
+}
+
+struct kv_conn *kv_route_pick(struct kv_client *c, struct kv_call *call,
+                              uint64_t *out_wait_ms)
+{
+    uint64_t now = kv_client_now(c);
+    struct kv_conn *conn = call->hint;
+
+    if (conn != NULL && is_usable(conn, now)) {
+        return conn;
+    }
+    conn = pick(c, call, now, out_wait_ms);
+    if (conn == NULL || conn->health.breaker.state == BREAKER_CLOSED) {
+        return conn;
+    }
+    /* Where others have taken the writes meanwhile, and it still leads, one is the
+     * probe: a client may never read. */
+    if (call->is_write && conn == leader_conn(c, call) &&
+        kv_breaker_probe(&conn->health.breaker, now)) {
+        return conn;
+    }
+    return steer(c, call, conn);
 }
 
 /* ---- learning ---- */

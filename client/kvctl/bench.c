@@ -288,6 +288,7 @@ static void json_report(const struct load_options *o, const struct load_result *
         ctl_json_set(op, "per_s",
                      json_real(seconds > 0 ? (double)k->done / seconds : 0));
         ctl_json_set(op, "latency_ms", hist_json(&k->latency_ns));
+        ctl_json_set(op, "sendings", json_integer((json_int_t)k->sendings));
         ctl_json_set(ops, load_op_name((enum load_op)i), op);
     }
     ctl_json_set(out, "ops", ops);

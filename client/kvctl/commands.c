@@ -305,6 +305,14 @@ const struct ctl_command ctl_commands[] = {
      CTL_BIT(FENCE) | CTL_BIT(SKIP) | CTL_BIT(FLIGHT) | CTL_BIT(MISSING) |
          CTL_BIT(LEASED),
      1, 2, ctl_import},
+    {"ping", "[KEY]", "show which endpoints serve, and how fast",
+     "  kvctl ping\n"
+     "  kvctl ping shop/a --count 100\n"
+     "  kvctl ping --follow              a line whenever one changes\n"
+     "Reads KEY (ping; it need not exist) 5 times through each endpoint; a read has a\n"
+     "fifth of --timeout. A node that is cut off answers, but does not serve.\n"
+     "Exit status 4 when one does not serve, 3 when none is reached.\n",
+     CTL_BIT(COUNT) | CTL_BIT(FOLLOW), 0, 1, ctl_ping},
     {"bench", "", "measure the cluster under load",
      "  kvctl bench                                          64 clients, puts\n"
      "  kvctl bench --mix get=9,put=1 --fill --flight 16\n"

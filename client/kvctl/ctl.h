@@ -76,7 +76,7 @@ enum ctl_format {
     X(ROUTING, "routing", 0, true, "leader       or endpoints: they forward")          \
     X(SEED, "seed", 0, true, "1            of keys, mix and values")                   \
     X(TTL, "ttl", 0, true, "10s          of the lease, key or certificate")            \
-    X(FOLLOW, "follow", 0, false, "a line for each leader, until it is ended")         \
+    X(FOLLOW, "follow", 0, false, "a line for each change, until it is ended")         \
     X(WAIT, "wait", 0, true, "1m           at most so long; 0: not at all")            \
     X(STALE, "stale", 0, true, "1h           so much longer, while it is refreshed")   \
     X(FENCE, "fence", 0, true,                                                         \
@@ -486,6 +486,7 @@ int ctl_rescue(struct ctl *ctl);
 int ctl_import(struct ctl *ctl);
 int ctl_export(struct ctl *ctl);
 int ctl_bench(struct ctl *ctl);
+int ctl_ping(struct ctl *ctl);
 int ctl_watch(struct ctl *ctl);
 int ctl_cache(struct ctl *ctl);
 int ctl_cert(struct ctl *ctl);

@@ -212,6 +212,7 @@ static void call_count(struct load *l, struct load_slot *slot,
         l->out->gap_ns = KV_MAX(l->out->gap_ns, now - slot->due_ns);
     }
     l->last_ns = now;
+    kind->sendings += r->sendings;
     if (r->error == 0) {
         kind->done++;
         hist_record(&kind->latency_ns, now - slot->due_ns);

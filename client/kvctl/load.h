@@ -71,6 +71,7 @@ struct load_kind {
     uint64_t done;          /* A get without a key, a cas that lost: done. */
     uint64_t not_done;      /* Certainly not. */
     uint64_t unknown;
+    uint64_t sendings; /* Of all three. */
 };
 
 struct load_result {

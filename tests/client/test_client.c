@@ -87,6 +87,8 @@ static void options_have_a_greatest_value(void **state)
         {OPTION(connect_ms), KV_OPTION_MS_MAX, 0},
         {OPTION(max_age_ms), KV_OPTION_MS_MAX, 0},
         {OPTION(sessions), KV_SESSIONS_OFF, 0},
+        {OPTION(jitter), KV_JITTER_NONE, 0},
+        {OPTION(hedge_ms), KV_OPTION_MS_MAX, 0},
         {OPTION(level), KV_LEVEL_STALE, 0},
         {OPTION(r), 16, KV_LEVEL_QUORUM},
     };

@@ -1,0 +1,36 @@
+/* client/budget.c - tokens for retries and hedges; see budget.h. */
+#include "client/budget.h"
+
+enum {
+    OWED_MAX = BUDGET_TOKENS * BUDGET_SUCCESSES_PER_TOKEN,
+};
+
+void kv_budget_retry(struct kv_budget *b)
+{
+    b->owed += BUDGET_SUCCESSES_PER_TOKEN;
+    b->owed = b->owed < OWED_MAX ? b->owed : OWED_MAX;
+}
+
+void kv_budget_success(struct kv_budget *b)
+{
+    b->owed -= b->owed > 0;
+}
+
+bool kv_budget_is_low(const struct kv_budget *b)
+{
+    return b->owed > OWED_MAX / 2;
+}
+
+void kv_budget_read(struct kv_budget *b)
+{
+    b->reads += b->reads < BUDGET_HEDGES_MAX * BUDGET_READS_PER_HEDGE;
+}
+
+bool kv_budget_hedge(struct kv_budget *b)
+{
+    if (kv_budget_is_low(b) || b->reads < BUDGET_READS_PER_HEDGE) {
+        return false;
+    }
+    b->reads -= BUDGET_READS_PER_HEDGE;
+    return true;
+}

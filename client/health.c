@@ -1,0 +1,143 @@
+/* client/health.c - what calls show of each node: its breaker, and kv_endpoints().
+ *
+ * Only calls on keys that do not wait on purpose are witnesses. A node that is cut off
+ * still answers hello, status and stale reads, so those do not speak for it against a
+ * call that needed the other nodes. BUSY says nothing: a group's leader says it through
+ * any node. Neither does a broken connection, which has its own pauses (conn.c).
+ */
+#include "client/client.h"
+
+#include <stdio.h>
+
+#include "rpc/method.h"
+
+static bool is_witness(const struct kv_call *call)
+{
+    enum rpc_kind kind = rpc_method_kind(call->request.method);
+
+    return (kind == RPC_KIND_KEY || kind == RPC_KIND_KEYS || kind == RPC_KIND_RANGE) &&
+           call->request.options.wait_ms == 0;
+}
+
+static bool needs_others(const struct kv_call *call)
+{
+    return call->request.options.level == RPC_LINEARIZABLE ||
+           call->request.options.level == RPC_QUORUM;
+}
+
+bool kv_health_may_clear(const struct kv_call *call, const struct kv_conn *conn)
+{
+    return is_witness(call) && (needs_others(call) || !conn->health.lacks_others);
+}
+
+static enum kv_endpoint_state state_of(const struct kv_conn *conn)
+{
+    const struct kv_health *h = &conn->health;
+
+    if (conn->failures > 0) {
+        return KV_ENDPOINT_DOWN;
+    }
+    if (h->breaker.state != BREAKER_CLOSED) {
+        return h->breaker.state == BREAKER_OPEN ? KV_ENDPOINT_AVOIDED
+                                                : KV_ENDPOINT_PROBED;
+    }
+    if ((h->breaker.window & 1) != 0) {
+        return KV_ENDPOINT_FAILING;
+    }
+    return h->calls > 0 ? KV_ENDPOINT_SERVING : KV_ENDPOINT_UNTRIED;
+}
+
+void kv_health_changed(struct kv_conn *conn)
+{
+    enum kv_endpoint_state state = state_of(conn);
+    struct kv_health *h = &conn->health;
+
+    state = state == KV_ENDPOINT_PROBED ? KV_ENDPOINT_AVOIDED : state;
+    if (state == h->state) {
+        return;
+    }
+    if (state == KV_ENDPOINT_AVOIDED) {
+        kv_client_log(conn->client, KV_LOG_INFO, "avoiding %s: %s", conn->name, h->why);
+    } else if (state == KV_ENDPOINT_SERVING && h->state == KV_ENDPOINT_AVOIDED) {
+        kv_client_log(conn->client, KV_LOG_INFO, "%s serves again", conn->name);
+    }
+    h->state = state;
+    h->changed_at = kv_client_now(conn->client);
+}
+
+static void failure_note(const struct kv_call *call)
+{
+    struct kv_health *h = &call->last->health;
+
+    h->calls++;
+    h->failures++;
+    h->lacks_others = h->lacks_others || needs_others(call);
+    kv_breaker_failure(&h->breaker, kv_client_now(call->client));
+    kv_health_changed(call->last);
+}
+
+void kv_health_silence(const struct kv_call *call)
+{
+    struct kv_health *h = &call->last->health;
+
+    if (is_witness(call)) {
+        (void)snprintf(h->why, sizeof h->why, "no answer in time");
+        failure_note(call);
+    }
+}
+
+void kv_health_reply(const struct kv_call *call, const struct rpc_reply *reply)
+{
+    struct kv_health *h = &call->last->health;
+
+    if (!is_witness(call)) {
+        return;
+    }
+    if (reply->error == KV_ENOLEADER || reply->error == KV_ETIMEOUT ||
+        reply->error == KV_EUNKNOWN) {
+        (void)snprintf(h->why, sizeof h->why, "%s: %.*s", kv_errname(reply->error),
+                       (int)reply->error_detail.len,
+                       (const char *)reply->error_detail.data);
+        failure_note(call);
+        return;
+    }
+    h->calls++;
+    if (reply->error == 0 && !call->is_copy) { /* Its answer may have lain unread. */
+        kv_latency_add(&h->latency, kv_client_now_us() - call->sent_us);
+    }
+    if (reply->error == 0 && kv_health_may_clear(call, call->last)) {
+        h->lacks_others = false;
+        kv_breaker_success(&h->breaker);
+    }
+    kv_health_changed(call->last);
+}
+
+size_t kv_endpoints(const struct kv_client *c, struct kv_endpoint *out, size_t room)
+{
+    uint64_t now = kv_client_now(c);
+    size_t count = 0;
+
+    for (uint32_t i = 0; i < c->conns_count; i++) {
+        const struct kv_conn *conn = c->conns[i];
+        const struct kv_health *h = &conn->health;
+        enum kv_endpoint_state state = state_of(conn);
+
+        if (!conn->is_retired && count < room) {
+            out[count] = (struct kv_endpoint){
+                .name = conn->name,
+                .why = state == KV_ENDPOINT_DOWN      ? conn->cause
+                       : state <= KV_ENDPOINT_SERVING ? ""
+                                                      : h->why,
+                .state = state,
+                .node = conn->node,
+                .since_ms = now - h->changed_at,
+                .calls = h->calls,
+                .failures = h->failures,
+                .p50_us = kv_latency_us(&h->latency, 50),
+                .p99_us = kv_latency_us(&h->latency, 99),
+            };
+        }
+        count += !conn->is_retired;
+    }
+    return count;
+}

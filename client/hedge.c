@@ -1,0 +1,132 @@
+/* client/hedge.c - copies of reads: hedges, and probes of nodes that are avoided.
+ *
+ * A copy is an internal call with one sending at one node. A hedge goes out while its
+ * read waits, and the first answer ends the read; its errors reach nobody. A probe goes
+ * out when its read has been answered, so the cluster can serve it, and only the node's
+ * breaker hears of it: no caller waits for a node that is in doubt.
+ */
+#include "client/client.h"
+
+enum {
+    HEDGE_PERCENT = 95, /* KV_HEDGE_AUTO waits as long as so many reads took, */
+    HEDGE_EVERY = 16,   /* and looks at that after so many reads. */
+};
+
+/* A get or range that changes nothing, waits for nothing and borrows no other bytes. */
+static bool may_copy(const struct kv_call *call)
+{
+    const uint64_t plain = RPC_OPT_BIT(RPC_OPT_deadline_ms) |
+                           RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_r) |
+                           RPC_OPT_BIT(RPC_OPT_max_age_ms) |
+                           RPC_OPT_BIT(RPC_OPT_token) | RPC_OPT_BIT(RPC_OPT_ttl) |
+                           RPC_OPT_BIT(RPC_OPT_limit);
+
+    return (call->op == KV_OP_GET || call->op == KV_OP_RANGE) && call->hook == NULL &&
+           (call->request.options.has & ~plain) == 0 &&
+           call->client->options.retries != 0;
+}
+
+static void on_copy(struct kv_client *c, const struct kv_call *copy,
+                    const struct rpc_reply *reply)
+{
+    struct kv_call *call = copy->twin;
+    struct kv_conn *conn;
+
+    (void)c;
+    if (call == NULL) {
+        return;
+    }
+    call->twin = NULL;
+    call->sendings += copy->sendings;
+    if (reply == NULL) {
+        return;
+    }
+    conn = call->conn;
+    kv_call_detach(call);
+    if (conn != NULL) {
+        kv_conn_settle(conn);
+    }
+    call->last = copy->last;
+    kv_call_done(call, reply);
+}
+
+/* NULL: there is no room for it. */
+static struct kv_call *copy_begin(const struct kv_call *call, struct kv_conn *conn,
+                                  uint64_t deadline_ms)
+{
+    const struct rpc_request *q = &call->request;
+    struct kv_call_spec spec = {.method = q->method, .hook = on_copy, .conn = conn};
+    struct kv_call *copy;
+
+    spec.request.key = kv_mem(q->key.data, q->key.len);
+    if (call->op == KV_OP_RANGE) {
+        spec.request.value = kv_mem(q->end.data, q->end.len);
+    }
+    spec.request.deadline_ms = (uint32_t)deadline_ms;
+    if (kv_call_begin(call->client, &spec, &copy) != 0) {
+        return NULL;
+    }
+    copy->is_copy = true;
+    copy->request.options = q->options; /* It is not encoded before the loop turns. */
+    return copy;
+}
+
+uint64_t kv_hedge_at(const struct kv_call *call)
+{
+    const struct kv_client *c = call->client;
+    uint32_t ms =
+        c->options.hedge_ms == KV_HEDGE_AUTO ? c->hedge_auto_ms : c->options.hedge_ms;
+
+    return ms != 0 && call->sendings == 1 && may_copy(call) ? call->sent_at + ms : 0;
+}
+
+void kv_hedge_begin(struct kv_call *call)
+{
+    struct kv_client *c = call->client;
+    struct kv_conn *conn = kv_route_other(c, call);
+    uint64_t now = kv_client_now(c);
+
+    KV_ASSERT(call->twin == NULL && !call->is_write);
+    if (conn == NULL || now >= call->deadline_at || !kv_budget_hedge(&c->budget)) {
+        return;
+    }
+    call->twin = copy_begin(call, conn, call->deadline_at - now);
+    if (call->twin != NULL) {
+        call->twin->twin = call;
+    }
+}
+
+void kv_hedge_leave(struct kv_call *call)
+{
+    if (!call->is_copy && call->twin != NULL) {
+        call->sendings += call->twin->sendings;
+        call->twin->twin = NULL;
+        call->twin = NULL;
+    }
+}
+
+void kv_hedge_answered(const struct kv_call *call)
+{
+    struct kv_client *c = call->client;
+
+    if (!may_copy(call) || c->state != CLIENT_OPEN) {
+        return;
+    }
+    kv_budget_read(&c->budget);
+    if (c->options.hedge_ms == KV_HEDGE_AUTO) {
+        kv_latency_add(&c->reads, kv_client_now_us() - call->sent_us);
+        if (c->reads.count % HEDGE_EVERY == 0) {
+            /* Timers have whole ms, and the first may be almost over. */
+            c->hedge_auto_ms = kv_latency_us(&c->reads, HEDGE_PERCENT) / 1000 + 2;
+        }
+    }
+    for (uint32_t i = 0; i < c->conns_count; i++) {
+        struct kv_conn *conn = c->conns[i];
+
+        if (conn->health.breaker.state != BREAKER_CLOSED &&
+            kv_health_may_clear(call, conn) && kv_route_reach(conn) &&
+            kv_breaker_probe(&conn->health.breaker, kv_client_now(c))) {
+            (void)copy_begin(call, conn, BREAKER_PROBE_MS);
+        }
+    }
+}

@@ -1,0 +1,89 @@
+/* client/retry.c - whether a call that has failed is tried again, and when. */
+#include "client/client.h"
+
+#include "client/jitter.h"
+
+enum {
+    FAST_RETRIES = 3, /* The first ones need no waiting, if the cause allows. */
+};
+
+bool kv_retry_may(const struct kv_call *call, int error)
+{
+    const struct kv_client *c = call->client;
+    const struct kv_options *o = &c->options;
+
+    /* A watch has its number at one connection; elsewhere it is another one's. */
+    if (call->request.method == RPC_KV_UNWATCH || call->is_copy) {
+        return false;
+    }
+    if (o->retries >= 0 && call->failures > (uint32_t)o->retries) {
+        return false;
+    }
+    /* A call that was sent has reached a node: then the endpoints are right. */
+    if (o->connect_rounds != 0 && error == KV_ECONNECT && call->sendings == 0 &&
+        call->connect_failures >= o->connect_rounds * c->endpoints_count) {
+        return false;
+    }
+    switch (error) {
+    case KV_ENOTLEADER:
+    case KV_ENOLEADER:
+    case KV_EBUSY:
+    case KV_ECONNECT:
+    case KV_ECLOSED: /* A write: not sent yet, or repeatable. */
+        return true;
+    case KV_ETIMEOUT:
+        return call->deadline_ms > CALL_SERVER_MS_MAX &&
+               call->deadline_at > kv_client_now(c) + CALL_SERVER_SLACK_MS_MAX;
+    case KV_EPROTO:
+    case KV_EUNKNOWN:
+        return !call->is_write || call->is_repeatable;
+    default:
+        return false;
+    }
+}
+
+/* What the cluster says when it has too much to do. A lease must not end because other
+ * calls of its client have used up the budget. */
+static bool costs_a_token(const struct kv_call *call, int error)
+{
+    return call->is_turned_away && (error == KV_EBUSY || error == KV_ETIMEOUT) &&
+           call->op != KV_OP_LOCK_KEEPALIVE && call->op != KV_OP_LOCK_RELEASE;
+}
+
+/* By the call's own failures. */
+static uint32_t own_pause_ms(struct kv_call *call, int error)
+{
+    struct kv_client *c = call->client;
+
+    /* Another node may be asked at once; a busy one gets time. */
+    if (error != KV_EBUSY && error != KV_ENOLEADER && call->failures <= FAST_RETRIES) {
+        return 0;
+    }
+    if (error == KV_ECONNECT) {
+        return 0; /* kv_route_pick() waits if every endpoint was just refused. */
+    }
+    call->pause_ms =
+        kv_jitter_ms(c->options.jitter, call->failures, call->pause_ms, &c->prng);
+    return call->pause_ms;
+}
+
+uint64_t kv_retry_pause_ms(struct kv_call *call, int error, uint64_t left_ms)
+{
+    struct kv_client *c = call->client;
+    uint32_t own = own_pause_ms(call, error);
+    uint32_t asked = error == KV_EBUSY && call->is_turned_away
+                         ? kv_jitter_asked_ms(call->last_cause)
+                         : 0;
+    uint32_t pause;
+
+    if (costs_a_token(call, error)) {
+        kv_budget_retry(&c->budget);
+        asked = kv_budget_is_low(&c->budget) ? KV_MAX(asked, JITTER_MAX_MS) : asked;
+    }
+    if (asked == 0) {
+        return own;
+    }
+    pause = kv_jitter_around_ms(c->options.jitter, asked, &c->prng);
+    /* Politeness ends no call that would have had another try. */
+    return pause < left_ms ? pause : KV_MAX(own, left_ms / 2);
+}
