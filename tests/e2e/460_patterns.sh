@@ -28,7 +28,8 @@ KVCTL_ENDPOINTS=$(endpoints)
 export KVCTL_ENDPOINTS TMPDIR=$work
 for row in "${rows[@]}"; do
   IFS='|' read -r _ name _ seen file test <<< "$row"
-  name=${name%%]*} seen=${seen#*\`} seen=${seen%\`*}
+  name=${name%" "} name=${name%%]*} seen=${seen#*\`} seen=${seen%\`*}
+  name=${name#" "}
   ok "${name//[][]/}: ${seen##*\`}" shows "${seen%%\`*}" "${seen##*\`}"
   ok "its file and its test are there" are_there "${file// /}" "${test//[ |]/}"
 done
