@@ -1,0 +1,95 @@
+#!/bin/bash
+# tests/e2e/420_cache.sh - kvctl cache: of many processes one runs the command.
+. "$(dirname "$0")/lib.sh"
+plan 26
+
+ok "three nodes start" up 3
+KVCTL_ENDPOINTS=$(endpoints)
+export KVCTL_ENDPOINTS
+
+# job NAME OUTPUT: notes its run, and prints when $work/NAME.go is there.
+cat > "$work/job" << EOF
+#!/bin/sh
+echo run >> "$work/\$1.runs"
+while [ ! -e "$work/\$1.go" ] && [ -d "$work" ]; do sleep 0.05; done
+echo "\$2"
+EOF
+chmod +x "$work/job"
+cache() { "$BIN/kvctl" --timeout 20s cache "$@"; }
+runs() { wc -l < "$work/$1.runs"; }
+has_runs() { [ -e "$work/$1.runs" ] && [ "$(runs "$1")" -ge "$2" ]; }
+holds() { [ "$(ctl get --raw "$1")" = "$2" ]; }
+
+# crowd NAME N: so many ask in the background. crowd_end NAME: counts what they printed.
+crowd() {
+  pids=()
+  for _ in $(seq "$2"); do
+    cache "$1" --ttl 5m -- "$work/job" "$1" value >> "$work/$1.out" &
+    pids+=($!)
+  done
+}
+crowd_end() {
+  touch "$work/$1.go"
+  for pid in "${pids[@]}"; do wait "$pid" || echo failed >> "$work/$1.out"; done
+}
+printed() { sort "$work/$1.out" | uniq -c | xargs; }
+
+crowd herd 100
+within 60 has_runs herd 1
+exits "who does not wait is told so" 1 cache herd --ttl 5m --wait 0 -- true
+exits "a command may take longer than its token's 5 s" 1 cache herd --ttl 5m --wait 6s -- true
+crowd_end herd
+is "100 processes print the output" "100 value" printed herd
+is "and one has run the command" 1 runs herd
+is "the next one runs nothing" value cache herd --ttl 5m -- false
+ctl del herd > /dev/null
+is "until the key is deleted" new cache herd --ttl 5m -- echo new
+
+exits "a command's status is handed on" 7 cache bad --ttl 5m -- sh -c 'echo half; exit 7'
+exits "it has stored nothing" 1 ctl get bad
+is "and the next one does not wait" good cache bad --ttl 5m --wait 0 -- echo good
+exits "a command that does not exist" 127 cache none --ttl 5m -- /no/such/command
+bytes() { cache bytes --ttl 5m -- "$@" | od -An -tx1 | xargs; }
+bytes printf 'a\0\377' > /dev/null
+is "any bytes are kept" "61 00 ff" bytes false
+long() { cache long --ttl 5m -- head -c 3000000 /dev/zero 2> /dev/null | wc -c; }
+is "a long output is printed whole" 3000000 long
+exits "and not kept" 1 ctl get long
+exits "without --ttl it says so" 2 cache k -- true
+
+is "a value that was invalidated meanwhile is printed" old \
+  cache race --ttl 5m -- sh -c '"$0" del race > /dev/null 2>&1; echo old' "$BIN/kvctl"
+exits "and not kept" 1 ctl get race
+
+stale() { cache stale --ttl 100ms --stale 1h -- "$work/job" stale second; }
+is_refreshing() { [ "$(stale)" = first ] && has_runs stale 1; }
+cache stale --ttl 100ms --stale 1h -- echo first > /dev/null
+ok "a stale value is printed while its command has not ended" within 30 is_refreshing
+is "to others, too" first stale
+touch "$work/stale.go"
+ok "it is refreshed behind their backs" within 30 holds stale second
+is "by one of them" 1 runs stale
+
+"$BIN/kvctl" cache killed --ttl 5m -- "$work/job" killed value > /dev/null &
+filler=$!
+within 30 has_runs killed 1
+crowd killed 5
+kill -9 "$filler"
+wait "$filler" 2> /dev/null
+within 60 has_runs killed 2
+crowd_end killed
+is "a filler that is killed is replaced" "5 value" printed killed
+is "by one" 2 runs killed
+
+leader=$(ctl get herd -o json | "$python" -c 'import json, sys; print(json.load(sys.stdin)["at"]["group"])')
+leader=$(ctl status -o json | "$python" -c 'import json, sys
+print(next(g["leader"] for g in json.load(sys.stdin)["groups"] if g["id"] == int(sys.argv[1])))' "$leader")
+crowd '{herd}lost' 10
+within 30 has_runs '{herd}lost' 1
+cluster kill "$leader" > /dev/null
+ok "the next leader lets another one run it" within 60 has_runs '{herd}lost' 2
+crowd_end '{herd}lost'
+is "all print the output" "10 value" printed '{herd}lost'
+ok "which is kept" holds '{herd}lost' value
+
+done_testing
