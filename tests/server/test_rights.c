@@ -101,6 +101,11 @@ static void options_need_more(void **state)
     q.method = RPC_KV_GETSET;
     assert_needs(net, &q, "rwd", "a");
 
+    net_request_of(&q, RPC_KV_GET);
+    q.options.fill_ms = 1;
+    q.options.has = RPC_OPT_BIT(RPC_OPT_fill_ms);
+    assert_needs(net, &q, "rw", "a");
+
     net_request_of(&q, RPC_KV_CAS);
     q.has_replacement = false;
     assert_needs(net, &q, "rd", "a");

@@ -13,6 +13,7 @@ enum {
     KINDS_GUESTS_ONE_IN = 6,
     KINDS_BACKUP_ONE_IN = 6,
     KINDS_FLOOD_ONE_IN = 12,
+    KINDS_FILL_ONE_IN = 8,
 };
 
 static const struct {
@@ -47,6 +48,8 @@ uint32_t kinds_draw(struct sim *s)
 
     prng_init(&own, s->seed ^ 0x666c6f6f64);
     mask |= prng_below(&own, KINDS_FLOOD_ONE_IN) == 0 ? 1u << KINDS_flood : 0;
+    prng_init(&own, s->seed ^ 0x66696c6c);
+    mask |= prng_below(&own, KINDS_FILL_ONE_IN) == 0 ? 1u << KINDS_fill : 0;
     prng_init(&own, ~s->seed);
     mask |= prng_below(&own, KINDS_REDIS_ONE_IN) == 0 ? 1u << KINDS_redis : 0;
     mask |= prng_below(&own, KINDS_GUESTS_ONE_IN) == 0 ? 1u << KINDS_guests : 0;
@@ -83,9 +86,16 @@ static const struct client_kind *kind_among(struct sim_client *c, uint32_t clien
 
 const struct client_kind *kinds_of(struct sim *s, struct sim_client *c)
 {
-    uint32_t drawn = s->swarm.kinds & ~(1u << KINDS_flood), clients = s->swarm.clients;
+    uint32_t but_fill = s->swarm.kinds & ~(1u << KINDS_fill);
+    uint32_t drawn = but_fill & ~(1u << KINDS_flood), clients = s->swarm.clients;
 
-    if (drawn != s->swarm.kinds) {
+    if (but_fill != s->swarm.kinds) {
+        clients -= KV_MIN(clients - 1, (uint32_t)KINDS_FILLERS);
+    }
+    if (c->number >= clients) {
+        return &kind_fill;
+    }
+    if (drawn != but_fill) {
         clients -= KV_MIN(clients, (uint32_t)KINDS_FLOODERS);
     }
     if (c->number >= clients) {

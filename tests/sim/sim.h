@@ -92,6 +92,9 @@ struct sim_swarm {
     X(ends_put)          \
     X(ends_there)        \
     X(ends_gone)         \
+    X(fill_tokens)       \
+    X(fill_stored)       \
+    X(fill_refused)      \
     X(bank_sums)         \
     X(bank_counts)       \
     X(bank_transfers)    \

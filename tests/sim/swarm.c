@@ -136,6 +136,9 @@ static void take_fixed(struct sim_swarm *w, const struct sim_swarm *fixed)
     if ((w->kinds & 1u << KINDS_flood) != 0 && fixed->clients == 0) {
         w->clients += KINDS_FLOODERS;
     }
+    if ((w->kinds & 1u << KINDS_fill) != 0 && fixed->clients == 0) {
+        w->clients += KINDS_FILLERS;
+    }
     flood_swarm(w);
 }
 
