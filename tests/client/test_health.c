@@ -1,4 +1,5 @@
 /* tests/client/test_health.c - breakers steer calls, and refuse none. */
+#include "client/breaker.h"
 #include "tests/client/route_cluster.h"
 
 static struct kv_endpoint node_of(struct cluster *c, uint32_t node)
@@ -73,6 +74,19 @@ static void a_node_that_cannot_serve_is_left_and_found_again(void **state)
     wait_for_leaders(c);
 }
 
+static void a_write_probes_a_leader(void **state)
+{
+    struct cluster *c = *state;
+
+    led_by_1(c);
+    refuse(c, 1, KV_ENOLEADER, FAKE_FOREVER);
+    read_until(c, get_request(), KV_ENDPOINT_AVOIDED);
+    fake_server_forget_script(c->servers[0]);
+    uv_sleep(BREAKER_REST_MS + 1);
+    assert_string_equal(rig_call(&c->rig, put_request()).endpoint, endpoint_of(c, 1));
+    assert_int_equal(node_of(c, 1).state, KV_ENDPOINT_SERVING);
+}
+
 /* As while a cluster is being restored. */
 static void when_all_are_avoided_calls_go_on(void **state)
 {
@@ -141,6 +155,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         WITH_CLUSTER(a_node_that_cannot_serve_is_left_and_found_again),
+        WITH_CLUSTER(a_write_probes_a_leader),
         WITH_CLUSTER(when_all_are_avoided_calls_go_on),
         WITH_CLUSTER(busy_is_no_failure_of_the_node),
         WITH_CLUSTER(stale_reads_do_not_speak_for_a_node_that_is_cut_off),
