@@ -4,7 +4,7 @@
  *     ▲        │           │           half-open: one probe is under way
  *     └────────┴───────────┘ a success
  *
- * It only gives advice: route.c asks a node whose breaker is open if there is no better.
+ * Only advice: route.c asks a node whose breaker is open if there is no better.
  *
  * Threads:  any; pure.
  */

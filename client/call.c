@@ -540,7 +540,7 @@ void kv_call_on_timer(uv_timer_t *timer)
         struct kv_call *call = c->heap[0];
 
         if (call->deadline_at <= now && call->is_copy && call->moves == 0) {
-            /* A private loop has rested since its read ended: the answer may be here. */
+            /* A private loop rests between calls: the answer may be here. */
             call->moves++;
             call->deadline_at = now + OUTDATED_MS;
             wake_set(call, call->deadline_at);

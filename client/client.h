@@ -176,8 +176,7 @@ enum conn_state {
 /* What calls have shown of a node; see health.c. */
 struct kv_health {
     struct kv_breaker breaker;
-    bool
-        lacks_others; /* A call that needs other nodes has failed, and none worked since. */
+    bool lacks_others;            /* Calls that need other nodes fail there. */
     enum kv_endpoint_state state; /* As of changed_at. */
     uint64_t changed_at;
     uint64_t calls, failures;
@@ -392,7 +391,7 @@ KV_MUST_CHECK int kv_call_begin(struct kv_client *c, const struct kv_call_spec *
 /* An answer for a sent call, already taken off its connection. */
 void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply);
 
-/* Ends a call of the user, which is on no connection, with an answer that is no error. */
+/* Ends a call of the user, which is on no connection, with a good answer. */
 void kv_call_done(struct kv_call *call, const struct rpc_reply *reply);
 
 /* A try has failed, the call is off its connection: again, or the end. The outcome is

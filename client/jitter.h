@@ -14,7 +14,7 @@ enum {
     JITTER_ASKED_MS_MAX = 60000,
 };
 
-/* The pause behind so many failures, 1..JITTER_MAX_MS. last_ms: the one before, or 0. */
+/* The pause behind so many failures, from 1. last_ms: the one before, or 0. */
 uint32_t kv_jitter_ms(enum kv_jitter kind, uint32_t failures, uint32_t last_ms,
                       struct prng *prng);
 

@@ -350,8 +350,8 @@ bool kv_route_reach(struct kv_conn *conn)
     return conn->state == CONN_OPEN && !conn->is_suspect;
 }
 
-/* The best one by its breaker, `best` (may be NULL) if none is better. Only what is open
- * counts: no call waits for a connection on a breaker's advice. */
+/* The best one by its breaker, `best` (may be NULL) if none is better. Only what is
+ * open counts: no call waits for a connection on a breaker's advice. */
 static struct kv_conn *steer(struct kv_client *c, const struct kv_call *call,
                              struct kv_conn *best)
 {
