@@ -280,8 +280,9 @@ const struct ctl_command ctl_commands[] = {
      "  kvctl restore kvd.jsonl\n"
      "The cluster is closed to all others until it is whole. If kvctl ends before,\n"
      "the same command goes on. Status 4 if the cluster has keys.\n"
+     "  kvctl restore --abandon    says how to give up one that has begun\n"
      "See docs/restore.md.\n",
-     CTL_BIT(FLIGHT), 1, 1, ctl_restore},
+     CTL_BIT(FLIGHT) | CTL_BIT(ABANDON), 0, 1, ctl_restore},
     {"export", "[PREFIX]", "print keys and values as JSON lines",
      "  kvctl export > all.jsonl\n"
      "  kvctl export user/ --from user/7 >> users.jsonl    goes on where one ended\n"

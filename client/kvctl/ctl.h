@@ -121,6 +121,7 @@ enum ctl_format {
     X(KEEP, "keep", 0, true, "N|DIR        backup: the newest N; demo: its folder")    \
     X(MISSING, "missing", 0, false, "only where there is no such key")                 \
     X(LEASED, "leased", 0, false, "also keys that had a lease in etcd")                \
+    X(ABANDON, "abandon", 0, false, "give it up: open the cluster as it is")           \
     X(ALL, "all", 0, false, "also what is in order")                                   \
     X(NODES, "nodes", 0, true, "5            or 3")                                    \
     X(SCRIPT, "script", 0, true, "'k2 3s a q'  keys to press, and times between")      \
