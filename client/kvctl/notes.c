@@ -1,12 +1,14 @@
 /* client/kvctl/notes.c - cluster.note, cluster.close, cluster.open. */
 #include "client/kvctl/notes.h"
 
+#include <stdlib.h>
 #include <uv.h>
 
 #include "client/kvctl/look.h"
 
 enum {
     LOOK_AGAIN_MS = 20,
+    NO_BACKUP_ID = 2, /* Those of backups are odd. */
 };
 
 /* Each has the whole timeout, however long the command has run. */
@@ -126,4 +128,24 @@ int ctl_restore_open(struct ctl *ctl, uint64_t id)
     int status = closed_set(ctl, KV_OP_OPEN, id, &epoch, &was);
 
     return status == CTL_OK ? epoch_wait(ctl, epoch, "open") : status;
+}
+
+/* The refusal of a wrong id names the right one. */
+int ctl_restore_which(struct ctl *ctl, uint64_t *out_id)
+{
+    struct kv_request request = kv_request_make(KV_OP_OPEN, kv_nil());
+    const struct kv_result *r;
+    const char *id;
+    int status;
+
+    request.lock_token = NO_BACKUP_ID;
+    status = ask(ctl, request, &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    id = r->error == KV_ERR_BAD_REQUEST ? strstr(r->text, "(id ") : NULL;
+    *out_id = id == NULL ? 0 : strtoull(id + strlen("(id "), NULL, 16);
+    status = r->error != 0 && *out_id == 0 ? ctl_result_fail(ctl, r) : CTL_OK;
+    kv_result_free(r);
+    return status;
 }

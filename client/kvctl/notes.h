@@ -20,4 +20,7 @@ int ctl_restore_close(struct ctl *ctl, uint64_t id, bool *out_again);
 /* Opens it again. */
 int ctl_restore_open(struct ctl *ctl, uint64_t id);
 
+/* With which id is it closed? 0: it is open. Changes nothing. */
+int ctl_restore_which(struct ctl *ctl, uint64_t *out_id);
+
 #endif

@@ -60,8 +60,11 @@ enum answer change_ask_closed(const struct asked *a)
         return change_refuse(a, "a restore needs a number above 0");
     }
     if (a->m->closed != 0 && a->m->closed != q->token) {
-        return change_refuse(a, "the restore of another backup has begun. Run that one "
-                                "again, or begin with empty data folders");
+        return change_refuse(
+            a,
+            "the restore of another backup has begun (id %016llx). Run that one "
+            "again, or see: kvctl restore --abandon",
+            (unsigned long long)a->m->closed);
     }
     if (a->m->closed == closed) {
         return change_tell(a, NOTHING, "it is %s already",

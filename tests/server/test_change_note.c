@@ -49,7 +49,8 @@ static void only_the_restore_gets_at_keys_until_it_opens(void **state)
         answered(net, with(RPC_CLUSTER_CLOSE, "", id), 0, "closed");
         answered(net, with(RPC_CLUSTER_CLOSE, "", id), 0, "closed already");
         answered(net, with(RPC_CLUSTER_CLOSE, "", 9), KV_EBADREQUEST, "another backup");
-        answered(net, with(RPC_CLUSTER_OPEN, "", 9), KV_EBADREQUEST, "another backup");
+        answered(net, with(RPC_CLUSTER_OPEN, "", 9), KV_EBADREQUEST,
+                 id == 7 ? "(id 0000000000000007)" : "(id 0000000000000008)");
         net_run_ms(net, 500);
         assert_closed(net);
         for (uint32_t node = 1; node <= 3; node++) {
