@@ -258,7 +258,9 @@ void source_close(struct source *s)
     }
     s->fd = -1;
     later_close(&s->later);
-    buf_close(&s->users);
+    if (s->users.max > 0) { /* Else it was never opened. */
+        buf_close(&s->users);
+    }
 }
 
 int source_walk(struct source *s, int (*take)(void *ctx, const struct backup_line *l),
