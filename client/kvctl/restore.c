@@ -4,7 +4,7 @@
  *
  * The first look spares a living cluster the closing. Whatever fails behind the second
  * one leaves the cluster closed, so that nobody meets half a restore; the same command
- * goes on.
+ * goes on, and only `--abandon` with the backup's id opens it as it is.
  */
 #include <stdio.h>
 #include <unistd.h>
@@ -128,22 +128,70 @@ static int cluster_look(struct restore *re)
     return status != CTL_OK ? status : restore_users_check(re->ctl, &re->source);
 }
 
-/* A key may have come since the first look. *out_is_closed: as far as is known. */
-static int cluster_close(struct restore *re, bool *out_is_closed)
+struct first {
+    const struct kv_item *item;
+    bool is_known;
+};
+
+static int first_find(void *ctx, const struct backup_line *l)
+{
+    struct first *f = ctx;
+    struct sum there = {0}, wanted = {0};
+
+    if (l->kind == BACKUP_KEY &&
+        kv_bytes_equal(kv_bytes(l->key.data, l->key.len),
+                       kv_bytes(f->item->key.data, f->item->key.len))) {
+        sum_add(&there, f->item->key, f->item->value);
+        sum_add(&wanted, l->key, l->value);
+        f->is_known = there.hash == wanted.hash;
+    }
+    return CTL_OK;
+}
+
+/* A run that ended before its second look may have locked in somebody's keys. It has
+ * put none then, so the first key tells. */
+static int strangers_check(struct restore *re, const struct kv_result *r)
+{
+    struct first first = {.item = r->items};
+    int status;
+
+    if (r->items_count == 0) {
+        return CTL_OK;
+    }
+    status = source_walk(&re->source, first_find, &first);
+    if (status != CTL_OK || first.is_known) {
+        return status;
+    }
+    return refuse(ctl_text(re->ctl,
+                           "\"%s\" was written before the cluster was closed, and is "
+                           "not the backup's. To open the cluster as it is: kvctl "
+                           "restore --abandon %016llx",
+                           ctl_escape(re->ctl, first.item->key),
+                           (unsigned long long)re->source.head.id));
+}
+
+/* A key may have come since the first look. *out_may_go_on: it is closed, as far as is
+ * known, and another run may get further. */
+static int cluster_close(struct restore *re, bool *out_may_go_on)
 {
     uint64_t id = re->source.head.id;
     const struct kv_result *r = NULL;
     int status = ctl_restore_close(re->ctl, id, &re->goes_on);
 
-    *out_is_closed = status == CTL_OK;
-    if (status != CTL_OK || re->goes_on) {
+    *out_may_go_on = status == CTL_OK;
+    if (status != CTL_OK) {
         return status;
     }
     status = restore_call(re->ctl, first_key(), &r);
-    status = status != CTL_OK ? status : empty_check(re, r);
+    if (status == CTL_OK && re->goes_on) {
+        status = strangers_check(re, r);
+        *out_may_go_on = status != CTL_REFUSED; /* That has said what to do. */
+    } else if (status == CTL_OK) {
+        status = empty_check(re, r);
+    }
     kv_result_free(r);
-    if (status != CTL_OK) {
-        *out_is_closed = ctl_restore_open(re->ctl, id) != CTL_OK;
+    if (status != CTL_OK && !re->goes_on) {
+        *out_may_go_on = ctl_restore_open(re->ctl, id) != CTL_OK;
     }
     return status;
 }
@@ -197,10 +245,10 @@ static void report(const struct restore *re)
 static int restore_run(struct restore *re)
 {
     struct ctl *ctl = re->ctl;
-    bool is_closed = false;
+    bool may_go_on = false;
     int status = cluster_look(re);
 
-    status = status != CTL_OK ? status : cluster_close(re, &is_closed);
+    status = status != CTL_OK ? status : cluster_close(re, &may_go_on);
     if (status == CTL_OK && re->goes_on) {
         ctl_say("this backup is being restored here: going on");
     }
@@ -211,9 +259,10 @@ static int restore_run(struct restore *re)
         status = restore_users_put(ctl, &re->source, re->users, re->kept);
     }
     if (status != CTL_OK) {
-        if (is_closed) {
+        if (may_go_on) {
             ctl_say("the cluster stays closed; go on with: kvctl restore %s",
                     re->source.word);
+            ctl_say("or give it up: kvctl restore --abandon");
         }
         return status;
     }
@@ -243,7 +292,41 @@ static int cluster_find(struct restore *re)
     return status;
 }
 
-int ctl_restore(struct ctl *ctl)
+/* Without the id it only tells: nobody opens half a restore by a slip, nor a later one
+ * than he meant. */
+static int abandon(struct ctl *ctl)
+{
+    const char *id_text;
+    uint64_t id = 0;
+    int status = ctl_open(ctl);
+
+    status = status != CTL_OK ? status : ctl_restore_which(ctl, &id);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (id == 0) {
+        printf("The cluster is open: no restore is under way.\n");
+        return CTL_OK;
+    }
+    id_text = ctl_text(ctl, "%016llx", (unsigned long long)id);
+    if (ctl->words_count == 0 || strcmp(ctl->words[0], id_text) != 0) {
+        return refuse(
+            ctl_text(ctl,
+                     "the backup with the id %s is being restored. If that is "
+                     "given up, programs meet only a part of its keys and "
+                     "users. End kvctl restore if it still runs; then: kvctl "
+                     "restore --abandon %s",
+                     id_text, id_text));
+    }
+    status = ctl_restore_open(ctl, id);
+    if (status == CTL_OK) {
+        printf("The cluster is open, as it is; nothing was deleted. For the backup's "
+               "other keys: kvctl import FILE --missing\n");
+    }
+    return status;
+}
+
+static int restore(struct ctl *ctl)
 {
     struct restore *re = arena_zalloc(&ctl->arena, sizeof *re);
     int fd = -1;
@@ -276,4 +359,15 @@ int ctl_restore(struct ctl *ctl)
     json_decref(re->kept);
     source_close(&re->source);
     return status;
+}
+
+int ctl_restore(struct ctl *ctl)
+{
+    if (ctl_has(ctl, CTL_OPT_ABANDON)) {
+        return abandon(ctl);
+    }
+    return ctl->words_count > 0
+               ? restore(ctl)
+               : ctl_fail(CTL_USAGE, "an argument is missing; usage: kvctl restore %s",
+                          ctl->command->words);
 }
