@@ -39,6 +39,7 @@ power set power 3
 rollback set rollback:holders-down 3
 swarm append swarm 5
 once once kill:leaders 5 --deadline 5000
+queue queue kill:leaders 3 --deadline 5000 --rate-min 100
 quorum-reads register partition:leaders 5 --read-level quorum
 lock-set lock-set partition:leaders 3
 watch watch partition 5

@@ -25,6 +25,7 @@ static const struct workload *const workloads[] = {
     &workload_lockset_unfenced,
     &workload_redis_register,
     &workload_redis_counter,
+    &workload_queue,
 };
 
 const struct workload *workload_at(uint32_t at)

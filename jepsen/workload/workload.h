@@ -258,6 +258,7 @@ extern const struct workload workload_once;
 extern const struct workload workload_redis_counter;
 extern const struct workload workload_append;
 extern const struct workload workload_ids;
+extern const struct workload workload_queue;
 extern const struct workload workload_txn;
 extern const struct workload workload_bank;
 extern const struct workload workload_session;

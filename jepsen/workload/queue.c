@@ -1,0 +1,100 @@
+/* jepsen/workload/queue.c - numbered keys: add an element once, read all of them.
+ *
+ * Clients send again what got no answer. A kv.add that is carried out twice makes two
+ * keys, so a read has its element twice; two adds that get one key lose an element.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "jepsen/workload/workload.h"
+
+enum {
+    QUEUE_PAGE = 32 /* Items per request: a read goes on behind an offset. */
+};
+
+static void work_make(struct work *w, enum history_f f)
+{
+    w->f = f;
+    w->kind = f == HISTORY_ADD ? HISTORY_INT : HISTORY_NIL;
+    snprintf(w->name, sizeof w->name, "{queue%u}q/", w->key);
+    snprintf(w->end, sizeof w->end, "{queue%u}q0", w->key); /* '0' follows '/'. */
+}
+
+static void queue_next(struct workload_state *s, struct work *w)
+{
+    struct workload_lane *lane = workload_lane(s, w);
+    char text[WORKLOAD_KEY_BYTES];
+
+    work_make(w, prng_below(w->prng, 5) == 0 ? HISTORY_READ : HISTORY_ADD);
+    if (w->f == HISTORY_ADD) {
+        workload_push(w, lane->counter);
+        workload_text(w, text,
+                      (size_t)snprintf(text, sizeof text, "%" PRId64, lane->counter++));
+    }
+}
+
+static struct kv_request queue_request(struct workload_state *s, struct work *w)
+{
+    struct kv_view text = kv_mem(w->text, w->text_len);
+    struct kv_request request;
+
+    (void)s;
+    if (w->f == HISTORY_ADD) {
+        return kv_add(kv_str(w->name), text);
+    }
+    request = kv_range(w->stage == 0 ? kv_str(w->name) : text, kv_str(w->end));
+    request.limit = QUEUE_PAGE;
+    return request;
+}
+
+static enum work_step queue_result(struct workload_state *s, struct work *w,
+                                   const struct kv_result *r)
+{
+    char key[2 * WORKLOAD_KEY_BYTES];
+    int64_t element;
+
+    (void)s;
+    if (w->f == HISTORY_ADD) {
+        snprintf(key, sizeof key, "%s%016" PRIx64 "00", w->name, r->rev);
+        return r->value.len == strlen(key) &&
+                       memcmp(r->value.data, key, r->value.len) == 0
+                   ? WORK_OK
+                   : WORK_BAD;
+    }
+    w->kind = HISTORY_LIST;
+    for (size_t i = 0; i < r->items_count; i++) {
+        if (!workload_number(r->items[i].value, &element)) {
+            return WORK_BAD;
+        }
+        workload_push(w, element);
+    }
+    if (r->more && r->next.len > 0) {
+        workload_text(w, r->next.data, r->next.len);
+        return WORK_MORE;
+    }
+    return r->more ? WORK_BAD : WORK_OK;
+}
+
+static bool queue_last(struct workload_state *s, uint32_t at, struct work *w)
+{
+    if (at >= s->keys_count) {
+        return false;
+    }
+    w->key = at;
+    work_make(w, HISTORY_READ);
+    return true;
+}
+
+const struct workload workload_queue = {
+    .name = "queue",
+    .what = "add numbered keys, with retries; each element is there once",
+    .history = HISTORY_SET,
+    .checks = {WORKLOAD_CHECK_SET},
+    .fs = {HISTORY_READ, HISTORY_ADD},
+    .fs_count = 2,
+    .retries = true,
+    .next = queue_next,
+    .request = queue_request,
+    .result = queue_result,
+    .last = queue_last,
+};
