@@ -5,7 +5,7 @@
 # key: so nothing depends on how fast the machine is. One case lets a lease run out.
 # shellcheck disable=SC2016,SC2317,SC1010  # scripts for other shells; functions that ok() calls; txn's then
 . "$(dirname "$0")/lib.sh"
-plan 55
+plan 61
 
 ok "three nodes start" up 3
 PATH=$BIN:$PATH
@@ -224,4 +224,21 @@ docs/examples/saga.sh start venice
 ok "its workers are killed at each step" grep -E '^status 0, [0-9]{2,} deaths' <(dying trips docs/examples/saga.sh work --tries 99)
 is "with the same end, inside and outside" "$trips rome-car rome-flight rome-hotel" \
   echo "$(values '{trips}log/') $(find "$OUTSIDE" -name 'rome-*' -printf '%f\n' -o -name 'venice-*' -printf '%f\n' | sort | xargs)"
+
+# ---- behind a restore, with users ----
+
+kvctl backup "$work/backup.jsonl" > /dev/null 2>&1
+nodes_end
+secured() { SECURE=1 up 1 && ctl restore "$work/backup.jsonl"; }
+ok "a backup is restored into a new cluster" secured
+unset KVCTL_ENDPOINTS
+# as USER ...: he has the rights of docs/queues.md.
+as() { run kvctl --endpoints "$(grep -o "kvds://[^']*" "$work/$1")" --secret-file <(grep -o 'kvd_[A-Za-z0-9]*' "$work/$1") "${@:2}"; }
+ctl user add shop 'write:{orders}' > "$work/shop"
+ctl user add clerk 'read,write,delete,watch:{orders}' > "$work/clerk"
+ok "who may write a queue may push" as shop queue push orders new
+exits "but not to another" 6 as shop queue push mail x
+exits "nor work" 6 as shop queue work orders -- true
+is "a group goes on with what is new" new as clerk follow orders --group billing --drain -- cat
+is "which lies behind all that is old" o1o2o3r1r2r3new as clerk queue work orders --drain -- cat
 done_testing
