@@ -418,6 +418,9 @@ void kv_call_end_all(struct kv_client *c, bool only_internal);
 /* The client's timer. */
 void kv_call_on_timer(uv_timer_t *timer);
 
+/* call_request.c: fills in call->request, but msgid and the time left. */
+void kv_call_request_fill(struct kv_call *call, const struct kv_call_spec *spec);
+
 /* errors.c: a line about a failed call into text[CLIENT_TEXT_MAX]. */
 void kv_call_text(const struct kv_call *call, int error, enum kv_outcome outcome,
                   char *text);

@@ -14,7 +14,7 @@ static void script(struct cluster *c, uint32_t node, enum fake_action action)
                                                                 .text = "no"});
 }
 
-/* A client of nodes 1 and 2, connected to both, that asks node 1 and has earned hedges. */
+/* A client of nodes 1 and 2 that asks node 1, and has earned hedges. */
 static void begin(struct cluster *c, uint32_t hedge_ms, int reads)
 {
     struct kv_options options = rig_options(&c->rig);

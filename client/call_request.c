@@ -1,0 +1,207 @@
+/* client/call_request.c - what the user asked, as it goes over the wire. */
+#include "client/client.h"
+
+#include "rpc/method.h"
+
+/* Copies one view behind the call. A nil stays nil. */
+static struct kv_bytes bytes_take(struct kv_call *call, struct kv_view view)
+{
+    uint8_t *to = call->bytes + call->bytes_count;
+
+    if (view.data == NULL) {
+        return kv_bytes(NULL, 0);
+    }
+    memcpy(to, view.data, view.len);
+    call->bytes_count += (uint32_t)view.len;
+    return kv_bytes(to, view.len);
+}
+
+/* What concerns locks and fences. */
+static void lock_fill(struct kv_call *call, const struct kv_request *from)
+{
+    struct rpc_request *q = &call->request;
+
+    q->token = from->lock_token;
+    q->options.owner = bytes_take(call, from->owner);
+    q->options.fence_lock = bytes_take(call, from->fence_lock);
+    q->options.fence_token = from->fence_token;
+    q->options.fence_oldest = from->fence_oldest;
+    if (q->options.fence_lock.len > 0) {
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_fence);
+    }
+    if (q->options.owner.len > 0) {
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_owner);
+    }
+    if (from->op == KV_OP_LOCK_INFO && from->wait_ms > 0) {
+        q->options.after = from->lock_token;
+        q->options.wait_ms = from->wait_ms;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_after) | RPC_OPT_BIT(RPC_OPT_wait_ms);
+    }
+    if (from->op != KV_OP_LOCK) {
+        q->options.ttl_ms = from->ttl_ms;
+        q->options.has |= from->ttl_ms > 0 ? RPC_OPT_BIT(RPC_OPT_ttl_ms) : 0;
+        return;
+    }
+    q->permits = from->permits == 0 ? 1 : from->permits;
+    q->options.value = q->value;
+    q->options.under = bytes_take(call, from->expected);
+    q->options.has |= q->options.under.len > 0 ? RPC_OPT_BIT(RPC_OPT_under) : 0;
+    q->options.ttl_ms = from->ttl_ms == 0 ? KV_LOCK_TTL_MS_DEFAULT : from->ttl_ms;
+    q->options.wait_ms = from->wait_ms;
+    q->options.has |= RPC_OPT_BIT(RPC_OPT_ttl_ms) | RPC_OPT_BIT(RPC_OPT_wait_ms) |
+                      (q->value.len > 0 ? RPC_OPT_BIT(RPC_OPT_value) : 0);
+}
+
+static void watch_fill(struct kv_call *call, const struct kv_request *from,
+                       const struct kv_watch_options *watch, uint32_t group)
+{
+    struct rpc_request *q = &call->request;
+    struct rpc_options *o = &q->options;
+
+    q->is_range = watch->what == KV_WATCH_RANGE;
+    q->begin = q->key;
+    q->end = bytes_take(call, from->value);
+    o->pos = bytes_take(call, from->expected);
+    o->prefix = watch->what == KV_WATCH_PREFIX;
+    o->prev = watch->prev;
+    o->ttl = watch->ttl;
+    o->only = (uint8_t)watch->only;
+    o->group = group;
+    o->has |= (group != 0 ? RPC_OPT_BIT(RPC_OPT_group) : 0) |
+              (o->pos.len > 0 ? RPC_OPT_BIT(RPC_OPT_pos) : 0) |
+              (o->prefix ? RPC_OPT_BIT(RPC_OPT_prefix) : 0) |
+              (o->prev ? RPC_OPT_BIT(RPC_OPT_prev) : 0) |
+              (o->ttl ? RPC_OPT_BIT(RPC_OPT_ttl) : 0) |
+              (o->only != 0 ? RPC_OPT_BIT(RPC_OPT_only) : 0);
+}
+
+/* What an operator changes. */
+static void change_fill(struct rpc_request *q, const struct kv_request *from)
+{
+    q->node = from->node;
+    if ((from->change & KV_CHANGE_DISK_IS_GONE) != 0) {
+        q->options.disk_is_gone = true;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_disk_is_gone);
+    }
+    if ((from->change & KV_CHANGE_READER) != 0) {
+        q->options.reader = true;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_reader);
+    }
+    if (q->method == RPC_CLUSTER_REMOVE && q->value.len > 0) {
+        q->options.others = q->value;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_others);
+    }
+    if (from->dry_run) {
+        q->options.dry_run = true;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_dry_run);
+    }
+}
+
+/* Of what is no read or write of keys there is no trace. */
+static void trace_fill(struct kv_call *call)
+{
+    struct rpc_options *o = &call->request.options;
+    enum rpc_kind kind = rpc_method_kind(call->request.method);
+
+    if (kind == RPC_KIND_KEY || kind == RPC_KIND_KEYS || kind == RPC_KIND_RANGE) {
+        o->trace = true;
+        o->trace_parent = bytes_take(call, kv_str(call->client->trace_parent));
+        o->has |= RPC_OPT_BIT(RPC_OPT_trace);
+    }
+}
+
+/* What only backups and restores ask. */
+static void backup_fill(struct kv_call *call, const struct kv_request *from)
+{
+    struct rpc_options *o = &call->request.options;
+    uint64_t takes = method_rows[call->request.method].options;
+
+    o->restore = call->client->restore;
+    o->hashes = from->with_hashes;
+    o->has |= takes & ((o->restore != 0 ? RPC_OPT_BIT(RPC_OPT_restore) : 0) |
+                       (o->hashes ? RPC_OPT_BIT(RPC_OPT_hashes) : 0));
+}
+
+/* How to read, and how much. */
+static void read_fill(struct rpc_request *q, const struct kv_request *from)
+{
+    if (from->level > KV_LEVEL_LINEARIZABLE) {
+        q->options.level = (enum rpc_level)(from->level - 1);
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_level);
+    }
+    if (from->r != 0) {
+        q->options.r = from->r;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_r);
+    }
+    if (from->max_age_ms != 0) {
+        q->options.max_age_ms = from->max_age_ms;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_max_age_ms);
+    }
+    if (from->with_ttl) {
+        q->options.ttl = true;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_ttl);
+    }
+    if (from->limit != 0) {
+        q->options.limit = from->limit;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_limit);
+    }
+}
+
+void kv_call_request_fill(struct kv_call *call, const struct kv_call_spec *spec)
+{
+    const struct kv_request *from = &spec->request;
+    struct rpc_request *q = &call->request;
+
+    q->key = bytes_take(call, from->key);
+    if (rpc_method_kind(q->method) == RPC_KIND_RANGE) {
+        q->begin = q->key;
+        q->end = bytes_take(call, from->value);
+    } else if (q->method == RPC_KV_TXN) {
+        q->txn_packed = bytes_take(call, from->value);
+    } else if (q->method == RPC_KV_WATCH) {
+        watch_fill(call, from, spec->watch, spec->watch_group);
+    } else if (q->method == RPC_KV_UNWATCH) {
+        q->watch = spec->watch_id;
+    } else if (q->method == RPC_KV_CAS || q->method == RPC_USER_SET) {
+        q->has_expected = from->expected.data != NULL;
+        q->has_replacement = from->value.data != NULL;
+        q->expected = bytes_take(call, from->expected);
+        q->replacement = bytes_take(call, from->value);
+    } else {
+        q->value = bytes_take(call, from->value);
+    }
+    q->delta = from->delta;
+    q->count = (uint32_t)from->delta;
+    lock_fill(call, from);
+    backup_fill(call, from);
+    if (from->has_if_rev) {
+        q->options.if_rev = from->if_rev;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_if_rev);
+    }
+    if (rpc_method_changes_map(q->method) || q->method == RPC_AUDIT_SEALS) {
+        change_fill(q, from);
+    }
+    if (rpc_method_kind(q->method) == RPC_KIND_GROUP) {
+        q->group = from->group;
+        q->w = from->w;
+    } else if (from->w != 0) {
+        q->options.w = from->w;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_w);
+    }
+    read_fill(q, from);
+    if (from->idem.len > 0) {
+        q->options.idem = bytes_take(call, from->idem);
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_idem);
+    }
+    if (from->idem_ttl_ms != 0) {
+        q->options.idem_ttl_ms = from->idem_ttl_ms;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_idem_ttl_ms);
+    }
+    if (from->no_forward) {
+        q->options.forward = false;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_forward);
+    }
+    if (from->trace) {
+        trace_fill(call);
+    }
+}
