@@ -7,6 +7,7 @@
 
 #include "raft/base/arena.h"
 #include "tests/sim/ask.h"
+#include "tests/sim/feed.h"
 #include "tests/sim/levels.h"
 
 enum bank_wish {
@@ -16,6 +17,7 @@ enum bank_wish {
     BANK_SUM_RANGE, /* kv.range, at any level. */
     BANK_HOW_MANY,  /* kv.count, at any level. */
     BANK_WRONG,     /* Accounts of two banks: refused. */
+    BANK_FEED,      /* feed.h */
 };
 
 struct bank {
@@ -23,6 +25,7 @@ struct bank {
     uint32_t number; /* Of the bank. */
     bool known[BANK_COUNT];
     bool must_be; /* It was there when the request under way was asked. */
+    struct feed feed;
 };
 
 /* ---- accounts ---- */
@@ -97,6 +100,7 @@ static void fill(struct sim_client *c, struct bank *k, struct lists *l)
     case BANK_SUM_TXN:
     case BANK_SUM_RANGE:
     case BANK_HOW_MANY:
+    case BANK_FEED:
         every_account(k, l, RPC_TXN_GET);
         break;
     }
@@ -141,6 +145,11 @@ static bool bank_choose(struct sim *s, struct sim_client *c, struct buf *b)
     struct bank *k = c->own;
     uint64_t dice = prng_below(&c->prng, 100);
 
+    if (ask_chance(c, 5)) {
+        k->wish = BANK_FEED;
+        feed_ask(s, c, &k->feed, b);
+        return true;
+    }
     k->number = (uint32_t)prng_below(&c->prng, BANK_COUNT);
     k->must_be = k->known[k->number];
     k->wish = !k->must_be && ask_chance(c, 2) ? BANK_MAKE
@@ -252,7 +261,9 @@ static void bank_answer(struct sim *s, struct sim_client *c, const struct rpc_re
         ask_finish(s, c, ask_outcome(r->error), r->error);
         return;
     }
-    if (k->wish == BANK_SUM_RANGE) {
+    if (k->wish == BANK_FEED) {
+        feed_take(s, c, &k->feed, r);
+    } else if (k->wish == BANK_SUM_RANGE) {
         take_range(s, c, r);
     } else if (k->wish == BANK_HOW_MANY) {
         take_count(s, c, r);
