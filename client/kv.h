@@ -1187,7 +1187,7 @@ struct kv_endpoint {
 };
 
 /* Your endpoints in your order, then other nodes of the map. Fills in up to `room`, and
- * returns how many there are. The texts are valid until the client's loop runs again. */
+ * returns how many there are. The texts are valid until its loop runs again. */
 KV_API size_t kv_endpoints(const struct kv_client *client, struct kv_endpoint *out,
                            size_t room);
 
