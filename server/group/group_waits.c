@@ -14,6 +14,13 @@ enum {
     WAITS_LOOK_MS = 250,                    /* Between two walks over all leases. */
 };
 
+/* One whose end is on its way is as good as gone. */
+static bool is_listed(const struct lease *l, bool is_all)
+{
+    return l != NULL && !l->is_holder && l->id != LEASE_FOLLOWER && !l->deciding &&
+           l->deadlock.len == 0 && (is_all || l->under.len > 0);
+}
+
 /* ---- telling ---- */
 
 void group_waits_flush(struct group *g)
@@ -25,7 +32,7 @@ void group_waits_flush(struct group *g)
         return;
     }
     for (uint32_t i = 0; i < t->count; i++) {
-        if (t->heap[i]->under.len > 0) {
+        if (is_listed(t->heap[i], false)) {
             since_ms = KV_MIN(since_ms, t->heap[i]->since_ms);
         }
     }
@@ -42,13 +49,6 @@ void group_waits_flush(struct group *g)
 }
 
 /* ---- listing ---- */
-
-/* One whose end is on its way is as good as gone. */
-static bool is_listed(const struct lease *l, bool is_all)
-{
-    return l != NULL && !l->is_holder && l->id != LEASE_FOLLOWER && !l->deciding &&
-           l->deadlock.len == 0 && (is_all || l->under.len > 0);
-}
 
 static struct kv_bytes who_of(const struct lock_claim *c)
 {

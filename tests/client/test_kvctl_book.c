@@ -172,6 +172,19 @@ static uint64_t round_up(uint64_t ms)
     return ms;
 }
 
+/* "HOST:PID", which a lock shows of its holder. */
+static bool is_own_name(const msgpack_object *o)
+{
+    char host[66] = "";
+    size_t len;
+
+    (void)gethostname(host, sizeof host - 2);
+    len = strlen(host);
+    host[len++] = ':';
+    return o->type == MSGPACK_OBJECT_BIN && o->via.bin.size > len &&
+           memcmp(o->via.bin.ptr, host, len) == 0;
+}
+
 /* Options as NAME=VALUE. What is drawn by chance is not shown, nor what is usual: the
  * deadline, and the session of a write. */
 static void say_options(struct buf *out, const msgpack_object *map, bool is_write)
@@ -193,7 +206,7 @@ static void say_options(struct buf *out, const msgpack_object *map, bool is_writ
             continue;
         }
         has_session = has_session || kv_bytes_equal(name, kv_bytes_str("session"));
-        if (!is_shown) {
+        if (!is_shown || is_own_name(&pair->val)) {
             continue;
         }
         say(out, " %.*s=", (int)name.len, (const char *)name.data);

@@ -306,7 +306,7 @@ static void encode_lock(struct buf *b, enum rpc_method method, const struct said
 {
     const struct rpc_reply *r = &s->r;
     const struct rpc_lock_result acquired = {r->acquired, r->lock_token, r->oldest,
-                                             r->ttl_ms, r->place};
+                                             r->ttl_ms,   r->place,      r->told};
     const struct rpc_lock_info info = {s->holders, s->holders_count, r->waiting,
                                        r->permits, r->last_token};
 

@@ -7,6 +7,7 @@
 #include "raft/base/arena.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/kinds.h"
+#include "tests/sim/rings.h"
 
 enum {
     /* A node's clock may be fast by 50,000 ppm, and counts whole milliseconds. */
@@ -39,6 +40,7 @@ struct held_lock {
 struct holders {
     struct held_lock locks[HOLDERS_LOCKS];
     uint32_t group[HOLDERS_LOCKS]; /* 0: not known yet. */
+    struct rings *rings;           /* NULL: no client takes pairs. */
 };
 
 void holders_open(struct sim *s)
@@ -49,11 +51,21 @@ void holders_open(struct sim *s)
     }
 }
 
+struct rings *holders_rings(struct sim *s)
+{
+    holders_open(s);
+    if (s->holders->rings == NULL) {
+        s->holders->rings = rings_new();
+    }
+    return s->holders->rings;
+}
+
 void holders_free(struct sim *s)
 {
     for (uint32_t i = 0; s->holders != NULL && i < HOLDERS_LOCKS; i++) {
         kv_mem_free(s->holders->locks[i].holders);
     }
+    kv_mem_free(s->holders != NULL ? s->holders->rings : NULL);
     kv_mem_free(s->holders);
     s->holders = NULL;
 }
@@ -286,11 +298,9 @@ void holders_see(struct sim *s, uint32_t lock, raft_index applied,
     l->applied = applied;
 }
 
-/* The row of a lock in a replica's state. False: it cannot tell. */
-static bool read_row(struct sim *s, uint32_t node, struct group *g, uint32_t lock,
-                     struct kv_bytes *out)
+bool holders_read_row(struct sim *s, uint32_t node, struct group *g,
+                      struct kv_bytes name, struct kv_bytes *out)
 {
-    char name[HOLDERS_NAME_BYTES];
     struct mem_store *disk = s->nodes[node].disk;
     struct row row;
     int rc;
@@ -299,7 +309,7 @@ static bool read_row(struct sim *s, uint32_t node, struct group *g, uint32_t loc
         mem_store_observe(disk, true);
     }
     arena_reset(&s->peek);
-    rc = state_get(group_state(g), ROW_LOCK, holders_name(lock, name), &s->peek, &row);
+    rc = state_get(group_state(g), ROW_LOCK, name, &s->peek, &row);
     if (disk != NULL) {
         mem_store_observe(disk, false);
     }
@@ -321,12 +331,18 @@ void holders_look(struct sim *s, uint32_t node, uint32_t group, raft_index appli
 {
     struct group *g = node_group(s->nodes[node].node, group);
 
+    if (s->holders->rings != NULL) {
+        rings_look(s, s->holders->rings, node, group, applied);
+        return;
+    }
     /* The group meta has none, and an unknown group is 0 as well. */
     for (uint32_t i = 0; i < HOLDERS_LOCKS && group != 0; i++) {
+        char name[HOLDERS_NAME_BYTES];
         struct kv_bytes value;
 
         if (applied > s->holders->locks[i].applied && group_of(s, i) == group &&
-            group_state_is_whole(g) && read_row(s, node, g, i, &value)) {
+            group_state_is_whole(g) &&
+            holders_read_row(s, node, g, holders_name(i, name), &value)) {
             holders_see(s, i, applied, value);
         }
     }
@@ -343,5 +359,6 @@ bool holders_are_gone(struct sim *s, const struct peace *p, uint32_t *out_lock)
             return false;
         }
     }
-    return true;
+    return s->holders == NULL || s->holders->rings == NULL ||
+           rings_are_gone(s, s->holders->rings, p);
 }

@@ -23,10 +23,14 @@ enum {
 
 /* What there is to know of the locks of a seed. */
 struct holders;
+struct rings;
 
 /* Makes it, unless it is there. */
 void holders_open(struct sim *s);
 void holders_free(struct sim *s);
+
+/* What there is to know of deadlocks (rings.h); made unless it is there. */
+struct rings *holders_rings(struct sim *s);
 
 struct kv_bytes holders_name(uint32_t lock, char *out);
 uint32_t holders_permits(uint32_t lock);
@@ -53,6 +57,10 @@ void holders_look(struct sim *s, uint32_t node, uint32_t group, raft_index appli
 /* The same for one lock whose row is `value` (empty: there is none). */
 void holders_see(struct sim *s, uint32_t lock, raft_index applied,
                  struct kv_bytes value);
+
+/* The row of a lock in a replica's state. False: it cannot tell. */
+bool holders_read_row(struct sim *s, uint32_t node, struct group *g,
+                      struct kv_bytes name, struct kv_bytes *out);
 
 /* At peace: are all locks free, without waiters? Else *out_lock is one that is not. */
 bool holders_are_gone(struct sim *s, const struct peace *p, uint32_t *out_lock);

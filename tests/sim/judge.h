@@ -54,6 +54,7 @@ enum {
     X(30, JUDGE_CUT, "a node that is cut is out")                             \
     X(31, JUDGE_BACKUP, "a backup is the keys of its moment")                 \
     X(33, JUDGE_FILL, "what was invalidated is not filled in again")          \
+    X(34, JUDGE_DEADLOCK, "a deadlock ends; no victim was in none")           \
     X(35, JUDGE_FLOOD, "no flood ends a lease whose client asks")
 
 enum judge_number {

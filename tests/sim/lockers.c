@@ -6,6 +6,7 @@
  * unknown outcome the client does nothing more with that token: the write may come
  * later. Each round is another owner. Ended tokens are shown again on purpose, and
  * so are made-up ones: none of them may get a holder refused (fenced()).
+ * In one seed of four all of them take pairs of locks instead (pairs.c).
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -14,6 +15,7 @@
 #include "tests/sim/ask.h"
 #include "tests/sim/chain.h"
 #include "tests/sim/holders.h"
+#include "tests/sim/rings.h"
 
 enum {
     LOCKER_TTL_MS_MAX = 4000,
@@ -480,6 +482,11 @@ static void locker_silence(struct sim *s, struct sim_client *c)
 
 static void locker_open(struct sim *s, struct sim_client *c)
 {
+    if (s->seed / HOLDERS_LOCKS % 4 == 3) {
+        c->kind = c->asking = &kind_pairs;
+        kind_pairs.open(s, c);
+        return;
+    }
     c->own = kv_mem_zalloc(sizeof(struct locker));
     KV_ASSERT(c->own != NULL);
     holders_open(s);

@@ -125,6 +125,8 @@ struct sim_swarm {
     X(locks_fenced)      \
     X(locks_fenced_far)  \
     X(locks_made_up)     \
+    X(locks_victims)     \
+    X(locks_followed)    \
     X(locks_unsure)      \
     X(redis_pipelines)   \
     X(redis_scripts)     \

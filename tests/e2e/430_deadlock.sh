@@ -1,0 +1,129 @@
+#!/bin/bash
+# tests/e2e/430_deadlock.sh - deadlocks of locks end, kvctl waits, election --follow.
+# shellcheck disable=SC2016 # Commands under a lock read their own variables.
+. "$(dirname "$0")/lib.sh"
+plan 23
+
+ok "three nodes start" up 3
+KVCTL_ENDPOINTS=$(endpoints)
+kvctl=$BIN/kvctl
+export KVCTL_ENDPOINTS kvctl work
+
+# party NAME 'FIRST' 'SECOND': holds FIRST; when $work/NAME.go is there it asks for SECOND.
+party() {
+  local name=$1
+  # shellcheck disable=SC2086 # Each is several words.
+  {
+    ctl $2 --ttl 60s --wait 100s -- sh -c '
+      touch "$work/$0.holds"
+      until [ -e "$work/$0.go" ]; do sleep 0.1; done
+      exec "$kvctl" $1 --ttl 60s --wait 100s --timeout 60s -- true' "$name" "$3" 2> "$work/$name.err"
+    echo $? > "$work/$name.status"
+  } &
+  within 60 test -e "$work/$name.holds"
+}
+waiting() { [ "$(ctl waits -o json | grep -o '"place"' | wc -l)" = "$1" ]; }
+# All waits are older than a second.
+aged() { ctl waits -o json | grep -q '"since_ms":[0-9]\{4,\}' && ! ctl waits -o json | grep -q '"since_ms":[0-9]\{1,3\},'; }
+go() { touch "$work/$1.go"; }
+ends() {
+  local name
+  for name in "$@"; do
+    within 100 test -s "$work/$name.status" > /dev/null
+    cat "$work/$name.status"
+  done | paste -sd ' '
+}
+statuses() { ends "$@" | tr ' ' '\n' | sort | paste -sd ' '; }
+plain() { sed -E "s/$(uname -n):[0-9]+/HOST:PID/g; s/[0-9.]+ s /1.2 s /; s/ +/ /g"; }
+# victim NAME...: all end, one as a victim; his words, with the locks numbered as they come.
+# Who it is can change with the leaders, which time each wait anew.
+victim() {
+  local name
+  statuses "$@"
+  for name in "$@"; do grep deadlock "$work/$name.err"; done | plain |
+    awk '{ for (i = 1; i <= NF; i++) if ($i ~ /^[a-z][:,]?$/) {
+             l = substr($i, 1, 1); if (!(l in n)) n[l] = ++count; $i = "L" n[l] substr($i, 2) }
+           print }'
+}
+table() { ctl waits | plain; }
+
+is "nobody waits" "nobody waits" ctl waits
+
+party one 'lock b' 'lock a'
+party two 'lock a' 'lock b'
+go one
+ok "a wait that is no deadlock stays" within 60 aged
+is "kvctl waits shows it" "WHO WAITS FOR HELD BY SINCE HOLDS
+HOST:PID lock, place 1 a HOST:PID 1.2 s b" table
+go two
+is "of two that wait for each other, one gives up and says why" '0 1
+kvctl: lock L1: deadlock: L1 is held by "HOST:PID", who waits for L2, which you hold; gave up the place' victim one two
+
+party x 'lock x' 'lock y'
+party y 'lock y' 'lock z'
+party z 'lock z' 'lock x'
+party behind 'lock other' 'lock x'
+go x
+go y
+within 60 waiting 2 && within 60 aged
+go z
+go behind
+is "a ring of three has one victim, who hears all of it" '0 0 1
+kvctl: lock L1: deadlock: L1 is held by "HOST:PID", who waits for L2, held by "HOST:PID", who waits for L3, which you hold; gave up the place' victim x y z
+is "who queues behind it stays" 0 ends behind
+
+party s1 'sem s 2' 'lock m'
+party s2 'sem s 2' 'lock m'
+party m 'lock m' 'sem s 2'
+go m
+go s1
+within 60 waiting 2 && within 60 aged
+ok "a semaphore with a holder who can go on is no deadlock" waiting 2
+go s2
+is "it is one when all its holders wait" "0 0 1" statuses s1 s2 m
+
+self() { ctl lock "$1" -- "$kvctl" lock "$1" --wait 100s -- true 2>&1; }
+is "a lock within itself; its name stays text" 'kvctl: lock a,1:\x1b[0m: deadlock: a,1:?[0m is held by you; gave up the place' self $'a,1:\e[0m'
+exits "KVCTL_UNDER that is none is passed over" 0 env KVCTL_UNDER='7:zz,,:' "$kvctl" lock a -- true
+
+# ---- while nodes die ----
+
+lines() { [ "$(wc -l < "$work/follow")" = "$1" ]; }
+heard() { sed -E 's/^[1-9][0-9]* //' "$work/follow" | paste -sd ' '; }
+campaign() {
+  ctl election web "$1" --ttl 60s --wait 100s -- sh -c 'until [ -e "$work/$0.go" ]; do sleep 0.1; done' "$1" &
+}
+"$kvctl" election web --follow --count 5 > "$work/follow" 2> "$work/follow.err" &
+follower=$!
+within 60 lines 1
+campaign ann
+ok "a follower hears of the first leader" within 60 lines 2
+campaign bob
+within 60 waiting 1
+
+meta_leader() { grep -h 'group=0 .*became=leader' "$CLUSTER_DIR"/n*/log | sort | sed -n '$s/.* leader=//p'; }
+party p 'lock p' 'lock q'
+party q 'lock q' 'lock p'
+go p
+within 60 waiting 2 && within 60 aged
+dead=$(meta_leader)
+ok "the leader of meta is killed" cluster kill "$dead"
+go q
+is "the next one ends the deadlock" "0 1" statuses p q
+
+go ann
+ok "the follower hears of the next leader" within 60 lines 3
+ok "the node is back" cluster start "$dead"
+ok "another one is killed" cluster kill $((dead % 3 + 1))
+campaign cat
+within 60 waiting 1
+go bob
+ok "and of the third" within 60 lines 4
+go cat
+ok "and that nobody leads" within 60 lines 5
+ok "--count ends it" wait "$follower"
+is "each was told once, in order" "0 ann bob cat 0" heard
+is "as JSON" '{"token":0}' ctl election web --follow --count 1 -o json
+exits "--follow takes no command" 2 ctl election web me --follow -- true
+
+done_testing

@@ -1,0 +1,190 @@
+/* tests/sim/pairs.c - lockers who take two locks, in any order.
+ *
+ * A client takes a lock that is free, waits for another one with option `under`, and
+ * gives both back. Some wait until they are served or told of a deadlock. Others give
+ * up soon and keep the first lock for a while: rings that never were whole come of that.
+ * Now and then one waits for the next holder of a lock.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "rpc/waits.h"
+#include "tests/sim/ask.h"
+#include "tests/sim/holders.h"
+#include "tests/sim/rings.h"
+
+enum {
+    PAIR_FIRST_TTL_MS = 9000, /* No lease ends a deadlock in time. */
+    PAIR_SECOND_TTL_MS = 500,
+    PAIR_WAIT_MS = 6500, /* A client waits 7 s for an answer. */
+    PAIR_FOLLOW_MS = 300,
+};
+
+enum pair_stage {
+    PAIR_FIRST,
+    PAIR_SECOND,
+    PAIR_LEAVE_SECOND,
+    PAIR_LEAVE_FIRST,
+    PAIR_FOLLOW,
+};
+
+struct pair {
+    enum pair_stage stage;
+    struct rings_says says;
+    uint32_t second;
+    uint64_t after; /* The last token that it has heard of. */
+    uint64_t sent_us;
+    uint64_t asleep_until_us;
+};
+
+static void option_set(struct rpc_request *q, enum rpc_option option, uint32_t *at,
+                       uint32_t ms)
+{
+    *at = ms;
+    q->options.has |= RPC_OPT_BIT(option);
+}
+
+static void acquire_fill(struct sim_client *c, struct pair *p, struct rpc_request *q,
+                         uint8_t *under)
+{
+    struct rpc_options *o = &q->options;
+    char name[RINGS_NAME_BYTES];
+
+    q->permits = rings_permits(p->stage == PAIR_FIRST ? p->says.lock : p->second);
+    o->value = kv_bytes(&p->says, sizeof p->says);
+    o->has |= RPC_OPT_BIT(RPC_OPT_value);
+    option_set(q, RPC_OPT_ttl_ms, &o->ttl_ms,
+               p->stage == PAIR_FIRST ? PAIR_FIRST_TTL_MS : PAIR_SECOND_TTL_MS);
+    if (p->stage == PAIR_SECOND) {
+        struct rpc_under first = {rings_name(p->says.lock, name), p->says.token};
+
+        o->under = kv_bytes(under, (size_t)(rpc_under_put(under, &first) - under));
+        o->has |= RPC_OPT_BIT(RPC_OPT_under);
+        option_set(q, RPC_OPT_deadline_ms, &o->deadline_ms, PAIR_WAIT_MS);
+        option_set(q, RPC_OPT_wait_ms, &o->wait_ms,
+                   !ask_chance(c, 3) ? PAIR_WAIT_MS
+                                     : (uint32_t)prng_between(&c->prng, 1, 1500));
+    }
+}
+
+static void round_begin(struct sim_client *c, struct pair *p)
+{
+    uint32_t first = (uint32_t)prng_below(&c->prng, RINGS_LOCKS);
+
+    p->says = (struct rings_says){
+        .lock = first, .client = c->number, .round = p->says.round + 1};
+    p->second =
+        (first + (uint32_t)prng_between(&c->prng, 1, RINGS_LOCKS - 1)) % RINGS_LOCKS;
+}
+
+static bool pair_choose(struct sim *s, struct sim_client *c, struct buf *b)
+{
+    struct pair *p = c->own;
+    bool is_second = p->stage == PAIR_SECOND || p->stage == PAIR_LEAVE_SECOND;
+    char name[RINGS_NAME_BYTES], owner[2 * ASK_NAME_BYTES];
+    uint8_t under[RPC_UNDER_HEAD_BYTES + RINGS_NAME_BYTES];
+    struct rpc_request q;
+
+    if (s->now_us < p->asleep_until_us) {
+        c->wake_us = p->asleep_until_us;
+        return false;
+    }
+    if (p->stage == PAIR_FIRST) {
+        round_begin(c, p);
+    }
+    ask_begin(s, c, &q,
+              p->stage == PAIR_FOLLOW   ? RPC_SEM_INFO
+              : p->stage <= PAIR_SECOND ? RPC_SEM_ACQUIRE
+                                        : RPC_SEM_RELEASE,
+              LINEAR_ADD);
+    c->op.key = ASK_OTHER_KEYS + (is_second ? p->second : p->says.lock);
+    q.key = rings_name(is_second ? p->second : p->says.lock, name);
+    if (p->stage == PAIR_FOLLOW) {
+        q.options.after = p->after;
+        q.options.has |= RPC_OPT_BIT(RPC_OPT_after);
+        option_set(&q, RPC_OPT_wait_ms, &q.options.wait_ms, PAIR_FOLLOW_MS);
+        option_set(&q, RPC_OPT_deadline_ms, &q.options.deadline_ms, PAIR_WAIT_MS);
+    } else {
+        snprintf(owner, sizeof owner, "c%u-%" PRIu64, c->number, p->says.round);
+        q.options.owner = kv_bytes_str(owner);
+        q.options.has |= RPC_OPT_BIT(RPC_OPT_owner);
+    }
+    if (p->stage <= PAIR_SECOND) {
+        acquire_fill(c, p, &q, under);
+    }
+    p->sent_us = s->now_us;
+    ask_send(s, c, &q, b);
+    return true;
+}
+
+static void sleep_some(struct sim *s, struct sim_client *c, struct pair *p)
+{
+    p->asleep_until_us =
+        s->now_us + prng_below(&c->prng, ask_chance(c, 6) ? 4000000 : 400000);
+}
+
+/* True: it has heard the last token, and waits for the next. */
+static bool followed(struct sim *s, struct pair *p, const struct rpc_reply *r)
+{
+    bool is_news = r->last_token != p->after;
+
+    if (!is_news && s->now_us < p->sent_us + PAIR_FOLLOW_MS * 900) {
+        judge_fail(&s->judge, JUDGE_LOCK, "pair%u: a follower is told no news, early",
+                   p->says.lock);
+    }
+    s->counts.locks_followed += is_news;
+    p->after = r->last_token;
+    return is_news;
+}
+
+static void pair_answer(struct sim *s, struct sim_client *c, const struct rpc_reply *r)
+{
+    struct pair *p = c->own;
+    bool is_over = r->error == 0 || ask_outcome(r->error) == LINEAR_FAIL;
+
+    if (p->stage == PAIR_FIRST && r->acquired) {
+        p->says.token = r->lock_token;
+        p->stage = PAIR_SECOND;
+        sleep_some(s, c, p);
+    } else if (p->stage == PAIR_FIRST) {
+        p->stage = !is_over            ? PAIR_LEAVE_FIRST
+                   : ask_chance(c, 10) ? PAIR_FOLLOW
+                                       : PAIR_FIRST;
+    } else if (p->stage == PAIR_SECOND) {
+        if (r->told.len > 0) {
+            s->counts.locks_victims++;
+            rings_victim(s, holders_rings(s), &p->says);
+        }
+        p->stage = PAIR_LEAVE_SECOND;
+    } else if (p->stage == PAIR_FOLLOW) {
+        p->stage = r->error == 0 && followed(s, p, r) && ask_chance(c, 2) ? PAIR_FOLLOW
+                                                                          : PAIR_FIRST;
+    } else if (r->error == 0 || ask_chance(c, 4)) {
+        if (p->stage == PAIR_LEAVE_SECOND && ask_chance(c, 2)) {
+            sleep_some(s, c, p);
+        }
+        p->stage = p->stage == PAIR_LEAVE_SECOND ? PAIR_LEAVE_FIRST : PAIR_FIRST;
+    }
+    ask_finish(s, c, r->error == 0 ? LINEAR_OK : ask_outcome(r->error), r->error);
+}
+
+static void pair_silence(struct sim *s, struct sim_client *c)
+{
+    struct pair *p = c->own;
+
+    /* The second lock is asked for again, as the same owner. */
+    p->stage = p->stage == PAIR_FIRST ? PAIR_LEAVE_FIRST : p->stage;
+    ask_finish(s, c, LINEAR_UNKNOWN, 0);
+}
+
+static void pair_open(struct sim *s, struct sim_client *c)
+{
+    c->own = kv_mem_zalloc(sizeof(struct pair));
+    KV_ASSERT(c->own != NULL);
+    (void)holders_rings(s);
+}
+
+const struct client_kind kind_pairs = {.open = pair_open,
+                                       .choose = pair_choose,
+                                       .answer = pair_answer,
+                                       .silence = pair_silence};

@@ -1,0 +1,271 @@
+/* tests/sim/rings.c - finds deadlocks by itself, slowly and with all states at once. */
+#include "tests/sim/rings.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "server/group/group_parts.h"
+#include "tests/sim/holders.h"
+
+enum {
+    CLAIMS_MAX = 4 * SIM_CLIENTS_MAX, /* Of a lock; those behind are not looked at. */
+    QUIET_US = 1500000,               /* Until the last word to meta has ended. */
+};
+
+struct seen_claim {
+    uint64_t id;
+    struct rings_says says;
+    bool goes_on;
+};
+
+struct seen_lock {
+    uint32_t group; /* 0: not known yet. */
+    raft_index applied;
+    uint32_t holders, count;
+    struct seen_claim claims[CLAIMS_MAX];
+};
+
+struct rings {
+    struct seen_lock locks[RINGS_LOCKS];
+    uint64_t round_in[SIM_CLIENTS_MAX]; /* The last that was seen in a deadlock. */
+    bool is_any;                        /* Somebody is in one now. */
+    struct rings_says watched;          /* One of them, at peace, */
+    uint64_t watched_us;                /* since then; 0: none. */
+    uint64_t waited_us;                 /* When a leader last had waits to tell of. */
+};
+
+struct rings *rings_new(void)
+{
+    struct rings *r = kv_mem_zalloc(sizeof *r);
+
+    KV_ASSERT(r != NULL);
+    return r;
+}
+
+struct kv_bytes rings_name(uint32_t lock, char *out)
+{
+    snprintf(out, RINGS_NAME_BYTES, "pair%u", lock);
+    return kv_bytes_str(out);
+}
+
+uint32_t rings_permits(uint32_t lock)
+{
+    return lock == RINGS_LOCKS - 1 ? 2 : 1;
+}
+
+/* ---- who is in a deadlock ---- */
+
+/* Bits of the locks that waiters who cannot go on want, while they keep this token. */
+static uint32_t kept_for(const struct rings *r, uint32_t lock, uint64_t token)
+{
+    uint32_t bits = 0;
+
+    for (uint32_t i = 0; i < RINGS_LOCKS; i++) {
+        for (uint32_t k = r->locks[i].holders; k < r->locks[i].count; k++) {
+            const struct seen_claim *c = &r->locks[i].claims[k];
+
+            if (!c->goes_on && c->says.lock == lock && c->says.token == token) {
+                bits |= 1u << i;
+            }
+        }
+    }
+    return bits;
+}
+
+/* A waiter at place n goes on when n of those before it do. True: another one does. */
+static bool lock_step(struct rings *r, uint32_t lock)
+{
+    struct seen_lock *l = &r->locks[lock];
+    uint32_t before = 0;
+    bool is_news = false;
+
+    for (uint32_t k = 0; k < l->count; k++) {
+        struct seen_claim *c = &l->claims[k];
+        bool goes_on =
+            k < l->holders ? kept_for(r, lock, c->id) == 0 : before > k - l->holders;
+
+        is_news = is_news || goes_on != c->goes_on;
+        c->goes_on = goes_on;
+        before += goes_on;
+    }
+    return is_news;
+}
+
+/* Does the wait for `lock` lead back to the waiter's own token? */
+static bool waits_for_itself(const struct rings *r, uint32_t lock,
+                             const struct rings_says *own)
+{
+    const struct seen_lock *kept = &r->locks[own->lock];
+    uint32_t reached = 1u << lock;
+    bool is_held = false;
+
+    for (uint32_t step = 0; step < RINGS_LOCKS * RINGS_LOCKS; step++) {
+        const uint32_t i = step % RINGS_LOCKS;
+
+        for (uint32_t k = 0; (reached >> i & 1) != 0 && k < r->locks[i].holders; k++) {
+            reached |= kept_for(r, i, r->locks[i].claims[k].id);
+        }
+    }
+    for (uint32_t k = 0; k < kept->holders; k++) {
+        is_held = is_held || kept->claims[k].id == own->token;
+    }
+    return is_held && (reached >> own->lock & 1) != 0;
+}
+
+static bool is_in_deadlock(const struct rings *r, uint32_t lock, uint32_t k)
+{
+    const struct seen_claim *c = &r->locks[lock].claims[k];
+
+    return !c->goes_on && waits_for_itself(r, lock, &c->says);
+}
+
+static void deadlocks_find(struct rings *r)
+{
+    bool is_news = true;
+
+    for (uint32_t i = 0; i < RINGS_LOCKS; i++) {
+        for (uint32_t k = 0; k < r->locks[i].count; k++) {
+            r->locks[i].claims[k].goes_on = false;
+        }
+    }
+    while (is_news) {
+        is_news = false;
+        for (uint32_t i = 0; i < RINGS_LOCKS; i++) {
+            is_news = lock_step(r, i) || is_news;
+        }
+    }
+    r->is_any = false;
+    for (uint32_t i = 0; i < RINGS_LOCKS; i++) {
+        for (uint32_t k = r->locks[i].holders; k < r->locks[i].count; k++) {
+            const struct rings_says *who = &r->locks[i].claims[k].says;
+
+            if (is_in_deadlock(r, i, k)) {
+                r->round_in[who->client] = KV_MAX(r->round_in[who->client], who->round);
+                r->is_any = true;
+            }
+        }
+    }
+}
+
+void rings_victim(struct sim *s, const struct rings *r, const struct rings_says *who)
+{
+    if (r->round_in[who->client] != who->round) {
+        judge_fail(&s->judge, JUDGE_DEADLOCK,
+                   "client %u is told of a deadlock, and with token %" PRIu64
+                   " of pair%u it was in none",
+                   who->client, who->token, who->lock);
+    }
+}
+
+/* ---- does it end? ---- */
+
+/* Has the lock's leader a request for this wait? A client may be at a node that is cut
+ * off, and a group may be lost. */
+static bool is_asked(struct sim *s, const struct rings *r, uint32_t lock, uint64_t id)
+{
+    uint32_t group = r->locks[lock].group, leader = operator_leader(s, group);
+    char name[RINGS_NAME_BYTES];
+    const struct lease *l =
+        leader == 0
+            ? NULL
+            : leases_find(&node_group(s->nodes[leader].node, group)->locks.leases,
+                          rings_name(lock, name), id);
+
+    return l != NULL && l->req != NULL;
+}
+
+/* Watches one waiter for as long as it is in a deadlock and all can be done about it. */
+static void deadlocks_watch(struct sim *s, struct rings *r)
+{
+    const struct rings_says *first = NULL;
+    bool can_end =
+             r->is_any && (s->healed || s->faults == 0) && operator_leader(s, 0) != 0,
+         stays = false;
+
+    for (uint32_t i = 0; can_end && i < RINGS_LOCKS; i++) {
+        for (uint32_t k = r->locks[i].holders; k < r->locks[i].count; k++) {
+            const struct seen_claim *c = &r->locks[i].claims[k];
+
+            if (is_in_deadlock(r, i, k)) {
+                can_end = can_end && is_asked(s, r, i, c->id);
+                stays = stays || memcmp(&c->says, &r->watched, sizeof c->says) == 0;
+                first = first == NULL ? &c->says : first;
+            }
+        }
+    }
+    if (!can_end || first == NULL) {
+        r->watched_us = 0;
+    } else if (!stays || r->watched_us == 0) {
+        r->watched = *first;
+        r->watched_us = s->now_us;
+    } else if (s->now_us > r->watched_us + (uint64_t)RINGS_END_MS * 1000) {
+        judge_fail(&s->judge, JUDGE_DEADLOCK,
+                   "client %u is in a deadlock for %d ms of peace", r->watched.client,
+                   RINGS_END_MS);
+    }
+}
+
+/* ---- the states ---- */
+
+/* True: its claims are others than before. */
+static bool lock_see(struct sim *s, struct seen_lock *l, struct kv_bytes value)
+{
+    struct lock now;
+    uint32_t count;
+    bool is_news;
+
+    KV_ASSERT(lock_decode(value, &s->peek, &now) == 0);
+    count = KV_MIN(now.holders_count + now.waiters_count, (uint32_t)CLAIMS_MAX);
+    is_news = count != l->count;
+    for (uint32_t k = 0; k < count; k++) {
+        KV_ASSERT(now.claims[k].value.len == sizeof(struct rings_says));
+        is_news = is_news || l->claims[k].id != now.claims[k].id;
+        l->claims[k].id = now.claims[k].id;
+        memcpy(&l->claims[k].says, now.claims[k].value.data, sizeof(struct rings_says));
+    }
+    l->holders = now.holders_count;
+    l->count = count;
+    return is_news;
+}
+
+void rings_look(struct sim *s, struct rings *r, uint32_t node, uint32_t group,
+                raft_index applied)
+{
+    struct group *g = node_group(s->nodes[node].node, group);
+    bool is_news = false;
+
+    for (uint32_t i = 0; i < RINGS_LOCKS && group != 0; i++) {
+        struct seen_lock *l = &r->locks[i];
+        char name[RINGS_NAME_BYTES];
+        struct kv_bytes value;
+
+        l->group = l->group != 0 ? l->group : kinds_group_of(s, rings_name(i, name));
+        if (l->group == group && applied > l->applied && group_state_is_whole(g) &&
+            holders_read_row(s, node, g, rings_name(i, name), &value)) {
+            l->applied = applied;
+            is_news = lock_see(s, l, value) || is_news;
+        }
+    }
+    if (g->locks.leases.tell_ms != 0 && g->locks.leases.count > 0) {
+        r->waited_us = s->now_us;
+    }
+    if (is_news) {
+        deadlocks_find(r);
+    }
+    deadlocks_watch(s, r);
+}
+
+bool rings_are_gone(struct sim *s, const struct rings *r, const struct peace *p)
+{
+    bool all = s->now_us > r->waited_us + QUIET_US;
+
+    for (uint32_t i = 0; i < RINGS_LOCKS; i++) {
+        const struct seen_lock *l = &r->locks[i];
+
+        all = all && (l->count == l->holders || !peace_lives(s, p, l->group));
+    }
+    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
+        all = all && (s->nodes[i].node == NULL || s->nodes[i].node->deadlock == NULL);
+    }
+    return all;
+}
