@@ -136,21 +136,21 @@ static void say_no_results(struct buf *b, const struct rpc_request *q)
 
 static void say_held(struct buf *b, const struct rpc_request *q)
 {
-    const struct rpc_lock_result result = {true, 68, 65, 69, 0};
+    const struct rpc_lock_result result = {true, 68, 65, 69, 0, {0}};
 
     rpc_reply_acquire(b, q->msgid, &ats[0], &result);
 }
 
 static void say_the_only_one(struct buf *b, const struct rpc_request *q)
 {
-    const struct rpc_lock_result result = {true, 68, 68, 69, 0};
+    const struct rpc_lock_result result = {true, 68, 68, 69, 0, {0}};
 
     rpc_reply_acquire(b, q->msgid, &ats[0], &result);
 }
 
 static void say_queued(struct buf *b, const struct rpc_request *q)
 {
-    const struct rpc_lock_result result = {false, 0, 0, 70, 2};
+    const struct rpc_lock_result result = {false, 0, 0, 70, 2, {0}};
 
     rpc_reply_acquire(b, q->msgid, &ats[0], &result);
 }

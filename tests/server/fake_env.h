@@ -24,6 +24,7 @@
 #include "raft/record.h"
 #include "rpc/buf.h"
 #include "rpc/slot.h"
+#include "server/deadlock.h"
 #include "server/apply/command.h"
 #include "server/request/conn.h"
 #include "server/env.h"
@@ -250,6 +251,19 @@ void agree_applied(struct node *n, struct group *g, raft_index index)
 }
 
 void agree_forget(struct node *n, group_id group)
+{
+    (void)n;
+    (void)group;
+}
+
+/* There is no group meta that would look for deadlocks. */
+void deadlock_tell(struct node *n, group_id group)
+{
+    (void)n;
+    (void)group;
+}
+
+void deadlock_told(struct node *n, group_id group)
 {
     (void)n;
     (void)group;
