@@ -301,6 +301,7 @@ static int ask(struct kv_filling *f)
     uint64_t until_at = UINT64_MAX;
 
     for (struct call_link *l = f->callers.next; l != &f->callers; l = l->next) {
+        /* NOLINTNEXTLINE(clang-analyzer-core.*): no ring's head is in another ring. */
         until_at = KV_MIN(until_at, ((struct caller *)l)->until_at);
     }
     f->options = ((struct caller *)f->callers.next)->options;
@@ -451,7 +452,7 @@ void kv_fill_done(struct kv_filling *f, struct kv_view value)
         f->value_len = value.len;
         f->error = f->value == NULL ? KV_ENOMEM : 0;
     }
-    if (f->value != NULL) {
+    if (value.data != NULL && f->value != NULL) {
         memcpy(f->value, value.data, value.len);
     }
     if (f->is_blocking) {

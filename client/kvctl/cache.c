@@ -276,7 +276,7 @@ int ctl_cache(struct ctl *ctl)
                         "--wait",
                         ctl_escape(ctl, c.key));
     }
-    if (status != CTL_OK) {
+    if (r == NULL) {
         return status;
     }
     c.token = r->token;
