@@ -73,7 +73,7 @@ void leases_remove(struct leases *t, struct lease *l);
 /* What is due first; NULL: there is none. */
 struct lease *leases_first(const struct leases *t);
 void leases_set(struct leases *t, struct lease *l, uint64_t deadline_ms);
-/* Makes a lease's `under` or `deadlock` a copy of `to`. False: no memory, it is empty. */
+/* Makes `under` or `deadlock` a copy of `to`. False: no memory, it is empty. */
 bool lease_text_set(struct kv_bytes *text, struct kv_bytes to);
 
 /* Asserts that the table holds what the heap does. */

@@ -1,4 +1,4 @@
-/* server/request/waiting.c - the level that waits need; all groups' waits in one list. */
+/* server/request/waiting.c - the level that waits need; the waits of all groups. */
 #include "server/request/waiting.h"
 
 #include "raft/base/err.h"

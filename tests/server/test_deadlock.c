@@ -1,4 +1,4 @@
-/* tests/server/test_deadlock.c - deadlocks and followers of locks through whole nodes. */
+/* tests/server/test_deadlock.c - deadlocks and followers through whole nodes. */
 #include "tests/server/lock_test.h"
 
 #include "rpc/waits.h"

@@ -2,7 +2,7 @@
  *
  * A client takes a lock that is free, waits for another one with option `under`, and
  * gives both back. Some wait until they are served or told of a deadlock. Others give
- * up soon and keep the first lock for a while: rings that never were whole come of that.
+ * up soon and keep the first lock for a while: so rings are seen that never were.
  * Now and then one waits for the next holder of a lock.
  */
 #include <inttypes.h>

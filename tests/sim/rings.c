@@ -165,16 +165,15 @@ static bool is_asked(struct sim *s, const struct rings *r, uint32_t lock, uint64
 {
     uint32_t group = r->locks[lock].group, leader = operator_leader(s, group);
     char name[RINGS_NAME_BYTES];
+    const struct group *g =
+        leader == 0 ? NULL : node_group(s->nodes[leader].node, group);
     const struct lease *l =
-        leader == 0
-            ? NULL
-            : leases_find(&node_group(s->nodes[leader].node, group)->locks.leases,
-                          rings_name(lock, name), id);
+        g == NULL ? NULL : leases_find(&g->locks.leases, rings_name(lock, name), id);
 
     return l != NULL && l->req != NULL;
 }
 
-/* Watches one waiter for as long as it is in a deadlock and all can be done about it. */
+/* Watches one waiter while it is in a deadlock and all can be done about it. */
 static void deadlocks_watch(struct sim *s, struct rings *r)
 {
     const struct rings_says *first = NULL;
