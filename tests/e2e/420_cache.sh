@@ -1,9 +1,10 @@
 #!/bin/bash
 # tests/e2e/420_cache.sh - kvctl cache: of many processes one runs the command.
 . "$(dirname "$0")/lib.sh"
-plan 26
+plan 27
 
-ok "three nodes start" up 3
+# Runs are counted where no leader can change: each change may cost another one.
+ok "a node starts" up 1
 KVCTL_ENDPOINTS=$(endpoints)
 export KVCTL_ENDPOINTS
 
@@ -74,13 +75,16 @@ is "by one of them" 1 runs stale
 filler=$!
 within 30 has_runs killed 1
 crowd killed 5
-kill -9 "$filler"
-wait "$filler" 2> /dev/null
+{ kill -9 "$filler" && wait "$filler"; } 2> /dev/null
 within 60 has_runs killed 2
 crowd_end killed
 is "a filler that is killed is replaced" "5 value" printed killed
 is "by one" 2 runs killed
 
+nodes_end
+ok "three nodes start" up 3
+KVCTL_ENDPOINTS=$(endpoints)
+ctl put herd value > /dev/null
 leader=$(ctl get herd -o json | "$python" -c 'import json, sys; print(json.load(sys.stdin)["at"]["group"])')
 leader=$(ctl status -o json | "$python" -c 'import json, sys
 print(next(g["leader"] for g in json.load(sys.stdin)["groups"] if g["id"] == int(sys.argv[1])))' "$leader")
