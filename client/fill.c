@@ -186,7 +186,8 @@ static struct kv_result too_late(void)
                                 "again, or with a longer wait_ms");
 }
 
-/* The computed value is the result, whatever became of `put` (NULL: it was not sent). */
+/* The computed value is the result, whatever became of `put` (NULL: it was not
+ * sent). */
 static struct kv_result computed(const struct kv_filling *f,
                                  const struct kv_result *put)
 {

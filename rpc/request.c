@@ -265,6 +265,37 @@ static bool *flag_of(struct rpc_options *options, uint32_t option)
     }
 }
 
+static uint64_t *number_of(struct rpc_options *options, uint32_t option)
+{
+    switch (option) {
+    case RPC_OPT_if_rev:
+        return &options->if_rev;
+    case RPC_OPT_session:
+        return &options->session;
+    case RPC_OPT_seq:
+        return &options->seq;
+    case RPC_OPT_ack:
+        return &options->ack;
+    case RPC_OPT_stamp:
+        return &options->stamp;
+    case RPC_OPT_after:
+        return &options->after;
+    case RPC_OPT_fill:
+        return &options->fill;
+    default:
+        return &options->restore;
+    }
+}
+
+/* Times that may be 0. */
+static uint32_t *span_of(struct rpc_options *options, uint32_t option)
+{
+    return option == RPC_OPT_max_age_ms ? &options->max_age_ms
+           : option == RPC_OPT_wait_ms  ? &options->wait_ms
+           : option == RPC_OPT_fill_ms  ? &options->fill_ms
+                                        : &options->early_ms;
+}
+
 static int option_value(const struct request_parse *p, uint32_t option,
                         const msgpack_object *o)
 {
@@ -283,22 +314,22 @@ static int option_value(const struct request_parse *p, uint32_t option,
         return option_u32(p, option, o, 1, &options->deadline_ms);
     case RPC_OPT_ttl_ms:
         return option_u32(p, option, o, 1, &options->ttl_ms);
-    case RPC_OPT_max_age_ms:
-        return option_u32(p, option, o, 0, &options->max_age_ms);
-    case RPC_OPT_wait_ms:
-        return option_u32(p, option, o, 0, &options->wait_ms);
-    case RPC_OPT_if_rev:
-        return option_u64(p, option, o, &options->if_rev);
-    case RPC_OPT_session:
-        return option_u64(p, option, o, &options->session);
-    case RPC_OPT_seq:
-        return option_u64(p, option, o, &options->seq);
-    case RPC_OPT_ack:
-        return option_u64(p, option, o, &options->ack);
     case RPC_OPT_idem_ttl_ms:
         return option_u32(p, option, o, 1, &options->idem_ttl_ms);
+    case RPC_OPT_if_rev:
+    case RPC_OPT_session:
+    case RPC_OPT_seq:
+    case RPC_OPT_ack:
     case RPC_OPT_stamp:
-        return option_u64(p, option, o, &options->stamp);
+    case RPC_OPT_after:
+    case RPC_OPT_fill:
+    case RPC_OPT_restore:
+        return option_u64(p, option, o, number_of(options, option));
+    case RPC_OPT_max_age_ms:
+    case RPC_OPT_wait_ms:
+    case RPC_OPT_fill_ms:
+    case RPC_OPT_early_ms:
+        return option_u32(p, option, o, 0, span_of(options, option));
     case RPC_OPT_token:
         return option_token(p, option, o, &options->token);
     case RPC_OPT_pos:
@@ -307,19 +338,8 @@ static int option_value(const struct request_parse *p, uint32_t option,
         return option_u32(p, option, o, 1, &options->group);
     case RPC_OPT_under:
         return option_under(p, o);
-    case RPC_OPT_after:
-        return option_u64(p, option, o, &options->after);
     case RPC_OPT_only:
         return option_only(p, o);
-    case RPC_OPT_fill:
-        return option_u64(p, option, o, &options->fill);
-    case RPC_OPT_fill_ms:
-    case RPC_OPT_early_ms:
-        return option_u32(p, option, o, 0,
-                          option == RPC_OPT_fill_ms ? &options->fill_ms
-                                                    : &options->early_ms);
-    case RPC_OPT_restore:
-        return option_u64(p, option, o, &options->restore);
     case RPC_OPT_prefix:
     case RPC_OPT_prev:
     case RPC_OPT_ttl:

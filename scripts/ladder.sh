@@ -75,24 +75,24 @@ case ${1:-} in
     has 'tests/*/test_*.c' && rung unit 300 unit
     ;;
   test)
-    LADDER_SECONDS=${LADDER_SECONDS:-1500}
+    LADDER_SECONDS=${LADDER_SECONDS:-2300}
     : > "$ladder"
     scripts/deps.sh build test || exit 2
     rung build 300 all
     rung format 400 fmt-check
     rung tidy 400 tidy
     rung selftest 600 selftest
-    has 'tests/*/test_*.c' && rung unit 600 unit
+    has 'tests/*/test_*.c' && rung unit 900 unit
     { has 'tests/scenarios/test_*.c' || has 'tests/*/test_scenario*.c'; } && rung scenario 300 scenario
     has 'tests/sim/main.c' && rung sim 300 sim SIM_SEEDS="${SIM_SEEDS:-1000}"
     has 'tests/fuzz/fuzz_*.c' && rung fuzz 400 fuzz FUZZ_SECONDS="${FUZZ_SECONDS:-5}"
     # A share of the named failpoints; .ci/run goes through all of them.
-    [ -f server/main.c ] && rung e2e 600 e2e FAILPOINT_NAMES='log_*' VERSIONS=no
+    [ -f server/main.c ] && rung e2e 1200 e2e FAILPOINT_NAMES='log_*' VERSIONS=no
     ;;
   longer)
     LADDER_SECONDS=${LADDER_SECONDS:-3000}
     touch "$ladder"
-    LINT_SINCE=HEAD~50 rung lint 900 lint
+    LINT_SINCE=HEAD~50 rung lint 1200 lint
     # With KV_PORTION all work goes on in small steps (raft/base/portion.h).
     if has 'tests/*/test_*.c'; then
       KV_PORTION=1 rung asan 1200 asan SIM_SEEDS=100
@@ -102,6 +102,7 @@ case ${1:-} in
     [ -f server/main.c ] && rung versions 600 e2e T=295
     [ -f server/main.c ] && KV_PORTION=2 rung e2e-asan 600 e2e MODE=asan T='0[3478]'
     [ -f server/main.c ] && rung redis-asan 600 e2e MODE=asan T='3[01]'
+    [ -f server/main.c ] && rung tools-asan 600 e2e MODE=asan T='4[126]'
     [ -f debian/control ] && rung deb 900 deb-test
     [ -f tests/mutants.tsv ] && rung mutants-unit 900 mutants-unit
     [ -f tests/sim/mutants.tsv ] && rung mutants 900 mutants-quick

@@ -1,4 +1,5 @@
-/* client/kvctl/backup_ask.c - a backup asks, pauses and waits, and listens meanwhile. */
+/* client/kvctl/backup_ask.c - a backup asks, pauses and waits, and listens
+ * meanwhile. */
 #include <uv.h>
 
 #include "client/kvctl/backup_take.h"

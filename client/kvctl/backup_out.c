@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 enum {
+    THIN_FILES_MAX = 1024 * 1024,
     OUT_SYNC_BYTES = 8 * 1024 * 1024, /* A node may share the disk: no great heap. */
     OUT_LOCK_TRIES = 8,
 };
@@ -257,42 +258,61 @@ int backup_out_end(struct backup_out *o, uint64_t moment_ms)
     return folder_sync(o);
 }
 
-static int by_name(const struct dirent **a, const struct dirent **b)
+static int newest_first(const void *a, const void *b)
 {
-    return strcmp((*a)->d_name, (*b)->d_name);
+    return strcmp(*(const char *const *)b, *(const char *const *)a);
 }
 
-/* Only this cluster's: the first backups of a wiped one must not push out the last
- * good ones. */
-int backup_out_thin(struct backup_out *o, uint32_t keep, uint32_t *out_deleted)
+/* Pointers to the paths of the other backups. Only this cluster's: the first backups of
+ * a wiped one must not push out the last good ones. False: see errno. */
+static bool others_list(const struct backup_out *o, struct buf *out)
 {
     const char *ours = ctl_text(o->ctl, "kvd-[0-9]???????T??????.???Z-%016llx.jsonl",
                                 (unsigned long long)o->cluster);
-    const char *newest = o->path + strlen(o->folder);
-    struct dirent **names = NULL;
-    int count = scandir(o->folder, &names, NULL, by_name);
+    DIR *folder = opendir(o->folder);
+
+    if (folder == NULL) {
+        return false;
+    }
+    for (const struct dirent *e; (e = readdir(folder)) != NULL;) {
+        if (fnmatch(ours, e->d_name, 0) == 0 &&
+            strcmp(e->d_name, o->path + strlen(o->folder)) != 0) {
+            const char *path = ctl_text(o->ctl, "%s%s", o->folder, e->d_name);
+
+            buf_append(out, (const void *)&path, sizeof path);
+        }
+    }
+    (void)closedir(folder);
+    errno = ENOMEM;
+    return out->error == 0;
+}
+
+int backup_out_thin(struct backup_out *o, uint32_t keep, uint32_t *out_deleted)
+{
+    const char **paths;
+    struct buf list;
     int status = CTL_OK;
-    uint32_t kept = 1;
+    size_t count;
 
     *out_deleted = 0;
-    if (count < 0) {
-        return ctl_fail(CTL_DATA, "%s is whole, but its folder cannot be read: %s",
-                        o->path, strerror(errno));
+    buf_init(&list, THIN_FILES_MAX * sizeof *paths);
+    if (!others_list(o, &list)) {
+        status = ctl_fail(CTL_DATA, "%s is whole, but its folder cannot be read: %s",
+                          o->path, strerror(errno));
     }
-    while (count-- > 0) {
-        const char *name = names[count]->d_name;
-
-        if (fnmatch(ours, name, 0) == 0 && strcmp(name, newest) != 0 &&
-            kept++ >= keep) {
-            if (unlink(ctl_text(o->ctl, "%s%s", o->folder, name)) == 0) {
-                ++*out_deleted;
-            } else if (errno != ENOENT && status == CTL_OK) {
-                status = ctl_fail(CTL_DATA, "%s is whole, but %s cannot be deleted: %s",
-                                  o->path, name, strerror(errno));
-            }
+    paths = (const char **)(void *)list.data;
+    count = status == CTL_OK ? list.len / sizeof *paths : 0;
+    if (count > 0) {
+        qsort((void *)paths, count, sizeof *paths, newest_first);
+    }
+    for (size_t i = KV_MAX(keep, 1u) - 1; i < count; i++) {
+        if (unlink(paths[i]) == 0) {
+            ++*out_deleted;
+        } else if (errno != ENOENT && status == CTL_OK) {
+            status = ctl_fail(CTL_DATA, "%s is whole, but %s cannot be deleted: %s",
+                              o->path, paths[i], strerror(errno));
         }
-        free(names[count]);
     }
-    free((void *)names);
+    buf_close(&list);
     return status;
 }

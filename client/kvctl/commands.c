@@ -92,7 +92,7 @@ const struct ctl_command ctl_commands[] = {
      "  kvctl cache rates --ttl 5m --stale 1h -- ./fetch.sh   the old output at once\n"
      "  kvctl del rates                                       the next one runs it\n"
      "Others wait while the command runs; status 1 when --wait is over. A command\n"
-     "that fails stores nothing, and kvctl ends with its status. Up to 1 MiB is kept.\n",
+     "that fails stores nothing, and kvctl has its status. Up to 1 MiB is kept.\n",
      CTL_BIT(TTL) | CTL_BIT(STALE) | CTL_BIT(WAIT), 1, CTL_WORDS_MAX, ctl_cache},
     {"queue", "push|work|list|dead|retry|drop NAME ...", "hand out jobs to workers",
      "  kvctl queue push mail hello        prints the job's ID; - is stdin\n"
@@ -100,9 +100,9 @@ const struct ctl_command ctl_commands[] = {
      "  kvctl queue list mail              how many are ready, at work, later, dead\n"
      "  kvctl queue dead mail              those whose tries are used up\n"
      "  kvctl queue retry mail --all       or some IDs; the same for drop\n"
-     "The command reads the job from stdin, and gets KVCTL_JOB, the same in all tries,\n"
+     "The command reads the job from stdin. It gets KVCTL_JOB, alike in all tries,\n"
      "and KVCTL_TRY. Status 0 ends the job. It may run more than once; what it notes\n"
-     "with kvctl txn --at-end is done once. A signal lets it finish, a second ends it.\n",
+     "with kvctl txn --at-end is done once. One signal lets it finish, two end it.\n",
      CTL_BIT(LEASE) | CTL_BIT(TRIES) | CTL_BIT(BACKOFF) | CTL_BIT(DRAIN) |
          CTL_BIT(COUNT) | CTL_BIT(ALL) | CTL_BIT(TTL) | CTL_BIT(IDEM) |
          CTL_BIT(IDEM_TTL) | CTL_BIT(FENCE) | CTL_BIT(W),
@@ -111,7 +111,7 @@ const struct ctl_command ctl_commands[] = {
      "  kvctl follow orders                prints all, then what comes; --from ID\n"
      "  kvctl follow orders --group billing -- ./project.sh\n"
      "Each group goes on behind its own offset; one follower of it runs, others wait.\n"
-     "The command is run as by queue work. When it fails, follow ends with its status,\n"
+     "The command is run as by queue work. If it fails, follow ends with its status,\n"
      "and the next one begins with the same job. Nothing is deleted.\n",
      CTL_BIT(GROUP) | CTL_BIT(LEASE) | CTL_BIT(DRAIN) | CTL_BIT(COUNT) | CTL_BIT(FROM),
      1, CTL_WORDS_MAX, ctl_follow},
@@ -146,7 +146,7 @@ const struct ctl_command ctl_commands[] = {
      "  kvctl service join web 10.0.0.7:80 --ttl 15s -- ./server    while that runs\n"
      "  kvctl service join web 10.0.0.7:80 --check 'curl -fs localhost/health'\n"
      "  kvctl service list web\n"
-     "  kvctl service follow web -- ./reload.sh    all addresses on stdin, at each change\n"
+     "  kvctl service follow web -- ./reload.sh    each new list on its stdin\n"
      "An instance is gone when it ends, when its check has failed three times, or\n"
      "--ttl (15s) after it was last heard. See docs/services.md.\n",
      CTL_BIT(TTL) | CTL_BIT(CHECK) | CTL_BIT(COUNT), 1, CTL_WORDS_MAX, ctl_service},

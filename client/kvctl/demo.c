@@ -1,4 +1,5 @@
-/* client/kvctl/demo.c - `kvctl demo`: nodes to kill, pause and cut off, under writes. */
+/* client/kvctl/demo.c - `kvctl demo`: nodes to kill, pause and cut off, under
+ * writes. */
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>

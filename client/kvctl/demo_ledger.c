@@ -1,4 +1,5 @@
-/* client/kvctl/demo_ledger.c - what the demo's cluster has promised, and what it lost. */
+/* client/kvctl/demo_ledger.c - what the demo's cluster has promised, and what it
+ * lost. */
 #include "client/kvctl/demo_ledger.h"
 
 #include <stdio.h>

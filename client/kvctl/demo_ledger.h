@@ -1,8 +1,8 @@
 /* client/kvctl/demo_ledger.h - what the demo's cluster has promised, and what it lost.
  *
  * Writes go round a fixed number of keys, so a demo may run for ever. No write is
- * covered up by the next: that one is done only if the key still has the revision of the
- * one before. For the same reason a write that arrives late does no harm.
+ * covered up by the next: that one is done only if the key still has the revision of
+ * the one before. For the same reason a write that arrives late does no harm.
  *
  * Pure. A key is taken by one caller at a time.
  */
@@ -63,7 +63,8 @@ bool ledger_put_done(struct ledger *l, uint32_t key, const struct kv_result *r);
 /* The answer to a get; the key is given back. */
 void ledger_get_done(struct ledger *l, uint32_t key, const struct kv_result *r);
 
-/* Takes all keys back. From now on nothing is written, and each promise is read once. */
+/* Takes all keys back. From now on nothing is written, and each promise is read
+ * once. */
 void ledger_close_begin(struct ledger *l);
 
 #endif

@@ -34,8 +34,8 @@ int demo_nodes_open(struct demo_nodes *all, struct local *local,
                     const struct demo_load *clock);
 void demo_nodes_close(struct demo_nodes *all);
 
-/* DEMO_KILLED, DEMO_PAUSED or DEMO_CUT, in place of the fault before. Nothing happens to
- * a node that does not run. */
+/* DEMO_KILLED, DEMO_PAUSED or DEMO_CUT, in place of the fault before. Nothing happens
+ * to a node that does not run. */
 void demo_nodes_break(struct demo_nodes *all, uint32_t id, enum demo_state fault);
 /* Returns 0, or the errno with which it could not be started. */
 int demo_nodes_mend(struct demo_nodes *all, uint32_t id);

@@ -98,14 +98,15 @@ void job_turn(struct jobs *j, uint64_t ms);
 /* The same for all of `ms`, or until a signal. */
 void job_pause(struct jobs *j, uint64_t ms);
 
-/* Asks until it is answered, without an error; the result is the caller's to free. Gives
- * up if asking again cannot help, behind a signal, and if no node has ever answered. */
+/* Asks until it is answered, without an error; the result is the caller's to free.
+ * Gives up if asking again cannot help, behind a signal, and if no node has ever
+ * answered. */
 int job_call(struct jobs *j, struct kv_request request, const struct kv_result **out);
 /* The same for a transaction: were its compares true? */
 int job_transact(struct jobs *j, const struct kv_txn *txn, bool *out_succeeded);
 
-/* Reads up to `limit` keys of a kind, from an ID on ("": the first), into a page that is
- * zeroed or was read before. job_page_close() frees what it holds. */
+/* Reads up to `limit` keys of a kind, from an ID on ("": the first), into a page that
+ * is zeroed or was read before. job_page_close() frees what it holds. */
 int job_page_read(struct jobs *j, char kind, const char *from, uint32_t limit,
                   struct job_page *io);
 void job_page_close(struct job_page *page);

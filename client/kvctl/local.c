@@ -27,8 +27,8 @@ enum {
     BY_SIGNAL = 128,
 };
 
-/* LOCAL_HOST_BEHIND. kvd refuses a --peer whose number is not that of --initial-cluster;
- * in the short form it counts as a name, which needs --insecure. */
+/* LOCAL_HOST_BEHIND. kvd refuses a --peer whose number is not that of
+ * --initial-cluster; in the short form it counts as a name, which needs --insecure. */
 #define HOST_BEHIND_SHORT "127.2"
 
 /* ---- the program ---- */

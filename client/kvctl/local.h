@@ -67,9 +67,9 @@ struct local {
 
 /* ---- life ---- */
 
-/* Finds kvd beside kvctl or in PATH, deletes leftovers, takes a folder and ports; starts
- * nothing. CTL_OK, or a status after a message; local_close() is owed either way. The
- * caller may put files of his own into the folder. */
+/* Finds kvd beside kvctl or in PATH, deletes leftovers, takes a folder and ports;
+ * starts nothing. CTL_OK, or a status after a message; local_close() is owed either
+ * way. The caller may put files of his own into the folder. */
 int local_open(struct local *l, struct ctl *ctl, const struct local_options *options);
 
 /* Starts all nodes and waits until each serves, two minutes at most. ctl->loop turns
@@ -79,8 +79,9 @@ int local_run(struct local *l);
 
 /* Makes ctl_open(), ctl_call() and ctl_options() of `ctl` go to these nodes and nowhere
  * else. Frees its client, and forgets its context, login, --token and --fence, and the
- * KVCTL_ variables of this process. So whatever is to be asked of the user's own cluster
- * is asked before, or through a second struct ctl whose ctl_endpoints() ran before. */
+ * KVCTL_ variables of this process. So whatever is to be asked of the user's own
+ * cluster is asked before, or through a second struct ctl whose ctl_endpoints() ran
+ * before. */
 void local_point(const struct local *l, struct ctl *ctl);
 
 /* Kills the nodes and deletes the folder, unless it is kept. False after a message:

@@ -13,8 +13,8 @@
 int ctl_note(struct ctl *ctl, const char *name, uint64_t at_ms);
 
 /* Closes the cluster to all but this client; returns when no request of another can
- * change a key any more. `id`, above 0, stands for the backup. *out_again: it was closed
- * with this id before. CTL_REFUSED: with another one. */
+ * change a key any more. `id`, above 0, stands for the backup. *out_again: it was
+ * closed with this id before. CTL_REFUSED: with another one. */
 int ctl_restore_close(struct ctl *ctl, uint64_t id, bool *out_again);
 
 /* Opens it again. */

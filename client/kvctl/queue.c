@@ -1,4 +1,5 @@
-/* client/kvctl/queue.c - the command queue: push, list, and what to do with the dead. */
+/* client/kvctl/queue.c - the command queue: push, list, and what to do with the
+ * dead. */
 #include "client/kvctl/job.h"
 
 #include <stdio.h>

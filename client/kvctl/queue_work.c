@@ -4,7 +4,8 @@
  *     ▲              │  └────it fails───► later, or behind its last try: dead
  *     └─ w/ID ends ──┴────────────────────┘
  *
- * Each arrow is one transaction. Taking counts the try, since a job may kill its worker.
+ * Each arrow is one transaction. Taking counts the try, since a job may kill its
+ * worker.
  */
 #include "client/kvctl/job.h"
 

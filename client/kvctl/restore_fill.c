@@ -2,8 +2,8 @@
  *
  *   keys that stay ──► all are read back: number and sum ──► keys that end
  *
- * Those that end come last, so that the restore takes little of their time; each is read
- * back by itself, as a sum of them would not hold still.
+ * Those that end come last, so that the restore takes little of their time; each is
+ * read back by itself, as a sum of them would not hold still.
  */
 #include "client/kvctl/restore.h"
 

@@ -137,8 +137,8 @@ int filters_end(struct filters *f, struct ctl *ctl, int status)
     if (status == CTL_OK && f->parts.len > 0) {
         status = parts_load(f, ctl);
     }
-    /* Those without rows. One that counts items had lost its bits before the backup, and
-     * stays a mere head: it would lie. */
+    /* Those without rows. One that counts items had lost its bits before the backup,
+     * and stays a mere head: it would lie. */
     while (status == CTL_OK && (at = json_object_iter(f->heads)) != NULL) {
         bool is_empty = json_is_true(json_array_get(json_object_iter_value(at), 1));
 

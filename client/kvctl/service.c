@@ -27,7 +27,7 @@ int service_words(struct ctl *ctl, int words, const char **out_prefix,
         (has_command && ctl->words_count == words)) {
         return ctl_fail(
             CTL_USAGE,
-            "service %s takes %s, then perhaps -- and a command; see: kvctl help service",
+            "service %s takes %s, then perhaps -- COMMAND; see: kvctl help service",
             ctl->words[0], words == 2 ? "NAME" : "NAME ADDRESS");
     }
     if (name[0] == '\0' || strlen(name) > SERVICE_NAME_BYTES_MAX ||
@@ -79,7 +79,8 @@ static void on_page(struct kv_client *client, const struct kv_result *r, void *c
         uint64_t since_ms = 0;
         char since[24] = "";
 
-        /* Whoever may write there could put a line of his own into a command's input. */
+        /* Whoever may write there could put a line of his own into a command's
+         * input. */
         if (address.len == 0 || !text_is_name(address, KV_KEY_BYTES_MAX)) {
             continue;
         }

@@ -1,8 +1,10 @@
-/* client/kvctl/service_join.c - `service join`: a key that lives while an instance does.
+/* client/kvctl/service_join.c - `service join`: a key that lives while an instance
+ * does.
  *
- * Three times per time to live the check is begun, and the key is touched; a key that has
- * gone is put again. All behind the first put names the key's revision: so an instance
- * that ends does not take away the one that has followed it at the same address.
+ * Three times per time to live the check is begun, and the key is touched; a key that
+ * has gone is put again. All behind the first put names the key's revision: so an
+ * instance that ends does not take away the one that has followed it at the same
+ * address.
  */
 #include <fcntl.h>
 #include <signal.h>
@@ -112,7 +114,8 @@ static void check_judge(struct join *j, bool is_well)
     }
 }
 
-/* It has a process group of its own, so that all of it can be ended, and nothing else. */
+/* It has a process group of its own, so that all of it can be ended, and nothing
+ * else. */
 static void check_end(struct join *j)
 {
     if (j->checker != 0) {
@@ -173,7 +176,8 @@ static void children_look(struct join *j)
     }
 }
 
-/* Until a signal comes, the command ends, or the cluster refuses. Returns the signal. */
+/* Until a signal comes, the command ends, or the cluster refuses. Returns the
+ * signal. */
 static int stay(struct join *j)
 {
     int signal = 0;
@@ -245,7 +249,8 @@ static int words_read(struct join *j, const char *const **out_command)
     if (address.len == 0 || !text_is_name(address, JOIN_ADDRESS_BYTES_MAX)) {
         return ctl_fail(
             CTL_USAGE,
-            "\"%s\" is no address: 1 to %d printable ASCII characters without a blank, like 10.0.0.7:80",
+            "\"%s\" is no address: 1 to %d printable ASCII characters without a "
+            "blank, like 10.0.0.7:80",
             ctl_escape(ctl, kv_str(ctl->words[2])), JOIN_ADDRESS_BYTES_MAX);
     }
     j->ttl_ms = ctl_has(ctl, CTL_OPT_TTL) ? ctl_time_parse(ctl->values[CTL_OPT_TTL])

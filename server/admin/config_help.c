@@ -144,10 +144,9 @@ void config_man_file(FILE *to)
                   key->help);
     }
     fputs(".SH EXAMPLES\n", to);
-    roff_block(to,
-               "# The second of three nodes.\nid = 2\n"
-               "data-dir = /var/lib/kvd/node\ntls = /etc/kvd/tls\n\n"
-               "[initial-cluster]\n1 = 10.0.0.1:7410:7411\n2 = 10.0.0.2:7410:7411\n"
-               "3 = 10.0.0.3:7410:7411\n");
+    roff_block(to, "# The second of three nodes.\nid = 2\n"
+                   "data-dir = /var/lib/kvd/node\ntls = /etc/kvd/tls\n\n"
+                   "[initial-cluster]\n1 = 10.0.0.1:7410:7411\n2 = 10.0.0.2:7410:7411\n"
+                   "3 = 10.0.0.3:7410:7411\n");
     fputs(".SH SEE ALSO\n.BR kvctl (1),\n.BR kvd (8)\n", to);
 }

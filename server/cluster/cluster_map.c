@@ -192,7 +192,8 @@ static int map_adopt(struct node *n, struct kv_bytes encoded)
                 node_group_touch(n, id);
             }
         }
-        /* A node that starts during a restore knows of it before `meta` has a leader. */
+        /* A node that starts during a restore knows of it before `meta` has a
+         * leader. */
         is_noted = fresh->closed != 0 || n->map.closed != 0;
         n->map = *fresh;
         nodes_adopt(n, &n->map);

@@ -196,7 +196,8 @@ static void renew(struct group *g, const struct request *req, struct reply_resul
     }
 }
 
-/* Until when it waits: for a filler as long as it has asked to, for apply to its end. */
+/* Until when it waits: for a filler as long as it has asked to, for apply to its
+ * end. */
 static uint64_t due_ms(const struct fill *f, const struct request *req)
 {
     return f->token != 0 ? KV_MIN(req->look_ms, req->deadline_ms) : req->deadline_ms;

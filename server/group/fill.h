@@ -58,7 +58,8 @@ static inline bool fill_is_asked(const struct request *req)
 
 /* ---- requests for which fill_is_asked() ---- */
 
-/* It has just come. True: its options or the feature level are wrong; it was answered. */
+/* It has just come. True: its options or the feature level are wrong; it was
+ * answered. */
 bool fill_refuses(struct node *n, struct request *req);
 /* A get that `io` would answer; its token is added. False: it waits, goes to the
  * leader, or was refused. */

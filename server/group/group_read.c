@@ -369,8 +369,8 @@ bool group_share_is_used(struct group *g)
     return true;
 }
 
-/* Serves what a turn may; the rest of the batch is served in the next ones. Urgent reads
- * stand first in it, and take nothing of the share. */
+/* Serves what a turn may; the rest of the batch is served in the next ones. Urgent
+ * reads stand first in it, and take nothing of the share. */
 static void serve_batch(struct group *g, struct group_read_batch *b)
 {
     while (b->requests.head != NULL) {

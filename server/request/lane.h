@@ -1,10 +1,11 @@
-/* server/request/lane.h - three lanes of requests, and how much of a bound each may use.
+/* server/request/lane.h - three lanes of requests, and how much of a bound each may
+ * use.
  *
  *   0 ──────────── half ──────────── the bound ──── an eighth more
  *        bulk stops ┘   ordinary stops ┘    urgent stops ┘
  *
- * All lanes count against one number, so no room lies idle but the last piece. An urgent
- * request is refused only when urgent ones have filled that. Pure.
+ * All lanes count against one number, so no room lies idle but the last piece. An
+ * urgent request is refused only when urgent ones have filled that. Pure.
  *
  * Used by:  busy.c, and whoever has a queue of requests.
  * Threads:  any.

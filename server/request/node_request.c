@@ -163,7 +163,10 @@ static bool request_is_early(const struct node *n, struct request *req)
     if ((n->map_known && n->map.level >= LEVEL_PATTERNS) || !txn_adds(&req->rpc)) {
         return false;
     }
-    if (!n->map_known || req->origin == REQ_FROM_PEER) {
+    if (!n->map_known) {
+        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
+                    n->waiting_for);
+    } else if (req->origin == REQ_FROM_PEER) {
         reply_error(req, KV_ENOLEADER,
                     "this node has not heard of the cluster's feature level yet");
     } else {

@@ -424,7 +424,7 @@ void run_cmd_bf_sweep(struct run *r, struct resp_args a)
     }
 }
 
-/* ---- backups: a filter's rows as (u32be part, 4 KiB)...; part = layer << 16 | number ---- */
+/* ---- backups: rows as (u32be part, 4 KiB)...; part = layer << 16 | number ---- */
 
 static struct kv_bytes part_key(const struct filter *f, uint32_t part,
                                 uint8_t out[BLOOM_KEY_BYTES])

@@ -1,9 +1,9 @@
 /* server/uv/uv_http.h - the HTTP port: GET and HEAD of what operators look at.
  *
  * HTTP/1.0 and 1.1 with keep-alive and pipelining. Requests are small and have no
- * body; answers come from admin_get(), nearly all at once. Never blocks the loop. No client can
- * hold its few connections: when all are taken, the one that was of no use for the
- * longest time makes room, so that a health check gets through.
+ * body; answers come from admin_get(), nearly all at once. Never blocks the loop. No
+ * client can hold its few connections: when all are taken, the one that was of no use
+ * for the longest time makes room, so that a health check gets through.
  *
  * With --tls, /livez and /readyz stay open to all. For the other pages loopback may
  * speak plainly; who comes with TLS is judged by door_http().
@@ -51,7 +51,7 @@ enum uv_http_phase {
     UV_HTTP_SHAKING,
     UV_HTTP_STEP_DUE, /* `held` waits for a step of the handshake (uv_shake.h). */
     UV_HTTP_SERVING,
-    UV_HTTP_ASKING, /* A request waits for the door, or for its answer; `held` is what came behind it. */
+    UV_HTTP_ASKING, /* For the door or an answer; `held` came behind it. */
 };
 
 enum uv_http_header {

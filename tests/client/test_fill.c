@@ -1,4 +1,5 @@
-/* tests/client/test_fill.c - kv_fill() against a server that says what it is told to. */
+/* tests/client/test_fill.c - kv_fill() against a server that says what it is told
+ * to. */
 #include <math.h>
 
 #include "client/fill.h"

@@ -1,4 +1,5 @@
-/* tests/server/test_lane.c - who is in which lane, its room, and the time that it waits. */
+/* tests/server/test_lane.c - who is in which lane, its room, and the time that it
+ * waits. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,8 +1,8 @@
 /* tests/sim/feed.h - numbered keys: who reads on behind his offset misses none.
  *
  * The clients of the banks also add to one feed, and follow it. A new key must lie
- * behind all that its client knew when he asked, and each key that he was told must come
- * by when he reads on.
+ * behind all that its client knew when he asked, and each key that he was told must
+ * come by when he reads on.
  *
  * Threads:  one.
  */
