@@ -24,8 +24,9 @@ enum {
     IN_BYTES_MAX = KV_RESPONSE_BYTES_MAX + 2 * CONN_READ_BYTES,
     IN_BYTES_KEPT = 4 * CONN_READ_BYTES, /* Of memory, while idle. */
     CAUSE_PART_MAX = 96,
-    GREETING_MSGID = UINT32_MAX - 1, /* No call's: those come after that round. */
 };
+
+#define GREETING_MSGID (UINT32_MAX - 1) /* No call's: those come after that round. */
 
 static void conn_connect(struct kv_conn *conn);
 static void conn_greet(struct kv_conn *conn);
