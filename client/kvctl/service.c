@@ -260,7 +260,10 @@ static int list_tell(struct follow *f)
         buf_append_bytes(&f->told, kv_bytes_str(address));
         buf_append(&f->told, "\n", 1);
     }
-    is_same = f->has_told && kv_bytes_equal(buf_bytes(&before), buf_bytes(&f->told));
+    is_same =
+        f->has_told && (f->told.data == NULL
+                            ? before.len == 0
+                            : kv_bytes_equal(buf_bytes(&before), buf_bytes(&f->told)));
     buf_close(&before);
     if (f->told.error != 0 || is_same) {
         return f->told.error != 0 ? ctl_fail(CTL_DATA, "no memory for the list")
