@@ -138,6 +138,7 @@ static struct kv_bytes dump(struct fake_run *f, struct kv_bytes head, uint32_t f
     struct kv_bytes answers;
     struct resp_item item;
 
+    KV_ASSERT(head.data != NULL);
     kv_put_u32be(asked, from);
     memcpy(asked + 4, head.data, head.len);
     fake_run_add_with(f, "bf.dump f", kv_bytes(asked, 4 + head.len));
