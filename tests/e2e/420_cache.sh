@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/420_cache.sh - kvctl cache: of many processes one runs the command.
 . "$(dirname "$0")/lib.sh"
-plan 27
+plan 29
 
 # Runs are counted where no leader can change: each change may cost another one.
 ok "a node starts" up 1
@@ -80,6 +80,18 @@ within 60 has_runs killed 2
 crowd_end killed
 is "a filler that is killed is replaced" "5 value" printed killed
 is "by one" 2 runs killed
+
+sanitize=()
+[ "${BIN##*/}" != asan ] || sanitize=('-fsanitize=address,undefined')
+ok "a program with kv_fill() is built" gcc -I. "${sanitize[@]}" "$e2e/client_fill.c" "$BIN/libkv.a" \
+  -o "$work/fill" -luv -lmsgpackc -lssl -lcrypto
+pids=()
+for way in loop wait loop wait loop wait; do
+  "$work/fill" "$KVCTL_ENDPOINTS" program $way >> "$work/program.out" &
+  pids+=($!)
+done
+crowd_end program
+is "33 calls in six processes compute once" "1 computed 33 value" printed program
 
 nodes_end
 ok "three nodes start" up 3
