@@ -117,6 +117,7 @@ static void one_computes_and_the_others_wait_for_it(void **state)
     struct net_client *waiters[NODES];
     uint64_t token = token_of(net, KEY);
 
+    portion_set(NODES); /* So many may wait. */
     assert_in_range(token, 1, (uint64_t)1 << 53);
     assert_int_equal(token_of(net, KEY), 0);
     for (uint32_t i = 0; i < NODES; i++) {
@@ -134,6 +135,7 @@ static void one_computes_and_the_others_wait_for_it(void **state)
     }
     assert_false(is_stored(net, KEY, token));
     assert_int_equal(leader_group(net)->fills.keys.count, 0);
+    portion_set(0);
 }
 
 static void waits_and_tokens_end_in_their_time(void **state)
