@@ -541,10 +541,10 @@ lint: ## shellcheck over all scripts, clang-tidy over all C files
 check: ## before each commit: format, tidy, build, unit
 	@BUILD='$(BUILD)' scripts/ladder.sh check
 
-test: ## install what is missing and run the ladder, 11 minutes on two cores
+test: ## install what is missing and run the ladder, 15 minutes on two cores
 	@BUILD='$(BUILD)' scripts/ladder.sh test
 
-ci: ## what .ci/run does: test, then the longer rungs, within an hour
+ci: ## what .ci/run does: test, then the longer rungs, some 70 minutes
 	@BUILD='$(BUILD)' .ci/run
 
 stats: ## lines, asserts, comments per folder
