@@ -5,7 +5,7 @@
 #include "client/kvctl/backup_take.h"
 
 enum {
-    ASK_PAUSE_PAGES = 3, /* A pause lasts as long as so many pages. */
+    ASK_PAUSE_PAGES = 6, /* A pause lasts as long as so many pages. */
     ASK_PAUSE_US_MAX = 1000 * 1000,
     ASK_TIMEOUTS = 3, /* For a request, once the backup is under way. */
     ASK_RETRY_US = 100 * 1000,
