@@ -2,8 +2,8 @@
  *
  *   client_fill ENDPOINTS KEY loop|wait
  *
- * Prints "computed" for each computation, and the value for each call: ten on a loop, or
- * one that blocks.
+ * Prints "computed" for each computation, and the value for each call: ten on a loop,
+ * or one that blocks.
  */
 #include <stdio.h>
 #include <uv.h>
