@@ -163,14 +163,14 @@ uint32_t demo_together(const struct demo_view *v)
     return count;
 }
 
-/* Its addresses are those of a node that serves, so that they work. */
+/* Its addresses are those of the node that is best off, so that they work. */
 static void head_draw(struct page *p, const struct demo_view *v)
 {
     const struct demo_node_view *n = &v->nodes[1];
     char folder[TEXT_BYTES / 2], text[TEXT_BYTES];
 
-    for (uint32_t id = v->nodes_count; id >= 1; id--) {
-        n = v->nodes[id].state == DEMO_SERVES ? &v->nodes[id] : n;
+    for (uint32_t id = 2; id <= v->nodes_count; id++) {
+        n = v->nodes[id].state < n->state ? &v->nodes[id] : n;
     }
     typed_escape(v->folder, folder, sizeof folder);
     line_new(p, RANK_HEAD);

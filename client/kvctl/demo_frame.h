@@ -16,7 +16,7 @@ enum {
     DEMO_FRAME_BYTES_MAX = 64 * 1024,
 };
 
-/* From DEMO_CUT on it is of no use to the others. */
+/* From best to worst. From DEMO_CUT on it is of no use to the others. */
 enum demo_state {
     DEMO_SERVES,
     DEMO_STARTS,

@@ -2,6 +2,7 @@
 #include "client/kvctl/demo_term.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
@@ -56,6 +57,22 @@ static void show(const void *bytes, size_t len)
     }
 }
 
+/* Gives the terminal what it takes at once of the last frame. True: it has all. The
+ * descriptor's flags are the shell's too, so they are changed for this write only. */
+static bool frame_offer(struct term *t)
+{
+    int flags = t->shown < t->codes.len ? fcntl(STDOUT_FILENO, F_GETFL) : -1;
+
+    if (flags >= 0 && fcntl(STDOUT_FILENO, F_SETFL, flags | O_NONBLOCK) == 0) {
+        ssize_t wrote =
+            write(STDOUT_FILENO, t->codes.data + t->shown, t->codes.len - t->shown);
+
+        (void)fcntl(STDOUT_FILENO, F_SETFL, flags);
+        t->shown += wrote > 0 ? (size_t)wrote : 0;
+    }
+    return t->shown == t->codes.len;
+}
+
 /* Also when it is ours already: a shell sets its own modes while kvctl is stopped. */
 static bool term_take(struct term *t)
 {
@@ -69,14 +86,15 @@ static bool term_take(struct term *t)
     }
     if (!t->is_taken) {
         t->before = now;
+        buf_init(&t->codes, DEMO_FRAME_BYTES_MAX);
     }
     t->is_taken = true;
     now.c_lflag &= ~(tcflag_t)(ICANON | ECHO);
-    now.c_iflag &= ~(tcflag_t)IXON; /* Ctrl-S would stop the nodes' proxy, too. */
+    now.c_iflag &= ~(tcflag_t)IXON; /* Ctrl-S would freeze the screen. */
     now.c_cc[VMIN] = 0;
     now.c_cc[VTIME] = 0;
     (void)tcsetattr(STDIN_FILENO, TCSANOW, &now);
-    show(enter, sizeof enter - 1);
+    buf_append(&t->codes, enter, sizeof enter - 1);
     return true;
 }
 
@@ -100,24 +118,27 @@ static struct demo_screen screen_now(void)
 void term_draw(struct term *t, const struct demo_view *v)
 {
     struct demo_screen screen = screen_now();
-    struct buf frame, codes;
+    struct buf frame, *codes = &t->codes;
 
-    if (!term_take(t)) {
+    if (!term_take(t) || !frame_offer(t)) {
         return;
     }
     /* Erasing behind a line that is full would take its last character. */
     screen.columns--;
     buf_init(&frame, DEMO_FRAME_BYTES_MAX);
-    buf_init(&codes, DEMO_FRAME_BYTES_MAX);
+    buf_reset(codes);
+    t->shown = 0;
     demo_frame(v, &screen, &frame);
-    buf_append_bytes(&codes, kv_bytes_str("\033[H"));
+    buf_append_bytes(codes, kv_bytes_str("\033[H"));
     for (size_t i = 0; i < frame.len; i++) {
-        buf_append_bytes(&codes, frame.data[i] == '\n' ? kv_bytes_str("\033[K\r\n")
-                                                       : kv_bytes(frame.data + i, 1));
+        buf_append_bytes(codes, frame.data[i] == '\n' ? kv_bytes_str("\033[K\r\n")
+                                                      : kv_bytes(frame.data + i, 1));
     }
-    buf_append_bytes(&codes, kv_bytes_str("\033[J"));
-    show(codes.data, codes.error == 0 ? codes.len : 0);
-    buf_close(&codes);
+    buf_append_bytes(codes, kv_bytes_str("\033[J"));
+    if (codes->error != 0) {
+        buf_reset(codes);
+    }
+    (void)frame_offer(t);
     buf_close(&frame);
 }
 
@@ -139,9 +160,16 @@ int term_read(const struct term *t, uint8_t *out, size_t room)
 void term_leave(struct term *t)
 {
     if (t->is_taken && is_foreground()) {
+        if (t->shown < t->codes.len) {
+            show(t->codes.data + t->shown, t->codes.len - t->shown);
+        }
         show(leave, sizeof leave - 1);
         (void)tcflush(STDIN_FILENO, TCIFLUSH); /* Those keys were not for the shell. */
         (void)tcsetattr(STDIN_FILENO, TCSANOW, &t->before);
     }
+    if (t->is_taken) {
+        buf_close(&t->codes);
+    }
+    t->shown = 0;
     t->is_taken = false;
 }

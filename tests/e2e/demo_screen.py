@@ -97,12 +97,16 @@ def keys(d):
     d.shows(r"> node 1 +cut off")
     other = d.shows(r"--endpoints (\S+) status")[1]
     put = subprocess.run([KVCTL, "--endpoints", other, "--timeout", "60s", "put", "k", "v"],
-                         stdout=subprocess.DEVNULL, check=False)
+                         capture_output=True, text=True, check=False)
+    if put.returncode != 0:
+        print(f"put at {other}: status {put.returncode}\n{put.stderr}{d.frame()}")
     ok("the address on the screen is that of a node that serves", put.returncode == 0)
+    termios.tcflow(d.slave, termios.TCOOFF)
     d.type(b"b")
     get = [KVCTL, "--endpoints", first, "get", "k", "--level", "stale"]
-    ok("b joins the node again: it learns what it missed",
+    ok("b joins the node again: it learns what it missed, though the terminal takes no output",
        d.wait(lambda: subprocess.run(get, capture_output=True, check=False).returncode == 0))
+    termios.tcflow(d.slave, termios.TCOON)
     d.type(b"k\033[Bp")
     ok("it says that the majority is gone",
        d.shows(r"node 1 +killed.*\n > node 2 +paused(.|\n)*No majority: 2 of 3"))
