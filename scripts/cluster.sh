@@ -7,7 +7,7 @@
 #   cluster.sh wipe       stop all nodes and delete their data
 #   cluster.sh start I    start one node, do not wait
 #   cluster.sh stop I     end one node cleanly
-#   cluster.sh kill I     end one node with SIGKILL
+#   cluster.sh kill I...  end nodes with SIGKILL, and wait until they are gone
 #   cluster.sh wait       wait until every group has a leader
 #   cluster.sh table      print the nodes
 #
@@ -89,6 +89,30 @@ pid_of() {
     is_node "$1" "$pid" && echo "$pid" && return
   done
   return 1
+}
+
+# Is this a kvd on its way out: killed, or without its memory already? It has its ports and
+# its lock until the last thread has ended, which a busy disk delays.
+is_dying() {
+  local status
+  [[ $1 =~ ^[0-9]+$ ]] || return 1
+  { read -r -d '' status < "/proc/$1/status"; } 2> /dev/null
+  [[ ${status:-} == Name:?kvd$'\n'* && $status != *State:?Z*Threads:?1$'\n'* ]] || return 1
+  [[ $status != *VmSize:* ]] && return
+  [[ $status =~ ShdPnd:.[0-9a-f]*([0-9a-f]{3}) ]] && ((0x${BASH_REMATCH[1]} & 0x100)) # SIGKILL
+}
+
+# Waits while node I is dying, 20 s at most.
+outlive() {
+  local file pid
+  for file in "$dir/n$1/pid" "$dir/n$1/data/LOCK"; do
+    pid=
+    { read -r pid < "$file"; } 2> /dev/null
+    for _ in {1..200}; do
+      is_dying "$pid" || break
+      sleep 0.1
+    done
+  done
 }
 
 # Was it removed from the cluster (kvctl node remove)? It says so before it ends, and then
@@ -212,14 +236,23 @@ uptime_s() {
   echo "${up%.*}"
 }
 
-# Waits until every node says that each of its groups has a leader.
+# Waits until every node says that each of its groups has a leader. The nodes that are named
+# ran before: they may have been about to stop, and are then started, once.
 wait_ready() {
-  local limit=${READY_SECONDS:-60} start i waiting said=0
+  local limit=${READY_SECONDS:-60} start i waiting said=0 found=" $* "
   start=$(uptime_s)
   while :; do
     waiting=
     for ((i = 1; i <= nodes; i++)); do
       removed $i && continue
+      if [[ $found == *" $i "* ]] && ! pid_of $i > /dev/null; then
+        found=${found/ $i / }
+        outlive $i
+        removed $i && continue
+        ports_free $i
+        echo "node $i has ended meanwhile; starting it"
+        start $i
+      fi
       if ! pid_of $i > /dev/null; then
         echo "node $i ended while starting; the end of $CLUSTER_DIR/n$i/log:" >&2
         tail -n 15 "$dir/n$i/log" >&2
@@ -385,7 +418,7 @@ grow() {
 }
 
 up() {
-  local i to_start='' wanted=''
+  local i to_start='' wanted='' running=()
   case ${asked_secure,,} in
     '') ;;
     1 | yes | true | on) asked_secure=1 ;;
@@ -439,7 +472,9 @@ up() {
 
   [ -x "$kvd" ] || die "$BIN/kvd does not exist; build it with: make"
   for ((i = 1; i <= nodes; i++)); do
-    pid_of $i > /dev/null && continue
+    outlive $i
+    pid_of $i > /dev/null && running+=("$i") && continue
+    outlive $i # It may have ended by itself just now.
     removed $i && continue
     ports_free $i
     to_start="$to_start $i"
@@ -452,7 +487,7 @@ up() {
       start "$i"
     done
   fi
-  wait_ready || exit 1
+  wait_ready "${running[@]}" || exit 1
   [ "$asked_secure" != 1 ] || door_move
   if [ -n "$wanted" ]; then
     grow "$wanted"
@@ -506,6 +541,7 @@ end() {
     sleep 0.1
   done
   for i in "$@"; do
+    outlive "$i"
     # A process that ends has no command line any more, and gives its lock back last.
     for _ in {1..50}; do
       in_use "$i" || break
@@ -543,20 +579,25 @@ case ${1:-} in
     ;;
   start | stop | kill)
     need
-    number node "${2:-x}"
-    if [ "$2" -lt 1 ] || [ "$2" -gt "$nodes" ]; then
-      die "there is no node $2, only 1 to $nodes" 2
-    fi
+    for node in "${2:-x}" "${@:3}"; do
+      number node "$node"
+      if [ "$node" -lt 1 ] || [ "$node" -gt "$nodes" ]; then
+        die "there is no node $node, only 1 to $nodes" 2
+      fi
+    done
     case $1 in
-      start) pid_of "$2" > /dev/null || { ports_free "$2" && start "$2"; } ;;
+      start)
+        outlive "$2"
+        pid_of "$2" > /dev/null || { ports_free "$2" && start "$2"; }
+        ;;
       stop) end TERM "$2" ;;
-      kill) end KILL "$2" ;;
+      kill) end KILL "${@:2}" ;;
     esac
     ;;
   wait) need && wait_ready ;;
   table) need && table ;;
   *)
-    echo "usage: cluster.sh up|down|wipe|start I|stop I|kill I|wait|table" >&2
+    echo "usage: cluster.sh up|down|wipe|start I|stop I|kill I...|wait|table" >&2
     exit 2
     ;;
 esac

@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/120_start_stop.sh - banner, refusals at start, clean shutdown.
 . "$(dirname "$0")/lib.sh"
-plan 24
+plan 26
 
 ok "three nodes start" up 3
 banner() { head -n 30 "$CLUSTER_DIR/n1/log" | grep -qF "$1"; }
@@ -33,6 +33,16 @@ kvd_fails "another node's data directory is refused" "belongs to node 2, not to 
 kvd_fails "a taken port is named" "$(client_port 1): cannot listen" --id 1 --data-dir "$work/new" \
   --initial-cluster "1=127.0.0.1:$(client_port 1):$((free + 1))"
 ok "node 2 comes back" up 3
+signalled() { # SIGNAL: node 2 gets it, and up follows at once.
+  local old
+  old=$(cat "$CLUSTER_DIR/n2/pid")
+  kill "-$1" "$old"
+  [ "$1" = KILL ] || within 60 is_stopping || return 1
+  up 3 && [ "$(cat "$CLUSTER_DIR/n2/pid")" != "$old" ]
+}
+is_stopping() { ! curl -fsS "http://127.0.0.1:$(http_port 2)/readyz"; }
+ok "also if it is still dying when up looks" signalled KILL
+ok "or still stopping" signalled TERM
 
 next_steps() { cluster up | grep -q "make wipe CLUSTER_DIR=$CLUSTER_DIR "; }
 ok "the next steps name this cluster, not another one" next_steps
