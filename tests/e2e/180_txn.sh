@@ -28,7 +28,7 @@ ports() { echo "$(client_port 1),$(client_port 2),$(client_port 3)"; }
 bank=$!
 sleep 2
 node=$(busiest)
-kill -9 "$(cat "$CLUSTER_DIR/n$node/pid")"
+cluster kill "$node"
 sleep 2
 ok "a killed node comes back" up 3
 sum() { wait "$bank" && cat "$work/bank.out"; }

@@ -128,7 +128,7 @@ ok "an election shows who leads" leader
 ctl lock l --ttl 2s --wait 20s -- sh -c 'trap "exit 9" TERM; while :; do sleep 0.1; done' 2> /dev/null &
 holder=$!
 sleep 1
-kill -9 "$(cat "$CLUSTER_DIR/n1/pid")" "$(cat "$CLUSTER_DIR/n2/pid")"
+cluster kill 1 2
 lost() { wait "$holder"; [ $? -eq 9 ]; }
 ok "a command ends when nobody confirms its lock" lost
 gives_up() { ctl lock l "$@" -- true 2> "$work/err"; [ $? -ge 3 ]; }

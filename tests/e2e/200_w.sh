@@ -16,12 +16,12 @@ exits "a W below the majority is refused" 4 ctl cluster set-w 1 --group 1
 exits "there is no such group" 2 ctl cluster set-w 2 --group 999
 node=$(busiest)
 other=$((node % 3 + 1))
-kill -9 "$(cat "$CLUSTER_DIR/n$other/pid")"
+cluster kill "$other"
 exits "with a node down nothing is acknowledged" 5 ctl --timeout 2s put k 2
 ok "the node comes back" up 3
 ok "W goes down again" ctl --timeout 10s cluster set-w majority
 ok "a write can ask for all three" ctl --timeout 10s put --w 3 k 3
-kill -9 "$(cat "$CLUSTER_DIR/n$other/pid")"
+cluster kill "$other"
 exits "which it does not get with a node down" 5 ctl --timeout 2s put --w 3 k 4
 ok "and is told how many hold it" grep "done, but of the 3 replicas asked for only 2" "$work/exits.out"
 is "but it is applied, and others go on" 4 ctl --timeout 10s get k

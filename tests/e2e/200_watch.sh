@@ -79,7 +79,7 @@ writes() {
     case $i in
       15|30|45)
         victim=$((i / 15))
-        kill -9 "$(cat "$CLUSTER_DIR/n$victim/pid")"
+        cluster kill "$victim"
         sleep 1
         up 3 > /dev/null || return 1 ;;
     esac
@@ -93,7 +93,7 @@ is "each once and in order" "$(seq 60)" sh -c "sed 's/^put n //; s/ rev=.*//' '$
 # Told of one node only, and that one dies.
 KVCTL_ENDPOINTS="127.0.0.1:$(client_port 1)" watch "$work/left" --count 1 left
 sleep 1
-kill -9 "$(cat "$CLUSTER_DIR/n1/pid")"
+cluster kill 1
 "$KVCTL" --endpoints "127.0.0.1:$(client_port 2)" put left 1 > /dev/null
 wait $watcher
 is "a watch leaves the only node that it was told of" "put left 1" sed 's/ rev=.*//' "$work/left"

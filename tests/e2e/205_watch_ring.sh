@@ -32,7 +32,7 @@ writes() {
     round "$i" || return 1
     case $i in
       2 | 4 | 6)
-        kill -9 "$(cat "$CLUSTER_DIR/n$((i / 2))/pid")"
+        cluster kill $((i / 2))
         sleep 1
         up 5 > /dev/null || return 1
         ;;

@@ -26,9 +26,9 @@ exits "an empty prefix is refused" 2 ctl del --prefix ""
 is "many steps delete a prefix" '{"deleted":19990,"complete":true}' ctl -o json del --prefix user/
 is "and nothing else" 1 count
 ok "keys are there again" fill 3000
-kill -9 "$(cat "$CLUSTER_DIR/n2/pid")"
+cluster kill 2
 is "with a node dead the rest is deleted" 2500 ctl --timeout 20s del --range user/00500 user/03000
-kill -9 "$(cat "$CLUSTER_DIR/n3/pid")"
+cluster kill 3
 no_quorum() { # What a leader had in its log before it was alone may still be done.
   ctl --timeout 2s del --prefix user/ 2> "$work/del.err"
   case $? in 4 | 5) ;; *) return 1 ;; esac

@@ -42,7 +42,7 @@ exits "what the transaction set ended" 1 ctl get '{t}a'
 is "and its neighbour stays" 2 ctl get '{t}b'
 
 for i in $(seq 20); do ctl put --ttl 5s "all/$i" x; done
-kill -9 "$(cat "$CLUSTER_DIR/n1/pid")"
+cluster kill 1
 count() { ctl export all/ | wc -l; }
 is "a node dies, and no key ends before its time" 20 count
 sleep 6

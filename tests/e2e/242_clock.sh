@@ -49,7 +49,7 @@ ok "three nodes start" up 3
 ok "keys for an hour are put" put_all hour 1h
 restart() { # NODE MS: it dies, and comes back with a clock of its own.
   clock "own$1" "$2"
-  kill -9 "$(cat "$CLUSTER_DIR/n$1/pid")"
+  cluster kill "$1"
   KVLAYER_STATE=$work/own$1 up 3
 }
 ok "a node dies and comes back a day ahead" restart 1 $day
@@ -57,7 +57,7 @@ ok "another one a day behind" restart 2 -$day
 ok "the third one ten days ahead" restart 3 $((10 * day))
 is "keys for an hour stay" 8 hours
 ok "keys for a second end" seconds_end
-ok "the node that leads most dies" kill -9 "$(cat "$CLUSTER_DIR/n$(busiest)/pid")"
+ok "the node that leads most dies" cluster kill "$(busiest)"
 is "with other leaders keys for an hour stay" 8 hours
 ok "and keys for a second end" seconds_end
 is "a write is done once all the same" "1 1" \

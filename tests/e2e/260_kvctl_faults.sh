@@ -12,7 +12,7 @@ is "nor a quorum read" 1 ctl --timeout 2s get --level quorum k
 ok "nor a write" ctl --timeout 2s put k 2
 kill -CONT "$first"
 sleep 1
-kill -9 "$first" "$(cat "$CLUSTER_DIR/n2/pid")"
+cluster kill 1 2
 # timed STATUS COMMAND...: that exit status, and not before the deadline of 1 s: a node
 # is there and says that there is no leader.
 timed() {
@@ -30,7 +30,7 @@ ok "so is a quorum read" timed 4 ctl --timeout 1s get --level quorum k
 # 5 where it was sent to a leader whose death was not known yet.
 write() { timed 4 ctl --timeout 1s put k 3 || timed 5 ctl --timeout 1s put k 3; }
 ok "a write ends at the deadline" write
-kill -9 "$(cat "$CLUSTER_DIR/n3/pid")"
+cluster kill 3
 exits "with none of three no endpoint can be reached" 3 ctl --timeout 1s get k
 ok "they come back" up 3
 done_testing

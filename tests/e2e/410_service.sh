@@ -8,7 +8,7 @@ lists() { grep -c '' "$work/heard"; }
 ends_with() { wait "$1"; [ $? -eq "$2" ]; }
 rev_of() { ctl get -o json "$1" | jq .rev; }
 is_gone() { ! ctl get "$1"; }
-has_changed() { local now; now=$(rev_of "$1") && [ -n "$now" ] && [ "$now" != "$2" ]; }
+has_changed() { [ "$(rev_of "$1")" -gt "$2" ]; } # A key that is not there has revision 0.
 touched() { [ "$(ctl get -o json "$1" | jq .ttl_ms)" -gt "$2" ]; }
 
 plan 31
@@ -53,7 +53,7 @@ ok "one that is killed goes after its time" within 20 heard '[10.0.0.7:80]'
 before=$(lists)
 rev=$(rev_of '{svc/web}/10.0.0.7:80')
 for i in 1 2 3; do
-  kill -9 "$(cat "$CLUSTER_DIR/n$i/pid")"
+  cluster kill "$i"
   ctl touch --timeout 20s '{svc/web}/10.0.0.7:80' 8s
   within 20 touched '{svc/web}/10.0.0.7:80' 8000 || echo "not touched without node $i" >> "$work/heard"
   up 3 > /dev/null

@@ -97,11 +97,15 @@ nodes_end
 ok "three nodes start" up 3
 KVCTL_ENDPOINTS=$(endpoints)
 ctl put herd value > /dev/null
-leader=$(ctl get herd -o json | "$python" -c 'import json, sys; print(json.load(sys.stdin)["at"]["group"])')
-leader=$(ctl status -o json | "$python" -c 'import json, sys
-print(next(g["leader"] for g in json.load(sys.stdin)["groups"] if g["id"] == int(sys.argv[1])))' "$leader")
+group=$(ctl get herd -o json | "$python" -c 'import json, sys; print(json.load(sys.stdin)["at"]["group"])')
+leader_find() {
+  leader=$(ctl status -o json | "$python" -c 'import json, sys
+print(next(g["leader"] for g in json.load(sys.stdin)["groups"] if g["id"] == int(sys.argv[1])))' "$group") &&
+    [ "$leader" -gt 0 ]
+}
 crowd '{herd}lost' 10
 within 30 has_runs '{herd}lost' 1
+within 30 leader_find # Only now: in a new cluster leaders still move.
 cluster kill "$leader" > /dev/null
 ok "the next leader lets another one run it" within 60 has_runs '{herd}lost' 2
 crowd_end '{herd}lost'

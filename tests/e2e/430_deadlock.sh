@@ -113,7 +113,7 @@ is "the next one ends the deadlock" "0 1" statuses p q
 
 go ann
 ok "the follower hears of the next leader" within 60 lines 3
-ok "the node is back" cluster start "$dead"
+ok "the node is back" up 3
 ok "another one is killed" cluster kill $((dead % 3 + 1))
 campaign cat
 within 60 waiting 1
