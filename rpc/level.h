@@ -23,13 +23,14 @@
     X(LEVEL_REDIS, 5, "Redis clients, filters: the entries RUN, the frame CHANNELS")  \
     X(LEVEL_USERS, 6, "users: entries USER_SET, AUDIT_SEAL; user.fetch; option by")   \
     X(LEVEL_NOTES, 7, "backups: map with \"v\": 4; option restore; bf.dump, bf.load") \
-    X(LEVEL_PATTERNS, 8, "numbered keys, kv.touch, fill tokens, waits of locks")
+    X(LEVEL_PATTERNS, 8, "numbered keys, kv.touch, fill tokens, waits of locks")      \
+    X(LEVEL_CROSS, 9, "transactions over all keys: the entries TXN_*, methods txn.*")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),
     LEVEL_MAP(LEVEL_ENUM)
 #undef LEVEL_ENUM
-    LEVEL_NEWEST = LEVEL_PATTERNS,
+    LEVEL_NEWEST = LEVEL_CROSS,
 };
 
 #endif

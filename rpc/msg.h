@@ -55,8 +55,7 @@ enum rpc_type {
     X(RPC_CLUSTER_STATUS, "cluster.status", NODE, 0, NODE, LOGIN, P_NONE)              \
     X(RPC_CLUSTER_MAP, "cluster.map", NODE, 0, NODE, LOGIN, P_NONE)                    \
     X(RPC_CLUSTER_SET_W, "cluster.set_w", GROUP, WRITE, ANY, ADMIN, P_GROUP, P_W)      \
-    X(RPC_KV_TXN, "kv.txn", KEYS, ONCE | TELLS, WRITE, LOGIN, P_COMPARE, P_THEN,       \
-      P_ELSE)                                                                          \
+    X(RPC_KV_TXN, "kv.txn", KEYS, ONCE | TELLS, TXN, LOGIN, P_COMPARE, P_THEN, P_ELSE) \
     X(RPC_KV_ADD, "kv.add", KEY, ONCE, APPEND, WRITE, P_KEY, P_VALUE)                  \
     X(RPC_KV_WATCH, "kv.watch", WATCH, 0, WATCH, WATCH, P_WATCHED)                     \
     X(RPC_KV_UNWATCH, "kv.unwatch", NODE, 0, NODE, LOGIN, P_WATCH)                     \
@@ -118,7 +117,12 @@ enum rpc_type {
     X(RPC_AUDIT_SEALS, "audit.seals", GROUP, 0, ANY, ADMIN, P_NODE)                    \
     X(RPC_LOCK_WAITS, "lock.waits", GROUP, 0, ANY, NODE, P_VALUE)                      \
     X(RPC_CLUSTER_WAITS, "cluster.waits", NODE, 0, NODE, LOGIN, P_NONE)                \
-    X(RPC_CLUSTER_FACTS, "cluster.facts", NODE, 0, NODE, LOGIN, P_NONE)
+    X(RPC_CLUSTER_FACTS, "cluster.facts", NODE, 0, NODE, LOGIN, P_NONE)                \
+    X(RPC_TXN_PREPARE, "txn.prepare", PART, WRITE, PREPARE, NODE, P_RUN)               \
+    X(RPC_TXN_DECIDE, "txn.decide", PART, ONCE, WRITE, NODE, P_RUN)                    \
+    X(RPC_TXN_END, "txn.end", PART, WRITE | FREES, END, NODE, P_RUN)                   \
+    X(RPC_TXN_ASK, "txn.ask", PART, 0, ANY, NODE, P_RUN)                               \
+    X(RPC_TXN_READ, "txn.read", PART, 0, ANY, NODE, P_RUN)
 
 enum rpc_method {
     RPC_UNKNOWN = 0, /* A method that this version has never heard of. */
@@ -140,6 +144,10 @@ enum rpc_method {
     RPC_BF_RESERVE: case RPC_BF_ADD: case RPC_BF_MADD: case RPC_BF_EXISTS:         \
     case RPC_BF_MEXISTS: case RPC_BF_INFO: case RPC_BF_DUMP: case RPC_BF_LOAD:     \
     case RPC_REDIS_READ: case RPC_REDIS_WRITE
+/* The same for all of RPC_KIND_PART. */
+#define RPC_PARTS                                                                  \
+    RPC_TXN_PREPARE: case RPC_TXN_DECIDE: case RPC_TXN_END: case RPC_TXN_ASK:      \
+    case RPC_TXN_READ
 /* The same for all of RPC_KIND_LOCK. */
 #define RPC_LOCKS                                                                  \
     RPC_LOCK_ACQUIRE: case RPC_LOCK_KEEPALIVE: case RPC_LOCK_RELEASE:              \
@@ -167,12 +175,13 @@ enum rpc_needs {
 enum rpc_kind {
     RPC_KIND_NODE,  /* Any node, by itself. */
     RPC_KIND_KEY,   /* The group of a key. */
-    RPC_KIND_KEYS,  /* The group of several keys, which share a slot. */
+    RPC_KIND_KEYS,  /* The group of the first of several keys. */
     RPC_KIND_RANGE, /* All groups, each for its part; any node joins the answers. */
     RPC_KIND_LOCK,  /* The group of a lock, semaphore or election. */
     RPC_KIND_GROUP, /* The group that the request names. */
     RPC_KIND_WATCH, /* Any node with replicas of what is watched. */
     RPC_KIND_RUN,   /* The group of a slot, which evaluates Redis commands. */
+    RPC_KIND_PART,  /* The group that a node asks for its part of a transaction. */
 };
 
 /* X(name, wire name). How fresh a read must be (docs/promises.md). */

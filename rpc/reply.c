@@ -384,8 +384,33 @@ void rpc_reply_txn(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                    bool succeeded, uint64_t rev, const struct rpc_txn_result *results,
                    uint32_t results_count)
 {
+    rpc_reply_txn_more(b, msgid, at, succeeded, rev, results, results_count,
+                       &(struct rpc_txn_more){0});
+}
+
+void rpc_reply_txn_more(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                        bool succeeded, uint64_t rev,
+                        const struct rpc_txn_result *results, uint32_t results_count,
+                        const struct rpc_txn_more *more)
+{
     KV_ASSERT(results_count <= KV_TXN_OPS_MAX);
-    reply_begin_at(b, msgid, 4, at);
+    reply_begin_at(b, msgid, (more->ats_count > 0 ? 7u : 4u) + (more->vote.len > 0),
+                   at);
+    if (more->ats_count > 0) {
+        pack_str(b, "ats");
+        pack_array(b, more->ats_count);
+        for (uint32_t i = 0; i < more->ats_count; i++) {
+            reply_pack_at(b, &more->ats[i]);
+        }
+        pack_str(b, "tries");
+        pack_uint(b, more->tries);
+        pack_str(b, "waited_ms");
+        pack_uint(b, more->waited_ms);
+    }
+    if (more->vote.len > 0) {
+        pack_str(b, "value");
+        pack_bin(b, more->vote);
+    }
     pack_str(b, "succeeded");
     pack_bool(b, succeeded);
     reply_pack_rev(b, rev);

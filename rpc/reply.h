@@ -168,6 +168,20 @@ void rpc_reply_txn(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                    bool succeeded, uint64_t rev, const struct rpc_txn_result *results,
                    uint32_t results_count);
 
+/* The same with more: of a transaction over groups, or of a method txn.*. */
+struct rpc_txn_more {
+    const struct rpc_at
+        *ats;           /* One per group that took part, the first group's first. */
+    uint32_t ats_count; /* 0: neither they nor the next two are sent. */
+    uint32_t tries;
+    uint32_t waited_ms;   /* Before the last try began. */
+    struct kv_bytes vote; /* txn.*; a node finds it in `value`. */
+};
+void rpc_reply_txn_more(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                        bool succeeded, uint64_t rev,
+                        const struct rpc_txn_result *results, uint32_t results_count,
+                        const struct rpc_txn_more *more);
+
 struct rpc_hello {
     struct kv_bytes server;  /* "kvd" */
     struct kv_bytes version; /* "0.1.0" */
@@ -310,43 +324,44 @@ struct rpc_reply {
     struct kv_bytes value;
     int64_t number;
     uint64_t rev;
-    struct rpc_list items;    /* range (rpc_reply_item_get()) */
-    struct kv_bytes next;     /* range, delrange */
-    struct rpc_list results;  /* txn (rpc_reply_result_get()) */
-    uint32_t node;            /* hello, status, map */
-    uint32_t proto;           /* hello */
-    uint64_t cluster;         /* hello, status, map */
-    uint64_t epoch;           /* status, map, upgrade, replace */
-    uint32_t cluster_level;   /* status, upgrade, replace: `level` */
-    uint32_t level_max;       /* status: what all nodes speak; 0: not known */
-    uint32_t differing;       /* status */
-    uint32_t moving;          /* status */
-    struct rpc_list joining;  /* status: nodes that are still to come, */
-    struct rpc_list leaving;  /* and that go (rpc_reply_node_get()). */
-    struct rpc_list away;     /* status: nodes whose replicas were placed elsewhere, */
-    struct rpc_list readers;  /* that only learn, */
-    struct rpc_list silent;   /* that are not heard, */
-    struct rpc_list silent_s; /* and for how long. */
-    uint32_t heal_ms;         /* status */
-    struct rpc_list moves;    /* moves (rpc_reply_move_get()) */
-    uint64_t bytes;           /* What changes the map, */
-    struct kv_bytes told;     /* and this. acquire: `deadlock` */
-    uint32_t w;               /* set_w */
-    uint32_t replicas;        /* writes with option w; replace; else 0 */
-    struct kv_bytes token;    /* Where one was asked for. */
-    uint64_t time_ms;         /* hello, session.open, .keepalive */
-    uint64_t session;         /* session.open */
-    bool closed;              /* session.close */
-    bool repeated;            /* put del cas incr: see rpc_at. */
-    uint64_t watch;           /* watch */
-    struct kv_bytes pos;      /* watch */
-    bool ended;               /* unwatch */
-    struct kv_bytes server;   /* hello */
-    struct kv_bytes version;  /* hello */
-    struct rpc_list groups;   /* status (rpc_reply_group_get()) */
-    struct rpc_list leaders;  /* map (rpc_reply_node_get()) */
-    struct kv_bytes user;     /* hello: who is logged in */
-    uint32_t door;            /* door: all of these by rpc_reply_door_get() */
+    struct rpc_list items;     /* range (rpc_reply_item_get()) */
+    struct kv_bytes next;      /* range, delrange */
+    struct rpc_list results;   /* txn (rpc_reply_result_get()) */
+    uint32_t tries, waited_ms; /* txn over groups; else 0 */
+    uint32_t node;             /* hello, status, map */
+    uint32_t proto;            /* hello */
+    uint64_t cluster;          /* hello, status, map */
+    uint64_t epoch;            /* status, map, upgrade, replace */
+    uint32_t cluster_level;    /* status, upgrade, replace: `level` */
+    uint32_t level_max;        /* status: what all nodes speak; 0: not known */
+    uint32_t differing;        /* status */
+    uint32_t moving;           /* status */
+    struct rpc_list joining;   /* status: nodes that are still to come, */
+    struct rpc_list leaving;   /* and that go (rpc_reply_node_get()). */
+    struct rpc_list away;      /* status: nodes whose replicas were placed elsewhere, */
+    struct rpc_list readers;   /* that only learn, */
+    struct rpc_list silent;    /* that are not heard, */
+    struct rpc_list silent_s;  /* and for how long. */
+    uint32_t heal_ms;          /* status */
+    struct rpc_list moves;     /* moves (rpc_reply_move_get()) */
+    uint64_t bytes;            /* What changes the map, */
+    struct kv_bytes told;      /* and this. acquire: `deadlock` */
+    uint32_t w;                /* set_w */
+    uint32_t replicas;         /* writes with option w; replace; else 0 */
+    struct kv_bytes token;     /* Where one was asked for. */
+    uint64_t time_ms;          /* hello, session.open, .keepalive */
+    uint64_t session;          /* session.open */
+    bool closed;               /* session.close */
+    bool repeated;             /* put del cas incr: see rpc_at. */
+    uint64_t watch;            /* watch */
+    struct kv_bytes pos;       /* watch */
+    bool ended;                /* unwatch */
+    struct kv_bytes server;    /* hello */
+    struct kv_bytes version;   /* hello */
+    struct rpc_list groups;    /* status (rpc_reply_group_get()) */
+    struct rpc_list leaders;   /* map (rpc_reply_node_get()) */
+    struct kv_bytes user;      /* hello: who is logged in */
+    uint32_t door;             /* door: all of these by rpc_reply_door_get() */
     uint64_t until_ms;
     struct rpc_list authorities;
     struct kv_bytes strangers;

@@ -20,6 +20,7 @@ enum field_kind {
     FIELD_HEX64,
     FIELD_VALUE,   /* nil, str or bin; an int for kv.incr */
     FIELD_AT,      /* one at, or a list of them for kv.range and kv.delrange */
+    FIELD_ATS,     /* txn over groups: a list of them */
     FIELD_DELETED, /* an int of kv.delrange, else bool */
     FIELD_ITEMS,
     FIELD_GROUPS, /* status: maps with a leader; map: passed over */
@@ -95,6 +96,9 @@ enum field_kind {
     X(authorities, FIELD_AUTHORITIES, authorities) \
     X(strangers, FIELD_BYTES, strangers)           \
     X(trace, FIELD_TRACE, trace)                   \
+    X(ats, FIELD_ATS, ats)                         \
+    X(tries, FIELD_U32, tries)                     \
+    X(waited_ms, FIELD_U32, waited_ms)             \
     X(told, FIELD_BYTES, told)
 
 enum field {
@@ -116,7 +120,8 @@ static const struct field_row {
 #undef FIELD_ROW
 };
 
-_Static_assert(FIELDS_COUNT <= 64, "each field has a bit");
+/* Only the first 64 can be required. */
+_Static_assert(FIELDS_COUNT <= 128, "each field has a bit");
 
 #define FBIT(name) ((uint64_t)1 << F_##name)
 
@@ -168,6 +173,8 @@ static uint64_t field_required(enum rpc_method method)
         return FBIT(at) | FBIT(key) | FBIT(rev);
     case RPC_KV_TXN:
         return FBIT(at) | FBIT(succeeded) | FBIT(results) | FBIT(rev);
+    case RPC_PARTS:
+        return FBIT(at) | FBIT(succeeded) | FBIT(results) | FBIT(rev) | FBIT(value);
     case RPC_HELLO:
         return FBIT(server) | FBIT(version) | FBIT(proto) | FBIT(node);
     case RPC_SESSION_OPEN:
@@ -568,7 +575,9 @@ static bool decode_ats(const msgpack_object *o, enum rpc_method method,
         return decode_list(o, FIELD_AT, &out->ats) &&
                (out->ats.count == 0 || decode_at(out->ats.objects, &out->at));
     }
-    out->ats = (struct rpc_list){.objects = o, .count = 1};
+    if (out->ats.count == 0) { /* Else `ats` came first. */
+        out->ats = (struct rpc_list){.objects = o, .count = 1};
+    }
     return decode_at(o, &out->at);
 }
 
@@ -605,6 +614,9 @@ static bool decode_field(const struct field_row *row, const msgpack_object *o,
                    : unpack_bool(o, at);
     case FIELD_AT:
         return decode_ats(o, method, out);
+    case FIELD_ATS:
+        return method != RPC_KV_TXN ||
+               (decode_list(o, FIELD_AT, at) && out->ats.count > 0);
     case FIELD_GROUPS:
         return method != RPC_CLUSTER_STATUS || decode_list(o, FIELD_GROUPS, at);
     case FIELD_ITEMS:
@@ -621,7 +633,7 @@ static bool decode_field(const struct field_row *row, const msgpack_object *o,
 static int decode_result(const msgpack_object *o, enum rpc_method method,
                          struct rpc_reply *out)
 {
-    uint64_t seen = 0;
+    uint64_t seen[2] = {0};
 
     if (o->type != MSGPACK_OBJECT_MAP) {
         return KV_EPROTO;
@@ -642,14 +654,14 @@ static int decode_result(const msgpack_object *o, enum rpc_method method,
         if (f == FIELDS_COUNT) {
             continue;
         }
-        if ((seen & ((uint64_t)1 << f)) != 0 ||
+        if ((seen[f / 64] >> f % 64 & 1) != 0 ||
             !decode_field(&field_rows[f], &pair->val, method, out)) {
             return KV_EPROTO;
         }
-        seen |= (uint64_t)1 << f;
+        seen[f / 64] |= (uint64_t)1 << f % 64;
     }
     /* A found key has a value, more keys have a place to go on from. */
-    if ((field_required(method) & ~seen) != 0 ||
+    if ((field_required(method) & ~seen[0]) != 0 ||
         (method == RPC_KV_GET && out->found != out->has_value) ||
         (rpc_method_kind(method) == RPC_KIND_RANGE && out->more &&
          out->next.len == 0)) {

@@ -258,6 +258,8 @@ static bool *flag_of(struct rpc_options *options, uint32_t option)
         return &options->hashes;
     case RPC_OPT_reader:
         return &options->reader;
+    case RPC_OPT_one_slot:
+        return &options->one_slot;
     case RPC_OPT_forward:
         return &options->forward;
     default:
@@ -348,6 +350,7 @@ static int option_value(const struct request_parse *p, uint32_t option,
     case RPC_OPT_disk_is_gone:
     case RPC_OPT_hashes:
     case RPC_OPT_reader:
+    case RPC_OPT_one_slot:
     case RPC_OPT_forward:
         return option_bool(p, option, o, flag_of(options, option));
     case RPC_OPT_trace:

@@ -55,7 +55,8 @@
     X(user)               \
     X(secret)             \
     X(by)                 \
-    X(trace)
+    X(trace)              \
+    X(one_slot)
 
 enum rpc_option {
 #define RPC_OPTION_ENUM(name) RPC_OPT_##name,
@@ -122,6 +123,7 @@ struct rpc_options {
     struct kv_bytes by; /* Empty: between nodes, for whom it is done (rpc/user.h). */
     bool trace;         /* false: the result says where the time went. */
     struct kv_bytes trace_parent; /* Empty: `trace` as a traceparent (rpc/trace.h). */
+    bool one_slot; /* false: a transaction of several slots is refused. */
 };
 
 /* What option `only` lets through: "put", or "del" (expired keys, too). */

@@ -43,6 +43,7 @@ static void encode_flag(struct buf *b, const struct rpc_options *o,
                      : option == RPC_OPT_disk_is_gone ? o->disk_is_gone
                      : option == RPC_OPT_hashes       ? o->hashes
                      : option == RPC_OPT_reader       ? o->reader
+                     : option == RPC_OPT_one_slot     ? o->one_slot
                      : option == RPC_OPT_ttl          ? o->ttl
                                                       : o->prefix);
     }
@@ -168,6 +169,7 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
     case RPC_OPT_disk_is_gone:
     case RPC_OPT_hashes:
     case RPC_OPT_reader:
+    case RPC_OPT_one_slot:
     case RPC_OPT_others:
     case RPC_OPT_user:
     case RPC_OPT_secret:

@@ -26,6 +26,7 @@
 #include "server/cluster/news.h"
 #include "server/cluster/roster.h"
 #include "server/cluster/unwanted.h"
+#include "server/request/cross.h"
 #include "server/request/index_read.h"
 #include "server/request/lock_view.h"
 #include "server/request/quorum_read.h"
@@ -255,6 +256,7 @@ void node_free(struct node *n)
     lock_views_free(n);
     gather_free(n);
     router_free(n->router);
+    cross_free(n);
     deadlock_free(n);
     quorums_free(n->quorums);
     ranges_free(n->ranges);
@@ -394,6 +396,7 @@ void node_tick(struct node *n)
     node_groups_tick(n);
     peers_tick(n);
     router_tick(n);
+    cross_tick(n);
     gather_tick(n);
     deadlock_tick(n);
     quorum_tick(n);
@@ -424,6 +427,7 @@ uint64_t node_deadline_ms(const struct node *n)
     first = timers_first_ms(n->timers);
     first = KV_MIN(first, peers_deadline_ms(n->peers));
     first = KV_MIN(first, router_deadline_ms(n->router));
+    first = KV_MIN(first, cross_deadline_ms(n));
     first = KV_MIN(first, gather_deadline_ms(n));
     first = KV_MIN(first, deadlock_deadline_ms(n));
     first = KV_MIN(first, quorum_deadline_ms(n));
@@ -469,6 +473,7 @@ static void turn_settle(struct node *n)
         busy = router_flush(n);
         busy = node_groups_flush(n) || busy;
         if (n->phase != NODE_HALTED) {
+            busy = cross_flush(n) || busy;
             forming_flush(n);
             busy = cluster_map_flush(n) || busy;
         }

@@ -115,6 +115,7 @@ struct news;
 struct roster;
 struct unwanted;
 struct agree;
+struct crosses;
 struct deadlock;
 struct door;
 struct redis;
@@ -170,6 +171,7 @@ struct node {
     struct upkeep *upkeep;     /* server/upkeep.c: sweeping and scrubbing */
     struct ranges *ranges;     /* server/request/range.c */
     struct quorums *quorums;   /* server/request/quorum_read.c: quorum reads */
+    struct crosses *crosses;   /* request/cross.c: NULL until there is one */
     struct index_reads *index_reads; /* server/request/index_read.c */
     struct lock_views *lock_views;   /* server/request/lock_view.c */
     struct watches *watches;         /* server/watch/watch.c */

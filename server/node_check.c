@@ -5,6 +5,7 @@
 #include "server/door/door.h"
 #include "server/redis/redis.h"
 #include "server/request/conn.h"
+#include "server/request/cross.h"
 #include "server/request/quorum_read.h"
 #include "server/request/range.h"
 #include "server/request/router.h"
@@ -37,6 +38,7 @@ void node_check(const struct node *n, bool is_quiet)
     conns_check(n, now_ms, is_quiet);
     redis_check(n, is_quiet);
     door_check(n, is_quiet);
+    cross_check(n);
     ranges_check(n, is_quiet);
     router_check(n->router, is_quiet);
     quorums_check(n->quorums, is_quiet);

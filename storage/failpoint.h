@@ -187,6 +187,12 @@
       "certainly not done, or unknown")                                                \
     X(forward_reply, PLAIN, "peers_forward.c: before its answer goes back",            \
       "unknown to the client, and done")                                               \
+    X(txn_voted, PLAIN, "group_cross.c: a part is locked, its vote not sent",          \
+      "it votes again, or is dropped")                                                 \
+    X(txn_decided, PLAIN, "group_cross.c: decided, no part was told",                  \
+      "the next leader tells them")                                                    \
+    X(txn_ended, PLAIN, "group_cross.c: a part has ended, unanswered",                 \
+      "it is carried out once")                                                        \
     /* A clean end. */                                                                 \
     X(stop, PLAIN, "node_stop.c: asked to stop", "as kill -9")                         \
     X(stop_hand_over, PLAIN, "node_stop.c: a group is to be handed over",              \

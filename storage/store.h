@@ -81,6 +81,7 @@ enum row_kind {
     ROW_FENCE = 18,   /* Tokens of other groups' locks that were seen here. */
     ROW_TTL = 19,     /* A key with a time to live: when it ends (apply_ttl.c). */
     ROW_DUE = 20,     /* The same by the time. */
+    ROW_TXN = 21,     /* Transactions over groups, under way (apply_cross.c). */
     ROW_USER = 22,    /* In meta: a user (rpc/user.h). */
     ROW_SEAL = 23,    /* In meta: where a node's audit log stood (apply_seal.c). */
     ROW_BLOOM = 26,   /* Bits of a filter (server/run/run_bloom.c). */

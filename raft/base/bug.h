@@ -137,6 +137,22 @@
     X(K94, "a blank disk forms a cluster", "")                                        \
     X(K95, "the level is raised above what a node speaks", "")                        \
     X(K96, "a new disk believes maps from before it was let in", "")                  \
+    X(K101, "a vote before its PREPARE is committed", "")                             \
+    X(K102, "linearizable reads pass locks", "")                                      \
+    X(K103, "a new leader calls a try void before it has applied", "")                \
+    X(K104, "a part drops by itself after a timeout", "")                             \
+    X(K105, "what a part only reads is not locked", "")                               \
+    X(K106, "a decision is forgotten before its last END", "")                        \
+    X(K107, "DECIDE keeps no receipt", "")                                            \
+    X(K108, "a key that is locked ends by its time", "")                              \
+    X(K109, "END does not look at the revision", "")                                  \
+    X(K110, "a read over groups does not look a second time", "")                     \
+    X(K111, "locks are lost with a snapshot or restart", "")                          \
+    X(K112, "the younger transaction waits", "")                                      \
+    X(K161, "a deposed leader calls a newer try void", "")                            \
+    X(K162, "DECIDE counts in a later term", "")                                      \
+    X(K163, "a try is void while its DECIDE is in the log", "")                       \
+    X(K164, "Redis commands pass locks", "")                                          \
     X(K115, "a fill token survives a change of term", "")                             \
     X(K114, "keepalives share the lane of a flood", "etcd")                           \
     X(K116, "a replica skips an entry's effect", "etcd 3.5")                          \

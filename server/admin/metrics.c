@@ -198,52 +198,62 @@ static void write_latency(const struct metrics *m, struct buf *b)
 }
 
 /* X(family, type, help, format of the value, expression over g, st, gs, meta) */
-#define METRICS_GROUP_MAP(X)                                                         \
-    X("group_has_leader", "gauge", "1 when this replica knows a leader.",            \
-      group_leader_node(g) != 0 ? 1 : 0)                                             \
-    X("group_is_leader", "gauge", "1 when this replica leads the group.",            \
-      group_is_leader(g) ? 1 : 0)                                                    \
-    X("group_term", "gauge", "Current Raft term.", st.term)                          \
-    X("group_last_index", "gauge", "Index of the last log entry.", st.last.index)    \
-    X("group_durable_index", "gauge", "Last log entry on this node's disk.",         \
-      st.last_durable)                                                               \
-    X("group_commit_index", "gauge", "Last committed log entry.", st.commit)         \
-    X("group_applied_index", "gauge", "Last applied log entry.", st.applied)         \
-    X("group_base_index", "gauge", "Log entries up to here are compacted.",          \
-      st.base.pos.index)                                                             \
-    X("group_rows", "gauge", "Rows; replaced ones until a checkpoint.",              \
-      meta->rows_count)                                                              \
-    X("group_rows_bytes", "gauge", "Bytes of keys and values of the group's state.", \
-      meta->rows_bytes)                                                              \
-    X("group_delta_bytes", "gauge", "Bytes applied and not yet checkpointed.",       \
-      gs.delta_bytes)                                                                \
-    X("group_tail_bytes", "gauge", "Bytes of log entries held in memory.",           \
-      gs.tail_bytes)                                                                 \
-    X("group_requests_waiting", "gauge", "Requests that wait in the group.",         \
-      group_requests_count(g))                                                       \
-    X("group_proposals_total", "counter", "Writes proposed.", gs.proposals)          \
-    X("group_applied_total", "counter", "Entries applied.", gs.applied)              \
-    X("group_reads_total", "counter", "Reads served.", gs.reads)                     \
-    X("group_reads_following_total", "counter",                                      \
-      "Linearizable reads served at the index of another node, which leads.",        \
-      gs.reads_following)                                                            \
-    X("group_reads_cold_total", "counter",                                           \
-      "Reads that waited until their rows were read from the disk.", gs.reads_cold)  \
-    X("group_unknown_total", "counter", "Writes that ended with unknown outcome.",   \
-      gs.unknown)                                                                    \
-    X("group_busy_total", "counter", "Requests refused because a queue was full.",   \
-      gs.busy)                                                                       \
-    X("group_role_changes_total", "counter", "Changes of role, leader or term.",     \
-      gs.role_changes)                                                               \
-    X("group_elections_won_total", "counter", "Elections won.", gs.elections_won)    \
-    X("group_elections_asked_total", "counter",                                      \
-      "Elections won because the leader before handed over.", gs.elections_asked)    \
-    X("group_checkpoints_total", "counter", "Checkpoints written.", gs.checkpoints)  \
-    X("group_snapshots_made_total", "counter", "Snapshots made for other nodes.",    \
-      gs.snapshots_made)                                                             \
-    X("group_snapshots_installed_total", "counter",                                  \
-      "Snapshots received and installed.", gs.snapshots_installed)                   \
-    X("group_compactions_total", "counter", "Log compactions.", gs.compactions)
+#define METRICS_GROUP_MAP(X)                                                           \
+    X("group_has_leader", "gauge", "1 when this replica knows a leader.",              \
+      group_leader_node(g) != 0 ? 1 : 0)                                               \
+    X("group_is_leader", "gauge", "1 when this replica leads the group.",              \
+      group_is_leader(g) ? 1 : 0)                                                      \
+    X("group_term", "gauge", "Current Raft term.", st.term)                            \
+    X("group_last_index", "gauge", "Index of the last log entry.", st.last.index)      \
+    X("group_durable_index", "gauge", "Last log entry on this node's disk.",           \
+      st.last_durable)                                                                 \
+    X("group_commit_index", "gauge", "Last committed log entry.", st.commit)           \
+    X("group_applied_index", "gauge", "Last applied log entry.", st.applied)           \
+    X("group_base_index", "gauge", "Log entries up to here are compacted.",            \
+      st.base.pos.index)                                                               \
+    X("group_rows", "gauge", "Rows; replaced ones until a checkpoint.",                \
+      meta->rows_count)                                                                \
+    X("group_rows_bytes", "gauge", "Bytes of keys and values of the group's state.",   \
+      meta->rows_bytes)                                                                \
+    X("group_delta_bytes", "gauge", "Bytes applied and not yet checkpointed.",         \
+      gs.delta_bytes)                                                                  \
+    X("group_tail_bytes", "gauge", "Bytes of log entries held in memory.",             \
+      gs.tail_bytes)                                                                   \
+    X("group_requests_waiting", "gauge", "Requests that wait in the group.",           \
+      group_requests_count(g))                                                         \
+    X("group_proposals_total", "counter", "Writes proposed.", gs.proposals)            \
+    X("group_applied_total", "counter", "Entries applied.", gs.applied)                \
+    X("group_reads_total", "counter", "Reads served.", gs.reads)                       \
+    X("group_reads_following_total", "counter",                                        \
+      "Linearizable reads served at the index of another node, which leads.",          \
+      gs.reads_following)                                                              \
+    X("group_reads_cold_total", "counter",                                             \
+      "Reads that waited until their rows were read from the disk.", gs.reads_cold)    \
+    X("group_unknown_total", "counter", "Writes that ended with unknown outcome.",     \
+      gs.unknown)                                                                      \
+    X("group_busy_total", "counter", "Requests refused because a queue was full.",     \
+      gs.busy)                                                                         \
+    X("group_role_changes_total", "counter", "Changes of role, leader or term.",       \
+      gs.role_changes)                                                                 \
+    X("group_elections_won_total", "counter", "Elections won.", gs.elections_won)      \
+    X("group_elections_asked_total", "counter",                                        \
+      "Elections won because the leader before handed over.", gs.elections_asked)      \
+    X("group_checkpoints_total", "counter", "Checkpoints written.", gs.checkpoints)    \
+    X("group_snapshots_made_total", "counter", "Snapshots made for other nodes.",      \
+      gs.snapshots_made)                                                               \
+    X("group_snapshots_installed_total", "counter",                                    \
+      "Snapshots received and installed.", gs.snapshots_installed)                     \
+    X("group_compactions_total", "counter", "Log compactions.", gs.compactions)        \
+    X("txn_open", "gauge", "Parts of transactions over groups that hold locks.",       \
+      gs.txn_open)                                                                     \
+    X("txn_decisions", "gauge", "Decisions that are kept until all parts have heard.", \
+      gs.txn_decisions)                                                                \
+    X("txn_waits_total", "counter", "Requests that waited for a transaction's keys.",  \
+      gs.txn_waits)                                                                    \
+    X("txn_steps_back_total", "counter", "Tries that were sent back by a lock.",       \
+      gs.txn_steps_back)                                                               \
+    X("txn_asked_total", "counter", "Questions what has become of a part.",            \
+      gs.txn_asked)
 
 struct group_facts {
     const struct group *g;

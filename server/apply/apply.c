@@ -84,6 +84,9 @@ int apply_reload(struct apply *a)
     if (rc == 0) {
         rc = apply_ttl_load(a, &a->scratch);
     }
+    if (rc == 0) {
+        rc = apply_cross_load(a);
+    }
     if (rc != 0) {
         return rc;
     }
@@ -103,6 +106,7 @@ int apply_open(struct apply *a, struct state *st)
 
 void apply_close(struct apply *a)
 {
+    txn_locks_clear(&a->locks);
     arena_close(&a->scratch);
 }
 
@@ -341,7 +345,16 @@ static int do_kind(struct apply *a, const struct command *c, struct arena *keep,
     case COMMAND_KV_INCR:
         return do_incr(a, c, out);
     case COMMAND_KV_TXN:
+    case COMMAND_TXN_WIDE:
         return apply_txn(a, c, keep, out);
+    case COMMAND_TXN_PREPARE:
+        return apply_prepare(a, c, keep != NULL, out);
+    case COMMAND_TXN_DECIDE:
+        return apply_decide(a, c, keep, out);
+    case COMMAND_TXN_END:
+        return apply_end(a, c, keep, out);
+    case COMMAND_TXN_FORGET:
+        return apply_forget(a, c);
     case COMMAND_RUN:
     case COMMAND_RUN_FREES:
         return apply_run(a, c, out);
@@ -394,9 +407,9 @@ static int do_write(struct apply *a, const struct command *c, struct arena *keep
     return do_kind(a, c, keep, out);
 }
 
-/* What has a slot: owned, not done before, then done and kept. */
-static int do_in_slot(struct apply *a, const struct command *c, struct arena *keep,
-                      struct apply_result *out)
+/* What has a slot: owned, not locked, not done before, then done and kept. */
+static int do_in_slot(struct apply *a, const struct command *c, raft_term term,
+                      struct arena *keep, struct apply_result *out)
 {
     struct apply_receipt receipt;
     int rc;
@@ -405,11 +418,18 @@ static int do_in_slot(struct apply *a, const struct command *c, struct arena *ke
         out->code = KV_ENOTFOUND;
         return 0;
     }
+    if (a->locks.count > 0 || (c->txn.len > 0 && c->kind != COMMAND_KV_TXN)) {
+        rc = apply_cross_admit(a, c, term, out);
+        if (rc != 0 || out->code != 0 || out->vote.word != VOTE_DONE) {
+            return rc;
+        }
+    }
     rc = apply_receipt_begin(a, c, a->time_ms, keep, &receipt, out);
     if (rc != 0 || receipt.is_answered) {
         return rc;
     }
     rc = do_write(a, c, keep, out);
+    receipt.is_used &= !(KV_BUG(*a, K107) && c->kind == COMMAND_TXN_DECIDE);
     return rc != 0 ? rc : apply_receipt_end(a, c, &receipt, out);
 }
 
@@ -451,6 +471,7 @@ int apply_entry(struct apply *a, const struct raft_entry *entry, struct arena *k
     arena_reset(&a->scratch);
     a->looked_bytes = 0;
     a->time_ms = entry->time_ms;
+    a->entry_rev = result.entry_rev;
     switch (entry->type) {
     case RAFT_ENTRY_NOOP:
         break;
@@ -463,12 +484,12 @@ int apply_entry(struct apply *a, const struct raft_entry *entry, struct arena *k
         if (rc == 0 && a->history != NULL) {
             history_begin(a->history, result.rev, cause_of(command.kind));
             /* A txn may put and delete the same key: was there one before it? */
-            state_observe_before(a->st, command.kind == COMMAND_KV_TXN ||
+            state_observe_before(a->st, command.txn.len + command.part.len > 0 ||
                                             history_keeps_prev(a->history));
         }
         if (rc == 0) {
             rc = command_is(command.kind, COMMAND_SLOT)
-                     ? do_in_slot(a, &command, keep, &result)
+                     ? do_in_slot(a, &command, entry->pos.term, keep, &result)
                      : do_kind(a, &command, keep, &result);
             if (a->history != NULL) {
                 history_settle(a, rc, &result);

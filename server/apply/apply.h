@@ -18,12 +18,13 @@
 #include "rpc/msg.h"
 #include "server/apply/command.h"
 #include "server/apply/lock.h"
+#include "server/apply/txn_locks.h"
 #include "storage/state.h"
 
 enum {
-    APPLY_TXN_RESULT_BYTES_MAX =
-        2 * 1024 * 1024,                         /* Keys and values that a txn reads. */
-    APPLY_TXN_UNDO_BYTES_MAX = 16 * 1024 * 1024, /* Values that it replaces. */
+    APPLY_TXN_REPLACED_BYTES_MAX = 16 * 1024 * 1024, /* Values, by a txn in a group. */
+    APPLY_CHANGED_CELLS = 1024,
+    APPLY_DECISION = 'd', /* The keys of ROW_TXN that are decisions begin with it. */
     /* Keys and values that a delrange deletes: what reaches it is the last one. */
     APPLY_DELRANGE_BYTES_MAX = 1024 * 1024,
 };
@@ -44,8 +45,11 @@ struct apply {
     uint32_t marks_max;   /* at most so many; the same on all replicas. */
     uint64_t map_epoch;   /* Of the map in the state; 0: none. */
     bool has_ttls;        /* There may be keys with a time to live; */
-    uint64_t due_ms;  /* none of them ends before this; UINT64_MAX: there is none. */
-    uint64_t time_ms; /* Of the entry that is being applied. */
+    uint64_t due_ms; /* none of them ends before this; UINT64_MAX: there is none. */
+    uint64_t time_ms, entry_rev; /* Of the entry that is being applied. */
+    struct txn_locks locks;      /* The parts that are prepared here. */
+    uint32_t decisions_count;    /* Of which a part may not have heard. */
+    bool is_expiry_held;         /* The last EXPIRE found only keys that are locked. */
     /* Exactly once (apply_receipt.h). The first two are the same on all replicas:
      * apply_open() sets the defaults, its caller may change them before any entry. */
     uint32_t retention_ms;
@@ -60,6 +64,8 @@ struct apply {
     struct history
         *history; /* [borrowed] Gets what entries change; NULL: nobody does. */
     uint8_t slots[COMMAND_SLOTS_BYTES]; /* has_slots: which they are. */
+    /* No key of a slot has changed since the later one of these; not replicated. */
+    uint64_t loaded_rev, changed[APPLY_CHANGED_CELLS];
 };
 
 /* Views that live until the next entry is applied. */
@@ -71,7 +77,8 @@ struct apply_user {
 /* What came of an entry. */
 struct apply_result {
     /* 0, or why nothing was changed: KV_EBADREQUEST (not a number), KV_EOVERFLOW,
-     * KV_ENOTFOUND (the group does not own the slot), KV_EEXIST (another map or slots
+     * KV_ENOTFOUND (the group does not own the slot, or a key is locked), KV_ENOSPACE
+     * (too many parts are prepared), KV_EEXIST (another map or slots
      * were there first; a write: its number or key was used for another request),
      * KV_ESESSION, KV_EBUSY and KV_EAGAIN (apply_receipt_begin()), KV_ETOOLARGE (a txn
      * reads or replaces too much), KV_ENOMEM (no room in `keep`); of a lock
@@ -91,7 +98,9 @@ struct apply_result {
     bool results_lost;     /* Carried out, but `keep` had no room for what it read. */
     const struct rpc_txn_result *results; /* txn, in the caller's arena. */
     uint32_t results_count;
-    bool is_map; /* The map changed: `map` is it, a view into the entry. */
+    struct vote vote; /* TXN_* */
+    bool is_unlocked; /* A part has ended. */
+    bool is_map;      /* The map changed: `map` is it, a view into the entry. */
     struct kv_bytes map;
     bool is_repeated;    /* It was applied before; this is what came of it then. */
     uint64_t entry_rev;  /* Of this entry, whatever `rev` says. */
@@ -144,6 +153,17 @@ KV_MUST_CHECK int apply_fence(struct apply *a, const struct command_fence *fence
 KV_MUST_CHECK int apply_ttl_load(struct apply *a, struct arena *arena);
 
 /* ---- looking in ---- */
+
+/* apply_cross.c: what a part would do that is prepared at p->rev: `succeeded`, `rev`
+ * and the sums of `vote`. Errors as txn_eval.h. */
+KV_MUST_CHECK int apply_vote(struct apply *a, const struct part *p,
+                             struct apply_result *out);
+/* Does a decision name the one member of `ask`, and work for it? Errors as above. */
+KV_MUST_CHECK int apply_decision_names(struct apply *a, const struct part *ask,
+                                       struct arena *arena, bool *out);
+/* May a key of a transaction's claims have changed behind this revision? */
+bool apply_has_changed(const struct apply *a, const struct claims *claims,
+                       uint64_t rev);
 
 /* When a key ends, in replicated time. */
 struct ttl {

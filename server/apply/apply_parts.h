@@ -8,12 +8,35 @@
 
 #include "server/apply/apply.h"
 
+struct txn_eval;
+
 /* ---- server/apply/apply_txn.c ---- */
 
 /* Carries out a KV_TXN: all of its operations, or none. Returns and fills *out as
  * apply_entry(); out->rev is set. */
 KV_MUST_CHECK int apply_txn(struct apply *a, const struct command *c,
                             struct arena *keep, struct apply_result *out);
+
+/* Evaluates one list and writes what it does, or sets out->code. */
+KV_MUST_CHECK int apply_txn_list(struct txn_eval *e, const struct command *c,
+                                 enum rpc_txn_list list, struct apply_result *out);
+
+/* ---- server/apply/apply_cross.c; all return as apply_entry() ---- */
+
+/* Makes a->locks of the rows. */
+KV_MUST_CHECK int apply_cross_load(struct apply *a);
+/* Before a command of an entry of `term` is looked at: sets out->code or out->vote if
+ * it must change nothing, and leave no receipt. */
+KV_MUST_CHECK int apply_cross_admit(struct apply *a, const struct command *c,
+                                    raft_term term, struct apply_result *out);
+/* is_asked: somebody waits for its vote. */
+KV_MUST_CHECK int apply_prepare(struct apply *a, const struct command *c, bool is_asked,
+                                struct apply_result *out);
+KV_MUST_CHECK int apply_decide(struct apply *a, const struct command *c,
+                               struct arena *keep, struct apply_result *out);
+KV_MUST_CHECK int apply_end(struct apply *a, const struct command *c,
+                            struct arena *keep, struct apply_result *out);
+KV_MUST_CHECK int apply_forget(struct apply *a, const struct command *c);
 
 /* ---- server/apply/apply_run.c ---- */
 

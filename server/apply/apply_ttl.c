@@ -11,6 +11,7 @@
  * end: finding the next ones takes no walk.
  */
 #include "raft/base/err.h"
+#include "rpc/slot.h"
 #include "server/apply/apply_parts.h"
 #include "server/apply/history.h"
 
@@ -105,10 +106,16 @@ struct ttl apply_ttl_of(const struct apply *a, uint32_t ttl_ms, uint64_t rev,
     return t;
 }
 
+static void slot_changed(struct apply *a, uint16_t slot)
+{
+    a->changed[slot % APPLY_CHANGED_CELLS] = a->entry_rev;
+}
+
 int apply_key_put(struct apply *a, const struct row *row, const struct ttl *t)
 {
     int rc = lease_clear(a, row->key);
 
+    slot_changed(a, row->slot);
     if (a->history != NULL) {
         a->history->until_ms = t->until_ms;
     }
@@ -122,6 +129,7 @@ int apply_key_del(struct apply *a, struct kv_bytes key, bool *out_existed)
 {
     int rc = lease_clear(a, key);
 
+    slot_changed(a, slot_of(key));
     return rc != 0 ? rc : state_del(a->st, ROW_KV, key, out_existed);
 }
 
@@ -141,6 +149,7 @@ int apply_touch(struct apply *a, const struct command *c, struct apply_result *o
         history_changing(a->history, &row, &row);
     }
     row.key = c->key;
+    slot_changed(a, c->slot);
     rc = lease_clear(a, c->key);
     return rc == 0 && t.until_ms != 0 ? rows_add(a, &row, &t) : rc;
 }
@@ -192,26 +201,44 @@ static int expire_one(struct apply *a, const struct row *due, size_t *io_bytes)
                                          : rc;
 }
 
+/* A transaction has seen it, or will write it: it ends behind that. */
+static bool is_locked(const struct apply *a, const struct row *due)
+{
+    struct claim room;
+    struct claims claims = claims_of_key(due->value, due->slot, true, &room);
+
+    return txn_locks_holder(&a->locks, &claims, NULL) != NULL && !KV_BUG(*a, K108);
+}
+
 int apply_ttl_expire(struct apply *a, const struct command *c)
 {
     uint8_t begin[8];
     uint8_t end[8];
     struct row *rows;
-    uint32_t count;
+    uint32_t count = 0, ended = 0;
     size_t bytes = 0;
     bool more;
     int rc;
 
+    a->is_expiry_held = false;
     if (a->due_ms > a->time_ms) {
         return 0; /* None is due. */
     }
     kv_put_u64be(end, a->time_ms + 1); /* Due: until <= the entry's time. */
     rc = state_range(a->st, ROW_DUE, due_begin(a, begin), kv_bytes(end, sizeof end),
-                     c->rows_max, TTL_EXPIRE_BYTES, &a->scratch, &rows, &count, &more);
-    for (uint32_t i = 0; rc == 0 && i < count && bytes < APPLY_DELRANGE_BYTES_MAX;
+                     c->rows_max + a->locks.claims_count,
+                     TTL_EXPIRE_BYTES + a->locks.bytes, &a->scratch, &rows, &count,
+                     &more);
+    for (uint32_t i = 0; rc == 0 && i < count && ended < c->rows_max &&
+                         bytes < APPLY_DELRANGE_BYTES_MAX;
          i++) {
-        rc = rows[i].key.len == TTL_DUE_BYTES ? expire_one(a, &rows[i], &bytes)
-                                              : KV_EFORMAT;
+        if (rows[i].key.len != TTL_DUE_BYTES) {
+            rc = KV_EFORMAT;
+        } else if (!is_locked(a, &rows[i])) {
+            rc = expire_one(a, &rows[i], &bytes);
+            ended++;
+        }
     }
+    a->is_expiry_held = count > 0 && ended == 0;
     return rc != 0 ? rc : apply_ttl_load(a, &a->scratch);
 }

@@ -5,7 +5,7 @@
 #include "rpc/user.h"
 #include "server/apply/effect.h"
 #include "server/apply/fields.h"
-#include "server/apply/txn.h"
+#include "server/apply/part.h"
 
 enum {
     COMMAND_HEAD_BYTES = 4,
@@ -115,7 +115,14 @@ static size_t body_bytes(const struct command *c)
     case COMMAND_LOCK_CANCEL:
         return 1 + 2 + 1 + c->key.len + c->owner.len;
     case COMMAND_KV_TXN:
+    case COMMAND_TXN_WIDE:
         return c->txn.len;
+    case COMMAND_TXN_PREPARE:
+    case COMMAND_TXN_DECIDE:
+    case COMMAND_TXN_END:
+        return c->part.len;
+    case COMMAND_TXN_FORGET:
+        return c->value.len;
     case COMMAND_RUN:
     case COMMAND_RUN_FREES:
         return c->effects.len;
@@ -201,6 +208,18 @@ static uint8_t *write_user(uint8_t *p, const struct command *c)
     return fields_put_bytes(p, c->value);
 }
 
+static uint8_t *write_delrange(uint8_t *p, const struct command *c)
+{
+    KV_ASSERT(c->rows_max > 0 && c->rows_max <= KV_RANGE_ITEMS_MAX);
+    KV_ASSERT(c->begin.len <= KV_BOUND_BYTES_MAX);
+    KV_ASSERT(c->end.len <= KV_BOUND_BYTES_MAX);
+    p = fields_put_u16(p, c->rows_max);
+    p = fields_put_u16(p, c->begin.len);
+    p = fields_put_u16(p, c->end.len);
+    p = fields_put_bytes(p, c->begin);
+    return fields_put_bytes(p, c->end);
+}
+
 static uint8_t *write_body(uint8_t *p, const struct command *c)
 {
     switch (c->kind) {
@@ -228,20 +247,20 @@ static uint8_t *write_body(uint8_t *p, const struct command *c)
     case COMMAND_FENCE_MARK:
         return write_lock(p, c);
     case COMMAND_KV_TXN:
+    case COMMAND_TXN_WIDE:
         KV_ASSERT(txn_is_valid(c->txn));
         return fields_put_bytes(p, c->txn);
+    case COMMAND_TXN_PREPARE:
+    case COMMAND_TXN_DECIDE:
+    case COMMAND_TXN_END:
+        return fields_put_bytes(p, c->part);
+    case COMMAND_TXN_FORGET:
+        return fields_put_bytes(p, c->value);
     case COMMAND_RUN:
     case COMMAND_RUN_FREES:
         return fields_put_bytes(p, c->effects);
     case COMMAND_KV_DELRANGE:
-        KV_ASSERT(c->rows_max > 0 && c->rows_max <= KV_RANGE_ITEMS_MAX);
-        KV_ASSERT(c->begin.len <= KV_BOUND_BYTES_MAX);
-        KV_ASSERT(c->end.len <= KV_BOUND_BYTES_MAX);
-        p = fields_put_u16(p, c->rows_max);
-        p = fields_put_u16(p, c->begin.len);
-        p = fields_put_u16(p, c->end.len);
-        p = fields_put_bytes(p, c->begin);
-        return fields_put_bytes(p, c->end);
+        return write_delrange(p, c);
     case COMMAND_EXPIRE:
         KV_ASSERT(c->rows_max > 0);
         return fields_put_u16(p, c->rows_max);
@@ -452,6 +471,27 @@ static void read_user(struct fields *r, struct command *c)
     r->bad = r->bad || (row_len > 0 && !user_decode(c->value, &row));
 }
 
+static void read_txn(struct fields *r, struct command *c)
+{
+    struct kv_bytes rest = fields_bytes(r, r->left, 0, RAFT_RECORD_PAYLOAD_MAX);
+    struct part p;
+
+    if (c->kind == COMMAND_KV_TXN || c->kind == COMMAND_TXN_WIDE) {
+        c->txn = rest;
+        r->bad = r->bad || !txn_is_valid(rest);
+    } else if (c->kind == COMMAND_TXN_FORGET) {
+        c->value = rest;
+        r->bad = r->bad || rest.len == 0 || rest.len % PART_ID_BYTES != 0;
+    } else if (part_decode(rest, &p) &&
+               (p.txn.len == 0) == (c->kind == COMMAND_TXN_END)) {
+        c->part = rest;
+        c->txn = p.txn;
+        c->body = c->kind == COMMAND_TXN_DECIDE ? part_hash_bytes(rest) : rest;
+    } else {
+        r->bad = true;
+    }
+}
+
 static int read_body(struct fields *r, struct command *c)
 {
     switch (c->kind) {
@@ -482,8 +522,12 @@ static int read_body(struct fields *r, struct command *c)
         read_cancel(r, c);
         return 0;
     case COMMAND_KV_TXN:
-        c->txn = fields_bytes(r, r->left, 0, RAFT_RECORD_PAYLOAD_MAX);
-        r->bad = r->bad || !txn_is_valid(c->txn);
+    case COMMAND_TXN_WIDE:
+    case COMMAND_TXN_PREPARE:
+    case COMMAND_TXN_DECIDE:
+    case COMMAND_TXN_END:
+    case COMMAND_TXN_FORGET:
+        read_txn(r, c);
         return 0;
     case COMMAND_RUN:
     case COMMAND_RUN_FREES:

@@ -36,7 +36,9 @@
  *                 u64 token, u16 key bytes, key
  *   LOCK_CANCEL   u8 flags (1: give back what is held), u16 key bytes, u8 owner bytes,
  *                 key, owner
- *   KV_TXN     the body of server/apply/txn.h
+ *   KV_TXN, TXN_WIDE  the body of server/apply/txn.h
+ *   TXN_PREPARE, TXN_DECIDE, TXN_END  a part of server/apply/part.h
+ *   TXN_FORGET ids of server/apply/part.h, one behind the other
  *   KV_DELRANGE  u16 keys at most, u16 begin bytes, u16 end bytes, begin, end. Its slot
  *              is any one of the group's: there its result is kept
  *   RUN, RUN_FREES  the body of server/apply/effect.h
@@ -80,6 +82,7 @@ enum command_keys {
     COMMAND_KEYS_NONE, /* It changes only rows that no client's key has. */
     COMMAND_KEYS_ONE,  /* `key` */
     COMMAND_KEYS_TXN,  /* Those that `txn` names, all in `slot`. */
+    COMMAND_KEYS_WIDE, /* Those that `txn` names, or the part that ends; any slots. */
     COMMAND_KEYS_RUN,  /* Those that `effects` names, all in `slot`. */
 };
 
@@ -117,6 +120,8 @@ enum {
     X(COMMAND_LOCK_CANCEL, 11, 1, COMMAND_KEYS_NONE, COMMAND_SLOT | COMMAND_URGENT)   \
     /* A read that brings a higher token of a lock, whose slot is another group's. */ \
     X(COMMAND_FENCE_MARK, 12, 1, COMMAND_KEYS_NONE, COMMAND_URGENT)                   \
+    /* A transaction of several slots of this group. */                               \
+    X(COMMAND_TXN_WIDE, 13, LEVEL_CROSS, COMMAND_KEYS_WIDE, COMMAND_SLOT)             \
     /* What Redis commands have done at the leader; the first only deletes. */        \
     X(COMMAND_RUN_FREES, 14, LEVEL_REDIS, COMMAND_KEYS_RUN,                           \
       COMMAND_SLOT | COMMAND_URGENT)                                                  \
@@ -128,6 +133,11 @@ enum {
       COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL | COMMAND_URGENT)                   \
     /* Keys whose time to live has ended are deleted. */                              \
     X(COMMAND_EXPIRE, 20, 1, COMMAND_KEYS_ALL, COMMAND_URGENT)                        \
+    /* A transaction over groups (apply_cross.c). */                                  \
+    X(COMMAND_TXN_PREPARE, 24, LEVEL_CROSS, COMMAND_KEYS_NONE, COMMAND_SLOT)          \
+    X(COMMAND_TXN_DECIDE, 25, LEVEL_CROSS, COMMAND_KEYS_WIDE, COMMAND_SLOT)           \
+    X(COMMAND_TXN_END, 26, LEVEL_CROSS, COMMAND_KEYS_WIDE, COMMAND_URGENT)            \
+    X(COMMAND_TXN_FORGET, 27, LEVEL_CROSS, COMMAND_KEYS_NONE, COMMAND_URGENT)         \
     /* Group meta: the whole cluster map. */                                          \
     X(COMMAND_MAP_SET, 32, 1, COMMAND_KEYS_ALL, COMMAND_URGENT)                       \
     /* Data groups: which slots they own, once. */                                    \
@@ -181,7 +191,7 @@ struct command {
     bool has_replacement; /* CAS: false: the key is deleted. */
     struct kv_bytes
         key; /* 1..KV_KEY_BYTES_MAX bytes; a lock's name; SWEEP: of a row. */
-    struct kv_bytes value;       /* PUT; LOCK_ACQUIRE: what info shows. */
+    struct kv_bytes value;       /* PUT; LOCK_ACQUIRE: what info shows; FORGET. */
     struct kv_bytes expected;    /* CAS. */
     struct kv_bytes replacement; /* CAS. */
     int64_t delta;               /* INCR. */
@@ -193,6 +203,7 @@ struct command {
     uint64_t token;              /* LOCK_RELEASE, LOCK_EXPIRE, FENCE_MARK; > 0. */
     struct kv_bytes owner;       /* LOCK_*: 1..KV_LOCK_OWNER_BYTES_MAX bytes. */
     struct kv_bytes txn;         /* TXN: a valid body (server/apply/txn.h). */
+    struct kv_bytes part;        /* PREPARE, DECIDE, END; `txn` is a view into it. */
     struct kv_bytes effects;     /* RUN: a valid body (server/apply/effect.h). */
     uint16_t rows_max;           /* RECEIPT_SWEEP, DELRANGE, EXPIRE; >= 1. */
     struct kv_bytes begin;       /* DELRANGE; included; empty: from the first key. */
@@ -210,7 +221,9 @@ struct command {
     struct command_session session;
     struct command_idem idem;
     struct command_fence fence;
-    struct kv_bytes body; /* Decoded ones: the kind's fields, as they are encoded. */
+    /* Decoded ones: what is the same in each sending; the kind's fields as they are
+     * encoded, of a DECIDE its hash. */
+    struct kv_bytes body;
 };
 
 /* Bytes of the encoding. */

@@ -47,33 +47,37 @@ bool txn_adds(const struct rpc_request *q)
     return false;
 }
 
-/* ---- one slot ---- */
+/* ---- slots ---- */
 
-/* The slot that the keys seen so far share. */
 struct slot_check {
-    bool has_slot;
-    uint16_t slot;
-    struct kv_bytes key; /* The first one. */
+    struct txn_shape shape;
     struct rpc_error *error;
 };
 
-static int slot_add(struct slot_check *c, struct kv_bytes key)
+/* True: it has the slot of the first key. */
+static bool slot_add(struct slot_check *c, struct kv_bytes key)
 {
-    char one[TEXT_QUOTE_BYTES];
-    char two[TEXT_QUOTE_BYTES];
     uint16_t slot = slot_of(key);
 
-    if (c->has_slot && c->slot != slot) {
-        return rpc_error_set(c->error, KV_ECROSSSLOT,
-                             "kv.txn: %s (slot %u) and %s (slot %u); all keys must "
-                             "share one slot, give them the same {tag}",
-                             text_quote(c->key, one), c->slot, text_quote(key, two),
-                             slot);
+    if (c->shape.key.len == 0) {
+        c->shape.slot = slot;
+        c->shape.key = key;
     }
-    if (!c->has_slot) {
-        *c = (struct slot_check){true, slot, key, c->error};
+    if (slot != c->shape.slot && c->shape.other.len == 0) {
+        c->shape.other = key;
     }
-    return 0;
+    return slot == c->shape.slot;
+}
+
+static void slot_add_compare(struct slot_check *c,
+                             const struct rpc_txn_compare *compare)
+{
+    bool is_near = slot_add(c, compare->key);
+
+    if (compare->what == RPC_TXN_LOCK) {
+        c->shape.has_lock = true;
+        c->shape.far_lock = is_near ? c->shape.far_lock : compare->key;
+    }
 }
 
 /* Both bounds begin with the same bytes up to the end of the tag. */
@@ -92,7 +96,8 @@ static int slot_add_range(struct slot_check *c, struct kv_bytes begin,
                              "bounds must begin with the same {tag}",
                              text_quote(begin, one), text_quote(end, two));
     }
-    return slot_add(c, begin);
+    (void)slot_add(c, begin);
+    return 0;
 }
 
 /* Whatever number stands behind it, the key has the prefix's slot. */
@@ -113,7 +118,21 @@ static int slot_add_prefix(struct slot_check *c, struct kv_bytes prefix)
                              "slot; give it a {tag}, like {mail}q/",
                              text_quote(prefix, quoted));
     }
-    return slot_add(c, prefix);
+    (void)slot_add(c, prefix);
+    return 0;
+}
+
+static int slot_add_op(struct slot_check *c, const struct rpc_txn_op *op)
+{
+    c->shape.writes = c->shape.writes || txn_verb_writes(op->verb);
+    if (op->verb == RPC_TXN_RANGE) {
+        return slot_add_range(c, op->key, op->value);
+    }
+    if (op->verb == RPC_TXN_ADD) {
+        return slot_add_prefix(c, op->key);
+    }
+    (void)slot_add(c, op->key);
+    return 0;
 }
 
 /* ---- sizes ---- */
@@ -151,13 +170,11 @@ static int list_measure(const struct rpc_request *q, enum rpc_txn_list list,
         if (list == RPC_TXN_COMPARES) {
             rpc_txn_compare_get(items, i, &compare);
             *io_bytes += compare_bytes(&compare);
-            rc = slot_add(slots, compare.key);
+            slot_add_compare(slots, &compare);
         } else {
             list_op(q, list, i, &op);
             *io_bytes += op_bytes(&op);
-            rc = op.verb == RPC_TXN_RANGE ? slot_add_range(slots, op.key, op.value)
-                 : op.verb == RPC_TXN_ADD ? slot_add_prefix(slots, op.key)
-                                          : slot_add(slots, op.key);
+            rc = slot_add_op(slots, &op);
         }
     }
     return rc;
@@ -239,7 +256,7 @@ static uint8_t *write_list(uint8_t *p, const struct rpc_request *q,
 }
 
 int txn_encode(const struct rpc_request *q, struct arena *arena,
-               struct kv_bytes *out_body, uint16_t *out_slot,
+               struct kv_bytes *out_body, struct txn_shape *out_shape,
                struct rpc_error *out_error)
 {
     struct slot_check slots = {.error = out_error};
@@ -254,7 +271,7 @@ int txn_encode(const struct rpc_request *q, struct arena *arena,
     if (rc != 0) {
         return rc;
     }
-    if (!slots.has_slot) {
+    if (slots.shape.key.len == 0) {
         return rpc_error_set(out_error, KV_EBADREQUEST,
                              "kv.txn: there is neither a compare nor an operation");
     }
@@ -278,7 +295,7 @@ int txn_encode(const struct rpc_request *q, struct arena *arena,
     }
     KV_ASSERT(p == body + bytes);
     *out_body = kv_bytes(body, bytes);
-    *out_slot = slots.slot;
+    *out_shape = slots.shape;
     return 0;
 }
 
@@ -385,6 +402,51 @@ void txn_next_op(struct txn_reader *r, struct rpc_txn_op *out)
         break;
     }
     KV_UNREACHABLE();
+}
+
+struct kv_bytes txn_next_item(struct txn_reader *r, enum rpc_txn_list list,
+                              uint16_t *out_slot)
+{
+    const uint8_t *begin = r->fields.at;
+    struct rpc_txn_compare compare;
+    struct rpc_txn_op op;
+
+    if (list == RPC_TXN_COMPARES) {
+        txn_next_compare(r, &compare);
+        *out_slot = slot_of(compare.key);
+    } else {
+        txn_next_op(r, &op);
+        *out_slot = slot_of(op.key);
+    }
+    return kv_bytes(begin, (size_t)(r->fields.at - begin));
+}
+
+uint32_t txn_reader_at(struct txn_reader *r, struct kv_bytes body,
+                       enum rpc_txn_list list)
+{
+    struct rpc_txn_compare compare;
+    struct rpc_txn_op op;
+
+    txn_reader_init(r, body);
+    for (uint32_t i = 0; list != RPC_TXN_COMPARES && i < r->counts[RPC_TXN_COMPARES];
+         i++) {
+        txn_next_compare(r, &compare);
+    }
+    for (uint32_t i = 0; list == RPC_TXN_ELSE && i < r->counts[RPC_TXN_THEN]; i++) {
+        txn_next_op(r, &op);
+    }
+    return r->counts[list];
+}
+
+uint16_t txn_first_slot(struct kv_bytes body)
+{
+    struct txn_reader r;
+    uint16_t slot;
+
+    txn_reader_init(&r, body);
+    (void)txn_next_item(
+        &r, r.counts[RPC_TXN_COMPARES] > 0 ? RPC_TXN_COMPARES : RPC_TXN_THEN, &slot);
+    return slot;
 }
 
 bool txn_is_valid(struct kv_bytes body)

@@ -22,18 +22,32 @@
 #include "server/apply/fields.h"
 
 enum {
-    TXN_HEAD_BYTES = 3
+    TXN_HEAD_BYTES = 3,
+    TXN_RESULT_BYTES_MAX = 2 * 1024 * 1024, /* Keys and values that a txn reads. */
 };
 
-/* Encodes the lists of a decoded request into `arena`, and finds the one slot that all
- * its keys have. A range counts if both its bounds begin with the same {tag}: all keys
- * between them have it then. kv.add becomes a transaction of one add.
+/* What a transaction names. */
+struct txn_shape {
+    uint16_t slot;              /* Of its first key. */
+    struct kv_bytes key, other; /* That one, and the first of another slot, if any. */
+    struct kv_bytes far_lock;   /* A lock that is compared in another slot, if any. */
+    bool has_lock, writes;
+};
+
+static inline bool txn_verb_writes(enum rpc_txn_verb verb)
+{
+    return verb != RPC_TXN_GET && verb != RPC_TXN_RANGE;
+}
+
+/* Encodes the lists of a decoded request into `arena`, and finds its shape. Both
+ * bounds of a range must begin with the same {tag}: all keys between them have its slot
+ * then. kv.add becomes a transaction of one add.
  *
  * Returns 0; KV_EBADREQUEST (no operation and no compare, so no slot); KV_ECROSSSLOT
- * (names two keys, or a prefix without a {tag}); KV_ETOOLARGE (more than
+ * (a range or a prefix without a {tag}); KV_ETOOLARGE (more than
  * KV_REQUEST_BYTES_MAX in the log; a prefix without room for its number); KV_ENOMEM. */
 KV_MUST_CHECK int txn_encode(const struct rpc_request *q, struct arena *arena,
-                             struct kv_bytes *out_body, uint16_t *out_slot,
+                             struct kv_bytes *out_body, struct txn_shape *out_shape,
                              struct rpc_error *out_error);
 
 /* Does a decoded request make numbered keys, in either list? */
@@ -49,9 +63,18 @@ struct txn_reader {
 };
 
 void txn_reader_init(struct txn_reader *r, struct kv_bytes body);
+/* The same, in front of the first item of a list. Returns how many it has. */
+uint32_t txn_reader_at(struct txn_reader *r, struct kv_bytes body,
+                       enum rpc_txn_list list);
 
 /* The next item; the caller keeps count. Zeroes once bad. Views into the body. */
 void txn_next_compare(struct txn_reader *r, struct rpc_txn_compare *out);
 void txn_next_op(struct txn_reader *r, struct rpc_txn_op *out);
+/* The next item of any list, as its bytes; *out_slot is that of its key. */
+struct kv_bytes txn_next_item(struct txn_reader *r, enum rpc_txn_list list,
+                              uint16_t *out_slot);
+
+/* Of the first item of a body that has one. */
+uint16_t txn_first_slot(struct kv_bytes body);
 
 #endif

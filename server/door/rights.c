@@ -225,6 +225,7 @@ static int need_method(const struct asking *a, const struct rpc_request *q)
         return need_key(a, actions, q->key);
     case RPC_KIND_NODE:
     case RPC_KIND_GROUP:
+    case RPC_KIND_PART:
         KV_ASSERT(actions == RPC_NEEDS_LOGIN);
         return 0;
     }

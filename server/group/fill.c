@@ -304,7 +304,8 @@ void fill_end_range(struct group *g, struct kv_bytes begin, struct kv_bytes end,
 }
 
 /* Of both lists: which one it will be is decided when it is applied. */
-static void end_txn(struct group *g, struct kv_bytes body, raft_index index)
+static void end_txn(struct group *g, struct kv_bytes body, uint64_t number,
+                    raft_index index)
 {
     uint8_t room[KV_KEY_BYTES_MAX];
     struct rpc_txn_compare compare;
@@ -319,12 +320,24 @@ static void end_txn(struct group *g, struct kv_bytes body, raft_index index)
         for (uint32_t i = 0; i < r.counts[list]; i++) {
             txn_next_op(&r, &op);
             if (op.verb == RPC_TXN_ADD) {
-                op.key = rpc_txn_numbered(op.key, apply_rev(&g->apply, index), i, room);
+                op.key = rpc_txn_numbered(op.key, number, i, room);
             }
-            if (op.verb != RPC_TXN_GET && op.verb != RPC_TXN_RANGE) {
+            if (txn_verb_writes(op.verb)) {
                 fill_end_key(g, op.key, index);
             }
         }
+    }
+}
+
+static void end_part(struct group *g, const struct command *c, raft_index index)
+{
+    struct part end = part_of(c->part);
+    const struct prepared *p = txn_locks_find(&g->apply.locks, &end.id);
+
+    if (end.list != RPC_TXN_COMPARES && p != NULL && p->part.rev == end.rev) {
+        end_txn(g, p->part.txn, p->part.rev, index);
+    } else if (end.list != RPC_TXN_COMPARES) { /* Its PREPARE may not be applied yet. */
+        fill_end_range(g, kv_bytes(NULL, 0), kv_bytes(NULL, 0), index);
     }
 }
 
@@ -342,7 +355,12 @@ void fill_end_command(struct group *g, const struct command *c, raft_index index
         }
         return;
     case COMMAND_KEYS_TXN:
-        end_txn(g, c->txn, index);
+    case COMMAND_KEYS_WIDE:
+        if (c->kind == COMMAND_TXN_END) {
+            end_part(g, c, index);
+        } else {
+            end_txn(g, c->txn, apply_rev(&g->apply, index), index);
+        }
         return;
     case COMMAND_KEYS_RUN:
         while (effect_next(&rest, &effect)) {

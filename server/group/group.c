@@ -209,6 +209,8 @@ static void group_free(struct group *g)
     log_tail_close(&g->tail);
     pending_close(&g->pending);
     ahead_close(&g->runs.ahead);
+    txn_locks_clear(&g->cross.proposed);
+    kv_mem_free(g->cross.forget);
     history_close(&g->history);
     arena_close(&g->records_arena);
     arena_close(&g->ahead_arena);
@@ -412,6 +414,7 @@ void group_expire(struct group *g, uint64_t now_ms)
     group_read_expire(g, now_ms, &next_ms);
     group_local_expire(g, now_ms, &next_ms);
     group_cold_expire(g, now_ms, &next_ms);
+    group_park_expire(g, now_ms, &next_ms);
     fill_expire(g, now_ms, &next_ms);
     group_lock_expire(g, now_ms, &next_ms);
     group_config_expire(g, now_ms, &next_ms);
@@ -436,7 +439,8 @@ void group_tick(struct group *g)
     if (now_ms >= group_store_deadline_ms(g) || now_ms >= group_repair_deadline_ms(g) ||
         now_ms >= group_snapshot_deadline_ms(g) ||
         now_ms >= group_receipt_deadline_ms(g) || now_ms >= group_ttl_deadline_ms(g) ||
-        now_ms >= group_lock_deadline_ms(g) || now_ms >= group_bloom_deadline_ms(g)) {
+        now_ms >= group_lock_deadline_ms(g) || now_ms >= group_bloom_deadline_ms(g) ||
+        now_ms >= group_cross_deadline_ms(g)) {
         group_wake(g);
     }
 }
@@ -451,6 +455,8 @@ void group_flush(struct group *g)
         group_write_flush(g);
         group_read_flush(g);
         group_apply_flush(g);
+        group_park_flush(g);
+        group_cross_flush(g);
         group_config_flush(g);
         group_held_flush(g);
         group_time_flush(g);
@@ -507,6 +513,7 @@ uint64_t group_deadline_ms(const struct group *g)
     at = KV_MIN(at, group_ttl_deadline_ms(g));
     at = KV_MIN(at, group_lock_deadline_ms(g));
     at = KV_MIN(at, group_bloom_deadline_ms(g));
+    at = KV_MIN(at, group_cross_deadline_ms(g));
     return KV_MIN(at, group_repair_deadline_ms(g));
 }
 
@@ -557,6 +564,11 @@ uint64_t group_rev(const struct group *g)
     return apply_rev(&g->apply, group_applied(g));
 }
 
+raft_term group_term(const struct group *g)
+{
+    return g->term;
+}
+
 uint64_t group_map_epoch(const struct group *g)
 {
     return g->apply.map_epoch;
@@ -580,7 +592,7 @@ uint32_t group_requests_count(const struct group *g)
     return g->queued.count + g->proposed_count + g->reads_queued.count +
            g->reads_waiting + g->reads_local.count + g->reads_cold.count +
            g->locks.held.count + g->set_w.count + g->held.count +
-           g->fills.waiting_count;
+           g->fills.waiting_count + g->cross.parked.count;
 }
 
 int group_halted(const struct group *g)
@@ -597,6 +609,8 @@ void group_stats_get(const struct group *g, struct group_stats *out)
 {
     *out = g->stats;
     out->founded_ms = g->apply.founded_ms;
+    out->txn_open = g->apply.locks.count;
+    out->txn_decisions = g->apply.decisions_count;
     out->tail_bytes = g->tail.bytes;
     out->delta_bytes = state_delta_bytes(g->st);
     out->state_lost = g->lost.is_lost;

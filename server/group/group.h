@@ -187,6 +187,14 @@ int group_halted(const struct group *g);
 bool group_state_is_whole(const struct group *g);
 
 /* Counters for /metrics. */
+raft_term group_term(const struct group *g);
+
+/* group_cross.c: a DECIDE that nobody waits for may be in the log. */
+void group_cross_doubt(struct group *g);
+/* All parts have heard this decision. */
+struct try_id;
+void group_cross_told(struct group *g, const struct try_id *id);
+
 struct group_stats {
     uint64_t proposals, applied, reads, not_done, unknown, busy;
     uint64_t reads_following; /* Of `reads`: linearizable, by a follower. */
@@ -195,6 +203,8 @@ struct group_stats {
         snapshots_installed;
     uint64_t elections_asked; /* Of elections_won: the leader before handed over. */
     uint64_t compactions;
+    uint64_t txn_waits, txn_steps_back, txn_asked;
+    uint32_t txn_open, txn_decisions; /* Now. */
     uint64_t leader_since_ms; /* Who leads has been so, on the node's clock; 0: ever. */
     uint64_t founded_ms;      /* As in struct apply. */
     size_t tail_bytes, delta_bytes;

@@ -135,11 +135,7 @@ static void reply_too_large(struct request *req)
                     USERS_MAX, USERS_BYTES_MAX);
         return;
     }
-    reply_error(req, KV_ETOOLARGE,
-                "the transaction reads more than %d bytes or %d items, or replaces "
-                "more than %d bytes; nothing was changed",
-                APPLY_TXN_RESULT_BYTES_MAX, KV_RANGE_ITEMS_MAX,
-                APPLY_TXN_UNDO_BYTES_MAX);
+    cross_refuse_too_large(req);
 }
 
 /* What stands beside `at`. */
@@ -158,10 +154,9 @@ static void at_fill(struct rpc_at *at, const struct request *req,
     }
 }
 
-static void reply_done(struct group *g, struct done *d)
+static struct reply_result reply_of(const struct group *g, const struct apply_result *r)
 {
-    const struct apply_result *r = &d->result;
-    struct reply_result reply = {
+    return (struct reply_result){
         .at = group_at(g, r->entry_rev),
         .deleted = r->deleted,
         .swapped = r->swapped,
@@ -174,7 +169,14 @@ static void reply_done(struct group *g, struct done *d)
         .succeeded = r->succeeded,
         .results = r->results,
         .results_count = r->results_count,
+        .vote = r->vote,
     };
+}
+
+static void reply_done(struct group *g, struct done *d)
+{
+    const struct apply_result *r = &d->result;
+    struct reply_result reply = reply_of(g, r);
 
     at_fill(&reply.at, d->req, r);
     if (!d->req->is_write) {
@@ -183,6 +185,10 @@ static void reply_done(struct group *g, struct done *d)
     }
     if (r->is_lock) {
         group_lock_refused(d->req, r->code);
+        return;
+    }
+    if (d->req->is_part && rpc_method_kind(d->req->rpc.method) == RPC_KIND_PART &&
+        group_cross_applied(g, d->req, r->code)) {
         return;
     }
     switch (r->code) {
@@ -217,7 +223,7 @@ static void reply_done(struct group *g, struct done *d)
         reply_error(d->req, r->code,
                     "the sum does not fit into 64 bits; nothing was changed");
         return;
-    case KV_ENOTFOUND: /* The slot went elsewhere, or the map is not right yet. */
+    case KV_ENOTFOUND: /* The map is not right yet, or a key was locked meanwhile. */
         g->stats.not_done++;
         group_reroute(g, d->req, true);
         return;
@@ -365,6 +371,7 @@ static bool apply_one(struct group *g, raft_index index, struct done *out,
         watches_on_reset(g->node, g);
         group_write_founded(g);
     }
+    g->cross.may_go_on |= out->result.is_unlocked;
     group_lock_applied(g, &entry, &out->result, &out->req);
     if (out->result.is_users) {
         door_heard(g->node, out->result.rev);

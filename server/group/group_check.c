@@ -76,7 +76,7 @@ void group_check(const struct group *g, bool is_quiet)
 {
     const struct request_list *lists[] = {
         &g->queued,     &g->set_w,       &g->held,       &g->reads_queued,
-        &g->reads_cold, &g->reads_local, &g->locks.held,
+        &g->reads_cold, &g->reads_local, &g->locks.held, &g->cross.parked,
     };
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(lists); i++) {
@@ -97,6 +97,7 @@ void group_check(const struct group *g, bool is_quiet)
     /* What was read ahead lies before it: the log may say something else there. */
     KV_ASSERT(g->ahead_count == 0 || g->ahead_begin + g->ahead_count <= g->tail.begin);
     leases_check(&g->locks.leases);
+    group_park_check(g);
     history_check(&g->history);
     state_check(g->st);
 }

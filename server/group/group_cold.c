@@ -86,16 +86,17 @@ static int range_want(struct group *g, const struct request *req, uint64_t *io_n
 /* ---- entries ---- */
 
 /* Fetches a row ahead: no request waits for it. */
-static void key_fetch(struct group *g, struct kv_bytes key)
+static uint64_t key_fetch(struct group *g, struct kv_bytes key)
 {
     uint64_t number;
-    int rc = group_key_want(g, key, &number);
 
-    (void)rc; /* Too much waits: then apply reads it. */
+    return group_key_want(g, key, &number) == 0 ? number : 0; /* Else apply reads it. */
 }
 
-static void txn_fetch(struct group *g, struct kv_bytes body)
+/* Returns the last one to wait for. */
+static uint64_t txn_fetch(struct group *g, struct kv_bytes body)
 {
+    uint64_t last = 0, number;
     struct txn_reader r;
 
     txn_reader_init(&r, body);
@@ -103,14 +104,17 @@ static void txn_fetch(struct group *g, struct kv_bytes body)
         struct rpc_txn_compare c;
 
         txn_next_compare(&r, &c);
-        key_fetch(g, c.key);
+        number = key_fetch(g, c.key);
+        last = KV_MAX(last, number);
     }
     for (uint32_t i = 0; i < r.counts[RPC_TXN_THEN] + r.counts[RPC_TXN_ELSE]; i++) {
         struct rpc_txn_op op;
 
         txn_next_op(&r, &op);
-        key_fetch(g, op.key);
+        number = key_fetch(g, op.key);
+        last = KV_MAX(last, number);
     }
+    return last;
 }
 
 static void effects_fetch(struct group *g, struct kv_bytes body)
@@ -120,7 +124,7 @@ static void effects_fetch(struct group *g, struct kv_bytes body)
     while (effect_next(&body, &e)) {
         if (e.kind == ROW_KV && (e.verb != EFFECT_PUT || g->apply.has_ttls ||
                                  history_keeps_prev(&g->history))) {
-            key_fetch(g, e.key);
+            (void)key_fetch(g, e.key);
         }
     }
 }
@@ -132,14 +136,14 @@ void group_command_fetch(struct group *g, const struct command *c)
     if (!warm_is_needed(g->node) || warm_is_busy(g->node)) {
         return;
     }
-    if (keys == COMMAND_KEYS_TXN) {
-        txn_fetch(g, c->txn);
+    if (c->txn.len > 0) {
+        (void)txn_fetch(g, c->txn);
     } else if (keys == COMMAND_KEYS_RUN) {
         effects_fetch(g, c->effects);
     } else if (keys == COMMAND_KEYS_ONE &&
                (!command_is(c->kind, COMMAND_BLIND) || c->has_if_rev ||
                 g->apply.has_ttls || history_keeps_prev(&g->history))) {
-        key_fetch(g, c->key);
+        (void)key_fetch(g, c->key);
     }
 }
 
@@ -156,6 +160,8 @@ bool group_cold_take(struct group *g, struct request *req)
         rc = range_want(g, req, &req->warm);
     } else if (req->warm == 0 && kind == RPC_KIND_RUN) {
         group_run_want(g, req);
+    } else if (req->warm == 0 && req->txn.len > 0 && warm_is_needed(g->node)) {
+        req->warm = txn_fetch(g, req->txn);
     }
     if (rc != 0) {
         g->stats.busy++;

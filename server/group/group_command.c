@@ -44,6 +44,15 @@ static void delrange_command(const struct group *g, const struct rpc_request *q,
     c->rows_max = (uint16_t)(limit == 0 ? (uint32_t)KV_RANGE_ITEMS_DEFAULT : limit);
 }
 
+static void part_command(const struct request *req, struct command *c)
+{
+    c->kind = req->rpc.method == RPC_TXN_PREPARE  ? COMMAND_TXN_PREPARE
+              : req->rpc.method == RPC_TXN_DECIDE ? COMMAND_TXN_DECIDE
+                                                  : COMMAND_TXN_END;
+    c->part = req->rpc.value;
+    c->txn = req->txn;
+}
+
 struct command group_command_of(const struct group *g, const struct request *req)
 {
     const struct rpc_request *q = &req->rpc;
@@ -87,8 +96,13 @@ struct command group_command_of(const struct group *g, const struct request *req
         return c;
     case RPC_KV_TXN:
     case RPC_KV_ADD:
-        c.kind = COMMAND_KV_TXN;
+        c.kind = req->is_wide ? COMMAND_TXN_WIDE : COMMAND_KV_TXN;
         c.txn = req->txn;
+        return c;
+    case RPC_TXN_PREPARE:
+    case RPC_TXN_DECIDE:
+    case RPC_TXN_END:
+        part_command(req, &c);
         return c;
     case RPC_KV_DELRANGE:
         delrange_command(g, q, &c);

@@ -30,7 +30,8 @@ static uint32_t holders_of(const struct group *g, const struct raft_status *s,
 
 bool group_held_refuses(const struct group *g, const struct request *req)
 {
-    return req->rpc.options.w > group_config(g)->voters_count;
+    return req->rpc.options.w > group_config(g)->voters_count &&
+           req->rpc.method != RPC_TXN_END; /* It is too late to refuse that. */
 }
 
 static void held_push(struct group *g, struct request *req)

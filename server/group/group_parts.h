@@ -20,6 +20,8 @@
  *   group_lock.c      leases of locks, and requests that wait for one
  *   group_waits.c     who waits for them; victims of deadlocks
  *   group_fence.c     reads that carry a lock's token
+ *   group_park.c      requests that wait for the keys of a transaction
+ *   group_cross.c     its share in transactions over groups
  *   group_store.c     checkpoints, compaction, the tail's front, reading the log
  *   group_snapshot.c  snapshots out and in
  *   group_repair.c    damaged entries and rows
@@ -46,6 +48,7 @@
 #include "server/group/lease.h"
 #include "server/node.h"
 #include "server/group/pending.h"
+#include "server/request/cross.h"
 #include "server/request/reply.h"
 #include "server/group/log_tail.h"
 #include "server/stages.h"
@@ -156,6 +159,20 @@ struct group_blooms {
     bool is_asking;    /* A sweep is under way. */
     size_t cursor_len; /* 0: a round begins. */
     uint8_t cursor[16];
+};
+
+/* Transactions over groups; see group_park.c and group_cross.c. */
+struct group_cross {
+    struct txn_locks proposed; /* PREPAREs of this leader that are not applied; each
+                                * has its index as `rev`. */
+    struct request_list parked;
+    bool may_go_on;        /* They are to be looked at. */
+    raft_term term;        /* Of the rest. */
+    raft_index doubt_upto; /* Up to here may lie a DECIDE that nobody waits for. */
+    uint64_t scan_ms;      /* When decisions are looked for; UINT64_MAX: never. */
+    uint64_t forget_ms;
+    uint32_t forget_count;
+    uint8_t *forget; /* Ids of decisions that all have heard. */
 };
 
 /* A range's bounds as keys. */
@@ -287,6 +304,7 @@ struct group {
     struct group_locks locks;
     struct group_receipts receipts;
     struct group_runs runs;
+    struct group_cross cross;
     struct fills fills;
     struct group_blooms blooms;
     struct apply apply;
@@ -414,6 +432,45 @@ KV_MUST_CHECK int group_run_command(struct group *g, struct request *req,
 /* What was evaluated and is not in the log never will be. */
 void group_run_forget(struct group *g);
 void group_run_flush(struct group *g);
+
+/* ---- group_park.c ---- */
+
+/* Without them nothing has to be asked below, but for a PREPARE. */
+static inline bool group_has_locks(const struct group *g)
+{
+    return g->apply.locks.count + g->cross.proposed.count > 0;
+}
+/* A queued write would be the entry `c` at `index`. True: it has left the queue. */
+bool group_park_write(struct group *g, struct request *req, const struct command *c,
+                      raft_index index);
+/* Behind a proposal: forgets the PREPAREs that are not in the log, or are applied. */
+void group_park_proposed(struct group *g);
+/* A read could be answered. True: it was taken. */
+bool group_park_read(struct group *g, struct request *req);
+/* A run wants one claim. 0; KV_ENOMEM; KV_EBUSY: it is to end, and then to be given to
+ * group_park_run(). */
+KV_MUST_CHECK int group_park_meets(struct group *g, struct request *req,
+                                   const struct claims *one);
+void group_park_run(struct group *g, struct request *req);
+/* When it began to wait; now, if it never did. */
+uint64_t group_parked_since_ms(const struct group *g, const struct request *req);
+void group_park_flush(struct group *g);
+void group_park_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+void group_park_check(const struct group *g);
+
+/* ---- group_cross.c ---- */
+
+/* A method txn.* has come. False: it was answered. */
+bool group_cross_request(struct group *g, struct request *req);
+/* Its entry was applied, with this code. True: it was answered. */
+bool group_cross_applied(struct group *g, struct request *req, int code);
+/* Ends it with a word alone. */
+void group_cross_reply(struct group *g, struct request *req, enum vote_word word);
+/* txn.ask, txn.read, and a kv.txn that only reads. */
+void group_cross_serve(struct group *g, struct request *req,
+                       struct reply_result *reply);
+void group_cross_flush(struct group *g);
+uint64_t group_cross_deadline_ms(const struct group *g);
 
 /* ---- group_bloom.c ---- */
 

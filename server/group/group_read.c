@@ -331,7 +331,8 @@ void group_read_answer(struct group *g, struct request *req)
                     g->id);
         return;
     }
-    if (group_cold_take(g, req)) {
+    if (group_cold_take(g, req) ||
+        (g->apply.locks.count > 0 && group_park_read(g, req))) {
         return;
     }
     stages_enter(req, TRACE_ANSWER, node_recent_us(g->node));
@@ -347,6 +348,8 @@ void group_read_answer(struct group *g, struct request *req)
         group_waits_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else if (req->rpc.method == RPC_AUDIT_SEALS) {
         group_seals_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
+    } else if (req->txn.len > 0 || req->rpc.method == RPC_TXN_ASK) {
+        group_cross_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else if (request_is_run(req)) {
         group_run_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else {
@@ -463,6 +466,7 @@ void group_read_reroute_all(struct group *g)
     group_reroute_list(g, &g->reads_queued, false);
     group_reroute_list(g, &g->reads_local, true);
     group_reroute_list(g, &g->reads_cold, false);
+    group_reroute_list(g, &g->cross.parked, true);
     for (uint64_t tag = g->tag_begin; tag < g->tag_end; tag++) {
         struct group_read_batch *b = batch_of(g, tag);
 

@@ -16,10 +16,14 @@
  *   3. A new leader first applies what it has inherited.
  *   4. When the core refuses a proposal, `ahead` is forgotten, and runs wait for apply.
  *   5. What has ended by the entry's time counts as gone, deleted yet or not.
+ *
+ * A run that meets the lock of a transaction, or a PREPARE that is still in the log, is
+ * given up and waits (group_park.c): apply writes its effects whatever is locked.
  */
 #include "server/group/group_parts.h"
 
 #include "raft/base/hash.h"
+#include "rpc/slot.h"
 #include "server/redis/redis.h"
 #include "server/request/run_request.h"
 #include "server/warm.h"
@@ -31,11 +35,25 @@ enum {
 /* What one evaluation looks at. */
 struct sight {
     struct group *g;
+    struct request *req;
     bool writes;
     raft_index before; /* writes: the entry before its own. */
 };
 
 /* ---- the world of a run ---- */
+
+static int key_meets(const struct sight *s, uint8_t kind, struct kv_bytes key,
+                     bool writes)
+{
+    struct claims one;
+    struct claim room;
+
+    if (kind != ROW_KV || !group_has_locks(s->g)) {
+        return 0;
+    }
+    one = claims_of_key(key, slot_of(key), writes, &room);
+    return group_park_meets(s->g, s->req, &one);
+}
 
 static int sight_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *arena,
                      struct run_row *out)
@@ -45,8 +63,11 @@ static int sight_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena 
     const struct ahead_row *ahead = NULL;
     struct ttl ttl = {0};
     struct row row;
-    int rc;
+    int rc = key_meets(s, kind, key, false);
 
+    if (rc != 0) {
+        return rc;
+    }
     if (s->writes && kind == ROW_KV && g->fills.keys.count > 0) {
         fill_end_key(g, key, s->before + 1); /* DEL of a missing key has no effect. */
     }
@@ -75,9 +96,15 @@ static int sight_range(void *ctx, struct run_range *io, struct arena *arena)
 {
     const struct sight *s = ctx;
     struct range_bounds bounds;
+    struct claim room;
+    struct claims one = claims_of_range(io->begin, io->end, false, &room);
+    int rc = io->kind == ROW_KV ? group_park_meets(s->g, s->req, &one) : 0;
 
     io->count = 0;
     io->more = false;
+    if (rc != 0) {
+        return rc;
+    }
     if (s->writes && group_applied(s->g) < s->before) {
         return KV_EAGAIN;
     }
@@ -153,6 +180,10 @@ static int evaluate(struct group *g, struct request *req, struct run_world *w,
         w->user = user_by_name(req->rpc.options.by, &w->rights);
     }
     rc = run_evaluate(n->run, w, req->run.body, out);
+    for (const struct run_key *k = rc == 0 ? out->changed : NULL; k != NULL && rc == 0;
+         k = k->next_changed) {
+        rc = key_meets(w->ctx, k->named.kind, k->named.name, true);
+    }
     g->runs.count++;
     n->served_bytes += out->work;
     n->served_last = g->id;
@@ -163,6 +194,10 @@ static int evaluate(struct group *g, struct request *req, struct run_world *w,
 
 static void refuse(struct group *g, struct request *req, int rc)
 {
+    if (rc == KV_EBUSY) {
+        group_park_run(g, req);
+        return;
+    }
     g->stats.not_done++;
     if (rc == KV_ESESSION) {
         reply_error(
@@ -216,7 +251,7 @@ void group_run_want(struct group *g, struct request *req)
 void group_run_serve(struct group *g, struct request *req, struct reply_result *reply)
 {
     struct node *n = g->node;
-    struct sight s = {.g = g};
+    struct sight s = {.g = g, .req = req};
     struct run_world w = world_of(&s);
     struct run_result result;
     int rc = n->run == NULL ? run_new(&n->run) : 0;
@@ -299,7 +334,7 @@ int group_run_command(struct group *g, struct request *req, raft_index before,
 {
     const struct rpc_options *o = &req->rpc.options;
     struct node *n = g->node;
-    struct sight s = {.g = g, .writes = true, .before = before};
+    struct sight s = {.g = g, .req = req, .writes = true, .before = before};
     struct run_world w = world_of(&s);
     struct run_result result;
     int rc;

@@ -16,7 +16,7 @@
 enum {
     TTL_KEYS_MAX = 256, /* Of one entry, */
     TTL_STEP_MS = 10,   /* and between two. */
-    TTL_RETRY_MS = 200, /* The core took nothing, or the state was not readable. */
+    TTL_RETRY_MS = 200, /* The core took nothing, or keys were damaged or locked. */
     TTL_SILENCE_MS_MAX = 60 * 1000, /* Without any entry. */
 };
 
@@ -78,7 +78,8 @@ void group_ttl_flush(struct group *g)
 
     if (t->wait_for != 0 && (group_applied(g) >= t->wait_for || !group_is_leader(g))) {
         t->wait_for = 0;
-        sleep_on(g, group_time_ms(g), TTL_STEP_MS);
+        sleep_on(g, group_time_ms(g),
+                 g->apply.is_expiry_held ? TTL_RETRY_MS : TTL_STEP_MS);
     }
     if (!is_due_here(g)) {
         return;

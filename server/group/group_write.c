@@ -140,8 +140,14 @@ void group_submit(struct group *g, struct request *req)
     }
     if ((rpc_method_changes_map(req->rpc.method) && !change_request(g->node, req)) ||
         (req->rpc.method == RPC_KV_TOUCH && !touch_request(g, req)) ||
+        (rpc_method_kind(req->rpc.method) == RPC_KIND_PART &&
+         !group_cross_request(g, req)) ||
         (req->rpc.method == RPC_USER_SET && !group_user_request(g, req)) ||
         (req->rpc.method == RPC_AUDIT_SEAL && !group_seal_request(g, req))) {
+        return;
+    }
+    if (req->is_cross && !group_held_refuses(g, req)) {
+        cross_submit(g->node, req);
         return;
     }
     if (group_fence_doubts(g, req)) {
@@ -183,6 +189,7 @@ void group_reroute(struct group *g, struct request *req, bool later)
     request_move(req, REQ_WAITING);
     stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
     req->tries++;
+    req->parked = NULL;
     if (later) {
         req->retry_ms = g->now_ms + GROUP_REROUTE_MS;
     }
@@ -397,6 +404,10 @@ static void batch_encode(struct group *g, struct batch *b, uint32_t max)
         if (rc != 0) {
             return;
         }
+        if (!is_run && (group_has_locks(g) || c.kind == COMMAND_TXN_PREPARE) &&
+            group_park_write(g, req, &c, g->last.index + b->count + 1)) {
+            continue;
+        }
         if (fill_is_asked(req)) {
             fill_put(g, req, &c);
         } else if (g->fills.keys.count > 0) {
@@ -428,12 +439,14 @@ static int propose_some(struct group *g, uint32_t max)
 
     batch_encode(g, &b, max);
     count = b.count;
-    if (count == 0 && b.waits) {
+    if (count == 0 && (b.waits || g->queued.count < queued)) {
+        group_park_proposed(g);
         return g->queued.count < queued ? 0 : KV_EAGAIN;
     }
     ev.u.propose.items = b.items;
     ev.u.propose.count = count;
     rc = count == 0 ? KV_EBUSY : group_feed(g, &ev); /* Else no memory for one. */
+    group_park_proposed(g);
     if (g->last.index < pos.index + b.runs) {
         group_run_forget(g);
     }

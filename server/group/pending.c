@@ -56,6 +56,7 @@ static uint64_t hash_of(const struct pending *p, const struct raft_entry *e,
         return hash_of_slot(c->slot) | PENDING_OF_RUN;
     case COMMAND_KEYS_NONE:
         return PENDING_NO_KEY;
+    case COMMAND_KEYS_WIDE:
     case COMMAND_KEYS_ALL:
         break;
     }

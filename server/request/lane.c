@@ -23,7 +23,9 @@ enum lane lane_of_message(struct kv_bytes message)
         method == RPC_LOCK_WAITS) {
         return LANE_ORDINARY;
     }
-    return kind == RPC_KIND_NODE || kind == RPC_KIND_GROUP || lane_is_of_lease(method)
+    /* Those who fill the queues may wait for the keys that an END gives back. */
+    return method == RPC_TXN_END || method == RPC_TXN_ASK || kind == RPC_KIND_NODE ||
+                   kind == RPC_KIND_GROUP || lane_is_of_lease(method)
                ? LANE_URGENT
                : LANE_ORDINARY;
 }

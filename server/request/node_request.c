@@ -15,7 +15,7 @@
 #include "server/request/router.h"
 #include "server/request/run_request.h"
 #include "server/request/waiting.h"
-#include "server/apply/txn.h"
+#include "server/request/cross.h"
 #include "server/stages.h"
 #include "server/watch/watch.h"
 
@@ -157,36 +157,10 @@ static void request_deadline(struct node *n, struct request *req)
 
 /* ---- routing ---- */
 
-/* Numbered keys wait for their level. True: it was answered. */
-static bool request_is_early(const struct node *n, struct request *req)
-{
-    if ((n->map_known && n->map.level >= LEVEL_PATTERNS) || !txn_adds(&req->rpc)) {
-        return false;
-    }
-    if (!n->map_known) {
-        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
-                    n->waiting_for);
-    } else if (req->origin == REQ_FROM_PEER) {
-        reply_error(req, KV_ENOLEADER,
-                    "this node has not heard of the cluster's feature level yet");
-    } else {
-        reply_error(req, KV_EBADREQUEST,
-                    "numbered keys need feature level %d, the cluster has %u; run: "
-                    "kvctl cluster upgrade",
-                    LEVEL_PATTERNS, n->map.level);
-    }
-    return true;
-}
-
 /* A txn's lists live in the decoder: its command is made here. */
 static void request_txn(struct node *n, struct request *req)
 {
-    struct rpc_error error = {0};
-    int rc = txn_encode(&req->rpc, &req->arena, &req->txn, &req->slot, &error);
-
-    if (rc != 0) {
-        reply_error(req, rc == KV_ENOMEM ? KV_EBUSY : rc, "%s", error.text);
-    } else if (!request_is_early(n, req)) {
+    if (cross_request(n, req)) {
         router_submit(n, req);
     }
 }
@@ -244,6 +218,7 @@ static void request_route(struct node *n, struct request *req)
         waiting_lock_submit(n, req);
         return;
     case RPC_KIND_GROUP:
+    case RPC_KIND_PART:
         router_submit(n, req);
         return;
     case RPC_KIND_RUN:
@@ -285,6 +260,11 @@ void node_request(struct node *n, struct request *req)
     if (req->is_part && rpc_method_kind(req->rpc.method) != RPC_KIND_RANGE &&
         !request_is_run(req) && rpc_method_needs(req->rpc.method) != RPC_NEEDS_NODE) {
         reply_error(req, KV_EBADREQUEST, "%s has no parts",
+                    rpc_method_name(req->rpc.method));
+        return;
+    }
+    if (!req->is_part && rpc_method_kind(req->rpc.method) == RPC_KIND_PART) {
+        reply_error(req, KV_EBADREQUEST, "%s names no group",
                     rpc_method_name(req->rpc.method));
         return;
     }

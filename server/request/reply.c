@@ -91,8 +91,13 @@ static void encode_txn(struct buf *b, const struct request *req,
         rpc_reply_add(b, q->msgid, &r->at, rpc_txn_numbered(q->key, rev, 0, room),
                       r->rev);
     } else {
-        rpc_reply_txn(b, q->msgid, &r->at, r->succeeded, r->rev, r->results,
-                      r->results_count);
+        struct rpc_txn_more more = {0};
+
+        if (q->method != RPC_KV_TXN) {
+            more.vote = vote_encode(&r->vote, room);
+        }
+        rpc_reply_txn_more(b, q->msgid, &r->at, r->succeeded, r->rev, r->results,
+                           r->results_count, r->txn_more != NULL ? r->txn_more : &more);
     }
 }
 
@@ -169,6 +174,7 @@ static void encode_result(struct buf *b, struct request *req,
         return;
     case RPC_KV_TXN:
     case RPC_KV_ADD:
+    case RPC_PARTS:
         encode_txn(b, req, r);
         return;
     case RPC_KV_DELRANGE:
@@ -423,6 +429,7 @@ bool reply_token(struct request *req, const struct rpc_at *ats, uint32_t count,
 
 void reply_result(struct request *req, const struct reply_result *result)
 {
+    const struct rpc_txn_more *more = result->txn_more;
     struct reply_result full = *result;
     struct answer answer = {.result = &full};
     struct rpc_error error;
@@ -431,7 +438,8 @@ void reply_result(struct request *req, const struct reply_result *result)
         send_answer(req, error.code, &(struct answer){.error = &error});
         return;
     }
-    if (!reply_token(req, &result->at, 1, &full.at.token)) {
+    if (!reply_token(req, more != NULL ? more->ats : &result->at,
+                     more != NULL ? more->ats_count : 1, &full.at.token)) {
         reply_error(req, req->is_write ? KV_EUNKNOWN : KV_EBUSY,
                     req->is_write ? "no memory to say that the write was done; read "
                                     "the key to see it"

@@ -9,6 +9,7 @@
 #define KV_SERVER_REQUEST_REPLY_H
 
 #include "raft/base/check.h"
+#include "server/apply/part.h"
 #include "server/request/request.h"
 
 /* Ends it with an error: word of `code` and a text (printf-like, one line). */
@@ -32,10 +33,12 @@ struct reply_result {
     bool succeeded; /* txn */
     const struct rpc_txn_result *results;
     uint32_t results_count;
-    struct rpc_lock_result lock; /* acquire; keepalive: ttl_ms. */
-    bool released;               /* release */
-    struct rpc_lock_info info;   /* info */
-    uint32_t w;                  /* set_w */
+    const struct rpc_txn_more *txn_more; /* Over groups; else NULL. */
+    struct vote vote;                    /* txn.* */
+    struct rpc_lock_result lock;         /* acquire; keepalive: ttl_ms. */
+    bool released;                       /* release */
+    struct rpc_lock_info info;           /* info */
+    uint32_t w;                          /* set_w */
 };
 void reply_result(struct request *req, const struct reply_result *result);
 

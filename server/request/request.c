@@ -43,9 +43,8 @@ struct request_pool {
 
 /* ---- lists ---- */
 
-/* before NULL: it is the first. */
-static void list_insert(struct request_list *l, struct request *before,
-                        struct request *req)
+void request_list_insert(struct request_list *l, struct request *before,
+                         struct request *req)
 {
     struct request **link = before == NULL ? &l->head : &before->next;
 
@@ -63,7 +62,7 @@ static void list_insert(struct request_list *l, struct request *before,
 
 void request_list_push(struct request_list *l, struct request *req)
 {
-    list_insert(l, l->tail, req);
+    request_list_insert(l, l->tail, req);
 }
 
 void request_list_push_read(struct request_list *l, struct request *req)
@@ -72,7 +71,7 @@ void request_list_push_read(struct request_list *l, struct request *req)
         request_list_push(l, req);
         return;
     }
-    list_insert(l, l->ahead, req);
+    request_list_insert(l, l->ahead, req);
     l->ahead = req;
 }
 
@@ -93,7 +92,7 @@ void request_list_push_write(struct request_list *l, struct request *req)
         before->passed++;
         before = before->prev;
     }
-    list_insert(l, before, req);
+    request_list_insert(l, before, req);
 }
 
 void request_list_join(struct request_list *first, struct request_list *l)

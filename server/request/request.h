@@ -25,6 +25,7 @@ struct node;
 struct reply_result;
 struct change;
 struct guest;
+struct parked;
 struct rpc_reply;
 
 enum request_phase {
@@ -117,6 +118,8 @@ struct request {
     uint8_t passed; /* By so many urgent writes, in its group's queue. */
     bool is_write;
     bool is_part;     /* Part of a range: `group` is asked, not the key. */
+    bool is_wide;     /* A transaction of several slots, */
+    bool is_cross;    /* and of several groups (cross.h). */
     bool is_local;    /* A read that this replica answers without leading. */
     bool may_be_held; /* A write that is sent again: another node may have done it. */
     uint64_t deadline_ms; /* On the node's clock. */
@@ -126,6 +129,7 @@ struct request {
     /* How it stands. */
     struct raft_pos pos;       /* PROPOSED: where its entry is. */
     struct reply_result *held; /* Its result, while too few replicas hold it. */
+    struct parked *parked;     /* Its claims, once it has come by locks; in `arena`. */
     uint64_t wanted_rev;       /* is_local, linearizable: the leader's revision. */
     uint64_t local_ms;         /* is_local: when this replica took it, */
     uint64_t look_ms;          /* and when it looks why the read still waits. */
@@ -152,7 +156,10 @@ struct request_list {
 };
 
 void request_list_push(struct request_list *l, struct request *req);
-/* The same; but an urgent read goes ahead of all other lanes. */
+/* Behind `before`; NULL: it is the first. */
+void request_list_insert(struct request_list *l, struct request *before,
+                         struct request *req);
+/* As a push; but an urgent read goes ahead of all other lanes. */
 void request_list_push_read(struct request_list *l, struct request *req);
 /* The same; but a release passes the writes that have nothing to do with its lock. */
 void request_list_push_write(struct request_list *l, struct request *req);

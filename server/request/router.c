@@ -539,10 +539,12 @@ static void forward_again(struct node *n, struct request *req, uint32_t hint)
 }
 
 /* May it be sent again although it may have been done? An owner that asks again,
- * as the same owner, finds its token or its place; a numbered run its receipt. */
+ * as the same owner, finds its token or its place; a numbered run its receipt;
+ * a part of a transaction its vote or its end. */
 static bool may_repeat(const struct request *req)
 {
     return !req->is_write || rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE ||
+           req->rpc.method == RPC_TXN_PREPARE || req->rpc.method == RPC_TXN_END ||
            (req->origin == REQ_FROM_DOOR && req->rpc.options.session != 0);
 }
 

@@ -1,0 +1,326 @@
+/* server/apply/apply_cross.c - the entries of a transaction over groups.
+ *
+ *   other groups   PREPARE: locks, votes ──────────────────► END: writes, or drops
+ *   first group                        DECIDE: its own part ─────────► FORGET
+ *
+ * Rows of ROW_TXN; their values are parts (part.h):
+ *
+ *   'p', id, u8 piece   a prepared part, in one piece or two; a->locks is made of these
+ *   'd', id             a decision of which some part may not have heard
+ *
+ * A vote is not stored: the keys are locked, so END finds what PREPARE found.
+ */
+#include "raft/base/err.h"
+#include "server/apply/apply_parts.h"
+#include "server/apply/txn_eval.h"
+#include "server/apply/txn_rule.h"
+
+enum {
+    CROSS_PREPARED = 'p',
+    CROSS_PIECES = 2,
+    CROSS_KEY_BYTES = 1 + PART_ID_BYTES + 1,
+};
+
+_Static_assert(KV_REQUEST_BYTES_MAX <= CROSS_PIECES * KV_VALUE_BYTES_MAX,
+               "the largest part has room in its rows");
+
+/* ---- rows ---- */
+
+static struct kv_bytes piece_key(const struct try_id *id, uint8_t piece,
+                                 uint8_t room[CROSS_KEY_BYTES])
+{
+    room[0] = CROSS_PREPARED;
+    *try_id_put(room + 1, id) = piece;
+    return kv_bytes(room, CROSS_KEY_BYTES);
+}
+
+static struct kv_bytes decision_key(const struct try_id *id,
+                                    uint8_t room[CROSS_KEY_BYTES])
+{
+    room[0] = APPLY_DECISION;
+    (void)try_id_put(room + 1, id);
+    return kv_bytes(room, 1 + PART_ID_BYTES);
+}
+
+static int pieces_put(struct apply *a, const struct try_id *id, struct kv_bytes rest)
+{
+    struct row row = {.kind = ROW_TXN, .rev = a->entry_rev};
+    uint8_t room[CROSS_KEY_BYTES];
+    int rc = 0;
+
+    for (uint8_t piece = 0; rc == 0 && rest.len > 0; piece++) {
+        row.key = piece_key(id, piece, room);
+        row.value = kv_bytes(rest.data, KV_MIN(rest.len, (size_t)KV_VALUE_BYTES_MAX));
+        rest = kv_bytes(rest.data + row.value.len, rest.len - row.value.len);
+        rc = state_put(a->st, &row);
+    }
+    return rc;
+}
+
+static int pieces_del(struct apply *a, const struct part *p)
+{
+    uint8_t room[CROSS_KEY_BYTES];
+    bool existed;
+    int rc = state_del(a->st, ROW_TXN, piece_key(&p->id, 0, room), &existed);
+
+    return rc != 0 || part_bytes(p) <= KV_VALUE_BYTES_MAX
+               ? rc
+               : state_del(a->st, ROW_TXN, piece_key(&p->id, 1, room), &existed);
+}
+
+/* Of `count` rows, the part that the first ones hold. *out_used: how many they are. */
+static int pieces_load(struct apply *a, const struct row *rows, uint32_t count,
+                       uint32_t *out_used)
+{
+    struct kv_bytes whole = rows[0].value;
+    struct part p;
+
+    *out_used = 1;
+    if (count > 1 && rows[1].key.data[rows[1].key.len - 1] != 0) {
+        uint8_t *joined = arena_alloc(&a->scratch, whole.len + rows[1].value.len);
+
+        if (joined == NULL) {
+            return KV_ENOMEM;
+        }
+        (void)fields_put_bytes(fields_put_bytes(joined, whole), rows[1].value);
+        whole = kv_bytes(joined, whole.len + rows[1].value.len);
+        *out_used = 2;
+    }
+    if (!part_decode(whole, &p) || p.txn.len == 0) {
+        return KV_EFORMAT;
+    }
+    p.rev = rows[0].rev;
+    return txn_locks_add(&a->locks, &p) == NULL ? KV_ENOMEM : 0;
+}
+
+int apply_cross_load(struct apply *a)
+{
+    static const uint8_t bounds[] = {APPLY_DECISION, APPLY_DECISION + 1,
+                                     CROSS_PREPARED};
+    struct kv_bytes next;
+    struct row *rows = NULL;
+    uint32_t count = 0, used = 0;
+    bool more = false;
+    int rc;
+
+    txn_locks_clear(&a->locks);
+    memset(a->changed, 0, sizeof a->changed);
+    a->loaded_rev = apply_rev(a, state_meta_get(a->st)->applied.pos.index);
+    rc = state_count(a->st, ROW_TXN, kv_bytes(bounds, 1), kv_bytes(bounds + 1, 1),
+                     UINT32_MAX, &a->scratch, &a->decisions_count, &next);
+    if (rc == 0 && !KV_BUG(*a, K111)) {
+        rc = state_range(a->st, ROW_TXN, kv_bytes(bounds + 2, 1), kv_bytes(NULL, 0),
+                         CROSS_PIECES * TXN_LOCKS_PARTS_MAX, 2 * TXN_LOCKS_BYTES_MAX,
+                         &a->scratch, &rows, &count, &more);
+    }
+    for (uint32_t i = 0; rc == 0 && i < count; i += used) {
+        rc = pieces_load(a, rows + i, count - i, &used);
+    }
+    return rc == 0 && more ? KV_EFORMAT : rc;
+}
+
+int apply_decision_names(struct apply *a, const struct part *ask, struct arena *arena,
+                         bool *out)
+{
+    uint8_t room[CROSS_KEY_BYTES];
+    struct part_member asker, m;
+    struct kv_bytes members = ask->members;
+    struct part decision;
+    struct row row;
+    int rc = state_get(a->st, ROW_TXN, decision_key(&ask->id, room), arena, &row);
+
+    *out = false;
+    if (rc != 0 || !part_member_next(&members, &asker)) {
+        return rc == KV_ENOTFOUND ? 0 : rc;
+    }
+    if (!part_decode(row.value, &decision)) {
+        return KV_EFORMAT;
+    }
+    while (!*out && part_member_next(&decision.members, &m)) {
+        *out = m.group == asker.group && m.rev == asker.rev &&
+               txn_rule_has_work(&m, decision.list);
+    }
+    return 0;
+}
+
+/* ---- who meets a lock ---- */
+
+int apply_cross_admit(struct apply *a, const struct command *c, raft_term term,
+                      struct apply_result *out)
+{
+    struct part p = c->part.len > 0 ? part_of(c->part) : (struct part){0};
+    struct claims claims;
+    int rc = claims_of_command(c, &a->scratch, &claims);
+
+    if (c->kind == COMMAND_TXN_DECIDE && !txn_rule_decides(&p, term) &&
+        !KV_BUG(*a, K162)) {
+        out->vote.word = VOTE_VOID;
+    }
+    for (uint32_t i = 0; c->txn.len > 0 && i < claims.count; i++) {
+        if (c->kind != COMMAND_KV_TXN && !apply_owns(a, claims.items[i].slot)) {
+            out->code = KV_ENOTFOUND;
+        }
+    }
+    if (out->vote.word == VOTE_DONE &&
+        txn_locks_holder(&a->locks, &claims, c->part.len > 0 ? &p.id : NULL) != NULL) {
+        out->code = KV_ENOTFOUND; /* Its leader lets it wait. */
+    }
+    return rc;
+}
+
+/* ---- entries ---- */
+
+int apply_vote(struct apply *a, const struct part *p, struct apply_result *out)
+{
+    struct txn_eval e;
+    int rc = 0;
+
+    for (enum rpc_txn_list list = RPC_TXN_THEN; rc == 0 && list <= RPC_TXN_ELSE;
+         list++) {
+        txn_eval_init(&e, a, p->txn, NULL);
+        e.number = p->rev;
+        rc = list == RPC_TXN_THEN ? txn_eval_compares(&e, &out->succeeded) : 0;
+        rc = rc != 0 ? rc : txn_eval_list(&e, list);
+        out->vote.sums[list - RPC_TXN_THEN] = e.sum;
+    }
+    out->rev = p->rev;
+    return rc;
+}
+
+/* K105: what is only read is not locked. */
+static void reads_unlock(struct txn_locks *l, struct claims *c)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < c->count; i++) {
+        if (c->items[i].writes) {
+            c->items[count++] = c->items[i];
+        }
+    }
+    l->claims_count -= c->count - count;
+    c->count = count;
+}
+
+int apply_prepare(struct apply *a, const struct command *c, bool is_asked,
+                  struct apply_result *out)
+{
+    struct part p = part_of(c->part);
+    struct prepared *held = txn_locks_find(&a->locks, &p.id);
+    int rc;
+
+    if (held == NULL && !txn_locks_have_room(&a->locks, &p)) {
+        out->code = KV_ENOSPACE;
+        return 0;
+    }
+    p.rev = held != NULL ? held->part.rev : a->entry_rev;
+    rc = is_asked ? apply_vote(a, &p, out) : 0;
+    if (rc != 0 || held != NULL) {
+        return rc;
+    }
+    held = txn_locks_add(&a->locks, &p);
+    if (held != NULL && KV_BUG(*a, K105)) {
+        reads_unlock(&a->locks, &held->claims);
+    }
+    return held == NULL ? KV_ENOMEM : pieces_put(a, &p.id, c->part);
+}
+
+/* Notes the decision, unless no other group has anything to do. */
+static int decision_put(struct apply *a, const struct part *p, enum rpc_txn_list list)
+{
+    struct part decision = {.id = p->id, .list = list, .members = p->members};
+    struct row row = {.kind = ROW_TXN, .rev = a->entry_rev};
+    struct kv_bytes rest = p->members;
+    uint8_t room[CROSS_KEY_BYTES];
+    bool has_work = false;
+    struct part_member m;
+    uint8_t *value;
+
+    while (!has_work && part_member_next(&rest, &m)) {
+        has_work = txn_rule_has_work(&m, list);
+    }
+    if (!has_work) {
+        return 0;
+    }
+    value = arena_alloc(&a->scratch, part_bytes(&decision));
+    if (value == NULL) {
+        return KV_ENOMEM;
+    }
+    row.key = decision_key(&p->id, room);
+    row.value = part_encode(&decision, value);
+    a->decisions_count++;
+    return state_put(a->st, &row);
+}
+
+int apply_decide(struct apply *a, const struct command *c, struct arena *keep,
+                 struct apply_result *out)
+{
+    struct part p = part_of(c->part);
+    enum rpc_txn_list list;
+    struct txn_eval e;
+    int rc = 0;
+
+    if ((p.flags & PART_FENCED) != 0) {
+        out->code = KV_EFENCED;
+        return 0;
+    }
+    txn_eval_init(&e, a, p.txn, keep);
+    if ((p.flags & PART_FAILS) == 0) {
+        rc = txn_eval_compares(&e, &out->succeeded);
+    }
+    list = out->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE;
+    e.sum = p.sums[list - RPC_TXN_THEN];
+    rc = rc != 0 ? rc : apply_txn_list(&e, c, list, out);
+    return rc != 0 || out->code != 0 ? rc : decision_put(a, &p, list);
+}
+
+int apply_end(struct apply *a, const struct command *c, struct arena *keep,
+              struct apply_result *out)
+{
+    struct part p = part_of(c->part);
+    struct prepared *held = txn_locks_find(&a->locks, &p.id);
+    struct txn_eval e;
+    int rc = 0;
+
+    if (held == NULL || !(txn_rule_ends(&p, held->part.rev) || KV_BUG(*a, K109))) {
+        out->vote.word = VOTE_GONE;
+        return 0;
+    }
+    if (p.list != RPC_TXN_COMPARES) {
+        txn_eval_init(&e, a, held->part.txn, keep);
+        e.number = held->part.rev; /* As its vote had it. */
+        rc = apply_txn_list(&e, c, p.list, out);
+    }
+    rc = rc != 0 ? rc : pieces_del(a, &held->part);
+    if (rc == 0) {
+        txn_locks_remove(&a->locks, held);
+        out->is_unlocked = true;
+    }
+    return rc;
+}
+
+int apply_forget(struct apply *a, const struct command *c)
+{
+    uint8_t key[1 + PART_ID_BYTES] = {APPLY_DECISION};
+    int rc = 0;
+
+    for (size_t at = 0; rc == 0 && at < c->value.len; at += PART_ID_BYTES) {
+        bool existed = false;
+
+        memcpy(key + 1, c->value.data + at, PART_ID_BYTES);
+        rc = state_del(a->st, ROW_TXN, kv_bytes(key, sizeof key), &existed);
+        a->decisions_count -= existed;
+    }
+    return rc;
+}
+
+/* ---- reads ---- */
+
+bool apply_has_changed(const struct apply *a, const struct claims *claims, uint64_t rev)
+{
+    bool changed = rev < a->loaded_rev;
+
+    for (uint32_t i = 0; i < claims->count && !changed; i++) {
+        changed = a->changed[claims->items[i].slot % APPLY_CHANGED_CELLS] > rev;
+    }
+    return changed;
+}

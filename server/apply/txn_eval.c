@@ -1,0 +1,425 @@
+/* server/apply/txn_eval.c - compares and operations, over the state and their own
+ * writes. */
+#include "server/apply/txn_eval.h"
+
+#include "raft/base/err.h"
+#include "server/apply/number.h"
+
+enum {
+    TXN_LOOK_BLOCK_BYTES = 4096,
+};
+
+void txn_eval_init(struct txn_eval *e, struct apply *a, struct kv_bytes body,
+                   struct arena *keep)
+{
+    memset(e, 0, offsetof(struct txn_eval, writes));
+    e->a = a;
+    e->body = body;
+    e->time_ms = a->time_ms;
+    e->rev = e->number = a->entry_rev;
+    e->scratch = &a->scratch;
+    e->keep = keep;
+}
+
+/* ---- the overlay ---- */
+
+static struct row row_of(const struct txn_eval *e, const struct txn_write *w)
+{
+    return (struct row){.rev = e->rev, .key = w->key, .value = w->value};
+}
+
+static int row_find(struct txn_eval *e, struct kv_bytes key, struct arena *arena,
+                    struct row *out, bool *out_found)
+{
+    int rc;
+
+    for (uint32_t i = e->writes_count; i-- > 0;) {
+        if (kv_bytes_equal(e->writes[i].key, key)) {
+            *out = row_of(e, &e->writes[i]);
+            *out_found = !e->writes[i].deletes;
+            return 0;
+        }
+    }
+    rc = state_get(e->a->st, ROW_KV, key, arena, out);
+    *out_found = rc == 0;
+    return rc == KV_ENOTFOUND ? 0 : rc;
+}
+
+/* The last write of the lowest key from `begin` on that lies before `end`, or NULL. */
+static const struct txn_write *write_next(const struct txn_eval *e,
+                                          struct kv_bytes begin, struct kv_bytes end)
+{
+    const struct txn_write *next = NULL;
+
+    for (uint32_t i = e->writes_count; i-- > 0;) {
+        const struct txn_write *w = &e->writes[i];
+
+        if (kv_bytes_compare(w->key, begin) >= 0 &&
+            kv_bytes_compare(w->key, next == NULL ? end : next->key) < 0) {
+            next = w;
+        }
+    }
+    return next;
+}
+
+static int write_add(struct txn_eval *e, struct txn_write w, bool *out_existed)
+{
+    struct row row;
+    int rc = row_find(e, w.key, e->scratch, &row, out_existed);
+
+    e->replaced_bytes += *out_existed ? row.value.len : 0;
+    if (e->replaced_bytes > APPLY_TXN_REPLACED_BYTES_MAX) {
+        e->sum.code = KV_ETOOLARGE;
+    } else if (rc == 0) {
+        e->writes[e->writes_count++] = w;
+    }
+    return rc;
+}
+
+static int row_set(struct txn_eval *e, struct kv_bytes key, struct kv_bytes value,
+                   uint32_t ttl_ms)
+{
+    bool existed;
+
+    return write_add(e, (struct txn_write){key, value, ttl_ms, false}, &existed);
+}
+
+/* ---- compares ---- */
+
+static bool test_holds(enum rpc_txn_test test, int order)
+{
+    switch (test) {
+    case RPC_TXN_EQ:
+        return order == 0;
+    case RPC_TXN_NE:
+        return order != 0;
+    case RPC_TXN_LT:
+        return order < 0;
+    case RPC_TXN_GT:
+        return order > 0;
+    case RPC_TXN_LE:
+        return order <= 0;
+    case RPC_TXN_GE:
+        return order >= 0;
+    case RPC_TXN_TESTS_COUNT:
+        break;
+    }
+    KV_UNREACHABLE();
+}
+
+/* Is the lock held, or is it not, with this token? */
+static int lock_holds(struct txn_eval *e, const struct rpc_txn_compare *c,
+                      struct arena *looks, bool *out)
+{
+    struct lock lock;
+    int rc = apply_lock_read(e->a->st, c->key, looks, &lock);
+
+    if (rc == 0) {
+        *out = test_holds(c->test, lock_holder(&lock, c->rev) == NULL);
+    }
+    return rc;
+}
+
+/* What is left of a key's time to live, in ms: at least 1; 0: it does not end. */
+static int lease_holds(struct txn_eval *e, const struct rpc_txn_compare *c,
+                       struct arena *looks, bool *out)
+{
+    struct ttl ttl;
+    uint64_t left = 0;
+    int rc = apply_ttl_find(e->a, c->key, looks, &ttl);
+
+    if (rc == 0 && ttl.until_ms != 0) {
+        left = ttl.until_ms > e->time_ms ? ttl.until_ms - e->time_ms : 1;
+    }
+    *out = test_holds(c->test, (left > c->rev) - (left < c->rev));
+    return rc;
+}
+
+/* A key that does not exist has rev 0, and a value that differs from every other. */
+static int compare_holds(struct txn_eval *e, const struct rpc_txn_compare *c,
+                         struct arena *looks, bool *out)
+{
+    struct row row;
+    uint64_t rev;
+    bool found;
+    int rc;
+
+    if (c->what == RPC_TXN_LOCK) {
+        return lock_holds(e, c, looks, out);
+    }
+    if (c->what == RPC_TXN_LEASE) {
+        return lease_holds(e, c, looks, out);
+    }
+    rc = row_find(e, c->key, looks, &row, &found);
+    if (rc != 0) {
+        return rc;
+    }
+    switch (c->what) {
+    case RPC_TXN_VALUE:
+        *out = found ? test_holds(c->test, kv_bytes_compare(row.value, c->value))
+                     : c->test == RPC_TXN_NE;
+        return 0;
+    case RPC_TXN_REV:
+        rev = found ? row.rev : 0;
+        *out = test_holds(c->test, (rev > c->rev) - (rev < c->rev));
+        return 0;
+    case RPC_TXN_EXISTS:
+        *out = test_holds(c->test, found != c->exists);
+        return 0;
+    case RPC_TXN_LOCK:
+    case RPC_TXN_LEASE:
+    case RPC_TXN_WHATS_COUNT:
+        break;
+    }
+    KV_UNREACHABLE();
+}
+
+int txn_eval_compares(struct txn_eval *e, bool *out_hold)
+{
+    struct rpc_txn_compare compare;
+    struct txn_reader r;
+    struct arena looks; /* 128 of them may read 1 MiB each. */
+    int rc = 0;
+
+    arena_init(&looks, TXN_LOOK_BLOCK_BYTES, 0);
+    txn_reader_init(&r, e->body);
+    *out_hold = true;
+    for (uint32_t i = 0; i < r.counts[RPC_TXN_COMPARES] && rc == 0 && *out_hold; i++) {
+        txn_next_compare(&r, &compare);
+        rc = compare_holds(e, &compare, &looks, out_hold);
+        e->a->looked_bytes += looks.used_bytes;
+        arena_reset(&looks);
+    }
+    arena_close(&looks);
+    return rc;
+}
+
+/* ---- operations on one key ---- */
+
+/* Counts what is read. False: it is too much. */
+static bool read_fits(struct txn_eval *e, size_t bytes, uint32_t items)
+{
+    txn_sum_add(&e->sum, &(struct txn_sum){.bytes = (uint32_t)bytes, .items = items});
+    return e->sum.code == 0;
+}
+
+/* Copies bytes of a result for the answer. */
+static struct kv_bytes keep_bytes(struct txn_eval *e, struct kv_bytes bytes)
+{
+    struct kv_bytes out = {0};
+
+    if (e->results != NULL && arena_copy(e->keep, bytes, &out) != 0) {
+        e->is_lost = true;
+    }
+    return out;
+}
+
+static int do_get(struct txn_eval *e, const struct rpc_txn_op *op,
+                  struct rpc_txn_result *out)
+{
+    struct row row;
+    int rc = row_find(e, op->key, e->scratch, &row, &out->found);
+
+    if (rc == 0 && out->found && read_fits(e, row.value.len, 0)) {
+        out->rev = row.rev;
+        out->value = keep_bytes(e, row.value);
+    }
+    return rc;
+}
+
+static int do_incr(struct txn_eval *e, const struct rpc_txn_op *op,
+                   struct rpc_txn_result *out)
+{
+    uint8_t *text = arena_alloc(e->scratch, NUMBER_BYTES_MAX);
+    struct row row;
+    int64_t number = 0;
+    bool found;
+    int rc = text == NULL ? KV_ENOMEM : row_find(e, op->key, e->scratch, &row, &found);
+
+    if (rc != 0) {
+        return rc;
+    }
+    if (found && !number_parse(row.value, &number)) {
+        e->sum.code = KV_EBADREQUEST;
+        return 0;
+    }
+    if (__builtin_add_overflow(number, op->delta, &number)) {
+        e->sum.code = KV_EOVERFLOW;
+        return 0;
+    }
+    out->number = number;
+    return row_set(e, op->key, kv_bytes(text, number_print(number, text)), 0);
+}
+
+static int do_add(struct txn_eval *e, const struct rpc_txn_op *op, uint32_t place,
+                  struct rpc_txn_result *out)
+{
+    uint8_t *room = arena_alloc(e->scratch, KV_KEY_BYTES_MAX);
+    struct kv_bytes key;
+
+    if (room == NULL) {
+        return KV_ENOMEM;
+    }
+    key = rpc_txn_numbered(op->key, KV_BUG(*e->a, K150) ? e->time_ms : e->number,
+                           KV_BUG(*e->a, K151) ? 0 : place, room);
+    out->value = keep_bytes(e, key);
+    return row_set(e, key, op->value, op->ttl_ms);
+}
+
+/* ---- ranges: stretches of the state, and the writes between them ---- */
+
+struct walk {
+    uint32_t limit, count, room;
+    size_t bytes;
+    bool more;
+    struct rpc_item *items; /* In `keep`. */
+    struct arena stretch;
+};
+
+static bool walk_is_full(const struct walk *w)
+{
+    return w->count == w->limit || (w->count > 0 && w->bytes >= TXN_RESULT_BYTES_MAX);
+}
+
+static void walk_keep(struct txn_eval *e, struct walk *w, const struct row *row)
+{
+    if (w->count == w->room) {
+        uint32_t room = KV_MIN(w->limit, KV_MAX(2 * w->room, 16u));
+        struct rpc_item *items = arena_alloc(e->keep, room * sizeof *items);
+
+        if (items == NULL) {
+            e->is_lost = true;
+            return;
+        }
+        if (w->count > 0) {
+            memcpy(items, w->items, w->count * sizeof *items);
+        }
+        w->items = items;
+        w->room = room;
+    }
+    w->items[w->count] = (struct rpc_item){keep_bytes(e, row->key),
+                                           keep_bytes(e, row->value), row->rev, 0};
+}
+
+static void walk_take(struct txn_eval *e, struct walk *w, const struct row *row)
+{
+    w->more = walk_is_full(w);
+    if (w->more) {
+        return;
+    }
+    if (e->results != NULL && !e->is_lost) {
+        walk_keep(e, w, row);
+    }
+    w->count++;
+    w->bytes += row->key.len + row->value.len;
+}
+
+static int walk_state(struct txn_eval *e, struct walk *w, struct kv_bytes begin,
+                      struct kv_bytes end)
+{
+    bool is_full = walk_is_full(w), more = false;
+    struct row *rows = NULL;
+    uint32_t count = 0;
+    int rc = 0;
+
+    if (kv_bytes_compare(begin, end) < 0) {
+        rc =
+            state_range(e->a->st, ROW_KV, begin, end, is_full ? 1 : w->limit - w->count,
+                        is_full ? 1 : TXN_RESULT_BYTES_MAX - w->bytes, &w->stretch,
+                        &rows, &count, &more);
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        walk_take(e, w, &rows[i]);
+    }
+    w->more = w->more || more;
+    e->a->looked_bytes += w->stretch.used_bytes;
+    arena_reset(&w->stretch);
+    return rc;
+}
+
+/* The lowest bound above a key. */
+static struct kv_bytes key_behind(struct kv_bytes key, uint8_t room[KV_BOUND_BYTES_MAX])
+{
+    *fields_put_bytes(room, key) = 0;
+    return kv_bytes(room, key.len + 1);
+}
+
+static int do_range(struct txn_eval *e, const struct rpc_txn_op *op,
+                    struct rpc_txn_result *out)
+{
+    struct walk w = {.limit = op->limit == 0 ? KV_RANGE_ITEMS_DEFAULT : op->limit};
+    uint8_t room[KV_BOUND_BYTES_MAX];
+    struct kv_bytes begin = op->key;
+    const struct txn_write *write;
+    int rc;
+
+    arena_init(&w.stretch, TXN_LOOK_BLOCK_BYTES, 0);
+    do {
+        write = write_next(e, begin, op->value);
+        rc = walk_state(e, &w, begin, write == NULL ? op->value : write->key);
+        if (write != NULL && !write->deletes && !w.more) {
+            struct row row = row_of(e, write);
+
+            walk_take(e, &w, &row);
+        }
+        begin = write == NULL ? begin : key_behind(write->key, room);
+    } while (rc == 0 && write != NULL && !w.more);
+    arena_close(&w.stretch);
+    if (rc == 0 && read_fits(e, w.bytes, w.count) && w.items != NULL && !e->is_lost) {
+        out->items = w.items;
+        out->items_count = w.count;
+        out->more = w.more;
+        if (w.more) {
+            out->next = keep_bytes(e, key_behind(w.items[w.count - 1].key, room));
+        }
+    }
+    return rc;
+}
+
+/* ---- a list ---- */
+
+static int op_run(struct txn_eval *e, const struct rpc_txn_op *op, uint32_t place,
+                  struct rpc_txn_result *out)
+{
+    *out = (struct rpc_txn_result){.verb = op->verb,
+                                   .rev = txn_verb_writes(op->verb) ? e->rev : 0};
+    switch (op->verb) {
+    case RPC_TXN_GET:
+        return do_get(e, op, out);
+    case RPC_TXN_PUT:
+        return row_set(e, op->key, op->value, op->ttl_ms);
+    case RPC_TXN_DEL:
+        return write_add(e, (struct txn_write){.key = op->key, .deletes = true},
+                         &out->deleted);
+    case RPC_TXN_INCR:
+        return do_incr(e, op, out);
+    case RPC_TXN_RANGE:
+        return do_range(e, op, out);
+    case RPC_TXN_ADD:
+        return do_add(e, op, place, out);
+    case RPC_TXN_VERBS_COUNT:
+        break;
+    }
+    KV_UNREACHABLE();
+}
+
+int txn_eval_list(struct txn_eval *e, enum rpc_txn_list list)
+{
+    struct rpc_txn_result dropped;
+    struct rpc_txn_op op;
+    struct txn_reader r;
+    uint32_t count = txn_reader_at(&r, e->body, list);
+    int rc = 0;
+
+    if (e->keep != NULL) {
+        e->results = arena_alloc(e->keep, (count + 1) * sizeof *e->results);
+        e->is_lost = e->results == NULL;
+    }
+    for (uint32_t i = 0; i < count && rc == 0 && e->sum.code == 0; i++) {
+        txn_next_op(&r, &op);
+        rc = op_run(e, &op, i, e->results == NULL ? &dropped : &e->results[i]);
+    }
+    KV_ASSERT(!r.fields.bad); /* It was checked when it was decoded. */
+    e->results_count = e->results == NULL ? 0 : count;
+    return rc;
+}

@@ -1,0 +1,224 @@
+/* server/apply/txn_locks.c - a list of parts, each with its claims. */
+#include "server/apply/txn_locks.h"
+
+#include "raft/base/err.h"
+#include "rpc/slot.h"
+
+/* ---- claims ---- */
+
+static void claims_add(struct claims *c, struct claim one)
+{
+    if (one.span == CLAIM_RANGE && one.end.len > 0 &&
+        kv_bytes_compare(one.begin, one.end) >= 0) {
+        return;
+    }
+    c->items[c->count++] = one;
+    c->slots |= one.slot == KV_SLOTS ? UINT64_MAX : (uint64_t)1 << (one.slot % 64);
+}
+
+struct claims claims_of_key(struct kv_bytes key, uint16_t slot, bool writes,
+                            struct claim *room)
+{
+    struct claims c = {.items = room};
+
+    claims_add(&c, (struct claim){.begin = key, .slot = slot, .writes = writes});
+    return c;
+}
+
+struct claims claims_of_range(struct kv_bytes begin, struct kv_bytes end, bool writes,
+                              struct claim *room)
+{
+    struct claims c = {.items = room};
+
+    claims_add(&c, (struct claim){begin, end, CLAIM_RANGE, KV_SLOTS, writes});
+    return c;
+}
+
+static uint32_t items_of(struct kv_bytes body)
+{
+    return (uint32_t)body.data[0] + body.data[1] + body.data[2];
+}
+
+static struct claims txn_claims(struct kv_bytes body, struct claim *room)
+{
+    struct claims c = {.items = room};
+    struct rpc_txn_compare compare;
+    struct rpc_txn_op op;
+    struct txn_reader r;
+
+    txn_reader_init(&r, body);
+    for (uint32_t i = 0; i < r.counts[RPC_TXN_COMPARES]; i++) {
+        txn_next_compare(&r, &compare);
+        if (compare.what != RPC_TXN_LOCK) { /* That one names no key. */
+            claims_add(
+                &c, (struct claim){.begin = compare.key, .slot = slot_of(compare.key)});
+        }
+    }
+    for (uint32_t i = 0; i < r.counts[RPC_TXN_THEN] + r.counts[RPC_TXN_ELSE]; i++) {
+        txn_next_op(&r, &op);
+        claims_add(&c,
+                   (struct claim){.begin = op.key,
+                                  .end = op.verb == RPC_TXN_RANGE ? op.value
+                                                                  : kv_bytes(NULL, 0),
+                                  .span = op.verb == RPC_TXN_RANGE ? CLAIM_RANGE
+                                          : op.verb == RPC_TXN_ADD ? CLAIM_PREFIX
+                                                                   : CLAIM_KEY,
+                                  .slot = slot_of(op.key),
+                                  .writes = txn_verb_writes(op.verb)});
+    }
+    return c;
+}
+
+int claims_of_txn(struct kv_bytes body, struct arena *arena, struct claims *out)
+{
+    struct claim *room = arena_alloc(arena, (items_of(body) + 1) * sizeof *room);
+
+    if (room == NULL) {
+        return KV_ENOMEM;
+    }
+    *out = txn_claims(body, room);
+    return 0;
+}
+
+int claims_of_command(const struct command *c, struct arena *arena, struct claims *out)
+{
+    bool is_one = command_facts(c->kind)->keys == COMMAND_KEYS_ONE;
+    struct claim *room;
+
+    *out = (struct claims){0};
+    if (c->txn.len > 0) {
+        return claims_of_txn(c->txn, arena, out);
+    }
+    if (!is_one && c->kind != COMMAND_KV_DELRANGE) {
+        return 0;
+    }
+    room = arena_alloc(arena, sizeof *room);
+    if (room == NULL) {
+        return KV_ENOMEM;
+    }
+    *out = is_one ? claims_of_key(c->key, c->slot, true, room)
+                  : claims_of_range(c->begin, c->end, true, room);
+    return 0;
+}
+
+/* Does the claim reach as far as this key? */
+static bool reaches(const struct claim *c, struct kv_bytes key)
+{
+    if (c->span == CLAIM_RANGE) {
+        return c->end.len == 0 || kv_bytes_compare(key, c->end) < 0;
+    }
+    if (c->span == CLAIM_PREFIX) {
+        key.len = KV_MIN(key.len, c->begin.len);
+    }
+    return kv_bytes_compare(key, c->begin) <= 0;
+}
+
+static bool claim_meets(const struct claim *a, const struct claim *b)
+{
+    return (a->slot == b->slot || a->slot == KV_SLOTS || b->slot == KV_SLOTS) &&
+           (a->writes || b->writes) && reaches(a, b->begin) && reaches(b, a->begin);
+}
+
+const struct claim *claims_meet(const struct claims *a, const struct claims *b)
+{
+    for (uint32_t i = 0; (a->slots & b->slots) != 0 && i < a->count; i++) {
+        for (uint32_t k = 0; k < b->count; k++) {
+            if (claim_meets(&a->items[i], &b->items[k])) {
+                return &a->items[i];
+            }
+        }
+    }
+    return NULL;
+}
+
+/* ---- the table ---- */
+
+bool txn_locks_have_room(const struct txn_locks *l, const struct part *p)
+{
+    return l->count < TXN_LOCKS_PARTS_MAX &&
+           l->claims_count + items_of(p->txn) <= TXN_LOCKS_CLAIMS_MAX &&
+           l->bytes + p->txn.len <= TXN_LOCKS_BYTES_MAX;
+}
+
+struct prepared *txn_locks_add(struct txn_locks *l, const struct part *p)
+{
+    size_t claims_bytes = items_of(p->txn) * sizeof(struct claim);
+    struct prepared *made = kv_mem_zalloc(sizeof *made + claims_bytes + p->txn.len);
+    uint8_t *body;
+
+    if (made == NULL) {
+        return NULL;
+    }
+    body = (uint8_t *)(made + 1) + claims_bytes;
+    memcpy(body, p->txn.data, p->txn.len);
+    made->part = (struct part){
+        .id = p->id, .age = p->age, .rev = p->rev, .txn = kv_bytes(body, p->txn.len)};
+    made->claims = txn_claims(made->part.txn, (struct claim *)(void *)(made + 1));
+    made->next = l->first;
+    l->first = made;
+    l->count++;
+    l->claims_count += made->claims.count;
+    l->bytes += p->txn.len;
+    return made;
+}
+
+void txn_locks_remove(struct txn_locks *l, struct prepared *p)
+{
+    struct prepared **link = &l->first;
+
+    while (*link != p) {
+        KV_ASSERT(*link != NULL);
+        link = &(*link)->next;
+    }
+    *link = p->next;
+    l->count--;
+    l->claims_count -= p->claims.count;
+    l->bytes -= p->part.txn.len;
+    kv_mem_free(p);
+}
+
+void txn_locks_clear(struct txn_locks *l)
+{
+    while (l->first != NULL) {
+        txn_locks_remove(l, l->first);
+    }
+}
+
+struct prepared *txn_locks_find(const struct txn_locks *l, const struct try_id *id)
+{
+    struct prepared *p = l->first;
+
+    while (p != NULL && !try_id_equal(&p->part.id, id)) {
+        p = p->next;
+    }
+    return p;
+}
+
+const struct prepared *txn_locks_holder(const struct txn_locks *l,
+                                        const struct claims *claims,
+                                        const struct try_id *own)
+{
+    const struct prepared *oldest = NULL;
+
+    for (const struct prepared *p = l->first; p != NULL; p = p->next) {
+        if ((oldest == NULL || p->part.age < oldest->part.age) &&
+            claims_meet(claims, &p->claims) != NULL &&
+            (own == NULL || !try_id_equal(own, &p->part.id))) {
+            oldest = p;
+        }
+    }
+    return oldest;
+}
+
+void txn_locks_check(const struct txn_locks *l)
+{
+    struct txn_locks sum = {0};
+
+    for (const struct prepared *p = l->first; p != NULL; p = p->next) {
+        sum.count++;
+        sum.claims_count += p->claims.count;
+        sum.bytes += p->part.txn.len;
+    }
+    KV_ASSERT(sum.count == l->count && sum.claims_count == l->claims_count);
+    KV_ASSERT(sum.bytes == l->bytes);
+}
