@@ -15,11 +15,12 @@
 #include "server/apply/txn.h"
 
 /* Sends the lists as a client, reads them as a server and encodes them. Returns what
- * txn_encode() does. */
+ * txn_encode() does; *out_slot is that of the first key. */
 static inline int txn_make(const struct rpc_txn *txn, struct arena *arena,
                            struct kv_bytes *out_body, uint16_t *out_slot,
                            struct rpc_error *out_error)
 {
+    struct txn_shape shape = {0};
     struct rpc_decoder decoder;
     struct rpc_request q;
     struct buf params;
@@ -37,7 +38,8 @@ static inline int txn_make(const struct rpc_txn *txn, struct arena *arena,
     assert_int_equal(message.error, 0);
     rc = rpc_request_decode(&decoder, buf_bytes(&message), &q, out_error);
     assert_int_equal(rc, 0);
-    rc = txn_encode(&q, arena, out_body, out_slot, out_error);
+    rc = txn_encode(&q, arena, out_body, &shape, out_error);
+    *out_slot = shape.slot;
     rpc_decoder_close(&decoder);
     buf_close(&params);
     buf_close(&message);

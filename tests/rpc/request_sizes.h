@@ -246,6 +246,8 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return BYTES("by", 1, USER_BY_BYTES_MAX);
     case RPC_OPT_dry_run:
         return FLAG("dry_run");
+    case RPC_OPT_one_slot:
+        return FLAG("one_slot");
     case RPC_OPT_trace:
         return FLAG("trace");
     case RPC_OPTIONS_COUNT:
