@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "raft/base/err.h"
-#include "server/apply/command.h"
+#include "server/apply/txn_locks.h"
 
 enum {
     FUZZ_BYTES_MAX = 8192
@@ -21,6 +21,39 @@ static void check_within(struct kv_bytes part, const uint8_t *data, size_t size)
               (part.data >= data && part.data + part.len <= data + size));
 }
 
+/* Nodes also send parts and votes to each other, outside of entries. */
+static void check_part(struct kv_bytes bytes, uint8_t *again)
+{
+    struct part_member member;
+    struct part part;
+    struct vote vote;
+
+    if (vote_decode(bytes, &vote)) {
+        KV_ASSERT(kv_bytes_equal(vote_encode(&vote, again), bytes));
+    }
+    if (part_decode(bytes, &part)) {
+        KV_ASSERT(part_bytes(&part) == bytes.len);
+        KV_ASSERT(kv_bytes_equal(part_encode(&part, again), bytes));
+        while (part.members.len > 0) {
+            KV_ASSERT(part_member_next(&part.members, &member));
+        }
+    }
+}
+
+static void check_claims(const struct command *c, const uint8_t *data, size_t size)
+{
+    struct claims claims;
+    struct arena arena;
+
+    arena_init(&arena, 1024, 0);
+    KV_ASSERT(claims_of_command(c, &arena, &claims) == 0);
+    for (uint32_t i = 0; i < claims.count; i++) {
+        check_within(claims.items[i].begin, data, size);
+        check_within(claims.items[i].end, data, size);
+    }
+    arena_close(&arena);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static uint8_t again[FUZZ_BYTES_MAX];
@@ -30,6 +63,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size > sizeof again) {
         return 0;
     }
+    check_part(kv_bytes(data, size), again);
     rc = command_decode(kv_bytes(data, size), &c);
     KV_ASSERT(rc == 0 || rc == KV_EFORMAT || rc == KV_ECORRUPT);
     if (rc != 0) {
@@ -45,6 +79,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     check_within(c.fence.lock, data, size);
     check_within(c.effects, data, size);
     check_within(c.body, data, size);
+    check_within(c.txn, data, size);
+    check_within(c.part, data, size);
+    check_part(c.part, again);
+    check_claims(&c, data, size);
     KV_ASSERT(command_bytes(&c) == size);
     command_encode(&c, again);
     KV_ASSERT(memcmp(again, data, size) == 0);

@@ -275,6 +275,9 @@ static void response_seeds(void **state)
     response_seed("range", RPC_KV_RANGE, &b);
     rpc_reply_delrange(&b, 1, &delrange);
     response_seed("delrange", RPC_KV_DELRANGE, &b);
+    rpc_reply_txn_more(&b, 1, &at, true, 5, NULL, 0,
+                       &(struct rpc_txn_more){&at, 1, 2, 3, {0}});
+    response_seed("txn_groups", RPC_KV_TXN, &b);
     rpc_reply_hello(&b, 1, &at, &hello);
     response_seed("hello", RPC_HELLO, &b);
     rpc_reply_status(&b, 1, &at, &m, &levels, &group, 1);

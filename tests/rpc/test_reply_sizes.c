@@ -155,6 +155,8 @@ static void greatest(struct fixture *f, struct said *s)
         .has_value = true,
         .deleted_count = UINT64_MAX,
         .count = UINT64_MAX,
+        .tries = UINT32_MAX,
+        .waited_ms = UINT32_MAX,
         .lock_token = UINT64_MAX,
         .ttl_ms = UINT32_MAX,
         .place = UINT32_MAX,
@@ -211,6 +213,8 @@ static void numbered(struct said *s)
         .has_value = true,
         .deleted_count = 1,
         .count = 1,
+        .tries = 2,
+        .waited_ms = 3,
         .lock_token = 8,
         .ttl_ms = 1,
         .place = 2,
@@ -393,6 +397,23 @@ static void encode_bloom(struct buf *b, enum rpc_method method, const struct rpc
     buf_close(&answer);
 }
 
+/* One with tries went over groups. */
+static void encode_txn(struct buf *b, enum rpc_method method, const struct rpc_at *at,
+                       const struct said *s)
+{
+    const struct rpc_reply *r = &s->r;
+    struct rpc_txn_more more = {.tries = r->tries, .waited_ms = r->waited_ms};
+
+    if (method != RPC_KV_TXN) {
+        more.vote = r->value.len > 0 ? r->value : kv_bytes_str("v");
+    } else if (r->tries > 0) {
+        more.ats = s->ats;
+        more.ats_count = s->ats_count;
+    }
+    rpc_reply_txn_more(b, 1, at, r->succeeded, r->rev, s->results, s->results_count,
+                       &more);
+}
+
 static void encode(struct buf *b, enum rpc_method method, const struct fixture *f,
                    struct said *s)
 {
@@ -446,7 +467,8 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
                       r->rev);
         return;
     case RPC_KV_TXN:
-        rpc_reply_txn(b, 1, &at, r->succeeded, r->rev, s->results, s->results_count);
+    case RPC_PARTS:
+        encode_txn(b, method, &at, s);
         return;
     case RPC_KV_RANGE:
     case RPC_KV_COUNT:

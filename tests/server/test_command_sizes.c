@@ -6,12 +6,14 @@
 #include "tests/lib/txn_make.h"
 
 #include <stddef.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "raft/base/err.h"
 #include "server/apply/command.h"
 #include "server/apply/effect.h"
+#include "server/apply/part.h"
 #include "rpc/user.h"
 #include "tests/lib/machine.h"
 
@@ -66,7 +68,19 @@ struct fixture {
 static bool is_lock(enum command_kind kind)
 {
     return command_facts(kind)->keys == COMMAND_KEYS_NONE &&
-           kind != COMMAND_RECEIPT_SWEEP;
+           kind != COMMAND_RECEIPT_SWEEP && kind != COMMAND_TXN_PREPARE &&
+           kind != COMMAND_TXN_FORGET;
+}
+
+static struct kv_bytes part_of_kind(struct fixture *f, const struct command *c)
+{
+    static const uint8_t member[PART_MEMBER_BYTES] = {2, 0, 9};
+    struct part p = {.id = {1, 2, 3},
+                     .list = RPC_TXN_THEN,
+                     .members = kv_bytes(member, sizeof member),
+                     .txn = c->kind == COMMAND_TXN_END ? kv_bytes(NULL, 0) : c->txn};
+
+    return part_encode(&p, arena_alloc(&f->m->keep, part_bytes(&p)));
 }
 
 /* Each kind takes the fields that it has; prefixes are there once they have bytes. */
@@ -92,6 +106,10 @@ static struct command command_of_kind(struct fixture *f, enum command_kind kind)
     c.idem.ttl_ms = 1;
     c.fence.token = 1;
     assert_int_equal(txn_make(&txn, &f->m->keep, &c.txn, &c.slot, &error), 0);
+    c.part = part_of_kind(f, &c);
+    if (kind == COMMAND_TXN_FORGET) {
+        c.value = kv_bytes(c.part.data, PART_ID_BYTES);
+    }
     return c;
 }
 
@@ -166,8 +184,9 @@ static void each_field_of_each_kind_has_its_limits(void **state)
             const struct field *field = &bytes_fields[i];
             uint32_t most = is_lock(c.kind) ? field->lock_most : field->most;
 
-            if (c.kind == COMMAND_USER_SET && strcmp(field->name, "value") == 0) {
-                continue; /* A row: tests/rpc/test_user.c */
+            if ((c.kind == COMMAND_USER_SET || c.kind == COMMAND_TXN_FORGET) &&
+                strcmp(field->name, "value") == 0) {
+                continue; /* A row: tests/rpc/test_user.c; ids: below. */
             }
             most = c.kind == COMMAND_USER_SET ? USER_NAME_BYTES_MAX : most;
             if ((field->is_prefix && !command_is(c.kind, COMMAND_SLOT)) ||
@@ -274,12 +293,51 @@ static void each_effect_of_a_run_has_its_limits(void **state)
     free(f);
 }
 
+/* They are the seeds of fuzz_command; KV_WRITE_SEEDS=1 writes them. */
+static void entries_of_transactions_are_whole_or_refused(void **state)
+{
+    struct fixture *f = calloc(1, sizeof *f);
+
+    (void)state;
+    assert_non_null(f);
+    f->m = machine_new();
+    for (size_t k = 0; k < KV_ARRAY_COUNT(kinds); k++) {
+        struct command back, c = command_of_kind(f, kinds[k].kind);
+        size_t bytes = command_bytes(&c);
+        char path[100];
+        FILE *file;
+
+        if (strncmp(kinds[k].name, "COMMAND_TXN_", 12) != 0) {
+            continue;
+        }
+        command_encode(&c, f->payload);
+        for (size_t len = 0; len <= bytes + 1; len++) {
+            assert_int_equal(command_decode(kv_bytes(f->payload, len), &back) == 0,
+                             len == bytes);
+        }
+        (void)snprintf(path, sizeof path, "tests/fuzz/corpus/command/%s",
+                       kinds[k].name + strlen("COMMAND_"));
+        file = fopen(path, getenv("KV_WRITE_SEEDS") != NULL ? "wb+" : "rb");
+        assert_non_null(file);
+        if (getenv("KV_WRITE_SEEDS") != NULL) {
+            assert_int_equal(fwrite(f->payload, 1, bytes, file), bytes);
+            assert_int_equal(fseek(file, 0, SEEK_SET), 0);
+        }
+        assert_int_equal(fread(f->other, 1, ROOM, file), bytes);
+        assert_memory_equal(f->other, f->payload, bytes);
+        assert_int_equal(fclose(file), 0);
+    }
+    machine_free(f->m);
+    free(f);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_field_of_each_kind_has_its_limits),
         cmocka_unit_test(each_number_has_its_limits),
         cmocka_unit_test(each_effect_of_a_run_has_its_limits),
+        cmocka_unit_test(entries_of_transactions_are_whole_or_refused),
     };
 
     if (argc > 1) {
