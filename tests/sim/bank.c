@@ -16,7 +16,7 @@ enum bank_wish {
     BANK_SUM_TXN,   /* get of each account, in one transaction. */
     BANK_SUM_RANGE, /* kv.range, at any level. */
     BANK_HOW_MANY,  /* kv.count, at any level. */
-    BANK_WRONG,     /* Accounts of two banks: refused. */
+    BANK_WRONG,     /* Accounts of two banks, with one_slot: refused. */
     BANK_FEED,      /* feed.h */
 };
 
@@ -116,6 +116,10 @@ static void ask_txn(struct sim *s, struct sim_client *c, struct bank *k, struct 
     ask_begin(s, c, &q, RPC_KV_TXN, LINEAR_ADD);
     c->op.key = ASK_OTHER_KEYS + k->number;
     c->wants = k->wish == BANK_WRONG ? KV_ECROSSSLOT : 0;
+    if (k->wish == BANK_WRONG) {
+        q.options.one_slot = true;
+        q.options.has |= RPC_OPT_BIT(RPC_OPT_one_slot);
+    }
     fill(c, k, &l);
     buf_init(&packed, 4096);
     rpc_txn_encode(&packed, &l.txn);
