@@ -156,6 +156,7 @@ enum kv_op {
     KV_OP_ADD,         /* Writes a numbered key. */
     KV_OP_WAITS,       /* -> value: who waits for which lock (docs/deadlocks.md) */
     KV_OP_TOUCH,       /* Gives a key another time to live. */
+    KV_OP_MOMENT, /* delta: writes wait so many ms at most. -> found, value: a token */
 };
 
 /* Bits of kv_request.change. */

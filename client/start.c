@@ -51,6 +51,7 @@ static const struct start_row {
     [KV_OP_AUDIT_SEALS] = {RPC_AUDIT_SEALS, false, false},
     [KV_OP_WAITS] = {RPC_CLUSTER_WAITS, false, false},
     [KV_OP_FACTS] = {RPC_CLUSTER_FACTS, false, false},
+    [KV_OP_MOMENT] = {RPC_CLUSTER_MOMENT, false, false},
     [KV_OP_NOTE] = {RPC_CLUSTER_NOTE, false, true},
     [KV_OP_CLOSE] = {RPC_CLUSTER_CLOSE, false, false},
     [KV_OP_OPEN] = {RPC_CLUSTER_OPEN, false, false},

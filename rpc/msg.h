@@ -118,6 +118,8 @@ enum rpc_type {
     X(RPC_LOCK_WAITS, "lock.waits", GROUP, 0, ANY, NODE, P_VALUE)                      \
     X(RPC_CLUSTER_WAITS, "cluster.waits", NODE, 0, NODE, LOGIN, P_NONE)                \
     X(RPC_CLUSTER_FACTS, "cluster.facts", NODE, 0, NODE, LOGIN, P_NONE)                \
+    X(RPC_CLUSTER_MOMENT, "cluster.moment", NODE, 0, NODE, ADMIN, P_COUNT)             \
+    X(RPC_MOMENT_HOLD, "moment.hold", GROUP, 0, ANY, NODE, P_VALUE)                    \
     X(RPC_TXN_PREPARE, "txn.prepare", PART, WRITE, PREPARE, NODE, P_RUN)               \
     X(RPC_TXN_DECIDE, "txn.decide", PART, ONCE, WRITE, NODE, P_RUN)                    \
     X(RPC_TXN_END, "txn.end", PART, WRITE | FREES, END, NODE, P_RUN)                   \

@@ -150,6 +150,8 @@ static uint64_t field_required(enum rpc_method method)
     case RPC_AUDIT_SEALS:
     case RPC_LOCK_WAITS:
     case RPC_CLUSTER_WAITS:
+    case RPC_CLUSTER_MOMENT:
+    case RPC_MOMENT_HOLD:
     case RPC_CLUSTER_FACTS:
         return FBIT(at) | FBIT(found) | FBIT(value) | FBIT(rev);
     case RPC_KV_PUT:

@@ -189,6 +189,11 @@
     X(K142, "a backup does not wait for the watch to pass its moment", "")            \
     X(K143, "a backup holds changes from behind its moment", "")                      \
     X(K144, "a backup's moment is not confirmed", "")                                 \
+    X(K170, "a moment does not wait for decisions to be carried out", "")             \
+    X(K171, "transactions are decided during a moment", "")                           \
+    X(K172, "a moment counts although a hold has ended", "")                          \
+    X(K173, "a group goes on while others are read for a moment", "")                 \
+    X(K174, "a moment does not wait for what is in the log", "")                      \
     X(K153, "a del ends no fill token", "")                                           \
     X(K154, "a fill token is given before a write is applied", "")                    \
     X(K155, "a range delete ends no fill token", "")                                  \

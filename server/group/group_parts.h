@@ -22,6 +22,7 @@
  *   group_fence.c     reads that carry a lock's token
  *   group_park.c      requests that wait for the keys of a transaction
  *   group_cross.c     its share in transactions over groups
+ *   group_moment.c    the leader keeps its keys still for a backup
  *   group_store.c     checkpoints, compaction, the tail's front, reading the log
  *   group_snapshot.c  snapshots out and in
  *   group_repair.c    damaged entries and rows
@@ -175,6 +176,17 @@ struct group_cross {
     uint8_t *forget; /* Ids of decisions that all have heard. */
 };
 
+/* A hold for the moment of a backup; see group_moment.c. */
+struct group_moment {
+    uint64_t ticket; /* 0: none. */
+    raft_term term;
+    raft_index upto; /* The end of the log when it began. */
+    uint64_t since_ms, until_ms;
+    uint64_t rest_ms;           /* The next one does not begin before. */
+    struct request_list asker;  /* Its HOLD, until the keys are still. */
+    struct request_list writes; /* In the order in which they came. */
+};
+
 /* A range's bounds as keys. */
 struct range_bounds {
     struct kv_bytes begin, end;
@@ -305,6 +317,7 @@ struct group {
     struct group_receipts receipts;
     struct group_runs runs;
     struct group_cross cross;
+    struct group_moment moment;
     struct fills fills;
     struct group_blooms blooms;
     struct apply apply;
@@ -471,6 +484,23 @@ void group_cross_serve(struct group *g, struct request *req,
                        struct reply_result *reply);
 void group_cross_flush(struct group *g);
 uint64_t group_cross_deadline_ms(const struct group *g);
+
+/* ---- group_moment.c ---- */
+
+static inline bool group_is_held(const struct group *g)
+{
+    return g->moment.ticket != 0;
+}
+/* moment.hold */
+void group_moment_serve(struct group *g, struct request *req);
+/* A queued write would be proposed while it is held. True: it has left the queue. */
+bool group_moment_takes(struct group *g, struct request *req);
+/* Ends the hold, if there is one: its writes are queued again. */
+void group_moment_stop(struct group *g);
+/* Before group_cross_flush(). */
+void group_moment_flush(struct group *g);
+/* Before group_write_expire(). */
+void group_moment_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 
 /* ---- group_bloom.c ---- */
 

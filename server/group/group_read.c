@@ -346,6 +346,8 @@ void group_read_answer(struct group *g, struct request *req)
         group_users_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else if (req->rpc.method == RPC_LOCK_WAITS) {
         group_waits_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
+    } else if (req->rpc.method == RPC_MOMENT_HOLD) {
+        group_moment_serve(g, req);
     } else if (req->rpc.method == RPC_AUDIT_SEALS) {
         group_seals_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else if (req->txn.len > 0 || req->rpc.method == RPC_TXN_ASK) {

@@ -23,7 +23,7 @@ enum {
 static bool is_due_here(const struct group *g)
 {
     return group_is_leader(g) && g->apply.has_ttls && g->ttl.wait_for == 0 &&
-           group_applied(g) >= g->commit;
+           group_applied(g) >= g->commit && !group_is_held(g);
 }
 
 uint64_t group_ttl_deadline_ms(const struct group *g)

@@ -391,6 +391,9 @@ static void batch_encode(struct group *g, struct batch *b, uint32_t max)
         int rc = 0;
 
         next = req->next;
+        if (group_is_held(g) && group_moment_takes(g, req)) {
+            continue;
+        }
         if (is_run &&
             (b->runs < b->count || bytes > g->options.limits.batch_bytes_max)) {
             return;

@@ -13,6 +13,7 @@
 #include "server/door/door.h"
 #include "server/door/guest.h"
 #include "server/node_parts.h"
+#include "server/request/moment.h"
 #include "server/request/reply.h"
 #include "server/request/waiting.h"
 #include "server/request/router.h"
@@ -276,6 +277,9 @@ void node_answer(struct node *n, struct request *req)
         return;
     case RPC_CLUSTER_WAITS:
         waiting_list_submit(n, req);
+        return;
+    case RPC_CLUSTER_MOMENT:
+        moment_submit(n, req);
         return;
     case RPC_CLUSTER_MAP:
         request_map(n, req);

@@ -152,6 +152,8 @@ static void encode_result(struct buf *b, struct request *req,
     case RPC_AUDIT_SEALS:
     case RPC_LOCK_WAITS:
     case RPC_CLUSTER_WAITS:
+    case RPC_CLUSTER_MOMENT:
+    case RPC_MOMENT_HOLD:
         rpc_reply_get(b, msgid, &r->at, r->found ? &item : NULL);
         return;
     case RPC_KV_PUT:

@@ -397,7 +397,8 @@ static bool group_find(struct node *n, struct request *req)
 
     if (rpc_method_kind(req->rpc.method) == RPC_KIND_GROUP &&
         req->rpc.method != RPC_CLUSTER_SET_W &&
-        (req->rpc.method != RPC_LOCK_WAITS || req->group == NODE_META_GROUP)) {
+        ((req->rpc.method != RPC_LOCK_WAITS && req->rpc.method != RPC_MOMENT_HOLD) ||
+         req->group == NODE_META_GROUP)) {
         req->group = n->map_known ? NODE_META_GROUP : ROUTER_NO_GROUP;
         return true;
     }

@@ -175,7 +175,7 @@ void net_request_of(struct rpc_request *q, enum rpc_method method)
     q->permits = 3;
     q->group = 1;
     q->w = method == RPC_CLUSTER_SET_REPLICAS ? 0 : 1;
-    q->count = method == RPC_CLUSTER_SET_REPLICAS;
+    q->count = method == RPC_CLUSTER_MOMENT ? 100 : method == RPC_CLUSTER_SET_REPLICAS;
     if (rpc_method_kind(method) == RPC_KIND_LOCK) {
         q->key =
             kv_bytes_str(rpc_method_name(method)); /* Each has a lock of its own. */

@@ -438,6 +438,8 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
     case RPC_AUDIT_SEALS:
     case RPC_LOCK_WAITS:
     case RPC_CLUSTER_WAITS:
+    case RPC_CLUSTER_MOMENT:
+    case RPC_MOMENT_HOLD:
     case RPC_CLUSTER_FACTS:
         at.ttl_ms = r->ttl_ms;
         rpc_reply_get(b, 1, &at, r->found ? &item : NULL);

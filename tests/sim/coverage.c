@@ -39,6 +39,7 @@ static const struct exception {
     {"method", "cluster.open", "nobody restores; server/test_change_note.c"},
     {"method", "kv.touch", "no model of it; server/test_apply_ttl.c, e2e/410"},
     {"method", "lock.waits", "only nodes ask it, whenever a deadlock is ended"},
+    {"method", "moment.hold", "only nodes ask it, for each cluster.moment"},
     {"method", "cluster.waits", "it only shows; server/test_waiting.c"},
     {"event", "peer_gone", "nobody vouches for a disk; server/test_moves.c"},
     {"count", "refused_directory", "an empty folder waits until it is let in"},
