@@ -151,7 +151,8 @@ JEPSEN_SRC  := $(filter-out jepsen/main.c jepsen/layer/%,$(wildcard jepsen/*.c j
 LAYER_SRC   := $(wildcard jepsen/layer/*.c)
 TESTLIB_SRC := $(filter-out tests/lib/held.c,$(wildcard tests/lib/*.c))
 SIM_SRC     := $(filter-out tests/sim/%main.c tests/sim/test_%,$(wildcard tests/sim/*.c)) \
-  client/kvctl/rescue_decide.c $(wildcard client/kvctl/backup_merge.c)
+  client/kvctl/rescue_decide.c $(wildcard client/kvctl/backup_merge.c) \
+  $(wildcard jepsen/verdict.c $(patsubst %,jepsen/checker/%.c,append cycles keys pairs))
 LOAD_SRC    := $(wildcard tests/bench/load*.c)
 PRESS_SRC   := $(wildcard tests/bench/press*.c)
 # What libkv carries besides its own objects, so that it can be used alone.

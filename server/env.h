@@ -21,11 +21,13 @@
 #include "raft/base/bytes.h"
 #include "tls/name.h"
 
+struct apply_result;
 struct disk_job;
 struct env;
 struct facts;
 struct group;
 struct node;
+struct raft_entry;
 struct raft_event;
 struct raft_update;
 struct rpc_door;
@@ -131,6 +133,9 @@ struct env_ops {
     /* Called after each step of a group's core; it must not call back into the node.
      * NULL in kvd: the simulator judges invariants with it. */
     void (*stepped)(struct env *e, const struct env_step *step);
+    /* The same after each entry that a group has applied. */
+    void (*applied)(struct env *e, struct group *g, const struct raft_entry *entry,
+                    const struct apply_result *result);
 };
 
 /* First member of every implementation. */

@@ -356,6 +356,9 @@ static bool apply_one(struct group *g, raft_index index, struct done *out,
         return false;
     }
     (void)KV_FAILPOINT(applied);
+    if (g->node->env->ops->applied != NULL) {
+        g->node->env->ops->applied(g->node->env, g, &entry, &out->result);
+    }
     g->stats.applied++;
     if (entry.type == RAFT_ENTRY_COMMAND) {
         group_store_touched(g);
