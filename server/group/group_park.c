@@ -169,9 +169,13 @@ bool group_park_write(struct group *g, struct request *req, const struct command
                       raft_index index)
 {
     bool is_new = req->parked == NULL;
-    struct parked *p = parked_of(req);
     const struct prepared *holder;
+    struct parked *p;
 
+    if (!req->is_write) {
+        return false; /* A read's mark wants no key; the read looks for itself. */
+    }
+    p = parked_of(req);
     if (p == NULL || (is_new && claims_of_command(c, &req->arena, &p->claims) != 0)) {
         request_list_remove(&g->queued, req);
         no_memory(req);
