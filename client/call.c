@@ -587,8 +587,8 @@ int kv_call_begin(struct kv_client *c, const struct kv_call_spec *spec,
     call->group = RING_NO_GROUP;
     call->op = from->op;
     /* Asking for a lock again, as the same owner, does no harm. */
-    call->is_write =
-        rpc_method_is_write(spec->method) && spec->method != RPC_LOCK_ACQUIRE;
+    call->is_write = rpc_method_is_write(spec->method) &&
+                     spec->method != RPC_LOCK_ACQUIRE && !spec->only_reads;
     call->callback = spec->callback;
     call->hook = spec->hook;
     call->ctx = spec->ctx;

@@ -158,6 +158,8 @@ void kv_call_request_fill(struct kv_call *call, const struct kv_call_spec *spec)
         q->end = bytes_take(call, from->value);
     } else if (q->method == RPC_KV_TXN) {
         q->txn_packed = bytes_take(call, from->value);
+        q->options.one_slot = (from->change & KV_CHANGE_ONE_SLOT) != 0;
+        q->options.has |= q->options.one_slot ? RPC_OPT_BIT(RPC_OPT_one_slot) : 0;
     } else if (q->method == RPC_KV_WATCH) {
         watch_fill(call, from, spec->watch, spec->watch_group);
     } else if (q->method == RPC_KV_UNWATCH) {

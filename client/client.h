@@ -154,6 +154,7 @@ struct kv_call_spec {
                                            * key, end and position. */
     uint32_t watch_group;                 /* kv.watch; 0: all groups. */
     uint64_t watch_id;                    /* kv.unwatch */
+    bool only_reads;                      /* kv.txn: see kv_txn_only_reads(). */
 };
 
 /* ---- a connection ---- */
@@ -627,6 +628,13 @@ void kv_watch_end_all(struct kv_client *c);
  * 0; KV_EINVAL, KV_ETOOLARGE, KV_ENOMEM with a text. */
 KV_MUST_CHECK int kv_txn_pack(const struct kv_txn *txn, struct buf *out,
                               struct kv_view *out_key, const char **out_wrong);
+
+/* Does a request that kv_txn_pack() took leave nothing behind, however often it is
+ * carried out? Then it needs no number, and any replica may answer it. */
+bool kv_txn_only_reads(const struct kv_request *request);
+
+/* Have all its keys this slot? */
+bool kv_txn_is_of_slot(const struct kv_txn *txn, uint32_t slot);
 
 /* The results of a reply, in c->results. 0 or KV_ENOMEM. */
 KV_MUST_CHECK int kv_txn_results(struct kv_client *c, const struct rpc_reply *reply,

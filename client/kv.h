@@ -167,6 +167,8 @@ enum {
     KV_CHANGE_DISK_IS_GONE = 1,
     KV_CHANGE_READER = 2, /* node_add: it learns all groups, and never votes. */
     KV_CHANGE_FILL = 4,   /* get, put: made by kv_get_fill() and its kin. */
+    /* txn: made by kv_transact_one_slot(). */
+    KV_CHANGE_ONE_SLOT = 8,
 };
 
 /* How fresh a read must be. */
@@ -185,8 +187,8 @@ enum kv_what {
     KV_WHAT_VALUE = 0, /* Of a key that does not exist: differs from every value. */
     KV_WHAT_REV,       /* Of a key that does not exist: 0. */
     KV_WHAT_EXISTS,
-    KV_WHAT_LOCK, /* Key: a lock's name, with the {tag} of the keys. EQ: it is held with
-                   * the token `rev`; NE: it is not. */
+    KV_WHAT_LOCK,  /* Key: a lock's name. EQ: it is held with the token `rev`; NE: it is
+                   * not. It must have the slot of the first compare: put it first. */
     KV_WHAT_LEASE, /* Ms that are left of the key's time to live (operand: `rev`);
                     * 0: it has none. */
 };
@@ -221,7 +223,7 @@ struct kv_txn_op {
     uint32_t ttl_ms;
 };
 
-/* All keys must share one slot: give them the same {tag}. At most 128 of each list. */
+/* The keys may be of any slots and groups. At most 128 of each list. */
 struct kv_txn {
     const struct kv_compare *compares;
     const struct kv_txn_op *then;      /* Carried out if all compares are true, */
@@ -406,8 +408,9 @@ static inline struct kv_request kv_add(struct kv_view prefix, struct kv_view val
 }
 
 /* Keys in [begin, end), bytewise order; empty: from the first, to the last. Each group
- * answers for itself, so the keys are not those of one moment. If they must be, give
- * them one {tag} and read them in kv_transact(). -> items, more, next */
+ * answers for itself, so the keys are not those of one moment. If they must be, get
+ * them in kv_transact(), or give them one {tag} and read their range there.
+ * -> items, more, next */
 static inline struct kv_request kv_range(struct kv_view begin, struct kv_view end)
 {
     struct kv_request request = kv_request_make(KV_OP_RANGE, begin);
@@ -439,15 +442,28 @@ static inline struct kv_request kv_delrange(struct kv_view begin, struct kv_view
 }
 
 /* Compares and operations, atomic and isolated: nothing else happens in between, and
- * all of a list is carried out, or nothing. -> succeeded, results, rev
- * Errors besides the usual: KV_ERR_CROSS_SLOT; KV_ERR_BAD_REQUEST (incr of a value that
- * is no number), KV_ERR_OVERFLOW, KV_ERR_TOO_LARGE (it reads more than 2 MiB): nothing
- * was changed then. */
+ * all of a list is carried out, or nothing, in whatever groups the keys are. One that
+ * only compares and reads, without idem, w and fence, is a read: never KV_UNKNOWN.
+ * -> succeeded, results; rev and at: of the first key's group; ats, tries, waited_ms
+ * Errors besides the usual: KV_ERR_CROSS_SLOT (a range or an add without a {tag};
+ * several slots below feature level 9); KV_ERR_BAD_REQUEST (incr of a value that is no
+ * number), KV_ERR_OVERFLOW, KV_ERR_TOO_LARGE (it reads more than 2 MiB): nothing was
+ * changed then. */
 static inline struct kv_request kv_transact(const struct kv_txn *txn)
 {
     struct kv_request request = kv_request_make(KV_OP_TXN, kv_nil());
 
     request.txn = txn;
+    return request;
+}
+
+/* The same, but keys of several slots get KV_ERR_CROSS_SLOT: for a hot path that must
+ * stay one round of one group. */
+static inline struct kv_request kv_transact_one_slot(const struct kv_txn *txn)
+{
+    struct kv_request request = kv_transact(txn);
+
+    request.change = KV_CHANGE_ONE_SLOT;
     return request;
 }
 
@@ -860,6 +876,9 @@ struct kv_result {
     size_t moves_count;
     const struct kv_door_info *door; /* door; NULL otherwise. */
     const struct kv_trace *trace;    /* With request.trace; NULL otherwise. */
+    uint32_t tries;     /* txn over groups: how often the server began it; else 0. */
+    uint32_t waited_ms; /* The same: before the last of those began. */
+    uint32_t runs;      /* kv_atomic(): how often the body ran. */
 };
 
 /* ---- a client ---- */
@@ -1010,6 +1029,54 @@ KV_API void kv_close(struct kv_client *client, void (*on_closed)(void *ctx), voi
  * KV_ERR_CLOSED and its outcome. The client's handles close as your loop runs on: run
  * it once more before uv_loop_close(). After kv_close(), its callback comes then. */
 KV_API void kv_free(struct kv_client *client);
+
+/* ---- reading, deciding and writing at one moment ---- */
+
+/* What one run of a body has read, and wants to write. */
+struct kv_draft;
+
+/* Returns 0 to commit what it wrote; anything else gives up, and nothing is written.
+ *
+ * It may run several times, so it should change nothing but `draft`, and set anew what
+ * it leaves in `ctx`. Each key is read when it is first asked for, and checked only
+ * when the body has returned. Until then two keys MAY BE OF DIFFERENT MOMENTS: a sum
+ * may be off, a key that another names may be gone. The body must not crash, hang or
+ * tell anybody because of that. It may just give up: such a run is repeated, too. */
+typedef int (*kv_atomic_body)(struct kv_draft *draft, void *ctx);
+
+/* Runs `body`, and commits its writes by one kv_transact(), if each key that it read
+ * still has its revision, or is still missing. Else it pauses and runs it again, within
+ * options.deadline_ms for all of it. What the last run read was all true at one moment
+ * of this call, also if it gave up or wrote nothing. Only for a client with a private
+ * loop; calls that the body makes on it are no part of the transaction.
+ *
+ * A run reads up to 128 keys and writes up to 128, with 1.5 MiB in what is committed,
+ * and 64 MiB in all values that it gets and puts. It has no ranges.
+ *
+ * Returns a result as kv_wait() does, with `runs`:
+ *   error 0, succeeded     committed, once; ats say where
+ *   error 0, !succeeded    the body gave up; `number` is what it returned
+ *   KV_NOT_DONE            nothing was written. KV_ERR_TIMEOUT also if others kept
+ *                          changing its keys: kv_incr() in a transaction never collides
+ *   KV_UNKNOWN             the last run's writes are all done, or none. The commit was
+ *                          sent again as any write is; the body is not run again */
+KV_API const struct kv_result *kv_atomic(struct kv_client *client, kv_atomic_body body,
+                                         void *ctx);
+
+/* These three return 0 or KV_ERR_*. After an error all of them return it, and the run
+ * commits nothing, whatever the body returns: kv_atomic() ends with that error.
+ *
+ * The value that this run wrote, else the one that it has read before, else the key's,
+ * linearizable. kv_nil(): there is none, or an error. It has a NUL behind it, and is
+ * valid until the body returns. */
+KV_API int kv_atomic_get(struct kv_draft *draft, struct kv_view key,
+                         struct kv_view *out_value);
+
+/* Both copy, and send nothing. As with kv_put(), the key's time to live ends. A key
+ * that is written and was not read before is not checked. */
+KV_API int kv_atomic_put(struct kv_draft *draft, struct kv_view key,
+                         struct kv_view value);
+KV_API int kv_atomic_del(struct kv_draft *draft, struct kv_view key);
 
 /* ---- session tokens ---- */
 

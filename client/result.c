@@ -375,6 +375,8 @@ int kv_result_build(struct kv_client *c, const struct kv_call *call,
     out->epoch = reply->epoch;
     out->bytes = reply->bytes;
     out->told = kv_result_view(reply->told);
+    out->tries = reply->tries;
+    out->waited_ms = reply->waited_ms;
     out->sendings = call->sendings;
     out->endpoint = call->last->name;
     out->trace = build_trace(c, &reply->trace);

@@ -67,7 +67,7 @@ int kv_session_init(struct kv_client *c)
 
 void kv_session_join(struct kv_call *call)
 {
-    if (!rpc_method_is_once(call->request.method)) {
+    if (!call->is_write || !rpc_method_is_once(call->request.method)) {
         return; /* Reads; locks know their owners again by themselves. */
     }
     if ((call->request.options.has & RPC_OPT_BIT(RPC_OPT_idem)) != 0) {

@@ -271,6 +271,11 @@ static int start(struct kv_client *c, const struct kv_request *request,
             return refuse(c, rc, wrong);
         }
         spec.request.value = kv_mem(packed.data, packed.len);
+        spec.only_reads = kv_txn_only_reads(request);
+        if ((request->change & KV_CHANGE_ONE_SLOT) != 0 &&
+            kv_txn_is_of_slot(request->txn, kv_slot(spec.request.key))) {
+            spec.request.change = 0; /* Older nodes would refuse the option. */
+        }
     }
     rc = request->op == KV_OP_LOCK ? under_pack(c, &spec.request, &packed) : 0;
     if (rc != 0) {

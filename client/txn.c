@@ -199,6 +199,41 @@ int kv_txn_pack(const struct kv_txn *txn, struct buf *out, struct kv_view *out_k
     return rc;
 }
 
+static bool list_only_reads(const struct kv_txn_op *ops, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (ops[i].op != KV_OP_GET && ops[i].op != KV_OP_RANGE) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool kv_txn_only_reads(const struct kv_request *request)
+{
+    const struct kv_txn *txn = request->txn;
+
+    return request->idem.len == 0 && request->w == 0 && request->fence_lock.len == 0 &&
+           list_only_reads(txn->then, txn->then_count) &&
+           list_only_reads(txn->otherwise, txn->otherwise_count);
+}
+
+bool kv_txn_is_of_slot(const struct kv_txn *txn, uint32_t slot)
+{
+    bool is = true;
+
+    for (size_t i = 0; i < txn->compares_count; i++) {
+        is = is && kv_slot(txn->compares[i].key) == slot;
+    }
+    for (size_t i = 0; i < txn->then_count; i++) {
+        is = is && kv_slot(txn->then[i].key) == slot;
+    }
+    for (size_t i = 0; i < txn->otherwise_count; i++) {
+        is = is && kv_slot(txn->otherwise[i].key) == slot;
+    }
+    return is;
+}
+
 int kv_txn_results(struct kv_client *c, const struct rpc_reply *reply,
                    struct kv_result *out)
 {

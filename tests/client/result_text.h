@@ -151,6 +151,8 @@ static inline void result_print(const struct kv_result *r, struct result_text *t
     if (r->cluster != NULL) {
         text_cluster(t, r->cluster);
     }
+    text_number(t, "tries", r->tries);
+    text_number(t, "waited_ms", r->waited_ms);
     text_number(t, "repeated", r->repeated);
     text_number(t, "sendings", r->sendings);
 }

@@ -10,12 +10,16 @@ extern char **environ;
 
 int example_sync(int argc, char **argv);
 int example_async(int argc, char **argv);
+int example_transfer(int argc, char **argv);
 
 #define main example_sync
 #include "client/examples/sync.c" /* NOLINT(bugprone-suspicious-include): its main() */
 #undef main
 #define main example_async
 #include "client/examples/async.c" /* NOLINT(bugprone-suspicious-include) */
+#undef main
+#define main example_transfer
+#include "client/examples/transfer.c" /* NOLINT(bugprone-suspicious-include) */
 #undef main
 
 /* Runs this program as an example and compares what it prints. */
@@ -70,6 +74,25 @@ static void the_asynchronous_example_works(void **state)
     fake_server_stop(server);
 }
 
+static void say_committed(struct buf *b, const struct rpc_request *q)
+{
+    rpc_reply_txn(b, q->msgid, &(struct rpc_at){0}, true, 2, NULL, 0);
+}
+
+/* tests/e2e/460_cross.sh runs it on a cluster. */
+static void the_transfer_works(void **state)
+{
+    struct fake_server *server = fake_server_start(1, 0);
+
+    (void)state;
+    fake_server_put(server, "ann", "100");
+    fake_server_script(server, (struct fake_step){.method = RPC_KV_TXN,
+                                                  .action = FAKE_SAYS,
+                                                  .says = say_committed});
+    assert_prints("transfer", fake_server_endpoint(server), "moved in run 1\n");
+    fake_server_stop(server);
+}
+
 static size_t slurp(const char *path, char *out, size_t room)
 {
     FILE *file = fopen(path, "re");
@@ -110,6 +133,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_blocking_example_works),
         cmocka_unit_test(the_asynchronous_example_works),
+        cmocka_unit_test(the_transfer_works),
         cmocka_unit_test(the_readme_shows_the_blocking_example),
     };
 
@@ -118,6 +142,12 @@ int main(int argc, char **argv)
     }
     if (argc > 2 && strcmp(argv[1], "async") == 0) {
         return example_async(argc - 1, argv + 1);
+    }
+    if (argc > 2 && strcmp(argv[1], "transfer") == 0) {
+        char from[] = "ann", to[] = "bob", amount[] = "30";
+
+        return example_transfer(5,
+                                (char *[]){argv[1], argv[2], from, to, amount, NULL});
     }
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);

@@ -1,5 +1,8 @@
-/* tests/client/test_txn.c - what kv_transact() refuses before it costs anything. */
+/* tests/client/test_txn.c - what kv_transact() refuses before it costs anything, and
+ * what it makes of reads, slots and groups. */
+#include "raft/base/arena.h"
 #include "rpc/limits.h"
+#include "rpc/token.h"
 #include "tests/client/probe.h"
 
 static char big[1024 * 1024 + 1];
@@ -190,6 +193,94 @@ static void lists_have_a_greatest_size(void **state)
     assert_string_equal(kv_last_error(rig->client), "INVALID: no transaction is given");
 }
 
+/* Older nodes do not know the option, so it goes only where it refuses something. */
+static void one_slot_is_sent_with_keys_of_several(void **state)
+{
+    const struct kv_compare c[] = {{.what = KV_WHAT_REV, .key = kv_str("{a}1")},
+                                   {.what = KV_WHAT_REV, .key = kv_str("b")}};
+    const struct kv_txn_op o[] = {{.op = KV_OP_DEL, .key = kv_str("{a}2")},
+                                  {.op = KV_OP_DEL, .key = kv_str("b")}};
+    const struct kv_txn txns[] = {
+        {c, o, o, 1, 1, 1}, {c, o, o, 2, 1, 1}, {c, o, o, 1, 2, 1}, {c, o, o, 1, 1, 2}};
+    struct rig *rig = *state;
+    struct rpc_options seen;
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(txns); i++) {
+        (void)rig_call(rig, kv_transact_one_slot(&txns[i]));
+        assert_true(fake_server_options(rig->server, RPC_KV_TXN, &seen));
+        assert_int_equal((seen.has & RPC_OPT_BIT(RPC_OPT_one_slot)) != 0, i > 0);
+        assert_int_equal(seen.one_slot, i > 0);
+        (void)rig_call(rig, kv_transact(&txns[i]));
+        assert_true(fake_server_options(rig->server, RPC_KV_TXN, &seen));
+        assert_int_equal(seen.has & RPC_OPT_BIT(RPC_OPT_one_slot), 0);
+    }
+}
+
+static void one_that_only_reads_is_never_unknown(void **state)
+{
+    const struct kv_view k = kv_str("k");
+    const struct kv_txn_op o[] = {{.op = KV_OP_GET, .key = k},
+                                  {.op = KV_OP_RANGE, .key = k, .value = k},
+                                  {.op = KV_OP_DEL, .key = k}};
+    const struct kv_txn txns[] = {
+        {NULL, o, o, 0, 2, 2}, {NULL, o, o, 0, 3, 2}, {NULL, o, o, 0, 2, 3}};
+    struct kv_request q[] = {kv_transact(&txns[0]), kv_transact(&txns[1]),
+                             kv_transact(&txns[2]), kv_transact(&txns[0]),
+                             kv_transact(&txns[0]), kv_transact(&txns[0])};
+    struct rig *rig = *state;
+    struct kv_options options = rig_options(rig);
+
+    q[3].idem = k;
+    q[4].w = 2;
+    q[5].fence_lock = k;
+    q[5].fence_token = 1;
+    options.retries = 0;
+    rig_client(rig, &options);
+    fake_server_script(rig->server, (struct fake_step){.method = RPC_KV_TXN,
+                                                       .action = FAKE_DROP,
+                                                       .times = FAKE_FOREVER});
+    for (size_t i = 0; i < KV_ARRAY_COUNT(q); i++) {
+        assert_int_equal(rig_call(rig, q[i]).outcome,
+                         i == 0 ? KV_NOT_DONE : KV_UNKNOWN);
+    }
+}
+
+static void say_groups(struct buf *b, const struct rpc_request *q)
+{
+    const struct rpc_at ats[] = {{.group = 3, .rev = 812}, {.group = 5, .rev = 440}};
+    const struct rpc_txn_more more = {ats, 2, .tries = 4, .waited_ms = 17};
+
+    rpc_reply_txn_more(b, q->msgid, ats, true, 812, NULL, 0, &more);
+}
+
+static void result_and_token_cover_all_groups(void **state)
+{
+    const struct kv_compare c = {.what = KV_WHAT_REV, .key = kv_str("k")};
+    const struct kv_txn txn = COMPARE(&c);
+    uint64_t revs[KV_GROUPS_MAX] = {0};
+    struct rig *rig = *state;
+    struct kv_client *client = NULL;
+    const struct kv_result *r;
+    struct map *map = fake_server_map(&rig->server, 1, 6, 1);
+    struct kv_view token;
+
+    fake_server_set_map(rig->server, map, (const uint32_t[8]){0});
+    kv_mem_free(map);
+    fake_server_script(rig->server, (struct fake_step){.method = RPC_KV_TXN,
+                                                       .action = FAKE_SAYS,
+                                                       .says = say_groups});
+    assert_int_equal(kv_open(fake_server_endpoint(rig->server), &client), 0);
+    r = kv_wait(client, kv_transact(&txn));
+    assert_int_equal(r->ats_count, 2);
+    assert_true(r->at.group == 3 && r->ats[1].group == 5 && r->ats[1].rev == 440);
+    assert_true(r->tries == 4 && r->waited_ms == 17);
+    token = kv_token(client);
+    (void)token_raise(kv_bytes(token.data, token.len), revs);
+    assert_true(revs[3] == 812 && revs[5] == 440);
+    kv_result_free(r);
+    kv_free(client);
+}
+
 #define WITH_RIG(test) cmocka_unit_test_setup_teardown(test, rig_setup, rig_teardown)
 
 int main(int argc, char **argv)
@@ -198,6 +289,9 @@ int main(int argc, char **argv)
         WITH_RIG(compares_are_checked),
         WITH_RIG(operations_are_checked),
         WITH_RIG(lists_have_a_greatest_size),
+        WITH_RIG(one_slot_is_sent_with_keys_of_several),
+        WITH_RIG(one_that_only_reads_is_never_unknown),
+        WITH_RIG(result_and_token_cover_all_groups),
     };
 
     if (argc > 1) {

@@ -1,0 +1,314 @@
+/* client/atomic.c - kv_atomic(): a body reads and writes a draft, one txn commits it.
+ *
+ * A draft is that transaction as it grows: a compare for each key that was read, an
+ * operation for each that was written. Revisions never come twice, so if all compares
+ * hold, the body has read what the keys hold at the moment of the commit. That goes for
+ * a missing key, too (revision 0), whatever it held in between.
+ */
+#include "client/client.h"
+
+#include <stdio.h>
+
+#include "client/jitter.h"
+
+enum {
+    DRAFT_BYTES_MAX = 64 * 1024 * 1024, /* Values that one run gets and puts. */
+    DRAFT_BLOCK_BYTES = 4096,
+    /* Who has collided waits for a commit, not for a node: 0 to 2 ms, up to 62. */
+    PAUSE_PART = 8,
+    /* No run begins in this last part of the deadline: its commit would be unknown. */
+    RESERVE_PART = 10,
+};
+
+struct kv_draft {
+    struct kv_client *client;
+    uint64_t deadline_at;
+    uint32_t runs;
+    /* Of this run. */
+    struct arena arena;
+    size_t bytes;
+    const struct kv_result *failure;         /* Its first error; NULL. */
+    struct kv_compare reads[KV_TXN_OPS_MAX]; /* `value` is not sent; nil: missing. */
+    struct kv_txn_op writes[KV_TXN_OPS_MAX]; /* `value` of a del is nil. */
+    size_t reads_count, writes_count;
+};
+
+/* ---- errors and calls ---- */
+
+static const struct kv_result *refusal(int error, const char *what)
+{
+    char text[CLIENT_TEXT_MAX];
+
+    (void)snprintf(text, sizeof text, "kv_atomic: %s: %s; nothing was written",
+                   kv_errname(error), what);
+    return kv_result_error(KV_OP_TXN, error, text);
+}
+
+static int draft_fail(struct kv_draft *d, int error, const char *what)
+{
+    d->failure = refusal(error, what);
+    return d->failure->error;
+}
+
+static const struct kv_result *draft_call(struct kv_draft *d, struct kv_request request)
+{
+    uint64_t now = kv_client_now(d->client);
+
+    if (now >= d->deadline_at) {
+        return refusal(KV_ETIMEOUT, "the deadline passed while the body ran");
+    }
+    request.deadline_ms = (uint32_t)(d->deadline_at - now);
+    return kv_wait(d->client, request);
+}
+
+/* ---- what the body calls ---- */
+
+static bool is_same(struct kv_view a, struct kv_view b)
+{
+    return a.len == b.len && memcmp(a.data, b.data, a.len) == 0;
+}
+
+static int key_check(struct kv_draft *d, struct kv_view key)
+{
+    if (d->failure != NULL) {
+        return d->failure->error;
+    }
+    if (key.data == NULL || key.len < KV_KEY_BYTES_MIN) {
+        return draft_fail(d, KV_EINVAL, "a key is empty");
+    }
+    return key.len > KV_KEY_BYTES_MAX
+               ? draft_fail(d, KV_ETOOLARGE, "a key is longer than 480 bytes")
+               : 0;
+}
+
+/* Copies a view for this run, with a NUL behind it. A nil stays nil. */
+static int view_keep(struct kv_draft *d, struct kv_view from, struct kv_view *out)
+{
+    char *to;
+
+    if (from.data == NULL) {
+        *out = kv_nil();
+        return 0;
+    }
+    d->bytes += from.len + 1;
+    if (d->bytes > DRAFT_BYTES_MAX) {
+        return draft_fail(d, KV_ETOOLARGE, "the body gets and puts more than 64 MiB");
+    }
+    to = arena_alloc(&d->arena, from.len + 1);
+    if (to == NULL) {
+        return draft_fail(d, KV_ENOMEM, "out of memory");
+    }
+    memcpy(to, from.data, from.len);
+    to[from.len] = '\0';
+    *out = kv_mem(to, from.len);
+    return 0;
+}
+
+static struct kv_txn_op *write_find(struct kv_draft *d, struct kv_view key)
+{
+    for (size_t i = 0; i < d->writes_count; i++) {
+        if (is_same(d->writes[i].key, key)) {
+            return &d->writes[i];
+        }
+    }
+    return NULL;
+}
+
+/* What the run knows of a key; NULL: nothing. */
+static const struct kv_view *value_find(struct kv_draft *d, struct kv_view key)
+{
+    const struct kv_txn_op *write = write_find(d, key);
+
+    for (size_t i = 0; i < d->reads_count && write == NULL; i++) {
+        if (is_same(d->reads[i].key, key)) {
+            return &d->reads[i].value;
+        }
+    }
+    return write != NULL ? &write->value : NULL;
+}
+
+static int read_add(struct kv_draft *d, struct kv_view key, struct kv_view *out_value)
+{
+    struct kv_compare read = {.what = KV_WHAT_REV, .test = KV_TEST_EQ};
+    struct kv_request request = kv_get(key);
+    const struct kv_result *r;
+    int rc;
+
+    if (d->reads_count == KV_TXN_OPS_MAX) {
+        return draft_fail(d, KV_ETOOLARGE, "the body reads more than 128 keys");
+    }
+    request.level = KV_LEVEL_LINEARIZABLE;
+    r = draft_call(d, request);
+    if (r->error != 0) {
+        d->failure = r;
+        return r->error;
+    }
+    read.rev = r->found ? r->rev : 0;
+    rc = view_keep(d, r->value, &read.value);
+    rc = rc == 0 ? view_keep(d, key, &read.key) : rc;
+    kv_result_free(r);
+    if (rc == 0) {
+        d->reads[d->reads_count++] = read;
+        *out_value = read.value;
+    }
+    return rc;
+}
+
+int kv_atomic_get(struct kv_draft *d, struct kv_view key, struct kv_view *out_value)
+{
+    const struct kv_view *known;
+    int rc = key_check(d, key);
+
+    *out_value = kv_nil();
+    if (rc != 0) {
+        return rc;
+    }
+    known = value_find(d, key);
+    if (known == NULL) {
+        return read_add(d, key, out_value);
+    }
+    *out_value = *known;
+    return 0;
+}
+
+/* A nil deletes. The last write of a key counts. */
+static int write_set(struct kv_draft *d, struct kv_view key, struct kv_view value)
+{
+    struct kv_txn_op *write = write_find(d, key);
+    int rc = 0;
+
+    if (write == NULL) {
+        if (d->writes_count == KV_TXN_OPS_MAX) {
+            return draft_fail(d, KV_ETOOLARGE, "the body writes more than 128 keys");
+        }
+        write = &d->writes[d->writes_count++];
+        rc = view_keep(d, key, &write->key);
+    }
+    write->op = value.data != NULL ? KV_OP_PUT : KV_OP_DEL;
+    return rc == 0 ? view_keep(d, value, &write->value) : rc;
+}
+
+int kv_atomic_put(struct kv_draft *d, struct kv_view key, struct kv_view value)
+{
+    int rc = key_check(d, key);
+
+    if (rc != 0) {
+        return rc;
+    }
+    if (value.data == NULL) {
+        return draft_fail(d, KV_EINVAL, "a value is nil");
+    }
+    return value.len > KV_VALUE_BYTES_MAX
+               ? draft_fail(d, KV_ETOOLARGE, "a value is longer than 1 MiB")
+               : write_set(d, key, value);
+}
+
+int kv_atomic_del(struct kv_draft *d, struct kv_view key)
+{
+    int rc = key_check(d, key);
+
+    return rc == 0 ? write_set(d, key, kv_nil()) : rc;
+}
+
+/* ---- runs ---- */
+
+/* The caller's result, out of one that is freed. verdict: what the body returned. */
+static const struct kv_result *result_make(const struct kv_draft *d,
+                                           const struct kv_result *from, int verdict)
+{
+    struct kv_result all = *from;
+    const struct kv_result *copy;
+
+    all.op = KV_OP_TXN;
+    all.runs = d->runs;
+    all.outcome = from->error == 0 ? KV_DONE : from->outcome;
+    all.results_count = 0;
+    all.succeeded = from->error == 0 && verdict == 0;
+    all.number = from->error == 0 ? verdict : 0;
+    if (from->error != 0) {
+        (void)snprintf(d->client->last_error, CLIENT_TEXT_MAX, "%s", from->text);
+    }
+    copy = kv_result_copy(&all);
+    kv_result_free(from);
+    return copy;
+}
+
+/* Runs the body once. NULL: what it read has changed, and nothing was written. */
+static const struct kv_result *run(struct kv_draft *d, kv_atomic_body body, void *ctx)
+{
+    struct kv_txn txn = {.compares = d->reads, .then = d->writes};
+    const struct kv_result *r;
+    int verdict;
+
+    arena_reset(&d->arena);
+    d->bytes = d->reads_count = d->writes_count = 0;
+    d->failure = NULL;
+    d->runs++;
+    verdict = body(d, ctx);
+    txn.compares_count = d->reads_count;
+    txn.then_count = verdict == 0 && d->failure == NULL ? d->writes_count : 0;
+    if (txn.then_count == 0 && txn.compares_count <= 1) {
+        /* One key is of one moment by itself. */
+        r = d->failure != NULL ? d->failure : kv_result_error(KV_OP_TXN, 0, "");
+        return result_make(d, r, verdict);
+    }
+    /* Also without writes: keys that do not fit may be why it gave up, or failed. */
+    r = draft_call(d, kv_transact(&txn));
+    if (r->error == 0 && !r->succeeded) {
+        kv_result_free(r);
+        kv_result_free(d->failure);
+        return NULL;
+    }
+    if (d->failure != NULL) {
+        kv_result_free(r);
+        r = d->failure;
+    }
+    return result_make(d, r, verdict);
+}
+
+static const struct kv_result *run_until_done(struct kv_draft *d, kv_atomic_body body,
+                                              void *ctx)
+{
+    struct kv_client *c = d->client;
+    uint32_t jitter_ms = 0;
+
+    for (;;) {
+        uint64_t begin = kv_client_now(c);
+        const struct kv_result *r = run(d, body, ctx);
+        uint64_t now = kv_client_now(c);
+        uint64_t reserve = KV_MAX(now - begin, c->options.deadline_ms / RESERVE_PART);
+
+        if (r != NULL) {
+            return r;
+        }
+        jitter_ms = kv_jitter_ms(c->options.jitter, d->runs, jitter_ms, &c->prng);
+        if (now + jitter_ms / PAUSE_PART + reserve >= d->deadline_at) {
+            r = refusal(KV_ETIMEOUT, "others changed what the body had read, in each "
+                                     "run until the deadline");
+            return result_make(d, r, 0);
+        }
+        uv_sleep(jitter_ms / PAUSE_PART);
+    }
+}
+
+const struct kv_result *kv_atomic(struct kv_client *c, kv_atomic_body body, void *ctx)
+{
+    struct kv_draft *d = kv_mem_zalloc(sizeof *d);
+    const struct kv_result *r;
+
+    if (d == NULL) {
+        return refusal(KV_ENOMEM, "out of memory");
+    }
+    d->client = c;
+    d->deadline_at = kv_client_now(c) + c->options.deadline_ms;
+    arena_init(&d->arena, DRAFT_BLOCK_BYTES, 0);
+    if (body == NULL || c->own_loop == NULL) {
+        r = refusal(KV_EINVAL, "it needs a body, and a client with a private loop");
+        r = result_make(d, r, 0);
+    } else {
+        r = run_until_done(d, body, ctx);
+    }
+    arena_close(&d->arena);
+    kv_mem_free(d);
+    return r;
+}
