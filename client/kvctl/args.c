@@ -61,7 +61,7 @@ static const struct {
     {" ls list scan keys dir all getall dump-keys ",
      "range [--prefix P] [--keys-only]"},
     {" dbsize size total ", "count [--prefix P]"},
-    {" mget getmulti ", "txn then get {TAG}A then get {TAG}B"},
+    {" mget getmulti ", "txn then get A then get B"},
     {" mset putall ", "import FILE"},
     {" setnx putnx ", "cas --absent KEY VALUE"},
     {" compare-and-swap compareandswap cad testandset ", "cas KEY EXPECTED NEW"},

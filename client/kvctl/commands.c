@@ -74,18 +74,21 @@ const struct ctl_command ctl_commands[] = {
      "The servers count: no key is sent.\n",
      OPTIONS_READ | CTL_BIT(PREFIX), 0, 2, ctl_count},
     {"txn", "[if ...] [then ...] [else ...]", "compare and change keys at once",
-     "  kvctl txn then put {a}x 1 then incr {a}n 5\n"
-     "  kvctl txn if value {a}x = 1 then put {a}x 2 else get {a}x\n"
+     "  kvctl txn then put ann 100 then put bob 50\n"
+     "  kvctl txn if value ann = 100 then incr ann -30 then incr bob 30 else get ann\n"
+     "  kvctl txn then get ann then get bob            both of one moment\n"
+     "  kvctl txn --one-slot then put {a}x 1 then incr {a}n 5\n"
      "Each item begins with its word:\n"
      "  if value KEY OP VALUE | if rev KEY OP N | if exists KEY = true|false\n"
      "  if lock NAME = TOKEN | if lease KEY OP MS\n"
      "  then|else  get KEY | put KEY VALUE [ttl 10s] | del KEY | incr KEY DELTA |\n"
      "             range BEGIN END | add PREFIX VALUE [ttl 10s]\n"
-     "OP is = != '<' '>' '<=' or '>='. All keys must have the same {tag}. Where all\n"
-     "that stands behind `if` is true, what stands behind `then` is carried out, else\n"
-     "what stands behind `else`; all of it at one moment, or nothing.\n"
+     "OP is = != '<' '>' '<=' or '>='. Where all that stands behind `if` is true,\n"
+     "what stands behind `then` is carried out, else what stands behind `else`; all\n"
+     "of it at one moment, or nothing. Any keys will do; those of one {tag} take one\n"
+     "round, not three. BEGIN and END need one {tag}, and `if lock` stands first.\n"
      "Prints one line per operation. Exit status 1 when a compare was false.\n",
-     OPTIONS_FENCED | CTL_BIT(AT_END), 3, CTL_WORDS_MAX, ctl_txn},
+     OPTIONS_FENCED | CTL_BIT(AT_END) | CTL_BIT(ONE_SLOT), 3, CTL_WORDS_MAX, ctl_txn},
     {"cache", "KEY --ttl 5m -- COMMAND...",
      "print a command's output; one of all runs it",
      "  kvctl cache rates --ttl 5m -- ./fetch.sh\n"

@@ -87,6 +87,7 @@ enum ctl_format {
       "1s           before a second try; then twice as long")                          \
     X(DRAIN, "drain", 0, false, "end when nothing is left")                            \
     X(AT_END, "at-end", 0, false, "in a job's command: done with the job's end, once") \
+    X(ONE_SLOT, "one-slot", 0, false, "refuse keys of several slots: stay one round")  \
     X(SESSION, "session", 0, true, "off          or on: writes happen once")           \
     X(TOKEN, "token", 0, true, "FILE         what was seen, kept from run to run")     \
     X(IDEM, "idem", 0, true, "KEY          done once under this name, in any run")     \

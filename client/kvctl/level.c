@@ -96,6 +96,9 @@ int ctl_level_take(const struct ctl *ctl, struct kv_request *out)
 
 void ctl_explain(const struct ctl *ctl, const struct kv_result *r)
 {
+    if (r->op == KV_OP_TXN && r->ats_count > 1) {
+        return; /* txn.c says it in one line, behind the results. */
+    }
     for (size_t i = 0; i < r->ats_count && ctl_has(ctl, CTL_OPT_EXPLAIN); i++) {
         const struct kv_at *at = &r->ats[i];
 

@@ -282,6 +282,31 @@ static void print_one(const struct kv_txn_op *op, const struct kv_txn_result *r)
     }
 }
 
+/* What only a transaction over groups has. */
+static void json_groups(json_t *object, const struct kv_result *r)
+{
+    json_t *ats = json_array();
+
+    for (size_t i = 0; i < r->ats_count; i++) {
+        (void)json_array_append_new(ats, ctl_json_at(&r->ats[i]));
+    }
+    ctl_json_set(object, "ats", ats);
+    ctl_json_set(object, "tries", json_integer(r->tries));
+    ctl_json_set(object, "waited_ms", json_integer(r->waited_ms));
+}
+
+/* The same for --explain. The first group decides. */
+static void explain_groups(const struct kv_result *r)
+{
+    (void)fflush(stdout);
+    (void)fprintf(stderr, "groups=%zu decided=%u rev=", r->ats_count, r->at.group);
+    for (size_t i = 0; i < r->ats_count; i++) {
+        (void)fprintf(stderr, "%s%llu", i > 0 ? "," : "",
+                      (unsigned long long)r->ats[i].rev);
+    }
+    (void)fprintf(stderr, " tries=%u waited=%ums\n", r->tries, r->waited_ms);
+}
+
 static void print_result(struct ctl *ctl, const struct kv_txn *txn,
                          const struct kv_result *r)
 {
@@ -310,6 +335,9 @@ static void print_result(struct ctl *ctl, const struct kv_txn *txn,
     if (r->replicas > 0) {
         ctl_json_set(object, "replicas", json_integer(r->replicas));
     }
+    if (r->ats_count > 1) {
+        json_groups(object, r);
+    }
     ctl_json_print(object);
 }
 
@@ -329,12 +357,14 @@ int ctl_txn(struct ctl *ctl)
 {
     const struct kv_result *r;
     struct kv_txn txn;
+    struct kv_request request =
+        ctl_has(ctl, CTL_OPT_ONE_SLOT) ? kv_transact_one_slot(&txn) : kv_transact(&txn);
     int status = ctl_txn_parse(&ctl->arena, ctl->words, ctl->words_count, &txn);
 
     if (status == CTL_OK && ctl_has(ctl, CTL_OPT_AT_END)) {
         return txn_note(ctl, &txn);
     }
-    status = status == CTL_OK ? ctl_call(ctl, kv_transact(&txn), &r) : status;
+    status = status == CTL_OK ? ctl_call(ctl, request, &r) : status;
     if (status != CTL_OK) {
         return status;
     }
@@ -350,6 +380,9 @@ int ctl_txn(struct ctl *ctl)
     } else {
         print_result(ctl, &txn, r);
         status = r->succeeded ? CTL_OK : CTL_NO;
+    }
+    if (r->ats_count > 1 && ctl_has(ctl, CTL_OPT_EXPLAIN)) {
+        explain_groups(r);
     }
     kv_result_free(r);
     return status;
