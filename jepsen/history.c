@@ -16,6 +16,10 @@ enum {
     MICRO_KIND_BITS = 2,
 };
 
+enum {
+    MARK_INTS = 3, /* kind, id, rev */
+};
+
 struct history_text {
     struct history_text *next;
     char text[]; /* NUL at the end. */
@@ -202,6 +206,7 @@ int history_append(struct history *h, const struct history_op *op,
     *row = *op;
     row->index = h->count;
     row->mate = mate;
+    row->marks_count = 0;
     row->text = text == NULL ? NULL : text->text;
     row->value = (struct history_value){kind, count, h->pool_count};
     if (count > 0) {
@@ -214,6 +219,23 @@ int history_append(struct history *h, const struct history_op *op,
 }
 
 /* ---- micro-operations ---- */
+
+int history_mark_add(struct history *h, struct history_mark mark)
+{
+    void *pool = h->pool;
+    int rc = room_for(&pool, &h->pool_cap, h->pool_count + MARK_INTS, sizeof *h->pool);
+
+    KV_ASSERT(h->count > 0);
+    if (rc != 0) {
+        return rc;
+    }
+    h->pool = pool;
+    h->pool[h->pool_count++] = mark.kind;
+    h->pool[h->pool_count++] = mark.id;
+    h->pool[h->pool_count++] = (int64_t)mark.rev;
+    h->ops[h->count - 1].marks_count++;
+    return 0;
+}
 
 uint32_t history_micro_pack(const struct history_micro *micros, uint32_t count,
                             int64_t *out_ints, uint32_t cap)
@@ -239,6 +261,32 @@ uint32_t history_micro_pack(const struct history_micro *micros, uint32_t count,
         }
     }
     return n;
+}
+
+struct history_mark history_mark_at(const struct history *h,
+                                    const struct history_op *op, uint32_t at)
+{
+    const int64_t *ints;
+
+    KV_ASSERT(at < op->marks_count);
+    ints = h->pool + op->value.at + op->value.count + (size_t)at * MARK_INTS;
+    return (struct history_mark){(enum history_mark_kind)ints[0], (uint32_t)ints[1],
+                                 (uint64_t)ints[2]};
+}
+
+bool history_writes(const struct history *h, const struct history_op *op)
+{
+    struct history_micro m;
+    uint32_t at = 0;
+
+    while (op->value.kind == HISTORY_MICRO &&
+           history_micro_next(h, &op->value, &at, &m)) {
+        if (m.is_append) {
+            return true;
+        }
+    }
+    return op->f == HISTORY_WRITE || op->f == HISTORY_CAS || op->f == HISTORY_ADD ||
+           op->f == HISTORY_TRANSFER;
 }
 
 bool history_micro_next(const struct history *h, const struct history_value *v,
@@ -308,6 +356,14 @@ const char *history_type_name(enum history_type type)
 
     KV_ASSERT((unsigned)type < KV_ARRAY_COUNT(names));
     return names[type];
+}
+
+const char *history_mark_name(enum history_mark_kind kind)
+{
+    static const char *const names[HISTORY_MARK_KINDS] = {"at", "r", "w"};
+
+    KV_ASSERT((unsigned)kind < HISTORY_MARK_KINDS);
+    return names[kind];
 }
 
 const char *history_f_name(enum history_f f)

@@ -79,6 +79,20 @@ struct history_value {
     uint64_t at;
 };
 
+enum history_mark_kind {
+    HISTORY_MARK_AT,    /* A further group that took part, and its position. */
+    HISTORY_MARK_READ,  /* A key, and the revision that was found; 0: none. */
+    HISTORY_MARK_WROTE, /* A key, and the revision that it got. */
+    HISTORY_MARK_KINDS,
+};
+
+/* A revision that the reply of a transaction names besides that of its row. */
+struct history_mark {
+    enum history_mark_kind kind;
+    uint32_t id; /* Of the group or key. */
+    uint64_t rev;
+};
+
 /* One row. Where the reply said so, it carries the position at which it was true. */
 struct history_op {
     uint64_t index;  /* Dense from 0: its place in the array. */
@@ -100,6 +114,7 @@ struct history_op {
     const char *text; /* Error word and text. Nemesis: a word for :f, the rest for
                        * :value, as EDN or any text: "start-partition n1 | n2".
                        * NULL. Owned by the history. */
+    uint32_t marks_count; /* They lie in the pool behind the value. */
 };
 
 #define HISTORY_NO_MATE UINT64_MAX
@@ -135,8 +150,8 @@ void history_close(struct history *h);
 
 /* ---- writing ---- */
 
-/* Appends a row. `op` [in] gives all but index, mate and value, which are set here; its
- * text is copied. `kind` and `ints` [count] become the value.
+/* Appends a row. `op` [in] gives all but index, mate, value and marks, which are set
+ * here; its text is copied. `kind` and `ints` [count] become the value.
  * Returns 0; KV_ENOMEM; KV_EINVAL: a process invokes while its last invocation is open,
  * completes without one or with another f or key, speaks after an info, or is out of
  * range; a nemesis row is not an info of HISTORY_FAULT; time goes back. The history is
@@ -144,6 +159,9 @@ void history_close(struct history *h);
 KV_MUST_CHECK int history_append(struct history *h, const struct history_op *op,
                                  enum history_kind kind, const int64_t *ints,
                                  uint32_t count);
+
+/* Adds a mark to the last row. Returns 0 or KV_ENOMEM. */
+KV_MUST_CHECK int history_mark_add(struct history *h, struct history_mark mark);
 
 /* Packs micro-operations into the integers of a HISTORY_MICRO value.
  * micros [in, count], out_ints [out, cap]. Returns how many integers they take, also
@@ -159,6 +177,13 @@ size_t history_row_at(const struct history *h, int64_t time_ns);
 /* The integers of a value; valid until the next append. NULL when count is 0. */
 const int64_t *history_ints(const struct history *h, const struct history_value *v);
 
+/* The at-th mark of a row, at < op->marks_count. */
+struct history_mark history_mark_at(const struct history *h,
+                                    const struct history_op *op, uint32_t at);
+
+/* Is it a write, cas, add or transfer, or a txn that appends? */
+bool history_writes(const struct history *h, const struct history_op *op);
+
 /* Reads the next micro-operation of a HISTORY_MICRO value. *at is 0 before the first.
  * Returns false behind the last one, or where the value is not well formed. */
 bool history_micro_next(const struct history *h, const struct history_value *v,
@@ -166,6 +191,9 @@ bool history_micro_next(const struct history *h, const struct history_value *v,
 
 /* "invoke", "ok", "fail", "info". Static. */
 const char *history_type_name(enum history_type type);
+
+/* "at", "r", "w". Static. */
+const char *history_mark_name(enum history_mark_kind kind);
 
 /* "read", "write", "cas", "add", "txn", "generate", "transfer", "watch", "fault".
  * Static. */

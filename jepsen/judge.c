@@ -15,7 +15,9 @@
 #include "jepsen/checker/replay.h"
 #include "jepsen/checker/session.h"
 #include "jepsen/checker/set.h"
+#include "jepsen/checker/spans.h"
 #include "jepsen/checker/unique.h"
+#include "jepsen/checker/versions.h"
 #include "jepsen/checker/watch.h"
 #include "raft/base/arena.h"
 
@@ -248,6 +250,12 @@ static void check_run(struct run *r, enum workload_check check)
         break;
     case WORKLOAD_CHECK_WATCH:
         watch_check(&r->history, v);
+        break;
+    case WORKLOAD_CHECK_VERSIONS:
+        versions_check(&r->history, v);
+        break;
+    case WORKLOAD_CHECK_SPANS:
+        spans_check(&r->history, v);
         break;
     case WORKLOAD_CHECK_END:
         break;

@@ -259,6 +259,12 @@ static int protocols_check(const struct options *o, const struct workload *w,
                  o->workload);
         return KV_EINVAL;
     }
+    if (w != NULL && w->spans_groups && (o->kvd_old != NULL || o->groups < 2)) {
+        snprintf(error, error_bytes,
+                 "%s: the workload %s needs transactions over two groups or more",
+                 o->groups < 2 ? "--groups 1" : "--kvd-old", o->workload);
+        return KV_EINVAL;
+    }
     if (o->secure && o->kvd_old != NULL) {
         snprintf(error, error_bytes,
                  "--secure: kvd 0.1.0 has no TLS; leave out --kvd-old");

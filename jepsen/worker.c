@@ -43,6 +43,22 @@ struct worker {
 
 /* ---- history ---- */
 
+/* What the answer names besides the position of the row that was just added. */
+static int marks_add(struct worker *w, const struct kv_result *r)
+{
+    struct history *h = w->all->o.history;
+    int rc = 0;
+
+    for (size_t i = 1; r->op == KV_OP_TXN && i < r->ats_count && rc == 0; i++) {
+        rc = history_mark_add(
+            h, (struct history_mark){HISTORY_MARK_AT, r->ats[i].group, r->ats[i].rev});
+    }
+    for (uint32_t i = 0; i < w->work.marks_count && rc == 0; i++) {
+        rc = history_mark_add(h, w->work.marks[i]);
+    }
+    return rc;
+}
+
 static void row_add(struct worker *w, enum history_type type, const struct kv_result *r,
                     const char *text)
 {
@@ -65,7 +81,8 @@ static void row_add(struct worker *w, enum history_type type, const struct kv_re
         op.at_rev = r->at.rev;
     }
     if (history_append(all->o.history, &op, w->work.kind, w->work.ints,
-                       w->work.ints_count) != 0) {
+                       w->work.ints_count) != 0 ||
+        (r != NULL && marks_add(w, r) != 0)) {
         all->failed = true;
     }
 }
@@ -319,6 +336,7 @@ static void worker_reset(struct worker *w)
     k->key = k->stage = 0;
     k->extra = 0;
     k->text_len = k->expected_len = 0;
+    k->marks_count = 0;
     k->token = 0;
     k->sleep_ms = 0;
     k->watch_ms = 0;

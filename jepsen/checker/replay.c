@@ -107,10 +107,9 @@ static bool has_position(const struct history_op *op)
            (op->type == HISTORY_OK || op->type == HISTORY_FAIL);
 }
 
-static bool is_write(const struct history_op *op)
+static bool is_write(const struct history *h, const struct history_op *op)
 {
-    return op->type == HISTORY_OK &&
-           (op->f == HISTORY_WRITE || op->f == HISTORY_CAS || op->f == HISTORY_ADD);
+    return op->type == HISTORY_OK && history_writes(h, op);
 }
 
 /* ---- real time ---- */
@@ -166,54 +165,74 @@ static const struct floor *floor_before(const struct floor_list *l, uint64_t row
     return low == 0 ? NULL : &l->all[low - 1];
 }
 
+struct floors {
+    struct pairs by_group; /* (group, 0) -> list. */
+    struct floor_list *lists;
+    size_t count;
+};
+
+/* The floors of a group; NULL without memory. */
+static struct floor_list *floors_of(struct floors *f, uint32_t group)
+{
+    uint64_t *at = pairs_at(&f->by_group, group, 0, f->count);
+
+    if (at != NULL && *at == f->count) {
+        struct floor_list *bigger =
+            kv_mem_realloc(f->lists, (f->count + 1) * sizeof *bigger);
+
+        if (bigger == NULL) {
+            return NULL;
+        }
+        f->lists = bigger;
+        f->lists[f->count++] = (struct floor_list){0};
+    }
+    return at == NULL ? NULL : &f->lists[*at];
+}
+
+/* A transaction that writes has an entry in each of its groups. One that only reads has
+ * none: it may stand at the revision of a write, and follows that then. */
+static int position_judge(struct replay *r, struct floors *f,
+                          const struct history_op *op, uint32_t group, uint64_t rev)
+{
+    struct floor_list *list = floors_of(f, group);
+    const struct floor *before = list == NULL ? NULL : floor_before(list, op->mate);
+
+    if (before != NULL &&
+        (rev < before->rev || (rev == before->rev && is_write(r->h, op)))) {
+        blame(r, "real-time", op->index, before->row,
+              "row %" PRIu64 " answers at %" PRIu64 " of group %" PRIu32
+              ", but row %" PRIu64 " had answered at %" PRIu64 " before it was invoked",
+              op->index, rev, group, before->row, before->rev);
+    }
+    return list == NULL ? KV_ENOMEM : floor_raise(list, rev, op->index);
+}
+
 static int real_time(struct replay *r)
 {
-    struct floor_list *lists = NULL;
-    size_t count = 0;
-    struct pairs groups;
+    struct floors f = {0};
     int rc = 0;
 
-    pairs_init(&groups);
+    pairs_init(&f.by_group);
     for (size_t i = 0; i < r->h->count && rc == 0; i++) {
         const struct history_op *op = &r->h->ops[i];
-        const struct floor *before;
-        uint64_t *at;
 
         if (!has_position(op)) {
             continue;
         }
-        at = pairs_at(&groups, op->group, 0, count);
-        rc = at == NULL ? KV_ENOMEM : 0;
-        if (rc == 0 && *at == count) {
-            struct floor_list *bigger =
-                kv_mem_realloc(lists, (count + 1) * sizeof *lists);
+        rc = position_judge(r, &f, op, op->group, op->at_rev);
+        for (uint32_t j = 0; j < op->marks_count && rc == 0; j++) {
+            struct history_mark m = history_mark_at(r->h, op, j);
 
-            rc = bigger == NULL ? KV_ENOMEM : 0;
-            if (rc == 0) {
-                lists = bigger;
-                lists[count++] = (struct floor_list){0};
+            if (m.kind == HISTORY_MARK_AT) {
+                rc = position_judge(r, &f, op, m.id, m.rev);
             }
         }
-        if (rc != 0) {
-            break;
-        }
-        KV_ASSERT(*at < count);
-        before = floor_before(&lists[*at], op->mate);
-        if (before != NULL &&
-            (op->at_rev < before->rev || (is_write(op) && op->at_rev == before->rev))) {
-            blame(r, "real-time", i, before->row,
-                  "row %zu answers at %" PRIu64 " of group %" PRIu32
-                  ", but row %" PRIu64 " had answered at %" PRIu64
-                  " before it was invoked",
-                  i, op->at_rev, op->group, before->row, before->rev);
-        }
-        rc = floor_raise(&lists[*at], op->at_rev, i);
     }
-    for (size_t i = 0; i < count; i++) {
-        kv_mem_free(lists[i].all);
+    for (size_t i = 0; i < f.count; i++) {
+        kv_mem_free(f.lists[i].all);
     }
-    kv_mem_free(lists);
-    pairs_close(&groups);
+    kv_mem_free(f.lists);
+    pairs_close(&f.by_group);
     return rc;
 }
 
@@ -424,7 +443,7 @@ static int collect(struct replay *r)
 
         if (op->type == HISTORY_INVOKE && keys_end(r->h, op) == HISTORY_INFO) {
             rc = collect_unknown(r, op);
-        } else if (has_position(op) && is_register(r->h, op) && is_write(op)) {
+        } else if (has_position(op) && is_register(r->h, op) && is_write(r->h, op)) {
             rc = collect_write(r, op);
         }
     }

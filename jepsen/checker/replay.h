@@ -8,8 +8,8 @@
  * a search and stricter, since nothing is left to guess but for unknown writes: those
  * count as done where a read saw their revision, each once.
  *
- * Real time is judged for all operations with a position, values for registers (read,
- * write, cas).
+ * Real time is judged for all operations with a position, in each group that their
+ * reply names; values for registers (read, write, cas).
  *
  * Threads:  any; the history is only read.
  */

@@ -464,9 +464,39 @@ static int client_read(struct reading *r, const struct edn_node *row,
                        op->process);
 }
 
+/* [:at group rev], [:r key rev] or [:w key rev], of the row that was just added. */
+static int mark_read(struct reading *r, const struct edn_node *n)
+{
+    const struct edn_node *id = n->first == NULL ? NULL : n->first->next;
+    const struct edn_node *rev = id == NULL ? NULL : id->next;
+
+    for (enum history_mark_kind k = 0; rev != NULL && k < HISTORY_MARK_KINDS; k++) {
+        if (n->kind == EDN_LIST && n->count == 3 &&
+            edn_is(n->first, history_mark_name(k)) && is_key(id) &&
+            rev->kind == EDN_INT && rev->integer >= 0) {
+            struct history_mark m = {k, (uint32_t)id->integer, (uint64_t)rev->integer};
+
+            return history_mark_add(r->h, m);
+        }
+    }
+    return wrong(
+        r, ":marks holds what is no [:at group rev], [:r key rev] or [:w key rev]");
+}
+
+static int marks_read(struct reading *r, const struct edn_node *marks)
+{
+    int rc = marks->kind == EDN_LIST ? 0 : wrong(r, ":marks is no list");
+
+    for (const struct edn_node *n = marks->first; n != NULL && rc == 0; n = n->next) {
+        rc = mark_read(r, n);
+    }
+    return rc;
+}
+
 static int row_read(struct reading *r, const struct edn_node *row)
 {
     struct history_op op = {0};
+    const struct edn_node *marks;
     int rc;
 
     if (row->kind != EDN_MAP) {
@@ -477,8 +507,12 @@ static int row_read(struct reading *r, const struct edn_node *row)
     if (rc != 0) {
         return rc;
     }
-    return edn_is(edn_get(row, "process"), "nemesis") ? nemesis_read(r, row, &op)
-                                                      : client_read(r, row, &op);
+    if (edn_is(edn_get(row, "process"), "nemesis")) {
+        return nemesis_read(r, row, &op);
+    }
+    rc = client_read(r, row, &op);
+    marks = edn_get(row, "marks");
+    return rc != 0 || marks == NULL ? rc : marks_read(r, marks);
 }
 
 int read_history(struct kv_bytes input, enum history_workload workload,

@@ -187,6 +187,17 @@ static void nemesis_write(const struct writer *w, const struct history_op *op)
     }
 }
 
+static void marks_write(const struct writer *w, const struct history_op *op)
+{
+    for (uint32_t i = 0; i < op->marks_count; i++) {
+        struct history_mark m = history_mark_at(w->h, op, i);
+
+        fprintf(w->out, "%s[:%s %" PRIu32 " %" PRIu64 "]%s",
+                i == 0 ? ", :marks [" : " ", history_mark_name(m.kind), m.id, m.rev,
+                i + 1 == op->marks_count ? "]" : "");
+    }
+}
+
 static void edn_write(struct writer *w, const struct history_op *op)
 {
     fprintf(w->out, "{:index %" PRIu64 ", :time %" PRId64 ", :type :%s", w->index,
@@ -211,6 +222,7 @@ static void edn_write(struct writer *w, const struct history_op *op)
                 ", :term %" PRIu64,
                 op->group, op->rev, op->at_rev, op->term);
     }
+    marks_write(w, op);
     if (w->has_row) {
         fprintf(w->out, ", :row %" PRIu64, op->index);
     }

@@ -1,10 +1,13 @@
-/* jepsen/workload/bank.c - transfers between accounts of one slot, looks at all.
+/* jepsen/workload/bank.c - transfers between accounts, looks at all.
  *
  * An account that does not exist holds what all begin with. A transfer reads both
  * balances in one kv.txn and moves the amount in a second one, unless a balance that it
  * relies on has changed: by two puts, or, where both accounts exist, by two increments
  * that need only the first account to be as it was. A look reads all accounts in one
  * kv.txn, by gets or by a range. Every look must add up to the same total.
+ *
+ * The accounts of `bank` share a {tag}. Those of `bank-groups` lie in any groups, so no
+ * range reads them; and the revisions that were read and written go into the history.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -28,7 +31,9 @@ static void account_add(struct work *w, int64_t account)
     struct work_key *k = &w->txn.keys[w->txn.keys_count++];
 
     *k = (struct work_key){.number = BANK_BEGIN};
-    snprintf(k->name, sizeof k->name, "{bank/%u}/%" PRId64, w->key, account);
+    snprintf(k->name, sizeof k->name,
+             w->txn.is_spread ? "bank/%u/%" PRId64 : "{bank/%u}/%" PRId64, w->key,
+             account);
 }
 
 static void look_make(struct work *w, int64_t how)
@@ -51,7 +56,7 @@ static void bank_next(struct workload_state *s, struct work *w)
 
     workload_lane(s, w);
     if (workload_is_reader(s, w->worker)) {
-        look_make(w, (int64_t)prng_below(w->prng, 2));
+        look_make(w, w->txn.is_spread ? BY_GETS : (int64_t)prng_below(w->prng, 2));
         return;
     }
     to += to >= from;
@@ -213,4 +218,69 @@ const struct workload workload_bank = {
     .request = bank_request,
     .result = bank_result,
     .last = bank_last,
+};
+
+/* ---- over groups ---- */
+
+static void groups_next(struct workload_state *s, struct work *w)
+{
+    w->txn.is_spread = true;
+    bank_next(s, w);
+}
+
+static void mark(struct work *w, enum history_mark_kind kind, int64_t account,
+                 uint64_t rev)
+{
+    KV_ASSERT(w->marks_count < KV_ARRAY_COUNT(w->marks));
+    w->marks[w->marks_count++] =
+        (struct history_mark){kind, w->key * BANK_ACCOUNTS + (uint32_t)account, rev};
+}
+
+/* A transfer has read what it compared. One that is `repeated` has no results. */
+static enum work_step groups_result(struct workload_state *s, struct work *w,
+                                    const struct kv_result *r)
+{
+    const struct work_txn *t = &w->txn;
+    enum work_step step = bank_result(s, w, r);
+
+    if (step != WORK_OK) {
+        return step;
+    }
+    if (w->f == HISTORY_READ) {
+        for (uint32_t i = 0; i < t->keys_count; i++) {
+            mark(w, HISTORY_MARK_READ, i, t->keys[i].rev);
+        }
+        return WORK_OK;
+    }
+    if (r->results_count != (r->repeated ? 0 : t->keys_count)) {
+        return WORK_BAD;
+    }
+    for (size_t i = 0; i < t->txn.compares_count; i++) {
+        mark(w, HISTORY_MARK_READ, w->ints[i], t->keys[i].rev);
+    }
+    for (size_t i = 0; i < r->results_count; i++) {
+        mark(w, HISTORY_MARK_WROTE, w->ints[i], r->results[i].rev);
+    }
+    return WORK_OK;
+}
+
+static bool groups_last(struct workload_state *s, uint32_t at, struct work *w)
+{
+    w->txn.is_spread = true;
+    return bank_last(s, at, w);
+}
+
+const struct workload workload_bank_groups = {
+    .name = "bank-groups",
+    .what = "transfers between accounts of any groups; every look adds up",
+    .history = HISTORY_BANK,
+    .checks = {WORKLOAD_CHECK_BANK, WORKLOAD_CHECK_VERSIONS, WORKLOAD_CHECK_REPLAY,
+               WORKLOAD_CHECK_SPANS},
+    .fs = {HISTORY_READ, HISTORY_TRANSFER},
+    .fs_count = 2,
+    .spans_groups = true,
+    .next = groups_next,
+    .request = bank_request,
+    .result = groups_result,
+    .last = groups_last,
 };

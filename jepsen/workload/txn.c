@@ -1,9 +1,13 @@
-/* jepsen/workload/txn.c - list-append over four lists of one slot, by kv.txn.
+/* jepsen/workload/txn.c - list-append over four lists, by kv.txn.
  *
- * A transaction is one to four reads and appends over lists that share a {tag}. One
+ * A transaction is one to four reads and appends over lists. One
  * kv.txn reads the lists, a second one puts them back longer unless one of them has
  * changed; then the first is tried again. So what was read is still true at the moment
  * of the second, over several keys: where it is not, cycles show it.
+ *
+ * The lists of `txn` share a {tag}. Those of `txn-groups` lie in any groups, and a lone
+ * read is a plain get there: it meets transactions that other groups have applied
+ * already.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -13,10 +17,11 @@
 #include "raft/base/check.h"
 
 enum {
-    TXN_LISTS = 4,  /* Per key of a lane. */
-    TXN_MICROS = 4, /* At most, in one transaction. */
-    TXN_TRIES = 4,  /* Fresh reads after lists that had changed. */
-    STAGE_READ = 0, /* Even stages read, odd ones write. */
+    TXN_LISTS = 4,     /* Per key of a lane. */
+    TXN_MICROS = 4,    /* At most, in one transaction. */
+    TXN_TRIES = 4,     /* Fresh reads after lists that had changed. */
+    TXN_GETS_PART = 3, /* txn-groups: one of so many more reads is a get. */
+    STAGE_READ = 0,    /* Even stages read, odd ones write. */
 };
 
 /* The micro-operations that are asked: they stand in the value until it is answered. */
@@ -45,8 +50,8 @@ static struct work_key *list_of(struct work *w, uint32_t list)
     }
     KV_ASSERT(t->keys_count < WORKLOAD_TXN_KEYS);
     t->keys[t->keys_count] = (struct work_key){.number = list};
-    snprintf(t->keys[t->keys_count].name, WORKLOAD_KEY_BYTES, "{txn/%u}/%u", w->key,
-             list % TXN_LISTS);
+    snprintf(t->keys[t->keys_count].name, WORKLOAD_KEY_BYTES,
+             t->is_spread ? "txn/%u/%u" : "{txn/%u}/%u", w->key, list % TXN_LISTS);
     return &t->keys[t->keys_count++];
 }
 
@@ -66,6 +71,10 @@ static void txn_next(struct workload_state *s, struct work *w)
     struct history_micro micros[TXN_MICROS];
     uint32_t count = (uint32_t)prng_between(w->prng, 1, TXN_MICROS);
 
+    if (w->txn.is_spread && workload_is_reader(s, w->worker) &&
+        prng_below(w->prng, TXN_GETS_PART) == 0) {
+        count = 1;
+    }
     for (uint32_t i = 0; i < count; i++) {
         micros[i] = (struct history_micro){
             .key = w->key * TXN_LISTS + (uint32_t)prng_below(w->prng, TXN_LISTS),
@@ -113,6 +122,13 @@ static struct kv_view longer(struct work *w, const struct history_micro *micros,
     return kv_mem(w->text + begin, len);
 }
 
+static bool is_get(const struct work *w)
+{
+    struct history_micro micros[TXN_MICROS];
+
+    return w->txn.is_spread && micros_of(w, micros) == 1 && !micros[0].is_append;
+}
+
 static struct kv_request txn_request(struct workload_state *s, struct work *w)
 {
     struct work_txn *t = &w->txn;
@@ -122,7 +138,7 @@ static struct kv_request txn_request(struct workload_state *s, struct work *w)
 
     (void)s;
     if (w->stage % 2 == STAGE_READ) {
-        return workload_txn_read(w);
+        return is_get(w) ? kv_get(kv_str(t->keys[0].name)) : workload_txn_read(w);
     }
     workload_text(w, w->expected,
                   w->expected_len); /* Room for all, and for elements. */
@@ -146,7 +162,7 @@ static bool lists_keep(struct work *w, const struct kv_result *r)
     bool good = r->succeeded && r->results_count == t->keys_count;
     size_t len = 0;
 
-    for (uint32_t i = 0; i < t->keys_count && good; i++) {
+    for (uint32_t i = 0; i < r->results_count && good; i++) {
         struct kv_view v = r->results[i].found ? r->results[i].value : kv_nil();
 
         good = workload_list(&numbers, v);
@@ -209,9 +225,13 @@ static bool only_reads(const struct work *w)
 static enum work_step txn_result(struct workload_state *s, struct work *w,
                                  const struct kv_result *r)
 {
+    const struct kv_txn_result got = {.found = r->found, .value = r->value};
+    const struct kv_result as_txn = {
+        .succeeded = true, .results = &got, .results_count = 1};
+
     (void)s;
     if (w->stage % 2 == STAGE_READ) {
-        if (!lists_keep(w, r)) {
+        if (!lists_keep(w, is_get(w) ? &as_txn : r)) {
             return WORK_BAD;
         }
         return only_reads(w) ? txn_done(w) : WORK_MORE;
@@ -248,4 +268,30 @@ const struct workload workload_txn = {
     .request = txn_request,
     .result = txn_result,
     .last = txn_last,
+};
+
+static void groups_next(struct workload_state *s, struct work *w)
+{
+    w->txn.is_spread = true;
+    txn_next(s, w);
+}
+
+static bool groups_last(struct workload_state *s, uint32_t at, struct work *w)
+{
+    w->txn.is_spread = true;
+    return txn_last(s, at, w);
+}
+
+const struct workload workload_txn_groups = {
+    .name = "txn-groups",
+    .what = "transactions that read and append to lists of any groups, and single gets",
+    .history = HISTORY_APPEND,
+    .checks = {WORKLOAD_CHECK_APPEND, WORKLOAD_CHECK_REPLAY, WORKLOAD_CHECK_SPANS},
+    .fs = {HISTORY_TXN},
+    .fs_count = 1,
+    .spans_groups = true,
+    .next = groups_next,
+    .request = txn_request,
+    .result = txn_result,
+    .last = groups_last,
 };

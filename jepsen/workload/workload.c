@@ -26,6 +26,8 @@ static const struct workload *const workloads[] = {
     &workload_redis_register,
     &workload_redis_counter,
     &workload_queue,
+    &workload_txn_groups,
+    &workload_bank_groups,
 };
 
 const struct workload *workload_at(uint32_t at)

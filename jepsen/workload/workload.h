@@ -44,16 +44,18 @@ enum {
 /* What checkers a workload wants; judge.c knows how to call them. */
 enum workload_check {
     WORKLOAD_CHECK_END = 0,
-    WORKLOAD_CHECK_LINEAR,  /* Register per key, against every order in time. */
-    WORKLOAD_CHECK_REPLAY,  /* Every reply in the order of its position. */
-    WORKLOAD_CHECK_SET,     /* set-full, stale reads are errors. */
-    WORKLOAD_CHECK_COUNTER, /* Reads within what was added. */
-    WORKLOAD_CHECK_APPEND,  /* Cycles of list-append. */
-    WORKLOAD_CHECK_IDS,     /* No id twice. */
-    WORKLOAD_CHECK_ONCE,    /* In the end exactly what was acknowledged. */
-    WORKLOAD_CHECK_SESSION, /* No client sees less than it was shown. */
-    WORKLOAD_CHECK_BANK,    /* Each look at all accounts adds up. */
-    WORKLOAD_CHECK_WATCH,   /* Each change is told once, in order, and whole. */
+    WORKLOAD_CHECK_LINEAR,   /* Register per key, against every order in time. */
+    WORKLOAD_CHECK_REPLAY,   /* Every reply in the order of its position. */
+    WORKLOAD_CHECK_SET,      /* set-full, stale reads are errors. */
+    WORKLOAD_CHECK_COUNTER,  /* Reads within what was added. */
+    WORKLOAD_CHECK_APPEND,   /* Cycles of list-append. */
+    WORKLOAD_CHECK_IDS,      /* No id twice. */
+    WORKLOAD_CHECK_ONCE,     /* In the end exactly what was acknowledged. */
+    WORKLOAD_CHECK_SESSION,  /* No client sees less than it was shown. */
+    WORKLOAD_CHECK_BANK,     /* Each look at all accounts adds up. */
+    WORKLOAD_CHECK_WATCH,    /* Each change is told once, in order, and whole. */
+    WORKLOAD_CHECK_VERSIONS, /* Cycles among the revisions that were read and written. */
+    WORKLOAD_CHECK_SPANS,    /* Enough transactions had keys of several groups. */
 };
 
 /* A key of a transaction, as its first request found it. */
@@ -71,6 +73,7 @@ struct work_txn {
     struct kv_txn_op ops[WORKLOAD_TXN_KEYS];
     struct work_key keys[WORKLOAD_TXN_KEYS];
     uint32_t keys_count;
+    bool is_spread; /* They share no {tag}. */
 };
 
 /* One operation under way. The runner makes it zero but for worker and prng; next()
@@ -93,6 +96,8 @@ struct work {
     char *expected;                /* cas: what must be there; workload_expect(). */
     size_t expected_len, expected_cap; /* bytes */
     struct work_txn txn;
+    struct history_mark marks[WORKLOAD_TXN_KEYS]; /* Set by result(), for its row. */
+    uint32_t marks_count;
     uint64_t token;    /* Of a lock that was taken for the operation. */
     uint32_t sleep_ms; /* Set by result(): WORK_MORE waits so long before it goes on. */
     uint32_t watch_ms; /* HISTORY_WATCH: how long. */
@@ -130,6 +135,7 @@ struct workload {
                          * process is the value that the read begins with. After an
                          * unknown outcome that is the client's own former process. */
     bool speaks_redis;  /* Its requests go as commands of Redis: jepsen/redis.h. */
+    bool spans_groups;  /* Its transactions have keys of several groups. */
     bool takes_level;   /* Its reads are gets or ranges: --read-level is for them. */
     enum kv_level level; /* Of reads, where --read-level does not say another one. */
 
@@ -259,8 +265,10 @@ extern const struct workload workload_redis_counter;
 extern const struct workload workload_append;
 extern const struct workload workload_ids;
 extern const struct workload workload_queue;
-extern const struct workload workload_txn;
-extern const struct workload workload_bank;
+extern const struct workload workload_txn; /* Both in txn.c. */
+extern const struct workload workload_txn_groups;
+extern const struct workload workload_bank; /* Both in bank.c. */
+extern const struct workload workload_bank_groups;
 extern const struct workload workload_session;
 extern const struct workload workload_watch; /* Both in watch.c. */
 extern const struct workload workload_watch_ring;

@@ -152,6 +152,18 @@ static void says_the_command_that_repeats_a_run(void **state)
                         "--rate-min 0 --concurrency 40 --seed 77");
 }
 
+static void transactions_over_groups_need_two_groups(void **state)
+{
+    (void)state;
+    options_init(&o);
+    o.workload = "bank-groups";
+    o.groups = 1;
+    assert_int_not_equal(options_finish(&o, error, sizeof error), 0);
+    assert_non_null(strstr(error, "--groups 1: the workload bank-groups"));
+    o.groups = 2;
+    assert_int_equal(options_finish(&o, error, sizeof error), 0);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -164,6 +176,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(splits_the_flags_for_kvd),
         cmocka_unit_test(refuses_values_that_contradict),
         cmocka_unit_test(says_the_command_that_repeats_a_run),
+        cmocka_unit_test(transactions_over_groups_need_two_groups),
     };
 
     if (argc > 1) {

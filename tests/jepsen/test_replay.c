@@ -9,6 +9,7 @@
 
 #include "jepsen/checker/linear.h"
 #include "jepsen/checker/replay.h"
+#include "tests/jepsen/edn_test.h"
 #include "tests/lib/history_gen.h"
 
 enum {
@@ -220,6 +221,39 @@ static void finds_all_that_a_search_for_an_order_finds(void **state)
     }
 }
 
+#define BANK(word, rows) \
+    assert_string_equal(edn_verdict(replay_check, HISTORY_BANK, rows), word)
+#define LISTS(word, rows) \
+    assert_string_equal(edn_verdict(replay_check, HISTORY_APPEND, rows), word)
+#define AT(n) ":group 1 :rev " #n " :at-rev " #n
+#define TXN(micros, more) \
+    ROW(0, invoke, ":f :txn :value " micros) ROW(0, ok, ":f :txn :value " micros more)
+#define APPENDED(more) TXN("[[:r 0 nil] [:append 1 1]] ", more)
+#define READ(more)     TXN("[[:r 0 nil] [:r 2 nil]] ", more)
+
+static void a_txn_that_only_reads_may_follow_a_write_at_its_revision(void **state)
+{
+    (void)state;
+    LISTS("valid", APPENDED(AT(5)) READ(AT(5)) READ(AT(5)) APPENDED(AT(6)));
+    LISTS("real-time", APPENDED(AT(5)) READ(AT(4)));
+    LISTS("real-time", READ(AT(5)) APPENDED(AT(5)));
+    BANK("valid", MOVED(AT(5)) LOOKED(AT(5)) LOOKED(AT(5)) MOVED(AT(6)));
+    BANK("valid", MOVE(1, invoke, "") LOOKED(AT(5)) MOVE(1, ok, AT(5)));
+    BANK("real-time", LOOKED(AT(5)) MOVED(AT(5)));
+    /* One that found too little money has only read. */
+    BANK("valid", MOVED(AT(5)) MOVE(0, invoke, "") MOVE(0, fail, AT(5)));
+}
+
+static void real_time_holds_in_each_group_that_a_reply_names(void **state)
+{
+    (void)state;
+    BANK("valid", MOVED(AT(5) " :marks [[:at 2 9]]")
+                      LOOKED(":group 2 :at-rev 9 :marks [[:at 1 5] [:r 2 1]]"));
+    BANK("real-time", MOVED(AT(5) " :marks [[:at 2 9]]") LOOKED(":group 2 :at-rev 8"));
+    BANK("real-time", MOVED(AT(5)) LOOKED(":group 2 :at-rev 9 :marks [[:at 1 4]]"));
+    BANK("real-time", LOOKED(AT(5)) MOVED(":group 2 :at-rev 9 :marks [[:at 1 5]]"));
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -228,6 +262,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(names_what_is_wrong),
         cmocka_unit_test(without_positions_it_knows_nothing),
         cmocka_unit_test(finds_all_that_a_search_for_an_order_finds),
+        cmocka_unit_test(a_txn_that_only_reads_may_follow_a_write_at_its_revision),
+        cmocka_unit_test(real_time_holds_in_each_group_that_a_reply_names),
     };
 
     if (argc > 1) {

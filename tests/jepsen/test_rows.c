@@ -9,6 +9,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "jepsen/format/read.h"
 #include "jepsen/format/rows.h"
 
 static void put(struct history *h, struct history_op op, enum history_kind kind,
@@ -238,6 +239,34 @@ static void a_full_device_is_an_error(void **state)
     history_close(&h);
 }
 
+static void marks_are_written_as_they_were_read(void **state)
+{
+    static const char rows[] =
+        "{:index 0, :time 1, :type :invoke, :process 0, :f :read, :value nil}\n"
+        "{:index 1, :time 2, :type :ok, :process 0, :f :read, :value {0 4, 1 6}, "
+        ":marks [[:at 2 7] [:r 5 0] [:w 6 9]]}\n"
+        "{:index 2, :time 3, :type :invoke, :process 0, :f :read, :value nil}\n";
+    static const char *const bad[] = {"7",           "[7]",         "[[:x 1 1]]",
+                                      "[[:r 1]]",    "[[:r -1 1]]", "[[:w 1 -1]]",
+                                      "[[:w 1 nil]]"};
+    struct read_error error;
+    struct history h;
+    char row[100];
+
+    (void)state;
+    assert_int_equal(read_history(kv_bytes_str(rows), HISTORY_BANK, &h, &error), 0);
+    expect(&h, HISTORY_BANK, ROWS_EDN, rows);
+    history_close(&h);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(bad); i++) {
+        snprintf(row, sizeof row, "{:type :invoke :process 0 :f :read :marks %s}",
+                 bad[i]);
+        assert_int_not_equal(read_history(kv_bytes_str(row), HISTORY_BANK, &h, &error),
+                             0);
+        assert_non_null(strstr(error.text, ":marks"));
+        history_close(&h);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -248,6 +277,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_bank_speaks_of_accounts),
         cmocka_unit_test(each_key_gets_a_history_of_its_own),
         cmocka_unit_test(a_full_device_is_an_error),
+        cmocka_unit_test(marks_are_written_as_they_were_read),
     };
 
     if (argc > 1) {

@@ -606,6 +606,79 @@ static void final_reads_cover_every_key_that_was_used(void **unused)
     workload_work_close(&k);
 }
 
+/* ---- over groups ---- */
+
+static void lists_of_any_groups_have_no_tag_and_a_lone_read_is_a_get(void **unused)
+{
+    const struct workload *w = &workload_txn_groups;
+    struct work k = work_of(3); /* A reader. */
+    struct kv_result r = found("3 4");
+    struct kv_request q;
+    uint32_t gets = 0;
+
+    (void)unused;
+    for (int i = 0; i < 200; i++) {
+        next_of(w, &k, HISTORY_TXN);
+        q = w->request(&state, &k);
+        assert_memory_equal(q.op == KV_OP_GET ? q.key.data : q.txn->then[0].key.data,
+                            "txn/", 4);
+        if (q.op == KV_OP_GET) {
+            gets++;
+            assert_int_equal(w->result(&state, &k, &r), WORK_OK);
+            assert_int_equal(k.ints[k.ints_count - 1], 4);
+        }
+    }
+    assert_in_range(gets, 70, 130);
+    workload_work_close(&k);
+    assert_true(w->last(&state, 1, &k));
+    assert_true(view_is(w->request(&state, &k).txn->then[3].key, "txn/1/3"));
+    workload_work_close(&k);
+}
+
+static void mark_is(const struct history_mark *m, enum history_mark_kind kind,
+                    int64_t id, uint64_t rev)
+{
+    assert_int_equal(m->kind, kind);
+    assert_int_equal(m->id, id);
+    assert_int_equal(m->rev, rev);
+}
+
+static void a_bank_of_any_groups_names_what_it_read_and_wrote(void **unused)
+{
+    const struct workload *w = &workload_bank_groups;
+    const char *const values[5] = {"7", "8", "9", "10", "16"};
+    struct kv_txn_result results[5];
+    struct work k = work_of(1); /* Of bank 1: accounts 5 to 9. */
+    struct kv_result r = lists_found(values, 2, results);
+
+    (void)unused;
+    next_of(w, &k, HISTORY_TRANSFER);
+    assert_int_equal(w->result(&state, &k, &r), WORK_MORE);
+    k.stage++;
+    assert_memory_equal(w->request(&state, &k).txn->then[1].key.data, "bank/1/", 7);
+    results[0].rev = 20;
+    results[1].rev = 30;
+    assert_int_equal(w->result(&state, &k, &r), WORK_OK);
+    assert_int_equal(k.marks_count, 3); /* The second account is not compared. */
+    mark_is(&k.marks[0], HISTORY_MARK_READ, 5 + k.ints[0], 10);
+    mark_is(&k.marks[1], HISTORY_MARK_WROTE, 5 + k.ints[0], 20);
+    mark_is(&k.marks[2], HISTORY_MARK_WROTE, 5 + k.ints[1], 30);
+    r.results_count = 1;
+    assert_int_equal(w->result(&state, &k, &r), WORK_BAD);
+    workload_work_close(&k);
+
+    k = work_of(4); /* A reader. */
+    for (int i = 0; i < 20; i++) {
+        next_of(w, &k, HISTORY_READ);
+        assert_int_equal(w->request(&state, &k).txn->then_count, 5);
+    }
+    r = lists_found(values, 5, results);
+    assert_int_equal(w->result(&state, &k, &r), WORK_OK);
+    assert_int_equal(k.marks_count, 5);
+    mark_is(&k.marks[4], HISTORY_MARK_READ, 9, 14);
+    workload_work_close(&k);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -632,6 +705,10 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup(a_transfer_moves_what_is_there, begin),
         cmocka_unit_test_setup(a_look_reads_all_accounts_of_its_bank, begin),
         cmocka_unit_test_setup(final_reads_cover_every_key_that_was_used, begin),
+        cmocka_unit_test_setup(lists_of_any_groups_have_no_tag_and_a_lone_read_is_a_get,
+                               begin),
+        cmocka_unit_test_setup(a_bank_of_any_groups_names_what_it_read_and_wrote,
+                               begin),
     };
 
     if (argc > 1) {

@@ -1,0 +1,60 @@
+/* jepsen/checker/spans.c - did transactions really span groups? */
+#include "jepsen/checker/spans.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+struct tally {
+    uint64_t all, spanning;
+};
+
+static bool spans(const struct history *h, const struct history_op *op)
+{
+    for (uint32_t i = 0; i < op->marks_count; i++) {
+        struct history_mark m = history_mark_at(h, op, i);
+
+        if (m.kind == HISTORY_MARK_AT && m.id != op->group) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void tally_judge(const struct tally *t, const char *what, struct verdict *v)
+{
+    struct verdict_anomaly a = {.kind = "few-spans", .key = VERDICT_NO_KEY};
+
+    if (t->all == 0) {
+        verdict_doubt(v, "none of the transactions that %s succeeded", what);
+    } else if (t->spanning * SPANS_PART < t->all) {
+        snprintf(a.text, sizeof a.text,
+                 "%" PRIu64 " of %" PRIu64 " transactions that %s spanned groups, one "
+                 "of %d is needed",
+                 t->spanning, t->all, what, SPANS_PART);
+        verdict_add(v, &a);
+    }
+}
+
+void spans_check(const struct history *h, struct verdict *out)
+{
+    struct tally reads = {0};
+    struct tally writes = {0};
+
+    verdict_init(out, "spans");
+    for (size_t i = 0; i < h->count; i++) {
+        const struct history_op *op = &h->ops[i];
+
+        if (op->type == HISTORY_OK) {
+            struct tally *t = history_writes(h, op) ? &writes : &reads;
+
+            t->all++;
+            t->spanning += spans(h, op);
+        }
+    }
+    tally_judge(&writes, "write", out);
+    tally_judge(&reads, "only read", out);
+    verdict_fact(out, "writes", (double)writes.all);
+    verdict_fact(out, "writes_spanning", (double)writes.spanning);
+    verdict_fact(out, "reads", (double)reads.all);
+    verdict_fact(out, "reads_spanning", (double)reads.spanning);
+}

@@ -1,0 +1,223 @@
+/* jepsen/checker/versions.c - are transactions over any values strictly serializable? */
+#include "jepsen/checker/versions.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "jepsen/checker/cycles.h"
+#include "raft/base/arena.h"
+#include "raft/base/err.h"
+
+#define NONE UINT32_MAX
+
+/* A transaction read or wrote a version. */
+struct use {
+    struct history_mark mark;
+    uint32_t txn;
+};
+
+/* Node I of the graph is the I-th success, and node txns_count + I its moment. */
+struct versions {
+    const struct history *h;
+    struct verdict *v;
+    uint64_t *ends; /* [txns_count] rows of the successes. */
+    uint32_t txns_count;
+    struct use *uses;
+    size_t uses_count;
+    uint64_t written;
+    struct cycles graph;
+    int rc; /* First error. */
+};
+
+static void edge(struct versions *s, uint32_t from, uint32_t to, enum cycles_kind kind)
+{
+    if (s->rc == 0 && from != NONE && to != NONE) {
+        s->rc = cycles_edge(&s->graph, from, to, kind);
+    }
+}
+
+/* Reports an anomaly of `count` transactions; its text is filled in already. */
+static void blame(struct versions *s, struct verdict_anomaly *a, const char *kind,
+                  const uint32_t *txns, uint32_t count)
+{
+    snprintf(a->kind, sizeof a->kind, "%s", kind);
+    a->key = VERDICT_NO_KEY;
+    for (uint32_t i = 0; i < count && a->ops_count + 2 <= VERDICT_OPS_MAX; i++) {
+        a->ops[a->ops_count++] = s->h->ops[s->ends[txns[i]]].mate;
+        a->ops[a->ops_count++] = s->ends[txns[i]];
+    }
+    verdict_add(s->v, a);
+}
+
+static void collect(struct versions *s)
+{
+    for (size_t i = 0; i < s->h->count; i++) {
+        const struct history_op *op = &s->h->ops[i];
+
+        if (op->type != HISTORY_OK) {
+            continue;
+        }
+        for (uint32_t j = 0; j < op->marks_count; j++) {
+            struct history_mark m = history_mark_at(s->h, op, j);
+
+            if (m.kind != HISTORY_MARK_AT) {
+                s->uses[s->uses_count++] = (struct use){m, s->txns_count};
+            }
+        }
+        s->ends[s->txns_count++] = i;
+    }
+}
+
+/* ---- edges ---- */
+
+/* By key, then revision; who wrote it comes before those who read it. */
+static int use_order(const void *a, const void *b)
+{
+    const struct use *x = a;
+    const struct use *y = b;
+
+    if (x->mark.id != y->mark.id) {
+        return x->mark.id < y->mark.id ? -1 : 1;
+    }
+    if (x->mark.rev != y->mark.rev) {
+        return x->mark.rev < y->mark.rev ? -1 : 1;
+    }
+    if (x->mark.kind != y->mark.kind) {
+        return x->mark.kind == HISTORY_MARK_WROTE ? -1 : 1;
+    }
+    return x->txn < y->txn ? -1 : x->txn > y->txn;
+}
+
+static void twice_report(struct versions *s, const struct use *one,
+                         const struct use *two)
+{
+    struct verdict_anomaly a = {0};
+
+    snprintf(a.text, sizeof a.text,
+             "rows %" PRIu64 " and %" PRIu64 " both wrote revision %" PRIu64
+             " of key %" PRIu32,
+             s->ends[one->txn], s->ends[two->txn], two->mark.rev, two->mark.id);
+    blame(s, &a, "duplicate-revision", (const uint32_t[]){one->txn, two->txn}, 2);
+}
+
+/* A version whose writer got no answer is passed over: the edges to and from the known
+ * writers around it hold all the same. */
+static void version_edges(struct versions *s)
+{
+    const struct use *write = NULL; /* The last one of this key, */
+    size_t reads = 0;               /* and where the reads behind it begin. */
+
+    qsort(s->uses, s->uses_count, sizeof *s->uses, use_order);
+    for (size_t i = 0; i < s->uses_count; i++) {
+        const struct use *u = &s->uses[i];
+
+        if (u->mark.id != s->uses[i > 0 ? i - 1 : 0].mark.id) {
+            write = NULL;
+            reads = i;
+        }
+        if (u->mark.kind == HISTORY_MARK_READ) {
+            edge(s, write == NULL ? NONE : write->txn, u->txn, CYCLES_WR);
+            continue;
+        }
+        if (write != NULL && write->mark.rev == u->mark.rev) {
+            twice_report(s, write, u);
+        } else if (write != NULL) {
+            edge(s, write->txn, u->txn, CYCLES_WW);
+        }
+        for (; reads < i; reads++) {
+            edge(s, s->uses[reads].txn, u->txn, CYCLES_RW);
+        }
+        write = u;
+        reads = i + 1;
+        s->written++;
+    }
+}
+
+/* The last transaction that ended before `row`; NONE. */
+static uint32_t ended_before(const struct versions *s, uint64_t row)
+{
+    uint32_t low = 0;
+    uint32_t high = s->txns_count;
+
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+
+        if (s->ends[middle] < row) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low == 0 ? NONE : low - 1;
+}
+
+static void time_edges(struct versions *s)
+{
+    uint32_t moments = s->txns_count;
+
+    for (uint32_t t = 0; t < s->txns_count; t++) {
+        uint32_t before = ended_before(s, s->h->ops[s->ends[t]].mate);
+
+        edge(s, before == NONE ? NONE : moments + before, t, CYCLES_REALTIME);
+        edge(s, t == 0 ? NONE : moments + t - 1, moments + t, CYCLES_REALTIME);
+        edge(s, t, moments + t, CYCLES_REALTIME);
+    }
+}
+
+/* ---- all of it ---- */
+
+static void cycle_report(void *ctx, const struct cycles_found *found)
+{
+    struct versions *s = ctx;
+    struct verdict_anomaly a = {
+        .text = "transactions depend on each other in a circle, too large to be shown"};
+    size_t len = 0;
+
+    for (uint32_t i = 0; i < found->count && len < sizeof a.text; i++) {
+        len += (size_t)snprintf(a.text + len, sizeof a.text - len,
+                                "row %" PRIu64 " -%s-> ", s->ends[found->nodes[i]],
+                                cycles_kind_name(found->kinds[i]));
+    }
+    if (found->count > 0 && len < sizeof a.text) {
+        snprintf(a.text + len, sizeof a.text - len, "row %" PRIu64,
+                 s->ends[found->nodes[0]]);
+    }
+    blame(s, &a, found->name, found->nodes, found->count);
+}
+
+void versions_check(const struct history *h, struct verdict *out)
+{
+    struct versions s = {.h = h, .v = out};
+    uint64_t components = 0;
+    size_t marks = 0;
+
+    verdict_init(out, "versions");
+    for (size_t i = 0; i < h->count; i++) {
+        marks += h->ops[i].marks_count;
+    }
+    s.ends = kv_mem_zalloc((h->count + 1) * sizeof *s.ends);
+    s.uses = kv_mem_zalloc((marks + 1) * sizeof *s.uses);
+    if (s.ends == NULL || s.uses == NULL || h->count >= NONE / 4) {
+        s.rc = KV_ENOMEM;
+    } else {
+        collect(&s);
+    }
+    cycles_init(&s.graph, s.txns_count, s.txns_count);
+    if (s.rc == 0) {
+        version_edges(&s);
+        time_edges(&s);
+    }
+    if (s.rc != 0 || cycles_find(&s.graph, cycle_report, &components, &s) != 0) {
+        verdict_doubt(out, "out of memory");
+    } else if (s.uses_count == 0) {
+        verdict_doubt(out, "no reply names the revisions of its keys");
+    }
+    verdict_fact(out, "txns", (double)s.txns_count);
+    verdict_fact(out, "versions", (double)s.written);
+    verdict_fact(out, "edges", (double)s.graph.count);
+    verdict_fact(out, "components", (double)components);
+    cycles_close(&s.graph);
+    kv_mem_free(s.ends);
+    kv_mem_free(s.uses);
+}
