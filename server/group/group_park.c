@@ -4,9 +4,10 @@
  *   a linearizable read ──────┴──► parked ───┼──deadline──► TIMEOUT
  *                                            └──it holds locks: not for long──► back
  *
- * They go on in the order in which they came. Who has waited for a moment bars its keys:
- * no PREPARE passes it, so nobody starves. A lock that is overdue waits for a group in
- * trouble; bars would not help against it, and only stop others.
+ * They go on in the order in which they came, PREPAREs last and by their age. Who has
+ * waited for a moment bars its keys: no PREPARE from behind passes it, so nobody
+ * starves. A lock that is overdue waits for a group in trouble; bars would not help
+ * against it, and only stop others.
  *
  * Apply looks at the locks again: safety does not rest on what a leader holds back,
  * but for runs and reads.
@@ -87,10 +88,17 @@ static uint64_t held_ms(const struct group *g, const struct prepared *p)
     return p->since_ms == 0 ? 0 : g->now_ms - KV_MIN(g->now_ms, p->since_ms);
 }
 
+/* The same in all groups: else a try that has waited for its turn in one would be sent
+ * back in the next, again and again, and even the oldest. */
+static uint64_t turn_of_prepare(const struct parked *p)
+{
+    return p->part.age | UINT64_C(1) << 63;
+}
+
 static bool is_barred(const struct group *g, const struct parked *p)
 {
     for (const struct request *w = g->cross.parked.head; w != NULL; w = w->next) {
-        if (p->turn != 0 && w->parked->turn >= p->turn) {
+        if (w->parked->turn >= turn_of_prepare(p)) {
             break;
         }
         if (w->parked->since_ms + PARK_BAR_MS <= g->now_ms &&
@@ -140,7 +148,9 @@ static void park(struct group *g, struct request *req)
         return;
     }
     if (p->turn == 0) { /* A DECIDE goes first: behind it, locks are given back. */
-        p->turn = req->rpc.method == RPC_TXN_DECIDE ? 1 : 2 + g->stats.txn_waits;
+        p->turn = is_prepare(req)  ? turn_of_prepare(p)
+                  : is_of_try(req) ? 1
+                                   : 2 + g->stats.txn_waits;
         p->since_ms = g->now_ms;
         g->stats.txn_waits++;
     }
