@@ -51,6 +51,7 @@ struct prepared {
     /* For the group that asks what has become of it; never replicated. */
     uint64_t since_ms, ask_ms;
     bool is_asking, is_void;
+    bool is_unheard; /* The last question found no leader. */
 };
 
 /* Zeroed, it is empty. */

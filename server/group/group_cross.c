@@ -263,6 +263,7 @@ static void question_done(struct node *n, void *owner, const struct rpc_reply *r
     }
     if (p != NULL && p->part.rev == q->rev) {
         p->is_asking = false;
+        p->is_unheard = !is_heard;
         p->is_void = is_heard ? vote.word == VOTE_VOID : KV_BUG(n->config, K104);
         p->ask_ms = n->now_ms + (p->is_void ? 0 : CROSS_PATIENCE_MS);
         node_group_touch(n, q->group);

@@ -399,7 +399,7 @@ static void answer_late(struct group *g, struct request *req)
         g->id, wanted->span == CLAIM_KEY ? "" : "a key from ",
         text_quote(wanted->begin, quoted), (unsigned long long)held_ms(g, holder),
         holder->part.id.group,
-        leaders_find(g->node, holder->part.id.group) == 0
+        holder->is_unheard || leaders_find(g->node, holder->part.id.group) == 0
             ? "has no leader; see kvctl status"
             : "has not ended it yet; try again");
 }
