@@ -105,7 +105,7 @@ static void client_end(struct sim *s, struct sim_client *c)
         c->probe = NULL;
     }
     if (!s->healed || s->now_us < s->end_us) {
-        wake_at(s, c, s->now_us + think_us(s, c));
+        wake_later(s, c);
     }
 }
 

@@ -115,7 +115,8 @@ enum sim_chance {
     X(pause_ms)                                                      \
     X(step_ms) /* Wall clocks jump by up to this much. */            \
     X(full_ms)                                                       \
-    X(slow_ms)
+    X(slow_ms)                                                       \
+    X(single_ms) /* No other fault: a node dies within a try, and so long nobody. */
 
 struct sim_strengths {
 #define SIM_NEMESIS_FIELD(name, begin) uint32_t name;

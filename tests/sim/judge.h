@@ -55,7 +55,11 @@ enum {
     X(31, JUDGE_BACKUP, "a backup is the keys of its moment")                 \
     X(33, JUDGE_FILL, "what was invalidated is not filled in again")          \
     X(34, JUDGE_DEADLOCK, "a deadlock ends; no victim was in none")           \
-    X(35, JUDGE_FLOOD, "no flood ends a lease whose client asks")
+    X(35, JUDGE_FLOOD, "no flood ends a lease whose client asks")             \
+    X(36, JUDGE_OUTCOME, "a transaction has one outcome, in all its parts")   \
+    X(37, JUDGE_EDGES, "only the older transaction waits")                    \
+    X(38, JUDGE_LOCKED, "no single crash holds a key for long")               \
+    X(39, JUDGE_SERIAL, "transactions are strictly serializable")
 
 enum judge_number {
     JUDGE_NOTHING = 0,

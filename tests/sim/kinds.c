@@ -6,7 +6,7 @@
 #include "rpc/map.h"
 #include "server/group/group.h"
 #include "tests/lib/mem_store.h"
-#include "tests/sim/ask.h"
+#include "tests/sim/cross.h"
 
 enum {
     KINDS_REDIS_ONE_IN = 5, /* Of the seeds. */
@@ -14,6 +14,7 @@ enum {
     KINDS_BACKUP_ONE_IN = 6,
     KINDS_FLOOD_ONE_IN = 12,
     KINDS_FILL_ONE_IN = 8,
+    KINDS_CROSS_ONE_IN = 4,
 };
 
 static const struct {
@@ -50,6 +51,8 @@ uint32_t kinds_draw(struct sim *s)
     mask |= prng_below(&own, KINDS_FLOOD_ONE_IN) == 0 ? 1u << KINDS_flood : 0;
     prng_init(&own, s->seed ^ 0x66696c6c);
     mask |= prng_below(&own, KINDS_FILL_ONE_IN) == 0 ? 1u << KINDS_fill : 0;
+    prng_init(&own, s->seed ^ 0x63726f7373);
+    mask |= prng_below(&own, KINDS_CROSS_ONE_IN) == 0 ? 1u << KINDS_cross : 0;
     prng_init(&own, ~s->seed);
     mask |= prng_below(&own, KINDS_REDIS_ONE_IN) == 0 ? 1u << KINDS_redis : 0;
     mask |= prng_below(&own, KINDS_GUESTS_ONE_IN) == 0 ? 1u << KINDS_guests : 0;
@@ -86,10 +89,20 @@ static const struct client_kind *kind_among(struct sim_client *c, uint32_t clien
 
 const struct client_kind *kinds_of(struct sim *s, struct sim_client *c)
 {
-    uint32_t but_fill = s->swarm.kinds & ~(1u << KINDS_fill);
+    static const struct client_kind *const crossers[KINDS_CROSSERS] = {
+        &kind_cross, &kind_cross_lists, &kind_once,       &kind_cross_lists,
+        &kind_cross, &kind_cross_redis, &kind_cross_lists};
+    uint32_t but_cross = s->swarm.kinds & ~(1u << KINDS_cross);
+    uint32_t but_fill = but_cross & ~(1u << KINDS_fill);
     uint32_t drawn = but_fill & ~(1u << KINDS_flood), clients = s->swarm.clients;
 
-    if (but_fill != s->swarm.kinds) {
+    if (but_cross != s->swarm.kinds) {
+        clients -= KV_MIN(clients, (uint32_t)KINDS_CROSSERS);
+    }
+    if (c->number >= clients) {
+        return crossers[c->number - clients];
+    }
+    if (but_fill != but_cross) {
         clients -= KV_MIN(clients - 1, (uint32_t)KINDS_FILLERS);
     }
     if (c->number >= clients) {

@@ -18,7 +18,8 @@ enum {
     KINDS_GUESTS_MIN = 4, /* The first clients of a seed with guests. */
     KINDS_SAVERS = 2,     /* The last ones of a seed with backups. */
     KINDS_FLOODERS = 4,   /* Behind those, in a seed with a flood: every other locks. */
-    KINDS_FILLERS = 3,    /* The last of all, in a seed with fill tokens. */
+    KINDS_FILLERS = 3,    /* Behind those, in a seed with fill tokens. */
+    KINDS_CROSSERS = 7, /* The last of all, in a seed with transactions over groups. */
 };
 
 struct client_kind {
@@ -60,7 +61,8 @@ struct client_kind {
     X(guests, kind_guests) \
     X(backup, kind_backup) \
     X(flood, kind_flood)   \
-    X(fill, kind_fill)
+    X(fill, kind_fill)     \
+    X(cross, kind_cross)
 
 enum kinds_number {
 #define KINDS_ENUM(name, table) KINDS_##name,

@@ -14,6 +14,7 @@
 #include "raft/base/arena.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/bank.h"
+#include "tests/sim/cross.h"
 #include "tests/sim/ledger.h"
 
 enum {
@@ -98,13 +99,14 @@ static void fill_own(struct sim *s, struct sim_client *c, struct once *o,
     w->q.delta = (int64_t)1 << (2 * w->at.digit);
 }
 
-/* Money moves, and the ledger says so; where the bank is not there, neither. */
+/* Money moves, and the ledger says so; where the bank is not there, neither. That of
+ * cross.h is always there. */
 static void fill_txn(struct sim *s, struct sim_client *c, struct once *o,
                      struct once_write *w)
 {
     uint32_t bank = (uint32_t)prng_below(&c->prng, BANK_COUNT);
     char from[BANK_NAME_BYTES], to[BANK_NAME_BYTES];
-    struct rpc_txn_op then[3];
+    struct rpc_txn_op then[1 + CROSS_LEGS_MAX];
     struct rpc_txn_compare there = {
         .what = RPC_TXN_EXISTS, .test = RPC_TXN_EQ, .exists = true};
     struct rpc_txn txn = {.compares = &there, .compares_count = 1};
@@ -116,10 +118,17 @@ static void fill_txn(struct sim *s, struct sim_client *c, struct once *o,
     then[0] = (struct rpc_txn_op){.verb = RPC_TXN_INCR,
                                   .delta = (int64_t)1 << (2 * w->at.digit)};
     then[0].key = ledger_name(&o->ledger, w->at.page, w->name);
-    bank_transfer(c, bank, &then[1], from, to);
-    there.key = then[1].key;
     txn.ops[0] = then;
     txn.ops_count[0] = 3;
+    if (s->crossers != NULL) {
+        txn.ops_count[0] = 1 + cross_transfer(s, c, &then[1]);
+        there.what = RPC_TXN_REV;
+        there.test = RPC_TXN_GE;
+        s->counts.cross_once++;
+    } else {
+        bank_transfer(c, bank, &then[1], from, to);
+    }
+    there.key = then[1].key;
     buf_init(&packed, ONCE_TXN_BYTES);
     rpc_txn_encode(&packed, &txn);
     KV_ASSERT(packed.error == 0 && packed.len <= sizeof w->txn);
@@ -222,7 +231,7 @@ static void fill(struct sim *s, struct sim_client *c, struct once *o,
 {
     uint64_t dice = prng_below(&c->prng, 100);
 
-    if (dice < 35) {
+    if (dice < (s->crossers != NULL ? 10 : 35)) {
         fill_own(s, c, o, w);
     } else if (dice < 55) {
         fill_txn(s, c, o, w);

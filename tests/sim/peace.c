@@ -10,6 +10,7 @@
 #include "tests/sim/holders.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/tables.h"
+#include "tests/sim/tries.h"
 
 /* Its replica, if the map wants one there. Another one may be open until it hears that
  * its group does without it. */
@@ -427,5 +428,5 @@ bool peace_reached(struct sim *s, struct peace *p)
             all = false;
         }
     }
-    return all && kinds_are_over(s, p);
+    return all && tries_are_over(s, p) && kinds_are_over(s, p);
 }

@@ -8,6 +8,7 @@
 #include "rpc/level.h"
 #include "server/request/conn.h"
 #include "tests/sim/chain.h"
+#include "tests/sim/cross.h"
 #include "tests/sim/doors.h"
 #include "tests/sim/holders.h"
 #include "tests/sim/kinds.h"
@@ -15,6 +16,7 @@
 #include "tests/sim/options.h"
 #include "tests/sim/peace.h"
 #include "tests/sim/rescue.h"
+#include "tests/sim/tries.h"
 #include "tests/sim/truth.h"
 
 enum {
@@ -151,6 +153,7 @@ static bool step(struct sim *s, uint64_t until_us)
     }
     dispatch(s, &ev);
     levels_note(s);
+    tries_event(s);
     kv_mem_free(ev.data);
     if (s->counts.events % RUN_CHECK_EVENTS == 0) {
         accounts_look(s);
@@ -225,8 +228,10 @@ static void run_to_quiet(struct sim *s, const struct peace *p)
         }
     }
     for (uint32_t i = 1; !sim_failed(s) && i <= s->swarm.nodes; i++) {
-        /* At a leader of meta that cannot commit, some door's question always waits. */
-        bool may_rest = s->tables == NULL || peace_lives(s, p, NODE_META_GROUP);
+        /* At a leader of meta that cannot commit, some door's question always waits;
+         * a part asks for ever what a dead group has decided. */
+        bool may_rest = (s->tables == NULL || peace_lives(s, p, NODE_META_GROUP)) &&
+                        tries_can_all_end(s, p);
 
         if (may_rest) {
             run_to_pause_of_door(s, &s->nodes[i]);
@@ -252,6 +257,7 @@ static void run_to_peace(struct sim *s)
         if (!sim_failed(s) && peace_reached(s, &p)) {
             s->counts.heal_at_peace += p.has_awaited_heal;
             kinds_check(s, &p);
+            cross_judge(s, &p);
             run_to_quiet(s, &p);
             return;
         }
@@ -276,6 +282,8 @@ static void world_free(struct sim *s)
     truth_close(s);
     holders_free(s);
     chain_free(s);
+    cross_close(s);
+    tries_close(s);
     tables_free(s);
     judge_close(&s->judge);
     kv_mem_free(s->heap);
@@ -394,6 +402,8 @@ bool sim_run(struct sim *s, uint64_t seed, const struct sim_options *o,
     arena_init(&s->peek, 4096, 0);
     watch_init(s);
     doors_init(s);
+    cross_open(s);
+    tries_open(s);
     world_make(s);
     client_init_all(s);
     faults_start(s);

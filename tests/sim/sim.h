@@ -158,6 +158,27 @@ struct sim_swarm {
     X(flood_waves)       \
     X(flood_refused)     \
     X(flood_leases)      \
+    X(cross_transfers)   \
+    X(cross_elses)       \
+    X(cross_sums)        \
+    X(cross_shared)      \
+    X(cross_lists)       \
+    X(cross_redis)       \
+    X(cross_overflows)   \
+    X(cross_fenced)      \
+    X(cross_with_w)      \
+    X(cross_too_early)   \
+    X(cross_many_groups) \
+    X(cross_tried_again) \
+    X(cross_once)        \
+    X(cross_wide)        \
+    X(cross_dropped)     \
+    X(cross_void)        \
+    X(cross_repeated)    \
+    X(cross_late_parts)  \
+    X(cross_forgets)     \
+    X(cross_edges)       \
+    X(cross_crashes)     \
     X(frames)            \
     X(nodes_left)        \
     X(replicas_closed)   \
@@ -214,6 +235,8 @@ struct rescue;
 struct chains;
 struct store_lmdb;
 struct tables;
+struct crossers;
+struct tries;
 
 struct sim_node {
     struct env env; /* First: the node's env pointer is this. */
@@ -418,6 +441,8 @@ struct sim {
     struct sim_truth_seen truth_seen[SIM_NODES_MAX + 1][SIM_GROUPS_MAX];
     struct holders *holders;   /* Locks; NULL: no client locks. */
     struct chains *chains;     /* What is changed under them. */
+    struct crossers *crossers; /* NULL: no transaction is over groups, */
+    struct tries *tries;       /* and then this is. */
     struct tables *tables;     /* Of users; NULL: the nodes have no doors. */
     struct prng door_prng;     /* Seeds without doors draw nothing for them. */
     uint32_t locked_of_4;      /* Starts of a node; else its door is moving. */

@@ -3,6 +3,7 @@
  * Swarm testing (Groce et al. 2012): a seed with everything on would hide what only a
  * quiet or a one-sided run shows. About half of the seeds have a given fault.
  */
+#include "tests/sim/cross.h"
 #include "tests/sim/flood.h"
 #include "tests/sim/kinds.h"
 
@@ -139,6 +140,11 @@ static void take_fixed(struct sim_swarm *w, const struct sim_swarm *fixed)
     if ((w->kinds & 1u << KINDS_fill) != 0 && fixed->clients == 0) {
         w->clients += KINDS_FILLERS;
     }
+    if ((w->kinds & 1u << KINDS_cross) != 0 && fixed->clients == 0) {
+        w->ops_per_s +=
+            fixed->ops_per_s != 0 ? 0 : w->ops_per_s * KINDS_CROSSERS / w->clients;
+        w->clients += KINDS_CROSSERS;
+    }
     flood_swarm(w);
 }
 
@@ -205,6 +211,7 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
     w->replicas = KV_MIN(w->replicas, w->nodes);
     /* An even number of replicas is fine for Raft, but nobody runs it. */
     w->replicas -= w->replicas % 2 == 0;
+    cross_swarm(s, fixed);
     s->counts.loss_above_10_percent += w->f.loss_ppm > 100000;
     s->counts.loss_above_25_percent += w->f.loss_ppm > 250000;
     s->counts.dup_above_40_percent += w->f.dup_ppm > 400000;

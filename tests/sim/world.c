@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "tests/sim/doors.h"
+#include "tests/sim/tries.h"
 #include "tests/sim/truth.h"
 
 static struct sim_node *of_env(struct env *e)
@@ -266,6 +267,7 @@ const struct env_ops world_env_ops = {
     .log = env_log,
     .halt = env_halt,
     .stepped = watch_stepped,
+    .applied = tries_applied,
 };
 
 /* ---- life ---- */
@@ -468,6 +470,7 @@ void world_turn_end(struct sim *s, uint32_t id)
                                         .arg = deadline_us});
     }
     watch_turn(s, id);
+    tries_turn(s, id);
     truth_look(s, id);
     tables_look(s, id);
 }
