@@ -195,6 +195,24 @@ static uint64_t env_link_dial(struct env *e, const char *host, uint16_t port)
     return id;
 }
 
+static void travel(struct net *net, const struct net_link *l, struct kv_bytes frames,
+                   bool is_held)
+{
+    struct net_event ev = {.at_us = net->now_us + net->delay_us,
+                           .kind = NET_LINK_DATA,
+                           .node = l->peer,
+                           .id = l->other,
+                           .data = copy(net, frames),
+                           .len = frames.len};
+
+    if (!is_held) {
+        push(net, ev);
+        return;
+    }
+    net->held = net_realloc(net, net->held, (net->held_count + 1) * sizeof ev);
+    net->held[net->held_count++] = ev;
+}
+
 static int env_link_send(struct env *e, uint64_t id, struct kv_bytes frames)
 {
     struct net_node *n = of_env(e);
@@ -212,13 +230,30 @@ static int env_link_send(struct env *e, uint64_t id, struct kv_bytes frames)
         (net->lose != NULL && net->lose(net, n->id, l->peer, frames))) {
         return 0;
     }
-    push(net, (struct net_event){.at_us = net->now_us + net->delay_us,
-                                 .kind = NET_LINK_DATA,
-                                 .node = l->peer,
-                                 .id = l->other,
-                                 .data = copy(net, frames),
-                                 .len = frames.len});
+    while (net->hold != NULL && frames.len > 0) {
+        struct peer_frame f;
+        size_t need;
+
+        KV_ASSERT(peer_frame_decode(frames.data, frames.len, &f, &need) == 0);
+        travel(net, l, kv_bytes(frames.data, f.frame_bytes), net->hold(net, &f));
+        frames = kv_bytes(frames.data + f.frame_bytes, frames.len - f.frame_bytes);
+    }
+    if (frames.len > 0) {
+        travel(net, l, frames, false);
+    }
     return 0;
+}
+
+void net_release(struct net *net)
+{
+    for (uint32_t i = 0; i < net->held_count; i++) {
+        net->held[i].at_us = net->now_us;
+        push(net, net->held[i]);
+    }
+    kv_mem_free(net->held);
+    net->held = NULL;
+    net->held_count = 0;
+    net->hold = NULL;
 }
 
 static uint64_t env_link_queued(struct env *e, uint64_t id)
@@ -429,6 +464,7 @@ static bool is_quiet(struct net *net, void *ctx)
 static void check_quiet(struct net *net)
 {
     net->lose = NULL;
+    net_release(net);
     memset(net->cut, 0, sizeof net->cut);
     for (uint32_t i = 0; i < NET_CLIENTS_MAX; i++) {
         if (net->clients[i].used) {
@@ -773,7 +809,12 @@ static bool step(struct net *net, uint64_t end_us)
 
 void net_run_ms(struct net *net, uint64_t ms)
 {
-    uint64_t end_us = net->now_us + ms * 1000;
+    net_run_us(net, ms * 1000);
+}
+
+void net_run_us(struct net *net, uint64_t us)
+{
+    uint64_t end_us = net->now_us + us;
 
     while (step(net, end_us)) {
     }

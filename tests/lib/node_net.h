@@ -110,6 +110,11 @@ struct net {
     /* Sees every send between nodes before it travels; true: lose it. May be NULL. */
     bool (*lose)(struct net *net, uint32_t from, uint32_t to, struct kv_bytes frames);
     void *lose_ctx;
+    /* Sees each frame of what is not lost; true: it waits for net_release(). May be
+     * NULL. */
+    bool (*hold)(struct net *net, const struct peer_frame *frame);
+    struct net_event *held;
+    uint32_t held_count;
 };
 
 struct net_options {
@@ -138,6 +143,8 @@ void net_hang(struct net *net, uint32_t id, bool hangs);
 /* Nothing arrives from a at b and back. */
 void net_cut(struct net *net, uint32_t a, uint32_t b, bool cut);
 void net_isolate(struct net *net, uint32_t id, bool cut);
+/* No more frames are held; those that were travel now. */
+void net_release(struct net *net);
 
 /* A link to a node whose other end is the test: what the node sends is kept. */
 uint64_t net_raw_open(struct net *net, uint32_t node);
@@ -148,6 +155,7 @@ struct kv_bytes net_raw_received(struct net *net, uint64_t link, bool *out_open)
 /* ---- time ---- */
 
 void net_run_ms(struct net *net, uint64_t ms);
+void net_run_us(struct net *net, uint64_t us);
 /* Runs until `done` is true; false when that takes longer than max_ms. */
 bool net_run_until(struct net *net, bool (*done)(struct net *net, void *ctx), void *ctx,
                    uint64_t max_ms);

@@ -31,8 +31,9 @@ static void assert_closed(struct net *net)
         enum rpc_kind kind = rpc_method_kind(m);
         struct net_answer a;
 
-        for (uint32_t id = 1;
-             kind != RPC_KIND_NODE && kind != RPC_KIND_GROUP && id <= 3; id++) {
+        for (uint32_t id = 1; kind != RPC_KIND_NODE && kind != RPC_KIND_GROUP &&
+                              kind != RPC_KIND_PART && id <= 3;
+             id++) {
             assert_int_equal(call_as(net, id, m, 0, &a), KV_ENOLEADER);
             assert_non_null(strstr(a.text, "is being restored"));
         }

@@ -6,6 +6,7 @@
 #include "raft/base/err.h"
 #include "raft/base/prng.h"
 #include "server/apply/command.h"
+#include "server/apply/part.h"
 #include "server/apply/effect.h"
 #include "tests/lib/machine.h"
 
@@ -411,6 +412,7 @@ static struct command command_of_kind(enum command_kind kind, uint64_t rev,
         {.verb = RPC_TXN_PUT, .key = kv_bytes_str("k"), .value = kv_bytes_str("2")}};
     const struct rpc_txn txn = {NULL, {ops, NULL}, 0, {1, 0}};
     struct command c = machine_command(kind, "k");
+    struct part part = {.id = {1, 1, 1}};
     struct rpc_error error;
 
     c.value = c.replacement = kv_bytes_str("2");
@@ -430,6 +432,11 @@ static struct command command_of_kind(enum command_kind kind, uint64_t rev,
     memset(slots, 0xff, sizeof slots);
     c.slots = kv_bytes(slots, sizeof slots);
     assert_int_equal(txn_make(&txn, arena, &c.txn, &c.slot, &error), 0);
+    part.txn = kind == COMMAND_TXN_END ? part.txn : c.txn;
+    c.part = part_encode(&part, arena_alloc(arena, part_bytes(&part)));
+    if (kind == COMMAND_TXN_FORGET) {
+        c.value = kv_bytes(c.part.data, PART_ID_BYTES);
+    }
     return c;
 }
 

@@ -1,0 +1,446 @@
+/* tests/server/cross_test.h - transactions over the groups of three whole nodes.
+ *
+ * Node 1 leads the group of the keys A..., node 2 of B..., node 3 of C...; a... is
+ * another slot of A's group. A transaction is written as words, its answer as well:
+ *
+ *   "if A1 = 5 then incr A1 -2 put B1 x else get B1"      "then 3 ok"
+ *
+ * A test stops a transaction in a phase by holding the frames that would end it.
+ */
+#ifndef KV_TESTS_SERVER_CROSS_TEST_H
+#define KV_TESTS_SERVER_CROSS_TEST_H
+
+#include <stdlib.h>
+
+#include "raft/base/err.h"
+#include "server/group/group_parts.h"
+#include "tests/server/redis_test.h"
+
+#define OPTION(q, name, to) \
+    ((q).options.name = (to), (q).options.has |= RPC_OPT_BIT(RPC_OPT_##name))
+
+enum {
+    WORDS_MAX = 512,
+    SHOWN_BYTES_MAX = 40, /* Of a longer value an answer says the length. */
+};
+
+static struct net *the_net;
+static const char tag_names[] = "ABCa";
+static char tags[4][8];
+static enum rpc_method asked[NET_CLIENTS_MAX];
+
+/* ---- keys ---- */
+
+/* Valid for many calls. */
+static inline const char *key(const char *name)
+{
+    static char rooms[WORDS_MAX][48];
+    static uint32_t next;
+    char *room = rooms[next++ % WORDS_MAX];
+
+    (void)snprintf(room, sizeof rooms[0], "{%s}%s",
+                   tags[strchr(tag_names, name[0]) - tag_names], name + (name[0] != 0));
+    return room;
+}
+
+static inline group_id group_named(const char *name)
+{
+    uint32_t id = 1;
+
+    while (!the_net->nodes[id].up) {
+        id++;
+    }
+    return the_net->nodes[id].node->map.slots[slot_of(kv_bytes_str(key(name)))];
+}
+
+static inline struct group *replica(uint32_t node, const char *name)
+{
+    return node_group(the_net->nodes[node].node, group_named(name));
+}
+
+static inline struct group_stats stats(uint32_t node, const char *name)
+{
+    struct group_stats out;
+
+    group_stats_get(replica(node, name), &out);
+    return out;
+}
+
+static inline void tags_find(struct net *net)
+{
+    uint32_t number = 0;
+
+    the_net = net;
+    for (uint32_t i = 0; i < 4; i++) {
+        const char name[] = {tag_names[i], 0};
+
+        do {
+            assert_true(number < 1000);
+            (void)snprintf(tags[i], sizeof tags[i], "%c%u", name[0], number++);
+        } while (i < 3 ? net_leader(net, group_named(name)) != i + 1
+                       : group_named(name) != group_named("A"));
+    }
+}
+
+/* ---- requests ---- */
+
+/* "*N" stands for so many bytes. */
+static inline struct kv_bytes value_of(const char *word)
+{
+    static uint8_t fill[KV_VALUE_BYTES_MAX];
+
+    return word[0] == '*' ? kv_bytes(fill, strtoul(word + 1, NULL, 10))
+                          : kv_bytes_str(word);
+}
+
+static inline struct rpc_request on(enum rpc_method method, const char *name,
+                                    const char *value)
+{
+    struct rpc_request q;
+
+    rpc_request_init(&q, method, 0);
+    q.key = q.begin = kv_bytes_str(key(name));
+    q.value = value_of(value);
+    q.delta = 1;
+    if (rpc_method_kind(method) == RPC_KIND_RANGE) {
+        q.end = kv_bytes_str(key(value));
+    }
+    return q;
+}
+
+/* KEY = VALUE, or: KEY lock TOKEN */
+static inline struct rpc_txn_compare compare_of(char **words)
+{
+    return (struct rpc_txn_compare){.what = words[1][0] == 'l' ? RPC_TXN_LOCK
+                                                               : RPC_TXN_VALUE,
+                                    .key = kv_bytes_str(key(words[0])),
+                                    .value = value_of(words[2]),
+                                    .rev = strtoull(words[2], NULL, 10)};
+}
+
+/* Returns how many words it has. */
+static inline uint32_t op_of(char **words, struct rpc_txn_op *out)
+{
+    static const char *const verbs[] = {"get", "put", "del", "incr", "range", "add"};
+
+    *out = (struct rpc_txn_op){.key = kv_bytes_str(key(words[1]))};
+    while (strcmp(verbs[out->verb], words[0]) != 0) {
+        out->verb++;
+    }
+    if (out->verb == RPC_TXN_GET || out->verb == RPC_TXN_DEL) {
+        return 2;
+    }
+    out->value = value_of(out->verb == RPC_TXN_RANGE ? key(words[2]) : words[2]);
+    out->delta = strtoll(words[2], NULL, 10);
+    return 3;
+}
+
+/* Valid until the next call. */
+static inline struct rpc_request txn(const char *text)
+{
+    static uint8_t packed[KV_REQUEST_BYTES_MAX];
+    struct rpc_txn_compare compares[KV_TXN_OPS_MAX];
+    struct rpc_txn_op ops[2][KV_TXN_OPS_MAX];
+    struct rpc_txn t = {.compares = compares, .ops = {ops[0], ops[1]}};
+    char line[4096], *words[WORDS_MAX] = {0}, *rest = NULL;
+    struct rpc_request q;
+    uint32_t count = 0, list = 0;
+    struct buf b;
+
+    (void)snprintf(line, sizeof line, "%s", text);
+    while ((words[count] = strtok_r(count == 0 ? line : NULL, " ", &rest)) != NULL) {
+        count++;
+    }
+    for (char **w = words; w < words + count;) {
+        if (strcmp(*w, "if") == 0) {
+            compares[t.compares_count++] = compare_of(w + 1);
+            w += 4;
+        } else if (strcmp(*w, "then") == 0 || strcmp(*w, "else") == 0) {
+            list = **w++ == 'e';
+        } else {
+            w += op_of(w, &ops[list][t.ops_count[list]++]);
+        }
+    }
+    buf_init(&b, sizeof packed);
+    rpc_txn_encode(&b, &t);
+    assert_int_equal(b.error, 0);
+    memcpy(packed, b.data, b.len);
+    rpc_request_init(&q, RPC_KV_TXN, 0);
+    q.txn_packed = kv_bytes(packed, b.len);
+    buf_close(&b);
+    return q;
+}
+
+static inline struct rpc_request within(uint32_t ms, struct rpc_request q)
+{
+    OPTION(q, deadline_ms, ms);
+    return q;
+}
+
+/* Each copy of it is the same request. */
+static inline struct rpc_request once(const char *idem, struct rpc_request q)
+{
+    struct env *e = &the_net->nodes[1].env;
+
+    OPTION(q, idem, kv_bytes_str(idem));
+    OPTION(q, stamp, e->ops->wall_ms(e));
+    return q;
+}
+
+static inline struct rpc_request fenced(const char *lock, uint64_t token,
+                                        struct rpc_request q)
+{
+    q.options.fence_lock = kv_bytes_str(key(lock));
+    q.options.fence_token = token;
+    q.options.has |= RPC_OPT_BIT(RPC_OPT_fence);
+    return q;
+}
+
+static inline struct net_client *begin_on(struct net_client *c, struct rpc_request q)
+{
+    assert_non_null(c);
+    asked[c - the_net->clients] = q.method;
+    (void)net_ask(the_net, c, &q);
+    return c;
+}
+
+static inline struct net_client *begin(uint32_t node, struct rpc_request q)
+{
+    return begin_on(net_connect(the_net, node), q);
+}
+
+/* ---- answers ---- */
+
+/* The last one; of `reply` only what is no view. */
+static struct {
+    struct rpc_reply reply;
+    char words[1024];
+    struct rpc_at ats[GROUPS];
+    uint64_t revs[KV_TXN_OPS_MAX];
+    uint8_t token[KV_TOKEN_BYTES_MAX];
+} last;
+
+KV_PRINTF(1, 2) static inline void word_add(const char *format, ...)
+{
+    size_t len = strlen(last.words);
+    va_list args;
+
+    if (len > 0) {
+        last.words[len++] = ' ';
+    }
+    va_start(args, format);
+    assert_true(vsnprintf(last.words + len, sizeof last.words - len, format, args) <
+                (int)(sizeof last.words - len - 1));
+    va_end(args);
+}
+
+static inline void value_add(struct kv_bytes value)
+{
+    if (value.len > SHOWN_BYTES_MAX) {
+        word_add("*%zu", value.len);
+    } else {
+        word_add("%.*s", (int)value.len, value.len > 0 ? (const char *)value.data : "");
+    }
+}
+
+/* What has neither a value nor a number is "ok" if it has a revision, else "-". */
+static inline void results_add(const struct rpc_reply *r)
+{
+    word_add("%s%s", r->succeeded ? "then" : "else", r->repeated ? " repeated" : "");
+    for (uint32_t i = 0; i < r->results.count; i++) {
+        struct rpc_reply_op op;
+
+        rpc_reply_result_get(r, i, &op);
+        last.revs[i] = op.rev;
+        if (op.has_number) {
+            word_add("%lld", (long long)op.number);
+        } else if (op.value.len > 0) {
+            value_add(op.value);
+        } else if (op.items.count > 0) {
+            word_add("[%u]", op.items.count);
+        } else {
+            word_add("%s", op.rev != 0 ? "ok" : "-");
+        }
+    }
+}
+
+static inline void reply_keep(enum rpc_method method, const struct rpc_reply *r)
+{
+    last.reply = *r;
+    last.words[0] = '\0';
+    if (r->error != 0) {
+        word_add("%.*s", (int)r->error_text.len, (const char *)r->error_text.data);
+        return;
+    }
+    for (uint32_t i = 0; i < r->ats.count && i < GROUPS; i++) {
+        rpc_reply_at_get(r, i, &last.ats[i]);
+    }
+    (void)fields_put_bytes(last.token, r->token);
+    last.reply.token.data = last.token;
+    if (method == RPC_KV_TXN) {
+        results_add(r);
+    } else if (rpc_method_kind(method) == RPC_KIND_RANGE) {
+        word_add("[%llu]",
+                 (unsigned long long)(r->items.count + r->count + r->deleted_count));
+    } else if (r->has_number) {
+        word_add("%lld", (long long)r->number);
+    } else if (r->has_value) {
+        value_add(r->value);
+    } else {
+        word_add("%s", method == RPC_KV_GET ? "-" : "ok");
+    }
+}
+
+static inline bool is_answered(struct net *net, void *ctx)
+{
+    struct net_client look = *(struct net_client *)ctx;
+    struct kv_bytes message;
+
+    (void)net;
+    return !look.open || net_take(&look, &message);
+}
+
+/* Waits for the answer, and closes the connection. "CLOSED": the node did. */
+static inline const char *end(struct net_client *c)
+{
+    enum rpc_method method = asked[c - the_net->clients];
+    struct rpc_reply r = {.error = KV_ECLOSED, .error_text = kv_bytes_str("CLOSED")};
+    struct kv_bytes message;
+    struct rpc_decoder d;
+
+    assert_true(net_run_until(the_net, is_answered, c, PATIENCE_MS));
+    assert_int_equal(rpc_decoder_init(&d), 0);
+    if (net_take(c, &message)) {
+        assert_int_equal(rpc_reply_decode(&d, message, method, &r), 0);
+    }
+    reply_keep(method, &r);
+    rpc_decoder_close(&d);
+    net_disconnect(the_net, c);
+    return last.words;
+}
+
+static inline const char *run(uint32_t node, struct rpc_request q)
+{
+    return end(begin(node, q));
+}
+
+#define assert_txn(node, text, want) assert_string_equal(run(node, txn(text)), want)
+#define assert_get(node, name, want) \
+    assert_string_equal(run(node, on(RPC_KV_GET, name, "")), want)
+#define assert_ends(c, want) assert_string_equal(end(c), want)
+#define assert_waits(c, ms)  assert_false(net_run_until(the_net, is_answered, c, ms))
+
+static inline uint64_t now_ms(void)
+{
+    return the_net->now_us / 1000;
+}
+
+/* Who holds the lock gives it back, and it is taken anew. Returns the token. */
+static inline uint64_t lock_take(const char *name)
+{
+    struct rpc_request q = on(RPC_LOCK_RELEASE, name, "");
+
+    OPTION(q, owner, kv_bytes_str("me"));
+    assert_string_equal(run(1, q), "ok");
+    q.method = RPC_LOCK_ACQUIRE;
+    q.permits = 1;
+    assert_string_equal(run(1, q), "ok");
+    assert_true(last.reply.acquired);
+    return last.reply.lock_token;
+}
+
+/* ---- phases ---- */
+
+static inline bool is_method(const struct peer_frame *f, const char *name)
+{
+    return f->head.kind == PEER_FORWARD &&
+           memmem(f->body.data, f->body.len, name, strlen(name)) != NULL;
+}
+
+/* Node 1 hears no vote of node 2, nor what it has read. */
+static inline bool hold_votes(struct net *net, const struct peer_frame *f)
+{
+    (void)net;
+    return f->head.kind == PEER_FORWARD_REPLY && f->head.from == 2 && f->head.to == 1 &&
+           memmem(f->body.data, f->body.len, "succeeded", 9) != NULL;
+}
+
+static inline bool hold_ends(struct net *net, const struct peer_frame *f)
+{
+    (void)net;
+    return f->head.from == 1 && is_method(f, "txn.end");
+}
+
+static inline bool has_held(struct net *net, void *ctx)
+{
+    return net->held_count > *(uint32_t *)ctx;
+}
+
+/* Asks node 1, and returns once a frame is held, and followers know what leaders do. */
+static inline struct net_client *stop_at(bool (*hold)(struct net *,
+                                                      const struct peer_frame *),
+                                         struct rpc_request q)
+{
+    uint32_t before = the_net->held_count;
+    struct net_client *c = begin(1, q);
+
+    the_net->hold = hold;
+    assert_true(net_run_until(the_net, has_held, &before, 1000));
+    net_run_ms(the_net, 2);
+    return c;
+}
+
+/* No replica holds a lock, and with `ctx` none a decision. */
+static inline bool all_are_free(struct net *net, void *ctx)
+{
+    for (uint32_t id = 1; id <= net->nodes_count; id++) {
+        for (group_id i = 1; net->nodes[id].up && i <= GROUPS; i++) {
+            const struct group *g = node_group(net->nodes[id].node, i);
+
+            if (g != NULL && (group_has_locks(g) || g->cross.parked.count > 0 ||
+                              (ctx != NULL && g->apply.decisions_count > 0))) {
+                return false;
+            }
+        }
+    }
+    return true;
+}
+
+static inline bool leaders_are_home(struct net *net, void *ctx)
+{
+    return net_is_ready(net, ctx) && net_leader(net, group_named("A")) == 1 &&
+           net_leader(net, group_named("B")) == 2 &&
+           net_leader(net, group_named("C")) == 3;
+}
+
+/* ---- life ---- */
+
+static inline int cross_setup(void **state)
+{
+    (void)setup(state);
+    tags_find(*state);
+    assert_txn(1, "put A1 100 put B1 50 put C1 0", "then ok ok ok");
+    assert_true(net_run_until(*state, all_are_free, state, PATIENCE_MS));
+    return 0;
+}
+
+/* Whatever has happened: once all is well again, nothing stays. */
+static inline int cross_teardown(void **state)
+{
+    struct net *net = *state;
+
+    net_release(net);
+    for (uint32_t id = 1; id <= NODES; id++) {
+        net_isolate(net, id, false);
+        assert_true(net->nodes[id].up || net_start(net, id) == 0);
+    }
+    assert_true(net_run_until(net, net_is_ready, NULL, PATIENCE_MS));
+    net_run_ms(net, 200);
+    assert_true(net_run_until(net, all_are_free, state, PATIENCE_MS));
+    return teardown(state);
+}
+
+#define CROSS_TEST(name) \
+    cmocka_unit_test_setup_teardown(name, cross_setup, cross_teardown)
+
+#endif
