@@ -41,6 +41,8 @@ K51 watch-partition watch partition 5 40 -
 K52 watch-partition watch partition 5 40 -
 K53 watch-pause-small watch pause:minority 5 40 small
 K54 watch-kill-all-small watch kill:all 3 40 small
+K102 partition-txn-groups txn-groups partition 3 24 -
+K105 partition-txn-groups txn-groups partition 3 24 -
 K119 leaders-cut-redis-counter redis-counter partition:leaders 5 200 -
 K121 pause-redis-register redis-register pause:leaders 3 24 -
 K122 kill-redis-counter redis-counter kill:leaders 3 24 -

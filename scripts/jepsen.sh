@@ -45,6 +45,10 @@ lock-set lock-set partition:leaders 3
 watch watch partition 5
 redis-register redis-register partition,pause 3 --rate-min 100 --kvd-args --redis-deadline-ms=300
 redis-counter redis-counter kill:leaders 3 --rate-min 100
+groups-partition txn-groups partition 5 --rate-min 50
+groups-swarm txn-groups swarm 3 --rate-min 50
+groups-kill bank-groups kill:leaders 3 --rate-min 50
+groups-power bank-groups power 3 --rate-min 50
 member append member:one 3
 member-remove set member:remove-leaders,kill:one 4 --replicas 3 --rate-min 100
 heal append heal:leaders,partition:one 4 --replicas 3 --rate-min 100
@@ -127,6 +131,12 @@ redis-register-swarm redis-register swarm 5
 redis-counter-kill redis-counter kill:leaders 5
 redis-counter-swarm redis-counter swarm 5
 END
+  for workload in txn-groups bank-groups; do
+    for shape in kill:leaders partition pause power swarm; do
+      echo "$workload-${shape/:/-} $workload $shape 5 --rate-min 100"
+    done
+    echo "$workload-ring $workload kill,partition 5 --replicas 3 --groups 8 --rate-min 100"
+  done
   for task in member heal upgrade; do
     echo "$task-append append $task 5 --replicas 3"
     echo "$task-kill-set set $task,kill 5 --replicas 3"
@@ -143,6 +153,7 @@ panic-counter-3 counter panic 3
 panic-start-append-3 append panic:start 3
 panic-all-set-1 set panic:all 1
 panic-register-5 register panic 5
+panic-groups-3 bank-groups panic 3 --rate-min 100
 panic-and-kill-append append panic,kill:leaders 5
 END
 }
@@ -208,7 +219,7 @@ long() {
   local end n=0 bad=0 rc seed
   end=$(awk -v now="$(date +%s)" -v hours="${1:-1}" 'BEGIN { printf "%d", now + hours * 3600 }')
   local -a workloads=(register set counter append ids txn bank once session lock-set watch
-    redis-register redis-counter)
+    redis-register redis-counter txn-groups bank-groups)
   RANDOM=$((SEED % 32768))
   while [ "$(date +%s)" -lt "$end" ]; do
     n=$((n + 1))
