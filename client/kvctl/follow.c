@@ -84,8 +84,15 @@ static int offset_read(struct follow *f)
     return status;
 }
 
-/* Moves the offset to this job, unless somebody has taken the lease or set the offset:
- * then both are looked at anew. */
+static int follow_fail(const struct follow *f, const struct job *job, int status,
+                       const char *why)
+{
+    return ctl_fail(status, "%s: job %s: %s; group %s goes on with it next time",
+                    f->j->name, job->id, why, f->group);
+}
+
+/* Moves the offset to this job. If somebody has taken the lease or set the offset, both
+ * are looked at anew; if what the command has noted cannot be done, the run ends. */
 static int offset_move(struct follow *f, const struct job *job)
 {
     struct jobs *j = f->j;
@@ -97,23 +104,34 @@ static int offset_move(struct follow *f, const struct job *job)
         {.op = KV_OP_PUT, .key = same.key, .value = kv_str(job->id)}, job_renewal(j)};
     const struct kv_txn own = {
         .compares = &same, .compares_count = 1, .then = ops, .then_count = 2};
-    bool is_done;
+    bool is_done, is_unsure, is_ours = false;
     int status = job_end(j, &own, &is_done);
 
     if (is_done) {
         memcpy(f->offset, job->id, sizeof f->offset);
         j->lease.asked_at = j->asked_at;
-    } else if (status == CTL_OK) {
-        if (!j->is_unsure) {
-            ctl_say(
-                "%s: job %s does not count: the lease is lost, the offset was set, or "
-                "a compare of txn --at-end was false",
-                j->name, job->id);
-        }
-        j->lease.is_lost = true;
-        status = group_leave(f);
-        job_pause(j, FOLLOW_PAUSE_MS);
+        return CTL_OK;
     }
+    if (status != CTL_OK) {
+        return j->is_refused
+                   ? follow_fail(f, job, status, "its txn --at-end was refused")
+                   : status;
+    }
+    is_unsure = j->is_unsure;
+    status =
+        job_end(j, &(struct kv_txn){.compares = &same, .compares_count = 1}, &is_ours);
+    if (status != CTL_OK || is_ours) {
+        return is_ours ? follow_fail(f, job, CTL_NO,
+                                     "a compare of its txn --at-end was false")
+                       : status;
+    }
+    if (!is_unsure) {
+        ctl_say("%s: job %s does not count: the lease is lost, or the offset was set",
+                j->name, job->id);
+    }
+    j->lease.is_lost = true;
+    status = group_leave(f);
+    job_pause(j, FOLLOW_PAUSE_MS);
     return status;
 }
 
@@ -136,9 +154,7 @@ static int follow_one(struct follow *f, const struct job *job)
         return status;
     }
     if (ended != 0) {
-        return ctl_fail(ended,
-                        "%s: job %s: status %d; group %s goes on with it next time",
-                        j->name, job->id, ended, f->group);
+        return follow_fail(f, job, ended, ctl_text(j->ctl, "status %d", ended));
     }
     job_id_behind(job->id, f->from);
     return f->group != NULL ? offset_move(f, job) : CTL_OK;
@@ -183,6 +199,10 @@ static int follow_loop(struct follow *f)
 static int options_read(const struct ctl *ctl, struct follow *f)
 {
     f->group = ctl->values[CTL_OPT_GROUP];
+    if (ctl->words_ended == ctl->words_count) { /* It would move the offset. */
+        return ctl_fail(CTL_USAGE,
+                        "no command stands behind --; see: kvctl help follow");
+    }
     if (f->group == NULL && (ctl->words_count > 1 || ctl_has(ctl, CTL_OPT_LEASE))) {
         return ctl_fail(CTL_USAGE,
                         "a command needs a group, which keeps its offset: kvctl "

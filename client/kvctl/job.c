@@ -4,6 +4,7 @@
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include <uv.h>
 
@@ -47,6 +48,13 @@ int job_name_check(const char *name)
                           name, JOB_NAME_BYTES_MAX);
 }
 
+static bool is_program(const char *file)
+{
+    struct stat st;
+
+    return stat(file, &st) == 0 && S_ISREG(st.st_mode) && access(file, X_OK) == 0;
+}
+
 /* Else a slip of the pen would use up the tries of all jobs. */
 static bool command_is_there(const char *word)
 {
@@ -54,14 +62,14 @@ static bool command_is_there(const char *word)
     char file[PATH_MAX];
 
     if (strchr(word, '/') != NULL) {
-        return access(word, X_OK) == 0;
+        return is_program(word);
     }
     while (path != NULL) {
         size_t len = strcspn(path, ":");
 
         (void)snprintf(file, sizeof file, "%.*s%s%s", (int)len, path,
                        len > 0 ? "/" : "", word);
-        if (access(file, X_OK) == 0) {
+        if (is_program(file)) {
             return true;
         }
         if (path[len] == '\0') {
@@ -85,7 +93,7 @@ static int options_read(struct jobs *j, int words)
                         ctl->command->name);
     }
     if (j->command != NULL && !command_is_there(j->command[0])) {
-        return ctl_fail(CTL_USAGE, "cannot run %s: it is not there, or no program",
+        return ctl_fail(CTL_USAGE, "cannot run \"%s\": it is not there, or no program",
                         j->command[0]);
     }
     if (ctl_has(ctl, CTL_OPT_COUNT) &&
@@ -295,7 +303,7 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
     if (batch->error != 0) {
         w->watch = NULL;
         j->is_woken = true;
-        if (batch->error != KV_ERR_COMPACTED) {
+        if (batch->error != KV_ERR_COMPACTED && j->watch_status == CTL_OK) {
             j->watch_status =
                 ctl_fail(batch->error == KV_ERR_DENIED ? CTL_AUTH : CTL_REFUSED,
                          "%s: watch: %s", j->name, batch->text);

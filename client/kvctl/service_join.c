@@ -39,8 +39,9 @@ struct join {
     pid_t checker;     /* 0: none runs. */
     uint64_t check_at;
     uint32_t failures;
-    pid_t child;    /* 0: there is none, or no more. */
-    bool is_ending; /* Its key is to go, whatever the check says. */
+    uint32_t first_failures; /* Before any success, until they were told of. */
+    pid_t child;             /* 0: there is none, or no more. */
+    bool is_ending;          /* Its key is to go, whatever the check says. */
     int status;
 };
 
@@ -103,6 +104,11 @@ static void check_judge(struct join *j, bool is_well)
 {
     bool was_wanted = is_wanted(j);
 
+    if (!is_well && j->first_failures < JOIN_FAILURES &&
+        ++j->first_failures == JOIN_FAILURES) {
+        ctl_say("%s is not listed yet: its check has failed three times", j->key);
+    }
+    j->first_failures = is_well ? JOIN_FAILURES : j->first_failures;
     j->failures = is_well ? 0 : KV_MIN(j->failures + 1, (uint32_t)JOIN_FAILURES);
     if (was_wanted != is_wanted(j)) {
         ctl_say(was_wanted ? "%s leaves: its check has failed three times"

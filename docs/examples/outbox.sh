@@ -5,21 +5,21 @@
 #   outbox.sh order ID ITEM    stores an order and its mail in one transaction
 #   outbox.sh relay [OPTION]   sends mails until there are none; options of `queue work`
 #
-# Orders and queue share the tag {shop}. The folder $OUTSIDE stands for the mail server.
+# The order and the queue may be in any groups. The folder $OUTSIDE stands for the mail server.
 set -eu
 export OUTSIDE=${OUTSIDE:-$(mktemp -d)}
 
 case ${1:-} in
   order) # Status 1: it was there already, and no second mail is queued.
-    kvctl txn if exists "{shop}order/$2" = false \
-      then put "{shop}order/$2" "$3" then add '{shop}q/' "order $2: thank you for the $3" > /dev/null
+    kvctl txn if exists "order/$2" = false \
+      then put "order/$2" "$3" then add '{shop}q/' "order $2: thank you for the $3" > /dev/null
     ;;
   relay)
     kvctl queue work shop --drain "${@:2}" -- "$0" send
     ;;
   send) # May run again for the same job: the mail server knows it by KVCTL_JOB.
     cat > "$OUTSIDE/mail-$KVCTL_JOB"
-    kvctl txn --at-end then incr '{shop}sent' 1
+    kvctl txn --at-end then incr mails/sent 1
     ;;
   '')
     "$0" order "$$-1" lamp

@@ -20,7 +20,7 @@ cancel() { rm -f "$OUTSIDE/$2-$1"; }
 
 case ${1:-} in
   start)
-    kvctl txn then put "{trips}state/$2" begun then add '{trips}q/' "book 0 $2" > /dev/null
+    kvctl txn then put "trip/$2" begun then add '{trips}q/' "book 0 $2" > /dev/null
     ;;
   work)
     kvctl queue work trips --drain "${@:2}" -- "$0" step
@@ -37,18 +37,18 @@ case ${1:-} in
       did=booked next=$((step + 1))
     fi
     case $next in
-      -1) go=(put "{trips}state/$city" cancelled) ;;
-      "${#steps[@]}") go=(put "{trips}state/$city" booked) ;;
+      -1) go=(put "trip/$city" cancelled) ;;
+      "${#steps[@]}") go=(put "trip/$city" booked) ;;
       *) go=(add '{trips}q/' "$verb $next $city") ;;
     esac
-    kvctl txn --at-end then "${go[@]}" then add '{trips}log/' "$city: ${steps[step]} $did"
+    kvctl txn --at-end then "${go[@]}" then add '{diary}q/' "$city: ${steps[step]} $did"
     ;;
   '')
     "$0" start rome
     "$0" start venice
     "$0" work
-    kvctl range --prefix '{trips}log/' | cut -f 2
-    kvctl range --prefix '{trips}state/'
+    kvctl range --prefix '{diary}q/' | cut -f 2
+    kvctl range --prefix trip/
     ;;
   *)
     echo "usage: $0 [start CITY | work]" >&2

@@ -5,7 +5,7 @@
 # key: so nothing depends on how fast the machine is. One case lets a lease run out.
 # shellcheck disable=SC2016,SC2317,SC1010  # scripts for other shells; functions that ok() calls; txn's then
 . "$(dirname "$0")/lib.sh"
-plan 61
+plan 76
 
 ok "three nodes start" up 3
 PATH=$BIN:$PATH
@@ -36,6 +36,17 @@ kvctl queue push n brief --ttl 100ms > /dev/null
 is_four() { [ "$(values '{n}q/')" = a,b,c,once ]; }
 ok "and one with a time to live ends" within 30 is_four
 
+# ---- keys of other groups ----
+
+# Here {post} is not in the first group: its key has the number of an earlier entry.
+key=$(kvctl txn then put order/0 x then add '{post}q/' first | tail -n 1)
+rev=$(kvctl get -o json "$key" | sed 's/.*"rev":\([0-9]*\).*/\1/')
+ok "a job that is pushed with a key of another group is numbered before it is written" test $((16#${key:8:16})) -lt "$rev"
+kvctl queue push post second > /dev/null
+is "follow goes on behind it" second sh -c 'kvctl follow post --from "$0" --drain | cut -f 2' "${key:8}"
+run kvctl queue work post --drain -- sh -c 'kvctl txn --at-end if value order/0 = x then put "mailed/$(cat)" 1 then incr mailed 1'
+is "workers end jobs together with keys anywhere" "2 1,1 0" echo "$(kvctl get mailed) $(values mailed/) $(kvctl count --prefix '{post}')"
+
 # ---- one job after the other ----
 
 id=$(kvctl queue push mail '{"to":"ann"}')
@@ -48,6 +59,8 @@ is "and no key stays" 0 kvctl count --prefix '{mail}'
 
 id=$(kvctl queue push mail bad)
 exits "a command that is not there takes no job" 2 kvctl queue work mail -- ./no-such-thing
+exits "nor does a folder" 2 run kvctl queue work mail --count 1 -- "$work"
+exits "nor an empty word" 2 run kvctl queue work mail --count 1 -- ''
 is "a job that fails is tried again" $'1\n2\n3' run kvctl queue work mail --drain --tries 3 --backoff 10ms -- \
   sh -c 'kvctl txn --at-end then incr {mail}n 1; echo $KVCTL_TRY; exit 9'
 ok "and its worker says why" grep "job $id, try 3: status 9; it is dead" "$work/is.err"
@@ -59,8 +72,10 @@ kvctl queue push mail good > /dev/null
 is "a job for later" "ready 1  at work 0  later 1  dead 0" counts mail
 is "hides no other" good run kvctl queue work mail --count 1 -- cat
 kvctl del --prefix '{mail}w/' > /dev/null
-exits "what cannot be done at the end fails the try" 0 run kvctl queue work mail --drain --tries 2 -- kvctl txn --at-end then put other 1
+exits "what cannot be done at the end fails the try" 0 run kvctl queue work mail --drain --tries 2 -- \
+  kvctl txn --at-end then put half 1 then incr order/0 1
 ok "and says so" says "try 2: its txn --at-end was refused; it is dead"
+exits "no part of it is done" 1 kvctl get half
 is "the dead can be dropped" $'1\n0' sh -c 'kvctl queue drop mail --all; kvctl count --prefix {mail}'
 exits "--at-end is for jobs" 2 kvctl txn --at-end then put a 1
 
@@ -121,12 +136,13 @@ cat > "$work/job.sh" <<'END'
 #!/bin/bash
 name=$(cat)
 echo "$name" >> "$OUTSIDE/runs"
-kvctl txn --at-end then incr "{kill}n/$name" 1
+kvctl txn --at-end then incr "done/$name" 1 then add '{post}q/' "$name"
 END
 chmod +x "$work/job.sh"
 once() { # COUNT: so many jobs are done, each once inside and at least once outside.
-  [ "$(kvctl range --prefix '{kill}n/' | cut -f 2 | sort | uniq -c | xargs)" = "$1 1" ] &&
-    [ "$(sort -u "$OUTSIDE/runs" | wc -l)" = "$1" ] && [ "$(kvctl count --prefix '{kill}')" = "$1" ]
+  [ "$(kvctl range --prefix done/ | cut -f 2 | sort | uniq -c | xargs)" = "$1 1" ] &&
+    [ "$(sort -u "$OUTSIDE/runs" | wc -l)" = "$1" ] && [ "$(kvctl count --prefix '{kill}')" = 0 ] &&
+    [ "$(kvctl range --prefix '{post}q/' | grep -cv pushed)" = "$1" ]
 }
 
 for i in 1 2; do kvctl queue push kill "step-$i" > /dev/null; done
@@ -170,7 +186,15 @@ is "is dead behind its tries" "ready 0  at work 0  later 0  dead 1" counts poiso
 
 for i in 1 2 3; do last=$(kvctl queue push orders "o$i"); done
 is "follow prints all in order" o1,o2,o3 sh -c 'kvctl follow orders --drain | cut -f 2 | paste -sd ,'
-project='v=$(cat); echo "$KVCTL_JOB" >> "$OUTSIDE/$0"; kvctl txn --at-end then add "{orders}$0/" "$v"'
+exits "-- without a command moves no offset" 2 run kvctl follow orders --group odd --drain --
+exits "a false compare of --at-end ends a follower" 1 run kvctl follow orders --group odd --count 2 -- \
+  kvctl txn --at-end if exists order/0 = false then put half 1
+ok "which names the job" says "job [0-9a-f]{18}: a compare of its txn --at-end was false; group odd goes on"
+exits "so does what is refused" 4 run kvctl follow orders --group odd --drain -- kvctl txn --at-end then incr order/0 1
+ok "and names it" says "job [0-9a-f]{18}: its txn --at-end was refused"
+is "one whose offset is set meanwhile goes on from there" o1 run kvctl follow orders --group odd --drain -- \
+  sh -c 'cat; kvctl put {orders}o/odd "$0" > /dev/null' "$last"
+project='v=$(cat); echo "$KVCTL_JOB" >> "$OUTSIDE/$0"; kvctl txn --at-end then add "{$0}q/" "$v"'
 exits "a follower ends with the status of a command that fails" 9 run kvctl follow orders --group billing -- \
   sh -c "$project"'; [ $v != o2 ] || exit 9' billing
 { run kvctl follow orders --group billing -- sh -c "$project"'; [ $v != o3 ] || kill -9 $PPID' billing; } 2> /dev/null
@@ -179,29 +203,34 @@ follower=$!
 kvctl follow orders --group billing -- sh -c "$project" billing 2>> "$work/follow.err" &
 standby=$!
 run kvctl follow orders --group stock --drain -- sh -c "$project" stock
-is "each group goes by itself, and one waits for a dead follower's lease" "o1,o2,o3 o1,o2" echo "$(values '{orders}stock/') $(values '{orders}billing/')"
+is "each group goes by itself, and one waits for a dead follower's lease" "o1,o2,o3 o1,o2" echo "$(values '{stock}q/') $(values '{billing}q/')"
 kvctl del '{orders}l/billing' > /dev/null
 ok "then it goes on" within 20 holds '{orders}o/billing' "$last"
 is "with the last one again, under the same ID" "1 2 2" sh -c 'uniq -c "$OUTSIDE/billing" | awk "{ print \$1 }" | xargs'
 
 # ---- nodes that die ----
 
-workers=()
+# Jobs come with keys of other groups. Their ends, and plain pushes between them, make a feed.
+kvctl follow post > "$work/post" 2> "$work/post.err" &
+workers=($!)
 for i in 1 2 3; do
   kvctl queue work kill --lease 2s --tries 100 -- "$work/job.sh" 2>> "$work/workers.err" &
   workers+=($!)
 done
 for round in 1 2 3; do
-  for i in $(seq 10); do printf 'then add {kill}q/ %s ' "$round-$i"; done | xargs kvctl --timeout 30s txn > /dev/null
+  for i in $(seq 10); do printf 'then put order/%s x then add {kill}q/ %s ' "$round-$i"{,}; done | xargs kvctl --timeout 30s txn > /dev/null
   last=$(kvctl --timeout 30s queue push orders "r$round")
   cluster kill "$round" > /dev/null
+  for i in 1 2 3 4 5; do kvctl --timeout 30s queue push post pushed > /dev/null; done
   within 60 grep "^$round-" "$OUTSIDE/runs"
   up 3 > /dev/null
 done
 ok "three workers go on while each node is killed" within 90 shows kill "ready 0  at work 0  later 0  dead 0"
 ok "each job is done once" once 35
-ok "and so do two followers" within 90 holds '{orders}o/billing' "$last"
-is "in order, each once" o1,o2,o3,r1,r2,r3 values '{orders}billing/'
+is "their feed has all" 50 kvctl count --prefix '{post}q/'
+ok "and its follower has skipped none" within 90 sh -c 'kvctl follow post --drain | cmp - "$0"' "$work/post"
+ok "two followers of a group go on, too" within 90 holds '{orders}o/billing' "$last"
+is "in order, each once" o1,o2,o3,r1,r2,r3 values '{billing}q/'
 kill -TERM "${workers[@]}" $follower $standby
 wait "${workers[@]}" $follower $standby 2> /dev/null
 is "a follower that ends gives its lease back" 0 kvctl count --prefix '{orders}l/'
@@ -212,18 +241,18 @@ ok "outbox.sh runs" grep -c 'thank you' <(OUTSIDE='' TMPDIR=$work run docs/examp
 docs/examples/outbox.sh order 7 lamp
 docs/examples/outbox.sh order 7 lamp
 ok "its relay is killed at each step" grep -E '^status 0, [4-9] deaths' <(dying shop docs/examples/outbox.sh relay --tries 99)
-is "an order has one mail" "3 order 7: thank you for the lamp" echo "$(kvctl get '{shop}sent') $(cat "$OUTSIDE"/mail-*)"
+is "an order has one mail" "3 order 7: thank you for the lamp" echo "$(kvctl get mails/sent) $(cat "$OUTSIDE"/mail-*)"
 
 trips='rome: flight booked,venice: flight booked,rome: hotel booked,venice: hotel booked,rome: car booked'
 trips+=',venice: car refused,venice: hotel cancelled,venice: flight cancelled'
-is "saga.sh books one trip, and cancels the other" "$trips,{trips}state/rome"$'\tbooked,{trips}state/venice\tcancelled' \
+is "saga.sh books one trip, and cancels the other" "$trips,trip/rome"$'\tbooked,trip/venice\tcancelled' \
   paste -sd , <(OUTSIDE='' TMPDIR=$work run docs/examples/saga.sh)
-kvctl del --prefix '{trips}' > /dev/null
+kvctl del --prefix '{diary}' > /dev/null
 docs/examples/saga.sh start rome
 docs/examples/saga.sh start venice
 ok "its workers are killed at each step" grep -E '^status 0, [0-9]{2,} deaths' <(dying trips docs/examples/saga.sh work --tries 99)
 is "with the same end, inside and outside" "$trips rome-car rome-flight rome-hotel" \
-  echo "$(values '{trips}log/') $(find "$OUTSIDE" -name 'rome-*' -printf '%f\n' -o -name 'venice-*' -printf '%f\n' | sort | xargs)"
+  echo "$(values '{diary}q/') $(find "$OUTSIDE" -name 'rome-*' -printf '%f\n' -o -name 'venice-*' -printf '%f\n' | sort | xargs)"
 
 # ---- behind a restore, with users ----
 
@@ -239,6 +268,7 @@ ctl user add clerk 'read,write,delete,watch:{orders}' > "$work/clerk"
 ok "who may write a queue may push" as shop queue push orders new
 exits "but not to another" 6 as shop queue push mail x
 exits "nor work" 6 as shop queue work orders -- true
+is "he is told of a watch once at most" "" sed -n '/watch: /{x;/./p;}' "$work/exits.out"
 is "a group goes on with what is new" new as clerk follow orders --group billing --drain -- cat
 is "which lies behind all that is old" o1o2o3r1r2r3new as clerk queue work orders --drain -- cat
 done_testing

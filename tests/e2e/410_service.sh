@@ -11,7 +11,7 @@ is_gone() { ! ctl get "$1"; }
 has_changed() { [ "$(rev_of "$1")" -gt "$2" ]; } # A key that is not there has revision 0.
 touched() { [ "$(ctl get -o json "$1" | jq .ttl_ms)" -gt "$2" ]; }
 
-plan 31
+plan 32
 ok "three nodes start" up 3
 kvctl=("$BIN/kvctl" --endpoints "$(endpoints)")
 
@@ -38,8 +38,9 @@ first=$!
 ok "an instance joins" within 20 heard '[10.0.0.7:80]'
 ok "list says since when" grep -E '^10.0.0.7:80  since [0-9]' <(ctl service list web)
 ctl put $'{svc/web}/x\nevil' 1
-"${kvctl[@]}" service join web 10.0.0.8:80 --ttl 3s --check "test -e '$work/well'" 2> /dev/null &
+"${kvctl[@]}" service join web 10.0.0.8:80 --ttl 3s --check "test -e '$work/well'" 2> "$work/second.err" &
 second=$!
+ok "one whose check has never succeeded says so" within 20 grep 'is not listed yet' "$work/second.err"
 ok "one whose check fails is not listed, nor a key that is no address" listed web 10.0.0.7:80
 touch "$work/well"
 ok "it is once that succeeds" within 20 heard '[10.0.0.7:80 10.0.0.8:80]'
