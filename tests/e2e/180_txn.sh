@@ -11,7 +11,7 @@ is "else, where one is false" $'2\n(not found)' ctl txn if value '{a}x' = 1 then
 exits "which exits 1" 1 ctl txn if value '{a}x' = 1 then put '{a}x' 3
 exits "what cannot be carried out to its end is refused" 4 ctl txn then put '{a}x' 9 then put '{a}y' abc then incr '{a}y' 1
 is "and leaves no trace" $'2\n(not found)' ctl txn then get '{a}x' then get '{a}y'
-exits "keys of two slots are refused" 4 ctl txn then put foo 1 then put bar 2
+exits "with --one-slot keys of two slots are refused" 4 ctl txn --one-slot then put foo 1 then put bar 2
 ok "and named" grep 'CROSS_SLOT.*"foo".*"bar".*{tag}' "$work/exits.out"
 exits "a range over several slots too" 4 ctl txn then range a b
 for i in 1 2 3; do

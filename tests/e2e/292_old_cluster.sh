@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/292_old_cluster.sh - three nodes go on with the folders of a cluster of kvd 0.1.0.
 . "$(dirname "$0")/lib.sh"
-plan 11
+plan 15
 
 tar xzf tests/data/0.1.0/three.tar.gz -C "$work" --no-same-owner
 for i in 1 2 3; do
@@ -23,8 +23,14 @@ for i in 1 2 3; do
   ok "every key is in the copy of node $i" within 20 same_at $i
 done
 ok "a key is written" ctl put greeting hello
+two_slots() { ctl txn 'then' put foo 1 'then' put bar 2; }
+exits "keys of two slots are refused at the old level" 4 two_slots
+cp "$work/exits.out" "$work/refusal"
+ok "with what helps" grep 'CROSS_SLOT.*{tag}.*kvctl cluster upgrade' "$work/refusal"
 ok "the level is raised" within 30 ctl cluster upgrade
+ok "and they are taken" within 30 two_slots
 ok "the nodes stop" cluster down
 ok "and start again" up 3
 is "with what was written" hello ctl get greeting
+is "also by the transaction" $'1\n2' ctl txn 'then' get foo 'then' get bar
 done_testing

@@ -27,7 +27,7 @@ git cat-file -e "$commit^{commit}" 2> /dev/null || skip_all "the git history is 
 if [ ! -e "$old/done" ]; then
   scripts/deps.sh old > "$work/deps.out" 2>&1 || skip_all "packages are missing: $(tail -n 1 "$work/deps.out")"
 fi
-plan 28
+plan 30
 ok "kvd 0.1.0 is built" build_old || exit 1
 old=$(cd "$old/build" && pwd)
 new=$("$BIN/kvd" --version)
@@ -57,6 +57,7 @@ works() ( # KVCTL: a client of one version, with nodes of the other.
   [ "$(ctl get talk)" = "$1" ]
   [ "$(ctl get --level quorum talk)" = "$1" ]
   ctl txn if value talk = "$1" then put talk said
+  [ "$1" != "$BIN/kvctl" ] || [ "$(ctl txn --one-slot 'then' get talk)" = said ]
   ctl lock talk --wait 30s -- "$kvctl" --endpoints "$nodes" put talk locked
   ctl export talk | grep locked
   ctl del --prefix talk
@@ -96,8 +97,11 @@ ok "the last old one restarts, and leads no more" replace 2 "$old"
 ok "the level stays while it runs" within 30 refuses \
   "refused: node 2 runs 0.1.0 (level 1). Restart it with the new kvd, then again; if it is dead: --without 2"
 ok "it is of today" replace 2 "$BIN"
+two_slots() { "$old/kvctl" --endpoints "$nodes" --timeout 30s txn 'then' put foo 1 'then' put bar 2; }
+exits "keys of two slots wait for the level" 4 two_slots
 ok "the level is raised" within 30 ctl cluster upgrade
 ok "kvctl 0.1.0 still works" works "$old/kvctl"
+ok "also with keys of two slots" within 30 two_slots
 cluster stop 2
 rm -rf "$CLUSTER_DIR/n2/data"
 cluster start 2

@@ -1,13 +1,16 @@
 #!/usr/bin/python3
 """tests/e2e/bank.py - money moves between accounts by kv.txn; none comes or goes.
 
-    bank.py SECONDS PORT[,PORT...]    prints "moved=N refused=N unknown=N"; 1 when the sum is wrong
+    bank.py SECONDS PORT[,PORT...] [PREFIX]
 
-Each account is a key with the tag {bank}. A transfer reads two of them in one transaction,
-and in a second one, if neither revision has changed, writes both and counts itself. A
-reader sums all accounts up in one transaction all the time.
+Each account is a key behind PREFIX: {bank}, or one without a tag for keys of many groups. A
+transfer reads two of them in one transaction, and in a second one, if neither revision has
+changed, writes both and counts itself. A reader sums all accounts up in one transaction all
+the time. Prints "going" whenever both have got on, and at its end, which SIGTERM brings
+forward, "moved=N refused=N unknown=N". Exit status 1 when a sum was wrong.
 """
 import random
+import signal
 import sys
 import threading
 import time
@@ -15,17 +18,18 @@ import time
 import rpc
 
 ACCOUNTS, EACH, WRITERS = 8, 100, 6
+PREFIX = sys.argv[3].encode() if len(sys.argv) > 3 else b"{bank}"
 
 
 def key(i):
-    return b"{bank}%d" % i
+    return PREFIX + b"%d" % i
 
 
 class Bank:
     def __init__(self, ports, seconds):
         self.ports = ports
         self.end = time.monotonic() + seconds
-        self.moved = self.refused = self.unknown = self.reads = 0
+        self.moved = self.refused = self.unknown = self.reads = self.told = 0
         self.lock = threading.Lock()
         self.wrong = []
 
@@ -68,23 +72,30 @@ class Bank:
                 self.refused += 1
 
     def read(self, conn, chance):
-        got = conn.call("kv.txn", [], [["range", b"{bank}", b"{bank}~"]], [],
-                        {"deadline_ms": 1000})
-        items = got[b"results"][0][b"items"]
-        total = sum(int(value) for _, value, _ in items)
+        has_tag = b"}" in PREFIX
+        reads = ([["range", PREFIX, PREFIX + b"~"]] if has_tag
+                 else [["get", key(i)] for i in range(ACCOUNTS)])
+        got = conn.call("kv.txn", [], reads, [], {"deadline_ms": 1000})[b"results"]
+        items = ([value for _, value, _ in got[0][b"items"]] if has_tag
+                 else [r[b"value"] for r in got])
+        total = sum(int(value or 0) for value in items)
         with self.lock:
             self.reads += 1
+            if self.moved >= self.told + 5:
+                self.told = self.moved
+                print("going", flush=True)
         if len(items) != ACCOUNTS or total != ACCOUNTS * EACH:
             self.wrong.append(f"sum {total} of {items}")
 
 
 def main(argv):
-    if len(argv) != 3:
+    if len(argv) not in (3, 4):
         raise SystemExit(__doc__)
     ports = [int(p) for p in argv[2].split(",")]
     conn = rpc.Conn(ports[0])
     conn.call("kv.txn", [], [["put", key(i), b"%d" % EACH] for i in range(ACCOUNTS)], [])
     bank = Bank(ports, float(argv[1]))
+    signal.signal(signal.SIGTERM, lambda *_: setattr(bank, "end", 0))
     threads = [threading.Thread(target=bank.run, args=(bank.transfer, i))
                for i in range(WRITERS)]
     threads += [threading.Thread(target=bank.run, args=(bank.read, 100 + i))

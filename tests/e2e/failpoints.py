@@ -9,6 +9,7 @@ never reached fails, and so does one for which no situation is known.
 
 Env: KVD, KVLOAD, WORK, PORT_BASE, FAILPOINTS (pattern, all by default), SEED.
 """
+import contextlib
 import fnmatch
 import glob
 import json
@@ -33,6 +34,7 @@ DIED, GAVE_UP = 99, 7  # Exit statuses: ended at a point; after an I/O error.
 WHAT = {"panic": "dies there", "torn": "tears a write there", "error": "gives up there"}
 LONG, PUTS = b"x" * 900000, 80  # More than a round of the journal.
 LIVE_S = 1.0  # So long the others keep their log for a node that has ended.
+COUNTERS = [b"counter-%d" % i for i in range(16)]  # Of all groups.
 MARK = b"this-value-is-going-to-be-damaged"
 
 # Which situation leads to a point. What stands in `load` is reached all the time.
@@ -51,6 +53,7 @@ SITUATIONS = {
             "job_heard feed feed_store feed_send send_append send_append_reply "
             "send_heartbeat send_heartbeat_reply apply applied read_serve compact "
             "reply replied forward forward_reply",
+    "cross": "txn_voted txn_decided txn_ended",
     "election": "log_hard log_hard_written send_pre_vote send_pre_vote_reply send_vote "
                 "send_vote_reply",
     "stop": "stop stop_hand_over send_timeout_now stop_loop stop_threads stop_node "
@@ -65,8 +68,8 @@ SITUATIONS = {
     "truncate": "log_truncate",
     "repair": "log_repair log_repaired",
 }
-LOADED = ("full", "fresh", "load", "round", "start", "election", "stop", "make", "install",
-          "recover", "grow")
+LOADED = ("full", "fresh", "load", "cross", "round", "start", "election", "stop", "make",
+          "install", "recover", "grow")
 QUIET = ("truncate", "repair")  # Nobody writes but the situation itself.
 
 numbers = iter(range(1, 10000))
@@ -171,6 +174,7 @@ class Cluster:
         self.random = random.Random(SEED)
         self.nodes = [Node(i) for i in (1, 2, 3)]
         self.turn = 0
+        self.counted = 0
         self.stopping = threading.Event()
         self.threads = []
 
@@ -269,6 +273,47 @@ class Cluster:
                 old = -1  # It was just ending.
         node.arm(f"{name}=off")
         return False
+
+    def ask(self, node, method, *params):
+        """Until it has an answer."""
+        end = time.monotonic() + 60
+        while True:
+            try:
+                with contextlib.closing(rpc.Conn(node.client)) as conn:
+                    return conn.call(method, *params)
+            except (OSError, EOFError, rpc.RpcError) as e:
+                if time.monotonic() >= end or str(e).startswith("BAD_REQUEST"):
+                    raise RuntimeError(f"{method}: {e}") from e
+                time.sleep(0.02)
+
+    def cross(self, name, how="panic"):
+        """Transactions count on keys of all groups, each key first in turn.
+
+        The one that the node dies in is whole or not at all while that node is down, and
+        counts once when it is sent again.
+        """
+        node = max(self.nodes, key=self.leads)
+        other = self.others(node)[0]
+        node.arm(f"{name}={how}@{self.random.randint(1, 3)}")
+        for _ in range(4 * len(COUNTERS)):
+            self.counted += 1
+            at = self.counted % len(COUNTERS)
+            txn = ([], [["incr", k, 1] for k in COUNTERS[at:] + COUNTERS[:at]], [],
+                   {"idem": b"count-%d" % self.counted,
+                    "stamp": self.ask(other, "hello")[b"time"]})
+            with contextlib.suppress(OSError, EOFError, rpc.RpcError):
+                with contextlib.closing(rpc.Conn(other.client)) as conn:
+                    conn.call("kv.txn", *txn)
+            read = self.ask(other, "kv.txn", [], [["get", k] for k in COUNTERS], [])
+            seen = {int(r[b"value"] or 0) for r in read[b"results"]}
+            self.ask(other, "kv.txn", *txn)
+            then = {int(self.ask(other, "kv.get", k)[b"value"] or 0) for k in COUNTERS}
+            if seen not in ({self.counted - 1}, {self.counted}) or then != {self.counted}:
+                raise RuntimeError(f"transaction {self.counted} left {seen}, then {then}")
+            if node.dies(name, 0):
+                return True
+        node.arm(f"{name}=off")
+        return node.dies(name, 0.5)
 
     def fill(self, name, how, key, value):
         """Puts values until the node ends, however slow the machine is."""
@@ -464,7 +509,7 @@ def run(cluster, kinds):
     hows = {n: {"ERROR": ["panic", "error"], "WRITE": ["panic", "torn"]}.get(
         kinds[n], ["panic"]) if fnmatch.fnmatch(n, PATTERN) else [] for n in names}
     known = {n for s in SITUATIONS for n in names_of(s)}
-    print(f"1..{sum(len(h) for h in hows.values()) + 5}")
+    print(f"1..{sum(len(h) for h in hows.values()) + 6}")
     print(f"# seed {SEED}")
     tap(set(names) == known, "every point has a situation",
         f"differ: {sorted(set(names) ^ known)}")
@@ -491,6 +536,10 @@ def run(cluster, kinds):
     print("#", verify.stdout.strip())
     tap(verify.returncode == 0, "every acknowledged write is there",
         verify.stdout + verify.stderr)
+    counts = {int(cluster.ask(n, "kv.get", k)[b"value"] or 0)
+              for n in cluster.nodes for k in COUNTERS}
+    tap(counts == {cluster.counted}, "each transaction over groups counts once in all",
+        f"{counts}, not {cluster.counted}")
     why = [line for n in cluster.nodes for line in open(n.log, errors="replace")
            if "ASSERT" in line or "SIGBUS" in line or (" ERROR " in line and "disk" not in line
                                    and "damaged" not in line and "halt" not in line)]
