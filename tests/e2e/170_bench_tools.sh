@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/170_bench_tools.sh - the measuring tools' own arithmetic, on given rows.
 . "$(dirname "$0")/lib.sh"
-plan 11
+plan 13
 
 row() { # round name per_s cpu
   printf '%s\t%s\tput:1:1\t%s\t1.5\t2.5\t3\t4\t0\t%s\t0.5\n' "$@" >> "$work/rows"
@@ -67,4 +67,10 @@ ok "processor time is what changed, per request" \
 ok "samples are told apart by system call and by source file" bash -c "
   grep -q 'system call: pwrite64 1.5, the rest 0.0' '$work/profile' &&
   grep -q 'user space: log_tail.c 1.5, the rest 0.0' '$work/profile'"
+cross() { # The latency of two groups in three rounds, in which a put takes 100, 200 and 400.
+  printf '%s\n' "1 put:1 9 100 0" "1 two:1 3 $1 0" "2 put:1 9 200 0" "2 two:1 3 $2 0" "3 put:1 9 400 0" "3 two:1 3 $3 0" |
+    awk -f tests/bench/plot.awk -f tests/bench/cross.awk
+}
+ok "two groups are compared with the put of their round" grep -F '| 500 | 0 | 3.00 (1.00 to 5.00) |' <(cross 500 600 400)
+exits "more than 3.5 puts fail" 1 cross 360 720 400
 done_testing
