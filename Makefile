@@ -498,6 +498,13 @@ bench-door: all $(O)/kvstorm ## TLS and users on and off in turn; memory per idl
 bench-storm: all $(O)/kvstorm ## 4,096 clients log in at once while 64 write (ROUNDS=5 CLIENTS=4096)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/storm.sh
 
+$(O)/kvcross: $(call obj,tests/bench/cross.c client/kvctl/hist.c) $(LIBCLIENT)
+	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_tls))
+
+.PHONY: bench-cross
+bench-cross: all $(O)/kvcross ## transactions over groups beside puts: latency, rate, a hot key (ROUNDS=5 MS_EACH=1000)
+	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/cross.sh
+
 bench-failover: deps-bench all $(O)/kvrival ## longest time without a write when a leader goes, kvd and etcd (RUNS=10 HOW="kill pause stop")
 	@BUILD='$(BUILD)' BIN='$(O)' SYSTEMS='kvd etcd' tests/bench/failover.sh '$(or $(RUNS),10)' $(or $(HOW),kill pause stop)
 
