@@ -1,4 +1,4 @@
-/* jepsen/checker/versions.c - are transactions over any values strictly serializable? */
+/* jepsen/checker/versions.c - cycles among the revisions that transactions name. */
 #include "jepsen/checker/versions.h"
 
 #include <inttypes.h>

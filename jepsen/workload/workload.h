@@ -54,7 +54,7 @@ enum workload_check {
     WORKLOAD_CHECK_SESSION,  /* No client sees less than it was shown. */
     WORKLOAD_CHECK_BANK,     /* Each look at all accounts adds up. */
     WORKLOAD_CHECK_WATCH,    /* Each change is told once, in order, and whole. */
-    WORKLOAD_CHECK_VERSIONS, /* Cycles among the revisions that were read and written. */
+    WORKLOAD_CHECK_VERSIONS, /* Cycles among revisions read and written. */
     WORKLOAD_CHECK_SPANS,    /* Enough transactions had keys of several groups. */
 };
 
