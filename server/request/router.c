@@ -221,7 +221,9 @@ static void answer_late(struct node *n, struct request *req, uint32_t list)
             list);
     } else {
         reply_error(req, KV_ETIMEOUT,
-                    "group %u: the deadline passed before it was sent", list);
+                    "group %u: the deadline passed before it was sent; are most of its "
+                    "nodes up? see kvctl status",
+                    list);
     }
 }
 
