@@ -163,6 +163,31 @@ static void a_transaction_counts_for_the_keys_of_its_slot(void **state)
     arena_close(&arena);
 }
 
+/* An END names no keys, and the others have any slots. */
+static void a_transaction_of_several_slots_counts_when_it_writes(void **state)
+{
+    static const struct {
+        enum command_kind kind;
+        bool counts;
+    } rows[] = {{COMMAND_TXN_WIDE, true},
+                {COMMAND_TXN_PREPARE, false},
+                {COMMAND_TXN_DECIDE, true},
+                {COMMAND_TXN_END, true},
+                {COMMAND_TXN_FORGET, false}};
+    const struct kv_bytes key = kv_bytes_str("{t}1");
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct pending p;
+
+        pending_init(&p);
+        put_command(&p, 1, &(struct command){.kind = rows[i].kind});
+        assert_int_equal(pending_find(&p, key, 0, 1), rows[i].counts);
+        assert_int_equal(pending_has_other(&p, key, 0, 1), rows[i].counts);
+        pending_close(&p);
+    }
+}
+
 /* Reads wait for them; later runs do not, as they are evaluated on top of them. */
 static void runs_and_ends_of_keys_count_for_reads_only(void **state)
 {
@@ -225,6 +250,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_range_delete_counts_for_every_key),
         cmocka_unit_test(locks_and_records_count_for_no_key),
         cmocka_unit_test(a_transaction_counts_for_the_keys_of_its_slot),
+        cmocka_unit_test(a_transaction_of_several_slots_counts_when_it_writes),
         cmocka_unit_test(runs_and_ends_of_keys_count_for_reads_only),
         cmocka_unit_test(other_writes_count_for_runs_until_they_are_applied),
     };

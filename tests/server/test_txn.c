@@ -1,4 +1,4 @@
-/* tests/server/test_txn.c - the body of a KV_TXN command: one slot, there and back. */
+/* tests/server/test_txn.c - the body of a transaction: its shape, there and back. */
 #include "tests/lib/txn_make.h"
 
 #include <stdio.h>
@@ -82,24 +82,93 @@ static void a_body_reads_as_it_was_written(void **state)
     arena_close(&arena);
 }
 
-static void keys_of_two_slots_are_named(void **state)
+static struct txn_shape shape_of(const struct rpc_txn *txn, struct arena *arena)
 {
-    const struct rpc_txn_compare compare = compare_of("{a}x");
-    struct rpc_txn_op op = op_of(RPC_TXN_GET, "{b}x", NULL);
-    const struct rpc_txn txn = {&compare, {NULL, &op}, 1, {0, 1}};
+    struct rpc_decoder decoder;
+    struct buf params, message;
+    struct txn_shape shape;
+    struct rpc_error error;
+    struct rpc_request q;
+    struct kv_bytes kept, body;
+
+    buf_init(&params, 4096);
+    buf_init(&message, 4096);
+    rpc_txn_encode(&params, txn);
+    rpc_request_init(&q, RPC_KV_TXN, 1);
+    q.txn_packed = buf_bytes(&params);
+    rpc_request_encode(&message, &q);
+    assert_int_equal(arena_copy(arena, buf_bytes(&message), &kept), 0);
+    assert_int_equal(rpc_decoder_init(&decoder), 0);
+    assert_int_equal(rpc_request_decode(&decoder, kept, &q, &error), 0);
+    assert_int_equal(txn_encode(&q, arena, &body, &shape, &error), 0);
+    assert_int_equal(txn_first_slot(body), shape.slot);
+    rpc_decoder_close(&decoder);
+    buf_close(&params);
+    buf_close(&message);
+    return shape;
+}
+
+static void the_shape_names_the_first_key_and_one_of_another_slot(void **state)
+{
+    struct rpc_txn_compare compares[] = {compare_of("{a}x"), compare_of("{a}l")};
+    struct rpc_txn_op ops[] = {op_of(RPC_TXN_GET, "{b}x", NULL),
+                               op_of(RPC_TXN_GET, "{c}x", NULL)};
+    struct rpc_txn txn = {compares, {NULL, ops}, 2, {0, 2}};
+    struct txn_shape shape;
+    struct arena arena;
+
+    (void)state;
+    arena_init(&arena, 4096, 0);
+    shape = shape_of(&txn, &arena);
+    assert_int_equal(shape.slot, slot_of(compares[0].key));
+    assert_true(kv_bytes_equal(shape.key, compares[0].key));
+    assert_true(kv_bytes_equal(shape.other, ops[0].key));
+    assert_false(shape.writes || shape.has_lock);
+
+    compares[1].what = RPC_TXN_LOCK;
+    compares[1].rev = 1;
+    ops[0] = ops[1] = op_of(RPC_TXN_DEL, "{a}y", NULL);
+    shape = shape_of(&txn, &arena);
+    assert_true(shape.writes && shape.has_lock);
+    assert_int_equal(shape.other.len + shape.far_lock.len, 0);
+
+    compares[1].key = kv_bytes_str("{b}l");
+    assert_true(kv_bytes_equal(shape_of(&txn, &arena).far_lock, compares[1].key));
+
+    txn.compares_count = 0; /* Only `else` is left. */
+    assert_true(kv_bytes_equal(shape_of(&txn, &arena).key, ops[0].key));
+    arena_close(&arena);
+}
+
+static void a_body_is_taken_apart_by_lists_and_items(void **state)
+{
+    const struct rpc_txn_compare compare = compare_of("a");
+    const struct rpc_txn_op ops[] = {op_of(RPC_TXN_PUT, "b", "v"),
+                                     op_of(RPC_TXN_GET, "c", NULL),
+                                     op_of(RPC_TXN_DEL, "d", NULL)};
+    const struct rpc_txn txn = {&compare, {ops, ops + 2}, 1, {2, 1}};
+    size_t at = TXN_HEAD_BYTES;
     struct rpc_error error;
     struct kv_bytes body;
     struct arena arena;
+    uint8_t key = 'a';
     uint16_t slot;
 
     (void)state;
     arena_init(&arena, 4096, 0);
-    assert_int_equal(txn_make(&txn, &arena, &body, &slot, &error), KV_ECROSSSLOT);
-    assert_string_equal(error.text,
-                        "kv.txn: \"{a}x\" (slot 15495) and \"{b}x\" (slot 3300); all "
-                        "keys must share one slot, give them the same {tag}");
-    op = op_of(RPC_TXN_GET, "{a}y", NULL);
     assert_int_equal(txn_make(&txn, &arena, &body, &slot, &error), 0);
+    for (enum rpc_txn_list list = 0; list < RPC_TXN_LISTS_COUNT; list++) {
+        struct txn_reader r;
+
+        for (uint32_t left = txn_reader_at(&r, body, list); left > 0; left--, key++) {
+            struct kv_bytes item = txn_next_item(&r, list, &slot);
+
+            assert_ptr_equal(item.data, body.data + at);
+            assert_int_equal(slot, slot_of(kv_bytes(&key, 1)));
+            at += item.len;
+        }
+    }
+    assert_int_equal(at, body.len);
     arena_close(&arena);
 }
 
@@ -208,7 +277,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_body_reads_as_it_was_written),
-        cmocka_unit_test(keys_of_two_slots_are_named),
+        cmocka_unit_test(the_shape_names_the_first_key_and_one_of_another_slot),
+        cmocka_unit_test(a_body_is_taken_apart_by_lists_and_items),
         cmocka_unit_test(a_range_stays_behind_one_tag),
         cmocka_unit_test(an_empty_txn_is_refused),
         cmocka_unit_test(what_is_accepted_can_be_applied),
