@@ -9,6 +9,7 @@ enum {
     ASK_PAUSE_US_MAX = 1000 * 1000,
     ASK_TIMEOUTS = 3, /* For a request, once the backup is under way. */
     ASK_RETRY_US = 100 * 1000,
+    ASK_STATUS_MS = 2000,
     ASK_WATCH_MS = 20000, /* A watch leaves a node that is cut off within that. */
     ASK_WAITING_BYTES = 1024 * 1024, /* With more no page is asked for. */
     ASK_TURN_MS = 100,
@@ -79,8 +80,7 @@ static int turn(struct backup *b, uint64_t ms)
     return backup_trouble(b);
 }
 
-/* What is less than a millisecond stays in *io_us. */
-static int rest(struct backup *b, uint64_t *io_us)
+int backup_rest(struct backup *b, uint64_t *io_us)
 {
     uint64_t until_us = backup_now_us() + *io_us;
     int status = CTL_OK;
@@ -110,7 +110,7 @@ int backup_pace(struct backup *b, uint64_t began_us)
         b->pause_us += KV_MIN(ASK_PAUSE_PAGES * (backup_now_us() - began_us),
                               (uint64_t)ASK_PAUSE_US_MAX);
     }
-    status = rest(b, &b->pause_us);
+    status = backup_rest(b, &b->pause_us);
     return status == CTL_OK ? backup_drain(b, ASK_WAITING_BYTES) : status;
 }
 
@@ -121,6 +121,34 @@ static bool may_pass(int error)
            error == KV_ERR_CLOSED || error == KV_ERR_CONNECT;
 }
 
+/* A deadline that passes says little: has a group no leader? */
+static int fail(struct backup *b, const struct kv_result *failed)
+{
+    const struct kv_result *r = NULL;
+    struct kv_request request = kv_status();
+    uint32_t group = 0;
+
+    request.deadline_ms = KV_MIN(b->ctl->timeout_ms, (uint32_t)ASK_STATUS_MS);
+    if (failed->error == KV_ERR_TIMEOUT && failed->op != KV_OP_STATUS) {
+        int status = ctl_loop_call(b->ctl, request, &r);
+
+        if (status != CTL_OK) {
+            return status;
+        }
+        for (size_t i = 0; r->error == 0 && i < r->cluster->groups_count; i++) {
+            const struct kv_group *g = &r->cluster->groups[i];
+
+            group = group == 0 && g->leader == 0 ? g->id : group;
+        }
+        kv_result_free(r);
+    }
+    return group == 0 ? ctl_result_fail(b->ctl, failed)
+                      : ctl_fail(CTL_REFUSED,
+                                 "group %u has no leader, and a backup needs all "
+                                 "groups. Are most of its nodes up? See: kvctl status",
+                                 group);
+}
+
 int backup_ask(struct backup *b, struct kv_request request, int expected,
                const struct kv_result **out)
 {
@@ -128,7 +156,8 @@ int backup_ask(struct backup *b, struct kv_request request, int expected,
         backup_now_us() + (uint64_t)b->ctl->timeout_ms * 1000 * ASK_TIMEOUTS;
     int status = CTL_OK;
 
-    request.deadline_ms = b->ctl->timeout_ms;
+    request.deadline_ms =
+        KV_MIN(request.deadline_ms + b->ctl->timeout_ms, (uint32_t)KV_OPTION_MS_MAX);
     while (status == CTL_OK) {
         uint64_t pause_us = ASK_RETRY_US;
 
@@ -138,8 +167,8 @@ int backup_ask(struct backup *b, struct kv_request request, int expected,
         }
         status =
             b->is_under_way && may_pass((*out)->error) && backup_now_us() < until_us
-                ? rest(b, &pause_us)
-                : ctl_result_fail(b->ctl, *out);
+                ? backup_rest(b, &pause_us)
+                : fail(b, *out);
         kv_result_free(*out);
     }
     return status;

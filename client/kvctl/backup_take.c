@@ -1,4 +1,4 @@
-/* client/kvctl/backup_take.c - the watch, the pages, the moment, the users. */
+/* client/kvctl/backup_take.c - the watch, the pages, the users. */
 #include "client/kvctl/backup_take.h"
 
 #include <stdio.h>
@@ -11,9 +11,6 @@
 enum {
     TAKE_TRIES = 3,
     TAKE_PAGE = 1000,
-    TAKE_MOMENTS = 20,
-    TAKE_MOMENT_GOOD_US = 2000,
-    TAKE_MOMENTS_US = 1000 * 1000,
     TAKE_HELD_BYTES = 256 * 1024 * 1024,
 };
 
@@ -139,56 +136,6 @@ static int scan(struct backup *b)
         }
     }
     return status;
-}
-
-/* ---- the moment ---- */
-
-/* Goes to all groups, and finds no key: there is none between these two. */
-static struct kv_request moment_request(void)
-{
-    struct kv_request request = kv_range(kv_str(""), kv_mem("\0", 1));
-
-    request.limit = 1;
-    request.level = KV_LEVEL_LINEARIZABLE;
-    return request;
-}
-
-/* Of several, the one that was the shortest. */
-static int moment_take(struct backup *b)
-{
-    struct token_at ats[KV_GROUPS_MAX];
-    uint32_t count = 0;
-    uint64_t until_us = backup_now_us() + TAKE_MOMENTS_US;
-
-    b->end.took_us = UINT64_MAX;
-    for (int i = 0; i < TAKE_MOMENTS && b->end.took_us > TAKE_MOMENT_GOOD_US &&
-                    (i == 0 || backup_now_us() < until_us);
-         i++) {
-        uint64_t moment_ms = ctl_clock_ms();
-        uint64_t began_us = backup_now_us();
-        const struct kv_result *r;
-        int status = backup_ask(b, moment_request(), 0, &r);
-        uint64_t took_us = backup_now_us() - began_us;
-
-        if (status != CTL_OK) {
-            return status;
-        }
-        if (took_us < b->end.took_us) {
-            b->end.took_us = took_us;
-            b->end.moment_ms = moment_ms;
-            b->end.rev = 0;
-            for (count = 0; count < r->ats_count && count < KV_GROUPS_MAX; count++) {
-                ats[count] = (struct token_at){r->ats[count].group, r->ats[count].rev};
-                b->end.rev = KV_MAX(b->end.rev, ats[count].rev);
-            }
-        }
-        kv_result_free(r);
-    }
-    if (count == 0 || !backup_merge_moment(&b->merge, ats, count)) {
-        (void)snprintf(b->watch_why, sizeof b->watch_why, "the groups have changed");
-        return BACKUP_ANEW;
-    }
-    return CTL_OK;
 }
 
 /* ---- what is no key ---- */
@@ -317,7 +264,7 @@ static int try_once(struct backup *b)
     status = map_take(b);
     status = status == CTL_OK ? watch_begin(b) : status;
     status = status == CTL_OK ? scan(b) : status;
-    status = status == CTL_OK ? moment_take(b) : status;
+    status = status == CTL_OK ? backup_moment_take(b) : status;
     status = status == CTL_OK ? users_take(b, true) : status;
     status = status == CTL_OK ? backup_watch_wait(b, BACKUP_LAST) : status;
     kv_watch_stop(b->watch);

@@ -57,13 +57,21 @@ int backup_denied(const struct backup *b, const char *what);
 int backup_trouble(struct backup *b);
 /* Until no more than that waits for the output. */
 int backup_drain(struct backup *b, size_t to_bytes);
+/* Listens for so long. What is less than a millisecond stays in *io_us. */
+int backup_rest(struct backup *b, uint64_t *io_us);
 /* Behind a step that began then: lets the cluster work, and the output catch up. */
 int backup_pace(struct backup *b, uint64_t began_us);
-/* With CTL_OK *out is there, and the caller's to free; its error is 0 or `expected`. */
+/* With CTL_OK *out is there, and the caller's to free; its error is 0 or `expected`.
+ * The request's deadline is what it gets beyond --timeout. */
 int backup_ask(struct backup *b, struct kv_request request, int expected,
                const struct kv_result **out);
 /* Until the watch has brought the merge out of this phase. */
 int backup_watch_wait(struct backup *b, enum backup_phase phase);
+
+/* ---- backup_moment.c ---- */
+
+/* Behind the last page: gives the merge its revisions, and fills in b->end. */
+int backup_moment_take(struct backup *b);
 
 /* ---- backup_filter.c ---- */
 

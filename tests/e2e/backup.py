@@ -1,9 +1,11 @@
 #!/usr/bin/python3
-"""tests/e2e/backup.py - writes beside a backup, and reads one without kvctl; for 340_backup.sh.
+"""tests/e2e/backup.py - writes beside a backup, and reads one without kvctl; for 340_backup.sh and 342_moment.sh.
 
     backup.py rows N                     lines for kvctl import: k00000, k00001, ...
     backup.py write ENDPOINTS            changes those keys until SIGTERM; a line for each change
     backup.py judge BACKUP CHANGES       is the backup what those lines allow at its moment?
+    backup.py move ENDPOINTS             moves money between accounts of all groups until SIGTERM; a line for each time
+    backup.py money FILE...              the sums of the accounts in backups or exports, each one once
     backup.py sum FILE                   how many keys a backup or export holds, and their hash
     backup.py ending BACKUP SECONDS      the keys that end, each of which must about so long after the moment
     backup.py knows BACKUP USER SECRET   has the user's row the hash of this secret?
@@ -26,6 +28,7 @@ import time
 from rpc import Conn, RpcError
 
 KEYS, WRITERS, FIRST = 6000, 3, "v" * 500
+MOVERS, ACCOUNTS = 8, 6  # Each has accounts of his own, so that none waits for another.
 
 
 def rows(count):
@@ -57,12 +60,41 @@ def write(endpoints):
             with lock:
                 print(json.dumps([key, value, began, acked]), flush=True)
 
+    run_until_sigterm(over, writer, WRITERS)
+
+
+def move(endpoints):
+    ports = [int(e.rsplit(":", 1)[1]) for e in endpoints.split(",")]
+    over = threading.Event()
+
+    def mover(number):
+        dice, conn = random.Random(number), None
+        while not over.is_set():
+            names = dice.sample([f"acc/{number}/{i}" for i in range(ACCOUNTS)], ACCOUNTS)
+            amounts = [1 - ACCOUNTS] + [1] * (ACCOUNTS - 1)
+            try:
+                conn = conn or Conn(dice.choice(ports))
+                conn.call("kv.txn", [], [["incr", *pair] for pair in zip(names, amounts)], [])
+                os.write(1, b"moved\n")
+            except (OSError, EOFError, RpcError):
+                conn = None
+                over.wait(0.05)
+
+    run_until_sigterm(over, mover, MOVERS)
+
+
+def run_until_sigterm(over, work, count):
     signal.signal(signal.SIGTERM, lambda *_: over.set())
-    threads = [threading.Thread(target=writer, args=(n,)) for n in range(WRITERS)]
+    threads = [threading.Thread(target=work, args=(n,)) for n in range(count)]
     for t in threads:
         t.start()
     for t in threads:
         t.join()
+
+
+def money(*paths):
+    accounts = [[int(line["value"]) for key, line in read(p)[0].items() if key.startswith(b"acc/")] for p in paths]
+    print(*sorted({str(sum(a)) if a else "none" for a in accounts}))
 
 
 def read(path):
@@ -145,5 +177,5 @@ def catch(path, *command):
 
 
 if __name__ == "__main__":
-    verbs = {f.__name__: f for f in (rows, write, judge, ending, knows, redis, catch)}
+    verbs = {f.__name__: f for f in (rows, write, move, money, judge, ending, knows, redis, catch)}
     sys.exit({**verbs, "sum": sum_of}[sys.argv[1]](*sys.argv[2:]))

@@ -1,0 +1,75 @@
+#!/bin/bash
+# tests/e2e/342_moment.sh - backups beside transactions over groups hold them whole; a restore and a rescue leave none half.
+# shellcheck disable=SC2317  # functions that ok() calls
+. "$(dirname "$0")/lib.sh"
+plan 16
+
+slow() { ctl --timeout 1m "$@"; }
+py() { "$python" -B "$e2e/backup.py" "$@"; }
+has_lines() { [ "$(wc -l < "$1")" -ge "$2" ]; }
+move_begin() {
+  "$python" -B "$e2e/backup.py" move "$(endpoints)" > "$work/moved" &
+  movers=$!
+  within 60 has_lines "$work/moved" 50
+}
+move_end() {
+  kill "$movers"
+  wait "$movers"
+}
+# backups NAME N: each has its moment while the next ones are waiting for theirs.
+backups() {
+  local i pids=() rc=0
+  for i in $(seq "$2"); do
+    slow backup "$work/$1-$i" --fast &
+    pids+=($!)
+  done
+  for i in "${pids[@]}"; do wait "$i" || rc=1; done
+  return "$rc"
+}
+rounds() {
+  local round
+  for round in $(seq 8); do backups "round$round" 2 || return 1; done
+}
+# A range waits for every part that is prepared.
+money_now() { slow export > "$work/export" && py money "$work/export"; }
+
+NGROUPS=6 ok "three nodes start" up 3
+ok "money moves between accounts of all groups" move_begin
+ok "16 backups are made meanwhile, two at a time" rounds
+is "the sum is right in each" 0 py money "$work"/round*
+cluster kill 1 > /dev/null
+ok "more are made as a node dies" backups dying 2
+is "and are right" 0 py money "$work"/dying*
+
+# ---- a rescue, of nodes that ended amid transactions ----
+
+ok "money still moves" within 60 has_lines "$work/moved" $(($(wc -l < "$work/moved") + 50))
+cluster kill 2 > /dev/null
+no_leader() {
+  ctl --timeout 1s backup "$work/never" > "$work/said" 2>&1
+  cat "$work/said"
+  [ "$(wc -l < "$work/said")" = 1 ] && grep -q 'group [0-9]' "$work/said" && [ ! -e "$work/never" ]
+}
+ok "without a majority there is no backup, and a line names a group" within 60 no_leader
+cluster kill 3 > /dev/null
+move_end
+rescue() {
+  local data=$CLUSTER_DIR/n3/data
+  "$BIN/kvd" --data-dir "$data" --report > "$work/n3.json" &&
+    "$BIN/kvctl" rescue plan --lost 1,2 "$work/n3.json" > "$work/plan" &&
+    "$BIN/kvd" --data-dir "$data" --rescue "$work/plan" && cluster start 3
+}
+ok "the last node is rescued" rescue
+ok "no key stays locked" within 60 money_now
+ok "no decision stays either: there is a backup" slow backup "$work/rescued"
+cluster wipe > /dev/null
+
+# ---- a restore ----
+
+NGROUPS=3 ok "another cluster starts" up 1
+ok "a backup is restored" slow restore "$work/round8-1"
+is "with the right sum" 0 money_now
+ok "money moves on" move_begin
+move_end
+is "and the sum stays" 0 money_now
+done_testing
