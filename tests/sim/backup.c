@@ -4,14 +4,19 @@
  * where kvctl has several: its watch goes on from its position, and pages are also
  * asked for while there is none. A backup that is done must be what truth.h says of the
  * revisions of its moment, and these must have all that was committed before (31).
+ *
+ * For the time at which one asks cluster.moment, the other plans a transfer over groups.
+ * The accounts of a backup with such a moment must add up to nothing (31).
  */
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "client/kvctl/backup_merge.h"
 #include "raft/base/arena.h"
 #include "raft/base/bug.h"
 #include "rpc/event.h"
 #include "server/apply/history.h"
+#include "server/apply/number.h"
 #include "server/run/object.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/kinds.h"
@@ -20,7 +25,9 @@
 enum {
     SAVER_HELD_BYTES = 16 * 1024 * 1024,
     SAVER_ARENA_BYTES = 64 * 1024,
-    SAVER_ALL = 0, /* In place of a group: one watch of all. */
+    SAVER_ACCOUNTS = 8,
+    SAVER_MOVED = 4, /* Accounts of a transfer. */
+    SAVER_ALL = 0,   /* In place of a group: one watch of all. */
 };
 
 /* Of a group, or of all. */
@@ -41,8 +48,11 @@ struct saver {
     uint32_t cluster;
     uint64_t told[SIM_GROUPS_MAX];    /* Also before all groups have a position. */
     raft_index least[SIM_GROUPS_MAX]; /* Committed when the moment was asked for. */
-    bool is_void;                     /* It begins anew, on another connection. */
-    bool is_done;                     /* And it has yet to ask what kvctl asks then. */
+    uint64_t moment_us;   /* When it will ask cluster.moment; 0: not planned. */
+    uint64_t transfer_us; /* The same for a transfer. */
+    bool is_held;         /* Its moment is to be of cluster.moment, not of a range. */
+    bool is_void;         /* It begins anew, on another connection. */
+    bool is_done;         /* And it has yet to ask what kvctl asks then. */
     struct sim *sim;
 };
 
@@ -81,6 +91,8 @@ static void saver_begin(struct sim *s, struct sim_client *c)
     memset(v->told, 0, sizeof v->told);
     v->limit = 1 + s->swarm.keys / (uint32_t)prng_between(&c->prng, 1, 8);
     v->moves_of = (uint32_t)prng_between(&c->prng, 3, 30);
+    v->is_held = !ask_chance(c, 3);
+    v->moment_us = 0;
     v->is_void = false;
 }
 
@@ -132,6 +144,33 @@ static void group_judge(struct sim *s, const struct sim_client *c, uint32_t grou
     }
 }
 
+static struct kv_bytes account_name(uint32_t account, char out[ASK_NAME_BYTES])
+{
+    (void)snprintf(out, ASK_NAME_BYTES, "moved-%u", account % SAVER_ACCOUNTS);
+    return kv_bytes_str(out);
+}
+
+static void sum_judge(struct sim *s, const struct sim_client *c)
+{
+    struct saver *v = c->own;
+    int64_t sum = 0;
+
+    for (uint32_t i = 0; i < SAVER_ACCOUNTS; i++) {
+        char name[ASK_NAME_BYTES];
+        const struct truth_key *k = truth_key_of(v->keys, account_name(i, name));
+        int64_t amount = 0;
+
+        KV_ASSERT(!k->is_there || number_parse(k->value, &amount));
+        sum += amount;
+        s->counts.backup_accounts += k->is_there;
+    }
+    if (sum != 0) {
+        judge_fail(&s->judge, JUDGE_BACKUP,
+                   "client %u: the backup has half of a transfer: the sum is %" PRId64,
+                   c->number, sum);
+    }
+}
+
 static void done_look(struct sim *s, struct sim_client *c)
 {
     struct saver *v = c->own;
@@ -146,6 +185,9 @@ static void done_look(struct sim *s, struct sim_client *c)
         group_judge(s, c, g, truth);
     }
     kv_mem_free(truth);
+    if (v->is_held && s->counts.ruined == 0 && !sim_failed(s)) {
+        sum_judge(s, c);
+    }
     s->counts.backups++;
     v->is_done = true;
     s->counts.backups_by_group += v->by_group;
@@ -203,6 +245,74 @@ static bool ask_range(struct sim *s, struct sim_client *c, struct buf *b)
     return true;
 }
 
+/* Whatever comes of it, the sum stays. */
+static bool ask_transfer(struct sim *s, struct sim_client *c, struct buf *b)
+{
+    uint32_t first = (uint32_t)prng_below(&c->prng, SAVER_ACCOUNTS);
+    struct rpc_txn_op ops[SAVER_MOVED];
+    struct rpc_txn txn = {.ops = {ops}, .ops_count = {SAVER_MOVED}};
+    char names[SAVER_MOVED][ASK_NAME_BYTES];
+    struct rpc_request q;
+    struct buf packed;
+
+    for (uint32_t i = 0; i < SAVER_MOVED; i++) {
+        ops[i] = (struct rpc_txn_op){.verb = RPC_TXN_INCR,
+                                     .key = account_name(first + i, names[i]),
+                                     .delta = i == 0 ? 1 - SAVER_MOVED : 1};
+    }
+    ask_begin(s, c, &q, RPC_KV_TXN, LINEAR_ADD);
+    c->op.key = ASK_OTHER_KEYS;
+    buf_init(&packed, 4096);
+    rpc_txn_encode(&packed, &txn);
+    q.txn_packed = buf_bytes(&packed);
+    ask_send(s, c, &q, b);
+    buf_close(&packed);
+    return true;
+}
+
+/* Up to 2^most, and as often short as long. */
+static uint64_t span_draw(struct sim_client *c, uint32_t least, uint32_t most)
+{
+    return 1 + prng_below(&c->prng, (uint64_t)1 << prng_between(&c->prng, least, most));
+}
+
+/* Late enough for the others to have thought. */
+static void moment_plan(struct sim *s, struct sim_client *c)
+{
+    struct saver *v = c->own;
+
+    v->moment_us =
+        s->now_us + (uint64_t)s->swarm.clients * 2000000 / s->swarm.ops_per_s;
+    for (uint32_t i = 0; i < s->swarm.clients; i++) {
+        struct saver *other = s->clients[i].own;
+
+        if (s->clients[i].kind == c->kind && other != v) {
+            other->transfer_us = v->moment_us + span_draw(c, 9, 13) -
+                                 KV_MIN(span_draw(c, 9, 14), v->moment_us);
+        }
+    }
+}
+
+static bool ask_moment(struct sim *s, struct sim_client *c, struct buf *b)
+{
+    struct saver *v = c->own;
+    struct rpc_request q;
+
+    if (v->moment_us == 0) {
+        moment_plan(s, c);
+    }
+    if (s->now_us < v->moment_us) {
+        c->wake_us = v->moment_us;
+        return false;
+    }
+    v->moment_us = 0;
+    ask_begin(s, c, &q, RPC_CLUSTER_MOMENT, LINEAR_READ);
+    c->op.key = ASK_OTHER_KEYS;
+    q.count = (uint32_t)span_draw(c, 5, 9);
+    ask_send(s, c, &q, b);
+    return true;
+}
+
 /* Behind a backup: the bits of a filter, or the note, or the facts that show it. */
 static bool ask_after(struct sim *s, struct sim_client *c, struct buf *b)
 {
@@ -243,6 +353,17 @@ static bool saver_choose(struct sim *s, struct sim_client *c, struct buf *b)
     bool waits = phase == BACKUP_UNPLACED || phase == BACKUP_LAST;
     bool is_in_vain = false; /* It waits for what this node does not tell. */
 
+    if (v->transfer_us > s->now_us) {
+        c->wake_us = v->transfer_us;
+        return false;
+    }
+    if (v->transfer_us != 0) {
+        v->transfer_us = 0;
+        return ask_transfer(s, c, b);
+    }
+    if (v->moment_us != 0 && !v->is_void) {
+        return ask_moment(s, c, b);
+    }
     if (v->is_done) {
         return ask_after(s, c, b);
     }
@@ -261,6 +382,9 @@ static bool saver_choose(struct sim *s, struct sim_client *c, struct buf *b)
     if (is_in_vain || (!waits && ask_chance(c, v->moves_of))) {
         client_hang_up(s, c);
         return false;
+    }
+    if (phase == BACKUP_MOMENT && v->is_held) {
+        return ask_moment(s, c, b);
     }
     return !waits && ask_range(s, c, b);
 }
@@ -346,16 +470,20 @@ static void moment_answer(struct sim *s, struct sim_client *c,
 {
     struct saver *v = c->own;
     struct token_at ats[SIM_GROUPS_MAX];
+    uint32_t count = 0;
 
     KV_ASSERT(r->ats.count <= SIM_GROUPS_MAX);
-    for (uint32_t i = 0; i < r->ats.count; i++) {
+    for (uint32_t i = 0; !v->is_held && i < r->ats.count; i++) {
         struct rpc_at at;
 
         rpc_reply_at_get(r, i, &at);
-        ats[i] = (struct token_at){at.group, at.rev};
+        ats[count++] = (struct token_at){at.group, at.rev};
+    }
+    for (uint32_t g = 1; v->is_held && g <= s->swarm.groups; g++) {
+        ats[count++] = (struct token_at){g, token_rev(r->value, g)};
     }
     memcpy(v->least, c->least, sizeof v->least);
-    v->is_void |= !backup_merge_moment(&v->merge, ats, r->ats.count);
+    v->is_void |= !backup_merge_moment(&v->merge, ats, count);
     done_look(s, c);
 }
 
@@ -379,6 +507,11 @@ static void saver_answer(struct sim *s, struct sim_client *c, const struct rpc_r
         watch_answer(s, c, r);
     } else if (c->method == RPC_BF_DUMP) {
         s->counts.backup_filters += r->error == 0 && r->value.len > 0;
+    } else if (c->method == RPC_CLUSTER_MOMENT && r->error == 0 && r->found) {
+        moment_answer(s, c, r);
+    } else if (c->method == RPC_CLUSTER_MOMENT) {
+        s->counts.backup_restless += r->error == 0;
+        v->is_held = r->error != KV_EBADREQUEST; /* The level is too low. */
     } else if (c->method != RPC_KV_RANGE) {
         s->counts.backup_notes += r->error == 0 && c->method == RPC_CLUSTER_NOTE;
     } else if (r->error == 0 && v->merge.phase == BACKUP_MOMENT) {

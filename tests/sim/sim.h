@@ -154,6 +154,8 @@ struct sim_swarm {
     X(backup_held)       \
     X(backup_anew)       \
     X(backup_filters)    \
+    X(backup_accounts)   \
+    X(backup_restless)   \
     X(backup_notes)      \
     X(flood_waves)       \
     X(flood_refused)     \
