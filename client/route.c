@@ -54,7 +54,7 @@ static uint32_t group_place(const struct kv_route *r, uint32_t group)
     return found == NULL ? UINT32_MAX : (uint32_t)(found - r->map->groups);
 }
 
-/* Whether the request belongs to one group by its key. That of a txn is its first, whose
+/* Whether the request belongs to one group by its key. That of a txn is its first: that
  * group decides. For the watch of a range it is a guess: any node may serve it. */
 static bool has_one_key(const struct kv_call *call)
 {

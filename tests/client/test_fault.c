@@ -145,14 +145,17 @@ static void each_call_ends_as_it_says(void **state)
 {
     const struct kv_view k = kv_str("k");
     const struct kv_txn_op op = {.op = KV_OP_RANGE, .key = k, .value = kv_str("l")};
-    const struct kv_txn txn = {.then = &op, .then_count = 1};
+    const struct kv_txn_op del = {.op = KV_OP_DEL, .key = k};
+    const struct kv_txn reads = {.then = &op, .then_count = 1};
+    const struct kv_txn writes = {NULL, &op, &del, 0, 1, 1};
     const struct kv_request requests[] = {
         kv_put(k, kv_str("v")),
         kv_get(k),
         kv_range(k, kv_str("")),
         kv_map(),
         kv_status(),
-        kv_transact(&txn),
+        kv_transact(&reads),
+        kv_transact(&writes),
         kv_lock_info(k),
     };
     struct rig *rig = *state;
@@ -167,7 +170,7 @@ static void each_call_ends_as_it_says(void **state)
                                                        .says = say_info,
                                                        .times = FAKE_FOREVER});
     for (size_t i = 0; i < KV_ARRAY_COUNT(requests); i++) {
-        bool is_write = i == 0 || requests[i].op == KV_OP_TXN;
+        bool is_write = i == 0 || requests[i].txn == &writes;
         bool has_failed = true;
 
         for (uint32_t n = 1; has_failed; n++) {
@@ -186,6 +189,49 @@ static void each_call_ends_as_it_says(void **state)
 }
 
 /* ---- waiting ---- */
+
+static int body_ignores_errors(struct kv_draft *d, void *ctx)
+{
+    struct kv_view value;
+
+    (void)kv_atomic_get(d, kv_str("k"), &value);
+    *(int *)ctx = kv_atomic_put(d, kv_str("l"), kv_str("v"));
+    return 0;
+}
+
+static void kv_atomic_commits_no_run_that_lacked_memory(void **state)
+{
+    struct rig *rig = *state;
+    struct kv_client *c = NULL;
+    bool has_failed = true;
+    uint32_t spoiled = 0;
+
+    fake_server_script(rig->server, (struct fake_step){.method = RPC_KV_TXN,
+                                                       .action = FAKE_SAYS,
+                                                       .says = say_txn,
+                                                       .times = FAKE_FOREVER});
+    assert_int_equal(kv_open(fake_server_endpoint(rig->server), &c), 0);
+    kv_result_free(kv_wait(c, put_request()));
+    for (uint32_t n = 1; has_failed; n++) {
+        uint32_t before = fake_server_requests(rig->server, RPC_KV_TXN);
+        const struct kv_result *r;
+        int error = 0;
+
+        fails_in = n;
+        r = kv_atomic(c, body_ignores_errors, &error);
+        has_failed = fails_in == 0;
+        fails_in = 0;
+        assert_true(r->error == 0 ? r->succeeded : has_failed);
+        if (error != 0) {
+            spoiled++;
+            assert_int_equal(r->error, error);
+            assert_int_equal(fake_server_requests(rig->server, RPC_KV_TXN), before);
+        }
+        kv_result_free(r);
+    }
+    assert_true(spoiled > 0);
+    kv_free(c);
+}
 
 static void kv_wait_always_has_a_result(void **state)
 {
@@ -317,6 +363,8 @@ int main(int argc, char **argv)
         WITH_RIG(a_watch_goes_on_or_says_that_it_ends),
         cmocka_unit_test_setup_teardown(kv_wait_always_has_a_result, rig_setup,
                                         rig_teardown),
+        cmocka_unit_test_setup_teardown(kv_atomic_commits_no_run_that_lacked_memory,
+                                        rig_setup, rig_teardown),
     };
 
     if (argc > 1) {
