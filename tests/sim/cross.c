@@ -61,8 +61,11 @@ void cross_swarm(struct sim *s, const struct sim_swarm *fixed)
 {
     struct sim_swarm *w = &s->swarm;
 
-    if ((w->kinds & 1u << KINDS_cross) == 0 ||
-        faults_draw_between(s, 1, CROSS_SINGLE_ONE_IN) != 1) {
+    if ((w->kinds & 1u << KINDS_cross) == 0) {
+        return;
+    }
+    if (faults_draw_between(s, 1, CROSS_SINGLE_ONE_IN) != 1) {
+        w->f.ambush_ms = faults_coin(s) ? faults_draw_between(s, 300, 2000) : 0;
         return;
     }
     w->f = (struct sim_strengths){.crash_ms = w->f.crash_ms, .single_ms = 3000};

@@ -38,7 +38,7 @@ struct crossers {
 
 extern const struct client_kind kind_cross_lists, kind_cross_redis;
 
-/* One seed in six with these clients has no fault but crashes, one at a time. */
+/* Draws the faults of ambush.h. */
 void cross_swarm(struct sim *s, const struct sim_swarm *fixed);
 /* Nothing happens in a seed without these clients. */
 void cross_open(struct sim *s);

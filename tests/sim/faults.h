@@ -97,26 +97,27 @@ enum sim_chance {
     X(limit_election)
 
 /* What belongs to them, and what happens all the time. ppm: of a million. */
-#define SIM_STRENGTH_MAP(X)                                          \
-    SIM_LIMIT_MAP(X)                                                 \
-    X(loss_ppm) /* Of deliveries between nodes. */                   \
-    X(dup_ppm)                                                       \
-    X(reorder_ppm)                                                   \
-    X(replay_ppm)    /* Once more, up to replay_ms later. */         \
-    X(stray_ppm)     /* A frame for another node or cluster, too. */ \
-    X(capacity)      /* Deliveries under way between two nodes. */   \
-    X(rate_ppm)      /* Clocks differ by up to this much. */         \
-    X(rescue_ms)     /* Faults again, before disks are lost. */      \
-    X(capacity_busy) /* 1: more are refused; 0: they are lost. */    \
-    X(crash_ms)      /* Until it is started again. */                \
-    X(replay_ms)                                                     \
-    X(cut_ms)                                                        \
-    X(clog_ms)                                                       \
-    X(pause_ms)                                                      \
-    X(step_ms) /* Wall clocks jump by up to this much. */            \
-    X(full_ms)                                                       \
-    X(slow_ms)                                                       \
-    X(single_ms) /* No other fault: a node dies within a try, and so long nobody. */
+#define SIM_STRENGTH_MAP(X)                                             \
+    SIM_LIMIT_MAP(X)                                                    \
+    X(loss_ppm) /* Of deliveries between nodes. */                      \
+    X(dup_ppm)                                                          \
+    X(reorder_ppm)                                                      \
+    X(replay_ppm)    /* Once more, up to replay_ms later. */            \
+    X(stray_ppm)     /* A frame for another node or cluster, too. */    \
+    X(capacity)      /* Deliveries under way between two nodes. */      \
+    X(rate_ppm)      /* Clocks differ by up to this much. */            \
+    X(rescue_ms)     /* Faults again, before disks are lost. */         \
+    X(capacity_busy) /* 1: more are refused; 0: they are lost. */       \
+    X(crash_ms)      /* Until it is started again. */                   \
+    X(replay_ms)                                                        \
+    X(cut_ms)                                                           \
+    X(clog_ms)                                                          \
+    X(pause_ms)                                                         \
+    X(step_ms) /* Wall clocks jump by up to this much. */               \
+    X(full_ms)                                                          \
+    X(slow_ms)                                                          \
+    X(ambush_ms) /* Between two faults that aim at a try (ambush.h); */ \
+    X(single_ms) /* the same, of crashes, with no other fault. */
 
 struct sim_strengths {
 #define SIM_NEMESIS_FIELD(name, begin) uint32_t name;
@@ -251,6 +252,8 @@ struct disk_job;
 bool faults_job_kills(struct sim *s, uint32_t node, struct disk_job *job);
 /* A job of the node, of some kind, will hang for a while. */
 void faults_stall(struct sim *s, uint32_t node);
+/* Its next write to the log takes so much longer. */
+void faults_stall_log(struct sim *s, uint32_t node, uint64_t us);
 /* How much longer this job takes. */
 uint64_t faults_job_stall_us(struct sim *s, uint32_t node, const struct disk_job *job);
 

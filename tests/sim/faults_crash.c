@@ -99,6 +99,12 @@ void faults_stall(struct sim *s, uint32_t node)
     s->nodes[node].stall_us = 1000 * faults_draw_between(s, 100, 3000);
 }
 
+void faults_stall_log(struct sim *s, uint32_t node, uint64_t us)
+{
+    s->nodes[node].stall_job = 1 + DOOM_LOG;
+    s->nodes[node].stall_us = us;
+}
+
 /* ---- inside a job ---- */
 
 static bool log_job_is(const struct disk_job *job, enum sim_job_doom doom)

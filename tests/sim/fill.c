@@ -52,7 +52,12 @@ struct filler {
 
 static struct fill_source *source_of(struct sim *s, uint32_t key)
 {
-    return &((struct filler *)s->clients[s->swarm.clients - 1].own)->sources[key];
+    const struct sim_client *last = &s->clients[s->swarm.clients - 1];
+
+    while (last->kind != &kind_fill) {
+        last--;
+    }
+    return &((struct filler *)last->own)->sources[key];
 }
 
 static struct kv_bytes name_of(uint32_t key, const char *tail, char out[ASK_NAME_BYTES])

@@ -180,6 +180,7 @@ struct sim_swarm {
     X(cross_late_parts)  \
     X(cross_forgets)     \
     X(cross_edges)       \
+    X(cross_ambushes)    \
     X(cross_crashes)     \
     X(frames)            \
     X(nodes_left)        \

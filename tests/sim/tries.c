@@ -7,13 +7,13 @@
 #include "raft/base/arena.h"
 #include "server/group/group_parts.h"
 #include "tests/lib/mem_store.h"
+#include "tests/sim/ambush.h"
 #include "tests/sim/kinds.h"
 
 enum {
     TRIES_BUCKETS = 1024,
     TRIES_LOCKED_MS_MAX = 200,
     TRIES_RANGE_ROWS = 64,
-    TRIES_DOOM_CALLS = 60, /* To the outside: about the rest of a try. */
 };
 
 struct part_seen {
@@ -35,11 +35,11 @@ struct try_seen {
 struct tries {
     struct try_seen *buckets[TRIES_BUCKETS];
     raft_index applied[SIM_GROUPS_MAX]; /* By any replica. */
+    struct ambush ambush;
     /* With single crashes. */
     uint64_t led_us; /* How long all groups have had a leader, */
     uint64_t looked_us;
     bool is_led; /* and whether they had then. */
-    uint64_t crash_us;
 };
 
 /* An entry, as one replica has applied it. */
@@ -49,7 +49,8 @@ struct applied {
     struct group *g;
     const struct apply_result *result;
     bool is_first; /* No replica has before. */
-    struct part part;
+    struct kv_bytes bytes;
+    struct part part; /* Of them. */
     struct try_seen *try;
 };
 
@@ -177,24 +178,6 @@ static void keys_look(struct applied *a)
     }
 }
 
-/* The leader of the first group or of this part dies before the try is over. */
-static void crash_plan(const struct applied *a)
-{
-    struct sim *s = a->s;
-    uint32_t node;
-
-    if (s->swarm.f.single_ms == 0 || s->healed || s->now_us < s->tries->crash_us) {
-        return;
-    }
-    node = faults_coin(s) ? operator_leader(s, a->part.id.group) : a->n->id;
-    if (node != 0) {
-        s->nodes[node].doom_in = faults_draw_between(s, 1, TRIES_DOOM_CALLS);
-        s->tries->crash_us =
-            s->now_us + 1000 * (uint64_t)(s->swarm.f.crash_ms + s->swarm.f.single_ms);
-        s->counts.cross_crashes++;
-    }
-}
-
 static void prepare_seen(const struct applied *a)
 {
     struct part_seen *p;
@@ -211,7 +194,7 @@ static void prepare_seen(const struct applied *a)
                             .since_us = a->s->tries->led_us};
     a->try->parts = p;
     a->s->counts.cross_late_parts += a->try->decided_rev != 0;
-    crash_plan(a);
+    ambush_prepared(a->s, &a->s->tries->ambush, a->n->id, a->g->id, a->bytes);
 }
 
 static void decide_seen(const struct applied *a)
@@ -262,6 +245,7 @@ static void end_seen(const struct applied *a)
         return;
     }
     p->ended_rev = r->entry_rev;
+    ambush_ended(&a->s->tries->ambush, a->g->id, a->bytes);
     a->s->counts.cross_dropped += a->part.list == RPC_TXN_COMPARES;
     if (a->part.list != p->list || r->code != 0) {
         broken(a, JUDGE_OUTCOME,
@@ -284,6 +268,7 @@ static void command_seen(struct applied *a, const struct command *c)
     if (c->part.len == 0) {
         return;
     }
+    a->bytes = c->part;
     a->part = part_of(c->part);
     a->try = try_of(a->s->tries, &a->part.id);
     if (c->kind == COMMAND_TXN_PREPARE) {
@@ -378,6 +363,9 @@ void tries_event(struct sim *s)
 {
     struct tries *t = s->tries;
 
+    if (t != NULL) {
+        ambush_event(s, &t->ambush);
+    }
     if (t == NULL || s->swarm.f.single_ms == 0) {
         return;
     }
