@@ -206,9 +206,8 @@ bool group_cross_request(struct group *g, struct request *req)
         vote_early(g, req, &p);
         return false;
     }
-    if (req->rpc.method == RPC_TXN_ASK &&
-        ((KV_BUG(n->config, K103) && p.id.term < g->term) ||
-         (KV_BUG(n->config, K161) && p.id.term > g->term))) {
+    if (req->rpc.method == RPC_TXN_ASK && KV_BUG(n->config, K103) &&
+        p.id.term < g->term) {
         serve_ask(g, req);
         return false;
     }
@@ -272,6 +271,21 @@ static void question_done(struct node *n, void *owner, const struct rpc_reply *r
     kv_mem_free(q);
 }
 
+/* K161: a replica of the first group that has led before answers from what it has. */
+static bool ask_deposed(struct group *g, struct prepared *p, const struct part *ask)
+{
+    struct group *first = node_group(g->node, ask->id.group);
+    bool is_named = false;
+
+    if (first == NULL || first->cross.term == 0 || first->cross.term >= ask->id.term ||
+        group_leads(first) || !group_can_show(first) ||
+        apply_decision_names(&first->apply, ask, &g->records_arena, &is_named) != 0) {
+        return false;
+    }
+    p->is_void = !is_named;
+    return true;
+}
+
 static void part_ask(struct group *g, struct prepared *p)
 {
     uint8_t member[PART_MEMBER_BYTES], bytes[PART_HEAD_BYTES + PART_MEMBER_BYTES];
@@ -285,6 +299,10 @@ static void part_ask(struct group *g, struct prepared *p)
     *question = (struct question){g->id, p->part.id, p->part.rev};
     (void)part_member_put(member,
                           &(struct part_member){(uint16_t)g->id, p->part.rev, 0});
+    if (KV_BUG(g->node->config, K161) && ask_deposed(g, p, &ask)) {
+        kv_mem_free(question);
+        return;
+    }
     rpc_request_init(&q, RPC_TXN_ASK, 0);
     q.value = part_encode(&ask, bytes);
     p->is_asking = true;

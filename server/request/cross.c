@@ -58,8 +58,13 @@ static void make_ready(struct cross *x)
     xs->ready_end = &x->next_ready;
 }
 
+/* None behind the deadline: the answer is due. */
 static void make_pause(struct cross *x)
 {
+    if (x->req != NULL && x->node->now_ms >= x->req->deadline_ms) {
+        make_ready(x);
+        return;
+    }
     x->pause_ms = x->node->now_ms + CROSS_PAUSE_MS;
     x->node->crosses->pause_ms = KV_MIN(x->node->crosses->pause_ms, x->pause_ms);
 }
