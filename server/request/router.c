@@ -531,14 +531,19 @@ static uint32_t node_of_address(const struct node *n, struct kv_bytes text)
     return 0;
 }
 
-/* It certainly did nothing there: another way, after a pause. */
-static void forward_again(struct node *n, struct request *req, uint32_t hint)
+static void forward_later(struct node *n, struct request *req)
 {
     n->router->stats.retries++;
-    leaders_missed(n, req->group, req->sent_to, hint);
     back_off(n, req);
     req->tries++;
     wait_push(n, req, req->group);
+}
+
+/* That node does not lead, or is gone: another way, after a pause. */
+static void forward_again(struct node *n, struct request *req, uint32_t hint)
+{
+    leaders_missed(n, req->group, req->sent_to, hint);
+    forward_later(n, req);
 }
 
 /* May it be sent again although it may have been done? An owner that asks again,
@@ -589,8 +594,10 @@ void router_forward_done(struct node *n, uint32_t from_node, uint64_t forward_id
     } else if (code == KV_ENOLEADER) {
         forward_again(n, req, 0);
     } else if (code == KV_EUNKNOWN && req->is_write && may_repeat(req)) {
+        /* A leader says so, too, when the deadline passes. A node without a replica
+         * that forgot him would know none until the next STATE. */
         req->may_be_held = true;
-        forward_again(n, req, 0);
+        forward_later(n, req);
     } else {
         reply_tail(req, tail);
     }
