@@ -57,7 +57,7 @@ works() ( # KVCTL: a client of one version, with nodes of the other.
   [ "$(ctl get talk)" = "$1" ]
   [ "$(ctl get --level quorum talk)" = "$1" ]
   ctl txn if value talk = "$1" then put talk said
-  [ "$1" != "$BIN/kvctl" ] || [ "$(ctl txn --one-slot 'then' get talk)" = said ]
+  [ "$1" != "$BIN/kvctl" ] || [ "$(ctl txn --one-slot 'then' get talk)" = said ] || exit 1
   ctl lock talk --wait 30s -- "$kvctl" --endpoints "$nodes" put talk locked
   ctl export talk | grep locked
   ctl del --prefix talk
