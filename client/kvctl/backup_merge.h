@@ -75,7 +75,8 @@ struct kv_bytes backup_merge_page_begin(struct backup_merge *m,
 void backup_merge_page_end(struct backup_merge *m, bool more, struct kv_bytes next);
 
 /* In MOMENT: the revisions of all groups, from a cluster.moment or a linearizable read
- * that began in this phase. False: the watch lacks one of these groups, and all was in vain. */
+ * that began in this phase. False: the watch lacks one of these groups, and all was in
+ * vain. */
 KV_MUST_CHECK bool backup_merge_moment(struct backup_merge *m,
                                        const struct token_at *ats, uint32_t count);
 

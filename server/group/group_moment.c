@@ -1,4 +1,4 @@
-/* server/group/group_moment.c - a leader keeps its keys still for the moment of a backup.
+/* server/group/group_moment.c - a leader keeps its keys still for a backup.
  *
  *   free ──HOLD──► draining ──applied, no decision──► still
  *     ▲               └───────END, deadline, not leader──┴──► resting ──┐

@@ -1,4 +1,4 @@
-/* server/request/moment.c - the rounds of cluster.moment, at the node that was asked. */
+/* server/request/moment.c - the rounds of cluster.moment, at the asked node. */
 #include "server/request/moment.h"
 
 #include "raft/base/bug.h"

@@ -5,7 +5,7 @@
  * asked for while there is none. A backup that is done must be what truth.h says of the
  * revisions of its moment, and these must have all that was committed before (31).
  *
- * For the time at which one asks cluster.moment, the other plans a transfer over groups.
+ * When one asks cluster.moment, the other begins a transfer over groups.
  * The accounts of a backup with such a moment must add up to nothing (31).
  */
 #include <inttypes.h>
