@@ -524,13 +524,13 @@ static void the_largest_decision_names_each_member_that_has_work(void **state)
     struct part p = decision(1, 0, one(RPC_TXN_PUT, "k", ""));
 
     (void)state;
-    for (uint16_t g = 0; g < PART_MEMBERS_MAX; g++) {
+    for (uint16_t g = 0; g < (uint16_t)PART_MEMBERS_MAX; g++) {
         at = part_member_put(at, &(struct part_member){g, 7u + g, g % 2 ? THEN : ELSE});
     }
     p.members = kv_bytes(members, sizeof members);
     assert_int_equal(run(COMMAND_TXN_DECIDE, &p).code, 0);
     reload();
-    for (uint16_t g = 0; g < PART_MEMBERS_MAX; g++) {
+    for (uint16_t g = 0; g < (uint16_t)PART_MEMBERS_MAX; g++) {
         assert_int_equal(is_named(1, g, 7u + g), g % 2);
     }
 }

@@ -177,8 +177,8 @@ static void txn_entry(struct run *x, const struct rpc_txn *txn)
 
 static void some_txn(struct run *x)
 {
-    struct rpc_txn_op ops[2 * OPS_MAX];
-    struct rpc_txn_compare compares[2];
+    struct rpc_txn_op ops[2 * OPS_MAX] = {0};
+    struct rpc_txn_compare compares[2] = {0};
     struct rpc_txn txn = {compares, {ops, ops + OPS_MAX}, below(x, 3), {0, 0}};
     bool replaces = x->size == LONG && below(x, 8) == 0;
 
@@ -207,7 +207,7 @@ static void some_txn(struct run *x)
 /* Puts the keys that are missing or short. */
 static void stock_up(struct run *x)
 {
-    struct rpc_txn_op ops[100];
+    struct rpc_txn_op ops[100] = {0};
     struct row row;
 
     for (uint32_t i = 0; x->size == LONG && i < 24; i++) {
@@ -277,7 +277,11 @@ static void seeded_entries_give_the_hashes_that_they_gave(void **state)
          2,
          3000,
          {0x5a40e46c8ecdc800u, 0x44a452c1da22bfd4u, 0x694535a6a74b9a5du}},
-        {LONG, 3, 60, {0x271c2bbfe1494363u, 0xed9b3333986fbd42u, 0x75109fb077b5dd2au}},
+        /* A range of this one is full to the byte. */
+        {LONG,
+         14,
+         100,
+         {0x6ad182d3d8df0a32u, 0x7796a4a94de66a5du, 0xfc708146cb806021u}},
         {MANY,
          13,
          200,

@@ -80,11 +80,9 @@ static struct kv_bytes random_txn(struct prng *r, struct uses *u, uint8_t *room)
         .rev = 1};
     uint32_t count = 1 + (uint32_t)prng_below(r, ITEMS_MAX);
     uint32_t thens = (uint32_t)prng_below(r, count + 1);
-    struct rpc_txn_op ops[ITEMS_MAX];
-    struct rpc_txn txn = {&compare,
-                          {ops, ops + thens},
-                          (uint32_t)prng_below(r, 2),
-                          {thens, count - thens}};
+    struct rpc_txn_op ops[ITEMS_MAX] = {0};
+    struct rpc_txn txn = {
+        &compare, {ops, ops + thens}, prng_below(r, 2) == 0, {thens, count - thens}};
 
     *u = (struct uses){0};
     if (txn.compares_count > 0 && compare.what != RPC_TXN_LOCK) {
@@ -215,7 +213,7 @@ static void parts_claims_and_bytes_are_bounded(void **state)
         {1, KV_VALUE_BYTES_MAX - 10, 15},
     };
     static uint8_t zeros[KV_VALUE_BYTES_MAX], room[KV_REQUEST_BYTES_MAX];
-    struct rpc_txn_op ops[KV_TXN_OPS_MAX];
+    struct rpc_txn_op ops[KV_TXN_OPS_MAX] = {0};
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
