@@ -109,7 +109,7 @@ static inline struct rpc_request on(enum rpc_method method, const char *name,
 }
 
 /* KEY = VALUE, or: KEY lock TOKEN */
-static inline struct rpc_txn_compare compare_of(char **words)
+static inline struct rpc_txn_compare compare_of(const char **words)
 {
     return (struct rpc_txn_compare){.what = words[1][0] == 'l' ? RPC_TXN_LOCK
                                                                : RPC_TXN_VALUE,
@@ -119,7 +119,7 @@ static inline struct rpc_txn_compare compare_of(char **words)
 }
 
 /* Returns how many words it has. */
-static inline uint32_t op_of(char **words, struct rpc_txn_op *out)
+static inline uint32_t op_of(const char **words, struct rpc_txn_op *out)
 {
     static const char *const verbs[] = {"get", "put", "del", "incr", "range", "add"};
 
@@ -142,16 +142,20 @@ static inline struct rpc_request txn(const char *text)
     struct rpc_txn_compare compares[KV_TXN_OPS_MAX];
     struct rpc_txn_op ops[2][KV_TXN_OPS_MAX];
     struct rpc_txn t = {.compares = compares, .ops = {ops[0], ops[1]}};
-    char line[4096], *words[WORDS_MAX] = {0}, *rest = NULL;
+    char line[4096], *rest = NULL;
+    const char *words[WORDS_MAX];
     struct rpc_request q;
     uint32_t count = 0, list = 0;
     struct buf b;
 
     (void)snprintf(line, sizeof line, "%s", text);
-    while ((words[count] = strtok_r(count == 0 ? line : NULL, " ", &rest)) != NULL) {
-        count++;
+    for (size_t i = 0; i < WORDS_MAX; i++) {
+        const char *word = strtok_r(i == 0 ? line : NULL, " ", &rest);
+
+        words[i] = word != NULL ? word : "";
+        count += word != NULL;
     }
-    for (char **w = words; w < words + count;) {
+    for (const char **w = words; w < words + count;) {
         if (strcmp(*w, "if") == 0) {
             compares[t.compares_count++] = compare_of(w + 1);
             w += 4;
