@@ -737,7 +737,7 @@ static bool elect(const struct at *a)
 
 /* ---- the reader ---- */
 
-/* Moves the floor to the first moment at which these groups were as it has seen them. */
+/* Moves the floor to the first moment at which these groups were as it saw them. */
 static void reader_judge(const struct at *a, unsigned groups)
 {
     for (struct world *w = a->w; w->floor <= w->moments_count; w->floor++) {

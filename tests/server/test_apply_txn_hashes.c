@@ -1,8 +1,8 @@
 /* tests/server/test_apply_txn_hashes.c - an entry KV_TXN does what it always did.
  *
- * Old logs are read again, and replicas of two releases compare their hashes. The numbers
- * here are those of the code that wrote each operation at once and took it back after a
- * failure. They are never written anew: if they differ, the change is wrong.
+ * Old logs are read again, and replicas of two releases compare their hashes. The
+ * numbers here are those of the code that wrote each operation at once and took it back
+ * after a failure. They are never written anew: if they differ, the change is wrong.
  */
 #include "tests/server/txn_test.h"
 
@@ -102,7 +102,7 @@ static void entry(struct run *x, const struct command *c)
     arena_reset(&x->m->keep);
 }
 
-/* ---- random transactions; one draw in a statement, so that their order is fixed ---- */
+/* ---- random transactions; one draw in a statement, for a fixed order ---- */
 
 static struct kv_bytes key_at(struct run *x, uint32_t number)
 {

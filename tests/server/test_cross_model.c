@@ -1,9 +1,10 @@
 /* tests/server/test_cross_model.c - every state of a few transactions over groups.
  *
- * The promises (cross_model.h has the steps): a transaction is carried out in all of its
- * groups or in none, once, and meets in each what was there at its moment; acknowledged
- * means carried out everywhere; readers see moments, and never go back. And nobody waits
- * for ever: no steps go in a circle, and where no sure one is left, nothing is locked.
+ * The promises (cross_model.h has the steps): a transaction is carried out in all of
+ * its groups or in none, once, and meets in each what was there at its moment;
+ * acknowledged means carried out everywhere; readers see moments, and never go back.
+ * And nobody waits for ever: no steps go in a circle, and where no sure one is left,
+ * nothing is locked.
  *
  * Each scene is walked with all rules; then each rule is left out, and its harm must
  * come. KV_MODEL_SHOW=1 prints the steps that lead to it.
