@@ -2,13 +2,12 @@
  *
  * A client takes a lock that is free, waits for another one with option `under`, and
  * gives both back. Some wait until they are served or told of a deadlock. Others give
- * up soon and keep the first lock for a while: so rings are seen that never were.
+ * up soon and keep the first lock for a while.
  * Now and then one waits for the next holder of a lock.
  */
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "rpc/waits.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/holders.h"
 #include "tests/sim/rings.h"
@@ -18,6 +17,9 @@ enum {
     PAIR_SECOND_TTL_MS = 500,
     PAIR_WAIT_MS = 6500, /* A client waits 7 s for an answer. */
     PAIR_FOLLOW_MS = 300,
+    PAIR_SEEDS = 8 * HOLDERS_LOCKS, /* The last of so many has pairs: see lockers.c. */
+    PAIR_CLIENTS = 8,
+    PAIR_CLOG_EVERY_MS = 30000,
 };
 
 enum pair_stage {
@@ -44,37 +46,37 @@ static void option_set(struct rpc_request *q, enum rpc_option option, uint32_t *
     q->options.has |= RPC_OPT_BIT(option);
 }
 
-static void acquire_fill(struct sim_client *c, struct pair *p, struct rpc_request *q,
-                         uint8_t *under)
+void pairs_acquire_fill(struct rpc_request *q, uint32_t lock,
+                        const struct rings_says *says, uint32_t ttl_ms)
 {
-    struct rpc_options *o = &q->options;
-    char name[RINGS_NAME_BYTES];
-
-    q->permits = rings_permits(p->stage == PAIR_FIRST ? p->says.lock : p->second);
-    o->value = kv_bytes(&p->says, sizeof p->says);
-    o->has |= RPC_OPT_BIT(RPC_OPT_value);
-    option_set(q, RPC_OPT_ttl_ms, &o->ttl_ms,
-               p->stage == PAIR_FIRST ? PAIR_FIRST_TTL_MS : PAIR_SECOND_TTL_MS);
-    if (p->stage == PAIR_SECOND) {
-        struct rpc_under first = {rings_name(p->says.lock, name), p->says.token};
-
-        o->under = kv_bytes(under, (size_t)(rpc_under_put(under, &first) - under));
-        o->has |= RPC_OPT_BIT(RPC_OPT_under);
-        option_set(q, RPC_OPT_deadline_ms, &o->deadline_ms, PAIR_WAIT_MS);
-        option_set(q, RPC_OPT_wait_ms, &o->wait_ms,
-                   !ask_chance(c, 3) ? PAIR_WAIT_MS
-                                     : (uint32_t)prng_between(&c->prng, 1, 1500));
-    }
+    q->permits = rings_permits(lock);
+    q->options.value = kv_bytes(says, sizeof *says);
+    q->options.has |= RPC_OPT_BIT(RPC_OPT_value);
+    option_set(q, RPC_OPT_ttl_ms, &q->options.ttl_ms, ttl_ms);
 }
 
-static void round_begin(struct sim_client *c, struct pair *p)
+void pairs_wait_fill(struct rpc_request *q, const struct rings_says *says,
+                     uint32_t wait_ms, uint32_t deadline_ms,
+                     uint8_t room[RINGS_UNDER_BYTES])
 {
-    uint32_t first = (uint32_t)prng_below(&c->prng, RINGS_LOCKS);
+    char name[RINGS_NAME_BYTES];
+    struct rpc_under first = {rings_name(says->lock, name), says->token};
+    struct rpc_options *o = &q->options;
 
-    p->says = (struct rings_says){
-        .lock = first, .client = c->number, .round = p->says.round + 1};
+    o->under = kv_bytes(room, (size_t)(rpc_under_put(room, &first) - room));
+    o->has |= RPC_OPT_BIT(RPC_OPT_under);
+    option_set(q, RPC_OPT_deadline_ms, &o->deadline_ms, deadline_ms);
+    option_set(q, RPC_OPT_wait_ms, &o->wait_ms, wait_ms);
+}
+
+static void round_begin(struct sim *s, struct sim_client *c, struct pair *p)
+{
+    uint32_t first = (uint32_t)prng_below(&c->prng, RINGS_PAIRED);
+
+    p->says =
+        (struct rings_says){.lock = first, .client = c->number, .round = s->now_us};
     p->second =
-        (first + (uint32_t)prng_between(&c->prng, 1, RINGS_LOCKS - 1)) % RINGS_LOCKS;
+        (first + (uint32_t)prng_between(&c->prng, 1, RINGS_PAIRED - 1)) % RINGS_PAIRED;
 }
 
 static bool pair_choose(struct sim *s, struct sim_client *c, struct buf *b)
@@ -82,7 +84,7 @@ static bool pair_choose(struct sim *s, struct sim_client *c, struct buf *b)
     struct pair *p = c->own;
     bool is_second = p->stage == PAIR_SECOND || p->stage == PAIR_LEAVE_SECOND;
     char name[RINGS_NAME_BYTES], owner[2 * ASK_NAME_BYTES];
-    uint8_t under[RPC_UNDER_HEAD_BYTES + RINGS_NAME_BYTES];
+    uint8_t under[RINGS_UNDER_BYTES];
     struct rpc_request q;
 
     if (s->now_us < p->asleep_until_us) {
@@ -90,7 +92,7 @@ static bool pair_choose(struct sim *s, struct sim_client *c, struct buf *b)
         return false;
     }
     if (p->stage == PAIR_FIRST) {
-        round_begin(c, p);
+        round_begin(s, c, p);
     }
     ask_begin(s, c, &q,
               p->stage == PAIR_FOLLOW   ? RPC_SEM_INFO
@@ -109,8 +111,14 @@ static bool pair_choose(struct sim *s, struct sim_client *c, struct buf *b)
         q.options.owner = kv_bytes_str(owner);
         q.options.has |= RPC_OPT_BIT(RPC_OPT_owner);
     }
-    if (p->stage <= PAIR_SECOND) {
-        acquire_fill(c, p, &q, under);
+    if (p->stage == PAIR_FIRST) {
+        pairs_acquire_fill(&q, p->says.lock, &p->says, PAIR_FIRST_TTL_MS);
+    } else if (p->stage == PAIR_SECOND) {
+        pairs_acquire_fill(&q, p->second, &p->says, PAIR_SECOND_TTL_MS);
+        pairs_wait_fill(&q, &p->says,
+                        !ask_chance(c, 3) ? PAIR_WAIT_MS
+                                          : (uint32_t)prng_between(&c->prng, 1, 1500),
+                        PAIR_WAIT_MS, under);
     }
     p->sent_us = s->now_us;
     ask_send(s, c, &q, b);
@@ -177,11 +185,29 @@ static void pair_silence(struct sim *s, struct sim_client *c)
     ask_finish(s, c, LINEAR_UNKNOWN, 0);
 }
 
-static void pair_open(struct sim *s, struct sim_client *c)
+void pairs_join(struct sim_client *c)
 {
     c->own = kv_mem_zalloc(sizeof(struct pair));
     KV_ASSERT(c->own != NULL);
+    c->kind = c->asking = &kind_pairs;
+}
+
+static void pair_open(struct sim *s, struct sim_client *c)
+{
     (void)holders_rings(s);
+    if (!misses_join(s, c)) {
+        pairs_join(c);
+    }
+}
+
+void pairs_swarm(uint64_t seed, struct sim_swarm *w)
+{
+    if (seed % PAIR_SEEDS == PAIR_SEEDS - 1) {
+        w->kinds = 1u << KINDS_lock;
+        w->clients = PAIR_CLIENTS;
+        w->f = (struct sim_strengths){.clog_every_ms = PAIR_CLOG_EVERY_MS,
+                                      .clog_ms = w->f.clog_ms};
+    }
 }
 
 const struct client_kind kind_pairs = {.open = pair_open,

@@ -50,7 +50,7 @@ struct kv_bytes rings_name(uint32_t lock, char *out)
 
 uint32_t rings_permits(uint32_t lock)
 {
-    return lock == RINGS_LOCKS - 1 ? 2 : 1;
+    return lock == RINGS_PAIRED - 1 ? 2 : 1;
 }
 
 /* ---- who is in a deadlock ---- */

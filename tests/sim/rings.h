@@ -10,11 +10,14 @@
 #ifndef KV_TESTS_SIM_RINGS_H
 #define KV_TESTS_SIM_RINGS_H
 
+#include "rpc/waits.h"
 #include "tests/sim/kinds.h"
 
 enum {
-    RINGS_LOCKS = 4, /* The last one is a semaphore. */
+    RINGS_PAIRED = 4, /* The locks of pairs.c; the last one is a semaphore. */
+    RINGS_LOCKS = RINGS_PAIRED + 2, /* With those of misses.c. */
     RINGS_NAME_BYTES = 16,
+    RINGS_UNDER_BYTES = RPC_UNDER_HEAD_BYTES + RINGS_NAME_BYTES,
     RINGS_END_MS = 5000,
 };
 
@@ -23,7 +26,7 @@ struct rings_says {
     uint64_t token; /* Kept while it waits; 0: none. */
     uint32_t lock;  /* Of that token. */
     uint32_t client;
-    uint64_t round; /* Of the client; each has another owner. */
+    uint64_t round; /* When it began; each of a client has another owner. */
 };
 
 struct rings;
@@ -40,7 +43,25 @@ void rings_victim(struct sim *s, const struct rings *r, const struct rings_says 
 /* At peace: does nobody wait any more, and nobody look for deadlocks? */
 bool rings_are_gone(struct sim *s, const struct rings *r, const struct peace *p);
 
-/* Lockers who take two locks in any order (pairs.c). */
+/* ---- pairs.c: lockers who take two locks in any order ---- */
+
 extern const struct client_kind kind_pairs;
+/* One seed in 32 has only them, and no fault but a rare clog: most faults end a deadlock
+ * before meta has looked twice. */
+void pairs_swarm(uint64_t seed, struct sim_swarm *w);
+/* Makes the client one of them. */
+void pairs_join(struct sim_client *c);
+/* Of an acquire: permits, value and lease; and that it waits while it keeps its token.
+ * `says` and `room` live until it is sent. */
+void pairs_acquire_fill(struct rpc_request *q, uint32_t lock,
+                        const struct rings_says *says, uint32_t ttl_ms);
+void pairs_wait_fill(struct rpc_request *q, const struct rings_says *says,
+                     uint32_t wait_ms, uint32_t deadline_ms,
+                     uint8_t room[RINGS_UNDER_BYTES]);
+
+/* ---- misses.c: two who just miss a deadlock ---- */
+
+/* Makes the client one of them. False: there are two already. */
+bool misses_join(struct sim *s, struct sim_client *c);
 
 #endif
