@@ -146,6 +146,12 @@ enum rpc_method {
     RPC_BF_RESERVE: case RPC_BF_ADD: case RPC_BF_MADD: case RPC_BF_EXISTS:         \
     case RPC_BF_MEXISTS: case RPC_BF_INFO: case RPC_BF_DUMP: case RPC_BF_LOAD:     \
     case RPC_REDIS_READ: case RPC_REDIS_WRITE
+/* The same for those that a node answers without any group. */
+#define RPC_OWN_ANSWERS                                                            \
+    RPC_HELLO: case RPC_CLUSTER_STATUS: case RPC_CLUSTER_MAP:                      \
+    case RPC_CLUSTER_MOVES: case RPC_CLUSTER_DOOR: case RPC_CLUSTER_FACTS:         \
+    case RPC_USER_LIST: case RPC_KV_WATCH: case RPC_KV_UNWATCH:                    \
+    case RPC_SESSION_OPEN: case RPC_SESSION_KEEPALIVE: case RPC_SESSION_CLOSE
 /* The same for all of RPC_KIND_PART. */
 #define RPC_PARTS                                                                  \
     RPC_TXN_PREPARE: case RPC_TXN_DECIDE: case RPC_TXN_END: case RPC_TXN_ASK:      \

@@ -538,12 +538,9 @@ static int read_body(struct fields *r, struct command *c)
         read_delrange(r, c);
         return 0;
     case COMMAND_EXPIRE:
-        c->rows_max = fields_u16(r);
-        r->bad = r->bad || c->rows_max == 0;
-        return 0;
     case COMMAND_RECEIPT_SWEEP:
         c->rows_max = fields_u16(r);
-        c->key = read_key(r, fields_u16(r));
+        c->key = c->kind == COMMAND_EXPIRE ? c->key : read_key(r, fields_u16(r));
         r->bad = r->bad || c->rows_max == 0;
         return 0;
     case COMMAND_MAP_SET:

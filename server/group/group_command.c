@@ -44,6 +44,15 @@ static void delrange_command(const struct group *g, const struct rpc_request *q,
     c->rows_max = (uint16_t)(limit == 0 ? (uint32_t)KV_RANGE_ITEMS_DEFAULT : limit);
 }
 
+static void cas_command(const struct rpc_request *q, struct command *c)
+{
+    c->kind = COMMAND_KV_CAS;
+    c->has_expected = q->has_expected;
+    c->has_replacement = q->has_replacement;
+    c->expected = q->has_expected ? q->expected : kv_bytes(NULL, 0);
+    c->replacement = q->has_replacement ? q->replacement : kv_bytes(NULL, 0);
+}
+
 static void part_command(const struct request *req, struct command *c)
 {
     c->kind = req->rpc.method == RPC_TXN_PREPARE  ? COMMAND_TXN_PREPARE
@@ -79,11 +88,7 @@ struct command group_command_of(const struct group *g, const struct request *req
         c.ttl_ms = q->count;
         return c;
     case RPC_KV_CAS:
-        c.kind = COMMAND_KV_CAS;
-        c.has_expected = q->has_expected;
-        c.has_replacement = q->has_replacement;
-        c.expected = q->has_expected ? q->expected : kv_bytes(NULL, 0);
-        c.replacement = q->has_replacement ? q->replacement : kv_bytes(NULL, 0);
+        cas_command(q, &c);
         return c;
     case RPC_KV_GETSET:
         c.kind = COMMAND_KV_GETSET;

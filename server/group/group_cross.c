@@ -163,7 +163,7 @@ static bool part_fits(const struct request *req, const struct part *p)
             writes = writes || txn_verb_writes(op.verb);
         }
     }
-    return !writes &&
+    return !writes && (method != RPC_TXN_PREPARE || p->members.len == 0) &&
            (p->txn.len == 0) == (method == RPC_TXN_END || method == RPC_TXN_ASK);
 }
 

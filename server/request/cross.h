@@ -1,19 +1,19 @@
 /* server/request/cross.h - a transaction over groups, at its first group's leader.
  *
- *   kv.txn ──► txn.prepare at the others ──all votes──► txn.decide here ──► txn.end ──► done
- *      ▲          └──a lock, or silence──┐                 └──a lock──┐
- *      └── first there, holding nothing ◄┴──── all parts are dropped ◄┘
+ *   kv.txn ──► txn.prepare elsewhere ──all votes──► txn.decide ──► txn.end ──► done
+ *      ▲          └──a lock, or silence──┐              └──a lock──┐
+ *      └── first there, holding nothing ◄┴─ all parts are dropped ◄┘
  *
- *   kv.txn that only reads ──► txn.read: compares ──► txn.read: nothing changed? ──► done
+ *   it only reads ──► txn.read: compares ──► txn.read: nothing changed? ──► done
  *
  * Two-phase commit in which each vote is an entry of its group's log. The decision, the
  * first group's own part and the receipt are one entry: the transaction's moment. Then
  * all other parts are locked, since before it and until after it. The client is
  * answered when all have been carried out.
  *
- * A copy of a transaction that was done goes the same way, and DECIDE finds the receipt.
- * Its votes have waited for the locks of the first sending: so that one has ended
- * everywhere, too.
+ * A copy of a transaction that was done goes the same way, and DECIDE finds the
+ * receipt. Its votes have waited for the locks of the first sending: so all that one
+ * writes is written, too.
  *
  * A read is of one moment if no group has changed or locked its keys between the two
  * rounds. After three failures it takes locks.
@@ -28,7 +28,7 @@
 #include "server/request/request.h"
 
 enum {
-    /* Who holds locks waits no longer for others; a part then asks what became of it. */
+    /* Who holds locks waits no longer for others; a part then asks why. */
     CROSS_PATIENCE_MS = 100,
 };
 

@@ -98,8 +98,8 @@ static bool wide_request(const struct node *n, struct request *req,
     return false;
 }
 
-/* Does it go without an entry? Only an entry keeps a key of idem, notes a token, is held
- * by w replicas, or sees a lock at the moment of other groups' keys. */
+/* Does it go without an entry? Only an entry keeps a key of idem, notes a token, is
+ * held by w replicas, or sees a lock at the moment of other groups' keys. */
 static bool only_reads(const struct node *n, const struct request *req,
                        const struct txn_shape *s)
 {

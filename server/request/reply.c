@@ -198,18 +198,7 @@ static void encode_result(struct buf *b, struct request *req,
     case RPC_RUNS:
         encode_run(b, req, r);
         return;
-    case RPC_HELLO: /* What a node answers by itself goes through reply_tail(). */
-    case RPC_CLUSTER_STATUS:
-    case RPC_CLUSTER_MAP:
-    case RPC_CLUSTER_MOVES:
-    case RPC_CLUSTER_DOOR:
-    case RPC_CLUSTER_FACTS:
-    case RPC_USER_LIST:
-    case RPC_KV_WATCH:
-    case RPC_KV_UNWATCH:
-    case RPC_SESSION_OPEN:
-    case RPC_SESSION_KEEPALIVE:
-    case RPC_SESSION_CLOSE:
+    case RPC_OWN_ANSWERS: /* They go through reply_tail(). */
     case RPC_UNKNOWN:
     case RPC_METHODS_COUNT:
         break;

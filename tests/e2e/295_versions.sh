@@ -50,18 +50,17 @@ count_up() { # KVCTL COUNTER
   echo "$acked $other" > "$work/$2"
 }
 works() ( # KVCTL: a client of one version, with nodes of the other.
-  set -e
   ctl() { "$kvctl" --endpoints "$nodes" --timeout 30s "$@"; }
   kvctl=$1
-  ctl put talk "$1"
-  [ "$(ctl get talk)" = "$1" ]
-  [ "$(ctl get --level quorum talk)" = "$1" ]
-  ctl txn if value talk = "$1" then put talk said
-  [ "$1" != "$BIN/kvctl" ] || [ "$(ctl txn --one-slot 'then' get talk)" = said ] || exit 1
-  ctl lock talk --wait 30s -- "$kvctl" --endpoints "$nodes" put talk locked
-  ctl export talk | grep locked
-  ctl del --prefix talk
-  ctl status | grep "127.0.0.1:$(client_port 3)"
+  ctl put talk "$1" &&
+    [ "$(ctl get talk)" = "$1" ] &&
+    [ "$(ctl get --level quorum talk)" = "$1" ] &&
+    ctl txn if value talk = "$1" 'then' put talk said &&
+    { [ "$1" != "$BIN/kvctl" ] || [ "$(ctl txn --one-slot 'then' get talk)" = said ]; } &&
+    ctl lock talk --wait 30s -- "$kvctl" --endpoints "$nodes" put talk locked &&
+    ctl export talk | grep locked &&
+    ctl del --prefix talk &&
+    ctl status | grep "127.0.0.1:$(client_port 3)"
 )
 # A node stops and starts with another kvd, and the writers go on.
 replace() { # NODE BIN

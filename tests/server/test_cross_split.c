@@ -1,4 +1,4 @@
-/* tests/server/test_cross_split.c - which way a transaction goes, and its one answer. */
+/* tests/server/test_cross_split.c - the way of a transaction, and its one answer. */
 #include "tests/server/cross_test.h"
 
 #include "rpc/level.h"

@@ -1,0 +1,397 @@
+/* tests/server/fake_node.h - what the other files of server/ define, for a lone group.
+ * Included by fake_env.h, behind its types. */
+#ifndef KV_TESTS_SERVER_FAKE_NODE_H
+#define KV_TESTS_SERVER_FAKE_NODE_H
+
+void node_log(struct node *n, enum log_level level, const char *format, ...)
+{
+    char line[512];
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(line, sizeof line, format, args);
+    va_end(args);
+    n->env->ops->log(n->env, level, line);
+}
+
+void node_halt(struct node *n, int code, const char *format, ...)
+{
+    char why[512];
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(why, sizeof why, format, args);
+    va_end(args);
+    n->phase = NODE_HALTED;
+    n->env->ops->halt(n->env, code, why);
+}
+
+/* Replica numbers are 10 more than node ids here, so that a mix-up shows. */
+uint32_t node_of_replica(const struct node *n, group_id group, raft_id replica)
+{
+    (void)n;
+    (void)group;
+    return replica > 10 ? replica - 10 : 0;
+}
+
+raft_id node_replica_on(const struct node *n, group_id group, uint32_t node)
+{
+    (void)n;
+    (void)group;
+    return node + 10;
+}
+
+void node_group_changed(struct node *n, struct group *g)
+{
+    (void)g;
+    fake_of(n)->changed++;
+}
+
+void cluster_map_applied(struct node *n, struct kv_bytes encoded, uint64_t epoch)
+{
+    (void)epoch;
+    assert_true(encoded.len > 0);
+    fake_of(n)->maps_applied++;
+}
+
+void agree_applied(struct node *n, struct group *g, raft_index index)
+{
+    (void)n;
+    (void)g;
+    (void)index;
+}
+
+void agree_forget(struct node *n, group_id group)
+{
+    (void)n;
+    (void)group;
+}
+
+/* One group has no transactions over groups: cross_test.h has whole nodes for them. */
+void cross_submit(struct node *n, struct request *req)
+{
+    (void)n;
+    fail_msg("%s over groups", rpc_method_name(req->rpc.method));
+}
+
+void cross_refuse_too_large(struct request *req)
+{
+    reply_error(req, KV_ETOOLARGE, "the transaction is too large");
+}
+
+bool cross_is_open(const struct node *n, const struct try_id *id)
+{
+    (void)n;
+    (void)id;
+    return false;
+}
+
+bool cross_is_outdated(const struct node *n, const struct try_id *id)
+{
+    return cross_is_open(n, id);
+}
+
+int cross_resume(struct node *n, const struct part *decision)
+{
+    (void)n;
+    fail_msg("a decision of group %u", decision->id.group);
+    return 0;
+}
+
+void cross_term_heard(struct node *n, group_id group, raft_term term)
+{
+    (void)n;
+    (void)group;
+    (void)term;
+}
+
+uint32_t leaders_find(const struct node *n, group_id group)
+{
+    (void)n;
+    (void)group;
+    return 0;
+}
+
+/* There is no group meta that would look for deadlocks. */
+void deadlock_tell(struct node *n, group_id group)
+{
+    (void)n;
+    (void)group;
+}
+
+void deadlock_told(struct node *n, group_id group)
+{
+    (void)n;
+    (void)group;
+}
+
+/* These nodes have no door. */
+void audit_answered(const struct request *req, const struct rpc_reply *reply)
+{
+    (void)req;
+    (void)reply;
+    KV_UNREACHABLE();
+}
+
+void audit_answered_tail(const struct request *req, struct kv_bytes tail)
+{
+    (void)req;
+    (void)tail;
+    KV_UNREACHABLE();
+}
+
+void audit_user_changed(struct node *n, raft_index index, const struct apply_result *r)
+{
+    (void)n;
+    (void)index;
+    (void)r;
+}
+
+void door_heard(struct node *n, uint64_t users_rev)
+{
+    (void)n;
+    (void)users_rev;
+}
+
+/* No test here changes the map. */
+bool change_request(struct node *n, struct request *req)
+{
+    (void)n;
+    assert_null(req);
+    return false;
+}
+
+bool folder_is_doubtful(const struct node *n)
+{
+    (void)n;
+    return false;
+}
+
+uint64_t times_latest_ms(const struct node *n)
+{
+    return n->env->ops->wall_ms(n->env);
+}
+
+/* Each process knows the time from entries alone. */
+struct clock times_noted(const struct node *n, group_id group, raft_term term)
+{
+    (void)n;
+    (void)group;
+    (void)term;
+    return (struct clock){0};
+}
+
+void times_look(struct node *n, group_id group, raft_term term,
+                const struct clock *clock)
+{
+    (void)n;
+    (void)group;
+    (void)term;
+    (void)clock;
+}
+
+/* No client speaks RESP here. */
+uint32_t redis_listeners(struct node *n, struct kv_bytes channel, uint64_t *io_work)
+{
+    (void)n;
+    *io_work += channel.len;
+    return 0;
+}
+
+void redis_publish_all(struct node *n, struct kv_bytes published)
+{
+    (void)n;
+    assert_int_equal(published.len, 0);
+}
+
+void redis_on_batch(struct node *n, const struct history *h)
+{
+    (void)n;
+    (void)h;
+}
+
+/* Nobody watches here. */
+void watches_on_batch(struct node *n, struct group *g)
+{
+    (void)n;
+    (void)g;
+}
+
+void watches_on_reset(struct node *n, struct group *g)
+{
+    (void)n;
+    (void)g;
+}
+
+void router_submit(struct node *n, struct request *req)
+{
+    struct fake_node *f = fake_of(n);
+
+    assert_int_equal(req->phase, REQ_WAITING);
+    f->rerouted_total++;
+    request_list_push(&f->rerouted, req);
+}
+
+void peers_send_raft(struct node *n, struct group *g, const struct raft_msg *msg)
+{
+    struct fake_world *w = fake_of(n)->world;
+    struct fake_msg *m = kv_mem_zalloc(sizeof *m);
+    struct kv_bytes records[RAFT_ENTRIES_MAX];
+    size_t bytes = 0;
+    size_t at = 0;
+
+    assert_non_null(m);
+    m->msg = *msg;
+    w->messages_sent++;
+    if (msg->type == RAFT_MSG_APPEND && msg->entries_count > 0) {
+        m->msg.entries_count =
+            group_records(g, msg->prev.index, msg->entries_count, records);
+        for (uint32_t i = 0; i < m->msg.entries_count; i++) {
+            bytes += records[i].len;
+        }
+        w->entries_sent += m->msg.entries_count;
+        m->records = kv_mem_zalloc(bytes + 1);
+        m->entries = kv_mem_zalloc((m->msg.entries_count + 1) * sizeof *m->entries);
+        for (uint32_t i = 0; i < m->msg.entries_count; i++) {
+            memcpy(m->records + at, records[i].data, records[i].len);
+            assert_int_equal(
+                raft_record_decode(kv_bytes(m->records + at, records[i].len),
+                                   &m->entries[i]),
+                0);
+            assert_int_equal(m->entries[i].pos.index, msg->prev.index + 1 + i);
+            at += records[i].len;
+        }
+        m->msg.entries = m->entries;
+    }
+    if (msg->type == RAFT_MSG_SNAPSHOT) {
+        m->chunk = kv_mem_zalloc(msg->chunk.len + 1);
+        if (group_chunk(g, &msg->chunk, m->chunk) != 0) {
+            kv_mem_free(m->chunk);
+            kv_mem_free(m);
+            return;
+        }
+        m->msg.chunk.data = kv_bytes(m->chunk, msg->chunk.len);
+    }
+    if (w->tail == NULL) {
+        w->head = m;
+    } else {
+        w->tail->next = m;
+    }
+    w->tail = m;
+}
+
+raft_id peers_first_replica(const struct node *n, group_id group)
+{
+    (void)n;
+    (void)group;
+    return 0; /* Reads ask all. */
+}
+
+void peers_fetch_entry(struct node *n, struct group *g, raft_index index, uint64_t hash)
+{
+    (void)g;
+    fake_of(n)->fetch_asked++;
+    fake_of(n)->fetch_index = index;
+    fake_of(n)->fetch_hash = hash;
+}
+
+bool members_are_changing(const struct node *n, group_id group)
+{
+    (void)n;
+    (void)group;
+    return false;
+}
+
+uint64_t forming_cluster(const struct node *n)
+{
+    (void)n;
+    return 1;
+}
+
+void peers_forward_reply(struct node *n, const struct request_asker *to,
+                         struct kv_bytes tail, bool is_write)
+{
+    (void)is_write;
+    (void)to;
+    assert_true(tail.len > 0);
+    fake_of(n)->world->forwarded_replies++;
+}
+
+bool conn_reply_has_room(const struct node *n, const struct request *req)
+{
+    (void)n;
+    (void)req;
+    return true;
+}
+
+bool peers_forward_has_room(const struct node *n, const struct request_asker *to)
+{
+    (void)n;
+    (void)to;
+    return true;
+}
+
+struct buf *conn_reply_begin(struct node *n, const struct request *req)
+{
+    struct fake_node *f = fake_of(n);
+
+    buf_reset(&f->out);
+    f->out_method = req->rpc.method;
+    return &f->out;
+}
+
+static inline void fake_copy_text(char *out, size_t room, struct kv_bytes from)
+{
+    size_t len = KV_MIN(room - 1, from.len);
+
+    if (len > 0) {
+        memcpy(out, from.data, len);
+    }
+    out[len] = '\0';
+}
+
+/* req->conn is the ticket: the reply is kept under it. */
+void conn_reply_end(struct node *n, const struct request *req, int code)
+{
+    struct fake_node *f = fake_of(n);
+    struct fake_world *w = f->world;
+    struct fake_reply *out = &w->replies[req->conn % FAKE_TICKETS_MAX];
+    struct rpc_reply r;
+    struct rpc_item item;
+
+    if (w->quiet_replies) {
+        out->done = true;
+        out->error = code;
+        return;
+    }
+    assert_false(out->done); /* Exactly once. */
+    assert_int_equal(
+        rpc_reply_decode(&w->decoder, buf_bytes(&f->out), req->rpc.method, &r), 0);
+    assert_int_equal(r.msgid, req->rpc.msgid);
+    out->done = true;
+    out->error = r.error;
+    assert_int_equal(code, r.error);
+    fake_copy_text(out->text, sizeof out->text, r.error_text);
+    out->found = r.found;
+    out->deleted = r.deleted;
+    out->swapped = r.swapped;
+    out->more = r.more;
+    out->has_value = r.has_value;
+    out->number = r.number;
+    out->rev = r.rev;
+    out->w = r.w;
+    out->replicas = r.replicas;
+    out->ttl_ms = r.ttl_ms;
+    out->at = r.at;
+    out->value_len = r.value.len;
+    fake_copy_text(out->value, sizeof out->value, r.value);
+    out->items = r.items.count;
+    if (r.error == 0 && r.items.count > 0) {
+        rpc_reply_item_get(&r, 0, &item);
+        fake_copy_text(out->first_key, sizeof out->first_key, item.key);
+        rpc_reply_item_get(&r, r.items.count - 1, &item);
+        fake_copy_text(out->last_key, sizeof out->last_key, item.key);
+    }
+}
+
+#endif
