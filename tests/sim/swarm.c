@@ -6,6 +6,7 @@
 #include "tests/sim/cross.h"
 #include "tests/sim/flood.h"
 #include "tests/sim/kinds.h"
+#include "tests/sim/rings.h"
 
 static uint32_t draw(struct sim *s, uint32_t low, uint32_t high)
 {
@@ -207,6 +208,9 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
     w->f.rescue_ms = coin(s) ? draw(s, 1, 4000) : 0;
     if (w->nodes == 1 || w->f.ruin_every_ms != 0 || !peace_disks_are_whole(s)) {
         w->f.rescue_ms = 0;
+    }
+    if (fixed->kinds == 0 && fixed->clients == 0) {
+        pairs_swarm(s->seed, w);
     }
     w->replicas = KV_MIN(w->replicas, w->nodes);
     /* An even number of replicas is fine for Raft, but nobody runs it. */
