@@ -12,6 +12,10 @@
 #include "tests/sim/rescue.h"
 #include "tests/sim/workload.h"
 
+enum {
+    CLIENT_DEADLINE = 1, /* `arg` of EV_CLIENT_WAKE. */
+};
+
 static void wake_at(struct sim *s, struct sim_client *c, uint64_t at_us)
 {
     heap_push(s, (struct sim_event){
@@ -177,7 +181,10 @@ static void client_send(struct sim *s, struct sim_client *c, uint64_t at,
     c->busy = true;
     c->deadline_us = s->now_us + 7000000;
     s->counts.ops++;
-    wake_at(s, c, c->deadline_us);
+    heap_push(s, (struct sim_event){.at_us = c->deadline_us,
+                                    .kind = EV_CLIENT_WAKE,
+                                    .node = c->number,
+                                    .arg = CLIENT_DEADLINE});
 }
 
 static void client_begin(struct sim *s, struct sim_client *c)
@@ -315,7 +322,10 @@ void client_event(struct sim *s, struct sim_event *ev)
 
     switch (ev->kind) {
     case EV_CLIENT_WAKE:
-        if (!c->busy && (!s->healed || s->now_us < s->end_us)) {
+        /* The deadline of a request that is over begins one more, so the load grows.
+         * Not beside transactions over groups: those seeds are dear enough. */
+        if (!c->busy && (ev->arg != CLIENT_DEADLINE || s->crossers == NULL) &&
+            (!s->healed || s->now_us < s->end_us)) {
             client_begin(s, c);
         } else if (c->busy && s->now_us >= c->deadline_us) {
             client_drop_conn(s, c, true);

@@ -18,6 +18,8 @@
 enum {
     CROSS_BEAT_US = 8000, /* How long a beat lasts. */
     CROSS_SINGLE_ONE_IN = 6,
+    CROSS_KEYS_MIN = 6,
+    CROSS_OPS_PER_S_MAX = 100,
     CROSS_OPS_MAX = CROSS_LEGS_MAX + 3 + CROSS_ACCOUNTS,
     CROSS_COMPARES_MAX = 2,
     CROSS_SHARED_MAX = 3,
@@ -63,6 +65,11 @@ void cross_swarm(struct sim *s, const struct sim_swarm *fixed)
 
     if ((w->kinds & 1u << KINDS_cross) == 0) {
         return;
+    }
+    /* Many unknown outcomes on one key take the search for an order minutes. */
+    w->keys = fixed->keys != 0 ? w->keys : KV_MAX(w->keys, (uint32_t)CROSS_KEYS_MIN);
+    if (fixed->ops_per_s == 0) {
+        w->ops_per_s = KV_MIN(w->ops_per_s, (uint32_t)CROSS_OPS_PER_S_MAX);
     }
     if (faults_draw_between(s, 1, CROSS_SINGLE_ONE_IN) != 1) {
         w->f.ambush_ms = faults_coin(s) ? faults_draw_between(s, 300, 2000) : 0;

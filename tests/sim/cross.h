@@ -38,7 +38,7 @@ struct crossers {
 
 extern const struct client_kind kind_cross_lists, kind_cross_redis;
 
-/* Draws the faults of ambush.h. */
+/* Draws the faults of ambush.h, and bounds the load on a shared key. */
 void cross_swarm(struct sim *s, const struct sim_swarm *fixed);
 /* Nothing happens in a seed without these clients. */
 void cross_open(struct sim *s);
