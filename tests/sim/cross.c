@@ -71,9 +71,9 @@ void cross_swarm(struct sim *s, const struct sim_swarm *fixed)
     if (fixed->ops_per_s == 0) {
         w->ops_per_s = KV_MIN(w->ops_per_s, (uint32_t)CROSS_OPS_PER_S_MAX);
     }
-    /* Guests cut the certificates of nodes: that is more than a crash. */
+    /* More than a crash: guests cut certificates of nodes, backups hold writes. */
     if (faults_draw_between(s, 1, CROSS_SINGLE_ONE_IN) != 1 ||
-        (w->kinds & 1u << KINDS_guests) != 0) {
+        (w->kinds & (1u << KINDS_guests | 1u << KINDS_backup)) != 0) {
         w->f.ambush_ms = faults_coin(s) ? faults_draw_between(s, 300, 2000) : 0;
         return;
     }
