@@ -33,7 +33,7 @@ struct ambush {
     uint8_t prepare[AMBUSH_PART_BYTES], end[PART_HEAD_BYTES];
 };
 
-/* This node is the first to have applied a PREPARE that locks, or an END that unlocks. */
+/* This node is the first to apply a PREPARE that locks, or an END that unlocks. */
 void ambush_prepared(struct sim *s, struct ambush *a, uint32_t node, uint32_t group,
                      struct kv_bytes part);
 void ambush_ended(struct ambush *a, uint32_t group, struct kv_bytes part);

@@ -1,8 +1,8 @@
 /* tests/sim/cross.c - a bank over all groups, and transactions over the shared keys.
  *
- * An account that is not there holds nothing, so the sum is 0 from the start. Both lists
- * of a transfer move money. Beside it stand what makes it hard: compares, an incr that
- * fails, keys that end within milliseconds, a fence, w.
+ * An account that is not there holds nothing, so the sum is 0 from the start. Both
+ * lists of a transfer move money. Beside it stands what makes it hard: compares, an
+ * incr that fails, keys that end within milliseconds, a fence, w.
  */
 #include "tests/sim/cross.h"
 
@@ -477,7 +477,7 @@ static bool cross_choose(struct sim *s, struct sim_client *c, struct buf *b)
 
 /* ---- answers ---- */
 
-/* Other clients fill the shared counters. A group may have fewer replicas by now than w. */
+/* Others fill the shared counters; a group may have fewer replicas than w by now. */
 static bool was_asked_for(const struct crosser *k, int error)
 {
     return (error == KV_EOVERFLOW &&

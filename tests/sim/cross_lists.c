@@ -5,8 +5,8 @@
  *   one value       get, or a compare with     put, behind a compare with what was
  *                   what was seen last         seen last
  *
- * A transaction of one operation may go as kv.get, kv.range, kv.add, kv.cas or GET: such
- * reads, one behind the other, must not see half of a transaction either.
+ * A transaction of one operation may go as kv.get, kv.range, kv.add, kv.cas or GET:
+ * such reads, one behind the other, must not see half of a transaction either.
  */
 #include <stdio.h>
 

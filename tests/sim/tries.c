@@ -1,4 +1,4 @@
-/* tests/sim/tries.c - what became of each try and part; who waits for whom, how long. */
+/* tests/sim/tries.c - what became of each try and part; who waits, and how long. */
 #include "tests/sim/tries.h"
 
 #include <inttypes.h>

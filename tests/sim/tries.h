@@ -1,8 +1,8 @@
-/* tests/sim/tries.h - the tries of transactions over groups, as all replicas apply them.
+/* tests/sim/tries.h - the tries of transactions over groups, on all replicas.
  *
  *   36  A try is decided once at most, while all its parts are prepared. A part ends
- *       once, with the list of the decision that names it, else with none. Until then no
- *       key that it names changes. Each replica does what the first one did.
+ *       once, with the list of the decision that names it, else with none. Until then
+ *       no key that it names changes. Each replica does what the first one did.
  *   37  Who holds locks does not wait for an older one.
  *   38  Where nodes crash one at a time and nothing else goes wrong, a part is prepared
  *       for 200 ms at most, beside the time in which a group has no leader.
