@@ -46,8 +46,8 @@ bool rings_are_gone(struct sim *s, const struct rings *r, const struct peace *p)
 /* ---- pairs.c: lockers who take two locks in any order ---- */
 
 extern const struct client_kind kind_pairs;
-/* One seed in 32 has only them, and no fault but a rare clog: most faults end a deadlock
- * before meta has looked twice. */
+/* One seed in 32 has only them, and no fault but a rare clog: most faults end a
+ * deadlock before meta has looked twice. */
 void pairs_swarm(uint64_t seed, struct sim_swarm *w);
 /* Makes the client one of them. */
 void pairs_join(struct sim_client *c);
