@@ -173,6 +173,15 @@ static struct reply_result reply_of(const struct group *g, const struct apply_re
     };
 }
 
+/* Clients name a transaction by its first key, which need not be the one. */
+static void reply_not_a_number(struct request *req)
+{
+    reply_error(req, KV_EBADREQUEST,
+                "%s is not a decimal 64-bit integer; nothing was changed",
+                req->txn.len > 0 ? "an incr of the transaction meets a value that"
+                                 : "the key's value");
+}
+
 static void reply_done(struct group *g, struct done *d)
 {
     const struct apply_result *r = &d->result;
@@ -206,9 +215,7 @@ static void reply_done(struct group *g, struct done *d)
         reply_too_large(d->req);
         return;
     case KV_EBADREQUEST:
-        reply_error(
-            d->req, r->code,
-            "the key's value is not a decimal 64-bit integer; nothing was changed");
+        reply_not_a_number(d->req);
         return;
     case KV_EEXIST:
     case KV_ESESSION:

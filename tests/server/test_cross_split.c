@@ -141,8 +141,9 @@ static void a_failure_in_any_group_changes_none(void **state)
 {
     (void)state;
     assert_txn(1, "put A2 x put B2 x", "then ok ok");
-    assert_has(run(3, txn("del A1 del B1 incr B2 1")), "BAD_REQUEST");
-    assert_has(run(3, txn("del A1 del B1 incr A2 1")), "BAD_REQUEST");
+    assert_has(run(3, txn("del A1 del B1 incr B2 1")), "BAD_REQUEST an incr of the");
+    assert_has(run(3, txn("del A1 del B1 incr A2 1")), "BAD_REQUEST an incr of the");
+    assert_has(run(3, txn("del A1 incr A2 1")), "BAD_REQUEST an incr of the");
     assert_has(run(3, txn("del A1 incr B1 9223372036854775807")), "OVERFLOW");
     assert_txn(3, "get A1 get B1 else incr B2 1", "then 100 50");
 }
