@@ -147,7 +147,12 @@ void group_submit(struct group *g, struct request *req)
         return;
     }
     if (req->is_cross && !group_held_refuses(g, req)) {
-        cross_submit(g->node, req);
+        if (reply_has_room(req)) {
+            cross_submit(g->node, req);
+        } else {
+            write_refuse(g, req, KV_EBUSY,
+                         "too many answers were not read yet; read them and try again");
+        }
         return;
     }
     if (group_fence_doubts(g, req)) {

@@ -130,12 +130,8 @@ static void end_take(struct share *s, const struct rpc_reply *reply)
     struct cross *x = s->cross;
 
     s->is_told = true;
-    x->replicas =
-        x->replicas == 0 ? reply->replicas : KV_MIN(x->replicas, reply->replicas);
-    if (s != x->shares) {
-        s->at = reply->at;
-    }
-    if (s != x->shares && x->req != NULL && txn_rule_has_work(&s->member, x->list)) {
+    s->at = reply->at;
+    if (x->req != NULL) {
         cross_results_take(s, reply);
     }
 }
@@ -148,6 +144,10 @@ static void answer_take(struct share *s, const struct rpc_reply *reply)
         end_take(s, reply);
         return;
     }
+    if (x->phase == CROSS_COUNT) {
+        x->replicas = KV_MIN(x->replicas, reply->replicas);
+        return;
+    }
     s->at = reply->at;
     s->holds = reply->succeeded;
     if (x->phase == CROSS_PREPARE) {
@@ -158,9 +158,11 @@ static void answer_take(struct share *s, const struct rpc_reply *reply)
         x->succeeded = reply->succeeded;
         x->is_repeated = reply->repeated;
         x->rev = reply->rev;
+    } else if (x->phase == CROSS_READ) { /* What is too much is not kept. */
+        txn_sum_add(&x->sum, &s->vote.sums[0]);
     }
     if ((x->phase == CROSS_DECIDE || x->phase == CROSS_READ) && !x->is_repeated &&
-        s->vote.word == VOTE_DONE) {
+        s->vote.word == VOTE_DONE && x->sum.code == 0) {
         cross_results_take(s, reply);
     }
 }
@@ -357,6 +359,7 @@ static void try_begin(struct cross *x)
     x->id.number = ++n->crosses->number;
     x->waited_ms = (uint32_t)(n->now_ms - x->begin_ms);
     x->is_lost = false;
+    x->sum = (struct txn_sum){0};
     for (uint32_t i = 0; i < x->shares_count; i++) {
         x->shares[i].has_vote = false;
         x->shares[i].vote.word = VOTE_DONE;
@@ -397,17 +400,14 @@ static void looks_came(struct cross *x)
 
 static void reads_came(struct cross *x)
 {
-    struct txn_sum sum = {0};
-
     for (uint32_t i = 0; i < x->shares_count; i++) {
         if (x->shares[i].vote.word != VOTE_DONE) {
             try_begin(x);
             return;
         }
-        txn_sum_add(&sum, &x->shares[i].vote.sums[0]);
     }
     x->rev = x->shares[0].at.rev;
-    if (sum.code != 0) {
+    if (x->sum.code != 0) {
         cross_refuse_too_large(request_take(x));
     } else {
         cross_answer(x);
@@ -468,6 +468,27 @@ static void votes_came(struct cross *x)
     }
 }
 
+/* Option w: an END that finds nothing, in each group. An entry that w replicas hold has
+ * all before it there. It comes last, so that no lock and no decision waits for it. */
+static void ask_replicas(struct cross *x)
+{
+    x->replicas = UINT32_MAX;
+    step_begin(x, CROSS_COUNT);
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        share_ask(&x->shares[i], RPC_TXN_END, &(struct part){.id = x->id},
+                  RPC_OPT_BIT(RPC_OPT_w), x->req->deadline_ms);
+    }
+    step_end(x);
+}
+
+static void replicas_came(struct cross *x)
+{
+    x->replicas =
+        x->failed == NULL ? x->replicas : 1; /* No more is known of a group. */
+    cross_answer(x);
+    cross_end(x);
+}
+
 static void tell_finish(struct cross *x)
 {
     struct group *g = group_of(x);
@@ -478,6 +499,10 @@ static void tell_finish(struct cross *x)
     }
     if (has_row && g != NULL) {
         group_cross_told(g, &x->id);
+    }
+    if (x->req != NULL && x->req->rpc.options.w > 0) {
+        ask_replicas(x);
+        return;
     }
     if (x->req != NULL) {
         cross_answer(x);
@@ -495,8 +520,7 @@ static struct share *share_untold(struct cross *x)
     return NULL;
 }
 
-/* Asks those that have not heard it. With option w all are asked, the first group too:
- * an entry that w replicas hold has all before it there. */
+/* Asks those that have not heard it. */
 static void tell(struct cross *x)
 {
     const struct share *untold = share_untold(x);
@@ -527,11 +551,10 @@ static void tell(struct cross *x)
     step_begin(x, CROSS_TELL);
     for (uint32_t i = 0; i < x->shares_count; i++) {
         struct share *s = &x->shares[i];
-        struct part p = {.id = x->id, .rev = s->member.rev};
+        struct part p = {.id = x->id, .rev = s->member.rev, .list = x->list};
 
-        p.list = i > 0 && txn_rule_has_work(&s->member, x->list) ? x->list : p.list;
         if (!s->is_told) {
-            share_ask(s, RPC_TXN_END, &p, RPC_OPT_BIT(RPC_OPT_w),
+            share_ask(s, RPC_TXN_END, &p, 0,
                       x->req != NULL ? x->req->deadline_ms
                                      : n->now_ms + CROSS_END_DEADLINE_MS);
         }
@@ -570,7 +593,7 @@ static void decision_came(struct cross *x)
     x->list = x->is_repeated ? RPC_TXN_COMPARES
               : x->succeeded ? RPC_TXN_THEN
                              : RPC_TXN_ELSE;
-    for (uint32_t i = 0; i < x->shares_count && x->req->rpc.options.w == 0; i++) {
+    for (uint32_t i = 0; i < x->shares_count; i++) {
         struct share *s = &x->shares[i];
 
         s->is_told = s == own || !txn_rule_has_work(&s->member, x->list);
@@ -610,6 +633,9 @@ static void step(struct cross *x)
         return;
     case CROSS_TELL:
         tell(x);
+        return;
+    case CROSS_COUNT:
+        replicas_came(x);
         return;
     }
 }

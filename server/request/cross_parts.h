@@ -31,6 +31,7 @@ enum cross_phase {
     CROSS_PREPARE,
     CROSS_DECIDE,
     CROSS_TELL,
+    CROSS_COUNT, /* Option w: the replicas that hold it. */
 };
 
 struct cross {
@@ -55,6 +56,7 @@ struct cross {
     bool is_lost; /* Results are missing. */
     uint64_t rev;
     uint32_t replicas;
+    struct txn_sum sum;               /* What a read has read so far. */
     struct rpc_txn_result *results;   /* In the request's arena. */
     char text[KV_ERROR_TEXT_MAX + 1]; /* Of the error of `failed`. */
     struct share *failed;             /* The one whose error counts; NULL: none. */

@@ -5,7 +5,7 @@
  *   meta                          asks a's group ^   ^ and b's
  *
  * One round of meta shows that as a ring, if its second question is late. So the two
- * peek at when the next round is, and in seeds with clogs they hold it up. Each also
+ * peek at when the next round is, and in seeds with clogs they hold it up. Each
  * leaves a bystander in the other's queue, so that meta keeps asking both groups.
  * Nothing else is given back: it ends by its lease.
  *
