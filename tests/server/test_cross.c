@@ -184,6 +184,22 @@ static void w_counts_in_every_group(void **state)
     assert_int_equal(last.reply.replicas, 3);
 }
 
+static void no_decision_waits_for_w(void **state)
+{
+    struct net *net = *state;
+    struct rpc_request q = within(4000, txn("incr A1 1 incr B1 1"));
+    struct net_client *c;
+
+    OPTION(q, w, 3);
+    net_hang(net, 3, true);
+    c = begin(1, q);
+    assert_waits(c, 2000);
+    assert_int_equal(stats(1, "A").txn_decisions, 0);
+    assert_ends(c, "then 101 51");
+    assert_int_equal(last.reply.replicas, 2);
+    net_hang(net, 3, false);
+}
+
 static void a_copy_is_answered_when_all_parts_have_ended(void **state)
 {
     struct rpc_request q = once("x", txn(ADD));
@@ -348,6 +364,7 @@ REDIS_TESTS_MAIN(CROSS_TEST(the_younger_steps_back_and_holds_nothing),
                  CROSS_TEST(a_silent_group_ties_up_no_other),
                  CROSS_TEST(a_deadline_behind_the_decision_does_not_stop_it),
                  CROSS_TEST(w_counts_in_every_group),
+                 CROSS_TEST(no_decision_waits_for_w),
                  CROSS_TEST(a_copy_is_answered_when_all_parts_have_ended),
                  CROSS_TEST(a_copy_of_what_failed_fails_too),
                  CROSS_TEST(a_copy_is_not_fenced), CROSS_TEST(a_trace_goes_along),
