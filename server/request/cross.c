@@ -664,7 +664,8 @@ static const struct cross *cross_find(const struct node *n, const struct try_id 
 {
     const struct cross *x = n->crosses == NULL ? NULL : n->crosses->all;
 
-    while (x != NULL && !try_id_equal(&x->id, id)) {
+    /* One that counts replicas does nothing for its decision any more. */
+    while (x != NULL && (!try_id_equal(&x->id, id) || x->phase == CROSS_COUNT)) {
         x = x->next;
     }
     return x;

@@ -20,6 +20,8 @@ enum {
     FILL_HOT_KEYS = 2, /* These change, and are filled, as fast as it goes. */
     FILL_KEPT = 16,    /* Writes of a key that are remembered. */
     FILL_SLOW_MS = 6000,
+    FILL_SEEDS = 64,
+    FILL_TRANSFER_EVERY_MS = 300,
 };
 
 /* A write at `rev`; of a fill, `since` is the revision of its get, else the same. */
@@ -249,6 +251,16 @@ static void fill_open(struct sim *s, struct sim_client *c)
     (void)s;
     c->own = kv_mem_zalloc(sizeof(struct filler));
     KV_ASSERT(c->own != NULL);
+}
+
+void fill_swarm(uint64_t seed, struct sim_swarm *w)
+{
+    if (seed % FILL_SEEDS == FILL_SEEDS / 4) {
+        w->kinds = 1u << KINDS_fill;
+        w->nodes = w->replicas = 3;
+        w->groups = 1;
+        w->f = (struct sim_strengths){.transfer_every_ms = FILL_TRANSFER_EVERY_MS};
+    }
 }
 
 const struct client_kind kind_fill = {

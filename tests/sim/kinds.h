@@ -96,4 +96,7 @@ bool kinds_are_over(struct sim *s, struct peace *p);
 /* Calls `check` of all clients. */
 void kinds_check(struct sim *s, const struct peace *p);
 
+/* One seed in 64 has only fillers, and leaders that come back within a token's time. */
+void fill_swarm(uint64_t seed, struct sim_swarm *w);
+
 #endif

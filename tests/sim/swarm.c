@@ -211,6 +211,7 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
     }
     if (fixed->kinds == 0 && fixed->clients == 0) {
         pairs_swarm(s->seed, w);
+        fill_swarm(s->seed, w);
     }
     w->replicas = KV_MIN(w->replicas, w->nodes);
     /* An even number of replicas is fine for Raft, but nobody runs it. */
