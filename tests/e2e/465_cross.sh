@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/460_cross.sh - transactions over groups, as users see them.
+# tests/e2e/465_cross.sh - transactions over groups, as users see them.
 . "$(dirname "$0")/lib.sh"
 plan 37
 
