@@ -185,7 +185,7 @@ static void numbered_keys_have_the_order_of_their_transactions(void **state)
     char first[100];
 
     (void)state;
-    (void)snprintf(first, sizeof first, "%s", run(1, txn("incr A1 0 add Bq x")));
+    (void)snprintf(first, sizeof first, "%.99s", run(1, txn("incr A1 0 add Bq x")));
     assert_has(first, key("Bq"));
     assert_true(strcmp(run(1, txn("incr A1 0 add Bq y")), first) > 0);
     assert_txn(3, "range Bq Br", "then [2]");
