@@ -26,8 +26,8 @@ enum {
 
 void group_cross_reply(struct group *g, struct request *req, enum vote_word word)
 {
-    reply_result(
-        req, &(struct reply_result){.at = group_at(g, group_rev(g)), .vote = {word}});
+    reply_result(req, &(struct reply_result){.at = group_at(g, group_rev(g)),
+                                             .vote.word = word});
 }
 
 static void unreadable(struct group *g, struct request *req, int rc)
