@@ -299,6 +299,21 @@ static bool has_up_to(const struct sim *s, uint32_t replica, uint32_t group,
            head.last.pos.index >= index;
 }
 
+/* A disk may be gone before any map says so: no leader can know that. */
+static bool is_still_wanted(const struct sim *s, uint32_t group, uint32_t replica)
+{
+    const struct map *map = disks_newest_map(s);
+    const struct map_group *g =
+        map == NULL ? NULL : map_group_find(map, (uint16_t)group);
+
+    for (uint32_t i = 0; g != NULL && i < g->replicas_count; i++) {
+        if (g->replicas[i].replica == replica) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void disks_config(struct sim *s, const struct judge_view *v,
                   const struct raft_config *before)
 {
@@ -311,7 +326,8 @@ void disks_config(struct sim *s, const struct judge_view *v,
             continue;
         }
         if (!raft_quorum_member(before, id) && s->number_given[id] &&
-            disks_node(s, id) == 0 && judge_was_member(&s->judge, v->group, id)) {
+            disks_node(s, id) == 0 && judge_was_member(&s->judge, v->group, id) &&
+            !is_still_wanted(s, v->group, id)) {
             judge_fail(&s->judge, JUDGE_REMOVED,
                        "group %u: leader %u brings back replica %u, whose disk was "
                        "replaced",

@@ -526,10 +526,7 @@ void judge_bounds(struct judge *j, uint32_t node, uint32_t group,
 
 static void remember(struct judge_last *p, const struct judge_view *v)
 {
-    if (p->life != v->life || p->config_index != v->config_index ||
-        p->config.voters_count == 0) {
-        p->config = *v->config;
-    }
+    p->config = *v->config; /* One step may put another one at the same index. */
     p->life = v->life;
     p->role = v->st.role;
     p->term = v->st.term;
