@@ -381,9 +381,10 @@ void tries_event(struct sim *s)
 
 bool tries_can_all_end(const struct sim *s, const struct peace *p)
 {
+    bool has_any = s->tries != NULL || (s->swarm.kinds & 1u << KINDS_backup) != 0;
     bool can = true;
 
-    for (uint32_t group = 1; s->tries != NULL && group <= s->swarm.groups; group++) {
+    for (uint32_t group = 1; has_any && group <= s->swarm.groups; group++) {
         can = can && peace_lives(s, p, group);
     }
     return can;
