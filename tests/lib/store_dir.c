@@ -206,6 +206,15 @@ static bool is_allowed(const char *name)
     return regexec(&re, name, 0, NULL, 0) == 0;
 }
 
+/* The store wanted to delete it, and a fault refused that. */
+static bool is_undeleted(DIR *d, const char *name)
+{
+    struct stat st;
+
+    return fstatat(dirfd(d), name, &st, 0) == 0 &&
+           (st.st_mode & 07777) == FAULT_IO_UNDELETED;
+}
+
 const char *store_dir_stray(const char *path)
 {
     static const char *const folders[] = {"", "log/", "state/", "snap/", "audit/"};
@@ -223,7 +232,9 @@ const char *store_dir_stray(const char *path)
         while (d != NULL && !found && (entry = readdir(d)) != NULL) {
             snprintf(name, sizeof name, "%s%s", folders[i], entry->d_name);
             journals += strstr(name, ".journal") != NULL;
-            found = (entry->d_type != DT_DIR && !is_allowed(name)) || journals > 1;
+            found = (entry->d_type != DT_DIR && !is_allowed(name) &&
+                     !is_undeleted(d, entry->d_name)) ||
+                    journals > 1;
         }
         if (d != NULL) {
             (void)closedir(d);
