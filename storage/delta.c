@@ -2,6 +2,7 @@
 #include "storage/delta.h"
 
 #include "raft/base/err.h"
+#include "raft/base/fetch.h"
 #include "storage/row.h"
 
 enum {
@@ -9,6 +10,7 @@ enum {
     DELTA_HEIGHT_MAX = 12, /* 16^12 rows: more than memory holds. */
     DELTA_PREFIX_MAX = 47, /* Bytes that the rows of a node share, at most noted. */
     DELTA_BLOCK_BYTES = 64 * 1024,
+    DELTA_FETCH_BYTES = 256, /* Behind a key, where its first value lies. */
     DELTA_DOUBLE_BYTES_MAX =
         64 * 1024, /* Smaller values that grow get twice the room. */
 };
@@ -116,6 +118,7 @@ static uint32_t node_search(const struct delta_node *node, const struct needle *
 
         if (want == have) {
             r = &node->rows[middle]->row;
+            kv_fetch(r, sizeof(struct delta_row) + n->key.len + DELTA_FETCH_BYTES);
             order = row_compare(n->kind, n->key, r->kind, r->key);
         }
         if (order == 0) {
@@ -129,6 +132,13 @@ static uint32_t node_search(const struct delta_node *node, const struct needle *
         }
     }
     return low;
+}
+
+/* A search looks at a few places of a node, each known only by the one before. */
+static struct delta_node *node_fetch(struct delta_node *node)
+{
+    kv_fetch(node, sizeof *node);
+    return node;
 }
 
 /* The child under which the needle belongs. */
@@ -188,7 +198,7 @@ const struct delta_row *delta_find(const struct delta *d, uint8_t kind,
         return NULL;
     }
     while (!node->is_leaf) {
-        node = node->child[node_child(node, &n)];
+        node = node_fetch(node->child[node_child(node, &n)]);
     }
     at = node_search(node, &n, 0, &equal);
     return equal ? node->rows[at] : NULL;

@@ -5,6 +5,7 @@
 #include "server/node_parts.h"
 #include "server/request/conn.h"
 #include "server/request/reply.h"
+#include "raft/base/fetch.h"
 
 enum {
     GUEST_OUTSIDE_SHARE =
@@ -391,6 +392,11 @@ bool guest_is_outside(const struct guest *g)
            ((g->state == GUEST_REFUSED && !KV_BUG(g->door->node->config, K138)) ||
             (g->state == GUEST_STRANGER &&
              g->door->node->config.door == RPC_DOOR_LOCKED));
+}
+
+void guest_fetch(const struct guest *g)
+{
+    kv_fetch(g, sizeof *g);
 }
 
 bool guest_waits(const struct guest *g)

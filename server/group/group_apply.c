@@ -10,6 +10,7 @@
 #include "server/redis/redis.h"
 #include "server/watch/watch.h"
 #include "storage/failpoint.h"
+#include "raft/base/fetch.h"
 
 /* ---- reading records: the tail, or a stretch of the log read ahead ---- */
 
@@ -47,6 +48,7 @@ static int record_of(struct group *g, raft_index index, struct kv_bytes *out)
 
     if (log_tail_has(&g->tail, index)) {
         *out = log_tail_get(&g->tail, index);
+        kv_fetch(out->data, 2 * out->len); /* The next one lies behind it. */
         return 0;
     }
     if (g->ahead_count == 0 || index < g->ahead_begin ||

@@ -123,6 +123,7 @@ void group_read_confirmed(struct group *g, const struct raft_read *read)
         b->confirmed = true;
         b->index = read->index;
         for (struct request *req = b->requests.head; req != NULL; req = req->next) {
+            request_fetch(req);
             stages_enter(req, TRACE_APPLY, node_recent_us(g->node));
         }
     }

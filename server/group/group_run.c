@@ -256,6 +256,7 @@ void group_run_serve(struct group *g, struct request *req, struct reply_result *
     struct run_result result;
     int rc = n->run == NULL ? run_new(&n->run) : 0;
 
+    request_fetch_rest(req);
     if (!req->is_part && !apply_owns(&g->apply, req->slot)) {
         group_reroute(g, req, true);
         return;

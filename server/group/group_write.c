@@ -272,6 +272,7 @@ struct request *group_write_take(struct group *g, raft_index index)
     *ring_slot(g, index) = NULL;
     for (const struct request *req = chain; req != NULL; req = req->next) {
         KV_ASSERT(req->pos.index == index);
+        request_fetch_rest(req);
         g->proposed_count--;
     }
     if (index == g->ring_begin) {
@@ -286,6 +287,9 @@ void group_write_stage(struct group *g, raft_index after, raft_index upto,
     for (raft_index i = KV_MAX(g->ring_begin, after + 1);
          g->proposed_count > 0 && i <= upto && i < g->ring_end; i++) {
         for (struct request *req = *ring_slot(g, i); req != NULL; req = req->next) {
+            if (next == TRACE_APPLY) {
+                request_fetch(req);
+            }
             if (next == TRACE_APPLY && req->stages.now == TRACE_DISK) {
                 req->stages.now = TRACE_PEERS; /* They were enough without this disk. */
             }

@@ -2,6 +2,7 @@
 #include "server/request/request.h"
 
 #include "raft/base/err.h"
+#include "raft/base/fetch.h"
 
 enum {
     REQUEST_ARENA_BLOCK_BYTES =
@@ -9,6 +10,7 @@ enum {
     REQUEST_ARENA_BYTES_MAX =
         16 * 1024 * 1024, /* The largest range reply, with room. */
     REQUEST_SLAB_COUNT = 64,
+    REQUEST_OWNER_BYTES = 256, /* Of whoever gets the answer: so much is fetched. */
     /* Of one write: none starves, and passing takes time in proportion to writes. */
     REQUEST_PASSED_MAX = 64,
     REQUEST_MAGIC_FREE = 0x46524545,
@@ -127,6 +129,10 @@ void request_list_remove(struct request_list *l, struct request *req)
         l->tail = req->prev;
     } else {
         req->next->prev = req->prev;
+    }
+    if (req->prev == NULL && req->next != NULL) { /* Lists are worked off in order. */
+        request_fetch(req->next->next);
+        request_fetch_rest(req->next);
     }
     req->prev = NULL;
     req->next = NULL;
@@ -267,6 +273,7 @@ static struct pooled *pool_take(struct request_pool *p)
     }
     p->free = item->next_free;
     item->next_free = NULL;
+    kv_fetch(p->free, sizeof *item);
     return item;
 }
 
@@ -340,6 +347,17 @@ void request_free(struct request *req)
     p->bytes -= item->counted_bytes;
     arena_reset(&req->arena);
     pool_give(p, item);
+}
+
+void request_fetch(const struct request *req)
+{
+    kv_fetch(req, sizeof(struct pooled));
+}
+
+void request_fetch_rest(const struct request *req)
+{
+    kv_fetch(req->message.data, req->message.len);
+    kv_fetch(req->owner, REQUEST_OWNER_BYTES);
 }
 
 uint32_t request_pool_count(const struct request_pool *p)

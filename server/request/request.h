@@ -191,6 +191,10 @@ KV_MUST_CHECK int request_new_in(struct request_pool *p, enum lane lane,
 bool request_fits_lane(const struct request *req);
 /* Gives it back; reply.c only. Must be REQ_REPLIED and in no list. */
 void request_free(struct request *req);
+/* It has its turn soon (raft/base/fetch.h): the request itself, which may be NULL; and
+ * later, when that has come, what it points to. */
+void request_fetch(const struct request *req);
+void request_fetch_rest(const struct request *req);
 /* Requests in use. */
 uint32_t request_pool_count(const struct request_pool *p);
 /* Bytes of the budget that they hold. */
