@@ -7,6 +7,7 @@
  * no buffers and only says which connections are readable.
  */
 #include "client/client.h"
+#include "raft/base/fetch.h"
 
 #include <errno.h>
 
@@ -146,6 +147,10 @@ static void conns_read(struct kv_io *io)
     for (uint32_t i = 0; i < count; i++) {
         int32_t result = io->ring.results[i];
 
+        if (i + 1 < count) {
+            kv_fetch(conns[i + 1]->sent.next, sizeof(struct kv_call)); /* The oldest. */
+            tls_fetch(conns[i + 1]->tls);
+        }
         if (result != -EAGAIN && result != -EINTR) {
             kv_conn_read(conns[i], result == 0 ? UV_EOF : result);
         }

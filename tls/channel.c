@@ -2,7 +2,7 @@
  *
  * Our BIO reads from the piece that was received and writes into the caller's buffer;
  * OpenSSL's memory BIO would copy once more each way. OpenSSL does not read ahead, so
- * what follows the handshake stays with the caller.
+ * what follows the handshake stays with the caller. In TLS 1.3 that goes to records.h.
  */
 #include <stdio.h>
 
@@ -11,6 +11,7 @@
 
 #include "raft/base/arena.h"
 #include "raft/base/err.h"
+#include "raft/base/fetch.h"
 #include "tls/parts.h"
 
 /* Protocols (ALPN), each behind its length. A client that adds the second knows the
@@ -133,8 +134,72 @@ static int on_face(SSL *ssl, void *unused)
     return SSL_use_cert_and_key(ssl, face->cert, face->key, face->chain, 1);
 }
 
+/* ---- from the handshake to the records ---- */
+
+/* OpenSSL gives its secrets only as lines for a key log: "NAME RANDOM SECRET", in hex.
+ * One that cannot be read stays empty, and records_init() refuses it. */
+static void on_secret(const SSL *ssl, const char *line)
+{
+    static const char name[] = "_TRAFFIC_SECRET_0 "; /* Behind CLIENT or SERVER. */
+    struct tls *t = SSL_get_app_data(ssl);
+    bool is_ours = (line[0] == 'S') == (SSL_is_server(ssl) == 1);
+    struct records_secret *s = is_ours ? &t->terms.sending : &t->terms.receiving;
+
+    if (strstr(line, name) == line + strlen("CLIENT") &&
+        OPENSSL_hexstr2buf_ex(s->bytes, sizeof s->bytes, &s->len,
+                              strrchr(line, ' ') + 1, '\0') != 1) {
+        s->len = 0;
+    }
+}
+
+/* No record has gone either way under these secrets: there are no tickets. */
+static int records_begin(struct tls *t)
+{
+    const SSL_CIPHER *suite = SSL_get_current_cipher(t->ssl);
+    uint8_t shorter = SSL_SESSION_get_max_fragment_length(SSL_get_session(t->ssl));
+    const char *name = SSL_CIPHER_get_name(suite);
+    bool is_done;
+
+    t->terms.cipher = OBJ_nid2sn(SSL_CIPHER_get_cipher_nid(suite));
+    t->terms.digest =
+        OBJ_nid2sn(EVP_MD_get_type(SSL_CIPHER_get_handshake_digest(suite)));
+    t->terms.content_bytes_max = shorter >= TLSEXT_max_fragment_length_512 &&
+                                         shorter <= TLSEXT_max_fragment_length_4096
+                                     ? (uint32_t)RECORD_BYTES_MIN << (shorter - 1)
+                                     : RECORDS_CONTENT_BYTES_MAX;
+    t->terms.is_client = SSL_is_server(t->ssl) != 1;
+    is_done = records_init(&t->records, &t->terms);
+    OPENSSL_cleanse(&t->terms, sizeof t->terms);
+    SSL_free(t->ssl);
+    t->ssl = NULL;
+    if (!is_done) {
+        (void)snprintf(t->why, sizeof t->why,
+                       "no keys for %s: out of memory, or openssl.cnf forbids it",
+                       name);
+        ERR_clear_error();
+        t->error = KV_EDENIED;
+    }
+    return t->error;
+}
+
+/* Notes what a call of records.h has returned. */
+static int records_returned(struct tls *t, int rc)
+{
+    if (rc != 0) {
+        t->error = rc;
+        ERR_clear_error();
+    }
+    if (rc == KV_EDENIED) {
+        tls_trust_explain_alert(t);
+    }
+    return rc;
+}
+
+/* ---- life ---- */
+
 bool tls_channels_prepare(struct tls_context *c)
 {
+    SSL_CTX_set_keylog_callback(c->ssl, on_secret);
     SSL_CTX_set_cert_verify_callback(c->ssl, tls_trust_judge, NULL);
     SSL_CTX_set_alpn_select_cb(c->ssl, on_alpn, NULL);
     if (c->public_face.cert != NULL) {
@@ -146,8 +211,6 @@ bool tls_channels_prepare(struct tls_context *c)
            BIO_meth_set_write_ex(c->wire, wire_write) == 1 &&
            BIO_meth_set_ctrl(c->wire, wire_control) == 1;
 }
-
-/* ---- life ---- */
 
 static bool offer(struct tls *t, const char *protocols)
 {
@@ -235,6 +298,8 @@ void tls_free(struct tls *t)
         return;
     }
     SSL_free(t->ssl);
+    records_close(&t->records);
+    OPENSSL_cleanse(&t->terms, sizeof t->terms);
     X509_free(t->authority);
     tls_context_free(t->context);
     kv_mem_free(t);
@@ -270,13 +335,13 @@ static int call_failed(struct tls *t)
 
 int tls_shake(struct tls *t, struct kv_bytes *io_in, struct buf *out)
 {
-    size_t room =
-        SSL_is_server(t->ssl) == 1 ? TLS_SHAKE_BYTES_MAX - t->shaken_bytes : SIZE_MAX;
+    bool dials = t->role == TLS_IS_CLIENT || t->role == TLS_DIALS_NODE;
+    size_t room = dials ? SIZE_MAX : TLS_SHAKE_BYTES_MAX - t->shaken_bytes;
     size_t len = KV_MIN(io_in->len, room);
     struct kv_bytes piece = kv_bytes(io_in->data, len);
     int rc;
 
-    if (t->error != 0) {
+    if (t->error != 0 || t->ssl == NULL) {
         return t->error;
     }
     call_begin(t, &piece, out);
@@ -291,7 +356,12 @@ int tls_shake(struct tls *t, struct kv_bytes *io_in, struct buf *out)
                        TLS_SHAKE_BYTES_MAX);
         rc = t->error = KV_EDENIED;
     }
-    return rc;
+    return rc == 0 && SSL_version(t->ssl) == TLS1_3_VERSION ? records_begin(t) : rc;
+}
+
+void tls_fetch(const struct tls *t)
+{
+    kv_fetch(t, offsetof(struct tls, terms));
 }
 
 size_t tls_sealed_bytes(size_t len)
@@ -303,9 +373,13 @@ int tls_seal(struct tls *t, struct kv_bytes plain, struct buf *out)
 {
     size_t len;
 
+    tls_fetch(t);
     /* Who has said goodbye may still listen. */
     if (t->error != 0 && t->error != KV_ECLOSED) {
         return t->error;
+    }
+    if (t->ssl == NULL) {
+        return records_returned(t, records_seal(&t->records, plain, out));
     }
     call_begin(t, NULL, out);
     if (plain.len > 0 && SSL_write_ex(t->ssl, plain.data, plain.len, &len) != 1) {
@@ -315,12 +389,12 @@ int tls_seal(struct tls *t, struct kv_bytes plain, struct buf *out)
     return 0;
 }
 
-int tls_open(struct tls *t, struct kv_bytes *io_in, uint8_t *to, size_t room,
-             size_t *out_len, struct buf *out)
+/* TLS 1.2. Returns how many bytes it gave. */
+static size_t open_old(struct tls *t, struct kv_bytes *io_in, uint8_t *to, size_t room,
+                       struct buf *out)
 {
     size_t len = 0, more;
 
-    KV_ASSERT(room > 0);
     call_begin(t, io_in, out);
     while (t->error == 0 && len < room && (io_in->len > 0 || SSL_pending(t->ssl) > 0)) {
         if (SSL_read_ex(t->ssl, to + len, room - len, &more) == 1) {
@@ -330,14 +404,36 @@ int tls_open(struct tls *t, struct kv_bytes *io_in, uint8_t *to, size_t room,
         }
     }
     t->in = NULL;
+    return len;
+}
+
+int tls_open(struct tls *t, struct kv_bytes *io_in, uint8_t *to, size_t room,
+             size_t *out_len, struct buf *out)
+{
+    size_t len = 0;
+
+    KV_ASSERT(room > 0);
+    tls_fetch(t);
+    if (t->ssl != NULL) {
+        len = open_old(t, io_in, to, room, out);
+    } else if (t->error == 0) {
+        (void)records_returned(t,
+                               records_open(&t->records, io_in, to, room, &len, out));
+    }
     *out_len = len;
     return len > 0 ? 0 : t->error;
 }
 
 void tls_goodbye(struct tls *t, struct buf *out)
 {
-    if ((t->error != 0 && t->error != KV_ECLOSED) ||
-        SSL_is_init_finished(t->ssl) != 1 ||
+    if (t->error != 0 && t->error != KV_ECLOSED) {
+        return;
+    }
+    if (t->ssl == NULL) {
+        records_goodbye(&t->records, out);
+        return;
+    }
+    if (SSL_is_init_finished(t->ssl) != 1 ||
         (SSL_get_shutdown(t->ssl) & SSL_SENT_SHUTDOWN) != 0) {
         return;
     }

@@ -51,6 +51,8 @@ KV_MUST_CHECK int tls_seal(struct tls *t, struct kv_bytes plain, struct buf *out
 KV_MUST_CHECK int tls_open(struct tls *t, struct kv_bytes *io_in, uint8_t *to,
                            size_t room, size_t *out_len, struct buf *out);
 void tls_goodbye(struct tls *t, struct buf *out);
+/* It has its turn soon (raft/base/fetch.h). NULL is fine. */
+void tls_fetch(const struct tls *t);
 
 /* What a port without TLS answers to TLS_FIRST_BYTE: an alert. */
 struct kv_bytes tls_refusal(void);

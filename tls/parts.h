@@ -9,6 +9,7 @@
 
 #include "tls/cert.h"
 #include "tls/channel.h"
+#include "tls/records.h"
 
 enum {
     TLS_HOST_BYTES = 256,
@@ -39,9 +40,11 @@ struct tls_context {
 
 struct tls {
     struct tls_context *context;
-    SSL *ssl;
+    SSL *ssl; /* NULL behind a handshake of TLS 1.3: then `records` does the work. */
     enum tls_role role;
     int error; /* Once it is not 0, every call returns it. */
+    struct records records;
+    struct records_terms terms; /* Until then. */
 
     /* During a call: */
     struct kv_bytes *in;
@@ -64,5 +67,7 @@ KV_MUST_CHECK bool tls_channels_prepare(struct tls_context *c);
 int tls_trust_judge(X509_STORE_CTX *store, void *unused);
 /* Fills t->why from OpenSSL's errors, unless the judge has. */
 void tls_trust_explain(struct tls *t);
+/* The same from the alert that has ended t->records. */
+void tls_trust_explain_alert(struct tls *t);
 
 #endif

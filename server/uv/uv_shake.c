@@ -168,7 +168,7 @@ bool uv_shakes_make_room(struct uv_shakes *all, enum uv_sock_kind kind, uint32_t
 
 /* ---- records ---- */
 
-static void records_open(struct uv_sock *s, struct kv_bytes in)
+static void sealed_take(struct uv_sock *s, struct kv_bytes in)
 {
     struct uv_tls *t = &s->net->e->tls;
     size_t len = 1;
@@ -248,7 +248,7 @@ static void step(struct uv_shake *place)
     } else if (s->phase == UV_SOCK_SHAKING && uv_tls_admit(&s->net->e->tls, s->tls)) {
         progress_note(&s->net->e->shakes);
         admit(s);
-        records_open(s, in); /* A first request may have come with the last message. */
+        sealed_take(s, in); /* A first request may have come with the last message. */
     } else if (s->phase == UV_SOCK_SHAKING) {
         uv_sock_close(s);
     }
@@ -373,7 +373,7 @@ static void first_bytes_plain(struct uv_sock *s, struct kv_bytes bytes)
 void uv_shake_received(struct uv_sock *s, struct kv_bytes bytes)
 {
     if (s->phase == UV_SOCK_OPEN && s->tls != NULL) {
-        records_open(s, bytes);
+        sealed_take(s, bytes);
     } else if (s->phase == UV_SOCK_OPEN) {
         first_bytes_plain(s, bytes);
     } else if (s->phase == UV_SOCK_LISTENING) {

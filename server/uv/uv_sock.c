@@ -382,6 +382,9 @@ static void socks_read(struct uv_net *net, struct uv_sock *const *socks, uint32_
     for (uint32_t i = 0; i < count; i++) {
         int32_t result = net->ring.results[i];
 
+        if (i + 1 < count) {
+            tls_fetch(socks[i + 1]->tls);
+        }
         if (result == -EAGAIN || result == -EINTR) {
             continue;
         }
