@@ -11,6 +11,7 @@ enum {
     RESP_ARGS_MAX = 1024 * 1024,             /* More are not RESP, */
     RESP_BULK_BYTES_MAX = 512 * 1024 * 1024, /* and neither is this. */
     RESP_ARG_BYTES_MIN = 6,                  /* $0\r\n\r\n */
+    SHORT_DIGITS_MAX = 5,                    /* Such a number is within every limit. */
 };
 
 enum scan_state {
@@ -120,12 +121,47 @@ static int scan_byte(struct resp_scan *s, uint8_t byte)
     KV_UNREACHABLE();
 }
 
+/* A short count or length behind `type`, with its CR LF; 0: it is anything else. */
+static size_t short_number(struct kv_bytes in, uint8_t type, size_t *io_at)
+{
+    size_t at = *io_at + 1, number = 0;
+
+    if (at >= in.len || in.data[at - 1] != type || in.data[at] == '0') {
+        return 0;
+    }
+    for (size_t end = KV_MIN(at + SHORT_DIGITS_MAX, in.len);
+         at < end && in.data[at] >= '0' && in.data[at] <= '9'; at++) {
+        number = 10 * number + (size_t)(in.data[at] - '0');
+    }
+    *io_at = at + 2;
+    return at + 2 <= in.len && memcmp(in.data + at, "\r\n", 2) == 0 ? number : 0;
+}
+
+/* The length of an ordinary command that has come whole, as most do; else 0. */
+static size_t whole_bytes(struct kv_bytes in)
+{
+    size_t at = 0, count = short_number(in, '*', &at);
+
+    for (size_t i = 0; i < count; i++) {
+        size_t len = short_number(in, '$', &at);
+
+        at += len + 2;
+        if (len == 0 || at > in.len || memcmp(in.data + at - 2, "\r\n", 2) != 0) {
+            return 0;
+        }
+    }
+    return count > 0 && at <= KV_RESP_COMMAND_BYTES_MAX ? at : 0;
+}
+
 int resp_scan_feed(struct resp_scan *s, const uint8_t *data, size_t len,
                    size_t *out_used)
 {
-    size_t at = 0;
-    int rc = KV_EAGAIN;
+    size_t at = s->state == AT_BEGIN ? whole_bytes(kv_bytes(data, len)) : 0;
+    int rc = at > 0 ? 0 : KV_EAGAIN;
 
+    if (at > 0) {
+        *s = (struct resp_scan){.seen = (uint32_t)at};
+    }
     while (at < len && rc == KV_EAGAIN) {
         if (s->state == IN_BULK) {
             uint32_t take = (uint32_t)KV_MIN(len - at, (size_t)s->number);
@@ -243,12 +279,27 @@ bool resp_line_convert(struct kv_bytes line, struct buf *out)
 
 /* ---- arguments ---- */
 
+/* As resp_next(), for an item of this type; its head is most often a short number. */
+static bool split_next(struct kv_bytes *io, uint8_t type, struct resp_item *out)
+{
+    size_t at = 0, number = short_number(*io, type, &at);
+    size_t end = type == '$' ? at + number + 2 : at;
+
+    if (number == 0 || end > io->len) {
+        return resp_next(io, out) && (type == '*' || out->type == '$');
+    }
+    out->number = (int64_t)number;
+    out->text = kv_bytes(io->data + at, type == '$' ? number : 0);
+    *io = kv_bytes(io->data + end, io->len - end);
+    return true;
+}
+
 int resp_split(struct kv_bytes *io, struct arena *arena, struct resp_args *out)
 {
     struct resp_item item;
 
     *out = (struct resp_args){0};
-    if (io->len == 0 || io->data[0] != '*' || !resp_next(io, &item) ||
+    if (io->len == 0 || io->data[0] != '*' || !split_next(io, '*', &item) ||
         item.number > (int64_t)(io->len / RESP_ARG_BYTES_MIN)) {
         return KV_EPROTO;
     }
@@ -258,7 +309,7 @@ int resp_split(struct kv_bytes *io, struct arena *arena, struct resp_args *out)
         return KV_ENOMEM;
     }
     for (uint32_t i = 0; i < out->count; i++) {
-        if (!resp_next(io, &item) || item.type != '$') {
+        if (!split_next(io, '$', &item)) {
             return KV_EPROTO;
         }
         out->v[i] = item.text;

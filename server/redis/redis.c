@@ -1,6 +1,7 @@
 /* server/redis/redis.c - sessions: commands wait, and begin in the order they came. */
 #include "server/redis/redis_parts.h"
 
+#include "raft/base/fetch.h"
 #include "raft/base/portion.h"
 #include "rpc/slot.h"
 #include "server/door/audit.h"
@@ -135,6 +136,9 @@ void redis_free(struct redis *door)
         next = s->next;
         session_free(s);
     }
+    while (door->inputs_count > 0) {
+        buf_close(&door->inputs[--door->inputs_count]);
+    }
     redis_parts_free(door);
     redis_scripts_free(door);
     redis_places_free(door);
@@ -185,6 +189,19 @@ void redis_rest(struct buf *b)
 
 /* ---- input ---- */
 
+/* A session that has nothing waiting needs no buffer, and the next one finds it in the
+ * processor's cache. */
+static void input_give(struct redis_session *s)
+{
+    struct redis *door = s->door;
+
+    redis_rest(&s->in);
+    if (s->in.cap > 0 && door->inputs_count < REDIS_SPARE_INPUTS) {
+        door->inputs[door->inputs_count++] = s->in;
+        buf_init(&s->in, s->in.max);
+    }
+}
+
 static void record_add(struct redis_session *s, enum record kind, struct kv_bytes bytes)
 {
     uint8_t *p;
@@ -193,6 +210,9 @@ static void record_add(struct redis_session *s, enum record kind, struct kv_byte
         memmove(s->in.data, s->in.data + s->in_at, waiting_bytes(s));
         buf_rewind(&s->in, waiting_bytes(s));
         s->in_at = 0;
+    }
+    if (s->in.cap == 0 && s->door->inputs_count > 0) {
+        s->in = s->door->inputs[--s->door->inputs_count];
     }
     p = buf_reserve(&s->in, RECORD_HEAD_BYTES + bytes.len);
     if (p == NULL) {
@@ -215,6 +235,11 @@ static void record_last(struct redis_session *s, const char *why)
                text->error == 0 ? buf_bytes(text) : kv_bytes_str("-ERR\r\n"));
     redis_rest(text);
     s->is_deaf = true;
+}
+
+void redis_session_fetch(const struct redis_session *s)
+{
+    kv_fetch(s, offsetof(struct redis_session, written));
 }
 
 int redis_feed(struct redis_session *s, const uint8_t *data, size_t len,
@@ -316,7 +341,7 @@ static bool is_keyed(const struct run_command *command)
 static void unwrap(struct redis_call *c, uint32_t count)
 {
     c->a = (struct resp_args){c->a.v + count, c->a.count - count};
-    c->command = run_command_check(c->a, c->out);
+    c->command = run_command_check(run_command_find(c->a.v[0]), c->a, c->out);
     c->is_write = true;
 }
 
@@ -356,7 +381,8 @@ static void call(struct redis_call *c)
 {
     struct redis_session *s = c->s;
 
-    c->command = run_command_check(c->a, c->out);
+    c->command =
+        run_command_check(run_command_again(&s->door->last, c->a.v[0]), c->a, c->out);
     if (s->guest != NULL && !redis_admits(c)) {
         s->is_spoiled |= s->is_multi && !c->stays;
         if (!c->stays && c->command != NULL && strcmp(c->command->name, "exec") == 0) {
@@ -463,7 +489,7 @@ static void session_flush(struct redis_session *s)
     if (is_over) {
         s->door->in_bytes -= waiting_bytes(s);
         s->in_at = 0;
-        redis_rest(&s->in);
+        input_give(s);
     }
     if (!s->is_freed) {
         conn_resp_go_on(s->door->node, s->conn);

@@ -252,7 +252,8 @@ static void command_describe(struct resp_out out, const struct run_command *comm
 static void command_keys(struct redis_call *c)
 {
     struct resp_args a = {c->a.v + 2, c->a.count - 2};
-    const struct run_command *command = run_command_check(a, c->out);
+    const struct run_command *command =
+        run_command_check(run_command_find(a.v[0]), a, c->out);
     struct run_keys keys =
         command == NULL ? (struct run_keys){0} : run_command_keys(command, a);
 

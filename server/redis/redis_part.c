@@ -6,6 +6,7 @@
 #include "server/times.h"
 #include "server/stages.h"
 #include "server/request/busy.h"
+#include "raft/base/fetch.h"
 
 enum {
     PARTS_SPARE_MAX = 1024,
@@ -43,6 +44,8 @@ struct redis_part *redis_part_push(struct redis_session *s, enum redis_part_stat
     if (p != NULL) {
         door->spare = p->next;
         door->spare_count--;
+        kv_fetch(door->spare, sizeof *p);
+        kv_fetch(p->body.data, FETCH_LINE_BYTES);
     } else {
         p = kv_mem_zalloc(sizeof *p);
         if (p == NULL) {
@@ -217,6 +220,7 @@ static void drain(struct redis_session *s)
     while (s->head != NULL) {
         struct redis_part *p = s->head;
 
+        kv_fetch(p->next, sizeof *p);
         if (p->answer.len > PART_SMALL_BYTES && !has_room(s, true)) {
             return;
         }
@@ -394,6 +398,7 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
         kv_bytes(p->body.data + RUN_HEAD_BYTES, p->body.len - RUN_HEAD_BYTES);
     uint64_t now_us = node_recent_us(n); /* reply.c has just read it. */
 
+    redis_session_fetch(s);
     metrics_count(n->metrics, p->is_write ? RPC_REDIS_WRITE : RPC_REDIS_READ,
                   reply->error, now_us - KV_MIN(now_us, p->begin_us));
     stages_commands(n, p->is_write, count, now_us - KV_MIN(now_us, p->begin_us));
@@ -500,7 +505,7 @@ static void part_send(struct redis_part *p)
     req->run.is_own = p->is_own;
     req->owner = p;
     req->on_done = part_done;
-    p->begin_us = n->env->ops->now_us(n->env);
+    p->begin_us = node_recent_us(n);
     node_request(n, req);
 }
 

@@ -33,6 +33,7 @@ enum {
     REDIS_PART_BYTES_ENOUGH = 256 * 1024,
     REDIS_NAME_BYTES = 128,       /* Of a client or its library, with a NUL. */
     REDIS_SPARE_BYTES_MAX = 4096, /* Of a buffer that is kept when it is empty. */
+    REDIS_SPARE_INPUTS = 16,
 
     REDIS_SCRIPTS_MAX = 500, /* In the cache. */
     REDIS_SCRIPTS_BYTES_MAX = 8 * 1024 * 1024,
@@ -116,7 +117,6 @@ struct redis_session {
     bool is_3;
     uint8_t db;
     uint32_t max_age_ms; /* KVD LEVEL stale; 0: reads are linearizable. */
-    char name[REDIS_NAME_BYTES], library[REDIS_NAME_BYTES], version[REDIS_NAME_BYTES];
 
     /* Commands that have not begun: from `in_at` on, each u32 bytes, u8 kind, bytes. */
     struct resp_scan scan;
@@ -129,11 +129,8 @@ struct redis_session {
     struct redis_part *head, *tail;
     struct redis_part *open, *open_last; /* Not sent yet. */
     uint32_t parts, parked;
-    uint32_t window;                    /* Above REDIS_WINDOW_LEAST. */
-    size_t held_bytes;                  /* Answers in parts. */
-    uint64_t written[NODE_GROUP_WORDS]; /* Groups, for WAIT. */
-    int64_t joined_count;
-    struct buf joined, joined_error;
+    uint32_t window;   /* Above REDIS_WINDOW_LEAST. */
+    size_t held_bytes; /* Answers in parts. */
 
     /* The first command needs the cluster: it is called again with what was fetched. */
     bool is_waiting, has_fetched;
@@ -148,6 +145,12 @@ struct redis_session {
 
     struct names subscriptions;
     uint32_t subscribed[CHANNEL_KINDS];
+
+    /* From here on, what a GET does not look at. */
+    uint64_t written[NODE_GROUP_WORDS]; /* Groups, for WAIT. */
+    int64_t joined_count;
+    struct buf joined, joined_error;
+    char name[REDIS_NAME_BYTES], library[REDIS_NAME_BYTES], version[REDIS_NAME_BYTES];
 };
 
 /* What numbered writes to one group need. A lane has one under way at a time. */
@@ -167,10 +170,13 @@ struct redis {
     size_t turn_messages;        /* Bytes for subscribers in this turn. */
     size_t turn_work;            /* About bytes, in this turn. */
     uint64_t commands;
+    const struct run_command *last; /* For run_command_again(). */
     uint64_t seed;
     uint16_t slots[RUN_DATABASES + 1]; /* Of the databases, and of REDIS_OWN_PREFIX. */
     struct arena scratch;              /* Of the command at hand, */
     struct buf text;                   /* and what it answers. */
+    uint32_t inputs_count;
+    struct buf inputs[REDIS_SPARE_INPUTS]; /* Empty ones, for redis_session.in. */
 
     /* Numbered writes (server/run/run_receipt.c). */
     struct redis_part *spare;

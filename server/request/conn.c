@@ -13,6 +13,7 @@
 #include <stdio.h>
 
 #include "raft/base/err.h"
+#include "raft/base/fetch.h"
 #include "rpc/resp.h"
 #include "server/idmap.h"
 #include "server/admin/metrics.h"
@@ -613,10 +614,13 @@ void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len)
     struct conns *cs = n->conns;
     struct conn *c = idmap_find(&cs->table, id);
 
+    kv_fetch(c, sizeof *c);
     if (c == NULL || c->is_closing) {
         return;
     }
     KV_ASSERT(c->magic == CONN_MAGIC);
+    guest_fetch(c->guest);
+    redis_session_fetch(c->resp);
     cs->stats.bytes_in += len;
     if (!c->has_spoken && len > 0 && resp_begins(data[0])) {
         conn_rpc_keep_head(&c->rpc, kv_bytes(data, len));

@@ -167,7 +167,8 @@ static void carry_out(struct run *r, const struct run_command *c, struct resp_ar
 
 void run_call(struct run *r, struct resp_args a)
 {
-    const struct run_command *c = run_command_check(a, r->out);
+    const struct run_command *c =
+        run_command_check(run_command_find(a.v[0]), a, r->out);
 
     if (c != NULL &&
         (c->carry_out == NULL || (r->in_script && (c->flags & CMD_SCRIPT) != 0))) {
@@ -240,7 +241,7 @@ static void unit(struct run *r)
     if (!command_next(r, &a)) {
         return;
     }
-    c = run_command_find(a.v[0]);
+    c = run_command_again(&r->last, a.v[0]);
     if (c == NULL || c->carry_out == NULL || !run_arity_fits(c, a)) {
         run_call(r, a); /* Says why: the sender is of another version. */
     } else {
@@ -304,13 +305,18 @@ static bool effects_fit(struct run *r)
            r->effects.len <= RUN_EFFECTS_BYTES_MAX - RUN_RECEIPT_BYTES;
 }
 
+static struct kv_bytes commands_of(struct kv_bytes body)
+{
+    return kv_bytes(body.data + RUN_HEAD_BYTES, body.len - RUN_HEAD_BYTES);
+}
+
 static void begin(struct run *r, const struct run_head *head, struct kv_bytes body)
 {
     run_begin(r);
     (void)buf_grow(&r->answers, 1); /* So a mark in it is always an address. */
     r->head = *head;
     r->out = (struct resp_out){&r->answers, (head->flags & RUN_RESP3) != 0};
-    r->rest = kv_bytes(body.data + RUN_HEAD_BYTES, body.len - RUN_HEAD_BYTES);
+    r->rest = commands_of(body);
 }
 
 /* Returns the units that have an answer. */
@@ -361,6 +367,13 @@ int run_evaluate(struct run *r, const struct run_world *w, struct kv_bytes body,
         return KV_EPROTO;
     }
     r->world = w;
+    r->work = 0;
+    buf_reset(&r->answers);
+    if (run_get_alone(r, &head, commands_of(body))) {
+        *out = (struct run_result){
+            .count = 1, .answers = buf_bytes(&r->answers), .work = r->work};
+        return r->error != 0 ? r->error : r->answers.error;
+    }
     r->work = 0;
     prng_init(&r->prng, w->seed);
     begin(r, &head, body);
@@ -421,7 +434,7 @@ void run_keys_each(struct kv_bytes body, struct arena *arena,
         return;
     }
     prefix = run_prefix(head.db, (char *)room).len;
-    body = kv_bytes(body.data + RUN_HEAD_BYTES, body.len - RUN_HEAD_BYTES);
+    body = commands_of(body);
     for (uint32_t n = 0;
          n < RUN_UNITS_MAX && resp_split(&body, arena, &a) == 0 && a.count > 0; n++) {
         const struct run_command *c = run_command_find(a.v[0]);

@@ -26,6 +26,7 @@ enum {
 #define RUN_SYNTAX_ERROR "ERR syntax error"
 
 struct run {
+    const struct run_command *last; /* For run_command_again(). */
     const struct run_world *world;
     struct run_head head;
     struct kv_bytes rest; /* Commands of the body that are still to come. */
@@ -76,7 +77,19 @@ void run_begin(struct run *r);
 bool run_receipt_repeat(struct run *r, uint32_t *out_count);
 void run_receipt_keep(struct run *r, uint32_t count);
 
+/* ---- run_get.c ---- */
+
+/* True: `commands` were one GET, and r has its answer or its error. */
+bool run_get_alone(struct run *r, const struct run_head *head,
+                   struct kv_bytes commands);
+
 /* ---- run_view.c ---- */
+
+static inline bool run_row_has_ended(const struct run_world *w,
+                                     const struct run_row *row)
+{
+    return row->until_ms != 0 && row->until_ms <= w->gone_ms;
+}
 
 /* Has the run's user these actions on a row's key or a channel? */
 bool run_may(struct run *r, uint32_t actions, struct kv_bytes key);

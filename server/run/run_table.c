@@ -52,6 +52,15 @@ const struct run_command *run_command_find(struct kv_bytes name)
     return NULL;
 }
 
+const struct run_command *run_command_again(const struct run_command **io_last,
+                                            struct kv_bytes name)
+{
+    if (*io_last == NULL || name_compare(name, (*io_last)->name) != 0) {
+        *io_last = run_command_find(name);
+    }
+    return *io_last;
+}
+
 static int quoted_len(struct kv_bytes text)
 {
     return (int)KV_MIN(text.len, (size_t)QUOTED_BYTES_MAX);
@@ -76,10 +85,9 @@ void run_command_refuse_arity(struct kv_bytes name, struct resp_out out)
                run_command_find(name)->name);
 }
 
-const struct run_command *run_command_check(struct resp_args a, struct resp_out out)
+const struct run_command *run_command_check(const struct run_command *c,
+                                            struct resp_args a, struct resp_out out)
 {
-    const struct run_command *c = run_command_find(a.v[0]);
-
     if (c == NULL || (c->flags & CMD_OURS) != 0) {
         refuse_unknown(a, out);
         return NULL;

@@ -219,10 +219,14 @@ extern const uint32_t run_commands_count;
 
 /* In any case; NULL: there is none. */
 const struct run_command *run_command_find(struct kv_bytes name);
+/* The same, with a look at the last one first: commands come in series. */
+const struct run_command *run_command_again(const struct run_command **io_last,
+                                            struct kv_bytes name);
 
-/* The command that a client means. NULL: none of this name and arity, and `out` has
- * the error. */
-const struct run_command *run_command_check(struct resp_args a, struct resp_out out);
+/* `c`, which was found by a's name, if a client may mean it. NULL: none of this name
+ * and arity, and `out` has the error. */
+const struct run_command *run_command_check(const struct run_command *c,
+                                            struct resp_args a, struct resp_out out);
 void run_command_refuse_arity(struct kv_bytes name, struct resp_out out);
 
 /* Where its keys are: from `first` to below `end`; none: first == end. */

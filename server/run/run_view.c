@@ -60,7 +60,7 @@ static bool row_read(struct run *r, struct run_key *k)
         r->error = rc;
         return false;
     }
-    k->exists = rc == 0 && (k->row.until_ms == 0 || k->row.until_ms > w->gone_ms);
+    k->exists = rc == 0 && !run_row_has_ended(w, &k->row);
     if (!k->exists) {
         k->row = (struct run_row){0};
     }

@@ -44,6 +44,29 @@ static void a_command_is_found_wherever_the_stream_is_cut(void **state)
     assert_false(resp_begins(0x94) || resp_begins(0x16));
 }
 
+/* What has come whole takes a short way through the scanner. */
+static void at_once_is_as_byte_by_byte_whatever_a_byte_is(void **state)
+{
+    static const char whole[] = "*2\r\n$3\r\nGET\r\n$11\r\n0\r\n34567890\r\n*1\r\n";
+    char text[sizeof whole];
+
+    (void)state;
+    for (size_t i = 0; i < 256 * sizeof whole; i++) {
+        struct resp_scan once = {0}, slow = {0};
+        size_t used, one, at = 0;
+        int rc = KV_EAGAIN;
+
+        memcpy(text, whole, sizeof whole);
+        text[i / 256] = (char)i;
+        while (rc == KV_EAGAIN && at < sizeof text) {
+            rc = feed(&slow, text + at++, 1, &one);
+        }
+        assert_int_equal(feed(&once, text, sizeof text, &used), rc);
+        assert_int_equal(used, at);
+        assert_true(once.seen == slow.seen && once.is_inline == slow.is_inline);
+    }
+}
+
 static void hostile_lengths_are_refused(void **state)
 {
     static const char *const all[] = {"*1048577",
@@ -261,6 +284,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_command_is_found_wherever_the_stream_is_cut),
+        cmocka_unit_test(at_once_is_as_byte_by_byte_whatever_a_byte_is),
         cmocka_unit_test(hostile_lengths_are_refused),
         cmocka_unit_test(what_is_too_large_is_passed_over_but_no_endless_line),
         cmocka_unit_test(lines_are_split_with_their_quotes),
