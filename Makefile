@@ -486,7 +486,7 @@ bench-limits: $(O)/tests/bench/bench_limits ## what the machine can do: sync, LM
 bench-versus: deps-bench all $(O)/kvrival ## kvd, etcd and redis in turn, same work (ROUNDS=5 SECONDS_EACH=5)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/versus.sh
 
-bench-redis: deps-bench all $(O)/kvrival ## kvd by RESP, kvd by MessagePack and redis in turn (ROUNDS=5 SECONDS_EACH=5)
+bench-redis: deps-bench all $(O)/kvrival ## kvd by RESP, kvd by MessagePack and redis in turn (ROUNDS=41 SECONDS_EACH=0.25)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/redis.sh
 
 $(O)/kvstorm: $(call obj,tests/bench/storm.c client/kvctl/hist.c) $(LIBCLIENT)

@@ -29,10 +29,10 @@ function row(shape, what, format,    part, i) {
 }
 
 END {
-  count = split("resp any libkv redis", systems, " ")
-  print "| work | what | kvd RESP | kvd MessagePack, any node | kvd MessagePack, libkv | redis" \
-    " | RESP / any node | RESP / libkv | kvd RESP / redis |"
-  print "|---|---|---|---|---|---|---|---|---|"
+  count = split("resp same any libkv redis", systems, " ")
+  print "| work | what | kvd RESP | MessagePack, same work | any node, unnumbered | libkv | redis" \
+    " | RESP / same work | RESP / unnumbered | RESP / libkv | kvd RESP / redis |"
+  print "|---|---|---|---|---|---|---|---|---|---|---|"
   for (s = 1; s <= shapes_count; s++) row(shapes[s], "ops/s", "%.0f")
   for (s = 1; s <= shapes_count; s++) row(shapes[s], "CPU us/op", "%.1f")
 }

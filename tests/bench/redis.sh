@@ -5,24 +5,27 @@
 #
 #   resp    three nodes of kvd; kvrival deals its clients out to them, and they forward
 #   any     the same in MessagePack: same program, same nodes; writes have no numbers
+#   same    the same work as by RESP: `any` for gets; for puts libkv, numbered, at any node
 #   libkv   MessagePack as libkv sends by default: to the leaders, with numbered writes
 #   redis   one redis-server that syncs each write before it answers, without a replica
 #
 # All have the same keys. Each round runs a shape on one after the other. The table
-# has medians; ratios are taken within a round. Processor time is that of all servers,
+# has medians; ratios are taken within a round, and rounds are short, as a shared
+# machine changes its speed by the second. Processor time is that of all servers,
 # user and system. A request that fails ends the script.
 #
-# Env: ROUNDS (15), SECONDS_EACH (1), KEYS (100000), VALUE_BYTES (256),
+# Env: ROUNDS (41), SECONDS_EACH (0.25), KEYS (100000), VALUE_BYTES (256), SYSTEMS (all),
 #      SHAPES ("get:1:1 ...": op, clients, requests under way on each).
 # shellcheck source=tests/bench/lib.sh
 . "$(dirname "$0")/lib.sh"
 
-rounds=${ROUNDS:-15}
-seconds=${SECONDS_EACH:-1}
+rounds=${ROUNDS:-41}
+seconds=${SECONDS_EACH:-0.25}
+ms=$(awk -v s="$seconds" 'BEGIN { printf "%d", s * 1000 }')
 keys=${KEYS:-100000}
 bytes=${VALUE_BYTES:-256}
 shapes=${SHAPES:-get:1:1 get:64:1 get:64:16 put:1:1 put:64:1 put:64:16}
-systems=(resp any libkv redis)
+read -ra systems <<< "${SYSTEMS:-resp any same libkv redis}"
 
 [ -x "$BIN/kvrival" ] || die "$BIN/kvrival is not built; run: make $BIN/kvrival"
 redis_needed
@@ -35,9 +38,11 @@ rival() {
 # run_one SYSTEM OP CLIENTS FLIGHT. Prints: done per_s failed
 run_one() {
   local -a load=(-m "$2" -c "$3" -f "$4" -w 0 -t "$seconds")
-  if [ "$1" = libkv ]; then
+  local routing=leader
+  [ "$1" != same ] || routing=endpoints
+  if [ "$1" = libkv ] || [ "$1" = same ]; then
     ctl -o simple bench --mix "$2" --clients "$3" --flight "$4" --session on --warmup 0s \
-      --duration "${seconds}s" --keys "$keys" --bytes "$bytes" |
+      --routing $routing --duration "${ms}ms" --keys "$keys" --bytes "$bytes" |
       awk 'NR == 2 { print $2, $3, $9 + $10 }'
     return
   fi
@@ -70,8 +75,10 @@ leaders_rest
 for shape in $shapes; do
   for ((round = 1; round <= rounds; round++)); do
     for system in "${systems[@]}"; do
+      [[ "$system $shape" != "same get"* ]] || continue
       row=$(measure "$system" "$shape") || exit
       echo "$round $shape $system $row" >> "$work/rows"
+      [[ "$system $shape" != "any get"* ]] || echo "$round $shape same $row" >> "$work/rows"
     done
     # Who follows puts pays for their checkpoints: the order is another in each round.
     mapfile -t systems < <(shuf -e "${systems[@]}")

@@ -285,8 +285,20 @@ static uint32_t number(const char *text, uint32_t most)
     return (uint32_t)value;
 }
 
+/* Seconds, also a part of one. */
+static uint64_t milliseconds(const char *text)
+{
+    char *end;
+    double seconds = strtod(text, &end);
+
+    if (*end != '\0' || !(seconds >= 0 && seconds <= 86400)) {
+        rival_die("a time is 0 to 86400 seconds");
+    }
+    return (uint64_t)(seconds * 1000);
+}
+
 static const char *options_read(struct rival *r, int argc, char **argv, bool *out_gap,
-                                uint64_t *out_warmup_s, uint64_t *out_s)
+                                uint64_t *out_warmup_s, uint64_t *out_ms)
 {
     const char *endpoints = NULL;
     int option;
@@ -308,7 +320,7 @@ static const char *options_read(struct rival *r, int argc, char **argv, bool *ou
             r->flight = KV_MAX(number(optarg, RIVAL_FLIGHT_MAX), 1u);
             break;
         case 't':
-            *out_s = number(optarg, 86400);
+            *out_ms = milliseconds(optarg);
             break;
         case 'w':
             *out_warmup_s = number(optarg, 86400);
@@ -344,12 +356,12 @@ int main(int argc, char **argv)
     uint8_t *value;
     static struct rival r = {
         .put = true, .clients = 64, .flight = 1, .value_bytes = 256, .keys = 100000};
-    uint64_t warmup_s = 1, seconds = 10, begin, spent;
+    uint64_t warmup_s = 1, ms = 10000, begin, spent;
     const char *endpoints;
     bool gap = false;
 
     r.wire = wire_find(argc < 2 ? "" : argv[1]);
-    endpoints = options_read(&r, argc - 1, argv + 1, &gap, &warmup_s, &seconds);
+    endpoints = options_read(&r, argc - 1, argv + 1, &gap, &warmup_s, &ms);
     if (endpoints == NULL) {
         rival_die("say where: -e 127.0.0.1:PORT,...");
     }
@@ -363,7 +375,7 @@ int main(int argc, char **argv)
     }
     r.value = value;
     if (gap) {
-        return rival_gap(&r, endpoints, seconds);
+        return rival_gap(&r, endpoints, ms / 1000);
     }
     if (r.filled) {
         r.clients = 64;
@@ -372,7 +384,7 @@ int main(int argc, char **argv)
     }
     begin = rival_now_ns();
     r.count_ns = begin + warmup_s * 1000000000;
-    r.end_ns = r.count_ns + seconds * 1000000000;
+    r.end_ns = r.count_ns + ms * 1000000;
     run(&r, endpoints);
     spent = r.filled ? rival_now_ns() - begin : r.end_ns - r.count_ns;
     printf("%" PRIu64 " %.0f %.3f %.3f %.3f %.3f %" PRIu64 "\n", r.done,

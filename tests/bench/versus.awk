@@ -99,6 +99,26 @@ function write_table(    i, j) {
   printf "load average while it ran: %s to %s\n", load_least, load_most
 }
 
+# The table of tests/bench/README.md.
+function write_markdown(    i, j, part) {
+  printf "| work | %s: per second | p99 ms | processor µs |", system_of[1] > markdown
+  for (j = 2; j <= systems; j++) printf " %s: per second | p99 ms | %s / %s |", system_of[j], system_of[1], system_of[j] > markdown
+  printf "\n|---|" > markdown
+  for (j = 1; j <= systems; j++) printf "---|---|---|" > markdown
+  for (i = 1; i <= shapes; i++) {
+    split(shape_of[i], part, ":")
+    printf "\n| %ss, %s x %s |", part[1], part[2], part[3] > markdown
+    for (j = 1; j <= systems; j++) {
+      spread(system_of[j], shape_of[i], "per_s"); printf " %.0f |", middle > markdown
+      spread(system_of[j], shape_of[i], "p99_ms"); printf " %.1f |", middle > markdown
+      if (j == 1) spread(system_of[1], shape_of[i], "cpu_us")
+      else ratios(system_of[1], system_of[j], shape_of[i], "per_s")
+      printf (j == 1 ? " %.0f |" : " %.2f |"), middle > markdown
+    }
+  }
+  printf "\n" > markdown
+}
+
 # A bar per system and shape, the spread as a line on it.
 function write_svg(    i, j, x, w) {
   w = 24
@@ -122,4 +142,5 @@ END {
   write_table()
   if (json != "") write_json()
   if (svg != "") write_svg()
+  if (markdown != "") write_markdown()
 }

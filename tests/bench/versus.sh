@@ -13,7 +13,8 @@
 #
 # Env: ROUNDS (5), SECONDS_EACH (5), KEYS (100000), VALUE_BYTES (256),
 #      SHAPES ("get:1:1 ...": op, clients, requests under way on each),
-#      SYSTEMS ("kvd etcd redis"), OUT (build/versus: OUT.tsv, OUT.json, OUT.svg).
+#      SYSTEMS ("kvd etcd redis"), OUT (build/versus: OUT.tsv, OUT.json, OUT.svg, OUT.md),
+#      WRITE (1: OUT.md replaces the table in tests/bench/README.md).
 . "$(dirname "$0")/lib.sh"
 
 rounds=${ROUNDS:-5}
@@ -107,4 +108,11 @@ for system in $systems; do
 done > "$work/memory"
 awk -f tests/bench/plot.awk -f tests/bench/versus.awk -v rounds="$rounds" -v seconds="$seconds" -v keys="$keys" \
   -v bytes="$bytes" -v when="$(date -u +%Y-%m-%dT%H:%MZ)" -v cores="$(nproc)" \
-  -v json="$out.json" -v svg="$out.svg" -v memory="$work/memory" "$out.tsv"
+  -v markdown="$out.md" -v json="$out.json" -v svg="$out.svg" -v memory="$work/memory" "$out.tsv"
+if [ -n "${WRITE:-}" ]; then
+  awk -v table="$out.md" '
+    /^<!-- versus: end/ { is_old = 0 }
+    !is_old { print }
+    /^<!-- versus: begin/ { is_old = 1; while ((getline line < table) > 0) print line; print "" }' \
+    tests/bench/README.md > "$work/README.md" && cp "$work/README.md" tests/bench/README.md
+fi
