@@ -61,6 +61,7 @@ static int scan_number(struct resp_scan *s, uint8_t byte)
         return KV_EAGAIN;
     }
     if (byte < '0' || byte > '9' || (s->has_digits && s->number == 0) ||
+        (s->is_negative && next == 0) ||
         next > (is_count ? RESP_ARGS_MAX : RESP_BULK_BYTES_MAX)) {
         return scan_refuse(s, is_count ? "invalid multibulk length"
                                        : "invalid bulk length");

@@ -52,7 +52,7 @@ static void check_command(struct kv_bytes command, struct arena *arena)
     struct resp_args a;
     struct buf again;
 
-    KV_ASSERT(resp_split(&rest, arena, &a) == 0 || command.data[1] == '-');
+    KV_ASSERT(resp_split(&rest, arena, &a) == 0);
     KV_ASSERT(rest.len == 0 || a.count == 0);
     buf_init(&again, command.len);
     resp_command(&again, a);

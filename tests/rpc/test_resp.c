@@ -74,6 +74,7 @@ static void hostile_lengths_are_refused(void **state)
                                       "*\r",
                                       "*01",
                                       "*--",
+                                      "*-0",
                                       "*1\rx",
                                       "*1\r\n:",
                                       "*1\r\n$-",
