@@ -62,8 +62,9 @@ for shape in $shapes; do
     for way in "${ways[@]}"; do
       row=$(at "$way" measure "$shape") || exit
       echo "$round $shape $way $row" >> "$work/rows"
+      # A second of quiet brings checkpoints, on the disk that the other cluster needs.
+      [[ $shape != put* ]] || sleep 2.5
     done
-    # Who follows puts pays for their checkpoints: the order is another in each round.
     mapfile -t ways < <(shuf -e "${ways[@]}")
   done
   echo "$shape done, load average $(cut -d' ' -f1-3 /proc/loadavg)" >&2
