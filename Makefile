@@ -149,7 +149,7 @@ KVCTL_SRC   := $(wildcard client/kvctl/*.c)
 CLIENT_SRC  := $(wildcard client/*.c)
 JEPSEN_SRC  := $(filter-out jepsen/main.c jepsen/layer/%,$(wildcard jepsen/*.c jepsen/*/*.c))
 LAYER_SRC   := $(wildcard jepsen/layer/*.c)
-TESTLIB_SRC := $(filter-out tests/lib/held.c,$(wildcard tests/lib/*.c))
+TESTLIB_SRC := $(filter-out tests/lib/held.c tests/lib/probe.c,$(wildcard tests/lib/*.c))
 SIM_SRC     := $(filter-out tests/sim/%main.c tests/sim/test_%,$(wildcard tests/sim/*.c)) \
   client/kvctl/rescue_decide.c $(wildcard client/kvctl/backup_merge.c) \
   $(wildcard jepsen/verdict.c $(patsubst %,jepsen/checker/%.c,append cycles keys pairs))
@@ -394,7 +394,7 @@ sim: $(O)/kvsim ## run the simulator over SIM_SEEDS seeds, and SIM_LMDB_SEEDS wi
 SUB = $(MAKE) BUILD='$(BUILD)' V='$(V)' T='$(T)' C='$(C)' SIM_SEEDS='$(SIM_SEEDS)'
 SANITIZED = unit $(if $(wildcard tests/scenarios/test_*.c tests/*/test_scenario*.c),scenario) \
   $(if $(wildcard tests/sim/main.c),sim)
-.PHONY: asan tsan mutants mutants-quick mutants-unit mutate
+.PHONY: asan tsan mutants mutants-quick mutants-unit mutate unreached
 asan: ## unit, scenario and short sim with AddressSanitizer and UBSan
 	+@rc=0; for g in $(SANITIZED); do $(SUB) MODE=asan $$g || rc=1; done; exit $$rc
 
@@ -404,9 +404,12 @@ tsan: ## unit tests that have threads, with ThreadSanitizer
 mutants-unit: ## bugs planted by sed, one at a time: each must fail its unit test
 	@BUILD='$(BUILD)' $(RUNG) -n mutants-unit -t 1500 -j 1 scripts/mutants.sh
 
-mutate: ## COUNT=40 small mistakes, one at a time: which ones do unit tests notice? (T= SEED= ONLY=number)
-	@BUILD='$(BUILD)' scripts/mutate.py --jobs '$(JOBS)' $(if $(COUNT),--count '$(COUNT)') \
-	  $(if $(SEED),--seed '$(SEED)') $(if $(ONLY),--only '$(ONLY)') $(if $(T),'$(T)')
+MUTATE = BUILD='$(BUILD)' scripts/mutate.py --jobs '$(JOBS_WAITING)' $(if $(QUICK),--quick) $(if $(T),'$(T)')
+mutate: ## COUNT=40 small mistakes, one at a time: which ones do tests notice? (T= SEED= ONLY=number QUICK=1)
+	@$(MUTATE) $(if $(COUNT),--count '$(COUNT)') $(if $(SEED),--seed '$(SEED)') $(if $(ONLY),--only '$(ONLY)')
+
+unreached: ## the statements that no test reaches (T= QUICK=1)
+	@$(MUTATE) --unreached
 
 MUTANTS := $(O)/kvmutants
 MUTANTS_FOR := tests/sim/mutants.tsv $(O)/tests/raft/test_random

@@ -4,18 +4,20 @@
 #   mistakes.py          compares those of a little text with the expected ones
 #
 # What it knows of C is enough for files that clang-format has formatted.
+import bisect
 import collections
 import re
 import sys
 
-# put replaces text[start:end]; old and new are the whole lines around it.
-Place = collections.namedtuple("Place", "file line kind old new start end put")
+# put replaces text[start:end]; old and new are the whole lines around it. Its statement
+# begins in the line `probe`, the first one of its function in `entry`.
+Place = collections.namedtuple("Place", "file line kind old new start end put probe entry")
 
 LEXEMES = re.compile(r'/\*.*?\*/|"(?:\\.|[^"\\])*"|\'(?:\\.|[^\'\\])*\'|^[ \t]*#(?:\\\n|[^\n])*', re.S | re.M)
 APART = re.compile(r"\b(KV_ASSERT\w*|_Static_assert|KV_UNREACHABLE|KV_FAILPOINT\w*|KV_BUG|pthread_mutex_(?:init|destroy)"
                    r"|node_log|group_log|uv_env_log|kv_client_log)\s*\(")
 HIDDEN = re.compile(r"^#if(?:def)? [^\n]*KV_(?:MUTANTS|BUG)\b.*?^#(?:else|endif)", re.S | re.M)
-HEAD = re.compile(r"(if|while|for|switch|\w+(?=\s*\([^;{}]*\)\s*\{))\s*(?=\()")
+HEAD = re.compile(r"(if|while|for|switch|(?!return\b)\w+(?=\s*\([^;{}]*\)\s*\{))\s*(?=\()")
 LABEL = re.compile(r"(?:else|do)\b|(?:case\b[^:;]*|\w+)\s*:")
 EXPRESSION = re.compile(r"(?:\(void\)\s*)?(?!(?:return|goto|break|continue|sizeof)\b)"
                         r"(?:\+\+|--|(?:\(\*\w+\)|\*?\w+)(?:->\w+|\.\w+|\[[^;=]*?\])*\s*(?:\(|\+\+|--|[-+*/%&|^]?=|<<=|>>=))")
@@ -139,6 +141,28 @@ def edit(text, start, end, new):
     return new + "\n" * (text.count("\n", start, end) - new.count("\n"))
 
 
+def probes(code, ends, first, last):
+    """Yields (where its statement begins, where a probe fits, what ends it) for a function."""
+    for _, word, a, b in statements(code, ends, first, last):
+        if word in ("if", "while"):
+            yield a, code.index("(", a) + 1, ", "
+        elif code[a:b] != ";":
+            yield a, a, "; "
+
+
+def probed(text, base):
+    """Returns a text in which each statement sets probe_reached[base + its line], and those lines."""
+    code = LEXEMES.sub(blank, text)
+    ends, parts, lines, done, line = pairs(code), [], set(), 0, 1
+    for _, first, last in functions(code, ends):
+        for start, at, end in probes(code, ends, first, last):
+            line += text.count("\n", done, start)
+            parts += [text[done:at], f"probe_reached[{base + line}] = 1{end}"]
+            lines.add(line)
+            done = at
+    return "extern char probe_reached[]; " + "".join(parts) + text[done:], sorted(lines)
+
+
 def places(file, text):
     """Yields every mistake that can be made in a file."""
     code = LEXEMES.sub(blank, text)
@@ -146,6 +170,7 @@ def places(file, text):
     apart = [(m.start(), ends[m.end() - 1]) for m in APART.finditer(code)] + [m.span() for m in HIDDEN.finditer(text)]
     for void, first, last in functions(code, ends):
         edits = [*edits_of_statements(code, ends, void, first, last), *edits_of_words(code, ends, first, last)]
+        starts = [start for start, _, _ in probes(code, ends, first, last)]
         for kind, start, end, new in edits:
             if any(start <= b and end >= a for a, b in apart):
                 continue
@@ -153,7 +178,9 @@ def places(file, text):
             a, b = text.rfind("\n", 0, start) + 1, text.find("\n", end)
             if put != text[start:end]:
                 after = text[a:start] + put + text[end:b]
-                yield Place(file, text.count("\n", 0, start) + 1, kind, text[a:b], after, start, end, put)
+                line, probe, entry = (text.count("\n", 0, at) + 1
+                                      for at in (start, starts[bisect.bisect_right(starts, start) - 1], starts[0]))
+                yield Place(file, line, kind, text[a:b], after, start, end, put, probe, entry)
 
 
 # ---- its test ----
@@ -203,12 +230,16 @@ EXPECTED = """9 condition while (!(i <= n) && !a->done) { /* x = 1; */
 22 condition return n != 7;
 26 condition return strcmp(s, "i") == 0;
 20 arguments a.b[n] = g(",", n /* , */);
+probe_reached[106] = 1; int i = n + 1;
+while (probe_reached[109] = 1, i <= n && !a->done) { /* x = 1; */
+probe_reached[111] = 1; break;
 """
 
 
 def selftest():
     """Says whether the mistakes of a little text are the expected ones; returns the exit status."""
     made = "".join(f"{p.line} {p.kind} {p.new.strip()}\n" for p in places("sample.c", SAMPLE))
+    made += "".join(probed(SAMPLE, 100)[0].splitlines()[line - 1].strip() + "\n" for line in (6, 9, 11))
     made, expected = set(made.splitlines()), set(EXPECTED.splitlines())
     for line in sorted(made ^ expected):
         print("not expected:" if line in made else "missing:", line)

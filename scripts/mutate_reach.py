@@ -1,0 +1,191 @@
+#!/usr/bin/env python3
+# scripts/mutate_reach.py - which tests there are, and which lines each of their cases reaches; for scripts/mutate.py.
+#
+# The sources are built once more, with a probe before each statement (scripts/mistakes.py,
+# tests/lib/probe.c). What was measured stays in BUILD/mutate/reach/ while the program is the same.
+import collections
+import concurrent.futures
+import glob
+import hashlib
+import os
+import pickle
+import re
+import shutil
+import struct
+import subprocess
+import tempfile
+import time
+import zlib
+
+from mistakes import probed
+from mutate_house import BUILD, run
+
+OUT = f"{BUILD}/mutate"
+SOURCES = ("raft", "rpc", "tls", "storage", "server", "client")
+CHECKS = ("raft/check.c", "server/node_check.c", "server/group/group_check.c")  # They are tests themselves.
+LINES = 1024  # Of a file; tidy allows fewer.
+SEEDS = {"memory": ["--seeds", "1..60"], "lmdb": ["--seeds", "1..10", "--store", "lmdb"]}
+BESIDE_KVCTL = ("kvd", "kvload", "kvjepsen", "libkv.a", "libkvlayer.so", "flags")  # What scripts find in $BIN.
+
+Case = collections.namedtuple("Case", "seconds reached")  # reached: for each file a bit per line.
+
+
+def read(path):
+    with open(path) as stream:
+        return stream.read()
+
+
+def sources(wanted=""):
+    """The C files of a folder, or those that a pattern names; all without. main() is in no test program."""
+    files = [f for folder in SOURCES for f in sorted(glob.glob(f"{folder}/**/*.c", recursive=True))]
+    files = [f for f in files if os.path.basename(f) != "main.c" and "/examples/" not in f and f not in CHECKS]
+    named = {f for word in wanted.split() for f in glob.glob(word) + glob.glob(f"{word.rstrip('/')}/**/*.c", recursive=True)}
+    return [f for f in files if not wanted or f in named]
+
+
+def folders(file):
+    """The folders below tests/ that test a source."""
+    return ["base", "raft"] if file.startswith("raft/base/") else [file.split("/")[0]]
+
+
+def own_names(file):
+    """Patterns of a file's own tests: by its name, by the table in tests/README.md; one runs all of kvctl's commands."""
+    stem, folder = os.path.basename(file)[:-2], folders(file)[0]
+    names = [f"{f}/test_{'kvctl_' * ('/kvctl/' in file)}{stem}{end}" for f in folders(file) for end in ("", "_*")]
+    for row in read("tests/README.md").splitlines():
+        if re.search(rf"^\|[^|]* {re.escape(file)}[, ]", row):
+            for match in re.finditer(r"(?:(\w+)/)?(test_\w*\*?)\.c", row.split("|")[2]):
+                folder = match.group(1) or folder
+                names.append(f"{folder}/{match.group(2)}")
+            names += [f"e2e/{script}" for script in re.findall(r"(\d\w+)\.sh", row.split("|")[2])]
+    return names + ["client/test_kvctl_book"] * ("/kvctl/" in file)
+
+
+class Test:
+    """A program of unit tests (storage/test_row), seeds of the simulator (sim/lmdb), or a script that runs kvctl."""
+
+    def __init__(self, name):
+        self.name, self.folder, self.cases = name, name.split("/")[0], []
+        self.program = {"sim": "kvsim", "e2e": "kvctl"}.get(self.folder, f"tests/{name}")
+
+    def reaching(self, file, line):
+        return [number for number, case in enumerate(self.cases) if case.reached.get(file, 0) >> line & 1]
+
+    def run(self, program, seconds, stop, **env):
+        """Runs it with that program, which is alone in its folder; returns what failed."""
+        if self.folder == "sim":
+            seeds = [*SEEDS[self.name[len("sim/") :]], "--time", "20s", "--quiet"]
+            return run(["sh", "-c", '"$@" && echo 1..0', "sh", program, *seeds], seconds, stop, **env)
+        if self.folder == "e2e":
+            for name in BESIDE_KVCTL:
+                if not os.path.lexists(link := f"{os.path.dirname(program)}/{name}"):
+                    os.symlink(os.path.abspath(f"{BUILD}/{name}"), link)
+            return run([f"tests/{self.name}.sh"], seconds, stop, BIN=os.path.dirname(program), **env)
+        return run([program], seconds, stop, **env)
+
+    def stamp(self, program):
+        """Changes when what it reaches may have changed."""
+        paths = [program, *glob.glob(f"tests/{self.name}.sh")]
+        for source in glob.glob(f"tests/{self.name}.c"):
+            for data in sorted(set(re.findall(r"tests/scenarios\b[\w/]*", read(source)))):
+                paths += sorted(glob.glob(f"{data}/**/*.*", recursive=True))
+        digest = hashlib.sha256()
+        for path in paths:
+            with open(path, "rb") as stream:
+                digest.update(stream.read())
+        return digest.hexdigest()
+
+
+def tests_for(files, quick):
+    """The tests that are asked about these files."""
+    wanted = sorted({folder for file in (files if quick else sources()) for folder in folders(file)})
+    names = [test[len("tests/") : -2] for folder in wanted for test in sorted(glob.glob(f"tests/{folder}/test_*.c"))]
+    if not quick:
+        names += [f"sim/{store}" for store in SEEDS]
+        names += sorted({name for file in files if file.startswith("client/") for name in own_names(file) if name.startswith("e2e/")})
+    return [Test(name) for name in names]
+
+
+class Reach:
+    """The debug build with probes."""
+
+    def __init__(self, house, work, jobs):
+        self.house, self.work, self.jobs = house, work, jobs
+        self.files = sources()
+        self.lines, self.instead = {}, {}  # A file's lines with a probe; parts with probes in the place of the build's.
+        members = {part: read(f"{part}.list").split() if part.endswith(".a") else [part] for part in house.parts}
+        used = sorted({house.source(member) for some in members.values() for member in some} & set(self.files))
+        with concurrent.futures.ThreadPoolExecutor(jobs) as pool:
+            objects = dict(zip(used, pool.map(self.compile, used)))
+        for part, some in members.items():
+            others = [objects.get(house.source(member), member) for member in some]
+            if others != some:
+                self.instead[part] = f"{work}/{os.path.basename(part)}" if part.endswith(".a") else others[0]
+            if others != some and part.endswith(".a"):
+                subprocess.run(["ar", "qcsT", self.instead[part], *map(os.path.abspath, others)], check=True)
+
+    def compile(self, file):
+        text, self.lines[file] = probed(read(file), LINES * (1 + self.files.index(file)))
+        text, source, out = f'#line 1 "{file}"\n{text}', f"{OUT}/probed/{file}", f"{OUT}/probed/{file[:-2]}.o"
+        plain = max(map(os.path.getmtime, glob.glob(f"{self.house.out}/{file[:-2]}.o") + glob.glob(f"{self.house.out}/pic/{file[:-2]}.o")))
+        if not os.path.exists(out) or os.path.getmtime(out) < plain or read(source) != text:
+            os.makedirs(os.path.dirname(out), exist_ok=True)
+            with open(source, "w") as stream:
+                stream.write(text)
+            subprocess.run([*self.house.compilers[file], "-w", "-c", source, "-o", out], check=True)
+        return out
+
+    def case(self, path, until):
+        """Reads what tests/lib/probe.c has noted; returns when the case began, and the case."""
+        with open(path, "rb") as stream:
+            noted = stream.read()
+        whole, nanoseconds = struct.unpack_from("ll", noted)
+        began, reached, digits = whole + nanoseconds / 1e9, {}, bytes.maketrans(b"\0\1", b"01")
+        for number, file in enumerate(self.files, 1):
+            if 1 in (lines := noted[LINES * number : LINES * (number + 1)]):
+                reached[file] = int(lines.translate(digits)[::-1], 2)
+        return began, Case(until - began, reached)
+
+    def measure(self, test):
+        """Gives a test its cases; none when it fails without a mistake."""
+        cache = f"{OUT}/reach/{test.name.replace('/', '-')}"
+        with tempfile.TemporaryDirectory(dir=self.work) as folder:
+            program = f"{folder}/bin/{os.path.basename(test.program)}"
+            for path in (f"{folder}/bin", f"{folder}/noted", os.path.dirname(cache)):
+                os.makedirs(path, exist_ok=True)
+            os.chmod(folder, 0o755)  # Scripts run kvctl as other users, too.
+            linked = self.house.link(test.program, program, self.instead)
+            stamp = linked and test.stamp(program)
+            if os.path.exists(cache):
+                with open(cache, "rb") as stream:
+                    known, test.cases = pickle.loads(zlib.decompress(stream.read()))
+                if known == stamp:
+                    return
+            problem = test.run(program, 300, lambda: False, PROBE_DIR=f"{folder}/noted") if linked else "does not link"
+            until, test.cases = time.monotonic(), []
+            if problem:
+                print(f"left out: {test.name} fails without a mistake, too ({problem})", flush=True)
+                return
+            for number in reversed(range(len(os.listdir(f"{folder}/noted")))):
+                until, case = self.case(f"{folder}/noted/{number}", until)
+                test.cases.insert(0, case)
+        with open(f"{cache}.new", "wb") as stream:
+            stream.write(zlib.compress(pickle.dumps((stamp, test.cases)), 1))
+        shutil.move(f"{cache}.new", cache)
+
+    def measure_all(self, tests):
+        with concurrent.futures.ThreadPoolExecutor(self.jobs) as pool:
+            list(pool.map(self.measure, tests))
+
+    def print_unreached(self, files, tests):
+        """Prints the statements that no test reaches."""
+        missed = total = 0
+        for file in files:
+            reached, text = 0, read(file).split("\n")
+            for case in (case for test in tests for case in test.cases):
+                reached |= case.reached.get(file, 0)
+            lines = [line for line in self.lines.get(file, []) if not reached >> line & 1]
+            missed, total = missed + len(lines), total + len(self.lines.get(file, []))
+            for line in lines:
+                print(f"{file}:{line}: {text[line - 1].strip()}")
+        print(f"no test reaches {missed} of {total} statements")

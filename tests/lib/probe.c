@@ -1,0 +1,136 @@
+/* tests/lib/probe.c - which lines each case of a test reaches; which cases run.
+ *
+ * Only scripts/mutate.py links this file, with --wrap=_cmocka_run_group_tests. Cases
+ * count from 0 through all groups of a program.
+ *
+ * PROBE_DIR    probe_reached[] is the file with the case's number in that folder, so it
+ *              also has what children reach and what was killed. Its first bytes are
+ *              the time at which the case began. Programs without cases write to "0".
+ * PROBE_CASES  ",0,7,": only these cases run.
+ *
+ * System calls are made directly, because tests put their own open() in front.
+ */
+#include <fcntl.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+
+enum {
+    PROBE_BYTES = 1 << 20, /* 1,024 lines of 1,024 files. */
+    CASES_MAX = 1024       /* Of a group. */
+};
+
+/* Sources with probes (scripts/mistakes.py) set the byte of each line they come to. */
+extern char probe_reached[PROBE_BYTES];
+char probe_reached[PROBE_BYTES] __attribute__((aligned(1 << 16)));
+
+static char folder[512];
+static CMFixtureFunction setups[CASES_MAX];
+static size_t group_first; /* Cases of earlier groups. */
+static size_t group_next;
+
+static void map(int flags, long fd)
+{
+    if (syscall(SYS_mmap, probe_reached, PROBE_BYTES, PROT_READ | PROT_WRITE,
+                flags | MAP_FIXED, fd, 0) == -1) {
+        abort();
+    }
+}
+
+static void note_in(size_t number)
+{
+    char path[sizeof folder + 32];
+    struct timespec now;
+    long fd;
+
+    (void)snprintf(path, sizeof path, "%s/%zu", folder, number);
+    fd = syscall(SYS_openat, AT_FDCWD, path, O_RDWR | O_CREAT, 0666);
+    if (fd < 0) {
+        return; /* As another user, or in another root. */
+    }
+    if (syscall(SYS_ftruncate, fd, PROBE_BYTES) == 0) {
+        map(MAP_SHARED, fd);
+    }
+    (void)syscall(SYS_close, fd);
+    if (probe_reached[sizeof now] == 0) {
+        (void)syscall(SYS_clock_gettime, CLOCK_MONOTONIC, &now);
+        memcpy(probe_reached, &now, sizeof now);
+        probe_reached[sizeof now] = 1;
+    }
+}
+
+/* Before tests/lib/held.c looks for maps that are left. */
+static void note_no_more(void)
+{
+    map(MAP_PRIVATE | MAP_ANONYMOUS, -1);
+}
+
+__attribute__((constructor)) static void probe_begin(void)
+{
+    const char *dir = getenv("PROBE_DIR");
+
+    if (dir != NULL) {
+        (void)snprintf(folder, sizeof folder, "%s", dir);
+        note_in(0);
+        (void)atexit(note_no_more);
+    }
+}
+
+static int case_begin(void **state)
+{
+    CMFixtureFunction setup = setups[group_next];
+
+    note_in(group_first + group_next++);
+    return setup == NULL ? 0 : setup(state);
+}
+
+__attribute__((weak)) int __real__cmocka_run_group_tests(const char *name,
+                                                         const struct CMUnitTest *tests,
+                                                         size_t count,
+                                                         CMFixtureFunction setup,
+                                                         CMFixtureFunction teardown);
+int __wrap__cmocka_run_group_tests(const char *name, const struct CMUnitTest *tests,
+                                   size_t count, CMFixtureFunction setup,
+                                   CMFixtureFunction teardown);
+
+int __wrap__cmocka_run_group_tests(const char *name, const struct CMUnitTest *tests,
+                                   size_t count, CMFixtureFunction setup,
+                                   CMFixtureFunction teardown)
+{
+    static struct CMUnitTest chosen[CASES_MAX];
+    const char *wanted = getenv("PROBE_CASES");
+    size_t n = 0;
+    int failed;
+
+    if (count > CASES_MAX) {
+        abort();
+    }
+    for (size_t i = 0; i < count; i++) {
+        char word[32];
+
+        (void)snprintf(word, sizeof word, ",%zu,", group_first + i);
+        if (wanted == NULL || strstr(wanted, word) != NULL) {
+            chosen[n] = tests[i];
+            setups[n] = tests[i].setup_func;
+            chosen[n++].setup_func = folder[0] != 0 ? case_begin : tests[i].setup_func;
+        }
+    }
+    if (folder[0] != 0) {
+        note_in(group_first);
+    }
+    group_next = 0;
+    failed =
+        n == 0 ? 0 : __real__cmocka_run_group_tests(name, chosen, n, setup, teardown);
+    group_first += count;
+    return failed;
+}
