@@ -270,6 +270,10 @@ $(O)/commit: FORCE
 	$(call keep_text,$(COMMIT))
 $(O)/tests/sim/report.o: ALL_CPPFLAGS += -DKV_COMMIT_STRING='"$(COMMIT)"'
 $(O)/tests/sim/report.o: $(O)/commit
+# A format that is no literal may be a user's text. Tests keep formats in tables.
+ifeq ($(MODE),debug)
+$(addprefix $(O)/,$(addsuffix /%.o,raft rpc tls storage server client pic)): private WARN += -Wformat-nonliteral
+endif
 $(O)/server/admin/page.o: server/admin/page.html
 # The examples include <kv.h>, as programs elsewhere do.
 $(O)/tests/client/test_examples.o: ALL_CPPFLAGS += -Iclient

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 # scripts/mutate.py - puts small mistakes into the sources, one at a time, and counts those that a test notices.
 #
-#   mutate.py [--count N] [--seed N] [--only N,N] [--jobs N] [--quick] [--unreached] [FOLDER | FILE.c]...
+#   mutate.py [--count N] [--seed N] [--only N,N] [--jobs N] [--quick] [--tests PATTERN] [--unreached] [FOLDER | FILE.c]...
 #
 # As make: make mutate COUNT=40 SEED=123 ONLY=17 JOBS=2 QUICK=1 T=storage; make unreached T=storage
 #
@@ -18,8 +18,8 @@
 #   simulator  a few seeds
 #   script     for client/: end-to-end scripts, with the mistake in kvctl
 #
-# --quick stops behind the second. What fails is run without the mistake, too, and must pass.
-# Not counted: what does not compile (drawn again), what leaves the machine code as it is, and
+# --quick gives the first two a few seconds, and stops. What fails is run without the mistake, too, and must pass.
+# Not counted: what make refuses to compile (drawn again), what leaves the machine code as it is, and
 # the mistakes in tests/mutate.tsv, which no test could notice.
 #
 # Output: a line per mistake, a table per folder, the survivors' diffs; those are also in
@@ -49,6 +49,8 @@ LISTED = "tests/mutate.tsv"
 ROUNDS = {"own": 60, "folder": 25, "above": 6, "asan": 6, "simulator": 60, "script": 45}
 SURVIVED = ("SURVIVED", "UNREACHED")
 NO_MISTAKE = ("same code", "listed")
+QUICK = {"own": 3, "folder": 2}
+SLOWEST = 10  # So many seconds more, if nothing quicker reaches the line.
 START = 0.2  # Seconds to link and start a test.
 SANITIZED = {"KV_PORTION": "1", "ASAN_OPTIONS": "hard_rss_limit_mb=4096:symbolize=0"}
 
@@ -75,12 +77,12 @@ def trials(tests, file, line, seconds):
             found.append(Trial(START + sum(test.cases[number].seconds for number in some), test, some))
     for count, trial in enumerate(sorted(found, key=lambda trial: trial.seconds)):
         seconds -= trial.seconds
-        if seconds < 0 and count > 0:
+        if seconds < (0 if count else -SLOWEST):
             return
         yield trial
 
 
-def rounds(place, tests):
+def rounds(place, tests, limits):
     """Yields (round, its trials) for a mistake."""
     names, of = own_names(place.file), collections.defaultdict(list)
     for test in tests:
@@ -90,7 +92,7 @@ def rounds(place, tests):
     of["asan"] = of["own"] + of["folder"]
     own_scripts = [test for test in of["script"] if test.name in names and test.reaching(place.file, place.probe)]
     of["script"] = (own_scripts or of["script"]) if place.file.startswith("client/") else []
-    for name, seconds in ROUNDS.items():
+    for name, seconds in limits.items():
         found = list(trials(of[name], place.file, place.probe, seconds))
         if name == "asan" and not found:  # Small steps may lead there.
             found = list(trials(of[name], place.file, place.entry, seconds))
@@ -100,8 +102,8 @@ def rounds(place, tests):
 class Judge:
     """Says what notices a mistake."""
 
-    def __init__(self, houses, tests, work):
-        self.houses, self.tests, self.work = houses, tests, work
+    def __init__(self, houses, tests, limits, work):
+        self.houses, self.tests, self.limits, self.work = houses, tests, limits, work
         self.known, self.stop = listed(), threading.Event()
         self.originals, self.passes = {}, set()
 
@@ -138,12 +140,12 @@ class Judge:
             return "same code", ""
         if key(place.file, place.old, place.new) in self.known:
             return "listed", ""
-        for name, some in rounds(place, self.tests):
+        for name, some in rounds(place, self.tests, self.limits):
             mode = "asan" if name == "asan" else "debug"
-            if not some or mode not in self.houses:
+            if not some:
                 continue
-            if mode == "asan":
-                self.houses[mode].compile(place.file, wrong, f"{folder}/asan.o")
+            if mode == "asan" and self.houses[mode].compile(place.file, wrong, f"{folder}/asan.o") is None:
+                return None
             reached = reached or mode == "debug"
             for trial in some:
                 if problem := self.notices(trial, mode, (place.file, f"{folder}/{mode}.o"), folder):
@@ -201,6 +203,7 @@ def options():
     parser.add_argument("--only", type=lambda text: [int(n) for n in text.split(",")], help="repeat these mistakes of a seed")
     parser.add_argument("--jobs", type=int, default=os.cpu_count())
     parser.add_argument("--quick", action="store_true", help="ask only the unit tests of the file's folder")
+    parser.add_argument("--tests", default="*", help="ask only the tests with such a name: 'client/test_kvctl*'")
     parser.add_argument("--unreached", action="store_true", help="print the statements that no test reaches")
     given = parser.parse_args()
     given.where = " ".join(given.where)
@@ -221,7 +224,7 @@ def main():
     print("builds, and runs the tests that are new without a mistake", flush=True)
     check_namespaces()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    tests = tests_for(files, given.quick)
+    tests = [test for test in tests_for(files, given.quick) if fnmatch.fnmatch(test.name, given.tests)]
     if any(test.folder == "e2e" for test in tests):
         make("release", f"-j{given.jobs}", "all")
     houses = {"debug": House("debug", sorted({test.program for test in tests}), given.jobs)}
@@ -235,7 +238,8 @@ def main():
         if given.unreached:
             return reach.print_unreached(files, tests)
         numbers = given.only or range(1, min(given.count, len(found)) + 1)
-        return report(Judge(houses, tests, work).all(found, numbers if found else [], given.seed, given.jobs))
+        judge = Judge(houses, tests, QUICK if given.quick else ROUNDS, work)
+        return report(judge.all(found, numbers if found else [], given.seed, given.jobs))
 
 
 if __name__ == "__main__":

@@ -18,7 +18,7 @@ BUILD = os.environ.get("BUILD") or "build"
 BYTES_MAX = 4 << 30  # Of memory or of a file, for a mistake that never stops.
 UNSHARE = ["unshare", *(["--map-root-user"] if os.getuid() else []), "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
 # The shell stays process 1, which would not die of its own signals.
-INSIDE = 'ip link set lo up && mount -o remount,bind,ro / && mount -t tmpfs none "$TMPDIR" && "$@"; exit $?'
+INSIDE = 'ip link set lo up && mount $1 "$TMPDIR" && mount -o remount,bind,ro / && shift && env --default-signal "$@"; exit $?'
 LINKER = [f"-fuse-ld={name}" for name in ("lld", "gold") if shutil.which(f"ld.{name}")][:1]
 
 
@@ -41,18 +41,12 @@ class House:
         for line in make(mode, "-n", "-B", "V=1", *(f"{self.out}/{name}" for name in programs)).splitlines():
             words = shlex.split(line) if " -o " in line else []
             if "-c" in words:
-                self.compilers.setdefault(words[words.index("-c") + 1], self.compiler(words))
+                at = words.index("-c")
+                self.compilers.setdefault(words[at + 1], [w for w in words[:at] if not re.match(r"-g$|-MM?[DP]$", w)])
             elif words:
                 self.linkers[words[words.index("-o") + 1][len(self.out) + 1 :]] = words
         self.parts = sorted({w for words in self.linkers.values() for w in words if w.endswith((".o", ".a"))})
         make(mode, f"-j{jobs}", self.probe, *self.parts)
-
-    @staticmethod
-    def compiler(words):
-        kept = [w for w in words if not re.match(r"-W[a-z]|-g$|-MM?[DP]$", w)]
-        # The compiler refuses such arguments: they are no mistake that is ever committed.
-        refused = ("int-conversion", "incompatible-pointer-types", "format", "memset-transposed-args")
-        return kept[: kept.index("-c")] + [f"-Werror={w}" for w in refused]
 
     def source(self, path):
         """The source of an object of this build."""
@@ -79,7 +73,7 @@ class House:
 
 def failure(log, code):
     """What a log of cmocka or TAP and an exit code say against a test; None when nothing does."""
-    if match := re.search(rb"\[  FAILED  \] (?!\d+ test)(\w+)|^not ok \d+ - (?!.*# SKIP)(.{1,60}).*\n", log, re.M):
+    if match := re.search(rb"\[  FAILED  \] ([a-z]\w*|\d+_\w+)|^not ok \d+ - (?!.*# SKIP)(.{1,60}).*\n", log, re.M):
         return (match.group(1) or match.group(2)).decode(errors="replace")
     if code is None:
         return None
@@ -92,13 +86,14 @@ def failure(log, code):
     return None if whole else "ended early"
 
 
-def run(command, seconds, stop, **env):
-    """Runs a test up to its first failure; returns what failed, None when it passed or `stop` was set."""
+def run(command, seconds, stop, on_disk=False, **env):
+    """Runs a test up to its first failure; returns what failed, None when it passed or stop() said so."""
     tmp = "/var/tmp" if os.path.abspath(BUILD).startswith("/tmp/") or os.getcwd().startswith("/tmp/") else "/tmp"
     limits = ["prlimit", "--core=0", f"--fsize={BYTES_MAX}", *([] if "ASAN_OPTIONS" in env else [f"--data={BYTES_MAX}"])]
     end, pause, problem = time.monotonic() + seconds, 0.01, None
-    with tempfile.TemporaryFile("a+b") as log:
-        test = subprocess.Popen([*limits, *UNSHARE, "sh", "-c", INSIDE, "sh", *command], env={**os.environ, "TMPDIR": tmp, **env},
+    with tempfile.TemporaryFile("a+b") as log, tempfile.TemporaryDirectory(dir=BUILD, ignore_cleanup_errors=True) as disk:
+        mount = f"--bind {disk}" if on_disk else "-t tmpfs none"
+        test = subprocess.Popen([*limits, *UNSHARE, "sh", "-c", INSIDE, "sh", mount, *command], env={**os.environ, "TMPDIR": tmp, **env},
                                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
         while test.returncode is None and not problem and not stop():
             time.sleep(pause)

@@ -5,14 +5,15 @@
 # tests/lib/probe.c). What was measured stays in BUILD/mutate/reach/ while the program is the same.
 import collections
 import concurrent.futures
+import functools
 import glob
 import hashlib
 import os
 import pickle
 import re
-import shutil
 import struct
 import subprocess
+import sys
 import tempfile
 import time
 import zlib
@@ -33,6 +34,17 @@ Case = collections.namedtuple("Case", "seconds reached")  # reached: for each fi
 def read(path):
     with open(path) as stream:
         return stream.read()
+
+
+def digest(paths):
+    """One hash of what files hold."""
+    return hashlib.sha256(b"".join(map(digest_of, paths))).digest()
+
+
+@functools.cache
+def digest_of(path):
+    with open(path, "rb") as stream:
+        return hashlib.sha256(stream.read()).digest()
 
 
 def sources(wanted=""):
@@ -81,19 +93,16 @@ class Test:
                 if not os.path.lexists(link := f"{os.path.dirname(program)}/{name}"):
                     os.symlink(os.path.abspath(f"{BUILD}/{name}"), link)
             return run([f"tests/{self.name}.sh"], seconds, stop, BIN=os.path.dirname(program), **env)
-        return run([program], seconds, stop, **env)
+        # With a filter no case runs beside another. Files are in memory, unless the test would skip there.
+        return run([program, "*"], seconds, stop, on_disk="TMPFS_MAGIC" in read(f"tests/{self.name}.c"), **env)
 
-    def stamp(self, program):
-        """Changes when what it reaches may have changed."""
-        paths = [program, *glob.glob(f"tests/{self.name}.sh")]
+    def inputs(self):
+        """The files that say what it does, beside its program."""
+        paths = glob.glob(f"tests/{self.name}.sh")
         for source in glob.glob(f"tests/{self.name}.c"):
             for data in sorted(set(re.findall(r"tests/scenarios\b[\w/]*", read(source)))):
                 paths += sorted(glob.glob(f"{data}/**/*.*", recursive=True))
-        digest = hashlib.sha256()
-        for path in paths:
-            with open(path, "rb") as stream:
-                digest.update(stream.read())
-        return digest.hexdigest()
+        return paths
 
 
 def tests_for(files, quick):
@@ -117,8 +126,9 @@ class Reach:
         used = sorted({house.source(member) for some in members.values() for member in some} & set(self.files))
         with concurrent.futures.ThreadPoolExecutor(jobs) as pool:
             objects = dict(zip(used, pool.map(self.compile, used)))
+        self.members = {}  # The objects in each part, with probes.
         for part, some in members.items():
-            others = [objects.get(house.source(member), member) for member in some]
+            others = self.members[part] = [objects.get(house.source(member), member) for member in some]
             if others != some:
                 self.instead[part] = f"{work}/{os.path.basename(part)}" if part.endswith(".a") else others[0]
             if others != some and part.endswith(".a"):
@@ -132,7 +142,7 @@ class Reach:
             os.makedirs(os.path.dirname(out), exist_ok=True)
             with open(source, "w") as stream:
                 stream.write(text)
-            subprocess.run([*self.house.compilers[file], "-w", "-c", source, "-o", out], check=True)
+            subprocess.run([*(w for w in self.house.compilers[file] if not re.match("-W[a-z]", w)), "-w", "-c", source, "-o", out], check=True)
         return out
 
     def case(self, path, until):
@@ -146,32 +156,39 @@ class Reach:
                 reached[file] = int(lines.translate(digits)[::-1], 2)
         return began, Case(until - began, reached)
 
+    def cases(self, test, program):
+        """Runs a test; returns its cases, none when it fails without a mistake."""
+        noted, cases = f"{os.path.dirname(program)}/noted", []
+        os.mkdir(noted)
+        if problem := test.run(program, 600, lambda: False, PROBE_DIR=noted):
+            print(f"left out: {test.name} fails without a mistake, too ({problem})", flush=True)
+            return []
+        until = time.monotonic()
+        for number in reversed(range(len(os.listdir(noted)))):
+            until, case = self.case(f"{noted}/{number}", until)
+            cases.insert(0, case)
+        return cases
+
     def measure(self, test):
-        """Gives a test its cases; none when it fails without a mistake."""
-        cache = f"{OUT}/reach/{test.name.replace('/', '-')}"
+        """Gives a test its cases. It is linked if one of its parts is new, and run if the program is."""
+        cache, known = f"{OUT}/reach/{test.name.replace('/', '-')}", (None, None)
+        if os.path.exists(cache):
+            with open(cache, "rb") as stream:
+                *known, test.cases = pickle.loads(zlib.decompress(stream.read()))
+        parts = [member for word in self.house.linkers[test.program] for member in self.members.get(word, [])]
+        if (parts := digest([self.house.probe, *parts, *test.inputs()])) == known[0] and test.cases:
+            return
         with tempfile.TemporaryDirectory(dir=self.work) as folder:
-            program = f"{folder}/bin/{os.path.basename(test.program)}"
-            for path in (f"{folder}/bin", f"{folder}/noted", os.path.dirname(cache)):
-                os.makedirs(path, exist_ok=True)
             os.chmod(folder, 0o755)  # Scripts run kvctl as other users, too.
-            linked = self.house.link(test.program, program, self.instead)
-            stamp = linked and test.stamp(program)
-            if os.path.exists(cache):
-                with open(cache, "rb") as stream:
-                    known, test.cases = pickle.loads(zlib.decompress(stream.read()))
-                if known == stamp:
-                    return
-            problem = test.run(program, 300, lambda: False, PROBE_DIR=f"{folder}/noted") if linked else "does not link"
-            until, test.cases = time.monotonic(), []
-            if problem:
-                print(f"left out: {test.name} fails without a mistake, too ({problem})", flush=True)
-                return
-            for number in reversed(range(len(os.listdir(f"{folder}/noted")))):
-                until, case = self.case(f"{folder}/noted/{number}", until)
-                test.cases.insert(0, case)
+            program = f"{folder}/{os.path.basename(test.program)}"
+            if not self.house.link(test.program, program, self.instead):
+                sys.exit(f"mutate.py: {test.name} does not link; `make tests` says why")
+            if (whole := digest([program, *test.inputs()])) != known[1] or not test.cases:
+                test.cases = self.cases(test, program)
+        os.makedirs(os.path.dirname(cache), exist_ok=True)
         with open(f"{cache}.new", "wb") as stream:
-            stream.write(zlib.compress(pickle.dumps((stamp, test.cases)), 1))
-        shutil.move(f"{cache}.new", cache)
+            stream.write(zlib.compress(pickle.dumps((parts, whole, test.cases)), 1))
+        os.rename(f"{cache}.new", cache)
 
     def measure_all(self, tests):
         with concurrent.futures.ThreadPoolExecutor(self.jobs) as pool:

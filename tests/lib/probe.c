@@ -4,8 +4,9 @@
  * count from 0 through all groups of a program.
  *
  * PROBE_DIR    probe_reached[] is the file with the case's number in that folder, so it
- *              also has what children reach and what was killed. Its first bytes are
- *              the time at which the case began. Programs without cases write to "0".
+ *              also has what was killed. Its first bytes are the time at which the case
+ *              began. Programs without cases write to "0".
+ * PROBE_FILE   is set for programs that a case starts: they write to its file.
  * PROBE_CASES  ",0,7,": only these cases run.
  *
  * System calls are made directly, because tests put their own open() in front.
@@ -35,6 +36,7 @@ extern char probe_reached[PROBE_BYTES];
 char probe_reached[PROBE_BYTES] __attribute__((aligned(1 << 16)));
 
 static char folder[512];
+static char wanted[8 * CASES_MAX];
 static CMFixtureFunction setups[CASES_MAX];
 static size_t group_first; /* Cases of earlier groups. */
 static size_t group_next;
@@ -47,14 +49,11 @@ static void map(int flags, long fd)
     }
 }
 
-static void note_in(size_t number)
+static void note_in(const char *path)
 {
-    char path[sizeof folder + 32];
+    long fd = syscall(SYS_openat, AT_FDCWD, path, O_RDWR | O_CREAT, 0666);
     struct timespec now;
-    long fd;
 
-    (void)snprintf(path, sizeof path, "%s/%zu", folder, number);
-    fd = syscall(SYS_openat, AT_FDCWD, path, O_RDWR | O_CREAT, 0666);
     if (fd < 0) {
         return; /* As another user, or in another root. */
     }
@@ -69,6 +68,15 @@ static void note_in(size_t number)
     }
 }
 
+static void note_case(size_t number)
+{
+    char path[sizeof folder + 32];
+
+    (void)snprintf(path, sizeof path, "%s/%zu", folder, number);
+    (void)setenv("PROBE_FILE", path, 1);
+    note_in(path);
+}
+
 /* Before tests/lib/held.c looks for maps that are left. */
 static void note_no_more(void)
 {
@@ -78,19 +86,27 @@ static void note_no_more(void)
 __attribute__((constructor)) static void probe_begin(void)
 {
     const char *dir = getenv("PROBE_DIR");
+    const char *file = getenv("PROBE_FILE");
+    const char *cases = getenv("PROBE_CASES");
 
-    if (dir != NULL) {
+    if (file != NULL) {
+        note_in(file);
+    } else if (dir != NULL) {
         (void)snprintf(folder, sizeof folder, "%s", dir);
-        note_in(0);
-        (void)atexit(note_no_more);
+        note_case(0);
     }
+    if (cases != NULL) {
+        (void)snprintf(wanted, sizeof wanted, "%s", cases);
+        (void)unsetenv("PROBE_CASES");
+    }
+    (void)atexit(note_no_more);
 }
 
 static int case_begin(void **state)
 {
     CMFixtureFunction setup = setups[group_next];
 
-    note_in(group_first + group_next++);
+    note_case(group_first + group_next++);
     return setup == NULL ? 0 : setup(state);
 }
 
@@ -108,7 +124,6 @@ int __wrap__cmocka_run_group_tests(const char *name, const struct CMUnitTest *te
                                    CMFixtureFunction teardown)
 {
     static struct CMUnitTest chosen[CASES_MAX];
-    const char *wanted = getenv("PROBE_CASES");
     size_t n = 0;
     int failed;
 
@@ -119,14 +134,14 @@ int __wrap__cmocka_run_group_tests(const char *name, const struct CMUnitTest *te
         char word[32];
 
         (void)snprintf(word, sizeof word, ",%zu,", group_first + i);
-        if (wanted == NULL || strstr(wanted, word) != NULL) {
+        if (wanted[0] == 0 || strstr(wanted, word) != NULL) {
             chosen[n] = tests[i];
             setups[n] = tests[i].setup_func;
             chosen[n++].setup_func = folder[0] != 0 ? case_begin : tests[i].setup_func;
         }
     }
     if (folder[0] != 0) {
-        note_in(group_first);
+        note_case(group_first);
     }
     group_next = 0;
     failed =
