@@ -599,7 +599,9 @@ static int folder_make(const struct lmdb_env_options *o)
 static int readers_reserve(const struct lmdb_env_options *o)
 {
     int folder = openat(o->dir_fd, o->name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int fd = openat(folder, "lock.mdb", O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    int fd = folder < 0
+                 ? -1
+                 : openat(folder, "lock.mdb", O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     const uint64_t bytes = LMDB_READERS_MAX * ENV_READER_BYTES;
     int rc = fd < 0 ? errno : 0;
 

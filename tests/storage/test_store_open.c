@@ -1,0 +1,503 @@
+/* tests/storage/test_store_open.c - each line that opening says, word for word; when a
+ * store calls itself full; the way back to format 1 when calls fail.
+ */
+#include "tests/lib/fault_interpose.h"
+
+#include "tests/storage/rig.h"
+
+#include <sys/statvfs.h>
+
+#include "storage/frame.h"
+#include "tests/lib/log_damage.h"
+
+enum {
+    MIB = 1024 * 1024,
+    RESERVE = 64 * 1024,
+    TEXT_BYTES = 5000,
+    GROUP = 1,
+};
+
+static struct statvfs disk;
+
+int fstatvfs(int fd, struct statvfs *out)
+{
+    (void)fd;
+    *out = disk;
+    return disk.f_frsize == 0 ? -1 : 0;
+}
+
+struct lab {
+    struct place top;
+    char dir[STORE_DIR_BYTES + 8]; /* top/d */
+    struct store_options options;
+    struct store *s; /* NULL: not open. */
+    struct arena arena;
+    struct history history;
+    char text[TEXT_BYTES];
+};
+
+static void lab_close(struct lab *l)
+{
+    if (l->s != NULL) {
+        l->s->ops->close(l->s);
+    }
+    l->s = NULL;
+}
+
+/* In the text of a refusal the folder is called D. */
+static int lab_open(struct lab *l)
+{
+    size_t len = strlen(l->options.dir);
+    char *at;
+    int rc;
+
+    lab_close(l);
+    rc = store_open(&l->options, &l->s, l->text, sizeof l->text);
+    while ((at = strstr(l->text, l->options.dir)) != NULL) {
+        *at = 'D';
+        memmove(at + 1, at + len, strlen(at + len) + 1);
+    }
+    return rc;
+}
+
+static int lab_setup(void **state)
+{
+    static struct lab l;
+
+    l = (struct lab){.options = {.dir = l.dir,
+                                 .map_bytes = (uint64_t)64 * MIB,
+                                 .reserve_bytes = RESERVE,
+                                 .journal_bytes = JOURNAL_BYTES_MIN,
+                                 .groups_max = 2}};
+    disk = (struct statvfs){.f_frsize = 1, .f_bavail = (fsblkcnt_t)64 * MIB};
+    place_open(&l.top);
+    (void)snprintf(l.dir, sizeof l.dir, "%s/d", l.top.dir);
+    arena_init(&l.arena, 4096, 0);
+    history_make(&l.history, &l.arena, 1, 1, RIG_ENTRIES, 10);
+    *state = &l;
+    return 0;
+}
+
+static int lab_teardown(void **state)
+{
+    struct lab *l = *state;
+
+    fault_io_begin("");
+    lab_close(l);
+    arena_close(&l->arena);
+    place_close(&l->top);
+    return 0;
+}
+
+static void lab_anew(struct lab *l)
+{
+    fault_io_begin("");
+    lab_close(l);
+    store_dir_remove(l->dir);
+}
+
+static void refused(struct lab *l, int rc, const char *text)
+{
+    assert_int_equal(lab_open(l), rc);
+    assert_string_equal(l->text, text);
+}
+
+/* ---- calls that fail ---- */
+
+/* In the order of the calls, each line once. */
+static void each_call_that_fails_has_its_line(void **state)
+{
+    static char all[2 * TEXT_BYTES];
+    struct lab *l = *state;
+    int len = 0;
+
+    all[0] = 0;
+    for (uint64_t n = 1; n == 1 || fault_io_failed()[0] != 0; n++) {
+        lab_anew(l);
+        fault_io_begin(l->dir);
+        fault_io_fail(n, EIO);
+        if (lab_open(l) != 0 && strstr(all, l->text) == NULL) {
+            assert_true(len < TEXT_BYTES);
+            len += sprintf(all + len, "%s\n", l->text);
+        }
+    }
+    assert_string_equal(
+        all,
+        "cannot make D: Input/output error; give a folder whose parent exists and that you may write to\n"
+        "cannot open D: Input/output error; give a folder that you may write to\n"
+        "cannot open D/LOCK: Input/output error\n"
+        "cannot write to D: Input/output error\n"
+        "D: an operating system call failed on disk or socket\n"
+        "D/log: an operating system call failed on disk or socket\n"
+        "D/log: Input/output error\n"
+        "D/state: Input/output error\n");
+}
+
+static void a_full_disk_is_told_from_a_quota(void **state)
+{
+    static const struct {
+        struct statvfs disk;
+        const char *text;
+    } rows[] = {
+        {{.f_frsize = 1, .f_bavail = 8 * MIB - 1, .f_files = 9, .f_favail = 1},
+         "D: disk full; free space there, then start again"},
+        {{.f_frsize = 1, .f_bavail = 0},
+         "D: disk full; free space there, then start again"},
+        {{.f_frsize = 1, .f_files = 1},
+         "D: disk full: no more files fit, though there may be free space (df -i); "
+         "delete some, then start again"},
+        {{.f_frsize = 2, .f_bavail = (fsblkcnt_t)4 * MIB}, NULL},
+    };
+    struct lab *l = *state;
+    char quota[200];
+
+    (void)snprintf(
+        quota, sizeof quota,
+        "D: a quota is used up: that of user %u, of the folder, or --map-bytes; "
+        "raise it, then start again",
+        geteuid());
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        lab_anew(l);
+        disk = rows[i].disk;
+        fault_io_begin(l->dir);
+        fault_io_space(100);
+        refused(l, KV_ENOSPACE, rows[i].text == NULL ? quota : rows[i].text);
+    }
+}
+
+static void a_path_that_is_no_folder_is_named(void **state)
+{
+    struct lab *l = *state;
+    char small[8];
+
+    assert_int_equal(symlink("nowhere", l->dir), 0);
+    refused(l, KV_EINVAL,
+            "D is a link to a folder that is not there; mount or make that");
+    assert_int_equal(unlink(l->dir), 0);
+    bytes_at(l->top.fd, "d", 0, "x", 1);
+    refused(l, KV_EINVAL,
+            "cannot open D: Not a directory; give a folder that you may write to");
+    l->options.dir = "/dev/null/\x1f\x20\x7e\x7f";
+    assert_int_not_equal(lab_open(l), 0);
+    assert_string_equal(l->text,
+                        "cannot make /dev/null/? ~?: Not a directory; give a folder "
+                        "whose parent exists and that you may write to");
+    assert_int_not_equal(store_open(&l->options, &l->s, small, sizeof small), 0);
+    assert_string_equal(small, "cannot ");
+    assert_int_not_equal(store_open(&l->options, &l->s, small, 1), 0);
+    assert_string_equal(small, "");
+    assert_int_not_equal(store_open(&l->options, &l->s, NULL, 0), 0);
+}
+
+static void files_are_ours_by_what_they_hold(void **state)
+{
+    static const struct {
+        const char *name, *bytes;
+        size_t len;
+        bool is_ours;
+    } rows[] = {
+        {"LOCK", "0123456789012345678901\n", 23, true},
+        {"LOCK", "01234567890123456789012\n", 24, false},
+        {"LOCK", "/", 1, false},
+        {"LOCK", "12:", 3, false},
+        {"PLACE", "", 0, true},
+        {"PLACE", "kv", 2, true},
+        {"PLACE", "kvd?", 4, true},
+        {"PLACE", "kve", 3, false},
+        {"ballast", "\0\0\0", 3, true},
+        {"ballast", "\0\0\1", 3, false},
+        {"ballast", "\0\1\1", 3, false},
+        {"ballast", "\1", 1, false},
+    };
+    struct lab *l = *state;
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        char name[16], text[128];
+
+        lab_anew(l);
+        assert_int_equal(mkdir(l->dir, 0700), 0);
+        (void)snprintf(name, sizeof name, "d/%s", rows[i].name);
+        (void)snprintf(
+            text, sizeof text,
+            "D/%s has contents of another program; move it away, or give another --data-dir",
+            rows[i].name);
+        bytes_at(l->top.fd, name, 0, rows[i].bytes, rows[i].len);
+        assert_int_equal(lab_open(l), rows[i].is_ours ? 0 : KV_EINVAL);
+        assert_true(rows[i].is_ours || strcmp(l->text, text) == 0);
+        if (rows[i].is_ours) { /* Nothing of an older, longer pid is left. */
+            assert_int_equal(size_at(l->top.fd, "d/LOCK"),
+                             snprintf(text, sizeof text, "%d\n", getpid()));
+        }
+    }
+}
+
+/* ---- parts that were lost or replaced ---- */
+
+static void keep(struct lab *l)
+{
+    char copy[STORE_DIR_BYTES + 8];
+
+    (void)snprintf(copy, sizeof copy, "%s/old", l->top.dir);
+    store_dir_remove(copy);
+    store_dir_copy(l->dir, copy);
+}
+
+/* Closes it; a file is as keep() has found it. */
+static void back(struct lab *l, const char *name)
+{
+    char from[64], to[64];
+
+    lab_close(l);
+    (void)snprintf(from, sizeof from, "old/%s", name);
+    (void)snprintf(to, sizeof to, "d/%s", name);
+    assert_int_equal(renameat(l->top.fd, from, l->top.fd, to), 0);
+}
+
+static void started(struct lab *l)
+{
+    lab_anew(l);
+    assert_int_equal(lab_open(l), 0);
+    history_store(&l->history, l->s, GROUP, 1, 3);
+    keep(l);
+}
+
+static const char *journal_in(struct lab *l)
+{
+    static char name[64];
+
+    (void)snprintf(name, sizeof name, "d/%s", store_dir_journal(l->dir));
+    return name;
+}
+
+static void each_loss_of_the_log_has_its_line(void **state)
+{
+    struct kv_bytes edge = kv_bytes_str("edge");
+    struct lab *l = *state;
+    bool more;
+
+    started(l);
+    history_store(&l->history, l->s, GROUP, 4, RIG_ENTRIES);
+    back(l, "log/data.mdb");
+    refused(l, KV_ELOST,
+            "D/log: its parts are of different ages: one was replaced by a copy");
+    started(l);
+    history_store(&l->history, l->s, GROUP, 4, 8);
+    assert_true(l->s->ops->sweep(l->s, &more) == 0 && more);
+    back(l, store_dir_journal(l->dir));
+    refused(l, KV_ELOST,
+            "D/log: its newest commits are missing: a part was replaced by a copy");
+    cut_at(l->top.fd, journal_in(l), JOURNAL_BYTES_MIN - 1);
+    refused(l, KV_EDAMAGED, "D/log: the file with its newest commits was cut short");
+    assert_int_equal(unlinkat(l->top.fd, journal_in(l), 0), 0);
+    refused(l, KV_ELOST, "D/log: the file with its newest commits is missing");
+    for (uint64_t at = 0; at <= FRAME_HEAD_BYTES; at += FRAME_HEAD_BYTES) {
+        started(l);
+        log_damage_newest(l->s, at + 8);
+        refused(l, KV_EDAMAGED, "D/log: its last commit is damaged");
+    }
+    assert_int_equal(unlinkat(l->top.fd, "d/log/data.mdb", 0), 0);
+    refused(l, KV_ELOST,
+            "D/log: its data.mdb was lost, the newest commits are still there");
+    started(l);
+    table_put(&lmdb_store_of(l->s)->log.rows.env, 2, edge, kv_bytes(NULL, 0));
+    refused(l, KV_EDAMAGED,
+            "D/log: its record of where the newest commits lie cannot be read");
+}
+
+static void each_loss_of_the_state_has_its_line(void **state)
+{
+    struct state_meta meta = {.config = {.voters = {1}, .voters_count = 1, .w = 1}};
+    struct lab *l = *state;
+    struct store_identity id;
+
+    started(l);
+    assert_int_equal(l->s->ops->identity_load(l->s, &id), 0);
+    assert_true(id.incarnation == 1 && id.boots == 1); /* Of the seed 0. */
+    meta.applied = history_base(&l->history, 3);
+    meta.applied.hash++;
+    assert_int_equal(l->s->ops->checkpoint(l->s, GROUP, &meta, NULL, 0), 0);
+    refused(l, KV_ELOST,
+            "D, group 1: state and log hold different entries at the applied index");
+    l->options.incarnation_seed = 2;
+    lab_anew(l);
+    assert_int_equal(lab_open(l), 0);
+    table_flip(&lmdb_store_of(l->s)->state, STATE_NODE, kv_bytes_str("identity"),
+               &l->arena);
+    refused(l, KV_EDAMAGED, "D: the record of the node's identity cannot be read");
+    back(l, "state/data.mdb");
+    refused(l, KV_ELOST, "D: log and state come from different directories");
+    cut_at(l->top.fd, "d/state/data.mdb", (int64_t)2 * RIG_PAGE);
+    refused(l, KV_EDAMAGED,
+            "D/state: its data file is shorter than its meta page says");
+    assert_int_equal(unlinkat(l->top.fd, "d/state/data.mdb", 0), 0);
+    refused(l, KV_ELOST, "D: the state was lost, the log is still there");
+}
+
+/* ---- sizes ---- */
+
+static void a_journal_is_a_sixteenth_of_quota_and_disk(void **state)
+{
+    static const uint64_t rows[][3] = {
+        {0, 64, 56}, {32, 64, 32}, {32, 16, 16}, {32, 0, 32}};
+    struct lab *l = *state;
+    struct store_stats stats;
+
+    l->options.journal_bytes = 0;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        lab_anew(l);
+        l->options.quota_bytes = rows[i][0] * MIB;
+        disk = (struct statvfs){.f_frsize = rows[i][1], .f_bavail = MIB};
+        assert_int_equal(lab_open(l), 0);
+        assert_int_equal(size_at(l->top.fd, journal_in(l)), rows[i][2] * MIB / 16);
+        l->s->ops->stats(l->s, &stats);
+        assert_int_equal(stats.log_bytes_max, (i == 0 ? 56 : 32) * MIB);
+        assert_int_equal(stats.state_bytes_max, stats.log_bytes_max);
+        assert_int_equal(stats.log_bytes,
+                         rows[i][2] * MIB / 16 +
+                             lmdb_store_of(l->s)->log.rows.env.shared.used_bytes);
+    }
+}
+
+/* After a write that found no space it takes some room for "full" to end. */
+static void full_is_over_the_quota_or_without_room(void **state)
+{
+    static const struct {
+        uint64_t quota, used, inside, disk;
+        bool was_refused, lacks_ballast, is_full;
+    } rows[] = {
+        {800, 800, 0, 0, false, false, false},
+        {800, 801, 0, MIB, false, false, true},
+        {MIB + 8, 8, MIB, MIB, true, false, false},
+        {MIB + 8, 9, MIB, MIB, true, false, true},
+        {8ULL * MIB, 0, MIB, 0, true, false, false},
+        {8ULL * MIB, 0, MIB - 1, MIB - 1, true, false, true},
+        {8ULL * MIB, 0, 0, MIB, true, false, false},
+        {800ULL * MIB, 0, 8ULL * MIB, 0, true, false, false},
+        {8ULL * MIB, 0, MIB + RESERVE, 0, true, true, false},
+        {8ULL * MIB, 0, MIB + RESERVE - 1, MIB + 2 * RESERVE - 1, true, true, true},
+        {8ULL * MIB, 0, 0, MIB + 2 * RESERVE, true, true, false},
+    };
+    struct lab *l = *state;
+    struct store_stats stats;
+
+    assert_int_equal(lab_open(l), 0);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct lmdb_store *ls = lmdb_store_of(l->s);
+
+        ls->state.quota_bytes = rows[i].quota;
+        ls->state.shared.used_bytes = rows[i].used;
+        ls->state.shared.free_bytes = rows[i].inside;
+        ls->state.shared.is_full = rows[i].was_refused;
+        ls->ballast.held_bytes = RESERVE - rows[i].lacks_ballast;
+        disk.f_bavail = rows[i].disk;
+        l->s->ops->stats(l->s, &stats);
+        assert_int_equal(stats.state_full, rows[i].is_full);
+        assert_false(stats.log_full);
+    }
+}
+
+/* ---- format 1 ---- */
+
+static void has_entries(struct lab *l, raft_index hole)
+{
+    struct raft_meta meta;
+
+    assert_int_equal(lab_open(l), 0);
+    for (raft_index i = 1; i <= 4; i++) {
+        int rc = l->s->ops->log_meta(l->s, GROUP, i, &meta);
+
+        assert_int_equal(rc, i == hole ? KV_EDAMAGED : i == 4 ? KV_ENOTFOUND : 0);
+        assert_true(rc != 0 || meta.hash == l->history.metas[i].hash);
+    }
+}
+
+/* With a frame per entry, and a hole that stays one. */
+static void the_way_back_may_fail_at_any_call(void **state)
+{
+    struct lab *l = *state;
+    bool has_failed = true;
+
+    portion_set(1);
+    for (uint64_t n = 1; has_failed; n++) {
+        const char *call;
+        int rc;
+
+        started(l);
+        log_damage_entry(l->s, GROUP, 2);
+        fault_io_begin(l->dir);
+        fault_io_fail(n, EIO);
+        rc = store_close_as_v1(l->s);
+        l->s = NULL;
+        call = fault_io_failed();
+        has_failed = call[0] != 0;
+        assert_true(rc == (has_failed ? KV_EIO : 0) || strcmp(call, "unlinkat") == 0);
+        assert_int_equal(size_at(l->top.fd, "d/log/new"), -1);
+        if (!has_failed) { /* Head, heads, two entries, a blank. */
+            assert_int_equal(size_at(l->top.fd, "d/log/0000000000000001.log"), 5 * 512);
+            assert_int_equal(size_at(l->top.fd, "d/log/lock.mdb"), -1);
+        }
+        fault_io_begin("");
+        has_entries(l, 2);
+    }
+    portion_set(0);
+}
+
+static void each_flaw_of_an_old_file_has_its_line(void **state)
+{
+    static const char head[] = "D/log: the head of one of its files is damaged";
+    static const char *const first = "d/log/0000000000000001.log";
+    struct lab *l = *state;
+
+    portion_set(UINT32_MAX);
+    for (int flaw = 0; flaw < 6; flaw++) {
+        started(l);
+        assert_int_equal(store_close_as_v1(l->s), 0);
+        l->s = NULL;
+        if (flaw == 0) {
+            bytes_at(l->top.fd, first, 23, "?", 1);
+            bytes_at(l->top.fd, first, 22, "?", 1);
+        } else if (flaw == 1) {
+            assert_int_equal(
+                renameat(l->top.fd, first, l->top.fd, "d/log/0000000000000002.log"), 0);
+        } else if (flaw == 3) {
+            bytes_at(l->top.fd, first, 1024 + 8, "?", 1);
+        } else {
+            cut_at(l->top.fd, first,
+                   flaw == 2 ? 511 : size_at(l->top.fd, first) + (flaw == 4 ? -1 : 1));
+        }
+        if (flaw == 5) {
+            has_entries(l, 0);
+        } else {
+            refused(
+                l, KV_EDAMAGED,
+                flaw < 3 ? head
+                : flaw == 3
+                    ? "D/log: its last commit is damaged"
+                    : "D/log: its newest file was cut short, or a newer one is missing");
+        }
+    }
+    portion_set(0);
+}
+
+#define ON_LAB(test) cmocka_unit_test_setup_teardown(test, lab_setup, lab_teardown)
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        ON_LAB(each_call_that_fails_has_its_line),
+        ON_LAB(a_full_disk_is_told_from_a_quota),
+        ON_LAB(a_path_that_is_no_folder_is_named),
+        ON_LAB(files_are_ours_by_what_they_hold),
+        ON_LAB(each_loss_of_the_log_has_its_line),
+        ON_LAB(each_loss_of_the_state_has_its_line),
+        ON_LAB(a_journal_is_a_sixteenth_of_quota_and_disk),
+        ON_LAB(full_is_over_the_quota_or_without_room),
+        ON_LAB(the_way_back_may_fail_at_any_call),
+        ON_LAB(each_flaw_of_an_old_file_has_its_line),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("storage/store_open", tests, NULL, NULL);
+}
