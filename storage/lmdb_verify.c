@@ -253,7 +253,8 @@ static int absent_judge(struct lmdb_store *ls, MDB_txn *txn)
         uint32_t current = atomic_load(&ls->generations[g]);
         struct state_meta meta;
 
-        if (current == 0 || atomic_load(&ls->verified[g])) {
+        if (current == 0 || atomic_load(&ls->verified[g]) ||
+            current == atomic_load(&ls->damaged[g])) {
             continue;
         }
         rc = lmdb_state_meta(ls, txn, g, &meta, &current);
