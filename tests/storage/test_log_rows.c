@@ -1,0 +1,311 @@
+/* tests/storage/test_log_rows.c - the log's environment alone: it holds what a table of
+ * bits holds, its records are the documented bytes, and a commit asks for its space.
+ */
+#include "tests/storage/rig.h"
+
+#include "raft/base/crc.h"
+
+enum {
+    GROUPS = 4,
+    INDEXES = 200,
+    HEADS = 0, /* Its tables. */
+    ENTRIES = 1,
+    NODE = 2,
+};
+
+struct lab {
+    struct place place;
+    struct arena arena;
+    struct ballast ballast;
+    struct log_rows rows;
+    struct log_rows_write write;
+    struct log_head heads[GROUPS];
+    raft_index bases[GROUPS];
+    struct log_moment moment;
+    struct log_edge edge;
+    bool has[GROUPS][INDEXES];
+};
+
+static void lab_reopen(struct lab *l, uint32_t groups)
+{
+    char path[STORE_DIR_BYTES + 8];
+    const struct log_rows_options o = {.dir_fd = l->place.fd,
+                                       .path = path,
+                                       .name = "log",
+                                       .map_bytes = 1 << 26,
+                                       .quota_bytes = 1 << 25,
+                                       .ballast = &l->ballast,
+                                       .groups_max = groups};
+    const char *reason;
+
+    (void)snprintf(path, sizeof path, "%s/log", l->place.dir);
+    log_rows_close(&l->rows);
+    log_rows_close(&l->rows);
+    assert_int_equal(log_rows_open(&l->rows, &o, &reason), 0);
+}
+
+static int lab_setup(void **state)
+{
+    static struct lab l;
+
+    l = (struct lab){.moment = {.heads = l.heads, .bases = l.bases}};
+    l.write.moment = &l.moment;
+    place_open(&l.place);
+    arena_init(&l.arena, 4096, 0);
+    assert_int_equal(ballast_open(&l.ballast, l.place.fd, RIG_PAGE), 0);
+    lab_reopen(&l, GROUPS);
+    *state = &l;
+    return 0;
+}
+
+static int lab_teardown(void **state)
+{
+    struct lab *l = *state;
+
+    portion_set(0);
+    kv_mem_free(l->write.rows);
+    log_rows_close(&l->rows);
+    ballast_close(&l->ballast);
+    arena_close(&l->arena);
+    place_close(&l->place);
+    return 0;
+}
+
+/* ---- entries ---- */
+
+/* is_exact: the spans are no wider than the entries. */
+static void compare(struct lab *l, bool is_exact)
+{
+    struct lmdb_reader reader = {0};
+    bool has_old = false;
+
+    assert_int_equal(lmdb_read_begin(&l->rows.env, &reader), 0);
+    for (group_id g = 0; g < GROUPS; g++) {
+        const struct log_rows_span *span = &l->rows.spans[g];
+        raft_index first = 0, end = 0;
+
+        for (raft_index i = 1; i < INDEXES; i++) {
+            struct kv_bytes record;
+
+            assert_int_equal(log_rows_get(&l->rows, &reader, g, i, &record),
+                             l->has[g][i] ? 0 : KV_EDAMAGED);
+            if (l->has[g][i]) {
+                assert_true(record.len == 1 && record.data[0] == 'a' + g);
+                assert_in_range(i, span->begin, span->end - 1);
+                first = first == 0 ? i : first;
+                end = i + 1;
+            }
+        }
+        assert_true(!is_exact || (span->begin == first && span->end == end));
+        has_old = has_old || (first != 0 && first <= l->bases[g]);
+    }
+    lmdb_reader_close(&reader);
+    assert_true(!has_old || log_rows_has_old(&l->rows, l->bases));
+    assert_true(has_old || !is_exact || !log_rows_has_old(&l->rows, l->bases));
+}
+
+static void compacted_entries_go_a_portion_at_a_time(void **state)
+{
+    struct lab *l = *state;
+    struct prng p;
+
+    prng_init(&p, 1);
+    for (uint32_t step = 0; step < 150; step++) {
+        uint32_t left = (uint32_t)prng_between(&p, 1, 3);
+
+        for (uint64_t n = prng_below(&p, 6); n > 0; n--) {
+            group_id g = (group_id)prng_below(&p, GROUPS);
+            raft_index i = l->bases[g] + prng_between(&p, 1, 6);
+
+            l->has[g][i] = prng_below(&p, 5) > 0;
+            assert_int_equal(
+                log_rows_add(&l->write, g, i, kv_bytes(&"abcd"[g], l -> has[g][i])), 0);
+        }
+        l->write.edge = prng_below(&p, 2) == 0 ? &l->edge : NULL;
+        l->bases[prng_below(&p, GROUPS)] += prng_below(&p, 4);
+        portion_set(left);
+        left = portion(8192);
+        assert_int_equal(log_rows_commit(&l->rows, &l->write), 0);
+        for (group_id g = 0; l->write.edge != NULL && g < GROUPS; g++) {
+            for (raft_index i = 1; left > 0 && i <= l->bases[g]; i++) {
+                left -= l->has[g][i];
+                l->has[g][i] = false;
+            }
+        }
+        compare(l, false);
+        if (l->write.edge != NULL && left > 0) { /* That was all: no sweep is due. */
+            assert_false(log_rows_has_old(&l->rows, l->bases));
+        }
+        if (step % 10 == 9) {
+            lab_reopen(l, GROUPS);
+            compare(l, true);
+        }
+    }
+}
+
+static void spans_are_as_wide_as_what_was_written(void **state)
+{
+    static const raft_index rows[][3] = {{7, 7, 8}, {9, 7, 10}, {8, 7, 10}, {3, 3, 10}};
+    struct lab *l = *state;
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        assert_int_equal(log_rows_add(&l->write, 3, rows[i][0], kv_bytes_str("d")), 0);
+        assert_int_equal(log_rows_add(&l->write, 3, 50, kv_bytes(NULL, 0)), 0);
+        assert_int_equal(l->write.bytes, 1);
+        assert_int_equal(log_rows_commit(&l->rows, &l->write), 0);
+        assert_int_equal(l->rows.spans[3].begin, rows[i][1]);
+        assert_int_equal(l->rows.spans[3].end, rows[i][2]);
+    }
+    lab_reopen(l, 3); /* They are of a group that it does not know. */
+    assert_false(log_rows_has_old(&l->rows, (raft_index[]){99, 99, 99}));
+}
+
+/* ---- records ---- */
+
+static void the_edge_is_the_documented_bytes(void **state)
+{
+    struct kv_bytes key = kv_bytes_str("edge");
+    struct lab *l = *state;
+    struct log_edge edge;
+    uint8_t want[57] = {0, 0, 0, 0, 1}, *got;
+    size_t len;
+
+    assert_int_equal(log_rows_edge(&l->rows, &edge), KV_ENOTFOUND);
+    l->edge = (struct log_edge){
+        {.nonce = 11, .bytes = 12}, {.place = 13, .number = 14}, 15, 16};
+    l->write.edge = &l->edge;
+    assert_int_equal(log_rows_commit(&l->rows, &l->write), 0);
+    assert_int_equal(log_rows_edge(&l->rows, &edge), 0);
+    assert_memory_equal(&edge, &l->edge, sizeof edge);
+    for (size_t i = 1; i <= 6; i++) {
+        want[8 * i] = (uint8_t)(10 + i);
+    }
+    kv_put_u32le(want, kv_crc32c(0, want + 4, 52));
+    got = table_get(&l->rows.env, NODE, key, &l->arena, &len);
+    assert_int_equal(len, 56);
+    assert_memory_equal(got, want, len);
+    table_flip(&l->rows.env, NODE, key, &l->arena);
+    assert_int_equal(log_rows_edge(&l->rows, &edge), KV_EDAMAGED);
+    table_put(&l->rows.env, NODE, key, kv_bytes(want, 57));
+    assert_int_equal(log_rows_edge(&l->rows, &edge), KV_EDAMAGED);
+    want[4] = 2;
+    kv_put_u32le(want, kv_crc32c(0, want + 4, 52));
+    table_put(&l->rows.env, NODE, key, kv_bytes(want, 56));
+    assert_int_equal(log_rows_edge(&l->rows, &edge), KV_EFORMAT);
+}
+
+static void heads_are_known_once_they_are_stored(void **state)
+{
+    struct log_head heads[GROUPS] = {{0}};
+    uint8_t record[META_LOG_BYTES], room[4];
+    struct lab *l = *state;
+
+    for (uint32_t i = 0; i < 3; i++) {
+        l->heads[i] = (struct log_head){.group = i + 1, .state.term = 10 + i};
+        meta_log_encode(i + 1, &l->heads[i].state, record);
+        l->heads[i].hash = log_head_hash(record);
+    }
+    l->write.heads_count = 3;
+    assert_int_equal(log_rows_commit(&l->rows, &l->write), 0);
+    assert_int_equal(l->rows.heads[1], 0); /* Not without an edge. */
+    l->write.edge = &l->edge;
+    assert_int_equal(log_rows_commit(&l->rows, &l->write), 0);
+    for (uint32_t i = 0; i < GROUPS; i++) {
+        assert_int_equal(l->rows.heads[i], i == 0 ? 0 : l->heads[i - 1].hash);
+    }
+    table_flip(&l->rows.env, HEADS, lmdb_group_key(2, room), &l->arena);
+    lab_reopen(l, GROUPS);
+    assert_int_equal(log_rows_heads(&l->rows, heads), 0);
+    for (uint32_t i = 0; i < GROUPS; i++) {
+        assert_int_equal(heads[i].hash, i % 2 == 0 ? 0 : l->heads[i - 1].hash);
+        assert_int_equal(heads[i].state.term, i % 2 == 0 ? 0 : 9 + i);
+        assert_int_equal(l->rows.heads[i], heads[i].hash);
+    }
+    lab_reopen(l, GROUPS - 1);
+    assert_int_equal(log_rows_heads(&l->rows, heads), KV_EFORMAT);
+}
+
+static void an_identity_of_any_size_is_kept(void **state)
+{
+    static const uint32_t sizes[] = {0, 1, META_IDENTITY_BYTES_MAX};
+    uint8_t got[META_IDENTITY_BYTES_MAX + 1] = {0};
+    struct lab *l = *state;
+    uint32_t bytes = 99;
+
+    l->write.edge = &l->edge;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(sizes); i++) {
+        l->moment.identity_bytes = sizes[i];
+        memset(l->moment.identity, 'a' + (int)i, sizes[i]);
+        assert_int_equal(log_rows_commit(&l->rows, &l->write), 0);
+        assert_int_equal(table_count(&l->rows.env, NODE), 1 + (i > 0));
+        assert_int_equal(log_rows_identity(&l->rows, got, &bytes), 0);
+        assert_int_equal(bytes, sizes[i]);
+        assert_memory_equal(got, l->moment.identity, bytes);
+    }
+    table_put(&l->rows.env, NODE, kv_bytes_str("identity"), kv_bytes(got, sizeof got));
+    assert_int_equal(log_rows_identity(&l->rows, got, &bytes), 0);
+    assert_int_equal(bytes, 0);
+}
+
+/* ---- space ---- */
+
+/* The pages that have to be left of the quota, in an empty environment: 32, and for
+ * each of few rows 3 and its own; else 38 for the trees, and three times the rows. */
+static void a_commit_asks_for_what_it_may_dirty(void **state)
+{
+    static const struct {
+        uint32_t count, bytes;
+        bool has_edge;
+        uint64_t pages;
+    } rows[] = {
+        {0, 0, false, 32},          {1, 2000, false, 35},
+        {1, 2001, false, 36},       {1, 3 * RIG_PAGE, false, 39},
+        {100, 988, false, 38 + 75}, {100, 2001, false, 38 + 100 + 2},
+        {0, 0, true, 38},           {4, 700, true, 38 + 3},
+    };
+    static const uint8_t zeros[3 * RIG_PAGE];
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct lab *l = *state;
+
+        l->write.edge = rows[i].has_edge ? &l->edge : NULL;
+        l->write.heads_count = rows[i].has_edge ? 3 : 0;
+        l->rows.env.quota_bytes = (5 + rows[i].pages) * RIG_PAGE - 1;
+        for (int try = 0; try < 2; try++, l->rows.env.quota_bytes++) {
+            for (uint32_t k = 0; k < rows[i].count; k++) {
+                assert_int_equal(
+                    log_rows_add(&l->write, 1, k + 1, kv_bytes(zeros, rows[i].bytes)),
+                    0);
+            }
+            if (log_rows_commit(&l->rows, &l->write) != (try == 0 ? KV_ENOSPACE : 0)) {
+                fail_msg("row %zu, try %d", i, try);
+            }
+        }
+        assert_int_equal(table_count(&l->rows.env, ENTRIES), 1 + rows[i].count);
+        l->rows.env.quota_bytes =
+            l->rows.env.shared.used_bytes + (uint64_t)34 * RIG_PAGE;
+        assert_int_equal(log_rows_probe(&l->rows, (uint64_t)3 * RIG_PAGE), KV_ENOSPACE);
+        assert_int_equal(log_rows_probe(&l->rows, 3 * RIG_PAGE - 1), 0);
+        assert_int_equal(log_rows_probe(&l->rows, 0), 0);
+        assert_int_equal(lab_teardown(state) + lab_setup(state), 0);
+    }
+}
+
+#define ON_LAB(test) cmocka_unit_test_setup_teardown(test, lab_setup, lab_teardown)
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        ON_LAB(compacted_entries_go_a_portion_at_a_time),
+        ON_LAB(spans_are_as_wide_as_what_was_written),
+        ON_LAB(the_edge_is_the_documented_bytes),
+        ON_LAB(heads_are_known_once_they_are_stored),
+        ON_LAB(an_identity_of_any_size_is_kept),
+        ON_LAB(a_commit_asks_for_what_it_may_dirty),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("storage/log_rows", tests, NULL, NULL);
+}

@@ -1,0 +1,135 @@
+/* tests/storage/test_recover.c - each story that log and state can tell, over a store
+ * that only plays them.
+ */
+#include "tests/storage/rig.h"
+
+#include "storage/recover.h"
+
+enum {
+    GROUP = 3,
+    BASE = 10,
+    LAST = 20,
+};
+
+struct row_of_story {
+    raft_index applied;
+    int flaw; /* 't', 'h': the state's entry has another term, hash. 'm': marked. */
+    int log_rc, state_rc, meta_rc, write_rc;
+    int rc;
+    const char *reason;
+    const char *writes; /* r: the log is reset; c: the mark is cleared. */
+};
+
+static const struct row_of_story *story;
+static char writes[4];
+
+static struct raft_base base_at(raft_index index)
+{
+    return (struct raft_base){.pos = {.index = index, .term = 2}, .hash = 100 + index};
+}
+
+static int played_log(struct store *s, group_id group, struct log_state *out)
+{
+    (void)s;
+    assert_int_equal(group, GROUP);
+    *out = (struct log_state){.base = base_at(BASE), .last.pos.index = LAST};
+    return story->log_rc;
+}
+
+static int played_state(struct store *s, group_id group, struct state_meta *out)
+{
+    (void)s;
+    assert_int_equal(group, GROUP);
+    *out = (struct state_meta){.applied = base_at(story->applied),
+                               .mark = story->flaw == 'm'};
+    out->applied.pos.term += story->flaw == 't';
+    out->applied.hash += story->flaw == 'h';
+    return story->state_rc;
+}
+
+static int played_meta(struct store *s, group_id group, raft_index index,
+                       struct raft_meta *out)
+{
+    (void)s;
+    assert_int_equal(group, GROUP);
+    assert_in_range(index, BASE + 1, LAST);
+    *out = (struct raft_meta){.pos = base_at(index).pos, .hash = base_at(index).hash};
+    return story->meta_rc;
+}
+
+static int played_write(struct store *s, const struct log_write *w, size_t count)
+{
+    (void)s;
+    assert_true(count == 1 && w->group == GROUP && w->urgent);
+    assert_int_equal(w->reset_to->pos.index, story->applied);
+    writes[strlen(writes)] = 'r';
+    return story->write_rc;
+}
+
+static int played_clear(struct store *s, group_id group)
+{
+    (void)s;
+    assert_int_equal(group, GROUP);
+    writes[strlen(writes)] = 'c';
+    return 0;
+}
+
+static void each_story_has_its_end(void **state)
+{
+    static const char ahead[] =
+        "the state is ahead of the log: the log was lost or replaced";
+    static const char behind[] =
+        "the log begins behind the state: the state was lost or replaced";
+    static const char differ[] =
+        "state and log hold different entries at the applied index";
+    static const struct row_of_story rows[] = {
+        {BASE, 0, 0, 0, 0, 0, 0, "", ""},
+        {BASE + 1, 0, 0, 0, 0, 0, 0, "", ""},
+        {LAST, 0, 0, 0, 0, 0, 0, "", ""},
+        {BASE - 1, 0, 0, 0, 0, 0, KV_ELOST, behind, ""},
+        {0, 0, 0, 0, 0, 0, KV_ELOST, behind, ""},
+        {LAST + 1, 0, 0, 0, 0, 0, KV_ELOST, ahead, ""},
+        {BASE, 't', 0, 0, 0, 0, KV_ELOST, differ, ""},
+        {BASE, 'h', 0, 0, 0, 0, KV_ELOST, differ, ""},
+        {LAST, 't', 0, 0, 0, 0, KV_ELOST, differ, ""},
+        {LAST, 'h', 0, 0, 0, 0, KV_ELOST, differ, ""},
+        {LAST, 'h', 0, 0, KV_EDAMAGED, 0, 0, "", ""},
+        {LAST, 'h', 0, 0, KV_EIO, 0, KV_EIO, "", ""},
+        {LAST, 0, KV_EDAMAGED, 0, 0, 0, KV_EDAMAGED, "", ""},
+        {LAST, 0, 0, KV_EIO, 0, 0, KV_EIO, "", ""},
+        {0, 0, 0, KV_EDAMAGED, 0, 0, KV_EDAMAGED, "", ""},
+        {LAST, 0, 0, KV_EDAMAGED, 0, 0, 0, "", ""},
+        {LAST + 1, 0, 0, KV_EDAMAGED, 0, 0, KV_ELOST, ahead, ""},
+        {LAST + 5, 'm', 0, 0, 0, 0, 0, "", "rc"},
+        {LAST + 5, 'm', 0, KV_EDAMAGED, 0, 0, 0, "", "rc"},
+        {LAST + 5, 'm', 0, 0, 0, KV_ENOSPACE, KV_ENOSPACE, "", "r"},
+    };
+    static const struct store_ops ops = {.log_load = played_log,
+                                         .state_load = played_state,
+                                         .log_meta = played_meta,
+                                         .log_write = played_write,
+                                         .mark_clear = played_clear};
+    struct store s = {.ops = &ops};
+
+    (void)state;
+    for (story = rows; story < rows + KV_ARRAY_COUNT(rows); story++) {
+        const char *reason = "";
+
+        memset(writes, 0, sizeof writes);
+        assert_int_equal(recover_group(&s, GROUP, &reason), story->rc);
+        assert_string_equal(reason, story->reason);
+        assert_string_equal(writes, story->writes);
+    }
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(each_story_has_its_end),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("storage/recover", tests, NULL, NULL);
+}
