@@ -409,6 +409,7 @@ static void a_commit_beyond_a_quarter_of_the_journal_is_rows(void **state)
         JOURNAL_HEAD_BYTES;
     struct log_write w[3] = {{.group = 3, .store_hard = true, .term = 4}};
     struct store_stats before, after;
+    struct journal_mark from, end;
     struct six x;
 
     (void)state;
@@ -420,6 +421,8 @@ static void a_commit_beyond_a_quarter_of_the_journal_is_rows(void **state)
     w[1] = frame_of(&x, most + 1);
     assert_int_equal(x.s->ops->log_write(x.s, &w[1], 1), 0);
     assert_true(x.s->ops->log_is_old(x.s, GROUP, 8));
+    journal_file_span(&lmdb_store_of(x.s)->log.journal, &from, &end);
+    assert_memory_equal(&from, &end, sizeof from);
     /* Of a group that it changes twice, it stores the second head. */
     assert_int_equal(x.s->ops->log_write(x.s, w, 1), 0);
     w[0].term = 5;
@@ -433,6 +436,74 @@ static void a_commit_beyond_a_quarter_of_the_journal_is_rows(void **state)
     assert_int_equal(bed_reopen(&x.bed), 0);
     assert_int_equal(head_of(x.bed.s, 3).term, 6);
     assert_int_equal(head_of(x.bed.s, GROUP).last.hash, x.ours.metas[10].hash);
+    bed_close(&x.bed);
+}
+
+/* In halves goes what is short, reads nothing, and leaves an eighth for what is urgent. */
+static void only_a_light_commit_goes_without_a_thread(void **state)
+{
+    struct raft_base to;
+    struct log_write w = {.group = GROUP, .compact_to = &to};
+    struct disklog *l;
+    struct store_io io;
+    struct six x;
+
+    (void)state;
+    six_open(&x, "");
+    l = &lmdb_store_of(x.s)->log;
+    to = history_base(&x.ours, 1);
+    assert_int_equal(disklog_begin(x.s, &w, 1, &io), KV_EAGAIN);
+    w = (struct log_write){.group = GROUP, .reset_to = &to};
+    assert_int_equal(disklog_begin(x.s, &w, 1, &io), KV_EAGAIN);
+    w = (struct log_write){.group = STORE_DIR_GROUPS};
+    assert_int_equal(disklog_begin(x.s, &w, 1, &io), KV_EINVAL);
+    for (size_t more = 0; more < 2; more++) {
+        uint64_t room =
+            journal_file_room(&l->journal) - STORE_DIR_JOURNAL_BYTES / 8 + more;
+        bool is_light = more == 0 && l->journal.disk.direct_fd >= 0;
+
+        assert_int_equal(disklog_has_room(l, room), more == 0);
+        l->journal.made = UINT64_MAX / 2; /* As behind the first round. */
+        w = frame_of(&x, (size_t)64 * 1024 + more);
+        assert_int_equal(disklog_begin(x.s, &w, 1, &io), is_light ? 0 : KV_EAGAIN);
+        assert_true(!is_light ||
+                    disklog_end(x.s, &w, 1, -EIO) == 0); /* Writes it anew. */
+        assert_int_equal(head_of(x.s, GROUP).last.pos.index,
+                         l->journal.disk.direct_fd < 0 ? 6 : 7);
+    }
+    assert_true(ballast_give(l->ballast, 1));
+    assert_false(disklog_has_room(l, 0));
+    assert_true(ballast_restore(l->ballast) && disklog_has_room(l, 0));
+    l->rows.env.shared.is_full = true;
+    assert_false(disklog_has_room(l, 0));
+    bed_close(&x.bed);
+}
+
+/* Nothing moves while there is room, to the byte; a full log takes only what is urgent. */
+static void room_is_made_when_it_is_needed(void **state)
+{
+    struct disklog *l;
+    uint64_t room, quota;
+    struct six x;
+
+    (void)state;
+    six_open(&x, "");
+    l = &lmdb_store_of(x.s)->log;
+    room = journal_file_room(&l->journal);
+    quota = l->rows.env.quota_bytes;
+    assert_int_equal(disklog_room(l, room - STORE_DIR_JOURNAL_BYTES / 8, false), 0);
+    assert_int_equal(disklog_room(l, room, true), 0);
+    assert_int_equal(journal_file_room(&l->journal), room);
+    l->rows.env.quota_bytes = 0;
+    assert_int_equal(disklog_room(l, room - STORE_DIR_JOURNAL_BYTES / 8 + 1, false),
+                     KV_ENOSPACE);
+    assert_int_equal(disklog_room(l, room + 1, true), 0);
+    assert_int_equal(journal_file_room(&l->journal),
+                     room + STORE_DIR_JOURNAL_BYTES / JOURNAL_PARTS);
+    assert_int_equal(disklog_room(l, 1, false), KV_ENOSPACE);
+    l->rows.env.quota_bytes = quota;
+    assert_int_equal(disklog_room(l, 1, false), 0);
+    assert_false(l->rows.env.shared.is_full);
     bed_close(&x.bed);
 }
 
@@ -474,6 +545,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_read_ends_before_what_is_wrong),
         cmocka_unit_test(an_entry_out_of_its_chain_is_damage),
         cmocka_unit_test(a_commit_beyond_a_quarter_of_the_journal_is_rows),
+        cmocka_unit_test(only_a_light_commit_goes_without_a_thread),
+        cmocka_unit_test(room_is_made_when_it_is_needed),
         cmocka_unit_test(half_a_journal_is_old),
     };
 

@@ -471,7 +471,14 @@ static bool open_twice(struct faults *f, const struct kind *k, uint64_t n, bool 
         fail_msg("%s failed: %s", k->failed(), kv_err_name(rc));
     }
     k->arm(0, 0);
-    if (rc == 0) {
+    if (rc == 0) { /* Then it must work. */
+        struct store_scrub scrubbed;
+        bool more;
+
+        assert_int_equal(s->ops->log_write(s, &(struct log_write){.urgent = true}, 1),
+                         0);
+        assert_int_equal(s->ops->sweep(s, &more), 0);
+        assert_int_equal(s->ops->scrub(s, 1 << 20, &scrubbed), 0);
         s->ops->close(s);
     }
     assert_int_equal(store_dir_open(f->dir, &s), 0);

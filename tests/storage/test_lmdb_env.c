@@ -402,7 +402,8 @@ static void ballast_is_held_as_the_disk_allows(void **state)
     assert_false(ballast_restore(b));
     assert_int_equal(size_at(l->place.fd, "ballast"), 3 * BALLAST / 8);
     fault_io_space(FAULT_IO_ENDLESS);
-    assert_true(ballast_give(b, BALLAST) && !ballast_give(b, 1));
+    assert_true(ballast_give(b, 3 * BALLAST / 8 - 1) && b->held_bytes == 1);
+    assert_true(ballast_give(b, 0) && !ballast_give(b, 1));
     assert_true(ballast_restore(b) && ballast_is_full(b));
     fault_io_space(0);
     assert_true(ballast_restore(b));

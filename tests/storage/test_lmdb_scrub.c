@@ -200,6 +200,7 @@ static void a_round_reads_each_byte_once(void **state)
 static void a_round_finds_all_damage_whatever_its_steps(void **state)
 {
     struct bed *b = *state;
+    struct store_scrub done;
     size_t read;
 
     for (group_id g = 0; g <= LAST; g++) {
@@ -220,6 +221,12 @@ static void a_round_finds_all_damage_whatever_its_steps(void **state)
         }
         row_flip(b, LAST, 4);
     }
+    /* Damage to the last group ends the round. */
+    row_flip(b, LAST, 4);
+    do {
+        assert_int_equal(b->s->ops->scrub(b->s, 1 << 20, &done), 0);
+    } while (!done.damage.in_state || done.damage.group != LAST);
+    assert_int_equal(done.round, 2 * KV_ARRAY_COUNT(steps) + 1);
 }
 
 /* The row at which it stopped goes away, as the first one and behind another. */

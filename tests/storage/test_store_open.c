@@ -6,7 +6,9 @@
 #include "tests/storage/rig.h"
 
 #include <sys/statvfs.h>
+#include <sys/syscall.h>
 
+#include "raft/base/hash.h"
 #include "storage/frame.h"
 #include "tests/lib/log_damage.h"
 
@@ -24,6 +26,32 @@ int fstatvfs(int fd, struct statvfs *out)
     (void)fd;
     *out = disk;
     return disk.f_frsize == 0 ? -1 : 0;
+}
+
+/* The name for which faccessat() fails, and why. */
+static struct {
+    const char *name;
+    int error;
+} denied;
+
+int faccessat(int dir, const char *name, int mode, int flags)
+{
+    (void)flags;
+    if (denied.name != NULL && strcmp(name, denied.name) == 0 && mode != F_OK) {
+        errno = denied.error;
+        return -1;
+    }
+    return (int)syscall(SYS_faccessat, dir, name, mode);
+}
+
+/* What is said of the log's folder and the state's file, by the first letter. */
+static struct statx born[2];
+
+int statx(int dir, const char *name, int flags, unsigned mask, struct statx *out)
+{
+    (void)dir, (void)flags, (void)mask;
+    *out = born[name[0] == 's'];
+    return 0;
 }
 
 struct lab {
@@ -189,6 +217,48 @@ static void a_path_that_is_no_folder_is_named(void **state)
     assert_int_not_equal(store_open(&l->options, &l->s, NULL, 0), 0);
 }
 
+static void what_cannot_be_written_to_is_named(void **state)
+{
+    static const struct {
+        const char *name;
+        int error;
+        const char *text;
+    } rows[] = {
+        {".", EROFS, "cannot write to D: Read-only file system"},
+        {"snap", EROFS, "cannot write to D/snap: Read-only file system"},
+        {".", EACCES, "D is write-protected; chmod -R u+rwX D"},
+        {"log/data.mdb", EPERM, "D/log/data.mdb is write-protected; chmod -R u+rwX D"},
+    };
+    struct lab *l = *state;
+
+    assert_int_equal(lab_open(l), 0);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        denied.name = rows[i].name;
+        denied.error = rows[i].error;
+        assert_int_not_equal(lab_open(l), 0);
+        denied.name = NULL;
+        assert_string_equal(l->text, rows[i].text);
+    }
+}
+
+static void a_place_is_told_by_inodes_and_their_birth(void **state)
+{
+    struct lab *l = *state;
+    uint64_t place;
+
+    assert_int_equal(lab_open(l), 0);
+    for (size_t i = 0; i < 12; i++) {
+        struct statx *about = &born[i % 2];
+
+        about->stx_mask = i < 6 ? STATX_INO : STATX_INO | STATX_BTIME;
+        place = l->s->ops->place(l->s);
+        about->stx_ino += i % 3 == 0;
+        about->stx_btime.tv_sec += i % 3 == 1;
+        about->stx_btime.tv_nsec += i % 3 == 2;
+        assert_int_equal(l->s->ops->place(l->s) != place, i >= 6 || i % 3 == 0);
+    }
+}
+
 static void files_are_ours_by_what_they_hold(void **state)
 {
     static const struct {
@@ -316,6 +386,10 @@ static void each_loss_of_the_state_has_its_line(void **state)
     meta.applied = history_base(&l->history, 3);
     meta.applied.hash++;
     assert_int_equal(l->s->ops->checkpoint(l->s, GROUP, &meta, NULL, 0), 0);
+    meta.applied =
+        history_base(&l->history, 0); /* One that is damaged hides nothing. */
+    assert_int_equal(l->s->ops->checkpoint(l->s, 0, &meta, NULL, 0), 0);
+    assert_int_equal(l->s->ops->state_drop(l->s, 0), 0);
     refused(l, KV_ELOST,
             "D, group 1: state and log hold different entries at the applied index");
     l->options.incarnation_seed = 2;
@@ -351,10 +425,36 @@ static void a_journal_is_a_sixteenth_of_quota_and_disk(void **state)
         assert_int_equal(size_at(l->top.fd, journal_in(l)), rows[i][2] * MIB / 16);
         l->s->ops->stats(l->s, &stats);
         assert_int_equal(stats.log_bytes_max, (i == 0 ? 56 : 32) * MIB);
+        assert_int_equal(stats.commits, 2); /* The identity, and the boot. */
         assert_int_equal(stats.state_bytes_max, stats.log_bytes_max);
         assert_int_equal(stats.log_bytes,
                          rows[i][2] * MIB / 16 +
                              lmdb_store_of(l->s)->log.rows.env.shared.used_bytes);
+    }
+}
+
+/* Its name is of its nonce, which is another one once it has changed its size. */
+static void a_journal_is_made_once_and_changed_where_there_is_room(void **state)
+{
+    const uint64_t seed = 77;
+    struct lab *l = *state;
+    char first[64];
+
+    l->options.incarnation_seed = seed;
+    l->options.journal_bytes = 2 * JOURNAL_BYTES_MIN + 1;
+    (void)snprintf(first, sizeof first, "d/log/%016llx.journal",
+                   (unsigned long long)kv_hash64(&seed, sizeof seed));
+    started(l);
+    assert_int_equal(size_at(l->top.fd, first), 2 * JOURNAL_BYTES_MIN);
+    l->options.journal_bytes = (uint64_t)4 * JOURNAL_BYTES_MIN;
+    for (int64_t room = 0; room <= 4; room += 2) {
+        fault_io_begin(l->dir);
+        fault_io_space(room * JOURNAL_BYTES_MIN);
+        assert_int_equal(lab_open(l), 0);
+        assert_int_equal(size_at(l->top.fd, first),
+                         room < 4 ? 2 * JOURNAL_BYTES_MIN : -1);
+        assert_int_equal(fault_io_space_left(),
+                         KV_MIN(room, (int64_t)2) * JOURNAL_BYTES_MIN);
     }
 }
 
@@ -487,6 +587,9 @@ int main(int argc, char **argv)
         ON_LAB(each_call_that_fails_has_its_line),
         ON_LAB(a_full_disk_is_told_from_a_quota),
         ON_LAB(a_path_that_is_no_folder_is_named),
+        ON_LAB(what_cannot_be_written_to_is_named),
+        ON_LAB(a_place_is_told_by_inodes_and_their_birth),
+        ON_LAB(a_journal_is_made_once_and_changed_where_there_is_room),
         ON_LAB(files_are_ours_by_what_they_hold),
         ON_LAB(each_loss_of_the_log_has_its_line),
         ON_LAB(each_loss_of_the_state_has_its_line),
