@@ -15,9 +15,12 @@
 #include "raft/base/arena.h"
 #include "rpc/pack.h"
 #include "rpc/typed.h"
+#include "tests/client/kvctl_clock.h"
+#include "tests/client/kvctl_lists.h"
+#include "tests/client/kvctl_vague.h"
 
 enum {
-    FILES_MAX = 64,
+    FILES_MAX = 128,
     NODES_MAX = 3,
     TAILS_MAX = 256,
     DEADLINE_MS = 5000, /* Without --timeout. */
@@ -40,6 +43,10 @@ struct book {
     bool is_blurred;        /* Numbers of the next output do not matter, nor how often
                              * it asks the same. */
     bool is_repeated;       /* Nor what it asks. */
+    size_t time_places;     /* Of numbers of the next output that are times; 0: none. */
+    bool has_secret;        /* The next command draws one for a newcomer. */
+    bool has_jobs;          /* Watches get no answer, and proofs have names. */
+    bool shows_watches;     /* Those of the next command, behind all else. */
 };
 
 static void say(struct buf *out, const char *format, ...) KV_PRINTF(2, 3);
@@ -250,6 +257,47 @@ static void say_request(struct buf *out, const msgpack_object *message)
         }
     }
     say(out, "\n");
+}
+
+/* Of those from `begin` on: when watches begin is a matter of chance, as are proofs, the
+ * end of a back-off, and whether `cache` has to renew its token. */
+static void job_requests_tidy(struct book *book, size_t begin, bool has_pid)
+{
+    struct nonces nonces = {0};
+    char *text = kv_mem_zalloc(book->got.len - begin + 1);
+    const char *watches[2] = {NULL}; /* The least, and the greatest. */
+    char *save = NULL;
+
+    assert_non_null(text);
+    memcpy(text, book->got.data + begin, book->got.len - begin);
+    buf_rewind(&book->got, begin);
+    vague_proofs(text, &nonces, has_pid);
+    for (char *line = strtok_r(text, "\n", &save); line != NULL;
+         line = strtok_r(NULL, "\n", &save)) {
+        char *later = strstr(line, "'later' ");
+        char *end = NULL;
+        uint64_t ms = later == NULL ? 0 : strtoull(later + 8, &end, 10);
+
+        if (ms > 10) {
+            say(&book->got, "%.*s~%llu%s\n", (int)(later + 8 - line), line,
+                (unsigned long long)round_up(ms), end);
+        } else if (strncmp(line, "> kv.watch", 10) == 0) {
+            bool is_first = watches[0] == NULL;
+
+            watches[0] = is_first || strcmp(line, watches[0]) < 0 ? line : watches[0];
+            watches[1] = is_first || strcmp(line, watches[1]) > 0 ? line : watches[1];
+        } else if (strncmp(line, "> kv.unwatch", 12) != 0 &&
+                   !(strstr(line, " fill=") != NULL &&
+                     strstr(line, "fill_ms=5") != NULL)) {
+            say(&book->got, "%s\n", line);
+        }
+    }
+    for (size_t i = 0; book->shows_watches && i < 2 && watches[i] != NULL; i++) {
+        if (i == 0 || strcmp(watches[0], watches[1]) != 0) {
+            say(&book->got, "%s\n", watches[i]);
+        }
+    }
+    kv_mem_free(text);
 }
 
 static void say_requests(struct book *book)
@@ -483,6 +531,87 @@ static void unprepare(struct box *box)
     box->signals_again = false;
 }
 
+/* The next such request gets these bytes as its value. */
+static void bytes_answer(struct book *book, enum rpc_method method, struct buf *bytes)
+{
+    struct buf *b = &book->tails[book->tails_count];
+
+    (void)tail_make(book, "");
+    pack_map(b, 4);
+    pack_str(b, "at");
+    pack_array(b, 6);
+    for (int i = 0; i < 4; i++) {
+        pack_uint(b, 1);
+    }
+    pack_str(b, "linearizable");
+    pack_uint(b, 0);
+    pack_str(b, "found");
+    pack_bool(b, true);
+    pack_str(b, "rev");
+    pack_uint(b, 0);
+    pack_str(b, "value");
+    pack_bin(b, buf_bytes(bytes));
+    fake_server_script(book->on, (struct fake_step){.method = method,
+                                                    .action = FAKE_TAIL,
+                                                    .tail = buf_bytes(b)});
+}
+
+/* Jobs, reports and waits. False: the line is none of these. */
+static bool prepare_more(struct book *book, const char *line, char *rest)
+{
+    char text[LINE_BYTES] = "";
+    struct buf bytes;
+    bool is_known = true;
+
+    buf_init(&bytes, TEXT_BYTES);
+    if (strcmp(line, "jobs") == 0) {
+        assert_true(readlink("/proc/self/exe", text, sizeof text - 1) > 0);
+        assert_int_equal(setenv("SELF", text, 1), 0);
+        book->has_jobs = true;
+    } else if (strcmp(line, "watches") == 0) {
+        book->shows_watches = true;
+    } else if (strcmp(line, "txn") == 0) {
+        for (const char *word; (word = word_next(&rest)) != NULL;) {
+            (void)snprintf(text, sizeof text,
+                           "{\"succeeded\":%s,\"rev\":300,\"results\":[]}", word);
+            fake_server_script(book->on,
+                               (struct fake_step){.method = RPC_KV_TXN,
+                                                  .action = FAKE_TAIL,
+                                                  .tail = tail_make(book, text)});
+        }
+    } else if (strcmp(line, "secrets") == 0) {
+        book->has_secret = true;
+    } else if (strcmp(line, "times") == 0) {
+        book->time_places = number_next(&rest);
+    } else if (strcmp(line, "endpoints") == 0) {
+        while (*rest != '\0') {
+            say(&bytes, "127.0.0.1:%u,", book->ports[number_next(&rest) - 1]);
+        }
+        bytes.data[bytes.len - 1] = '\0';
+        assert_int_equal(setenv("KVCTL_ENDPOINTS", (const char *)bytes.data, 1), 0);
+        book->box->without_endpoints = true;
+    } else if (strcmp(line, "world") == 0) {
+        uint32_t nodes = (uint32_t)number_next(&rest);
+        uint32_t groups = (uint32_t)number_next(&rest);
+
+        world_make(nodes, groups, (uint32_t)number_next(&rest));
+    } else if (strcmp(line, "facts") == 0) {
+        facts_change(rest);
+    } else if (strcmp(line, "report") == 0) {
+        world.r.asked = number_next(&rest);
+        facts_encode(&bytes, &world.r);
+        bytes_answer(book, RPC_CLUSTER_FACTS, &bytes);
+    } else if (strcmp(line, "waits") == 0) {
+        (void)unescape(rest);
+        waits_append(&bytes, rest);
+        bytes_answer(book, RPC_CLUSTER_WAITS, &bytes);
+    } else {
+        is_known = false;
+    }
+    buf_close(&bytes);
+    return is_known;
+}
+
 /* Carries out what stands before a command line. */
 static void prepare(struct book *book, char *line)
 {
@@ -554,7 +683,7 @@ static void prepare(struct book *book, char *line)
         file_put(rest);
     } else if (prepare_run(book->box, line, rest)) {
         book->is_special = book->is_special || strcmp(line, "stdin") != 0;
-    } else {
+    } else if (!prepare_more(book, line, rest)) {
         fail_msg("%s:%u: what is \"%s\"?", book->path, book->line_number, line);
     }
 }
@@ -603,11 +732,27 @@ static void say_output(struct book *book, char mark, char *text, size_t len)
     }
 }
 
+/* Unlike FAKE_SILENT, which would begin the watch. */
+static void say_nothing(struct buf *b, const struct rpc_request *q)
+{
+    static const uint8_t note[] = {0x93, 0x02, 0xa1, '-', 0x90};
+
+    (void)q;
+    buf_append(b, note, sizeof note);
+}
+
 static void run_line(struct book *book, const char *words)
 {
     struct box *box = book->box;
+    size_t begin = book->got.len;
     int status;
 
+    if (book->has_jobs) {
+        fake_server_script(box->server, (struct fake_step){.method = RPC_KV_WATCH,
+                                                           .action = FAKE_SAYS,
+                                                           .says = say_nothing,
+                                                           .times = FAKE_FOREVER});
+    }
     /* Commands that run others wait for all children. */
     box->runs_here = !book->is_special && strstr(words, " -- ") == NULL;
     status = run(box, words);
@@ -621,16 +766,31 @@ static void run_line(struct book *book, const char *words)
     if (book->is_blurred) {
         box->out_len = blur(box->out, box->out_len);
     }
+    if (book->time_places > 0) {
+        vague_times(box->out, book->time_places);
+        vague_times(box->err, book->time_places);
+        box->out_len = strlen(box->out);
+    }
     say_requests(book);
+    if (book->has_secret) {
+        vague_secret(&book->got, begin);
+    }
+    if (book->has_jobs) {
+        job_requests_tidy(book, begin, strstr(words, "follow") != NULL);
+    }
     say_output(book, '|', box->out, box->out_len);
     say_output(book, '!', box->err, strlen(box->err));
     if (status != 0) {
         say(&book->got, "= %d\n", status);
     }
     unprepare(box);
+    (void)unlink("ahead");
     book->is_special = false;
     book->is_blurred = false;
     book->is_repeated = false;
+    book->shows_watches = false;
+    book->has_secret = false;
+    book->time_places = 0;
     book->on = box->server;
 }
 
