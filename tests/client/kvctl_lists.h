@@ -1,4 +1,4 @@
-/* tests/client/kvctl_lists.h - reports and lists of waits, as the book's lines say them.
+/* tests/client/kvctl_lists.h - reports and lists of waits out of the book's lines.
  *
  * Both travel as bytes of their own, which nobody would write as JSON.
  * tests/scenarios/kvctl/README.md has the words.

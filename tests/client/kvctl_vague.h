@@ -1,4 +1,4 @@
-/* tests/client/kvctl_vague.h - what differs from run to run, made the same for the book.
+/* tests/client/kvctl_vague.h - what differs from run to run, made the same.
  *
  * All work on a text in place, and make it no longer.
  *

@@ -259,8 +259,8 @@ static void say_request(struct buf *out, const msgpack_object *message)
     say(out, "\n");
 }
 
-/* Of those from `begin` on: when watches begin is a matter of chance, as are proofs, the
- * end of a back-off, and whether `cache` has to renew its token. */
+/* Of those from `begin` on: when watches begin is a matter of chance, as are proofs,
+ * the end of a back-off, and whether `cache` has to renew its token. */
 static void job_requests_tidy(struct book *book, size_t begin, bool has_pid)
 {
     struct nonces nonces = {0};

@@ -1,4 +1,4 @@
-/* tests/client/test_kvctl_kv.c - values, keys and lines that are too long for the book. */
+/* tests/client/test_kvctl_kv.c - values, keys and lines too long for the book. */
 #include "tests/client/kvctl_box.h"
 
 enum {
@@ -29,9 +29,8 @@ static void stdin_gives_one_mib_at_most(void **state)
     assert_int_equal(run(box, "put k -"), 0);
     assert_int_equal(ftruncate(file, MIB + 1), 0);
     assert_int_equal(run(box, "put k -"), CTL_USAGE);
-    assert_string_equal(
-        box->err,
-        "kvctl: the value from stdin is longer than 1 MiB; split it over several keys\n");
+    assert_string_equal(box->err, "kvctl: the value from stdin is longer than 1 MiB; "
+                                  "split it over several keys\n");
     assert_int_equal(run(box, "get k --raw"), 0);
     assert_int_equal(stat("out", &st), 0);
     assert_int_equal(st.st_size, MIB);
