@@ -1,0 +1,803 @@
+/* tests/client/kvctl_model.h - a naive cluster for backups, restores, users and audits.
+ *
+ * It stands behind a fake server, keeps keys, filters, users and seals, and writes down
+ * each request. Lines of text change it, at once or when a request comes:
+ * tests/scenarios/kvctl_care/README.md has them.
+ *
+ * Threads:  the servers' and the test's, under model_lock.
+ */
+#ifndef KV_TESTS_CLIENT_KVCTL_MODEL_H
+#define KV_TESTS_CLIENT_KVCTL_MODEL_H
+
+#include <inttypes.h>
+#include <pthread.h>
+
+#include "client/kvctl/rights.h"
+#include "rpc/audit.h"
+#include "rpc/event.h"
+#include "rpc/level.h"
+#include "rpc/token.h"
+#include "tests/client/kvctl_still.h"
+
+#define BLOOM_MAGIC           \
+    "\xff\xfekvd\x00\x01\xfd" \
+    "b"
+
+enum {
+    MODEL_ITEMS = 1200,
+    MODEL_USERS = 64,
+    MODEL_HOOKS = 16,
+    MODEL_GROUPS = 2,
+    MODEL_BYTES = 4 * 1024 * 1024,
+    MODEL_LINE_BYTES = 4096,
+    BLOOM_ID_AT = sizeof BLOOM_MAGIC - 1,
+    BLOOM_ID_END = BLOOM_ID_AT + 10,
+    BLOOM_ITEMS_AT = BLOOM_ID_END + 20,
+    BLOOM_HEAD_BYTES = BLOOM_ITEMS_AT + 8,
+    BLOOM_PART_BYTES = 4096,
+};
+
+struct model_hook {
+    enum rpc_method method;
+    unsigned long first, last; /* Of its requests, from 1. */
+    const char *line;
+};
+
+/* What `set` changes. */
+#define MODEL_NUMBERS(X) \
+    X(level)             \
+    X(cluster)           \
+    X(epoch)             \
+    X(behind)            \
+    X(closed)            \
+    X(page)              \
+    X(bits)              \
+    X(w)                 \
+    X(leaderless)        \
+    X(muted)             \
+    X(moving)            \
+    X(foreign)           \
+    X(grown)             \
+    X(lag)               \
+    X(rev1)              \
+    X(rev2)              \
+    X(hurry)
+
+static struct model {
+#define MODEL_FIELD(name) uint64_t name;
+    MODEL_NUMBERS(MODEL_FIELD)
+    struct ctl ctl; /* Its arena has all bytes. */
+    struct map *map;
+    struct rpc_item items[MODEL_ITEMS];
+    uint32_t items_count;
+    struct user_item users[MODEL_USERS];
+    uint32_t users_count;
+    uint64_t users_rev;
+    uint64_t watch; /* 0: there is none. */
+    struct buf events, seals, log;
+    struct model_hook hooks[MODEL_HOOKS];
+    uint32_t hooks_count;
+    uint32_t requests[RPC_METHODS_COUNT];
+} model;
+static pthread_mutex_t model_lock = PTHREAD_MUTEX_INITIALIZER;
+
+/* ---- text ---- */
+
+static inline void say(struct buf *out, const char *format, ...) KV_PRINTF(2, 3);
+static inline void say(struct buf *out, const char *format, ...)
+{
+    char text[MODEL_LINE_BYTES];
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    buf_append(out, text, strlen(text));
+}
+
+/* Of more than `most` bytes: both ends, and how many lie between. */
+static inline void say_bytes(struct buf *out, struct kv_bytes bytes, size_t most)
+{
+    for (size_t i = 0; i < bytes.len; i++) {
+        uint8_t c = bytes.data[i];
+
+        if (bytes.len > most && i == most / 8) {
+            say(out, "(%zu bytes)", bytes.len - 2 * i);
+            i = bytes.len - i - 1;
+        } else if (c < ' ' || c > '~') {
+            say(out, "\\x%02x", c);
+        } else {
+            buf_append(out, &c, 1);
+        }
+    }
+}
+
+static inline bool is_word(const char *word, const char *wanted)
+{
+    return word != NULL && strcmp(word, wanted) == 0;
+}
+
+static inline uint64_t number_of(const char *word)
+{
+    return word == NULL ? 0 : (uint64_t)strtoll(word, NULL, 0);
+}
+
+static inline void *model_room(size_t len)
+{
+    void *room = arena_zalloc(&model.ctl.arena, len + 1);
+
+    KV_ASSERT(room != NULL);
+    return room;
+}
+
+static inline struct kv_bytes model_keep(struct kv_bytes bytes)
+{
+    void *room = model_room(bytes.len);
+
+    return kv_bytes(bytes.len > 0 ? memcpy(room, bytes.data, bytes.len) : room,
+                    bytes.len);
+}
+
+static inline char *model_text(const char *text)
+{
+    return memcpy(model_room(strlen(text)), text, strlen(text));
+}
+
+/* With \n, \xNN and <N*c>; BLOOMn is the head of a filter that has n items. */
+static inline struct kv_bytes bytes_of(const char *text)
+{
+    struct kv_bytes out;
+    struct buf b;
+
+    if (strncmp(text, "BLOOM", 5) == 0) {
+        uint8_t *head = memset(model_room(BLOOM_HEAD_BYTES), 'h', BLOOM_HEAD_BYTES);
+
+        memcpy(head, BLOOM_MAGIC, BLOOM_ID_AT);
+        kv_put_u64le(head + BLOOM_ITEMS_AT, number_of(text + 5));
+        return kv_bytes(head, BLOOM_HEAD_BYTES);
+    }
+    buf_init(&b, MODEL_BYTES);
+    for (const char *p = text; *p != '\0'; p++) {
+        size_t count = 1;
+        char c = *p, *end;
+
+        if (c == '\\' && p[1] == 'n') {
+            c = '\n';
+            p++;
+        } else if (c == '\\' && p[1] == 'x') {
+            c = (char)strtoul((char[]){p[2], p[3], '\0'}, NULL, 16);
+            p += 3;
+        } else if (c == '<') {
+            count = strtoul(p + 1, &end, 10);
+            c = end[1];
+            p = end + 2;
+        }
+        memset(buf_reserve(&b, count), c, count);
+    }
+    out = model_keep(buf_bytes(&b));
+    buf_close(&b);
+    return out;
+}
+
+static inline bool is_bloom(struct kv_bytes value)
+{
+    return value.len == BLOOM_HEAD_BYTES &&
+           memcmp(value.data, BLOOM_MAGIC, BLOOM_ID_AT) == 0;
+}
+
+static inline void say_value(struct buf *out, struct kv_bytes value)
+{
+    if (is_bloom(value)) {
+        say(out, " BLOOM%" PRIu64, kv_get_u64le(value.data + BLOOM_ITEMS_AT));
+        return;
+    }
+    say(out, " '");
+    say_bytes(out, value, 64);
+    say(out, "'");
+}
+
+static inline bool has_hash(const struct user_secret *s)
+{
+    return memcmp(s->hash, (uint8_t[USER_HASH_BYTES]){0}, USER_HASH_BYTES) != 0;
+}
+
+/* Times count from the beginning of the command. */
+static inline void say_row(struct buf *out, struct kv_bytes row)
+{
+    struct user u;
+
+    if (!user_decode(row, &u)) {
+        say_value(out, row);
+        return;
+    }
+    say(out, " {%s;", rights_text(&model.ctl, &u));
+    say(out, u.certificates_from_ms == USER_NEVER ? " role" : " certs:%" PRId64,
+        (int64_t)(u.certificates_from_ms - STILL_DATE_MS));
+    for (uint32_t i = 0; i < u.secrets_count; i++) {
+        const struct user_secret *s = &u.secrets[i];
+
+        say(out, " %s%s", has_hash(s) ? "" : "kept-",
+            s->kind == USER_SECRET_MADE ? "secret" : "password");
+        say(out, s->until_ms == 0 ? "" : ":%" PRId64,
+            (int64_t)(s->until_ms - STILL_DATE_MS));
+    }
+    say(out, u.per_s_max == 0 ? "" : " limit:%u", u.per_s_max);
+    say(out, u.connections_max == 0 ? "" : " connections:%u", u.connections_max);
+    say(out, "}");
+}
+
+/* ---- keys ---- */
+
+static inline struct kv_bytes model_token(uint64_t cluster, bool has_grown)
+{
+    const struct token_at ats[] = {{1, model.rev1}, {2, model.rev2}, {3, 7}};
+    uint32_t count = MODEL_GROUPS + has_grown;
+    uint8_t bytes[KV_TOKEN_BYTES_MAX];
+
+    return model_keep(kv_bytes(bytes, token_build(cluster, ats, count, bytes)));
+}
+
+static inline void model_tell(const struct rpc_event *event)
+{
+    struct rpc_event_writer w;
+
+    if (model.watch != 0) {
+        rpc_event_begin(&w, &model.events, model.watch);
+        rpc_event_add(&w, event);
+        rpc_event_end(&w, model_token(model.map->cluster, false));
+    }
+}
+
+static inline uint32_t item_place(struct kv_bytes key)
+{
+    uint32_t i = 0;
+
+    while (i < model.items_count && kv_bytes_compare(model.items[i].key, key) < 0) {
+        i++;
+    }
+    return i;
+}
+
+static inline struct rpc_item *item_find(struct kv_bytes key)
+{
+    struct rpc_item *item = &model.items[item_place(key)];
+
+    return item < model.items + model.items_count && kv_bytes_equal(item->key, key)
+               ? item
+               : NULL;
+}
+
+/* value NULL: it is deleted. Returns the revision. */
+static inline uint64_t item_set(struct kv_bytes key, const struct kv_bytes *value,
+                                uint32_t ttl_ms)
+{
+    uint64_t rev = map_group_for_key(model.map, key) == 1 ? ++model.rev1 : ++model.rev2;
+    uint32_t at = item_place(key), had = item_find(key) != NULL, has = value != NULL;
+    struct rpc_event event = {.type = RPC_EVENT_DEL, .key = key, .rev = rev};
+
+    KV_ASSERT(model.items_count + 1 < MODEL_ITEMS);
+    memmove(model.items + at + has, model.items + at + had,
+            (model.items_count - at - had) * sizeof *model.items);
+    model.items_count += has - had;
+    if (value != NULL) {
+        model.items[at] =
+            (struct rpc_item){model_keep(key), model_keep(*value), rev, ttl_ms};
+        event.type = RPC_EVENT_PUT;
+        event.has_value = true;
+        event.value = *value;
+        event.ttl_ms = ttl_ms;
+    }
+    model_tell(&event);
+    return rev;
+}
+
+static inline void answer_range(struct buf *b, const struct rpc_request *q)
+{
+    const struct rpc_at ats[] = {{.group = 1, .node = 1, .rev = model.rev1, .term = 3},
+                                 {.group = 2, .node = 1, .rev = model.rev2, .term = 3}};
+    uint32_t first = item_place(q->begin);
+    uint32_t count = (q->end.len == 0 ? model.items_count : item_place(q->end)) - first;
+    uint32_t most = KV_MIN(q->options.limit - 1, (uint32_t)model.page - 1) + 1;
+    struct rpc_range_result r = {ats, MODEL_GROUPS, model.items + first,
+                                 KV_MIN(count, most), .more = count > most};
+
+    if (r.more) {
+        r.next = model_keep(model.items[first + most - 1].key);
+        r.next.len++;
+    }
+    rpc_reply_range(b, q->msgid, &r);
+}
+
+/* A filter has `bits` parts, with the numbers 0, 3, 6 ...; an answer has two. */
+static inline void answer_dump(struct buf *b, const struct rpc_request *q,
+                               const struct rpc_at *at)
+{
+    const struct rpc_item *item = item_find(q->key);
+    struct rpc_item parts = {.value = {model_room(2 * (4 + BLOOM_PART_BYTES)), 0}};
+    uint32_t first = (kv_get_u32be(q->value.data) + 2) / 3;
+    bool has =
+        model.bits > 0 && item != NULL &&
+        kv_bytes_equal(item->value, kv_bytes(q->value.data + 4, q->value.len - 4));
+
+    for (uint32_t i = first; i < model.bits && i < first + 2; i++) {
+        uint8_t *to = (uint8_t *)(uintptr_t)parts.value.data + parts.value.len;
+
+        kv_put_u32be(to, 3 * i);
+        memset(to + 4, 'a' + (int)i, BLOOM_PART_BYTES);
+        parts.value.len += 4 + BLOOM_PART_BYTES;
+    }
+    rpc_reply_get(b, q->msgid, at, has ? &parts : NULL);
+}
+
+/* ---- users ---- */
+
+static inline struct user_item *user_find(struct kv_bytes name)
+{
+    for (uint32_t i = 0; i < model.users_count; i++) {
+        if (kv_bytes_equal(model.users[i].name, name)) {
+            return &model.users[i];
+        }
+    }
+    return NULL;
+}
+
+/* An empty row deletes him. */
+static inline void user_store(struct kv_bytes name, struct kv_bytes row)
+{
+    uint32_t at = 0, had = user_find(name) != NULL, has = row.len > 0;
+
+    while (at < model.users_count && kv_bytes_compare(model.users[at].name, name) < 0) {
+        at++;
+    }
+    KV_ASSERT(model.users_count + 1 < MODEL_USERS);
+    memmove(model.users + at + has, model.users + at + had,
+            (model.users_count - at - had) * sizeof *model.users);
+    model.users_count += has - had;
+    model.users_rev = KV_MAX(model.users_rev, (uint64_t)40) + 1;
+    if (has) {
+        model.users[at] =
+            (struct user_item){model_keep(name), model_keep(row), model.users_rev};
+    }
+}
+
+static inline struct kv_bytes row_of(const struct user *u)
+{
+    struct kv_bytes row;
+    struct buf b;
+
+    buf_init(&b, MODEL_BYTES);
+    user_encode(&b, u);
+    row = model_keep(buf_bytes(&b));
+    buf_close(&b);
+    return row;
+}
+
+/* Words as say_row() writes them, and rights as kvctl takes them. */
+static inline struct kv_bytes row_parse(char *rest)
+{
+    struct user u = {.certificates_from_ms = STILL_DATE_MS - 1000 * 1000 * 1000};
+
+    for (char *w = word_next(&rest); w != NULL; w = word_next(&rest)) {
+        const char *colon = strchr(w, ':');
+        uint64_t number = number_of(colon == NULL ? NULL : colon + 1);
+        struct user_right right;
+
+        if (is_word(w, "junk")) {
+            return kv_bytes_str("junk");
+        }
+        if (is_word(w, "role") || strncmp(w, "certs:", 6) == 0) {
+            u.certificates_from_ms = w[0] == 'r' ? USER_NEVER : STILL_DATE_MS + number;
+        } else if (strncmp(w, "secret", 6) == 0 || strncmp(w, "password", 8) == 0) {
+            struct user_secret *s = &u.secrets[u.secrets_count++];
+
+            s->kind = w[0] == 's' ? USER_SECRET_MADE : USER_SECRET_PASSWORD;
+            s->until_ms = colon == NULL ? 0 : STILL_DATE_MS + number;
+            memset(s->salt, (int)u.secrets_count, sizeof s->salt);
+            memset(s->hash, 7, sizeof s->hash);
+        } else if (strncmp(w, "limit:", 6) == 0) {
+            u.per_s_max = (uint32_t)number;
+        } else if (strncmp(w, "connections:", 12) == 0) {
+            u.connections_max = (uint32_t)number;
+        } else {
+            int status =
+                rights_parse(&model.ctl, (const char *)bytes_of(w).data, &right);
+
+            status = status != CTL_OK ? status : rights_allow(&model.ctl, &u, right);
+            KV_ASSERT(status == CTL_OK);
+        }
+    }
+    return row_of(&u);
+}
+
+static inline void answer_users(struct buf *b, const struct rpc_request *q,
+                                const struct rpc_at *at)
+{
+    struct buf table;
+
+    buf_init(&table, MODEL_BYTES);
+    for (uint32_t i = 0; i < model.users_count; i++) {
+        struct user_item item = model.users[i];
+        struct user u;
+
+        if (!q->options.hashes && user_decode(item.row, &u)) {
+            for (uint32_t k = 0; k < u.secrets_count; k++) {
+                memset(u.secrets[k].hash, 0, USER_HASH_BYTES);
+            }
+            item.row = row_of(&u);
+        }
+        if (q->key.len == 0 || kv_bytes_equal(q->key, item.name)) {
+            user_item_append(&table, &item);
+        }
+    }
+    buf_append(&table, "\7odd", KV_MIN(model.foreign, (uint64_t)4));
+    rpc_reply_get(b, q->msgid, at,
+                  &(struct rpc_item){.value = model_keep(buf_bytes(&table)),
+                                     .rev = model.users_rev});
+    buf_close(&table);
+}
+
+static inline void answer_user_set(struct buf *b, const struct rpc_request *q,
+                                   const struct rpc_at *at)
+{
+    const struct user_item *had = user_find(q->key);
+    struct rpc_cas_result r = {.rev = had == NULL ? 0 : had->rev};
+
+    r.swapped = q->options.if_rev == r.rev;
+    if (r.swapped) {
+        user_store(q->key, q->replacement);
+        r.rev = model.users_rev;
+    }
+    rpc_reply_cas(b, q->msgid, at, &r);
+}
+
+/* ---- the cluster ---- */
+
+/* Three voters, but one more in the second group, and in meta as many as can be. */
+static inline void answer_status(struct buf *b, const struct rpc_request *q,
+                                 const struct rpc_at *at)
+{
+    struct rpc_group_status groups[] = {
+        {.id = 0, .voters_count = 7, .voters = {1, 2, 3, 4, 5, 6, 7}},
+        {.id = 1, .voters_count = 3, .voters = {1, 2, 3}, .w = (uint32_t)model.w},
+        {.id = 2, .voters_count = 4, .voters = {1, 2, 3, 4}}};
+    uint64_t cluster = model.map->cluster;
+
+    for (uint32_t i = 0; i < KV_ARRAY_COUNT(groups); i++) {
+        groups[i].leader = (model.leaderless >> i & 1) == 0;
+    }
+    model.map->cluster = model.cluster;
+    model.map->epoch = model.epoch - model.behind;
+    rpc_reply_status(b, q->msgid, at, model.map,
+                     &(struct rpc_cluster){.level = (uint32_t)model.level}, groups,
+                     KV_ARRAY_COUNT(groups));
+    model.map->cluster = cluster;
+}
+
+static inline void answer_door(struct buf *b, const struct rpc_request *q,
+                               const struct rpc_at *at, uint64_t users_rev)
+{
+    struct rpc_door door = {.users_rev = users_rev, .authorities_count = 3};
+
+    for (uint32_t i = 0; i < door.authorities_count; i++) {
+        memset(door.authorities[i].hash, 0xa0 + (int)i, 32);
+        door.authorities[i].signs_node = i == 1;
+    }
+    rpc_reply_door(b, q->msgid, at, &door);
+}
+
+static inline void answer_error(struct buf *b, const struct rpc_request *q,
+                                const char *text)
+{
+    struct rpc_error error = {0};
+    struct kv_bytes rest;
+    int code = rpc_error_read(kv_bytes_str(text), &rest);
+
+    rpc_error_set(&error, code, "%.*s", (int)rest.len, (const char *)rest.data);
+    rpc_reply_error(b, q->msgid, &error);
+}
+
+static inline void answer_closed(struct buf *b, const struct rpc_request *q,
+                                 const struct rpc_at *at)
+{
+    uint64_t closed = q->method == RPC_CLUSTER_CLOSE ? q->token : 0;
+    const char *told = closed == model.closed ? "it is so already" : "done";
+
+    if (model.closed != 0 && model.closed != q->token) {
+        answer_error(b, q,
+                     ctl_text(&model.ctl,
+                              "BAD_REQUEST another restore has begun (id %016" PRIx64
+                              ")",
+                              model.closed));
+        return;
+    }
+    model.epoch += closed != model.closed;
+    model.closed = closed;
+    rpc_reply_change(b, q->msgid, at,
+                     &(struct rpc_change){model.epoch, .told = kv_bytes_str(told)});
+}
+
+static inline void answer_keys(struct buf *b, const struct rpc_request *q,
+                               struct rpc_at *at)
+{
+    struct rpc_item *item = item_find(q->key);
+
+    if (model.closed != q->options.restore) {
+        answer_error(b, q, "TIMEOUT the cluster is being restored");
+    } else if (q->method == RPC_KV_RANGE) {
+        answer_range(b, q);
+    } else if (q->method == RPC_KV_GET) {
+        rpc_reply_get(b, q->msgid, at, item);
+    } else if (q->method == RPC_KV_PUT) {
+        at->has_swapped = (q->options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0;
+        at->swapped = !at->has_swapped || item == NULL;
+        rpc_reply_put(b, q->msgid, at,
+                      at->swapped ? item_set(q->key, &q->value, q->options.ttl_ms)
+                                  : item->rev);
+    } else if (q->method == RPC_BF_DUMP) {
+        answer_dump(b, q, at);
+    } else if (q->method == RPC_BF_LOAD && item != NULL && is_bloom(item->value)) {
+        memset((uint8_t *)(uintptr_t)item->value.data + BLOOM_ID_AT, 'i',
+               BLOOM_ID_END - BLOOM_ID_AT);
+        rpc_reply_bloom(b, q->msgid, at, q->method, kv_bytes_str(""));
+    } else {
+        answer_error(b, q, "BAD_REQUEST no such filter");
+    }
+}
+
+static inline void model_answer(struct buf *b, const struct rpc_request *q)
+{
+    struct rpc_at at = {.group = 2, .node = 1, .rev = model.rev2, .term = 3};
+    struct rpc_item found = {0};
+
+    switch (q->method) {
+    case RPC_CLUSTER_MAP:
+        model.map->epoch = model.epoch;
+        rpc_reply_map(b, q->msgid, &at, model.map, NULL);
+        break;
+    case RPC_CLUSTER_STATUS:
+        answer_status(b, q, &at);
+        break;
+    case RPC_CLUSTER_DOOR:
+        answer_door(b, q, &at, model.users_rev);
+        break;
+    case RPC_CLUSTER_NOTE:
+        rpc_reply_change(b, q->msgid, &at,
+                         &(struct rpc_change){model.epoch, .told = kv_bytes_str("ok")});
+        break;
+    case RPC_CLUSTER_CLOSE:
+    case RPC_CLUSTER_OPEN:
+        answer_closed(b, q, &at);
+        break;
+    case RPC_CLUSTER_MOMENT:
+        found.value = model_token(model.cluster, model.grown != 0);
+        rpc_reply_get(b, q->msgid, &at, model.moving != 0 ? NULL : &found);
+        break;
+    case RPC_AUDIT_SEALS:
+        found.value = model_keep(buf_bytes(&model.seals));
+        rpc_reply_get(b, q->msgid, &at, &found);
+        break;
+    case RPC_USER_LIST:
+        answer_users(b, q, &at);
+        break;
+    case RPC_USER_SET:
+        answer_user_set(b, q, &at);
+        break;
+    case RPC_KV_WATCH:
+        buf_reset(&model.events);
+        model.watch = model.requests[RPC_KV_WATCH];
+        rpc_reply_watch(b, q->msgid, &at, model.watch,
+                        model_token(model.map->cluster, false));
+        break;
+    case RPC_KV_UNWATCH:
+        model.watch = model.watch == q->watch ? 0 : model.watch;
+        rpc_reply_unwatch(b, q->msgid, &at, true);
+        break;
+    default:
+        answer_keys(b, q, &at);
+    }
+}
+
+/* ---- lines ---- */
+
+static inline void model_set(const char *name, uint64_t number)
+{
+#define MODEL_SET(field)         \
+    if (is_word(name, #field)) { \
+        model.field = number;    \
+        return;                  \
+    }
+    MODEL_NUMBERS(MODEL_SET)
+    KV_UNREACHABLE();
+}
+
+/* False: it is no line for the model. */
+static inline bool model_change(const char *line)
+{
+    char *rest = model_text(line);
+    const char *verb = word_next(&rest);
+    const char *first = word_next(&rest);
+
+    if (is_word(verb, "put")) {
+        struct kv_bytes value = bytes_of(word_next(&rest));
+
+        (void)item_set(bytes_of(first), &value, (uint32_t)number_of(word_next(&rest)));
+    } else if (is_word(verb, "del")) {
+        (void)item_set(bytes_of(first), NULL, 0);
+    } else if (is_word(verb, "user")) {
+        user_store(kv_bytes_str(first), row_parse(rest));
+    } else if (is_word(verb, "set")) {
+        model_set(first, number_of(word_next(&rest)));
+    } else if (is_word(verb, "pass")) {
+        still_pass(number_of(first));
+    } else if (is_word(verb, "wipe")) {
+        model.items_count = model.users_count = 0;
+        model.closed = model.users_rev = 0;
+        buf_reset(&model.seals);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+static inline void say_parts(struct buf *out, struct kv_bytes parts)
+{
+    for (size_t at = 0; at < parts.len; at += 4 + BLOOM_PART_BYTES) {
+        KV_ASSERT(at + 4 + BLOOM_PART_BYTES <= parts.len);
+        say(out, " %u%c", kv_get_u32be(parts.data + at), parts.data[at + 4]);
+    }
+}
+
+static inline void say_options(struct buf *out, const struct rpc_options *o)
+{
+    if (o->level != RPC_LINEARIZABLE) {
+        say(out, " level=%s", rpc_level_name(o->level));
+    }
+    if (o->token.len > 0) {
+        say(out, " token=%" PRIu64 ",%" PRIu64, token_rev(o->token, 1),
+            token_rev(o->token, 2));
+    }
+    say(out, o->limit == 0 ? "" : " limit=%u", o->limit);
+    say(out, "%s%s%s", o->prefix ? " prefix" : "", o->ttl ? " ttl" : "",
+        o->hashes ? " hashes" : "");
+    say(out, o->ttl_ms == 0 ? "" : " ttl_ms=%u", o->ttl_ms);
+    say(out, (o->has & RPC_OPT_BIT(RPC_OPT_if_rev)) == 0 ? "" : " if_rev=%" PRIu64,
+        o->if_rev);
+    say(out, o->fence_token == 0 ? "" : " fence=%" PRIu64, o->fence_token);
+    say(out, o->restore == 0 ? "" : " restore=%" PRIx64, o->restore);
+    say(out, " in %u", o->deadline_ms);
+}
+
+static inline void say_request(struct buf *out, const struct rpc_request *q)
+{
+    say(out, "> %s", rpc_method_name(q->method));
+    if (q->key.len > 0) {
+        say_value(out, q->key);
+    }
+    if (q->method == RPC_KV_RANGE) {
+        say_value(out, q->begin);
+        say_value(out, q->end);
+    } else if (q->method == RPC_KV_PUT) {
+        say_value(out, q->value);
+    } else if (q->method == RPC_USER_SET && q->has_replacement) {
+        say_row(out, q->replacement);
+    } else if (q->method == RPC_BF_DUMP) {
+        say(out, " %u", kv_get_u32be(q->value.data));
+        say_value(out, kv_bytes(q->value.data + 4, q->value.len - 4));
+    } else if (q->method == RPC_BF_LOAD) {
+        say_parts(out, q->value);
+    } else if (q->method == RPC_CLUSTER_NOTE) {
+        say_value(out, q->value);
+        say(out, " %" PRId64, (int64_t)(q->token - STILL_DATE_MS));
+    } else if (q->method == RPC_CLUSTER_CLOSE || q->method == RPC_CLUSTER_OPEN) {
+        say(out, " %" PRIx64, q->token);
+    } else if (q->method == RPC_CLUSTER_MOMENT || q->method == RPC_AUDIT_SEALS) {
+        say(out, " %u", q->method == RPC_AUDIT_SEALS ? q->node : q->count);
+    }
+    say_options(out, &q->options);
+    say(out, "\n");
+}
+
+/* Does what was ordered for this request. Returns what is to come of it: "" is the
+ * usual. */
+static inline const char *hooks_run(const struct rpc_request *q)
+{
+    uint32_t number = ++model.requests[q->method];
+    const char *fate = "";
+
+    for (uint32_t i = 0; i < model.hooks_count; i++) {
+        const struct model_hook *h = &model.hooks[i];
+
+        if (h->method == q->method && number >= h->first && number <= h->last &&
+            !model_change(h->line)) {
+            fate = h->line;
+        }
+    }
+    return fate;
+}
+
+/* For FAKE_SAYS of node 1. */
+static inline void model_says(struct buf *b, const struct rpc_request *q)
+{
+    const char *fate;
+    size_t mark;
+
+    (void)pthread_mutex_lock(&model_lock);
+    if (q->method != RPC_CLUSTER_MAP && q->method != RPC_KV_UNWATCH) {
+        say_request(&model.log, q);
+    }
+    fate = hooks_run(q);
+    if (q->method == RPC_CLUSTER_MAP || q->method == RPC_KV_RANGE) {
+        /* Between them a backup waits for its watch. */
+        still_pace =
+            q->method == RPC_KV_RANGE || model.hurry != 0 ? STILL_FLIES : STILL_STANDS;
+    }
+    if (model.muted == 0 && model.events.len > 0) {
+        buf_append_bytes(b, buf_bytes(&model.events));
+        buf_reset(&model.events);
+    }
+    mark = b->len;
+    if (strncmp(fate, "error ", 6) == 0) {
+        answer_error(b, q, fate + 6);
+    } else if (is_word(fate, "signal") || is_word(fate, "silence")) {
+        (void)pthread_kill(pthread_self(), is_word(fate, "signal") ? SIGINT : 0);
+        buf_append(b, "\x93\x02\xa3nop\x90", 7); /* A notification of no meaning. */
+    } else {
+        model_answer(b, q);
+    }
+    if (is_word(fate, "lose")) {
+        buf_rewind(b, mark);
+        answer_error(b, q, "UNKNOWN the answer is lost");
+    }
+    (void)pthread_mutex_unlock(&model_lock);
+}
+
+/* Node 2 only says how it is: `lag` times without the last change of a user. */
+static inline void model_second_says(struct buf *b, const struct rpc_request *q)
+{
+    const struct rpc_at at = {.node = 2, .term = 3};
+
+    (void)pthread_mutex_lock(&model_lock);
+    if (q->method == RPC_CLUSTER_DOOR) {
+        answer_door(b, q, &at, model.users_rev - (model.lag > 0));
+        model.lag -= model.lag > 0;
+    } else {
+        answer_status(b, q, &at);
+    }
+    (void)pthread_mutex_unlock(&model_lock);
+}
+
+/* ---- life ---- */
+
+static inline void model_open(struct fake_server *server)
+{
+    static const uint32_t leaders[MODEL_GROUPS] = {1, 1};
+
+    (void)pthread_mutex_lock(&model_lock);
+    model = (struct model){.level = LEVEL_CROSS,
+                           .epoch = 6,
+                           .page = 1000,
+                           .rev1 = 100,
+                           .rev2 = 200,
+                           .map = fake_server_map(&server, 1, MODEL_GROUPS, 6)};
+    model.cluster = model.map->cluster;
+    arena_init(&model.ctl.arena, 64 * 1024, 0);
+    buf_init(&model.events, MODEL_BYTES);
+    buf_init(&model.seals, MODEL_BYTES);
+    buf_init(&model.log, MODEL_BYTES);
+    (void)pthread_mutex_unlock(&model_lock);
+    fake_server_set_map(server, model.map, leaders);
+    fake_server_script(server, (struct fake_step){.action = FAKE_SAYS,
+                                                  .says = model_says,
+                                                  .times = FAKE_FOREVER});
+}
+
+static inline void model_close(void)
+{
+    buf_close(&model.events);
+    buf_close(&model.seals);
+    buf_close(&model.log);
+    arena_close(&model.ctl.arena);
+    kv_mem_free(model.map);
+}
+
+#endif

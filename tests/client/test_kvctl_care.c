@@ -1,0 +1,694 @@
+/* tests/client/test_kvctl_care.c - runs the files of tests/scenarios/kvctl_care.
+ *
+ * As test_kvctl_book.c, for the commands that need a cluster which remembers, files and
+ * a clock: backup, restore, user, audit. README.md there says how they are written.
+ * KV_REWRITE=1 writes what happened into the files instead of comparing.
+ */
+#include "tests/client/kvctl_model.h"
+
+#include <ftw.h>
+#include <glob.h>
+#include <sys/file.h>
+
+#include "client/kvctl/backup_file.h"
+#include "raft/base/portion.h"
+#include "tls/make.h"
+#include "tls/secret.h"
+
+#define ANNS_SECRET "kvd_hush"
+
+enum {
+    FILES_MAX = 64,
+    AUDIT_LINES_MAX = 256,
+    AUDIT_NODE = 3,
+    AUDIT_OF = 0xf01d,
+    BACKUP_AGE_MS = 3600 * 1000 + 456,
+};
+
+struct story {
+    struct box *box;
+    struct fake_server *second;
+    int third; /* A socket that has the port of node 3, and does not listen. */
+    int held;  /* A pipe, terminal or locked file of the next command; or -1. */
+    char stdin_path[64];
+    size_t room;
+    bool is_hushed;
+    char secret[SECRET_TEXT_BYTES]; /* The last one that was shown. */
+    struct audit_head heads[AUDIT_CHAINS][AUDIT_LINES_MAX];
+    struct buf got;
+};
+
+static char temporary[PATH_MAX] = "/tmp"; /* TMPDIR, as it was in the beginning. */
+
+/* ---- files ---- */
+
+static struct kv_bytes file_get(const char *path)
+{
+    FILE *file = fopen(path, "re");
+    struct stat st = {0};
+    uint8_t *bytes;
+
+    assert_true(file != NULL && fstat(fileno(file), &st) == 0);
+    bytes = model_room((size_t)st.st_size);
+    assert_int_equal(fread(bytes, 1, (size_t)st.st_size, file), st.st_size);
+    (void)fclose(file);
+    return kv_bytes(bytes, (size_t)st.st_size);
+}
+
+static void file_set(const char *path, const char *mode, struct kv_bytes bytes)
+{
+    FILE *file = fopen(path, mode);
+
+    assert_non_null(file);
+    assert_int_equal(fwrite(bytes.data, 1, bytes.len, file), bytes.len);
+    assert_int_equal(fclose(file), 0);
+}
+
+static struct kv_view view_of(struct kv_bytes bytes)
+{
+    return kv_mem(bytes.data, bytes.len);
+}
+
+/* One word of a line `backup`. */
+static void backup_add(struct backup_writer *w, char *word)
+{
+    char *second = word + strcspn(word, "=");
+    struct backup_line l = {.kind = BACKUP_KEY, .rev = 5};
+    char *left = strchr(second, '~');
+    uint64_t count = 1;
+
+    if (*second != '\0') {
+        *second++ = '\0';
+    }
+    if (left != NULL) {
+        *left++ = '\0';
+        l.until_ms = STILL_DATE_MS - BACKUP_AGE_MS + number_of(left);
+    }
+    l.key = view_of(bytes_of(word + (strchr("-@#*", word[0]) != NULL)));
+    l.value =
+        view_of(word[0] == '@' ? row_parse(model_text(second)) : bytes_of(second));
+    l.kind = word[0] == '-'   ? BACKUP_GONE
+             : word[0] == '!' ? BACKUP_AGAIN
+             : word[0] == '@' ? BACKUP_USER
+             : word[0] == '#' ? BACKUP_FILTER
+                              : BACKUP_KEY;
+    count = word[0] == '#' || word[0] == '*' ? number_of(second) : count;
+    for (uint64_t i = 0; i < count; i++) {
+        if (word[0] == '#') {
+            l.part = 3 * i;
+            l.value = view_of(
+                bytes_of(ctl_text(&model.ctl, "<4096*%c>", 'a' + (int)(i % 26))));
+        } else if (word[0] == '*') {
+            l.kind = word[1] == '@' ? BACKUP_USER : BACKUP_KEY;
+            l.key = kv_str(
+                ctl_text(&model.ctl, "%s%04" PRIu64, word + 1 + (word[1] == '@'), i));
+            l.value = word[1] == '@' ? view_of(row_parse(model_text(""))) : l.value;
+        }
+        backup_write_line(w, &l);
+    }
+}
+
+static void backup_make(const char *path, char *rest)
+{
+    const struct backup_head head = {LEVEL_NOTES, 0xbac1, number_of(word_next(&rest)),
+                                     STILL_DATE_MS - 2 * (uint64_t)BACKUP_AGE_MS};
+    const struct backup_end end = {STILL_DATE_MS - BACKUP_AGE_MS, 2345,
+                                   number_of(word_next(&rest)), "4 of 5"};
+    struct backup_writer w;
+    struct buf b;
+
+    buf_init(&b, MODEL_BYTES);
+    backup_write_head(&w, &b, &head);
+    for (char *word = word_next(&rest); word != NULL; word = word_next(&rest)) {
+        backup_add(&w, word);
+    }
+    backup_write_end(&w, &end);
+    file_set(path, "we", buf_bytes(&b));
+    buf_close(&b);
+}
+
+/* Files FIRST to LAST of a chain, with three lines each. */
+static void audit_make(struct story *s, const char *folder, char *rest)
+{
+    enum audit_chain chain =
+        is_word(word_next(&rest), "admin") ? AUDIT_ADMIN : AUDIT_USE;
+    uint64_t first = number_of(word_next(&rest)), last = number_of(word_next(&rest));
+    struct audit_head head = {0};
+    char name[AUDIT_NAME_BYTES];
+    struct buf b;
+
+    buf_init(&b, MODEL_BYTES);
+    for (uint64_t number = 1; number <= last; number++) {
+        buf_reset(&b);
+        for (int i = 0; i < 3; i++) {
+            size_t mark = audit_line_begin(&b, &head);
+
+            if (i == 0) {
+                audit_put_opening(&b,
+                                  &(struct audit_opening){AUDIT_NODE, AUDIT_OF, head});
+            }
+            audit_put_string(&b, "what", bytes_of(i == 1 ? "<70000*x>" : "y"));
+            audit_line_end(&b, mark, secret_hash, &head);
+            s->heads[chain][head.n] = head;
+        }
+        if (number >= first) {
+            file_set(ctl_text(&model.ctl, "%s/%s", folder,
+                              audit_file_name(chain, number, name)),
+                     "we", buf_bytes(&b));
+        }
+    }
+    buf_close(&b);
+}
+
+static void seal_make(const struct story *s, const char *use, char *rest)
+{
+    struct audit_seal seal = {.node = AUDIT_NODE};
+
+    seal.heads[AUDIT_USE] = s->heads[AUDIT_USE][number_of(use)];
+    seal.heads[AUDIT_ADMIN] = s->heads[AUDIT_ADMIN][number_of(word_next(&rest))];
+    seal.folder = AUDIT_OF + is_word(word_next(&rest), "other");
+    audit_seal_encode(&seal, buf_reserve(&model.seals, AUDIT_SEAL_BYTES));
+}
+
+/* The first place where a text stands gets another one. */
+static void file_edit(const char *path, char *rest)
+{
+    struct kv_bytes all = file_get(path), old = bytes_of(word_next(&rest));
+    const uint8_t *at = memmem(all.data, all.len, old.data, old.len);
+
+    assert_non_null(at);
+    file_set(path, "we", kv_bytes(all.data, (size_t)(at - all.data)));
+    file_set(path, "ae", bytes_of(word_next(&rest)));
+    file_set(path, "ae",
+             kv_bytes(at + old.len, all.len - old.len - (size_t)(at - all.data)));
+}
+
+static bool files_change(struct story *s, const char *verb, const char *path,
+                         char *rest)
+{
+    if (is_word(verb, "file") || is_word(verb, "append")) {
+        file_set(path, verb[0] == 'f' ? "we" : "ae", bytes_of(rest));
+    } else if (is_word(verb, "edit")) {
+        file_edit(path, rest);
+    } else if (is_word(verb, "copy")) {
+        file_set(rest, "we", file_get(path));
+    } else if (is_word(verb, "mkdir")) {
+        assert_int_equal(mkdir(path, 0750), 0);
+    } else if (is_word(verb, "link")) {
+        assert_int_equal(symlink(rest, path), 0);
+    } else if (is_word(verb, "rm")) {
+        assert_int_equal(remove(path), 0);
+    } else if (is_word(verb, "backup")) {
+        backup_make(path, rest);
+    } else if (is_word(verb, "audit")) {
+        audit_make(s, path, rest);
+    } else if (is_word(verb, "seal")) {
+        seal_make(s, path, rest);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/* ---- what came of it ---- */
+
+/* What differs from run to run gets a name. */
+static void say_line(struct story *s, char mark, struct kv_bytes line)
+{
+    const char *const names[][2] = {
+        {s->box->folder, "."},
+        {fake_server_endpoint(s->box->server), "NODE"},
+        {s->secret, "SECRET"},
+    };
+    struct buf b;
+
+    buf_init(&b, MODEL_BYTES);
+    for (size_t at = 0; at < line.len; at++) {
+        struct kv_bytes part = kv_bytes(line.data + at, 1);
+
+        for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
+            size_t len = strlen(names[i][0]);
+
+            if (len > 0 && len <= line.len - at &&
+                memcmp(line.data + at, names[i][0], len) == 0) {
+                part = kv_bytes_str(names[i][1]);
+                at += len - 1;
+                break;
+            }
+        }
+        buf_append_bytes(&b, part);
+        if (b.len >= 10 && memcmp(b.data + b.len - 10, "kvd-drill.", 10) == 0) {
+            at += 6;
+        } else if (line.data[at] == '\r') { /* As a terminal shows it. */
+            buf_reset(&b);
+        }
+    }
+    while (b.len > 0 && b.data[b.len - 1] == ' ') {
+        b.len--;
+    }
+    say(&s->got, b.len > 0 ? "%c " : "%c", mark);
+    say_bytes(&s->got, buf_bytes(&b), 480);
+    buf_close(&b);
+}
+
+static void say_lines(struct story *s, char mark, struct kv_bytes text)
+{
+    while (text.len > 0) {
+        const uint8_t *end = memchr(text.data, '\n', text.len);
+        size_t len = end == NULL ? text.len : (size_t)(end - text.data);
+
+        say_line(s, mark, kv_bytes(text.data, len));
+        say(&s->got, end == NULL ? "\\\n" : "\n");
+        len += end != NULL;
+        text = kv_bytes(text.data + len, text.len - len);
+    }
+}
+
+static void say_folder(struct story *s, const char *pattern)
+{
+    glob_t found = {0};
+
+    (void)glob(pattern, 0, NULL, &found);
+    for (size_t i = 0; i < found.gl_pathc; i++) {
+        struct stat st;
+
+        assert_int_equal(lstat(found.gl_pathv[i], &st), 0);
+        say(&s->got, "| %s %o\n", found.gl_pathv[i], (unsigned)st.st_mode);
+    }
+    globfree(&found);
+}
+
+/* Is this his newest secret? */
+static void say_login(struct story *s, const char *name, const char *typed)
+{
+    const struct user_item *item = user_find(kv_bytes_str(name));
+    const struct user_secret *last;
+    uint8_t hash[SECRET_HASH_BYTES];
+    struct user u = {0};
+
+    assert_true(item != NULL && user_decode(item->row, &u) && u.secrets_count > 0);
+    last = &u.secrets[u.secrets_count - 1];
+    assert_memory_not_equal(last->salt, (uint8_t[USER_SALT_BYTES]){0}, USER_SALT_BYTES);
+    if (is_word(typed, "SECRET")) {
+        secret_hash(kv_bytes(last->salt, USER_SALT_BYTES), kv_bytes_str(s->secret),
+                    hash);
+    } else {
+        assert_true(secret_hash_password(last->salt, bytes_of(typed), hash));
+    }
+    say(&s->got, "| %s\n",
+        secret_equal(hash, last->hash) ? "it fits" : "it does not fit");
+}
+
+static bool looks(struct story *s, const char *verb, const char *first,
+                  const char *rest)
+{
+    if (is_word(verb, "show")) {
+        say_lines(s, '|', file_get(first));
+    } else if (is_word(verb, "ls")) {
+        say_folder(s, first);
+    } else if (is_word(verb, "login")) {
+        say_login(s, first, rest);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/* ---- how it is run ---- */
+
+static void hook_add(char *which, const char *line)
+{
+    struct model_hook *h = &model.hooks[model.hooks_count++];
+    char *numbers = which + strcspn(which, "@");
+
+    assert_true(model.hooks_count < MODEL_HOOKS);
+    *h = (struct model_hook){.first = 1, .last = ULONG_MAX, .line = line};
+    if (*numbers != '\0') {
+        *numbers++ = '\0';
+        h->first = strtoul(numbers, &numbers, 10);
+        h->last = *numbers == '-' ? strtoul(numbers + 1, NULL, 10) - 1 : h->first - 1;
+        h->last += h->last != ULONG_MAX;
+    }
+    while (!is_word(which, rpc_method_name(h->method))) {
+        h->method++;
+        assert_true(h->method < RPC_METHODS_COUNT);
+    }
+}
+
+/* Node 2 answers, and node 3 is down. */
+static void nodes_add(struct story *s)
+{
+    struct sockaddr_in a = {.sin_family = AF_INET,
+                            .sin_addr = {htonl(INADDR_LOOPBACK)}};
+    socklen_t len = sizeof a;
+
+    s->second = fake_server_start(2, 0);
+    fake_server_script(s->second, (struct fake_step){.action = FAKE_SAYS,
+                                                     .says = model_second_says,
+                                                     .times = FAKE_FOREVER});
+    s->third = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    assert_int_equal(bind(s->third, (struct sockaddr *)&a, len), 0);
+    assert_int_equal(getsockname(s->third, (struct sockaddr *)&a, &len), 0);
+    for (uint32_t i = 1; i < 3; i++) {
+        model.map->nodes[i] = model.map->nodes[0];
+        model.map->nodes[i].id = i + 1;
+        model.map->nodes[i].peer_port = (uint16_t)(i + 1);
+        model.map->nodes[i].client_port =
+            i == 1 ? fake_server_port(s->second) : ntohs(a.sin_port);
+    }
+    model.map->nodes_count = 3;
+}
+
+/* From now on kvctl comes over TLS: as root, or as ann. */
+static void login_set(struct story *s, const char *who)
+{
+    const char *node = fake_server_endpoint(s->box->server);
+    char why[TLS_WHY_BYTES];
+
+    if (!s->box->without_endpoints) {
+        assert_int_equal(
+            tls_make_cluster("prod", "prod", NULL, 1, STILL_DATE_MS - TLS_DAY_MS, why),
+            0);
+        fake_server_lock(s->box->server,
+                         (struct fake_lock){"prod/node1", "ann", ANNS_SECRET});
+        file_set("prod/root/url", "we",
+                 kv_bytes_str(ctl_text(&model.ctl, "kvds://%s\n", node)));
+    }
+    s->box->without_endpoints = true;
+    (void)unsetenv("KVCTL_ENDPOINTS");
+    (void)unsetenv("KVCTL_CONTEXT");
+    if (is_word(who, "root")) {
+        (void)setenv("KVCTL_CONTEXT", "prod/root", 1);
+    } else {
+        (void)setenv(
+            "KVCTL_ENDPOINTS",
+            ctl_text(&model.ctl, "kvds://ann:" ANNS_SECRET "@%s/?ca=prod/ca.crt", node),
+            1);
+    }
+}
+
+/* Stdin is a pipe, or a terminal, in which these bytes wait. */
+static void input_set(struct story *s, bool is_typed, struct kv_bytes bytes)
+{
+    int ends[2];
+
+    if (is_typed) {
+        s->held = ends[1] = terminal_open(s->stdin_path, sizeof s->stdin_path);
+    } else {
+        assert_int_equal(pipe2(ends, O_CLOEXEC), 0);
+        s->held = ends[0];
+        (void)snprintf(s->stdin_path, sizeof s->stdin_path, "/proc/self/fd/%d",
+                       ends[0]);
+    }
+    assert_int_equal(write(ends[1], bytes.data, bytes.len), bytes.len);
+    if (!is_typed) {
+        (void)close(ends[1]);
+    }
+    s->box->stdin_path = s->stdin_path;
+}
+
+static bool run_prepare(struct story *s, const char *verb, char *first, char *rest)
+{
+    if (is_word(verb, "on")) {
+        hook_add(first, rest);
+    } else if (is_word(verb, "nodes")) {
+        nodes_add(s);
+    } else if (is_word(verb, "as")) {
+        login_set(s, first);
+    } else if (is_word(verb, "stdin")) {
+        s->box->stdin_path = first;
+    } else if (is_word(verb, "pipe") || is_word(verb, "type")) {
+        input_set(s, verb[0] == 't',
+                  verb[0] == 't' ? bytes_of(first) : file_get(first));
+    } else if (is_word(verb, "lock")) {
+        s->held = open(first, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+        assert_int_equal(flock(s->held, LOCK_EX), 0);
+    } else if (is_word(verb, "env")) {
+        assert_int_equal(setenv(first, rest, 1), 0);
+    } else if (is_word(verb, "room")) {
+        s->room = number_of(first);
+    } else if (is_word(verb, "unsynced")) {
+        still.sync_fails = (int)number_of(first);
+        still.sync_error = is_word(rest, "EINVAL") ? EINVAL : EIO;
+    } else if (is_word(verb, "terminal")) {
+        still.has_terminal = true;
+    } else if (is_word(verb, "hush")) {
+        s->is_hushed = true;
+    } else {
+        return false;
+    }
+    return true;
+}
+
+static void say_requests(struct story *s)
+{
+    if (!s->is_hushed) {
+        buf_append_bytes(&s->got, buf_bytes(&model.log));
+    }
+    for (int i = 0; s->is_hushed && i < RPC_METHODS_COUNT; i++) {
+        if (model.requests[i] > 0 && i != RPC_CLUSTER_MAP && i != RPC_KV_UNWATCH) {
+            say(&s->got, "> %u of %s\n", model.requests[i],
+                rpc_method_name((enum rpc_method)i));
+        }
+    }
+}
+
+/* How long a drill waits for its node is up to the machine. */
+static void seconds_blur(struct box *box, const char *before)
+{
+    char *at = strstr(box->out, before);
+    size_t digits = at == NULL ? 0 : strspn(at + strlen(before), "0123456789");
+
+    if (digits > 0) {
+        at += strlen(before);
+        at[0] = 'N';
+        memmove(at + 1, at + digits, strlen(at + digits) + 1);
+        box->out_len -= digits - 1;
+    }
+}
+
+/* The model is locked, but for the run itself. */
+static void run_line(struct story *s, const char *words)
+{
+    struct box *box = s->box;
+    bool is_drill = strstr(words, " drill ") != NULL;
+    const char *secret;
+    int status;
+
+    still.synced[0] = '\0';
+    still.syncs_count = still.raised = 0;
+    still_pace = is_drill ? STILL_GOES : STILL_FLIES;
+    (void)pthread_mutex_unlock(&model_lock);
+    files_limit(s->room);
+    status = run(box, words);
+    files_limit(0);
+    while (fake_server_open(box->server) > 0) {
+        (void)usleep(100); /* It has not read all yet. */
+    }
+    (void)pthread_mutex_lock(&model_lock);
+    secret = strstr(box->out, SECRET_PREFIX);
+    if (secret != NULL) {
+        (void)snprintf(s->secret, sizeof s->secret, "%s", secret);
+    }
+    if (is_drill) {
+        seconds_blur(box, " keys in ");
+        seconds_blur(box, "\"took_ms\":");
+    }
+    say_requests(s);
+    say_lines(s, '~', kv_bytes_str(is_drill ? "" : still.synced));
+    say_lines(s, '|', kv_bytes(box->out, box->out_len));
+    say_lines(s, '!', kv_bytes_str(box->err));
+    say(&s->got, still_ms == 0 || is_drill ? "" : "~ %" PRIu64 " ms\n",
+        (uint64_t)still_ms);
+    say(&s->got, status == 0 ? "" : "= %d\n",
+        still.raised != 0 ? -still.raised : status);
+
+    if (s->held >= 0) {
+        (void)close(s->held);
+    }
+    s->held = -1;
+    s->room = 0;
+    s->is_hushed = false;
+    box->stdin_path = NULL;
+    memset(&still, 0, sizeof still);
+    still_ms = 0;
+    model.hooks_count = 0;
+    model.watch = 0;
+    memset(model.requests, 0, sizeof model.requests);
+    buf_reset(&model.log);
+    buf_reset(&model.events);
+}
+
+/* Does what the text says; what comes of it goes to s->got with all other lines. */
+static void run_text(struct story *s, char *text)
+{
+    for (char *line; (line = strsep(&text, "\n")) != NULL && text != NULL;) {
+        char *rest = model_text(line);
+        const char *verb = word_next(&rest);
+        char *first;
+
+        if (line[0] != '\0' && strchr(">|!=~", line[0]) != NULL) {
+            continue; /* As it was. */
+        }
+        say(&s->got, "%s\n", line);
+        if (verb == NULL || verb[0] == '#' || model_change(line)) {
+            continue;
+        }
+        if (is_word(verb, "kvctl")) {
+            run_line(s, (const char *)bytes_of(rest).data);
+            continue;
+        }
+        first = word_next(&rest);
+        if (!files_change(s, verb, first, rest) && !looks(s, verb, first, rest) &&
+            !run_prepare(s, verb, first, rest)) {
+            fail_msg("what is \"%s\"?", line);
+        }
+    }
+}
+
+/* ---- the files ---- */
+
+/* Says the first line that is another one. */
+static bool is_same(const char *path, const char *wanted, const char *got)
+{
+    size_t at = 0, begin = 0;
+    unsigned line = 1;
+
+    while (wanted[at] != '\0' && wanted[at] == got[at]) {
+        if (wanted[at++] == '\n') {
+            begin = at;
+            line++;
+        }
+    }
+    if (wanted[at] != got[at]) {
+        print_message("%s:%u\nwanted: %.*s\ngot:    %.*s\n", path, line,
+                      (int)strcspn(wanted + begin, "\n"), wanted + begin,
+                      (int)strcspn(got + begin, "\n"), got + begin);
+    }
+    return wanted[at] == got[at];
+}
+
+static int entry_remove(const char *path, const struct stat *st, int kind,
+                        struct FTW *at)
+{
+    (void)st;
+    (void)kind;
+    return at->level == 0 ? 0 : remove(path);
+}
+
+static void run_file(void **state)
+{
+    static struct story s;
+    const char *path = *state, *wanted;
+    char own[PATH_MAX] = "";
+    void *box = NULL;
+    bool is_right;
+
+    (void)alarm(4 * RUN_SECONDS_MAX);
+    assert_int_equal(setenv("TMPDIR", temporary, 1), 0);
+    assert_int_equal(setup(&box), 0);
+    s = (struct story){.box = box, .third = -1, .held = -1};
+    s.box->runs_here = true;
+    assert_non_null(getcwd(s.box->folder, sizeof s.box->folder));
+    assert_int_equal(setenv("TMPDIR", s.box->folder, 1), 0);
+    assert_true(readlink("/proc/self/exe", own, sizeof own - 1) > 0);
+    assert_true(mkdir("bin", 0700) == 0 && symlink(own, "bin/kvd") == 0);
+    assert_int_equal(setenv("PATH", "bin", 1), 0);
+    buf_init(&s.got, MODEL_BYTES);
+    model_open(s.box->server);
+
+    (void)pthread_mutex_lock(&model_lock);
+    wanted = (const char *)file_get(path).data;
+    run_text(&s, model_text(wanted));
+    if (is_word(getenv("KV_REWRITE"), "1")) {
+        file_set(path, "we", buf_bytes(&s.got));
+        wanted = (const char *)file_get(path).data;
+    }
+    buf_append(&s.got, "", 1);
+    is_right = is_same(path, wanted, (const char *)s.got.data);
+    (void)pthread_mutex_unlock(&model_lock);
+
+    if (s.second != NULL) {
+        fake_server_stop(s.second);
+        (void)close(s.third);
+    }
+    assert_int_equal(nftw(".", entry_remove, 8, FTW_DEPTH | FTW_PHYS), 0);
+    assert_int_equal(teardown(&box), 0);
+    model_close();
+    buf_close(&s.got);
+    assert_true(is_right);
+}
+
+/* The node of a drill: kvd --id 1 --data-dir DIR --initial-cluster 1=HOST:PORT:PEER ...
+ * It does what $DRILL says, and is ready until it is killed. */
+static int kvd_main(char **argv)
+{
+    static const char ready[] = "HTTP/1.1 200 OK\r\n\r\n";
+    uint16_t port = (uint16_t)strtoul(strchr(argv[6], ':') + 1, NULL, 10);
+    struct sockaddr_in a = {
+        AF_INET, htons((uint16_t)(port + 2)), {htonl(INADDR_LOOPBACK)}, {0}};
+    int http = socket(AF_INET, SOCK_STREAM, 0), on = 1;
+    const char *order = getenv("DRILL");
+    char asked[256];
+
+    if (is_word(order, "ends")) {
+        return puts("no way") > 0;
+    }
+    model_open(fake_server_start(1, port));
+    (void)pthread_mutex_lock(&model_lock);
+    if (order != NULL && order[0] != '\0') {
+        (void)model_change(order);
+    }
+    (void)pthread_mutex_unlock(&model_lock);
+    if (setsockopt(http, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0 ||
+        bind(http, (struct sockaddr *)&a, sizeof a) != 0 || listen(http, 16) != 0) {
+        return 1;
+    }
+    for (;;) {
+        int fd = accept(http, NULL, NULL);
+
+        if (fd >= 0) {
+            (void)recv(fd, asked, sizeof asked, 0);
+            (void)send(fd, ready, sizeof ready - 1, MSG_NOSIGNAL);
+            (void)close(fd);
+        }
+    }
+}
+
+int main(int argc, char **argv)
+{
+    static struct CMUnitTest tests[FILES_MAX];
+    static char paths[FILES_MAX][PATH_MAX];
+    glob_t found = {0};
+    size_t count;
+
+    if (argc > 6 && strcmp(argv[1], "--id") == 0) {
+        return kvd_main(argv);
+    }
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    if (glob("tests/scenarios/kvctl_care/*.txt", 0, NULL, &found) != 0) {
+        (void)fprintf(stderr, "run it from the repository's root\n");
+        return 1;
+    }
+    if (getenv("TMPDIR") != NULL) {
+        (void)snprintf(temporary, sizeof temporary, "%s", getenv("TMPDIR"));
+    }
+    portion_set(UINT32_MAX); /* The files have pages of usual size. */
+    signal_set(SIGINT, SIG_DFL);
+    signal_set(SIGHUP, SIG_IGN); /* A terminal of `type` may become this program's. */
+    (void)umask(0);
+    json_set_alloc_funcs(kv_mem_zalloc, kv_mem_free); /* So that none is kept. */
+    count = KV_MIN(found.gl_pathc, (size_t)FILES_MAX);
+    for (size_t i = 0; i < count; i++) {
+        if (realpath(found.gl_pathv[i], paths[i]) == NULL) {
+            return 1;
+        }
+        tests[i] = (struct CMUnitTest){.name = strrchr(paths[i], '/') + 1,
+                                       .test_func = run_file,
+                                       .initial_state = paths[i]};
+    }
+    globfree(&found);
+    return _cmocka_run_group_tests("client/kvctl_care", tests, count, NULL, NULL);
+}
