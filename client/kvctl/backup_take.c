@@ -183,7 +183,7 @@ static int users_take(struct backup *b, bool writes)
     struct user_item item;
     struct kv_bytes table;
     int status = backup_ask(b, kv_door(), KV_ERR_BAD_REQUEST, &r);
-    bool has_users;
+    bool has_users, is_whole = true;
 
     if (status != CTL_OK) {
         return status;
@@ -196,7 +196,7 @@ static int users_take(struct backup *b, bool writes)
         return status;
     }
     table = kv_bytes(r->value.data, r->value.len);
-    while (writes && user_item_next(&table, &item)) {
+    while (writes && table.len > 0 && (is_whole = user_item_next(&table, &item))) {
         backup_write_line(
             &b->writer,
             &(struct backup_line){.kind = BACKUP_USER,
@@ -205,7 +205,7 @@ static int users_take(struct backup *b, bool writes)
     }
     if (r->error != 0) {
         status = backup_denied(b, "the users");
-    } else if (writes && table.len > 0) {
+    } else if (!is_whole) {
         status = ctl_fail(
             CTL_DATA, "the table of users cannot be read; is kvd newer than kvctl?");
     }
