@@ -28,7 +28,7 @@ enum {
     MODEL_USERS = 64,
     MODEL_HOOKS = 16,
     MODEL_GROUPS = 2,
-    MODEL_BYTES = 4 * 1024 * 1024,
+    MODEL_BYTES = 16 * 1024 * 1024,
     MODEL_LINE_BYTES = 4096,
     BLOOM_ID_AT = sizeof BLOOM_MAGIC - 1,
     BLOOM_ID_END = BLOOM_ID_AT + 10,
@@ -73,8 +73,8 @@ static struct model {
     struct user_item users[MODEL_USERS];
     uint32_t users_count;
     uint64_t users_rev;
-    uint64_t watch; /* 0: there is none. */
-    struct buf events, seals, log;
+    uint64_t watch;                /* 0: there is none. */
+    struct buf events, seals, log; /* Events: also answers that are held back. */
     struct model_hook hooks[MODEL_HOOKS];
     uint32_t hooks_count;
     uint32_t requests[RPC_METHODS_COUNT];
@@ -169,7 +169,7 @@ static inline struct kv_bytes bytes_of(const char *text)
             p += 3;
         } else if (c == '<') {
             count = strtoul(p + 1, &end, 10);
-            c = end[1];
+            c = end[1] == '$' ? '\n' : end[1];
             p = end + 2;
         }
         memset(buf_reserve(&b, count), c, count);
@@ -669,6 +669,8 @@ static inline void say_options(struct buf *out, const struct rpc_options *o)
 
 static inline void say_request(struct buf *out, const struct rpc_request *q)
 {
+    struct stat st;
+
     say(out, "> %s", rpc_method_name(q->method));
     if (q->key.len > 0) {
         say_value(out, q->key);
@@ -694,7 +696,7 @@ static inline void say_request(struct buf *out, const struct rpc_request *q)
         say(out, " %u", q->method == RPC_AUDIT_SEALS ? q->node : q->count);
     }
     say_options(out, &q->options);
-    say(out, "\n");
+    say(out, stat("out", &st) == 0 && st.st_size > 0 ? ", behind output\n" : "\n");
 }
 
 /* Does what was ordered for this request. Returns what is to come of it: "" is the
@@ -731,7 +733,7 @@ static inline void model_says(struct buf *b, const struct rpc_request *q)
         still_pace =
             q->method == RPC_KV_RANGE || model.hurry != 0 ? STILL_FLIES : STILL_STANDS;
     }
-    if (model.muted == 0 && model.events.len > 0) {
+    if (model.muted == 0 && model.events.len > 0 && !is_word(fate, "hold")) {
         buf_append_bytes(b, buf_bytes(&model.events));
         buf_reset(&model.events);
     }
@@ -740,13 +742,17 @@ static inline void model_says(struct buf *b, const struct rpc_request *q)
         answer_error(b, q, fate + 6);
     } else if (is_word(fate, "signal") || is_word(fate, "silence")) {
         (void)pthread_kill(pthread_self(), is_word(fate, "signal") ? SIGINT : 0);
-        buf_append(b, "\x93\x02\xa3nop\x90", 7); /* A notification of no meaning. */
+    } else if (is_word(fate, "hold")) {
+        model_answer(&model.events, q);
     } else {
         model_answer(b, q);
     }
     if (is_word(fate, "lose")) {
         buf_rewind(b, mark);
         answer_error(b, q, "UNKNOWN the answer is lost");
+    }
+    if (b->len == 0) {
+        buf_append(b, "\x93\x02\xa3nop\x90", 7); /* A notification of no meaning. */
     }
     (void)pthread_mutex_unlock(&model_lock);
 }

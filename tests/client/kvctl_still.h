@@ -4,7 +4,7 @@
  * symbols win over those of libc and libuv. The clocks stand still but for kvctl's own
  * pauses, which take no real time, and for still_pass(). So deadlines and dates are
  * exact, and a slow machine changes nothing. Random numbers of libuv are all alike,
- * syncs are noted, and a signal that would end kvctl is noted as well.
+ * syncs are noted, and so is a SIGINT that would end kvctl.
  *
  * Threads:  the clock any; the rest the test's.
  */
@@ -15,6 +15,7 @@
 #include <errno.h>
 #include <limits.h>
 #include <stdatomic.h>
+#include <sys/statvfs.h>
 #include <sys/syscall.h>
 
 #include "tests/client/kvctl_box.h"
@@ -38,6 +39,7 @@ static _Atomic int still_pace;
 static struct {
     bool has_terminal; /* At stderr. */
     int raised;
+    uint64_t free_blocks; /* Of three bytes, on each disk; 0: nobody knows. */
     int syncs_count;
     int sync_fails, sync_error; /* The one with this number, from 1. */
     char synced[1024];          /* A line each. */
@@ -111,7 +113,14 @@ int isatty(int fd)
 int raise(int sig)
 {
     still.raised = sig;
-    return 0;
+    return sig == SIGINT ? 0 : kill(getpid(), sig);
+}
+
+int statvfs(const char *restrict file, struct statvfs *restrict buf)
+{
+    (void)file;
+    *buf = (struct statvfs){.f_frsize = 3, .f_bavail = still.free_blocks};
+    return still.free_blocks == 0 ? -1 : 0;
 }
 
 int fsync(int fd)

@@ -170,6 +170,19 @@ static void seal_make(const struct story *s, const char *use, char *rest)
     audit_seal_encode(&seal, buf_reserve(&model.seals, AUDIT_SEAL_BYTES));
 }
 
+/* An export of so many keys, with 32 bytes in each line. */
+static void lines_make(const char *path, uint64_t count)
+{
+    struct buf b;
+
+    buf_init(&b, MODEL_BYTES);
+    for (uint64_t i = 0; i < count; i++) {
+        say(&b, "{\"key\":\"k%04" PRIu64 "\",\"value\":\"1234\"}\r\n", i);
+    }
+    file_set(path, "we", buf_bytes(&b));
+    buf_close(&b);
+}
+
 /* The first place where a text stands gets another one. */
 static void file_edit(const char *path, char *rest)
 {
@@ -188,6 +201,8 @@ static bool files_change(struct story *s, const char *verb, const char *path,
 {
     if (is_word(verb, "file") || is_word(verb, "append")) {
         file_set(path, verb[0] == 'f' ? "we" : "ae", bytes_of(rest));
+    } else if (is_word(verb, "lines")) {
+        lines_make(path, number_of(rest));
     } else if (is_word(verb, "edit")) {
         file_edit(path, rest);
     } else if (is_word(verb, "copy")) {
@@ -430,6 +445,8 @@ static bool run_prepare(struct story *s, const char *verb, char *first, char *re
     } else if (is_word(verb, "unsynced")) {
         still.sync_fails = (int)number_of(first);
         still.sync_error = is_word(rest, "EINVAL") ? EINVAL : EIO;
+    } else if (is_word(verb, "free")) {
+        still.free_blocks = number_of(first);
     } else if (is_word(verb, "terminal")) {
         still.has_terminal = true;
     } else if (is_word(verb, "hush")) {
@@ -619,8 +636,17 @@ static void run_file(void **state)
     assert_true(is_right);
 }
 
+static void kvd_says(struct buf *b, const struct rpc_request *q)
+{
+    model_says(b, q);
+    if (model.log.len > 0) {
+        file_set("drilled", "we", buf_bytes(&model.log));
+    }
+}
+
 /* The node of a drill: kvd --id 1 --data-dir DIR --initial-cluster 1=HOST:PORT:PEER ...
- * It does what $DRILL says, and is ready until it is killed. */
+ * It does what $DRILL says, writes its requests to the file "drilled", and is ready
+ * until it is killed. */
 static int kvd_main(char **argv)
 {
     static const char ready[] = "HTTP/1.1 200 OK\r\n\r\n";
@@ -629,12 +655,18 @@ static int kvd_main(char **argv)
         AF_INET, htons((uint16_t)(port + 2)), {htonl(INADDR_LOOPBACK)}, {0}};
     int http = socket(AF_INET, SOCK_STREAM, 0), on = 1;
     const char *order = getenv("DRILL");
+    struct fake_server *server;
     char asked[256];
 
     if (is_word(order, "ends")) {
         return puts("no way") > 0;
     }
-    model_open(fake_server_start(1, port));
+    server = fake_server_start(1, port);
+    model_open(server);
+    fake_server_forget_script(server);
+    fake_server_script(server, (struct fake_step){.action = FAKE_SAYS,
+                                                  .says = kvd_says,
+                                                  .times = FAKE_FOREVER});
     (void)pthread_mutex_lock(&model_lock);
     if (order != NULL && order[0] != '\0') {
         (void)model_change(order);
@@ -679,6 +711,7 @@ int main(int argc, char **argv)
     signal_set(SIGINT, SIG_DFL);
     signal_set(SIGHUP, SIG_IGN); /* A terminal of `type` may become this program's. */
     (void)umask(0);
+    (void)setvbuf(stdout, NULL, _IOFBF, 0); /* Also where this runs at a terminal. */
     json_set_alloc_funcs(kv_mem_zalloc, kv_mem_free); /* So that none is kept. */
     count = KV_MIN(found.gl_pathc, (size_t)FILES_MAX);
     for (size_t i = 0; i < count; i++) {
