@@ -76,7 +76,7 @@ static json_t *summary_json(struct ctl *ctl, const struct summary *s)
 static void note(struct ctl *ctl, const struct backup_end *end)
 {
     ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
-    (void)ctl_note(ctl, "backup", end->moment_ms);
+    (void)ctl_note(ctl, "backup", end->moment_ms, NULL);
 }
 
 /* ---- backup FILE ---- */

@@ -72,7 +72,7 @@ static bool note_leave(struct drill *d)
 {
     struct kv_request request = kv_status();
     const struct kv_result *r;
-    bool is_its;
+    bool is_its, is_noted = false;
 
     if (d->own.endpoints == NULL || ctl_open(&d->own) != CTL_OK) {
         return false;
@@ -82,7 +82,8 @@ static bool note_leave(struct drill *d)
     is_its = r->error == 0 && r->cluster->id == d->source.head.cluster;
     kv_result_free(r);
     d->own.deadline_at = uv_hrtime() / NS_PER_MS + d->own.timeout_ms;
-    return is_its && ctl_note(&d->own, "drill", ctl_clock_ms()) == CTL_OK;
+    return is_its && ctl_note(&d->own, "drill", ctl_clock_ms(), &is_noted) == CTL_OK &&
+           is_noted;
 }
 
 static void report(struct drill *d, const char *folder, uint64_t took_ms, bool is_gone)

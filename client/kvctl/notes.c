@@ -39,7 +39,7 @@ static int ask(struct ctl *ctl, struct kv_request request, const struct kv_resul
     }
 }
 
-int ctl_note(struct ctl *ctl, const char *name, uint64_t at_ms)
+int ctl_note(struct ctl *ctl, const char *name, uint64_t at_ms, bool *out_is_noted)
 {
     struct kv_request request = kv_request_make(KV_OP_NOTE, kv_nil());
     const struct kv_result *r;
@@ -50,6 +50,9 @@ int ctl_note(struct ctl *ctl, const char *name, uint64_t at_ms)
     status = ask(ctl, request, &r);
     if (status != CTL_OK) {
         return status;
+    }
+    if (out_is_noted != NULL) {
+        *out_is_noted = r->error == 0;
     }
     if (r->error != 0) {
         ctl_say(

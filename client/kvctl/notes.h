@@ -9,8 +9,9 @@
 #include "client/kvctl/ctl.h"
 
 /* Notes `name` ("backup", "drill", "restore") with a time in ms since 1970, unless a
- * later one is noted. A cluster that cannot keep notes is no error. */
-int ctl_note(struct ctl *ctl, const char *name, uint64_t at_ms);
+ * later one is noted. A cluster that cannot keep notes is no error; *out_is_noted,
+ * which may be NULL, tells. */
+int ctl_note(struct ctl *ctl, const char *name, uint64_t at_ms, bool *out_is_noted);
 
 /* Closes the cluster to all but this client; returns when no request of another can
  * change a key any more. `id`, above 0, stands for the backup. *out_again: it was

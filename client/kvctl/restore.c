@@ -274,7 +274,7 @@ static int restore_run(struct restore *re)
                         re->source.word);
     }
     report(re);
-    return ctl_note(ctl, "restore", ctl_clock_ms());
+    return ctl_note(ctl, "restore", ctl_clock_ms(), NULL);
 }
 
 /* Who is there, before a long file is read for nobody. */
