@@ -202,6 +202,131 @@ static void calls_that_pile_up_leave_room_for_others(void **state)
     (void)close(of_good);
 }
 
+static uint32_t links_count(void)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < CUT_LINKS_MAX; i++) {
+        count += cut.links[i] != NULL;
+    }
+    return count;
+}
+
+static void links_wait(uint32_t count)
+{
+    (void)uv_run(&loop, UV_RUN_NOWAIT);
+    for (int turns = 0; links_count() != count;) {
+        turn(&turns);
+    }
+}
+
+/* Says nothing yet. */
+static int dial(void)
+{
+    int fd = socket(AF_INET, SOCK_STREAM, 0);
+    struct sockaddr_in a;
+
+    assert_int_equal(uv_ip4_addr(LOCAL_HOST, port, &a), 0);
+    assert_int_equal(connect(fd, (struct sockaddr *)&a, sizeof a), 0);
+    return fd;
+}
+
+static void a_call_ends_when_the_node_does_not_listen(void **state)
+{
+    uint8_t byte;
+    int caller;
+
+    (void)state;
+    assert_int_equal(shutdown(node, SHUT_RD), 0); /* The port stays ours. */
+    caller = call(2);
+    assert_int_equal(hear(caller, &byte, 1), 0);
+    assert_int_equal(links_count(), 0);
+    (void)close(caller);
+}
+
+static void the_end_of_a_caller_reaches_the_node(void **state)
+{
+    int first = call(2), of_first = answer(2), second = call(2), of_second = answer(2);
+    uint8_t byte;
+
+    (void)state;
+    assert_int_equal(links_count(), 2); /* One that stands is not pushed out. */
+    (void)close(first);
+    assert_int_equal(hear(of_first, &byte, 1), 0);
+    assert_int_equal(links_count(), 1);
+    assert_int_equal(send(of_second, "x", 1, 0), 1);
+    assert_int_equal(hear(second, &byte, 1), 1);
+    (void)close(of_first);
+    (void)close(second);
+    (void)close(of_second);
+}
+
+static void nothing_passes_before_the_caller_is_known(void **state)
+{
+    uint8_t head[28] = {[24] = 2}, got[sizeof head + 1];
+    int caller = dial(), called = -1;
+
+    (void)state;
+    assert_int_equal(send(caller, head, sizeof head - 1, 0), sizeof head - 1);
+    links_wait(1);
+    cut_set(&cut, 1, true); /* It has lost nothing by that. */
+    cut_set(&cut, 1, false);
+    assert_true(is_silent(caller));
+    assert_true(accept(node, NULL, NULL) < 0);
+    assert_int_equal(send(caller, "", 1, 0), 1);
+    for (int turns = 0; called < 0; called = accept(node, NULL, NULL)) {
+        turn(&turns);
+    }
+    assert_int_equal(hear(called, got, sizeof got), sizeof head);
+    assert_memory_equal(got, head, sizeof head);
+    (void)close(caller);
+    (void)close(called);
+}
+
+static void a_cut_link_lasts_until_both_ends_are_gone(void **state)
+{
+    int caller = call(LOCAL_NODES_MAX), called = answer(LOCAL_NODES_MAX);
+
+    (void)state;
+    cut_set(&cut, LOCAL_NODES_MAX, true);
+    cut_set(&cut, 2, false); /* Another one's joining ends no cut. */
+    (void)close(called);
+    assert_true(is_silent(caller));
+    assert_int_equal(links_count(), 1);
+    (void)close(caller);
+    links_wait(0);
+}
+
+static void one_that_says_nothing_makes_room_first(void **state)
+{
+    int good = call(3), of_good = answer(3), callers[CUT_LINKS_MAX];
+    uint8_t byte;
+
+    (void)state;
+    for (uint32_t i = 0; i < CUT_LINKS_MAX; i++) {
+        callers[i] = dial();
+        links_wait(KV_MIN(i + 2, (uint32_t)CUT_LINKS_MAX));
+    }
+    assert_int_equal(hear(callers[CUT_LINKS_MAX - 2], &byte, 1), 0);
+    assert_true(is_silent(good));
+    assert_int_equal(links_count(), CUT_LINKS_MAX);
+    for (uint32_t i = 0; i < CUT_LINKS_MAX; i++) {
+        (void)close(callers[i]);
+    }
+    (void)close(good);
+    (void)close(of_good);
+}
+
+static void a_port_that_is_taken_is_refused(void **state)
+{
+    (void)state;
+    assert_int_equal(cut_listen(&cut, &loop, LOCAL_NODES_MAX, port), UV_EADDRINUSE);
+    assert_int_equal(cut.ports[LOCAL_NODES_MAX].port, port);
+    cut_close(&cut); /* Once more does no harm. */
+}
+
+#define CASE(test) cmocka_unit_test_setup_teardown(test, begin, end)
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -212,6 +337,12 @@ int main(int argc, char **argv)
                                         end),
         cmocka_unit_test_setup_teardown(calls_that_pile_up_leave_room_for_others, begin,
                                         end),
+        CASE(a_call_ends_when_the_node_does_not_listen),
+        CASE(the_end_of_a_caller_reaches_the_node),
+        CASE(nothing_passes_before_the_caller_is_known),
+        CASE(a_cut_link_lasts_until_both_ends_are_gone),
+        CASE(one_that_says_nothing_makes_room_first),
+        CASE(a_port_that_is_taken_is_refused),
     };
 
     if (argc > 1) {
