@@ -95,6 +95,8 @@ static inline void say(struct buf *out, const char *format, ...)
     buf_append(out, text, strlen(text));
 }
 
+#define SAY_IF(is_wanted, ...) ((is_wanted) ? say(__VA_ARGS__) : (void)0)
+
 /* Of more than `most` bytes: both ends, and how many lie between. */
 static inline void say_bytes(struct buf *out, struct kv_bytes bytes, size_t most)
 {
@@ -218,11 +220,11 @@ static inline void say_row(struct buf *out, struct kv_bytes row)
 
         say(out, " %s%s", has_hash(s) ? "" : "kept-",
             s->kind == USER_SECRET_MADE ? "secret" : "password");
-        say(out, s->until_ms == 0 ? "" : ":%" PRId64,
-            (int64_t)(s->until_ms - STILL_DATE_MS));
+        SAY_IF(s->until_ms != 0, out, ":%" PRId64,
+               (int64_t)(s->until_ms - STILL_DATE_MS));
     }
-    say(out, u.per_s_max == 0 ? "" : " limit:%u", u.per_s_max);
-    say(out, u.connections_max == 0 ? "" : " connections:%u", u.connections_max);
+    SAY_IF(u.per_s_max != 0, out, " limit:%u", u.per_s_max);
+    SAY_IF(u.connections_max != 0, out, " connections:%u", u.connections_max);
     say(out, "}");
 }
 
@@ -656,14 +658,14 @@ static inline void say_options(struct buf *out, const struct rpc_options *o)
         say(out, " token=%" PRIu64 ",%" PRIu64, token_rev(o->token, 1),
             token_rev(o->token, 2));
     }
-    say(out, o->limit == 0 ? "" : " limit=%u", o->limit);
+    SAY_IF(o->limit != 0, out, " limit=%u", o->limit);
     say(out, "%s%s%s", o->prefix ? " prefix" : "", o->ttl ? " ttl" : "",
         o->hashes ? " hashes" : "");
-    say(out, o->ttl_ms == 0 ? "" : " ttl_ms=%u", o->ttl_ms);
-    say(out, (o->has & RPC_OPT_BIT(RPC_OPT_if_rev)) == 0 ? "" : " if_rev=%" PRIu64,
-        o->if_rev);
-    say(out, o->fence_token == 0 ? "" : " fence=%" PRIu64, o->fence_token);
-    say(out, o->restore == 0 ? "" : " restore=%" PRIx64, o->restore);
+    SAY_IF(o->ttl_ms != 0, out, " ttl_ms=%u", o->ttl_ms);
+    SAY_IF((o->has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0, out, " if_rev=%" PRIu64,
+           o->if_rev);
+    SAY_IF(o->fence_token != 0, out, " fence=%" PRIu64, o->fence_token);
+    SAY_IF(o->restore != 0, out, " restore=%" PRIx64, o->restore);
     say(out, " in %u", o->deadline_ms);
 }
 

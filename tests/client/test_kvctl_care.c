@@ -515,10 +515,9 @@ static void run_line(struct story *s, const char *words)
     say_lines(s, '~', kv_bytes_str(is_drill ? "" : still.synced));
     say_lines(s, '|', kv_bytes(box->out, box->out_len));
     say_lines(s, '!', kv_bytes_str(box->err));
-    say(&s->got, still_ms == 0 || is_drill ? "" : "~ %" PRIu64 " ms\n",
-        (uint64_t)still_ms);
-    say(&s->got, status == 0 ? "" : "= %d\n",
-        still.raised != 0 ? -still.raised : status);
+    SAY_IF(still_ms != 0 && !is_drill, &s->got, "~ %" PRIu64 " ms\n",
+           (uint64_t)still_ms);
+    SAY_IF(status != 0, &s->got, "= %d\n", still.raised != 0 ? -still.raised : status);
 
     if (s->held >= 0) {
         (void)close(s->held);

@@ -325,6 +325,20 @@ static void a_port_that_is_taken_is_refused(void **state)
     cut_close(&cut); /* Once more does no harm. */
 }
 
+static void closing_ends_all_calls(void **state)
+{
+    int caller = call(2), called = answer(2);
+    uint8_t byte;
+
+    (void)state;
+    cut_close(&cut);
+    assert_int_equal(links_count(), 0);
+    assert_int_equal(hear(caller, &byte, 1), 0);
+    assert_int_equal(hear(called, &byte, 1), 0);
+    (void)close(caller);
+    (void)close(called);
+}
+
 #define CASE(test) cmocka_unit_test_setup_teardown(test, begin, end)
 
 int main(int argc, char **argv)
@@ -343,6 +357,7 @@ int main(int argc, char **argv)
         CASE(a_cut_link_lasts_until_both_ends_are_gone),
         CASE(one_that_says_nothing_makes_room_first),
         CASE(a_port_that_is_taken_is_refused),
+        CASE(closing_ends_all_calls),
     };
 
     if (argc > 1) {
