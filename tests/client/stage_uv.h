@@ -1,0 +1,481 @@
+/* tests/client/stage_uv.h - libuv as libkv uses it, without a system behind it.
+ *
+ * Definitions, which win over those of the shared library: for stage.h. Time passes
+ * when the test says so, and no socket is opened: what is dialled at port 7001, 7002 ...
+ * is stage.nodes[1], [2] ... All that happens is a line in stage.log.
+ *
+ * Threads:  the test's; there is no other one.
+ */
+#ifndef KV_TESTS_CLIENT_STAGE_UV_H
+#define KV_TESTS_CLIENT_STAGE_UV_H
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "client/client.h"
+#include "tests/client/result_text.h"
+#include "tests/lib/fake_server_door.h"
+
+enum {
+    STAGE_NODES = 6,
+    STAGE_PORT = 7000,
+    STAGE_HANDLES = 64,
+    STAGE_ASKED = 64,
+    STAGE_TURNS = 2000,   /* At one moment; more is a loop without an end. */
+    STAGE_HANGS = 1,      /* For `dialled`: it is never answered. */
+    STAGE_BEGIN = 500000, /* The clock, ms. */
+};
+
+struct stage_node {
+    /* How it behaves. */
+    int dialled;           /* What comes of it: 0, an error of libuv, STAGE_HANGS. */
+    bool is_mute;          /* The test answers the first hello. */
+    bool is_deaf;          /* It does not even read. */
+    size_t takes;          /* Bytes of a write that go at once; 0: all. */
+    int write_error;       /* Of uv_try_write(); 0. */
+    struct fake_lock lock; /* Of connections from now on. */
+    /* Its one connection. */
+    uv_tcp_t *tcp;
+    uv_connect_t *connect;
+    uv_connect_cb on_connect;
+    uv_alloc_cb on_alloc;
+    uv_read_cb on_read;
+    uv_write_t *write;
+    uv_write_cb on_written;
+    uv_buf_t unwritten;
+    struct buf in;
+    size_t in_plain; /* Bytes of it that are not sealed. */
+    struct fake_door door;
+    uint32_t asked[STAGE_ASKED]; /* What it has not answered, the oldest first. */
+    uint32_t asked_count;
+};
+
+struct stage_timer {
+    uv_timer_t *timer; /* NULL: free. */
+    uv_timer_cb callback;
+    uint64_t at, repeat, order;
+};
+
+static struct {
+    uint64_t now;
+    struct result_text log;
+    bool shows_sockets, shows_deadlines, shows_nothing;
+    struct stage_node nodes[STAGE_NODES + 1];
+    struct stage_timer timers[STAGE_HANDLES];
+    uint64_t timers_order;
+    uv_prepare_t *prepare;
+    uv_prepare_cb on_prepare;
+    uv_handle_t *closing[STAGE_HANDLES];
+    uv_close_cb on_closed[STAGE_HANDLES];
+    uint32_t closing_count, handles;
+    uv_getaddrinfo_t *lookup; /* The test ends it. */
+    uv_getaddrinfo_cb on_lookup;
+    uint32_t lookups; /* Whose lists were not given back. */
+    /* The next call of this name fails, once. */
+    int init_error, connect_error, read_error, write_error, lookup_error;
+    void (*answers)(void); /* For node 1, while the client blocks. */
+    uint32_t fails_in;     /* Takings of memory; 0: none fails. */
+    uint32_t is_busy;      /* The stage's own memory does not fail. */
+    uv_loop_t loop;
+    struct kv_client *client;
+    struct rpc_decoder decoder;
+    struct buf b; /* What a node is about to say. */
+} stage;
+
+#define SAY(...) (stage.shows_nothing ? (void)0 : text_add(&stage.log, __VA_ARGS__))
+
+/* False: it has nothing to read. */
+static bool stage_node_read(uint32_t node);
+
+static int stage_once(int *error)
+{
+    int rc = *error;
+
+    *error = 0;
+    return rc;
+}
+
+static uint32_t stage_node_of(const void *tcp)
+{
+    uint32_t node = STAGE_NODES;
+
+    while (node > 0 && (const void *)stage.nodes[node].tcp != tcp) {
+        node--;
+    }
+    return node;
+}
+
+/* NOLINTBEGIN(readability-inconsistent-declaration-parameter-name) */
+
+/* ---- time ---- */
+
+uint64_t uv_hrtime(void)
+{
+    return stage.now * 1000000;
+}
+
+void uv_update_time(uv_loop_t *loop)
+{
+    (void)loop;
+}
+
+void uv_sleep(unsigned ms)
+{
+    SAY("sleep %u\n", ms);
+    stage.now += ms;
+}
+
+static int stage_handle_init(void *handle, uv_handle_type type)
+{
+    ((uv_handle_t *)handle)->type = type;
+    stage.handles++;
+    return 0;
+}
+
+int uv_timer_init(uv_loop_t *loop, uv_timer_t *timer)
+{
+    (void)loop;
+    return stage_handle_init(timer, UV_TIMER);
+}
+
+int uv_timer_stop(uv_timer_t *timer)
+{
+    for (uint32_t i = 0; i < STAGE_HANDLES; i++) {
+        if (stage.timers[i].timer == timer) {
+            stage.timers[i].timer = NULL;
+        }
+    }
+    return 0;
+}
+
+int uv_timer_start(uv_timer_t *timer, uv_timer_cb callback, uint64_t ms,
+                   uint64_t repeat)
+{
+    uint32_t i = 0;
+
+    if (timer->type != UV_TIMER) {
+        return UV_EINVAL; /* It is closing. */
+    }
+    (void)uv_timer_stop(timer);
+    while (stage.timers[i].timer != NULL) {
+        KV_ASSERT(i + 1 < STAGE_HANDLES);
+        i++;
+    }
+    stage.timers[i] = (struct stage_timer){timer, callback, stage.now + ms, repeat,
+                                           stage.timers_order++};
+    return 0;
+}
+
+/* The one that fires first; NULL. */
+static struct stage_timer *stage_timer_next(void)
+{
+    struct stage_timer *first = NULL;
+
+    for (struct stage_timer *t = stage.timers; t < stage.timers + STAGE_HANDLES; t++) {
+        if (t->timer != NULL && (first == NULL || t->at < first->at ||
+                                 (t->at == first->at && t->order < first->order))) {
+            first = t;
+        }
+    }
+    return first;
+}
+
+/* ---- sockets ---- */
+
+int uv_tcp_init(uv_loop_t *loop, uv_tcp_t *tcp)
+{
+    int rc = stage_once(&stage.init_error);
+
+    (void)loop;
+    return rc != 0 ? rc : stage_handle_init(tcp, UV_TCP);
+}
+
+int uv_tcp_connect(uv_connect_t *request, uv_tcp_t *tcp, const struct sockaddr *to,
+                   uv_connect_cb callback)
+{
+    uint32_t node = ntohs(((const struct sockaddr_in *)to)->sin_port) - STAGE_PORT;
+    char address[64];
+    struct stage_node *n;
+
+    assert_in_range(node, 1, STAGE_NODES);
+    n = &stage.nodes[node];
+    assert_null(n->tcp);
+    if (stage.connect_error != 0) {
+        return stage_once(&stage.connect_error);
+    }
+    assert_int_equal(uv_ip_name(to, address, sizeof address), 0);
+    if (stage.shows_sockets) {
+        SAY("%u dialled at %s\n", node, address);
+    }
+    n->tcp = tcp;
+    n->connect = request;
+    n->on_connect = callback;
+    stage.is_busy++;
+    fake_door_open(&n->door, &n->lock, node);
+    stage.is_busy--;
+    return 0;
+}
+
+int uv_tcp_nodelay(uv_tcp_t *tcp, int is_on)
+{
+    (void)tcp;
+    assert_int_equal(is_on, 1);
+    return 0;
+}
+
+int uv_read_start(uv_stream_t *stream, uv_alloc_cb on_alloc, uv_read_cb on_read)
+{
+    struct stage_node *n = &stage.nodes[stage_node_of(stream)];
+
+    n->on_alloc = on_alloc;
+    n->on_read = on_read;
+    return stage_once(&stage.read_error);
+}
+
+int uv_try_write(uv_stream_t *stream, const uv_buf_t bufs[], unsigned count)
+{
+    struct stage_node *n = &stage.nodes[stage_node_of(stream)];
+    size_t len = n->takes != 0 ? KV_MIN(n->takes, bufs[0].len) : bufs[0].len;
+
+    assert_int_equal(count, 1);
+    assert_null(n->write);
+    if (n->write_error != 0) {
+        return stage_once(&n->write_error);
+    }
+    stage.is_busy++;
+    buf_append(&n->in, bufs[0].base, len);
+    stage.is_busy--;
+    return (int)len;
+}
+
+/* It is under way until stage_written(). */
+int uv_write(uv_write_t *request, uv_stream_t *stream, const uv_buf_t bufs[],
+             unsigned count, uv_write_cb callback)
+{
+    struct stage_node *n = &stage.nodes[stage_node_of(stream)];
+
+    assert_int_equal(count, 1);
+    assert_null(n->write);
+    if (stage.write_error != 0) {
+        return stage_once(&stage.write_error);
+    }
+    n->write = request;
+    n->on_written = callback;
+    n->unwritten = bufs[0];
+    return 0;
+}
+
+int uv_getaddrinfo(uv_loop_t *loop, uv_getaddrinfo_t *request,
+                   uv_getaddrinfo_cb callback, const char *host, const char *port,
+                   const struct addrinfo *hints)
+{
+    (void)loop;
+    assert_null(stage.lookup);
+    assert_int_equal(hints->ai_socktype, SOCK_STREAM);
+    if (stage.lookup_error != 0) {
+        return stage_once(&stage.lookup_error);
+    }
+    SAY("lookup of %s, port %s\n", host, port);
+    stage.lookup = request;
+    stage.on_lookup = callback;
+    stage.lookups++;
+    return 0;
+}
+
+void uv_freeaddrinfo(struct addrinfo *list)
+{
+    (void)list;
+    stage.lookups--;
+}
+
+int uv_cancel(uv_req_t *request)
+{
+    assert_ptr_equal(request, stage.lookup);
+    SAY("lookup cancelled\n");
+    return 0;
+}
+
+/* ---- the loop ---- */
+
+int uv_loop_init(uv_loop_t *loop)
+{
+    (void)loop;
+    return 0;
+}
+
+int uv_loop_close(uv_loop_t *loop)
+{
+    (void)loop;
+    return stage.handles == 0 ? 0 : UV_EBUSY;
+}
+
+void uv_stop(uv_loop_t *loop)
+{
+    (void)loop;
+}
+
+void uv_ref(uv_handle_t *handle)
+{
+    (void)handle;
+}
+
+void uv_unref(uv_handle_t *handle)
+{
+    (void)handle;
+}
+
+int uv_prepare_init(uv_loop_t *loop, uv_prepare_t *prepare)
+{
+    (void)loop;
+    return stage_handle_init(prepare, UV_PREPARE);
+}
+
+int uv_prepare_start(uv_prepare_t *prepare, uv_prepare_cb callback)
+{
+    stage.prepare = prepare;
+    stage.on_prepare = callback;
+    return 0;
+}
+
+int uv_prepare_stop(uv_prepare_t *prepare)
+{
+    (void)prepare;
+    stage.prepare = NULL;
+    return 0;
+}
+
+/* All is written before the loop polls. */
+int uv_check_init(uv_loop_t *loop, uv_check_t *check)
+{
+    (void)loop;
+    return stage_handle_init(check, UV_CHECK);
+}
+
+int uv_check_start(uv_check_t *check, uv_check_cb callback)
+{
+    (void)check;
+    (void)callback;
+    return 0;
+}
+
+int uv_check_stop(uv_check_t *check)
+{
+    (void)check;
+    return 0;
+}
+
+void uv_close(uv_handle_t *handle, uv_close_cb callback)
+{
+    struct stage_node *n = &stage.nodes[stage_node_of(handle)];
+
+    assert_int_not_equal(handle->type, UV_UNKNOWN_HANDLE);
+    KV_ASSERT(stage.closing_count < STAGE_HANDLES);
+    if (handle->type == UV_TIMER) {
+        (void)uv_timer_stop((uv_timer_t *)handle);
+    } else if (handle->type == UV_PREPARE) {
+        stage.prepare = NULL;
+    } else if (n != stage.nodes) {
+        n->on_read = NULL;
+        if (stage.shows_sockets) {
+            SAY("%u closed\n", stage_node_of(handle));
+        }
+    }
+    handle->type = UV_UNKNOWN_HANDLE;
+    stage.closing[stage.closing_count] = handle;
+    stage.on_closed[stage.closing_count++] = callback;
+}
+
+static void stage_close_one(void)
+{
+    uv_handle_t *handle = stage.closing[--stage.closing_count];
+    uv_close_cb callback = stage.on_closed[stage.closing_count];
+    struct stage_node *n = &stage.nodes[stage_node_of(handle)];
+
+    if (n->connect != NULL) {
+        n->on_connect(n->connect, UV_ECANCELED);
+    }
+    if (n->write != NULL) {
+        n->on_written(n->write, UV_ECANCELED);
+    }
+    n->tcp = NULL;
+    n->connect = NULL;
+    n->write = NULL;
+    n->asked_count = 0;
+    n->in_plain = 0;
+    buf_close(&n->in);
+    fake_door_close(&n->door);
+    stage.handles--;
+    callback(handle);
+}
+
+/* One callback; false: there is none at this moment. */
+static bool stage_turn(void)
+{
+    struct stage_timer *next = stage_timer_next();
+
+    if (stage.closing_count > 0) {
+        stage_close_one();
+        return true;
+    }
+    if (next != NULL && next->at <= stage.now) {
+        struct stage_timer t = *next;
+
+        next->at = stage.now + t.repeat;
+        next->timer = t.repeat != 0 ? t.timer : NULL;
+        t.callback(t.timer);
+        return true;
+    }
+    if (stage.prepare != NULL) {
+        stage.on_prepare(stage.prepare);
+        return true;
+    }
+    for (uint32_t node = 1; node <= STAGE_NODES; node++) {
+        struct stage_node *n = &stage.nodes[node];
+        uv_connect_t *request = n->connect;
+
+        if (request != NULL && n->dialled != STAGE_HANGS) {
+            n->connect = NULL;
+            n->on_connect(request, n->dialled);
+            return true;
+        }
+        if (n->on_read != NULL && !n->is_deaf && stage_node_read(node)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* All that happens at this moment; false: nothing. */
+static bool stage_run(void)
+{
+    uint32_t turns = 0;
+
+    while (stage_turn()) {
+        assert_true(++turns < STAGE_TURNS);
+    }
+    return turns > 0;
+}
+
+/* Of a client that blocks. */
+int uv_run(uv_loop_t *loop, uv_run_mode mode)
+{
+    (void)loop;
+    if (stage_run() || mode != UV_RUN_ONCE) {
+        return 0;
+    }
+    if (stage.answers != NULL && stage.nodes[1].asked_count > 0) {
+        stage.answers();
+    } else {
+        KV_ASSERT(stage_timer_next() != NULL);
+        stage.now = stage_timer_next()->at;
+    }
+    return 0;
+}
+
+/* NOLINTEND(readability-inconsistent-declaration-parameter-name) */
+
+#endif

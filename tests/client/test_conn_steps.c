@@ -1,0 +1,537 @@
+/* tests/client/test_conn_steps.c - a connection, call by call and to the ms. */
+#include "client/door.h"
+#include "raft/base/portion.h"
+#include "tests/client/stage.h"
+
+#define NAME    "db.invalid:7001"
+#define LOOKUP  "lookup of db.invalid, port 7001\n"
+#define DIALLED "1 dialled at 127.0.0.1\n"
+#define GREETED "1< hello\ninfo: connected to " NODE1 "\n"
+#define FAILED(at, word, why)                                                     \
+    "warn: " at ": " why "\nget: " word " \"kv.get \"k\": " word ": " why " (" at \
+    ")\"\n"
+#define UNKNOWN(word, why)                                                         \
+    "put: " word " unknown \"kv.put \"k\": " word ": " why " (" NODE1 "); it may " \
+    "or may not have been applied: read before you write again\"\n"
+#define UNSENT(why)                                                          \
+    "later: CLOSED \"kv.put \"k\": CLOSED: " why " (" NODE1 "); it was not " \
+    "applied: try again\"\n"
+
+static struct stage_node *const node = &stage.nodes[1];
+static char big[KV_VALUE_BYTES_MAX];
+
+static void client_make(const char *endpoints, int32_t retries)
+{
+    struct kv_options options = stage_options(endpoints);
+
+    options.retries = retries;
+    options.log = stage_on_log;
+    options.deadline_ms = 60000;
+    stage_client(&options);
+    stage.shows_sockets = true;
+}
+
+static void get(void)
+{
+    stage_start("get", kv_get(kv_str("k")));
+    assert_null(strstr(stage.log.text, "get:")); /* Not before it has returned. */
+}
+
+static void put(const char *name, const char *value)
+{
+    stage_start(name, kv_put(kv_str("k"), kv_str(value)));
+}
+
+/* From no connection to an open one. */
+static void expect_works(void)
+{
+    stage_pass(1000);
+    get();
+    say_got(1, NULL, 0);
+    EXPECT(DIALLED GREETED "1< kv.get k\nget: OK\n");
+}
+
+/* ---- connecting ---- */
+
+static void each_step_of_connecting_may_fail_again_and_again(void **state)
+{
+    static const struct {
+        int *step;
+        int error;
+        const char *lines;
+    } rows[] = {
+        {&stage.init_error, UV_EMFILE,
+         FAILED(NODE1, "CONNECT", "socket: too many open files")},
+        {&stage.connect_error, UV_ENETDOWN,
+         FAILED(NODE1, "CONNECT", "connect: network is down")},
+        {&stage.nodes[1].dialled, UV_ECONNREFUSED,
+         DIALLED "1 closed\n" FAILED(NODE1, "CONNECT", "connection refused")},
+        {&stage.read_error, UV_EIO,
+         DIALLED "1 closed\n" FAILED(NODE1, "CONNECT", "i/o error")},
+        {&stage.nodes[1].write_error, UV_EPIPE,
+         DIALLED "1 closed\n" FAILED(NODE1, "CONNECT", "write: broken pipe")},
+    };
+
+    (void)state;
+    client_make(NODE1, 0);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        for (int again = 0; again < 2; again++) {
+            stage_pass(1000);
+            *rows[i].step = rows[i].error;
+            get();
+            EXPECT(rows[i].lines);
+        }
+        *rows[i].step = 0;
+        expect_works();
+        stage_drop(1);
+        EXPECT("1 closed\nwarn: " NODE1 ": the server closed the connection\n");
+    }
+}
+
+static void connecting_and_hello_have_one_time_together(void **state)
+{
+    (void)state;
+    client_make(NODE1, 0);
+    node->dialled = STAGE_HANGS;
+    get();
+    EXPECT(DIALLED);
+    AFTER(700, "1 closed\n" FAILED(NODE1, "CONNECT", "no connection within 700 ms"));
+    stage_pass(1000);
+    get();
+    stage_pass(300);
+    node->dialled = 0;
+    node->is_mute = true;
+    EXPECT(DIALLED "1< hello\n");
+    AFTER(400,
+          "1 closed\n" FAILED(NODE1, "CONNECT", "no answer to hello within 700 ms"));
+    node->is_mute = false;
+    expect_works();
+    stage_pass(60000);
+    EXPECT("");
+}
+
+static void pauses_double_up_to_a_second_and_begin_anew(void **state)
+{
+    static const uint64_t tops[] = {20, 40, 80, 160, 320, 640, 1000, 1000, 1000};
+
+    (void)state;
+    client_make(NODE1, KV_RETRIES_UNLIMITED);
+    for (int round = 0; round < 2; round++) {
+        node->dialled = STAGE_HANGS;
+        get();
+        EXPECT(DIALLED);
+        for (size_t i = 0; i < KV_ARRAY_COUNT(tops); i++) {
+            uint64_t ms = stage_draw(tops[i]);
+
+            node->dialled = UV_ECONNREFUSED;
+            EXPECT("1 closed\nwarn: " NODE1 ": connection refused\n");
+            node->dialled = STAGE_HANGS;
+            AFTER(ms, DIALLED);
+        }
+        node->dialled = 0;
+        say_got(1, NULL, 0);
+        stage_drop(1);
+        stage_forget();
+    }
+}
+
+static void a_node_that_refuses_the_client_is_left_alone_for_a_second(void **state)
+{
+    (void)state;
+    client_make(NODE1, KV_RETRIES_UNLIMITED);
+    node->is_mute = true;
+    get();
+    EXPECT(DIALLED "1< hello\n");
+    say_error(1, KV_EDENIED, "it wants TLS");
+    EXPECT("1 closed\n" FAILED(NODE1, "DENIED", "it wants TLS"));
+    stage_pass(999);
+    kv_conn_wake(stage.client->conns[0]);
+    get();
+    EXPECT("get: DENIED \"kv.get \"k\": DENIED: it wants TLS (" NODE1 ")\"\n");
+    stage_pass(1);
+    kv_conn_wake(stage.client->conns[0]);
+    EXPECT(DIALLED "1< hello\n");
+    say_hello(1);
+    EXPECT("info: connected to " NODE1 "\n");
+    stage_drop(1);
+    node->dialled = UV_ECONNREFUSED;
+    stage_forget();
+    get();
+    stage.shows_nothing = true;
+    stage_pass(60000); /* The refusal is not told any more. */
+    assert_non_null(strstr(kv_last_error(stage.client), "CONNECT: connection refused"));
+}
+
+static void a_client_that_routes_asks_who_leads(void **state)
+{
+    struct kv_options options = stage_options("[::1]:7001");
+
+    (void)state;
+    options.routing = KV_ROUTE_LEADER;
+    stage_client(&options);
+    stage.shows_sockets = true;
+    put("put", "v");
+    EXPECT("1 dialled at ::1\n1< hello leaders=1\n1< kv.put k v\n1< cluster.map\n");
+    assert_true(stage.client->conns[0]->is_local);
+}
+
+/* ---- names ---- */
+
+/* The lookup ends with 127.0.0.11, 127.0.0.12 ... */
+static void resolve(int status, uint32_t count)
+{
+    uv_getaddrinfo_t *request = stage.lookup;
+    struct sockaddr_in addrs[8];
+    struct addrinfo list[8];
+
+    assert_non_null(request);
+    for (uint32_t i = 0; i < count; i++) {
+        addrs[i] = (struct sockaddr_in){.sin_family = AF_INET,
+                                        .sin_port = htons(STAGE_PORT + 1),
+                                        .sin_addr = {htonl(0x7f00000b + i)}};
+        list[i] = (struct addrinfo){.ai_addr = (struct sockaddr *)&addrs[i],
+                                    .ai_addrlen = sizeof addrs[i],
+                                    .ai_next = i + 1 < count ? &list[i + 1] : NULL};
+    }
+    stage.lookup = NULL;
+    stage.on_lookup(request, status, count > 0 ? list : NULL);
+}
+
+#define AT(n)      "1 dialled at 127.0.0." #n "\n"
+#define NAME_WORKS "1< hello\ninfo: connected to " NAME "\n1< kv.get k\n"
+
+static void four_addresses_of_a_name_are_tried_in_their_order(void **state)
+{
+    (void)state;
+    client_make(NAME, 0);
+    node->dialled = UV_ECONNREFUSED;
+    for (int again = 0; again < 2; again++) {
+        get();
+        resolve(0, 5);
+        EXPECT(LOOKUP AT(11) "1 closed\n" AT(12) "1 closed\n" AT(13) "1 closed\n" AT(
+            14) "1 closed\n" FAILED(NAME, "CONNECT", "connection refused"));
+        stage_pass(1000);
+    }
+    node->dialled = STAGE_HANGS;
+    get();
+    resolve(0, 3);
+    EXPECT(LOOKUP AT(11));
+    AFTER(700, "1 closed\n" FAILED(NAME, "CONNECT", "no connection within 700 ms"));
+    stage_pass(1000);
+    node->dialled = 0;
+    get();
+    EXPECT(AT(12) NAME_WORKS);
+    assert_true(stage.client->conns[0]->is_local);
+    stage_drop(1);
+    stage_forget();
+    get();
+    resolve(0, 1);
+    EXPECT(LOOKUP AT(11) NAME_WORKS);
+}
+
+static void a_lookup_may_fail_in_each_way(void **state)
+{
+    (void)state;
+    client_make(NAME, 0);
+    get();
+    resolve(UV_EAI_NONAME, 0);
+    EXPECT(LOOKUP FAILED(NAME, "CONNECT",
+                         "cannot resolve \"db.invalid\": unknown node or service"));
+    stage_pass(1000);
+    get();
+    resolve(0, 0);
+    EXPECT(LOOKUP FAILED(NAME, "CONNECT", "cannot resolve \"db.invalid\": no address"));
+    stage_pass(1000);
+    stage.lookup_error = UV_ENOMEM;
+    get();
+    EXPECT(FAILED(NAME, "CONNECT", "getaddrinfo: not enough memory"));
+    stage_pass(1000);
+    get();
+    resolve(0, 1);
+    EXPECT(LOOKUP AT(11) NAME_WORKS);
+}
+
+static void a_slow_lookup_serves_the_next_try_or_nobody(void **state)
+{
+    (void)state;
+    client_make(NAME, 0);
+    for (int again = 0; again < 2; again++) {
+        get();
+        EXPECT(LOOKUP);
+        AFTER(700, FAILED(NAME, "CONNECT", "no connection within 700 ms"));
+        stage_pass(1000);
+        if (again == 0) {
+            resolve(0, 1);
+            EXPECT("");
+        }
+    }
+    get();
+    EXPECT("");
+    resolve(0, 1);
+    EXPECT(AT(11) NAME_WORKS);
+    stage_drop(1);
+    stage_forget();
+    get();
+    stage_free();
+    resolve(0, 1); /* It was too late for that. */
+    EXPECT(LOOKUP "get: CLOSED \"kv.get \"k\": CLOSED: the client was freed while the "
+                  "call was under way (" NAME ")\"\nlookup cancelled\n");
+}
+
+/* ---- writing ---- */
+
+static void what_the_socket_does_not_take_goes_out_before_the_next(void **state)
+{
+    (void)state;
+    client_make(NODE1, 0);
+    expect_works();
+    for (size_t takes = 0; takes <= 5; takes++) {
+        node->takes = takes;
+        node->write_error = takes == 0 ? UV_EAGAIN : 0;
+        put("first", "1");
+        EXPECT("");
+        put("second", "2");
+        EXPECT("");
+        node->takes = 0;
+        stage_written(1, 0);
+        say_put(1);
+        say_put(1);
+        EXPECT("1< kv.put k 1\n1< kv.put k 2\nfirst: OK rev=6\nsecond: OK rev=6\n");
+    }
+}
+
+static void hello_may_go_out_in_two_parts_too(void **state)
+{
+    (void)state;
+    client_make(NODE1, 0);
+    node->takes = 3;
+    get();
+    EXPECT(DIALLED);
+    node->takes = 0;
+    stage_written(1, 0);
+    EXPECT(GREETED "1< kv.get k\n");
+}
+
+#define BROKE(why) "1 closed\nwarn: " NODE1 ": " why "\n"
+
+static void only_what_was_handed_to_the_system_is_unknown(void **state)
+{
+    (void)state;
+    client_make(NODE1, 0);
+    expect_works();
+    node->takes = 3;
+    put("put", "1");
+    EXPECT("");
+    put("later", "2");
+    stage_written(1, UV_EPIPE);
+    EXPECT(BROKE("broken pipe") UNKNOWN("CLOSED", "broken pipe") UNSENT("broken pipe"));
+    node->takes = 0;
+    expect_works();
+    node->takes = 3;
+    put("put", "1");
+    stage_drop(1);
+    EXPECT(BROKE("the server closed the connection")
+               UNKNOWN("CLOSED", "the server closed the connection"));
+    node->takes = 0;
+    expect_works();
+    node->takes = 3;
+    stage.write_error = UV_EPIPE;
+    put("put", "1");
+    EXPECT(BROKE("write: broken pipe") UNKNOWN("CLOSED", "write: broken pipe"));
+    node->takes = 0;
+    expect_works();
+    node->write_error = UV_ECONNRESET;
+    put("put", "1");
+    kv_conn_flush(stage.client->conns[0]);
+    put("later", "2");
+    kv_conn_flush(stage.client->conns[0]);
+    EXPECT(BROKE("write: connection reset by peer")
+               UNKNOWN("CLOSED", "write: connection reset by peer")
+                   UNSENT("write: connection reset by peer"));
+    expect_works();
+}
+
+static void a_request_without_memory_is_not_sent(void **state)
+{
+    (void)state;
+    if (!STAGE_HAS_FAULTS) {
+        return;
+    }
+    client_make(NODE1, 0);
+    expect_works();
+    stage_start("later", kv_put(kv_str("k"), kv_mem(big, 200000)));
+    stage.fails_in = 1;
+    EXPECT(BROKE("write buffer: not enough memory")
+               UNSENT("write buffer: not enough memory"));
+    expect_works();
+    put("first", "1"); /* It goes out, and then there is memory again. */
+    stage_start("second", kv_put(kv_str("k"), kv_mem(big, 200000)));
+    stage.fails_in = portion(100000) == 100000; /* Else each is a write. */
+    EXPECT("1< kv.put k 1\n1< kv.put k (200000 bytes)\n");
+}
+
+/* ---- reading ---- */
+
+static void answers_may_be_cut_anywhere(void **state)
+{
+    const struct rpc_at at = stage_at(1);
+    bool has_more = true;
+
+    (void)state;
+    client_make(NODE1, 0);
+    expect_works();
+    for (size_t cut = 1; has_more; cut++) {
+        put("a", "1");
+        put("b", "2");
+        put("c", "3");
+        for (uint64_t rev = 11; rev <= 13; rev++) {
+            rpc_reply_put(&stage.b, stage_asked(1), &at, rev);
+        }
+        stage_forget();
+        for (size_t from = 0; from < stage.b.len; from += cut) {
+            stage_deliver(
+                1, kv_bytes(stage.b.data + from, KV_MIN(cut, stage.b.len - from)), 0);
+            stage_deliver(1, kv_bytes(NULL, 0), 0); /* There was nothing after all. */
+        }
+        has_more = cut < stage.b.len;
+        buf_reset(&stage.b);
+        EXPECT("a: OK rev=11\nb: OK rev=12\nc: OK rev=13\n");
+    }
+}
+
+#define BYTES(text) text, sizeof(text) - 1
+#define SPOILT(why) BROKE(why) UNKNOWN("PROTOCOL", why)
+
+/* Each time, half a message stands behind it, which the next connection does not have. */
+static void what_is_no_answer_is_named(void **state)
+{
+    static const struct {
+        const char *bytes;
+        size_t len;
+        const char *greeting, *open;
+    } rows[] = {
+        {BYTES("\x94\x00\x01\xa1x\x90\x94\x01"),
+         "the server sent what is not a response",
+         SPOILT("the server sent what is not a response")},
+        {BYTES("\x93\x07\x01\x01\x94\x01"), "the server sent what is not a response",
+         SPOILT("the server sent what is not a response")},
+        {BYTES("\x93\x02\xa8kv.event\x90\x94\x01"), "its answer to hello is malformed",
+         SPOILT("a notification is malformed, or too large")},
+        {BYTES("\x94\x01\xce\xff\xff\xff\xfe\xc0\x07\x94\x01"),
+         "its answer to hello is malformed", NULL},
+        {BYTES("\x94\x01\x07\xa4"
+               "BUSY\xc0\x94\x01"),
+         "its answer to hello is malformed", NULL},
+        {BYTES("\x94\x01\xc1"), "what answers there is no kvd; is it the client port?",
+         NULL},
+    };
+    char text[256];
+
+    (void)state;
+    client_make(NODE1, 0);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        const struct kv_bytes bytes = kv_bytes(rows[i].bytes, rows[i].len);
+
+        node->is_mute = true;
+        get();
+        stage_forget();
+        stage_deliver(1, bytes, 0);
+        (void)snprintf(text, sizeof text, "kv.get \"k\": CONNECT: %s (" NODE1 ")",
+                       rows[i].greeting);
+        assert_string_equal(kv_last_error(stage.client), text);
+        node->is_mute = false;
+        stage_forget();
+        expect_works();
+        put("put", "1");
+        stage_forget();
+        stage_deliver(1, rows[i].open != NULL ? bytes : kv_bytes(NULL, 0),
+                      UV_ETIMEDOUT);
+        EXPECT(rows[i].open != NULL ? rows[i].open
+                                    : BROKE("connection timed out")
+                                          UNKNOWN("CLOSED", "connection timed out"));
+    }
+    put("put", "1");
+    rpc_response_join(&stage.b, stage_asked(1), kv_bytes("\xc0\x07", 2));
+    stage_forget();
+    stage_send(1);
+    EXPECT(SPOILT("the server's response is malformed"));
+}
+
+static void the_room_of_a_large_answer_is_given_back(void **state)
+{
+    const struct rpc_item item = {.value = kv_bytes(big, sizeof big), .rev = 4};
+    const struct rpc_at at = stage_at(1);
+    const struct buf *in;
+
+    (void)state;
+    client_make(NODE1, 0);
+    in = &stage.client->conns[0]->in;
+    expect_works();
+    assert_true(in->cap > 0);
+    get();
+    rpc_reply_get(&stage.b, stage_asked(1), &at, &item);
+    stage_send(1);
+    EXPECT("1< kv.get k\nget: OK found=1 value=(1048576 bytes) rev=4\n");
+    assert_int_equal(in->cap, 0);
+    if (!STAGE_HAS_FAULTS) {
+        return;
+    }
+    get();
+    EXPECT("1< kv.get k\n");
+    stage.fails_in = 1;
+    say_got(1, NULL, 0);
+    EXPECT("1 closed\n" FAILED(NODE1, "CLOSED", "no buffer space available"));
+    expect_works();
+}
+
+/* ---- a connection that is given to another host ---- */
+
+static void a_new_name_has_no_past(void **state)
+{
+    struct kv_endpoint endpoint;
+
+    (void)state;
+    client_make(NODE2, 0);
+    stage.nodes[2].is_mute = true;
+    put("put", "v");
+    say_error(2, KV_EDENIED, "no");
+    stage_pass(5);
+    stage_forget();
+    stage.client->conns[0]->is_retired = true;
+    kv_conn_name(stage.client->conns[0], "127.0.0.1", STAGE_PORT + 1);
+    stage_pass(3);
+    assert_int_equal(kv_endpoints(stage.client, &endpoint, 1), 1);
+    assert_string_equal(endpoint.name, NODE1);
+    assert_int_equal(endpoint.state, KV_ENDPOINT_UNTRIED);
+    assert_int_equal(endpoint.since_ms, 3);
+    assert_null(kv_door_refuser(stage.client));
+    get();
+    EXPECT(DIALLED GREETED "1< kv.get k\n");
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        STAGED(each_step_of_connecting_may_fail_again_and_again),
+        STAGED(connecting_and_hello_have_one_time_together),
+        STAGED(pauses_double_up_to_a_second_and_begin_anew),
+        STAGED(a_node_that_refuses_the_client_is_left_alone_for_a_second),
+        STAGED(a_client_that_routes_asks_who_leads),
+        STAGED(four_addresses_of_a_name_are_tried_in_their_order),
+        STAGED(a_lookup_may_fail_in_each_way),
+        STAGED(a_slow_lookup_serves_the_next_try_or_nobody),
+        STAGED(what_the_socket_does_not_take_goes_out_before_the_next),
+        STAGED(hello_may_go_out_in_two_parts_too),
+        STAGED(only_what_was_handed_to_the_system_is_unknown),
+        STAGED(a_request_without_memory_is_not_sent),
+        STAGED(answers_may_be_cut_anywhere),
+        STAGED(what_is_no_answer_is_named),
+        STAGED(the_room_of_a_large_answer_is_given_back),
+        STAGED(a_new_name_has_no_past),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("client/conn_steps", tests, NULL, NULL);
+}

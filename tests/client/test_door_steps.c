@@ -1,0 +1,529 @@
+/* tests/client/test_door_steps.c - TLS and logins: whole texts, and times to the ms. */
+#include <ftw.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "client/door.h"
+#include "tests/client/stage.h"
+#include "tls/make.h"
+
+#define SHOP "shop:kvd_hush@"
+#define FAILED(word, why) \
+    "get: " word " \"kv.get \"k\": " word ": " why " (" NODE1 ")\"\n"
+#define ANEW "info: certificates were read anew\n"
+
+enum {
+    PATH_BYTES = 256,
+};
+
+static struct stage_node *const node = &stage.nodes[1];
+static char dir[] = "/tmp/kv-door-XXXXXX";
+static char node_dirs[3][PATH_BYTES];
+
+/* Valid until the next one. */
+static const char *path_of(const char *name)
+{
+    static char path[PATH_BYTES];
+
+    (void)snprintf(path, sizeof path, "%s/%s", dir, name);
+    return path;
+}
+
+static int certificates_make(void **state)
+{
+    struct tls_order order = {.name = {.kind = TLS_USER, .user = "ann"}};
+    char why[TLS_WHY_BYTES];
+    struct timespec now;
+
+    (void)state;
+    (void)clock_gettime(CLOCK_REALTIME, &now);
+    assert_non_null(mkdtemp(dir));
+    order.name.from_ms = (uint64_t)now.tv_sec * 1000;
+    assert_int_equal(tls_make_cluster(dir, "prod", NULL, 3, order.name.from_ms, why),
+                     0);
+    assert_int_equal(tls_make_folder(dir, &order, path_of("ann"), why), 0);
+    for (uint32_t i = 0; i < 3; i++) {
+        (void)snprintf(node_dirs[i], PATH_BYTES, "%s/node%u", dir, i + 1);
+    }
+    return 0;
+}
+
+static int file_remove(const char *path, const struct stat *st, int flag,
+                       struct FTW *at)
+{
+    (void)st;
+    (void)flag;
+    (void)at;
+    return remove(path);
+}
+
+static int certificates_remove(void **state)
+{
+    (void)state;
+    return nftw(dir, file_remove, 8, FTW_DEPTH | FTW_PHYS);
+}
+
+/* Each call has one try. folder: below `dir`, or NULL. */
+static struct kv_options options_of(const char *login, const char *hosts,
+                                    const char *folder)
+{
+    static char url[1024];
+    struct kv_options options = stage_options(url);
+
+    (void)snprintf(url, sizeof url, "kvds://%s%s/?ca=%s/ca.crt", login, hosts, dir);
+    options.tls_dir = folder != NULL ? path_of(folder) : NULL;
+    options.retries = 0;
+    for (uint32_t i = 0; i < 3; i++) {
+        stage.nodes[i + 1].lock = (struct fake_lock){node_dirs[i], "shop", "kvd_hush"};
+    }
+    return options;
+}
+
+static void client_make(const char *login, const char *hosts, const char *folder)
+{
+    const struct kv_options options = options_of(login, hosts, folder);
+
+    stage_client(&options);
+}
+
+static void get(void)
+{
+    stage_start("get", kv_get(kv_str("k")));
+}
+
+static void expect_works(void)
+{
+    stage_pass(1000);
+    get();
+    say_got(1, "v", 0);
+    EXPECT("1< kv.get k\nget: OK found=1 value=v rev=4\n");
+}
+
+/* ---- options ---- */
+
+#define NEEDS_TLS                                                             \
+    "warn: a login needs TLS, as a secret goes out over nothing else; write " \
+    "kvds://HOST:PORT\n"
+#define NO_NAME "warn: the user's name is not 1 to 64 of a-z0-9._@-\n"
+
+static void each_wrong_login_is_named(void **state)
+{
+    static char xs[4097];
+    const char *const end = xs + sizeof xs - 1;
+    const struct {
+        const char *url, *user, *secret, *dir, *lines;
+    } rows[] = {
+        {NODE1, "", "", "", ""},
+        {NODE1, "s", NULL, NULL, NEEDS_TLS},
+        {NODE1, NULL, "h", NULL, NEEDS_TLS},
+        {"kvd://" NODE1, NULL, NULL, "d",
+         "warn: kvd:// is without TLS, and there is a folder of certificates; write "
+         "kvds://HOST:PORT\n"},
+        {NODE1, "S", NULL, dir, NO_NAME},
+        {NODE1, end - 65, NULL, dir, NO_NAME},
+        {NODE1, end - 64, end - 256, dir, ""},
+        {NODE1, "root", "h", dir, ""},
+        {NODE1, "s", end - 257, dir, "warn: the secret has more than 256 bytes\n"},
+        {NODE1, "", "h", dir,
+         "warn: there is a secret but no user; write kvds://USER@HOST:PORT\n"},
+        {NODE1, NULL, NULL, end - 4096,
+         "warn: the folder of certificates has a name of more than 4095 bytes\n"},
+        {NODE1, "s", end - 257, end - 4095,
+         "warn: the secret has more than 256 bytes\n"},
+    };
+
+    (void)state;
+    memset(xs, 'x', sizeof xs - 1);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct kv_options options = stage_options(rows[i].url);
+
+        stage_free();
+        options.user = rows[i].user;
+        options.secret = rows[i].secret;
+        options.tls_dir = rows[i].dir;
+        options.log = stage_on_log;
+        assert_int_equal(kv_new(&options, &stage.client),
+                         rows[i].lines[0] != '\0' ? KV_ERR_INVALID : 0);
+        EXPECT(rows[i].lines);
+    }
+}
+
+static void hello_has_the_login_if_there_is_a_secret(void **state)
+{
+    static const struct {
+        const char *login, *user, *secret, *hello;
+    } rows[] = {
+        {SHOP, NULL, NULL, "1< hello user=shop secret=kvd_hush\n"},
+        {SHOP, "", "", "1< hello user=shop secret=kvd_hush\n"},
+        {SHOP, "a", NULL, "1< hello user=a secret=kvd_hush\n"},
+        {SHOP, NULL, "p", "1< hello user=shop secret=p\n"},
+        {"shop@", NULL, NULL, "1< hello\n"},
+    };
+
+    (void)state;
+    node->is_mute = true;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct kv_options options = options_of(rows[i].login, NODE1, NULL);
+
+        options.user = rows[i].user;
+        options.secret = rows[i].secret;
+        stage_client(&options);
+        get();
+        EXPECT(rows[i].hello);
+    }
+}
+
+/* ---- time ---- */
+
+static void the_handshake_and_the_login_have_a_time_each(void **state)
+{
+    static const struct {
+        const char *login;
+        uint32_t ms;
+        const char *lines;
+    } rows[] = {
+        {SHOP, 700, FAILED("CONNECT", "no answer to hello within 700 ms")},
+        {"", 700, FAILED("CONNECT", "no answer to hello within 700 ms")},
+        {"shop:p@", 5000, FAILED("CONNECT", "no answer to hello within 5000 ms")},
+    };
+
+    (void)state;
+    node->is_mute = true;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        client_make(rows[i].login, NODE1, NULL);
+        node->is_deaf = true;
+        get();
+        stage_pass(699);
+        node->is_deaf = false;
+        stage_forget();
+        AFTER(rows[i].ms, rows[i].lines);
+        stage_pass(1000);
+        node->is_deaf = true;
+        get();
+        AFTER(700, FAILED("CONNECT", "no TLS handshake within 700 ms"));
+    }
+    stage_pass(1000);
+    get();
+    stage_drop(1);
+    EXPECT(FAILED("CONNECT",
+                  "the server closed the connection in the TLS handshake; it "
+                  "is too busy, or runs without --tls"));
+    stage_pass(1000);
+    node->dialled = STAGE_HANGS;
+    get();
+    AFTER(700, FAILED("CONNECT", "no connection within 700 ms"));
+}
+
+/* ---- answers to hello ---- */
+
+static void with_tls_no_error_is_a_greeting(void **state)
+{
+    static const struct {
+        int error;
+        const char *lines;
+    } rows[] = {
+        {KV_EBUSY, FAILED("BUSY", "not now")},
+        {KV_ENOLEADER, FAILED("NO_LEADER", "not now")},
+        {KV_EBADREQUEST, FAILED("CONNECT", "not now")},
+        {KV_EDENIED, FAILED("DENIED", "not now")},
+    };
+
+    (void)state;
+    client_make(SHOP, NODE1, NULL);
+    node->is_mute = true;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        get();
+        stage_forget();
+        say_error(1, rows[i].error, "not now");
+        EXPECT(rows[i].lines);
+        stage_pass(1000);
+    }
+}
+
+static void say_who(uint32_t id, const char *user)
+{
+    struct rpc_hello hello = stage_hello(id);
+    const struct rpc_at at = stage_at(1);
+
+    hello.user = kv_bytes_str(user);
+    rpc_reply_hello(&stage.b, stage_asked(1), &at, &hello);
+    stage_forget();
+    stage_send(1);
+}
+
+static void nobody_is_told_what_to_do(void **state)
+{
+    static const struct {
+        const char *login, *folder, *lines;
+    } rows[] = {
+        {"", NULL, FAILED("DENIED", "log in first: kvctl login kvds://USER@" NODE1)},
+        {"s@", NULL,
+         FAILED("DENIED", "log in first, with a secret: kvctl login kvds://s@" NODE1)},
+        {"", "node2",
+         FAILED("DENIED",
+                "the certificate of kvd://prod/node/2 logs nobody in: it is a "
+                "node's. Take a user's, or root's")},
+        {"", "root",
+         FAILED("DENIED", "the certificate of kvd://prod/root logs nobody in: it was "
+                          "cut. Make a new one: kvctl cert root")},
+        {"", "ann",
+         FAILED("DENIED", "the certificate of kvd://prod/user/ann logs nobody in: it "
+                          "was cut, or there is no such user. See: kvctl user list")},
+    };
+
+    (void)state;
+    node->is_mute = true;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        client_make(rows[i].login, NODE1, rows[i].folder);
+        get();
+        say_who(0, "");
+        EXPECT(rows[i].lines);
+    }
+}
+
+static void the_user_is_who_the_last_hello_has_said(void **state)
+{
+    static const struct {
+        uint32_t node;
+        const char *user;
+    } rows[] = {{1, "annabel"}, {0, "b"}, {1, ""}};
+
+    (void)state;
+    client_make(SHOP, NODE1, NULL);
+    node->is_mute = true;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        get();
+        say_who(rows[i].node, rows[i].user);
+        EXPECT("1< kv.get k\n");
+        assert_string_equal(kv_user(stage.client), rows[i].user);
+        stage_drop(1);
+    }
+}
+
+/* ---- refusals ---- */
+
+static void greet(uint32_t id, bool is_refused)
+{
+    stage.nodes[id].lock.secret = is_refused ? "kvd_other" : "kvd_hush";
+    kv_conn_wake(stage.client->conns[id - 1]);
+    stage_forget();
+}
+
+static void expect_door(const char *refuser, bool is_shut)
+{
+    const struct kv_conn *conn = kv_door_refuser(stage.client);
+
+    assert_string_equal(conn != NULL ? conn->name : "", refuser);
+    assert_int_equal(kv_door_is_shut(stage.client), is_shut);
+}
+
+static void refusals_count_for_ten_seconds_while_nothing_is_open(void **state)
+{
+    struct kv_conn *third;
+
+    (void)state;
+    client_make(SHOP, NODE1 "," NODE2 "," NODE3, NULL);
+    third = stage.client->conns[2];
+    expect_door("", false);
+    greet(2, true);
+    expect_door(NODE2, false);
+    stage_pass(100);
+    greet(1, true);
+    expect_door(NODE1, true);
+    stage_pass(900);
+    greet(2, true);
+    expect_door(NODE2, true);
+    greet(3, false);
+    expect_door("", false);
+    third->is_suspect = true;
+    expect_door(NODE2, true);
+    third->is_suspect = false;
+    third->is_retired = true;
+    expect_door(NODE2, true);
+    stage_pass(9100);
+    expect_door(NODE2, true);
+    stage_pass(1);
+    expect_door(NODE2, false);
+    stage_pass(900);
+    expect_door("", false);
+}
+
+/* ---- certificates ---- */
+
+static size_t file_read(const char *name, char *out, size_t room)
+{
+    FILE *file = fopen(path_of(name), "r");
+    size_t len;
+
+    assert_non_null(file);
+    len = fread(out, 1, room - 1, file);
+    out[len] = '\0';
+    assert_int_equal(fclose(file), 0);
+    return len;
+}
+
+/* The same bytes and one empty line more. */
+static void file_change(const char *name)
+{
+    FILE *file = fopen(path_of(name), "a");
+
+    assert_non_null(file);
+    assert_int_equal(fputc('\n', file), '\n');
+    assert_int_equal(fclose(file), 0);
+}
+
+static void each_file_is_read_anew_once_when_it_has_changed(void **state)
+{
+    static const struct {
+        const char *folder, *file, *lines;
+    } rows[] = {
+        {"root", "root/ca.crt", ANEW},  {"root", "root/tls.crt", ANEW},
+        {"root", "root/tls.key", ANEW}, {"root", "ann/tls.key", ""},
+        {"root", "ca.crt", ANEW},       {NULL, "ca.crt", ANEW},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct kv_options options = options_of("", NODE1, rows[i].folder);
+
+        options.log = stage_on_log;
+        stage_client(&options);
+        assert_non_null(kv_door_context(stage.client));
+        EXPECT("");
+        file_change(rows[i].file);
+        assert_non_null(kv_door_context(stage.client));
+        EXPECT(rows[i].lines);
+        assert_non_null(kv_door_context(stage.client));
+        EXPECT("");
+    }
+}
+
+static void neighbours_with_the_same_files_read_them_once(void **state)
+{
+    struct kv_options options = options_of("", NODE1, "root");
+    struct kv_client *same, *other, *plain;
+
+    (void)state;
+    stage_client(&options);
+    options.beside = stage.client;
+    assert_int_equal(kv_new(&options, &same), 0);
+    options.tls_dir = path_of("ann");
+    assert_int_equal(kv_new(&options, &other), 0);
+    options.endpoints = NODE1;
+    options.tls_dir = NULL;
+    assert_int_equal(kv_new(&options, &plain), 0);
+    assert_ptr_equal(kv_door_context(same), kv_door_context(stage.client));
+    assert_ptr_not_equal(kv_door_context(other), kv_door_context(stage.client));
+    stage_free();
+    kv_free(other);
+    stage_forget();
+    assert_int_equal(tls_context_facts(kv_door_context(same))->own.kind, TLS_ROOT);
+    kv_free(same);
+    kv_free(plain);
+}
+
+/* It is kept when the connection has gone, if only its hash was known. */
+static void the_authority_is_that_of_an_open_connection(void **state)
+{
+    struct tls_signers signers;
+    struct kv_options options = options_of(SHOP, NODE1, NULL);
+    char url[256], pem[4096], why[TLS_WHY_BYTES];
+    int used = snprintf(url, sizeof url, "kvds://" SHOP NODE1 "/?ca=");
+
+    (void)state;
+    (void)file_read("node3/ca.crt", pem, sizeof pem);
+    assert_int_equal(tls_signers_read(dir, NULL, &signers, why), 0);
+    for (size_t i = 0; i < TLS_HASH_BYTES; i++) {
+        used += snprintf(url + used, 3, "%02x", signers.all[0].hash[i]);
+    }
+    options.endpoints = url;
+    stage_client(&options);
+    assert_string_equal(kv_authority_pem(stage.client), "");
+    expect_works();
+    stage_drop(1);
+    assert_string_equal(kv_authority_pem(stage.client), pem);
+
+    client_make(SHOP, NODE1 "," NODE2, NULL);
+    greet(1, false);
+    stage_drop(1);
+    assert_string_equal(kv_authority_pem(stage.client), "");
+    greet(2, false);
+    assert_string_equal(kv_authority_pem(stage.client), pem);
+}
+
+/* ---- sealed bytes ---- */
+
+static void sealed_bytes_may_go_out_and_come_in_pieces(void **state)
+{
+    const struct rpc_at at = stage_at(1);
+    struct buf sealed;
+
+    (void)state;
+    client_make(SHOP, NODE1, NULL);
+    node->takes = 7;
+    get();
+    for ((void)stage_run(); node->write != NULL; (void)stage_run()) {
+        stage_written(1, 0);
+    }
+    EXPECT("1< kv.get k\n");
+    buf_init(&sealed, 4096);
+    rpc_reply_get(&stage.b, stage_asked(1), &at, NULL);
+    assert_int_equal(tls_seal(node->door.tls, buf_bytes(&stage.b), &sealed), 0);
+    buf_reset(&stage.b);
+    for (size_t i = 0; i < sealed.len; i++) {
+        EXPECT("");
+        stage_deliver(1, kv_bytes(sealed.data + i, 1), 0);
+    }
+    EXPECT("get: OK\n");
+    buf_close(&sealed);
+}
+
+/* That is no refusal: the next call connects at once. */
+static void an_answer_counts_that_came_before_a_spoilt_record(void **state)
+{
+    const struct rpc_at at = stage_at(1);
+    struct buf sealed;
+
+    (void)state;
+    client_make(SHOP, NODE1, NULL);
+    get();
+    get();
+    buf_init(&sealed, 4096);
+    for (int i = 0; i < 2; i++) {
+        rpc_reply_get(&stage.b, stage_asked(1), &at, NULL);
+        assert_int_equal(tls_seal(node->door.tls, buf_bytes(&stage.b), &sealed), 0);
+        buf_reset(&stage.b);
+    }
+    stage_forget();
+    sealed.data[sealed.len - 1] ^= 1;
+    stage_deliver(1, buf_bytes(&sealed), 0);
+    buf_close(&sealed);
+    assert_memory_equal(stage.log.text, "get: OK\nget: CLOSED ", 20);
+    stage_forget();
+    get();
+    EXPECT("1< kv.get k\n");
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        STAGED(each_wrong_login_is_named),
+        STAGED(hello_has_the_login_if_there_is_a_secret),
+        STAGED(the_handshake_and_the_login_have_a_time_each),
+        STAGED(with_tls_no_error_is_a_greeting),
+        STAGED(nobody_is_told_what_to_do),
+        STAGED(the_user_is_who_the_last_hello_has_said),
+        STAGED(refusals_count_for_ten_seconds_while_nothing_is_open),
+        STAGED(each_file_is_read_anew_once_when_it_has_changed),
+        STAGED(neighbours_with_the_same_files_read_them_once),
+        STAGED(the_authority_is_that_of_an_open_connection),
+        STAGED(sealed_bytes_may_go_out_and_come_in_pieces),
+        STAGED(an_answer_counts_that_came_before_a_spoilt_record),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("client/door_steps", tests, certificates_make,
+                                       certificates_remove);
+}

@@ -1,0 +1,671 @@
+/* tests/client/test_fill_steps.c - kv_fill(), request by request and to the ms. */
+#include <math.h>
+
+#include "client/fill.h"
+#include "tests/client/stage.h"
+
+#define GET      "1< kv.get k fill_ms=900 early_ms=5000 wait_ms=2000\n"
+#define KEEP     "1< kv.get k fill=77 fill_ms=900\n"
+#define GIVE_UP  "1< kv.get k fill=77\n"
+#define PUT      "1< kv.put k new fill=77 ttl_ms=65000\n"
+#define STORED   ": OK found=1 swapped=1 value=new rev=6 ttl_ms=65000\n"
+#define THERE    ": OK found=1 value=there rev=4\n"
+#define NO_RIGHT ": DENIED \"kv.get \"k\": DENIED: no right (" NODE1 ")\"\n"
+#define TOO_LATE                                                                  \
+    ": TIMEOUT \"TIMEOUT: somebody else still computes the value; ask again, or " \
+    "with a longer wait_ms\"\n"
+#define CLOSED \
+    ": CLOSED \"CLOSED: the client was closed while the value was computed\"\n"
+#define NO_MEMORY ": NO_MEMORY \"NO_MEMORY: no memory for the computed value\"\n"
+
+enum {
+    TOKEN = 77,
+};
+
+static char big[KV_VALUE_BYTES_MAX + 1];
+static struct kv_filling *filling; /* The last one that began to compute. */
+
+static void compute(struct kv_client *c, struct kv_filling *f, struct kv_view key,
+                    void *ctx)
+{
+    assert_ptr_equal(c, stage.client);
+    SAY("%s computes", (const char *)ctx);
+    show_bytes("", kv_bytes(key.data, key.len));
+    SAY("\n");
+    filling = f;
+}
+
+static void on_filled(struct kv_client *c, const struct kv_result *r, void *ctx)
+{
+    assert_int_equal(r->op, KV_OP_GET);
+    assert_int_equal(r->value.data != NULL, r->found);
+    stage_on_done(c, r, ctx);
+}
+
+static struct kv_fill_options options_of(const char *name)
+{
+    struct kv_fill_options o;
+
+    kv_fill_options_init(&o);
+    o.key = kv_str("k");
+    o.ttl_ms = 60000;
+    o.stale_ms = 5000;
+    o.fill_ms = 900;
+    o.beta = 0;
+    o.compute = compute;
+    o.callback = on_filled;
+    o.ctx = (void *)name;
+    return o;
+}
+
+static void fill_with(struct kv_fill_options o)
+{
+    assert_int_equal(kv_fill(stage.client, &o), 0);
+}
+
+static void fill(const char *name)
+{
+    fill_with(options_of(name));
+}
+
+static void fill_waiting(const char *name, uint32_t wait_ms)
+{
+    struct kv_fill_options o = options_of(name);
+
+    o.wait_ms = wait_ms;
+    fill_with(o);
+}
+
+static void say_stored(bool swapped)
+{
+    struct rpc_at at = stage_at(1);
+
+    at.has_swapped = true;
+    at.swapped = swapped;
+    rpc_reply_put(&stage.b, stage_asked(1), &at, swapped ? 6 : 0);
+    stage_send(1);
+}
+
+static void ann_computes(void)
+{
+    fill("ann");
+    EXPECT(GET);
+    say_got(1, NULL, TOKEN);
+    EXPECT("ann computes k\n");
+}
+
+/* ---- options ---- */
+
+static void the_defaults_are_those_of_the_header(void **state)
+{
+    struct kv_fill_options o;
+
+    (void)state;
+    memset(&o, 0x55, sizeof o);
+    kv_fill_options_init(&o);
+    assert_int_equal(o.size, sizeof o);
+    assert_int_equal(o.wait_ms, 30000);
+    assert_int_equal(o.fill_ms, 10000);
+    assert_true(o.beta == 1 && o.ttl_ms == 0 && o.stale_ms == 0 && o.compute_ms == 0);
+    assert_true(o.key.data == NULL && o.compute == NULL && o.ctx == NULL);
+}
+
+static void expect_refused(const struct kv_fill_options *o, int error, const char *text)
+{
+    assert_int_equal(kv_fill(stage.client, o), error);
+    assert_string_equal(kv_last_error(stage.client), text);
+    EXPECT("");
+}
+
+static void each_option_has_its_bounds(void **state)
+{
+    static const char key[] = "INVALID: a key has 1 to 480 bytes",
+                      ttl[] =
+                          "INVALID: stale_ms needs ttl_ms; together 30 days at most",
+                      ms[] = "INVALID: fill_ms is 100 ms to 7 days, beta not negative";
+    static const struct {
+        size_t key;
+        uint32_t ttl_ms, stale_ms, fill_ms;
+        double beta;
+        const char *text; /* NULL: it is taken. */
+    } rows[] = {
+        {1, 0, 0, 100, 0, NULL},
+        {0, 0, 0, 100, 0, key},
+        {480, 1, 1, KV_OPTION_MS_MAX, 0.5, NULL},
+        {481, 0, 0, 100, 0, "TOO_LARGE: a key has 1 to 480 bytes"},
+        {2, 0, 1, 100, 0, ttl},
+        {2, KV_TTL_MS_MAX - 7, 7, 100, 0, NULL},
+        {2, KV_TTL_MS_MAX - 7, 8, 100, 0, ttl},
+        {2, UINT32_MAX, 8, 100, 0, ttl},
+        {2, 0, 0, 99, 0, ms},
+        {2, 0, 0, KV_OPTION_MS_MAX + 1, 0, ms},
+        {2, 0, 0, 100, -0.5, ms},
+        {2, 0, 0, 100, NAN, ms},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct kv_fill_options o = options_of("ann");
+
+        o.key = kv_mem(big, rows[i].key);
+        o.ttl_ms = rows[i].ttl_ms;
+        o.stale_ms = rows[i].stale_ms;
+        o.fill_ms = rows[i].fill_ms;
+        o.beta = rows[i].beta;
+        if (rows[i].text != NULL) {
+            expect_refused(&o, rows[i].key > 480 ? KV_ERR_TOO_LARGE : KV_ERR_INVALID,
+                           rows[i].text);
+            continue;
+        }
+        fill_with(o);
+        stage_forget();
+        say_got(1, "there", 0);
+        EXPECT("ann" THERE);
+    }
+}
+
+static void what_is_missing_is_named(void **state)
+{
+    static const char init[] =
+        "INVALID: a fill needs kv_fill_options_init(), and compute";
+    struct kv_fill_options o[5];
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(o); i++) {
+        o[i] = options_of("ann");
+    }
+    o[0].size--;
+    o[1].compute = NULL;
+    o[2].callback = NULL;
+    o[3].key = (struct kv_view){.len = 3};
+    expect_refused(NULL, KV_ERR_INVALID, init);
+    expect_refused(&o[2], KV_ERR_INVALID,
+                   "INVALID: kv_fill() needs a callback, and your own loop");
+    expect_refused(&o[0], KV_ERR_INVALID, init);
+    expect_refused(&o[3], KV_ERR_INVALID, "INVALID: a key has 1 to 480 bytes");
+    expect_refused(&o[1], KV_ERR_INVALID, init);
+    stage_start("get", kv_get(kv_str("k")));
+    kv_close(stage.client, NULL, NULL);
+    stage_forget();
+    expect_refused(&o[4], KV_ERR_CLOSED, "CLOSED: the client was closed");
+}
+
+/* Those that were told make room. */
+static void a_client_has_8192_fills_under_way(void **state)
+{
+    const struct kv_fill_options o = options_of("ann");
+
+    (void)state;
+    stage.shows_nothing = true;
+    for (int round = 0; round < 2; round++) {
+        for (int i = 0; i < 8192; i++) {
+            fill("ann");
+        }
+        expect_refused(&o, KV_ERR_BUSY, "BUSY: too many fills under way");
+        say_error(1, KV_EDENIED, "no right");
+    }
+}
+
+/* ---- who is told what ---- */
+
+static void the_token_is_renewed_while_it_is_computed_with(void **state)
+{
+    (void)state;
+    for (int round = 0; round < 2; round++) {
+        ann_computes();
+        for (int i = 0; i < 3; i++) {
+            AFTER(300, KEEP);
+            say_got(1, NULL, TOKEN);
+        }
+        fill("bob");
+        EXPECT("");
+        kv_fill_done(filling, kv_str("new"));
+        EXPECT(PUT);
+        stage_pass(900);
+        EXPECT("");
+        say_stored(true);
+        EXPECT("ann" STORED "bob" STORED);
+    }
+}
+
+/* Each of them may have deleted the key just before. */
+static void nobody_is_told_what_was_asked_for_before_he_came(void **state)
+{
+    (void)state;
+    fill("ann");
+    EXPECT(GET);
+    fill("bob");
+    fill("cy");
+    say_got(1, "there", 0);
+    EXPECT("ann" THERE GET);
+    fill("dee");
+    say_got(1, "there", 0);
+    EXPECT("bob" THERE "cy" THERE GET);
+    say_got(1, NULL, TOKEN);
+    EXPECT("dee computes k\n");
+    fill("eve");
+    kv_fill_done(filling, kv_str("new"));
+    fill("fay");
+    say_stored(true);
+    EXPECT(PUT "dee" STORED "eve" STORED GET);
+    say_got(1, NULL, TOKEN);
+    kv_fill_done(filling, kv_nil());
+    say_got(1, NULL, 0);
+    EXPECT("fay computes k\n" GIVE_UP "fay: OK\n");
+}
+
+static void a_value_that_was_not_stored_is_for_those_who_asked(void **state)
+{
+    struct kv_options options = stage_options(NODE1);
+
+    (void)state;
+    options.log = stage_on_log;
+    stage_client(&options);
+    fill("ann");
+    say_got(1, NULL, TOKEN);
+    fill("bob");
+    kv_fill_done(filling, kv_str("new"));
+    stage_forget();
+    say_stored(false);
+    EXPECT("ann: OK found=1 value=new\n" GET);
+    say_got(1, NULL, TOKEN);
+    fill("cy");
+    kv_fill_done(filling, kv_str("new"));
+    EXPECT("bob computes k\n" PUT);
+    say_error(1, KV_EDENIED, "no right");
+    EXPECT("warn: a value may not be kept: kv.put \"k\": DENIED: no right (" NODE1 ")\n"
+           "bob: OK found=1 value=new\n" GET);
+    say_got(1, NULL, TOKEN);
+    fill("dee");
+    kv_fill_done(filling, kv_nil());
+    fill("eve");
+    say_got(1, NULL, 0);
+    EXPECT("cy computes k\n" GIVE_UP "cy: OK\ndee: OK\n" GET);
+}
+
+static void an_error_is_for_all(void **state)
+{
+    (void)state;
+    fill("ann");
+    fill("bob");
+    say_error(1, KV_EDENIED, "no right");
+    EXPECT(GET "ann" NO_RIGHT "bob" NO_RIGHT);
+}
+
+static void values_of_any_size_are_told_and_1_mib_is_stored(void **state)
+{
+    (void)state;
+    ann_computes();
+    kv_fill_done(filling, kv_str(""));
+    say_stored(true);
+    EXPECT("1< kv.put k fill=77 ttl_ms=65000\n"
+           "ann: OK found=1 swapped=1 rev=6 ttl_ms=65000\n");
+    ann_computes();
+    kv_fill_done(filling, kv_mem(big, sizeof big - 1));
+    say_stored(true);
+    EXPECT("1< kv.put k (1048576 bytes) fill=77 ttl_ms=65000\n"
+           "ann: OK found=1 swapped=1 value=(1048576 bytes) rev=6 ttl_ms=65000\n");
+    ann_computes();
+    kv_fill_done(filling, kv_mem(big, sizeof big));
+    say_got(1, NULL, 0);
+    EXPECT(GIVE_UP "ann: OK found=1 value=(1048577 bytes)\n");
+}
+
+static void the_oldest_caller_has_the_say_and_keys_are_copied(void **state)
+{
+    struct kv_fill_options o = options_of("bob");
+    char first[] = "k", second[] = "k";
+
+    (void)state;
+    o.key = kv_str(first);
+    fill_with(o);
+    o.key = kv_str(second);
+    o.ctx = "cy";
+    o.ttl_ms = 700;
+    o.stale_ms = 30;
+    o.fill_ms = 200;
+    o.level = KV_LEVEL_STALE;
+    fill_with(o);
+    fill("dee");
+    first[0] = second[0] = 'x';
+    say_got(1, "there", 0);
+    EXPECT(GET "bob" THERE "1< kv.get k fill_ms=200 early_ms=30 wait_ms=2000 stale\n");
+    say_got(1, NULL, TOKEN);
+    kv_fill_done(filling, kv_str("new"));
+    EXPECT("cy computes k\n1< kv.put k new fill=77 ttl_ms=730\n");
+}
+
+/* So many that some are looked for in one place. */
+static void calls_for_other_keys_do_not_join(void **state)
+{
+    enum {
+        KEYS = 50,
+        ROUNDS = 12
+    };
+    struct kv_fill_options o = options_of("ann");
+    char key[16];
+
+    (void)state;
+    stage.shows_nothing = true;
+    for (int round = 0; round < ROUNDS; round++) {
+        for (int i = 0; i < 2 * KEYS; i++) {
+            (void)snprintf(key, sizeof key, "%d", round * KEYS + i % KEYS);
+            o.key = kv_str(key);
+            fill_with(o);
+        }
+        assert_int_equal(kv_calls_count(stage.client), KEYS);
+        for (int i = 0; i < 2 * KEYS; i++) {
+            say_got(1, "there", 0);
+        }
+    }
+}
+
+static void each_caller_waits_to_the_millisecond(void **state)
+{
+    (void)state;
+    fill_waiting("ann", 2500);
+    fill_waiting("bob", 2100);
+    fill_waiting("cy", 0);
+    EXPECT(GET);
+    stage_pass(2000);
+    say_got(1, NULL, 0);
+    EXPECT("1< kv.get k fill_ms=900 early_ms=5000\n"); /* cy was not asked for yet. */
+    say_got(1, NULL, 0);
+    EXPECT("cy" TOO_LATE "1< kv.get k fill_ms=900 early_ms=5000 wait_ms=100\n");
+    stage_pass(99);
+    say_got(1, NULL, 0);
+    EXPECT("1< kv.get k fill_ms=900 early_ms=5000 wait_ms=1\n");
+    stage_pass(1);
+    say_got(1, NULL, 0);
+    EXPECT("bob" TOO_LATE "1< kv.get k fill_ms=900 early_ms=5000 wait_ms=400\n");
+    say_got(1, "there", 0);
+    EXPECT("ann" THERE);
+}
+
+static void nobody_joins_a_refresh(void **state)
+{
+    (void)state;
+    fill("ann");
+    say_got(1, "there", TOKEN);
+    EXPECT(GET "ann computes k\nann" THERE);
+    fill("bob");
+    say_got(1, "there", 0);
+    EXPECT(GET "bob" THERE);
+    AFTER(300, KEEP);
+    say_got(1, NULL, TOKEN);
+    kv_fill_done(filling, kv_str("new"));
+    say_stored(true);
+    stage_pass(1000);
+    EXPECT(PUT);
+}
+
+/* The get is as early as a computation of so many ms asks for. */
+static void expect_early(struct kv_fill_options o, uint32_t compute_ms)
+{
+    struct prng prng = stage.client->prng;
+    uint32_t random = (uint32_t)prng_below(&prng, (uint64_t)1 << 32);
+    char line[128];
+
+    (void)snprintf(line, sizeof line,
+                   "1< kv.get k fill_ms=900 early_ms=%u wait_ms=2000\n",
+                   kv_fill_early_ms(&o, compute_ms, random));
+    stage_forget();
+    fill_with(o);
+    EXPECT(line);
+}
+
+static void the_last_computation_says_how_early_the_next_begins(void **state)
+{
+    struct kv_fill_options o = options_of("ann");
+
+    (void)state;
+    o.ttl_ms = 100000000;
+    o.beta = 1000;
+    o.compute_ms = 40;
+    expect_early(o, 40);
+    say_got(1, NULL, TOKEN);
+    stage_pass(120);
+    kv_fill_done(filling, kv_str("new"));
+    say_stored(true);
+    expect_early(o, 121); /* Rounded up. */
+    say_got(1, NULL, TOKEN);
+    stage_pass(7);
+    kv_fill_done(filling, kv_nil()); /* A failure says nothing. */
+    say_got(1, NULL, 0);
+    expect_early(o, 121);
+}
+
+static void early_is_exact_to_one_in_50000(void **state)
+{
+    struct kv_fill_options o = options_of("ann");
+
+    (void)state;
+    o.ttl_ms = KV_TTL_MS_MAX - o.stale_ms;
+    o.beta = 1;
+    for (uint64_t random = 0; random <= UINT32_MAX; random += 1 + random / 2) {
+        double ms = 5000 - 1e7 * log((double)(random + 1) / 4294967296.0);
+
+        assert_in_range(kv_fill_early_ms(&o, 10000000, (uint32_t)random),
+                        (uint32_t)ms - 1, (uint32_t)ms + 110);
+    }
+    assert_int_equal(kv_fill_early_ms(&o, 10000000, UINT32_MAX), 5000);
+}
+
+/* ---- the end of the client ---- */
+
+static void closing_ends_those_who_wait_for_a_computation(void **state)
+{
+    (void)state;
+    ann_computes();
+    fill("bob");
+    kv_close(stage.client, NULL, NULL);
+    stage.client = NULL;
+    EXPECT("ann" CLOSED "bob" CLOSED);
+    assert_int_equal(stage.handles, 0);
+    kv_fill_done(filling, kv_str("late"));
+    EXPECT("");
+}
+
+static void a_closing_client_asks_no_more(void **state)
+{
+    (void)state;
+    fill("ann");
+    fill("bob");
+    kv_close(stage.client, NULL, NULL);
+    stage.client = NULL;
+    say_got(1, "there", 0);
+    EXPECT(GET "ann" THERE
+               "bob: CLOSED \"the connection broke or the client was closed\"\n");
+}
+
+static void a_value_that_cannot_be_put_any_more_is_told(void **state)
+{
+    (void)state;
+    ann_computes();
+    stage_start("get", kv_get(kv_str("other")));
+    kv_close(stage.client, NULL, NULL);
+    kv_fill_done(filling, kv_str("new"));
+    EXPECT("ann: OK found=1 value=new\n1< kv.get other\n");
+}
+
+static void compute_and_free(struct kv_client *c, struct kv_filling *f,
+                             struct kv_view key, void *ctx)
+{
+    compute(c, f, key, ctx);
+    stage_free();
+    kv_fill_done(f, kv_str("late"));
+}
+
+static void a_refresh_may_free_the_client(void **state)
+{
+    struct kv_fill_options o = options_of("ann");
+
+    (void)state;
+    o.compute = compute_and_free;
+    fill_with(o);
+    say_got(1, "there", TOKEN);
+    EXPECT(GET "ann computes k\nann" CLOSED);
+}
+
+/* ---- without memory ---- */
+
+static void a_call_without_memory_leaves_nothing_behind(void **state)
+{
+    const struct kv_fill_options o = options_of("ann");
+    const struct kv_options options = stage_options(NODE1);
+    uint32_t n = 1;
+
+    (void)state;
+    for (; STAGE_HAS_FAULTS; n++) {
+        int rc;
+
+        stage_client(&options);
+        stage.fails_in = n;
+        rc = kv_fill(stage.client, &o);
+        if (stage.fails_in > 0) {
+            break;
+        }
+        assert_int_equal(rc, KV_ERR_NO_MEMORY);
+        assert_string_equal(kv_last_error(stage.client),
+                            "NO_MEMORY: out of memory, or an arena's cap is reached");
+        fill("bob");
+        say_got(1, "there", 0);
+        EXPECT(GET "bob" THERE);
+    }
+    assert_true(n > 4 || !STAGE_HAS_FAULTS);
+}
+
+static void a_value_without_memory_gives_the_token_back(void **state)
+{
+    (void)state;
+    if (!STAGE_HAS_FAULTS) {
+        return;
+    }
+    ann_computes();
+    stage.fails_in = 1;
+    kv_fill_done(filling, kv_str("new"));
+    fill("bob");
+    say_got(1, NULL, 0);
+    EXPECT(GIVE_UP "ann" NO_MEMORY GET);
+    say_got(1, NULL, TOKEN);
+    kv_fill_done(filling, kv_nil());
+    say_got(1, NULL, 0);
+    EXPECT("bob computes k\n" GIVE_UP "bob: OK\n");
+}
+
+/* ---- blocking ---- */
+
+static const char *script; /* A letter for each answer. */
+
+static void answer(void)
+{
+    switch (*script++) {
+    case 't':
+        say_got(1, NULL, TOKEN);
+        break;
+    case 'o':
+        say_got(1, "there", TOKEN);
+        break;
+    case 'v':
+        say_got(1, "there", 0);
+        break;
+    case 'w':
+        stage.now += 1500;
+        say_got(1, NULL, 0);
+        break;
+    case 's':
+    case 'n':
+        say_stored(script[-1] == 's');
+        break;
+    case 'e':
+        say_error(1, KV_EDENIED, "no right");
+        break;
+    default:
+        fail_msg("one request too many: %s", stage.log.text);
+    }
+}
+
+static void compute_at_once(struct kv_client *c, struct kv_filling *f,
+                            struct kv_view key, void *ctx)
+{
+    (void)c;
+    assert_true(key.len == 1 && memcmp(key.data, "k", 1) == 0);
+    kv_fill_done(f, ctx != NULL ? kv_str(ctx) : kv_nil());
+}
+
+static void a_blocking_call_takes_the_same_steps(void **state)
+{
+    static const struct {
+        const char *script, *value;
+        uint32_t wait_ms;
+        const char *lines;
+    } rows[] = {
+        {"v", "new", 9000, GET "ann" THERE},
+        {"e", "new", 9000, GET "ann" NO_RIGHT},
+        {"ts", "new", 9000, GET PUT "ann" STORED},
+        {"tn", "new", 9000, GET PUT "ann: OK found=1 value=new\n"},
+        {"te", "new", 9000, GET PUT "ann: OK found=1 value=new\n"},
+        {"tw", NULL, 9000, GET GIVE_UP "ann: OK\n"},
+        {"os", "new", 9000, GET PUT "ann" STORED},
+        {"ow", NULL, 9000, GET GIVE_UP "ann" THERE},
+        {"wwts", "new", 9000, GET GET GET PUT "ann" STORED},
+        {"ww", "new", 3000,
+         GET "1< kv.get k fill_ms=900 early_ms=5000 wait_ms=1500\nann" TOO_LATE},
+        {"wwv", "new", 3001,
+         GET "1< kv.get k fill_ms=900 early_ms=5000 wait_ms=1501\n"
+             "1< kv.get k fill_ms=900 early_ms=5000 wait_ms=1\nann" THERE},
+        {"", "new", 0, "ann: INVALID \"INVALID: a key has 1 to 480 bytes\"\n"},
+    };
+    struct kv_options options = stage_options(NODE1);
+
+    (void)state;
+    options.loop = NULL;
+    stage_client(&options);
+    stage.answers = answer;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct kv_fill_options o = options_of(rows[i].value);
+        const struct kv_result *r;
+
+        script = rows[i].script;
+        o.key.len = script[0] != '\0';
+        o.compute = compute_at_once;
+        o.wait_ms = rows[i].wait_ms;
+        r = kv_fill_wait(stage.client, &o);
+        on_filled(stage.client, r, "ann");
+        kv_result_free(r);
+        EXPECT(rows[i].lines);
+    }
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        STAGED(the_defaults_are_those_of_the_header),
+        STAGED(each_option_has_its_bounds),
+        STAGED(what_is_missing_is_named),
+        STAGED(a_client_has_8192_fills_under_way),
+        STAGED(the_token_is_renewed_while_it_is_computed_with),
+        STAGED(nobody_is_told_what_was_asked_for_before_he_came),
+        STAGED(a_value_that_was_not_stored_is_for_those_who_asked),
+        STAGED(an_error_is_for_all),
+        STAGED(values_of_any_size_are_told_and_1_mib_is_stored),
+        STAGED(the_oldest_caller_has_the_say_and_keys_are_copied),
+        STAGED(calls_for_other_keys_do_not_join),
+        STAGED(each_caller_waits_to_the_millisecond),
+        STAGED(nobody_joins_a_refresh),
+        STAGED(the_last_computation_says_how_early_the_next_begins),
+        STAGED(early_is_exact_to_one_in_50000),
+        STAGED(closing_ends_those_who_wait_for_a_computation),
+        STAGED(a_closing_client_asks_no_more),
+        STAGED(a_value_that_cannot_be_put_any_more_is_told),
+        STAGED(a_refresh_may_free_the_client),
+        STAGED(a_call_without_memory_leaves_nothing_behind),
+        STAGED(a_value_without_memory_gives_the_token_back),
+        STAGED(a_blocking_call_takes_the_same_steps),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("client/fill_steps", tests, NULL, NULL);
+}
