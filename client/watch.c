@@ -89,8 +89,13 @@ void kv_watch_fail(struct kv_watch *w, int error, const char *text)
 
 int kv_watch_pos(struct kv_watch *w, struct kv_bytes pos)
 {
+    size_t before = w->pos.len;
+
     buf_reset(&w->pos);
     buf_append_bytes(&w->pos, pos);
+    if (w->pos.error != 0) {
+        w->pos.len = before; /* Without one it would go on from now. */
+    }
     return w->pos.error;
 }
 

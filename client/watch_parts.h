@@ -62,7 +62,7 @@ void kv_watch_unlink(struct kv_watch *w);
 void kv_watch_wait(struct kv_watch *w);
 /* It cannot go on: the user is told last of all. */
 void kv_watch_fail(struct kv_watch *w, int error, const char *text);
-/* Copies its position. 0 or KV_ENOMEM. */
+/* Copies its position. 0, or KV_ENOMEM: the one before stays. */
 KV_MUST_CHECK int kv_watch_pos(struct kv_watch *w, struct kv_bytes pos);
 /* Its position, for a callback that may stop the watch: valid until the next result. */
 struct kv_view kv_watch_pos_lent(struct kv_watch *w);
