@@ -1,0 +1,785 @@
+/* tests/rpc/test_advice_words.c - findings as a whole: node, sentence and command. */
+#include "tests/rpc/facts_world.h"
+
+#include "raft/base/err.h"
+#include "rpc/advice_parts.h"
+#include "rpc/map.h"
+
+static struct arena arena;
+static struct advice advice;
+static char text[8192];
+
+/* The findings with this id (NULL: all), a line each: "warn 2 what -> command". */
+static const char *listed(const char *id)
+{
+    size_t len = 0;
+
+    text[0] = '\0';
+    for (uint32_t i = 0; i < advice.count; i++) {
+        const struct advice_finding *f = &advice.findings[i];
+
+        if (id == NULL || strcmp(f->id, id) == 0) {
+            len += (size_t)snprintf(text + len, sizeof text - len, "%s%s%s %u %s%s%s\n",
+                                    id == NULL ? f->id : "", id == NULL ? ": " : "",
+                                    advice_severity_word(f->severity), f->node, f->what,
+                                    f->command[0] != '\0' ? " -> " : "", f->command);
+            assert_true(len < sizeof text);
+        }
+    }
+    return text;
+}
+
+static const char *found(const char *id)
+{
+    arena_reset(&arena);
+    assert_int_equal(advice_give(&world.r, &arena, &advice), 0);
+    return listed(id);
+}
+
+static const char *found_without(uint32_t node)
+{
+    arena_reset(&arena);
+    assert_int_equal(advice_without(&world.r, node, &arena, &advice), 0);
+    return listed(NULL);
+}
+
+#define FINDS(id, lines) assert_string_equal(found(id), lines)
+
+static int set_up(void **state)
+{
+    (void)state;
+    arena_init(&arena, 64 * 1024, FACTS_ARENA_BYTES);
+    world_make(3, 9, 3);
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    arena_close(&arena);
+    return 0;
+}
+
+static void all_on_loopback(void)
+{
+    for (uint32_t i = 0; i < world.r.nodes_count; i++) {
+        world.nodes[i].host = "127.0.0.1";
+    }
+}
+
+static void all_that_is_in_order_is_named(void **state)
+{
+    (void)state;
+    world_facts(2)->disk_free_bytes = 58 * WORLD_GB;
+    FINDS(NULL, "node-down: ok 0 3 nodes up\n"
+                "link-down: ok 0 nodes that run hear each other\n"
+                "no-leader: ok 0 9 groups have a leader\n"
+                "behind: ok 0 no replica is behind\n"
+                "clocks: ok 0 clocks within 2 ms\n"
+                "disk-full: ok 0 disks 42 % full\n"
+                "certificate: ok 0 certificates 341 days\n"
+                "door-open: ok 0 doors are locked\n"
+                "disk-slow: ok 0 no disk is slow\n"
+                "file-system: ok 0 file systems are fit\n"
+                "damage-found: ok 0 no damage found\n"
+                "open-files: ok 0 enough open files\n"
+                "swap: ok 0 no node swaps\n"
+                "backup: ok 0 the last backup is 24 h old\n"
+                "drill: ok 0 the last drill is 9 days old\n"
+                "versions: ok 0 version 0.2.0\n"
+                "level: ok 0 level 7\n"
+                "leaders-uneven: ok 0 leaders are spread\n");
+}
+
+static void what_cannot_be_known_is_not_called_in_order(void **state)
+{
+    (void)state;
+    world_make(1, 1, 1);
+    FINDS("node-down", "ok 0 1 node up\n");
+    FINDS("no-leader", "ok 0 1 groups have a leader\n");
+    FINDS("behind", "ok 0 no replica is behind\n");
+    FINDS("level", "ok 0 level 7\n");
+    FINDS("link-down", "");
+    FINDS("clocks", "");
+    FINDS("leaders-uneven", "");
+    FINDS("one-machine", "");
+    world_make(2, 1, 2);
+    FINDS("link-down", "ok 0 nodes that run hear each other\n");
+    FINDS("clocks", "ok 0 clocks within 2 ms\n");
+    FINDS("leaders-uneven", "ok 0 leaders are spread\n");
+    world_mute(2, FACTS_NO_MORE);
+    FINDS("link-down", "");
+    world_mute(1, FACTS_NO_MORE);
+    world.r.keeps_notes = false;
+    world.r.level = 0;
+    FINDS(NULL, "says-no-more: note 0 nodes 1 2: up, but kvd there is too old to say "
+                "more -> kvctl status\n"
+                "node-down: ok 0 2 nodes up\n"
+                "behind: ok 0 no replica is behind\n"
+                "leaders-uneven: ok 0 leaders are spread\n");
+    world.r = (struct facts_report){.level = 7};
+    FINDS(NULL, "node-down: ok 0 0 nodes up\n");
+}
+
+/* ---- nodes and links ---- */
+
+#define LOST(verb) \
+    " -> start kvd on db2.example; if it is lost: kvctl node " verb " 2\n"
+
+static void a_silent_node_is_told_as_the_others_know_it(void **state)
+{
+    (void)state;
+    world_make(5, 5, 5);
+    world_mute(2, FACTS_NONE);
+    FINDS("no-answer",
+          "note 2 node 2 is heard, but has not answered in time -> kvctl check\n");
+    world_kill(2, 4999);
+    FINDS("node-down", "note 2 node 2 is down for 4 s" LOST("replace"));
+    world_kill(2, 5000);
+    world_deafen(3, 2, 5000)->trouble = "the first\ttrouble ~\x7f";
+    world_deafen(4, 2, 5000)->trouble = "another one";
+    world.nodes[1].is_reader = true;
+    FINDS("node-down",
+          "warn 2 node 2 is down for 5 s: the first?trouble ~?" LOST("remove"));
+    world.nodes[1].is_reader = false;
+    world_kill(2, 50000);
+    world.nodes[1].state = MAP_AWAY;
+    FINDS("node-down",
+          "warn 2 node 2 is down for 50 s; others hold its replicas" LOST("remove"));
+    world.nodes[1].state = MAP_JOINING;
+    FINDS("node-awaited", "note 2 node 2 was added, and has not come yet -> start it, "
+                          "or: kvctl node remove 2\n");
+    assert_int_equal(advice.down, 0);
+    world.nodes[1].state = MAP_HERE;
+    (void)world_deafen(3, 2, 9000);
+    world_facts(3)->uptime_ms = 10000; /* It has never heard it. */
+    FINDS("node-down", "warn 2 node 2 is down for 50 s" LOST("replace"));
+    world_facts(3)->uptime_ms++;
+    FINDS("node-down", "warn 2 node 2 is down for 9 s" LOST("replace"));
+    for (uint32_t id = 1; id <= 5; id++) {
+        world_facts(id)->uptime_ms = 700; /* None of them has. */
+    }
+    FINDS("node-down", "warn 2 node 2 is down for 50 s" LOST("replace"));
+    for (uint32_t id = 1; id <= 5; id++) {
+        world_facts(id)->peers_count = 0;
+    }
+    FINDS("node-down", "warn 2 node 2 is down" LOST("replace"));
+    world_facts(4)->is_stopping = true;
+    FINDS("stopping", "note 4 node 4 is stopping\n");
+}
+
+#define NETWORK " -> look at the network and firewalls between their peer ports\n"
+
+static void each_broken_link_is_named_once(void **state)
+{
+    (void)state;
+    world_make(5, 5, 5);
+    (void)world_deafen(2, 1, 5000);
+    (void)world_deafen(2, 4, 5000);
+    (void)world_deafen(4, 2, 5000);
+    (void)world_deafen(5, 4, 5000);
+    FINDS("link-down", "warn 2 node 2 does not hear nodes 1 4, which run" NETWORK
+                       "warn 5 node 5 does not hear node 4, which runs" NETWORK);
+    world_deafen(2, 1, 5000)->trouble = "first";
+    world_deafen(2, 4, 5000)->trouble = "second";
+    world_mute(4, FACTS_NONE); /* Others hear it. */
+    FINDS("link-down",
+          "warn 2 node 2 does not hear nodes 1 4, which run: first -> see the logs of "
+          "both\nwarn 5 node 5 does not hear node 4, which runs" NETWORK);
+    world_kill(4, 5000);
+    FINDS("link-down", "warn 2 node 2 does not hear node 1, which runs: first -> see "
+                       "the logs of both\n");
+}
+
+/* ---- groups ---- */
+
+static void a_group_without_a_leader_may_be_with_an_older_node(void **state)
+{
+    (void)state;
+    world_replica(2, 4)->leader = 0;
+    FINDS("no-leader",
+          "bad 0 group 4 has no leader, and cannot be written -> kvctl status\n");
+    world_make(3, 3, 1);
+    world_kill(2, 9000);
+    FINDS("no-leader", "bad 0 group 1 has no leader, and cannot be written -> start "
+                       "the nodes that are down; if most are lost for good: kvctl help "
+                       "rescue\n");
+    world_mute(3, FACTS_NO_MORE);
+    world_mute(1, FACTS_NONE); /* `meta` may be anywhere. */
+    FINDS("no-leader", "bad 0 group 1 has no leader, and cannot be written -> start "
+                       "the nodes that are down; if most are lost for good: kvctl help "
+                       "rescue\n");
+    world_mute(2, FACTS_NO_MORE);
+    FINDS("no-leader", "");
+}
+
+#define CATCH_UP " -> kvctl top; if it does not catch up, see its disk and its log\n"
+
+static void replicas_that_are_not_well_are_listed_by_node(void **state)
+{
+    struct facts_replica *x;
+
+    (void)state;
+    world_make(5, 5, 5);
+    x = world_replica(3, 1);
+    x->is_unaged = true;
+    x->applied -= 9999;
+    world_facts(3)->uptime_ms = 30000;
+    FINDS("behind", "ok 0 no replica is behind\n");
+    x->applied--;
+    FINDS("behind",
+          "warn 3 node 3 is behind in group 1, by up to 10000 entries" CATCH_UP);
+    x->applied = WORLD_INDEX - 70;
+    world_facts(3)->uptime_ms++;
+    world_replica(3, 4)->is_unaged = true;
+    world_replica(3, 4)->applied -= 8;
+    FINDS("behind",
+          "warn 3 node 3 is behind in groups 1 4, by up to 70 entries" CATCH_UP);
+    x->is_damaged = world_replica(3, 0)->is_damaged = true;
+    x->is_doubtful = true;
+    FINDS("behind", "warn 3 node 3 is behind in group 4, by up to 8 entries" CATCH_UP);
+    FINDS("damaged",
+          "bad 3 node 3 has damaged data in groups meta 1 -> others mend it, "
+          "if they run; see its log, and test its disk\n");
+    FINDS("doubtful", "warn 3 node 3: its data folder was copied or put back; it votes "
+                      "again once it has heard all others -> start all other nodes\n");
+    world_make(5, 5, 5);
+    for (uint32_t id = 1; id <= 5; id++) {
+        world_replica(id, 1)->voters.count = 4; /* Not node 1. */
+    }
+    world_replica(1, 1)->is_unaged = true;
+    world_replica(1, 1)->applied -= 3;
+    FINDS("behind", "ok 0 no replica is behind\n");
+    world.nodes[0].is_reader = true;
+    FINDS("behind", "warn 1 node 1 is behind in group 1, by up to 3 entries" CATCH_UP);
+}
+
+static void a_stop_waits_for_each_replica(void **state)
+{
+    static const uint32_t four[] = {4};
+
+    (void)state;
+    world_make(5, 5, 5);
+    world_replica(4, 1)->applied -= 2;
+    world_replica(4, 1)->age_ms = 5000;
+    assert_string_equal(found_without(2), "");
+    assert_int_equal(advice.worst, ADVICE_OK);
+    world_replica(4, 1)->age_ms++;
+    assert_string_equal(found_without(2),
+                        "behind: warn 4 node 4 is behind in group 1, by up "
+                        "to 2 entries" CATCH_UP);
+    assert_int_equal(advice.worst, ADVICE_WARN);
+    world_make(5, 5, 5);
+    world_replica(2, 1)->uncounted = (struct facts_ids){four, 1};
+    assert_string_equal(found_without(3),
+                        "behind: warn 4 node 4 is behind in group 1, by up "
+                        "to 0 entries" CATCH_UP);
+    world_make(5, 5, 5);
+    world_facts(4)->replicas_count--;
+    assert_string_equal(found_without(3),
+                        "behind: warn 4 node 4 is behind in group 4, by up "
+                        "to 32000000000000 entries" CATCH_UP);
+    world_make(3, 3, 1);
+    assert_string_equal(
+        found_without(3),
+        "needed: warn 3 group 2 would stop without node 3 -> kvctl status\n");
+    world_make(3, 3, 3);
+    world_mute(1, FACTS_NO_MORE);
+    assert_string_equal(found_without(3),
+                        "needed: warn 3 the nodes cannot say whether all "
+                        "groups go on without node 3 -> kvctl status\n");
+    world_make(4, 1, 3);
+    world_kill(4, 9000);
+    world.nodes[3].state = MAP_JOINING; /* A note is no reason to wait. */
+    assert_string_equal(found_without(3), "");
+    assert_int_equal(advice.worst, ADVICE_OK);
+}
+
+static void work_under_way_has_its_commands(void **state)
+{
+    static const struct facts_move moves[] = {
+        {.group = 2},
+        {.group = 4, .state = "stuck", .why = "no room"},
+        {.group = 5, .state = "voting"}};
+
+    (void)state;
+    world.r.moves = moves;
+    world.r.moves_count = 3;
+    world.r.is_restoring = true;
+    FINDS("moving", "note 0 replicas of groups 2 5 are moving -> kvctl moves\n");
+    FINDS("move-stuck", "warn 0 move r4 is stuck: no room -> kvctl moves\n");
+    FINDS("restoring", "warn 0 the cluster is closed until its restore has ended -> if "
+                       "none runs, go on with it: kvctl restore FILE\n");
+}
+
+#define TAKES_3 \
+    "note 0 no node may fail: that takes 3 replicas, and a W below their number"
+
+static void what_may_still_fail_is_counted(void **state)
+{
+    (void)state;
+    world_kill(3, 100);
+    FINDS("no-spare", "warn 0 no other node may fail: group meta would stop -> stop no "
+                      "node until the others are back: kvctl status\n");
+    world_facts(2)->is_stopping = true;
+    FINDS("no-spare", "bad 0 group meta has too few voters that are well and hear each "
+                      "other -> kvctl status\n");
+    world_make(2, 2, 2);
+    FINDS("no-spare", TAKES_3 " -> kvctl help node\n");
+    world_make(3, 2, 2);
+    for (uint32_t i = 0; i < 3; i++) {
+        world.nodes[i].zone = &"abc"[i];
+    }
+    FINDS("no-spare", TAKES_3 " -> kvctl help cluster\n");
+    FINDS("no-spare-zone", "");
+    world_make(5, 5, 5);
+    for (uint32_t i = 0; i < 5; i++) {
+        world.nodes[i].zone = &"abcde"[i];
+    }
+    FINDS("no-spare-zone", "ok 0 2 zones may fail\n");
+    world.nodes[0].zone = "e";
+    FINDS("no-spare-zone", "ok 0 1 zone may fail\n");
+    world.nodes[1].zone = "e";
+    FINDS("no-spare-zone",
+          "note 0 no zone may fail: group meta would stop -> kvctl ring\n");
+}
+
+/* ---- machines ---- */
+
+#define SPACE " -> free or add space there, or delete keys\n"
+#define QUOTA " -> delete keys, or raise --quota-bytes and --map-bytes\n"
+
+static void disk_or_quota_whichever_is_fuller(void **state)
+{
+    struct facts *f = world_facts(2);
+
+    (void)state;
+    f->log_quota_bytes = 100;
+    f->log_bytes = 80;
+    FINDS("disk-full", "ok 0 disks 80 % full\n");
+    f->log_bytes = 81;
+    FINDS("disk-full", "warn 2 node 2 has used 81 % of its quota" QUOTA);
+    f->disk_free_bytes = 19 * WORLD_GB;
+    FINDS("disk-full", "warn 2 node 2: its disk is 81 % full, 19 GB are free" SPACE);
+    f->is_full = true;
+    FINDS("disk-full", "bad 2 node 2 is full, and refuses writes" SPACE);
+    f->log_bytes = 500;
+    f->is_reserve_gone = true;
+    FINDS("disk-full", "bad 2 node 2 is full, and refuses writes; no reserve is left "
+                       "for deletes" QUOTA);
+    f->is_full = f->is_reserve_gone = false;
+    FINDS("disk-full", "warn 2 node 2 has used 100 % of its quota" QUOTA);
+    f->log_quota_bytes = 0;
+    all_on_loopback();
+    f->disk_free_bytes = WORLD_GB;
+    FINDS("disk-full", "note 2 node 2: its disk is 99 % full, 1.0 GB are free" SPACE);
+    f->disk_free_bytes--;
+    FINDS("disk-full", "warn 2 node 2: its disk is 99 % full, 999 MB are free" SPACE);
+}
+
+#define IOSTAT " -> iostat -x 1; move it to another disk\n"
+
+static void a_slow_disk_names_the_groups_that_wait(void **state)
+{
+    (void)state;
+    world_make(3, 2, 3);
+    world_facts(1)->sync_p99_us = 50001; /* It leads `meta`, which has no writes. */
+    world_facts(2)->sync_p99_us = 7000999;
+    FINDS("disk-slow", "note 1 node 1: a sync of its disk takes 50 ms (p99)" IOSTAT
+                       "note 2 node 2: a sync of its disk takes 7000 ms (p99); writes "
+                       "to group 1 wait for it" IOSTAT);
+}
+
+static void each_unfit_file_system_has_its_words(void **state)
+{
+    static const char *const all[] = {"nfs",   "cifs",    "ceph",  "9p", "tmpfs",
+                                      "ramfs", "overlay", "btrfs", NULL};
+
+    (void)state;
+    world_make(9, 9, 3);
+    for (uint32_t id = 1; id <= 9; id++) {
+        world_facts(id)->fs = all[id - 1];
+    }
+    world_facts(8)->is_cow = true;
+    FINDS(
+        "file-system",
+        "warn 0 nodes 1 2 3 4: the data folder is on a network file system, where a "
+        "sync may promise more than it does -> move it to a local disk\n"
+        "warn 0 nodes 5 6: the data folder is in memory, and ends with the machine "
+        "-> move it to a disk\n"
+        "warn 7 node 7: the data folder is on an overlay, and ends with its "
+        "container -> move it to a volume\n"
+        "warn 8 node 8: the data folder is on btrfs without NOCOW, which slows syncs "
+        "-> stop the node, and copy its files into an empty folder with: chattr +C\n");
+    for (uint32_t nodes = 1; nodes <= 2; nodes++) { /* One alone is no trial. */
+        world_make(nodes, 2, 1);
+        all_on_loopback();
+        world_facts(1)->fs = "tmpfs";
+        assert_memory_equal(found("file-system"), nodes == 1 ? "warn" : "note", 4);
+    }
+}
+
+#define TEST_IT " since its start -> see its log, and test its disk and memory\n"
+
+static void damage_and_the_scrubber(void **state)
+{
+    struct facts *f = world_facts(2);
+
+    (void)state;
+    f->damages = 1;
+    world_facts(3)->damages = 5;
+    FINDS("damage-found", "warn 2 node 2 has found 1 damaged record" TEST_IT
+                          "warn 3 node 3 has found 5 damaged records" TEST_IT);
+    f->differing = 1;
+    FINDS("differing", "bad 2 node 2: replicas of a group hold different data -> the "
+                       "logs name them: state=differs\n");
+    f->is_uring_off = true;
+    FINDS("io-uring",
+          "note 2 node 2: io_uring is off, so writes take a little longer\n");
+    f->scrub_rounds = 0;
+    f->scrub_bytes_per_s = 1;
+    f->log_bytes = 20000;
+    f->state_bytes = 30000;
+    f->uptime_ms = 4 * 50000 * 1000;
+    FINDS("scrubber", "");
+    f->uptime_ms++;
+    FINDS("scrubber", "warn 2 node 2: the scrubber has not read everything once in 2 "
+                      "days -> see its log; raise --scrub-bytes-per-s\n");
+    f->scrub_bytes_per_s = 0;
+    FINDS("scrubber", "note 2 node 2: the scrubber is off, so damage is found late -> "
+                      "set --scrub-bytes-per-s\n");
+}
+
+#define RAISE " -> raise its limit: LimitNOFILE, or ulimit -n\n"
+
+static void limits_are_told_with_their_numbers(void **state)
+{
+    struct facts *f = world_facts(3);
+
+    (void)state;
+    f->files_max = 4096;
+    FINDS("open-files", "ok 0 enough open files\n");
+    f->files_max = 0;
+    FINDS("open-files", "ok 0 enough open files\n");
+    f->files_max = 1;
+    FINDS("open-files", "note 3 node 3 may open only 1 files" RAISE);
+    f->files_max = 4095;
+    FINDS("open-files", "note 3 node 3 may open only 4095 files" RAISE);
+    f->connections = 3240;
+    FINDS("open-files", "warn 3 node 3 has 3240 of 4000 connections -> raise "
+                        "--max-connections, and its limit of open files\n");
+    f->files_open = 3317;
+    FINDS("open-files", "warn 3 node 3 has 3317 of 4095 files open" RAISE);
+    f->memory_bytes = 1000;
+    f->swap_bytes = 16 * 1024 * 1024;
+    FINDS("swap", "ok 0 no node swaps\n");
+    f->swap_bytes++;
+    FINDS("swap", "warn 3 node 3 has 16 MB in swap, and stalls when it needs them -> "
+                  "add memory, or forbid it: MemorySwapMax=0\n");
+}
+
+static void clocks_are_compared_without_their_trips(void **state)
+{
+    static const struct {
+        int64_t clock_ms[3];
+        uint64_t trip_ms[3];
+        const char *lines;
+    } rows[] = {
+        {{0, 0, 0}, {0, 0, 0}, "ok 0 clocks within 1 ms\n"},
+        {{100, 130, 90}, {10, 20, 40}, "ok 0 clocks within 70 ms\n"},
+        {{-100, -130, -90}, {100, 20, 40}, "ok 0 clocks within 100 ms\n"},
+        {{-9000, -2000, -5000},
+         {2000, 2000, 0},
+         "warn 0 the clock of node 2 is 5 s ahead of that of node 1: keys and locks "
+         "may end early -> timedatectl, on both machines\n"},
+        {{9000, 9000, 9000}, {0, 0, 0}, "ok 0 clocks within 1 ms\n"},
+        {{9000, 3000, 3000},
+         {0, 0, 0},
+         "warn 0 the clock of node 1 is 6 s ahead of that of node 2: keys and locks "
+         "may end early -> timedatectl, on both machines\n"},
+        {{9000, 9000, 1000},
+         {0, 0, 0},
+         "warn 0 the clock of node 1 is 8 s ahead of that of node 3: keys and locks "
+         "may end early -> timedatectl, on both machines\n"},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        for (uint32_t n = 0; n < 3; n++) {
+            world.nodes[n].clock_ms = rows[i].clock_ms[n];
+            world.nodes[n].trip_ms = rows[i].trip_ms[n];
+        }
+        FINDS("clocks", rows[i].lines);
+    }
+    world_mute(1, FACTS_NONE);
+    world.nodes[1].clock_ms = 1030;
+    FINDS("clocks", "ok 0 clocks within 30 ms\n");
+    world_facts(3)->is_clock_unsynced = true;
+    FINDS("clock-unsynced",
+          "warn 3 node 3: the clock is not synchronised -> timedatectl set-ntp true\n");
+    world_facts(3)->machine = 2;
+    FINDS("clock-unsynced",
+          "note 3 node 3: the clock is not synchronised -> timedatectl set-ntp true\n");
+}
+
+static void the_certificate_that_ends_first_counts(void **state)
+{
+    static const char *const no_words[] = {NULL, "", "-rf", "a b", "a/b"};
+
+    (void)state;
+    world_facts(2)->public_until_at_ms = WORLD_NOW_MS + 200 * WORLD_DAY_MS;
+    FINDS("certificate", "ok 0 certificates 200 days\n");
+    world_facts(2)->authority_until_at_ms = WORLD_NOW_MS + 100 * WORLD_DAY_MS;
+    world_facts(3)->authority_until_at_ms = 0;
+    FINDS("certificate", "ok 0 certificates 100 days\n");
+    world_facts(1)->cert_until_at_ms = WORLD_NOW_MS;
+    world_facts(1)->tls_cluster = "x";
+    world_facts(3)->public_until_at_ms = WORLD_NOW_MS + 2 * WORLD_DAY_MS - 1;
+    world_facts(2)->authority_until_at_ms = WORLD_NOW_MS + 2 * WORLD_DAY_MS;
+    world_facts(3)->authority_until_at_ms = WORLD_NOW_MS + 2 * WORLD_DAY_MS;
+    world_facts(2)->tls_cluster = "Az09._-";
+    FINDS("certificate",
+          "bad 1 the certificate of node 1 has ended -> kvctl cert renew x\n"
+          "warn 3 public.crt of node 3 ends in 47 h -> replace public.crt and "
+          "public.key\n"
+          "warn 0 the authority's certificate ends in 2 days -> kvctl cert rotate "
+          "Az09._-\n");
+    world_make(1, 1, 1);
+    world_facts(1)->cert_until_at_ms = 1;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(no_words); i++) {
+        world_facts(1)->tls_cluster = no_words[i];
+        FINDS("certificate",
+              "bad 1 the certificate of node 1 has ended -> kvctl cert renew DIR\n");
+    }
+    world_facts(1)->cert_until_at_ms = world_facts(1)->authority_until_at_ms = 0;
+    FINDS("certificate", "");
+}
+
+static void open_doors_are_named(void **state)
+{
+    (void)state;
+    world_facts(1)->door = world_facts(3)->door = RPC_DOOR_OPEN;
+    world_facts(2)->door = RPC_DOOR_MOVING;
+    FINDS("door-open",
+          "warn 0 nodes 1 3: the door is open, there is no --tls -> start it with "
+          "--tls DIR --insecure\n"
+          "warn 2 node 2: the door is open, there is --insecure -> once all have --tls "
+          "and everybody logs in, start it without\n");
+    world_facts(2)->door = RPC_DOOR_OPEN;
+    all_on_loopback();
+    FINDS("door-open", "");
+    world.nodes[0].host = "db1.example";
+    FINDS("door-open", "note 0 the door is open: whoever reaches a node reads and "
+                       "writes all keys -> kvctl help cert\n");
+}
+
+/* ---- care ---- */
+
+static void loopback_is_an_address_or_localhost(void **state)
+{
+    static const char *const yes[] = {"127.0.0.1", "127.9.8.7", "::1", "localhost"};
+    static const char *const no[] = {NULL,   "",          "127.example", "1270.0.1",
+                                     "::11", "128.0.0.1", "localhost2"};
+    struct facts_node a = {.host = "localhost"}, b = {.host = "::1"};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(yes); i++) {
+        assert_true(advice_is_loopback(yes[i]));
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(no); i++) {
+        assert_false(advice_is_loopback(no[i]));
+    }
+    a.facts.machine = 4;
+    assert_true(advice_share_machine(&a, &b) && advice_share_machine(&b, &a));
+    b.host = "db";
+    assert_false(advice_share_machine(&a, &b) || advice_share_machine(&b, &a));
+    a.host = "db";
+    assert_true(advice_share_machine(&a, &b));
+    b.facts.machine = 5;
+    assert_false(advice_share_machine(&a, &b));
+}
+
+static void a_backup_is_due_by_the_age_of_the_cluster(void **state)
+{
+    (void)state;
+    world.notes[0].at_ms = WORLD_NOW_MS + 5000; /* By another clock. */
+    world.r.notes_count = 1;
+    FINDS("backup", "ok 0 the last backup is 0.0 s old\n");
+    FINDS("drill", "warn 0 there has been no drill yet -> kvctl backup drill FILE\n");
+    world.r.notes_count = 0;
+    world.r.founded_at_ms = 0;
+    for (uint32_t id = 1; id <= 3; id++) {
+        world_facts(id)->uptime_ms = 8 * WORLD_DAY_MS;
+    }
+    FINDS("backup", "note 0 there has been no backup yet -> kvctl backup FILE\n");
+    world_facts(2)->uptime_ms++;
+    FINDS("backup", "warn 0 there has been no backup yet -> kvctl backup FILE\n");
+}
+
+#define RESTART " -> restart the older nodes with the new kvd, one at a time\n"
+
+static void the_pair_that_has_differed_longest_is_named(void **state)
+{
+    (void)state;
+    world_make(4, 4, 3);
+    world_facts(1)->uptime_ms = 5000;
+    world_facts(2)->version = world_facts(4)->version = "0.3.0";
+    world_facts(2)->uptime_ms = world_facts(4)->uptime_ms = 7000;
+    FINDS("versions",
+          "note 0 several versions for 7 s: node 2 runs 0.3.0, node 3 0.2.0" RESTART);
+    world_mute(3, FACTS_NONE);
+    FINDS("versions",
+          "note 0 several versions for 5 s: node 1 runs 0.2.0, node 2 0.3.0" RESTART);
+    world_mute(1, FACTS_NONE);
+    FINDS("versions", "ok 0 version 0.3.0\n");
+    world_mute(3, FACTS_NO_MORE);
+    FINDS("versions", "note 0 several versions for 7 s: node 2 runs 0.3.0, node 3 an "
+                      "older kvd" RESTART);
+    FINDS("says-no-more",
+          "note 3 node 3: up, but kvd there is too old to say more -> kvctl status\n");
+    world_make(1, 1, 1);
+    world_facts(1)->level_max = 9;
+    world_facts(1)->uptime_ms = WORLD_DAY_MS + 1;
+    FINDS("level",
+          "warn 0 the cluster has level 7; 9 is possible -> kvctl cluster upgrade\n");
+}
+
+#define SPREAD "ok 0 leaders are spread\n"
+
+static void only_nodes_that_could_lead_make_the_mean(void **state)
+{
+    static const char uneven[] = "warn 2 node 2 leads 7 of 8 groups -> kvctl top: the "
+                                 "others may be too slow to take over\n";
+
+    (void)state;
+    world_make(3, 8, 3);
+    for (uint32_t g = 0; g < 7; g++) {
+        world_replica(2, g)->leader = 2;
+    }
+    world_replica(2, 7)->leader = 1;
+    world_facts(3)->uptime_ms = 600000;
+    FINDS("leaders-uneven", uneven);
+    world_facts(3)->uptime_ms--;
+    FINDS("leaders-uneven", SPREAD);
+    world_facts(3)->uptime_ms++;
+    world.nodes[2].is_reader = true;
+    FINDS("leaders-uneven", SPREAD);
+    world.nodes[2].is_reader = false;
+    world_facts(3)->replicas_count = 1;
+    FINDS("leaders-uneven", uneven);
+    world_facts(3)->replicas_count = 0;
+    FINDS("leaders-uneven", SPREAD);
+    world_mute(3, FACTS_NO_MORE);
+    FINDS("leaders-uneven", uneven);
+    world_mute(3, FACTS_NONE);
+    FINDS("leaders-uneven", SPREAD);
+}
+
+#define ZONES " -> give each machine or site its own --zone; see: kvctl ring\n"
+
+static void replicas_in_one_place_are_named_by_group(void **state)
+{
+    (void)state;
+    world_make(3, 3, 2);
+    world.nodes[1].zone = world.nodes[2].zone = "b";
+    FINDS("one-zone", "warn 0 all replicas of group 1 are in one zone" ZONES);
+    world_mute(2, FACTS_NONE); /* Then the map says where they are. */
+    world_mute(3, FACTS_NONE);
+    FINDS("one-zone", "warn 0 all replicas of group 1 are in one zone" ZONES);
+    world_make(3, 3, 2);
+    world.nodes[0].zone = world.nodes[2].zone = "a";
+    world_facts(2)->machine = 1;
+    FINDS("one-zone", "warn 0 all replicas of group 2 are in one zone" ZONES);
+    FINDS("one-machine", "warn 0 all replicas of group meta are on one machine" ZONES);
+    world.nodes[2].is_reader = true;
+    FINDS("one-machine", "note 0 all nodes are on one machine, and fail with it\n");
+}
+
+/* ---- many, and no memory ---- */
+
+static void one_more_than_eight_is_shown_itself(void **state)
+{
+    (void)state;
+    world_make(12, 12, 3);
+    for (uint32_t id = 1; id <= 9; id++) {
+        world_facts(id)->is_stopping = true;
+    }
+    assert_string_equal(strstr(found("stopping"), "note 8"),
+                        "note 8 node 8 is stopping\nnote 9 node 9 is stopping\n");
+    world_facts(10)->is_stopping = true;
+    assert_string_equal(strstr(found("stopping"), "note 8"),
+                        "note 8 node 8 is stopping\nnote 0 and 2 more of this kind\n");
+}
+
+static void the_worst_counts_when_there_is_no_room_for_it(void **state)
+{
+    static struct facts_move moves[ADVICE_FINDINGS_MAX];
+
+    (void)state;
+    for (uint32_t i = 0; i < ADVICE_FINDINGS_MAX; i++) {
+        moves[i] = (struct facts_move){.group = i, .state = "stuck"};
+    }
+    world.r.moves = moves;
+    world.r.moves_count = ADVICE_FINDINGS_MAX;
+    world_facts(1)->differing = 1;
+    assert_non_null(strstr(found("move-stuck"), "warn 0 and 372 more of this kind\n"));
+    assert_int_equal(advice.worst, ADVICE_BAD);
+}
+
+static void advice_is_whole_or_says_that_memory_was_missing(void **state)
+{
+    static char whole[sizeof text];
+
+    (void)state;
+    world_kill(3, 9000);
+    for (uint32_t node = 0; node <= 2; node += 2) {
+        int rc = KV_ENOMEM;
+
+        (void)(node == 0 ? found(NULL) : found_without(node));
+        memcpy(whole, text, sizeof whole);
+        for (size_t most = 64; rc != 0; most += 24) {
+            struct arena small;
+
+            assert_int_equal(rc, KV_ENOMEM);
+            arena_init(&small, 64, most);
+            rc = node == 0 ? advice_give(&world.r, &small, &advice)
+                           : advice_without(&world.r, node, &small, &advice);
+            if (rc == 0) {
+                assert_string_equal(listed(NULL), whole);
+            }
+            arena_close(&small);
+        }
+    }
+}
+
+#define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+
+static const struct CMUnitTest tests[] = {
+    CASE(all_that_is_in_order_is_named),
+    CASE(what_cannot_be_known_is_not_called_in_order),
+    CASE(a_silent_node_is_told_as_the_others_know_it),
+    CASE(each_broken_link_is_named_once),
+    CASE(a_group_without_a_leader_may_be_with_an_older_node),
+    CASE(replicas_that_are_not_well_are_listed_by_node),
+    CASE(a_stop_waits_for_each_replica),
+    CASE(work_under_way_has_its_commands),
+    CASE(what_may_still_fail_is_counted),
+    CASE(disk_or_quota_whichever_is_fuller),
+    CASE(a_slow_disk_names_the_groups_that_wait),
+    CASE(each_unfit_file_system_has_its_words),
+    CASE(damage_and_the_scrubber),
+    CASE(limits_are_told_with_their_numbers),
+    CASE(clocks_are_compared_without_their_trips),
+    CASE(the_certificate_that_ends_first_counts),
+    CASE(open_doors_are_named),
+    CASE(loopback_is_an_address_or_localhost),
+    CASE(a_backup_is_due_by_the_age_of_the_cluster),
+    CASE(the_pair_that_has_differed_longest_is_named),
+    CASE(only_nodes_that_could_lead_make_the_mean),
+    CASE(replicas_in_one_place_are_named_by_group),
+    CASE(one_more_than_eight_is_shown_itself),
+    CASE(the_worst_counts_when_there_is_no_room_for_it),
+    CASE(advice_is_whole_or_says_that_memory_was_missing),
+};
+
+TEST_MAIN("rpc/advice_words", tests)
