@@ -1,8 +1,8 @@
 /* tests/client/stage_uv.h - libuv as libkv uses it, without a system behind it.
  *
  * Definitions, which win over those of the shared library: for stage.h. Time passes
- * when the test says so, and no socket is opened: what is dialled at port 7001, 7002 ...
- * is stage.nodes[1], [2] ... All that happens is a line in stage.log.
+ * when the test says so, and no socket is opened: what is dialled at port 7001 is
+ * stage.nodes[1], and so on. All that happens is a line in stage.log.
  *
  * Threads:  the test's; there is no other one.
  */
@@ -40,6 +40,7 @@ struct stage_node {
     struct fake_lock lock; /* Of connections from now on. */
     /* Its one connection. */
     uv_tcp_t *tcp;
+    bool has_no_delay;
     uv_connect_t *connect;
     uv_connect_cb on_connect;
     uv_alloc_cb on_alloc;
@@ -108,8 +109,6 @@ static uint32_t stage_node_of(const void *tcp)
     }
     return node;
 }
-
-/* NOLINTBEGIN(readability-inconsistent-declaration-parameter-name) */
 
 /* ---- time ---- */
 
@@ -212,6 +211,7 @@ int uv_tcp_connect(uv_connect_t *request, uv_tcp_t *tcp, const struct sockaddr *
         SAY("%u dialled at %s\n", node, address);
     }
     n->tcp = tcp;
+    n->has_no_delay = false;
     n->connect = request;
     n->on_connect = callback;
     stage.is_busy++;
@@ -222,8 +222,7 @@ int uv_tcp_connect(uv_connect_t *request, uv_tcp_t *tcp, const struct sockaddr *
 
 int uv_tcp_nodelay(uv_tcp_t *tcp, int is_on)
 {
-    (void)tcp;
-    assert_int_equal(is_on, 1);
+    stage.nodes[stage_node_of(tcp)].has_no_delay = is_on == 1;
     return 0;
 }
 
@@ -243,6 +242,7 @@ int uv_try_write(uv_stream_t *stream, const uv_buf_t bufs[], unsigned count)
 
     assert_int_equal(count, 1);
     assert_null(n->write);
+    assert_true(n->has_no_delay);
     if (n->write_error != 0) {
         return stage_once(&n->write_error);
     }
@@ -470,12 +470,12 @@ int uv_run(uv_loop_t *loop, uv_run_mode mode)
     if (stage.answers != NULL && stage.nodes[1].asked_count > 0) {
         stage.answers();
     } else {
-        KV_ASSERT(stage_timer_next() != NULL);
-        stage.now = stage_timer_next()->at;
+        const struct stage_timer *next = stage_timer_next();
+
+        KV_ASSERT(next != NULL);
+        stage.now = next->at;
     }
     return 0;
 }
-
-/* NOLINTEND(readability-inconsistent-declaration-parameter-name) */
 
 #endif

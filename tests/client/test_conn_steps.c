@@ -402,7 +402,7 @@ static void answers_may_be_cut_anywhere(void **state)
 #define BYTES(text) text, sizeof(text) - 1
 #define SPOILT(why) BROKE(why) UNKNOWN("PROTOCOL", why)
 
-/* Each time, half a message stands behind it, which the next connection does not have. */
+/* Half a message stands behind each, which the next connection must not have. */
 static void what_is_no_answer_is_named(void **state)
 {
     static const struct {

@@ -532,6 +532,7 @@ static void a_call_without_memory_leaves_nothing_behind(void **state)
         say_got(1, "there", 0);
         EXPECT(GET "bob" THERE);
     }
+    stage.fails_in = 0;
     assert_true(n > 4 || !STAGE_HAS_FAULTS);
 }
 

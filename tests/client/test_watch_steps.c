@@ -710,6 +710,25 @@ static void a_joint_watch_without_memory_goes_on_or_says_that_it_ends(void **sta
     assert_true(ends >= 3 || !STAGE_HAS_FAULTS);
 }
 
+static void a_joint_position_without_memory_ends_all_parts(void **state)
+{
+    uint32_t ends = 0;
+
+    (void)state;
+    for (uint32_t n = 1; n <= 6 && STAGE_HAS_FAULTS; n++) {
+        joint_open();
+        stage.fails_in = n;
+        say_event(1, 11, put_at(6, 0), pos_of(6, 0));
+        stage.fails_in = 0;
+        if (has_happened("NO_MEMORY")) {
+            EXPECT("w: NO_MEMORY \"NO_MEMORY: for the position of a watch\" @1:5,2:7\n"
+                   "1< kv.unwatch watch=22\n");
+            ends++;
+        }
+    }
+    assert_int_equal(ends, STAGE_HAS_FAULTS);
+}
+
 /* A longer position needs more memory; without it the one before must stay. */
 static void a_lack_of_memory_leaves_no_gap(void **state)
 {
@@ -768,6 +787,7 @@ int main(int argc, char **argv)
         STAGED(without_a_map_it_asks_as_a_whole_again),
         STAGED(a_start_without_memory_leaves_nothing_behind),
         STAGED(a_joint_watch_without_memory_goes_on_or_says_that_it_ends),
+        STAGED(a_joint_position_without_memory_ends_all_parts),
         STAGED(a_lack_of_memory_leaves_no_gap),
     };
 

@@ -1,4 +1,4 @@
-/* tests/rpc/test_resp_bytes.c - RESP with each byte at each place, and at its limits. */
+/* tests/rpc/test_resp_bytes.c - RESP with each byte, and at its limits. */
 #include "tests/rpc/rpc_test.h"
 
 #include <ctype.h>
