@@ -1,0 +1,314 @@
+/* tests/server/test_peers_raft.c - what crosses links that are up: Raft's messages,
+ * entries that are fetched, requests that are passed on; and the room of each. */
+#include "raft/record.h"
+#include "tests/server/lone.h"
+
+enum {
+    FORWARD_BYTES = 32 * 1024 * 1024,
+    VALUES_BYTES = PEERS_APPEND_QUEUE_BYTES_MAX / 2,
+};
+
+/* The node leads FAR, whose log has entries. */
+static struct group *leading(void)
+{
+    linked();
+    pass(900);
+    assert_true(node_leads(self, FAR));
+    from_now();
+    lone.seen.messages_out = self->peers->stats.messages_out;
+    lone.seen.messages_dropped = self->peers->stats.messages_dropped;
+    return node_group(self, FAR);
+}
+
+static void sent(void)
+{
+    lone.shown |= KIND(RAFT);
+    turn();
+    say_count("messages_out", &lone.seen.messages_out, self->peers->stats.messages_out);
+    say_count("messages_dropped", &lone.seen.messages_dropped,
+              self->peers->stats.messages_dropped);
+}
+
+static void send(raft_id to, struct raft_msg msg)
+{
+    msg.from = SELF;
+    msg.to = to;
+    msg.term = 1;
+    peers_send_raft(self, node_group(self, FAR), &msg);
+}
+
+static const struct raft_msg beat = {.type = RAFT_MSG_HEARTBEAT, .round = 1};
+static const struct raft_msg entry = {
+    .type = RAFT_MSG_APPEND, .entries_count = 1, .round = 1};
+
+static void messages_share_frames_up_to_a_bound(void **state)
+{
+    (void)state;
+    (void)leading();
+    for (int i = 0; i < KV_PEER_MSGS_MAX + 2; i++) {
+        send(3, beat);
+    }
+    send(1, entry);
+    send(9, beat);
+    sent();
+    said("link 101 to 1: RAFT 1, first of r70 with 1 entries\n"
+         "link 1 to 3: RAFT 2048, first of r70 with 0 entries\n"
+         "link 1 to 3: RAFT 2, first of r70 with 0 entries\n"
+         "messages_out +2051\n"
+         "messages_dropped +1\n");
+    send(3, (struct raft_msg){
+                .type = RAFT_MSG_APPEND, .prev = {900, 1}, .entries_count = 1});
+    send(3, (struct raft_msg){.type = RAFT_MSG_SNAPSHOT,
+                              .chunk.len = KV_SNAPSHOT_CHUNK_BYTES_MAX + 1});
+    send(3, (struct raft_msg){.type = RAFT_MSG_SNAPSHOT,
+                              .chunk = {.snapshot_id = 9, .len = 10}});
+    sent();
+    said("messages_dropped +3\n");
+    ends(101, false);
+    from_now();
+    send(1, beat);
+    sent();
+    said("messages_dropped +1\n");
+}
+
+static void entries_wait_when_a_link_is_full(void **state)
+{
+    (void)state;
+    (void)leading();
+    lone.queued = PEERS_APPEND_QUEUE_BYTES_MAX;
+    send(3, entry);
+    send(3, entry); /* The first one counts. */
+    send(3, (struct raft_msg){.type = RAFT_MSG_APPEND, .round = 1});
+    send(3, beat);
+    sent();
+    said("link 1 to 3: RAFT 3, first of r70 with 1 entries\n"
+         "messages_out +3\n"
+         "messages_dropped +1\n");
+}
+
+static void raft_comes(uint32_t group, raft_id from, raft_id to)
+{
+    struct peer_raft m = {
+        .group = group,
+        .msg = {
+            .type = RAFT_MSG_HEARTBEAT, .from = from, .to = to, .term = 3, .round = 1}};
+
+    peer_raft_encode(&lone.body, &m);
+}
+
+static void a_node_speaks_for_its_own_replicas_only(void **state)
+{
+    (void)state;
+    linked();
+    peer_raft_begin(&lone.body, 4);
+    raft_comes(2, 3, SELF);
+    raft_comes(1, 1, SELF);
+    raft_comes(1, 3, 1);
+    raft_comes(1, 3, SELF);
+    frame(1, PEER_RAFT, 0);
+    said("messages_strange +3\n"
+         "messages_in +1\n");
+    assert_int_equal(group_leader_node(node_group(self, 1)), 3);
+    buf_append(&lone.body, "\xc1", 1);
+    frame(1, PEER_RAFT, 0);
+    said(
+        "warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"a frame that no node sends\"\n"
+        "link 1 closed\n"
+        "info: peer=3 node=2 link=down\n"
+        "link 102 dials h3:301\n"
+        "closed_protocol +1\n");
+}
+
+static void fetch_comes(uint32_t group, raft_index index, uint64_t hash)
+{
+    peer_fetch_encode(
+        &lone.body,
+        &(struct peer_fetch){.id = 44, .group = group, .index = index, .hash = hash});
+    frame(1, PEER_FETCH_ENTRY, 0);
+}
+
+static void an_entry_is_given_if_it_is_that_very_one(void **state)
+{
+    struct group *g = leading();
+    struct kv_bytes record;
+    struct raft_entry first;
+
+    (void)state;
+    assert_int_equal(group_records(g, 0, 1, &record), 1);
+    assert_int_equal(raft_record_decode(record, &first), 0);
+    fetch_comes(FAR, 1, first.hash);
+    fetch_comes(FAR, 1, 0);
+    fetch_comes(FAR, 1, first.hash + 1);
+    fetch_comes(FAR, 900, 0);
+    fetch_comes(2, 1, 0);
+    said("link 1 to 3: FETCHED 44 r70 index=1 found=1\n"
+         "link 1 to 3: FETCHED 44 r70 index=1 found=1\n"
+         "link 1 to 3: FETCHED 44 r70 index=1 found=0\n"
+         "link 1 to 3: FETCHED 44 r70 index=900 found=0\n"
+         "link 1 to 3: FETCHED 44 r2 index=1 found=0\n");
+    peers_fetch_entry(self, node_group(self, 1), 7, 55);
+    peers_fetch_entry(self, g, 7, 55); /* Nobody else has it. */
+    turn();
+    ends(101, false);
+    peers_fetch_entry(self, node_group(self, 1), 8, 0);
+    turn();
+    said("link 101 to 1: FETCH 1 r1 index=7 hash=55\n"
+         "link 1 to 3: FETCH 2 r1 index=7 hash=55\n"
+         "info: peer=1 node=2 link=down\n"
+         "link 102 dials h1:101\n"
+         "link 1 to 3: FETCH 3 r1 index=8 hash=0\n");
+}
+
+/* ---- requests ---- */
+
+static int forward(uint32_t node, enum lane lane, group_id part_of)
+{
+    static const uint8_t nil = 0xc0;
+    struct peers_forward f = {node, 44, 250, part_of != 0, part_of, lane, {&nil, 1}};
+
+    return peers_forward(self, &f);
+}
+
+static void each_lane_has_its_room_on_a_link(void **state)
+{
+    linked();
+    assert_int_equal(forward(9, LANE_ORDINARY, 0), KV_ECLOSED);
+    for (enum lane lane = LANE_ORDINARY; lane < LANES_COUNT; lane++) {
+        struct request_asker to = {.node = 3, .is_urgent = lane == LANE_URGENT};
+
+        (void)state;
+        lone.queued = lane_bound(lane, FORWARD_BYTES) - 1;
+        assert_true(peers_forward_has_room(self, &to));
+        lone.queued++;
+        assert_int_equal(peers_forward_has_room(self, &to), lane == LANE_BULK);
+        assert_int_equal(forward(3, lane, lane == LANE_BULK ? FAR : 0), 0);
+        assert_int_equal(forward(3, lane, 0), KV_EBUSY);
+        turn();
+    }
+    said("link 1 to 3: FORWARD 44 flags=0 left=250\n"
+         "link 1 to 3: FORWARD 44 flags=0 left=250\n"
+         "link 1 to 3: FORWARD 44 flags=8046 left=250\n");
+    lone.queued = VALUES_BYTES;
+    assert_true(peers_channels(self, 3, kv_bytes_str("x")));
+    assert_false(peers_channels(self, 3, kv_bytes_str("x")));
+    assert_false(peers_channels(self, 9, kv_bytes_str("x")));
+    turn();
+    said("link 1 to 3: CHANNELS\n");
+    ends(101, false); /* It is being dialled. */
+    assert_int_equal(forward(1, LANE_ORDINARY, 0), KV_ECLOSED);
+    assert_false(peers_channels(self, 1, kv_bytes_str("x")));
+    assert_false(peers_forward_has_room(self, &(struct request_asker){.node = 1}));
+}
+
+/* Answers node 3 with a tail of so many bytes, which is an error. */
+static void reply(uint64_t id, uint16_t bytes, bool is_write, bool is_urgent)
+{
+    static uint8_t tail[2048] = {0xa4, 'B', 'U', 'S', 'Y', 0xc5};
+    struct request_asker to = {3, lone.heads[1].boot_nonce, id, is_urgent};
+
+    tail[6] = (uint8_t)((bytes - 8) >> 8);
+    tail[7] = (uint8_t)(bytes - 8);
+    peers_forward_reply(self, &to, kv_bytes(tail, bytes), is_write);
+    turn();
+}
+
+static void large_answers_to_reads_give_way(void **state)
+{
+    (void)state;
+    linked();
+    lone.queued = VALUES_BYTES;
+    reply(1, 1025, false, false);
+    lone.queued++;
+    reply(2, 1024, false, false);
+    reply(3, 1025, true, false);
+    reply(4, 1025, false, false);
+    lone.queued = lane_bound(LANE_URGENT, FORWARD_BYTES);
+    reply(5, 1025, false, true);
+    lone.queued++;
+    reply(6, 1025, false, true);
+    said(
+        "link 1 to 3: REPLY 1 BUSY\n"
+        "link 1 to 3: REPLY 2 BUSY\n"
+        "link 1 to 3: REPLY 3 BUSY\n"
+        "link 1 to 3: REPLY 4 BUSY 163 ms: the link to the node that was asked is full; try again\n"
+        "link 1 to 3: REPLY 5 BUSY\n"
+        "link 1 to 3: REPLY 6 BUSY 163 ms: the link to the node that was asked is full; try again\n");
+    assert_int_equal(request_pool_refusals(self->requests)[LANE_URGENT], 1);
+    assert_int_equal(request_pool_refusals(self->requests)[LANE_ORDINARY], 1);
+}
+
+static void forward_comes(uint64_t link, uint64_t id, const char *request)
+{
+    peer_forward_encode(&lone.body,
+                        &(struct peer_forward){id, 100, kv_bytes_str(request)});
+    frame(link, PEER_FORWARD, 0);
+}
+
+static void forwards_are_known_again_within_a_process(void **state)
+{
+    static const uint64_t ids[] = {100, 100, 37, 37, 36, 163, 100, 101, 227, 164, 163};
+
+    (void)state;
+    linked();
+    for (size_t i = 0; i < KV_ARRAY_COUNT(ids); i++) {
+        forward_comes(1, ids[i], "\x94");
+    }
+    said("link 1 to 3: REPLY 100 BAD_REQUEST not a request\n"
+         "link 1 to 3: REPLY 37 BAD_REQUEST not a request\n"
+         "link 1 to 3: REPLY 163 BAD_REQUEST not a request\n"
+         "link 1 to 3: REPLY 101 BAD_REQUEST not a request\n"
+         "link 1 to 3: REPLY 227 BAD_REQUEST not a request\n"
+         "link 1 to 3: REPLY 164 BAD_REQUEST not a request\n");
+    ends(1, false);
+    hello(incoming(), .from = 3, .flags = USUAL);
+    from_now();
+    forward_comes(2, 227, "\x94");
+    said("");
+    ends(2, false);
+    hello(incoming(), .from = 3, .flags = USUAL, .start = 6);
+    from_now();
+    forward_comes(3, 1, "\x94");
+    self->phase = NODE_STOPPING;
+    forward_comes(3, 2, "\x94");
+    said("link 3 to 3: REPLY 1 BAD_REQUEST not a request\n"
+         "link 3 to 3: REPLY 2 NO_LEADER the node is starting or stopping\n");
+}
+
+static void quorum_frames_need_room_and_the_process_that_asked(void **state)
+{
+    const struct peer_quorum_ask ask = {.id = 4, .group = 1, .key = kv_bytes_str("k")};
+    const struct peer_quorum_answer answer = {.id = 4, .group = 1, .replica = SELF};
+
+    (void)state;
+    linked();
+    peers_quorum_ask(self, 1, &ask);
+    peers_quorum_answer(self, 3, lone.heads[1].boot_nonce, &answer);
+    peers_quorum_answer(self, 1, lone.heads[1].boot_nonce, &answer);
+    turn();
+    said("link 101 to 1: QUORUM_ASK\n"
+         "link 1 to 3: QUORUM_ANSWER\n");
+    lone.queued = FORWARD_BYTES;
+    peers_quorum_ask(self, 1, &ask);
+    peers_quorum_answer(self, 3, lone.heads[1].boot_nonce, &answer);
+    turn();
+    said("");
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        STORY(messages_share_frames_up_to_a_bound),
+        STORY(entries_wait_when_a_link_is_full),
+        STORY(a_node_speaks_for_its_own_replicas_only),
+        STORY(an_entry_is_given_if_it_is_that_very_one),
+        STORY(each_lane_has_its_room_on_a_link),
+        STORY(large_answers_to_reads_give_way),
+        STORY(forwards_are_known_again_within_a_process),
+        STORY(quorum_frames_need_room_and_the_process_that_asked),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/peers_raft", tests, NULL, NULL);
+}
