@@ -13,7 +13,6 @@
 #define KV_TESTS_SERVER_LONE_H
 
 #include "rpc/level.h"
-#include "rpc/scan.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/peers_parts.h"
@@ -21,9 +20,11 @@
 #include "tests/lib/mem_store.h"
 #include "tests/server/said.h"
 
+#ifndef STORY
 #define STORY(name) cmocka_unit_test_setup_teardown(name, lone_begin, lone_end)
-#define KIND(kind)  (1u << PEER_##kind)
-#define FLAG(name)  PEERS_FLAG_##name
+#endif
+#define KIND(kind) (1u << PEER_##kind)
+#define FLAG(name) PEERS_FLAG_##name
 
 enum {
     SELF = 2,
@@ -55,8 +56,8 @@ static struct lone {
     struct peer_head heads[LONE_LINKS]; /* Of the HELLO on a link. */
     struct peers_stats seen;            /* Counted here. */
     bool has_lost;                      /* Frames that were counted did not leave. */
-    uint64_t forward_id;                /* Of the last FORWARD. */
-    enum rpc_method method;             /* That answers are read as. */
+    /* Says more of a request that is passed on; may be NULL. */
+    void (*on_forward)(const struct peer_frame *f, const struct peer_forward *forward);
 } lone;
 
 static struct node *self;
@@ -93,33 +94,45 @@ static inline void say_hello(const struct peer_frame *f)
     }
 }
 
-static inline void say_response(struct kv_bytes message)
-{
-    struct rpc_reply r;
-
-    assert_int_equal(rpc_reply_decode(&lone.decoder, message, lone.method, &r), 0);
-    say("%.*s", TEXT(r.error != 0 ? r.error_text : kv_bytes_str("ok")));
-}
-
 static inline void say_forward(const struct peer_frame *f)
 {
     struct peer_forward forward;
     struct peer_forward_reply reply;
-    struct buf b;
+    struct kv_bytes text;
 
     if (f->head.kind == PEER_FORWARD) {
         assert_int_equal(peer_forward_decode(&lone.decoder, f->body, &forward), 0);
         say("FORWARD %llu flags=%x left=%u", LLU(forward.id), f->head.flags,
             forward.deadline_ms);
-        lone.forward_id = forward.id;
+        if (lone.on_forward != NULL) {
+            lone.on_forward(f, &forward);
+        }
         return;
     }
     assert_int_equal(peer_forward_reply_decode(&lone.decoder, f->body, &reply), 0);
     say("REPLY %llu ", LLU(reply.id));
-    buf_init(&b, KV_RESPONSE_BYTES_MAX);
-    rpc_response_join(&b, 0, reply.tail);
-    say_response(buf_bytes(&b));
-    buf_close(&b);
+    if (rpc_tail_error(reply.tail, &text) == 0) {
+        say("ok");
+    } else {
+        say("%s%s%.*s", kv_err_name(rpc_tail_error(reply.tail, &text)),
+            text.len > 0 ? " " : "", TEXT(text));
+    }
+}
+
+static inline void say_quorum(const struct peer_frame *f)
+{
+    struct peer_quorum_ask ask;
+    struct peer_quorum_answer a;
+
+    if (f->head.kind == PEER_QUORUM_ASK) {
+        assert_int_equal(peer_quorum_ask_decode(&lone.decoder, f->body, &ask), 0);
+        say("ASK %llu r%u %.*s goal=%llu", LLU(ask.id), ask.group, TEXT(ask.key),
+            LLU(ask.goal));
+        return;
+    }
+    assert_int_equal(peer_quorum_answer_decode(&lone.decoder, f->body, &a), 0);
+    say("ANSWER %llu r%u replica=%u ok=%d found=%d", LLU(a.id), a.group, a.replica,
+        a.ok, a.found);
 }
 
 static inline void say_frame(const struct peer_frame *f)
@@ -168,12 +181,14 @@ static inline void say_frame(const struct peer_frame *f)
         say("FETCHED %llu r%u index=%llu found=%d", LLU(fetch.id), fetch.group,
             LLU(fetch.index), fetch.found);
         break;
+    case PEER_QUORUM_ASK:
+    case PEER_QUORUM_ANSWER:
+        say_quorum(f);
+        break;
     default:
-        say("%s", f->head.kind == PEER_NEWS            ? "NEWS"
-                  : f->head.kind == PEER_CHANNELS      ? "CHANNELS"
-                  : f->head.kind == PEER_QUORUM_ASK    ? "QUORUM_ASK"
-                  : f->head.kind == PEER_QUORUM_ANSWER ? "QUORUM_ANSWER"
-                                                       : "HASHES");
+        say("%s", f->head.kind == PEER_NEWS       ? "NEWS"
+                  : f->head.kind == PEER_CHANNELS ? "CHANNELS"
+                                                  : "HASHES");
     }
     arena_reset(&lone.arena);
 }
@@ -592,7 +607,6 @@ static inline int lone_begin(void **state)
     lone.now_ms = 100000;
     lone.dials = 100;
     lone.shown = ~(KIND(RAFT) | KIND(STATE) | KIND(NEWS) | KIND(HASHES));
-    lone.method = RPC_KV_PUT;
     node_config_init(c);
     c->id = SELF;
     c->nodes_count = 3;

@@ -446,6 +446,20 @@ static void the_note_of_the_folder_waits_for_space(void **state)
     assert_true(folder_would_doubt(mem_store_base(lone.store)));
 }
 
+static void starts_of_replaced_disks_make_room(void **state)
+{
+    const uint64_t first = (uint64_t)5 << 40;
+
+    (void)state;
+    linked();
+    for (raft_id replica = 100; replica < 100 + 2 * STORE_NODES_MAX; replica++) {
+        self->map.nodes[2].meta = replica;
+        assert_true(folder_start_seen(self, 3, first));
+        assert_false(folder_start_seen(self, 3, first + 1));
+        assert_false(folder_start_seen(self, 1, first));
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -464,6 +478,7 @@ int main(int argc, char **argv)
         STORY(starts_of_others_are_known_after_a_restart),
         STORY(a_folder_that_is_told_to_be_older_doubts),
         STORY(the_note_of_the_folder_waits_for_space),
+        STORY(starts_of_replaced_disks_make_room),
     };
 
     if (argc > 1) {

@@ -552,6 +552,56 @@ static void the_map_says_who_votes_and_who_learns(void **state)
     assert_false(wish_of(&self->map, 3, NULL, 0, &wish));
 }
 
+static void w_is_kept_as_far_as_the_voters_can_have_it(void **state)
+{
+    static const struct {
+        const char *now, *wish, *fit;
+        uint32_t w, wish_w;
+    } rows[] = {
+        {"123", "124", "1234", 3, 0},      {"123", "124", "1234", 2, 3},
+        {"123", "12345", "12345", 2, 5},   {"12345", "123", "12345", 5, 0},
+        {"123", "1234567", "12345", 2, 7}, {"123", "1234567", "12345", 3, 7},
+        {"123", "12345", "1234", 0, 0},    {"1234", "1234567", "12345", 0, 0},
+        {"123", "124", "124", 3, 0},       {"123", "124", "14", 3, 0},
+        {"123", "124", "4", 0, 0},         {"1", "123", "12", 0, 0},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct raft_config now = {.w = rows[i].w}, next;
+        struct members_wish wish = {.w = rows[i].wish_w};
+
+        now.voters_count = replicas_of(rows[i].now, now.voters);
+        wish.voters_count = replicas_of(rows[i].wish, wish.voters);
+        wish.fit_count = replicas_of(rows[i].fit, wish.fit);
+        if (members_next(&now, &wish, &next) == MEMBERS_CHANGE &&
+            next.learners_count > 0) {
+            now = next;
+        }
+        say("%s to %s:", rows[i].now, rows[i].wish);
+        if (members_next(&now, &wish, &next) == MEMBERS_CHANGE) {
+            say(" w=%u", next.w);
+            say_list("voters", next.voters, next.voters_count);
+            say_list("learners", next.learners, next.learners_count);
+        } else {
+            say(" waits");
+        }
+        say("\n");
+    }
+    said("123 to 124: w=3 voters=[11 12 14] learners=[]\n"
+         "123 to 124: w=2 voters=[11 12 14] learners=[]\n"
+         "123 to 12345: w=5 voters=[11 12 13 14 15] learners=[]\n"
+         "12345 to 123: w=0 voters=[11 12 13] learners=[]\n"
+         "123 to 1234567: w=0 voters=[11 12 13 14 15] learners=[16 17]\n"
+         "123 to 1234567: w=3 voters=[11 12 13 14 15] learners=[16 17]\n"
+         "123 to 12345: waits\n"
+         "1234 to 1234567: w=0 voters=[11 12 13 14 15] learners=[16 17]\n"
+         "123 to 124: w=3 voters=[11 12 14] learners=[]\n"
+         "123 to 124: waits\n"
+         "123 to 124: waits\n"
+         "1 to 123: waits\n");
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -567,6 +617,7 @@ int main(int argc, char **argv)
         STORY(news_are_fresh_for_a_while),
         STORY(a_node_tells_of_the_groups_that_it_leads),
         STORY(the_map_says_who_votes_and_who_learns),
+        STORY(w_is_kept_as_far_as_the_voters_can_have_it),
     };
 
     if (argc > 1) {

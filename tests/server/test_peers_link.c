@@ -1,7 +1,15 @@
 /* tests/server/test_peers_link.c - links of one node: when it dials and gives up, whom
  * it lets in, and each frame that it sends for that. */
 #include "server/watch/leaders.h"
+#include "tests/lib/fault_malloc.h"
 #include "tests/server/lone.h"
+
+static bool has_no_memory;
+
+static bool malloc_fails(void)
+{
+    return has_no_memory;
+}
 
 /* ---- dialling ---- */
 
@@ -549,6 +557,58 @@ static void one_stranger_too_many_is_closed(void **state)
     said("");
 }
 
+static void a_link_without_memory_is_closed(void **state)
+{
+    static const uint8_t rest[64 * 1024];
+    struct buf b;
+
+    (void)state;
+    linked();
+    buf_init(&b, sizeof rest * 2);
+    buf_append(&lone.body, rest, sizeof rest);
+    frame_put(&b, (struct peer_head){
+                      .kind = PEER_RAFT, .cluster = CLUSTER, .from = 1, .to = SELF});
+    bytes_come(101, b.data, PEER_HEAD_BYTES);
+    has_no_memory = true;
+    node_link_open(self, 9, false, NULL);
+    bytes_come(101, rest, sizeof rest);
+    has_no_memory = false;
+    turn();
+    pass(20);
+    said(
+        "link 9 closed\n"
+        "warn: link=101 node=2 peer=1 closed=protocol error=KV_ENOMEM why=\"no memory for a frame\"\n"
+        "link 101 closed\n"
+        "info: peer=1 node=2 link=down\n"
+        "link 102 dials h1:101\n"
+        "link 102 closed\n"
+        "refused +1\n"
+        "closed_protocol +1\n"
+        "14 ms, link 103 dials h1:101\n");
+    buf_close(&b);
+}
+
+static void a_link_that_is_not_up_ends_with_its_node(void **state)
+{
+    (void)state;
+    formed();
+    hello(incoming(), .from = 3, .flags = USUAL);
+    from_now();
+    lone.map.epoch++;
+    memmove(lone.map.nodes, lone.map.nodes + 1,
+            --lone.map.nodes_count * sizeof lone.map.nodes[0]);
+    for (struct map_group *g = lone.map.groups; g < lone.map.groups + 2; g++) {
+        g->replicas[0] = g->replicas[--g->replicas_count];
+    }
+    map_comes(1);
+    node_link_open(self, 101, true, NULL); /* It was on its way. */
+    pass(500);
+    said("info: node=2 peer=1 is=gone\n"
+         "link 101 closed\n"
+         "info: map epoch=21 nodes=2 groups=3 adopted=yes\n"
+         "0 ms, notes folder\n");
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -571,6 +631,8 @@ int main(int argc, char **argv)
         STORY(a_state_tells_leaders_and_the_door),
         STORY(frames_are_counted_in_whatever_pieces),
         STORY(one_stranger_too_many_is_closed),
+        STORY(a_link_without_memory_is_closed),
+        STORY(a_link_that_is_not_up_ends_with_its_node),
     };
 
     if (argc > 1) {

@@ -227,12 +227,12 @@ static void large_answers_to_reads_give_way(void **state)
     lone.queued++;
     reply(6, 1025, false, true);
     said(
-        "link 1 to 3: REPLY 1 BUSY\n"
-        "link 1 to 3: REPLY 2 BUSY\n"
-        "link 1 to 3: REPLY 3 BUSY\n"
-        "link 1 to 3: REPLY 4 BUSY 163 ms: the link to the node that was asked is full; try again\n"
-        "link 1 to 3: REPLY 5 BUSY\n"
-        "link 1 to 3: REPLY 6 BUSY 163 ms: the link to the node that was asked is full; try again\n");
+        "link 1 to 3: REPLY 1 KV_EBUSY\n"
+        "link 1 to 3: REPLY 2 KV_EBUSY\n"
+        "link 1 to 3: REPLY 3 KV_EBUSY\n"
+        "link 1 to 3: REPLY 4 KV_EBUSY 163 ms: the link to the node that was asked is full; try again\n"
+        "link 1 to 3: REPLY 5 KV_EBUSY\n"
+        "link 1 to 3: REPLY 6 KV_EBUSY 163 ms: the link to the node that was asked is full; try again\n");
     assert_int_equal(request_pool_refusals(self->requests)[LANE_URGENT], 1);
     assert_int_equal(request_pool_refusals(self->requests)[LANE_ORDINARY], 1);
 }
@@ -253,12 +253,12 @@ static void forwards_are_known_again_within_a_process(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(ids); i++) {
         forward_comes(1, ids[i], "\x94");
     }
-    said("link 1 to 3: REPLY 100 BAD_REQUEST not a request\n"
-         "link 1 to 3: REPLY 37 BAD_REQUEST not a request\n"
-         "link 1 to 3: REPLY 163 BAD_REQUEST not a request\n"
-         "link 1 to 3: REPLY 101 BAD_REQUEST not a request\n"
-         "link 1 to 3: REPLY 227 BAD_REQUEST not a request\n"
-         "link 1 to 3: REPLY 164 BAD_REQUEST not a request\n");
+    said("link 1 to 3: REPLY 100 KV_EBADREQUEST not a request\n"
+         "link 1 to 3: REPLY 37 KV_EBADREQUEST not a request\n"
+         "link 1 to 3: REPLY 163 KV_EBADREQUEST not a request\n"
+         "link 1 to 3: REPLY 101 KV_EBADREQUEST not a request\n"
+         "link 1 to 3: REPLY 227 KV_EBADREQUEST not a request\n"
+         "link 1 to 3: REPLY 164 KV_EBADREQUEST not a request\n");
     ends(1, false);
     hello(incoming(), .from = 3, .flags = USUAL);
     from_now();
@@ -270,8 +270,8 @@ static void forwards_are_known_again_within_a_process(void **state)
     forward_comes(3, 1, "\x94");
     self->phase = NODE_STOPPING;
     forward_comes(3, 2, "\x94");
-    said("link 3 to 3: REPLY 1 BAD_REQUEST not a request\n"
-         "link 3 to 3: REPLY 2 NO_LEADER the node is starting or stopping\n");
+    said("link 3 to 3: REPLY 1 KV_EBADREQUEST not a request\n"
+         "link 3 to 3: REPLY 2 KV_ENOLEADER the node is starting or stopping\n");
 }
 
 static void quorum_frames_need_room_and_the_process_that_asked(void **state)
@@ -285,8 +285,8 @@ static void quorum_frames_need_room_and_the_process_that_asked(void **state)
     peers_quorum_answer(self, 3, lone.heads[1].boot_nonce, &answer);
     peers_quorum_answer(self, 1, lone.heads[1].boot_nonce, &answer);
     turn();
-    said("link 101 to 1: QUORUM_ASK\n"
-         "link 1 to 3: QUORUM_ANSWER\n");
+    said("link 101 to 1: ASK 4 r1 k goal=0\n"
+         "link 1 to 3: ANSWER 4 r1 replica=2 ok=0 found=0\n");
     lone.queued = FORWARD_BYTES;
     peers_quorum_ask(self, 1, &ask);
     peers_quorum_answer(self, 3, lone.heads[1].boot_nonce, &answer);

@@ -1,0 +1,315 @@
+/* tests/server/test_range_steps.c - requests to all groups, whose leaders are the test:
+ * what each group is asked, and what is made of their answers. */
+#include "raft/base/portion.h"
+#include "rpc/waits.h"
+#include "server/request/range.h"
+#include "tests/server/lone_client.h"
+
+/* ---- ranges ---- */
+
+/* Each letter is a key. */
+static void lists(group_id group, const char *keys, bool more)
+{
+    struct rpc_at at = at_of(group);
+    struct rpc_item items[26];
+    struct rpc_range_result r = {.ats = &at,
+                                 .ats_count = 1,
+                                 .items = items,
+                                 .more = more,
+                                 .next = kv_bytes_str(more ? "z" : "")};
+
+    for (; keys[r.items_count] != '\0'; r.items_count++) {
+        items[r.items_count] = (struct rpc_item){kv_bytes(keys + r.items_count, 1),
+                                                 kv_bytes_str("v"), group, 0};
+    }
+    rpc_reply_range(&clients.reply, 0, &r);
+    replied(clients.last[group]);
+}
+
+static void a_group_that_runs_out_is_asked_for_twice_as_much(void **state)
+{
+    (void)state;
+    portion_set(UINT32_MAX); /* The sizes of steps are what is looked at. */
+    led_elsewhere();
+    ask("kv.range [a y {limit 90, ttl true, trace false, deadline_ms 1000}]");
+    said(
+        "link 101 to 1: FORWARD 1 flags=8001 left=950 kv.range [a y {limit 76, ttl true}]\n"
+        "link 101 to 1: FORWARD 2 flags=8002 left=950 kv.range [a y {limit 76, ttl true}]\n"
+        "link 101 to 1: FORWARD 3 flags=8046 left=950 kv.range [a y {limit 76, ttl true}]\n");
+    lists(1, "ad", true);
+    lists(2, "be", false);
+    lists(FAR, "cf", true);
+    said(
+        "link 101 to 1: FORWARD 4 flags=8001 left=950 kv.range [a y {limit 90, ttl true}]\n");
+    lists(1, "adg", false);
+    lists(FAR, "cf", false);
+    said(
+        "link 101 to 1: FORWARD 5 flags=8046 left=950 kv.range [a y {limit 90, ttl true}]\n"
+        "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], more false, next nil, items [[a v 1] [b v 2] [c v 70] [d v 1] [e v 2] [f v 70] [g v 1]]}\n");
+    ask("kv.range [a y {limit 3}]");
+    lists(FAR, "abc", true);
+    lists(2, "", false);
+    lists(1, "d", false);
+    said(
+        "link 101 to 1: FORWARD 6 flags=8001 left=4950 kv.range [a y {limit 3}]\n"
+        "link 101 to 1: FORWARD 7 flags=8002 left=4950 kv.range [a y {limit 3}]\n"
+        "link 101 to 1: FORWARD 8 flags=8046 left=4950 kv.range [a y {limit 3}]\n"
+        "#2 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], more true, next c~, items [[a v 70] [b v 70] [c v 70]]}\n");
+    ask("kv.range [a y]");
+    fails(2, KV_EBUSY, "first");
+    fails(1, KV_EFENCED, "second");
+    assert_int_equal(ranges_count(self->ranges), 1);
+    lists(FAR, "a", true);
+    assert_int_equal(ranges_count(self->ranges), 0);
+    said("link 101 to 1: FORWARD 9 flags=8001 left=4950 kv.range [a y {limit 682}]\n"
+         "link 101 to 1: FORWARD 10 flags=8002 left=4950 kv.range [a y {limit 682}]\n"
+         "link 101 to 1: FORWARD 11 flags=8046 left=4950 kv.range [a y {limit 682}]\n"
+         "#3 BUSY first\n");
+    portion_set(0);
+}
+
+static void ranges_share_their_memory(void **state)
+{
+    (void)state;
+    lone.config.memory_bytes_max = (size_t)16 * 1024 * 1024;
+    led_elsewhere();
+    while (said_text[0] == '\0' || strstr(said_text, "BUSY") == NULL) {
+        said_forget();
+        ask("kv.range [a y {limit 10000}]");
+    }
+    assert_non_null(strstr(said_text, "the node's memory for ranges is used up"));
+    assert_in_range(ranges_count(self->ranges), 4, 5);
+    said_forget();
+    lists(1, "a", false); /* Who has nothing yet gives way. */
+    assert_non_null(strstr(said_text, "the node's memory for ranges is used up"));
+}
+
+/* ---- counts ---- */
+
+static void counts(group_id group, uint64_t keys, const char *next)
+{
+    struct rpc_at at = at_of(group);
+
+    rpc_reply_count(&clients.reply, 0,
+                    &(struct rpc_count_result){.ats = &at,
+                                               .ats_count = 1,
+                                               .keys = keys,
+                                               .more = next[0] != '\0',
+                                               .next = kv_bytes_str(next)});
+    replied(clients.last[group]);
+}
+
+static void a_count_goes_on_where_each_group_stopped(void **state)
+{
+    (void)state;
+    led_elsewhere();
+    ask("kv.count [a y {level stale, max_age_ms 700, deadline_ms 1000}]");
+    counts(2, 5, "m");
+    counts(1, 70, "");
+    counts(2, 300, "");
+    counts(FAR, 4000, "");
+    said(
+        "link 101 to 1: FORWARD 1 flags=8001 left=950 kv.count [a y {level stale, max_age_ms 700}]\n"
+        "link 101 to 1: FORWARD 2 flags=8002 left=950 kv.count [a y {level stale, max_age_ms 700}]\n"
+        "link 101 to 1: FORWARD 3 flags=8046 left=950 kv.count [a y {level stale, max_age_ms 700}]\n"
+        "link 101 to 1: FORWARD 4 flags=8002 left=950 kv.count [m y {level stale, max_age_ms 700}]\n"
+        "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], more false, next nil, count 4375}\n");
+    ask("kv.count [a y]");
+    from_now();
+    fails(2, KV_EBUSY, "x");
+    counts(1, 70, "m"); /* Nobody is asked any more. */
+    said("");
+    fails(FAR, KV_EFENCED, "second");
+    said("#2 BUSY x\n");
+}
+
+/* ---- range deletes ---- */
+
+static void deletes(group_id group, uint64_t keys, const char *next, uint32_t replicas)
+{
+    struct rpc_at at = at_of(group);
+
+    at.replicas = replicas;
+    at.repeated = replicas == 2;
+    rpc_reply_delrange(&clients.reply, 0,
+                       &(struct rpc_delrange_result){.ats = &at,
+                                                     .ats_count = 1,
+                                                     .deleted = keys,
+                                                     .more = next[0] != '\0',
+                                                     .next = kv_bytes_str(next)});
+    replied(clients.last[group]);
+}
+
+static void a_range_delete_adds_up_what_groups_did(void **state)
+{
+    (void)state;
+    led_elsewhere();
+    ask("kv.delrange [a y {limit 9, w 2, session 4, seq 6, ack 5, stamp 8, fence [l 3]}]");
+    deletes(1, 5, "p", 3);
+    deletes(2, 70, "m", 2);
+    deletes(FAR, 300, "", 4);
+    said(
+        "link 101 to 1: FORWARD 1 flags=8001 left=4950 kv.delrange [a y {w 2, session 4, seq 6, ack 5, stamp 8, fence [l 3], limit 9}]\n"
+        "link 101 to 1: FORWARD 2 flags=8002 left=4950 kv.delrange [a y {w 2, session 4, seq 6, ack 5, stamp 8, fence [l 3], limit 9}]\n"
+        "link 101 to 1: FORWARD 3 flags=8046 left=4950 kv.delrange [a y {w 2, session 4, seq 6, ack 5, stamp 8, fence [l 3], limit 9}]\n"
+        "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], replicas 2, repeated true, deleted 375, more true, next m}\n");
+    ask("kv.delrange ['' y {idem i, idem_ttl_ms 5000, stamp 8}]");
+    fails(1, KV_EBUSY, "later");
+    deletes(2, 0, "", 0);
+    deletes(FAR, 1, "", 0);
+    said(
+        "link 101 to 1: FORWARD 4 flags=8001 left=4950 kv.delrange ['' y {idem i, idem_ttl_ms 5000, stamp 8}]\n"
+        "link 101 to 1: FORWARD 5 flags=8002 left=4950 kv.delrange ['' y {idem i, idem_ttl_ms 5000, stamp 8}]\n"
+        "link 101 to 1: FORWARD 6 flags=8046 left=4950 kv.delrange ['' y {idem i, idem_ttl_ms 5000, stamp 8}]\n"
+        "#2 {at [[2 211 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], deleted 1, more true, next ~}\n");
+    ask("kv.delrange [b y]");
+    from_now();
+    deletes(1, 1, "m", 0);
+    fails(2, KV_EBUSY, "later");
+    deletes(FAR, 0, "", 0);
+    said(
+        "#3 {at [[1 111 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], deleted 1, more true, next b}\n");
+    ask("kv.delrange [b y]");
+    from_now();
+    fails(1, KV_EFENCED, "x");
+    fails(2, KV_EBUSY, "later");
+    deletes(FAR, 0, "", 0);
+    said("#4 FENCED x\n");
+    ask("kv.delrange [b y]");
+    from_now();
+    fails(1, KV_EBUSY, "a longer text");
+    fails(2, KV_EUNKNOWN, "first");
+    fails(FAR, KV_EUNKNOWN, "second");
+    said("#5 UNKNOWN 0 keys were deleted, and perhaps others: first\n");
+}
+
+/* ---- moments ---- */
+
+static void says(group_id group, bool yes, struct kv_bytes value)
+{
+    struct rpc_at at = at_of(group);
+    struct rpc_item item = {.value = value, .rev = 5000 + group};
+
+    rpc_reply_get(&clients.reply, 0, &at, yes ? &item : NULL);
+    replied(clients.last[group]);
+}
+
+/* All say yes, but for this group. */
+static void all_but(group_id no)
+{
+    says(1, no != 1, kv_bytes_str(""));
+    says(2, no != 2, kv_bytes_str(""));
+    says(FAR, no != FAR, kv_bytes_str(""));
+}
+
+static void a_moment_takes_four_rounds(void **state)
+{
+    (void)state;
+    led_elsewhere();
+    ask("cluster.moment [2000]");
+    for (int round = 0; round < 4; round++) {
+        all_but(0);
+    }
+    said(
+        "link 101 to 1: FORWARD 1 flags=8001 left=4950 moment.hold round=0 ticket=0\n"
+        "link 101 to 1: FORWARD 2 flags=8002 left=4950 moment.hold round=0 ticket=0\n"
+        "link 101 to 1: FORWARD 3 flags=8046 left=4950 moment.hold round=0 ticket=0\n"
+        "link 101 to 1: FORWARD 4 flags=8001 left=1950 moment.hold round=1 ticket=0\n"
+        "link 101 to 1: FORWARD 5 flags=8002 left=1950 moment.hold round=1 ticket=0\n"
+        "link 101 to 1: FORWARD 6 flags=8046 left=1950 moment.hold round=1 ticket=0\n"
+        "link 101 to 1: FORWARD 7 flags=8001 left=1950 moment.hold round=2 ticket=5001\n"
+        "link 101 to 1: FORWARD 8 flags=8002 left=1950 moment.hold round=2 ticket=5002\n"
+        "link 101 to 1: FORWARD 9 flags=8046 left=1950 moment.hold round=2 ticket=5070\n"
+        "link 101 to 1: FORWARD 10 flags=8001 left=1950 moment.hold round=3 ticket=5001\n"
+        "link 101 to 1: FORWARD 11 flags=8002 left=1950 moment.hold round=3 ticket=5002\n"
+        "link 101 to 1: FORWARD 12 flags=8046 left=1950 moment.hold round=3 ticket=5070\n"
+        "#1 {at [0 0 0 2 linearizable 0], found true, rev 0, value <17 bytes>}\n");
+    ask("cluster.moment [1]");
+    all_but(0);
+    from_now();
+    says(2, false, kv_bytes_str(""));
+    fails(1, KV_EBUSY, "later");
+    says(FAR, true, kv_bytes_str(""));
+    says(FAR, true, kv_bytes_str(""));
+    said("link 101 to 1: FORWARD 19 flags=8046 left=1 moment.hold round=3 ticket=5070\n"
+         "#2 {at [2 0 0 2 linearizable 0], found false, rev 0, value nil}\n");
+    ask("cluster.moment [100]");
+    from_now();
+    fails(2, KV_EBUSY, "first");
+    fails(1, KV_EFENCED, "second");
+    says(FAR, true, kv_bytes_str(""));
+    said("#3 BUSY first\n");
+}
+
+/* ---- waits ---- */
+
+/* A group tells of so many locks with a holder each; then perhaps that it has more. */
+static void waits(group_id group, uint32_t locks, bool is_cut)
+{
+    struct buf b;
+
+    buf_init(&b, KV_RESPONSE_BYTES_MAX);
+    for (uint32_t i = 0; i < locks; i++) {
+        rpc_wait_append(&b, &(struct rpc_wait){.kind = RPC_WAIT_LOCK,
+                                               .number = 1,
+                                               .text = kv_bytes_str("twelve bytes")});
+        rpc_wait_append(&b, &(struct rpc_wait){.kind = RPC_WAIT_HOLDER,
+                                               .id = 5,
+                                               .text = kv_bytes_str("twelve bytes")});
+    }
+    if (is_cut) {
+        rpc_wait_append(&b, &(struct rpc_wait){.kind = RPC_WAIT_CUT});
+    }
+    says(group, b.len > 0, buf_bytes(&b));
+    buf_close(&b);
+}
+
+/* A record of a lock or a holder has 32 bytes here, and that of a cut 20. */
+static void the_list_of_waits_is_cut_between_locks(void **state)
+{
+    static const uint32_t rows[][3] = {
+        {0, 0, 0}, {1, 2, 0}, {1, 2, 1}, {8192, 8192, 0}, {8192, 8193, 0}};
+
+    (void)state;
+    led_elsewhere();
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        size_t before = strlen(said_text);
+
+        ask("cluster.waits []");
+        said_text[before] = '\0';
+        waits(1, rows[i][0], rows[i][2] != 0);
+        waits(2, 0, false);
+        waits(FAR, rows[i][1], false);
+    }
+    said(
+        "#1 {at [0 0 0 2 linearizable 0], found false, rev 0, value nil}\n"
+        "#2 {at [0 0 0 2 linearizable 0], found true, rev 0, value <192 bytes>}\n"
+        "#3 {at [0 0 0 2 linearizable 0], found true, rev 0, value <212 bytes>}\n"
+        "#4 {at [0 0 0 2 linearizable 0], found true, rev 0, value <1048576 bytes>}\n"
+        "#5 {at [0 0 0 2 linearizable 0], found true, rev 0, value <1048596 bytes>}\n");
+    ask("cluster.waits []");
+    fails(2, KV_EBUSY, "first");
+    fails(1, KV_EFENCED, "second");
+    waits(FAR, 1, false);
+    said("link 101 to 1: FORWARD 16 flags=8001 left=4950 lock.waits [a]\n"
+         "link 101 to 1: FORWARD 17 flags=8002 left=4950 lock.waits [a]\n"
+         "link 101 to 1: FORWARD 18 flags=8046 left=4950 lock.waits [a]\n"
+         "#6 BUSY first\n");
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        STORY(a_group_that_runs_out_is_asked_for_twice_as_much),
+        STORY(ranges_share_their_memory),
+        STORY(a_count_goes_on_where_each_group_stopped),
+        STORY(a_range_delete_adds_up_what_groups_did),
+        STORY(a_moment_takes_four_rounds),
+        STORY(the_list_of_waits_is_cut_between_locks),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/range_steps", tests, NULL, NULL);
+}

@@ -1,0 +1,649 @@
+/* tests/server/test_router_steps.c - the way of one request through one node: where it
+ * is sent and when, and each answer that the node gives by itself. */
+#include "server/cluster/news.h"
+#include "server/request/quorum_read.h"
+#include "tests/server/lone_client.h"
+
+static void done(void)
+{
+    struct rpc_at at = at_of(2);
+
+    rpc_reply_put(&clients.reply, 0, &at, 55);
+    replied(clients.last[0]);
+}
+
+/* ---- passing on ---- */
+
+static void the_leader_gets_a_little_less_time(void **state)
+{
+    (void)state;
+    led();
+    ask("kv.put [@2 v]");
+    done();
+    done(); /* Nobody waits for that. */
+    say_router();
+    said("link 101 to 1: FORWARD 1 flags=0 left=4950 kv.put [k7 v]\n"
+         "#1 {at [2 211 7 1 linearizable 0], rev 55}\n"
+         "waiting=0 forwarded=0 forwards=1 retries=0 unknown=0 stale=1\n");
+    ask("kv.put [@2 v {deadline_ms 100}]");
+    ask("kv.get [@2 {deadline_ms 1}]");
+    ask("kv.get [@2 {deadline_ms 70000}]");
+    said(
+        "link 101 to 1: FORWARD 2 flags=0 left=75 kv.put [k7 v {deadline_ms 100}]\n"
+        "link 101 to 1: FORWARD 3 flags=0 left=1 kv.get [k7 {deadline_ms 1}]\n"
+        "link 101 to 1: FORWARD 4 flags=0 left=59950 kv.get [k7 {deadline_ms 70000}]\n");
+    clients.links[clients.last[0]] = 1; /* Another node cannot answer it. */
+    done();
+    later(100);
+    say_router();
+    said("50 ms, #3 TIMEOUT group 2: no answer from node 1 before the deadline\n"
+         "100 ms, #2 UNKNOWN group 2: no answer from node 1 before the deadline\n"
+         "waiting=0 forwarded=1 forwards=4 retries=0 unknown=1 stale=2\n");
+}
+
+static void tries_come_later_each_time(void **state)
+{
+    led();
+    ask("kv.put [@2 v]");
+    from_now();
+    for (int i = 0; i < 8; i++) {
+        uint64_t last = clients.last[0];
+
+        (void)state;
+        fails(0, KV_ENOTLEADER, i % 2 == 0 ? "h3:300" : "h1:100");
+        while (clients.last[0] == last) {
+            later(1);
+        }
+    }
+    say_router();
+    said("10 ms, link 1 to 3: FORWARD 2 flags=0 left=4940 kv.put [k7 v]\n"
+         "20 ms, link 101 to 1: FORWARD 3 flags=0 left=4930 kv.put [k7 v]\n"
+         "40 ms, link 1 to 3: FORWARD 4 flags=0 left=4910 kv.put [k7 v]\n"
+         "80 ms, link 101 to 1: FORWARD 5 flags=0 left=4870 kv.put [k7 v]\n"
+         "160 ms, link 1 to 3: FORWARD 6 flags=0 left=4790 kv.put [k7 v]\n"
+         "320 ms, link 101 to 1: FORWARD 7 flags=0 left=4630 kv.put [k7 v]\n"
+         "520 ms, link 1 to 3: FORWARD 8 flags=0 left=4430 kv.put [k7 v]\n"
+         "720 ms, link 101 to 1: FORWARD 9 flags=0 left=4230 kv.put [k7 v]\n"
+         "waiting=0 forwarded=1 forwards=9 retries=8 unknown=0 stale=0\n");
+    fails(0, KV_ENOTLEADER, "h9:900"); /* Nobody knows who that is. */
+    later(300);
+    said("");
+    state_comes(1, 2, 3, 8);
+    said("link 1 to 3: FORWARD 10 flags=0 left=3930 kv.put [k7 v]\n");
+    fails(0, KV_ENOLEADER, "none");
+    later(5000);
+    said(
+        "5000 ms, warn: request=slow method=kv.put group=2 outcome=NO_LEADER ms=5000 queue=5000 disk=0 peers=0 apply=0 answer=0 others=0\n"
+        "5000 ms, #1 NO_LEADER group 2: no leader before the deadline; are most of its nodes up? see kvctl status\n");
+}
+
+static void what_never_left_is_sent_again(void **state)
+{
+    (void)state;
+    led();
+    ask("kv.put [@2 sent]");
+    from_now();
+    lone.send_error = KV_EBUSY;
+    ask_on(1, "kv.put [@2 first]");
+    ask("kv.put [@2 second]");
+    lone.send_error = 0;
+    say_router();
+    state_comes(101, 2, 1, 7);
+    said("waiting=2 forwarded=1 forwards=3 retries=2 unknown=0 stale=0\n"
+         "link 101 to 1: FORWARD 4 flags=0 left=4950 kv.put [k7 first]\n"
+         "link 101 to 1: FORWARD 5 flags=0 left=4950 kv.put [k7 second]\n");
+    lone.has_lost = true;
+    ask_on(1, "kv.put [@2 third]");
+    ends(101, false);
+    say_router();
+    said(
+        "info: peer=1 node=2 link=down\n"
+        "link 102 dials h1:101\n"
+        "#1 UNKNOWN group 2: the link to node 1 was lost after the write was sent; read the key to see whether it was done\n"
+        "#2 UNKNOWN group 2: the link to node 1 was lost after the write was sent; read the key to see whether it was done\n"
+        "#3 UNKNOWN group 2: the link to node 1 was lost after the write was sent; read the key to see whether it was done\n"
+        "waiting=1 forwarded=0 forwards=6 retries=3 unknown=3 stale=0\n");
+    state_comes(1, 2, 3, 8);
+    said("link 1 to 3: FORWARD 7 flags=0 left=4950 kv.put [k7 third]\n");
+}
+
+static void what_went_to_a_node_that_is_removed_is_unknown(void **state)
+{
+    led();
+    ask("kv.put [@2 v]");
+    from_now();
+    lone.map.epoch++;
+    memmove(lone.map.nodes, lone.map.nodes + 1,
+            --lone.map.nodes_count * sizeof lone.map.nodes[0]);
+    for (uint32_t i = 0; i < 2; i++) {
+        struct map_group *g = &lone.map.groups[i];
+
+        (void)state;
+        g->replicas[0] = g->replicas[--g->replicas_count];
+    }
+    map_comes(1);
+    said(
+        "info: node=2 peer=1 is=gone\n"
+        "link 101 to 1: MAP 21\n"
+        "info: map epoch=21 nodes=2 groups=3 adopted=yes\n"
+        "#1 UNKNOWN group 2: the link to node 1 was lost after the write was sent; read the key to see whether it was done\n");
+}
+
+static void a_full_link_is_tried_again(void **state)
+{
+    (void)state;
+    led();
+    lone.queued = 1u << 30;
+    ask("kv.put [@2 v {deadline_ms 95}]");
+    later(100);
+    said(
+        "100 ms, #1 TIMEOUT group 2: the deadline passed before it was sent; are most of its nodes up? see kvctl status\n");
+    ask("kv.put [@2 v]");
+    later(40);
+    lone.queued = 0;
+    later(100);
+    said("170 ms, link 101 to 1: FORWARD 1 flags=0 left=4880 kv.put [k7 v]\n");
+}
+
+static void an_acquire_that_may_be_held_is_never_called_undone(void **state)
+{
+    (void)state;
+    led();
+    ask("lock.acquire [@2 {owner me, deadline_ms 300}]");
+    fails(0, KV_EUNKNOWN, "perhaps");
+    later(20);
+    said(
+        "link 101 to 1: FORWARD 1 flags=0 left=250 lock.acquire [k7 {owner me, deadline_ms 300}]\n"
+        "10 ms, link 101 to 1: FORWARD 2 flags=0 left=240 lock.acquire [k7 {owner me, deadline_ms 300}]\n");
+    ask("kv.put [@2 v]");
+    ask("kv.get [@1 {deadline_ms 100}]");
+    from_now();
+    state_comes(1, 2, 3, 8); /* It asks the next leader; the put must not. */
+    said(
+        "link 1 to 3: FORWARD 5 flags=0 left=230 lock.acquire [k7 {owner me, deadline_ms 300}]\n");
+    fails(0, KV_ENOLEADER, "none");
+    later(300);
+    said(
+        "140 ms, #3 TIMEOUT group 1: no answer from node 1 before the deadline\n"
+        "280 ms, #1 UNKNOWN group 2: no answer in time, and the lock may be held; ask again as the same owner, or release it\n");
+    state_comes(1, 2, 3, 9);
+    ask("lock.acquire [@2 {owner me}]");
+    from_now();
+    ends(1, false);
+    lone.map.epoch++;
+    lone.map.closed = 5;
+    map_comes(101);
+    say_router();
+    said(
+        "info: peer=3 node=2 link=down\n"
+        "link 102 dials h3:301\n"
+        "info: map epoch=21 nodes=3 groups=3 adopted=yes\n"
+        "#4 UNKNOWN group 2: no answer in time, and the lock may be held; ask again as the same owner, or release it\n"
+        "waiting=0 forwarded=1 forwards=6 retries=4 unknown=0 stale=0\n");
+}
+
+static void a_read_of_any_replica_tries_them_in_turn(void **state)
+{
+    (void)state;
+    led();
+    state_comes(1, 2, 3, 8);
+    ask("kv.get [@2 {level stale}]");
+    for (int i = 0; i < 3; i++) {
+        fails(0, KV_ENOLEADER, "none");
+        later(30);
+    }
+    said("link 1 to 3: FORWARD 1 flags=0 left=4950 kv.get [k7 {level stale}]\n"
+         "10 ms, link 1 to 3: FORWARD 2 flags=0 left=4940 kv.get [k7 {level stale}]\n"
+         "40 ms, link 101 to 1: FORWARD 3 flags=0 left=4910 kv.get [k7 {level stale}]\n"
+         "80 ms, link 1 to 3: FORWARD 4 flags=0 left=4870 kv.get [k7 {level stale}]\n");
+    done();
+    from_now();
+    ask("kv.get [@2 {level session, forward false}]");
+    passed_on(0, 100, "kv.get [@2 {level stale}]");
+    said(
+        "#2 NO_LEADER group 2: no leader is known here; try again\n"
+        "link 1 to 3: REPLY 3 KV_ENOLEADER group 2: no leader is known here; try again\n");
+    pass(PEERS_QUIET_MS_MAX);
+    from_now();
+    ask("kv.get [@2 {level session}]");
+    later(10);
+    later(10);
+    said(
+        "20 ms, link 101 to 1: FORWARD 5 flags=0 left=4930 kv.get [k7 {level session}]\n");
+}
+
+static void older_nodes_are_not_asked_for_a_trace(void **state)
+{
+    (void)state;
+    lone.map.level = LEVEL_USERS;
+    led();
+    hello(incoming(), .from = 3, .flags = USUAL, .level_max = LEVEL_NOTES - 1);
+    hello(incoming(), .from = 1, .flags = USUAL, .level_max = LEVEL_NOTES);
+    from_now();
+    ask("kv.put [@2 v {trace true}]");
+    state_comes(2, 2, 3, 8);
+    ask("kv.put [@2 v {trace true}]");
+    said("link 3 to 1: FORWARD 1 flags=0 left=4950 kv.put [k7 v {trace true}]\n"
+         "link 2 to 3: FORWARD 2 flags=0 left=4950 kv.put [k7 v {}]\n");
+}
+
+/* ---- refusals ---- */
+
+static void who_wants_no_forwarding_is_told_where_to_go(void **state)
+{
+    (void)state;
+    serving();
+    ask("kv.put [@2 v {forward false}]");
+    passed_on(0, 100, "kv.put [@2 v]");
+    state_comes(101, 2, 1, 7);
+    ask("kv.put [@2 v {forward false}]");
+    passed_on(0, 100, "kv.put [@2 v]");
+    passed_on(0, 100, "kv.put [@70 v]");
+    said(
+        "#1 NO_LEADER group 2: no leader is known here; try again\n"
+        "link 1 to 3: REPLY 2 KV_ENOLEADER group 2: no leader is known here; try again\n"
+        "#3 NOT_LEADER h1:100\n"
+        "link 1 to 3: REPLY 4 KV_ENOTLEADER h1:100\n"
+        "link 1 to 3: REPLY 5 ok\n");
+    ask("cluster.set_w [9 1]");
+    ask("cluster.set_w [1024 1]");
+    passed_on(9, 100, "kv.count [a b]");
+    passed_on(FAR, 100, "kv.count [a b]");
+    passed_on(FAR, 100, "kv.get [a]");
+    passed_on(0, 100, "txn.ask [x]");
+    passed_on(0, 100, "redis.read [x]");
+    said(
+        "#6 BAD_REQUEST there is no group 9\n"
+        "#7 BAD_REQUEST cluster.set_w: parameters must be a group, 0 to 1023, and W, 0 to 16\n"
+        "link 1 to 3: REPLY 8 KV_ENOLEADER group 9 is not known here\n"
+        "link 1 to 3: REPLY 9 ok\n"
+        "link 1 to 3: REPLY 10 KV_EBADREQUEST kv.get has no parts\n"
+        "link 1 to 3: REPLY 11 KV_EBADREQUEST txn.ask names no group\n"
+        "link 1 to 3: REPLY 12 KV_EBADREQUEST these are no commands\n");
+}
+
+static void without_a_map_each_says_what_it_waits_for(void **state)
+{
+    (void)state;
+    without_a_map();
+    ask("kv.get [a {forward false}]");
+    ask("cluster.set_w [1 1 {forward false}]");
+    ask("cluster.cancel [1 {forward false}]");
+    passed_on(0, 100, "kv.get [a]");
+    passed_on(1, 100, "kv.count [a b]");
+    said(
+        "#1 NO_LEADER the cluster has no map yet; waiting: the first cluster map: a majority of the nodes must be up\n"
+        "#2 NO_LEADER the cluster has no map yet; waiting: the first cluster map: a majority of the nodes must be up\n"
+        "#3 NO_LEADER the cluster has no map yet; waiting: the first cluster map: a majority of the nodes must be up\n"
+        "link 1 to 3: REPLY 4 KV_ENOLEADER the cluster has no map yet; waiting: the first cluster map: a majority of the nodes must be up\n"
+        "link 1 to 3: REPLY 5 KV_ENOLEADER group 1 is not known here\n");
+    ask("kv.get [a {deadline_ms 25}]");
+    ask("kv.get [a {deadline_ms 500}]");
+    pass(30);
+    said(
+        "30 ms, #6 NO_LEADER the cluster has no map yet; waiting: the first cluster map: a majority of the nodes must be up\n");
+    map_comes(1);
+    state_comes(1, 1, 3, 7);
+    state_comes(1, 2, 3, 7);
+    say_router();
+    said("info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
+         "link 1 to 3: FORWARD 1 flags=0 left=420 kv.get [a {deadline_ms 500}]\n"
+         "waiting=0 forwarded=1 forwards=1 retries=0 unknown=0 stale=0\n");
+}
+
+static void a_closed_cluster_serves_its_restore_only(void **state)
+{
+    (void)state;
+    lone.map.closed = 5;
+    led();
+    ask("kv.put [@2 v]");
+    ask("kv.put [@2 v {restore 6}]");
+    ask("kv.put [@2 v {restore 5}]");
+    ask("cluster.set_w [2 2]");
+    passed_on(FAR, 100, "kv.count [a b]");
+    said(
+        "#1 NO_LEADER the cluster is being restored, and opens when it is whole; if kvctl restore has ended, run it again\n"
+        "#2 NO_LEADER node 2 does not know the cluster to be closed for this restore\n"
+        "link 101 to 1: FORWARD 1 flags=0 left=4950 kv.put [k7 v {restore 5}]\n"
+        "link 101 to 1: FORWARD 2 flags=0 left=4950 cluster.set_w [2 2]\n"
+        "link 1 to 3: REPLY 5 ok\n");
+}
+
+static void only_so_many_wait_for_a_leader(void **state)
+{
+    (void)state;
+    lone.config.waiting_max = 2;
+    serving();
+    for (int i = 0; i < 3; i++) {
+        ask("kv.get [@2]");
+    }
+    ask("lock.keepalive [@2 5]");
+    say_router();
+    said("#3 BUSY 10 ms: too many requests wait for a leader; try again later\n"
+         "waiting=3 forwarded=0 forwards=0 retries=0 unknown=0 stale=0\n");
+}
+
+static void what_a_lower_level_lacks_is_named(void **state)
+{
+    (void)state;
+    lone.map.level = LEVEL_FOUNDED;
+    led();
+    ask("bf.info [@2]");
+    ask("kv.txn [nil [[get @1] [get @2]] nil]");
+    ask("lock.info [a {after 5}]");
+    ask("lock.acquire [a {owner me, under [[b 5]]}]");
+    ask("cluster.waits []");
+    ask("cluster.moment [5]");
+    said(
+        "#1 BAD_REQUEST Redis commands and filters need feature level 5, the cluster has 4; run: kvctl cluster upgrade\n"
+        "#2 CROSS_SLOT kv.txn: \"k0\" (slot 8579) and \"k7\" (slot 4452); all keys must share one slot, give them the same {tag}, or run: kvctl cluster upgrade\n"
+        "#3 BAD_REQUEST option after needs feature level 8, the cluster has 4; run: kvctl cluster upgrade\n"
+        "#4 BAD_REQUEST option under needs feature level 8, the cluster has 4; run: kvctl cluster upgrade\n"
+        "#5 BAD_REQUEST cluster.waits needs feature level 8, the cluster has 4; run: kvctl cluster upgrade\n"
+        "#6 BAD_REQUEST cluster.moment needs feature level 9, the cluster has 4; run: kvctl cluster upgrade\n");
+    passed_on(0, 100, "bf.info [@2]");
+    passed_on(0, 100, "kv.txn [nil [[get @1] [get @2]] nil]");
+    passed_on(0, 100, "lock.info [@2 {after 5}]");
+    said(
+        "link 1 to 3: REPLY 7 KV_ENOLEADER this node has not heard of the new level yet\n"
+        "link 1 to 3: REPLY 8 KV_ENOLEADER this node has not heard of the cluster's feature level yet\n"
+        "link 1 to 3: REPLY 9 KV_ENOTLEADER h1:100\n");
+}
+
+static void options_that_contradict_each_other_are_refused(void **state)
+{
+    (void)state;
+    led();
+    ask("kv.get [a {fence [l 5], level stale}]");
+    ask("kv.get [a {r 2}]");
+    ask("kv.get [a {token abcdefghijklmn}]");
+    ask("kv.watch [a {pos abcdefghijklmn}]");
+    ask("kv.count [a b {level quorum}]");
+    ask("bf.info [a {level session}]");
+    ask("redis.read [x]");
+    ask("cluster.moment [0]");
+    ask("cluster.moment [2001]");
+    ask("kv.txn [nil [[get @1] [get @2]] nil {one_slot true}]");
+    ask("kv.txn [[[exists @1 = true] [lock @2 = 5]] nil nil]");
+    said(
+        "#1 BAD_REQUEST option fence needs the level linearizable\n"
+        "#2 BAD_REQUEST option r needs the level quorum\n"
+        "#3 BAD_REQUEST option token is none of this cluster's, or was changed\n"
+        "#4 BAD_REQUEST option pos is none of this cluster's, or was changed\n"
+        "#5 BAD_REQUEST kv.count is not served at level quorum; linearizable is the same promise\n"
+        "#6 BAD_REQUEST bf.info is served at the levels linearizable and stale\n"
+        "#7 BAD_REQUEST redis.read is for nodes; speak RESP to this port\n"
+        "#8 BAD_REQUEST cluster.moment: writes wait for 1 to 2000 ms\n"
+        "#9 BAD_REQUEST cluster.moment: writes wait for 1 to 2000 ms\n"
+        "#10 CROSS_SLOT kv.txn: \"k0\" (slot 8579) and \"k7\" (slot 4452); all keys must share one slot, give them the same {tag}\n"
+        "#11 BAD_REQUEST kv.txn: the lock \"k7\" must have the slot of the first compare; put it first. Nothing was changed\n");
+    ask("kv.get [@2 []]"); /* Some languages have one form for no list and no map. */
+    said("link 101 to 1: FORWARD 1 flags=0 left=4950 kv.get [k7 {}]\n");
+}
+
+static void reads_get_the_level_of_their_connection(void **state)
+{
+    (void)state;
+    led();
+    clients.is_quiet = true;
+    ask("hello [{level stale, max_age_ms 700}]");
+    ask("hello []");
+    ask("kv.get [@2]");
+    ask("kv.get [@2 {max_age_ms 9}]");
+    ask("kv.get [@2 {level linearizable}]");
+    ask("kv.get [@2 {fence [@2 5]}]");
+    ask("kv.put [@2 v]");
+    ask("bf.info [@2]");
+    said(
+        "link 101 to 1: FORWARD 1 flags=0 left=4950 kv.get [k7 {level stale, max_age_ms 700}]\n"
+        "link 101 to 1: FORWARD 2 flags=0 left=4950 kv.get [k7 {level stale, max_age_ms 9}]\n"
+        "link 101 to 1: FORWARD 3 flags=0 left=4950 kv.get [k7 {level linearizable}]\n"
+        "link 101 to 1: FORWARD 4 flags=0 left=4950 kv.get [k7 {fence [k7 5]}]\n"
+        "link 101 to 1: FORWARD 5 flags=0 left=4950 kv.put [k7 v]\n"
+        "link 101 to 1: FORWARD 6 flags=0 left=4950 bf.info [k7]\n");
+    ask("hello [{level quorum, r 2}]");
+    ask("kv.get [@2]");
+    ask("kv.get [@2 {r 1}]");
+    ask("kv.count [a b]");
+    said("link 101 to 1: ASK 1 r2 k7 goal=0\n"
+         "link 1 to 3: ASK 1 r2 k7 goal=0\n"
+         "link 101 to 1: ASK 2 r2 k7 goal=0\n"
+         "link 101 to 1: FORWARD 7 flags=8001 left=4950 kv.count [a b]\n"
+         "link 101 to 1: FORWARD 8 flags=8002 left=4950 kv.count [a b]\n");
+}
+
+/* ---- what the node knows ---- */
+
+static void the_status_is_what_this_node_knows(void **state)
+{
+    struct peer_news_group g = {.group = 2,
+                                .flags = PEER_NEWS_COPYING,
+                                .bytes = 900,
+                                .copied = 300,
+                                .age_ms = 70000,
+                                .still_ms = 65000,
+                                .voters_count = 2,
+                                .voters = {1, 2}};
+
+    (void)state;
+    lone.map.groups[1].w = 2;
+    lone.config.election_timeout_ms = 50000;
+    lone.map.groups_count = 2;
+    led();
+    pass(NEWS_FRESH_MS - 1);
+    peer_news_encode(&lone.body, &(struct peer_news){
+                                     .epoch = EPOCH, .groups_count = 1, .groups = &g});
+    frame(101, PEER_NEWS, 0);
+    pass(1);
+    ask("cluster.status []");
+    said(
+        "#1 {at [0 0 0 2 linearizable 0], node 2, cluster 00000000000000c1, epoch 20, level 9, level_max 9, differing 0, moving 0, joining [], leaving [], away [], readers [], silent [3], silent_s [3], heal_ms 0, nodes [{id 1, host h1, client 100, peer 101, http 107, zone } {id 2, host h2, client 200, peer 201, http 205, zone } {id 3, host h3, client 300, peer 301, http 307, zone }], groups [{id 1, leader 1, term 0, commit 0, applied 0, w 2, voters [1 2 3]} {id 2, leader 1, term 0, commit 0, applied 0, w 2, voters [1 3]}]}\n");
+    ask("cluster.moves []");
+    ask("cluster.map []");
+    said(
+        "#2 {at [0 0 0 2 linearizable 0], moves [{group 2, from [2], to [3], bytes 900, copied 300, age_ms 70000, still_ms 65000, state stuck, why node 3 is down. Start it}]}\n"
+        "#3 {at [0 0 0 2 linearizable 0], node 2, v 1, cluster 00000000000000c1, epoch 20, vnodes 8, nodes [{id 1, host h1, client 100, peer 101, http 107, zone } {id 2, host h2, client 200, peer 201, http 205, zone } {id 3, host h3, client 300, peer 301, http 307, zone }], groups [{id 1, w 0, replicas [[1 1] [2 2] [3 3]]} {id 2, w 2, replicas [[1 1] [3 3]]}], leaders [1 1]}\n");
+    ask("session.open []");
+    ask("session.keepalive [5]");
+    ask("session.close [5]");
+    said(
+        "#4 {at [0 0 0 2 linearizable 0], session 1000004, ttl_ms 300000, time 1700000104000}\n"
+        "#5 {at [0 0 0 2 linearizable 0], ttl_ms 300000, time 1700000104000}\n"
+        "#6 {at [0 0 0 2 linearizable 0], closed true}\n");
+}
+
+static void voters_are_told_as_nodes_in_their_order(void **state)
+{
+    struct peer_news_group g = {.w = 3, .voters_count = 4, .voters = {2, 3, 9, 21}};
+    struct rpc_group_status s;
+    struct group *meta;
+
+    (void)state;
+    lone.map.nodes[0].meta = lone.map.groups[0].replicas[0].replica =
+        lone.map.groups[1].replicas[0].replica = 21;
+    led();
+    meta = self->groups[NODE_META_GROUP];
+    self->groups[NODE_META_GROUP] = NULL; /* As at a node that has no place there. */
+    for (; g.w <= 4; g.w++) {
+        peer_news_encode(
+            &lone.body,
+            &(struct peer_news){.epoch = EPOCH, .groups_count = 1, .groups = &g});
+        frame_comes(101, PEER_NEWS, 0);
+        node_group_status(self, NODE_META_GROUP, &s);
+        say("w=%u", s.w);
+        say_list("voters", s.voters, s.voters_count);
+        say("\n");
+    }
+    self->groups[NODE_META_GROUP] = meta;
+    turn();
+    said("w=3 voters=[1 2 3]\n"
+         "w=4 voters=[1 2 3]\n");
+}
+
+/* ---- quorum reads ---- */
+
+/* A replica of group 2 answers; value NULL: it has no state to show. */
+static void tells(uint32_t node, uint64_t id, raft_index applied, raft_index pending,
+                  const char *value)
+{
+    struct peer_quorum_answer a = {.id = id,
+                                   .group = 2,
+                                   .replica = node,
+                                   .ok = value != NULL,
+                                   .applied = applied,
+                                   .pending = pending,
+                                   .term = 7,
+                                   .rev = applied + 1000,
+                                   .is_committed = true,
+                                   .config = {.voters_count = 2, .voters = {1, 3}},
+                                   .found = value != NULL,
+                                   .value = kv_bytes_str(value != NULL ? value : ""),
+                                   .key_rev = applied + 900};
+
+    a.before = a.config;
+    peer_quorum_answer_encode(&lone.body, &a);
+    frame(node == 1 ? 101 : 1, PEER_QUORUM_ANSWER, 0);
+}
+
+static void a_quorum_read_asks_few_and_then_all(void **state)
+{
+    (void)state;
+    serving();
+    ask("kv.get [@2 {level quorum, deadline_ms 100}]");
+    later(100);
+    said(
+        "link 1 to 3: ASK 1 r2 k7 goal=0\n"
+        "15 ms, link 101 to 1: ASK 1 r2 k7 goal=0\n"
+        "15 ms, link 1 to 3: ASK 1 r2 k7 goal=0\n"
+        "65 ms, link 101 to 1: ASK 1 r2 k7 goal=0\n"
+        "65 ms, link 1 to 3: ASK 1 r2 k7 goal=0\n"
+        "100 ms, #1 TIMEOUT group 2: 0 of 2 replicas answered before the deadline, which is not enough; are most of its nodes up? see kvctl status\n");
+    ask("kv.get [@2 {level quorum}]");
+    tells(1, 2, 40, 0, "v");
+    said("link 101 to 1: ASK 2 r2 k7 goal=0\n"
+         "#2 {at [2 1040 7 1 quorum 0], found true, rev 940, value v}\n");
+    ask("kv.get [@2 {level quorum, r 2}]");
+    tells(1, 3, 41, 0, "newer");
+    tells(3, 3, 40, 0, "older");
+    ask("kv.get [@2 {level quorum, r 3}]");
+    tells(1, 4, 41, 0, "v");
+    said("link 101 to 1: ASK 3 r2 k7 goal=0\n"
+         "link 1 to 3: ASK 3 r2 k7 goal=0\n"
+         "#3 {at [2 1041 7 1 quorum 0], found true, rev 941, value newer}\n"
+         "link 101 to 1: ASK 4 r2 k7 goal=0\n"
+         "link 1 to 3: ASK 4 r2 k7 goal=0\n"
+         "#4 BAD_QUORUM group 2: r is 3; it can be 1 to 2, so that W and R overlap\n");
+    pass(PEERS_QUIET_MS_MAX);
+    state_comes(101, 2, 0, 0);
+    from_now();
+    ask("kv.get [@2 {level quorum}]"); /* Who is heard comes first. */
+    ask("kv.get [@2 {level quorum}]");
+    said("link 101 to 1: ASK 5 r2 k7 goal=0\n"
+         "link 101 to 1: ASK 6 r2 k7 goal=0\n");
+}
+
+static void a_quorum_read_waits_for_a_pending_write(void **state)
+{
+    (void)state;
+    serving();
+    ask("kv.get [@2 {level quorum, deadline_ms 120}]");
+    later(5);
+    tells(3, 1, 40, 42, "old");
+    later(115);
+    said(
+        "link 1 to 3: ASK 1 r2 k7 goal=0\n"
+        "link 101 to 1: ASK 1 r2 k7 goal=42\n"
+        "link 1 to 3: ASK 1 r2 k7 goal=42\n"
+        "55 ms, link 101 to 1: ASK 1 r2 k7 goal=42\n"
+        "55 ms, link 1 to 3: ASK 1 r2 k7 goal=42\n"
+        "105 ms, link 101 to 1: ASK 1 r2 k7 goal=42\n"
+        "105 ms, link 1 to 3: ASK 1 r2 k7 goal=42\n"
+        "120 ms, #1 TIMEOUT group 2: a write of the key was not decided before the deadline; 1 of 2 replicas answered, has the group a leader?\n");
+    ask("kv.get [@2 {level quorum}]");
+    tells(1, 2, 40, 42, "old");
+    tells(1, 2, 41, 45, "longer");
+    tells(1, 2, 42, 45, "new");
+    said("link 101 to 1: ASK 2 r2 k7 goal=0\n"
+         "link 101 to 1: ASK 2 r2 k7 goal=42\n"
+         "link 1 to 3: ASK 2 r2 k7 goal=42\n"
+         "#2 {at [2 1042 7 1 quorum 0], found true, rev 942, value new}\n");
+}
+
+static void quorum_ask_comes(uint64_t id, group_id group, raft_index goal)
+{
+    peer_quorum_ask_encode(
+        &lone.body,
+        &(struct peer_quorum_ask){id, group, kv_bytes_str(key_of(group)), goal});
+    frame(1, PEER_QUORUM_ASK, 0);
+}
+
+static void a_replica_answers_when_it_has_the_goal_or_after_a_while(void **state)
+{
+    raft_index applied;
+
+    (void)state;
+    serving();
+    applied = group_state_meta(node_group(self, FAR))->applied.pos.index;
+    quorum_ask_comes(1, FAR, applied);
+    quorum_ask_comes(2, 2, 0);
+    quorum_ask_comes(3, FAR, applied + 1);
+    quorum_ask_comes(4, FAR, applied + 90);
+    said("link 1 to 3: ANSWER 1 r70 replica=2 ok=1 found=0\n"
+         "link 1 to 3: ANSWER 2 r2 replica=2 ok=0 found=0\n");
+    clients.is_quiet = true;
+    ask("kv.put [@70 v]");
+    later(QUORUM_AGAIN_MS);
+    said("link 1 to 3: ANSWER 3 r70 replica=2 ok=1 found=1\n"
+         "50 ms, link 1 to 3: ANSWER 4 r70 replica=2 ok=1 found=1\n");
+    for (uint64_t i = 0; i <= QUORUM_PARKED_MAX; i++) {
+        quorum_ask_comes(10 + i, FAR, applied + 90);
+    }
+    said("link 1 to 3: ANSWER 1034 r70 replica=2 ok=1 found=1\n");
+}
+
+static void only_so_many_quorum_reads_are_under_way(void **state)
+{
+    serving();
+    lone.shown = 0;
+    for (uint32_t i = 0; i < QUORUMS_MAX; i++) {
+        uint64_t conn = 2 + i % (CLIENTS - 2);
+
+        (void)state;
+        assert_true(i >= CLIENTS - 2 || node_conn_open(self, conn, NULL));
+        ask_on(conn, "kv.get [@2 {level quorum}]");
+    }
+    ask("kv.get [@2 {level quorum}]");
+    said("#4097 BUSY 81 ms: too many quorum reads are under way; try again\n");
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        STORY(the_leader_gets_a_little_less_time),
+        STORY(tries_come_later_each_time),
+        STORY(what_never_left_is_sent_again),
+        STORY(what_went_to_a_node_that_is_removed_is_unknown),
+        STORY(a_full_link_is_tried_again),
+        STORY(an_acquire_that_may_be_held_is_never_called_undone),
+        STORY(a_read_of_any_replica_tries_them_in_turn),
+        STORY(older_nodes_are_not_asked_for_a_trace),
+        STORY(who_wants_no_forwarding_is_told_where_to_go),
+        STORY(without_a_map_each_says_what_it_waits_for),
+        STORY(a_closed_cluster_serves_its_restore_only),
+        STORY(only_so_many_wait_for_a_leader),
+        STORY(what_a_lower_level_lacks_is_named),
+        STORY(options_that_contradict_each_other_are_refused),
+        STORY(reads_get_the_level_of_their_connection),
+        STORY(the_status_is_what_this_node_knows),
+        STORY(voters_are_told_as_nodes_in_their_order),
+        STORY(a_quorum_read_asks_few_and_then_all),
+        STORY(a_quorum_read_waits_for_a_pending_write),
+        STORY(a_replica_answers_when_it_has_the_goal_or_after_a_while),
+        STORY(only_so_many_quorum_reads_are_under_way),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/router_steps", tests, NULL, NULL);
+}
