@@ -14,7 +14,8 @@
 struct quorum_target {
     raft_id replica;
     uint32_t node;
-    bool is_asked; /* Since the last answer. */
+    bool is_asked;  /* Since the last answer. */
+    bool was_asked; /* Ever. */
     bool has_answered;
     struct quorum_answer answer;
     uint64_t rev, term;
@@ -271,6 +272,7 @@ static void target_ask(struct node *n, struct quorum *q, struct quorum_target *t
     struct group *g = node_group(n, ask.group);
 
     t->is_asked = true;
+    t->was_asked = true;
     if (t->node != n->config.id) {
         peers_quorum_ask(n, t->node, &ask);
     } else if (g != NULL) {
@@ -278,11 +280,11 @@ static void target_ask(struct node *n, struct quorum *q, struct quorum_target *t
     }
 }
 
-/* Asks up to `count` that were not asked and have not answered, in their order. */
+/* Asks up to `count` that were not asked yet, in their order. */
 static void ask_some(struct node *n, struct quorum *q, uint32_t count)
 {
     for (uint32_t i = 0; i < q->targets_count && count > 0; i++) {
-        if (!q->targets[i].is_asked && !q->targets[i].has_answered) {
+        if (!q->targets[i].was_asked) {
             target_ask(n, q, &q->targets[i]);
             count--;
         }

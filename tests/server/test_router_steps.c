@@ -616,6 +616,24 @@ static void only_so_many_quorum_reads_are_under_way(void **state)
     said("#4097 BUSY 81 ms: too many quorum reads are under way; try again\n");
 }
 
+static void a_replica_without_a_state_is_not_asked_again_at_once(void **state)
+{
+    (void)state;
+    serving();
+    ask("kv.get [@2 {level quorum}]");
+    said("link 1 to 3: ASK 1 r2 k7 goal=0\n");
+    tells(3, 1, 0, 0, NULL);
+    said("link 101 to 1: ASK 1 r2 k7 goal=0\n");
+    tells(1, 1, 0, 0, NULL);
+    later(QUORUM_HEDGE_MS - 1);
+    said("");
+    later(1);
+    tells(1, 1, 40, 0, "v");
+    said("15 ms, link 101 to 1: ASK 1 r2 k7 goal=0\n"
+         "15 ms, link 1 to 3: ASK 1 r2 k7 goal=0\n"
+         "#1 {at [2 1040 7 1 quorum 0], found true, rev 940, value v}\n");
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -640,6 +658,7 @@ int main(int argc, char **argv)
         STORY(a_quorum_read_waits_for_a_pending_write),
         STORY(a_replica_answers_when_it_has_the_goal_or_after_a_while),
         STORY(only_so_many_quorum_reads_are_under_way),
+        STORY(a_replica_without_a_state_is_not_asked_again_at_once),
     };
 
     if (argc > 1) {
