@@ -423,7 +423,7 @@ static inline void frame_put(struct buf *b, struct peer_head head)
     buf_reset(&lone.body);
 }
 
-/* A frame with lone.body comes from whoever said HELLO on the link; the turn goes on. */
+/* A frame with lone.body comes from who said HELLO there; the turn goes on. */
 static inline void frame_comes(uint64_t link, enum peer_kind kind, uint16_t flags)
 {
     struct peer_head head = lone.heads[link];

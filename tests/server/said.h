@@ -1,7 +1,7 @@
 /* tests/server/said.h - all that the code under test did, as lines to compare whole.
  *
- * Stand-ins say() what they are asked for. said() demands that exactly this has happened
- * since it was called last, so what should not happen is tested with the rest.
+ * Stand-ins say() what they are asked for. said() demands that exactly this has
+ * happened since it was called last, so what should not happen is tested too.
  *
  * Threads:  one.
  */

@@ -1,4 +1,4 @@
-/* tests/server/scene.h - the decisions of server/cluster/, in a cluster that is made up.
+/* tests/server/scene.h - the decisions of server/cluster/, in a made-up cluster.
  *
  * Defines what groups, peers and the disk are to those files, so that none of the real
  * ones is linked: a test sets how they are, and hears (said.h) what they are asked to

@@ -106,17 +106,26 @@ static void each_change_names_the_level_that_it_needs(void **state)
     self->map.level = LEVEL_NOTES - 1;
     ask(NOTE, .value = "drill");
     ask(CLOSE, .token = 5);
-    said(
-        "KV_EBADREQUEST the cluster is at level 1, and nodes are replaced from 2 on. First: kvctl cluster upgrade\n"
-        "KV_EBADREQUEST the cluster is at level 2, and nodes are replaced from 3 on. First: kvctl cluster upgrade\n"
-        "KV_EBADREQUEST the cluster is at level 2, and nodes are replaced from 3 on. First: kvctl cluster upgrade\n"
-        "KV_EBADREQUEST the cluster is at level 2, and nodes come and go from 3 on. First: kvctl cluster upgrade\n"
-        "KV_EBADREQUEST the cluster is at level 2, and nodes come and go from 3 on. First: kvctl cluster upgrade\n"
-        "KV_EBADREQUEST the cluster is at level 2, and the number of replicas changes from 3 on. First: kvctl cluster upgrade\n"
-        "KV_EBADREQUEST the cluster is at level 2, and it heals from 3 on. First: kvctl cluster upgrade\n"
-        "KV_EBADREQUEST the cluster is at level 2, and moves are called off from 3 on. First: kvctl cluster upgrade\n"
-        "KV_EBADREQUEST the cluster is at level 6, and backups are noted from 7 on. First: kvctl cluster upgrade\n"
-        "KV_EBADREQUEST the cluster is at level 6, and a backup is restored from 7 on. First: kvctl cluster upgrade\n");
+    said("KV_EBADREQUEST the cluster is at level 1, and nodes are replaced from 2 "
+         "on. First: kvctl cluster upgrade\n"
+         "KV_EBADREQUEST the cluster is at level 2, and nodes are replaced from 3 "
+         "on. First: kvctl cluster upgrade\n"
+         "KV_EBADREQUEST the cluster is at level 2, and nodes are replaced from 3 "
+         "on. First: kvctl cluster upgrade\n"
+         "KV_EBADREQUEST the cluster is at level 2, and nodes come and go from 3 "
+         "on. First: kvctl cluster upgrade\n"
+         "KV_EBADREQUEST the cluster is at level 2, and nodes come and go from 3 "
+         "on. First: kvctl cluster upgrade\n"
+         "KV_EBADREQUEST the cluster is at level 2, and the number of replicas "
+         "changes from 3 on. First: kvctl cluster upgrade\n"
+         "KV_EBADREQUEST the cluster is at level 2, and it heals from 3 on. First: "
+         "kvctl cluster upgrade\n"
+         "KV_EBADREQUEST the cluster is at level 2, and moves are called off from 3 "
+         "on. First: kvctl cluster upgrade\n"
+         "KV_EBADREQUEST the cluster is at level 6, and backups are noted from 7 "
+         "on. First: kvctl cluster upgrade\n"
+         "KV_EBADREQUEST the cluster is at level 6, and a backup is restored from 7 "
+         "on. First: kvctl cluster upgrade\n");
 }
 
 static void an_upgrade_goes_as_far_as_all_nodes_can(void **state)
@@ -137,12 +146,13 @@ static void an_upgrade_goes_as_far_as_all_nodes_can(void **state)
          "map 21 level=5\n");
     scene.peers[3].hello.level_max = 4;
     ask(UPGRADE, .node = 0);
-    said(
-        "KV_EBADREQUEST node 3 runs an older kvd (level 4). Restart it with the new kvd, then again; if it is dead: --without 3\n");
+    said("KV_EBADREQUEST node 3 runs an older kvd (level 4). Restart it with the "
+         "new kvd, then again; if it is dead: --without 3\n");
     is_down(3, 0);
     ask(UPGRADE, .node = 0);
-    said(
-        "KV_EBADREQUEST node 3 is down, so nobody knows what it can read. Start it with this kvd; if its disk is lost, with an empty one; or: kvctl cluster upgrade --without 3\n");
+    said("KV_EBADREQUEST node 3 is down, so nobody knows what it can read. Start it "
+         "with this kvd; if its disk is lost, with an empty one; or: kvctl cluster "
+         "upgrade --without 3\n");
     ask(UPGRADE, .node = 3);
     said("epoch 21 level 5: the cluster is at level 5\n"
          "map 21 level=5\n");
@@ -159,41 +169,42 @@ static void the_number_of_replicas_is_set_with_its_w(void **state)
     ask(SET_REPLICAS, .count = 4, .w = 2);
     ask(SET_REPLICAS, .count = 3, .w = 4);
     ask(SET_REPLICAS, .count = 3, .w = 1);
-    said(
-        "KV_EBADREQUEST a group can have 1 to 7 replicas, not 0\n"
-        "KV_EBADREQUEST a group can have 1 to 7 replicas, not 8\n"
-        "KV_EBADREQUEST 7 replicas need 7 nodes, and there are 4. First: kvctl node add\n"
-        "KV_EBADREQUEST 5 replicas need 5 nodes, and there are 4. First: kvctl node add\n"
-        "KV_EBADREQUEST W cannot be 2 of 4. Say: --w majority | 3 | 4\n"
-        "KV_EBADREQUEST W cannot be 4 of 3. Say: --w majority | 2 | 3\n"
-        "KV_EBADREQUEST W cannot be 1 of 3. Say: --w majority | 2 | 3\n");
+    said("KV_EBADREQUEST a group can have 1 to 7 replicas, not 0\n"
+         "KV_EBADREQUEST a group can have 1 to 7 replicas, not 8\n"
+         "KV_EBADREQUEST 7 replicas need 7 nodes, and there are 4. First: kvctl "
+         "node add\n"
+         "KV_EBADREQUEST 5 replicas need 5 nodes, and there are 4. First: kvctl "
+         "node add\n"
+         "KV_EBADREQUEST W cannot be 2 of 4. Say: --w majority | 3 | 4\n"
+         "KV_EBADREQUEST W cannot be 4 of 3. Say: --w majority | 2 | 3\n"
+         "KV_EBADREQUEST W cannot be 1 of 3. Say: --w majority | 2 | 3\n");
     ask(SET_REPLICAS, .count = 3);
     ask(SET_REPLICAS, .count = 3, .w = 2);
-    said(
-        "at once, epoch 20 level 9: each group has 3 replicas already, or gets them\n"
-        "at once, epoch 20 level 9: each group has 3 replicas already, or gets them. To change W: kvctl cluster set-w\n");
+    said("at once, epoch 20 level 9: each group has 3 replicas already, or gets them\n"
+         "at once, epoch 20 level 9: each group has 3 replicas already, or gets "
+         "them. To change W: kvctl cluster set-w\n");
     ask(SET_REPLICAS, .count = 4, .w = 4);
-    said(
-        "epoch 21 level 9 replicas=4 bytes=532000000: each group gets 4 replicas; 4 (532 MB) are made anew. Look: kvctl moves\n"
-        "map 21 copies=4 w=4 r1=1234 r2=2341 r3=3412 r70=4123\n");
+    said("epoch 21 level 9 replicas=4 bytes=532000000: each group gets 4 replicas; "
+         "4 (532 MB) are made anew. Look: kvctl moves\n"
+         "map 21 copies=4 w=4 r1=1234 r2=2341 r3=3412 r70=4123\n");
     ask(SET_REPLICAS, .count = 4, .w = 3);
-    said(
-        "epoch 21 level 9 replicas=4 bytes=532000000: each group gets 4 replicas; 4 (532 MB) are made anew. Look: kvctl moves\n"
-        "map 21 copies=4 r1=1234 r2=2341 r3=3412 r70=4123\n");
+    said("epoch 21 level 9 replicas=4 bytes=532000000: each group gets 4 replicas; "
+         "4 (532 MB) are made anew. Look: kvctl moves\n"
+         "map 21 copies=4 r1=1234 r2=2341 r3=3412 r70=4123\n");
     ask(SET_REPLICAS, .count = 4, .dry_run = true);
-    said(
-        "at once, epoch 21 level 9 replicas=4 bytes=532000000: each group would get 4 replicas; 4 (532 MB) would be made anew. Look: kvctl moves\n");
+    said("at once, epoch 21 level 9 replicas=4 bytes=532000000: each group would "
+         "get 4 replicas; 4 (532 MB) would be made anew. Look: kvctl moves\n");
     is_down(3, 0); /* Its replicas go first. */
     ask(SET_REPLICAS, .count = 2);
-    said(
-        "epoch 21 level 9: each group gets 2 replicas; 0 (0 B) are made anew. Look: kvctl moves\n"
-        "map 21 copies=2 r1=12 r2=24 r3=41 r70=41\n");
+    said("epoch 21 level 9: each group gets 2 replicas; 0 (0 B) are made anew. "
+         "Look: kvctl moves\n"
+         "map 21 copies=2 r1=12 r2=24 r3=41 r70=41\n");
     is_up(3);
     wants(FAR, "41"); /* A move was called off. */
     ask(SET_REPLICAS, .count = 3);
-    said(
-        "epoch 21 level 9 replicas=1 bytes=490000000: each group gets 3 replicas; 1 (490 MB) are made anew. Look: kvctl moves\n"
-        "map 21 r70=412\n");
+    said("epoch 21 level 9 replicas=1 bytes=490000000: each group gets 3 replicas; "
+         "1 (490 MB) are made anew. Look: kvctl moves\n"
+         "map 21 r70=412\n");
 }
 
 static void groups_with_a_w_by_hand_are_named(void **state)
@@ -223,13 +234,13 @@ static void groups_with_a_w_by_hand_are_named(void **state)
     group_is(FAR, "1234", 4);
     (void)leads(NODE_META_GROUP, "1234", "");
     ask(SET_REPLICAS, .count = 4);
-    said(
-        "KV_EBADREQUEST W is 3 of 3 in groups 2 to 4 6 70, set by hand. Say what it shall be of 4: --w majority | 3 | 4\n");
+    said("KV_EBADREQUEST W is 3 of 3 in groups 2 to 4 6 70, set by hand. Say what "
+         "it shall be of 4: --w majority | 3 | 4\n");
     group_is(2, "1234", 3);
     group_is(3, "12345", 4);
     ask(SET_REPLICAS, .count = 1);
-    said(
-        "KV_EBADREQUEST W is 4 of 5 in groups 3 4 6 70, set by hand. Say what it shall be of 1: --w majority | 1\n");
+    said("KV_EBADREQUEST W is 4 of 5 in groups 3 4 6 70, set by hand. Say what it "
+         "shall be of 1: --w majority | 1\n");
 }
 
 static void a_list_that_is_full_ends_with_dots(void **state)
@@ -257,21 +268,25 @@ static void healing_says_what_it_waits_for(void **state)
     ask(SET_HEAL, .count = 999);
     ask(SET_HEAL, .count = 0);
     ask(SET_HEAL, .count = 1000);
-    said(
-        "KV_EBADREQUEST 999 ms are too short: say 1s or more, usually 30m; or: off\n"
-        "at once, epoch 20 level 9: the replicas of a silent node are left where they are\n"
-        "epoch 21 level 9: the replicas of a node that is silent for 1 s are made elsewhere\n"
-        "map 21 heal_ms=1000\n");
+    said("KV_EBADREQUEST 999 ms are too short: say 1s or more, usually 30m; or: off\n"
+         "at once, epoch 20 level 9: the replicas of a silent node are left where "
+         "they are\n"
+         "epoch 21 level 9: the replicas of a node that is silent for 1 s are made "
+         "elsewhere\n"
+         "map 21 heal_ms=1000\n");
     self->map.heal_ms = 120000;
     ask(SET_HEAL, .count = 0, .dry_run = true);
     mapped(4)->state = MAP_AWAY;
     ask(SET_HEAL, .count = 120000);
     self->map.copies = 2;
     ask(SET_HEAL, .count = 120000, .dry_run = true);
-    said(
-        "at once, epoch 21 level 9: the replicas of a silent node would be left where they are\n"
-        "at once, epoch 20 level 9: the replicas of a node that is silent for 2 min are made elsewhere, once there is a node to spare: kvctl node add\n"
-        "at once, epoch 20 level 9: the replicas of a node that is silent for 2 min would be made elsewhere, once groups have 3 replicas: kvctl cluster set-replicas 3\n");
+    said("at once, epoch 21 level 9: the replicas of a silent node would be left "
+         "where they are\n"
+         "at once, epoch 20 level 9: the replicas of a node that is silent for 2 "
+         "min are made elsewhere, once there is a node to spare: kvctl node add\n"
+         "at once, epoch 20 level 9: the replicas of a node that is silent for 2 "
+         "min would be made elsewhere, once groups have 3 replicas: kvctl cluster "
+         "set-replicas 3\n");
 }
 
 static void a_move_is_called_off_where_it_stands(void **state)
@@ -296,16 +311,17 @@ static void a_move_is_called_off_where_it_stands(void **state)
     mapped(3)->state = MAP_HERE;
     group_is(2, "34", 0);
     ask(CANCEL, .node = 2);
-    said(
-        "epoch 21 level 9: group 2 stays on nodes 3 4. Others have 3 replicas; to go on: kvctl cluster set-replicas 3\n"
-        "map 21 r2=34\n");
+    said("epoch 21 level 9: group 2 stays on nodes 3 4. Others have 3 replicas; to "
+         "go on: kvctl cluster set-replicas 3\n"
+         "map 21 r2=34\n");
     group_is(2, "349", 0);
     ask(CANCEL, .node = 2);
     self->now_ms += NEWS_FRESH_MS;
     ask(CANCEL, .node = 3);
-    said(
-        "KV_EBADREQUEST r2 replaces a disk that is refused for good. To copy it to another node: kvctl node remove NODE\n"
-        "KV_EBADREQUEST group 3 has no leader to say who votes. Start the nodes that are down, then again\n");
+    said("KV_EBADREQUEST r2 replaces a disk that is refused for good. To copy it to "
+         "another node: kvctl node remove NODE\n"
+         "KV_EBADREQUEST group 3 has no leader to say who votes. Start the nodes "
+         "that are down, then again\n");
 }
 
 static void notes_only_go_forward(void **state)
@@ -318,14 +334,14 @@ static void notes_only_go_forward(void **state)
     ask(NOTE, .value = "drill", .token = 5001);
     ask(NOTE, .value = "backup", .token = 9000000 + 3600000);
     ask(NOTE, .value = "restore", .token = 9000000 + 3600001);
-    said(
-        "KV_EBADREQUEST there is no note \"nap\"; there are: backup, drill, restore\n"
-        "at once, epoch 20 level 9: this drill or a later one is noted\n"
-        "epoch 21 level 9: the drill is noted\n"
-        "map 21 drill=5001\n"
-        "epoch 21 level 9: the backup is noted\n"
-        "map 21 backup=12600000\n"
-        "KV_EBADREQUEST this restore lies 3600 s ahead of the clock of node 2; set the clock that is wrong\n");
+    said("KV_EBADREQUEST there is no note \"nap\"; there are: backup, drill, restore\n"
+         "at once, epoch 20 level 9: this drill or a later one is noted\n"
+         "epoch 21 level 9: the drill is noted\n"
+         "map 21 drill=5001\n"
+         "epoch 21 level 9: the backup is noted\n"
+         "map 21 backup=12600000\n"
+         "KV_EBADREQUEST this restore lies 3600 s ahead of the clock of node 2; set "
+         "the clock that is wrong\n");
     ask(CLOSE, .token = 0);
     ask(OPEN, .token = 1);
     ask(CLOSE, .token = 1);
@@ -333,15 +349,15 @@ static void notes_only_go_forward(void **state)
     ask(CLOSE, .token = 0xabc);
     ask(OPEN, .token = 0xabd);
     ask(OPEN, .token = 0xabc);
-    said(
-        "KV_EBADREQUEST a restore needs a number above 0\n"
-        "at once, epoch 20 level 9: it is open already\n"
-        "epoch 21 level 9: closed\n"
-        "map 21 closed=1\n"
-        "at once, epoch 20 level 9: it is closed already\n"
-        "KV_EBADREQUEST the restore of another backup has begun (id 0000000000000abc). Run that one again, or see: kvctl restore --abandon\n"
-        "epoch 21 level 9: open\n"
-        "map 21 closed=0\n");
+    said("KV_EBADREQUEST a restore needs a number above 0\n"
+         "at once, epoch 20 level 9: it is open already\n"
+         "epoch 21 level 9: closed\n"
+         "map 21 closed=1\n"
+         "at once, epoch 20 level 9: it is closed already\n"
+         "KV_EBADREQUEST the restore of another backup has begun (id "
+         "0000000000000abc). Run that one again, or see: kvctl restore --abandon\n"
+         "epoch 21 level 9: open\n"
+         "map 21 closed=0\n");
 }
 
 static void a_new_node_needs_an_address_of_its_own(void **state)
@@ -355,30 +371,35 @@ static void a_new_node_needs_an_address_of_its_own(void **state)
     ask(ADD, .value = "h:65535", .token = 1);
     ask(ADD, .value = "h:900", .token = 0);
     ask(ADD, .value = "h:900", .token = PEERS_SECRET_MAX + 1ULL);
-    said(
-        "KV_EBADREQUEST the node's address: nobody can connect to this host; write HOST:PORT, where clients reach it\n"
-        "KV_EBADREQUEST the node's address: nobody can connect to this host; write HOST:PORT, where clients reach it\n"
-        "KV_EBADREQUEST the node's address: its port leaves none for peers; write HOST:PORT, where clients reach it\n"
-        "KV_EBADREQUEST the secret must be from 1 to 4294967295\n"
-        "KV_EBADREQUEST the secret must be from 1 to 4294967295\n");
+    said("KV_EBADREQUEST the node's address: nobody can connect to this host; write "
+         "HOST:PORT, where clients reach it\n"
+         "KV_EBADREQUEST the node's address: nobody can connect to this host; write "
+         "HOST:PORT, where clients reach it\n"
+         "KV_EBADREQUEST the node's address: its port leaves none for peers; write "
+         "HOST:PORT, where clients reach it\n"
+         "KV_EBADREQUEST the secret must be from 1 to 4294967295\n"
+         "KV_EBADREQUEST the secret must be from 1 to 4294967295\n");
     for (size_t i = 0; i < KV_ARRAY_COUNT(taken); i++) {
         ask(ADD, .value = taken[i], .token = 1);
     }
-    said(
-        "KV_EBADREQUEST node 1 has this port, or the next one, which is for peers. Take another; see: kvctl status\n"
-        "KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. Take another; see: kvctl status\n"
-        "KV_EBADREQUEST node 4 has this port, or the next one, which is for peers. Take another; see: kvctl status\n"
-        "KV_EBADREQUEST node 4 has this port, or the next one, which is for peers. Take another; see: kvctl status\n");
+    said("KV_EBADREQUEST node 1 has this port, or the next one, which is for peers. "
+         "Take another; see: kvctl status\n"
+         "KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
+         "Take another; see: kvctl status\n"
+         "KV_EBADREQUEST node 4 has this port, or the next one, which is for peers. "
+         "Take another; see: kvctl status\n"
+         "KV_EBADREQUEST node 4 has this port, or the next one, which is for peers. "
+         "Take another; see: kvctl status\n");
     ask(ADD, .value = "other:100", .token = 1);
     said("epoch 21 level 9: 5.00000001\n"
          "map 21 next=25 last_node=5 nodes=5\n"
          "  node 5 joining other:100,101,0 zone= disk=1 replica=24 gone=0\n");
     self->map.last_node = 8;
     ask(ADD, .value = "h:65534", .token = PEERS_SECRET_MAX, .reader = true);
-    said(
-        "epoch 21 level 9: 9.ffffffff\n"
-        "map 21 next=25 last_node=9 nodes=5\n"
-        "  node 9 joining reader h:65534,65535,0 zone= disk=ffffffff replica=24 gone=0\n");
+    said("epoch 21 level 9: 9.ffffffff\n"
+         "map 21 next=25 last_node=9 nodes=5\n"
+         "  node 9 joining reader h:65534,65535,0 zone= disk=ffffffff replica=24 "
+         "gone=0\n");
     ask(ADD, .node = 24, .value = "h:900", .token = 0xbeef); /* Not its own number. */
     said("epoch 21 level 9: 24.0000beef\n"
          "map 21 next=26 last_node=24 nodes=5\n"
@@ -386,9 +407,9 @@ static void a_new_node_needs_an_address_of_its_own(void **state)
     ask(ADD, .node = 3, .value = "h:900", .token = 1);
     self->map.last_node = UINT32_MAX;
     ask(ADD, .value = "h:900", .token = 1);
-    said(
-        "KV_EBADREQUEST there is a node 3; see: kvctl status. To give it another disk: kvctl node replace 3\n"
-        "KV_EBADREQUEST there is no number above that of the last node; name one\n");
+    said("KV_EBADREQUEST there is a node 3; see: kvctl status. To give it another "
+         "disk: kvctl node replace 3\n"
+         "KV_EBADREQUEST there is no number above that of the last node; name one\n");
 }
 
 static void adding_a_node_again_tells_its_secret_again(void **state)
@@ -398,17 +419,17 @@ static void adding_a_node_again_tells_its_secret_again(void **state)
     ask(ADD, .value = "h:300", .token = 1);
     ask(ADD, .node = 3, .value = "h:300", .token = 1);
     ask(ADD, .node = 5, .value = "h:300", .token = 1);
-    said(
-        "at once, epoch 20 level 9: 3\n"
-        "at once, epoch 20 level 9: 3\n"
-        "KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. Take another; see: kvctl status\n");
+    said("at once, epoch 20 level 9: 3\n"
+         "at once, epoch 20 level 9: 3\n"
+         "KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
+         "Take another; see: kvctl status\n");
     is_down(3, 0);
     ask(ADD, .value = "h:300", .token = 1);
     mapped(3)->state = MAP_JOINING;
     ask(ADD, .value = "h:300", .token = 1);
-    said(
-        "KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. Take another; see: kvctl status\n"
-        "at once, epoch 20 level 9: 3.000000d3\n");
+    said("KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
+         "Take another; see: kvctl status\n"
+         "at once, epoch 20 level 9: 3.000000d3\n");
 }
 
 static void nodes_and_readers_are_bounded(void **state)
@@ -417,8 +438,8 @@ static void nodes_and_readers_are_bounded(void **state)
     four_groups();
     nodes_are(KV_NODES_MAX);
     ask(ADD, .value = "new:900", .token = 1);
-    said(
-        "KV_EBADREQUEST a cluster has 64 nodes at most. First: kvctl node remove NODE\n");
+    said("KV_EBADREQUEST a cluster has 64 nodes at most. First: kvctl node remove "
+         "NODE\n");
     nodes_are(KV_NODES_MAX - 1);
     mapped(5)->is_reader = mapped(6)->is_reader = mapped(KV_NODES_MAX - 1)->is_reader =
         true;
@@ -426,10 +447,10 @@ static void nodes_and_readers_are_bounded(void **state)
     mapped(1)->is_reader = true;
     ask(ADD, .value = "new:900", .token = 1, .reader = true);
     ask(ADD, .value = "new:900", .token = 1, .dry_run = true);
-    said(
-        "at once, epoch 21 level 9: 64.00000001\n"
-        "KV_EBADREQUEST a cluster has 4 readers at most. First: kvctl node remove NODE\n"
-        "at once, epoch 21 level 9: 64.00000001\n");
+    said("at once, epoch 21 level 9: 64.00000001\n"
+         "KV_EBADREQUEST a cluster has 4 readers at most. First: kvctl node remove "
+         "NODE\n"
+         "at once, epoch 21 level 9: 64.00000001\n");
 }
 
 static void a_disk_is_replaced_once_an_empty_one_waits(void **state)
@@ -446,38 +467,47 @@ static void a_disk_is_replaced_once_an_empty_one_waits(void **state)
     ask(REPLACE, .node = 4);
     scene.peers[4].blank = mapped(4)->incarnation;
     ask(REPLACE, .node = 4);
-    said(
-        "KV_EBADREQUEST there is no node 9; see: kvctl status\n"
-        "at once, epoch 20 level 9: node 4: its new disk was admitted before. Look: kvctl moves\n"
-        "KV_EBADREQUEST node 4 is up and its disk is whole (heard 0.2 s ago). To empty it first: kvctl node remove 4\n"
-        "KV_EBADREQUEST node 4 is down, and no empty disk waits in its place. Start it there with its old flags and an empty --data-dir, then again\n"
-        "at once, epoch 20 level 9: node 4: its new disk was admitted before. Look: kvctl moves\n");
+    said("KV_EBADREQUEST there is no node 9; see: kvctl status\n"
+         "at once, epoch 20 level 9: node 4: its new disk was admitted before. "
+         "Look: kvctl moves\n"
+         "KV_EBADREQUEST node 4 is up and its disk is whole (heard 0.2 s ago). To "
+         "empty it first: kvctl node remove 4\n"
+         "KV_EBADREQUEST node 4 is down, and no empty disk waits in its place. "
+         "Start it there with its old flags and an empty --data-dir, then again\n"
+         "at once, epoch 20 level 9: node 4: its new disk was admitted before. "
+         "Look: kvctl moves\n");
     scene.peers[4].blank = 0xe4;
     ask(REPLACE, .node = 4, .dry_run = true);
-    said(
-        "at once, epoch 21 level 9 replicas=4 bytes=525000000: node 4: an empty disk waits to be admitted; 4 replicas (525 MB) would be copied to it, 2 at a time, about 16 s. Look: kvctl moves\n");
+    said("at once, epoch 21 level 9 replicas=4 bytes=525000000: node 4: an empty "
+         "disk waits to be admitted; 4 replicas (525 MB) would be copied to it, 2 "
+         "at a time, about 16 s. Look: kvctl moves\n");
     ask(REPLACE, .node = 4);
-    said(
-        "epoch 21 level 9 replicas=4 bytes=525000000: node 4: new disk admitted; 4 replicas (525 MB) are copied to it, 2 at a time, about 16 s. Look: kvctl moves\n"
-        "map 21 next=25 r2=234 r3=341 r70=412\n"
-        "  node 4 here h:400,401,405 zone= disk=e4 replica=24 gone=0\n");
+    said("epoch 21 level 9 replicas=4 bytes=525000000: node 4: new disk admitted; 4 "
+         "replicas (525 MB) are copied to it, 2 at a time, about 16 s. Look: kvctl "
+         "moves\n"
+         "map 21 next=25 r2=234 r3=341 r70=412\n"
+         "  node 4 here h:400,401,405 zone= disk=e4 replica=24 gone=0\n");
     group_is(2, "234", 3);
     group_is(1, "123", 3); /* It does not need this node. */
     ask(REPLACE, .node = 4);
-    said(
-        "KV_EBADREQUEST W is 3 of 3 in group 2, so writes wait for the old disk of node 4: bring it back. If nothing will run on it again: kvctl node replace 4 --disk-is-gone\n");
+    said("KV_EBADREQUEST W is 3 of 3 in group 2, so writes wait for the old disk of "
+         "node 4: bring it back. If nothing will run on it again: kvctl node "
+         "replace 4 --disk-is-gone\n");
     ask(REPLACE, .node = 4, .disk_is_gone = true);
-    said(
-        "epoch 21 level 9 replicas=4 bytes=525000000: node 4: new disk admitted; 4 replicas (525 MB) are copied to it, 2 at a time, about 16 s. Look: kvctl moves\n"
-        "map 21 next=25 r2=234 r3=341 r70=412\n"
-        "  node 4 here h:400,401,405 zone= disk=e4 replica=24 gone=14\n");
+    said("epoch 21 level 9 replicas=4 bytes=525000000: node 4: new disk admitted; 4 "
+         "replicas (525 MB) are copied to it, 2 at a time, about 16 s. Look: kvctl "
+         "moves\n"
+         "map 21 next=25 r2=234 r3=341 r70=412\n"
+         "  node 4 here h:400,401,405 zone= disk=e4 replica=24 gone=14\n");
     mapped(4)->incarnation = REFOUND_NO_FOLDER; /* A rescue has given it up. */
     ask(REPLACE, .node = 4, .dry_run = true);
     mapped(4)->state = MAP_JOINING;
     ask(REPLACE, .node = 4);
-    said(
-        "at once, epoch 21 level 9 replicas=4 bytes=525000000: node 4: an empty disk waits to be admitted; 4 replicas (525 MB) would be copied to it, 2 at a time, about 16 s. Look: kvctl moves\n"
-        "KV_EBADREQUEST node 4 has not come yet. Start it with the line that this prints again: kvctl node replace 4 --with h:400\n");
+    said("at once, epoch 21 level 9 replicas=4 bytes=525000000: node 4: an empty "
+         "disk waits to be admitted; 4 replicas (525 MB) would be copied to it, 2 "
+         "at a time, about 16 s. Look: kvctl moves\n"
+         "KV_EBADREQUEST node 4 has not come yet. Start it with the line that this "
+         "prints again: kvctl node replace 4 --with h:400\n");
 }
 
 static void an_id_goes_to_another_machine(void **state)
@@ -488,11 +518,12 @@ static void an_id_goes_to_another_machine(void **state)
     ask(REPLACE_WITH, .node = 4, .value = "h:300", .token = 0xbeef);
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef);
     ask(REPLACE_WITH, .node = 4, .value = "new:900", .token = 0xbeef);
-    said(
-        "KV_EBADREQUEST the secret must be from 1 to 4294967295\n"
-        "KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. Take another; see: kvctl status\n"
-        "at once, epoch 20 level 9: 4\n"
-        "KV_EBADREQUEST node 4 is up and its disk is whole (heard 0.0 s ago). To empty it first: kvctl node remove 4\n");
+    said("KV_EBADREQUEST the secret must be from 1 to 4294967295\n"
+         "KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
+         "Take another; see: kvctl status\n"
+         "at once, epoch 20 level 9: 4\n"
+         "KV_EBADREQUEST node 4 is up and its disk is whole (heard 0.0 s ago). To "
+         "empty it first: kvctl node remove 4\n");
     is_down(4, 5000);
     ask(REPLACE_WITH, .node = 4, .value = "new:900", .token = 0xbeef);
     said("epoch 21 level 9 replicas=4 bytes=525000000: 4.0000beef\n"
@@ -502,11 +533,12 @@ static void an_id_goes_to_another_machine(void **state)
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef);
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef,
         .disk_is_gone = true);
-    said(
-        "KV_EBADREQUEST W is 3 of 3 in group 2, so writes wait for the old disk of node 4: bring it back. If nothing will run on it again: kvctl node replace 4 --disk-is-gone\n"
-        "epoch 21 level 9 replicas=4 bytes=525000000: 4.0000beef\n"
-        "map 21 next=25 r2=234 r3=341 r70=412\n"
-        "  node 4 joining h:400,401,0 zone= disk=beef replica=24 gone=14\n");
+    said("KV_EBADREQUEST W is 3 of 3 in group 2, so writes wait for the old disk of "
+         "node 4: bring it back. If nothing will run on it again: kvctl node "
+         "replace 4 --disk-is-gone\n"
+         "epoch 21 level 9 replicas=4 bytes=525000000: 4.0000beef\n"
+         "map 21 next=25 r2=234 r3=341 r70=412\n"
+         "  node 4 joining h:400,401,0 zone= disk=beef replica=24 gone=14\n");
     mapped(4)->incarnation = REFOUND_NO_FOLDER;
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef, .dry_run = true);
     mapped(4)->state = MAP_LEAVING;
@@ -524,21 +556,21 @@ static void groups_without_a_majority_say_who_is_missed(void **state)
     is_down(1, 0);
     scene.peers[4].blank = 0xe4;
     ask(REPLACE, .node = 4);
-    said(
-        "KV_EBADREQUEST groups 3 70 have 1 of 3 voters. Start 1 or 4 with its old disk; if both are lost: kvctl rescue\n");
+    said("KV_EBADREQUEST groups 3 70 have 1 of 3 voters. Start 1 or 4 with its old "
+         "disk; if both are lost: kvctl rescue\n");
     group_is(3, "234", 0);
     ask(REPLACE, .node = 4);
-    said(
-        "KV_EBADREQUEST group 70 has 1 of 3 voters. Start 1 or 4 with its old disk; if both are lost: kvctl rescue\n");
+    said("KV_EBADREQUEST group 70 has 1 of 3 voters. Start 1 or 4 with its old "
+         "disk; if both are lost: kvctl rescue\n");
     wants(FAR, "423"); /* Node 3 was to take over. */
     ask(REPLACE, .node = 4);
-    said(
-        "KV_EBADREQUEST group 70 has 1 of 3 voters: 3 is not copied yet. Start 1 or 4 with its old disk; if both are lost: kvctl rescue\n");
+    said("KV_EBADREQUEST group 70 has 1 of 3 voters: 3 is not copied yet. Start 1 "
+         "or 4 with its old disk; if both are lost: kvctl rescue\n");
     is_down(3, 0);
     (void)leads(NODE_META_GROUP, "1234", "");
     ask(REPLACE, .node = 4);
-    said(
-        "KV_EBADREQUEST meta and groups 2 3 70 have 1 of 4 voters. Start 1 or 3 or 4 with its old disk; if all are lost: kvctl rescue\n");
+    said("KV_EBADREQUEST meta and groups 2 3 70 have 1 of 4 voters. Start 1 or 3 or "
+         "4 with its old disk; if all are lost: kvctl rescue\n");
 }
 
 static void is_hopeless(bool wanted)
@@ -559,18 +591,18 @@ static void a_change_is_hopeless_when_meta_has_no_majority(void **state)
     is_hopeless(false);
     is_down(1, NEWS_FRESH_MS);
     is_hopeless(true);
-    said(
-        "KV_ENOLEADER meta and group 1 have 1 of 3 voters: 4 is not copied yet. Start 1 or 3 with its old disk; if both are lost: kvctl rescue\n");
+    said("KV_ENOLEADER meta and group 1 have 1 of 3 voters: 4 is not copied yet. "
+         "Start 1 or 3 with its old disk; if both are lost: kvctl rescue\n");
     is_up(3);
     is_up(4);
     (void)holds(NODE_META_GROUP, "129");
     is_hopeless(true);
-    said(
-        "KV_ENOLEADER meta has 1 of 3 voters: 4 is not copied yet. Start 1 with its old disk; if it is lost: kvctl rescue\n");
+    said("KV_ENOLEADER meta has 1 of 3 voters: 4 is not copied yet. Start 1 with "
+         "its old disk; if it is lost: kvctl rescue\n");
     (void)holds(NODE_META_GROUP, "289");
     is_hopeless(true);
-    said(
-        "KV_ENOLEADER meta has 1 of 3 voters, and the disks of the others were replaced: kvctl rescue\n");
+    said("KV_ENOLEADER meta has 1 of 3 voters, and the disks of the others were "
+         "replaced: kvctl rescue\n");
 }
 
 static void those_that_are_removed_are_read_strictly(void **state)
@@ -596,11 +628,11 @@ static void those_that_are_removed_are_read_strictly(void **state)
     ask(REMOVE, .node = 20, .others = "9,21,10,11,12,13,14,15,16,17,18,19,5,6,7,8");
     mapped(4)->state = MAP_LEAVING;
     ask(REMOVE, .node = 4, .others = "9");
-    said(
-        "at once, epoch 20 level 9: node 40: not in the cluster any more\n"
-        "at once, epoch 20 level 9: nodes 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20: not in the cluster any more\n"
-        "KV_EBADREQUEST 16 nodes at most are removed at a time\n"
-        "at once, epoch 20 level 9: nodes 4 9: leaving already. Look: kvctl moves\n");
+    said("at once, epoch 20 level 9: node 40: not in the cluster any more\n"
+         "at once, epoch 20 level 9: nodes 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 "
+         "20: not in the cluster any more\n"
+         "KV_EBADREQUEST 16 nodes at most are removed at a time\n"
+         "at once, epoch 20 level 9: nodes 4 9: leaving already. Look: kvctl moves\n");
 }
 
 static void nodes_are_removed_if_others_can_take_all(void **state)
@@ -613,33 +645,42 @@ static void nodes_are_removed_if_others_can_take_all(void **state)
     ask(REMOVE, .node = 4);
     self->map.copies = 3;
     ask(REMOVE, .node = 4, .disk_is_gone = true);
-    said(
-        "KV_EBADREQUEST without nodes 1 2 3 4 nobody is left; to end the cluster, stop it\n"
-        "KV_EBADREQUEST 4 nodes for 3 replicas: nobody can take those of nodes 3 4. Add one: kvctl node add   or keep fewer: kvctl cluster set-replicas 1\n"
-        "KV_EBADREQUEST 4 nodes for 4 replicas: nobody can take those of node 4. Add one: kvctl node add   or keep fewer: kvctl cluster set-replicas 3\n"
-        "KV_EBADREQUEST node 4 is up and its disk is whole (heard 0.0 s ago). To empty it first: kvctl node remove 4\n");
+    said("KV_EBADREQUEST without nodes 1 2 3 4 nobody is left; to end the cluster, "
+         "stop it\n"
+         "KV_EBADREQUEST 4 nodes for 3 replicas: nobody can take those of nodes 3 "
+         "4. Add one: kvctl node add   or keep fewer: kvctl cluster set-replicas 1\n"
+         "KV_EBADREQUEST 4 nodes for 4 replicas: nobody can take those of node 4. "
+         "Add one: kvctl node add   or keep fewer: kvctl cluster set-replicas 3\n"
+         "KV_EBADREQUEST node 4 is up and its disk is whole (heard 0.0 s ago). To "
+         "empty it first: kvctl node remove 4\n");
     ask(REMOVE, .node = 4);
-    said(
-        "epoch 21 level 9 replicas=3 bytes=525000000: moves 3 of 12 replicas (25 %, 525 MB) to nodes 1 2 3, hands 1 leader over; then node 4 may be stopped\n"
-        "map 21 r2=231 r3=312 r70=123\n"
-        "  node 4 leaving h:400,401,405 zone= disk=d4 replica=14 gone=0\n");
+    said("epoch 21 level 9 replicas=3 bytes=525000000: moves 3 of 12 replicas (25 "
+         "%, 525 MB) to nodes 1 2 3, hands 1 leader over; then node 4 may be "
+         "stopped\n"
+         "map 21 r2=231 r3=312 r70=123\n"
+         "  node 4 leaving h:400,401,405 zone= disk=d4 replica=14 gone=0\n");
     is_down(1, 0);
     group_is(1, "123", 3);
     ask(REMOVE, .node = 1);
     ask(REMOVE, .node = 1, .disk_is_gone = true);
-    said(
-        "KV_EBADREQUEST W is 3 of 3 in group 1, so writes wait for the old disk of node 1: bring it back. If nothing will run on it again: kvctl node remove 1 --disk-is-gone\n"
-        "epoch 21 level 9 replicas=3 bytes=518000000: moves 3 of 12 replicas (25 %, 518 MB) to nodes 2 3 4, hands 1 leader over; then node 1 may be stopped\n"
-        "map 21 next=25 r1=234 r3=342 r70=423\n"
-        "  node 1 leaving h:100,101,105 zone= disk=ffffffffffffffff replica=24 gone=11\n");
+    said("KV_EBADREQUEST W is 3 of 3 in group 1, so writes wait for the old disk of "
+         "node 1: bring it back. If nothing will run on it again: kvctl node remove "
+         "1 --disk-is-gone\n"
+         "epoch 21 level 9 replicas=3 bytes=518000000: moves 3 of 12 replicas (25 "
+         "%, 518 MB) to nodes 2 3 4, hands 1 leader over; then node 1 may be "
+         "stopped\n"
+         "map 21 next=25 r1=234 r3=342 r70=423\n"
+         "  node 1 leaving h:100,101,105 zone= disk=ffffffffffffffff replica=24 "
+         "gone=11\n");
     is_up(1);
     nodes_are(5);
     ask(REMOVE, .node = 4, .others = "3");
-    said(
-        "epoch 21 level 9 replicas=6 bytes=567000000: moves 6 of 12 replicas (50 %, 567 MB) to nodes 1 2 5, hands 2 leaders over; then nodes 3 4 may be stopped\n"
-        "map 21 r1=521 r2=251 r3=152 r70=125\n"
-        "  node 3 leaving h:300,301,305 zone= disk=d3 replica=13 gone=0\n"
-        "  node 4 leaving h:400,401,405 zone= disk=d4 replica=14 gone=0\n");
+    said("epoch 21 level 9 replicas=6 bytes=567000000: moves 6 of 12 replicas (50 "
+         "%, 567 MB) to nodes 1 2 5, hands 2 leaders over; then nodes 3 4 may be "
+         "stopped\n"
+         "map 21 r1=521 r2=251 r3=152 r70=125\n"
+         "  node 3 leaving h:300,301,305 zone= disk=d3 replica=13 gone=0\n"
+         "  node 4 leaving h:400,401,405 zone= disk=d4 replica=14 gone=0\n");
     mapped(5)->state = MAP_JOINING;
     ask(REMOVE, .node = 5);
     said("epoch 21 level 9: nothing is to be moved; node 5 may be stopped\n"
@@ -653,9 +694,11 @@ static void nodes_are_removed_if_others_can_take_all(void **state)
     mapped(4)->state = MAP_JOINING; /* Its id was to move, with its replicas. */
     ask(REMOVE, .node = 4, .dry_run = true);
     ask(REMOVE, .node = 4, .others = "1");
-    said(
-        "at once, epoch 21 level 9 replicas=3 bytes=525000000: moves 3 of 12 replicas (25 %, 525 MB) to nodes 1 2 3, hands 1 leader over; then node 4 may be stopped\n"
-        "KV_EBADREQUEST 4 nodes for 3 replicas: nobody can take those of nodes 1 4. Add one: kvctl node add   or keep fewer: kvctl cluster set-replicas 1\n");
+    said("at once, epoch 21 level 9 replicas=3 bytes=525000000: moves 3 of 12 "
+         "replicas (25 %, 525 MB) to nodes 1 2 3, hands 1 leader over; then node 4 "
+         "may be stopped\n"
+         "KV_EBADREQUEST 4 nodes for 3 replicas: nobody can take those of nodes 1 "
+         "4. Add one: kvctl node add   or keep fewer: kvctl cluster set-replicas 1\n");
 }
 
 static void one_replica_goes_to_one_node(void **state)
@@ -664,8 +707,8 @@ static void one_replica_goes_to_one_node(void **state)
     (void)leads(NODE_META_GROUP, "1234", "");
     wants(1, "123");
     ask(REMOVE, .node = 1, .dry_run = true);
-    said(
-        "at once, epoch 21 level 9 replicas=1: moves 1 of 3 replicas (33 %, 0 B) to node 4, hands 0 leaders over; then node 1 may be stopped\n");
+    said("at once, epoch 21 level 9 replicas=1: moves 1 of 3 replicas (33 %, 0 B) "
+         "to node 4, hands 0 leaders over; then node 1 may be stopped\n");
 }
 
 int main(int argc, char **argv)

@@ -15,7 +15,8 @@ static void say_conns(void)
     struct conns_stats s;
 
     conns_stats_get(self->conns, &s);
-    say("open=%u paused=%u accepted=%llu refused=%llu protocol=%llu slow=%llu busy=%llu unread=%zu\n",
+    say("open=%u paused=%u accepted=%llu refused=%llu protocol=%llu slow=%llu "
+        "busy=%llu unread=%zu\n",
         s.open, s.paused, LLU(s.accepted), LLU(s.refused), LLU(s.closed_protocol),
         LLU(s.closed_slow), LLU(s.busy), s.output_bytes);
     assert_int_equal(s.bytes_out, clients.bytes_out);
@@ -69,27 +70,27 @@ static void garbage_is_warned_of_once_a_minute(void **state)
     begin(4);
     node_conn_data(self, 1, (const uint8_t *)"\x94\x01\x05\xc0\xc0", 5);
     ask("session.close [5]"); /* Nothing counts behind it. */
-    said(
-        "warn: client=closed node=2 why=\"not a request\" speaks=\"no MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
-        "debug: conn=1 node=2 closed=protocol why=\"not a request\"\n"
-        "conn 1 closed\n");
+    said("warn: client=closed node=2 why=\"not a request\" speaks=\"no "
+         "MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
+         "debug: conn=1 node=2 closed=protocol why=\"not a request\"\n"
+         "conn 1 closed\n");
     later(59999);
     sends(2, "\x94\x00\x07\xc1", 4);
     later(1);
     sends(3, "\x16\x03\x01", 3);
     sends(4, "\x94\x00\x08\xdb\xff\xff\xff\xff", 8);
     say_conns();
-    said(
-        "debug: conn=2 node=2 closed=protocol why=\"byte c1 is not MessagePack\"\n"
-        "conn 2, #7 BAD_REQUEST byte c1 is not MessagePack\n"
-        "conn 2 closed\n"
-        "warn: client=closed node=2 why=\"not a MessagePack-RPC message\" speaks=\"TLS\" next=\"turn it off: kvd has none\"\n"
-        "debug: conn=3 node=2 closed=protocol why=\"not a MessagePack-RPC message\"\n"
-        "conn 3 closed\n"
-        "debug: conn=4 node=2 closed=protocol why=\"longer than a message may be\"\n"
-        "conn 4, #8 TOO_LARGE longer than a message may be\n"
-        "conn 4 closed\n"
-        "open=0 paused=0 accepted=4 refused=0 protocol=4 slow=0 busy=0 unread=0\n");
+    said("debug: conn=2 node=2 closed=protocol why=\"byte c1 is not MessagePack\"\n"
+         "conn 2, #7 BAD_REQUEST byte c1 is not MessagePack\n"
+         "conn 2 closed\n"
+         "warn: client=closed node=2 why=\"not a MessagePack-RPC message\" "
+         "speaks=\"TLS\" next=\"turn it off: kvd has none\"\n"
+         "debug: conn=3 node=2 closed=protocol why=\"not a MessagePack-RPC message\"\n"
+         "conn 3 closed\n"
+         "debug: conn=4 node=2 closed=protocol why=\"longer than a message may be\"\n"
+         "conn 4, #8 TOO_LARGE longer than a message may be\n"
+         "conn 4 closed\n"
+         "open=0 paused=0 accepted=4 refused=0 protocol=4 slow=0 busy=0 unread=0\n");
 }
 
 static void half_a_message_has_thirty_seconds(void **state)
@@ -133,8 +134,8 @@ static void who_does_not_read_is_not_read(void **state)
     clients.unread[1] = CONN_OUTPUT_PAUSE_BYTES / 2 + 1;
     later(30);
     say_conns();
-    said(
-        "open=1 paused=1 accepted=1 refused=0 protocol=0 slow=0 busy=0 unread=524289\n");
+    said("open=1 paused=1 accepted=1 refused=0 protocol=0 slow=0 busy=0 "
+         "unread=524289\n");
     clients.unread[1]--;
     later(30);
     clients.unread[1] = 0;
@@ -156,10 +157,10 @@ static void who_sends_on_while_he_is_not_read_is_closed(void **state)
     sends(1, zeroes, 1);
     said("");
     sends(1, zeroes, 1);
-    said(
-        "warn: client=closed node=2 why=\"more input than was asked for\" speaks=\"no MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
-        "debug: conn=1 node=2 closed=protocol why=\"more input than was asked for\"\n"
-        "conn 1 closed\n");
+    said("warn: client=closed node=2 why=\"more input than was asked for\" "
+         "speaks=\"no MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
+         "debug: conn=1 node=2 closed=protocol why=\"more input than was asked for\"\n"
+         "conn 1 closed\n");
 }
 
 static void the_slowest_reader_is_closed_when_all_hold_too_much(void **state)
@@ -181,12 +182,12 @@ static void the_slowest_reader_is_closed_when_all_hold_too_much(void **state)
     clients.send_error = KV_EBUSY;
     leaves_unread(5, 0);
     say_conns();
-    said(
-        "warn: conn=4 node=2 closed=slow_reader queued=33554468\n"
-        "conn 4 closed at once\n"
-        "warn: conn=5 node=2 closed=slow_reader queued=35\n"
-        "conn 5 closed at once\n"
-        "open=2 paused=2 accepted=5 refused=0 protocol=0 slow=3 busy=0 unread=4194305\n");
+    said("warn: conn=4 node=2 closed=slow_reader queued=33554468\n"
+         "conn 4 closed at once\n"
+         "warn: conn=5 node=2 closed=slow_reader queued=35\n"
+         "conn 5 closed at once\n"
+         "open=2 paused=2 accepted=5 refused=0 protocol=0 slow=3 busy=0 "
+         "unread=4194305\n");
 }
 
 static bool has_room(uint64_t conn, enum lane lane, enum rpc_method method)
@@ -301,11 +302,12 @@ static void input_that_finds_no_memory_is_answered_busy(void **state)
     sends(4, "\x94\x00\x08\xad", 4);
     sends(4, "session.close\x91\x05", 15);
     say_conns();
-    said(
-        "conn 3, #7 BUSY 40 ms: the node's memory for input is used up; try again later\n"
-        "conn 4, #7 BUSY 40 ms: the node's memory for input is used up; try again later\n"
-        "conn 4, #8 {at [0 0 0 2 linearizable 0], closed true}\n"
-        "open=4 paused=0 accepted=4 refused=0 protocol=0 slow=0 busy=2 unread=0\n");
+    said("conn 3, #7 BUSY 40 ms: the node's memory for input is used up; try again "
+         "later\n"
+         "conn 4, #7 BUSY 40 ms: the node's memory for input is used up; try again "
+         "later\n"
+         "conn 4, #8 {at [0 0 0 2 linearizable 0], closed true}\n"
+         "open=4 paused=0 accepted=4 refused=0 protocol=0 slow=0 busy=2 unread=0\n");
 }
 
 int main(int argc, char **argv)

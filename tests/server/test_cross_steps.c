@@ -61,29 +61,34 @@ static void all_vote_and_then_all_are_told(void **state)
     (void)state;
     begin();
     ask(WRITE_THREE " {w 1}]");
-    said(
-        "link 101 to 1: FORWARD 1 flags=8001 left=75 txn.prepare flags=0 list=0 rev=0 try=70.1.1 items=0,1,0\n"
-        "link 101 to 1: FORWARD 2 flags=8002 left=75 txn.prepare flags=0 list=0 rev=0 try=70.1.1 items=0,1,0\n");
+    said("link 101 to 1: FORWARD 1 flags=8001 left=75 txn.prepare flags=0 list=0 "
+         "rev=0 try=70.1.1 items=0,1,0\n"
+         "link 101 to 1: FORWARD 2 flags=8002 left=75 txn.prepare flags=0 list=0 "
+         "rev=0 try=70.1.1 items=0,1,0\n");
     assert_true(is_open(1) && !is_open(2));
     votes(2, VOTE_DONE);
     said("");
     votes(1, VOTE_DONE);
     goes_on();
-    said(
-        "link 101 to 1: FORWARD 3 flags=8001 left=4950 txn.end flags=0 list=1 rev=112 try=70.1.1\n"
-        "link 101 to 1: FORWARD 4 flags=8002 left=4950 txn.end flags=0 list=1 rev=212 try=70.1.1\n");
+    said("link 101 to 1: FORWARD 3 flags=8001 left=4950 txn.end flags=0 list=1 "
+         "rev=112 try=70.1.1\n"
+         "link 101 to 1: FORWARD 4 flags=8002 left=4950 txn.end flags=0 list=1 "
+         "rev=212 try=70.1.1\n");
     assert_false(is_open(1));
     votes(2, VOTE_DONE, .value = "two");
     votes(1, VOTE_DONE, .value = "one");
     goes_on();
-    said(
-        "link 101 to 1: FORWARD 5 flags=8001 left=4948 txn.end flags=0 list=0 rev=0 try=70.1.1 {w 1}\n"
-        "link 101 to 1: FORWARD 6 flags=8002 left=4948 txn.end flags=0 list=0 rev=0 try=70.1.1 {w 1}\n");
+    said("link 101 to 1: FORWARD 5 flags=8001 left=4948 txn.end flags=0 list=0 "
+         "rev=0 try=70.1.1 {w 1}\n"
+         "link 101 to 1: FORWARD 6 flags=8002 left=4948 txn.end flags=0 list=0 "
+         "rev=0 try=70.1.1 {w 1}\n");
     votes(1, VOTE_GONE, .replicas = 3);
     votes(2, VOTE_GONE, .replicas = 2);
     goes_on();
-    said(
-        "#1 {at [70 3 1 2 linearizable 0], replicas 1, ats [[70 3 1 2 linearizable 0] [1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0]], tries 1, waited_ms 0, succeeded true, rev 3, results [{rev 3} {found true, rev 33, value one} {found true, rev 33, value two}]}\n");
+    said("#1 {at [70 3 1 2 linearizable 0], replicas 1, ats [[70 3 1 2 linearizable "
+         "0] [1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0]], tries 1, "
+         "waited_ms 0, succeeded true, rev 3, results [{rev 3} {found true, rev 33, "
+         "value one} {found true, rev 33, value two}]}\n");
 }
 
 static void a_lock_makes_it_step_back_and_begin_there(void **state)
@@ -95,28 +100,36 @@ static void a_lock_makes_it_step_back_and_begin_there(void **state)
     later(7);
     votes(1, VOTE_DONE);
     votes(2, VOTE_LOCKED);
-    said(
-        "link 101 to 1: FORWARD 3 flags=8001 left=75 txn.end flags=0 list=0 rev=112 try=70.1.1\n"
-        "link 101 to 1: FORWARD 4 flags=8002 left=4943 txn.prepare flags=1 list=0 rev=0 try=70.1.2 items=0,1,0\n");
+    said("link 101 to 1: FORWARD 3 flags=8001 left=75 txn.end flags=0 list=0 "
+         "rev=112 try=70.1.1\n"
+         "link 101 to 1: FORWARD 4 flags=8002 left=4943 txn.prepare flags=1 list=0 "
+         "rev=0 try=70.1.2 items=0,1,0\n");
     votes(2, VOTE_DONE);
-    said(
-        "link 101 to 1: FORWARD 5 flags=8001 left=75 txn.prepare flags=0 list=0 rev=0 try=70.1.2 items=0,1,0\n");
+    said("link 101 to 1: FORWARD 5 flags=8001 left=75 txn.prepare flags=0 list=0 "
+         "rev=0 try=70.1.2 items=0,1,0\n");
     votes(1, VOTE_VOID);
     later(10);
-    said(
-        "link 101 to 1: FORWARD 6 flags=8001 left=75 txn.end flags=0 list=0 rev=112 try=70.1.2\n"
-        "link 101 to 1: FORWARD 7 flags=8002 left=75 txn.end flags=0 list=0 rev=212 try=70.1.2\n"
-        "17 ms, link 101 to 1: FORWARD 8 flags=8001 left=4933 txn.prepare flags=1 list=0 rev=0 try=70.1.3 items=0,1,0\n");
+    said("link 101 to 1: FORWARD 6 flags=8001 left=75 txn.end flags=0 list=0 "
+         "rev=112 try=70.1.2\n"
+         "link 101 to 1: FORWARD 7 flags=8002 left=75 txn.end flags=0 list=0 "
+         "rev=212 try=70.1.2\n"
+         "17 ms, link 101 to 1: FORWARD 8 flags=8001 left=4933 txn.prepare flags=1 "
+         "list=0 rev=0 try=70.1.3 items=0,1,0\n");
     votes(1, VOTE_DONE);
     votes(2, VOTE_DONE);
     goes_on();
     votes(1, VOTE_DONE, .value = "one");
     votes(2, VOTE_DONE, .value = "two");
-    said(
-        "link 101 to 1: FORWARD 9 flags=8002 left=75 txn.prepare flags=0 list=0 rev=0 try=70.1.3 items=0,1,0\n"
-        "link 101 to 1: FORWARD 10 flags=8001 left=4933 txn.end flags=0 list=1 rev=112 try=70.1.3\n"
-        "link 101 to 1: FORWARD 11 flags=8002 left=4933 txn.end flags=0 list=1 rev=212 try=70.1.3\n"
-        "#1 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] [1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0]], tries 3, waited_ms 17, succeeded true, rev 3, results [{rev 3} {found true, rev 33, value one} {found true, rev 33, value two}]}\n");
+    said("link 101 to 1: FORWARD 9 flags=8002 left=75 txn.prepare flags=0 list=0 "
+         "rev=0 try=70.1.3 items=0,1,0\n"
+         "link 101 to 1: FORWARD 10 flags=8001 left=4933 txn.end flags=0 list=1 "
+         "rev=112 try=70.1.3\n"
+         "link 101 to 1: FORWARD 11 flags=8002 left=4933 txn.end flags=0 list=1 "
+         "rev=212 try=70.1.3\n"
+         "#1 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] [1 111 7 "
+         "1 linearizable 0] [2 211 7 1 linearizable 0]], tries 3, waited_ms 17, "
+         "succeeded true, rev 3, results [{rev 3} {found true, rev 33, value one} "
+         "{found true, rev 33, value two}]}\n");
 }
 
 static void patience_doubles_up_to_a_bound(void **state)
@@ -147,32 +160,34 @@ static void a_refusal_ends_it_and_drops_all_parts(void **state)
     from_now();
     fails(1, KV_ETIMEOUT, "slow");
     fails(2, KV_EBUSY, "full");
-    said(
-        "link 101 to 1: FORWARD 3 flags=8001 left=75 txn.end flags=0 list=0 rev=0 try=70.1.1\n"
-        "link 101 to 1: FORWARD 4 flags=8002 left=75 txn.end flags=0 list=0 rev=0 try=70.1.1\n"
-        "#1 BUSY full\n");
+    said("link 101 to 1: FORWARD 3 flags=8001 left=75 txn.end flags=0 list=0 rev=0 "
+         "try=70.1.1\n"
+         "link 101 to 1: FORWARD 4 flags=8002 left=75 txn.end flags=0 list=0 rev=0 "
+         "try=70.1.1\n"
+         "#1 BUSY full\n");
     ask(WRITE_TWO " {deadline_ms 30}]");
     from_now();
     later(25);
     fails(2, KV_ETIMEOUT, "slow");
     later(10);
-    said(
-        "link 101 to 1: FORWARD 6 flags=8002 left=75 txn.end flags=0 list=0 rev=0 try=70.1.2\n"
-        "35 ms, #2 TIMEOUT slow\n");
+    said("link 101 to 1: FORWARD 6 flags=8002 left=75 txn.end flags=0 list=0 rev=0 "
+         "try=70.1.2\n"
+         "35 ms, #2 TIMEOUT slow\n");
     ask(WRITE_TWO " {deadline_ms 30}]");
     from_now();
     later(100);
-    said(
-        "65 ms, link 101 to 1: FORWARD 8 flags=8002 left=75 txn.end flags=0 list=0 rev=0 try=70.1.3\n"
-        "65 ms, #3 TIMEOUT group 2 did not answer for its keys in time; nothing was changed, see kvctl status\n");
+    said("65 ms, link 101 to 1: FORWARD 8 flags=8002 left=75 txn.end flags=0 list=0 "
+         "rev=0 try=70.1.3\n"
+         "65 ms, #3 TIMEOUT group 2 did not answer for its keys in time; nothing "
+         "was changed, see kvctl status\n");
     ask(WRITE_TWO " {deadline_ms 30}]");
     from_now();
     lone.now_ms += 30;
     votes(2, VOTE_LOCKED);
     pass(0);
     assert_non_null(strstr(
-        said_text,
-        "#4 TIMEOUT group 70: the deadline passed while others used the transaction's keys; nothing was changed, try again\n"));
+        said_text, "#4 TIMEOUT group 70: the deadline passed while others used the "
+                   "transaction's keys; nothing was changed, try again\n"));
 }
 
 static void what_other_groups_found_decides(void **state)
@@ -182,24 +197,30 @@ static void what_other_groups_found_decides(void **state)
     ask("kv.txn [[[exists @70 = false] [exists @2 = true]] [[put @2 a]] [[get @70]]]");
     votes(2, VOTE_DONE, .is_false = true);
     goes_on();
-    said(
-        "link 101 to 1: FORWARD 1 flags=8002 left=4950 txn.prepare flags=1 list=0 rev=0 try=70.1.1 items=1,1,0\n"
-        "link 101 to 1: FORWARD 2 flags=8002 left=75 txn.end flags=0 list=0 rev=212 try=70.1.1\n"
-        "#1 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] [2 211 7 1 linearizable 0]], tries 1, waited_ms 0, succeeded false, rev 3, results [{found false, rev 0, value nil}]}\n");
+    said("link 101 to 1: FORWARD 1 flags=8002 left=4950 txn.prepare flags=1 list=0 "
+         "rev=0 try=70.1.1 items=1,1,0\n"
+         "link 101 to 1: FORWARD 2 flags=8002 left=75 txn.end flags=0 list=0 "
+         "rev=212 try=70.1.1\n"
+         "#1 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] [2 211 7 "
+         "1 linearizable 0]], tries 1, waited_ms 0, succeeded false, rev 3, results "
+         "[{found false, rev 0, value nil}]}\n");
     ask(WRITE_TWO " {fence [@70 5]}]");
     votes(2, VOTE_FENCED);
     goes_on();
-    said(
-        "link 101 to 1: FORWARD 3 flags=8002 left=4950 txn.prepare flags=1 list=0 rev=0 try=70.1.2 items=0,1,0 {fence [k1 5]}\n"
-        "link 101 to 1: FORWARD 4 flags=8002 left=75 txn.end flags=0 list=0 rev=212 try=70.1.2\n"
-        "#2 FENCED group 70: token 5 of the lock is not the newest that was seen or is not held any more; take the lock again\n");
+    said("link 101 to 1: FORWARD 3 flags=8002 left=4950 txn.prepare flags=1 list=0 "
+         "rev=0 try=70.1.2 items=0,1,0 {fence [k1 5]}\n"
+         "link 101 to 1: FORWARD 4 flags=8002 left=75 txn.end flags=0 list=0 "
+         "rev=212 try=70.1.2\n"
+         "#2 FENCED group 70: token 5 of the lock is not the newest that was seen "
+         "or is not held any more; take the lock again\n");
     ask(WRITE_TWO "]");
     votes(2, VOTE_DONE, .sum = {.code = KV_EOVERFLOW});
     goes_on();
-    said(
-        "link 101 to 1: FORWARD 5 flags=8002 left=4950 txn.prepare flags=1 list=0 rev=0 try=70.1.3 items=0,1,0\n"
-        "link 101 to 1: FORWARD 6 flags=8002 left=75 txn.end flags=0 list=0 rev=212 try=70.1.3\n"
-        "#3 OVERFLOW the sum does not fit into 64 bits; nothing was changed\n");
+    said("link 101 to 1: FORWARD 5 flags=8002 left=4950 txn.prepare flags=1 list=0 "
+         "rev=0 try=70.1.3 items=0,1,0\n"
+         "link 101 to 1: FORWARD 6 flags=8002 left=75 txn.end flags=0 list=0 "
+         "rev=212 try=70.1.3\n"
+         "#3 OVERFLOW the sum does not fit into 64 bits; nothing was changed\n");
 }
 
 static void a_decision_is_told_until_it_is_heard(void **state)
@@ -214,16 +235,18 @@ static void a_decision_is_told_until_it_is_heard(void **state)
     later(25);
     fails(2, KV_EBUSY, "later");
     later(15);
-    said(
-        "10 ms, link 101 to 1: FORWARD 3 flags=8002 left=14 txn.end flags=0 list=1 rev=212 try=70.1.1\n"
-        "35 ms, link 101 to 1: FORWARD 4 flags=8002 left=950 txn.end flags=0 list=1 rev=212 try=70.1.1\n"
-        "35 ms, #1 UNKNOWN the transaction is decided, and group 2 has not carried out its part yet; it will, see kvctl status\n");
+    said("10 ms, link 101 to 1: FORWARD 3 flags=8002 left=14 txn.end flags=0 list=1 "
+         "rev=212 try=70.1.1\n"
+         "35 ms, link 101 to 1: FORWARD 4 flags=8002 left=950 txn.end flags=0 "
+         "list=1 rev=212 try=70.1.1\n"
+         "35 ms, #1 UNKNOWN the transaction is decided, and group 2 has not carried "
+         "out its part yet; it will, see kvctl status\n");
     rpc_reply_txn(&clients.reply, 0, &(struct rpc_at){.group = 2, .node = 1}, true, 5,
                   NULL, 0);
     replied(clients.last[2]); /* Without a vote. */
     later(10);
-    said(
-        "50 ms, link 101 to 1: FORWARD 5 flags=8002 left=950 txn.end flags=0 list=1 rev=212 try=70.1.1\n");
+    said("50 ms, link 101 to 1: FORWARD 5 flags=8002 left=950 txn.end flags=0 "
+         "list=1 rev=212 try=70.1.1\n");
     votes(2, VOTE_DONE);
     later(2000);
     said("");
@@ -245,8 +268,8 @@ static void results_that_do_not_come_are_called_lost(void **state)
     goes_on();
     from_now();
     votes(2, VOTE_GONE);
-    said(
-        "#2 UNKNOWN the transaction was carried out, but what it read is lost; read the keys\n");
+    said("#2 UNKNOWN the transaction was carried out, but what it read is lost; "
+         "read the keys\n");
 }
 
 static void a_read_looks_twice_and_takes_locks_at_last(void **state)
@@ -258,10 +281,13 @@ static void a_read_looks_twice_and_takes_locks_at_last(void **state)
     votes(2, VOTE_DONE);
     goes_on();
     votes(2, VOTE_DONE, .value = "two");
-    said(
-        "link 101 to 1: FORWARD 1 flags=8002 left=4950 txn.read flags=0 list=0 rev=0 items=1,1,0\n"
-        "link 101 to 1: FORWARD 2 flags=8002 left=4948 txn.read flags=0 list=1 rev=211 items=1,1,0\n"
-        "#1 {at [70 2 1 2 linearizable 0], ats [[70 2 1 2 linearizable 0] [2 211 7 1 linearizable 0]], tries 1, waited_ms 0, succeeded true, rev 2, results [{found true, rev 33, value two}]}\n");
+    said("link 101 to 1: FORWARD 1 flags=8002 left=4950 txn.read flags=0 list=0 "
+         "rev=0 items=1,1,0\n"
+         "link 101 to 1: FORWARD 2 flags=8002 left=4948 txn.read flags=0 list=1 "
+         "rev=211 items=1,1,0\n"
+         "#1 {at [70 2 1 2 linearizable 0], ats [[70 2 1 2 linearizable 0] [2 211 7 "
+         "1 linearizable 0]], tries 1, waited_ms 0, succeeded true, rev 2, results "
+         "[{found true, rev 33, value two}]}\n");
     ask(READ_TWO "]");
     for (int i = 0; i < 3; i++) {
         goes_on();
@@ -269,28 +295,36 @@ static void a_read_looks_twice_and_takes_locks_at_last(void **state)
         goes_on();
         votes(2, VOTE_CHANGED);
     }
-    said(
-        "link 101 to 1: FORWARD 3 flags=8002 left=4950 txn.read flags=0 list=0 rev=0 items=1,1,0\n"
-        "link 101 to 1: FORWARD 4 flags=8002 left=4948 txn.read flags=0 list=2 rev=211 items=1,1,0\n"
-        "link 101 to 1: FORWARD 5 flags=8002 left=4946 txn.read flags=0 list=0 rev=0 items=1,1,0\n"
-        "link 101 to 1: FORWARD 6 flags=8002 left=4944 txn.read flags=0 list=2 rev=211 items=1,1,0\n"
-        "link 101 to 1: FORWARD 7 flags=8002 left=4942 txn.read flags=0 list=0 rev=0 items=1,1,0\n"
-        "link 101 to 1: FORWARD 8 flags=8002 left=4940 txn.read flags=0 list=2 rev=211 items=1,1,0\n"
-        "link 101 to 1: FORWARD 9 flags=8002 left=4938 txn.prepare flags=1 list=0 rev=0 try=70.1.5 items=1,1,0\n");
+    said("link 101 to 1: FORWARD 3 flags=8002 left=4950 txn.read flags=0 list=0 "
+         "rev=0 items=1,1,0\n"
+         "link 101 to 1: FORWARD 4 flags=8002 left=4948 txn.read flags=0 list=2 "
+         "rev=211 items=1,1,0\n"
+         "link 101 to 1: FORWARD 5 flags=8002 left=4946 txn.read flags=0 list=0 "
+         "rev=0 items=1,1,0\n"
+         "link 101 to 1: FORWARD 6 flags=8002 left=4944 txn.read flags=0 list=2 "
+         "rev=211 items=1,1,0\n"
+         "link 101 to 1: FORWARD 7 flags=8002 left=4942 txn.read flags=0 list=0 "
+         "rev=0 items=1,1,0\n"
+         "link 101 to 1: FORWARD 8 flags=8002 left=4940 txn.read flags=0 list=2 "
+         "rev=211 items=1,1,0\n"
+         "link 101 to 1: FORWARD 9 flags=8002 left=4938 txn.prepare flags=1 list=0 "
+         "rev=0 try=70.1.5 items=1,1,0\n");
     votes(2, VOTE_DONE);
     goes_on();
     votes(2, VOTE_DONE, .value = "two");
-    said(
-        "link 101 to 1: FORWARD 10 flags=8002 left=4938 txn.end flags=0 list=1 rev=212 try=70.1.5\n"
-        "#2 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] [2 211 7 1 linearizable 0]], tries 4, waited_ms 12, succeeded true, rev 3, results [{found true, rev 33, value two}]}\n");
+    said("link 101 to 1: FORWARD 10 flags=8002 left=4938 txn.end flags=0 list=1 "
+         "rev=212 try=70.1.5\n"
+         "#2 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] [2 211 7 "
+         "1 linearizable 0]], tries 4, waited_ms 12, succeeded true, rev 3, results "
+         "[{found true, rev 33, value two}]}\n");
     ask(READ_TWO "]");
     goes_on();
     votes(2, VOTE_DONE);
     goes_on();
     from_now();
     votes(2, VOTE_DONE, .sum = {.code = KV_ETOOLARGE});
-    said(
-        "#3 TOO_LARGE the transaction reads more than 2097152 bytes or 10000 items, or replaces more than 16777216 bytes; nothing was changed\n");
+    said("#3 TOO_LARGE the transaction reads more than 2097152 bytes or 10000 "
+         "items, or replaces more than 16777216 bytes; nothing was changed\n");
 }
 
 static void a_decision_that_was_found_is_told_to_who_has_work(void **state)
@@ -309,8 +343,8 @@ static void a_decision_that_was_found_is_told_to_who_has_work(void **state)
     assert_int_equal(cross_resume(self, &decision), 0);
     assert_int_equal(cross_deadline_ms(self), self->now_ms);
     turn();
-    said(
-        "link 101 to 1: FORWARD 1 flags=8002 left=950 txn.end flags=0 list=2 rev=42 try=70.1.9\n");
+    said("link 101 to 1: FORWARD 1 flags=8002 left=950 txn.end flags=0 list=2 "
+         "rev=42 try=70.1.9\n");
     fails(2, KV_EBUSY, "later");
     later(4);
     decision.id.number++;
@@ -318,10 +352,12 @@ static void a_decision_that_was_found_is_told_to_who_has_work(void **state)
     turn();
     fails(2, KV_EBUSY, "later");
     later(10); /* Each has its own pause. */
-    said(
-        "link 101 to 1: FORWARD 2 flags=8002 left=950 txn.end flags=0 list=2 rev=42 try=70.1.10\n"
-        "10 ms, link 101 to 1: FORWARD 3 flags=8002 left=950 txn.end flags=0 list=2 rev=42 try=70.1.9\n"
-        "14 ms, link 101 to 1: FORWARD 4 flags=8002 left=950 txn.end flags=0 list=2 rev=42 try=70.1.10\n");
+    said("link 101 to 1: FORWARD 2 flags=8002 left=950 txn.end flags=0 list=2 "
+         "rev=42 try=70.1.10\n"
+         "10 ms, link 101 to 1: FORWARD 3 flags=8002 left=950 txn.end flags=0 "
+         "list=2 rev=42 try=70.1.9\n"
+         "14 ms, link 101 to 1: FORWARD 4 flags=8002 left=950 txn.end flags=0 "
+         "list=2 rev=42 try=70.1.10\n");
     decision.id.group = 2; /* Its next leader will find it. */
     assert_int_equal(cross_resume(self, &decision), 0);
     turn();

@@ -22,11 +22,11 @@ static void all_are_stored_and_confirm_before_it_is_formed(void **state)
     (void)state;
     empty();
     say_waiting();
-    said(
-        "0 ms, link 101 dials h1:101\n"
-        "0 ms, notes folder\n"
-        "0 ms, stores node=2 formed=0\n"
-        "waits: to form the cluster: node 1 (h1:101) node 3 (h3:301); start them with the same --initial-cluster\n");
+    said("0 ms, link 101 dials h1:101\n"
+         "0 ms, notes folder\n"
+         "0 ms, stores node=2 formed=0\n"
+         "waits: to form the cluster: node 1 (h1:101) node 3 (h3:301); start them "
+         "with the same --initial-cluster\n");
     hello(answered(), .from = 1, .flags = FLAG(OWN_ID));
     said("link 101 to 1: HELLO epoch=0 ask\n"
          "info: peer=1 node=2 link=up host=h1 port=101\n"
@@ -35,12 +35,12 @@ static void all_are_stored_and_confirm_before_it_is_formed(void **state)
     hello(101, .from = 1, .flags = FLAG(OWN_ID) | FLAG(STORED));
     hello(incoming(), .from = 3, .flags = FLAG(OWN_ID) | FLAG(ASK));
     say_waiting();
-    said(
-        "info: peer=3 node=2 link=up host=h3 port=301\n"
-        "link 1 to 3: HELLO epoch=0\n"
-        "stores node=2 formed=0 1:d1 3:d3\n"
-        "link 1 to 3: HELLO epoch=0 stored\n"
-        "waits: to form the cluster: node 3 (h3:301); start them with the same --initial-cluster\n");
+    said("info: peer=3 node=2 link=up host=h3 port=301\n"
+         "link 1 to 3: HELLO epoch=0\n"
+         "stores node=2 formed=0 1:d1 3:d3\n"
+         "link 1 to 3: HELLO epoch=0 stored\n"
+         "waits: to form the cluster: node 3 (h3:301); start them with the same "
+         "--initial-cluster\n");
     assert_int_equal(forming_cluster_told(self), 0);
     hello(1, .from = 3, .flags = FLAG(OWN_ID) | FLAG(STORED));
     say_waiting();
@@ -61,10 +61,13 @@ static void it_says_every_ten_seconds_who_is_missing(void **state)
     hello(incoming(), .from = 3, .cluster = 5);
     from_now();
     pass(20000);
-    said(
-        "1000 ms, link 1 closed\n"
-        "10000 ms, info: node=2 waiting=\"to form the cluster: node 1 (h1:101) node 3 (h3:301); it belongs to another cluster: compare --initial-cluster, --groups and --replicas\"\n"
-        "20000 ms, info: node=2 waiting=\"to form the cluster: node 1 (h1:101) node 3 (h3:301); it belongs to another cluster: compare --initial-cluster, --groups and --replicas\"\n");
+    said("1000 ms, link 1 closed\n"
+         "10000 ms, info: node=2 waiting=\"to form the cluster: node 1 (h1:101) "
+         "node 3 (h3:301); it belongs to another cluster: compare "
+         "--initial-cluster, --groups and --replicas\"\n"
+         "20000 ms, info: node=2 waiting=\"to form the cluster: node 1 (h1:101) "
+         "node 3 (h3:301); it belongs to another cluster: compare "
+         "--initial-cluster, --groups and --replicas\"\n");
     hello(incoming(), .from = 3, .flags = FLAG(JOIN), .epoch = 77);
     hello(incoming(), .from = 9);
     said(
@@ -119,9 +122,9 @@ static void a_full_disk_is_tried_again_and_a_broken_one_ends_it(void **state)
          "1000 ms, stores node=2 formed=0 3:d3\n");
     lone.store_error = KV_EIO;
     pass(500);
-    said(
-        "1500 ms, stores node=2 formed=0 3:d3\n"
-        "halt KV_EIO: disk job identity failed: an operating system call failed on disk or socket\n");
+    said("1500 ms, stores node=2 formed=0 3:d3\n"
+         "halt KV_EIO: disk job identity failed: an operating system call failed on "
+         "disk or socket\n");
 }
 
 static void who_is_late_forms_without_a_node_that_was_removed(void **state)
@@ -149,11 +152,13 @@ static void an_empty_folder_waits_until_a_map_lets_it_in(void **state)
     from_now();
     hello(answered(), .from = 1, .cluster = CLUSTER,
           .flags = FLAG(FORMED) | FLAG(REFUSED) | REFUSAL_INCARNATION << 8);
-    said(
-        "link 101 to 1: HELLO epoch=0 ask\n"
-        "warn: peer=1 node=2 refuses_us=yes why=\"its data directory was lost or replaced\"\n"
-        "link 101 closed\n"
-        "info: node=2 waiting=\"this data directory is empty, and the cluster knows node 2 with another one. Is its disk mounted? If it is lost: kvctl node replace 2\"\n");
+    said("link 101 to 1: HELLO epoch=0 ask\n"
+         "warn: peer=1 node=2 refuses_us=yes why=\"its data directory was lost or "
+         "replaced\"\n"
+         "link 101 closed\n"
+         "info: node=2 waiting=\"this data directory is empty, and the cluster "
+         "knows node 2 with another one. Is its disk mounted? If it is lost: kvctl "
+         "node replace 2\"\n");
     assert_true(forming_is_blank(self));
     hello(incoming(), .from = 3, .cluster = CLUSTER, .flags = FLAG(FORMED) | FLAG(ASK));
     lone.map.nodes[1].incarnation = 0xaa;
@@ -189,13 +194,14 @@ static void an_empty_folder_waits_until_a_map_lets_it_in(void **state)
     assert_false(self->map_known);
     hello(incoming(), .from = 1, .cluster = 5, .disk = 0xe1); /* A founder's flags. */
     hello(incoming(), .from = 1, .cluster = 5, .disk = 0xe1, .host = "other");
-    said(
-        "link 4 to 1: HELLO epoch=0 refused formed why=4\n"
-        "warn: peer=1 node=2 refused=yes why=\"its data directory was lost or replaced\"\n"
-        "refused +1\n"
-        "link 5 to 1: HELLO epoch=0 refused formed why=1\n"
-        "warn: peer=1 node=2 refused=yes why=\"it belongs to another cluster: compare --initial-cluster, --groups and --replicas\"\n"
-        "refused +1\n");
+    said("link 4 to 1: HELLO epoch=0 refused formed why=4\n"
+         "warn: peer=1 node=2 refused=yes why=\"its data directory was lost or "
+         "replaced\"\n"
+         "refused +1\n"
+         "link 5 to 1: HELLO epoch=0 refused formed why=1\n"
+         "warn: peer=1 node=2 refused=yes why=\"it belongs to another cluster: "
+         "compare --initial-cluster, --groups and --replicas\"\n"
+         "refused +1\n");
 }
 
 static void a_copy_from_before_the_forming_ends(void **state)
@@ -204,8 +210,11 @@ static void a_copy_from_before_the_forming_ends(void **state)
     empty();
     from_now();
     hello(incoming(), .from = 3, .cluster = CLUSTER, .flags = USUAL);
-    said(
-        "halt KV_ELOST: node 3 knows this node with another data directory: that of node 2 was lost or replaced, and with it votes and acknowledged writes. Bring it back in place of this one, which is new; if it is gone, the others go on without this node: kvctl export from them, and kvctl import into a new cluster (docs/data-folder.md)\n");
+    said("halt KV_ELOST: node 3 knows this node with another data directory: that "
+         "of node 2 was lost or replaced, and with it votes and acknowledged "
+         "writes. Bring it back in place of this one, which is new; if it is gone, "
+         "the others go on without this node: kvctl export from them, and kvctl "
+         "import into a new cluster (docs/data-folder.md)\n");
 }
 
 static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
@@ -222,13 +231,13 @@ static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
     empty();
     pass(2000);
     say_waiting();
-    said(
-        "0 ms, link 101 dials h1:101\n"
-        "0 ms, notes folder\n"
-        "0 ms, stores node=2 formed=0\n"
-        "1000 ms, link 102 dials h3:301\n"
-        "2000 ms, link 103 dials h1:101\n"
-        "waits: to join the cluster: no node of --join has answered. Are they up, and are those their peer ports?\n");
+    said("0 ms, link 101 dials h1:101\n"
+         "0 ms, notes folder\n"
+         "0 ms, stores node=2 formed=0\n"
+         "1000 ms, link 102 dials h3:301\n"
+         "2000 ms, link 103 dials h1:101\n"
+         "waits: to join the cluster: no node of --join has answered. Are they up, "
+         "and are those their peer ports?\n");
     lone.map.nodes[1].state = MAP_JOINING;
     lone.map.nodes[1].incarnation = 77;
     lone.map.nodes[1].meta = 24;
@@ -237,12 +246,13 @@ static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
     assert_false(forming_is_awaited(self));
     map_comes(answered());
     pass(0);
-    said(
-        "link 103 to 0: HELLO epoch=77 ask join\n"
-        "info: node=2 peer=1 is=new host=h1 port=101\n"
-        "info: node=2 peer=3 is=new host=h3 port=301\n"
-        "info: node=2 waiting=\"the cluster has not let node 2 in yet. If that stays so, this --join is of a node that was removed or is there already: kvctl node add\"\n"
-        "2000 ms, link 104 dials h1:101\n");
+    said("link 103 to 0: HELLO epoch=77 ask join\n"
+         "info: node=2 peer=1 is=new host=h1 port=101\n"
+         "info: node=2 peer=3 is=new host=h3 port=301\n"
+         "info: node=2 waiting=\"the cluster has not let node 2 in yet. If that "
+         "stays so, this --join is of a node that was removed or is there already: "
+         "kvctl node add\"\n"
+         "2000 ms, link 104 dials h1:101\n");
     assert_true(forming_is_awaited(self));
     hello(answered(), .from = 1, .cluster = CLUSTER,
           .flags = FLAG(FORMED) | FLAG(REFUSED) | REFUSAL_INCARNATION << 8);
@@ -253,11 +263,11 @@ static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
     hello(incoming(), .from = 3, .cluster = CLUSTER, .flags = USUAL);
     lone.store_error = KV_EIO;
     map_comes(1);
-    said(
-        "link 1 to 3: HELLO epoch=77 join\n"
-        "link 1 closed\n"
-        "notes replica\n"
-        "halt KV_EIO: disk job note failed: an operating system call failed on disk or socket\n");
+    said("link 1 to 3: HELLO epoch=77 join\n"
+         "link 1 closed\n"
+         "notes replica\n"
+         "halt KV_EIO: disk job note failed: an operating system call failed on "
+         "disk or socket\n");
 }
 
 static void a_note_of_another_form_is_not_guessed_at(void **state)
@@ -290,15 +300,16 @@ static void a_formed_node_starts_with_its_noted_map(void **state)
     for (const struct map_node *m = self->map.nodes; m < self->map.nodes + 3; m++) {
         say("%s:%u,%u,%u\n", m->host, m->client_port, m->peer_port, m->http_port);
     }
-    said(
-        "warn: node=2 cluster=00000000000000c1 text=\"the stored cluster was formed with another initial-cluster, groups or replicas; the stored one counts\"\n"
-        "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
-        "0 ms, link 101 dials h1:101\n"
-        "0 ms, notes folder\n"
-        "waits: \n"
-        "h1:100,101,905\n"
-        "h2:200,201,205\n"
-        "h3:300,301,305\n");
+    said("warn: node=2 cluster=00000000000000c1 text=\"the stored cluster was "
+         "formed with another initial-cluster, groups or replicas; the stored one "
+         "counts\"\n"
+         "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
+         "0 ms, link 101 dials h1:101\n"
+         "0 ms, notes folder\n"
+         "waits: \n"
+         "h1:100,101,905\n"
+         "h2:200,201,205\n"
+         "h3:300,301,305\n");
     assert_int_equal(cluster_map_level_max(self), 0);
     assert_int_equal(forming_met(self, 9, 0xd9), FORMING_STRANGER);
 }
@@ -334,10 +345,10 @@ static void the_map_of_a_closed_cluster_is_noted(void **state)
     lone.store_error = KV_EIO;
     map_comes(1);
     pass(0);
-    said(
-        "info: map epoch=24 nodes=3 groups=3 adopted=yes\n"
-        "4500 ms, notes map\n"
-        "halt KV_EIO: disk job note failed: an operating system call failed on disk or socket\n");
+    said("info: map epoch=24 nodes=3 groups=3 adopted=yes\n"
+         "4500 ms, notes map\n"
+         "halt KV_EIO: disk job note failed: an operating system call failed on "
+         "disk or socket\n");
 }
 
 static void a_node_that_a_map_lacks_ends(void **state)
@@ -350,9 +361,9 @@ static void a_node_that_a_map_lacks_ends(void **state)
     lone.map.groups[0] = lone.map.groups[1];
     lone.map.groups_count = 1;
     map_comes(1);
-    said(
-        "info: map epoch=21 nodes=2 groups=1 adopted=yes\n"
-        "halt KV_ECLOSED: node 2 was removed: the cluster does without it, and its data directory may be deleted\n");
+    said("info: map epoch=21 nodes=2 groups=1 adopted=yes\n"
+         "halt KV_ECLOSED: node 2 was removed: the cluster does without it, and its "
+         "data directory may be deleted\n");
 }
 
 /* ---- the folder ---- */
@@ -393,10 +404,11 @@ static void a_folder_that_is_told_to_be_older_doubts(void **state)
     hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
     assert_int_equal(folder_deadline_ms(self), lone.now_ms + 100);
     pass(100);
-    said(
-        "warn: node=2 data=older text=\"the other nodes know a later start of this one: its data folder was put back; it votes again once it has heard them all\"\n"
-        "100 ms, notes folder\n"
-        "100 ms, link 1 to 3: HELLO epoch=20 stored formed doubt\n");
+    said("warn: node=2 data=older text=\"the other nodes know a later start of this "
+         "one: its data folder was put back; it votes again once it has heard them "
+         "all\"\n"
+         "100 ms, notes folder\n"
+         "100 ms, link 1 to 3: HELLO epoch=20 stored formed doubt\n");
     hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
     said("link 1 to 3: HELLO epoch=20 stored formed doubt\n");
     lone.shown = 0;
@@ -404,24 +416,27 @@ static void a_folder_that_is_told_to_be_older_doubts(void **state)
         state_comes(1, 2, 0, 0);
         pass(2100);
     }
-    said(
-        "10100 ms, warn: node=2 data=copied groups=2 down=\"1\" next=\"start the nodes that are down; if one is lost for good: docs/data-folder.md\"\n");
+    said("10100 ms, warn: node=2 data=copied groups=2 down=\"1\" next=\"start the "
+         "nodes that are down; if one is lost for good: docs/data-folder.md\"\n");
     assert_true(folder_would_doubt(mem_store_base(lone.store)));
     assert_int_equal(start(), 0);
-    said(
-        "warn: node=2 data=copied text=\"the data folder was copied, or put back out of a backup: this node votes again once it has heard all others\"\n"
-        "warn: node=2 cluster=00000000000000c1 text=\"the stored cluster was formed with another initial-cluster, groups or replicas; the stored one counts\"\n"
-        "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
-        "0 ms, link 102 dials h1:101\n");
+    said("warn: node=2 data=copied text=\"the data folder was copied, or put back "
+         "out of a backup: this node votes again once it has heard all others\"\n"
+         "warn: node=2 cluster=00000000000000c1 text=\"the stored cluster was "
+         "formed with another initial-cluster, groups or replicas; the stored one "
+         "counts\"\n"
+         "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
+         "0 ms, link 102 dials h1:101\n");
     assert_true(folder_is_doubtful(self) && folder_doubt_is_stored(self));
     lone.config.trust_data = true;
     assert_int_equal(start(), 0);
-    said(
-        "warn: node=2 data=trusted why=\"--trust-data\"\n"
-        "warn: node=2 cluster=00000000000000c1 text=\"the stored cluster was formed with another initial-cluster, groups or replicas; the stored one counts\"\n"
-        "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
-        "0 ms, link 103 dials h1:101\n"
-        "0 ms, notes folder\n");
+    said("warn: node=2 data=trusted why=\"--trust-data\"\n"
+         "warn: node=2 cluster=00000000000000c1 text=\"the stored cluster was "
+         "formed with another initial-cluster, groups or replicas; the stored one "
+         "counts\"\n"
+         "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
+         "0 ms, link 103 dials h1:101\n"
+         "0 ms, notes folder\n");
     assert_false(folder_is_doubtful(self) ||
                  folder_would_doubt(mem_store_base(lone.store)));
 }
@@ -438,10 +453,10 @@ static void the_note_of_the_folder_waits_for_space(void **state)
     pass(10000);
     lone.store_error = KV_EIO;
     pass(10000);
-    said(
-        "10000 ms, notes folder\n"
-        "20000 ms, notes folder\n"
-        "halt KV_EIO: disk job note failed: an operating system call failed on disk or socket\n");
+    said("10000 ms, notes folder\n"
+         "20000 ms, notes folder\n"
+         "halt KV_EIO: disk job note failed: an operating system call failed on "
+         "disk or socket\n");
     note_is("folder", kv_bytes_str("\1"));
     assert_true(folder_would_doubt(mem_store_base(lone.store)));
 }

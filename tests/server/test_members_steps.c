@@ -335,9 +335,9 @@ static void two_large_groups_at_a_time_are_copied(void **state)
         "123", (told){.group = 99, .bytes = LARGE, .flags = PEER_NEWS_COPYING}));
     look();
     news_are(FAR, true);
-    said(
-        "touched 70\n"
-        "group 70 flags=8 w=0 bytes=100000000 copied=0 age=0 still=0 voters=[11 12 13]\n");
+    said("touched 70\n"
+         "group 70 flags=8 w=0 bytes=100000000 copied=0 age=0 still=0 voters=[11 12 "
+         "13]\n");
     g->meta.rows_bytes = small;
     assert_false(waits_for("123", (told){.group = 1, .bytes = LARGE}));
     (void)moving("4"); /* One that is being copied goes on. */
@@ -364,15 +364,15 @@ static void a_move_that_stands_says_why(void **state)
     wants(FAR, "234");
     stands_for(MOVES_SLOW_MS - 1);
     stands_for(MOVES_SLOW_MS);
-    said(
-        "r70 copying 300/900 age=77777 still=59999 from=[1] to=[4]\n"
-        "r70 stuck 300/900 age=77777 still=60000 from=[1] to=[4] no cause is known. Read the log of the group's leader\n");
+    said("r70 copying 300/900 age=77777 still=59999 from=[1] to=[4]\n"
+         "r70 stuck 300/900 age=77777 still=60000 from=[1] to=[4] no cause is "
+         "known. Read the log of the group's leader\n");
     scene.is_full = true;
     stands_for(MOVES_STUCK_MS - 1);
     stands_for(MOVES_STUCK_MS);
-    said(
-        "r70 copying 300/900 age=77777 still=9999 from=[1] to=[4]\n"
-        "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 2 is full. Free space\n");
+    said("r70 copying 300/900 age=77777 still=9999 from=[1] to=[4]\n"
+         "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 2 is full. "
+         "Free space\n");
     scene.peers[4].blank = 0xe4;
     scene.peers[4].silent_ms = NEWS_FRESH_MS - 1;
     hears(4, (struct peer_news){.epoch = EPOCH, .is_full = true});
@@ -383,24 +383,27 @@ static void a_move_that_stands_says_why(void **state)
     stands_for(MOVES_STUCK_MS);
     mapped(4)->state = MAP_JOINING;
     stands_for(MOVES_STUCK_MS);
-    said(
-        "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 is full. Free space\n"
-        "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 is down. Start it\n"
-        "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 has an empty disk. Replace it\n"
-        "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 has not come yet. Start it\n");
+    said("r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 is full. "
+         "Free space\n"
+         "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 is down. "
+         "Start it\n"
+         "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 has an "
+         "empty disk. Replace it\n"
+         "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 has not "
+         "come yet. Start it\n");
     self->now_ms += MOVES_STUCK_MS - 1;
     say_moves();
     self->now_ms++;
     say_moves();
-    said(
-        "r70 copying 300/900 age=77777 still=9999 from=[1] to=[4]\n"
-        "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] the group has no leader. Start the nodes that are down\n");
+    said("r70 copying 300/900 age=77777 still=9999 from=[1] to=[4]\n"
+         "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] the group has no "
+         "leader. Start the nodes that are down\n");
     self->map.level = LEVEL_MEMBERS; /* Nobody tells news there. */
     say_moves();
     self->map.level = LEVEL_FIRST;
     say_moves();
-    said(
-        "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 has not come yet. Start it\n");
+    said("r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 has not "
+         "come yet. Start it\n");
 }
 
 static void each_group_that_differs_from_the_map_is_a_move(void **state)

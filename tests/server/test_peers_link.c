@@ -185,18 +185,18 @@ static void each_refusal_says_why(void **state)
     formed();
     hello(incoming(), .from = 3, .flags = USUAL, .cluster = 5);
     hello(incoming(), .from = 3, .flags = USUAL, .cluster = 5); /* It is logged once. */
-    said(
-        "link 1 to 3: HELLO epoch=20 refused formed why=1\n"
-        "warn: peer=3 node=2 refused=yes why=\"it belongs to another cluster: compare --initial-cluster, --groups and --replicas\"\n"
-        "refused +1\n"
-        "link 2 to 3: HELLO epoch=20 refused formed why=1\n"
-        "refused +1\n");
+    said("link 1 to 3: HELLO epoch=20 refused formed why=1\n"
+         "warn: peer=3 node=2 refused=yes why=\"it belongs to another cluster: "
+         "compare --initial-cluster, --groups and --replicas\"\n"
+         "refused +1\n"
+         "link 2 to 3: HELLO epoch=20 refused formed why=1\n"
+         "refused +1\n");
     hello(answered(), .from = 3, .flags = USUAL);
-    said(
-        "link 101 to 1: HELLO epoch=20 ask formed\n"
-        "link 101 to 3: HELLO epoch=20 refused formed why=2\n"
-        "warn: peer=1 node=2 refused=yes why=\"another node answers at its address: compare --initial-cluster and --id\"\n"
-        "refused +1\n");
+    said("link 101 to 1: HELLO epoch=20 ask formed\n"
+         "link 101 to 3: HELLO epoch=20 refused formed why=2\n"
+         "warn: peer=1 node=2 refused=yes why=\"another node answers at its "
+         "address: compare --initial-cluster and --id\"\n"
+         "refused +1\n");
     hello(incoming(), .from = 9, .flags = USUAL, .epoch = EPOCH - 1);
     said(
         "link 3 to 9: MAP 20\n"
@@ -205,12 +205,12 @@ static void each_refusal_says_why(void **state)
         "refused +1\n");
     hello(incoming(), .from = 3, .flags = USUAL, .level_max = 8);
     hello(incoming(), .from = 3, .flags = USUAL, .level_min = 10, .level_max = 10);
-    said(
-        "link 4 to 3: HELLO epoch=20 refused formed why=6\n"
-        "warn: peer=3 node=2 refused=yes why=\"its kvd is too old for this cluster: start a newer one\"\n"
-        "refused +1\n"
-        "link 5 to 3: HELLO epoch=20 refused formed why=6\n"
-        "refused +1\n");
+    said("link 4 to 3: HELLO epoch=20 refused formed why=6\n"
+         "warn: peer=3 node=2 refused=yes why=\"its kvd is too old for this "
+         "cluster: start a newer one\"\n"
+         "refused +1\n"
+         "link 5 to 3: HELLO epoch=20 refused formed why=6\n"
+         "refused +1\n");
     say("%s\n%s\n", peers_trouble(self, 3), peers_trouble(self, SELF));
     frame(lone.links, PEER_RAFT, 0); /* Nothing counts on a link that was refused. */
     hello(incoming(), .from = 3, .flags = USUAL, .level_min = 9);
@@ -252,10 +252,10 @@ static void an_empty_disk_is_noted_for_a_while(void **state)
     formed();
     hello(incoming(), .from = 3, .flags = USUAL, .disk = 0xe3);
     assert_int_equal(peers_blank(self, 3), 0);
-    said(
-        "link 1 to 3: HELLO epoch=20 refused formed why=4\n"
-        "warn: peer=3 node=2 refused=yes why=\"its data directory was lost or replaced\"\n"
-        "refused +1\n");
+    said("link 1 to 3: HELLO epoch=20 refused formed why=4\n"
+         "warn: peer=3 node=2 refused=yes why=\"its data directory was lost or "
+         "replaced\"\n"
+         "refused +1\n");
     hello(incoming(), .from = 3, .disk = 0xe3, .no_map = true, .level_max = 12);
     said("link 2 to 3: MAP 20\n"
          "link 2 to 3: HELLO epoch=20 refused formed why=4\n"
@@ -291,11 +291,11 @@ static void a_node_that_joins_says_its_secret(void **state)
     assert_int_equal(peers_joining(self, 4, 77)->http_port, 407);
     assert_null(peers_joining(self, 4, 78));
     hello(incoming(), .from = 4, .cluster = 5, .flags = FLAG(JOIN), .epoch = 78);
-    said(
-        "link 5 to 4: MAP 20\n"
-        "link 5 to 4: HELLO epoch=20 refused formed why=4\n"
-        "warn: peer=4 node=2 refused=yes why=\"its data directory was lost or replaced\"\n"
-        "refused +1\n");
+    said("link 5 to 4: MAP 20\n"
+         "link 5 to 4: HELLO epoch=20 refused formed why=4\n"
+         "warn: peer=4 node=2 refused=yes why=\"its data directory was lost or "
+         "replaced\"\n"
+         "refused +1\n");
     pass(PEERS_REFUSED_MS - 1);
     from_now();
     pass(1);
@@ -308,28 +308,31 @@ static void refusals_by_others_are_logged(void **state)
     formed();
     hello(answered(), .from = 1, .flags = FLAG(REFUSED) | REFUSAL_LEVEL << 8);
     pass(400);
-    said(
-        "link 101 to 1: HELLO epoch=20 ask formed\n"
-        "warn: peer=1 node=2 refuses_us=yes why=\"its kvd is too old for this cluster: start a newer one\"\n"
-        "link 101 closed\n"
-        "144 ms, link 102 dials h1:101\n");
+    said("link 101 to 1: HELLO epoch=20 ask formed\n"
+         "warn: peer=1 node=2 refuses_us=yes why=\"its kvd is too old for this "
+         "cluster: start a newer one\"\n"
+         "link 101 closed\n"
+         "144 ms, link 102 dials h1:101\n");
     hello(incoming(), .from = 3, .flags = FLAG(REFUSED));
     hello(incoming(), .from = 3, .flags = FLAG(REFUSED) | REFUSALS_COUNT << 8);
     hello(incoming(), .from = 9, .flags = FLAG(REFUSED));
-    said(
-        "warn: peer=3 node=2 refuses_us=yes why=\"this node is not in its --initial-cluster\"\n"
-        "link 1 closed\n"
-        "warn: peer=3 node=2 refuses_us=yes why=\"it is refused\"\n"
-        "link 2 closed\n"
-        "link 3 closed\n");
+    said("warn: peer=3 node=2 refuses_us=yes why=\"this node is not in its "
+         "--initial-cluster\"\n"
+         "link 1 closed\n"
+         "warn: peer=3 node=2 refuses_us=yes why=\"it is refused\"\n"
+         "link 2 closed\n"
+         "link 3 closed\n");
     hello(answered(), .from = 3, .flags = FLAG(REFUSED) | REFUSAL_INCARNATION << 8);
-    said(
-        "link 102 to 1: HELLO epoch=20 ask formed\n"
-        "warn: peer=1 node=2 refuses_us=yes why=\"its data directory was lost or replaced\"\n"
-        "link 102 closed\n");
+    said("link 102 to 1: HELLO epoch=20 ask formed\n"
+         "warn: peer=1 node=2 refuses_us=yes why=\"its data directory was lost or "
+         "replaced\"\n"
+         "link 102 closed\n");
     hello(incoming(), .from = 3, .flags = FLAG(REFUSED) | REFUSAL_INCARNATION << 8);
-    said(
-        "halt KV_ELOST: node 3 knows this node with another data directory: that of node 2 was lost or replaced, and with it votes and acknowledged writes. Bring it back in place of this one, which is new; if it is gone, the others go on without this node: kvctl export from them, and kvctl import into a new cluster (docs/data-folder.md)\n");
+    said("halt KV_ELOST: node 3 knows this node with another data directory: that "
+         "of node 2 was lost or replaced, and with it votes and acknowledged "
+         "writes. Bring it back in place of this one, which is new; if it is gone, "
+         "the others go on without this node: kvctl export from them, and kvctl "
+         "import into a new cluster (docs/data-folder.md)\n");
 }
 
 static void a_certificate_names_the_only_sender(void **state)
@@ -340,26 +343,26 @@ static void a_certificate_names_the_only_sender(void **state)
     formed();
     node_link_open(self, 101, true, &from);
     turn();
-    said(
-        "link 101 to 3: HELLO epoch=20 refused formed why=2\n"
-        "warn: peer=1 node=2 refused=yes why=\"another node answers at its address: compare --initial-cluster and --id\"\n"
-        "refused +1\n");
+    said("link 101 to 3: HELLO epoch=20 refused formed why=2\n"
+         "warn: peer=1 node=2 refused=yes why=\"another node answers at its "
+         "address: compare --initial-cluster and --id\"\n"
+         "refused +1\n");
     node_link_open(self, 1, false, &from);
     hello(1, .from = 1, .flags = USUAL);
-    said(
-        "link 1 to 3: HELLO epoch=20 refused formed why=7\n"
-        "warn: peer=3 node=2 refused=yes why=\"its certificate is that of another node\"\n"
-        "refused +1\n");
+    said("link 1 to 3: HELLO epoch=20 refused formed why=7\n"
+         "warn: peer=3 node=2 refused=yes why=\"its certificate is that of another "
+         "node\"\n"
+         "refused +1\n");
     node_link_open(self, 2, false, &from);
     hello(2, .from = 3, .flags = USUAL);
     from_now();
     hello(2, .from = 1, .flags = USUAL);
-    said(
-        "warn: link=2 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"the sender differs from its certificate\"\n"
-        "link 2 closed\n"
-        "info: peer=3 node=2 link=down\n"
-        "link 102 dials h3:301\n"
-        "closed_protocol +1\n");
+    said("warn: link=2 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"the "
+         "sender differs from its certificate\"\n"
+         "link 2 closed\n"
+         "info: peer=3 node=2 link=down\n"
+         "link 102 dials h3:301\n"
+         "closed_protocol +1\n");
 }
 
 /* ---- maps ---- */
@@ -386,10 +389,10 @@ static void a_newer_map_is_waited_for_and_then_all_begins_anew(void **state)
     said("info: peer=4 node=2 link=up host=h4 port=401\n"
          "link 2 to 4: HELLO epoch=21 stored formed\n");
     map_comes(incoming());
-    said(
-        "debug: link=3 node=2 peer=0 closed=protocol error=KV_EPROTO why=\"a frame before HELLO\"\n"
-        "link 3 closed\n"
-        "closed_protocol +1\n");
+    said("debug: link=3 node=2 peer=0 closed=protocol error=KV_EPROTO why=\"a frame "
+         "before HELLO\"\n"
+         "link 3 closed\n"
+         "closed_protocol +1\n");
 }
 
 static void a_map_ends_links_to_who_is_gone(void **state)
@@ -426,9 +429,9 @@ static void a_map_ends_links_to_who_is_gone(void **state)
     lone.map.epoch++;
     lone.map.nodes[1].incarnation++;
     map_comes(101);
-    said(
-        "info: map epoch=23 nodes=4 groups=3 adopted=yes\n"
-        "halt KV_ELOST: node 2 was replaced: the cluster goes on with another data directory in place of this one, which is not needed any more\n");
+    said("info: map epoch=23 nodes=4 groups=3 adopted=yes\n"
+         "halt KV_ELOST: node 2 was replaced: the cluster goes on with another data "
+         "directory in place of this one, which is not needed any more\n");
 }
 
 static void each_second_all_hear_the_state_and_one_is_asked(void **state)
@@ -488,12 +491,12 @@ static void a_state_tells_leaders_and_the_door(void **state)
     state_comes(1, KV_GROUPS_MAX - 1, 3, 7);
     said("");
     state_comes(1, KV_GROUPS_MAX, 3, 7);
-    said(
-        "warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"a frame that no node sends\"\n"
-        "link 1 closed\n"
-        "info: peer=3 node=2 link=down\n"
-        "link 102 dials h3:301\n"
-        "closed_protocol +1\n");
+    said("warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"a frame "
+         "that no node sends\"\n"
+         "link 1 closed\n"
+         "info: peer=3 node=2 link=down\n"
+         "link 102 dials h3:301\n"
+         "closed_protocol +1\n");
 }
 
 /* ---- bytes ---- */
@@ -530,14 +533,15 @@ static void frames_are_counted_in_whatever_pieces(void **state)
     b.data[0]++;
     bytes_come(1, b.data, b.len);
     turn();
-    said(
-        "debug: link=3 node=2 peer=0 closed=protocol error=KV_ETOOLARGE why=\"a stranger's frame is too large\"\n"
-        "link 3 closed\n"
-        "warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"not a frame\"\n"
-        "link 1 closed\n"
-        "info: peer=3 node=2 link=down\n"
-        "link 102 dials h3:301\n"
-        "closed_protocol +2\n");
+    said("debug: link=3 node=2 peer=0 closed=protocol error=KV_ETOOLARGE why=\"a "
+         "stranger's frame is too large\"\n"
+         "link 3 closed\n"
+         "warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"not a "
+         "frame\"\n"
+         "link 1 closed\n"
+         "info: peer=3 node=2 link=down\n"
+         "link 102 dials h3:301\n"
+         "closed_protocol +2\n");
     buf_close(&b);
 }
 
@@ -575,16 +579,16 @@ static void a_link_without_memory_is_closed(void **state)
     has_no_memory = false;
     turn();
     pass(20);
-    said(
-        "link 9 closed\n"
-        "warn: link=101 node=2 peer=1 closed=protocol error=KV_ENOMEM why=\"no memory for a frame\"\n"
-        "link 101 closed\n"
-        "info: peer=1 node=2 link=down\n"
-        "link 102 dials h1:101\n"
-        "link 102 closed\n"
-        "refused +1\n"
-        "closed_protocol +1\n"
-        "14 ms, link 103 dials h1:101\n");
+    said("link 9 closed\n"
+         "warn: link=101 node=2 peer=1 closed=protocol error=KV_ENOMEM why=\"no "
+         "memory for a frame\"\n"
+         "link 101 closed\n"
+         "info: peer=1 node=2 link=down\n"
+         "link 102 dials h1:101\n"
+         "link 102 closed\n"
+         "refused +1\n"
+         "closed_protocol +1\n"
+         "14 ms, link 103 dials h1:101\n");
     buf_close(&b);
 }
 

@@ -173,6 +173,141 @@ static void refuses_numbers_out_of_range(void **state)
     kv_mem_free(m);
 }
 
+/* ---- changes ---- */
+
+/* Places the groups anew; no more places are new than it says. */
+static uint32_t change(struct map *m, uint64_t down, uint32_t *held)
+{
+    static struct map before;
+    uint32_t leading[KV_NODES_MAX], moved, made = 0, here = 0, led[KV_NODES_MAX];
+
+    before = *m;
+    moved = placement_change(m, down);
+    for (uint32_t g = 0; g < m->groups_count; g++) {
+        assert_int_equal(m->groups[g].replicas_count, m->copies);
+        for (uint32_t r = 0; r < m->copies; r++) {
+            uint32_t node = m->groups[g].replicas[r].node;
+
+            assert_true(map_node_holds(map_node_find(m, node)));
+            assert_int_equal(map_replica_on_node(&m->groups[g], node), node);
+            made += map_replica_on_node(&before.groups[g], node) == 0;
+        }
+    }
+    assert_true(made <= moved); /* One may go back to where it was just dropped. */
+    count(m, held, leading);
+    for (uint32_t i = 0; i < m->nodes_count; i++) {
+        if (map_node_holds(&m->nodes[i])) {
+            led[here++] = leading[i];
+        }
+    }
+    assert_true(down != 0 || m->nodes[0].zone[0] != '\0' || spread(led, here) <= 1);
+    return moved;
+}
+
+/* Placed on all nodes but the last one. */
+static struct map *all_but_one(uint32_t nodes, uint32_t zones, uint32_t groups,
+                               uint32_t replicas)
+{
+    struct map *m = make(nodes, zones);
+
+    m->nodes_count--;
+    assert_int_equal(placement_make(m, groups, replicas), 0);
+    m->nodes_count++;
+    m->copies = replicas;
+    return m;
+}
+
+static void a_node_gets_its_share_and_gives_back_no_more(void **state)
+{
+    uint32_t held[KV_NODES_MAX];
+
+    (void)state;
+    for (uint32_t nodes = 4; nodes <= 7; nodes++) {
+        for (uint32_t i = 0; i < 40; i++) {
+            uint32_t groups = 1 + i / 2, replicas = i % 2 == 0 ? 1 : 3;
+            struct map *m = all_but_one(nodes, 0, groups, replicas);
+            uint32_t share = groups * replicas / nodes;
+
+            assert_int_equal(change(m, 0, held), share);
+            assert_int_equal(held[nodes - 1], share);
+            assert_true(spread(held, nodes) <= 1);
+            assert_int_equal(change(m, 0, held), 0);
+            share = held[0];
+            m->nodes[0].state = MAP_LEAVING;
+            assert_true(change(m, 0, held) >= share);
+            assert_true(spread(held + 1, nodes - 1) <= 1);
+            kv_mem_free(m);
+        }
+    }
+}
+
+static uint32_t zones_of(const struct map_group *g, uint32_t zones)
+{
+    uint32_t bits = 0;
+
+    for (uint32_t r = 0; r < g->replicas_count; r++) {
+        bits |= 1u << (g->replicas[r].node / 10 - 1) % zones;
+    }
+    return (uint32_t)__builtin_popcount(bits);
+}
+
+static void no_change_takes_a_zone_from_a_group(void **state)
+{
+    static const uint32_t ways[] = {3, 5, 3, 4, 2, 3};
+    uint32_t held[KV_NODES_MAX];
+
+    (void)state;
+    for (uint32_t groups = 1; groups <= 12; groups++) {
+        struct map *m = all_but_one(7, 3, groups, 3);
+
+        for (size_t i = 0; i < KV_ARRAY_COUNT(ways); i++) {
+            m->copies = ways[i];
+            (void)change(m, 0, held);
+            for (uint32_t g = 0; g < groups; g++) {
+                assert_int_equal(zones_of(&m->groups[g], 3), KV_MIN(ways[i], 3u));
+            }
+            assert_true(spread((uint32_t[]){held[0], held[3], held[6]}, 3) <= 1);
+        }
+        kv_mem_free(m);
+    }
+}
+
+static void of_too_many_those_go_that_are_down_or_crowded(void **state)
+{
+    uint32_t held[KV_NODES_MAX];
+
+    (void)state;
+    for (uint32_t down = 0; down <= 4; down++) {
+        struct map *m = make(4, 0);
+
+        assert_int_equal(placement_make(m, 12, 4), 0);
+        for (uint8_t w = 0; w <= 4; w++) {
+            m->groups[w].w = w;
+        }
+        m->copies = 3;
+        assert_int_equal(change(m, down < 4 ? 1u << down : 0, held), 0);
+        for (uint32_t i = 0; i < 4; i++) {
+            assert_int_equal(held[i], down == 4 ? 9 : i == down ? 0 : 12);
+        }
+        for (uint8_t w = 0; w <= 4; w++) {
+            assert_int_equal(m->groups[w].w, w == 2 || w == 3 ? w : 0);
+        }
+        kv_mem_free(m);
+    }
+}
+
+static void the_greatest_numbers_are_taken(void **state)
+{
+    struct map *m = make(KV_NODES_MAX, 0);
+
+    (void)state;
+    assert_int_equal(placement_make(m, 1, KV_REPLICAS_MAX), 0);
+    m->nodes_count = 1;
+    assert_int_equal(placement_make(m, KV_GROUPS_MAX - 1, 1), 0);
+    assert_int_equal(placement_preferred(&(struct map_group){0}), 0);
+    kv_mem_free(m);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -181,6 +316,10 @@ int main(int argc, char **argv)
         cmocka_unit_test(is_the_same_everywhere),
         cmocka_unit_test(puts_one_replica_on_each_of_too_few_nodes),
         cmocka_unit_test(refuses_numbers_out_of_range),
+        cmocka_unit_test(a_node_gets_its_share_and_gives_back_no_more),
+        cmocka_unit_test(no_change_takes_a_zone_from_a_group),
+        cmocka_unit_test(of_too_many_those_go_that_are_down_or_crowded),
+        cmocka_unit_test(the_greatest_numbers_are_taken),
     };
 
     if (argc > 1) {

@@ -3,7 +3,15 @@
 #include "raft/base/portion.h"
 #include "rpc/waits.h"
 #include "server/request/range.h"
+#include "tests/lib/fault_malloc.h"
 #include "tests/server/lone_client.h"
+
+static uint32_t fails_in; /* That many allocations; 0: none does. */
+
+static bool malloc_fails(void)
+{
+    return fails_in > 0 && --fails_in == 0;
+}
 
 /* ---- ranges ---- */
 
@@ -32,29 +40,34 @@ static void a_group_that_runs_out_is_asked_for_twice_as_much(void **state)
     portion_set(UINT32_MAX); /* The sizes of steps are what is looked at. */
     led_elsewhere();
     ask("kv.range [a y {limit 90, ttl true, trace false, deadline_ms 1000}]");
-    said(
-        "link 101 to 1: FORWARD 1 flags=8001 left=950 kv.range [a y {limit 76, ttl true}]\n"
-        "link 101 to 1: FORWARD 2 flags=8002 left=950 kv.range [a y {limit 76, ttl true}]\n"
-        "link 101 to 1: FORWARD 3 flags=8046 left=950 kv.range [a y {limit 76, ttl true}]\n");
+    said("link 101 to 1: FORWARD 1 flags=8001 left=950 kv.range [a y {limit 76, ttl "
+         "true}]\n"
+         "link 101 to 1: FORWARD 2 flags=8002 left=950 kv.range [a y {limit 76, ttl "
+         "true}]\n"
+         "link 101 to 1: FORWARD 3 flags=8046 left=950 kv.range [a y {limit 76, ttl "
+         "true}]\n");
     lists(1, "ad", true);
     lists(2, "be", false);
     lists(FAR, "cf", true);
-    said(
-        "link 101 to 1: FORWARD 4 flags=8001 left=950 kv.range [a y {limit 90, ttl true}]\n");
+    said("link 101 to 1: FORWARD 4 flags=8001 left=950 kv.range [a y {limit 90, ttl "
+         "true}]\n");
     lists(1, "adg", false);
     lists(FAR, "cf", false);
-    said(
-        "link 101 to 1: FORWARD 5 flags=8046 left=950 kv.range [a y {limit 90, ttl true}]\n"
-        "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], more false, next nil, items [[a v 1] [b v 2] [c v 70] [d v 1] [e v 2] [f v 70] [g v 1]]}\n");
+    said("link 101 to 1: FORWARD 5 flags=8046 left=950 kv.range [a y {limit 90, ttl "
+         "true}]\n"
+         "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
+         "1 linearizable 0]], more false, next nil, items [[a v 1] [b v 2] [c v 70] "
+         "[d v 1] [e v 2] [f v 70] [g v 1]]}\n");
     ask("kv.range [a y {limit 3}]");
     lists(FAR, "abc", true);
     lists(2, "", false);
     lists(1, "d", false);
-    said(
-        "link 101 to 1: FORWARD 6 flags=8001 left=4950 kv.range [a y {limit 3}]\n"
-        "link 101 to 1: FORWARD 7 flags=8002 left=4950 kv.range [a y {limit 3}]\n"
-        "link 101 to 1: FORWARD 8 flags=8046 left=4950 kv.range [a y {limit 3}]\n"
-        "#2 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], more true, next c~, items [[a v 70] [b v 70] [c v 70]]}\n");
+    said("link 101 to 1: FORWARD 6 flags=8001 left=4950 kv.range [a y {limit 3}]\n"
+         "link 101 to 1: FORWARD 7 flags=8002 left=4950 kv.range [a y {limit 3}]\n"
+         "link 101 to 1: FORWARD 8 flags=8046 left=4950 kv.range [a y {limit 3}]\n"
+         "#2 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
+         "1 linearizable 0]], more true, next c~, items [[a v 70] [b v 70] [c v "
+         "70]]}\n");
     ask("kv.range [a y]");
     fails(2, KV_EBUSY, "first");
     fails(1, KV_EFENCED, "second");
@@ -108,12 +121,16 @@ static void a_count_goes_on_where_each_group_stopped(void **state)
     counts(1, 70, "");
     counts(2, 300, "");
     counts(FAR, 4000, "");
-    said(
-        "link 101 to 1: FORWARD 1 flags=8001 left=950 kv.count [a y {level stale, max_age_ms 700}]\n"
-        "link 101 to 1: FORWARD 2 flags=8002 left=950 kv.count [a y {level stale, max_age_ms 700}]\n"
-        "link 101 to 1: FORWARD 3 flags=8046 left=950 kv.count [a y {level stale, max_age_ms 700}]\n"
-        "link 101 to 1: FORWARD 4 flags=8002 left=950 kv.count [m y {level stale, max_age_ms 700}]\n"
-        "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], more false, next nil, count 4375}\n");
+    said("link 101 to 1: FORWARD 1 flags=8001 left=950 kv.count [a y {level stale, "
+         "max_age_ms 700}]\n"
+         "link 101 to 1: FORWARD 2 flags=8002 left=950 kv.count [a y {level stale, "
+         "max_age_ms 700}]\n"
+         "link 101 to 1: FORWARD 3 flags=8046 left=950 kv.count [a y {level stale, "
+         "max_age_ms 700}]\n"
+         "link 101 to 1: FORWARD 4 flags=8002 left=950 kv.count [m y {level stale, "
+         "max_age_ms 700}]\n"
+         "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
+         "1 linearizable 0]], more false, next nil, count 4375}\n");
     ask("kv.count [a y]");
     from_now();
     fails(2, KV_EBUSY, "x");
@@ -144,31 +161,39 @@ static void a_range_delete_adds_up_what_groups_did(void **state)
 {
     (void)state;
     led_elsewhere();
-    ask("kv.delrange [a y {limit 9, w 2, session 4, seq 6, ack 5, stamp 8, fence [l 3]}]");
+    ask("kv.delrange [a y {limit 9, w 2, session 4, seq 6, ack 5, stamp 8, fence "
+        "[l 3]}]");
     deletes(1, 5, "p", 3);
     deletes(2, 70, "m", 2);
     deletes(FAR, 300, "", 4);
-    said(
-        "link 101 to 1: FORWARD 1 flags=8001 left=4950 kv.delrange [a y {w 2, session 4, seq 6, ack 5, stamp 8, fence [l 3], limit 9}]\n"
-        "link 101 to 1: FORWARD 2 flags=8002 left=4950 kv.delrange [a y {w 2, session 4, seq 6, ack 5, stamp 8, fence [l 3], limit 9}]\n"
-        "link 101 to 1: FORWARD 3 flags=8046 left=4950 kv.delrange [a y {w 2, session 4, seq 6, ack 5, stamp 8, fence [l 3], limit 9}]\n"
-        "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], replicas 2, repeated true, deleted 375, more true, next m}\n");
+    said("link 101 to 1: FORWARD 1 flags=8001 left=4950 kv.delrange [a y {w 2, "
+         "session 4, seq 6, ack 5, stamp 8, fence [l 3], limit 9}]\n"
+         "link 101 to 1: FORWARD 2 flags=8002 left=4950 kv.delrange [a y {w 2, "
+         "session 4, seq 6, ack 5, stamp 8, fence [l 3], limit 9}]\n"
+         "link 101 to 1: FORWARD 3 flags=8046 left=4950 kv.delrange [a y {w 2, "
+         "session 4, seq 6, ack 5, stamp 8, fence [l 3], limit 9}]\n"
+         "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
+         "1 linearizable 0]], replicas 2, repeated true, deleted 375, more true, "
+         "next m}\n");
     ask("kv.delrange ['' y {idem i, idem_ttl_ms 5000, stamp 8}]");
     fails(1, KV_EBUSY, "later");
     deletes(2, 0, "", 0);
     deletes(FAR, 1, "", 0);
-    said(
-        "link 101 to 1: FORWARD 4 flags=8001 left=4950 kv.delrange ['' y {idem i, idem_ttl_ms 5000, stamp 8}]\n"
-        "link 101 to 1: FORWARD 5 flags=8002 left=4950 kv.delrange ['' y {idem i, idem_ttl_ms 5000, stamp 8}]\n"
-        "link 101 to 1: FORWARD 6 flags=8046 left=4950 kv.delrange ['' y {idem i, idem_ttl_ms 5000, stamp 8}]\n"
-        "#2 {at [[2 211 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], deleted 1, more true, next ~}\n");
+    said("link 101 to 1: FORWARD 4 flags=8001 left=4950 kv.delrange ['' y {idem i, "
+         "idem_ttl_ms 5000, stamp 8}]\n"
+         "link 101 to 1: FORWARD 5 flags=8002 left=4950 kv.delrange ['' y {idem i, "
+         "idem_ttl_ms 5000, stamp 8}]\n"
+         "link 101 to 1: FORWARD 6 flags=8046 left=4950 kv.delrange ['' y {idem i, "
+         "idem_ttl_ms 5000, stamp 8}]\n"
+         "#2 {at [[2 211 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], deleted "
+         "1, more true, next ~}\n");
     ask("kv.delrange [b y]");
     from_now();
     deletes(1, 1, "m", 0);
     fails(2, KV_EBUSY, "later");
     deletes(FAR, 0, "", 0);
-    said(
-        "#3 {at [[1 111 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], deleted 1, more true, next b}\n");
+    said("#3 {at [[1 111 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], deleted "
+         "1, more true, next b}\n");
     ask("kv.delrange [b y]");
     from_now();
     fails(1, KV_EFENCED, "x");
@@ -210,20 +235,25 @@ static void a_moment_takes_four_rounds(void **state)
     for (int round = 0; round < 4; round++) {
         all_but(0);
     }
-    said(
-        "link 101 to 1: FORWARD 1 flags=8001 left=4950 moment.hold round=0 ticket=0\n"
-        "link 101 to 1: FORWARD 2 flags=8002 left=4950 moment.hold round=0 ticket=0\n"
-        "link 101 to 1: FORWARD 3 flags=8046 left=4950 moment.hold round=0 ticket=0\n"
-        "link 101 to 1: FORWARD 4 flags=8001 left=1950 moment.hold round=1 ticket=0\n"
-        "link 101 to 1: FORWARD 5 flags=8002 left=1950 moment.hold round=1 ticket=0\n"
-        "link 101 to 1: FORWARD 6 flags=8046 left=1950 moment.hold round=1 ticket=0\n"
-        "link 101 to 1: FORWARD 7 flags=8001 left=1950 moment.hold round=2 ticket=5001\n"
-        "link 101 to 1: FORWARD 8 flags=8002 left=1950 moment.hold round=2 ticket=5002\n"
-        "link 101 to 1: FORWARD 9 flags=8046 left=1950 moment.hold round=2 ticket=5070\n"
-        "link 101 to 1: FORWARD 10 flags=8001 left=1950 moment.hold round=3 ticket=5001\n"
-        "link 101 to 1: FORWARD 11 flags=8002 left=1950 moment.hold round=3 ticket=5002\n"
-        "link 101 to 1: FORWARD 12 flags=8046 left=1950 moment.hold round=3 ticket=5070\n"
-        "#1 {at [0 0 0 2 linearizable 0], found true, rev 0, value <17 bytes>}\n");
+    said("link 101 to 1: FORWARD 1 flags=8001 left=4950 moment.hold round=0 ticket=0\n"
+         "link 101 to 1: FORWARD 2 flags=8002 left=4950 moment.hold round=0 ticket=0\n"
+         "link 101 to 1: FORWARD 3 flags=8046 left=4950 moment.hold round=0 ticket=0\n"
+         "link 101 to 1: FORWARD 4 flags=8001 left=1950 moment.hold round=1 ticket=0\n"
+         "link 101 to 1: FORWARD 5 flags=8002 left=1950 moment.hold round=1 ticket=0\n"
+         "link 101 to 1: FORWARD 6 flags=8046 left=1950 moment.hold round=1 ticket=0\n"
+         "link 101 to 1: FORWARD 7 flags=8001 left=1950 moment.hold round=2 "
+         "ticket=5001\n"
+         "link 101 to 1: FORWARD 8 flags=8002 left=1950 moment.hold round=2 "
+         "ticket=5002\n"
+         "link 101 to 1: FORWARD 9 flags=8046 left=1950 moment.hold round=2 "
+         "ticket=5070\n"
+         "link 101 to 1: FORWARD 10 flags=8001 left=1950 moment.hold round=3 "
+         "ticket=5001\n"
+         "link 101 to 1: FORWARD 11 flags=8002 left=1950 moment.hold round=3 "
+         "ticket=5002\n"
+         "link 101 to 1: FORWARD 12 flags=8046 left=1950 moment.hold round=3 "
+         "ticket=5070\n"
+         "#1 {at [0 0 0 2 linearizable 0], found true, rev 0, value <17 bytes>}\n");
     ask("cluster.moment [1]");
     all_but(0);
     from_now();
@@ -297,6 +327,54 @@ static void the_list_of_waits_is_cut_between_locks(void **state)
          "#6 BUSY first\n");
 }
 
+/* ---- memory ---- */
+
+/* With so many groups what a request keeps of each is more than its first block. */
+static void a_request_without_memory_is_answered_all_the_same(void **state)
+{
+    static const char *const requests[] = {
+        "cluster.status []",
+        "cluster.moves []",
+        "cluster.map []",
+        "kv.count [a b {deadline_ms 1}]",
+        "kv.range [a b {deadline_ms 1}]",
+        "kv.delrange [a b {deadline_ms 1}]",
+        "cluster.waits [{deadline_ms 1}]",
+        "cluster.moment [5 {deadline_ms 1}]",
+        "kv.get [a {level quorum, deadline_ms 1}]",
+    };
+    struct buf b;
+
+    (void)state;
+    lone.map.groups[0] = lone.map.groups[1];
+    for (lone.map.groups_count = 0; lone.map.groups_count < 300;
+         lone.map.groups_count++) {
+        lone.map.groups[lone.map.groups_count] = lone.map.groups[0];
+        lone.map.groups[lone.map.groups_count].id =
+            (uint16_t)(lone.map.groups_count + 1);
+    }
+    serving();
+    clients.is_quiet = true;
+    ask("hello []"); /* From now on there is a buffer for answers. */
+    buf_init(&b, 4096);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(requests); i++) {
+        for (uint32_t nth = 1; nth <= 6; nth++) {
+            uint64_t before = clients.bytes_out;
+
+            buf_reset(&b);
+            request_pack(&b, requests[i]);
+            fails_in = nth;
+            node_conn_data(self, 1, b.data, b.len);
+            fails_in = 0;
+            turn();
+            later(20);
+            assert_true(clients.bytes_out > before);
+            assert_int_equal(request_pool_count(self->requests), 0);
+        }
+    }
+    buf_close(&b);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -306,6 +384,7 @@ int main(int argc, char **argv)
         STORY(a_range_delete_adds_up_what_groups_did),
         STORY(a_moment_takes_four_rounds),
         STORY(the_list_of_waits_is_cut_between_locks),
+        STORY(a_request_without_memory_is_answered_all_the_same),
     };
 
     if (argc > 1) {

@@ -213,6 +213,106 @@ static void a_group_gets_a_place_where_it_goes_on(void **state)
     kv_mem_free(p);
 }
 
+static int plan_read(const char *more, struct refound_plan *out)
+{
+    char text[TEXT_BYTES];
+    size_t len = plan_make(text, more);
+
+    return refound_plan_read(kv_bytes(text, len), out);
+}
+
+static void numbers_and_lists_are_read_up_to_their_limits(void **state)
+{
+    static const struct {
+        const char *line;
+        int rc;
+    } rows[] = {
+        {"lost 4294967295\n", 0},
+        {"lost 00000000000000000009\n", 0},
+        {"lost 000000000000000000009\n", KV_EPROTO},
+        {"lost 1:\n", KV_EPROTO},
+        {"lost 1", KV_EPROTO},
+        {"new 1023 1\n", 0},
+        {"log 1 1 18446744073709551615 2 00000000000000ff 3 1\n", 0},
+        {"log 1 1 18446744073709551616 2 00000000000000ff 3 1\n", KV_EPROTO},
+        {"log 1 1 1 2 00000000000000ff 3 1 1\n", KV_EPROTO},
+        {"log 1 1 1 2 ff 3 1\n", KV_EPROTO},
+        {"log 1 1 1 2 00000000000000ff 3 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16\n", 0},
+        {"log 1 1 1 2 00000000000000ff 3 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17\n",
+         KV_EPROTO},
+    };
+    static const char *const listed[] = {"lost 2\n", "left 1 0000000000000065\n"};
+    struct refound_plan *p = kv_mem_zalloc(sizeof *p);
+    char text[TEXT_BYTES] = "kvd-rescue 1\nlost 2\n";
+
+    (void)state;
+    assert_int_equal(
+        refound_plan_read(kv_bytes(text, check_add(text, strlen(text))), p),
+        KV_EPROTO); /* No map. */
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        assert_int_equal(plan_read(rows[i].line, p), rows[i].rc);
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(listed); i++) {
+        size_t len = 0;
+
+        for (uint32_t count = 1; count <= KV_NODES_MAX + 1; count++) {
+            len += (size_t)snprintf(text + len, sizeof text - len, "%s", listed[i]);
+            if (count >= KV_NODES_MAX) {
+                assert_int_equal(plan_read(text, p),
+                                 count == KV_NODES_MAX ? 0 : KV_EPROTO);
+            }
+        }
+    }
+    kv_mem_free(p);
+}
+
+static void a_node_that_never_came_is_forgotten_and_a_full_group_makes_room(
+    void **state)
+{
+    const struct store_identity id = {.cluster = 7,
+                                      .node = 1,
+                                      .incarnation = 101,
+                                      .peers_count = 2,
+                                      .peers = {{2, 102}, {3, 103}}};
+    struct refound_plan *p = kv_mem_zalloc(sizeof *p);
+    struct map *m = kv_mem_zalloc(sizeof *m);
+
+    (void)state;
+    assert_int_equal(plan_read("", p), 0);
+    for (uint32_t node = 1; node <= 4; node++) {
+        assert_int_equal(refound_incarnation(&p->map, &id, node),
+                         node < 4 ? 100 + node : 0);
+    }
+    assert_int_equal(refound_map(p, &id, m), 0);
+    assert_int_equal(refound_incarnation(m, &(struct store_identity){0}, 3), 103);
+    assert_int_equal(refound_incarnation(m, &id, 4), 0);
+    for (uint32_t node = 4; node <= 9; node++) {
+        m->nodes[m->nodes_count] = m->nodes[0];
+        m->nodes[m->nodes_count].id = m->nodes[m->nodes_count].meta = node;
+        m->nodes_count++;
+        if (node <= KV_REPLICAS_MAX) {
+            m->groups[0].replicas[m->groups[0].replicas_count++] =
+                (struct map_replica){node, node};
+        }
+    }
+    m->last_node = 9;
+    m->nodes[8].state = MAP_JOINING;
+    p->map = *m;
+    p->groups[p->groups_count++] = (struct refound_group){.id = 1, .node = 8};
+    assert_int_equal(refound_map(p, &id, m), 0);
+    assert_int_equal(m->nodes_count, 8);
+    assert_int_equal(m->groups[0].replicas_count, KV_REPLICAS_MAX);
+    assert_int_equal(m->groups[0].replicas[KV_REPLICAS_MAX - 1].node, 8);
+    assert_int_equal(m->groups[0].since, m->epoch);
+    assert_int_equal(m->groups[1].since, m->epoch);
+    p->groups[0].id = 3;
+    assert_int_equal(refound_map(p, &id, m), KV_EINVAL);
+    p->groups[0] = (struct refound_group){.id = 0, .node = 8, .is_new = true};
+    assert_int_equal(refound_map(p, &id, m), KV_EINVAL);
+    kv_mem_free(m);
+    kv_mem_free(p);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -220,6 +320,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_line_that_no_plan_has_is_refused),
         cmocka_unit_test(the_next_map_has_no_lost_disk),
         cmocka_unit_test(a_group_gets_a_place_where_it_goes_on),
+        cmocka_unit_test(numbers_and_lists_are_read_up_to_their_limits),
+        cmocka_unit_test(
+            a_node_that_never_came_is_forgotten_and_a_full_group_makes_room),
     };
 
     if (argc > 1) {

@@ -309,12 +309,12 @@ static void a_replica_is_closed_and_then_dropped(void **state)
     after(LOOK_MS, unwanted_tick);
     scene.answer = KV_EIO;
     job_ends(0);
-    said(
-        "drop 1\n"
-        "open groups\n"
-        "drop 70\n"
-        "open groups\n"
-        "halt KV_EIO: a group of the map cannot be opened: an operating system call failed on disk or socket\n");
+    said("drop 1\n"
+         "open groups\n"
+         "drop 70\n"
+         "open groups\n"
+         "halt KV_EIO: a group of the map cannot be opened: an operating system "
+         "call failed on disk or socket\n");
     assert_int_equal(unwanted_deadline_ms(self), UINT64_MAX);
     holds(FAR, "134")->is_unwanted = true; /* It came back, and goes again. */
     unwanted_map_changed(self);
@@ -417,8 +417,9 @@ static void replicas_that_differ_are_named_once(void **state)
     }
     holds_hash(SELF, INDEX, 0xa1);
     holds_hash(4, INDEX, 0xc1);
-    said(
-        "error: group=70 node=2 state=differs index=430080 text=\"the replicas of this group hold different data, and too few answer to say which is right: start the other nodes\"\n");
+    said("error: group=70 node=2 state=differs index=430080 text=\"the replicas of "
+         "this group hold different data, and too few answer to say which is right: "
+         "start the other nodes\"\n");
     assert_int_equal(agree_disputed(self), 1);
     agree_node_new(self, node_position(self, 1));
     agree_node_new(self, node_position(self, 4));
@@ -433,10 +434,10 @@ static void replicas_that_differ_are_named_once(void **state)
     holds_hash(4, INDEX + INDEX, 0xb1);
     say_touched();
     say_hashes(); /* What it noted is void. */
-    said(
-        "error: group=70 node=2 state=differs index=860160 text=\"the other replicas agree on another state: this one takes it over\"\n"
-        "group 70 damaged in_state=1 at 860160\n"
-        "touched 70\n");
+    said("error: group=70 node=2 state=differs index=860160 text=\"the other "
+         "replicas agree on another state: this one takes it over\"\n"
+         "group 70 damaged in_state=1 at 860160\n"
+         "touched 70\n");
 }
 
 /* ---- leaders that go home ---- */

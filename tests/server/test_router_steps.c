@@ -28,10 +28,10 @@ static void the_leader_gets_a_little_less_time(void **state)
     ask("kv.put [@2 v {deadline_ms 100}]");
     ask("kv.get [@2 {deadline_ms 1}]");
     ask("kv.get [@2 {deadline_ms 70000}]");
-    said(
-        "link 101 to 1: FORWARD 2 flags=0 left=75 kv.put [k7 v {deadline_ms 100}]\n"
-        "link 101 to 1: FORWARD 3 flags=0 left=1 kv.get [k7 {deadline_ms 1}]\n"
-        "link 101 to 1: FORWARD 4 flags=0 left=59950 kv.get [k7 {deadline_ms 70000}]\n");
+    said("link 101 to 1: FORWARD 2 flags=0 left=75 kv.put [k7 v {deadline_ms 100}]\n"
+         "link 101 to 1: FORWARD 3 flags=0 left=1 kv.get [k7 {deadline_ms 1}]\n"
+         "link 101 to 1: FORWARD 4 flags=0 left=59950 kv.get [k7 {deadline_ms "
+         "70000}]\n");
     clients.links[clients.last[0]] = 1; /* Another node cannot answer it. */
     done();
     later(100);
@@ -72,9 +72,10 @@ static void tries_come_later_each_time(void **state)
     said("link 1 to 3: FORWARD 10 flags=0 left=3930 kv.put [k7 v]\n");
     fails(0, KV_ENOLEADER, "none");
     later(5000);
-    said(
-        "5000 ms, warn: request=slow method=kv.put group=2 outcome=NO_LEADER ms=5000 queue=5000 disk=0 peers=0 apply=0 answer=0 others=0\n"
-        "5000 ms, #1 NO_LEADER group 2: no leader before the deadline; are most of its nodes up? see kvctl status\n");
+    said("5000 ms, warn: request=slow method=kv.put group=2 outcome=NO_LEADER "
+         "ms=5000 queue=5000 disk=0 peers=0 apply=0 answer=0 others=0\n"
+         "5000 ms, #1 NO_LEADER group 2: no leader before the deadline; are most of "
+         "its nodes up? see kvctl status\n");
 }
 
 static void what_never_left_is_sent_again(void **state)
@@ -96,13 +97,15 @@ static void what_never_left_is_sent_again(void **state)
     ask_on(1, "kv.put [@2 third]");
     ends(101, false);
     say_router();
-    said(
-        "info: peer=1 node=2 link=down\n"
-        "link 102 dials h1:101\n"
-        "#1 UNKNOWN group 2: the link to node 1 was lost after the write was sent; read the key to see whether it was done\n"
-        "#2 UNKNOWN group 2: the link to node 1 was lost after the write was sent; read the key to see whether it was done\n"
-        "#3 UNKNOWN group 2: the link to node 1 was lost after the write was sent; read the key to see whether it was done\n"
-        "waiting=1 forwarded=0 forwards=6 retries=3 unknown=3 stale=0\n");
+    said("info: peer=1 node=2 link=down\n"
+         "link 102 dials h1:101\n"
+         "#1 UNKNOWN group 2: the link to node 1 was lost after the write was sent; "
+         "read the key to see whether it was done\n"
+         "#2 UNKNOWN group 2: the link to node 1 was lost after the write was sent; "
+         "read the key to see whether it was done\n"
+         "#3 UNKNOWN group 2: the link to node 1 was lost after the write was sent; "
+         "read the key to see whether it was done\n"
+         "waiting=1 forwarded=0 forwards=6 retries=3 unknown=3 stale=0\n");
     state_comes(1, 2, 3, 8);
     said("link 1 to 3: FORWARD 7 flags=0 left=4950 kv.put [k7 third]\n");
 }
@@ -122,11 +125,11 @@ static void what_went_to_a_node_that_is_removed_is_unknown(void **state)
         g->replicas[0] = g->replicas[--g->replicas_count];
     }
     map_comes(1);
-    said(
-        "info: node=2 peer=1 is=gone\n"
-        "link 101 to 1: MAP 21\n"
-        "info: map epoch=21 nodes=2 groups=3 adopted=yes\n"
-        "#1 UNKNOWN group 2: the link to node 1 was lost after the write was sent; read the key to see whether it was done\n");
+    said("info: node=2 peer=1 is=gone\n"
+         "link 101 to 1: MAP 21\n"
+         "info: map epoch=21 nodes=2 groups=3 adopted=yes\n"
+         "#1 UNKNOWN group 2: the link to node 1 was lost after the write was sent; "
+         "read the key to see whether it was done\n");
 }
 
 static void a_full_link_is_tried_again(void **state)
@@ -136,8 +139,8 @@ static void a_full_link_is_tried_again(void **state)
     lone.queued = 1u << 30;
     ask("kv.put [@2 v {deadline_ms 95}]");
     later(100);
-    said(
-        "100 ms, #1 TIMEOUT group 2: the deadline passed before it was sent; are most of its nodes up? see kvctl status\n");
+    said("100 ms, #1 TIMEOUT group 2: the deadline passed before it was sent; are "
+         "most of its nodes up? see kvctl status\n");
     ask("kv.put [@2 v]");
     later(40);
     lone.queued = 0;
@@ -152,20 +155,21 @@ static void an_acquire_that_may_be_held_is_never_called_undone(void **state)
     ask("lock.acquire [@2 {owner me, deadline_ms 300}]");
     fails(0, KV_EUNKNOWN, "perhaps");
     later(20);
-    said(
-        "link 101 to 1: FORWARD 1 flags=0 left=250 lock.acquire [k7 {owner me, deadline_ms 300}]\n"
-        "10 ms, link 101 to 1: FORWARD 2 flags=0 left=240 lock.acquire [k7 {owner me, deadline_ms 300}]\n");
+    said("link 101 to 1: FORWARD 1 flags=0 left=250 lock.acquire [k7 {owner me, "
+         "deadline_ms 300}]\n"
+         "10 ms, link 101 to 1: FORWARD 2 flags=0 left=240 lock.acquire [k7 {owner "
+         "me, deadline_ms 300}]\n");
     ask("kv.put [@2 v]");
     ask("kv.get [@1 {deadline_ms 100}]");
     from_now();
     state_comes(1, 2, 3, 8); /* It asks the next leader; the put must not. */
-    said(
-        "link 1 to 3: FORWARD 5 flags=0 left=230 lock.acquire [k7 {owner me, deadline_ms 300}]\n");
+    said("link 1 to 3: FORWARD 5 flags=0 left=230 lock.acquire [k7 {owner me, "
+         "deadline_ms 300}]\n");
     fails(0, KV_ENOLEADER, "none");
     later(300);
-    said(
-        "140 ms, #3 TIMEOUT group 1: no answer from node 1 before the deadline\n"
-        "280 ms, #1 UNKNOWN group 2: no answer in time, and the lock may be held; ask again as the same owner, or release it\n");
+    said("140 ms, #3 TIMEOUT group 1: no answer from node 1 before the deadline\n"
+         "280 ms, #1 UNKNOWN group 2: no answer in time, and the lock may be held; "
+         "ask again as the same owner, or release it\n");
     state_comes(1, 2, 3, 9);
     ask("lock.acquire [@2 {owner me}]");
     from_now();
@@ -174,12 +178,12 @@ static void an_acquire_that_may_be_held_is_never_called_undone(void **state)
     lone.map.closed = 5;
     map_comes(101);
     say_router();
-    said(
-        "info: peer=3 node=2 link=down\n"
-        "link 102 dials h3:301\n"
-        "info: map epoch=21 nodes=3 groups=3 adopted=yes\n"
-        "#4 UNKNOWN group 2: no answer in time, and the lock may be held; ask again as the same owner, or release it\n"
-        "waiting=0 forwarded=1 forwards=6 retries=4 unknown=0 stale=0\n");
+    said("info: peer=3 node=2 link=down\n"
+         "link 102 dials h3:301\n"
+         "info: map epoch=21 nodes=3 groups=3 adopted=yes\n"
+         "#4 UNKNOWN group 2: no answer in time, and the lock may be held; ask "
+         "again as the same owner, or release it\n"
+         "waiting=0 forwarded=1 forwards=6 retries=4 unknown=0 stale=0\n");
 }
 
 static void a_read_of_any_replica_tries_them_in_turn(void **state)
@@ -200,16 +204,16 @@ static void a_read_of_any_replica_tries_them_in_turn(void **state)
     from_now();
     ask("kv.get [@2 {level session, forward false}]");
     passed_on(0, 100, "kv.get [@2 {level stale}]");
-    said(
-        "#2 NO_LEADER group 2: no leader is known here; try again\n"
-        "link 1 to 3: REPLY 3 KV_ENOLEADER group 2: no leader is known here; try again\n");
+    said("#2 NO_LEADER group 2: no leader is known here; try again\n"
+         "link 1 to 3: REPLY 3 KV_ENOLEADER group 2: no leader is known here; try "
+         "again\n");
     pass(PEERS_QUIET_MS_MAX);
     from_now();
     ask("kv.get [@2 {level session}]");
     later(10);
     later(10);
-    said(
-        "20 ms, link 101 to 1: FORWARD 5 flags=0 left=4930 kv.get [k7 {level session}]\n");
+    said("20 ms, link 101 to 1: FORWARD 5 flags=0 left=4930 kv.get [k7 {level "
+         "session}]\n");
 }
 
 static void older_nodes_are_not_asked_for_a_trace(void **state)
@@ -239,12 +243,12 @@ static void who_wants_no_forwarding_is_told_where_to_go(void **state)
     ask("kv.put [@2 v {forward false}]");
     passed_on(0, 100, "kv.put [@2 v]");
     passed_on(0, 100, "kv.put [@70 v]");
-    said(
-        "#1 NO_LEADER group 2: no leader is known here; try again\n"
-        "link 1 to 3: REPLY 2 KV_ENOLEADER group 2: no leader is known here; try again\n"
-        "#3 NOT_LEADER h1:100\n"
-        "link 1 to 3: REPLY 4 KV_ENOTLEADER h1:100\n"
-        "link 1 to 3: REPLY 5 ok\n");
+    said("#1 NO_LEADER group 2: no leader is known here; try again\n"
+         "link 1 to 3: REPLY 2 KV_ENOLEADER group 2: no leader is known here; try "
+         "again\n"
+         "#3 NOT_LEADER h1:100\n"
+         "link 1 to 3: REPLY 4 KV_ENOTLEADER h1:100\n"
+         "link 1 to 3: REPLY 5 ok\n");
     ask("cluster.set_w [9 1]");
     ask("cluster.set_w [1024 1]");
     passed_on(9, 100, "kv.count [a b]");
@@ -252,14 +256,14 @@ static void who_wants_no_forwarding_is_told_where_to_go(void **state)
     passed_on(FAR, 100, "kv.get [a]");
     passed_on(0, 100, "txn.ask [x]");
     passed_on(0, 100, "redis.read [x]");
-    said(
-        "#6 BAD_REQUEST there is no group 9\n"
-        "#7 BAD_REQUEST cluster.set_w: parameters must be a group, 0 to 1023, and W, 0 to 16\n"
-        "link 1 to 3: REPLY 8 KV_ENOLEADER group 9 is not known here\n"
-        "link 1 to 3: REPLY 9 ok\n"
-        "link 1 to 3: REPLY 10 KV_EBADREQUEST kv.get has no parts\n"
-        "link 1 to 3: REPLY 11 KV_EBADREQUEST txn.ask names no group\n"
-        "link 1 to 3: REPLY 12 KV_EBADREQUEST these are no commands\n");
+    said("#6 BAD_REQUEST there is no group 9\n"
+         "#7 BAD_REQUEST cluster.set_w: parameters must be a group, 0 to 1023, and "
+         "W, 0 to 16\n"
+         "link 1 to 3: REPLY 8 KV_ENOLEADER group 9 is not known here\n"
+         "link 1 to 3: REPLY 9 ok\n"
+         "link 1 to 3: REPLY 10 KV_EBADREQUEST kv.get has no parts\n"
+         "link 1 to 3: REPLY 11 KV_EBADREQUEST txn.ask names no group\n"
+         "link 1 to 3: REPLY 12 KV_EBADREQUEST these are no commands\n");
 }
 
 static void without_a_map_each_says_what_it_waits_for(void **state)
@@ -271,17 +275,20 @@ static void without_a_map_each_says_what_it_waits_for(void **state)
     ask("cluster.cancel [1 {forward false}]");
     passed_on(0, 100, "kv.get [a]");
     passed_on(1, 100, "kv.count [a b]");
-    said(
-        "#1 NO_LEADER the cluster has no map yet; waiting: the first cluster map: a majority of the nodes must be up\n"
-        "#2 NO_LEADER the cluster has no map yet; waiting: the first cluster map: a majority of the nodes must be up\n"
-        "#3 NO_LEADER the cluster has no map yet; waiting: the first cluster map: a majority of the nodes must be up\n"
-        "link 1 to 3: REPLY 4 KV_ENOLEADER the cluster has no map yet; waiting: the first cluster map: a majority of the nodes must be up\n"
-        "link 1 to 3: REPLY 5 KV_ENOLEADER group 1 is not known here\n");
+    said("#1 NO_LEADER the cluster has no map yet; waiting: the first cluster map: "
+         "a majority of the nodes must be up\n"
+         "#2 NO_LEADER the cluster has no map yet; waiting: the first cluster map: "
+         "a majority of the nodes must be up\n"
+         "#3 NO_LEADER the cluster has no map yet; waiting: the first cluster map: "
+         "a majority of the nodes must be up\n"
+         "link 1 to 3: REPLY 4 KV_ENOLEADER the cluster has no map yet; waiting: "
+         "the first cluster map: a majority of the nodes must be up\n"
+         "link 1 to 3: REPLY 5 KV_ENOLEADER group 1 is not known here\n");
     ask("kv.get [a {deadline_ms 25}]");
     ask("kv.get [a {deadline_ms 500}]");
     pass(30);
-    said(
-        "30 ms, #6 NO_LEADER the cluster has no map yet; waiting: the first cluster map: a majority of the nodes must be up\n");
+    said("30 ms, #6 NO_LEADER the cluster has no map yet; waiting: the first "
+         "cluster map: a majority of the nodes must be up\n");
     map_comes(1);
     state_comes(1, 1, 3, 7);
     state_comes(1, 2, 3, 7);
@@ -301,12 +308,12 @@ static void a_closed_cluster_serves_its_restore_only(void **state)
     ask("kv.put [@2 v {restore 5}]");
     ask("cluster.set_w [2 2]");
     passed_on(FAR, 100, "kv.count [a b]");
-    said(
-        "#1 NO_LEADER the cluster is being restored, and opens when it is whole; if kvctl restore has ended, run it again\n"
-        "#2 NO_LEADER node 2 does not know the cluster to be closed for this restore\n"
-        "link 101 to 1: FORWARD 1 flags=0 left=4950 kv.put [k7 v {restore 5}]\n"
-        "link 101 to 1: FORWARD 2 flags=0 left=4950 cluster.set_w [2 2]\n"
-        "link 1 to 3: REPLY 5 ok\n");
+    said("#1 NO_LEADER the cluster is being restored, and opens when it is whole; "
+         "if kvctl restore has ended, run it again\n"
+         "#2 NO_LEADER node 2 does not know the cluster to be closed for this restore\n"
+         "link 101 to 1: FORWARD 1 flags=0 left=4950 kv.put [k7 v {restore 5}]\n"
+         "link 101 to 1: FORWARD 2 flags=0 left=4950 cluster.set_w [2 2]\n"
+         "link 1 to 3: REPLY 5 ok\n");
 }
 
 static void only_so_many_wait_for_a_leader(void **state)
@@ -334,20 +341,27 @@ static void what_a_lower_level_lacks_is_named(void **state)
     ask("lock.acquire [a {owner me, under [[b 5]]}]");
     ask("cluster.waits []");
     ask("cluster.moment [5]");
-    said(
-        "#1 BAD_REQUEST Redis commands and filters need feature level 5, the cluster has 4; run: kvctl cluster upgrade\n"
-        "#2 CROSS_SLOT kv.txn: \"k0\" (slot 8579) and \"k7\" (slot 4452); all keys must share one slot, give them the same {tag}, or run: kvctl cluster upgrade\n"
-        "#3 BAD_REQUEST option after needs feature level 8, the cluster has 4; run: kvctl cluster upgrade\n"
-        "#4 BAD_REQUEST option under needs feature level 8, the cluster has 4; run: kvctl cluster upgrade\n"
-        "#5 BAD_REQUEST cluster.waits needs feature level 8, the cluster has 4; run: kvctl cluster upgrade\n"
-        "#6 BAD_REQUEST cluster.moment needs feature level 9, the cluster has 4; run: kvctl cluster upgrade\n");
+    said("#1 BAD_REQUEST Redis commands and filters need feature level 5, the "
+         "cluster has 4; run: kvctl cluster upgrade\n"
+         "#2 CROSS_SLOT kv.txn: \"k0\" (slot 8579) and \"k7\" (slot 4452); all keys "
+         "must share one slot, give them the same {tag}, or run: kvctl cluster "
+         "upgrade\n"
+         "#3 BAD_REQUEST option after needs feature level 8, the cluster has 4; "
+         "run: kvctl cluster upgrade\n"
+         "#4 BAD_REQUEST option under needs feature level 8, the cluster has 4; "
+         "run: kvctl cluster upgrade\n"
+         "#5 BAD_REQUEST cluster.waits needs feature level 8, the cluster has 4; "
+         "run: kvctl cluster upgrade\n"
+         "#6 BAD_REQUEST cluster.moment needs feature level 9, the cluster has 4; "
+         "run: kvctl cluster upgrade\n");
     passed_on(0, 100, "bf.info [@2]");
     passed_on(0, 100, "kv.txn [nil [[get @1] [get @2]] nil]");
     passed_on(0, 100, "lock.info [@2 {after 5}]");
-    said(
-        "link 1 to 3: REPLY 7 KV_ENOLEADER this node has not heard of the new level yet\n"
-        "link 1 to 3: REPLY 8 KV_ENOLEADER this node has not heard of the cluster's feature level yet\n"
-        "link 1 to 3: REPLY 9 KV_ENOTLEADER h1:100\n");
+    said("link 1 to 3: REPLY 7 KV_ENOLEADER this node has not heard of the new "
+         "level yet\n"
+         "link 1 to 3: REPLY 8 KV_ENOLEADER this node has not heard of the "
+         "cluster's feature level yet\n"
+         "link 1 to 3: REPLY 9 KV_ENOTLEADER h1:100\n");
 }
 
 static void options_that_contradict_each_other_are_refused(void **state)
@@ -365,18 +379,20 @@ static void options_that_contradict_each_other_are_refused(void **state)
     ask("cluster.moment [2001]");
     ask("kv.txn [nil [[get @1] [get @2]] nil {one_slot true}]");
     ask("kv.txn [[[exists @1 = true] [lock @2 = 5]] nil nil]");
-    said(
-        "#1 BAD_REQUEST option fence needs the level linearizable\n"
-        "#2 BAD_REQUEST option r needs the level quorum\n"
-        "#3 BAD_REQUEST option token is none of this cluster's, or was changed\n"
-        "#4 BAD_REQUEST option pos is none of this cluster's, or was changed\n"
-        "#5 BAD_REQUEST kv.count is not served at level quorum; linearizable is the same promise\n"
-        "#6 BAD_REQUEST bf.info is served at the levels linearizable and stale\n"
-        "#7 BAD_REQUEST redis.read is for nodes; speak RESP to this port\n"
-        "#8 BAD_REQUEST cluster.moment: writes wait for 1 to 2000 ms\n"
-        "#9 BAD_REQUEST cluster.moment: writes wait for 1 to 2000 ms\n"
-        "#10 CROSS_SLOT kv.txn: \"k0\" (slot 8579) and \"k7\" (slot 4452); all keys must share one slot, give them the same {tag}\n"
-        "#11 BAD_REQUEST kv.txn: the lock \"k7\" must have the slot of the first compare; put it first. Nothing was changed\n");
+    said("#1 BAD_REQUEST option fence needs the level linearizable\n"
+         "#2 BAD_REQUEST option r needs the level quorum\n"
+         "#3 BAD_REQUEST option token is none of this cluster's, or was changed\n"
+         "#4 BAD_REQUEST option pos is none of this cluster's, or was changed\n"
+         "#5 BAD_REQUEST kv.count is not served at level quorum; linearizable is "
+         "the same promise\n"
+         "#6 BAD_REQUEST bf.info is served at the levels linearizable and stale\n"
+         "#7 BAD_REQUEST redis.read is for nodes; speak RESP to this port\n"
+         "#8 BAD_REQUEST cluster.moment: writes wait for 1 to 2000 ms\n"
+         "#9 BAD_REQUEST cluster.moment: writes wait for 1 to 2000 ms\n"
+         "#10 CROSS_SLOT kv.txn: \"k0\" (slot 8579) and \"k7\" (slot 4452); all "
+         "keys must share one slot, give them the same {tag}\n"
+         "#11 BAD_REQUEST kv.txn: the lock \"k7\" must have the slot of the first "
+         "compare; put it first. Nothing was changed\n");
     ask("kv.get [@2 []]"); /* Some languages have one form for no list and no map. */
     said("link 101 to 1: FORWARD 1 flags=0 left=4950 kv.get [k7 {}]\n");
 }
@@ -394,13 +410,14 @@ static void reads_get_the_level_of_their_connection(void **state)
     ask("kv.get [@2 {fence [@2 5]}]");
     ask("kv.put [@2 v]");
     ask("bf.info [@2]");
-    said(
-        "link 101 to 1: FORWARD 1 flags=0 left=4950 kv.get [k7 {level stale, max_age_ms 700}]\n"
-        "link 101 to 1: FORWARD 2 flags=0 left=4950 kv.get [k7 {level stale, max_age_ms 9}]\n"
-        "link 101 to 1: FORWARD 3 flags=0 left=4950 kv.get [k7 {level linearizable}]\n"
-        "link 101 to 1: FORWARD 4 flags=0 left=4950 kv.get [k7 {fence [k7 5]}]\n"
-        "link 101 to 1: FORWARD 5 flags=0 left=4950 kv.put [k7 v]\n"
-        "link 101 to 1: FORWARD 6 flags=0 left=4950 bf.info [k7]\n");
+    said("link 101 to 1: FORWARD 1 flags=0 left=4950 kv.get [k7 {level stale, "
+         "max_age_ms 700}]\n"
+         "link 101 to 1: FORWARD 2 flags=0 left=4950 kv.get [k7 {level stale, "
+         "max_age_ms 9}]\n"
+         "link 101 to 1: FORWARD 3 flags=0 left=4950 kv.get [k7 {level linearizable}]\n"
+         "link 101 to 1: FORWARD 4 flags=0 left=4950 kv.get [k7 {fence [k7 5]}]\n"
+         "link 101 to 1: FORWARD 5 flags=0 left=4950 kv.put [k7 v]\n"
+         "link 101 to 1: FORWARD 6 flags=0 left=4950 bf.info [k7]\n");
     ask("hello [{level quorum, r 2}]");
     ask("kv.get [@2]");
     ask("kv.get [@2 {r 1}]");
@@ -436,20 +453,32 @@ static void the_status_is_what_this_node_knows(void **state)
     frame(101, PEER_NEWS, 0);
     pass(1);
     ask("cluster.status []");
-    said(
-        "#1 {at [0 0 0 2 linearizable 0], node 2, cluster 00000000000000c1, epoch 20, level 9, level_max 9, differing 0, moving 0, joining [], leaving [], away [], readers [], silent [3], silent_s [3], heal_ms 0, nodes [{id 1, host h1, client 100, peer 101, http 107, zone } {id 2, host h2, client 200, peer 201, http 205, zone } {id 3, host h3, client 300, peer 301, http 307, zone }], groups [{id 1, leader 1, term 0, commit 0, applied 0, w 2, voters [1 2 3]} {id 2, leader 1, term 0, commit 0, applied 0, w 2, voters [1 3]}]}\n");
+    said("#1 {at [0 0 0 2 linearizable 0], node 2, cluster 00000000000000c1, epoch "
+         "20, level 9, level_max 9, differing 0, moving 0, joining [], leaving [], "
+         "away [], readers [], silent [3], silent_s [3], heal_ms 0, nodes [{id 1, "
+         "host h1, client 100, peer 101, http 107, zone } {id 2, host h2, client "
+         "200, peer 201, http 205, zone } {id 3, host h3, client 300, peer 301, "
+         "http 307, zone }], groups [{id 1, leader 1, term 0, commit 0, applied 0, "
+         "w 2, voters [1 2 3]} {id 2, leader 1, term 0, commit 0, applied 0, w 2, "
+         "voters [1 3]}]}\n");
     ask("cluster.moves []");
     ask("cluster.map []");
-    said(
-        "#2 {at [0 0 0 2 linearizable 0], moves [{group 2, from [2], to [3], bytes 900, copied 300, age_ms 70000, still_ms 65000, state stuck, why node 3 is down. Start it}]}\n"
-        "#3 {at [0 0 0 2 linearizable 0], node 2, v 1, cluster 00000000000000c1, epoch 20, vnodes 8, nodes [{id 1, host h1, client 100, peer 101, http 107, zone } {id 2, host h2, client 200, peer 201, http 205, zone } {id 3, host h3, client 300, peer 301, http 307, zone }], groups [{id 1, w 0, replicas [[1 1] [2 2] [3 3]]} {id 2, w 2, replicas [[1 1] [3 3]]}], leaders [1 1]}\n");
+    said("#2 {at [0 0 0 2 linearizable 0], moves [{group 2, from [2], to [3], bytes "
+         "900, copied 300, age_ms 70000, still_ms 65000, state stuck, why node 3 is "
+         "down. Start it}]}\n"
+         "#3 {at [0 0 0 2 linearizable 0], node 2, v 1, cluster 00000000000000c1, "
+         "epoch 20, vnodes 8, nodes [{id 1, host h1, client 100, peer 101, http "
+         "107, zone } {id 2, host h2, client 200, peer 201, http 205, zone } {id 3, "
+         "host h3, client 300, peer 301, http 307, zone }], groups [{id 1, w 0, "
+         "replicas [[1 1] [2 2] [3 3]]} {id 2, w 2, replicas [[1 1] [3 3]]}], "
+         "leaders [1 1]}\n");
     ask("session.open []");
     ask("session.keepalive [5]");
     ask("session.close [5]");
-    said(
-        "#4 {at [0 0 0 2 linearizable 0], session 1000004, ttl_ms 300000, time 1700000104000}\n"
-        "#5 {at [0 0 0 2 linearizable 0], ttl_ms 300000, time 1700000104000}\n"
-        "#6 {at [0 0 0 2 linearizable 0], closed true}\n");
+    said("#4 {at [0 0 0 2 linearizable 0], session 1000004, ttl_ms 300000, time "
+         "1700000104000}\n"
+         "#5 {at [0 0 0 2 linearizable 0], ttl_ms 300000, time 1700000104000}\n"
+         "#6 {at [0 0 0 2 linearizable 0], closed true}\n");
 }
 
 static void voters_are_told_as_nodes_in_their_order(void **state)
@@ -511,13 +540,13 @@ static void a_quorum_read_asks_few_and_then_all(void **state)
     serving();
     ask("kv.get [@2 {level quorum, deadline_ms 100}]");
     later(100);
-    said(
-        "link 1 to 3: ASK 1 r2 k7 goal=0\n"
-        "15 ms, link 101 to 1: ASK 1 r2 k7 goal=0\n"
-        "15 ms, link 1 to 3: ASK 1 r2 k7 goal=0\n"
-        "65 ms, link 101 to 1: ASK 1 r2 k7 goal=0\n"
-        "65 ms, link 1 to 3: ASK 1 r2 k7 goal=0\n"
-        "100 ms, #1 TIMEOUT group 2: 0 of 2 replicas answered before the deadline, which is not enough; are most of its nodes up? see kvctl status\n");
+    said("link 1 to 3: ASK 1 r2 k7 goal=0\n"
+         "15 ms, link 101 to 1: ASK 1 r2 k7 goal=0\n"
+         "15 ms, link 1 to 3: ASK 1 r2 k7 goal=0\n"
+         "65 ms, link 101 to 1: ASK 1 r2 k7 goal=0\n"
+         "65 ms, link 1 to 3: ASK 1 r2 k7 goal=0\n"
+         "100 ms, #1 TIMEOUT group 2: 0 of 2 replicas answered before the deadline, "
+         "which is not enough; are most of its nodes up? see kvctl status\n");
     ask("kv.get [@2 {level quorum}]");
     tells(1, 2, 40, 0, "v");
     said("link 101 to 1: ASK 2 r2 k7 goal=0\n"
@@ -550,15 +579,15 @@ static void a_quorum_read_waits_for_a_pending_write(void **state)
     later(5);
     tells(3, 1, 40, 42, "old");
     later(115);
-    said(
-        "link 1 to 3: ASK 1 r2 k7 goal=0\n"
-        "link 101 to 1: ASK 1 r2 k7 goal=42\n"
-        "link 1 to 3: ASK 1 r2 k7 goal=42\n"
-        "55 ms, link 101 to 1: ASK 1 r2 k7 goal=42\n"
-        "55 ms, link 1 to 3: ASK 1 r2 k7 goal=42\n"
-        "105 ms, link 101 to 1: ASK 1 r2 k7 goal=42\n"
-        "105 ms, link 1 to 3: ASK 1 r2 k7 goal=42\n"
-        "120 ms, #1 TIMEOUT group 2: a write of the key was not decided before the deadline; 1 of 2 replicas answered, has the group a leader?\n");
+    said("link 1 to 3: ASK 1 r2 k7 goal=0\n"
+         "link 101 to 1: ASK 1 r2 k7 goal=42\n"
+         "link 1 to 3: ASK 1 r2 k7 goal=42\n"
+         "55 ms, link 101 to 1: ASK 1 r2 k7 goal=42\n"
+         "55 ms, link 1 to 3: ASK 1 r2 k7 goal=42\n"
+         "105 ms, link 101 to 1: ASK 1 r2 k7 goal=42\n"
+         "105 ms, link 1 to 3: ASK 1 r2 k7 goal=42\n"
+         "120 ms, #1 TIMEOUT group 2: a write of the key was not decided before the "
+         "deadline; 1 of 2 replicas answered, has the group a leader?\n");
     ask("kv.get [@2 {level quorum}]");
     tells(1, 2, 40, 42, "old");
     tells(1, 2, 41, 45, "longer");
