@@ -241,7 +241,7 @@ bool redis_sub_is(const struct redis_call *c, const char *word, int count);
 /* May a command of this session begin at all? If not, the call has its error, or stays.
  * c->command is NULL for one that is not known. */
 bool redis_admits(struct redis_call *c);
-/* An action on a channel, USER_DELETE on a key, or USER_ADMIN. False: the call has its
+/* An action on a channel, or USER_ADMIN; it is noted as done. False: the call has its
  * error. */
 bool redis_may(struct redis_call *c, uint32_t action, struct kv_bytes name);
 void redis_refuse(struct redis_call *c, uint32_t action);

@@ -421,6 +421,19 @@ static void redis_commands_are_noted_by_the_keys_that_they_name(void **state)
     assert_use(0, SECRET);
 }
 
+static void a_del_over_slots_is_noted_once_and_only_if_it_is_done(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c;
+
+    user_put(net, "shop", "*:pay/ *:free/ U:pay/");
+    c = come(net, 1, "shop");
+    assert_has(ask(net, c, "DEL pay/1 closed/1"), "-NOPERM");
+    assert_use(0, "pay/1");
+    assert_asks(c, "DEL pay/1 free/1", ":0");
+    assert_use(1, "'did':'del','key':'pay/1','ok':true");
+}
+
 /* ---- files ---- */
 
 static void reads_make(struct net *net, uint32_t count)
@@ -612,6 +625,7 @@ REDIS_TESTS_MAIN(LOCKED_TEST(each_node_says_what_has_changed_of_a_user),
                  LOCKED_TEST(audited_keys_are_noted_with_their_revision),
                  LOCKED_TEST(of_a_txn_the_branch_that_was_taken_is_noted),
                  LOCKED_TEST(redis_commands_are_noted_by_the_keys_that_they_name),
+                 LOCKED_TEST(a_del_over_slots_is_noted_once_and_only_if_it_is_done),
                  SMALL_TEST(a_flood_of_lines_takes_only_its_own_oldest_files),
                  SMALL_TEST(the_chain_goes_on_behind_a_torn_line),
                  SMALL_TEST(a_full_disk_loses_lines_and_stops_nothing),
