@@ -227,6 +227,64 @@ static void a_change_reaches_all_nodes_at_once(void **state)
     }
 }
 
+static bool is_fetching_as(struct net *net, void *ctx)
+{
+    uint32_t id = *(const uint32_t *)ctx;
+
+    return net->nodes[id / 2].node->door->is_fetching == (id % 2 == 1);
+}
+
+/* Runs until the node begins, or ends, to ask for the table; returns the ms it took. */
+static uint64_t fetch_await(struct net *net, uint32_t id, bool begins)
+{
+    uint64_t begin_us = net->now_us;
+
+    assert_true(
+        net_run_until(net, is_fetching_as, &(uint32_t){2 * id + begins}, PATIENCE_MS));
+    return (net->now_us - begin_us) / 1000;
+}
+
+static void the_table_is_asked_for_each_second_and_sooner_without_an_answer(
+    void **state)
+{
+    struct net *net = *state;
+    uint32_t id = net_leader(net, NODE_META_GROUP) % NODES + 1;
+
+    (void)fetch_await(net, id, true);
+    for (int round = 0; round < 2; round++) {
+        (void)fetch_await(net, id, false);
+        assert_in_range(fetch_await(net, id, true), 998, 1001);
+    }
+    (void)fetch_await(net, id, false);
+    net_isolate(net, id, true);
+    (void)fetch_await(net, id, true);
+    for (int round = 0; round < 2; round++) {
+        assert_in_range(fetch_await(net, id, false), 1900, 2100);
+        assert_in_range(fetch_await(net, id, true), 48, 51);
+    }
+}
+
+static void a_door_that_finds_no_memory_leaves_nothing(void **state)
+{
+    struct net *net = *state;
+    struct node *n = node_of(net);
+    struct env_from from = from_of(net, NULL);
+    int rc = KV_ENOMEM;
+
+    starved = NULL;
+    for (uint32_t nth = 1; rc != 0; nth++) {
+        struct door *d = NULL;
+
+        mallocs_left = nth;
+        rc = door_new(n, &d);
+        assert_int_equal(rc, mallocs_left == 0 ? KV_ENOMEM : 0);
+        mallocs_left = 0;
+        door_free(d);
+    }
+    mallocs_left = 1;
+    assert_null(guest_new(n, 1, &from));
+}
+
 static void hashes_are_listed_only_when_asked_for(void **state)
 {
     struct net *net = *state;
@@ -394,7 +452,7 @@ static void the_last_passers_by_are_named_as_far_as_they_fit(void **state)
     assert_string_equal(strangers_of(net, root),
                         "::2 1 s ago,::5 2 s ago,::9 3 s ago,::8 4 s ago,::7 5 s ago,"
                         "::6 6 s ago,::4 8 s ago,::3 9 s ago");
-    /* Twelve take 504 bytes with their commas; one of 6 is too long, one of 5 is not. */
+    /* Twelve take 504 bytes with commas; one of 6 is too long, one of 5 is not. */
     for (uint32_t i = 10; i < 24; i++) {
         from = from_at(net,
                        i < 22    ? "1111:2222:3333:4444:5555:6666:7777:8888"
@@ -660,6 +718,31 @@ static void a_seal_that_fails_is_tried_again_and_keeps_no_node_up(void **state)
     assert_true(net_run_until(net, has_stopped, NULL, 1700));
 }
 
+static void the_log_says_when_it_is_due_and_holds_a_stop_for_2_s(void **state)
+{
+    struct net *net = *state;
+    struct node *n = node_of(net);
+    struct env_from from = from_of(net, NULL);
+    uint64_t begin_ms = n->now_ms;
+
+    audit_login(n->door, &from, kv_bytes_str("ann"), "secret", 0);
+    assert_int_equal(audit_deadline_ms(n->door->audit), begin_ms);
+    assert_int_equal(door_deadline_ms(n), begin_ms);
+    net_run_ms(net, 1000);
+    assert_int_equal(audit_deadline_ms(n->door->audit), begin_ms + AUDIT_TALLY_MS);
+
+    net->disk_us = 10 * 1000 * 1000;
+    audit_login(n->door, &from, kv_bytes_str("ann"), "secret", 0);
+    node_stop(n);
+    begin_ms = net->now_us / 1000;
+    run_to(net, begin_ms + 1990);
+    assert_false(audit_is_through(n));
+    net_run_ms(net, 1200);
+    assert_true(audit_is_through(n));
+    net->disk_us = 300;
+    net_kill(net, 1);
+}
+
 /* ---- no memory ---- */
 
 static bool has_message_or_ends(struct net *net, void *ctx)
@@ -707,22 +790,26 @@ static void without_memory_a_line_is_written_or_counted_as_lost(void **state)
     }
 }
 
-REDIS_TESTS_MAIN(cmocka_unit_test(a_table_is_ascending_whole_and_bounded),
-                 cmocka_unit_test(shares_last_a_second_and_over_a_new_table),
-                 LOCKED_TEST(a_table_that_was_heard_of_is_missed_for_5_s),
-                 LOCKED_TEST(a_change_reaches_all_nodes_at_once),
-                 ALONE_TEST(hashes_are_listed_only_when_asked_for),
-                 ALONE_TEST(secrets_and_certificates_end_at_their_time),
-                 ALONE_TEST(a_stay_ends_with_what_was_to_end_already_at_the_login),
-                 ALONE_TEST(a_stranger_has_his_10_s_from_when_he_became_one),
-                 ALONE_TEST(a_full_node_says_whom_it_keeps_room_for),
-                 MOVING_TEST(the_last_passers_by_are_named_as_far_as_they_fit),
-                 ALONE_TEST(a_run_has_room_for_the_rights_that_go_with_it),
-                 ALONE_TEST(a_minute_begins_with_the_first_wrong_password),
-                 ALONE_TEST(passwords_in_a_queue_get_each_its_own_verdict),
-                 ALONE_TEST(a_login_that_waits_too_long_is_refused),
-                 ALONE_TEST(lines_are_written_every_100_ms_and_tried_again_after_5_s),
-                 ALONE_TEST(logins_beyond_the_tally_are_counted_each_minute),
-                 ALONE_TEST(a_blank_in_a_prefix_does_not_read_as_its_end),
-                 LOCKED_TEST(a_seal_that_fails_is_tried_again_and_keeps_no_node_up),
-                 ALONE_TEST(without_memory_a_line_is_written_or_counted_as_lost))
+REDIS_TESTS_MAIN(
+    cmocka_unit_test(a_table_is_ascending_whole_and_bounded),
+    cmocka_unit_test(shares_last_a_second_and_over_a_new_table),
+    LOCKED_TEST(a_table_that_was_heard_of_is_missed_for_5_s),
+    LOCKED_TEST(a_change_reaches_all_nodes_at_once),
+    LOCKED_TEST(the_table_is_asked_for_each_second_and_sooner_without_an_answer),
+    ALONE_TEST(a_door_that_finds_no_memory_leaves_nothing),
+    ALONE_TEST(the_log_says_when_it_is_due_and_holds_a_stop_for_2_s),
+    ALONE_TEST(hashes_are_listed_only_when_asked_for),
+    ALONE_TEST(secrets_and_certificates_end_at_their_time),
+    ALONE_TEST(a_stay_ends_with_what_was_to_end_already_at_the_login),
+    ALONE_TEST(a_stranger_has_his_10_s_from_when_he_became_one),
+    ALONE_TEST(a_full_node_says_whom_it_keeps_room_for),
+    MOVING_TEST(the_last_passers_by_are_named_as_far_as_they_fit),
+    ALONE_TEST(a_run_has_room_for_the_rights_that_go_with_it),
+    ALONE_TEST(a_minute_begins_with_the_first_wrong_password),
+    ALONE_TEST(passwords_in_a_queue_get_each_its_own_verdict),
+    ALONE_TEST(a_login_that_waits_too_long_is_refused),
+    ALONE_TEST(lines_are_written_every_100_ms_and_tried_again_after_5_s),
+    ALONE_TEST(logins_beyond_the_tally_are_counted_each_minute),
+    ALONE_TEST(a_blank_in_a_prefix_does_not_read_as_its_end),
+    LOCKED_TEST(a_seal_that_fails_is_tried_again_and_keeps_no_node_up),
+    ALONE_TEST(without_memory_a_line_is_written_or_counted_as_lost))

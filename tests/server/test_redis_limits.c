@@ -1,12 +1,11 @@
 /* tests/server/test_redis_limits.c - the door for Redis clients: its counts, its bounds
  * exactly, what travels together, and lack of memory. */
-#include "tests/server/run_book.h"
+#include "tests/server/redis_alone.h"
 
 #include "raft/base/portion.h"
 #include "server/admin/metrics.h"
 #include "server/request/conn.h"
 #include "tests/lib/fault_malloc.h"
-#include "tests/server/redis_test.h"
 
 #define ECHOES    "\"return ARGV[1]\""
 #define ECHOES_ID "098e0f0d1448c0a81dafe820f66d460eb09263da"
@@ -17,57 +16,6 @@ static uint32_t mallocs_left; /* The last one fails; 0: none. */
 static bool malloc_fails(void)
 {
     return mallocs_left > 0 && starved->in_node && --mallocs_left == 0;
-}
-
-static int setup_alone(void **state)
-{
-    struct net *net =
-        net_new(&(struct net_options){.nodes = 1, .groups = 2, .replicas = 1});
-
-    net->nodes[1].config.memory_bytes_max = (size_t)256 * 1024 * 1024;
-    net_start_all(net);
-    assert_true(net_run_until(net, net_is_ready, NULL, PATIENCE_MS));
-    net_run_ms(net, 500);
-    *state = net;
-    return 0;
-}
-
-#define ALONE_TEST(name) cmocka_unit_test_setup_teardown(name, setup_alone, teardown)
-
-/* Commands as a step of run_book.h has them, in one piece. Returns how many. */
-static uint32_t tell(struct net *net, struct net_client *c, const char *step)
-{
-    struct buf expanded, b;
-    uint32_t count;
-
-    buf_init(&expanded, BOOK_BYTES);
-    buf_init(&b, BOOK_BYTES);
-    book_expand(&expanded, step);
-    count = book_commands(&b, (const char *)expanded.data);
-    net_send(net, c, b.data, b.len);
-    buf_close(&expanded);
-    buf_close(&b);
-    return count;
-}
-
-/* Of so many answers none is an error. */
-static void hear_well(struct net *net, struct net_client *c, uint32_t count)
-{
-    while (count-- > 0) {
-        assert_int_not_equal(hear_raw(net, c).data[0], '-');
-    }
-}
-
-KV_PRINTF(2, 3)
-static void assert_is(const char *got, const char *format, ...)
-{
-    char want[2048];
-    va_list args;
-
-    va_start(args, format);
-    (void)vsnprintf(want, sizeof want, format, args);
-    va_end(args);
-    assert_string_equal(got, want);
 }
 
 /* ---- what it tells ---- */
@@ -318,8 +266,8 @@ static void commands_of_a_slot_and_a_kind_make_one_run(void **state)
         {"get a ; multi ; get a ; exec ; get a", 3, 0},
         {"multi ; publish a b ; exec", 0, 1},
         {"watch a ; multi ; get a ; exec", 2, 0},
-        {"kvd level stale 5000 ; multi ; get a ; exec ; watch a ; multi ; get a ; exec ; "
-         "kvd level linearizable",
+        {"kvd level stale 5000 ; multi ; get a ; exec ; watch a ; multi ; get a ; "
+         "exec ; kvd level linearizable",
          2, 1},
         {"mget a {a}b", 1, 0},
         {"mget a {a}b b", 3, 0},
@@ -730,6 +678,8 @@ static void without_memory_each_command_has_its_answer_or_an_error(void **state)
         {"scan 0 match a ; info keyspace",
          "*2 0 *1 a|# Keyspace\r\ndb0:keys=2,expires=0,avg_ttl=0\r\n"},
         {"script exists x ; role", "*1 :0|*3 master :0 *0"},
+        {"multi ; set a 1 ; echo <5000*x> ; discard", "+OK|+QUEUED|+QUEUED|+OK"},
+        {"info cluster ; ping", "# Cluster\r\ncluster_enabled:1\r\n|+PONG"},
         {"subscribe a ; psubscribe b ; reset",
          "*3 subscribe a :1|*3 psubscribe b :2|+RESET"},
     };

@@ -1,5 +1,6 @@
 /* tests/server/test_rights.c - each method, option and verb needs what the manual
  * says. */
+#include "rpc/waits.h"
 #include "tests/server/door_test.h"
 
 /* What a method needs on the keys of net_request_of(); "A": admin; "": a login. */
@@ -214,6 +215,23 @@ static void refusals_say_what_to_do(void **state)
     assert_has(on_key(net, c, RPC_USER_LIST, "shop").text, "user allow shop admin");
 }
 
+static void a_lock_that_is_named_as_held_needs_its_right_too(void **state)
+{
+    struct net *net = *state;
+    uint8_t under[128], *end = under;
+    struct rpc_request q;
+
+    user_put(net, "ann", "l:lock l:mine");
+    end = rpc_under_put(end,
+                        &(struct rpc_under){.lock = kv_bytes_str("mine"), .token = 1});
+    end = rpc_under_put(end,
+                        &(struct rpc_under){.lock = kv_bytes_str("other"), .token = 1});
+    net_request_of(&q, RPC_LOCK_ACQUIRE);
+    q.options.under = kv_bytes(under, (size_t)(end - under));
+    q.options.has |= RPC_OPT_BIT(RPC_OPT_under);
+    assert_has(call(net, come_as(net, 1, "ann"), &q).text, "ann may not lock other.");
+}
+
 static void nobody_signs_for_another(void **state)
 {
     struct net *net = *state;
@@ -254,5 +272,6 @@ REDIS_TESTS_MAIN(LOCKED_TEST(each_method_needs_its_rights_and_no_more),
                  LOCKED_TEST(each_item_of_a_transaction_needs_what_its_method_does),
                  LOCKED_TEST(a_range_is_his_whole_or_refused),
                  LOCKED_TEST(refusals_say_what_to_do),
+                 LOCKED_TEST(a_lock_that_is_named_as_held_needs_its_right_too),
                  LOCKED_TEST(nobody_signs_for_another),
                  LOCKED_TEST(a_request_without_a_guest_may_do_nothing))

@@ -208,6 +208,91 @@ static void a_key_past_its_time_is_gone_though_its_row_is_there(void **state)
     assert_int_equal(f->result.effects.data[0], EFFECT_PUT);
 }
 
+static void a_unit_changes_fewer_keys_than_an_entry_has_effects(void **state)
+{
+    struct fake_run *f = *state;
+
+    for (int count = EFFECTS_MAX; count >= EFFECTS_MAX - 1; count--) {
+        fake_run_add(f, "kvd.exec %d", count);
+        for (int i = 0; i < count; i++) {
+            fake_run_add(f, "set %05d v", i);
+        }
+        answers_are(f, "many keys",
+                    count == EFFECTS_MAX ? "-ERR a command, MULTI or script changes..."
+                                         : "*9999 +OK...");
+    }
+}
+
+static void a_unit_has_96_mib(void **state)
+{
+    struct fake_run *f = *state;
+
+    fake_run_add(f, "kvd.exec 80");
+    for (int i = 0; i < 40; i++) {
+        fake_run_add(f, "setrange %d 900000 x", i);
+        fake_run_add(f, "setrange %d 1000000 x", i);
+    }
+    answers_are(f, "large keys",
+                "-ERR it needs more than 96 MiB; nothing was changed, do it in smaller "
+                "steps");
+}
+
+/* ---- bodies ---- */
+
+static void a_body_has_a_database_a_slot_and_a_command(void **state)
+{
+    static const struct {
+        struct run_head head;
+        const char *commands;
+        int rc;
+    } rows[] = {
+        {{RUN_DATABASES - 1, 0, KV_SLOTS - 1}, "*1\r\n$4\r\nping\r\n", 0},
+        {{RUN_DATABASES, 0, 0}, "*1\r\n$4\r\nping\r\n", KV_EPROTO},
+        {{0, 0, KV_SLOTS}, "*1\r\n$4\r\nping\r\n", KV_EPROTO},
+        {{0}, "", KV_EPROTO},
+        {{0}, "*0\r\n", KV_EPROTO},
+    };
+    struct fake_run *f = *state;
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        buf_reset(&f->body);
+        run_head_encode(&f->body, &rows[i].head);
+        buf_append_bytes(&f->body, kv_bytes_str(rows[i].commands));
+        assert_int_equal(fake_run_body(f, buf_bytes(&f->body)), rows[i].rc);
+    }
+}
+
+static void key_found(void *ctx, struct kv_bytes key)
+{
+    buf_append(ctx, key.data, KV_MIN(key.len, (size_t)8));
+    buf_append(ctx, " ", 1);
+}
+
+static void the_keys_of_a_body_are_named_as_rows_have_them(void **state)
+{
+    static const char *const keys[] = {
+        "a b c d xxxxxxxx xxxxxxxx ",
+        "{db1}a {db1}b {db1}c {db1}d {db1} {db1}xxx ",
+    };
+    struct fake_run *f = *state;
+
+    for (f->head.db = 0; f->head.db <= 1; f->head.db++) {
+        buf_reset(&f->body);
+        buf_reset(&f->text);
+        fake_run_add(f, "mset a 1 b 2");
+        fake_run_add(f, "nope k");
+        fake_run_add(f, "get k k");
+        fake_run_add(f, "eval x 2 c d e");
+        fake_run_add(f, "get ''");
+        fake_run_add_with(f, "get", many_bytes(KV_KEY_BYTES_MAX - 5));
+        fake_run_add_with(f, "get", many_bytes(KV_KEY_BYTES_MAX - 4));
+        run_keys_each(kv_bytes(f->body.data, 3), &f->arena, key_found, &f->text);
+        run_keys_each(buf_bytes(&f->body), &f->arena, key_found, &f->text);
+        buf_append(&f->text, "", 1);
+        assert_string_equal((const char *)f->text.data, keys[f->head.db]);
+    }
+}
+
 /* ---- receipts ---- */
 
 static void lane_is_at(struct fake_run *f, uint64_t seq)
@@ -245,6 +330,16 @@ static void a_stamp_far_from_now_is_refused(void **state)
     fake_run_pass(f, 1);
     says(f, "incr a -> ESESSION");
     f->world.stamp_ms = f->world.now_ms + KV_STAMP_AHEAD_MS_MAX + 1;
+    says(f, "incr a -> ESESSION");
+    f->world.stamp_ms--;
+    says(f, "incr a -> :2");
+
+    /* Its receipt stays as long as a copy of it would be taken. */
+    lane_is_at(f, 2);
+    says(f, "incr a -> :3");
+    f->world.stamp_ms += KV_STAMP_AHEAD_MS_MAX;
+    f->world.seq = 1;
+    fake_run_pass(f, KV_RETENTION_MS + KV_STAMP_AHEAD_MS_MAX);
     says(f, "incr a -> ESESSION");
 }
 
@@ -290,6 +385,10 @@ int main(int argc, char **argv)
         WORLD_TEST(extreme_counts_are_refused),
         WORLD_TEST(a_field_of_a_large_hash_takes_few_bytes_of_the_log),
         WORLD_TEST(a_key_past_its_time_is_gone_though_its_row_is_there),
+        WORLD_TEST(a_unit_changes_fewer_keys_than_an_entry_has_effects),
+        WORLD_TEST(a_unit_has_96_mib),
+        WORLD_TEST(a_body_has_a_database_a_slot_and_a_command),
+        WORLD_TEST(the_keys_of_a_body_are_named_as_rows_have_them),
         WORLD_TEST(a_repeat_gets_the_first_answer_and_a_late_copy_none),
         WORLD_TEST(a_stamp_far_from_now_is_refused),
         WORLD_TEST(a_long_answer_is_not_kept_but_that_it_was_done),

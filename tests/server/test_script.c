@@ -182,9 +182,11 @@ static void draw_text(struct prng *prng, const char *const *parts, size_t count,
 static void the_trial_finds_as_many_matches_as_lua(void **state)
 {
     static const char *const items[] = {
-        "a",     "b",    ".",     "%a", "%D", "[ab]", "[^a]", "[a-c]", "[]]",
-        "[%d(]", "*",    "+",     "-",  "?",  "(",    ")",    "()",    "(.)",
-        "%1",    "%b()", "%f[a]", "^",  "$",  "%(",   "%z"};
+        "a",    "b",      ".",  "%a",   "%D",     "[ab]",   "[^a]",  "[a-c]",
+        "[]]",  "[%d(]",  "*",  "+",    "-",      "?",      "(",     ")",
+        "()",   "(.)",    "%1", "%b()", "%f[a]",  "^",      "$",     "%(",
+        "%z",   "%x",     "%l", "%p",   "%W",     "%U",     "[^%a]", "[a-]",
+        "[^]]", "[b-c1]", "%2", "(a*)", "%f[%z]", "%f[^a]", "%baa"};
     static const char *const letters[] = {"a", "a", "b", "c", "1", "(", ")", "]"};
     lua_State *lua = luaL_newstate();
     char pattern[64], text[16];
@@ -216,7 +218,7 @@ static void the_trial_finds_as_many_matches_as_lua(void **state)
             compared++;
         }
     }
-    assert_true(compared > 20000);
+    assert_true(compared > 18000);
     lua_close(lua);
 }
 

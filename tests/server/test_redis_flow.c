@@ -1,0 +1,378 @@
+/* tests/server/test_redis_flow.c - input, turns and answers of Redis clients when there
+ * is much of them. */
+#include "tests/server/redis_alone.h"
+
+#include "raft/base/portion.h"
+#include "server/request/conn.h"
+
+enum {
+    KEYS = 5,
+    LARGE = 100 * 1000,
+};
+
+static struct redis *door_of(struct net *net)
+{
+    return net->nodes[1].node->redis;
+}
+
+/* ---- order ---- */
+
+/* Adds a command to `commands`, and to `want` what a single map of counters answers. */
+static void command_draw(struct prng *prng, int counters[KEYS], struct buf *commands,
+                         struct buf *want)
+{
+    int a = (int)prng_below(prng, KEYS), b = (a + 1) % KEYS;
+
+    switch (prng_below(prng, 12)) {
+    case 0:
+        book_print(commands, "echo %d\n", a);
+        book_print(want, " %d", a);
+        break;
+    case 1:
+        book_print(commands, "del %d %d\n", a, b);
+        book_print(want, " :%d", (counters[a] > 0) + (counters[b] > 0));
+        counters[a] = counters[b] = 0;
+        break;
+    case 2:
+        book_print(commands, "mget none %d\n", a);
+        book_print(want, counters[a] > 0 ? " *2 _ %d" : " *2 _ _%.0d", counters[a]);
+        break;
+    case 3:
+        book_print(commands, "eval \"return redis.call('incr', %d)\" 0\n", a);
+        book_print(want, " :%d", ++counters[a]);
+        break;
+    case 4:
+    case 5:
+    case 6:
+        book_print(commands, "get %d\n", a);
+        book_print(want, counters[a] > 0 ? " %d" : " _%.0d", counters[a]);
+        break;
+    default:
+        book_print(commands, "incr %d\n", a);
+        book_print(want, " :%d", ++counters[a]);
+    }
+}
+
+static void a_pipeline_in_any_pieces_does_what_one_map_does(void **state)
+{
+    enum {
+        COUNT = 250
+    };
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    struct buf commands, want;
+    int counters[KEYS] = {0};
+    struct prng prng;
+
+    buf_init(&commands, BOOK_BYTES);
+    buf_init(&want, BOOK_BYTES);
+    prng_init(&prng, 1);
+    for (uint32_t most = 0; most <= 3; most++) {
+        buf_reset(&commands);
+        buf_reset(&want);
+        for (int i = 0; i < COUNT; i++) {
+            command_draw(&prng, counters, &commands, &want);
+        }
+        buf_append(&want, "", 1);
+        portion_set(most);
+        for (size_t at = 0, len; at < commands.len; at += len) {
+            len = 1 + prng_below(&prng, 200);
+            len = KV_MIN(len, commands.len - at);
+            net_send(net, c, commands.data + at, len);
+            net_run_us(net, prng_below(&prng, 6000));
+        }
+        assert_string_equal(hear(net, c, COUNT), (const char *)want.data + 1);
+    }
+    portion_set(0);
+    buf_close(&commands);
+    buf_close(&want);
+}
+
+/* 1 MiB of answers ends a run: here with one command left, then with two. */
+static void the_last_commands_of_a_run_go_again_alone(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+
+    portion_set(1000 * 1000);
+    hear_well(net, c, tell(net, c, "set {a}big <1048576*x>"));
+    (void)tell(net, c, "incr a ; get {a}big ; incr a");
+    assert_string_equal(hear(net, c, 1), ":1");
+    assert_true(hear_raw(net, c).len > KV_VALUE_BYTES_MAX);
+    assert_string_equal(hear(net, c, 1), ":2");
+    (void)tell(net, c, "get {a}big ; ping ; incrby a 5 ; get a");
+    assert_true(hear_raw(net, c).len > KV_VALUE_BYTES_MAX);
+    assert_string_equal(hear(net, c, 3), "+PONG :7 7");
+    portion_set(0);
+}
+
+/* ---- input and turns ---- */
+
+/* Gives the newest session commands, as its connection would; no turn follows. */
+static void input_add(struct net *net, const char *step, uint32_t times)
+{
+    struct buf expanded, b;
+
+    buf_init(&expanded, BOOK_BYTES);
+    buf_init(&b, BOOK_BYTES);
+    book_expand(&expanded, step);
+    (void)book_commands(&b, (const char *)expanded.data);
+    while (times-- > 0) {
+        assert_true(redis_command(door_of(net)->sessions, buf_bytes(&b)));
+    }
+    buf_close(&expanded);
+    buf_close(&b);
+}
+
+static void reading_stops_and_goes_on_at_the_bounds_of_input(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    const struct redis_session *s;
+    struct redis *door;
+
+    /* With its frames and its record each of these takes 64 KiB, or a byte less. */
+    for (int less = 1; less >= 0; less--) {
+        hear_well(net, c, tell(net, c, "ping"));
+        door = door_of(net);
+        s = door->sessions;
+        input_add(net, less ? "select <65504*x>" : "select <65505*x>", 1);
+        assert_int_equal(door->in_bytes, REDIS_INPUT_BYTES_LEAST - less);
+        assert_int_equal(redis_has_room(s), less);
+        door->bytes_max = door->in_bytes + 1;
+        assert_false(redis_is_full(s));
+        door->bytes_max--;
+        assert_int_equal(redis_is_full(s), !less);
+        door->bytes_max = 2 * (size_t)REDIS_INPUT_BYTES_MAX;
+        input_add(net, "select <65505*x>", 255);
+        assert_int_equal(redis_is_full(s), !less);
+        for (int i = 0; i < 256; i++) {
+            assert_int_equal(hear_raw(net, c).data[0], '-');
+        }
+    }
+}
+
+static uint64_t commands_of_a_pass(struct net *net)
+{
+    uint64_t before = door_of(net)->commands;
+
+    redis_flush(net->nodes[1].node);
+    return door_of(net)->commands - before;
+}
+
+static void a_pass_takes_so_many_commands_and_a_turn_so_much_work(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    struct node *n = net->nodes[1].node;
+
+    portion_set(1000 * 1000);
+    hear_well(net, c, tell(net, c, "ping"));
+    assert_int_equal(redis_deadline_ms(n), UINT64_MAX);
+    input_add(net, "ping", 20000);
+    assert_int_equal(redis_deadline_ms(n), 0);
+    for (int i = 0; i < 7; i++) {
+        assert_int_equal(commands_of_a_pass(net), 2048);
+    }
+    /* Each costs 256, its answer, and a quarter of its bytes: 4 MiB are 15769. */
+    assert_int_equal(commands_of_a_pass(net), 15769 - 7 * 2048);
+    assert_int_equal(commands_of_a_pass(net), 0);
+    redis_tell_peers(n);
+    assert_int_equal(commands_of_a_pass(net), 2048);
+    hear_well(net, c, 20000);
+
+    input_add(net, "echo <500000*x>", 8);
+    assert_int_equal(commands_of_a_pass(net), 7);
+    hear_well(net, c, 8);
+    input_add(net, "script load --<30000*x>", 1);
+    input_add(net, "ping", 1);
+    assert_int_equal(commands_of_a_pass(net), 0);
+    assert_in_range(door_of(net)->turn_work, 66 * 30000, 67 * 30000);
+    hear_well(net, c, 2);
+    portion_set(0);
+}
+
+static void a_transaction_waits_for_memory_only_when_all_have_too_much(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+
+    for (size_t less = 0; less <= 1; less++) {
+        hear_well(net, c, tell(net, c, "multi ; echo <70000*x>"));
+        /* What is queued, and the next command with its record. */
+        door_of(net)->bytes_max = (70024 + 5 + 21) / 2 - less;
+        assert_int_equal(hear(net, c, tell(net, c, "ping x"))[0], less ? '-' : '+');
+        assert_asks(c, "discard", "+OK");
+        door_of(net)->bytes_max = REDIS_INPUT_BYTES_MAX;
+    }
+}
+
+/* ---- answers ---- */
+
+/* The answers behind a write that hangs are held, and have no room. */
+static void without_room_reads_go_again_and_writes_say_that_they_were_done(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    uint32_t unknown = 0;
+
+    for (int i = 0; i < 6; i++) {
+        say(net, c, "setrange k%d %d x\n", i, LARGE - 1);
+    }
+    hear_well(net, c, 6);
+    door_of(net)->bytes_max = LARGE / 4;
+    for (int round = 0; round < 2; round++) {
+        net_hang(net, 1, true);
+        (void)tell(net, c, "incr n ; <6*get k# ; >echo last");
+        net_run_ms(net, 50);
+        assert_in_range(door_of(net)->held_bytes, 0, LARGE + 100);
+        net_hang(net, 1, false);
+        assert_is(hear(net, c, 1), ":%d", round + 1);
+        for (int i = 0; i < 6; i++) {
+            assert_int_equal(hear_raw(net, c).len, LARGE + 11);
+        }
+        assert_string_equal(hear(net, c, 1), "last");
+    }
+
+    portion_set(1000 * 1000);
+    net_stall(c, true);
+    c->queued = REDIS_UNREAD_BYTES_MAX - 100;
+    say(net, c, "ping\n"); /* By its answer the node learns of them. */
+    net_run_ms(net, 5);
+    (void)tell(net, c, "<6*getset k# small ; >ping");
+    net_run_ms(net, 50);
+    assert_in_range(door_of(net)->held_bytes, LARGE, 3 * LARGE);
+    net_stall(c, false);
+    net_run_ms(net, 2000);
+    while (has_answer(net, c)) {
+        unknown += kv_bytes_equal(
+            hear_raw(net, c),
+            kv_bytes_str(
+                "-UNKNOWN it was done, but there is no room for its answer\r\n"));
+    }
+    assert_in_range(unknown, 2, 5);
+    assert_asks(c, "get k5", "small");
+    portion_set(0);
+}
+
+static void keys_that_find_no_room_say_why(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    char step[500];
+    struct redis *door;
+
+    (void)snprintf(step, sizeof step, "select 1 ; mset <200*#%0400d v >", 0);
+    hear_well(net, c, tell(net, c, step));
+    door = door_of(net);
+    for (size_t more = 0; more <= 1; more++) {
+        size_t others = 2 * door->bytes_max - 100 * 1000 + more * 100001;
+
+        door->gathered_bytes += others;
+        say(net, c, "keys 1?0*\nscan 0 count 1000\n");
+        assert_int_equal(hear_raw(net, c).data[0], '*');
+        if (more) {
+            assert_string_equal(hear(net, c, 1),
+                                "-TRYAGAIN the node's memory for answers is used up");
+        } else {
+            assert_int_equal(hear_raw(net, c).data[0], '*');
+        }
+        door->gathered_bytes -= others;
+        net_run_ms(net, 10);
+    }
+    assert_int_equal(door->gathered_bytes, 0);
+}
+
+static void messages_of_a_turn_have_a_bound_together(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1), *subs[5];
+    const size_t note = strlen("*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nm\r\n");
+    struct conns_stats conns;
+    uint32_t open = 0;
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(subs); i++) {
+        subs[i] = net_connect(net, 1);
+        (void)ask(net, subs[i], "subscribe c");
+    }
+    door_of(net)->bytes_max = note; /* Four times as much may go. */
+    assert_asks(c, "publish c m", ":5");
+    net_run_ms(net, 10);
+    assert_asks(c, "publish c m", ":4");
+    net_run_ms(net, 10);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(subs); i++) {
+        if (subs[i]->open) {
+            open++;
+            assert_string_equal(hear(net, subs[i], 2), "*3 message c m *3 message c m");
+        }
+    }
+    conns_stats_get(net->nodes[1].node->conns, &conns);
+    assert_int_equal(open, 4);
+    assert_int_equal(conns.closed_slow, 1);
+}
+
+static void many_subscriptions_in_one_turn_reach_the_others(void **state)
+{
+    struct net *net = *state;
+    struct net_client *a = net_connect(net, 1), *b = net_connect(net, 2);
+    char step[600];
+
+    (void)ask(net, a, "psubscribe first");
+    net_run_ms(net, 10);
+    (void)snprintf(step, sizeof step, "subscribe <2500*#%0500d >", 0);
+    (void)tell(net, a, step);
+    hear_well(net, a, 2500);
+    net_run_ms(net, 10);
+    assert_has(ask(net, b, "info stats"), "pubsub_channels:2500\r\n");
+}
+
+/* ---- the face ---- */
+
+static void nodes_count_for_the_face_by_their_state(void **state)
+{
+    static const struct {
+        uint8_t second, third;
+        bool is_third_reader;
+        const char *state, *known;
+    } rows[] = {
+        /* The second one is silent. */
+        {MAP_HERE, MAP_LEAVING, false, "state:ok", "known_nodes:2"},
+        {MAP_HERE, MAP_JOINING, false, "state:fail", "known_nodes:1"},
+        {MAP_HERE, MAP_HERE, true, "state:fail", "known_nodes:2"},
+        {MAP_LEAVING, MAP_HERE, true, "state:fail", "known_nodes:2"},
+        {MAP_JOINING, MAP_HERE, true, "state:ok", "known_nodes:2"},
+    };
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    struct map_node *nodes = net->nodes[1].node->map.nodes;
+
+    net_kill(net, 2);
+    net_run_ms(net, 2000);
+    hear_well(net, c, tell(net, c, "ping"));
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        const char *said;
+
+        nodes[1].state = rows[i].second;
+        nodes[2].state = rows[i].third;
+        nodes[2].is_reader = rows[i].is_third_reader;
+        input_add(net, "cluster info", 1);
+        assert_int_equal(commands_of_a_pass(net), 1);
+        nodes[1].state = nodes[2].state = MAP_HERE;
+        nodes[2].is_reader = false;
+        said = hear(net, c, 1);
+        assert_has(said, rows[i].state);
+        assert_has(said, rows[i].known);
+    }
+}
+
+REDIS_TESTS_MAIN(
+    REDIS_TEST(a_pipeline_in_any_pieces_does_what_one_map_does),
+    ALONE_TEST(the_last_commands_of_a_run_go_again_alone),
+    ALONE_TEST(reading_stops_and_goes_on_at_the_bounds_of_input),
+    ALONE_TEST(a_pass_takes_so_many_commands_and_a_turn_so_much_work),
+    ALONE_TEST(a_transaction_waits_for_memory_only_when_all_have_too_much),
+    ALONE_TEST(without_room_reads_go_again_and_writes_say_that_they_were_done),
+    ALONE_TEST(keys_that_find_no_room_say_why),
+    ALONE_TEST(messages_of_a_turn_have_a_bound_together),
+    REDIS_TEST(many_subscriptions_in_one_turn_reach_the_others),
+    REDIS_TEST(nodes_count_for_the_face_by_their_state))
