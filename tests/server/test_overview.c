@@ -6,6 +6,7 @@
 
 #include <cmocka.h>
 #include <jansson.h>
+#include <string.h>
 
 #include "rpc/map.h"
 #include "server/admin/overview.h"
@@ -158,12 +159,113 @@ static void a_group_is_shown_as_its_leader_sees_it(void **state)
     json_decref(json);
 }
 
+static void each_fact_has_its_name_and_place(void **state)
+{
+    static const uint32_t ids[] = {4, 6, 8};
+    const struct facts_peer peers[] = {
+        {.id = 4, .is_heard = true}, {.id = 6}, {.id = 8, .is_heard = true}};
+    const struct facts_slow slow[] = {{31, "get", 32, {33, 34, 35, 36, 37}, "t"},
+                                      {.ago_ms = 38}};
+    struct facts_node node = {.id = 4,
+                              .host = "h",
+                              .zone = "z",
+                              .client_port = 11,
+                              .http_port = 12,
+                              .state = MAP_LEAVING,
+                              .is_reader = true,
+                              .answer = FACTS_GIVEN,
+                              .clock_ms = 13,
+                              .facts = {.version = "v",
+                                        .uptime_ms = 14,
+                                        .peers = peers,
+                                        .peers_count = 3,
+                                        .fs = "f",
+                                        .disk_bytes = 15,
+                                        .disk_free_bytes = 16,
+                                        .log_bytes = 17,
+                                        .state_bytes = 18,
+                                        .is_full = true,
+                                        .sync_p99_us = 19,
+                                        .memory_bytes = 20,
+                                        .connections = 21,
+                                        .reads = 22,
+                                        .writes = 23,
+                                        .gets = {{24, [13] = 25}},
+                                        .puts = {{26}},
+                                        .read_stages = {27, {2, 3, 4, 5, 6}},
+                                        .write_stages = {28, {7}},
+                                        .slow = slow,
+                                        .slow_count = 2}};
+    const struct facts_move moves[] = {
+        {41, "s", "w", 42, 43, 44, {ids, 1}, {ids + 1, 2}}};
+    const struct facts_note notes[] = {{"a", 51}, {"b", 52}};
+    const struct facts_report r = {.cluster = 0xab,
+                                   .epoch = 61,
+                                   .level = 62,
+                                   .asked = 63,
+                                   .wall_at_ms = 64,
+                                   .is_restoring = true,
+                                   .nodes = &node,
+                                   .nodes_count = 1,
+                                   .moves = moves,
+                                   .moves_count = 1,
+                                   .notes = notes,
+                                   .notes_count = 2};
+    const struct advice_finding findings[] = {{ADVICE_WARN, "i", 71, "x", "c"},
+                                              {ADVICE_NOTE, "j", 72, "y", ""}};
+    const struct advice advice = {.findings = findings,
+                                  .count = 2,
+                                  .worst = ADVICE_BAD,
+                                  .verdict = "so",
+                                  .down = 73,
+                                  .leaderless = 74,
+                                  .spare = {.is_known = true,
+                                            .nodes = 75,
+                                            .group = 76,
+                                            .nodes_whole = 77,
+                                            .has_zones = true,
+                                            .zones = -78}};
+    json_t *json = written(&r, &advice);
+
+    (void)state;
+    assert_json(
+        item(json, "nodes", 0),
+        "{'id':4,'host':'h','client':11,'http':12,'zone':'z','state':'leaving',"
+        "'reader':true,'heard':true,'answer':'given','clock_ms':13,'facts':{"
+        "'version':'v','uptime_ms':14,'hears':[4,8],'fs':'f','disk_bytes':15,"
+        "'disk_free_bytes':16,'log_bytes':17,'state_bytes':18,'full':true,"
+        "'sync_p99_us':19,'memory_bytes':20,'connections':21,'reads':22,'writes':23,"
+        "'gets':[24,0,0,0,0,0,0,0,0,0,0,0,0,25],'puts':[26,0,0,0,0,0,0,0,0,0,0,0,0,0],"
+        "'stages':{'read':{'count':27,'us':[2,3,4,5,6]},"
+        "'write':{'count':28,'us':[7,0,0,0,0]}},'slow':[{'ago_ms':31,'method':'get',"
+        "'group':32,'us':[33,34,35,36,37],'trace':'t'},{'ago_ms':38,'method':'',"
+        "'group':0,'us':[0,0,0,0,0],'trace':''}]}}");
+    assert_int_equal(json_array_clear(json_object_get(json, "nodes")), 0);
+    assert_json(
+        json,
+        "{'cluster':'00000000000000ab','asked':63,'at_ms':64,'epoch':61,'level':62,"
+        "'restoring':true,'worst':'bad','verdict':'so','down':73,'leaderless':74,"
+        "'spare':{'nodes':75,'nodes_whole':77,'group':76,'zones':-78},'findings':["
+        "{'severity':'warn','id':'i','node':71,'what':'x','command':'c'},"
+        "{'severity':'note','id':'j','node':72,'what':'y','command':''}],"
+        "'buckets_us':[100,250,500,1000,2500,5000,10000,25000,50000,100000,250000,"
+        "1000000,10000000],'nodes':[],'groups':[],'moves':[{'group':41,'state':'s',"
+        "'why':'w','from':[4],'to':[6,8],'bytes':43,'copied':44,'age_ms':42}],"
+        "'notes':[{'name':'a','at_ms':51},{'name':'b','at_ms':52}]}");
+    json_decref(json);
+    node.state = MAP_STATES_COUNT;
+    json = written(&r, &advice);
+    assert_json(json_object_get(item(json, "nodes", 0), "state"), "''");
+    json_decref(json);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(nothing_known_is_still_json),
         cmocka_unit_test(texts_come_back_as_they_were),
         cmocka_unit_test(a_group_is_shown_as_its_leader_sees_it),
+        cmocka_unit_test(each_fact_has_its_name_and_place),
     };
 
     if (argc > 1) {

@@ -6,7 +6,13 @@
 #include <cmocka.h>
 
 #include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
 
 #include "server/admin/preflight.h"
 
@@ -61,11 +67,244 @@ static void a_node_with_data_starts_where_a_new_one_does_not(void **state)
     says(&p, false, "NO data");
 }
 
+/* ---- the whole text ---- */
+
+static const char *printed(const struct config *c, const struct preflight *p,
+                           bool is_fit)
+{
+    static char text[4096];
+    FILE *to = fmemopen(text, sizeof text, "w");
+
+    assert_int_equal(preflight_print(c, p, to), is_fit);
+    fclose(to);
+    return text;
+}
+
+static void each_thing_has_its_line(void **state)
+{
+    static struct config c = {.data_dir = "/d",
+                              .node = {.id = 3, .max_connections = 44},
+                              .listen = {"a", 10},
+                              .peer = {"::1", 11},
+                              .http = {"c", 12}};
+    struct preflight p = {
+        .is_new = true,
+        .failed = "make",
+        .sync_us = 1300,
+        .machine = {.disk_bytes = 500000000000, .disk_free_bytes = 100000000000}};
+    char want[1024];
+
+    (void)state;
+    assert_string_equal(
+        printed(&c, &p, true),
+        "ok settings: node 3, on loopback only\nok data: /d, new\n"
+        "ok disk: 100.0 of 500.0 GB are free\n"
+        "ok disk: the slowest of 3 syncs took 1.3 ms\nok ports: a:10 [::1]:11 c:12\n"
+        "ok open files: enough for 44 clients\nok clock: synchronised\n"
+        "This node can start.\n");
+    c.tls_dir[0] = 't';
+    p.is_new = false;
+    p.is_in_use = p.machine.is_clock_unsynced = true;
+    p.files_short = 1;
+    p.sync_us = 777700;
+    p.machine.disk_free_bytes--;
+    assert_string_equal(
+        printed(&c, &p, true),
+        "ok settings: node 3, its certificates can be read\n"
+        "ok data: /d, has a node's data\n"
+        "!  disk: 100.0 of 500.0 GB are free; writes stop when it is full\n"
+        "!  disk: the slowest of 3 syncs took 777.7 ms; each write waits that long. Use a faster disk\n"
+        "ok ports: a:10 [::1]:11 c:12, not tried\n"
+        "!  open files: enough for 44 clients only; raise the limit with ulimit -n, or LimitNOFILE\n"
+        "!  clock: not synchronised; certificates and backups go by it. Run chrony or systemd-timesyncd\n"
+        "A node runs on this data directory; this one could start in its place.\n");
+    c.insecure = true;
+    p = (struct preflight){.is_deaf = true, .error = EDQUOT, .machine.fs = "9p"};
+    assert_string_equal(
+        printed(&c, &p, true),
+        "!  settings: node 3, insecure: who can connect may read and write all data\n"
+        "!  data: /d is on 9p, which may lose acknowledged writes; use a local disk, or a volume\n"
+        "ok disk: 0.0 of 0.0 GB are free\nNO ports: a:10 [::1]:11 c:12\n"
+        "ok open files: enough for 44 clients\nok clock: synchronised\n"
+        "This node cannot start.\n");
+    p = (struct preflight){.error = EROFS, .failed = "make"};
+    snprintf(
+        want, sizeof want,
+        "\nNO data: user %lu cannot make /d: %s; give a --data-dir that this user may write to, or make in a folder that exists\nok ports",
+        (unsigned long)geteuid(), strerror(EROFS));
+    assert_non_null(strstr(printed(&c, &p, false), want));
+    p = (struct preflight){.is_new = true, .machine.fs = "ceph"};
+    assert_non_null(strstr(
+        printed(&c, &p, false),
+        "\nNO data: /d is on ceph; give a folder on a local disk, or add --network-disk\nok ports"));
+    c.network_disk = true;
+    c.data_dir[1] = '\n';
+    assert_non_null(strstr(printed(&c, &p, true), " is on ceph, which may lose"));
+    assert_null(strstr(printed(&c, &p, true), "/\n"));
+}
+
+/* ---- looking ---- */
+
+/* A disk whose syncs take so long, and a clock that only they move. */
+static struct {
+    uint64_t now_us, sync_us[4];
+    uint32_t syncs, failing_sync;
+    bool has_no_tmpfile, is_short;
+    const char *forbidden;
+} disk;
+
+int clock_gettime(clockid_t id, struct timespec *out)
+{
+    if (disk.now_us == 0) {
+        return (int)syscall(SYS_clock_gettime, id, out);
+    }
+    *out = (struct timespec){(time_t)(disk.now_us / 1000000),
+                             (long)(disk.now_us % 1000000 * 1000)};
+    return 0;
+}
+
+int fdatasync(int fd)
+{
+    struct stat st;
+
+    assert_true(fstat(fd, &st) == 0 && st.st_nlink == 0 && st.st_size == 4096);
+    assert_true(disk.syncs < 4);
+    disk.now_us += disk.sync_us[disk.syncs++];
+    errno = EIO;
+    return disk.syncs == disk.failing_sync ? -1 : 0;
+}
+
+ssize_t pwrite(int fd, const void *data, size_t len, off_t at)
+{
+    return syscall(SYS_pwrite64, fd, data, disk.is_short ? len - 1 : len, at);
+}
+
+int open(const char *path, int flags, ...)
+{
+    if ((flags & O_TMPFILE) == O_TMPFILE && disk.has_no_tmpfile) {
+        errno = EOPNOTSUPP;
+        return -1;
+    }
+    return openat(AT_FDCWD, path, flags, 0600);
+}
+
+int access(const char *path, int mode)
+{
+    if (disk.forbidden != NULL && strstr(path, disk.forbidden) != NULL &&
+        mode == (R_OK | W_OK)) {
+        errno = EACCES;
+        return -1;
+    }
+    return faccessat(AT_FDCWD, path, mode, 0);
+}
+
+static char folder[64];
+
+static const char *inside(const char *name)
+{
+    static char path[128];
+
+    snprintf(path, sizeof path, "%s%s", folder, name);
+    return path;
+}
+
+static struct preflight look(const char *name)
+{
+    static struct config c;
+    struct preflight p;
+
+    memset(&p, 1, sizeof p);
+    snprintf(c.data_dir, sizeof c.data_dir, "%s", inside(name));
+    disk.syncs = 0;
+    preflight_look(&c, &p);
+    return p;
+}
+
+static void folder_make(void)
+{
+    memset(&disk, 0, sizeof disk);
+    snprintf(folder, sizeof folder, "/tmp/kvd-preflight.XXXXXX");
+    assert_non_null(mkdtemp(folder));
+}
+
+static void a_folder_is_tried_where_it_is_or_will_be(void **state)
+{
+    static const char *const parts[] = {"/log", "/state", "/LOCK"};
+    struct preflight p;
+
+    (void)state;
+    folder_make();
+    for (int is_missing = 0; is_missing < 2; is_missing++) {
+        disk.has_no_tmpfile = is_missing;
+        p = look(is_missing ? "/new" : "");
+        assert_string_equal(p.dir, folder);
+        assert_string_equal(p.failed, is_missing ? "make" : "write to");
+        assert_true(p.is_new && !p.is_in_use && p.error == 0 && disk.syncs == 4);
+    }
+    assert_int_equal(look("/far/away").error, ENOENT);
+    disk.has_no_tmpfile = false;
+    assert_int_equal(look("/far/away").error, ENOENT);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(parts); i++) {
+        assert_int_equal(mkdir(inside(parts[i]), 0700), 0);
+        assert_false(look("").is_new);
+        disk.forbidden = parts[i];
+        assert_int_equal(look("").error, EACCES);
+        assert_int_equal(disk.syncs, 0);
+        disk.forbidden = NULL;
+        assert_int_equal(rmdir(inside(parts[i])), 0);
+    }
+    assert_int_equal(rmdir(folder), 0); /* Nothing was left in it. */
+}
+
+static void the_lock_of_a_node_is_seen(void **state)
+{
+    struct flock all = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
+    int fd;
+
+    (void)state;
+    folder_make();
+    fd = open(inside("/LOCK"), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    assert_false(look("").is_in_use);
+    assert_int_equal(fcntl(fd, F_OFD_SETLK, &all), 0);
+    assert_true(look("").is_in_use);
+    assert_int_equal(look("/LOCK").error, ENOTDIR);
+    assert_string_equal(look("/LOCK/below").failed, "write to");
+    assert_int_equal(close(fd) | unlink(inside("/LOCK")), 0);
+    assert_int_equal(rmdir(folder), 0);
+}
+
+static void the_slowest_sync_counts_but_not_the_first(void **state)
+{
+    static const uint64_t rows[][5] = {{9000000, 1500002, 30, 20, 1500002},
+                                       {99, 10, 20, 30, 30},
+                                       {0, 0, 1ull << 33, 0, UINT32_MAX}};
+
+    (void)state;
+    folder_make();
+    disk.now_us = 5999990;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        memcpy(disk.sync_us, rows[i], sizeof disk.sync_us);
+        assert_int_equal(look("").sync_us, rows[i][4]);
+    }
+    disk.now_us = 0;
+    memset(disk.sync_us, 0, sizeof disk.sync_us);
+    disk.failing_sync = 2;
+    assert_int_equal(look("").error, EIO);
+    assert_int_equal(disk.syncs, 2);
+    disk.is_short = true;
+    assert_int_equal(look("").error, ENOSPC);
+    assert_int_equal(rmdir(folder), 0);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(what_is_odd_is_said_and_keeps_no_node_down),
         cmocka_unit_test(a_node_with_data_starts_where_a_new_one_does_not),
+        cmocka_unit_test(each_thing_has_its_line),
+        cmocka_unit_test(a_folder_is_tried_where_it_is_or_will_be),
+        cmocka_unit_test(the_lock_of_a_node_is_seen),
+        cmocka_unit_test(the_slowest_sync_counts_but_not_the_first),
     };
 
     if (argc > 1) {

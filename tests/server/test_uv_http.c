@@ -8,12 +8,14 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <openssl/evp.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "server/admin/page.h"
 #include "tests/server/uv_stub_node.h"
 
 static struct edge edge;
@@ -552,6 +554,38 @@ static void without_a_node_it_is_unavailable(void **state)
     close(fd);
 }
 
+/* Source: W3C, Content Security Policy Level 3, 2.3.1. */
+static void the_policy_of_the_page_names_its_script_by_its_hash(void **state)
+{
+    const char *page = (const char *)page_html().data;
+    const char *script = strstr(page, "<script>") + 8;
+    char policy[PAGE_POLICY_BYTES], want[PAGE_POLICY_BYTES];
+    uint8_t hash[32], digits[48];
+
+    (void)state;
+    assert_int_equal(EVP_Digest(script, (size_t)(strstr(page, "</script>") - script),
+                                hash, NULL, EVP_sha256(), NULL),
+                     1);
+    assert_int_equal(EVP_EncodeBlock(digits, hash, sizeof hash), 44);
+    snprintf(
+        want, sizeof want,
+        "default-src 'none'; script-src 'sha256-%s'; style-src 'unsafe-inline'; img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'",
+        digits);
+    memset(policy, 'x', sizeof policy);
+    page_policy(policy);
+    assert_string_equal(policy, want);
+    for (int i = 0; i < 2; i++) {
+        const char *get =
+            i == 0 ? "GET /html HTTP/1.0\r\n\r\n" : "GET /x HTTP/1.0\r\n\r\n";
+        int fd = dial();
+
+        send_all(fd, get, strlen(get));
+        assert_true(receive(fd, NULL));
+        assert_int_equal(times(want), i == 0);
+        close(fd);
+    }
+}
+
 int main(int argc, char **argv)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -576,6 +610,7 @@ int main(int argc, char **argv)
         T(too_many_busy_connections_are_told_so),
         T(a_client_that_asks_much_and_reads_nothing_costs_little),
         T(without_a_node_it_is_unavailable),
+        T(the_policy_of_the_page_names_its_script_by_its_hash),
     };
 
     if (argc > 1) {

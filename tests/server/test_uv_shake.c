@@ -11,23 +11,12 @@
 #include <errno.h>
 #include <sys/socket.h>
 
-#include "tests/server/uv_stub_node.h"
-#include "tests/tls/certs.h"
-#include "tls/parts.h"
+#include "tests/server/uv_guest.h"
 
 #define NODE_1 "URI:kvd://prod/node/1,IP:10.0.0.1,DNS:localhost,IP:127.0.0.1,IP:::1"
 
 static struct made ca, foreign;
-static struct edge edge;
 static struct tls_context *root;
-
-/* The far end of a socket. */
-struct guest {
-    int fd;
-    struct end end, wire; /* wire.out: received, and not yet opened. */
-    struct buf plain;
-    bool has_ended;
-};
 
 static int setup(void **state)
 {
@@ -53,92 +42,6 @@ static int teardown(void **state)
     made_free(foreign);
     made_leave();
     return 0;
-}
-
-static int dial(uint16_t port)
-{
-    struct sockaddr_in at = {.sin_family = AF_INET,
-                             .sin_port = htons(port),
-                             .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-
-    assert_int_equal(connect(fd, (struct sockaddr *)&at, sizeof at), 0);
-    return fd;
-}
-
-static bool is_ended(int fd)
-{
-    char byte;
-    ssize_t got = recv(fd, &byte, 1, MSG_DONTWAIT);
-
-    return got == 0 || (got < 0 && errno != EAGAIN);
-}
-
-static void guest_send(struct guest *g)
-{
-    ssize_t sent = g->end.out.len == 0 ? 0
-                                       : send(g->fd, g->end.out.data, g->end.out.len,
-                                              MSG_DONTWAIT | MSG_NOSIGNAL);
-
-    end_drop(&g->end, sent > 0 ? (size_t)sent : 0);
-}
-
-/* Sends what it has made before, then takes what came. */
-static struct guest *guest_pump(struct guest *g)
-{
-    uint8_t block[65536];
-    ssize_t got;
-
-    guest_send(g);
-    while ((got = recv(g->fd, block, sizeof block, MSG_DONTWAIT)) > 0) {
-        buf_append(&g->wire.out, block, (size_t)got);
-    }
-    g->has_ended |= got == 0 || errno != EAGAIN;
-    end_step(&g->end, &g->wire, SIZE_MAX);
-    if (g->end.rc == 0) {
-        g->end.rc = end_open(&g->end, &g->wire, &g->plain);
-    }
-    return g;
-}
-
-static void guest_init(struct guest *g, struct tls_context *c, uint16_t port)
-{
-    bool is_node = port == edge.peer_port;
-
-    *g = (struct guest){.fd = dial(port)};
-    end_init(&g->end, c, is_node ? TLS_DIALS_NODE : TLS_IS_CLIENT,
-             is_node ? NULL : "localhost");
-    assert_int_equal(SSL_set_alpn_protos(g->end.tls->ssl, NULL, 0), 0);
-    buf_init(&g->wire.out, 64u << 20);
-    buf_init(&g->plain, 64u << 20);
-    guest_send(guest_pump(g));
-}
-
-/* Its last message of the handshake is not sent yet. */
-static void guest_shake(struct guest *g, struct tls_context *c, uint16_t port)
-{
-    guest_init(g, c, port);
-    EDGE_UNTIL(&edge, g->end.rc == 0 || guest_pump(g)->end.rc == 0);
-}
-
-static void guest_say(struct guest *g, const char *text)
-{
-    assert_int_equal(tls_seal(g->end.tls, kv_bytes_str(text), &g->end.out), 0);
-}
-
-static bool guest_has(struct guest *g, const char *text)
-{
-    guest_pump(g);
-    return g->plain.len > 0 &&
-           memmem(g->plain.data, g->plain.len, text, strlen(text)) != NULL;
-}
-
-static void guest_close(struct guest *g)
-{
-    close(g->fd);
-    end_close(&g->end);
-    buf_close(&g->wire.out);
-    buf_close(&g->plain);
 }
 
 static void the_node_hears_who_it_is_and_then_plain_bytes(void **state)

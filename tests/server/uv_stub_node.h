@@ -16,6 +16,7 @@
 #include "raft/base/err.h"
 #include "rpc/buf.h"
 #include "server/admin/admin.h"
+#include "server/admin/page.h"
 #include "server/door/door.h"
 #include "server/env.h"
 #include "server/node.h"
@@ -195,7 +196,7 @@ int admin_get(struct node *n, const char *path, const char *query, struct buf *o
     int len;
 
     (void)n;
-    *out_type = "text/plain; charset=utf-8";
+    *out_type = strcmp(path, "/html") == 0 ? PAGE_TYPE : "text/plain; charset=utf-8";
     if (strcmp(path, "/later") == 0 && stub.laters > 0) {
         stub.laters--;
         return ADMIN_LATER;

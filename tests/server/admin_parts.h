@@ -1,0 +1,341 @@
+/* tests/server/admin_parts.h - the parts of a node that admin.c, facts.c and metrics.c
+ * ask, each with answers that a test sets. No two numbers are alike.
+ *
+ * The linker takes these and not the real ones. To be included by one .c file.
+ */
+#ifndef KV_TESTS_SERVER_ADMIN_PARTS_H
+#define KV_TESTS_SERVER_ADMIN_PARTS_H
+
+#include "rpc/level.h"
+#include "server/admin/gather.h"
+#include "server/admin/metrics.h"
+#include "server/cluster/agree.h"
+#include "server/cluster/balance.h"
+#include "server/cluster/folder.h"
+#include "server/cluster/forming.h"
+#include "server/cluster/moves.h"
+#include "server/cluster/nodes.h"
+#include "server/cluster/peers.h"
+#include "server/door/door.h"
+#include "server/node_parts.h"
+#include "server/request/conn.h"
+#include "server/request/range.h"
+#include "server/request/router.h"
+#include "server/stages.h"
+#include "server/upkeep.h"
+#include "server/watch/watch.h"
+
+struct group {
+    group_id id;
+    uint32_t leader, requests;
+    uint64_t age_ms;
+    int halted;
+    bool is_unwanted;
+    struct raft_status status;
+    struct group_stats stats;
+    struct state_meta meta;
+    struct raft_config config;
+};
+
+static struct {
+    struct node node;
+    struct env env;
+    struct store store;
+    struct group groups[4], *open[4];
+    struct store_stats sizes;
+    struct env_tls tls;
+    bool has_tls, has_no_space, is_doubtful, has_address;
+    uint64_t wall_ms;
+    int doors[10]; /* By node: 1 more than its state; 0: not known. */
+    struct move moves[3];
+    uint32_t moves_count;
+    const struct facts_report *gathered;
+    uint64_t gathered_age_ms, disk_bytes, disk_free_bytes;
+    enum gather_looker looker;
+} parts;
+
+/* clang-format off */
+#define SAYS(type, call, value) type call { return value; }
+#define FILLS(call, type, ...) void call { *out = (struct type){__VA_ARGS__}; }
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wunused-parameter"
+
+/* ---- groups ---- */
+
+SAYS(group_id, group_id_get(const struct group *g), g->id)
+SAYS(uint32_t, group_leader_node(const struct group *g), g->leader)
+SAYS(bool, group_is_leader(const struct group *g), g->leader == parts.node.config.id)
+SAYS(uint32_t, group_requests_count(const struct group *g), g->requests)
+SAYS(uint64_t, group_age_ms(const struct group *g), g->age_ms)
+SAYS(int, group_halted(const struct group *g), g->halted)
+SAYS(const struct state_meta *, group_state_meta(const struct group *g), &g->meta)
+SAYS(const struct raft_config *, group_config(const struct group *g), &g->config)
+SAYS(bool, node_group_is_unwanted(const struct node *n, group_id id),
+     parts.groups[id].is_unwanted)
+SAYS(uint32_t, node_of_replica(const struct node *n, group_id group, raft_id replica),
+     replica - 10 * group)
+FILLS(node_group_status(const struct node *n, group_id id,
+                        struct rpc_group_status *out), rpc_group_status,
+      .id = id, .leader = 7, .term = 20 + id, .commit = 40 + id, .applied = 30 + id,
+      .w = 2, .voters_count = 3, .voters = {5, 7, 9})
+
+void group_stats_get(const struct group *g, struct group_stats *out)
+{
+    *out = g->stats;
+}
+
+void group_raft_status(const struct group *g, struct raft_status *out)
+{
+    *out = g->status;
+}
+
+/* ---- the cluster: 2 is up and heard, 7 only up, 9 neither ---- */
+
+SAYS(bool, peers_is_up(const struct node *n, uint32_t node), node == 2 || node == 7)
+SAYS(bool, peers_is_responsive(const struct node *n, uint32_t node), node == 2)
+SAYS(uint64_t, peers_silent_ms(const struct node *n, uint32_t node), 1000 + node)
+SAYS(const char *, peers_trouble(const struct node *n, uint32_t node),
+     node == 2 ? "" : "odd")
+SAYS(bool, peers_door(const struct node *n, uint32_t node, enum rpc_door_state *out),
+     (*out = (enum rpc_door_state)(KV_MAX(parts.doors[node], 1) - 1),
+      parts.doors[node] != 0))
+SAYS(uint64_t, forming_cluster(const struct node *n), 0xc1)
+SAYS(uint64_t, forming_cluster_told(const struct node *n), 0xc2)
+SAYS(bool, folder_is_doubtful(const struct node *n), parts.is_doubtful)
+SAYS(uint32_t, agree_disputed(const struct node *n), 201)
+SAYS(uint32_t, balance_leading(const struct node *n), 202)
+SAYS(uint64_t, balance_transfers(const struct node *n), 203)
+SAYS(uint64_t, moves_bytes_copied(const struct node *n), 204)
+SAYS(uint32_t, moves_replicas_missing(const struct node *n), 205)
+#define PARTS_WORD(name, word) state == (name) ? (word) :
+SAYS(const char *, moves_state_word(enum move_state state),
+     MOVE_STATE_MAP(PARTS_WORD) "")
+SAYS(const struct facts_report *,
+     gather_newest(struct node *n, enum gather_looker who, uint64_t *out_age_ms),
+     (parts.looker = who, *out_age_ms = parts.gathered_age_ms, parts.gathered))
+
+bool moves_next(const struct node *n, group_id *io_group, struct move *out)
+{
+    if (*io_group >= parts.moves_count) {
+        return false;
+    }
+    *out = parts.moves[(*io_group)++];
+    return true;
+}
+
+const struct node_address *node_address_find(const struct node *n, uint32_t node)
+{
+    static const struct node_address own = {
+        .host = "own", .client_port = 61, .peer_port = 62, .http_port = 63};
+
+    return parts.has_address && node == n->config.id ? &own : NULL;
+}
+
+/* ---- counts ---- */
+
+static uint64_t parts_refusals[LANES_COUNT] = {211, 212, 213};
+
+SAYS(uint64_t *, request_pool_refusals(struct request_pool *p), parts_refusals)
+SAYS(uint32_t, request_pool_count(const struct request_pool *p), 214)
+SAYS(size_t, request_pool_bytes(const struct request_pool *p), 215)
+SAYS(uint32_t, ranges_count(const struct ranges *rs), 216)
+SAYS(bool, disk_no_space(const struct disk *d), parts.has_no_space)
+FILLS(disk_stats_get(const struct disk *d, struct disk_stats *out), disk_stats,
+      .log_us_total = 2500001, .log_jobs = 302, .log_writes = 303, .log_records = 304,
+      .log_bytes = 305, .log_queued = 306, .state_jobs = {[DISK_CHECKPOINT] = 307})
+FILLS(upkeep_stats_get(const struct upkeep *u, struct upkeep_stats *out), upkeep_stats,
+      .scrub_bytes = 311, .scrub_rounds = 312, .damages = 313)
+FILLS(watches_stats_get(const struct watches *ws, struct watches_stats *out),
+      watches_stats,
+      .open = 321, .behind = 322, .bytes = 323, .events = 324, .overflows = 325)
+FILLS(peers_stats_get(const struct node *n, struct peers_stats *out), peers_stats,
+      .up = 401, .frames_in = 402, .frames_out = 403, .bytes_in = 404, .bytes_out = 405,
+      .messages_in = 406, .messages_out = 407, .messages_dropped = 408, .refused = 409,
+      .closed_protocol = 410, .queued_bytes = 411)
+FILLS(conns_stats_get(const struct conns *cs, struct conns_stats *out), conns_stats,
+      .open = 421, .paused = 422, .accepted = 423, .refused = 424, .closed_slow = 425,
+      .closed_protocol = 426, .bytes_in = 427, .bytes_out = 428, .busy = 429,
+      .input_bytes = 430, .output_bytes = 431)
+FILLS(router_stats_get(const struct router *r, struct router_stats *out), router_stats,
+      .waiting = 441, .forwarded = 442, .forwards = 443, .retries = 444,
+      .forwards_unknown = 445)
+FILLS(door_stats_get(const struct node *n, struct door_stats *out), door_stats,
+      .users = 501, .is_behind = true, .strangers = 502, .logins = 503,
+      .logins_refused = 504, .hashes = 505, .denied = 506, .limited = 507,
+      .thrown_out = 508, .audit_lines = 509, .audit_lost = 510)
+
+/* ---- stages ---- */
+
+const uint64_t stages_bucket_us[STAGES_BUCKETS] = {1500, UINT64_MAX};
+
+SAYS(const char *, stages_kind_word(enum stages_kind kind),
+     kind == STAGES_READ ? "read" : "write")
+
+const struct stages_histogram *stages_histogram(const struct node *n,
+                                                enum stages_kind kind,
+                                                enum trace_stage stage)
+{
+    static struct stages_histogram h;
+
+    h = (struct stages_histogram){{10 * (kind + 1) + stage, 100}, 7000 + stage};
+    return &h;
+}
+
+void stages_facts(struct node *n, struct facts *out)
+{
+    out->reads = 601;
+}
+
+uint32_t stages_slowest(const struct node *n, struct stages_slow out[STAGES_SLOWEST])
+{
+    out[0] = (struct stages_slow){.end_ms = n->now_ms - 611, .us = {2, 3, 4, 5, 6},
+                                  .method = RPC_KV_GET, .group = 3, .trace_id = "f"};
+    out[1] = (struct stages_slow){.end_ms = n->now_ms - 612, .method = RPC_KV_PUT};
+    return 2;
+}
+
+/* ---- the environment and the store ---- */
+
+SAYS(static uint64_t, parts_wall_ms(struct env *e), parts.wall_ms)
+SAYS(static bool, parts_tls(struct env *e, struct env_tls *out),
+     (*out = parts.tls, parts.has_tls))
+
+static void parts_machine(struct env *e, struct facts *out)
+{
+    out->disk_bytes = parts.disk_bytes;
+    out->disk_free_bytes = parts.disk_free_bytes;
+}
+
+static void parts_sizes(struct store *s, struct store_stats *out)
+{
+    *out = parts.sizes;
+}
+
+#pragma GCC diagnostic pop
+/* clang-format on */
+
+/* Node 5 of 2, 5, 7 and 9. It has `meta` and group 3, and not group 1. */
+static inline void parts_open(void)
+{
+    static const struct env_ops env_ops = {
+        .wall_ms = parts_wall_ms, .tls = parts_tls, .machine = parts_machine};
+    static const struct store_ops store_ops = {.stats = parts_sizes};
+    static const uint32_t ids[] = {2, 5, 7, 9};
+    struct node *n = &parts.node;
+
+    memset(&parts, 0, sizeof parts);
+    parts.env.ops = &env_ops;
+    parts.store.ops = &store_ops;
+    parts.wall_ms = 1700000000000;
+    parts.sizes = (struct store_stats){.log_bytes = 701,
+                                       .log_bytes_max = 1702,
+                                       .state_bytes = 703,
+                                       .state_bytes_max = 2705,
+                                       .commits_in_halves = 705};
+    n->env = &parts.env;
+    n->store = &parts.store;
+    n->phase = NODE_RUNNING;
+    n->config = (struct node_config){.id = 5,
+                                     .zone = "here",
+                                     .level_max = 99,
+                                     .max_connections = 801,
+                                     .scrub_bytes_per_s = 802,
+                                     .memory_bytes_max = 803,
+                                     .door = RPC_DOOR_LOCKED};
+    n->start_ms = 10000;
+    n->now_ms = 22345;
+    n->map_known = true;
+    n->map.epoch = 811;
+    n->map.level = LEVEL_NOTES;
+    for (; n->map.nodes_count < 4; n->map.nodes_count++) {
+        uint32_t i = n->map.nodes_count;
+
+        n->map.nodes[i] = (struct map_node){.id = ids[i],
+                                            .client_port = (uint16_t)(10 + i),
+                                            .peer_port = (uint16_t)(20 + i),
+                                            .http_port = (uint16_t)(30 + i),
+                                            .host = {(char)('a' + i)},
+                                            .zone = {(char)('w' + i)},
+                                            .state = (uint8_t)i,
+                                            .is_reader = i == 2};
+    }
+    n->map.groups_count = 2;
+    n->map.groups[0] =
+        (struct map_group){.id = 1, .replicas_count = 1, .replicas = {{17, 7}}};
+    n->map.groups[1] = (struct map_group){
+        .id = 3, .replicas_count = 2, .replicas = {{35, 5}, {39, 9}}};
+    for (uint32_t slot = 0; slot < KV_SLOTS; slot++) {
+        n->map.slots[slot] = slot == 1 ? UINT16_MAX : slot < 101 ? 1 : 3;
+    }
+    n->groups = parts.open;
+    n->groups_cap = n->groups_end = 4;
+    parts.open[0] = &parts.groups[0];
+    parts.open[3] = &parts.groups[3];
+    parts.groups[0].leader = 5;
+    parts.groups[3] = (struct group){.id = 3,
+                                     .leader = 7,
+                                     .requests = 101,
+                                     .age_ms = 102,
+                                     .status = {.term = 103,
+                                                .last.index = 104,
+                                                .last_durable = 105,
+                                                .commit = 106,
+                                                .applied = 107,
+                                                .base.pos.index = 108},
+                                     .meta = {.rows_count = 109,
+                                              .rows_bytes = 110,
+                                              .applied.pos.index = 111,
+                                              .changes_hash = 0xabc},
+                                     .stats = {.delta_bytes = 112,
+                                               .tail_bytes = 113,
+                                               .proposals = 114,
+                                               .applied = 115,
+                                               .reads = 116,
+                                               .reads_following = 117,
+                                               .reads_cold = 118,
+                                               .unknown = 119,
+                                               .busy = 120,
+                                               .role_changes = 121,
+                                               .elections_won = 122,
+                                               .elections_asked = 123,
+                                               .checkpoints = 124,
+                                               .snapshots_made = 125,
+                                               .snapshots_installed = 126,
+                                               .compactions = 127,
+                                               .txn_open = 128,
+                                               .txn_decisions = 129,
+                                               .txn_waits = 130,
+                                               .txn_steps_back = 131,
+                                               .txn_asked = 132,
+                                               .leader_since_ms = 22000,
+                                               .founded_ms = 1600000000999},
+                                     .config = {.voters = {35, 37, 39},
+                                                .voters_count = 3,
+                                                .voters_old = {32, 35},
+                                                .voters_old_count = 2,
+                                                .w = 3,
+                                                .w_old = 2}};
+    parts.moves[0] = (struct move){.state = MOVE_COPYING, .told.group = 1};
+    parts.moves[1] = (struct move){.state = MOVE_STUCK,
+                                   .why = "no way",
+                                   .told = {.group = 3,
+                                            .age_ms = 901,
+                                            .still_ms = 902,
+                                            .bytes = 903,
+                                            .copied = 904,
+                                            .why = kv_bytes("no way out", 6),
+                                            .from_count = 1,
+                                            .from = {2},
+                                            .to_count = 2,
+                                            .to = {7, 9}}};
+    parts.moves[2] = parts.moves[0];
+    parts.tls = (struct env_tls){.own = {.cluster = "prod", .until_ms = 1800000000000},
+                                 .authority_until_ms = 1900000000000,
+                                 .handshakes = 521,
+                                 .refusals = 522,
+                                 .reloads = 523,
+                                 .reloads_failed = 524};
+    assert_int_equal(metrics_new(&n->metrics), 0);
+}
+
+#endif

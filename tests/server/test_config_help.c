@@ -1,0 +1,163 @@
+/* tests/server/test_config_help.c - --help and the manual pages say the same, and all. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include <string.h>
+
+#include "server/admin/config_keys.h"
+
+#define HEAD " 2026-12-21 \"kvd " KV_VERSION_STRING "\"\n.nh\n.ad l\n.SH NAME\n"
+
+static const char *const flags[][2] = {
+    {"config", "FILE"},      {"check", ""},      {"back-to-0.1", ""},
+    {"report", ""},          {"rescue", "PLAN"}, {"man, --man-conf", ""},
+    {"help, --version", ""},
+};
+
+static char text[32768];
+static const char *at; /* How far it was read. */
+
+/* Writes it, and takes roff's escapes of single letters back. */
+static void begin(void (*write_to)(FILE *to))
+{
+    static const char *const escapes[][2] = {
+        {"\\-", "-"}, {"\\(aq", "'"}, {"\\(ti", "~"}, {"\\(ga", "`"}, {"\\&.", "."}};
+    FILE *to = fmemopen(text, sizeof text, "w");
+
+    write_to(to);
+    fclose(to);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(escapes); i++) {
+        for (char *c = text; (c = strstr(c, escapes[i][0])) != NULL; c++) {
+            const char *rest = c + strlen(escapes[i][0]);
+
+            *c = escapes[i][1][0];
+            memmove(c + 1, rest, strlen(rest) + 1);
+        }
+    }
+    at = text;
+}
+
+/* Exactly this comes next. */
+KV_PRINTF(1, 2) static void then(const char *format, ...)
+{
+    char want[1024];
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(want, sizeof want, format, args);
+    va_end(args);
+    if (strncmp(at, want, strlen(want)) != 0) {
+        fail_msg("wanted %s, got %.300s", want, at);
+    }
+    at += strlen(want);
+}
+
+/* Some words come next, and then this; no section lies between. */
+static void words_then(const char *want)
+{
+    const char *found = strstr(at, want);
+
+    assert_non_null(found);
+    assert_true(found > at + 8);
+    assert_null(memmem(at, (size_t)(found - at), "\n.", 2));
+    at = found + strlen(want);
+}
+
+static void the_help_has_examples_settings_flags_and_statuses(void **state)
+{
+    (void)state;
+    begin(config_help);
+    then("kvd - one node of a replicated key-value store\n\nExamples:\n  A node alone");
+    words_then("/readyz?verbose'\n\nSettings:\n");
+    for (size_t i = 0; i < CONFIG_KEYS_COUNT; i++) {
+        then("  --%s %s\n        %s\n", config_keys[i].name, config_keys[i].arg,
+             config_keys[i].help);
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(flags); i++) {
+        then("  --%s%s%s\n        ", flags[i][0], flags[i][1][0] != '\0' ? " " : "",
+             flags[i][1]);
+        words_then("\n");
+    }
+    assert_string_equal(
+        at,
+        "\nExit status: 0 stopped when asked to; 2 wrong settings; 3 cannot listen;\n7 data or I/O error; 70 a broken invariant. Logs go to standard error.\n");
+}
+
+static void item(const char *before, const char *name, const char *arg)
+{
+    then(".TP\n\\fB%s%s%s%s\\fR\n", before, name, arg[0] != '\0' ? "\\fR \\fI" : "",
+         arg);
+}
+
+static void the_manual_of_kvd_has_each_section_and_item(void **state)
+{
+    static const char *const lists[][7] = {
+        {"SIGNALS", "SIGTERM, SIGINT", "SIGHUP"},
+        {"ENVIRONMENT", "NOTIFY_SOCKET", "JOURNAL_STREAM"},
+        {"FILES", "/etc/kvd/kvd.conf", "/etc/kvd/login/", "/var/lib/kvd/",
+         "/var/lib/kvd-backup/"},
+        {"EXIT STATUS", "0", "2", "3", "7", "70"},
+    };
+
+    (void)state;
+    begin(config_man);
+    then(".TH KVD 8" HEAD "kvd - ");
+    words_then("\n.SH SYNOPSIS\n.B kvd\n");
+    words_then("\n.SH DESCRIPTION\n");
+    words_then("\n.SH OPTIONS\n");
+    for (size_t i = 0; i < CONFIG_KEYS_COUNT; i++) {
+        item("--", config_keys[i].name, config_keys[i].arg);
+        then("%s\n", config_keys[i].help);
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(flags); i++) {
+        item("--", flags[i][0], flags[i][1]);
+        words_then("\n");
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(lists); i++) {
+        then(".SH %s\n", lists[i][0]);
+        for (size_t k = 1; lists[i][k] != NULL; k++) {
+            item("", lists[i][k], "");
+            words_then("\n");
+        }
+    }
+    then(".SH EXAMPLES\n.nf\n  A node alone");
+    words_then("/readyz?verbose'\n.fi\n");
+    assert_string_equal(at, ".SH SEE ALSO\n.BR kvctl (1),\n.BR kvd.conf (5)\n");
+}
+
+static void the_manual_of_the_file_has_each_setting(void **state)
+{
+    (void)state;
+    begin(config_man_file);
+    then(".TH KVD.CONF 5" HEAD "kvd.conf - ");
+    words_then("\n.SH SYNOPSIS\n.I /etc/kvd/kvd.conf\n.SH DESCRIPTION\nEach line is");
+    words_then("\n.PP\nThe file is read");
+    words_then("\n.PP\n.nf\n");
+    words_then(" --check\n.fi\n.SH SETTINGS\n");
+    for (size_t i = 0; i < CONFIG_KEYS_COUNT; i++) {
+        item(config_keys[i].name, " =",
+             config_keys[i].type == CONFIG_SWITCH ? "true|false" : config_keys[i].arg);
+        then("%s\n", config_keys[i].help);
+    }
+    then(".SH EXAMPLES\n.nf\n");
+    words_then("\n[initial-cluster]\n");
+    words_then("\n.fi\n");
+    assert_string_equal(at, ".SH SEE ALSO\n.BR kvctl (1),\n.BR kvd (8)\n");
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_help_has_examples_settings_flags_and_statuses),
+        cmocka_unit_test(the_manual_of_kvd_has_each_section_and_item),
+        cmocka_unit_test(the_manual_of_the_file_has_each_setting),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/config_help", tests, NULL, NULL);
+}

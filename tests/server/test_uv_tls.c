@@ -1,0 +1,509 @@
+/* tests/server/test_uv_tls.c - certificates over time, and what handshakes count and
+ * say. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include <netinet/tcp.h>
+
+#include "tests/server/uv_rig.h"
+
+#define NODE_1 "URI:kvd://prod/node/1,DNS:localhost,IP:127.0.0.1"
+
+static const uint64_t DAY_MS = 1000ull * DAY_S;
+static struct uv_tls *const tls = &edge.e.tls;
+static struct uv_shakes *const shakes = &edge.e.shakes;
+static struct made ca, foreign;
+static struct tls_context *root;
+static uint64_t begin_ms; /* On the wall clock, when the certificates were made. */
+
+static void node_folder(struct made by)
+{
+    made_folder("n", by, by, (struct wish){.names = NODE_1, .until_s = 99 * DAY_S});
+}
+
+static int setup(void **state)
+{
+    char why[TLS_WHY_BYTES];
+
+    (void)state;
+    rig_open(3);
+    begin_ms = rig.wall_ms = ((uint64_t)time(NULL) - 60) * 1000;
+    made_enter();
+    ca = made_authority();
+    foreign = made_new(NULL, (struct wish){.is_authority = true,
+                                           .until_s = 800 * DAY_S,
+                                           .common_name = "other"});
+    node_folder(ca);
+    made_folder("root", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
+    root = made_context((struct tls_source){.dir = "root"});
+    return uv_tls_start(&edge.e, "n", 1, RPC_DOOR_LOCKED, why);
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    rig_close();
+    tls_context_free(root);
+    made_free(ca);
+    made_free(foreign);
+    made_leave();
+    return 0;
+}
+
+static struct env_tls told(void)
+{
+    struct env_tls out = {0};
+
+    assert_true(stub.env->ops->tls(stub.env, &out));
+    return out;
+}
+
+static void counts_are(uint64_t handshakes, uint64_t refusals, uint64_t reloads,
+                       uint64_t failed)
+{
+    assert_int_equal(told().handshakes, handshakes);
+    assert_int_equal(told().refusals, refusals);
+    assert_int_equal(told().reloads, reloads);
+    assert_int_equal(told().reloads_failed, failed);
+}
+
+static void enter(struct guest *g, struct tls_context *c, uint16_t port)
+{
+    uint64_t before = tls->handshakes;
+
+    guest_shake(g, c, port);
+    guest_send(g);
+    EDGE_UNTIL(&edge, tls->handshakes == before + 1);
+}
+
+/* ---- the folder ---- */
+
+static void changed_files_are_read_when_they_have_rested(void **state)
+{
+    (void)state;
+    sweep_after(UV_TLS_REST_MS);
+    sweep_after(UV_TLS_REST_MS);
+    for (uint64_t i = 0; i < 2; i++) {
+        node_folder(ca);
+        made_write_cert("n", "ca.crt", "a", foreign);
+        sweep_after(UV_TLS_LOOK_MS); /* Seen, */
+        made_write_cert("n", "ca.crt", "w", ca);
+        sweep_after(UV_TLS_LOOK_MS - 1);
+        sweep_after(1); /* and seen to change again. */
+        sweep_after(i == 0 ? UV_TLS_REST_MS - 1 : UV_TLS_REST_MS - UV_TLS_LOOK_MS);
+        counts_are(0, 0, i, 0);
+        sweep_after(UV_TLS_LOOK_MS);
+        assert_string_equal(logged(),
+                            "<6>tls=reloaded authorities=1 connections_ended=0\n");
+        sweep_after(UV_TLS_REST_MS);
+        sweep_after(UV_TLS_REST_MS);
+        counts_are(0, 0, i + 1, 0);
+    }
+}
+
+static void each_file_of_the_folder_is_watched(void **state)
+{
+    static const char *const names[] = {"ca.crt",     "tls.crt",    "tls.key",
+                                        "public.crt", "public.key", "other"};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
+        FILE *file = made_open("n", names[i], "a");
+
+        assert_true(fputs("\n", file) >= 0 && fclose(file) == 0);
+        sweep_after(UV_TLS_LOOK_MS);
+        sweep_after(UV_TLS_REST_MS);
+        assert_int_equal(tls->reloads + tls->reloads_failed, KV_MIN(i + 1, (size_t)5));
+    }
+}
+
+static void files_that_are_refused_leave_the_old_ones_in_force(void **state)
+{
+    static const char head[] = "<3>tls=not_reloaded old=stays dir=n why=\"";
+    struct guest g;
+
+    (void)state;
+    made_folder("n", ca, ca, (struct wish){.names = "URI:kvd://test/node/1"});
+    uv_tls_reload(tls);
+    assert_string_equal(
+        logged(),
+        "<3>tls=not_reloaded old=stays dir=n why=\"tls.crt is of the cluster test, and this is prod; copy the right folder\"\n");
+    assert_int_equal(unlink("n/tls.key"), 0);
+    uv_tls_reload(tls);
+    assert_memory_equal(logged(), head, strlen(head));
+    assert_true(told().is_stale);
+    assert_string_equal(told().own.cluster, "prod");
+    enter(&g, root, edge.client_port);
+    node_folder(ca);
+    assert_int_equal(chmod("n/tls.key", 0644), 0);
+    uv_tls_reload(tls);
+    assert_string_equal(
+        logged(),
+        "<4>tls=odd why=\"everybody on this machine can read a key\" next=\"chmod 600 n/*.key\"\n<6>tls=reloaded authorities=1 connections_ended=0\n");
+    assert_false(told().is_stale);
+    counts_are(1, 0, 1, 2);
+    guest_close(&g);
+}
+
+static void the_end_of_a_certificate_is_told_once_a_day(void **state)
+{
+    (void)state;
+    rig.wall_ms = begin_ms + 39 * DAY_MS - 1;
+    sweep_after(UV_TLS_LOOK_MS);
+    assert_string_equal(logged(), "");
+    rig.wall_ms++;
+    sweep_after(UV_TLS_LOOK_MS);
+    assert_string_equal(
+        logged(),
+        "<4>certificates=ending why=\"node 60 days left: kvctl cert renew prod\"\n");
+    rig.wall_ms = begin_ms + 99 * DAY_MS;
+    sweep_after(DAY_MS - UV_TLS_LOOK_MS);
+    assert_string_equal(logged(), "");
+    sweep_after(UV_TLS_LOOK_MS);
+    assert_string_equal(
+        logged(),
+        "<3>certificates=ended why=\"node has ended: kvctl cert renew prod\"\n");
+    /* New files are judged at once. */
+    rig.wall_ms = begin_ms;
+    made_folder("n", ca, ca, (struct wish){.names = NODE_1, .until_s = DAY_S});
+    uv_tls_reload(tls);
+    (void)logged();
+    sweep_after(UV_TLS_LOOK_MS);
+    assert_string_equal(
+        logged(),
+        "<4>certificates=ending why=\"node 1 day left: kvctl cert renew prod\"\n");
+}
+
+static void authorities_are_told_with_their_ends_and_connections(void **state)
+{
+    struct tls_context *old;
+    struct rpc_door door = {0};
+    struct guest g[6];
+
+    (void)state;
+    made_folder("old", ca, foreign, (struct wish){.names = "URI:kvd://prod/user/a"});
+    old = made_context((struct tls_source){.dir = "old"});
+    made_write_cert("n", "ca.crt", "w", foreign);
+    made_write_cert("n", "ca.crt", "a", ca);
+    uv_tls_reload(tls);
+    assert_string_equal(logged(),
+                        "<6>tls=reloaded authorities=2 connections_ended=0\n");
+    for (int i = 0; i < 5; i++) {
+        enter(&g[i], i % 2 == 0 ? old : root,
+              i < 3 ? edge.client_port : edge.http_port);
+    }
+    stub.env->ops->certificates(stub.env, &door);
+    assert_int_equal(door.until_ms, begin_ms + 99 * DAY_MS);
+    assert_int_equal(told().authority_until_ms, begin_ms + 900 * DAY_MS);
+    assert_int_equal(door.authorities_count, 2);
+    for (uint32_t i = 0; i < 2; i++) {
+        assert_int_equal(door.authorities[i].until_ms,
+                         begin_ms + (800 + 100 * i) * DAY_MS);
+        assert_int_equal(door.authorities[i].signs_node, i);
+        assert_int_equal(door.authorities[i].connections, 2 - i);
+        assert_memory_equal(door.authorities[i].hash,
+                            tls_context_facts(tls->context)->authorities[i].hash,
+                            TLS_HASH_BYTES);
+    }
+    guest_shake(&g[5], old, edge.http_port);
+    made_write_cert("n", "ca.crt", "w", ca);
+    uv_tls_reload(tls);
+    assert_string_equal(logged(),
+                        "<6>tls=reloaded authorities=1 connections_ended=3\n");
+    EDGE_UNTIL(&edge, guest_pump(&g[5])->has_ended);
+    for (int i = 0; i < 5; i++) {
+        EDGE_UNTIL(&edge, guest_pump(&g[i])->has_ended == (i % 2 == 0));
+    }
+    counts_are(5, 1, 2, 0);
+    for (int i = 0; i < 6; i++) {
+        guest_close(&g[i]);
+    }
+    tls_context_free(old);
+}
+
+static void a_start_without_memory_says_so(void **state)
+{
+    (void)state;
+    RIG_NEEDS_MEMORY_TO_FAIL();
+    for (int skips = 0; skips < 2; skips++) {
+        char why[TLS_WHY_BYTES] = "";
+
+        rig_close();
+        rig_open(3);
+        rig_fail("calloc", skips, 0);
+        assert_int_equal(uv_tls_start(&edge.e, "n", 1, RPC_DOOR_LOCKED, why),
+                         KV_ENOMEM);
+        assert_string_equal(why, "out of memory");
+    }
+}
+
+/* ---- handshakes ---- */
+
+static void refusals_are_all_counted_and_a_few_are_told(void **state)
+{
+    (void)state;
+    for (uint64_t i = 0; i < 2 * (UV_TLS_LINES_MAX + 1); i++) {
+        int fd = dial(edge.peer_port);
+        bool is_last = i % (UV_TLS_LINES_MAX + 1) == UV_TLS_LINES_MAX;
+
+        say(fd, "KVP1");
+        EDGE_UNTIL(&edge, is_ended(fd));
+        close(fd);
+        assert_string_equal(
+            logged(),
+            is_last
+                ? ""
+                : "<4>tls=refused port=peer other=127.0.0.1 why=\"it speaks without TLS; start that node with --tls, or this one with --insecure until all have it\"\n");
+        counts_are(0, i + 1, 0, 0);
+        if (is_last) {
+            sweep_after(UV_TLS_LOOK_MS);
+        }
+    }
+}
+
+static void a_stranger_gets_an_alert_and_the_node_hears_nothing(void **state)
+{
+    static const char line[] = "<4>tls=refused port=client other=127.0.0.1 why=\"";
+    struct tls_context *stranger;
+    struct guest g;
+    const char *text;
+
+    (void)state;
+    made_folder("s", ca, foreign, (struct wish){.names = "URI:kvd://prod/root"});
+    stranger = made_context((struct tls_source){.dir = "s"});
+    guest_shake(&g, stranger, edge.client_port);
+    EDGE_UNTIL(&edge, guest_pump(&g)->has_ended);
+    assert_int_equal(g.end.rc, KV_EDENIED);
+    text = logged();
+    assert_memory_equal(text, line, strlen(line));
+    assert_null(strstr(text, "out of memory"));
+    /* It is the first to go when room is needed. */
+    assert_int_equal(shakes->counts[UV_SOCK_CLIENT], 1);
+    assert_false(uv_shakes_make_room(shakes, UV_SOCK_CLIENT, 1));
+    assert_int_equal(shakes->counts[UV_SOCK_CLIENT], 0);
+    guest_close(&g);
+    rounds();
+    counts_are(0, 1, 0, 0);
+    assert_int_equal(stub.conns_open + stub.conns_closed, 0);
+    tls_context_free(stranger);
+}
+
+static void a_record_that_was_changed_ends_the_connection(void **state)
+{
+    struct guest g;
+
+    (void)state;
+    enter(&g, root, edge.client_port);
+    guest_say(&g, "one");
+    guest_say(&g, "three");
+    g.end.out.data[g.end.out.len - 1] ^= 1;
+    EDGE_UNTIL(&edge, guest_pump(&g)->has_ended && stub.conns_closed == 1);
+    assert_true(stub.bytes <= 3);
+    guest_close(&g);
+}
+
+static void the_waits_of_a_handshake_add_up(void **state)
+{
+    const struct uv_shake *place = shakes->places;
+
+    (void)state;
+    for (uint64_t i = 0; i < 2; i++) {
+        int fd = dial(edge.client_port);
+
+        EDGE_UNTIL(&edge, place->sock != NULL);
+        assert_int_equal(option_of(&place->sock->tcp, IPPROTO_TCP, TCP_NODELAY), 1);
+        sweep_after(1000);
+        say(fd, "\x16");
+        EDGE_UNTIL(&edge, place->steps == 1);
+        sweep_after(700);
+        say(fd, "\x03");
+        EDGE_UNTIL(&edge, place->ticket != 0 || place->steps == 2);
+        rounds();
+        assert_int_equal(place->waited_ms, 1700);
+        sweep_after(UV_SHAKE_MS - 1700 - 1);
+        counts_are(0, i, 0, 0);
+        sweep_after(1);
+        counts_are(0, i + 1, 0, 0);
+        EDGE_UNTIL(&edge, is_ended(fd));
+        close(fd);
+    }
+}
+
+static void who_says_nothing_is_no_refusal(void **state)
+{
+    int fds[] = {dial(edge.client_port), dial(edge.peer_port)};
+
+    (void)state;
+    tls->door = RPC_DOOR_MOVING;
+    EDGE_UNTIL(&edge, uv_net_count(&edge.e.net) == 2);
+    sweep_after(UV_SHAKE_MS - 1);
+    assert_int_equal(shakes->counts[UV_SOCK_CLIENT] + shakes->counts[UV_SOCK_LINK_IN],
+                     2);
+    sweep_after(1);
+    assert_int_equal(stub.conns_open, 1);
+    assert_int_equal(stub.links_open + stub.links_closed, 0);
+    assert_int_equal(uv_net_count(&edge.e.net), 1);
+    counts_are(0, 0, 0, 0);
+    close(fds[0]);
+    close(fds[1]);
+}
+
+static void when_all_sockets_are_taken_the_oldest_who_dawdles_makes_room(void **state)
+{
+    int fds[5];
+
+    (void)state;
+    rig.timer = &shakes->retry;
+    for (uint32_t i = 0; i < 3; i++) {
+        fds[i] = dial(edge.client_port);
+        EDGE_UNTIL(&edge, shakes->counts[UV_SOCK_CLIENT] == i + 1);
+    }
+    assert_int_equal(shakes->patient_ms, rig.now_ms + UV_SHAKE_PATIENT_MS);
+    rig.now_ms += UV_SHAKE_PATIENT_MS - 1;
+    fds[3] = dial(edge.client_port);
+    EDGE_UNTIL(&edge, edge.e.net.clients.blocked);
+    assert_int_equal(rig.timer_ms, UV_SHAKE_RETRY_MS);
+    assert_int_equal(shakes->counts[UV_SOCK_CLIENT], 3);
+    rig.now_ms++;
+    EDGE_UNTIL(&edge, is_ended(fds[0]) && !edge.e.net.clients.blocked);
+    fds[4] = dial(edge.client_port);
+    EDGE_UNTIL(&edge, is_ended(fds[1]) && !edge.e.net.clients.blocked);
+    assert_false(is_ended(fds[2]) || is_ended(fds[3]) || is_ended(fds[4]));
+    assert_int_equal(edge.e.net.stats.turned_away, 0);
+    for (int i = 0; i < 5; i++) {
+        close(fds[i]);
+    }
+}
+
+static void a_peer_dawdles_sooner_than_a_client(void **state)
+{
+    int fd = dial(edge.peer_port);
+
+    (void)state;
+    EDGE_UNTIL(&edge, shakes->counts[UV_SOCK_LINK_IN] == 1);
+    rig.timer = &shakes->retry;
+    rig.now_ms += UV_SHAKE_DAWDLE_MS - 1;
+    assert_true(uv_shakes_make_room(shakes, UV_SOCK_LINK_IN, 2));
+    assert_false(uv_shakes_make_room(shakes, UV_SOCK_LINK_IN, 1));
+    assert_int_equal(shakes->counts[UV_SOCK_LINK_IN], 1);
+    rig.now_ms++;
+    assert_false(uv_shakes_make_room(shakes, UV_SOCK_LINK_IN, 1));
+    assert_int_equal(shakes->counts[UV_SOCK_LINK_IN], 0);
+    assert_int_equal(rig.timer_ms, 1);
+    assert_true(uv_shakes_make_room(shakes, UV_SOCK_LINK_IN, 1));
+    close(fd);
+}
+
+static void each_who_gets_through_earns_patience_up_to_a_bound(void **state)
+{
+    struct guest g[2];
+
+    (void)state;
+    enter(&g[0], root, edge.client_port);
+    assert_int_equal(shakes->patient_ms, rig.now_ms + UV_SHAKE_PATIENT_MS);
+    guest_shake(&g[1], root, edge.client_port);
+    rounds();
+    rig.now_ms += UV_SHAKE_PATIENT_MS + 500;
+    guest_send(&g[1]);
+    EDGE_UNTIL(&edge, stub.conns_open == 2);
+    assert_int_equal(shakes->patient_ms, rig.now_ms + UV_SHAKE_DAWDLE_MS);
+    rounds();
+    assert_false(uv_is_active((uv_handle_t *)&shakes->idle));
+    guest_close(&g[0]);
+    guest_close(&g[1]);
+}
+
+static void a_link_that_was_dialled_has_tls_and_is_not_dialled_again(void **state)
+{
+    const struct env_ops *ops = stub.env->ops;
+    uint64_t link;
+
+    (void)state;
+    tls->door = RPC_DOOR_MOVING;
+    link = ops->link_dial(stub.env, "127.0.0.1", edge.peer_port);
+    EDGE_UNTIL(&edge, stub.links_open == 2);
+    assert_int_equal(stub.last_link, link);
+    assert_true(stub.from.is_tls && stub.from.name.node == 1);
+    uv_env_touch(&edge.e);
+    assert_int_equal(ops->link_send(stub.env, link, kv_bytes("hello", 5)), 0);
+    assert_in_range(ops->link_queued(stub.env, link), 6, tls_sealed_bytes(5));
+    EDGE_UNTIL(&edge, stub.link_bytes == 5);
+    ops->link_close(stub.env, stub.last_link_in);
+    EDGE_UNTIL(&edge, stub.links_closed == 1 && uv_net_count(&edge.e.net) == 0);
+    counts_are(2, 0, 0, 0);
+}
+
+static void a_node_without_tls_is_news_only_behind_a_locked_door(void **state)
+{
+    struct sockaddr_in at = {.sin_family = AF_INET,
+                             .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    int listener = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
+    socklen_t len = sizeof at;
+
+    (void)state;
+    assert_int_equal(bind(listener, (struct sockaddr *)&at, len), 0);
+    assert_int_equal(listen(listener, 4), 0);
+    assert_int_equal(getsockname(listener, (struct sockaddr *)&at, &len), 0);
+    for (uint64_t moves = 0; moves < 2; moves++) {
+        char got[8] = "";
+        uint64_t link;
+        int fd = -1, again = -1;
+
+        tls->door = moves ? RPC_DOOR_MOVING : RPC_DOOR_LOCKED;
+        link = stub.env->ops->link_dial(stub.env, "127.0.0.1", ntohs(at.sin_port));
+        EDGE_UNTIL(&edge, fd >= 0 || (fd = accept(listener, NULL, NULL)) >= 0);
+        assert_true(write(fd, tls_refusal().data, tls_refusal().len) > 0);
+        EDGE_UNTIL(&edge, stub.links_closed == 1 && stub.links_open == moves);
+        assert_int_equal(
+            strstr(logged(), "port=peer other=127.0.0.1 why=\"it does not speak TLS") !=
+                NULL,
+            !moves);
+        close(fd);
+        if (moves) {
+            EDGE_UNTIL(&edge,
+                       again >= 0 || (again = accept(listener, NULL, NULL)) >= 0);
+            uv_env_touch(&edge.e);
+            assert_int_equal(
+                stub.env->ops->link_send(stub.env, link, kv_bytes("KVP1", 4)), 0);
+            say(again, "\x16ok");
+            EDGE_UNTIL(&edge, !hear(again, got, sizeof got) &&
+                                  strcmp(got, "KVP1") == 0 && stub.link_bytes == 3);
+            close(again);
+            EDGE_UNTIL(&edge, stub.links_closed == 2);
+        }
+    }
+    counts_are(0, 1, 0, 0);
+    close(listener);
+}
+
+#define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        T(changed_files_are_read_when_they_have_rested),
+        T(each_file_of_the_folder_is_watched),
+        T(files_that_are_refused_leave_the_old_ones_in_force),
+        T(the_end_of_a_certificate_is_told_once_a_day),
+        T(authorities_are_told_with_their_ends_and_connections),
+        T(a_start_without_memory_says_so),
+        T(refusals_are_all_counted_and_a_few_are_told),
+        T(a_stranger_gets_an_alert_and_the_node_hears_nothing),
+        T(a_record_that_was_changed_ends_the_connection),
+        T(the_waits_of_a_handshake_add_up),
+        T(who_says_nothing_is_no_refusal),
+        T(when_all_sockets_are_taken_the_oldest_who_dawdles_makes_room),
+        T(a_peer_dawdles_sooner_than_a_client),
+        T(each_who_gets_through_earns_patience_up_to_a_bound),
+        T(a_link_that_was_dialled_has_tls_and_is_not_dialled_again),
+        T(a_node_without_tls_is_news_only_behind_a_locked_door),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/uv_tls", tests, NULL, NULL);
+}
