@@ -731,6 +731,9 @@ void uv_http_stop(struct uv_http *h)
 
 void uv_http_close(struct uv_http *h)
 {
+    if (h->e == NULL) {
+        return; /* uv_env_init() has failed before it came to us. */
+    }
     KV_ASSERT(h->count == 0);
     buf_close(&h->body);
     kv_mem_free(h->conns);

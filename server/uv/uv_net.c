@@ -507,12 +507,15 @@ void uv_net_stop(struct uv_net *net)
 
 void uv_net_close(struct uv_net *net)
 {
+    if (net->e == NULL) {
+        return; /* uv_env_init() has failed before it came to us. */
+    }
     KV_ASSERT(uv_net_count(net) == 0 && net->clients_queued == 0);
     while (net->spares_count > 0) {
         buf_close(&net->spares[--net->spares_count]);
     }
     for (size_t i = 0; i < UV_NET_SPARE_FILES; i++) {
-        if (net->e != NULL && net->spare_files[i] >= 0) {
+        if (net->spare_files[i] >= 0) {
             close(net->spare_files[i]);
         }
     }
