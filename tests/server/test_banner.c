@@ -154,6 +154,50 @@ static void a_small_buffer_is_not_overrun(void **state)
     assert_int_equal(strlen(small), 39);
 }
 
+static bool certificate(struct env *e, struct env_tls *out)
+{
+    (void)e;
+    *out = (struct env_tls){
+        .own = {
+            .kind = TLS_NODE, .cluster = "prod", .node = 1, .until_ms = 1700006399999}};
+    return true;
+}
+
+static void one_with_tls_names_its_certificate(void **state)
+{
+    static const struct env_ops ops = {.tls = certificate};
+    static struct env env = {&ops};
+
+    (void)state;
+    node.env = &env;
+    config.insecure = true;
+    snprintf(config.tls_dir, sizeof config.tls_dir, "t");
+    banner_start(&config, &node, text, sizeof text);
+    assert_string_equal(
+        strstr(text, "  http "),
+        "  http      https://127.0.0.1:7412/readyz?verbose\n"
+        "  tls       t: kvd://prod/node/1, until 2023-11-14\n"
+        "  cluster   not formed yet\n"
+        "  groups    8, 3 replicas each\n"
+        "  INSECURE: also without TLS and login; node=1 waiting: for the cluster map\n");
+}
+
+static void the_map_says_how_many_groups_and_nodes_there_are(void **state)
+{
+    struct banner_state s;
+
+    (void)state;
+    node.map.groups_count = 1;
+    node.map.nodes_count = 5;
+    table[0] = &groups[0];
+    table[7] = &groups[1];
+    banner_state_get(&node, &s);
+    assert_true(s.groups == 1 && s.nodes == 0 && s.hosted == 1 && s.leaderless == 2);
+    node.map_known = true;
+    banner_state_get(&node, &s);
+    assert_int_equal(s.nodes, 5);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -163,6 +207,8 @@ int main(int argc, char **argv)
                                setup),
         cmocka_unit_test_setup(readiness_needs_map_and_leaders, setup),
         cmocka_unit_test_setup(a_small_buffer_is_not_overrun, setup),
+        cmocka_unit_test_setup(one_with_tls_names_its_certificate, setup),
+        cmocka_unit_test_setup(the_map_says_how_many_groups_and_nodes_there_are, setup),
     };
 
     if (argc > 1) {

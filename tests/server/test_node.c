@@ -374,6 +374,142 @@ static void refuses_a_wrong_configuration(void **state)
     net_free(net);
 }
 
+static void starts_with(struct net *net, const char *error)
+{
+    assert_int_equal(net_start(net, 1), error[0] == '\0' ? 0 : KV_EINVAL);
+    assert_string_equal(net->nodes[1].error_text, error);
+    if (error[0] == '\0') {
+        net_kill(net, 1);
+        net_wipe(net, 1);
+    }
+}
+
+static void each_setting_has_its_least_and_greatest(void **state)
+{
+    struct net_options o = {.nodes = 3, .groups = 4, .replicas = 3};
+    struct net *net = net_new(&o);
+    struct node_config *c = &net->nodes[1].config;
+    const struct {
+        uint32_t *value, least, most;
+        const char *error;
+    } rows[] = {
+        {&c->vnodes, 1, 4096, "vnodes must be 1 to 4096"},
+        {&c->groups, 1, 1023, "groups must be 1 to 1023"},
+        {&c->replicas, 1, 7, "replicas must be 1 to 7"},
+        {&c->max_connections, 1, 65536, "max-connections must be 1 to 65536"},
+        {&c->heartbeat_ms, 1, c->election_timeout_ms / 2,
+         "the election timeout must be at least two heartbeats"},
+        {&c->request_deadline_ms, 1, 60000,
+         "the request deadline must be 1 to 60000 ms"},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        uint32_t values[] = {rows[i].least - 1, rows[i].most + 1, rows[i].least,
+                             rows[i].most, *rows[i].value};
+
+        for (size_t k = 0; k < KV_ARRAY_COUNT(values); k++) {
+            *rows[i].value = values[k];
+            starts_with(net, k < 2 ? rows[i].error : "");
+        }
+    }
+    c->memory_bytes_max = 16 * 1024 * 1024 - 1;
+    starts_with(net, "memory must be at least 16 MiB");
+    c->memory_bytes_max++;
+    starts_with(net, "");
+    c->id = 4;
+    starts_with(net, "initial-cluster does not name this node's id");
+    c->nodes[1].id = 1;
+    starts_with(net, "initial-cluster: ids must be different and ascend");
+    c->nodes[1].host[0] = '\0';
+    starts_with(net, "initial-cluster: every node needs an id from 1 on and a host");
+    c->nodes[0].id = 0;
+    c->nodes_count = 1;
+    starts_with(net, "initial-cluster: every node needs an id from 1 on and a host");
+    c->nodes_count = KV_NODES_MAX + 1;
+    starts_with(net, "initial-cluster must name 1 to 64 nodes");
+    net_free(net);
+}
+
+static void the_defaults_are_those_of_the_header(void **state)
+{
+    static struct node_config c;
+    const uint64_t mib = 1024 * 1024;
+
+    (void)state;
+    node_config_init(&c);
+    assert_true(c.groups == 8 && c.replicas == 3 && c.vnodes == 512);
+    assert_true(c.election_timeout_ms == 200 && c.heartbeat_ms == 50);
+    assert_true(c.log_bytes_max == 128 * mib && c.memory_bytes_max == 256 * mib);
+    assert_true(c.cold_bytes_min == 256 * mib && c.history_bytes_max == 8 * mib);
+    assert_true(c.checkpoint_ms_max == 30000 && c.scrub_pause_s == 600);
+    assert_true(c.scrub_bytes_per_s == 8 * mib && c.audit_file_bytes == 16 * mib);
+    assert_true(c.request_deadline_ms == 5000 && c.redis_deadline_ms == 1500);
+    assert_true(c.audit_seal_ms == 600000 && c.max_connections == 4096);
+    assert_true(c.requests_max == 65536 && c.waiting_max == 8192);
+}
+
+static void a_set_of_groups_is_walked_in_order(void **state)
+{
+    static const group_id ids[] = {0, 1, 63, 64, 200, NODE_GROUP_WORDS * 64 - 1};
+
+    (void)state;
+    for (size_t count = 0; count <= KV_ARRAY_COUNT(ids); count++) {
+        uint64_t bits[NODE_GROUP_WORDS + 1] = {[NODE_GROUP_WORDS] = UINT64_MAX};
+        uint32_t cursor = 0;
+        group_id id;
+
+        for (size_t i = 0; i < count; i++) {
+            bits[ids[i] / 64] |= (uint64_t)1 << ids[i] % 64;
+        }
+        for (size_t i = 0; i < count; i++) {
+            assert_true(node_bits_next(bits, &cursor, &id));
+            assert_int_equal(id, ids[i]);
+        }
+        assert_false(node_bits_next(bits, &cursor, &id));
+        assert_false(node_bits_next(bits, &cursor, &id));
+    }
+}
+
+static void a_halted_node_hears_nothing_and_wants_nothing(void **state)
+{
+    struct net *net = net_ready(1, 1);
+    struct node *n = net->nodes[1].node;
+    struct disk_job job = {.kind = DISK_NOTE};
+
+    (void)state;
+    net_run_ms(net, 100);
+    n->phase = NODE_HALTED;
+    net->now_us += 100 * 1000 * 1000;
+    n->touched[0] = 1;
+    node_tick(n);
+    node_disk_done(n, &job);
+    node_turn_end(n);
+    assert_int_equal(n->touched[0], 1);
+    assert_false(node_conn_open(n, 99, NULL));
+    assert_int_equal(node_deadline_ms(n), UINT64_MAX);
+    net_free(net);
+}
+
+static void a_change_of_the_leader_is_a_line_at_each_node(void **state)
+{
+    struct net *net = net_ready(3, 2);
+
+    (void)state;
+    net_run_ms(net, 2000);
+    for (uint32_t id = 1; id <= 3; id++) {
+        struct raft_status status;
+        char line[96];
+
+        group_raft_status(node_group(net->nodes[id].node, 2), &status);
+        snprintf(line, sizeof line, "group=2 node=%u term=%u became=%s leader=%u", id,
+                 (unsigned)status.term,
+                 id == net_leader(net, 2) ? "leader" : "follower", net_leader(net, 2));
+        assert_int_equal(net_lines(net, line), 1);
+    }
+    net_free(net);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -390,6 +526,11 @@ int main(int argc, char **argv)
         cmocka_unit_test(refuses_what_this_version_does_not_serve),
         cmocka_unit_test(an_idle_cluster_touches_few_groups),
         cmocka_unit_test(refuses_a_wrong_configuration),
+        cmocka_unit_test(each_setting_has_its_least_and_greatest),
+        cmocka_unit_test(the_defaults_are_those_of_the_header),
+        cmocka_unit_test(a_set_of_groups_is_walked_in_order),
+        cmocka_unit_test(a_halted_node_hears_nothing_and_wants_nothing),
+        cmocka_unit_test(a_change_of_the_leader_is_a_line_at_each_node),
     };
 
     if (argc > 1) {
