@@ -94,12 +94,14 @@ static void each_check_fails_by_itself(void **state)
     parts.has_no_space = true;
     fails_with(
         200,
-        "disk failed: no space: writes are refused, reads and deletes work; free or add space\n");
+        "disk failed: no space: writes are refused, reads and deletes work; free or "
+        "add space\n");
     parts.has_no_space = false;
     parts.is_doubtful = true;
     fails_with(
         503,
-        "data failed: the data folder was copied or put back: this node votes again once it has heard all others\n");
+        "data failed: the data folder was copied or put back: this node votes again "
+        "once it has heard all others\n");
     parts.is_doubtful = false;
     parts.groups[3].leader = 0;
     fails_with(503, "groups failed: 1 groups without a known leader, the first is 3\n");
@@ -128,11 +130,15 @@ static void certificates_are_judged_to_the_day(void **state)
         {60 * DAY_MS, 99 * DAY_MS, 99 * DAY_MS, false, 200,
          "[+]certificates ok, node 60 days left: kvctl cert renew prod"},
         {1, DAY_MS + 1, DAY_MS, false, 200,
-         "[+]certificates ok, node 1 day left: kvctl cert renew prod; authority 2 days left: kvctl cert rotate prod; public 1 day left: replace public.crt and public.key"},
+         "[+]certificates ok, node 1 day left: kvctl cert renew prod; authority 2 "
+         "days left: kvctl cert rotate prod; public 1 day left: replace public.crt "
+         "and public.key"},
         {0, DAY_MS, 0, false, 503,
-         "[-]certificates failed: node has ended: kvctl cert renew prod; authority 1 day left: kvctl cert rotate prod"},
+         "[-]certificates failed: node has ended: kvctl cert renew prod; authority "
+         "1 day left: kvctl cert rotate prod"},
         {99 * DAY_MS, -1, 0, true, 503,
-         "[-]certificates failed: authority has ended: kvctl cert rotate prod; the new files were refused, see the log"},
+         "[-]certificates failed: authority has ended: kvctl cert rotate prod; the "
+         "new files were refused, see the log"},
         {99 * DAY_MS, 99 * DAY_MS, -1, false, 200,
          "[-]certificates failed: public has ended: replace public.crt and public.key"},
         {99 * DAY_MS, 99 * DAY_MS, 0, true, 200,
@@ -169,10 +175,11 @@ static void open_doors_and_stuck_moves_are_told_to_who_asks(void **state)
     parts.moves_count = 3;
     for (int i = 0; i < 2; i++) {
         assert_string_equal(
-            get("/readyz", "verbose", 200), ALL_OK
-            "[-]door open at node 2: once all have --tls and everybody logs in, start it without --insecure\n"
-            "[-]door open at node 9: start it with --tls DIR --insecure\n"
-            "[-]move r3 is stuck: no way\nreadyz check passed\n");
+            get("/readyz", "verbose", 200),
+            ALL_OK "[-]door open at node 2: once all have --tls and everybody logs in, "
+                   "start it without --insecure\n"
+                   "[-]door open at node 9: start it with --tls DIR --insecure\n"
+                   "[-]move r3 is stuck: no way\nreadyz check passed\n");
         assert_string_equal(get("/readyz", NULL, 200), "ok\n");
         parts.doors[5] = 1 + RPC_DOOR_LOCKED;
     }
@@ -207,7 +214,8 @@ static void the_status_has_each_thing_in_its_place(void **state)
         "'voters':[5,7,9],'state_index':0,'state_hash':'0000000000000000'},"
         "'groups':[{'id':1,'leader':7,'term':21,'commit':41,'applied':31,'w':2,"
         "'voters':[5,7,9]},{'id':3,'leader':7,'term':23,'commit':43,'applied':33,"
-        "'w':2,'voters':[5,7,9],'state_index':111,'state_hash':'0000000000000abc'}]}\n");
+        "'w':2,'voters':[5,7,9],'state_index':111,"
+        "'state_hash':'0000000000000abc'}]}\n");
 }
 
 static void slots_and_the_cluster_are_shown_by_a_node_that_is_in_it(void **state)
@@ -249,7 +257,8 @@ static void other_answers_are_these(void **state)
     assert_string_equal(get("/index.html", NULL, 200), page_html().data);
     assert_string_equal(
         get("/x", NULL, 404),
-        "not found; try /livez, /readyz?verbose, /metrics, /v1/status, /v1/cluster, or / in a browser\n");
+        "not found; try /livez, /readyz?verbose, /metrics, /v1/status, /v1/cluster, "
+        "or / in a browser\n");
     buf_init(&b, 100);
     assert_int_equal(admin_get(n, "/v1/status", NULL, &b, &type), 500);
     assert_true(
@@ -329,12 +338,12 @@ static void each_figure_is_that_of_its_part(void **state)
         "client_protocol_errors_total 426 requests_busy_total 429 "
         "requests_waiting_for_leader 441 requests_forwarded 442 forwards_total 443 "
         "forward_retries_total 444 forwards_unknown_total 445");
-    samples_are(
-        "{direction=\"in\"}",
-        "peer_frames_total 402 peer_bytes_total 404 raft_messages_total 406 client_bytes_total 427");
-    samples_are(
-        "{direction=\"out\"}",
-        "peer_frames_total 403 peer_bytes_total 405 raft_messages_total 407 client_bytes_total 428");
+    samples_are("{direction=\"in\"}",
+                "peer_frames_total 402 peer_bytes_total 404 raft_messages_total 406 "
+                "client_bytes_total 427");
+    samples_are("{direction=\"out\"}",
+                "peer_frames_total 403 peer_bytes_total 405 raft_messages_total 407 "
+                "client_bytes_total 428");
     samples_are("{env=\"log\"}", "store_used_bytes 701 store_quota_bytes 1702");
     samples_are("{env=\"state\"}", "store_used_bytes 703 store_quota_bytes 2705");
     samples_are("{kind=\"checkpoint\"}", "state_jobs_total 307");
@@ -348,8 +357,8 @@ static void each_figure_is_that_of_its_part(void **state)
         lines("kvd_moves{state="),
         "\"waiting\"} 0\n\"copying\"} 2\n\"voting\"} 0\n\"stuck\"} 1\n");
     assert_string_equal(
-        lines(
-            "kvd_stage_duration_seconds_bucket{cluster=\"00000000000000c1\",kind=\"write\",stage=\"disk\",le="),
+        lines("kvd_stage_duration_seconds_bucket{cluster=\"00000000000000c1\","
+              "kind=\"write\",stage=\"disk\",le="),
         "\"0.0015\"} 21\n\"+Inf\"} 121\n");
     samples_are("{cluster=\"00000000000000c1\",kind=\"read\",stage=\"answer\"}",
                 "stage_duration_seconds_sum 0.007004 stage_duration_seconds_count 114");

@@ -179,7 +179,8 @@ static void one_with_tls_names_its_certificate(void **state)
         "  tls       t: kvd://prod/node/1, until 2023-11-14\n"
         "  cluster   not formed yet\n"
         "  groups    8, 3 replicas each\n"
-        "  INSECURE: also without TLS and login; node=1 waiting: for the cluster map\n");
+        "  INSECURE: also without TLS and login; node=1 waiting: for the "
+        "cluster map\n");
 }
 
 static void the_map_says_how_many_groups_and_nodes_there_are(void **state)

@@ -1,4 +1,4 @@
-/* tests/server/test_config_help.c - --help and the manual pages say the same, and all. */
+/* tests/server/test_config_help.c - --help and the manual pages say it all. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -82,8 +82,9 @@ static void the_help_has_examples_settings_flags_and_statuses(void **state)
         words_then("\n");
     }
     assert_string_equal(
-        at,
-        "\nExit status: 0 stopped when asked to; 2 wrong settings; 3 cannot listen;\n7 data or I/O error; 70 a broken invariant. Logs go to standard error.\n");
+        at, "\nExit status: 0 stopped when asked to; 2 wrong settings; 3 cannot "
+            "listen;\n7 data or I/O error; 70 a broken invariant. Logs go to standard "
+            "error.\n");
 }
 
 static void item(const char *before, const char *name, const char *arg)

@@ -1,5 +1,4 @@
-/* tests/server/test_config_lines.c - mistakes of the command line and the file, each with
- * its whole line. */
+/* tests/server/test_config_lines.c - mistakes in settings, each with its whole line. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -21,8 +20,9 @@
 #define PORTS(ports)                            \
     "--listen, --peer and --http: ports " ports \
     " must be three different ones; set them with --listen, --peer and --http"
-#define OPEN \
-    ": is no loopback address, so anybody could read and write all data. Add --tls DIR (kvctl cert create makes it), or --insecure in a network that you trust"
+#define OPEN                                                                         \
+    ": is no loopback address, so anybody could read and write all data. Add --tls " \
+    "DIR (kvctl cert create makes it), or --insecure in a network that you trust"
 
 static struct config config;
 static char error[CONFIG_ERROR_BYTES];
@@ -76,7 +76,8 @@ static void each_mistake_has_its_line(void **state)
         {"--back-to-0.1",
          "--data-dir is missing; write kvd --data-dir DIR --back-to-0.1"},
         {"--report --check",
-         "--check: is about a start, and does not go with --report, --rescue or --back-to-0.1; leave one of them out"},
+         "--check: is about a start, and does not go with --report, --rescue or "
+         "--back-to-0.1; leave one of them out"},
         {"--id 5813 --data-dir d", ""},
         {"--id 5814 --data-dir d",
          "--id 5814: has no default port; add --listen HOST:PORT"},
@@ -90,22 +91,29 @@ static void each_mistake_has_its_line(void **state)
         {TWO "--tls t --listen 0.0.0.0:20 --peer [::]:21", ""},
         {TWO "--insecure --listen name:20", ""},
         {TWO "--insecure --listen 10.0.0.3:20",
-         "--listen 10.0.0.3:20: the other nodes look for node 2 at 10.0.0.2:20, as --initial-cluster says; make them the same, or leave --listen out"},
+         "--listen 10.0.0.3:20: the other nodes look for node 2 at 10.0.0.2:20, as "
+         "--initial-cluster says; make them the same, or leave --listen out"},
         {TWO "--insecure --peer 10.0.0.2:22",
-         "--peer 10.0.0.2:22: the other nodes look for node 2 at 10.0.0.2:21, as --initial-cluster says; make them the same, or leave --peer out"},
+         "--peer 10.0.0.2:22: the other nodes look for node 2 at 10.0.0.2:21, as "
+         "--initial-cluster says; make them the same, or leave --peer out"},
         {ONE "--initial-cluster 2=[::1]:20:21 --listen [0::1]:20", ""},
         {ONE "--initial-cluster 2=[::1]:20:21 --listen [::2]:20",
-         "--listen [::2]:20: the other nodes look for node 2 at [::1]:20, as --initial-cluster says; make them the same, or leave --listen out"},
+         "--listen [::2]:20: the other nodes look for node 2 at [::1]:20, as "
+         "--initial-cluster says; make them the same, or leave --listen out"},
         {ONE "--initial-cluster 1=a:20:21",
-         "--initial-cluster: does not name node 2, which --id says this is; add 2=HOST:CLIENTPORT:PEERPORT to it on every node"},
+         "--initial-cluster: does not name node 2, which --id says this is; add "
+         "2=HOST:CLIENTPORT:PEERPORT to it on every node"},
         {TWO "--insecure --replicas 2", ""},
         {TWO "--insecure --replicas 3",
-         "--replicas 3: --initial-cluster names only 2 nodes; set --replicas 2 or name more nodes"},
+         "--replicas 3: --initial-cluster names only 2 nodes; set --replicas 2 or "
+         "name more nodes"},
         {TWO "--join x",
-         "--join, --initial-cluster: a node joins a cluster or founds one; leave one of them out"},
+         "--join, --initial-cluster: a node joins a cluster or founds one; leave "
+         "one of them out"},
         {ONE "--heartbeat-ms 300 --election-timeout-ms 600", ""},
         {ONE "--heartbeat-ms 301 --election-timeout-ms 600",
-         "--heartbeat-ms 301: must be at most half of --election-timeout-ms 600, or followers lose patience with a healthy leader; set --heartbeat-ms 200"},
+         "--heartbeat-ms 301: must be at most half of --election-timeout-ms 600, or "
+         "followers lose patience with a healthy leader; set --heartbeat-ms 200"},
     };
 
     (void)state;
@@ -168,10 +176,10 @@ static void a_name_that_does_not_resolve_is_the_better_explanation(void **state)
     assert_int_equal(found_held, 0);
     (void)parse(ONE "--http gone:5");
     config_name_explain(&config, error, sizeof error);
-    snprintf(
-        want, sizeof want,
-        "gone: the name does not resolve: %s; was the host renamed? Correct it in --initial-cluster on every node, and in --listen, --peer and --http",
-        gai_strerror(EAI_NONAME));
+    snprintf(want, sizeof want,
+             "gone: the name does not resolve: %s; was the host renamed? Correct it in "
+             "--initial-cluster on every node, and in --listen, --peer and --http",
+             gai_strerror(EAI_NONAME));
     assert_string_equal(error, want);
 }
 
@@ -218,7 +226,8 @@ static void each_mistake_in_a_file_has_its_line(void **state)
         {"{a: 1}", "f:1: \"{a: 1}\"" FORM},
         {"<a b=1>", "f:1: \"<a b=1>\"" FORM},
         {"data-dir = a #b",
-         "f:1: data-dir: is \"#b\" a comment? Put a blank behind the #; or quotes around the path, if it belongs to it"},
+         "f:1: data-dir: is \"#b\" a comment? Put a blank behind the #; or quotes "
+         "around the path, if it belongs to it"},
         {"data-dir = a\t## b\nzone = c #d", ""},
     };
     static char text[CONFIG_CLUSTER_BYTES + 16];

@@ -40,6 +40,8 @@ struct world {
     uint32_t jobs_count;
     bool halted;
     int halt_code;
+    char line[256]; /* The last one of the log, or why it halted. */
+    enum log_level level;
     uint8_t bytes[1 << 20]; /* Records; never reused within a test. */
     size_t used;
 };
@@ -53,14 +55,21 @@ static struct world *world_of(const struct node *n)
 
 void node_log(struct node *n, enum log_level level, const char *format, ...)
 {
-    (void)n;
-    (void)level;
-    (void)format;
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(world_of(n)->line, sizeof world_of(n)->line, format, args);
+    va_end(args);
+    world_of(n)->level = level;
 }
 
 void node_halt(struct node *n, int code, const char *format, ...)
 {
-    (void)format;
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(world_of(n)->line, sizeof world_of(n)->line, format, args);
+    va_end(args);
     n->phase = NODE_HALTED;
     world_of(n)->halted = true;
     world_of(n)->halt_code = code;
@@ -521,6 +530,260 @@ static void a_commit_is_bounded_in_bytes_and_nothing_is_left_behind(void **state
     }
 }
 
+/* ---- to the ms, with results that are made up ---- */
+
+/* The job handed out last comes back so, after 700 us. */
+static void comes_back(struct world *w, int result)
+{
+    struct disk_job *job;
+
+    assert_true(w->jobs_count > 0);
+    job = w->jobs[--w->jobs_count];
+    job->result = result;
+    job->done_us = job->submit_us + 700;
+    disk_done(w->disk, job);
+    check(w);
+}
+
+static uint32_t jobs_after(struct world *w, uint64_t ms)
+{
+    w->node->now_ms += ms;
+    disk_flush(w->disk);
+    return w->jobs_count;
+}
+
+static void said(struct world *w, enum log_level level, const char *line)
+{
+    assert_string_equal(w->line, line);
+    assert_true(line[0] == '\0' || w->level == level);
+    w->line[0] = '\0';
+}
+
+static void commits_are_counted_and_timed(void **state)
+{
+    struct world *w = *state;
+    struct disk_stats stats;
+
+    portion_set(UINT32_MAX); /* The usual job. */
+    for (uint64_t i = 1; i <= 2; i++) {
+        add(w, 1, 1, 17, false);
+        add(w, 2, 1, 1, false);
+        add(w, 1, 1, 16, false);
+        add(w, 3, 1, 0, false);
+        disk_stats_get(w->disk, &stats);
+        assert_int_equal(stats.log_queued, 3);
+        assert_int_equal(disk_stuck_ms(w->disk), UINT64_MAX);
+        assert_int_equal(jobs_after(w, 5), 1);
+        assert_int_equal(w->jobs[0]->submit_us, w->node->now_ms * 1000);
+        assert_int_equal(disk_stuck_ms(w->disk), w->node->now_ms + 2000);
+        comes_back(w, 0);
+        disk_stats_get(w->disk, &stats);
+        assert_int_equal(stats.log_jobs, i);
+        assert_int_equal(stats.log_writes, 3 * i);
+        assert_int_equal(stats.log_records, 34 * i);
+        assert_int_equal(stats.log_bytes, 34 * i * raft_record_bytes(0));
+        assert_int_equal(stats.log_us_total, 700 * i);
+        assert_int_equal(stats.log_queued, 0);
+    }
+}
+
+static void a_merge_keeps_the_most_and_the_last_of_each_thing(void **state)
+{
+    struct world *w = *state;
+    struct raft_base base = {.pos = {4, 2}};
+    const struct log_write *got;
+
+    disk_log_add(w->disk,
+                 &(struct log_write){.group = 1,
+                                     .commit_hint = 9,
+                                     .urgent = true,
+                                     .compact_to = &base,
+                                     .store_hard = true,
+                                     .term = 3,
+                                     .vote = 5},
+                 &(struct raft_persisted){.last = {1, 6}});
+    base.pos.index = 0; /* It was copied. */
+    disk_log_add(w->disk, &(struct log_write){.group = 1, .commit_hint = 8, .term = 99},
+                 &(struct raft_persisted){.term = 7, .vote = 2});
+    assert_int_equal(jobs_after(w, 0), 1);
+    got = w->jobs[0]->u.log.writes;
+    assert_true(got->commit_hint == 9 && got->urgent &&
+                got->compact_to->pos.index == 4);
+    assert_true(got->store_hard && got->term == 3 && got->vote == 5);
+    comes_back(w, 0);
+    assert_true(w->groups[1].persisted.term == 7 && w->groups[1].persisted.vote == 2);
+    assert_int_equal(w->groups[1].persisted.last.index, 1);
+}
+
+static void a_full_log_is_told_once_and_tried_at_its_pace(void **state)
+{
+    struct world *w = *state;
+
+    portion_set(UINT32_MAX); /* The usual job. */
+    for (uint32_t i = 1; i <= 2; i++) {
+        add(w, 1, 1, 1, false);
+        assert_int_equal(jobs_after(w, 1000), 1);
+        w->node->touched[0] = 0;
+        comes_back(w, KV_ENOSPACE);
+        said(w, LOG_ERROR,
+             "disk log=full writes=refused (free space on the volume of the data "
+             "directory, or delete keys)");
+        assert_int_equal(w->node->touched[0], (1 << GROUPS) - 1);
+        assert_int_equal(disk_deadline_ms(w->disk), w->node->now_ms + 250);
+        add(w, 2, 1, 1, true);
+        assert_int_equal(jobs_after(w, 100), 1);
+        assert_int_equal(disk_deadline_ms(w->disk), UINT64_MAX);
+        comes_back(w, KV_ENOSPACE); /* Not even the urgent one. */
+        assert_int_equal(jobs_after(w, 149), 0);
+        assert_int_equal(jobs_after(w, 1), 1);
+        assert_int_equal(w->jobs[0]->u.log.count, 2);
+        comes_back(w, KV_ENOSPACE);
+        assert_int_equal(jobs_after(w, 99), 0);
+        assert_int_equal(jobs_after(w, 1), 1);
+        assert_int_equal(w->jobs[0]->u.log.count, 1);
+        comes_back(w, 0);
+        said(w, LOG_INFO, "");
+        assert_true(disk_no_space(w->disk));
+        assert_int_equal(jobs_after(w, 150), 1);
+        comes_back(w, 0);
+        said(w, LOG_INFO, "disk log=free writes=accepted");
+        assert_int_equal(disk_deadline_ms(w->disk), UINT64_MAX);
+        assert_true(w->groups[0].pressed == i && w->groups[GROUPS - 1].pressed == i);
+    }
+    /* What was urgent was all there is. */
+    add(w, 2, 1, 1, true);
+    (void)jobs_after(w, 1000);
+    comes_back(w, KV_ENOSPACE);
+    (void)jobs_after(w, 0);
+    comes_back(w, 0);
+    assert_true(jobs_after(w, 249) == 0 && disk_no_space(w->disk));
+    assert_true(jobs_after(w, 1) == 0 && !disk_no_space(w->disk));
+}
+
+static struct store_stats space;
+
+static void space_get(struct store *s, struct store_stats *out)
+{
+    (void)s;
+    *out = space;
+}
+
+static void a_store_that_is_full_is_looked_at_until_it_is_not(void **state)
+{
+    static const struct store_ops made_up = {.stats = space_get};
+    static struct disk_job job = {.kind = DISK_SWEEP};
+    struct world *w = *state;
+    struct store *s = mem_store_base(w->mem);
+    const struct store_ops *real = s->ops;
+
+    s->ops = &made_up;
+    for (uint32_t i = 1; i <= 2; i++) {
+        space = (struct store_stats){.log_bytes = 12,
+                                     .state_bytes = 34,
+                                     .log_full = i == 1,
+                                     .state_full = i == 2};
+        w->node->now_ms += 200;
+        disk_submit(w->disk, &job);
+        comes_back(w, 0);
+        said(w, LOG_ERROR, "disk is=full writes=refused log_bytes=12 state_bytes=34");
+        (void)jobs_after(w, 200);
+        said(w, LOG_ERROR, "");
+        assert_int_equal(disk_deadline_ms(w->disk), w->node->now_ms + 200);
+        space.log_full = space.state_full = false;
+        assert_true(jobs_after(w, 199) == 0 && disk_no_space(w->disk));
+        assert_true(jobs_after(w, 1) == 0 && !disk_no_space(w->disk));
+        said(w, LOG_INFO, "disk is=free writes=accepted log_bytes=12 state_bytes=34");
+        assert_int_equal(w->groups[3].pressed, i);
+        assert_int_equal(w->groups[0].jobs, 0);
+    }
+    s->ops = real;
+}
+
+static void a_job_goes_to_its_group_unless_it_ends_the_node(void **state)
+{
+    static const enum disk_kind kinds[] = {DISK_REPAIR,        DISK_CHECKPOINT,
+                                           DISK_SNAPSHOT_MAKE, DISK_CHUNK_STORE,
+                                           DISK_INSTALL,       DISK_MARK_CLEAR};
+    static const int results[] = {0, KV_ENOSPACE, KV_EINVAL, KV_ENOTFOUND, KV_EDAMAGED,
+                                  0};
+    struct world *w = *state;
+    struct disk_job job;
+    struct disk_stats stats;
+    char want[128];
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(kinds); i++) {
+        job =
+            (struct disk_job){.kind = kinds[i], .group = 4, .result = 1, .done_us = 1};
+        disk_submit(w->disk, &job);
+        assert_true(job.result == 0 && job.done_us == 0);
+        comes_back(w, results[i]);
+        assert_int_equal(w->groups[4].jobs, i + 1);
+        assert_int_equal(w->groups[4].job_result, results[i]);
+        disk_stats_get(w->disk, &stats);
+        assert_int_equal(stats.state_jobs[kinds[i]], 1);
+    }
+    disk_submit(w->disk, &job);
+    comes_back(w, KV_EIO);
+    snprintf(want, sizeof want, "disk job mark_clear failed: %s", kv_err_text(KV_EIO));
+    assert_string_equal(w->line, want);
+    assert_int_equal(w->halt_code, KV_EIO);
+    assert_int_equal(w->groups[4].jobs, KV_ARRAY_COUNT(kinds));
+    add(w, 1, 1, 1, false);
+    assert_int_equal(jobs_after(w, 0), 0);
+}
+
+static void a_commit_may_carry_each_group_there_can_be(void **state)
+{
+    struct world *w = *state;
+
+    for (int i = 0; i < 2; i++) {
+        for (group_id id = 0; id < KV_GROUPS_MAX; id++) {
+            disk_log_add(w->disk, &(struct log_write){.group = id},
+                         &(struct raft_persisted){0});
+        }
+        assert_int_equal(jobs_after(w, 0), 1);
+        assert_int_equal(w->jobs[0]->u.log.count, KV_GROUPS_MAX);
+        comes_back(w, 0);
+    }
+}
+
+static int half_begin(struct store *s, const struct log_write *writes, size_t count,
+                      struct store_io *out)
+{
+    (void)s;
+    out->offset = writes->term * 10 + count;
+    return writes->urgent ? KV_ENOSPACE : 0;
+}
+
+static int half_end(struct store *s, const struct log_write *writes, size_t count,
+                    int64_t written)
+{
+    (void)s;
+    return (int)(writes->term * 100 + count * 10) + (int)written;
+}
+
+static void only_a_commit_has_halves_and_only_if_the_store_has(void **state)
+{
+    struct store_ops halves = {.log_end = half_end};
+    struct store s = {.ops = &halves};
+    struct log_write one = {.term = 5};
+    struct disk_job job = {.kind = DISK_LOG, .store = &s, .u.log = {&one, 3}};
+    struct store_io io = {0};
+
+    (void)state;
+    assert_int_equal(disk_job_begin(&job, &io), KV_EAGAIN);
+    halves.log_begin = half_begin;
+    assert_int_equal(disk_job_begin(&job, &io), 0);
+    assert_int_equal(io.offset, 53);
+    disk_job_end(&job, 7);
+    assert_int_equal(job.result, 537);
+    one.urgent = true;
+    assert_int_equal(disk_job_begin(&job, &io), KV_ENOSPACE);
+    assert_int_equal(job.result, KV_ENOSPACE);
+    job.kind = DISK_REPAIR;
+    assert_int_equal(disk_job_begin(&job, &io), KV_EAGAIN);
+}
+
 int main(int argc, char **argv)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -538,6 +801,13 @@ int main(int argc, char **argv)
         CASE(group_jobs_come_back_to_their_group),
         CASE(every_kind_has_a_lane_and_a_name),
         CASE(a_commit_is_bounded_in_bytes_and_nothing_is_left_behind),
+        CASE(commits_are_counted_and_timed),
+        CASE(a_merge_keeps_the_most_and_the_last_of_each_thing),
+        CASE(a_full_log_is_told_once_and_tried_at_its_pace),
+        CASE(a_store_that_is_full_is_looked_at_until_it_is_not),
+        CASE(a_job_goes_to_its_group_unless_it_ends_the_node),
+        CASE(a_commit_may_carry_each_group_there_can_be),
+        CASE(only_a_commit_has_halves_and_only_if_the_store_has),
     };
 
     portion_set(UINT32_MAX); /* They look at what the usual job carries. */

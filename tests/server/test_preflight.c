@@ -113,30 +113,35 @@ static void each_thing_has_its_line(void **state)
         "ok settings: node 3, its certificates can be read\n"
         "ok data: /d, has a node's data\n"
         "!  disk: 100.0 of 500.0 GB are free; writes stop when it is full\n"
-        "!  disk: the slowest of 3 syncs took 777.7 ms; each write waits that long. Use a faster disk\n"
+        "!  disk: the slowest of 3 syncs took 777.7 ms; each write waits that long. "
+        "Use a faster disk\n"
         "ok ports: a:10 [::1]:11 c:12, not tried\n"
-        "!  open files: enough for 44 clients only; raise the limit with ulimit -n, or LimitNOFILE\n"
-        "!  clock: not synchronised; certificates and backups go by it. Run chrony or systemd-timesyncd\n"
+        "!  open files: enough for 44 clients only; raise the limit with ulimit -n, "
+        "or LimitNOFILE\n"
+        "!  clock: not synchronised; certificates and backups go by it. Run chrony "
+        "or systemd-timesyncd\n"
         "A node runs on this data directory; this one could start in its place.\n");
     c.insecure = true;
     p = (struct preflight){.is_deaf = true, .error = EDQUOT, .machine.fs = "9p"};
     assert_string_equal(
         printed(&c, &p, true),
         "!  settings: node 3, insecure: who can connect may read and write all data\n"
-        "!  data: /d is on 9p, which may lose acknowledged writes; use a local disk, or a volume\n"
+        "!  data: /d is on 9p, which may lose acknowledged writes; use a local disk,"
+        " or a volume\n"
         "ok disk: 0.0 of 0.0 GB are free\nNO ports: a:10 [::1]:11 c:12\n"
         "ok open files: enough for 44 clients\nok clock: synchronised\n"
         "This node cannot start.\n");
     p = (struct preflight){.error = EROFS, .failed = "make"};
-    snprintf(
-        want, sizeof want,
-        "\nNO data: user %lu cannot make /d: %s; give a --data-dir that this user may write to, or make in a folder that exists\nok ports",
-        (unsigned long)geteuid(), strerror(EROFS));
+    snprintf(want, sizeof want,
+             "\nNO data: user %lu cannot make /d: %s; give a --data-dir that this user "
+             "may write to, or make in a folder that exists\nok ports",
+             (unsigned long)geteuid(), strerror(EROFS));
     assert_non_null(strstr(printed(&c, &p, false), want));
     p = (struct preflight){.is_new = true, .machine.fs = "ceph"};
-    assert_non_null(strstr(
-        printed(&c, &p, false),
-        "\nNO data: /d is on ceph; give a folder on a local disk, or add --network-disk\nok ports"));
+    assert_non_null(
+        strstr(printed(&c, &p, false),
+               "\nNO data: /d is on ceph; give a folder on a local disk, or add "
+               "--network-disk\nok ports"));
     c.network_disk = true;
     c.data_dir[1] = '\n';
     assert_non_null(strstr(printed(&c, &p, true), " is on ceph, which may lose"));

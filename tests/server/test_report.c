@@ -126,7 +126,8 @@ static void it_names_the_folder_and_its_map(void **state)
     assert_int_equal(real->identity_load(store, &id), 0);
     fprintf(
         to,
-        "{'kvd':'report','v':1,'cluster':'%016llx','node':2,'incarnation':'%016llx','epoch':%u,'nodes':[",
+        "{'kvd':'report','v':1,'cluster':'%016llx','node':2,'incarnation':'%016llx',"
+        "'epoch':%u,'nodes':[",
         (unsigned long long)id.cluster, (unsigned long long)id.incarnation,
         (unsigned)map.epoch);
     for (uint32_t i = 1; i <= 3; i++) {
@@ -188,7 +189,8 @@ static void a_log_is_told_as_far_as_it_can_be_read(void **state)
         last.rows = rows[i].rows;
         snprintf(
             want, sizeof want,
-            "},{'group':1023,'term':9,'end':[%s,'w':3,'w_old':2,'voters':[11,12,13],'voters_old':[14,15],'damaged':%s}],'map'",
+            "},{'group':1023,'term':9,'end':[%s,'w':3,'w_old':2,'voters':[11,12,13],"
+            "'voters_old':[14,15],'damaged':%s}],'map'",
             rows[i].end, rows[i].flags);
         assert_int_equal(print(sizeof text - 1), 0);
         assert_non_null(strstr(text, want));

@@ -567,10 +567,11 @@ static void the_policy_of_the_page_names_its_script_by_its_hash(void **state)
                                 hash, NULL, EVP_sha256(), NULL),
                      1);
     assert_int_equal(EVP_EncodeBlock(digits, hash, sizeof hash), 44);
-    snprintf(
-        want, sizeof want,
-        "default-src 'none'; script-src 'sha256-%s'; style-src 'unsafe-inline'; img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'",
-        digits);
+    snprintf(want, sizeof want,
+             "default-src 'none'; script-src 'sha256-%s'; style-src 'unsafe-inline'; "
+             "img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'; "
+             "frame-ancestors 'none'; require-trusted-types-for 'script'",
+             digits);
     memset(policy, 'x', sizeof policy);
     page_policy(policy);
     assert_string_equal(policy, want);

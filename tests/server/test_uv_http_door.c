@@ -12,8 +12,9 @@
 #define FAR  "192.0.2.1" /* What a socket on loopback is made to seem. */
 #define HOST " HTTP/1.1\r\nHost: a\r\n"
 #define LAST "Connection: close\r\n\r\n"
-#define WANTS_TLS \
-    "400 Bad Request: this node wants TLS; write https://. What you sent could be read on the way\n"
+#define WANTS_TLS                                                                   \
+    "400 Bad Request: this node wants TLS; write https://. What you sent could be " \
+    "read on the way\n"
 #define LOG_IN \
     "401 Unauthorized: log in first, with Basic or a certificate: curl --user NAME\n"
 #define WRONG "401 Unauthorized: wrong user or secret\n"
@@ -159,8 +160,8 @@ static void path_and_head_may_be_so_long_and_no_longer(void **state)
     assert_string_equal(ask(false, text), "path=/x query=\n");
     snprintf(text, sizeof text, "GET /x" HOST "A: %0*d\r\n" LAST, rest + 2, 0);
     (void)ask(false, text);
-    is_refusal(
-        "431 Request Header Fields Too Large: request line and headers take too much\n");
+    is_refusal("431 Request Header Fields Too Large: request line and headers take "
+               "too much\n");
 }
 
 /* Asks on a connection that stays. */
@@ -366,8 +367,8 @@ static void pages_are_shown_by_door_address_and_tls(void **state)
     assert_int_equal(stub.from.name.kind, TLS_ROOT);
     stub.door_rc = KV_EBUSY;
     (void)ask(true, "GET /metrics" HOST "\r\n");
-    is_refusal(
-        "503 Service Unavailable: logins cannot be judged now; try again, or another node\n");
+    is_refusal("503 Service Unavailable: logins cannot be judged now; try again, or "
+               "another node\n");
 }
 
 /* `login` is what the door is asked; NULL: it is not, and the answer is no. */

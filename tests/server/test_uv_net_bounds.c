@@ -168,9 +168,9 @@ static void those_turned_away_are_counted_and_told_of_once_a_minute(void **state
 
     (void)state;
     is_turned_away(edge.client_port);
-    assert_string_equal(
-        logged(),
-        "<4>client=turned_away count=1 open=2 max=2 next=\"raise --max-connections\"\n");
+    assert_string_equal(logged(),
+                        "<4>client=turned_away count=1 open=2 max=2 next=\"raise "
+                        "--max-connections\"\n");
     is_turned_away(edge.client_port);
     rig.now_ms += UV_NET_AWAY_MS - 1;
     is_turned_away(edge.client_port);
@@ -179,8 +179,8 @@ static void those_turned_away_are_counted_and_told_of_once_a_minute(void **state
     net->files_short = true;
     is_turned_away(edge.client_port);
     assert_string_equal(
-        logged(),
-        "<4>client=turned_away count=3 open=2 max=2 cause=\"too few open files\" " RAISE);
+        logged(), "<4>client=turned_away count=3 open=2 max=2 cause=\"too few open "
+                  "files\" " RAISE);
     edge.e.node = NULL;
     is_turned_away(edge.peer_port);
     edge.e.node = (struct node *)&stub;

@@ -130,7 +130,8 @@ static void files_that_are_refused_leave_the_old_ones_in_force(void **state)
     uv_tls_reload(tls);
     assert_string_equal(
         logged(),
-        "<3>tls=not_reloaded old=stays dir=n why=\"tls.crt is of the cluster test, and this is prod; copy the right folder\"\n");
+        "<3>tls=not_reloaded old=stays dir=n why=\"tls.crt is of the cluster test, "
+        "and this is prod; copy the right folder\"\n");
     assert_int_equal(unlink("n/tls.key"), 0);
     uv_tls_reload(tls);
     assert_memory_equal(logged(), head, strlen(head));
@@ -142,7 +143,8 @@ static void files_that_are_refused_leave_the_old_ones_in_force(void **state)
     uv_tls_reload(tls);
     assert_string_equal(
         logged(),
-        "<4>tls=odd why=\"everybody on this machine can read a key\" next=\"chmod 600 n/*.key\"\n<6>tls=reloaded authorities=1 connections_ended=0\n");
+        "<4>tls=odd why=\"everybody on this machine can read a key\" next=\"chmod "
+        "600 n/*.key\"\n<6>tls=reloaded authorities=1 connections_ended=0\n");
     assert_false(told().is_stale);
     counts_are(1, 0, 1, 2);
     guest_close(&g);
@@ -256,7 +258,9 @@ static void refusals_are_all_counted_and_a_few_are_told(void **state)
             logged(),
             is_last
                 ? ""
-                : "<4>tls=refused port=peer other=127.0.0.1 why=\"it speaks without TLS; start that node with --tls, or this one with --insecure until all have it\"\n");
+                : "<4>tls=refused port=peer other=127.0.0.1 why=\"it speaks without "
+                  "TLS; start that node with --tls, or this one with --insecure "
+                  "until all have it\"\n");
         counts_are(0, i + 1, 0, 0);
         if (is_last) {
             sweep_after(UV_TLS_LOOK_MS);

@@ -1,4 +1,4 @@
-/* tests/server/test_warm.c - what waits for the reading thread, and looks at the state. */
+/* tests/server/test_warm.c - what waits for the reading thread, and looks. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

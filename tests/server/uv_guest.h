@@ -1,4 +1,4 @@
-/* tests/server/uv_guest.h - the far end of a socket of the thin edge, plain or with TLS.
+/* tests/server/uv_guest.h - the far end of a socket, plain or with TLS.
  *
  * To be included by one .c file of a test program.
  */

@@ -1,0 +1,175 @@
+/* tests/server/test_upkeep_pace.c - when sweeps and scrubs begin, to the ms. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include <stdio.h>
+#include <string.h>
+
+#include "raft/base/err.h"
+#include "server/disk.h"
+#include "server/upkeep.h"
+
+/* Stubs instead of the group and the disk's queue. */
+struct group {
+    raft_index damaged;
+};
+
+static struct node node;
+static struct group group, *groups[3] = {[2] = &group};
+static struct disk_job *jobs[DISK_KINDS_COUNT]; /* Under way. */
+static char line[128];
+
+void group_on_damage(struct group *g, const struct store_damage *damage)
+{
+    g->damaged = damage->index;
+}
+
+void disk_submit(struct disk *d, struct disk_job *job)
+{
+    (void)d;
+    assert_null(jobs[job->kind]);
+    jobs[job->kind] = job;
+}
+
+static void on_log(struct env *e, enum log_level level, const char *text)
+{
+    (void)e;
+    assert_int_equal(level, LOG_ERROR);
+    snprintf(line, sizeof line, "%s", text);
+}
+
+static void on_halt(struct env *e, int code, const char *why)
+{
+    assert_int_equal(code, KV_EIO);
+    on_log(e, LOG_ERROR, why);
+}
+
+static int setup(void **state)
+{
+    static const struct env_ops ops = {.log = on_log, .halt = on_halt};
+    static struct env env = {&ops};
+
+    (void)state;
+    memset(&node, 0, sizeof node);
+    memset(jobs, 0, sizeof jobs);
+    node.env = &env;
+    node.now_ms = 5000;
+    node.groups = groups;
+    node.groups_cap = KV_ARRAY_COUNT(groups);
+    node.config.id = 7;
+    node.config.scrub_pause_s = 3;
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    upkeep_free(node.upkeep);
+    return 0;
+}
+
+static struct disk_job *begins_after(enum disk_kind kind, uint64_t ms)
+{
+    if (ms > 0) {
+        node.now_ms += ms - 1;
+        upkeep_tick(&node);
+        assert_null(jobs[kind]);
+        node.now_ms++;
+    }
+    assert_int_equal(upkeep_deadline_ms(node.upkeep), node.now_ms);
+    upkeep_tick(&node);
+    upkeep_tick(&node);
+    assert_non_null(jobs[kind]);
+    return jobs[kind];
+}
+
+static struct upkeep_stats end(struct disk_job *job, int result)
+{
+    struct upkeep_stats stats;
+
+    jobs[job->kind] = NULL;
+    job->result = result;
+    node.now_ms += 10;
+    upkeep_on_job(&node, job);
+    upkeep_stats_get(node.upkeep, &stats);
+    return stats;
+}
+
+static void a_sweep_follows_at_once_only_while_there_is_more(void **state)
+{
+    struct disk_job *job;
+    char want[128];
+
+    (void)state;
+    assert_int_equal(upkeep_new(&node, &node.upkeep), 0);
+    job = begins_after(DISK_SWEEP, UPKEEP_SWEEP_MS);
+    assert_int_equal(upkeep_deadline_ms(node.upkeep), UINT64_MAX);
+    job->u.sweep.more = true;
+    assert_int_equal(end(job, 0).sweeps, 1);
+    (void)end(begins_after(DISK_SWEEP, 0), 0);
+    job = begins_after(DISK_SWEEP, UPKEEP_SWEEP_MS);
+    job->u.sweep.more = true;
+    (void)end(job, KV_ENOSPACE);
+    assert_int_equal(end(begins_after(DISK_SWEEP, UPKEEP_SWEEP_MS), KV_EIO).sweeps, 4);
+    snprintf(want, sizeof want, "sweep failed: %s", kv_err_text(KV_EIO));
+    assert_string_equal(line, want);
+    assert_null(jobs[DISK_SCRUB]);
+}
+
+static void a_scrub_has_its_share_and_tells_what_it_finds(void **state)
+{
+    struct upkeep_stats stats;
+    struct disk_job *job;
+
+    (void)state;
+    node.config.scrub_bytes_per_s = 4003;
+    assert_int_equal(upkeep_new(&node, &node.upkeep), 0);
+    job = begins_after(DISK_SCRUB, UPKEEP_SCRUB_MS);
+    assert_int_equal(job->u.scrub.bytes, 1000);
+    job->u.scrub.done = (struct store_scrub){
+        .bytes = 30, .round = 1, .found = true, .damage = {.group = 2, .index = 44}};
+    (void)end(job, 0);
+    assert_string_equal(line, "group=2 node=7 damaged=log index=44 found_by=scrubber");
+    assert_true(group.damaged == 44 && node.touched[0] == 1 << 2);
+    job = begins_after(DISK_SCRUB, 3000 + UPKEEP_SCRUB_MS);
+    job->u.scrub.done = (struct store_scrub){.bytes = 5,
+                                             .round = 1,
+                                             .found = true,
+                                             .damage = {.group = 1, .in_state = true}};
+    (void)end(job, 0);
+    assert_string_equal(line, "group=1 node=7 damaged=state index=0 found_by=scrubber");
+    job = begins_after(DISK_SCRUB, UPKEEP_SCRUB_MS);
+    job->u.scrub.done = (struct store_scrub){.bytes = 99, .round = 9};
+    stats = end(job, KV_ENOSPACE);
+    assert_true(stats.scrubs == 2 && stats.scrub_bytes == 35);
+    assert_true(stats.scrub_rounds == 1 && stats.damages == 2);
+    (void)begins_after(DISK_SCRUB, UPKEEP_SCRUB_MS);
+    assert_int_equal(upkeep_deadline_ms(node.upkeep), UINT64_MAX);
+}
+
+static void the_slowest_scrubber_gets_on(void **state)
+{
+    (void)state;
+    node.config.scrub_bytes_per_s = 1;
+    assert_int_equal(upkeep_new(&node, &node.upkeep), 0);
+    assert_int_equal(begins_after(DISK_SCRUB, UPKEEP_SCRUB_MS)->u.scrub.bytes, 1);
+}
+
+#define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        T(a_sweep_follows_at_once_only_while_there_is_more),
+        T(a_scrub_has_its_share_and_tells_what_it_finds),
+        T(the_slowest_scrubber_gets_on),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/upkeep_pace", tests, NULL, NULL);
+}
