@@ -1,0 +1,283 @@
+/* tests/server/test_group_chores_story.c - what a leader does by itself, and when: keys
+ * and receipts end; fill tokens; runs that cannot be carried out. */
+#include "tests/server/group_story.h"
+
+/* ---- keys that end ---- */
+
+static void keys_end_on_time_and_not_more_often_than_a_step(void **state)
+{
+    (void)state;
+    usual_steps();
+    ask(lasting(700, put("a", "1")));
+    ask(lasting(130, put("b", "1")));
+    ask(lasting(133, put("c", "1")));
+    ask(lasting(400, put("d", "1")));
+    ask(put("d", "2"));
+    forget();
+    pass(90000);
+    expect("+130 1009 EXPIRE\n"
+           "+140 1010 EXPIRE\n"
+           "+700 1011 EXPIRE");
+}
+
+static void a_silent_group_says_the_time_once_a_minute(void **state)
+{
+    (void)state;
+    ask(lasting(150000, put("a", "1")));
+    forget();
+    pass(160000);
+    expect("+60000 1005 EXPIRE\n"
+           "+120000 1006 EXPIRE\n"
+           "+150000 1007 EXPIRE");
+}
+
+static void keys_that_cannot_end_are_looked_at_again(void **state)
+{
+    (void)state;
+    ask(lasting(130, put("a", "1")));
+    forget();
+    around.rows_code = KV_ENOMEM;
+    pass(200);
+    around.rows_code = 0;
+    pass(500);
+    expect("+330 1005 EXPIRE");
+    ask(lasting(130, put("b", "1")));
+    ask(prepare(4, 0, "gb."));
+    forget();
+    pass(600);
+    expect("+100 asks group 7 txn.ask within 1000: try 4, part 1/1007\n"
+           "+130 1008 EXPIRE\n"
+           "+330 1009 EXPIRE\n"
+           "+530 1010 EXPIRE\n"
+           "= txn_asked+1 txn_open:1");
+}
+
+/* ---- receipts ---- */
+
+static void put_once(const char *idem, uint32_t keep_ms)
+{
+    struct request *req = put("a", "1");
+
+    OPTION(req, idem, kv_bytes_str(idem));
+    OPTION(req, idem_ttl_ms, keep_ms);
+    OPTION(req, stamp, group_time_ms(me->group));
+    ask(req);
+}
+
+static void receipts_go_when_their_time_has_passed(void **state)
+{
+    (void)state;
+    usual_steps();
+    put_once("x", 3000);
+    put_once("y", 1000);
+    put_once("z", 1050);
+    hand_over(2);
+    hand_over(3);
+    forget();
+    pass(3 * KV_RETENTION_MS);
+    expect("+1200 1009 RECEIPT_SWEEP\n"
+           "+3200 1010 RECEIPT_SWEEP\n"
+           "+103201 job checkpoint\n"
+           "= checkpoints+1");
+    assert_int_equal(group_receipt_deadline_ms(me->group), UINT64_MAX);
+}
+
+static void receipts_are_looked_at_stretch_by_stretch(void **state)
+{
+    (void)state;
+    portion_set(2);
+    hand_over(2);
+    look_at(2);
+    put_once("v", KV_IDEM_TTL_MS_MAX);
+    put_once("w", KV_IDEM_TTL_MS_MAX);
+    put_once("x", KV_IDEM_TTL_MS_MAX);
+    put_once("y", KV_IDEM_TTL_MS_MAX);
+    put_once("z", KV_IDEM_TTL_MS_MAX);
+    hand_over(3);
+    look_at(3);
+    for (int i = 0; i < 2; i++) {
+        assert_int_equal(group_receipt_deadline_ms(me->group), world->now_ms + 10);
+        pass(10);
+    }
+    assert_int_equal(group_receipt_deadline_ms(me->group),
+                     world->now_ms + KV_RETENTION_MS);
+}
+
+static void receipts_that_cannot_be_read_are_read_again(void **state)
+{
+    (void)state;
+    put_once("x", 1000);
+    hand_over(2);
+    around.rows_code = KV_ENOMEM;
+    hand_over(3);
+    assert_int_equal(group_receipt_deadline_ms(me->group), world->now_ms + 200);
+    around.rows_code = 0;
+    pass(100);
+    forget();
+    around.rows_code = KV_EDAMAGED;
+    group_lock_stop(me->group); /* Locks would meet it first. */
+    pass(200);
+    expect("+100 error group=1 is=state_lost why=\"a row of the state failed its "
+           "checksum: this replica serves again when it has a snapshot\"\n"
+           "= state_lost");
+}
+
+/* ---- fill tokens ---- */
+
+static struct request *get_or_fill(const char *key, uint32_t fill_ms, uint32_t wait_ms)
+{
+    struct request *req = get(key);
+
+    OPTION(req, fill_ms, fill_ms);
+    OPTION(req, wait_ms, wait_ms);
+    return req;
+}
+
+static struct request *early(struct request *req)
+{
+    OPTION(req, early_ms, 9000);
+    return req;
+}
+
+static void who_waits_for_a_filler_hears_in_time(void **state)
+{
+    (void)state;
+    usual_steps();
+    ask(get_or_fill("a", 500, 0));
+    ask(get_or_fill("a", 500, 0));
+    ask(get_or_fill("a", 500, 130));
+    ask(get_or_fill("a", 500, 135));
+    ask(within(300, get_or_fill("a", 500, 900)));
+    ask(get_or_fill("a", 200, 900));
+    ask(get_or_fill("a", 500, 900));
+    expect("#1 at 1003 fill\n"
+           "#2 at 1003\n"
+           "= reads+7 waiting:5");
+    pass(1000);
+    expect("+130 #3 at 1003\n"
+           "+150 #4 at 1003\n"
+           "+300 #5 at 1003\n"
+           "+500 #6 at 1003 fill\n"
+           "+700 #7 at 1003 fill\n"
+           "= reads+3");
+}
+
+static void who_waits_for_a_write_of_the_key_has_its_deadline(void **state)
+{
+    (void)state;
+    usual_steps();
+    ask(lasting(9000, put("b", "old")));
+    forget();
+    around.net_waits = true;
+    ask(within(40, get_or_fill("a", 500, 10)));
+    ask(within(70, early(get_or_fill("b", 500, 10))));
+    ask(early(get_or_fill("b", 500, 10)));
+    ask(put("a", "1"));
+    ask(put("b", "2"));
+    around.log_waits = true;
+    mem_store_full_to_the_brim(world->nodes[1].mem);
+    mem_store_full_to_the_brim(world->nodes[2].mem);
+    net_goes_on();
+    pass(100);
+    expect("+40 #2 TIMEOUT group 1: the deadline passed before a write of the key "
+           "was decided; try again\n"
+           "+70 #3 TIMEOUT group 1: the deadline passed before a write of the key "
+           "was decided; try again\n"
+           "= proposals+2 reads+3 not_done+2 served+6 waiting:3");
+}
+
+static void an_end_of_a_part_ends_the_tokens_of_its_keys(void **state)
+{
+    struct request *req;
+    uint64_t a, b;
+
+    (void)state;
+    usual_steps();
+    around.hides_entries = true;
+    ask(get_or_fill("a", 5000, 0));
+    a = last_reply.fill;
+    ask(get_or_fill("b", 5000, 0));
+    b = last_reply.fill;
+    ask(txn("?a1 ?b1 ga. els pb1"));
+    for (int i = 0; i < 4; i++) {
+        req = get_or_fill(i == 1 ? "b" : "a", 5000, 0);
+        OPTION(req, fill, i == 1 ? b : a);
+        ask(req);
+        if (i == 1) {
+            ask(end(4, 0));
+        } else if (i == 2) {
+            ask(end(4, 77)); /* Which keys it has is not known here. */
+        }
+    }
+    expect("#1 at 1003 fill\n"
+           "#2 at 1003 fill\n"
+           "#3 at 1004 [1004]\n"
+           "#4 at 1004 fill\n"
+           "#5 at 1004 1 found\n"
+           "#6 at 1005 gone\n"
+           "#7 at 1005 fill\n"
+           "#8 at 1006 gone\n"
+           "#9 at 1006\n"
+           "= proposals+3 reads+6 served+1");
+}
+
+/* ---- runs ---- */
+
+static struct request *run(bool writes, const char *key, const char *resp)
+{
+    struct request *req =
+        request_of(writes ? RPC_REDIS_WRITE : RPC_REDIS_READ, key, NULL);
+    uint8_t *room = room_in(req, RUN_HEAD_BYTES + strlen(resp));
+
+    (void)fields_put_bytes(fields_put_u16(room + 2, req->slot), kv_bytes_str(resp));
+    req->run.body = kv_bytes(room, RUN_HEAD_BYTES + strlen(resp));
+    return req;
+}
+
+#define INCR_A "*2\r\n$4\r\nincr\r\n$1\r\na\r\n"
+#define GET_A  "*2\r\n$3\r\nget\r\n$1\r\na\r\n"
+
+static void a_run_that_cannot_be_carried_out_says_why(void **state)
+{
+    (void)state;
+    ask(run(true, "a", "*x"));
+    ask(run(false, FOREIGN, GET_A));
+    ask(run(true, FOREIGN, INCR_A));
+    ask(starved(run(true, "a", INCR_A)));
+    around.rows_code = KV_ENOMEM;
+    ask(run(false, "a", GET_A));
+    around.rows_code = 0;
+    me->node->map.level = LEVEL_REDIS - 1;
+    ask(run(true, "a", INCR_A));
+    me->node->map.level = LEVEL_REDIS;
+    me->node->served_bytes = 0;
+    expect("#1 BAD_REQUEST these are no commands\n"
+           "#2 back in 10\n"
+           "#3 back in 10\n"
+           "#4 BUSY no memory for the command; try again\n"
+           "#5 BUSY no memory for the command; try again\n"
+           "#6 BAD_REQUEST Redis commands and filters need feature level 5, the "
+           "cluster has 4; run: kvctl cluster upgrade\n"
+           "= reads+2 not_done+3");
+    around.rows_code = KV_EDAMAGED;
+    around.state_waits = true;
+    ask(run(true, "a", INCR_A));
+    me->node->served_bytes = 0;
+    expect("#7 DAMAGED group 1: node 3 cannot read its copy of a key; another "
+           "replica will take over, try again\n"
+           "error group=1 is=state_lost why=\"a row of the state failed its "
+           "checksum: this replica serves again when it has a snapshot\"\n"
+           "= not_done+1 state_lost");
+}
+
+STORIES_MAIN("server/group_chores_story",
+             STORY(keys_end_on_time_and_not_more_often_than_a_step),
+             STORY(a_silent_group_says_the_time_once_a_minute),
+             STORY(keys_that_cannot_end_are_looked_at_again),
+             STORY(receipts_go_when_their_time_has_passed),
+             STORY(receipts_are_looked_at_stretch_by_stretch),
+             STORY(receipts_that_cannot_be_read_are_read_again),
+             STORY(who_waits_for_a_filler_hears_in_time),
+             STORY(who_waits_for_a_write_of_the_key_has_its_deadline),
+             STORY(an_end_of_a_part_ends_the_tokens_of_its_keys),
+             STORY(a_run_that_cannot_be_carried_out_says_why))

@@ -1,0 +1,462 @@
+/* tests/server/test_group_read_story.c - reads of each level: their whole answers, what
+ * they count as, and each way in which they fail. */
+#include "rpc/peer.h"
+#include "rpc/token.h"
+#include "tests/server/group_story.h"
+
+static void fill(void)
+{
+    pass(5000); /* All know how old they are. */
+    ask(put("a", "1"));
+    ask(lasting(900, put("bb", "222")));
+    ask(put("c", "33"));
+    forget();
+}
+
+static struct request *limited(uint32_t limit, struct request *req)
+{
+    OPTION(req, limit, limit);
+    OPTION(req, ttl, true);
+    return req;
+}
+
+static struct request *stale(struct request *req)
+{
+    OPTION(req, level, RPC_STALE);
+    return req;
+}
+
+static struct request *behind(uint64_t rev, struct request *req)
+{
+    OPTION(req, level, RPC_SESSION);
+    assert_true(token_add(&req->arena, 1, FAKE_GROUP, rev, &req->rpc.options.token));
+    return req;
+}
+
+static struct request *younger(uint32_t ms, struct request *req)
+{
+    OPTION(req, max_age_ms, ms);
+    return req;
+}
+
+/* rev 0: by its level. */
+static void ask_here(uint64_t rev, struct request *req)
+{
+    fake_turn_begin(me);
+    if (rev != 0 ? !group_submit_at(me->group, req, rev)
+                 : !group_submit_local(me->group, req)) {
+        reply_error(req, KV_ENOLEADER, "not taken");
+    }
+    settle();
+}
+
+static void a_read_says_all_and_counts_what_it_has_copied(void **state)
+{
+    (void)state;
+    fill();
+    pass(30);
+    forget();
+    ask(get("bb"));
+    ask(get("x"));
+    ask(get(FOREIGN));
+    expect("#4 at 1006 222 found rev=1005 ttl=870\n"
+           "#5 at 1006\n"
+           "#6 back in 10\n"
+           "= reads+3 served+3");
+    ask(range(RPC_KV_RANGE, "", ""));
+    ask(limited(2, range(RPC_KV_RANGE, "a", "z")));
+    ask(range(RPC_KV_RANGE, "c", "c"));
+    ask(range(RPC_KV_RANGE, "c", "a"));
+    expect("#7 at 1006 [a 1] [bb 222] [c 33]\n"
+           "#8 at 1006 more next=bb [a 1] [bb 222 ttl=870]\n"
+           "#9 at 1006\n"
+           "#10 at 1006\n"
+           "= reads+4 served+17");
+    me->group->options.limits.count_max = 2;
+    ask(range(RPC_KV_COUNT, "", ""));
+    ask(range(RPC_KV_COUNT, "b", "c"));
+    ask(range(RPC_KV_COUNT, "c", "a"));
+    expect("#11 at 1006 more count=2 next=c\n"
+           "#12 at 1006 count=1\n"
+           "#13 at 1006\n"
+           "= reads+3 served+192");
+    assert_int_equal(me->node->served_last, FAKE_GROUP);
+}
+
+static void what_is_left_of_a_key_is_at_least_a_millisecond(void **state)
+{
+    uint64_t now_ms = group_time_ms(me->group);
+
+    (void)state;
+    assert_int_equal(group_left_ms(me->group, 0), 0);
+    assert_int_equal(group_left_ms(me->group, now_ms - 5), 1);
+    assert_int_equal(group_left_ms(me->group, now_ms), 1);
+    assert_int_equal(group_left_ms(me->group, now_ms + 2), 2);
+    assert_int_equal(group_left_ms(me->group, now_ms + UINT32_MAX + 9), UINT32_MAX);
+}
+
+static void a_bound_that_is_longer_than_a_key_becomes_the_next_key(void **state)
+{
+    uint8_t bound[KV_BOUND_BYTES_MAX];
+    struct kv_bytes whole = kv_bytes(bound, sizeof bound), none = kv_bytes(NULL, 0);
+    struct range_bounds b;
+
+    (void)state;
+    memset(bound, 0xff, sizeof bound);
+    assert_false(group_range_bounds(whole, none, &b));
+    assert_true(group_range_bounds(none, whole, &b));
+    assert_int_equal(b.end.len, 0);
+    assert_true(group_range_bounds(kv_bytes(bound, KV_KEY_BYTES_MAX), none, &b));
+    assert_int_equal(b.begin.len, KV_KEY_BYTES_MAX);
+    for (size_t at = 0; at < KV_KEY_BYTES_MAX; at += at < 2 ? 1 : 477) {
+        bound[at] = 'a';
+        assert_true(group_range_bounds(whole, none, &b));
+        assert_int_equal(b.begin.len, at + 1);
+        assert_memory_equal(b.begin.data, bound, at);
+        assert_int_equal(b.begin.data[at], 'b');
+        assert_false(group_range_bounds(whole, whole, &b));
+    }
+    assert_false(group_range_bounds(kv_bytes_str("b"), kv_bytes_str("a"), &b));
+}
+
+static void without_memory_or_room_a_read_is_busy(void **state)
+{
+    (void)state;
+    around.rows_code = KV_ENOMEM;
+    ask(get("a"));
+    ask(range(RPC_KV_RANGE, "", ""));
+    around.rows_code = 0;
+    around.has_no_room = true;
+    ask(get("a"));
+    expect("#1 BUSY no memory for the value; try again\n"
+           "#2 BUSY no memory for the range; try again with a lower limit\n"
+           "#3 BUSY 10 ms: too many answers were not read yet; read them and try "
+           "again\n"
+           "= reads+2 busy+1");
+}
+
+static void a_damaged_key_is_told(void **state)
+{
+    (void)state;
+    around.rows_code = KV_EDAMAGED;
+    around.state_waits = true;
+    queue(get("a"));
+    settle();
+    ask_here(0, stale(get("a")));
+    ask_here(1003, get("a"));
+    expect("#1 DAMAGED group 1: node 3 cannot read its copy of the key; another "
+           "replica will take over, try again\n"
+           "error group=1 is=state_lost why=\"a row of the state failed its "
+           "checksum: this replica serves again when it has a snapshot\"\n"
+           "#2 NO_LEADER not taken\n"
+           "#3 NO_LEADER not taken\n"
+           "= reads+1 state_lost");
+}
+
+static void a_damaged_range_is_told_and_who_waits_goes_elsewhere(void **state)
+{
+    (void)state;
+    around.state_waits = true;
+    ask_here(0, behind(1009, get("a")));
+    around.rows_code = KV_EDAMAGED;
+    ask(range(RPC_KV_RANGE, "", ""));
+    expect("#2 DAMAGED group 1: node 3 cannot read a key in the range; another "
+           "replica will take over, try again\n"
+           "error group=1 is=state_lost why=\"a row of the state failed its "
+           "checksum: this replica serves again when it has a snapshot\"\n"
+           "#1 back in 10\n"
+           "= reads+1 state_lost");
+}
+
+static void rounds_are_bounded_and_reads_have_deadlines(void **state)
+{
+    (void)state;
+    me->group->options.limits.read_batches_max = 2;
+    me->group->options.limits.read_count_max = 2;
+    around.net_waits = true;
+    queue(within(20, get("a")));
+    queue(get("a"));
+    ask(get("a"));
+    assert_int_equal(me->group->reads_waiting, 2);
+    ask(get("a"));
+    ask(within(31, get("a")));
+    ask(within(33, get("a")));
+    ask(get("a"));
+    assert_int_equal(me->group->reads_waiting, 4);
+    pass(50);
+    expect("+20 #1 TIMEOUT group 1: the deadline passed before a majority confirmed "
+           "that the leader still leads; try again\n"
+           "+31 #5 TIMEOUT group 1: the deadline passed before a majority confirmed "
+           "that the leader still leads; try again\n"
+           "+36 #6 TIMEOUT group 1: the deadline passed before a majority confirmed "
+           "that the leader still leads; try again\n"
+           "= not_done+3 waiting:4");
+    net_goes_on();
+    expect("#2 at 1003\n"
+           "#3 at 1003\n"
+           "#4 at 1003\n"
+           "#7 at 1003\n"
+           "= reads+4");
+}
+
+static void reads_leave_with_the_lead(void **state)
+{
+    (void)state;
+    around.net_waits = true;
+    ask(get("a"));
+    depose(true);
+    ask(get("a"));
+    expect("#1 back\n"
+           "#2 back untried");
+    hand_over(3);
+    around.net_waits = true;
+    queue(get("a"));
+    queue(put("a", "1"));
+    assert_int_equal(group_transfer(me->group, 2), 0);
+    ask(get("a"));
+    expect("#5 back untried\n"
+           "#4 back in 10\n"
+           "#3 back in 10\n"
+           "= elections_won+1 elections_asked+1");
+}
+
+static void a_turn_serves_its_share_and_urgent_reads(void **state)
+{
+    struct request *urgent;
+
+    (void)state;
+    fill();
+    me->group->options.limits.serve_bytes_max = 3;
+    for (int i = 0; i < 3; i++) {
+        assert_true(group_submit_local(me->group, stale(get("c"))));
+    }
+    group_flush(me->group);
+    assert_true(group_is_dirty(me->group));
+    assert_int_equal(me->node->unserved, 0); /* It had this turn. */
+    expect("#4 at 1006 stale age=15 33 found\n"
+           "#5 at 1006 stale age=15 33 found\n"
+           "= reads+2 served+4 waiting:1");
+    me->node->served_bytes = 3;
+    me->node->served_last = 5;
+    group_flush(me->group);
+    assert_int_equal(me->node->unserved, FAKE_GROUP);
+    me->node->unserved = 6;
+    assert_true(group_share_is_used(me->group));
+    assert_int_equal(me->node->unserved, 6);
+    expect("= served+3 waiting:1");
+    settle();
+    expect("#6 at 1006 stale age=15 33 found\n"
+           "= reads+1 served+2");
+    around.net_waits = true;
+    urgent = get("c");
+    urgent->lane = LANE_URGENT;
+    queue(get("c"));
+    ask(urgent);
+    while (world->head->msg.to != me->group->self) {
+        (void)fake_deliver(world);
+    }
+    me->node->served_bytes = 3;
+    group_on_message(me->group, &world->head->msg);
+    group_flush(me->group);
+    expect("#7 at 1006 33 found\n"
+           "= reads+1 served+5 waiting:1");
+    net_goes_on();
+    expect("#8 at 1006 33 found\n"
+           "= reads+1 served+2");
+}
+
+/* ---- what this replica has ---- */
+
+static void follow(void)
+{
+    fill();
+    ask(get("a"));
+    pass(1);
+    look_at(2);
+}
+
+static void a_follower_says_level_and_age(void **state)
+{
+    (void)state;
+    ask(put("a", "1"));
+    pass(5100);
+    look_at(2);
+    ask_here(0, stale(get("a")));
+    ask_here(0, behind(1004, range(RPC_KV_RANGE, "", "")));
+    ask_here(1004, younger(1, get("a")));
+    ask_here(0, younger((uint32_t)group_age_ms(me->group), stale(get("a"))));
+    ask_here(0, younger((uint32_t)group_age_ms(me->group) - 1, stale(get("a"))));
+    expect("#2 at 1004 stale age=2109 1 found\n"
+           "#3 at 1004 session age=2109 [a 1]\n"
+           "#4 at 1004 1 found\n"
+           "#5 at 1004 stale age=2109 1 found\n"
+           "#6 NO_LEADER not taken\n"
+           "= reads+4 reads_following+1 served+5");
+}
+
+static void a_read_that_is_ahead_of_a_follower_waits_for_a_while(void **state)
+{
+    (void)state;
+    follow();
+    ask_here(1007, get("a"));
+    ask_here(0, within(120, behind(1007, get("a"))));
+    pass(200);
+    expect("+50 #5 back\n"
+           "+120 #6 TIMEOUT group 1: node 2 has applied revision 1006, the token "
+           "names 1007; ask another node, or wait longer\n"
+           "= not_done+1");
+    ask_here(0, behind(1007, get("a")));
+    ask_here(0,
+             younger((uint32_t)group_age_ms(me->group) + 10, behind(1009, get("a"))));
+    pass(20);
+    group_wake(me->group);
+    settle();
+    expect("+20 #8 back\n"
+           "= waiting:1");
+    around.hides_entries = true;
+    (void)fake_put(fake_leader(world), "a", "2");
+    pass(1100);
+    expect("#7 at 1007 session age=1233 2 found\n"
+           "= reads+1 served+1");
+}
+
+static void a_token_of_what_never_was_is_refused_after_a_second(void **state)
+{
+    (void)state;
+    pass(5000);
+    forget();
+    ask_here(0, behind(1004, get("a")));
+    pass(4000);
+    expect("+2000 #1 BAD_REQUEST group 1: the token names revision 1004, which there "
+           "is not: were the cluster's data deleted since? begin a new token\n"
+           "= not_done+1");
+}
+
+static void a_read_may_time_out_while_others_are_served(void **state)
+{
+    (void)state;
+    me->node->served_bytes = me->group->options.limits.serve_bytes_max;
+    assert_true(group_submit_at(me->group, within(70, get("a")), 1003));
+    for (int i = 0; i < 8; i++) {
+        world->now_ms += 10;
+        fake_turn_begin(me);
+        group_tick(me->group);
+        group_flush(me->group);
+    }
+    me->node->served_bytes = 0;
+    expect("+70 #1 TIMEOUT group 1: the deadline passed while node 3 served others; "
+           "try again\n"
+           "= not_done+1");
+}
+
+/* ---- rows that are on the disk ---- */
+
+static void cool(void)
+{
+    fill();
+    ask(lasting(KV_TTL_MS_MAX, put("t", "4")));
+    pass(2 * QUIET_MS);
+    me->group->options.limits.count_max = 100;
+    mem_store_cool(me->mem, 1);
+    ask(get("a")); /* Has the whole state looked at. */
+    world->reads_held = true;
+    forget();
+}
+
+static void cold_reads_wait_for_the_disk_until_their_deadlines(void **state)
+{
+    (void)state;
+    cool();
+    ask(within(30, get("a")));
+    ask(get("t"));
+    ask(limited(5, range(RPC_KV_RANGE, "t", "")));
+    ask(range(RPC_KV_COUNT, "", ""));
+    ask(txn("?a1"));
+    ask(txn("els gc."));
+    ask_here(0, stale(get("c")));
+    ask(range(RPC_KV_RANGE, "c", "c"));
+    pass(40);
+    expect("#7 at 1011 4 found rev=1007 ttl=2591799998\n"
+           "#13 at 1011\n"
+           "+30 #6 TIMEOUT group 1: the deadline passed before node 3 had read the "
+           "rows from its disk; try again\n"
+           "= reads+2 reads_cold+6 not_done+1 served+1 waiting:5");
+    world->reads_held = false;
+    settle();
+    expect("#8 at 1011 [t 4 ttl=2591799958]\n"
+           "#9 at 1011 count=3\n"
+           "#10 at 1011 succeeded\n"
+           "#11 at 1011 succeeded\n"
+           "#12 at 1011 stale age=40 33 found rev=1006\n"
+           "= reads+5 served+196");
+}
+
+/* ---- quorum reads ---- */
+
+static struct peer_quorum_answer says(const char *key)
+{
+    struct peer_quorum_answer a;
+
+    group_quorum_answer(me->group, kv_bytes_str(key), &me->group->records_arena, &a);
+    assert_int_equal(a.group, FAKE_GROUP);
+    assert_int_equal(a.replica, 13);
+    group_wake(me->group);
+    return a;
+}
+
+static void a_replica_tells_a_quorum_read_what_it_has(void **state)
+{
+    struct peer_quorum_answer a;
+
+    (void)state;
+    fill();
+    around.net_waits = true;
+    ask(put("c", "4"));
+    a = says("c");
+    assert_true(a.ok && a.found && a.is_committed);
+    expect_bytes(a.value, "33");
+    assert_int_equal(a.key_rev, 1006);
+    assert_int_equal(a.rev, 1006);
+    assert_int_equal(a.applied, 6);
+    assert_int_equal(a.pending, 7);
+    assert_int_equal(a.term, 2);
+    assert_int_equal(a.config.voters_count, 3);
+    a = says("x");
+    assert_true(a.ok && !a.found && a.pending == 0);
+    assert_false(says(FOREIGN).ok);
+    around.rows_code = KV_ENOMEM;
+    assert_false(says("x").ok);
+    expect("= proposals+1 reads+2 waiting:1");
+    around.rows_code = KV_EDAMAGED;
+    assert_false(says("x").ok);
+    assert_int_equal(me->node->touched[0], 1u << FAKE_GROUP);
+    assert_false(says("c").ok);
+    expect("error group=1 is=state_lost why=\"a row of the state failed its "
+           "checksum: this replica serves again when it has a snapshot\"\n"
+           "= waiting:1 state_lost");
+}
+
+static void an_older_copy_says_nothing_to_a_quorum_read(void **state)
+{
+    (void)state;
+    around.net_waits = true;
+    group_doubt(me->group);
+    assert_false(says("a").ok);
+}
+
+STORIES_MAIN("server/group_read_story",
+             STORY(a_read_says_all_and_counts_what_it_has_copied),
+             STORY(what_is_left_of_a_key_is_at_least_a_millisecond),
+             STORY(a_bound_that_is_longer_than_a_key_becomes_the_next_key),
+             STORY(without_memory_or_room_a_read_is_busy), STORY(a_damaged_key_is_told),
+             STORY(a_damaged_range_is_told_and_who_waits_goes_elsewhere),
+             STORY(rounds_are_bounded_and_reads_have_deadlines),
+             STORY(reads_leave_with_the_lead),
+             STORY(a_turn_serves_its_share_and_urgent_reads),
+             STORY(a_follower_says_level_and_age),
+             STORY(a_read_that_is_ahead_of_a_follower_waits_for_a_while),
+             STORY(a_token_of_what_never_was_is_refused_after_a_second),
+             STORY(a_read_may_time_out_while_others_are_served),
+             STORY(cold_reads_wait_for_the_disk_until_their_deadlines),
+             STORY(a_replica_tells_a_quorum_read_what_it_has),
+             STORY(an_older_copy_says_nothing_to_a_quorum_read))

@@ -1,0 +1,389 @@
+/* tests/server/test_group_repair_story.c - a replica that meets damage: what it says,
+ * whom it asks and when, what it believes, and when it gives up. */
+#include "tests/server/group_story.h"
+
+/* Node 2 has applied ten entries, and has them on its disk alone. */
+static void follow(void)
+{
+    around.hides_entries = true;
+    world->nodes[2].group->options.tail_bytes_max = 1;
+    write_some(7);
+    pass(BEAT_MS);
+    look_at(2);
+}
+
+static void flip(raft_index index)
+{
+    assert_true(mem_store_flip_entry(me->mem, FAKE_GROUP, index, 99));
+}
+
+/* The leader's entry `index` comes as the answer about `asked`. */
+static void fetched(raft_index asked, raft_index index)
+{
+    struct kv_bytes record;
+
+    assert_int_equal(group_records(world->nodes[3].group, index - 1, 1, &record), 1);
+    fake_turn_begin(me);
+    group_on_fetched(me->group, asked, record);
+    settle();
+}
+
+/* Another entry with this index, that follows from the one before it. */
+static void forged(raft_index index)
+{
+    struct raft_entry before = {0}, entry;
+    struct kv_bytes record;
+    uint8_t room[256];
+
+    if (index > 1) {
+        assert_int_equal(group_records(world->nodes[3].group, index - 2, 1, &record),
+                         1);
+        assert_int_equal(raft_record_decode(record, &before), 0);
+    }
+    assert_int_equal(group_records(world->nodes[3].group, index - 1, 1, &record), 1);
+    assert_int_equal(raft_record_decode(record, &entry), 0);
+    entry.time_ms++;
+    entry.hash = raft_entry_hash(before.hash, &entry);
+    raft_record_encode(&entry, room);
+    group_on_fetched(me->group, index, kv_bytes(room, record.len));
+    settle();
+}
+
+static void only_the_entry_that_was_there_is_believed(void **state)
+{
+    (void)state;
+    follow();
+    fetched(6, 6); /* Nobody has asked. */
+    flip(6);
+    damage_found(me, 6);
+    tell_log();
+    expect("error group=1 damaged=entry index=6\n"
+           "error group=1 damaged_entry=6 is=impaired\n"
+           "fetches 6 by hash\n"
+           "log (0, 10], applied 10 impaired");
+    fetched(7, 7);
+    fetched(6, 7);
+    forged(6);
+    group_on_fetched(me->group, 6, kv_bytes_str("nonsense"));
+    expect("warn group=1 damaged_entry=6 fetched=other\n"
+           "warn group=1 damaged_entry=6 fetched=other\n"
+           "warn group=1 damaged_entry=6 fetched=other");
+    around.log_waits = true;
+    fetched(6, 6);
+    fetched(6, 6);
+    pass(1200);
+    tell_log();
+    around.log_waits = false;
+    settle();
+    tell_log();
+    pass(3000);
+    expect("job repair 6\n"
+           "+1200 log (0, 10], applied 10 impaired busy\n"
+           "+1200 info group=1 damaged_entry=6 is=repaired\n"
+           "+1200 log (0, 10], applied 10");
+}
+
+static void the_first_and_the_last_entry_are_known_too(void **state)
+{
+    (void)state;
+    follow();
+    for (raft_index index = 1; index <= 10; index += 9) {
+        flip(index);
+        damage_found(me, index);
+        forged(index);
+        fetched(index, index);
+    }
+    tell_log();
+    expect("error group=1 damaged=entry index=1\n"
+           "error group=1 damaged_entry=1 is=impaired\n"
+           "fetches 1 by hash\n"
+           "warn group=1 damaged_entry=1 fetched=other\n"
+           "job repair 1\n"
+           "info group=1 damaged_entry=1 is=repaired\n"
+           "error group=1 damaged=entry index=10\n"
+           "error group=1 damaged_entry=10 is=impaired\n"
+           "fetches 10 by hash\n"
+           "warn group=1 damaged_entry=10 fetched=other\n"
+           "job repair 10\n"
+           "info group=1 damaged_entry=10 is=repaired\n"
+           "log (0, 10], applied 10");
+}
+
+static void what_is_in_memory_is_not_fetched(void **state)
+{
+    (void)state;
+    write_some(3);
+    look_at(2);
+    flip(5);
+    damage_found(me, 5);
+    tell_log();
+    expect("error group=1 damaged=entry index=5\n"
+           "error group=1 damaged_entry=5 is=impaired\n"
+           "job repair 5\n"
+           "info group=1 damaged_entry=5 is=repaired\n"
+           "log (0, 6], applied 6");
+    assert_true(mem_store_is_whole(me->mem, FAKE_GROUP));
+}
+
+static void a_repair_that_fails_is_made_again(void **state)
+{
+    (void)state;
+    follow();
+    flip(6);
+    damage_found(me, 6);
+    forget();
+    around.job_code[DISK_REPAIR] = KV_ENOSPACE;
+    fetched(6, 6);
+    pass(500);
+    fetched(6, 6);
+    expect("job repair 6\n"
+           "warn group=1 damaged_entry=6 repair=failed error=\"the disk or the quota "
+           "is full\"\n"
+           "+500 fetches 6 by hash\n"
+           "+500 job repair 6\n"
+           "+500 info group=1 damaged_entry=6 is=repaired");
+}
+
+static void neighbours_are_repaired_from_the_last_one_down(void **state)
+{
+    (void)state;
+    follow();
+    fake_crash(me);
+    flip(5);
+    flip(6);
+    flip(8);
+    restart(2);
+    settle();
+    damage_found(me, 8);
+    fetched(6, 6);
+    fetched(5, 5);
+    tell_log();
+    fetched(8, 8);
+    pass(BEAT_MS);
+    tell_log();
+    expect("fetches 6\n"
+           "watches begin anew at 1002\n"
+           "error group=1 damaged=entry index=8\n"
+           "job repair 6\n"
+           "fetches 5\n"
+           "job repair 5\n"
+           "fetches 8\n"
+           "log (0, 10], applied 7 impaired\n"
+           "job repair 8\n"
+           "info group=1 damaged_entry=8 is=repaired\n"
+           "+997 log (0, 10], applied 10");
+}
+
+static void an_earlier_entry_comes_first(void **state)
+{
+    (void)state;
+    follow();
+    flip(8);
+    damage_found(me, 8);
+    pass(100);
+    damage_found(me, 8);
+    pass(100);
+    flip(5);
+    damage_found(me, 5);
+    expect("error group=1 damaged=entry index=8\n"
+           "error group=1 damaged_entry=8 is=impaired\n"
+           "fetches 8 by hash\n"
+           "+100 error group=1 damaged=entry index=8\n"
+           "+200 error group=1 damaged=entry index=5\n"
+           "+200 fetches 5 by hash");
+}
+
+static void after_four_tries_it_takes_a_snapshot(void **state)
+{
+    (void)state;
+    follow();
+    flip(6);
+    damage_found(me, 6);
+    pass(5000);
+    tell_log();
+    expect("error group=1 damaged=entry index=6\n"
+           "error group=1 damaged_entry=6 is=impaired\n"
+           "fetches 6 by hash\n"
+           "+500 fetches 6 by hash\n"
+           "+1000 fetches 6 by hash\n"
+           "+1500 fetches 6 by hash\n"
+           "+2000 error group=1 damaged_entry=6 is=state_lost why=\"no peer has this "
+           "entry any more: this replica serves again when it has a snapshot\"\n"
+           "+2500 fetches 6 by hash\n"
+           "+2991 job chunk_store\n"
+           "+2991 job install\n"
+           "+2991 forgets hashes of group 1\n"
+           "+2991 watches begin anew at 1010\n"
+           "+2991 job mark_clear\n"
+           "+2991 info group=1 snapshot=installed index=10 term=2\n"
+           "+2991 warn group=1 damaged_entry=6 is=compacted\n"
+           "+2991 info group=1 damaged_entry=6 is=repaired\n"
+           "+5000 log (10, 10], applied 10\n"
+           "= snapshots_installed+1 compactions+1");
+}
+
+static void tries_without_a_leader_do_not_count(void **state)
+{
+    (void)state;
+    follow();
+    fake_crash(me);
+    flip(6);
+    world->dropped_from = 2;
+    restart(2);
+    pass(3000);
+    expect("fetches 6\n"
+           "watches begin anew at 1002\n"
+           "+500 fetches 6\n"
+           "+1000 fetches 6\n"
+           "+1500 fetches 6\n"
+           "+2000 fetches 6\n"
+           "+2500 fetches 6\n"
+           "+3000 fetches 6");
+}
+
+static void what_a_checkpoint_covers_is_cut_off(void **state)
+{
+    (void)state;
+    follow();
+    pass(QUIET_MS);
+    write_some(2);
+    forget();
+    flip(10);
+    damage_found(me, 10);
+    tell_log();
+    expect("error group=1 damaged=entry index=10\n"
+           "warn group=1 damaged_entry=10 is=compacted\n"
+           "info group=1 damaged_entry=10 is=repaired\n"
+           "log (10, 12], applied 12\n"
+           "= compactions+1");
+    assert_true(mem_store_is_whole(me->mem, FAKE_GROUP));
+}
+
+static void a_damaged_row_is_said_once_and_replaced_each_time(void **state)
+{
+    (void)state;
+    follow();
+    for (int i = 0; i < 2; i++) {
+        damage_found(me, 0);
+        group_state_damaged(me->group);
+        tell_log();
+        pass(2 * BEAT_MS);
+        tell_log();
+    }
+    expect("error group=1 damaged=row index=0\n"
+           "error group=1 is=state_lost why=\"a row of the state failed its "
+           "checksum: this replica serves again when it has a snapshot\"\n"
+           "log (0, 10], applied 10 impaired\n"
+           "+997 job chunk_store\n"
+           "+997 job install\n"
+           "+997 forgets hashes of group 1\n"
+           "+997 watches begin anew at 1010\n"
+           "+997 job mark_clear\n"
+           "+997 info group=1 snapshot=installed index=10 term=2\n"
+           "+1994 log (10, 10], applied 10\n"
+           "+1994 error group=1 damaged=row index=0\n"
+           "+1994 error group=1 is=state_lost why=\"a row of the state failed its "
+           "checksum: this replica serves again when it has a snapshot\"\n"
+           "+1994 log (10, 10], applied 10 impaired\n"
+           "+2991 job chunk_store\n"
+           "+2991 job install\n"
+           "+2991 forgets hashes of group 1\n"
+           "+2991 watches begin anew at 1010\n"
+           "+2991 job mark_clear\n"
+           "+2991 info group=1 snapshot=installed index=10 term=2\n"
+           "+3988 log (10, 10], applied 10\n"
+           "= snapshots_installed+2");
+}
+
+/* It starts, and reads what it is to apply from its disk. */
+static void apply_meets(int code)
+{
+    follow();
+    fake_crash(me);
+    restart(2);
+    around.entries_code = code;
+    pass(BEAT_MS);
+}
+
+static void an_entry_that_apply_cannot_read_for_memory_halts_the_node(void **state)
+{
+    (void)state;
+    apply_meets(KV_ENOMEM);
+    expect("node halts: KV_ENOMEM group=1 index=1 no memory to apply an entry");
+}
+
+static void an_entry_that_the_disk_does_not_give_halts_the_node(void **state)
+{
+    (void)state;
+    apply_meets(KV_EIO);
+    expect("node halts: KV_EIO group=1 index=1 cannot read the state");
+}
+
+static void an_entry_of_a_newer_format_halts_the_replica(void **state)
+{
+    (void)state;
+    apply_meets(KV_EFORMAT);
+    expect("error group=1 is=halted error=KV_EFORMAT why=\"an entry has a kind or "
+           "version that this program does not know; a newer kvd is needed\"");
+}
+
+static void an_entry_that_is_missing_halts_the_replica(void **state)
+{
+    (void)state;
+    apply_meets(KV_ENOTFOUND);
+    expect("error group=1 is=halted error=KV_ECORRUPT why=\"a committed entry cannot "
+           "be applied\"");
+}
+
+static void an_entry_that_apply_finds_damaged_is_fetched(void **state)
+{
+    (void)state;
+    follow();
+    fake_crash(me);
+    restart(2);
+    me->group->options.limits.read_ahead_count = 1;
+    flip(5);
+    settle();
+    tell_log();
+    fetched(5, 5);
+    pass(BEAT_MS);
+    tell_log();
+    expect("watches begin anew at 1002\n"
+           "error group=1 damaged_entry=5 is=impaired\n"
+           "fetches 5 by hash\n"
+           "log (0, 10], applied 4 impaired\n"
+           "job repair 5\n"
+           "info group=1 damaged_entry=5 is=repaired\n"
+           "+997 log (0, 10], applied 10");
+}
+
+static void a_write_whose_rows_are_damaged_is_unknown(void **state)
+{
+    (void)state;
+    around.rows_code = KV_EDAMAGED;
+    around.state_waits = true;
+    ask(request_of(RPC_KV_DEL, "a", NULL));
+    expect("#1 UNKNOWN group 1: the leader stopped while applying the write; read "
+           "the key to see whether it was applied\n"
+           "error group=1 is=state_lost why=\"a row of the state failed its "
+           "checksum: this replica serves again when it has a snapshot\"\n"
+           "= proposals+1 unknown+1 state_lost");
+}
+
+STORIES_MAIN("server/group_repair_story",
+             STORY(only_the_entry_that_was_there_is_believed),
+             STORY(the_first_and_the_last_entry_are_known_too),
+             STORY(what_is_in_memory_is_not_fetched),
+             STORY(a_repair_that_fails_is_made_again),
+             STORY(neighbours_are_repaired_from_the_last_one_down),
+             STORY(an_earlier_entry_comes_first),
+             STORY(after_four_tries_it_takes_a_snapshot),
+             STORY(tries_without_a_leader_do_not_count),
+             STORY(what_a_checkpoint_covers_is_cut_off),
+             STORY(a_damaged_row_is_said_once_and_replaced_each_time),
+             STORY(an_entry_that_apply_cannot_read_for_memory_halts_the_node),
+             STORY(an_entry_that_the_disk_does_not_give_halts_the_node),
+             STORY(an_entry_of_a_newer_format_halts_the_replica),
+             STORY(an_entry_that_is_missing_halts_the_replica),
+             STORY(an_entry_that_apply_finds_damaged_is_fetched),
+             STORY(a_write_whose_rows_are_damaged_is_unknown))

@@ -1,0 +1,414 @@
+/* tests/server/test_group_snapshot_story.c - each step of a snapshot at its sender and
+ * its receiver, and what follows when one fails. */
+#include "tests/server/group_story.h"
+
+#include "tests/server/fake_cluster.h"
+
+/* Node 2 has missed entries that the leader has no more. */
+static void leave_behind(uint32_t looked_at)
+{
+    struct group *leader = world->nodes[3].group;
+
+    around.hides_entries = true;
+    world->dropped_from = 2;
+    pass(2 * BEAT_MS);
+    leader->options.log_window = 4;
+    write_some(9);
+    leader->options.log_window = 8192;
+    world->dropped_from = 0;
+    look_at(looked_at);
+}
+
+/* Until the heartbeat at which the leader finds that out. */
+static void found_out(void)
+{
+    struct group_stats stats = {0};
+
+    for (int i = 0; story.len == 0 && stats.snapshots_made == 0; i++) {
+        assert_true(i < 10);
+        forget();
+        pass(BEAT_MS);
+        group_stats_get(world->nodes[3].group, &stats);
+    }
+}
+
+static void all_are_equal(void)
+{
+    pass(5 * BEAT_MS);
+    for (uint32_t id = 1; id <= 2; id++) {
+        assert_int_equal(group_rev(world->nodes[id].group),
+                         group_rev(world->nodes[3].group));
+        assert_false(status_of(&world->nodes[id]).impaired);
+    }
+}
+
+/* ---- out ---- */
+
+static void a_file_serves_as_long_as_it_is_new_enough(void **state)
+{
+    (void)state;
+    leave_behind(3);
+    found_out();
+    expect("+997 job checkpoint\n"
+           "+997 job snapshot_make\n"
+           "+997 info group=1 snapshot=made index=12\n"
+           "= checkpoints+1 snapshots_made+1");
+    damage_found(&world->nodes[1], 0);
+    pass(2000);
+    expect("");
+    world->nodes[1].group->options.log_window = 2;
+    write_some(3);
+    pass(1000);
+    forget();
+    damage_found(&world->nodes[1], 0); /* Its checkpoint is behind the file's end. */
+    pass(2000);
+    expect("+988 job checkpoint\n"
+           "+988 job snapshot_make\n"
+           "+988 info group=1 snapshot=made index=15\n"
+           "= checkpoints+1 snapshots_made+1");
+    all_are_equal();
+}
+
+static void a_leader_without_a_checkpoint_makes_one_first(void **state)
+{
+    (void)state;
+    around.state_waits = true;
+    damage_found(&world->nodes[1], 0);
+    pass(1000);
+    tell_log();
+    assert_true(run_job(me, DISK_LANE_STATE));
+    tell_log();
+    assert_true(run_job(me, DISK_LANE_STATE));
+    tell_log();
+    expect("+997 job checkpoint\n"
+           "+1000 log (0, 3], applied 3 busy\n"
+           "+1000 job snapshot_make\n"
+           "+1000 log (0, 3], applied 3 busy\n"
+           "+1000 info group=1 snapshot=made index=3\n"
+           "+1000 log (0, 3], applied 3\n"
+           "= checkpoints+1 snapshots_made+1");
+}
+
+static void a_file_that_cannot_be_made_or_read_is_made_again(void **state)
+{
+    (void)state;
+    leave_behind(3);
+    around.job_code[DISK_SNAPSHOT_MAKE] = KV_ENOSPACE;
+    around.chunk_code = KV_EIO;
+    found_out();
+    pass(70000);
+    expect("+997 job checkpoint\n"
+           "+997 job snapshot_make\n"
+           "+997 warn group=1 snapshot=failed error=\"the disk or the quota is "
+           "full\"\n"
+           "+1994 job snapshot_make\n"
+           "+1994 info group=1 snapshot=made index=12\n"
+           "+2991 job snapshot_make\n"
+           "+2991 info group=1 snapshot=made index=12\n"
+           "= checkpoints+1 snapshots_made+2");
+    all_are_equal();
+}
+
+static void a_damaged_row_in_a_file_ends_the_lead(void **state)
+{
+    (void)state;
+    leave_behind(3);
+    around.job_code[DISK_SNAPSHOT_MAKE] = KV_EDAMAGED;
+    found_out();
+    expect("+997 job checkpoint\n"
+           "+997 job snapshot_make\n"
+           "+997 warn group=1 snapshot=failed error=\"stored data failed its "
+           "checksum\"\n"
+           "+997 error group=1 is=state_lost why=\"a row of the state failed its "
+           "checksum: this replica serves again when it has a snapshot\"\n"
+           "= checkpoints+1 state_lost");
+    assert_false(group_is_leader(me->group));
+}
+
+static void a_file_that_a_peer_refuses_is_made_again(void **state)
+{
+    (void)state;
+    leave_behind(3);
+    mem_store_fail(world->nodes[2].mem, 2, KV_EDAMAGED, false);
+    found_out();
+    pass(5000);
+    expect("+997 job checkpoint\n"
+           "+997 job snapshot_make\n"
+           "+997 info group=1 snapshot=made index=12\n"
+           "+997 warn group=1 snapshot=refused index=12 by=peer\n"
+           "+1994 job snapshot_make\n"
+           "+1994 info group=1 snapshot=made index=12\n"
+           "= checkpoints+1 snapshots_made+2");
+    all_are_equal();
+}
+
+/* ---- in ---- */
+
+static void step(enum disk_lane lane)
+{
+    assert_true(run_job(me, lane));
+    tell_log();
+}
+
+static void a_snapshot_is_installed_step_by_step(void **state)
+{
+    struct request *read;
+
+    (void)state;
+    leave_behind(2);
+    around.state_waits = around.log_waits = true;
+    found_out();
+    tell_log();
+    expect("+997 job chunk_store\n"
+           "+997 log (0, 3], applied 3 busy");
+    read = get("k");
+    assert_true(group_submit_at(me->group, read, 1005));
+    step(DISK_LANE_STATE);
+    assert_false(group_can_show(me->group));
+    step(DISK_LANE_STATE);
+    assert_int_equal(me->jobs_count[DISK_LANE_STATE], 0);
+    step(DISK_LANE_LOG);
+    expect("job install\n"
+           "log (0, 3], applied 3 busy\n"
+           "forgets hashes of group 1\n"
+           "watches begin anew at 1012\n"
+           "log (0, 3], applied 3 busy\n"
+           "job mark_clear\n"
+           "log (0, 3], applied 3 busy\n"
+           "= waiting:1");
+    step(DISK_LANE_STATE);
+    expect("info group=1 snapshot=installed index=12 term=2\n"
+           "#10 at 1012 v found\n"
+           "log (12, 12], applied 12\n"
+           "= reads+1 reads_following+1 snapshots_installed+1 served+1");
+    around.state_waits = around.log_waits = false;
+    all_are_equal();
+    forget();
+    pass(2 * QUIET_MS); /* The disk has what it has installed. */
+    expect("");
+}
+
+static void each_step_that_fails_is_made_again(void **state)
+{
+    (void)state;
+    leave_behind(2);
+    around.job_code[DISK_CHUNK_STORE] = KV_ENOSPACE;
+    around.job_code[DISK_INSTALL] = KV_ENOSPACE;
+    around.job_code[DISK_MARK_CLEAR] = KV_ENOSPACE;
+    found_out();
+    pass(8000);
+    expect("+997 job chunk_store\n"
+           "+997 warn group=1 snapshot_chunk=failed error=\"the disk or the quota is "
+           "full\"\n"
+           "+997 job chunk_store\n"
+           "+997 job install\n"
+           "+997 warn group=1 snapshot=not_installed error=\"the disk or the quota "
+           "is full\"\n"
+           "+1994 job chunk_store\n"
+           "+1994 job install\n"
+           "+1994 forgets hashes of group 1\n"
+           "+1994 watches begin anew at 1012\n"
+           "+1994 job mark_clear\n"
+           "+1994 warn group=1 mark_clear=no_space retry_ms=1000\n"
+           "+2994 job mark_clear\n"
+           "+2994 info group=1 snapshot=installed index=12 term=2\n"
+           "= snapshots_installed+1");
+    all_are_equal();
+}
+
+static void a_chunk_too_many_is_refused_at_once(void **state)
+{
+    struct fake_node *leader = me;
+    raft_index last;
+
+    (void)state;
+    leave_behind(2);
+    me->group->options.limits.chunks_max = 0;
+    for (int i = 0; i < 2; i++) {
+        send_snapshot(leader, me, &last);
+        assert_non_null(world->tail);
+        assert_int_equal(world->tail->msg.type, RAFT_MSG_SNAPSHOT_REPLY);
+        assert_true(world->tail->msg.rejected);
+        drop_network(world);
+    }
+    expect("");
+    me->group->options.limits.chunks_max = 1;
+    send_snapshot(leader, me, &last);
+    settle();
+    expect("job chunk_store\n"
+           "job install\n"
+           "forgets hashes of group 1\n"
+           "watches begin anew at 1011\n"
+           "job mark_clear\n"
+           "info group=1 snapshot=installed index=11 term=2\n"
+           "= snapshots_installed+1");
+}
+
+static void a_mark_that_cannot_be_cleared_halts_the_node(void **state)
+{
+    (void)state;
+    leave_behind(2);
+    around.job_code[DISK_MARK_CLEAR] = KV_EINVAL;
+    found_out();
+    expect("+997 job chunk_store\n"
+           "+997 job install\n"
+           "+997 forgets hashes of group 1\n"
+           "+997 watches begin anew at 1012\n"
+           "+997 job mark_clear\n"
+           "+997 node halts: KV_EIO group=1 cannot clear the mark: invalid argument "
+           "or configuration");
+}
+
+static void a_state_that_cannot_be_read_halts_the_node(void **state)
+{
+    (void)state;
+    leave_behind(2);
+    around.rows_code = KV_ENOMEM;
+    found_out();
+    expect("+997 job chunk_store\n"
+           "+997 job install\n"
+           "+997 forgets hashes of group 1\n"
+           "+997 node halts: KV_ENOMEM group=1 cannot read the installed state: out "
+           "of memory, or an arena's cap is reached");
+}
+
+static void a_map_that_cannot_be_read_is_not_announced(void **state)
+{
+    (void)state;
+    around.state_waits = true;
+    group_announce_map(me->group);
+    expect("");
+    around.rows_code = KV_EDAMAGED;
+    group_announce_map(me->group);
+    around.rows_code = KV_EIO;
+    group_announce_map(me->group);
+    expect("error group=1 is=state_lost why=\"a row of the state failed its "
+           "checksum: this replica serves again when it has a snapshot\"\n"
+           "node halts: KV_EIO group=1 cannot read the installed map: an operating "
+           "system call failed on disk or socket\n"
+           "= state_lost");
+    assert_int_equal(me->maps_applied, 0);
+}
+
+static void an_install_waits_for_a_checkpoint(void **state)
+{
+    (void)state;
+    leave_behind(2);
+    around.state_waits = true;
+    found_out();
+    me->group->options.log_window = 2;
+    group_wake(me->group);
+    settle();
+    step(DISK_LANE_STATE);
+    step(DISK_LANE_STATE);
+    expect("+997 job chunk_store\n"
+           "+997 job checkpoint\n"
+           "+997 log (0, 3], applied 3 busy\n"
+           "+997 job install\n"
+           "+997 log (0, 3], applied 3 busy\n"
+           "= checkpoints+1");
+}
+
+/* The entries come before its chunk is stored. */
+static void a_snapshot_that_comes_late_is_not_installed(void **state)
+{
+    struct fake_node *leader = me;
+    raft_index last;
+
+    (void)state;
+    around.hides_entries = true;
+    world->dropped_from = 2;
+    leader->group->options.log_window = 8;
+    write_some(1);
+    leader->group->options.log_window = 8192;
+    look_at(2);
+    send_snapshot(leader, me, &last);
+    assert_int_equal(last, 4);
+    send_entries(leader, me, 3, 1, 4);
+    tell_log();
+    settle();
+    tell_log();
+    expect("job chunk_store\n"
+           "log (0, 4], applied 4 busy\n"
+           "log (0, 4], applied 4");
+}
+
+static void a_snapshot_replaces_a_checkpoint_that_met_damage(void **state)
+{
+    (void)state;
+    around.hides_entries = true;
+    write_some(2);
+    pass(1000);
+    look_at(2);
+    around.job_code[DISK_CHECKPOINT] = KV_EDAMAGED;
+    me->group->options.log_window = 2;
+    group_wake(me->group);
+    pass(3000);
+    expect("job checkpoint\n"
+           "error group=1 is=state_lost why=\"a row of the state failed its "
+           "checksum: this replica serves again when it has a snapshot\"\n"
+           "+994 job chunk_store\n"
+           "+994 job install\n"
+           "+994 forgets hashes of group 1\n"
+           "+994 watches begin anew at 1005\n"
+           "+994 job mark_clear\n"
+           "+994 info group=1 snapshot=installed index=5 term=2\n"
+           "= snapshots_installed+1");
+    write_some(1);
+    pass(1000);
+    expect("job checkpoint\n"
+           "= checkpoints+1");
+    all_are_equal();
+}
+
+static void a_write_that_a_snapshot_covers_is_unknown(void **state)
+{
+    struct group *next = world->nodes[2].group;
+
+    (void)state;
+    around.hides_entries = true;
+    around.net_waits = true;
+    ask(within(20000, put("a", "1")));
+    ask(within(20000, put("a", "2")));
+    world->dropped_from = 3;
+    net_goes_on();
+    group_on_message(
+        next, &(struct raft_msg){
+                  .type = RAFT_MSG_TIMEOUT_NOW, .from = 13, .to = 12, .term = 2});
+    pass(2000);
+    next->options.log_window = 4;
+    write_some(9);
+    forget();
+    world->dropped_from = 0;
+    pass(2000);
+    tell_log();
+    expect("+991 job chunk_store\n"
+           "+991 job install\n"
+           "+991 forgets hashes of group 1\n"
+           "+991 watches begin anew at 1013\n"
+           "+991 #1 UNKNOWN group 1: this node fell behind and took a snapshot that "
+           "covers the write; read the key to see whether it was applied\n"
+           "+991 #2 UNKNOWN group 1: this node fell behind and took a snapshot that "
+           "covers the write; read the key to see whether it was applied\n"
+           "+991 job mark_clear\n"
+           "+991 info group=1 snapshot=installed index=13 term=3\n"
+           "+2000 log (13, 13], applied 13\n"
+           "= unknown+2 snapshots_installed+1");
+}
+
+STORIES_MAIN("server/group_snapshot_story",
+             STORY(a_file_serves_as_long_as_it_is_new_enough),
+             STORY(a_leader_without_a_checkpoint_makes_one_first),
+             STORY(a_file_that_cannot_be_made_or_read_is_made_again),
+             STORY(a_damaged_row_in_a_file_ends_the_lead),
+             STORY(a_file_that_a_peer_refuses_is_made_again),
+             STORY(a_snapshot_is_installed_step_by_step),
+             STORY(each_step_that_fails_is_made_again),
+             STORY(a_chunk_too_many_is_refused_at_once),
+             STORY(a_mark_that_cannot_be_cleared_halts_the_node),
+             STORY(a_state_that_cannot_be_read_halts_the_node),
+             STORY(a_map_that_cannot_be_read_is_not_announced),
+             STORY(an_install_waits_for_a_checkpoint),
+             STORY(a_snapshot_that_comes_late_is_not_installed),
+             STORY(a_snapshot_replaces_a_checkpoint_that_met_damage),
+             STORY(a_write_that_a_snapshot_covers_is_unknown))

@@ -1,0 +1,281 @@
+/* tests/server/test_group_user_story.c - what the leader of meta says to changes of
+ * users and to seals, word for word. */
+#include "tests/server/group_story.h"
+
+static int meta_setup(void **state)
+{
+    return story_begin(state, NODE_META_GROUP);
+}
+
+/* row NULL: he is deleted. */
+static struct request *set(const char *name, const struct user *row)
+{
+    struct request *req = request_of(RPC_USER_SET, name, NULL);
+    struct buf b;
+
+    OPTION(req, by, kv_bytes_str("\4root"));
+    if (row != NULL) {
+        buf_init(&b, USER_ROW_BYTES_MAX);
+        user_encode(&b, row);
+        req->rpc.has_replacement = true;
+        assert_int_equal(arena_copy(&req->arena, buf_bytes(&b), &req->rpc.replacement),
+                         0);
+        buf_close(&b);
+    }
+    return req;
+}
+
+static struct request *set_plain(const char *name)
+{
+    return set(name, &(struct user){0});
+}
+
+static struct request *set_like(const char *name, const char *first, const char *second)
+{
+    return set(name,
+               &(struct user){.likes_count = 2,
+                              .likes = {kv_bytes_str(first), kv_bytes_str(second)}});
+}
+
+static struct request *cut(const char *name, uint64_t from_ms)
+{
+    return set(name, &(struct user){.certificates_from_ms = from_ms});
+}
+
+static struct request *by(const char *who, struct request *req)
+{
+    req->rpc.options.by = kv_bytes_str(who);
+    return req;
+}
+
+static struct request *if_rev(uint64_t rev, struct request *req)
+{
+    OPTION(req, if_rev, rev);
+    return req;
+}
+
+static struct request *fetch(uint64_t known_rev)
+{
+    return if_rev(known_rev, request_of(RPC_USER_FETCH, "", NULL));
+}
+
+static struct request *seal(uint32_t node, size_t len)
+{
+    struct request *req = request_of(RPC_AUDIT_SEAL, "", NULL);
+    uint8_t *room = room_in(req, AUDIT_SEAL_BYTES + 1);
+
+    audit_seal_encode(&(struct audit_seal){.node = node, .folder = req->conn}, room);
+    req->rpc.value = kv_bytes(room, len);
+    return req;
+}
+
+static struct request *seals(uint32_t node)
+{
+    struct request *req = request_of(RPC_AUDIT_SEALS, "", NULL);
+
+    req->rpc.node = node;
+    return req;
+}
+
+static void names_authors_and_rows_are_looked_at(void **state)
+{
+    struct request *req = set_plain("ann");
+
+    (void)state;
+    req->rpc.replacement.len--;
+    ask(req);
+    ask(set_plain("Ann"));
+    ask(by("", set_plain("ann")));
+    ask(by("\3bob", set_plain("node/2")));
+    ask(cut("root", USER_NEVER));
+    ask(set_like("node/2", "a", "b"));
+    ask(get("a"));
+    me->node->map.level = LEVEL_USERS - 1;
+    ask(set_plain("ann"));
+    me->node->map.level = LEVEL_USERS;
+    ask(by("\3bob", set_plain("ann")));
+    ask(cut("root", 7));
+    expect("#1 BAD_REQUEST user.set: this is no row of a user, or it has more than 4 "
+           "secrets, 8 likes or 256 rights\n"
+           "#2 BAD_REQUEST \"Ann\" is no name of a user: 1 to 64 of a-z 0-9 . _ @ -\n"
+           "#3 DENIED only root may change ann: kvctl cert root makes his "
+           "certificate\n"
+           "#4 DENIED only root may change node/2: kvctl cert root makes his "
+           "certificate\n"
+           "#5 BAD_REQUEST root comes in by a certificate, and has no secrets or "
+           "rights of his own; he can only be cut\n"
+           "#6 BAD_REQUEST node/2 comes in by a certificate, and has no secrets or "
+           "rights of his own; he can only be cut\n"
+           "#7 BAD_REQUEST the group meta holds no keys\n"
+           "#8 BAD_REQUEST users need feature level 6, the cluster has 5; run: kvctl "
+           "cluster upgrade\n"
+           "1004 USER_SET ann bob\n"
+           "#9 at 1004 swapped\n"
+           "1005 USER_SET root root\n"
+           "#10 at 1005 swapped\n"
+           "= proposals+2");
+}
+
+static void a_cut_may_lie_five_seconds_ahead(void **state)
+{
+    uint64_t wall_ms = fake_wall_ms(&me->env);
+
+    (void)state;
+    ask(cut("ann", wall_ms + 5001));
+    ask(cut("ann", wall_ms + 5000));
+    me->wall_off_ms = -60000;
+    ask(cut("ann", wall_ms + 5000));
+    ask(cut("ann", wall_ms));
+    ask(cut("ann", USER_NEVER));
+    expect("#1 BAD_REQUEST your clock is 5 s ahead of that of node 3; set the one "
+           "that is wrong, nothing was changed\n"
+           "1004 USER_SET ann root\n"
+           "#2 at 1004 swapped\n"
+           "1005 USER_SET ann root\n"
+           "#3 at 1005 swapped\n"
+           "#4 BAD_REQUEST your clock is 60 s ahead of that of node 3; set the one "
+           "that is wrong, nothing was changed\n"
+           "1006 USER_SET ann root\n"
+           "#5 at 1006 swapped\n"
+           "= proposals+3");
+}
+
+static void a_role_is_like_nobody_and_stays_while_it_is_needed(void **state)
+{
+    (void)state;
+    around.hides_entries = true;
+    ask(set_plain("one"));
+    ask(set_plain("two"));
+    ask(set_plain("tri"));
+    ask(set_like("zed", "one", "two"));
+    forget();
+    ask(set_like("bob", "one", "nobody"));
+    ask(set_like("bob", "zed", "one"));
+    ask(set_like("tri", "one", "tri"));
+    ask(set_like("two", "one", "tri"));
+    ask(set("one", NULL));
+    expect("#5 BAD_REQUEST bob cannot be like nobody, who does not exist; see kvctl "
+           "user list\n"
+           "#6 BAD_REQUEST bob cannot be like zed, who is like somebody himself; see "
+           "kvctl user list\n"
+           "#7 BAD_REQUEST tri cannot be like tri, who is like somebody himself; see "
+           "kvctl user list\n"
+           "#8 BAD_REQUEST zed is like two; first: kvctl user revoke zed like:two\n"
+           "#9 BAD_REQUEST zed is like one; first: kvctl user revoke zed like:one");
+    ask(set_plain("two"));
+    ask(set("tri", NULL));
+    ask(set("zed", NULL));
+    ask(set("one", NULL));
+    expect("#10 at 1008 swapped\n"
+           "#11 at 1009 swapped\n"
+           "#12 at 1010 swapped\n"
+           "#13 at 1011 swapped\n"
+           "= proposals+4");
+}
+
+static void a_change_may_name_the_revision_that_it_replaces(void **state)
+{
+    (void)state;
+    ask(if_rev(0, set_plain("ann")));
+    ask(if_rev(0, set_plain("ann")));
+    ask(if_rev(1004, set_plain("ann")));
+    ask(fetch(1004));
+    ask(fetch(1005));
+    expect("1004 USER_SET ann root\n"
+           "#1 at 1004 swapped\n"
+           "#2 at 1004\n"
+           "1005 USER_SET ann root\n"
+           "#3 at 1005 swapped\n"
+           "#4 at 1005 bytes=35 found\n"
+           "#5 at 1005\n"
+           "= proposals+2 reads+2 served+35");
+}
+
+static void a_secret_without_a_hash_is_the_stored_one(void **state)
+{
+    struct user row = {.secrets_count = 2,
+                       .secrets = {{USER_SECRET_MADE, 0, {1}, {5}},
+                                   {USER_SECRET_PASSWORD, 0, {2}, {6}}}};
+    struct user stored;
+    struct row found;
+
+    (void)state;
+    ask(set("ann", &row));
+    row.secrets[0] = (struct user_secret){USER_SECRET_MADE, 0, {3}, {7}};
+    row.secrets[1] = (struct user_secret){USER_SECRET_MADE, 0, {2}, {0}};
+    ask(set("ann", &row));
+    row.secrets[0] = (struct user_secret){USER_SECRET_MADE, 0, {1}, {0}};
+    ask(set("ann", &row));
+    expect("1004 USER_SET ann root\n"
+           "#1 at 1004 swapped\n"
+           "1005 USER_SET ann root\n"
+           "#2 at 1005 swapped\n"
+           "#3 BAD_REQUEST user.set: ann has no secret with this salt to be kept\n"
+           "= proposals+2");
+    assert_int_equal(state_get(group_state(me->group), ROW_USER, kv_bytes_str("ann"),
+                               &me->group->batch, &found),
+                     0);
+    assert_true(user_decode(found.value, &stored));
+    assert_int_equal(stored.secrets[0].hash[0], 7);
+    assert_int_equal(stored.secrets[1].hash[0], 6);
+    assert_int_equal(stored.secrets[1].kind, USER_SECRET_PASSWORD);
+}
+
+static void a_node_seals_only_its_own_log(void **state)
+{
+    (void)state;
+    ask(seal(2, AUDIT_SEAL_BYTES));
+    ask(seal(3, AUDIT_SEAL_BYTES - 1));
+    ask(seal(3, AUDIT_SEAL_BYTES + 1));
+    me->node->map.level = LEVEL_USERS - 1;
+    ask(seal(3, AUDIT_SEAL_BYTES));
+    me->node->map.level = LEVEL_USERS;
+    ask(seal(3, AUDIT_SEAL_BYTES));
+    ask(seal(3, AUDIT_SEAL_BYTES));
+    ask(seals(3));
+    ask(seals(2));
+    expect("#1 BAD_REQUEST audit.seal takes a seal of the node that sends it, from "
+           "feature level 6 on\n"
+           "#2 BAD_REQUEST audit.seal takes a seal of the node that sends it, from "
+           "feature level 6 on\n"
+           "#3 BAD_REQUEST audit.seal takes a seal of the node that sends it, from "
+           "feature level 6 on\n"
+           "#4 BAD_REQUEST audit.seal takes a seal of the node that sends it, from "
+           "feature level 6 on\n"
+           "1004 AUDIT_SEAL\n"
+           "#5 at 1004\n"
+           "1005 AUDIT_SEAL\n"
+           "#6 at 1005\n"
+           "#7 at 1005 bytes=120 found\n"
+           "#8 at 1005\n"
+           "= proposals+2 reads+2 served+120");
+}
+
+static void what_cannot_be_read_is_told(void **state)
+{
+    (void)state;
+    around.rows_code = KV_ENOMEM;
+    ask(fetch(0));
+    ask(seals(3));
+    ask(set_plain("ann"));
+    around.rows_code = KV_EDAMAGED;
+    around.state_waits = true;
+    ask(fetch(0));
+    expect("#1 BUSY no memory for the users; try again\n"
+           "#2 BUSY no memory for the seals; try again\n"
+           "#3 BUSY no memory for the users; try again\n"
+           "#4 DAMAGED node 3 cannot read its copy of the users; another replica "
+           "will take over, try again\n"
+           "error group=0 is=state_lost why=\"a row of the state failed its "
+           "checksum: this replica serves again when it has a snapshot\"\n"
+           "= reads+3 state_lost");
+}
+
+#define META(name) cmocka_unit_test_setup_teardown(name, meta_setup, story_teardown)
+
+STORIES_MAIN("server/group_user_story", META(names_authors_and_rows_are_looked_at),
+             META(a_cut_may_lie_five_seconds_ahead),
+             META(a_role_is_like_nobody_and_stays_while_it_is_needed),
+             META(a_change_may_name_the_revision_that_it_replaces),
+             META(a_secret_without_a_hash_is_the_stored_one),
+             META(a_node_seals_only_its_own_log), META(what_cannot_be_read_is_told))

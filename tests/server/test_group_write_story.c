@@ -1,0 +1,483 @@
+/* tests/server/test_group_write_story.c - writes and changes of W: each refusal and
+ * each end in its own words, and what it counts as. */
+#include "tests/server/group_story.h"
+
+static struct request *once(uint64_t seq, struct request *req)
+{
+    OPTION(req, session, 9);
+    OPTION(req, seq, seq);
+    OPTION(req, ack, 1);
+    OPTION(req, stamp, group_time_ms(me->group));
+    return req;
+}
+
+static struct request *idem(struct request *req)
+{
+    OPTION(req, idem, kv_bytes_str("i"));
+    OPTION(req, stamp, group_time_ms(me->group));
+    return req;
+}
+
+static struct request *stamped(int64_t ms, struct request *req)
+{
+    req->rpc.options.stamp += (uint64_t)ms;
+    return req;
+}
+
+static struct request *incr(const char *key, int64_t delta)
+{
+    struct request *req = request_of(RPC_KV_INCR, key, NULL);
+
+    req->rpc.delta = delta;
+    return req;
+}
+
+static struct request *touch(uint32_t ms)
+{
+    struct request *req = request_of(RPC_KV_TOUCH, "a", NULL);
+
+    req->rpc.count = ms;
+    return req;
+}
+
+static struct request *with_w(uint32_t w, struct request *req)
+{
+    OPTION(req, w, w);
+    return req;
+}
+
+static struct request *set_w(uint32_t w)
+{
+    struct request *req = request_of(RPC_CLUSTER_SET_W, "", NULL);
+
+    req->rpc.w = w;
+    return req;
+}
+
+static void what_an_entry_refuses_is_told(void **state)
+{
+    (void)state;
+    ask(put("a", "x"));
+    ask(incr("a", 1));
+    ask(txn("pb1 ia."));
+    ask(incr("n", INT64_MAX));
+    ask(incr("n", 1));
+    ask(put(FOREIGN, "1"));
+    expect("1004 KV_PUT a\n"
+           "#1 at 1004\n"
+           "1005 KV_INCR a\n"
+           "#2 BAD_REQUEST the key's value is not a decimal 64-bit integer; nothing "
+           "was changed\n"
+           "1006 TXN_WIDE\n"
+           "#3 BAD_REQUEST an incr of the transaction meets a value that is not a "
+           "decimal 64-bit integer; nothing was changed\n"
+           "1007 KV_INCR n\n"
+           "#4 at 1007 number=9223372036854775807\n"
+           "1008 KV_INCR n\n"
+           "#5 OVERFLOW the sum does not fit into 64 bits; nothing was changed\n"
+           "1009 KV_PUT foreign\n"
+           "#6 back in 10\n"
+           "= proposals+6 not_done+1");
+    ask(starved(request_of(RPC_KV_GETSET, "a", "y")));
+    ask(starved(request_of(RPC_KV_CAS, "a", NULL)));
+    expect("1010 KV_GETSET a\n"
+           "#7 UNKNOWN the write was carried out, but there is no memory for what it "
+           "read; read the keys\n"
+           "1011 KV_CAS a\n"
+           "#8 BUSY no memory for the current value; nothing was changed, try again\n"
+           "= proposals+2");
+}
+
+static void what_a_receipt_refuses_is_told(void **state)
+{
+    (void)state;
+    around.hides_entries = true;
+    for (uint32_t id = 1; id <= 3; id++) {
+        world->nodes[id].group->apply.results_max = 2;
+    }
+    ask(once(1, put("a", "1")));
+    ask(once(1, put("a", "1")));
+    ask(once(1, put("a", "2")));
+    ask(once(2, put("a", "2")));
+    ask(once(3, put("a", "3")));
+    ask(idem(put("a", "1")));
+    ask(idem(put("a", "2")));
+    expect("#1 at 1004\n"
+           "#2 at 1005 rev=1004 repeated\n"
+           "#3 BAD_REQUEST this seq of the session was used for another request; "
+           "nothing was changed\n"
+           "#4 at 1007\n"
+           "#5 BUSY 2 results of this session are kept in this slot; acknowledge "
+           "some with option ack\n"
+           "#6 at 1009\n"
+           "#7 BAD_REQUEST this idem key was used for another request; nothing was "
+           "changed\n"
+           "= proposals+7");
+    ask(stamped(-KV_RETENTION_MS - 1, idem(put("b", "1"))));
+    ask(stamped(2 * KV_STAMP_AHEAD_MS_MAX, idem(put("c", "1"))));
+    expect("#8 SESSION_EXPIRED 1700000099700 is the group's time in ms: this request "
+           "is too old, or a copy of one that has ended, and its result is not kept "
+           "any more; this sending changed nothing\n"
+           "#9 BUSY 1700000099700 is the group's time in ms, and the stamp lies 7200 "
+           "s ahead of it; is a node's clock wrong?\n"
+           "= proposals+2 not_done+1");
+}
+
+static void a_write_from_before_the_founding_is_refused(void **state)
+{
+    (void)state;
+    me->group->apply.founded_ms = group_time_ms(me->group);
+    ask(stamped(-1, once(1, put("a", "1"))));
+    ask(stamped(-1, idem(put("a", "1"))));
+    ask(idem(put("a", "1")));
+    expect("#1 SESSION_EXPIRED 1700000099700 is the group's time in ms: this request "
+           "is from before the cluster was founded; this sending changed nothing\n"
+           "#2 SESSION_EXPIRED 1700000099700 is the group's time in ms: this request "
+           "is from before the cluster was founded; this sending changed nothing\n"
+           "1004 KV_PUT a\n"
+           "#3 at 1004\n"
+           "= proposals+1 not_done+2");
+    me->group->apply.founded_ms = 0;
+    queue(stamped(-1, once(1, put("b", "1"))));
+    queue(put("c", "1"));
+    queue(stamped(-1, once(2, put("b", "1"))));
+    me->group->apply.founded_ms = group_time_ms(me->group);
+    group_write_founded(me->group);
+    settle();
+    expect("#4 SESSION_EXPIRED 1700000099700 is the group's time in ms: this request "
+           "is from before the cluster was founded; this sending changed nothing\n"
+           "#6 SESSION_EXPIRED 1700000099700 is the group's time in ms: this request "
+           "is from before the cluster was founded; this sending changed nothing\n"
+           "1005 KV_PUT c\n"
+           "#5 at 1005\n"
+           "= proposals+1 not_done+2");
+}
+
+static void a_touch_has_its_level_and_its_bound(void **state)
+{
+    (void)state;
+    ask(put("a", "1"));
+    forget();
+    me->node->map.level = LEVEL_PATTERNS - 1;
+    ask(touch(500));
+    me->node->map.level = LEVEL_PATTERNS;
+    ask(touch(KV_TTL_MS_MAX + 1));
+    ask(touch(KV_TTL_MS_MAX));
+    ask(get("a"));
+    expect("#2 BAD_REQUEST kv.touch needs feature level 8, the cluster has 7; run: "
+           "kvctl cluster upgrade\n"
+           "#3 BAD_REQUEST kv.touch: a time to live has up to 30 days\n"
+           "1005 KV_TOUCH a\n"
+           "#4 at 1005 rev=1004 swapped\n"
+           "#5 at 1005 1 found rev=1004 ttl=2592000000\n"
+           "= proposals+1 reads+1 served+1");
+}
+
+static void writes_are_refused_for_load(void **state)
+{
+    struct request *req;
+
+    (void)state;
+    around.has_no_room = true;
+    ask(request_of(RPC_KV_GETSET, "a", "1"));
+    req = txn("pa1");
+    req->is_cross = true;
+    ask(req);
+    ask(put("a", "1"));
+    around.has_no_room = false;
+    expect("#1 BUSY 10 ms: group 1: too many answers were not read yet; read them "
+           "and try again\n"
+           "#2 BUSY 10 ms: group 1: too many answers were not read yet; read them "
+           "and try again\n"
+           "1004 KV_PUT a\n"
+           "#3 at 1004\n"
+           "= proposals+1 busy+2");
+    me->group->options.limits.queued_max = 2;
+    queue(put("a", "2"));
+    queue(put("a", "3"));
+    queue(put("a", "4"));
+    req = put("a", "5");
+    req->lane = LANE_URGENT;
+    queue(req);
+    around.hides_entries = true;
+    settle();
+    expect("#6 BUSY 10 ms: group 1: too many writes of this group are under way; try "
+           "again\n"
+           "#4 at 1005\n"
+           "#5 at 1006\n"
+           "#7 at 1007\n"
+           "= proposals+3 busy+1");
+}
+
+static void a_full_disk_refuses_what_has_queued_but_deletes(void **state)
+{
+    (void)state;
+    me->group->options.limits.ring_max = 1;
+    around.net_waits = true;
+    around.log_waits = true;
+    ask(put("a", "1"));
+    ask(put("b", "2"));
+    ask(request_of(RPC_KV_DEL, "c", NULL));
+    ask(put("d", "3"));
+    expect("= proposals+1 waiting:4");
+    mem_store_full(me->mem, true);
+    around.log_waits = false;
+    settle();
+    group_wake(me->group);
+    ask(put("e", "4"));
+    expect("error disk log=full writes=refused (free space on the volume of the data "
+           "directory, or delete keys)\n"
+           "#2 NO_SPACE group 1: the disk or quota of the leader is full; delete "
+           "keys or free space\n"
+           "#4 NO_SPACE group 1: the disk or quota of the leader is full; delete "
+           "keys or free space\n"
+           "#5 NO_SPACE group 1: the disk or quota of the leader is full; delete "
+           "keys or free space\n"
+           "= busy+3 waiting:2");
+}
+
+static void each_place_has_its_words_for_a_deadline(void **state)
+{
+    (void)state;
+    me->group->options.limits.ring_max = 3;
+    around.net_waits = true;
+    ask(within(20, put("a", "1")));
+    ask(within(22, put("a", "2")));
+    ask(within(90, put("a", "3")));
+    ask(within(11, put("a", "4")));
+    pass(50);
+    expect("+11 #4 TIMEOUT group 1: the deadline passed before the write could be "
+           "appended; try again, or with a longer deadline\n"
+           "+20 #1 UNKNOWN group 1: the deadline passed before enough replicas had "
+           "the write; read the key to see whether it was applied\n"
+           "+25 #2 UNKNOWN group 1: the deadline passed before enough replicas had "
+           "the write; read the key to see whether it was applied\n"
+           "= proposals+3 not_done+1 unknown+2 waiting:1");
+    world->dropped_from = 3;
+    net_goes_on();
+    group_on_message(me->group,
+                     &(struct raft_msg){
+                         .type = RAFT_MSG_HEARTBEAT, .from = 12, .to = 13, .term = 3});
+    pass(50);
+    expect("+40 #3 UNKNOWN group 1: leadership changed and the deadline passed "
+           "before the write was decided; read the key to see whether it was "
+           "applied\n"
+           "= unknown+1");
+}
+
+static void a_write_that_the_next_leader_lacks_goes_to_it(void **state)
+{
+    (void)state;
+    around.net_waits = true;
+    ask(put("a", "1"));
+    ask(put("a", "2"));
+    ask(put("a", "3"));
+    depose(true);
+    pass(1000);
+    expect("#1 back\n"
+           "#2 back\n"
+           "#3 back\n"
+           "= proposals+3 not_done+3");
+}
+
+static void all_that_waits(void)
+{
+    me->group->options.limits.ring_max = 1;
+    fake_crash(&world->nodes[1]);
+    ask(with_w(3, put("w", "1")));
+    ask(set_w(3));
+    ask(set_w(2));
+    around.net_waits = true;
+    ask(put("a", "1"));
+    ask(put("b", "2"));
+    ask(get("a"));
+    forget();
+}
+
+static void a_replica_that_halts_ends_all_that_waits(void **state)
+{
+    struct raft_status status;
+    uint32_t changed;
+
+    (void)state;
+    all_that_waits();
+    changed = me->changed;
+    group_halt(me->group, KV_ECORRUPT, "first");
+    group_halt(me->group, KV_EFORMAT, "second");
+    settle();
+    ask(put("a", "1"));
+    expect("error group=1 is=halted error=KV_ECORRUPT why=\"first\"\n"
+           "#2 UNKNOWN group 1: this replica has stopped; see W in kvctl status, and "
+           "set it again\n"
+           "#3 NO_LEADER group 1: this replica has stopped; try another node\n"
+           "#1 at 1004 replicas=2\n"
+           "#5 NO_LEADER group 1: this replica has stopped; try another node\n"
+           "#4 UNKNOWN group 1: this replica has stopped; read the key to see "
+           "whether it was applied\n"
+           "#6 back\n"
+           "#7 back untried\n"
+           "= unknown+2");
+    assert_int_equal(me->changed, changed + 1);
+    assert_int_equal(group_halted(me->group), KV_ECORRUPT);
+    assert_int_equal(group_deadline_ms(me->group), UINT64_MAX);
+    assert_int_equal(group_leader_node(me->group), 0);
+    assert_false(group_state_is_whole(me->group));
+    assert_false(group_can_show(me->group));
+    group_raft_status(me->group, &status);
+    assert_int_equal(status.role, RAFT_FOLLOWER);
+    assert_int_equal(status.leader, 0);
+    assert_int_equal(group_transfer(me->group, 2), KV_ENOTLEADER);
+    assert_int_equal(group_feed_kind(me->group, RAFT_EV_TICK), KV_ECORRUPT);
+}
+
+static void a_replica_that_leaves_ends_all_that_waits(void **state)
+{
+    (void)state;
+    all_that_waits();
+    group_leave(me->group);
+    assert_string_equal(
+        story.text,
+        "#2 UNKNOWN group 1: this replica was moved to another node; see W in kvctl "
+        "status, and set it again\n"
+        "#3 NO_LEADER group 1: this replica was moved to another node; try another "
+        "node\n"
+        "#1 at 1004 replicas=2\n"
+        "#5 NO_LEADER group 1: this replica was moved to another node; try another "
+        "node\n"
+        "#4 UNKNOWN group 1: this replica was moved to another node; read the key to "
+        "see whether it was applied\n"
+        "#6 back");
+    fake_node_free(me);
+}
+
+/* ---- more replicas than W, and another W ---- */
+
+static void a_write_waits_for_as_many_replicas_as_it_wants(void **state)
+{
+    (void)state;
+    ask(with_w(4, put("a", "1")));
+    ask(with_w(3, put("a", "1")));
+    expect("#1 BAD_QUORUM group 1: w is 4, and it has 3 voters; nothing was done\n"
+           "1004 KV_PUT a\n"
+           "#2 at 1004 replicas=3\n"
+           "= proposals+1");
+    around.log_waits = true;
+    ask(within(30, with_w(3, put("a", "2"))));
+    ask(with_w(2, put("a", "3")));
+    ask(with_w(3, put("a", "4")));
+    pass(50);
+    around.log_waits = false;
+    settle();
+    expect("1005 KV_PUT a\n"
+           "1006 KV_PUT a\n"
+           "#4 at 1006 replicas=2\n"
+           "1007 KV_PUT a\n"
+           "+30 #3 at 1005 replicas=2\n"
+           "+50 #5 at 1007 replicas=3\n"
+           "= proposals+3");
+}
+
+static void w_is_changed_within_its_bounds_one_by_one(void **state)
+{
+    (void)state;
+    queue(set_w(1));
+    queue(set_w(3));
+    queue(set_w(4));
+    ask(set_w(0));
+    expect("#1 BAD_QUORUM group 1: W can be 2 to 3, or 0 for the majority\n"
+           "info group=1 w=3 voters=3\n"
+           "#2 at 1004 w=3\n"
+           "#3 BAD_QUORUM group 1: W can be 2 to 3, or 0 for the majority\n"
+           "info group=1 w=2 voters=3\n"
+           "#4 at 1006 w=2");
+    around.net_waits = true;
+    ask(within(20, set_w(3)));
+    ask(within(30, set_w(3)));
+    pass(40);
+    expect("+20 #5 UNKNOWN group 1: the deadline passed before both write quorums "
+           "had the change of W; see W in kvctl status, and set it again\n"
+           "+30 #6 TIMEOUT group 1: the deadline passed while another change of its "
+           "configuration was going on\n"
+           "= unknown+1");
+    for (int i = 0; i <= GROUP_SET_W_MAX; i++) {
+        ask(set_w(3));
+    }
+    expect("#23 BUSY group 1: too many changes of W are under way\n"
+           "= waiting:16");
+}
+
+static void a_change_of_w_ends_with_the_lead(void **state)
+{
+    (void)state;
+    around.net_waits = true;
+    ask(set_w(3));
+    ask(set_w(2));
+    depose(true);
+    expect("#1 UNKNOWN group 1: leadership changed while W was being changed; see W "
+           "in kvctl status, and set it again\n"
+           "#2 back\n"
+           "= unknown+1");
+}
+
+/* ---- who leads ---- */
+
+static void changes_of_the_leader_are_counted(void **state)
+{
+    struct group_stats before, now;
+
+    (void)state;
+    group_stats_get(me->group, &before);
+    pass(40);
+    hand_over(2);
+    group_stats_get(me->group, &now);
+    assert_int_equal(now.leader_since_ms, world->now_ms);
+    assert_true(now.role_changes > before.role_changes);
+    assert_int_equal(group_leader_node(me->group), 2);
+    assert_int_equal(group_transfer(me->group, 1), KV_ENOTLEADER);
+    expect("");
+    pass(40);
+    hand_over(3);
+    expect("= elections_won+1 elections_asked+1");
+    pass(40);
+    group_stats_get(me->group, &before);
+    ask(set_w(3));
+    group_stats_get(me->group, &now);
+    assert_int_equal(now.leader_since_ms, world->now_ms - 40);
+    assert_int_equal(now.role_changes, before.role_changes);
+    assert_int_equal(now.applied, group_rev(me->group) - REV_OFFSET);
+    assert_int_equal(now.tail_bytes, me->group->tail.bytes);
+    assert_int_equal(now.delta_bytes, state_delta_bytes(group_state(me->group)));
+    group_stats_get(world->nodes[1].group, &now);
+    assert_int_equal(now.elections_won, 1);
+    assert_int_equal(now.elections_asked, 0);
+}
+
+static void histories_share_a_quarter_of_the_memory(void **state)
+{
+    struct node_config *c = &me->node->config;
+
+    (void)state;
+    c->memory_bytes_max = 64000;
+    c->history_bytes_max = 8000;
+    c->groups = 5;
+    assert_int_equal(group_history_bytes(me->node, true), 3200);
+    assert_int_equal(group_history_bytes(me->node, false), 400);
+    c->groups = 0;
+    assert_int_equal(group_history_bytes(me->node, true), 8000);
+}
+
+STORIES_MAIN("server/group_write_story", STORY(what_an_entry_refuses_is_told),
+             STORY(what_a_receipt_refuses_is_told),
+             STORY(a_write_from_before_the_founding_is_refused),
+             STORY(a_touch_has_its_level_and_its_bound),
+             STORY(writes_are_refused_for_load),
+             STORY(a_full_disk_refuses_what_has_queued_but_deletes),
+             STORY(each_place_has_its_words_for_a_deadline),
+             STORY(a_write_that_the_next_leader_lacks_goes_to_it),
+             STORY(a_replica_that_halts_ends_all_that_waits),
+             STORY(a_replica_that_leaves_ends_all_that_waits),
+             STORY(a_write_waits_for_as_many_replicas_as_it_wants),
+             STORY(w_is_changed_within_its_bounds_one_by_one),
+             STORY(a_change_of_w_ends_with_the_lead),
+             STORY(changes_of_the_leader_are_counted),
+             STORY(histories_share_a_quarter_of_the_memory))
