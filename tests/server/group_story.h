@@ -71,6 +71,8 @@ static struct {
     bool net_waits, state_waits, log_waits;
     bool has_no_room;               /* For answers. */
     bool hides_entries;             /* No line for what is applied. */
+    bool tells_spans;               /* A line for what is wanted in memory. */
+    bool tells_stages;              /* An answer says where its time went. */
     bool is_open, is_outdated;      /* Any try of a transaction. */
     uint32_t leader;                /* Of any other group. */
     int resume_code;                /* Of cross_resume(). */
@@ -323,7 +325,7 @@ static inline void add_result(enum rpc_method method, const struct rpc_reply *r)
     add_lists(r);
 }
 
-static struct rpc_reply last_reply; /* Its numbers; the bytes are gone. */
+static struct rpc_reply last_reply; /* Its bytes live until the next one. */
 
 void conn_reply_end(struct node *n, const struct request *req, int code)
 {
@@ -340,6 +342,12 @@ void conn_reply_end(struct node *n, const struct request *req, int code)
         add(" %.*s", (int)r->error_text.len, (const char *)r->error_text.data);
     } else {
         add_result(req->rpc.method, r);
+    }
+    if (around.tells_stages) {
+        add_number("queue:", req->stages.us[TRACE_QUEUE] / 1000);
+        add_number("disk:", req->stages.us[TRACE_DISK] / 1000);
+        add_number("peers:", req->stages.us[TRACE_PEERS] / 1000);
+        add_number("apply:", req->stages.us[TRACE_APPLY] / 1000);
     }
 }
 
@@ -542,6 +550,23 @@ static inline int story_chunk(struct store *s, group_id group, uint64_t id,
                      : story.plain->snapshot_read(s, group, id, offset, len, out);
 }
 
+static inline bool story_is_warm(struct store *s, struct store_span *span,
+                                 uint64_t now_ms)
+{
+    if (is_mine(s) && around.tells_spans && line(me->node)) {
+        assert_int_equal(span->group, FAKE_GROUP);
+        add("wants %s", span->kind == ROW_KV    ? "key"
+                        : span->kind == ROW_TTL ? "ttl"
+                                                : "?");
+        add_bytes("", span->begin);
+        add_bytes("to ", span->end);
+        add_number("rows=", span->is_one && span->rows_max == 1 ? 0 : span->rows_max);
+        add_number("bytes=", span->bytes_max == SIZE_MAX ? 0 : span->bytes_max);
+        add_flag("keys_only", span->keys_only);
+    }
+    return story.plain->span_is_warm(s, span, now_ms);
+}
+
 static inline bool story_is_old(struct store *s, group_id group, raft_index index)
 {
     (void)group;
@@ -616,6 +641,9 @@ static inline void pass(uint64_t ms)
         }
         assert_true(next_ms > world->now_ms); /* Else it keeps a processor busy. */
         world->now_ms = next_ms;
+        if (me != NULL && runs(me)) {
+            (void)node_clock_us(me->node);
+        }
         for (struct fake_node *f = world->nodes + 1; f <= world->nodes + 3; f++) {
             if (runs(f) && group_deadline_ms(f->group) <= next_ms) {
                 fake_turn_begin(f);
@@ -707,6 +735,7 @@ static inline void ops_init(void)
     story.store_ops.state_range = story_range;
     story.store_ops.log_read = story_read;
     story.store_ops.snapshot_read = story_chunk;
+    story.store_ops.span_is_warm = story_is_warm;
     story.store_ops.log_is_old = story_is_old;
 }
 
@@ -774,250 +803,7 @@ static inline int story_teardown(void **state)
     return 0;
 }
 
-/* ---- requests ---- */
-
-static inline struct request *request_of(enum rpc_method method, const char *key,
-                                         const char *value)
-{
-    struct request *req = fake_request(me, method, key, value);
-
-    story.arena_bytes_max = KV_MAX(story.arena_bytes_max, req->arena.max_bytes);
-    req->arena.max_bytes = story.arena_bytes_max;
-    return req;
-}
-
-static inline struct request *get(const char *key)
-{
-    return request_of(RPC_KV_GET, key, NULL);
-}
-
-static inline struct request *put(const char *key, const char *value)
-{
-    return request_of(RPC_KV_PUT, key, value);
-}
-
-static inline struct request *range(enum rpc_method method, const char *begin,
-                                    const char *end)
-{
-    struct request *req = request_of(method, "", NULL);
-
-    req->is_part = true;
-    req->rpc.begin = kv_bytes_str(begin);
-    req->rpc.end = kv_bytes_str(end);
-    return req;
-}
-
-static inline struct request *within(uint64_t ms, struct request *req)
-{
-    req->deadline_ms = world->now_ms + ms;
-    return req;
-}
-
-#define OPTION(req, name, value)        \
-    ((req)->rpc.options.name = (value), \
-     (req)->rpc.options.has |= RPC_OPT_BIT(RPC_OPT_##name))
-
-static inline struct request *lasting(uint32_t ms, struct request *req)
-{
-    OPTION(req, ttl_ms, ms);
-    return req;
-}
-
-static inline struct request *fenced(const char *lock, uint64_t token,
-                                     struct request *req)
-{
-    req->rpc.options.fence_lock = kv_bytes_str(lock);
-    req->rpc.options.fence_token = token;
-    req->rpc.options.has |= RPC_OPT_BIT(RPC_OPT_fence);
-    return req;
-}
-
-/* It gets no more memory than it has. */
-static inline struct request *starved(struct request *req)
-{
-    req->arena.max_bytes = 1;
-    while (arena_alloc(&req->arena, 1) != NULL) {
-    }
-    return req;
-}
-
-static inline uint8_t *room_in(struct request *req, size_t bytes)
-{
-    uint8_t *room = arena_zalloc(&req->arena, bytes);
-
-    assert_non_null(room);
-    return room;
-}
-
-/* The turn goes on. */
-static inline void queue(struct request *req)
-{
-    fake_turn_begin(me);
-    group_submit(me->group, req);
-}
-
-static inline void ask(struct request *req)
-{
-    queue(req);
-    settle();
-}
-
-/* So many entries, at the leader. */
-static inline void write_some(int count)
-{
-    for (int i = 0; i < count; i++) {
-        (void)fake_put(fake_leader(world), "k", "v");
-        settle();
-    }
-}
-
-static inline struct raft_status status_of(const struct fake_node *f)
-{
-    struct raft_status status;
-
-    group_raft_status(f->group, &status);
-    return status;
-}
-
-/* A line on where its log is. */
-static inline void tell_log(void)
-{
-    struct raft_status s = status_of(me);
-
-    (void)line(me->node);
-    add("log (%llu, %llu], applied %llu", (ull)s.base.pos.index, (ull)s.last.index,
-        (ull)s.applied);
-    add_flag("impaired", s.impaired);
-    add_flag("busy", !group_is_idle(me->group));
-}
-
-/* index 0: a row. */
-static inline void damage_found(struct fake_node *f, raft_index index)
-{
-    fake_turn_begin(f);
-    group_on_damage(f->group, &(struct store_damage){FAKE_GROUP, index == 0, index});
-    settle();
-}
-
-/* ---- transactions ---- */
-
-/* Words of three letters, of which the second is a key: "?a1" compares, "pa1" puts,
- * "ga." gets, "ia." counts, "rac" is a range; "els" begins the other list. Key F is
- * FOREIGN. */
-static inline struct kv_bytes body_in(struct request *req, const char *words)
-{
-    struct rpc_txn_compare compares[4];
-    struct rpc_txn_op ops[2][4];
-    struct rpc_txn txn = {compares, {ops[0], ops[1]}, 0, {0, 0}};
-    int list = 0;
-
-    for (size_t at = 0; at < strlen(words); at += 4) {
-        const char *w = words + at;
-        struct kv_bytes key = w[1] == 'F' ? kv_bytes_str(FOREIGN) : kv_bytes(w + 1, 1);
-
-        if (w[0] == 'e') {
-            list = 1;
-        } else if (w[0] == '?') {
-            compares[txn.compares_count++] = (struct rpc_txn_compare){
-                .what = RPC_TXN_VALUE, .key = key, .value = kv_bytes(w + 2, 1)};
-        } else {
-            ops[list][txn.ops_count[list]++] =
-                (struct rpc_txn_op){.verb = w[0] == 'p'   ? RPC_TXN_PUT
-                                            : w[0] == 'g' ? RPC_TXN_GET
-                                            : w[0] == 'i' ? RPC_TXN_INCR
-                                                          : RPC_TXN_RANGE,
-                                    .key = key,
-                                    .value = kv_bytes(w + 2, 1),
-                                    .delta = 1,
-                                    .limit = 10};
-        }
-    }
-    return body_of(&txn, room_in(req, 256));
-}
-
-static inline struct request *txn(const char *words)
-{
-    struct request *req = request_of(RPC_KV_TXN, "", NULL);
-
-    req->txn = body_in(req, words);
-    req->slot = txn_first_slot(req->txn);
-    req->is_wide = true;
-    req->is_write = strpbrk(words, "pi") != NULL;
-    return req;
-}
-
-/* words NULL: it has no transaction. */
-static inline struct request *part(enum rpc_method method, struct part p,
-                                   const char *words)
-{
-    struct request *req = request_of(method, "", NULL);
-
-    if (words != NULL) {
-        p.txn = body_in(req, words);
-    }
-    req->is_part = true;
-    req->rpc.value = part_encode(&p, room_in(req, part_bytes(&p)));
-    return req;
-}
-
-/* Of a try that group 7 decides; its number is its age. */
-static inline struct request *prepare(uint64_t number, uint8_t flags, const char *words)
-{
-    return part(RPC_TXN_PREPARE,
-                (struct part){.id = {7, 5, number}, .age = number, .flags = flags},
-                words);
-}
-
-/* rev 0: it is dropped. */
-static inline struct request *end(uint64_t number, uint64_t rev)
-{
-    return part(RPC_TXN_END,
-                (struct part){.id = {7, 5, number},
-                              .rev = rev,
-                              .list = rev != 0 ? RPC_TXN_THEN : RPC_TXN_COMPARES},
-                NULL);
-}
-
-/* Group 7 has work, in a part that was prepared at revision 77. */
-static inline struct kv_bytes members(void)
-{
-    static uint8_t room[PART_MEMBER_BYTES];
-
-    (void)part_member_put(room, &(struct part_member){7, 77, 1 << RPC_TXN_THEN});
-    return kv_bytes(room, sizeof room);
-}
-
-static inline struct try_id own_try(uint64_t number)
-{
-    return (struct try_id){FAKE_GROUP, group_term(me->group), number};
-}
-
-static inline struct request *decide(uint64_t number, const char *words)
-{
-    return part(
-        RPC_TXN_DECIDE,
-        (struct part){.id = own_try(number), .age = number, .members = members()},
-        words);
-}
-
-/* The oldest question gets this answer from a leader in term 6. */
-static inline void answer(enum vote_word word)
-{
-    assert_non_null(questions.head);
-    fake_turn_begin(me);
-    reply_result(request_list_pop(&questions),
-                 &(struct reply_result){.at = {.group = 7, .node = 2, .term = 6},
-                                        .vote.word = word});
-    settle();
-}
-
-static inline void answer_none(void)
-{
-    assert_non_null(questions.head);
-    fake_turn_begin(me);
-    reply_error(request_list_pop(&questions), KV_ENOLEADER, "nobody");
-    settle();
-}
+#include "tests/server/group_story_ask.h"
 
 #define STORY(name) cmocka_unit_test_setup_teardown(name, story_setup, story_teardown)
 

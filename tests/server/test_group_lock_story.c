@@ -675,6 +675,36 @@ static void a_token_goes_by_what_its_group_has_said(void **state)
            "= proposals+1");
 }
 
+static void a_long_list_of_waits_is_cut(void **state)
+{
+    static const uint8_t much[RPC_UNDER_BYTES_MAX];
+    struct kv_bytes rest;
+    struct rpc_wait w;
+    size_t before_last = 0, bytes = 0;
+
+    (void)state;
+    hold(20000);
+    for (int i = 0; i < 130; i++) {
+        struct request *req = acquire("L", "", 900, 4000);
+        uint8_t *owner = room_in(req, 1);
+
+        *owner = (uint8_t)(i + 1);
+        req->rpc.options.owner = kv_bytes(owner, 1);
+        OPTION(req, under, kv_bytes(much, sizeof much));
+        ask(req);
+        forget();
+    }
+    ask(waits("l"));
+    rest = last_reply.value;
+    while (rpc_wait_next(&rest, &w) && w.kind != RPC_WAIT_CUT) {
+        before_last = bytes;
+        bytes = last_reply.value.len - rest.len;
+    }
+    assert_int_equal(w.kind, RPC_WAIT_CUT);
+    assert_int_equal(rest.len, 0);
+    assert_true(before_last < 512 * 1024 && bytes >= 512 * 1024);
+}
+
 STORIES_MAIN("server/group_lock_story", STORY(a_lease_ends_to_the_millisecond),
              STORY(each_sign_of_life_gives_the_full_time),
              STORY(a_keepalive_counts_when_it_comes_and_when_it_is_answered),
@@ -694,4 +724,5 @@ STORIES_MAIN("server/group_lock_story", STORY(a_lease_ends_to_the_millisecond),
              STORY(a_lock_that_cannot_be_read_is_told), STORY(waits_are_listed_by_lock),
              STORY(meta_is_told_of_old_waits_once_a_second), STORY(a_victim_hears_why),
              STORY(a_newer_token_of_a_read_is_noted_first),
-             STORY(a_token_goes_by_what_its_group_has_said))
+             STORY(a_token_goes_by_what_its_group_has_said),
+             STORY(a_long_list_of_waits_is_cut))

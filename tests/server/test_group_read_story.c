@@ -356,6 +356,11 @@ static void cool(void)
     fill();
     ask(lasting(KV_TTL_MS_MAX, put("t", "4")));
     pass(2 * QUIET_MS);
+    me->group->options.log_window = 2; /* A checkpoint is due. */
+    group_wake(me->group);
+    settle();
+    me->group->options.log_window = 8192;
+    assert_int_equal(state_delta_bytes(group_state(me->group)), 0);
     me->group->options.limits.count_max = 100;
     mem_store_cool(me->mem, 1);
     ask(get("a")); /* Has the whole state looked at. */
@@ -376,19 +381,19 @@ static void cold_reads_wait_for_the_disk_until_their_deadlines(void **state)
     ask_here(0, stale(get("c")));
     ask(range(RPC_KV_RANGE, "c", "c"));
     pass(40);
-    expect("#7 at 1011 4 found rev=1007 ttl=2591799998\n"
-           "#13 at 1011\n"
+    expect("#13 at 1011\n"
            "+30 #6 TIMEOUT group 1: the deadline passed before node 3 had read the "
            "rows from its disk; try again\n"
-           "= reads+2 reads_cold+6 not_done+1 served+1 waiting:5");
+           "= reads+1 reads_cold+7 not_done+1 waiting:6");
     world->reads_held = false;
     settle();
-    expect("#8 at 1011 [t 4 ttl=2591799958]\n"
+    expect("#7 at 1011 4 found rev=1007 ttl=2591799958\n"
+           "#8 at 1011 [t 4 ttl=2591799958]\n"
            "#9 at 1011 count=3\n"
            "#10 at 1011 succeeded\n"
            "#11 at 1011 succeeded\n"
            "#12 at 1011 stale age=40 33 found rev=1006\n"
-           "= reads+5 served+196");
+           "= reads+6 served+213");
 }
 
 /* ---- quorum reads ---- */
@@ -444,6 +449,152 @@ static void an_older_copy_says_nothing_to_a_quorum_read(void **state)
     assert_false(says("a").ok);
 }
 
+/* ---- what is fetched, and where the time goes ---- */
+
+static void a_read_wants_all_that_it_will_look_at(void **state)
+{
+    (void)state;
+    cool();
+    around.tells_spans = true;
+    ask(get("a"));
+    ask(range(RPC_KV_RANGE, "a", "b"));
+    ask(limited(5, range(RPC_KV_RANGE, "b", "")));
+    ask(limited(KV_RANGE_ITEMS_MAX + 1, range(RPC_KV_RANGE, "c", "d")));
+    ask(range(RPC_KV_COUNT, "d", "e"));
+    ask(range(RPC_KV_COUNT, "e", "e"));
+    ask(txn("?f1 ?g1 gh. els gj."));
+    expect("wants key a\n"
+           "wants ttl a\n"
+           "wants key a to b rows=1264 bytes=2097152\n"
+           "wants key b rows=269 bytes=2097152\n"
+           "wants ttl b rows=269 bytes=2097152\n"
+           "wants key c to d rows=10264 bytes=2097152\n"
+           "wants ttl c to d rows=10264 bytes=2097152\n"
+           "wants key d to e rows=364 keys_only\n"
+           "#11 at 1011\n"
+           "wants key f\n"
+           "wants ttl f\n"
+           "wants key g\n"
+           "wants ttl g\n"
+           "wants key h\n"
+           "wants ttl h\n"
+           "wants key j\n"
+           "wants ttl j\n"
+           "= reads+1 reads_cold+6 waiting:6");
+}
+
+static void an_entry_wants_the_rows_that_decide_what_it_does(void **state)
+{
+    struct request *req;
+
+    (void)state;
+    pass(2 * QUIET_MS);
+    mem_store_cool(me->mem, 1);
+    ask(get("a"));
+    forget();
+    around.tells_spans = true;
+    history_keep_prev(group_history(me->group), true, 0);
+    ask(put("w", "1")); /* A watch wants the value before. */
+    history_keep_prev(group_history(me->group), false, 0);
+    ask(put("b", "1"));
+    ask(request_of(RPC_KV_DEL, "b", NULL));
+    ask(request_of(RPC_KV_DEL, "c", NULL));
+    req = put("d", "1");
+    OPTION(req, if_rev, 0);
+    ask(req);
+    ask(txn("?e1 pf1"));
+    ask(lasting(900, put("g", "1")));
+    ask(put("h", "1"));
+    expect("wants key w\n"
+           "1004 KV_PUT w\n"
+           "#2 at 1004\n"
+           "1005 KV_PUT b\n"
+           "#3 at 1005\n"
+           "1006 KV_DEL b\n"
+           "#4 at 1006 deleted\n"
+           "wants key c\n"
+           "1007 KV_DEL c\n"
+           "#5 at 1007\n"
+           "wants key d\n"
+           "1008 KV_PUT d\n"
+           "#6 at 1008 swapped\n"
+           "wants key e\n"
+           "wants key f\n"
+           "1009 TXN_WIDE\n"
+           "#7 at 1009\n"
+           "1010 KV_PUT g\n"
+           "#8 at 1010\n"
+           "wants key h\n"
+           "wants ttl h\n"
+           "1011 KV_PUT h\n"
+           "#9 at 1011\n"
+           "= proposals+8");
+}
+
+static void a_read_says_where_its_time_went(void **state)
+{
+    (void)state;
+    cool();
+    around.tells_stages = true;
+    around.net_waits = true;
+    me->group->options.limits.read_batches_max = 1;
+    ask(get("a"));
+    ask(get("c"));
+    pass(7);
+    net_goes_on();
+    pass(20);
+    world->reads_held = false;
+    settle();
+    expect("+27 #6 at 1011 1 found rev=1004 disk:20 peers:7\n"
+           "+27 #7 at 1011 33 found rev=1006 queue:7 disk:20\n"
+           "= reads+2 reads_cold+2 served+3");
+    ask_here(1012, get("x"));
+    pass(30);
+    ask(put("x", "1"));
+    expect("+30 1012 KV_PUT x\n"
+           "+30 #9 at 1012\n"
+           "+30 #8 at 1012 1 found apply:30\n"
+           "= proposals+1 reads+1 reads_following+1 reads_cold+1 served+1");
+}
+
+static void all_reads_that_wait_leave_a_replica_that_halts(void **state)
+{
+    struct request *req;
+
+    (void)state;
+    usual_steps();
+    cool();
+    world->reads_held = false;
+    ask(prepare(4, 0, "pa1"));
+    ask(get("a"));
+    ask(put("a", "2"));
+    for (int i = 0; i < 2; i++) {
+        req = get("x");
+        OPTION(req, fill_ms, 500);
+        OPTION(req, wait_ms, 500);
+        ask(req);
+    }
+    ask_here(0, behind(2000, get("b")));
+    world->reads_held = true;
+    ask(get("c"));
+    around.net_waits = true;
+    ask(get("d"));
+    queue(get("e"));
+    forget();
+    assert_int_equal(group_requests_count(me->group), 7);
+    group_halt(me->group, KV_ECORRUPT, "why");
+    settle();
+    expect("error group=1 is=halted error=KV_ECORRUPT why=\"why\"\n"
+           "#10 back\n"
+           "#14 back\n"
+           "#11 back in 10\n"
+           "#12 back\n"
+           "#7 back in 10\n"
+           "#8 back in 10\n"
+           "#13 back\n"
+           "= txn_open:1");
+}
+
 STORIES_MAIN("server/group_read_story",
              STORY(a_read_says_all_and_counts_what_it_has_copied),
              STORY(what_is_left_of_a_key_is_at_least_a_millisecond),
@@ -459,4 +610,8 @@ STORIES_MAIN("server/group_read_story",
              STORY(a_read_may_time_out_while_others_are_served),
              STORY(cold_reads_wait_for_the_disk_until_their_deadlines),
              STORY(a_replica_tells_a_quorum_read_what_it_has),
-             STORY(an_older_copy_says_nothing_to_a_quorum_read))
+             STORY(an_older_copy_says_nothing_to_a_quorum_read),
+             STORY(a_read_wants_all_that_it_will_look_at),
+             STORY(an_entry_wants_the_rows_that_decide_what_it_does),
+             STORY(a_read_says_where_its_time_went),
+             STORY(all_reads_that_wait_leave_a_replica_that_halts))

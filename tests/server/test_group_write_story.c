@@ -466,6 +466,131 @@ static void histories_share_a_quarter_of_the_memory(void **state)
     assert_int_equal(group_history_bytes(me->node, true), 8000);
 }
 
+/* ---- steps and stages ---- */
+
+static void a_write_says_where_its_time_went(void **state)
+{
+    (void)state;
+    around.hides_entries = around.tells_stages = true;
+    me->group->options.limits.ring_max = 1;
+    around.net_waits = around.log_waits = true;
+    ask(put("a", "1"));
+    ask(put("a", "2"));
+    pass(7);
+    around.log_waits = false;
+    pass(20);
+    net_goes_on();
+    expect("+27 #1 at 1004 disk:7 peers:20\n"
+           "+27 #2 at 1005 queue:27\n"
+           "= proposals+2");
+    around.net_waits = around.log_waits = true;
+    ask(with_w(3, put("a", "3")));
+    pass(7);
+    net_goes_on(); /* The peers are enough. */
+    pass(20);
+    around.log_waits = false;
+    settle();
+    expect("+27 #3 at 1006 replicas=3 peers:7\n"
+           "= proposals+1");
+}
+
+/* Of a replica that has started, until it rests. */
+static void tell_turns(void)
+{
+    around.log_waits = true;
+    (void)line(me->node);
+    add("applied:");
+    for (int i = 0; i < 20 && group_is_dirty(me->group); i++) {
+        raft_index before = group_applied(me->group);
+
+        group_flush(me->group);
+        add_number("", group_applied(me->group) - before);
+    }
+}
+
+static void a_turn_applies_only_so_many_entries(void **state)
+{
+    (void)state;
+    usual_steps();
+    around.hides_entries = true;
+    world->nodes[2].group->options.log_window = 6;
+    write_some(1);
+    world->nodes[2].group->options.log_window = 8192;
+    write_some(300);
+    look_at(2);
+    fake_crash(me);
+    restart(2);
+    me->group->options.limits.apply_flush_max = 128;
+    tell_turns();
+    expect("applied: 128 128 44");
+}
+
+static void a_turn_applies_entries_until_they_have_read_enough(void **state)
+{
+    static const uint8_t half[GROUP_APPLY_BYTES / 2];
+    struct request *req = put("a", NULL);
+
+    (void)state;
+    usual_steps();
+    around.hides_entries = true;
+    req->rpc.value = kv_bytes(half, sizeof half);
+    ask(req);
+    pass(2 * QUIET_MS);
+    for (int i = 0; i < 8; i++) {
+        ask(i < 4 ? incr("a", 1) : txn("?a1 pb1"));
+    }
+    write_some(1);
+    look_at(2);
+    fake_crash(me);
+    restart(2);
+    tell_turns();
+    expect("applied: 2 2 2 2");
+}
+
+static void a_proposal_has_only_so_many_writes_and_bytes(void **state)
+{
+    struct group_limits *limits = &me->group->options.limits;
+    struct command c = {.kind = COMMAND_KV_PUT, .key = kv_bytes_str("a")};
+    size_t two = 2 * command_bytes(&c);
+    const struct {
+        uint32_t count_max;
+        size_t bytes_max;
+        uint64_t proposals;
+    } rows[] = {{6, 3 * two, 1}, {5, 3 * two, 2}, {3, 3 * two, 2},
+                {6, two, 3},     {6, two - 1, 6}, {6, 1, 6}};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        uint64_t before = me->group->writes_added;
+
+        limits->batch_max = rows[i].count_max;
+        limits->batch_bytes_max = rows[i].bytes_max;
+        for (int k = 0; k < 6; k++) {
+            queue(put("a", NULL));
+        }
+        settle();
+        assert_int_equal(me->group->writes_added - before, rows[i].proposals);
+    }
+}
+
+static void a_leader_that_loses_a_peer_to_hand_over_to_goes_on(void **state)
+{
+    uint32_t changed;
+
+    (void)state;
+    world->dropped_from = 2;
+    assert_int_equal(group_transfer(me->group, 2), 0);
+    assert_false(group_is_leader(me->group));
+    assert_int_equal(group_propose(me->group, &(struct command){.kind = COMMAND_EXPIRE,
+                                                                .rows_max = 1}),
+                     KV_ENOTLEADER);
+    settle();
+    changed = me->changed;
+    pass(world->options.election_timeout_ms);
+    assert_true(group_is_leader(me->group));
+    assert_int_equal(me->changed, changed + 1);
+}
+
 STORIES_MAIN("server/group_write_story", STORY(what_an_entry_refuses_is_told),
              STORY(what_a_receipt_refuses_is_told),
              STORY(a_write_from_before_the_founding_is_refused),
@@ -480,4 +605,9 @@ STORIES_MAIN("server/group_write_story", STORY(what_an_entry_refuses_is_told),
              STORY(w_is_changed_within_its_bounds_one_by_one),
              STORY(a_change_of_w_ends_with_the_lead),
              STORY(changes_of_the_leader_are_counted),
-             STORY(histories_share_a_quarter_of_the_memory))
+             STORY(histories_share_a_quarter_of_the_memory),
+             STORY(a_write_says_where_its_time_went),
+             STORY(a_turn_applies_only_so_many_entries),
+             STORY(a_turn_applies_entries_until_they_have_read_enough),
+             STORY(a_proposal_has_only_so_many_writes_and_bytes),
+             STORY(a_leader_that_loses_a_peer_to_hand_over_to_goes_on))
