@@ -270,6 +270,25 @@ static void a_run_that_cannot_be_carried_out_says_why(void **state)
            "= not_done+1 state_lost");
 }
 
+static void a_run_waits_for_the_key_that_it_has_met(void **state)
+{
+    (void)state;
+    around.hides_entries = true;
+    ask(prepare(4, 0, "pa1"));
+    forget();
+    ask(starved(run(false, "a", GET_A)));
+    ask(within(30, run(false, "a", GET_A)));
+    ask(within(40, run(true, "a", INCR_A)));
+    pass(50);
+    me->node->served_bytes = 0;
+    expect("#2 BUSY no memory for the command; try again\n"
+           "+30 #3 TIMEOUT group 1: \"a\" is locked by a transaction for 30 ms; group "
+           "7, which decides it, has no leader; see kvctl status\n"
+           "+40 #4 TIMEOUT group 1: \"a\" is locked by a transaction for 40 ms; group "
+           "7, which decides it, has no leader; see kvctl status\n"
+           "= reads+2 not_done+3 txn_waits+2 txn_open:1");
+}
+
 STORIES_MAIN("server/group_chores_story",
              STORY(keys_end_on_time_and_not_more_often_than_a_step),
              STORY(a_silent_group_says_the_time_once_a_minute),
@@ -280,4 +299,5 @@ STORIES_MAIN("server/group_chores_story",
              STORY(who_waits_for_a_filler_hears_in_time),
              STORY(who_waits_for_a_write_of_the_key_has_its_deadline),
              STORY(an_end_of_a_part_ends_the_tokens_of_its_keys),
-             STORY(a_run_that_cannot_be_carried_out_says_why))
+             STORY(a_run_that_cannot_be_carried_out_says_why),
+             STORY(a_run_waits_for_the_key_that_it_has_met))

@@ -595,6 +595,16 @@ static void all_reads_that_wait_leave_a_replica_that_halts(void **state)
            "= txn_open:1");
 }
 
+static void a_short_deadline_of_a_read_that_waits_here_is_kept(void **state)
+{
+    (void)state;
+    ask_here(0, within(20, behind(2000, get("a"))));
+    pass(60);
+    expect("+20 #1 TIMEOUT group 1: node 3 has applied revision 1003, the token "
+           "names 2000; ask another node, or wait longer\n"
+           "= not_done+1");
+}
+
 STORIES_MAIN("server/group_read_story",
              STORY(a_read_says_all_and_counts_what_it_has_copied),
              STORY(what_is_left_of_a_key_is_at_least_a_millisecond),
@@ -614,4 +624,5 @@ STORIES_MAIN("server/group_read_story",
              STORY(a_read_wants_all_that_it_will_look_at),
              STORY(an_entry_wants_the_rows_that_decide_what_it_does),
              STORY(a_read_says_where_its_time_went),
-             STORY(all_reads_that_wait_leave_a_replica_that_halts))
+             STORY(all_reads_that_wait_leave_a_replica_that_halts),
+             STORY(a_short_deadline_of_a_read_that_waits_here_is_kept))

@@ -271,6 +271,19 @@ static void what_cannot_be_read_is_told(void **state)
            "= reads+3 state_lost");
 }
 
+static void one_like_is_enough_to_be_no_role(void **state)
+{
+    (void)state;
+    ask(set_plain("one"));
+    ask(set("two", &(struct user){.likes_count = 1, .likes = {kv_bytes_str("one")}}));
+    forget();
+    ask(set("tri", &(struct user){.likes_count = 1, .likes = {kv_bytes_str("two")}}));
+    ask(set("one", NULL));
+    expect("#3 BAD_REQUEST tri cannot be like two, who is like somebody himself; see "
+           "kvctl user list\n"
+           "#4 BAD_REQUEST two is like one; first: kvctl user revoke two like:one");
+}
+
 #define META(name) cmocka_unit_test_setup_teardown(name, meta_setup, story_teardown)
 
 STORIES_MAIN("server/group_user_story", META(names_authors_and_rows_are_looked_at),
@@ -278,4 +291,5 @@ STORIES_MAIN("server/group_user_story", META(names_authors_and_rows_are_looked_a
              META(a_role_is_like_nobody_and_stays_while_it_is_needed),
              META(a_change_may_name_the_revision_that_it_replaces),
              META(a_secret_without_a_hash_is_the_stored_one),
-             META(a_node_seals_only_its_own_log), META(what_cannot_be_read_is_told))
+             META(a_node_seals_only_its_own_log), META(what_cannot_be_read_is_told),
+             META(one_like_is_enough_to_be_no_role))
