@@ -124,6 +124,180 @@ static void a_loss_is_red(void **state)
                            "\033[1;31m 1,000 lost\033[m"));
 }
 
+static void each_state_has_its_words_and_its_colour(void **state)
+{
+    struct demo_view v = sample;
+
+    (void)state;
+    v.nodes[1] = (struct demo_node_view){DEMO_SILENT, 119999, 7, 0, 11, 12};
+    v.nodes[2] = (struct demo_node_view){DEMO_STARTS, 120000, 7, 0, 21, 22};
+    v.nodes[3] = (struct demo_node_view){DEMO_STARTS, 7199999, 7, 0, 31, 32};
+    v.nodes[4] = (struct demo_node_view){DEMO_CUT, 7200000, 7, 0, 41, 42};
+    v.nodes[5] = (struct demo_node_view){DEMO_ENDED, 5000, 7, 9, 51, 52};
+    v.trouble = "the disk is full";
+    for (uint32_t i = 0; i < DEMO_BARS; i++) {
+        v.bars[i] = i;
+    }
+    assert_string_equal(
+        drawn(&v, (struct demo_screen){100, 24, true, true}),
+        "\033[1mkvd demo:\033[m 5 nodes in /tmp/kvd-demo.x81f      other terminals: kvctl --endpoints 127.0.0.1:21 status\n"
+        "page: http://127.0.0.1:22\n"
+        "\n"
+        "   node 1   \033[33mno answer, 119 s\033[m    writes  ▁▂▂▂▃▃▃▄▄▄▅▅▅▆▆▆▇▇▇▇▇▇      41 a second\n"
+        "   node 2   \033[33mstarts, 2 min\033[m       longest time without a write: 0.21 s\n"
+        "\033[1m > node 3   \033[m\033[33mstarts, 119 min\033[m\n"
+        "   node 4   \033[1;31mcut off, 2 h\033[m        48,212 acknowledged\n"
+        "   node 5   \033[1;31mended, status 9\033[m     \033[1;32m     0 lost\033[m\n"
+        "\n"
+        " 1-5 choose   k kill   p pause   c cut off   b bring back   a all back   q quit\n"
+        "\n"
+        "\033[33mthe\033[m \033[33mdisk\033[m \033[33mis\033[m \033[33mfull\033[m");
+    v.nodes[1] = (struct demo_node_view){DEMO_PAUSED, 35999999, 7, 0, 11, 12};
+    v.nodes[2].state = DEMO_KILLED;
+    v.nodes[5] = (struct demo_node_view){DEMO_SERVES, 0, 6, 0, 51, 52};
+    v.lost = 12;
+    assert_string_equal(
+        drawn(&v, (struct demo_screen){84, 24, false, false}),
+        "kvd demo: 5 nodes in /tmp/kvd-demo.x81f\n"
+        "other terminals: kvctl --endpoints 127.0.0.1:51 status\n"
+        "page: http://127.0.0.1:52\n"
+        "\n"
+        "   node 1   paused, 9 h         writes  _...:::---===+++######      41 a second\n"
+        "   node 2   killed, 2 min       longest time without a write: 0.21 s\n"
+        " > node 3   starts, 119 min\n"
+        "   node 4   cut off, 2 h        48,212 acknowledged\n"
+        "   node 5   leads 6                 12 lost\n"
+        "\n"
+        " 1-5 choose   k kill   p pause   c cut off   b bring back   a all back   q quit\n"
+        "\n"
+        "No majority: 3 of 5 nodes are out. Reads and writes wait until 3 work together\n"
+        "again.");
+}
+
+static void a_narrow_screen_has_the_numbers_below_the_nodes(void **state)
+{
+    struct demo_view v = sample;
+
+    (void)state;
+    v.nodes_count = 3;
+    assert_string_equal(
+        drawn(&v, (struct demo_screen){78, 24, false, false}),
+        "kvd demo: 3 nodes in /tmp/kvd-demo.x81f\n"
+        "other terminals: kvctl --endpoints 127.0.0.1:21020 status\n"
+        "page: http://127.0.0.1:21022\n"
+        "\n"
+        "   node 1   killed, 4 s\n"
+        "   node 2   leads 3\n"
+        " > node 3   leads 4\n"
+        "\n"
+        " writes  _________________.=_##   2,310 a second\n"
+        " longest time without a write: 0.21 s\n"
+        " 48,212 acknowledged\n"
+        "      0 lost\n"
+        "\n"
+        " 1-3 choose   k kill   p pause   c cut off   b bring back   a all back\n"
+        "q quit");
+    assert_string_equal(drawn(&v, (struct demo_screen){41, 24, false, false}),
+                        "kvd demo: 3 nodes in /tmp/kvd-demo.x81f\n"
+                        "other terminals: kvctl --endpoints\n"
+                        "127.0.0.1:21020 status\n"
+                        "page: http://127.0.0.1:21022\n"
+                        "\n"
+                        "   node 1   killed, 4 s\n"
+                        "   node 2   leads 3\n"
+                        " > node 3   leads 4\n"
+                        "\n"
+                        " writes  __________.=_##   2,310 a second\n"
+                        " longest wait: 0.21 s\n"
+                        " 48,212 acknowledged\n"
+                        "      0 lost\n"
+                        "\n"
+                        " 1-3 choose   k kill   p pause\n"
+                        "c cut off   b bring back   a all back\n"
+                        "q quit");
+    assert_non_null(strstr(drawn(&v, (struct demo_screen){42, 24, false, false}),
+                           "longest time without a write: 0.21 s"));
+    assert_non_null(
+        strstr(drawn(&v, (struct demo_screen){57, 24, false, false}),
+               "\nother terminals: kvctl --endpoints 127.0.0.1:21020 status\n"));
+    memset(v.bars, 0, sizeof v.bars);
+    v.bars[20] = 1;
+    v.is_closing = true;
+    v.unread = 1234;
+    v.trouble = "not shown";
+    assert_string_equal(
+        drawn(&v, (struct demo_screen){200, 24, false, false}),
+        "kvd demo: 3 nodes in /tmp/kvd-demo.x81f      other terminals: kvctl --endpoints 127.0.0.1:21020 status      page: http://127.0.0.1:21022\n"
+        "\n"
+        "   node 1   killed, 4 s         writes  ____________________#_       1 a second\n"
+        "   node 2   leads 3             longest time without a write: 0.21 s\n"
+        " > node 3   leads 4\n"
+        "                                48,212 acknowledged\n"
+        "                                     0 lost\n"
+        "\n"
+        "All nodes are brought back. Keys still to read: 1,234. Ctrl-C ends at once.");
+}
+
+static void a_low_screen_keeps_what_matters_most(void **state)
+{
+    struct demo_view v = sample;
+
+    (void)state;
+    v.nodes_count = 3;
+    v.trouble = "why";
+    assert_string_equal(
+        drawn(&v, (struct demo_screen){79, 9, false, false}),
+        "kvd demo: 3 nodes in /tmp/kvd-demo.x81f\n"
+        "other terminals: kvctl --endpoints 127.0.0.1:21020 status\n"
+        "   node 1   killed, 4 s         writes  _________________.=_##   2,310 a second\n"
+        "   node 2   leads 3             longest time without a write: 0.21 s\n"
+        " > node 3   leads 4\n"
+        "                                48,212 acknowledged\n"
+        "                                     0 lost\n"
+        " 1-3 choose   k kill   p pause   c cut off   b bring back   a all back   q quit\n"
+        "why");
+    assert_string_equal(
+        drawn(&v, (struct demo_screen){79, 6, false, false}),
+        "   node 1   killed, 4 s         writes  _________________.=_##   2,310 a second\n"
+        "   node 2   leads 3             longest time without a write: 0.21 s\n"
+        " > node 3   leads 4\n"
+        "                                     0 lost\n"
+        " 1-3 choose   k kill   p pause   c cut off   b bring back   a all back   q quit\n"
+        "why");
+    assert_string_equal(drawn(&v, (struct demo_screen){60, 8, false, false}),
+                        "   node 1   killed, 4 s\n"
+                        "   node 2   leads 3\n"
+                        " > node 3   leads 4\n"
+                        " writes  _________________.=_##   2,310 a second\n"
+                        "      0 lost\n"
+                        " 1-3 choose   k kill   p pause   c cut off   b bring back\n"
+                        "a all back   q quit\n"
+                        "why");
+    assert_string_equal(drawn(&v, (struct demo_screen){60, 5, false, false}),
+                        "   node 1   killed, 4 s\n"
+                        "   node 2   leads 3\n"
+                        " > node 3   leads 4\n"
+                        "      0 lost\n"
+                        " 1-3 choose   k kill   p pause   c cut off   b bring back");
+    assert_string_equal(drawn(&v, (struct demo_screen){60, 2, false, false}),
+                        "   node 1   killed, 4 s\n"
+                        "      0 lost");
+}
+
+static void a_line_is_cut_between_characters_and_at_160_columns(void **state)
+{
+    struct demo_view v = sample;
+    char folder[200] = "";
+
+    (void)state;
+    v.folder = "/äöü";
+    assert_memory_equal(drawn(&v, (struct demo_screen){24, 50, true, false}),
+                        "kvd demo: 5 nodes in /äö\n", 27);
+    v.folder = memset(folder, 'f', sizeof folder - 1);
+    assert_int_equal(
+        strcspn(drawn(&v, (struct demo_screen){200, 24, true, false}), "\n"), 160);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -132,6 +306,10 @@ int main(int argc, char **argv)
         cmocka_unit_test(it_says_when_the_majority_is_gone),
         cmocka_unit_test(names_do_not_steer_the_terminal),
         cmocka_unit_test(a_loss_is_red),
+        cmocka_unit_test(each_state_has_its_words_and_its_colour),
+        cmocka_unit_test(a_narrow_screen_has_the_numbers_below_the_nodes),
+        cmocka_unit_test(a_low_screen_keeps_what_matters_most),
+        cmocka_unit_test(a_line_is_cut_between_characters_and_at_160_columns),
     };
 
     if (argc > 1) {

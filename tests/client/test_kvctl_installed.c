@@ -35,6 +35,12 @@ static void both_find_the_same_node(void **state)
 {
     static const char *const texts[] = {
         "id = 1",
+        "id = 90\ninsecure = y",
+        "id = 5813\ninsecure = enabled",
+        "id = 2\t# tab\ntls = /t\nINSECURE: true",
+        "id = 2\ntls = /t\ninsecure = yes ;\n; listen = a:1\n# listen: a:1",
+        "id = 9\ninitial.cluster = 9=a:1:2\ntls = /t",
+        "id = 109\ninitial cluster = 19=a:1:2,109=b:3:4,10=c:5:6\ntls = /t",
         "# id = 1\n; id = 2\n  ID: '3'  # the third\r\n#tls = x\n",
         "[kvd]\n--id=12\nlisten = \"localhost:9000\" ; here\n",
         "id = 1\nlisten = [::1]:9000\ninsecure = no\ntls = /t\n",
@@ -85,12 +91,43 @@ static void no_node_is_guessed(void **state)
     }
 }
 
+static void what_kvd_would_not_take_is_read_by_its_looks(void **state)
+{
+    static const char *const rows[][2] = {
+        {"id = 5814", NULL}, /* Its port would be beyond 65535. */
+        {"id = 0\n0 = a:1:2", NULL},
+        {"id = 1\n1 = a", NULL},
+        {"id = 1\n1 = :2", NULL},
+        {"id = 1\ninitial-cluster = a:1:2", NULL},
+        {"id = 1\nlisten = a:1#b", NULL},
+        {"id # = 1", NULL},
+        {"id ; = 1", NULL},
+        {"listen = a:1", "a:1"},
+        {"id = 1\nid = 2\nid\n", "127.0.0.1:7420"},
+        {"id = 3/", "127.0.0.1:7430"},
+        {"id = 3:", "127.0.0.1:7430"},
+        {"id = 1\n1 = a:1:2\nlisten = b:3", "b:3"},
+        {"id = 1234567891\n123456789 = a:1:2\n12345678 = b:3:4", "a:1"},
+        {"id = 1\na-name-that-has-more-than-thirty-two-bytes = 2", "127.0.0.1:7410"},
+    };
+    struct installed node;
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        bool is_found = installed_parse(kv_bytes_str(rows[i][0]), &node);
+
+        assert_string_equal(is_found ? node.address : rows[i][0],
+                            rows[i][1] != NULL ? rows[i][1] : rows[i][0]);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(both_find_the_same_node),
         cmocka_unit_test(any_address_is_reached_by_loopback),
         cmocka_unit_test(no_node_is_guessed),
+        cmocka_unit_test(what_kvd_would_not_take_is_read_by_its_looks),
     };
 
     if (argc > 1) {

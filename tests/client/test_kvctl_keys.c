@@ -138,6 +138,65 @@ static void refuses_what_is_no_distribution(void **state)
     }
 }
 
+static void parameters_have_their_bounds(void **state)
+{
+    static const char *const good[] = {"zipfian:10", "zipfian:0.01", "hot:100",
+                                       "hot:0.5"};
+    static const char *const bad[] = {"zipfian:10.1", "zipfian:0", "hot:100.1",
+                                      "hot:0",        "hot=5",     "hod"};
+    struct keys keys;
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(good); i++) {
+        assert_true(keys_init(&keys, good[i], KEYS_MAX, 1));
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(bad); i++) {
+        assert_false(keys_init(&keys, bad[i], 10, 1));
+    }
+}
+
+/* With few keys each share is known to a few in a thousand, the last one's too. */
+static void each_of_three_keys_has_its_share(void **state)
+{
+    static const struct {
+        const char *text;
+        double shares[3]; /* Falling. */
+    } rows[] = {
+        {"zipfian:1", {6 / 11.0, 3 / 11.0, 2 / 11.0}},
+        {"zipfian:3", {216 / 251.0, 27 / 251.0, 8 / 251.0}},
+        {"hot:40", {0.6, 0.2, 0.2}},
+    };
+    struct keys keys;
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        uint32_t counts[3] = {0};
+
+        assert_true(keys_init(&keys, rows[i].text, 3, 7));
+        for (int k = 0; k < 400000; k++) {
+            counts[keys_next(&keys)]++;
+        }
+        qsort(counts, 3, sizeof counts[0], descending);
+        for (int k = 0; k < 3; k++) {
+            assert_true(fabs(counts[k] / 400000.0 - rows[i].shares[k]) < 0.0025);
+        }
+    }
+}
+
+static void the_seed_says_which_keys_come(void **state)
+{
+    struct keys a, b, other;
+    uint64_t key;
+
+    (void)state;
+    assert_true(keys_init(&a, "uniform", KEYS_MAX, 5) &&
+                keys_init(&b, "uniform", KEYS_MAX, 5) &&
+                keys_init(&other, "uniform", KEYS_MAX, 6));
+    key = keys_next(&a);
+    assert_int_equal(keys_next(&b), key);
+    assert_int_not_equal(keys_next(&other), key);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -147,6 +206,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(zipfian_follows_its_law),
         cmocka_unit_test(ranks_are_scattered_over_all_keys),
         cmocka_unit_test(one_key_is_enough),
+        cmocka_unit_test(parameters_have_their_bounds),
+        cmocka_unit_test(each_of_three_keys_has_its_share),
+        cmocka_unit_test(the_seed_says_which_keys_come),
         cmocka_unit_test(refuses_what_is_no_distribution),
     };
 

@@ -1,0 +1,417 @@
+/* tests/client/test_kvctl_rotate.c - `kvctl cert rotate`: its steps, their files, and
+ * what the nodes must have before each. */
+#include "tests/client/kvctl_desk.h"
+
+#include "rpc/reply.h"
+
+static char door_dir[300];
+
+/* A cluster whose one node is the box's server, which keeps its first certificate. */
+static void cluster_make(struct box *box)
+{
+    static const char *const files[] = {"ca.crt", "tls.crt", "tls.key"};
+    static char text[OUT_MAX];
+
+    does(box, textf("cert create prod %s", fake_server_endpoint(box->server)));
+    for (size_t i = 0; i < KV_ARRAY_COUNT(files); i++) {
+        (void)slurp(textf("prod/node1/%s", files[i]), text);
+        file_write(textf("door/%s", files[i]), text);
+    }
+    (void)snprintf(door_dir, sizeof door_dir, "%s/door", box->folder);
+    fake_server_lock(box->server, (struct fake_lock){.dir = door_dir});
+}
+
+static void door_trusts_all(void)
+{
+    static char text[OUT_MAX];
+
+    (void)slurp("prod/ca.crt", text);
+    file_write("door/ca.crt", text);
+}
+
+/* A node tells of the first `count` authorities of prod/ca.crt, of which one signs it,
+ * and of so many connections by the old one. */
+static void node_tells(struct fake_server *node, uint32_t count, uint32_t signer,
+                       uint32_t by_old)
+{
+    const struct rpc_at at = {.node = 1};
+    struct rpc_door door = {.state = RPC_DOOR_LOCKED, .authorities_count = count};
+    char why[TLS_WHY_BYTES];
+    struct tls_signers signers;
+    struct kv_bytes tail;
+    uint32_t msgid;
+    struct buf b;
+
+    assert_int_equal(tls_signers_read("prod", NULL, &signers, why), 0);
+    for (uint32_t i = 0; i < count; i++) {
+        memcpy(door.authorities[i].hash, signers.all[i].hash, TLS_HASH_BYTES);
+        door.authorities[i].signs_node = i + 1 == signer;
+        door.authorities[i].connections = i == 0 ? by_old : 40;
+    }
+    buf_init(&b, OUT_MAX);
+    rpc_reply_door(&b, 0, &at, &door);
+    assert_int_equal(rpc_response_split(buf_bytes(&b), &msgid, &tail), 0);
+    fake_server_forget_script(node);
+    fake_server_script(node, (struct fake_step){.method = RPC_CLUSTER_DOOR,
+                                                .action = FAKE_TAIL,
+                                                .tail = tail,
+                                                .times = FAKE_FOREVER});
+    buf_close(&b);
+}
+
+static void three_steps_bring_a_new_authority(void **state)
+{
+    struct box *box = *state;
+
+    cluster_make(box);
+    desk_now_ms += 9000;
+    says(
+        box, "cert rotate prod",
+        "| step 1 of 3: prod/ca.crt has the old authority and a new one\n"
+        "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
+        "|   cp -p prod/node1/ca.crt DIR/    unless it runs with --tls prod/node1\n"
+        "| Give prod/ca.crt to each client, too: as its ?ca=FILE, or into its context.\n"
+        "| One whose URL has ?ca=HASH needs ?ca=FILE from now on.\n"
+        "| Then: kvctl cert rotate prod\n"
+        "+ config/kvctl/prod/ca.crt 644 authority 1 2\n"
+        "+ prod/ca-next.key 600 key 4\n"
+        "+ prod/ca.crt 644 authority 1 2\n"
+        "+ prod/node1/ca.crt 644 authority 1 2\n"
+        "+ prod/root/ca.crt 644 authority 1 2\n");
+    door_trusts_all();
+    says(
+        box, "cert rotate prod --yes",
+        "! kvctl: not step 2 yet: node 1 does not tell its authorities (the request is malformed). Then: kvctl cert rotate prod\n"
+        "= 4\n");
+    node_tells(box->server, 1, 1, 3);
+    says(
+        box, "cert rotate prod --yes",
+        "! kvctl: not step 2 yet: node 1 does not know the new authority; copy prod/ca.crt to it. Then: kvctl cert rotate prod\n"
+        "= 4\n");
+    node_tells(box->server, 2, 1, 3);
+    says(
+        box, "cert rotate prod",
+        "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut off. When all have it: kvctl cert rotate prod --yes\n"
+        "= 4\n");
+    types(box, "yess\n");
+    says(
+        box, "cert rotate prod",
+        "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut off. When all have it: kvctl cert rotate prod --yes\n"
+        "= 4\n");
+    types(box, "yet\n");
+    says(
+        box, "cert rotate prod",
+        "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut off. When all have it: kvctl cert rotate prod --yes\n"
+        "= 4\n");
+    types(box, " YES \n");
+    says(
+        box, "cert rotate prod",
+        "| step 2 of 3: prod/ca.key is new, and signs; keep a copy of it\n"
+        "| prod/node1/    for this machine, until 2035-03-17\n"
+        "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl cert root prod\n"
+        "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
+        "|   cp -p prod/node1/* DIR/    unless it runs with --tls prod/node1\n"
+        "| Give each user who has a certificate his new folder.\n"
+        "| Then: kvctl cert rotate prod\n"
+        "+ config/kvctl/prod/tls.crt 644 #3 by 2 kvd://prod/root, 9 s + 7 d\n"
+        "+ config/kvctl/prod/tls.key 600 key 5\n"
+        "+ prod/ca.key 600 key 4\n"
+        "+ prod/node1/tls.crt 644 #4 by 2 kvd://prod/node/1, 9 s + 1826 d\n"
+        "+ prod/node1/tls.key 600 key 6\n"
+        "+ prod/old 700 /\n"
+        "+ prod/old/ca.1 700 /\n"
+        "+ prod/old/ca.1/ca.key 600 key 3\n"
+        "+ prod/old/node1.1 700 /\n"
+        "+ prod/old/node1.1/tls.crt 644 #2 by 1 kvd://prod/node/1, 0 s + 1826 d\n"
+        "+ prod/old/node1.1/tls.key 600 key 2\n"
+        "+ prod/old/root.1 700 /\n"
+        "+ prod/old/root.1/tls.crt 644 #1 by 1 kvd://prod/root, 0 s + 7 d\n"
+        "+ prod/old/root.1/tls.key 600 key 1\n"
+        "+ prod/root/tls.crt 644 #3 by 2 kvd://prod/root, 9 s + 7 d\n"
+        "+ prod/root/tls.key 600 key 5\n"
+        "- prod/ca-next.key\n");
+    says(
+        box, "cert rotate prod",
+        "! kvctl: not step 3 yet: node 1 has its old certificate; copy prod/node1/* to it. Then: kvctl cert rotate prod\n"
+        "= 4\n");
+    node_tells(box->server, 1, 1, 3);
+    says(
+        box, "cert rotate prod",
+        "! kvctl: not step 3 yet: node 1 does not know the new authority; copy prod/ca.crt to it. Then: kvctl cert rotate prod\n"
+        "= 4\n");
+    node_tells(box->server, 2, 2, 1);
+    says(
+        box, "cert rotate prod",
+        "! kvctl: not step 3 yet: at node 1 the old authority vouches for 1 connections; start those programs with their new certificates. Then: kvctl cert rotate prod\n"
+        "= 4\n");
+    node_tells(box->server, 2, 2, 0);
+    says(box, "cert rotate prod",
+         "| step 3 of 3: prod/ca.crt has only the new authority\n"
+         "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
+         "|   cp -p prod/node1/ca.crt DIR/    unless it runs with --tls prod/node1\n"
+         "| Give it to each client, too. Then the rotation is done.\n"
+         "+ config/kvctl/prod/ca.crt 644 authority 2\n"
+         "+ prod/ca.crt 644 authority 2\n"
+         "+ prod/node1/ca.crt 644 authority 2\n"
+         "+ prod/root/ca.crt 644 authority 2\n");
+}
+
+static void a_second_step_that_broke_off_is_run_again(void **state)
+{
+    struct box *box = *state;
+
+    cluster_make(box);
+    does(box, "cert rotate prod");
+    door_trusts_all();
+    node_tells(box->server, 2, 1, 3);
+    assert_int_equal(rename("prod/ca-next.key", "prod/ca.key"), 0);
+    does(box, "cert root prod");
+    says(box, "cert rotate prod --yes",
+         "| step 2 of 3: prod/ca.key is new, and signs; keep a copy of it\n"
+         "| prod/node1/    for this machine, until 2035-03-17\n"
+         "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
+         "|   cp -p prod/node1/* DIR/    unless it runs with --tls prod/node1\n"
+         "| Give each user who has a certificate his new folder.\n"
+         "| Then: kvctl cert rotate prod\n"
+         "+ prod/node1/tls.crt 644 #4 by 2 kvd://prod/node/1, 0 s + 1826 d\n"
+         "+ prod/node1/tls.key 600 key 5\n"
+         "+ prod/old/node1.1 700 /\n"
+         "+ prod/old/node1.1/tls.crt 644 #2 by 1 kvd://prod/node/1, 0 s + 1826 d\n"
+         "+ prod/old/node1.1/tls.key 600 key 2\n");
+    tree_remove("prod/node1");
+    says(
+        box, "cert rotate prod",
+        "! kvctl: not step 3 yet: node 1 has its old certificate: kvctl cert node prod 1 127.0.0.1. Then: kvctl cert rotate prod\n"
+        "= 4\n");
+}
+
+static void the_node_that_lacks_files_is_named_first(void **state)
+{
+    struct box *box = *state;
+    struct fake_server *nodes[] = {box->server, fake_server_start(2, 0)};
+    struct map *map = fake_server_map(nodes, 2, 1, 6);
+    char why[TLS_WHY_BYTES], dir[320];
+    const struct tls_order o = {
+        .name = {.kind = TLS_NODE, .node = 2, .from_ms = DESK_BEGIN_MS}};
+
+    cluster_make(box);
+    (void)snprintf(dir, sizeof dir, "%s/door2", box->folder);
+    assert_int_equal(tls_make_folder("prod", &o, dir, why), 0);
+    fake_server_lock(nodes[1], (struct fake_lock){.dir = dir});
+    does(box, "cert rotate prod");
+    door_trusts_all();
+    assert_int_equal(unlink("door2/ca.crt") + link("door/ca.crt", "door2/ca.crt"), 0);
+    for (size_t i = 0; i < 2; i++) {
+        fake_server_set_map(nodes[i], map, (const uint32_t[]){1});
+        node_tells(nodes[i], 1, 1, 3);
+    }
+    says(
+        box, "cert rotate prod --yes",
+        "! kvctl: not step 2 yet: node 1 does not know the new authority; copy prod/ca.crt to it. Then: kvctl cert rotate prod\n"
+        "= 4\n");
+    node_tells(nodes[0], 2, 1, 3);
+    says(
+        box, "cert rotate prod --yes",
+        "! kvctl: not step 2 yet: node 2 does not know the new authority; copy prod/ca.crt to it. Then: kvctl cert rotate prod\n"
+        "= 4\n");
+    node_tells(nodes[1], 2, 1, 3);
+    does(box, "cert rotate prod --yes");
+    node_tells(nodes[0], 2, 2, 3);
+    says(
+        box, "cert rotate prod",
+        "! kvctl: not step 3 yet: node 2 has its old certificate: kvctl cert node prod 2 127.0.0.1. Then: kvctl cert rotate prod\n"
+        "= 4\n");
+    node_tells(nodes[1], 2, 2, 7);
+    says(
+        box, "cert rotate prod",
+        "! kvctl: not step 3 yet: at node 1 the old authority vouches for 3 connections; start those programs with their new certificates. Then: kvctl cert rotate prod\n"
+        "= 4\n");
+    fake_server_stop(nodes[1]);
+    kv_mem_free(map);
+}
+
+static void the_nodes_are_asked_as_root_unless_a_context_is_named(void **state)
+{
+    struct box *box = *state;
+
+    cluster_make(box);
+    does(box, "cert rotate prod");
+    node_tells(box->server, 2, 1, 3);
+    tree_remove("prod/root/url");
+    says(box, "cert rotate prod",
+         "! kvctl: there is no context prod/root (prod/root/url); see: kvctl context\n"
+         "= 2\n");
+    says(
+        box, "cert rotate prod --context prod",
+        "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut off. When all have it: kvctl cert rotate prod --yes\n"
+        "= 4\n");
+    says(
+        box,
+        textf("cert rotate prod --endpoints kvds://%s",
+              fake_server_endpoint(box->server)),
+        "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut off. When all have it: kvctl cert rotate prod --yes\n"
+        "= 4\n");
+}
+
+static void a_terminal_is_asked_about_the_clients(void **state)
+{
+    struct box *box = *state;
+    char name[64];
+    int master = terminal_open(name, sizeof name);
+    int slave = open(name, O_RDWR | O_NOCTTY | O_CLOEXEC);
+
+    cluster_make(box);
+    does(box, "cert rotate prod");
+    node_tells(box->server, 2, 1, 3);
+    assert_int_equal(write(master, "no\n", 3), 3);
+    box->runs_here = false;
+    box->stdin_path = name;
+    says(
+        box, "cert rotate prod",
+        "! All nodes know the new authority. Have all clients been started with the new ca.crt? Type yes: kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut off. When all have it: kvctl cert rotate prod --yes\n"
+        "= 4\n");
+    (void)close(slave);
+    (void)close(master);
+}
+
+static void a_lost_key_is_replaced_at_the_first_step(void **state)
+{
+    struct box *box = *state;
+
+    cluster_make(box);
+    says(
+        box, "cert rotate prod --new",
+        "! kvctl: --new is for a ca.key that is gone, and prod/ca.key is there. Go on with: kvctl cert rotate prod\n"
+        "= 2\n");
+    tree_remove("prod/ca.key");
+    says(
+        box, "cert rotate prod",
+        "! kvctl: there is no prod/ca.key. Put your copy there; if it is gone for good: kvctl cert rotate prod --new\n"
+        "= 7\n");
+    says(
+        box, "cert rotate prod --new",
+        "| step 1 of 3: prod/ca.crt has the old authority and a new one\n"
+        "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl cert root prod\n"
+        "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
+        "|   cp -p prod/node1/ca.crt DIR/    unless it runs with --tls prod/node1\n"
+        "| Give prod/ca.crt to each client, too: as its ?ca=FILE, or into its context.\n"
+        "| One whose URL has ?ca=HASH needs ?ca=FILE from now on.\n"
+        "| Root comes in again once the nodes have it. Then: kvctl cert rotate prod\n"
+        "+ config/kvctl/prod/ca.crt 644 authority 1 2\n"
+        "+ config/kvctl/prod/tls.crt 644 #3 by 2 kvd://prod/root, 0 s + 7 d\n"
+        "+ config/kvctl/prod/tls.key 600 key 4\n"
+        "+ prod/ca.crt 644 authority 1 2\n"
+        "+ prod/ca.key 600 key 5\n"
+        "+ prod/node1/ca.crt 644 authority 1 2\n"
+        "+ prod/old 700 /\n"
+        "+ prod/old/root.1 700 /\n"
+        "+ prod/old/root.1/tls.crt 644 #1 by 1 kvd://prod/root, 0 s + 7 d\n"
+        "+ prod/old/root.1/tls.key 600 key 1\n"
+        "+ prod/root/ca.crt 644 authority 1 2\n"
+        "+ prod/root/tls.crt 644 #3 by 2 kvd://prod/root, 0 s + 7 d\n"
+        "+ prod/root/tls.key 600 key 4\n");
+    tree_remove("prod/ca.key");
+    tree_remove("prod/root");
+    desk_shows_files = false;
+    says(
+        box, "cert rotate prod --new",
+        "| step 1 of 3: prod/ca.crt has the old authority and a new one\n"
+        "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
+        "|   cp -p prod/node1/ca.crt DIR/    unless it runs with --tls prod/node1\n"
+        "| Give prod/ca.crt to each client, too: as its ?ca=FILE, or into its context.\n"
+        "| One whose URL has ?ca=HASH needs ?ca=FILE from now on.\n"
+        "| Root comes in again once the nodes have it. Then: kvctl cert rotate prod\n");
+}
+
+static void the_next_key_is_enough_to_go_on(void **state)
+{
+    struct box *box = *state;
+
+    cluster_make(box);
+    does(box, "cert rotate prod");
+    node_tells(box->server, 2, 1, 3);
+    tree_remove("prod/ca.key");
+    desk_shows_files = false;
+    says(
+        box, "cert rotate prod --yes",
+        "| step 2 of 3: prod/ca.key is new, and signs; keep a copy of it\n"
+        "| prod/node1/    for this machine, until 2035-03-17\n"
+        "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl cert root prod\n"
+        "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
+        "|   cp -p prod/node1/* DIR/    unless it runs with --tls prod/node1\n"
+        "| Give each user who has a certificate his new folder.\n"
+        "| Then: kvctl cert rotate prod\n");
+    assert_int_equal(access("prod/ca.key", F_OK), 0);
+    file_write("prod/ca.key", "no key");
+    says(
+        box, "cert rotate prod",
+        "! kvctl: prod/ca.key is no key in PEM form, is cut off, or has a pass phrase\n"
+        "= 7\n");
+    says(
+        box, "cert rotate nothing",
+        "! kvctl: there is no nothing/ca.crt. Name the folder that kvctl cert create has made, or make one: kvctl cert create nothing HOST...\n"
+        "= 2\n");
+}
+
+static void now_replaces_all_at_once_also_amid_a_rotation(void **state)
+{
+    struct box *box = *state;
+
+    cluster_make(box);
+    does(box, "cert rotate prod");
+    says(
+        box, "cert rotate prod --now",
+        "| prod/ca.key is new, and the only authority; keep a copy of it\n"
+        "| prod/node1/    for this machine, until 2035-03-17\n"
+        "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl cert root prod\n"
+        "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
+        "|   cp -p prod/node1/* DIR/    unless it runs with --tls prod/node1\n"
+        "| A node with the new files talks to none with the old. Each client needs prod/ca.crt. Then look at: kvctl user list\n"
+        "+ config/kvctl/prod/ca.crt 644 authority 3\n"
+        "+ config/kvctl/prod/tls.crt 644 #3 by 3 kvd://prod/root, 0 s + 7 d\n"
+        "+ config/kvctl/prod/tls.key 600 key 5\n"
+        "+ prod/ca.crt 644 authority 3\n"
+        "+ prod/ca.key 600 key 6\n"
+        "+ prod/node1/ca.crt 644 authority 3\n"
+        "+ prod/node1/tls.crt 644 #4 by 3 kvd://prod/node/1, 0 s + 1826 d\n"
+        "+ prod/node1/tls.key 600 key 7\n"
+        "+ prod/old 700 /\n"
+        "+ prod/old/ca.1 700 /\n"
+        "+ prod/old/ca.1/ca.key 600 key 3\n"
+        "+ prod/old/ca.2 700 /\n"
+        "+ prod/old/ca.2/ca.key 600 key 4\n"
+        "+ prod/old/node1.1 700 /\n"
+        "+ prod/old/node1.1/tls.crt 644 #2 by 1 kvd://prod/node/1, 0 s + 1826 d\n"
+        "+ prod/old/node1.1/tls.key 600 key 2\n"
+        "+ prod/old/root.1 700 /\n"
+        "+ prod/old/root.1/tls.crt 644 #1 by 1 kvd://prod/root, 0 s + 7 d\n"
+        "+ prod/old/root.1/tls.key 600 key 1\n"
+        "+ prod/root/ca.crt 644 authority 3\n"
+        "+ prod/root/tls.crt 644 #3 by 3 kvd://prod/root, 0 s + 7 d\n"
+        "+ prod/root/tls.key 600 key 5\n"
+        "- prod/ca-next.key\n");
+    tree_remove("prod/old");
+    file_write("prod/old", "");
+    says(box, "cert rotate prod --now",
+         "! kvctl: cannot make the folder prod/old/ca.1: Not a directory\n"
+         "+ prod/ca-next.key 600 key 8\n"
+         "+ prod/ca.crt 644 authority 3 4\n"
+         "= 7\n");
+    says(box, "cert rotate prod --now",
+         "! kvctl: cannot make the folder prod/old/ca.1: Not a directory\n"
+         "= 7\n");
+    assert_int_equal(fake_server_connections(box->server), 0);
+}
+
+static const struct CMUnitTest tests[] = {
+    AT_DESK(three_steps_bring_a_new_authority),
+    AT_DESK(a_second_step_that_broke_off_is_run_again),
+    AT_DESK(the_node_that_lacks_files_is_named_first),
+    AT_DESK(the_nodes_are_asked_as_root_unless_a_context_is_named),
+    AT_DESK(a_terminal_is_asked_about_the_clients),
+    AT_DESK(a_lost_key_is_replaced_at_the_first_step),
+    AT_DESK(the_next_key_is_enough_to_go_on),
+    AT_DESK(now_replaces_all_at_once_also_amid_a_rotation),
+};
+
+BOX_MAIN("client/kvctl_rotate", tests)

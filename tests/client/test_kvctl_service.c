@@ -1,0 +1,600 @@
+/* tests/client/test_kvctl_service.c - `kvctl service`: what join asks and when, and
+ * what list and follow say. */
+#include "tests/client/kvctl_stage.h"
+
+#include "rpc/reply.h"
+
+/* ---- join ---- */
+
+/* What happens around a run of join. */
+struct story {
+    /* A letter for each request: n, the condition is false; d, denied; b, a bad request;
+     * f, it has failed; u, its outcome is unknown. Others, and those behind the last, succeed. */
+    const char *answers;
+    uint64_t signal_ms; /* When `signal` comes. */
+    int signal;
+    bool awaits_children; /* They take no time. */
+    const char *awaits;   /* A file that is there before the signal comes. */
+};
+
+static struct story story;
+static pthread_mutex_t heard_lock = PTHREAD_MUTEX_INITIALIZER;
+static struct text heard;
+static uint32_t heard_count;
+
+static void key_answer(struct buf *b, const struct rpc_request *q)
+{
+    struct rpc_at at = {.group = 1, .node = 1, .term = 3, .rev = 1};
+    bool has_if_rev = (q->options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0;
+    struct rpc_error error = {0};
+    uint64_t rev;
+    char letter;
+
+    (void)pthread_mutex_lock(&heard_lock);
+    letter = story.answers[KV_MIN((size_t)heard_count, strlen(story.answers))];
+    rev = 11 + heard_count++;
+    text_add(&heard, "> %llu: %s %.*s", (unsigned long long)stage_ms,
+             rpc_method_name(q->method), (int)KV_MIN(q->key.len, 20u),
+             (const char *)q->key.data);
+    if (q->method == RPC_KV_PUT) {
+        text_add(&heard, " %.*s", (int)q->value.len, (const char *)q->value.data);
+    }
+    text_add(&heard, " ttl=%u within=%u",
+             q->method == RPC_KV_TOUCH ? q->count : q->options.ttl_ms,
+             q->options.deadline_ms);
+    if (has_if_rev) {
+        text_add(&heard, " if_rev=%llu", (unsigned long long)q->options.if_rev);
+    }
+    text_add(&heard, "\n");
+    (void)pthread_mutex_unlock(&heard_lock);
+    at.has_swapped = has_if_rev && q->method != RPC_KV_TOUCH;
+    at.swapped = letter != 'n';
+    stage_pass(letter == 'u' ? 1000 : 0); /* Else libkv would ask again. */
+    if (letter != '\0' && strchr("dbfu", letter) != NULL) {
+        rpc_error_set(&error,
+                      letter == 'd'   ? KV_EDENIED
+                      : letter == 'b' ? KV_EBADREQUEST
+                      : letter == 'f' ? KV_ENOSPACE
+                                      : KV_EUNKNOWN,
+                      "no");
+        rpc_reply_error(b, q->msgid, &error);
+    } else if (q->method == RPC_KV_TOUCH) {
+        rpc_reply_cas(b, q->msgid, &at,
+                      &(struct rpc_cas_result){.swapped = letter != 'n', .rev = rev});
+    } else if (q->method == RPC_KV_DEL) {
+        rpc_reply_del(b, q->msgid, &at, true, rev);
+    } else {
+        rpc_reply_put(b, q->msgid, &at, rev);
+    }
+}
+
+static bool join_wait(uint64_t ms)
+{
+    if (story.awaits_children && child_await()) {
+        return false;
+    }
+    if (story.signal == 0) {
+        return true;
+    }
+    if (stage_ms + ms < story.signal_ms) {
+        stage_pass(ms);
+        return false;
+    }
+    while (story.awaits != NULL && access(story.awaits, F_OK) != 0) {
+        (void)usleep(500);
+    }
+    stage_pass(story.signal_ms - stage_ms);
+    stage_signal(story.signal);
+    story.signal = 0;
+    return false;
+}
+
+/* The requests with their times, then the rest. */
+static const char *joined(struct box *box, struct story with, const char *words)
+{
+    static const enum rpc_method methods[] = {RPC_KV_PUT, RPC_KV_TOUCH, RPC_KV_DEL};
+    const struct text *all;
+
+    (void)pthread_mutex_lock(&heard_lock);
+    story = with;
+    story.answers = with.answers != NULL ? with.answers : "";
+    heard_count = 0;
+    text_clear(&heard);
+    (void)pthread_mutex_unlock(&heard_lock);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(methods); i++) {
+        fake_server_script(box->server, (struct fake_step){.method = methods[i],
+                                                           .action = FAKE_SAYS,
+                                                           .says = key_answer,
+                                                           .times = FAKE_FOREVER});
+    }
+    stage_ms = 0;
+    desk_now_ms = DESK_BEGIN_MS;
+    stage.on_wait = join_wait;
+    all = told(box,
+               textf("--endpoints %s service join %s",
+                     fake_server_endpoint(box->server), words),
+               staged);
+    fake_server_forget_script(box->server);
+    (void)pthread_mutex_lock(&heard_lock);
+    text_add(&heard, "%s", all->bytes);
+    (void)pthread_mutex_unlock(&heard_lock);
+    return heard.bytes;
+}
+
+#define STORY(...) ((struct story){__VA_ARGS__})
+
+static void a_key_is_touched_three_times_in_its_time_and_deleted_at_the_end(
+    void **state)
+{
+    struct box *box = *state;
+
+    assert_string_equal(
+        joined(box, STORY("", 12000, SIGINT, false, NULL), "web a:80 --timeout 9s"),
+        "> 0: kv.put {svc/web}/a:80 1900000000000 ttl=15000 within=4900\n"
+        "> 5000: kv.touch {svc/web}/a:80 ttl=15000 within=4900 if_rev=11\n"
+        "> 10000: kv.touch {svc/web}/a:80 ttl=15000 within=4900 if_rev=12\n"
+        "> 12000: kv.del {svc/web}/a:80 ttl=0 within=4900 if_rev=13\n"
+        "= signal 2\n");
+    assert_string_equal(
+        joined(box, STORY("", 150, SIGHUP, false, NULL), "web a --ttl 300ms"),
+        "> 0: kv.put {svc/web}/a 1900000000000 ttl=300 within=95\n"
+        "> 100: kv.touch {svc/web}/a ttl=300 within=95 if_rev=11\n"
+        "> 150: kv.del {svc/web}/a ttl=0 within=95 if_rev=12\n"
+        "= signal 1\n");
+    assert_string_equal(
+        joined(box, STORY("", 1, SIGTERM, false, NULL), "web a --ttl 1m --timeout 7s"),
+        "> 0: kv.put {svc/web}/a 1900000000000 ttl=60000 within=6900\n"
+        "> 1: kv.del {svc/web}/a ttl=0 within=6900 if_rev=11\n"
+        "= signal 15\n");
+    (void)joined(box, STORY(".f", 1, SIGTERM, false, NULL), "web a");
+    assert_int_equal(heard_count, 2); /* One try to delete it. */
+    assert_string_equal(joined(box, STORY(".d", 1, SIGTERM, false, NULL), "web a"),
+                        "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
+                        "> 1: kv.del {svc/web}/a ttl=0 within=4900 if_rev=11\n"
+                        "= signal 15\n");
+}
+
+static void a_key_that_has_gone_is_put_again_unless_another_has_it(void **state)
+{
+    struct box *box = *state;
+
+    assert_string_equal(
+        joined(box, STORY(".nn..n", 4500, SIGINT, false, NULL), "web a --ttl 3s"),
+        "> 0: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950\n"
+        "> 1000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=11\n"
+        "> 1000: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950 if_rev=0\n"
+        "> 2000: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950 if_rev=0\n"
+        "> 3000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=14\n"
+        "> 4000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=15\n"
+        "> 4000: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950 if_rev=0\n"
+        "> 4500: kv.del {svc/web}/a ttl=0 within=950 if_rev=17\n"
+        "= signal 2\n");
+    assert_string_equal(
+        joined(box, STORY(".nn", 1500, SIGINT, false, NULL), "web a --ttl 3s"),
+        "> 0: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950\n"
+        "> 1000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=11\n"
+        "> 1000: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950 if_rev=0\n"
+        "= signal 2\n");
+}
+
+static void failures_are_told_once_and_tried_again_soon(void **state)
+{
+    struct box *box = *state;
+
+    assert_string_equal(
+        joined(box, STORY("ff.ff", 1900, SIGINT, false, NULL), "web a --ttl 3s"),
+        "> 0: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950\n"
+        "> 100: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950\n"
+        "> 200: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950\n"
+        "> 1200: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=13\n"
+        "> 1300: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=13\n"
+        "> 1400: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=13\n"
+        "> 1900: kv.del {svc/web}/a ttl=0 within=950 if_rev=16\n"
+        "! kvctl: {svc/web}/a may be missing; trying again: kv.put \"{svc/web}/a\": NO_SPACE: no (127.0.0.1:PORT1)\n"
+        "! kvctl: {svc/web}/a may be missing; trying again: kv.touch \"{svc/web}/a\": NO_SPACE: no (127.0.0.1:PORT1)\n"
+        "= signal 2\n");
+    assert_string_equal(
+        joined(box, STORY(".nfu", 2900, SIGINT, false, NULL), "web a --ttl 3s"),
+        "> 0: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950\n"
+        "> 1000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=11\n"
+        "> 1000: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950 if_rev=0\n"
+        "> 1100: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950 if_rev=0\n"
+        "> 2200: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950\n"
+        "> 2900: kv.del {svc/web}/a ttl=0 within=950 if_rev=15\n"
+        "! kvctl: {svc/web}/a may be missing; trying again: kv.put \"{svc/web}/a\": NO_SPACE: no (127.0.0.1:PORT1)\n"
+        "= signal 2\n");
+}
+
+static void a_refusal_ends_it_and_its_command(void **state)
+{
+    struct box *box = *state;
+
+    assert_string_equal(joined(box, STORY("d", 0, 0, false, NULL), "web a"),
+                        "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
+                        "! kvctl: DENIED no\n"
+                        "= 6\n");
+    assert_string_equal(joined(box, STORY(".b", 9000, SIGINT, false, NULL), "web a"),
+                        "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
+                        "> 5000: kv.touch {svc/web}/a ttl=15000 within=4900 if_rev=11\n"
+                        "> 5000: kv.del {svc/web}/a ttl=0 within=4900 if_rev=11\n"
+                        "! refused: no\n"
+                        "= 4\n");
+    assert_string_equal(
+        joined(box, STORY("d", 0, 0, false, NULL), "web a -- sleep 300"),
+        "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
+        "! kvctl: DENIED no\n"
+        "= 6\n");
+}
+
+static void it_ends_as_its_command_does(void **state)
+{
+    struct box *box = *state;
+
+    assert_string_equal(joined(box, STORY("", 0, 0, true, NULL),
+                               "web a -- sh -c 'echo $KVCTL_ENDPOINTS; exit 9'"),
+                        "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
+                        "> 0: kv.del {svc/web}/a ttl=0 within=4900 if_rev=11\n"
+                        "| 127.0.0.1:PORT1\n"
+                        "= 9\n");
+    assert_string_equal(
+        joined(box, STORY("", 0, 0, true, NULL), "web a -- sh -c 'kill -USR1 $$'"),
+        "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
+        "> 0: kv.del {svc/web}/a ttl=0 within=4900 if_rev=11\n"
+        "= 138\n");
+    assert_string_equal(
+        joined(box, STORY("", 10, SIGHUP, false, NULL), "web a -- sleep 300"),
+        "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
+        "> 10: kv.del {svc/web}/a ttl=0 within=4900 if_rev=11\n"
+        "= signal 1\n");
+    assert_string_equal(
+        joined(box, STORY("", 10, SIGINT, false, "ready"),
+               "web a -- sh -c 'trap \"exit 3\" INT; : > ready; while :; do :; done'"),
+        "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
+        "> 10: kv.del {svc/web}/a ttl=0 within=4900 if_rev=11\n"
+        "= 3\n");
+}
+
+static void it_is_listed_until_three_checks_in_a_row_have_failed(void **state)
+{
+    struct box *box = *state;
+
+    /* The check succeeds in these of its runs, and what it writes is not shown. */
+    file_write(
+        "check",
+        "echo >> runs; echo noise; ! read line && case $(wc -l < runs) in 5|8|13) ;; *) false ;; esac");
+    types(box, "not for the check\n");
+    assert_string_equal(
+        joined(box, STORY("", 12500, SIGINT, true, NULL),
+               "web a --ttl 3s --check '. ./check'"),
+        "> 4000: kv.put {svc/web}/a 1900000004000 ttl=3000 within=950\n"
+        "> 5000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=11\n"
+        "> 6000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=12\n"
+        "> 7000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=13\n"
+        "> 8000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=14\n"
+        "> 9000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=15\n"
+        "> 10000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=16\n"
+        "> 10000: kv.del {svc/web}/a ttl=0 within=950 if_rev=17\n"
+        "> 12000: kv.put {svc/web}/a 1900000012000 ttl=3000 within=950 if_rev=0\n"
+        "> 12500: kv.del {svc/web}/a ttl=0 within=950 if_rev=19\n"
+        "! kvctl: {svc/web}/a is not listed yet: its check has failed three times\n"
+        "! kvctl: {svc/web}/a joins: its check succeeds\n"
+        "! kvctl: {svc/web}/a leaves: its check has failed three times\n"
+        "! kvctl: {svc/web}/a joins: its check succeeds\n"
+        "= signal 2\n");
+    file_write("check", "echo >> runs2; [ $(wc -l < runs2) = 1 ]");
+    assert_string_equal(
+        joined(box, STORY("", 6500, SIGINT, true, NULL),
+               "web a --ttl 3s --check '. ./check'"),
+        "> 0: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950\n"
+        "> 1000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=11\n"
+        "> 2000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=12\n"
+        "> 3000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=13\n"
+        "> 3000: kv.del {svc/web}/a ttl=0 within=950 if_rev=14\n"
+        "! kvctl: {svc/web}/a joins: its check succeeds\n"
+        "! kvctl: {svc/web}/a leaves: its check has failed three times\n"
+        "= signal 2\n");
+}
+
+static void a_check_that_takes_too_long_has_failed_and_is_ended(void **state)
+{
+    struct box *box = *state;
+
+    assert_string_equal(joined(box, STORY("", 2999, SIGINT, false, NULL),
+                               "web a --ttl 3s --check 'exec sleep 300'"),
+                        "= signal 2\n");
+    assert_string_equal(
+        joined(box, STORY("", 3001, SIGINT, false, NULL),
+               "web a --ttl 3s --check 'exec sleep 300'"),
+        "! kvctl: {svc/web}/a is not listed yet: its check has failed three times\n"
+        "= signal 2\n");
+    assert_false(child_await());
+}
+
+static void words_that_cannot_be_are_refused(void **state)
+{
+    struct box *box = *state;
+
+    box->without_endpoints = false;
+    says(
+        box, "service join web",
+        "! kvctl: an argument is missing; usage: kvctl service join NAME ADDRESS [-- COMMAND...]\n"
+        "= 2\n");
+    says(
+        box, "service join web a b",
+        "! kvctl: service join takes NAME ADDRESS, then perhaps -- COMMAND; see: kvctl help service\n"
+        "= 2\n");
+    says(
+        box, "service join web a --",
+        "! kvctl: service join takes NAME ADDRESS, then perhaps -- COMMAND; see: kvctl help service\n"
+        "= 2\n");
+    says(
+        box, "service join web -- a",
+        "! kvctl: service join takes NAME ADDRESS, then perhaps -- COMMAND; see: kvctl help service\n"
+        "= 2\n");
+    says(box, "service join '' a",
+         "! kvctl: \"\" is no name of a service: 1 to 128 bytes, without { and }\n"
+         "= 2\n");
+    says(box, "service join a{b a",
+         "! kvctl: \"a{b\" is no name of a service: 1 to 128 bytes, without { and }\n"
+         "= 2\n");
+    says(box, "service list a}b",
+         "! kvctl: \"a}b\" is no name of a service: 1 to 128 bytes, without { and }\n"
+         "= 2\n");
+    says(
+        box, "service join web ''",
+        "! kvctl: \"\" is no address: 1 to 300 printable ASCII characters without a blank, like 10.0.0.7:80\n"
+        "= 2\n");
+    says(
+        box, "service join web 'a b'",
+        "! kvctl: \"a b\" is no address: 1 to 300 printable ASCII characters without a blank, like 10.0.0.7:80\n"
+        "= 2\n");
+    says(box, "service join web a --ttl 299ms",
+         "! kvctl: --ttl is a time from 300ms to 30d; write it like: --ttl 15s\n"
+         "= 2\n");
+    says(box, "service join web a --count 1",
+         "! kvctl: service join has no option --count; see: kvctl help service\n"
+         "= 2\n");
+    says(box, "service list",
+         "! kvctl: an argument is missing; usage: kvctl service list NAME\n"
+         "= 2\n");
+    says(box, "service list web more",
+         "! kvctl: too many arguments; usage: kvctl service list NAME\n"
+         "= 2\n");
+    says(box, "service list web --ttl 1s",
+         "! kvctl: service list has no option --ttl; see: kvctl help service\n"
+         "= 2\n");
+    says(
+        box, "service follow web more",
+        "! kvctl: service follow takes NAME, then perhaps -- COMMAND; see: kvctl help service\n"
+        "= 2\n");
+    says(
+        box, "service follow web --",
+        "! kvctl: service follow takes NAME, then perhaps -- COMMAND; see: kvctl help service\n"
+        "= 2\n");
+    says(box, "service follow web --count 0",
+         "! kvctl: --count takes a number of lists\n"
+         "= 2\n");
+    says(box, "service follow web --count x",
+         "! kvctl: --count takes a number of lists\n"
+         "= 2\n");
+    assert_int_equal(run(box, textf("service list %s", repeated('n', 129))), CTL_USAGE);
+    assert_int_equal(run(box, textf("service join web %s", repeated('a', 301))),
+                     CTL_USAGE);
+    assert_int_equal(fake_server_connections(box->server), 0);
+    assert_int_equal(run(box, textf("service list %s", repeated('n', 128))), CTL_NO);
+    assert_string_equal(
+        joined(box, STORY("d", 0, 0, false, NULL), textf("w %s", repeated('a', 300))),
+        "> 0: kv.put {svc/w}/aaaaaaaaaaaa 1900000000000 ttl=15000 within=4900\n"
+        "! kvctl: DENIED no\n"
+        "= 6\n");
+}
+
+/* ---- list and follow ---- */
+
+static void fails(struct fake_server *server, enum rpc_method method, int code,
+                  uint32_t times)
+{
+    fake_server_script(server, (struct fake_step){.method = method,
+                                                  .action = FAKE_ERROR,
+                                                  .code = code,
+                                                  .text = "no",
+                                                  .times = times});
+}
+
+static void a_list_has_the_addresses_and_since_when(void **state)
+{
+    struct box *box = *state;
+    struct rpc_options o;
+
+    box->without_endpoints = false;
+    says(box, "service list web", "= 1\n");
+    says(box, "service list web -o json",
+         "| {\"instances\":[]}\n"
+         "= 1\n");
+    fake_server_put(box->server, "{svc/web}/", "1");
+    fake_server_put(box->server, "{svc/web}/a", "1899999995000");
+    fake_server_put(box->server, "{svc/web}/b b", "1");
+    fake_server_put(box->server, "{svc/web}/c:3", "soon");
+    fake_server_put(box->server, "{svc/web}/d:4", "1900000009000");
+    fake_server_put(box->server, "{svc/web}/e:5", "00000000001899992800000");
+    fake_server_put(box->server, "{svc/web}/f:6", "000000000001899992800000");
+    fake_server_put(box->server, "{svc/web}0", "1");
+    fake_server_put(box->server, "{svc/web2}/g:7", "1");
+    says(box, "service list web --timeout 7s",
+         "| a  since 5 s\n"
+         "| c:3\n"
+         "| d:4  since 0.0 s\n"
+         "| e:5  since 2 h\n"
+         "| f:6\n");
+    assert_true(fake_server_options(box->server, RPC_KV_RANGE, &o));
+    assert_int_equal(o.deadline_ms, 6900); /* The rest is for the way back. */
+    fake_server_limit(box->server, 2);
+    says(
+        box, "service list web -o json",
+        "| {\"instances\":[{\"address\":\"a\",\"since\":1899999995000},{\"address\":\"c:3\",\"since\":0},{\"address\":\"d:4\",\"since\":1900000009000},{\"address\":\"e:5\",\"since\":1899992800000},{\"address\":\"f:6\",\"since\":0}]}\n");
+    fake_server_script(box->server, (struct fake_step){.method = RPC_KV_RANGE});
+    fails(box->server, RPC_KV_RANGE, KV_EDENIED, 1);
+    says(box, "service list web",
+         "! kvctl: DENIED no\n"
+         "= 6\n");
+    fails(box->server, RPC_CLUSTER_STATUS, KV_EDENIED, 3);
+    says(box, "service list web",
+         "! kvctl: DENIED no\n"
+         "= 6\n");
+    says(box, "service follow web",
+         "! kvctl: DENIED no\n"
+         "= 6\n");
+    says(box, "service join web a",
+         "! kvctl: DENIED no\n"
+         "= 6\n");
+}
+
+/* What happens behind each list that was asked for: "a" is put, "!" is a signal, "?" the
+ * end of the watch, "-a" is put and two lists fail, "" nothing. */
+static struct {
+    struct fake_server *server;
+    const char *const *events;
+    uint32_t lists;
+    uint64_t listed_ms;
+    struct text times;
+} plot;
+
+static bool follow_wait(uint64_t ms)
+{
+    uint32_t lists = fake_server_requests(plot.server, RPC_KV_RANGE);
+
+    (void)ms;
+    if (child_await()) {
+        return false;
+    }
+    if (lists > plot.lists && *plot.events != NULL) {
+        const char *event = *plot.events++;
+
+        plot.lists = lists;
+        plot.listed_ms = stage_ms;
+        text_add(&plot.times, " %llu", (unsigned long long)stage_ms);
+        if (event[0] == '!') {
+            stage_signal(SIGTERM);
+        } else if (event[0] == '?') {
+            fake_server_end_watches(plot.server, event + 1);
+        } else if (event[0] == '-') {
+            fails(plot.server, RPC_KV_RANGE, KV_EBADREQUEST, 2);
+        }
+        if (event[0] != '\0' && event[0] != '!' && event[0] != '?') {
+            fake_server_put(plot.server,
+                            textf("{svc/web}/%s", event + (event[0] == '-')), "77");
+        }
+    }
+    if (plot.listed_ms == UINT64_MAX || stage_ms >= plot.listed_ms + 200) {
+        return true;
+    }
+    stage_pass(50);
+    (void)usleep(1000);
+    return false;
+}
+
+static const char *followed(struct box *box, const char *const *events,
+                            const char *words)
+{
+    struct text *all;
+
+    plot.server = box->server;
+    plot.events = events;
+    plot.lists = fake_server_requests(box->server, RPC_KV_RANGE);
+    plot.listed_ms = UINT64_MAX;
+    text_clear(&plot.times);
+    stage_ms = 0;
+    stage.on_wait = follow_wait;
+    all = told(box,
+               textf("--endpoints %s service follow web %s",
+                     fake_server_endpoint(box->server), words),
+               staged);
+    text_add(all, "asked at%s\n", plot.times.bytes);
+    return all->bytes;
+}
+
+#define EVENTS(...) ((const char *const[]){__VA_ARGS__, NULL})
+
+static void follow_tells_each_list_that_is_another_one(void **state)
+{
+    struct box *box = *state;
+
+    assert_string_equal(followed(box, EVENTS("no name", "b", "b", "a"), "--count 3"),
+                        "|\n"
+                        "| b\n"
+                        "|\n"
+                        "| a\n"
+                        "| b\n"
+                        "|\n"
+                        "asked at 0 200 400 600\n");
+    assert_string_equal(
+        followed(box, EVENTS("c", "!"), "-o json"),
+        "| {\"instances\":[{\"address\":\"a\",\"since\":77},{\"address\":\"b\",\"since\":77}]}\n"
+        "| {\"instances\":[{\"address\":\"a\",\"since\":77},{\"address\":\"b\",\"since\":77},{\"address\":\"c\",\"since\":77}]}\n"
+        "= signal 15\n"
+        "asked at 0 200\n");
+    assert_int_equal(fake_server_requests(box->server, RPC_KV_WATCH), 2);
+}
+
+static void the_last_list_stands_while_none_can_be_read(void **state)
+{
+    struct box *box = *state;
+
+    assert_string_equal(
+        followed(box, EVENTS("-a", "", "", "-b", "", ""), "--count 3"),
+        "|\n"
+        "| a\n"
+        "|\n"
+        "| a\n"
+        "| b\n"
+        "|\n"
+        "! kvctl: the last list stands; trying again: kv.range \"{svc/web}/\": BAD_REQUEST: no (127.0.0.1:PORT1)\n"
+        "! kvctl: the last list stands; trying again: kv.range \"{svc/web}/\": BAD_REQUEST: no (127.0.0.1:PORT1)\n"
+        "asked at 0 200 400 600 800 1000\n");
+}
+
+static void a_watch_that_is_refused_ends_follow(void **state)
+{
+    struct box *box = *state;
+
+    assert_string_equal(followed(box, EVENTS("?DENIED no more"), ""),
+                        "|\n"
+                        "! kvctl: DENIED: no more\n"
+                        "= 6\n"
+                        "asked at 0\n");
+}
+
+static void a_command_gets_each_list_until_it_fails(void **state)
+{
+    struct box *box = *state;
+
+    fake_server_put(box->server, "{svc/web}/a", "1");
+    assert_string_equal(
+        followed(box, EVENTS("b"), "--count 2 -- sh -c 'echo $KVCTL_ENDPOINTS; cat'"),
+        "| 127.0.0.1:PORT1\n"
+        "| a\n"
+        "| 127.0.0.1:PORT1\n"
+        "| a\n"
+        "| b\n"
+        "asked at 0\n");
+    assert_string_equal(followed(box, EVENTS(NULL), "-- sh -c 'exit 9'"), "= 9\n"
+                                                                          "asked at\n");
+}
+
+static const struct CMUnitTest tests[] = {
+    ON_STAGE(a_key_is_touched_three_times_in_its_time_and_deleted_at_the_end),
+    ON_STAGE(a_key_that_has_gone_is_put_again_unless_another_has_it),
+    ON_STAGE(failures_are_told_once_and_tried_again_soon),
+    ON_STAGE(a_refusal_ends_it_and_its_command),
+    ON_STAGE(it_ends_as_its_command_does),
+    ON_STAGE(it_is_listed_until_three_checks_in_a_row_have_failed),
+    ON_STAGE(a_check_that_takes_too_long_has_failed_and_is_ended),
+    ON_STAGE(words_that_cannot_be_are_refused),
+    ON_STAGE(a_list_has_the_addresses_and_since_when),
+    ON_STAGE(follow_tells_each_list_that_is_another_one),
+    ON_STAGE(the_last_list_stands_while_none_can_be_read),
+    ON_STAGE(a_watch_that_is_refused_ends_follow),
+    ON_STAGE(a_command_gets_each_list_until_it_fails),
+};
+
+BOX_MAIN("client/kvctl_service", tests)
