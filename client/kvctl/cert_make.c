@@ -208,7 +208,7 @@ static int create_write(struct cert *c, const struct place *places, uint32_t cou
                                                 cert_host_text(ctl, places[i].first),
                                                 (unsigned)places[i].client_port);
     }
-    (void)chmod(c->dir, 0700); /* If it was there, empty. */
+    (void)chmod(cert_path(c, "."), 0700); /* If it was there, empty, and is a folder. */
     status = cert_status(
         tls_make_cluster(c->dir, c->cluster, hosts, count, ctl_clock_ms(), why), why);
     status = status != CTL_OK ? status : file_put(ctl, c->dir, "url", url);

@@ -195,6 +195,9 @@ static void create_wants_a_folder_that_is_new_or_empty(void **state)
         box, "cert create / a",
         "! kvctl: \"/\": the folder's name is the cluster's, 1 to 64 of a-z 0-9 . _ @ -; for example: kvctl cert create prod HOST...\n"
         "= 2\n");
+    says(box, "cert create file a --context none",
+         "! kvctl: cannot write file/.gitignore: Not a directory\n"
+         "= 7\n");
     says(box, "cert create prod",
          "! kvctl: an argument is missing; usage: kvctl cert create DIR HOST...\n"
          "= 2\n");
