@@ -6,57 +6,63 @@ static void create_writes_an_authority_its_folders_and_a_context(void **state)
 {
     struct box *box = *state;
 
-    says(
-        box, "cert create prod/ 10.0.0.1+db1.example localhost",
-        "| prod/ca.key    signs everything: keep it off the nodes, and keep a copy\n"
-        "| prod/node1/    for 10.0.0.1+db1.example, until 2035-03-17\n"
-        "| prod/node2/    for this machine, until 2035-03-17\n"
-        "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl cert root prod\n"
-        "| Next, for each node:\n"
-        "|   scp -rp prod/node1 10.0.0.1:/etc/kvd/tls\n"
-        "|   kvd --id 1 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster 1=10.0.0.1:7410:7411,2=localhost:7410:7411\n"
-        "|   kvd --id 2 --data-dir data2 --tls prod/node2 --initial-cluster 1=10.0.0.1:7410:7411,2=localhost:7410:7411\n"
-        "| kvctl uses the context \"prod\" from now on, as root\n"
-        "+ config 700 /\n"
-        "+ config/kvctl 700 /\n"
-        "+ config/kvctl/.current 644 prod\\n\n"
-        "+ config/kvctl/prod 700 /\n"
-        "+ config/kvctl/prod/ca.crt 644 authority 1\n"
-        "+ config/kvctl/prod/tls.crt 644 #1 by 1 kvd://prod/root, 0 s + 7 d\n"
-        "+ config/kvctl/prod/tls.key 600 key 1\n"
-        "+ config/kvctl/prod/url 644 kvds://10.0.0.1:7410,localhost:7410\\n\n"
-        "+ prod 700 /\n"
-        "+ prod/.gitignore 644 *\\n\n"
-        "+ prod/ca.crt 644 authority 1\n"
-        "+ prod/ca.key 600 key 2\n"
-        "+ prod/node1 700 /\n"
-        "+ prod/node1/ca.crt 644 authority 1\n"
-        "+ prod/node1/tls.crt 644 #2 by 1 kvd://prod/node/1 10.0.0.1+db1.example, 0 s + 1826 d\n"
-        "+ prod/node1/tls.key 600 key 3\n"
-        "+ prod/node2 700 /\n"
-        "+ prod/node2/ca.crt 644 authority 1\n"
-        "+ prod/node2/tls.crt 644 #3 by 1 kvd://prod/node/2, 0 s + 1826 d\n"
-        "+ prod/node2/tls.key 600 key 4\n"
-        "+ prod/root 700 /\n"
-        "+ prod/root/ca.crt 644 authority 1\n"
-        "+ prod/root/tls.crt 644 #1 by 1 kvd://prod/root, 0 s + 7 d\n"
-        "+ prod/root/tls.key 600 key 1\n"
-        "+ prod/root/url 644 kvds://10.0.0.1:7410,localhost:7410\\n\n"
-        "+ prod/url 644 kvds://10.0.0.1:7410,localhost:7410\\n\n");
+    says(box, "cert create prod/ 10.0.0.1+db1.example localhost",
+         "| prod/ca.key    signs everything: keep it off the nodes, and keep a copy\n"
+         "| prod/node1/    for 10.0.0.1+db1.example, until 2035-03-17\n"
+         "| prod/node2/    for this machine, until 2035-03-17\n"
+         "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
+         "cert root prod\n"
+         "| Next, for each node:\n"
+         "|   scp -rp prod/node1 10.0.0.1:/etc/kvd/tls\n"
+         "|   kvd --id 1 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster "
+         "1=10.0.0.1:7410:7411,2=localhost:7410:7411\n"
+         "|   kvd --id 2 --data-dir data2 --tls prod/node2 --initial-cluster "
+         "1=10.0.0.1:7410:7411,2=localhost:7410:7411\n"
+         "| kvctl uses the context \"prod\" from now on, as root\n"
+         "+ config 700 /\n"
+         "+ config/kvctl 700 /\n"
+         "+ config/kvctl/.current 644 prod\\n\n"
+         "+ config/kvctl/prod 700 /\n"
+         "+ config/kvctl/prod/ca.crt 644 authority 1\n"
+         "+ config/kvctl/prod/tls.crt 644 #1 by 1 kvd://prod/root, 0 s + 7 d\n"
+         "+ config/kvctl/prod/tls.key 600 key 1\n"
+         "+ config/kvctl/prod/url 644 kvds://10.0.0.1:7410,localhost:7410\\n\n"
+         "+ prod 700 /\n"
+         "+ prod/.gitignore 644 *\\n\n"
+         "+ prod/ca.crt 644 authority 1\n"
+         "+ prod/ca.key 600 key 2\n"
+         "+ prod/node1 700 /\n"
+         "+ prod/node1/ca.crt 644 authority 1\n"
+         "+ prod/node1/tls.crt 644 #2 by 1 kvd://prod/node/1 10.0.0.1+db1.example, 0 s "
+         "+ 1826 d\n"
+         "+ prod/node1/tls.key 600 key 3\n"
+         "+ prod/node2 700 /\n"
+         "+ prod/node2/ca.crt 644 authority 1\n"
+         "+ prod/node2/tls.crt 644 #3 by 1 kvd://prod/node/2, 0 s + 1826 d\n"
+         "+ prod/node2/tls.key 600 key 4\n"
+         "+ prod/root 700 /\n"
+         "+ prod/root/ca.crt 644 authority 1\n"
+         "+ prod/root/tls.crt 644 #1 by 1 kvd://prod/root, 0 s + 7 d\n"
+         "+ prod/root/tls.key 600 key 1\n"
+         "+ prod/root/url 644 kvds://10.0.0.1:7410,localhost:7410\\n\n"
+         "+ prod/url 644 kvds://10.0.0.1:7410,localhost:7410\\n\n");
     says(
         box, "cert create prod 10.0.0.1",
-        "! kvctl: prod/ has an authority, and no key is written over another. One more node: kvctl cert node prod NODE HOST. Another cluster: another folder\n"
+        "! kvctl: prod/ has an authority, and no key is written over another. One more "
+        "node: kvctl cert node prod NODE HOST. Another cluster: another folder\n"
         "= 2\n");
     tree_remove("prod/ca.crt");
     says(
         box, "cert create prod 10.0.0.1",
-        "! kvctl: prod/ has an authority, and no key is written over another. One more node: kvctl cert node prod NODE HOST. Another cluster: another folder\n"
+        "! kvctl: prod/ has an authority, and no key is written over another. One more "
+        "node: kvctl cert node prod NODE HOST. Another cluster: another folder\n"
         "= 2\n");
     assert_int_equal(rename("prod/ca.key", "prod/ca.crt"), 0);
     desk_shows_files = false;
     says(
         box, "cert create prod 10.0.0.1",
-        "! kvctl: prod/ has an authority, and no key is written over another. One more node: kvctl cert node prod NODE HOST. Another cluster: another folder\n"
+        "! kvctl: prod/ has an authority, and no key is written over another. One more "
+        "node: kvctl cert node prod NODE HOST. Another cluster: another folder\n"
         "= 2\n");
     says(box, "cert create test 10.0.0.1 --context prod",
          "! kvctl: the context prod exists; name another, or: kvctl context del prod\n"
@@ -66,19 +72,20 @@ static void create_writes_an_authority_its_folders_and_a_context(void **state)
          "= 2\n");
     assert_int_equal(access("test", F_OK), -1);
     variable_set("KVCTL_CONTEXT", "prod");
-    says(
-        box, "cert create test 127.0.0.9 --context 'my test'",
-        "| test/ca.key    signs everything: keep it off the nodes, and keep a copy\n"
-        "| test/node1/    for 127.0.0.9, until 2035-03-17\n"
-        "| test/root/     for you: every right, until 2030-03-24; again with: kvctl cert root test\n"
-        "| Next, for each node:\n"
-        "|   kvd --id 1 --data-dir data1 --tls test/node1 --initial-cluster 1=127.0.0.9:7410:7411\n"
-        "| kvctl uses the context \"my test\" from now on, as root\n"
-        "! kvctl: here KVCTL_CONTEXT goes before the current context\n");
-    says(
-        box, "cert create third 127.0.0.9 --context 'my test'",
-        "! kvctl: the context my test exists; name another, or: kvctl context del 'my test'\n"
-        "= 2\n");
+    says(box, "cert create test 127.0.0.9 --context 'my test'",
+         "| test/ca.key    signs everything: keep it off the nodes, and keep a copy\n"
+         "| test/node1/    for 127.0.0.9, until 2035-03-17\n"
+         "| test/root/     for you: every right, until 2030-03-24; again with: kvctl "
+         "cert root test\n"
+         "| Next, for each node:\n"
+         "|   kvd --id 1 --data-dir data1 --tls test/node1 --initial-cluster "
+         "1=127.0.0.9:7410:7411\n"
+         "| kvctl uses the context \"my test\" from now on, as root\n"
+         "! kvctl: here KVCTL_CONTEXT goes before the current context\n");
+    says(box, "cert create third 127.0.0.9 --context 'my test'",
+         "! kvctl: the context my test exists; name another, or: kvctl context del 'my "
+         "test'\n"
+         "= 2\n");
 }
 
 static void hosts_get_the_ports_that_are_named_or_the_next_free_ones(void **state)
@@ -87,15 +94,16 @@ static void hosts_get_the_ports_that_are_named_or_the_next_free_ones(void **stat
     static char url[OUT_MAX];
 
     desk_shows_files = false;
-    says(
-        box,
-        "cert create 'a b/one' db+x db:81 db+y [fd00::1]:65534 ::1 e:1:65535 --context none",
-        "! kvctl: cannot make the folder a b/one: No such file or directory\n"
-        "= 7\n");
+    says(box,
+         "cert create 'a b/one' db+x db:81 db+y [fd00::1]:65534 ::1 e:1:65535 "
+         "--context none",
+         "! kvctl: cannot make the folder a b/one: No such file or directory\n"
+         "= 7\n");
     assert_int_equal(mkdir("a b", 0700), 0);
     says(
         box,
-        "cert create 'a b/one' db+x db:81 db+y [fd00::1]:65534 ::1 e:1:65535 --context none",
+        "cert create 'a b/one' db+x db:81 db+y [fd00::1]:65534 ::1 e:1:65535 "
+        "--context none",
         "| a b/one/ca.key    signs everything: keep it off the nodes, and keep a copy\n"
         "| a b/one/node1/    for db+x, until 2035-03-17\n"
         "| a b/one/node2/    for db, until 2035-03-17\n"
@@ -103,26 +111,50 @@ static void hosts_get_the_ports_that_are_named_or_the_next_free_ones(void **stat
         "| a b/one/node4/    for fd00::1, until 2035-03-17\n"
         "| a b/one/node5/    for this machine, until 2035-03-17\n"
         "| a b/one/node6/    for e, until 2035-03-17\n"
-        "| a b/one/root/     for you: every right, until 2030-03-24; again with: kvctl cert root 'a b/one'\n"
+        "| a b/one/root/     for you: every right, until 2030-03-24; again with: kvctl "
+        "cert root 'a b/one'\n"
         "| Next, for each node:\n"
         "|   scp -rp 'a b/one'/node1 db:/etc/kvd/tls\n"
-        "|   kvd --id 1 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster '1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,5=[::1]:7410:7411,6=e:1:65535'\n"
+        "|   kvd --id 1 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster "
+        "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
+        "5=[::1]:7410:7411,6=e:1:65535'\n"
         "|   scp -rp 'a b/one'/node2 db:/etc/kvd/tls\n"
-        "|   kvd --id 2 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster '1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,5=[::1]:7410:7411,6=e:1:65535'\n"
+        "|   kvd --id 2 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster "
+        "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
+        "5=[::1]:7410:7411,6=e:1:65535'\n"
         "|   scp -rp 'a b/one'/node3 db:/etc/kvd/tls\n"
-        "|   kvd --id 3 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster '1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,5=[::1]:7410:7411,6=e:1:65535'\n"
+        "|   kvd --id 3 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster "
+        "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
+        "5=[::1]:7410:7411,6=e:1:65535'\n"
         "|   scp -rp 'a b/one'/node4 [fd00::1]:/etc/kvd/tls\n"
-        "|   kvd --id 4 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster '1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,5=[::1]:7410:7411,6=e:1:65535'\n"
-        "|   kvd --id 5 --data-dir data5 --tls 'a b/one'/node5 --initial-cluster '1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,5=[::1]:7410:7411,6=e:1:65535'\n"
+        "|   kvd --id 4 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster "
+        "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
+        "5=[::1]:7410:7411,6=e:1:65535'\n"
+        "|   kvd --id 5 --data-dir data5 --tls 'a b/one'/node5 --initial-cluster "
+        "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
+        "5=[::1]:7410:7411,6=e:1:65535'\n"
         "|   scp -rp 'a b/one'/node6 e:/etc/kvd/tls\n"
-        "|   kvd --id 6 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster '1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,5=[::1]:7410:7411,6=e:1:65535'\n");
+        "|   kvd --id 6 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster "
+        "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
+        "5=[::1]:7410:7411,6=e:1:65535'\n");
     (void)slurp("a b/one/url", url);
     assert_string_equal(
         url, "kvds://db:7410,db:81,db:7430,[fd00::1]:65534,[::1]:7410,e:1\n");
     assert_int_equal(access("config", F_OK), -1);
-    says(
-        box, "cert create two a+b:5:9+c [::1] --context none -o json",
-        "| {\"cluster\":\"two\",\"folders\":[{\"path\":\"two/node1\",\"uri\":\"kvd://two/node/1\",\"until_ms\":2057766400000},{\"path\":\"two/node2\",\"uri\":\"kvd://two/node/2\",\"until_ms\":2057766400000},{\"path\":\"two/root\",\"uri\":\"kvd://two/root\",\"until_ms\":1900604800000}],\"lines\":[\"two/ca.key    signs everything: keep it off the nodes, and keep a copy\",\"two/node1/    for a+b+c, until 2035-03-17\",\"two/node2/    for this machine, until 2035-03-17\",\"two/root/     for you: every right, until 2030-03-24; again with: kvctl cert root two\",\"Next, for each node:\",\"  scp -rp two/node1 a:/etc/kvd/tls\",\"  kvd --id 1 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster '1=a:5:9,2=[::1]:7410:7411'\",\"  kvd --id 2 --data-dir data2 --tls two/node2 --initial-cluster '1=a:5:9,2=[::1]:7410:7411'\"]}\n");
+    says(box, "cert create two a+b:5:9+c [::1] --context none -o json",
+         "| {\"cluster\":\"two\",\"folders\":[{\"path\":\"two/node1\","
+         "\"uri\":\"kvd://two/node/1\",\"until_ms\":2057766400000},"
+         "{\"path\":\"two/node2\",\"uri\":\"kvd://two/node/2\","
+         "\"until_ms\":2057766400000},{\"path\":\"two/root\","
+         "\"uri\":\"kvd://two/root\",\"until_ms\":1900604800000}],"
+         "\"lines\":[\"two/ca.key    signs everything: keep it off the nodes, and "
+         "keep a copy\",\"two/node1/    for a+b+c, until 2035-03-17\",\"two/node2/    "
+         "for this machine, until 2035-03-17\",\"two/root/     for you: every right, "
+         "until 2030-03-24; again with: kvctl cert root two\",\"Next, for each "
+         "node:\",\"  scp -rp two/node1 a:/etc/kvd/tls\",\"  kvd --id 1 --data-dir "
+         "/var/lib/kvd --tls /etc/kvd/tls --initial-cluster '1=a:5:9,"
+         "2=[::1]:7410:7411'\",\"  kvd --id 2 --data-dir data2 --tls two/node2 "
+         "--initial-cluster '1=a:5:9,2=[::1]:7410:7411'\"]}\n");
 }
 
 static void what_is_no_host_is_refused(void **state)
@@ -139,9 +171,9 @@ static void what_is_no_host_is_refused(void **state)
 
         assert_string_equal(
             all,
-            textf(
-                "! kvctl: \"%s\" is no host; write one word per node, like 10.0.0.1, 10.0.0.1+db1.example or 10.0.0.1:7410:7411\n= 2\n",
-                hosts[i]));
+            textf("! kvctl: \"%s\" is no host; write one word per node, like 10.0.0.1, "
+                  "10.0.0.1+db1.example or 10.0.0.1:7410:7411\n= 2\n",
+                  hosts[i]));
     }
     for (int i = 0; i < 40; i++) { /* 5 + 40 * 51 = 2045 bytes */
         names = textf("%s+%s%02d", names, repeated('h', 48), i);
@@ -187,14 +219,14 @@ static void create_wants_a_folder_that_is_new_or_empty(void **state)
     says(box, "cert create full a",
          "! kvctl: full/ has other files; name a folder that is new or empty\n"
          "= 2\n");
-    says(
-        box, "cert create .hidden a",
-        "! kvctl: \".hidden\": the folder's name is the cluster's, 1 to 64 of a-z 0-9 . _ @ -; for example: kvctl cert create prod HOST...\n"
-        "= 2\n");
-    says(
-        box, "cert create / a",
-        "! kvctl: \"/\": the folder's name is the cluster's, 1 to 64 of a-z 0-9 . _ @ -; for example: kvctl cert create prod HOST...\n"
-        "= 2\n");
+    says(box, "cert create .hidden a",
+         "! kvctl: \".hidden\": the folder's name is the cluster's, 1 to 64 of a-z 0-9 "
+         ". _ @ -; for example: kvctl cert create prod HOST...\n"
+         "= 2\n");
+    says(box, "cert create / a",
+         "! kvctl: \"/\": the folder's name is the cluster's, 1 to 64 of a-z 0-9 . _ @ "
+         "-; for example: kvctl cert create prod HOST...\n"
+         "= 2\n");
     says(box, "cert create file a --context none",
          "! kvctl: cannot write file/.gitignore: Not a directory\n"
          "= 7\n");
@@ -203,30 +235,34 @@ static void create_wants_a_folder_that_is_new_or_empty(void **state)
          "= 2\n");
     desk_shows_files = false;
     assert_int_equal(mkdir("1.2", 0755), 0);
-    says(
-        box, "cert create 1.2// a --context none",
-        "| 1.2/ca.key    signs everything: keep it off the nodes, and keep a copy\n"
-        "| 1.2/node1/    for a, until 2035-03-17\n"
-        "| 1.2/root/     for you: every right, until 2030-03-24; again with: kvctl cert root 1.2\n"
-        "| Next, for each node:\n"
-        "|   scp -rp 1.2/node1 a:/etc/kvd/tls\n"
-        "|   kvd --id 1 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster 1=a:7410:7411\n");
+    says(box, "cert create 1.2// a --context none",
+         "| 1.2/ca.key    signs everything: keep it off the nodes, and keep a copy\n"
+         "| 1.2/node1/    for a, until 2035-03-17\n"
+         "| 1.2/root/     for you: every right, until 2030-03-24; again with: kvctl "
+         "cert root 1.2\n"
+         "| Next, for each node:\n"
+         "|   scp -rp 1.2/node1 a:/etc/kvd/tls\n"
+         "|   kvd --id 1 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster "
+         "1=a:7410:7411\n");
     assert_int_equal(stat("1.2", &st), 0);
     assert_int_equal(st.st_mode & 0777, 0700);
     assert_int_equal(mkdir("home", 0700), 0);
     says(
         box, "cert create ~/root a --context none",
-        "| BOX/home/root/ca.key    signs everything: keep it off the nodes, and keep a copy\n"
+        "| BOX/home/root/ca.key    signs everything: keep it off the nodes, and keep a "
+        "copy\n"
         "| BOX/home/root/node1/    for a, until 2035-03-17\n"
-        "| BOX/home/root/root/     for you: every right, until 2030-03-24; again with: kvctl cert root BOX/home/root\n"
+        "| BOX/home/root/root/     for you: every right, until 2030-03-24; again with: "
+        "kvctl cert root BOX/home/root\n"
         "| Next, for each node:\n"
         "|   scp -rp BOX/home/root/node1 a:/etc/kvd/tls\n"
-        "|   kvd --id 1 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster 1=a:7410:7411\n");
+        "|   kvd --id 1 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster "
+        "1=a:7410:7411\n");
     variable_set("XDG_CONFIG_HOME", textf("%s/file/below", box->folder));
-    says(
-        box, "cert create prod a",
-        "! kvctl: cannot make the folder BOX/file/below: Not a directory. XDG_CONFIG_HOME names another place for contexts\n"
-        "= 7\n");
+    says(box, "cert create prod a",
+         "! kvctl: cannot make the folder BOX/file/below: Not a directory. "
+         "XDG_CONFIG_HOME names another place for contexts\n"
+         "= 7\n");
     assert_int_equal(access("prod", F_OK), -1);
 }
 
@@ -253,48 +289,49 @@ static void a_node_gets_a_folder_or_other_names(void **state)
         "+ prod/node4/tls.key 600 key 5\n"
         "+ prod/old 700 /\n"
         "+ prod/old/node4.1 700 /\n"
-        "+ prod/old/node4.1/tls.crt 644 #3 by 1 kvd://prod/node/4 fd00::4+db4, 5 s + 1.5 d\n"
+        "+ prod/old/node4.1/tls.crt 644 #3 by 1 kvd://prod/node/4 fd00::4+db4, 5 s + "
+        "1.5 d\n"
         "+ prod/old/node4.1/tls.key 600 key 4\n");
-    says(
-        box, "cert node prod 4 localhost",
-        "| prod/node4/    for this machine, until 2035-03-17\n"
-        "| Next (kvd takes it after 10 s, or at SIGHUP):\n"
-        "|   cp -p prod/node4/* DIR/    unless it runs with --tls prod/node4\n"
-        "+ prod/node4/tls.crt 644 #5 by 1 kvd://prod/node/4, 5 s + 1826 d\n"
-        "+ prod/node4/tls.key 600 key 6\n"
-        "+ prod/old/node4.2 700 /\n"
-        "+ prod/old/node4.2/tls.crt 644 #4 by 1 kvd://prod/node/4 fd00::4+db4, 5 s + 1826 d\n"
-        "+ prod/old/node4.2/tls.key 600 key 5\n");
-    says(
-        box, "cert node prod 4294967295 127.0.0.5:80",
-        "| prod/node4294967295/ for 127.0.0.5, until 2035-03-17\n"
-        "+ prod/node4294967295 700 /\n"
-        "+ prod/node4294967295/ca.crt 644 authority 1\n"
-        "+ prod/node4294967295/tls.crt 644 #6 by 1 kvd://prod/node/4294967295 127.0.0.5, 5 s + 1826 d\n"
-        "+ prod/node4294967295/tls.key 600 key 7\n");
+    says(box, "cert node prod 4 localhost",
+         "| prod/node4/    for this machine, until 2035-03-17\n"
+         "| Next (kvd takes it after 10 s, or at SIGHUP):\n"
+         "|   cp -p prod/node4/* DIR/    unless it runs with --tls prod/node4\n"
+         "+ prod/node4/tls.crt 644 #5 by 1 kvd://prod/node/4, 5 s + 1826 d\n"
+         "+ prod/node4/tls.key 600 key 6\n"
+         "+ prod/old/node4.2 700 /\n"
+         "+ prod/old/node4.2/tls.crt 644 #4 by 1 kvd://prod/node/4 fd00::4+db4, 5 s + "
+         "1826 d\n"
+         "+ prod/old/node4.2/tls.key 600 key 5\n");
+    says(box, "cert node prod 4294967295 127.0.0.5:80",
+         "| prod/node4294967295/ for 127.0.0.5, until 2035-03-17\n"
+         "+ prod/node4294967295 700 /\n"
+         "+ prod/node4294967295/ca.crt 644 authority 1\n"
+         "+ prod/node4294967295/tls.crt 644 #6 by 1 kvd://prod/node/4294967295 "
+         "127.0.0.5, 5 s + 1826 d\n"
+         "+ prod/node4294967295/tls.key 600 key 7\n");
     says(box, "cert node prod 5",
          "! kvctl: where is node 5? kvctl cert node prod 5 HOST\n"
          "= 2\n");
-    says(
-        box, "cert node prod 0 a",
-        "! kvctl: \"0\" is not the number of a node; write it like: kvctl cert node prod 4 10.0.0.4\n"
-        "= 2\n");
-    says(
-        box, "cert node prod 4294967296 a",
-        "! kvctl: \"4294967296\" is not the number of a node; write it like: kvctl cert node prod 4 10.0.0.4\n"
-        "= 2\n");
-    says(
-        box, "cert node prod 1 a,b",
-        "! kvctl: \"a,b\" is no host; write one word per node, like 10.0.0.1, 10.0.0.1+db1.example or 10.0.0.1:7410:7411\n"
-        "= 2\n");
-    says(
-        box, "cert node prod 1 a b",
-        "! kvctl: too many arguments; usage: kvctl cert node DIR NODE [HOST[+HOST...]]\n"
-        "= 2\n");
-    says(
-        box, "cert node prod",
-        "! kvctl: an argument is missing; usage: kvctl cert node DIR NODE [HOST[+HOST...]]\n"
-        "= 2\n");
+    says(box, "cert node prod 0 a",
+         "! kvctl: \"0\" is not the number of a node; write it like: kvctl cert node "
+         "prod 4 10.0.0.4\n"
+         "= 2\n");
+    says(box, "cert node prod 4294967296 a",
+         "! kvctl: \"4294967296\" is not the number of a node; write it like: kvctl "
+         "cert node prod 4 10.0.0.4\n"
+         "= 2\n");
+    says(box, "cert node prod 1 a,b",
+         "! kvctl: \"a,b\" is no host; write one word per node, like 10.0.0.1, "
+         "10.0.0.1+db1.example or 10.0.0.1:7410:7411\n"
+         "= 2\n");
+    says(box, "cert node prod 1 a b",
+         "! kvctl: too many arguments; usage: kvctl cert node DIR NODE "
+         "[HOST[+HOST...]]\n"
+         "= 2\n");
+    says(box, "cert node prod",
+         "! kvctl: an argument is missing; usage: kvctl cert node DIR NODE "
+         "[HOST[+HOST...]]\n"
+         "= 2\n");
     says(box, "cert node prod 1 --for ann",
          "! kvctl: cert node has no option --for; see: kvctl help cert\n"
          "= 2\n");
@@ -306,55 +343,60 @@ static void users_and_root_get_folders_with_the_url(void **state)
 
     does(box, "cert create prod 10.0.0.1");
     desk_now_ms += 7000;
-    says(
-        box, "cert user prod shop",
-        "| prod/user-shop/ for shop, until 2031-03-17\n"
-        "| It counts if kvctl user add shop came before it. Try: kvctl --context prod/user-shop status\n"
-        "+ prod/user-shop 700 /\n"
-        "+ prod/user-shop/ca.crt 644 authority 1\n"
-        "+ prod/user-shop/tls.crt 644 #3 by 1 kvd://prod/user/shop, 7 s + 365 d\n"
-        "+ prod/user-shop/tls.key 600 key 4\n"
-        "+ prod/user-shop/url 644 kvds://10.0.0.1:7410\\n\n");
+    says(box, "cert user prod shop",
+         "| prod/user-shop/ for shop, until 2031-03-17\n"
+         "| It counts if kvctl user add shop came before it. Try: kvctl --context "
+         "prod/user-shop status\n"
+         "+ prod/user-shop 700 /\n"
+         "+ prod/user-shop/ca.crt 644 authority 1\n"
+         "+ prod/user-shop/tls.crt 644 #3 by 1 kvd://prod/user/shop, 7 s + 365 d\n"
+         "+ prod/user-shop/tls.key 600 key 4\n"
+         "+ prod/user-shop/url 644 kvds://10.0.0.1:7410\\n\n");
     file_write("prod/user-shop/url", "kvds://his:1\n");
     says(
         box, "cert user prod shop --ttl 1s -o json",
-        "| {\"cluster\":\"prod\",\"folders\":[{\"path\":\"prod/user-shop\",\"uri\":\"kvd://prod/user/shop\",\"until_ms\":1900000008000}],\"lines\":[\"prod/user-shop/ for shop, until 2030-03-17 17:46 UTC\",\"It counts if kvctl user add shop came before it. Try: kvctl --context prod/user-shop status\"]}\n"
+        "| {\"cluster\":\"prod\",\"folders\":[{\"path\":\"prod/user-shop\","
+        "\"uri\":\"kvd://prod/user/shop\",\"until_ms\":1900000008000}],"
+        "\"lines\":[\"prod/user-shop/ for shop, until 2030-03-17 17:46 UTC\",\"It "
+        "counts if kvctl user add shop came before it. Try: kvctl --context "
+        "prod/user-shop status\"]}\n"
         "+ prod/old 700 /\n"
         "+ prod/old/user-shop.1 700 /\n"
         "+ prod/old/user-shop.1/tls.crt 644 #3 by 1 kvd://prod/user/shop, 7 s + 365 d\n"
         "+ prod/old/user-shop.1/tls.key 600 key 4\n"
-        "+ prod/user-shop/tls.crt 644 #4 by 1 kvd://prod/user/shop, 7 s + 1.157407e-05 d\n"
+        "+ prod/user-shop/tls.crt 644 #4 by 1 kvd://prod/user/shop, 7 s + 1.157407e-05 "
+        "d\n"
         "+ prod/user-shop/tls.key 600 key 5\n");
-    says(
-        box, "cert root prod --for ann --ttl 31d",
-        "| prod/root/     for ann: every right, until 2030-04-17; again with: kvctl cert root prod\n"
-        "+ config/kvctl/prod/tls.crt 644 #5 by 1 kvd://prod/root, 7 s + 31 d\n"
-        "+ config/kvctl/prod/tls.key 600 key 6\n"
-        "+ prod/old/root.1 700 /\n"
-        "+ prod/old/root.1/tls.crt 644 #1 by 1 kvd://prod/root, 0 s + 7 d\n"
-        "+ prod/old/root.1/tls.key 600 key 1\n"
-        "+ prod/root/tls.crt 644 #5 by 1 kvd://prod/root, 7 s + 31 d\n"
-        "+ prod/root/tls.key 600 key 6\n");
+    says(box, "cert root prod --for ann --ttl 31d",
+         "| prod/root/     for ann: every right, until 2030-04-17; again with: kvctl "
+         "cert root prod\n"
+         "+ config/kvctl/prod/tls.crt 644 #5 by 1 kvd://prod/root, 7 s + 31 d\n"
+         "+ config/kvctl/prod/tls.key 600 key 6\n"
+         "+ prod/old/root.1 700 /\n"
+         "+ prod/old/root.1/tls.crt 644 #1 by 1 kvd://prod/root, 0 s + 7 d\n"
+         "+ prod/old/root.1/tls.key 600 key 1\n"
+         "+ prod/root/tls.crt 644 #5 by 1 kvd://prod/root, 7 s + 31 d\n"
+         "+ prod/root/tls.key 600 key 6\n");
     tree_remove("prod/url");
     tree_remove("prod/root/url");
     tree_remove("prod/root/tls.crt");
-    says(
-        box, "cert root prod",
-        "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl cert root prod\n"
-        "+ config/kvctl/prod/tls.crt 644 #6 by 1 kvd://prod/root, 7 s + 7 d\n"
-        "+ config/kvctl/prod/tls.key 600 key 7\n"
-        "+ prod/old/root.2 700 /\n"
-        "+ prod/old/root.2/tls.key 600 key 6\n"
-        "+ prod/root/tls.crt 644 #6 by 1 kvd://prod/root, 7 s + 7 d\n"
-        "+ prod/root/tls.key 600 key 7\n");
+    says(box, "cert root prod",
+         "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
+         "cert root prod\n"
+         "+ config/kvctl/prod/tls.crt 644 #6 by 1 kvd://prod/root, 7 s + 7 d\n"
+         "+ config/kvctl/prod/tls.key 600 key 7\n"
+         "+ prod/old/root.2 700 /\n"
+         "+ prod/old/root.2/tls.key 600 key 6\n"
+         "+ prod/root/tls.crt 644 #6 by 1 kvd://prod/root, 7 s + 7 d\n"
+         "+ prod/root/tls.key 600 key 7\n");
     desk_shows_files = false;
-    says(
-        box, "cert root prod --for root --ttl 90",
-        "| prod/root/     for root: every right, until 2030-03-17 17:48 UTC; again with: kvctl cert root prod\n");
-    says(
-        box, "cert user prod ann --ttl 7305d",
-        "| prod/user-ann/ for ann, until 2050-03-17\n"
-        "| It counts if kvctl user add ann came before it. Try: kvctl --context prod/user-ann status\n");
+    says(box, "cert root prod --for root --ttl 90",
+         "| prod/root/     for root: every right, until 2030-03-17 17:48 UTC; again "
+         "with: kvctl cert root prod\n");
+    says(box, "cert user prod ann --ttl 7305d",
+         "| prod/user-ann/ for ann, until 2050-03-17\n"
+         "| It counts if kvctl user add ann came before it. Try: kvctl --context "
+         "prod/user-ann status\n");
 }
 
 static void names_and_times_that_cannot_be_are_refused(void **state)
@@ -371,10 +413,10 @@ static void names_and_times_that_cannot_be_are_refused(void **state)
     says(box, "cert user prod shop --ttl 999ms",
          "! kvctl: \"999ms\" is not a time from 1s to 7305d; write it like: --ttl 24h\n"
          "= 2\n");
-    says(
-        box, "cert user prod shop --ttl 631152001s",
-        "! kvctl: \"631152001s\" is not a time from 1s to 7305d; write it like: --ttl 24h\n"
-        "= 2\n");
+    says(box, "cert user prod shop --ttl 631152001s",
+         "! kvctl: \"631152001s\" is not a time from 1s to 7305d; write it like: --ttl "
+         "24h\n"
+         "= 2\n");
     says(box, "cert user prod shop --ttl soon",
          "! kvctl: \"soon\" is not a time from 1s to 7305d; write it like: --ttl 24h\n"
          "= 2\n");
@@ -403,10 +445,10 @@ static void names_and_times_that_cannot_be_are_refused(void **state)
     says(box, "cert rotate prod more",
          "! kvctl: too many arguments; usage: kvctl cert rotate DIR\n"
          "= 2\n");
-    says(
-        box, "cert root 'no such'",
-        "! kvctl: there is no no such/ca.crt. Name the folder that kvctl cert create has made, or make one: kvctl cert create 'no such' HOST...\n"
-        "= 2\n");
+    says(box, "cert root 'no such'",
+         "! kvctl: there is no no such/ca.crt. Name the folder that kvctl cert create "
+         "has made, or make one: kvctl cert create 'no such' HOST...\n"
+         "= 2\n");
     file_write("prod/old", "");
     says(box, "cert root prod",
          "! kvctl: cannot make the folder prod/old/root.1: Not a directory\n"
@@ -417,10 +459,10 @@ static void names_and_times_that_cannot_be_are_refused(void **state)
         "! kvctl: prod/ca.key is no key in PEM form, is cut off, or has a pass phrase\n"
         "= 7\n");
     tree_remove("prod/ca.key");
-    says(
-        box, "cert root prod",
-        "! kvctl: there is no prod/ca.key. Put your copy there; if it is gone for good: kvctl cert rotate prod --new\n"
-        "= 7\n");
+    says(box, "cert root prod",
+         "! kvctl: there is no prod/ca.key. Put your copy there; if it is gone for "
+         "good: kvctl cert rotate prod --new\n"
+         "= 7\n");
 }
 
 static void the_authority_names_the_cluster_and_not_its_folder(void **state)
@@ -430,9 +472,12 @@ static void the_authority_names_the_cluster_and_not_its_folder(void **state)
     does(box, "cert create prod 10.0.0.1 --context none");
     assert_int_equal(rename("prod", "My Copy"), 0);
     desk_shows_files = false;
-    says(
-        box, "cert user 'My Copy' shop -o json",
-        "| {\"cluster\":\"prod\",\"folders\":[{\"path\":\"My Copy/user-shop\",\"uri\":\"kvd://prod/user/shop\",\"until_ms\":1931536000000}],\"lines\":[\"My Copy/user-shop/ for shop, until 2031-03-17\",\"It counts if kvctl user add shop came before it. Try: kvctl --context 'My Copy'/user-shop status\"]}\n");
+    says(box, "cert user 'My Copy' shop -o json",
+         "| {\"cluster\":\"prod\",\"folders\":[{\"path\":\"My Copy/user-shop\","
+         "\"uri\":\"kvd://prod/user/shop\",\"until_ms\":1931536000000}],"
+         "\"lines\":[\"My Copy/user-shop/ for shop, until 2031-03-17\",\"It counts if "
+         "kvctl user add shop came before it. Try: kvctl --context 'My "
+         "Copy'/user-shop status\"]}\n");
     says(box, "cert renew 'My Copy' node1",
          "| My Copy/node1/    for 10.0.0.1, until 2035-03-17\n"
          "| Next (kvd takes it after 10 s, or at SIGHUP):\n"
@@ -452,21 +497,25 @@ static void renew_keeps_the_span_of_people_and_not_that_of_nodes(void **state)
         box, "cert renew prod",
         "| prod/node1/    for 10.0.0.1+db1, until 2035-03-17\n"
         "| prod/node10/   for this machine, until 2035-03-17\n"
-        "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl cert root prod\n"
+        "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
+        "cert root prod\n"
         "| prod/user-shop/ for shop, until 2030-03-18 05:47 UTC\n"
         "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
         "|   scp -p prod/node1/* 10.0.0.1:/etc/kvd/tls/\n"
         "|   cp -p prod/node10/* DIR/    unless it runs with --tls prod/node10\n"
-        "+ prod/node1/tls.crt 644 #5 by 1 kvd://prod/node/1 10.0.0.1+db1, 60 s + 1826 d\n"
+        "+ prod/node1/tls.crt 644 #5 by 1 kvd://prod/node/1 10.0.0.1+db1, 60 s + 1826 "
+        "d\n"
         "+ prod/node1/tls.key 600 key 6\n"
         "+ prod/node10/tls.crt 644 #6 by 1 kvd://prod/node/10, 60 s + 1826 d\n"
         "+ prod/node10/tls.key 600 key 7\n"
         "+ prod/old 700 /\n"
         "+ prod/old/node1.1 700 /\n"
-        "+ prod/old/node1.1/tls.crt 644 #1 by 1 kvd://prod/node/1 10.0.0.1+db1, 0 s + 1826 d\n"
+        "+ prod/old/node1.1/tls.crt 644 #1 by 1 kvd://prod/node/1 10.0.0.1+db1, 0 s + "
+        "1826 d\n"
         "+ prod/old/node1.1/tls.key 600 key 2\n"
         "+ prod/old/node10.1 700 /\n"
-        "+ prod/old/node10.1/tls.crt 644 #2 by 1 kvd://prod/node/10, 0 s + 0.04166667 d\n"
+        "+ prod/old/node10.1/tls.crt 644 #2 by 1 kvd://prod/node/10, 0 s + 0.04166667 "
+        "d\n"
         "+ prod/old/node10.1/tls.key 600 key 3\n"
         "+ prod/old/root.1 700 /\n"
         "+ prod/old/root.1/tls.crt 644 #3 by 1 kvd://prod/root, 0 s + 7 d\n"
@@ -479,21 +528,21 @@ static void renew_keeps_the_span_of_people_and_not_that_of_nodes(void **state)
         "+ prod/user-shop/tls.crt 644 #8 by 1 kvd://prod/user/shop, 60 s + 0.5 d\n"
         "+ prod/user-shop/tls.key 600 key 9\n");
     desk_shows_files = false;
-    says(
-        box, "cert renew prod root",
-        "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl cert root prod\n");
-    says(
-        box, "cert renew prod node10 root",
-        "| prod/node10/   for this machine, until 2035-03-17\n"
-        "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl cert root prod\n"
-        "| Next (kvd takes it after 10 s, or at SIGHUP):\n"
-        "|   cp -p prod/node10/* DIR/    unless it runs with --tls prod/node10\n");
+    says(box, "cert renew prod root",
+         "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
+         "cert root prod\n");
+    says(box, "cert renew prod node10 root",
+         "| prod/node10/   for this machine, until 2035-03-17\n"
+         "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
+         "cert root prod\n"
+         "| Next (kvd takes it after 10 s, or at SIGHUP):\n"
+         "|   cp -p prod/node10/* DIR/    unless it runs with --tls prod/node10\n");
     tree_remove("prod/node1");
     tree_remove("prod/node10");
-    says(
-        box, "cert renew prod",
-        "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl cert root prod\n"
-        "| prod/user-shop/ for shop, until 2030-03-18 05:47 UTC\n");
+    says(box, "cert renew prod",
+         "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
+         "cert root prod\n"
+         "| prod/user-shop/ for shop, until 2030-03-18 05:47 UTC\n");
 }
 
 static void context_copy(const char *from, const char *name, const char *files)

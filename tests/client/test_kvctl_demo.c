@@ -173,22 +173,32 @@ static void a_script_is_told_key_by_key(void **state)
                "--nodes 3 --keep kept --script 'k 1500ms p2 b1 c 3 b c2 500ms a'"),
         "| q: read back 2 acknowledged writes, 0 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
-        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,127.0.0.1:21030 status\n"
+        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
+        "127.0.0.1:21030 status\n"
         "! page: http://127.0.0.1:21012\n"
         "!    0.0 s  node 1 killed; 0 acknowledged, 0 lost\n"
-        "!    1.5 s  node 2 paused; 2 acknowledged, 0 lost. No majority: reads and writes wait\n"
+        "!    1.5 s  node 2 paused; 2 acknowledged, 0 lost. No majority: reads and "
+        "writes wait\n"
         "!    1.5 s  node 1 back; 2 acknowledged, 0 lost\n"
-        "!    1.5 s  node 1 cut off; 2 acknowledged, 0 lost. No majority: reads and writes wait\n"
-        "!    1.5 s  node 3 back; 2 acknowledged, 0 lost. No majority: reads and writes wait\n"
-        "!    1.5 s  node 2 cut off; 2 acknowledged, 0 lost. No majority: reads and writes wait\n"
+        "!    1.5 s  node 1 cut off; 2 acknowledged, 0 lost. No majority: reads and "
+        "writes wait\n"
+        "!    1.5 s  node 3 back; 2 acknowledged, 0 lost. No majority: reads and "
+        "writes wait\n"
+        "!    1.5 s  node 2 cut off; 2 acknowledged, 0 lost. No majority: reads and "
+        "writes wait\n"
         "!    2.0 s  all back; 2 acknowledged, 0 lost\n");
     (void)slurp("kept/flags", flags);
     assert_string_equal(
         flags,
-        "--initial-cluster 1=127.0.0.1:21010:21011,2=127.0.0.1:21020:21021,3=127.0.0.1:21030:21031 --replicas 3 --journal-bytes 16M --reserve-bytes 8M --log-window 8192 --quota-bytes 1G\n");
+        "--initial-cluster 1=127.0.0.1:21010:21011,2=127.0.0.1:21020:21021,"
+        "3=127.0.0.1:21030:21031 --replicas 3 --journal-bytes 16M --reserve-bytes 8M "
+        "--log-window 8192 --quota-bytes 1G\n");
     assert_string_equal(
         lines_await("kept/n3/log", 1),
-        "--id 3 --data-dir kept/n3/data --initial-cluster 1=127.0.0.1:21010:21011,2=127.0.0.1:21020:21021,3=127.0.0.1:21030:21031 --peer 127.2:21031 --http 127.0.0.1:21032 --insecure --replicas 3 --journal-bytes 16M --reserve-bytes 8M --log-window 8192 --quota-bytes 1G []\n");
+        "--id 3 --data-dir kept/n3/data --initial-cluster 1=127.0.0.1:21010:21011,"
+        "2=127.0.0.1:21020:21021,3=127.0.0.1:21030:21031 --peer 127.2:21031 --http "
+        "127.0.0.1:21032 --insecure --replicas 3 --journal-bytes 16M --reserve-bytes "
+        "8M --log-window 8192 --quota-bytes 1G []\n");
 }
 
 static void five_nodes_are_usual_and_their_folder_is_deleted(void **state)
@@ -203,18 +213,22 @@ static void five_nodes_are_usual_and_their_folder_is_deleted(void **state)
         played(box, SCENES({0}), staged, "--script 'k5 k4 p4 c3 b5 q'"),
         "| q: read back 0 acknowledged writes, 0 lost. Deleted bin/kvd-demo.XXXXXX\n"
         "! kvd demo: 5 nodes in bin/kvd-demo.XXXXXX\n"
-        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,127.0.0.1:21030,127.0.0.1:21040,127.0.0.1:21050 status\n"
+        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
+        "127.0.0.1:21030,127.0.0.1:21040,127.0.0.1:21050 status\n"
         "! page: http://127.0.0.1:21012\n"
         "!    0.0 s  node 5 killed; 0 acknowledged, 0 lost\n"
         "!    0.0 s  node 4 killed; 0 acknowledged, 0 lost\n"
         "!    0.0 s  node 4 killed; 0 acknowledged, 0 lost\n"
-        "!    0.0 s  node 3 cut off; 0 acknowledged, 0 lost. No majority: reads and writes wait\n"
+        "!    0.0 s  node 3 cut off; 0 acknowledged, 0 lost. No majority: reads and "
+        "writes wait\n"
         "!    0.0 s  node 5 back; 0 acknowledged, 0 lost\n");
     assert_string_equal(
         played(box, SCENES({0}), staged, "--script '' --nodes 3 -o json"),
-        "| {\"acknowledged\":0,\"lost\":0,\"unread\":0,\"longest_wait_ms\":0,\"folder\":\"bin/kvd-demo.XXXXXX\",\"kept\":false}\n"
+        "| {\"acknowledged\":0,\"lost\":0,\"unread\":0,\"longest_wait_ms\":0,"
+        "\"folder\":\"bin/kvd-demo.XXXXXX\",\"kept\":false}\n"
         "! kvd demo: 3 nodes in bin/kvd-demo.XXXXXX\n"
-        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,127.0.0.1:21030 status\n"
+        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
+        "127.0.0.1:21030 status\n"
         "! page: http://127.0.0.1:21012\n");
     variable_set("TMPDIR", before);
     assert_int_equal(unlink("bin/kvd") + rmdir("bin"), 0);
@@ -245,19 +259,24 @@ static void a_lost_write_is_named(void **state)
 
     assert_string_equal(
         closing(box, READS_NOTHING, SCENES(TO_THE_END), "-o json"),
-        "| {\"acknowledged\":2,\"lost\":1,\"unread\":0,\"longest_wait_ms\":900,\"folder\":\"kept\",\"kept\":true}\n"
+        "| {\"acknowledged\":2,\"lost\":1,\"unread\":0,\"longest_wait_ms\":900,"
+        "\"folder\":\"kept\",\"kept\":true}\n"
         "! kvd demo: 3 nodes in kept\n"
-        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,127.0.0.1:21030 status\n"
+        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
+        "127.0.0.1:21030 status\n"
         "! page: http://127.0.0.1:21012\n"
-        "! kvctl: the first lost write: the key demo/00001 was gone. Did another program delete it?\n"
+        "! kvctl: the first lost write: the key demo/00001 was gone. Did another "
+        "program delete it?\n"
         "= 1\n");
     assert_string_equal(
         closing(box, READS_ANOTHER, SCENES(WRITES, {.puts = 34, .signal = SIGINT}), ""),
         "| q: read back 2 acknowledged writes, 1 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
-        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,127.0.0.1:21030 status\n"
+        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
+        "127.0.0.1:21030 status\n"
         "! page: http://127.0.0.1:21012\n"
-        "! kvctl: the first lost write: the key demo/00001 held another value. Did another program change it?\n"
+        "! kvctl: the first lost write: the key demo/00001 held another value. Did "
+        "another program change it?\n"
         "= 1\n");
 }
 
@@ -269,20 +288,25 @@ static void reading_back_is_given_up_after_90_seconds(void **state)
         closing(box, READS_FAIL, SCENES(TO_THE_END, {.gets = 12, .ms = 90000}), ""),
         "| q: read back 1 of 2 acknowledged writes, 0 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
-        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,127.0.0.1:21030 status\n"
+        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
+        "127.0.0.1:21030 status\n"
         "! page: http://127.0.0.1:21012\n"
-        "! kvctl: not all was read back within 90 s: kv.get \"demo/00001\": DENIED: no (127.0.0.1:XXXXX). To see the nodes' logs: kvctl demo --keep DIR\n"
+        "! kvctl: not all was read back within 90 s: kv.get \"demo/00001\": DENIED: no "
+        "(127.0.0.1:XXXXX). To see the nodes' logs: kvctl demo --keep DIR\n"
         "= 5\n");
     assert_int_equal(scene->ms, 0);
     assert_string_equal(
         closing(box, READS_HANG,
                 SCENES(TO_THE_END, {.turns = 2, .ms = 89999}, {.turns = 2, .ms = 1}),
                 "-o json"),
-        "| {\"acknowledged\":2,\"lost\":0,\"unread\":2,\"longest_wait_ms\":900,\"folder\":\"kept\",\"kept\":true}\n"
+        "| {\"acknowledged\":2,\"lost\":0,\"unread\":2,\"longest_wait_ms\":900,"
+        "\"folder\":\"kept\",\"kept\":true}\n"
         "! kvd demo: 3 nodes in kept\n"
-        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,127.0.0.1:21030 status\n"
+        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
+        "127.0.0.1:21030 status\n"
         "! page: http://127.0.0.1:21012\n"
-        "! kvctl: not all was read back within 90 s: too slow. To see the nodes' logs: kvctl demo --keep DIR\n"
+        "! kvctl: not all was read back within 90 s: too slow. To see the nodes' logs: "
+        "kvctl demo --keep DIR\n"
         "= 5\n");
     assert_int_equal(scene->ms, 0);
 }
@@ -295,21 +319,24 @@ static void a_signal_is_a_q_or_ends_it_at_once(void **state)
         closing(box, READS_WELL, SCENES(WRITES, {.puts = 34, .signal = SIGTERM}), ""),
         "| q: read back 2 acknowledged writes, 0 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
-        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,127.0.0.1:21030 status\n"
+        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
+        "127.0.0.1:21030 status\n"
         "! page: http://127.0.0.1:21012\n"
         "= signal 15\n");
     assert_string_equal(
         closing(box, READS_HANG, SCENES(WRITES, {.puts = 34, .signal = SIGHUP}), ""),
         "| q: read back 0 of 2 acknowledged writes, 0 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
-        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,127.0.0.1:21030 status\n"
+        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
+        "127.0.0.1:21030 status\n"
         "! page: http://127.0.0.1:21012\n"
         "= signal 1\n");
     assert_string_equal(
         closing(box, READS_HANG, SCENES(WRITES, {.puts = 34, .signal = SIGQUIT}), ""),
         "| q: read back 0 of 2 acknowledged writes, 0 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
-        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,127.0.0.1:21030 status\n"
+        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
+        "127.0.0.1:21030 status\n"
         "! page: http://127.0.0.1:21012\n"
         "= signal 3\n");
     assert_string_equal(
@@ -319,7 +346,8 @@ static void a_signal_is_a_q_or_ends_it_at_once(void **state)
                 ""),
         "| q: read back 0 of 2 acknowledged writes, 0 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
-        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,127.0.0.1:21030 status\n"
+        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
+        "127.0.0.1:21030 status\n"
         "! page: http://127.0.0.1:21012\n"
         "= signal 2\n");
 }
@@ -342,7 +370,8 @@ static void ctrl_z_suspends_it_each_time(void **state)
                 ""),
         "| q: read back 0 acknowledged writes, 0 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
-        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,127.0.0.1:21030 status\n"
+        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
+        "127.0.0.1:21030 status\n"
         "! page: http://127.0.0.1:21012\n");
 }
 
@@ -361,7 +390,8 @@ static void what_cannot_be_started_ends_it(void **state)
                "--nodes 3 --keep kept --script 'k2 1ms q'"),
         "| q: read back 0 acknowledged writes, 0 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
-        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,127.0.0.1:21030 status\n"
+        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
+        "127.0.0.1:21030 status\n"
         "! page: http://127.0.0.1:21012\n"
         "!    0.0 s  node 2 killed; 0 acknowledged, 0 lost\n"
         "! kvctl: cannot start a node again: Not a directory\n"
@@ -370,7 +400,8 @@ static void what_cannot_be_started_ends_it(void **state)
     ports.error = EACCES;
     assert_string_equal(
         played(box, SCENES({0}), staged, "--nodes 3 --keep kept --script q"),
-        "! kvctl: no ports of 127.0.0.1 from 21000 to 21099: Permission denied. See: ip address show lo\n"
+        "! kvctl: no ports of 127.0.0.1 from 21000 to 21099: Permission denied. See: "
+        "ip address show lo\n"
         "= 7\n");
     ports.bound_count = 0;
     ports.after = 12;
@@ -388,30 +419,33 @@ static void options_that_cannot_be_are_refused(void **state)
     says(box, "demo --nodes 4 --script q",
          "! kvctl: --nodes 4: a demo has 5 nodes, or 3\n"
          "= 2\n");
-    says(
-        box, "demo --context a --script q",
-        "! kvctl: demo starts nodes of its own, and touches no others; leave out --endpoints and --context\n"
-        "= 2\n");
-    says(
-        box, textf("demo --endpoints %s --script q", fake_server_endpoint(box->server)),
-        "! kvctl: demo starts nodes of its own, and touches no others; leave out --endpoints and --context\n"
-        "= 2\n");
-    says(
-        box, "demo --nodes 3 --script 'k3 k4'",
-        "! kvctl: --script: \"k4\" names no node of this demo; write it like: 'k2 3s b2 p1 500ms c3 a q'\n"
-        "= 2\n");
+    says(box, "demo --context a --script q",
+         "! kvctl: demo starts nodes of its own, and touches no others; leave out "
+         "--endpoints and --context\n"
+         "= 2\n");
+    says(box,
+         textf("demo --endpoints %s --script q", fake_server_endpoint(box->server)),
+         "! kvctl: demo starts nodes of its own, and touches no others; leave out "
+         "--endpoints and --context\n"
+         "= 2\n");
+    says(box, "demo --nodes 3 --script 'k3 k4'",
+         "! kvctl: --script: \"k4\" names no node of this demo; write it like: 'k2 3s "
+         "b2 p1 500ms c3 a q'\n"
+         "= 2\n");
     says(
         box, textf("demo --script %s", repeated('w', 65)),
-        "! kvctl: --script: \"wwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwww\" is neither a key nor a time; write it like: 'k2 3s b2 p1 500ms c3 a q'\n"
+        "! kvctl: --script: \"wwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwww"
+        "wwwwwww\" is neither a key nor a time; write it like: 'k2 3s b2 p1 500ms c3 a "
+        "q'\n"
         "= 2\n");
-    says(
-        box, "demo",
-        "! kvctl: demo needs a terminal for its screen and keys; without one: kvctl demo --script 'k2 3s b2 p1 3s a q'\n"
-        "= 2\n");
-    says(
-        box, "demo --script q",
-        "! kvctl: the program kvd is neither beside kvctl nor in PATH. Install the package kvd, or build it: make\n"
-        "= 2\n");
+    says(box, "demo",
+         "! kvctl: demo needs a terminal for its screen and keys; without one: kvctl "
+         "demo --script 'k2 3s b2 p1 3s a q'\n"
+         "= 2\n");
+    says(box, "demo --script q",
+         "! kvctl: the program kvd is neither beside kvctl nor in PATH. Install the "
+         "package kvd, or build it: make\n"
+         "= 2\n");
 }
 
 /* ---- with a screen ---- */
@@ -483,8 +517,8 @@ static void it_ends_when_its_terminal_is_gone(void **state)
     struct box *box = *state;
 
     assert_string_equal(played(box,
-                               SCENES({.shown = "> node 2   paused", .deed = hang_up}),
-                               on_screen, "--nodes 3 --keep kept --script p2"),
+                               SCENES({.shown = "> node 2   cut", .deed = hang_up}),
+                               on_screen, "--nodes 3 --keep kept --script c2"),
                         "! kvd demo: 3 nodes in kept\n"
                         "= signal 1\n");
 }

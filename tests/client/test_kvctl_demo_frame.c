@@ -140,16 +140,20 @@ static void each_state_has_its_words_and_its_colour(void **state)
     }
     assert_string_equal(
         drawn(&v, (struct demo_screen){100, 24, true, true}),
-        "\033[1mkvd demo:\033[m 5 nodes in /tmp/kvd-demo.x81f      other terminals: kvctl --endpoints 127.0.0.1:21 status\n"
+        "\033[1mkvd demo:\033[m 5 nodes in /tmp/kvd-demo.x81f      other terminals: "
+        "kvctl --endpoints 127.0.0.1:21 status\n"
         "page: http://127.0.0.1:22\n"
         "\n"
-        "   node 1   \033[33mno answer, 119 s\033[m    writes  ▁▂▂▂▃▃▃▄▄▄▅▅▅▆▆▆▇▇▇▇▇▇      41 a second\n"
-        "   node 2   \033[33mstarts, 2 min\033[m       longest time without a write: 0.21 s\n"
+        "   node 1   \033[33mno answer, 119 s\033[m    writes  ▁▂▂▂▃▃▃▄▄▄▅▅▅▆▆▆▇▇▇▇▇▇  "
+        "    41 a second\n"
+        "   node 2   \033[33mstarts, 2 min\033[m       longest time without a write: "
+        "0.21 s\n"
         "\033[1m > node 3   \033[m\033[33mstarts, 119 min\033[m\n"
         "   node 4   \033[1;31mcut off, 2 h\033[m        48,212 acknowledged\n"
         "   node 5   \033[1;31mended, status 9\033[m     \033[1;32m     0 lost\033[m\n"
         "\n"
-        " 1-5 choose   k kill   p pause   c cut off   b bring back   a all back   q quit\n"
+        " 1-5 choose   k kill   p pause   c cut off   b bring back   a all back   q "
+        "quit\n"
         "\n"
         "\033[33mthe\033[m \033[33mdisk\033[m \033[33mis\033[m \033[33mfull\033[m");
     v.nodes[1] = (struct demo_node_view){DEMO_PAUSED, 35999999, 7, 0, 11, 12};
@@ -162,15 +166,18 @@ static void each_state_has_its_words_and_its_colour(void **state)
         "other terminals: kvctl --endpoints 127.0.0.1:51 status\n"
         "page: http://127.0.0.1:52\n"
         "\n"
-        "   node 1   paused, 9 h         writes  _...:::---===+++######      41 a second\n"
+        "   node 1   paused, 9 h         writes  _...:::---===+++######      41 a "
+        "second\n"
         "   node 2   killed, 2 min       longest time without a write: 0.21 s\n"
         " > node 3   starts, 119 min\n"
         "   node 4   cut off, 2 h        48,212 acknowledged\n"
         "   node 5   leads 6                 12 lost\n"
         "\n"
-        " 1-5 choose   k kill   p pause   c cut off   b bring back   a all back   q quit\n"
+        " 1-5 choose   k kill   p pause   c cut off   b bring back   a all back   q "
+        "quit\n"
         "\n"
-        "No majority: 3 of 5 nodes are out. Reads and writes wait until 3 work together\n"
+        "No majority: 3 of 5 nodes are out. Reads and writes wait until 3 work "
+        "together\n"
         "again.");
 }
 
@@ -227,9 +234,11 @@ static void a_narrow_screen_has_the_numbers_below_the_nodes(void **state)
     v.trouble = "not shown";
     assert_string_equal(
         drawn(&v, (struct demo_screen){200, 24, false, false}),
-        "kvd demo: 3 nodes in /tmp/kvd-demo.x81f      other terminals: kvctl --endpoints 127.0.0.1:21020 status      page: http://127.0.0.1:21022\n"
+        "kvd demo: 3 nodes in /tmp/kvd-demo.x81f      other terminals: kvctl "
+        "--endpoints 127.0.0.1:21020 status      page: http://127.0.0.1:21022\n"
         "\n"
-        "   node 1   killed, 4 s         writes  ____________________#_       1 a second\n"
+        "   node 1   killed, 4 s         writes  ____________________#_       1 a "
+        "second\n"
         "   node 2   leads 3             longest time without a write: 0.21 s\n"
         " > node 3   leads 4\n"
         "                                48,212 acknowledged\n"
@@ -249,20 +258,24 @@ static void a_low_screen_keeps_what_matters_most(void **state)
         drawn(&v, (struct demo_screen){79, 9, false, false}),
         "kvd demo: 3 nodes in /tmp/kvd-demo.x81f\n"
         "other terminals: kvctl --endpoints 127.0.0.1:21020 status\n"
-        "   node 1   killed, 4 s         writes  _________________.=_##   2,310 a second\n"
+        "   node 1   killed, 4 s         writes  _________________.=_##   2,310 a "
+        "second\n"
         "   node 2   leads 3             longest time without a write: 0.21 s\n"
         " > node 3   leads 4\n"
         "                                48,212 acknowledged\n"
         "                                     0 lost\n"
-        " 1-3 choose   k kill   p pause   c cut off   b bring back   a all back   q quit\n"
+        " 1-3 choose   k kill   p pause   c cut off   b bring back   a all back   q "
+        "quit\n"
         "why");
     assert_string_equal(
         drawn(&v, (struct demo_screen){79, 6, false, false}),
-        "   node 1   killed, 4 s         writes  _________________.=_##   2,310 a second\n"
+        "   node 1   killed, 4 s         writes  _________________.=_##   2,310 a "
+        "second\n"
         "   node 2   leads 3             longest time without a write: 0.21 s\n"
         " > node 3   leads 4\n"
         "                                     0 lost\n"
-        " 1-3 choose   k kill   p pause   c cut off   b bring back   a all back   q quit\n"
+        " 1-3 choose   k kill   p pause   c cut off   b bring back   a all back   q "
+        "quit\n"
         "why");
     assert_string_equal(drawn(&v, (struct demo_screen){60, 8, false, false}),
                         "   node 1   killed, 4 s\n"

@@ -67,8 +67,14 @@ static void open_doors_are_told_if_any_node_has_tls(void **state)
     part_says(
         box, objects, "status",
         "| {}\n"
-        "| {\"door\":\"moving\",\"strangers\":\"10.0.0.7,10.0.0.8\",\"certificate_until_ms\":1969120000000,\"authorities\":[{\"hash\":\"ab00000000000000000000000000000000000000000000000000000000000001\",\"until_ms\":700,\"connections\":12,\"signs_node\":false},{\"hash\":\"cd00000000000000000000000000000000000000000000000000000000000000\",\"until_ms\":1977760000000,\"connections\":34,\"signs_node\":true}]}\n"
-        "| {\"door\":\"locked\",\"strangers\":\"\",\"certificate_until_ms\":0,\"authorities\":[]}\n"
+        "| {\"door\":\"moving\",\"strangers\":\"10.0.0.7,10.0.0.8\","
+        "\"certificate_until_ms\":1969120000000,"
+        "\"authorities\":[{\"hash\":\"ab00000000000000000000000000000000000000000000000"
+        "000000000000001\",\"until_ms\":700,\"connections\":12,\"signs_node\":false},"
+        "{\"hash\":\"cd00000000000000000000000000000000000000000000000000000000000000\""
+        ",\"until_ms\":1977760000000,\"connections\":34,\"signs_node\":true}]}\n"
+        "| {\"door\":\"locked\",\"strangers\":\"\",\"certificate_until_ms\":0,"
+        "\"authorities\":[]}\n"
         "| {\"door\":\"open\"}\n");
 }
 
@@ -95,7 +101,8 @@ static void ends_are_told_from_60_days_before(void **state)
         "|\n"
         "| the certificate of node 5 ends 2030-05-16: kvctl cert renew prod\n"
         "| the certificate of node 8 ends 2030-03-17 17:46 UTC: kvctl cert renew prod\n"
-        "| the certificate of node 9 has ended, 2030-03-17 17:46 UTC: kvctl cert renew prod\n"
+        "| the certificate of node 9 has ended, 2030-03-17 17:46 UTC: kvctl cert renew "
+        "prod\n"
         "| the authority ends 2030-04-16: kvctl cert rotate prod\n");
 }
 
@@ -113,7 +120,8 @@ static void a_node_that_half_of_all_do_not_hear_is_named(void **state)
     part_says(
         box, lines, "status",
         "|\n"
-        "| the others do not hear node 8: its certificate may be cut or of another authority; see their logs\n");
+        "| the others do not hear node 8: its certificate may be cut or of another "
+        "authority; see their logs\n");
 }
 
 static int head(struct ctl *ctl)

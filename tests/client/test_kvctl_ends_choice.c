@@ -1,5 +1,5 @@
-/* tests/client/test_kvctl_ends_choice.c - which nodes kvctl would ask, as whom, and what
- * it hands on to commands. Nothing is asked. */
+/* tests/client/test_kvctl_ends_choice.c - which nodes kvctl would ask, as whom, and
+ * what it hands on to commands. Nothing is asked. */
 #include "tests/client/kvctl_desk.h"
 
 static int choice_print(struct ctl *ctl, int status)
@@ -60,7 +60,8 @@ static void each_source_goes_before_those_that_follow(void **state)
     contexts_make();
     part_says(
         box, chosen, "status",
-        "! kvctl: it is not known which nodes to ask. Name them with: --endpoints HOST:PORT,... (or KVCTL_ENDPOINTS)\n"
+        "! kvctl: it is not known which nodes to ask. Name them with: --endpoints "
+        "HOST:PORT,... (or KVCTL_ENDPOINTS)\n"
         "= 3\n");
     file_write("kvd.conf", "id = 3\n");
     variable_set("KVD_CONF", "kvd.conf");
@@ -143,11 +144,13 @@ static void a_context_gives_its_login_to_its_own_nodes_only(void **state)
               "| KVCTL_CONTEXT KVCTL_ENDPOINTS=a:1\n");
     part_says(
         box, chosen, "status --context missing --endpoints a:1",
-        "! kvctl: there is no context missing (BOX/config/kvctl/missing/url); see: kvctl context\n"
+        "! kvctl: there is no context missing (BOX/config/kvctl/missing/url); see: "
+        "kvctl context\n"
         "= 2\n");
     part_says(
         box, chosen, "status --context shop --endpoints kvd://who@a:1",
-        "! kvctl: --endpoints: the URL has a user but no TLS, and a secret goes out over TLS only; write kvds://USER@HOST:PORT\n"
+        "! kvctl: --endpoints: the URL has a user but no TLS, and a secret goes out "
+        "over TLS only; write kvds://USER@HOST:PORT\n"
         "= 2\n");
     part_says(box, chosen_as, "status",
               "| kvds://shop@a:1,b:2 from BOX/config/kvctl/shop/url\n"
@@ -159,7 +162,8 @@ static void a_context_gives_its_login_to_its_own_nodes_only(void **state)
               "| KVCTL_CONTEXT=shop KVCTL_ENDPOINTS\n");
     part_says(
         box, chosen_as, "status --endpoints kvd://who@c:3",
-        "! kvctl: --endpoints: the URL has a user but no TLS, and a secret goes out over TLS only; write kvds://USER@HOST:PORT\n"
+        "! kvctl: --endpoints: the URL has a user but no TLS, and a secret goes out "
+        "over TLS only; write kvds://USER@HOST:PORT\n"
         "= 2\n");
 }
 
@@ -170,11 +174,11 @@ static void a_secret_comes_from_the_option_the_url_or_the_context(void **state)
     contexts_make();
     file_write("home/word", "typed\n");
     file_write("home/ca.pem", "");
-    part_says(
-        box, chosen, "status --context shop --secret-file ~/word",
-        "| kvds://shop@a:1,b:2 from BOX/config/kvctl/shop/url\n"
-        "| context shop, folder BOX/config/kvctl/shop, secret 'typed'\n"
-        "| KVCTL_CONTEXT KVCTL_ENDPOINTS=kvds://shop:typed@a:1,b:2/?ca=BOX/config/kvctl/shop/ca.crt\n");
+    part_says(box, chosen, "status --context shop --secret-file ~/word",
+              "| kvds://shop@a:1,b:2 from BOX/config/kvctl/shop/url\n"
+              "| context shop, folder BOX/config/kvctl/shop, secret 'typed'\n"
+              "| KVCTL_CONTEXT KVCTL_ENDPOINTS=kvds://shop:typed@a:1,"
+              "b:2/?ca=BOX/config/kvctl/shop/ca.crt\n");
     part_says(
         box, chosen,
         "status --endpoints kvds://ann@c:3/?ca=home/ca.pem --secret-file home/word",
@@ -200,7 +204,8 @@ static void a_secret_comes_from_the_option_the_url_or_the_context(void **state)
     tree_remove("config/kvctl/shop/secret");
     part_says(
         box, chosen, "status --context shop",
-        "! kvctl: there is no terminal to ask for the secret of shop; name a file that has it: --secret-file FILE (- is stdin)\n"
+        "! kvctl: there is no terminal to ask for the secret of shop; name a file that "
+        "has it: --secret-file FILE (- is stdin)\n"
         "= 2\n");
     file_write("home/mine/url", "m:8");
     part_says(box, chosen, "status --context ~/mine",
@@ -223,17 +228,21 @@ static void the_node_of_this_machine_is_reached_as_its_settings_say(void **state
     variable_set("KVD_CONF", "etc/kvd.conf");
     part_says(
         box, chosen, "status",
-        "! kvctl: cannot read which nodes to ask from etc/kvd.conf: No such file or directory. Name them with: --endpoints HOST:PORT,...\n"
+        "! kvctl: cannot read which nodes to ask from etc/kvd.conf: No such file or "
+        "directory. Name them with: --endpoints HOST:PORT,...\n"
         "= 3\n");
     file_write("etc/kvd.conf", "# id = 1\n");
     part_says(
         box, chosen, "status",
-        "! kvctl: cannot read which nodes to ask from etc/kvd.conf: it names no node. Name them with: --endpoints HOST:PORT,...\n"
+        "! kvctl: cannot read which nodes to ask from etc/kvd.conf: it names no node. "
+        "Name them with: --endpoints HOST:PORT,...\n"
         "= 3\n");
     file_write("etc/kvd.conf", "id = 2\ntls = t\n");
     part_says(
         box, chosen, "status",
-        "! kvctl: the node of etc/kvd.conf demands a login, and this user can read none in etc/login/. Log in: kvctl login 'kvds://USER@127.0.0.1:7420/?ca=FILE'\n"
+        "! kvctl: the node of etc/kvd.conf demands a login, and this user can read "
+        "none in etc/login/. Log in: kvctl login "
+        "'kvds://USER@127.0.0.1:7420/?ca=FILE'\n"
         "= 6\n");
     file_write("etc/kvd.conf", "id = 2\ntls = t\ninsecure = yes\n");
     part_says(box, chosen, "status",
@@ -252,13 +261,15 @@ static void the_node_of_this_machine_is_reached_as_its_settings_say(void **state
     variable_set("KVD_CONF", "kvd.conf");
     part_says(
         box, chosen, "status",
-        "! kvctl: the node of kvd.conf demands a login, and this user can read none in ./login/. Log in: kvctl login 'kvds://USER@127.0.0.1:7420/?ca=FILE'\n"
+        "! kvctl: the node of kvd.conf demands a login, and this user can read none in "
+        "./login/. Log in: kvctl login 'kvds://USER@127.0.0.1:7420/?ca=FILE'\n"
         "= 6\n");
     assert_int_equal(mkdir("cluster", 0700) + symlink("endpoints", "cluster/endpoints"),
                      0);
     part_says(
         box, chosen, "status",
-        "! kvctl: cannot read which nodes to ask from ./cluster/endpoints: Too many levels of symbolic links. Name them with: --endpoints HOST:PORT,...\n"
+        "! kvctl: cannot read which nodes to ask from ./cluster/endpoints: Too many "
+        "levels of symbolic links. Name them with: --endpoints HOST:PORT,...\n"
         "= 3\n");
     tree_remove("cluster");
     file_write("cluster", "a file");
@@ -267,7 +278,8 @@ static void the_node_of_this_machine_is_reached_as_its_settings_say(void **state
         mkdir("scripts", 0700) + symlink("/bin/true", "scripts/cluster.sh"), 0);
     part_says(
         box, chosen, "status",
-        "! kvctl: it is not known which nodes to ask. Start a cluster with: make up, or name them with: --endpoints HOST:PORT,... (or KVCTL_ENDPOINTS)\n"
+        "! kvctl: it is not known which nodes to ask. Start a cluster with: make up, "
+        "or name them with: --endpoints HOST:PORT,... (or KVCTL_ENDPOINTS)\n"
         "= 3\n");
 }
 
@@ -279,7 +291,8 @@ static void only_a_variable_that_is_one_letter_off_is_taken_for_a_mistake(void *
     variable_set("KVCTLXENDPOINTS", "a:1");
     part_says(
         box, chosen, "status",
-        "! kvctl: it is not known which nodes to ask. Name them with: --endpoints HOST:PORT,... (or KVCTL_ENDPOINTS)\n"
+        "! kvctl: it is not known which nodes to ask. Name them with: --endpoints "
+        "HOST:PORT,... (or KVCTL_ENDPOINTS)\n"
         "= 3\n");
     variable_set("KVCTL_XNDPOINTS", "a:1");
     part_says(box, chosen, "status",
@@ -304,21 +317,23 @@ static void a_certificate_counts_until_its_last_moment(void **state)
     desk_now_ms += 1;
     part_says(
         box, chosen, "status --context prod/user-shop",
-        "! kvctl: the certificate of the context prod/user-shop has ended, 2030-03-17 18:46 UTC. A new one: kvctl cert user prod shop\n"
+        "! kvctl: the certificate of the context prod/user-shop has ended, 2030-03-17 "
+        "18:46 UTC. A new one: kvctl cert user prod shop\n"
         "= 6\n");
     desk_now_ms += 30 * TLS_DAY_MS;
     part_says(
         box, chosen, "status --context prod/root",
-        "! kvctl: the certificate of the context prod/root has ended, 2030-03-24. A new one: kvctl cert root prod\n"
+        "! kvctl: the certificate of the context prod/root has ended, 2030-03-24. A "
+        "new one: kvctl cert root prod\n"
         "= 6\n");
     file_write("cluster/endpoints", "a:1");
     assert_int_equal(rename("prod", "cluster/tls"), 0);
     assert_int_equal(
         mkdir("scripts", 0700) + symlink("/bin/true", "scripts/cluster.sh"), 0);
-    part_says(
-        box, chosen, "status",
-        "! kvctl: the certificate of the context ./cluster/tls/root has ended, 2030-03-24. A new one: make up\n"
-        "= 6\n");
+    part_says(box, chosen, "status",
+              "! kvctl: the certificate of the context ./cluster/tls/root has ended, "
+              "2030-03-24. A new one: make up\n"
+              "= 6\n");
 }
 
 static void it_says_what_is_wrong_with_endpoints(void **state)
@@ -332,12 +347,13 @@ static void it_says_what_is_wrong_with_endpoints(void **state)
         "= 2\n");
     part_says(
         box, wrong, "status --endpoints kvds://a:1,shop:word",
-        "! kvctl: --endpoints: a host of the URL has no port from 1 to 65535 behind the colon\n"
+        "! kvctl: --endpoints: a host of the URL has no port from 1 to 65535 behind "
+        "the colon\n"
         "= 2\n");
-    part_says(
-        box, wrong, "status --endpoints ,",
-        "! kvctl: --endpoints names no endpoint, or too many; write it like: --endpoints 127.0.0.1:7410,127.0.0.1:7420\n"
-        "= 2\n");
+    part_says(box, wrong, "status --endpoints ,",
+              "! kvctl: --endpoints names no endpoint, or too many; write it like: "
+              "--endpoints 127.0.0.1:7410,127.0.0.1:7420\n"
+              "= 2\n");
     part_says(box, wrong, "status --endpoints kvds://a:1/?ca=missing.pem",
               "! kvctl: missing.pem cannot be read: No such file or directory\n"
               "= 2\n");
@@ -347,7 +363,8 @@ static void it_says_what_is_wrong_with_endpoints(void **state)
     file_write("prod/root/tls.key", "no key");
     part_says(
         box, wrong, "status --context prod/root",
-        "! kvctl: tls.key holds no whole key in the form PEM, without a passphrase; copy it again\n"
+        "! kvctl: tls.key holds no whole key in the form PEM, without a passphrase; "
+        "copy it again\n"
         "= 2\n");
     assert_int_equal(
         desk_part_run(box, textf("status --endpoints %s", repeated('h', 301)), wrong),

@@ -84,12 +84,14 @@ static void kvd_is_the_first_program_of_that_name_in_path(void **state)
     variable_set("PATH", "plain:folder:");
     part_says(
         box, opens, "status",
-        "! kvctl: the program kvd is neither beside kvctl nor in PATH. Install the package kvd, or build it: make\n"
+        "! kvctl: the program kvd is neither beside kvctl nor in PATH. Install the "
+        "package kvd, or build it: make\n"
         "= 2\n");
     variable_set("PATH", NULL);
     part_says(
         box, opens, "status",
-        "! kvctl: the program kvd is neither beside kvctl nor in PATH. Install the package kvd, or build it: make\n"
+        "! kvctl: the program kvd is neither beside kvctl nor in PATH. Install the "
+        "package kvd, or build it: make\n"
         "= 2\n");
     assert_string_equal(ports.bound.bytes, "");
 }
@@ -103,12 +105,12 @@ static void ports_are_taken_all_or_none_and_else_100_further(void **state)
     options.is_behind = true;
     ports.from = ports.to = 30021;
     ports.error = EADDRINUSE;
-    part_says(
-        box, opens, "status",
-        "| bin/kvd in kept\n"
-        "| 127.0.0.1:30110,127.0.0.1:30120\n"
-        "| 1=127.0.0.1:30110:30111,2=127.0.0.1:30120:30121\n"
-        "| bound 1:30010 1:30011 1:30012 2:30011 1:30020 1:30110 1:30111 1:30112 2:30111 1:30120 1:30121 1:30122 2:30121\n");
+    part_says(box, opens, "status",
+              "| bin/kvd in kept\n"
+              "| 127.0.0.1:30110,127.0.0.1:30120\n"
+              "| 1=127.0.0.1:30110:30111,2=127.0.0.1:30120:30121\n"
+              "| bound 1:30010 1:30011 1:30012 2:30011 1:30020 1:30110 1:30111 1:30112 "
+              "2:30111 1:30120 1:30121 1:30122 2:30121\n");
     options_reset(1);
     ports.from = 15000;
     ports.to = 19899;
@@ -121,12 +123,14 @@ static void ports_are_taken_all_or_none_and_else_100_further(void **state)
     ports.to = 19910;
     part_says(
         box, opens, "status",
-        "! kvctl: no ports of 127.0.0.1 from 15000 to 19999: Address already in use. See: ss -tanp\n"
+        "! kvctl: no ports of 127.0.0.1 from 15000 to 19999: Address already in use. "
+        "See: ss -tanp\n"
         "= 7\n");
     ports.error = EADDRNOTAVAIL;
     part_says(
         box, opens, "status",
-        "! kvctl: no ports of 127.0.0.1 from 15000 to 15099: Cannot assign requested address. See: ip address show lo\n"
+        "! kvctl: no ports of 127.0.0.1 from 15000 to 15099: Cannot assign requested "
+        "address. See: ip address show lo\n"
         "= 7\n");
     assert_int_equal(access("kept", F_OK), -1);
 }
@@ -144,9 +148,15 @@ static void each_node_gets_its_words_and_is_asked_until_it_serves(void **state)
     ports.unready = 2;
     part_says(
         box, runs, "status",
-        "| --id 1 --data-dir kept/n1/data --initial-cluster 1=127.0.0.1:15010:15011,2=127.0.0.1:15020:15021,3=127.0.0.1:15030:15031 --peer 127.0.0.1:15011 --http 127.0.0.1:15012 []\n"
-        "| --id 2 --data-dir kept/n2/data --initial-cluster 1=127.0.0.1:15010:15011,2=127.0.0.1:15020:15021,3=127.0.0.1:15030:15031 --peer 127.0.0.1:15021 --http 127.0.0.1:15022 []\n"
-        "| --id 3 --data-dir kept/n3/data --initial-cluster 1=127.0.0.1:15010:15011,2=127.0.0.1:15020:15021,3=127.0.0.1:15030:15031 --peer 127.0.0.1:15031 --http 127.0.0.1:15032 []\n"
+        "| --id 1 --data-dir kept/n1/data --initial-cluster 1=127.0.0.1:15010:15011,"
+        "2=127.0.0.1:15020:15021,3=127.0.0.1:15030:15031 --peer 127.0.0.1:15011 --http "
+        "127.0.0.1:15012 []\n"
+        "| --id 2 --data-dir kept/n2/data --initial-cluster 1=127.0.0.1:15010:15011,"
+        "2=127.0.0.1:15020:15021,3=127.0.0.1:15030:15031 --peer 127.0.0.1:15021 --http "
+        "127.0.0.1:15022 []\n"
+        "| --id 3 --data-dir kept/n3/data --initial-cluster 1=127.0.0.1:15010:15011,"
+        "2=127.0.0.1:15020:15021,3=127.0.0.1:15030:15031 --peer 127.0.0.1:15031 --http "
+        "127.0.0.1:15032 []\n"
         "| asked 15012 15012 15012 15022 15032\n");
     assert_int_equal(stage_ms, 100);
     assert_true(read(ports.page, request, sizeof request - 1) > 0);
@@ -161,7 +171,8 @@ static void each_node_gets_its_words_and_is_asked_until_it_serves(void **state)
     ports.unready = 1;
     part_says(
         box, runs, "status",
-        "| --id 1 --data-dir kept/n1/data --initial-cluster 1=127.0.0.1:15010:15011 --peer 127.2:15011 --http 127.0.0.1:15012 --insecure --one two []\n"
+        "| --id 1 --data-dir kept/n1/data --initial-cluster 1=127.0.0.1:15010:15011 "
+        "--peer 127.2:15011 --http 127.0.0.1:15012 --insecure --one two []\n"
         "| asked 15012 15012\n");
 }
 
@@ -208,7 +219,8 @@ static void a_node_that_ends_is_told_with_its_last_words(void **state)
     file_write("bin/kvd", "#!/no/such/shell\n");
     part_says(
         box, runs, "status",
-        "! kvctl: node 1 has ended with status 127: cannot run bin/kvd: No such file or directory\n"
+        "! kvctl: node 1 has ended with status 127: cannot run bin/kvd: No such file "
+        "or directory\n"
         "= 7\n");
 }
 
@@ -246,7 +258,8 @@ static void waiting_ends_after_two_minutes_or_at_a_signal(void **state)
     ports.connect_error = ENETUNREACH;
     part_says(
         box, runs, "status",
-        "! kvctl: cannot reach 127.0.0.1: Network is unreachable. See: ip address show lo\n"
+        "! kvctl: cannot reach 127.0.0.1: Network is unreachable. See: ip address show "
+        "lo\n"
         "= 3\n");
 }
 
@@ -389,7 +402,8 @@ static void a_folder_that_is_not_kept_is_in_tmpdir_and_goes(void **state)
     variable_set("TMPDIR", "missing");
     part_says(
         box, temporary, "status",
-        "! kvctl: cannot make a folder in missing: No such file or directory. Name another place: TMPDIR=DIR\n"
+        "! kvctl: cannot make a folder in missing: No such file or directory. Name "
+        "another place: TMPDIR=DIR\n"
         "= 7\n");
     variable_set("TMPDIR", before);
     options.keep = "bin";

@@ -119,7 +119,8 @@ static void no_secret_stays_beside_a_url_that_could_not_be_written(void **state)
     variable_set("XDG_CONFIG_HOME", textf("%s/word/below", box->folder));
     assert_string_equal(
         told(box, login(box, "prod/ca.crt", "--context shop"), NULL)->bytes,
-        "! kvctl: cannot make the folder BOX/word/below: Not a directory. XDG_CONFIG_HOME names another place for contexts\n"
+        "! kvctl: cannot make the folder BOX/word/below: Not a directory. "
+        "XDG_CONFIG_HOME names another place for contexts\n"
         "= 7\n");
 }
 
@@ -195,13 +196,14 @@ static void a_secret_is_one_line_of_1_to_256_bytes(void **state)
     part_says(box, secret_print, "get .",
               "! kvctl: cannot read the secret from .: Is a directory\n"
               "= 2\n");
-    part_says(
-        box, secret_print, "get kvd_secret.txt",
-        "! kvctl: cannot read the secret from kvd_secret.txt: No such file or directory\n"
-        "= 2\n");
+    part_says(box, secret_print, "get kvd_secret.txt",
+              "! kvctl: cannot read the secret from kvd_secret.txt: No such file or "
+              "directory\n"
+              "= 2\n");
     part_says(
         box, secret_print, textf("get %s", repeated('f', 36)),
-        "! kvctl: cannot read the secret from ffffffffffffffffffffffffffffffffffff: No such file or directory\n"
+        "! kvctl: cannot read the secret from ffffffffffffffffffffffffffffffffffff: No "
+        "such file or directory\n"
         "= 2\n");
 }
 
@@ -299,37 +301,44 @@ static void contexts_are_listed_chosen_and_deleted(void **state)
     says(box, "context c9",
          "| kvctl uses the context \"c9\" from now on, as ann\n"
          "+ config/kvctl/.current 644 c9\\n\n");
-    says(
-        box, "context -o json",
-        "| {\"context\":\"bad\",\"user\":\"\",\"endpoints\":\"(its file url cannot be read)\",\"current\":false}\n"
-        "| {\"context\":\"c9\",\"user\":\"ann\",\"endpoints\":\"c:3\",\"current\":true}\n"
-        "| {\"context\":\"c10\",\"user\":\"root\",\"endpoints\":\"a:7410,b:7410\",\"current\":false}\n"
-        "| {\"context\":\"plain\",\"user\":\"\",\"endpoints\":\"d:4\",\"current\":false}\n");
+    says(box, "context -o json",
+         "| {\"context\":\"bad\",\"user\":\"\",\"endpoints\":\"(its file url cannot be "
+         "read)\",\"current\":false}\n"
+         "| {\"context\":\"c9\",\"user\":\"ann\",\"endpoints\":\"c:3\","
+         "\"current\":true}\n"
+         "| {\"context\":\"c10\",\"user\":\"root\",\"endpoints\":\"a:7410,b:7410\","
+         "\"current\":false}\n"
+         "| {\"context\":\"plain\",\"user\":\"\",\"endpoints\":\"d:4\","
+         "\"current\":false}\n");
     says(box, "context plain",
          "| kvctl uses the context \"plain\" from now on\n"
          "+ config/kvctl/.current 644 plain\\n\n");
     says(box, "context prod/user-shop -o json",
          "| {\"context\":\"prod/user-shop\",\"user\":\"shop\"}\n"
          "+ config/kvctl/.current 644 BOX/prod/user-shop\\n\n");
-    says(
-        box, "context -o json",
-        "| {\"context\":\"bad\",\"user\":\"\",\"endpoints\":\"(its file url cannot be read)\",\"current\":false}\n"
-        "| {\"context\":\"c9\",\"user\":\"ann\",\"endpoints\":\"c:3\",\"current\":false}\n"
-        "| {\"context\":\"c10\",\"user\":\"root\",\"endpoints\":\"a:7410,b:7410\",\"current\":false}\n"
-        "| {\"context\":\"plain\",\"user\":\"\",\"endpoints\":\"d:4\",\"current\":false}\n"
-        "| {\"context\":\"BOX/prod/user-shop\",\"user\":\"shop\",\"endpoints\":\"a:7410,b:7410\",\"current\":true}\n");
-    says(
-        box, "context bad",
-        "! kvctl: there is no context bad (BOX/config/kvctl/bad/url); see: kvctl context\n"
-        "= 1\n");
-    says(
-        box, "context missing",
-        "! kvctl: there is no context missing (BOX/config/kvctl/missing/url); see: kvctl context\n"
-        "= 1\n");
-    says(
-        box, "context kvds://a:b@c",
-        "! kvctl: a secret on the command line can be read by everybody on this machine; use kvctl login, or KVCTL_ENDPOINTS\n"
-        "= 2\n");
+    says(box, "context -o json",
+         "| {\"context\":\"bad\",\"user\":\"\",\"endpoints\":\"(its file url cannot be "
+         "read)\",\"current\":false}\n"
+         "| {\"context\":\"c9\",\"user\":\"ann\",\"endpoints\":\"c:3\","
+         "\"current\":false}\n"
+         "| {\"context\":\"c10\",\"user\":\"root\",\"endpoints\":\"a:7410,b:7410\","
+         "\"current\":false}\n"
+         "| {\"context\":\"plain\",\"user\":\"\",\"endpoints\":\"d:4\","
+         "\"current\":false}\n"
+         "| {\"context\":\"BOX/prod/user-shop\",\"user\":\"shop\","
+         "\"endpoints\":\"a:7410,b:7410\",\"current\":true}\n");
+    says(box, "context bad",
+         "! kvctl: there is no context bad (BOX/config/kvctl/bad/url); see: kvctl "
+         "context\n"
+         "= 1\n");
+    says(box, "context missing",
+         "! kvctl: there is no context missing (BOX/config/kvctl/missing/url); see: "
+         "kvctl context\n"
+         "= 1\n");
+    says(box, "context kvds://a:b@c",
+         "! kvctl: a secret on the command line can be read by everybody on this "
+         "machine; use kvctl login, or KVCTL_ENDPOINTS\n"
+         "= 2\n");
     says(box, "context none",
          "| kvctl uses no context from now on\n"
          "+ config/kvctl/.current 644 none\\n\n");
@@ -347,10 +356,10 @@ static void contexts_are_listed_chosen_and_deleted(void **state)
          "! kvctl: cannot delete BOX/config/kvctl/c9: Directory not empty\n"
          "- config/kvctl/c9/url\n"
          "= 7\n");
-    says(
-        box, "context del prod/root",
-        "! kvctl: prod/root is a folder of yours; to stop using it: kvctl context none\n"
-        "= 2\n");
+    says(box, "context del prod/root",
+         "! kvctl: prod/root is a folder of yours; to stop using it: kvctl context "
+         "none\n"
+         "= 2\n");
     says(box, "context drop c10",
          "! kvctl: too many arguments; usage: kvctl context [NAME | del NAME]\n"
          "= 2\n");
@@ -385,9 +394,9 @@ static void a_folder_that_is_the_only_context_is_listed(void **state)
          "+ config 700 /\n"
          "+ config/kvctl 700 /\n"
          "+ config/kvctl/.current 644 BOX/home/mine\\n\n");
-    says(
-        box, "context -o json",
-        "| {\"context\":\"BOX/home/mine\",\"user\":\"\",\"endpoints\":\"a:1\",\"current\":true}\n");
+    says(box, "context -o json",
+         "| {\"context\":\"BOX/home/mine\",\"user\":\"\",\"endpoints\":\"a:1\","
+         "\"current\":true}\n");
     file_write("config/kvctl/.current", "\n");
     says(box, "context",
          "! kvctl: there is no context; kvctl login or kvctl cert create makes one\n");

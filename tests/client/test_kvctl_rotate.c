@@ -65,85 +65,88 @@ static void three_steps_bring_a_new_authority(void **state)
 
     cluster_make(box);
     desk_now_ms += 9000;
-    says(
-        box, "cert rotate prod",
-        "| step 1 of 3: prod/ca.crt has the old authority and a new one\n"
-        "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
-        "|   cp -p prod/node1/ca.crt DIR/    unless it runs with --tls prod/node1\n"
-        "| Give prod/ca.crt to each client, too: as its ?ca=FILE, or into its context.\n"
-        "| One whose URL has ?ca=HASH needs ?ca=FILE from now on.\n"
-        "| Then: kvctl cert rotate prod\n"
-        "+ config/kvctl/prod/ca.crt 644 authority 1 2\n"
-        "+ prod/ca-next.key 600 key 4\n"
-        "+ prod/ca.crt 644 authority 1 2\n"
-        "+ prod/node1/ca.crt 644 authority 1 2\n"
-        "+ prod/root/ca.crt 644 authority 1 2\n");
+    says(box, "cert rotate prod",
+         "| step 1 of 3: prod/ca.crt has the old authority and a new one\n"
+         "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
+         "|   cp -p prod/node1/ca.crt DIR/    unless it runs with --tls prod/node1\n"
+         "| Give prod/ca.crt to each client, too: as its ?ca=FILE, or into its "
+         "context.\n"
+         "| One whose URL has ?ca=HASH needs ?ca=FILE from now on.\n"
+         "| Then: kvctl cert rotate prod\n"
+         "+ config/kvctl/prod/ca.crt 644 authority 1 2\n"
+         "+ prod/ca-next.key 600 key 4\n"
+         "+ prod/ca.crt 644 authority 1 2\n"
+         "+ prod/node1/ca.crt 644 authority 1 2\n"
+         "+ prod/root/ca.crt 644 authority 1 2\n");
     door_trusts_all();
     says(
         box, "cert rotate prod --yes",
-        "! kvctl: not step 2 yet: node 1 does not tell its authorities (the request is malformed). Then: kvctl cert rotate prod\n"
+        "! kvctl: not step 2 yet: node 1 does not tell its authorities (the request is "
+        "malformed). Then: kvctl cert rotate prod\n"
         "= 4\n");
     node_tells(box->server, 1, 1, 3);
-    says(
-        box, "cert rotate prod --yes",
-        "! kvctl: not step 2 yet: node 1 does not know the new authority; copy prod/ca.crt to it. Then: kvctl cert rotate prod\n"
-        "= 4\n");
+    says(box, "cert rotate prod --yes",
+         "! kvctl: not step 2 yet: node 1 does not know the new authority; copy "
+         "prod/ca.crt to it. Then: kvctl cert rotate prod\n"
+         "= 4\n");
     node_tells(box->server, 2, 1, 3);
-    says(
-        box, "cert rotate prod",
-        "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut off. When all have it: kvctl cert rotate prod --yes\n"
-        "= 4\n");
+    says(box, "cert rotate prod",
+         "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut "
+         "off. When all have it: kvctl cert rotate prod --yes\n"
+         "= 4\n");
     types(box, "yess\n");
-    says(
-        box, "cert rotate prod",
-        "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut off. When all have it: kvctl cert rotate prod --yes\n"
-        "= 4\n");
+    says(box, "cert rotate prod",
+         "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut "
+         "off. When all have it: kvctl cert rotate prod --yes\n"
+         "= 4\n");
     types(box, "yet\n");
-    says(
-        box, "cert rotate prod",
-        "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut off. When all have it: kvctl cert rotate prod --yes\n"
-        "= 4\n");
+    says(box, "cert rotate prod",
+         "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut "
+         "off. When all have it: kvctl cert rotate prod --yes\n"
+         "= 4\n");
     types(box, " YES \n");
+    says(box, "cert rotate prod",
+         "| step 2 of 3: prod/ca.key is new, and signs; keep a copy of it\n"
+         "| prod/node1/    for this machine, until 2035-03-17\n"
+         "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
+         "cert root prod\n"
+         "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
+         "|   cp -p prod/node1/* DIR/    unless it runs with --tls prod/node1\n"
+         "| Give each user who has a certificate his new folder.\n"
+         "| Then: kvctl cert rotate prod\n"
+         "+ config/kvctl/prod/tls.crt 644 #3 by 2 kvd://prod/root, 9 s + 7 d\n"
+         "+ config/kvctl/prod/tls.key 600 key 5\n"
+         "+ prod/ca.key 600 key 4\n"
+         "+ prod/node1/tls.crt 644 #4 by 2 kvd://prod/node/1, 9 s + 1826 d\n"
+         "+ prod/node1/tls.key 600 key 6\n"
+         "+ prod/old 700 /\n"
+         "+ prod/old/ca.1 700 /\n"
+         "+ prod/old/ca.1/ca.key 600 key 3\n"
+         "+ prod/old/node1.1 700 /\n"
+         "+ prod/old/node1.1/tls.crt 644 #2 by 1 kvd://prod/node/1, 0 s + 1826 d\n"
+         "+ prod/old/node1.1/tls.key 600 key 2\n"
+         "+ prod/old/root.1 700 /\n"
+         "+ prod/old/root.1/tls.crt 644 #1 by 1 kvd://prod/root, 0 s + 7 d\n"
+         "+ prod/old/root.1/tls.key 600 key 1\n"
+         "+ prod/root/tls.crt 644 #3 by 2 kvd://prod/root, 9 s + 7 d\n"
+         "+ prod/root/tls.key 600 key 5\n"
+         "- prod/ca-next.key\n");
     says(
         box, "cert rotate prod",
-        "| step 2 of 3: prod/ca.key is new, and signs; keep a copy of it\n"
-        "| prod/node1/    for this machine, until 2035-03-17\n"
-        "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl cert root prod\n"
-        "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
-        "|   cp -p prod/node1/* DIR/    unless it runs with --tls prod/node1\n"
-        "| Give each user who has a certificate his new folder.\n"
-        "| Then: kvctl cert rotate prod\n"
-        "+ config/kvctl/prod/tls.crt 644 #3 by 2 kvd://prod/root, 9 s + 7 d\n"
-        "+ config/kvctl/prod/tls.key 600 key 5\n"
-        "+ prod/ca.key 600 key 4\n"
-        "+ prod/node1/tls.crt 644 #4 by 2 kvd://prod/node/1, 9 s + 1826 d\n"
-        "+ prod/node1/tls.key 600 key 6\n"
-        "+ prod/old 700 /\n"
-        "+ prod/old/ca.1 700 /\n"
-        "+ prod/old/ca.1/ca.key 600 key 3\n"
-        "+ prod/old/node1.1 700 /\n"
-        "+ prod/old/node1.1/tls.crt 644 #2 by 1 kvd://prod/node/1, 0 s + 1826 d\n"
-        "+ prod/old/node1.1/tls.key 600 key 2\n"
-        "+ prod/old/root.1 700 /\n"
-        "+ prod/old/root.1/tls.crt 644 #1 by 1 kvd://prod/root, 0 s + 7 d\n"
-        "+ prod/old/root.1/tls.key 600 key 1\n"
-        "+ prod/root/tls.crt 644 #3 by 2 kvd://prod/root, 9 s + 7 d\n"
-        "+ prod/root/tls.key 600 key 5\n"
-        "- prod/ca-next.key\n");
-    says(
-        box, "cert rotate prod",
-        "! kvctl: not step 3 yet: node 1 has its old certificate; copy prod/node1/* to it. Then: kvctl cert rotate prod\n"
+        "! kvctl: not step 3 yet: node 1 has its old certificate; copy prod/node1/* to "
+        "it. Then: kvctl cert rotate prod\n"
         "= 4\n");
     node_tells(box->server, 1, 1, 3);
-    says(
-        box, "cert rotate prod",
-        "! kvctl: not step 3 yet: node 1 does not know the new authority; copy prod/ca.crt to it. Then: kvctl cert rotate prod\n"
-        "= 4\n");
+    says(box, "cert rotate prod",
+         "! kvctl: not step 3 yet: node 1 does not know the new authority; copy "
+         "prod/ca.crt to it. Then: kvctl cert rotate prod\n"
+         "= 4\n");
     node_tells(box->server, 2, 2, 1);
-    says(
-        box, "cert rotate prod",
-        "! kvctl: not step 3 yet: at node 1 the old authority vouches for 1 connections; start those programs with their new certificates. Then: kvctl cert rotate prod\n"
-        "= 4\n");
+    says(box, "cert rotate prod",
+         "! kvctl: not step 3 yet: at node 1 the old authority vouches for 1 "
+         "connections; start those programs with their new certificates. Then: kvctl "
+         "cert rotate prod\n"
+         "= 4\n");
     node_tells(box->server, 2, 2, 0);
     says(box, "cert rotate prod",
          "| step 3 of 3: prod/ca.crt has only the new authority\n"
@@ -181,7 +184,8 @@ static void a_second_step_that_broke_off_is_run_again(void **state)
     tree_remove("prod/node1");
     says(
         box, "cert rotate prod",
-        "! kvctl: not step 3 yet: node 1 has its old certificate: kvctl cert node prod 1 127.0.0.1. Then: kvctl cert rotate prod\n"
+        "! kvctl: not step 3 yet: node 1 has its old certificate: kvctl cert node prod "
+        "1 127.0.0.1. Then: kvctl cert rotate prod\n"
         "= 4\n");
 }
 
@@ -205,27 +209,29 @@ static void the_node_that_lacks_files_is_named_first(void **state)
         fake_server_set_map(nodes[i], map, (const uint32_t[]){1});
         node_tells(nodes[i], 1, 1, 3);
     }
-    says(
-        box, "cert rotate prod --yes",
-        "! kvctl: not step 2 yet: node 1 does not know the new authority; copy prod/ca.crt to it. Then: kvctl cert rotate prod\n"
-        "= 4\n");
+    says(box, "cert rotate prod --yes",
+         "! kvctl: not step 2 yet: node 1 does not know the new authority; copy "
+         "prod/ca.crt to it. Then: kvctl cert rotate prod\n"
+         "= 4\n");
     node_tells(nodes[0], 2, 1, 3);
-    says(
-        box, "cert rotate prod --yes",
-        "! kvctl: not step 2 yet: node 2 does not know the new authority; copy prod/ca.crt to it. Then: kvctl cert rotate prod\n"
-        "= 4\n");
+    says(box, "cert rotate prod --yes",
+         "! kvctl: not step 2 yet: node 2 does not know the new authority; copy "
+         "prod/ca.crt to it. Then: kvctl cert rotate prod\n"
+         "= 4\n");
     node_tells(nodes[1], 2, 1, 3);
     does(box, "cert rotate prod --yes");
     node_tells(nodes[0], 2, 2, 3);
     says(
         box, "cert rotate prod",
-        "! kvctl: not step 3 yet: node 2 has its old certificate: kvctl cert node prod 2 127.0.0.1. Then: kvctl cert rotate prod\n"
+        "! kvctl: not step 3 yet: node 2 has its old certificate: kvctl cert node prod "
+        "2 127.0.0.1. Then: kvctl cert rotate prod\n"
         "= 4\n");
     node_tells(nodes[1], 2, 2, 7);
-    says(
-        box, "cert rotate prod",
-        "! kvctl: not step 3 yet: at node 1 the old authority vouches for 3 connections; start those programs with their new certificates. Then: kvctl cert rotate prod\n"
-        "= 4\n");
+    says(box, "cert rotate prod",
+         "! kvctl: not step 3 yet: at node 1 the old authority vouches for 3 "
+         "connections; start those programs with their new certificates. Then: kvctl "
+         "cert rotate prod\n"
+         "= 4\n");
     fake_server_stop(nodes[1]);
     kv_mem_free(map);
 }
@@ -241,16 +247,16 @@ static void the_nodes_are_asked_as_root_unless_a_context_is_named(void **state)
     says(box, "cert rotate prod",
          "! kvctl: there is no context prod/root (prod/root/url); see: kvctl context\n"
          "= 2\n");
-    says(
-        box, "cert rotate prod --context prod",
-        "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut off. When all have it: kvctl cert rotate prod --yes\n"
-        "= 4\n");
-    says(
-        box,
-        textf("cert rotate prod --endpoints kvds://%s",
-              fake_server_endpoint(box->server)),
-        "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut off. When all have it: kvctl cert rotate prod --yes\n"
-        "= 4\n");
+    says(box, "cert rotate prod --context prod",
+         "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut "
+         "off. When all have it: kvctl cert rotate prod --yes\n"
+         "= 4\n");
+    says(box,
+         textf("cert rotate prod --endpoints kvds://%s",
+               fake_server_endpoint(box->server)),
+         "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut "
+         "off. When all have it: kvctl cert rotate prod --yes\n"
+         "= 4\n");
 }
 
 static void a_terminal_is_asked_about_the_clients(void **state)
@@ -268,7 +274,9 @@ static void a_terminal_is_asked_about_the_clients(void **state)
     box->stdin_path = name;
     says(
         box, "cert rotate prod",
-        "! All nodes know the new authority. Have all clients been started with the new ca.crt? Type yes: kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut off. When all have it: kvctl cert rotate prod --yes\n"
+        "! All nodes know the new authority. Have all clients been started with the "
+        "new ca.crt? Type yes: kvctl: not step 2 yet: clients without the new "
+        "prod/ca.crt would be cut off. When all have it: kvctl cert rotate prod --yes\n"
         "= 4\n");
     (void)close(slave);
     (void)close(master);
@@ -279,37 +287,38 @@ static void a_lost_key_is_replaced_at_the_first_step(void **state)
     struct box *box = *state;
 
     cluster_make(box);
-    says(
-        box, "cert rotate prod --new",
-        "! kvctl: --new is for a ca.key that is gone, and prod/ca.key is there. Go on with: kvctl cert rotate prod\n"
-        "= 2\n");
+    says(box, "cert rotate prod --new",
+         "! kvctl: --new is for a ca.key that is gone, and prod/ca.key is there. Go on "
+         "with: kvctl cert rotate prod\n"
+         "= 2\n");
     tree_remove("prod/ca.key");
-    says(
-        box, "cert rotate prod",
-        "! kvctl: there is no prod/ca.key. Put your copy there; if it is gone for good: kvctl cert rotate prod --new\n"
-        "= 7\n");
-    says(
-        box, "cert rotate prod --new",
-        "| step 1 of 3: prod/ca.crt has the old authority and a new one\n"
-        "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl cert root prod\n"
-        "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
-        "|   cp -p prod/node1/ca.crt DIR/    unless it runs with --tls prod/node1\n"
-        "| Give prod/ca.crt to each client, too: as its ?ca=FILE, or into its context.\n"
-        "| One whose URL has ?ca=HASH needs ?ca=FILE from now on.\n"
-        "| Root comes in again once the nodes have it. Then: kvctl cert rotate prod\n"
-        "+ config/kvctl/prod/ca.crt 644 authority 1 2\n"
-        "+ config/kvctl/prod/tls.crt 644 #3 by 2 kvd://prod/root, 0 s + 7 d\n"
-        "+ config/kvctl/prod/tls.key 600 key 4\n"
-        "+ prod/ca.crt 644 authority 1 2\n"
-        "+ prod/ca.key 600 key 5\n"
-        "+ prod/node1/ca.crt 644 authority 1 2\n"
-        "+ prod/old 700 /\n"
-        "+ prod/old/root.1 700 /\n"
-        "+ prod/old/root.1/tls.crt 644 #1 by 1 kvd://prod/root, 0 s + 7 d\n"
-        "+ prod/old/root.1/tls.key 600 key 1\n"
-        "+ prod/root/ca.crt 644 authority 1 2\n"
-        "+ prod/root/tls.crt 644 #3 by 2 kvd://prod/root, 0 s + 7 d\n"
-        "+ prod/root/tls.key 600 key 4\n");
+    says(box, "cert rotate prod",
+         "! kvctl: there is no prod/ca.key. Put your copy there; if it is gone for "
+         "good: kvctl cert rotate prod --new\n"
+         "= 7\n");
+    says(box, "cert rotate prod --new",
+         "| step 1 of 3: prod/ca.crt has the old authority and a new one\n"
+         "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
+         "cert root prod\n"
+         "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
+         "|   cp -p prod/node1/ca.crt DIR/    unless it runs with --tls prod/node1\n"
+         "| Give prod/ca.crt to each client, too: as its ?ca=FILE, or into its "
+         "context.\n"
+         "| One whose URL has ?ca=HASH needs ?ca=FILE from now on.\n"
+         "| Root comes in again once the nodes have it. Then: kvctl cert rotate prod\n"
+         "+ config/kvctl/prod/ca.crt 644 authority 1 2\n"
+         "+ config/kvctl/prod/tls.crt 644 #3 by 2 kvd://prod/root, 0 s + 7 d\n"
+         "+ config/kvctl/prod/tls.key 600 key 4\n"
+         "+ prod/ca.crt 644 authority 1 2\n"
+         "+ prod/ca.key 600 key 5\n"
+         "+ prod/node1/ca.crt 644 authority 1 2\n"
+         "+ prod/old 700 /\n"
+         "+ prod/old/root.1 700 /\n"
+         "+ prod/old/root.1/tls.crt 644 #1 by 1 kvd://prod/root, 0 s + 7 d\n"
+         "+ prod/old/root.1/tls.key 600 key 1\n"
+         "+ prod/root/ca.crt 644 authority 1 2\n"
+         "+ prod/root/tls.crt 644 #3 by 2 kvd://prod/root, 0 s + 7 d\n"
+         "+ prod/root/tls.key 600 key 4\n");
     tree_remove("prod/ca.key");
     tree_remove("prod/root");
     desk_shows_files = false;
@@ -318,7 +327,8 @@ static void a_lost_key_is_replaced_at_the_first_step(void **state)
         "| step 1 of 3: prod/ca.crt has the old authority and a new one\n"
         "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
         "|   cp -p prod/node1/ca.crt DIR/    unless it runs with --tls prod/node1\n"
-        "| Give prod/ca.crt to each client, too: as its ?ca=FILE, or into its context.\n"
+        "| Give prod/ca.crt to each client, too: as its ?ca=FILE, or into its "
+        "context.\n"
         "| One whose URL has ?ca=HASH needs ?ca=FILE from now on.\n"
         "| Root comes in again once the nodes have it. Then: kvctl cert rotate prod\n");
 }
@@ -332,25 +342,25 @@ static void the_next_key_is_enough_to_go_on(void **state)
     node_tells(box->server, 2, 1, 3);
     tree_remove("prod/ca.key");
     desk_shows_files = false;
-    says(
-        box, "cert rotate prod --yes",
-        "| step 2 of 3: prod/ca.key is new, and signs; keep a copy of it\n"
-        "| prod/node1/    for this machine, until 2035-03-17\n"
-        "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl cert root prod\n"
-        "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
-        "|   cp -p prod/node1/* DIR/    unless it runs with --tls prod/node1\n"
-        "| Give each user who has a certificate his new folder.\n"
-        "| Then: kvctl cert rotate prod\n");
+    says(box, "cert rotate prod --yes",
+         "| step 2 of 3: prod/ca.key is new, and signs; keep a copy of it\n"
+         "| prod/node1/    for this machine, until 2035-03-17\n"
+         "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
+         "cert root prod\n"
+         "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
+         "|   cp -p prod/node1/* DIR/    unless it runs with --tls prod/node1\n"
+         "| Give each user who has a certificate his new folder.\n"
+         "| Then: kvctl cert rotate prod\n");
     assert_int_equal(access("prod/ca.key", F_OK), 0);
     file_write("prod/ca.key", "no key");
     says(
         box, "cert rotate prod",
         "! kvctl: prod/ca.key is no key in PEM form, is cut off, or has a pass phrase\n"
         "= 7\n");
-    says(
-        box, "cert rotate nothing",
-        "! kvctl: there is no nothing/ca.crt. Name the folder that kvctl cert create has made, or make one: kvctl cert create nothing HOST...\n"
-        "= 2\n");
+    says(box, "cert rotate nothing",
+         "! kvctl: there is no nothing/ca.crt. Name the folder that kvctl cert create "
+         "has made, or make one: kvctl cert create nothing HOST...\n"
+         "= 2\n");
 }
 
 static void now_replaces_all_at_once_also_amid_a_rotation(void **state)
@@ -359,37 +369,38 @@ static void now_replaces_all_at_once_also_amid_a_rotation(void **state)
 
     cluster_make(box);
     does(box, "cert rotate prod");
-    says(
-        box, "cert rotate prod --now",
-        "| prod/ca.key is new, and the only authority; keep a copy of it\n"
-        "| prod/node1/    for this machine, until 2035-03-17\n"
-        "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl cert root prod\n"
-        "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
-        "|   cp -p prod/node1/* DIR/    unless it runs with --tls prod/node1\n"
-        "| A node with the new files talks to none with the old. Each client needs prod/ca.crt. Then look at: kvctl user list\n"
-        "+ config/kvctl/prod/ca.crt 644 authority 3\n"
-        "+ config/kvctl/prod/tls.crt 644 #3 by 3 kvd://prod/root, 0 s + 7 d\n"
-        "+ config/kvctl/prod/tls.key 600 key 5\n"
-        "+ prod/ca.crt 644 authority 3\n"
-        "+ prod/ca.key 600 key 6\n"
-        "+ prod/node1/ca.crt 644 authority 3\n"
-        "+ prod/node1/tls.crt 644 #4 by 3 kvd://prod/node/1, 0 s + 1826 d\n"
-        "+ prod/node1/tls.key 600 key 7\n"
-        "+ prod/old 700 /\n"
-        "+ prod/old/ca.1 700 /\n"
-        "+ prod/old/ca.1/ca.key 600 key 3\n"
-        "+ prod/old/ca.2 700 /\n"
-        "+ prod/old/ca.2/ca.key 600 key 4\n"
-        "+ prod/old/node1.1 700 /\n"
-        "+ prod/old/node1.1/tls.crt 644 #2 by 1 kvd://prod/node/1, 0 s + 1826 d\n"
-        "+ prod/old/node1.1/tls.key 600 key 2\n"
-        "+ prod/old/root.1 700 /\n"
-        "+ prod/old/root.1/tls.crt 644 #1 by 1 kvd://prod/root, 0 s + 7 d\n"
-        "+ prod/old/root.1/tls.key 600 key 1\n"
-        "+ prod/root/ca.crt 644 authority 3\n"
-        "+ prod/root/tls.crt 644 #3 by 3 kvd://prod/root, 0 s + 7 d\n"
-        "+ prod/root/tls.key 600 key 5\n"
-        "- prod/ca-next.key\n");
+    says(box, "cert rotate prod --now",
+         "| prod/ca.key is new, and the only authority; keep a copy of it\n"
+         "| prod/node1/    for this machine, until 2035-03-17\n"
+         "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
+         "cert root prod\n"
+         "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
+         "|   cp -p prod/node1/* DIR/    unless it runs with --tls prod/node1\n"
+         "| A node with the new files talks to none with the old. Each client needs "
+         "prod/ca.crt. Then look at: kvctl user list\n"
+         "+ config/kvctl/prod/ca.crt 644 authority 3\n"
+         "+ config/kvctl/prod/tls.crt 644 #3 by 3 kvd://prod/root, 0 s + 7 d\n"
+         "+ config/kvctl/prod/tls.key 600 key 5\n"
+         "+ prod/ca.crt 644 authority 3\n"
+         "+ prod/ca.key 600 key 6\n"
+         "+ prod/node1/ca.crt 644 authority 3\n"
+         "+ prod/node1/tls.crt 644 #4 by 3 kvd://prod/node/1, 0 s + 1826 d\n"
+         "+ prod/node1/tls.key 600 key 7\n"
+         "+ prod/old 700 /\n"
+         "+ prod/old/ca.1 700 /\n"
+         "+ prod/old/ca.1/ca.key 600 key 3\n"
+         "+ prod/old/ca.2 700 /\n"
+         "+ prod/old/ca.2/ca.key 600 key 4\n"
+         "+ prod/old/node1.1 700 /\n"
+         "+ prod/old/node1.1/tls.crt 644 #2 by 1 kvd://prod/node/1, 0 s + 1826 d\n"
+         "+ prod/old/node1.1/tls.key 600 key 2\n"
+         "+ prod/old/root.1 700 /\n"
+         "+ prod/old/root.1/tls.crt 644 #1 by 1 kvd://prod/root, 0 s + 7 d\n"
+         "+ prod/old/root.1/tls.key 600 key 1\n"
+         "+ prod/root/ca.crt 644 authority 3\n"
+         "+ prod/root/tls.crt 644 #3 by 3 kvd://prod/root, 0 s + 7 d\n"
+         "+ prod/root/tls.key 600 key 5\n"
+         "- prod/ca-next.key\n");
     tree_remove("prod/old");
     file_write("prod/old", "");
     says(box, "cert rotate prod --now",

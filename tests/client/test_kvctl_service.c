@@ -8,8 +8,9 @@
 
 /* What happens around a run of join. */
 struct story {
-    /* A letter for each request: n, the condition is false; d, denied; b, a bad request;
-     * f, it has failed; u, its outcome is unknown. Others, and those behind the last, succeed. */
+    /* A letter for each request: n, the condition is false; d, denied; b, a bad
+     * request; f, it has failed; u, its outcome is unknown. Others, and those behind
+     * the last, succeed. */
     const char *answers;
     uint64_t signal_ms; /* When `signal` comes. */
     int signal;
@@ -190,8 +191,10 @@ static void failures_are_told_once_and_tried_again_soon(void **state)
         "> 1300: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=13\n"
         "> 1400: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=13\n"
         "> 1900: kv.del {svc/web}/a ttl=0 within=950 if_rev=16\n"
-        "! kvctl: {svc/web}/a may be missing; trying again: kv.put \"{svc/web}/a\": NO_SPACE: no (127.0.0.1:PORT1)\n"
-        "! kvctl: {svc/web}/a may be missing; trying again: kv.touch \"{svc/web}/a\": NO_SPACE: no (127.0.0.1:PORT1)\n"
+        "! kvctl: {svc/web}/a may be missing; trying again: kv.put \"{svc/web}/a\": "
+        "NO_SPACE: no (127.0.0.1:PORT1)\n"
+        "! kvctl: {svc/web}/a may be missing; trying again: kv.touch \"{svc/web}/a\": "
+        "NO_SPACE: no (127.0.0.1:PORT1)\n"
         "= signal 2\n");
     assert_string_equal(
         joined(box, STORY(".nfu", 2900, SIGINT, false, NULL), "web a --ttl 3s"),
@@ -201,7 +204,8 @@ static void failures_are_told_once_and_tried_again_soon(void **state)
         "> 1100: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950 if_rev=0\n"
         "> 2200: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950\n"
         "> 2900: kv.del {svc/web}/a ttl=0 within=950 if_rev=15\n"
-        "! kvctl: {svc/web}/a may be missing; trying again: kv.put \"{svc/web}/a\": NO_SPACE: no (127.0.0.1:PORT1)\n"
+        "! kvctl: {svc/web}/a may be missing; trying again: kv.put \"{svc/web}/a\": "
+        "NO_SPACE: no (127.0.0.1:PORT1)\n"
         "= signal 2\n");
 }
 
@@ -261,7 +265,8 @@ static void it_is_listed_until_three_checks_in_a_row_have_failed(void **state)
     /* The check succeeds in these of its runs, and what it writes is not shown. */
     file_write(
         "check",
-        "echo >> runs; echo noise; ! read line && case $(wc -l < runs) in 5|8|13) ;; *) false ;; esac");
+        "echo >> runs; echo noise; ! read line && case $(wc -l < runs) in 5|8|13) ;; "
+        "*) false ;; esac");
     types(box, "not for the check\n");
     assert_string_equal(
         joined(box, STORY("", 12500, SIGINT, true, NULL),
@@ -315,21 +320,24 @@ static void words_that_cannot_be_are_refused(void **state)
     struct box *box = *state;
 
     box->without_endpoints = false;
-    says(
-        box, "service join web",
-        "! kvctl: an argument is missing; usage: kvctl service join NAME ADDRESS [-- COMMAND...]\n"
-        "= 2\n");
+    says(box, "service join web",
+         "! kvctl: an argument is missing; usage: kvctl service join NAME ADDRESS [-- "
+         "COMMAND...]\n"
+         "= 2\n");
     says(
         box, "service join web a b",
-        "! kvctl: service join takes NAME ADDRESS, then perhaps -- COMMAND; see: kvctl help service\n"
+        "! kvctl: service join takes NAME ADDRESS, then perhaps -- COMMAND; see: kvctl "
+        "help service\n"
         "= 2\n");
     says(
         box, "service join web a --",
-        "! kvctl: service join takes NAME ADDRESS, then perhaps -- COMMAND; see: kvctl help service\n"
+        "! kvctl: service join takes NAME ADDRESS, then perhaps -- COMMAND; see: kvctl "
+        "help service\n"
         "= 2\n");
     says(
         box, "service join web -- a",
-        "! kvctl: service join takes NAME ADDRESS, then perhaps -- COMMAND; see: kvctl help service\n"
+        "! kvctl: service join takes NAME ADDRESS, then perhaps -- COMMAND; see: kvctl "
+        "help service\n"
         "= 2\n");
     says(box, "service join '' a",
          "! kvctl: \"\" is no name of a service: 1 to 128 bytes, without { and }\n"
@@ -340,13 +348,14 @@ static void words_that_cannot_be_are_refused(void **state)
     says(box, "service list a}b",
          "! kvctl: \"a}b\" is no name of a service: 1 to 128 bytes, without { and }\n"
          "= 2\n");
-    says(
-        box, "service join web ''",
-        "! kvctl: \"\" is no address: 1 to 300 printable ASCII characters without a blank, like 10.0.0.7:80\n"
-        "= 2\n");
+    says(box, "service join web ''",
+         "! kvctl: \"\" is no address: 1 to 300 printable ASCII characters without a "
+         "blank, like 10.0.0.7:80\n"
+         "= 2\n");
     says(
         box, "service join web 'a b'",
-        "! kvctl: \"a b\" is no address: 1 to 300 printable ASCII characters without a blank, like 10.0.0.7:80\n"
+        "! kvctl: \"a b\" is no address: 1 to 300 printable ASCII characters without a "
+        "blank, like 10.0.0.7:80\n"
         "= 2\n");
     says(box, "service join web a --ttl 299ms",
          "! kvctl: --ttl is a time from 300ms to 30d; write it like: --ttl 15s\n"
@@ -363,14 +372,14 @@ static void words_that_cannot_be_are_refused(void **state)
     says(box, "service list web --ttl 1s",
          "! kvctl: service list has no option --ttl; see: kvctl help service\n"
          "= 2\n");
-    says(
-        box, "service follow web more",
-        "! kvctl: service follow takes NAME, then perhaps -- COMMAND; see: kvctl help service\n"
-        "= 2\n");
-    says(
-        box, "service follow web --",
-        "! kvctl: service follow takes NAME, then perhaps -- COMMAND; see: kvctl help service\n"
-        "= 2\n");
+    says(box, "service follow web more",
+         "! kvctl: service follow takes NAME, then perhaps -- COMMAND; see: kvctl help "
+         "service\n"
+         "= 2\n");
+    says(box, "service follow web --",
+         "! kvctl: service follow takes NAME, then perhaps -- COMMAND; see: kvctl help "
+         "service\n"
+         "= 2\n");
     says(box, "service follow web --count 0",
          "! kvctl: --count takes a number of lists\n"
          "= 2\n");
@@ -429,9 +438,11 @@ static void a_list_has_the_addresses_and_since_when(void **state)
     assert_true(fake_server_options(box->server, RPC_KV_RANGE, &o));
     assert_int_equal(o.deadline_ms, 6900); /* The rest is for the way back. */
     fake_server_limit(box->server, 2);
-    says(
-        box, "service list web -o json",
-        "| {\"instances\":[{\"address\":\"a\",\"since\":1899999995000},{\"address\":\"c:3\",\"since\":0},{\"address\":\"d:4\",\"since\":1900000009000},{\"address\":\"e:5\",\"since\":1899992800000},{\"address\":\"f:6\",\"since\":0}]}\n");
+    says(box, "service list web -o json",
+         "| {\"instances\":[{\"address\":\"a\",\"since\":1899999995000},"
+         "{\"address\":\"c:3\",\"since\":0},{\"address\":\"d:4\","
+         "\"since\":1900000009000},{\"address\":\"e:5\",\"since\":1899992800000},"
+         "{\"address\":\"f:6\",\"since\":0}]}\n");
     fake_server_script(box->server, (struct fake_step){.method = RPC_KV_RANGE});
     fails(box->server, RPC_KV_RANGE, KV_EDENIED, 1);
     says(box, "service list web",
@@ -449,8 +460,8 @@ static void a_list_has_the_addresses_and_since_when(void **state)
          "= 6\n");
 }
 
-/* What happens behind each list that was asked for: "a" is put, "!" is a signal, "?" the
- * end of the watch, "-a" is put and two lists fail, "" nothing. */
+/* What happens behind each list that was asked for: "a" is put, "!" is a signal, "?"
+ * the end of the watch, "-a" is put and two lists fail, "" nothing. */
 static struct {
     struct fake_server *server;
     const char *const *events;
@@ -529,8 +540,10 @@ static void follow_tells_each_list_that_is_another_one(void **state)
                         "asked at 0 200 400 600\n");
     assert_string_equal(
         followed(box, EVENTS("c", "!"), "-o json"),
-        "| {\"instances\":[{\"address\":\"a\",\"since\":77},{\"address\":\"b\",\"since\":77}]}\n"
-        "| {\"instances\":[{\"address\":\"a\",\"since\":77},{\"address\":\"b\",\"since\":77},{\"address\":\"c\",\"since\":77}]}\n"
+        "| {\"instances\":[{\"address\":\"a\",\"since\":77},{\"address\":\"b\","
+        "\"since\":77}]}\n"
+        "| {\"instances\":[{\"address\":\"a\",\"since\":77},{\"address\":\"b\","
+        "\"since\":77},{\"address\":\"c\",\"since\":77}]}\n"
         "= signal 15\n"
         "asked at 0 200\n");
     assert_int_equal(fake_server_requests(box->server, RPC_KV_WATCH), 2);
@@ -548,8 +561,10 @@ static void the_last_list_stands_while_none_can_be_read(void **state)
         "| a\n"
         "| b\n"
         "|\n"
-        "! kvctl: the last list stands; trying again: kv.range \"{svc/web}/\": BAD_REQUEST: no (127.0.0.1:PORT1)\n"
-        "! kvctl: the last list stands; trying again: kv.range \"{svc/web}/\": BAD_REQUEST: no (127.0.0.1:PORT1)\n"
+        "! kvctl: the last list stands; trying again: kv.range \"{svc/web}/\": "
+        "BAD_REQUEST: no (127.0.0.1:PORT1)\n"
+        "! kvctl: the last list stands; trying again: kv.range \"{svc/web}/\": "
+        "BAD_REQUEST: no (127.0.0.1:PORT1)\n"
         "asked at 0 200 400 600 800 1000\n");
 }
 
