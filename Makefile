@@ -341,11 +341,12 @@ test_folder = $(word 2,$(subst /, ,$(1)))
 test_kind = $(or $(filter base raft rpc tls storage client jepsen,$(call test_folder,$(1))),other)
 # Tests of kvctl's parts need its objects, all but the one with main().
 KVCTL_PARTS := $(call obj,$(filter-out client/kvctl/main.c,$(KVCTL_SRC)))
+QUICK_LINKER := $(if $(shell command -v ld.lld),-fuse-ld=lld)
 # held.o comes first, and by name: nothing asks the archive for it.
 define test_rule
 $(O)/$(1:.c=): $(O)/$(1:.c=.o) $(call obj,tests/lib/held.c) $(if $(findstring kvctl,$(1)),$(KVCTL_PARTS)) \
   $(TEST_DEPS_$(call test_kind,$(1)))
-	$$(call link,$(LIBS_cmocka) $(TEST_LIBS_$(call test_kind,$(1))))
+	$$(call link,$(QUICK_LINKER) $(LIBS_cmocka) $(TEST_LIBS_$(call test_kind,$(1))))
 endef
 $(foreach t,$(TEST_SRC),$(eval $(call test_rule,$(t))))
 # What these tests put something in front of.
@@ -364,8 +365,9 @@ IS_SCENARIO := tests/scenarios/% %/test_scenario.c %/test_scenarios.c
 UNIT_SRC := $(filter-out $(IS_SCENARIO),$(T_SRC))
 # ThreadSanitizer looks for races; other tests have one thread.
 ifeq ($(MODE)$(T),tsan)
-  UNIT_SRC := $(filter tests/storage/% tests/client/% tests/jepsen/% tests/server/test_uv_%, \
-    $(filter-out %/test_linear_search.c %/test_append.c,$(UNIT_SRC)))
+  UNIT_SRC := $(shell grep -l pthread_create tests/storage/test_*.c) \
+    $(filter tests/client/% tests/jepsen/% tests/server/test_uv_%, \
+    $(filter-out %/test_linear_search.c %/test_append.c %_steps.c,$(UNIT_SRC)))
 endif
 # The longest ones come first, so that none of them runs alone at the end.
 UNIT_LONG := $(filter %/test_nemesis.c %/test_nemesis_net.c %/test_damage.c %/test_crash.c,$(UNIT_SRC))
@@ -388,7 +390,8 @@ unit: $(UNIT_BIN) ## run unit tests; T=folder or T=folder/file, C=case
 scenario: $(SCENARIO_BIN) ## run the scenario files
 	@$(RUNG) -n $(call in_mode,scenario) -t $(if $(filter release debug,$(MODE)),300,900) $(SCENARIO_BIN)
 
-rewrite: $(SCENARIO_BIN) $(O)/tests/client/test_kvctl_book ## rewrite the expected output in scenario files; explain each change
+BOOK_BIN := $(filter %_book %/test_kvctl_care,$(TEST_BIN))
+rewrite: $(SCENARIO_BIN) $(BOOK_BIN) ## rewrite the expected output in scenario files; explain each change
 	@for t in $^; do KV_REWRITE=1 $$t || exit 1; done; git diff --stat -- tests
 
 sim: $(O)/kvsim ## run the simulator over SIM_SEEDS seeds, and SIM_LMDB_SEEDS with real stores

@@ -15,7 +15,7 @@ set -u
 
 build_packages="gcc libc6-dev make pkg-config libuv1-dev libmsgpack-dev liblmdb-dev
   libxxhash-dev node-llhttp libjansson-dev liblua5.1-0-dev lua-cjson-dev libmd-dev libssl-dev"
-test_packages="libcmocka-dev clang-14 libclang-rt-14-dev clang-format-14 clang-tidy-14 shellcheck curl
+test_packages="libcmocka-dev clang-14 libclang-rt-14-dev clang-format-14 clang-tidy-14 lld shellcheck curl
   python3 python3-msgpack python3-pynvim ca-certificates
   iproute2 nftables openssl redis-tools python3-redis libhiredis-dev jq zstd
   mandoc zsh fish systemd"
