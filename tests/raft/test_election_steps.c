@@ -134,6 +134,29 @@ static void damage_and_doubt_take_back_a_vote_not_yet_sent(void **state)
     }
 }
 
+static void a_repair_that_fails_changes_nothing(void **state)
+{
+    /* The state ends before the log begins. */
+    struct raft_event whole = {
+        .kind = RAFT_EV_IMPAIRED,
+        .u.impaired = {.applied = 2, .config_index = 2, .config = &joint}};
+    raft_index index;
+
+    (void)state;
+    start();
+    FEED(RAFT_EV_IMPAIRED, .u.impaired.is_impaired = true);
+    assert_int_equal(feed(whole), KV_ECORRUPT);
+    assert_true(status().impaired);
+    assert_false(solo.up.config_changed);
+    assert_int_equal(raft_config_get(solo.r, &index)->voters_old_count, 0);
+    assert_int_equal(index, 3);
+    whole.u.impaired.applied = 6;
+    assert_int_equal(feed(whole), 0);
+    assert_false(status().impaired);
+    assert_true(solo.up.config_changed);
+    assert_int_equal(raft_config_get(solo.r, &index)->voters_old_count, 3);
+}
+
 static void a_new_term_forgets_proofs_and_rounds(void **state)
 {
     (void)state;
@@ -290,6 +313,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_hint_hurries_until_there_is_a_leader),
         cmocka_unit_test(a_lease_lasts_one_timeout),
         cmocka_unit_test(damage_and_doubt_take_back_a_vote_not_yet_sent),
+        cmocka_unit_test(a_repair_that_fails_changes_nothing),
         cmocka_unit_test(a_new_term_forgets_proofs_and_rounds),
         cmocka_unit_test(only_the_leader_hands_over),
         cmocka_unit_test(in_doubt_all_voters_and_askers_are_asked_each_heartbeat),
