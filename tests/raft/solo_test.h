@@ -1,6 +1,6 @@
 /* tests/raft/solo_test.h - one core alone: the test is its clock, disk and peers.
  *
- * Replica 5 of the voters 5, 7 and 9 starts at 1000 ms in term 3. Its log holds (4, 10],
+ * Replica 5 of the voters 5, 7 and 9 starts at 1000 ms in term 3. Its log is (4, 10],
  * of term 2 up to 6 and of term 3 behind; 6 is applied. Entry i has the hash 1000 + i.
  *
  * Threads:  one.

@@ -1,4 +1,4 @@
-/* tests/raft/test_election_steps.c - timers, votes and doubt of one replica, exactly. */
+/* tests/raft/test_election_steps.c - timers, votes and doubt of one replica. */
 #include "raft/base/hash.h"
 #include "tests/raft/solo_test.h"
 

@@ -1,4 +1,4 @@
-/* tests/raft/test_read_steps.c - whom a leader asks or names, and how old a state is. */
+/* tests/raft/test_read_steps.c - whom a leader asks or names, and a state's age. */
 #include "tests/raft/solo_test.h"
 
 static void read_at(uint64_t ms, raft_id ask)
