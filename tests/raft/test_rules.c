@@ -1,7 +1,8 @@
 /* tests/raft/test_rules.c - one replica, set up field by field, and one message: each
  * rule of the log at its edge, as a row of a table.
  *
- * Its log has 20 entries, ten of term 1 and ten of term 2, behind base 2; the term is 3.
+ * Its log has 20 entries, ten of term 1 and ten of term 2, behind base 2.
+ * The term is 3.
  */
 #include "tests/raft/raft_test.h"
 

@@ -10,6 +10,8 @@
 
 #include "tests/server/uv_rig.h"
 
+#include <sys/time.h>
+
 #define NODE_1 "URI:kvd://prod/node/1,DNS:localhost,IP:127.0.0.1"
 
 static const uint64_t DAY_MS = 1000ull * DAY_S;
@@ -27,10 +29,12 @@ static void node_folder(struct made by)
 static int setup(void **state)
 {
     char why[TLS_WHY_BYTES];
+    struct timeval now;
 
     (void)state;
     rig_open(3);
-    begin_ms = rig.wall_ms = ((uint64_t)time(NULL) - 60) * 1000;
+    assert_int_equal(gettimeofday(&now, NULL), 0);
+    begin_ms = rig.wall_ms = ((uint64_t)now.tv_sec - 60) * 1000;
     made_enter();
     ca = made_authority();
     foreign = made_new(NULL, (struct wish){.is_authority = true,

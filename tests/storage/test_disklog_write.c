@@ -439,7 +439,7 @@ static void a_commit_beyond_a_quarter_of_the_journal_is_rows(void **state)
     bed_close(&x.bed);
 }
 
-/* In halves goes what is short, reads nothing, and leaves an eighth for what is urgent. */
+/* In halves goes what is short, reads nothing, and leaves an eighth for urgent ones. */
 static void only_a_light_commit_goes_without_a_thread(void **state)
 {
     struct raft_base to;
@@ -479,7 +479,7 @@ static void only_a_light_commit_goes_without_a_thread(void **state)
     bed_close(&x.bed);
 }
 
-/* Nothing moves while there is room, to the byte; a full log takes only what is urgent. */
+/* Nothing moves while there is room, to the byte; a full log takes only urgent ones. */
 static void room_is_made_when_it_is_needed(void **state)
 {
     struct disklog *l;

@@ -64,8 +64,8 @@ static const char *written(struct lab *l)
         const struct fault_op *op = &l->recording.ops[i];
 
         if (op->kind == FAULT_WRITE && len < 200) {
-            len += sprintf(text + len, "%s%d+%d", len == 0 ? "" : " ",
-                           (int)(op->offset / BLOCK), (int)(op->len / BLOCK));
+            len += snprintf(text + len, 32, "%s%d+%d", len == 0 ? "" : " ",
+                            (int)(op->offset / BLOCK), (int)(op->len / BLOCK));
         }
         is_durable = op->kind == FAULT_SYNC ||
                      (is_durable && (op->kind != FAULT_WRITE || op->is_dsync));

@@ -170,8 +170,8 @@ static const char *round_of(struct bed *b, size_t bytes, size_t *out_read)
         assert_true(done.bytes >= bytes || done.found || done.round > round);
         if (done.found) {
             assert_true(len < 50 && done.damage.in_state == (done.damage.index == 0));
-            len += sprintf(text + len, "%u:%d ", done.damage.group,
-                           (int)done.damage.index);
+            len += snprintf(text + len, 14, "%u:%d ", done.damage.group,
+                            (int)done.damage.index);
         }
     }
     assert_int_equal(done.round, round + 1);

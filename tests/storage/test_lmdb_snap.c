@@ -360,7 +360,7 @@ static void the_state_never_goes_back(void **state)
     has(b, &s, s.about.bytes);
 }
 
-/* A step reads a step's worth, or writes rows that may dirty five pages: three small. */
+/* A step reads a step's worth, or writes rows for five pages: three small ones. */
 static void a_snapshot_is_installed_in_steps(void **state)
 {
     struct bed *b = *state;

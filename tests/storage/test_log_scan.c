@@ -216,7 +216,7 @@ static void a_head_that_is_missing_ends_it(void **state)
     shelf_free(s);
 }
 
-/* The rows have the heads of commit 2; its frame and the one before only have entries. */
+/* The rows have the heads of commit 2; frames up to it only bring entries. */
 static void older_frames_take_no_head_back(void **state)
 {
     (void)state;

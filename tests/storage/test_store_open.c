@@ -146,19 +146,19 @@ static void each_call_that_fails_has_its_line(void **state)
         fault_io_fail(n, EIO);
         if (lab_open(l) != 0 && strstr(all, l->text) == NULL) {
             assert_true(len < TEXT_BYTES);
-            len += sprintf(all + len, "%s\n", l->text);
+            len += snprintf(all + len, TEXT_BYTES + 1, "%s\n", l->text);
         }
     }
     assert_string_equal(
-        all,
-        "cannot make D: Input/output error; give a folder whose parent exists and that you may write to\n"
-        "cannot open D: Input/output error; give a folder that you may write to\n"
-        "cannot open D/LOCK: Input/output error\n"
-        "cannot write to D: Input/output error\n"
-        "D: an operating system call failed on disk or socket\n"
-        "D/log: an operating system call failed on disk or socket\n"
-        "D/log: Input/output error\n"
-        "D/state: Input/output error\n");
+        all, "cannot make D: Input/output error; give a folder whose parent exists and "
+             "that you may write to\n"
+             "cannot open D: Input/output error; give a folder that you may write to\n"
+             "cannot open D/LOCK: Input/output error\n"
+             "cannot write to D: Input/output error\n"
+             "D: an operating system call failed on disk or socket\n"
+             "D/log: an operating system call failed on disk or socket\n"
+             "D/log: Input/output error\n"
+             "D/state: Input/output error\n");
 }
 
 static void a_full_disk_is_told_from_a_quota(void **state)
@@ -287,10 +287,10 @@ static void files_are_ours_by_what_they_hold(void **state)
         lab_anew(l);
         assert_int_equal(mkdir(l->dir, 0700), 0);
         (void)snprintf(name, sizeof name, "d/%s", rows[i].name);
-        (void)snprintf(
-            text, sizeof text,
-            "D/%s has contents of another program; move it away, or give another --data-dir",
-            rows[i].name);
+        (void)snprintf(text, sizeof text,
+                       "D/%s has contents of another program; move it away, or give "
+                       "another --data-dir",
+                       rows[i].name);
         bytes_at(l->top.fd, name, 0, rows[i].bytes, rows[i].len);
         assert_int_equal(lab_open(l), rows[i].is_ours ? 0 : KV_EINVAL);
         assert_true(rows[i].is_ours || strcmp(l->text, text) == 0);
@@ -568,12 +568,11 @@ static void each_flaw_of_an_old_file_has_its_line(void **state)
         if (flaw == 5) {
             has_entries(l, 0);
         } else {
-            refused(
-                l, KV_EDAMAGED,
-                flaw < 3 ? head
-                : flaw == 3
-                    ? "D/log: its last commit is damaged"
-                    : "D/log: its newest file was cut short, or a newer one is missing");
+            refused(l, KV_EDAMAGED,
+                    flaw < 3    ? head
+                    : flaw == 3 ? "D/log: its last commit is damaged"
+                                : "D/log: its newest file was cut short, or a newer "
+                                  "one is missing");
         }
     }
     portion_set(0);
