@@ -7,10 +7,9 @@
 #include <cmocka.h>
 
 #include <netinet/tcp.h>
+#include <sys/time.h>
 
 #include "tests/server/uv_rig.h"
-
-#include <sys/time.h>
 
 #define NODE_1 "URI:kvd://prod/node/1,DNS:localhost,IP:127.0.0.1"
 
