@@ -1,5 +1,6 @@
 /* tests/server/test_members_steps.c - a leader brings its group to what the map wants,
  * step by step; what it tells of that, and what others make of it. */
+#include "server/cluster/folder.h"
 #include "tests/server/scene.h"
 
 enum {
@@ -605,6 +606,47 @@ static void w_is_kept_as_far_as_the_voters_can_have_it(void **state)
          "1 to 123: waits\n");
 }
 
+/* refound.c names it; the real one would bring the real peers with it. */
+bool folder_would_doubt(struct store *s)
+{
+    (void)s;
+    return false;
+}
+
+static void the_map_of_a_rescue_is_proposed_until_meta_has_it(void **state)
+{
+    struct group *meta = leads(NODE_META_GROUP, "123", "");
+
+    (void)state;
+    for (int i = 0; i < 4; i++) {
+        meta->map_epoch = i == 0 ? EPOCH : 17;
+        meta->leads = i != 1;
+        self->map_known = i != 2;
+        self->phase = i == 3 ? NODE_STOPPING : NODE_RUNNING;
+        assert_int_equal(refound_deadline_ms(self), UINT64_MAX);
+        after(100, refound_tick);
+    }
+    self->phase = NODE_RUNNING;
+    meta->status.can_read = false;
+    after(100, refound_tick);
+    meta->status.can_read = true;
+    meta->status.applied--; /* It may be in the log. */
+    after(100, refound_tick);
+    meta->status.applied++;
+    assert_int_equal(refound_deadline_ms(self), self->now_ms + 100);
+    after(99, refound_tick);
+    said("");
+    after(1, refound_tick);
+    scene.answer = KV_EBUSY;
+    after(100, refound_tick);
+    said("group 0 proposes for 17: map 20\n"
+         "info: map epoch=20 rescued=yes proposed=yes\n"
+         "touched 0\n"
+         "group 0 proposes for 17: map 20\n"
+         "info: map epoch=20 rescued=yes proposed=KV_EBUSY\n"
+         "touched 0\n");
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -621,6 +663,7 @@ int main(int argc, char **argv)
         STORY(a_node_tells_of_the_groups_that_it_leads),
         STORY(the_map_says_who_votes_and_who_learns),
         STORY(w_is_kept_as_far_as_the_voters_can_have_it),
+        STORY(the_map_of_a_rescue_is_proposed_until_meta_has_it),
     };
 
     if (argc > 1) {
