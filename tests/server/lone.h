@@ -47,6 +47,7 @@ static struct lone {
     struct buf body; /* Of the next frame to the node. */
     uint64_t now_ms, zero_ms, links, dials;
     bool is_waiting, is_disk_held, has_run;
+    bool is_reading; /* The node is taking bytes of a link. */
     uint32_t shown;  /* Kinds of frames that are said. */
     int send_error;  /* Of link_send(). */
     int store_error; /* Of notes and the identity. */
@@ -410,7 +411,9 @@ struct who {
 static inline void bytes_come(uint64_t link, const uint8_t *data, size_t len)
 {
     lone.seen.bytes_in += len;
+    lone.is_reading = true;
     node_link_data(self, link, data, len);
+    lone.is_reading = false;
 }
 
 /* Appends a frame with lone.body. */

@@ -2,7 +2,7 @@
  * passes their requests to.
  *
  * Messages are written as text, in and out: [a list], {key value}, numbers, nil, true,
- * false, '' for no bytes, and words. @7 is a key of group 7.
+ * false, '' for no bytes, and words. @7 is a key of group 7, % a prefix with a tag.
  *
  * Threads:  one.
  */
@@ -121,6 +121,8 @@ static inline uint32_t items_pack(struct buf *b, const char **io_text)
             return count;
         } else if (*at >= '0' && *at <= '9') {
             pack_uint(b, strtoull(at, NULL, 10));
+        } else if (*at == '%') {
+            pack_str(b, "{t}q/");
         } else if (*at == '@') {
             pack_str(b, key_of((uint32_t)strtoul(at + 1, NULL, 10)));
         } else if (kv_bytes_equal(word, kv_bytes_str("nil"))) {

@@ -1,6 +1,7 @@
 /* tests/server/test_cross_steps.c - a transaction over groups at its first group's
  * leader; the other groups are the test. Each question to them, and when. */
 #include "server/request/cross.h"
+#include "tests/lib/fault_malloc.h"
 #include "tests/server/lone_client.h"
 
 #define WRITE_TWO   "kv.txn [nil [[put @70 a] [get @2]] nil"
@@ -376,6 +377,172 @@ static void tries_of_older_terms_are_known(void **state)
     assert_false(cross_is_outdated(self, &(struct try_id){1, 4, 1}));
 }
 
+static void only_a_plain_read_goes_without_an_entry(void **state)
+{
+    static const char *const options[] = {
+        "{}", "{w 1}", "{idem i, stamp 1700000101000}", "{fence [@70 1]}"};
+    char text[160];
+
+    (void)state;
+    begin();
+    for (size_t i = 0; i < KV_ARRAY_COUNT(options); i++) {
+        (void)snprintf(text, sizeof text, READ_TWO " %s]", options[i]);
+        ask(text);
+        assert_non_null(strstr(said_text, i == 0 ? " txn.read " : " txn.prepare "));
+        said_forget();
+    }
+}
+
+static void a_repeated_transaction_drops_its_parts(void **state)
+{
+    (void)state;
+    begin();
+    for (int i = 0; i < 2; i++) {
+        from_now();
+        ask(WRITE_TWO " {idem i, stamp 1700000101000}]");
+        votes(2, VOTE_DONE);
+        goes_on();
+        votes(2, VOTE_DONE, .value = "two");
+    }
+    assert_non_null(strstr(said_text, "txn.end flags=0 list=0 rev=212 try=70.1.2\n"));
+    assert_null(strstr(said_text, "list=1"));
+    assert_non_null(strstr(said_text, ", repeated true, "));
+    assert_non_null(strstr(said_text, "succeeded true, rev 3, results []}\n"));
+}
+
+static void a_group_that_does_not_count_its_replicas_has_one(void **state)
+{
+    (void)state;
+    begin();
+    ask(WRITE_TWO " {w 1}]");
+    votes(2, VOTE_DONE);
+    goes_on();
+    votes(2, VOTE_DONE, .value = "two");
+    goes_on();
+    from_now();
+    fails(2, KV_EBUSY, "later");
+    said("#1 {at [70 3 1 2 linearizable 0], replicas 1, ats [[70 3 1 2 linearizable "
+         "0] [2 211 7 1 linearizable 0]], tries 1, waited_ms 0, succeeded true, rev "
+         "3, results [{rev 3} {found true, rev 33, value two}]}\n");
+}
+
+static uint32_t fails_in; /* Allocations while a frame is taken. */
+
+static bool malloc_fails(void)
+{
+    return lone.is_reading && fails_in > 0 && --fails_in == 0;
+}
+
+/* Group 2 has carried out a del, an incr and a get of `bytes` bytes. */
+static void has_results(size_t bytes)
+{
+    static char value[4096];
+    struct rpc_at at = at_of(2);
+    struct rpc_txn_result got[] = {
+        {.verb = RPC_TXN_DEL, .deleted = true, .rev = 31},
+        {.verb = RPC_TXN_INCR, .number = -8, .rev = 32},
+        {.verb = RPC_TXN_GET,
+         .found = true,
+         .rev = 33,
+         .value = kv_bytes(memset(value, 'v', sizeof value), bytes)}};
+    uint8_t room[PART_VOTE_BYTES];
+    struct rpc_txn_more more = {.vote = vote_encode(&(struct vote){0}, room)};
+
+    rpc_reply_txn_more(&clients.reply, 0, &at, true, at.rev, got, 3, &more);
+    replied(clients.last[2]);
+}
+
+static void results_of_another_group_are_whole_or_called_lost(void **state)
+{
+    static const char txn[] =
+        "kv.txn [nil [[get @70] [del @2] [get @70] [incr @2 3] [get @2]] nil]";
+    bool has_failed = true;
+    uint32_t lost = 0;
+
+    (void)state;
+    begin();
+    for (uint32_t nth = 0; has_failed; nth++) {
+        ask(txn);
+        votes(2, VOTE_DONE);
+        goes_on();
+        from_now();
+        fails_in = nth;
+        has_results(nth == 0 ? 2 : 4096);
+        has_failed = fails_in == 0;
+        fails_in = 0;
+        if (nth == 0) {
+            said("#1 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] "
+                 "[2 211 7 1 linearizable 0]], tries 1, waited_ms 0, succeeded "
+                 "true, rev 3, results [{found false, rev 0, value nil} {deleted "
+                 "true, rev 31} {found false, rev 0, value nil} {value -8, rev 32} "
+                 "{found true, rev 33, value vv}]}\n");
+            continue;
+        }
+        later(10);
+        if (strstr(said_text, "txn.end") != NULL) { /* It was not heard. */
+            has_results(4096);
+        }
+        if (strstr(said_text, "value <4096 bytes>}]}\n") == NULL) {
+            assert_non_null(strstr(said_text, " UNKNOWN the transaction was carried "
+                                              "out, but what it read is lost"));
+            lost++;
+        }
+    }
+    assert_true(lost > 0);
+}
+
+static void say_outcome(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    (void)n;
+    say("%s: %s %.*s\n", (const char *)owner, kv_err_name(reply->error),
+        TEXT(reply->error_detail));
+}
+
+static void own_request(char *name, const char *text)
+{
+    struct request *req;
+
+    request_pack(&lone.body, text);
+    assert_int_equal(request_new(self->requests, buf_bytes(&lone.body), &req), 0);
+    buf_reset(&lone.body);
+    req->origin = REQ_FROM_INTERNAL;
+    req->on_done = say_outcome;
+    req->owner = name;
+    node_request(self, req);
+    turn();
+}
+
+static void at_the_nodes_end_only_a_decided_write_is_unknown(void **state)
+{
+    static char names[][16] = {"decided", "voting", "reading"};
+
+    (void)state;
+    begin();
+    own_request(names[0], WRITE_TWO "]");
+    votes(2, VOTE_DONE);
+    goes_on();
+    own_request(names[1], WRITE_TWO "]");
+    own_request(names[2], READ_TWO "]");
+    from_now();
+    stop();
+    said("reading: KV_ENOLEADER the node has stopped\n"
+         "voting: KV_ENOLEADER the node has stopped\n"
+         "decided: KV_EUNKNOWN the node has stopped\n");
+}
+
+static void numbered_keys_wait_for_their_level(void **state)
+{
+    (void)state;
+    lone.map.level = LEVEL_PATTERNS - 1;
+    led();
+    ask("kv.add [% v]");
+    passed_on(0, 100, "kv.add [% v]");
+    said("#1 BAD_REQUEST numbered keys need feature level 8, the cluster has 7; "
+         "run: kvctl cluster upgrade\n"
+         "link 1 to 3: REPLY 2 KV_ENOLEADER this node has not heard of the "
+         "cluster's feature level yet\n");
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -389,6 +556,12 @@ int main(int argc, char **argv)
         STORY(a_read_looks_twice_and_takes_locks_at_last),
         STORY(a_decision_that_was_found_is_told_to_who_has_work),
         STORY(tries_of_older_terms_are_known),
+        STORY(only_a_plain_read_goes_without_an_entry),
+        STORY(a_repeated_transaction_drops_its_parts),
+        STORY(a_group_that_does_not_count_its_replicas_has_one),
+        STORY(results_of_another_group_are_whole_or_called_lost),
+        STORY(at_the_nodes_end_only_a_decided_write_is_unknown),
+        STORY(numbered_keys_wait_for_their_level),
     };
 
     if (argc > 1) {

@@ -6,10 +6,14 @@
 #include "tests/lib/fault_malloc.h"
 #include "tests/server/lone_client.h"
 
-static uint32_t fails_in; /* That many allocations; 0: none does. */
+static uint32_t fails_in;         /* That many allocations; 0: none does. */
+static uint32_t reading_fails_in; /* The same, of those while a frame is taken. */
 
 static bool malloc_fails(void)
 {
+    if (lone.is_reading && reading_fails_in > 0) {
+        return --reading_fails_in == 0;
+    }
     return fails_in > 0 && --fails_in == 0;
 }
 
@@ -375,6 +379,119 @@ static void a_request_without_memory_is_answered_all_the_same(void **state)
     buf_close(&b);
 }
 
+/* Groups answer a range (0), a count (1) or a range delete (2). */
+static void answers(int kind, group_id group)
+{
+    if (kind == 0) {
+        lists(group, group == FAR ? "b" : "", false);
+    } else if (kind == 1) {
+        counts(group, 5, "");
+    } else {
+        deletes(group, 5, "", 0);
+    }
+}
+
+static void deleted_keys_are_never_denied_for_lack_of_memory(void **state)
+{
+    static const char *const requests[] = {"kv.range [a y {level session}]",
+                                           "kv.count [a y {level session}]",
+                                           "kv.delrange [a y {token ''}]"};
+    static const char *const whole[] = {"items [[b v 70]]", "count 15", "deleted 15"};
+
+    (void)state;
+    led_elsewhere();
+    for (int kind = 0; kind < 3; kind++) {
+        uint32_t refusals = 0;
+        bool has_failed = true;
+
+        for (uint32_t nth = 1; has_failed; nth++) {
+            ask(requests[kind]);
+            answers(kind, 1);
+            answers(kind, 2);
+            from_now();
+            reading_fails_in = nth;
+            answers(kind, FAR);
+            has_failed = reading_fails_in == 0;
+            reading_fails_in = 0;
+            if (strstr(said_text, whole[kind]) == NULL) {
+                assert_true(has_failed);
+                assert_non_null(strstr(said_text, kind == 2 ? " UNKNOWN " : " BUSY "));
+                assert_non_null(strstr(said_text, "no memory "));
+                refusals++;
+            } else {
+                assert_non_null(strstr(said_text, "token <"));
+            }
+            node_check(self, false);
+            assert_int_equal(request_pool_count(self->requests), 0);
+        }
+        assert_true(refusals > 0);
+    }
+}
+
+static void a_group_that_gives_all_that_fits_is_not_asked_again(void **state)
+{
+    (void)state;
+    portion_set(UINT32_MAX);
+    led_elsewhere();
+    ask("kv.range [a y {limit 10}]");
+    from_now();
+    lists(2, "ad", false);
+    lists(FAR, "e", false);
+    lists(1, "b", true);
+    lists(1, "bc", true);
+    said("link 101 to 1: FORWARD 4 flags=8001 left=4950 kv.range [a y {limit 10}]\n"
+         "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
+         "1 linearizable 0]], more true, next c~, items [[a v 2] [b v 1] [c v 1]]}\n");
+    ask("kv.range [a y {limit 10000}]");
+    from_now();
+    lists(2, "", false);
+    lists(FAR, "", false);
+    lists(1, "b", true);
+    lists(1, "b", false);
+    said("link 101 to 1: FORWARD 8 flags=8001 left=4950 kv.range [a y {limit "
+         "10000}]\n"
+         "#2 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
+         "1 linearizable 0]], more false, next nil, items [[b v 1]]}\n");
+    portion_set(0);
+}
+
+static void the_only_group_answers_a_range_itself(void **state)
+{
+    (void)state;
+    lone.map.groups[0] = lone.map.groups[1];
+    lone.map.groups_count = 1;
+    led();
+    ask("kv.range [a y]");
+    lists(2, "b", true);
+    ask("kv.delrange [a y]");
+    deletes(2, 7, "", 0);
+    said("link 101 to 1: FORWARD 1 flags=8002 left=4950 kv.range [a y]\n"
+         "#1 {at [[2 211 7 1 linearizable 0]], more true, next z, items [[b v 2]]}\n"
+         "link 101 to 1: FORWARD 2 flags=8002 left=4950 kv.delrange [a y]\n"
+         "#2 {at [[2 211 7 1 linearizable 0]], deleted 7, more false, next nil}\n");
+}
+
+static void without_a_map_no_group_is_asked(void **state)
+{
+    static const char *const requests[] = {
+        "kv.range [a y]",   "kv.count [a y]",     "kv.delrange [a y]",
+        "cluster.waits []", "cluster.moment [5]", "kv.txn [nil [[get a] [get b]] nil]",
+        "kv.add [% v]"};
+
+    (void)state;
+    without_a_map();
+    for (size_t i = 0; i < KV_ARRAY_COUNT(requests); i++) {
+        char wanted[160];
+
+        ask(requests[i]);
+        (void)snprintf(wanted, sizeof wanted,
+                       "#%zu NO_LEADER the cluster has no map yet; waiting: the first "
+                       "cluster map: a majority of the nodes must be up\n",
+                       i + 1);
+        said(wanted);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -385,6 +502,10 @@ int main(int argc, char **argv)
         STORY(a_moment_takes_four_rounds),
         STORY(the_list_of_waits_is_cut_between_locks),
         STORY(a_request_without_memory_is_answered_all_the_same),
+        STORY(deleted_keys_are_never_denied_for_lack_of_memory),
+        STORY(a_group_that_gives_all_that_fits_is_not_asked_again),
+        STORY(the_only_group_answers_a_range_itself),
+        STORY(without_a_map_no_group_is_asked),
     };
 
     if (argc > 1) {
