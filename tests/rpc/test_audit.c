@@ -309,6 +309,210 @@ static void seals_find_what_the_hashes_cannot(void **state)
                     "n=14 to n=22 ");
 }
 
+/* ---- byte by byte ---- */
+
+#define DIGITS "000102030405060708090a0b0c0d0eff"
+#define TAIL   ",\"h\":\"" DIGITS "\"}"
+#define BEFORE "\"before\":\"" DIGITS "\""
+#define WHOSE  "\"folder\":\"000000000000f01d\"," BEFORE
+
+static const struct audit_head counted = {
+    41, {0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 255}};
+
+static void a_line_has_the_form_that_the_header_shows(void **state)
+{
+    static const char text[] = "{\"n\":42,\"did\":\"audit.file\",\"node\":3," WHOSE
+                               ",\"yes\":true,\"no\":false,\"t\":"
+                               "\"1970-01-01T00:00:59.999Z\"";
+    struct buf *b = &((struct log *)*state)->files[0];
+    struct audit_head head = counted;
+    char want[512];
+    uint8_t sum[32];
+    size_t mark, len;
+
+    buf_append(b, "x", 1);
+    mark = audit_line_begin(b, &head);
+    audit_put_opening(b, &(struct audit_opening){NODE, FOLDER, head});
+    audit_put_bool(b, "yes", true);
+    audit_put_bool(b, "no", false);
+    audit_put_time(b, "t", 59999);
+    audit_line_end(b, mark, hash, &head);
+    buf_append(b, "", 1);
+    hash(kv_bytes_str(DIGITS), kv_bytes_str(text), sum);
+    len = (size_t)snprintf(want, sizeof want, "x%s,\"h\":\"", text);
+    for (size_t i = 0; i < AUDIT_HASH_BYTES; i++) {
+        len += (size_t)snprintf(want + len, sizeof want - len, "%02x", sum[i]);
+    }
+    (void)snprintf(want + len, sizeof want - len, "\"}\n");
+    assert_string_equal(b->data, want);
+    assert_int_equal(head.n, 42);
+    assert_memory_equal(head.hash, sum, sizeof head.hash);
+}
+
+static void a_line_without_room_does_not_move_the_head(void **state)
+{
+    const size_t whole = strlen("{\"n\":42" TAIL "\n");
+
+    (void)state;
+    for (size_t room = 1; room <= whole; room++) {
+        struct audit_head head = counted;
+        struct buf b;
+
+        buf_init(&b, room);
+        audit_line_end(&b, audit_line_begin(&b, &head), hash, &head);
+        assert_int_equal(head.n, room < whole ? 41 : 42);
+        buf_close(&b);
+    }
+}
+
+static void numbers_are_read_strictly(void **state)
+{
+    static const struct {
+        const char *line;
+        uint64_t n; /* 0: it is no line. */
+        bool is_opening;
+    } rows[] = {
+        {"{\"n\":1" TAIL, 1, false},
+        {"{\"n\":" TAIL, 0, false},
+        {"{\"n\":0" TAIL, 0, false},
+        {"{\"n\":01" TAIL, 0, false},
+        {"{\"n\":9999999999999999999" TAIL, 9999999999999999999u, false},
+        {"{\"n\":10000000000000000000" TAIL, 0, false},
+        {"{\"n\"=1" TAIL, 0, false},
+        {"{\"n\":7:" TAIL, 7, false},
+        {"{\"n\":7/" TAIL, 7, false},
+        {"{\"n\":42,\"node\":4294967295," WHOSE TAIL, 42, true},
+        {"{\"n\":42,\"node\":0," WHOSE TAIL, 42, true},
+        {"{\"n\":42,\"node\":4294967296," WHOSE TAIL, 42, false},
+        {"{\"n\":42," WHOSE TAIL, 42, false},
+        {"{\"n\":42,\"node\":3," BEFORE TAIL, 42, false},
+        {"{\"n\":42,\"node\":3,\"folder\":\"f01d\"," BEFORE TAIL, 42, false},
+        {"{\"n\":42,\"node\":3,\"folder\":\"000000000000f01d\"" TAIL, 42, false},
+        {"{\"n\":42,\"node\":3,\"before\":\"\"," WHOSE TAIL, 42, false},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        const struct kv_bytes line = kv_bytes_str(rows[i].line);
+        struct audit_head head = {0};
+        struct audit_opening o;
+
+        assert_int_equal(audit_line_parse(line, &head), rows[i].n != 0);
+        assert_int_equal(audit_opening_parse(line, &o), rows[i].is_opening);
+        if (rows[i].n != 0) {
+            assert_int_equal(head.n, rows[i].n);
+            assert_memory_equal(head.hash, counted.hash, sizeof head.hash);
+        }
+        if (rows[i].is_opening) {
+            assert_memory_equal(&o.before, &counted, sizeof counted);
+        }
+    }
+    assert_int_equal(audit_files_max(AUDIT_USE), 16);
+    assert_int_equal(audit_file_number(AUDIT_USE, "1.jsonl"), 1);
+    assert_int_equal(audit_file_number(AUDIT_ADMIN, "admin_1.jsonl"), 0);
+}
+
+static void a_seal_has_the_form_that_the_header_shows(void **state)
+{
+    static const char bytes[] = "nodeitsplace"
+                                "count 1.0123456789abcdef"
+                                "count 2.ABCDEFGHIJKLMNOP";
+    struct kv_bytes rest = kv_bytes(bytes, AUDIT_SEAL_BYTES - 1);
+    uint8_t again[AUDIT_SEAL_BYTES] = {0};
+    struct audit_seal s;
+
+    (void)state;
+    assert_false(audit_seal_next(&rest, &s));
+    rest = kv_bytes(bytes, sizeof bytes);
+    assert_true(audit_seal_next(&rest, &s));
+    assert_int_equal(rest.len, 1);
+    assert_true(s.node == 0x65646f6e && s.folder == 0x6563616c70737469);
+    assert_int_equal(s.heads[AUDIT_USE].n, 0x2e3120746e756f63);
+    assert_int_equal(s.heads[AUDIT_ADMIN].n, 0x2e3220746e756f63);
+    assert_memory_equal(s.heads[AUDIT_ADMIN].hash, "ABCDEFGHIJKLMNOP", 16);
+    audit_seal_encode(&s, again);
+    assert_memory_equal(again, bytes, sizeof again);
+}
+
+static void a_young_chain_is_checked_from_its_first_line(void **state)
+{
+    struct log *l = *state;
+
+    for (int newest = 1; newest <= 4; newest++) {
+        for (int f = 1; f <= FILES; f++) {
+            l->is_gone[f] = f > newest;
+        }
+        assert_string_equal(finding(l), "");
+        assert_true(l->verdict.first_n == 1 && l->verdict.sealed_n == 0);
+        assert_int_equal(l->verdict.last_n, newest * LINES);
+        assert_false(l->verdict.is_torn);
+    }
+    seal(l, 0, FOLDER);
+    assert_string_equal(finding(l), "");
+    seal(l, 1, FOLDER);
+    assert_string_equal(finding(l), "");
+    assert_int_equal(l->verdict.sealed_n, 1);
+    log_write(l, 1);
+    memset(l->is_gone, false, sizeof l->is_gone);
+    l->is_gone[5] = l->is_gone[6] = true;
+    assert_string_equal(finding(l),
+                        "admin-1.jsonl line 1: does not fit its seal; one of the lines "
+                        "n=1 to n=1 was changed, removed or added, and the hashes made "
+                        "anew");
+    splice(&l->files[1], 0, line_at(&l->files[1], 3), kv_bytes_str(""));
+    assert_string_equal(
+        finding(l),
+        "admin-1.jsonl line 1: before it 2 lines were removed, from n=1 on");
+    memset(l->is_gone, true, sizeof l->is_gone);
+    assert_string_equal(finding(l),
+                        "admin-1.jsonl: is missing, or a later one: n=1 is sealed");
+    buf_reset(&l->seals);
+    assert_string_equal(finding(l), "");
+}
+
+static void files_of_others_and_torn_files_are_named(void **state)
+{
+    struct log *l = *state;
+    struct audit_check c = {AUDIT_ADMIN, NODE + 1, FOLDER,    {0},
+                            FILES,       hash,     file_read, l};
+    struct buf *b = &l->files[4];
+
+    audit_check(&c, &l->verdict);
+    assert_string_equal(l->verdict.finding,
+                        "admin-3.jsonl: is no file of this folder of node 4");
+    c.node = NODE;
+    c.folder = FOLDER + 1;
+    audit_check(&c, &l->verdict);
+    assert_string_equal(l->verdict.finding,
+                        "admin-3.jsonl: is no file of this folder of node 3");
+    seal(l, 10, FOLDER); /* What the oldest file begins behind. */
+    buf_reset(&l->files[FILES]);
+    assert_string_equal(finding(l), "");
+    assert_true(l->verdict.sealed_n == 10 && l->verdict.last_n == 25);
+    splice(b, 0, 0, kv_bytes(b->data, line_at(b, 2)));
+    assert_string_equal(finding(l),
+                        "admin-4.jsonl line 2: was added, or the one before "
+                        "it: both are n=16");
+    log_write(l, 0);
+    buf_append(b, "{", 1);
+    assert_string_equal(finding(l), "admin-4.jsonl line 6: was cut off");
+    splice(&l->files[3], 0, line_at(&l->files[3], 2), kv_bytes_str(""));
+    assert_string_equal(finding(l),
+                        "admin-3.jsonl line 1: was changed, removed or added");
+}
+
+/* The line behind it shows that none was added or removed. */
+static void a_changed_number_is_a_changed_line(void **state)
+{
+    struct log *l = *state;
+    struct buf *b = &l->files[4];
+
+    for (const char *digit = "679"; *digit != '\0'; digit++) {
+        b->data[line_at(b, 3) + strlen("{\"n\":1")] = (uint8_t)*digit;
+        assert_string_equal(finding(l), "admin-4.jsonl line 3: was changed (n=18)");
+    }
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(int argc, char **argv)
@@ -322,6 +526,13 @@ int main(int argc, char **argv)
         TEST(removed_and_added_lines_are_named),
         TEST(missing_files_are_named),
         TEST(seals_find_what_the_hashes_cannot),
+        TEST(a_line_has_the_form_that_the_header_shows),
+        TEST(a_line_without_room_does_not_move_the_head),
+        TEST(numbers_are_read_strictly),
+        TEST(a_seal_has_the_form_that_the_header_shows),
+        TEST(a_young_chain_is_checked_from_its_first_line),
+        TEST(files_of_others_and_torn_files_are_named),
+        TEST(a_changed_number_is_a_changed_line),
     };
 
     if (argc > 1) {

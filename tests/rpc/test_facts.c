@@ -3,6 +3,8 @@
 
 #include "raft/base/err.h"
 #include "rpc/advice.h"
+#include "rpc/pack.h"
+#include "tests/rpc/spoil.h"
 
 #define LITERAL(text) kv_bytes(text, sizeof(text) - 1)
 
@@ -239,6 +241,273 @@ static void the_seed_of_the_fuzzer_is_a_report(void **state)
     assert_int_equal(spare_find(&got, 0).nodes_whole, 1);
 }
 
+/* ---- the form, and its limits ---- */
+
+static int decoded(void)
+{
+    assert_int_equal(bytes.error, 0);
+    return facts_decode(buf_bytes(&bytes), &arena, &got);
+}
+
+/* Begins a report that has one list of `rows` rows with one column. */
+static void list_begin(const char *list, const char *column, uint32_t rows)
+{
+    buf_reset(&bytes);
+    pack_map(&bytes, 1);
+    pack_str(&bytes, list);
+    pack_array(&bytes, rows + 1);
+    pack_array(&bytes, 1);
+    pack_str(&bytes, column);
+}
+
+static void what_is_empty_is_left_out_of_maps_but_not_of_rows(void **state)
+{
+    static const uint32_t wanted[] = {6, UINT32_MAX};
+    static const struct facts_group groups[] = {{0}, {4, 5, {wanted, 2}}};
+    static const struct facts_note note = {NULL, 7};
+    const struct facts_report r = {.epoch = 1,
+                                   .asked = 3,
+                                   .is_restoring = true,
+                                   .groups = groups,
+                                   .groups_count = 2,
+                                   .notes = &note,
+                                   .notes_count = 1};
+    struct facts_node node = {.facts = {.version = "", .fs = "x"}};
+
+    (void)state;
+    facts_encode(&bytes, &r);
+    assert_string_equal(test_print(&bytes),
+                        "{\"epoch\"=>1, \"asked\"=>3, \"is_restoring\"=>true, "
+                        "\"groups\"=>[[\"id\", \"slots\", \"wanted\"], [0, 0, []], "
+                        "[4, 5, [6, 4294967295]]], "
+                        "\"notes\"=>[[\"name\", \"at_ms\"], [\"\", 7]]}");
+    assert_int_equal(decoded(), 0);
+    assert_memory_equal(got.groups[1].wanted.ids, wanted, sizeof wanted);
+    assert_true(got.groups[0].wanted.count == 0 && got.groups[1].wanted.count == 2);
+    buf_reset(&bytes);
+    facts_encode(&bytes, &(struct facts_report){.nodes = &node, .nodes_count = 1});
+    assert_non_null(strstr(test_print(&bytes),
+                           "[0, \"\", \"\", 0, 0, 0, false, 0, 0, 0, {\"fs\"=>\"x\", "
+                           "\"syncs\"=>[0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0], "));
+    assert_int_equal(facts_decode(LITERAL("\x80"), &arena, &got), 0);
+    assert_true(got.epoch == 0 && got.nodes == NULL);
+}
+
+static void each_value_must_have_its_type(void **state)
+{
+    static const struct facts_slow slow = {7, "kv.put", 2, {1, 2, 3, 4, 5}, "t"};
+    char field[SPOIL_FIELD_BYTES];
+    struct buf spoiled;
+    uint32_t n = 0;
+
+    (void)state;
+    world_make_joint(2, 1, 1, 1);
+    world_facts(2)->slow = &slow;
+    world_facts(2)->slow_count = 1;
+    there_and_back();
+    buf_init(&spoiled, KV_RESPONSE_BYTES_MAX);
+    for (; spoil(buf_bytes(&bytes), n, &spoiled, field); n++) {
+        arena_reset(&arena);
+        assert_int_equal(facts_decode(buf_bytes(&spoiled), &arena, &got), KV_EPROTO);
+        assert_true(got.nodes == NULL && got.asked == 0);
+    }
+    assert_true(n > 200);
+    buf_close(&spoiled);
+}
+
+static void lists_have_a_greatest_length_and_some_ascend(void **state)
+{
+    static const struct {
+        const char *list, *column;
+        uint32_t most;
+        bool ascends;
+    } rows[] = {{"nodes", "id", KV_NODES_MAX, true},
+                {"groups", "id", KV_GROUPS_MAX, true},
+                {"moves", "group", KV_GROUPS_MAX, false},
+                {"notes", "at_ms", FACTS_NOTES_MAX, false}};
+    static const struct {
+        uint64_t first, second;
+        bool is_in_order;
+    } pairs[] = {{0, 1, true},  {0, 0, false},         {5, 5, false},
+                 {5, 4, false}, {1, UINT32_MAX, true}, {1, UINT32_MAX + 1ull, false}};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        const uint32_t counts[] = {0, 1, rows[i].most, rows[i].most + 1};
+
+        for (size_t k = 0; k < KV_ARRAY_COUNT(counts); k++) {
+            list_begin(rows[i].list, rows[i].column, counts[k]);
+            for (uint32_t id = 0; id < counts[k]; id++) {
+                pack_array(&bytes, 1);
+                pack_uint(&bytes, id);
+            }
+            assert_int_equal(decoded(), k == 3 ? KV_EPROTO : 0);
+            assert_int_equal(got.nodes_count + got.groups_count + got.moves_count +
+                                 got.notes_count,
+                             k == 3 ? 0 : counts[k]);
+        }
+        for (size_t k = 0; k < KV_ARRAY_COUNT(pairs); k++) {
+            list_begin(rows[i].list, rows[i].column, 2);
+            pack_array(&bytes, 1);
+            pack_uint(&bytes, pairs[k].first);
+            pack_array(&bytes, 1);
+            pack_uint(&bytes, pairs[k].second);
+            assert_int_equal(decoded(),
+                             pairs[k].is_in_order || !rows[i].ascends ? 0 : KV_EPROTO);
+        }
+    }
+}
+
+static void of_the_lists_of_a_node_only_replicas_ascend(void **state)
+{
+    static const struct facts_peer peers[] = {{.id = 3}, {.id = 2}};
+    static const struct facts_replica replicas[] = {{.group = 3}, {.group = 2}};
+    static const struct facts_slow slow[FACTS_SLOW_MAX + 1];
+    struct facts_node node = {.facts = {.peers = peers,
+                                        .peers_count = 2,
+                                        .slow = slow,
+                                        .slow_count = FACTS_SLOW_MAX + 1,
+                                        .replicas = replicas}};
+    const struct facts_report r = {.nodes = &node, .nodes_count = 1};
+
+    (void)state;
+    facts_encode(&bytes, &r);
+    assert_int_equal(decoded(), 0);
+    assert_int_equal(got.nodes[0].facts.slow_count, FACTS_SLOW_MAX);
+    node.facts.replicas_count = 2;
+    buf_reset(&bytes);
+    facts_encode(&bytes, &r);
+    assert_int_equal(decoded(), KV_EPROTO);
+}
+
+static void ids_columns_and_buckets_have_a_greatest_number(void **state)
+{
+    (void)state;
+    for (uint32_t more = 0; more < 2; more++) {
+        list_begin("groups", "wanted", 1);
+        pack_array(&bytes, 1);
+        pack_array(&bytes, KV_NODES_MAX + more);
+        for (uint32_t i = 0; i < KV_NODES_MAX + more; i++) {
+            pack_uint(&bytes, i);
+        }
+        assert_int_equal(decoded(), more ? KV_EPROTO : 0);
+
+        buf_reset(&bytes);
+        buf_append_bytes(&bytes, LITERAL("\x81\xa5notes\x91"));
+        pack_array(&bytes, 255 + more);
+        for (uint32_t i = 0; i < 255 + more; i++) {
+            pack_str(&bytes, "later");
+        }
+        assert_int_equal(decoded(), more ? KV_EPROTO : 0);
+    }
+    /* A later version may have more buckets, or fewer. */
+    for (uint32_t count = FACTS_BUCKETS - 1; count <= FACTS_BUCKETS + 1; count++) {
+        list_begin("nodes", "facts", 1);
+        buf_append_bytes(&bytes, LITERAL("\x91\x81\xa5syncs"));
+        pack_array(&bytes, count);
+        for (uint32_t i = 0; i < count; i++) {
+            pack_uint(&bytes, 10 + i);
+        }
+        assert_int_equal(decoded(), 0);
+        for (uint32_t i = 0; i < FACTS_BUCKETS; i++) {
+            assert_int_equal(got.nodes[0].facts.syncs.buckets[i],
+                             i < count ? 10 + i : 0);
+        }
+        assert_int_equal(got.nodes[0].facts.sync_p99_us, 0);
+    }
+    assert_int_equal(
+        facts_decode(LITERAL("\x81\xa5nodes\x92\x92\xa2id\xa2id\x92\x01\x01"), &arena,
+                     &got),
+        KV_EPROTO);
+}
+
+static void texts_are_cut_and_made_printable(void **state)
+{
+    char text[FACTS_TEXT_MAX + 2] = {0};
+    struct facts_note note = {text, 1};
+    size_t len;
+
+    (void)state;
+    for (int c = 0; c < 256; c++) {
+        text[0] = (char)c;
+        list_begin("notes", "name", 1);
+        pack_array(&bytes, 1);
+        pack_str_bytes(&bytes, kv_bytes(text, 1));
+        assert_int_equal(decoded(), 0);
+        text[0] = (char)(c >= 0x20 && c < 0x7f ? c : '?');
+        assert_string_equal(got.notes[0].name, text);
+    }
+    memset(text, 'x', FACTS_TEXT_MAX + 1);
+    list_begin("notes", "name", 1);
+    pack_array(&bytes, 1);
+    pack_str(&bytes, text);
+    assert_int_equal(decoded(), 0);
+    assert_string_equal(got.notes[0].name, text + 1);
+    buf_reset(&bytes);
+    facts_encode(&bytes, &(struct facts_report){.notes = &note, .notes_count = 1});
+    len = bytes.len;
+    note.name = text + 1;
+    facts_encode(&bytes, &(struct facts_report){.notes = &note, .notes_count = 1});
+    assert_int_equal(bytes.len, 2 * len);
+}
+
+/* What stands behind the end of a list is not found. */
+static void finds_each_item_of_a_list_and_no_other(void **state)
+{
+    struct facts_replica replicas[9];
+    struct facts_peer peers[9];
+    struct facts_node nodes[9];
+    struct facts_note notes[] = {{NULL, 4}, {"b", 5}, {"a", 6}};
+    uint32_t ids[9];
+
+    (void)state;
+    for (uint32_t i = 0; i < 9; i++) {
+        replicas[i].group = peers[i].id = nodes[i].id = ids[i] = 2 * i + 1;
+    }
+    for (uint32_t count = 0; count < 9; count++) {
+        const struct facts f = {.peers = peers,
+                                .peers_count = count,
+                                .replicas = replicas,
+                                .replicas_count = count};
+        const struct facts_report r = {.nodes = nodes, .nodes_count = count};
+
+        for (uint64_t id = 0; id < 19; id++) {
+            bool is = id % 2 == 1 && id / 2 < count;
+
+            assert_ptr_equal(facts_replica_find(&f, id), is ? &replicas[id / 2] : NULL);
+            assert_ptr_equal(facts_peer_find(&f, id), is ? &peers[id / 2] : NULL);
+            assert_ptr_equal(facts_node_find(&r, id), is ? &nodes[id / 2] : NULL);
+            assert_int_equal(facts_ids_have((struct facts_ids){ids, count}, id), is);
+        }
+    }
+    got = (struct facts_report){.notes = notes, .notes_count = 2};
+    assert_int_equal(facts_note_at_ms(&got, "b"), 5);
+    assert_int_equal(facts_note_at_ms(&got, "a"), 0);
+    got.notes++;
+    assert_int_equal(facts_note_at_ms(&got, "b"), 5);
+}
+
+static void a_quantile_lies_between_the_bounds_of_its_bucket(void **state)
+{
+    static const uint64_t bounds[] = {0,      100,    250,     500,     1000,
+                                      2500,   5000,   10000,   25000,   50000,
+                                      100000, 250000, 1000000, 10000000};
+    const struct facts_times two = {{1, 0, 0, 1}};
+
+    (void)state;
+    for (uint32_t i = 0; i + 1 < FACTS_BUCKETS; i++) {
+        struct facts_times times = {0};
+
+        times.buckets[i] = 1;
+        assert_int_equal(facts_quantile_us(&times, NULL, 0), KV_MAX(bounds[i], 1));
+        assert_int_equal(facts_quantile_us(&times, NULL, 500),
+                         (bounds[i] + bounds[i + 1]) / 2);
+        assert_int_equal(facts_quantile_us(&times, NULL, 1000), bounds[i + 1]);
+    }
+    assert_int_equal(facts_quantile_us(&two, NULL, 500), 100);
+    assert_int_equal(facts_quantile_us(&two, NULL, 750), 750);
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 static const struct CMUnitTest tests[] = {
@@ -251,6 +520,14 @@ static const struct CMUnitTest tests[] = {
     CASE(says_when_memory_is_missing),
     CASE(finds_quantiles_of_what_came_since),
     CASE(the_seed_of_the_fuzzer_is_a_report),
+    CASE(what_is_empty_is_left_out_of_maps_but_not_of_rows),
+    CASE(each_value_must_have_its_type),
+    CASE(lists_have_a_greatest_length_and_some_ascend),
+    CASE(of_the_lists_of_a_node_only_replicas_ascend),
+    CASE(ids_columns_and_buckets_have_a_greatest_number),
+    CASE(texts_are_cut_and_made_printable),
+    CASE(finds_each_item_of_a_list_and_no_other),
+    CASE(a_quantile_lies_between_the_bounds_of_its_bucket),
 };
 
 TEST_MAIN("rpc/facts", tests)

@@ -144,12 +144,63 @@ static void an_error_and_a_result_without_room_stay_as_they_are(void **state)
     buf_close(&b);
 }
 
+static void only_a_small_map_with_room_for_a_key_gets_the_field(void **state)
+{
+    const struct {
+        struct kv_bytes response;
+        bool gets_it;
+    } rows[] = {
+        {BYTES(""), false},
+        {BYTES("\x90"), false},
+        {BYTES("\x94\x01\x01\xc0\x7f"), false},
+        {BYTES("\x94\x01\x01\xc0\x90"), false},
+        {BYTES("\x94\x01\x01\xa0\x80"), false},
+        {BYTES("\x94\x01\x01\xc0\x80"), true},
+        {BYTES("\x94\x01\x01\xc0\x8e"
+               "aabbccddeeffgghhiijjkkllmmnn"),
+         true},
+        {BYTES("\x94\x01\x01\xc0\x8f"
+               "aabbccddeeffgghhiijjkkllmmnnoo"),
+         false},
+    };
+    struct buf b;
+
+    (void)state;
+    buf_init(&b, 1024);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        buf_reset(&b);
+        buf_append_bytes(&b, rows[i].response);
+        rpc_trace_add(&b, 0, &told);
+        if (rows[i].gets_it) {
+            assert_non_null(
+                strstr(test_print(&b), "\"trace\"=>{\"node\"=>3, \"asked\"=>1, "));
+        } else {
+            test_assert_bytes(buf_bytes(&b), rows[i].response);
+        }
+    }
+    buf_close(&b);
+}
+
+static void one_digit_anywhere_makes_an_id(void **state)
+{
+    (void)state;
+    for (size_t i = 0; i < 32; i++) {
+        char text[] = "00-00000000000000000000000000000000-0000000000000000-ff";
+
+        text[3 + i] = 'a';
+        text[36 + i % 16] = '9';
+        assert_true(rpc_trace_parent_is_valid(kv_bytes_str(text)));
+    }
+}
+
 static const struct CMUnitTest tests[] = {
     cmocka_unit_test(only_a_whole_traceparent_is_one),
     cmocka_unit_test(the_option_is_a_bool_or_a_traceparent),
     cmocka_unit_test(the_option_is_taken_out_however_it_was_written),
     cmocka_unit_test(the_field_is_added_to_the_last_response),
     cmocka_unit_test(an_error_and_a_result_without_room_stay_as_they_are),
+    cmocka_unit_test(only_a_small_map_with_room_for_a_key_gets_the_field),
+    cmocka_unit_test(one_digit_anywhere_makes_an_id),
 };
 
 TEST_MAIN("rpc/trace", tests)
