@@ -338,6 +338,7 @@ static void a_failure_says_what_to_do_next(void **state)
         {kv_set_w(1, 1), KV_EUNKNOWN, "cluster.set_w: UNKNOWN", READ},
         {kv_upgrade(0), KV_EUNKNOWN, "cluster.upgrade: UNKNOWN", NO_HARM},
         {kv_replace(1), KV_EUNKNOWN, "cluster.replace: UNKNOWN", NO_HARM},
+        {kv_add(k, k), KV_EUNKNOWN, "kv.add \"k\": UNKNOWN", READ},
         {kv_del(kv_str(FORTY)), KV_EDENIED, "kv.del \"" FORTY "\": DENIED", ""},
         {kv_del(kv_str(FORTY "x")), KV_EDENIED, "kv.del \"" FORTY "...\": DENIED", ""},
         {kv_del(kv_str("\x1f ~\x7f\\\"\xa9")), KV_EDENIED,
