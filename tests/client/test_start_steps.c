@@ -476,6 +476,113 @@ static void a_stamp_follows_the_time_that_a_refusal_begins_with(void **state)
     }
 }
 
+/* ---- sessions ---- */
+
+static void range_deletes_and_each_slot_have_an_ack_of_their_own(void **state)
+{
+    struct kv_options options = stage_options(NODE1);
+    const struct kv_view k = kv_str("k");
+    const uint32_t slot = kv_slot(k);
+    char near[16] = "k";
+
+    (void)state;
+    for (int i = 0; kv_slot(kv_str(near)) == slot ||
+                    kv_slot(kv_str(near)) % SESSION_BUCKETS != slot % SESSION_BUCKETS;
+         i++) {
+        (void)snprintf(near, sizeof near, "%d", i);
+    }
+    options.sessions = KV_SESSIONS_ON;
+    stage_client(&options);
+    assert_int_equal(heard(kv_put(k, k)).options.ack, 1);
+    assert_int_equal(heard(kv_del(kv_str(near))).options.ack, 2);
+    assert_int_equal(heard(kv_delrange(k, k)).options.ack, 3);
+    assert_int_equal(heard(kv_delrange(kv_str(near), k)).options.ack, 3);
+    assert_int_equal(heard(kv_lock_release(k, 1)).options.has, 0);
+    assert_int_equal(heard(kv_put(k, k)).options.ack, 1);
+    say_put(1);
+    assert_int_equal(heard(kv_put(k, k)).options.ack, 5);
+}
+
+static void get_at(uint32_t group, uint64_t rev)
+{
+    (void)heard(kv_get(kv_str("k")));
+    rpc_reply_get(&stage.b, stage_asked(1),
+                  &(struct rpc_at){.group = group, .node = 1, .rev = rev}, NULL);
+    stage_send(1);
+}
+
+static int token_given(uint64_t cluster, uint32_t group, uint64_t rev)
+{
+    uint8_t token[KV_TOKEN_BYTES_MAX];
+
+    return kv_token_add(stage.client,
+                        kv_mem(token, token_make(cluster, group, rev, token)));
+}
+
+static void expect_token(const char *want)
+{
+    const struct kv_view token = kv_token(stage.client);
+
+    stage_forget();
+    show_pos(kv_bytes(token.data, token.len));
+    EXPECT(want);
+}
+
+static void a_token_only_grows_and_is_of_one_cluster(void **state)
+{
+    const struct kv_options options = stage_options(NODE1);
+    struct kv_request get = kv_get(kv_str("k"));
+    struct kv_view token;
+
+    (void)state;
+    assert_int_equal(kv_token_add(stage.client, kv_nil()), 0);
+    assert_int_equal(kv_token(stage.client).len, 0);
+    get_at(3, 20);
+    get_at(1, 10);
+    get_at(3, 19);
+    get_at(5, 0);
+    expect_token(" @1:10,3:20");
+    assert_int_equal(token_given(STAGE_CLUSTER, 1, 9), 0);
+    assert_int_equal(token_given(STAGE_CLUSTER, 2, 1), 0);
+    assert_int_equal(token_given(STAGE_CLUSTER + 1, 4, 1), KV_EINVAL);
+    assert_int_equal(kv_token_add(stage.client, kv_str("x")), KV_EINVAL);
+    get_at(6, 1);
+    expect_token(" @1:10,2:1,3:20,6:1");
+    get.level = KV_LEVEL_SESSION;
+    assert_int_equal(token_rev(heard(get).options.token, 3), 20);
+
+    stage_client(&options);
+    assert_int_equal(token_given(STAGE_CLUSTER + 1, 4, 7), 0);
+    assert_int_equal(token_given(STAGE_CLUSTER, 4, 8), KV_EINVAL);
+    get_at(4, 9);
+    token = kv_token(stage.client);
+    assert_int_equal(token_rev(kv_bytes(token.data, token.len), 4), 7);
+}
+
+/* ---- connections ---- */
+
+static void a_full_table_of_connections_gives_away_only_an_unused_one(void **state)
+{
+    struct kv_client *c = stage.client;
+    struct kv_conn *first = c->conns[0], *last = NULL;
+
+    (void)state;
+    for (uint32_t port = 1; port < CLIENT_CONNS_MAX; port++) {
+        last = kv_client_conn(c, "127.0.0.1", port);
+        assert_non_null(last);
+    }
+    assert_null(kv_client_conn(c, "127.0.0.2", 1));
+    last->is_retired = true;
+    assert_ptr_equal(kv_client_conn(c, "127.0.0.1", CLIENT_CONNS_MAX - 1), last);
+    kv_conn_wake(first);
+    stage_forget();
+    first->is_retired = true;
+    assert_null(kv_client_conn(c, "127.0.0.2", 1));
+    last->is_retired = true;
+    assert_ptr_equal(kv_client_conn(c, "127.0.0.2", 1), last);
+    assert_string_equal(last->name, "127.0.0.2:1");
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -492,6 +599,9 @@ int main(int argc, char **argv)
         STAGED(options_have_the_defaults_that_the_header_names),
         STAGED(closing_waits_for_calls_and_is_said_once),
         STAGED(a_stamp_follows_the_time_that_a_refusal_begins_with),
+        STAGED(range_deletes_and_each_slot_have_an_ack_of_their_own),
+        STAGED(a_token_only_grows_and_is_of_one_cluster),
+        STAGED(a_full_table_of_connections_gives_away_only_an_unused_one),
     };
 
     if (argc > 1) {

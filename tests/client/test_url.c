@@ -147,6 +147,88 @@ static void each_part_may_be_as_long_as_its_limit(void **state)
     }
 }
 
+static void each_byte_of_a_secret_or_file_comes_back(void **state)
+{
+    (void)state;
+    for (int c = 1; c < 256; c++) {
+        bool is_plain = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') ||
+                        (c >= '0' && c <= '9') || strchr("-._~", c) != NULL;
+        char text[64], want[64], secret[4], file[4];
+        struct url url;
+
+        (void)snprintf(text, sizeof text, "kvds://u:%%%02X@a:1/?ca=%%%02x", c, c);
+        url = parsed(text);
+        assert_true((uint8_t)url.secret[0] == c && url.secret[1] == '\0');
+        assert_string_equal(url.ca_file, url.secret);
+        (void)snprintf(secret, sizeof secret, is_plain ? "%c" : "%%%02x", c);
+        (void)snprintf(file, sizeof file, is_plain || c == '/' ? "%c" : "%%%02x", c);
+        (void)snprintf(want, sizeof want, "kvds://u:%s@a:1/?ca=%s", secret, file);
+        assert_printed(&url, true, want);
+    }
+}
+
+static void odd_forms_are_printed_so_that_they_read_the_same(void **state)
+{
+#define MOST    "0ff102030405060708090a0b0c0d0e0f0112233445566778899aabbccddeeff"
+#define NO_HASH "00ff102030405060708090a0b0c0d0e0f0112233445566778899aabbccddeefg"
+    static const char *const rows[][2] = {
+        {"\xef\xbb\xbf\t\"kvd://a:1\" ", "kvd://a:1"},
+        {"kvds://a:1 /?CA=f", "kvds://a:1/?ca=f"},
+        {"kvds://root@h", "kvds://root@h"},
+        {"kvds://u:@h", "kvds://u@h"},
+        {"kvds://a-._:s@h", "kvds://a-._:s@h"},
+        {"kvds://h?ca=" NO_HASH, "kvds://h/?ca=" NO_HASH},
+        {"kvds://h?ca=%30" MOST, "kvds://h/?ca=%30" MOST},
+        {" a:1 ", " a:1 "},
+        {"kvd:/", "kvd:/"},
+        {"rediss:", "rediss:"},
+        {"redissx:1", "redissx:1"},
+        {"' '", "' '"},
+    };
+    struct url url;
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        url = parsed(rows[i][0]);
+        assert_false(url.has_ca_hash);
+        assert_printed(&url, true, rows[i][1]);
+    }
+    url = parsed("kvds://u:s@a:1/?ca=f");
+    url.scheme = URL_PLAIN;
+    assert_printed(&url, true, "kvd://a:1");
+}
+
+static void only_the_given_bytes_are_read(void **state)
+{
+    static const struct {
+        const char *text;
+        size_t len;
+        const char *why;
+    } rows[] = {
+        {"rediss:/", 8, "is one for Redis clients; write kvds://USER@HOST:PORT"},
+        {"kvds://h?ca=%41", 14,
+         "has a % without two hex digits; write a % itself as %25"},
+        {"kvds://u:%g1@h", 14,
+         "has a % without two hex digits; write a % itself as %25"},
+        {"kvds://u:\0@h", 12, "has a zero byte"},
+        {"kvds://@h", 9, "has no user's name before the @: 1 to 64 of a-z0-9._@-"},
+        {"kvds://kvds://", 14,
+         "has kvds:// in its middle; write it once, in front of all hosts"},
+        {"kvds://h", 7, "has no host; write kvds://HOST:PORT"},
+    };
+    struct url url;
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        const char *why = url_parse(kv_bytes(rows[i].text, rows[i].len), &url);
+
+        assert_non_null(why);
+        assert_string_equal(why, rows[i].why);
+    }
+    assert_null(url_parse(kv_bytes("kvds://h", 6), &url));
+    assert_int_equal(url.scheme, URL_BARE);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -155,6 +237,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(the_whole_url_has_the_secret_encoded),
         cmocka_unit_test(what_is_wrong_is_named_and_nothing_is_kept),
         cmocka_unit_test(each_part_may_be_as_long_as_its_limit),
+        cmocka_unit_test(each_byte_of_a_secret_or_file_comes_back),
+        cmocka_unit_test(odd_forms_are_printed_so_that_they_read_the_same),
+        cmocka_unit_test(only_the_given_bytes_are_read),
     };
 
     if (argc > 1) {

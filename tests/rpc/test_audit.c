@@ -511,6 +511,9 @@ static void a_changed_number_is_a_changed_line(void **state)
         b->data[line_at(b, 3) + strlen("{\"n\":1")] = (uint8_t)*digit;
         assert_string_equal(finding(l), "admin-4.jsonl line 3: was changed (n=18)");
     }
+    log_write(l, 0);
+    b->data[line_at(b, LINES) + 10]++; /* No line stands behind this one. */
+    assert_string_equal(finding(l), "admin-4.jsonl line 5: was changed (n=20)");
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)

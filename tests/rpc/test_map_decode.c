@@ -5,6 +5,7 @@
 #include "rpc/level.h"
 #include "rpc/map.h"
 #include "rpc/pack.h"
+#include "tests/rpc/spoil.h"
 
 struct fixture {
     struct map got;
@@ -358,6 +359,42 @@ static void the_format_says_which_keys_are_inside(void **state)
     assert_int_equal(decode(f), KV_EPROTO);
 }
 
+static void each_field_comes_back_and_must_have_its_type(void **state)
+{
+    struct fixture *f = *state;
+    char field[SPOIL_FIELD_BYTES];
+    static struct map m;
+    struct buf whole;
+
+    fill(&m, LEVEL_NEWEST);
+    m.epoch = 30;
+    m.next = 20;
+    m.copies = 3;
+    m.w = 2;
+    m.last_node = 9;
+    m.heal_ms = 600000;
+    m.closed = 31;
+    for (uint32_t i = 0; i < MAP_NOTES_COUNT; i++) {
+        m.notes_ms[i] = 40 + i;
+    }
+    m.groups[0].since = 29;
+    m.groups[0].w = 1;
+    m.nodes_count = 2;
+    m.nodes[1] = (struct map_node){7, 3, 4, 5, "i", "z", 11, 12, MAP_AWAY, true, 13};
+    buf_init(&whole, 1 << 20);
+    map_encode(&whole, &m);
+    buf_append_bytes(&f->b, buf_bytes(&whole));
+    assert_int_equal(decode(f), 0);
+    buf_reset(&f->b);
+    map_encode(&f->b, &f->got);
+    test_assert_bytes(buf_bytes(&f->b), buf_bytes(&whole));
+    assert_true(f->got.nodes[1].is_reader && f->got.nodes[1].gone == 13);
+    for (uint32_t n = 0; spoil(buf_bytes(&whole), n, &f->b, field); n++) {
+        assert_int_equal(decode(f), KV_EPROTO);
+    }
+    buf_close(&whole);
+}
+
 static const struct CMUnitTest tests[] = {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     TEST(reads_keys_in_any_order_and_as_bin),
@@ -369,6 +406,7 @@ static const struct CMUnitTest tests[] = {
     TEST(refuses_bytes_behind_it_and_bombs),
     TEST(refuses_every_truncation_and_survives_every_flip),
     TEST(the_format_says_which_keys_are_inside),
+    TEST(each_field_comes_back_and_must_have_its_type),
 };
 
 TEST_MAIN("rpc/map_decode", tests)
