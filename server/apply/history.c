@@ -204,7 +204,8 @@ void history_changing(void *ctx, const struct row *before, const struct row *aft
         .until_ms = after->deleted ? 0 : h->until_ms};
     struct buf earlier;
 
-    if (after->kind != ROW_KV || !h->is_open) {
+    /* A lost batch may end in half a change: it is not read again. */
+    if (after->kind != ROW_KV || !h->is_open || h->is_lost) {
         return;
     }
     c.value = after->deleted ? kv_bytes(NULL, 0) : after->value;
@@ -220,7 +221,7 @@ void history_changing(void *ctx, const struct row *before, const struct row *aft
         change_append(&h->batch, &c);
         h->count++;
     }
-    h->is_lost = h->is_lost || h->batch.error != 0 || earlier.error != 0;
+    h->is_lost = h->batch.error != 0 || earlier.error != 0;
     buf_close(&earlier);
 }
 
