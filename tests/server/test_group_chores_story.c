@@ -1,6 +1,104 @@
 /* tests/server/test_group_chores_story.c - what a leader does by itself, and when: keys
- * and receipts end; fill tokens; runs that cannot be carried out. */
+ * and receipts end; fill tokens; runs that cannot be carried out; the group's time. */
+#define times_latest_ms plain_times_latest_ms
+#define times_look      plain_times_look
+#define times_noted     plain_times_noted
 #include "tests/server/group_story.h"
+#undef times_latest_ms
+#undef times_look
+#undef times_noted
+
+/* ---- the group's time ---- */
+
+/* What the nodes know of the time beside this group's log. */
+static struct {
+    uint64_t latest_ms; /* 0: the wall clock. */
+    struct clock noted; /* In term 2. */
+    raft_term seen_term;
+    struct clock seen; /* What `me` has shown to be noted. */
+} known;
+
+uint64_t times_latest_ms(const struct node *n);
+struct clock times_noted(const struct node *n, group_id group, raft_term term);
+void times_look(struct node *n, group_id group, raft_term term,
+                const struct clock *clock);
+
+uint64_t times_latest_ms(const struct node *n)
+{
+    return known.latest_ms != 0 ? known.latest_ms : plain_times_latest_ms(n);
+}
+
+struct clock times_noted(const struct node *n, group_id group, raft_term term)
+{
+    return group == FAKE_GROUP && term == 2 ? known.noted
+                                            : plain_times_noted(n, group, term);
+}
+
+void times_look(struct node *n, group_id group, raft_term term,
+                const struct clock *clock)
+{
+    if (me != NULL && n == me->node && group == FAKE_GROUP) {
+        known.seen_term = term;
+        known.seen = *clock;
+    }
+}
+
+static uint64_t time_of(uint32_t id)
+{
+    fake_turn_begin(&world->nodes[id]);
+    return group_time_ms(world->nodes[id].group);
+}
+
+static void a_new_leader_takes_a_later_time_unless_keys_would_end_by_it(void **state)
+{
+    uint64_t begin_ms = time_of(3);
+
+    (void)state;
+    known.latest_ms = begin_ms + 5000;
+    write_some(1);
+    assert_int_equal(time_of(3), begin_ms); /* Only once in a term. */
+    hand_over(2);
+    pass(30);
+    assert_int_equal(time_of(2), begin_ms + 5030);
+    assert_int_equal(time_of(3), begin_ms + 30);
+    write_some(1);
+    assert_int_equal(time_of(3), begin_ms + 5030);
+    hand_over(3); /* The node's time is behind by now. */
+    assert_int_equal(time_of(3), begin_ms + 5030);
+    ask(lasting(4000, put("a", "1")));
+    known.latest_ms += 9000;
+    hand_over(2);
+    known.latest_ms = 0;
+    assert_int_equal(time_of(2), begin_ms + 5030);
+}
+
+static void the_time_is_noted_while_keys_end_and_serves_after_a_restart(void **state)
+{
+    uint64_t begin_ms = time_of(3);
+    raft_term term;
+
+    (void)state;
+    known.seen_term = 0;
+    write_some(1);
+    assert_int_equal(known.seen_term, 0);
+    ask(lasting(4000, put("a", "1")));
+    pass(300);
+    assert_int_equal(known.seen_term, 2);
+    assert_int_equal(clock_at(&known.seen, world->now_ms), begin_ms + 300);
+    known.noted = (struct clock){begin_ms - 1, world->now_ms};
+    fake_crash(&world->nodes[1]);
+    restart(1); /* Its last entry knows better. */
+    assert_int_equal(time_of(1), begin_ms);
+    known.noted = known.seen;
+    fake_crash(&world->nodes[1]);
+    restart(1);
+    known.noted = (struct clock){0};
+    pass(BEAT_MS); /* A heartbeat brings no entry, so no time. */
+    assert_int_equal(time_of(1), begin_ms + 300 + BEAT_MS);
+    assert_int_equal(clock_at(group_clock(world->nodes[1].group, &term), world->now_ms),
+                     time_of(1));
+    assert_int_equal(term, 2);
+}
 
 /* ---- keys that end ---- */
 
@@ -290,6 +388,8 @@ static void a_run_waits_for_the_key_that_it_has_met(void **state)
 }
 
 STORIES_MAIN("server/group_chores_story",
+             STORY(a_new_leader_takes_a_later_time_unless_keys_would_end_by_it),
+             STORY(the_time_is_noted_while_keys_end_and_serves_after_a_restart),
              STORY(keys_end_on_time_and_not_more_often_than_a_step),
              STORY(a_silent_group_says_the_time_once_a_minute),
              STORY(keys_that_cannot_end_are_looked_at_again),

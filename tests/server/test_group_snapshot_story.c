@@ -333,6 +333,116 @@ static void a_snapshot_that_comes_late_is_not_installed(void **state)
            "log (0, 4], applied 4");
 }
 
+/* The entries come while its install waits for a checkpoint. */
+static void no_entry_overtakes_a_snapshot_that_waits_for_its_install(void **state)
+{
+    struct fake_node *leader = me;
+    raft_index last;
+
+    (void)state;
+    around.hides_entries = true;
+    world->dropped_from = 2;
+    leader->group->options.log_window = 8;
+    write_some(1);
+    leader->group->options.log_window = 8192;
+    look_at(2);
+    send_snapshot(leader, me, &last);
+    me->group->options.log_window = 2;
+    group_wake(me->group);
+    fake_turn_end(me);
+    me->group->options.log_window = 8192;
+    step(DISK_LANE_STATE);
+    send_entries(leader, me, 3, 1, 4);
+    tell_log();
+    settle();
+    tell_log();
+    expect("job chunk_store\n"
+           "job checkpoint\n"
+           "log (0, 3], applied 3 busy\n"
+           "log (0, 3], applied 3 busy\n"
+           "job install\n"
+           "forgets hashes of group 1\n"
+           "watches begin anew at 1004\n"
+           "job mark_clear\n"
+           "info group=1 snapshot=installed index=4 term=2\n"
+           "log (4, 4], applied 4\n"
+           "= checkpoints+1 snapshots_installed+1");
+}
+
+/* The leader's snapshot for a replica without a state, but it says to end so. */
+static void other_end_halts(raft_term less_term, uint64_t other_hash)
+{
+    struct store *s = mem_store_base(me->mem);
+    struct raft_msg msg = {.type = RAFT_MSG_SNAPSHOT, .from = 13, .to = 12, .term = 2};
+    static uint8_t data[8192];
+
+    around.hides_entries = true;
+    me->group->options.log_window = 8;
+    write_some(1);
+    me->group->options.log_window = 8192;
+    pass(1000);
+    world->dropped_from = 2;
+    damage_found(&world->nodes[2], 0);
+    look_at(2);
+    assert_int_equal(s->ops->snapshot_make(s, FAKE_GROUP, &msg.snapshot), 0);
+    assert_true(msg.snapshot.bytes <= sizeof data);
+    msg.chunk = (struct raft_chunk){.snapshot_id = msg.snapshot.id,
+                                    .len = (uint32_t)msg.snapshot.bytes,
+                                    .done = true,
+                                    .data = kv_bytes(data, msg.snapshot.bytes)};
+    assert_int_equal(
+        s->ops->snapshot_read(s, FAKE_GROUP, msg.snapshot.id, 0, msg.chunk.len, data),
+        0);
+    msg.snapshot.last.pos.term -= less_term;
+    msg.snapshot.last.hash ^= other_hash;
+    fake_turn_begin(me);
+    group_on_message(me->group, &msg);
+    settle();
+    expect("job chunk_store\n"
+           "error group=1 is=halted error=KV_ECORRUPT why=\"the leader's snapshot "
+           "contradicts a committed entry\"\n"
+           "= state_lost");
+}
+
+static void a_snapshot_with_another_hash_than_the_log_halts_the_group(void **state)
+{
+    (void)state;
+    other_end_halts(0, 1);
+}
+
+static void a_snapshot_with_another_term_than_the_log_halts_the_group(void **state)
+{
+    (void)state;
+    other_end_halts(1, 0);
+}
+
+static void damage_in_what_was_installed_asks_for_another_snapshot(void **state)
+{
+    (void)state;
+    leave_behind(2);
+    around.state_waits = true;
+    found_out();
+    step(DISK_LANE_STATE);
+    around.rows_code = KV_EDAMAGED;
+    assert_true(run_job(me, DISK_LANE_STATE));
+    around.rows_code = 0;
+    around.state_waits = false;
+    forget();
+    settle();
+    expect("job mark_clear\n"
+           "info group=1 snapshot=installed index=12 term=2\n"
+           "= snapshots_installed+1 state_lost");
+    pass(3000);
+    expect("+997 job chunk_store\n"
+           "+997 job install\n"
+           "+997 forgets hashes of group 1\n"
+           "+997 watches begin anew at 1012\n"
+           "+997 job mark_clear\n"
+           "+997 info group=1 snapshot=installed index=12 term=2\n"
+           "= snapshots_installed+1");
+    all_are_equal();
+}
+
 static void a_snapshot_replaces_a_checkpoint_that_met_damage(void **state)
 {
     (void)state;
@@ -410,5 +520,9 @@ STORIES_MAIN("server/group_snapshot_story",
              STORY(a_map_that_cannot_be_read_is_not_announced),
              STORY(an_install_waits_for_a_checkpoint),
              STORY(a_snapshot_that_comes_late_is_not_installed),
+             STORY(no_entry_overtakes_a_snapshot_that_waits_for_its_install),
+             STORY(a_snapshot_with_another_hash_than_the_log_halts_the_group),
+             STORY(a_snapshot_with_another_term_than_the_log_halts_the_group),
+             STORY(damage_in_what_was_installed_asks_for_another_snapshot),
              STORY(a_snapshot_replaces_a_checkpoint_that_met_damage),
              STORY(a_write_that_a_snapshot_covers_is_unknown))
