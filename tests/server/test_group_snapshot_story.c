@@ -443,6 +443,46 @@ static void damage_in_what_was_installed_asks_for_another_snapshot(void **state)
     all_are_equal();
 }
 
+/* It has acknowledged them, and does not know that they are committed. */
+static void entries_behind_a_snapshot_stay_if_its_last_one_is_damaged(void **state)
+{
+    struct fake_node *leader = me;
+    raft_index last;
+
+    (void)state;
+    around.hides_entries = true;
+    world->dropped_from = 2;
+    write_some(2);
+    leader->group->options.log_window = 12;
+    write_some(1);
+    leader->group->options.log_window = 8192;
+    write_some(3);
+    look_at(2);
+    send_entries(leader, me, 3, 6, 3);
+    settle();
+    assert_true(mem_store_flip_entry(me->mem, FAKE_GROUP, 6, 99));
+    fake_crash(me);
+    restart(2);
+    send_snapshot(leader, me, &last);
+    assert_int_equal(last, 6);
+    forget();
+    settle();
+    tell_log();
+    expect("job install\n"
+           "forgets hashes of group 1\n"
+           "watches begin anew at 1006\n"
+           "job mark_clear\n"
+           "info group=1 snapshot=installed index=6 term=2\n"
+           "warn group=1 damaged_entry=6 is=compacted\n"
+           "info group=1 damaged_entry=6 is=repaired\n"
+           "log (6, 9], applied 6\n"
+           "= snapshots_installed+1 compactions+1");
+    assert_int_equal(status_of(me).last_durable, 9);
+    world->dropped_from = 0;
+    write_some(1);
+    all_are_equal();
+}
+
 static void a_snapshot_replaces_a_checkpoint_that_met_damage(void **state)
 {
     (void)state;
@@ -524,5 +564,6 @@ STORIES_MAIN("server/group_snapshot_story",
              STORY(a_snapshot_with_another_hash_than_the_log_halts_the_group),
              STORY(a_snapshot_with_another_term_than_the_log_halts_the_group),
              STORY(damage_in_what_was_installed_asks_for_another_snapshot),
+             STORY(entries_behind_a_snapshot_stay_if_its_last_one_is_damaged),
              STORY(a_snapshot_replaces_a_checkpoint_that_met_damage),
              STORY(a_write_that_a_snapshot_covers_is_unknown))

@@ -91,11 +91,40 @@ static void random_changes_keep_the_first_one_first(void **state)
     leases_clear(&t);
 }
 
+/* A lease in a wrong place shows only when all before it are gone. */
+static void whichever_is_removed_the_others_come_in_order(void **state)
+{
+    enum {
+        COUNT = 31
+    };
+    struct prng p;
+
+    (void)state;
+    prng_init(&p, 12);
+    for (uint32_t round = 0; round < 20 * COUNT; round++) {
+        struct leases t = {0};
+        uint64_t before_ms = 0;
+
+        for (uint64_t id = 1; id <= COUNT; id++) {
+            (void)add(&t, "lock", id, prng_below(&p, 1000));
+        }
+        leases_remove(&t, leases_find(&t, kv_bytes_str("lock"), 1 + round % COUNT));
+        for (int left = COUNT - 1; left > 0; left--) {
+            assert_true(leases_first(&t)->deadline_ms >= before_ms);
+            before_ms = leases_first(&t)->deadline_ms;
+            leases_remove(&t, leases_first(&t));
+        }
+        assert_null(leases_first(&t));
+        leases_clear(&t);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_same_number_in_two_locks_are_two_leases),
         cmocka_unit_test(random_changes_keep_the_first_one_first),
+        cmocka_unit_test(whichever_is_removed_the_others_come_in_order),
     };
 
     if (argc > 1) {
