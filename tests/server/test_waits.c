@@ -296,7 +296,154 @@ static void long_rings_and_many_stay_in_bounds(void **state)
     arena_close(&small);
 }
 
-int main(void)
+/* ---- lists that are written record by record ---- */
+
+static struct buf list;
+
+static void lock_add(const char *name, uint16_t permits)
+{
+    rpc_wait_append(&list, &(struct rpc_wait){.kind = RPC_WAIT_LOCK,
+                                              .number = permits,
+                                              .text = kv_bytes_str(name)});
+}
+
+static void holder_add(uint64_t token, const char *who)
+{
+    rpc_wait_append(&list, &(struct rpc_wait){.kind = RPC_WAIT_HOLDER,
+                                              .id = token,
+                                              .text = kv_bytes_str(who)});
+}
+
+/* Its age is its number. */
+static void waiter_add(uint32_t id, const char *held, uint64_t token)
+{
+    uint8_t under[RPC_UNDER_BYTES_MAX];
+    const uint8_t *end =
+        rpc_under_put(under, &(struct rpc_under){kv_bytes_str(held), token});
+
+    rpc_wait_append(
+        &list, &(struct rpc_wait){.kind = RPC_WAIT_WAITER,
+                                  .is_asked = true,
+                                  .age_ms = id,
+                                  .id = id,
+                                  .under = kv_bytes(under, (size_t)(end - under))});
+}
+
+static void link_add(const char *name, const char *who, uint32_t id, const char *held)
+{
+    lock_add(name, 1);
+    holder_add(1, who);
+    waiter_add(id, held, 1);
+}
+
+/* Judges the list as both rounds, and empties it. */
+static uint32_t list_judged(void)
+{
+    struct waits_rounds rounds = {
+        .before = buf_bytes(&list), .now = buf_bytes(&list), .names_all = true};
+    uint32_t count = 0;
+
+    assert_int_equal(waits_judge(&rounds, &arena, &victims, &count), 0);
+    buf_reset(&list);
+    return count;
+}
+
+static void names_are_quoted_cleaned_and_cut(void **state)
+{
+#define TEN  "0123456789"
+#define MOST TEN TEN TEN TEN TEN TEN TEN "01234567"
+    static const char *const rows[][2] = {
+        {"a", "a is held by you"},
+        {"a b", "\"a b\" is held by you"},
+        {"\x1f!\"#~\x7f\x80", "?!?#~?? is held by you"},
+        {MOST, MOST " is held by you"},
+        {MOST " ", MOST "... is held by you"},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        link_add(rows[i][0], "me", 10, rows[i][0]);
+        assert_int_equal(list_judged(), 1);
+        assert_string_equal(victims[0].why, rows[i][1]);
+    }
+    link_add("a", MOST "8", 10, "b");
+    link_add("b", "me", 11, "a");
+    assert_int_equal(list_judged(), 1);
+    assert_string_equal(victims[0].why, "a is held by \"" MOST
+                                        "...\", who waits for b, which you hold");
+}
+
+static void a_long_ring_is_told_from_its_beginning_as_far_as_it_fits(void **state)
+{
+    (void)state;
+    for (int more = 0; more <= 1; more++) {
+        /* 364 bytes of the 512 are for steps, the rest for the end. */
+        const char *last = more ? TEN "0123456" : TEN "012345";
+        char want[WAITS_TEXT_BYTES];
+
+        link_add("a", MOST, 10, "f");
+        link_add("b", MOST, 11, "a");
+        link_add("c", MOST, 12, "b");
+        link_add("d", last, 13, "c");
+        link_add("e", "", 14, "d");
+        link_add("f", "me", 15, "e");
+        assert_int_equal(list_judged(), 1);
+        (void)snprintf(want, sizeof want,
+                       "a is held by \"" MOST "\", who waits for b, held by \"" MOST
+                       "\", who waits for c, held by \"" MOST
+                       "\", who waits%s for f, which you hold",
+                       more ? ", over 2 more locks,"
+                            : " for d, held by \"" TEN
+                              "012345\", who waits, over 1 more lock,");
+        assert_string_equal(victims[0].why, want);
+    }
+}
+
+static void a_knot_loses_eight_waits_in_a_round_the_youngest_first(void **state)
+{
+    (void)state;
+    link_add("a", "me", 30, "a");
+    for (uint32_t id = 29; id > 20; id--) {
+        waiter_add(id, "a", 1);
+    }
+    assert_int_equal(list_judged(), 8);
+    for (uint32_t i = 0; i < 8; i++) {
+        assert_int_equal(victims[i].id, 21 + i);
+    }
+}
+
+static void a_permit_that_comes_back_moves_the_queue(void **state)
+{
+    (void)state;
+    for (uint16_t permits = 1; permits <= 2; permits++) {
+        holder_add(1, "of no lock");
+        lock_add("a", permits);
+        holder_add(1, "me");
+        waiter_add(10, "a", 1);
+        waiter_add(11, "a", 1);
+        waiter_add(12, "a", 2);  /* A token that has ended, */
+        waiter_add(13, "a", 10); /* and one that is none. */
+        rpc_wait_append(&list, &(struct rpc_wait){.kind = RPC_WAIT_CUT});
+        assert_int_equal(list_judged(), permits == 1 ? 2 : 0);
+    }
+}
+
+static void with_any_memory_the_answer_is_whole_or_none(void **state)
+{
+    uint32_t count = UINT32_MAX;
+
+    (void)state;
+    for (size_t bytes = 256; count == UINT32_MAX; bytes += 64) {
+        struct arena small;
+
+        arena_init(&small, 256, bytes);
+        count = judged_rings(20, 2, &small);
+        arena_close(&small);
+    }
+    assert_int_equal(count, 10);
+}
+
+int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(victims_are_in_deadlocks_and_end_them_all),
@@ -304,11 +451,21 @@ int main(void)
         cmocka_unit_test(who_cannot_be_told_is_no_victim),
         cmocka_unit_test(the_victim_hears_why_in_one_line),
         cmocka_unit_test(long_rings_and_many_stay_in_bounds),
+        cmocka_unit_test(names_are_quoted_cleaned_and_cut),
+        cmocka_unit_test(a_long_ring_is_told_from_its_beginning_as_far_as_it_fits),
+        cmocka_unit_test(a_knot_loses_eight_waits_in_a_round_the_youngest_first),
+        cmocka_unit_test(a_permit_that_comes_back_moves_the_queue),
+        cmocka_unit_test(with_any_memory_the_answer_is_whole_or_none),
     };
     int failed;
 
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    buf_init(&list, 65536);
     arena_init(&arena, 65536, 0);
     failed = cmocka_run_group_tests_name("server/waits", tests, NULL, NULL);
     arena_close(&arena);
+    buf_close(&list);
     return failed;
 }

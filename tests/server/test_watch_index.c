@@ -7,8 +7,10 @@
 
 #include <cmocka.h>
 
+#include "raft/base/err.h"
 #include "raft/base/prng.h"
 #include "server/watch/watch_index.h"
+#include "tests/lib/fault_malloc.h"
 
 enum {
     NODES = 300,
@@ -21,6 +23,13 @@ struct one {
     bool is_found;
     char begin[4], end[4];
 };
+
+static bool has_no_memory;
+
+static bool malloc_fails(void)
+{
+    return has_no_memory;
+}
 
 static void on_found(struct watch_node *node, void *ctx)
 {
@@ -90,10 +99,96 @@ static void finds_what_a_look_at_all_finds(void **state)
     watch_index_close(&x);
 }
 
+static void the_table_grows_with_its_keys_where_there_is_memory(void **state)
+{
+    static struct one ones[NODES];
+    struct watch_index x;
+    int rc;
+
+    (void)state;
+    has_no_memory = true;
+    rc = watch_index_init(&x);
+    has_no_memory = false;
+    assert_int_equal(rc, KV_ENOMEM);
+    assert_int_equal(watch_index_init(&x), 0);
+    for (uint32_t i = 0; i < NODES; i++) {
+        struct one *one = &ones[i];
+
+        *one = (struct one){.is_in = true, .begin = {(char)(i / 100), (char)(i % 100)}};
+        one->node = (struct watch_node){
+            .begin = kv_bytes(one->begin, 2), .is_key = true, .number = i};
+        has_no_memory = i < 100;
+        watch_index_add(&x, &one->node);
+        has_no_memory = false;
+        assert_int_equal(x.buckets_mask + 1, i < 100   ? 64
+                                             : i < 128 ? 128
+                                             : i < 256 ? 256
+                                                       : 512);
+    }
+    for (uint32_t i = 0; i < NODES; i++) {
+        uint32_t found = 0;
+
+        watch_index_match(&x, ones[i].node.begin, on_found, &found);
+        assert_true(found == 1 && ones[i].is_found);
+        watch_index_remove(&x, &ones[i].node);
+    }
+    assert_int_equal(x.keys_count, 0);
+    watch_index_close(&x);
+}
+
+/* Checks what keeps walks short: the heap, and the farthest ends. Returns the depth. */
+static uint32_t tree_check(const struct watch_node *tree)
+{
+    const struct watch_node *below[] = {tree->left, tree->right};
+    struct kv_bytes end = tree->end;
+    uint32_t depth = 0;
+
+    for (size_t i = 0; i < 2; i++) {
+        if (below[i] != NULL) {
+            struct kv_bytes other = below[i]->farthest->end;
+            uint32_t its = tree_check(below[i]);
+
+            assert_true(below[i]->weight <= tree->weight);
+            depth = KV_MAX(depth, its);
+            end = kv_bytes_compare(other, end) > 0 ? other : end;
+        }
+    }
+    assert_true(kv_bytes_equal(tree->farthest->end, end));
+    return depth + 1;
+}
+
+static void ranges_that_come_in_order_make_a_flat_tree(void **state)
+{
+    static struct one ones[NODES];
+    struct watch_index x;
+
+    (void)state;
+    assert_int_equal(watch_index_init(&x), 0);
+    for (uint32_t i = 0; i < NODES; i++) {
+        struct one *one = &ones[i];
+
+        *one =
+            (struct one){.begin = {(char)(i / 10)}, .end = {(char)(40 + i * 7 % 80)}};
+        one->node = (struct watch_node){.begin = kv_bytes(one->begin, 1),
+                                        .end = kv_bytes(one->end, 1),
+                                        .number = i};
+        watch_index_add(&x, &one->node);
+        assert_in_range(tree_check(x.ranges), 1, 30);
+    }
+    for (uint32_t i = 0; i < NODES; i++) {
+        assert_in_range(tree_check(x.ranges), 1, 30);
+        watch_index_remove(&x, &ones[i * 7 % NODES].node);
+    }
+    assert_null(x.ranges);
+    watch_index_close(&x);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(finds_what_a_look_at_all_finds),
+        cmocka_unit_test(the_table_grows_with_its_keys_where_there_is_memory),
+        cmocka_unit_test(ranges_that_come_in_order_make_a_flat_tree),
     };
 
     if (argc > 1) {

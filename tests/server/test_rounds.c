@@ -1,0 +1,613 @@
+/* tests/server/test_rounds.c - rounds of questions, ms by ms: for deadlocks, for facts.
+ *
+ * server/deadlock.c and server/admin/gather.c are real; groups, other nodes and the
+ * clock are the test. This is node 2 of 1 to 4.
+ */
+#include "rpc/level.h"
+#include "rpc/slot.h"
+#include "server/admin/facts.h"
+#include "server/admin/gather.h"
+#include "server/cluster/peers.h"
+#include "server/deadlock.h"
+#include "server/node_parts.h"
+#include "server/request/ask.h"
+#include "server/request/busy.h"
+#include "server/request/reply.h"
+#include "server/request/router.h"
+#include "server/waits.h"
+#include "tests/lib/fault_malloc.h"
+#include "tests/server/said.h"
+
+enum {
+    NODES = 4,
+    FAR = 70,
+    WALL_MS = 5000000,
+    ROUND_BYTES = 4 * 1024 * 1024,
+};
+
+struct group {
+    bool leads;
+};
+
+static struct world {
+    struct node node;
+    struct env env;
+    struct group meta, *open[1];
+    request_done *done; /* Of the last question to a group. */
+    void *owner;
+    struct {
+        bool is_down, is_old, is_silent;
+    } peers[NODES + 1];
+    struct request requests[GATHER_WAITING_MAX + 1];
+    uint64_t questions, more_us;
+    int report_error;
+    bool is_full;
+} world;
+
+static struct node *const self = &world.node;
+static uint32_t fails_in;
+
+static bool malloc_fails(void)
+{
+    return fails_in > 0 && --fails_in == 0;
+}
+
+/* ---- what is around ---- */
+
+#define SAY_LINE(format)                                  \
+    do {                                                  \
+        char line[256];                                   \
+        va_list args;                                     \
+        va_start(args, format);                           \
+        (void)vsnprintf(line, sizeof line, format, args); \
+        va_end(args);                                     \
+        say("%s\n", line);                                \
+    } while (0)
+
+void node_log(struct node *n, enum log_level level, const char *format, ...)
+{
+    (void)n;
+    assert_int_equal(level, LOG_INFO);
+    SAY_LINE(format);
+}
+
+void reply_error(struct request *req, int code, const char *format, ...)
+{
+    say("%d: %s ", (int)(req - world.requests), kv_err_word(code));
+    SAY_LINE(format);
+}
+
+void busy_reply(struct request *req, uint64_t length, const char *format, ...)
+{
+    say("%d: BUSY behind %llu, ", (int)(req - world.requests), LLU(length));
+    SAY_LINE(format);
+}
+
+bool reply_has_room(const struct request *req)
+{
+    (void)req;
+    return !world.is_full;
+}
+
+bool node_bits_next(const uint64_t *bits, uint32_t *cursor, group_id *out)
+{
+    for (; *cursor < NODE_GROUP_WORDS * 64; ++*cursor) {
+        if ((bits[*cursor / 64] >> (*cursor % 64) & 1) != 0) {
+            *out = (*cursor)++;
+            return true;
+        }
+    }
+    return false;
+}
+
+bool group_is_leader(const struct group *g)
+{
+    return g->leads;
+}
+
+void ask_group(struct node *n, group_id group, const struct rpc_request *q,
+               uint64_t deadline_ms, request_done *done, void *owner)
+{
+    assert_int_equal(q->method, RPC_LOCK_WAITS);
+    assert_int_equal(deadline_ms, n->now_ms + 1000);
+    say("group %u: ", group);
+    for (size_t i = 0; i < q->value.len; i++) {
+        say(q->value.data[i] < ' ' ? "<%d>" : "%c", q->value.data[i]);
+    }
+    say("\n");
+    world.done = done;
+    world.owner = owner;
+}
+
+bool peers_is_up(const struct node *n, uint32_t node)
+{
+    (void)n;
+    return !world.peers[node].is_down;
+}
+
+bool peers_is_responsive(const struct node *n, uint32_t node)
+{
+    (void)n;
+    return !world.peers[node].is_silent;
+}
+
+uint32_t peers_level(const struct node *n, uint32_t node)
+{
+    (void)n;
+    return LEVEL_USERS - (uint32_t)world.peers[node].is_old;
+}
+
+uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
+                    uint32_t deadline_ms)
+{
+    (void)n;
+    assert_non_null(memmem(message.data, message.len, "cluster.facts", 13));
+    assert_int_equal(deadline_ms, GATHER_ROUND_MS);
+    say("ask %u #%llu\n", node, LLU(++world.questions));
+    return world.questions;
+}
+
+/* Not whole: of this node alone. */
+int facts_own_report(struct node *n, bool is_whole, struct arena *arena,
+                     struct facts_report *out)
+{
+    *out = (struct facts_report){.nodes_count = is_whole ? n->map.nodes_count : 1};
+    out->nodes = arena_zalloc(arena, NODES * sizeof *out->nodes);
+    assert_non_null(out->nodes);
+    for (uint32_t i = 0; i < out->nodes_count; i++) {
+        out->nodes[i] =
+            (struct facts_node){.id = is_whole ? i + 1 : 2, .host = "h", .zone = ""};
+    }
+    return world.report_error;
+}
+
+static void say_report(const struct facts_report *r)
+{
+    for (const struct facts_node *n = r->nodes; n < r->nodes + r->nodes_count; n++) {
+        say(" %llu%s", LLU(n->id), n->answer == FACTS_NO_MORE ? "(old)" : "");
+        if (n->answer == FACTS_GIVEN) {
+            say("(reads=%llu trip=%llu clock=%lld)", LLU(n->facts.reads),
+                LLU(n->trip_ms), (long long)n->clock_ms);
+        }
+    }
+    say("\n");
+}
+
+void node_reply_encoded(struct request *req, struct buf *b)
+{
+    struct facts_report report;
+    struct rpc_reply reply;
+    struct arena arena;
+
+    arena_init(&arena, 4096, 0);
+    assert_int_equal(
+        rpc_reply_decode(&self->decoder, buf_bytes(b), RPC_CLUSTER_FACTS, &reply), 0);
+    assert_true(reply.at.node == 2 && reply.at.level == RPC_LINEARIZABLE);
+    assert_int_equal(facts_decode(reply.value, &arena, &report), 0);
+    say("%d:", (int)(req - world.requests));
+    say_report(&report);
+    arena_close(&arena);
+}
+
+void request_move(struct request *req, enum request_phase to)
+{
+    req->phase = to;
+}
+
+void request_list_push(struct request_list *l, struct request *req)
+{
+    assert_int_equal(req->phase, REQ_WAITING);
+    *(l->count++ == 0 ? &l->head : &l->tail->next) = req;
+    l->tail = req;
+    req->next = NULL;
+}
+
+struct request *request_list_pop(struct request_list *l)
+{
+    struct request *req = l->head;
+
+    l->head = req->next;
+    l->count--;
+    return req;
+}
+
+struct request_list request_list_expire(struct request_list *l, uint64_t now_ms,
+                                        uint64_t *io_next_ms)
+{
+    struct request_list late = {0};
+
+    for (uint32_t left = l->count; left > 0; left--) {
+        struct request *req = request_list_pop(l);
+
+        request_list_push(req->deadline_ms > now_ms ? l : &late, req);
+        if (req->deadline_ms > now_ms) {
+            *io_next_ms = KV_MIN(*io_next_ms, req->deadline_ms);
+        }
+    }
+    return late;
+}
+
+static uint64_t env_now_ms(struct env *e)
+{
+    (void)e;
+    return self->now_ms + world.more_us / 1000;
+}
+
+static uint64_t env_now_us(struct env *e)
+{
+    (void)e;
+    return self->now_ms * 1000 + world.more_us;
+}
+
+static uint64_t env_wall_ms(struct env *e)
+{
+    (void)e;
+    return WALL_MS;
+}
+
+static void after(uint64_t ms)
+{
+    self->now_ms += ms;
+    deadlock_tick(self);
+    gather_tick(self);
+}
+
+/* The next tick is due in `ms`, and nothing happens before. */
+static void due_in(uint64_t ms)
+{
+    assert_int_equal(KV_MIN(deadlock_deadline_ms(self), gather_deadline_ms(self)),
+                     self->now_ms + ms);
+    if (ms > 0) {
+        after(ms - 1);
+    }
+    said("");
+    after(ms > 0);
+}
+
+static int setup(void **state)
+{
+    static const struct env_ops ops = {
+        .now_ms = env_now_ms, .now_us = env_now_us, .wall_ms = env_wall_ms};
+
+    (void)state;
+    memset(&world, 0, sizeof world);
+    said_forget();
+    world.env.ops = &ops;
+    world.meta.leads = true;
+    world.open[0] = &world.meta;
+    self->env = &world.env;
+    self->config.id = 2;
+    self->now_ms = 100;
+    self->groups = world.open;
+    self->groups_cap = 1;
+    self->map.level = LEVEL_PATTERNS;
+    self->map.nodes_count = NODES;
+    for (uint32_t i = 0; i < NODES; i++) {
+        self->map.nodes[i].id = i + 1;
+    }
+    self->map.slots[slot_of(kv_bytes_str("b"))] = FAR;
+    return rpc_decoder_init(&self->decoder);
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    rpc_decoder_close(&self->decoder);
+    said("");
+    assert_true(self->deadlock == NULL && self->gather == NULL);
+    assert_int_equal(deadlock_deadline_ms(self) & gather_deadline_ms(self), UINT64_MAX);
+    return 0;
+}
+
+/* ---- deadlocks ---- */
+
+static void group_answers(group_id group, int error, struct kv_bytes list)
+{
+    assert_int_equal(deadlock_deadline_ms(self), UINT64_MAX);
+    world.done(self, world.owner,
+               &(struct rpc_reply){.error = error, .at.group = group, .value = list});
+}
+
+/* Each of these locks is held, and wanted by the holder of the next of a, b, c. The
+ * wait for b is the youngest. */
+static void group_lists(group_id group, int error, const char *locks)
+{
+    struct buf b;
+
+    buf_init(&b, 4096);
+    for (const char *p = locks; *p != '\0'; p++) {
+        struct rpc_under one = {kv_bytes(&"bca"[*p - 'a'], 1), 5};
+        struct rpc_wait w = {RPC_WAIT_LOCK, true, 1, 0, 5, kv_bytes(p, 1), {0}};
+        uint8_t under[RPC_UNDER_BYTES_MAX];
+
+        rpc_wait_append(&b, &w);
+        w.kind = RPC_WAIT_HOLDER;
+        rpc_wait_append(&b, &w);
+        w.kind = RPC_WAIT_WAITER;
+        w.id = 0x0809;
+        w.age_ms = *p == 'b' ? 10 : 20;
+        w.under = kv_bytes(under, (size_t)(rpc_under_put(under, &one) - under));
+        rpc_wait_append(&b, &w);
+    }
+    group_answers(group, error, buf_bytes(&b));
+    buf_close(&b);
+}
+
+static void meta_is_told_where_the_cluster_knows_of_waits(void **state)
+{
+    (void)state;
+    deadlock_tell(self, 0x0203);
+    said("group 0: t<3><2>\n");
+    group_answers(0, KV_ENOLEADER, kv_bytes_str(""));
+    self->map.level--;
+    deadlock_tell(self, 3);
+    deadlock_told(self, NODE_META_GROUP);
+    deadlock_told(self, KV_GROUPS_MAX);
+    fails_in = 1;
+    deadlock_told(self, 3);
+}
+
+static void a_ring_that_two_rounds_show_loses_its_youngest_wait(void **state)
+{
+    (void)state;
+    for (int has_door = 0; has_door <= 1; has_door++) {
+        self->door = has_door ? (struct door *)(void *)&world : NULL;
+        deadlock_told(self, FAR);
+        deadlock_told(self, 1);
+        for (uint64_t round = 0; round < 2; round++) {
+            due_in(300 * round);
+            said("group 1: l\ngroup 70: l\n");
+            group_lists(FAR, 0, "b");
+            after(40);
+            group_lists(1, 0, "ac");
+            due_in(0);
+        }
+        said(has_door ? "deadlocks=1: the youngest wait of each is given up\n"
+                        "group 70: e<9><8><0><0><0><0><0><0><1><0>bb is held by \"b\", "
+                        "who waits, over 1 more lock, for c, which you hold\n"
+                      : "deadlocks=1: the youngest wait of each is given up\n"
+                        "group 70: e<9><8><0><0><0><0><0><0><1><0>bb is held by \"b\", "
+                        "who waits for a, held by \"a\", who waits for c, which you "
+                        "hold\n");
+        group_lists(FAR, 0, "");
+        due_in(300);
+        said("group 1: l\ngroup 70: l\n");
+        group_lists(FAR, 0, "");
+        group_lists(1, KV_ENOLEADER, "abc");
+        due_in(0);
+        due_in(300);
+        assert_null(self->deadlock);
+    }
+}
+
+static void a_round_forgets_what_those_before_the_last_have_shown(void **state)
+{
+    static const char *const lists[] = {"abc", "a", "abc", "a"};
+
+    (void)state;
+    deadlock_told(self, KV_GROUPS_MAX - 1);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(lists); i++) {
+        due_in(i == 0 ? 0 : 300);
+        said("group 1023: l\n");
+        group_lists(KV_GROUPS_MAX - 1, 0, lists[i]);
+        due_in(0);
+    }
+    world.meta.leads = false;
+    due_in(300);
+    assert_null(self->deadlock);
+    deadlock_told(self, 3);
+    world.open[0] = NULL;
+    due_in(0);
+}
+
+static void a_list_that_does_not_fit_is_left_out_alone(void **state)
+{
+    static const uint8_t large[ROUND_BYTES + 1];
+
+    (void)state;
+    deadlock_told(self, 1);
+    deadlock_told(self, 3);
+    for (uint64_t round = 0; round < 2; round++) {
+        due_in(300 * round);
+        said("group 1: l\ngroup 3: l\n");
+        group_answers(1, 0, kv_bytes(large, sizeof large));
+        group_lists(3, 0, "abc");
+        due_in(0);
+    }
+    assert_non_null(strstr(said_text, "deadlocks=1"));
+    said_forget();
+    deadlock_free(self);
+}
+
+/* ---- facts ---- */
+
+static void client_asks(uint32_t number, uint64_t left_ms)
+{
+    struct request *req = &world.requests[number];
+
+    *req = (struct request){
+        .node = self, .origin = REQ_FROM_CONN, .deadline_ms = self->now_ms + left_ms};
+    req->rpc.options.forward = true;
+    gather_request(self, req);
+}
+
+/* With facts of node `of`, whose clock is 1000 ms behind; or with an error. */
+static bool node_answers(uint32_t node, uint64_t id, uint32_t of, int error)
+{
+    struct facts_node one = {.id = of, .host = "h", .zone = "", .answer = FACTS_GIVEN};
+    struct buf facts, b;
+    struct kv_bytes tail;
+    uint32_t msgid;
+    bool is_heard;
+
+    one.facts.reads = 11 * (uint64_t)of;
+    one.facts.wall_at_ms = WALL_MS - 1000;
+    buf_init(&facts, 65536);
+    buf_init(&b, 65536);
+    facts_encode(&facts, &(struct facts_report){.nodes = &one, .nodes_count = 1});
+    if (error != 0) {
+        rpc_reply_error(&b, 0, &(struct rpc_error){error, 1, "x"});
+    } else {
+        rpc_reply_get(&b, 0, &(struct rpc_at){.node = node, .level = RPC_LINEARIZABLE},
+                      &(struct rpc_item){.value = buf_bytes(&facts)});
+    }
+    assert_int_equal(rpc_response_split(buf_bytes(&b), &msgid, &tail), 0);
+    is_heard = gather_heard(self, node, id, tail);
+    buf_close(&facts);
+    buf_close(&b);
+    return is_heard;
+}
+
+static void a_report_has_each_answer_with_its_trip_and_clock(void **state)
+{
+    (void)state;
+    assert_false(node_answers(1, 1, 1, 0));
+    client_asks(0, 5000);
+    said("ask 1 #1\nask 3 #2\nask 4 #3\n");
+    after(20);
+    client_asks(1, 5000);
+    assert_false(node_answers(1, 2, 1, 0));
+    assert_true(node_answers(1, 1, 1, 0));
+    assert_false(node_answers(1, 1, 1, 0) || node_answers(1, 0, 1, 0));
+    assert_true(node_answers(3, 2, 3, KV_EBADREQUEST));
+    after(9);
+    world.more_us = 1;
+    assert_true(node_answers(4, 3, 4, 0));
+    said("0: 1(reads=11 trip=20 clock=-990) 2 3(old) 4(reads=44 trip=30 clock=-985)\n"
+         "1: 1(reads=11 trip=20 clock=-990) 2 3(old) 4(reads=44 trip=30 clock=-985)\n");
+}
+
+static void what_is_no_answer_to_the_question_counts_as_none(void **state)
+{
+    (void)state;
+    client_asks(0, 5000);
+    said_forget();
+    assert_true(node_answers(1, 1, 3, 0));
+    assert_true(node_answers(3, 2, 3, KV_EBUSY));
+    self->map.nodes_count = 3; /* The fourth has left. */
+    assert_true(gather_heard(self, 4, 3, kv_bytes_str("\xc1")));
+    said("0: 1 2 3\n");
+    self->map.nodes_count = 4;
+    world.peers[1].is_old = world.peers[3].is_old = world.peers[3].is_silent = true;
+    world.peers[4].is_down = true;
+    client_asks(0, 5000);
+    said("0: 1(old) 2 3 4\n");
+}
+
+static void who_has_little_time_is_answered_after_three_quarters_of_it(void **state)
+{
+    (void)state;
+    client_asks(0, 5000);
+    said_forget();
+    client_asks(1, 200);
+    client_asks(2, 40);
+    due_in(30);
+    said("2: 1 2 3 4\n");
+    assert_true(node_answers(3, 2, 3, KV_EBADREQUEST));
+    due_in(120);
+    said("1: 1 2 3(old) 4\n");
+    due_in(150);
+    said("0: 1 2 3(old) 4\n");
+}
+
+static void a_peer_hears_of_this_node_alone_and_at_once(void **state)
+{
+    struct request *req = &world.requests[0];
+
+    (void)state;
+    *req = (struct request){.node = self, .origin = REQ_FROM_PEER};
+    req->rpc.options.forward = true;
+    gather_request(self, req);
+    *req = (struct request){.node = self, .origin = REQ_FROM_CONN};
+    gather_request(self, req);
+    said("0: 2\n0: 1 2 3 4\n");
+    for (int i = 0; i < 2; i++) {
+        world.is_full = i == 0;
+        world.report_error = i == 0 ? 0 : KV_ENOMEM;
+        gather_request(self, req);
+        said("0: BUSY no room for the report; try again\n");
+    }
+}
+
+static void so_many_wait_and_hear_when_the_node_stops(void **state)
+{
+    static char want[sizeof said_text];
+    uint64_t age_ms = 7;
+    size_t len = 0;
+
+    (void)state;
+    fails_in = 1;
+    assert_null(gather_newest(self, GATHER_PAGE, &age_ms));
+    assert_int_equal(age_ms, 0);
+    fails_in = 1;
+    client_asks(0, 5000);
+    for (uint32_t i = 0; i <= GATHER_WAITING_MAX; i++) {
+        client_asks(i, 5000);
+    }
+    said("0: BUSY behind 256, too many wait for the nodes' facts; try again\n"
+         "ask 1 #1\nask 3 #2\nask 4 #3\n"
+         "256: BUSY behind 256, too many wait for the nodes' facts; try again\n");
+    gather_free(self);
+    for (uint32_t i = 0; i < GATHER_WAITING_MAX; i++) {
+        len += (size_t)snprintf(want + len, sizeof want - len,
+                                "%u: NO_LEADER the node has stopped\n", i);
+    }
+    said(want);
+}
+
+static void the_newest_report_is_renewed_while_somebody_looks(void **state)
+{
+    uint64_t age_ms;
+
+    (void)state;
+    world.peers[1].is_down = world.peers[4].is_down = true;
+    assert_null(gather_newest(self, GATHER_PAGE, &age_ms));
+    due_in(0);
+    said("ask 3 #1\n");
+    after(8);
+    assert_true(node_answers(3, 1, 3, 0));
+    due_in(992);
+    said("ask 3 #2\n");
+    world.report_error = KV_ENOMEM; /* The one before stays. */
+    due_in(GATHER_ROUND_MS);
+    world.report_error = 0;
+    world.more_us = 2000;
+    say_report(gather_newest(self, GATHER_PAGE, &age_ms));
+    said(" 1 2 3(reads=33 trip=8 clock=-996) 4\n");
+    assert_int_equal(age_ms, 1294);
+    world.more_us = 0;
+    world.peers[3].is_down = true;
+    due_in(700);
+    say_report(gather_newest(self, GATHER_PAGE, &age_ms));
+    said(" 1 2 3 4\n");
+    for (int i = 0; i < 4; i++) {
+        due_in(1000);
+    }
+    after(999);
+    assert_non_null(self->gather);
+    self->now_ms++;
+    due_in(0);
+}
+
+#define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        T(meta_is_told_where_the_cluster_knows_of_waits),
+        T(a_ring_that_two_rounds_show_loses_its_youngest_wait),
+        T(a_round_forgets_what_those_before_the_last_have_shown),
+        T(a_list_that_does_not_fit_is_left_out_alone),
+        T(a_report_has_each_answer_with_its_trip_and_clock),
+        T(what_is_no_answer_to_the_question_counts_as_none),
+        T(who_has_little_time_is_answered_after_three_quarters_of_it),
+        T(a_peer_hears_of_this_node_alone_and_at_once),
+        T(so_many_wait_and_hear_when_the_node_stops),
+        T(the_newest_report_is_renewed_while_somebody_looks),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/rounds", tests, NULL, NULL);
+}

@@ -1,0 +1,874 @@
+/* tests/server/test_watch_feed.c - watches alone: all that they answer and tell.
+ *
+ * Histories are real; groups, connections and the clock are the test. This is node 2.
+ * Key "t" is of group 3, "f" of FAR, all others are of group 1.
+ */
+#include <msgpack.h>
+
+#include "raft/base/portion.h"
+#include "rpc/event.h"
+#include "rpc/slot.h"
+#include "server/cluster/forming.h"
+#include "server/cluster/peers.h"
+#include "server/door/guest.h"
+#include "server/node_parts.h"
+#include "server/redis/redis.h"
+#include "server/request/conn.h"
+#include "server/request/reply.h"
+#include "server/request/router.h"
+#include "server/watch/leaders.h"
+#include "server/watch/watch_parts.h"
+#include "tests/lib/fault_malloc.h"
+#include "tests/server/said.h"
+
+enum {
+    CLUSTER = 0xc1,
+    FAR = 70,
+    CONNS = 3,
+    MIB = 1024 * 1024,
+    WIDE = 64 * MIB,
+    NARROW = 8 * MIB,
+    LOOK_MS = 20,
+};
+
+struct group {
+    group_id id;
+    struct history history;
+    uint64_t rev, age_ms;
+    bool is_hidden, is_unwanted;
+};
+
+static struct world {
+    struct node node;
+    struct group groups[FAR + 1], *open[KV_GROUPS_MAX];
+    struct buf conns[CONNS + 2];
+    struct rpc_decoder decoder;
+    uint32_t leader, room; /* room: so often a connection takes more. */
+    uint32_t notes;
+    bool is_brief, is_mute, has_rights;
+} world;
+
+static struct node *const self = &world.node;
+static const group_id ids[] = {1, 3, FAR};
+static const uint8_t zeroes[MIB];
+static uint32_t fails_in;
+
+static bool malloc_fails(void)
+{
+    return fails_in > 0 && --fails_in == 0;
+}
+
+/* ---- what is around the watches ---- */
+
+group_id group_id_get(const struct group *g)
+{
+    return g->id;
+}
+
+struct history *group_history(struct group *g)
+{
+    return &g->history;
+}
+
+uint64_t group_rev(const struct group *g)
+{
+    return g->rev;
+}
+
+bool group_can_show(const struct group *g)
+{
+    return !g->is_hidden;
+}
+
+uint64_t group_age_ms(const struct group *g)
+{
+    return g->age_ms;
+}
+
+uint32_t group_left_ms(const struct group *g, uint64_t until_ms)
+{
+    (void)g;
+    return (uint32_t)(until_ms / 10);
+}
+
+size_t group_history_bytes(const struct node *n, bool is_watched)
+{
+    (void)n;
+    return is_watched ? WIDE : NARROW;
+}
+
+raft_id node_replica_on(const struct node *n, group_id group, uint32_t node)
+{
+    assert_int_equal(node, n->config.id);
+    return world.groups[group].is_unwanted ? 0 : 12;
+}
+
+uint64_t forming_cluster(const struct node *n)
+{
+    (void)n;
+    return CLUSTER;
+}
+
+uint32_t leaders_find(const struct node *n, group_id group)
+{
+    (void)n, (void)group;
+    return world.leader;
+}
+
+void peers_tell_state(struct node *n)
+{
+    (void)n;
+    say("tell peers\n");
+}
+
+void redis_on_gap(struct node *n)
+{
+    (void)n;
+    say("gap\n");
+}
+
+bool guest_rights(const struct guest *g, struct kv_bytes *out_rights)
+{
+    (void)g;
+    *out_rights = kv_bytes_str("");
+    return world.has_rights;
+}
+
+struct buf *conn_notify_begin(struct node *n, uint64_t conn)
+{
+    (void)n;
+    if (world.room == 0) {
+        return NULL;
+    }
+    world.room--;
+    return &world.conns[conn];
+}
+
+void router_send_to(struct node *n, struct request *req, uint32_t leader)
+{
+    (void)n;
+    say("group %u is at %u\n", req->group, leader);
+}
+
+void reply_error(struct request *req, int code, const char *format, ...)
+{
+    char text[KV_ERROR_TEXT_MAX + 1];
+    va_list args;
+
+    (void)req;
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    say("%s %s\n", kv_err_word(code), text);
+}
+
+static void say_pos(struct kv_bytes pos)
+{
+    assert_true(token_is_valid(pos, CLUSTER));
+    say(" |");
+    for (group_id id = 0; id <= FAR; id++) {
+        if (token_rev(pos, id) != 0) {
+            say(" %u:%llu", id, LLU(token_rev(pos, id)));
+        }
+    }
+    say("\n");
+}
+
+void node_reply_encoded(struct request *req, struct buf *b)
+{
+    struct rpc_reply r;
+
+    if (b->error != 0) {
+        say("no answer\n");
+        return;
+    }
+    assert_int_equal(
+        rpc_reply_decode(&world.decoder, buf_bytes(b), req->rpc.method, &r), 0);
+    assert_int_equal(r.at.node, 2);
+    if (req->rpc.method == RPC_KV_UNWATCH) {
+        say("ended=%d\n", r.ended);
+    } else if (!world.is_mute) {
+        say("watch %llu r%u@%llu age=%llu", LLU(r.watch), r.at.group, LLU(r.at.rev),
+            LLU(r.at.age_ms));
+        say_pos(r.pos);
+    }
+}
+
+/* ---- what the test does ---- */
+
+static void say_note(uint32_t conn, struct kv_bytes message)
+{
+    struct rpc_events events;
+    struct rpc_event e;
+    uint32_t prevs = 0;
+
+    assert_int_equal(rpc_events_decode(&world.decoder, message, &events), 0);
+    say("%u/%llu:", conn, LLU(events.watch));
+    for (uint32_t i = 0; i < events.events.count; i++) {
+        rpc_event_get(&events, i, &e);
+        prevs += e.has_prev;
+        if (!world.is_brief) {
+            say(" %s %.*s%s%.*s@%llu%s%.*s", rpc_event_name(e.type), TEXT(e.key),
+                e.has_value ? "=" : "", TEXT(e.value), LLU(e.rev),
+                e.has_prev ? " was " : "", TEXT(e.prev));
+        }
+        if (e.ttl_ms != 0) {
+            say(" ttl=%u", e.ttl_ms);
+        }
+    }
+    if (world.is_brief) {
+        say(" %u events, %u before", events.events.count, prevs);
+    }
+    say_pos(events.pos);
+}
+
+/* Ends a turn. Only whole notifications are left in the buffers. */
+static void flush(void)
+{
+    watches_flush(self);
+    watches_check(self->watches, false);
+    for (uint32_t conn = 1; conn <= CONNS; conn++) {
+        struct buf *b = &world.conns[conn];
+
+        assert_int_equal(b->error, 0);
+        for (size_t at = 0, end = 0; at < b->len; at = end) {
+            msgpack_unpacked one;
+
+            msgpack_unpacked_init(&one);
+            assert_true(msgpack_unpack_next(&one, (char *)b->data, b->len, &end) > 0);
+            msgpack_unpacked_destroy(&one);
+            world.notes++;
+            if (!world.is_mute) {
+                say_note(conn, kv_bytes(b->data + at, end - at));
+            }
+        }
+        buf_reset(b);
+    }
+}
+
+static void after(uint64_t ms)
+{
+    self->now_ms += ms;
+    watches_tick(self);
+    flush();
+}
+
+static uint64_t due_in_ms(void)
+{
+    return watches_deadline_ms(self) - self->now_ms;
+}
+
+static void buffer_takes(size_t bytes)
+{
+    buf_close(&world.conns[1]);
+    buf_init(&world.conns[1], bytes);
+}
+
+static void watch(uint64_t conn, const char *key, struct rpc_options options)
+{
+    struct request req = {.node = self, .origin = REQ_FROM_CONN, .conn = conn};
+
+    rpc_request_init(&req.rpc, RPC_KV_WATCH, 0);
+    req.rpc.key = kv_bytes_str(key);
+    req.rpc.options = options;
+    watch_submit(self, &req);
+    watches_check(self->watches, false);
+}
+
+#define WATCH(conn, key, ...) watch(conn, key, (struct rpc_options){__VA_ARGS__})
+
+static void unwatch(uint64_t conn, uint64_t id)
+{
+    struct request req = {.node = self, .origin = REQ_FROM_CONN, .conn = conn};
+
+    rpc_request_init(&req.rpc, RPC_KV_UNWATCH, 0);
+    req.rpc.watch = id;
+    watch_end_submit(self, &req);
+    watches_check(self->watches, false);
+}
+
+static struct kv_bytes pos_of(group_id id, uint64_t rev)
+{
+    static uint8_t token[TOKEN_ONE_BYTES_MAX];
+
+    return kv_bytes(token, token_make(CLUSTER, id, rev, token));
+}
+
+static struct history *entry_begin(group_id id, enum history_cause cause)
+{
+    struct group *g = &world.groups[id];
+
+    history_begin(&g->history, ++g->rev, cause);
+    g->history.is_distinct = true;
+    return &g->history;
+}
+
+static void entry_end(group_id id)
+{
+    assert_int_equal(history_commit(&world.groups[id].history), 1);
+    watches_on_batch(self, &world.groups[id]);
+}
+
+static void row_change(struct history *h, const char *key, struct kv_bytes before,
+                       struct kv_bytes value)
+{
+    struct row old = {.kind = ROW_KV, .key = kv_bytes_str(key), .value = before};
+    struct row now = {.kind = ROW_KV, .key = old.key, .value = value};
+
+    now.deleted = h->cause != HISTORY_PUT && h->cause != HISTORY_TOUCH;
+    history_changing(h, before.len > 0 ? &old : NULL, &now);
+}
+
+static void put_bytes(group_id id, const char *key, size_t bytes)
+{
+    row_change(entry_begin(id, HISTORY_PUT), key, kv_bytes(zeroes, 0),
+               kv_bytes(zeroes, bytes));
+    entry_end(id);
+}
+
+static void put(group_id id, const char *key)
+{
+    put_bytes(id, key, 0);
+}
+
+static void snapshot(group_id id, uint64_t rev)
+{
+    world.groups[id].rev = rev;
+    history_reset(&world.groups[id].history, rev);
+    watches_on_reset(self, &world.groups[id]);
+    said("gap\n");
+}
+
+static void stats_are(uint32_t open, uint32_t behind, uint64_t events, uint64_t over)
+{
+    struct watches_stats s;
+
+    watches_stats_get(self->watches, &s);
+    assert_int_equal(s.open, open);
+    assert_int_equal(s.behind, behind);
+    assert_int_equal(s.events, events);
+    assert_int_equal(s.overflows, over);
+}
+
+static int setup(void **state)
+{
+    (void)state;
+    memset(&world, 0, sizeof world);
+    said_forget();
+    portion_set(UINT32_MAX);
+    world.room = UINT32_MAX;
+    self->config.id = 2;
+    self->config.max_connections = CONNS;
+    self->start_ms = 500;
+    self->now_ms = 100000;
+    self->groups = world.open;
+    self->groups_cap = KV_GROUPS_MAX;
+    self->groups_end = FAR + 1;
+    self->map_known = true;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(ids); i++) {
+        struct group *g = world.open[ids[i]] = &world.groups[ids[i]];
+
+        *g = (struct group){.id = ids[i], .rev = 100 * (uint64_t)ids[i]};
+        history_init(&g->history, NARROW);
+        history_reset(&g->history, g->rev);
+        self->map.groups[self->map.groups_count++] = (struct map_group){
+            .id = (uint16_t)g->id, .replicas_count = 1, .replicas = {{15, 5}}};
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(self->map.slots); i++) {
+        self->map.slots[i] = 1;
+    }
+    self->map.slots[slot_of(kv_bytes_str("t"))] = 3;
+    self->map.slots[slot_of(kv_bytes_str("f"))] = FAR;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(world.conns); i++) {
+        buf_init(&world.conns[i], WIDE);
+    }
+    assert_int_equal(watches_new(self, WIDE, &self->watches), 0);
+    after(0);
+    return rpc_decoder_init(&world.decoder);
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    fails_in = 0;
+    watches_free(self->watches);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(ids); i++) {
+        history_close(&world.groups[ids[i]].history);
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(world.conns); i++) {
+        buf_close(&world.conns[i]);
+    }
+    rpc_decoder_close(&world.decoder);
+    said("");
+    return 0;
+}
+
+/* ---- coming and going ---- */
+
+static void a_watch_begins_where_it_is_told_or_where_the_group_is(void **state)
+{
+    (void)state;
+    world.groups[1].age_ms = 7;
+    world.groups[3].age_ms = 9;
+    put(3, "t");
+    put(3, "t");
+    WATCH(1, "a", .ttl = false);
+    WATCH(1, "", .prefix = true);
+    WATCH(2, "", .prefix = true, .group = FAR);
+    WATCH(2, "t", .pos = pos_of(3, 301));
+    WATCH(3, "t", .pos = pos_of(3, 304));
+    said("watch 1 r1@100 age=7 | 1:100\nwatch 2 r0@0 age=9 | 1:100 3:302 70:7000\n"
+         "watch 3 r70@7000 age=0 | 70:7000\nwatch 4 r3@301 age=9 | 3:301\n"
+         "watch 5 r3@304 age=9 | 3:304\n");
+    stats_are(5, 1, 0, 0);
+    assert_int_equal(due_in_ms(), 0);
+    flush();
+    said("2/4: put t=@302 | 3:302\n");
+    unwatch(2, 4);
+    put(3, "t");
+    put(3, "t");
+    put(FAR, "f");
+    stats_are(4, 2, 1, 0);
+    put(3, "t");
+    flush();
+    said("ended=1\n"
+         "1/2: put t=@303 put t=@304 put t=@305 | 1:100 3:305 70:7000\n"
+         "1/2: put f=@7001 | 1:100 3:305 70:7001\n"
+         "2/3: put f=@7001 | 70:7001\n3/5: put t=@305 | 3:305\n");
+    stats_are(4, 0, 7, 0);
+    world.groups[1].rev = 0;
+    history_reset(&world.groups[1].history, 0);
+    WATCH(1, "a", .ttl = false);
+    said("watch 6 r1@1 age=7 | 1:1\n");
+}
+
+static void a_replica_that_cannot_serve_names_one_that_can(void **state)
+{
+    static const char not_ready[] = "NO_LEADER group 3 is not ready here; try again\n";
+    static const struct {
+        bool is_unwanted, is_prefix;
+        uint32_t group, leader;
+        const char *answer;
+    } rows[] = {
+        {false, false, 0, 0, not_ready},
+        {false, false, 0, 2, not_ready},
+        {false, true, 0, 4, not_ready},
+        {false, false, 0, 4, "group 3 is at 4\n"},
+        {false, true, 3, 1, "group 3 is at 1\n"},
+        {true, false, 0, 4, "group 3 is at 4\n"},
+        {true, false, 0, 0, "group 3 is at 5\n"},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        world.groups[3].is_unwanted = rows[i].is_unwanted;
+        world.groups[3].is_hidden = !rows[i].is_unwanted;
+        world.leader = rows[i].leader;
+        WATCH(1, "t", .prefix = rows[i].is_prefix, .group = rows[i].group);
+        said(rows[i].answer);
+    }
+    self->map.groups[1].replicas_count = 0;
+    WATCH(1, "t", .ttl = false);
+    said("group 3 is at 0\n");
+    self->map_known = false;
+    WATCH(1, "a", .ttl = false);
+    said("NO_LEADER the cluster has no map yet; try again\n");
+    stats_are(0, 0, 0, 0);
+}
+
+static void only_its_own_connection_ends_a_watch(void **state)
+{
+    static const uint64_t order[] = {3, 1, 2, 5};
+
+    (void)state;
+    world.is_mute = true;
+    for (int i = 0; i < 6; i++) {
+        WATCH(1, "a", .ttl = false);
+    }
+    WATCH(2, "a", .ttl = false);
+    put(1, "a");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(order); i++) {
+        unwatch(2, order[i]);
+        unwatch(1, order[i]);
+        unwatch(1, order[i]);
+        said("ended=0\nended=1\nended=0\n");
+    }
+    unwatch(1, 0);
+    flush();
+    said("ended=0\n");
+    assert_int_equal(world.notes, 3);
+    watches_conn_closed(self, 1);
+    stats_are(1, 0, 3, 0);
+    watches_conn_closed(self, 2);
+    watches_check(self->watches, true);
+}
+
+static void a_watch_that_finds_no_room_leaves_nothing_behind(void **state)
+{
+    struct watches *other = NULL;
+
+    (void)state;
+    for (uint32_t i = 1; i <= 4; i++) {
+        fails_in = i;
+        assert_int_equal(watches_new(self, MIB, &other), KV_ENOMEM);
+    }
+    fails_in = 1;
+    WATCH(1, "a", .ttl = false);
+    fails_in = 2;
+    WATCH(1, "a", .ttl = false);
+    said("BUSY node 2 has as many watches as it can take (0)\nno answer\n");
+    watches_check(self->watches, true);
+    world.is_mute = true;
+    for (uint64_t conn = 1; conn <= CONNS + 1; conn++) {
+        WATCH(conn, "a", .ttl = false);
+    }
+    said("BUSY too many watches\n");
+    stats_are(CONNS, 0, 0, 0);
+}
+
+/* ---- events ---- */
+
+static void options_choose_the_events_and_what_they_carry(void **state)
+{
+    static const enum history_cause causes[] = {HISTORY_PUT, HISTORY_TOUCH, HISTORY_DEL,
+                                                HISTORY_EXPIRE, HISTORY_DELRANGE};
+
+    (void)state;
+    world.is_mute = true;
+    WATCH(1, "a", .prev = true);
+    WATCH(1, "a", .ttl = true);
+    WATCH(1, "a", .only = RPC_ONLY_PUT);
+    WATCH(1, "a", .only = RPC_ONLY_PUT, .ttl = true, .prev = true);
+    WATCH(1, "a", .only = RPC_ONLY_DEL, .ttl = true);
+    said("tell peers\n");
+    world.is_mute = false;
+    for (uint64_t id = 1; id <= 5; id++) { /* The order of their turns. */
+        watch_move(self->watches, idmap_find(&self->watches->table, id), WATCH_READY);
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(causes); i++) {
+        struct history *h = entry_begin(1, causes[i]);
+
+        h->until_ms = 440;
+        row_change(h, "b", kv_bytes_str("x"), kv_bytes_str("y"));
+        row_change(h, "a", kv_bytes_str("o"), kv_bytes_str("n"));
+        entry_end(1);
+    }
+    flush();
+    said("1/1: put a=n@101 was o del a@103 was o expire a@104 was o delrange a@105 was "
+         "o | 1:105\n"
+         "1/2: put a=n@101 ttl=44 put a=n@102 ttl=44 del a@103 expire a@104 delrange "
+         "a@105 | 1:105\n"
+         "1/3: put a=n@101 | 1:105\n"
+         "1/4: put a=n@101 was o ttl=44 put a=n@102 was o ttl=44 | 1:105\n"
+         "1/5: del a@103 expire a@104 delrange a@105 | 1:105\n");
+    stats_are(5, 0, 15, 0);
+}
+
+static void put_many(uint32_t count)
+{
+    struct history *h = entry_begin(1, HISTORY_PUT);
+
+    for (uint32_t i = 0; i < count; i++) {
+        char key[16];
+
+        (void)snprintf(key, sizeof key, "k%u", i);
+        row_change(h, key, kv_bytes(zeroes, 0), kv_bytes(zeroes, 0));
+    }
+    entry_end(1);
+}
+
+static void a_notification_ends_between_entries_when_it_is_large(void **state)
+{
+    (void)state;
+    WATCH(1, "k", .prefix = true, .group = 1);
+    said_forget();
+    world.is_brief = true;
+    put_many(4000);
+    put_many(96);
+    put_many(1);
+    put_many(4096);
+    put_many(5000);
+    flush();
+    said("1/1: 4096 events, 0 before | 1:102\n1/1: 1 events, 0 before | 1:103\n"
+         "1/1: 4096 events, 0 before | 1:104\n1/1: 5000 events, 0 before | 1:105\n");
+    put_bytes(1, "k", WATCH_NOTE_BYTES / 2);
+    put_bytes(1, "k", WATCH_NOTE_BYTES / 2 - 100);
+    put_bytes(1, "k", 100);
+    world.room = 2;
+    flush();
+    said("1/1: 2 events, 0 before | 1:107\n");
+    world.room = 2;
+    after(LOOK_MS);
+    said("1/1: 1 events, 0 before | 1:108\n");
+}
+
+static void values_before_are_left_out_where_they_do_not_fit(void **state)
+{
+    (void)state;
+    WATCH(1, "k", .prefix = true, .group = 1, .prev = true);
+    said_forget();
+    world.is_brief = true;
+    for (size_t more = 0; more <= 1; more++) {
+        struct history *h = entry_begin(1, HISTORY_PUT);
+
+        /* Each event counts 48 bytes beside its key and values; 3 MiB fit. */
+        row_change(h, "k1", kv_bytes(zeroes, MIB), kv_bytes(zeroes, MIB));
+        row_change(h, "other", kv_bytes(zeroes, 999), kv_bytes(zeroes, 999));
+        row_change(h, "k2", kv_bytes(zeroes, MIB - 107 + more), kv_bytes(zeroes, 7));
+        entry_end(1);
+        flush();
+    }
+    said("1/1: 2 events, 2 before | 1:101\n1/1: 2 events, 0 before | 1:102\n");
+}
+
+static void a_turn_looks_at_eight_mebibytes(void **state)
+{
+    (void)state;
+    world.is_mute = true;
+    for (int i = 0; i < 11; i++) {
+        WATCH(1, "a", .ttl = false);
+    }
+    put_bytes(1, "a", MIB);
+    flush();
+    stats_are(11, 3, 8, 0);
+    assert_int_equal(due_in_ms(), 0);
+    flush();
+    stats_are(11, 0, 11, 0);
+}
+
+static void what_found_no_room_is_told_whole_at_the_next_look(void **state)
+{
+    (void)state;
+    WATCH(1, "a", .ttl = false);
+    said_forget();
+    for (int i = 0; i < 3; i++) {
+        char want[64];
+
+        buffer_takes(i == 0 ? 24 : MIB);
+        world.room = i == 0 ? 9 : (uint32_t)i - 1;
+        put(1, "a");
+        flush();
+        buffer_takes(MIB);
+        world.room = 9;
+        put(1, "a");
+        assert_int_equal(due_in_ms(), LOOK_MS);
+        after(LOOK_MS - 1);
+        said("");
+        stats_are(1, 1, 2 * (uint64_t)i, 0);
+        after(1);
+        (void)snprintf(want, sizeof want, "1/1: put a=@%d put a=@%d | 1:%d\n",
+                       101 + 2 * i, 102 + 2 * i, 102 + 2 * i);
+        said(want);
+    }
+}
+
+/* ---- ends ---- */
+
+static void the_end_of_a_slow_watch_waits_for_room_too(void **state)
+{
+    (void)state;
+    WATCH(1, "a", .ttl = false);
+    said_forget();
+    put(1, "b");
+    put(1, "a");
+    put(1, "a");
+    history_reset(&world.groups[1].history, 102); /* Dropped as too old. */
+    buffer_takes(24);
+    flush();
+    assert_int_equal(due_in_ms(), LOOK_MS);
+    stats_are(1, 1, 0, 0);
+    buffer_takes(MIB);
+    after(LOOK_MS);
+    said("1/1: end =OVERFLOW node 2 keeps changes behind revision 102 only, and this "
+         "watch was slower; go on from pos, where a node still keeps it@0 | 1:101\n");
+    stats_are(0, 0, 0, 1);
+}
+
+static void a_snapshot_ends_those_who_would_miss_something(void **state)
+{
+    (void)state;
+    WATCH(1, "", .prefix = true);
+    WATCH(2, "t", .pos = pos_of(3, 350));
+    WATCH(3, "a", .ttl = false);
+    said_forget();
+    snapshot(FAR, 7000);
+    flush();
+    put(3, "t");
+    flush();
+    said("1/1: put t=@301 | 1:100 3:301 70:7000\n");
+    snapshot(3, 350);
+    snapshot(FAR, 7050);
+    flush();
+    said("1/1: end =COMPACTED node 2 took over a snapshot at revision 350; go on from "
+         "pos at another node@0 | 1:100 3:301 70:7000\n");
+    snapshot(FAR, 7060);
+    put(1, "b");
+    put(1, "a");
+    snapshot(1, 102);
+    flush();
+    said("3/3: end =COMPACTED node 2 took over a snapshot at revision 102; go on from "
+         "pos at another node@0 | 1:101\n");
+    stats_are(1, 0, 1, 0);
+}
+
+static void who_has_lost_his_rights_loses_all_his_watches(void **state)
+{
+#define DENIED                                                                      \
+    "end =DENIED you may not watch these keys any more; once you may again, go on " \
+    "from pos@0"
+    (void)state;
+    WATCH(1, "a", .ttl = false);
+    WATCH(1, "t", .prefix = true, .group = 3);
+    WATCH(2, "a", .ttl = false);
+    said_forget();
+    watches_judge_anew(self, 1, NULL);
+    stats_are(3, 0, 0, 0);
+    world.has_rights = true;
+    watches_judge_anew(self, 3, NULL);
+    watches_judge_anew(self, 1, NULL);
+    put(1, "a");
+    flush();
+    said("1/1: " DENIED " | 1:100\n1/2: " DENIED " | 3:300\n2/3: put a=@101 | 1:101\n");
+}
+
+static void a_replica_without_news_ends_its_watches(void **state)
+{
+    struct group *g = &world.groups[FAR];
+
+    (void)state;
+    for (int why = 0; why < 3; why++) {
+        char want[256];
+
+        *g = (struct group){FAR, g->history, g->rev, 10000, false, false};
+        WATCH(1, "", .prefix = true);
+        said_forget();
+        after(WATCH_PROGRESS_MS);
+        g->age_ms += why == 0;
+        g->is_hidden = why == 1;
+        g->is_unwanted = why == 2;
+        self->start_ms = self->now_ms + WATCH_PROGRESS_MS - 9999;
+        after(WATCH_PROGRESS_MS);
+        stats_are(1, 0, 0, 0);
+        self->start_ms = self->now_ms + WATCH_PROGRESS_MS - 10000;
+        after(WATCH_PROGRESS_MS);
+        flush();
+        (void)snprintf(want, sizeof want,
+                       "1/%d: end =NO_LEADER node 2 heard of no leader of a group for "
+                       "long (its revision there: 7000); go on from pos at another "
+                       "node@0 | 1:100 3:300 70:7000\n",
+                       why + 1);
+        said(want);
+    }
+}
+
+/* ---- time ---- */
+
+static void a_position_that_found_no_room_is_told_with_the_next_round(void **state)
+{
+    (void)state;
+    WATCH(1, "k", .prefix = true);
+    WATCH(2, "f", .ttl = false);
+    said_forget();
+    put(3, "t");
+    world.room = 0;
+    after(WATCH_PROGRESS_MS);
+    world.room = 9;
+    buffer_takes(24);
+    after(WATCH_PROGRESS_MS);
+    buffer_takes(MIB);
+    assert_int_equal(due_in_ms(), WATCH_PROGRESS_MS);
+    after(WATCH_PROGRESS_MS - 1);
+    said("");
+    put(FAR, "g");
+    after(1);
+    said("1/1: progress @0 | 1:100 3:301 70:7001\n2/2: progress @7001 | 70:7001\n");
+    after(WATCH_PROGRESS_MS);
+    said("");
+    /* Also when a quarter of the history was written. */
+    for (int i = 0; i < WIDE / 4 / MIB; i++) {
+        after(0);
+        put_bytes(1, "a", MIB);
+    }
+    said("");
+    after(0);
+    said("1/1: progress @0 | 1:116 3:301 70:7001\n");
+}
+
+static void a_round_of_positions_takes_turns_and_is_not_begun_anew(void **state)
+{
+    (void)state;
+    world.is_mute = true;
+    for (int i = 0; i < 1030; i++) {
+        WATCH(1, "a", .ttl = false);
+    }
+    for (int round = 0; round < 2; round++) {
+        world.notes = 0;
+        put(1, "b");
+        after(WATCH_PROGRESS_MS);
+        assert_int_equal(world.notes, 512);
+        assert_int_equal(due_in_ms(), 0);
+        after(WATCH_PROGRESS_MS);
+        assert_int_equal(world.notes, 1024);
+        flush();
+        assert_int_equal(world.notes, 1030);
+        assert_int_equal(due_in_ms(), WATCH_PROGRESS_MS);
+    }
+}
+
+static void histories_keep_more_until_ten_minutes_behind_the_last_watch(void **state)
+{
+    const struct history *h = &world.groups[FAR].history;
+
+    (void)state;
+    for (uint64_t id = 1; id <= 2; id++) {
+        assert_false(history_keeps_prev(h) || watches_want_prev(self));
+        assert_int_equal(h->bytes_max, NARROW);
+        WATCH(1, "f", .prev = true);
+        assert_true(history_keeps_prev(h) && watches_want_prev(self));
+        after(2 * (uint64_t)WATCH_KEEP_MS);
+        unwatch(1, id);
+        said_forget();
+        after(WATCH_KEEP_MS - (id == 1 ? 1 : WATCH_PROGRESS_MS));
+        assert_true(history_keeps_prev(h));
+        assert_int_equal(h->bytes_max, WIDE);
+        assert_int_equal(world.groups[3].history.bytes_max, NARROW);
+        after(WATCH_PROGRESS_MS);
+    }
+    assert_false(history_keeps_prev(h));
+    assert_int_equal(h->bytes_max, NARROW);
+    self->start_ms = self->now_ms - WATCH_START_MS + 1;
+    watches_prev_look(self->watches);
+    assert_true(history_keeps_prev(h));
+    self->now_ms++;
+    watches_prev_look(self->watches);
+    assert_false(history_keeps_prev(h));
+}
+
+#define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        T(a_watch_begins_where_it_is_told_or_where_the_group_is),
+        T(a_replica_that_cannot_serve_names_one_that_can),
+        T(only_its_own_connection_ends_a_watch),
+        T(a_watch_that_finds_no_room_leaves_nothing_behind),
+        T(options_choose_the_events_and_what_they_carry),
+        T(a_notification_ends_between_entries_when_it_is_large),
+        T(values_before_are_left_out_where_they_do_not_fit),
+        T(a_turn_looks_at_eight_mebibytes),
+        T(what_found_no_room_is_told_whole_at_the_next_look),
+        T(the_end_of_a_slow_watch_waits_for_room_too),
+        T(a_snapshot_ends_those_who_would_miss_something),
+        T(who_has_lost_his_rights_loses_all_his_watches),
+        T(a_replica_without_news_ends_its_watches),
+        T(a_position_that_found_no_room_is_told_with_the_next_round),
+        T(a_round_of_positions_takes_turns_and_is_not_begun_anew),
+        T(histories_keep_more_until_ten_minutes_behind_the_last_watch),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/watch_feed", tests, NULL, NULL);
+}
