@@ -82,12 +82,37 @@ static void walks_over_each_object_once(void **state)
     idmap_close(&m);
 }
 
+static void a_full_table_is_half_empty_and_has_no_id_0(void **state)
+{
+    static const uint32_t rows[][2] = {{1, 16}, {8, 16}, {9, 32}, {16, 32}, {17, 64}};
+    static char objects[18];
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct idmap m = {.count = 7};
+
+        assert_int_equal(idmap_init(&m, rows[i][0]), 0);
+        assert_int_equal(m.cells_mask + 1, rows[i][1]);
+        for (uint32_t id = 1; id <= rows[i][0]; id++) {
+            assert_int_equal(idmap_add(&m, id, &objects[id]), 0);
+        }
+        assert_null(idmap_find(&m, 0));
+        assert_null(idmap_remove(&m, 0));
+        assert_ptr_equal(idmap_remove(&m, 1), &objects[1]);
+        idmap_check(&m);
+        idmap_close(&m);
+        idmap_check(&m);
+        idmap_close(&m);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(finds_what_was_added_and_nothing_else),
         cmocka_unit_test(refuses_more_than_its_maximum),
         cmocka_unit_test(walks_over_each_object_once),
+        cmocka_unit_test(a_full_table_is_half_empty_and_has_no_id_0),
     };
 
     if (argc > 1) {

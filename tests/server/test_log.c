@@ -210,6 +210,73 @@ static void a_reader_that_stands_still_holds_nobody_up(void **state)
     assert_non_null(strstr(f->text, "again\n"));
 }
 
+static void each_digit_and_only_a_digit_is_left_out_of_a_shape(void **state)
+{
+    struct fixture *f = *state;
+
+    for (const char *c = "/0123456789:"; *c != '\0'; c++) {
+        const char text[] = {'x', *c, '\0'};
+
+        for (int i = 0; i < LOG_WINDOW_LINES; i++) {
+            log_sink_write(&f->sink, LOG_INFO, 5000, "x");
+        }
+        assert_int_equal(lines(f), LOG_WINDOW_LINES);
+        log_sink_write(&f->sink, LOG_INFO, 5000, text);
+        assert_int_equal(lines(f), *c == '/' || *c == ':');
+        log_sink_flush(&f->sink, 5000, true);
+        assert_int_equal(lines(f), *c != '/' && *c != ':');
+    }
+}
+
+static void the_next_window_begins_with_what_the_last_one_dropped(void **state)
+{
+    struct fixture *f = *state;
+
+    f->sink.is_journal = true;
+    for (int i = 0; i < LOG_WINDOW_LINES; i++) {
+        log_sink_write(&f->sink, LOG_INFO, 5000, "x=1");
+    }
+    (void)lines(f);
+    log_sink_write(&f->sink, LOG_WARN, 14999, "x=2");
+    log_sink_write(&f->sink, LOG_INFO, 15000, "x=3");
+    log_sink_flush(&f->sink, 15000, true);
+    (void)lines(f);
+    assert_string_equal(f->text, "<4>x=2... and 1 more like it in 10 s\n<6>x=3\n");
+}
+
+static void lines_that_nobody_took_are_counted_each_time_anew(void **state)
+{
+    struct fixture *f = *state;
+
+    f->sink.is_journal = true;
+    f->sink.level = LOG_DEBUG;
+    for (int round = 0; round < 2; round++) {
+        while (f->sink.lost == 0) {
+            log_sink_write(&f->sink, LOG_DEBUG, 1000, "until the pipe is full");
+        }
+        log_sink_write(&f->sink, LOG_DEBUG, 1000, "second");
+        log_sink_write(&f->sink, LOG_DEBUG, 1000, "third");
+        while (lines(f) > 0) {
+        }
+        log_sink_write(&f->sink, LOG_DEBUG, 1000, "a\x1f ~");
+        log_sink_write(&f->sink, LOG_DEBUG, 1000, "b");
+        (void)lines(f);
+        assert_string_equal(f->text,
+                            "<4>log lines=3 lost=nobody_read_them\n<7>a? ~\n<7>b\n");
+    }
+}
+
+static void the_least_room_for_a_line_is_used_to_its_end(void **state)
+{
+    static const char text[] = "0123456789012345678901234567890123456789";
+    char line[64];
+
+    (void)state;
+    assert_int_equal(log_line_format(line, sizeof line, LOG_DEBUG, 2999, text), 63);
+    assert_string_equal(
+        line, "1970-01-01T00:00:02.999Z DEBUG 0123456789012345678901234567890\n");
+}
+
 int main(int argc, char **argv)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -225,6 +292,10 @@ int main(int argc, char **argv)
         T(a_clock_set_back_ends_the_window),
         T(reads_the_four_levels_and_nothing_else),
         T(a_reader_that_stands_still_holds_nobody_up),
+        T(each_digit_and_only_a_digit_is_left_out_of_a_shape),
+        T(the_next_window_begins_with_what_the_last_one_dropped),
+        T(lines_that_nobody_took_are_counted_each_time_anew),
+        T(the_least_room_for_a_line_is_used_to_its_end),
     };
 
     if (argc > 1) {

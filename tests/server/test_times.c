@@ -226,6 +226,57 @@ static void a_stamp_of_any_node_serves_for_each_group(void **state)
     net_free(net);
 }
 
+static bool is_noted(struct net *net, void *ctx)
+{
+    (void)ctx;
+    return times_are_noted(net->nodes[1].node);
+}
+
+/* Group 1 says that its clock is so far from the note, in so many terms later. */
+static void look(struct node *n, int64_t off_ms, raft_term later)
+{
+    struct clock clock;
+    raft_term term;
+
+    (void)group_clock(node_group(n, 1), &term);
+    clock = times_noted(n, 1, term);
+    clock.time_ms += (uint64_t)off_ms;
+    times_look(n, 1, term + later, &clock);
+}
+
+static void a_note_may_be_half_a_second_wrong_and_is_written_each_second(void **state)
+{
+    static const int64_t wrong[][2] = {{501, 0}, {-501, 0}, {0, 1}};
+    struct net *net = net_ready(1, 1);
+    struct node *n = net->nodes[1].node;
+
+    (void)state;
+    put_for(net, 1, "a", HOUR_MS);
+    assert_true(net_run_until(net, is_noting, NULL, 60 * 1000));
+    for (size_t i = 0; i < KV_ARRAY_COUNT(wrong); i++) {
+        uint64_t due_ms;
+
+        assert_false(times_are_noted(n));
+        assert_true(net_run_until(net, is_noted, NULL, 100));
+        due_ms = n->now_ms + 1000;
+        look(n, 500, 0);
+        look(n, -500, 0);
+        assert_int_equal(times_deadline_ms(n), UINT64_MAX);
+        look(n, wrong[i][0], (raft_term)wrong[i][1]);
+        look(n, 0, 0);
+        assert_false(times_are_noted(n));
+        assert_int_equal(times_deadline_ms(n), due_ms);
+        assert_true(net_run_until(net, is_noting, NULL, 2000));
+        assert_int_equal(n->now_ms, due_ms);
+    }
+    look(n, 501, 0); /* While one is being written. */
+    assert_int_equal(times_deadline_ms(n), UINT64_MAX);
+    mem_store_fail(net->nodes[1].store, 1, KV_ENOSPACE, false);
+    assert_true(net_run_until(net, is_noted, NULL, 100));
+    assert_int_equal(times_deadline_ms(n), n->now_ms + 30 * (uint64_t)1000);
+    net_free(net);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -235,6 +286,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_note_that_found_no_room_is_written_later),
         cmocka_unit_test(a_note_that_fails_otherwise_ends_the_node),
         cmocka_unit_test(a_stamp_of_any_node_serves_for_each_group),
+        cmocka_unit_test(a_note_may_be_half_a_second_wrong_and_is_written_each_second),
     };
 
     if (argc > 1) {
