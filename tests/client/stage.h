@@ -187,6 +187,7 @@ static inline void stage_deliver(uint32_t node, struct kv_bytes bytes, int error
         n->on_alloc((uv_handle_t *)n->tcp, 65536, &room);
         len = KV_MIN(bytes.len, room.len);
         if (len > 0) {
+            KV_ASSERT(bytes.data != NULL);
             memcpy(room.base, bytes.data, len);
             bytes = kv_bytes(bytes.data + len, bytes.len - len);
         }

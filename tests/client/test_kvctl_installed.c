@@ -44,10 +44,10 @@ static void both_find_the_same_node(void **state)
         "# id = 1\n; id = 2\n  ID: '3'  # the third\r\n#tls = x\n",
         "[kvd]\n--id=12\nlisten = \"localhost:9000\" ; here\n",
         "id = 1\nlisten = [::1]:9000\ninsecure = no\ntls = /t\n",
-        "[initial-cluster]\n1 = 10.0.0.1:1:2\n12 = b:3:4 # b\n2 = "
-        "[fd00::2]:5:6\n[kvd]\nid = 2\ninsecure = On",
-        "id = 12\ntls=/t\ninsecure=1\nInitial_Cluster = 1=a:1:2, "
-        "12=b:3:4\ninitial-cluster = 120=c:5:6\n",
+        ("[initial-cluster]\n1 = 10.0.0.1:1:2\n12 = b:3:4 # b\n2 = "
+         "[fd00::2]:5:6\n[kvd]\nid = 2\ninsecure = On"),
+        ("id = 12\ntls=/t\ninsecure=1\nInitial_Cluster = 1=a:1:2, "
+         "12=b:3:4\ninitial-cluster = 120=c:5:6\n"),
         "join = 4.1f0c9a77@127.0.0.1:7411\n",
         "join = 4.1f0c9a77@1=10.0.0.1:7411\nlisten = 10.0.0.4:7410\ntls = /t\n",
     };

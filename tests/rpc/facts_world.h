@@ -105,6 +105,7 @@ static inline void world_make_joint(uint32_t nodes, uint32_t groups, uint32_t co
     for (uint32_t id = 1; id <= nodes; id++) {
         world_node_make(id, nodes);
     }
+    KV_ASSERT(nodes > 0);
     for (uint32_t g = 0; g < groups; g++) {
         uint32_t *voters = world.voters[g];
 

@@ -212,6 +212,7 @@ static inline void book_read(const char *name,
     }
     (void)fclose(f);
     assert_true(want.len > 0 && got.error == 0);
+    assert_true(want.data != NULL && got.data != NULL);
     if (rewrite != NULL && rewrite[0] == '1') {
         f = fopen(path, "w");
         assert_non_null(f);

@@ -188,7 +188,7 @@ static struct machine *machine_full(void)
     struct machine *m = machine_new();
     uint8_t slots[COMMAND_SLOTS_BYTES] = {0};
 
-    for (uint16_t slot = 0; slot < KV_SLOTS; slot++) {
+    for (uint16_t slot = 0; slot < (uint16_t)KV_SLOTS; slot++) {
         if (slot != slot_of(kv_bytes_str("far")) &&
             slot != slot_of(kv_bytes_str("off"))) {
             command_slot_set(slots, slot);

@@ -47,6 +47,7 @@ static void ask_with(enum rpc_method method, struct words w)
         say(": %.*s\n", TEXT(t->told));
     }
     if (goes_on) {
+        assert_non_null(req.change);
         say_map(req.change->map);
     }
     arena_close(&req.arena);

@@ -80,7 +80,7 @@ static void a_group_follows_the_map_in_steps(void **state)
     said("group 70 proposes w=0 voters=[11 12 13] learners=[14]\n"
          "info: group=70 node=2 voters=3 learners=1 members=follow_map\n"
          "touched 70\n");
-    g = leads(FAR, "123", "4");
+    (void)leads(FAR, "123", "4");
     assert_true(members_are_changing(self, FAR));
     assert_int_equal(members_moving(self), 1);
     look();
@@ -343,7 +343,7 @@ static void two_large_groups_at_a_time_are_copied(void **state)
     assert_false(waits_for("123", (told){.group = 1, .bytes = LARGE}));
     (void)moving("4"); /* One that is being copied goes on. */
     assert_false(waits_for("123", (told){.group = 1, .bytes = LARGE}));
-    g = moving("");
+    (void)moving("");
     self->now_ms += NEWS_FRESH_MS;
     assert_false(waits_for("123", (told){.group = 1, .bytes = LARGE}));
 }

@@ -106,7 +106,7 @@ static void one_silent_node_is_missed(void **state)
     is_down(4, NEWS_FRESH_MS);
     assert_int_equal(heal_missed(self), 0);
     is_down(4, 8000);
-    for (uint8_t s = MAP_HERE; s < MAP_STATES_COUNT; s++) {
+    for (uint8_t s = MAP_HERE; s < (uint8_t)MAP_STATES_COUNT; s++) {
         mapped(1)->state = s;
         assert_int_equal(heal_missed(self), s == MAP_JOINING || s == MAP_AWAY ? 4 : 0);
     }

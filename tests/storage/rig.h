@@ -112,6 +112,7 @@ static inline struct log_write history_write(const struct history *h, group_id g
 static inline void history_store(const struct history *h, struct store *s,
                                  group_id group, raft_index first, raft_index last)
 {
+    assert_non_null(s);
     for (raft_index i = first; i <= last; i++) {
         struct log_write w = history_write(h, group, i, i);
 
