@@ -9,7 +9,9 @@
 #include <string.h>
 
 #include "raft/base/err.h"
+#include "rpc/level.h"
 #include "server/admin/report.h"
+#include "server/cluster/cluster_map.h"
 #include "server/cluster/refound.h"
 #include "tests/lib/node_net.h"
 
@@ -162,6 +164,71 @@ static void it_names_the_folder_and_its_map(void **state)
     assert_int_not_equal(print(strlen(text) - 1), 0);
 }
 
+/* Notes a map in which node n has the number 20 + n and the folder a0 + n, and node 1
+ * has not come yet, as far as the level can say so. */
+static void map_note(uint32_t level, uint64_t epoch)
+{
+    struct buf encoded;
+
+    map.level = level;
+    map.epoch = epoch;
+    map.next = 30;
+    map.copies = level >= LEVEL_NODES ? 3 : 0;
+    map.last_node = 3;
+    for (uint32_t i = 0; i < 3; i++) {
+        map.nodes[i].meta = 21 + i;
+        map.nodes[i].incarnation = 0xa1 + i;
+    }
+    map.nodes[0].state = level >= LEVEL_NODES ? MAP_JOINING : MAP_HERE;
+    map.groups_count = 1;
+    map.groups[0] = (struct map_group){.id = 5,
+                                       .replicas_count = 2,
+                                       .replicas = {{22, 2}, {23, 3}},
+                                       .founders_count = 1,
+                                       .founders = {22}};
+    buf_init(&encoded, sizeof text);
+    map_encode(&encoded, &map);
+    assert_int_equal(encoded.error, 0);
+    assert_int_equal(real->note_save(store, CLUSTER_MAP_NOTE, buf_bytes(&encoded)), 0);
+    buf_close(&encoded);
+}
+
+static void a_map_of_each_level_is_told_by_what_that_level_knows(void **state)
+{
+    char first[128], want[512];
+    uint64_t epoch = map.epoch;
+
+    (void)state;
+    snprintf(first, sizeof first, "[1,'%016llx'],[2,'%016llx'],[3,'%016llx']",
+             (unsigned long long)map.nodes[0].incarnation,
+             (unsigned long long)map.nodes[1].incarnation,
+             (unsigned long long)map.nodes[2].incarnation);
+    map_note(LEVEL_NEWEST, epoch); /* No newer than that of the log: passed over. */
+    assert_int_equal(print(sizeof text - 1), 0);
+    assert_non_null(strstr(text, first));
+    for (uint32_t level = LEVEL_FIRST; level <= LEVEL_NEWEST; level++) {
+        const char *nodes = "[2,'00000000000000a2'],[3,'00000000000000a3']";
+        const char *meta = "[22,2],[23,3]";
+
+        if (level == LEVEL_FIRST) {
+            nodes = first;
+            meta = "[1,1],[2,2],[3,3]";
+        } else if (level == LEVEL_MEMBERS) {
+            nodes = "[1,'00000000000000a1'],[2,'00000000000000a2'],"
+                    "[3,'00000000000000a3']";
+            meta = "[21,1],[22,2],[23,3]";
+        }
+        map_note(level, epoch + level);
+        snprintf(want, sizeof want,
+                 "'epoch':%u,'nodes':[%s],'groups':[{'id':0,'replicas':[%s]},"
+                 "{'id':5,'replicas':[[22,2],[23,3]]}],",
+                 (unsigned)map.epoch, nodes, meta);
+        assert_int_equal(print(sizeof text - 1), 0);
+        *strstr(text, "'logs'") = '\0';
+        assert_string_equal(strstr(text, "'epoch'"), want);
+    }
+}
+
 static void a_log_is_told_as_far_as_it_can_be_read(void **state)
 {
     static const char whole[] = "43,7,'000000000000012b'],'time_ms':1043";
@@ -226,6 +293,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         T(it_names_the_folder_and_its_map),
+        T(a_map_of_each_level_is_told_by_what_that_level_knows),
         T(a_log_is_told_as_far_as_it_can_be_read),
         T(what_cannot_be_read_at_all_is_an_error),
     };

@@ -7,6 +7,7 @@
 
 #include <fcntl.h>
 #include <netinet/tcp.h>
+#include <stdatomic.h>
 #include <sys/resource.h>
 
 #include "tests/server/uv_rig.h"
@@ -18,6 +19,7 @@ static const struct env_ops *ops;
 static struct env *const env = &edge.e.env;
 static struct uv_net *const net = &edge.e.net;
 static uint8_t zeroes[UV_SOCK_CLIENT_OUT_MAX + 1];
+static atomic_int answers_held; /* Of the name server, and not given back. */
 
 /* The name server: a name lists its answers, '4' for 127.0.0.n, '6' for ::n and 'u' for
  * what is neither; n is the place in the name. It does not know "none". */
@@ -50,12 +52,14 @@ int getaddrinfo(const char *restrict name, const char *restrict service,
             .ai_addrlen = name[i] == '4' ? sizeof v4 : sizeof all[i].address,
             .ai_next = name[i + 1] != '\0' ? &all[i + 1].info : NULL};
     }
+    answers_held++;
     *out = &all->info;
     return 0;
 }
 
 void freeaddrinfo(struct addrinfo *found)
 {
+    answers_held -= found != NULL;
     free(found);
 }
 
@@ -72,6 +76,7 @@ static int teardown(void **state)
 {
     (void)state;
     rig_close();
+    assert_int_equal(atomic_exchange(&answers_held, 0), 0);
     return 0;
 }
 
@@ -634,6 +639,32 @@ static void who_speaks_tls_to_a_plain_port_is_told_so(void **state)
     close(fd);
 }
 
+/* ---- the end ---- */
+
+static void a_stop_closes_sockets_of_each_kind_and_tells_nobody(void **state)
+{
+    uint64_t id;
+    int fds[] = {come(true, &id), come(true, &id), come(false, &id)};
+
+    (void)state;
+    (void)ops->link_dial(env, "127.0.0.1", edge.peer_port);
+    EDGE_UNTIL(&edge, stub.links_open == 3);
+    rig_fail("uv_tcp_connect", 0, 0); /* It begins, and never ends. */
+    (void)ops->link_dial(env, "127.0.0.1", edge.peer_port);
+    (void)ops->link_dial(env, "4u", edge.peer_port); /* Its name is looked up. */
+    assert_int_equal(uv_net_count(net), 7);
+    uv_net_stop(net);
+    assert_false(net->clients.open || net->peers.open);
+    EDGE_UNTIL(&edge, uv_net_count(net) == 0);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
+        EDGE_UNTIL(&edge, is_ended(fds[i]));
+        close(fds[i]);
+    }
+    assert_int_equal(stub.links_open, 3);
+    assert_int_equal(stub.conns_closed + stub.links_closed, 0);
+    assert_string_equal(logged(), "");
+}
+
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(int argc, char **argv)
@@ -660,6 +691,7 @@ int main(int argc, char **argv)
         T(a_closed_client_lingers_for_its_time_and_is_not_heard),
         T(links_are_looked_at_each_50_ms),
         T(who_speaks_tls_to_a_plain_port_is_told_so),
+        T(a_stop_closes_sockets_of_each_kind_and_tells_nobody),
     };
 
     if (argc > 1) {
