@@ -92,6 +92,24 @@ static void all_vote_and_then_all_are_told(void **state)
          "value one} {found true, rev 33, value two}]}\n");
 }
 
+static void names_of_one_byte_count_like_any(void **state)
+{
+    (void)state;
+    begin();
+    ask("kv.txn [[[exists @70 = false] [lock l = 5]] [[del @70]] nil]");
+    ask("kv.txn [[[lock k = 4] [lock l = 5]] nil nil]");
+    ask("kv.txn [nil [[put a x] [put b x]] nil {one_slot true}]");
+    ask("kv.txn [[[exists a = true]] nil [[get b]] {one_slot true}]");
+    said("#1 BAD_REQUEST kv.txn: the lock \"l\" must have the slot of the first "
+         "compare; put it first. Nothing was changed\n"
+         "#2 BAD_REQUEST kv.txn: the lock \"l\" must have the slot of the first "
+         "compare; put it first. Nothing was changed\n"
+         "#3 CROSS_SLOT kv.txn: \"a\" (slot 15495) and \"b\" (slot 3300); all "
+         "keys must share one slot, give them the same {tag}\n"
+         "#4 CROSS_SLOT kv.txn: \"a\" (slot 15495) and \"b\" (slot 3300); all "
+         "keys must share one slot, give them the same {tag}\n");
+}
+
 static void a_lock_makes_it_step_back_and_begin_there(void **state)
 {
     (void)state;
@@ -547,6 +565,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         STORY(all_vote_and_then_all_are_told),
+        STORY(names_of_one_byte_count_like_any),
         STORY(a_lock_makes_it_step_back_and_begin_there),
         STORY(patience_doubles_up_to_a_bound),
         STORY(a_refusal_ends_it_and_drops_all_parts),

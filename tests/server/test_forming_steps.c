@@ -391,6 +391,42 @@ static void starts_of_others_are_known_after_a_restart(void **state)
     assert_int_equal(folder_nonce(self, (uint64_t)0xabcdef0122 << 24), 0x2abcdef0123);
 }
 
+/* Whatever goes through all groups of a node ends with that one. */
+static void the_group_with_the_greatest_id_is_one_like_any(void **state)
+{
+    static const char *const paths[] = {"/metrics", "/readyz", "/livez"};
+    const group_id last = KV_GROUPS_MAX - 1;
+    struct raft_status status;
+
+    (void)state;
+    lone.config.election_timeout_ms = 50000;
+    lone.map.groups[2] = lone.map.groups[0];
+    lone.map.groups[2].id = (uint16_t)last;
+    lone.shown = 0;
+    formed();
+    hello(incoming(), .from = 3, .flags = USUAL);
+    pass(0);
+    hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
+    group_raft_status(node_group(self, last), &status);
+    assert_true(status.doubtful);
+    pass(100);
+    from_now();
+    for (int i = 0; i < 5; i++) {
+        state_comes(1, 2, 0, 0);
+        pass(2100);
+    }
+    said("10000 ms, warn: node=2 data=copied groups=3 down=\"1\" next=\"start the "
+         "nodes that are down; if one is lost for good: docs/data-folder.md\"\n");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(paths); i++) {
+        const char *type;
+
+        assert_int_not_equal(admin_get(self, paths[i], "", &lone.body, &type), 404);
+        assert_true(lone.body.len > 0);
+        buf_reset(&lone.body);
+    }
+    node_check(self, false);
+}
+
 static void a_folder_that_is_told_to_be_older_doubts(void **state)
 {
     (void)state;
@@ -491,6 +527,7 @@ int main(int argc, char **argv)
         STORY(the_map_of_a_closed_cluster_is_noted),
         STORY(a_node_that_a_map_lacks_ends),
         STORY(starts_of_others_are_known_after_a_restart),
+        STORY(the_group_with_the_greatest_id_is_one_like_any),
         STORY(a_folder_that_is_told_to_be_older_doubts),
         STORY(the_note_of_the_folder_waits_for_space),
         STORY(starts_of_replaced_disks_make_room),

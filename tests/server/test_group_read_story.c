@@ -332,6 +332,32 @@ static void a_token_of_what_never_was_is_refused_after_a_second(void **state)
            "= not_done+1");
 }
 
+/* Whether it waits for its turn or for a revision, and after any number of looks. */
+static void a_read_that_waits_here_ends_at_its_very_deadline(void **state)
+{
+    static const uint32_t deadlines_ms[] = {49, 50, 56, 62, 100, 113, 171};
+
+    (void)state;
+    for (size_t i = 0; i < 2 * KV_ARRAY_COUNT(deadlines_ms); i++) {
+        uint32_t ms = deadlines_ms[i / 2];
+
+        pass(60);
+        forget();
+        me->node->served_bytes = me->group->options.limits.serve_bytes_max;
+        assert_true(
+            group_submit_local(me->group, within(ms, behind(1003 + i % 2, get("a")))));
+        for (; ms > 0; ms--) {
+            assert_int_equal(group_requests_count(me->group), 1);
+            world->now_ms++;
+            fake_turn_begin(me);
+            group_tick(me->group);
+            group_flush(me->group);
+        }
+        assert_int_equal(group_requests_count(me->group), 0);
+        assert_int_equal(last_reply.error, KV_ETIMEOUT);
+    }
+}
+
 static void a_read_may_time_out_while_others_are_served(void **state)
 {
     (void)state;
@@ -617,6 +643,7 @@ STORIES_MAIN("server/group_read_story",
              STORY(a_follower_says_level_and_age),
              STORY(a_read_that_is_ahead_of_a_follower_waits_for_a_while),
              STORY(a_token_of_what_never_was_is_refused_after_a_second),
+             STORY(a_read_that_waits_here_ends_at_its_very_deadline),
              STORY(a_read_may_time_out_while_others_are_served),
              STORY(cold_reads_wait_for_the_disk_until_their_deadlines),
              STORY(a_replica_tells_a_quorum_read_what_it_has),

@@ -1,6 +1,7 @@
 /* tests/server/test_peers_raft.c - what crosses links that are up: Raft's messages,
  * entries that are fetched, requests that are passed on; and the room of each. */
 #include "raft/record.h"
+#include "server/group/group_parts.h"
 #include "tests/server/lone.h"
 
 enum {
@@ -69,6 +70,89 @@ static void messages_share_frames_up_to_a_bound(void **state)
     send(1, beat);
     sent();
     said("messages_dropped +1\n");
+}
+
+/* Adds an entry to the log. Returns the size of its record. */
+static size_t log_gets(struct group *g, raft_index *io_last, size_t value_bytes)
+{
+    static const uint8_t value[KV_VALUE_BYTES_MAX];
+    struct command put = {.kind = COMMAND_KV_PUT,
+                          .key = kv_bytes_str("k"),
+                          .value = kv_bytes(value, value_bytes)};
+    struct kv_bytes record;
+
+    assert_int_equal(group_propose(g, &put), 0);
+    turn();
+    assert_int_equal(group_records(g, (*io_last)++, 1, &record), 1);
+    return record.len;
+}
+
+static void send_entries(raft_index behind, uint32_t count)
+{
+    send(3, (struct raft_msg){.type = RAFT_MSG_APPEND,
+                              .prev = {behind, 1},
+                              .entries_count = count,
+                              .round = 1});
+}
+
+/* An entry counts as its record and 16 bytes. */
+static void a_message_has_entries_for_half_a_frame_at_most(void **state)
+{
+    const size_t eighth = KV_PEER_BODY_BYTES_MAX / 2 / 8 - 16;
+    struct group *g = leading();
+    raft_index last = group_applied(g), first;
+    size_t around;
+
+    (void)state;
+    lone.is_disk_held = true;
+    around = log_gets(g, &last, eighth) - eighth;
+    first = last;
+    for (size_t i = 0; i <= 8; i++) {
+        size_t bytes = eighth + (i == 8);
+
+        assert_int_equal(log_gets(g, &last, bytes - around), bytes);
+    }
+    send_entries(first, 9);
+    sent();
+    send_entries(first + 1, 8); /* One byte more. */
+    sent();
+    said("link 1 to 3: RAFT 1, first of r70 with 8 entries\n"
+         "messages_out +1\n"
+         "link 1 to 3: RAFT 1, first of r70 with 7 entries\n"
+         "messages_out +1\n");
+    send_entries(first, 8);
+    send_entries(first, 7);
+    send_entries(first, 2); /* The frame has no room for it. */
+    send(3, beat);
+    sent();
+    said("link 1 to 3: RAFT 2, first of r70 with 8 entries\n"
+         "link 1 to 3: RAFT 2, first of r70 with 2 entries\n"
+         "messages_out +4\n");
+    lone.is_disk_held = false;
+    turn();
+}
+
+static void a_link_keeps_the_memory_of_a_chunk_and_no_more(void **state)
+{
+    struct group *g = leading();
+    raft_index first = group_applied(g), last = first;
+    const struct peer *p = self->peers->peers;
+
+    (void)state;
+    while (p->node != 3) {
+        p++;
+    }
+    for (int i = 0; i < 2; i++) {
+        (void)log_gets(g, &last, KV_SNAPSHOT_CHUNK_BYTES_MAX / 4 * 3);
+    }
+    for (uint32_t i = 0; i < 4; i++) {
+        size_t kept = i % 2 == 0 ? KV_SNAPSHOT_CHUNK_BYTES_MAX : 0;
+
+        send_entries(first, 1 + i % 2);
+        turn();
+        assert_int_equal(p->msgs.cap, kept);
+        assert_int_equal(p->out.cap, kept);
+    }
 }
 
 static void entries_wait_when_a_link_is_full(void **state)
@@ -299,6 +383,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         STORY(messages_share_frames_up_to_a_bound),
+        STORY(a_message_has_entries_for_half_a_frame_at_most),
+        STORY(a_link_keeps_the_memory_of_a_chunk_and_no_more),
         STORY(entries_wait_when_a_link_is_full),
         STORY(a_node_speaks_for_its_own_replicas_only),
         STORY(an_entry_is_given_if_it_is_that_very_one),
