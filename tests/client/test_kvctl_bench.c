@@ -125,9 +125,32 @@ static void outcomes_are_told_apart(void **state)
     assert_int_equal(run(box, "bench --clients 1 --count 3 --warmup 0"), 5);
 }
 
+static void a_run_that_ends_in_its_warm_up_has_rates_of_0(void **state)
+{
+    struct box *box = *state;
+    json_t *json;
+    json_t *put;
+
+    box->signal = SIGINT;
+    box->signal_at = RPC_KV_PUT;
+    box->signal_after = 3;
+    assert_int_equal(run(box, "bench --clients 1 --warmup 25s -o json"), CTL_REFUSED);
+    json = parse(box);
+    put = json_object_get(json_object_get(json, "ops"), "put");
+    assert_true(json_is_true(json_object_get(json, "interrupted")));
+    assert_true(number_of(json, "elapsed_s") <= 0 && number_of(json, "gap_ms") <= 0);
+    assert_true(number_of(put, "done") <= 0 && number_of(put, "per_s") <= 0);
+    json_decref(json);
+    assert_int_equal(run(box, "bench --clients 1 --warmup 25s"), CTL_REFUSED);
+    assert_non_null(strstr(
+        box->out,
+        "\nput  0     0      0.000   0.000   0.000   0.000     0.000   0        0\n"));
+}
+
 static const struct CMUnitTest tests[] = {
     WITH_BOX(the_report_has_all_options_and_counts),
     WITH_BOX(outcomes_are_told_apart),
+    WITH_BOX(a_run_that_ends_in_its_warm_up_has_rates_of_0),
 };
 
 BOX_MAIN("client/kvctl_bench", tests)

@@ -3,6 +3,7 @@
 #include "tests/client/kvctl_desk.h"
 
 #include "client/kvctl/look.h"
+#include "rpc/pack.h"
 
 #define DAYS(count) (DESK_BEGIN_MS + (count)*TLS_DAY_MS)
 
@@ -166,11 +167,113 @@ static void the_head_names_the_context_and_the_user(void **state)
               "| {\"user\":\"shop\"}\n");
 }
 
+enum {
+    IDS_COUNT = 40,
+    LISTS_COUNT = 6
+};
+
+/* A status whose lists are 100, 101 ..., 200, 201 ..., and so on. */
+static void lists_script(struct box *box)
+{
+    static const char *const names[LISTS_COUNT] = {"joining", "leaving", "away",
+                                                   "readers", "silent",  "silent_s"};
+    struct buf b;
+
+    buf_init(&b, 4096);
+    pack_nil(&b);
+    pack_map(&b, LISTS_COUNT + 6);
+    pack_str(&b, "at");
+    pack_array(&b, 6);
+    for (int i = 0; i < 4; i++) {
+        pack_uint(&b, 1);
+    }
+    pack_str(&b, "linearizable");
+    pack_uint(&b, 0);
+    pack_str(&b, "node");
+    pack_uint(&b, 1);
+    pack_str(&b, "cluster");
+    pack_str(&b, "00000000000000c1");
+    pack_str(&b, "epoch");
+    pack_uint(&b, 6);
+    pack_str(&b, "nodes");
+    pack_array(&b, 0);
+    pack_str(&b, "groups");
+    pack_array(&b, 0);
+    for (uint32_t i = 0; i < LISTS_COUNT; i++) {
+        pack_str(&b, names[i]);
+        pack_array(&b, IDS_COUNT);
+        for (uint32_t k = 0; k < IDS_COUNT; k++) {
+            pack_uint(&b, 100 * (i + 1) + k);
+        }
+    }
+    fake_server_script(box->server, (struct fake_step){.method = RPC_CLUSTER_STATUS,
+                                                       .action = FAKE_TAIL,
+                                                       .tail = buf_bytes(&b),
+                                                       .times = FAKE_FOREVER});
+    buf_close(&b);
+}
+
+/* 1: the list is whole, 0: it is empty; 100: neither. */
+static int list_mark(const uint32_t *ids, size_t count, uint32_t first)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (count != IDS_COUNT || ids == NULL || ids[i] != first + i) {
+            return 100;
+        }
+    }
+    return count > 0;
+}
+
+/* Asks with ever more memory, until all lists are there. */
+static int lists_sweep(struct ctl *ctl)
+{
+    const struct kv_result *r = NULL;
+    struct status s;
+    int status = look_all(ctl, &s, &r);
+    const struct arena own = ctl->arena;
+    int least = LISTS_COUNT;
+    int marks = 0;
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    /* The first 128 bytes hold the addresses. */
+    for (size_t room = 128; marks < LISTS_COUNT && room < 8192; room += 64) {
+        const struct node_view *v = &s.views[0];
+
+        arena_init(&ctl->arena, 64, room);
+        (void)look_doors_again(ctl, &s);
+        marks = list_mark(v->joining, v->joining_count, 100) +
+                list_mark(v->leaving, v->leaving_count, 200) +
+                list_mark(v->away, v->away_count, 300) +
+                list_mark(v->readers, v->readers_count, 400) +
+                list_mark(v->silent, v->silent_count, 500) +
+                list_mark(v->silent_s, v->silent_count, 600);
+        least = KV_MIN(least, marks);
+        arena_close(&ctl->arena);
+    }
+    ctl->arena = own;
+    kv_result_free(r);
+    printf("from %d to %d lists\n", least, marks);
+    return CTL_OK;
+}
+
+static void without_memory_a_list_of_nodes_is_whole_or_empty(void **state)
+{
+    struct box *box = *state;
+
+    lists_script(box);
+    part_says(box, lists_sweep,
+              textf("status --endpoints %s", fake_server_endpoint(box->server)),
+              "| from 0 to 6 lists\n");
+}
+
 static const struct CMUnitTest tests[] = {
     AT_DESK(open_doors_are_told_if_any_node_has_tls),
     AT_DESK(ends_are_told_from_60_days_before),
     AT_DESK(a_node_that_half_of_all_do_not_hear_is_named),
     AT_DESK(the_head_names_the_context_and_the_user),
+    AT_DESK(without_memory_a_list_of_nodes_is_whole_or_empty),
 };
 
 BOX_MAIN("client/kvctl_door", tests)

@@ -1,6 +1,8 @@
 /* tests/client/test_kvctl_rights.c - words become rights, and rights a text. */
 #include "tests/client/kvctl_box.h"
 
+#include <ctype.h>
+
 #include "client/kvctl/rights.h"
 
 static struct ctl ctl;
@@ -63,6 +65,31 @@ static void a_prefix_may_have_any_bytes(void **state)
     assert_string_equal(rights_text(&ctl, &user), "read 'a:b, \xc3\xa4\\x00*'");
 }
 
+static void words_are_quoted_as_a_shell_reads_them(void **state)
+{
+    static const char *const rows[][2] = {
+        {"", "''"},
+        {"a b", "'a b'"},
+        {"it's", "'it'\\''s'"},
+        {"'", "''\\'''"},
+        {"'ab''c d'", "''\\''ab'\\'''\\''c d'\\'''"},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        assert_string_equal(ctl_quoted(&ctl, rows[i][0]), rows[i][1]);
+    }
+    for (int c = 1; c < 256; c++) {
+        const char word[] = {'a', (char)c, '\0'};
+        bool is_plain = (c < 128 && isalnum(c)) || strchr("._-/:@+,=%", c) != NULL;
+        const char *quoted = c == '\'' ? "'a'\\'''" : ctl_text(&ctl, "'%s'", word);
+
+        assert_string_equal(ctl_quoted(&ctl, word), is_plain ? word : quoted);
+    }
+    assert_int_equal(give("read:o'clock/"), CTL_OK);
+    assert_string_equal(rights_text(&ctl, &user), "read 'o'\\''clock/'");
+}
+
 static void wrong_words_give_nothing(void **state)
 {
     const char *const wrong[] = {"",       "read",    "all",     ":a",    "read,:a",
@@ -93,6 +120,7 @@ static void a_row_has_bounds(void **state)
 static const struct CMUnitTest tests[] = {
     CASE(a_prefix_stands_once_and_goes_with_its_last_action),
     CASE(a_prefix_may_have_any_bytes),
+    CASE(words_are_quoted_as_a_shell_reads_them),
     CASE(wrong_words_give_nothing),
     CASE(a_row_has_bounds),
 };

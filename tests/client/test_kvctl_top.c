@@ -79,12 +79,31 @@ static void free_is_what_ends_first(void **state)
     assert_int_equal(row_now().free_bytes, 0);
 }
 
+static void only_a_size_of_0_is_no_limit(void **state)
+{
+    static const struct {
+        uint64_t disk, log, state, free;
+    } rows[] = {{0, 0, 0, 0}, {1, 0, 0, 1}, {0, 1, 0, 1}, {0, 0, 1, 1}, {0, 7, 0, 7},
+                {0, 0, 9, 9}, {5, 7, 9, 5}, {8, 7, 9, 7}, {8, 7, 6, 6}};
+    struct facts *f = world_facts(2);
+
+    (void)state;
+    f->log_bytes = f->state_bytes = 0;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        f->disk_bytes = f->disk_free_bytes = rows[i].disk;
+        f->log_quota_bytes = rows[i].log;
+        f->state_quota_bytes = rows[i].state;
+        assert_int_equal(row_now().free_bytes, rows[i].free);
+    }
+}
+
 static const struct CMUnitTest tests[] = {
     cmocka_unit_test_setup(counts_what_came_since_by_the_nodes_own_time, set_up),
     cmocka_unit_test_setup(counts_from_zero_after_a_restart, set_up),
     cmocka_unit_test_setup(has_no_rates_without_a_report_before, set_up),
     cmocka_unit_test_setup(a_fresh_replica_is_not_behind, set_up),
     cmocka_unit_test_setup(free_is_what_ends_first, set_up),
+    cmocka_unit_test_setup(only_a_size_of_0_is_no_limit, set_up),
 };
 
 TEST_MAIN("client/kvctl_top", tests)
