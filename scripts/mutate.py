@@ -52,7 +52,7 @@ NO_MISTAKE = ("same code", "listed")
 QUICK = {"own": 3, "folder": 2}
 SLOWEST = 10  # So many seconds more, if nothing quicker reaches the line.
 START = 0.2  # Seconds to link and start a test.
-SANITIZED = {"KV_PORTION": "1", "ASAN_OPTIONS": "hard_rss_limit_mb=4096"}
+SANITIZED = {"KV_PORTION": "1", "ASAN_OPTIONS": "max_allocation_size_mb=4096"}
 
 Trial = collections.namedtuple("Trial", "seconds test cases")
 

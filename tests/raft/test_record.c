@@ -282,11 +282,28 @@ static void config_survives_random_bytes(void **state)
     }
 }
 
+/* Lists that became shorter still have their old ids behind the end. */
+static void ids_behind_the_counts_do_not_count(void **state)
+{
+    struct raft_config clean = {2, 2, 1, 0, 0, {2, 4}, {2, 5}, {3}}, dirty = clean;
+    uint8_t a[RAFT_CONFIG_BYTES_MAX], b[RAFT_CONFIG_BYTES_MAX];
+    size_t len = raft_config_encode(&clean, a);
+
+    (void)state;
+    for (raft_id id = 1; id <= 6; id++) {
+        dirty.voters[2] = dirty.voters_old[2] = dirty.learners[1] = id;
+        assert_true(raft_config_valid(&dirty));
+        assert_int_equal(raft_config_encode(&dirty, b), len);
+        assert_memory_equal(a, b, len);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(decodes_what_it_encoded),
         cmocka_unit_test(layout_is_fixed),
+        cmocka_unit_test(ids_behind_the_counts_do_not_count),
         cmocka_unit_test(every_flipped_bit_is_noticed),
         cmocka_unit_test(refuses_every_wrong_length),
         cmocka_unit_test(a_payload_has_a_greatest_length),

@@ -378,8 +378,12 @@ static void a_leader_needs_a_quorum_within_a_timeout(void **state)
     raft_replication_tick(r);
     assert_true(r->transfer_to == 0 && raft_leads(r));
     r->now_ms = NOW + 160;
+    r->snapshot_wanted = r->outgoing_ready = true;
+    r->snapshot_least = r->fresh.own.index = r->transfer_to = 2;
     raft_replication_tick(r);
-    assert_true(!raft_leads(r) && r->peers_count == 0);
+    assert_true(!raft_leads(r) && r->peers_count == 0); /* Nothing of that stays. */
+    assert_false(r->snapshot_wanted || r->outgoing_ready);
+    assert_int_equal(r->snapshot_least + r->fresh.own.index + r->transfer_to, 0);
 }
 
 /* W is 3, and replica 3 forgot: while it answers, the leader looks for a successor. */

@@ -177,6 +177,15 @@ static void takes_strange_errors_for_unknown(void **state)
         assert_int_equal(decode(f, RPC_KV_PUT), 0);
         assert_int_equal(f->r.error, KV_EUNKNOWN);
         assert_int_equal(kv_err_outcome(f->r.error), KV_OUTCOME_UNKNOWN);
+        if (((uint8_t)strange[i].tail[0] & 0xe0) == 0xa0) {
+            assert_true(kv_bytes_equal(
+                f->r.error_text, kv_bytes(strange[i].tail + 1, strange[i].len - 2)));
+        } else {
+            assert_true(kv_bytes_equal(
+                f->r.error_text,
+                kv_bytes_str("the server sent an error that is not a text")));
+            assert_true(kv_bytes_equal(f->r.error_detail, f->r.error_text));
+        }
     }
 }
 

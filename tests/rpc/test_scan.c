@@ -404,6 +404,23 @@ static void whole_floats_become_ints_where_they_stand(void **state)
     assert_memory_equal(message, mended, sizeof mended);
 }
 
+/* Up to where each whole number is a float of that size, and the next float beyond. */
+static void floats_are_whole_up_to_their_precision(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 8; i++) {
+        bool is_single = i % 2 == 0, is_negative = i % 4 >= 2, is_beyond = i >= 4;
+        int64_t most = (int64_t)1 << (is_single ? 24 : 53), got = 0;
+        uint8_t head[9] = {is_single ? 0xca : 0xcb};
+
+        kv_put_u64be(head + 1, is_single ? 0x4b80ULL << 48 : 0x4340ULL << 48);
+        head[1] |= is_negative ? 0x80 : 0;
+        head[is_single ? 4 : 8] = is_beyond;
+        assert_int_equal(scan_float_whole(head, &got), !is_beyond);
+        assert_true(is_beyond || got == (is_negative ? -most : most));
+    }
+}
+
 /* Quadratic work over a message of a megabyte would take minutes here. */
 static void works_linearly_when_bytes_come_one_by_one(void **state)
 {

@@ -298,6 +298,30 @@ static void a_sweep_takes_a_portion_of_what_nobody_reads(void **state)
     assert_string_equal(states(b), "+DD+D");
 }
 
+/* Its rows are left alone, and are not in the way of another group's. */
+static void a_record_of_a_later_version_stops_no_sweep(void **state)
+{
+    struct bed *b = *state;
+    uint8_t room[4], *record;
+    struct kv_bytes key = lmdb_group_key(GROUP, room);
+    struct state_meta meta;
+    size_t len;
+
+    (void)rig_fill(b, GROUP, 1, 5);
+    (void)rig_fill(b, LAST, 1, 5);
+    assert_int_equal(b->s->ops->state_drop(b->s, GROUP), 0);
+    assert_int_equal(b->s->ops->state_drop(b->s, LAST), 0);
+    record = table_get(env_of(b), STATE_GROUPS, key, &b->arena, &len);
+    record[4]++;
+    kv_put_u32le(record, kv_crc32c(kv_crc32c(0, (uint8_t[5]){2, GROUP}, 5), record + 4,
+                                   len - 4));
+    table_put(env_of(b), STATE_GROUPS, key, kv_bytes(record, len));
+    assert_int_equal(b->s->ops->state_load(b->s, GROUP, &meta), KV_EFORMAT);
+    assert_int_equal(swept(b), 1);
+    assert_int_equal(swept(b), 0);
+    store_dir_forget(b->s);
+}
+
 static void a_generation_is_behind_all_that_left_rows(void **state)
 {
     struct bed *b = *state;
@@ -486,6 +510,7 @@ int main(int argc, char **argv)
         ON_LMDB(a_round_finds_all_damage_whatever_its_steps),
         ON_LMDB(the_scrubber_goes_on_behind_a_row_that_is_gone),
         ON_LMDB(a_sweep_takes_a_portion_of_what_nobody_reads),
+        ON_LMDB(a_record_of_a_later_version_stops_no_sweep),
         ON_LMDB(a_generation_is_behind_all_that_left_rows),
         ON_LMDB(a_start_knows_which_states_do_not_add_up),
         ON_LMDB(a_damaged_leaf_costs_its_own_groups),

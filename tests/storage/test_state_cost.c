@@ -193,6 +193,39 @@ static void the_store_is_asked_for_what_will_be_needed(void **state)
     portion_set(0);
 }
 
+/* Each group has a state: what a read took of the store is not kept until the next. */
+static void a_read_keeps_no_more_than_a_block(void **state)
+{
+#ifdef KV_DEBUG_CHECKS
+    struct bed *b = *state;
+    struct kv_bytes none = {0}, next;
+    struct arena arena;
+    struct state *st;
+    struct row *got;
+    uint32_t count;
+    size_t before;
+    bool more;
+
+    (void)rig_fill(b, GROUP, 263, 100);
+    assert_int_equal(state_open(b->s, GROUP, 1 << 20, &st), 0);
+    before = kv_mem_held().bytes;
+    for (int is_count = 0; is_count < 2; is_count++) {
+        arena_init(&arena, 4096, 0);
+        assert_int_equal(
+            is_count ? state_count(st, ROW_KV, none, none, 999, &arena, &count, &next)
+                     : state_range(st, ROW_KV, none, none, 999, 1 << 20, &arena, &got,
+                                   &count, &more),
+            0);
+        arena_close(&arena);
+        assert_in_range(kv_mem_held().bytes, before, before + (size_t)17 * 1024);
+    }
+    state_close(st);
+#else
+    (void)state;
+    skip();
+#endif
+}
+
 static void a_state_that_cannot_be_loaded_is_open_only_for_a_snapshot(void **state)
 {
     struct bed *b = *state;
@@ -299,6 +332,7 @@ int main(int argc, char **argv)
         ON_LMDB(a_value_that_grows_gets_twice_the_room),
         ON_LMDB(rows_in_their_order_fill_the_leaves),
         ON_LMDB(the_store_is_asked_for_what_will_be_needed),
+        ON_LMDB(a_read_keeps_no_more_than_a_block),
         ON_LMDB(a_state_that_cannot_be_loaded_is_open_only_for_a_snapshot),
         ON_LMDB(a_delta_is_due_above_half_and_full_at_its_bound),
         ON_LMDB(a_change_without_memory_changes_nothing),

@@ -8,6 +8,7 @@
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
 
+#include "raft/base/crc.h"
 #include "raft/base/hash.h"
 #include "storage/frame.h"
 #include "tests/lib/log_damage.h"
@@ -159,6 +160,37 @@ static void each_call_that_fails_has_its_line(void **state)
              "D/log: an operating system call failed on disk or socket\n"
              "D/log: Input/output error\n"
              "D/state: Input/output error\n");
+}
+
+/* Whatever a first start writes or makes is synced later on, and so is its folder. */
+static void a_new_folder_is_durable(void **state)
+{
+    struct lab *l = *state;
+    struct fault_recording r;
+
+    fault_io_begin(l->dir);
+    fault_io_record(&r);
+    assert_int_equal(lab_open(l), 0);
+    fault_io_record_end();
+    for (size_t i = 0; i < r.count; i++) {
+        const struct fault_op *op = &r.ops[i];
+        const char *slash = strrchr(op->path, '/');
+        bool is_name = op->kind == FAULT_CREATE || op->kind == FAULT_MKDIR;
+        size_t len = !is_name        ? strlen(op->path)
+                     : slash == NULL ? 0
+                                     : (size_t)(slash - op->path);
+        bool is_durable = !is_name && (op->kind != FAULT_WRITE || op->is_dsync);
+
+        for (const struct fault_op *later = op + 1; later < r.ops + r.count; later++) {
+            is_durable = is_durable ||
+                         (later->kind == FAULT_SYNC && strlen(later->path) == len &&
+                          memcmp(later->path, op->path, len) == 0);
+        }
+        if (!is_durable) {
+            fail_msg("%s is not synced", op->path);
+        }
+    }
+    fault_recording_close(&r);
 }
 
 static void a_full_disk_is_told_from_a_quota(void **state)
@@ -542,6 +574,43 @@ static void the_way_back_may_fail_at_any_call(void **state)
     portion_set(0);
 }
 
+/* The frames of one file, each in a file of its own; and one that was never finished. */
+static void old_files_count_in_the_order_of_their_numbers(void **state)
+{
+    static const uint64_t numbers[] = {2, 9, 0x10, 0x100};
+    uint8_t old[5][512], file[3][512];
+    struct lab *l = *state;
+    char name[64];
+    int fd;
+
+    portion_set(1);
+    started(l);
+    assert_int_equal(store_close_as_v1(l->s), 0);
+    l->s = NULL;
+    portion_set(0);
+    fd = openat(l->top.fd, "d/log/0000000000000001.log", O_RDONLY | O_CLOEXEC);
+    assert_true(read(fd, old, sizeof old) == sizeof old && close(fd) == 0);
+    assert_int_equal(unlinkat(l->top.fd, "d/log/0000000000000001.log", 0), 0);
+    for (size_t k = 0; k < KV_ARRAY_COUNT(numbers); k++) {
+        size_t i = (k * 3 + 2) % KV_ARRAY_COUNT(numbers);
+
+        memcpy(file[0], old[0], 512);
+        memcpy(file[1], old[1 + i], 512);
+        kv_put_u64le(file[0] + 8, numbers[i]);
+        kv_put_u32le(file[0] + 24, kv_crc32c(0, file[0], 24));
+        for (size_t at = 0; at < 512; at += 8) { /* Sector 2 is blank. */
+            kv_put_u64le(file[2] + at,
+                         (kv_get_u64le(old[0] + 16) + 2 * 0x9e3779b97f4a7c15ULL) | 1);
+        }
+        (void)snprintf(name, sizeof name, "d/log/%016llx.log",
+                       (unsigned long long)numbers[i]);
+        bytes_at(l->top.fd, name, 0, file, i == 3 ? 3 * 512 : 2 * 512);
+    }
+    bytes_at(l->top.fd, "d/log/new", 0, "x", 1);
+    has_entries(l, 0);
+    assert_null(store_dir_stray(l->dir));
+}
+
 static void each_flaw_of_an_old_file_has_its_line(void **state)
 {
     static const char head[] = "D/log: the head of one of its files is damaged";
@@ -584,6 +653,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         ON_LAB(each_call_that_fails_has_its_line),
+        ON_LAB(a_new_folder_is_durable),
         ON_LAB(a_full_disk_is_told_from_a_quota),
         ON_LAB(a_path_that_is_no_folder_is_named),
         ON_LAB(what_cannot_be_written_to_is_named),
@@ -595,6 +665,7 @@ int main(int argc, char **argv)
         ON_LAB(a_journal_is_a_sixteenth_of_quota_and_disk),
         ON_LAB(full_is_over_the_quota_or_without_room),
         ON_LAB(the_way_back_may_fail_at_any_call),
+        ON_LAB(old_files_count_in_the_order_of_their_numbers),
         ON_LAB(each_flaw_of_an_old_file_has_its_line),
     };
 
