@@ -466,6 +466,7 @@ static const struct CMUnitTest tests[] = {
     cmocka_unit_test(agrees_with_msgpack_on_random_messages),
     cmocka_unit_test(agrees_with_msgpack_on_mutated_messages),
     cmocka_unit_test(whole_floats_become_ints_where_they_stand),
+    cmocka_unit_test(floats_are_whole_up_to_their_precision),
     cmocka_unit_test(works_linearly_when_bytes_come_one_by_one),
     cmocka_unit_test(wants_exactly_one_message_as_a_whole),
 };

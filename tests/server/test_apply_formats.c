@@ -169,9 +169,9 @@ static void a_command_that_no_encoder_writes_is_refused(void **state)
         "b1 b3 h9 b1 h1 w0 w1 'k 'r",
         "b1 b8 h9 b2 h7 w800 h1 b1 h0 'l 'o",
         "b1 b11 h9 b2 h1 b1 'l 'o",
-        "b1 b24 h9 " PART_HEAD,
-        "b1 b25 h9 " PART_HEAD,
-        "b1 b26 h9 " PART_HEAD TXN_GET,
+        ("b1 b24 h9 " PART_HEAD),
+        ("b1 b25 h9 " PART_HEAD),
+        ("b1 b26 h9 " PART_HEAD TXN_GET),
         "b1 b27 h0 z19",
         "b1 b32 h0 q7 q7 w1 'm",
         "b1 b33 h0 q7 z2047",
@@ -226,7 +226,7 @@ static void a_part_is_known_by_all_its_bytes_and_a_decide_by_its_hash(void **sta
     assert_true(c.txn.len == 0 && kv_bytes_equal(c.body, c.part));
     assert_int_equal(command_decode(spell("b1 b33 h0 q77 b2 z2046 b128"), &c), 0);
     assert_int_equal(c.rev_offset, 77);
-    for (uint16_t slot = 0; slot < KV_SLOTS; slot++) {
+    for (uint16_t slot = 0; slot < (uint16_t)KV_SLOTS; slot++) {
         assert_int_equal(command_slot_get(c.slots.data, slot),
                          slot == 1 || slot == KV_SLOTS - 1);
     }

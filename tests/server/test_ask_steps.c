@@ -469,6 +469,7 @@ static void commands_of_another_node_stay_as_they_are(void **state)
     run_request_submit(self, req);
     req->origin = REQ_FROM_PEER;
     run_request_submit(self, req);
+    assert_non_null(b.data);
     assert_true(kv_bytes_equal(req->run.body, buf_bytes(&b)));
     assert_true(req->slot == 77 && req->run.frees);
     req = filter(RPC_BF_EXISTS);

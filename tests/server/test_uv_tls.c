@@ -7,7 +7,6 @@
 #include <cmocka.h>
 
 #include <netinet/tcp.h>
-#include <sys/time.h>
 
 #include "tests/server/uv_rig.h"
 
@@ -28,11 +27,11 @@ static void node_folder(struct made by)
 static int setup(void **state)
 {
     char why[TLS_WHY_BYTES];
-    struct timeval now;
+    struct timespec now;
 
     (void)state;
     rig_open(3);
-    assert_int_equal(gettimeofday(&now, NULL), 0);
+    assert_int_equal(syscall(SYS_clock_gettime, CLOCK_REALTIME, &now), 0);
     begin_ms = rig.wall_ms = ((uint64_t)now.tv_sec - 60) * 1000;
     made_enter();
     ca = made_authority();

@@ -574,7 +574,7 @@ static void the_way_back_may_fail_at_any_call(void **state)
     portion_set(0);
 }
 
-/* The frames of one file, each in a file of its own; and one that was never finished. */
+/* The frames of one file, each in a file of its own; and one that is unfinished. */
 static void old_files_count_in_the_order_of_their_numbers(void **state)
 {
     static const uint64_t numbers[] = {2, 9, 0x10, 0x100};
