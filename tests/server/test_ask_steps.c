@@ -446,7 +446,8 @@ static void a_call_of_a_filter_becomes_its_command(void **state)
         buf_reset(&b);
         run_head_encode(&b, &(struct run_head){.flags = RUN_RESP3, .slot = slot});
         buf_append_bytes(&b, kv_bytes_str(rows[i].command));
-        assert_true(kv_bytes_equal(req->run.body, buf_bytes(&b)));
+        assert_int_equal(req->run.body.len, b.len);
+        assert_memory_equal(req->run.body.data, b.data, b.len);
         assert_true(req->slot == slot && !req->run.frees);
         assert_non_null(strstr(said_text, "routed, tries=0\n"));
         said_forget();
@@ -469,8 +470,8 @@ static void commands_of_another_node_stay_as_they_are(void **state)
     run_request_submit(self, req);
     req->origin = REQ_FROM_PEER;
     run_request_submit(self, req);
-    assert_non_null(b.data);
-    assert_true(kv_bytes_equal(req->run.body, buf_bytes(&b)));
+    assert_int_equal(req->run.body.len, b.len);
+    assert_memory_equal(req->run.body.data, b.data, b.len);
     assert_true(req->slot == 77 && req->run.frees);
     req = filter(RPC_BF_EXISTS);
     req->rpc.options.level = RPC_QUORUM;
