@@ -102,7 +102,8 @@ static const char *next_step(enum kv_op op, int error, enum kv_outcome outcome)
     if (outcome == KV_OUTCOME_UNKNOWN && op == KV_OP_LOCK) {
         return "; it may be held now, for one lease at most";
     }
-    if (outcome == KV_OUTCOME_UNKNOWN && op >= KV_OP_UPGRADE && op != KV_OP_ADD) {
+    if (outcome == KV_OUTCOME_UNKNOWN && op >= KV_OP_UPGRADE && op != KV_OP_ADD &&
+        op != KV_OP_TOUCH) {
         return "; it may or may not have been done: try again, that does no harm";
     }
     if (outcome == KV_OUTCOME_UNKNOWN) {

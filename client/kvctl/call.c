@@ -247,7 +247,7 @@ static int idem_take(const struct ctl *ctl, struct kv_request *out)
 /* All that reads or writes keys. */
 static bool takes_fence(enum kv_op op)
 {
-    return op == KV_OP_ADD ||
+    return op == KV_OP_ADD || op == KV_OP_TOUCH ||
            (op != KV_OP_STATUS && op != KV_OP_MAP && op != KV_OP_SET_W &&
             op < KV_OP_UPGRADE && (op < KV_OP_LOCK || op > KV_OP_LOCK_INFO));
 }

@@ -339,6 +339,7 @@ static void a_failure_says_what_to_do_next(void **state)
         {kv_upgrade(0), KV_EUNKNOWN, "cluster.upgrade: UNKNOWN", NO_HARM},
         {kv_replace(1), KV_EUNKNOWN, "cluster.replace: UNKNOWN", NO_HARM},
         {kv_add(k, k), KV_EUNKNOWN, "kv.add \"k\": UNKNOWN", READ},
+        {kv_touch(k, 5), KV_EUNKNOWN, "kv.touch \"k\": UNKNOWN", READ},
         {kv_del(kv_str(FORTY)), KV_EDENIED, "kv.del \"" FORTY "\": DENIED", ""},
         {kv_del(kv_str(FORTY "x")), KV_EDENIED, "kv.del \"" FORTY "...\": DENIED", ""},
         {kv_del(kv_str("\x1f ~\x7f\\\"\xa9")), KV_EDENIED,
