@@ -315,6 +315,10 @@ static inline int setup(void **state)
     (void)unsetenv("KVCTL_OUTPUT");
     (void)unsetenv("KVCTL_LEVEL");
     (void)unsetenv("KVCTL_MAX_AGE");
+    (void)unsetenv("KVCTL_FENCE");
+    (void)unsetenv("KVCTL_UNDER");
+    (void)unsetenv("KVD_CONF");
+    (void)unsetenv("TRACEPARENT");
     box->server = fake_server_start(1, 0);
     *state = box;
     return 0;

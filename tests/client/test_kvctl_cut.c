@@ -38,6 +38,8 @@ static int begin(void **state)
     port = cut.ports[1].port = ntohs(a.sin_port);
     node = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
     assert_int_equal(uv_ip4_addr(LOCAL_HOST_BEHIND, port, &a), 0);
+    assert_int_equal(setsockopt(node, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int)),
+                     0);
     assert_int_equal(bind(node, (struct sockaddr *)&a, sizeof a), 0);
     return listen(node, 16);
 }
