@@ -11,7 +11,7 @@ import sys
 
 # put replaces text[start:end]; old and new are the whole lines around it. Its statement
 # begins in the line `probe`, the first one of its function in `entry`.
-Place = collections.namedtuple("Place", "file line kind old new start end put probe entry")
+Place = collections.namedtuple("Place", "file function line kind old new start end put probe entry")
 
 LEXEMES = re.compile(r'/\*.*?\*/|"(?:\\.|[^"\\])*"|\'(?:\\.|[^\'\\])*\'|^[ \t]*#(?:\\\n|[^\n])*', re.S | re.M)
 APART = re.compile(r"\b(KV_ASSERT\w*|_Static_assert|KV_UNREACHABLE|KV_FAILPOINT\w*|KV_BUG|pthread_mutex_(?:init|destroy)"
@@ -83,12 +83,13 @@ def statements(code, ends, at, end, level=0):
 
 
 def functions(code, ends):
-    """Yields (returns nothing, start, end) of each function's body."""
+    """Yields (name, returns nothing, start, end) of each function's body."""
     at = 0
     while (at := code.find("{", at)) >= 0:
         head = code[max(code.rfind(";", 0, at), code.rfind("}", 0, at)) + 1 : at]
         if head.rstrip().endswith(")"):
-            yield re.match(r"\s*(?:\w+\s+)*?void\s+\w+\(", head) is not None, at + 1, ends[at]
+            name = re.search(r"\b([a-z]\w*)\(", re.sub(r"__attribute__\(\(.*?\)\)", "", head))
+            yield name and name.group(1), re.match(r"\s*(?:\w+\s+)*?void\s+\w+\(", head) is not None, at + 1, ends[at]
         at = ends[at] + 1
 
 
@@ -154,7 +155,7 @@ def probed(text, base):
     """Returns a text in which each statement sets probe_reached[base + its line], and those lines."""
     code = LEXEMES.sub(blank, text)
     ends, parts, lines, done, line = pairs(code), [], set(), 0, 1
-    for _, first, last in functions(code, ends):
+    for _, _, first, last in functions(code, ends):
         for start, at, end in probes(code, ends, first, last):
             line += text.count("\n", done, start)
             parts += [text[done:at], f"probe_reached[{base + line}] = 1{end}"]
@@ -168,7 +169,7 @@ def places(file, text):
     code = LEXEMES.sub(blank, text)
     ends = pairs(code)
     apart = [(m.start(), ends[m.end() - 1]) for m in APART.finditer(code)] + [m.span() for m in HIDDEN.finditer(text)]
-    for void, first, last in functions(code, ends):
+    for function, void, first, last in functions(code, ends):
         edits = [*edits_of_statements(code, ends, void, first, last), *edits_of_words(code, ends, first, last)]
         starts = [start for start, _, _ in probes(code, ends, first, last)]
         for kind, start, end, new in edits:
@@ -180,7 +181,7 @@ def places(file, text):
                 after = text[a:start] + put + text[end:b]
                 line, probe, entry = (text.count("\n", 0, at) + 1
                                       for at in (start, starts[bisect.bisect_right(starts, start) - 1], starts[0]))
-                yield Place(file, line, kind, text[a:b], after, start, end, put, probe, entry)
+                yield Place(file, function, line, kind, text[a:b], after, start, end, put, probe, entry)
 
 
 # ---- its test ----

@@ -6,7 +6,7 @@
 # As make: make mutate COUNT=40 SEED=123 ONLY=17 JOBS=2 QUICK=1 T=storage; make unreached T=storage
 #
 # A mistake turns a condition round, moves a bound by one, leaves a statement out, swaps two
-# arguments, or leaves a function or loop early. Places are drawn from all functions with the
+# arguments, or leaves a function or loop early. Places are drawn from the functions with the
 # same chance; a seed draws the same mistakes from the same sources. The changed file is linked
 # before the archives, so that it replaces its original. Only cases that reach its line run,
 # quick ones first, in these rounds:
@@ -18,7 +18,9 @@
 #   simulator  a few seeds
 #   script     for client/: end-to-end scripts, with the mistake in kvctl
 #
-# --quick gives the first two a few seconds, and stops. What fails is run without the mistake, too, and must pass.
+# Each round gives up after some seconds; --quick gives the first two fewer, and stops. A test
+# has noticed a mistake if it fails twice with it, or takes three times as long and 5 s more, and
+# passes without. Never changed: headers, main.c, the files of checks, assertions, log lines.
 # Not counted: what make refuses to compile (drawn again), what leaves the machine code as it is, and
 # the mistakes in tests/mutate.tsv, which no test could notice.
 #
@@ -57,14 +59,14 @@ SANITIZED = {"KV_PORTION": "1", "ASAN_OPTIONS": "max_allocation_size_mb=4096"}
 Trial = collections.namedtuple("Trial", "seconds test cases")
 
 
-def key(file, old, new):
+def key(file, function, old, new):
     """What tests/mutate.tsv knows a mistake by: no line number, blanks do not matter."""
-    return file, " ".join(old.split()), " ".join(new.split())
+    return file, function, " ".join(old.split()), " ".join(new.split())
 
 
 def listed():
     """The mistakes that no test could notice."""
-    return {key(*row.split("\t")[:3]) for row in read(LISTED).splitlines() if row.strip() and row[0] != "#"}
+    return {key(*row.split("\t")[:4]) for row in read(LISTED).splitlines() if row.strip() and row[0] != "#"}
 
 
 def trials(tests, file, line, seconds):
@@ -105,27 +107,27 @@ class Judge:
     def __init__(self, houses, tests, limits, work):
         self.houses, self.tests, self.limits, self.work = houses, tests, limits, work
         self.known, self.stop = listed(), threading.Event()
-        self.originals, self.passes = {}, set()
+        self.originals = {}
 
     def fails(self, trial, mode, mistake, folder):
-        """What fails of a trial, with a mistake (file, object) or None."""
+        """What fails of a trial, with an object (file, path) in the place of that file's."""
         program = f"{folder}/{os.path.basename(trial.test.program)}"
         env = {"PROBE_CASES": f",{','.join(map(str, trial.cases))},", **(SANITIZED if mode == "asan" else {})}
         if not self.houses[mode].link(trial.test.program, program, before=mistake):
-            return None
+            return "does not link"
         problem = trial.test.run(program, (3 * trial.seconds + 5) * (5 if mode == "asan" else 1), self.stop.is_set, **env)
         os.remove(program)
         return problem
 
-    def notices(self, trial, mode, mistake, folder):
-        """What fails with a mistake, and only with it."""
-        problem = self.fails(trial, mode, mistake, folder)
-        what = (trial.test.name, mode, *trial.cases)
-        if problem and what not in self.passes:
-            if without := self.fails(trial, mode, None, folder):
-                print(f"{trial.test.name} fails without a mistake, too ({mode}, cases {trial.cases}: {without})", flush=True)
-                return None
-            self.passes.add(what)
+    def notices(self, trial, mode, file, folder):
+        """What fails with the mistake in a file, twice, and not without it."""
+        problem = self.fails(trial, mode, (file, f"{folder}/{mode}.o"), folder)
+        if not problem or not self.fails(trial, mode, (file, f"{folder}/{mode}.o"), folder):
+            return None
+        self.houses[mode].compile(file, read(file), f"{folder}/original.o")
+        if without := self.fails(trial, mode, (file, f"{folder}/original.o"), folder):
+            print(f"{trial.test.name} fails without a mistake, too ({mode}, cases {trial.cases}: {without})", flush=True)
+            return None
         return problem
 
     def verdict(self, place, folder):
@@ -138,7 +140,7 @@ class Judge:
             self.originals[place.file] = debug.compile(place.file, text, f"{folder}/original.o")
         if code == self.originals[place.file]:
             return "same code", ""
-        if key(place.file, place.old, place.new) in self.known:
+        if key(place.file, place.function, place.old, place.new) in self.known:
             return "listed", ""
         for name, some in rounds(place, self.tests, self.limits):
             mode = "asan" if name == "asan" else "debug"
@@ -148,7 +150,7 @@ class Judge:
                 return None
             reached = reached or mode == "debug"
             for trial in some:
-                if problem := self.notices(trial, mode, (place.file, f"{folder}/{mode}.o"), folder):
+                if problem := self.notices(trial, mode, place.file, folder):
                     return name, f"{trial.test.name} ({problem})"
         return SURVIVED[not reached], ""
 
@@ -191,7 +193,7 @@ def report(results):
             lines = ["-" + line for line in place.old.split("\n")]
             lines += ["+" + line for line in place.new.split("\n") if line.strip()]
             diffs.write(f"\n{number} {place.file}:{place.line} {place.kind}: {outcome}\n" + "\n".join(lines) + "\n")
-            rows.write("\t".join((*key(place.file, place.old, place.new), "")) + "\n")
+            rows.write("\t".join((*key(place.file, place.function, place.old, place.new), "")) + "\n")
     print(read(f"{OUT}/survivors.diff"))
 
 
