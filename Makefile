@@ -341,12 +341,13 @@ test_folder = $(word 2,$(subst /, ,$(1)))
 test_kind = $(or $(filter base raft rpc tls storage client jepsen,$(call test_folder,$(1))),other)
 # Tests of kvctl's parts need its objects, all but the one with main().
 KVCTL_PARTS := $(call obj,$(filter-out client/kvctl/main.c,$(KVCTL_SRC)))
+# Not for jepsen's tests: both it and tests/lib have a net_cut(), and lld takes the other.
 QUICK_LINKER := $(if $(shell command -v ld.lld),-fuse-ld=lld)
 # held.o comes first, and by name: nothing asks the archive for it.
 define test_rule
 $(O)/$(1:.c=): $(O)/$(1:.c=.o) $(call obj,tests/lib/held.c) $(if $(findstring kvctl,$(1)),$(KVCTL_PARTS)) \
   $(TEST_DEPS_$(call test_kind,$(1)))
-	$$(call link,$(QUICK_LINKER) $(LIBS_cmocka) $(TEST_LIBS_$(call test_kind,$(1))))
+	$$(call link,$(if $(filter tests/jepsen/%,$(1)),,$(QUICK_LINKER)) $(LIBS_cmocka) $(TEST_LIBS_$(call test_kind,$(1))))
 endef
 $(foreach t,$(TEST_SRC),$(eval $(call test_rule,$(t))))
 # What these tests put something in front of.
