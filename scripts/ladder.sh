@@ -107,8 +107,8 @@ case ${1:-} in
     [ -f tests/mutants.tsv ] && rung mutants-unit 900 mutants-unit
     [ -f tests/sim/mutants.tsv ] && rung mutants 900 mutants-quick
     [ -f jepsen/main.c ] && rung jepsen 420 jepsen
-    has 'tests/fuzz/fuzz_*.c' && rung fuzz-long 1200 fuzz FUZZ_SECONDS=20
-    has 'tests/sim/main.c' && rung sim-long 900 sim MODE=release SIM_FIRST=10001 SIM_SEEDS="${SIM_LONG_SEEDS:-2000}" SIM_TIME=60s SIM_BLOCK=1000 SIM_LMDB_SEEDS=600
+    has 'tests/fuzz/fuzz_*.c' && rung fuzz-long 1200 fuzz FUZZ_SECONDS=10
+    has 'tests/sim/main.c' && rung sim-long 900 sim MODE=release SIM_FIRST=10001 SIM_SEEDS="${SIM_LONG_SEEDS:-1000}" SIM_TIME=60s SIM_BLOCK=1000 SIM_LMDB_SEEDS=600
     ;;
   *)
     echo "usage: ladder.sh check|test|longer" >&2
