@@ -196,7 +196,7 @@ static void the_trial_finds_as_many_matches_as_lua(void **state)
     (void)state;
     prng_init(&prng, 1);
     luaL_openlibs(lua);
-    for (int i = 0; i < 30000; i++) {
+    for (int i = 0; i < 35000; i++) {
         uint64_t steps[2];
 
         draw_text(&prng, items, KV_ARRAY_COUNT(items), 7, pattern, sizeof pattern);
@@ -218,7 +218,7 @@ static void the_trial_finds_as_many_matches_as_lua(void **state)
             compared++;
         }
     }
-    assert_true(compared > 18000);
+    assert_true(compared > 20000);
     lua_close(lua);
 }
 
