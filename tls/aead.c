@@ -1,16 +1,11 @@
 /* tls/aead.c - a cipher's functions, from its provider's table. */
 #include "tls/aead.h"
-#include "raft/base/fetch.h"
 
 #include <string.h>
 
 #include <openssl/core_names.h>
 #include <openssl/params.h>
 #include <openssl/provider.h>
-
-enum {
-    STATE_BYTES = 1024, /* About what a provider keeps of a key. */
-};
 
 /* ---- life ---- */
 
@@ -22,7 +17,7 @@ static bool is_first(const char *names, const char *name)
     return strncmp(names, name, len) == 0 && (names[len] == ':' || names[len] == '\0');
 }
 
-static void table_take(struct aead *a, const OSSL_DISPATCH *f, bool seals,
+static void table_take(struct aead *a, const OSSL_DISPATCH *f,
                        const OSSL_PROVIDER *provider)
 {
     OSSL_FUNC_cipher_newctx_fn *make = NULL;
@@ -30,10 +25,10 @@ static void table_take(struct aead *a, const OSSL_DISPATCH *f, bool seals,
     for (; f->function_id != 0; f++) {
         if (f->function_id == OSSL_FUNC_CIPHER_NEWCTX) {
             make = OSSL_FUNC_cipher_newctx(f);
-        } else if (f->function_id == OSSL_FUNC_CIPHER_ENCRYPT_INIT && seals) {
-            a->begin = OSSL_FUNC_cipher_encrypt_init(f);
-        } else if (f->function_id == OSSL_FUNC_CIPHER_DECRYPT_INIT && !seals) {
-            a->begin = OSSL_FUNC_cipher_decrypt_init(f);
+        } else if (f->function_id == OSSL_FUNC_CIPHER_ENCRYPT_INIT) {
+            a->begin_seal = OSSL_FUNC_cipher_encrypt_init(f);
+        } else if (f->function_id == OSSL_FUNC_CIPHER_DECRYPT_INIT) {
+            a->begin_open = OSSL_FUNC_cipher_decrypt_init(f);
         } else if (f->function_id == OSSL_FUNC_CIPHER_UPDATE) {
             a->update = OSSL_FUNC_cipher_update(f);
         } else if (f->function_id == OSSL_FUNC_CIPHER_FINAL) {
@@ -44,13 +39,13 @@ static void table_take(struct aead *a, const OSSL_DISPATCH *f, bool seals,
             a->free = OSSL_FUNC_cipher_freectx(f);
         }
     }
-    if (make != NULL && a->begin != NULL && a->update != NULL && a->end != NULL &&
-        a->ask != NULL && a->free != NULL) {
+    if (make != NULL && a->begin_seal != NULL && a->begin_open != NULL &&
+        a->update != NULL && a->end != NULL && a->ask != NULL && a->free != NULL) {
         a->state = make(OSSL_PROVIDER_get0_provider_ctx(provider));
     }
 }
 
-bool aead_init(struct aead *a, const char *name, bool seals)
+bool aead_init(struct aead *a, const char *name)
 {
     const OSSL_PROVIDER *provider;
     const OSSL_ALGORITHM *all, *one;
@@ -58,9 +53,10 @@ bool aead_init(struct aead *a, const char *name, bool seals)
 
     *a = (struct aead){.cipher = EVP_CIPHER_fetch(NULL, name, NULL)};
     if (a->cipher == NULL || EVP_CIPHER_get_iv_length(a->cipher) != AEAD_NONCE_BYTES ||
-        aead_key_bytes(a) > AEAD_KEY_BYTES_MAX) {
+        EVP_CIPHER_get_key_length(a->cipher) > AEAD_KEY_BYTES_MAX) {
         return false;
     }
+    a->key_bytes = (size_t)EVP_CIPHER_get_key_length(a->cipher);
     name = EVP_CIPHER_get0_name(a->cipher);
     provider = EVP_CIPHER_get0_provider(a->cipher);
     all = OSSL_PROVIDER_query_operation(provider, OSSL_OP_CIPHER, &is_fleeting);
@@ -69,7 +65,7 @@ bool aead_init(struct aead *a, const char *name, bool seals)
     }
     for (one = all; one->algorithm_names != NULL; one++) {
         if (is_first(one->algorithm_names, name)) {
-            table_take(a, one->implementation, seals, provider);
+            table_take(a, one->implementation, provider);
             break;
         }
     }
@@ -86,14 +82,11 @@ void aead_close(struct aead *a)
     *a = (struct aead){0};
 }
 
-size_t aead_key_bytes(const struct aead *a)
+void aead_forget(struct aead *a)
 {
-    return (size_t)EVP_CIPHER_get_key_length(a->cipher);
-}
+    static const uint8_t zeros[AEAD_KEY_BYTES_MAX];
 
-bool aead_key(struct aead *a, const uint8_t *key)
-{
-    return a->begin(a->state, key, aead_key_bytes(a), NULL, 0, NULL) == 1;
+    (void)a->begin_seal(a->state, zeros, a->key_bytes, zeros, AEAD_NONCE_BYTES, NULL);
 }
 
 /* ---- work ---- */
@@ -108,21 +101,23 @@ static bool run(struct aead *a, struct kv_bytes head, struct kv_bytes from, uint
            len == from.len && a->end(a->state, to + len, &rest, 0) == 1;
 }
 
-bool aead_seal(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES],
-               struct kv_bytes head, uint8_t *io_text, size_t len)
+bool aead_seal(struct aead *a, const uint8_t *key,
+               const uint8_t nonce[AEAD_NONCE_BYTES], struct kv_bytes head,
+               uint8_t *io_text, size_t len)
 {
     OSSL_PARAM tag[] = {OSSL_PARAM_octet_string(OSSL_CIPHER_PARAM_AEAD_TAG,
                                                 io_text + len, AEAD_TAG_BYTES),
                         OSSL_PARAM_END};
 
     KV_ASSERT(len > 0);
-    kv_fetch(a->state, STATE_BYTES);
-    return a->begin(a->state, NULL, 0, nonce, AEAD_NONCE_BYTES, NULL) == 1 &&
+    return a->begin_seal(a->state, key, a->key_bytes, nonce, AEAD_NONCE_BYTES, NULL) ==
+               1 &&
            run(a, head, kv_bytes(io_text, len), io_text) && a->ask(a->state, tag) == 1;
 }
 
-bool aead_open(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES],
-               struct kv_bytes head, struct kv_bytes sealed, uint8_t *to)
+bool aead_open(struct aead *a, const uint8_t *key,
+               const uint8_t nonce[AEAD_NONCE_BYTES], struct kv_bytes head,
+               struct kv_bytes sealed, uint8_t *to)
 {
     uint8_t theirs[AEAD_TAG_BYTES];
     const OSSL_PARAM tag[] = {
@@ -130,9 +125,9 @@ bool aead_open(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES],
         OSSL_PARAM_END};
 
     KV_ASSERT(sealed.len > AEAD_TAG_BYTES);
-    kv_fetch(a->state, STATE_BYTES);
     sealed.len -= AEAD_TAG_BYTES;
     memcpy(theirs, sealed.data + sealed.len, sizeof theirs);
-    return a->begin(a->state, NULL, 0, nonce, AEAD_NONCE_BYTES, tag) == 1 &&
+    return a->begin_open(a->state, key, a->key_bytes, nonce, AEAD_NONCE_BYTES, tag) ==
+               1 &&
            run(a, head, sealed, to);
 }

@@ -15,9 +15,11 @@
 #include "tls/parts.h"
 
 /* Protocols (ALPN), each behind its length. A client that adds the second knows the
- * cluster's authority, and is never shown public.crt. */
+ * cluster's authority, and is never shown public.crt. Unless he adds the third too, he
+ * knows only its hash. */
 #define ALPN_CLIENT    "\003kvd"
 #define ALPN_NODE_FACE "\010kvd-node"
+#define ALPN_HAS_ROOT  "\006kvd-ca"
 #define ALPN_PEER      "\010kvd-peer"
 #define ALPN_HTTP      "\010http/1.1"
 #define ALPN_HTTP_OLD  "\010http/1.0"
@@ -111,23 +113,33 @@ static int on_hello(SSL *ssl, int *alert, void *unused)
 
     (void)alert;
     (void)unused;
-    t->wants_node_face =
-        SSL_client_hello_get0_ext(ssl,
+    if (SSL_client_hello_get0_ext(ssl,
                                   TLSEXT_TYPE_application_layer_protocol_negotiation,
                                   &list, &len) == 1 &&
-        len > 2 && alpn_find(kv_bytes(list + 2, len - 2), ALPN_NODE_FACE) != NULL;
+        len > 2) {
+        struct kv_bytes protocols = kv_bytes(list + 2, len - 2);
+
+        t->wants_node_face = alpn_find(protocols, ALPN_NODE_FACE) != NULL;
+        t->wants_root =
+            t->wants_node_face && alpn_find(protocols, ALPN_HAS_ROOT) == NULL;
+    }
     return SSL_CLIENT_HELLO_SUCCESS;
 }
 
 static int on_face(SSL *ssl, void *unused)
 {
-    const struct tls *t = SSL_get_app_data(ssl);
+    struct tls *t = SSL_get_app_data(ssl);
     const struct tls_face *face = &t->context->public_face;
     const char *host = SSL_get_servername(ssl, TLSEXT_NAMETYPE_host_name);
 
     (void)unused;
+    if (t->wants_root && t->context->root != NULL && !t->shows_root) {
+        t->shows_root = true; /* A client may have to say hello twice. */
+        return SSL_add1_chain_cert(ssl, t->context->root) == 1;
+    }
     if ((t->role != TLS_SERVES_CLIENTS && t->role != TLS_SERVES_HTTP) ||
-        t->wants_node_face || host == NULL || !cert_is_for(face->cert, host)) {
+        t->wants_node_face || host == NULL || face->cert == NULL ||
+        !cert_is_for(face->cert, host)) {
         return 1;
     }
     SSL_certs_clear(ssl);
@@ -152,6 +164,20 @@ static void on_secret(const SSL *ssl, const char *line)
     }
 }
 
+static const int cipher_nids[TLS_CIPHERS_COUNT] = {NID_aes_128_gcm, NID_aes_256_gcm,
+                                                   NID_chacha20_poly1305};
+
+static struct aead *cipher_find(struct tls_context *c, const SSL_CIPHER *suite)
+{
+    for (size_t i = 0; i < TLS_CIPHERS_COUNT; i++) {
+        if (cipher_nids[i] == SSL_CIPHER_get_cipher_nid(suite) &&
+            c->ciphers[i].state != NULL) {
+            return &c->ciphers[i];
+        }
+    }
+    return NULL;
+}
+
 /* No record has gone either way under these secrets: there are no tickets. */
 static int records_begin(struct tls *t)
 {
@@ -160,7 +186,7 @@ static int records_begin(struct tls *t)
     const char *name = SSL_CIPHER_get_name(suite);
     bool is_done;
 
-    t->terms.cipher = OBJ_nid2sn(SSL_CIPHER_get_cipher_nid(suite));
+    t->terms.aead = cipher_find(t->context, suite);
     t->terms.digest =
         OBJ_nid2sn(EVP_MD_get_type(SSL_CIPHER_get_handshake_digest(suite)));
     t->terms.content_bytes_max = shorter >= TLSEXT_max_fragment_length_512 &&
@@ -202,9 +228,12 @@ bool tls_channels_prepare(struct tls_context *c)
     SSL_CTX_set_keylog_callback(c->ssl, on_secret);
     SSL_CTX_set_cert_verify_callback(c->ssl, tls_trust_judge, NULL);
     SSL_CTX_set_alpn_select_cb(c->ssl, on_alpn, NULL);
-    if (c->public_face.cert != NULL) {
-        SSL_CTX_set_client_hello_cb(c->ssl, on_hello, NULL);
-        SSL_CTX_set_cert_cb(c->ssl, on_face, NULL);
+    SSL_CTX_set_client_hello_cb(c->ssl, on_hello, NULL);
+    SSL_CTX_set_cert_cb(c->ssl, on_face, NULL);
+    for (size_t i = 0; i < TLS_CIPHERS_COUNT; i++) {
+        if (!aead_init(&c->ciphers[i], OBJ_nid2sn(cipher_nids[i]))) {
+            aead_close(&c->ciphers[i]);
+        }
     }
     c->wire = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "kvd");
     return c->wire != NULL && BIO_meth_set_read_ex(c->wire, wire_read) == 1 &&
@@ -221,6 +250,12 @@ static bool offer(struct tls *t, const char *protocols)
 
 static bool take_role(struct tls *t)
 {
+    static const char *const offers[] = {
+        [TLS_TRUSTS_FILE] = ALPN_CLIENT ALPN_NODE_FACE ALPN_HAS_ROOT,
+        [TLS_TRUSTS_HASH] = ALPN_CLIENT ALPN_NODE_FACE,
+        [TLS_TRUSTS_SYSTEM] = ALPN_CLIENT,
+    };
+
     SSL_set_verify(
         t->ssl,
         SSL_VERIFY_PEER |
@@ -241,9 +276,7 @@ static bool take_role(struct tls *t)
         SSL_set_tlsext_host_name(t->ssl, t->host) != 1) {
         return false;
     }
-    return offer(t, t->context->trust == TLS_TRUSTS_SYSTEM
-                        ? ALPN_CLIENT
-                        : ALPN_CLIENT ALPN_NODE_FACE);
+    return offer(t, offers[t->context->trust]);
 }
 
 /* Certificates know neither the zone of an address nor the dot at the end of a name.
@@ -361,7 +394,7 @@ int tls_shake(struct tls *t, struct kv_bytes *io_in, struct buf *out)
 
 void tls_fetch(const struct tls *t)
 {
-    kv_fetch(t, offsetof(struct tls, terms));
+    kv_fetch(t, offsetof(struct tls, records.digest));
 }
 
 size_t tls_sealed_bytes(size_t len)
@@ -413,7 +446,6 @@ int tls_open(struct tls *t, struct kv_bytes *io_in, uint8_t *to, size_t room,
     size_t len = 0;
 
     KV_ASSERT(room > 0);
-    tls_fetch(t);
     if (t->ssl != NULL) {
         len = open_old(t, io_in, to, room, out);
     } else if (t->error == 0) {

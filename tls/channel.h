@@ -5,7 +5,8 @@
  * What is to be sent is appended to `out`, also after an error: that is the alert.
  * Writing never says "try again".
  *
- * Threads:  one owner at a time.
+ * Threads:  a context's channels have its owner. tls_shake() alone may run in another
+ *           thread, beside calls for other channels.
  */
 #ifndef KV_TLS_CHANNEL_H
 #define KV_TLS_CHANNEL_H

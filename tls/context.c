@@ -293,8 +293,7 @@ static int authorities_load(struct load *l)
 
 /* ---- who we are ---- */
 
-/* Notes who signs our certificate, and makes that chain the one to be shown: clients
- * that know only the authority's hash need its certificate. */
+/* Notes who signs our certificate, and makes that chain the one to be shown. */
 static int chain_adopt(struct load *l, X509_STORE_CTX *store)
 {
     struct tls_facts *facts = &l->context->facts;
@@ -373,6 +372,17 @@ static int name_check(struct load *l)
     return 0;
 }
 
+/* Reading a certificate is the dearest part of a handshake. One that signs itself is of
+ * use only to clients that know no more than its hash. */
+static void root_set_aside(struct load *l)
+{
+    X509 *last = sk_X509_value(l->own.chain, sk_X509_num(l->own.chain) - 1);
+
+    if (last != NULL && X509_self_signed(last, 0) == 1) {
+        l->context->root = sk_X509_pop(l->own.chain);
+    }
+}
+
 static int own_load(struct load *l)
 {
     int rc = face_read(l, "tls.crt", "tls.key", &l->own);
@@ -386,6 +396,7 @@ static int own_load(struct load *l)
     if (rc == 0 && l->source->node != 0) {
         rc = chain_check(l, X509_PURPOSE_SSL_SERVER);
     }
+    root_set_aside(l);
     if (rc == 0 && SSL_CTX_use_cert_and_key(l->context->ssl, l->own.cert, l->own.key,
                                             l->own.chain, 1) != 1) {
         const char *reason = ERR_reason_error_string(ERR_peek_last_error());
@@ -496,6 +507,10 @@ void tls_context_free(struct tls_context *c)
     }
     SSL_CTX_free(c->ssl);
     BIO_meth_free(c->wire);
+    for (size_t i = 0; i < TLS_CIPHERS_COUNT; i++) {
+        aead_close(&c->ciphers[i]);
+    }
+    X509_free(c->root);
     face_close(&c->public_face);
     kv_mem_free(c);
 }

@@ -13,6 +13,7 @@
 
 enum {
     TLS_HOST_BYTES = 256,
+    TLS_CIPHERS_COUNT = 3, /* Of TLS 1.3. */
 };
 
 enum tls_trust {
@@ -33,7 +34,9 @@ struct tls_context {
     SSL_CTX *ssl;
     BIO_METHOD *wire;
     enum tls_trust trust;
-    uint8_t ca_hash[TLS_HASH_BYTES]; /* TLS_TRUSTS_HASH */
+    uint8_t ca_hash[TLS_HASH_BYTES];        /* TLS_TRUSTS_HASH */
+    struct aead ciphers[TLS_CIPHERS_COUNT]; /* Closed: openssl.cnf forbids it. */
+    X509 *root; /* Ends our chain and signs itself: it is shown only on demand. */
     struct tls_face public_face;
     struct tls_facts facts;
 };
@@ -52,7 +55,9 @@ struct tls {
     bool is_dry; /* OpenSSL wanted more than `in` had. */
 
     size_t shaken_bytes;  /* Taken by tls_shake(). */
-    bool wants_node_face; /* A client that knows the cluster's authority. */
+    bool wants_node_face; /* A client that knows the cluster's authority, */
+    bool wants_root;      /* and lacks its certificate. */
+    bool shows_root;
     struct tls_name peer;
     X509 *authority; /* It has vouched for the other side; or NULL. */
     uint8_t authority_hash[TLS_HASH_BYTES];

@@ -44,22 +44,19 @@ static bool expand(const struct records *r, struct records_secret *secret,
     return is_done;
 }
 
-static bool key_take(const struct records *r, struct records_way *w)
+static bool key_take(const struct records *r, struct records_secret *secret,
+                     struct records_way *w)
 {
-    uint8_t key[AEAD_KEY_BYTES_MAX];
-    bool is_done = expand(r, &w->secret, "key", key, aead_key_bytes(&w->aead)) &&
-                   expand(r, &w->secret, "iv", w->iv, sizeof w->iv) &&
-                   aead_key(&w->aead, key);
-
-    OPENSSL_cleanse(key, sizeof key);
     w->count = 0;
-    return is_done;
+    return expand(r, secret, "key", w->key, r->aead->key_bytes) &&
+           expand(r, secret, "iv", w->iv, sizeof w->iv);
 }
 
-static bool key_next(const struct records *r, struct records_way *w)
+static bool key_next(const struct records *r, struct records_secret *secret,
+                     struct records_way *w)
 {
-    return expand(r, &w->secret, "traffic upd", w->secret.bytes, w->secret.len) &&
-           key_take(r, w);
+    return expand(r, secret, "traffic upd", secret->bytes, secret->len) &&
+           key_take(r, secret, w);
 }
 
 /* Each is given once. */
@@ -80,16 +77,16 @@ static void credit_add(struct records *r, size_t len)
 
 bool records_init(struct records *r, const struct records_terms *terms)
 {
-    *r = (struct records){.sending.secret = terms->sending,
-                          .receiving.secret = terms->receiving,
+    *r = (struct records){.aead = terms->aead,
+                          .sending_secret = terms->sending,
+                          .receiving_secret = terms->receiving,
                           .digest = terms->digest,
                           .credit_bytes = CREDIT_BYTES_MAX,
                           .content_bytes_max = terms->content_bytes_max,
                           .is_client = terms->is_client};
     buf_init(&r->held, RECORDS_HEAD_BYTES + SEALED_BYTES_MAX);
-    return aead_init(&r->sending.aead, terms->cipher, true) &&
-           aead_init(&r->receiving.aead, terms->cipher, false) &&
-           key_take(r, &r->sending) && key_take(r, &r->receiving);
+    return r->aead != NULL && key_take(r, &r->sending_secret, &r->sending) &&
+           key_take(r, &r->receiving_secret, &r->receiving);
 }
 
 /* What a client has sent may be a password. */
@@ -103,8 +100,9 @@ static void held_drop(struct records *r)
 
 void records_close(struct records *r)
 {
-    aead_close(&r->sending.aead);
-    aead_close(&r->receiving.aead);
+    if (r->aead != NULL) {
+        aead_forget(r->aead);
+    }
     held_drop(r);
     OPENSSL_cleanse(r, sizeof *r);
 }
@@ -127,8 +125,8 @@ static bool record_put(struct records *r, enum records_type type,
     memcpy(text, content.data, content.len);
     text[content.len] = (uint8_t)type;
     nonce_next(&r->sending, nonce);
-    if (!aead_seal(&r->sending.aead, nonce, kv_bytes(head, RECORDS_HEAD_BYTES), text,
-                   content.len + 1)) {
+    if (!aead_seal(r->aead, r->sending.key, nonce, kv_bytes(head, RECORDS_HEAD_BYTES),
+                   text, content.len + 1)) {
         buf_rewind(out, mark); /* It may still be plain. */
         return false;
     }
@@ -147,7 +145,7 @@ static bool key_renew(struct records *r, struct buf *out)
     r->owes_key = false;
     r->sealed_bytes = 0;
     return record_put(r, RECORDS_HANDSHAKE, kv_bytes(update, sizeof update), out) &&
-           key_next(r, &r->sending);
+           key_next(r, &r->sending_secret, &r->sending);
 }
 
 int records_seal(struct records *r, struct kv_bytes plain, struct buf *out)
@@ -219,7 +217,7 @@ static int key_update_take(struct records *r, struct kv_bytes rest)
     r->credit_bytes -= RECORDS_UPDATE_BYTES;
     r->owes_key = r->owes_key || rest.data[0] == SSL_KEY_UPDATE_REQUESTED;
     r->message_head_len = 0;
-    return key_next(r, &r->receiving) ? 0 : KV_ENOMEM;
+    return key_next(r, &r->receiving_secret, &r->receiving) ? 0 : KV_ENOMEM;
 }
 
 /* The head of a message is whole. A proxy may send tickets: they are passed over. */
@@ -288,7 +286,7 @@ static int record_open(struct records *r, const uint8_t *head, uint8_t *to,
     uint8_t nonce[AEAD_NONCE_BYTES];
 
     nonce_next(&r->receiving, nonce);
-    if (!aead_open(&r->receiving.aead, nonce, kv_bytes(head, RECORDS_HEAD_BYTES),
+    if (!aead_open(r->aead, r->receiving.key, nonce, kv_bytes(head, RECORDS_HEAD_BYTES),
                    sealed, to)) {
         return refuse(r, SSL_AD_BAD_RECORD_MAC);
     }

@@ -41,8 +41,9 @@ struct records_secret {
 
 /* What a handshake has agreed on. */
 struct records_terms {
-    const char *cipher; /* OpenSSL's names; static. */
-    const char *digest;
+    struct aead
+        *aead; /* Outlives the records; records_init() does not use its state. */
+    const char *digest; /* OpenSSL's name; static. */
     struct records_secret sending, receiving;
     uint32_t content_bytes_max;
     bool is_client;
@@ -52,28 +53,31 @@ struct records_terms {
 struct records_way {
     uint64_t count; /* Of records under this key. */
     uint8_t iv[AEAD_NONCE_BYTES];
-    struct aead aead;
-    struct records_secret secret;
+    uint8_t key[AEAD_KEY_BYTES_MAX];
 };
 
+/* Each record needs what stands before `digest`. */
 struct records {
+    struct aead *aead;
     struct records_way sending, receiving;
-    const char *digest;
     uint32_t content_bytes_max;
-    bool is_client;
-    bool owes_key;         /* The other side has asked for a new one. */
-    bool has_ended;        /* We have sent our last alert. */
-    uint32_t credit_bytes; /* For its new keys. */
+    uint32_t credit_bytes; /* For the other side's new keys. */
     uint64_t sealed_bytes; /* Under our present one. */
+    bool is_client;
+    bool owes_key;  /* The other side has asked for a new one. */
+    bool has_ended; /* We have sent our last alert. */
 
     /* A message of the handshake may lie in several records. */
-    uint8_t message_head[4]; /* Its type and length. */
     uint8_t message_head_len;
+    uint8_t message_head[4]; /* Its type and length. */
     uint32_t message_left;
 
     /* A record that came in pieces, or is too long for the reader's room. */
     struct buf held;
     struct kv_bytes unread; /* Its data, once it is opened. */
+
+    const char *digest;
+    struct records_secret sending_secret, receiving_secret;
 
     /* After KV_EDENIED: the alert's number, and whether the other side has sent it. */
     uint8_t alert;

@@ -10,12 +10,20 @@
 
 #include "tls/records.h"
 
+static inline struct aead *forge_cipher(void)
+{
+    static struct aead cipher;
+
+    KV_ASSERT(cipher.state != NULL || aead_init(&cipher, "AES-128-GCM"));
+    return &cipher;
+}
+
 /* What `sender` seals, `reader` opens, and the other way round. */
 static inline void forge_init(struct records *sender, struct records *reader,
                               bool reader_is_client)
 {
     const struct records_secret one = {{1}, 32}, other = {{2}, 32};
-    struct records_terms terms = {.cipher = "AES-128-GCM",
+    struct records_terms terms = {.aead = forge_cipher(),
                                   .digest = "SHA256",
                                   .sending = one,
                                   .receiving = other,
@@ -43,7 +51,8 @@ static inline void forge(struct records *sender, struct kv_bytes inner, struct b
     text = buf_reserve(out, len);
     KV_ASSERT(text != NULL);
     memcpy(text, inner.data, inner.len);
-    KV_ASSERT(aead_seal(&w->aead, nonce, kv_bytes(head, sizeof head), text, inner.len));
+    KV_ASSERT(aead_seal(sender->aead, w->key, nonce, kv_bytes(head, sizeof head), text,
+                        inner.len));
 }
 
 /* Gives `wire` to the reader in pieces, and takes what it says in portions of `room`.

@@ -16,7 +16,7 @@ enum {
 
 static const char *const names[] = {"AES-128-GCM", "id-aes256-GCM",
                                     "ChaCha20-Poly1305"};
-static const uint8_t key[AEAD_KEY_BYTES_MAX] = "thirty-one bytes of a fixed key";
+static uint8_t key[AEAD_KEY_BYTES_MAX] = "thirty-one bytes of a fixed key";
 
 static void by_evp(const char *name, const uint8_t *nonce, uint8_t *io_text, int len)
 {
@@ -34,37 +34,31 @@ static void by_evp(const char *name, const uint8_t *nonce, uint8_t *io_text, int
     EVP_CIPHER_free(cipher);
 }
 
-static void pair_init(const char *name, struct aead *seals, struct aead *opens)
-{
-    assert_true(aead_init(seals, name, true) && aead_key(seals, key));
-    assert_true(aead_init(opens, name, false) && aead_key(opens, key));
-}
-
 static void each_length_is_sealed_as_by_evp(void **state)
 {
     uint8_t plain[TEXT_BYTES], ours[TEXT_BYTES + AEAD_TAG_BYTES], theirs[sizeof ours];
-    struct aead seals, opens;
+    struct aead a;
 
     (void)state;
     for (size_t i = 0; i < sizeof plain; i++) {
         plain[i] = (uint8_t)(i * 7);
     }
     for (size_t n = 0; n < KV_ARRAY_COUNT(names); n++) {
-        pair_init(names[n], &seals, &opens);
+        assert_true(aead_init(&a, names[n]));
         for (size_t len = 1; len <= TEXT_BYTES; len++) {
             const uint8_t nonce[AEAD_NONCE_BYTES] = {(uint8_t)len, [11] = (uint8_t)n};
 
+            key[len % 16] ^= (uint8_t)(len | 1); /* Each has a key of its own. */
             memcpy(ours, plain, len);
             memcpy(theirs, plain, len);
-            assert_true(aead_seal(&seals, nonce, kv_bytes_str("head"), ours, len));
+            assert_true(aead_seal(&a, key, nonce, kv_bytes_str("head"), ours, len));
             by_evp(names[n], nonce, theirs, (int)len);
             assert_memory_equal(ours, theirs, len + AEAD_TAG_BYTES);
-            assert_true(aead_open(&opens, nonce, kv_bytes_str("head"),
+            assert_true(aead_open(&a, key, nonce, kv_bytes_str("head"),
                                   kv_bytes(ours, len + AEAD_TAG_BYTES), ours));
             assert_memory_equal(ours, plain, len);
         }
-        aead_close(&seals);
-        aead_close(&opens);
+        aead_close(&a);
     }
 }
 
@@ -76,21 +70,55 @@ static void no_flipped_bit_opens(void **state)
     struct kv_bytes head = kv_bytes(m.head, sizeof m.head);
     struct kv_bytes sealed = kv_bytes(m.text, sizeof m.text);
     uint8_t *all = (uint8_t *)&m, to[sizeof m.text];
-    struct aead seals, opens;
+    struct aead a;
 
     (void)state;
     for (size_t n = 0; n < KV_ARRAY_COUNT(names); n++) {
-        pair_init(names[n], &seals, &opens);
-        assert_true(aead_seal(&seals, m.nonce, head, m.text, 20));
+        assert_true(aead_init(&a, names[n]));
+        assert_true(aead_seal(&a, key, m.nonce, head, m.text, 20));
         for (size_t bit = 0; bit < 8 * sizeof m; bit++) {
             all[bit / 8] ^= (uint8_t)(1u << bit % 8);
-            assert_false(aead_open(&opens, m.nonce, head, sealed, to));
+            assert_false(aead_open(&a, key, m.nonce, head, sealed, to));
             all[bit / 8] ^= (uint8_t)(1u << bit % 8);
-            assert_true(aead_open(&opens, m.nonce, head, sealed, to));
+            assert_true(aead_open(&a, key, m.nonce, head, sealed, to));
         }
-        aead_close(&seals);
-        aead_close(&opens);
+        aead_close(&a);
     }
+}
+
+static void a_key_that_was_used_before_opens_nothing(void **state)
+{
+    static const uint8_t nonce[AEAD_NONCE_BYTES], other[AEAD_KEY_BYTES_MAX] = {1};
+    uint8_t text[1 + AEAD_TAG_BYTES] = {0}, to[sizeof text];
+    struct kv_bytes head = kv_bytes_str("head"), sealed = kv_bytes(text, sizeof text);
+    struct aead a;
+
+    (void)state;
+    for (size_t n = 0; n < KV_ARRAY_COUNT(names); n++) {
+        assert_true(aead_init(&a, names[n]));
+        assert_true(aead_seal(&a, key, nonce, head, text, 1));
+        assert_false(aead_open(&a, other, nonce, head, sealed, to));
+        assert_true(aead_open(&a, key, nonce, head, sealed, to));
+        assert_false(aead_open(&a, other, nonce, head, sealed, to));
+        aead_close(&a);
+    }
+}
+
+/* Asks the provider to go on with whatever key it holds. */
+static void a_forgotten_key_is_gone(void **state)
+{
+    static const uint8_t nonce[AEAD_NONCE_BYTES] = {1};
+    uint8_t text[8 + AEAD_TAG_BYTES] = {0}, to[sizeof text];
+    struct kv_bytes head = kv_bytes_str("head"), sealed = kv_bytes(text, sizeof text);
+    struct aead a;
+
+    (void)state;
+    assert_true(aead_init(&a, names[0]));
+    assert_true(aead_seal(&a, key, nonce, head, text, 8));
+    assert_true(aead_open(&a, NULL, nonce, head, sealed, to));
+    aead_forget(&a);
+    assert_false(aead_open(&a, NULL, nonce, head, sealed, to));
+    aead_close(&a);
 }
 
 static void other_ciphers_are_refused(void **state)
@@ -98,9 +126,9 @@ static void other_ciphers_are_refused(void **state)
     struct aead a;
 
     (void)state;
-    assert_false(aead_init(&a, "no such cipher", true));
+    assert_false(aead_init(&a, "no such cipher"));
     aead_close(&a);
-    assert_false(aead_init(&a, "AES-128-CBC", true));
+    assert_false(aead_init(&a, "AES-128-CBC"));
     aead_close(&a);
     aead_close(&a);
 }
@@ -110,6 +138,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_length_is_sealed_as_by_evp),
         cmocka_unit_test(no_flipped_bit_opens),
+        cmocka_unit_test(a_key_that_was_used_before_opens_nothing),
+        cmocka_unit_test(a_forgotten_key_is_gone),
         cmocka_unit_test(other_ciphers_are_refused),
     };
 

@@ -317,6 +317,35 @@ static void the_public_face_is_for_those_who_do_not_know_the_cluster(void **stat
 
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
+/* How many certificates the node shows to this client. */
+static int shown_to(struct tls_source source, const char *host)
+{
+    SSL *ssl;
+    int count;
+
+    begin(source, host, host != NULL ? TLS_SERVES_CLIENTS : TLS_SERVES_NODES);
+    ssl = client.tls->ssl;
+    assert_int_equal(SSL_up_ref(ssl), 1); /* The channel lets go of it. */
+    ends_shake(&client, &server);
+    assert_int_equal(client.rc | server.rc, 0);
+    count = sk_X509_num(SSL_get_peer_cert_chain(ssl));
+    SSL_free(ssl);
+    return count;
+}
+
+static void the_root_is_shown_only_to_who_lacks_it(void **state)
+{
+    const uint8_t *hash = tls_context_facts(node)->authorities[0].hash;
+
+    (void)state;
+    for (int i = 0; i < 2; i++) { /* Showing it once changes nothing for the next. */
+        assert_int_equal(shown_to(with_file, "localhost"), 1);
+        assert_int_equal(shown_to((struct tls_source){.dir = "n", .node = 1}, NULL), 1);
+        assert_int_equal(shown_to((struct tls_source){.ca_hash = hash}, "localhost"),
+                         2);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -326,6 +355,7 @@ int main(int argc, char **argv)
         T(garbage_and_endless_handshakes_are_refused),
         T(a_client_demands_authority_host_and_a_nodes_uri),
         T(a_hash_names_the_authority),
+        T(the_root_is_shown_only_to_who_lacks_it),
         T(a_clients_certificate_counts_only_if_all_is_right),
         T(between_nodes_the_uri_counts_and_time_does_not),
         T(the_public_face_is_for_those_who_do_not_know_the_cluster),

@@ -416,7 +416,7 @@ static void new_keys_are_earned_by_data(void **state)
 static void a_secret_that_did_not_come_is_no_key(void **state)
 {
     (void)state;
-    assert_false(records_init(&reader, &(struct records_terms){.cipher = "AES-128-GCM",
+    assert_false(records_init(&reader, &(struct records_terms){.aead = forge_cipher(),
                                                                .digest = "SHA256",
                                                                .sending = {{1}, 32}}));
     records_close(&reader);
