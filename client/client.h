@@ -40,6 +40,9 @@ enum {
     CONN_BYTES_MAX = 64 * 1024 * 1024, /* Keys and values of a conn's calls. */
     CONN_BATCH_BYTES = 256 * 1024,     /* A write is hardly longer. */
     CONN_READ_BYTES = 64 * 1024,
+    CONN_SEALING_BYTES = 64 * 1024, /* What TLS adds to a write, at most. */
+    CONN_OUT_BYTES_MAX =
+        CONN_BATCH_BYTES + KV_REQUEST_BYTES_MAX + 4096 + CONN_SEALING_BYTES,
     CONN_ADDRS_MAX = 4, /* Of one host name. */
     SESSION_BUCKETS = 256,
     CALL_SERVER_MS_MAX = 60000,     /* No server waits longer. */
@@ -185,27 +188,47 @@ struct kv_health {
     char why[CLIENT_CAUSE_MAX]; /* Of the last failure. */
 };
 
-/* calls_count = calls on queued and sent <= CONN_INFLIGHT_MAX. */
+/* calls_count = calls on queued and sent <= CONN_INFLIGHT_MAX. What each call touches
+ * stands together: from the top of slots_free to the first slots. */
 struct kv_conn {
+    uint16_t slots_free[CONN_INFLIGHT_MAX]; /* A stack. */
+    uint32_t slots_free_count;
+    uint32_t round; /* High bits of the next msgid. */
+
     struct kv_client *client;
-    char name[ADDRESS_TEXT_BYTES]; /* "host:port", for people and for finding it. */
-    char host[ADDRESS_HOST_BYTES]; /* Without brackets. */
-    char port[8];
     enum conn_state state;
+    uint32_t node;    /* The node that answered hello there last; 0: none. */
     bool is_endpoint; /* The user named it: it stays. */
     bool is_local;    /* It was reached at a loopback address. */
-    uint32_t node;    /* The node that answered hello there last; 0: none. */
     bool is_retired;  /* Not in the map any more. */
     bool is_suspect;  /* A call timed out in silence: no new calls. */
     bool is_left;     /* Watches went elsewhere: it may still tell of them. */
+    bool is_shaking;  /* Its TLS handshake is not done. */
     bool is_writing;  /* uv_write is under way over `out`. */
     bool is_failing;  /* The timer will break it with `error`. */
     bool gai_busy;    /* uv_getaddrinfo has not called back. */
     bool has_timer;   /* `timer` was initialized. */
     bool is_readable; /* In client->io->readable. */
     struct kv_conn *next_readable;
+    uint64_t heard_at; /* Last byte received, ms. */
 
-    uv_tcp_t tcp; /* Live from CONNECTING to CLOSING. */
+    struct call_link queued;
+    struct call_link sent;
+    uint32_t calls_count;
+    size_t calls_bytes;
+
+    struct tls *tls;   /* From GREETING to CLOSING; NULL: it is plain. */
+    struct buf sealed; /* What TLS has to say by itself: goes with the next write. */
+    struct buf out;    /* What uv_write works on. */
+    struct buf in;     /* The beginning of a message; the scan has seen it. */
+    uv_tcp_t tcp;      /* Live from CONNECTING to CLOSING. */
+    struct scan scan;
+    struct kv_health health;
+    struct kv_call *slots[CONN_INFLIGHT_MAX]; /* By msgid % CONN_INFLIGHT_MAX. */
+
+    char name[ADDRESS_TEXT_BYTES]; /* "host:port", for people and for finding it. */
+    char host[ADDRESS_HOST_BYTES]; /* Without brackets. */
+    char port[8];
     uv_timer_t timer;
     uv_getaddrinfo_t gai;
     uv_connect_t connect;
@@ -214,35 +237,13 @@ struct kv_conn {
     uint32_t addrs_count;
     uint32_t addr_next; /* The next one to try. */
 
-    struct call_link queued;
-    struct call_link sent;
-    uint32_t calls_count;
-    size_t calls_bytes;
-
-    struct kv_call *slots[CONN_INFLIGHT_MAX]; /* By msgid % CONN_INFLIGHT_MAX. */
-    uint16_t slots_free[CONN_INFLIGHT_MAX];   /* A stack. */
-    uint32_t slots_free_count;
-    uint32_t round; /* High bits of the next msgid. */
-
-    struct buf out;    /* What uv_write works on. */
-    struct buf in;     /* Received, not consumed. */
-    size_t in_scanned; /* Of the message at in.data, bytes the scan has seen. */
-    struct scan scan;
-
-    struct tls *tls;     /* From GREETING to CLOSING; NULL: it is plain. */
-    bool is_shaking;     /* Its handshake is not done. */
-    struct buf received; /* Room for what comes sealed. */
-    struct buf sealed;   /* Goes out with the next write. */
-
     uint64_t refused_at; /* When its last try ended in a refusal; 0: it did not. */
-    uint64_t heard_at;   /* Last byte received, ms. */
     uint64_t asked_at;   /* For a sign of life, for its watches. */
     uint64_t retry_at;   /* No connecting before that. */
     uint32_t waits_ms;   /* For the connection, and then for the login. */
     uint32_t failures;   /* In a row. */
     int error;           /* is_failing: KV_E*. */
     char cause[CLIENT_CAUSE_MAX];
-    struct kv_health health;
 };
 
 /* ---- when connections are read and written ---- */
@@ -254,6 +255,10 @@ struct kv_io {
     uv_check_t after_poll;    /* writes them before it polls, or when it has. */
     struct kv_client *writers;
     struct kv_conn *readable;
+    /* Empty between two calls; they take memory when it is first needed. */
+    struct buf received;    /* Room for each connection that is read. */
+    struct buf opened;      /* What one has received, out of its records. */
+    struct buf unsealed;    /* What one is to send, before it goes into records. */
     struct uring ring;      /* Closed where libuv reads and writes. */
     struct kv_client *last; /* The last to leave it: holds the closing handles. */
     uint32_t handles;
@@ -479,10 +484,8 @@ KV_MUST_CHECK bool kv_conn_encode(struct kv_conn *conn);
 /* The system took `wrote` bytes of it, or none: an error of libuv. */
 void kv_conn_wrote(struct kv_conn *conn, int wrote);
 
-/* Where the next bytes go; false: none are wanted. */
-KV_MUST_CHECK bool kv_conn_room(struct kv_conn *conn, uv_buf_t *out);
-/* They came: `count` of them, or an error of libuv. */
-void kv_conn_read(struct kv_conn *conn, ssize_t count);
+/* conn_read.c: `count` bytes came, or an error of libuv. */
+void kv_conn_read(struct kv_conn *conn, const uint8_t *data, ssize_t count);
 
 /* Connects if nothing keeps it from that. */
 void kv_conn_wake(struct kv_conn *conn);
@@ -516,6 +519,9 @@ void kv_io_leave(struct kv_client *c);
 /* Calls are queued on an open connection: they are written in this turn of the loop,
  * together with whatever else begins until then. */
 void kv_io_write_soon(struct kv_client *c);
+
+/* Room to read `count` connections at once; NULL: no memory. */
+uint8_t *kv_io_room(struct kv_io *io, uint32_t count);
 
 /* libuv found the connection readable, and was given no buffer. */
 void kv_io_read_soon(struct kv_conn *conn);

@@ -1,10 +1,10 @@
-/* client/conn.c - one connection to one node: resolve, connect, pipeline, read.
+/* client/conn.c - one connection to one node: resolve, connect, pipeline, break.
  *
  * Nothing here decides what happens to a call: a broken connection hands each of its
  * calls to kv_call_failed(), saying whether it may have been sent. No error is
  * reported from inside kv_conn_take(): what fails at once fails in the next turn.
  */
-#include "client/client.h"
+#include "client/conn_parts.h"
 
 #include "client/door.h"
 #include "raft/base/portion.h"
@@ -19,19 +19,11 @@ enum {
     REFUSED_MS = 1000, /* Until a node that has refused the client is asked again. */
     PASSWORD_MS =
         5000, /* For hello, at least: passwords wait in a queue to be hashed. */
-    SEALING_BYTES = 64 * 1024, /* What TLS adds to a write, at most. */
-    OUT_BYTES_MAX = CONN_BATCH_BYTES + KV_REQUEST_BYTES_MAX + 4096 + SEALING_BYTES,
     IN_BYTES_MAX = KV_RESPONSE_BYTES_MAX + 2 * CONN_READ_BYTES,
-    IN_BYTES_KEPT = 4 * CONN_READ_BYTES, /* Of memory, while idle. */
     CAUSE_PART_MAX = 96,
 };
 
-#define GREETING_MSGID (UINT32_MAX - 1) /* No call's: those come after that round. */
-
 static void conn_connect(struct kv_conn *conn);
-static void conn_greet(struct kv_conn *conn);
-static void conn_write_sealed(struct kv_conn *conn);
-static void conn_break(struct kv_conn *conn, int error, const char *cause);
 
 /* ---- rings of calls ---- */
 
@@ -83,10 +75,9 @@ struct kv_conn *kv_conn_new(struct kv_client *c, const char *host, uint32_t port
         conn->slots_free[i] = (uint16_t)(CONN_INFLIGHT_MAX - 1 - i);
     }
     conn->slots_free_count = CONN_INFLIGHT_MAX;
-    buf_init(&conn->out, OUT_BYTES_MAX);
+    buf_init(&conn->out, CONN_OUT_BYTES_MAX);
     buf_init(&conn->in, IN_BYTES_MAX);
-    buf_init(&conn->received, CONN_READ_BYTES);
-    buf_init(&conn->sealed, OUT_BYTES_MAX);
+    buf_init(&conn->sealed, CONN_OUT_BYTES_MAX);
     return conn;
 }
 
@@ -168,7 +159,7 @@ static void on_timer(uv_timer_t *timer)
     char cause[CLIENT_CAUSE_MAX];
 
     if (conn->is_failing) {
-        conn_break(conn, conn->error, conn->cause);
+        kv_conn_break(conn, conn->error, conn->cause);
     } else if (conn->state == CONN_CONNECTING || conn->state == CONN_RESOLVING ||
                conn->state == CONN_GREETING) {
         (void)snprintf(cause, sizeof cause, "no %s within %u ms",
@@ -176,7 +167,7 @@ static void on_timer(uv_timer_t *timer)
                        : conn->state == CONN_GREETING ? "answer to hello"
                                                       : "connection",
                        conn->waits_ms);
-        conn_break(conn, KV_ECONNECT, cause);
+        kv_conn_break(conn, KV_ECONNECT, cause);
     } else if (conn->state == CONN_IDLE && ring_first(&conn->queued) != NULL) {
         conn_connect(conn);
     }
@@ -227,9 +218,7 @@ static int unsent_error(const struct kv_conn *conn, int error)
     return error == KV_EBUSY || error == KV_ENOLEADER ? error : KV_ECONNECT;
 }
 
-/* The connection is of no use any more: closes it and fails its calls. KV_EDENIED: the
- * node has refused the client, or the client the node. */
-static void conn_break(struct kv_conn *conn, int error, const char *cause)
+void kv_conn_break(struct kv_conn *conn, int error, const char *cause)
 {
     struct kv_client *c = conn->client;
     bool was_open = conn->state == CONN_OPEN;
@@ -268,115 +257,23 @@ static void conn_break(struct kv_conn *conn, int error, const char *cause)
                KV_OUTCOME_NOT_DONE, conn->cause);
 }
 
-/* TLS has failed with `error`. An address that only the map has may lead to anybody, so
- * what happens there is no refusal. */
-static void conn_break_tls(struct kv_conn *conn, int error)
+/* An address that only the map has may lead to anybody: what happens there is no
+ * refusal. */
+void kv_conn_break_tls(struct kv_conn *conn, int error)
 {
     if (error == KV_EDENIED) {
-        conn_break(conn,
-                   conn->state == CONN_GREETING && conn->is_endpoint ? KV_EDENIED
-                                                                     : KV_ECLOSED,
-                   tls_why(conn->tls));
+        kv_conn_break(conn,
+                      conn->state == CONN_GREETING && conn->is_endpoint ? KV_EDENIED
+                                                                        : KV_ECLOSED,
+                      tls_why(conn->tls));
     } else {
-        conn_break(conn, error,
-                   error == KV_ENOMEM ? "out of memory for TLS"
-                                      : "the server closed the connection");
+        kv_conn_break(conn, error,
+                      error == KV_ENOMEM ? "out of memory for TLS"
+                                         : "the server closed the connection");
     }
 }
 
 /* ---- connecting ---- */
-
-/* Room for bytes that come; NULL if there is no memory. */
-static uv_buf_t in_room(struct kv_conn *conn)
-{
-    struct buf *in = conn->tls != NULL ? &conn->received : &conn->in;
-
-    if (buf_grow(in, CONN_READ_BYTES) != 0) {
-        in->error = 0;
-        return uv_buf_init(NULL, 0);
-    }
-    return uv_buf_init((char *)in->data + in->len, CONN_READ_BYTES);
-}
-
-/* Without a buffer on_read gets UV_ENOBUFS. */
-static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *out)
-{
-    struct kv_conn *conn = handle->data;
-
-    (void)suggested;
-    *out = conn->client->io->ring.fd >= 0 ? uv_buf_init(NULL, 0) : in_room(conn);
-}
-
-static void conn_parse(struct kv_conn *conn);
-
-static void on_read(uv_stream_t *stream, ssize_t count, const uv_buf_t *unused)
-{
-    struct kv_conn *conn = stream->data;
-
-    (void)unused;
-    if (count == UV_ENOBUFS && conn->client->io->ring.fd >= 0) {
-        kv_io_read_soon(conn);
-    } else {
-        kv_conn_read(conn, count);
-    }
-}
-
-bool kv_conn_room(struct kv_conn *conn, uv_buf_t *out)
-{
-    if (conn->state != CONN_OPEN && conn->state != CONN_GREETING) {
-        return false;
-    }
-    *out = in_room(conn);
-    if (out->base == NULL) {
-        kv_conn_read(conn, UV_ENOBUFS);
-    }
-    return out->base != NULL;
-}
-
-/* Messages that came before an error still count. */
-static void conn_read_sealed(struct kv_conn *conn, size_t count)
-{
-    bool was_shaking = conn->is_shaking;
-    int rc = kv_conn_tls_take(conn, count);
-
-    if (rc == 0 && was_shaking && !conn->is_shaking) {
-        conn_greet(conn);
-    }
-    conn_write_sealed(conn);
-    conn_parse(conn);
-    if (rc != 0 && has_tcp(conn)) {
-        conn_break_tls(conn, rc);
-    }
-}
-
-void kv_conn_read(struct kv_conn *conn, ssize_t count)
-{
-    char cause[CLIENT_CAUSE_MAX];
-
-    if (count == 0 || (conn->state != CONN_OPEN && conn->state != CONN_GREETING)) {
-        return;
-    }
-    if (count < 0) {
-        (void)snprintf(
-            cause, sizeof cause, "%s%s",
-            count == UV_EOF ? "the server closed the connection"
-                            : uv_strerror((int)count),
-            conn->is_shaking
-                ? " in the TLS handshake; it is too busy, or runs without --tls"
-                : "");
-        conn_break(conn, KV_ECLOSED, cause);
-        return;
-    }
-    conn->heard_at = kv_client_now(conn->client);
-    conn->is_suspect = false;
-    if (conn->tls != NULL) {
-        conn_read_sealed(conn, (size_t)count);
-    } else {
-        conn->in.len += (size_t)count;
-        conn_parse(conn);
-    }
-    kv_conn_settle(conn);
-}
 
 static void on_connect(uv_connect_t *request, int status)
 {
@@ -391,29 +288,26 @@ static void on_connect(uv_connect_t *request, int status)
         return;
     }
     if (status != 0) {
-        conn_break(conn, KV_ECONNECT, uv_strerror(status));
+        kv_conn_break(conn, KV_ECONNECT, uv_strerror(status));
         return;
     }
     conn->state = CONN_GREETING;
-    conn->in_scanned = 0;
-    conn->in.len = 0;
-    scan_init(&conn->scan, &scan_limits_response);
     (void)uv_tcp_nodelay(&conn->tcp, 1);
-    rc = uv_read_start((uv_stream_t *)&conn->tcp, on_alloc, on_read);
+    rc = kv_conn_listen(conn);
     if (rc != 0) {
-        conn_break(conn, KV_ECONNECT, uv_strerror(rc));
+        kv_conn_break(conn, KV_ECONNECT, uv_strerror(rc));
         return;
     }
     if (conn->client->door.trust == NULL) {
-        conn_greet(conn);
+        kv_conn_greet(conn);
         return;
     }
     rc = kv_conn_tls_begin(conn);
     if (rc != 0) {
-        conn_break_tls(conn, rc);
+        kv_conn_break_tls(conn, rc);
         return;
     }
-    conn_write_sealed(conn);
+    kv_conn_write_sealed(conn);
 }
 
 /* Tries the next known address. */
@@ -460,7 +354,7 @@ static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *
             (void)snprintf(cause, sizeof cause, "cannot resolve \"%.*s\": %s",
                            CAUSE_PART_MAX, conn->host,
                            uv_strerror(status == 0 ? UV_EAI_NODATA : status));
-            conn_break(conn, KV_ECONNECT, cause);
+            kv_conn_break(conn, KV_ECONNECT, cause);
         }
     } else if (conn->state == CONN_IDLE && ring_first(&conn->queued) != NULL) {
         conn_connect(conn);
@@ -537,18 +431,18 @@ static void on_written(uv_write_t *request, int status)
     }
     conn->is_writing = false;
     if (status != 0) {
-        conn_break(conn, KV_ECLOSED, uv_strerror(status));
+        kv_conn_break(conn, KV_ECLOSED, uv_strerror(status));
         return;
     }
     kv_conn_flush(conn);
-    conn_write_sealed(conn);
+    kv_conn_write_sealed(conn);
 }
 
 /* Gives the call a slot and appends its request. Returns 0 or the buffer's error. */
-static int conn_encode(struct kv_conn *conn, struct kv_call *call)
+static int conn_encode(struct kv_conn *conn, struct kv_call *call, struct buf *out)
 {
     struct rpc_request *q = &call->request;
-    size_t mark = buf_mark(&conn->out);
+    size_t mark = buf_mark(out);
     uint32_t slot;
 
     KV_ASSERT(conn->slots_free_count > 0);
@@ -558,11 +452,11 @@ static int conn_encode(struct kv_conn *conn, struct kv_call *call)
     q->options.has |= RPC_OPT_BIT(RPC_OPT_deadline_ms);
     kv_session_stamp(call);
     kv_session_token(call);
-    rpc_request_encode(&conn->out, q);
-    if (conn->out.error != 0) {
-        int error = conn->out.error;
+    rpc_request_encode(out, q);
+    if (out->error != 0) {
+        int error = out->error;
 
-        buf_rewind(&conn->out, mark);
+        buf_rewind(out, mark);
         return error;
     }
     conn->slots_free_count--;
@@ -597,23 +491,21 @@ static void conn_write(struct kv_conn *conn)
     kv_conn_wrote(conn, uv_try_write((uv_stream_t *)&conn->tcp, &all, 1));
 }
 
-static bool conn_seal(struct kv_conn *conn)
+static bool conn_seal(struct kv_conn *conn, struct kv_bytes plain)
 {
-    if (kv_conn_tls_seal(conn) != 0) {
+    if (kv_conn_tls_seal(conn, plain) != 0) {
         conn_fail_soon(conn, KV_ENOMEM, UV_ENOMEM, "write buffer");
         return false;
     }
     return true;
 }
 
-/* What TLS has to say, and hello. */
-static void conn_write_sealed(struct kv_conn *conn)
+void kv_conn_write_sealed(struct kv_conn *conn)
 {
     if (conn->sealed.len == 0 || conn->is_writing || conn->is_failing) {
         return;
     }
-    buf_reset(&conn->out);
-    if (conn_seal(conn)) {
+    if (conn_seal(conn, kv_bytes(NULL, 0))) {
         conn_write(conn);
     }
 }
@@ -621,6 +513,7 @@ static void conn_write_sealed(struct kv_conn *conn)
 /* Up to a batch of what is queued. */
 bool kv_conn_encode(struct kv_conn *conn)
 {
+    struct buf *out = conn->tls != NULL ? &conn->client->io->unsealed : &conn->out;
     struct kv_call *call;
     int rc;
 
@@ -628,15 +521,15 @@ bool kv_conn_encode(struct kv_conn *conn)
         ring_first(&conn->queued) == NULL) {
         return false;
     }
-    buf_reset(&conn->out);
-    while (conn->out.len < portion(CONN_BATCH_BYTES)) {
+    buf_reset(out);
+    while (out->len < portion(CONN_BATCH_BYTES)) {
         call = ring_first(&conn->queued);
         if (call == NULL) {
             break;
         }
-        rc = conn_encode(conn, call);
+        rc = conn_encode(conn, call, out);
         if (rc != 0) {
-            if (conn->out.len == 0) {
+            if (out->len == 0) {
                 conn_fail_soon(conn, KV_ENOMEM, UV_ENOMEM, "write buffer");
             }
             break;
@@ -645,7 +538,7 @@ bool kv_conn_encode(struct kv_conn *conn)
         call_link_append(&conn->sent, &call->link);
         kv_call_sent(call);
     }
-    return conn->out.len > 0 && (conn->tls == NULL || conn_seal(conn));
+    return out->len > 0 && (conn->tls == NULL || conn_seal(conn, buf_bytes(out)));
 }
 
 void kv_conn_flush(struct kv_conn *conn)
@@ -670,8 +563,7 @@ static void conn_log_in(struct kv_conn *conn, struct rpc_request *hello)
     }
 }
 
-/* Asks the other side who it is, before anything else goes out. */
-static void conn_greet(struct kv_conn *conn)
+void kv_conn_greet(struct kv_conn *conn)
 {
     struct rpc_request hello;
 
@@ -717,134 +609,7 @@ void kv_conn_take(struct kv_conn *conn, struct kv_call *call)
     if (conn->state == CONN_IDLE && !conn->is_failing) {
         conn_connect(conn);
     } else if (conn->state == CONN_OPEN) {
+        tls_fetch(conn->tls);
         kv_io_write_soon(conn->client);
-    }
-}
-
-/* ---- receiving ---- */
-
-static bool is_loopback(const struct sockaddr_storage *addr)
-{
-    const struct sockaddr_in *v4 = (const struct sockaddr_in *)addr;
-    const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)addr;
-
-    return addr->ss_family == AF_INET ? ntohl(v4->sin_addr.s_addr) >> 24 == 127
-                                      : IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr) != 0;
-}
-
-/* The other side has answered hello, maybe with an error: it lives and is a kvd. */
-static bool conn_greeted(struct kv_conn *conn, const struct rpc_reply *reply)
-{
-    struct kv_client *c = conn->client;
-    char why[CLIENT_CAUSE_MAX];
-    int rc = kv_door_greeted(conn, reply, why);
-
-    if (rc != 0) {
-        conn_break(conn, rc, why);
-        return false;
-    }
-    KV_ASSERT(conn->addr_next > 0);
-    conn->is_local = is_loopback(&conn->addrs[conn->addr_next - 1]);
-    if (!kv_route_meet(c, conn, reply, why)) {
-        conn_break(conn, KV_ECONNECT, why);
-        return false;
-    }
-    kv_session_time(c, reply->time_ms);
-    if (!conn->is_failing) {
-        (void)uv_timer_stop(&conn->timer);
-    }
-    conn->state = CONN_OPEN;
-    conn->refused_at = 0;
-    conn->failures = 0;
-    conn->addr_next = 0; /* From the first one on, when it breaks. */
-    kv_client_log(c, KV_LOG_INFO, "connected to %s", conn->name);
-    kv_health_changed(conn);
-    kv_conn_flush(conn);
-    return true;
-}
-
-/* Takes one whole message. Returns false when the connection or client is gone. */
-static bool conn_deliver(struct kv_conn *conn, struct kv_bytes message)
-{
-    struct kv_client *c = conn->client;
-    struct rpc_reply reply;
-    struct kv_call *call;
-    enum rpc_type type;
-    uint32_t msgid;
-    int rc = rpc_peek(message, &type, &msgid);
-
-    if (rc != 0 || type == RPC_REQUEST) {
-        conn_break(conn, KV_EPROTO, "the server sent what is not a response");
-        return false;
-    }
-    if (type == RPC_NOTIFICATION && conn->state == CONN_OPEN) {
-        rc = kv_route_leaders(c, message);
-        if (rc == KV_ENOTFOUND) {
-            rc = kv_watch_deliver(conn, message);
-        }
-        if (rc != 0) {
-            conn_break(conn, rc, "a notification is malformed, or too large");
-            return false;
-        }
-        return conn->state == CONN_OPEN;
-    }
-    if (conn->state == CONN_GREETING) {
-        if (msgid != GREETING_MSGID ||
-            rpc_reply_decode(&c->decoder, message, RPC_HELLO, &reply) != 0) {
-            conn_break(conn, KV_EPROTO, "its answer to hello is malformed");
-            return false;
-        }
-        return conn_greeted(conn, &reply);
-    }
-    call = conn->slots[msgid % CONN_INFLIGHT_MAX];
-    if (call == NULL || call->msgid != msgid) {
-        return true; /* Late, double, or made up: no call waits for it. */
-    }
-    rc = rpc_reply_decode(&c->decoder, message, call->request.method, &reply);
-    if (rc != 0) {
-        conn_break(conn, KV_EPROTO,
-                   rc == KV_ENOMEM ? "out of memory for a response"
-                                   : "the server's response is malformed");
-        return false;
-    }
-    kv_call_detach(call);
-    kv_call_reply(call, &reply);
-    return conn->state == CONN_OPEN;
-}
-
-/* Takes all whole messages of the input buffer and keeps the rest. */
-static void conn_parse(struct kv_conn *conn)
-{
-    struct buf *in = &conn->in;
-    size_t start = 0;
-
-    while (start < in->len) {
-        size_t seen = start + conn->in_scanned;
-        size_t used = 0;
-        int rc = scan_feed(&conn->scan, in->data + seen, in->len - seen, &used);
-
-        if (rc == KV_EAGAIN) {
-            conn->in_scanned = in->len - start;
-            break;
-        }
-        if (rc != 0) {
-            conn_break(conn, KV_EPROTO,
-                       conn->state == CONN_GREETING
-                           ? "what answers there is no kvd; is it the client port?"
-                           : scan_why(&conn->scan));
-            return;
-        }
-        conn->in_scanned = 0;
-        start += used;
-        if (!conn_deliver(conn, kv_bytes(in->data + start - used, used))) {
-            return;
-        }
-    }
-    if (start > 0) {
-        memmove(in->data, in->data + start, in->len - start);
-        in->len -= start;
-    }
-    if (in->len == 0 && in->cap > IN_BYTES_KEPT) {
-        buf_close(in);
     }
 }

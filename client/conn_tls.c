@@ -1,7 +1,6 @@
-/* client/conn_tls.c - the bytes of one connection, sealed and opened.
+/* client/conn_tls.c - one connection's handshake, and its bytes sealed.
  *
- *   socket ──► received ──open──► in
- *   out ──seal──► sealed ──swap──► out ──► socket
+ *   io->unsealed ──seal──► out ──► socket
  *
  * What TLS has to say by itself waits in `sealed`, so records leave in their order.
  */
@@ -10,7 +9,6 @@
 #include "tls/secret.h"
 
 enum {
-    RECORD_BYTES = 16 * 1024, /* Plain ones, at most. */
     HELLO_BYTES_MAX = 1024,
 };
 
@@ -39,7 +37,6 @@ void kv_conn_tls_end(struct kv_conn *conn)
     }
     conn->tls = NULL;
     conn->is_shaking = false;
-    buf_close(&conn->received);
     buf_close(&conn->sealed);
 }
 
@@ -58,34 +55,15 @@ void kv_conn_tls_note_authority(struct kv_conn *conn)
 
 /* ---- in ---- */
 
-int kv_conn_tls_take(struct kv_conn *conn, size_t count)
+int kv_conn_tls_shake(struct kv_conn *conn, struct kv_bytes *io_in)
 {
     const struct kv_door *door = &conn->client->door;
-    struct kv_bytes rest = kv_bytes(conn->received.data, count);
-    struct buf *in = &conn->in;
-    size_t opened;
-    int rc;
+    int rc = tls_shake(conn->tls, io_in, &conn->sealed);
 
-    if (conn->is_shaking) {
-        rc = tls_shake(conn->tls, &rest, &conn->sealed);
-        if (rc != 0) {
-            return rc == KV_EAGAIN ? 0 : rc;
-        }
-        conn->is_shaking = false;
-        if (door->wants_pem && door->pem.len == 0) {
-            kv_conn_tls_note_authority(conn);
-        }
+    conn->is_shaking = rc != 0;
+    if (rc == 0 && door->wants_pem && door->pem.len == 0) {
+        kv_conn_tls_note_authority(conn);
     }
-    do {
-        if (buf_grow(in, RECORD_BYTES) != 0) {
-            in->error = 0;
-            return KV_ENOMEM;
-        }
-        opened = 0;
-        rc = tls_open(conn->tls, &rest, in->data + in->len, in->cap - in->len, &opened,
-                      &conn->sealed);
-        in->len += opened;
-    } while (rc == 0 && opened > 0);
     return rc;
 }
 
@@ -114,14 +92,14 @@ int kv_conn_tls_hello(struct kv_conn *conn, struct rpc_request *hello)
     return rc;
 }
 
-int kv_conn_tls_seal(struct kv_conn *conn)
+int kv_conn_tls_seal(struct kv_conn *conn, struct kv_bytes plain)
 {
-    struct buf plain = conn->out;
-    int rc = plain.len > 0 ? tls_seal(conn->tls, buf_bytes(&plain), &conn->sealed) : 0;
-
     KV_ASSERT(!conn->is_writing);
-    conn->out = conn->sealed;
-    conn->sealed = plain;
+    buf_reset(&conn->out);
+    buf_append_bytes(&conn->out, buf_bytes(&conn->sealed));
+    if (conn->sealed.error != 0 || conn->out.error != 0) {
+        return KV_ENOMEM;
+    }
     buf_reset(&conn->sealed);
-    return rc != 0 ? rc : conn->out.error;
+    return plain.len > 0 ? tls_seal(conn->tls, plain, &conn->out) : 0;
 }

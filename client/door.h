@@ -41,14 +41,13 @@ void kv_conn_tls_end(struct kv_conn *conn);
 /* Keeps the certificate of the node's authority for kv_authority_pem(). */
 void kv_conn_tls_note_authority(struct kv_conn *conn);
 
-/* Takes `count` bytes that came into conn->received; plain ones are appended to
- * conn->in, also before an error. 0; KV_ECLOSED, KV_EDENIED (tls_why()), KV_ENOMEM. */
-KV_MUST_CHECK int kv_conn_tls_take(struct kv_conn *conn, size_t count);
+/* Goes on with the handshake: as tls_shake(). */
+KV_MUST_CHECK int kv_conn_tls_shake(struct kv_conn *conn, struct kv_bytes *io_in);
 
 /* Seals hello, with the login. 0 or an error. */
 KV_MUST_CHECK int kv_conn_tls_hello(struct kv_conn *conn, struct rpc_request *hello);
 
-/* Seals conn->out, and makes all that is sealed the new conn->out. 0 or an error. */
-KV_MUST_CHECK int kv_conn_tls_seal(struct kv_conn *conn);
+/* Makes conn->out of conn->sealed and of `plain`, sealed. 0 or an error. */
+KV_MUST_CHECK int kv_conn_tls_seal(struct kv_conn *conn, struct kv_bytes plain);
 
 #endif

@@ -11,6 +11,11 @@
 
 #include <errno.h>
 
+enum {
+    /* Not a multiple of a page: the pieces would all want the same lines of a cache. */
+    PIECE_BYTES = CONN_READ_BYTES + 7 * FETCH_LINE_BYTES,
+};
+
 /* ---- life ---- */
 
 struct kv_io *kv_io_new(void)
@@ -19,6 +24,9 @@ struct kv_io *kv_io_new(void)
 
     if (io != NULL) {
         io->ring.fd = -1;
+        buf_init(&io->received, (size_t)URING_ENTRIES * PIECE_BYTES);
+        buf_init(&io->opened, CONN_READ_BYTES);
+        buf_init(&io->unsealed, CONN_OUT_BYTES_MAX);
     }
     return io;
 }
@@ -47,6 +55,9 @@ static void on_closed(uv_handle_t *handle)
     io->handles--;
     if (io->handles == 0) {
         uring_close(&io->ring);
+        buf_close(&io->received);
+        buf_close(&io->opened);
+        buf_close(&io->unsealed);
         kv_mem_free(io);
     }
     kv_client_unhold(last);
@@ -120,28 +131,43 @@ static void io_write(struct kv_io *io)
 
 /* ---- in ---- */
 
+uint8_t *kv_io_room(struct kv_io *io, uint32_t count)
+{
+    buf_reset(&io->received);
+    return buf_grow(&io->received, (size_t)count * PIECE_BYTES) == 0 ? io->received.data
+                                                                     : NULL;
+}
+
 /* Reads up to URING_ENTRIES of the readable connections. */
 static void conns_read(struct kv_io *io)
 {
     struct kv_conn *conns[URING_ENTRIES];
     uint32_t count = 0;
+    uint8_t *room;
     uv_os_fd_t fd;
 
     while (io->readable != NULL && count < URING_ENTRIES) {
         struct kv_conn *conn = io->readable;
-        uv_buf_t room;
 
         io->readable = conn->next_readable;
         conn->is_readable = false;
-        if (kv_conn_room(conn, &room)) {
-            (void)uv_fileno((uv_handle_t *)&conn->tcp, &fd);
-            uring_recv(&io->ring, fd, room.base, room.len);
+        if (conn->state == CONN_OPEN || conn->state == CONN_GREETING) {
+            tls_fetch(conn->tls);
             conns[count++] = conn;
         }
     }
-    if (count > 0) {
-        uring_run(&io->ring);
+    room = count > 0 ? kv_io_room(io, count) : NULL;
+    if (room == NULL) {
+        for (uint32_t i = 0; i < count; i++) {
+            kv_conn_read(conns[i], NULL, UV_ENOBUFS);
+        }
+        return;
     }
+    for (uint32_t i = 0; i < count; i++) {
+        (void)uv_fileno((uv_handle_t *)&conns[i]->tcp, &fd);
+        uring_recv(&io->ring, fd, room + (size_t)i * PIECE_BYTES, CONN_READ_BYTES);
+    }
+    uring_run(&io->ring);
     /* Callbacks may close and free clients; their memory stays until libuv has closed
      * the handles, later in this turn. They also fill the ring's next run. */
     for (uint32_t i = 0; i < count; i++) {
@@ -149,10 +175,10 @@ static void conns_read(struct kv_io *io)
 
         if (i + 1 < count) {
             kv_fetch(conns[i + 1]->sent.next, sizeof(struct kv_call)); /* The oldest. */
-            tls_fetch(conns[i + 1]->tls);
         }
         if (result != -EAGAIN && result != -EINTR) {
-            kv_conn_read(conns[i], result == 0 ? UV_EOF : result);
+            kv_conn_read(conns[i], room + (size_t)i * PIECE_BYTES,
+                         result == 0 ? UV_EOF : result);
         }
     }
 }

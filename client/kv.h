@@ -987,7 +987,7 @@ KV_API int kv_new(const struct kv_options *options, struct kv_client **out_clien
 KV_API int kv_open(const char *endpoints, struct kv_client **out_client);
 
 /* The result and all that it points to are valid until the callback returns. The
- * callback may start calls, and close or free the client. */
+ * callback may start calls, and close or free the client; it must not run the loop. */
 typedef void (*kv_callback)(struct kv_client *client, const struct kv_result *result,
                             void *ctx);
 

@@ -467,7 +467,7 @@ static void the_room_of_a_large_answer_is_given_back(void **state)
     client_make(NODE1, 0);
     in = &stage.client->conns[0]->in;
     expect_works();
-    assert_true(in->cap > 0);
+    assert_int_equal(in->cap, 0); /* Whole messages need none. */
     get();
     rpc_reply_get(&stage.b, stage_asked(1), &at, &item);
     stage_send(1);
@@ -478,8 +478,10 @@ static void the_room_of_a_large_answer_is_given_back(void **state)
     }
     get();
     EXPECT("1< kv.get k\n");
+    rpc_reply_get(&stage.b, stage_asked(1), &at, &item);
+    stage.b.len = 100; /* Only a part of a message needs room. */
     stage.fails_in = 1;
-    say_got(1, NULL, 0);
+    stage_send(1);
     EXPECT("1 closed\n" FAILED(NODE1, "CLOSED", "no buffer space available"));
     expect_works();
 }

@@ -1,0 +1,266 @@
+/* client/conn_read.c - what comes in on a connection: bytes, records, messages.
+ *
+ *   socket ──► io->received ──open──► io->opened ──► messages
+ *
+ * Messages are read where they came to lie, in memory that all connections share and
+ * that stays in the processor's caches. Only one that is not whole waits in conn->in.
+ */
+#include "client/conn_parts.h"
+
+#include "client/door.h"
+
+#include <stdio.h>
+
+enum {
+    IN_BYTES_KEPT = 4 * CONN_READ_BYTES, /* Of memory, while idle. */
+};
+
+static bool is_heard(const struct kv_conn *conn)
+{
+    return conn->state == CONN_OPEN || conn->state == CONN_GREETING;
+}
+
+/* ---- messages ---- */
+
+static bool is_loopback(const struct sockaddr_storage *addr)
+{
+    const struct sockaddr_in *v4 = (const struct sockaddr_in *)addr;
+    const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)addr;
+
+    return addr->ss_family == AF_INET ? ntohl(v4->sin_addr.s_addr) >> 24 == 127
+                                      : IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr) != 0;
+}
+
+/* The other side has answered hello, maybe with an error: it lives and is a kvd. */
+static bool conn_greeted(struct kv_conn *conn, const struct rpc_reply *reply)
+{
+    struct kv_client *c = conn->client;
+    char why[CLIENT_CAUSE_MAX];
+    int rc = kv_door_greeted(conn, reply, why);
+
+    if (rc != 0) {
+        kv_conn_break(conn, rc, why);
+        return false;
+    }
+    KV_ASSERT(conn->addr_next > 0);
+    conn->is_local = is_loopback(&conn->addrs[conn->addr_next - 1]);
+    if (!kv_route_meet(c, conn, reply, why)) {
+        kv_conn_break(conn, KV_ECONNECT, why);
+        return false;
+    }
+    kv_session_time(c, reply->time_ms);
+    if (!conn->is_failing) {
+        (void)uv_timer_stop(&conn->timer);
+    }
+    conn->state = CONN_OPEN;
+    conn->refused_at = 0;
+    conn->failures = 0;
+    conn->addr_next = 0; /* From the first one on, when it breaks. */
+    kv_client_log(c, KV_LOG_INFO, "connected to %s", conn->name);
+    kv_health_changed(conn);
+    kv_conn_flush(conn);
+    return true;
+}
+
+/* Takes one whole message. Returns false when the connection or client is gone. */
+static bool conn_deliver(struct kv_conn *conn, struct kv_bytes message)
+{
+    struct kv_client *c = conn->client;
+    struct rpc_reply reply;
+    struct kv_call *call;
+    enum rpc_type type;
+    uint32_t msgid;
+    int rc = rpc_peek(message, &type, &msgid);
+
+    if (rc != 0 || type == RPC_REQUEST) {
+        kv_conn_break(conn, KV_EPROTO, "the server sent what is not a response");
+        return false;
+    }
+    if (type == RPC_NOTIFICATION && conn->state == CONN_OPEN) {
+        rc = kv_route_leaders(c, message);
+        if (rc == KV_ENOTFOUND) {
+            rc = kv_watch_deliver(conn, message);
+        }
+        if (rc != 0) {
+            kv_conn_break(conn, rc, "a notification is malformed, or too large");
+            return false;
+        }
+        return conn->state == CONN_OPEN;
+    }
+    if (conn->state == CONN_GREETING) {
+        if (msgid != GREETING_MSGID ||
+            rpc_reply_decode(&c->decoder, message, RPC_HELLO, &reply) != 0) {
+            kv_conn_break(conn, KV_EPROTO, "its answer to hello is malformed");
+            return false;
+        }
+        return conn_greeted(conn, &reply);
+    }
+    call = conn->slots[msgid % CONN_INFLIGHT_MAX];
+    if (call == NULL || call->msgid != msgid) {
+        return true; /* Late, double, or made up: no call waits for it. */
+    }
+    rc = rpc_reply_decode(&c->decoder, message, call->request.method, &reply);
+    if (rc != 0) {
+        kv_conn_break(conn, KV_EPROTO,
+                      rc == KV_ENOMEM ? "out of memory for a response"
+                                      : "the server's response is malformed");
+        return false;
+    }
+    kv_call_detach(call);
+    kv_call_reply(call, &reply);
+    return conn->state == CONN_OPEN;
+}
+
+/* ---- bytes ---- */
+
+/* False: the connection is gone. */
+static bool conn_keep(struct kv_conn *conn, struct kv_bytes part)
+{
+    buf_append_bytes(&conn->in, part);
+    if (conn->in.error != 0) {
+        buf_close(&conn->in);
+        kv_conn_break(conn, KV_ECLOSED, uv_strerror(UV_ENOBUFS));
+        return false;
+    }
+    return true;
+}
+
+/* Takes the end of a message, or all of it. False: the connection is gone. */
+static bool conn_finish(struct kv_conn *conn, struct kv_bytes end)
+{
+    struct buf *in = &conn->in;
+    bool goes_on;
+
+    if (in->len == 0) {
+        return conn_deliver(conn, end);
+    }
+    goes_on = conn_keep(conn, end) && conn_deliver(conn, buf_bytes(in));
+    buf_reset(in);
+    return goes_on;
+}
+
+/* Takes all whole messages and keeps the rest. */
+static void conn_parse(struct kv_conn *conn, struct kv_bytes bytes)
+{
+    while (bytes.len > 0) {
+        size_t used = 0;
+        int rc = scan_feed(&conn->scan, bytes.data, bytes.len, &used);
+
+        if (rc == KV_EAGAIN) {
+            (void)conn_keep(conn, bytes);
+            return;
+        }
+        if (rc != 0) {
+            kv_conn_break(conn, KV_EPROTO,
+                          conn->state == CONN_GREETING
+                              ? "what answers there is no kvd; is it the client port?"
+                              : scan_why(&conn->scan));
+            return;
+        }
+        used -= conn->in.len; /* It counts the whole message. */
+        if (!conn_finish(conn, kv_bytes(bytes.data, used))) {
+            return;
+        }
+        bytes = kv_bytes(bytes.data + used, bytes.len - used);
+    }
+    if (conn->in.len == 0 && conn->in.cap > IN_BYTES_KEPT) {
+        buf_close(&conn->in);
+    }
+}
+
+/* Messages that came before an error still count. */
+static int conn_open(struct kv_conn *conn, struct kv_bytes sealed)
+{
+    struct buf *opened = &conn->client->io->opened;
+    size_t len = 1;
+    int rc;
+
+    buf_reset(opened);
+    rc = buf_grow(opened, opened->max);
+    while (rc == 0 && len > 0 && is_heard(conn)) {
+        rc = tls_open(conn->tls, &sealed, opened->data, opened->cap, &len,
+                      &conn->sealed);
+        conn_parse(conn, kv_bytes(opened->data, len));
+    }
+    return rc;
+}
+
+static void conn_read_sealed(struct kv_conn *conn, struct kv_bytes sealed)
+{
+    int rc = 0;
+
+    if (conn->is_shaking) {
+        rc = kv_conn_tls_shake(conn, &sealed);
+        if (rc == 0) {
+            kv_conn_greet(conn);
+        }
+    }
+    if (rc == 0) {
+        rc = conn_open(conn, sealed);
+    }
+    if (is_heard(conn)) {
+        kv_conn_write_sealed(conn);
+    }
+    if (rc != 0 && rc != KV_EAGAIN && is_heard(conn)) {
+        kv_conn_break_tls(conn, rc);
+    }
+}
+
+void kv_conn_read(struct kv_conn *conn, const uint8_t *data, ssize_t count)
+{
+    char cause[CLIENT_CAUSE_MAX];
+
+    if (count == 0 || !is_heard(conn)) {
+        return;
+    }
+    if (count < 0) {
+        (void)snprintf(
+            cause, sizeof cause, "%s%s",
+            count == UV_EOF ? "the server closed the connection"
+                            : uv_strerror((int)count),
+            conn->is_shaking
+                ? " in the TLS handshake; it is too busy, or runs without --tls"
+                : "");
+        kv_conn_break(conn, KV_ECLOSED, cause);
+        return;
+    }
+    conn->heard_at = kv_client_now(conn->client);
+    conn->is_suspect = false;
+    if (conn->tls != NULL) {
+        conn_read_sealed(conn, kv_bytes(data, (size_t)count));
+    } else {
+        conn_parse(conn, kv_bytes(data, (size_t)count));
+    }
+    kv_conn_settle(conn);
+}
+
+/* ---- libuv ---- */
+
+/* Without a buffer on_read gets UV_ENOBUFS. */
+static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *out)
+{
+    const struct kv_conn *conn = handle->data;
+    struct kv_io *io = conn->client->io;
+
+    (void)suggested;
+    *out = uv_buf_init(io->ring.fd >= 0 ? NULL : (char *)kv_io_room(io, 1),
+                       CONN_READ_BYTES);
+}
+
+static void on_read(uv_stream_t *stream, ssize_t count, const uv_buf_t *room)
+{
+    struct kv_conn *conn = stream->data;
+
+    if (count == UV_ENOBUFS && conn->client->io->ring.fd >= 0) {
+        kv_io_read_soon(conn);
+    } else {
+        kv_conn_read(conn, (const uint8_t *)room->base, count);
+    }
+}
+
+int kv_conn_listen(struct kv_conn *conn)
+{
+    buf_reset(&conn->in);
+    scan_init(&conn->scan, &scan_limits_response);
+    return uv_read_start((uv_stream_t *)&conn->tcp, on_alloc, on_read);
+}
