@@ -34,24 +34,23 @@ enum guest_place {
     GUESTS_COUNT,
 };
 
+/* Each request needs what stands before from.name. */
 struct guest {
     struct door *door;
-    struct guest *prev, *next;
+    struct account *account; /* USER */
+    enum guest_state state;
     enum guest_place place;
     uint32_t holders;
-    uint64_t conn; /* 0: it has ended. */
+    uint32_t bytes, messages;
+    bool is_waiting;
     struct env_from from;
 
-    enum guest_state state;
-    int refusal;             /* REFUSED: the code of that login. */
-    struct account *account; /* USER */
-    bool has_secret;         /* USER: he came with the one of this salt. */
+    struct guest *prev, *next;
+    uint64_t conn;   /* 0: it has ended. */
+    int refusal;     /* REFUSED: the code of that login. */
+    bool has_secret; /* USER: he came with the one of this salt. */
     uint8_t salt[USER_SALT_BYTES];
-
-    uint64_t outside_ms; /* Since when. */
-    uint32_t bytes, messages;
-
-    bool is_waiting;
+    uint64_t outside_ms;   /* Since when. */
     struct request *hello; /* is_waiting; NULL: a Redis client. */
 };
 

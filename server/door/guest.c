@@ -396,7 +396,7 @@ bool guest_is_outside(const struct guest *g)
 
 void guest_fetch(const struct guest *g)
 {
-    kv_fetch(g, sizeof *g);
+    kv_fetch(g, offsetof(struct guest, from.name));
 }
 
 bool guest_waits(const struct guest *g)

@@ -24,6 +24,7 @@
 #include "server/admin/config.h"
 
 struct tls;
+struct uv_step;
 struct uv_env;
 struct uv_http;
 
@@ -45,11 +46,12 @@ enum {
 
 /*  LISTENING ──► SERVING ◄──► ASKING
  *      │            ▲
- *      └──► SHAKING ◄──► STEP_DUE      */
+ *      └──► SHAKING ──► STEP_DUE ──► STEPPING ──► SHAKING again */
 enum uv_http_phase {
     UV_HTTP_LISTENING, /* For its first byte. */
     UV_HTTP_SHAKING,
     UV_HTTP_STEP_DUE, /* `held` waits for a step of the handshake (uv_shake.h). */
+    UV_HTTP_STEPPING, /* That is under way, and has `tls`. */
     UV_HTTP_SERVING,
     UV_HTTP_ASKING, /* For the door or an answer; `held` came behind it. */
 };
@@ -129,8 +131,8 @@ void uv_http_stop(struct uv_http *h);
 void uv_http_close(struct uv_http *h);
 /* Requests that wait ask again. */
 void uv_http_ask_again(struct uv_http *h);
-/* Makes one step of one handshake. False: none waits. */
-bool uv_http_step(struct uv_http *h);
+/* Chooses the next step of a handshake (uv_steps.h). False: none waits. */
+bool uv_http_step(struct uv_http *h, struct uv_step *out);
 
 /* ---- uv_http.c, for uv_http_door.c ---- */
 

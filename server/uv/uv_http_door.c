@@ -38,13 +38,33 @@ static void records_open(struct uv_http_conn *c, struct kv_bytes in)
     }
 }
 
-bool uv_http_step(struct uv_http *h)
+static void step_finish(struct uv_step *step)
 {
-    struct uv_tls *t = &h->e->tls;
+    struct uv_http_conn *c = step->owner;
+    struct uv_env *e = c->http->e;
+
+    c->tls = step->tls;
+    c->phase = UV_HTTP_SHAKING;
+    (void)uv_http_conn_resume(c); /* The step has what was held. */
+    buf_append_bytes(&c->out, buf_bytes(&step->out));
+    if (c->out.error != 0 || e->node == NULL || e->halted) {
+        uv_http_conn_close(c);
+    } else if (step->rc == 0 && uv_tls_admit(&e->tls, c->tls)) {
+        c->phase = UV_HTTP_SERVING;
+        c->deadline_ms = uv_env_now_ms(e) + UV_HTTP_HEAD_MS;
+        records_open(c, step->rest);
+    } else if (step->rc != KV_EAGAIN) {
+        if (step->rc == KV_EDENIED) {
+            uv_tls_refused(&e->tls, "http", &c->tcp, tls_why(c->tls));
+        }
+        c->ending = true;
+    }
+    uv_http_conn_flush(c);
+}
+
+bool uv_http_step(struct uv_http *h, struct uv_step *out)
+{
     struct uv_http_conn *c = NULL;
-    struct kv_bytes in;
-    struct buf came;
-    int rc;
 
     for (uint32_t i = 0; i < UV_HTTP_PLACES; i++) {
         struct uv_http_conn *one = &h->conns[i];
@@ -57,22 +77,11 @@ bool uv_http_step(struct uv_http *h)
     if (c == NULL) {
         return false;
     }
-    came = uv_http_conn_resume(c);
-    in = buf_bytes(&came);
-    rc = tls_shake(c->tls, &in, &c->out);
-    c->phase = UV_HTTP_SHAKING;
-    if (rc == 0 && uv_tls_admit(t, c->tls)) {
-        c->phase = UV_HTTP_SERVING;
-        c->deadline_ms = uv_env_now_ms(h->e) + UV_HTTP_HEAD_MS;
-        records_open(c, in);
-    } else if (rc != KV_EAGAIN) {
-        if (rc == KV_EDENIED) {
-            uv_tls_refused(t, "http", &c->tcp, tls_why(c->tls));
-        }
-        c->ending = true;
-    }
-    uv_http_conn_flush(c);
-    buf_close(&came);
+    *out = (struct uv_step){
+        .owner = c, .finish = step_finish, .tls = c->tls, .came = c->held};
+    c->tls = NULL;
+    buf_init(&c->held, out->came.max);
+    c->phase = UV_HTTP_STEPPING;
     return true;
 }
 
@@ -101,7 +110,7 @@ void uv_http_received(struct uv_http_conn *c, struct kv_bytes bytes)
     }
     if (c->phase == UV_HTTP_SHAKING) {
         uv_http_conn_hold(c, UV_HTTP_STEP_DUE, bytes);
-        uv_shakes_wake(&c->http->e->shakes);
+        uv_steps_wake(&c->http->e->shakes.steps);
     } else if (c->phase == UV_HTTP_SERVING && c->tls != NULL) {
         records_open(c, bytes);
     } else if (c->phase == UV_HTTP_SERVING) {

@@ -51,6 +51,7 @@ static void place_take(struct uv_shakes *all, struct uv_sock *s)
 void uv_shake_leave(struct uv_sock *s)
 {
     if (s->shake != NULL) {
+        uv_steps_forget(&s->net->e->shakes.steps, s);
         buf_close(&s->shake->in);
         *s->shake = (struct uv_shake){0};
         s->shake = NULL;
@@ -106,7 +107,8 @@ static uint64_t patience_ms(const struct uv_net *net, enum uv_sock_kind kind)
 
 static uint64_t waited_ms(const struct uv_shake *place, uint64_t now_ms)
 {
-    bool is_silent = place->ticket == 0 && now_ms > place->silent_ms;
+    bool is_silent =
+        place->ticket == 0 && !place->is_stepping && now_ms > place->silent_ms;
 
     return place->waited_ms + (is_silent ? now_ms - place->silent_ms : 0);
 }
@@ -226,36 +228,39 @@ static void progress_note(struct uv_shakes *all)
                              now_ms + UV_SHAKE_PATIENT_MS);
 }
 
-static void step(struct uv_shake *place)
+static void step_finish(struct uv_step *step)
 {
-    struct uv_sock *s = place->sock;
-    struct buf came = place->in;
-    struct kv_bytes in = buf_bytes(&came);
+    struct uv_sock *s = step->owner;
+    struct uv_env *e = s->net->e;
     size_t mark = s->out.len;
-    int rc = tls_shake(s->tls, &in, &s->out);
+    int rc = step->rc;
 
-    buf_init(&place->in, came.max);
-    place->ticket = 0;
-    place->steps++;
-    place->silent_ms = uv_env_now_ms(s->net->e);
-    if (rc != 0 && rc != KV_EAGAIN) {
+    s->tls = step->tls;
+    s->shake->is_stepping = false;
+    s->shake->steps++;
+    s->shake->silent_ms = uv_env_now_ms(e);
+    buf_append_bytes(&s->out, buf_bytes(&step->out));
+    if (s->out.error != 0 || e->node == NULL || e->halted) {
+        buf_rewind(&s->out, mark); /* They were never counted as queued. */
+        uv_sock_close(s);
+    } else if (rc != 0 && rc != KV_EAGAIN) {
         step_failed(s, mark);
     } else {
         uv_sock_wrote(s, mark);
     }
     if (s->phase == UV_SOCK_SHAKING && rc == KV_EAGAIN) {
         uv_sock_read_begin(s);
-    } else if (s->phase == UV_SOCK_SHAKING && uv_tls_admit(&s->net->e->tls, s->tls)) {
-        progress_note(&s->net->e->shakes);
+    } else if (s->phase == UV_SOCK_SHAKING && uv_tls_admit(&e->tls, s->tls)) {
+        progress_note(&e->shakes);
         admit(s);
-        sealed_take(s, in); /* A first request may have come with the last message. */
+        sealed_take(s, step->rest); /* A request may have come with the last message. */
     } else if (s->phase == UV_SOCK_SHAKING) {
         uv_sock_close(s);
     }
-    buf_close(&came);
+    uv_net_accept_again(&e->net);
 }
 
-static bool step_newest(struct uv_shakes *all, uint32_t kind)
+static bool step_newest(struct uv_shakes *all, uint32_t kind, struct uv_step *out)
 {
     struct uv_shake *places = places_of(all, kind), *newest = places;
 
@@ -265,29 +270,30 @@ static bool step_newest(struct uv_shakes *all, uint32_t kind)
     if (newest->ticket == 0) {
         return false;
     }
-    step(newest);
+    *out = (struct uv_step){.owner = newest->sock,
+                            .finish = step_finish,
+                            .tls = newest->sock->tls,
+                            .came = newest->in};
+    newest->sock->tls = NULL;
+    buf_init(&newest->in, out->came.max);
+    newest->ticket = 0;
+    newest->is_stepping = true;
     return true;
 }
 
-static void on_idle(uv_idle_t *idle)
+static bool step_choose(void *ctx, struct uv_step *out)
 {
-    struct uv_shakes *all = idle->data;
+    struct uv_shakes *all = ctx;
     struct uv_env *e = all->e;
 
     for (uint32_t i = 0; i < PORTS_COUNT && e->node != NULL && !e->halted; i++) {
         all->port = (all->port + 1) % PORTS_COUNT;
-        if (all->port == PORT_HTTP ? uv_http_step(&e->http)
-                                   : step_newest(all, all->port)) {
-            uv_net_accept_again(&e->net);
-            return;
+        if (all->port == PORT_HTTP ? uv_http_step(&e->http, out)
+                                   : step_newest(all, all->port, out)) {
+            return true;
         }
     }
-    (void)uv_idle_stop(idle);
-}
-
-void uv_shakes_wake(struct uv_shakes *all)
-{
-    (void)uv_idle_start(&all->idle, on_idle);
+    return false;
 }
 
 static void step_later(struct uv_sock *s, struct kv_bytes bytes)
@@ -304,7 +310,7 @@ static void step_later(struct uv_sock *s, struct kv_bytes bytes)
     uv_sock_read_end(s);
     place->waited_ms += now_ms - KV_MIN(now_ms, place->silent_ms);
     place->ticket = ++all->tickets;
-    uv_shakes_wake(all);
+    uv_steps_wake(&all->steps);
 }
 
 /* ---- first bytes ---- */
@@ -393,17 +399,15 @@ int uv_shakes_start(struct uv_shakes *all, struct uv_env *e)
     if (all->places == NULL) {
         return KV_ENOMEM;
     }
-    KV_ASSERT(uv_idle_init(&e->loop, &all->idle) == 0);
     KV_ASSERT(uv_timer_init(&e->loop, &all->retry) == 0);
-    all->idle.data = all;
     all->retry.data = all;
-    return 0;
+    return uv_steps_start(&all->steps, &e->loop, step_choose, all);
 }
 
 void uv_shakes_stop(struct uv_shakes *all)
 {
     if (all->places != NULL) {
-        uv_close((uv_handle_t *)&all->idle, NULL);
+        uv_steps_stop(&all->steps);
         uv_close((uv_handle_t *)&all->retry, NULL);
     }
 }

@@ -1,9 +1,8 @@
 /* server/uv/uv_shake.h - from a socket's first byte to the moment that it is known who
  * is there; then its records, opened.
  *
- * A step of a handshake takes as long as a hundred requests. So bytes only wait when
- * they come, and each round of the loop makes one step: ports by turns, and of a port
- * the one whose bytes came last, as its client has surely not given up.
+ * Bytes of a handshake wait for a step (uv_steps.h): ports by turns, and of a port the
+ * one whose bytes came last, as its client has surely not given up.
  *
  * Each port has its places. When they are taken, the oldest one who dawdles makes room.
  * While all only wait for us, newcomers stay in the kernel's backlog: a crowd of honest
@@ -15,6 +14,7 @@
 #define KV_SERVER_UV_UV_SHAKE_H
 
 #include "server/uv/uv_sock.h"
+#include "server/uv/uv_steps.h"
 
 struct uv_env;
 
@@ -39,6 +39,7 @@ struct uv_shake {
     uint64_t silent_ms;   /* Since when we wait for it; */
     uint64_t waited_ms;   /* and for how long before that. */
     uint32_t steps;
+    bool is_stepping; /* Its step is under way, and has its channel. */
 };
 
 struct uv_shakes {
@@ -47,8 +48,8 @@ struct uv_shakes {
     uint32_t counts[UV_SOCK_KINDS_COUNT];
     uint64_t patient_ms; /* Until then a full backlog is no flood. */
     uint64_t tickets;
-    uint32_t port;  /* Whose step was the last; behind the kinds comes HTTP. */
-    uv_idle_t idle; /* Runs while somebody waits. */
+    uint32_t port; /* Whose step was the last; behind the kinds comes HTTP. */
+    struct uv_steps steps;
     uv_timer_t retry;
 };
 
@@ -61,8 +62,6 @@ void uv_shakes_close(struct uv_shakes *all);
 
 /* ---- work ---- */
 
-/* Somebody waits for a step. */
-void uv_shakes_wake(struct uv_shakes *all);
 /* May one more be accepted, where `max` sockets of this kind may be? If not,
  * uv_net_accept_again() is called soon. */
 bool uv_shakes_make_room(struct uv_shakes *all, enum uv_sock_kind kind, uint32_t max);

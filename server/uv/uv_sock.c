@@ -338,6 +338,7 @@ static void on_read(uv_stream_t *stream, ssize_t nread, const uv_buf_t *buf)
 
     if (nread == UV_ENOBUFS && s->net->ring.fd >= 0) {
         if (!s->in_readable) {
+            tls_fetch(s->tls);
             s->in_readable = true;
             s->readable_next = s->net->readable;
             s->net->readable = s;
@@ -382,9 +383,6 @@ static void socks_read(struct uv_net *net, struct uv_sock *const *socks, uint32_
     for (uint32_t i = 0; i < count; i++) {
         int32_t result = net->ring.results[i];
 
-        if (i + 1 < count) {
-            tls_fetch(socks[i + 1]->tls);
-        }
         if (result == -EAGAIN || result == -EINTR) {
             continue;
         }

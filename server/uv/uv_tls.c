@@ -198,7 +198,8 @@ static uint32_t connections_judge(struct uv_tls *t, bool with_links)
     for (uint32_t i = 0; i < net->slots_cap; i++) {
         struct uv_sock *s = net->slots[i];
 
-        if (s != NULL && s->tls != NULL && s->phase != UV_SOCK_CLOSING &&
+        if (s != NULL && s->phase != UV_SOCK_CLOSING &&
+            (s->tls != NULL || s->phase == UV_SOCK_SHAKING) &&
             (is_orphan(t, s->tls) || (with_links && s->kind != UV_SOCK_CLIENT))) {
             uv_sock_close(s);
             count++;

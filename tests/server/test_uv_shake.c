@@ -105,33 +105,68 @@ static void the_silent_end_but_not_while_moving(void **state)
     close(fd);
 }
 
-static void a_round_makes_one_step_and_the_newest_is_first(void **state)
+static void the_newest_is_first_and_ports_take_turns(void **state)
 {
-    struct guest g[3];
+    struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
+    struct uv_shakes *all = &edge.e.shakes;
+    struct guest g[4];
+    uint64_t ids[4];
 
     (void)state;
-    for (int i = 0; i < 3; i++) {
-        guest_init(&g[i], root, edge.client_port);
+    all->steps.is_open = false; /* Nobody is woken. */
+    for (uint32_t i = 0; i < 4; i++) {
+        guest_init(&g[i], i == 0 ? node : root,
+                   i == 0 ? edge.peer_port : edge.client_port);
+        EDGE_UNTIL(&edge, all->tickets == i + 1);
+        ids[i] =
+            all->places[i == 0 ? UV_SOCK_LINK_IN * UV_SHAKE_PLACES : i - 1].sock->id;
     }
-    EDGE_UNTIL(&edge, edge.e.shakes.tickets == 3);
-    for (int left = 3; left > 0; left--) {
-        struct uv_shake *places = edge.e.shakes.places, *newest = places;
-        int waiting = 0;
+    all->steps.is_open = true;
+    uv_steps_wake(&all->steps);
+    uv_run(&edge.e.loop, UV_RUN_NOWAIT);
+    assert_int_equal(all->steps.given->count, 4);
+    for (uint32_t i = 0; i < 4; i++) {
+        const struct uv_sock *s = all->steps.given->steps[i].owner;
 
-        for (int i = 0; i < 3; i++) {
-            waiting += places[i].ticket != 0;
-            newest = places[i].ticket > newest->ticket ? &places[i] : newest;
-        }
-        assert_true(waiting <= left);
-        uv_run(&edge.e.loop, UV_RUN_NOWAIT);
-        for (int i = 0; i < 3; i++) {
-            waiting -= places[i].ticket != 0;
-        }
-        assert_true(newest->ticket == 0 && waiting <= 1);
-    }
-    for (int i = 0; i < 3; i++) {
+        assert_int_equal(s->id, ids[(4 - i) % 4]);
+        assert_null(s->tls);
         guest_close(&g[i]);
     }
+    tls_context_free(node);
+}
+
+static void who_is_closed_during_his_step_hears_nothing(void **state)
+{
+    struct uv_shake *place = edge.e.shakes.places;
+    struct guest g, next;
+
+    (void)state;
+    guest_init(&g, root, edge.client_port);
+    EDGE_UNTIL(&edge, place->is_stepping);
+    uv_sock_close(place->sock);
+    guest_shake(&next, root, edge.client_port); /* In the same place. */
+    guest_send(&next);
+    EDGE_UNTIL(&edge, stub.conns_open == 1 && is_ended(g.fd));
+    assert_int_equal(edge.e.tls.handshakes, 1);
+    guest_close(&g);
+    guest_close(&next);
+}
+
+static void a_link_in_its_step_ends_when_the_authority_changes(void **state)
+{
+    struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
+    struct uv_shake *place = &edge.e.shakes.places[UV_SOCK_LINK_IN * UV_SHAKE_PLACES];
+    struct guest g;
+
+    (void)state;
+    made_folder("n", foreign, foreign, (struct wish){.names = NODE_1});
+    made_write_cert("n", "ca.crt", "a", ca);
+    guest_init(&g, node, edge.peer_port);
+    EDGE_UNTIL(&edge, place->is_stepping);
+    uv_tls_reload(&edge.e.tls);
+    assert_null(place->sock);
+    guest_close(&g);
+    tls_context_free(node);
 }
 
 static void only_the_time_that_we_wait_counts(void **state)
@@ -144,9 +179,15 @@ static void only_the_time_that_we_wait_counts(void **state)
     EDGE_UNTIL(&edge, place->ticket != 0);
     uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + UV_SHAKE_MS);
     assert_non_null(place->sock);
-    uv_run(&edge.e.loop, UV_RUN_NOWAIT);
-    assert_int_equal(place->steps, 1);
+    while (!place->is_stepping) {
+        uv_run(&edge.e.loop, UV_RUN_ONCE);
+    }
     uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + 2ull * UV_SHAKE_MS);
+    assert_non_null(place->sock);
+    while (place->steps == 0) {
+        uv_run(&edge.e.loop, UV_RUN_ONCE);
+    }
+    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + 8ull * UV_SHAKE_MS);
     assert_null(place->sock);
     guest_close(&g);
 }
@@ -334,7 +375,9 @@ int main(int argc, char **argv)
         T(the_node_hears_who_it_is_and_then_plain_bytes),
         T(plain_clients_are_handed_on_and_plain_links_only_while_moving),
         T(the_silent_end_but_not_while_moving),
-        T(a_round_makes_one_step_and_the_newest_is_first),
+        T(the_newest_is_first_and_ports_take_turns),
+        T(who_is_closed_during_his_step_hears_nothing),
+        T(a_link_in_its_step_ends_when_the_authority_changes),
         T(only_the_time_that_we_wait_counts),
         T(in_a_flood_the_oldest_makes_room),
         T(a_crowd_that_gets_through_is_no_flood),

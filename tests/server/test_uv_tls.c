@@ -326,8 +326,7 @@ static void the_waits_of_a_handshake_add_up(void **state)
         EDGE_UNTIL(&edge, place->steps == 1);
         sweep_after(700);
         say(fd, "\x03");
-        EDGE_UNTIL(&edge, place->ticket != 0 || place->steps == 2);
-        rounds();
+        EDGE_UNTIL(&edge, place->steps == 2);
         assert_int_equal(place->waited_ms, 1700);
         sweep_after(UV_SHAKE_MS - 1700 - 1);
         counts_are(0, i, 0, 0);
@@ -417,7 +416,7 @@ static void each_who_gets_through_earns_patience_up_to_a_bound(void **state)
     EDGE_UNTIL(&edge, stub.conns_open == 2);
     assert_int_equal(shakes->patient_ms, rig.now_ms + UV_SHAKE_DAWDLE_MS);
     rounds();
-    assert_false(uv_is_active((uv_handle_t *)&shakes->idle));
+    assert_null(shakes->steps.given);
     guest_close(&g[0]);
     guest_close(&g[1]);
 }
