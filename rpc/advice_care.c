@@ -145,10 +145,13 @@ static void of_level(struct judge *j)
 static void of_balance(struct judge *j)
 {
     uint32_t voters = 0, mean;
+    bool is_wished = false;
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         const struct facts_node *n = &j->r->nodes[i];
 
+        is_wished |=
+            n->facts.wants_to_lead && !n->is_reader && n->facts.replicas_count > 0;
         voters += n->answer != FACTS_NONE && !n->is_reader &&
                   (n->answer == FACTS_NO_MORE || n->facts.replicas_count > 0);
     }
@@ -173,14 +176,15 @@ static void of_balance(struct judge *j)
                 leads = 0;
             }
         }
-        if (leads > 2 * mean) {
+        if (leads > 2 * mean && !n->facts.wants_to_lead) {
             advice_add(j, (struct topic){ADVICE_WARN, "leaders-uneven", n->id},
                        "kvctl top: the others may be too slow to take over",
                        "node %" PRIu64 " leads %u of %u groups", n->id, leads,
                        j->r->groups_count);
         }
     }
-    advice_ok(j, "leaders-uneven", "leaders are spread");
+    advice_ok(j, "leaders-uneven",
+              is_wished ? "leaders follow --lead" : "leaders are spread");
 }
 
 static bool share_zone(const struct facts_node *a, const struct facts_node *b)

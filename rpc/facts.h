@@ -105,6 +105,7 @@ struct facts {
     uint64_t epoch;
     uint64_t uptime_ms;
     bool is_stopping;
+    bool wants_to_lead; /* --lead */
     uint64_t wall_at_ms;
     bool is_clock_unsynced; /* The kernel says so. */
     uint64_t machine;       /* Equal for nodes under one kernel: a hash of boot_id. */

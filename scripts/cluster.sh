@@ -18,7 +18,8 @@
 # `door`, which says "moving" or "locked".
 #
 # Env: BIN (build), CLUSTER_DIR (cluster), NODES (3), NGROUPS (8), PORT_BASE (7400),
-#      SECURE (1: with TLS and logins), KVD_ARGS (more flags for kvd).
+#      SECURE (1: with TLS and logins), KVD_ARGS (more flags for kvd),
+#      LEAD (the node that is started with --lead).
 #      X_ORIGIN=file says that X is make's default.
 set -u
 
@@ -199,14 +200,15 @@ door() {
 }
 
 start() {
-  local i=$1 home=$dir/n$1 secure=()
+  local i=$1 home=$dir/n$1 secure=() lead=()
+  [ "$i" != "${LEAD:-}" ] || lead=(--lead)
   [ "$(door)" = open ] || secure=(--tls "$dir/tls/node$i")
   [ "$(door)" != moving ] || secure+=(--insecure)
   mkdir -p "$home/data" || exit 1
   # shellcheck disable=SC2046,SC2086 # Both are words without spaces of their own.
   setsid nohup "$kvd" $(membership "$i") --data-dir "$home/data" \
     --listen "127.0.0.1:$(client_port "$i")" --peer "127.0.0.1:$(peer_port "$i")" \
-    --http "127.0.0.1:$(http_port "$i")" --groups "$groups" "${secure[@]}" $KVD_ARGS \
+    --http "127.0.0.1:$(http_port "$i")" --groups "$groups" "${secure[@]}" "${lead[@]}" $KVD_ARGS \
     < /dev/null >> "$home/log" 2>&1 &
   echo $! > "$home/pid"
   # Until the new process has become kvd, pid_of may know it at one moment and not at the next.

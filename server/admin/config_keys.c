@@ -48,6 +48,9 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "nodes that hold each group; the same on every node; default 3, or all of fewer"},
     {"zone", CONFIG_NAME, AT(node.zone), 0, KV_ZONE_BYTES_MAX, "NAME",
      "where this node stands; replicas spread over zones; default none"},
+    {"lead", CONFIG_SWITCH, AT(node.wants_to_lead), 0, 0, "",
+     "lead the groups that this node votes in, or share them with others that say "
+     "this; default: leaders spread over all nodes"},
     {"max-connections", CONFIG_U32, AT(node.max_connections), 1, KV_CONNECTIONS_MAX,
      "N", "clients at a time; default 4096"},
     {"log-level", CONFIG_LEVEL, AT(log_level), 0, 0, "error|warn|info|debug",

@@ -213,6 +213,7 @@ static void own_fill(struct making *m, struct facts *f)
                         .epoch = n->map.epoch,
                         .uptime_ms = n->now_ms - n->start_ms,
                         .is_stopping = n->phase == NODE_STOPPING,
+                        .wants_to_lead = n->config.wants_to_lead,
                         .wall_at_ms = n->env->ops->wall_ms(n->env),
                         .connections = conns.open,
                         .connections_max = n->config.max_connections};

@@ -67,11 +67,33 @@ static uint64_t flee_deadline_ms(const struct node *n)
     return KV_MAX(disk_stuck_ms(n->disk), n->balance->flee_ms);
 }
 
+bool balance_wants_to_lead(const struct node *n)
+{
+    uint64_t fled_ms = n->balance->flee_ms;
+
+    return n->config.wants_to_lead && n->now_ms < disk_stuck_ms(n->disk) &&
+           (fled_ms == 0 || n->now_ms >= fled_ms + BALANCE_AGAIN_MS);
+}
+
+/* The first of the group's nodes that wants to lead; or else the map's choice. */
+static uint32_t balance_home(const struct node *n, const struct map_group *mg)
+{
+    for (uint32_t i = 0; i < mg->replicas_count; i++) {
+        uint32_t node = mg->replicas[i].node;
+
+        if (node == n->config.id ? balance_wants_to_lead(n)
+                                 : peers_wants_to_lead(n, node)) {
+            return node;
+        }
+    }
+    return placement_preferred(mg);
+}
+
 /* Node that should lead the group instead of this one; 0: leave it. */
 static uint32_t balance_target(const struct node *n, group_id group)
 {
     const struct map_group *mg = map_group_find(&n->map, (uint16_t)group);
-    uint32_t to = mg == NULL ? 0 : placement_preferred(mg);
+    uint32_t to = mg == NULL ? 0 : balance_home(n, mg);
     uint64_t since = to == 0 || to == n->config.id ? 0 : peers_up_since_ms(n, to);
     struct raft_status status;
     uint32_t i;

@@ -6,6 +6,9 @@
  * nothing has been changing, leadership is handed over. Never more than one at a time,
  * and never to a node that lags.
  *
+ * Nodes with --lead come before those that the map prefers. Each says so of itself, and
+ * all go by the map's order: so no two settings make nodes hand a group to and fro.
+ *
  * A leader whose disk hangs keeps its followers content with heartbeats, and takes no
  * writes once what it holds in memory is full. So a node gives all of its groups away
  * then. They come back when it has caught up.
@@ -34,6 +37,8 @@ void balance_free(struct balance *b);
 void balance_note(struct node *n, group_id group, bool leads);
 /* A link was lost: wait until things are quiet. */
 void balance_disturbed(struct node *n);
+/* It has --lead, and its disk has not been stuck of late. */
+bool balance_wants_to_lead(const struct node *n);
 void balance_tick(struct node *n);
 uint64_t balance_deadline_ms(const struct node *n);
 /* Tests switch it off. */

@@ -373,6 +373,13 @@ uint64_t peers_up_since_ms(const struct node *n, uint32_t node)
     return p == NULL ? 0 : p->up_since_ms;
 }
 
+bool peers_wants_to_lead(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peer_get(n, node);
+
+    return p != NULL && p->up_since_ms != 0 && p->wants_to_lead;
+}
+
 bool peers_was_met(const struct node *n, uint32_t node)
 {
     const struct peer *p = peer_get(n, node);

@@ -117,6 +117,8 @@ raft_id peers_first_replica(const struct node *n, group_id group);
 uint64_t peers_silent_ms(const struct node *n, uint32_t node);
 /* Since when, 0 when it is down. */
 uint64_t peers_up_since_ms(const struct node *n, uint32_t node);
+/* It is up, and has said so (balance.h). */
+bool peers_wants_to_lead(const struct node *n, uint32_t node);
 /* It has exchanged HELLO with us since our start. */
 bool peers_was_met(const struct node *n, uint32_t node);
 /* It confirmed that it has stored our incarnation (since our start). */

@@ -51,6 +51,7 @@ enum {
     PEERS_FLAG_LOCKED = 0x0004, /* and without --insecure. */
     /* STATE: its last item is of no group; `applied` is the revision of the users. */
     PEERS_FLAG_USERS = 0x0008,
+    PEERS_FLAG_LEAD = 0x0010, /* STATE: balance_wants_to_lead(). */
     /* FORWARD: */
     PEERS_FLAG_PART = 0x8000, /* Part of a range; the group: the other bits. */
 };
@@ -121,6 +122,7 @@ struct peer {
     enum peers_refusal trouble;
     bool has_told_door; /* Since our start. */
     enum rpc_door_state door;
+    bool wants_to_lead; /* PEERS_FLAG_LEAD */
 
     /* An empty data folder in place of this node's, as it was heard of last. */
     uint64_t blank;    /* Its incarnation; 0: none. */

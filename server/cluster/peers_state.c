@@ -1,5 +1,6 @@
 /* server/cluster/peers_state.c - who leads what, told to each other. */
 #include "raft/base/err.h"
+#include "server/cluster/balance.h"
 #include "server/cluster/peers_parts.h"
 #include "server/door/door.h"
 #include "server/node_parts.h"
@@ -34,6 +35,7 @@ void state_frame(struct node *n, struct peer *p, bool whole)
     }
     head.flags =
         (uint16_t)((watches_want_prev(n) ? PEERS_FLAG_PREV : 0) |
+                   (balance_wants_to_lead(n) ? PEERS_FLAG_LEAD : 0) |
                    (n->config.door != RPC_DOOR_OPEN ? PEERS_FLAG_TLS : 0) |
                    (n->config.door == RPC_DOOR_LOCKED ? PEERS_FLAG_LOCKED : 0));
     door_stats_get(n, &door);
@@ -59,6 +61,7 @@ int state_take(struct node *n, struct peer *p, const struct peer_frame *f)
     if (rc != 0) {
         return rc;
     }
+    p->wants_to_lead = (f->head.flags & PEERS_FLAG_LEAD) != 0;
     p->has_told_door = true;
     p->door = (f->head.flags & PEERS_FLAG_LOCKED) != 0 ? RPC_DOOR_LOCKED
               : (f->head.flags & PEERS_FLAG_TLS) != 0  ? RPC_DOOR_MOVING

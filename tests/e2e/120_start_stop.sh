@@ -110,4 +110,13 @@ spread() {
     awk '$1 > 0 { n[$2]++ } END { for (i = 1; i <= 3; i++) if (n[i] < 1 || n[i] > 4) exit 1 }'
 }
 ok "leaders spread over all three nodes again" within 60 spread
+
+ok "node 2 stops" cluster stop 2
+LEAD=2 ok "and starts with --lead" up 3
+gathered() {
+  "$python" "$e2e/rpc.py" leaders "$(endpoints)" | awk '$1 > 0 && $2 == 2 { n++ } END { exit n != 8 }'
+}
+ok "it leads all groups" within 60 gathered
+says_so() { ctl -o json check 2> /dev/null | grep -q 'leaders follow --lead'; }
+ok "and the doctor knows why" within 10 says_so
 done_testing

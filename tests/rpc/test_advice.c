@@ -189,6 +189,11 @@ static void leaders_are_uneven(void **state)
     FINDS("");
     world_replica(1, 1)->leader_ms++;
     FINDS("warn leaders-uneven");
+    world_facts(1)->wants_to_lead = true;
+    FINDS("");
+    world_facts(1)->wants_to_lead = false;
+    world_facts(3)->wants_to_lead = true;
+    FINDS("warn leaders-uneven");
     world_facts(2)->uptime_ms = 60000;
     FINDS("");
 }

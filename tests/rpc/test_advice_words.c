@@ -659,6 +659,9 @@ static void only_nodes_that_could_lead_make_the_mean(void **state)
     world_replica(2, 7)->leader = 1;
     world_facts(3)->uptime_ms = 600000;
     FINDS("leaders-uneven", uneven);
+    world_facts(2)->wants_to_lead = true;
+    FINDS("leaders-uneven", "ok 0 leaders follow --lead\n");
+    world_facts(2)->wants_to_lead = false;
     world_facts(3)->uptime_ms--;
     FINDS("leaders-uneven", SPREAD);
     world_facts(3)->uptime_ms++;

@@ -59,7 +59,7 @@ static void no_field_of_a_node_is_lost(void **state)
         memcpy(&word, (const char *)&back + at, sizeof word);
         assert_true(word != 0);
     }
-    assert_true(back.is_full && back.is_reserve_gone);
+    assert_true(back.is_full && back.is_reserve_gone && back.wants_to_lead);
 }
 
 static void lists_come_back(void **state)

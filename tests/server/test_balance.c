@@ -70,6 +70,93 @@ static void brings_every_leader_home(void **state)
     net_free(net);
 }
 
+/* Starts the node again, with --lead or without. */
+static void wish(struct net *net, uint32_t id, bool wants_to_lead)
+{
+    net_kill(net, id);
+    net->nodes[id].config.wants_to_lead = wants_to_lead;
+    net_start(net, id);
+}
+
+static uint32_t led_by(struct net *net, uint32_t id)
+{
+    uint32_t count = 0;
+
+    for (uint32_t g = 1; g <= GROUPS; g++) {
+        count += net_leader(net, g) == id;
+    }
+    return count;
+}
+
+/* Lets leaders move, and sees that they then stay. */
+static void settle(struct net *net)
+{
+    uint64_t before;
+
+    net_run_ms(net, 40000);
+    before = transfers(net);
+    net_run_ms(net, 3 * BALANCE_AGAIN_MS);
+    assert_int_equal(transfers(net), before);
+}
+
+static void who_wants_to_lead_gets_all_while_he_is_up(void **state)
+{
+    struct net *net = ready(true);
+
+    (void)state;
+    wish(net, 2, true);
+    settle(net);
+    assert_int_equal(led_by(net, 2), GROUPS);
+    net_kill(net, 2);
+    settle(net);
+    assert_int_equal(misplaced(net), GROUPS / 3);
+    assert_int_equal(net_put(net, 1, "a", "1"), 0);
+    net_start(net, 2);
+    settle(net);
+    assert_int_equal(led_by(net, 2), GROUPS);
+    wish(net, 2, false);
+    settle(net);
+    assert_int_equal(misplaced(net), 0);
+    net_free(net);
+}
+
+static void over_a_disk_that_hangs_he_does_not_want_to(void **state)
+{
+    struct net *net = ready(true);
+
+    (void)state;
+    wish(net, 2, true);
+    settle(net);
+    assert_true(peers_wants_to_lead(net->nodes[1].node, 2));
+    net_hang(net, 2, true);
+    (void)net_put(net, 1, "a", "1");
+    net_run_ms(net, 5000);
+    assert_int_equal(led_by(net, 2), 0);
+    assert_false(peers_wants_to_lead(net->nodes[1].node, 2));
+    net_run_ms(net, 2 * BALANCE_AGAIN_MS);
+    assert_false(peers_wants_to_lead(net->nodes[1].node, 2));
+    net_hang(net, 2, false);
+    settle(net);
+    assert_int_equal(led_by(net, 2), GROUPS);
+    net_free(net);
+}
+
+static void several_who_want_to_lead_share(void **state)
+{
+    struct net *net = ready(true);
+
+    (void)state;
+    wish(net, 1, true);
+    wish(net, 3, true);
+    settle(net);
+    assert_int_equal(led_by(net, 2), 0);
+    assert_int_equal(misplaced(net), GROUPS / 3); /* They keep their own. */
+    wish(net, 2, true);
+    settle(net);
+    assert_int_equal(misplaced(net), 0);
+    net_free(net);
+}
+
 /* Its followers would be content with heartbeats for ever. */
 static void nobody_leads_over_a_disk_that_hangs(void **state)
 {
@@ -210,6 +297,9 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(brings_every_leader_home),
+        cmocka_unit_test(who_wants_to_lead_gets_all_while_he_is_up),
+        cmocka_unit_test(over_a_disk_that_hangs_he_does_not_want_to),
+        cmocka_unit_test(several_who_want_to_lead_share),
         cmocka_unit_test(nobody_leads_over_a_disk_that_hangs),
         cmocka_unit_test(elections_asked_for_are_told_apart),
         cmocka_unit_test(waits_until_things_are_quiet),

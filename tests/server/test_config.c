@@ -93,9 +93,10 @@ static void every_setting_can_be_a_flag(void **state)
               "--memory-bytes", "1G", "--delta-bytes", "128K", "--checkpoint-ms", "500",
               "--scrub-bytes-per-s", "0", "--request-deadline-ms", "2000", "--slow-ms",
               "1000", "--map-bytes", "2G", "--reserve-bytes", "1M",
-              "--redis-deadline-ms", "900"),
+              "--redis-deadline-ms", "900", "--lead"),
         0);
 
+    assert_true(config.node.wants_to_lead);
     assert_int_equal(config.node.groups, 16);
     assert_int_equal(config.node.replicas, 2);
     assert_string_equal(config.node.zone, "a");
