@@ -500,7 +500,8 @@ bench-versus: deps-bench all $(O)/kvrival ## kvd, etcd and redis in turn, same w
 bench-redis: deps-bench all $(O)/kvrival ## kvd by RESP, kvd by MessagePack and redis in turn (ROUNDS=41 SECONDS_EACH=0.25)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/redis.sh
 
-$(O)/kvstorm: $(call obj,tests/bench/storm.c client/kvctl/hist.c) $(LIBCLIENT)
+$(O)/kvstorm: $(call obj,tests/bench/storm.c tests/bench/bare.c tests/bench/bare_tls.c \
+              client/kvctl/hist.c) $(LIBCLIENT)
 	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_tls))
 
 bench-door: all $(O)/kvstorm ## TLS and users on and off in turn; memory per idle connection (ROUNDS=15 SECONDS_EACH=1)
@@ -573,7 +574,7 @@ stats: ## lines, asserts, comments per folder
 
 CLUSTER = BIN='$(O)' NODES='$(NODES)' NODES_ORIGIN='$(origin NODES)' NGROUPS='$(NGROUPS)' \
   NGROUPS_ORIGIN='$(origin NGROUPS)' PORT_BASE='$(PORT_BASE)' PORT_BASE_ORIGIN='$(origin PORT_BASE)' \
-  SECURE='$(SECURE)' CLUSTER_DIR='$(CLUSTER_DIR)' scripts/cluster.sh
+  SECURE='$(SECURE)' LEAD='$(LEAD)' CLUSTER_DIR='$(CLUSTER_DIR)' scripts/cluster.sh
 .PHONY: deps deps-build deps-bench up down wipe
 deps: ## install the Debian packages for building and testing
 	@BUILD='$(BUILD)' scripts/deps.sh build test
@@ -584,7 +585,7 @@ deps-build:
 deps-bench: ## what bench-versus compares with: etcd, redis, and nghttp2 to talk to etcd
 	@BUILD='$(BUILD)' scripts/deps.sh build test bench
 
-up: ## start a cluster: NODES=3 (1, or 3 to 64) NGROUPS=8 PORT_BASE=7400; SECURE=1: TLS, logins
+up: ## start a cluster: NODES=3 (1, or 3 to 64) NGROUPS=8 PORT_BASE=7400; SECURE=1: TLS, logins; LEAD=N: node N leads
 	@scripts/deps.sh up
 	+@$(SUB) server client
 	@$(CLUSTER) up

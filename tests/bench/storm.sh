@@ -3,9 +3,10 @@
 #
 #   storm.sh             `make bench-storm`
 #
-# Each round has a storm at the open cluster and one at the locked cluster (locked.sh), where
+# Each round has a storm at the open cluster and two at the locked cluster (locked.sh), where
 # each client shakes hands and logs in by a secret. The clients are one thread on the same
-# machine: they cannot be in sooner than their own processor time, which the table shows.
+# machine: they cannot be in sooner than their own processor time, which the table shows. So
+# one storm is of libkv, and one of bare clients (bare.h), which shows what the node can do.
 # Fails when a client or a put fails, or at an election that no leader asked for.
 #
 # Env: ROUNDS (5), CLIENTS (4096), WRITERS (64), QUIET_MS (2000).
@@ -21,12 +22,12 @@ elections() {
     awk '{ sum += /^kvd_group_term/ ? $2 : -$2 } END { print sum + 0 }'
 }
 
-# storm ROUND NAME: prints a row. Fails if a client, a put or a leader did.
+# storm ROUND NAME [--bare]: prints a row. Fails if a client, a put or a leader did.
 storm() {
   local before in_ms failed quiet_us storm_us puts_failed clients_ms lost spurious
   before=$(elections)
   read -r in_ms failed quiet_us storm_us puts_failed clients_ms lost _ < \
-    <("$BIN/kvstorm" "$clients" "${WRITERS:-64}" "${QUIET_MS:-2000}") || die "kvstorm gave no numbers"
+    <("$BIN/kvstorm" "${@:3}" "$clients" "${WRITERS:-64}" "${QUIET_MS:-2000}") || die "kvstorm gave no numbers"
   spurious=$(($(elections) - before))
   echo "| $1 | $2 | $in_ms | $clients_ms | $lost | $quiet_us | $storm_us |" \
     "$(awk -v a="$storm_us" -v b="$quiet_us" 'BEGIN { printf "%.2f", (b > 0 ? a / b : 0) }') |" \
@@ -43,6 +44,7 @@ echo "|---|---|---|---|---|---|---|---|---|---|---|"
 for ((round = 1; round <= ${ROUNDS:-5}; round++)); do
   at open storm $round open || status=1
   at user storm $round locked || status=1
+  at user storm $round "locked, bare clients" --bare || status=1
 done
 [ $status -eq 0 ] || echo "storm: a client or a put has failed, or there was an election" >&2
 exit $status

@@ -99,10 +99,15 @@ function write_table(    i, j) {
   printf "load average while it ran: %s to %s\n", load_least, load_most
 }
 
+# Whom the ratio of column j compares there: kvd's second cluster is measured against etcd, too.
+function is_second(j) { return system_of[j] == "spread" && ("etcd" in seen_system) }
+function above(j) { return is_second(j) ? "spread" : system_of[1] }
+function below(j) { return is_second(j) ? "etcd" : system_of[j] }
+
 # The table of tests/bench/README.md.
 function write_markdown(    i, j, part) {
   printf "| work | %s: per second | p99 ms | processor µs |", system_of[1] > markdown
-  for (j = 2; j <= systems; j++) printf " %s: per second | p99 ms | %s / %s |", system_of[j], system_of[1], system_of[j] > markdown
+  for (j = 2; j <= systems; j++) printf " %s: per second | p99 ms | %s / %s |", system_of[j], above(j), below(j) > markdown
   printf "\n|---|" > markdown
   for (j = 1; j <= systems; j++) printf "---|---|---|" > markdown
   for (i = 1; i <= shapes; i++) {
@@ -112,7 +117,7 @@ function write_markdown(    i, j, part) {
       spread(system_of[j], shape_of[i], "per_s"); printf " %.0f |", middle > markdown
       spread(system_of[j], shape_of[i], "p99_ms"); printf " %.1f |", middle > markdown
       if (j == 1) spread(system_of[1], shape_of[i], "cpu_us")
-      else ratios(system_of[1], system_of[j], shape_of[i], "per_s")
+      else ratios(above(j), below(j), shape_of[i], "per_s")
       printf (j == 1 ? " %.0f |" : " %.2f |"), middle > markdown
     }
   }
