@@ -17,7 +17,7 @@ bench_finish() {
     [[ " $(etcd_pids) " == *" $job "* ]] || stop_pids "$job"
   done
   etcd_stop
-  finish
+  CLUSTER_DIR=$work/cluster finish # The script may end while it deals with a second one.
 }
 trap bench_finish EXIT
 

@@ -3,16 +3,15 @@
 #
 #   versus.sh            `make bench-versus`; needs `make deps-bench`
 #
-# Three nodes of kvd, of which one has --lead, as etcd has one leader; three with the defaults
-# ("spread"); three of etcd with its defaults; and one redis-server that syncs
+# Three nodes of kvd, of which one has --lead, as etcd has one leader; three with the
+# defaults ("spread"); three of etcd with its defaults; and one redis-server that syncs
 # each write before it answers and replicates to nobody: the not replicated upper bound.
-# All on this machine's disk and loopback. Each round runs every shape on all
-# of them one after the other, so that what else the machine does hits all alike; ratios
-# are taken within a round. etcd is started afresh for each round, and reads come first,
-# because 3.4 reads slowly after a burst of writes. Up to 64 requests under way go to
-# etcd's leader, more are spread over its nodes, as suits it best; libkv asks leaders.
-#
-# The first second of each run, in which clients connect, does not count.
+# All on this machine's disk and loopback. Each round runs every shape on all of them one
+# after the other, so that what else the machine does hits all alike; ratios are taken
+# within a round. etcd is started afresh for each round, and reads come first, because 3.4
+# reads slowly after a burst of writes. Up to 64 requests under way go to etcd's leader,
+# more are spread over its nodes, as suits it best; libkv asks leaders. The first second
+# of each run, in which clients connect, does not count.
 #
 # Env: ROUNDS (5), SECONDS_EACH (5), KEYS (100000), VALUE_BYTES (256),
 #      SHAPES ("get:1:1 ...": op, clients, requests under way on each),
@@ -31,9 +30,9 @@ shapes=${SHAPES:-get:1:1 get:16:1 get:64:1 get:256:1 get:64:16 put:1:1 put:16:1 
 etcd_needed
 redis_needed
 
-# spread COMMAND...: with the second cluster.
+# spread COMMAND...: with the second cluster, whose ports lie behind those of etcd.
 spread() {
-  CLUSTER_DIR=$work/spread PORT_BASE=$((PORT_BASE + 5)) "$@"
+  CLUSTER_DIR=$work/spread PORT_BASE=$((PORT_BASE + 7)) "$@"
 }
 
 versus_finish() {

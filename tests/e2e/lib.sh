@@ -18,7 +18,7 @@ export tools
 export BIN
 export CLUSTER_DIR=$work/cluster
 export XDG_CONFIG_HOME=$work/config # kvctl keeps its contexts there.
-unset NODES NGROUPS SECURE KVCTL_CONTEXT KVCTL_ENDPOINTS NODES_ORIGIN NGROUPS_ORIGIN PORT_BASE_ORIGIN
+unset NODES NGROUPS SECURE LEAD KVCTL_CONTEXT KVCTL_ENDPOINTS NODES_ORIGIN NGROUPS_ORIGIN PORT_BASE_ORIGIN
 python=/usr/bin/python3 # Debian's modules belong to this one, whatever PATH finds first.
 
 test_number=0
