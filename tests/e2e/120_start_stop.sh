@@ -117,6 +117,6 @@ gathered() {
   "$python" "$e2e/rpc.py" leaders "$(endpoints)" | awk '$1 > 0 && $2 == 2 { n++ } END { exit n != 8 }'
 }
 ok "it leads all groups" within 60 gathered
-says_so() { ctl -o json check 2> /dev/null | grep -q 'leaders follow --lead'; }
+says_so() { ctl check --all 2> /dev/null | grep -q 'leaders follow --lead'; }
 ok "and the doctor knows why" within 10 says_so
 done_testing

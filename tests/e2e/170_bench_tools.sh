@@ -27,9 +27,9 @@ ok "the picture is well-formed XML" "$python" -c \
 ok "a failed request shows in the table" bash -c "sed 's/\t0\t/\t7\t/' '$work/rows' |
   awk -f tests/bench/plot.awk -f tests/bench/versus.awk | grep -q 'FAILED 21'"
 
-row 1 spread 300 1000
+for round in 1 2 3; do row $round spread 400 1000; done
 awk -f tests/bench/plot.awk -f tests/bench/versus.awk -v markdown="$work/v.md" "$work/rows" > "$work/table"
-is "kvd's second cluster is compared with etcd" "spread / etcd|3.00" \
+is "kvd's second cluster is compared with etcd" "spread / etcd|2.00" \
   awk -F ' *[|] *' 'NR != 2 { printf "%s%s", $(NF - 1), NR == 1 ? "|" : "\n" }' "$work/v.md"
 
 stall() { # round case p99.9 gap
