@@ -32,6 +32,8 @@ here= # What make needs to hear, so that it means this cluster and no other.
 asked_nodes=${NODES//[[:space:]]/} # Files of variables leave line ends.
 asked_groups=${NGROUPS//[[:space:]]/}
 asked_base=${PORT_BASE//[[:space:]]/}
+LEAD=${LEAD:-}
+LEAD=${LEAD//[[:space:]]/}
 asked_secure=${SECURE:-}
 asked_secure=${asked_secure//[[:space:]]/}
 [ "${NODES_ORIGIN:-}" = file ] && asked_nodes=
@@ -46,6 +48,12 @@ die() {
 # Numbers only, so that nothing else reaches arithmetic or a command line.
 number() {
   [[ $2 =~ ^[0-9]{1,5}$ ]] || die "$1=$2 is not a number" 2
+}
+
+# lead_check NODES
+lead_check() {
+  [ -z "$LEAD" ] || { [[ $LEAD =~ ^[1-9][0-9]?$ ]] && [ "$LEAD" -le "$1" ]; } ||
+    die "LEAD=$LEAD: the number of a node, 1 to $1" 2
 }
 
 # Reads the cluster's parameters into nodes, groups, base; fails when there is none.
@@ -201,7 +209,7 @@ door() {
 
 start() {
   local i=$1 home=$dir/n$1 secure=() lead=()
-  [ "$i" != "${LEAD:-}" ] || lead=(--lead)
+  [ "$i" != "$LEAD" ] || lead=(--lead)
   [ "$(door)" = open ] || secure=(--tls "$dir/tls/node$i")
   [ "$(door)" != moving ] || secure+=(--insecure)
   mkdir -p "$home/data" || exit 1
@@ -444,6 +452,10 @@ up() {
     if [ -n "$asked_base" ] && [ "$asked_base" != "$base" ]; then
       die "$CLUSTER_DIR/ has its ports from $base on, not $asked_base. Either keep it (make up$here), or start another beside it: make up CLUSTER_DIR=${CLUSTER_DIR}2 PORT_BASE=$asked_base" 2
     fi
+    lead_check "${wanted:-$nodes}"
+    if [ -n "$LEAD" ] && i=$(pid_of "$LEAD") && ! grep -qzx -- --lead "/proc/$i/cmdline"; then
+      die "node $LEAD runs without --lead. Stop the cluster (make down$here), and then: make up LEAD=$LEAD$here" 2
+    fi
   else
     nodes=${asked_nodes:-3}
     groups=${asked_groups:-8}
@@ -454,6 +466,7 @@ up() {
     if [ "$nodes" -lt 1 ] || [ "$nodes" -eq 2 ] || [ "$nodes" -gt 64 ]; then
       die "NODES=$nodes: a cluster has 3 to 64 nodes (1 works too)" 2
     fi
+    lead_check "$nodes"
     if [ "$groups" -lt 1 ] || [ "$groups" -gt 1023 ]; then
       die "NGROUPS=$groups: 1 to 1023" 2
     fi

@@ -111,6 +111,8 @@ spread() {
 }
 ok "leaders spread over all three nodes again" within 60 spread
 
+LEAD=4 exits "only a node can lead" 2 up 3
+LEAD=2 exits "and not one that runs without that wish" 2 up 3
 ok "node 2 stops" cluster stop 2
 LEAD=2 ok "and starts with --lead" up 3
 gathered() {
