@@ -214,6 +214,12 @@ uint64_t peers_up_since_ms(const struct node *n, uint32_t node)
     return scene_peer(n, node)->up_since_ms;
 }
 
+bool peers_wants_to_lead(const struct node *n, uint32_t node)
+{
+    (void)scene_peer(n, node);
+    return false;
+}
+
 bool peers_is_up(const struct node *n, uint32_t node)
 {
     return peers_up_since_ms(n, node) != 0;
