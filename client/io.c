@@ -138,7 +138,6 @@ uint8_t *kv_io_room(struct kv_io *io, uint32_t count)
                                                                      : NULL;
 }
 
-/* Reads up to URING_ENTRIES of the readable connections. */
 static void conns_read(struct kv_io *io)
 {
     struct kv_conn *conns[URING_ENTRIES];
@@ -146,10 +145,9 @@ static void conns_read(struct kv_io *io)
     uint8_t *room;
     uv_os_fd_t fd;
 
-    while (io->readable != NULL && count < URING_ENTRIES) {
-        struct kv_conn *conn = io->readable;
+    for (; io->readable_count > 0; io->readable_count--) {
+        struct kv_conn *conn = io->readable[io->readable_count - 1];
 
-        io->readable = conn->next_readable;
         conn->is_readable = false;
         if (conn->state == CONN_OPEN || conn->state == CONN_GREETING) {
             tls_fetch(conn->tls);
@@ -198,9 +196,7 @@ static void on_after_poll(uv_check_t *check)
 {
     struct kv_io *io = check->data;
 
-    while (io->readable != NULL) {
-        conns_read(io);
-    }
+    conns_read(io);
     (void)uv_prepare_stop(&io->before_poll);
     (void)uv_check_stop(&io->after_poll);
     io_write(io);
@@ -224,10 +220,14 @@ void kv_io_read_soon(struct kv_conn *conn)
 {
     struct kv_io *io = conn->client->io;
 
-    if (!conn->is_readable) {
-        conn->is_readable = true;
-        conn->next_readable = io->readable;
-        io->readable = conn;
-        (void)uv_check_start(&io->after_poll, on_after_poll);
+    if (conn->is_readable) {
+        return;
+    }
+    conn->is_readable = true;
+    io->readable[io->readable_count++] = conn;
+    (void)uv_check_start(&io->after_poll, on_after_poll);
+    /* While libuv finds 1,024 readable it polls again, up to 48 times. */
+    if (io->readable_count == URING_ENTRIES) {
+        conns_read(io);
     }
 }

@@ -461,6 +461,7 @@ int uv_net_init(struct uv_net *net, struct uv_env *e, uint32_t max_connections,
         .clients_out_max = clients_out_max,
         .slots_cap = max_connections + UV_NET_LINKS_IN_MAX + UV_NET_LINKS_OUT_MAX,
         .ring = {.fd = -1},
+        .round = 1,
     };
     memset(net->spare_files, -1, sizeof net->spare_files);
     (void)uv_net_has_files(net);

@@ -80,14 +80,16 @@ struct uv_net {
     uint32_t unplaced; /* Without a slot and not yet given back: turned away, or still
                         * resolving a name that nobody waits for any more. */
 
-    size_t clients_queued;    /* Sum of queued over clients. */
-    struct uv_sock *flush;    /* Those with something to write at turn end. */
-    struct uv_sock *readable; /* Those with something to read, in this turn. */
-    struct uv_sock *links;    /* Open ones to and from peers. */
-    uint64_t look_ms;         /* When those are looked at next. */
-    struct uring ring;        /* For many of them at once; may be closed. */
-    uint8_t *pieces;          /* URING_ENTRIES * UV_NET_PIECE_BYTES */
-    struct uv_sock *timed;    /* Those with a deadline. */
+    size_t clients_queued; /* Sum of queued over clients. */
+    struct uv_sock *flush; /* Those with something to write at turn end. */
+    struct uv_sock *links; /* Open ones to and from peers. */
+    uint64_t look_ms;      /* When those are looked at next. */
+    struct uring ring;     /* For many of them at once; may be closed. */
+    uint8_t *pieces;       /* URING_ENTRIES * UV_NET_PIECE_BYTES */
+    struct uv_sock *readable[URING_ENTRIES]; /* To be read together. */
+    uint32_t readable_count;
+    uint64_t round;        /* Of the loop, from 1. */
+    struct uv_sock *timed; /* Those with a deadline. */
     struct buf spares[UV_NET_SPARES];
     uint32_t spares_count;
     struct uv_net_stats stats;

@@ -263,15 +263,6 @@ void uv_sock_close(struct uv_sock *s)
         *at = s->flush_next;
         s->in_flush = false;
     }
-    if (s->in_readable) {
-        struct uv_sock **at = &net->readable;
-
-        while (*at != s) {
-            at = &(*at)->readable_next;
-        }
-        *at = s->readable_next;
-        s->in_readable = false;
-    }
     if (s->in_links) {
         struct uv_sock **at = &net->links;
 
@@ -321,33 +312,6 @@ static void sock_received(struct uv_sock *s, const uint8_t *data, ssize_t count)
     }
 }
 
-static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buf)
-{
-    const struct uv_sock *s = handle->data;
-
-    if (s->net->ring.fd >= 0) {
-        *buf = uv_buf_init(NULL, 0); /* on_read() gets UV_ENOBUFS. */
-    } else {
-        uv_env_alloc(handle, suggested, buf);
-    }
-}
-
-static void on_read(uv_stream_t *stream, ssize_t nread, const uv_buf_t *buf)
-{
-    struct uv_sock *s = stream->data;
-
-    if (nread == UV_ENOBUFS && s->net->ring.fd >= 0) {
-        if (!s->in_readable) {
-            tls_fetch(s->tls);
-            s->in_readable = true;
-            s->readable_next = s->net->readable;
-            s->net->readable = s;
-        }
-    } else if (nread != 0) {
-        sock_received(s, (const uint8_t *)buf->base, nread < 0 ? -1 : nread);
-    }
-}
-
 /* Reads one socket until it has no more, up to READS_MAX buffers: others wait. */
 static void sock_read(struct uv_sock *s)
 {
@@ -393,26 +357,67 @@ static void socks_read(struct uv_net *net, struct uv_sock *const *socks, uint32_
     }
 }
 
-void uv_sock_read_all(struct uv_net *net)
+static void readable_read(struct uv_net *net)
 {
     struct uv_sock *socks[URING_ENTRIES];
-    uint32_t count;
+    uint32_t count = 0;
 
-    while (net->readable != NULL) {
-        for (count = 0; net->readable != NULL && count < URING_ENTRIES;) {
-            struct uv_sock *s = net->readable;
+    for (; net->readable_count > 0; net->readable_count--) {
+        struct uv_sock *s = net->readable[net->readable_count - 1];
 
-            net->readable = s->readable_next;
-            s->in_readable = false;
-            if (s->phase != UV_SOCK_CLOSING && s->reading) {
-                socks[count++] = s;
-            }
+        if (s->phase != UV_SOCK_CLOSING && s->reading) {
+            socks[count++] = s;
         }
-        if (count == 1) {
-            sock_read(socks[0]);
-        } else if (count > 1) {
-            socks_read(net, socks, count);
-        }
+    }
+    if (count == 1) {
+        sock_read(socks[0]);
+    } else if (count > 1) {
+        socks_read(net, socks, count);
+    }
+}
+
+/* Full batches cannot wait: while libuv finds 1,024 sockets readable it polls again, up
+ * to 48 times. For the same reason each is read once only, or the turn would last. */
+static void readable_note(struct uv_sock *s)
+{
+    struct uv_net *net = s->net;
+
+    if (s->read_round == net->round) {
+        return;
+    }
+    tls_fetch(s->tls);
+    s->read_round = net->round;
+    net->readable[net->readable_count++] = s;
+    if (net->readable_count == URING_ENTRIES) {
+        readable_read(net);
+    }
+}
+
+void uv_sock_read_all(struct uv_net *net)
+{
+    readable_read(net);
+    net->round++;
+}
+
+static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buf)
+{
+    const struct uv_sock *s = handle->data;
+
+    if (s->net->ring.fd >= 0) {
+        *buf = uv_buf_init(NULL, 0); /* on_read() gets UV_ENOBUFS. */
+    } else {
+        uv_env_alloc(handle, suggested, buf);
+    }
+}
+
+static void on_read(uv_stream_t *stream, ssize_t nread, const uv_buf_t *buf)
+{
+    struct uv_sock *s = stream->data;
+
+    if (nread == UV_ENOBUFS && s->net->ring.fd >= 0) {
+        readable_note(s);
+    } else if (nread != 0) {
+        sock_received(s, (const uint8_t *)buf->base, nread < 0 ? -1 : nread);
     }
 }
 

@@ -62,19 +62,19 @@ struct uv_sock {
     uint64_t id; /* A counter and the slot; never reused. 0: turned away at accept. */
     struct uv_net *net;
 
-    bool tell;        /* The node wants to hear of the end. */
-    bool refused;     /* Nothing listens at the dialled address. */
-    bool reading;     /* uv_read_start() was called, uv_read_stop() not yet. */
-    bool writing;     /* uv_write() is under way with `flying`. */
-    bool in_flush;    /* Is in net->flush. */
-    bool in_readable; /* Is in net->readable. */
-    bool resolving;   /* A name is being looked up; memory stays until that ends. */
-    bool in_links;    /* Is in net->links. */
-    bool closed;      /* The close callback came. */
-    bool is_wary;     /* What it receives goes to uv_shake_received(). */
-    bool may_redial;  /* If it closes now, it is dialled again without TLS. */
+    bool tell;       /* The node wants to hear of the end. */
+    bool refused;    /* Nothing listens at the dialled address. */
+    bool reading;    /* uv_read_start() was called, uv_read_stop() not yet. */
+    bool writing;    /* uv_write() is under way with `flying`. */
+    bool in_flush;   /* Is in net->flush. */
+    bool resolving;  /* A name is being looked up; memory stays until that ends. */
+    bool in_links;   /* Is in net->links. */
+    bool closed;     /* The close callback came. */
+    bool is_wary;    /* What it receives goes to uv_shake_received(). */
+    bool may_redial; /* If it closes now, it is dialled again without TLS. */
     bool is_redialed;
-    uint16_t port; /* Where a dial goes. */
+    uint16_t port;       /* Where a dial goes. */
+    uint64_t read_round; /* In which it came into net->readable last. */
 
     struct tls *tls;        /* NULL: plain. */
     struct uv_shake *shake; /* NULL: it has no place there. */
@@ -85,7 +85,7 @@ struct uv_sock {
     size_t stalled_bytes; /* Write queue at the last look; less means progress. */
     uint64_t deadline_ms; /* 0 none. Dial, stalled write, linger. In net->timed. */
 
-    struct uv_sock *flush_next, *readable_next, *links_next;
+    struct uv_sock *flush_next, *links_next;
     struct uv_sock *timed_prev, *timed_next;
 
     uv_tcp_t tcp;
@@ -136,7 +136,8 @@ int uv_sock_send(struct uv_net *net, uint64_t id, bool client, struct kv_bytes b
 uint64_t uv_sock_queued(const struct uv_net *net, uint64_t id, bool client);
 void uv_sock_end(struct uv_net *net, uint64_t id, bool client, bool now);
 void uv_sock_read(struct uv_net *net, uint64_t id, bool on);
-/* Reads what libuv found readable, and tells the node. */
+/* Reads what libuv found readable, and tells the node. To be called behind each poll:
+ * sockets that were closed meanwhile still have their memory. */
 void uv_sock_read_all(struct uv_net *net);
 /* Gives up links whose bytes the other host does not acknowledge. */
 void uv_sock_look_all(struct uv_net *net, uint64_t now_ms);

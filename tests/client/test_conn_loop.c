@@ -1,7 +1,10 @@
 /* tests/client/test_conn_loop.c - connections and the loop that they run on: large
  * writes, lookups, and when the loop has nothing left. */
+#include "client/client.h"
 #include "raft/base/portion.h"
 #include "tests/client/probe.h"
+
+#include <poll.h>
 
 #define ALONE(test) cmocka_unit_test_setup_teardown(test, rig_setup, rig_teardown)
 #define WITH_RIG(test) \
@@ -252,6 +255,50 @@ static void a_lookup_that_has_not_begun_is_given_up(void **state)
     uv_sem_destroy(&pool.gate);
 }
 
+/* ---- many beside each other ---- */
+
+enum {
+    CROWD = URING_ENTRIES + 30,
+};
+
+/* libuv polls again and again while it finds many that nobody has read. */
+static void on_done_in_a_crowd(struct kv_client *c, const struct kv_result *r,
+                               void *ctx)
+{
+    assert_int_equal(c->io->readable_count, 0);
+    probe_on_done(c, r, ctx);
+}
+
+static void a_full_batch_is_read_at_once(void **state)
+{
+    struct rig *rig = *state;
+    struct kv_options options = rig_options(rig);
+    struct kv_client *clients[CROWD];
+    struct probe probes[CROWD] = {0};
+
+    options.beside = rig->client;
+    for (size_t i = 0; i < CROWD; i++) {
+        assert_int_equal(kv_new(&options, &clients[i]), 0);
+        assert_int_equal(kv_start(clients[i], put_request(), probe_on_done, &probes[i]),
+                         0);
+    }
+    rig_run(rig, probes, CROWD);
+    memset(probes, 0, sizeof probes);
+    for (size_t i = 0; i < CROWD; i++) {
+        struct pollfd answer = {clients[i]->conns[0]->tcp.io_watcher.fd, POLLIN, 0};
+
+        assert_int_equal(
+            kv_start(clients[i], put_request(), on_done_in_a_crowd, &probes[i]), 0);
+        kv_conn_flush(clients[i]->conns[0]);
+        assert_int_equal(poll(&answer, 1, 60000), 1);
+    }
+    rig_run(rig, probes, CROWD);
+    for (size_t i = 0; i < CROWD; i++) {
+        assert_int_equal(probes[i].error, 0);
+        kv_free(clients[i]);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -262,6 +309,7 @@ int main(int argc, char **argv)
         WITH_RIG(the_loop_runs_for_calls_and_connections_only),
         ALONE(a_client_that_waits_to_write_may_go),
         WITH_RIG(a_lookup_that_has_not_begun_is_given_up),
+        ALONE(a_full_batch_is_read_at_once),
     };
 
     if (argc > 1) {
