@@ -103,9 +103,8 @@ static void client_destroy(struct kv_client *c)
     for (uint32_t i = 0; i < c->conns_count; i++) {
         kv_conn_free(c->conns[i]);
     }
-    kv_route_close(c);
+    kv_route_unhold(c->route.held);
     kv_door_close(c);
-    rpc_decoder_close(&c->decoder);
     arena_close(&c->results);
     kv_mem_free(c->heap);
     kv_mem_free(c->fills);
@@ -183,13 +182,9 @@ static int client_init(struct kv_client *c, const struct kv_options *options)
 
     c->magic = CLIENT_MAGIC;
     arena_init(&c->results, 16 * 1024, RESULTS_BYTES_MAX);
-    kv_route_init(c);
     rc = options_take(c, options);
     if (rc == 0) {
         rc = kv_session_init(c);
-    }
-    if (rc == 0) {
-        rc = rpc_decoder_init(&c->decoder);
     }
     if (rc == 0) {
         rc = url_take(c);
@@ -230,7 +225,7 @@ int kv_new(const struct kv_options *options, struct kv_client **out_client)
         uv_loop_t *own_loop = c->own_loop;
 
         if (io != NULL && io->clients_count == 0) {
-            kv_mem_free(io);
+            kv_io_free(io);
         }
         client_destroy(c);
         if (own_loop != NULL) {

@@ -247,6 +247,12 @@ struct kv_conn {
 
 /* ---- when connections are read and written ---- */
 
+/* A map that does not change, and all who hold it. */
+struct kv_held_map {
+    uint32_t holders;
+    struct map map;
+};
+
 /* Of one client, or of several that were made beside each other. */
 struct kv_io {
     uint32_t clients_count;
@@ -256,11 +262,13 @@ struct kv_io {
     struct kv_conn *readable[URING_ENTRIES]; /* To be read together. */
     uint32_t readable_count;
     /* Empty between two calls; they take memory when it is first needed. */
-    struct buf received;    /* Room for each connection that is read. */
-    struct buf opened;      /* What one has received, out of its records. */
-    struct buf unsealed;    /* What one is to send, before it goes into records. */
-    struct uring ring;      /* Closed where libuv reads and writes. */
-    struct kv_client *last; /* The last to leave it: holds the closing handles. */
+    struct buf received; /* Room for each connection that is read. */
+    struct buf opened;   /* What one has received, out of its records. */
+    struct buf unsealed; /* What one is to send, before it goes into records. */
+    struct rpc_decoder decoder;
+    struct kv_held_map *map; /* The last that was fetched, or NULL. */
+    struct uring ring;       /* Closed where libuv reads and writes. */
+    struct kv_client *last;  /* The last to leave it: holds the closing handles. */
     uint32_t handles;
 };
 
@@ -268,7 +276,8 @@ struct kv_io {
 
 /* Where requests go. Leaders are guesses: any node forwards. */
 struct kv_route {
-    struct map *map;                     /* NULL until the first one came. */
+    const struct map *map;               /* NULL until the first one came; */
+    struct kv_held_map *held;            /* else it lies in this. */
     struct kv_conn *conns[KV_NODES_MAX]; /* Of map->nodes[i]; NULL: no room. */
     uint32_t leaders[KV_GROUPS_MAX];     /* Node of map->groups[i]; 0 unknown. */
     uint64_t terms[KV_GROUPS_MAX];       /* In which it led, as was told; 0: unknown. */
@@ -276,7 +285,6 @@ struct kv_route {
     bool is_stale;                       /* Wants a fetch. */
     uint64_t fetch_at;                   /* Not before. */
     uint32_t fetch_failures;
-    struct arena scratch; /* For decoding the map. */
 };
 
 /* Numbered writes by slot, oldest first. */
@@ -359,7 +367,6 @@ struct kv_client {
     uv_timer_t watch_timer; /* When one of them is due; live with has_watch_timer. */
     bool has_watch_timer;
 
-    struct rpc_decoder decoder;
     struct arena results; /* Lists of the result being called back. */
     void (*on_closed)(void *ctx);
     void *on_closed_ctx;
@@ -510,6 +517,9 @@ void kv_conn_free(struct kv_conn *conn);
 /* Makes one without clients; NULL: no memory. */
 struct kv_io *kv_io_new(void);
 
+/* Of one that has no handles. */
+void kv_io_free(struct kv_io *io);
+
 /* The client uses it from now on. */
 void kv_io_join(struct kv_io *io, struct kv_client *c);
 
@@ -561,8 +571,13 @@ void kv_session_token(struct kv_call *call);
 
 /* ---- route.c ---- */
 
-void kv_route_init(struct kv_client *c);
-void kv_route_close(struct kv_client *c);
+/* Decodes the result of cluster.map. Clients beside each other get the same memory for
+ * the same map. Returns as map_decode_reply(). */
+KV_MUST_CHECK int kv_route_hold(struct kv_io *io, struct kv_bytes result,
+                                struct kv_held_map **out);
+
+/* Lets go of a map; NULL is fine. */
+void kv_route_unhold(struct kv_held_map *held);
 
 /* A node has answered hello: may calls go there? If not, why[CLIENT_CAUSE_MAX] has a
  * text. */

@@ -89,7 +89,7 @@ static bool conn_deliver(struct kv_conn *conn, struct kv_bytes message)
     }
     if (conn->state == CONN_GREETING) {
         if (msgid != GREETING_MSGID ||
-            rpc_reply_decode(&c->decoder, message, RPC_HELLO, &reply) != 0) {
+            rpc_reply_decode(&c->io->decoder, message, RPC_HELLO, &reply) != 0) {
             kv_conn_break(conn, KV_EPROTO, "its answer to hello is malformed");
             return false;
         }
@@ -99,7 +99,7 @@ static bool conn_deliver(struct kv_conn *conn, struct kv_bytes message)
     if (call == NULL || call->msgid != msgid) {
         return true; /* Late, double, or made up: no call waits for it. */
     }
-    rc = rpc_reply_decode(&c->decoder, message, call->request.method, &reply);
+    rc = rpc_reply_decode(&c->io->decoder, message, call->request.method, &reply);
     if (rc != 0) {
         kv_conn_break(conn, KV_EPROTO,
                       rc == KV_ENOMEM ? "out of memory for a response"

@@ -22,13 +22,26 @@ struct kv_io *kv_io_new(void)
 {
     struct kv_io *io = kv_mem_zalloc(sizeof *io);
 
-    if (io != NULL) {
-        io->ring.fd = -1;
-        buf_init(&io->received, (size_t)URING_ENTRIES * PIECE_BYTES);
-        buf_init(&io->opened, CONN_READ_BYTES);
-        buf_init(&io->unsealed, CONN_OUT_BYTES_MAX);
+    if (io == NULL || rpc_decoder_init(&io->decoder) != 0) {
+        kv_mem_free(io);
+        return NULL;
     }
+    io->ring.fd = -1;
+    buf_init(&io->received, (size_t)URING_ENTRIES * PIECE_BYTES);
+    buf_init(&io->opened, CONN_READ_BYTES);
+    buf_init(&io->unsealed, CONN_OUT_BYTES_MAX);
     return io;
+}
+
+void kv_io_free(struct kv_io *io)
+{
+    uring_close(&io->ring);
+    buf_close(&io->received);
+    buf_close(&io->opened);
+    buf_close(&io->unsealed);
+    rpc_decoder_close(&io->decoder);
+    kv_route_unhold(io->map);
+    kv_mem_free(io);
 }
 
 void kv_io_join(struct kv_io *io, struct kv_client *c)
@@ -54,11 +67,7 @@ static void on_closed(uv_handle_t *handle)
 
     io->handles--;
     if (io->handles == 0) {
-        uring_close(&io->ring);
-        buf_close(&io->received);
-        buf_close(&io->opened);
-        buf_close(&io->unsealed);
-        kv_mem_free(io);
+        kv_io_free(io);
     }
     kv_client_unhold(last);
 }

@@ -935,9 +935,9 @@ struct kv_options {
     void (*log)(void *ctx, enum kv_log_level level, const char *line);
     void *log_ctx;
     enum kv_sessions sessions;
-    /* Another client on your loop: both are read and written together, which saves
-     * system calls if a program has many clients (Linux, with io_uring). Either may go
-     * first. NULL: by itself. */
+    /* Another client on your loop: both are read and written together (Linux, with
+     * io_uring) and share buffers and the map, which saves time and memory if a program
+     * has many clients. Either may go first. NULL: by itself. */
     struct kv_client *beside;
     /* Of gets and ranges that have KV_LEVEL_DEFAULT, as in struct kv_request. A read
      * that cannot have it (ranges: quorum; fences: all) is linearizable. */

@@ -17,24 +17,45 @@
 enum {
     FETCH_FIRST_MS = 100, /* Between two fetches; doubles with each failure, */
     FETCH_MAX_MS = 5000,  /* up to this; then jitter over all of it. */
-    SCRATCH_BYTES_MAX = 8 * 1024 * 1024,
+    SCRATCH_BYTES = 128 * 1024,
     SUSPECT_MS = 20, /* Until what is silent, or not open yet, is looked at again. */
 };
 
-/* ---- life ---- */
-
-void kv_route_init(struct kv_client *c)
-{
-    arena_init(&c->route.scratch, 160 * 1024, SCRATCH_BYTES_MAX);
-}
-
-void kv_route_close(struct kv_client *c)
-{
-    arena_close(&c->route.scratch);
-    kv_mem_free(c->route.map);
-}
-
 /* ---- the map ---- */
+
+void kv_route_unhold(struct kv_held_map *held)
+{
+    if (held != NULL && --held->holders == 0) {
+        kv_mem_free(held);
+    }
+}
+
+/* All in it must be equal: by epochs, one client's cluster could speak for another's. */
+int kv_route_hold(struct kv_io *io, struct kv_bytes result, struct kv_held_map **out)
+{
+    struct kv_held_map *held = kv_mem_zalloc(sizeof *held);
+    struct arena scratch;
+    int rc;
+
+    arena_init(&scratch, SCRATCH_BYTES, 0);
+    rc = held != NULL ? map_decode_reply(result, &scratch, &held->map) : KV_ENOMEM;
+    arena_close(&scratch);
+    if (rc != 0) {
+        kv_mem_free(held);
+        return rc;
+    }
+    if (io->map != NULL && kv_bytes_equal(kv_bytes(&held->map, sizeof held->map),
+                                          kv_bytes(&io->map->map, sizeof held->map))) {
+        kv_mem_free(held);
+    } else {
+        kv_route_unhold(io->map);
+        io->map = held;
+        held->holders = 1;
+    }
+    io->map->holders++;
+    *out = io->map;
+    return 0;
+}
 
 /* The place of a node in the map, UINT32_MAX when it has none. */
 static uint32_t node_place(const struct kv_route *r, uint32_t node)
@@ -143,23 +164,21 @@ static void standby_wake(struct kv_client *c)
 static void map_install(struct kv_client *c, const struct rpc_reply *reply)
 {
     struct kv_route *r = &c->route;
-    struct map *map = kv_mem_zalloc(sizeof *map);
-    int rc = KV_ENOMEM;
+    struct kv_held_map *held = NULL;
+    int rc = kv_route_hold(c->io, reply->result, &held);
+    const struct map *map = rc == 0 ? &held->map : NULL;
 
-    if (map != NULL) {
-        rc = map_decode_reply(reply->result, &r->scratch, map);
-        arena_reset(&r->scratch);
-    }
     if (rc != 0 || (r->map != NULL && map->epoch < r->map->epoch) ||
         (c->cluster != 0 && map->cluster != c->cluster)) {
         kv_client_log(c, KV_LOG_DEBUG, "map not taken: %s",
                       rc != 0 ? kv_err_text(rc) : "older than ours, or another's");
-        kv_mem_free(map);
+        kv_route_unhold(held);
         return;
     }
     kv_client_log(c, KV_LOG_DEBUG, "map of epoch %llu: %u nodes, %u groups",
                   (unsigned long long)map->epoch, map->nodes_count, map->groups_count);
-    kv_mem_free(r->map);
+    kv_route_unhold(r->held);
+    r->held = held;
     r->map = map;
     r->is_stale = false;
     memset(r->leaders, 0, sizeof r->leaders);
@@ -451,7 +470,7 @@ int kv_route_leaders(struct kv_client *c, struct kv_bytes message)
 {
     struct kv_route *r = &c->route;
     struct rpc_list leaders;
-    int rc = rpc_leaders_decode(&c->decoder, message, &leaders);
+    int rc = rpc_leaders_decode(&c->io->decoder, message, &leaders);
 
     for (uint32_t i = 0; rc == 0 && i < leaders.count; i++) {
         struct rpc_leader leader;

@@ -415,7 +415,7 @@ int kv_watch_deliver(struct kv_conn *conn, struct kv_bytes message)
     struct kv_watch_batch batch;
     struct rpc_events events;
     struct rpc_event first;
-    int rc = rpc_events_decode(&c->decoder, message, &events);
+    int rc = rpc_events_decode(&c->io->decoder, message, &events);
 
     if (rc != 0) {
         return rc == KV_ENOTFOUND ? 0 : rc;

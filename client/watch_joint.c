@@ -181,8 +181,7 @@ static void on_map(struct kv_client *c, const struct kv_call *call,
                    const struct rpc_reply *reply)
 {
     struct kv_watch *w = call->ctx;
-    struct map *map;
-    int rc;
+    struct kv_held_map *held = NULL;
 
     KV_ASSERT(w->magic == WATCH_MAGIC && w->state == WATCH_ASKING);
     if (w->is_stopped) {
@@ -193,19 +192,13 @@ static void on_map(struct kv_client *c, const struct kv_call *call,
         kv_watch_fail(w, KV_ECLOSED, "CLOSED: the client was closed");
         return;
     }
-    map = reply == NULL ? NULL : kv_mem_zalloc(sizeof *map);
-    if (map == NULL) {
-        kv_watch_wait(w);
-        return;
-    }
-    rc = map_decode_reply(reply->result, &c->route.scratch, map);
-    arena_reset(&c->route.scratch);
-    if (rc != 0 || map->groups_count <= 1) {
+    if (reply == NULL || kv_route_hold(c->io, reply->result, &held) != 0 ||
+        held->map.groups_count <= 1) {
         kv_watch_wait(w);
     } else {
-        joint_start(w, map);
+        joint_start(w, &held->map);
     }
-    kv_mem_free(map);
+    kv_route_unhold(held);
 }
 
 void kv_watch_joint_ask(struct kv_watch *w)

@@ -1,4 +1,5 @@
 /* tests/client/test_route.c - routing: the map by epoch, leaders, hints, fallbacks. */
+#include "client/client.h"
 #include "tests/client/route_cluster.h"
 #include "tests/client/twice.h"
 
@@ -32,6 +33,41 @@ static void asks_the_leader_of_the_keys_group(void **state)
     assert_int_equal(maps_asked(c), 1); /* Cached. */
     /* The third node was no endpoint: the map told. */
     assert_true(fake_server_requests(c->servers[2], RPC_KV_PUT) > 0);
+}
+
+/* Makes a client beside the rig's, and runs until it has a map. */
+static struct kv_client *neighbour_make(struct cluster *c)
+{
+    struct kv_options options = cluster_options(c);
+    struct kv_client *first = c->rig.client, *made;
+
+    options.beside = first;
+    assert_int_equal(kv_new(&options, &made), 0);
+    c->rig.client = made;
+    assert_int_equal(rig_call(&c->rig, put_request()).error, 0);
+    wait_for_map(c, c->map->epoch);
+    c->rig.client = first;
+    return made;
+}
+
+static void neighbours_share_a_map_only_if_it_is_the_same(void **state)
+{
+    struct cluster *c = *state;
+    struct kv_client *one = neighbour_make(c), *two = neighbour_make(c), *other;
+    uint32_t vnodes = c->map->vnodes;
+
+    assert_ptr_equal(one->route.map, two->route.map);
+    c->map->vnodes++; /* In the same epoch. */
+    for (uint32_t i = 0; i < NODES; i++) {
+        fake_server_set_map(c->servers[i], c->map, c->leaders);
+    }
+    other = neighbour_make(c);
+    kv_free(one);
+    assert_int_equal(rig_call(&c->rig, put_request()).error, 0);
+    assert_int_equal(other->route.map->vnodes, vnodes + 1);
+    assert_int_equal(two->route.map->vnodes, vnodes);
+    kv_free(two);
+    kv_free(other);
 }
 
 static void opens_one_connection_per_node(void **state)
@@ -636,6 +672,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         WITH_CLUSTER(asks_the_leader_of_the_keys_group),
+        WITH_CLUSTER(neighbours_share_a_map_only_if_it_is_the_same),
         WITH_CLUSTER(opens_one_connection_per_node),
         WITH_CLUSTER(fetches_the_map_again_when_a_connection_breaks),
         WITH_CLUSTER(fetches_the_map_again_when_it_hears_of_a_newer_one),
