@@ -276,15 +276,15 @@ struct kv_io {
 
 /* Where requests go. Leaders are guesses: any node forwards. */
 struct kv_route {
-    const struct map *map;               /* NULL until the first one came; */
-    struct kv_held_map *held;            /* else it lies in this. */
+    const struct map *map;    /* NULL until the first one came; */
+    struct kv_held_map *held; /* else it lies in this. */
+    struct kv_call *fetch;    /* cluster.map under way; NULL. */
+    bool is_stale;            /* Wants a fetch. */
+    uint64_t fetch_at;        /* Not before. */
+    uint32_t fetch_failures;
     struct kv_conn *conns[KV_NODES_MAX]; /* Of map->nodes[i]; NULL: no room. */
     uint32_t leaders[KV_GROUPS_MAX];     /* Node of map->groups[i]; 0 unknown. */
     uint64_t terms[KV_GROUPS_MAX];       /* In which it led, as was told; 0: unknown. */
-    struct kv_call *fetch;               /* cluster.map under way; NULL. */
-    bool is_stale;                       /* Wants a fetch. */
-    uint64_t fetch_at;                   /* Not before. */
-    uint32_t fetch_failures;
 };
 
 /* Numbered writes by slot, oldest first. */
@@ -304,10 +304,10 @@ struct kv_session {
 
 /* What the client has seen of each group: what a session token says. */
 struct kv_seen {
-    uint64_t revs[KV_GROUPS_MAX]; /* By group id; 0: nothing. */
-    uint32_t end;                 /* All of them are below it. */
-    uint32_t cluster;             /* token_cluster() */
+    uint32_t end;     /* All of revs are below it. */
+    uint32_t cluster; /* token_cluster() */
     bool has_cluster;
+    uint64_t revs[KV_GROUPS_MAX];      /* By group id; 0: nothing. */
     uint8_t token[KV_TOKEN_BYTES_MAX]; /* Made when it is asked for. */
 };
 
@@ -327,6 +327,7 @@ enum client_state {
     CLIENT_ENDING,  /* Handles are closing; freed with the last one. */
 };
 
+/* What each call touches stands before the large arrays, as in kv_route and kv_seen. */
 struct kv_client {
     uint32_t magic;
     enum client_state state;
@@ -350,24 +351,24 @@ struct kv_client {
     uint32_t heap_count;
     uint32_t heap_cap;
 
-    struct kv_conn *conns[CLIENT_CONNS_MAX]; /* Endpoints first, in the user's order. */
-    uint32_t conns_count;
-    uint32_t endpoints_count;
-    uint32_t cursor; /* Endpoint to begin with. */
-    struct kv_route route;
-    struct kv_session session;
-    struct kv_seen seen;
-    struct kv_door door;
     struct kv_budget budget;
     struct kv_latency reads; /* With KV_HEDGE_AUTO, */
     uint32_t hedge_auto_ms;  /* and what follows from them; 0: too few yet. */
 
+    struct arena results; /* Lists of the result being called back. */
+    uint32_t conns_count;
+    uint32_t endpoints_count;
+    uint32_t cursor;                         /* Endpoint to begin with. */
+    struct kv_conn *conns[CLIENT_CONNS_MAX]; /* Endpoints first, in the user's order. */
+    struct kv_route route;
+    struct kv_session session;
+    struct kv_seen seen;
+    struct kv_door door;
     struct kv_fills *fills; /* fill.c; NULL until the first kv_fill(). */
     struct kv_watch *watches;
     uv_timer_t watch_timer; /* When one of them is due; live with has_watch_timer. */
     bool has_watch_timer;
 
-    struct arena results; /* Lists of the result being called back. */
     void (*on_closed)(void *ctx);
     void *on_closed_ctx;
     char trace_parent[TRACE_PARENT_BYTES + 1]; /* Or "". */

@@ -14,6 +14,8 @@
 enum {
     /* Not a multiple of a page: the pieces would all want the same lines of a cache. */
     PIECE_BYTES = CONN_READ_BYTES + 7 * FETCH_LINE_BYTES,
+    FEW_NODES = 3, /* Of the usual cluster. */
+    FEW_GROUPS = 8,
 };
 
 /* ---- life ---- */
@@ -147,6 +149,21 @@ uint8_t *kv_io_room(struct kv_io *io, uint32_t count)
                                                                      : NULL;
 }
 
+/* Of hundreds of clients, each has left the caches when its answer comes. */
+static void conn_fetch(const struct kv_conn *conn)
+{
+    const struct kv_client *c = conn->client;
+
+    kv_fetch(c, offsetof(struct kv_client, conns[FEW_NODES]));
+    kv_fetch(&c->route, offsetof(struct kv_route, conns[FEW_NODES]));
+    kv_fetch(c->route.leaders, FEW_GROUPS * sizeof c->route.leaders[0]);
+    kv_fetch(c->route.terms, FEW_GROUPS * sizeof c->route.terms[0]);
+    kv_fetch(&c->seen, offsetof(struct kv_seen, revs[FEW_GROUPS + 1]));
+    kv_fetch(&conn->scan, FETCH_LINE_BYTES);
+    kv_fetch(&conn->health, offsetof(struct kv_health, latency));
+    kv_fetch(conn->slots, FETCH_LINE_BYTES);
+}
+
 static void conns_read(struct kv_io *io)
 {
     struct kv_conn *conns[URING_ENTRIES];
@@ -171,6 +188,7 @@ static void conns_read(struct kv_io *io)
         return;
     }
     for (uint32_t i = 0; i < count; i++) {
+        conn_fetch(conns[i]);
         (void)uv_fileno((uv_handle_t *)&conns[i]->tcp, &fd);
         uring_recv(&io->ring, fd, room + (size_t)i * PIECE_BYTES, CONN_READ_BYTES);
     }
