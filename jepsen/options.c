@@ -35,6 +35,7 @@ static const struct option_row rows[] = {
     {"nodes", OPTION_U32, AT(nodes), 1, 9, "nodes of the cluster"},
     {"groups", OPTION_U32, AT(groups), 1, 256, "Raft groups that hold keys"},
     {"replicas", OPTION_U32, AT(replicas), 1, 9, "of each group (all nodes)"},
+    {"lead", OPTION_U32, AT(lead), 0, 9, "the node that has kvd's --lead (none)"},
     {"env", OPTION_TEXT, AT(env), 0, 0, "netns, veth, proxy, or auto"},
     {"kvd", OPTION_TEXT, AT(kvd), 0, 0, "the program (kvd beside kvjepsen)"},
     {"kvd-old", OPTION_TEXT, AT(kvd_old), 0, 0, "kvd 0.1.0, for the nemesis upgrade"},
@@ -249,7 +250,7 @@ static uint32_t node_without(const struct options *o)
     return left == 0 ? 0 : (uint32_t)__builtin_ctz(left) + 1;
 }
 
-/* What the nodes must speak. */
+/* What the nodes must speak, or be. */
 static int protocols_check(const struct options *o, const struct workload *w,
                            char *error, size_t error_bytes)
 {
@@ -263,6 +264,11 @@ static int protocols_check(const struct options *o, const struct workload *w,
         snprintf(error, error_bytes,
                  "%s: the workload %s needs transactions over two groups or more",
                  o->groups < 2 ? "--groups 1" : "--kvd-old", o->workload);
+        return KV_EINVAL;
+    }
+    if (o->lead > o->nodes) {
+        snprintf(error, error_bytes, "--lead %u: there are only %u nodes", o->lead,
+                 o->nodes);
         return KV_EINVAL;
     }
     if (o->secure && o->kvd_old != NULL) {

@@ -22,6 +22,7 @@ struct options {
     const char *nemesis;
     uint32_t nodes;
     uint32_t groups;
+    uint32_t lead;       /* The node that gets --lead; 0: none. */
     uint32_t replicas;   /* 0: as many as nodes. */
     const char *env;     /* "auto", "netns", "veth", "proxy" */
     const char *kvd;     /* Program; NULL: beside this one. */

@@ -428,6 +428,7 @@ static int cluster_begin(struct run_loop *l)
     struct cluster_options co = {
         .nodes = r->o->nodes,
         .groups = r->o->groups,
+        .lead = r->o->lead,
         .kvd = r->o->kvd,
         .kvd_old = r->o->kvd_old,
         .dir = r->dir,

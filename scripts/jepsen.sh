@@ -123,6 +123,10 @@ watch-kill-leaders watch kill:leaders 5
 watch-kill-all watch kill:all 3
 watch-pause watch pause 5
 watch-swarm watch swarm 5
+lead-partition append partition:leaders 3 --lead 1 --interval 16 --fault-ms 3000
+lead-pause register pause:leaders 3 --lead 1 --interval 16 --fault-ms 3000
+lead-kill bank-groups kill:leaders 5 --lead 2 --interval 16 --fault-ms 3000 --rate-min 50
+lead-swarm register swarm 5 --lead 2
 watch-ring-partition watch-ring partition:one 5 --replicas 3
 watch-ring-kill watch-ring kill:leaders 5 --replicas 3
 watch-ring-pause watch-ring pause 5 --replicas 3

@@ -349,6 +349,7 @@ int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *
 {
     struct keeper_config k = {.nodes = o->nodes,
                               .groups = o->groups,
+                              .lead = o->lead,
                               .seed = o->seed,
                               .pcap = o->pcap,
                               .secure = o->secure,

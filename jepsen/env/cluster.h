@@ -52,6 +52,7 @@ KV_MUST_CHECK bool cluster_env_of(const char *name, enum cluster_env *out_env);
 struct cluster_options {
     enum cluster_env env;
     uint32_t nodes;      /* 1 to CLUSTER_NODES_MAX. */
+    uint32_t lead;       /* The node that gets --lead; 0: none. */
     uint32_t groups;     /* 0: kvd's default. */
     const char *kvd;     /* The program; NULL: "kvd" beside the running program. */
     const char *kvd_old; /* kvd 0.1.0, for nodes whose role says so; NULL: none. */

@@ -194,6 +194,9 @@ static void child_exec(struct keeper *s, uint32_t node, pid_t keeper,
         argv[count++] = "--groups";
         argv[count++] = p.groups;
     }
+    if (node == s->k->lead && !role->old) {
+        argv[count++] = "--lead";
+    }
     for (size_t i = 0; more != NULL && more[i] != NULL; i++) {
         if (role->old && strcmp(more[i], "--journal-bytes") == 0 &&
             more[i + 1] != NULL) {

@@ -80,6 +80,7 @@ struct keeper_config {
     const struct net_ops *net;
     uint32_t nodes;
     uint32_t groups;
+    uint32_t lead; /* The node that gets --lead, unless it is old; 0: none. */
     uint64_t seed;
     const char *kvd;
     const char *kvd_old; /* NULL: none. */

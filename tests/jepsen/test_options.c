@@ -161,6 +161,10 @@ static void transactions_over_groups_need_two_groups(void **state)
     assert_int_not_equal(options_finish(&o, error, sizeof error), 0);
     assert_non_null(strstr(error, "--groups 1: the workload bank-groups"));
     o.groups = 2;
+    o.lead = o.nodes + 1;
+    assert_int_not_equal(options_finish(&o, error, sizeof error), 0);
+    assert_non_null(strstr(error, "--lead"));
+    o.lead = o.nodes;
     assert_int_equal(options_finish(&o, error, sizeof error), 0);
 }
 

@@ -329,6 +329,8 @@ static void world_config(const struct sim *s, uint32_t id, struct node_config *c
     c->bug = s->swarm.bug;
 #endif
     c->level_max = s->nodes[id].level_max;
+    c->wants_to_lead = s->swarm.f.transfer_every_ms % 2 == 1 &&
+                       (s->seed + id + s->nodes[id].life) % 3 == 0;
     c->counts_from_one = !s->is_rescued;
     limits_apply(s, c);
 }
