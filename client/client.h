@@ -197,19 +197,19 @@ struct kv_conn {
 
     struct kv_client *client;
     enum conn_state state;
-    uint32_t node;     /* The node that answered hello there last; 0: none. */
-    bool is_endpoint;  /* The user named it: it stays. */
-    bool is_local;     /* It was reached at a loopback address. */
-    bool is_retired;   /* Not in the map any more. */
-    bool is_suspect;   /* A call timed out in silence: no new calls. */
-    bool is_left;      /* Watches went elsewhere: it may still tell of them. */
-    bool is_shaking;   /* Its TLS handshake is not done. */
-    bool is_writing;   /* uv_write is under way over `out`. */
-    bool is_failing;   /* The timer will break it with `error`. */
-    bool gai_busy;     /* uv_getaddrinfo has not called back. */
-    bool has_timer;    /* `timer` was initialized. */
-    bool is_readable;  /* In client->io->readable. */
-    uint64_t heard_at; /* Last byte received, ms. */
+    uint32_t node;       /* The node that answered hello there last; 0: none. */
+    bool is_endpoint;    /* The user named it: it stays. */
+    bool is_local;       /* It was reached at a loopback address. */
+    bool is_retired;     /* Not in the map any more. */
+    bool is_suspect;     /* A call timed out in silence: no new calls. */
+    bool is_left;        /* Watches went elsewhere: it may still tell of them. */
+    bool is_shaking;     /* Its TLS handshake is not done. */
+    bool is_writing;     /* uv_write is under way over `out`. */
+    bool is_failing;     /* The timer will break it with `error`. */
+    bool gai_busy;       /* uv_getaddrinfo has not called back. */
+    bool has_timer;      /* `timer` was initialized. */
+    uint64_t read_round; /* In which it came into client->io->readable last. */
+    uint64_t heard_at;   /* Last byte received, ms. */
 
     struct call_link queued;
     struct call_link sent;
@@ -261,6 +261,7 @@ struct kv_io {
     struct kv_client *writers;
     struct kv_conn *readable[URING_ENTRIES]; /* To be read together. */
     uint32_t readable_count;
+    uint64_t round; /* Of the loop, from 1; only those count in which it has work. */
     /* Empty between two calls; they take memory when it is first needed. */
     struct buf received; /* Room for each connection that is read. */
     struct buf opened;   /* What one has received, out of its records. */

@@ -29,6 +29,7 @@ struct kv_io *kv_io_new(void)
         return NULL;
     }
     io->ring.fd = -1;
+    io->round = 1;
     buf_init(&io->received, (size_t)URING_ENTRIES * PIECE_BYTES);
     buf_init(&io->opened, CONN_READ_BYTES);
     buf_init(&io->unsealed, CONN_OUT_BYTES_MAX);
@@ -174,7 +175,6 @@ static void conns_read(struct kv_io *io)
     for (; io->readable_count > 0; io->readable_count--) {
         struct kv_conn *conn = io->readable[io->readable_count - 1];
 
-        conn->is_readable = false;
         if (conn->state == CONN_OPEN || conn->state == CONN_GREETING) {
             tls_fetch(conn->tls);
             conns[count++] = conn;
@@ -224,6 +224,7 @@ static void on_after_poll(uv_check_t *check)
     struct kv_io *io = check->data;
 
     conns_read(io);
+    io->round++;
     (void)uv_prepare_stop(&io->before_poll);
     (void)uv_check_stop(&io->after_poll);
     io_write(io);
@@ -247,13 +248,14 @@ void kv_io_read_soon(struct kv_conn *conn)
 {
     struct kv_io *io = conn->client->io;
 
-    if (conn->is_readable) {
+    if (conn->read_round == io->round) {
         return;
     }
-    conn->is_readable = true;
+    conn->read_round = io->round;
     io->readable[io->readable_count++] = conn;
     (void)uv_check_start(&io->after_poll, on_after_poll);
-    /* While libuv finds 1,024 readable it polls again, up to 48 times. */
+    /* While libuv finds 1,024 readable it polls again, up to 48 times: so full batches
+     * cannot wait, and each connection is read once, or timers and writes would. */
     if (io->readable_count == URING_ENTRIES) {
         conns_read(io);
     }

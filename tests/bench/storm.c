@@ -2,8 +2,8 @@
  *
  *     KVCTL_ENDPOINTS=URL kvstorm [--bare] CLIENTS WRITERS QUIET_MS [PID]
  *
- * The writers put for QUIET_MS to warm up, and as long again by themselves. Then each
- * client connects to the first node of the URL, logs in and gets a key. Prints one
+ * The writers put for QUIET_MS by themselves, after a quarter of that to warm up. Then
+ * each client connects to the first node of the URL, logs in and gets a key. Prints one
  * line:
  *
  *     in_ms failed quiet_p99_us storm_p99_us failed_puts clients_cpu_ms lost kb_each
@@ -268,7 +268,7 @@ static void storm_run(struct storm *s, uint32_t quiet_ms, const char *pid)
     (void)uv_loop_init(&loop);
     clients_make(s, &loop);
     (void)uv_thread_create(&writers, writers_run, s);
-    uv_sleep(quiet_ms);
+    uv_sleep(quiet_ms / 4);
     s->phase = PHASE_QUIET;
     uv_sleep(quiet_ms);
     kb = pid != NULL ? anon_kb(pid) : 0;

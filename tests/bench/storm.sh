@@ -9,7 +9,8 @@
 # one storm is of libkv, and one of bare clients (bare.h), which shows what the node can do.
 # Fails when a client or a put fails, or at an election that no leader asked for.
 #
-# Env: ROUNDS (5), CLIENTS (4096), WRITERS (64), QUIET_MS (2000).
+# Env: ROUNDS (5), CLIENTS (4096), WRITERS (64), QUIET_MS (8000: as long as a storm, so that
+#      checkpoints fall into both).
 # shellcheck source=tests/bench/locked.sh
 . "$(dirname "$0")/locked.sh"
 
@@ -27,7 +28,7 @@ storm() {
   local before in_ms failed quiet_us storm_us puts_failed clients_ms lost spurious
   before=$(elections)
   read -r in_ms failed quiet_us storm_us puts_failed clients_ms lost _ < \
-    <("$BIN/kvstorm" "${@:3}" "$clients" "${WRITERS:-64}" "${QUIET_MS:-2000}") || die "kvstorm gave no numbers"
+    <("$BIN/kvstorm" "${@:3}" "$clients" "${WRITERS:-64}" "${QUIET_MS:-8000}") || die "kvstorm gave no numbers"
   spurious=$(($(elections) - before))
   echo "| $1 | $2 | $in_ms | $clients_ms | $lost | $quiet_us | $storm_us |" \
     "$(awk -v a="$storm_us" -v b="$quiet_us" 'BEGIN { printf "%.2f", (b > 0 ? a / b : 0) }') |" \

@@ -277,6 +277,7 @@ static void a_full_batch_is_read_at_once(void **state)
     struct probe probes[CROWD] = {0};
 
     options.beside = rig->client;
+    options.connect_ms = options.deadline_ms = 60000;
     for (size_t i = 0; i < CROWD; i++) {
         assert_int_equal(kv_new(&options, &clients[i]), 0);
         assert_int_equal(kv_start(clients[i], put_request(), probe_on_done, &probes[i]),

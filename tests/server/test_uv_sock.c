@@ -280,6 +280,7 @@ static bool crowd_come(void)
         crowd.fds[i] = socket(AF_INET, SOCK_STREAM, 0);
         assert_int_equal(connect(crowd.fds[i], (struct sockaddr *)&at, sizeof at), 0);
         while (stub.conns_open == i) {
+            assert_int_equal(crowd.edge.e.net.stats.turned_away, 0);
             (void)uv_run(&crowd.edge.e.loop, UV_RUN_ONCE);
         }
         crowd.ids[i] = stub.last_conn;
