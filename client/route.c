@@ -30,7 +30,7 @@ void kv_route_unhold(struct kv_held_map *held)
     }
 }
 
-/* All in it must be equal: by epochs, one client's cluster could speak for another's. */
+/* All must be equal: by epochs, one client's cluster could speak for another's. */
 int kv_route_hold(struct kv_io *io, struct kv_bytes result, struct kv_held_map **out)
 {
     struct kv_held_map *held = kv_mem_zalloc(sizeof *held);
