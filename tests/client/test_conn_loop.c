@@ -265,11 +265,14 @@ enum {
 static void on_done_in_a_crowd(struct kv_client *c, const struct kv_result *r,
                                void *ctx)
 {
+    if (c->io->ring.fd >= 0) {
+        kv_io_read_soon(c->conns[0]); /* As if it had, and this one had more. */
+    }
     assert_int_equal(c->io->readable_count, 0);
     probe_on_done(c, r, ctx);
 }
 
-static void a_full_batch_is_read_at_once(void **state)
+static void a_crowd_is_read_in_batches_and_once_per_round(void **state)
 {
     struct rig *rig = *state;
     struct kv_options options = rig_options(rig);
@@ -310,7 +313,7 @@ int main(int argc, char **argv)
         WITH_RIG(the_loop_runs_for_calls_and_connections_only),
         ALONE(a_client_that_waits_to_write_may_go),
         WITH_RIG(a_lookup_that_has_not_begun_is_given_up),
-        ALONE(a_full_batch_is_read_at_once),
+        ALONE(a_crowd_is_read_in_batches_and_once_per_round),
     };
 
     if (argc > 1) {
