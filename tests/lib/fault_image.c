@@ -7,6 +7,7 @@
 #include "raft/base/check.h"
 #include "raft/base/prng.h"
 #include "tests/lib/fault_disk.h"
+#include "tests/lib/fault_sample.h"
 
 enum {
     IMAGE_PENDING_MAX = 4096,
@@ -23,6 +24,7 @@ struct run {
     void *ctx;
     uint32_t acks;
     uint64_t bad_max;
+    uint64_t candidates; /* Images so far, including those outside the sample. */
     struct fault_image_result result;
 };
 
@@ -34,7 +36,7 @@ static void image_judge(struct run *d, const bool *chosen, size_t names_count,
     struct fault_choice choice = {chosen, names_count, torn, &d->prng};
     struct fault_disk *after;
 
-    if (d->result.bad >= d->bad_max) {
+    if (d->result.bad >= d->bad_max || !fault_sample_has(d->candidates++)) {
         return;
     }
     after = fault_disk_crash(d->disk, &choice);

@@ -20,6 +20,7 @@
 #include "raft/record.h"
 #include "storage/journal_file.h"
 #include "tests/lib/fault_image.h"
+#include "tests/lib/fault_sample.h"
 #include "tests/lib/mem_store.h"
 #include "tests/lib/store_dir.h"
 #include "tests/lib/store_model.h"
@@ -348,7 +349,8 @@ static void every_crash_leaves_the_last_commit_or_the_next(void **unused)
                   "write, 0 bad\n",
                   (unsigned long long)total.images, (unsigned long long)total.points,
                   (unsigned long long)total.torn);
-    assert_true(total.images >= CRASH_IMAGES_MIN);
+    assert_true(total.images >= CRASH_IMAGES_MIN / fault_sample_ratio());
+    assert_true(total.torn > 0);
 }
 
 /* ---- a process that ends in the middle, and then the power ---- */

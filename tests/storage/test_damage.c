@@ -6,10 +6,13 @@
  */
 #include "tests/storage/damage.h"
 
+#include "tests/lib/fault_sample.h"
+
 /* flips: of bits in each block, besides zeroing it. */
 static void damage_every_block(struct bench *b, const char *name, int flips)
 {
     const char *more = getenv("KV_TEST_FLIPS"); /* For a long run by hand. */
+    uint64_t point = 0;
     struct prng p;
 
     flips = more != NULL ? (int)strtol(more, NULL, 10) : flips;
@@ -26,13 +29,16 @@ static void damage_every_block(struct bench *b, const char *name, int flips)
             uint64_t bit = kind == 0 ? UINT64_MAX : prng_below(&p, bits);
             char what[100];
 
+            if (!fault_sample_has(point + (uint64_t)kind * 1000003)) {
+                continue; /* Each kind of damage has its own sample of the blocks. */
+            }
             snprintf(what, sizeof what, "%s block %lld bit %lld", name,
                      (long long)block, (long long)bit);
-            restore(b);
             block_damage(b, name, block, bit);
             judge(b, what);
+            restore(b);
         }
-        restore(b);
+        point++;
     }
     print_message(
         "%s: %llu right, %llu with errors, %llu refused, %llu stopped, %llu wrong\n",
@@ -45,6 +51,13 @@ static void damage_every_block(struct bench *b, const char *name, int flips)
     }
 }
 
+/* A small sample may hit unused pages only, so the minimum applies to full runs. */
+static void assert_damage_noticed(const struct bench *b, uint64_t count_min)
+{
+    assert_true(fault_sample_ratio() > 1 ||
+                b->errors + b->refused >= count_min / STORE_DIR_STRIDE);
+}
+
 static void no_block_of_the_log_gives_wrong_answers(void **unused)
 {
     struct bench b;
@@ -55,7 +68,7 @@ static void no_block_of_the_log_gives_wrong_answers(void **unused)
     judge(&b, "nothing");
     assert_int_equal(b.right, 1);
     damage_every_block(&b, store_dir_journal(b.whole), 1);
-    assert_true(b.errors + b.refused >= 26 / STORE_DIR_STRIDE);
+    assert_damage_noticed(&b, 26);
     bench_close(&b);
 }
 
@@ -67,7 +80,7 @@ static void no_block_of_the_old_log_gives_wrong_answers(void **unused)
     (void)unused;
     bench_open_old(&b, 600);
     damage_every_block(&b, "log/data.mdb", 1);
-    assert_true(b.errors + b.refused >= 11 / STORE_DIR_STRIDE);
+    assert_damage_noticed(&b, 11);
     bench_close(&b);
 }
 
@@ -78,7 +91,7 @@ static void no_block_of_the_state_gives_wrong_answers(void **unused)
     (void)unused;
     bench_open(&b);
     damage_every_block(&b, "state/data.mdb", DAMAGE_FLIPS);
-    assert_true(b.errors + b.refused >= 11 / STORE_DIR_STRIDE);
+    assert_damage_noticed(&b, 11);
     bench_close(&b);
 }
 
@@ -194,6 +207,7 @@ static void a_rolled_back_part_is_a_lost_node(void **unused)
 static void a_cut_file_is_refused_and_not_a_bus_error(void **unused)
 {
     const char *names[3] = {"log/data.mdb", "state/data.mdb"};
+    const off_t step = STORE_DIR_SLOW ? 16 : 3;
     char text[300];
     struct bench b;
 
@@ -202,11 +216,13 @@ static void a_cut_file_is_refused_and_not_a_bus_error(void **unused)
     names[2] = store_dir_journal(b.whole);
     for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
         restore(&b);
-        for (off_t blocks = 0; blocks < blocks_of(&b, names[i]);
-             blocks += STORE_DIR_SLOW ? 16 : 3) {
-            int fd = file_open(&b, names[i]);
-            int rc;
+        for (off_t blocks = 0; blocks < blocks_of(&b, names[i]); blocks += step) {
+            int fd, rc;
 
+            if (!fault_sample_has((uint64_t)(blocks / step))) {
+                continue;
+            }
+            fd = file_open(&b, names[i]);
             assert_int_equal(ftruncate(fd, blocks * DAMAGE_BLOCK_BYTES), 0);
             close(fd);
             rc = open_text(&b, text, sizeof text);

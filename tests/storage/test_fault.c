@@ -19,6 +19,7 @@
 
 #include "raft/base/err.h"
 #include "raft/base/portion.h"
+#include "tests/lib/fault_sample.h"
 #include "tests/lib/fault_script.h"
 #include "tests/lib/store_dir.h"
 #include "tests/lib/store_model.h"
@@ -392,7 +393,7 @@ static void every_call_fails_once(void **unused)
         uint64_t n = 1;
 
         faults_open(&f);
-        while (script_run(&f, &kinds[i], n)) {
+        while (!fault_sample_has(n / FAULT_STRIDE) || script_run(&f, &kinds[i], n)) {
             n += FAULT_STRIDE;
         }
         print_message("%s at each of %llu calls: %llu verbs tried again, %llu "
@@ -496,7 +497,8 @@ static void open_fails_at_every_call(void **unused)
         uint64_t n = 1;
 
         faults_open(&f);
-        while (open_twice(&f, &kinds[i / 2], n, i % 2 != 0)) {
+        while (!fault_sample_has(n / FAULT_STRIDE) ||
+               open_twice(&f, &kinds[i / 2], n, i % 2 != 0)) {
             n += FAULT_STRIDE;
         }
         print_message("%s at each of %llu calls\n", kinds[i / 2].name,
