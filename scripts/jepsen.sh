@@ -36,6 +36,7 @@ kill-all counter kill:all 3
 pause register pause 3
 kill-bank bank kill 3
 power set power 3
+power-no-journal set power 3 --rate-min 100 --kvd-args --journal-bytes=0
 rollback set rollback:holders-down 3
 swarm append swarm 5
 once once kill:leaders 5 --deadline 5000

@@ -107,7 +107,8 @@ struct disk_job {
             struct raft_chunk chunk; /* Its data: borrowed until done. */
         } chunk;
         struct {
-            bool more; /* Out. */
+            bool flush; /* Also move a part of the journal into LMDB. */
+            bool more;  /* Out. */
         } sweep;
         struct {
             size_t bytes;            /* To read, about. */

@@ -47,6 +47,19 @@ static void hash_run(struct disk_hash *h)
     }
 }
 
+static int sweep_run(struct disk_job *job)
+{
+    struct store *s = job->store;
+    bool flush_more = false;
+    int rc = job->u.sweep.flush ? s->ops->log_flush(s, &flush_more) : 0;
+
+    if (rc == 0) {
+        rc = s->ops->sweep(s, &job->u.sweep.more);
+    }
+    job->u.sweep.more = job->u.sweep.more || flush_more;
+    return rc;
+}
+
 static int job_run(struct disk_job *job)
 {
     struct store *s = job->store;
@@ -76,7 +89,7 @@ static int job_run(struct disk_job *job)
     case DISK_MARK_CLEAR:
         return ops->mark_clear(s, job->group);
     case DISK_SWEEP:
-        return ops->sweep(s, &job->u.sweep.more);
+        return sweep_run(job);
     case DISK_SCRUB:
         return ops->scrub(s, job->u.scrub.bytes, &job->u.scrub.done);
     case DISK_NOTE:

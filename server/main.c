@@ -460,8 +460,21 @@ static void kvd_handles_close(struct kvd *k)
     uv_close((uv_handle_t *)&k->status, NULL);
 }
 
+/* Moves the whole log into LMDB. A failure loses nothing, so the stop continues. */
+static void kvd_store_seal(struct kvd *k)
+{
+    int rc = store_seal(k->store);
+
+    if (rc != 0) {
+        fprintf(stderr,
+                "%skvd: cannot move the journal into LMDB: %s; keep %s/log/*.journal, "
+                "the next start needs it\n",
+                mark(LOG_WARN), kv_err_text(rc), k->config.data_dir);
+    }
+}
+
 /* Ends everything in order: threads, sockets, node, store. */
-static void kvd_close(struct kvd *k)
+static void kvd_close(struct kvd *k, bool is_clean)
 {
     (void)KV_FAILPOINT(stop_loop);
     uv_env_close(&k->env);
@@ -471,6 +484,9 @@ static void kvd_close(struct kvd *k)
     }
     (void)KV_FAILPOINT(stop_node);
     if (k->store != NULL) {
+        if (is_clean) {
+            kvd_store_seal(k);
+        }
         k->store->ops->close(k->store);
     }
     (void)KV_FAILPOINT(stop_done);
@@ -572,7 +588,7 @@ static int kvd_main(struct kvd *k, enum config_action action)
         return UV_ENV_EXIT_BROKEN;
     }
     status = kvd_do(k, action);
-    kvd_close(k);
+    kvd_close(k, status == 0);
     if (status == 0 && action == CONFIG_RUN) {
         fprintf(stderr, "%skvd: stopped\n", mark(LOG_INFO));
     }

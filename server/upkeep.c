@@ -9,6 +9,10 @@ struct upkeep {
     bool scrub_on;
     uint64_t sweep_ms, scrub_ms; /* When the next one begins. */
     size_t scrub_step_bytes;
+    /* The interval over which log load is measured, and the counters at its start. */
+    uint64_t interval_ms, interval_commits, interval_bytes;
+    uint32_t light_intervals; /* In a row, since the last flush began. */
+    bool flushing;
     struct upkeep_stats stats;
 };
 
@@ -23,6 +27,7 @@ int upkeep_new(struct node *n, struct upkeep **out)
     u->scrub_step_bytes =
         (size_t)KV_MAX(n->config.scrub_bytes_per_s / (1000 / UPKEEP_SCRUB_MS), 1);
     u->sweep_ms = n->now_ms + UPKEEP_SWEEP_MS;
+    u->interval_ms = n->now_ms;
     u->scrub_ms = u->scrub_on ? n->now_ms + UPKEEP_SCRUB_MS : UINT64_MAX;
     *out = u;
     return 0;
@@ -33,12 +38,39 @@ void upkeep_free(struct upkeep *u)
     kv_mem_free(u);
 }
 
+/* Measures the log's load and decides whether the next sweep flushes the journal. */
+static void flush_decide(struct upkeep *u, const struct node *n)
+{
+    struct disk_stats now;
+    uint64_t commits;
+    bool is_light;
+
+    disk_stats_get(n->disk, &now);
+    commits = now.log_jobs - u->interval_commits;
+    is_light = commits <= UPKEEP_LIGHT_COMMITS &&
+               now.log_bytes - u->interval_bytes <= UPKEEP_LIGHT_BYTES;
+    u->flushing = u->flushing && is_light;
+    if (n->now_ms - u->interval_ms < UPKEEP_SWEEP_MS) {
+        return;
+    }
+    u->light_intervals = is_light ? u->light_intervals + 1 : 0;
+    if (commits == 0 || u->light_intervals == UPKEEP_LIGHT_INTERVALS) {
+        u->flushing = true;
+        u->light_intervals = 0;
+    }
+    u->interval_ms = n->now_ms;
+    u->interval_commits = now.log_jobs;
+    u->interval_bytes = now.log_bytes;
+}
+
 void upkeep_tick(struct node *n)
 {
     struct upkeep *u = n->upkeep;
 
     if (!u->sweeping && n->now_ms >= u->sweep_ms) {
         u->sweep = (struct disk_job){.kind = DISK_SWEEP, .store = n->store};
+        flush_decide(u, n);
+        u->sweep.u.sweep.flush = u->flushing;
         u->sweeping = true;
         disk_submit(n->disk, &u->sweep);
     }
@@ -87,11 +119,12 @@ void upkeep_on_job(struct node *n, struct disk_job *job)
     struct upkeep *u = n->upkeep;
 
     if (job == &u->sweep) {
+        bool has_more = job->result == 0 && job->u.sweep.more;
+
         u->sweeping = false;
+        u->flushing = u->flushing && has_more;
         u->stats.sweeps++;
-        u->sweep_ms = job->result == 0 && job->u.sweep.more
-                          ? n->now_ms
-                          : n->now_ms + UPKEEP_SWEEP_MS;
+        u->sweep_ms = has_more ? n->now_ms : n->now_ms + UPKEEP_SWEEP_MS;
     } else {
         KV_ASSERT(job == &u->scrub);
         u->scrubbing = false;

@@ -5,6 +5,10 @@
  * with a pause after each round, and tells the group whose entry or row failed its
  * checksum. One job of each at most.
  *
+ * A sweep also flushes the journal into LMDB when the log is quiet: after one interval
+ * of UPKEEP_SWEEP_MS without a commit, or after UPKEEP_LIGHT_INTERVALS in a row with
+ * light load. The flush ends early when the load is no longer light.
+ *
  * Threads:  loop thread.
  */
 #ifndef KV_SERVER_UPKEEP_H
@@ -13,8 +17,11 @@
 #include "server/node.h"
 
 enum {
-    UPKEEP_SWEEP_MS = 1000, /* Between looks; at once while there is more. */
-    UPKEEP_SCRUB_MS = 250,  /* Between steps of scrub_bytes_per_s / 4 bytes. */
+    UPKEEP_SWEEP_MS = 1000,         /* Between looks; at once while there is more. */
+    UPKEEP_SCRUB_MS = 250,          /* Between steps of scrub_bytes_per_s / 4 bytes. */
+    UPKEEP_LIGHT_COMMITS = 50,      /* Light load: at most this many log commits ... */
+    UPKEEP_LIGHT_BYTES = 64 * 1024, /* ... and bytes of entries per interval. */
+    UPKEEP_LIGHT_INTERVALS = 3,
 };
 
 KV_MUST_CHECK int upkeep_new(struct node *n, struct upkeep **out);

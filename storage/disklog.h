@@ -16,7 +16,7 @@
  * entry written over meanwhile looks again: it is a row by then.
  *
  * A commit that is too long for the journal is a transaction of its own, when the
- * journal is empty.
+ * journal is empty. Without a journal (journal.form.bytes is 0) every commit is.
  *
  * Threads:  by verb, as storage/store.h says. Locks: writer before mover.
  */
@@ -80,6 +80,8 @@ struct disklog {
     struct log_reader own;
     bool is_synced; /* False: a planted bug. */
     bool is_open;
+    /* For disklog_is_old(), entries in LMDB count as written at this journal place. */
+    _Atomic uint64_t rows_place;
     _Atomic uint64_t commits; /* Since open. */
     _Atomic uint64_t commits_in_halves;
     atomic_bool is_broken; /* A write or sync failed: nothing may follow it. */
@@ -90,7 +92,7 @@ struct disklog_options {
     const char *dir;        /* Its path. */
     uint64_t map_bytes;     /* Of LMDB. */
     uint64_t quota_bytes;   /* Ordinary writes stop there; with the journal. */
-    uint64_t journal_bytes; /* Of the journal; 0: as it is, or the usual. */
+    uint64_t journal_bytes; /* As in struct store_options. */
     uint64_t nonce_seed;
     uint32_t groups_max;
     struct ballast *ballast;
@@ -122,6 +124,7 @@ int disklog_read(struct store *s, group_id group, raft_index begin, raft_index e
                  size_t bytes_max, struct arena *arena, struct kv_bytes **out_records,
                  uint32_t *out_count);
 bool disklog_is_old(struct store *s, group_id group, raft_index index);
+int disklog_flush(struct store *s, bool *out_more);
 int disklog_repair(struct store *s, group_id group, raft_index index,
                    struct kv_bytes record);
 
@@ -140,6 +143,9 @@ KV_MUST_CHECK int disklog_check(struct disklog *l, group_id group, raft_index in
 /* Makes room in the journal when half of it is in use, or deletes compacted entries; a
  * bounded step. Checkpoint thread. */
 KV_MUST_CHECK int disklog_sweep(struct disklog *l, bool *out_more);
+
+/* Implements store_seal(). */
+KV_MUST_CHECK int disklog_seal(struct disklog *l);
 
 /* ---- disklog_read.c ---- */
 
@@ -179,9 +185,15 @@ bool disklog_has_room(struct disklog *l, uint64_t bytes);
  * 0, KV_ENOSPACE, fatal ones. */
 KV_MUST_CHECK int disklog_empty(struct disklog *l, const struct journal_form *next);
 
+/* Durably removes the clean mark; must precede the first write to the journal.
+ * Returns 0, KV_ENOSPACE or a fatal error. */
+KV_MUST_CHECK int disklog_unseal(struct disklog *l);
+
 /* Empties the journal, and commits what the plan holds as rows. frame: of the commit;
- * the plan's heads have their hashes. 0, KV_ENOSPACE, fatal ones. */
+ * the plan's heads have their hashes. identity: empty if unchanged. The caller holds
+ * the mover's lock until the index has the commit; otherwise a sweep could store the
+ * index's older heads over it. 0, KV_ENOSPACE, fatal ones. */
 KV_MUST_CHECK int disklog_commit_rows(struct disklog *l, const struct frame *frame,
-                                      bool is_urgent);
+                                      struct kv_bytes identity, bool is_urgent);
 
 #endif

@@ -107,6 +107,7 @@ static int edge_commit(struct disklog *l, const struct journal_form *form,
     m->write.heads_count = log_index_moment(&l->index, l->rows.heads, &m->moment);
     m->write.moment = &m->moment;
     m->write.edge = &edge;
+    KV_ASSERT(from->number <= m->moment.number + 1); /* It skips no commit. */
     edge.number = m->moment.number;
     edge.heads_hash = m->moment.heads_hash;
     rc = rows_commit(l);
@@ -114,10 +115,9 @@ static int edge_commit(struct disklog *l, const struct journal_form *form,
     return rc;
 }
 
-/* Frees the oldest part of the journal. */
-static int part_move(struct disklog *l, bool is_urgent)
+/* Frees the journal up to `next`. The index must have all commits before it. */
+static int span_move(struct disklog *l, struct journal_mark next, bool is_urgent)
 {
-    struct journal_mark next = journal_file_next_part(&l->journal);
     bool has_moved;
     int rc;
 
@@ -134,6 +134,22 @@ static int part_move(struct disklog *l, bool is_urgent)
         (void)KV_FAILPOINT(log_swept);
     }
     return rc;
+}
+
+/* Frees the oldest part of the journal. */
+static int part_move(struct disklog *l, bool is_urgent)
+{
+    return span_move(l, journal_file_next_part(&l->journal), is_urgent);
+}
+
+/* Rewrites the edge in place, which also deletes a batch of compacted entries. */
+static int edge_rewrite(struct disklog *l)
+{
+    struct journal_mark from, end;
+
+    journal_file_span(&l->journal, &from, &end);
+    l->mover.write.is_urgent = true;
+    return edge_commit(l, &l->journal.form, &from);
 }
 
 /* ---- what others call ---- */
@@ -199,7 +215,8 @@ static void plan_heads_add(struct disklog *l)
     }
 }
 
-static int plan_commit(struct disklog *l, const struct frame *f)
+static int plan_commit(struct disklog *l, const struct frame *f,
+                       struct kv_bytes identity)
 {
     struct log_mover *m = &l->mover;
     struct log_edge edge = {
@@ -220,6 +237,10 @@ static int plan_commit(struct disklog *l, const struct frame *f)
     }
     m->write.heads_count = log_index_moment(&l->index, l->rows.heads, &m->moment);
     plan_heads_add(l);
+    if (identity.len > 0) {
+        memcpy(m->moment.identity, identity.data, identity.len);
+        m->moment.identity_bytes = (uint32_t)identity.len;
+    }
     m->write.moment = &m->moment;
     m->write.edge = &edge;
     rc = rows_commit(l);
@@ -228,23 +249,23 @@ static int plan_commit(struct disklog *l, const struct frame *f)
         journal_file_pass(&l->journal, edge.from.place, edge.from.number);
         journal_file_free(&l->journal, &edge.from);
         log_index_left(&l->index, edge.from.place);
+        atomic_store(&l->rows_place, 0);
     }
     return rc;
 }
 
-int disklog_commit_rows(struct disklog *l, const struct frame *frame, bool is_urgent)
+int disklog_commit_rows(struct disklog *l, const struct frame *frame,
+                        struct kv_bytes identity, bool is_urgent)
 {
     int rc = is_urgent || is_reserve_whole(l) ? 0 : KV_ENOSPACE;
 
-    pthread_mutex_lock(&l->mover.lock);
     while (rc == 0 && journal_file_room(&l->journal) < l->journal.form.bytes) {
         rc = part_move(l, is_urgent);
     }
     if (rc == 0) {
         l->mover.write.is_urgent = is_urgent;
-        rc = plan_commit(l, frame);
+        rc = plan_commit(l, frame, identity);
     }
-    pthread_mutex_unlock(&l->mover.lock);
     if (rc == KV_ENOSPACE) {
         atomic_store(&l->rows.env.shared.is_full, true);
     }
@@ -262,7 +283,7 @@ int disklog_empty(struct disklog *l, const struct journal_form *next)
     }
     if (rc == 0) {
         journal_file_span(&l->journal, &from, &end);
-        from = (struct journal_mark){.place = next->bytes, .number = end.number};
+        from = (struct journal_mark){journal_first_place(next), end.number};
         l->mover.write.is_urgent = true;
         rc = edge_commit(l, next, &from);
     }
@@ -270,7 +291,76 @@ int disklog_empty(struct disklog *l, const struct journal_form *next)
     return rc;
 }
 
-/* Sweeps begin when half of the journal is in use. */
+/* ---- flush and clean stop ---- */
+
+/* Moves the oldest part of the journal, if there is any. May run beside a commit.
+ * Returns 0, KV_ENOSPACE or a fatal error. */
+static int flush_step(struct disklog *l, bool *out_more)
+{
+    atomic_bool *is_full = &l->rows.env.shared.is_full;
+    struct journal_mark from, end, next;
+    int rc = 0;
+
+    pthread_mutex_lock(&l->mover.lock);
+    next = journal_file_next_part(&l->journal);
+    journal_file_span(&l->journal, &from, &end);
+    *out_more = next.place < end.place;
+    if (next.number > log_index_number(&l->index) + 1) {
+        *out_more = true; /* The newest commit is durable but not indexed yet. */
+    } else if (next.place > from.place) {
+        bool was_full = atomic_load(is_full);
+
+        rc = is_reserve_whole(l) ? span_move(l, next, false) : KV_ENOSPACE;
+        if (rc == 0) {
+            atomic_store(&l->rows_place, next.place);
+        } else if (rc == KV_ENOSPACE) {
+            /* A flush is optional: writes that fit in the journal must go on. */
+            atomic_store(is_full, was_full);
+            *out_more = false;
+        }
+    }
+    pthread_mutex_unlock(&l->mover.lock);
+    return rc;
+}
+
+int disklog_flush(struct store *s, bool *out_more)
+{
+    int rc = flush_step(&lmdb_store_of(s)->log, out_more);
+
+    return rc == KV_ENOSPACE ? 0 : rc;
+}
+
+int disklog_seal(struct disklog *l)
+{
+    /* Any later commit would make the mark false. */
+    int rc = atomic_exchange(&l->is_broken, true) ? KV_EIO : 0;
+    bool has_more = true;
+
+    while (rc == 0 && has_more) {
+        rc = flush_step(l, &has_more);
+    }
+    if (rc == 0 && l->journal.form.bytes != 0) {
+        pthread_mutex_lock(&l->mover.lock);
+        rc = log_rows_mark_clean(&l->rows);
+        pthread_mutex_unlock(&l->mover.lock);
+    }
+    return rc;
+}
+
+int disklog_unseal(struct disklog *l)
+{
+    int rc;
+
+    pthread_mutex_lock(&l->mover.lock);
+    rc = edge_rewrite(l);
+    pthread_mutex_unlock(&l->mover.lock);
+    return rc;
+}
+
+/* ---- sweeping ---- */
+
+/* Sweeps begin when half of the journal is in use. Flushed entries age as if they were
+ * still in the journal, so that a flush does not shorten the retained log. */
 bool disklog_is_old(struct store *s, group_id group, raft_index index)
 {
     struct disklog *l = &lmdb_store_of(s)->log;
@@ -280,22 +370,25 @@ bool disklog_is_old(struct store *s, group_id group, raft_index index)
 
     journal_file_span(&l->journal, &from, &end);
     (void)log_index_get(&l->index, group, index, index + 1, &head, &place);
-    return place.commit == LOG_ROW ||
+    if (place.commit == LOG_ROW) {
+        place.commit = atomic_load(&l->rows_place);
+    }
+    return l->journal.form.bytes != 0 &&
            place.commit + l->journal.form.bytes / 2 < end.place;
 }
 
 /* Entries that were compacted go; that makes room even on a full disk. */
 static int old_sweep(struct disklog *l, bool *out_more)
 {
-    struct journal_mark from, end;
     int rc = 0;
 
     (void)log_index_moment(&l->index, l->rows.heads, &l->mover.moment);
     if (log_rows_has_old(&l->rows, l->mover.moment.bases)) {
-        journal_file_span(&l->journal, &from, &end);
-        l->mover.write.is_urgent = true;
-        rc = edge_commit(l, &l->journal.form, &from);
+        rc = edge_rewrite(l);
         *out_more = rc == 0;
+    }
+    if (rc == KV_ENOSPACE) {
+        atomic_store(&l->rows.env.shared.is_full, true);
     }
     return rc;
 }

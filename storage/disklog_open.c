@@ -7,6 +7,9 @@
  *
  * The newest commit may be one that a crash cut off: it does not count. If it is
  * damaged instead, the node must not go on, as it may have promised what was in it.
+ *
+ * A missing journal is accepted only if LMDB has the clean mark (storage/log_rows.h);
+ * a new journal is created then. The mark is removed before the journal is written.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -27,6 +30,12 @@ enum {
     JOURNAL_BYTES = 256 * 1024 * 1024,
     JOURNAL_PER_SPACE =
         16, /* The journal takes this part of quota and free space, at most. */
+};
+
+/* What opening found in LMDB. */
+struct stored_form {
+    uint64_t journal_bytes; /* As the edge records it; 0: no journal. */
+    bool is_clean;
 };
 
 /* ---- the environment ---- */
@@ -93,12 +102,14 @@ static int next_make(const struct disklog_options *o, int log_fd,
     int rc;
 
     edge.form.nonce = kv_hash64(&o->nonce_seed, sizeof o->nonce_seed);
-    edge.form.bytes = journal_bytes_of(o);
-    rc = journal_file_make(log_fd, edge.form.nonce, &edge.form.bytes);
-    if (rc != 0) {
-        return rc;
+    if (o->journal_bytes != STORE_JOURNAL_NONE) {
+        edge.form.bytes = journal_bytes_of(o);
+        rc = journal_file_make(log_fd, edge.form.nonce, &edge.form.bytes);
+        if (rc != 0) {
+            return rc;
+        }
     }
-    edge.from.place = edge.form.bytes;
+    edge.from.place = journal_first_place(&edge.form);
     rc = rows_open(&rows, o, "log/next", out_reason);
     if (rc == 0) {
         rc = log_v1_take(log_fd, &rows, &edge, out_reason);
@@ -263,10 +274,11 @@ static int index_build(struct disklog *l, const struct log_edge *edge,
     int rc = log_scan_open(&s, &l->index, &source.base, edge->number);
 
     l->index.from = edge->from.place;
+    atomic_store(&l->rows_place, edge->from.place);
     if (rc == 0) {
         rc = scan_begin(l, &s, edge);
     }
-    if (rc == 0) {
+    if (rc == 0 && l->journal.form.bytes != 0) {
         rc = journal_follow(l, &s, edge, out_reason);
     }
     if (rc == 0) {
@@ -279,12 +291,19 @@ static int index_build(struct disklog *l, const struct log_edge *edge,
 
 /* ---- life ---- */
 
-/* Opens the journal that the rows name, and deletes all others. */
+/* Opens the journal that the rows name, and deletes all others. If it is missing after
+ * a clean stop, the log opens without one. */
 static int journal_open(struct disklog *l, int log_fd, const struct log_edge *edge,
-                        const char **out_reason)
+                        bool is_clean, const char **out_reason)
 {
-    int rc = journal_file_open(&l->journal, log_fd, &edge->form, &edge->from);
+    struct journal_form form = edge->form;
+    int rc = journal_file_open(&l->journal, log_fd, &form, &edge->from);
 
+    if (rc == KV_ENOTFOUND && is_clean) {
+        journal_file_close(&l->journal);
+        form.bytes = 0;
+        rc = journal_file_open(&l->journal, log_fd, &form, &edge->from);
+    }
     if (rc == KV_ENOTFOUND) {
         *out_reason = "the file with its newest commits is missing";
         return KV_ELOST;
@@ -292,8 +311,8 @@ static int journal_open(struct disklog *l, int log_fd, const struct log_edge *ed
     if (rc == KV_EDAMAGED) {
         *out_reason = "the file with its newest commits was cut short";
     }
-    l->rows.env.quota_bytes -= KV_MIN(l->rows.env.quota_bytes, edge->form.bytes);
-    return rc != 0 ? rc : journal_file_clear(log_fd, edge->form.nonce);
+    l->rows.env.quota_bytes -= KV_MIN(l->rows.env.quota_bytes, form.bytes);
+    return rc != 0 ? rc : journal_file_clear(log_fd, form.bytes != 0 ? form.nonce : 0);
 }
 
 /* Takes each reader's place in LMDB's table of them. */
@@ -312,7 +331,7 @@ static int readers_open(struct disklog *l)
 }
 
 static int files_open(struct disklog *l, const struct disklog_options *o, int log_fd,
-                      const char **out_reason)
+                      struct stored_form *out, const char **out_reason)
 {
     struct log_edge edge = {0};
     int rc = 0;
@@ -339,10 +358,14 @@ static int files_open(struct disklog *l, const struct disklog_options *o, int lo
         }
     }
     if (rc == 0) {
+        out->journal_bytes = edge.form.bytes;
+        rc = log_rows_is_clean(&l->rows, &out->is_clean);
+    }
+    if (rc == 0) {
         rc = readers_open(l);
     }
     if (rc == 0) {
-        rc = journal_open(l, log_fd, &edge, out_reason);
+        rc = journal_open(l, log_fd, &edge, out->is_clean, out_reason);
     }
     if (rc == 0) {
         rc = index_build(l, &edge, out_reason);
@@ -356,7 +379,7 @@ static int files_open(struct disklog *l, const struct disklog_options *o, int lo
 }
 
 static int parts_open(struct disklog *l, const struct disklog_options *o, int log_fd,
-                      const char **out_reason)
+                      struct stored_form *out, const char **out_reason)
 {
     int rc;
 
@@ -373,18 +396,21 @@ static int parts_open(struct disklog *l, const struct disklog_options *o, int lo
     if (rc == 0 && l->plan.newest == NULL) {
         rc = KV_ENOMEM;
     }
-    return rc != 0 ? rc : files_open(l, o, log_fd, out_reason);
+    return rc != 0 ? rc : files_open(l, o, log_fd, out, out_reason);
 }
 
-/* Makes a journal of the wanted size, if there is space for it. 0; KV_EAGAIN: it is
- * there, and the log has to be opened anew; others. */
-static int journal_change(struct disklog *l, uint64_t wanted, int log_fd)
+/* Replaces the journal by one of `wanted` bytes, or by none if `wanted` is 0. Without
+ * space for that size the log stays as it is; only a missing journal is replaced by a
+ * smaller one. Returns 0 if nothing changed, KV_EAGAIN if the log must be reopened, or
+ * an error. */
+static int journal_change(struct disklog *l, uint64_t wanted, bool is_missing,
+                          int log_fd)
 {
     uint64_t old = l->journal.form.nonce;
     struct journal_form next = {.nonce = kv_hash64(&old, sizeof old), .bytes = wanted};
-    int rc = journal_file_make(log_fd, next.nonce, &next.bytes);
+    int rc = wanted == 0 ? 0 : journal_file_make(log_fd, next.nonce, &next.bytes);
 
-    if (rc == KV_ENOSPACE || (rc == 0 && next.bytes != wanted)) {
+    if (!is_missing && (rc == KV_ENOSPACE || (rc == 0 && next.bytes != wanted))) {
         return journal_file_clear(log_fd, old);
     }
     if (rc == 0 && fsync(log_fd) != 0) {
@@ -394,23 +420,42 @@ static int journal_change(struct disklog *l, uint64_t wanted, int log_fd)
     return rc == 0 ? KV_EAGAIN : rc;
 }
 
+/* Returns the size that the journal should have; 0: none. */
+static uint64_t journal_wanted(const struct disklog_options *o, uint64_t stored_bytes)
+{
+    if (o->journal_bytes == STORE_JOURNAL_NONE) {
+        return 0;
+    }
+    return o->journal_bytes < JOURNAL_BYTES_MIN
+               ? stored_bytes
+               : o->journal_bytes / JOURNAL_BYTES_MIN * JOURNAL_BYTES_MIN;
+}
+
 int disklog_open(struct disklog *l, const struct disklog_options *o,
                  const char **out_reason)
 {
-    uint64_t wanted = o->journal_bytes / JOURNAL_BYTES_MIN * JOURNAL_BYTES_MIN;
+    struct stored_form stored = {0};
     int log_fd = -1;
     int rc = folder_make(o, &log_fd);
 
     *out_reason = "";
     if (rc == 0) {
-        rc = parts_open(l, o, log_fd, out_reason);
+        rc = parts_open(l, o, log_fd, &stored, out_reason);
     }
-    if (rc == 0 && wanted != 0 && wanted != l->journal.form.bytes) {
-        rc = journal_change(l, wanted, log_fd);
-        if (rc == KV_EAGAIN) {
-            disklog_close(l);
-            rc = parts_open(l, o, log_fd, out_reason);
+    if (rc == 0) {
+        uint64_t wanted = journal_wanted(o, stored.journal_bytes);
+        bool is_missing = l->journal.form.bytes != stored.journal_bytes;
+
+        if (is_missing || wanted != stored.journal_bytes) {
+            rc = journal_change(l, wanted, is_missing, log_fd);
         }
+    }
+    if (rc == KV_EAGAIN) {
+        disklog_close(l);
+        rc = parts_open(l, o, log_fd, &stored, out_reason);
+    }
+    if (rc == 0 && stored.is_clean) {
+        rc = disklog_unseal(l);
     }
     if (log_fd >= 0) {
         (void)close(log_fd);

@@ -237,11 +237,19 @@ int log_plan_commit(struct disklog *l, struct kv_bytes identity, bool is_urgent)
     if (rc != 0) {
         return rc;
     }
-    rc = is_for_journal(l, f.bytes) ? journal_commit(l, &f, is_urgent)
-                                    : disklog_commit_rows(l, &f, is_urgent);
+    if (is_for_journal(l, f.bytes)) {
+        rc = journal_commit(l, &f, is_urgent);
+        if (rc == 0) {
+            frame_done(l, &f, identity);
+        }
+        return rc;
+    }
+    pthread_mutex_lock(&l->mover.lock);
+    rc = disklog_commit_rows(l, &f, identity, is_urgent);
     if (rc == 0) {
         frame_done(l, &f, identity);
     }
+    pthread_mutex_unlock(&l->mover.lock);
     return rc;
 }
 

@@ -203,6 +203,12 @@ int disklog_check(struct disklog *l, group_id group, raft_index index,
     const uint8_t *at;
     int rc = disklog_find(l, &l->side, group, index, &found);
 
+    if (rc == KV_EDAMAGED) {
+        /* A direct commit replaces rows before it updates the index: wait for it. */
+        pthread_mutex_lock(&l->mover.lock);
+        rc = disklog_find(l, &l->side, group, index, &found);
+        pthread_mutex_unlock(&l->mover.lock);
+    }
     *out_bytes = rc == 0 ? found.record.len : 0;
     (void)log_index_get(&l->index, group, index, index + 1, &h, &place);
     if (rc == 0 && place.commit != LOG_ROW && place.commit != l->side_commit) {

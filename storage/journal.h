@@ -37,8 +37,15 @@ enum {
 /* Of a journal's file. */
 struct journal_form {
     uint64_t nonce;
-    uint64_t bytes; /* A multiple of a block. */
+    uint64_t bytes; /* A multiple of a block; 0: the log has no journal. */
 };
+
+/* Returns the place of a new journal's first commit. It is never 0, which the index
+ * reserves for entries in LMDB. */
+static inline uint64_t journal_first_place(const struct journal_form *f)
+{
+    return f->bytes != 0 ? f->bytes : 1;
+}
 
 /* What a commit with so many bytes takes in the journal. */
 static inline uint64_t journal_room(uint64_t bytes)

@@ -149,6 +149,9 @@ int journal_file_open(struct journal_file *r, int dir_fd,
         .end = *from,
     };
     pthread_mutex_init(&r->lock, NULL);
+    if (form->bytes == 0) {
+        return 0;
+    }
     for (uint32_t i = 0; i < JOURNAL_PARTS; i++) {
         r->parts[i] = *from;
     }
@@ -232,7 +235,7 @@ int journal_file_clear(int dir_fd, uint64_t keep)
 
 static uint64_t part_of(const struct journal_file *r, uint64_t place)
 {
-    return place / (r->form.bytes / JOURNAL_PARTS);
+    return r->form.bytes == 0 ? 0 : place / (r->form.bytes / JOURNAL_PARTS);
 }
 
 /* Whatever was written before `to` goes up to there: the parts in between begin there,

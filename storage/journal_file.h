@@ -36,7 +36,7 @@ struct journal_mark {
 };
 
 struct journal_file {
-    struct journal_form form; /* bytes 0: closed. */
+    struct journal_form form; /* bytes 0: closed, or there is no file. */
     struct journal_disk disk;
     uint32_t run;    /* Of this process. */
     uint64_t made;   /* Sectors are valid up to this place. */
@@ -57,7 +57,8 @@ struct journal_file {
  * folder has to be synced. 0, KV_ENOSPACE, KV_ENOMEM, KV_EIO. */
 KV_MUST_CHECK int journal_file_make(int dir_fd, uint64_t nonce, uint64_t *io_bytes);
 
-/* Opens one, to be read with journal_file_next() from `from` on.
+/* Opens one, to be read with journal_file_next() from `from` on. If form->bytes is 0,
+ * no file is opened: the journal is empty, has no room and only counts commits.
  * 0, KV_ENOTFOUND, KV_EDAMAGED (cut short), KV_EIO. */
 KV_MUST_CHECK int journal_file_open(struct journal_file *r, int dir_fd,
                                     const struct journal_form *form,

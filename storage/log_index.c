@@ -198,6 +198,16 @@ uint64_t log_index_moves(struct log_index *ix)
     return moves;
 }
 
+uint64_t log_index_number(struct log_index *ix)
+{
+    uint64_t number;
+
+    pthread_mutex_lock(&ix->lock);
+    number = ix->number;
+    pthread_mutex_unlock(&ix->lock);
+    return number;
+}
+
 uint32_t log_index_identity(struct log_index *ix, uint8_t out[META_IDENTITY_BYTES_MAX])
 {
     uint32_t bytes;

@@ -115,6 +115,9 @@ uint64_t log_index_get(struct log_index *ix, group_id group, raft_index begin,
                        struct log_place *out);
 uint64_t log_index_moves(struct log_index *ix);
 
+/* Returns the number of the newest commit that the index contains. */
+uint64_t log_index_number(struct log_index *ix);
+
 /* Copies the identity. Returns its bytes. */
 uint32_t log_index_identity(struct log_index *ix, uint8_t out[META_IDENTITY_BYTES_MAX]);
 

@@ -11,6 +11,7 @@ enum {
     ROWS_NODE = 2,
     ENTRY_KEY_BYTES = 12,
     EDGE_VERSION = 1,
+    EDGE_VERSION_NO_JOURNAL = 2, /* Versions that require a journal refuse it. */
     EDGE_BYTES = 56,
     OLD_STEP = 8192,        /* Entries that one commit deletes. */
     ROW_SMALL_BYTES = 2000, /* A longer value lies on pages of its own. */
@@ -21,6 +22,7 @@ enum {
 
 static const char identity_key[] = "identity";
 static const char edge_key[] = "edge";
+static const char clean_mark[] = "clean stop";
 
 /* ---- rows as bytes ---- */
 
@@ -38,7 +40,7 @@ static MDB_val entry_key(group_id group, raft_index index,
 static void edge_put(const struct log_edge *e, uint8_t out[EDGE_BYTES])
 {
     memset(out, 0, EDGE_BYTES);
-    out[4] = EDGE_VERSION;
+    out[4] = e->form.bytes != 0 ? EDGE_VERSION : EDGE_VERSION_NO_JOURNAL;
     kv_put_u64le(out + 8, e->form.nonce);
     kv_put_u64le(out + 16, e->form.bytes);
     kv_put_u64le(out + 24, e->from.place);
@@ -56,7 +58,7 @@ static int edge_get(const MDB_val *value, struct log_edge *out)
         kv_get_u32le(p) != kv_crc32c(0, p + 4, EDGE_BYTES - 4)) {
         return KV_EDAMAGED;
     }
-    if (p[4] != EDGE_VERSION) {
+    if (p[4] != (kv_get_u64le(p + 16) != 0 ? EDGE_VERSION : EDGE_VERSION_NO_JOURNAL)) {
         return KV_EFORMAT;
     }
     *out = (struct log_edge){
@@ -242,6 +244,20 @@ int log_rows_get(struct log_rows *r, struct lmdb_reader *reader, group_id group,
         *out = lmdb_bytes(&value);
     }
     return rc == MDB_NOTFOUND ? KV_EDAMAGED : lmdb_error(rc);
+}
+
+int log_rows_is_clean(struct log_rows *r, bool *out)
+{
+    struct lmdb_reader reader = {0};
+    struct kv_bytes value = {0};
+    int rc = lmdb_read_begin(&r->env, &reader);
+
+    if (rc == 0) {
+        *out = log_rows_get(r, &reader, 0, 0, &value) == 0 &&
+               kv_bytes_equal(value, kv_bytes_str(clean_mark));
+    }
+    lmdb_reader_close(&reader);
+    return rc;
 }
 
 /* ---- writing ---- */
@@ -444,6 +460,14 @@ int log_rows_commit(struct log_rows *r, struct log_rows_write *w)
     w->rows_count = 0;
     w->bytes = 0;
     return rc;
+}
+
+int log_rows_mark_clean(struct log_rows *r)
+{
+    struct log_row mark = {.group = 0, .index = 0, .record = kv_bytes_str(clean_mark)};
+    const struct log_rows_write w = {.rows = &mark, .rows_count = 1};
+
+    return rows_write(r, &w);
 }
 
 int log_rows_probe(struct log_rows *r, uint64_t bytes)

@@ -5,8 +5,13 @@
  * |----------|-----------------------------|--------------------------------|
  * | heads    | group u32 BE                | log head (storage/meta.h)      |
  * | entries  | group u32 BE, index u64 BE  | record (raft/record.h)         |
+ * | entries  | group 0, index 0            | the clean mark, see below      |
  * | node     | "identity"                  | identity (storage/meta.h)      |
  * | node     | "edge"                      | struct log_edge, with a CRC32C |
+ *
+ * The clean mark says that the journal holds nothing that LMDB lacks. It has the key of
+ * a compacted entry, so every commit with an edge deletes it, also in versions of kvd
+ * that do not know the mark.
  *
  * Threads:  log_rows_commit(): one at a time; reading: any, each with a reader.
  */
@@ -75,7 +80,14 @@ KV_MUST_CHECK int log_rows_identity(struct log_rows *r,
 KV_MUST_CHECK int log_rows_get(struct log_rows *r, struct lmdb_reader *reader,
                                group_id group, raft_index index, struct kv_bytes *out);
 
+/* Looks for the clean mark. Returns 0 or an error of lmdb_read_begin(). */
+KV_MUST_CHECK int log_rows_is_clean(struct log_rows *r, bool *out);
+
 /* ---- writing ---- */
+
+/* Commits the clean mark. Never uses the ballast, which the next open may need to
+ * remove the mark. Errors as log_rows_commit(). */
+KV_MUST_CHECK int log_rows_mark_clean(struct log_rows *r);
 
 /* One transaction. */
 struct log_rows_write {

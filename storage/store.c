@@ -149,6 +149,7 @@ static const struct store_ops lmdb_ops = {
     .log_meta = disklog_meta,
     .log_read = disklog_read,
     .log_is_old = disklog_is_old,
+    .log_flush = disklog_flush,
     .log_repair = disklog_repair,
     .state_load = lmdb_state_load,
     .state_get = lmdb_state_get,
@@ -374,6 +375,11 @@ int store_open(const struct store_options *o, struct store **out, char *error_te
     (void)KV_FAILPOINT(open_done);
     *out = &op.ls->base;
     return 0;
+}
+
+int store_seal(struct store *s)
+{
+    return disklog_seal(&lmdb_store_of(s)->log);
 }
 
 /* ---- the way back ---- */

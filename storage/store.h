@@ -10,7 +10,7 @@
  *   log_write                          one thread at a time: the disk thread
  *   checkpoint, install, mark_clear,
  *   snapshot_make, chunk_store, sweep, state_drop,
- *   scrub, note_save                   one thread at a time: the checkpoint thread
+ *   log_flush, scrub, note_save        one thread at a time: the checkpoint thread
  *   span_fetch, span_warm,
  *   all_is_warm                        one thread at a time: the reading thread
  *   audit_*                            one thread at a time: the door's thread
@@ -241,8 +241,13 @@ struct store_ops {
                     size_t bytes_max, struct arena *arena,
                     struct kv_bytes **out_records, uint32_t *out_count);
     /* Will the entry at `index`, which is in the log, soon be copied to another place,
-     * or was it? That costs less if the log is compacted first. */
+     * or was it? That costs less if the log is compacted first. log_flush does not
+     * change the answer to true. */
     bool (*log_is_old)(struct store *s, group_id group, raft_index index);
+    /* Moves retained entries and hard state from the journal into LMDB, in one bounded
+     * step. *out_more: call again. On a full disk it returns 0, leaves the rest in the
+     * journal and does not use the ballast. Any error is fatal. */
+    int (*log_flush)(struct store *s, bool *out_more);
     /* Replaces the damaged record at `index`, which is in the log, by this one: its
      * index, term and hash must be those that the damaged entry's successor or the
      * log's meta demands; a disk-thread verb with a commit of its own. 0, KV_EINVAL,
@@ -347,6 +352,8 @@ struct store {
 
 /* ---- opening the LMDB store ---- */
 
+#define STORE_JOURNAL_NONE UINT64_MAX /* journal_bytes: commit directly to LMDB. */
+
 struct store_options {
     const char *dir;        /* Made if missing (one level). */
     uint64_t map_bytes;     /* 0: 48 GiB, 1 GiB under sanitizers. Per environment. */
@@ -372,6 +379,13 @@ struct store_options {
  * KV_ENOSPACE, KV_EIO. */
 KV_MUST_CHECK int store_open(const struct store_options *o, struct store **out,
                              char *error_text, size_t error_bytes);
+
+/* Prepares a clean stop: moves the whole log into LMDB and records that the journal is
+ * empty, so that the next store_open() does not need the journal file. No verb may be
+ * running; afterwards the log accepts no writes and the caller closes the store.
+ * Returns 0, KV_ENOSPACE, KV_ENOMEM or KV_EIO. After an error nothing is lost, but the
+ * next store_open() needs the journal. */
+KV_MUST_CHECK int store_seal(struct store *s);
 
 /* The way back: closes the store and leaves its directory to kvd 0.1.0, which does not
  * know the log as it is written now. After an error the directory is as it was.

@@ -46,7 +46,7 @@ struct config {
     bool network_disk;      /* The data folder may be made on a network file system. */
     uint64_t quota_bytes;   /* Of each LMDB environment; 0: 7/8 of the map. */
     uint64_t map_bytes;     /* Of each LMDB environment; 0: the store's default. */
-    uint64_t journal_bytes; /* Of the log; 0: as it is, or the store's default. */
+    uint64_t journal_bytes; /* As in struct store_options. */
     uint64_t reserve_bytes; /* For urgent writes; 0: the store's default. */
     uint32_t slow_ms;       /* A peer of a socket that stops in the middle of something
                              * for that long is disconnected; default 30,000. */

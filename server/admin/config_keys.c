@@ -13,6 +13,7 @@
 #include "rpc/typed.h"
 #include "rpc/words.h"
 #include "server/admin/log.h"
+#include "storage/store.h"
 
 #define AT(field) offsetof(struct config, field)
 #define GIB       (1024ull * 1024 * 1024)
@@ -90,8 +91,9 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
     {"map-bytes", CONFIG_U64, AT(map_bytes), 0, 1024 * GIB, "N",
      "address space for log and for state, sparse; default 48G"},
     {"journal-bytes", CONFIG_U64, AT(journal_bytes), 1024 * 1024, 64 * GIB, "N",
-     "the newest commits, on blocks that are used again; default 256M, less on a small "
-     "disk"},
+     "size of the write-ahead journal in front of LMDB, at least 1M; 0 commits every "
+     "write directly to LMDB, which is slower; default: as the data directory has it; "
+     "in a new one 256M, less on a small disk"},
     {"reserve-bytes", CONFIG_U64, AT(reserve_bytes), 0, GIB, "N",
      "kept free for elections and deletes when the disk is full; default 64M"},
     {"network-disk", CONFIG_SWITCH, AT(network_disk), 0, 0, "",
@@ -138,12 +140,16 @@ static int number_set(struct config *c, const struct config_key *key, const char
 {
     void *at = (char *)c + key->offset;
     uint64_t number = 0;
+    bool is_number = number_parse(key, value, &number);
+    bool is_journal = key->offset == AT(journal_bytes);
 
-    if (!number_parse(key, value, &number) || number < key->min || number > key->max) {
+    if (is_number && is_journal && number == 0) {
+        number = STORE_JOURNAL_NONE; /* In struct config, 0 means not given. */
+    } else if (!is_number || number < key->min || number > key->max) {
         return config_fail(error, error_bytes,
-                           "--%s %.40s: must be a number from %llu to %llu%s",
-                           key->name, value, (unsigned long long)key->min,
-                           (unsigned long long)key->max,
+                           "--%s %.40s: must be %sa number from %llu to %llu%s",
+                           key->name, value, is_journal ? "0 or " : "",
+                           (unsigned long long)key->min, (unsigned long long)key->max,
                            key->type == CONFIG_U32 || key->type == CONFIG_REV ? ""
                            : key->type == CONFIG_MS ? " ms, or a time like 1s"
                            : key->type == CONFIG_S  ? " s, or a time like 10m"

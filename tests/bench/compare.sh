@@ -9,7 +9,9 @@
 # machine the processor time is what can be compared.
 #
 # Env: ROUNDS (5), SECONDS_EACH (4), KEYS (100000), VALUE_BYTES (256), BENCH_ARGS (more
-# options of kvctl bench, as "--session on").
+# options of kvctl bench, as "--session on"), OLD_ARGS and NEW_ARGS (more flags for that
+# cluster's kvd), PAUSE (0; seconds before each run, so that the other cluster's checkpoint
+# and journal flush do not overlap it).
 . "$(dirname "$0")/lib.sh"
 
 if [ $# -lt 2 ]; then
@@ -26,10 +28,10 @@ bytes=${VALUE_BYTES:-256}
 
 # in_cluster new|old COMMAND...: with that cluster's folder and ports.
 in_cluster() {
-  local name=$1 base=$PORT_BASE
+  local name=$1 base=$PORT_BASE args=${OLD_ARGS:-}
   shift
-  [ "$name" = old ] || base=$((PORT_BASE + 40))
-  BIN=$work/$name CLUSTER_DIR=$work/c_$name PORT_BASE=$base "$@"
+  [ "$name" = old ] || base=$((PORT_BASE + 40)) args=${NEW_ARGS:-}
+  KVD_ARGS="${KVD_ARGS:-} $args" BIN=$work/$name CLUSTER_DIR=$work/c_$name PORT_BASE=$base "$@"
 }
 
 wipe() {
@@ -64,6 +66,7 @@ for ((round = 1; round <= rounds; round++)); do
   for shape in "$@"; do
     IFS=: read -r op clients flight <<< "$shape"
     for name in $order; do
+      sleep "${PAUSE:-0}"
       before=$(cluster_cpu_us "$name")
       # shellcheck disable=SC2046
       set -- $(bench "$name" --mix "$op" --clients "$clients" --flight "$flight" \

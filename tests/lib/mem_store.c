@@ -657,6 +657,7 @@ static const struct store_ops mem_ops = {
     .log_meta = mem_log_meta_verb,
     .log_read = mem_log_read,
     .log_is_old = mem_log_is_old,
+    .log_flush = mem_sweep, /* There is no journal. */
     .log_repair = mem_log_repair_verb,
     .state_load = mem_state_load,
     .state_get = mem_state_get,

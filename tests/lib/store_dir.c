@@ -451,7 +451,9 @@ static int sweep_and_count(struct store *s, bool *out_more)
         KV_ASSERT(mdb_stat(txn, ls->state.dbis[STATE_ROWS], &st) == 0);
         KV_ASSERT(rows == UINT64_MAX || st.ms_entries == rows + 1);
         mdb_txn_abort(txn);
-        log_rows_compare(ls, moves);
+        if (!atomic_load(&ls->log.rows.env.shared.is_full)) { /* Else it gave up. */
+            log_rows_compare(ls, moves);
+        }
     }
     return rc;
 }
@@ -509,14 +511,15 @@ static uint64_t journal_wanted(const char *path)
     return access(log, F_OK) == 0 ? 0 : STORE_DIR_JOURNAL_BYTES;
 }
 
-int store_dir_open_quota(const char *path, uint64_t quota_bytes, struct store **out)
+static int small_open(const char *path, uint64_t quota_bytes, uint64_t journal_bytes,
+                      struct store **out)
 {
     struct store_options o = {
         .dir = path,
         .map_bytes = 64 * 1024 * 1024,
         .quota_bytes = quota_bytes,
         .reserve_bytes = 64 * 1024,
-        .journal_bytes = journal_wanted(path),
+        .journal_bytes = journal_bytes,
         .step_bytes = 16 * 1024,
         .groups_max = STORE_DIR_GROUPS,
         .incarnation_seed = 12345,
@@ -526,6 +529,42 @@ int store_dir_open_quota(const char *path, uint64_t quota_bytes, struct store **
 
     if (rc != 0 && getenv("KV_TEST_VERBOSE") != NULL) {
         fprintf(stderr, "store_open: %s\n", text);
+    }
+    return rc;
+}
+
+int store_dir_open_quota(const char *path, uint64_t quota_bytes, struct store **out)
+{
+    return small_open(path, quota_bytes, journal_wanted(path), out);
+}
+
+int store_dir_open_journal(const char *path, uint64_t journal_bytes, struct store **out)
+{
+    return small_open(path, 0, journal_bytes, out);
+}
+
+size_t store_dir_journals_remove(const char *path)
+{
+    char pattern[STORE_DIR_BYTES + 16];
+    glob_t found = {0};
+    size_t count;
+
+    snprintf(pattern, sizeof pattern, "%s/log/*.journal", path);
+    count = glob(pattern, 0, NULL, &found) == 0 ? found.gl_pathc : 0;
+    for (size_t i = 0; i < count; i++) {
+        KV_ASSERT(unlinkat(AT_FDCWD, found.gl_pathv[i], 0) == 0);
+    }
+    globfree(&found);
+    return count;
+}
+
+int store_dir_flush(struct store *s)
+{
+    bool more = true;
+    int rc = 0;
+
+    while (rc == 0 && more) {
+        rc = s->ops->log_flush(s, &more);
     }
     return rc;
 }

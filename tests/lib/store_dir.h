@@ -66,6 +66,16 @@ KV_MUST_CHECK int store_dir_open(const char *path, struct store **out);
 KV_MUST_CHECK int store_dir_open_quota(const char *path, uint64_t quota_bytes,
                                        struct store **out);
 
+/* The same with store_options.journal_bytes. */
+KV_MUST_CHECK int store_dir_open_journal(const char *path, uint64_t journal_bytes,
+                                         struct store **out);
+
+/* Deletes the log's journal files. Returns how many there were. */
+size_t store_dir_journals_remove(const char *path);
+
+/* Calls log_flush until it has no more to do. */
+KV_MUST_CHECK int store_dir_flush(struct store *s);
+
 /* snapshot_make and install of any store, with all their steps. */
 KV_MUST_CHECK int store_dir_snapshot(struct store *s, group_id group,
                                      struct raft_snapshot *out);

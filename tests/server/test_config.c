@@ -371,6 +371,18 @@ static void each_number_has_its_least_and_greatest(void **state)
     }
 }
 
+static void journal_bytes_0_differs_from_no_setting(void **state)
+{
+    (void)state;
+    assert_int_equal(PARSE("--id", "1", "--data-dir", "d"), 0);
+    assert_int_equal(config.journal_bytes, 0);
+    assert_int_equal(PARSE("--id", "1", "--data-dir", "d", "--journal-bytes", "16M",
+                           "--journal-bytes=0"),
+                     0);
+    assert_int_equal(config.journal_bytes, STORE_JOURNAL_NONE);
+    FAILS("must be 0 or a number from 1048576", "--journal-bytes", "1");
+}
+
 static void each_text_has_its_longest(void **state)
 {
     static char text[CONFIG_CLUSTER_BYTES + 2];
@@ -758,6 +770,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(wrong_numbers_say_the_range),
         cmocka_unit_test(wrong_numbers_say_their_units),
         cmocka_unit_test(each_number_has_its_least_and_greatest),
+        cmocka_unit_test(journal_bytes_0_differs_from_no_setting),
         cmocka_unit_test(each_text_has_its_longest),
         cmocka_unit_test(the_help_tells_the_defaults),
         cmocka_unit_test(settings_of_other_stores_are_known),

@@ -21,6 +21,7 @@ static struct node node;
 static struct group group, *groups[3] = {[2] = &group};
 static struct disk_job *jobs[DISK_KINDS_COUNT]; /* Under way. */
 static char line[128];
+static struct disk_stats written;
 
 void group_on_damage(struct group *g, const struct store_damage *damage)
 {
@@ -32,6 +33,12 @@ void disk_submit(struct disk *d, struct disk_job *job)
     (void)d;
     assert_null(jobs[job->kind]);
     jobs[job->kind] = job;
+}
+
+void disk_stats_get(const struct disk *d, struct disk_stats *out)
+{
+    (void)d;
+    *out = written;
 }
 
 static void on_log(struct env *e, enum log_level level, const char *text)
@@ -55,6 +62,7 @@ static int setup(void **state)
     (void)state;
     memset(&node, 0, sizeof node);
     memset(jobs, 0, sizeof jobs);
+    memset(&written, 0, sizeof written);
     node.env = &env;
     node.now_ms = 5000;
     node.groups = groups;
@@ -119,6 +127,51 @@ static void a_sweep_follows_at_once_only_while_there_is_more(void **state)
     assert_null(jobs[DISK_SCRUB]);
 }
 
+/* Runs the sweep that is due after `ms` and the given log writes. Returns whether it
+ * flushed the journal. */
+static bool sweep_flushes(uint64_t ms, uint64_t commits, uint64_t bytes, bool more)
+{
+    struct disk_job *job;
+
+    written.log_jobs += commits;
+    written.log_bytes += bytes;
+    job = begins_after(DISK_SWEEP, ms);
+    job->u.sweep.more = more;
+    (void)end(job, 0);
+    return job->u.sweep.flush;
+}
+
+static void the_journal_is_flushed_when_idle_and_not_under_load(void **state)
+{
+    (void)state;
+    assert_int_equal(upkeep_new(&node, &node.upkeep), 0);
+    for (int i = 0; i < 10; i++) {
+        assert_false(
+            sweep_flushes(UPKEEP_SWEEP_MS, UPKEEP_LIGHT_COMMITS + 1, 0, false));
+    }
+    for (int i = 0; i < 10; i++) {
+        assert_false(sweep_flushes(UPKEEP_SWEEP_MS, 1, UPKEEP_LIGHT_BYTES + 1, false));
+    }
+    assert_false(sweep_flushes(UPKEEP_SWEEP_MS, 1000, 0, true));
+    assert_false(sweep_flushes(0, 0, 0, false)); /* Too short to count as idle. */
+    assert_true(sweep_flushes(UPKEEP_SWEEP_MS, 0, 0, true));
+    assert_true(sweep_flushes(0, 1, 100, true));
+    assert_false(sweep_flushes(0, UPKEEP_LIGHT_COMMITS, 0, true));
+}
+
+static void the_journal_is_flushed_periodically_under_light_load(void **state)
+{
+    (void)state;
+    assert_int_equal(upkeep_new(&node, &node.upkeep), 0);
+    for (int i = 1; i <= 4 * UPKEEP_LIGHT_INTERVALS; i++) {
+        assert_int_equal(sweep_flushes(UPKEEP_SWEEP_MS, UPKEEP_LIGHT_COMMITS,
+                                       UPKEEP_LIGHT_BYTES, false),
+                         i % UPKEEP_LIGHT_INTERVALS == 0);
+    }
+    /* The interval in which a heavy load ends does not count. */
+    assert_true((UPKEEP_LIGHT_INTERVALS + 1) * UPKEEP_SWEEP_MS < 5000);
+}
+
 static void a_scrub_has_its_share_and_tells_what_it_finds(void **state)
 {
     struct upkeep_stats stats;
@@ -164,6 +217,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         T(a_sweep_follows_at_once_only_while_there_is_more),
+        T(the_journal_is_flushed_when_idle_and_not_under_load),
+        T(the_journal_is_flushed_periodically_under_light_load),
         T(a_scrub_has_its_share_and_tells_what_it_finds),
         T(the_slowest_scrubber_gets_on),
     };

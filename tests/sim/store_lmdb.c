@@ -18,8 +18,9 @@ enum {
     LMDB_RESERVE_BYTES = 64 * 1024,
     LMDB_STEP_BYTES = 4 * 1024, /* Small states have snapshots of many steps, too. */
     LMDB_GROUPS_MAX = 80,
-    LMDB_OPEN_CUTS_MAX = 3, /* Crashes in a row while it opens. */
-    LMDB_OPEN_CUT_ODDS = 6, /* One open of so many. */
+    LMDB_OPEN_CUTS_MAX = 3,   /* Crashes in a row while it opens. */
+    LMDB_OPEN_CUT_ODDS = 6,   /* One open of so many. */
+    LMDB_NO_JOURNAL_ODDS = 3, /* One node of so many has no journal. */
     LMDB_DIR_BYTES = STORE_DIR_BYTES + 16,
 };
 
@@ -156,6 +157,8 @@ static int open_once(struct store_lmdb *l, bool may_cut, bool *out_was_cut, char
         .dir = l->dir,
         .map_bytes = LMDB_MAP_BYTES,
         .reserve_bytes = LMDB_RESERVE_BYTES,
+        .journal_bytes =
+            l->incarnation % LMDB_NO_JOURNAL_ODDS == 0 ? STORE_JOURNAL_NONE : 0,
         .step_bytes = LMDB_STEP_BYTES,
         .groups_max = LMDB_GROUPS_MAX,
         .incarnation_seed = l->incarnation,

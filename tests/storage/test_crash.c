@@ -46,6 +46,7 @@ struct prints {
 struct crash {
     char dir[STORE_DIR_BYTES];
     char image[STORE_DIR_BYTES];
+    char copy[STORE_DIR_BYTES + 8]; /* Of the image, without its journal. */
     struct store *s;
     struct fault_recording recording;
     struct prints
@@ -54,6 +55,7 @@ struct crash {
     bool marked[CRASH_ACKS_MAX];          /* An install waits for its log reset. */
     uint32_t acks;
     uint64_t opened;
+    uint64_t copies_opened, copies_refused;
     char first_bad[200];
 };
 
@@ -184,18 +186,20 @@ static void open_with_journal(struct crash *c, uint64_t bytes)
 
 /* The log is handed back to kvd 0.1.0, taken over again, and gets another journal: it
  * says the same all the time. */
-static void there_and_back(struct crash *c)
+static void there_and_back(struct crash *c, uint64_t journal_bytes)
 {
     store_dir_forget(c->s);
     assert_int_equal(store_close_as_v1(c->s), 0);
     assert_int_equal(store_dir_open_quota(c->dir, CRASH_QUOTA_BYTES, &c->s), 0);
     ack(c);
     c->s->ops->close(c->s);
-    open_with_journal(c, CRASH_JOURNAL_BYTES);
+    open_with_journal(c, journal_bytes);
 }
 
+/* Seed 0 runs without a journal. */
 static void workload(struct crash *c, uint64_t seed, bool drop_syncs, int steps)
 {
+    const uint64_t journal_bytes = seed == 0 ? STORE_JOURNAL_NONE : CRASH_JOURNAL_BYTES;
     struct store_model m;
     struct raft_snapshot snap;
     bool more = true;
@@ -206,7 +210,7 @@ static void workload(struct crash *c, uint64_t seed, bool drop_syncs, int steps)
     fault_io_skip_syncs(
         true); /* Written down, not done: the disk itself is not tested. */
     fault_io_record(&c->recording);
-    open_with_journal(c, seed % 2 == 0 ? STORE_DIR_JOURNAL_BYTES : CRASH_JOURNAL_BYTES);
+    open_with_journal(c, seed == 2 ? STORE_DIR_JOURNAL_BYTES : journal_bytes);
     ack(c);
     fault_io_drop_syncs(drop_syncs);
     model_init(&m, c->s, seed);
@@ -225,7 +229,7 @@ static void workload(struct crash *c, uint64_t seed, bool drop_syncs, int steps)
             ack(c);
         }
         if (i == steps * 2 / 3) {
-            there_and_back(c);
+            there_and_back(c, journal_bytes);
             model_reopened(&m, c->s);
             ack(c);
         }
@@ -329,7 +333,7 @@ static void every_crash_leaves_the_last_commit_or_the_next(void **unused)
     struct fault_image_result total = {0};
 
     (void)unused;
-    for (uint64_t seed = 1; seed <= CRASH_SEEDS; seed++) {
+    for (uint64_t seed = 0; seed <= CRASH_SEEDS; seed++) {
         struct crash *c = crash_new();
         struct fault_image_result r;
 
@@ -351,6 +355,110 @@ static void every_crash_leaves_the_last_commit_or_the_next(void **unused)
                   (unsigned long long)total.torn);
     assert_true(total.images >= CRASH_IMAGES_MIN / fault_sample_ratio());
     assert_true(total.torn > 0);
+}
+
+/* ---- flush, clean stop, and switching the journal off and on ---- */
+
+/* The image is right, and without its journal it is either right or refused. */
+static bool image_is_right_with_and_without_journal(void *ctx, const char *dir,
+                                                    uint32_t acks)
+{
+    struct crash *c = ctx;
+    struct prints p = {0};
+    uint64_t incarnation;
+    bool is_right = true;
+
+    snprintf(c->copy, sizeof c->copy, "%s.copy", dir);
+    store_dir_copy(dir, c->copy);
+    if (store_dir_journals_remove(c->copy) > 0 && acks > 0) {
+        int rc = folder_read(c->copy, &p, &incarnation);
+
+        c->copies_opened += rc == 0;
+        c->copies_refused += rc == KV_ELOST;
+        is_right = rc == KV_ELOST ||
+                   (rc == 0 && (print_is(c, &p, acks) || print_is(c, &p, acks + 1)));
+    }
+    store_dir_remove(c->copy);
+    if (!is_right) {
+        snprintf(c->first_bad, sizeof c->first_bad, "after %u acks: without a journal",
+                 acks);
+    }
+    return is_right && image_is_right(ctx, dir, acks);
+}
+
+static void switch_workload(struct crash *c)
+{
+    static const struct {
+        enum {
+            KILLED,
+            FLUSHED,
+            STOPPED,
+            JOURNAL_DELETED
+        } end;
+        uint64_t journal_bytes; /* Of the next start. */
+    } runs[] = {
+        {FLUSHED, 0},
+        {STOPPED, 0},
+        {JOURNAL_DELETED, 0},
+        {KILLED, STORE_JOURNAL_NONE},
+        {KILLED, CRASH_JOURNAL_BYTES},
+        {STOPPED, STORE_JOURNAL_NONE},
+        {STOPPED, CRASH_JOURNAL_BYTES},
+        {JOURNAL_DELETED, STORE_JOURNAL_NONE},
+    };
+    struct store_model m;
+
+    store_dir_make_fast(c->dir);
+    store_dir_make_fast(c->image);
+    fault_io_begin(c->dir);
+    fault_io_skip_syncs(true);
+    fault_io_record(&c->recording);
+    open_with_journal(c, CRASH_JOURNAL_BYTES);
+    ack(c);
+    model_init(&m, c->s, 1);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(runs); i++) {
+        assert_int_equal(model_append(&m, (group_id)(i % MODEL_GROUPS), 3), 0);
+        ack(c);
+        model_step(&m);
+        ack(c);
+        if (runs[i].end != KILLED) {
+            assert_int_equal(
+                runs[i].end == FLUSHED ? store_dir_flush(c->s) : store_seal(c->s), 0);
+            ack(c);
+        }
+        c->s->ops->close(c->s);
+        if (runs[i].end == JOURNAL_DELETED) {
+            assert_int_equal(store_dir_journals_remove(c->dir), 1);
+        }
+        open_with_journal(c, runs[i].journal_bytes);
+        model_reopened(&m, c->s);
+        model_check(&m);
+        ack(c);
+    }
+    fault_io_record_end();
+    model_close(&m);
+    c->s->ops->close(c->s);
+    fault_io_begin("");
+}
+
+static void no_crash_in_a_flush_stop_or_switch_loses_a_commit(void **unused)
+{
+    struct crash *c = crash_new();
+    struct fault_image_result r;
+
+    (void)unused;
+    switch_workload(c);
+    expectations_make(c);
+    fault_image_all(&c->recording, c->image, 1, 1,
+                    image_is_right_with_and_without_journal, c, &r);
+    if (r.bad > 0) {
+        fail_msg("image %llu: %s", (unsigned long long)r.images, c->first_bad);
+    }
+    print_message("%llu images; without their journal %llu open, %llu are refused\n",
+                  (unsigned long long)r.images, (unsigned long long)c->copies_opened,
+                  (unsigned long long)c->copies_refused);
+    assert_true(c->copies_opened > 0 && c->copies_refused > 0);
+    crash_close(c);
 }
 
 /* ---- a process that ends in the middle, and then the power ---- */
@@ -441,6 +549,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_crash_leaves_the_last_commit_or_the_next),
+        cmocka_unit_test(no_crash_in_a_flush_stop_or_switch_loses_a_commit),
         cmocka_unit_test(a_start_believes_only_what_is_on_the_disk),
         cmocka_unit_test(a_left_out_sync_is_caught),
     };

@@ -325,6 +325,104 @@ static void the_journal_takes_another_size(void **state)
     }
 }
 
+/* ---- flush and clean stop ---- */
+
+static void entries_check(struct bed *b, group_id group, raft_index last)
+{
+    struct raft_meta found;
+
+    assert_int_equal(head_of(b, group).last.pos.index, last);
+    for (raft_index i = 1; i <= last; i++) {
+        assert_int_equal(b->s->ops->log_meta(b->s, group, i, &found), 0);
+    }
+}
+
+static uint64_t journal_used(struct bed *b)
+{
+    struct journal_file *journal = &lmdb_store_of(b->s)->log.journal;
+
+    return journal->form.bytes - journal_file_room(journal);
+}
+
+/* Groups compact what log_is_old() reports, so a flush must not make entries old. */
+static void a_flush_empties_the_journal_and_ages_no_entry(void **state)
+{
+    struct bed *b = *state;
+    struct lmdb_shared *lmdb = &lmdb_store_of(b->s)->log.rows.env.shared;
+    uint64_t commits;
+
+    append(b, IDLE, 10);
+    assert_int_equal(store_dir_flush(b->s), 0);
+    assert_int_equal(journal_used(b), 0);
+    entries_check(b, IDLE, 10);
+    assert_false(b->s->ops->log_is_old(b->s, IDLE, 1));
+    commits = lmdb->commits;
+    assert_int_equal(store_dir_flush(b->s), 0);
+    assert_int_equal(lmdb->commits, commits); /* An idle node writes nothing. */
+    append(b, BUSY, ROUND / 2 + 1);
+    assert_true(b->s->ops->log_is_old(b->s, IDLE, 10));
+}
+
+/* The writer advances the journal's end before it updates the index. */
+static void a_flush_waits_for_a_commit_that_is_not_indexed(void **state)
+{
+    struct bed *b = *state;
+    struct log_index *index = &lmdb_store_of(b->s)->log.index;
+    bool more = false;
+
+    assert_int_equal(store_dir_flush(b->s), 0);
+    append(b, IDLE, 1);
+    index->number--;
+    assert_int_equal(b->s->ops->log_flush(b->s, &more), 0);
+    index->number++;
+    assert_true(more);
+    assert_int_equal(journal_used(b), JOURNAL_BLOCK_BYTES);
+}
+
+static void only_a_clean_stop_makes_the_journal_dispensable(void **state)
+{
+    struct log_write vote = {.group = IDLE, .store_hard = true, .term = 7, .vote = 3};
+    struct bed *b = *state;
+    char copy[STORE_DIR_BYTES];
+    struct store *s;
+
+    append(b, IDLE, 20);
+    assert_int_equal(b->s->ops->log_write(b->s, &vote, 1), 0);
+    for (int i = 0; i < 2; i++) {
+        assert_int_equal(store_seal(b->s), 0);
+        assert_int_equal(b->s->ops->log_write(b->s, &vote, 1), KV_EIO);
+        assert_true(i == 1 || store_dir_journals_remove(b->dir) == 1);
+        reopen(b);
+        entries_check(b, IDLE, 20);
+        assert_true(head_of(b, IDLE).term == 7 && head_of(b, IDLE).vote == 3);
+        assert_int_equal(lmdb_store_of(b->s)->log.journal.form.bytes,
+                         STORE_DIR_JOURNAL_BYTES);
+
+        store_dir_make_fast(copy); /* Of the running node. */
+        store_dir_copy(b->dir, copy);
+        assert_int_equal(store_dir_journals_remove(copy), 1);
+        assert_int_equal(store_dir_open(copy, &s), KV_ELOST);
+        store_dir_remove(copy);
+    }
+}
+
+static void a_log_without_a_journal_stays_so_until_it_is_given_one(void **state)
+{
+    static const uint64_t sizes[] = {STORE_JOURNAL_NONE, 0, STORE_DIR_JOURNAL_BYTES};
+    struct bed *b = *state;
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(sizes); i++) {
+        append(b, IDLE, 5);
+        assert_true(i == 0 || store_dir_journals_remove(b->dir) == 0);
+        assert_false(b->s->ops->log_is_old(b->s, IDLE, 1));
+        b->s->ops->close(b->s);
+        assert_int_equal(store_dir_open_journal(b->dir, sizes[i], &b->s), 0);
+        entries_check(b, IDLE, 5 * (i + 1));
+    }
+    append(b, IDLE, 1);
+    assert_true(journal_used(b) > 0);
+}
+
 /* What a crash has left never adds up to a commit with what a later start writes. */
 static void each_start_has_another_run(void **state)
 {
@@ -606,6 +704,10 @@ int main(int argc, char **argv)
         CASE(a_commit_may_cut_off_what_it_appends),
         CASE(short_commits_go_in_halves_in_each_round),
         CASE(the_journal_takes_another_size),
+        CASE(a_flush_empties_the_journal_and_ages_no_entry),
+        CASE(a_flush_waits_for_a_commit_that_is_not_indexed),
+        CASE(only_a_clean_stop_makes_the_journal_dispensable),
+        CASE(a_log_without_a_journal_stays_so_until_it_is_given_one),
         CASE(each_start_has_another_run),
         CASE(what_a_lost_commit_replaced_stays_away),
         CASE(a_damaged_entry_of_the_newest_commit_is_one_hole),

@@ -221,7 +221,7 @@ static struct store *begin(struct faults *f)
     return s;
 }
 
-static void faults_open(struct faults *f)
+static void faults_open(struct faults *f, uint64_t journal_bytes)
 {
     struct store *s;
 
@@ -231,7 +231,7 @@ static void faults_open(struct faults *f)
     fault_script_open(&f->script);
     store_dir_make_fast(f->empty);
     store_dir_make_fast(f->dir);
-    assert_int_equal(store_dir_open(f->empty, &s), 0);
+    assert_int_equal(store_dir_open_journal(f->empty, journal_bytes, &s), 0);
     s->ops->close(s);
     s = begin(f);
     f->expect[0] = prints_of(s);
@@ -359,9 +359,12 @@ static bool script_run(struct faults *f, const struct kind *k, uint64_t n)
     for (uint32_t i = 0; i < f->script.steps; i++) {
         int rc = fault_script_step(&f->script, s, i);
         const char *call = k->failed();
+        /* A sweep whose transaction was aborted for lack of space returns 0. */
+        bool may_give_up =
+            k->is_room && strcmp(fault_script_name(&f->script, i), "sweep") == 0;
 
         /* A write may be made again, a sync may not: what it was about is lost. */
-        if (rc == 0 && !has_failed && strstr(call, "sync") != NULL) {
+        if (rc == 0 && !has_failed && !may_give_up && strstr(call, "sync") != NULL) {
             fail_msg("n=%llu: step %s passed over a %s that failed",
                      (unsigned long long)n, fault_script_name(&f->script, i), call);
         }
@@ -385,14 +388,13 @@ static bool script_run(struct faults *f, const struct kind *k, uint64_t n)
     return has_failed;
 }
 
-static void every_call_fails_once(void **unused)
+static void script_fails_at_every_call(uint64_t journal_bytes)
 {
-    (void)unused;
     for (size_t i = 0; i < KV_ARRAY_COUNT(kinds); i++) {
         struct faults f;
         uint64_t n = 1;
 
-        faults_open(&f);
+        faults_open(&f, journal_bytes);
         while (!fault_sample_has(n / FAULT_STRIDE) || script_run(&f, &kinds[i], n)) {
             n += FAULT_STRIDE;
         }
@@ -403,6 +405,74 @@ static void every_call_fails_once(void **unused)
         assert_true(n > 50);
         faults_close(&f);
     }
+}
+
+static void every_call_fails_once(void **unused)
+{
+    (void)unused;
+    script_fails_at_every_call(STORE_DIR_JOURNAL_BYTES);
+}
+
+static void every_call_fails_once_without_a_journal(void **unused)
+{
+    (void)unused;
+    script_fails_at_every_call(STORE_JOURNAL_NONE);
+}
+
+/* ---- flush, clean stop, and switching the journal off and on ---- */
+
+/* Stops at the first error; the store is closed in any case. */
+static int switches_run(struct faults *f, struct store *s)
+{
+    static const uint64_t sizes[] = {0, STORE_JOURNAL_NONE, STORE_DIR_JOURNAL_BYTES};
+    bool more;
+    int rc = s->ops->log_flush(s, &more);
+
+    rc = rc == 0 ? store_seal(s) : rc;
+    s->ops->close(s);
+    for (size_t i = 0; rc == 0 && i < KV_ARRAY_COUNT(sizes); i++) {
+        rc = store_dir_open_journal(f->dir, sizes[i], &s);
+        if (rc == 0) {
+            s->ops->close(s);
+        }
+    }
+    return rc;
+}
+
+static void no_failure_in_a_flush_stop_or_switch_loses_a_commit(void **unused)
+{
+    const uint32_t steps = 9; /* Entries, a compaction, a truncation and votes. */
+    struct faults f;
+
+    (void)unused;
+    faults_open(&f, STORE_DIR_JOURNAL_BYTES);
+    for (const struct kind *k = kinds; k < kinds + KV_ARRAY_COUNT(kinds); k++) {
+        bool has_failed = true;
+        uint64_t n = 1;
+
+        for (; has_failed; n += FAULT_STRIDE) {
+            struct store *s;
+            int rc;
+
+            if (!fault_sample_has(n / FAULT_STRIDE)) {
+                continue;
+            }
+            s = begin(&f);
+            for (uint32_t i = 0; i < steps; i++) {
+                assert_int_equal(fault_script_step(&f.script, s, i), 0);
+            }
+            k->arm(n, k->code);
+            rc = switches_run(&f, s);
+            has_failed = k->failed()[0] != 0;
+            k->arm(0, 0);
+            assert_true(rc == 0 || has_failed);
+            assert_int_equal(store_dir_open(f.dir, &s), 0);
+            assert_true(same(prints_of(s), f.expect[steps]));
+            s->ops->close(s);
+        }
+        assert_true(n > 50);
+    }
+    faults_close(&f);
 }
 
 /* ---- what is no fault ---- */
@@ -427,7 +497,7 @@ static void odd_systems_change_nothing(void **unused)
     struct faults f;
 
     (void)unused;
-    faults_open(&f);
+    faults_open(&f, STORE_DIR_JOURNAL_BYTES);
     for (size_t k = 0; k < KV_ARRAY_COUNT(systems); k++) {
         struct store *s = begin(&f);
 
@@ -496,7 +566,7 @@ static void open_fails_at_every_call(void **unused)
         struct faults f;
         uint64_t n = 1;
 
-        faults_open(&f);
+        faults_open(&f, STORE_DIR_JOURNAL_BYTES);
         while (!fault_sample_has(n / FAULT_STRIDE) ||
                open_twice(&f, &kinds[i / 2], n, i % 2 != 0)) {
             n += FAULT_STRIDE;
@@ -512,6 +582,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_call_fails_once),
+        cmocka_unit_test(every_call_fails_once_without_a_journal),
+        cmocka_unit_test(no_failure_in_a_flush_stop_or_switch_loses_a_commit),
         cmocka_unit_test(odd_systems_change_nothing),
         cmocka_unit_test(open_fails_at_every_call),
     };

@@ -649,6 +649,60 @@ static void a_journal_that_does_not_fit_is_not_made(void **state)
     assert_int_equal(last_of(f, 1), 1);
 }
 
+static void a_full_disk_leaves_the_log_in_the_journal(void **state)
+{
+    struct fixture *f = *state;
+
+    if (f->mount[0] == 0) {
+        print_message("no disk of our own here: skipped\n");
+        skip();
+    }
+    for (int i = 0; i < 10; i++) {
+        assert_int_equal(append(f, 1, 30000), 0);
+    }
+    file_fill(f, "other");
+    assert_int_equal(store_dir_flush(f->s), 0);
+    assert_false(stats(f).log_full);
+    assert_int_equal(append(f, 1, 100), 0);
+    assert_int_equal(store_seal(f->s), KV_ENOSPACE);
+    assert_true(ballast_is_full(&lmdb_store_of(f->s)->ballast));
+    f->s->ops->close(f->s);
+    assert_int_equal(store_get(f, 0), 0);
+    assert_int_equal(last_of(f, 1), 11);
+
+    file_drop(f, "other");
+    assert_int_equal(store_seal(f->s), 0);
+    f->s->ops->close(f->s);
+    file_fill(f, "other"); /* Removing the clean mark must not need free space. */
+    assert_int_equal(store_get(f, 0), 0);
+    assert_int_equal(vote(f), 0);
+    assert_int_equal(last_of(f, 1), 11);
+}
+
+static void a_full_disk_keeps_votes_without_a_journal(void **state)
+{
+    struct fixture *f = *state;
+
+    if (f->mount[0] == 0) {
+        print_message("no disk of our own here: skipped\n");
+        skip();
+    }
+    f->s->ops->close(f->s);
+    f->journal_bytes = STORE_JOURNAL_NONE;
+    assert_int_equal(store_get(f, 0), 0);
+    assert_true(fill(f, 30000) > 100);
+    file_fill(f, "other");
+    for (int i = 0; i < 500; i++) {
+        assert_int_equal(vote(f), 0);
+    }
+    f->s->ops->close(f->s);
+    assert_int_equal(store_get(f, 0), 0);
+    assert_int_equal(vote(f), 0);
+    file_drop(f, "other");
+    free_space(f, 1);
+    assert_int_equal(append(f, 1, 30000), 0);
+}
+
 /* A copied directory may have a hole in place of the reserve: its length is right, but
  * there is no space. */
 static void a_hole_is_no_reserve(void **state)
@@ -759,6 +813,10 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(a_disk_full_of_our_own_log_heals_by_compaction,
                                         setup_disk, teardown),
         cmocka_unit_test_setup_teardown(a_journal_that_does_not_fit_is_not_made,
+                                        setup_disk, teardown),
+        cmocka_unit_test_setup_teardown(a_full_disk_leaves_the_log_in_the_journal,
+                                        setup_disk, teardown),
+        cmocka_unit_test_setup_teardown(a_full_disk_keeps_votes_without_a_journal,
                                         setup_disk, teardown),
         cmocka_unit_test_setup_teardown(a_killed_reader_holds_no_space, setup_quota,
                                         teardown),

@@ -107,6 +107,7 @@ static void *checkpoint_thread(void *arg)
             expect(sh, store_dir_snapshot(sh->s, THREADS_GROUP, &snap) == 0,
                    "a snapshot is made");
         }
+        expect(sh, ops->log_flush(sh->s, &more) == 0, "it flushes");
         expect(sh, ops->sweep(sh->s, &more) == 0, "it sweeps");
         expect(sh, ops->scrub(sh->s, 2000, &scrub) == 0, "it scrubs");
         expect(sh, !scrub.found, "nothing is damaged");
@@ -184,23 +185,35 @@ static void all_verbs_at_once(struct store *s)
     assert_true(atomic_load(&sh.checkpoint) > 0);
 }
 
-static void lmdb_serves_four_threads(void **unused)
+static void four_threads_run(uint64_t journal_bytes)
 {
     char dir[STORE_DIR_BYTES];
     struct store *s;
 
-    (void)unused;
     store_dir_make_fast(dir);
-    assert_int_equal(store_dir_open(dir, &s), 0);
+    assert_int_equal(store_dir_open_journal(dir, journal_bytes, &s), 0);
     all_verbs_at_once(s);
     s->ops->close(s);
     store_dir_remove(dir);
+}
+
+static void lmdb_serves_four_threads(void **unused)
+{
+    (void)unused;
+    four_threads_run(STORE_DIR_JOURNAL_BYTES);
+}
+
+static void lmdb_serves_four_threads_without_a_journal(void **unused)
+{
+    (void)unused;
+    four_threads_run(STORE_JOURNAL_NONE);
 }
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(lmdb_serves_four_threads),
+        cmocka_unit_test(lmdb_serves_four_threads_without_a_journal),
     };
 
     if (argc > 1) {
