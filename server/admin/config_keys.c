@@ -46,8 +46,8 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
     {"groups", CONFIG_U32, AT(node.groups), 1, KV_GROUPS_MAX - 1, "N",
      "Raft groups that share the keys; the same on every node; default 8"},
     {"replicas", CONFIG_U32, AT(node.replicas), 1, KV_REPLICAS_MAX, "N",
-     "replicas of each group; default 5 in a new cluster of five or more nodes, "
-     "otherwise 3, or the number of nodes if that is smaller"},
+     "replicas of each group; default 3, or the number of nodes if that is smaller; "
+     "5 in a new cluster of five or more nodes"},
     {"zone", CONFIG_NAME, AT(node.zone), 0, KV_ZONE_BYTES_MAX, "NAME",
      "where this node stands; replicas spread over zones; default none"},
     {"lead", CONFIG_SWITCH, AT(node.wants_to_lead), 0, 0, "",
