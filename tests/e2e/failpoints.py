@@ -448,7 +448,8 @@ class Cluster:
                 return False
             node.kill()
             found = 0
-            for path in glob.glob(node.dir + "/log/*.journal"):
+            journals = glob.glob(node.dir + "/log/*.journal")
+            for path in journals + [node.dir + "/log/data.mdb"]:
                 with open(path, "r+b") as f:
                     data = f.read()
                     at = data.find(value)
