@@ -4,25 +4,38 @@
     fill.py begin PORT            results that are soon forgotten, in each group
     fill.py many PORT             keys of one group, more than its log keeps
     fill.py all PORT              the rest; prints what clients must see afterwards
+    fill.py more PORT             what kvd 0.2.0 added; prints read-only requests that a restored backup passes, too
+    fill.py prepare PORT PID...   opens two cross-group transactions, then kills the nodes
 
 What is printed has a line per request: what it shows, [method, params], and what the answer
 must have; tests/e2e/old_data.py asks again. An operator is asked for as ["above", N].
 """
 import json
 import os
+import re
+import select
+import signal
 import sys
 import time
+import urllib.request
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "e2e"))
+import old_data  # noqa: E402
 import rpc  # noqa: E402
 
 HOUR, DAY = 3600 * 1000, 24 * 3600 * 1000
 TAGS = "{a}", "{b}", "{c}"  # One for each of three groups; begin() looks.
 
 
+def pause():
+    """Waits 100 ms. time.sleep() fails with EINVAL under faketime 0.9.10."""
+    select.select([], [], [], 0.1)
+
+
 class Cluster:
     def __init__(self, port):
-        self.conn = rpc.Conn(port)
+        self.port = port
+        self.conn = old_data.Client(port)
         self.stamp = self.call("hello")["time"]
 
     def call(self, method, *params):
@@ -33,14 +46,14 @@ class Cluster:
             except rpc.RpcError as e:
                 if e.code not in ("NO_LEADER", "BUSY", "TIMEOUT"):
                     raise
-                time.sleep(0.1)
+                pause()
         raise SystemExit(f"{method}: no leader")
 
     def until(self, done, method, *params):
         for _ in range(600):
             if done(self.call(method, *params)):
                 return
-            time.sleep(0.1)
+            pause()
         raise SystemExit(f"{method} {params}: still not")
 
     def idem(self, name, **more):
@@ -155,5 +168,88 @@ def everything(c):
         print(json.dumps(line))
 
 
+def pending_keys(c, name):
+    """Returns the keys of transaction `name` by group."""
+    return {c.call("kv.get", t)["at"][0]: f"pending/{name}/{t}" for t in TAGS}
+
+
+def redis_types(c):
+    """Writes every Redis type into databases 0 and 1, and yields the expected replies."""
+    for db in (0, 1):
+        for command in (
+                "SET r:string text", "INCRBY r:number 42", "SET r:gone x", "DEL r:gone",
+                f"SET r:ttl x PX {DAY}", "HSET r:hash name ann age 7", "SADD r:set x y z", "SREM r:set y",
+                "ZADD r:zset 1.5 one 2 two", "HSET r:hash-ttl f v", f"PEXPIRE r:hash-ttl {DAY}",
+                "BF.RESERVE r:bloom 0.001 4", "BF.MADD r:bloom a b c d e f"):
+            c.call("redis", db, *command.split())
+        for command, want in (
+                ("GET r:string", "text"), ("TTL r:string", -1), ("GET r:number", "42"), ("EXISTS r:gone", 0),
+                ("PTTL r:ttl", ["above", DAY - HOUR]), ("PTTL r:hash-ttl", ["above", DAY - HOUR]),
+                ("TYPE r:hash", "hash"), ("HLEN r:hash", 2), ("HMGET r:hash name age", ["ann", "7"]),
+                ("TYPE r:set", "set"), ("SCARD r:set", 2), ("SMISMEMBER r:set x y z", [1, 0, 1]),
+                ("TYPE r:zset", "zset"), ("ZRANGE r:zset 0 -1 WITHSCORES", ["one", "1.5", "two", "2"]),
+                ("BF.MEXISTS r:bloom a b c d e f other", [1, 1, 1, 1, 1, 1, 0])):
+            yield f"Redis database {db}", ["redis", db, *command.split()], want
+    sha = c.call("redis", 0, "SCRIPT", "LOAD", "return redis.call('HGET', KEYS[1], 'name')")
+    yield "a loaded script runs", ["redis", 1, "EVALSHA", sha, 1, "r:hash"], "ann"
+
+
+def more(c):
+    # More than a journal of 1 MiB holds, so older log entries move into LMDB.
+    for _ in range(20):
+        c.call("kv.put", "{b}filler", "x" * 65536)
+    c.call("kv.del", "{b}filler")
+    lines = list(redis_types(c))
+    # Keys of all groups commit in two phases; two slots of one group need one entry.
+    c.call("kv.txn", [], [["put", "committed/" + t, "x"] for t in TAGS], [])
+    first, *others = [f"wide/{i}" for i in range(20)]
+    second = next(k for k in others if c.call("kv.get", k)["at"][0] == c.call("kv.get", first)["at"][0])
+    c.call("kv.txn", [], [["put", first, "x"], ["put", second, "x"]], [])
+    c.call("kv.put", "touched", "x")
+    c.call("kv.touch", "touched", DAY)
+    lines.append(("a touched key has its TTL", ["kv.get", "touched"], {"ttl_ms": ["above", DAY - HOUR]}))
+    for name in ("decided", "undecided"):
+        for key in pending_keys(c, name).values():
+            c.call("kv.put", key, "old")
+    for line in lines:
+        print(json.dumps(line))
+
+
+def prepare(c, *pids):
+    """Needs node 3 down and node 1 leading: groups 1 and 3 have W=3 and cannot commit.
+
+    Both transactions have group 1 as coordinator and a prepared part in group 2. The DECIDE
+    of "decided" is appended but not committed. "undecided" waits for the vote of group 3, and
+    the nodes are killed within the 100 ms after which it would release its locks.
+    """
+    def metrics():
+        with urllib.request.urlopen(f"http://127.0.0.1:{c.port + 2}/metrics") as page:
+            found = dict(re.findall(r'^kvd_(\w+){group="2"} (\d+)$', page.read().decode(), re.M))
+        return [int(found[name]) for name in ("txn_open", "group_delta_bytes", "group_checkpoints_total")]
+
+    def send_and_wait(keys):
+        """Returns when a checkpoint of node 1 holds the transaction's prepared part."""
+        parts, _, checkpoints = metrics()
+        c.conn.conn.send("kv.txn", [[], [["put", key, "new"] for key in keys], [], {"deadline_ms": 60000}])
+        deadline = time.monotonic() + 3
+        while time.monotonic() < deadline:
+            now = metrics()
+            if now[:2] == [parts + 1, 0] and now[2] > checkpoints:
+                return
+        raise SystemExit("the prepared part was not checkpointed in time; run make.sh again")
+
+    decided, undecided = pending_keys(c, "decided"), pending_keys(c, "undecided")
+    send_and_wait([decided[g] for g in (1, 2)])
+    send_and_wait([undecided[g] for g in (1, 2, 3)])
+    for pid in pids:
+        os.kill(int(pid), signal.SIGKILL)
+    for name, keys, want in (("decided", [decided[g] for g in (1, 2)], "new"), ("undecided", undecided.values(), "old")):
+        print(json.dumps([f"all keys of the {name} transaction are {want}",
+                          ["kv.txn", [], [["get", key] for key in keys], []], {"results": [{"value": want} for _ in keys]}]))
+        for key in keys:
+            print(json.dumps([f"{key} is unlocked", ["kv.cas", key, want, "later"], {"swapped": True}]))
+
+
 if __name__ == "__main__":
-    {"begin": begin, "many": many, "all": everything}[sys.argv[1]](Cluster(int(sys.argv[2])))
+    steps = {"begin": begin, "many": many, "all": everything, "more": more, "prepare": prepare}
+    steps[sys.argv[1]](Cluster(int(sys.argv[2])), *sys.argv[3:])

@@ -5,25 +5,41 @@
 #
 # Nodes 2 and 3 never write their state out of memory: all of it is in their logs, but for
 # the one group that node 2 got as a snapshot. Node 1 writes its state at once, and keeps a
-# short log. Env: PORT_BASE (7400).
-set -eu
-cd "$(dirname "$0")/../.."
+# short log. From kvd 0.2.0 on the cluster uses TLS, and VERSION/backup.jsonl.gz is made, too.
+# Needs unshare(1) and faketime(1). Check the result with `make unit T=server/old_data`.
+# Env: PORT_BASE (22900).
+set -eu -o pipefail
 
 [ $# -eq 2 ] || { sed -n '2,4s/^# *//p' "$0" >&2; exit 2; }
+# TTLs keep running while a node is down unless the boot id changes (server/times.h). A
+# random boot id in a private mount namespace stops them for every later reader. The wall
+# clock is set back because a restore refuses users who were created in the future.
+[ -n "${IN_NAMESPACE:-}" ] ||
+  IN_NAMESPACE=1 exec unshare --map-root-user --mount faketime -m --exclude-monotonic 2020-01-01 "$0" "$@"
+cd "$(dirname "$0")/../.."
 work=$(mktemp -d)
-export BIN=$work/bin CLUSTER_DIR=$work/cluster NODES=3 NGROUPS=3 PORT_BASE=${PORT_BASE:-7400}
+export BIN=$work/bin CLUSTER_DIR=$work/cluster NODES=3 NGROUPS=3 PORT_BASE=${PORT_BASE:-22900}
 trap 'scripts/cluster.sh wipe > /dev/null; rm -rf "$work"' EXIT
+cat /proc/sys/kernel/random/uuid > "$work/boot_id"
+mount --bind "$work/boot_id" /proc/sys/kernel/random/boot_id
 mkdir "$BIN"
 ln -s "$(realpath "$1")" "$BIN/kvd"
 ln -s "$(realpath "$2")" "$BIN/kvctl"
 version=$("$BIN/kvd" --version | grep -oE '[0-9]+\.[0-9]+\.[0-9]+')
 
 small="--quota-bytes 64M --reserve-bytes 256K --scrub-bytes-per-s 0"
+login=()
+if [ "$version" != 0.1.0 ]; then
+  small="$small --journal-bytes 1M"
+  export SECURE=1 LEAD=1
+  login=(--context "$CLUSTER_DIR/tls/root")
+fi
 later="$small --checkpoint-ms 3600000"
 soon="$small --checkpoint-ms 300 --log-window 16"
 
 up() { KVD_ARGS=$1 scripts/cluster.sh up > /dev/null; }
-fill() { /usr/bin/python3 -B tests/data/fill.py "$1" $((PORT_BASE + 10)); }
+fill() { /usr/bin/python3 -B tests/data/fill.py "$1" $((PORT_BASE + 10)) "${@:2}"; }
+ctl() { "$BIN/kvctl" "${login[@]}" --endpoints "127.0.0.1:$((PORT_BASE + 10))" "$@"; }
 # metric NODE NAME: its values, one a group.
 metric() { curl -sf "http://127.0.0.1:$((PORT_BASE + 10 * $1 + 2))/metrics" | awk -v n="kvd_$2" 'index($1, n "{") == 1 { print $2 }'; }
 # until_is WANT COMMAND...: waits for it.
@@ -36,6 +52,37 @@ until_is() {
   done
   echo "make.sh: $*: still not $want" >&2
   return 1
+}
+
+# Writes "NAME SECRET" lines for the users who can log in.
+users_add() {
+  ctl user add web all:web/ --no-login > /dev/null
+  echo "shop $(ctl user add shop all:shop/ read:rates/ | grep -om 1 'kvd_[A-Za-z0-9]*')"
+  ctl user limit shop --limit 1000/s --connections 50 > /dev/null
+  ctl user add ann like:web admin --password <<< correct-horse-battery > /dev/null
+  echo "ann correct-horse-battery"
+  ctl user add gone all: > /dev/null
+  ctl user del gone > /dev/null
+}
+
+# Leaves one job in each state, and a feed whose group has read one of two entries.
+queues_fill() {
+  local job
+  ctl queue push mail finished
+  ctl queue work mail --count 1 -- true
+  ctl queue push mail dead
+  ctl queue work mail --count 1 --tries 1 -- false
+  ctl queue push mail later
+  ctl queue work mail --count 1 --backoff 1h -- false
+  ctl queue push mail running
+  # The job kills its worker, so the lease stays.
+  # shellcheck disable=SC2016
+  ctl queue work mail --count 1 --lease 1h -- sh -c 'kill -KILL $PPID' || true
+  for job in first second; do
+    ctl queue push mail $job
+    ctl queue push orders $job
+  done
+  ctl follow orders --group billing --count 1 -- true
 }
 
 up "$later"
@@ -51,18 +98,33 @@ KVD_ARGS=$later scripts/cluster.sh start 2
 until_is "0 0 1 0" metric 2 group_snapshots_installed_total
 up "$later"
 
+files=(n1 n2 n3 keys.jsonl requests.jsonl)
+if [ "$version" != 0.1.0 ]; then
+  users_add > "$work/secrets"
+  ctl user list -o json > "$work/users.json"
+  queues_fill > /dev/null
+  fill more > "$work/reads.jsonl"
+  files+=(secrets users.json reads.jsonl pending.jsonl)
+  until_is "1 1 1 1" metric 1 group_is_leader
+fi
+
 fill all > "$work/requests.jsonl"
 began=$SECONDS # From here on the last keys have ten seconds.
-"$BIN/kvctl" --endpoints "127.0.0.1:$((PORT_BASE + 10))" export | grep -v '"ttl_ms"' > "$work/keys.jsonl"
+ctl export | grep -v '"ttl_ms"' > "$work/keys.jsonl"
+[ "$version" = 0.1.0 ] || ctl backup "$work/backup.jsonl" --fast
 until_is "0 0 0 0" metric 1 group_delta_bytes
 for i in 2 3; do
   until_is "$(metric 1 group_applied_index | xargs)" metric $i group_applied_index
 done
+scripts/cluster.sh kill 3
+[ "$version" = 0.1.0 ] || fill prepare "$(< "$CLUSTER_DIR/n1/pid")" "$(< "$CLUSTER_DIR/n2/pid")" > "$work/pending.jsonl"
+scripts/cluster.sh kill 1 2
+[ $((SECONDS - began)) -lt 8 ] || { echo "make.sh: too slow, keys have ended; run it again" >&2; exit 1; }
 for i in 1 2 3; do
-  scripts/cluster.sh kill $i
   mv "$CLUSTER_DIR/n$i/data" "$work/n$i"
 done
-[ $((SECONDS - began)) -lt 8 ] || { echo "make.sh: too slow, keys have ended; run it again" >&2; exit 1; }
-mkdir -p "tests/data/$version"
-tar cf - -C "$work" --owner 0 --group 0 n1 n2 n3 keys.jsonl requests.jsonl | gzip -9n > "tests/data/$version/three.tar.gz"
-ls -l "tests/data/$version/three.tar.gz"
+out=tests/data/$version
+mkdir -p "$out"
+tar cf - -C "$work" --owner 0 --group 0 "${files[@]}" | gzip -9n > "$out/three.tar.gz"
+[ "$version" = 0.1.0 ] || gzip -9n < "$work/backup.jsonl" > "$out/backup.jsonl.gz"
+ls -l "$out"

@@ -5,12 +5,61 @@
 
 A line of FILE is [sentence, [method, param...], answer]: an error's word, or what the result has
 at least. ["above", N] stands for any number above N. tests/data/fill.py writes such files.
+The method "redis" sends a Redis command; its params are the database and the command's words.
+If the cluster in $CLUSTER_DIR has certificates, connections use TLS and log in as root.
 """
 import json
+import os
+import ssl
 import sys
 import time
 
 import rpc
+
+
+def connect(port):
+    conn = rpc.Conn(port, timeout=60)
+    tls = os.path.join(os.environ["CLUSTER_DIR"], "tls")
+    if os.path.isdir(tls):
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations(f"{tls}/ca.crt")
+        context.load_cert_chain(f"{tls}/root/tls.crt", f"{tls}/root/tls.key")
+        conn.sock = context.wrap_socket(conn.sock, server_hostname="127.0.0.1")
+    return conn
+
+
+def redis_reply(stream):
+    line = stream.readline()
+    kind, rest = line[:1], line[1:-2]
+    if kind == b"+":
+        return rest
+    if kind == b":":
+        return int(rest)
+    if kind == b"$":
+        return None if rest == b"-1" else stream.read(int(rest) + 2)[:-2]
+    if kind == b"*":
+        return [redis_reply(stream) for _ in range(int(rest))]
+    raise rpc.RpcError(rest.decode())
+
+
+class Client:
+    """Sends MessagePack-RPC requests and Redis commands to one node."""
+
+    def __init__(self, port):
+        self.conn = connect(port)
+        self.stream = connect(port).sock.makefile("rwb")
+
+    def redis(self, *words):
+        words = [str(word).encode() for word in words]
+        self.stream.write(b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in words))
+        self.stream.flush()
+        return redis_reply(self.stream)
+
+    def call(self, method, *params):
+        if method != "redis":
+            return self.conn.call(method, *params)
+        self.redis("SELECT", params[0])
+        return self.redis(*params[1:])
 
 
 def has(got, want):
@@ -29,14 +78,14 @@ def ask(conn, request):
         try:
             return rpc.text(conn.call(*request))
         except rpc.RpcError as e:
-            if e.code not in ("NO_LEADER", "BUSY", "TIMEOUT"):
+            if e.code not in ("NO_LEADER", "BUSY", "TIMEOUT", "CLUSTERDOWN", "TRYAGAIN"):
                 return e.code
         time.sleep(0.1)
     return "no answer"
 
 
 def main(port, path):
-    conn = rpc.Conn(int(port))
+    conn = Client(int(port))
     right = wrong = 0
     with open(path, encoding="utf-8") as lines:
         for line in lines:

@@ -1,7 +1,7 @@
-/* tests/server/test_old_data.c - what tests/data/0.1.0/three.tar.gz is made of: every
- * kind of row and of entry that kvd 0.1.0 writes is in there.
+/* tests/server/test_old_data.c - what tests/data/VERSION/three.tar.gz is made of: every
+ * kind of row and of entry that this release of kvd writes is in there.
  *
- * Whether clients find it all again is the business of tests/e2e/292_old_cluster.sh.
+ * tests/e2e/292_old_cluster.sh and 293_cluster_0.2.sh check what clients read from it.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -13,6 +13,8 @@
 
 #include "raft/record.h"
 #include "server/apply/command.h"
+#include "server/apply/part.h"
+#include "storage/lmdb_env.h"
 #include "tests/lib/store_dir.h"
 
 enum {
@@ -20,6 +22,7 @@ enum {
     GROUPS = 4,     /* With group 0. */
     KINDS_MAX = 64, /* Of rows, commands, entries. */
     READ_BYTES = 1024 * 1024,
+    IDS_MAX = 64,
 };
 
 /* What a command may have beside its kind: each of them is a part of the format. */
@@ -31,23 +34,54 @@ enum {
     X(if_rev, c->has_if_rev)              \
     X(ttl, command_is(c->kind, COMMAND_TTL) && c->ttl_ms != 0)
 
-enum part {
+enum command_part {
 #define PART_ENUM(name, test) PART_##name,
     PARTS(PART_ENUM)
 #undef PART_ENUM
     PARTS_COUNT,
 };
 
+/* Ids of cross-group transactions. */
+struct ids {
+    struct try_id all[IDS_MAX];
+    uint32_t count;
+};
+
 /* How many there are of each kind, in all folders together. */
 struct found {
+    uint32_t level; /* The release's newest feature level. */
     uint32_t rows[KINDS_MAX];
     uint32_t receipts[256]; /* By the letter in their keys: who is remembered. */
     /* Of entries that the state of their folder does not have: a start applies them. */
     uint32_t entries[KINDS_MAX];
     uint32_t commands[KINDS_MAX];
     uint32_t parts[PARTS_COUNT];
-    uint32_t snapshots; /* Groups whose log begins behind their first entries. */
+    uint32_t snapshots;  /* Groups whose log begins behind their first entries. */
+    struct ids prepared; /* In a state: their PREPARE was committed and applied. */
+    struct ids decided;  /* By a DECIDE entry or a decision row. */
+    struct ids ended;    /* By an END entry. */
+    uint64_t log_entries[NODES];  /* In the journal or in LMDB. */
+    uint64_t lmdb_entries[NODES]; /* In LMDB before the store was opened. */
 };
+
+static void ids_add(struct ids *ids, struct kv_bytes encoded_part)
+{
+    struct part part;
+
+    assert_true(part_decode(encoded_part, &part));
+    assert_true(ids->count < IDS_MAX);
+    ids->all[ids->count++] = part.id;
+}
+
+static bool ids_contain(const struct ids *ids, const struct try_id *id)
+{
+    for (uint32_t i = 0; i < ids->count; i++) {
+        if (try_id_equal(&ids->all[i], id)) {
+            return true;
+        }
+    }
+    return false;
+}
 
 static void command_count(struct found *f, struct kv_bytes payload)
 {
@@ -56,13 +90,17 @@ static void command_count(struct found *f, struct kv_bytes payload)
 
     assert_int_equal(command_decode(payload, &decoded), 0);
     f->commands[c->kind]++;
+    if (c->kind == COMMAND_TXN_DECIDE || c->kind == COMMAND_TXN_END) {
+        ids_add(c->kind == COMMAND_TXN_END ? &f->ended : &f->decided, c->part);
+    }
 #define PART_COUNT(name, test) f->parts[PART_##name] += (test);
     PARTS(PART_COUNT)
 #undef PART_COUNT
 }
 
-static void log_count(struct found *f, struct store *s, group_id group,
-                      raft_index applied)
+/* Returns the length of the group's log. */
+static uint64_t log_count(struct found *f, struct store *s, group_id group,
+                          raft_index applied)
 {
     struct log_state log;
     struct arena arena;
@@ -90,6 +128,7 @@ static void log_count(struct found *f, struct store *s, group_id group,
         next += count;
     }
     arena_close(&arena);
+    return log.last.pos.index - log.base.pos.index;
 }
 
 static void rows_count(struct found *f, struct store *s, group_id group)
@@ -109,33 +148,78 @@ static void rows_count(struct found *f, struct store *s, group_id group)
         for (uint32_t i = 0; kind == ROW_RECEIPT && i < count; i++) {
             f->receipts[rows[i].key.data[2]]++; /* server/apply/apply_receipt.h */
         }
+        for (uint32_t i = 0; kind == ROW_TXN && i < count; i++) {
+            /* Key prefixes: server/apply/apply_cross.c. */
+            ids_add(rows[i].key.data[0] == 'p' ? &f->prepared : &f->decided,
+                    rows[i].value);
+        }
     }
     arena_close(&arena);
 }
 
-static int folders_read(void **state)
+/* Counts the log entries in LMDB without the store, which may move entries at open. */
+static uint64_t lmdb_entries_count(const char *data_dir)
 {
-    static struct found found;
+    char path[3 * STORE_DIR_BYTES];
+    MDB_env *env;
+    MDB_txn *txn;
+    MDB_dbi dbi;
+    MDB_stat stat;
+
+    snprintf(path, sizeof path, "%s/log", data_dir);
+    assert_int_equal(mdb_env_create(&env), 0);
+    assert_int_equal(mdb_env_set_maxdbs(env, 1), 0);
+    assert_int_equal(mdb_env_open(env, path, MDB_RDONLY | MDB_NOLOCK, 0), 0);
+    assert_int_equal(mdb_txn_begin(env, NULL, MDB_RDONLY, &txn), 0);
+    assert_int_equal(mdb_dbi_open(txn, "entries", 0, &dbi), 0);
+    assert_int_equal(mdb_stat(txn, dbi, &stat), 0);
+    mdb_txn_abort(txn);
+    mdb_env_close(env);
+    return stat.ms_entries;
+}
+
+static void folders_read(struct found *f, const char *version)
+{
     char dir[STORE_DIR_BYTES], text[2 * STORE_DIR_BYTES];
 
     store_dir_make(dir);
-    snprintf(text, sizeof text, "tar xzf tests/data/0.1.0/three.tar.gz -C %s", dir);
+    snprintf(text, sizeof text, "tar xzf tests/data/%s/three.tar.gz -C %s", version,
+             dir);
     assert_int_equal(system(text), 0);
     for (int node = 1; node <= NODES; node++) {
         struct store *s;
 
         snprintf(text, sizeof text, "%s/n%d", dir, node);
+        if (f->level > LEVEL_FIRST) { /* kvd 0.1.0 has no log in LMDB. */
+            f->lmdb_entries[node - 1] = lmdb_entries_count(text);
+        }
         assert_int_equal(store_dir_open(text, &s), 0);
         for (group_id group = 0; group < GROUPS; group++) {
             struct state_meta meta;
 
             assert_int_equal(s->ops->state_load(s, group, &meta), 0);
-            rows_count(&found, s, group);
-            log_count(&found, s, group, meta.applied.pos.index);
+            rows_count(f, s, group);
+            f->log_entries[node - 1] += log_count(f, s, group, meta.applied.pos.index);
         }
         s->ops->close(s);
     }
     store_dir_remove(dir);
+}
+
+static int read_0_1_0(void **state)
+{
+    static struct found found = {.level = LEVEL_FIRST};
+
+    folders_read(&found, "0.1.0");
+    *state = &found;
+    return 0;
+}
+
+static int read_0_2_0(void **state)
+{
+    static struct found found = {.level = LEVEL_CROSS};
+
+    folders_read(&found, "0.2.0");
     *state = &found;
     return 0;
 }
@@ -163,9 +247,9 @@ static void each_kind_of_command_is_still_to_be_applied(void **state)
 {
     const struct found *f = *state;
     const struct want wants[] = {
-/* Those of feature level 1 are those of kvd 0.1.0. */
+/* Only a rescue writes REFOUND. */
 #define WANT(name, number, since, keys, flags) \
-    {#name, (since) == 1 ? f->commands[number] : 1},
+    {#name, (since) <= f->level && name != COMMAND_REFOUND ? f->commands[number] : 1},
         COMMAND_KINDS(WANT)
 #undef WANT
 #define WANT(name, test) {#name, f->parts[PART_##name]},
@@ -208,6 +292,41 @@ static void each_kind_of_row_is_in_a_state(void **state)
     check(wants, KV_ARRAY_COUNT(wants));
 }
 
+static void rows_added_by_0_2_0_are_in_a_state(void **state)
+{
+    const struct found *f = *state;
+    const struct want wants[] = {
+        {"ROW_TXN", f->rows[ROW_TXN]},
+        {"ROW_USER", f->rows[ROW_USER]},
+        {"ROW_SEAL", f->rows[ROW_SEAL]},
+        {"ROW_BLOOM", f->rows[ROW_BLOOM]},
+    };
+
+    check(wants, KV_ARRAY_COUNT(wants));
+}
+
+static void one_prepared_transaction_is_undecided_and_one_decided(void **state)
+{
+    const struct found *f = *state;
+    uint32_t decided = 0;
+
+    assert_int_equal(f->prepared.count, 2);
+    for (uint32_t i = 0; i < f->prepared.count; i++) {
+        assert_false(ids_contain(&f->ended, &f->prepared.all[i]));
+        decided += ids_contain(&f->decided, &f->prepared.all[i]);
+    }
+    assert_int_equal(decided, 1);
+}
+
+static void each_log_has_entries_in_lmdb_and_in_the_journal(void **state)
+{
+    const struct found *f = *state;
+
+    for (int i = 0; i < NODES; i++) {
+        assert_in_range(f->lmdb_entries[i], 1, f->log_entries[i] - 1);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -215,9 +334,20 @@ int main(int argc, char **argv)
         cmocka_unit_test(so_is_each_type_of_entry),
         cmocka_unit_test(each_kind_of_row_is_in_a_state),
     };
+    const struct CMUnitTest tests_0_2_0[] = {
+        cmocka_unit_test(each_kind_of_command_is_still_to_be_applied),
+        cmocka_unit_test(so_is_each_type_of_entry),
+        cmocka_unit_test(each_kind_of_row_is_in_a_state),
+        cmocka_unit_test(rows_added_by_0_2_0_are_in_a_state),
+        cmocka_unit_test(one_prepared_transaction_is_undecided_and_one_decided),
+        cmocka_unit_test(each_log_has_entries_in_lmdb_and_in_the_journal),
+    };
 
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("server/old_data", tests, folders_read, NULL);
+    return cmocka_run_group_tests_name("server/old_data 0.1.0", tests, read_0_1_0,
+                                       NULL) +
+           cmocka_run_group_tests_name("server/old_data 0.2.0", tests_0_2_0, read_0_2_0,
+                                       NULL);
 }

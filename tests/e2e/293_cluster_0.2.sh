@@ -1,0 +1,76 @@
+#!/bin/bash
+# tests/e2e/293_cluster_0.2.sh - the data directories and the backup of kvd 0.2.0 are read whole.
+#
+# tests/data/README.md describes the data. Certificates are created anew for each cluster.
+. "$(dirname "$0")/lib.sh"
+plan 37
+
+data=$work/data
+mkdir "$data"
+tar xzf tests/data/0.2.0/three.tar.gz -C "$data" --no-same-owner
+gzip -dc tests/data/0.2.0/backup.jsonl.gz > "$data/backup.jsonl"
+export SECURE=1 NGROUPS=3
+
+root() { ctl --timeout 60s "$@"; }
+requests() { "$python" "$e2e/old_data.py" "$(client_port 1)" "$data/$1.jsonl"; }
+# login USER SECRET ARG...: kvctl as that user.
+login() {
+  KVCTL_ENDPOINTS="kvds://$1:$2@127.0.0.1:$(client_port 1)/?ca=$CLUSTER_DIR/tls/ca.crt" "$BIN/kvctl" --timeout 60s "${@:3}"
+}
+user() { login "$1" "$(sed -n "s/^$1 //p" "$data/secrets")" "${@:2}"; }
+# A restore assigns new revisions. A Bloom filter's value contains one; `reads` tests filters.
+without_revs() { sed 's/,"rev":[0-9]*//; s/r:bloom",.*/r:bloom"}/'; }
+# same_keys FILTER COMMAND...: the command's export, without keys that expire, is keys.jsonl.
+same_keys() { diff <("${@:2}" | grep -v '"ttl_ms"' | "$1") <("$1" < "$data/keys.jsonl"); }
+without_pending() { grep -v '^{"key":"pending/'; }
+same_users() { diff <(root user list -o json | without_revs) <(without_revs < "$data/users.json"); }
+queue_counts() { root queue list mail | sed 's/  oldest.*//'; }
+
+# Checks what both the data directories and the backup hold.
+check_contents() {
+  ok "Redis types, TTLs and the script are there" requests reads
+  ok "users have their permissions and limits" within 30 same_users
+  ok "a user logs in with a secret and writes" within 30 user shop put shop/1 x
+  exits "but cannot write a read-only prefix" 6 user shop put rates/1 x
+  ok "a user logs in with a password and has a role's permissions" within 30 user ann put web/1 x
+  exits "a wrong password is refused" 6 login ann wrong-horse-battery get web/1
+  is "the queue has jobs in every state" "ready 2  at work 1  later 1  dead 1" queue_counts
+  is "a worker gets the ready jobs in order" firstsecond root queue work mail --count 2 -- cat
+  ok "the dead job is retried" root queue retry mail --all
+  is "and has its payload" dead root queue work mail --count 1 -- cat
+  is "a feed continues at its group's offset" second root follow orders --group billing --drain -- cat
+}
+
+# ---- the data directories ----
+
+for i in 1 2 3; do
+  mkdir -p "$CLUSTER_DIR/n$i"
+  mv "$data/n$i" "$CLUSTER_DIR/n$i/data"
+done
+echo "3 3 $PORT_BASE" > "$CLUSTER_DIR/params"
+ok "three nodes start on the data directories" up 3
+ok "one prepared transaction commits and one aborts, each atomically" requests pending
+ok "keys, locks, fencing tokens and sessions are as they were" requests requests
+for i in 1 2 3; do
+  ok "node $i has every key and revision" within 30 same_keys without_pending ctl_at $i export --level stale
+done
+check_contents
+expired() { root range --keys-only > "$work/keys" && ! grep "ends soon" "$work/keys"; }
+ok "keys with a short TTL expire" within 60 expired
+ok "the cluster is upgraded" within 30 root cluster upgrade
+restart() { cluster down && up 3; }
+ok "the nodes restart" restart
+is "with what was written" x root get shop/1
+ok "and leave no stray files" nodes_end
+
+# ---- the backup ----
+
+ok "the backup verifies" "$BIN/kvctl" backup verify "$data/backup.jsonl"
+# Revisions start from the wall clock, which may be behind the backup's.
+first_rev=$(sed -n '$s/.*"rev":\([0-9]*\).*/\1/p' "$data/backup.jsonl")
+start_empty() { NGROUPS=2 KVD_ARGS="--first-rev $first_rev" up 1; }
+ok "an empty node starts" start_empty
+ok "the backup is restored" root restore "$data/backup.jsonl"
+ok "with every key" same_keys without_revs root export
+check_contents
+done_testing
