@@ -1,41 +1,39 @@
 #!/bin/bash
-# tests/e2e/295_versions.sh - nodes of kvd 0.1.0 are replaced one by one, put back, and upgraded.
+# tests/e2e/295_versions.sh - rolling upgrade from a release under load, rollback, and old clients.
 #
-# kvd 0.1.0 is built from the git history into $BUILD/0.1.0, where it stays. Env:
-# VERSIONS=no skips this test: `make test` has no time for it.
+#   295_versions.sh [RELEASE]    0.1.0 (default) or 0.2.0; released.sh builds it
 . "$(dirname "$0")/lib.sh"
+. "$e2e/released.sh"
 
-commit=14880c8a9f338167dd069d316c82ccf57ac652b6
-old=${BUILD:-build}/0.1.0
+release=${1:-0.1.0}
+case $release in
+  0.1.0) old_level=1 tests=32 ;;
+  0.2.0) old_level=9 tests=33 ;;
+esac
+new_level=$(sed -n 's/^ *X(LEVEL_[A-Z_]*, \([0-9]*\),.*/\1/p' rpc/level.h | tail -n 1)
+released_or_skip "$release"
+plan "$tests"
+ok "kvd $release is built" released_build "$release" || exit 1
+old=$(released_build "$release")
 
-skip_all() {
-  plan 1
-  skip "kvd 0.1.0 beside today's" "$1"
-  exit 0
-}
-build_old() {
-  [ -e "$old/done" ] && return
-  mkdir -p "$old" && git archive "$commit" | tar xf - -C "$old" &&
-    env -u MAKEFLAGS -u MFLAGS -u MAKELEVEL -u MODE -u T -u C \
-      make --no-print-directory -j"$(nproc)" -C "$old" BUILD=build WARN=-w CFLAGS_release=-O0 \
-        build/kvd build/kvctl &&
-    touch "$old/done"
-}
-
-[ "${VERSIONS:-}" != no ] || skip_all "VERSIONS=no"
-git cat-file -e "$commit^{commit}" 2> /dev/null || skip_all "the git history is not here"
-if [ ! -e "$old/done" ]; then
-  scripts/deps.sh old > "$work/deps.out" 2>&1 || skip_all "packages are missing: $(tail -n 1 "$work/deps.out")"
-fi
-plan 30
-ok "kvd 0.1.0 is built" build_old || exit 1
-old=$(cd "$old/build" && pwd)
-new=$("$BIN/kvd" --version)
-
-runs() { # NODE...: their versions.
+# all_run BIN: compares executables, because today's kvd may report the release's version.
+all_run() {
   local i
-  for i; do "$python" "$e2e/rpc.py" call "127.0.0.1:$(client_port "$i")" hello; done |
-    "$python" -c 'import json, sys; print(*(json.loads(line)["version"] for line in sys.stdin))'
+  for i in 1 2 3; do
+    [ "/proc/$(< "$CLUSTER_DIR/n$i/pid")/exe" -ef "$1/kvd" ] || return
+  done
+}
+level() { "$python" "$e2e/rpc.py" call "127.0.0.1:$(client_port 1)" cluster.status | grep -E "\"level\": $1[,}]"; }
+# example NAME ARG...: builds the release's example program with the release's kv.h and
+# libkv.so, and runs it with today's libkv.so.
+example() {
+  local program=$work/example-$1 sanitize=()
+  [ "${BIN##*/}" != asan ] || sanitize=('-fsanitize=address,undefined')
+  [ "${BIN##*/}" != tsan ] || sanitize=(-fsanitize=thread)
+  gcc "${sanitize[@]}" -I"$old/.." -I"$old/../client" "$old/../client/examples/$1.c" \
+    -o "$program" -L"$old" -lkv -luv &&
+    LD_LIBRARY_PATH=$BIN ldd "$program" | grep -qF "=> $BIN/libkv.so" &&
+    LD_LIBRARY_PATH=$BIN "$program" "$nodes" "${@:2}"
 }
 # Counts until the test says stop: "acknowledged other".
 count_up() { # KVCTL COUNTER
@@ -65,14 +63,14 @@ works() ( # KVCTL: a client of one version, with nodes of the other.
 # A node stops and starts with another kvd, and the writers go on.
 replace() { # NODE BIN
   cluster stop "$1" || return 1
-  if [ "$2" = "$old" ]; then
+  if [ "$2" = "$old" ] && [ "$release" = 0.1.0 ]; then
     "$BIN/kvd" --data-dir "$CLUSTER_DIR/n$1/data" --back-to-0.1 || return 1
   fi
   BIN=$2 up 3 && load_goes_on 500
 }
 
 start_old() { BIN=$old up 3; }
-ok "three nodes of kvd 0.1.0 start" start_old
+ok "three nodes of kvd $release start" start_old
 nodes=$(endpoints) # The file is written anew while a node is started.
 ok "today's kvctl works with them" works "$BIN/kvctl"
 load_begin --writers 4
@@ -81,26 +79,39 @@ count_up "$old/kvctl" by_old &
 for i in 1 2 3; do
   ok "node $i goes on with today's kvd" replace $i "$BIN"
 done
-is "all nodes are of today" "${new#kvd } ${new#kvd } ${new#kvd }" runs 1 2 3
-ok "kvctl 0.1.0 works with them" works "$old/kvctl"
+ok "all nodes are of today" all_run "$BIN"
+ok "kvctl $release works with them" works "$old/kvctl"
 for i in 1 2 3; do
-  ok "node $i goes back to kvd 0.1.0" replace $i "$old"
+  ok "node $i goes back to kvd $release" replace $i "$old"
 done
-is "all nodes are of kvd 0.1.0" "0.1.0 0.1.0 0.1.0" runs 1 2 3
+ok "all nodes are of kvd $release" all_run "$old"
 
 # Forth again, and for good. An old node that leads `meta` does not know the word.
 refuses() { [[ $(ctl cluster upgrade 2>&1) = "$1" ]]; }
 ok "node 1 is of today again" replace 1 "$BIN"
 ok "node 3, too" replace 3 "$BIN"
 ok "the last old one restarts, and leads no more" replace 2 "$old"
-ok "the level stays while it runs" within 30 refuses \
-  "refused: node 2 runs 0.1.0 (level 1). Restart it with the new kvd, then again; if it is dead: --without 2"
+if [ "$new_level" -gt "$old_level" ]; then
+  ok "the level stays while it runs" within 30 refuses \
+    "refused: node 2 runs $release (level $old_level). Restart it with the new kvd, then again; if it is dead: --without 2"
+else
+  ok "the mixed cluster is at level $old_level" level "$old_level"
+fi
 ok "it is of today" replace 2 "$BIN"
 two_slots() { "$old/kvctl" --endpoints "$nodes" --timeout 30s txn 'then' put foo 1 'then' put bar 2; }
-exits "keys of two slots wait for the level" 4 two_slots
-ok "the level is raised" within 30 ctl cluster upgrade
-ok "kvctl 0.1.0 still works" works "$old/kvctl"
+if [ "$release" = 0.1.0 ]; then
+  exits "keys of two slots wait for the level" 4 two_slots
+else
+  ok "keys of two slots need no upgrade" within 30 two_slots
+fi
+upgrade() { ctl cluster upgrade && level "$new_level"; }
+ok "the cluster is upgraded to level $new_level" within 30 upgrade
+ok "kvctl $release still works" works "$old/kvctl"
 ok "also with keys of two slots" within 30 two_slots
+example_prints() { example "${@:2}" | grep "^$1"; }
+ok "a blocking program built for libkv $release runs with today's libkv.so" within 30 example_prints hello sync
+ok "so does an asynchronous one" within 30 example_prints "100 done, 0 not done, 0 unknown" async
+[ "$release" = 0.1.0 ] || ok "and one that uses kv_atomic()" within 30 example_prints moved transfer bar foo 2
 cluster stop 2
 rm -rf "$CLUSTER_DIR/n2/data"
 cluster start 2
