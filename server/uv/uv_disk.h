@@ -1,4 +1,5 @@
-/* server/uv/uv_disk.h - the three disk threads: for the log, for state, for cold reads.
+/* server/uv/uv_disk.h - the four disk threads: one each for the log, the state and
+ * cold reads, and one for password hashing and the audit log.
  *
  * Each lane has a queue and a thread that runs its jobs in order, one at a time. What
  * is done waits in one list until the loop thread takes it, woken by a uv_async. The

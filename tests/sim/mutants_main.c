@@ -2,7 +2,7 @@
  *
  * Reads the table of bugs (tests/sim/mutants.tsv). For each that the simulators are to
  * find it runs seeds in a child process until one fails, several times from different
- * first seeds, and prints a row of the table in tests/sim/MUTANTS.md. Without a bug the
+ * first seeds, and prints a table row (see tests/sim/MUTANTS.md). Without a bug the
  * same seeds must all pass. Builds with MODE=mutants only.
  */
 #include "tests/lib/fault_interpose.h" /* First: tests/sim/store_lmdb.h. */
