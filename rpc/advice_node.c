@@ -166,7 +166,8 @@ static void of_damage(struct judge *j, const struct facts_node *n)
                    n->id, f->damages, f->damages == 1 ? "" : "s");
     }
     if (f->scrub_bytes_per_s > 0 && f->scrub_rounds == 0 &&
-        f->uptime_ms > ADVICE_DAY_MS && (double)f->uptime_ms > SCRUB_TIMES * round_ms) {
+        f->uptime_ms > ADVICE_DAY_MS &&
+        (double)f->uptime_ms > (double)SCRUB_TIMES * round_ms) {
         advice_add(j, (struct topic){ADVICE_WARN, "scrubber", n->id},
                    "see its log; raise --scrub-bytes-per-s",
                    "node %" PRIu64 ": the scrubber has not read everything once in %s",
@@ -253,7 +254,7 @@ static void of_clocks(struct judge *j)
             late_ms = ms + doubt;
         }
     }
-    if (ahead != NULL && late != NULL && ahead_ms - late_ms > CLOCKS_MS) {
+    if (ahead != NULL && late != NULL && ahead_ms - late_ms > (double)CLOCKS_MS) {
         advice_add(j, (struct topic){ADVICE_WARN, "clocks", 0},
                    "timedatectl, on both machines",
                    "the clock of node %" PRIu64 " is %s ahead of that of node %" PRIu64

@@ -233,9 +233,15 @@ static uint64_t ms_of(const ASN1_TIME *moment)
 
 static void subject_get(const X509 *x, int nid, char out[TLS_WORD_BYTES_MAX + 1])
 {
-    if (X509_NAME_get_text_by_NID(X509_get_subject_name(x), nid, out,
-                                  TLS_WORD_BYTES_MAX + 1) < 0) {
-        out[0] = '\0';
+    const X509_NAME *subject = X509_get_subject_name(x);
+    int index = X509_NAME_get_index_by_NID(subject, nid, -1);
+    const ASN1_STRING *text;
+
+    out[0] = '\0';
+    if (index >= 0) {
+        text = X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, index));
+        (void)snprintf(out, TLS_WORD_BYTES_MAX + 1, "%.*s", ASN1_STRING_length(text),
+                       (const char *)ASN1_STRING_get0_data(text));
     }
 }
 
@@ -415,11 +421,23 @@ static bool extension_add(X509 *x, X509 *issuer, int nid, const char *value)
     return is_done;
 }
 
-static bool subject_add(X509 *x, int nid, const char *text)
+static bool subject_add(X509_NAME *subject, int nid, const char *text)
 {
     return text[0] == '\0' ||
-           X509_NAME_add_entry_by_NID(X509_get_subject_name(x), nid, MBSTRING_UTF8,
+           X509_NAME_add_entry_by_NID(subject, nid, MBSTRING_UTF8,
                                       (const uint8_t *)text, -1, -1, 0) == 1;
+}
+
+static bool subject_set(X509 *x, const char *organization, const char *common)
+{
+    X509_NAME *subject = X509_NAME_new();
+    bool is_done = subject != NULL &&
+                   subject_add(subject, NID_organizationName, organization) &&
+                   subject_add(subject, NID_commonName, common) &&
+                   X509_set_subject_name(x, subject) == 1;
+
+    X509_NAME_free(subject);
+    return is_done;
 }
 
 /* What all have. Of `name` the cluster and the times count. issuer NULL: x itself. */
@@ -435,8 +453,7 @@ static bool certificate_begin(X509 *x, EVP_PKEY *key, const struct tls_name *nam
         X509_set_version(x, X509_VERSION_3) == 1 && X509_set_pubkey(x, key) == 1 &&
         ASN1_TIME_set(X509_getm_notBefore(x), (time_t)(name->from_ms / 1000)) != NULL &&
         ASN1_TIME_set(X509_getm_notAfter(x), (time_t)(name->until_ms / 1000)) != NULL &&
-        subject_add(x, NID_organizationName, name->cluster) &&
-        subject_add(x, NID_commonName, common) &&
+        subject_set(x, name->cluster, common) &&
         X509_set_issuer_name(x, X509_get_subject_name(above)) == 1 &&
         extension_add(x, above, NID_subject_key_identifier, "hash") &&
         extension_add(x, above, NID_basic_constraints,

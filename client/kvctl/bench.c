@@ -193,7 +193,7 @@ static int options_parse(struct ctl *ctl, struct load_options *o)
 
 static double ms(uint64_t ns)
 {
-    return (double)ns / NS_PER_MS;
+    return (double)ns / (double)NS_PER_MS;
 }
 
 static void on_progress(void *ctx, double elapsed_s, const struct hist *second,
@@ -224,7 +224,7 @@ static json_t *hist_json(const struct hist *h)
                      json_real(ms(hist_quantile(h, quantiles[i].q))));
     }
     ctl_json_set(out, "max", json_real(ms(h->max)));
-    ctl_json_set(out, "mean", json_real(hist_mean(h) / NS_PER_MS));
+    ctl_json_set(out, "mean", json_real(hist_mean(h) / (double)NS_PER_MS));
     for (uint32_t i = 0; i < HIST_BUCKETS; i++) {
         if (h->counts[i] != 0) {
             json_t *pair = json_array();

@@ -8,6 +8,7 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 #include <uv.h>
 
@@ -204,6 +205,20 @@ static int fill(struct cache *c)
     return status;
 }
 
+/* Closes every file descriptor from `first` up. musl has no closefrom(). */
+static void close_from(int first)
+{
+#ifdef __GLIBC__
+    closefrom(first);
+#else
+    if (syscall(SYS_close_range, first, ~0u, 0) != 0) { /* Before Linux 5.9. */
+        for (long fd = sysconf(_SC_OPEN_MAX) - 1; fd >= first; fd--) {
+            (void)close((int)fd);
+        }
+    }
+#endif
+}
+
 /* Goes on in a new process. Its client is its own: the caller's has ended. */
 static int refresh(struct cache *c)
 {
@@ -226,7 +241,7 @@ static int refresh(struct cache *c)
     for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {
         (void)dup2(nothing, fd);
     }
-    closefrom(STDERR_FILENO + 1);
+    close_from(STDERR_FILENO + 1);
     ctl_options(ctl, ctl->endpoints, &options);
     options.routing = KV_ROUTE_ENDPOINTS;
     _exit(kv_new(&options, &ctl->client) == 0 ? fill(c) : CTL_DATA);

@@ -304,9 +304,9 @@ static void trace_print(const struct kv_trace *t, uint64_t total_ns)
     (void)fprintf(stderr,
                   "node %u asked, %.1f ms in all; node %u: queue %.2f  disk %.2f  "
                   "peers %.2f  apply %.2f  answer %.2f ms\n",
-                  t->asked, (double)total_ns / NS_PER_MS, t->node, t->queue_us / 1e3,
-                  t->disk_us / 1e3, t->peers_us / 1e3, t->apply_us / 1e3,
-                  t->answer_us / 1e3);
+                  t->asked, (double)total_ns / (double)NS_PER_MS, t->node,
+                  t->queue_us / 1e3, t->disk_us / 1e3, t->peers_us / 1e3,
+                  t->apply_us / 1e3, t->answer_us / 1e3);
 }
 
 int ctl_call(struct ctl *ctl, struct kv_request request,

@@ -458,7 +458,7 @@ static int ring_key(struct ctl *ctl, const struct kv_cluster *map)
 
 static double share_of(const struct kv_group *g)
 {
-    return (double)g->slots_count / KV_SLOTS_COUNT;
+    return (double)g->slots_count / (double)KV_SLOTS_COUNT;
 }
 
 static void ring_all_json(const struct kv_cluster *map)

@@ -244,7 +244,7 @@ static double gap_draw(struct load *l)
 {
     double u = (double)((prng_next(&l->prng) >> 11) + 1) * 0x1p-53;
 
-    return -log(u) * NS_PER_S / l->o->rate;
+    return -log(u) * (double)NS_PER_S / l->o->rate;
 }
 
 static void due_arm(struct load *l, uint64_t now)
@@ -334,8 +334,9 @@ static void on_second(uv_timer_t *timer)
     uint64_t now = uv_hrtime();
 
     if (l->o->progress != NULL && l->phase != LOAD_FILLING && now >= l->count_ns) {
-        l->o->progress(l->o->progress_ctx, (double)(now - l->count_ns) / NS_PER_S,
-                       &l->recent, l->recent_failed);
+        l->o->progress(l->o->progress_ctx,
+                       (double)(now - l->count_ns) / (double)NS_PER_S, &l->recent,
+                       l->recent_failed);
     }
     l->recent = (struct hist){0};
     l->recent_failed = 0;

@@ -356,7 +356,7 @@ static int txn_note(struct ctl *ctl, const struct kv_txn *txn)
 int ctl_txn(struct ctl *ctl)
 {
     const struct kv_result *r;
-    struct kv_txn txn;
+    struct kv_txn txn = {0};
     struct kv_request request =
         ctl_has(ctl, CTL_OPT_ONE_SLOT) ? kv_transact_one_slot(&txn) : kv_transact(&txn);
     int status = ctl_txn_parse(&ctl->arena, ctl->words, ctl->words_count, &txn);

@@ -199,7 +199,9 @@ void arena_check(const struct arena *a)
 
 void kv_mem_trim(void)
 {
+#ifdef __GLIBC__ /* musl has no malloc_trim(). */
     (void)malloc_trim(0);
+#endif
 }
 
 void *kv_mem_zalloc(size_t bytes)

@@ -161,12 +161,12 @@ static void layer_add(struct filter *f, uint64_t capacity)
     double k = -log2(f->rate) + f->count + 1;
     double bits = BLOOM_SLACK * k / M_LN2; /* Of an item. */
 
-    capacity =
-        KV_MIN(capacity, (uint64_t)((double)BLOOM_ROWS_MAX * BLOOM_ROW_BITS / bits));
-    f->layers[f->count++] =
-        (struct layer){.capacity = capacity,
-                       .rows = (uint32_t)ceil((double)capacity * bits / BLOOM_ROW_BITS),
-                       .k = (uint8_t)lround(k)};
+    capacity = KV_MIN(
+        capacity, (uint64_t)((double)BLOOM_ROWS_MAX * (double)BLOOM_ROW_BITS / bits));
+    f->layers[f->count++] = (struct layer){
+        .capacity = capacity,
+        .rows = (uint32_t)ceil((double)capacity * bits / (double)BLOOM_ROW_BITS),
+        .k = (uint8_t)lround(k)};
 }
 
 /* Gives a filter with one layer its id, and the key. */

@@ -6,10 +6,10 @@
 #include <fcntl.h>
 #include <linux/fs.h>
 #include <stdlib.h>
-#include <sys/ioctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
+#include <sys/syscall.h>
 #include <sys/timex.h>
 #include <unistd.h>
 
@@ -103,7 +103,8 @@ static bool is_copied_on_write(int dir, const char *name)
 {
     int fd = openat(dir, name, O_RDONLY | O_CLOEXEC);
     unsigned flags = 0;
-    bool is = fd >= 0 && ioctl(fd, FS_IOC_GETFLAGS, &flags) == 0 &&
+    /* musl's ioctl() takes the request as an int, which this one overflows. */
+    bool is = fd >= 0 && syscall(SYS_ioctl, fd, FS_IOC_GETFLAGS, &flags) == 0 &&
               (flags & FS_NOCOW_FL) == 0;
 
     if (fd >= 0) {
