@@ -61,8 +61,11 @@ static const struct lock_change *acquire(struct fixture *f, const char *owner,
                                          uint32_t permits, bool may_wait)
 {
     struct lock_ask ask = {.permits = permits, .may_wait = may_wait};
+    char *kept = arena_alloc(&f->arena, strlen(owner)); /* f->lock borrows it. */
 
-    ask.claim.owner = kv_bytes_str(owner);
+    assert_non_null(kept);
+    memcpy(kept, owner, strlen(owner));
+    ask.claim.owner = kv_bytes(kept, strlen(owner));
     ask.claim.value = kv_bytes_str("shown");
     ask.claim.ttl_ms = 1000;
     load(f);
