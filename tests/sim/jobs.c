@@ -6,6 +6,7 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/time.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -17,6 +18,14 @@ struct slot {
     struct sim_result result; /* Of the last seed. */
     struct sim sim;
 };
+
+void jobs_cpu_limit(uint32_t seconds)
+{
+    const struct itimerval limit = {.it_value = {.tv_sec = seconds}};
+    int rc = setitimer(ITIMER_PROF, &limit, NULL);
+
+    KV_ASSERT(rc == 0);
+}
 
 static struct slot *slots_new(uint32_t count)
 {
@@ -73,7 +82,7 @@ static void work(struct slot *w, const struct sim_command *c, uint64_t step)
 {
     while (w->seed <= c->last) {
         if (c->jobs > 0) {
-            alarm(JOBS_SEED_REAL_S);
+            jobs_cpu_limit(JOBS_SEED_CPU_S);
         }
         run_seed(w, c);
         w->seed += step;
@@ -99,8 +108,8 @@ static void spawn(struct slot *w, const struct sim_command *c, uint64_t step)
 
 static const char *death(int status)
 {
-    if (WIFSIGNALED(status) && WTERMSIG(status) == SIGALRM) {
-        return "it hangs: it took too much real time";
+    if (WIFSIGNALED(status) && WTERMSIG(status) == SIGPROF) {
+        return "it hangs: it took too much CPU time";
     }
     if (WIFSIGNALED(status) && WTERMSIG(status) == SIGABRT) {
         return "an assertion failed (see above)";
@@ -197,7 +206,7 @@ void jobs_try(uint64_t seed, const struct sim_options *o, struct sim_result *out
     KV_ASSERT(pid >= 0);
     if (pid == 0) {
         KV_ASSERT(freopen("/dev/null", "w", stderr) != NULL);
-        alarm(JOBS_SEED_REAL_S);
+        jobs_cpu_limit(JOBS_SEED_CPU_S);
         (void)sim_run(&w->sim, seed, &quiet, &w->result);
         _exit(0);
     }

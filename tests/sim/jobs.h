@@ -12,7 +12,7 @@
 #include "tests/sim/options.h"
 
 enum {
-    JOBS_SEED_REAL_S = 300, /* A seed that takes longer hangs. */
+    JOBS_SEED_CPU_S = 300, /* A seed that takes more CPU time hangs. */
 };
 
 struct jobs_total {
@@ -27,5 +27,8 @@ void jobs_run(const struct sim_command *c, struct jobs_total *out);
 /* Runs one seed in a process of its own, without a report. A death of the process
  * counts as a violation of 18. */
 void jobs_try(uint64_t seed, const struct sim_options *o, struct sim_result *out);
+/* Kills this process with SIGPROF after `seconds` more of CPU time, also across exec.
+ * Unlike alarm(), it does not count the time spent waiting for a busy processor. */
+void jobs_cpu_limit(uint32_t seconds);
 
 #endif

@@ -20,13 +20,14 @@
 
 #include "raft/base/arena.h"
 #include "tests/lib/bug.h"
+#include "tests/sim/jobs.h"
 #include "tests/sim/options.h"
 
 enum {
     RUNS_MAX = 32,
     LINE_BYTES = 1024,
     CAUSE_BYTES = 100,
-    HANG_S = 20, /* A seed that takes so long hangs. */
+    HANG_S = 20, /* Of CPU time: a seed that takes longer hangs. */
 };
 
 struct options {
@@ -76,7 +77,7 @@ static void run_kvsim(const struct options *o, uint32_t bug, uint64_t first,
 
         KV_ASSERT(s != NULL);
         shared->seed = seed;
-        alarm(HANG_S);
+        jobs_cpu_limit(HANG_S);
         if (!sim_run(s, seed, &how, &result)) {
             shared->violated = result.violated;
             _exit(1);
@@ -96,7 +97,7 @@ static void run_core(const struct options *o, const char *name, uint64_t first,
     snprintf(text, sizeof text, "%" PRIu64, end - first);
     setenv("SEEDS", text, 1);
     setenv("KV_BUG", name, 1);
-    alarm(10 * HANG_S);
+    jobs_cpu_limit(10 * HANG_S);
     execl(o->core, o->core, (char *)NULL);
     fprintf(stderr, "%s: %s\n", o->core, strerror(errno));
     _exit(127);
@@ -111,7 +112,7 @@ static void run_paper(const struct options *o, const char *name)
 
     snprintf(path, sizeof path, "%.*stest_paper", folder, o->core);
     setenv("KV_BUG", name, 1);
-    alarm(10 * HANG_S);
+    jobs_cpu_limit(10 * HANG_S);
     execl(path, path, (char *)NULL);
     fprintf(stderr, "%s: %s\n", path, strerror(errno));
     _exit(127);
@@ -128,7 +129,7 @@ static void cause_find(FILE *printed, int status, char *cause)
         return;
     }
     snprintf(cause, CAUSE_BYTES, "%s",
-             WIFSIGNALED(status) && WTERMSIG(status) == SIGALRM ? "it hangs"
+             WIFSIGNALED(status) && WTERMSIG(status) == SIGPROF ? "it hangs"
                                                                 : "a test's assertion");
     rewind(printed);
     while (fgets(line, sizeof line, printed) != NULL) {
