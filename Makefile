@@ -75,7 +75,7 @@ comma := ,
 # ---- compiler -------------------------------------------------------------------
 
 ifeq ($(MODE),fuzz)
-  CC := clang-14
+  CC := clang
 else ifeq ($(origin CC),default)
   CC := gcc
 endif
@@ -85,7 +85,11 @@ OBJCOPY := objcopy
 PKG_CONFIG ?= pkg-config
 
 WARN := -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wstrict-prototypes \
-  -Wmissing-prototypes -Wvla -Wundef -Werror
+  -Wmissing-prototypes -Wvla -Wundef
+# A warning of a newer compiler must not stop a user's build. Warnings are errors in the
+# development modes, in `make check` and in CI; `make test` sets WERROR=0 unless it is given.
+WERROR_DEFAULT := $(if $(filter release,$(MODE)),0,1)
+STRICT := $(if $(filter 1,$(or $(WERROR),$(WERROR_DEFAULT))),-Werror)
 CHECKED := -DKV_DEBUG_CHECKS=1 -fno-omit-frame-pointer
 FAILPOINTS := -DKV_FAILPOINTS=1
 CFLAGS_release := -O2 -g -D_FORTIFY_SOURCE=2 -fstack-protector-strong
@@ -101,36 +105,44 @@ LDFLAGS_tsan   := -fsanitize=thread
 LDFLAGS_fuzz   := -fsanitize=address,undefined
 export TSAN_OPTIONS ?= suppressions='$(CURDIR)/tests/tsan.supp'
 
-# pkg-config of the first module that is there, else the given fallback.
-pkg = $(shell for m in $(2); do $(PKG_CONFIG) --exists $$m 2>/dev/null && \
-  { $(PKG_CONFIG) $(1) $$m; exit; }; done; echo "$(3)")
+# ---- libraries ------------------------------------------------------------------
 
-LIBS_uv      := $(call pkg,--libs,libuv,-luv -lpthread -ldl)
-LIBS_msgpack := $(call pkg,--libs,msgpack-c msgpack,-lmsgpackc)
-LIBS_lmdb    := $(call pkg,--libs,lmdb,-llmdb)
-LIBS_jansson := $(call pkg,--libs,jansson,-ljansson)
-LIBS_lua     := $(call pkg,--libs,lua5.1-cjson,-llua5.1-cjson) $(call pkg,--libs,lua5.1,-llua5.1) \
-  $(call pkg,--libs,libmd,-lmd) -lm
-LIBS_tls     := $(call pkg,--libs,openssl,-lssl -lcrypto)
-LIBS_cmocka  := $(call pkg,--libs,cmocka,-lcmocka)
-CFLAGS_pkg   := $(sort $(call pkg,--cflags,libuv,) $(call pkg,--cflags,msgpack-c msgpack,) \
-  $(call pkg,--cflags,lmdb,) $(call pkg,--cflags,jansson,)) \
-  $(patsubst -I%,-isystem%,$(call pkg,--cflags,lua5.1,-I/usr/include/lua5.1))
+# $(1) our name, $(2) its pkg-config modules (the first that exists counts), $(3) its Debian
+# package. Sets LIBS_name and CFLAGS_name; both can be given on the command line instead.
+# What is compiled against a library has need-NAME as an order-only prerequisite.
+define library
+MODULE_$(1) := $$(shell for m in $(2); do $$(PKG_CONFIG) --exists $$$$m 2>/dev/null && echo $$$$m && break; done)
+LIBS_$(1)   := $$(if $$(MODULE_$(1)),$$(shell $$(PKG_CONFIG) --libs $$(MODULE_$(1))))
+CFLAGS_$(1) := $$(if $$(MODULE_$(1)),$$(patsubst -I%,-isystem%,$$(shell $$(PKG_CONFIG) --cflags $$(MODULE_$(1)))))
+LIBRARY_CFLAGS += $$(CFLAGS_$(1))
+.PHONY: need-$(1)
+need-$(1):
+	$$(if $$(LIBS_$(1))$$(CFLAGS_$(1)),,$$(error $$(PKG_CONFIG) does not find the library $(firstword $(2)); \
+	  install its development files (Debian: $(3)) or set PKG_CONFIG_PATH))
+endef
+$(eval $(call library,uv,libuv,libuv1-dev))
+$(eval $(call library,msgpack,msgpack-c msgpack,libmsgpack-dev))
+$(eval $(call library,lmdb,lmdb,liblmdb-dev))
+$(eval $(call library,xxhash,libxxhash,libxxhash-dev))
+$(eval $(call library,jansson,jansson,libjansson-dev))
+$(eval $(call library,tls,openssl,libssl-dev))
+$(eval $(call library,lua51,lua5.1 lua-5.1 lua51,liblua5.1-0-dev))
+$(eval $(call library,cjson,lua5.1-cjson,lua-cjson-dev))
+$(eval $(call library,md,libmd,libmd-dev))
+$(eval $(call library,llhttp,libllhttp,libllhttp-dev; on Debian 12 node-llhttp))
+$(eval $(call library,cmocka,cmocka,libcmocka-dev))
+$(eval $(call library,nghttp2,libnghttp2,libnghttp2-dev))
+LIBS_lua := $(LIBS_cjson) $(LIBS_lua51) $(LIBS_md) -lm
 
-# llhttp: the library where the system has it, else the C sources Debian ships.
-ifeq ($(shell $(PKG_CONFIG) --exists libllhttp 2>/dev/null && echo y),y)
-  CFLAGS_llhttp := $(shell $(PKG_CONFIG) --cflags libllhttp)
-  LIBS_llhttp   := $(shell $(PKG_CONFIG) --libs libllhttp)
-  LLHTTP_SRC    :=
-else
-  LLHTTP_DIR    ?= /usr/share/llhttp
-  CFLAGS_llhttp := -isystem /usr/share/include/llhttp
-  LIBS_llhttp   :=
-  LLHTTP_SRC    := $(LLHTTP_DIR)/llhttp.c $(LLHTTP_DIR)/api.c $(LLHTTP_DIR)/http.c
+# Debian 12 has llhttp only as C sources, in the package node-llhttp.
+LLHTTP_DIR ?= /usr/share/llhttp
+LLHTTP_SRC := $(if $(LIBS_llhttp),,$(wildcard $(addprefix $(LLHTTP_DIR)/,llhttp.c api.c http.c)))
+ifneq ($(LLHTTP_SRC),)
+  CFLAGS_llhttp := -isystem/usr/share/include/llhttp
 endif
 
 ALL_CPPFLAGS := -std=gnu11 -D_GNU_SOURCE -I. -DKV_VERSION_STRING='"$(VERSION)"' \
-  $(CFLAGS_pkg) $(CFLAGS_llhttp) $(CPPFLAGS)
+  $(sort $(LIBRARY_CFLAGS) $(CFLAGS_llhttp)) $(CPPFLAGS)
 ALL_CFLAGS  = $(ALL_CPPFLAGS) $(WARN) $(CFLAGS_$(MODE)) -fPIE $(CFLAGS)
 ALL_LDFLAGS = $(LDFLAGS_$(MODE)) $(LDFLAGS)
 
@@ -205,20 +217,24 @@ define keep_text
 	  printf '%s\n' '$(subst ','\'',$(1))' > $@
 endef
 
-$(O)/flags: FORCE
+# -Werror does not change an object, so it is not among the flags that cause a rebuild.
+$(O)/flags: FORCE | need-uv need-msgpack need-xxhash need-tls
 	$(call keep_text,$(CC) $(ALL_CFLAGS) | $(ALL_LDFLAGS))
+$(call obj,$(STORAGE_SRC)): | need-lmdb
+$(call obj,$(SERVER_SRC) server/main.c): | need-lmdb need-lua51 need-cjson need-md need-llhttp
+$(call obj,$(KVCTL_SRC) $(JEPSEN_SRC)): | need-jansson
 
 say = $(if $(V),,@printf '  %-5s %s\n' $(1) $(2))
 
 $(O)/%.o: %.c $(O)/flags
 	$(call say,CC,$@)
 	@mkdir -p $(@D)
-	$(Q)$(CC) $(ALL_CFLAGS) -MMD -MP -c $< -o $@
+	$(Q)$(CC) $(ALL_CFLAGS) $(STRICT) $(TEST_CFLAGS) -MMD -MP -c $< -o $@
 
 $(O)/pic/%.o: %.c $(O)/flags
 	$(call say,CC,$@)
 	@mkdir -p $(@D)
-	$(Q)$(CC) $(filter-out -fPIE,$(ALL_CFLAGS)) -fPIC -fvisibility=hidden -MMD -MP -c $< -o $@
+	$(Q)$(CC) $(filter-out -fPIE,$(ALL_CFLAGS)) $(STRICT) -fPIC -fvisibility=hidden -MMD -MP -c $< -o $@
 
 $(O)/llhttp/%.o: $(LLHTTP_DIR)/%.c $(O)/flags
 	$(call say,CC,$@)
@@ -310,14 +326,19 @@ $(O)/kvjepsen: $(call obj,$(wildcard jepsen/main.c)) $(LIBJEPSEN) $(LIBCLIENT)
 $(LIBLAYER): $(LAYER_SRC) $(wildcard jepsen/layer/*.h)
 	$(call say,LD,$@)
 	@mkdir -p $(@D)
-	$(Q)$(CC) $(ALL_CPPFLAGS) $(WARN) -O2 -g -fPIC -fvisibility=hidden -shared -o $@ \
+	$(Q)$(CC) $(ALL_CPPFLAGS) $(WARN) $(STRICT) -O2 -g -fPIC -fvisibility=hidden -shared -o $@ \
 	  $(LAYER_SRC) -ldl -lpthread
 
 # ---- tests: tests/<folder>/test_*.c, linked with what that folder may know ------
 
 TEST_SRC := $(wildcard tests/*/test_*.c tests/*/*/test_*.c)
 TEST_BIN := $(patsubst %.c,$(O)/%,$(TEST_SRC))
-NET := $(LIBS_msgpack) $(LIBS_uv)
+$(call obj,$(TEST_SRC) $(TESTLIB_SRC)): | need-cmocka need-lmdb need-jansson
+# Most tests take longer to optimize than to run. These spend their time in their own code.
+TEST_OPTIMIZED := %/test_random.c %/test_cross_model.c %/test_journal.c %/test_linear_search.c \
+  %/test_quorum_rule.c tests/sim/%
+$(call obj,$(filter-out $(TEST_OPTIMIZED),$(TEST_SRC))): private TEST_CFLAGS := -O0 -g1 \
+  -Wno-maybe-uninitialized -Wno-unknown-warning-option
 
 TEST_DEPS_base    := $(LIBTEST) $(LIBBASE)
 TEST_DEPS_raft    := $(LIBTEST) $(LIBRAFT) $(LIBBASE)
@@ -370,6 +391,15 @@ ifeq ($(MODE)$(T),tsan)
     $(filter tests/client/% tests/jepsen/% tests/server/test_uv_%, \
     $(filter-out %/test_linear_search.c %/test_append.c %_steps.c,$(UNIT_SRC)))
 endif
+# `make test` runs UNITS=quick. UNITS=slow adds what that lacks: the tests that start real
+# nodes, and the storage sweeps in full.
+UNIT_NODES  := $(addprefix tests/jepsen/test_,cluster.c keeper.c nemesis%.c plan.c power.c)
+UNIT_SWEEPS := $(addprefix tests/storage/test_,crash.c damage.c fault.c)
+ifeq ($(UNITS),quick)
+  UNIT_SRC := $(filter-out $(UNIT_NODES),$(UNIT_SRC))
+else ifeq ($(UNITS),slow)
+  UNIT_SRC := $(filter $(UNIT_NODES) $(UNIT_SWEEPS),$(UNIT_SRC))
+endif
 # The longest ones come first, so that none of them runs alone at the end.
 UNIT_LONG := $(filter %/test_nemesis.c %/test_nemesis_net.c %/test_damage.c %/test_crash.c,$(UNIT_SRC))
 UNIT_BIN := $(patsubst %.c,$(O)/%,$(UNIT_LONG) $(filter-out $(UNIT_LONG),$(UNIT_SRC)))
@@ -379,27 +409,32 @@ SCENARIO_BIN := $(patsubst %.c,$(O)/%,$(filter $(IS_SCENARIO),$(T_SRC)))
 JOBS_WAITING := $(shell echo $$(($(JOBS) + 1)))
 # Ten scripts have ports of their own (tests/e2e/lib.sh).
 JOBS_E2E := $(shell echo $$(($(JOBS) < 10 ? $(JOBS) + 1 : 10)))
-RUNG := LADDER='$(BUILD)/ladder.tsv' JOBS='$(JOBS)' CASE='$(C)' scripts/rung.sh -o '$(O)'
-in_mode = $(if $(filter release debug,$(MODE)),$(1),$(1)-$(MODE))
+RUNG := LADDER='$(or $(LADDER),$(BUILD)/ladder.tsv)' JOBS='$(JOBS)' CASE='$(C)' scripts/rung.sh -o '$(O)'
+# The name of a stage; scripts/ladder.sh passes its own as STAGE.
+in_mode = $(or $(STAGE),$(if $(filter release debug,$(MODE)),$(1),$(1)-$(MODE)))
 
-.PHONY: tests unit scenario rewrite sim
+.PHONY: tests unit-programs unit scenario rewrite sim
 tests: $(TEST_BIN) ## build the test programs without running them
 
+unit-programs: $(UNIT_BIN)
+
 unit: $(UNIT_BIN) ## run unit tests; T=folder or T=folder/file, C=case
-	@$(RUNG) -j $(JOBS_WAITING) -n $(call in_mode,unit) -t $(if $(filter release debug,$(MODE)),300,900) $(UNIT_BIN)
+	@$(RUNG) -j $(JOBS_WAITING) -n $(call in_mode,unit) $(UNIT_BIN)
 
 scenario: $(SCENARIO_BIN) ## run the scenario files
-	@$(RUNG) -n $(call in_mode,scenario) -t $(if $(filter release debug,$(MODE)),300,900) $(SCENARIO_BIN)
+	@$(RUNG) -n $(call in_mode,scenario) $(SCENARIO_BIN)
 
 BOOK_BIN := $(filter %_book %/test_kvctl_care,$(TEST_BIN))
 rewrite: $(SCENARIO_BIN) $(BOOK_BIN) ## rewrite the expected output in scenario files; explain each change
 	@for t in $^; do KV_REWRITE=1 $$t || exit 1; done; git diff --stat -- tests
 
 sim: $(O)/kvsim ## run the simulator over SIM_SEEDS seeds, and SIM_LMDB_SEEDS with real stores
-	@KVSIM=$(O)/kvsim SIM_FIRST=$(SIM_FIRST) SIM_SEEDS=$(SIM_SEEDS) $(RUNG) -n $(call in_mode,sim) -t 1200 \
+	@KVSIM=$(O)/kvsim SIM_FIRST=$(SIM_FIRST) SIM_SEEDS=$(SIM_SEEDS) $(RUNG) -n $(call in_mode,sim) -t 3600 \
 	  scripts/sim.sh $(if $(filter release debug,$(MODE)),'env SIM_ARGS=--store=lmdb SIM_TIME=20s SIM_SEEDS=$(SIM_LMDB_SEEDS) scripts/sim.sh')
 
 SUB = $(MAKE) BUILD='$(BUILD)' V='$(V)' T='$(T)' C='$(C)' SIM_SEEDS='$(SIM_SEEDS)'
+# For a sub-make that builds: all processors, unless the caller gave -j.
+PARALLEL = $(if $(filter -j%,$(MAKEFLAGS)),,-j$(JOBS))
 SANITIZED = unit $(if $(wildcard tests/scenarios/test_*.c tests/*/test_scenario*.c),scenario) \
   $(if $(wildcard tests/sim/main.c),sim)
 .PHONY: asan tsan mutants mutants-quick mutants-unit mutate unreached
@@ -410,7 +445,7 @@ tsan: ## unit tests that have threads, with ThreadSanitizer
 	+@$(SUB) MODE=tsan unit
 
 mutants-unit: ## bugs planted by sed, one at a time: each must fail its unit test
-	@BUILD='$(BUILD)' $(RUNG) -n mutants-unit -t 1500 -j 1 scripts/mutants.sh
+	@BUILD='$(BUILD)' $(RUNG) -n mutants-unit -j 1 scripts/mutants.sh
 
 MUTATE = BUILD='$(BUILD)' scripts/mutate.py --jobs '$(JOBS_WAITING)' $(if $(QUICK),--quick) $(if $(T),'$(T)')
 mutate: ## COUNT=40 small mistakes, one at a time: which ones do tests notice? (T= SEED= ONLY=number QUICK=1)
@@ -426,7 +461,7 @@ ifeq ($(MODE),mutants)
 mutants: $(MUTANTS_NEED) ## real systems' bugs, built in: seeds until a simulator notices each
 	@$(MUTANTS) --runs $(MUTANT_RUNS) --seeds $(MUTANT_SEEDS) $(if $(T),--bug $(T)) $(MUTANTS_FOR)
 mutants-quick: $(MUTANTS_NEED) ## the same, each killed once; failures repeat and shrink
-	@$(RUNG) -n mutants -t 1500 -j 1 '$(MUTANTS) --tap --runs 1 --seeds 1000 $(MUTANTS_FOR)' \
+	@$(RUNG) -n mutants -t 3600 -j 1 '$(MUTANTS) --tap --runs 1 --seeds 1000 $(MUTANTS_FOR)' \
 	  'tests/sim/failure.sh $(O)/kvsim B10 B43 K24'
 else
 mutants mutants-quick:
@@ -445,7 +480,7 @@ ifeq ($(MODE),fuzz)
 fuzzers: $(FUZZ_BIN)
 fuzz: $(FUZZ_BIN) ## run each fuzzer for FUZZ_SECONDS over its corpus (T=name picks one)
 	@FUZZ_SECONDS='$(FUZZ_SECONDS)' FUZZ_WORK='$(BUILD)/fuzz/work' $(RUNG) -n fuzz \
-	  -t $$(( $(FUZZ_SECONDS) + 60 )) \
+	  -t $$(( $(FUZZ_SECONDS) + 600 )) \
 	  $(foreach f,$(if $(T),$(filter %/fuzz_$(T),$(FUZZ_BIN)),$(FUZZ_BIN)),'scripts/fuzz.sh $(f)')
 else
 fuzz fuzzers:
@@ -459,15 +494,29 @@ $(O)/$(1:.c=): $(O)/$(1:.c=.o) $(call obj,client/kvctl/hist.c) $(LIBTEST) $(LIBJ
 endef
 $(foreach b,$(BENCH_SRC),$(eval $(call bench_rule,$(b))))
 
-.PHONY: e2e bench
-e2e: all ## real processes on loopback: tests/e2e/[0-9]*.sh (T=number picks)
+E2E_SRC  := $(sort $(wildcard $(patsubst %,tests/e2e/%*.sh,$(or $(T),[0-9]))))
+E2E_LONG := tests/e2e/010_% tests/e2e/150_%
+.PHONY: e2e bench released canary-check
+e2e: all ## real processes on loopback: tests/e2e/[0-9]*.sh (T='020 03' picks by number)
 	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -j $(JOBS_E2E) \
-	  -n $(call in_mode,$(if $(filter 150,$(T)),failpoints,e2e)) -t $(if $(filter 150,$(T)),600,300) \
-	  $(wildcard tests/e2e/$(if $(T),$(T)*,[0-9]*).sh)
+	  -n $(call in_mode,$(if $(filter 150,$(T)),failpoints,e2e)) \
+	  $(filter $(E2E_LONG),$(E2E_SRC)) $(filter-out $(E2E_LONG),$(E2E_SRC))
+
+released: ## build the released versions from the git history, for the mixed-version tests
+	@for v in 0.1.0 0.2.0; do BUILD='$(BUILD)' tests/e2e/released.sh build $$v || [ $$? -eq 77 ] || exit 1; done
+
+canary-check:
+	@BUILD='$(BUILD)' $(RUNG) -n hermetic 'tests/e2e/canary.sh check'
+
+.PHONY: partition-test
+partition-test: ## build kvjepsen and run a one-minute partition test on five nodes
+	@scripts/deps.sh build
+	+@$(SUB) $(PARALLEL) $(O)/kvd $(O)/kvjepsen $(LIBLAYER)
+	$(O)/kvjepsen --workload register --nemesis partition --time 60 --rate-min 20 --no-progress
 
 .PHONY: jepsen jepsen-long jepsen-panic jepsen-bugs
 jepsen: all ## partition tests on real processes: a matrix of short cells (T=name picks)
-	@BIN='$(O)' $(RUNG) -n $(call in_mode,jepsen) -t 600 \
+	@BIN='$(O)' $(RUNG) -n $(call in_mode,jepsen) \
 	  $(foreach c,$(shell scripts/jepsen.sh names '$(T)'),'scripts/jepsen.sh cells ^$(c)$$')
 
 jepsen-long: all ## the same as a swarm for HOURS=1, seeds printed
@@ -486,7 +535,7 @@ bench: all $(patsubst %.c,$(O)/%,$(BENCH_SRC)) ## measure failover and throughpu
 
 # Load on etcd and redis; the only program that needs nghttp2, so `make all` leaves it out.
 RIVAL_SRC := $(wildcard tests/bench/rival*.c)
-LIBS_nghttp2 := $(call pkg,--libs,libnghttp2,-lnghttp2)
+$(call obj,$(RIVAL_SRC)): | need-nghttp2
 $(O)/kvrival: $(call obj,$(RIVAL_SRC) client/kvctl/hist.c) $(LIBRPC) $(LIBBASE)
 	$(call link,$(LIBS_nghttp2))
 
@@ -542,29 +591,36 @@ bench-profile: all ## where a request's microseconds go, over all nodes (SHAPES=
 
 C_FILES := $(shell find raft rpc tls storage server client jepsen tests -name "*.[ch]" 2>/dev/null)
 
-.PHONY: tidy selftest fmt fmt-check lint check test ci ladder
+.PHONY: tidy tidy-source selftest fmt fmt-check lint check test test-long ci
 tidy: $(LIBRAFT) $(LIBBASE) $(LIBRPC) $(LIBSTORAGE) $(LIBSERVER) $(LIBJEPSEN) ## includes, purity, banned calls, READMEs, sizes
-	@JOBS=1 BIN='$(O)' $(RUNG) -n tidy -t 400 tests/tidy/tidy.sh
+	@JOBS=1 BIN='$(O)' $(RUNG) -n $(or $(STAGE),tidy) tests/tidy/tidy.sh
+
+tidy-source: ## the rules of tidy that need no release build
+	@$(RUNG) -n tidy 'tests/tidy/tidy.sh includes text size head readmes paths' \
+	  'tests/tidy/tidy.sh memory banned mirror scripts'
 
 selftest: $(LIBRAFT) ## plant one violation of each rule and demand that tidy finds it
-	@BIN='$(O)' $(RUNG) -n selftest -t 600 -j 1 tests/tidy/selftest.sh
+	@BIN='$(O)' $(RUNG) -n selftest -j 1 tests/tidy/selftest.sh
 
 fmt: ## format all C files in place
 	@clang-format-14 -i $(C_FILES)
 
 fmt-check: ## say which C files are not formatted
-	@$(RUNG) -n format -t 400 -j 1 tests/tidy/format.sh
+	@$(RUNG) -n format -j 1 tests/tidy/format.sh
 
 lint: ## shellcheck over all scripts, clang-tidy over all C files
-	@LINT_FLAGS='$(subst ','\'',-Itests/tidy/include $(ALL_CPPFLAGS) -Iclient -DKV_COMMIT_STRING='"lint"')' $(RUNG) -n lint -t 900 -j 1 tests/tidy/lint.sh
+	@LINT_FLAGS='$(subst ','\'',-Itests/tidy/include $(ALL_CPPFLAGS) -Iclient -DKV_COMMIT_STRING='"lint"')' $(RUNG) -n lint -t 3600 -j 1 tests/tidy/lint.sh
 
 check: ## before each commit: format, tidy, build, unit
 	@BUILD='$(BUILD)' scripts/ladder.sh check
 
-test: ## install what is missing and run the ladder, 15 minutes on two cores
+test: ## the quick tier: installs what is missing, 6 minutes on two cores
 	@BUILD='$(BUILD)' scripts/ladder.sh test
 
-ci: ## what .ci/run does: test, then the longer rungs, some 70 minutes
+test-long: ## before a release: what is too slow for CI
+	@BUILD='$(BUILD)' scripts/ladder.sh long
+
+ci: ## what .ci/run does: test, then the longer stages, 40 minutes on two cores
 	@BUILD='$(BUILD)' .ci/run
 
 stats: ## lines, asserts, comments per folder
@@ -576,18 +632,18 @@ CLUSTER = BIN='$(O)' NODES='$(NODES)' NODES_ORIGIN='$(origin NODES)' NGROUPS='$(
   NGROUPS_ORIGIN='$(origin NGROUPS)' PORT_BASE='$(PORT_BASE)' PORT_BASE_ORIGIN='$(origin PORT_BASE)' \
   SECURE='$(SECURE)' LEAD='$(LEAD)' CLUSTER_DIR='$(CLUSTER_DIR)' scripts/cluster.sh
 .PHONY: deps deps-build deps-bench up down wipe
-deps: ## install the Debian packages for building and testing
-	@BUILD='$(BUILD)' scripts/deps.sh build test
+deps: ## install the Debian packages and tools for building and for all tests
+	@BUILD='$(BUILD)' scripts/deps.sh ci tools
 
 deps-build:
 	@scripts/deps.sh build
 
 deps-bench: ## what bench-versus compares with: etcd, redis, and nghttp2 to talk to etcd
-	@BUILD='$(BUILD)' scripts/deps.sh build test bench
+	@BUILD='$(BUILD)' scripts/deps.sh test bench etcd
 
 up: ## start a cluster: NODES=3 (1, or 3 to 64) NGROUPS=8 PORT_BASE=7400; SECURE=1: TLS, logins; LEAD=N: node N leads
 	@scripts/deps.sh up
-	+@$(SUB) server client
+	+@$(SUB) $(PARALLEL) server client
 	@$(CLUSTER) up
 
 down: ## stop the cluster, keep its data
@@ -618,7 +674,7 @@ part = $(word $(1),$(subst :, ,$(2)))
 place = '$(DESTDIR)$($(call part,3,$(1)))/$(call part,4,$(1))'
 put = $(foreach f,$(1),install -D -m $(call part,1,$(f)) $(call part,2,$(f)) $(call place,$(f)) &&) true
 
-.PHONY: install install-service uninstall dist deb deb-test clean help
+.PHONY: install install-service uninstall dist deb deb-test debian-test clean help
 install: server client $(MADE) ## install programs, libkv, manual pages, completion (DESTDIR= PREFIX= LIBDIR= MANDIR=)
 	$(Q)install -d '$(DESTDIR)$(BINDIR)' '$(DESTDIR)$(LIBDIR)/pkgconfig' '$(DESTDIR)$(INCDIR)'
 	$(Q)install -m 755 $(O)/kvd $(O)/kvctl '$(DESTDIR)$(BINDIR)/'
@@ -661,7 +717,12 @@ deb: ## Debian packages in $(BUILD)/deb: kvd, kvctl, libkv0, libkv-dev
 
 deb-test: ## build them, then install, upgrade, remove and purge them in a fresh root
 	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh deb deb-test
-	@mkdir -p '$(BUILD)' && BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n deb -t 900 -j 1 tests/e2e/deb.sh
+	@mkdir -p '$(BUILD)' && BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n deb -j 1 tests/e2e/deb.sh
+
+debian-test: ## README's commands in an empty Debian root (DEBIAN=13); FULL=1: also make test and make deb
+	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh deb-test
+	@mkdir -p '$(BUILD)' && BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n debian-$(or $(DEBIAN),13) -t 3600 -j 1 \
+	  $(foreach u,sudo $(if $(FULL),root),'tests/e2e/debian.sh $(or $(DEBIAN),13) $(u) $(if $(FULL),full,smoke)')
 
 clean: ## delete $(BUILD)
 	rm -rf '$(BUILD)'
@@ -671,4 +732,4 @@ help: ## list targets
 
 -include $(shell find $(O) -type f -name '*.d' -not -path '$(O)/debug/*' -not -path '$(O)/asan/*' \
   -not -path '$(O)/tsan/*' -not -path '$(O)/fuzz/*' -not -path '$(O)/mutants/*' \
-  -not -path '$(O)/*/build/*' 2>/dev/null)
+  -not -path '$(O)/*/build/*' -not -path '$(O)/tools/*' 2>/dev/null)

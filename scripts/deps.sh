@@ -1,32 +1,39 @@
 #!/bin/bash
 # scripts/deps.sh - installs the Debian packages that building or testing needs.
 #
-#   deps.sh build|up|test|bench|old|deb|deb-test ...
+#   deps.sh KIND...
 #
-# As root it installs what is missing with apt-get. As another user it prints the
-# one line that root has to run and exits 2. With everything there it says nothing
-# and touches nothing. `test` also puts promtool, etcd, and from npm axe-core and some
-# clients into $BUILD/tools (not the system); without them their tests are skipped.
-# `up` is `build`, and for root also redis-cli, which the README goes on with.
-# `bench` is what `make bench-versus` compares with.
-# `old` is what kvd 0.1.0 needs beside `build`, for tests with nodes of both versions.
-# `deb` is what `make deb` needs, `deb-test` what tests/e2e/deb.sh needs beside that.
+#   build      the compiler and the libraries
+#   up         build; for root also redis-cli, which the README uses
+#   test       build, and what `make test` needs
+#   ci         test, and what the longer stages need: clang, linters, shells, clients
+#   old        what kvd 0.1.0 needs, for the mixed-version tests
+#   deb        what `make deb` needs
+#   deb-test   what tests in empty Debian roots need
+#   bench      what `make bench-versus` needs
+#   etcd       etcd, unpacked into $BUILD/tools
+#   tools      etcd, promtool and npm packages, unpacked into $BUILD/tools; a test
+#              is skipped if its tool cannot be downloaded
+#
+# As root it installs missing packages with apt-get. For another user it prints the one
+# command that does so, and exits with status 2. That command writes nothing into the
+# source tree. If nothing is missing, the script prints and changes nothing.
 set -u
 
+# A|B: the first of these that the Debian release has.
 build_packages="gcc libc6-dev make pkg-config libuv1-dev libmsgpack-dev liblmdb-dev
-  libxxhash-dev node-llhttp libjansson-dev liblua5.1-0-dev lua-cjson-dev libmd-dev libssl-dev"
-test_packages="libcmocka-dev clang-14 libclang-rt-14-dev clang-format-14 clang-tidy-14 lld shellcheck curl
-  python3 python3-msgpack python3-pynvim ca-certificates
-  iproute2 nftables openssl redis-tools python3-redis libhiredis-dev jq zstd
-  mandoc zsh fish systemd"
+  libxxhash-dev libllhttp-dev|node-llhttp libjansson-dev liblua5.1-0-dev lua-cjson-dev
+  libmd-dev libssl-dev"
+test_packages="libcmocka-dev python3 python3-msgpack lmdb-utils procps"
+ci_packages="clang libclang-rt-dev clang-format-14|clang-format clang-tidy lld shellcheck curl
+  python3-pynvim ca-certificates iproute2 nftables openssl redis-tools python3-redis
+  libhiredis-dev jq zstd mandoc zsh fish systemd"
 npm_packages="msgpack5rpc@1.1.0 ioredis@6.2.0 redis@6.4.0 axe-core@4.14.1"
-
-bench_packages="libnghttp2-dev redis-tools curl"
-old_packages="libinih-dev"
 
 want=
 want_tools=
 want_etcd=
+kinds=
 for kind in "${@:-build}"; do
   case $kind in
     build) want="$want $build_packages" ;;
@@ -34,47 +41,73 @@ for kind in "${@:-build}"; do
       want="$want $build_packages"
       [ "$(id -u)" -ne 0 ] || want="$want redis-tools"
       ;;
-    test)
-      want="$want $test_packages"
+    test) want="$want $build_packages $test_packages" ;;
+    ci)
+      want="$want $build_packages $test_packages $ci_packages"
       # npm conflicts with a Node.js that came from elsewhere.
       command -v npm > /dev/null || want="$want nodejs npm"
-      want_tools=1
       ;;
-    bench)
-      want="$want $bench_packages"
-      want_etcd=1
-      ;;
-    old) want="$want $build_packages $old_packages" ;;
+    old) want="$want $build_packages libinih-dev" ;;
     deb) want="$want $build_packages build-essential debhelper" ;;
     deb-test) want="$want lintian mmdebstrap iproute2" ;;
-    *) echo "usage: deps.sh build|up|test|bench|old|deb|deb-test" >&2; exit 2 ;;
+    bench) want="$want libnghttp2-dev redis-tools curl" ;;
+    etcd) want_etcd=1 && continue ;;
+    tools) want_tools=1 && continue ;;
+    *) echo "usage: deps.sh build|up|test|ci|old|deb|deb-test|bench|etcd|tools ..." >&2; exit 2 ;;
   esac
+  kinds="$kinds $kind"
 done
 
-if ! command -v dpkg-query > /dev/null; then
-  echo "deps: not a Debian system; it needs the equivalents of:$want" >&2
-  exit 0
-fi
+# On other systems the Makefile names a library that pkg-config does not find.
+command -v dpkg-query > /dev/null || exit 0
+
+is_installed() {
+  local package
+  for package in ${1//|/ }; do
+    # In Debian 13 this package no longer contains the C sources.
+    [ "$package" != node-llhttp ] || [ -e /usr/share/llhttp/llhttp.c ] || continue
+    # dpkg-query prints a line for each architecture.
+    dpkg-query -W -f='${db:Status-Status}\n' "$package" 2> /dev/null | grep -qx installed && return
+  done
+  return 1
+}
+
+# Prints the first of the alternatives that apt can install, or else the last one.
+available() {
+  local package
+  for package in ${1//|/ }; do
+    [[ $1 == *'|'* && $(LC_ALL=C apt-cache policy "$package") == *'Candidate: '[0-9]* ]] && break
+  done
+  echo "$package"
+}
+
+apt_install() {
+  local package names=()
+  # A third-party source that is down must not block packages from the other sources.
+  apt-get -q -o DPkg::Lock::Timeout=300 update
+  for package; do
+    names+=("$(available "$package")")
+  done
+  DEBIAN_FRONTEND=noninteractive apt-get -q -y -o DPkg::Lock::Timeout=300 install \
+    --no-install-recommends "${names[@]}"
+}
 
 missing=
 for p in $want; do
-  # A line for each architecture that has it.
-  dpkg-query -W -f='${db:Status-Status}\n' "$p" 2> /dev/null | grep -qx installed || missing="$missing $p"
+  [[ "$missing " == *" $p "* ]] || is_installed "$p" || missing="$missing $p"
 done
 
 if [ -n "$missing" ]; then
   if [ "$(id -u)" -ne 0 ]; then
-    echo "kvd needs packages that are not installed. Run this as root, then again:" >&2
-    echo "apt-get update && apt-get install -y --no-install-recommends$missing"
+    echo "kvd needs packages that are not installed:$missing" >&2
+    echo "Install them with this command (as root, without sudo), then try again:" >&2
+    printf 'sudo %q%s\n' "$(realpath "$0")" "$kinds"
     exit 2
   fi
   echo "installing:$missing"
-  export DEBIAN_FRONTEND=noninteractive
   log=$(mktemp)
   # shellcheck disable=SC2086
-  if ! { apt-get -q -o DPkg::Lock::Timeout=300 update &&
-    apt-get -q -y -o DPkg::Lock::Timeout=300 install --no-install-recommends $missing; } \
-    > "$log" 2>&1; then
+  if ! apt_install $missing > "$log" 2>&1; then
     tail -n 30 "$log" >&2
     rm -f "$log"
     echo "deps: apt-get could not install:$missing" >&2
@@ -111,7 +144,7 @@ fi
 if ! command -v promtool > /dev/null && [ ! -x "$tools/promtool" ]; then
   tmp=$(mktemp -d "$tools/deb.XXXXXX")
   chmod 755 "$tmp"
-  if unpack prometheus "$tmp" &&
+  if unpack "$(available "promtool|prometheus")" "$tmp" &&
     mv "$tmp/usr/bin/promtool" "$tools/promtool"; then
     :
   else

@@ -1,118 +1,160 @@
 #!/bin/bash
-# scripts/ladder.sh - runs rungs of the test ladder one after the other and adds up.
+# scripts/ladder.sh - runs one tier of the tests, stage by stage, and adds up the results.
 #
-#   ladder.sh check     before each commit: format, tidy, build, unit
-#   ladder.sh test      installs what is missing, then the ladder up to e2e
-#   ladder.sh longer    what .ci/run adds; continues the table that `test` began
+#   ladder.sh check    before each commit: format, build, tidy, unit tests
+#   ladder.sh test     `make test`: the debug build and a sample of each kind of test
+#   ladder.sh longer   what .ci/run adds to `test`; it continues that table
+#   ladder.sh long     `make test-long`: what is too slow for CI
 #
-# Each rung is a make target that appends its counts to $BUILD/ladder.tsv. A rung
-# that ends badly without counting anything (it did not build, it ran out of time)
-# counts as one failure. A rung whose program does not exist yet is not part of the
-# ladder; a ladder where nothing ran fails. The last line is the sum over all rungs.
+# A stage is a make target that appends its counts to $BUILD/ladder.tsv. A stage that fails
+# without counting anything, such as a build, counts as one failure. Stages have no time
+# limit: scripts/limit.sh stops a single test that hangs. The last line is the sum.
 #
-# Env: BUILD, FUZZ_SECONDS, SIM_SEEDS, LADDER_SECONDS (time for all rungs together).
+# Env: BUILD (build); WERROR (0 for `test`, else 1); SINCE (HEAD~50): CI lints, and tests
+#      the tests of, only what changed after this commit.
 set -u
 cd "$(dirname "$0")/.." || exit 1
 
-BUILD=${BUILD:-build}
+export BUILD=${BUILD:-build}
 ladder=$BUILD/ladder.tsv
-began=$(date +%s)
-unset MAKEFLAGS MFLAGS MAKELEVEL MODE T C
+since=${SINCE:-HEAD~50}
+unset MAKEFLAGS MFLAGS MAKELEVEL MODE T C SINCE
 
-left() {
-  echo $((LADDER_SECONDS - ($(date +%s) - began)))
-}
-
-# rung NAME SECONDS MAKE-ARGUMENTS...
-rung() {
-  local name=$1 limit=$2 start rows rc
-  shift 2
-  start=$(date +%s)
-  if [ "$(left)" -lt 10 ]; then
-    echo "== $name: no time left of $LADDER_SECONDS s"
-    printf '%s (no time)\t0\t1\t0\t0\n' "$name" >> "$ladder"
-    return
-  fi
-  [ "$limit" -gt "$(left)" ] && limit=$(left)
+# stage NAME MAKE-ARGUMENTS...: a build, which counts no tests, gets a row for its time.
+stage() {
+  local name=$1 start=$SECONDS rows status failed=0
+  shift
   rows=$(wc -l < "$ladder")
-  scripts/limit.sh 20 "$limit" make --no-print-directory -j"$(nproc)" BUILD="$BUILD" "$@"
-  rc=$?
-  if [ $rc -ne 0 ] && ! tail -n +$((rows + 1)) "$ladder" | awk -F'\t' '$3 > 0 { f = 1 } END { exit !f }'; then
-    [ $rc -eq 124 ] && echo "== $name: ended after $limit s"
-    echo "== $name: failed (make $*: exit status $rc)"
-    printf '%s (build)\t0\t1\t0\t%d\n' "$name" $(($(date +%s) - start)) >> "$ladder"
+  make --no-print-directory -j"$(nproc)" BUILD="$BUILD" LADDER="$ladder" STAGE="$name" "$@" < /dev/null
+  status=$?
+  tail -n +$((rows + 1)) "$ladder" | awk -F'\t' '$3 > 0 { f = 1 } END { exit !f }' && return 1
+  if [ $status -ne 0 ]; then
+    echo "== $name: failed (make $*: exit status $status)"
+    failed=1
+  elif [ "$(wc -l < "$ladder")" -gt "$rows" ]; then
+    return 0
   fi
+  printf '%s\t0\t%d\t0\t%d\tmake %s\n' "$name" $failed $((SECONDS - start)) "$*" >> "$ladder"
+  return $failed
 }
 
-has() {
-  compgen -G "$1" > /dev/null
+# background FUNCTION: runs its stages at the lowest priority until `join`, with a table and
+# a log of their own. They use the CPU time that tests with real processes leave idle, so
+# they must not depend on real time.
+background() {
+  : > "$BUILD/background.tsv"
+  set -m # A process group, so that all of it can be stopped.
+  (
+    renice -n 19 -p $BASHPID > /dev/null
+    ladder=$BUILD/background.tsv "$1"
+  ) > "$BUILD/background.log" 2>&1 &
+  lane=$!
+  set +m
+  trap 'kill -- -$lane 2> /dev/null' EXIT
+  trap 'exit 143' TERM INT HUP
+}
+
+join() {
+  echo "== waiting for the background stages; their log is $BUILD/background.log"
+  wait "$lane"
+  trap - EXIT
+  grep -vE '^  (CC|AR|LD) ' "$BUILD/background.log"
+  sed 's/\t/ \&\t/' "$BUILD/background.tsv" >> "$ladder"
+}
+
+# changed PATH...: true also if git does not know the commit.
+changed() {
+  ! git diff --quiet "$since" -- "$@" 2> /dev/null
 }
 
 # Prints the table; its last line is the sum. Fails when something did or nothing ran.
 total() {
   echo
   awk -F'\t' '
-    BEGIN { printf "%-20s %8s %7s %8s %8s\n", "rung", "passed", "failed", "skipped", "seconds" }
+    BEGIN { printf "%-20s %8s %7s %8s %8s\n", "stage", "passed", "failed", "skipped", "seconds" }
     { printf "%-20s %8d %7d %8d %8d\n", $1, $2, $3, $4, $5; p += $2; f += $3; s += $4 }
+    $1 ~ /&$/ { note = "&: ran in the background, beside other stages\n" }
     $3 > 0 { which = which "failed in " $1 ": " $6 "\n" }
     END {
       if (p + f == 0) { print "nothing ran"; f = 1 }
-      print ""
-      printf "%s", which
+      printf "%s\n%s", note, which
       printf "%d passed, %d failed, %d skipped\n", p, f, s
       exit f > 0
     }' "$ladder"
 }
 
-mkdir -p "$BUILD" || exit 1
+tier_check() {
+  stage format fmt-check
+  stage build all
+  stage tidy tidy
+  stage unit unit
+}
+
+tier_test() {
+  stage build MODE=debug all tests || return
+  stage tidy tidy-source
+  KV_TEST_SAMPLE=10 stage unit unit UNITS=quick
+  stage scenario scenario
+  stage sim sim SIM_SEEDS="${SIM_SEEDS:-200}" SIM_LMDB_SEEDS=10
+  stage e2e MODE=debug e2e T='020 030 045 050 190 196'
+  stage jepsen MODE=debug jepsen T='^partition-quick$$'
+}
+
+longer_background() {
+  stage build-asan MODE=asan all tests
+  stage build-tsan MODE=tsan unit-programs
+  stage build-fuzz MODE=fuzz fuzzers
+  stage format fmt-check
+  stage tidy-release tidy
+  LINT_SINCE=$since stage lint lint
+  stage sim-more sim SIM_FIRST=201 SIM_SEEDS=800
+  # With KV_PORTION all work is done in small steps (raft/base/portion.h).
+  KV_PORTION=1 stage sim-asan MODE=asan sim SIM_SEEDS=100
+  stage mutants mutants-quick
+  stage sim-long sim MODE=release SIM_FIRST=10001 SIM_SEEDS="${SIM_LONG_SEEDS:-1000}" \
+    SIM_TIME=60s SIM_BLOCK=1000 SIM_LMDB_SEEDS=600
+  ! changed tests/tidy .clang-tidy .shellcheckrc || stage selftest selftest
+}
+
+tier_longer() {
+  stage build-release all released || return
+  background longer_background
+  stage unit-slow unit UNITS=slow
+  stage e2e-all e2e
+  stage jepsen-all jepsen
+  stage deb deb-test
+  stage debian-13 debian-test DEBIAN=13
+  join
+  KV_PORTION=1 KV_TEST_SAMPLE=10 stage unit-asan MODE=asan unit
+  KV_PORTION=1 stage scenario-asan MODE=asan scenario
+  KV_PORTION=3 KV_TEST_SAMPLE=10 stage unit-tsan MODE=tsan unit
+  KV_PORTION=2 stage e2e-asan MODE=asan e2e T='0[3478]'
+  stage tools-asan MODE=asan e2e T='3[01] 4[126]'
+  stage fuzz fuzz FUZZ_SECONDS="${FUZZ_SECONDS:-5}"
+  MUTANTS_SINCE=$since stage mutants-unit mutants-unit
+  [ ! -d "$BUILD/canary" ] || stage hermetic canary-check
+}
+
+tier_long() {
+  stage build all tests released || return
+  stage lint lint
+  stage selftest selftest
+  stage mutants-unit mutants-unit
+  KV_PORTION=1 stage unit-asan MODE=asan unit
+  KV_PORTION=3 stage unit-tsan MODE=tsan unit
+  stage fuzz fuzz FUZZ_SECONDS="${FUZZ_SECONDS:-60}"
+  stage debian-12 debian-test DEBIAN=12 FULL=1
+  stage debian-13 debian-test DEBIAN=13 FULL=1
+}
+
 case ${1:-} in
-  check)
-    LADDER_SECONDS=${LADDER_SECONDS:-600}
-    : > "$ladder"
-    rung format 400 fmt-check
-    rung build 300 all
-    rung tidy 400 tidy
-    has 'tests/*/test_*.c' && rung unit 300 unit
-    ;;
-  test)
-    LADDER_SECONDS=${LADDER_SECONDS:-2300}
-    : > "$ladder"
-    scripts/deps.sh build test || exit 2
-    rung build 300 all
-    rung format 400 fmt-check
-    rung tidy 400 tidy
-    rung selftest 600 selftest
-    has 'tests/*/test_*.c' && rung unit 900 unit
-    { has 'tests/scenarios/test_*.c' || has 'tests/*/test_scenario*.c'; } && rung scenario 300 scenario
-    has 'tests/sim/main.c' && rung sim 300 sim SIM_SEEDS="${SIM_SEEDS:-1000}"
-    has 'tests/fuzz/fuzz_*.c' && rung fuzz 400 fuzz FUZZ_SECONDS="${FUZZ_SECONDS:-5}"
-    # A share of the named failpoints; .ci/run goes through all of them.
-    [ -f server/main.c ] && rung e2e 1200 e2e FAILPOINT_NAMES='log_*' VERSIONS=no
-    ;;
-  longer)
-    LADDER_SECONDS=${LADDER_SECONDS:-3000}
-    touch "$ladder"
-    LINT_SINCE=HEAD~50 rung lint 1200 lint
-    # With KV_PORTION all work goes on in small steps (raft/base/portion.h).
-    if has 'tests/*/test_*.c'; then
-      KV_PORTION=1 rung asan 1200 asan SIM_SEEDS=100
-      KV_PORTION=3 rung tsan 1200 tsan
-    fi
-    [ -f server/main.c ] && rung failpoints 600 e2e T=150
-    [ -f server/main.c ] && rung versions 600 e2e T=295
-    [ -f server/main.c ] && KV_PORTION=2 rung e2e-asan 600 e2e MODE=asan T='0[3478]'
-    [ -f server/main.c ] && rung redis-asan 600 e2e MODE=asan T='3[01]'
-    [ -f server/main.c ] && rung tools-asan 600 e2e MODE=asan T='4[126]'
-    [ -f debian/control ] && rung deb 900 deb-test
-    [ -f tests/mutants.tsv ] && rung mutants-unit 900 mutants-unit
-    [ -f tests/sim/mutants.tsv ] && rung mutants 900 mutants-quick
-    [ -f jepsen/main.c ] && rung jepsen 420 jepsen
-    has 'tests/fuzz/fuzz_*.c' && rung fuzz-long 1200 fuzz FUZZ_SECONDS=10
-    has 'tests/sim/main.c' && rung sim-long 900 sim MODE=release SIM_FIRST=10001 SIM_SEEDS="${SIM_LONG_SEEDS:-1000}" SIM_TIME=60s SIM_BLOCK=1000 SIM_LMDB_SEEDS=600
-    ;;
-  *)
-    echo "usage: ladder.sh check|test|longer" >&2
-    exit 2
-    ;;
+  check) : "${WERROR:=1}" ;;
+  test) : "${WERROR:=0}" && scripts/deps.sh test || exit 2 ;;
+  longer | long) : "${WERROR:=1}" && scripts/deps.sh ci old deb deb-test tools || exit 2 ;;
+  *) echo "usage: ladder.sh check|test|longer|long" >&2 && exit 2 ;;
 esac
+export WERROR
+mkdir -p "$BUILD" && touch "$ladder" || exit 1
+[ "$1" = longer ] || : > "$ladder"
+"tier_$1"
 total

@@ -12,6 +12,7 @@
 # one copy, so that each test is run once without a bug.
 #
 # Env: BUILD (build): its debug objects are copied, so that little is built again.
+#      MUTANTS_SINCE, a commit: only bugs whose file or test changed after it.
 set -u
 list=tests/mutants.tsv
 work=$(mktemp -d)
@@ -26,6 +27,22 @@ trap finish EXIT
 trap 'exit 143' TERM INT HUP
 
 mapfile -t rows < <(grep -v '^#' "$list" | awk -F'\t' -v want=" $* " 'NF >= 4 && (want == "  " || index(want, " " $1 " "))')
+if [ -n "${MUTANTS_SINCE:-}" ] && changes=$(git diff --name-only "$MUTANTS_SINCE" 2> /dev/null); then
+  new_rows=$(git diff "$MUTANTS_SINCE" -- "$list" | sed -n 's/^+//p')
+  mapfile -t rows < <(for row in "${rows[@]}"; do
+    IFS=$'\t' read -r _ file _ test _ <<< "$row"
+    test=${test#scenario } stem=${test##*/}
+    # A test is a directory (raft) or one file in it (server/watch, server/test_watch).
+    if grep -qE "^($file$|tests/(scenarios/)?$test/|tests/${test%/*}/test_${stem#test_}\.c$)" <<< "$changes" ||
+      grep -qxF -e "$row" <<< "$new_rows"; then
+      echo "$row"
+    fi
+  done)
+  if [ ${#rows[@]} -eq 0 ]; then
+    printf '1..1\nok 1 # SKIP no file with a planted bug, and none of their tests, has changed\n'
+    exit 0
+  fi
+fi
 echo "1..${#rows[@]}"
 [ ${#rows[@]} -gt 0 ] || exit 1
 

@@ -3,9 +3,10 @@
 #
 #   rung.sh -o OUT -n NAME [-t SECONDS] [-j JOBS] COMMAND...
 #
-# Each COMMAND (a program, with arguments if quoted) is run on its own with a time
-# limit. Its output is read as cmocka's ("[       OK ] name") or as TAP ("ok 1 -
-# name"). What crashes, runs out of time, prints no test or fewer than it announced
+# Each COMMAND (a program, with arguments if quoted) is run on its own, without the
+# user's kvd settings, and is stopped if it prints nothing for SECONDS (600) in a row.
+# Its output is read as cmocka's ("[       OK ] name") or as TAP ("ok 1 - name").
+# What crashes, hangs, prints no test or fewer than it announced
 # counts as failed, whatever its exit status says; so does a rung without commands.
 #
 # Output:  OUT/log/NAME/*.log, one line per command, a failed one's log.
@@ -44,7 +45,7 @@ one() {
   log=$RUNG_DIR/$slug.log
   start=$(date +%s.%N)
   # shellcheck disable=SC2086
-  "$(dirname "$0")/limit.sh" 5 "$RUNG_TIME" $cmd ${CASE:+"$CASE"} > "$log" 2>&1
+  "$(dirname "$0")/limit.sh" "$RUNG_TIME" "$log" $cmd ${CASE:+"$CASE"}
   rc=$?
   spent=$(awk -v a="$start" -v b="$(date +%s.%N)" 'BEGIN { printf "%.1f", b - a }')
   read -r ok bad skip <<< "$(count "$log" $rc)"
@@ -55,7 +56,7 @@ one() {
   else
     {
       printf '  FAIL  %-44s %4d passed, %d failed  %s s\n' "${cmd#"$RUNG_OUT"/}" "$ok" "$bad" "$spent"
-      [ $rc -eq 124 ] && echo "        ended after $RUNG_TIME s"
+      [ $rc -eq 124 ] && echo "        stopped as hung: no output for $RUNG_TIME s, or more than 1 GiB"
       [ $rc -gt 128 ] && echo "        ended by signal $((rc - 128))"
       [ $((ok + skip)) -eq 0 ] && [ $rc -eq 0 ] && echo "        ran no test"
       grep -nE '\[  (FAILED|ERROR|LINE)|^not ok|ERROR: |runtime error|SUMMARY|Assert|assert|failed' "$log" | head -n 40
@@ -84,7 +85,9 @@ if [ "${1:-}" = --one ]; then
   exit 0
 fi
 
-out=build name="" limit=300 jobs=${JOBS:-2}
+. "$(dirname "$0")/../tests/lib/hermetic.sh"
+unset KVD_ARGS # Benchmarks, and scripts that are run by hand, take it from the caller.
+out=build name="" limit=600 jobs=${JOBS:-2}
 while getopts o:n:t:j: opt; do
   case $opt in
     o) out=$OPTARG ;;

@@ -1,33 +1,16 @@
 #!/bin/bash
 # tests/e2e/010_readme.sh - the commands of README.md, word for word.
 #
-# Runs in a copy of the tree, so that cluster/ and build/ are those of the copy. Takes
-# the lines of README.md's ```sh blocks in front of "## Test it"; where a line ends in
-# "# -> text", that text must be the output.
+# Runs in a copy of the tree, so that cluster/ and build/ are those of the copy. `make test`
+# and `make deb` are left to debian.sh, which runs them in an empty root.
 . "$(dirname "$0")/lib.sh"
 
+leave_out='^make (test|deb)'
 tree=$work/tree
 copy_tree "$tree"
 CLUSTER_DIR=$tree/cluster # Cleaned up at the end; the commands find it by themselves.
 
-mapfile -t lines < <(awk '
-  /^## Test it/ { exit }
-  /^```sh/ { inside = 1; next }
-  /^```/ { inside = 0 }
-  inside && NF { print }' README.md)
-plan $((${#lines[@]} + 1))
-cd "$tree" || exit 1
-for line in "${lines[@]}"; do
-  command=${line%%#*}
-  command=${command%"${command##*[! ]}"}
-  command=${command/-p 7410/-p $(client_port 1)} # The copy has ports of its own.
-  command=${command/-p 7420/-p $(client_port 2)}
-  if [[ $line == *"# -> "* ]]; then
-    is "$command" "${line##*# -> }" env -u CLUSTER_DIR -u BIN -u BUILD bash -c "$command"
-  else
-    ok "$command" env -u CLUSTER_DIR -u BIN -u BUILD bash -c "$command"
-  fi
-done
-ok "the copy's cluster stops" env -u BIN -u BUILD make down CLUSTER_DIR="$CLUSTER_DIR"
-cd "$e2e/../.." || exit 1
+plan $(($("$e2e/readme.sh" list "$leave_out" | wc -l) + 1))
+run_clients env -C "$tree" -u CLUSTER_DIR -u BIN -u BUILD "$e2e/readme.sh" run "$leave_out"
+ok "the partition test has left its report" ls "$tree"/jepsen/store/*/latest/report.html
 done_testing

@@ -1,7 +1,7 @@
 #!/bin/bash
-# tests/e2e/060_packages.sh - without root: the apt line and exit 2; nothing missing: silence.
+# tests/e2e/060_packages.sh - without root: the sudo line and exit 2; nothing missing: silence.
 . "$(dirname "$0")/lib.sh"
-plan 6
+plan 9
 
 is "with every package there, deps says nothing" "" scripts/deps.sh build
 mkdir -p "$work/bin"
@@ -16,10 +16,20 @@ printf '#!/bin/bash\necho 1000\n' > "$work/bin/id"
 chmod +x "$work/bin/"*
 chmod 755 "$work" "$work/bin"
 is "without root it prints the one line for root" \
-  "apt-get update && apt-get install -y --no-install-recommends liblmdb-dev" \
+  "sudo $(printf %q "$(realpath scripts/deps.sh)") build" \
   env PATH="$work/bin:$PATH" scripts/deps.sh build
 exits "and exits 2" 2 env PATH="$work/bin:$PATH" scripts/deps.sh build
+ok "and names the package" grep -q 'not installed: liblmdb-dev$' "$work/exits.out"
 exits "make up stops with 2 there" 2 env PATH="$work/bin:$PATH" make up CLUSTER_DIR="$CLUSTER_DIR" PORT_BASE="$PORT_BASE"
+
+# A system whose pkg-config does not know LMDB.
+printf '#!/bin/bash\n[[ $* != *lmdb* ]] && exec pkg-config "$@"\n' > "$work/without-lmdb"
+chmod +x "$work/without-lmdb"
+without_lmdb() { make -s BUILD="$work/build" PKG_CONFIG="$work/without-lmdb" "$@" "$work/build/storage/row.o" 2>&1; }
+one_line() { without_lmdb -j1 | sed 's/.* does not find the library //'; }
+is "the build names a missing library in one line" \
+  "lmdb; install its development files (Debian: liblmdb-dev) or set PKG_CONFIG_PATH.  Stop." one_line
+ok "its flags can be given instead" without_lmdb LIBS_lmdb=-llmdb
 
 # With the packages there, an ordinary user builds and starts a cluster.
 if [ "$(id -u)" -eq 0 ] && command -v runuser > /dev/null; then

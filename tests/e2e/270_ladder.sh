@@ -1,21 +1,48 @@
 #!/bin/bash
-# tests/e2e/270_ladder.sh - tests that are ended leave nothing behind.
+# tests/e2e/270_ladder.sh - the test runner: hangs, slow tests, Ctrl-C, the user's settings.
 . "$(dirname "$0")/lib.sh"
-plan 3
+plan 8
 
-seconds=300.$$ # So that its sleep is told from others.
-printf '#!/bin/bash\necho 1..1\nsleep %s\n' "$seconds" > "$work/slow.sh"
-chmod +x "$work/slow.sh"
+# program NAME BODY: a test that announces one check.
+program() {
+  printf '#!/bin/bash\necho 1..1\n%s\n' "$2" > "$work/$1"
+  chmod +x "$work/$1"
+}
+run() { env -u LADDER scripts/rung.sh -o "$work" -n inner "$@"; }
+
+seconds=300.$$ # Tells its sleep from others.
+program hangs "sleep $seconds"
 runs() { pgrep -f "^sleep $seconds" > /dev/null; }
 ended() { ! runs; }
 
 # As in a terminal, Ctrl-C reaches the whole process group.
-env --default-signal=INT setsid scripts/rung.sh -o "$work" -n slow "$work/slow.sh" > "$work/rung.out" 2>&1 &
+env -u LADDER --default-signal=INT setsid scripts/rung.sh -o "$work" -n inner "$work/hangs" > "$work/rung.out" 2>&1 &
 rung=$!
-ok "a rung runs a test" within 10 runs
+ok "a stage runs a test" within 10 runs
 kill -INT -- -$rung
-ok "Ctrl-C ends it" within 10 ended
+ok "Ctrl-C stops it" within 10 ended
 wait $rung
-setsid scripts/limit.sh 1 2 scripts/rung.sh -o "$work" -n slow "$work/slow.sh" > "$work/rung.out" 2>&1
-ok "so does the end of an outer limit" within 10 ended
+
+exits "a test that prints nothing for the limit fails" 1 run -t 1 "$work/hangs"
+ok "it is reported as hung" grep 'stopped as hung' "$work/exits.out"
+ok "and its processes are gone" within 10 ended
+program slow 'for i in {1..60}; do echo "# $i"; sleep 0.1; done; echo ok 1'
+ok "a test that makes progress may take longer than the limit" run -t 3 "$work/slow"
+
+program settings '! env | grep -E "^(KVCTL_|KVD_|XDG_CONFIG_HOME=/mine)" && echo ok 1'
+settings() { KVCTL_OUTPUT=json KVCTL_FENCE=l:1 KVD_ARGS=--lead XDG_CONFIG_HOME=/mine run "$work/settings"; }
+ok "a test does not see the user's settings" settings
+
+# A checkout whose cluster/endpoints names a port on which nobody listens.
+mkdir -p "$work/tree/"{cluster,build,tests/e2e,tests/lib}
+cp "$BIN/kvctl" "$work/tree/build/"
+cp "$e2e/lib.sh" "$work/tree/tests/e2e/"
+cp tests/lib/hermetic.sh "$work/tree/tests/lib/"
+echo "127.0.0.1:$(client_port 7)" > "$work/tree/cluster/endpoints"
+finds() {
+  "$work/tree/build/kvctl" --timeout 100ms get k 2>&1 | grep ":$(client_port 7)" &&
+    env -u BIN -u BUILD bash -c '. "$0"; "$BIN/kvctl" get k' "$work/tree/tests/e2e/lib.sh" 2>&1 |
+    grep 'cannot read which nodes to ask from .*/no-kvd.conf'
+}
+ok "kvctl finds the cluster of its checkout, but not in a script" finds
 done_testing

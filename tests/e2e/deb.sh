@@ -6,43 +6,30 @@
 # packages start and stop. kvd runs in a network of its own.
 # Env: DEBS, a folder with packages that are built already.
 . "$(dirname "$0")/lib.sh"
+. "$e2e/debian_root.sh"
+cd "$checkout" || exit 1 # The sources are packed as files, not as links.
 tests=26
 
 plan $tests
-why=
-command -v mmdebstrap > /dev/null || why="mmdebstrap is not installed"
-unshare -mnpf true 2> /dev/null || why="no namespaces here"
-[ "$(id -u)" -eq 0 ] || why="not root"
-if [ -n "$why" ]; then
+if why=$(root_impossible); then
   skip_all $tests packages "$why"
   done_testing
 fi
 
 root=$work/root
-debs=${DEBS:-$BIN/deb}
+debs=${DEBS:-$built/deb}
 version=$(dpkg-parsechangelog -S Version)
 chmod 755 "$work"
 
-# Essential packages and apt, as debian:12-slim has them.
-root_make() {
-  local suite sources
-  suite=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
-  sources=$(apt-get indextargets --format 'deb $(REPO_URI) $(RELEASE) main' 'Created-By: Packages' 'Origin: Debian' 'Component: main' | sort -u)
-  [ -n "$sources" ] || { echo "apt knows no Debian mirror; run apt-get update"; return 1; }
-  apt-config dump Acquire::http Acquire::https > "$work/apt.conf"
-  # It mounts this machine's /dev/shm and /sys there: never where $work is deleted.
-  exec unshare -mpf --kill-child --mount-proc mmdebstrap --quiet --mode=root --variant=apt \
-    --aptopt="$work/apt.conf" --dpkgopt=force-unsafe-io "$suite" "$root" - <<< "$sources"
-}
-root_make > "$work/root.log" 2>&1 &
+root_make "$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)" "$root" > "$work/root.log" 2>&1 &
 maker=$!
 
 if [ -n "${DEBS:-}" ]; then
   skip_all 2 "make deb" "DEBS is set"
 else
-  around() { git status --porcelain 2>&1; find "$BIN" -maxdepth 1 -name 'kvd' -o -name debug -o -name log; }
+  around() { git status --porcelain 2>&1; find "$built" -maxdepth 1 -name 'kvd' -o -name debug -o -name log; }
   before=$(around)
-  ok "make deb" make deb BUILD="$BIN"
+  ok "make deb" make deb BUILD="$built"
   is "the checkout and its builds stay as they were" "$before" around
 fi
 is "there are four packages" "kvctl kvd libkv-dev libkv0" sh -c "cd '$debs' && ls *.deb | sed 's/_.*//' | paste -sd ' '"
@@ -78,7 +65,7 @@ image_build() {
       RUN) inside "$rest" ;;
       USER) image_user=$rest ;;
       ENTRYPOINT | CMD) image_command="$image_command ${rest//[][,]/}" ;;
-      FROM | VOLUME | EXPOSE | '#') ;;
+      ARG | FROM | VOLUME | EXPOSE | '#') ;;
       *) echo "$verb is not known here"; false ;;
     esac || return
   done < ops/Containerfile

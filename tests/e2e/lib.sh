@@ -4,23 +4,38 @@
 # Sourced. Gives a temporary folder $work, a cluster in $CLUSTER_DIR with free ports
 # from $PORT_BASE on, and cleans up both at the end, also when the script is ended. A
 # script says `plan N` first; when it ends early, the missing tests count as failed.
+#
+# kvctl looks for cluster/endpoints in the current directory and beside its build
+# directory. So that it never finds the user's cluster, a script runs in $work/.checkout,
+# which links to the sources but not to cluster/, and $BIN has a copy of kvctl there.
 # Run it by hand with BIN=build (release) or another build; needs `make` before.
 
 set -u
 export LC_ALL=C.UTF-8 # Scripts write characters as \u.
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
-BIN=$(cd "${BIN:-build}" && pwd) || exit 1
+. tests/lib/hermetic.sh
+checkout=$PWD
+built=$(cd "${BIN:-build}" && pwd) || exit 1
+BUILD=$(realpath -ms "${BUILD:-build}")
+tools=$BUILD/tools
+work=$(mktemp -d "${TMPDIR:-/tmp}/kvd-e2e.XXXXXX") || exit 1
+
+# link_all FROM TO EXCEPT: TO gets a symbolic link to each entry of FROM but one.
+link_all() {
+  mkdir -p "$2" && find "$1/" -mindepth 1 -maxdepth 1 ! -name "$3" -exec ln -s -t "$2" {} +
+}
+BIN=$work/.programs/${built##*/}
+link_all "$checkout" "$work/.checkout" cluster && link_all "$built" "$BIN" kvctl || exit 1
+[ ! -e "$built/kvctl" ] || cp "$built/kvctl" "$BIN/" || exit 1
+cd "$work/.checkout" || exit 1
 e2e=$PWD/tests/e2e
-work=$(mktemp -d "${TMPDIR:-/tmp}/kvd-e2e.XXXXXX")
-tools=$PWD/build/tools
-[ -d "${BUILD:-build}/tools" ] && tools=$(cd "${BUILD:-build}/tools" && pwd)
-export tools
-export BIN
+export tools BIN BUILD
 export CLUSTER_DIR=$work/cluster
 export XDG_CONFIG_HOME=$work/config # kvctl keeps its contexts there.
-unset NODES NGROUPS SECURE LEAD KVCTL_CONTEXT KVCTL_ENDPOINTS NODES_ORIGIN NGROUPS_ORIGIN PORT_BASE_ORIGIN
+export KVD_CONF=$work/no-kvd.conf   # An installed kvctl would read /etc/kvd/kvd.conf.
 python=/usr/bin/python3 # Debian's modules belong to this one, whatever PATH finds first.
 
+processors=$(nproc)
 test_number=0
 test_failed=0
 
@@ -182,11 +197,11 @@ copy_tree() {
   local part
   mkdir -p "$1/build"
   for part in Makefile scripts raft rpc tls storage server client jepsen tests README.md; do
-    [ ! -e $part ] || cp -a $part "$1/"
+    [ ! -e $part ] || cp -a "$checkout/$part" "$1/"
   done
-  for part in "$BIN"/*; do
+  for part in "$built"/*; do
     case ${part##*/} in
-      debug | asan | tsan | fuzz | mutants | tools | log | ladder.tsv) ;;
+      debug | asan | tsan | fuzz | mutants | tools | log | *.tsv | deb | [0-9]* | canary) ;;
       *) cp -a "$part" "$1/build/" ;;
     esac
   done
@@ -267,12 +282,14 @@ busiest() {
     awk '$1 > 0 && $2 > 0 { n[$2]++ } END { for (i in n) if (n[i] > max || n[i] == max && i < best) { max = n[i]; best = i } print best }'
 }
 
-# Tries a command every 0.2 s until it succeeds, at most SECONDS.
+# within SECONDS COMMAND...: tries a command every 0.2 s until it succeeds. SECONDS is the
+# limit on an idle machine; it grows with the load per processor.
 within() {
-  local end=$(($(date +%s) + $1))
+  local began=$SECONDS limit=$1 load
   shift
   until "$@" > "$work/within.out" 2>&1; do
-    if [ "$(date +%s)" -ge $end ]; then
+    read -r load _ < /proc/loadavg
+    if [ $((SECONDS - began)) -ge $((limit * (1 + ${load%.*} / processors))) ]; then
       cat "$work/within.out"
       return 1
     fi

@@ -3,8 +3,8 @@
 set -u
 format=$(command -v clang-format-14 || command -v clang-format)
 echo "1..1"
-if [ -z "$format" ]; then
-  echo "ok 1 # SKIP clang-format-14 is not installed"
+if [ -z "$format" ] || [[ $("$format" --version) != *"version 14."* ]]; then
+  echo "ok 1 # SKIP clang-format 14 is not installed; other versions format differently"
   exit 0
 fi
 bad=$(find raft rpc tls storage server client jepsen tests -name '*.[ch]' -print0 2> /dev/null |

@@ -36,6 +36,6 @@ echo "1..2"
 lint 1 shellcheck 20 'exec "$0" -f gcc "$@"' \
   < <(find scripts tests .ci ops debian docs -name '*.sh' -o -path .ci/run -o -name 'kvd.p*inst' -o -name 'kvd.p*rm' 2> /dev/null)
 # What it says on stderr is a count of warnings in system headers.
-lint 2 clang-tidy-14 4 'exec "$0" --quiet "$@" --' "${LINT_FLAGS:-}" '2> /dev/null' \
+lint 2 clang-tidy 4 'exec "$0" --quiet "$@" --' "${LINT_FLAGS:-}" '2> /dev/null' \
   < <(c_files)
 exit $failed
