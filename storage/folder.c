@@ -20,11 +20,19 @@
 #include "storage/log_v1.h"
 #include "storage/meta.h"
 
+/* ioctl() takes an unsigned long in glibc and an int in musl. */
+#ifdef __GLIBC__
+#define IOCTL_REQUEST(request) (request)
+#else
+#define IOCTL_REQUEST(request) ((int)(request))
+#endif
+
 enum {
     FOLDER_HEAD_BYTES = 512,             /* Looked at to tell whose a file is. */
     FOLDER_FULL_BYTES = 8 * 1024 * 1024, /* With less to have, a disk is full. */
     FOLDER_LOCK_BYTES = 24,              /* LOCK has a number and a line's end. */
-    FOLDER_BARE_BYTES = 64 * 1024,       /* A state without an identity is no longer. */
+    /* A state without an identity is no longer. */
+    FOLDER_BARE_PAGES = 16,
 };
 
 /* ---- file systems ---- */
@@ -352,7 +360,7 @@ int folder_clear(const struct opening *op)
         return 0;
     }
     if (bytes == 0
-            ? st.st_size > FOLDER_BARE_BYTES
+            ? st.st_size > FOLDER_BARE_PAGES * (off_t)op->ls->log.rows.env.pages.bytes
             : meta_identity_decode(kv_bytes(record, bytes), &id) != 0 || id.boots > 0) {
         return 0; /* A store that was in use. */
     }
@@ -489,9 +497,11 @@ static void in_place_set(int dir, const char *name)
     if (fd < 0) {
         return;
     }
-    if (ioctl(fd, FS_IOC_GETFLAGS, &flags) == 0 && (flags & FS_NOCOW_FL) == 0) {
+    if (ioctl(fd, IOCTL_REQUEST(FS_IOC_GETFLAGS), &flags) == 0 &&
+        (flags & FS_NOCOW_FL) == 0) {
         flags |= FS_NOCOW_FL;
-        (void)ioctl(fd, FS_IOC_SETFLAGS, &flags); /* folder_warn() looks. */
+        (void)ioctl(fd, IOCTL_REQUEST(FS_IOC_SETFLAGS),
+                    &flags); /* folder_warn() looks. */
     }
     (void)close(fd);
 }
@@ -551,7 +561,7 @@ static bool is_in_place(int dir, const char *name)
 {
     int fd = openat(dir, name, O_RDONLY | O_CLOEXEC);
     unsigned flags = 0;
-    bool is = fd >= 0 && ioctl(fd, FS_IOC_GETFLAGS, &flags) == 0 &&
+    bool is = fd >= 0 && ioctl(fd, IOCTL_REQUEST(FS_IOC_GETFLAGS), &flags) == 0 &&
               (flags & FS_NOCOW_FL) != 0;
 
     if (fd >= 0) {

@@ -6,7 +6,6 @@
 #include "raft/base/arena.h"
 #include "raft/base/err.h"
 #include "raft/base/hash.h"
-#include "storage/lmdb_page.h"
 
 enum {
     PLACES_BITS = 17, /* 1 MiB. */
@@ -17,9 +16,9 @@ enum {
 
 #define PLACE_MASK ((1ULL << PLACE_BITS) - 1)
 
-int hash_index_open(struct hash_index *x, const uint8_t *map)
+int hash_index_open(struct hash_index *x, const uint8_t *map, struct lmdb_pages pages)
 {
-    *x = (struct hash_index){.map = map};
+    *x = (struct hash_index){.map = map, .pages = pages};
     if (map == NULL) {
         return 0;
     }
@@ -55,7 +54,8 @@ bool hash_index_find(const struct hash_index *x, struct kv_bytes key,
         struct kv_bytes there;
 
         if (place != 0 && place >> PLACE_BITS == hash >> PLACE_BITS &&
-            lmdb_page_row(x->map + 2 * (place & PLACE_MASK), &there, out_value) &&
+            lmdb_page_row(&x->pages, x->map + 2 * (place & PLACE_MASK), &there,
+                          out_value) &&
             kv_bytes_equal(there, key)) {
             return true;
         }

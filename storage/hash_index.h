@@ -16,15 +16,18 @@
 
 #include "raft/base/bytes.h"
 #include "raft/base/check.h"
+#include "storage/lmdb_page.h"
 
 struct hash_index {
     const uint8_t *map; /* LMDB's page 0; NULL: not known, and nothing is kept. */
-    uint64_t txn_id;    /* The commit for which the places hold. */
-    uint64_t *places;   /* Some bits of the key's hash above, the row's place below. */
+    struct lmdb_pages pages;
+    uint64_t txn_id;  /* The commit for which the places hold. */
+    uint64_t *places; /* Some bits of the key's hash above, the row's place below. */
 };
 
 /* `map` [borrowed]: LMDB's page 0, or NULL. 0 or KV_ENOMEM. */
-KV_MUST_CHECK int hash_index_open(struct hash_index *x, const uint8_t *map);
+KV_MUST_CHECK int hash_index_open(struct hash_index *x, const uint8_t *map,
+                                  struct lmdb_pages pages);
 void hash_index_close(struct hash_index *x);
 
 /* To be called with each read transaction, before anything else. */

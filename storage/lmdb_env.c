@@ -13,7 +13,6 @@
 #include "raft/base/err.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"
-#include "storage/lmdb_page.h"
 
 enum {
     ENV_STEP_SMALL_BYTES = 256 * 1024, /* The file grows in these steps ... */
@@ -114,7 +113,7 @@ static int names_check(struct lmdb_env *e, MDB_txn *txn, const char **out_reason
         return rc;
     }
     while ((rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT)) == 0) {
-        if (!lmdb_page_leaf_ok(key.mv_data) ||
+        if (!lmdb_page_leaf_ok(&e->pages, key.mv_data) ||
             (count > 0 && kv_bytes_compare(before, lmdb_bytes(&key)) >= 0)) {
             break;
         }
@@ -192,8 +191,8 @@ static uint64_t last_page(const struct lmdb_env *e)
 
 static void space_note(struct lmdb_env *e, uint64_t pages_used)
 {
-    uint64_t end = (last_page(e) + 1) * LMDB_PAGE_BYTES;
-    uint64_t used = pages_used * LMDB_PAGE_BYTES;
+    uint64_t end = (last_page(e) + 1) * e->pages.bytes;
+    uint64_t used = pages_used * e->pages.bytes;
 
     atomic_store(&e->shared.used_bytes, used);
     atomic_store(&e->shared.free_bytes, end > used ? end - used : 0);
@@ -282,7 +281,7 @@ static uint64_t bytes_inside(struct lmdb_env *e, uint64_t enough)
             if (commit >= oldest) {
                 break;
             }
-            bytes += (uint64_t)pages * LMDB_PAGE_BYTES;
+            bytes += (uint64_t)pages * e->pages.bytes;
         }
         mdb_cursor_close(cursor);
     }
@@ -301,10 +300,10 @@ static uint64_t need_of(struct lmdb_env *e, MDB_txn *txn, const struct lmdb_dema
 
     if (d->row_bytes > 0 && pages_used(e, txn, &used, &tree) == 0) {
         pages = KV_MIN(pages, ENV_PAGES_LEAST + d->run_pages + 2 * tree +
-                                  3 * d->row_bytes / LMDB_PAGE_BYTES +
+                                  3 * d->row_bytes / e->pages.bytes +
                                   used / ENV_NUMBERS_PER_PAGE);
     }
-    return pages * LMDB_PAGE_BYTES;
+    return pages * e->pages.bytes;
 }
 
 /* Is there space for `need` bytes? Makes it if it can. Writer only. */
@@ -312,7 +311,7 @@ static int space_make(struct lmdb_env *e, const struct lmdb_demand *d, uint64_t 
                       bool may_take_ballast)
 {
     uint64_t used = atomic_load(&e->shared.used_bytes);
-    uint64_t end = (last_page(e) + 1) * LMDB_PAGE_BYTES;
+    uint64_t end = (last_page(e) + 1) * e->pages.bytes;
     uint64_t inside = bytes_inside(e, 2 * need + e->ballast->full_bytes);
 
     if (!d->urgent) {
@@ -328,7 +327,7 @@ static int space_make(struct lmdb_env *e, const struct lmdb_demand *d, uint64_t 
     }
     /* Free pages of the file need not lie side by side: runs may go to its end. */
     if (inside >= need) {
-        need = d->run_pages * LMDB_PAGE_BYTES;
+        need = d->run_pages * e->pages.bytes;
     }
     return lmdb_error(file_reserve(e, end + need, may_take_ballast));
 }
@@ -346,7 +345,7 @@ static int marks_commit(struct lmdb_env *e)
     if (rc != 0) {
         return rc;
     }
-    rc = space_make(e, &marks, marks.pages * LMDB_PAGE_BYTES, true);
+    rc = space_make(e, &marks, marks.pages * e->pages.bytes, true);
     if (rc != 0) {
         mdb_txn_abort(txn);
         return rc;
@@ -435,7 +434,7 @@ static int commit(struct lmdb_env *e, MDB_txn *txn)
     if (rc != 0) {
         return file_error(rc) == KV_ENOSPACE && broken_probe(e) != 0 ? EIO : rc;
     }
-    end = (last_page(e) + 1) * LMDB_PAGE_BYTES;
+    end = (last_page(e) + 1) * e->pages.bytes;
     space_note(e, pages);
     atomic_fetch_add(&e->shared.commits, 1);
     if (end > e->file_bytes) {
@@ -489,6 +488,11 @@ void lmdb_read_end(struct lmdb_reader *r)
     mdb_txn_reset(r->txn);
 }
 
+const struct lmdb_pages *lmdb_cursor_pages(MDB_cursor *cursor)
+{
+    return mdb_env_get_userctx(mdb_txn_env(mdb_cursor_txn(cursor)));
+}
+
 void lmdb_reader_close(struct lmdb_reader *r)
 {
     if (r->txn != NULL) {
@@ -499,22 +503,40 @@ void lmdb_reader_close(struct lmdb_reader *r)
 
 /* ---- life ---- */
 
-/* LMDB takes the size of its pages from the kernel under which a file was made. */
-static int pages_check(struct lmdb_env *e, const char **out_reason)
+static int page_size_read(struct lmdb_env *e, const char **out_reason)
 {
-#define MADE_FOR(bytes) \
-    "made for pages of " #bytes " bytes; start it under a kernel with pages of 4096"
     MDB_stat st;
 
     (void)mdb_env_stat(e->env, &st); /* Cannot fail with these arguments. */
-    if (st.ms_psize == LMDB_PAGE_BYTES) {
-        return 0;
+    if (st.ms_psize < LMDB_PAGE_BYTES_MIN || st.ms_psize > LMDB_PAGE_BYTES_MAX ||
+        (st.ms_psize & (st.ms_psize - 1)) != 0) {
+        *out_reason = "its meta pages are damaged";
+        return KV_EDAMAGED;
     }
-    *out_reason = st.ms_psize == 8192    ? MADE_FOR(8192)
-                  : st.ms_psize == 16384 ? MADE_FOR(16384)
-                                         : MADE_FOR(32768);
-    return KV_EINVAL;
-#undef MADE_FOR
+    e->pages.bytes = st.ms_psize;
+    return mdb_env_set_userctx(e->env, &e->pages);
+}
+
+/* Finds where pages begin in memory; LMDB does not report the map's address. LMDB fills
+ * a page from its end, so the few rows of the table of databases lie in the last 4 KiB
+ * of their page. */
+static int page_shift_find(struct lmdb_env *e, const char *database)
+{
+    struct lmdb_reader r = {0};
+    MDB_val name = lmdb_val(kv_bytes_str(database));
+    MDB_val row;
+    int rc = lmdb_read_begin(e, &r);
+
+    if (rc == 0) {
+        rc = mdb_get(r.txn, 1, &name, &row);
+    }
+    if (rc == 0) {
+        uintptr_t page_end = ((uintptr_t)row.mv_data | (LMDB_PAGE_BYTES_MIN - 1)) + 1;
+
+        e->pages.shift = page_end % e->pages.bytes;
+    }
+    lmdb_reader_close(&r);
+    return rc;
 }
 
 /* A file that is shorter than its meta page says would be SIGBUS later. */
@@ -526,7 +548,7 @@ static int size_check(struct lmdb_env *e, const char **out_reason)
         return KV_EIO;
     }
     e->file_bytes = (uint64_t)st.st_size;
-    if (e->file_bytes < (last_page(e) + 1) * LMDB_PAGE_BYTES) {
+    if (e->file_bytes < (last_page(e) + 1) * e->pages.bytes) {
         *out_reason = "its data file is shorter than its meta page says";
         return KV_EDAMAGED;
     }
@@ -671,13 +693,16 @@ int lmdb_env_open(struct lmdb_env *e, const struct lmdb_env_options *o,
     (void)mdb_reader_check(e->env, &dead);
     rc = folder_sync(o);
     if (rc == 0) {
-        rc = pages_check(e, out_reason);
+        rc = page_size_read(e, out_reason);
     }
     if (rc == 0) {
         rc = size_check(e, out_reason);
     }
     if (rc == 0) {
         rc = databases_open(e, o);
+    }
+    if (rc == 0 && e->pages.bytes > LMDB_PAGE_BYTES_MIN) {
+        rc = page_shift_find(e, o->databases[0]);
     }
     if (rc != 0) {
         if (**out_reason == 0) {

@@ -23,6 +23,7 @@
 #include "raft/base/bytes.h"
 #include "raft/base/check.h"
 #include "storage/ballast.h"
+#include "storage/lmdb_page.h"
 
 #if MDB_VERSION_MAJOR != 0 || MDB_VERSION_MINOR != 9
 #error "kvd needs LMDB 0.9: other versions have another file format"
@@ -30,7 +31,6 @@
 
 enum {
     LMDB_DATABASES_MAX = 20,
-    LMDB_PAGE_BYTES = 4096,
     LMDB_READERS_MAX = 16,
 };
 
@@ -53,6 +53,7 @@ struct lmdb_env {
     MDB_env *env;
     int fd;                  /* Of the data file; LMDB's own. */
     struct ballast *ballast; /* Borrowed; shared by the environments. */
+    struct lmdb_pages pages;
     uint64_t map_bytes;
     uint64_t quota_bytes; /* Ordinary writes stop here. */
     uint64_t file_bytes;  /* Size of the data file, as far as it was extended. */
@@ -100,6 +101,9 @@ void lmdb_read_end(struct lmdb_reader *r);
 
 /* Frees the reader; before lmdb_env_close(). */
 void lmdb_reader_close(struct lmdb_reader *r);
+
+/* Returns the page layout of the environment that a cursor reads. */
+const struct lmdb_pages *lmdb_cursor_pages(MDB_cursor *cursor);
 
 /* ---- writing ---- */
 

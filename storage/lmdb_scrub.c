@@ -116,13 +116,14 @@ static void round_end(struct scrub_place *p)
 /* Is the leaf page that a key lies on well formed? Looked at once. */
 static bool page_ok(struct scrub_run *r, const void *key)
 {
-    uintptr_t page = (uintptr_t)key / LMDB_PAGE_BYTES;
+    uintptr_t page =
+        (uintptr_t)lmdb_page_of(&r->ls->state.pages, key) / LMDB_PAGE_BYTES_MIN;
 
     if (page == r->page) {
         return true;
     }
     r->page = page;
-    return lmdb_page_leaf_ok(key);
+    return lmdb_page_leaf_ok(&r->ls->state.pages, key);
 }
 
 static void place_set(struct scrub_place *p, const MDB_val *key)

@@ -71,7 +71,7 @@ static int rows_write(struct lmdb_store *ls, struct snap_install *in, MDB_txn *t
         }
         if (rc == 0 && item == SNAPSHOT_ROW) {
             rc = lmdb_state_row_put(ls, txn, in->group, in->generation, &row);
-            pages += lmdb_state_row_pages(&row);
+            pages += lmdb_state_row_pages(&row, ls->state.pages.bytes);
         }
     }
     *out_end = item == SNAPSHOT_END;
@@ -81,7 +81,7 @@ static int rows_write(struct lmdb_store *ls, struct snap_install *in, MDB_txn *t
 /* One transaction. 0: it switched the state in; KV_EAGAIN: there are more rows. */
 static int rows_step(struct lmdb_store *ls, struct snap_install *in)
 {
-    uint64_t pages = ls->step_bytes / LMDB_PAGE_BYTES + 1;
+    uint64_t pages = ls->step_bytes / ls->state.pages.bytes + 1;
     struct lmdb_demand d = {.pages = pages + INSTALL_ROW_PAGES,
                             .run_pages = pages + INSTALL_ROW_PAGES};
     bool is_end = false;

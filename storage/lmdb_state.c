@@ -71,7 +71,8 @@ int lmdb_state_meta(struct lmdb_store *ls, MDB_txn *txn, group_id group,
         *out_generation = 0;
         return 0;
     }
-    if (rc == 0 && lmdb_is_reader(ls, txn) && !lmdb_page_leaf_ok(value.mv_data)) {
+    if (rc == 0 && lmdb_is_reader(ls, txn) &&
+        !lmdb_page_leaf_ok(&ls->state.pages, value.mv_data)) {
         return KV_EDAMAGED;
     }
     return rc != 0 ? rc
@@ -162,7 +163,7 @@ static int neighbour_check(MDB_cursor *cursor, const MDB_val *key, const MDB_val
     struct row row;
     int rc;
 
-    if (!lmdb_page_leaf_ok(key->mv_data)) {
+    if (!lmdb_page_leaf_ok(lmdb_cursor_pages(cursor), key->mv_data)) {
         return KV_EDAMAGED;
     }
     if (!lmdb_state_key_split(key, &group, &generation, &kind, &bytes)) {
@@ -254,8 +255,8 @@ static int row_find(struct lmdb_store *ls, MDB_txn *txn, struct hash_index *foun
     if (rc == MDB_NOTFOUND) {
         return missing_row(ls, txn, wanted);
     }
-    if (rc == 0 && lmdb_page_is_inline(mkey.mv_size, value.mv_size)) {
-        if (!lmdb_page_leaf_ok(value.mv_data)) {
+    if (rc == 0 && lmdb_page_is_inline(&ls->state.pages, mkey.mv_size, value.mv_size)) {
+        if (!lmdb_page_leaf_ok(&ls->state.pages, value.mv_data)) {
             return KV_EDAMAGED;
         }
         if (found != NULL) {
@@ -370,9 +371,10 @@ static int range_take(struct range *r, const MDB_val *key, const MDB_val *value)
 static int end_check(MDB_cursor *cursor, const MDB_val *key, const MDB_val *value,
                      struct kv_bytes begin)
 {
-    int rc = lmdb_page_is_inline(key->mv_size, value->mv_size)
-                 ? neighbour_check(cursor, key, value, begin, true)
-                 : order_check(cursor, key, true);
+    int rc =
+        lmdb_page_is_inline(lmdb_cursor_pages(cursor), key->mv_size, value->mv_size)
+            ? neighbour_check(cursor, key, value, begin, true)
+            : order_check(cursor, key, true);
 
     return rc == KV_EFORMAT ? KV_EDAMAGED : rc;
 }
@@ -458,14 +460,13 @@ int lmdb_state_keys(struct store *s, group_id group, uint8_t kind,
 
 /* ---- writing ---- */
 
-uint64_t lmdb_state_row_pages(const struct row *r)
+uint64_t lmdb_state_row_pages(const struct row *r, size_t page_bytes)
 {
     size_t len = r->key.len + r->value.len;
 
     /* A small row dirties a leaf and its share of branch pages; a large one has pages
      * of its own besides. */
-    return len <= STATE_SMALL_ROW_BYTES ? STATE_SMALL_ROW_PAGES
-                                        : 3 + len / LMDB_PAGE_BYTES;
+    return len <= STATE_SMALL_ROW_BYTES ? STATE_SMALL_ROW_PAGES : 3 + len / page_bytes;
 }
 
 int lmdb_state_row_put(struct lmdb_store *ls, MDB_txn *txn, group_id group,
@@ -621,7 +622,7 @@ int lmdb_state_checkpoint(struct store *s, group_id group, struct state_meta *io
         return KV_EINVAL;
     }
     for (size_t i = 0; i < count; i++) {
-        uint64_t pages = lmdb_state_row_pages(&rows[i]);
+        uint64_t pages = lmdb_state_row_pages(&rows[i], ls->state.pages.bytes);
 
         d.pages += pages;
         if (pages > STATE_SMALL_ROW_PAGES) {

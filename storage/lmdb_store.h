@@ -62,7 +62,9 @@ struct lmdb_warm {
     struct lmdb_warm_run *runs; /* Loop thread, as the rest. */
     const uint8_t *map; /* LMDB's page 0; NULL: not known, and all counts as warm. */
     uint64_t pages_end;
-    uint64_t doubt_until_ms; /* Something was missing lately. */
+    size_t page_bytes;        /* LMDB's. */
+    size_t kernel_page_bytes; /* The unit of mincore() and madvise(). */
+    uint64_t doubt_until_ms;  /* Something was missing lately. */
 };
 
 struct lmdb_store {
@@ -161,7 +163,7 @@ bool lmdb_state_key_split(const MDB_val *key, group_id *out_group,
                           struct kv_bytes *out_key);
 
 /* Pages that a commit of this row may dirty. */
-uint64_t lmdb_state_row_pages(const struct row *r);
+uint64_t lmdb_state_row_pages(const struct row *r, size_t page_bytes);
 
 /* Deletes rows of generations that nobody reads, at most SWEEP_STEP, in one commit. */
 int lmdb_state_sweep(struct lmdb_store *ls, bool *out_more);

@@ -55,7 +55,7 @@ static int groups_walk(struct lmdb_store *ls, MDB_txn *txn)
         group_id group;
 
         count++;
-        if (!lmdb_page_leaf_ok(key.mv_data)) {
+        if (!lmdb_page_leaf_ok(&ls->state.pages, key.mv_data)) {
             rc = MDB_CORRUPTED;
             break;
         }
@@ -144,14 +144,16 @@ static void leaf_judge(struct lmdb_store *ls, const struct leaf *l)
 static void leaf_visit(struct lmdb_store *ls, struct leaf *l, const MDB_val *key,
                        group_id group)
 {
-    uintptr_t page = (uintptr_t)key->mv_data / LMDB_PAGE_BYTES;
+    uintptr_t page =
+        (uintptr_t)lmdb_page_of(&ls->state.pages, key->mv_data) / LMDB_PAGE_BYTES_MIN;
 
     if (page != l->page) {
         leaf_judge(ls, l);
-        *l = (struct leaf){.page = page,
-                           .first = group,
-                           .last = group,
-                           .is_bad = !lmdb_page_leaf_ok(key->mv_data)};
+        *l =
+            (struct leaf){.page = page,
+                          .first = group,
+                          .last = group,
+                          .is_bad = !lmdb_page_leaf_ok(&ls->state.pages, key->mv_data)};
     }
     l->first = KV_MIN(l->first, group);
     l->last = KV_MAX(l->last, group);

@@ -10,6 +10,7 @@
  *
  * Source: LMDB 0.9, mdb.c: MDB_page, MDB_node, MDB_db.
  */
+#include <sys/auxv.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 
@@ -50,17 +51,25 @@ struct look {
 static void run_ask(struct look *l, struct lmdb_warm_run *run, uint64_t pgno)
 {
     uint64_t first = pgno / WARM_RUN_PAGES * WARM_RUN_PAGES;
-    void *at = (void *)(uintptr_t)(l->warm->map + first * LMDB_PAGE_BYTES);
-    unsigned char in[WARM_RUN_PAGES];
+    const size_t page_bytes = l->warm->page_bytes;
+    const size_t unit = l->warm->kernel_page_bytes;
+    const size_t step = KV_MIN(page_bytes, unit);
+    void *at = (void *)(uintptr_t)(l->warm->map + first * page_bytes);
+    unsigned char in[WARM_RUN_PAGES * LMDB_PAGE_BYTES_MAX / LMDB_PAGE_BYTES_MIN];
 
     run->pages = 0;
     run->until_ms = l->now_ms + (l->now_ms < l->warm->doubt_until_ms ? WARM_DOUBT_MS
                                                                      : WARM_TRUST_MS);
-    if (mincore(at, (size_t)WARM_RUN_PAGES * LMDB_PAGE_BYTES, in) != 0) {
+    if (mincore(at, WARM_RUN_PAGES * page_bytes, in) != 0) {
         return; /* Then the other thread reads. */
     }
     for (uint32_t i = 0; i < WARM_RUN_PAGES; i++) {
-        run->pages |= (uint64_t)(in[i] & 1) << i;
+        uint64_t is_in = 1;
+
+        for (size_t done = 0; done < page_bytes; done += step) {
+            is_in &= in[(i * page_bytes + done) >> __builtin_ctzl(unit)];
+        }
+        run->pages |= is_in << i;
     }
 }
 
@@ -98,23 +107,24 @@ static uint64_t u64_at(const uint8_t *p)
     return v;
 }
 
-static size_t page_nodes(const uint8_t *page)
+static size_t page_nodes(const struct look *l, const uint8_t *page)
 {
     size_t lower = u16_at(page + 12);
 
-    return lower < PAGE_HEAD_BYTES || lower > LMDB_PAGE_BYTES
+    return lower < PAGE_HEAD_BYTES || lower > l->warm->page_bytes
                ? 0
                : (lower - PAGE_HEAD_BYTES) / 2;
 }
 
 /* Node number `at` and its key; NULL when it does not lie in its page. */
-static const uint8_t *node_at(const uint8_t *page, size_t at, struct kv_bytes *out_key)
+static const uint8_t *node_at(const struct look *l, const uint8_t *page, size_t at,
+                              struct kv_bytes *out_key)
 {
     size_t offset = u16_at(page + PAGE_HEAD_BYTES + 2 * at);
     const uint8_t *node = page + offset;
 
-    if (offset + NODE_HEAD_BYTES > LMDB_PAGE_BYTES ||
-        offset + NODE_HEAD_BYTES + u16_at(node + 6) > LMDB_PAGE_BYTES) {
+    if (offset + NODE_HEAD_BYTES > l->warm->page_bytes ||
+        offset + NODE_HEAD_BYTES + u16_at(node + 6) > l->warm->page_bytes) {
         return NULL;
     }
     *out_key = kv_bytes(node + NODE_HEAD_BYTES, u16_at(node + 6));
@@ -122,17 +132,17 @@ static const uint8_t *node_at(const uint8_t *page, size_t at, struct kv_bytes *o
 }
 
 /* The first node in [low, end of the page) whose key is not below `key`. */
-static size_t node_search(const uint8_t *page, size_t low, struct kv_bytes key,
-                          bool *out_found)
+static size_t node_search(const struct look *l, const uint8_t *page, size_t low,
+                          struct kv_bytes key, bool *out_found)
 {
-    size_t high = page_nodes(page);
+    size_t high = page_nodes(l, page);
 
     *out_found = false;
     while (low < high) {
         size_t middle = low + (high - low) / 2;
         struct kv_bytes there = {0};
         int order =
-            node_at(page, middle, &there) == NULL ? 0 : kv_bytes_compare(there, key);
+            node_at(l, page, middle, &there) == NULL ? 0 : kv_bytes_compare(there, key);
 
         *out_found = *out_found || order == 0;
         if (order < 0) {
@@ -158,7 +168,7 @@ static bool rows_record(MDB_txn *txn, MDB_val *out)
 static bool row_is_in(struct look *l, const uint8_t *page, size_t at,
                       struct kv_bytes *out_key)
 {
-    const uint8_t *node = node_at(page, at, out_key);
+    const uint8_t *node = node_at(l, page, at, out_key);
     size_t bytes;
     uint64_t pgno;
 
@@ -169,11 +179,12 @@ static bool row_is_in(struct look *l, const uint8_t *page, size_t at,
     bytes = (size_t)u16_at(node) | (size_t)u16_at(node + 2) << 16;
     l->bytes_left -= KV_MIN(l->bytes_left, bytes);
     if (l->span->keys_only || (u16_at(node + 4) & NODE_BIG) == 0 ||
-        (size_t)(out_key->data - page) + out_key->len + sizeof pgno > LMDB_PAGE_BYTES) {
+        (size_t)(out_key->data - page) + out_key->len + sizeof pgno >
+            l->warm->page_bytes) {
         return true;
     }
     pgno = u64_at(out_key->data + out_key->len);
-    for (size_t done = 0; done < PAGE_HEAD_BYTES + bytes; done += LMDB_PAGE_BYTES) {
+    for (size_t done = 0; done < PAGE_HEAD_BYTES + bytes; done += l->warm->page_bytes) {
         if (pgno < l->warm->pages_end && !page_is_in(l, pgno)) {
             return false;
         }
@@ -199,7 +210,7 @@ static bool leaf_is_in(struct look *l, const uint8_t *page, bool is_first)
     size_t bytes_left = l->bytes_left;
     struct kv_bytes key;
     bool found = false;
-    size_t at = is_first ? node_search(page, 0, l->begin, &found) : 0;
+    size_t at = is_first ? node_search(l, page, 0, l->begin, &found) : 0;
 
     if (is_first && !(found && l->span->is_one)) {
         /* The read looks at the row before as well, which may be on another page. */
@@ -208,7 +219,7 @@ static bool leaf_is_in(struct look *l, const uint8_t *page, bool is_first)
         }
         l->bytes_left = bytes_left;
     }
-    for (; at < page_nodes(page) && l->rows_left > 0; at++) {
+    for (; at < page_nodes(l, page) && l->rows_left > 0; at++) {
         if (!row_is_in(l, page, at, &key)) {
             return false;
         }
@@ -222,7 +233,7 @@ static bool leaf_is_in(struct look *l, const uint8_t *page, bool is_first)
 /* Is all in memory that the read finds below this page? is_first: it begins there. */
 static bool tree_is_in(struct look *l, uint64_t pgno, uint32_t depth, bool is_first)
 {
-    const uint8_t *page = l->warm->map + pgno * LMDB_PAGE_BYTES;
+    const uint8_t *page = l->warm->map + pgno * l->warm->page_bytes;
     size_t at = 0;
     bool found;
 
@@ -236,17 +247,17 @@ static bool tree_is_in(struct look *l, uint64_t pgno, uint32_t depth, bool is_fi
     if ((u16_at(page + 10) & PAGE_LEAF) != 0) {
         return leaf_is_in(l, page, is_first);
     }
-    if (u16_at(page + 10) != PAGE_BRANCH || page_nodes(page) == 0) {
+    if (u16_at(page + 10) != PAGE_BRANCH || page_nodes(l, page) == 0) {
         l->rows_left = 0;
         return true;
     }
     if (is_first) { /* The first node has no key: it is below all others. */
-        at = node_search(page, 1, l->begin, &found);
+        at = node_search(l, page, 1, l->begin, &found);
         at -= found ? 0 : 1;
     }
-    for (; at < page_nodes(page) && l->rows_left > 0; at++, is_first = false) {
+    for (; at < page_nodes(l, page) && l->rows_left > 0; at++, is_first = false) {
         struct kv_bytes key;
-        const uint8_t *node = node_at(page, at, &key);
+        const uint8_t *node = node_at(l, page, at, &key);
 
         if (node == NULL) {
             l->rows_left = 0;
@@ -265,23 +276,26 @@ static bool tree_is_in(struct look *l, uint64_t pgno, uint32_t depth, bool is_fi
 
 /* Where the map begins, as the page around `inside` has it: a page begins with its
  * number. */
-static const uint8_t *map_of(const void *inside)
+static const uint8_t *map_of(const struct lmdb_pages *pages, const void *inside)
 {
-    const uint8_t *page = (const uint8_t *)inside - (uintptr_t)inside % LMDB_PAGE_BYTES;
+    const uint8_t *page = lmdb_page_of(pages, inside);
 
-    return (const uint8_t *)((uintptr_t)page - u64_at(page) * LMDB_PAGE_BYTES);
+    return (const uint8_t *)((uintptr_t)page - u64_at(page) * pages->bytes);
 }
 
 int lmdb_warm_open(struct lmdb_store *ls)
 {
     struct lmdb_warm *w = &ls->warm;
-    uint64_t runs = ls->state.map_bytes / LMDB_PAGE_BYTES / WARM_RUN_PAGES + 1;
+    const struct lmdb_pages *pages = &ls->state.pages;
+    uint64_t runs = ls->state.map_bytes / pages->bytes / WARM_RUN_PAGES + 1;
     MDB_cursor *cursor;
     MDB_val key;
     MDB_val value;
     MDB_val record;
     int rc;
 
+    w->page_bytes = pages->bytes;
+    w->kernel_page_bytes = getauxval(AT_PAGESZ);
     w->runs = kv_mem_zalloc(runs * sizeof *w->runs);
     if (w->runs == NULL) {
         return KV_ENOMEM;
@@ -296,9 +310,9 @@ int lmdb_warm_open(struct lmdb_store *ls)
         mdb_cursor_close(cursor);
     }
     if (rc == 0 && rows_record(w->reader.txn, &record) &&
-        map_of(record.mv_data) == map_of(value.mv_data)) {
-        w->map = map_of(value.mv_data);
-        w->pages_end = ls->state.map_bytes / LMDB_PAGE_BYTES;
+        map_of(pages, record.mv_data) == map_of(pages, value.mv_data)) {
+        w->map = map_of(pages, value.mv_data);
+        w->pages_end = ls->state.map_bytes / pages->bytes;
     }
     lmdb_read_end(&w->reader);
     return 0;
@@ -360,27 +374,32 @@ bool lmdb_span_is_warm(struct store *s, struct store_span *span, uint64_t now_ms
     return is_warm;
 }
 
+/* Starts reading a range of the map from the disk. */
+static void range_fetch(const struct lmdb_warm *w, const uint8_t *begin, size_t bytes)
+{
+    uintptr_t head = (uintptr_t)begin % w->kernel_page_bytes;
+
+    (void)madvise((void *)(uintptr_t)(begin - head), bytes + head, MADV_WILLNEED);
+}
+
 void lmdb_span_fetch(struct store *s, const struct store_span *span)
 {
     const struct lmdb_warm *w = &lmdb_store_of(s)->warm;
 
     if (span->missing != 0) {
-        (void)madvise((void *)(uintptr_t)(w->map + span->missing * LMDB_PAGE_BYTES),
-                      LMDB_PAGE_BYTES, MADV_WILLNEED);
+        range_fetch(w, w->map + span->missing * w->page_bytes, w->page_bytes);
     }
 }
 
 /* Reads a byte of each page; those of a long value are fetched side by side. */
-static void value_touch(const MDB_val *value)
+static void value_touch(const struct lmdb_warm *w, const MDB_val *value)
 {
     const uint8_t *p = value->mv_data;
-    uintptr_t head = (uintptr_t)p % LMDB_PAGE_BYTES;
 
-    if (value->mv_size > LMDB_PAGE_BYTES) {
-        (void)madvise((void *)(uintptr_t)(p - head), value->mv_size + head,
-                      MADV_WILLNEED);
+    if (value->mv_size > w->kernel_page_bytes) {
+        range_fetch(w, p, value->mv_size);
     }
-    for (size_t at = 0; at < value->mv_size; at += LMDB_PAGE_BYTES) {
+    for (size_t at = 0; at < value->mv_size; at += w->kernel_page_bytes) {
         (void)*(const volatile uint8_t *)(p + at);
     }
     if (value->mv_size > 0) {
@@ -389,8 +408,8 @@ static void value_touch(const MDB_val *value)
 }
 
 /* Goes the way of the read: the first row, its neighbours, the rest. */
-static void span_touch(MDB_cursor *cursor, const struct store_span *span,
-                       struct kv_bytes begin)
+static void span_touch(const struct lmdb_warm *w, MDB_cursor *cursor,
+                       const struct store_span *span, struct kv_bytes begin)
 {
     MDB_val key = lmdb_val(begin);
     MDB_val value;
@@ -400,12 +419,12 @@ static void span_touch(MDB_cursor *cursor, const struct store_span *span,
 
     if (rc == 0 && !(span->is_one && kv_bytes_equal(lmdb_bytes(&key), begin)) &&
         mdb_cursor_get(cursor, &key, &value, MDB_PREV) == 0) {
-        value_touch(&value);
+        value_touch(w, &value);
         rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT);
     }
     while (rc == 0 && rows > 0 && bytes < span->bytes_max) {
         if (!span->keys_only) {
-            value_touch(&value);
+            value_touch(w, &value);
         }
         bytes += value.mv_size;
         rows--;
@@ -429,7 +448,7 @@ void lmdb_span_warm(struct store *s, const struct store_span *span)
     }
     if (mdb_cursor_open(ls->warm.reader.txn, ls->state.dbis[STATE_ROWS], &cursor) ==
         0) {
-        span_touch(cursor, span, span_key(span, generation, room));
+        span_touch(&ls->warm, cursor, span, span_key(span, generation, room));
         mdb_cursor_close(cursor);
     }
     lmdb_read_end(&ls->warm.reader);
@@ -439,6 +458,7 @@ bool lmdb_all_is_warm(struct store *s)
 {
     const struct lmdb_store *ls = lmdb_store_of(s);
     const uint8_t *map = ls->warm.map;
+    const size_t unit = ls->warm.kernel_page_bytes; /* Pages here are the kernel's. */
     unsigned char in[WARM_ALL_PAGES];
     uint32_t reads = 0;
     uint64_t end;
@@ -450,12 +470,13 @@ bool lmdb_all_is_warm(struct store *s)
         return false;
     }
     /* A commit may be ahead of the file's end for a moment. */
-    end = KV_MIN(info.me_last_pgno + 1, (uint64_t)st.st_size / LMDB_PAGE_BYTES);
+    end = KV_MIN((info.me_last_pgno + 1) * ls->warm.page_bytes, (uint64_t)st.st_size);
+    end = (end + unit - 1) / unit;
     for (uint64_t at = 0; at < end; at += WARM_ALL_PAGES) {
         uint64_t count = KV_MIN(end - at, (uint64_t)WARM_ALL_PAGES);
 
-        if (map == NULL || mincore((void *)(uintptr_t)(map + at * LMDB_PAGE_BYTES),
-                                   count * LMDB_PAGE_BYTES, in) != 0) {
+        if (map == NULL ||
+            mincore((void *)(uintptr_t)(map + at * unit), count * unit, in) != 0) {
             return false;
         }
         for (uint64_t i = 0; i < count; i++) {
@@ -465,7 +486,7 @@ bool lmdb_all_is_warm(struct store *s)
             if (reads++ == WARM_ALL_READS) {
                 return false;
             }
-            (void)*(const volatile uint8_t *)(map + (at + i) * LMDB_PAGE_BYTES);
+            (void)*(const volatile uint8_t *)(map + (at + i) * unit);
         }
     }
     return true;

@@ -281,7 +281,7 @@ int log_rows_add(struct log_rows_write *w, group_id group, raft_index index,
     return 0;
 }
 
-static struct lmdb_demand demand_of(const struct log_rows_write *w)
+static struct lmdb_demand demand_of(const struct log_rows_write *w, size_t page_bytes)
 {
     struct lmdb_demand d = {.pages = 32, .urgent = w->is_urgent};
 
@@ -290,7 +290,7 @@ static struct lmdb_demand demand_of(const struct log_rows_write *w)
 
         d.pages += ROW_TREE_PAGES;
         if (len > ROW_SMALL_BYTES) {
-            uint64_t run = len / LMDB_PAGE_BYTES + 1;
+            uint64_t run = len / page_bytes + 1;
 
             d.pages += run;
             d.run_pages += run;
@@ -422,7 +422,7 @@ static void spans_grow(struct log_rows *r, const struct log_rows_write *w)
 
 static int rows_write(struct log_rows *r, const struct log_rows_write *w)
 {
-    struct lmdb_demand d = demand_of(w);
+    struct lmdb_demand d = demand_of(w, r->env.pages.bytes);
     uint32_t left = portion(OLD_STEP);
     MDB_txn *txn;
     int rc = lmdb_write_begin(&r->env, &d, &txn);
@@ -472,7 +472,7 @@ int log_rows_mark_clean(struct log_rows *r)
 
 int log_rows_probe(struct log_rows *r, uint64_t bytes)
 {
-    const struct lmdb_demand d = {.pages = 32 + bytes / LMDB_PAGE_BYTES};
+    const struct lmdb_demand d = {.pages = 32 + bytes / r->env.pages.bytes};
     MDB_txn *txn;
     int rc = lmdb_write_begin(&r->env, &d, &txn);
 

@@ -41,7 +41,8 @@ int node_row_get(struct lmdb_store *ls, const char *name, uint8_t *out, size_t r
 
 int node_row_put(struct lmdb_store *ls, const char *name, struct kv_bytes value)
 {
-    struct lmdb_demand d = {.pages = 16 + value.len / 4096, .urgent = true};
+    struct lmdb_demand d = {.pages = 16 + value.len / ls->state.pages.bytes,
+                            .urgent = true};
     struct lmdb_env *e = &ls->state;
     MDB_val key = lmdb_val(kv_bytes_str(name));
     MDB_val data = lmdb_val(value);

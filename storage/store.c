@@ -308,7 +308,7 @@ static int open_parts(const struct opening *op)
         rc = lmdb_warm_open(op->ls);
     }
     if (rc == 0) {
-        rc = hash_index_open(&op->ls->found, op->ls->warm.map);
+        rc = hash_index_open(&op->ls->found, op->ls->warm.map, op->ls->state.pages);
     }
     if (rc == 0) {
         rc = identity_open(op->ls, op->o->incarnation_seed, &reason);

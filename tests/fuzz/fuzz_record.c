@@ -87,7 +87,7 @@ static void page_try(const uint8_t *p, size_t len)
 
     memset(page, 0, sizeof page);
     memcpy(page, p, len < sizeof page ? len : sizeof page);
-    (void)lmdb_page_leaf_ok(page + 100);
+    (void)lmdb_page_leaf_ok(&(struct lmdb_pages){.bytes = sizeof page}, page + 100);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -22,7 +22,7 @@
 
 enum {
     RIG_ENTRIES = 64,
-    RIG_PAGE = LMDB_PAGE_BYTES,
+    RIG_PAGE = LMDB_PAGE_BYTES_MIN,
 };
 
 /* ---- a folder ---- */

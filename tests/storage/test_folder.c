@@ -74,17 +74,6 @@ int ioctl(int fd, unsigned long request, ...)
     return 0;
 }
 
-/* As of the kernel that is played; LMDB asks for it. Sanitizers ask for the rest,
- * before they are ready for code that they watch. */
-static long page_bytes = 4096;
-
-__attribute__((no_sanitize_thread)) long sysconf(int name)
-{
-    return name == _SC_PAGESIZE                              ? page_bytes
-           : name == _SC_SIGSTKSZ || name == _SC_MINSIGSTKSZ ? 64 * 1024
-                                                             : -1;
-}
-
 /* Of the library that is played. */
 static int lmdb_minor = MDB_VERSION_MINOR;
 
@@ -467,14 +456,10 @@ static void files_are_written_in_place_or_it_is_said(void **state)
     assert_string_equal(f->text, "");
 }
 
-static void other_pages_and_libraries_are_named(void **state)
+static void another_library_is_named(void **state)
 {
     struct fixture *f = *state;
 
-    page_bytes = 16384;
-    assert_int_equal(open_it(f, false), KV_EINVAL);
-    assert_non_null(strstr(f->text, "made for pages of 16384 bytes"));
-    page_bytes = 4096;
     lmdb_minor = 10;
     assert_int_equal(open_it(f, false), KV_EINVAL);
     assert_non_null(strstr(f->text, "liblmdb is not 0.9"));
@@ -537,7 +522,7 @@ int main(int argc, char **argv)
         CASE(each_disk_is_warned_of_in_a_line),
         CASE(another_host_keeps_its_folder),
         CASE(files_are_written_in_place_or_it_is_said),
-        CASE(other_pages_and_libraries_are_named),
+        CASE(another_library_is_named),
         CASE(a_long_log_has_as_many_files_as_a_short_one),
     };
 

@@ -35,7 +35,8 @@ static int setup(void **state)
     f.map = aligned_alloc(PAGE, (size_t)PAGES * PAGE);
     assert_non_null(f.map);
     memset(f.map, 0, (size_t)PAGES * PAGE);
-    assert_int_equal(hash_index_open(&f.x, f.map), 0);
+    assert_int_equal(hash_index_open(&f.x, f.map, (struct lmdb_pages){.bytes = PAGE}),
+                     0);
     hash_index_see(&f.x, 1);
     return 0;
 }
@@ -158,7 +159,7 @@ static void without_a_map_nothing_is_kept(void **state)
     struct kv_bytes value;
 
     (void)state;
-    assert_int_equal(hash_index_open(&x, NULL), 0);
+    assert_int_equal(hash_index_open(&x, NULL, f.x.pages), 0);
     hash_index_see(&x, 1);
     hash_index_keep(&x, key, row_write(3, key, 7));
     assert_false(hash_index_find(&x, key, &value));

@@ -21,6 +21,7 @@ enum {
     KEY_BYTES = 4,
 };
 
+static const struct lmdb_pages pages = {.bytes = PAGE_BYTES};
 static _Alignas(PAGE_BYTES) uint8_t page[PAGE_BYTES];
 
 static void u16_put(size_t at, size_t v)
@@ -51,15 +52,15 @@ static void every_bit_of_the_list_of_rows_counts(void **state)
 {
     (void)state;
     page_make();
-    assert_true(lmdb_page_leaf_ok(page));
+    assert_true(lmdb_page_leaf_ok(&pages, page));
     for (size_t bit = 8 * 10; bit < 8 * (HEAD_BYTES + 2 * ROWS); bit++) {
         page[bit / 8] ^= (uint8_t)(1 << bit % 8);
-        if (lmdb_page_leaf_ok(page)) {
+        if (lmdb_page_leaf_ok(&pages, page)) {
             fail_msg("bit %zu of byte %zu", bit % 8, bit / 8);
         }
         page[bit / 8] ^= (uint8_t)(1 << bit % 8);
     }
-    assert_true(lmdb_page_leaf_ok(page));
+    assert_true(lmdb_page_leaf_ok(&pages, page));
 }
 
 /* So do the sizes of a row, and where in the page the question points to does not. */
@@ -70,13 +71,13 @@ static void every_bit_of_a_size_counts(void **state)
     for (size_t i = 0; i < ROWS; i++) {
         size_t row = PAGE_BYTES - (i + 1) * ROW_BYTES;
 
-        assert_true(lmdb_page_leaf_ok(page + row));
+        assert_true(lmdb_page_leaf_ok(&pages, page + row));
         for (size_t bit = 1; bit < 64; bit++) { /* Bit 0: sizes are rounded up. */
             if (bit / 16 == 2 || bit == 48) {
                 continue; /* Flags. */
             }
             page[row + bit / 8] ^= (uint8_t)(1 << bit % 8);
-            assert_false(lmdb_page_leaf_ok(page + row));
+            assert_false(lmdb_page_leaf_ok(&pages, page + row));
             page[row + bit / 8] ^= (uint8_t)(1 << bit % 8);
         }
     }

@@ -496,7 +496,7 @@ static void a_row_counts_for_the_pages_that_it_may_dirty(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         const struct row row = {.key.len = 6, .value.len = rows[i][0]};
 
-        assert_int_equal(lmdb_state_row_pages(&row), rows[i][1]);
+        assert_int_equal(lmdb_state_row_pages(&row, RIG_PAGE), rows[i][1]);
     }
 }
 
