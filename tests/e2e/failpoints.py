@@ -103,15 +103,15 @@ class Node:
         self.log = self.dir + ".log"
         self.armed_error = False
 
-    def start(self, armed=""):
+    def start(self, armed="", checkpoint_ms=6000):
         self.armed_error = "=error" in armed
         cluster = ",".join(f"{i}=127.0.0.1:{BASE + 10 * i}:{BASE + 10 * i + 1}"
                            for i in (1, 2, 3))
         # A state that is quiet is checkpointed after a 30th of that.
         args = [KVD, "--id", str(self.number), "--data-dir", self.dir,
                 "--initial-cluster", cluster, "--groups", "4", "--log-window",
-                "64", "--checkpoint-ms", "6000", "--reserve-bytes", "1M", "--journal-bytes", "32M",
-                "--election-timeout-ms", "150"]
+                "64", "--checkpoint-ms", str(checkpoint_ms), "--reserve-bytes", "1M",
+                "--journal-bytes", "32M", "--election-timeout-ms", "150"]
         env = dict(os.environ, KVD_FAILPOINTS=armed)
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(args, stdin=subprocess.DEVNULL, stdout=log,
@@ -433,18 +433,23 @@ class Cluster:
     def repair(self, name, how="panic"):
         """An entry of node 3 is damaged while it is down; its neighbours have it.
 
-        Node 3 leads nothing then: a new leader's first entries would overwrite the
-        damaged one instead. Started a moment ago, it has not been given a group back.
+        The entry must not be in a checkpoint, or the node would not need it. And node 3
+        must not lead its group, or the next leader's first entries would overwrite it.
         """
         node = self.nodes[2]
         if node.process.poll() is None:
             node.kill()
-            node.start()
+            node.start(checkpoint_ms=3600000)
             self.wait_ready()
-            value = MARK + b"-%d" % self.random.randint(1, 1 << 30)
-            rpc.Conn(self.nodes[0].client).call("kv.put", b"damage", value)
-            until(5, lambda: self.equal() == "")
-            if self.leads(node) > 0:
+            for i in range(64):
+                value = MARK + b"-%d" % self.random.randint(1, 1 << 30)
+                at = self.ask(self.nodes[0], "kv.put", b"damage-%d" % i, value)[b"at"]
+                group, leader = at[0], at[3]
+                if leader != node.number:
+                    break
+            until(60, lambda: self.equal() == "")
+            groups = json.loads(node.get("/v1/status"))["groups"]
+            if any(g["id"] == group and g["leader"] == node.number for g in groups):
                 return False
             node.kill()
             found = 0
