@@ -36,8 +36,10 @@ ok "an empty Debian $1 is created" root_make "${suite[$1]}" "$root" --include=gi
 
 # inside COMMAND: its processes and mounts end with it.
 inside() {
-  unshare -mpf --kill-child --mount-proc="$root/proc" env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin \
-    chroot "$root" sh -ec "mount -t tmpfs tmpfs /dev/shm; $1"
+  unshare -mpf --kill-child --mount-proc="$root/proc" env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin sh -ec '
+    mount -t tmpfs tmpfs "$0/dev/shm"
+    mount -t devpts -o ptmxmode=666 devpts "$0/dev/pts"
+    exec chroot "$0" sh -ec "$1"' "$root" "$1"
 }
 user=root
 [ "$2" = root ] || user=ann
