@@ -31,7 +31,7 @@ fi
 
 root=$work/root
 chmod 755 "$work"
-ok "an empty Debian $1 is created" root_make "${suite[$1]}" "$root" --include=git,make,ca-certificates,sudo ||
+ok "an empty Debian $1 is created" root_make "${suite[$1]}" "$root" --include=git,make,ca-certificates,sudo,passwd ||
   done_testing
 
 # inside COMMAND: its processes and mounts end with it.
