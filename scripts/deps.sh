@@ -99,12 +99,12 @@ done
 
 if [ -n "$missing" ]; then
   if [ "$(id -u)" -ne 0 ]; then
-    echo "kvd needs packages that are not installed:$missing" >&2
+    echo "kvd needs packages that are not installed:${missing//|/ or }" >&2
     echo "Install them with this command (as root, without sudo), then try again:" >&2
     printf 'sudo %q%s\n' "$(realpath "$0")" "$kinds"
     exit 2
   fi
-  echo "installing:$missing"
+  echo "installing:${missing//|/ or }"
   log=$(mktemp)
   # shellcheck disable=SC2086
   if ! apt_install $missing > "$log" 2>&1; then
