@@ -588,7 +588,8 @@ static inline struct kv_request kv_replace_with(uint32_t node, uint64_t secret,
  * had: kvd is started there with `--join NODE.SECRET@...` (kvctl node add prints the
  * line). `secret` is any number from 1 to 2^32 - 1 that is hard to guess, in hex digits
  * there; `address` is where clients will reach the node, "host:port". Again with the
- * same secret: the same. -> level, epoch */
+ * same secret: the same. -> level, epoch, value (a sentence on the replication factor;
+ * nil from older servers) */
 static inline struct kv_request kv_node_add(uint32_t node, uint64_t secret,
                                             struct kv_view address)
 {

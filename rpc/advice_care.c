@@ -1,5 +1,6 @@
 /* rpc/advice_care.c - what an operator forgets: backups, upgrades, placement. */
 #include "rpc/advice_parts.h"
+#include "rpc/map.h"
 
 enum {
     BACKUP_DAYS = 8,
@@ -239,6 +240,26 @@ static void of_place(struct judge *j, const char *id, share_fn *share,
     }
 }
 
+/* A note and no warning: three replicas on five nodes can be a deliberate choice. */
+static void of_replication_factor(struct judge *j)
+{
+    uint32_t nodes = 0, copies = 0;
+
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        nodes += j->r->nodes[i].state == MAP_HERE && !j->r->nodes[i].is_reader;
+    }
+    for (uint32_t i = 0; i < j->r->groups_count; i++) {
+        copies = KV_MAX(copies, j->r->groups[i].wanted.count);
+    }
+    if (copies > 0 && copies < map_copies_default(nodes) && j->out->down == 0) {
+        advice_add(
+            j, (struct topic){ADVICE_NOTE, "few-replicas", 0},
+            advice_text(j, "kvctl cluster set-replicas %u", map_copies_default(nodes)),
+            "the replication factor is %u, and %u nodes allow %u", copies, nodes,
+            map_copies_default(nodes));
+    }
+}
+
 void advice_of_care(struct judge *j)
 {
     if (j->r->keeps_notes) {
@@ -250,6 +271,7 @@ void advice_of_care(struct judge *j)
     of_versions(j);
     of_level(j);
     of_balance(j);
+    of_replication_factor(j);
     of_place(j, "one-machine", advice_share_machine, "on one machine");
     of_place(j, "one-zone", share_zone, "in one zone");
 }

@@ -24,13 +24,14 @@
     X(LEVEL_USERS, 6, "users: entries USER_SET, AUDIT_SEAL; user.fetch; option by")   \
     X(LEVEL_NOTES, 7, "backups: map with \"v\": 4; option restore; bf.dump, bf.load") \
     X(LEVEL_PATTERNS, 8, "numbered keys, kv.touch, fill tokens, waits of locks")      \
-    X(LEVEL_CROSS, 9, "transactions over all keys: the entries TXN_*, methods txn.*")
+    X(LEVEL_CROSS, 9, "transactions over all keys: the entries TXN_*, methods txn.*") \
+    X(LEVEL_AUTO_REPLICAS, 10, "automatic replication factor: map with \"v\": 5")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),
     LEVEL_MAP(LEVEL_ENUM)
 #undef LEVEL_ENUM
-    LEVEL_NEWEST = LEVEL_CROSS,
+    LEVEL_NEWEST = LEVEL_AUTO_REPLICAS,
 };
 
 #endif

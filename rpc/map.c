@@ -127,6 +127,9 @@ static const char *map_check(const struct map *m)
     if (m->copies > KV_REPLICAS_MAX || (m->copies == 0) != (m->level < LEVEL_NODES)) {
         return "copies out of range";
     }
+    if (m->copies_min > (m->level >= LEVEL_AUTO_REPLICAS ? m->copies : 0)) {
+        return "copies_min out of range";
+    }
     if (m->w > m->copies || (m->w != 0 && m->w <= m->copies / 2)) {
         return "w must be 0 or from the majority to the number of copies";
     }
@@ -176,10 +179,11 @@ int map_derive_slots(struct map *m, struct arena *scratch)
 
 uint32_t map_format_of(uint32_t level)
 {
-    return level >= LEVEL_NOTES     ? MAP_FORMAT_NOTES
-           : level >= LEVEL_NODES   ? MAP_FORMAT_NODES
-           : level >= LEVEL_MEMBERS ? MAP_FORMAT_MEMBERS
-                                    : MAP_FORMAT;
+    return level >= LEVEL_AUTO_REPLICAS ? MAP_FORMAT_AUTO_REPLICAS
+           : level >= LEVEL_NOTES       ? MAP_FORMAT_NOTES
+           : level >= LEVEL_NODES       ? MAP_FORMAT_NODES
+           : level >= LEVEL_MEMBERS     ? MAP_FORMAT_MEMBERS
+                                        : MAP_FORMAT;
 }
 
 /* Clients are not sent to a node that has not come yet, unless a group names it. */
@@ -295,7 +299,9 @@ void map_encode(struct buf *b, const struct map *m)
 {
     uint32_t format = map_format_of(m->level);
 
-    pack_map(b, MAP_FIELDS_COUNT + (format >= MAP_FORMAT_NOTES     ? 7 + MAP_NOTES_COUNT
+    pack_map(b, MAP_FIELDS_COUNT + (format >= MAP_FORMAT_AUTO_REPLICAS
+                                        ? 8 + MAP_NOTES_COUNT
+                                    : format >= MAP_FORMAT_NOTES   ? 7 + MAP_NOTES_COUNT
                                     : format >= MAP_FORMAT_NODES   ? 6
                                     : format >= MAP_FORMAT_MEMBERS ? 2
                                                                    : 0));
@@ -323,6 +329,10 @@ void map_encode(struct buf *b, const struct map *m)
             pack_str(b, map_note_name((enum map_note)i));
             pack_uint(b, m->notes_ms[i]);
         }
+    }
+    if (format >= MAP_FORMAT_AUTO_REPLICAS) {
+        pack_str(b, "copies_min");
+        pack_uint(b, m->copies_min);
     }
 }
 

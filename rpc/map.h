@@ -14,8 +14,9 @@
  * group "founders": [replica...]. From level 3 on nodes come and go, "v" is 3, the map
  * has "copies", "w", "heal" and "last_node", each node "state", "reader" and "gone",
  * and each group "since". From level 7 on "v" is 4, and the map has "closed", "backup",
- * "drill" and "restore". Clients are always sent "v": 1, which all of them read,
- * without nodes that are still to come and have no replicas.
+ * "drill" and "restore". From level 10 on "v" is 5, and the map has "copies_min".
+ * Clients are always sent "v": 1, which all of them read, without nodes that are still
+ * to come and have no replicas.
  *
  * Threads:  one owner at a time.
  */
@@ -35,10 +36,11 @@
 
 enum {
     MAP_FORMAT = 1,
-    MAP_FORMAT_MEMBERS = 2, /* From LEVEL_MEMBERS on. */
-    MAP_FORMAT_NODES = 3,   /* From LEVEL_NODES on. */
-    MAP_FORMAT_NOTES = 4,   /* From LEVEL_NOTES on. */
-    MAP_GROUP_META = 0,     /* The group `meta`: may be listed, never owns a slot. */
+    MAP_FORMAT_MEMBERS = 2,       /* From LEVEL_MEMBERS on. */
+    MAP_FORMAT_NODES = 3,         /* From LEVEL_NODES on. */
+    MAP_FORMAT_NOTES = 4,         /* From LEVEL_NOTES on. */
+    MAP_FORMAT_AUTO_REPLICAS = 5, /* From LEVEL_AUTO_REPLICAS on. */
+    MAP_GROUP_META = 0, /* The group `meta`: may be listed, never owns a slot. */
 };
 
 /* What kvctl notes the time of. */
@@ -107,6 +109,9 @@ struct map {
     uint32_t heal_ms;   /* A node that is silent for so long is MAP_AWAY; 0: never. */
     uint64_t closed; /* The id of the restore that it is closed for; 0: it is open. */
     uint64_t notes_ms[MAP_NOTES_COUNT]; /* Since 1970; 0: never. */
+    /* 0: the replication factor, `copies`, is fixed. Otherwise it is automatic: it
+     * follows the number of nodes, but never drops below this value. */
+    uint32_t copies_min;
     uint32_t vnodes;
     uint32_t nodes_count;
     uint32_t groups_count;
@@ -176,6 +181,20 @@ const struct map_group *map_group_find(const struct map *m, uint16_t id);
 static inline bool map_node_holds(const struct map_node *n)
 {
     return n->state == MAP_HERE && !n->is_reader;
+}
+
+/* The default replication factor for this many voting nodes. Four nodes get three
+ * replicas, because a fourth would tolerate no additional failure. */
+static inline uint32_t map_copies_default(uint32_t nodes_count)
+{
+    return nodes_count >= 5 ? 5 : nodes_count >= 3 ? 3 : nodes_count;
+}
+
+/* The replication factor that the cluster should have with this many voting nodes. */
+static inline uint32_t map_copies_for(const struct map *m, uint32_t nodes_count)
+{
+    return m->copies_min == 0 ? m->copies
+                              : KV_MAX(m->copies_min, map_copies_default(nodes_count));
 }
 
 /* The node that holds a replica of the group, 0 when none does; and the reverse. */

@@ -211,21 +211,22 @@ static uint32_t format_of(const msgpack_object *o)
 
 static int decode_map(const msgpack_object *o, bool extra, struct map *m)
 {
-    static const char *const names[] = {"v",      "cluster", "epoch", "vnodes",
-                                        "nodes",  "groups",  "level", "next",
-                                        "copies", "w",       "heal",  "last_node",
-                                        "closed", "backup",  "drill", "restore"};
+    static const char *const names[] = {
+        "v",      "cluster", "epoch",  "vnodes",  "nodes",     "groups",
+        "level",  "next",    "copies", "w",       "heal",      "last_node",
+        "closed", "backup",  "drill",  "restore", "copies_min"};
     uint32_t *const numbers[] = {&m->level, &m->next,    &m->copies,
                                  &m->w,     &m->heal_ms, &m->last_node};
     uint32_t format = format_of(o);
     uint32_t count = format == MAP_FORMAT           ? 6
                      : format == MAP_FORMAT_MEMBERS ? 8
                      : format == MAP_FORMAT_NODES   ? 12
-                                                    : 16;
+                     : format == MAP_FORMAT_NOTES   ? 16
+                                                    : 17;
     uint32_t seen = 0;
     bool ok = format != 0;
 
-    if (ok && format > (extra ? MAP_FORMAT : MAP_FORMAT_NOTES)) {
+    if (ok && format > (extra ? MAP_FORMAT : MAP_FORMAT_AUTO_REPLICAS)) {
         return KV_EFORMAT;
     }
     for (uint32_t i = 0; ok && i < o->via.map.size; i++) {
@@ -255,6 +256,9 @@ static int decode_map(const msgpack_object *o, bool extra, struct map *m)
             break;
         case 12:
             ok = unpack_uint(value, UINT64_MAX, &m->closed);
+            break;
+        case 16:
+            ok = unpack_u32(value, UINT32_MAX, &m->copies_min);
             break;
         default:
             ok = field > 12

@@ -621,7 +621,7 @@ void rpc_reply_map(struct buf *b, uint32_t msgid, const struct rpc_at *at,
 void rpc_reply_change(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                       const struct rpc_change *change)
 {
-    reply_begin_at(b, msgid, 6, at);
+    reply_begin_at(b, msgid, change->note.len > 0 ? 7 : 6, at);
     pack_str(b, "epoch");
     pack_uint(b, change->epoch);
     pack_str(b, "level");
@@ -632,6 +632,10 @@ void rpc_reply_change(struct buf *b, uint32_t msgid, const struct rpc_at *at,
     pack_uint(b, change->bytes);
     pack_str(b, "told");
     pack_str_bytes(b, change->told);
+    if (change->note.len > 0) {
+        pack_str(b, "note");
+        pack_str_bytes(b, change->note);
+    }
 }
 
 void rpc_reply_set_w(struct buf *b, uint32_t msgid, const struct rpc_at *at, uint32_t w)

@@ -268,6 +268,7 @@ struct rpc_change {
     uint32_t replicas;    /* That are made anew, that of `meta` included. */
     uint64_t bytes;       /* That are copied for them. */
     struct kv_bytes told; /* All that as a sentence. */
+    struct kv_bytes note; /* cluster.add: the effect on the replication factor. */
 };
 void rpc_reply_change(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                       const struct rpc_change *change);

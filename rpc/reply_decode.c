@@ -99,7 +99,8 @@ enum field_kind {
     X(ats, FIELD_ATS, ats)                         \
     X(tries, FIELD_U32, tries)                     \
     X(waited_ms, FIELD_U32, waited_ms)             \
-    X(told, FIELD_BYTES, told)
+    X(told, FIELD_BYTES, told)                     \
+    X(note, FIELD_VALUE, value)
 
 enum field {
 #define FIELD_ENUM(name, kind, member) F_##name,

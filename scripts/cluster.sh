@@ -2,7 +2,8 @@
 # scripts/cluster.sh - starts, stops and deletes a cluster of local processes.
 #
 #   cluster.sh up         start what is stopped, wait until every group has a leader;
-#                         with more NODES than there are, add them
+#                         with more NODES than there are, add them; after that, or with
+#                         REPLICAS, also wait until all replicas are in place
 #   cluster.sh down       stop all nodes, keep their data
 #   cluster.sh wipe       stop all nodes and delete their data
 #   cluster.sh start I    start one node, do not wait
@@ -14,12 +15,16 @@
 # A cluster lives in $CLUSTER_DIR: `params` (its size and ports), `endpoints` (for
 # kvctl), and nI/{data,log,pid} per node, with nI/join where it was added later. A process
 # is ended only by its pid, and only when that pid runs our kvd with that node's data.
+# `replicas` says "default" or, once REPLICAS was given, "set", followed by the --replicas
+# that the first nodes formed the cluster with, if any. Clusters of older releases lack it.
+# `growing` exists until added nodes have their replicas.
 # A secured one also has tls/ (of kvctl cert create; tls/root is kvctl's context), and
 # `door`, which says "moving" or "locked".
 #
 # Env: BIN (build), CLUSTER_DIR (cluster), NODES (3), NGROUPS (8), PORT_BASE (7400),
 #      SECURE (1: with TLS and logins), KVD_ARGS (more flags for kvd),
-#      LEAD (the node that is started with --lead).
+#      LEAD (the node that is started with --lead),
+#      REPLICAS (5 from five nodes on, otherwise 3, or 1 on one node).
 #      X_ORIGIN=file says that X is make's default.
 set -u
 
@@ -34,6 +39,8 @@ asked_groups=${NGROUPS//[[:space:]]/}
 asked_base=${PORT_BASE//[[:space:]]/}
 LEAD=${LEAD:-}
 LEAD=${LEAD//[[:space:]]/}
+asked_replicas=${REPLICAS:-}
+asked_replicas=${asked_replicas//[[:space:]]/}
 asked_secure=${SECURE:-}
 asked_secure=${asked_secure//[[:space:]]/}
 [ "${NODES_ORIGIN:-}" = file ] && asked_nodes=
@@ -56,13 +63,24 @@ lead_check() {
     die "LEAD=$LEAD: the number of a node, 1 to $1" 2
 }
 
-# Reads the cluster's parameters into nodes, groups, base; fails when there is none.
+# replicas_check NODES
+replicas_check() {
+  local most=$(($1 < 7 ? $1 : 7))
+  [ -z "$asked_replicas" ] || [[ $asked_replicas == [1-$most] ]] ||
+    die "REPLICAS=$asked_replicas: with NODES=$1 a group can have 1 to $most replicas" 2
+}
+
+# Reads the cluster's parameters into nodes, groups, base, replicas_state and
+# replicas_flag; fails when there is none.
 load() {
   [ -f "$CLUSTER_DIR/params" ] || return 1
   [ -r "$CLUSTER_DIR/params" ] || die "$CLUSTER_DIR/ belongs to $(stat -c %U "$CLUSTER_DIR"); was it made with sudo? Go on as that user, or: sudo chown -R $(id -un) $CLUSTER_DIR"
   read -r nodes groups base < "$CLUSTER_DIR/params" || return 1
   number nodes "$nodes" && number groups "$groups" && number base "$base"
   dir=$(cd "$CLUSTER_DIR" && pwd)
+  replicas_state='' replicas_flag=''
+  [ ! -f "$dir/replicas" ] || read -r replicas_state replicas_flag < "$dir/replicas"
+  number replicas "${replicas_flag:-0}"
 }
 
 need() {
@@ -190,7 +208,7 @@ membership() {
     [ -f "$dir/n$i/join" ] && continue
     out="$out${out:+,}$i=127.0.0.1:$(client_port $i):$(peer_port $i)"
   done
-  echo "--id $1 --initial-cluster $out"
+  echo "--id $1 --initial-cluster $out${replicas_flag:+ --replicas $replicas_flag}"
 }
 
 ports_free() {
@@ -404,10 +422,68 @@ door_prepare() {
   [ ! -d "$dir/tls" ] || root_renew
 }
 
+# ---- replicas ----
+
+# The replication factor: the most nodes that the map lists for a group.
+replicas_now() {
+  ctl --timeout 30s ring -o json | grep -oE '"replicas":\[[0-9,]+' |
+    awk -F , 'NF > most { most = NF } END { print most + 0 }'
+}
+
+# replicas_set N: returns once every group has N voters.
+replicas_set() {
+  ctl --timeout 30s cluster set-replicas "$1" --wait 30m > /dev/null
+}
+
+# replicas_ask: applies REPLICAS to a running cluster.
+replicas_ask() {
+  replicas_set "$asked_replicas" || exit 1
+  replicas_state="set"
+  echo "set $replicas_flag" > "$dir/replicas"
+}
+
+# A cluster that an older kvd formed has a fixed replication factor, and does not record
+# whether anybody chose it. Succeeds for such a cluster if it still has that kvd's default.
+has_old_default() {
+  local i now founders=0
+  case $replicas_state in
+    set) return 1 ;;
+    default) ctl --timeout 30s status -o json | grep -qE '"level":[1-9][,}]' || return 1 ;;
+  esac
+  [[ $KVD_ARGS != *-replicas* ]] || return 1
+  for ((i = 1; i <= nodes; i++)); do
+    [ -f "$dir/n$i/join" ] || founders=$((founders + 1))
+  done
+  now=$(replicas_now)
+  ((now == (founders < 3 ? founders : 3) || now == (nodes < 3 ? nodes : 3)))
+}
+
+# Waits until the added nodes have their replicas. `growing` holds the factor to set, if
+# the cluster does not raise it by itself.
+grow_finish() {
+  local factor
+  read -r factor < "$dir/growing"
+  echo "waiting until all replicas are in place ..."
+  # Adding a node that has joined changes nothing; --wait then waits for its replicas.
+  if [ -f "$dir/n$nodes/join" ] && ! removed "$nodes"; then
+    ctl --timeout 30s node add "$nodes" --listen "127.0.0.1:$(client_port "$nodes")" \
+      --wait 30m > /dev/null || exit 1
+  fi
+  if [ -n "$factor" ] && [ -z "$asked_replicas" ] && [ "$factor" -le "$nodes" ]; then
+    # A refusal (status 4) says what the operator has to decide; it is not repeated.
+    replicas_set "$factor" || { [ $? -ne 4 ] || rm "$dir/growing"; exit 1; }
+  fi
+  rm "$dir/growing"
+}
+
 # Adds nodes until there are so many. An `up` that ends in between goes on at the next one:
 # a node that was added and has no nI/join is told its line again.
 grow() {
-  local i line
+  local i line factor=
+  if [ -s "$dir/growing" ] || has_old_default; then
+    factor=$(($1 < 3 ? $1 : $1 < 5 ? 3 : 5))
+  fi
+  printf %s "$factor" > "$dir/growing"
   for ((i = nodes + 1; i <= $1; i++)); do
     ports_free $i
     mkdir -p "$dir/n$i/data" || exit 1
@@ -428,7 +504,7 @@ grow() {
 }
 
 up() {
-  local i to_start='' wanted='' running=()
+  local i to_start='' wanted='' running=() is_new='' placed=''
   case ${asked_secure,,} in
     '') ;;
     1 | yes | true | on) asked_secure=1 ;;
@@ -453,6 +529,7 @@ up() {
       die "$CLUSTER_DIR/ has its ports from $base on, not $asked_base. Either keep it (make up$here), or start another beside it: make up CLUSTER_DIR=${CLUSTER_DIR}2 PORT_BASE=$asked_base" 2
     fi
     lead_check "${wanted:-$nodes}"
+    replicas_check "${wanted:-$nodes}"
     if [ -n "$LEAD" ] && i=$(pid_of "$LEAD") && ! grep -qzx -- --lead "/proc/$i/cmdline"; then
       die "node $LEAD runs without --lead. Stop the cluster (make down$here), and then: make up LEAD=$LEAD$here" 2
     fi
@@ -467,6 +544,7 @@ up() {
       die "NODES=$nodes: a cluster has 3 to 64 nodes (1 works too)" 2
     fi
     lead_check "$nodes"
+    replicas_check "$nodes"
     if [ "$groups" -lt 1 ] || [ "$groups" -gt 1023 ]; then
       die "NGROUPS=$groups: 1 to 1023" 2
     fi
@@ -481,7 +559,13 @@ up() {
       ports_free $i
     done
     mkdir -p "$CLUSTER_DIR" || exit 1
+    is_new=1
     echo "$nodes $groups $base" > "$CLUSTER_DIR/params"
+    if [ -n "$asked_replicas" ]; then
+      echo "set $asked_replicas"
+    else
+      echo default
+    fi > "$CLUSTER_DIR/replicas"
     load || die "$CLUSTER_DIR/params cannot be read back"
   fi
 
@@ -505,9 +589,20 @@ up() {
   wait_ready "${running[@]}" || exit 1
   [ "$asked_secure" != 1 ] || door_move
   if [ -n "$wanted" ]; then
+    # Set first where possible, so that the factor does not rise only to drop again.
+    [ -z "$asked_replicas" ] || [ "$asked_replicas" -gt "$nodes" ] || replicas_ask
     grow "$wanted"
     wait_ready || exit 1
   fi
+  if [ -f "$dir/growing" ]; then
+    grow_finish
+    placed=1
+  fi
+  if [ -n "$asked_replicas" ] && [ -z "$is_new" ]; then
+    replicas_ask
+    placed=1
+  fi
+  [ -z "$placed" ] || echo "the replication factor is $(replicas_now)"
   table
   local ctl=$BIN/kvctl secured=
   if [ -f "$dir/tls/root/url" ]; then
@@ -588,7 +683,7 @@ case ${1:-} in
       rm -rf "${dir:?}/n$i"
     done
     rm -rf "${dir:?}/tls" "${dir:?}/local"
-    rm -f "$dir/params" "$dir/endpoints" "$dir/door"
+    rm -f "$dir/params" "$dir/endpoints" "$dir/door" "$dir/replicas" "$dir/growing"
     rmdir "$dir" 2> /dev/null
     echo "stopped and deleted $CLUSTER_DIR/"
     ;;

@@ -41,8 +41,11 @@ struct node_config {
         nodes[STORE_NODES_MAX]; /* Ascending by id; this node included. */
     uint32_t nodes_count;
     char zone[32];
-    uint32_t groups;          /* Data groups to form the cluster with; default 8. */
-    uint32_t replicas;        /* Per group; default 3. */
+    uint32_t groups; /* Data groups to form the cluster with; default 8. */
+    /* --replicas. Without it 3, or nodes_count if that is smaller: the value is hashed
+     * into the founding id, so it must be the same in every release. */
+    uint32_t replicas;
+    bool auto_replicas;       /* No --replicas: see map_first() in cluster_map.c. */
     uint32_t vnodes;          /* Points of a group on the ring of keys; default 512. */
     uint32_t max_connections; /* Default 4096. */
     uint32_t election_timeout_ms, heartbeat_ms; /* 200, 50 */

@@ -285,6 +285,8 @@ static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
     const char *line = has_come ? "" : start_line(ctl, listen, ticket, members);
     unsigned long node = strtoul(ticket, NULL, 10);
     const char *certificate = has_come ? "" : certificate_line(ctl, node, listen);
+    const char *note = r->value.len == 0 ? "" : ctl_escape(ctl, r->value);
+    const char *stop = note[0] == '\0' ? "" : ". ";
     const char *first =
         certificate[0] == '\0' ? "" : ctl_text(ctl, "first here:   %s\n", certificate);
 
@@ -296,17 +298,20 @@ static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
         if (certificate[0] != '\0') {
             ctl_json_set(out, "certificate", json_string(certificate));
         }
+        if (note[0] != '\0') {
+            ctl_json_set(out, "note", json_string(note));
+        }
         ctl_json_set(out, "epoch", json_integer((json_int_t)r->epoch));
         ctl_json_print(out);
     } else if (has_come) {
         printf("node %lu is there already\n", node);
     } else if (ctl_has(ctl, CTL_OPT_DRY_RUN)) {
-        printf("node %lu could %s\n", node,
-               r->op == KV_OP_NODE_ADD ? "be added" : "run there");
+        printf("node %lu could %s%s%s\n", node,
+               r->op == KV_OP_NODE_ADD ? "be added" : "run there", stop, note);
     } else if (r->op == KV_OP_NODE_ADD) {
-        printf("node %lu: added; replicas move to it once it is there\n%sstart there:  "
-               "%s\n",
-               node, first, line);
+        printf("node %lu: added; replicas move to it once it is there%s%s\n"
+               "%sstart there:  %s\n",
+               node, stop, note, first, line);
     } else {
         printf("%sstart there:  %s\n", first, line);
     }

@@ -183,6 +183,8 @@ const struct ctl_command ctl_commands[] = {
      "N-W+1 of them. With W = N one node that is down stops the group's writes.\n"
      "  kvctl cluster set-replicas 5       of each group; --wait 10m, --dry-run\n"
      "  kvctl cluster set-replicas 5 --w majority    where W was set by hand\n"
+     "Until it is set, the number of replicas follows the nodes: 3 from three nodes\n"
+     "on, 5 from five. A cluster that an older kvd formed keeps its number.\n"
      "  kvctl cluster set-heal 30m         then others take what a silent node has\n"
      "  kvctl cluster set-heal off\n"
      "It heals with three replicas or more, a node to spare, and W below all; not\n"

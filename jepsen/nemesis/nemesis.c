@@ -10,6 +10,7 @@
 #include "jepsen/nemesis/nemesis_parts.h"
 #include "raft/base/arena.h"
 #include "raft/base/err.h"
+#include "rpc/map.h"
 
 static const struct nemesis_action *const actions[] = {
     &nemesis_partition, &nemesis_kill,      &nemesis_term,      &nemesis_pause,
@@ -154,8 +155,7 @@ int nemesis_open(struct cluster *c, const struct nemesis_options *o,
     }
     n->c = c;
     n->nodes = cluster_size(c);
-    n->replicas =
-        o->replicas != 0 ? o->replicas : KV_MIN(n->nodes, (uint32_t)NEMESIS_REPLICAS);
+    n->replicas = o->replicas != 0 ? o->replicas : map_copies_default(n->nodes);
     n->late_ms = o->late_ms != 0 ? o->late_ms : UINT64_MAX;
     rc = plan_init(&n->plan, o, error);
     if (rc == 0) {

@@ -11,7 +11,7 @@
 #include "jepsen/nemesis/task.h"
 
 enum {
-    NEMESIS_REPLICAS = 3,     /* kvd's default; with fewer a group cannot lose one. */
+    NEMESIS_REPLICAS = 3,     /* With fewer a group cannot lose one. */
     NEMESIS_POINTS_MAX = 256, /* Failpoints of a kvd. */
 };
 

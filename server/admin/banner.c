@@ -69,12 +69,29 @@ static void tls_line(const struct config *c, const struct node *n, char *out,
     snprintf(out, size, "  tls       %s: %s, until %s\n", c->tls_dir, uri, day);
 }
 
+/* Until the node has a cluster map, only the settings for a new cluster are known. */
+static void groups_line(const struct node *n, char *out, size_t size)
+{
+    if (n->map_known && n->map.copies != 0) {
+        snprintf(out, size, "%u, %u replicas each", n->map.groups_count, n->map.copies);
+    } else if (!n->config.auto_replicas) {
+        snprintf(out, size, "%u, %u replicas each", n->config.groups,
+                 n->config.replicas);
+    } else if (n->identity.cluster == 0 && n->config.join == 0) {
+        snprintf(out, size, "%u, %u replicas each if the cluster is new",
+                 n->config.groups, map_copies_default(n->config.nodes_count));
+    } else {
+        snprintf(out, size, "as in the cluster map; see: kvctl ring");
+    }
+}
+
 size_t banner_start(const struct config *c, const struct node *n, char *out,
                     size_t size)
 {
     struct banner_state s;
     char cluster[64] = "not formed yet";
     char of[16] = ""; /* The flags of a node that joins do not name all. */
+    char groups[64];
     char status[256];
     char listen[ADDRESS_TEXT_BYTES];
     char peer[ADDRESS_TEXT_BYTES];
@@ -83,6 +100,7 @@ size_t banner_start(const struct config *c, const struct node *n, char *out,
     int len;
 
     tls_line(c, n, tls, sizeof tls);
+    groups_line(n, groups, sizeof groups);
     banner_state_get(n, &s);
     banner_status(n, &s, status, sizeof status);
     if (n->identity.cluster != 0) {
@@ -92,27 +110,27 @@ size_t banner_start(const struct config *c, const struct node *n, char *out,
     if (n->config.join == 0) {
         snprintf(of, sizeof of, " of %u", n->config.nodes_count);
     }
-    len = snprintf(out, size,
-                   "kvd " KV_VERSION_STRING "\n"
-                   "  node      %u%s%s%s\n"
-                   "  data      %s (start %llu)\n"
-                   "  clients   %s\n"
-                   "  peers     %s\n"
-                   "  http      %s://%s/readyz?verbose\n%s"
-                   "  cluster   %s\n"
-                   "  groups    %u, %u replicas each\n"
-                   "  %s%s\n",
-                   n->config.id, of, c->node.zone[0] != '\0' ? ", zone " : "",
-                   c->node.zone, c->data_dir, (unsigned long long)n->identity.boots,
-                   address_print(c->listen.host, c->listen.port, listen),
-                   address_print(c->peer.host, c->peer.port, peer),
-                   tls[0] != '\0' ? "https" : "http",
-                   address_print(c->http.host, c->http.port, http), tls, cluster,
-                   n->config.groups, n->config.replicas,
-                   !c->insecure     ? ""
-                   : tls[0] != '\0' ? "INSECURE: also without TLS and login; "
-                                    : "INSECURE: no TLS, no authentication; ",
-                   status);
+    len =
+        snprintf(out, size,
+                 "kvd " KV_VERSION_STRING "\n"
+                 "  node      %u%s%s%s\n"
+                 "  data      %s (start %llu)\n"
+                 "  clients   %s\n"
+                 "  peers     %s\n"
+                 "  http      %s://%s/readyz?verbose\n%s"
+                 "  cluster   %s\n"
+                 "  groups    %s\n"
+                 "  %s%s\n",
+                 n->config.id, of, c->node.zone[0] != '\0' ? ", zone " : "",
+                 c->node.zone, c->data_dir, (unsigned long long)n->identity.boots,
+                 address_print(c->listen.host, c->listen.port, listen),
+                 address_print(c->peer.host, c->peer.port, peer),
+                 tls[0] != '\0' ? "https" : "http",
+                 address_print(c->http.host, c->http.port, http), tls, cluster, groups,
+                 !c->insecure     ? ""
+                 : tls[0] != '\0' ? "INSECURE: also without TLS and login; "
+                                  : "INSECURE: no TLS, no authentication; ",
+                 status);
     KV_ASSERT(len > 0);
     return KV_MIN((size_t)len, size - 1);
 }

@@ -342,6 +342,7 @@ static int config_settle(struct config *c, char *error, size_t error_bytes)
         }
         c->node.replicas = c->node.nodes_count;
     }
+    c->node.auto_replicas = !c->replicas_given;
     return 0;
 }
 

@@ -41,7 +41,11 @@ static uint32_t level_spoken(struct node *n, struct request *req)
                 req, KV_EBADREQUEST,
                 "node %u runs %s (level %u). Restart it with the new kvd, then again; "
                 "if it is dead: --without %u",
-                id, speaks == LEVEL_FIRST ? "0.1.0" : "an older kvd", speaks, id);
+                id,
+                speaks == LEVEL_FIRST   ? "0.1.0"
+                : speaks == LEVEL_CROSS ? "0.2.0"
+                                        : "an older kvd",
+                speaks, id);
             return 0;
         }
         level = KV_MIN(level, speaks);
@@ -95,8 +99,8 @@ static enum answer set_replicas(const struct asked *a)
     uint32_t here = change_holders(a->m);
     char size[TEXT_AMOUNT_BYTES];
     bool is_so = q->count == a->m->copies;
+    bool was_automatic = a->m->copies_min != 0;
     struct cost cost;
-    uint64_t down = 0;
 
     if (!change_has_level(a, LEVEL_NODES, "the number of replicas changes")) {
         return REFUSED;
@@ -113,18 +117,20 @@ static enum answer set_replicas(const struct asked *a)
     if (!w_is_said(a, q->count, q->w)) {
         return REFUSED;
     }
-    for (uint32_t i = 0; i < a->m->nodes_count; i++) {
-        down |= (uint64_t)!change_is_here(a->n, a->m->nodes[i].id) << i;
-    }
     for (uint32_t i = 0; i < a->m->groups_count; i++) { /* A move may be called off. */
         is_so = is_so && a->m->groups[i].replicas_count == q->count;
     }
+    a->m->copies_min = 0;
     if (is_so) {
         return change_tell(
-            a, NOTHING, "each group has %u replicas already, or gets them%s", q->count,
+            a, was_automatic ? CHANGED : NOTHING,
+            "each group has %u replicas already, or gets them%s%s", q->count,
+            !was_automatic       ? ""
+            : q->options.dry_run ? "; the number would no longer follow the nodes"
+                                 : "; the number no longer follows the nodes",
             q->w != 0 ? ". To change W: kvctl cluster set-w" : "");
     }
-    (void)change_copies(a->m, q->count, q->w, down);
+    (void)change_copies(a->m, q->count, q->w, change_down(a));
     cost = change_cost(a);
     return change_tell(
         a, CHANGED,

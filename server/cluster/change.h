@@ -18,6 +18,7 @@ struct change {
     struct rpc_change told;           /* What the asker hears when it is done. */
     struct kv_bytes map;              /* Encoded. */
     char text[KV_ERROR_TEXT_MAX + 1]; /* Of told.told. */
+    char note[KV_ERROR_TEXT_MAX + 1]; /* Of told.note. */
 };
 
 /* Works out what a request of this kind changes. True: req->change is filled, and goes
@@ -52,10 +53,13 @@ uint32_t change_admit(struct map *m, uint32_t node, uint64_t incarnation);
 void change_gone(struct map *m, uint32_t node, raft_id replica);
 /* The node is away, or here again; replicas are placed accordingly. */
 uint32_t change_state(struct map *m, uint32_t node, enum map_state state);
-/* These nodes give their replicas to others; once they have them they are forgotten. */
-uint32_t change_remove(struct map *m, const uint32_t *nodes, uint32_t count);
+/* These nodes give their replicas to others; once they have them they are forgotten.
+ * down: see placement_change(). */
+uint32_t change_remove(struct map *m, const uint32_t *nodes, uint32_t count,
+                       uint64_t down);
 void change_forget(struct map *m, uint32_t node);
-/* So many replicas of each group, with this W; down: placement_change(). */
+/* So many replicas of each group, with this W; down: placement_change(). An automatic
+ * replication factor stays automatic. */
 uint32_t change_copies(struct map *m, uint32_t copies, uint32_t w, uint64_t down);
 /* The group keeps these voters, all of which are nodes'; those stay in the cluster. */
 void change_back(struct map *m, uint16_t group, const raft_id *voters, uint32_t count);

@@ -122,17 +122,22 @@ uint32_t change_state(struct map *m, uint32_t node, enum map_state state)
     return placement_change(m, 0);
 }
 
-uint32_t change_remove(struct map *m, const uint32_t *nodes, uint32_t count)
+uint32_t change_remove(struct map *m, const uint32_t *nodes, uint32_t count,
+                       uint64_t down)
 {
     for (uint32_t i = 0; i < count; i++) {
         if (node_in(m, nodes[i])->state == MAP_JOINING &&
             !map_node_has_replicas(m, nodes[i])) {
+            /* The nodes after it move up by one place, and so must their bits. */
+            uint64_t before = ((uint64_t)1 << (node_in(m, nodes[i]) - m->nodes)) - 1;
+
+            down = (down & before) | (down >> 1 & ~before);
             change_forget(m, nodes[i]);
         } else {
             node_in(m, nodes[i])->state = MAP_LEAVING;
         }
     }
-    return placement_change(m, 0);
+    return placement_change(m, down);
 }
 
 void change_gone(struct map *m, uint32_t node, raft_id replica)

@@ -238,6 +238,37 @@ enum answer change_ask_replace(const struct asked *a)
 
 /* ---- cluster.add ---- */
 
+/* Tells the operator what the replication factor will be once the added nodes run. */
+static void note_factor(const struct asked *a)
+{
+    const struct map *m = a->m;
+    char *note = a->out->note, groups[CHANGE_NAMES_BYTES];
+    uint32_t nodes = 0, voters = 0, copies;
+
+    for (uint32_t i = 0; i < m->nodes_count; i++) {
+        nodes += !m->nodes[i].is_reader &&
+                 (m->nodes[i].state == MAP_HERE || m->nodes[i].state == MAP_JOINING);
+    }
+    copies = map_copies_default(nodes);
+    if (copies <= m->copies) {
+        (void)snprintf(note, sizeof a->out->note, "The replication factor stays %u",
+                       m->copies);
+    } else if (m->copies_min == 0 || change_w_by_hand(a->n, 0, &voters, groups) != 0) {
+        (void)snprintf(note, sizeof a->out->note,
+                       "The replication factor stays %u; to raise it once all nodes "
+                       "are up: kvctl cluster set-replicas %u",
+                       m->copies, copies);
+    } else {
+        (void)snprintf(note, sizeof a->out->note,
+                       "The replication factor rises from %u to %u once all nodes are "
+                       "up%s",
+                       m->copies, copies,
+                       copies == 2 ? "; writes then need both nodes, so add a third"
+                                   : "");
+    }
+    a->out->told.note = kv_bytes_str(note);
+}
+
 enum answer change_ask_add(const struct asked *a)
 {
     const struct rpc_request *q = &a->req->rpc;
@@ -254,6 +285,7 @@ enum answer change_ask_add(const struct asked *a)
     }
     there = node_there(a->m, &node);
     if (there != NULL && is_there(a, there, &node)) {
+        note_factor(a);
         return tell_secret(a, NOTHING, there);
     }
     if (node.id == 0) {
@@ -287,6 +319,7 @@ enum answer change_ask_add(const struct asked *a)
         return refuse_address(a, there);
     }
     change_add(a->m, &node);
+    note_factor(a);
     return tell_secret(a, CHANGED, &node);
 }
 
@@ -333,19 +366,53 @@ static uint32_t leavers_take(const struct asked *a, uint32_t *out)
 static enum answer removed(const struct asked *a, const char *who)
 {
     struct cost cost = change_cost(a);
-    char size[TEXT_AMOUNT_BYTES];
+    char size[TEXT_AMOUNT_BYTES], factor[64] = "";
 
+    if (a->m->copies != a->n->map.copies) {
+        (void)snprintf(factor, sizeof factor,
+                       "the replication factor drops from %u to %u; ", a->n->map.copies,
+                       a->m->copies);
+    }
     if (cost.replicas == 0) {
-        return change_tell(a, CHANGED, "nothing is to be moved; %s may be stopped",
-                           who);
+        return change_tell(a, CHANGED, "%snothing is to be moved; %s may be stopped",
+                           factor, who);
     }
     return change_tell(
         a, CHANGED,
-        "moves %u of %u replicas (%u %%, %s) to node%s %s, hands %u leader%s over; "
+        "%smoves %u of %u replicas (%u %%, %s) to node%s %s, hands %u leader%s over; "
         "then %s may be stopped",
-        cost.replicas, cost.total, 100 * cost.replicas / cost.total,
+        factor, cost.replicas, cost.total, 100 * cost.replicas / cost.total,
         text_size(cost.bytes, size), cost.nodes_count == 1 ? "" : "s", cost.nodes,
         cost.leaders, cost.leaders == 1 ? "" : "s", who);
+}
+
+/* Checks that the nodes that remain can hold all replicas, after lowering an automatic
+ * replication factor if necessary. Returns false if the request was refused. */
+static bool factor_fit(const struct asked *a, uint32_t here, uint32_t going,
+                       const char *who)
+{
+    uint32_t copies = KV_MIN(a->m->copies, map_copies_for(a->m, here - going));
+    char groups[CHANGE_NAMES_BYTES];
+    uint32_t voters = 0, w;
+
+    if (here - going < copies) {
+        (void)change_refuse(
+            a,
+            "%u nodes for %u replicas: nobody can take those of %s. Add "
+            "one: kvctl node add   or keep fewer: kvctl cluster set-replicas %u",
+            here, a->m->copies, who, here - going >= 3 ? 3 : 1);
+        return false;
+    }
+    w = copies < a->m->copies ? change_w_by_hand(a->n, 0, &voters, groups) : 0;
+    if (w != 0) {
+        (void)change_refuse(a,
+                            "W is %u of %u in %s, set by hand, and only %u replicas "
+                            "would remain. First: kvctl cluster set-w majority",
+                            w, voters, groups, copies);
+        return false;
+    }
+    a->m->copies = copies;
+    return true;
 }
 
 enum answer change_ask_remove(const struct asked *a)
@@ -382,12 +449,8 @@ enum answer change_ask_remove(const struct asked *a)
         return change_refuse(
             a, "without %s nobody is left; to end the cluster, stop it", who);
     }
-    if (going > 0 && here - going < a->m->copies) {
-        return change_refuse(
-            a,
-            "%u nodes for %u replicas: nobody can take those of %s. Add "
-            "one: kvctl node add   or keep fewer: kvctl cluster set-replicas %u",
-            here, a->m->copies, who, here - going >= 3 ? 3 : 1);
+    if (going > 0 && !factor_fit(a, here, going, who)) {
+        return REFUSED;
     }
     for (uint32_t i = 0; i < left; i++) {
         if (!change_is_here(a->n, nodes[i]) && !can_go_on(a, nodes[i])) {
@@ -404,6 +467,8 @@ enum answer change_ask_remove(const struct asked *a)
                              REFOUND_NO_FOLDER); /* It must not come back. */
         change_gone(a->m, nodes[i], replica);
     }
-    (void)change_remove(a->m, nodes, left);
+    /* Where groups shrink, they drop the replicas of nodes that are down first. */
+    (void)change_remove(a->m, nodes, left,
+                        a->m->copies < a->n->map.copies ? change_down(a) : 0);
     return removed(a, who);
 }

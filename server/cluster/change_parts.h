@@ -70,6 +70,8 @@ bool change_has_level(const struct asked *a, uint32_t level, const char *what);
 /* Nodes that may hold voters. */
 uint32_t change_holders(const struct map *m);
 bool change_is_here(const struct node *n, uint32_t node);
+/* The nodes of the next map that are down, as the bit set of placement_change(). */
+uint64_t change_down(const struct asked *a);
 
 /* False: without this node's disk, or with 0 as things are, a group has no majority;
  * the request was refused. */

@@ -63,6 +63,16 @@ bool change_is_here(const struct node *n, uint32_t node)
     return node == n->config.id || peers_is_up(n, node);
 }
 
+uint64_t change_down(const struct asked *a)
+{
+    uint64_t down = 0;
+
+    for (uint32_t i = 0; i < a->m->nodes_count; i++) {
+        down |= (uint64_t)!change_is_here(a->n, a->m->nodes[i].id) << i;
+    }
+    return down;
+}
+
 /* ---- lists ---- */
 
 void change_list_add(char *list, const char *between, uint32_t number)

@@ -413,6 +413,22 @@ static bool zones_known(const struct node *n)
     return true;
 }
 
+/* Without --replicas the founding id does not depend on the default replication factor,
+ * so nodes of all releases recognize each other. The factor is chosen here instead, and
+ * the log of `meta` accepts only one first map. If any founder is an older release or
+ * has --replicas, the factor is the one that is hashed into the founding id. */
+static bool is_factor_automatic(const struct node *n)
+{
+    return n->config.auto_replicas && n->config.level_max >= LEVEL_AUTO_REPLICAS &&
+           !peers_have_fixed_replicas(n);
+}
+
+static uint32_t first_copies(const struct node *n)
+{
+    return is_factor_automatic(n) ? map_copies_default(n->config.nodes_count)
+                                  : n->config.replicas;
+}
+
 static int map_first(const struct node *n, struct buf *b)
 {
     struct map *m = kv_mem_zalloc(sizeof(*m));
@@ -427,8 +443,12 @@ static int map_first(const struct node *n, struct buf *b)
     }
     map_of_config(n, n->map.cluster, m);
     m->epoch = 1;
-    rc = placement_make(m, n->config.groups, n->config.replicas);
+    rc = placement_make(m, n->config.groups, first_copies(n));
     change_level(m, KV_MAX(cluster_map_level_max(n), least), &n->identity);
+    if (is_factor_automatic(n) && m->level >= LEVEL_AUTO_REPLICAS) {
+        /* Nodes can be removed down to the same number as in older releases. */
+        m->copies_min = KV_MIN(n->config.replicas, m->copies);
+    }
     rc = rc != 0 ? rc : map_validate(m, &why);
     if (rc == 0) {
         map_encode(b, m);
@@ -452,7 +472,7 @@ static void propose_first(struct node *n)
         rc = group_propose(n->groups[NODE_META_GROUP], &c);
     }
     node_log(n, LOG_INFO, "map epoch=1 groups=%u replicas=%u proposed=%s",
-             n->config.groups, n->config.replicas, rc == 0 ? "yes" : kv_err_name(rc));
+             n->config.groups, first_copies(n), rc == 0 ? "yes" : kv_err_name(rc));
     buf_close(&map);
 }
 

@@ -512,7 +512,8 @@ int forming_start(struct node *n)
         forming_tell(n);
         return 0;
     }
-    if (n->identity.cluster != n->forming->founding &&
+    /* Only a founder can recompute the cluster id from its flags. */
+    if (n->forming->replica == 0 && n->identity.cluster != n->forming->founding &&
         n->identity.cluster != cluster_own(n, &n->identity)) {
         node_log(
             n, LOG_WARN,

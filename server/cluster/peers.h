@@ -58,6 +58,10 @@ void peers_doubt_stored(struct node *n);
 void peers_map_changed(struct node *n);
 /* Does every other node know how a new cluster gets an id of its own? */
 bool peers_have_own_ids(const struct node *n);
+/* True if a peer was started with --replicas, or is too old for an automatic
+ * replication factor. Peers that have not connected since this node started do not
+ * count. */
+bool peers_have_fixed_replicas(const struct node *n);
 /* The identity job that holds `incarnation` of `node` is durable (forming.c). */
 void peers_identity_stored(struct node *n);
 

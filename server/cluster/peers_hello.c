@@ -65,6 +65,10 @@ void hello_send(struct node *n, struct link *l, uint32_t to, uint16_t flags)
     head.flags = (uint16_t)(flags | PEERS_FLAG_OWN_ID | (joins ? PEERS_FLAG_JOIN : 0) |
                             (n->identity.cluster != 0 ? PEERS_FLAG_FORMED : 0) |
                             (folder_doubt_is_stored(n) ? PEERS_FLAG_DOUBT : 0));
+    if (n->config.auto_replicas && n->config.level_max >= LEVEL_AUTO_REPLICAS &&
+        (flags & PEERS_FLAG_REFUSED) == 0) {
+        head.flags |= PEERS_FLAG_AUTO_REPLICAS;
+    }
     buf_init(&b, PEERS_HELLO_BYTES_MAX);
     mark = peer_frame_begin(&b, &head);
     peer_hello_encode(&b, &hello);
@@ -134,6 +138,17 @@ bool peers_have_own_ids(const struct node *n)
         all = all && ps->peers[i].has_own_id;
     }
     return all;
+}
+
+bool peers_have_fixed_replicas(const struct node *n)
+{
+    const struct peers *ps = n->peers;
+    bool any = false;
+
+    for (uint32_t i = 0; i < ps->count; i++) {
+        any = any || ps->peers[i].has_fixed_replicas;
+    }
+    return any;
 }
 
 /* ---- maps ---- */
@@ -496,6 +511,7 @@ static void hello_accept(struct node *n, struct link *l, const struct peer_head 
     p->lost_ms = 0;
     p->blank = 0; /* Its disk is there, whatever asked in its place before. */
     p->was_met = true;
+    p->has_fixed_replicas = (h->flags & PEERS_FLAG_AUTO_REPLICAS) == 0;
     p->up_since_ms = n->now_ms;
     p->backoff_ms = PEERS_BACKOFF_MS_MIN;
     p->failures = 0;

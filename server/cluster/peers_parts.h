@@ -45,6 +45,9 @@ enum {
     PEERS_FLAG_OWN_ID = 0x0020,
     PEERS_FLAG_OLDER = 0x0040, /* The receiver's data folder was further before. */
     PEERS_FLAG_DOUBT = 0x0080, /* The sender knows that, and has stored it. */
+    /* The sender has no --replicas and supports LEVEL_AUTO_REPLICAS. Never set with
+     * PEERS_FLAG_REFUSED, whose reason uses the same bit. */
+    PEERS_FLAG_AUTO_REPLICAS = 0x0100,
     /* STATE: */
     PEERS_FLAG_PREV = 0x0001,   /* A watch there wants values before. */
     PEERS_FLAG_TLS = 0x0002,    /* The sender runs with --tls, */
@@ -113,10 +116,11 @@ struct peer {
     uint64_t up_since_ms; /* 0: down. */
     uint64_t heard_ms;    /* Over a link that was up, at the last look. */
     bool was_met;
-    bool is_gone;      /* It leaves this table. */
-    bool is_confirmed; /* It has stored our incarnation. */
-    bool has_own_id;   /* PEERS_FLAG_OWN_ID */
-    uint64_t nonce;    /* Of its process, as last seen; 0 never. */
+    bool is_gone;            /* It leaves this table. */
+    bool is_confirmed;       /* It has stored our incarnation. */
+    bool has_own_id;         /* PEERS_FLAG_OWN_ID */
+    bool has_fixed_replicas; /* Its last HELLO lacked PEERS_FLAG_AUTO_REPLICAS. */
+    uint64_t nonce;          /* Of its process, as last seen; 0 never. */
     uint64_t incarnation;
     struct peer_hello hello;
     enum peers_refusal trouble;

@@ -6,6 +6,7 @@
 #include "server/cluster/change.h"
 #include "server/cluster/heal.h"
 #include "server/cluster/members.h"
+#include "server/cluster/news.h"
 #include "server/cluster/peers.h"
 #include "server/node_parts.h"
 
@@ -29,14 +30,18 @@ void roster_free(struct roster *r)
     kv_mem_free(r);
 }
 
-/* Is there a node that may come or go, and this one to see to it? */
+/* Is there a node that may come or go, or a replication factor to raise, and this
+ * one to see to it? */
 static bool is_waiting(const struct node *n)
 {
     bool waiting = n->map_known && n->map.heal_ms != 0;
+    uint32_t holders = 0;
 
     for (uint32_t i = 0; n->map_known && i < n->map.nodes_count; i++) {
         waiting = waiting || n->map.nodes[i].state != MAP_HERE;
+        holders += map_node_holds(&n->map.nodes[i]);
     }
+    waiting = waiting || map_copies_for(&n->map, holders) > n->map.copies;
     return waiting && node_leads(n, NODE_META_GROUP);
 }
 
@@ -49,6 +54,37 @@ static bool all_have_followed(const struct node *n)
         all = all && members_have_followed(n, n->map.groups[i].id);
     }
     return all;
+}
+
+/* Raises an automatic replication factor in *m to what its nodes allow. It waits while
+ * a node is down, whose new replicas could not be created, and while a group has a W
+ * above the majority, which a new factor would reset. `admitted` is a node that *m lets
+ * in, or 0. Returns true if *m was changed. */
+static bool factor_raise(const struct node *n, struct map *m, uint32_t admitted)
+{
+    uint32_t holders = 0;
+
+    for (const struct map_node *node = m->nodes; node < m->nodes + m->nodes_count;
+         node++) {
+        if (map_node_holds(node) && node->id != admitted &&
+            peers_silent_ms(n, node->id) >= NEWS_FRESH_MS) {
+            return false;
+        }
+        holders += map_node_holds(node);
+    }
+    if (map_copies_for(m, holders) <= m->copies) {
+        return false;
+    }
+    for (uint32_t i = 0; i < m->groups_count; i++) {
+        struct peer_news_group g;
+
+        (void)news_of_group(n, m->groups[i].id, &g);
+        if (g.voters_count == 0 || g.w > g.voters_count / 2 + 1) {
+            return false;
+        }
+    }
+    (void)change_copies(m, map_copies_for(m, holders), 0, 0);
+    return true;
 }
 
 /* Changes *m for the first node that has come or may go. False: there is none. */
@@ -72,6 +108,7 @@ static bool next_make(const struct node *n, struct map *m)
                 m->nodes[i].meta = node->id;
             }
             (void)change_admit(m, node->id, peers_blank(n, node->id));
+            (void)factor_raise(n, m, node->id);
             return true;
         }
         if (node->state == MAP_LEAVING && all_have_followed(n)) {
@@ -88,7 +125,7 @@ static bool next_make(const struct node *n, struct map *m)
     if (missed != 0) {
         (void)change_state(m, missed, MAP_AWAY);
     }
-    return missed != 0;
+    return missed != 0 || factor_raise(n, m, 0);
 }
 
 static void next_propose(struct node *n, const struct map *m)

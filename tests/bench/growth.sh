@@ -98,7 +98,7 @@ part_groups() {
 part_nodes() {
   local count
   for count in 3 5; do
-    afresh $count 8
+    REPLICAS=3 afresh $count 8
     fill "${keys[0]}"
     measure nodes $count "${keys[0]}"
   done

@@ -126,8 +126,9 @@ static void check_status(const struct kv_result *r)
 
 static void say_change(uint32_t msgid, const struct rpc_at *at)
 {
-    rpc_reply_change(&stage.b, msgid, at,
-                     &(struct rpc_change){2, 3, 4, 5, kv_bytes_str("so it is")});
+    rpc_reply_change(
+        &stage.b, msgid, at,
+        &(struct rpc_change){2, 3, 4, 5, .told = kv_bytes_str("so it is")});
 }
 
 static void check_change(const struct kv_result *r)

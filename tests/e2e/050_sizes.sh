@@ -1,7 +1,9 @@
 #!/bin/bash
-# tests/e2e/050_sizes.sh - five nodes; another size is refused; down keeps data, wipe does not.
+# tests/e2e/050_sizes.sh - five nodes survive the loss of any two; another size is refused;
+# down keeps data, wipe does not.
 . "$(dirname "$0")/lib.sh"
-plan 17
+. "$e2e/replicas.sh"
+plan 29
 
 exits "down without a cluster says so" 1 cluster down
 ok "wipe without a cluster is fine" cluster wipe
@@ -13,11 +15,16 @@ done
 exits "another NODES is refused" 2 up 3
 ok "with a hint" grep -q "make wipe" "$work/exits.out"
 ok "up again changes nothing" up 5
-two_down() {
-  cluster kill 2 && cluster kill 5 && sleep 1 &&
-    ctl put with-three-of-five ok && [ "$(ctl get with-three-of-five)" = ok ]
-}
-ok "two of five may die" two_down
+ok "each group has five voters and W=3" within 60 groups_have "3 of 5"
+keys_find
+is "the test keys cover all groups" "$(groups_of_ring)" groups_of_keys
+for first in 1 2 3 4; do
+  for ((second = first + 1; second <= 5; second++)); do
+    ok "without nodes $first and $second every group is read and written" \
+      survives "$first" "$second"
+  done
+done
+exits "a REPLICAS above the number of nodes is refused" 2 env REPLICAS=6 scripts/cluster.sh up
 ok "down stops all" cluster down
 no_process() { ! pgrep -f -- "$CLUSTER_DIR/n[0-9]/data" > /dev/null; }
 ok "no process is left" no_process

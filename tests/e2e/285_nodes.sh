@@ -33,7 +33,7 @@ ok "and says why" grep -q "node 4 was removed: the cluster does without it" "$wo
 is "all keys are there still" 300 keys
 
 # On one machine make does it.
-ok "a cluster of three grows to five" env NODES=5 scripts/cluster.sh up
+ok "a cluster of three grows to five" env NODES=5 REPLICAS=3 scripts/cluster.sh up
 ok "five nodes are up" within 15 status_says "5     127.0.0.1:$((PORT_BASE + 50))  up"
 ok "each group can have five replicas" ctl cluster set-replicas 5 --wait 1m
 ok "it says so" within 15 status_says "3 of 5"

@@ -41,7 +41,7 @@ ok "the moves end" prints 0 "done" ctl moves --wait 2m
 ok "and none is left" within 15 prints 0 "nothing moves" ctl moves
 
 # Two more nodes, and each write on all replicas.
-ok "the cluster grows to five" env NODES=5 scripts/cluster.sh up
+ok "the cluster grows to five" env NODES=5 REPLICAS=3 scripts/cluster.sh up
 ok "until all is in its place" ctl moves --wait 2m
 ok "what a removal takes is told" prints 0 \
   "moves [4-7] of 24 replicas \([0-9]+ %, $size\) to nodes? [1345 ]+, hands [0-9] leaders? over; then node 2 may be stopped" \

@@ -127,7 +127,8 @@ int net_call_once(struct net *net, uint32_t node, struct rpc_request *q,
         KV_ASSERT(rpc_decoder_init(&d) == 0);
         a.error = net_call(net, c, q, &d, &r);
         if (a.error == 0) {
-            KV_ASSERT(r.value.len < sizeof a.value || q->method == RPC_CLUSTER_FACTS);
+            KV_ASSERT(r.value.len < sizeof a.value || q->method == RPC_CLUSTER_FACTS ||
+                      q->method == RPC_CLUSTER_ADD);
             answer_fill(&a, &r);
         }
         rpc_decoder_close(&d);

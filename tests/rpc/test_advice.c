@@ -426,7 +426,7 @@ static void work_is_under_way(void **state)
 static void many_of_one_kind_are_counted(void **state)
 {
     (void)state;
-    world_make(20, 20, 3);
+    world_make(20, 20, 5);
     for (uint32_t id = 1; id <= 20; id++) {
         world_facts(id)->damages = 1;
     }

@@ -680,6 +680,24 @@ static void only_nodes_that_could_lead_make_the_mean(void **state)
 
 #define ZONES " -> give each machine or site its own --zone; see: kvctl ring\n"
 
+static void a_low_replication_factor_is_a_note(void **state)
+{
+    (void)state;
+    world_make(4, 3, 3);
+    FINDS("few-replicas", "");
+    world_make(3, 3, 1);
+    FINDS("few-replicas", "note 0 the replication factor is 1, and 3 nodes allow 3 -> "
+                          "kvctl cluster set-replicas 3\n");
+    world_make(5, 3, 3);
+    FINDS("few-replicas", "note 0 the replication factor is 3, and 5 nodes allow 5 -> "
+                          "kvctl cluster set-replicas 5\n");
+    world.nodes[4].is_reader = true;
+    FINDS("few-replicas", "");
+    world_make(5, 3, 3);
+    world_kill(5, 1); /* Its replicas could not be created. */
+    FINDS("few-replicas", "");
+}
+
 static void replicas_in_one_place_are_named_by_group(void **state)
 {
     (void)state;
@@ -779,6 +797,7 @@ static const struct CMUnitTest tests[] = {
     CASE(a_backup_is_due_by_the_age_of_the_cluster),
     CASE(the_pair_that_has_differed_longest_is_named),
     CASE(only_nodes_that_could_lead_make_the_mean),
+    CASE(a_low_replication_factor_is_a_note),
     CASE(replicas_in_one_place_are_named_by_group),
     CASE(one_more_than_eight_is_shown_itself),
     CASE(the_worst_counts_when_there_is_no_room_for_it),

@@ -41,7 +41,7 @@ static int decode(struct fixture *f)
 }
 
 enum {
-    KEYS_MAX = 16,
+    KEYS_MAX = 17,
 };
 
 /* The keys that each "v" has: the first ones. */
@@ -51,7 +51,8 @@ static const struct format {
     {MAP_FORMAT, LEVEL_FIRST, 6},
     {MAP_FORMAT_MEMBERS, LEVEL_MEMBERS, 8},
     {MAP_FORMAT_NODES, LEVEL_NODES, 12},
-    {MAP_FORMAT_NOTES, LEVEL_NOTES, KEYS_MAX},
+    {MAP_FORMAT_NOTES, LEVEL_NOTES, 16},
+    {MAP_FORMAT_AUTO_REPLICAS, LEVEL_AUTO_REPLICAS, KEYS_MAX},
 };
 
 static uint32_t all_of(const struct format *format)
@@ -64,9 +65,9 @@ static void pack_empty(struct fixture *f, uint32_t version, uint32_t level,
                        uint32_t keys)
 {
     static const char *const names[KEYS_MAX] = {
-        "v",      "cluster", "epoch",  "vnodes", "nodes", "groups",
-        "level",  "next",    "copies", "w",      "heal",  "last_node",
-        "closed", "backup",  "drill",  "restore"};
+        "v",      "cluster", "epoch",  "vnodes",  "nodes",     "groups",
+        "level",  "next",    "copies", "w",       "heal",      "last_node",
+        "closed", "backup",  "drill",  "restore", "copies_min"};
 
     buf_reset(&f->b);
     pack_map(&f->b, (uint32_t)__builtin_popcount(keys));

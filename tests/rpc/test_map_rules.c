@@ -109,6 +109,7 @@ static const struct {
     {F(level), LEVEL_NODES, LEVEL_NODES - 1, "copies out of range"},
     {F(copies), 1, 0, "copies out of range"},
     {F(copies), KV_REPLICAS_MAX, KV_REPLICAS_MAX + 1, "copies out of range"},
+    {F(copies_min), 0, 1, "copies_min out of range"}, /* The level is too low. */
     {F(w), 3, 2, map_w},
     {F(w), 4, 5, map_w},
     {F(groups_count), KV_GROUPS_MAX, KV_GROUPS_MAX + 1, "too many groups"},

@@ -421,7 +421,7 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
     const struct rpc_item item = {.value = r->value, .rev = r->rev};
     const struct rpc_cas_result cas = {r->swapped, r->rev, r->has_value, r->value};
     const struct rpc_change change = {r->epoch, r->cluster_level, r->replicas, r->bytes,
-                                      r->told};
+                                      .told = r->told};
     struct rpc_at at = r->at;
 
     buf_reset(b);

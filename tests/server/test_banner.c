@@ -78,6 +78,22 @@ static void a_forming_node_says_what_it_waits_for(void **state)
                               "  node=1 waiting: node 2; start kvd --id 2\n");
 }
 
+static void without_the_flag_replicas_come_from_the_map(void **state)
+{
+    (void)state;
+    node.config.auto_replicas = true;
+    node.config.nodes_count = 5;
+    banner_start(&config, &node, text, sizeof text);
+    assert_non_null(strstr(text, "8, 5 replicas each if the cluster is new\n"));
+    node.identity.cluster = 0xabc;
+    banner_start(&config, &node, text, sizeof text);
+    assert_null(strstr(text, "replicas each"));
+    node.map_known = true;
+    node.map.copies = 3;
+    banner_start(&config, &node, text, sizeof text);
+    assert_non_null(strstr(text, ", 3 replicas each\n"));
+}
+
 static void one_that_joins_does_not_count_the_nodes(void **state)
 {
     (void)state;
@@ -203,6 +219,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(a_forming_node_says_what_it_waits_for, setup),
+        cmocka_unit_test_setup(without_the_flag_replicas_come_from_the_map, setup),
         cmocka_unit_test_setup(one_that_joins_does_not_count_the_nodes, setup),
         cmocka_unit_test_setup(a_formed_one_names_its_cluster_and_zone_and_danger,
                                setup),

@@ -74,6 +74,7 @@ static void addresses_come_from_the_initial_cluster(void **state)
 
     assert_int_equal(config.node.nodes_count, 3);
     assert_int_equal(config.node.replicas, 3);
+    assert_true(config.node.auto_replicas);
     assert_int_equal(config.listen.port, 7430);
     assert_int_equal(config.peer.port, 7431);
     assert_int_equal(config.http.port, 7432);
@@ -99,6 +100,7 @@ static void every_setting_can_be_a_flag(void **state)
     assert_true(config.node.wants_to_lead);
     assert_int_equal(config.node.groups, 16);
     assert_int_equal(config.node.replicas, 2);
+    assert_false(config.node.auto_replicas);
     assert_string_equal(config.node.zone, "a");
     assert_string_equal(config.node.nodes[0].zone, "a");
     assert_int_equal(config.node.max_connections, 100);

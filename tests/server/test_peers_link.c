@@ -204,7 +204,8 @@ static void each_refusal_says_why(void **state)
         "warn: link=3 node=2 peer=9 refused=yes why=\"it is no node of this cluster\"\n"
         "refused +1\n");
     hello(incoming(), .from = 3, .flags = USUAL, .level_max = 8);
-    hello(incoming(), .from = 3, .flags = USUAL, .level_min = 10, .level_max = 10);
+    hello(incoming(), .from = 3, .flags = USUAL, .level_min = LEVEL_NEWEST + 1,
+          .level_max = LEVEL_NEWEST + 1);
     said("link 4 to 3: HELLO epoch=20 refused formed why=6\n"
          "warn: peer=3 node=2 refused=yes why=\"its kvd is too old for this "
          "cluster: start a newer one\"\n"

@@ -312,6 +312,11 @@ static void world_config(const struct sim *s, uint32_t id, struct node_config *c
     }
     c->groups = s->swarm.groups;
     c->replicas = s->swarm.replicas;
+    /* Where that gives the same factor, every second seed leaves --replicas out. */
+    if (s->seed % 2 == 0 && c->replicas == map_copies_default(s->swarm.nodes)) {
+        c->replicas = KV_MIN(c->replicas, 3u);
+        c->auto_replicas = true;
+    }
     c->log_window = s->swarm.log_window;
     c->checkpoint_ms_max = s->swarm.checkpoint_ms;
     c->delta_bytes_max = 1024 * 1024;
