@@ -508,8 +508,6 @@ static void events_wait(struct keeper *s, uint64_t next_ns)
 /* Kills all nodes and waits for them, whatever state they are in. */
 static void keeper_end(struct keeper *s)
 {
-    char path[KEEPER_TEXT_BYTES];
-
     for (uint32_t i = 0; i < s->k->nodes; i++) {
         if (s->nodes[i].seen.state == CLUSTER_NODE_UP) {
             kill(s->nodes[i].seen.pid, SIGKILL);
@@ -521,7 +519,13 @@ static void keeper_end(struct keeper *s)
         }
     }
     s->net.ops->close(&s->net);
-    /* The harness does that too, unless it was killed. */
+}
+
+/* The harness does that too, unless it was killed. */
+static void layers_remove(const struct keeper *s)
+{
+    char path[KEEPER_TEXT_BYTES];
+
     for (uint32_t i = 1; i <= s->k->nodes; i++) {
         snprintf(path, sizeof path, "%s/n%u/layer", s->k->dir, i);
         power_layer_remove(path);
@@ -581,5 +585,9 @@ void keeper_main(int control, const struct keeper_config *k)
         events_wait(s, KV_MIN(next, duty));
     }
     keeper_end(s);
+    /* After a failed start the harness may try another network with the same files. */
+    if (ready.rc == 0) {
+        layers_remove(s);
+    }
     _exit(0);
 }

@@ -2,7 +2,7 @@
 # tests/e2e/160_jepsen.sh - kvjepsen: verdicts and exit codes, what it leaves behind, the
 # page in a browser.
 . "$(dirname "$0")/lib.sh"
-plan 16
+plan 17
 
 store=$work/store
 jepsen() {
@@ -17,7 +17,7 @@ left() {
   done
 }
 
-run=(--nodes 3 --time 6 --clean 2 --interval 1 --quiet 1 --store "$store" --seed 11)
+run=(--nodes 3 --time 6 --clean 2 --interval 1 --quiet 1 --store "$store" --seed 11 --rate-min 20)
 
 # ---- a run ----
 
@@ -37,13 +37,22 @@ is "no process is left" "" left
 exits "its stored history is judged valid again" 0 \
   "$BIN/kvjepsen" check "$good/history.edn" --workload register
 
+# Without root, kvjepsen cannot create namespaces and falls back on its proxy.
+unprivileged() (
+  mkdir -m 777 "$work/user" && chmod 755 "$work" && cd "$work/user" || exit 1
+  cp "$BIN/kvd" "$BIN/kvjepsen" "$BIN/libkvlayer.so" . && chmod 755 ./* || exit 1
+  [ "$(id -u)" -ne 0 ] || as=(setpriv --reuid nobody --regid nogroup --clear-groups)
+  "${as[@]}" ./kvjepsen "${run[@]}" --store store --workload register --nemesis partition
+)
+ok "an ordinary user runs a partition test" unprivileged
+
 # ---- other ends ----
 
 exits "a bad history is judged invalid" 1 \
   "$BIN/kvjepsen" check tests/jepsen/histories/stale_read.edn --workload register \
   --store "$store" --name bad
 exits "a rate that is not reached makes a run unknown" 2 \
-  "$BIN/kvjepsen" "${run[@]}" --rate 100 --name slow
+  "$BIN/kvjepsen" "${run[@]}" --rate 100 --rate-min 500 --name slow
 exits "a kvd that does not start is the harness' failure" 3 \
   "$BIN/kvjepsen" "${run[@]}" --kvd /bin/false --name broken
 exits "an unknown workload as well" 3 "$BIN/kvjepsen" --workload nothing
