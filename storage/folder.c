@@ -7,25 +7,18 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <sys/file.h>
-#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "raft/base/err.h"
+#include "raft/base/ioctl.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"
 #include "storage/listing.h"
 #include "storage/log_v1.h"
 #include "storage/meta.h"
-
-/* ioctl() takes an unsigned long in glibc and an int in musl. */
-#ifdef __GLIBC__
-#define IOCTL_REQUEST(request) (request)
-#else
-#define IOCTL_REQUEST(request) ((int)(request))
-#endif
 
 enum {
     FOLDER_HEAD_BYTES = 512,             /* Looked at to tell whose a file is. */

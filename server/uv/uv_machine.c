@@ -9,11 +9,11 @@
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
-#include <sys/syscall.h>
 #include <sys/timex.h>
 #include <unistd.h>
 
 #include "raft/base/hash.h"
+#include "raft/base/ioctl.h"
 
 /* ---- the process ---- */
 
@@ -103,8 +103,7 @@ static bool is_copied_on_write(int dir, const char *name)
 {
     int fd = openat(dir, name, O_RDONLY | O_CLOEXEC);
     unsigned flags = 0;
-    /* musl's ioctl() takes the request as an int, which this one overflows. */
-    bool is = fd >= 0 && syscall(SYS_ioctl, fd, FS_IOC_GETFLAGS, &flags) == 0 &&
+    bool is = fd >= 0 && ioctl(fd, IOCTL_REQUEST(FS_IOC_GETFLAGS), &flags) == 0 &&
               (flags & FS_NOCOW_FL) == 0;
 
     if (fd >= 0) {

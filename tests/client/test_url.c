@@ -25,7 +25,7 @@ static void assert_printed(const struct url *url, bool whole, const char *text)
     buf_init(&b, 64 * 1024);
     (whole ? url_print_whole : url_print)(url, &b);
     assert_int_equal(b.len, strlen(text) + 1);
-    assert_string_equal(b.data, text);
+    assert_string_equal((const char *)b.data, text);
     buf_close(&b);
 }
 

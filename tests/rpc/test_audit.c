@@ -162,7 +162,7 @@ static void any_bytes_become_printable_text_inside_one_string(void **state)
                        : c < ' ' || c > '~' || c == '\\' ? ",\"key\":\"\\\\x%02x\""
                                                          : ",\"key\":\"%c\"",
                        c);
-        assert_string_equal(b->data, want);
+        assert_string_equal((const char *)b->data, want);
     }
     buf_reset(b);
     audit_put_string(b, "key", kv_bytes_str("\",\"users\":7,\\\",\"users\":8"));
@@ -174,7 +174,7 @@ static void any_bytes_become_printable_text_inside_one_string(void **state)
     buf_reset(b);
     audit_put_time(b, "t", 1798278067003);
     buf_append(b, "", 1);
-    assert_string_equal(b->data, ",\"t\":\"2026-12-26T09:41:07.003Z\"");
+    assert_string_equal((const char *)b->data, ",\"t\":\"2026-12-26T09:41:07.003Z\"");
 }
 
 static void only_its_own_names_are_files_of_a_chain(void **state)
@@ -344,7 +344,7 @@ static void a_line_has_the_form_that_the_header_shows(void **state)
         len += (size_t)snprintf(want + len, sizeof want - len, "%02x", sum[i]);
     }
     (void)snprintf(want + len, sizeof want - len, "\"}\n");
-    assert_string_equal(b->data, want);
+    assert_string_equal((const char *)b->data, want);
     assert_int_equal(head.n, 42);
     assert_memory_equal(head.hash, sum, sizeof head.hash);
 }

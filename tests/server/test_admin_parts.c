@@ -254,7 +254,7 @@ static void other_answers_are_these(void **state)
     struct buf b;
 
     (void)state;
-    assert_string_equal(get("/index.html", NULL, 200), page_html().data);
+    assert_string_equal(get("/index.html", NULL, 200), (const char *)page_html().data);
     assert_string_equal(
         get("/x", NULL, 404),
         "not found; try /livez, /readyz?verbose, /metrics, /v1/status, /v1/cluster, "

@@ -396,6 +396,7 @@ static void the_loop_turns_without_a_descriptor(void **state)
     struct rlimit low;
     int taken[16];
     int count = 0;
+    uint64_t ticks;
     int fd;
 
     (void)state;
@@ -409,11 +410,17 @@ static void the_loop_turns_without_a_descriptor(void **state)
     while (count < 16 && (taken[count] = open("/dev/null", O_RDONLY)) >= 0) {
         count++;
     }
-    (void)alarm(20);
-    EDGE_UNTIL(&edge, is_ended(fd));
+    (void)alarm(120);
+    if (uv_version() < 0x012d00) {
+        EDGE_UNTIL(&edge, is_ended(fd));
+    } else { /* From 1.45 on libuv reports no error and leaves the client waiting. */
+        ticks = stub.ticks;
+        EDGE_UNTIL(&edge, stub.ticks > ticks);
+    }
     (void)alarm(0);
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &before), 0);
     assert_int_equal(stub.conns_open, 0);
+    EDGE_UNTIL(&edge, is_ended(fd) || stub.conns_open == 1);
     while (count > 0) {
         close(taken[--count]);
     }

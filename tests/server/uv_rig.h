@@ -165,7 +165,7 @@ static inline void rig_close(void)
 static inline void rounds(void)
 {
     for (int i = 0; i < 4; i++) {
-        uv_run(&edge.e.loop, UV_RUN_NOWAIT);
+        edge_round(&edge);
     }
     edge_check(&edge);
 }
@@ -179,7 +179,7 @@ static inline void sweep_after(uint64_t ms)
     assert_int_equal(uv_timer_again(&edge.e.sweep), 0);
     uv_timer_set_repeat(&edge.e.sweep, 0);
     while (uv_is_active((uv_handle_t *)&edge.e.sweep)) {
-        uv_run(&edge.e.loop, UV_RUN_NOWAIT);
+        edge_round(&edge);
     }
     rounds();
 }

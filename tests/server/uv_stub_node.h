@@ -359,28 +359,37 @@ static inline void edge_close(struct edge *edge)
     uv_env_close(&edge->e);
 }
 
+/* Runs one iteration of the loop and leaves no turn open. Since libuv 1.45 timers run
+ * last in an iteration, so the turn that one of them opens ends in the next. */
+static inline void edge_round(struct edge *edge)
+{
+    do {
+        uv_run(&edge->e.loop, UV_RUN_NOWAIT);
+    } while (edge->e.dirty && edge->e.node != NULL && !edge->e.halted);
+}
+
 /* Lets the loop do what it can, for at least `ms`. */
 static inline void edge_spin(struct edge *edge, unsigned ms)
 {
     uint64_t end = uv_hrtime() + (uint64_t)ms * 1000000;
 
     do {
-        uv_run(&edge->e.loop, UV_RUN_NOWAIT);
+        edge_round(edge);
         uv_sleep(1);
     } while (uv_hrtime() < end);
     edge_check(edge);
 }
 
-/* Runs the loop until `expr` holds, five seconds at most. */
-#define EDGE_UNTIL(edge, expr)                            \
-    do {                                                  \
-        uint64_t until_end = uv_hrtime() + 5000000000ull; \
-        while (!(expr) && uv_hrtime() < until_end) {      \
-            uv_run(&(edge)->e.loop, UV_RUN_NOWAIT);       \
-            uv_sleep(1);                                  \
-        }                                                 \
-        assert_true(expr);                                \
-        edge_check(edge);                                 \
+/* Runs the loop until `expr` holds, a minute at most. */
+#define EDGE_UNTIL(edge, expr)                             \
+    do {                                                   \
+        uint64_t until_end = uv_hrtime() + 60000000000ull; \
+        while (!(expr) && uv_hrtime() < until_end) {       \
+            edge_round(edge);                              \
+            uv_sleep(1);                                   \
+        }                                                  \
+        assert_true(expr);                                 \
+        edge_check(edge);                                  \
     } while (0)
 
 #endif

@@ -25,7 +25,7 @@ static void assert_ends(struct store *s, uint64_t bytes, const char *want)
     assert_int_equal(s->ops->audit_tail(s, "1.jsonl", &tail), 0);
     assert_int_equal(tail.file_bytes, bytes);
     assert_int_equal(tail.len, strlen(want));
-    assert_string_equal(room, want);
+    assert_string_equal((const char *)room, want);
 }
 
 static int append(struct store *s, uint64_t offset, const char *text)
