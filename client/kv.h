@@ -1274,7 +1274,7 @@ KV_API const char *kv_authority_pem(struct kv_client *client);
 /* The slot of a key, 0..KV_SLOTS_COUNT-1. */
 KV_API uint32_t kv_slot(struct kv_view key);
 
-/* "0.2.0", of the library that is linked at run time. */
+/* "0.3.0", of the library that is linked at run time. */
 KV_API const char *kv_version(void);
 
 #ifdef __cplusplus

@@ -13,7 +13,7 @@
 #include "server/timers.h"
 
 #ifndef KV_VERSION_STRING
-#define KV_VERSION_STRING "0.2.0"
+#define KV_VERSION_STRING "0.3.0"
 #endif
 
 enum {

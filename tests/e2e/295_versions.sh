@@ -16,7 +16,7 @@ plan "$tests"
 ok "kvd $release is built" released_build "$release" || exit 1
 old=$(released_build "$release")
 
-# all_run BIN: compares executables, because today's kvd may report the release's version.
+# all_run BIN: do all nodes run this build?
 all_run() {
   local i
   for i in 1 2 3; do
