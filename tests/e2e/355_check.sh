@@ -113,9 +113,10 @@ run_clients "$python" -B "$e2e/check.py" link "$BIN" "$work/link"
 
 # ---- nodes of kvd 0.1.0 ----
 
-old=${BUILD:-build}/0.1.0
-if [ -e "$old/done" ]; then
-  BIN=$(cd "$old/build" && pwd) NGROUPS=2 up 3 > /dev/null
+. "$e2e/released.sh"
+if ! why=$(released_missing 0.1.0); then
+  old=$(released_build 0.1.0) || exit 1
+  BIN=$old NGROUPS=2 up 3 > /dev/null
   ok "old nodes are up, and say no more" within 60 prints 0 "-  nodes 1 2 3: up, but *" ctl check
   cluster stop 3 > /dev/null
   up 3 > /dev/null
@@ -125,6 +126,6 @@ if [ -e "$old/done" ]; then
   is "status names no number then" False json '"spare" in j' ctl status
   cluster wipe > /dev/null
 else
-  skip_all 4 "kvd 0.1.0 is asked" "295_versions.sh has not built it"
+  skip_all 4 "kvd 0.1.0 is asked" "$why"
 fi
 done_testing
