@@ -67,21 +67,33 @@ static char **environment(struct arena *a, const char *const *variables)
     return env;
 }
 
-/* In the new process: only calls that are safe between fork and exec. */
-static void child_become(const struct ctl_child *c, char **env, pid_t parent)
+pid_t ctl_fork(void)
 {
     static const struct sigaction usual = {.sa_handler = SIG_DFL};
     static const int caught[] = {SIGCHLD, SIGINT, SIGTERM, SIGHUP};
     struct sigaction now;
+    sigset_t all, before;
+    pid_t pid;
 
-    (void)sigaction(SIGPIPE, &usual, NULL); /* kvctl ignores it. */
-    /* What kvctl catches would be lost here until exec; what it was told to ignore
-     * stays ignored. */
-    for (size_t i = 0; i < KV_ARRAY_COUNT(caught); i++) {
+    (void)sigfillset(&all);
+    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
+    pid = fork();
+    /* What kvctl was told to ignore stays ignored. */
+    for (size_t i = 0; pid == 0 && i < KV_ARRAY_COUNT(caught); i++) {
         if (sigaction(caught[i], NULL, &now) == 0 && now.sa_handler != SIG_IGN) {
             (void)sigaction(caught[i], &usual, NULL);
         }
     }
+    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    return pid;
+}
+
+/* In the new process: only calls that are safe between fork and exec. */
+static void child_become(const struct ctl_child *c, char **env, pid_t parent)
+{
+    static const struct sigaction usual = {.sa_handler = SIG_DFL};
+
+    (void)sigaction(SIGPIPE, &usual, NULL); /* kvctl ignores it. */
     if (c->is_bound && (prctl(PR_SET_PDEATHSIG, SIGTERM) != 0 || getppid() != parent)) {
         _exit(CHILD_SIGNAL + SIGTERM); /* kvctl is gone already. */
     }
@@ -105,7 +117,7 @@ int ctl_child_start(const struct ctl_child *c, struct arena *scratch, pid_t *out
     if (c->is_bound) {
         (void)prctl(PR_SET_CHILD_SUBREAPER, 1);
     }
-    *out = fork();
+    *out = ctl_fork();
     if (*out < 0) {
         return ctl_fail(CTL_DATA, "cannot start a process: %s", strerror(errno));
     }

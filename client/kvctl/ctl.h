@@ -350,6 +350,9 @@ struct ctl_child {
     bool is_bound; /* It gets SIGTERM when kvctl is killed; see ctl_child_signal(). */
 };
 
+/* fork() for a process that will exec. The child never runs kvctl's signal handlers,
+ * which would swallow a signal that arrives before the exec. */
+pid_t ctl_fork(void);
 /* Starts a command. CTL_OK, or CTL_DATA after a message; one that cannot be run says so
  * itself and ends with 127. */
 int ctl_child_start(const struct ctl_child *c, struct arena *scratch, pid_t *out);

@@ -221,7 +221,7 @@ int local_start(struct local *l, uint32_t id)
     if (log < 0) {
         return errno;
     }
-    pid = fork();
+    pid = ctl_fork();
     if (pid == 0) {
         node_become(words, log, parent);
     }

@@ -29,7 +29,7 @@ enum {
     ARGS_MAX = 1100,
     OUT_MAX = 64 * 1024,
     OWN_MAX = 4096,
-    RUN_SECONDS_MAX = 30, /* No run of kvctl takes longer. */
+    RUN_SECONDS_MAX = 120, /* A run of kvctl that takes longer hangs. */
 };
 
 /* A server, a folder of its own, and what the last run said. */

@@ -258,6 +258,30 @@ static void it_ends_as_its_command_does(void **state)
         "= 3\n");
 }
 
+static bool is_signalled_at_fork;
+
+static void signal_at_fork(void)
+{
+    if (is_signalled_at_fork) {
+        (void)kill(getpid(), SIGHUP);
+    }
+}
+
+/* On a busy machine kvctl may pass a signal on before the child has run at all. */
+static void a_signal_between_fork_and_exec_ends_the_command(void **state)
+{
+    const char *said;
+
+    assert_int_equal(pthread_atfork(NULL, NULL, signal_at_fork), 0);
+    is_signalled_at_fork = true;
+    said = joined(*state, STORY("", 0, 0, true, NULL), "web a -- true");
+    is_signalled_at_fork = false;
+    assert_string_equal(said,
+                        "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
+                        "> 0: kv.del {svc/web}/a ttl=0 within=4900 if_rev=11\n"
+                        "= 129\n");
+}
+
 static void it_is_listed_until_three_checks_in_a_row_have_failed(void **state)
 {
     struct box *box = *state;
@@ -602,6 +626,7 @@ static const struct CMUnitTest tests[] = {
     ON_STAGE(failures_are_told_once_and_tried_again_soon),
     ON_STAGE(a_refusal_ends_it_and_its_command),
     ON_STAGE(it_ends_as_its_command_does),
+    ON_STAGE(a_signal_between_fork_and_exec_ends_the_command),
     ON_STAGE(it_is_listed_until_three_checks_in_a_row_have_failed),
     ON_STAGE(a_check_that_takes_too_long_has_failed_and_is_ended),
     ON_STAGE(words_that_cannot_be_are_refused),
