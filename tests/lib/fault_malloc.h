@@ -10,7 +10,10 @@
 #include <stdbool.h>
 #include <stdlib.h>
 
-static bool malloc_fails(void);
+/* AddressSanitizer calls malloc() before its shadow memory exists. */
+#define FAULT_MALLOC_EARLY __attribute__((no_sanitize_address))
+
+FAULT_MALLOC_EARLY static bool malloc_fails(void);
 
 /* A program's own symbols win over those of shared libraries. Behind them is the memory
  * of a sanitizer, if there is one, or libc's. */
