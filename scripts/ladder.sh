@@ -38,28 +38,30 @@ stage() {
   return $failed
 }
 
-# background FUNCTION: runs its stages at the lowest priority until `join`, with a table and
-# a log of their own. They use the CPU time that tests with real processes leave idle, so
-# they must not depend on real time.
+# background FUNCTION: runs its stages at the lowest priority, with a table and a log of
+# their own. They use the CPU time that tests with real processes leave idle, so they must
+# not depend on real time.
+declare -A lanes=()
 background() {
-  : > "$BUILD/background.tsv"
+  : > "$BUILD/$1.tsv"
   set -m # A process group, so that all of it can be stopped.
   (
     renice -n 19 -p $BASHPID > /dev/null
-    ladder=$BUILD/background.tsv "$1"
-  ) > "$BUILD/background.log" 2>&1 &
-  lane=$!
+    ladder=$BUILD/$1.tsv "$1"
+  ) > "$BUILD/$1.log" 2>&1 &
+  lanes[$1]=-$!
   set +m
-  trap 'kill -- -$lane 2> /dev/null' EXIT
+  trap 'kill -- "${lanes[@]}" 2> /dev/null' EXIT
   trap 'exit 143' TERM INT HUP
 }
 
+# join FUNCTION: waits for it, prints its log and adds its table.
 join() {
-  echo "== waiting for the background stages; their log is $BUILD/background.log"
-  wait "$lane"
-  trap - EXIT
-  grep -vE '^  (CC|AR|LD) ' "$BUILD/background.log"
-  sed 's/\t/ \&\t/' "$BUILD/background.tsv" >> "$ladder"
+  echo "== waiting for the stages in $BUILD/$1.log"
+  wait "${lanes[$1]#-}"
+  unset "lanes[$1]"
+  grep -vE '^  (CC|AR|LD) ' "$BUILD/$1.log"
+  sed 's/\t/ \&\t/' "$BUILD/$1.tsv" >> "$ladder"
 }
 
 # changed PATH...: true also if git does not know the commit.
@@ -100,31 +102,35 @@ tier_test() {
   stage jepsen MODE=debug jepsen T='^partition-quick$$'
 }
 
-longer_background() {
+sanitizer_builds() {
   stage build-asan MODE=asan all tests
   stage build-tsan MODE=tsan unit-programs
   stage build-fuzz MODE=fuzz fuzzers
+}
+
+deterministic() {
+  stage mutants mutants-quick
   stage format fmt-check
   stage tidy-release tidy
   LINT_SINCE=$since stage lint lint
+  ! changed tests/tidy .clang-tidy .shellcheckrc || stage selftest selftest
   stage sim-more sim SIM_FIRST=201 SIM_SEEDS=800
-  # With KV_PORTION all work is done in small steps (raft/base/portion.h).
-  KV_PORTION=1 stage sim-asan MODE=asan sim SIM_SEEDS=100
-  stage mutants mutants-quick
   stage sim-long sim MODE=release SIM_FIRST=10001 SIM_SEEDS="${SIM_LONG_SEEDS:-1000}" \
     SIM_TIME=60s SIM_BLOCK=1000 SIM_LMDB_SEEDS=600
-  ! changed tests/tidy .clang-tidy .shellcheckrc || stage selftest selftest
 }
 
 tier_longer() {
   stage build-release all released || return
-  background longer_background
+  background sanitizer_builds
+  background deterministic
   stage unit-slow unit UNITS=slow
   stage e2e-all e2e
   stage jepsen-all jepsen
   stage deb deb-test
   stage debian-13 debian-test DEBIAN=13
-  join
+  join sanitizer_builds
+  # With KV_PORTION all work is done in small steps (raft/base/portion.h).
+  KV_PORTION=1 stage sim-asan MODE=asan sim SIM_SEEDS=100
   KV_PORTION=1 KV_TEST_SAMPLE=10 stage unit-asan MODE=asan unit
   KV_PORTION=1 stage scenario-asan MODE=asan scenario
   KV_PORTION=3 KV_TEST_SAMPLE=10 stage unit-tsan MODE=tsan unit
@@ -132,6 +138,7 @@ tier_longer() {
   stage tools-asan MODE=asan e2e T='3[01] 4[126]'
   stage fuzz fuzz FUZZ_SECONDS="${FUZZ_SECONDS:-5}"
   MUTANTS_SINCE=$since stage mutants-unit mutants-unit
+  join deterministic
   [ ! -d "$BUILD/canary" ] || stage hermetic canary-check
 }
 

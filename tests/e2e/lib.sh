@@ -201,7 +201,7 @@ copy_tree() {
   done
   for part in "$built"/*; do
     case ${part##*/} in
-      debug | asan | tsan | fuzz | mutants | tools | log | *.tsv | deb | [0-9]* | canary) ;;
+      debug | asan | tsan | fuzz | mutants | tools | log | *.log | *.tsv | deb | [0-9]* | canary) ;;
       *) cp -a "$part" "$1/build/" ;;
     esac
   done
