@@ -6,9 +6,10 @@
 
 # shellcheck disable=SC2046  # variable names contain no spaces
 unset $(compgen -e KVCTL_) KVD_CONF KVD_BUG KVD_FAILPOINTS KVD_WHOLE_S
-# Settings of `make up` and `make install`, also when a calling make passes them on.
+# Variables of the Makefile, also when a calling make passes them on.
 unset NODES REPLICAS NGROUPS SECURE LEAD CLUSTER_DIR PORT_BASE READY_SECONDS \
-  NODES_ORIGIN NGROUPS_ORIGIN PORT_BASE_ORIGIN PREFIX DESTDIR MAKEFLAGS MFLAGS MAKELEVEL
+  NODES_ORIGIN NGROUPS_ORIGIN PORT_BASE_ORIGIN PREFIX DESTDIR STAGE \
+  MAKEFLAGS MFLAGS MAKELEVEL
 # Read by kvd, kvctl and the clients that tests use.
 unset NOTIFY_SOCKET JOURNAL_STREAM TRACEPARENT REDISCLI_AUTH \
   http_proxy https_proxy all_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY
