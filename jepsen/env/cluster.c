@@ -379,9 +379,10 @@ int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *
         k.dir = c->dir;
         rc =
             keeper_start(c, &k, o->env == CLUSTER_AUTO ? CLUSTER_NETNS : o->env, error);
-    }
-    if (rc == KV_EDENIED && o->env == CLUSTER_AUTO) {
-        rc = keeper_start(c, &k, CLUSTER_PROXY, error);
+        /* Not root, or a container without /dev/net/tun. */
+        if (rc != 0 && o->env == CLUSTER_AUTO) {
+            rc = keeper_start(c, &k, CLUSTER_PROXY, error);
+        }
     }
     if (rc == 0 && o->secure && o->bare_disk && c->env == CLUSTER_PROXY) {
         snprintf(

@@ -2,7 +2,7 @@
 # tests/e2e/160_jepsen.sh - kvjepsen: verdicts and exit codes, what it leaves behind, the
 # page in a browser.
 . "$(dirname "$0")/lib.sh"
-plan 17
+plan 18
 
 store=$work/store
 jepsen() {
@@ -45,6 +45,12 @@ unprivileged() (
   "${as[@]}" ./kvjepsen "${run[@]}" --store store --workload register --nemesis partition
 )
 ok "an ordinary user runs a partition test" unprivileged
+if [ "$(id -u)" -eq 0 ] && [ -d /dev/net ] && unshare -m true 2> /dev/null; then
+  ok "so does root without /dev/net/tun" unshare -m sh -c 'mount -t tmpfs tmpfs /dev/net && exec "$@"' - \
+    "$BIN/kvjepsen" "${run[@]}" --workload register --nemesis partition --name no-tun
+else
+  skip "so does root without /dev/net/tun" "not root, or no mount namespaces"
+fi
 
 # ---- other ends ----
 
