@@ -36,7 +36,7 @@ extern "C" {
 #define KV_API __attribute__((visibility("default")))
 
 #define KV_VERSION_MAJOR 0
-#define KV_VERSION_MINOR 2
+#define KV_VERSION_MINOR 3
 #define KV_VERSION_PATCH 0
 
 /* ---- errors and outcomes ---- */
