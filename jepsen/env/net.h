@@ -15,9 +15,10 @@
 enum {
     NET_PROBES_MAX = 200,
     NET_PROBE_STEP_MS = 10,
-    NET_PORT_CLIENT = 7410,
-    NET_PORT_PEER = 7411,
-    NET_PORT_HTTP = 7412,
+    /* Not kvd's defaults: the proxy shares the loopback with a user's own nodes. */
+    NET_PORT_CLIENT = 14410,
+    NET_PORT_PEER = 14411,
+    NET_PORT_HTTP = 14412,
 };
 
 /* Never: nothing is due. */
