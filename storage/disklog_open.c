@@ -305,7 +305,8 @@ static int journal_open(struct disklog *l, int log_fd, const struct log_edge *ed
         rc = journal_file_open(&l->journal, log_fd, &form, &edge->from);
     }
     if (rc == KV_ENOTFOUND) {
-        *out_reason = "the file with its newest commits is missing";
+        *out_reason = "the file with its newest commits is missing; put *.journal "
+                      "back, or replace the node: kvctl help node";
         return KV_ELOST;
     }
     if (rc == KV_EDAMAGED) {

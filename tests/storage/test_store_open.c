@@ -391,7 +391,9 @@ static void each_loss_of_the_log_has_its_line(void **state)
     cut_at(l->top.fd, journal_in(l), JOURNAL_BYTES_MIN - 1);
     refused(l, KV_EDAMAGED, "D/log: the file with its newest commits was cut short");
     assert_int_equal(unlinkat(l->top.fd, journal_in(l), 0), 0);
-    refused(l, KV_ELOST, "D/log: the file with its newest commits is missing");
+    refused(l, KV_ELOST,
+            "D/log: the file with its newest commits is missing; put *.journal back, "
+            "or replace the node: kvctl help node");
     for (uint64_t at = 0; at <= FRAME_HEAD_BYTES; at += FRAME_HEAD_BYTES) {
         started(l);
         log_damage_newest(l->s, at + 8);
