@@ -602,8 +602,15 @@ up() {
     replicas_ask
     placed=1
   fi
-  [ -z "$placed" ] || echo "the replication factor is $(replicas_now)"
+  if [ -n "$placed" ]; then
+    i=$(replicas_now)
+    echo "the replication factor is $i"
+    [ "$i" -ge 3 ] || echo "warning: with fewer than 3 replicas no node may fail"
+  fi
   table
+  if [ -n "$asked_nodes" ] && [[ $(table) == *' removed'* ]]; then
+    echo "NODES counts removed nodes too; to add a node: make up NODES=$((nodes + 1))$here"
+  fi
   local ctl=$BIN/kvctl secured=
   if [ -f "$dir/tls/root/url" ]; then
     [ "$CLUSTER_DIR" = cluster ] || ctl="$ctl --context $(printf %q "$CLUSTER_DIR/tls/root")"

@@ -64,6 +64,7 @@ ok "each group has three voters" groups_have "2 of 3"
 cluster wipe > /dev/null
 
 ok "a node starts with --replicas 1" up_with NODES=1 KVD_ARGS="--replicas 1"
-ok "it grows to three, with one replica" says "the replication factor is 1" \
+ok "it grows to three, with one replica and a warning" \
+  says $'the replication factor is 1\nwarning: with fewer than 3 replicas no node may fail' \
   up_with NODES=3 KVD_ARGS="--replicas 1"
 done_testing
