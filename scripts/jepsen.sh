@@ -29,7 +29,7 @@ SEED=${SEED:-$((RANDOM * 32768 + RANDOM + 1))}
 matrix() {
   cat << 'END'
 partition register partition 5
-partition-quick register partition 3 --rate 300 --rate-min 10
+partition-quick register partition 3 --rate 300
 partition-veth register partition 5 --env veth
 partition-txn txn partition 5
 kill set kill 5
@@ -37,26 +37,26 @@ kill-all counter kill:all 3
 pause register pause 3
 kill-bank bank kill 3
 power set power 3
-power-no-journal set power 3 --rate-min 100 --kvd-args --journal-bytes=0
+power-no-journal set power 3 --kvd-args --journal-bytes=0
 rollback set rollback:holders-down 3
 swarm append swarm 5
 once once kill:leaders 5 --deadline 5000
-queue queue kill:leaders 3 --deadline 5000 --rate-min 100
+queue queue kill:leaders 3 --deadline 5000
 quorum-reads register partition:leaders 5 --read-level quorum
 lock-set lock-set partition:leaders 3
 watch watch partition 5
-redis-register redis-register partition,pause 3 --rate-min 100 --kvd-args --redis-deadline-ms=300
-redis-counter redis-counter kill:leaders 3 --rate-min 100
-groups-partition txn-groups partition 5 --rate-min 50
-groups-swarm txn-groups swarm 3 --rate-min 50
-groups-kill bank-groups kill:leaders 3 --rate-min 50
-groups-power bank-groups power 3 --rate-min 50
+redis-register redis-register partition,pause 3 --kvd-args --redis-deadline-ms=300
+redis-counter redis-counter kill:leaders 3
+groups-partition txn-groups partition 5
+groups-swarm txn-groups swarm 3
+groups-kill bank-groups kill:leaders 3
+groups-power bank-groups power 3
 member append member:one 3
-member-remove set member:remove-leaders,kill:one 4 --replicas 3 --rate-min 100
-heal append heal:leaders,partition:one 4 --replicas 3 --rate-min 100
-upgrade register upgrade,pause:one 3 --rate-min 100
-secure-certs append certs,partition:one 3 --secure --rate-min 100
-secure-users watch users,kill:one 3 --secure --rate-min 100
+member-remove set member:remove-leaders,kill:one 4 --replicas 3
+heal append heal:leaders,partition:one 4 --replicas 3
+upgrade register upgrade,pause:one 3
+secure-certs append certs,partition:one 3 --secure
+secure-users watch users,kill:one 3 --secure
 END
 }
 
@@ -326,7 +326,8 @@ out=$(mktemp)
 trap 'rm -f "$out"' EXIT
 trap 'exit 143' TERM INT HUP
 case ${1:-} in
-  cells) cells matrix "${2:-}" --time "${CELL_SECONDS:-13}" --clean 3 --interval 2 --quiet 2 ;;
+  # The low --rate-min catches a stalled cluster, not a slow machine.
+  cells) cells matrix "${2:-}" --time "${CELL_SECONDS:-13}" --clean 3 --interval 2 --quiet 2 --rate-min 10 ;;
   names) matrix | awk -v pattern="${2:-}" '$1 ~ pattern { print $1 }' ;;
   wide) cells wide_matrix "${2:-}" --time "${CELL_SECONDS:-40}" --clean 5 --interval 4 ;;
   panics) panics "${2:-}" ;;
