@@ -104,7 +104,7 @@ tier_test() {
 
 sanitizer_builds() {
   stage build-asan MODE=asan all tests
-  stage build-tsan MODE=tsan unit-programs
+  stage build-tsan MODE=tsan unit-programs UNITS=quick
   stage build-fuzz MODE=fuzz fuzzers
 }
 
@@ -115,8 +115,8 @@ deterministic() {
   LINT_SINCE=$since stage lint lint
   ! changed tests/tidy .clang-tidy .shellcheckrc || stage selftest selftest
   stage sim-more sim SIM_FIRST=201 SIM_SEEDS=800
-  stage sim-long sim MODE=release SIM_FIRST=10001 SIM_SEEDS="${SIM_LONG_SEEDS:-1000}" \
-    SIM_TIME=60s SIM_BLOCK=1000 SIM_LMDB_SEEDS=600
+  stage sim-long sim MODE=release SIM_FIRST=10001 SIM_SEEDS="${SIM_LONG_SEEDS:-400}" \
+    SIM_TIME=60s SIM_BLOCK=1000 SIM_LMDB_SEEDS=200
 }
 
 tier_longer() {
@@ -131,9 +131,9 @@ tier_longer() {
   join sanitizer_builds
   # With KV_PORTION all work is done in small steps (raft/base/portion.h).
   KV_PORTION=1 stage sim-asan MODE=asan sim SIM_SEEDS=100
-  KV_PORTION=1 KV_TEST_SAMPLE=10 stage unit-asan MODE=asan unit
+  KV_PORTION=1 KV_TEST_SAMPLE=10 stage unit-asan MODE=asan unit UNITS=quick
   KV_PORTION=1 stage scenario-asan MODE=asan scenario
-  KV_PORTION=3 KV_TEST_SAMPLE=10 stage unit-tsan MODE=tsan unit
+  KV_PORTION=3 KV_TEST_SAMPLE=10 stage unit-tsan MODE=tsan unit UNITS=quick
   KV_PORTION=2 stage e2e-asan MODE=asan e2e T='0[3478]'
   stage tools-asan MODE=asan e2e T='3[01] 4[126]'
   stage fuzz fuzz FUZZ_SECONDS="${FUZZ_SECONDS:-5}"
@@ -147,6 +147,7 @@ tier_long() {
   stage lint lint
   stage selftest selftest
   stage mutants-unit mutants-unit
+  stage sim-long sim MODE=release SIM_FIRST=20001 SIM_SEEDS=1000 SIM_TIME=60s SIM_BLOCK=1000 SIM_LMDB_SEEDS=600
   KV_PORTION=1 stage unit-asan MODE=asan unit
   KV_PORTION=3 stage unit-tsan MODE=tsan unit
   stage fuzz fuzz FUZZ_SECONDS="${FUZZ_SECONDS:-60}"
