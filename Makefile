@@ -620,7 +620,7 @@ test: ## the quick tier: installs what is missing, 6 minutes on two cores
 test-long: ## before a release: what is too slow for CI
 	@BUILD='$(BUILD)' scripts/ladder.sh long
 
-ci: ## what .ci/run does: test, then the longer stages, 40 minutes on two cores
+ci: ## what .ci/run does: test, then the longer stages (tests/README.md)
 	@BUILD='$(BUILD)' .ci/run
 
 stats: ## lines, asserts, comments per folder
