@@ -593,20 +593,20 @@ C_FILES := $(shell find raft rpc tls storage server client jepsen tests -name "*
 
 .PHONY: tidy tidy-source selftest fmt fmt-check lint check test test-long ci
 tidy: $(LIBRAFT) $(LIBBASE) $(LIBRPC) $(LIBSTORAGE) $(LIBSERVER) $(LIBJEPSEN) ## includes, purity, banned calls, READMEs, sizes
-	@JOBS=1 BIN='$(O)' $(RUNG) -n $(or $(STAGE),tidy) tests/tidy/tidy.sh
+	@JOBS=1 BIN='$(O)' $(RUNG) -n $(or $(STAGE),tidy) -t 3600 tests/tidy/tidy.sh
 
 tidy-source: ## the rules of tidy that need no release build
 	@$(RUNG) -n tidy 'tests/tidy/tidy.sh includes text size head readmes paths' \
 	  'tests/tidy/tidy.sh memory banned mirror scripts'
 
 selftest: $(LIBRAFT) ## plant one violation of each rule and demand that tidy finds it
-	@BIN='$(O)' $(RUNG) -n selftest -j 1 tests/tidy/selftest.sh
+	@BIN='$(O)' $(RUNG) -n selftest -t 3600 -j 1 tests/tidy/selftest.sh
 
 fmt: ## format all C files in place
 	@clang-format-14 -i $(C_FILES)
 
 fmt-check: ## say which C files are not formatted
-	@$(RUNG) -n format -j 1 tests/tidy/format.sh
+	@$(RUNG) -n format -t 3600 -j 1 tests/tidy/format.sh
 
 lint: ## shellcheck over all scripts, clang-tidy over all C files
 	@LINT_FLAGS='$(subst ','\'',-Itests/tidy/include $(ALL_CPPFLAGS) -Iclient -DKV_COMMIT_STRING='"lint"')' $(RUNG) -n lint -t 3600 -j 1 tests/tidy/lint.sh

@@ -17,6 +17,11 @@ seeds=${SEEDS:-200}
 n=0
 failed=0
 
+# cpu_limited SECONDS COMMAND...: unlike timeout(1), it does not count waiting for a CPU.
+cpu_limited() (
+  ulimit -t "$1" && exec "${@:2}"
+)
+
 check() { # what, command...
   local what=$1
   shift
@@ -35,7 +40,7 @@ violated() { # The number, as a run prints it.
 
 # A command that failed is run again: it must fail with the same invariant.
 fails_the_same() { # command line, number
-  timeout 60 bash -c "$1" > "$work/again" 2> /dev/null
+  cpu_limited 60 bash -c "$1" > "$work/again" 2> /dev/null
   [ $? -eq 1 ] && [ "$(violated "$work/again")" = "$2" ]
 }
 
@@ -47,7 +52,7 @@ report_is_whole() {
 }
 
 for bug; do
-  timeout 120 "$kvsim" --bug "$bug" --seeds "1..$seeds" --time 20s --quiet > "$work/all" 2> /dev/null
+  cpu_limited 120 "$kvsim" --bug "$bug" --seeds "1..$seeds" --time 20s --quiet > "$work/all" 2> /dev/null
   sed -n '/^seed [0-9]* FAILED/,/^  again: /p;/^  again: /q' "$work/all" > "$work/report"
   number=$(violated "$work/report")
   again=$(sed -n 's/^  again: //p' "$work/report")
@@ -55,13 +60,13 @@ for bug; do
   check "$bug: seed ${seed:-none} fails, and the report has all parts" report_is_whole
   check "$bug: the command of the report fails in the same way" fails_the_same "$again" "$number"
 
-  timeout 300 "$kvsim" --bug "$bug" --seed "${seed:-1}" --time 20s --shrink > "$work/shrunk" 2> /dev/null
+  cpu_limited 300 "$kvsim" --bug "$bug" --seed "${seed:-1}" --time 20s --shrink > "$work/shrunk" 2> /dev/null
   check "$bug: shrinking ends" [ $? -eq 0 ]
   small=$(sed -n '/^smallest of /{n;s/^  \(.*\) --trace$/\1/p}' "$work/shrunk")
   check "$bug: it is smaller: $(sed -n 's/^smallest of //p' "$work/shrunk")" \
     [ "$(grep -c '^  still fails:' "$work/shrunk")" -ge 3 ]
   check "$bug: its command fails in the same way" fails_the_same "$small" "$number"
-  timeout 60 bash -c "$small --trace" > "$work/trace" 2> /dev/null
+  cpu_limited 60 bash -c "$small --trace" > "$work/trace" 2> /dev/null
   check "$bug: its story ends with the report" \
     [ "$(grep -c '^\[ *[0-9.]* ms\] ' "$work/trace")" -ge 5 -a "$(violated "$work/trace")" = "$number" ]
 done

@@ -2,13 +2,14 @@
 #include "tests/sim/shrink.h"
 
 #include <inttypes.h>
+#include <sys/resource.h>
 #include <time.h>
 
 #include "tests/sim/kinds.h"
 
 enum {
     SHRINK_TRIES_MAX = 600,
-    SHRINK_REAL_S = 600, /* No new try begins after that. */
+    SHRINK_CPU_S = 600, /* No new try begins after that. */
 };
 
 struct shrink {
@@ -16,15 +17,16 @@ struct shrink {
     struct sim_options best;
     struct sim_result result; /* Of the best. */
     uint32_t tries;
-    time_t until; /* CLOCK_MONOTONIC */
+    time_t until; /* Of now_s(). */
 };
 
+/* CPU time of the tries so far; each runs in a child process. */
 static time_t now_s(void)
 {
-    struct timespec t;
+    struct rusage used = {0};
 
-    KV_ASSERT(clock_gettime(CLOCK_MONOTONIC, &t) == 0);
-    return t.tv_sec;
+    (void)getrusage(RUSAGE_CHILDREN, &used);
+    return used.ru_utime.tv_sec + used.ru_stime.tv_sec;
 }
 
 static bool is_over(const struct shrink *k)
@@ -180,7 +182,7 @@ static uint64_t faults_left(const struct shrink *k)
 bool shrink_run(const struct sim_command *c)
 {
     struct shrink k = {
-        .seed = c->first, .best = c->run, .until = now_s() + SHRINK_REAL_S};
+        .seed = c->first, .best = c->run, .until = now_s() + SHRINK_CPU_S};
     struct sim_options last;
     uint64_t faults_begin;
 
