@@ -13,6 +13,7 @@ SHELL := /bin/bash
 .DELETE_ON_ERROR:
 .SUFFIXES:
 MAKEFLAGS += --no-builtin-rules --no-print-directory
+.DEFAULT_GOAL := all
 
 # Not every shell opens the ~ of PREFIX=~/usr, and nobody wants a folder of that name.
 define open_home
