@@ -25,13 +25,14 @@
     X(LEVEL_NOTES, 7, "backups: map with \"v\": 4; option restore; bf.dump, bf.load") \
     X(LEVEL_PATTERNS, 8, "numbered keys, kv.touch, fill tokens, waits of locks")      \
     X(LEVEL_CROSS, 9, "transactions over all keys: the entries TXN_*, methods txn.*") \
-    X(LEVEL_AUTO_REPLICAS, 10, "automatic replication factor: map with \"v\": 5")
+    X(LEVEL_AUTO_REPLICAS, 10, "automatic replication factor: map with \"v\": 5")     \
+    X(LEVEL_NUMBERS, 11, "numeric compares in transactions")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),
     LEVEL_MAP(LEVEL_ENUM)
 #undef LEVEL_ENUM
-    LEVEL_NEWEST = LEVEL_AUTO_REPLICAS,
+    LEVEL_NEWEST = LEVEL_NUMBERS,
 };
 
 #endif

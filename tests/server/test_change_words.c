@@ -181,29 +181,29 @@ static void the_number_of_replicas_is_set_with_its_w(void **state)
          "KV_EBADREQUEST W cannot be 1 of 3. Say: --w majority | 2 | 3\n");
     ask(SET_REPLICAS, .count = 3);
     ask(SET_REPLICAS, .count = 3, .w = 2);
-    said("at once, epoch 20 level 10: each group has 3 replicas already, or gets them\n"
-         "at once, epoch 20 level 10: each group has 3 replicas already, or gets "
+    said("at once, epoch 20 level 11: each group has 3 replicas already, or gets them\n"
+         "at once, epoch 20 level 11: each group has 3 replicas already, or gets "
          "them. To change W: kvctl cluster set-w\n");
     ask(SET_REPLICAS, .count = 4, .w = 4);
-    said("epoch 21 level 10 replicas=4 bytes=532000000: each group gets 4 replicas; "
+    said("epoch 21 level 11 replicas=4 bytes=532000000: each group gets 4 replicas; "
          "4 (532 MB) are made anew. Look: kvctl moves\n"
          "map 21 copies=4 w=4 r1=1234 r2=2341 r3=3412 r70=4123\n");
     ask(SET_REPLICAS, .count = 4, .w = 3);
-    said("epoch 21 level 10 replicas=4 bytes=532000000: each group gets 4 replicas; "
+    said("epoch 21 level 11 replicas=4 bytes=532000000: each group gets 4 replicas; "
          "4 (532 MB) are made anew. Look: kvctl moves\n"
          "map 21 copies=4 r1=1234 r2=2341 r3=3412 r70=4123\n");
     ask(SET_REPLICAS, .count = 4, .dry_run = true);
-    said("at once, epoch 21 level 10 replicas=4 bytes=532000000: each group would "
+    said("at once, epoch 21 level 11 replicas=4 bytes=532000000: each group would "
          "get 4 replicas; 4 (532 MB) would be made anew. Look: kvctl moves\n");
     is_down(3, 0); /* Its replicas go first. */
     ask(SET_REPLICAS, .count = 2);
-    said("epoch 21 level 10: each group gets 2 replicas; 0 (0 B) are made anew. "
+    said("epoch 21 level 11: each group gets 2 replicas; 0 (0 B) are made anew. "
          "Look: kvctl moves\n"
          "map 21 copies=2 r1=12 r2=24 r3=41 r70=41\n");
     is_up(3);
     wants(FAR, "41"); /* A move was called off. */
     ask(SET_REPLICAS, .count = 3);
-    said("epoch 21 level 10 replicas=1 bytes=490000000: each group gets 3 replicas; "
+    said("epoch 21 level 11 replicas=1 bytes=490000000: each group gets 3 replicas; "
          "1 (490 MB) are made anew. Look: kvctl moves\n"
          "map 21 r70=412\n");
 }
@@ -270,9 +270,9 @@ static void healing_says_what_it_waits_for(void **state)
     ask(SET_HEAL, .count = 0);
     ask(SET_HEAL, .count = 1000);
     said("KV_EBADREQUEST 999 ms are too short: say 1s or more, usually 30m; or: off\n"
-         "at once, epoch 20 level 10: the replicas of a silent node are left where "
+         "at once, epoch 20 level 11: the replicas of a silent node are left where "
          "they are\n"
-         "epoch 21 level 10: the replicas of a node that is silent for 1 s are made "
+         "epoch 21 level 11: the replicas of a node that is silent for 1 s are made "
          "elsewhere\n"
          "map 21 heal_ms=1000\n");
     self->map.heal_ms = 120000;
@@ -281,11 +281,11 @@ static void healing_says_what_it_waits_for(void **state)
     ask(SET_HEAL, .count = 120000);
     self->map.copies = 2;
     ask(SET_HEAL, .count = 120000, .dry_run = true);
-    said("at once, epoch 21 level 10: the replicas of a silent node would be left "
+    said("at once, epoch 21 level 11: the replicas of a silent node would be left "
          "where they are\n"
-         "at once, epoch 20 level 10: the replicas of a node that is silent for 2 "
+         "at once, epoch 20 level 11: the replicas of a node that is silent for 2 "
          "min are made elsewhere, once there is a node to spare: kvctl node add\n"
-         "at once, epoch 20 level 10: the replicas of a node that is silent for 2 "
+         "at once, epoch 20 level 11: the replicas of a node that is silent for 2 "
          "min would be made elsewhere, once groups have 3 replicas: kvctl cluster "
          "set-replicas 3\n");
 }
@@ -299,20 +299,20 @@ static void a_move_is_called_off_where_it_stands(void **state)
     ask(CANCEL, .node = 3);
     said("KV_EBADREQUEST r0 follows the nodes that there are; see: kvctl help node\n"
          "KV_EBADREQUEST there is no group 9; see: kvctl moves\n"
-         "at once, epoch 20 level 10: nothing moves: group 3 stays on nodes 1 3 4\n");
+         "at once, epoch 20 level 11: nothing moves: group 3 stays on nodes 1 3 4\n");
     group_is(3, "234", 0);
     ask(CANCEL, .node = 3, .dry_run = true);
-    said("at once, epoch 21 level 10: group 3 would stay on nodes 2 3 4\n");
+    said("at once, epoch 21 level 11: group 3 would stay on nodes 2 3 4\n");
     group_is(FAR, "134", 0); /* Node 4 is still to lead; node 3 stays after all. */
     mapped(3)->state = MAP_AWAY;
     ask(CANCEL, .node = FAR);
-    said("epoch 21 level 10: group 70 stays on nodes 1 3 4\n"
+    said("epoch 21 level 11: group 70 stays on nodes 1 3 4\n"
          "map 21 r70=431\n"
          "  node 3 here h:300,301,305 zone= disk=d3 replica=13 gone=0\n");
     mapped(3)->state = MAP_HERE;
     group_is(2, "34", 0);
     ask(CANCEL, .node = 2);
-    said("epoch 21 level 10: group 2 stays on nodes 3 4. Others have 3 replicas; to "
+    said("epoch 21 level 11: group 2 stays on nodes 3 4. Others have 3 replicas; to "
          "go on: kvctl cluster set-replicas 3\n"
          "map 21 r2=34\n");
     group_is(2, "349", 0);
@@ -336,10 +336,10 @@ static void notes_only_go_forward(void **state)
     ask(NOTE, .value = "backup", .token = 9000000 + 3600000);
     ask(NOTE, .value = "restore", .token = 9000000 + 3600001);
     said("KV_EBADREQUEST there is no note \"nap\"; there are: backup, drill, restore\n"
-         "at once, epoch 20 level 10: this drill or a later one is noted\n"
-         "epoch 21 level 10: the drill is noted\n"
+         "at once, epoch 20 level 11: this drill or a later one is noted\n"
+         "epoch 21 level 11: the drill is noted\n"
          "map 21 drill=5001\n"
-         "epoch 21 level 10: the backup is noted\n"
+         "epoch 21 level 11: the backup is noted\n"
          "map 21 backup=12600000\n"
          "KV_EBADREQUEST this restore lies 3600 s ahead of the clock of node 2; set "
          "the clock that is wrong\n");
@@ -351,13 +351,13 @@ static void notes_only_go_forward(void **state)
     ask(OPEN, .token = 0xabd);
     ask(OPEN, .token = 0xabc);
     said("KV_EBADREQUEST a restore needs a number above 0\n"
-         "at once, epoch 20 level 10: it is open already\n"
-         "epoch 21 level 10: closed\n"
+         "at once, epoch 20 level 11: it is open already\n"
+         "epoch 21 level 11: closed\n"
          "map 21 closed=1\n"
-         "at once, epoch 20 level 10: it is closed already\n"
+         "at once, epoch 20 level 11: it is closed already\n"
          "KV_EBADREQUEST the restore of another backup has begun (id "
          "0000000000000abc). Run that one again, or see: kvctl restore --abandon\n"
-         "epoch 21 level 10: open\n"
+         "epoch 21 level 11: open\n"
          "map 21 closed=0\n");
 }
 
@@ -392,17 +392,17 @@ static void a_new_node_needs_an_address_of_its_own(void **state)
          "KV_EBADREQUEST node 4 has this port, or the next one, which is for peers. "
          "Take another; see: kvctl status\n");
     ask(ADD, .value = "other:100", .token = 1);
-    said("epoch 21 level 10: 5.00000001\n"
+    said("epoch 21 level 11: 5.00000001\n"
          "map 21 next=25 last_node=5 nodes=5\n"
          "  node 5 joining other:100,101,0 zone= disk=1 replica=24 gone=0\n");
     self->map.last_node = 8;
     ask(ADD, .value = "h:65534", .token = PEERS_SECRET_MAX, .reader = true);
-    said("epoch 21 level 10: 9.ffffffff\n"
+    said("epoch 21 level 11: 9.ffffffff\n"
          "map 21 next=25 last_node=9 nodes=5\n"
          "  node 9 joining reader h:65534,65535,0 zone= disk=ffffffff replica=24 "
          "gone=0\n");
     ask(ADD, .node = 24, .value = "h:900", .token = 0xbeef); /* Not its own number. */
-    said("epoch 21 level 10: 24.0000beef\n"
+    said("epoch 21 level 11: 24.0000beef\n"
          "map 21 next=26 last_node=24 nodes=5\n"
          "  node 24 joining h:900,901,0 zone= disk=beef replica=25 gone=0\n");
     ask(ADD, .node = 3, .value = "h:900", .token = 1);
@@ -420,8 +420,8 @@ static void adding_a_node_again_tells_its_secret_again(void **state)
     ask(ADD, .value = "h:300", .token = 1);
     ask(ADD, .node = 3, .value = "h:300", .token = 1);
     ask(ADD, .node = 5, .value = "h:300", .token = 1);
-    said("at once, epoch 20 level 10: 3\n"
-         "at once, epoch 20 level 10: 3\n"
+    said("at once, epoch 20 level 11: 3\n"
+         "at once, epoch 20 level 11: 3\n"
          "KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
          "Take another; see: kvctl status\n");
     is_down(3, 0);
@@ -430,7 +430,7 @@ static void adding_a_node_again_tells_its_secret_again(void **state)
     ask(ADD, .value = "h:300", .token = 1);
     said("KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
          "Take another; see: kvctl status\n"
-         "at once, epoch 20 level 10: 3.000000d3\n");
+         "at once, epoch 20 level 11: 3.000000d3\n");
 }
 
 static void nodes_and_readers_are_bounded(void **state)
@@ -448,10 +448,10 @@ static void nodes_and_readers_are_bounded(void **state)
     mapped(1)->is_reader = true;
     ask(ADD, .value = "new:900", .token = 1, .reader = true);
     ask(ADD, .value = "new:900", .token = 1, .dry_run = true);
-    said("at once, epoch 21 level 10: 64.00000001\n"
+    said("at once, epoch 21 level 11: 64.00000001\n"
          "KV_EBADREQUEST a cluster has 4 readers at most. First: kvctl node remove "
          "NODE\n"
-         "at once, epoch 21 level 10: 64.00000001\n");
+         "at once, epoch 21 level 11: 64.00000001\n");
 }
 
 static void a_disk_is_replaced_once_an_empty_one_waits(void **state)
@@ -469,21 +469,21 @@ static void a_disk_is_replaced_once_an_empty_one_waits(void **state)
     scene.peers[4].blank = mapped(4)->incarnation;
     ask(REPLACE, .node = 4);
     said("KV_EBADREQUEST there is no node 9; see: kvctl status\n"
-         "at once, epoch 20 level 10: node 4: its new disk was admitted before. "
+         "at once, epoch 20 level 11: node 4: its new disk was admitted before. "
          "Look: kvctl moves\n"
          "KV_EBADREQUEST node 4 is up and its disk is whole (heard 0.2 s ago). To "
          "empty it first: kvctl node remove 4\n"
          "KV_EBADREQUEST node 4 is down, and no empty disk waits in its place. "
          "Start it there with its old flags and an empty --data-dir, then again\n"
-         "at once, epoch 20 level 10: node 4: its new disk was admitted before. "
+         "at once, epoch 20 level 11: node 4: its new disk was admitted before. "
          "Look: kvctl moves\n");
     scene.peers[4].blank = 0xe4;
     ask(REPLACE, .node = 4, .dry_run = true);
-    said("at once, epoch 21 level 10 replicas=4 bytes=525000000: node 4: an empty "
+    said("at once, epoch 21 level 11 replicas=4 bytes=525000000: node 4: an empty "
          "disk waits to be admitted; 4 replicas (525 MB) would be copied to it, 2 "
          "at a time, about 16 s. Look: kvctl moves\n");
     ask(REPLACE, .node = 4);
-    said("epoch 21 level 10 replicas=4 bytes=525000000: node 4: new disk admitted; 4 "
+    said("epoch 21 level 11 replicas=4 bytes=525000000: node 4: new disk admitted; 4 "
          "replicas (525 MB) are copied to it, 2 at a time, about 16 s. Look: kvctl "
          "moves\n"
          "map 21 next=25 r2=234 r3=341 r70=412\n"
@@ -495,7 +495,7 @@ static void a_disk_is_replaced_once_an_empty_one_waits(void **state)
          "node 4: bring it back. If nothing will run on it again: kvctl node "
          "replace 4 --disk-is-gone\n");
     ask(REPLACE, .node = 4, .disk_is_gone = true);
-    said("epoch 21 level 10 replicas=4 bytes=525000000: node 4: new disk admitted; 4 "
+    said("epoch 21 level 11 replicas=4 bytes=525000000: node 4: new disk admitted; 4 "
          "replicas (525 MB) are copied to it, 2 at a time, about 16 s. Look: kvctl "
          "moves\n"
          "map 21 next=25 r2=234 r3=341 r70=412\n"
@@ -504,7 +504,7 @@ static void a_disk_is_replaced_once_an_empty_one_waits(void **state)
     ask(REPLACE, .node = 4, .dry_run = true);
     mapped(4)->state = MAP_JOINING;
     ask(REPLACE, .node = 4);
-    said("at once, epoch 21 level 10 replicas=4 bytes=525000000: node 4: an empty "
+    said("at once, epoch 21 level 11 replicas=4 bytes=525000000: node 4: an empty "
          "disk waits to be admitted; 4 replicas (525 MB) would be copied to it, 2 "
          "at a time, about 16 s. Look: kvctl moves\n"
          "KV_EBADREQUEST node 4 has not come yet. Start it with the line that this "
@@ -522,12 +522,12 @@ static void an_id_goes_to_another_machine(void **state)
     said("KV_EBADREQUEST the secret must be from 1 to 4294967295\n"
          "KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
          "Take another; see: kvctl status\n"
-         "at once, epoch 20 level 10: 4\n"
+         "at once, epoch 20 level 11: 4\n"
          "KV_EBADREQUEST node 4 is up and its disk is whole (heard 0.0 s ago). To "
          "empty it first: kvctl node remove 4\n");
     is_down(4, 5000);
     ask(REPLACE_WITH, .node = 4, .value = "new:900", .token = 0xbeef);
-    said("epoch 21 level 10 replicas=4 bytes=525000000: 4.0000beef\n"
+    said("epoch 21 level 11 replicas=4 bytes=525000000: 4.0000beef\n"
          "map 21 next=25 r2=234 r3=341 r70=412\n"
          "  node 4 joining new:900,901,0 zone= disk=beef replica=24 gone=0\n");
     group_is(2, "234", 3);
@@ -537,14 +537,14 @@ static void an_id_goes_to_another_machine(void **state)
     said("KV_EBADREQUEST W is 3 of 3 in group 2, so writes wait for the old disk of "
          "node 4: bring it back. If nothing will run on it again: kvctl node "
          "replace 4 --disk-is-gone\n"
-         "epoch 21 level 10 replicas=4 bytes=525000000: 4.0000beef\n"
+         "epoch 21 level 11 replicas=4 bytes=525000000: 4.0000beef\n"
          "map 21 next=25 r2=234 r3=341 r70=412\n"
          "  node 4 joining h:400,401,0 zone= disk=beef replica=24 gone=14\n");
     mapped(4)->incarnation = REFOUND_NO_FOLDER;
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef, .dry_run = true);
     mapped(4)->state = MAP_LEAVING;
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef);
-    said("at once, epoch 21 level 10 replicas=4 bytes=525000000: 4.0000beef\n"
+    said("at once, epoch 21 level 11 replicas=4 bytes=525000000: 4.0000beef\n"
          "KV_EBADREQUEST node 4 is leaving. For another machine: kvctl node add\n");
 }
 
@@ -629,11 +629,11 @@ static void those_that_are_removed_are_read_strictly(void **state)
     ask(REMOVE, .node = 20, .others = "9,21,10,11,12,13,14,15,16,17,18,19,5,6,7,8");
     mapped(4)->state = MAP_LEAVING;
     ask(REMOVE, .node = 4, .others = "9");
-    said("at once, epoch 20 level 10: node 40: not in the cluster any more\n"
-         "at once, epoch 20 level 10: nodes 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 "
+    said("at once, epoch 20 level 11: node 40: not in the cluster any more\n"
+         "at once, epoch 20 level 11: nodes 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 "
          "20: not in the cluster any more\n"
          "KV_EBADREQUEST 16 nodes at most are removed at a time\n"
-         "at once, epoch 20 level 10: nodes 4 9: leaving already. Look: kvctl moves\n");
+         "at once, epoch 20 level 11: nodes 4 9: leaving already. Look: kvctl moves\n");
 }
 
 static void nodes_are_removed_if_others_can_take_all(void **state)
@@ -655,7 +655,7 @@ static void nodes_are_removed_if_others_can_take_all(void **state)
          "KV_EBADREQUEST node 4 is up and its disk is whole (heard 0.0 s ago). To "
          "empty it first: kvctl node remove 4\n");
     ask(REMOVE, .node = 4);
-    said("epoch 21 level 10 replicas=3 bytes=525000000: moves 3 of 12 replicas (25 "
+    said("epoch 21 level 11 replicas=3 bytes=525000000: moves 3 of 12 replicas (25 "
          "%, 525 MB) to nodes 1 2 3, hands 1 leader over; then node 4 may be "
          "stopped\n"
          "map 21 r2=231 r3=312 r70=123\n"
@@ -667,7 +667,7 @@ static void nodes_are_removed_if_others_can_take_all(void **state)
     said("KV_EBADREQUEST W is 3 of 3 in group 1, so writes wait for the old disk of "
          "node 1: bring it back. If nothing will run on it again: kvctl node remove "
          "1 --disk-is-gone\n"
-         "epoch 21 level 10 replicas=3 bytes=518000000: moves 3 of 12 replicas (25 "
+         "epoch 21 level 11 replicas=3 bytes=518000000: moves 3 of 12 replicas (25 "
          "%, 518 MB) to nodes 2 3 4, hands 1 leader over; then node 1 may be "
          "stopped\n"
          "map 21 next=25 r1=234 r3=342 r70=423\n"
@@ -676,7 +676,7 @@ static void nodes_are_removed_if_others_can_take_all(void **state)
     is_up(1);
     nodes_are(5);
     ask(REMOVE, .node = 4, .others = "3");
-    said("epoch 21 level 10 replicas=6 bytes=567000000: moves 6 of 12 replicas (50 "
+    said("epoch 21 level 11 replicas=6 bytes=567000000: moves 6 of 12 replicas (50 "
          "%, 567 MB) to nodes 1 2 5, hands 2 leaders over; then nodes 3 4 may be "
          "stopped\n"
          "map 21 r1=521 r2=251 r3=152 r70=125\n"
@@ -684,18 +684,18 @@ static void nodes_are_removed_if_others_can_take_all(void **state)
          "  node 4 leaving h:400,401,405 zone= disk=d4 replica=14 gone=0\n");
     mapped(5)->state = MAP_JOINING;
     ask(REMOVE, .node = 5);
-    said("epoch 21 level 10: nothing is to be moved; node 5 may be stopped\n"
+    said("epoch 21 level 11: nothing is to be moved; node 5 may be stopped\n"
          "map 21 nodes=4\n");
     mapped(5)->state = MAP_HERE;
     mapped(5)->is_reader = true;
     ask(REMOVE, .node = 5);
-    said("epoch 21 level 10: nothing is to be moved; node 5 may be stopped\n"
+    said("epoch 21 level 11: nothing is to be moved; node 5 may be stopped\n"
          "map 21\n"
          "  node 5 leaving reader h:500,501,505 zone= disk=d5 replica=15 gone=0\n");
     mapped(4)->state = MAP_JOINING; /* Its id was to move, with its replicas. */
     ask(REMOVE, .node = 4, .dry_run = true);
     ask(REMOVE, .node = 4, .others = "1");
-    said("at once, epoch 21 level 10 replicas=3 bytes=525000000: moves 3 of 12 "
+    said("at once, epoch 21 level 11 replicas=3 bytes=525000000: moves 3 of 12 "
          "replicas (25 %, 525 MB) to nodes 1 2 3, hands 1 leader over; then node 4 "
          "may be stopped\n"
          "KV_EBADREQUEST 4 nodes for 3 replicas: nobody can take those of nodes 1 "
@@ -708,7 +708,7 @@ static void one_replica_goes_to_one_node(void **state)
     (void)leads(NODE_META_GROUP, "1234", "");
     wants(1, "123");
     ask(REMOVE, .node = 1, .dry_run = true);
-    said("at once, epoch 21 level 10 replicas=1: moves 1 of 3 replicas (33 %, 0 B) "
+    said("at once, epoch 21 level 11 replicas=1: moves 1 of 3 replicas (33 %, 0 B) "
          "to node 4, hands 0 leaders over; then node 1 may be stopped\n");
 }
 
