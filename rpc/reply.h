@@ -26,6 +26,7 @@ struct rpc_at {
     uint64_t age_ms; /* 0 unless stale; RPC_AGE_UNKNOWN. */
     /* Beside `at` in the result, where they are set: */
     struct kv_bytes token; /* Empty: none. */
+    struct kv_bytes audit; /* Empty: none; redis.read, redis.write: the audit report. */
     uint32_t ttl_ms;       /* 0: none; a get: what is left of the key's time to live. */
     uint32_t replicas;     /* 0: none; a write with option w: replicas that hold it. */
     uint64_t fill;         /* 0: none; a get: the fill token that its asker holds. */

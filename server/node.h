@@ -72,6 +72,7 @@ struct node_config {
     uint32_t audit_file_bytes; /* Of one file of the audit log; 16 MiB. */
     uint32_t audit_seal_ms;    /* Between two of its seals; 10 minutes. */
     bool wants_to_lead;        /* --lead; see server/cluster/balance.h. */
+    bool disable_scripts;      /* --disable-scripts: this node runs no Lua code. */
     bool trust_data;    /* The data folder is the newest, wherever it lies now. */
     uint32_t level_max; /* Feature levels that it speaks; tests play older versions. */
     bool counts_from_one; /* Revisions of new groups: for tests that use them as places,
