@@ -260,12 +260,16 @@ static void encode_answer(struct buf *b, struct request *req, const struct answe
 
 /* ---- sending ---- */
 
-/* What an earlier sending may have done is unknown, whatever the last one says. */
-static void tell(const struct request *req, struct rpc_reply *reply)
+/* True if the error would claim that nothing was done, although an earlier attempt of
+ * this request may have been applied. */
+static bool hides_earlier_attempt(const struct request *req, int code)
 {
-    if (req->may_be_held && reply->error != 0 && !KV_BUG(req->node->config, K124)) {
-        reply->error = KV_EUNKNOWN;
-    }
+    return req->may_be_held && code != 0 && code != KV_EUNKNOWN &&
+           !KV_BUG(req->node->config, K124);
+}
+
+static void tell(const struct request *req, const struct rpc_reply *reply)
+{
     if (req->note != NULL) {
         audit_answered(req, reply);
     }
@@ -383,13 +387,30 @@ bool reply_has_room(const struct request *req)
     }
 }
 
+/* Every error of this node's own is sent from here. */
+static void send_error(struct request *req, const struct rpc_error *error)
+{
+    struct rpc_error unknown;
+
+    if (hides_earlier_attempt(req, error->code)) {
+        rpc_error_set(&unknown, KV_EUNKNOWN,
+                      "an earlier attempt may have %s. The last attempt: %s %s",
+                      rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE
+                          ? "acquired the lock; ask again as the same owner, or "
+                            "release it"
+                          : "been applied; read the key to find out",
+                      kv_err_word(error->code), error->text);
+        error = &unknown;
+    }
+    send_answer(req, error->code, &(struct answer){.error = error});
+}
+
 /* ---- the three ends of a request ---- */
 
 void reply_error(struct request *req, int code, const char *format, ...)
 {
     char text[KV_ERROR_TEXT_MAX + 1];
     struct rpc_error error;
-    struct answer answer = {.error = &error};
     va_list args;
 
     KV_ASSERT(code != 0);
@@ -397,7 +418,7 @@ void reply_error(struct request *req, int code, const char *format, ...)
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
     rpc_error_set(&error, code, "%s", text);
-    send_answer(req, code, &answer);
+    send_error(req, &error);
 }
 
 bool reply_token(struct request *req, const struct rpc_at *ats, uint32_t count,
@@ -426,7 +447,7 @@ void reply_result(struct request *req, const struct reply_result *result)
     struct rpc_error error;
 
     if (req->run.count > 0 && run_request_failed(req, &error)) {
-        send_answer(req, error.code, &(struct answer){.error = &error});
+        send_error(req, &error);
         return;
     }
     if (!reply_token(req, more != NULL ? more->ats : &result->at,
@@ -448,6 +469,10 @@ void reply_tail(struct request *req, struct kv_bytes tail)
     size_t mark;
 
     KV_ASSERT(req->magic == REQUEST_MAGIC);
+    if (hides_earlier_attempt(req, code)) {
+        reply_error(req, code, "%.*s", (int)text.len, (const char *)text.data);
+        return;
+    }
     request_move(req, REQ_REPLIED);
     if (req->origin != REQ_FROM_CONN) {
         send_tail(req, tail);

@@ -186,6 +186,31 @@ static void an_acquire_that_may_be_held_is_never_called_undone(void **state)
          "waiting=0 forwarded=1 forwards=6 retries=4 unknown=0 stale=0\n");
 }
 
+/* The first attempt may have acquired the lock, so no refusal of the second one means
+ * that nothing was done. */
+static void every_refusal_of_a_repeated_acquire_is_unknown(void **state)
+{
+    static const int codes[] = {KV_EBUSY,   KV_ETIMEOUT,    KV_ENOSPACE,
+                                KV_EDENIED, KV_EBADREQUEST, KV_EDAMAGED};
+    char want[256];
+
+    (void)state;
+    led();
+    for (size_t i = 0; i < KV_ARRAY_COUNT(codes); i++) {
+        ask("lock.acquire [@2 {owner me}]");
+        fails(0, KV_EUNKNOWN, "perhaps");
+        later(20);
+        from_now();
+        fails(0, codes[i], "refused");
+        (void)snprintf(want, sizeof want,
+                       "#%zu UNKNOWN an earlier attempt may have acquired the lock; "
+                       "ask again as the same owner, or release it. The last attempt: "
+                       "%s refused\n",
+                       i + 1, kv_err_word(codes[i]));
+        said(want);
+    }
+}
+
 static void a_read_of_any_replica_tries_them_in_turn(void **state)
 {
     (void)state;
@@ -672,6 +697,7 @@ int main(int argc, char **argv)
         STORY(what_went_to_a_node_that_is_removed_is_unknown),
         STORY(a_full_link_is_tried_again),
         STORY(an_acquire_that_may_be_held_is_never_called_undone),
+        STORY(every_refusal_of_a_repeated_acquire_is_unknown),
         STORY(a_read_of_any_replica_tries_them_in_turn),
         STORY(older_nodes_are_not_asked_for_a_trace),
         STORY(who_wants_no_forwarding_is_told_where_to_go),

@@ -105,6 +105,35 @@ static void below_the_level_they_are_refused_with_the_command(void **state)
     }
 }
 
-REDIS_TESTS_MAIN(LOCKED_TEST(a_user_sees_only_the_locks_that_he_may_take),
+/* The waiter's place is in the log, so the next leader grants it the lock. */
+static void a_waiter_that_loses_its_leader_is_told_unknown(void **state)
+{
+    struct net *net = *state;
+    uint32_t leader = leader_of(net, "a");
+    struct net_client *waiter = come(net, leader, "root");
+    struct net_client *other = come(net, leader % NODES + 1, "root");
+    struct rpc_request q = acquire_of("a", "holder", NULL);
+    struct kv_bytes response, tail, text;
+    uint32_t msgid;
+
+    assert_true(call(net, other, &q).reply.acquired);
+    q = acquire_of("a", "waiter", NULL);
+    q.options.forward = false;
+    q.options.has |= RPC_OPT_BIT(RPC_OPT_forward);
+    (void)net_ask(net, waiter, &q);
+    net_run_ms(net, 100);
+    net_isolate(net, leader, true);
+    net_run_ms(net, 3000);
+    assert_true(net_take(waiter, &response));
+    assert_int_equal(rpc_response_split(response, &msgid, &tail), 0);
+    assert_int_equal(rpc_tail_error(tail, &text), KV_EUNKNOWN);
+
+    net_request_of(&q, RPC_LOCK_INFO);
+    q.key = kv_bytes_str("a");
+    assert_int_equal(call(net, other, &q).reply.waiting, 1);
+}
+
+REDIS_TESTS_MAIN(LOCKED_TEST(a_waiter_that_loses_its_leader_is_told_unknown),
+                 LOCKED_TEST(a_user_sees_only_the_locks_that_he_may_take),
                  LOCKED_TEST(under_needs_the_right_to_its_locks),
                  LOCKED_TEST(below_the_level_they_are_refused_with_the_command))
