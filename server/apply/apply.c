@@ -72,6 +72,7 @@ int apply_reload(struct apply *a)
     founded_set(a, 0, 0);
     a->map_epoch = 0;
     a->has_receipts = true;
+    a->is_idem_known = false;
     a->has_blooms = true;
     a->due_ms = 0;
     a->marks_count = 0;

@@ -56,6 +56,10 @@ struct apply {
     uint32_t results_max; /* <= RECEIPT_RESULTS_MAX */
     bool has_receipts;    /* There may be; a caller that found none may clear it. */
     bool has_blooms;      /* The same for filters. */
+    /* No receipt of an idempotency key expires later. It is only an upper bound after
+     * all receipts have passed through apply_receipt_note() since the last reload. */
+    uint64_t idem_until_ms;
+    bool is_idem_known;
 #ifdef KV_MUTANTS
     uint32_t bug; /* As node_config.bug. */
 #endif

@@ -315,8 +315,20 @@ int apply_receipt_end(struct apply *a, const struct command *c,
     row.key = rec->key;
     row.value =
         kv_bytes(value, RECEIPT_HEAD_BYTES + (size_t)count * RECEIPT_RESULT_BYTES);
-    a->has_receipts = true;
+    apply_receipt_note(a, &row);
     return state_put(a->st, &row);
+}
+
+void apply_receipt_note(struct apply *a, const struct row *row)
+{
+    uint8_t kind = row->key.len < RECEIPT_KEY_HEAD_BYTES ? 0 : row->key.data[2];
+    uint64_t until_ms;
+
+    a->has_receipts = true;
+    if ((kind == RECEIPT_IDEM || kind == RECEIPT_ONCE) &&
+        apply_receipt_until(row->value, &until_ms)) {
+        a->idem_until_ms = KV_MAX(a->idem_until_ms, until_ms);
+    }
 }
 
 /* ---- forgetting ---- */

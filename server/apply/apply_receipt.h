@@ -42,6 +42,7 @@ enum {
     RECEIPT_VALUE_BYTES_MAX = 8 * 1024,
     /* Rows of server/run/run_receipt.c: only `until` is where it is here. */
     RECEIPT_VERSION_RUN = 2,
+    RECEIPT_ONCE = 'o', /* The kind of its rows for KVD ONCE. */
 };
 
 /* What the row of a command says; made by apply_receipt_begin(). */
@@ -76,6 +77,9 @@ KV_MUST_CHECK int apply_receipt_end(struct apply *a, const struct command *c,
 /* Deletes the rows of RECEIPT_SWEEP's stretch that need not be kept at `time_ms`. */
 KV_MUST_CHECK int apply_receipt_sweep(struct apply *a, const struct command *c,
                                       uint64_t time_ms);
+
+/* Records in `a` that this ROW_RECEIPT row exists: has_receipts and idem_until_ms. */
+void apply_receipt_note(struct apply *a, const struct row *row);
 
 /* Until when a row is kept. False: no row that this version can read. */
 KV_MUST_CHECK bool apply_receipt_until(struct kv_bytes value, uint64_t *out_until_ms);

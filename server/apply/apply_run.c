@@ -2,6 +2,7 @@
  * condition. The leader has evaluated later runs on top of them already. */
 #include "raft/base/err.h"
 #include "server/apply/apply_parts.h"
+#include "server/apply/apply_receipt.h"
 #include "server/apply/effect.h"
 #include "server/apply/history.h"
 
@@ -37,7 +38,9 @@ static int apply_effect(struct apply *a, const struct effect *e, struct row *row
     if (rc != 0) {
         return rc;
     }
-    a->has_receipts |= e->kind == ROW_RECEIPT;
+    if (e->kind == ROW_RECEIPT) {
+        apply_receipt_note(a, row);
+    }
     a->has_blooms |= e->kind == ROW_BLOOM;
     return e->kind == ROW_KV ? apply_key_put(a, row, &ttl) : state_put(a->st, row);
 }

@@ -462,8 +462,8 @@ void group_flush(struct group *g)
         group_cross_flush(g);
         group_config_flush(g);
         group_held_flush(g);
-        group_time_flush(g);
         group_receipt_flush(g);
+        group_time_flush(g);
         group_ttl_flush(g);
         group_run_flush(g);
         fill_flush(g);

@@ -569,6 +569,8 @@ uint64_t group_time_ms(const struct group *g);
 void group_time_open(struct group *g);
 /* The log may have a newer entry. */
 void group_time_learn(struct group *g);
+/* True while an idempotency key, or a name of KVD ONCE, has not expired. */
+bool group_time_keeps_idem(const struct group *g);
 void group_time_flush(struct group *g);
 
 /* ---- group_ttl.c ---- */

@@ -48,6 +48,7 @@ static void round_end(struct group *g, uint64_t time_ms)
     uint64_t wait_ms = r->first_ms > time_ms ? r->first_ms - time_ms : 0;
 
     g->apply.has_receipts = r->seen;
+    g->apply.is_idem_known = true;
     r->look_ms = g->now_ms + KV_MIN(KV_MAX(wait_ms, (uint64_t)RECEIPT_ROUND_MS_MIN),
                                     (uint64_t)g->apply.retention_ms);
     r->cursor_len = 0;
@@ -89,6 +90,7 @@ static void look(struct group *g)
         uint64_t until_ms = 0;
 
         r->seen = true;
+        apply_receipt_note(&g->apply, &rows[i]);
         if (!apply_receipt_until(rows[i].value, &until_ms) || until_ms < time_ms) {
             cursor_set(r, rows[i].key, false);
             propose_sweep(g, &rows[i]);

@@ -45,9 +45,19 @@ void group_time_learn(struct group *g)
     }
 }
 
+bool group_time_keeps_idem(const struct group *g)
+{
+    return g->apply.idem_until_ms != 0 && g->apply.idem_until_ms >= group_time_ms(g);
+}
+
 /* An idle group in which no key waits for its end writes nothing. After a restart its
  * leader may have its time from an entry of last month. It then takes over the latest
- * time of the other groups: no key can end too early by that. */
+ * time of the other groups: no key can end too early by that.
+ *
+ * The step waits for the expiry of idempotency keys, which may have been stored while
+ * this group lagged: a new run of a program would repeat its write after losing one.
+ * Sessions need no such care, because their retries carry the first stamp and are
+ * refused once the receipt may be gone. */
 void group_time_flush(struct group *g)
 {
     uint64_t latest_ms;
@@ -56,7 +66,8 @@ void group_time_flush(struct group *g)
         times_look(g->node, g->id, g->heard.term, &g->clock);
     }
     if (g->time_term == g->term || !group_leads(g) ||
-        group_applied(g) < g->last.index) {
+        group_applied(g) < g->last.index || !g->apply.is_idem_known ||
+        group_time_keeps_idem(g)) {
         return;
     }
     g->time_term = g->term;

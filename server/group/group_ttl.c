@@ -7,7 +7,8 @@
  *
  * While keys wait for their end and nobody writes, an EXPIRE of none says what time it
  * is, once a minute: a replica that has started since knows the group's time only from
- * entries, and keys would stay for longer when it leads.
+ * entries, and keys would stay for longer when it leads. Idempotency keys count as such
+ * keys, because they also keep the group from catching up (group_time_flush()).
  */
 #include "server/group/group_parts.h"
 
@@ -20,9 +21,14 @@ enum {
     TTL_SILENCE_MS_MAX = 60 * 1000, /* Without any entry. */
 };
 
+static bool needs_time(const struct group *g)
+{
+    return g->apply.has_ttls || group_time_keeps_idem(g);
+}
+
 static bool is_due_here(const struct group *g)
 {
-    return group_is_leader(g) && g->apply.has_ttls && g->ttl.wait_for == 0 &&
+    return group_is_leader(g) && needs_time(g) && g->ttl.wait_for == 0 &&
            group_applied(g) >= g->commit && !group_is_held(g);
 }
 
@@ -99,7 +105,7 @@ void group_ttl_flush(struct group *g)
     }
     if (rc != 0) {
         t->look_ms = g->now_ms + TTL_RETRY_MS;
-    } else if (g->apply.has_ttls && next_ms(g, time_ms) <= time_ms) {
+    } else if (needs_time(g) && next_ms(g, time_ms) <= time_ms) {
         propose_expire(g);
     } else {
         sleep_on(g, time_ms, TTL_STEP_MS);

@@ -139,7 +139,7 @@ static uint64_t hash_of(const struct run *r, struct resp_args a)
 static void once(struct run *r, struct kv_bytes name, struct resp_args a)
 {
     uint8_t key[RECEIPT_KEY_HEAD_BYTES + KV_IDEM_BYTES_MAX] = {
-        (uint8_t)(r->head.slot >> 8), (uint8_t)r->head.slot, 'o'};
+        (uint8_t)(r->head.slot >> 8), (uint8_t)r->head.slot, RECEIPT_ONCE};
     struct receipt rec = {.until_ms = r->world->now_ms + KV_IDEM_TTL_MS_MAX,
                           .number = hash_of(r, a),
                           .count = 1};

@@ -133,6 +133,48 @@ static void a_group_without_such_keys_takes_over_the_nodes_time(void **state)
     fake_get_is(fake_leader(w), "a", "v");
 }
 
+/* Returns the revision of the put. The stamp is the group's time, which
+ * is what libkv sends to a group that lags behind the others. */
+static uint64_t put_once(struct fake_world *w, uint32_t keep_ms)
+{
+    struct fake_node *leader = fake_leader(w);
+    struct request *req = fake_request(leader, RPC_KV_PUT, "order", "v");
+    struct rpc_options *o = &req->rpc.options;
+    uint64_t ticket;
+
+    o->idem = kv_bytes_str("order-1");
+    o->idem_ttl_ms = keep_ms;
+    o->stamp = group_time_ms(leader->group);
+    o->has |= RPC_OPT_BIT(RPC_OPT_idem) | RPC_OPT_BIT(RPC_OPT_idem_ttl_ms) |
+              RPC_OPT_BIT(RPC_OPT_stamp);
+    ticket = fake_submit(leader, req);
+    fake_settle(w);
+    assert_true(fake_reply_of(w, ticket)->done);
+    assert_int_equal(fake_reply_of(w, ticket)->error, 0);
+    return fake_reply_of(w, ticket)->rev;
+}
+
+static void catching_up_waits_until_idempotency_keys_have_expired(void **state)
+{
+    struct fake_world *w = *state;
+    uint32_t first = id_of(fake_leader(w));
+    uint64_t rev = put_once(w, 10 * MINUTE_MS);
+    raft_index last;
+
+    clocks_are_off(w, DAY_MS); /* The other groups are a day ahead. */
+    fake_crash(&w->nodes[first]);
+    (void)fake_elect(w);
+    fake_restart(w, first);
+    last = last_of(w);
+    fake_pass_ms(w, 9 * MINUTE_MS);
+    assert_int_equal(put_once(w, 10 * MINUTE_MS), rev);
+    assert_in_range(last_of(w) - last, 9, 12); /* The time is logged once a minute. */
+    fake_pass_ms(w, 2 * MINUTE_MS);
+    assert_int_equal(group_time_ms(fake_leader(w)->group) / MINUTE_MS,
+                     (1700000000000 + w->now_ms + DAY_MS) / MINUTE_MS);
+    assert_true(put_once(w, 10 * MINUTE_MS) > rev);
+}
+
 int main(int argc, char **argv)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -141,6 +183,7 @@ int main(int argc, char **argv)
         CASE(the_next_leader_goes_on_whatever_its_clock_says),
         CASE(an_idle_group_with_such_keys_says_what_time_it_is),
         CASE(a_group_without_such_keys_takes_over_the_nodes_time),
+        CASE(catching_up_waits_until_idempotency_keys_have_expired),
     };
 
     if (argc > 1) {
