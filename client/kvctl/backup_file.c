@@ -15,10 +15,10 @@
 #include "raft/base/portion.h"
 #include "rpc/level.h"
 #include "rpc/typed.h"
+#include "tls/base64.h"
 
 #define FIRST_BYTES "{\"kvd\":\"backup\""
 #define BOM         "\xef\xbb\xbf"
-#define DIGITS      "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
 
 enum {
     CHECK_EVERY_BYTES = 1024 * 1024,
@@ -125,18 +125,11 @@ static void put_text(struct buf *b, struct kv_view bytes)
 
 static void put_base64(struct buf *b, struct kv_view bytes)
 {
-    const uint8_t *p = bytes.data;
-    uint8_t *out = buf_reserve(b, (bytes.len + 2) / 3 * 4);
+    uint8_t *out = buf_reserve(b, BASE64_LEN(bytes.len) + 1);
 
-    for (size_t i = 0; out != NULL && i < bytes.len; i += 3) {
-        size_t left = bytes.len - i;
-        uint32_t v = (uint32_t)p[i] << 16 | (left > 1 ? (uint32_t)p[i + 1] << 8 : 0) |
-                     (left > 2 ? p[i + 2] : 0u);
-
-        *out++ = (uint8_t)DIGITS[v >> 18];
-        *out++ = (uint8_t)DIGITS[v >> 12 & 63];
-        *out++ = left > 1 ? (uint8_t)DIGITS[v >> 6 & 63] : '=';
-        *out++ = left > 2 ? (uint8_t)DIGITS[v & 63] : '=';
+    if (out != NULL) {
+        base64_encode(kv_bytes(bytes.data, bytes.len), (char *)out);
+        buf_rewind(b, b->len - 1); /* Drops the NUL. */
     }
 }
 
@@ -348,45 +341,6 @@ static bool text_next(struct backup_reader *r, struct kv_view *out, bool *out_ha
 
 /* ---- reading: fields ---- */
 
-static int digit_of(uint8_t c)
-{
-    return c >= 'A' && c <= 'Z'   ? c - 'A'
-           : c >= 'a' && c <= 'z' ? c - 'a' + 26
-           : c >= '0' && c <= '9' ? c - '0' + 52
-           : c == '+'             ? 62
-           : c == '/'             ? 63
-                                  : -1;
-}
-
-/* Into `room`, which has `most` bytes and 3. */
-static bool base64_read(struct kv_view text, uint8_t *room, size_t most,
-                        struct kv_view *out)
-{
-    const uint8_t *p = text.data;
-    size_t len = text.len;
-    size_t pad = len < 4 || p[len - 1] != '=' ? 0 : p[len - 2] != '=' ? 1 : 2;
-    uint32_t bits = 0;
-
-    if (len % 4 != 0 || len / 4 * 3 - pad > most) {
-        return false;
-    }
-    *out = kv_mem(room, len / 4 * 3 - pad);
-    for (size_t i = 0; i < len; i++) {
-        int digit = i + pad >= len ? 0 : digit_of(p[i]);
-
-        if (digit < 0) {
-            return false;
-        }
-        bits = bits << 6 | (uint32_t)digit;
-        if (i % 4 == 3) {
-            *room++ = (uint8_t)(bits >> 16);
-            *room++ = (uint8_t)(bits >> 8);
-            *room++ = (uint8_t)bits;
-        }
-    }
-    return true;
-}
-
 static struct kv_view string_of(const struct backup_reader *r, const char *name)
 {
     const json_t *s = json_object_get(r->json, name);
@@ -402,11 +356,13 @@ static bool bytes_get(const struct backup_reader *r, const char *name,
     *out = string_of(r, name);
     if (out->data == NULL) {
         struct kv_view text = string_of(r, coded);
+        uint8_t *room = r->bytes + (is_key ? 0 : KEY_ROOM);
 
         if (text.data == NULL ||
-            !base64_read(text, r->bytes + (is_key ? 0 : KEY_ROOM), most, out)) {
+            !base64_decode(kv_bytes(text.data, text.len), room, most, &out->len)) {
             return false;
         }
+        out->data = room;
     }
     return out->len <= most && (out->len > 0 || !is_key);
 }

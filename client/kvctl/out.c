@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "rpc/typed.h"
+#include "tls/base64.h"
 
 /* ---- texts ---- */
 
@@ -141,26 +142,14 @@ void ctl_json_set(json_t *object, const char *name, json_t *value)
 /* As RFC 4648 wants it. NULL when there is no memory. */
 static json_t *base64(struct kv_view bytes)
 {
-    static const char digits[] =
-        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    const uint8_t *p = bytes.data;
-    size_t text_len = (bytes.len + 2) / 3 * 4;
+    size_t text_len = BASE64_LEN(bytes.len);
     char *text = kv_mem_zalloc(text_len + 1);
     json_t *out;
 
     if (text == NULL) {
         return NULL;
     }
-    for (size_t i = 0, o = 0; i < bytes.len; i += 3, o += 4) {
-        size_t left = bytes.len - i;
-        uint32_t v = (uint32_t)p[i] << 16 | (left > 1 ? (uint32_t)p[i + 1] << 8 : 0) |
-                     (left > 2 ? p[i + 2] : 0u);
-
-        text[o] = digits[v >> 18];
-        text[o + 1] = digits[v >> 12 & 63];
-        text[o + 2] = left > 1 ? digits[v >> 6 & 63] : '=';
-        text[o + 3] = left > 2 ? digits[v & 63] : '=';
-    }
+    base64_encode(kv_bytes(bytes.data, bytes.len), text);
     out = json_stringn(text, text_len);
     kv_mem_free(text);
     return out;

@@ -15,6 +15,7 @@
 #include "rpc/limits.h"
 #include "rpc/typed.h"
 #include "rpc/words.h"
+#include "tls/base64.h"
 
 #include <strings.h>
 
@@ -261,41 +262,6 @@ static const char *fields_check(struct ctl *ctl, const json_t *object, enum form
 
 /* ---- bytes ---- */
 
-static int digit_of(char c)
-{
-    static const char digits[] =
-        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    const char *at = c == '\0' ? NULL : strchr(digits, c);
-
-    return at == NULL ? -1 : (int)(at - digits);
-}
-
-/* RFC 4648 with padding, into len / 4 * 3 bytes at most. False: it is none. */
-static bool base64_read(const char *text, size_t len, uint8_t *out, size_t *out_len)
-{
-    size_t pad = len < 4 || text[len - 1] != '=' ? 0 : text[len - 2] != '=' ? 1 : 2;
-    uint32_t bits = 0;
-
-    if (len % 4 != 0) {
-        return false;
-    }
-    for (size_t i = 0; i < len; i++) {
-        int digit = i + pad >= len ? 0 : digit_of(text[i]);
-
-        if (digit < 0) {
-            return false;
-        }
-        bits = bits << 6 | (uint32_t)digit;
-        if (i % 4 == 3) {
-            *out++ = (uint8_t)(bits >> 16);
-            *out++ = (uint8_t)(bits >> 8);
-            *out++ = (uint8_t)bits;
-        }
-    }
-    *out_len = len / 4 * 3 - pad;
-    return true;
-}
-
 /* UTF-8 with no other control characters than tabs and ends of lines. */
 static bool is_text(struct kv_view bytes)
 {
@@ -327,13 +293,13 @@ static const char *string_read(struct ctl *ctl, const struct part *p, const char
 {
     const void *data = json_string_value(json);
     size_t len = json_string_length(json);
-    bool is_long = is_base64 ? len > (p->most + 2) / 3 * 4 : len > p->most;
+    bool is_long = is_base64 ? len > BASE64_LEN(p->most) : len > p->most;
 
     if (data == NULL) {
         return ctl_text(ctl, "\"%s\" must be a string: \"%s\":\"...\"", name, name);
     }
     if (is_base64 && !is_long) {
-        if (!base64_read(data, len, p->bytes, &len)) {
+        if (!base64_decode(kv_bytes(data, len), p->bytes, len / 4 * 3, &len)) {
             return ctl_text(ctl, "\"%s\" is no base64%s", name,
                             p->is_foreign ? ", as those before it are" : "");
         }
@@ -358,7 +324,7 @@ static const char *coding_read(struct ctl *ctl, const char *name, const json_t *
     if (out->coding != RECORD_UNKNOWN || len == 0 || len > RECORD_BYTES / 3 * 4) {
         return NULL;
     }
-    if (!base64_read(text, len, out->bytes, &got)) {
+    if (!base64_decode(kv_bytes(text, len), out->bytes, RECORD_BYTES, &got)) {
         out->coding = RECORD_TEXT;
     } else if (text[len - 1] == '=' || is_text(kv_mem(out->bytes, got))) {
         out->coding = RECORD_BASE64;

@@ -7,6 +7,7 @@
 #include "raft/base/err.h"
 #include "server/door/door.h"
 #include "server/uv/uv_env.h"
+#include "tls/base64.h"
 #include "tls/secret.h"
 
 /* ---- TLS ---- */
@@ -124,10 +125,8 @@ void uv_http_received(struct uv_http_conn *c, struct kv_bytes bytes)
 static size_t basic_decode(const struct uv_http_conn *c,
                            uint8_t out[UV_HTTP_LOGIN_BYTES])
 {
-    static const char digits[] =
-        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     size_t at = strlen("Basic "), end = c->login_bytes, len = 0;
-    uint32_t bits = 0, bits_count = 0;
+    char padded[UV_HTTP_LOGIN_BYTES];
 
     if (end < at || end > UV_HTTP_LOGIN_BYTES ||
         strncasecmp(c->login, "Basic ", at) != 0) {
@@ -139,19 +138,14 @@ static size_t basic_decode(const struct uv_http_conn *c,
     while (end > at && strchr("= \t", c->login[end - 1]) != NULL) {
         end--;
     }
-    for (; at < end; at++) {
-        const char *digit = memchr(digits, c->login[at], sizeof digits - 1);
-
-        if (digit == NULL) {
-            return 0;
-        }
-        bits = (bits & 0xff) << 6 | (uint32_t)(digit - digits);
-        bits_count += 6;
-        if (bits_count >= 8) {
-            bits_count -= 8;
-            out[len++] = (uint8_t)(bits >> bits_count);
-        }
+    /* Some clients omit the padding. */
+    memset(padded, '=', sizeof padded);
+    memcpy(padded, c->login + at, end - at);
+    if (!base64_decode(kv_bytes(padded, (end - at + 3) / 4 * 4), out,
+                       UV_HTTP_LOGIN_BYTES, &len)) {
+        len = 0;
     }
+    secret_wipe(padded, sizeof padded);
     return len;
 }
 
