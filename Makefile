@@ -550,8 +550,7 @@ bench-versus: deps-bench all $(O)/kvrival ## kvd, etcd and redis in turn, same w
 bench-redis: deps-bench all $(O)/kvrival ## kvd by RESP, kvd by MessagePack and redis in turn (ROUNDS=41 SECONDS_EACH=0.25)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/redis.sh
 
-$(O)/kvstorm: $(call obj,tests/bench/storm.c tests/bench/bare.c tests/bench/bare_tls.c \
-              client/kvctl/hist.c) $(LIBCLIENT)
+$(O)/kvstorm: $(call obj,tests/bench/storm.c client/kvctl/hist.c) $(LIBCLIENT)
 	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_tls))
 
 bench-door: all $(O)/kvstorm ## TLS and users on and off in turn; memory per idle connection (ROUNDS=15 SECONDS_EACH=1)

@@ -2,7 +2,7 @@
  *
  * Our BIO reads from the piece that was received and writes into the caller's buffer;
  * OpenSSL's memory BIO would copy once more each way. OpenSSL does not read ahead, so
- * what follows the handshake stays with the caller. In TLS 1.3 that goes to records.h.
+ * what follows the handshake stays with the caller.
  */
 #include <stdio.h>
 
@@ -12,6 +12,7 @@
 #include "raft/base/arena.h"
 #include "raft/base/err.h"
 #include "raft/base/fetch.h"
+#include "raft/base/portion.h"
 #include "tls/parts.h"
 
 /* Protocols (ALPN), each behind its length. A client that adds the second knows the
@@ -28,14 +29,49 @@ enum {
     RECORD_BYTES_MIN = 512, /* A client may ask for records as short as this. */
     RECORD_ADDS_BYTES = 29, /* In TLS 1.2; 22 in 1.3. */
     KEY_UPDATE_BYTES = 64,  /* It may be owed, and then goes first. */
+    /* Sent under one key: a third of the limit for AES-GCM (RFC 8446, section 5.5). */
+    KEY_KIB_MAX = 1 << 27,
+    CREDIT_BYTES_MAX = TLS_KEY_UPDATES_MAX * TLS_KEY_UPDATE_COST_BYTES,
 };
+
+/* ---- the peer's key updates ---- */
+
+static void credit_add(struct tls *t, size_t len)
+{
+    t->credit_bytes = (uint32_t)KV_MIN(t->credit_bytes + len, (size_t)CREDIT_BYTES_MAX);
+}
+
+/* A key update costs far more CPU time than a record, and libssl accepts any number.
+ * This callback cannot fail the call; wire_read() stops it at the next record. */
+static void on_message(int is_sent, int version, int type, const void *data, size_t len,
+                       SSL *ssl, void *unused)
+{
+    struct tls *t;
+
+    (void)version;
+    (void)unused;
+    if (is_sent != 0 || type != SSL3_RT_HANDSHAKE || len == 0 ||
+        *(const uint8_t *)data != SSL3_MT_KEY_UPDATE) {
+        return;
+    }
+    t = SSL_get_app_data(ssl);
+    if (t->credit_bytes >= TLS_KEY_UPDATE_COST_BYTES) {
+        t->credit_bytes -= TLS_KEY_UPDATE_COST_BYTES;
+        return;
+    }
+    (void)snprintf(t->why, sizeof t->why,
+                   "the other side sent too many TLS key updates; the limit is %d, "
+                   "plus one per %d bytes of traffic",
+                   TLS_KEY_UPDATES_MAX, TLS_KEY_UPDATE_COST_BYTES);
+    t->error = KV_EDENIED;
+}
 
 /* ---- the BIO ---- */
 
 static int wire_read(BIO *bio, char *to, size_t room, size_t *out_len)
 {
     struct tls *t = BIO_get_data(bio);
-    size_t len = t->in != NULL ? KV_MIN(room, t->in->len) : 0;
+    size_t len = t->in != NULL && t->error == 0 ? KV_MIN(room, t->in->len) : 0;
 
     BIO_clear_retry_flags(bio);
     *out_len = len;
@@ -45,6 +81,7 @@ static int wire_read(BIO *bio, char *to, size_t room, size_t *out_len)
         return 0;
     }
     memcpy(to, t->in->data, len);
+    credit_add(t, len);
     *t->in = kv_bytes(t->in->data + len, t->in->len - len);
     return 1;
 }
@@ -55,6 +92,8 @@ static int wire_write(BIO *bio, const char *data, size_t len, size_t *out_len)
 
     BIO_clear_retry_flags(bio);
     buf_append(t->out, data, len);
+    credit_add(t, len);
+    t->sent_bytes += len;
     *out_len = t->out->error == 0 ? len : 0;
     return t->out->error == 0;
 }
@@ -146,95 +185,15 @@ static int on_face(SSL *ssl, void *unused)
     return SSL_use_cert_and_key(ssl, face->cert, face->key, face->chain, 1);
 }
 
-/* ---- from the handshake to the records ---- */
-
-/* OpenSSL gives its secrets only as lines for a key log: "NAME RANDOM SECRET", in hex.
- * One that cannot be read stays empty, and records_init() refuses it. */
-static void on_secret(const SSL *ssl, const char *line)
-{
-    static const char name[] = "_TRAFFIC_SECRET_0 "; /* Behind CLIENT or SERVER. */
-    struct tls *t = SSL_get_app_data(ssl);
-    bool is_ours = (line[0] == 'S') == (SSL_is_server(ssl) == 1);
-    struct records_secret *s = is_ours ? &t->terms.sending : &t->terms.receiving;
-
-    if (strstr(line, name) == line + strlen("CLIENT") &&
-        OPENSSL_hexstr2buf_ex(s->bytes, sizeof s->bytes, &s->len,
-                              strrchr(line, ' ') + 1, '\0') != 1) {
-        s->len = 0;
-    }
-}
-
-static const int cipher_nids[TLS_CIPHERS_COUNT] = {NID_aes_128_gcm, NID_aes_256_gcm,
-                                                   NID_chacha20_poly1305};
-
-static struct aead *cipher_find(struct tls_context *c, const SSL_CIPHER *suite)
-{
-    for (size_t i = 0; i < TLS_CIPHERS_COUNT; i++) {
-        if (cipher_nids[i] == SSL_CIPHER_get_cipher_nid(suite) &&
-            c->ciphers[i].state != NULL) {
-            return &c->ciphers[i];
-        }
-    }
-    return NULL;
-}
-
-/* No record has gone either way under these secrets: there are no tickets. */
-static int records_begin(struct tls *t)
-{
-    const SSL_CIPHER *suite = SSL_get_current_cipher(t->ssl);
-    uint8_t shorter = SSL_SESSION_get_max_fragment_length(SSL_get_session(t->ssl));
-    const char *name = SSL_CIPHER_get_name(suite);
-    bool is_done;
-
-    t->terms.aead = cipher_find(t->context, suite);
-    t->terms.digest =
-        OBJ_nid2sn(EVP_MD_get_type(SSL_CIPHER_get_handshake_digest(suite)));
-    t->terms.content_bytes_max = shorter >= TLSEXT_max_fragment_length_512 &&
-                                         shorter <= TLSEXT_max_fragment_length_4096
-                                     ? (uint32_t)RECORD_BYTES_MIN << (shorter - 1)
-                                     : RECORDS_CONTENT_BYTES_MAX;
-    t->terms.is_client = SSL_is_server(t->ssl) != 1;
-    is_done = records_init(&t->records, &t->terms);
-    OPENSSL_cleanse(&t->terms, sizeof t->terms);
-    SSL_free(t->ssl);
-    t->ssl = NULL;
-    if (!is_done) {
-        (void)snprintf(t->why, sizeof t->why,
-                       "no keys for %s: out of memory, or openssl.cnf forbids it",
-                       name);
-        ERR_clear_error();
-        t->error = KV_EDENIED;
-    }
-    return t->error;
-}
-
-/* Notes what a call of records.h has returned. */
-static int records_returned(struct tls *t, int rc)
-{
-    if (rc != 0) {
-        t->error = rc;
-        ERR_clear_error();
-    }
-    if (rc == KV_EDENIED) {
-        tls_trust_explain_alert(t);
-    }
-    return rc;
-}
-
 /* ---- life ---- */
 
 bool tls_channels_prepare(struct tls_context *c)
 {
-    SSL_CTX_set_keylog_callback(c->ssl, on_secret);
+    SSL_CTX_set_msg_callback(c->ssl, on_message);
     SSL_CTX_set_cert_verify_callback(c->ssl, tls_trust_judge, NULL);
     SSL_CTX_set_alpn_select_cb(c->ssl, on_alpn, NULL);
     SSL_CTX_set_client_hello_cb(c->ssl, on_hello, NULL);
     SSL_CTX_set_cert_cb(c->ssl, on_face, NULL);
-    for (size_t i = 0; i < TLS_CIPHERS_COUNT; i++) {
-        if (!aead_init(&c->ciphers[i], OBJ_nid2sn(cipher_nids[i]))) {
-            aead_close(&c->ciphers[i]);
-        }
-    }
     c->wire = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "kvd");
     return c->wire != NULL && BIO_meth_set_read_ex(c->wire, wire_read) == 1 &&
            BIO_meth_set_write_ex(c->wire, wire_write) == 1 &&
@@ -307,6 +266,7 @@ int tls_new(struct tls_context *c, enum tls_role role, const char *host,
         memcpy(t->host, host, len);
     }
     t->role = role;
+    t->credit_bytes = CREDIT_BYTES_MAX;
     t->context = c;
     c->holders++;
     t->ssl = SSL_new(c->ssl);
@@ -331,8 +291,6 @@ void tls_free(struct tls *t)
         return;
     }
     SSL_free(t->ssl);
-    records_close(&t->records);
-    OPENSSL_cleanse(&t->terms, sizeof t->terms);
     X509_free(t->authority);
     tls_context_free(t->context);
     kv_mem_free(t);
@@ -354,7 +312,7 @@ static int call_failed(struct tls *t)
     if (t->out->error != 0) {
         t->error = KV_ENOMEM;
     } else if (t->is_dry) {
-        return KV_EAGAIN;
+        return t->error != 0 ? t->error : KV_EAGAIN;
     } else if (SSL_is_init_finished(t->ssl) == 1 &&
                (SSL_get_shutdown(t->ssl) & SSL_RECEIVED_SHUTDOWN) != 0) {
         t->error = KV_ECLOSED;
@@ -374,7 +332,7 @@ int tls_shake(struct tls *t, struct kv_bytes *io_in, struct buf *out)
     struct kv_bytes piece = kv_bytes(io_in->data, len);
     int rc;
 
-    if (t->error != 0 || t->ssl == NULL) {
+    if (t->error != 0) {
         return t->error;
     }
     call_begin(t, &piece, out);
@@ -389,12 +347,12 @@ int tls_shake(struct tls *t, struct kv_bytes *io_in, struct buf *out)
                        TLS_SHAKE_BYTES_MAX);
         rc = t->error = KV_EDENIED;
     }
-    return rc == 0 && SSL_version(t->ssl) == TLS1_3_VERSION ? records_begin(t) : rc;
+    return rc;
 }
 
 void tls_fetch(const struct tls *t)
 {
-    kv_fetch(t, offsetof(struct tls, records.digest));
+    kv_fetch(t, offsetof(struct tls, shaken_bytes));
 }
 
 size_t tls_sealed_bytes(size_t len)
@@ -402,32 +360,43 @@ size_t tls_sealed_bytes(size_t len)
     return len + (len / RECORD_BYTES_MIN + 1) * RECORD_ADDS_BYTES + KEY_UPDATE_BYTES;
 }
 
+/* Schedules a key update for the next write if the sending key is used up. */
+static bool key_update_if_due(struct tls *t)
+{
+    if (t->sent_bytes / 1024 < portion(KEY_KIB_MAX) ||
+        SSL_version(t->ssl) < TLS1_3_VERSION) {
+        return true;
+    }
+    t->sent_bytes = 0;
+    return SSL_key_update(t->ssl, SSL_KEY_UPDATE_NOT_REQUESTED) == 1;
+}
+
 int tls_seal(struct tls *t, struct kv_bytes plain, struct buf *out)
 {
     size_t len;
 
-    tls_fetch(t);
-    /* Who has said goodbye may still listen. */
+    /* A peer that has sent close_notify may still read. */
     if (t->error != 0 && t->error != KV_ECLOSED) {
         return t->error;
     }
-    if (t->ssl == NULL) {
-        return records_returned(t, records_seal(&t->records, plain, out));
+    if ((SSL_get_shutdown(t->ssl) & SSL_SENT_SHUTDOWN) != 0) {
+        return KV_ECLOSED;
     }
     call_begin(t, NULL, out);
-    if (plain.len > 0 && SSL_write_ex(t->ssl, plain.data, plain.len, &len) != 1) {
+    if (plain.len > 0 && (!key_update_if_due(t) ||
+                          SSL_write_ex(t->ssl, plain.data, plain.len, &len) != 1)) {
         t->is_dry = false;
         return call_failed(t);
     }
     return 0;
 }
 
-/* TLS 1.2. Returns how many bytes it gave. */
-static size_t open_old(struct tls *t, struct kv_bytes *io_in, uint8_t *to, size_t room,
-                       struct buf *out)
+int tls_open(struct tls *t, struct kv_bytes *io_in, uint8_t *to, size_t room,
+             size_t *out_len, struct buf *out)
 {
     size_t len = 0, more;
 
+    KV_ASSERT(room > 0);
     call_begin(t, io_in, out);
     while (t->error == 0 && len < room && (io_in->len > 0 || SSL_pending(t->ssl) > 0)) {
         if (SSL_read_ex(t->ssl, to + len, room - len, &more) == 1) {
@@ -437,21 +406,6 @@ static size_t open_old(struct tls *t, struct kv_bytes *io_in, uint8_t *to, size_
         }
     }
     t->in = NULL;
-    return len;
-}
-
-int tls_open(struct tls *t, struct kv_bytes *io_in, uint8_t *to, size_t room,
-             size_t *out_len, struct buf *out)
-{
-    size_t len = 0;
-
-    KV_ASSERT(room > 0);
-    if (t->ssl != NULL) {
-        len = open_old(t, io_in, to, room, out);
-    } else if (t->error == 0) {
-        (void)records_returned(t,
-                               records_open(&t->records, io_in, to, room, &len, out));
-    }
     *out_len = len;
     return len > 0 ? 0 : t->error;
 }
@@ -459,10 +413,6 @@ int tls_open(struct tls *t, struct kv_bytes *io_in, uint8_t *to, size_t room,
 void tls_goodbye(struct tls *t, struct buf *out)
 {
     if (t->error != 0 && t->error != KV_ECLOSED) {
-        return;
-    }
-    if (t->ssl == NULL) {
-        records_goodbye(&t->records, out);
         return;
     }
     if (SSL_is_init_finished(t->ssl) != 1 ||

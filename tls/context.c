@@ -433,7 +433,8 @@ static int faces_load(struct load *l)
 /* ---- life ---- */
 
 /* No tickets and no cache: a resumed session passes over the checks of certificates.
- * Without RELEASE_BUFFERS an idle connection takes three times the memory. */
+ * Without RELEASE_BUFFERS an idle connection takes three times the memory.
+ * Records are not padded, because tls_sealed_bytes() must bound their size. */
 static bool settings_make(SSL_CTX *ssl)
 {
     (void)SSL_CTX_set_options(ssl, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION |
@@ -444,6 +445,7 @@ static bool settings_make(SSL_CTX *ssl)
     (void)SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_security_level(ssl, SECURITY_LEVEL);
     return SSL_CTX_set_num_tickets(ssl, 0) == 1 &&
+           SSL_CTX_set_block_padding(ssl, 0) == 1 &&
            SSL_CTX_set_min_proto_version(ssl, TLS1_2_VERSION) == 1 &&
            SSL_CTX_set_cipher_list(ssl, CIPHERS_1_2) == 1 &&
            SSL_CTX_set_ciphersuites(ssl, CIPHERS_1_3) == 1 &&
@@ -507,9 +509,6 @@ void tls_context_free(struct tls_context *c)
     }
     SSL_CTX_free(c->ssl);
     BIO_meth_free(c->wire);
-    for (size_t i = 0; i < TLS_CIPHERS_COUNT; i++) {
-        aead_close(&c->ciphers[i]);
-    }
     X509_free(c->root);
     face_close(&c->public_face);
     kv_mem_free(c);

@@ -9,11 +9,13 @@
 
 #include "tls/cert.h"
 #include "tls/channel.h"
-#include "tls/records.h"
 
 enum {
     TLS_HOST_BYTES = 256,
-    TLS_CIPHERS_COUNT = 3, /* Of TLS 1.3. */
+    /* The peer may send this many key updates at once, and one more for each
+     * TLS_KEY_UPDATE_COST_BYTES of traffic in either direction. */
+    TLS_KEY_UPDATES_MAX = 32,
+    TLS_KEY_UPDATE_COST_BYTES = 1024,
 };
 
 enum tls_trust {
@@ -34,8 +36,7 @@ struct tls_context {
     SSL_CTX *ssl;
     BIO_METHOD *wire;
     enum tls_trust trust;
-    uint8_t ca_hash[TLS_HASH_BYTES];        /* TLS_TRUSTS_HASH */
-    struct aead ciphers[TLS_CIPHERS_COUNT]; /* Closed: openssl.cnf forbids it. */
+    uint8_t ca_hash[TLS_HASH_BYTES]; /* TLS_TRUSTS_HASH */
     X509 *root; /* Ends our chain and signs itself: it is shown only on demand. */
     struct tls_face public_face;
     struct tls_facts facts;
@@ -43,11 +44,11 @@ struct tls_context {
 
 struct tls {
     struct tls_context *context;
-    SSL *ssl; /* NULL behind a handshake of TLS 1.3: then `records` does the work. */
+    SSL *ssl;
     enum tls_role role;
-    int error; /* Once it is not 0, every call returns it. */
-    struct records records;
-    struct records_terms terms; /* Until then. */
+    int error;             /* Once it is not 0, every call returns it. */
+    uint64_t sent_bytes;   /* Since the last key update that this side scheduled. */
+    uint32_t credit_bytes; /* Pays for the peer's key updates. */
 
     /* During a call: */
     struct kv_bytes *in;
@@ -72,7 +73,5 @@ KV_MUST_CHECK bool tls_channels_prepare(struct tls_context *c);
 int tls_trust_judge(X509_STORE_CTX *store, void *unused);
 /* Fills t->why from OpenSSL's errors, unless the judge has. */
 void tls_trust_explain(struct tls *t);
-/* The same from the alert that has ended t->records. */
-void tls_trust_explain_alert(struct tls *t);
 
 #endif

@@ -284,9 +284,11 @@ static const char *words_of(const struct tls *t, int reason)
     }
 }
 
-/* theirs  OpenSSL's words for the reason; or NULL. */
-static void explain(struct tls *t, int reason, const char *theirs)
+void tls_trust_explain(struct tls *t)
 {
+    unsigned long error = ERR_peek_last_error();
+    int reason = ERR_GET_LIB(error) == ERR_LIB_SSL ? ERR_GET_REASON(error) : 0;
+    const char *theirs = ERR_reason_error_string(error);
     const char *who = t->role == TLS_IS_CLIENT ? t->host : "it";
     const char *words = words_of(t, reason);
 
@@ -301,23 +303,4 @@ static void explain(struct tls *t, int reason, const char *theirs)
         (void)snprintf(t->why, sizeof t->why, "TLS with %.100s failed: %s", who,
                        theirs != NULL ? theirs : "bytes that break the protocol");
     }
-}
-
-void tls_trust_explain(struct tls *t)
-{
-    unsigned long error = ERR_peek_last_error();
-
-    explain(t, ERR_GET_LIB(error) == ERR_LIB_SSL ? ERR_GET_REASON(error) : 0,
-            ERR_reason_error_string(error));
-}
-
-void tls_trust_explain_alert(struct tls *t)
-{
-    const struct records *r = &t->records;
-    char words[80];
-
-    (void)snprintf(words, sizeof words, "%s has sent the alert %u, %s",
-                   r->is_theirs ? "the other side" : "this side", r->alert,
-                   SSL_alert_desc_string_long(r->alert));
-    explain(t, r->is_theirs ? SSL_AD_REASON_OFFSET + r->alert : 0, words);
 }

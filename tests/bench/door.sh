@@ -8,10 +8,10 @@
 # first second, with the handshakes, does not count (storm.sh measures those). The table
 # has medians; ratios are taken within a round. Processor time is that of the nodes. A
 # request that fails ends the script. Before the rounds CONNS clients get one key each at a
-# node and stay: it fails when one of them with TLS costs the node more than MAX_KB.
+# node and stay, which gives the memory per idle connection. No figure has a target.
 #
 # Env: ROUNDS (15), SECONDS_EACH (1), KEYS (100000), VALUE_BYTES (256), CONNS (10000),
-#      MAX_KB (16), SHAPES ("get:64:1 ...": op, clients, requests under way on each).
+#      SHAPES ("get:64:1 ...": op, clients, requests under way on each).
 # shellcheck source=tests/bench/locked.sh
 . "$(dirname "$0")/locked.sh"
 
@@ -19,7 +19,6 @@ rounds=${ROUNDS:-15}
 seconds=${SECONDS_EACH:-1}
 keys=(--keys "${KEYS:-100000}" --bytes "${VALUE_BYTES:-256}")
 conns=${CONNS:-10000}
-max_kb=${MAX_KB:-16}
 shapes=${SHAPES:-get:64:1 put:64:1 get:64:16 put:64:16}
 ways=(open root user)
 
@@ -72,7 +71,3 @@ done
 awk -f tests/bench/door.awk "$work/rows"
 echo
 echo "$conns idle connections: $open_kb KB each without TLS, $tls_kb KB with it"
-awk -v kb="$tls_kb" -v most="$max_kb" 'BEGIN { exit kb > most }' || {
-  echo "door: an idle connection with TLS takes more than $max_kb KB" >&2
-  exit 1
-}

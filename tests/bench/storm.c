@@ -1,6 +1,6 @@
 /* tests/bench/storm.c - kvstorm: many clients come at once while others write.
  *
- *     KVCTL_ENDPOINTS=URL kvstorm [--bare] CLIENTS WRITERS QUIET_MS [PID]
+ *     KVCTL_ENDPOINTS=URL kvstorm CLIENTS WRITERS QUIET_MS [PID]
  *
  * The writers put for QUIET_MS by themselves, after a quarter of that to warm up. Then
  * each client connects to the first node of the URL, logs in and gets a key. Prints one
@@ -11,7 +11,7 @@
  * `lost` counts connections that broke before their client was in. With a PID the
  * clients come a few at a time, so that what handshakes need for a moment is not
  * measured. kb_each is the anonymous memory that process PID has gained per client; 0
- * without one. With --bare the clients are those of bare.h, not libkv.
+ * without one.
  *
  * Threads:  the clients have the main one, the writers another.
  */
@@ -26,7 +26,6 @@
 #include "client/kvctl/hist.h"
 #include "client/url.h"
 #include "rpc/address.h"
-#include "tests/bench/bare.h"
 
 enum {
     CLIENTS_MAX = 20000,
@@ -62,8 +61,6 @@ struct storm {
     struct hist quiet, stormy;
     uint32_t failed_puts;
     /* The main thread's. */
-    bool is_bare;
-    struct bare_crowd *bare; /* Or: */
     struct kv_client *clients[CLIENTS_MAX];
     uint32_t clients_count, ended, failed, lost;
 };
@@ -186,10 +183,6 @@ static void clients_make(struct storm *s, uv_loop_t *loop)
         fprintf(stderr, "kvstorm: the URL %s\n", wrong != NULL ? wrong : "has no host");
         exit(2);
     }
-    if (s->is_bare) {
-        s->bare = bare_crowd_new(&url, s->clients_count);
-        return;
-    }
     buf_init(&first, 4 * sizeof url);
     url_print_whole(&url, &first);
     KV_ASSERT(first.error == 0);
@@ -210,10 +203,6 @@ static void clients_make(struct storm *s, uv_loop_t *loop)
 
 static void clients_come(struct storm *s, uv_loop_t *loop, uint32_t at_once)
 {
-    if (s->is_bare) {
-        s->failed = bare_crowd_come(s->bare, loop, kv_bytes_str("storm/none"));
-        return;
-    }
     for (uint32_t i = 0; i < s->clients_count; i++) {
         int rc = kv_start(s->clients[i], kv_get(kv_str("storm/none")), on_in, s);
 
@@ -285,10 +274,7 @@ static void storm_run(struct storm *s, uint32_t quiet_ms, const char *pid)
            (double)hist_quantile(&s->quiet, 0.99) / 1e3,
            (double)hist_quantile(&s->stormy, 0.99) / 1e3, s->failed_puts, cpu_ms,
            s->lost, kb / s->clients_count);
-    if (s->is_bare) {
-        bare_crowd_free(s->bare, &loop);
-    }
-    for (uint32_t i = 0; !s->is_bare && i < s->clients_count; i++) {
+    for (uint32_t i = 0; i < s->clients_count; i++) {
         kv_free(s->clients[i]);
     }
     (void)uv_run(&loop, UV_RUN_DEFAULT);
@@ -311,15 +297,12 @@ int main(int argc, char **argv)
     uint32_t quiet_ms;
 
     s.url = getenv("KVCTL_ENDPOINTS");
-    s.is_bare = argc > 1 && strcmp(argv[1], "--bare") == 0;
-    argc -= s.is_bare;
-    argv += s.is_bare;
     if (argc < 4 || argc > 5 || s.url == NULL ||
         !number_read(argv[1], 1, CLIENTS_MAX, &s.clients_count) ||
         !number_read(argv[2], 0, WRITERS_MAX, &s.writers_count) ||
         !number_read(argv[3], 0, PATIENCE_MS, &quiet_ms)) {
         fprintf(stderr,
-                "usage: KVCTL_ENDPOINTS=URL kvstorm [--bare] CLIENTS WRITERS QUIET_MS "
+                "usage: KVCTL_ENDPOINTS=URL kvstorm CLIENTS WRITERS QUIET_MS "
                 "[PID]; at most %d clients and %d writers\n",
                 CLIENTS_MAX, WRITERS_MAX);
         return 2;

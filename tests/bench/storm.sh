@@ -3,10 +3,9 @@
 #
 #   storm.sh             `make bench-storm`
 #
-# Each round has a storm at the open cluster and two at the locked cluster (locked.sh), where
-# each client shakes hands and logs in by a secret. The clients are one thread on the same
-# machine: they cannot be in sooner than their own processor time, which the table shows. So
-# one storm is of libkv, and one of bare clients (bare.h), which shows what the node can do.
+# Each round has one storm at the open cluster and one at the secured cluster (locked.sh),
+# where each client does a TLS handshake and logs in with a secret. The clients share one
+# thread on the same machine, so the table also shows their CPU time. Times have no target.
 # Fails when a client or a put fails, or at an election that no leader asked for.
 #
 # Env: ROUNDS (5), CLIENTS (4096), WRITERS (64), QUIET_MS (8000: as long as a storm, so that
@@ -17,19 +16,21 @@
 clients=${CLIENTS:-4096}
 status=0
 
-# Terms that have begun in all groups, without those that a leader asked for.
+# Terms that have begun in all groups, without those that a leader asked for. Fails
+# without metrics, which would otherwise count as no election.
 elections() {
   { node_metrics max | grep '^kvd_group_term'; node_metrics sum | grep '^kvd_group_elections_asked_total'; } |
-    awk '{ sum += /^kvd_group_term/ ? $2 : -$2 } END { print sum + 0 }'
+    awk '{ sum += /^kvd_group_term/ ? $2 : -$2 } END { print sum + 0; exit sum <= 0 }'
 }
 
-# storm ROUND NAME [--bare]: prints a row. Fails if a client, a put or a leader did.
+# storm ROUND NAME: prints a row. Fails if a client, a put or a leader did.
 storm() {
-  local before in_ms failed quiet_us storm_us puts_failed clients_ms lost spurious
-  before=$(elections)
+  local before after in_ms failed quiet_us storm_us puts_failed clients_ms lost spurious
+  before=$(elections) || die "the nodes report no terms"
   read -r in_ms failed quiet_us storm_us puts_failed clients_ms lost _ < \
-    <("$BIN/kvstorm" "${@:3}" "$clients" "${WRITERS:-64}" "${QUIET_MS:-8000}") || die "kvstorm gave no numbers"
-  spurious=$(($(elections) - before))
+    <("$BIN/kvstorm" "$clients" "${WRITERS:-64}" "${QUIET_MS:-8000}") || die "kvstorm gave no numbers"
+  after=$(elections) || die "the nodes report no terms"
+  spurious=$((after - before))
   echo "| $1 | $2 | $in_ms | $clients_ms | $lost | $quiet_us | $storm_us |" \
     "$(awk -v a="$storm_us" -v b="$quiet_us" 'BEGIN { printf "%.2f", (b > 0 ? a / b : 0) }') |" \
     "$failed | $puts_failed | $spurious |"
@@ -45,7 +46,6 @@ echo "|---|---|---|---|---|---|---|---|---|---|---|"
 for ((round = 1; round <= ${ROUNDS:-5}; round++)); do
   at open storm $round open || status=1
   at user storm $round locked || status=1
-  at user storm $round "locked, bare clients" --bare || status=1
 done
 [ $status -eq 0 ] || echo "storm: a client or a put has failed, or there was an election" >&2
 exit $status

@@ -320,17 +320,8 @@ static void the_public_face_is_for_those_who_do_not_know_the_cluster(void **stat
 /* How many certificates the node shows to this client. */
 static int shown_to(struct tls_source source, const char *host)
 {
-    SSL *ssl;
-    int count;
-
-    begin(source, host, host != NULL ? TLS_SERVES_CLIENTS : TLS_SERVES_NODES);
-    ssl = client.tls->ssl;
-    assert_int_equal(SSL_up_ref(ssl), 1); /* The channel lets go of it. */
-    ends_shake(&client, &server);
-    assert_int_equal(client.rc | server.rc, 0);
-    count = sk_X509_num(SSL_get_peer_cert_chain(ssl));
-    SSL_free(ssl);
-    return count;
+    assert_true(dial(source, host));
+    return sk_X509_num(SSL_get_peer_cert_chain(client.tls->ssl));
 }
 
 static void the_root_is_shown_only_to_who_lacks_it(void **state)
