@@ -188,7 +188,7 @@ LIBKV      := $(O)/libkv.a
 LIBKV_SO   := $(O)/libkv.so
 HOUSE      := $(LIBSERVER) $(LIBSTORAGE) $(LIBTLS) $(LIBRPC) $(LIBRAFT) $(LIBBASE)
 HOUSE_LIBS := $(LIBS_lmdb) $(LIBS_msgpack) $(LIBS_uv) \
-  $(LIBS_llhttp) $(LIBS_lua) $(LIBS_tls) -lpthread
+  $(LIBS_llhttp) $(LIBS_lua) $(LIBS_tls) $(LIBS_jansson) -lpthread
 JEPSEN_LIBS := $(LIBS_tls) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_jansson) -lm -lpthread
 
 PROGRAMS := $(if $(wildcard server/main.c),$(O)/kvd) \
@@ -222,7 +222,7 @@ endef
 $(O)/flags: FORCE | need-uv need-msgpack need-xxhash need-tls
 	$(call keep_text,$(CC) $(ALL_CFLAGS) | $(ALL_LDFLAGS))
 $(call obj,$(STORAGE_SRC)): | need-lmdb
-$(call obj,$(SERVER_SRC) server/main.c): | need-lmdb need-lua51 need-cjson need-md need-llhttp
+$(call obj,$(SERVER_SRC) server/main.c): | need-lmdb need-lua51 need-cjson need-md need-llhttp need-jansson
 $(call obj,$(KVCTL_SRC) $(JEPSEN_SRC)): | need-jansson
 
 say = $(if $(V),,@printf '  %-5s %s\n' $(1) $(2))
@@ -350,13 +350,13 @@ TEST_LIBS_tls     := $(LIBS_tls) $(LIBS_msgpack)
 TEST_DEPS_storage := $(LIBTEST) $(LIBSTORAGE) $(LIBRAFT) $(LIBBASE)
 TEST_LIBS_storage := $(LIBS_lmdb) -lpthread
 TEST_DEPS_client  := $(LIBTEST) $(LIBCLIENT) $(HOUSE)
-TEST_LIBS_client  := $(HOUSE_LIBS) $(LIBS_jansson) -lm
+TEST_LIBS_client  := $(HOUSE_LIBS) -lm
 TEST_DEPS_jepsen  := $(LIBTEST) $(LIBJEPSEN) $(LIBCLIENT) $(HOUSE)
 TEST_LIBS_jepsen  := $(HOUSE_LIBS) $(JEPSEN_LIBS)
 # Tests of jepsen run real nodes.
 $(filter $(O)/tests/jepsen/%,$(TEST_BIN)): | $(O)/kvd $(LIBLAYER)
 TEST_DEPS_other   := $(LIBSIM) $(LIBTEST) $(HOUSE)
-TEST_LIBS_other   := $(HOUSE_LIBS) $(LIBS_jansson)
+TEST_LIBS_other   := $(HOUSE_LIBS)
 
 # $(1) a test's source; its folder is the word after tests/.
 test_folder = $(word 2,$(subst /, ,$(1)))
@@ -473,7 +473,7 @@ FUZZ_SRC := $(wildcard tests/fuzz/fuzz_*.c)
 FUZZ_BIN := $(patsubst %.c,$(O)/%,$(FUZZ_SRC))
 define fuzz_rule
 $(O)/$(1:.c=): $(O)/$(1:.c=.o) $(if $(findstring kvctl,$(1)),$(KVCTL_PARTS) $(LIBCLIENT)) $(LIBTEST) $(LIBJEPSEN) $(HOUSE)
-	$$(call link,-fsanitize=fuzzer $(HOUSE_LIBS) $(LIBS_jansson) -lm)
+	$$(call link,-fsanitize=fuzzer $(HOUSE_LIBS) -lm)
 endef
 $(foreach f,$(FUZZ_SRC),$(eval $(call fuzz_rule,$(f))))
 .PHONY: fuzz fuzzers
@@ -491,7 +491,7 @@ endif
 BENCH_SRC := $(wildcard tests/bench/bench_*.c)
 define bench_rule
 $(O)/$(1:.c=): $(O)/$(1:.c=.o) $(call obj,client/kvctl/hist.c) $(LIBTEST) $(LIBJEPSEN) $(HOUSE)
-	$$(call link,$(HOUSE_LIBS) $(LIBS_jansson) -lm)
+	$$(call link,$(HOUSE_LIBS) -lm)
 endef
 $(foreach b,$(BENCH_SRC),$(eval $(call bench_rule,$(b))))
 

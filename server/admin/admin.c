@@ -18,6 +18,7 @@
 #include "server/admin/overview.h"
 #include "server/admin/page.h"
 #include "server/admin/print.h"
+#include "server/admin/tojson.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers.h"
 #include "server/request/router.h"
@@ -190,75 +191,66 @@ static const char *phase_text(enum node_phase phase)
     return texts[phase];
 }
 
-static void status_nodes(const struct node *n, struct buf *b)
+static json_t *status_node(const struct node *n, const struct map_node *m)
 {
-    uint32_t i;
+    bool self = m->id == n->config.id;
+    json_t *o = json_object();
 
-    print_text(b, "\"nodes\":[");
-    for (i = 0; i < n->map.nodes_count; i++) {
-        const struct map_node *m = &n->map.nodes[i];
-        bool self = m->id == n->config.id;
-
-        print_text(b, "%s{\"id\":%u,\"host\":", i > 0 ? "," : "", m->id);
-        print_json_string(b, m->host);
-        print_text(b,
-                   ",\"client\":%u,\"peer\":%u,\"http\":%u,\"zone\":", m->client_port,
-                   m->peer_port, m->http_port);
-        print_json_string(b, m->zone);
-        print_text(b, ",\"up\":%s,\"trouble\":",
-                   self || peers_is_up(n, m->id) ? "true" : "false");
-        print_json_string(b, self ? "" : peers_trouble(n, m->id));
-        print_text(b, "}");
-    }
-    print_text(b, "]");
+    tojson_set(&o, "id", tojson_uint(m->id));
+    tojson_set(&o, "host", tojson_text(m->host));
+    tojson_set(&o, "client", tojson_uint(m->client_port));
+    tojson_set(&o, "peer", tojson_uint(m->peer_port));
+    tojson_set(&o, "http", tojson_uint(m->http_port));
+    tojson_set(&o, "zone", tojson_text(m->zone));
+    tojson_set(&o, "up", json_boolean(self || peers_is_up(n, m->id)));
+    tojson_set(&o, "trouble", tojson_text(self ? "" : peers_trouble(n, m->id)));
+    return o;
 }
 
-static void status_group(const struct node *n, group_id id, struct buf *b)
+static json_t *status_group(const struct node *n, group_id id)
 {
     const struct group *g = node_group(n, id);
     struct rpc_group_status s;
-    uint32_t i;
+    json_t *o = json_object();
 
     node_group_status(n, id, &s);
-    print_text(b,
-               "{\"id\":%u,\"leader\":%u,\"term\":%" PRIu64 ",\"commit\":%" PRIu64
-               ",\"applied\":%" PRIu64 ",\"w\":%u,\"voters\":[",
-               s.id, s.leader, s.term, s.commit, s.applied, s.w);
-    for (i = 0; i < s.voters_count; i++) {
-        print_text(b, "%s%u", i > 0 ? "," : "", s.voters[i]);
-    }
-    print_text(b, "]");
+    tojson_set(&o, "id", tojson_uint(s.id));
+    tojson_set(&o, "leader", tojson_uint(s.leader));
+    tojson_set(&o, "term", tojson_uint(s.term));
+    tojson_set(&o, "commit", tojson_uint(s.commit));
+    tojson_set(&o, "applied", tojson_uint(s.applied));
+    tojson_set(&o, "w", tojson_uint(s.w));
+    tojson_set(&o, "voters", tojson_uint32s(s.voters, s.voters_count));
     if (g != NULL) { /* Equal on all replicas at the same index. */
         const struct state_meta *m = group_state_meta(g);
 
-        print_text(b, ",\"state_index\":%" PRIu64 ",\"state_hash\":\"%016" PRIx64 "\"",
-                   m->applied.pos.index, m->changes_hash);
+        tojson_set(&o, "state_index", tojson_uint(m->applied.pos.index));
+        tojson_set(&o, "state_hash", tojson_hex64(m->changes_hash));
     }
-    print_text(b, "}");
+    return o;
 }
 
 static int get_status(struct node *n, struct buf *b)
 {
-    uint32_t i;
+    json_t *o = json_object(), *nodes = json_array(), *groups = json_array();
 
-    print_text(b,
-               "{\"node\":%u,\"cluster\":\"%016" PRIx64
-               "\",\"version\":\"%s\",\"phase\":\"%s\",",
-               n->config.id, forming_cluster(n), KV_VERSION_STRING,
-               phase_text(n->phase));
-    print_text(b,
-               "\"uptime_ms\":%" PRIu64 ",\"waiting_for\":", n->now_ms - n->start_ms);
-    print_json_string(b, n->waiting_for);
-    print_text(b, ",\"epoch\":%" PRIu64 ",", n->map.epoch);
-    status_nodes(n, b);
-    print_text(b, ",\"meta\":");
-    status_group(n, NODE_META_GROUP, b);
-    print_text(b, ",\"groups\":[");
-    for (i = 0; i < n->map.groups_count; i++) {
-        print_text(b, "%s", i > 0 ? "," : "");
-        status_group(n, n->map.groups[i].id, b);
+    for (uint32_t i = 0; i < n->map.nodes_count; i++) {
+        tojson_append(&nodes, status_node(n, &n->map.nodes[i]));
     }
-    print_text(b, "]}\n");
+    for (uint32_t i = 0; i < n->map.groups_count; i++) {
+        tojson_append(&groups, status_group(n, n->map.groups[i].id));
+    }
+    tojson_set(&o, "node", tojson_uint(n->config.id));
+    tojson_set(&o, "cluster", tojson_hex64(forming_cluster(n)));
+    tojson_set(&o, "version", tojson_text(KV_VERSION_STRING));
+    tojson_set(&o, "phase", tojson_text(phase_text(n->phase)));
+    tojson_set(&o, "uptime_ms", tojson_uint(n->now_ms - n->start_ms));
+    tojson_set(&o, "waiting_for", tojson_text(n->waiting_for));
+    tojson_set(&o, "epoch", tojson_uint(n->map.epoch));
+    tojson_set(&o, "nodes", nodes);
+    tojson_set(&o, "meta", status_group(n, NODE_META_GROUP));
+    tojson_set(&o, "groups", groups);
+    tojson_write(o, b);
     return HTTP_OK;
 }
 
@@ -324,6 +316,7 @@ static int get_slot(struct node *n, const char *query, struct buf *b,
 {
     uint32_t slot = slot_parse(query);
     struct rpc_group_status s;
+    json_t *o;
 
     if (slot == KV_SLOTS) {
         print_text(b, "name a slot from 0 to %d: /v1/slot?n=12182\n", KV_SLOTS - 1);
@@ -333,12 +326,12 @@ static int get_slot(struct node *n, const char *query, struct buf *b,
         return HTTP_UNAVAILABLE;
     }
     node_group_status(n, n->map.slots[slot], &s);
-    print_text(b, "{\"slot\":%u,\"group\":%u,\"leader\":%u,\"replicas\":[", slot, s.id,
-               s.leader);
-    for (uint32_t i = 0; i < s.voters_count; i++) {
-        print_text(b, "%s%u", i > 0 ? "," : "", s.voters[i]);
-    }
-    print_text(b, "]}\n");
+    o = json_object();
+    tojson_set(&o, "slot", tojson_uint(slot));
+    tojson_set(&o, "group", tojson_uint(s.id));
+    tojson_set(&o, "leader", tojson_uint(s.leader));
+    tojson_set(&o, "replicas", tojson_uint32s(s.voters, s.voters_count));
+    tojson_write(o, b);
     *out_type = JSON;
     return HTTP_OK;
 }

@@ -1,140 +1,62 @@
 /* server/admin/overview.c - facts and findings as JSON. */
 #include "server/admin/overview.h"
 
-#include <inttypes.h>
-
 #include "rpc/map.h"
-#include "server/admin/print.h"
-
-/* ---- JSON ---- */
-
-/* Before a value: the comma, unless it is the first of its kind, and its name, unless
- * that is NULL. */
-static void put_name(struct buf *b, const char *name)
-{
-    uint8_t last = b->len > 0 ? b->data[b->len - 1] : '[';
-
-    if (last != '[' && last != '{') {
-        buf_append(b, ",", 1);
-    }
-    if (name != NULL) {
-        print_json_string(b, name);
-        buf_append(b, ":", 1);
-    }
-}
-
-/* `text` is JSON, or the beginning of some. */
-static void put(struct buf *b, const char *name, const char *text)
-{
-    put_name(b, name);
-    buf_append_bytes(b, kv_bytes_str(text));
-}
-
-static void end(struct buf *b, const char *brackets)
-{
-    buf_append_bytes(b, kv_bytes_str(brackets));
-}
-
-static void put_number(struct buf *b, const char *name, uint64_t value)
-{
-    put_name(b, name);
-    print_text(b, "%" PRIu64, value);
-}
-
-static void put_signed(struct buf *b, const char *name, int64_t value)
-{
-    put_name(b, name);
-    print_text(b, "%" PRId64, value);
-}
-
-static void put_bool(struct buf *b, const char *name, bool value)
-{
-    put(b, name, value ? "true" : "false");
-}
-
-static void put_string(struct buf *b, const char *name, const char *value)
-{
-    put_name(b, name);
-    print_json_string(b, value);
-}
-
-static void put_numbers(struct buf *b, const char *name, const uint64_t *values,
-                        uint32_t count)
-{
-    put(b, name, "[");
-    for (uint32_t i = 0; i < count; i++) {
-        put_number(b, NULL, values[i]);
-    }
-    end(b, "]");
-}
-
-static void put_ids(struct buf *b, const char *name, struct facts_ids ids)
-{
-    put(b, name, "[");
-    for (uint32_t i = 0; i < ids.count; i++) {
-        put_number(b, NULL, ids.ids[i]);
-    }
-    end(b, "]");
-}
+#include "server/admin/tojson.h"
 
 /* ---- nodes ---- */
 
-static void put_stages(struct buf *b, const char *name, const struct facts_stages *s)
+static json_t *stages_json(const struct facts_stages *s)
 {
-    put(b, name, "{");
-    put_number(b, "count", s->count);
-    put_numbers(b, "us", s->us, FACTS_STAGES);
-    end(b, "}");
+    return json_pack("{so so}", "count", tojson_uint(s->count), "us",
+                     tojson_uint64s(s->us, FACTS_STAGES));
 }
 
-static void put_requests(struct buf *b, const struct facts *f)
+static json_t *slow_json(const struct facts_slow *s)
 {
-    put_number(b, "reads", f->reads);
-    put_number(b, "writes", f->writes);
-    put_numbers(b, "gets", f->gets.buckets, FACTS_BUCKETS);
-    put_numbers(b, "puts", f->puts.buckets, FACTS_BUCKETS);
-    put(b, "stages", "{");
-    put_stages(b, "read", &f->read_stages);
-    put_stages(b, "write", &f->write_stages);
-    end(b, "}");
-    put(b, "slow", "[");
-    for (uint32_t i = 0; i < f->slow_count; i++) {
-        const struct facts_slow *s = &f->slow[i];
+    json_t *o = json_object();
 
-        put(b, NULL, "{");
-        put_number(b, "ago_ms", s->ago_ms);
-        put_string(b, "method", s->method);
-        put_number(b, "group", s->group);
-        put_numbers(b, "us", s->us, FACTS_STAGES);
-        put_string(b, "trace", s->trace);
-        end(b, "}");
-    }
-    end(b, "]");
+    tojson_set(&o, "ago_ms", tojson_uint(s->ago_ms));
+    tojson_set(&o, "method", tojson_text(s->method));
+    tojson_set(&o, "group", tojson_uint(s->group));
+    tojson_set(&o, "us", tojson_uint64s(s->us, FACTS_STAGES));
+    tojson_set(&o, "trace", tojson_text(s->trace));
+    return o;
 }
 
-static void put_facts(struct buf *b, const struct facts *f)
+static json_t *facts_json(const struct facts *f)
 {
-    put(b, "facts", "{");
-    put_string(b, "version", f->version);
-    put_number(b, "uptime_ms", f->uptime_ms);
-    put(b, "hears", "[");
+    json_t *o = json_object(), *hears = json_array(), *slow = json_array();
+
     for (uint32_t i = 0; i < f->peers_count; i++) {
         if (f->peers[i].is_heard) {
-            put_number(b, NULL, f->peers[i].id);
+            tojson_append(&hears, tojson_uint(f->peers[i].id));
         }
     }
-    end(b, "]");
-    put_string(b, "fs", f->fs);
-    put_number(b, "disk_bytes", f->disk_bytes);
-    put_number(b, "disk_free_bytes", f->disk_free_bytes);
-    put_number(b, "log_bytes", f->log_bytes);
-    put_number(b, "state_bytes", f->state_bytes);
-    put_bool(b, "full", f->is_full);
-    put_number(b, "sync_p99_us", f->sync_p99_us);
-    put_number(b, "memory_bytes", f->memory_bytes);
-    put_number(b, "connections", f->connections);
-    put_requests(b, f);
-    end(b, "}");
+    for (uint32_t i = 0; i < f->slow_count; i++) {
+        tojson_append(&slow, slow_json(&f->slow[i]));
+    }
+    tojson_set(&o, "version", tojson_text(f->version));
+    tojson_set(&o, "uptime_ms", tojson_uint(f->uptime_ms));
+    tojson_set(&o, "hears", hears);
+    tojson_set(&o, "fs", tojson_text(f->fs));
+    tojson_set(&o, "disk_bytes", tojson_uint(f->disk_bytes));
+    tojson_set(&o, "disk_free_bytes", tojson_uint(f->disk_free_bytes));
+    tojson_set(&o, "log_bytes", tojson_uint(f->log_bytes));
+    tojson_set(&o, "state_bytes", tojson_uint(f->state_bytes));
+    tojson_set(&o, "full", json_boolean(f->is_full));
+    tojson_set(&o, "sync_p99_us", tojson_uint(f->sync_p99_us));
+    tojson_set(&o, "memory_bytes", tojson_uint(f->memory_bytes));
+    tojson_set(&o, "connections", tojson_uint(f->connections));
+    tojson_set(&o, "reads", tojson_uint(f->reads));
+    tojson_set(&o, "writes", tojson_uint(f->writes));
+    tojson_set(&o, "gets", tojson_uint64s(f->gets.buckets, FACTS_BUCKETS));
+    tojson_set(&o, "puts", tojson_uint64s(f->puts.buckets, FACTS_BUCKETS));
+    tojson_set(&o, "stages",
+               json_pack("{so so}", "read", stages_json(&f->read_stages), "write",
+                         stages_json(&f->write_stages)));
+    tojson_set(&o, "slow", slow);
+    return o;
 }
 
 static bool is_heard(const struct facts_report *r, uint64_t id)
@@ -149,8 +71,7 @@ static bool is_heard(const struct facts_report *r, uint64_t id)
     return false;
 }
 
-static void put_node(struct buf *b, const struct facts_report *r,
-                     const struct facts_node *n)
+static json_t *node_json(const struct facts_report *r, const struct facts_node *n)
 {
     static const char *const states[MAP_STATES_COUNT] = {
         [MAP_HERE] = "here",
@@ -158,135 +79,141 @@ static void put_node(struct buf *b, const struct facts_report *r,
         [MAP_LEAVING] = "leaving",
         [MAP_AWAY] = "away",
     };
+    const char *state = n->state < MAP_STATES_COUNT ? states[n->state] : "";
+    const char *answer = n->answer == FACTS_GIVEN     ? "given"
+                         : n->answer == FACTS_NO_MORE ? "old"
+                                                      : "none";
+    json_t *o = json_object();
 
-    put(b, NULL, "{");
-    put_number(b, "id", n->id);
-    put_string(b, "host", n->host);
-    put_number(b, "client", n->client_port);
-    put_number(b, "http", n->http_port);
-    put_string(b, "zone", n->zone);
-    put_string(b, "state", n->state < MAP_STATES_COUNT ? states[n->state] : "");
-    put_bool(b, "reader", n->is_reader);
-    put_bool(b, "heard", is_heard(r, n->id));
-    put_string(b, "answer",
-               n->answer == FACTS_GIVEN     ? "given"
-               : n->answer == FACTS_NO_MORE ? "old"
-                                            : "none");
+    tojson_set(&o, "id", tojson_uint(n->id));
+    tojson_set(&o, "host", tojson_text(n->host));
+    tojson_set(&o, "client", tojson_uint(n->client_port));
+    tojson_set(&o, "http", tojson_uint(n->http_port));
+    tojson_set(&o, "zone", tojson_text(n->zone));
+    tojson_set(&o, "state", tojson_text(state));
+    tojson_set(&o, "reader", json_boolean(n->is_reader));
+    tojson_set(&o, "heard", json_boolean(is_heard(r, n->id)));
+    tojson_set(&o, "answer", tojson_text(answer));
     if (n->answer == FACTS_GIVEN) {
-        put_signed(b, "clock_ms", n->clock_ms);
-        put_facts(b, &n->facts);
+        tojson_set(&o, "clock_ms", json_integer(n->clock_ms));
+        tojson_set(&o, "facts", facts_json(&n->facts));
     }
-    end(b, "}");
+    return o;
 }
 
 /* ---- groups ---- */
 
-static void put_group(struct buf *b, const struct facts_report *r,
-                      const struct facts_group *g)
+static json_t *group_json(const struct facts_report *r, const struct facts_group *g)
 {
     const struct facts_replica *view = spare_view(r, g->id);
+    struct facts_ids voters = view != NULL ? view->voters : g->wanted;
+    json_t *o = json_object(), *replicas = json_array();
 
-    put(b, NULL, "{");
-    put_number(b, "id", g->id);
-    put_number(b, "slots", g->slots);
-    put_number(b, "leader", spare_leader(r, g->id));
-    put_number(b, "term", view != NULL ? view->term : 0);
-    put_number(b, "bytes", view != NULL ? view->bytes : 0);
-    put_ids(b, "voters", view != NULL ? view->voters : g->wanted);
-    put(b, "replicas", "[");
     for (uint32_t i = 0; view != NULL && i < r->nodes_count; i++) {
         const struct facts_replica *one = facts_replica_find(&r->nodes[i].facts, g->id);
 
         if (one != NULL) {
-            put(b, NULL, "{");
-            put_number(b, "node", r->nodes[i].id);
-            put_number(b, "behind", spare_behind(view, one));
-            put_bool(b, "damaged", one->is_damaged);
-            end(b, "}");
+            tojson_append(&replicas,
+                          json_pack("{so so sb}", "node", tojson_uint(r->nodes[i].id),
+                                    "behind", tojson_uint(spare_behind(view, one)),
+                                    "damaged", one->is_damaged));
         }
     }
-    end(b, "]}");
+    tojson_set(&o, "id", tojson_uint(g->id));
+    tojson_set(&o, "slots", tojson_uint(g->slots));
+    tojson_set(&o, "leader", tojson_uint(spare_leader(r, g->id)));
+    tojson_set(&o, "term", tojson_uint(view != NULL ? view->term : 0));
+    tojson_set(&o, "bytes", tojson_uint(view != NULL ? view->bytes : 0));
+    tojson_set(&o, "voters", tojson_uint32s(voters.ids, voters.count));
+    tojson_set(&o, "replicas", replicas);
+    return o;
 }
 
-static void put_move(struct buf *b, const struct facts_move *m)
+static json_t *move_json(const struct facts_move *m)
 {
-    put(b, NULL, "{");
-    put_number(b, "group", m->group);
-    put_string(b, "state", m->state);
-    put_string(b, "why", m->why);
-    put_ids(b, "from", m->from);
-    put_ids(b, "to", m->to);
-    put_number(b, "bytes", m->bytes);
-    put_number(b, "copied", m->copied);
-    put_number(b, "age_ms", m->age_ms);
-    end(b, "}");
+    json_t *o = json_object();
+
+    tojson_set(&o, "group", tojson_uint(m->group));
+    tojson_set(&o, "state", tojson_text(m->state));
+    tojson_set(&o, "why", tojson_text(m->why));
+    tojson_set(&o, "from", tojson_uint32s(m->from.ids, m->from.count));
+    tojson_set(&o, "to", tojson_uint32s(m->to.ids, m->to.count));
+    tojson_set(&o, "bytes", tojson_uint(m->bytes));
+    tojson_set(&o, "copied", tojson_uint(m->copied));
+    tojson_set(&o, "age_ms", tojson_uint(m->age_ms));
+    return o;
 }
 
 /* ---- the whole ---- */
 
-static void put_advice(struct buf *b, const struct advice *a)
+static json_t *spare_json(const struct advice *a)
 {
-    put_string(b, "worst", advice_severity_word(a->worst));
-    put_string(b, "verdict", a->verdict);
-    put_number(b, "down", a->down);
-    put_number(b, "leaderless", a->leaderless);
-    put(b, "spare", a->spare.is_known ? "{" : "null");
-    if (a->spare.is_known) {
-        put_signed(b, "nodes", a->spare.nodes);
-        put_signed(b, "nodes_whole", a->spare.nodes_whole);
-        put_number(b, "group", a->spare.group);
-        if (a->spare.has_zones) {
-            put_signed(b, "zones", a->spare.zones);
-        }
-        end(b, "}");
-    }
-    put(b, "findings", "[");
-    for (uint32_t i = 0; i < a->count; i++) {
-        const struct advice_finding *f = &a->findings[i];
+    json_t *o;
 
-        put(b, NULL, "{");
-        put_string(b, "severity", advice_severity_word(f->severity));
-        put_string(b, "id", f->id);
-        put_number(b, "node", f->node);
-        put_string(b, "what", f->what);
-        put_string(b, "command", f->command);
-        end(b, "}");
+    if (!a->spare.is_known) {
+        return json_null();
     }
-    end(b, "]");
+    o = json_object();
+    tojson_set(&o, "nodes", json_integer(a->spare.nodes));
+    tojson_set(&o, "nodes_whole", json_integer(a->spare.nodes_whole));
+    tojson_set(&o, "group", tojson_uint(a->spare.group));
+    if (a->spare.has_zones) {
+        tojson_set(&o, "zones", json_integer(a->spare.zones));
+    }
+    return o;
+}
+
+static json_t *finding_json(const struct advice_finding *f)
+{
+    json_t *o = json_object();
+
+    tojson_set(&o, "severity", tojson_text(advice_severity_word(f->severity)));
+    tojson_set(&o, "id", tojson_text(f->id));
+    tojson_set(&o, "node", tojson_uint(f->node));
+    tojson_set(&o, "what", tojson_text(f->what));
+    tojson_set(&o, "command", tojson_text(f->command));
+    return o;
 }
 
 void overview_write(const struct facts_report *r, const struct advice *advice,
                     struct buf *b)
 {
-    print_text(b, "{\"cluster\":\"%016" PRIx64 "\"", r->cluster);
-    put_number(b, "asked", r->asked);
-    put_number(b, "at_ms", r->wall_at_ms);
-    put_number(b, "epoch", r->epoch);
-    put_number(b, "level", r->level);
-    put_bool(b, "restoring", r->is_restoring);
-    put_advice(b, advice);
-    put_numbers(b, "buckets_us", facts_bucket_us, FACTS_BUCKETS - 1);
-    put(b, "nodes", "[");
+    json_t *o = json_object(), *findings = json_array(), *nodes = json_array();
+    json_t *groups = json_array(), *moves = json_array(), *notes = json_array();
+
+    for (uint32_t i = 0; i < advice->count; i++) {
+        tojson_append(&findings, finding_json(&advice->findings[i]));
+    }
     for (uint32_t i = 0; i < r->nodes_count; i++) {
-        put_node(b, r, &r->nodes[i]);
+        tojson_append(&nodes, node_json(r, &r->nodes[i]));
     }
-    end(b, "]");
-    put(b, "groups", "[");
     for (uint32_t i = 0; i < r->groups_count; i++) {
-        put_group(b, r, &r->groups[i]);
+        tojson_append(&groups, group_json(r, &r->groups[i]));
     }
-    end(b, "]");
-    put(b, "moves", "[");
     for (uint32_t i = 0; i < r->moves_count; i++) {
-        put_move(b, &r->moves[i]);
+        tojson_append(&moves, move_json(&r->moves[i]));
     }
-    end(b, "]");
-    put(b, "notes", "[");
     for (uint32_t i = 0; i < r->notes_count; i++) {
-        put(b, NULL, "{");
-        put_string(b, "name", r->notes[i].name);
-        put_number(b, "at_ms", r->notes[i].at_ms);
-        end(b, "}");
+        tojson_append(&notes,
+                      json_pack("{so so}", "name", tojson_text(r->notes[i].name),
+                                "at_ms", tojson_uint(r->notes[i].at_ms)));
     }
-    end(b, "]}\n");
+    tojson_set(&o, "cluster", tojson_hex64(r->cluster));
+    tojson_set(&o, "asked", tojson_uint(r->asked));
+    tojson_set(&o, "at_ms", tojson_uint(r->wall_at_ms));
+    tojson_set(&o, "epoch", tojson_uint(r->epoch));
+    tojson_set(&o, "level", tojson_uint(r->level));
+    tojson_set(&o, "restoring", json_boolean(r->is_restoring));
+    tojson_set(&o, "worst", tojson_text(advice_severity_word(advice->worst)));
+    tojson_set(&o, "verdict", tojson_text(advice->verdict));
+    tojson_set(&o, "down", tojson_uint(advice->down));
+    tojson_set(&o, "leaderless", tojson_uint(advice->leaderless));
+    tojson_set(&o, "spare", spare_json(advice));
+    tojson_set(&o, "findings", findings);
+    tojson_set(&o, "buckets_us", tojson_uint64s(facts_bucket_us, FACTS_BUCKETS - 1));
+    tojson_set(&o, "nodes", nodes);
+    tojson_set(&o, "groups", groups);
+    tojson_set(&o, "moves", moves);
+    tojson_set(&o, "notes", notes);
+    tojson_write(o, b);
 }

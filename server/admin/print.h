@@ -1,4 +1,4 @@
-/* server/admin/print.h - text and JSON strings into the answers of the HTTP port.
+/* server/admin/print.h - formatted text into the answers of the HTTP port.
  *
  * Threads:  any.
  */
@@ -12,8 +12,5 @@ enum {
 };
 
 void print_text(struct buf *b, const char *format, ...) KV_PRINTF(2, 3);
-
-/* In quotes; what is not printable ASCII becomes an escape. NULL is "". */
-void print_json_string(struct buf *b, const char *s);
 
 #endif

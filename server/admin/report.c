@@ -1,13 +1,11 @@
 /* server/admin/report.c - a stopped node's logs and map, read and printed. */
 #include "server/admin/report.h"
 
-#include <stdarg.h>
-#include <stdio.h>
-
 #include "raft/base/err.h"
 #include "raft/record.h"
 #include "rpc/level.h"
-#include "rpc/text.h"
+#include "server/admin/print.h"
+#include "server/admin/tojson.h"
 #include "server/apply/apply.h"
 #include "server/apply/command.h"
 #include "server/cluster/refound.h"
@@ -131,125 +129,129 @@ int report_map_read(struct store *s, bool with_note, struct map *out)
 
 /* ---- printing ---- */
 
-KV_PRINTF(2, 3)
-static void say(struct buf *b, const char *format, ...)
+static json_t *replica_json(raft_id replica, uint32_t node)
 {
-    char text[256];
-    va_list args;
-    int len;
-
-    va_start(args, format);
-    len = vsnprintf(text, sizeof text, format, args);
-    va_end(args);
-    KV_ASSERT(len >= 0 && (size_t)len < sizeof text);
-    buf_append(b, text, (size_t)len);
+    return json_pack("[oo]", tojson_uint(replica), tojson_uint(node));
 }
 
-static void say_ids(struct buf *b, const char *name, const raft_id *ids, uint32_t count)
+static json_t *group_json(group_id id, json_t *replicas)
 {
-    say(b, ",\"%s\":[", name);
-    for (uint32_t i = 0; i < count; i++) {
-        say(b, "%s%u", i > 0 ? "," : "", ids[i]);
-    }
-    say(b, "]");
+    return json_pack("{so so}", "id", tojson_uint(id), "replicas", replicas);
 }
 
-/* One that was added and never came has nothing that a rescue could use. */
-static void say_map(struct buf *b, const struct map *m, const struct store_identity *id)
+/* Omits nodes that never joined: they have no data that a rescue could use. */
+static void map_add(json_t **io_report, const struct map *m,
+                    const struct store_identity *id)
 {
-    struct buf replicas; /* Of group 0: each node has one. */
-    const char *comma = "";
+    json_t *nodes = json_array(), *groups = json_array(), *meta = json_array();
 
-    buf_init(&replicas, REPORT_BYTES_MAX);
-    say(b, ",\"epoch\":%llu,\"nodes\":[", (unsigned long long)m->epoch);
     for (uint32_t i = 0; i < m->nodes_count; i++) {
         const struct map_node *node = &m->nodes[i];
+        raft_id replica = m->level >= LEVEL_MEMBERS ? node->meta : node->id;
 
         if (node->state == MAP_JOINING) {
             continue;
         }
-        say(b, "%s[%u,\"%016llx\"]", comma, node->id,
-            (unsigned long long)refound_incarnation(m, id, node->id));
-        say(&replicas, "%s[%u,%u]", comma,
-            m->level >= LEVEL_MEMBERS ? node->meta : node->id, node->id);
-        comma = ",";
+        tojson_append(&nodes,
+                      json_pack("[oo]", tojson_uint(node->id),
+                                tojson_hex64(refound_incarnation(m, id, node->id))));
+        tojson_append(&meta, replica_json(replica, node->id));
     }
-    say(b, "],\"groups\":[{\"id\":0,\"replicas\":[");
-    buf_append(b, replicas.data, replicas.len);
-    say(b, "]}");
-    b->error = b->error != 0 ? b->error : replicas.error;
-    buf_close(&replicas);
+    tojson_append(&groups, group_json(0, meta));
     for (uint32_t i = 0; i < m->groups_count; i++) {
-        say(b, ",{\"id\":%u,\"replicas\":[", m->groups[i].id);
-        for (uint32_t r = 0; r < m->groups[i].replicas_count; r++) {
-            say(b, "%s[%u,%u]", r > 0 ? "," : "", m->groups[i].replicas[r].replica,
-                m->groups[i].replicas[r].node);
+        const struct map_group *g = &m->groups[i];
+        json_t *replicas = json_array();
+
+        for (uint32_t r = 0; r < g->replicas_count; r++) {
+            tojson_append(&replicas,
+                          replica_json(g->replicas[r].replica, g->replicas[r].node));
         }
-        say(b, "]}");
+        tojson_append(&groups, group_json(g->id, replicas));
     }
-    say(b, "]");
+    tojson_set(io_report, "epoch", tojson_uint(m->epoch));
+    tojson_set(io_report, "nodes", nodes);
+    tojson_set(io_report, "groups", groups);
 }
 
-static int say_logs(struct buf *b, struct store *s)
+static json_t *log_json(group_id id, const struct report_log *log)
 {
-    const char *comma = "";
+    const struct raft_config *c = &log->config;
+    json_t *o = json_object();
 
-    say(b, ",\"logs\":[");
-    for (group_id id = 0; id < KV_GROUPS_MAX; id++) {
+    tojson_set(&o, "group", tojson_uint(id));
+    tojson_set(&o, "term", tojson_uint(log->term));
+    tojson_set(&o, "end",
+               json_pack("[ooo]", tojson_uint(log->end.pos.index),
+                         tojson_uint(log->end.pos.term), tojson_hex64(log->end.hash)));
+    tojson_set(&o, "time_ms", tojson_uint(log->end.time_ms));
+    tojson_set(&o, "w", tojson_uint(c->w));
+    tojson_set(&o, "w_old", tojson_uint(c->w_old));
+    tojson_set(&o, "voters", tojson_uint32s(c->voters, c->voters_count));
+    tojson_set(&o, "voters_old", tojson_uint32s(c->voters_old, c->voters_old_count));
+    tojson_set(&o, "damaged", json_boolean(log->is_damaged));
+    tojson_set(&o, "dropped", json_boolean(log->is_dropped));
+    return o;
+}
+
+/* Returns 0 or an error of the store. */
+static int logs_add(json_t **io_report, struct store *s)
+{
+    json_t *logs = json_array();
+    int rc = 0;
+
+    for (group_id id = 0; rc == 0 && id < KV_GROUPS_MAX; id++) {
         struct report_log log;
-        int rc = report_log_read(s, id, &log);
 
-        if (rc != 0) {
-            return rc;
+        rc = report_log_read(s, id, &log);
+        if (rc == 0 && log.end.pos.index > 0) {
+            tojson_append(&logs, log_json(id, &log));
         }
-        if (log.end.pos.index == 0) {
-            continue;
-        }
-        say(b,
-            "%s{\"group\":%u,\"term\":%llu,\"end\":[%llu,%llu,\"%016llx\"],"
-            "\"time_ms\":%llu,\"w\":%u,\"w_old\":%u",
-            comma, id, (unsigned long long)log.term,
-            (unsigned long long)log.end.pos.index, (unsigned long long)log.end.pos.term,
-            (unsigned long long)log.end.hash, (unsigned long long)log.end.time_ms,
-            log.config.w, log.config.w_old);
-        say_ids(b, "voters", log.config.voters, log.config.voters_count);
-        say_ids(b, "voters_old", log.config.voters_old, log.config.voters_old_count);
-        say(b, ",\"damaged\":%s,\"dropped\":%s}", log.is_damaged ? "true" : "false",
-            log.is_dropped ? "true" : "false");
-        comma = ",";
     }
-    say(b, "]");
-    return 0;
+    tojson_set(io_report, "logs", logs);
+    return rc;
+}
+
+static json_t *map_hex(const struct map *map)
+{
+    struct buf encoded, hex;
+    json_t *string = NULL;
+
+    buf_init(&encoded, REPORT_BYTES_MAX);
+    buf_init(&hex, REPORT_BYTES_MAX);
+    map_encode(&encoded, map);
+    for (size_t i = 0; i < encoded.len; i++) {
+        print_text(&hex, "%02x", encoded.data[i]);
+    }
+    if (encoded.error == 0 && hex.error == 0) {
+        string = json_stringn((const char *)hex.data, hex.len);
+    }
+    buf_close(&hex);
+    buf_close(&encoded);
+    return string;
 }
 
 int report_print(struct store *s, struct buf *out)
 {
     struct map *map = kv_mem_zalloc(sizeof *map);
     struct store_identity id;
-    struct buf encoded;
+    json_t *o = NULL;
     int rc = map == NULL ? KV_ENOMEM : s->ops->identity_load(s, &id);
 
     rc = rc != 0 ? rc : report_map_read(s, true, map);
     if (rc == 0) {
-        say(out,
-            "{\"kvd\":\"report\",\"v\":1,\"cluster\":\"%016llx\",\"node\":%u,"
-            "\"incarnation\":\"%016llx\"",
-            (unsigned long long)id.cluster, id.node,
-            (unsigned long long)id.incarnation);
-        say_map(out, map, &id);
-        rc = say_logs(out, s);
+        o = json_pack("{ss si}", "kvd", "report", "v", 1);
+        tojson_set(&o, "cluster", tojson_hex64(id.cluster));
+        tojson_set(&o, "node", tojson_uint(id.node));
+        tojson_set(&o, "incarnation", tojson_hex64(id.incarnation));
+        map_add(&o, map, &id);
+        rc = logs_add(&o, s);
     }
     if (rc == 0) {
-        buf_init(&encoded, REPORT_BYTES_MAX);
-        map_encode(&encoded, map);
-        rc = encoded.error;
-        say(out, ",\"map\":\"");
-        for (size_t i = 0; rc == 0 && i < encoded.len; i++) {
-            say(out, "%02x", encoded.data[i]);
-        }
-        say(out, "\"}\n");
-        buf_close(&encoded);
+        tojson_set(&o, "map", map_hex(map));
+        tojson_write(json_incref(o), out);
+        rc = out->error;
     }
+    json_decref(o);
     kv_mem_free(map);
-    return rc != 0 ? rc : out->error;
+    return rc;
 }

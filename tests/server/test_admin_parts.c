@@ -204,7 +204,7 @@ static void the_status_has_each_thing_in_its_place(void **state)
     assert_string_equal(
         unquoted(),
         "{'node':5,'cluster':'00000000000000c1','version':'" KV_VERSION_STRING "',"
-        "'phase':'stopping','uptime_ms':12345,'waiting_for':'\\u001f ~\\u007f',"
+        "'phase':'stopping','uptime_ms':12345,'waiting_for':'\\u001F ~\x7f',"
         "'epoch':811,'nodes':[{'id':2,'host':'a','client':10,'peer':20,'http':30,"
         "'zone':'w','up':true,'trouble':''},{'id':5,'host':'b','client':11,'peer':21,"
         "'http':31,'zone':'x','up':true,'trouble':''},{'id':7,'host':'c','client':12,"

@@ -6,6 +6,7 @@
 
 #include <cmocka.h>
 #include <jansson.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "rpc/map.h"
@@ -93,6 +94,80 @@ static void texts_come_back_as_they_were(void **state)
         assert_string_equal(got[i], NASTY);
     }
     json_decref(json);
+}
+
+static void text_that_is_not_utf8_keeps_its_bytes_as_code_points(void **state)
+{
+    static const struct {
+        const char *text, *want;
+    } rows[] = {
+        {"z\xc3\xbcrich \xf0\x9f\x98\x80", "z\xc3\xbcrich \xf0\x9f\x98\x80"},
+        {"z\xfcrich", "z\xc3\xbcrich"},               /* Latin-1 */
+        {"\xc3\xa4\xc3", "\xc3\xa4\xc3\x83"},         /* Truncated */
+        {"\xc0\x80", "\xc3\x80\xc2\x80"},             /* Overlong */
+        {"\xed\xa0\x80", "\xc3\xad\xc2\xa0\xc2\x80"}, /* Surrogate */
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        json_t *json = written(&(struct facts_report){0},
+                               &(struct advice){.verdict = rows[i].text});
+
+        assert_string_equal(json_string_value(json_object_get(json, "verdict")),
+                            rows[i].want);
+        json_decref(json);
+    }
+}
+
+static void large_numbers_do_not_become_negative(void **state)
+{
+    json_t *json = written(&(struct facts_report){.cluster = UINT64_MAX,
+                                                  .epoch = INT64_MAX,
+                                                  .wall_at_ms = UINT64_MAX},
+                           &(struct advice){0});
+
+    (void)state;
+    assert_json(json_object_get(json, "cluster"), "'ffffffffffffffff'");
+    assert_json(json_object_get(json, "epoch"), "9223372036854775807");
+    assert_true(json_number_value(json_object_get(json, "at_ms")) == 0x1p64);
+    json_decref(json);
+}
+
+static unsigned allocations, failing_allocation;
+
+static void *allocate_or_fail(size_t bytes)
+{
+    return ++allocations == failing_allocation ? NULL : kv_mem_zalloc(bytes);
+}
+
+/* The counters of kv_mem_held() reveal values that are not freed. */
+static void a_failed_allocation_gives_an_error_or_the_whole_document(void **state)
+{
+    struct facts_slow slow = {0};
+    struct facts_node node = {.answer = FACTS_GIVEN,
+                              .facts = {.slow = &slow, .slow_count = 1}};
+    struct facts_report r = {.nodes = &node, .nodes_count = 1};
+    struct buf whole, b;
+    unsigned count;
+
+    (void)state;
+    json_set_alloc_funcs(allocate_or_fail, kv_mem_free);
+    buf_init(&whole, 1 << 20);
+    overview_write(&r, &(struct advice){0}, &whole);
+    count = allocations;
+    assert_true(count > 100);
+    for (failing_allocation = 1; failing_allocation <= count; failing_allocation++) {
+        size_t held = kv_mem_held().objects;
+
+        allocations = 0;
+        buf_init(&b, 1 << 20);
+        overview_write(&r, &(struct advice){0}, &b);
+        assert_true(b.error != 0 || kv_bytes_equal(buf_bytes(&b), buf_bytes(&whole)));
+        buf_close(&b);
+        assert_int_equal(kv_mem_held().objects, held);
+    }
+    buf_close(&whole);
+    json_set_alloc_funcs(malloc, free);
 }
 
 static void a_group_is_shown_as_its_leader_sees_it(void **state)
@@ -264,6 +339,9 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(nothing_known_is_still_json),
         cmocka_unit_test(texts_come_back_as_they_were),
+        cmocka_unit_test(text_that_is_not_utf8_keeps_its_bytes_as_code_points),
+        cmocka_unit_test(large_numbers_do_not_become_negative),
+        cmocka_unit_test(a_failed_allocation_gives_an_error_or_the_whole_document),
         cmocka_unit_test(a_group_is_shown_as_its_leader_sees_it),
         cmocka_unit_test(each_fact_has_its_name_and_place),
     };
