@@ -249,7 +249,7 @@ start() {
 http_get() {
   local status line
   exec 3<> "/dev/tcp/127.0.0.1/$(http_port "$1")" || return 1
-  printf 'GET %s HTTP/1.1\r\nHost: kvd\r\nConnection: close\r\n\r\n' "$2" >&3
+  printf 'GET %s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n' "$2" >&3
   read -r -t 5 _ status _ <&3
   while read -r -t 5 line <&3 && [ "$line" != $'\r' ]; do :; done
   timeout 5 cat <&3

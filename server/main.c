@@ -247,6 +247,11 @@ static int kvd_listen(struct kvd *k)
         complain(error);
         return EXIT_LISTEN;
     }
+    for (uint32_t i = 0; i < c->node.nodes_count; i++) {
+        if (c->node.nodes[i].id == c->node.id) {
+            uv_http_name_add(&k->env.http, c->node.nodes[i].host);
+        }
+    }
     return 0;
 }
 

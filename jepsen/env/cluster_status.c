@@ -65,9 +65,9 @@ int cluster_http(struct cluster *c, uint32_t node, const char *path, char *out,
     if (rc != 0) {
         return rc;
     }
-    len =
-        snprintf(text, sizeof text,
-                 "GET %.100s HTTP/1.1\r\nHost: kvd\r\nConnection: close\r\n\r\n", path);
+    len = snprintf(
+        text, sizeof text,
+        "GET %.100s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n", path);
     rc = socket_write(fd, text, (size_t)len, end_ns);
     if (rc == 0) {
         rc = read_all(fd, out, room, end_ns);

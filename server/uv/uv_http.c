@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
+#include <time.h>
 
 #include "raft/base/arena.h"
 #include "raft/base/err.h"
@@ -16,7 +17,8 @@
 /* Room for the answers of one read: what UV_HTTP_OUT_BYTES lets wait, and one more,
  * sealed. */
 enum {
-    OUT_BYTES_MAX = UV_HTTP_OUT_BYTES + UV_HTTP_BODY_BYTES_MAX / 8 * 9
+    OUT_BYTES_MAX = UV_HTTP_OUT_BYTES + UV_HTTP_BODY_BYTES_MAX / 8 * 9,
+    DATE_BYTES = 48,
 };
 
 static const char HTML[] = "text/html";
@@ -40,6 +42,8 @@ static const char *status_text(int status)
         return "Content Too Large";
     case 414:
         return "URI Too Long";
+    case 421:
+        return "Misdirected Request";
     case 431:
         return "Request Header Fields Too Large";
     case 500:
@@ -153,10 +157,33 @@ static void on_written(uv_write_t *request, int status)
     uv_http_conn_flush(c);
 }
 
-/* Appends an answer. with_body: false for HEAD, which only names the length. */
-static void answer(struct uv_http_conn *c, int status, const char *type,
-                   struct kv_bytes body, bool with_body)
+/* Writes the time in the format of RFC 9110, 5.6.7. kvd runs in the C locale. */
+static void date_print(struct uv_env *e, char out[DATE_BYTES])
 {
+    time_t now = (time_t)(e->env.ops->wall_ms(&e->env) / 1000);
+    struct tm utc = {0};
+
+    (void)gmtime_r(&now, &utc);
+    (void)strftime(out, DATE_BYTES, "%a, %d %b %Y %H:%M:%S GMT", &utc);
+}
+
+/* Returns the header line that depends on the status or the method, or "". */
+static const char *status_header(const struct uv_http_conn *c, int status)
+{
+    if (status == 401) {
+        return "WWW-Authenticate: Basic realm=\"kvd\"\r\n";
+    }
+    if (c->is_health && (status == 405 || c->parser.method == HTTP_OPTIONS)) {
+        return "Allow: GET, HEAD, OPTIONS\r\n";
+    }
+    return status == 405 ? "Allow: GET, HEAD\r\n" : "";
+}
+
+/* Appends a response. For HEAD it gives the length of `body` and omits the bytes. */
+static void answer(struct uv_http_conn *c, int status, const char *type,
+                   struct kv_bytes body)
+{
+    char date[DATE_BYTES];
     char head[512 + PAGE_POLICY_BYTES];
     char policy[PAGE_POLICY_BYTES] = "default-src 'none'";
     int len;
@@ -164,26 +191,27 @@ static void answer(struct uv_http_conn *c, int status, const char *type,
     if (strcmp(type, PAGE_TYPE) == 0) {
         page_policy(policy);
     }
+    date_print(c->http->e, date);
     len = snprintf(head, sizeof head,
                    "HTTP/1.1 %d %s\r\n"
+                   "Date: %s\r\n"
                    "Content-Type: %s\r\n"
                    "Content-Length: %zu\r\n"
                    "Cache-Control: no-store\r\n"
                    "Content-Security-Policy: %s\r\n"
                    "X-Content-Type-Options: nosniff\r\n"
                    "%s%s\r\n",
-                   status, status_text(status), type, body.len, policy,
-                   status == 405   ? "Allow: GET, HEAD\r\n"
-                   : status == 401 ? "WWW-Authenticate: Basic realm=\"kvd\"\r\n"
-                                   : "",
+                   status, status_text(status), date, type, body.len, policy,
+                   status_header(c, status),
                    c->ending              ? "Connection: close\r\n"
                    : c->parser.http_minor ? ""
                                           : "Connection: keep-alive\r\n");
     KV_ASSERT(len > 0 && (size_t)len < sizeof head);
     uv_http_put(c, kv_bytes(head, (size_t)len));
-    if (with_body) {
+    if (!c->is_head && body.len > 0) {
         uv_http_put(c, body);
     }
+    c->is_head = c->is_health = false;
     c->http->requests++;
     if (c->out.error != 0) {
         uv_http_conn_close(c);
@@ -199,16 +227,24 @@ static void refuse(struct uv_http_conn *c, int status, const char *why)
 
     KV_ASSERT(len > 0 && (size_t)len < sizeof text);
     c->ending = true;
-    answer(c, status, "text/plain; charset=utf-8", kv_bytes(text, (size_t)len), true);
+    answer(c, status, "text/plain; charset=utf-8", kv_bytes(text, (size_t)len));
 }
 
 /* ---- one request ---- */
 
-/* Where the path of a request's target begins: of "/path", or of "http://host/path", as
- * clients of proxies write it. NULL: it has none. Source: RFC 9112, 3.2. */
-static char *target_path(char *url)
+static void host_append(struct uv_http_conn *c, const char *text, size_t len)
+{
+    for (size_t i = 0; i < len && c->host_bytes < sizeof c->host; i++) {
+        c->host[c->host_bytes++] = text[i];
+    }
+}
+
+/* Returns the path of the request's target, "/path" or "http://host/path", or NULL.
+ * A host in the target replaces the Host header. Source: RFC 9112, 3.2. */
+static char *target_split(struct uv_http_conn *c)
 {
     static const char *const schemes[] = {"http://", "https://"};
+    char *url = c->url;
 
     for (size_t i = 0; url[0] != '/' && i < KV_ARRAY_COUNT(schemes); i++) {
         size_t len = strlen(schemes[i]);
@@ -219,6 +255,8 @@ static char *target_path(char *url)
             if (path == url + len) {
                 return NULL;
             }
+            c->host_bytes = 0;
+            host_append(c, url + len, (size_t)(path - url) - len);
             if (*path != '/') {
                 *--path = '/'; /* Nothing behind the host: the root. */
             }
@@ -243,6 +281,10 @@ static void door_refuse(struct uv_http_conn *c, int rc)
             c, 400,
             "this node wants TLS; write https://. What you sent could be read on the "
             "way");
+    } else if (rc == KV_EINVAL) {
+        refuse(c, 421,
+               "this request names another host or came through a proxy; "
+               "use https:// with a login, or ask localhost directly");
     } else if (rc != KV_EDENIED) {
         refuse(c, 503, "logins cannot be judged now; try again, or another node");
     } else if (c->login_bytes > 0) {
@@ -298,18 +340,31 @@ static void request_serve(struct uv_http_conn *c)
         refuse(c, 503, "the answer is too large; out of memory");
         return;
     }
-    answer(c, status, type, buf_bytes(&h->body), c->parser.method != HTTP_HEAD);
+    answer(c, status, type, buf_bytes(&h->body));
 }
 
 /* Looks at the request whose head is complete. */
 static void request_end(struct uv_http_conn *c)
 {
-    char *path = target_path(c->url);
-    char *query;
+    char *path = target_split(c);
+    uint8_t method = c->parser.method;
 
     c->used_at = ++c->http->uses;
-    if (c->parser.method != HTTP_GET && c->parser.method != HTTP_HEAD) {
-        refuse(c, 405, "this port only answers GET and HEAD");
+    if (path != NULL) {
+        char *query = path + strcspn(path, "?");
+
+        if (*query == '?') {
+            *query++ = '\0';
+        }
+        c->path_at = (uint32_t)(path - c->url);
+        c->query_at = (uint32_t)(query - c->url);
+        c->is_health = uv_http_is_health_route(path);
+    }
+    if (method != HTTP_GET && method != HTTP_HEAD &&
+        !(method == HTTP_OPTIONS && c->is_health)) {
+        refuse(c, 405,
+               c->is_health ? "this path only answers GET, HEAD and OPTIONS"
+                            : "this path only answers GET and HEAD");
         return;
     }
     if (c->has_body) {
@@ -328,12 +383,6 @@ static void request_end(struct uv_http_conn *c)
         refuse(c, 400, "HTTP/1.1 needs one Host header, with a host");
         return;
     }
-    query = path + strcspn(path, "?");
-    if (*query == '?') {
-        *query++ = '\0';
-    }
-    c->path_at = (uint32_t)(path - c->url);
-    c->query_at = (uint32_t)(query - c->url);
     request_serve(c);
 }
 
@@ -354,6 +403,16 @@ static int on_message_begin(llhttp_t *parser)
     c->login_bytes = 0;
     c->hosts = 0;
     c->host_wrong = false;
+    c->host_bytes = 0;
+    c->is_proxied = false;
+    return 0;
+}
+
+static int on_method_complete(llhttp_t *parser)
+{
+    struct uv_http_conn *c = parser->data;
+
+    c->is_head = parser->method == HTTP_HEAD;
     return 0;
 }
 
@@ -389,6 +448,15 @@ static bool name_is(const struct uv_http_conn *c, const char *name)
     return c->name_len == strlen(name) && strncasecmp(c->name, name, c->name_len) == 0;
 }
 
+static bool name_is_from_proxy(const struct uv_http_conn *c)
+{
+    static const char prefix[] = "x-forwarded-";
+
+    return name_is(c, "forwarded") || name_is(c, "via") || name_is(c, "x-real-ip") ||
+           (c->name_len >= strlen(prefix) &&
+            strncasecmp(c->name, prefix, strlen(prefix)) == 0);
+}
+
 static void value_begin(struct uv_http_conn *c)
 {
     c->in_value = true;
@@ -402,6 +470,8 @@ static void value_begin(struct uv_http_conn *c)
         c->login_bytes = c->login_bytes > 0 ? UV_HTTP_LOGIN_BYTES + 1 : 0; /* Twice. */
     } else if (name_is(c, "accept")) {
         c->header = UV_HTTP_ACCEPT;
+    } else if (name_is_from_proxy(c)) {
+        c->is_proxied = true;
     }
 }
 
@@ -429,6 +499,7 @@ static int on_header_value(llhttp_t *parser, const char *at, size_t len)
         c->host_wrong |=
             !blank && (c->host_over || strchr("/?#@,\\\"<>", at[i]) != NULL);
         c->host_over |= blank;
+        host_append(c, &at[i], blank ? 0 : 1);
     }
     return 0;
 }
@@ -663,7 +734,9 @@ static void on_connection(uv_stream_t *stream, int status)
     uv_tcp_nodelay(&c->tcp, 1);
     c->deadline_ms = uv_env_now_ms(h->e) + UV_HTTP_HEAD_MS;
     if (!conn_make_room(h, c)) {
-        refuse(c, 503, "too many connections to this port");
+        /* The method is not known yet, and a response to HEAD must have no content. */
+        c->ending = true;
+        answer(c, 503, "text/plain; charset=utf-8", kv_bytes(NULL, 0));
         uv_http_conn_flush(c);
     }
 }
@@ -676,6 +749,7 @@ int uv_http_init(struct uv_http *h, struct uv_env *e)
     buf_init(&h->body, UV_HTTP_BODY_BYTES_MAX);
     llhttp_settings_init(&h->settings);
     h->settings.on_message_begin = on_message_begin;
+    h->settings.on_method_complete = on_method_complete;
     h->settings.on_url = on_url;
     h->settings.on_header_field = on_header_field;
     h->settings.on_header_value = on_header_value;
@@ -685,9 +759,17 @@ int uv_http_init(struct uv_http *h, struct uv_env *e)
     return h->conns == NULL ? KV_ENOMEM : 0;
 }
 
+void uv_http_name_add(struct uv_http *h, const char *name)
+{
+    KV_ASSERT(h->names_count < UV_HTTP_NAMES_MAX);
+    (void)snprintf(h->names[h->names_count++], ADDRESS_HOST_BYTES, "%s", name);
+}
+
 int uv_http_listen(struct uv_http *h, const struct config_address *at,
                    uint16_t *out_port, char *error, size_t error_bytes)
 {
+    char name[ADDRESS_HOST_BYTES];
+    size_t name_bytes = sizeof name;
     int rc;
 
     KV_ASSERT(!h->open);
@@ -696,6 +778,12 @@ int uv_http_listen(struct uv_http *h, const struct config_address *at,
     if (rc == 0) {
         h->listener.data = h;
         h->open = true;
+        h->port = *out_port;
+        h->names_count = 0;
+        uv_http_name_add(h, at->host);
+        if (uv_os_gethostname(name, &name_bytes) == 0) {
+            uv_http_name_add(h, name);
+        }
     }
     return rc;
 }

@@ -5,8 +5,13 @@
  * client can hold its few connections: when all are taken, the one that was of no use
  * for the longest time makes room, so that a health check gets through.
  *
- * With --tls, /livez and /readyz stay open to all. For the other pages loopback may
- * speak plainly; who comes with TLS is judged by door_http().
+ * The health routes (/livez, /readyz, /health) also answer OPTIONS, with the status of
+ * a GET, because that is HAProxy's default check.
+ *
+ * With --tls the health routes stay open to all. The other routes need TLS and a login
+ * (door_http()), unless the request is local: it comes from a loopback address, its
+ * Host names this machine, and it has no header that a proxy adds. The check of Host
+ * prevents DNS rebinding.
  *
  * Threads:  loop thread.
  * Source:   RFC 9110, RFC 9112.
@@ -41,6 +46,7 @@ enum {
     UV_HTTP_WRITE_MS = 10000,       /* A client that does not read its answer. */
     UV_HTTP_LINGER_MS = 1000,       /* After the last byte out. */
     UV_HTTP_LOGIN_BYTES = 512,      /* Of the header Authorization. */
+    UV_HTTP_NAMES_MAX = 3,          /* See uv_http_name_add(). */
     UV_HTTP_MAGIC = 0x48545450,
 };
 
@@ -84,6 +90,9 @@ struct uv_http_conn {
     uint32_t path_at, query_at; /* In `url`, once the request is whole. */
     bool url_too_long;
     bool has_body;
+    bool is_health;  /* The request is for a health route. */
+    bool is_head;    /* The response must have no content. */
+    bool is_proxied; /* The request has a header that proxies add. */
     bool keep_alive;
     bool is_admitted;    /* The door has let this request in. */
     uint32_t html_bytes; /* So much of "text/html" came in Accept. */
@@ -101,6 +110,8 @@ struct uv_http_conn {
     struct buf held;      /* Received; nothing is read while it waits. */
     uint32_t login_bytes; /* More than UV_HTTP_LOGIN_BYTES: it is of no use. */
     char login[UV_HTTP_LOGIN_BYTES];
+    uint32_t host_bytes;           /* 0: the request names no host. */
+    char host[ADDRESS_TEXT_BYTES]; /* As far as it fits; not terminated. */
     char url[UV_HTTP_URL_BYTES_MAX + 1];
 };
 
@@ -114,6 +125,9 @@ struct uv_http {
     uint64_t uses;   /* Counts accepts and requests. */
     struct uv_http_conn *conns; /* UV_HTTP_PLACES */
     llhttp_settings_t settings;
+    uint16_t port;
+    uint32_t names_count;
+    char names[UV_HTTP_NAMES_MAX][ADDRESS_HOST_BYTES]; /* Of this machine. */
     struct buf body;   /* Of the answer that is being made. */
     uint64_t requests; /* Answered since start, errors included. */
 };
@@ -123,6 +137,9 @@ KV_MUST_CHECK int uv_http_init(struct uv_http *h, struct uv_env *e);
 /* Binds and listens, as uv_net_listen(). */
 KV_MUST_CHECK int uv_http_listen(struct uv_http *h, const struct config_address *at,
                                  uint16_t *out_port, char *error, size_t error_bytes);
+/* Accepts `name`, with the listener's port, as the Host of a local request. Copies the
+ * name. uv_http_listen() adds two: the machine's host name and the listener's. */
+void uv_http_name_add(struct uv_http *h, const char *name);
 /* Looks after deadlines. */
 void uv_http_sweep(struct uv_http *h, uint64_t now_ms);
 /* Stops listening and closes everything. Done when `count` is 0. */
@@ -150,7 +167,9 @@ struct buf uv_http_conn_resume(struct uv_http_conn *c);
 /* Bytes as they came from the socket; plain bytes on their way out. */
 void uv_http_received(struct uv_http_conn *c, struct kv_bytes bytes);
 void uv_http_put(struct uv_http_conn *c, struct kv_bytes bytes);
-/* As door_http(), or KV_EPROTO: not without TLS. A stranger's query may be replaced. */
+bool uv_http_is_health_route(const char *path);
+/* As door_http(); or KV_EPROTO: the request needs TLS; or KV_EINVAL: it comes from a
+ * loopback address but is not local. A stranger's query may be replaced. */
 int uv_http_judge(struct uv_http_conn *c, const char *path, const char **io_query);
 
 #endif

@@ -2,6 +2,7 @@
  *
  * Source: RFC 7617.
  */
+#include <stdio.h>
 #include <strings.h>
 
 #include "raft/base/err.h"
@@ -169,23 +170,70 @@ static int door_ask(struct uv_http_conn *c, const struct env_from *from)
     return rc;
 }
 
+/* ---- requests that need no login ---- */
+
+/* Returns true for names and addresses that always lead to the local machine. */
+static bool host_is_loopback(const char *host)
+{
+    const char *dot = strrchr(host, '.');
+
+    return config_host_is_loopback(host) || strcmp(host, "0.0.0.0") == 0 ||
+           strcmp(host, "::") == 0 ||
+           (dot != NULL && strcasecmp(dot, ".localhost") == 0); /* RFC 6761 */
+}
+
+/* A loopback name counts with any port, so that SSH tunnels work. The machine's other
+ * names count only with this listener's port: on another port a proxy is listening. */
+static bool host_is_local(const struct uv_http_conn *c)
+{
+    const struct uv_http *h = c->http;
+    char text[sizeof c->host + sizeof ":80"], host[ADDRESS_HOST_BYTES];
+    uint16_t port;
+
+    if (c->host_bytes == 0) {
+        return true; /* Browsers always name a host. */
+    }
+    (void)snprintf(text, sizeof text, "%.*s:80", (int)c->host_bytes, c->host);
+    if (c->host_bytes == sizeof c->host ||
+        (address_parse(kv_bytes(text, c->host_bytes), host, &port) != NULL &&
+         address_parse(kv_bytes_str(text), host, &port) != NULL)) {
+        return false;
+    }
+    for (uint32_t i = 0; i < h->names_count; i++) {
+        if (port == h->port && strcasecmp(host, h->names[i]) == 0) {
+            return true;
+        }
+    }
+    return host_is_loopback(host);
+}
+
+bool uv_http_is_health_route(const char *path)
+{
+    return strcmp(path, "/livez") == 0 || strcmp(path, "/readyz") == 0 ||
+           strcmp(path, "/health") == 0;
+}
+
 int uv_http_judge(struct uv_http_conn *c, const char *path, const char **io_query)
 {
     enum rpc_door_state door = c->http->e->tls.door;
-    bool is_health = strcmp(path, "/readyz") == 0 || strcmp(path, "/health") == 0;
     struct env_from from;
+    bool is_local;
 
     if (door == RPC_DOOR_OPEN || strcmp(path, "/livez") == 0 ||
         (door == RPC_DOOR_MOVING && c->tls == NULL)) {
         return 0;
     }
     uv_tls_from(&c->tcp, c->tls, &from);
-    if (c->tls == NULL && from.is_loopback) {
+    is_local = from.is_loopback && !c->is_proxied && host_is_local(c);
+    if (c->tls == NULL && is_local) {
         return 0;
     }
-    if (is_health && strstr(*io_query, "verbose") == NULL) {
-        *io_query = from.is_loopback ? *io_query : "brief";
+    if (c->is_health && strstr(*io_query, "verbose") == NULL) {
+        *io_query = is_local ? *io_query : "brief";
         return 0;
     }
-    return c->tls == NULL ? KV_EPROTO : door_ask(c, &from);
+    if (c->tls == NULL) {
+        return from.is_loopback ? KV_EINVAL : KV_EPROTO;
+    }
+    return door_ask(c, &from);
 }

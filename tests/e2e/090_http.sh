@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/090_http.sh - health, readiness, status and metrics over HTTP.
 . "$(dirname "$0")/lib.sh"
-plan 15
+plan 17
 
 ok "three nodes start" up 3
 load write --seconds 1 > /dev/null 2>&1
@@ -14,6 +14,8 @@ code() {
 url="http://127.0.0.1:$(http_port 1)"
 is "/livez answers 200" 200 code "$url/livez"
 is "/readyz answers 200" 200 code "$url/readyz"
+haproxy_check() { code -X OPTIONS --http1.0 -H Host: "$url/readyz"; }
+is "and answers OPTIONS in HTTP/1.0 without Host, as HAProxy sends it" 200 haproxy_check
 verbose() { http 1 '/readyz?verbose' | grep -q .; }
 ok "/readyz?verbose says what it checked" verbose
 is "an unknown path answers 404" 404 code "$url/nothing"
@@ -45,5 +47,6 @@ cluster kill 2
 cluster kill 3
 not_ready() { [ "$(code "$url/readyz")" = 503 ]; }
 ok "without a majority /readyz turns to 503" within 10 not_ready
+is "also for OPTIONS" 503 haproxy_check
 is "while /livez stays 200" 200 code "$url/livez"
 done_testing

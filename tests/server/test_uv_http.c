@@ -152,13 +152,14 @@ static void answers_get_and_keeps_the_connection(void **state)
 
         send_all(fd, get, strlen(get));
         assert_false(receive(fd, "query=verbose\n"));
-        assert_string_equal(answer, "HTTP/1.1 200 OK\r\n"
-                                    "Content-Type: text/plain; charset=utf-8\r\n"
-                                    "Content-Length: 27\r\n"
-                                    "Cache-Control: no-store\r\n"
-                                    "Content-Security-Policy: default-src 'none'\r\n"
-                                    "X-Content-Type-Options: nosniff\r\n\r\n"
-                                    "path=/readyz query=verbose\n");
+        assert_memory_equal(answer, "HTTP/1.1 200 OK\r\nDate: ", 23);
+        assert_string_equal(strstr(answer, "Content-Type"),
+                            "Content-Type: text/plain; charset=utf-8\r\n"
+                            "Content-Length: 27\r\n"
+                            "Cache-Control: no-store\r\n"
+                            "Content-Security-Policy: default-src 'none'\r\n"
+                            "X-Content-Type-Options: nosniff\r\n\r\n"
+                            "path=/readyz query=verbose\n");
     }
     close(fd);
 }
@@ -509,7 +510,8 @@ static void too_many_busy_connections_are_told_so(void **state)
 
         assert_true(receive(extra, NULL));
         assert_int_equal(strncmp(answer, "HTTP/1.1 503 ", 13), 0);
-        assert_whole();
+        assert_non_null(strstr(answer, "\r\nContent-Length: 0\r\n"));
+        assert_string_equal(strstr(answer, "\r\n\r\n"), "\r\n\r\n");
         close(extra);
     }
     for (int i = 0; i < UV_HTTP_CONNS_MAX; i++) {

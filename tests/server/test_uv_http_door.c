@@ -10,13 +10,17 @@
 #include "tests/server/uv_rig.h"
 
 #define FAR  "192.0.2.1" /* What a socket on loopback is made to seem. */
-#define HOST " HTTP/1.1\r\nHost: a\r\n"
+#define HOST " HTTP/1.1\r\nHost: localhost\r\n"
+#define DATE "Date: Sun, 06 Nov 1994 08:49:37 GMT\r\n"
 #define LAST "Connection: close\r\n\r\n"
 #define WANTS_TLS                                                                   \
     "400 Bad Request: this node wants TLS; write https://. What you sent could be " \
     "read on the way\n"
 #define LOG_IN \
     "401 Unauthorized: log in first, with Basic or a certificate: curl --user NAME\n"
+#define NOT_LOCAL                                                                 \
+    "421 Misdirected Request: this request names another host or came through a " \
+    "proxy; use https:// with a login, or ask localhost directly\n"
 #define WRONG "401 Unauthorized: wrong user or secret\n"
 
 static struct uv_http *const http = &edge.e.http;
@@ -86,6 +90,19 @@ static const char *ask(bool with_tls, const char *request)
     return body();
 }
 
+/* Checks the Date header, and removes it from `got`. */
+static void date_take(void)
+{
+    char *date = strstr(got, "\r\nDate: ");
+    struct tm utc = {0};
+    const char *end;
+
+    assert_non_null(date);
+    end = strptime(date, "\r\nDate: %a, %d %b %Y %H:%M:%S GMT", &utc);
+    assert_non_null(end);
+    memmove(date, end, strlen(end) + 1);
+}
+
 /* `got` is this refusal and nothing else. */
 static void is_refusal(const char *text)
 {
@@ -102,6 +119,7 @@ static void is_refusal(const char *text)
                  ? "WWW-Authenticate: Basic realm=\"kvd\"\r\n"
                  : "",
              text);
+    date_take();
     assert_string_equal(got, want);
 }
 
@@ -111,7 +129,7 @@ static void each_refusal_says_why(void **state)
 {
     static const char *const rows[][2] = {
         {"PUT /x" HOST "\r\n",
-         "405 Method Not Allowed: this port only answers GET and HEAD\n"},
+         "405 Method Not Allowed: this path only answers GET and HEAD\n"},
         {"BREW /x" HOST "\r\n",
          "405 Method Not Allowed: this port only answers GET and HEAD, in HTTP/1.1\n"},
         {"GET /x" HOST "Content-Length: 1\r\n\r\nx",
@@ -143,6 +161,57 @@ static void each_refusal_says_why(void **state)
     buf_init(&http->body, 5);
     (void)ask(false, "GET /x" HOST "\r\n");
     is_refusal("503 Service Unavailable: the answer is too large; out of memory\n");
+}
+
+static void the_date_has_the_format_of_the_rfc(void **state)
+{
+    (void)state;
+    rig.wall_ms = 784111777000;
+    (void)ask(false, "GET /x" HOST LAST);
+    assert_non_null(strstr(got, "\r\n" DATE));
+}
+
+static void no_refusal_of_head_has_content(void **state)
+{
+    static char long_path[UV_HTTP_URL_BYTES_MAX + 64];
+    static char long_head[UV_HTTP_HEAD_BYTES_MAX + 64];
+    const char *const rows[][2] = {
+        {"HEAD /x HTTP/1.1\r\n\r\n", "400"},
+        {"HEAD x" HOST "\r\n", "400"},
+        {"HEAD /x HTTP/x\r\n\r\n", "400"},
+        {"HEAD /x" HOST "Content-Length: 1\r\n\r\nx", "413"},
+        {long_path, "414"},
+        {long_head, "431"},
+    };
+    int fd;
+
+    (void)state;
+    snprintf(long_path, sizeof long_path, "HEAD /%0*d" HOST "\r\n",
+             UV_HTTP_URL_BYTES_MAX, 0);
+    snprintf(long_head, sizeof long_head, "HEAD /" HOST "A: %0*d",
+             UV_HTTP_HEAD_BYTES_MAX, 0);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        assert_string_equal(ask(false, rows[i][0]), "");
+        assert_memory_equal(got + 9, rows[i][1], 3);
+    }
+    edge.e.halted = true;
+    assert_string_equal(ask(false, "HEAD /x" HOST "\r\n"), "");
+    assert_memory_equal(got + 9, "503", 3);
+    edge.e.halted = false;
+
+    /* The request after a HEAD is not taken for one. */
+    (void)ask(false, "HEAD /x" HOST "\r\n\x01");
+    assert_non_null(strstr(body(), "\r\n\r\n40"));
+
+    fd = dial(edge.http_port);
+    say(fd, "HEAD /x");
+    EDGE_UNTIL(&edge, http->conns[0].used && http->conns[0].head_begun);
+    sweep_after(UV_HTTP_HEAD_MS);
+    got[0] = '\0';
+    EDGE_UNTIL(&edge, hear(fd, got, sizeof got));
+    assert_memory_equal(got + 9, "408", 3);
+    assert_string_equal(body(), "");
+    close(fd);
 }
 
 static void path_and_head_may_be_so_long_and_no_longer(void **state)
@@ -371,6 +440,136 @@ static void pages_are_shown_by_door_address_and_tls(void **state)
                "another node\n");
 }
 
+struct caller {
+    bool with_tls;
+    const char *other;   /* As rig.other. */
+    const char *version; /* The rest of the request line, and headers. */
+    int status;          /* Of a GET that is no health check. */
+};
+
+static void route_check(const struct caller *caller, const char *method,
+                        const char *path, bool is_health)
+{
+    bool is_head = strcmp(method, "HEAD") == 0;
+    bool is_options = strcmp(method, "OPTIONS") == 0;
+    bool is_allowed =
+        is_head || strcmp(method, "GET") == 0 || (is_options && is_health);
+    int status = !is_allowed ? 405 : is_health ? 200 : caller->status;
+    const char *allow =
+        is_health ? "\r\nAllow: GET, HEAD, OPTIONS\r\n" : "\r\nAllow: GET, HEAD\r\n";
+    char request[256];
+
+    rig.other = caller->other;
+    snprintf(request, sizeof request, "%s %s%s" LAST, method, path, caller->version);
+    (void)ask(caller->with_tls, request);
+    if (strtol(got + 9, NULL, 10) != status || (body()[0] == '\0') != is_head ||
+        (strstr(got, allow) != NULL) != (is_options || !is_allowed)) {
+        fail_msg("%s from %s gave %s", request,
+                 caller->other != NULL ? caller->other : "loopback", got);
+    }
+    date_take();
+}
+
+static void every_route_and_method_for_every_caller(void **state)
+{
+    static const char *const paths[] = {"/livez",       "/readyz",     "/health",
+                                        "/metrics",     "/v1/status",  "/v1/cluster",
+                                        "/v1/slot?n=1", "/index.html", "/"};
+    static const char *const methods[] = {"GET", "HEAD",   "OPTIONS", "POST",
+                                          "PUT", "DELETE", "PATCH",   "TRACE"};
+    static const struct caller callers[] = {
+        {false, NULL, HOST, 200},
+        {false, NULL, " HTTP/1.0\r\n", 200},
+        {false, NULL, " HTTP/1.1\r\nHost: other.example\r\n", 421},
+        {false, FAR, " HTTP/1.0\r\ncontent-length: 0\r\n", 400},    /* HAProxy */
+        {false, FAR, " HTTP/1.1\r\nHost: 192.0.2.2:7412\r\n", 400}, /* kubelet */
+        {true, FAR, " HTTP/1.1\r\nHost: kvd-0.kvd:7412\r\n", 401},
+    };
+
+    (void)state;
+    secure();
+    stub.door_rc = KV_EDENIED;
+    for (size_t c = 0; c < KV_ARRAY_COUNT(callers); c++) {
+        for (size_t p = 0; p < KV_ARRAY_COUNT(paths); p++) {
+            for (size_t m = 0; m < KV_ARRAY_COUNT(methods); m++) {
+                route_check(&callers[c], methods[m], paths[p], p < 3);
+            }
+        }
+    }
+}
+
+/* `head` is a request line from its target on, with headers; PORT is the listener's. */
+static void local_check(const char *head, bool is_local)
+{
+    const char *port = strstr(head, "PORT");
+    char request[1024];
+
+    if (port != NULL) {
+        snprintf(request, sizeof request, "GET %.*s%u%s\r\n" LAST, (int)(port - head),
+                 head, edge.http_port, port + 4);
+    } else {
+        snprintf(request, sizeof request, "GET %s\r\n" LAST, head);
+    }
+    if (strcmp(ask(false, request), is_local ? "path=/x query=\n" : NOT_LOCAL) != 0) {
+        fail_msg("%s gave %s", request, got);
+    }
+    stub.door_rc = 0;
+    assert_string_equal(ask(true, request), "path=/x query=\n");
+    edge.e.tls.door = RPC_DOOR_OPEN;
+    assert_string_equal(ask(false, request), "path=/x query=\n");
+    edge.e.tls.door = RPC_DOOR_LOCKED;
+}
+
+static void loopback_needs_a_login_for_other_hosts_and_through_proxies(void **state)
+{
+#define FOR "/x HTTP/1.1\r\nHost: "
+    static const char *const local[] = {
+        FOR "localhost",     FOR "LocalHost:9000 ",
+        FOR "kvd.localhost", FOR "127.0.0.1:PORT",
+        FOR "127.0.1.1",     FOR "[::1]",
+        FOR "[::1]:9000",    FOR "[::]:PORT",
+        FOR "0.0.0.0:PORT",  FOR "DB1.example:PORT",
+        "/x HTTP/1.0",       "http://localhost/x HTTP/1.1\r\nHost: other.example",
+    };
+    static const char *const not_local[] = {
+        FOR "other.example:PORT",
+        FOR "localhost.example",
+        FOR "notlocalhost",
+        FOR "127.0.0.1.example",
+        FOR "192.0.2.2:PORT",
+        FOR "[2001:db8::1]",
+        FOR "db1.example",
+        FOR "db1.example.org:PORT",
+        FOR "localhost:x",
+        "http://other.example/x HTTP/1.1\r\nHost: localhost",
+        FOR "localhost\r\nForwarded: for=192.0.2.1",
+        FOR "localhost\r\nX-Forwarded-For: 192.0.2.1",
+        FOR "localhost\r\nx-forwarded-proto: https",
+        FOR "localhost\r\nX-Real-IP: 192.0.2.1",
+        "/x HTTP/1.0\r\nVia: 1.1 proxy",
+    };
+    char name[256], head[512];
+
+    (void)state;
+    secure();
+    uv_http_name_add(http, "db1.example");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(local); i++) {
+        local_check(local[i], true);
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(not_local); i++) {
+        local_check(not_local[i], false);
+    }
+    assert_int_equal(gethostname(name, sizeof name), 0);
+    snprintf(head, sizeof head, FOR "%s:PORT", name);
+    local_check(head, true);
+    snprintf(head, sizeof head, FOR "%0300d.localhost", 0);
+    local_check(head, false);
+    assert_string_equal(ask(false, "GET /readyz" HOST "Via: 1.1 proxy\r\n" LAST),
+                        "path=/readyz query=brief\n");
+    assert_string_equal(
+        ask(false, "GET /readyz?verbose" HOST "Via: 1.1 proxy\r\n" LAST), NOT_LOCAL);
+}
+
 /* `login` is what the door is asked; NULL: it is not, and the answer is no. */
 static void logs_in(const char *value, const char *login)
 {
@@ -489,6 +688,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         T(each_refusal_says_why),
+        T(the_date_has_the_format_of_the_rfc),
+        T(no_refusal_of_head_has_content),
         T(path_and_head_may_be_so_long_and_no_longer),
         T(each_request_begins_anew),
         T(each_wait_has_its_own_time),
@@ -497,6 +698,8 @@ int main(int argc, char **argv)
         T(one_more_than_may_be_ends_the_one_that_was_of_least_use),
         T(who_speaks_tls_to_a_plain_port_is_told_so),
         T(pages_are_shown_by_door_address_and_tls),
+        T(every_route_and_method_for_every_caller),
+        T(loopback_needs_a_login_for_other_hosts_and_through_proxies),
         T(a_login_is_read_as_the_rfc_says),
         T(a_login_counts_for_one_request_and_is_judged_once),
         T(a_handshake_has_its_time_and_the_request_its_own),
