@@ -144,6 +144,8 @@ endif
 
 ALL_CPPFLAGS := -std=gnu11 -D_GNU_SOURCE -I. -DKV_VERSION_STRING='"$(VERSION)"' \
   $(sort $(LIBRARY_CFLAGS) $(CFLAGS_llhttp)) $(CPPFLAGS)
+# Only kvjepsen uses hiredis, so its flags are not among those of every object.
+$(eval $(call library,hiredis,hiredis,libhiredis-dev))
 ALL_CFLAGS  = $(ALL_CPPFLAGS) $(WARN) $(CFLAGS_$(MODE)) -fPIE $(CFLAGS)
 ALL_LDFLAGS = $(LDFLAGS_$(MODE)) $(LDFLAGS)
 
@@ -189,7 +191,7 @@ LIBKV_SO   := $(O)/libkv.so
 HOUSE      := $(LIBSERVER) $(LIBSTORAGE) $(LIBTLS) $(LIBRPC) $(LIBRAFT) $(LIBBASE)
 HOUSE_LIBS := $(LIBS_lmdb) $(LIBS_msgpack) $(LIBS_uv) \
   $(LIBS_llhttp) $(LIBS_lua) $(LIBS_tls) $(LIBS_jansson) -lpthread
-JEPSEN_LIBS := $(LIBS_tls) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_jansson) -lm -lpthread
+JEPSEN_LIBS := $(LIBS_tls) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_jansson) $(LIBS_hiredis) -lm -lpthread
 
 PROGRAMS := $(if $(wildcard server/main.c),$(O)/kvd) \
   $(if $(KVCTL_SRC),$(O)/kvctl) \
@@ -224,6 +226,8 @@ $(O)/flags: FORCE | need-uv need-msgpack need-xxhash need-tls
 $(call obj,$(STORAGE_SRC)): | need-lmdb
 $(call obj,$(SERVER_SRC) server/main.c): | need-lmdb need-lua51 need-cjson need-md need-llhttp need-jansson
 $(call obj,$(KVCTL_SRC) $(JEPSEN_SRC)): | need-jansson
+$(O)/jepsen/redis.o: private ALL_CPPFLAGS += $(CFLAGS_hiredis)
+$(O)/jepsen/redis.o: | need-hiredis
 
 say = $(if $(V),,@printf '  %-5s %s\n' $(1) $(2))
 

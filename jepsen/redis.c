@@ -1,17 +1,22 @@
-/* jepsen/redis.c - requests as commands of Redis, and their answers as results. */
+/* jepsen/redis.c - requests as commands of Redis, and their answers as results.
+ *
+ * hiredis encodes and decodes, so that a mistake in the server's codec is not hidden by
+ * the same mistake here.
+ */
 #include "jepsen/redis.h"
 
+#include <hiredis/hiredis.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "raft/base/arena.h"
 #include "raft/base/err.h"
-#include "rpc/resp.h"
+#include "rpc/address.h"
 #include "tls/channel.h"
 
 enum {
     REDIS_BYTES = 1024, /* Of a command, and of an answer. */
-    REDIS_TEXT_BYTES = 160,
     REDIS_SEALED_BYTES = 16 * 1024,
 };
 
@@ -41,7 +46,8 @@ struct redis_conn {
     bool is_shaking;
     bool is_logging_in; /* The answer to AUTH is awaited. */
     uint8_t sealed[REDIS_BYTES];
-    size_t in_len;
+    redisReader *reader;
+    size_t in_len, in_fed; /* Bytes received, and given to `reader`. */
     uint8_t in[REDIS_BYTES];
 };
 
@@ -50,7 +56,7 @@ struct redis_client {
     struct sockaddr_in address;
     uv_timer_t timer;
     struct redis_conn *conn; /* NULL: none. */
-    char host[INET_ADDRSTRLEN + 1];
+    char host[ADDRESS_HOST_BYTES];
     struct buf out;
     struct buf sealed; /* Goes out with the next write. */
     struct kv_request request;
@@ -75,6 +81,7 @@ static void conn_drop(struct redis_client *c)
 {
     if (c->conn != NULL) {
         tls_free(c->conn->tls);
+        redisReaderFree(c->conn->reader);
         uv_close((uv_handle_t *)&c->conn->tcp, on_closed);
         c->conn = NULL;
     }
@@ -125,45 +132,66 @@ static void on_late(uv_timer_t *timer)
 
 /* ---- commands ---- */
 
-static struct kv_bytes word(const char *text)
+/* Replaces c->out with a command; `format` is that of redisFormatCommand(). */
+static void command_format(struct redis_client *c, const char *format, ...)
 {
-    return kv_bytes(text, strlen(text));
+    char *command = NULL;
+    va_list args;
+    int len;
+
+    va_start(args, format);
+    len = redisvFormatCommand(&command, format, args);
+    va_end(args);
+    buf_reset(&c->out);
+    if (len < 0) {
+        c->out.error = KV_ENOMEM;
+        return;
+    }
+    buf_append(&c->out, command, (size_t)len);
+    redisFreeCommand(command);
 }
 
 static void command_write(struct redis_client *c)
 {
-    static const char *const names[] = {
-        [STEP_GET] = "GET",   [STEP_SET] = "SET",         [STEP_INCR] = "INCRBY",
-        [STEP_IFEQ] = "SET",  [STEP_EVAL] = "EVAL",       [STEP_WATCH] = "WATCH",
-        [STEP_LOOK] = "GET",  [STEP_UNWATCH] = "UNWATCH", [STEP_MULTI] = "MULTI",
-        [STEP_QUEUE] = "SET", [STEP_EXEC] = "EXEC",
-    };
     const struct kv_request *q = &c->request;
-    struct kv_bytes key = kv_bytes(q->key.data, q->key.len);
-    struct kv_bytes value = kv_bytes(q->value.data, q->value.len);
-    struct kv_bytes expected = kv_bytes(q->expected.data, q->expected.len);
-    struct kv_bytes v[6] = {word(names[c->step]), key, value, word("IFEQ"), expected};
-    struct resp_args args = {.v = v, .count = 1};
-    char room[RESP_NUMBER_BYTES];
 
-    if (c->step == STEP_GET || c->step == STEP_WATCH || c->step == STEP_LOOK) {
-        args.count = 2;
-    } else if (c->step == STEP_SET || c->step == STEP_QUEUE) {
-        args.count = 3;
-    } else if (c->step == STEP_INCR) {
-        v[2] = resp_print_int(q->delta, room);
-        args.count = 3;
-    } else if (c->step == STEP_IFEQ) {
-        args.count = 5;
-    } else if (c->step == STEP_EVAL) {
-        v[1] = word(cas_script);
-        v[2] = word("1");
-        v[3] = key;
-        v[5] = value;
-        args.count = 6;
+    switch (c->step) {
+    case STEP_GET:
+    case STEP_LOOK:
+        command_format(c, "GET %b", q->key.data, q->key.len);
+        break;
+    case STEP_SET:
+    case STEP_QUEUE:
+        command_format(c, "SET %b %b", q->key.data, q->key.len, q->value.data,
+                       q->value.len);
+        break;
+    case STEP_INCR:
+        command_format(c, "INCRBY %b %lld", q->key.data, q->key.len,
+                       (long long)q->delta);
+        break;
+    case STEP_IFEQ:
+        command_format(c, "SET %b %b IFEQ %b", q->key.data, q->key.len, q->value.data,
+                       q->value.len, q->expected.data, q->expected.len);
+        break;
+    case STEP_EVAL:
+        command_format(c, "EVAL %s 1 %b %b %b", cas_script, q->key.data, q->key.len,
+                       q->expected.data, q->expected.len, q->value.data, q->value.len);
+        break;
+    case STEP_WATCH:
+        command_format(c, "WATCH %b", q->key.data, q->key.len);
+        break;
+    case STEP_UNWATCH:
+        command_format(c, "UNWATCH");
+        break;
+    case STEP_MULTI:
+        command_format(c, "MULTI");
+        break;
+    case STEP_EXEC:
+        command_format(c, "EXEC");
+        break;
+    case STEP_NONE:
+        KV_ASSERT(false);
     }
-    buf_reset(&c->out);
-    resp_command(&c->out, args);
 }
 
 /* Writes c->out, with TLS behind what that has to say. False: not all of it went. */
@@ -199,7 +227,7 @@ static void command_send(struct redis_client *c, enum redis_step step)
 
 /* ---- answers: false for one that makes no sense ---- */
 
-static bool error_take(struct redis_client *c, struct kv_bytes line)
+static bool error_take(struct redis_client *c, const char *text)
 {
     static const struct {
         const char *begins;
@@ -211,9 +239,7 @@ static bool error_take(struct redis_client *c, struct kv_bytes line)
         {"NOAUTH ", KV_ERR_DENIED},         {"WRONGPASS ", KV_ERR_DENIED},
         {"NOPERM ", KV_ERR_DENIED},
     };
-    char text[REDIS_TEXT_BYTES];
 
-    snprintf(text, sizeof text, "%.*s", (int)line.len, (const char *)line.data);
     for (size_t i = 0; i < KV_ARRAY_COUNT(errors); i++) {
         int error = errors[i].error;
 
@@ -233,27 +259,29 @@ static bool error_take(struct redis_client *c, struct kv_bytes line)
     return false;
 }
 
-static bool says(const struct resp_item *item, const char *text)
+static bool says(const redisReply *reply, const char *text)
 {
-    return item->type == '+' && resp_is(item->text, text);
+    return reply->type == REDIS_REPLY_STATUS && strcmp(reply->str, text) == 0;
 }
 
-static bool txn_take(struct redis_client *c, const struct resp_item *item)
+static bool txn_take(struct redis_client *c, const redisReply *reply)
 {
     struct kv_bytes expected =
         kv_bytes(c->request.expected.data, c->request.expected.len);
+    bool is_nil = reply->type == REDIS_REPLY_NIL;
 
-    if (c->step == STEP_LOOK && (item->type == '$' || item->type == '_')) {
-        bool matches = item->type == '$' && kv_bytes_equal(item->text, expected);
+    if (c->step == STEP_LOOK && (reply->type == REDIS_REPLY_STRING || is_nil)) {
+        bool matches =
+            !is_nil && kv_bytes_equal(kv_bytes(reply->str, reply->len), expected);
 
         command_send(c, matches ? STEP_MULTI : STEP_UNWATCH);
-    } else if (c->step == STEP_EXEC && item->type == '_') {
+    } else if (c->step == STEP_EXEC && is_nil) {
         /* Not "did not match": the key may have been set to what it was. */
         finish(c, (struct kv_result){.error = KV_ERR_BUSY,
                                      .outcome = KV_NOT_DONE,
                                      .text = "the watched key has changed"});
     } else if (c->step == STEP_LOOK ||
-               !says(item, c->step == STEP_QUEUE ? "queued" : "ok")) {
+               !says(reply, c->step == STEP_QUEUE ? "QUEUED" : "OK")) {
         return false;
     } else if (c->step == STEP_UNWATCH || c->step == STEP_EXEC) {
         finish_done(c, (struct kv_result){.swapped = c->step == STEP_EXEC});
@@ -263,52 +291,82 @@ static bool txn_take(struct redis_client *c, const struct resp_item *item)
     return true;
 }
 
-static bool answer_take(struct redis_client *c, struct kv_bytes answer)
+static bool answer_take(struct redis_client *c, const redisReply *reply)
 {
     struct kv_result r = {.value = kv_nil()};
-    struct resp_item item;
     bool fits;
 
-    if (c->step == STEP_NONE || !resp_next(&answer, &item)) {
+    if (c->step == STEP_NONE) {
         return false;
     }
-    if (c->conn->is_logging_in && says(&item, "ok")) {
+    if (c->conn->is_logging_in && says(reply, "OK")) {
         c->conn->is_logging_in = false;
         command_send(c, c->step);
         return true;
     }
     if (c->conn->is_logging_in) {
-        return item.type == '-' && error_take(c, item.text);
+        return reply->type == REDIS_REPLY_ERROR && error_take(c, reply->str);
     }
-    if (c->step == STEP_EXEC && item.type != '_' && item.type != '-' &&
-        (item.type != '*' || item.number != 1 || !resp_next(&answer, &item) ||
-         item.type == '_')) {
-        return false;
+    if (c->step == STEP_EXEC && reply->type != REDIS_REPLY_NIL &&
+        reply->type != REDIS_REPLY_ERROR) {
+        if (reply->type != REDIS_REPLY_ARRAY || reply->elements != 1 ||
+            reply->element[0]->type == REDIS_REPLY_NIL) {
+            return false;
+        }
+        reply = reply->element[0];
     }
-    if (item.type == '-') {
-        return error_take(c, item.text);
+    if (reply->type == REDIS_REPLY_ERROR) {
+        return error_take(c, reply->str);
     }
     if (c->step >= STEP_WATCH) {
-        return txn_take(c, &item);
+        return txn_take(c, reply);
     }
     if (c->step == STEP_GET) {
-        r.found = item.type == '$';
-        r.value = r.found ? kv_mem(item.text.data, item.text.len) : kv_nil();
-        fits = r.found || item.type == '_';
+        r.found = reply->type == REDIS_REPLY_STRING;
+        r.value = r.found ? kv_mem(reply->str, reply->len) : kv_nil();
+        fits = r.found || reply->type == REDIS_REPLY_NIL;
     } else if (c->step == STEP_INCR) {
-        r.number = item.number;
-        fits = item.type == ':';
+        r.number = reply->integer;
+        fits = reply->type == REDIS_REPLY_INTEGER;
     } else if (c->step == STEP_EVAL) {
-        r.swapped = item.type == ':' && item.number == 1;
-        fits = r.swapped || (item.type == ':' && item.number == 0);
+        r.swapped = reply->integer == 1;
+        fits = reply->type == REDIS_REPLY_INTEGER && (r.swapped || reply->integer == 0);
     } else {
-        r.swapped = says(&item, "ok");
-        fits = r.swapped || (c->step == STEP_IFEQ && item.type == '_');
+        r.swapped = says(reply, "OK");
+        fits = r.swapped || (c->step == STEP_IFEQ && reply->type == REDIS_REPLY_NIL);
     }
     if (fits) {
         finish_done(c, r);
     }
     return fits;
+}
+
+/* Decodes conn->in. hiredis does not report where a reply ends, so it gets one byte at
+ * a time: bytes after the only expected reply are a fault of the server. */
+static void answer_read(struct redis_client *c)
+{
+    struct redis_conn *conn = c->conn;
+    struct kv_bytes all = kv_bytes(conn->in, conn->in_len);
+    void *reply = NULL;
+    bool is_valid = true;
+
+    while (is_valid && reply == NULL && conn->in_fed < all.len) {
+        const char *next = (const char *)&conn->in[conn->in_fed++];
+
+        is_valid = redisReaderFeed(conn->reader, next, 1) == REDIS_OK &&
+                   redisReaderGetReply(conn->reader, &reply) == REDIS_OK;
+    }
+    if (is_valid && reply == NULL && all.len < sizeof conn->in) {
+        return;
+    }
+    is_valid = reply != NULL && conn->in_fed == all.len;
+    conn->in_len = conn->in_fed = 0;
+    if (!is_valid || !answer_take(c, reply)) {
+        give_up(c, KV_ERR_PROTOCOL, "an answer that makes no sense", all);
+    }
+    if (reply != NULL) {
+        freeReplyObject(reply);
+    }
 }
 
 /* ---- the connection ---- */
@@ -326,14 +384,13 @@ static void on_room(uv_handle_t *handle, size_t wanted, uv_buf_t *out)
 /* Goes on with the handshake, and says AUTH behind it. */
 static int conn_shake(struct redis_client *c, struct kv_bytes *io_in)
 {
-    struct kv_bytes v[] = {word("AUTH"), word(c->o.user), word(c->o.secret)};
     int rc = tls_shake(c->conn->tls, io_in, &c->sealed);
 
     buf_reset(&c->out);
     if (rc == 0) {
         c->conn->is_shaking = false;
         c->conn->is_logging_in = true;
-        resp_command(&c->out, (struct resp_args){.v = v, .count = KV_ARRAY_COUNT(v)});
+        command_format(c, "AUTH %s %s", c->o.user, c->o.secret);
     } else if (rc != KV_EAGAIN) {
         return rc;
     }
@@ -387,7 +444,6 @@ static void on_read(uv_stream_t *stream, ssize_t got, const uv_buf_t *unused)
 {
     struct redis_conn *conn = stream->data;
     struct redis_client *c = conn->client;
-    struct kv_bytes all, rest;
 
     (void)unused;
     if (got < 0) {
@@ -399,14 +455,7 @@ static void on_read(uv_stream_t *stream, ssize_t got, const uv_buf_t *unused)
     } else if (!sealed_take(c, kv_bytes(conn->sealed, (size_t)got))) {
         return;
     }
-    all = rest = kv_bytes(conn->in, conn->in_len);
-    if (!resp_skip(&rest) && conn->in_len < sizeof conn->in) {
-        return;
-    }
-    conn->in_len = 0;
-    if (rest.len > 0 || !answer_take(c, all)) {
-        give_up(c, KV_ERR_PROTOCOL, "an answer that makes no sense", all);
-    }
+    answer_read(c);
 }
 
 static void on_connect(uv_connect_t *connect, int status)
@@ -438,6 +487,10 @@ static void conn_open(struct redis_client *c)
     struct redis_conn *conn = kv_mem_zalloc(sizeof *conn);
     uint64_t ms = 0;
 
+    if (conn != NULL && (conn->reader = redisReaderCreate()) == NULL) {
+        kv_mem_free(conn);
+        conn = NULL;
+    }
     if (conn != NULL) {
         uv_tcp_init(c->o.loop, &conn->tcp);
         uv_tcp_nodelay(&conn->tcp, 1);
@@ -456,18 +509,13 @@ static void conn_open(struct redis_client *c)
 
 int redis_client_new(const struct redis_client_options *o, struct redis_client **out)
 {
-    const char *colon = strrchr(o->endpoint, ':');
     struct sockaddr_in address;
     struct redis_client *c;
-    char host[INET_ADDRSTRLEN + 1];
-    int64_t port;
+    char host[ADDRESS_HOST_BYTES] = "";
+    uint16_t port;
 
-    if (colon == NULL || !resp_parse_int(word(colon + 1), &port) || port < 1 ||
-        port > UINT16_MAX) {
-        return KV_EINVAL;
-    }
-    snprintf(host, sizeof host, "%.*s", (int)(colon - o->endpoint), o->endpoint);
-    if (uv_ip4_addr(host, (int)port, &address) != 0) {
+    if (address_parse(kv_bytes_str(o->endpoint), host, &port) != NULL ||
+        uv_ip4_addr(host, port, &address) != 0) {
         return KV_EINVAL;
     }
     c = kv_mem_zalloc(sizeof *c);

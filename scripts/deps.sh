@@ -4,7 +4,7 @@
 #   deps.sh KIND...
 #
 #   build      the compiler and the libraries
-#   up         build; for root also redis-cli, which the README uses
+#   up         build without kvjepsen's hiredis; for root also redis-cli, for the README
 #   test       build, and what `make test` needs
 #   ci         test, and what the longer stages need: clang, linters, shells, clients
 #   old        what kvd 0.1.0 needs, for the mixed-version tests
@@ -24,10 +24,11 @@ set -u
 build_packages="gcc libc6-dev make pkg-config libuv1-dev libmsgpack-dev liblmdb-dev
   libxxhash-dev libllhttp-dev|node-llhttp libjansson-dev liblua5.1-0-dev lua-cjson-dev
   libmd-dev libssl-dev"
-test_packages="libcmocka-dev python3 python3-msgpack lmdb-utils procps"
+jepsen_packages="libhiredis-dev"
+test_packages="$jepsen_packages libcmocka-dev python3 python3-msgpack lmdb-utils procps"
 ci_packages="clang libclang-rt-dev clang-format-14|clang-format clang-tidy lld shellcheck curl
   python3-pynvim ca-certificates iproute2 nftables openssl redis-tools python3-redis
-  libhiredis-dev jq zstd mandoc zsh fish systemd"
+  jq zstd mandoc zsh fish systemd"
 npm_packages="msgpack5rpc@1.1.0 ioredis@6.2.0 redis@6.4.0 axe-core@4.14.1"
 
 want=
@@ -36,7 +37,7 @@ want_etcd=
 kinds=
 for kind in "${@:-build}"; do
   case $kind in
-    build) want="$want $build_packages" ;;
+    build) want="$want $build_packages $jepsen_packages" ;;
     up)
       want="$want $build_packages"
       [ "$(id -u)" -ne 0 ] || want="$want redis-tools"

@@ -263,7 +263,9 @@ static void without_a_connection_nothing_is_done(void **state)
 
 static void an_answer_without_sense_is_told_with_its_bytes(void **state)
 {
-    static const char *const bad[] = {"+OK\r\n", "-WRONGTYPE x\r\n", ":1\r\n:2\r\n"};
+    static const char *const bad[] = {"+OK\r\n", "-WRONGTYPE x\r\n", ":1\r\n:2\r\n",
+                                      ":1\r\n:", ":1x\r\n",          "?\r\n",
+                                      "$-2\r\n"};
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(bad); i++) {

@@ -38,6 +38,7 @@ BEGIN {
     only["lua.h"] = "server/run/script tests/"
     only["llhttp.h"] = "server/uv/ tests/"
     only["jansson.h"] = "server/ client/kvctl/ jepsen/ tests/"
+    only["hiredis/hiredis.h"] = "jepsen/redis.c tests/"
     only["editline/readline.h"] = "client/kvctl/"
     only["histedit.h"] = "client/kvctl/"
 
@@ -60,6 +61,8 @@ FNR == 1 {
         print FILENAME ":" FNR ": \"" name "\": write the path from the repository root"
     } else if (folder == "raft" && name == "raft/base/uring.h") {
         print FILENAME ":" FNR ": the core does no I/O, it may not include " name
+    } else if (folder == "jepsen" && name == "rpc/resp.h") {
+        print FILENAME ":" FNR ": jepsen/ uses hiredis, not the server's " name
     } else if (folder in may && !listed(name, may[folder])) {
         print FILENAME ":" FNR ": " folder "/ may not include " name
     } else if (FILENAME ~ /^client\/kv\.h$/) {
