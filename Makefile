@@ -125,6 +125,7 @@ $(eval $(call library,uv,libuv,libuv1-dev))
 $(eval $(call library,msgpack,msgpack-c msgpack,libmsgpack-dev))
 $(eval $(call library,lmdb,lmdb,liblmdb-dev))
 $(eval $(call library,xxhash,libxxhash,libxxhash-dev))
+$(eval $(call library,isal,libisal,libisal-dev))
 $(eval $(call library,jansson,jansson,libjansson-dev))
 $(eval $(call library,tls,openssl,libssl-dev))
 $(eval $(call library,lua51,lua5.1 lua-5.1 lua51,liblua5.1-0-dev))
@@ -172,7 +173,7 @@ LOAD_SRC    := $(wildcard tests/bench/load*.c)
 PRESS_SRC   := $(wildcard tests/bench/press*.c)
 # What libkv carries besides its own objects, so that it can be used alone.
 # Peer frames are between servers only; they would pull in raft/.
-KVBASE_SRC  := $(filter-out rpc/peer%,$(RPC_SRC)) $(TLS_SRC) $(BASE_SRC)
+KVBASE_SRC  := $(filter-out rpc/peer%,$(RPC_SRC)) $(TLS_SRC) $(filter-out %/crc32c.c,$(BASE_SRC))
 LLHTTP_OBJ  := $(patsubst $(LLHTTP_DIR)/%.c,$(O)/llhttp/%.o,$(LLHTTP_SRC))
 
 LIBBASE    := $(O)/libbase.a
@@ -189,7 +190,7 @@ LIBCLIENT  := $(O)/libclient.a
 LIBKV      := $(O)/libkv.a
 LIBKV_SO   := $(O)/libkv.so
 HOUSE      := $(LIBSERVER) $(LIBSTORAGE) $(LIBTLS) $(LIBRPC) $(LIBRAFT) $(LIBBASE)
-HOUSE_LIBS := $(LIBS_lmdb) $(LIBS_msgpack) $(LIBS_uv) \
+HOUSE_LIBS := $(LIBS_lmdb) $(LIBS_isal) $(LIBS_msgpack) $(LIBS_uv) \
   $(LIBS_llhttp) $(LIBS_lua) $(LIBS_tls) $(LIBS_jansson) -lpthread
 JEPSEN_LIBS := $(LIBS_tls) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_jansson) $(LIBS_hiredis) -lm -lpthread
 
@@ -223,6 +224,7 @@ endef
 # -Werror does not change an object, so it is not among the flags that cause a rebuild.
 $(O)/flags: FORCE | need-uv need-msgpack need-xxhash need-tls
 	$(call keep_text,$(CC) $(ALL_CFLAGS) | $(ALL_LDFLAGS))
+$(call obj,raft/base/crc32c.c): | need-isal
 $(call obj,$(STORAGE_SRC)): | need-lmdb
 $(call obj,$(SERVER_SRC) server/main.c): | need-lmdb need-lua51 need-cjson need-md need-llhttp need-jansson
 $(call obj,$(KVCTL_SRC) $(JEPSEN_SRC)): | need-jansson
@@ -373,7 +375,7 @@ QUICK_LINKER := $(if $(shell command -v ld.lld),-fuse-ld=lld)
 define test_rule
 $(O)/$(1:.c=): $(O)/$(1:.c=.o) $(call obj,tests/lib/held.c) $(if $(findstring kvctl,$(1)),$(KVCTL_PARTS)) \
   $(TEST_DEPS_$(call test_kind,$(1)))
-	$$(call link,$(if $(filter tests/jepsen/%,$(1)),,$(QUICK_LINKER)) $(LIBS_cmocka) $(TEST_LIBS_$(call test_kind,$(1))))
+	$$(call link,$(if $(filter tests/jepsen/%,$(1)),,$(QUICK_LINKER)) $(LIBS_cmocka) $(LIBS_isal) $(TEST_LIBS_$(call test_kind,$(1))))
 endef
 $(foreach t,$(TEST_SRC),$(eval $(call test_rule,$(t))))
 # What these tests put something in front of.

@@ -1,13 +1,30 @@
 /* rpc/token.c - positions by group, as few bytes, checked and merged. */
 #include "rpc/token.h"
 
-#include "raft/base/crc.h"
-
 enum {
     TOKEN_VERSION = 1,
     TOKEN_AT_CRC = 1,
     TOKEN_AT_CLUSTER = 5,
 };
+
+/* CRC32C, four bits at a time. Tokens are short, and kv_crc32c() would make every
+ * program that links libkv depend on ISA-L. */
+static uint32_t token_crc(const uint8_t *data, size_t len)
+{
+    static const uint32_t table[16] = {
+        0x00000000, 0x105ec76f, 0x20bd8ede, 0x30e349b1, 0x417b1dbc, 0x5125dad3,
+        0x61c69362, 0x7198540d, 0x82f63b78, 0x92a8fc17, 0xa24bb5a6, 0xb21572c9,
+        0xc38d26c4, 0xd3d3e1ab, 0xe330a81a, 0xf36e6f75,
+    };
+    uint32_t crc = UINT32_MAX;
+
+    for (size_t i = 0; i < len; i++) {
+        crc ^= data[i];
+        crc = (crc >> 4) ^ table[crc & 15];
+        crc = (crc >> 4) ^ table[crc & 15];
+    }
+    return ~crc;
+}
 
 uint32_t token_fold(uint64_t cluster)
 {
@@ -104,7 +121,7 @@ static size_t seal(uint8_t *token, size_t len)
 {
     token[0] = TOKEN_VERSION;
     kv_put_u32le(token + TOKEN_AT_CRC,
-                 kv_crc32c(0, token + TOKEN_AT_CLUSTER, len - TOKEN_AT_CLUSTER));
+                 token_crc(token + TOKEN_AT_CLUSTER, len - TOKEN_AT_CLUSTER));
     return len;
 }
 
@@ -152,7 +169,7 @@ bool token_is_valid(struct kv_bytes token, uint64_t cluster)
     if (token.len <= TOKEN_HEAD_BYTES || token.len > KV_TOKEN_BYTES_MAX ||
         token.data[0] != TOKEN_VERSION ||
         kv_get_u32le(token.data + TOKEN_AT_CRC) !=
-            kv_crc32c(0, token.data + TOKEN_AT_CLUSTER, token.len - TOKEN_AT_CLUSTER) ||
+            token_crc(token.data + TOKEN_AT_CLUSTER, token.len - TOKEN_AT_CLUSTER) ||
         (cluster != 0 &&
          kv_get_u32le(token.data + TOKEN_AT_CLUSTER) != token_fold(cluster))) {
         return false;

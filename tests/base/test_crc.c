@@ -59,30 +59,6 @@ static void crc32c_agrees_with_the_definition_at_every_length_and_offset(void **
     }
 }
 
-#if defined(__x86_64__)
-/* What __builtin_cpu_supports() looks at; libgcc fills it. */
-extern struct {
-    unsigned vendor, type, subtype, features;
-} cpu_model __asm__("__cpu_model");
-#endif
-
-/* With SSE4.2 but no multiplication, and with neither. */
-static void crc32c_is_the_same_on_older_processors(void **state)
-{
-#if defined(__x86_64__)
-    const unsigned features = cpu_model.features, sse42 = 1u << 8;
-
-    for (int i = 0; i < 2; i++) {
-        cpu_model.features = i == 0 ? features & sse42 : 0;
-        crc32c_agrees_with_the_definition_at_every_length_and_offset(state);
-    }
-    cpu_model.features = features;
-#else
-    (void)state;
-    skip();
-#endif
-}
-
 static void crc32c_in_two_pieces_equals_one(void **state)
 {
     const char *text = "the quick brown fox jumps over the lazy dog";
@@ -111,7 +87,6 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(crc32c_gives_the_published_values),
         cmocka_unit_test(crc32c_agrees_with_the_definition_at_every_length_and_offset),
-        cmocka_unit_test(crc32c_is_the_same_on_older_processors),
         cmocka_unit_test(crc32c_in_two_pieces_equals_one),
         cmocka_unit_test(crc16_gives_the_value_that_redis_cluster_documents),
     };

@@ -9,7 +9,7 @@
 #include "raft/base/prng.h"
 
 enum {
-    BYTES_MAX = 2300, /* Two rounds of the longest lanes, and what is left of them. */
+    BYTES_MAX = 2300, /* Long enough for ISA-L's block loops and their remainders. */
     SHIFTS = 8,
 };
 

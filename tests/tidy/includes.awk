@@ -30,6 +30,7 @@ BEGIN {
 
     # A library's header, and the only files that may include it.
     only["xxhash.h"] = "raft/base/hash.c"
+    only["isa-l/crc.h"] = "raft/base/crc32c.c"
     only["lmdb.h"] = "storage/ tests/storage/ tests/bench/bench_log.c tests/bench/bench_limits.c"
     only["uv.h"] = "server/main.c server/uv/ client/ jepsen/ tests/"
     only["uv/version.h"] = only["uv.h"]
