@@ -9,8 +9,7 @@
  * brings into memory what reads are going to look at (server/warm.h). The door's lane
  * hashes passwords and writes the audit log, when nothing else wants the processor.
  *
- * Threads:  disk_job_run: the job's lane; everything else: loop thread. A short commit
- *           may be written by the loop itself (server/uv/uv_disk.h).
+ * Threads:  disk_job_run: the job's lane; everything else: loop thread.
  */
 #ifndef KV_SERVER_DISK_H
 #define KV_SERVER_DISK_H
@@ -130,12 +129,6 @@ const char *disk_kind_text(enum disk_kind kind);
 
 /* Calls the store's verb and sets job->result. Blocks. */
 void disk_job_run(struct disk_job *job);
-
-/* The same in two halves for a job that needs but one write, on the loop thread: what
- * has to be written, then what came of it (bytes, or -errno). begin returns 0;
- * KV_EAGAIN: disk_job_run() has to do it; others: it has failed, and is done. */
-KV_MUST_CHECK int disk_job_begin(struct disk_job *job, struct store_io *out);
-void disk_job_end(struct disk_job *job, int64_t written);
 
 /* ---- the loop's side ---- */
 

@@ -121,20 +121,3 @@ void disk_job_run(struct disk_job *job)
 {
     job->result = job_run(job);
 }
-
-int disk_job_begin(struct disk_job *job, struct store_io *out)
-{
-    const struct store_ops *ops = job->store->ops;
-
-    if (job->kind != DISK_LOG || ops->log_begin == NULL) {
-        return KV_EAGAIN;
-    }
-    job->result = ops->log_begin(job->store, job->u.log.writes, job->u.log.count, out);
-    return job->result;
-}
-
-void disk_job_end(struct disk_job *job, int64_t written)
-{
-    job->result = job->store->ops->log_end(job->store, job->u.log.writes,
-                                           job->u.log.count, written);
-}

@@ -43,8 +43,6 @@ struct log_plan {
     uint32_t *newest; /* [groups_max] the group's last change, from 1 on; 0: none. */
     uint8_t *out;     /* The frame under construction. */
     size_t out_cap;
-    struct frame frame;         /* Between disklog_begin() and disklog_end(): ... */
-    struct journal_piece piece; /* ... what is being written. */
 };
 
 /* Reads entries for one thread; what it returns is valid until its next use. */
@@ -83,8 +81,7 @@ struct disklog {
     /* For disklog_is_old(), entries in LMDB count as written at this journal place. */
     _Atomic uint64_t rows_place;
     _Atomic uint64_t commits; /* Since open. */
-    _Atomic uint64_t commits_in_halves;
-    atomic_bool is_broken; /* A write or sync failed: nothing may follow it. */
+    atomic_bool is_broken;    /* A write or sync failed: nothing may follow it. */
 };
 
 struct disklog_options {
@@ -113,10 +110,6 @@ void disklog_close(struct disklog *l);
 /* ---- verbs of struct store_ops ---- */
 
 int disklog_write(struct store *s, const struct log_write *writes, size_t count);
-int disklog_begin(struct store *s, const struct log_write *writes, size_t count,
-                  struct store_io *out);
-int disklog_end(struct store *s, const struct log_write *writes, size_t count,
-                int64_t done);
 int disklog_load(struct store *s, group_id group, struct log_state *out);
 int disklog_meta(struct store *s, group_id group, raft_index index,
                  struct raft_meta *out);
@@ -177,9 +170,6 @@ void log_mover_close(struct log_mover *m);
  * is_urgent  may use the space that is kept for what frees space.
  * 0; KV_ENOSPACE; fatal ones. The writer's lock is held. */
 KV_MUST_CHECK int disklog_room(struct disklog *l, uint64_t bytes, bool is_urgent);
-
-/* Is there room for an ordinary write of so many bytes, without a move? */
-bool disklog_has_room(struct disklog *l, uint64_t bytes);
 
 /* Empties the journal for good: `next`, which is new, takes its place at the next open.
  * 0, KV_ENOSPACE, fatal ones. */

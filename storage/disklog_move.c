@@ -162,13 +162,6 @@ static bool is_reserve_whole(struct disklog *l)
            atomic_load(&l->rows.env.shared.free_bytes) >= l->ballast->full_bytes;
 }
 
-bool disklog_has_room(struct disklog *l, uint64_t bytes)
-{
-    return ballast_is_full(l->ballast) && !atomic_load(&l->rows.env.shared.is_full) &&
-           journal_file_room(&l->journal) >=
-               bytes + l->journal.form.bytes / URGENT_PART;
-}
-
 int disklog_room(struct disklog *l, uint64_t bytes, bool is_urgent)
 {
     atomic_bool *is_full = &l->rows.env.shared.is_full;

@@ -253,24 +253,6 @@ int log_plan_commit(struct disklog *l, struct kv_bytes identity, bool is_urgent)
     return rc;
 }
 
-int log_plan_start(struct disklog *l)
-{
-    struct frame *f = &l->plan.frame;
-
-    return !atomic_load(&l->is_broken) && frame_compose(l, kv_bytes(NULL, 0), f) == 0 &&
-                   journal_file_begin(&l->journal, l->plan.out, f->bytes,
-                                      &l->plan.piece)
-               ? 0
-               : KV_EAGAIN;
-}
-
-void log_plan_finish(struct disklog *l)
-{
-    journal_file_end(&l->journal, &l->plan.piece);
-    places_set(&l->plan, l->plan.piece.place);
-    frame_done(l, &l->plan.frame, kv_bytes(NULL, 0));
-}
-
 int log_plan_reserve(struct disklog *l)
 {
     const struct log_plan *p = &l->plan;

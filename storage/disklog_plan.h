@@ -34,9 +34,4 @@ KV_MUST_CHECK int log_plan_reserve(struct disklog *l);
 KV_MUST_CHECK int log_plan_commit(struct disklog *l, struct kv_bytes identity,
                                   bool is_urgent);
 
-/* The same in two halves, without the write itself: that is plan.piece. 0; KV_EAGAIN:
- * log_plan_commit() has to do it. */
-KV_MUST_CHECK int log_plan_start(struct disklog *l);
-void log_plan_finish(struct disklog *l);
-
 #endif

@@ -6,10 +6,6 @@
 #include "storage/failpoint.h"
 #include "storage/lmdb_store.h"
 
-enum {
-    LIGHT_BYTES_MAX = 64 * 1024, /* Of a commit that the loop writes by itself. */
-};
-
 static struct raft_meta meta_of_base(const struct raft_base *b)
 {
     return (struct raft_meta){.pos = b->pos, .time_ms = b->time_ms, .hash = b->hash};
@@ -259,71 +255,6 @@ int disklog_write(struct store *s, const struct log_write *writes, size_t count)
     rc = writes_apply(l, writes, count);
     if (rc == 0) {
         rc = log_plan_commit(l, kv_bytes(NULL, 0), is_urgent(writes, count));
-    }
-    write_end(l);
-    for (size_t i = 0; rc == 0 && i < count; i++) {
-        written(&writes[i]);
-    }
-    return rc;
-}
-
-/* Does it take one short write, and nothing that may wait for the disk before it? */
-static bool is_light(struct disklog *l, const struct log_write *writes, size_t count)
-{
-    uint64_t bytes = FRAME_HEAD_BYTES + count * FRAME_GROUP_BYTES;
-
-    for (size_t i = 0; i < count; i++) {
-        if (writes[i].reset_to != NULL || writes[i].compact_to != NULL) {
-            return false; /* They read entries. */
-        }
-        for (uint32_t k = 0; k < writes[i].records_count; k++) {
-            bytes += writes[i].records[k].len + FRAME_ITEM_BYTES;
-        }
-    }
-    return bytes <= LIGHT_BYTES_MAX && disklog_has_room(l, journal_room(bytes));
-}
-
-int disklog_begin(struct store *s, const struct log_write *writes, size_t count,
-                  struct store_io *out)
-{
-    struct disklog *l = &lmdb_store_of(s)->log;
-    const struct journal_piece *p = &l->plan.piece;
-    int rc;
-
-    if (KV_BUG(*s, K16) || !is_light(l, writes, count)) {
-        return KV_EAGAIN;
-    }
-    pthread_mutex_lock(&l->writer);
-    rc = writes_apply(l, writes, count);
-    if (rc == 0) {
-        rc = log_plan_start(l);
-    }
-    if (rc != 0) {
-        write_end(l);
-        return rc;
-    }
-    *out = (struct store_io){.fd = l->journal.disk.direct_fd,
-                             .bytes = (uint32_t)p->bytes,
-                             .offset = p->place % l->journal.form.bytes,
-                             .data = p->sectors};
-    return 0;
-}
-
-int disklog_end(struct store *s, const struct log_write *writes, size_t count,
-                int64_t done)
-{
-    struct disklog *l = &lmdb_store_of(s)->log;
-    const struct journal_piece *p = &l->plan.piece;
-    int rc = 0;
-
-    if (done != (int64_t)p->bytes) { /* Once more, in the usual way. */
-        rc = journal_disk_put(&l->journal.disk, p->place, p->sectors, p->bytes, true);
-    }
-    if (rc == 0) {
-        log_plan_finish(l);
-        atomic_fetch_add(&l->commits_in_halves, 1);
-    } else {
-        atomic_store(&l->is_broken, true);
     }
     write_end(l);
     for (size_t i = 0; rc == 0 && i < count; i++) {

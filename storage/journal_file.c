@@ -373,32 +373,6 @@ int journal_file_append(struct journal_file *r, const uint8_t *in, size_t bytes,
     return rc;
 }
 
-bool journal_file_begin(struct journal_file *r, const uint8_t *in, size_t bytes,
-                        struct journal_piece *out)
-{
-    const struct journal_commit c = {
-        .place = r->end.place, .run = r->run, .contents = in, .bytes = bytes};
-    uint64_t room = journal_room(bytes);
-    uint64_t in_memory = room;
-    uint64_t end = c.place + room + JOURNAL_BLOCK_BYTES;
-
-    *out = (struct journal_piece){
-        .place = c.place, .sectors = newest_at(r, c.place, &in_memory), .bytes = room};
-    if (r->disk.direct_fd < 0 || in_memory < room ||
-        c.place % r->form.bytes + room > r->form.bytes ||
-        r->made < KV_MIN(end, 2 * r->form.bytes)) {
-        return false;
-    }
-    newest_leave(r, c.place + room);
-    journal_pack(r->newest + c.place % r->newest_bytes, &r->form, &c, 0, room);
-    return true;
-}
-
-void journal_file_end(struct journal_file *r, const struct journal_piece *p)
-{
-    journal_file_pass(r, p->place + p->bytes, r->end.number + 1);
-}
-
 /* ---- reading, and giving back ---- */
 
 /* Copies sectors out of memory; false: they are not there. */

@@ -98,17 +98,6 @@ KV_MUST_CHECK int journal_file_append(struct journal_file *r, const uint8_t *in,
                                       size_t bytes, uint64_t number, bool is_synced,
                                       uint64_t *out_place);
 
-/* The same in two halves: what has to be written, then that it was. begin is false when
- * this commit takes more than one write past the system's memory. */
-struct journal_piece {
-    uint64_t place;
-    const uint8_t *sectors;
-    uint64_t bytes;
-};
-KV_MUST_CHECK bool journal_file_begin(struct journal_file *r, const uint8_t *in,
-                                      size_t bytes, struct journal_piece *out);
-void journal_file_end(struct journal_file *r, const struct journal_piece *p);
-
 /* ---- reading, and giving back ---- */
 
 /* Copies bytes of the contents of the commit at `place`, which have a checksum of their

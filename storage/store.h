@@ -155,8 +155,7 @@ struct store_identity {
 struct store_stats {
     uint64_t log_bytes, log_bytes_max;     /* In use, and quota. */
     uint64_t state_bytes, state_bytes_max; /* In use, and quota. */
-    uint64_t commits;                      /* Log commits since open, ... */
-    uint64_t commits_in_halves;            /* ... and those by log_begin. */
+    uint64_t commits;                      /* Log commits since open. */
     uint64_t checkpoints;
     bool log_full;   /* Only urgent writes get through. */
     bool state_full; /* Ordinary writes get NO_SPACE at the group. */
@@ -175,14 +174,6 @@ struct store_scrub {
     uint64_t round; /* Passes over everything, so far. */
     bool found;     /* `damage` is filled. */
     struct store_damage damage;
-};
-
-/* A write of whole blocks that makes a commit durable: writes to `fd` are. */
-struct store_io {
-    int fd;
-    uint32_t bytes;
-    uint64_t offset;
-    const uint8_t *data; /* [borrowed until log_end] */
 };
 
 /* The end of a file. */
@@ -219,16 +210,6 @@ struct store_ops {
      * 0; KV_ENOSPACE: nothing was changed, the same call may be made again later;
      * anything else is fatal. */
     int (*log_write)(struct store *s, const struct log_write *writes, size_t count);
-    /* The same in two halves, for callers that wait for the disk without a thread:
-     * log_begin says what has to be written, log_end hears what came of it (the bytes
-     * written, or -errno) and returns as log_write. Between them no other verb of the
-     * log may write. log_begin returns 0; KV_EAGAIN: nothing was begun, this one is
-     * for log_write; or another error of log_write. NULL: all are for log_write. Loop
-     * thread. */
-    int (*log_begin)(struct store *s, const struct log_write *writes, size_t count,
-                     struct store_io *out);
-    int (*log_end)(struct store *s, const struct log_write *writes, size_t count,
-                   int64_t written);
     /* What the log holds of `group`. 0, KV_EDAMAGED (its hard state), KV_EIO. */
     int (*log_load)(struct store *s, group_id group, struct log_state *out);
     /* Position, type, time, hash of one entry. 0, KV_ECOMPACTED, KV_ENOTFOUND,

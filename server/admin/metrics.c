@@ -337,8 +337,8 @@ static void write_disk(struct node *n, struct buf *b)
            "Time of commits to the log, waiting for the disk thread included.");
     line(b, "kvd_log_commit_duration_seconds_sum %.6f", seconds(d.log_us_total));
     line(b, "kvd_log_commit_duration_seconds_count %" PRIu64, d.log_jobs);
-    counter(b, "log_loop_commits_total", s.commits_in_halves,
-            "Commits to the log that took no disk thread.");
+    counter(b, "log_loop_commits_total", 0,
+            "Deprecated and always 0: the disk thread writes every commit.");
     counter(b, "log_writes_total", d.log_writes,
             "Groups' writes in commits to the log.");
     counter(b, "log_records_total", d.log_records, "Log entries written.");

@@ -3,13 +3,7 @@
 
 #include <sys/resource.h>
 
-#include <time.h>
-
 #include "raft/base/err.h"
-
-enum {
-    LOOK_NS = 250 * 1000 * 1000, /* Between two looks at the loop's time. */
-};
 
 /* Takes the oldest job; waits for one. NULL when the lane is to stop. */
 static struct disk_job *lane_take(struct uv_disk_lane *lane)
@@ -67,7 +61,6 @@ static void job_deliver(struct uv_disk *d, struct disk_job *job)
 {
     job->next = NULL;
     d->delivered++;
-    d->lanes[disk_job_lane(job->kind)].delivered++;
     KV_ASSERT(d->delivered <= d->submitted);
     d->on_done(d->ctx, job);
 }
@@ -104,78 +97,6 @@ static void lane_push(struct uv_disk_lane *lane, struct disk_job *job)
     lane->tail = job;
     uv_mutex_unlock(&lane->mutex);
     uv_cond_signal(&lane->cond); /* Behind the lock: it is free on waking. */
-}
-
-/* ---- without a thread ---- */
-
-/* The write is done, and the log's lane may go on. */
-static struct disk_job *direct_end(struct uv_disk *d, int64_t written)
-{
-    struct disk_job *job = d->direct;
-
-    disk_job_end(job, written);
-    job->done_us = uv_hrtime() / 1000;
-    d->direct = NULL;
-    while (d->held != NULL) {
-        struct disk_job *next = d->held;
-
-        d->held = next->next;
-        next->next = NULL;
-        lane_push(&d->lanes[DISK_LANE_LOG], next);
-    }
-    return job;
-}
-
-static void on_written(void *ctx, int64_t written)
-{
-    struct uv_disk *d = ctx;
-
-    job_deliver(d, direct_end(d, written));
-}
-
-/* Did the loop's thread use less than two thirds of a processor lately? */
-static bool loop_has_time(struct uv_disk *d)
-{
-    uint64_t now = uv_hrtime();
-    struct timespec cpu;
-    uint64_t cpu_ns;
-
-    if (now < d->look_ns) {
-        return d->has_time;
-    }
-    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &cpu);
-    cpu_ns = (uint64_t)cpu.tv_sec * 1000000000 + (uint64_t)cpu.tv_nsec;
-    d->has_time = (cpu_ns - d->cpu_ns) * 3 < (now + LOOK_NS - d->look_ns) * 2;
-    d->look_ns = now + LOOK_NS;
-    d->cpu_ns = cpu_ns;
-    return d->has_time;
-}
-
-/* Begins to write it, if that takes no thread. */
-static bool direct_begin(struct uv_disk *d, struct disk_job *job)
-{
-    const struct uv_disk_lane *lane = &d->lanes[DISK_LANE_LOG];
-    struct store_io io;
-    int rc;
-
-    if (!d->aio.is_open || job->kind != DISK_LOG ||
-        lane->submitted - lane->delivered != 1 || !loop_has_time(d)) {
-        return false;
-    }
-    rc = disk_job_begin(job, &io);
-    if (rc == KV_EAGAIN) {
-        return false;
-    }
-    if (rc != 0) {
-        job->done_us = uv_hrtime() / 1000;
-        done_push(d, job);
-        return true;
-    }
-    d->direct = job;
-    if (!uv_aio_write(&d->aio, &io)) {
-        done_push(d, direct_end(d, -1)); /* The store writes it by itself. */
-    }
-    return true;
 }
 
 /* ---- life ---- */
@@ -236,7 +157,6 @@ int uv_disk_init(struct uv_disk *d, uv_loop_t *loop,
     }
     d->open = true;
     if (started == DISK_LANES_COUNT) {
-        uv_aio_open(&d->aio, loop, on_written, d);
         return 0;
     }
     while (started-- > 0) {
@@ -257,16 +177,7 @@ void uv_disk_submit(struct uv_disk *d, struct disk_job *job)
     job->submit_us = uv_hrtime() / 1000;
     d->submitted++;
     lane->submitted++;
-    if (d->direct != NULL && lane == &d->lanes[DISK_LANE_LOG]) {
-        struct disk_job **end = &d->held;
-
-        while (*end != NULL) {
-            end = &(*end)->next;
-        }
-        *end = job;
-    } else if (!direct_begin(d, job)) {
-        lane_push(lane, job);
-    }
+    lane_push(lane, job);
 }
 
 uint64_t uv_disk_pending(const struct uv_disk *d)
@@ -279,10 +190,6 @@ void uv_disk_stop(struct uv_disk *d)
     if (!d->open) {
         return;
     }
-    if (d->direct != NULL) {
-        (void)direct_end(d, uv_aio_wait(&d->aio));
-    }
-    uv_aio_close(&d->aio);
     for (int i = 0; i < DISK_LANES_COUNT; i++) {
         lane_stop(&d->lanes[i]);
     }

@@ -5,11 +5,6 @@
  * is done waits in one list until the loop thread takes it, woken by a uv_async. The
  * job's memory belongs to its submitter; the lane only links it.
  *
- * A short commit of the log needs no thread: the loop hands its one write to the kernel
- * (server/uv/uv_aio.h), if the log's lane has nothing else to do and the loop has time:
- * composing the commit then costs the loop what waking two threads costs the machine.
- * The log's lane waits until that write is done.
- *
  * Threads:  init, submit, stop: loop thread.
  */
 #ifndef KV_SERVER_UV_UV_DISK_H
@@ -21,7 +16,6 @@
 
 #include "raft/base/check.h"
 #include "server/disk.h"
-#include "server/uv/uv_aio.h"
 
 struct uv_disk;
 
@@ -34,8 +28,7 @@ struct uv_disk_lane {
     struct disk_job *head; /* Oldest first; linked through disk_job.next. */
     struct disk_job *tail;
     bool stop;          /* End when the queue is empty. */
-    uint64_t submitted; /* Jobs since start. Loop thread only, ... */
-    uint64_t delivered; /* ... as this: those of them that came back. */
+    uint64_t submitted; /* Jobs since start. Loop thread only. */
 };
 
 struct uv_disk {
@@ -47,13 +40,6 @@ struct uv_disk {
     uint64_t submitted; /* Loop thread only. */
     uint64_t delivered; /* Loop thread only; submitted - delivered are under way. */
     bool open;          /* async is initialised and not closed. */
-    struct uv_aio aio;
-    struct disk_job *direct; /* Being written without a thread; NULL. */
-    struct disk_job *held;   /* Of the log's lane, until that is done. */
-    bool has_time;           /* The loop, when it was last looked at. */
-    uint64_t look_ns;        /* When that is due again. */
-    uint64_t cpu_ns;         /* Of the loop's thread, at that time. */
-    uint64_t directs;        /* Jobs that took no thread. */
     /* Gets each job when it is done, in a turn of the loop. */
     void (*on_done)(void *ctx, struct disk_job *job);
     void *ctx;

@@ -8,12 +8,9 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/aio_abi.h>
 #include <signal.h>
-#include <sys/eventfd.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <time.h>
 
@@ -116,30 +113,6 @@ static void put(int fd, char byte, size_t len, off_t at)
 
     memset(data, byte, sizeof data);
     MUST(len <= sizeof data && pwrite(fd, data, len, at) == (ssize_t)len);
-}
-
-/* The same with a write that is left to the kernel, as the loop of a node does it. */
-static void put_left(int fd, char byte, size_t len, off_t at)
-{
-    static aio_context_t kernel;
-    char data[PAGE];
-    struct io_event event = {0};
-    struct iocb w = {.aio_lio_opcode = IOCB_CMD_PWRITE,
-                     .aio_fildes = (uint32_t)fd,
-                     .aio_buf = (uint64_t)(uintptr_t)data,
-                     .aio_nbytes = len,
-                     .aio_offset = at,
-                     .aio_flags = IOCB_FLAG_RESFD,
-                     .aio_resfd = (uint32_t)eventfd(0, EFD_CLOEXEC)};
-    struct iocb *list = &w;
-    uint64_t count = 0;
-
-    memset(data, byte, sizeof data);
-    MUST(kernel != 0 || syscall(SYS_io_setup, 1L, &kernel) == 0);
-    MUST(syscall(SYS_io_submit, kernel, 1L, &list) == 1);
-    MUST(read((int)w.aio_resfd, &count, sizeof count) == sizeof count && count == 1);
-    MUST(syscall(SYS_io_getevents, kernel, 1L, 1L, &event, NULL) == 1);
-    MUST(event.res == (int64_t)len && close((int)w.aio_resfd) == 0);
 }
 
 static void folder_sync(void)
@@ -282,7 +255,7 @@ static void script_random(uint64_t seed)
             /* A synchronous write carries its pages; only where they are clean is it
              * simple to say what holds, so sync first. */
             MUST(fdatasync(fd[k]) == 0);
-            (i % 2 == 0 ? put : put_left)(sync_fd[k], byte, len, (off_t)at);
+            put(sync_fd[k], byte, len, (off_t)at);
             memset(now[k] + at, byte, len);
             size[k] = KV_MAX(size[k], at + len);
             memcpy(holds[k], now[k], sizeof now[k]);

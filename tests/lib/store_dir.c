@@ -265,7 +265,6 @@ static struct watched {
     const struct store_ops *real;
     struct store_ops ops;
     char path[STORE_DIR_BYTES];
-    uint64_t writes;
 } watched[8];
 
 static struct watched *watched_of(const struct store *s)
@@ -378,34 +377,10 @@ static uint64_t rows_expected(struct lmdb_store *ls, MDB_txn *txn)
     return rows;
 }
 
-/* Writes as the kernel may do it: all, half of the blocks, none, or a signal came. */
-static int64_t write_some(const struct store_io *io, uint64_t turn)
+static int write_and_look(struct store *s, const struct log_write *writes, size_t count)
 {
-    const uint32_t len[] = {io->bytes, io->bytes / 2 / 4096 * 4096, 0};
-    ssize_t wrote;
-
-    if (turn % 4 == 3) {
-        return -EINTR;
-    }
-    wrote = pwrite(io->fd, io->data, len[turn % 4], (off_t)io->offset);
-    return wrote < 0 ? -errno : wrote;
-}
-
-/* Every second write that can be is made in two halves, as the loop does it. */
-static int write_in_halves(struct store *s, const struct log_write *writes,
-                           size_t count)
-{
-    struct watched *w = watched_of(s);
-    struct store_io io;
-    int rc;
-
     ballast_compare(&lmdb_store_of(s)->ballast);
-    rc = w->writes++ % 2 == 0 ? KV_EAGAIN : s->ops->log_begin(s, writes, count, &io);
-
-    if (rc != 0) {
-        return rc == KV_EAGAIN ? w->real->log_write(s, writes, count) : rc;
-    }
-    return s->ops->log_end(s, writes, count, write_some(&io, w->writes / 2));
+    return watched_of(s)->real->log_write(s, writes, count);
 }
 
 /* Entries that lie in rows are part of a log: what is compacted has gone. moves: as of
@@ -477,8 +452,7 @@ int store_dir_open_as(const struct store_options *o, struct store **out, char *t
     watched[i].ops = *s->ops;
     watched[i].ops.close = close_and_look;
     watched[i].ops.sweep = sweep_and_count;
-    watched[i].ops.log_write = write_in_halves;
-    watched[i].writes = 0;
+    watched[i].ops.log_write = write_and_look;
     snprintf(watched[i].path, sizeof watched[i].path, "%s", o->dir);
     s->ops = &watched[i].ops;
     return 0;

@@ -230,8 +230,7 @@ static inline void parts_open(void)
     parts.sizes = (struct store_stats){.log_bytes = 701,
                                        .log_bytes_max = 1702,
                                        .state_bytes = 703,
-                                       .state_bytes_max = 2705,
-                                       .commits_in_halves = 705};
+                                       .state_bytes_max = 2705};
     n->env = &parts.env;
     n->store = &parts.store;
     n->phase = NODE_RUNNING;

@@ -747,43 +747,6 @@ static void a_commit_may_carry_each_group_there_can_be(void **state)
     }
 }
 
-static int half_begin(struct store *s, const struct log_write *writes, size_t count,
-                      struct store_io *out)
-{
-    (void)s;
-    out->offset = writes->term * 10 + count;
-    return writes->urgent ? KV_ENOSPACE : 0;
-}
-
-static int half_end(struct store *s, const struct log_write *writes, size_t count,
-                    int64_t written)
-{
-    (void)s;
-    return (int)(writes->term * 100 + count * 10) + (int)written;
-}
-
-static void only_a_commit_has_halves_and_only_if_the_store_has(void **state)
-{
-    struct store_ops halves = {.log_end = half_end};
-    struct store s = {.ops = &halves};
-    struct log_write one = {.term = 5};
-    struct disk_job job = {.kind = DISK_LOG, .store = &s, .u.log = {&one, 3}};
-    struct store_io io = {0};
-
-    (void)state;
-    assert_int_equal(disk_job_begin(&job, &io), KV_EAGAIN);
-    halves.log_begin = half_begin;
-    assert_int_equal(disk_job_begin(&job, &io), 0);
-    assert_int_equal(io.offset, 53);
-    disk_job_end(&job, 7);
-    assert_int_equal(job.result, 537);
-    one.urgent = true;
-    assert_int_equal(disk_job_begin(&job, &io), KV_ENOSPACE);
-    assert_int_equal(job.result, KV_ENOSPACE);
-    job.kind = DISK_REPAIR;
-    assert_int_equal(disk_job_begin(&job, &io), KV_EAGAIN);
-}
-
 int main(int argc, char **argv)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -807,7 +770,6 @@ int main(int argc, char **argv)
         CASE(a_store_that_is_full_is_looked_at_until_it_is_not),
         CASE(a_job_goes_to_its_group_unless_it_ends_the_node),
         CASE(a_commit_may_carry_each_group_there_can_be),
-        CASE(only_a_commit_has_halves_and_only_if_the_store_has),
     };
 
     portion_set(UINT32_MAX); /* They look at what the usual job carries. */

@@ -396,8 +396,6 @@ MAKES(uv_thread_create, (uv_thread_t *t, uv_thread_cb f, void *arg), (t, f, arg)
 RIG_CALL(uv_thread_join, (uv_thread_t *t), (t), made--)
 RIG_CALL(uv_async_init, (uv_loop_t *l, uv_async_t *a, uv_async_cb f), (l, a, f),
          (void)0)
-RIG_CALL(uv_poll_init, (uv_loop_t *l, uv_poll_t *p, int fd), (l, p, fd), (void)0)
-RIG_CALL(uv_poll_start, (uv_poll_t *p, int on, uv_poll_cb f), (p, on, f), (void)0)
 ENDS(uv_mutex_destroy, uv_mutex_t *)
 ENDS(uv_cond_destroy, uv_cond_t *)
 /* clang-format on */
@@ -406,14 +404,12 @@ static void disk_threads_that_cannot_start_leave_nothing_behind(void **state)
 {
     static const struct {
         const char *call;
-        int count, rc;
+        int count;
     } rows[] = {
-        {"uv_mutex_init", DISK_LANES_COUNT + 1, KV_ENOMEM},
-        {"uv_cond_init", DISK_LANES_COUNT, KV_ENOMEM},
-        {"uv_thread_create", DISK_LANES_COUNT, KV_ENOMEM},
-        {"uv_async_init", 1, KV_ENOMEM},
-        {"uv_poll_init", 1, 0}, /* The threads write then. */
-        {"uv_poll_start", 1, 0},
+        {"uv_mutex_init", DISK_LANES_COUNT + 1},
+        {"uv_cond_init", DISK_LANES_COUNT},
+        {"uv_thread_create", DISK_LANES_COUNT},
+        {"uv_async_init", 1},
     };
 
     (void)state;
@@ -425,9 +421,8 @@ static void disk_threads_that_cannot_start_leave_nothing_behind(void **state)
             assert_int_equal(uv_loop_init(&loop), 0);
             made = 0;
             rig_fail(rows[i].call, skips, UV_ENOMEM);
-            assert_int_equal(uv_disk_init(&disk, &loop, NULL, NULL), rows[i].rc);
+            assert_int_equal(uv_disk_init(&disk, &loop, NULL, NULL), KV_ENOMEM);
             rig.failing = NULL;
-            assert_false(disk.aio.is_open);
             uv_disk_stop(&disk);
             uv_disk_stop(&disk);
             assert_int_equal(made, 0);

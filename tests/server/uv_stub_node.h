@@ -223,17 +223,6 @@ void disk_job_run(struct disk_job *job)
     job->result = 0;
 }
 
-int disk_job_begin(struct disk_job *job, struct store_io *out)
-{
-    (void)job, (void)out;
-    return KV_EAGAIN;
-}
-
-void disk_job_end(struct disk_job *job, int64_t written)
-{
-    (void)job, (void)written;
-}
-
 /* ---- a live thin edge around it ---- */
 
 struct edge {

@@ -276,27 +276,6 @@ static void a_commit_may_cut_off_what_it_appends(void **state)
     }
 }
 
-/* Short commits need no thread once the journal's sectors are made, in whatever round;
- * tests/lib/store_dir.c tries that with every second one. */
-static void short_commits_go_in_halves_in_each_round(void **state)
-{
-    struct bed *b = *state;
-    struct store_stats before, now;
-
-    if (lmdb_store_of(b->s)->log.journal.disk.direct_fd < 0) {
-        print_message("no direct writes here: skipped\n");
-        skip();
-    }
-    rounds(b, 1);
-    for (uint32_t round = 2; round < 5; round++) {
-        b->s->ops->stats(b->s, &before);
-        rounds(b, 1);
-        b->s->ops->stats(b->s, &now);
-        assert_in_range(2 * (now.commits_in_halves - before.commits_in_halves),
-                        now.commits - before.commits - 1, UINT64_MAX);
-    }
-}
-
 /* Another size of the journal is there at the next start, and nothing else changes. */
 static void the_journal_takes_another_size(void **state)
 {
@@ -702,7 +681,6 @@ int main(int argc, char **argv)
         CASE(what_was_replaced_does_not_come_back),
         CASE(a_long_commit_fits),
         CASE(a_commit_may_cut_off_what_it_appends),
-        CASE(short_commits_go_in_halves_in_each_round),
         CASE(the_journal_takes_another_size),
         CASE(a_flush_empties_the_journal_and_ages_no_entry),
         CASE(a_flush_waits_for_a_commit_that_is_not_indexed),

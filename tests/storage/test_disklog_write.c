@@ -439,46 +439,6 @@ static void a_commit_beyond_a_quarter_of_the_journal_is_rows(void **state)
     bed_close(&x.bed);
 }
 
-/* In halves goes what is short, reads nothing, and leaves an eighth for urgent ones. */
-static void only_a_light_commit_goes_without_a_thread(void **state)
-{
-    struct raft_base to;
-    struct log_write w = {.group = GROUP, .compact_to = &to};
-    struct disklog *l;
-    struct store_io io;
-    struct six x;
-
-    (void)state;
-    six_open(&x, "");
-    l = &lmdb_store_of(x.s)->log;
-    to = history_base(&x.ours, 1);
-    assert_int_equal(disklog_begin(x.s, &w, 1, &io), KV_EAGAIN);
-    w = (struct log_write){.group = GROUP, .reset_to = &to};
-    assert_int_equal(disklog_begin(x.s, &w, 1, &io), KV_EAGAIN);
-    w = (struct log_write){.group = STORE_DIR_GROUPS};
-    assert_int_equal(disklog_begin(x.s, &w, 1, &io), KV_EINVAL);
-    for (size_t more = 0; more < 2; more++) {
-        uint64_t room =
-            journal_file_room(&l->journal) - STORE_DIR_JOURNAL_BYTES / 8 + more;
-        bool is_light = more == 0 && l->journal.disk.direct_fd >= 0;
-
-        assert_int_equal(disklog_has_room(l, room), more == 0);
-        l->journal.made = UINT64_MAX / 2; /* As behind the first round. */
-        w = frame_of(&x, (size_t)64 * 1024 + more);
-        assert_int_equal(disklog_begin(x.s, &w, 1, &io), is_light ? 0 : KV_EAGAIN);
-        assert_true(!is_light ||
-                    disklog_end(x.s, &w, 1, -EIO) == 0); /* Writes it anew. */
-        assert_int_equal(head_of(x.s, GROUP).last.pos.index,
-                         l->journal.disk.direct_fd < 0 ? 6 : 7);
-    }
-    assert_true(ballast_give(l->ballast, 1));
-    assert_false(disklog_has_room(l, 0));
-    assert_true(ballast_restore(l->ballast) && disklog_has_room(l, 0));
-    l->rows.env.shared.is_full = true;
-    assert_false(disklog_has_room(l, 0));
-    bed_close(&x.bed);
-}
-
 /* Nothing moves while there is room, to the byte; a full log takes only urgent ones. */
 static void room_is_made_when_it_is_needed(void **state)
 {
@@ -545,7 +505,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_read_ends_before_what_is_wrong),
         cmocka_unit_test(an_entry_out_of_its_chain_is_damage),
         cmocka_unit_test(a_commit_beyond_a_quarter_of_the_journal_is_rows),
-        cmocka_unit_test(only_a_light_commit_goes_without_a_thread),
         cmocka_unit_test(room_is_made_when_it_is_needed),
         cmocka_unit_test(half_a_journal_is_old),
     };

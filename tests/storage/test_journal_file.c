@@ -229,39 +229,6 @@ static void the_first_round_is_made_valid_a_step_ahead(void **state)
     }
 }
 
-/* In halves goes what is one write, with nothing to be done before it. */
-static void a_commit_in_halves_is_one_piece(void **state)
-{
-    static const struct {
-        size_t blocks;
-        bool is_piece;
-    } rows[] = {{14, true}, {1, true},  {1, false}, {16, false}, {15, true},
-                {1, false}, {16, true}, {63, true}, {2, false},  {63, true}};
-    struct lab *l = *state;
-    struct journal_piece p;
-
-    begin(l, BYTES);
-    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        const struct journal_mark end = l->file.end;
-        bool is_piece = rows[i].is_piece && l->file.disk.direct_fd >= 0;
-
-        journal_file_free(&l->file, &end);
-        assert_int_equal(
-            journal_file_begin(&l->file, contents, rows[i].blocks * ONE, &p), is_piece);
-        if (is_piece) {
-            assert_true(p.place == end.place && p.bytes == rows[i].blocks * BLOCK);
-            bytes_at(l->place.fd, NAME, (int64_t)(p.place % BYTES), p.sectors, p.bytes);
-            journal_file_end(&l->file, &p);
-        } else {
-            (void)append(l, rows[i].blocks);
-        }
-        assert_int_equal(l->file.end.number, end.number + 1);
-        assert_int_equal(journal_file_room(&l->file), BYTES - rows[i].blocks * BLOCK);
-        assert_int_equal(read_back(l, end.place, 0, rows[i].blocks * ONE, true), 0);
-        assert_int_equal(read_back(l, end.place, 0, rows[i].blocks * ONE, false), 0);
-    }
-}
-
 /* ---- reading ---- */
 
 static void any_part_of_a_commit_can_be_read(void **state)
@@ -358,7 +325,6 @@ int main(int argc, char **argv)
         ON_LAB(making_that_fails_leaves_no_file),
         ON_LAB(only_journals_are_cleared),
         ON_LAB(the_first_round_is_made_valid_a_step_ahead),
-        ON_LAB(a_commit_in_halves_is_one_piece),
         ON_LAB(any_part_of_a_commit_can_be_read),
         ON_LAB(the_newest_16_mib_are_in_memory),
         ON_LAB(a_part_begins_with_its_first_commit),
