@@ -83,7 +83,8 @@ static uint64_t journal_bytes_of(const struct disklog_options *o)
  * one. */
 static int next_clear(int log_fd)
 {
-    static const char *const names[] = {"next/data.mdb", "next/lock.mdb"};
+    static const char *const names[] = {"next/data.mdb", "next/lock.mdb",
+                                        "next/data.mdb-lock"};
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
         if (unlinkat(log_fd, names[i], 0) != 0 && errno != ENOENT) {

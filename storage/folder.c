@@ -493,8 +493,7 @@ static void in_place_set(int dir, const char *name)
     if (ioctl(fd, IOCTL_REQUEST(FS_IOC_GETFLAGS), &flags) == 0 &&
         (flags & FS_NOCOW_FL) == 0) {
         flags |= FS_NOCOW_FL;
-        (void)ioctl(fd, IOCTL_REQUEST(FS_IOC_SETFLAGS),
-                    &flags); /* folder_warn() looks. */
+        (void)ioctl(fd, IOCTL_REQUEST(FS_IOC_SETFLAGS), &flags);
     }
     (void)close(fd);
 }
@@ -549,20 +548,6 @@ int folder_open(const struct opening *op, bool *out_is_new)
 
 /* ---- warnings ---- */
 
-/* Are files in this folder written in place? */
-static bool is_in_place(int dir, const char *name)
-{
-    int fd = openat(dir, name, O_RDONLY | O_CLOEXEC);
-    unsigned flags = 0;
-    bool is = fd >= 0 && ioctl(fd, IOCTL_REQUEST(FS_IOC_GETFLAGS), &flags) == 0 &&
-              (flags & FS_NOCOW_FL) != 0;
-
-    if (fd >= 0) {
-        (void)close(fd);
-    }
-    return is;
-}
-
 void folder_warn(const struct opening *op)
 {
     int dir = op->ls->dir_fd;
@@ -573,6 +558,12 @@ void folder_warn(const struct opening *op)
     (void)is_marked(dir, &is_other);
     if (is_other) {
         warn(op, "%s/NEW is no file of kvd; move it away", name);
+    }
+    if (!op->ls->state.is_lock_in_memory || !op->ls->log.rows.env.is_lock_in_memory) {
+        warn(op,
+             "%s: LMDB's lock files are on disk, so reads block while the file system "
+             "is frozen; to avoid that, mount /proc and allow symbolic links there",
+             name);
     }
     if (fs == NULL) {
         return;
@@ -596,12 +587,11 @@ void folder_warn(const struct opening *op)
              fs->name);
         break;
     case FILESYSTEM_COPYING:
-        if (!is_in_place(dir, "log") || !is_in_place(dir, "state/data.mdb")) {
-            warn(op,
-                 "%s is on %s, which cannot write in place here: a full disk ends "
-                 "the node; keep space free, or use ext4 or XFS",
-                 name, fs->name);
-        }
+        warn(
+            op,
+            "%s is on %s, a copy-on-write file system: the node may exit when the "
+            "disk is full, especially with snapshots; keep space free, or use ext4 or XFS",
+            name, fs->name);
         break;
     }
 }

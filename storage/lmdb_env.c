@@ -4,7 +4,10 @@
 #include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -583,6 +586,37 @@ static int databases_open(struct lmdb_env *e, const struct lmdb_env_options *o)
     return is_new ? commit(e, txn) : mdb_txn_commit(txn);
 }
 
+/* Opens the environment with its lock file in memory. Every read transaction writes to
+ * a map of that file. On the data's file system, such a write blocks while the file
+ * system is frozen, and raises SIGBUS if it is a full copy-on-write file system.
+ *
+ * With MDB_NOSUBDIR the lock file is data.mdb-lock, which is a link to a memfd during
+ * the call. Without /proc or symbolic links, LMDB uses lock.mdb, as its tools do. */
+static int files_open(struct lmdb_env *e, const struct lmdb_env_options *o)
+{
+    char data[PATH_MAX], lock[PATH_MAX], target[32];
+    int fd = memfd_create("lock.mdb", MFD_CLOEXEC);
+    int rc;
+
+    (void)snprintf(target, sizeof target, "/proc/self/fd/%d", fd);
+    (void)snprintf(data, sizeof data, "%s/data.mdb", o->path);
+    e->is_lock_in_memory =
+        snprintf(lock, sizeof lock, "%s/data.mdb-lock", o->path) < (int)sizeof lock &&
+        (unlink(lock) == 0 || errno == ENOENT) &&
+        faccessat(AT_FDCWD, target, W_OK, AT_EACCESS) == 0 &&
+        symlink(target, lock) == 0;
+    rc = mdb_env_open(e->env, e->is_lock_in_memory ? data : o->path,
+                      MDB_NOTLS | o->flags | (e->is_lock_in_memory ? MDB_NOSUBDIR : 0),
+                      0600);
+    if (e->is_lock_in_memory) {
+        (void)unlink(lock);
+    }
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return rc;
+}
+
 static int env_open(struct lmdb_env *e, const struct lmdb_env_options *o,
                     uint64_t map_bytes)
 {
@@ -598,7 +632,7 @@ static int env_open(struct lmdb_env *e, const struct lmdb_env_options *o,
         rc = mdb_env_set_maxreaders(e->env, LMDB_READERS_MAX);
     }
     if (rc == 0) {
-        rc = mdb_env_open(e->env, o->path, MDB_NOTLS | o->flags, 0600);
+        rc = files_open(e, o);
     }
     if (rc != 0) {
         mdb_env_close(e->env);

@@ -53,6 +53,7 @@ struct lmdb_env {
     MDB_env *env;
     int fd;                  /* Of the data file; LMDB's own. */
     struct ballast *ballast; /* Borrowed; shared by the environments. */
+    bool is_lock_in_memory;  /* False: LMDB uses lock.mdb. */
     struct lmdb_pages pages;
     uint64_t map_bytes;
     uint64_t quota_bytes; /* Ordinary writes stop here. */

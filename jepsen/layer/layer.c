@@ -6,7 +6,7 @@
  * the undo log, so that the harness can take back, after a kill, what was not synced.
  * Reads need nothing: they see the file as it is, through mmap as well.
  *
- * Not followed: LOCK, lock.mdb and ballast, whose content is not relied on.
+ * Not followed: LOCK, LMDB's lock files and ballast, whose content is not relied on.
  *
  * Threads:  any; the undo log and its tables are behind one lock.
  */
@@ -137,7 +137,8 @@ static bool path_is_ours(const char *path)
     return g.control != NULL && strncmp(path, g.dir, g.dir_len) == 0 &&
            (path[g.dir_len] == '/' || path[g.dir_len] == '\0') &&
            strstr(path, "/..") == NULL && !ends_with(path, "/LOCK") &&
-           !ends_with(path, "/lock.mdb") && !ends_with(path, "/ballast");
+           !ends_with(path, "/lock.mdb") && !ends_with(path, "/ballast") &&
+           !ends_with(path, "/data.mdb-lock");
 }
 
 /* The absolute path of `name` in folder dir_fd. False when it cannot be told. */

@@ -119,7 +119,7 @@ void fault_recording_close(struct fault_recording *r)
 static bool is_boring(const char *path)
 {
     return strstr(path, "lock.mdb") != NULL || strstr(path, "LOCK") != NULL ||
-           strstr(path, "ballast") != NULL;
+           strstr(path, "ballast") != NULL || strstr(path, "mdb-lock") != NULL;
 }
 
 /* Strips the folder off an absolute path; NULL when it lies elsewhere. */

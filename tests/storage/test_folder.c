@@ -407,7 +407,11 @@ static void each_disk_is_warned_of_in_a_line(void **state)
         {0x01021994, "is on tmpfs: a restart of this host"},
         {0x794c7630, "is on overlayfs: it goes when"},
         {0x65735546, "is on FUSE: a crash there may lose"},
-        {0x9123683e, "is on btrfs, which cannot write in place"},
+        {0x9123683e, "is on btrfs, a copy-on-write"},
+        {0x2fc12fc1, "is on ZFS, a copy-on-write"},
+        {0xca451a4e, "is on bcachefs, a copy-on-write"},
+        {0xf2f52010, "is on F2FS, a copy-on-write"},
+        {0x3434, "is on NILFS, a copy-on-write"},
     };
     struct fixture *f = *state;
 
@@ -443,17 +447,52 @@ static void another_host_keeps_its_folder(void **state)
     holds(f, 1);
 }
 
-static void files_are_written_in_place_or_it_is_said(void **state)
+static void btrfs_gets_nocow_and_a_warning_in_any_case(void **state)
 {
     struct fixture *f = *state;
 
     played.type = type_btrfs;
     holds(f, 0);
-    assert_non_null(strstr(f->text, "cannot write in place"));
+    assert_non_null(strstr(f->text, "copy-on-write"));
     played.keeps_flags = true;
     holds(f, 1);
     assert_int_equal(played.in_place, 2); /* log/ and state/. */
+    assert_non_null(strstr(f->text, "copy-on-write"));
+}
+
+static bool is_lock_file_mapped(const struct fixture *f)
+{
+    FILE *maps = fopen("/proc/self/maps", "re");
+    char line[2 * PATH_BYTES];
+    bool found = false;
+
+    assert_non_null(maps);
+    while (fgets(line, sizeof line, maps) != NULL) {
+        found =
+            found || (strstr(line, f->dir) != NULL && strstr(line, " rw-s ") != NULL);
+    }
+    (void)fclose(maps);
+    return found;
+}
+
+/* A write to a shared map blocks on a frozen file system. */
+static void no_file_is_mapped_for_writing_unless_a_warning_says_so(void **state)
+{
+    struct fixture *f = *state;
+
+    holds(f, 0);
+    /* As a crash during an open leaves it. */
+    assert_int_equal(symlink("/proc/self/fd/1", path_of(f, "log/data.mdb-lock")), 0);
+    assert_int_equal(open_it(f, false), 0);
+    assert_false(is_lock_file_mapped(f));
     assert_string_equal(f->text, "");
+    close_it(f);
+
+    assert_int_equal(mkdir(path_of(f, "state/data.mdb-lock"), 0700), 0);
+    assert_int_equal(open_it(f, false), 0);
+    assert_true(is_lock_file_mapped(f));
+    assert_non_null(strstr(f->text, "lock files are on disk"));
+    close_it(f);
 }
 
 static void another_library_is_named(void **state)
@@ -521,7 +560,8 @@ int main(int argc, char **argv)
         CASE(a_network_disk_is_refused_unless_told),
         CASE(each_disk_is_warned_of_in_a_line),
         CASE(another_host_keeps_its_folder),
-        CASE(files_are_written_in_place_or_it_is_said),
+        CASE(btrfs_gets_nocow_and_a_warning_in_any_case),
+        CASE(no_file_is_mapped_for_writing_unless_a_warning_says_so),
         CASE(another_library_is_named),
         CASE(a_long_log_has_as_many_files_as_a_short_one),
     };
