@@ -23,6 +23,7 @@
 #include "server/node.h"
 #include "server/uv/uv_env.h"
 #include "server/uv/uv_machine.h"
+#include "server/uv/uv_monitor.h"
 #include "storage/failpoint.h"
 #include "storage/store.h"
 
@@ -58,8 +59,9 @@ struct kvd {
 static void on_sigbus(int number)
 {
     static const char text[] =
-        "kvd: SIGBUS: a page of the database could not be read or written; the disk or "
-        "its file is damaged; mend it, then start this node again\n";
+        "kvd: SIGBUS: a page of the database could not be read; a data file was "
+        "truncated or overwritten, or the disk is damaged; repair that, then start this "
+        "node again\n";
     ssize_t wrote = write(STDERR_FILENO, text, sizeof text - 1);
 
     (void)wrote;
@@ -518,6 +520,10 @@ static int kvd_run(struct kvd *k)
         complain("cannot watch for signals: out of descriptors or memory");
         return UV_ENV_EXIT_BROKEN;
     }
+    if (uv_monitor_start(&k->env, k->store) != 0) {
+        complain("cannot start: out of memory or threads");
+        _exit(UV_ENV_EXIT_BROKEN);
+    }
     uv_env_attach(&k->env, k->node);
     /* Ready with open ports, not with a leader: the first of three has none. */
     if (!service_open(&k->service, getenv("NOTIFY_SOCKET"))) {
@@ -526,6 +532,11 @@ static int kvd_run(struct kvd *k)
     }
     status_tell(k, &now, text, sizeof text);
     status = uv_env_run(&k->env);
+    if (status == 0) {
+        uv_monitor_stop(
+            &k->env); /* A clean stop must not write into a restored copy. */
+        status = k->env.halt_code == KV_ELOST ? UV_ENV_EXIT_DATA : 0;
+    }
     if (status != 0) {
         _exit(status); /* Nothing in memory may be believed any more. */
     }

@@ -13,10 +13,10 @@
 #include "raft/base/arena.h"
 #include "raft/base/err.h"
 #include "storage/failpoint.h"
+#include "storage/file.h"
 #include "storage/listing.h"
 
 enum {
-    JOURNAL_NAME_BYTES = 32, /* "0123456789abcdef.journal" */
     JOURNAL_STEP_BYTES_MIN = 64 * 1024,
     JOURNAL_STEP_BYTES_MAX = 1024 * 1024, /* Made valid at once in the first round. */
     JOURNAL_STEPS = 64,
@@ -24,7 +24,7 @@ enum {
     READ_BYTES_ON_STACK = 8 * JOURNAL_SECTOR_BYTES,
 };
 
-static void name_of(uint64_t nonce, char out[JOURNAL_NAME_BYTES])
+void journal_file_name(uint64_t nonce, char out[JOURNAL_NAME_BYTES])
 {
     (void)snprintf(out, JOURNAL_NAME_BYTES, "%016llx.journal",
                    (unsigned long long)nonce);
@@ -35,7 +35,7 @@ static bool name_is(const char *name, uint64_t *out_nonce)
     char right[JOURNAL_NAME_BYTES];
 
     *out_nonce = strtoull(name, NULL, 16);
-    name_of(*out_nonce, right);
+    journal_file_name(*out_nonce, right);
     return strcmp(name, right) == 0;
 }
 
@@ -99,7 +99,7 @@ int journal_file_make(int dir_fd, uint64_t nonce, uint64_t *io_bytes)
     char name[JOURNAL_NAME_BYTES];
     int rc;
 
-    name_of(nonce, name);
+    journal_file_name(nonce, name);
     do {
         r.form.bytes = bytes / JOURNAL_BYTES_MIN * JOURNAL_BYTES_MIN;
         rc = journal_disk_make(&r.disk, dir_fd, name, r.form.bytes);
@@ -155,7 +155,7 @@ int journal_file_open(struct journal_file *r, int dir_fd,
     for (uint32_t i = 0; i < JOURNAL_PARTS; i++) {
         r->parts[i] = *from;
     }
-    name_of(form->nonce, name);
+    journal_file_name(form->nonce, name);
     rc = journal_disk_open(&r->disk, dir_fd, name, form->bytes);
     if (rc != 0) {
         return rc;
@@ -317,6 +317,7 @@ int journal_file_continue(struct journal_file *r, uint64_t newest)
         rc = KV_EIO;
     }
     r->newest_from = r->end.place;
+    r->opened_end = r->end.place;
     r->made = r->end.place >= 2 * r->form.bytes ? r->end.place : made_find(r);
     return rc;
 }
@@ -418,6 +419,37 @@ int journal_file_read(struct journal_file *r, uint64_t place, uint64_t offset,
         kv_mem_free(in);
     }
     return is_ours ? 0 : KV_EDAMAGED;
+}
+
+/* Returns true if the sector before `end`, which this process wrote, is back to a
+ * previous round or was never written. Other damage is left to the scrubber. */
+static bool is_sector_rolled_back(const struct journal_file *r, uint64_t end)
+{
+    static const uint8_t zeros[JOURNAL_SECTOR_BYTES];
+    uint8_t sector[JOURNAL_SECTOR_BYTES];
+    uint64_t place = end - sizeof sector;
+    uint64_t owner;
+
+    if (end <= r->opened_end ||
+        file_read(r->disk.fd, sector, sizeof sector, place % r->form.bytes) !=
+            (ssize_t)sizeof sector) {
+        return false;
+    }
+    owner = journal_owner(sector, &r->form, place);
+    return owner == 0 ? memcmp(sector, zeros, sizeof zeros) == 0
+                      : owner + r->form.bytes <= place;
+}
+
+bool journal_file_check_rollback(struct journal_file *r)
+{
+    uint64_t previous_end = r->checked_end;
+    struct journal_mark from, end;
+
+    journal_file_span(r, &from, &end);
+    r->checked_end = end.place;
+    /* Under load, the newest commit was written after the copy. */
+    return is_sector_rolled_back(r, previous_end) ||
+           (end.place != previous_end && is_sector_rolled_back(r, end.place));
 }
 
 void journal_file_span(struct journal_file *r, struct journal_mark *out_from,

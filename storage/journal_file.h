@@ -25,6 +25,7 @@
 #include "storage/journal_disk.h"
 
 enum {
+    JOURNAL_NAME_BYTES = 32, /* "0123456789abcdef.journal" */
     JOURNAL_PARTS = 16,
     JOURNAL_BYTES_MIN = JOURNAL_PARTS * JOURNAL_BLOCK_BYTES,
 };
@@ -38,9 +39,11 @@ struct journal_mark {
 struct journal_file {
     struct journal_form form; /* bytes 0: closed, or there is no file. */
     struct journal_disk disk;
-    uint32_t run;    /* Of this process. */
-    uint64_t made;   /* Sectors are valid up to this place. */
-    uint8_t *blanks; /* Room to make some. */
+    uint32_t run;         /* Of this process. */
+    uint64_t made;        /* Sectors are valid up to this place. */
+    uint64_t opened_end;  /* This process wrote everything after this place. */
+    uint64_t checked_end; /* The end at the last journal_file_check_rollback(). */
+    uint8_t *blanks;      /* Room to make some. */
     /* The newest sectors as they are on the disk: place p lies at p mod newest_bytes.
      * Written from; read under the lock, behind newest_from. */
     uint8_t *newest;
@@ -69,6 +72,9 @@ void journal_file_close(struct journal_file *r);
 
 /* Deletes all journals in the folder but this one; 0: all. 0, KV_EIO. */
 KV_MUST_CHECK int journal_file_clear(int dir_fd, uint64_t keep);
+
+/* Writes the name of the journal's file. */
+void journal_file_name(uint64_t nonce, char out[JOURNAL_NAME_BYTES]);
 
 /* Is this the name of a journal's file? Is there one in the folder? */
 bool journal_file_is(const char *name);
@@ -106,6 +112,10 @@ KV_MUST_CHECK int journal_file_append(struct journal_file *r, const uint8_t *in,
 KV_MUST_CHECK int journal_file_read(struct journal_file *r, uint64_t place,
                                     uint64_t offset, size_t bytes, bool on_disk,
                                     uint8_t *out);
+
+/* Returns true if an older copy was written over the file. Reads the newest sector and
+ * the one that was newest at the previous call. One thread at a time. */
+bool journal_file_check_rollback(struct journal_file *r);
 
 /* What counts: [*out_from, *out_end). */
 void journal_file_span(struct journal_file *r, struct journal_mark *out_from,

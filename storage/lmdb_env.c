@@ -192,11 +192,27 @@ static uint64_t last_page(const struct lmdb_env *e)
     return info.me_last_pgno;
 }
 
+static uint64_t last_txn_id(const struct lmdb_env *e)
+{
+    MDB_envinfo info;
+
+    (void)mdb_env_info(e->env, &info);
+    return info.me_last_txnid;
+}
+
+bool lmdb_env_is_rolled_back(const struct lmdb_env *e)
+{
+    uint64_t committed = atomic_load(&e->shared.txn_id); /* Before the file is read. */
+
+    return last_txn_id(e) < committed;
+}
+
 static void space_note(struct lmdb_env *e, uint64_t pages_used)
 {
     uint64_t end = (last_page(e) + 1) * e->pages.bytes;
     uint64_t used = pages_used * e->pages.bytes;
 
+    atomic_store(&e->shared.txn_id, last_txn_id(e));
     atomic_store(&e->shared.used_bytes, used);
     atomic_store(&e->shared.free_bytes, end > used ? end - used : 0);
 }
@@ -365,6 +381,9 @@ int lmdb_write_begin(struct lmdb_env *e, const struct lmdb_demand *d, MDB_txn **
 
     if (atomic_load(&e->shared.is_broken)) {
         return KV_EIO;
+    }
+    if (lmdb_env_is_rolled_back(e)) {
+        return KV_ELOST; /* A commit on top of the copy would hide that. */
     }
     (void)mdb_reader_check(e->env, &dead); /* A copy that was killed holds pages. */
     rc = mdb_txn_begin(e->env, NULL, 0, &txn);

@@ -39,6 +39,7 @@ struct lmdb_shared {
     _Atomic uint64_t used_bytes; /* Pages in use, as of the last commit. */
     _Atomic uint64_t free_bytes; /* Pages of the file that are not. */
     _Atomic uint64_t commits;    /* Since open. */
+    _Atomic uint64_t txn_id;     /* Of the last commit. */
     atomic_bool is_full;         /* The last ordinary write found no space. */
     atomic_bool is_broken;       /* A commit failed: nothing may be written any more. */
 };
@@ -91,6 +92,10 @@ void lmdb_env_close(struct lmdb_env *e);
 /* Checks what LMDB does not: marks, page counts. Call it before anything else of an
  * environment that holds something is believed. Errors as lmdb_env_open(). */
 KV_MUST_CHECK int lmdb_env_verify(struct lmdb_env *e, const char **out_reason);
+
+/* Returns true if the data file lacks the last commit, because an older copy was written
+ * over it. Any thread. */
+bool lmdb_env_is_rolled_back(const struct lmdb_env *e);
 
 /* ---- reading ---- */
 

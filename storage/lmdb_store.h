@@ -94,6 +94,9 @@ struct lmdb_store {
      * reader of that transaction or a later one misses it, that is damage. */
     _Atomic uint64_t *state_known;
     _Atomic uint64_t checkpoints;
+    /* Hold it from replacing a data.mdb until its environment is open again, so that
+     * store_check_files() sees name and descriptor change together. */
+    pthread_mutex_t replace_lock;
     pthread_mutex_t files_lock;   /* Guards `files`. */
     struct snapshot_slot **files; /* By group; NULL until used. */
     struct scrub_place scrub;

@@ -123,6 +123,7 @@ static void store_free(struct lmdb_store *ls)
     kv_mem_free((void *)ls->verified);
     kv_mem_free((void *)ls->state_known);
     pthread_mutex_destroy(&ls->files_lock);
+    pthread_mutex_destroy(&ls->replace_lock);
     kv_mem_free(ls);
 }
 
@@ -354,6 +355,7 @@ int store_open(const struct store_options *o, struct store **out, char *error_te
     op.ls->snap_fd = -1;
     op.ls->ballast.fd = -1;
     pthread_mutex_init(&op.ls->files_lock, NULL);
+    pthread_mutex_init(&op.ls->replace_lock, NULL);
     rc = tables_make(&op);
     if (rc == 0) {
         rc = open_parts(&op);

@@ -4,7 +4,8 @@
  * memory (tests/lib/mem_store.c, for tests and the simulator). All verbs block; the
  * store has no threads. It never logs and never retries: it returns a code. After
  * any failure other than KV_ENOSPACE of a verb that writes, the caller must end the
- * process: nothing in memory may be believed (fsyncgate).
+ * process: nothing in memory may be believed (fsyncgate). With KV_EIO, errno holds
+ * the error of the system call that failed, if there was one.
  *
  * Threads, by verb:
  *   log_write                          one thread at a time: the disk thread
@@ -360,6 +361,13 @@ struct store_options {
  * KV_ENOSPACE, KV_EIO. */
 KV_MUST_CHECK int store_open(const struct store_options *o, struct store **out,
                              char *error_text, size_t error_bytes);
+
+/* Checks that the data files are still the ones that a start with `dir` would open.
+ * One thread may call it beside all verbs; it can block on the disk.
+ * Returns 0; KV_ENOTFOUND if the directory was renamed as a whole and nothing has taken
+ * its name; or KV_ELOST with a line in `out_text`, after which the process must exit. */
+KV_MUST_CHECK int store_check_files(struct store *s, const char *dir, char *out_text,
+                                    size_t bytes);
 
 /* Prepares a clean stop: moves the whole log into LMDB and records that the journal is
  * empty, so that the next store_open() does not need the journal file. No verb may be

@@ -16,6 +16,7 @@
 #include "raft/base/hash.h"
 #include "server/node.h"
 #include "server/uv/uv_machine.h"
+#include "server/uv/uv_monitor.h"
 
 static struct uv_env *env_of(struct env *env)
 {
@@ -157,10 +158,8 @@ static const char *halt_advice(int code)
     }
 }
 
-static void op_halt(struct env *env, int code, const char *why)
+void uv_env_halt(struct uv_env *e, int code, const char *why, const char *remedy)
 {
-    struct uv_env *e = env_of(env);
-
     if (e->halted) {
         return;
     }
@@ -171,9 +170,14 @@ static void op_halt(struct env *env, int code, const char *why)
         uv_env_log(e, LOG_INFO, "ends=1 why=\"%s\"", e->halt_why);
     } else {
         uv_env_log(e, LOG_ERROR, "halted=1 code=%s why=\"%s\" next=\"%s\"",
-                   kv_err_name(code), e->halt_why, halt_advice(code));
+                   kv_err_name(code), e->halt_why, remedy);
     }
     uv_stop(&e->loop);
+}
+
+static void op_halt(struct env *env, int code, const char *why)
+{
+    uv_env_halt(env_of(env), code, why, halt_advice(code));
 }
 
 /* ---- the rest of the seam ---- */
@@ -247,7 +251,10 @@ static void op_machine(struct env *env, struct facts *out)
 {
     const struct uv_env *e = env_of(env);
 
-    uv_machine_facts(e->data_dir, out);
+    uv_machine_facts(e->monitor == NULL ? e->data_dir : NULL, out);
+    if (e->monitor != NULL) {
+        uv_monitor_disk_facts(e->monitor, out);
+    }
     out->is_uring_off = e->net.ring.fd < 0;
 }
 

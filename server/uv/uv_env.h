@@ -58,6 +58,7 @@ struct uv_env {
     struct log_sink *log;
     uint64_t steady_name; /* struct env_ops */
     const char *data_dir;
+    struct uv_monitor *monitor; /* NULL: not running. */
 
     /* The turn. */
     bool dirty;           /* The node was told something since its last turn end. */
@@ -120,6 +121,9 @@ void uv_env_touch(struct uv_env *e);
 /* Logs one line, printf-like. */
 void uv_env_log(struct uv_env *e, enum log_level level, const char *format, ...)
     KV_PRINTF(3, 4);
+
+/* Logs `why` and `remedy` and ends uv_env_run(). Only the first call has an effect. */
+void uv_env_halt(struct uv_env *e, int code, const char *why, const char *remedy);
 
 /* Gives a read callback the loop's buffer. */
 void uv_env_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buf);

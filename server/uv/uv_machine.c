@@ -129,16 +129,22 @@ static void disk_fill(int dir, struct facts *out)
         fstatat(dir, "ballast", &ballast, 0) == 0 && ballast.st_size == 0;
 }
 
-void uv_machine_facts(const char *data_dir, struct facts *out)
+void uv_machine_disk_facts(const char *data_dir, struct facts *out)
 {
     int dir = data_dir == NULL ? -1 : open(data_dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
-    struct timex clock = {0}; /* No modes: it only reads. */
 
     out->data_dir = data_dir;
     if (dir >= 0) {
         disk_fill(dir, out);
         (void)close(dir);
     }
+}
+
+void uv_machine_facts(const char *data_dir, struct facts *out)
+{
+    struct timex clock = {0}; /* No modes: it only reads. */
+
+    uv_machine_disk_facts(data_dir, out);
     out->is_clock_unsynced = adjtimex(&clock) == TIME_ERROR;
     process_fill(out);
 }

@@ -12,4 +12,7 @@
  * stays as it is. */
 void uv_machine_facts(const char *data_dir, struct facts *out);
 
+/* Fills in only the file system of `data_dir`. Can block on the disk. */
+void uv_machine_disk_facts(const char *data_dir, struct facts *out);
+
 #endif

@@ -543,6 +543,114 @@ static void a_long_log_has_as_many_files_as_a_short_one(void **state)
     }
 }
 
+/* ---- changes under an open store ---- */
+
+/* Runs a shell command in the fixture's directory. */
+static void shell(const struct fixture *f, const char *command)
+{
+    char line[PATH_BYTES + 256];
+
+    snprintf(line, sizeof line, "cd '%s' && %s", f->dir, command);
+    assert_int_equal(system(line), 0);
+}
+
+/* Opens a store in data/, which has commits that its copy in old/ lacks. */
+static struct store *open_beside_a_copy(struct fixture *f, const char *dir,
+                                        uint64_t journal_bytes)
+{
+    const struct store_options o = {.dir = dir,
+                                    .map_bytes = 64 * 1024 * 1024,
+                                    .reserve_bytes = 64 * 1024,
+                                    .journal_bytes = journal_bytes,
+                                    .groups_max = STORE_DIR_GROUPS};
+    struct store *s;
+    bool more;
+
+    shell(f, "rm -rf data old away");
+    assert_int_equal(store_open(&o, &f->s, f->text, sizeof f->text), 0);
+    s = f->s;
+    shell(f, "cp -a data old");
+    append(f, 100);
+    assert_int_equal(s->ops->log_flush(s, &more), 0);
+    assert_int_equal(s->ops->note_save(s, "note", kv_bytes_str("new")), 0);
+    return s;
+}
+
+static void changes_to_the_files_of_an_open_store_are_detected(void **state)
+{
+    static const struct {
+        const char *command;
+        int rc;
+        const char *text;
+    } rows[] = {
+        {"rm -r data", KV_ELOST, "/data/state/data.mdb was removed"},
+        {"mv data away && rm -r away", KV_ELOST, "state/data.mdb was removed"},
+        {"mv data away && mv old data", KV_ELOST, "/data/ was replaced"},
+        {"mv data away && mkdir data", KV_ELOST, "/data/ was replaced"},
+        {"cp -a old/. data", KV_ELOST, "was truncated or overwritten"},
+        {"mv data/log away", KV_ELOST, "log/data.mdb was removed"},
+        {"mv data/state away && mv old/state data", KV_ELOST, "data.mdb was replaced"},
+        {"rm -r data/snap", KV_ELOST, "snap was removed"},
+#define FILE_ROWS(file, name)                                                      \
+    {"rm data/" file, KV_ELOST, name " was removed"},                              \
+        {"mv data/" file " away", KV_ELOST, name " was removed"},                  \
+        {"mv old/" file " data/" file, KV_ELOST, name " was replaced"},            \
+        {"cp old/" file " data/" file, KV_ELOST, name " was truncated or overwr"}, \
+        {"truncate -s 0 data/" file, KV_ELOST, name " was truncated or overwr"}
+        FILE_ROWS("log/*.journal", ".journal"),
+        FILE_ROWS("log/data.mdb", "log/data.mdb"),
+        FILE_ROWS("state/data.mdb", "state/data.mdb"),
+#undef FILE_ROWS
+        {"mv data away", KV_ENOTFOUND, ""},
+        {"mv data away && ln -s away data", 0, ""},
+        {"cp -al data away && chmod -R g+r data && touch data/*/*", 0, ""},
+        {"rm data/LOCK data/PLACE data/ballast data/*/lock.mdb", 0, ""},
+    };
+    struct fixture *f = *state;
+    char dir[PATH_BYTES];
+
+    snprintf(dir, sizeof dir, "%s/data", f->dir);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct store *s = open_beside_a_copy(f, dir, 256 * 1024);
+        int rc;
+
+        assert_int_equal(store_check_files(s, dir, f->text, sizeof f->text), 0);
+        shell(f, rows[i].command);
+        rc = store_check_files(s, dir, f->text, sizeof f->text);
+        if (rc != rows[i].rc || strstr(f->text, rows[i].text) == NULL) {
+            fail_msg("%s: %d, %s", rows[i].command, rc, f->text);
+        }
+        close_it(f);
+    }
+    shell(f, "rm -rf data old away");
+}
+
+static void later_commits_do_not_hide_an_overwritten_file(void **state)
+{
+    struct fixture *f = *state;
+    char dir[PATH_BYTES];
+    struct store *s;
+
+    snprintf(dir, sizeof dir, "%s/data", f->dir);
+    s = open_beside_a_copy(f, dir, 256 * 1024);
+    for (int i = 0; i < 100; i++) { /* Several rounds of the journal. */
+        append(f, 10000);
+        assert_int_equal(store_check_files(s, dir, f->text, sizeof f->text), 0);
+    }
+    shell(f, "cp old/log/*.journal data/log");
+    append(f, 100);
+    assert_int_equal(store_check_files(s, dir, f->text, sizeof f->text), KV_ELOST);
+    close_it(f);
+
+    s = open_beside_a_copy(f, dir, STORE_JOURNAL_NONE);
+    assert_int_equal(store_check_files(s, dir, f->text, sizeof f->text), 0);
+    shell(f, "cp old/state/data.mdb data/state");
+    assert_int_equal(s->ops->note_save(s, "note", kv_bytes_str("newer")), KV_ELOST);
+    assert_int_equal(store_check_files(s, dir, f->text, sizeof f->text), KV_ELOST);
+    close_it(f);
+    shell(f, "rm -rf data old");
+}
+
 int main(int argc, char **argv)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -562,6 +670,8 @@ int main(int argc, char **argv)
         CASE(another_host_keeps_its_folder),
         CASE(btrfs_gets_nocow_and_a_warning_in_any_case),
         CASE(no_file_is_mapped_for_writing_unless_a_warning_says_so),
+        CASE(changes_to_the_files_of_an_open_store_are_detected),
+        CASE(later_commits_do_not_hide_an_overwritten_file),
         CASE(another_library_is_named),
         CASE(a_long_log_has_as_many_files_as_a_short_one),
     };
