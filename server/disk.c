@@ -8,6 +8,9 @@
  */
 #include "server/disk.h"
 
+#include <errno.h>
+#include <string.h>
+
 #include "raft/base/err.h"
 #include "raft/base/portion.h"
 #include "rpc/limits.h"
@@ -484,6 +487,24 @@ void disk_flush(struct disk *d)
 
 /* ---- coming back ---- */
 
+/* Halts the node after a job failed. A write that ran out of space halfway is as fatal
+ * as an I/O error, but has another remedy. */
+static void halt_for_job(struct disk *d, const struct disk_job *job)
+{
+    const char *prefix = job->kind == DISK_LOG ? "a commit to the " : "disk job ";
+    const char *kind = disk_kind_text(job->kind);
+    int error = job->os_error;
+
+    if (error == 0) {
+        node_halt(d->node, job->result, "%s%s failed: %s", prefix, kind,
+                  kv_err_text(job->result));
+    } else {
+        node_halt(d->node,
+                  error == ENOSPC || error == EDQUOT ? KV_ENOSPACE : job->result,
+                  "%s%s failed: %s (errno %d)", prefix, kind, strerror(error), error);
+    }
+}
+
 /* A full disk: everything goes back to the front, in order. */
 static void log_job_requeue(struct disk *d)
 {
@@ -527,8 +548,7 @@ static void log_job_done(struct disk *d, const struct disk_job *job)
         return;
     }
     if (job->result != 0) {
-        node_halt(d->node, job->result, "a commit to the log failed: %s",
-                  kv_err_text(job->result));
+        halt_for_job(d, job);
         return;
     }
     if (d->flight_is_all) {
@@ -578,8 +598,7 @@ void disk_done(struct disk *d, struct disk_job *job)
         d->stats.state_jobs[job->kind]++;
         (void)KV_FAILPOINT(job_heard);
         if (!is_weather(job->result)) {
-            node_halt(d->node, job->result, "disk job %s failed: %s",
-                      disk_kind_text(job->kind), kv_err_text(job->result));
+            halt_for_job(d, job);
             return;
         }
         g = is_group_job(job->kind) ? node_group(d->node, job->group) : NULL;

@@ -82,6 +82,7 @@ struct disk_job {
     struct store *store;
     struct disk_job *next; /* For the lane's queue. */
     int result;            /* Out: 0 or what the verb returned. */
+    int os_error;          /* Out: errno if the result is KV_EIO; 0: unknown. */
     uint64_t submit_us;    /* For latency figures. */
     uint64_t done_us;
     union {

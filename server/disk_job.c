@@ -1,4 +1,6 @@
 /* server/disk_job.c - what a job does, on the thread of its lane. */
+#include <errno.h>
+
 #include "raft/base/bug.h"
 #include "raft/base/err.h"
 #include "server/disk.h"
@@ -119,5 +121,7 @@ static int job_run(struct disk_job *job)
 
 void disk_job_run(struct disk_job *job)
 {
+    errno = 0;
     job->result = job_run(job);
+    job->os_error = job->result == KV_EIO ? errno : 0;
 }

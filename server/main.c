@@ -471,12 +471,13 @@ static void kvd_handles_close(struct kvd *k)
 static void kvd_store_seal(struct kvd *k)
 {
     int rc = store_seal(k->store);
+    const char *why = rc == KV_EIO && errno != 0 ? strerror(errno) : kv_err_text(rc);
 
     if (rc != 0) {
         fprintf(stderr,
                 "%skvd: cannot move the journal into LMDB: %s; keep %s/log/*.journal, "
                 "the next start needs it\n",
-                mark(LOG_WARN), kv_err_text(rc), k->config.data_dir);
+                mark(LOG_WARN), why, k->config.data_dir);
     }
 }
 

@@ -9,6 +9,7 @@
 
 int file_error(int code)
 {
+    errno = code;
     return code == ENOSPC || code == EDQUOT ? KV_ENOSPACE : KV_EIO;
 }
 
@@ -33,7 +34,7 @@ int file_write(int fd, const void *data, size_t len, uint64_t offset)
             continue;
         }
         if (done <= 0) {
-            return done < 0 ? file_error(errno) : KV_EIO;
+            return file_error(done < 0 ? errno : EIO);
         }
         in += done;
         len -= (size_t)done;

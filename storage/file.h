@@ -11,7 +11,7 @@
 
 #include "raft/base/check.h"
 
-/* What errno says: KV_ENOSPACE or KV_EIO. */
+/* Translates an error number to KV_ENOSPACE or KV_EIO, and leaves it in errno. */
 int file_error(int code);
 
 /* fallocate(), of which 0 or errno comes back. */

@@ -121,8 +121,9 @@ static void warn(const struct opening *op, const char *format, ...)
     text_escape(op->text + len);
 }
 
-void folder_say_full(const struct opening *op)
+static void say_full(const struct opening *op)
 {
+    const struct filesystem *type = filesystem_of(op->ls->dir_fd);
     const char *dir = op->o->dir;
     struct statvfs fs;
 
@@ -134,6 +135,12 @@ void folder_say_full(const struct opening *op)
                           "%s: disk full: no more files fit, though there may be free "
                           "space (df -i); delete some, then start again",
                           dir);
+    } else if (type != NULL && type->kind == FILESYSTEM_COPYING) {
+        /* There statvfs() can report free space although nothing fits. */
+        (void)open_failed(op, 0,
+                          "%s: disk full; free space there (on %s, snapshots also hold "
+                          "space), then start again",
+                          dir, type->name);
     } else if ((uint64_t)fs.f_bavail * fs.f_frsize < FOLDER_FULL_BYTES) {
         (void)open_failed(op, 0, "%s: disk full; free space there, then start again",
                           dir);
@@ -143,6 +150,23 @@ void folder_say_full(const struct opening *op)
                           "--map-bytes; raise it, then start again",
                           dir, (unsigned long)geteuid());
     }
+}
+
+int folder_explain(const struct opening *op, int code, int os_error)
+{
+    size_t len = op->text_bytes > 0 ? strlen(op->text) : 0;
+
+    if (code == KV_EIO && os_error != 0) {
+        code = file_error(os_error);
+    }
+    if (code == KV_ENOSPACE) {
+        say_full(op);
+    } else if (code == KV_EIO && os_error != 0 && len > 0 &&
+               strstr(op->text, strerror(os_error)) == NULL) {
+        (void)snprintf(op->text + len, op->text_bytes - len, " (%s)",
+                       strerror(os_error));
+    }
+    return code;
 }
 
 /* ---- whose is it? ---- */

@@ -23,8 +23,10 @@ struct opening {
 KV_PRINTF(3, 4)
 int open_failed(const struct opening *op, int code, const char *format, ...);
 
-/* Says which kind of space has run out, if opening met KV_ENOSPACE. */
-void folder_say_full(const struct opening *op);
+/* Completes the line of an open that failed with `code` and the errno `os_error`: says
+ * which kind of space has run out, or adds the system's error. Returns `code`, or
+ * KV_ENOSPACE if a write failed for lack of space. */
+int folder_explain(const struct opening *op, int code, int os_error);
 
 /* Makes the folder if it is missing, takes its lock, and looks at what lies in it.
  * *out_is_new: nothing of a store was there, or one that was never finished.

@@ -56,7 +56,7 @@ int lmdb_error(int rc)
     case ENOMEM:
         return KV_ENOMEM;
     default:
-        return KV_EIO;
+        return rc > 0 ? file_error(rc) : KV_EIO;
     }
 }
 
@@ -380,6 +380,7 @@ int lmdb_write_begin(struct lmdb_env *e, const struct lmdb_demand *d, MDB_txn **
     int rc;
 
     if (atomic_load(&e->shared.is_broken)) {
+        errno = atomic_load(&e->shared.os_error);
         return KV_EIO;
     }
     if (lmdb_env_is_rolled_back(e)) {
@@ -410,6 +411,7 @@ int lmdb_write_begin(struct lmdb_env *e, const struct lmdb_demand *d, MDB_txn **
         if (rc == KV_ENOSPACE) {
             atomic_store(&e->shared.is_full, true);
         } else {
+            atomic_store(&e->shared.os_error, errno);
             atomic_store(&e->shared.is_broken, true);
         }
         return rc;
@@ -454,7 +456,11 @@ static int commit(struct lmdb_env *e, MDB_txn *txn)
     rc = mdb_txn_commit(txn); /* Frees txn, also when it fails. */
     (void)KV_FAILPOINT(env_committed);
     if (rc != 0) {
-        return file_error(rc) == KV_ENOSPACE && broken_probe(e) != 0 ? EIO : rc;
+        if (file_error(rc) == KV_ENOSPACE && broken_probe(e) != 0) {
+            errno = rc;
+            return KV_EIO;
+        }
+        return rc;
     }
     end = (last_page(e) + 1) * e->pages.bytes;
     space_note(e, pages);
@@ -470,7 +476,7 @@ static int commit(struct lmdb_env *e, MDB_txn *txn)
             if (ftruncate(e->fd, (off_t)end) != 0) {
                 e->file_bytes = (uint64_t)st.st_size; /* Next time; this one is done. */
             } else if (fdatasync(e->fd) != 0) {
-                return EIO;
+                return KV_EIO;
             }
         }
     }
@@ -490,6 +496,7 @@ int lmdb_write_end(struct lmdb_env *e, MDB_txn *txn, int rc)
     if (rc == KV_ENOSPACE) {
         atomic_store(&e->shared.is_full, true);
     } else if (rc != 0 && !ours) {
+        atomic_store(&e->shared.os_error, errno);
         atomic_store(&e->shared.is_broken, true);
     }
     return rc;

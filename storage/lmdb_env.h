@@ -42,6 +42,7 @@ struct lmdb_shared {
     _Atomic uint64_t txn_id;     /* Of the last commit. */
     atomic_bool is_full;         /* The last ordinary write found no space. */
     atomic_bool is_broken;       /* A commit failed: nothing may be written any more. */
+    atomic_int os_error;         /* The errno of that failure. */
 };
 
 /* A reader: a read transaction that is reset between uses. What others free while it

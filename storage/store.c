@@ -1,6 +1,7 @@
 /* storage/store.c - opens a data directory and hands out the table of verbs. */
 #include "storage/store.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <sys/statvfs.h>
@@ -361,12 +362,12 @@ int store_open(const struct store_options *o, struct store **out, char *error_te
         rc = open_parts(&op);
     }
     if (rc != 0) {
+        int os_error = errno;
+
         if (error_bytes > 0 && error_text[0] == 0) {
             (void)open_failed(&op, rc, "%s: %s", o->dir, kv_err_text(rc));
         }
-        if (rc == KV_ENOSPACE) {
-            folder_say_full(&op);
-        }
+        rc = folder_explain(&op, rc, os_error);
         store_free(op.ls);
         return rc;
     }
@@ -378,6 +379,7 @@ int store_open(const struct store_options *o, struct store **out, char *error_te
 
 int store_seal(struct store *s)
 {
+    errno = 0;
     return disklog_seal(&lmdb_store_of(s)->log);
 }
 

@@ -149,8 +149,9 @@ static const char *halt_advice(int code)
 {
     switch (code) {
     case KV_EIO:
-    case KV_ENOSPACE:
         return "mend the disk, then start this node again";
+    case KV_ENOSPACE:
+        return "free space on the data directory's file system, then start this node again";
     case KV_ELOST:
         return "bring the right data directory back, unless this one was replaced";
     default:

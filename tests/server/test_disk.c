@@ -1,5 +1,6 @@
 /* tests/server/test_disk.c - the group commit, merging, full disks, results by
  * group. */
+#include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -732,6 +733,50 @@ static void a_job_goes_to_its_group_unless_it_ends_the_node(void **state)
     assert_int_equal(jobs_after(w, 0), 0);
 }
 
+static int failing_write(struct store *s, const struct log_write *writes, size_t count)
+{
+    (void)s, (void)count;
+    errno = (int)writes->term;
+    return KV_EIO;
+}
+
+static void a_failed_job_halts_the_node_with_its_errno(void **state)
+{
+    static const struct {
+        int os_error, code;
+    } rows[] = {
+        {EIO, KV_EIO}, {EROFS, KV_EIO}, {ENOSPC, KV_ENOSPACE}, {EDQUOT, KV_ENOSPACE}};
+    const struct store_ops failing = {.log_write = failing_write};
+    struct store store = {.ops = &failing};
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        for (enum disk_kind kind = 0; kind < DISK_WARM; kind++) {
+            struct log_write write = {.term = (raft_term)rows[i].os_error};
+            struct disk_job ran = {
+                .kind = DISK_LOG, .store = &store, .u.log = {&write, 1}};
+            struct disk_job job = {.kind = kind};
+            struct world *w = *state;
+            char want[128];
+
+            disk_job_run(&ran);
+            if (kind == DISK_LOG) {
+                add(w, 1, 1, 1, false);
+                assert_int_equal(jobs_after(w, 0), 1);
+            } else {
+                disk_submit(w->disk, &job);
+            }
+            w->jobs[0]->os_error = ran.os_error;
+            comes_back(w, ran.result);
+            snprintf(want, sizeof want, "%s failed: %s (errno %d)",
+                     disk_kind_text(kind), strerror(rows[i].os_error),
+                     rows[i].os_error);
+            assert_non_null(strstr(w->line, want));
+            assert_int_equal(w->halt_code, rows[i].code);
+            assert_int_equal(teardown(state) | setup(state), 0);
+        }
+    }
+}
+
 static void a_commit_may_carry_each_group_there_can_be(void **state)
 {
     struct world *w = *state;
@@ -769,6 +814,7 @@ int main(int argc, char **argv)
         CASE(a_full_log_is_told_once_and_tried_at_its_pace),
         CASE(a_store_that_is_full_is_looked_at_until_it_is_not),
         CASE(a_job_goes_to_its_group_unless_it_ends_the_node),
+        CASE(a_failed_job_halts_the_node_with_its_errno),
         CASE(a_commit_may_carry_each_group_there_can_be),
     };
 

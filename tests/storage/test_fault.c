@@ -358,16 +358,25 @@ static bool script_run(struct faults *f, const struct kind *k, uint64_t n)
     k->arm(n, k->code);
     for (uint32_t i = 0; i < f->script.steps; i++) {
         int rc = fault_script_step(&f->script, s, i);
+        int os_error = errno;
         const char *call = k->failed();
         /* A sweep whose transaction was aborted for lack of space returns 0. */
         bool may_give_up =
             k->is_room && strcmp(fault_script_name(&f->script, i), "sweep") == 0;
 
-        /* A write may be made again, a sync may not: what it was about is lost. */
+        /* A sync must not be repeated: what it was about is lost. */
         if (rc == 0 && !has_failed && !may_give_up && strstr(call, "sync") != NULL) {
             fail_msg("n=%llu: step %s passed over a %s that failed",
                      (unsigned long long)n, fault_script_name(&f->script, i), call);
         }
+        if (rc == KV_EIO && os_error != k->code) {
+            fail_msg("n=%llu: %s failed in step %s, but errno is %d",
+                     (unsigned long long)n, call, fault_script_name(&f->script, i),
+                     os_error);
+        }
+        /* A failed write must not be repeated silently. */
+        assert_false(rc == 0 && !has_failed && k->code == EIO &&
+                     strstr(call, "write") != NULL);
         has_failed = call[0] != 0;
         assert_true(rc == 0 || has_failed);
         if (rc == KV_ENOSPACE && k->is_room) {
@@ -540,6 +549,9 @@ static bool open_twice(struct faults *f, const struct kind *k, uint64_t n, bool 
     has_failed = k->failed()[0] != 0;
     if (rc == KV_ENOSPACE && !k->is_room) {
         fail_msg("%s failed: %s", k->failed(), kv_err_name(rc));
+    }
+    if (rc == KV_EIO && k->code == ENOSPC) {
+        fail_msg("%s found no space, but the open reports an I/O error", k->failed());
     }
     k->arm(0, 0);
     if (rc == 0) { /* Then it must work. */
