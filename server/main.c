@@ -22,6 +22,7 @@
 #include "server/cluster/refound.h"
 #include "server/node.h"
 #include "server/uv/uv_env.h"
+#include "server/uv/uv_log.h"
 #include "server/uv/uv_machine.h"
 #include "server/uv/uv_monitor.h"
 #include "storage/failpoint.h"
@@ -30,7 +31,8 @@
 enum {
     EXIT_USAGE = 2,
     EXIT_LISTEN = 3,
-    STATUS_MS = 500, /* How often the status is looked at. */
+    LOG_DRAIN_MS = 1000, /* How long an exit waits for the log file. */
+    STATUS_MS = 500,     /* How often the status is looked at. */
     OTHER_FILES =
         256, /* Descriptors beside clients, peers and HTTP: LMDB, snapshots. */
     CLIENTS_LEAST = 16,    /* Connections of clients, however few files there may be. */
@@ -41,6 +43,7 @@ enum {
 struct kvd {
     struct config config;
     struct log_sink log;
+    struct uv_log log_writer;
     struct uv_env env;
     struct store *store;
     struct node *node;
@@ -84,6 +87,7 @@ static void on_terminate(uv_signal_t *handle, int number)
 
     if (k->env.stopping) {
         uv_env_log(&k->env, LOG_WARN, "signal=%d second=1 ends=now", number);
+        uv_log_drain(&k->log_writer, LOG_DRAIN_MS);
         _exit(128 + number);
     }
     uv_env_log(&k->env, LOG_INFO, "signal=%d stop=begin", number);
@@ -532,6 +536,7 @@ static int kvd_run(struct kvd *k)
                    strerror(errno));
     }
     status_tell(k, &now, text, sizeof text);
+    uv_log_start(&k->log_writer, &k->log);
     status = uv_env_run(&k->env);
     if (status == 0) {
         uv_monitor_stop(
@@ -539,8 +544,10 @@ static int kvd_run(struct kvd *k)
         status = k->env.halt_code == KV_ELOST ? UV_ENV_EXIT_DATA : 0;
     }
     if (status != 0) {
+        uv_log_drain(&k->log_writer, LOG_DRAIN_MS);
         _exit(status); /* Nothing in memory may be believed any more. */
     }
+    uv_log_stop(&k->log_writer);
     kvd_handles_close(k);
     service_close(&k->service);
     return 0;

@@ -116,6 +116,9 @@ static bool line_write(struct log_sink *s, enum log_level level, uint64_t wall_m
             : log_line_format(line, sizeof line, level, wall_ms, text);
     ssize_t wrote;
 
+    if (s->queue != NULL) {
+        return s->queue(s->queue_ctx, line, len);
+    }
     if (poll(&out, 1, 0) == 0) {
         return false;
     }

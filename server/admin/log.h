@@ -43,6 +43,9 @@ struct log_sink {
     enum log_level level; /* Lines above it are dropped. */
     uint32_t lost;        /* Lines that nobody took; told with the next that is. */
     bool is_journal;      /* Lines are for systemd's journal. */
+    /* If set, takes each line in place of `fd`. Returns false if it has no room. */
+    bool (*queue)(void *ctx, const char *line, size_t len);
+    void *queue_ctx;
     struct log_shape shapes[LOG_SHAPES];
 };
 

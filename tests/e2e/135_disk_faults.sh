@@ -2,7 +2,7 @@
 # tests/e2e/135_disk_faults.sh - data that is removed or replaced under a running node, a
 # frozen file system, and a full btrfs. The last two need root and loop devices.
 . "$(dirname "$0")/lib.sh"
-plan 9
+plan 11
 
 disk=$work/disk
 export NGROUPS=2 KVD_ARGS="--reserve-bytes 1M --journal-bytes 4M"
@@ -52,4 +52,57 @@ stopped() {
     exits_with 7 ".journal was removed"
 }
 ok "a stop right after a removal is not clean" stopped
+
+# mount_image TYPE SIZE: mounts a new file system at $disk.
+mount_image() {
+  mkdir -p "$disk" && rm -f "$work/image" && truncate -s "$2" "$work/image" &&
+    "mkfs.$1" -q "$work/image" && mount -o loop "$work/image" "$disk"
+} > /dev/null 2>&1
+unmount() {
+  mountpoint -q "$disk" || return 0
+  fsfreeze -u "$disk"
+  kill -KILL "$pid"
+  wait "$pid"
+  umount "$disk"
+} 2> /dev/null
+trap 'status=$?; unmount; (exit $status); finish || exit $?' EXIT
+
+# The log is on the frozen file system too, and gets a line for each request.
+frozen() {
+  local path
+  KVD_ARGS+=" --log-level debug" start "$disk/data" "$disk/log" && fsfreeze -f "$disk" &&
+    ! ctl_at 5 put other value --timeout 300ms || return 1
+  for path in livez metrics; do
+    curl -fsS --noproxy '*' --max-time 20 "http://127.0.0.1:$(http_port 5)/$path" || return 1
+  done
+  [ "$(ctl_at 5 get key --level stale --timeout 20s)" = value ]
+}
+thawed() { fsfreeze -u "$disk" && within 30 ctl_at 5 put other value; }
+if command -v curl > /dev/null && mount_image ext4 64M; then
+  ok "on a frozen file system, writes wait while HTTP and stale reads answer" frozen
+  ok "writes continue after the thaw" thawed
+else
+  skip_all 2 "frozen file system" "needs root, a loop device, mkfs.ext4 and curl"
+fi
+unmount
+
+# After a snapshot, btrfs needs new blocks even to overwrite the journal.
+full() {
+  local i
+  start "$disk/data" "$work/log" && grep -F "is on btrfs" "$work/log" &&
+    btrfs -q subvolume snapshot -r "$disk" "$disk/snapshot" || return 1
+  for i in 1 2 3; do
+    dd if=/dev/zero of="$disk/fill$i" bs=$((i == 1 ? 65536 : 4096))
+    sync -f "$disk"
+  done
+  write_fails() { ! head -c 100000 /dev/zero | ctl_at 5 put big - --timeout 1s; }
+  within 30 write_fails && exits_with 7 "No space left on device" && grep -F "free space" "$work/log"
+}
+freed() { rm "$disk"/fill* && sync -f "$disk" && start "$disk/data" "$work/log"; }
+if mount_image btrfs 128M; then
+  ok "on a full btrfs with a snapshot, the node has warned, and exits naming ENOSPC" full
+  ok "it starts after space is freed" freed
+else
+  skip_all 2 "full btrfs" "needs root, a loop device and mkfs.btrfs"
+fi
 done_testing
