@@ -63,8 +63,8 @@ static void on_sigbus(int number)
 {
     static const char text[] =
         "kvd: SIGBUS: a page of the database could not be read; a data file was "
-        "truncated or overwritten, or the disk is damaged; repair that, then start this "
-        "node again\n";
+        "truncated or overwritten, or the disk is damaged; repair that, then start "
+        "this node again\n";
     ssize_t wrote = write(STDERR_FILENO, text, sizeof text - 1);
 
     (void)wrote;

@@ -13,6 +13,14 @@ int file_error(int code)
     return code == ENOSPC || code == EDQUOT ? KV_ENOSPACE : KV_EIO;
 }
 
+void file_discard(int dir_fd, const char *name)
+{
+    int saved = errno;
+
+    (void)unlinkat(dir_fd, name, 0);
+    errno = saved;
+}
+
 int file_allocate(int fd, int mode, uint64_t offset, uint64_t len)
 {
     int rc;

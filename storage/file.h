@@ -14,6 +14,9 @@
 /* Translates an error number to KV_ENOSPACE or KV_EIO, and leaves it in errno. */
 int file_error(int code);
 
+/* Deletes a file if it exists. Keeps errno, for cleanup after a failure. */
+void file_discard(int dir_fd, const char *name);
+
 /* fallocate(), of which 0 or errno comes back. */
 KV_MUST_CHECK int file_allocate(int fd, int mode, uint64_t offset, uint64_t len);
 

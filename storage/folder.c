@@ -611,11 +611,11 @@ void folder_warn(const struct opening *op)
              fs->name);
         break;
     case FILESYSTEM_COPYING:
-        warn(
-            op,
-            "%s is on %s, a copy-on-write file system: the node may exit when the "
-            "disk is full, especially with snapshots; keep space free, or use ext4 or XFS",
-            name, fs->name);
+        warn(op,
+             "%s is on %s, a copy-on-write file system: the node may exit when the "
+             "disk is full, especially with snapshots; keep space free, or use ext4 "
+             "or XFS",
+             name, fs->name);
         break;
     }
 }

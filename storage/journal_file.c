@@ -116,7 +116,7 @@ int journal_file_make(int dir_fd, uint64_t nonce, uint64_t *io_bytes)
     journal_disk_close(&r.disk);
     memory_free(&r);
     if (rc != 0) {
-        (void)unlinkat(dir_fd, name, 0);
+        file_discard(dir_fd, name);
     }
     *io_bytes = r.form.bytes;
     return rc;

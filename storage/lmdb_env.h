@@ -94,8 +94,8 @@ void lmdb_env_close(struct lmdb_env *e);
  * environment that holds something is believed. Errors as lmdb_env_open(). */
 KV_MUST_CHECK int lmdb_env_verify(struct lmdb_env *e, const char **out_reason);
 
-/* Returns true if the data file lacks the last commit, because an older copy was written
- * over it. Any thread. */
+/* Returns true if the data file lacks the last commit, because an older copy was
+ * written over it. Any thread. */
 bool lmdb_env_is_rolled_back(const struct lmdb_env *e);
 
 /* ---- reading ---- */

@@ -26,7 +26,7 @@ void snap_delete(struct lmdb_store *ls, group_id group, uint64_t id, const char 
 {
     char room[SNAP_NAME_BYTES];
 
-    (void)unlinkat(ls->snap_fd, snap_name(group, id, kind, room), 0);
+    file_discard(ls->snap_fd, snap_name(group, id, kind, room));
 }
 
 struct snapshot_slot *snap_slot(struct lmdb_store *ls, group_id group)

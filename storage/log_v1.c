@@ -408,8 +408,12 @@ int log_v1_delete(int dir_fd)
 {
     int log_fd = openat(dir_fd, "log", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     struct v1 v = {0};
-    int rc = segments_list(&v, log_fd);
+    int rc;
 
+    if (log_fd < 0) {
+        return KV_EIO;
+    }
+    rc = segments_list(&v, log_fd);
     for (size_t i = 0; rc == 0 && i < v.count; i++) {
         char name[V1_NAME_BYTES];
 
@@ -417,7 +421,7 @@ int log_v1_delete(int dir_fd)
         rc = unlinkat(log_fd, name, 0) == 0 ? 0 : KV_EIO;
     }
     kv_mem_free(v.segments);
-    (void)unlinkat(log_fd, v1_new, 0); /* Of one that was never finished. */
+    file_discard(log_fd, v1_new); /* Of one that was never finished. */
     (void)close(log_fd);
     return rc;
 }
@@ -583,7 +587,7 @@ int log_v1_write(int log_fd, struct disklog *l)
         rc = KV_EIO;
     }
     if (rc != 0) {
-        (void)unlinkat(log_fd, v1_new, 0);
+        file_discard(log_fd, v1_new);
     }
     if (w.fd >= 0) {
         (void)close(w.fd);

@@ -365,7 +365,7 @@ KV_MUST_CHECK int store_open(const struct store_options *o, struct store **out,
 /* Checks that the data files are still the ones that a start with `dir` would open.
  * One thread may call it beside all verbs; it can block on the disk.
  * Returns 0; KV_ENOTFOUND if the directory was renamed as a whole and nothing has taken
- * its name; or KV_ELOST with a line in `out_text`, after which the process must exit. */
+ * its name; or KV_ELOST with a line in `out_text`: the process must then exit. */
 KV_MUST_CHECK int store_check_files(struct store *s, const char *dir, char *out_text,
                                     size_t bytes);
 

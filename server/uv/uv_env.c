@@ -151,7 +151,8 @@ static const char *halt_advice(int code)
     case KV_EIO:
         return "mend the disk, then start this node again";
     case KV_ENOSPACE:
-        return "free space on the data directory's file system, then start this node again";
+        return "free space on the data directory's file system, then start this "
+               "node again";
     case KV_ELOST:
         return "bring the right data directory back, unless this one was replaced";
     default:

@@ -246,7 +246,8 @@ static void a_halt_says_why_and_what_to_do_and_has_its_status(void **state)
     } rows[] = {
         {KV_EIO, 7, mend},
         {KV_ENOSPACE, 7,
-         "free space on the data directory's file system, then start this node again"},
+         "free space on the data directory's file system, then start this "
+         "node again"},
         {KV_ELOST, 7,
          "bring the right data directory back, unless this one was replaced"},
         {KV_EDAMAGED, 7, keep},

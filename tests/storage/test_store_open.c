@@ -156,8 +156,10 @@ static void each_call_that_fails_has_its_line(void **state)
              "cannot open D: Input/output error; give a folder that you may write to\n"
              "cannot open D/LOCK: Input/output error\n"
              "cannot write to D: Input/output error\n"
-             "D: an operating system call failed on disk or socket\n"
-             "D/log: an operating system call failed on disk or socket\n"
+             "D: an operating system call failed on disk or socket "
+             "(Input/output error)\n"
+             "D/log: an operating system call failed on disk or socket "
+             "(Input/output error)\n"
              "D/log: Input/output error\n"
              "D/state: Input/output error\n");
 }
