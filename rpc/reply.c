@@ -30,7 +30,7 @@ static uint32_t reply_extras(const struct rpc_at *at)
 {
     return (at->token.len > 0 ? 1u : 0u) + (at->ttl_ms > 0 ? 1u : 0u) +
            (at->replicas > 0 ? 1u : 0u) + (at->fill > 0 ? 1u : 0u) + at->has_swapped +
-           at->repeated;
+           at->repeated + (at->audit.len > 0 ? 1u : 0u);
 }
 
 /* The pairs that stand beside `at` where they are set. */
@@ -39,6 +39,10 @@ static void reply_pack_extras(struct buf *b, const struct rpc_at *at)
     if (at->token.len > 0) {
         pack_str(b, "token");
         pack_bin(b, at->token);
+    }
+    if (at->audit.len > 0) {
+        pack_str(b, "audit");
+        pack_bin(b, at->audit);
     }
     if (at->ttl_ms > 0) {
         pack_str(b, "ttl_ms");

@@ -100,6 +100,7 @@ enum field_kind {
     X(tries, FIELD_U32, tries)                     \
     X(waited_ms, FIELD_U32, waited_ms)             \
     X(told, FIELD_BYTES, told)                     \
+    X(audit, FIELD_BYTES, at.audit)                \
     X(note, FIELD_VALUE, value)
 
 enum field {

@@ -98,10 +98,15 @@ void audit_put_outcome(struct buf *b, int code)
     }
 }
 
+void audit_lose_lines(struct audit *a, enum audit_chain chain, uint64_t count)
+{
+    a->dropped[chain] += count;
+    a->node->door->stats.audit_lost += count;
+}
+
 void audit_lose(struct audit *a, enum audit_chain chain)
 {
-    a->dropped[chain]++;
-    a->node->door->stats.audit_lost++;
+    audit_lose_lines(a, chain, 1);
 }
 
 void audit_queue(struct audit *a, enum audit_chain chain, struct audit_record record)

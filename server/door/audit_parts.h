@@ -77,5 +77,6 @@ void audit_queue(struct audit *a, enum audit_chain chain, struct audit_record re
 void audit_count(struct audit *a, enum audit_tally_kind kind);
 /* A line that could not even be made. */
 void audit_lose(struct audit *a, enum audit_chain chain);
+void audit_lose_lines(struct audit *a, enum audit_chain chain, uint64_t count);
 
 #endif

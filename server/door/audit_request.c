@@ -1,8 +1,8 @@
 /* server/door/audit_request.c - requests: refused, of administrators, on audited keys.
  *
  * When a request ends its guest may be gone, and so are the lists of a txn: what its
- * lines will say is copied into a note while it is let in. A run's keys are those that
- * its commands name; what a script touches beyond its KEYS is not seen here.
+ * lines will say is copied into a note while it is let in. The keys and outcomes of
+ * Redis commands come from the report of their evaluation (server/run/run_audit.c).
  */
 #include "server/door/audit_parts.h"
 
@@ -280,12 +280,6 @@ struct unit {
     uint64_t rev;
 };
 
-static bool walks(const struct run_command *c)
-{
-    return (c->flags & CMD_WAITS) != 0 && (c->flags & (CMD_R | CMD_W)) != 0 &&
-           c->key_first == 0;
-}
-
 static void unit_end(const struct unit *u, struct buf *b)
 {
     audit_put_outcome(b, u->code);
@@ -295,13 +289,13 @@ static void unit_end(const struct unit *u, struct buf *b)
     audit_queue(u->audit, AUDIT_USE, (struct audit_record){0});
 }
 
-static void walk_note(const struct unit *u, const struct run_command *c)
+static void walk_note(const struct unit *u, const char *command)
 {
     char room[RUN_PREFIX_BYTES];
-    bool is_of_all = strcmp(c->name, "flushall") == 0;
+    bool is_of_all = strcmp(command, "flushall") == 0;
 
     if (has_audited(u->rights, run_prefix(is_of_all ? 0 : u->db, room))) {
-        struct buf *b = audit_begin(u->audit, u->who, c->name);
+        struct buf *b = audit_begin(u->audit, u->who, command);
 
         audit_put_number(b, "db", u->db);
         unit_end(u, b);
@@ -321,22 +315,50 @@ static struct kv_bytes key_of(const struct unit *u, struct kv_bytes name,
     return kv_bytes(room, prefix + len);
 }
 
+static void key_note(const struct unit *u, const char *command, struct kv_bytes key)
+{
+    struct buf *b = audit_begin(u->audit, u->who, command);
+
+    audit_put_string(b, "key", key);
+    unit_end(u, b);
+}
+
+/* Logs the records of an evaluation's audit report. */
+static void report_note(struct unit *u, struct kv_bytes report)
+{
+    uint32_t lost = run_audit_read_header(&report);
+    struct run_audit_record record;
+
+    while (run_audit_read_record(&report, &record)) {
+        char command[UINT8_MAX + 1];
+
+        (void)snprintf(command, sizeof command, "%.*s", (int)record.command.len,
+                       (const char *)record.command.data);
+        u->code = record.outcome == RUN_AUDIT_APPLIED  ? 0
+                  : record.outcome == RUN_AUDIT_FAILED ? KV_EBADREQUEST
+                                                       : KV_EDENIED;
+        if (record.outcome == RUN_AUDIT_DENIED_KEY) {
+            refusal_count(u->audit, u->who, command, record.key, u->code);
+        } else if (record.is_walk) {
+            walk_note(u, command);
+        } else {
+            key_note(u, command, record.key);
+        }
+    }
+    audit_lose_lines(u->audit, AUDIT_USE, (uint64_t)lost + (report.len > 0 ? 1 : 0));
+}
+
+/* Logs the keys that a command names. */
 static void command_note(const struct unit *u, struct resp_args a)
 {
-    const struct run_command *c;
+    const struct run_command *c = run_command_unwrap(&a);
     char room[KV_KEY_BYTES_MAX];
     struct run_keys keys;
 
-    if (a.count > 3 && resp_is(a.v[0], "kvd") && resp_is(a.v[1], "once")) {
-        a = (struct resp_args){a.v + 3, a.count - 3};
-    }
-    c = a.count > 0 ? run_command_find(a.v[0]) : NULL;
-    if (c == NULL || (c->flags & CMD_OURS) != 0 ||
-        a.count < (uint32_t)(c->arity < 0 ? -c->arity : c->arity)) {
+    if (c == NULL || (c->flags & CMD_OURS) != 0) {
         return;
     }
-    keys = resp_is(a.v[0], "kvd") ? (struct run_keys){2, 3, 1} /* KVD REV key */
-                                  : run_command_keys(c, a);
+    keys = run_command_keys(c, a);
     if (u->code == KV_EDENIED) {
         refusal_count(u->audit, u->who, c->name,
                       keys.first < keys.end ? key_of(u, a.v[keys.first], room)
@@ -344,25 +366,29 @@ static void command_note(const struct unit *u, struct resp_args a)
                       u->code);
         return;
     }
-    if (walks(c)) {
-        walk_note(u, c);
+    if (run_command_walks(c)) {
+        walk_note(u, c->name);
     }
-    for (uint32_t i = keys.first; i < keys.end; i += keys.step) {
+    for (uint32_t i = keys.first; i < keys.end; i = run_keys_next(keys, i)) {
         struct kv_bytes key = key_of(u, a.v[i], room);
 
         if (is_audited(u->rights, key)) {
-            struct buf *b = audit_begin(u->audit, u->who, c->name);
-
-            audit_put_string(b, "key", key);
-            unit_end(u, b);
+            key_note(u, c->name, key);
         }
     }
 }
 
-/* Takes an answer off. KV_EAGAIN: nothing was done, as it is sent again, or is a MULTI
- * that was overtaken. */
-static int answer_code(struct kv_bytes *io, bool is_multi)
+static bool begins_with(struct kv_bytes text, const char *word)
 {
+    return text.len >= strlen(word) && memcmp(text.data, word, strlen(word)) == 0;
+}
+
+/* Removes the reply to the unit that begins with command `a` from `*io`, and returns
+ * the outcome as far as the reply shows it. KV_EAGAIN means that the unit was not
+ * executed: it is sent again, or is a MULTI whose watched keys changed. */
+static int answer_code(struct kv_bytes *io, struct resp_args a, bool is_multi)
+{
+    const struct run_command *c = run_command_unwrap(&a);
     struct kv_bytes first = *io;
     struct resp_item item = {0};
     bool is_there = resp_next(&first, &item) && resp_skip(io);
@@ -370,48 +396,62 @@ static int answer_code(struct kv_bytes *io, bool is_multi)
     if (!is_there || item.type != '-') {
         return is_there && !(is_multi && item.type == '_') ? 0 : KV_EAGAIN;
     }
-    if (item.text.len >= strlen(RUN_ELSEWHERE) &&
-        memcmp(item.text.data, RUN_ELSEWHERE, strlen(RUN_ELSEWHERE)) == 0) {
-        return KV_EAGAIN;
+    /* A script can write and then return any error text. */
+    if ((c != NULL && (c->flags & CMD_SCRIPT) != 0) ||
+        begins_with(item.text, "UNKNOWN ")) {
+        return KV_EUNKNOWN;
     }
-    return memmem(item.text.data, item.text.len, "NOPERM ", 7) != NULL ? KV_EDENIED
-                                                                       : KV_EBADREQUEST;
+    return begins_with(item.text, RUN_ELSEWHERE) ? KV_EAGAIN
+           : begins_with(item.text, "NOPERM ")   ? KV_EDENIED
+                                                 : KV_EBADREQUEST;
 }
 
-static void run_answered(const struct request *req, const struct rpc_reply *reply)
+/* Logs a run that has no audit report, because the request failed, was answered from
+ * its receipt after a failover, or was evaluated by an older kvd. */
+static void commands_note(struct unit *u, struct kv_bytes commands,
+                          const struct rpc_reply *reply)
 {
-    struct unit u = {.audit = audit_of(req), .who = &req->note->who};
-    struct kv_bytes rest = req->rpc.value, answers = reply->value;
-    bool in_multi = false, is_watched;
-    struct run_head head;
+    struct kv_bytes answers = reply->value;
+    bool in_multi = false;
     struct arena scratch;
     struct resp_args a;
     int rc = 0;
 
-    (void)user_by_name(req->rpc.options.by, &u.rights);
-    is_watched = has_audited(u.rights, kv_bytes(NULL, 0));
-    if ((!is_watched && (answers.len == 0 ||
-                         memmem(answers.data, answers.len, "NOPERM ", 7) == NULL)) ||
-        !run_head_decode(rest, &head)) {
-        return;
-    }
-    u.db = head.db;
-    u.rev = reply->error == 0 ? reply->at.rev : 0;
-    rest = kv_bytes(rest.data + RUN_HEAD_BYTES, rest.len - RUN_HEAD_BYTES);
     arena_init(&scratch, 4096, 0);
-    while (rest.len > 0 && (rc = resp_split(&rest, &scratch, &a)) == 0) {
+    while (commands.len > 0 && (rc = resp_split(&commands, &scratch, &a)) == 0) {
         if (!in_multi) { /* All that follows it has its one answer. */
             in_multi = a.count > 0 && resp_is(a.v[0], "kvd.exec");
-            u.code = reply->error != 0 ? reply->error : answer_code(&answers, in_multi);
+            u->code =
+                reply->error != 0 ? reply->error : answer_code(&answers, a, in_multi);
         }
-        if (u.code != KV_EAGAIN) {
-            command_note(&u, a);
+        if (u->code != KV_EAGAIN) {
+            command_note(u, a);
         }
         arena_reset(&scratch);
     }
     arena_close(&scratch);
     if (rc != 0) {
-        audit_lose(u.audit, AUDIT_USE);
+        audit_lose(u->audit, AUDIT_USE);
+    }
+}
+
+static void run_answered(const struct request *req, const struct rpc_reply *reply)
+{
+    struct unit u = {.audit = audit_of(req), .who = &req->note->who};
+    struct kv_bytes body = req->rpc.value;
+    struct run_head head;
+
+    if (!run_head_decode(body, &head)) {
+        return;
+    }
+    (void)user_by_name(req->rpc.options.by, &u.rights);
+    u.db = head.db;
+    u.rev = reply->error == 0 ? reply->at.rev : 0;
+    if (reply->error == 0 && reply->at.audit.len > 0) {
+        report_note(&u, reply->at.audit);
+    } else {
+        commands_note(
+            &u, kv_bytes(body.data + RUN_HEAD_BYTES, body.len - RUN_HEAD_BYTES), reply);
     }
 }
 
@@ -420,10 +460,10 @@ void audit_walk(const struct guest *g, const struct run_command *command, uint8_
     struct audit_who who;
     struct unit u = {.who = &who, .db = db};
 
-    if (g != NULL && walks(command) && guest_rights(g, &u.rights)) {
+    if (g != NULL && run_command_walks(command) && guest_rights(g, &u.rights)) {
         who = audit_who_of(g);
         u.audit = g->door->audit;
-        walk_note(&u, command);
+        walk_note(&u, command->name);
     }
 }
 

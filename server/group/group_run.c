@@ -189,6 +189,7 @@ static int evaluate(struct group *g, struct request *req, struct run_world *w,
     n->served_last = g->id;
     req->run.count = out->count;
     req->run.answers = out->answers;
+    req->run.audit = out->audit;
     return rc;
 }
 
@@ -321,6 +322,7 @@ static int keep(struct group *g, struct request *req, const struct run_result *r
     int rc = arena_copy(&req->arena, result->answers, &req->run.answers);
 
     rc = rc != 0 ? rc : arena_copy(&req->arena, result->published, &req->run.published);
+    rc = rc != 0 ? rc : arena_copy(&req->arena, result->audit, &req->run.audit);
     rc = rc != 0 ? rc : arena_copy(&g->batch, result->effects, &c->effects);
     if (rc == 0 && ahead_put(&g->runs.ahead, result->changed, index) != 0) {
         group_run_forget(g);

@@ -226,7 +226,7 @@ static bool is_shown(const struct run_command *command)
 
 static void command_describe(struct resp_out out, const struct run_command *command)
 {
-    bool moves = (command->flags & CMD_SCRIPT) != 0;
+    bool moves = (command->flags & (CMD_SCRIPT | CMD_SOURCES | CMD_WRAPS)) != 0;
     const char *flag = (command->flags & CMD_W) != 0            ? "write"
                        : (command->flags & CMD_R) != 0          ? "readonly"
                        : strcmp(command->family, "pubsub") == 0 ? "pubsub"
@@ -260,11 +260,13 @@ static void command_keys(struct redis_call *c)
     if (command != NULL && keys.first == keys.end) {
         resp_error(c->out, "ERR The command has no key arguments");
     } else if (command != NULL) {
-        resp_list(c->out, RESP_ARRAY,
-                  (keys.end - keys.first + keys.step - 1) / keys.step);
-        for (uint32_t i = keys.first; i < keys.end; i += keys.step) {
+        size_t count = 0;
+
+        for (uint32_t i = keys.first; i < keys.end; i = run_keys_next(keys, i)) {
             resp_bulk(c->out, a.v[i]);
+            count++;
         }
+        resp_list_before(c->out, 0, RESP_ARRAY, count);
     }
 }
 

@@ -35,7 +35,8 @@ static bool keys_fit(struct redis_call *c)
     if (!redis_slot_of(c, &slot)) {
         return true;
     }
-    for (uint32_t i = keys.first; s->db == 0 && i < keys.end; i += keys.step) {
+    for (uint32_t i = keys.first; s->db == 0 && i < keys.end;
+         i = run_keys_next(keys, i)) {
         if (slot_of(c->a.v[i]) != slot) {
             return false;
         }

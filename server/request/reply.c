@@ -446,6 +446,7 @@ void reply_result(struct request *req, const struct reply_result *result)
     struct answer answer = {.result = &full};
     struct rpc_error error;
 
+    full.at.audit = req->run.audit;
     if (req->run.count > 0 && run_request_failed(req, &error)) {
         send_error(req, &error);
         return;

@@ -18,6 +18,7 @@ enum {
     RUN_MEMORY_MAX = 96 * 1024 * 1024,
     RUN_SPARE_BYTES_MAX = 64 * 1024, /* Of a buffer, between runs. */
     RUN_ANSWER_BYTES_ENOUGH = 1024 * 1024,
+    RUN_AUDIT_BYTES_ENOUGH = 64 * 1024,
     RUN_RECEIPT_BYTES = RUN_KEPT_BYTES_MAX + 1024,
 };
 
@@ -33,6 +34,7 @@ int run_new(struct run **out)
     buf_init(&r->answers, RUN_ANSWER_BYTES_MAX);
     buf_init(&r->effects, RUN_EFFECTS_BYTES_MAX);
     buf_init(&r->published, RUN_EFFECTS_BYTES_MAX);
+    buf_init(&r->audit.report, RUN_AUDIT_BYTES_MAX);
     arena_init(&r->arena, RUN_BLOCK_BYTES, RUN_MEMORY_MAX);
     *out = r;
     return 0;
@@ -44,27 +46,38 @@ void run_free(struct run *r)
         buf_close(&r->answers);
         buf_close(&r->effects);
         buf_close(&r->published);
+        buf_close(&r->audit.report);
         arena_close(&r->arena);
         kv_mem_free(r);
     }
 }
 
+static void buffer_rest(struct buf *b)
+{
+    if (b->cap > RUN_SPARE_BYTES_MAX) {
+        buf_close(b);
+    }
+    buf_reset(b);
+}
+
+/* The audit report stays: it also covers a unit that was rolled back. */
+static void results_discard(struct run *r)
+{
+    buffer_rest(&r->answers);
+    buffer_rest(&r->effects);
+    buffer_rest(&r->published);
+    arena_reset(&r->arena);
+}
+
 void run_rest(struct run *r)
 {
-    struct buf *all[] = {&r->answers, &r->effects, &r->published};
-
-    for (size_t i = 0; i < KV_ARRAY_COUNT(all); i++) {
-        if (all[i]->cap > RUN_SPARE_BYTES_MAX) {
-            buf_close(all[i]);
-        }
-        buf_reset(all[i]);
-    }
-    arena_reset(&r->arena);
+    results_discard(r);
+    buffer_rest(&r->audit.report);
 }
 
 void run_begin(struct run *r)
 {
-    run_rest(r);
+    results_discard(r);
     r->keys = (struct names){.seed = r->world->seed, .arena = &r->arena};
     r->changed = NULL;
     r->changed_end = &r->changed;
@@ -159,6 +172,7 @@ static void carry_out(struct run *r, const struct run_command *c, struct resp_ar
     if ((c->flags & CMD_W) != 0 && !r->may_write) {
         run_refuse(r, "ERR Write commands are not allowed from read-only scripts.");
     } else {
+        run_audit_walk(r, c);
         c->carry_out(r, a);
     }
     r->work += RUN_WORK_COMMAND + (r->answers.len - mark) / 2;
@@ -220,6 +234,7 @@ void run_cmd_exec(struct run *r, struct resp_args a)
     for (; count > 0 && !run_is_over(r) && command_next(r, &next); count--) {
         size_t mark = buf_mark(&r->answers);
 
+        run_audit_command_begin(r, next);
         run_call(r, next);
         if (!run_is_over(r) && r->answers.len > mark && r->answers.data[mark] == '-') {
             run_fail(r, "EXECABORT Transaction discarded because of: %.*s",
@@ -234,19 +249,23 @@ void run_cmd_exec(struct run *r, struct resp_args a)
 
 static void unit(struct run *r)
 {
+    size_t mark = buf_mark(&r->answers);
     const struct run_command *c;
     struct resp_args a;
 
     r->work_max = r->work + RUN_WORK_MAX;
+    r->audit.unit_mark = buf_mark(&r->audit.report);
     if (!command_next(r, &a)) {
         return;
     }
+    run_audit_command_begin(r, a);
     c = run_command_again(&r->last, a.v[0]);
     if (c == NULL || c->carry_out == NULL || !run_arity_fits(c, a)) {
         run_call(r, a); /* Says why: the sender is of another version. */
     } else {
         carry_out(r, c, a);
     }
+    run_audit_unit_end(r, mark);
 }
 
 /* Carries out up to `most` units. Returns how many; r->failure is of the next one. */
@@ -272,7 +291,8 @@ static uint32_t units(struct run *r, uint32_t most)
         }
         count++;
     } while (count < most && r->rest.len > 0 && r->work < enough &&
-             r->answers.len < RUN_ANSWER_BYTES_ENOUGH);
+             r->answers.len < RUN_ANSWER_BYTES_ENOUGH &&
+             r->audit.report.len < RUN_AUDIT_BYTES_ENOUGH);
     return count;
 }
 
@@ -329,6 +349,7 @@ static uint32_t evaluate(struct run *r, struct run_head head, struct kv_bytes bo
         uint32_t count;
 
         begin(r, &head, body);
+        run_audit_begin(r);
         count = units(r, most);
         if (r->error == KV_ENOMEM && r->arena.taken_bytes > RUN_MEMORY_MAX / 2) {
             r->error = 0; /* It would be the same next time. */
@@ -350,10 +371,24 @@ static uint32_t evaluate(struct run *r, struct run_head head, struct kv_bytes bo
              "ERR a command, MULTI or script changes at most %d keys and %d bytes; "
              "nothing was changed. For bulk loads: pipeline(transaction=False)",
              EFFECTS_MAX - 1, RUN_EFFECTS_BYTES_MAX - RUN_RECEIPT_BYTES);
+    run_audit_unit_end(r, 0);
     memcpy(failure, r->failure, sizeof failure);
     begin(r, &head, body);
     run_refuse(r, failure);
     return 1;
+}
+
+static void refuse_fenced(struct run *r)
+{
+    struct resp_args a;
+
+    run_refuse(r, "FENCED the token is not the newest that was seen, or is not held "
+                  "any more; take the lock again");
+    run_audit_begin(r);
+    if (command_next(r, &a)) {
+        run_audit_command_begin(r, a);
+        run_audit_unit_end(r, 0);
+    }
 }
 
 int run_evaluate(struct run *r, const struct run_world *w, struct kv_bytes body,
@@ -369,9 +404,13 @@ int run_evaluate(struct run *r, const struct run_world *w, struct kv_bytes body,
     r->world = w;
     r->work = 0;
     buf_reset(&r->answers);
+    buf_reset(&r->audit.report);
     if (run_get_alone(r, &head, commands_of(body))) {
-        *out = (struct run_result){
-            .count = 1, .answers = buf_bytes(&r->answers), .work = r->work};
+        run_audit_begin(r);
+        *out = (struct run_result){.count = 1,
+                                   .answers = buf_bytes(&r->answers),
+                                   .audit = buf_bytes(&r->audit.report),
+                                   .work = r->work};
         return r->error != 0 ? r->error : r->answers.error;
     }
     r->work = 0;
@@ -381,8 +420,7 @@ int run_evaluate(struct run *r, const struct run_world *w, struct kv_bytes body,
         struct run_key **end;
 
         if (w->is_fenced) {
-            run_refuse(r, "FENCED the token is not the newest that was seen, or is not "
-                          "held any more; take the lock again");
+            refuse_fenced(r);
         } else {
             count = evaluate(r, head, body);
         }
@@ -395,10 +433,11 @@ int run_evaluate(struct run *r, const struct run_world *w, struct kv_bytes body,
                                .effects = buf_bytes(&r->effects),
                                .changed = r->changed,
                                .published = buf_bytes(&r->published),
+                               .audit = buf_bytes(&r->audit.report),
                                .work = r->work};
-    return r->error != 0           ? r->error
-           : r->answers.error != 0 ? KV_ENOMEM
-                                   : r->effects.error;
+    return r->error != 0                                         ? r->error
+           : r->answers.error != 0 || r->audit.report.error != 0 ? KV_ENOMEM
+                                                                 : r->effects.error;
 }
 
 /* ---- bodies ---- */
@@ -442,7 +481,7 @@ void run_keys_each(struct kv_bytes body, struct arena *arena,
                                    ? run_command_keys(c, a)
                                    : (struct run_keys){0};
 
-        for (uint32_t i = keys.first; i < keys.end; i += keys.step) {
+        for (uint32_t i = keys.first; i < keys.end; i = run_keys_next(keys, i)) {
             if (prefix + a.v[i].len > 0 && prefix + a.v[i].len <= sizeof room) {
                 (void)fields_put_bytes(room + prefix, a.v[i]);
                 found(ctx, kv_bytes(room, prefix + a.v[i].len));

@@ -34,6 +34,7 @@ enum {
     RUN_WRITTEN_BYTES_MAX = 16 * 1024 * 1024, /* Rows that the effects make. */
     RUN_KEPT_BYTES_MAX = 64 * 1024,           /* An answer in a receipt. */
     RUN_CHANNEL_BYTES_MAX = 512,
+    RUN_AUDIT_BYTES_MAX = 960 * 1024, /* With the answers, it fits into a response. */
 };
 
 /* Flags of a body. */
@@ -123,7 +124,22 @@ struct run_result {
     struct kv_bytes effects;
     const struct run_key *changed; /* The same as a list. */
     struct kv_bytes published;     /* Bulk strings: a channel, its message, ... */
+    struct kv_bytes audit;         /* The audit report; empty if there is none. */
     uint64_t work;
+};
+
+enum run_audit_outcome {
+    RUN_AUDIT_APPLIED,
+    RUN_AUDIT_FAILED,
+    RUN_AUDIT_DENIED,     /* The unit lacked a permission on another key. */
+    RUN_AUDIT_DENIED_KEY, /* The unit lacked a permission on this key. */
+};
+
+/* One record of an audit report. Both byte strings are views into the report. */
+struct run_audit_record {
+    enum run_audit_outcome outcome;
+    bool is_walk; /* The command covers the whole database, and `key` is empty. */
+    struct kv_bytes command, key;
 };
 
 struct run; /* Memory for evaluating, used again and again. */
@@ -142,6 +158,15 @@ KV_MUST_CHECK int run_evaluate(struct run *r, const struct run_world *w,
                                struct kv_bytes body, struct run_result *out);
 /* The result is not needed any more: large buffers go back. */
 void run_rest(struct run *r);
+
+/* ---- audit reports (run_audit.c) ---- */
+
+/* Removes the header from the report `*io`, and returns the number of records that did
+ * not fit into the report. */
+uint32_t run_audit_read_header(struct kv_bytes *io);
+/* Removes the next record from `*io`. Returns false if no valid record follows. */
+KV_MUST_CHECK bool run_audit_read_record(struct kv_bytes *io,
+                                         struct run_audit_record *out);
 
 /* ---- bodies and keys ---- */
 

@@ -49,7 +49,7 @@ bool run_get_alone(struct run *r, const struct run_head *head, struct kv_bytes c
         (void)fields_put_bytes(room + prefix, key);
         key = kv_bytes(room, prefix + key.len);
     }
-    if (!run_may(r, USER_READ, key)) {
+    if (!run_may(r, USER_READ, key) || (w->is_judged && run_may(r, USER_AUDIT, key))) {
         return false;
     }
     rc = w->get(w->ctx, ROW_KV, key, &r->arena, &row);

@@ -25,6 +25,16 @@ enum {
 #define RUN_NOT_A_FLOAT  "ERR value is not a valid float"
 #define RUN_SYNTAX_ERROR "ERR syntax error"
 
+/* The state of run_audit.c during one evaluation. */
+struct run_audit {
+    struct buf report;
+    bool has_audited_keys; /* The user has the audit permission on some prefix. */
+    const char *command;   /* The client's command; NULL for a node's own command. */
+    struct names recorded; /* The keys that have a record for `command`. */
+    size_t unit_mark;      /* The offset of the current unit's first record. */
+    bool is_applied;       /* The command took effect even if its reply is an error. */
+};
+
 struct run {
     const struct run_command *last; /* For run_command_again(). */
     const struct run_world *world;
@@ -34,6 +44,7 @@ struct run {
     struct buf answers, effects, published;
     struct arena arena; /* All that a command is given lives as long as it. */
     struct names keys;
+    struct run_audit audit;
     struct run_key *changed, **changed_end;
     uint32_t changes; /* Grows with each one. */
     uint32_t rows;    /* That are changed. */
@@ -77,6 +88,23 @@ void run_begin(struct run *r);
 bool run_receipt_repeat(struct run *r, uint32_t *out_count);
 void run_receipt_keep(struct run *r, uint32_t count);
 
+/* ---- run_audit.c ---- */
+
+/* Discards the report. If the run has a user, begins a new report without records. */
+void run_audit_begin(struct run *r);
+/* Begins a command of a client, and records the audited keys that it names. Commands
+ * that a script calls count as part of the EVAL. */
+void run_audit_command_begin(struct run *r, struct resp_args a);
+/* Records that the current command accesses `key`, if the key is audited. */
+void run_audit_key(struct run *r, struct kv_bytes key);
+/* Records `c` if the command covers a whole database. */
+void run_audit_walk(struct run *r, const struct run_command *c);
+/* Records that the current unit lacks a permission on `key`, which may be empty. */
+void run_audit_denied(struct run *r, struct kv_bytes key);
+/* Sets the outcome of the current unit's records. The unit's reply begins at offset
+ * `mark` of r->answers. */
+void run_audit_unit_end(struct run *r, size_t mark);
+
 /* ---- run_get.c ---- */
 
 /* True: `commands` were one GET, and r has its answer or its error. */
@@ -93,7 +121,7 @@ static inline bool run_row_has_ended(const struct run_world *w,
 
 /* Has the run's user these actions on a row's key or a channel? */
 bool run_may(struct run *r, uint32_t actions, struct kv_bytes key);
-/* The same; if not, the unit ends. */
+/* The same; if not, the unit ends. Either way the access is recorded for auditing. */
 bool run_needs(struct run *r, uint32_t actions, struct kv_bytes key);
 
 /* A row of any kind, whether it exists or not. */

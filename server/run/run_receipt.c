@@ -156,6 +156,7 @@ static void once(struct run *r, struct kv_bytes name, struct resp_args a)
     if (r->world->is_judged &&
         (user_actions_within(r->world->rights, kv_bytes(NULL, 0), kv_bytes(NULL, 0)) &
          (USER_WRITE | USER_DELETE)) == 0) {
+        run_audit_denied(r, kv_bytes(NULL, 0));
         run_refuse(r, "NOPERM KVD ONCE stores its answer, and you may write nothing");
         return;
     }
@@ -167,6 +168,7 @@ static void once(struct run *r, struct kv_bytes name, struct resp_args a)
     if (receipt_read(r, k, &old)) {
         if (old.number == rec.number) {
             receipt_answer(r, &old);
+            r->audit.is_applied = true;
         } else {
             run_refuse(r, "ERR this name was used for another command, or in another "
                           "protocol; nothing was changed");

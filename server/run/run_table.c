@@ -99,19 +99,56 @@ const struct run_command *run_command_check(const struct run_command *c,
     return c;
 }
 
-struct run_keys run_command_keys(const struct run_command *c, struct resp_args a)
+const struct run_command *run_command_unwrap(struct resp_args *io)
+{
+    const struct run_command *c;
+
+    if (io->count > 4 && resp_is(io->v[0], "kvd") && resp_is(io->v[1], "fence")) {
+        *io = (struct resp_args){io->v + 4, io->count - 4};
+    }
+    if (io->count > 3 && resp_is(io->v[0], "kvd") && resp_is(io->v[1], "once")) {
+        *io = (struct resp_args){io->v + 3, io->count - 3};
+    }
+    c = io->count > 0 ? run_command_find(io->v[0]) : NULL;
+    return c != NULL && run_arity_fits(c, *io) ? c : NULL;
+}
+
+/* Returns the position after the keys that argument 2 counts, or 0 if that count is
+ * invalid. */
+static uint32_t counted_keys_end(struct resp_args a)
 {
     int64_t count;
 
-    if ((c->flags & CMD_SCRIPT) != 0) {
-        return resp_parse_int(a.v[2], &count) && count > 0 && count <= a.count - 3
-                   ? (struct run_keys){3, 3 + (uint32_t)count, 1}
-                   : (struct run_keys){0, 0, 1};
+    return resp_parse_int(a.v[2], &count) && count > 0 && count <= a.count - 3
+               ? 3 + (uint32_t)count
+               : 0;
+}
+
+struct run_keys run_command_keys(const struct run_command *c, struct resp_args a)
+{
+    struct run_keys keys = {.step = 1};
+    uint32_t offset = a.count;
+
+    if ((c->flags & CMD_WRAPS) != 0) {
+        c = run_command_unwrap(&a);
     }
-    if (c->key_first == 0 || (uint32_t)c->key_first >= a.count) {
-        return (struct run_keys){0, 0, 1};
+    offset -= a.count;
+    if (c == NULL) {
+        return keys;
     }
-    return (struct run_keys){(uint32_t)c->key_first,
-                             c->key_last < 0 ? a.count : (uint32_t)c->key_last + 1,
-                             (uint32_t)c->key_step};
+    if ((c->flags & CMD_WRAPS) != 0 && a.count == 3 && resp_is(a.v[1], "rev")) {
+        keys = (struct run_keys){.first = 2, .end = 3, .step = 1};
+    } else if ((c->flags & CMD_SCRIPT) != 0 && counted_keys_end(a) != 0) {
+        keys = (struct run_keys){.first = 3, .end = counted_keys_end(a), .step = 1};
+    } else if ((c->flags & CMD_SOURCES) != 0 && counted_keys_end(a) != 0) {
+        keys = (struct run_keys){
+            .first = 1, .end = counted_keys_end(a), .step = 1, .skip = offset + 2};
+    } else if (c->key_first != 0 && (uint32_t)c->key_first < a.count) {
+        keys.first = (uint32_t)c->key_first;
+        keys.end = c->key_last < 0 ? a.count : (uint32_t)c->key_last + 1;
+        keys.step = (uint32_t)c->key_step;
+    }
+    keys.first += offset;
+    keys.end += offset;
+    return keys;
 }

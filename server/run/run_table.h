@@ -22,6 +22,8 @@ enum {
     CMD_OURS = 256,     /* Nodes send it; no client may. */
     CMD_REFUSED = 512,  /* It is known only to say what to do instead. */
     CMD_LOGS_IN = 1024, /* It changes who the client is; a stranger may send it. */
+    CMD_SOURCES = 2048, /* A destination, the number of source keys, the sources. */
+    CMD_WRAPS = 4096,   /* KVD: the subcommand decides where the keys are. */
 };
 
 /* X(name, arity, flags, first key, last key, step, family, in a run, at the door)
@@ -99,7 +101,7 @@ enum {
     X("incrbyfloat", 3, CMD_W, 1, 1, 1, "string", incrbyfloat, keyed) \
     X("info", -1, 0, 0, 0, 0, "server", none, info) \
     X("keys", 2, CMD_R|CMD_WAITS, 0, 0, 0, "generic", keys, keys) \
-    X("kvd", -3, 0, 0, 0, 0, "kvd", kvd, kvd) \
+    X("kvd", -3, CMD_WRAPS, 0, 0, 0, "kvd", kvd, kvd) \
     X("kvd.exec", -2, CMD_OURS, 0, 0, 0, "kvd", exec, keyed) \
     X("kvd.keys", 6, CMD_OURS, 0, 0, 0, "kvd", walk, keyed) \
     X("kvd.sweep", 2, CMD_W|CMD_OURS, 0, 0, 0, "kvd", bf_sweep, keyed) \
@@ -181,7 +183,7 @@ enum {
     X("zcard", 2, CMD_R, 1, 1, 1, "sorted-set", card, keyed) \
     X("zcount", 4, CMD_R, 1, 1, 1, "sorted-set", zcount, keyed) \
     X("zincrby", 4, CMD_W, 1, 1, 1, "sorted-set", zadd, keyed) \
-    X("zinterstore", -4, CMD_W, 1, 1, 1, "sorted-set", zstore, keyed) \
+    X("zinterstore", -4, CMD_W|CMD_SOURCES, 1, 1, 1, "sorted-set", zstore, keyed) \
     X("zlexcount", 4, CMD_R, 1, 1, 1, "sorted-set", zcount, keyed) \
     X("zmscore", -3, CMD_R, 1, 1, 1, "sorted-set", zscore, keyed) \
     X("zpopmax", -2, CMD_W, 1, 1, 1, "sorted-set", zpop, keyed) \
@@ -201,7 +203,7 @@ enum {
     X("zrevrank", -3, CMD_R, 1, 1, 1, "sorted-set", zrank, keyed) \
     X("zscan", -3, CMD_R, 1, 1, 1, "sorted-set", members_scan, keyed) \
     X("zscore", 3, CMD_R, 1, 1, 1, "sorted-set", zscore, keyed) \
-    X("zunionstore", -4, CMD_W, 1, 1, 1, "sorted-set", zstore, keyed)
+    X("zunionstore", -4, CMD_W|CMD_SOURCES, 1, 1, 1, "sorted-set", zstore, keyed)
 /* clang-format on */
 
 struct run;
@@ -229,10 +231,29 @@ const struct run_command *run_command_check(const struct run_command *c,
                                             struct resp_args a, struct resp_out out);
 void run_command_refuse_arity(struct kv_bytes name, struct resp_out out);
 
-/* Where its keys are: from `first` to below `end`; none: first == end. */
+/* Does the command read or delete all keys of a database, as KEYS and FLUSHDB do? */
+static inline bool run_command_walks(const struct run_command *c)
+{
+    return (c->flags & CMD_WAITS) != 0 && (c->flags & (CMD_R | CMD_W)) != 0;
+}
+
+/* Returns the command that `*io` executes and leaves its arguments in `*io`: for
+ * KVD FENCE and KVD ONCE the wrapped command. Returns NULL if that command is unknown
+ * or has the wrong number of arguments. */
+const struct run_command *run_command_unwrap(struct resp_args *io);
+
+/* The positions of a command's keys among its arguments. Iterate with
+ *     for (i = keys.first; i < keys.end; i = run_keys_next(keys, i)) */
 struct run_keys {
     uint32_t first, end, step;
+    uint32_t skip; /* A position in the range that is no key; 0 if there is none. */
 };
+/* The number of arguments must fit the command. */
 struct run_keys run_command_keys(const struct run_command *c, struct resp_args a);
+
+static inline uint32_t run_keys_next(struct run_keys keys, uint32_t i)
+{
+    return i + keys.step + (i + keys.step == keys.skip ? 1 : 0);
+}
 
 #endif

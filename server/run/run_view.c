@@ -40,8 +40,10 @@ bool run_needs(struct run *r, uint32_t actions, struct kv_bytes key)
     char quoted[TEXT_QUOTE_BYTES];
 
     if (run_may(r, actions, key)) {
-        return true;
+        run_audit_key(r, key);
+        return r->error == 0;
     }
+    run_audit_denied(r, key);
     run_fail(r, "NOPERM %.*s may not %s %s; nothing was changed, see kvctl user allow",
              (int)w->user.len, (const char *)w->user.data,
              user_action_word(actions & ~user_actions_on(w->rights, key)),
@@ -110,6 +112,7 @@ static bool is_in_slot(struct run *r, struct kv_bytes key)
     }
     if ((r->head.flags & RUN_LOOSE) != 0) {
         run_fail(r, RUN_ELSEWHERE "%u", slot);
+        buf_rewind(&r->audit.report, r->audit.unit_mark); /* The unit is sent again. */
     } else {
         run_fail(r, "CROSSSLOT Keys in request don't hash to the same slot");
     }

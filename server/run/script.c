@@ -242,6 +242,7 @@ void run_cmd_eval(struct run *r, struct resp_args a)
     s.keys_count = (uint32_t)keys;
     r->may_write = may_write && resp_is(a.v[0], "eval");
     script_run(&s);
+    r->audit.is_applied = true; /* Unless the unit fails; a reply does not undo it. */
     r->may_write = may_write;
 }
 

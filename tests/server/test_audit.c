@@ -2,6 +2,7 @@
  * seal. */
 #include "rpc/audit_check.h"
 #include "server/door/audit_parts.h"
+#include "server/group/group_parts.h"
 #include "tests/lib/mem_store_parts.h"
 #include "tests/server/door_test.h"
 
@@ -421,6 +422,97 @@ static void redis_commands_are_noted_by_the_keys_that_they_name(void **state)
     assert_use(0, SECRET);
 }
 
+/* Each row runs on the leader of its keys and on a follower. `line` is logged once. */
+static void redis_keys_and_outcomes_come_from_the_evaluation(void **state)
+{
+    static const struct {
+        const char *commands, *line;
+    } rows[] = {
+        {"zunionstore u 1 pay/a", "'zunionstore','key':'{db1}pay/a','ok':true"},
+        {"zinterstore u 2 x pay/b", "'zinterstore','key':'{db1}pay/b','ok':true"},
+        {"kvd once n zunionstore u 1 pay/c", "'key':'{db1}pay/c','ok':true"},
+        {"eval \"redis.call('incr', KEYS[1]) return {err = 'LIMIT x'}\" 1 pay/d",
+         "'eval','key':'{db1}pay/d','ok':true"},
+        {"eval \"redis.call('incr', KEYS[1]) return {err = 'NOPERM x'}\" 1 pay/e",
+         "'eval','key':'{db1}pay/e','ok':true"},
+        {"eval \"redis.call('incr', 'pay/f') redis.call('incr', 'pay/f')\" 0",
+         "'eval','key':'{db1}pay/f','ok':true"},
+        {"eval \"redis.call('incr', 'pay/g') error('NOPERM x', 0)\" 0",
+         "'eval','key':'{db1}pay/g','ok':false,'error':'BAD_REQUEST'"},
+        {"eval \"redis.call('get', 'pay/h') redis.call('publish', 'closed', 1)\" 0",
+         "'eval','key':'{db1}pay/h','ok':false,'error':'DENIED'"},
+        {"eval \"redis.call('publish', 'closed2', 1)\" 1 x",
+         "'eval','key':'closed2','ok':false,'error':'DENIED'"},
+        {"eval \"return redis.call('keys', '*')\" 0", "'keys','db':1,'ok':true"},
+        {"multi\nincr pay/i\nhlen pay/i\nexec",
+         "'incr','key':'{db1}pay/i','ok':false,'error':'BAD_REQUEST'"},
+        {"incr x1\neval \"redis.call('incr', 'pay/j') error()\" 0\nincr x1",
+         "'key':'{db1}pay/j'"},
+        {"get pay/k", "'get','key':'{db1}pay/k','ok':true"},
+        {"select 0\neval \"redis.call('get', 'loose')\" 0\nselect 1", "'key':'loose'"},
+    };
+    struct net *net = *state;
+    uint32_t nodes[] = {leader_of(net, "{db1}"), follower_of(net, "{db1}")};
+
+    user_put(net, "shop", "*:{db1} U:{db1}pay/ rU:loose");
+    for (size_t n = 0; n < KV_ARRAY_COUNT(nodes); n++) {
+        struct net_client *c = come(net, nodes[n], "shop");
+
+        assert_asks(c, "select 1", "+OK");
+        for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+            (void)ask(net, c, rows[i].commands);
+            if (noted(net, nodes[n], AUDIT_USE, "%s", rows[i].line) != 1) {
+                fail_msg("node %u: %s", nodes[n], rows[i].line);
+            }
+        }
+        assert_int_equal(noted(net, nodes[n], AUDIT_USE, "DENIED"),
+                         3); /* pay/h, both channels */
+    }
+}
+
+/* The leader dies after the commit; the next one answers from the run's receipt. */
+static void without_a_report_the_error_reply_of_a_script_is_unknown(void **state)
+{
+    struct net *net = *state;
+    uint32_t leader = leader_of(net, "{db1}"), node = follower_of(net, "{db1}");
+    struct group *g = node_group(net->nodes[leader].node, group_of(net, "{db1}"));
+    struct net_client *c;
+    raft_index applied;
+
+    user_put(net, "shop", "*:{db1} U:{db1}pay/");
+    c = come(net, node, "shop");
+    assert_asks(c, "select 1\nset x 1", "+OK +OK");
+    applied = group_applied(g);
+    say(net, c,
+        "eval \"redis.call('incr', KEYS[1]) return {err = 'NOPERM x'}\" 1 pay/a\n");
+    net_run_us(net, net->delay_us + 1);
+    net_cut(net, leader, node, true);
+    net_run_ms(net, 20);
+    assert_true(group_applied(g) > applied);
+    net_kill(net, leader);
+    assert_string_equal(hear(net, c, 1), "-NOPERM x");
+
+    assert_int_equal(noted(net, node, AUDIT_USE,
+                           "'eval','key':'{db1}pay/a','ok':false,'error':'UNKNOWN'"),
+                     1);
+    assert_asks(c, "get pay/a", "1");
+}
+
+static void audit_lines_that_exceed_a_report_are_counted_as_lost(void **state)
+{
+    struct net *net = *state;
+    uint32_t logged;
+
+    user_put(net, "shop", "*:{db1} U:{db1}");
+    assert_asks(come(net, 1, "shop"),
+                "select 1\neval \"local k = ('k'):rep(400) for i = 1, 3000 do "
+                "redis.call('get', k .. i) end\" 0",
+                "+OK _");
+    logged = noted(net, 1, AUDIT_USE, "'did':'eval'");
+    assert_in_range(logged, 2000, 2999);
+    assert_int_equal(stats_of(net).audit_lost, 3000 - logged);
+}
+
 static void a_del_over_slots_is_noted_once_and_only_if_it_is_done(void **state)
 {
     struct net *net = *state;
@@ -625,6 +717,9 @@ REDIS_TESTS_MAIN(LOCKED_TEST(each_node_says_what_has_changed_of_a_user),
                  LOCKED_TEST(audited_keys_are_noted_with_their_revision),
                  LOCKED_TEST(of_a_txn_the_branch_that_was_taken_is_noted),
                  LOCKED_TEST(redis_commands_are_noted_by_the_keys_that_they_name),
+                 LOCKED_TEST(redis_keys_and_outcomes_come_from_the_evaluation),
+                 LOCKED_TEST(without_a_report_the_error_reply_of_a_script_is_unknown),
+                 LOCKED_TEST(audit_lines_that_exceed_a_report_are_counted_as_lost),
                  LOCKED_TEST(a_del_over_slots_is_noted_once_and_only_if_it_is_done),
                  SMALL_TEST(a_flood_of_lines_takes_only_its_own_oldest_files),
                  SMALL_TEST(the_chain_goes_on_behind_a_torn_line),

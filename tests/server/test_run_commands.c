@@ -1,6 +1,7 @@
 /* tests/server/test_run_commands.c - what each command answers, as transcripts. */
 #include "tests/server/run_test.h"
 
+#include "rpc/user.h"
 #include "server/run/run_table.h"
 
 static const char *const strings[] = {
@@ -175,6 +176,139 @@ static void each_command_is_in_a_transcript_or_refused_in_a_run(void **state)
     }
 }
 
+/* ---- keys that are accessed, named and reported ---- */
+
+/* Sets of keys are lines of text: "\nkey\nkey\n". */
+struct key_set {
+    char text[512];
+};
+
+static struct key_set accessed;
+
+static bool key_set_has(const struct key_set *set, struct kv_bytes key)
+{
+    char line[64];
+
+    (void)snprintf(line, sizeof line, "\n%.*s\n", (int)key.len, (const char *)key.data);
+    return strstr(set->text, line) != NULL;
+}
+
+static void key_set_add(void *ctx, struct kv_bytes key)
+{
+    struct key_set *set = ctx;
+    size_t len = strlen(set->text);
+
+    if (!key_set_has(set, key)) {
+        (void)snprintf(set->text + len, sizeof set->text - len, "%.*s\n", (int)key.len,
+                       (const char *)key.data);
+    }
+}
+
+static bool key_set_contains(const struct key_set *set, const struct key_set *subset)
+{
+    for (const char *at = subset->text + 1; *at != '\0'; at = strchr(at, '\n') + 1) {
+        if (!key_set_has(set, kv_bytes(at, strcspn(at, "\n")))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static int recording_get(void *ctx, uint8_t kind, struct kv_bytes key,
+                         struct arena *arena, struct run_row *out)
+{
+    if (kind == ROW_KV) {
+        key_set_add(&accessed, key);
+    }
+    return fake_run_get(ctx, kind, key, arena, out);
+}
+
+/* Runs one command after `wrapper`, and compares its audit report with the keys that
+ * were read or changed and with the keys that the command names. */
+static void check_report(struct fake_run *f, const char *wrapper, const char *command)
+{
+    struct key_set named = {"\n"}, reported = {"\n"};
+    const struct run_command *c =
+        run_command_find(kv_bytes(command, strcspn(command, " ")));
+    bool in_script = strncmp(wrapper, "eval", 4) == 0, has_walk = false, has_failed;
+    struct run_audit_record record;
+    struct kv_bytes report;
+
+    if (c == NULL || (c->flags & CMD_OURS) != 0) {
+        return;
+    }
+    if (strcmp(wrapper, "multi") == 0) {
+        fake_run_add(f, "kvd.exec 1");
+    }
+    fake_run_add(f, "%s %s", strcmp(wrapper, "multi") == 0 ? "" : wrapper, command);
+    run_keys_each(buf_bytes(&f->body), &f->arena, key_set_add, &named);
+    accessed = (struct key_set){"\n"};
+    assert_int_equal(fake_run_body(f, buf_bytes(&f->body)), 0);
+    for (const struct run_key *k = f->result.changed; k != NULL; k = k->next_changed) {
+        if (k->named.kind == ROW_KV) {
+            key_set_add(&accessed, k->named.name);
+        }
+    }
+    has_failed = f->result.answers.data[0] == '-';
+    report = f->result.audit;
+    assert_int_equal(run_audit_read_header(&report), 0);
+    while (run_audit_read_record(&report, &record)) {
+        assert_int_equal(record.outcome,
+                         has_failed ? RUN_AUDIT_FAILED : RUN_AUDIT_APPLIED);
+        has_walk |= record.is_walk;
+        if (!record.is_walk) {
+            assert_false(key_set_has(&reported, record.key));
+            key_set_add(&reported, record.key);
+        }
+    }
+    assert_int_equal(report.len, 0);
+    assert_int_equal(has_walk, run_command_walks(c));
+    if (!has_walk && (!key_set_contains(&reported, &accessed) ||
+                      !key_set_contains(&reported, &named) ||
+                      !key_set_contains(in_script ? &accessed : &named, &reported))) {
+        fail_msg("%s %s\naccesses:%snames:%sreports:%s", wrapper, command,
+                 accessed.text, named.text, reported.text);
+    }
+    buf_reset(&f->body);
+}
+
+/* The transcripts contain every command. The script declares no KEYS. */
+static void every_command_reports_the_keys_that_it_accesses(void **state)
+{
+    static const char *const wrappers[] = {"", "multi",
+                                           "eval 'return redis.call(unpack(ARGV))' 0"};
+    struct fake_run *f = *state;
+    struct buf rights;
+
+    buf_init(&rights, 64);
+    user_right_append(&rights, (struct user_right){.actions = USER_ALL | USER_AUDIT,
+                                                   .prefix = kv_bytes_str("{db")});
+    user_right_append(&rights, (struct user_right){.actions = USER_WRITE,
+                                                   .prefix = kv_bytes_str("abc")});
+    for (size_t w = 0; w < KV_ARRAY_COUNT(wrappers); w++) {
+        fake_run_close(f);
+        fake_run_open(f);
+        f->world.get = recording_get;
+        f->world.is_judged = true;
+        f->world.rights = buf_bytes(&rights);
+        for (size_t i = 0; i < KV_ARRAY_COUNT(transcripts); i++) {
+            f->head.db = (uint8_t)(1 + i);
+            for (const char *const *line = transcripts[i]; *line != NULL; line++) {
+                const char *arrow = strstr(*line, " -> ");
+                char command[200];
+
+                for (const char *at = *line; at < arrow; at += strlen(command) + 2) {
+                    (void)snprintf(command, sizeof command, "%.*s",
+                                   (int)KV_MIN(strcspn(at, ";"), (size_t)(arrow - at)),
+                                   at);
+                    check_report(f, wrappers[w], command);
+                }
+            }
+        }
+    }
+    buf_close(&rights);
+}
+
 static void the_table_is_ascending_and_each_name_is_found(void **state)
 {
     (void)state;
@@ -219,6 +353,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         WORLD_TEST(commands_answer_as_the_transcripts_say),
         WORLD_TEST(each_command_is_in_a_transcript_or_refused_in_a_run),
+        WORLD_TEST(every_command_reports_the_keys_that_it_accesses),
         WORLD_TEST(the_table_is_ascending_and_each_name_is_found),
         WORLD_TEST(resp3_has_its_own_types),
         WORLD_TEST(patterns_match_as_in_redis),
