@@ -12,6 +12,7 @@
 #ifndef KV_SERVER_DOOR_AUDIT_H
 #define KV_SERVER_DOOR_AUDIT_H
 
+#include "rpc/resp.h"
 #include "server/node.h"
 
 struct apply_result;
@@ -49,6 +50,10 @@ void audit_answered_tail(const struct request *req, struct kv_bytes tail);
  * take the NULL of an open door; `command` is NULL for one that is not known. */
 void audit_command(const struct guest *g, const struct run_command *command,
                    uint32_t action, struct kv_bytes name, int code);
+/* Logs the audited keys of the Redis command `a`, which was refused with `code` before
+ * it was sent to a group. `g` is NULL on a node without authentication. */
+void audit_command_refused(const struct guest *g, struct resp_args a, uint8_t db,
+                           int code);
 /* A Redis command begins. Noted if it walks over keys that it does not name. */
 void audit_walk(const struct guest *g, const struct run_command *command, uint8_t db);
 

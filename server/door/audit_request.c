@@ -467,6 +467,19 @@ void audit_walk(const struct guest *g, const struct run_command *command, uint8_
     }
 }
 
+void audit_command_refused(const struct guest *g, struct resp_args a, uint8_t db,
+                           int code)
+{
+    struct audit_who who;
+    struct unit u = {.who = &who, .db = db, .code = code};
+
+    if (g != NULL && guest_rights(g, &u.rights)) {
+        who = audit_who_of(g);
+        u.audit = g->door->audit;
+        command_note(&u, a);
+    }
+}
+
 void audit_command(const struct guest *g, const struct run_command *command,
                    uint32_t action, struct kv_bytes name, int code)
 {

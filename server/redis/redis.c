@@ -83,6 +83,7 @@ int redis_open(struct node *n, uint64_t conn, struct guest *guest,
     buf_init(&s->fetched, REDIS_ANSWER_BYTES_MAX);
     buf_init(&s->multi, KV_RESP_COMMAND_BYTES_MAX);
     buf_init(&s->watched, KV_RESP_COMMAND_BYTES_MAX);
+    buf_init(&s->fence_lock, KV_LOCK_NAME_BYTES_MAX);
     s->next = door->sessions;
     if (s->next != NULL) {
         s->next->prev = s;
@@ -101,12 +102,13 @@ static size_t waiting_bytes(const struct redis_session *s)
 static void session_free(struct redis_session *s)
 {
     struct redis *door = s->door;
-    struct buf *all[] = {&s->in,      &s->joined, &s->joined_error,
-                         &s->fetched, &s->multi,  &s->watched};
+    struct buf *all[] = {&s->in,    &s->joined,  &s->joined_error, &s->fetched,
+                         &s->multi, &s->watched, &s->fence_lock};
 
     redis_multi_end(s);
     redis_unsubscribe_all(s);
     redis_walk_free(s->walk);
+    kv_mem_free(s->lock_call);
     guest_release(s->guest);
     redis_gathered(door, &s->joined);
     while (s->head != NULL) { /* Only when the node ends. */
@@ -404,6 +406,9 @@ static void call(struct redis_call *c)
             c->command->name);
         return;
     }
+    if (c->token != 0 && !redis_fence_check(c)) {
+        return;
+    }
     if ((c->command->flags & CMD_SCRIPT) != 0) {
         redis_script_find(c);
     }
@@ -476,6 +481,9 @@ static void session_flush(struct redis_session *s)
     bool is_over;
 
     s->last_ms = s->door->node->now_ms;
+    if (s->is_gone) {
+        redis_lock_cancel(s);
+    }
     redis_parts_send(s, true);
     while (waiting_bytes(s) > 0 && !s->is_waiting && !(s->is_gone && s->is_deaf) &&
            s->parts < REDIS_PARTS_MAX && redis_may_answer(s) && step(s)) {

@@ -18,6 +18,8 @@ bool redis_admits(struct redis_call *c)
 {
     struct guest *g = c->s->guest;
     bool logs_in = c->command != NULL && (c->command->flags & CMD_LOGS_IN) != 0;
+    /* As for native clients, rights_check() counts these apart from other requests. */
+    bool is_counted = c->s->is_multi || !lane_is_of_lease(redis_lock_method(c->a));
     struct rpc_error error;
 
     if (logs_in && c->s->head != NULL) { /* What is under way stays his who asked. */
@@ -25,7 +27,7 @@ bool redis_admits(struct redis_call *c)
         return false;
     }
     if ((logs_in && !guest_is_plain(g)) || c->s->is_begun ||
-        guest_admit(g, true, &error) == 0) {
+        guest_admit(g, is_counted, &error) == 0) {
         return true;
     }
     audit_command(g, c->command, 0, kv_bytes(NULL, 0), error.code);

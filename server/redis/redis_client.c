@@ -56,20 +56,25 @@ void redis_cmd_reset(struct redis_call *c)
     resp_simple(c->out, "RESET");
 }
 
-/* KVD LEVEL linearizable, KVD LEVEL stale MS; the other words of KVD are in redis.c. */
+/* KVD LEVEL and the lock commands. redis.c handles REV, ONCE and FENCE. */
 void redis_cmd_kvd(struct redis_call *c)
 {
+    enum rpc_method method = redis_lock_method(c->a);
     int64_t ms = 0;
 
-    if ((redis_sub_is(c, "level", 3) && resp_is(c->a.v[2], "linearizable")) ||
-        (redis_sub_is(c, "level", 4) && resp_is(c->a.v[2], "stale") &&
-         resp_parse_int(c->a.v[3], &ms) && ms >= 1 && ms <= KV_OPTION_MS_MAX)) {
+    if (method != RPC_UNKNOWN) {
+        redis_lock_command(c, method);
+    } else if ((redis_sub_is(c, "level", 3) && resp_is(c->a.v[2], "linearizable")) ||
+               (redis_sub_is(c, "level", 4) && resp_is(c->a.v[2], "stale") &&
+                resp_parse_int(c->a.v[3], &ms) && ms >= 1 && ms <= KV_OPTION_MS_MAX)) {
         c->s->max_age_ms = (uint32_t)ms;
         redis_cmd_ok(c);
     } else {
-        resp_error(c->out,
-                   "ERR KVD takes REV key, ONCE name command..., FENCE lock token "
-                   "command..., LEVEL stale ms, or LEVEL linearizable");
+        resp_error(
+            c->out,
+            "ERR KVD takes REV key, ONCE name command..., LOCK name owner ttl-ms "
+            "[WAIT ms], RENEW name token, UNLOCK name token, FENCE lock token "
+            "command..., LEVEL stale ms, or LEVEL linearizable");
     }
 }
 

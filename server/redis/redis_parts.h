@@ -97,6 +97,7 @@ enum channel_kind {
 };
 
 struct channel;
+struct redis_lock_call;
 struct redis_walk;
 struct redis_place;
 struct redis_script;
@@ -148,6 +149,9 @@ struct redis_session {
 
     /* From here on, what a GET does not look at. */
     uint64_t written[NODE_GROUP_WORDS]; /* Groups, for WAIT. */
+    struct redis_lock_call *lock_call;  /* Of the first command, or NULL; owned. */
+    struct buf fence_lock;              /* The last lock that was seen to be held, */
+    uint64_t fence_token;               /* and its token; 0 if there is none. */
     int64_t joined_count;
     struct buf joined, joined_error;
     char name[REDIS_NAME_BYTES], library[REDIS_NAME_BYTES], version[REDIS_NAME_BYTES];
@@ -279,6 +283,17 @@ struct redis_part *redis_fetch(struct redis_call *c, uint16_t slot);
 void redis_part_add(struct redis_part *p, struct resp_args a, bool is_write);
 /* The slot of a command's first key. False: it names none. */
 bool redis_slot_of(const struct redis_call *c, uint16_t *out);
+
+/* ---- redis_lock.c ---- */
+
+/* Returns the native method of KVD LOCK, RENEW or UNLOCK; otherwise RPC_UNKNOWN. */
+enum rpc_method redis_lock_method(struct resp_args a);
+void redis_lock_command(struct redis_call *c, enum rpc_method method);
+/* Verifies that the token of KVD FENCE was issued for its lock. Returns false if the
+ * call has its error, or stays until the lock's group has replied. */
+bool redis_fence_check(struct redis_call *c);
+/* Takes a disconnected client out of the queue of the lock that it waits for. */
+void redis_lock_cancel(struct redis_session *s);
 
 /* ---- redis_multi.c ---- */
 

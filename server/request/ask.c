@@ -30,26 +30,39 @@ static struct request *ask_new(struct node *n, const struct rpc_request *q,
     return req;
 }
 
-/* group NULL: that of the key. */
-static void ask(struct node *n, const group_id *group, const struct rpc_request *q,
-                uint64_t deadline_ms, request_done *done, void *owner)
+/* The same for a request whose reply goes to `done`. NULL: `done` has been called. */
+static struct request *ask_begin(struct node *n, const struct rpc_request *q,
+                                 request_done *done, void *owner)
 {
     struct rpc_error error;
     struct request *req = ask_new(n, q, &error);
-    int rc;
 
     if (req == NULL) {
         const struct rpc_reply busy = {.error = KV_EBUSY,
                                        .error_detail = kv_bytes(error.text, error.len)};
 
         done(n, owner, &busy);
+        return NULL;
+    }
+    req->origin = REQ_FROM_INTERNAL;
+    req->owner = owner;
+    req->on_done = done;
+    return req;
+}
+
+/* group NULL: that of the key. */
+static void ask(struct node *n, const group_id *group, const struct rpc_request *q,
+                uint64_t deadline_ms, request_done *done, void *owner)
+{
+    struct request *req = ask_begin(n, q, done, owner);
+    struct rpc_error error;
+    int rc;
+
+    if (req == NULL) {
         return;
     }
     rc = rpc_request_decode(&n->decoder, req->message, &req->rpc, &error);
     KV_ASSERT(rc == 0 || rc == KV_ENOMEM);
-    req->origin = REQ_FROM_INTERNAL;
-    req->owner = owner;
-    req->on_done = done;
     req->is_write = rpc_method_is_write(q->method);
     req->is_part = group != NULL;
     if (req->is_part) {
@@ -77,4 +90,15 @@ void ask_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
              request_done *done, void *owner)
 {
     ask(n, NULL, q, deadline_ms, done, owner);
+}
+
+void ask_as_user(struct node *n, struct guest *guest, const struct rpc_request *q,
+                 request_done *done, void *owner)
+{
+    struct request *req = ask_begin(n, q, done, owner);
+
+    if (req != NULL) {
+        req->guest = guest;
+        node_request(n, req);
+    }
 }

@@ -23,5 +23,10 @@ void ask_group(struct node *n, group_id group, const struct rpc_request *q,
 /* The same for a whole request, which goes to the group of its key or lock. */
 void ask_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
              request_done *done, void *owner);
+/* As ask_key(), but validates, authorizes and audits the request as one that `guest`
+ * has sent. `guest` is NULL on a node without authentication. The deadline is the
+ * request's option deadline_ms. */
+void ask_as_user(struct node *n, struct guest *guest, const struct rpc_request *q,
+                 request_done *done, void *owner);
 
 #endif

@@ -6,7 +6,7 @@ if ! command -v redis-cli > /dev/null; then
   skip "redis-cli" "redis-tools is not installed"
   done_testing
 fi
-plan 47
+plan 49
 
 # A busy machine reaches neither of them.
 export KVD_ARGS="--redis-deadline-ms 60000 --election-timeout-ms 2000"
@@ -102,6 +102,22 @@ is "so does bf.mexists" "each=[True, True, True, False]" \
 is "bf.info counts them" "capacity=500 layers=1 count=3 expansion=2" filters '["bf.info", "seen"]'
 redis_at 1 del seen > /dev/null
 is "after DEL bf.exists finds nothing" found=False filters '["bf.exists", "seen", "a"]'
+
+# Runs the commands in section $1 of docs/redis.md in their order, and compares the first
+# word of each command's output with the result that the page shows.
+manual() {
+  local line want got
+  while IFS= read -r -u 3 line; do
+    want=$(sed -n 's/.*# -> //p' <<< "$line")
+    line=${line//-p 7410/-h 127.0.0.1 -p $(client_port 1)}
+    line=${line//-p 7420/-h 127.0.0.1 -p $(client_port 2)}
+    eval "${line//build\/kvctl/ctl}" > "$work/manual" || return 1
+    read -r got _ < "$work/manual"
+    [ "$got" = "${want#(nil)}" ] || { echo "$line: $got" && return 1; }
+  done 3< <(sed -n "/^## $1/,/^\`\`\`\$/p" docs/redis.md | grep -E 'redis-cli|kvctl')
+}
+ok "the manual's fenced writes give the results that it shows" manual "Locks and fenced writes"
+is "and leave the second holder's value" 2 ctl get total
 
 # curl's status: 52 is no answer, 56 a reset. A node carries out what it has read before
 # it closes, so a write through it to the same key comes behind that.

@@ -513,6 +513,28 @@ static void audit_lines_that_exceed_a_report_are_counted_as_lost(void **state)
     assert_int_equal(stats_of(net).audit_lost, 3000 - logged);
 }
 
+static void redis_lock_commands_are_logged_as_the_native_methods(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c;
+    char token[32];
+
+    user_put(net, "shop", "*:pay/ U:pay/");
+    c = come(net, 1, "shop");
+    (void)snprintf(token, sizeof token, "%s", ask(net, c, "kvd lock pay/l a 5000") + 1);
+    say(net, c, "kvd renew pay/l %s\nkvd unlock pay/l %s\n", token, token);
+    assert_string_equal(hear(net, c, 2), ":5000 :1");
+    assert_has(ask(net, c, "kvd lock closed a 5000"), "-NOPERM");
+    assert_has(ask(net, c, "kvd fence pay/l 1 set pay/k 1"), "-FENCED");
+
+    assert_use(1, "'who':'shop','from':'10.0.0.7','did':'lock.acquire','key':'pay/l',"
+                  "'ok':true");
+    assert_use(1, "'lock.keepalive','key':'pay/l','ok':true");
+    assert_use(1, "'lock.release','key':'pay/l','ok':true");
+    assert_use(1, "'lock.acquire','key':'closed','ok':false,'error':'DENIED'");
+    assert_use(1, "'set','key':'pay/k','ok':false,'error':'FENCED'");
+}
+
 static void a_del_over_slots_is_noted_once_and_only_if_it_is_done(void **state)
 {
     struct net *net = *state;
@@ -720,6 +742,7 @@ REDIS_TESTS_MAIN(LOCKED_TEST(each_node_says_what_has_changed_of_a_user),
                  LOCKED_TEST(redis_keys_and_outcomes_come_from_the_evaluation),
                  LOCKED_TEST(without_a_report_the_error_reply_of_a_script_is_unknown),
                  LOCKED_TEST(audit_lines_that_exceed_a_report_are_counted_as_lost),
+                 LOCKED_TEST(redis_lock_commands_are_logged_as_the_native_methods),
                  LOCKED_TEST(a_del_over_slots_is_noted_once_and_only_if_it_is_done),
                  SMALL_TEST(a_flood_of_lines_takes_only_its_own_oldest_files),
                  SMALL_TEST(the_chain_goes_on_behind_a_torn_line),

@@ -1,0 +1,363 @@
+/* server/redis/redis_lock.c - KVD LOCK, RENEW and UNLOCK; the check of KVD FENCE.
+ *
+ * Each command becomes a native lock request on behalf of the session's user, so
+ * permissions, auditing and retries are those of the native methods. The command stays
+ * in the session's input while its request is in flight, and is called again with the
+ * reply. Later commands wait behind it.
+ *
+ * A long WAIT is a series of requests. A request that reaches its deadline keeps the
+ * owner's place in the queue, and the next request finds that place or the grant.
+ */
+#include "server/redis/redis_parts.h"
+
+#include "server/admin/metrics.h"
+#include "server/door/audit.h"
+#include "server/request/ask.h"
+
+enum {
+    LOCK_REQUEST_WAIT_MS_MAX = 5000, /* Of one request of a series. */
+    /* A reply that comes this long before the deadline was not caused by it. */
+    LOCK_EARLY_MS = 500,
+    LOCK_EXTRA_REQUESTS_MAX = 8,
+    /* A leader needs this much of a deadline to take a waiter out of the queue. */
+    LOCK_LEAVE_MS = 250,
+};
+
+/* The state of the session's current command, from its first request to its reply. */
+struct redis_lock_call {
+    struct rpc_request request; /* Its name and owner are views into this struct. */
+    uint8_t name[KV_LOCK_NAME_BYTES_MAX];
+    uint8_t owner[KV_LOCK_OWNER_BYTES_MAX];
+    uint64_t wait_end_ms; /* 0 if the command does not wait. */
+    uint64_t deadline_ms; /* Of the latest request. */
+    uint64_t begin_us;
+    uint32_t extra_requests; /* Beyond those that the length of WAIT needs. */
+    bool may_be_held;        /* An earlier request may have queued the owner. */
+    bool is_cancelled;
+
+    /* The reply to the latest request. */
+    struct rpc_error error;
+    uint32_t place;
+    int64_t result; /* The token, the TTL, or 1 if released or held; otherwise 0. */
+};
+
+/* ---- requests ---- */
+
+static bool is_holder(const struct rpc_reply *reply, uint64_t token)
+{
+    struct rpc_lock_holder holder;
+
+    for (uint32_t i = 0; i < reply->holders.count; i++) {
+        rpc_reply_holder_get(reply, i, &holder);
+        if (holder.token == token) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void request_on_done(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    struct redis_session *s = owner;
+    struct redis_lock_call *call = s->lock_call;
+    enum rpc_method method = call->request.method;
+    uint64_t now_us = node_clock_us(n);
+
+    call->error.code = 0;
+    if (reply->error != 0) {
+        (void)rpc_error_set(
+            &call->error, reply->error, "%.*s", (int)reply->error_detail.len,
+            reply->error_detail.len > 0 ? (const char *)reply->error_detail.data : "");
+    }
+    call->place = reply->place;
+    call->result = method == RPC_LOCK_ACQUIRE     ? (int64_t)reply->lock_token
+                   : method == RPC_LOCK_KEEPALIVE ? reply->ttl_ms
+                   : method == RPC_LOCK_RELEASE   ? reply->released
+                                                : is_holder(reply, call->request.token);
+    metrics_count(n->metrics, method, reply->error,
+                  now_us - KV_MIN(now_us, call->begin_us));
+    s->is_waiting = false;
+    redis_wake(s);
+}
+
+/* Sends the call's request. The command is called again after the reply. */
+static void request_send(struct redis_call *c)
+{
+    struct redis_lock_call *call = c->s->lock_call;
+    struct rpc_options *o = &call->request.options;
+    uint64_t now_ms = c->n->now_ms;
+
+    if (call->wait_end_ms != 0) {
+        /* After the wait is over, a last request gives up the place in the queue. */
+        o->wait_ms =
+            call->wait_end_ms > now_ms ? (uint32_t)(call->wait_end_ms - now_ms) : 1;
+        o->has |= RPC_OPT_BIT(RPC_OPT_wait_ms);
+    }
+    o->deadline_ms = KV_MIN(o->wait_ms, (uint32_t)LOCK_REQUEST_WAIT_MS_MAX) +
+                     KV_MAX(c->n->config.redis_deadline_ms, (uint32_t)LOCK_LEAVE_MS);
+    o->deadline_ms = KV_MIN(o->deadline_ms, (uint32_t)NODE_DEADLINE_MS_MAX);
+    o->has |= RPC_OPT_BIT(RPC_OPT_deadline_ms);
+    call->deadline_ms = now_ms + o->deadline_ms;
+    call->begin_us = node_clock_us(c->n);
+    c->s->is_waiting = true;
+    c->stays = true;
+    if (call->request.method == RPC_LOCK_INFO) {
+        ask_key(c->n, &call->request, call->deadline_ms, request_on_done, c->s);
+    } else {
+        ask_as_user(c->n, c->s->guest, &call->request, request_on_done, c->s);
+    }
+}
+
+/* Returns NULL if there is no memory; the command then has its error. */
+static struct redis_lock_call *call_begin(struct redis_call *c, enum rpc_method method,
+                                          struct kv_bytes name, uint64_t token)
+{
+    struct redis_lock_call *call = kv_mem_zalloc(sizeof *call);
+
+    if (call == NULL) {
+        resp_error(c->out, "TRYAGAIN no memory for the lock request");
+        return NULL;
+    }
+    rpc_request_init(&call->request, method, 0);
+    memcpy(call->name, name.data, name.len);
+    call->request.key = kv_bytes(call->name, name.len);
+    call->request.token = token;
+    c->s->lock_call = call;
+    return call;
+}
+
+static void call_end(struct redis_session *s)
+{
+    kv_mem_free(s->lock_call);
+    s->lock_call = NULL;
+}
+
+static void error_write(struct redis_call *c, const struct rpc_error *error)
+{
+    redis_error(c->out,
+                &(struct rpc_reply){.error = error->code,
+                                    .error_detail = kv_bytes(error->text, error->len)});
+}
+
+/* ---- KVD FENCE ---- */
+
+static void token_remember(struct redis_session *s, struct kv_bytes name,
+                           uint64_t token)
+{
+    buf_reset(&s->fence_lock);
+    buf_append_bytes(&s->fence_lock, name);
+    s->fence_token = s->fence_lock.error == 0 ? token : 0;
+}
+
+/* Groups other than the lock's own cannot tell a former holder's token from a number
+ * that was never a token, such as a key's revision. They would accept such a number
+ * while the lock's group refuses it. */
+bool redis_fence_check(struct redis_call *c)
+{
+    struct redis_session *s = c->s;
+    struct redis_lock_call *call = s->lock_call;
+    bool is_held;
+
+    if (call == NULL) {
+        /* Without the permission, rights_check() refuses the command itself. */
+        if ((c->token == s->fence_token &&
+             kv_bytes_equal(c->lock, buf_bytes(&s->fence_lock))) ||
+            !guest_may(s->guest, USER_LOCK, c->lock)) {
+            return true;
+        }
+        if (call_begin(c, RPC_LOCK_INFO, c->lock, c->token) != NULL) {
+            request_send(c);
+        }
+        return false;
+    }
+    is_held = call->error.code == 0 && call->result != 0;
+    if (is_held) {
+        token_remember(s, c->lock, c->token);
+        if (s->fence_token == 0) { /* The command may be called again. */
+            is_held = false;
+            (void)rpc_error_set(&call->error, KV_EBUSY,
+                                "no memory for the lock's name");
+        }
+    } else if (call->error.code == 0) {
+        (void)rpc_error_set(&call->error, KV_EFENCED,
+                            "the lock is not held with token %llu; get a token with "
+                            "KVD LOCK",
+                            (unsigned long long)c->token);
+    } else if (kv_err_outcome(call->error.code) != KV_OUTCOME_NOT_DONE) {
+        call->error.code = KV_EBUSY; /* The fenced command was not sent. */
+    }
+    if (!is_held) {
+        audit_command_refused(s->guest, c->all, s->db, call->error.code);
+        error_write(c, &call->error);
+        s->is_deaf |= s->is_gone;
+    }
+    call_end(s);
+    return is_held;
+}
+
+/* ---- KVD LOCK, KVD RENEW, KVD UNLOCK ---- */
+
+enum rpc_method redis_lock_method(struct resp_args a)
+{
+    if (a.count < 2 || !resp_is(a.v[0], "kvd")) {
+        return RPC_UNKNOWN;
+    }
+    return resp_is(a.v[1], "lock")     ? RPC_LOCK_ACQUIRE
+           : resp_is(a.v[1], "renew")  ? RPC_LOCK_KEEPALIVE
+           : resp_is(a.v[1], "unlock") ? RPC_LOCK_RELEASE
+                                       : RPC_UNKNOWN;
+}
+
+static bool number_parse(struct kv_bytes text, int64_t min, int64_t max, int64_t *out)
+{
+    return resp_parse_int(text, out) && *out >= min && *out <= max;
+}
+
+static void acquire_begin(struct redis_call *c)
+{
+    struct resp_args a = c->a;
+    struct redis_lock_call *call;
+    int64_t ttl_ms = 0, wait_ms = 0;
+
+    if (a.count != 5 && (a.count != 7 || !resp_is(a.v[5], "wait"))) {
+        resp_error(c->out,
+                   "ERR syntax error; use KVD LOCK name owner ttl-ms [WAIT ms]");
+    } else if (a.v[3].len == 0 || a.v[3].len > KV_LOCK_OWNER_BYTES_MAX) {
+        resp_error(c->out, "ERR the owner must have 1 to %d bytes",
+                   KV_LOCK_OWNER_BYTES_MAX);
+    } else if (!number_parse(a.v[4], KV_LOCK_TTL_MS_MIN, KV_OPTION_MS_MAX, &ttl_ms)) {
+        resp_error(c->out, "ERR ttl-ms must be an integer from %d to %d",
+                   KV_LOCK_TTL_MS_MIN, KV_OPTION_MS_MAX);
+    } else if (a.count == 7 && !number_parse(a.v[6], 0, KV_OPTION_MS_MAX, &wait_ms)) {
+        resp_error(c->out, "ERR WAIT must be an integer from 0 to %d",
+                   KV_OPTION_MS_MAX);
+    } else if ((call = call_begin(c, RPC_LOCK_ACQUIRE, a.v[2], 0)) != NULL) {
+        struct rpc_options *o = &call->request.options;
+
+        memcpy(call->owner, a.v[3].data, a.v[3].len);
+        o->owner = kv_bytes(call->owner, a.v[3].len);
+        o->ttl_ms = (uint32_t)ttl_ms;
+        o->has |= RPC_OPT_BIT(RPC_OPT_owner) | RPC_OPT_BIT(RPC_OPT_ttl_ms);
+        call->wait_end_ms =
+            wait_ms == 0 || c->s->is_gone ? 0 : c->n->now_ms + (uint64_t)wait_ms;
+        request_send(c);
+    }
+}
+
+static void command_begin(struct redis_call *c, enum rpc_method method)
+{
+    int64_t token;
+
+    if (c->a.v[2].len == 0 || c->a.v[2].len > KV_LOCK_NAME_BYTES_MAX) {
+        resp_error(c->out, "ERR the lock's name must have 1 to %d bytes",
+                   KV_LOCK_NAME_BYTES_MAX);
+    } else if (method == RPC_LOCK_ACQUIRE) {
+        acquire_begin(c);
+    } else if (c->a.count != 4 || !number_parse(c->a.v[3], 1, INT64_MAX, &token)) {
+        resp_error(c->out,
+                   "ERR syntax error; use KVD %s name token, with the token "
+                   "that KVD LOCK returned",
+                   method == RPC_LOCK_KEEPALIVE ? "RENEW" : "UNLOCK");
+    } else if (call_begin(c, method, c->a.v[2], (uint64_t)token) != NULL) {
+        request_send(c);
+    }
+}
+
+/* Examines the reply to an acquire. Returns true if another request is needed;
+ * otherwise `call` holds the command's result. */
+static bool acquire_continues(struct redis_lock_call *call, uint64_t now_ms)
+{
+    int code = call->error.code;
+    bool is_early = now_ms + LOCK_EARLY_MS < call->deadline_ms;
+
+    if (code == 0 && call->place == 0) {
+        return false;
+    }
+    call->may_be_held |= code == 0 || kv_err_outcome(code) != KV_OUTCOME_NOT_DONE;
+    if (code == 0) {
+        /* Two connections of one owner displace each other's requests at once, and a
+         * slow group may keep the place after WAIT. Neither may go on without end. */
+        call->extra_requests += is_early || now_ms >= call->wait_end_ms ? 1 : 0;
+        if (!call->is_cancelled && call->extra_requests <= LOCK_EXTRA_REQUESTS_MAX) {
+            return true;
+        }
+        (void)rpc_error_set(&call->error, KV_EUNKNOWN, "%s",
+                            is_early ? "another request waits for the lock as the same "
+                                       "owner; give each client its own owner"
+                                     : "the owner is still in the lock's queue; repeat "
+                                       "KVD LOCK with the same owner");
+        return false;
+    }
+    if (!is_early && !call->is_cancelled && now_ms < call->wait_end_ms &&
+        (code == KV_EUNKNOWN || code == KV_ENOLEADER || code == KV_ETIMEOUT)) {
+        return true;
+    }
+    if (call->may_be_held) {
+        (void)rpc_error_set(&call->error, KV_EUNKNOWN,
+                            "the owner may hold the lock or wait for it (%s); repeat "
+                            "KVD LOCK with the same owner",
+                            kv_err_word(code));
+    }
+    return false;
+}
+
+void redis_lock_command(struct redis_call *c, enum rpc_method method)
+{
+    struct redis_session *s = c->s;
+    struct redis_lock_call *call = s->lock_call;
+
+    if (call == NULL) {
+        c->stays = s->head != NULL; /* An UNLOCK must not overtake a fenced write. */
+        if (!c->stays) {
+            command_begin(c, method);
+        }
+        return;
+    }
+    if (method == RPC_LOCK_ACQUIRE && acquire_continues(call, c->n->now_ms)) {
+        request_send(c);
+        return;
+    }
+    if (call->error.code != 0) {
+        error_write(c, &call->error);
+    } else if (method != RPC_LOCK_ACQUIRE) {
+        resp_int(c->out, call->result);
+    } else if (call->result == 0) {
+        resp_nil(c->out);
+    } else {
+        resp_int(c->out, call->result);
+        token_remember(s, call->request.key, (uint64_t)call->result);
+    }
+    s->is_deaf |= s->is_gone && (call->error.code != 0 || call->is_cancelled);
+    call_end(s);
+}
+
+/* ---- disconnects ---- */
+
+static void cancel_on_done(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    (void)n;
+    (void)owner;
+    (void)reply;
+}
+
+/* An acquire that waits for 1 ms replaces the waiting request and then leaves the
+ * queue. A release by owner would also end a grant, which the client may already have
+ * received by repeating the command on a new connection. A grant that nobody receives
+ * therefore lasts until its TTL expires. */
+void redis_lock_cancel(struct redis_session *s)
+{
+    struct redis_lock_call *call = s->lock_call;
+    struct node *n = s->door->node;
+    struct rpc_request request;
+
+    if (call == NULL || call->wait_end_ms == 0 || call->is_cancelled) {
+        return;
+    }
+    call->is_cancelled = true;
+    if (!s->is_waiting && call->place == 0) {
+        return; /* The reply has arrived, and shows no place in the queue. */
+    }
+    request = call->request;
+    request.options.wait_ms = 1;
+    ask_key(n, &request, n->now_ms + request.options.deadline_ms, cancel_on_done, NULL);
+}
