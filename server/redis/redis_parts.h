@@ -12,8 +12,6 @@
 #include "server/run/run.h"
 #include "server/run/run_table.h"
 
-/* What clients are told that this is; kvd's own version stands beside it. */
-#define REDIS_VERSION "7.2.4"
 /* Before keys of the door's own, which no database shows. */
 #define REDIS_OWN_PREFIX "{redis}"
 

@@ -9,6 +9,10 @@
 
 #include "rpc/resp.h"
 
+/* The Redis version that clients and scripts are told, as text and as 0x00MMmmpp. */
+#define REDIS_VERSION        "7.2.4"
+#define REDIS_VERSION_NUMBER 0x00070204
+
 /* What is true of a command. */
 enum {
     CMD_R = 1,          /* It reads keys. */

@@ -9,7 +9,8 @@ enum {
     SCRIPT_HOOK_COUNT = 100, /* Instructions between two looks. */
     SCRIPT_WORK_INSTRUCTION = 8,
     SCRIPT_WORK_STATE = 20 * 1000,
-    SCRIPT_READ_BYTES = 256, /* For the compiler between two looks. */
+    SCRIPT_QUOTED_BYTES = 64, /* Of a word that an error repeats. */
+    SCRIPT_READ_BYTES = 256,  /* For the compiler between two looks. */
     /* One instruction may go through the largest string or table: so many bytes of
      * that between two looks. */
     SCRIPT_HOOK_BYTES = 1024 * 1024,
@@ -202,16 +203,94 @@ static int script_guarded(lua_State *lua)
     return 0;
 }
 
+/* ---- the shebang line ---- */
+
+/* Removes and returns the text before the first of `separators`. Removes that separator
+ * as well. */
+static struct kv_bytes word_take(struct kv_bytes *io, const char *separators)
+{
+    struct kv_bytes word = kv_bytes(io->data, 0);
+    size_t taken;
+
+    while (word.len < io->len &&
+           memchr(separators, io->data[word.len], strlen(separators)) == NULL) {
+        word.len++;
+    }
+    taken = KV_MIN(word.len + 1, io->len);
+    *io = kv_bytes(io->data + taken, io->len - taken);
+    return word;
+}
+
+static void shebang_refuse(struct run *r, const char *error, struct kv_bytes word)
+{
+    run_fail(r, "ERR %s: %.*s", error,
+             (int)KV_MIN(word.len, (size_t)SCRIPT_QUOTED_BYTES),
+             (const char *)word.data);
+}
+
+/* Only no-writes has an effect. The other flags of Redis 7 concern states and modes of
+ * a Redis server that kvd does not have. */
+static void flags_apply(struct run *r, struct kv_bytes flags)
+{
+    static const char *const known[] = {"no-writes", "allow-oom", "allow-stale",
+                                        "no-cluster", "allow-cross-slot-keys"};
+
+    while (flags.len > 0 && !run_is_over(r)) {
+        struct kv_bytes flag = word_take(&flags, ",");
+        size_t i = 0;
+
+        while (i < KV_ARRAY_COUNT(known) &&
+               !kv_bytes_equal(flag, kv_bytes_str(known[i]))) {
+            i++;
+        }
+        if (i == KV_ARRAY_COUNT(known)) {
+            shebang_refuse(r, "Unexpected flag in script shebang", flag);
+        }
+        r->may_write = r->may_write && i != 0;
+    }
+}
+
+/* Applies and removes a first line "#!lua [flags=FLAG,...]". Its line break stays, so
+ * that errors have the right line numbers. */
+static void shebang_apply(struct script *s)
+{
+    static const char blanks[] = " \t\r";
+    struct kv_bytes rest = s->text, line, word;
+
+    if (rest.len < 2 || memcmp(rest.data, "#!", 2) != 0) {
+        return;
+    }
+    line = word_take(&rest, "\n");
+    s->text = kv_bytes(s->text.data + line.len, s->text.len - line.len);
+    (void)run_spend(s->run, line.len * RUN_WORK_MEMBER);
+    word = word_take(&line, blanks);
+    if (!kv_bytes_equal(word, kv_bytes_str("#!lua"))) {
+        shebang_refuse(s->run, "Unexpected engine in script shebang", word);
+    }
+    while (line.len > 0 && !run_is_over(s->run)) {
+        struct kv_bytes value = word = word_take(&line, blanks);
+        struct kv_bytes option = word_take(&value, "=");
+
+        if (option.len < word.len && kv_bytes_equal(option, kv_bytes_str("flags"))) {
+            flags_apply(s->run, value);
+        } else if (word.len > 0) {
+            shebang_refuse(s->run, "Unknown lua shebang option", word);
+        }
+    }
+}
+
+/* ---- commands ---- */
+
 static void script_run(struct script *s)
 {
     struct run *r = s->run;
-    lua_State *lua = lua_newstate(script_alloc, s);
+    lua_State *lua;
 
-    if (s->text.len > 5 && memcmp(s->text.data, "#!lua", 5) == 0) {
-        while (s->text.len > 0 && s->text.data[0] != '\n') {
-            s->text = kv_bytes(s->text.data + 1, s->text.len - 1);
-        }
+    shebang_apply(s);
+    if (run_is_over(r)) {
+        return;
     }
+    lua = lua_newstate(script_alloc, s);
     r->in_script = true;
     if (lua == NULL || lua_cpcall(lua, script_guarded, NULL) != 0) {
         run_fail(r, "ERR the script failed for lack of memory; nothing was changed");

@@ -199,6 +199,10 @@ void script_open_redis(lua_State *lua)
         lua_pushinteger(lua, i);
         lua_setfield(lua, -2, levels[i]);
     }
+    lua_pushliteral(lua, REDIS_VERSION);
+    lua_setfield(lua, -2, "REDIS_VERSION");
+    lua_pushinteger(lua, REDIS_VERSION_NUMBER);
+    lua_setfield(lua, -2, "REDIS_VERSION_NUM");
 }
 
 /* ---- values into answers ---- */

@@ -107,6 +107,41 @@ static void a_script_gets_no_function_without_its_meter(void **state)
           ":1");
 }
 
+static void the_shebang_line_is_checked_and_no_writes_is_enforced(void **state)
+{
+    static const char *const rows[][2] = {
+        {"#!lua flags=no-writes", "-ERR Write commands are not allowed..."},
+        {"#!lua  flags=allow-oom,no-writes,allow-stale\\r",
+         "-ERR Write commands are..."},
+        {"#!lua flags=no-writes flags=allow-oom", "-ERR Write commands are not..."},
+        {"#!lua flags=nope", "-ERR Unexpected flag in script shebang: nope"},
+        {"#!lua flags=No-Writes", "-ERR Unexpected flag in script shebang: No-Writes"},
+        {"#!lua flags", "-ERR Unknown lua shebang option: flags"},
+        {"#!lua name=x", "-ERR Unknown lua shebang option: name=x"},
+        {"#!luax", "-ERR Unexpected engine in script shebang: #!luax"},
+        {"#!lua", ":1"},
+        {"#!lua flags=", ":2"},
+        {"#!lua flags=allow-oom,allow-stale,no-cluster,allow-cross-slot-keys", ":3"},
+    };
+    struct fake_run *f = *state;
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        fake_run_add(f, "eval \"%s\\nreturn redis.call('incr', 'k')\" 0", rows[i][0]);
+        answers_are(f, rows[i][0], rows[i][1]);
+    }
+    says(f, "eval_ro \"#!lua flags=no-writes\\nreturn redis.call('get', 'k')\" 0 -> 3");
+    says(f, "eval_ro \"#!lua\\nredis.call('incr', 'k')\" 0 -> -ERR Write commands...");
+    says(f, "eval \"#!lua flags=no-writes\\nredis.call('publish', 'c', 1)\" 0 -> "
+            "-ERR Write commands...");
+    says(f, "kvd.exec 2; eval \"#!lua flags=no-writes\\n\" 0; incr k -> *2 _ :4");
+    assert_false(run_script_check(f->run, &f->world, kv_bytes_str("#!lua flags=x\n"),
+                                  (struct resp_out){.buf = &f->text}));
+    gives(f,
+          "local n = redis.REDIS_VERSION_NUM return redis.REDIS_VERSION == "
+          "('%d.%d.%d'):format(n / 65536, n / 256 % 256, n % 256)",
+          ":1");
+}
+
 static void counted_work_ends_a_script_and_undoes_it(void **state)
 {
     static const char *const scripts[] = {
@@ -230,6 +265,7 @@ int main(int argc, char **argv)
         WORLD_TEST(libraries_work_behind_their_meters),
         WORLD_TEST(a_script_reaches_nothing_outside),
         WORLD_TEST(a_script_gets_no_function_without_its_meter),
+        WORLD_TEST(the_shebang_line_is_checked_and_no_writes_is_enforced),
         WORLD_TEST(counted_work_ends_a_script_and_undoes_it),
         WORLD_TEST(processor_time_ends_what_nobody_counts),
         WORLD_TEST(memory_and_depth_have_bounds),
