@@ -84,6 +84,7 @@ void run_begin(struct run *r)
     r->changes = r->rows = r->filters = 0;
     r->may_write = r->world->may_write;
     r->in_script = false;
+    r->clock = (struct run_clock){.begin_work = r->work};
     r->work_max = r->work + RUN_WORK_MAX;
     r->error = 0;
     r->failure[0] = '\0';
@@ -106,11 +107,16 @@ void run_fail(struct run *r, const char *format, ...)
 bool run_spend(struct run *r, uint64_t work)
 {
     r->work += work;
-    if (r->work > r->work_max) {
+    if (r->work > r->work_max && r->in_script) {
         run_fail(r,
-                 "ERR the %s takes more than about %d ms, and others wait; nothing was "
-                 "changed, do it in smaller steps",
-                 r->in_script ? "script" : "command or MULTI", RUN_WORK_MAX / 1000000);
+                 "ERR the script takes more than %d ms of CPU time or %d million units "
+                 "of work; nothing was changed, do it in smaller steps",
+                 RUN_CPU_US_MAX / 1000, RUN_WORK_MAX / 1000000);
+    } else if (r->work > r->work_max) {
+        run_fail(r,
+                 "ERR the command or MULTI takes more than %d million units of work; "
+                 "nothing was changed, do it in smaller steps",
+                 RUN_WORK_MAX / 1000000);
     }
     return !run_is_over(r);
 }

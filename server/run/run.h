@@ -27,7 +27,7 @@ enum {
     /* Work is counted, not timed; one is about a nanosecond. */
     RUN_WORK_ENOUGH = 1000 * 1000,   /* No further unit begins. */
     RUN_WORK_MAX = 25 * 1000 * 1000, /* Of a script or MULTI. */
-    RUN_CPU_US_MAX = 50 * 1000,      /* Of a script: for the work that nobody counts. */
+    RUN_CPU_US_MAX = 50 * 1000,      /* In scripts, this counts as RUN_WORK_MAX. */
     RUN_SCRIPT_MEMORY_MAX = 16 * 1024 * 1024,
     RUN_ANSWER_BYTES_MAX = 3 * 1024 * 1024,
     RUN_EFFECTS_BYTES_MAX = KV_REQUEST_BYTES_MAX,

@@ -35,6 +35,13 @@ struct run_audit {
     bool is_applied;       /* The command took effect even if its reply is an error. */
 };
 
+/* The CPU time of a run's scripts (script.c). */
+struct run_clock {
+    uint64_t begin_work;   /* The run's work before its first unit. */
+    uint64_t begin_cpu_us; /* 0 until the wall clock has advanced once. */
+    uint64_t wall_ms;      /* At the last check; 0 before the first. */
+};
+
 struct run {
     const struct run_command *last; /* For run_command_again(). */
     const struct run_world *world;
@@ -52,6 +59,7 @@ struct run {
     bool may_write;
     bool in_script;
     struct prng prng;
+    struct run_clock clock;
     uint64_t work;     /* Since run_evaluate() began, */
     uint64_t work_max; /* and where the unit at hand must end. */
     int error;         /* The evaluation ends. */

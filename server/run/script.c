@@ -7,6 +7,7 @@
 
 enum {
     SCRIPT_HOOK_COUNT = 100, /* Instructions between two looks. */
+    SCRIPT_POLL_COUNT = 32,  /* Allocations, or strings pushed, between two checks. */
     SCRIPT_WORK_INSTRUCTION = 8,
     SCRIPT_WORK_STATE = 20 * 1000,
     SCRIPT_QUOTED_BYTES = 64, /* Of a word that an error repeats. */
@@ -27,20 +28,26 @@ struct script *script_of(lua_State *lua)
     return s;
 }
 
-/* The processor's clock is dear, so it is asked when the wall clock has moved. */
+/* Raises the run's work to the equivalent of its CPU time, so that all scripts of a
+ * MULTI share one limit, and a slow script ends the turn. Reading the CPU clock is a
+ * system call, so it is read only when the wall clock has advanced. */
 static bool goes_on(struct script *s, uint64_t work)
 {
-    const struct run_world *w = s->run->world;
+    struct run *r = s->run;
+    struct run_clock *clock = &r->clock;
+    const struct run_world *w = r->world;
     uint64_t now_ms = w->cpu_us == NULL ? 0 : w->wall_ms(w->ctx);
 
-    if (w->cpu_us != NULL && now_ms != s->look_ms && s->look_ms != 0) {
+    if (w->cpu_us != NULL && now_ms != clock->wall_ms && clock->wall_ms != 0) {
         uint64_t cpu_us = w->cpu_us(w->ctx);
 
-        s->cpu_us = s->cpu_us == 0 ? cpu_us : s->cpu_us;
-        work += cpu_us - s->cpu_us > RUN_CPU_US_MAX ? RUN_WORK_MAX : 0;
+        clock->begin_cpu_us = clock->begin_cpu_us == 0 ? cpu_us : clock->begin_cpu_us;
+        r->work =
+            KV_MAX(r->work, clock->begin_work + (cpu_us - clock->begin_cpu_us) *
+                                                    (RUN_WORK_MAX / RUN_CPU_US_MAX));
     }
-    s->look_ms = now_ms;
-    return run_spend(s->run, work);
+    clock->wall_ms = now_ms;
+    return run_spend(r, work);
 }
 
 static void on_instructions(lua_State *lua, lua_Debug *where)
@@ -59,29 +66,38 @@ void script_spend(lua_State *lua, uint64_t work)
     }
 }
 
+void script_poll(lua_State *lua)
+{
+    if (++script_of(lua)->polls % SCRIPT_POLL_COUNT == 0) {
+        script_spend(lua, 0);
+    }
+}
+
+bool script_memory_check(struct script *s, size_t bytes)
+{
+    if (s->memory + bytes > RUN_SCRIPT_MEMORY_MAX) {
+        run_fail(s->run, "ERR the script needs more than %d MiB; nothing was changed",
+                 RUN_SCRIPT_MEMORY_MAX >> 20);
+        return false;
+    }
+    return true;
+}
+
 /* May it have more memory? This also stops a library in the middle of a long text. */
 static bool may_grow(struct script *s, size_t old_bytes, size_t bytes)
 {
     size_t count = KV_MAX(SCRIPT_HOOK_BYTES / bytes, (size_t)1);
-    bool ok = true;
+    bool ok = script_memory_check(s, bytes - old_bytes);
 
-    if (s->memory + (bytes - old_bytes) > RUN_SCRIPT_MEMORY_MAX) {
-        run_fail(s->run, "ERR the script needs more than %d MiB; nothing was changed",
-                 RUN_SCRIPT_MEMORY_MAX >> 20);
-        ok = false;
-    } else if (bytes >= SCRIPT_LARGE_BYTES || s->json.len > 0) {
+    if (ok &&
+        (bytes >= SCRIPT_LARGE_BYTES || ++s->allocations % SCRIPT_POLL_COUNT == 0)) {
         ok = goes_on(s, 0);
     }
     count = ok ? count : 1;
     if (s->lua != NULL && count < (size_t)lua_gethookcount(s->lua)) {
         (void)lua_sethook(s->lua, on_instructions, LUA_MASKCOUNT, (int)count);
     }
-    if (!ok && s->json.len > 0) {
-        /* cjson finds its text at an end, and cleans up. Nobody reads it again. */
-        memset((uint8_t *)(uintptr_t)s->json.data, 0, s->json.len); /* NOLINT */
-        s->json.len = 0;
-    }
-    return ok || s->json.data != NULL;
+    return ok;
 }
 
 static void *script_alloc(void *ctx, void *old, size_t old_bytes, size_t bytes)
@@ -135,6 +151,7 @@ static void list_set(lua_State *lua, const char *name, const struct kv_bytes *v,
     for (uint32_t i = 0; i < count; i++) {
         lua_pushlstring(lua, (const char *)v[i].data, v[i].len);
         lua_rawseti(lua, -2, (int)i + 1);
+        script_poll(lua);
     }
     lua_setglobal(lua, name);
 }

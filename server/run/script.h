@@ -5,6 +5,30 @@
  * time, and memory. Library functions that could take long without any instruction or
  * allocation are measured before they are called (script_library.c).
  *
+ * Lua 5.1 interns every string and hashes at most 32 of its bytes. Creating n strings
+ * that differ only in other bytes takes time proportional to n * n, which the counted
+ * work does not show. C code that pushes strings in a loop must call script_poll().
+ * string.gsub is interrupted only when it allocates, so a call whose captures all exist
+ * already can overrun the CPU limit.
+ *
+ * Security. kvd links the system's Lua 5.1.5 and lua-cjson 2.1.0, which lack most fixes
+ * that Redis made in its copies. These properties take their place; review the CVE
+ * before changing one:
+ *
+ *   CVE-2014-5461   varargs  the system's Lua must carry the fix; Debian's does
+ *   CVE-2025-46817  unpack   replaced by base_unpack()
+ *   CVE-2025-49844  parser   no load or loadstring, and script_read() never calls Lua,
+ *                            so no garbage is collected while the chunk name is set up
+ *   CVE-2025-46819  lexer    a script has at most 1 MiB, far from an int's overflow
+ *   CVE-2022-24834  cjson    the work limit bounds the input of cjson.encode; the
+ *                            library's decoder is not used (script_json.c)
+ *   CVE-2024-46981, CVE-2025-46818
+ *                   state    a new state per script; no newproxy, getfenv, setfenv or
+ *                            collectgarbage
+ *
+ * Bytecode is refused, and bit, struct and cmsgpack are absent. --disable-scripts keeps
+ * all Lua code off a node.
+ *
  * Threads:  one owner at a time.
  */
 #ifndef KV_SERVER_RUN_SCRIPT_H
@@ -23,11 +47,9 @@ struct script {
     bool only_compiles;
     bool is_3;      /* redis.setresp(3) */
     lua_State *lua; /* NULL while it is made or closed. */
-    struct kv_bytes
-        json; /* What cjson is reading; it would leak if it got no memory. */
     size_t memory;
-    uint64_t cpu_us;  /* When it began; 0: not looked yet. */
-    uint64_t look_ms; /* Of the wall clock, when the processor's was looked at. */
+    size_t json_bytes; /* The part of `memory` that is lua-cjson's buffer. */
+    uint32_t allocations, polls;
 };
 
 /* ---- script.c ---- */
@@ -35,6 +57,10 @@ struct script {
 struct script *script_of(lua_State *lua);
 /* Counts work; raises an error that no pcall holds up when the script is over. */
 void script_spend(lua_State *lua, uint64_t work);
+/* For loops in C: checks the limits like script_spend(), but only every few calls. */
+void script_poll(lua_State *lua);
+/* Returns whether `bytes` more fit into the memory limit; if not, the unit fails. */
+bool script_memory_check(struct script *s, size_t bytes);
 struct kv_bytes script_text(lua_State *lua, int index);
 
 /* ---- script_redis.c ---- */
@@ -48,6 +74,14 @@ void script_answer(lua_State *lua, int depth);
 
 /* Fills the globals. */
 void script_open_library(lua_State *lua);
+
+/* ---- script_json.c ---- */
+
+/* Charges the work and memory that lua-cjson needs to encode the value on top of the
+ * stack. Raises an error if they exceed the script's limits. */
+void script_json_reserve(lua_State *lua);
+/* cjson.decode. Its upvalue is cjson.null. */
+int script_json_decode(lua_State *lua);
 
 /* ---- script_pattern.c ---- */
 

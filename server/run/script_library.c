@@ -9,8 +9,6 @@
 enum {
     PATTERN_WORK_STEP = 6,   /* Once measured, once done. */
     PATTERN_STEPS_MATCH = 8, /* What is made of a match, but for its replacement. */
-    JSON_WORK_NUMBER = 400,
-    JSON_DEPTH_MAX = 100,
 };
 
 /* Calls what the wrapper stands for with the wrapper's arguments. */
@@ -203,65 +201,25 @@ static int math_randomseed(lua_State *lua)
 
 /* ---- cjson ---- */
 
-/* A table may hold another one many times: the text can be far larger than they are. */
-/* NOLINTNEXTLINE(misc-no-recursion): JSON_DEPTH_MAX */
-static void json_measure(lua_State *lua, int depth)
-{
-    script_spend(lua, 10 * RUN_WORK_MEMBER +
-                          (lua_type(lua, -1) == LUA_TSTRING   ? 6 * lua_objlen(lua, -1)
-                           : lua_type(lua, -1) == LUA_TNUMBER ? JSON_WORK_NUMBER
-                                                              : 0));
-    if (!lua_istable(lua, -1)) {
-        return;
-    }
-    if (depth > JSON_DEPTH_MAX || !lua_checkstack(lua, 4)) {
-        (void)luaL_error(lua, "Cannot serialise, excessive nesting (%d)", depth);
-    }
-    for (lua_pushnil(lua); lua_next(lua, -2) != 0;) {
-        json_measure(lua, depth + 1);
-        lua_pop(lua, 1);
-        if (lua_type(lua, -1) == LUA_TSTRING) {
-            json_measure(lua, depth + 1);
-        }
-    }
-}
-
 static int json_encode(lua_State *lua)
 {
     luaL_checkany(lua, 1);
-    json_measure(lua, 0);
+    script_json_reserve(lua);
     return call_wrapped(lua);
-}
-
-static int json_decode(lua_State *lua)
-{
-    struct script *s = script_of(lua);
-    int rc;
-
-    luaL_argcheck(lua, text_arg(lua, 1).len <= KV_VALUE_BYTES_MAX, 1,
-                  "more than 1 MiB");
-    script_spend(lua, 4 * text_arg(lua, 1).len);
-    lua_pushvalue(lua, lua_upvalueindex(1));
-    lua_pushvalue(lua, 1);
-    s->json = script_text(lua, 1);
-    rc = lua_pcall(lua, 1, 1, 0);
-    s->json = kv_bytes(NULL, 0);
-    return rc != 0 ? lua_error(lua) : 1;
 }
 
 static void open_json(lua_State *lua)
 {
-    static const luaL_Reg wrappers[] = {
-        {"encode", json_encode}, {"decode", json_decode}, {NULL, NULL}};
-    static const char *const kept[] = {"encode", "decode", "null"};
-
     lua_newtable(lua);
     open_with(lua, luaopen_cjson);
-    wrap_all(lua, wrappers);
-    for (size_t i = 0; i < KV_ARRAY_COUNT(kept); i++) {
-        lua_getfield(lua, -1, kept[i]);
-        lua_setfield(lua, -3, kept[i]);
-    }
+    lua_getfield(lua, -1, "encode");
+    lua_pushcclosure(lua, json_encode, 1);
+    lua_setfield(lua, -3, "encode");
+    lua_getfield(lua, -1, "null");
+    lua_pushcclosure(lua, script_json_decode, 1);
+    lua_setfield(lua, -3, "decode");
+    lua_getfield(lua, -1, "null");
+    lua_setfield(lua, -3, "null");
     lua_pop(lua, 1);
 }
 

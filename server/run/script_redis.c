@@ -25,6 +25,7 @@ static void push_answer(lua_State *lua, struct kv_bytes *io)
     double number = 0;
 
     KV_ASSERT(resp_next(io, &item));
+    script_poll(lua);
     if (item.type == ':') {
         lua_pushnumber(lua, (lua_Number)item.number);
     } else if (item.type == '_' && script_of(lua)->is_3) {

@@ -5,6 +5,8 @@
 
 #include "server/run/script.h"
 
+#include <lua-cjson.h> /* Needs lua.h. */
+
 #define TOO_LONG "-ERR the script takes more than..."
 
 static void gives(struct fake_run *f, const char *script, const char *want)
@@ -175,7 +177,59 @@ static void processor_time_ends_what_nobody_counts(void **state)
     /* With a large value each instruction may take long. */
     fake_run_add_with(f, "eval 'for i = 1, 100 do end' 0", many_bytes(1000000));
     answers_are(f, "a large value", TOO_LONG);
-    gives(f, "cjson.decode('[' .. ('[],'):rep(100) .. '1]')", TOO_LONG);
+}
+
+/* Each row pushes 2,000 values from C. The fake clock advances when it is read. */
+static void loops_in_c_check_the_cpu_time(void **state)
+{
+    static const char *const scripts[] = {
+        "cjson.decode('[' .. ('[],'):rep(2000) .. '1]')",
+        "cjson.decode('[' .. ('\\x22a\\x22,'):rep(2000) .. '1]')",
+        "redis.call('srandmember', 's', -2000)",
+        "redis.call('get', 'text'):gsub('.....', {})",
+    };
+    struct fake_run *f = *state;
+    char text[5 * 2000 + 1];
+
+    for (int i = 0; i < 2000; i++) {
+        (void)snprintf(text + 5 * i, 6, "%05d", i);
+    }
+    fake_run_add_with(f, "set text", kv_bytes_str(text));
+    says(f, "sadd s a -> +OK :1");
+    f->slow_ms = 1;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(scripts); i++) {
+        gives(f, scripts[i], TOO_LONG);
+    }
+    run_head_encode(&f->body, &f->head);
+    resp_list((struct resp_out){.buf = &f->body}, RESP_ARRAY, 3 + 2000);
+    for (int i = 0; i < 3 + 2000; i++) {
+        resp_str((struct resp_out){.buf = &f->body}, i == 0   ? "eval"
+                                                     : i == 1 ? ""
+                                                              : "0");
+    }
+    answers_are(f, "many arguments", TOO_LONG);
+}
+
+static void scripts_of_a_multi_share_the_cpu_time(void **state)
+{
+    struct fake_run *f = *state;
+
+    f->slow_ms = 1;
+    for (int count = 1; count <= 10; count += 9) {
+        fake_run_add(f, "kvd.exec %d", count);
+        for (int i = 0; i < count; i++) {
+            fake_run_add(f, "eval 'for i = 1, 1000 do end' 0");
+        }
+        answers_are(f, "a MULTI", count == 1 ? "*1 _" : TOO_LONG);
+    }
+}
+
+static void the_buffer_of_cjson_counts_as_memory(void **state)
+{
+    /* Each byte becomes six. The result fits once, but not beside the buffer. */
+    gives(*state, "return #cjson.encode(string.char(1):rep(1e6))", ":6000002");
+    gives(*state, "local s = string.char(1):rep(75e4) return #cjson.encode({s, s})",
+          "-ERR the script needs more than 16 MiB...");
 }
 
 static void memory_and_depth_have_bounds(void **state)
@@ -192,7 +246,7 @@ static void memory_and_depth_have_bounds(void **state)
           "-ERR the script's answer is too large...");
     gives(f, "local t = {} t[1] = t cjson.encode(t)",
           "-ERR user_script:1: Cannot seri...");
-    gives(f, "cjson.decode(('['):rep(1e4))", "-ERR Found too many nested...");
+    gives(f, "cjson.decode(('['):rep(1e4))", "-ERR Expected fewer nested...");
     gives(f, "local s = ('x'):rep(1e6) return {s, s, s, s}",
           "-ERR the answer has more...");
     gives(f, "unpack({}, -2^31, 2^31 - 1)", "-ERR user_script:1: too many results...");
@@ -257,6 +311,95 @@ static void the_trial_finds_as_many_matches_as_lua(void **state)
     lua_close(lua);
 }
 
+/* ---- JSON ---- */
+
+static void the_json_decoder_agrees_with_lua_cjson(void **state)
+{
+    /* Prints a decoded value with sorted keys, or "invalid". */
+    static const char script[] =
+        "local function show(v) "
+        "  if type(v) ~= 'table' then return type(v) .. ':' .. tostring(v) end "
+        "  local items = {} "
+        "  for k, x in pairs(v) do items[#items + 1] = show(k) .. '=' .. show(x) end "
+        "  table.sort(items) return '{' .. table.concat(items, ',') .. '}' end "
+        "local lines = {} "
+        "for i, text in ipairs(ARGV) do "
+        "  local ok, v = pcall(cjson.decode, (text:gsub('@', '\\0'))) "
+        "  lines[i] = ok and show(v) or 'invalid' end "
+        "return lines";
+    static const char *const values[] = {
+        "1",      "-0.5e3", "0x1F", "+2",     "inf",         "NaN",
+        "-",      "01",     ".5",   "1e999",  "true",        "false",
+        "null",   "nul",    "[]",   "{}",     "[1, [null]]", "{\"a\": 1, \"a\": [2]}",
+        "[",      "]",      "{",    "}",      ",",           ":",
+        "\"k\":", "\"",     " ",    "\t\r\n", "\f",          "@"};
+    static const char *const characters[] = {
+        "a",       "\xff",    "\x01",    "@",       "\\\"",
+        "\\\\",    "\\/",     "\\b",     "\\f",     "\\n",
+        "\\r",     "\\t",     "\\x",     "\\",      "\\u0000",
+        "\\u007F", "\\u0080", "\\u07ff", "\\u0800", "\\uffff",
+        "\\ud800", "\\uDBFF", "\\udc00", "\\udfff", "\\ud83d\\ude00",
+        "\\u12",   "\\u+123"};
+    enum {
+        TEXTS = 100,
+        ROUNDS = 100
+    };
+    struct fake_run *f = *state;
+    struct resp_out body = {.buf = &f->body};
+    lua_State *lua = luaL_newstate();
+    char texts[TEXTS][128], part[100];
+    struct prng prng;
+    int valid = 0;
+
+    prng_init(&prng, 1);
+    luaL_openlibs(lua);
+    lua_pushcfunction(lua, luaopen_cjson);
+    lua_call(lua, 0, 1);
+    lua_setglobal(lua, "cjson");
+    for (int round = 0; round < ROUNDS; round++) {
+        struct resp_item item;
+        struct kv_bytes rest;
+
+        buf_reset(&f->body);
+        run_head_encode(&f->body, &f->head);
+        resp_list(body, RESP_ARRAY, 3 + TEXTS);
+        resp_str(body, "eval");
+        resp_str(body, script);
+        resp_str(body, "0");
+        lua_settop(lua, 0);
+        lua_newtable(lua);
+        for (int i = 0; i < TEXTS; i++) {
+            static const char *const around[][2] = {
+                {"\"", "\""}, {"", ""}, {"[", "]"}, {"{\"k\":", "}"}};
+
+            draw_text(&prng, i % 4 == 0 ? characters : values,
+                      i % 4 == 0 ? KV_ARRAY_COUNT(characters) : KV_ARRAY_COUNT(values),
+                      5, part, sizeof part);
+            (void)snprintf(texts[i], sizeof texts[i], "%s%s%s", around[i % 4][0], part,
+                           around[i % 4][1]);
+            resp_str(body, texts[i]);
+            lua_pushstring(lua, texts[i]);
+            lua_rawseti(lua, 1, i + 1);
+        }
+        lua_setglobal(lua, "ARGV");
+        assert_int_equal(luaL_dostring(lua, script), 0);
+        assert_int_equal(fake_run_body(f, buf_bytes(&f->body)), 0);
+        rest = f->result.answers;
+        assert_true(resp_next(&rest, &item) && item.number == TEXTS);
+        for (int i = 0; i < TEXTS; i++) {
+            lua_rawgeti(lua, 1, i + 1);
+            if (!resp_next(&rest, &item) ||
+                !kv_bytes_equal(item.text, script_text(lua, -1))) {
+                fail_msg("%s should give %s", texts[i], lua_tostring(lua, -1));
+            }
+            valid += strcmp(lua_tostring(lua, -1), "invalid") != 0;
+            lua_pop(lua, 1);
+        }
+    }
+    assert_in_range(valid, 2000, 8000);
+    lua_close(lua);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -268,6 +411,10 @@ int main(int argc, char **argv)
         WORLD_TEST(the_shebang_line_is_checked_and_no_writes_is_enforced),
         WORLD_TEST(counted_work_ends_a_script_and_undoes_it),
         WORLD_TEST(processor_time_ends_what_nobody_counts),
+        WORLD_TEST(loops_in_c_check_the_cpu_time),
+        WORLD_TEST(scripts_of_a_multi_share_the_cpu_time),
+        WORLD_TEST(the_buffer_of_cjson_counts_as_memory),
+        WORLD_TEST(the_json_decoder_agrees_with_lua_cjson),
         WORLD_TEST(memory_and_depth_have_bounds),
         WORLD_TEST(the_trial_finds_as_many_matches_as_lua),
     };
