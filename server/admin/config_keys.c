@@ -65,6 +65,9 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "for requests that name no deadline; default 5000"},
     {"redis-deadline-ms", CONFIG_MS, AT(node.redis_deadline_ms), 10, 60000, "MS",
      "for commands of Redis clients, whose own patience must be longer; default 1500"},
+    {"disable-scripts", CONFIG_SWITCH, AT(node.disable_scripts), 0, 0, "",
+     "refuse the Lua scripts of Redis clients; set it on every node; default: scripts "
+     "run"},
     {"slow-ms", CONFIG_MS, AT(slow_ms), 100, 3600000, "MS",
      "a socket that stops in the middle of something is closed after this; default "
      "30000"},

@@ -153,6 +153,7 @@ static struct run_world world_of(struct sight *s)
         .cpu_us = n->env->ops->cpu_us != NULL ? sight_cpu_us : NULL,
         .ctx = s,
         .may_write = s->writes,
+        .disable_scripts = n->config.disable_scripts,
         /* No clock decides: the entry of a write has its time, a read takes the
          * last. */
         .gone_ms = s->writes ? now_ms : log_ms,

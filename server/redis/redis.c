@@ -406,6 +406,11 @@ static void call(struct redis_call *c)
             c->command->name);
         return;
     }
+    if ((c->command->flags & CMD_SCRIPT) != 0 && c->n->config.disable_scripts) {
+        resp_error(c->out, RUN_SCRIPTS_DISABLED);
+        s->is_spoiled = s->is_multi;
+        return;
+    }
     if (c->token != 0 && !redis_fence_check(c)) {
         return;
     }

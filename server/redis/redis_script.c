@@ -165,6 +165,7 @@ static uint64_t check_cpu_us(void *ctx)
 static bool compiles(struct redis_call *c, struct kv_bytes text)
 {
     struct run_world w = {.ctx = c->n->env,
+                          .disable_scripts = c->n->config.disable_scripts,
                           .wall_ms = check_wall_ms,
                           .cpu_us =
                               c->n->env->ops->cpu_us != NULL ? check_cpu_us : NULL};

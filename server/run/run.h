@@ -48,6 +48,9 @@ enum {
 /* What a loose run answers in the wrong slot; the right one follows. */
 #define RUN_ELSEWHERE "KVDSLOT "
 
+#define RUN_SCRIPTS_DISABLED \
+    "ERR scripts are disabled; to run them, start every node without --disable-scripts"
+
 struct run_head {
     uint8_t db;
     uint8_t flags;
@@ -82,6 +85,7 @@ struct run_world {
     void *ctx;
 
     bool may_write;
+    bool disable_scripts;
     bool is_fenced;   /* Its token is too old: nothing is carried out. */
     uint64_t gone_ms; /* A key that ends then or before is gone: a time of the log. */
     uint64_t now_ms;  /* The group's time; >= gone_ms. */

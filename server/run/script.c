@@ -303,6 +303,9 @@ static void script_run(struct script *s)
     struct run *r = s->run;
     lua_State *lua;
 
+    if (r->world->disable_scripts) { /* Another node has forwarded the script. */
+        run_fail(r, RUN_SCRIPTS_DISABLED);
+    }
     shebang_apply(s);
     if (run_is_over(r)) {
         return;

@@ -94,7 +94,7 @@ static void every_setting_can_be_a_flag(void **state)
               "--memory-bytes", "1G", "--delta-bytes", "128K", "--checkpoint-ms", "500",
               "--scrub-bytes-per-s", "0", "--request-deadline-ms", "2000", "--slow-ms",
               "1000", "--map-bytes", "2G", "--reserve-bytes", "1M",
-              "--redis-deadline-ms", "900", "--lead"),
+              "--redis-deadline-ms", "900", "--lead", "--disable-scripts"),
         0);
 
     assert_true(config.node.wants_to_lead);
@@ -113,6 +113,7 @@ static void every_setting_can_be_a_flag(void **state)
     assert_int_equal(config.node.delta_bytes_max, 128 << 10);
     assert_int_equal(config.node.scrub_bytes_per_s, 0);
     assert_int_equal(config.node.redis_deadline_ms, 900);
+    assert_true(config.node.disable_scripts);
     assert_int_equal(config.slow_ms, 1000);
     assert_int_equal(config.map_bytes, 2ull << 30);
 }

@@ -266,13 +266,47 @@ static void a_script_that_never_ends_lets_the_write_behind_it_pass(void **state)
     assert_has(hear(net, c, 1), "-ERR the script takes more than");
 }
 
-REDIS_TESTS_MAIN(REDIS_TEST(runs_of_one_key_do_not_wait_for_each_other),
-                 REDIS_TEST(runs_say_the_same_whether_those_before_are_applied_or_not),
-                 REDIS_TEST(a_run_waits_for_a_put_of_its_key_and_for_no_other),
-                 REDIS_TEST(a_leaders_death_leaves_no_doubt),
-                 REDIS_TEST(a_write_that_may_be_done_is_never_told_as_not_done),
-                 REDIS_TEST(a_door_with_a_wrong_time_learns_the_groups),
-                 REDIS_TEST(times_are_kept_moved_and_end),
-                 REDIS_TEST(receipts_of_lanes_are_few_and_forgotten),
-                 REDIS_TEST(rows_of_filters_go_when_their_key_has),
-                 REDIS_TEST(a_script_that_never_ends_lets_the_write_behind_it_pass))
+static void a_node_with_scripts_disabled_neither_accepts_nor_evaluates_them(
+    void **state)
+{
+    static const char *const commands[] = {
+        "eval 'return 1' 0",
+        "eval_ro 'return 1' 0",
+        "evalsha e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0",
+        "evalsha_ro e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0",
+        "kvd once n eval 'return 1' 0",
+        "multi\nincr n\neval 'return 1' 0\nexec",
+    };
+    struct net *net = *state;
+    uint32_t nodes[] = {follower_of(net, "{db1}"), leader_of(net, "{db1}")};
+    struct net_client *c = net_connect(net, nodes[0]);
+
+    assert_has(ask(net, c, "select 1\nscript load 'return 1'"), "e0e1f9fa");
+    for (size_t n = 0; n < KV_ARRAY_COUNT(nodes); n++) {
+        net->nodes[nodes[n]].node->config.disable_scripts = true;
+        for (size_t i = 0; i < KV_ARRAY_COUNT(commands); i++) {
+            /* A follower evaluates read-only scripts itself. */
+            bool runs = n == 1 && strstr(commands[i], "_ro ") != NULL;
+
+            assert_has(ask(net, c, commands[i]),
+                       runs ? ":1" : "-ERR scripts are disabled");
+        }
+        assert_has(ask(net, net_connect(net, nodes[n]), "script load 'return 2'"),
+                   "-ERR scripts are disabled");
+        net->nodes[nodes[n]].node->config.disable_scripts = false;
+    }
+    assert_asks(c, "eval 'return 1' 0\nget n", ":1 _");
+}
+
+REDIS_TESTS_MAIN(
+    REDIS_TEST(a_node_with_scripts_disabled_neither_accepts_nor_evaluates_them),
+    REDIS_TEST(runs_of_one_key_do_not_wait_for_each_other),
+    REDIS_TEST(runs_say_the_same_whether_those_before_are_applied_or_not),
+    REDIS_TEST(a_run_waits_for_a_put_of_its_key_and_for_no_other),
+    REDIS_TEST(a_leaders_death_leaves_no_doubt),
+    REDIS_TEST(a_write_that_may_be_done_is_never_told_as_not_done),
+    REDIS_TEST(a_door_with_a_wrong_time_learns_the_groups),
+    REDIS_TEST(times_are_kept_moved_and_end),
+    REDIS_TEST(receipts_of_lanes_are_few_and_forgotten),
+    REDIS_TEST(rows_of_filters_go_when_their_key_has),
+    REDIS_TEST(a_script_that_never_ends_lets_the_write_behind_it_pass))
