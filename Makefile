@@ -122,6 +122,7 @@ need-$(1):
 	  install its development files (Debian: $(3)) or set PKG_CONFIG_PATH))
 endef
 $(eval $(call library,uv,libuv,libuv1-dev))
+$(eval $(call library,uring,liburing,liburing-dev))
 $(eval $(call library,msgpack,msgpack-c msgpack,libmsgpack-dev))
 $(eval $(call library,lmdb,lmdb,liblmdb-dev))
 $(eval $(call library,xxhash,libxxhash,libxxhash-dev))
@@ -158,6 +159,7 @@ pic  = $(patsubst %.c,$(O)/pic/%.o,$(1))
 BASE_SRC    := $(wildcard raft/base/*.c)
 RAFT_SRC    := $(wildcard raft/*.c)
 RPC_SRC     := $(wildcard rpc/*.c)
+NET_SRC     := $(wildcard net/*.c)
 TLS_SRC     := $(wildcard tls/*.c)
 STORAGE_SRC := $(wildcard storage/*.c)
 SERVER_SRC  := $(filter-out server/main.c,$(wildcard server/*.c server/*/*.c))
@@ -173,12 +175,13 @@ LOAD_SRC    := $(wildcard tests/bench/load*.c)
 PRESS_SRC   := $(wildcard tests/bench/press*.c)
 # What libkv carries besides its own objects, so that it can be used alone.
 # Peer frames are between servers only; they would pull in raft/.
-KVBASE_SRC  := $(filter-out rpc/peer%,$(RPC_SRC)) $(TLS_SRC) $(filter-out %/crc32c.c,$(BASE_SRC))
+KVBASE_SRC  := $(filter-out rpc/peer%,$(RPC_SRC)) $(NET_SRC) $(TLS_SRC) $(filter-out %/crc32c.c,$(BASE_SRC))
 LLHTTP_OBJ  := $(patsubst $(LLHTTP_DIR)/%.c,$(O)/llhttp/%.o,$(LLHTTP_SRC))
 
 LIBBASE    := $(O)/libbase.a
 LIBRAFT    := $(O)/libraft.a
 LIBRPC     := $(O)/librpc.a
+LIBNET     := $(O)/libnet.a
 LIBTLS     := $(O)/libtls.a
 LIBSTORAGE := $(O)/libstorage.a
 LIBSERVER  := $(O)/libserver.a
@@ -189,10 +192,10 @@ LIBLAYER   := $(O)/libkvlayer.so
 LIBCLIENT  := $(O)/libclient.a
 LIBKV      := $(O)/libkv.a
 LIBKV_SO   := $(O)/libkv.so
-HOUSE      := $(LIBSERVER) $(LIBSTORAGE) $(LIBTLS) $(LIBRPC) $(LIBRAFT) $(LIBBASE)
-HOUSE_LIBS := $(LIBS_lmdb) $(LIBS_isal) $(LIBS_msgpack) $(LIBS_uv) \
+HOUSE      := $(LIBSERVER) $(LIBSTORAGE) $(LIBNET) $(LIBTLS) $(LIBRPC) $(LIBRAFT) $(LIBBASE)
+HOUSE_LIBS := $(LIBS_lmdb) $(LIBS_isal) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) \
   $(LIBS_llhttp) $(LIBS_lua) $(LIBS_tls) $(LIBS_jansson) -lpthread
-JEPSEN_LIBS := $(LIBS_tls) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_jansson) $(LIBS_hiredis) -lm -lpthread
+JEPSEN_LIBS := $(LIBS_tls) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_jansson) $(LIBS_hiredis) -lm -lpthread
 
 PROGRAMS := $(if $(wildcard server/main.c),$(O)/kvd) \
   $(if $(KVCTL_SRC),$(O)/kvctl) \
@@ -200,7 +203,7 @@ PROGRAMS := $(if $(wildcard server/main.c),$(O)/kvd) \
   $(if $(wildcard jepsen/main.c),$(O)/kvjepsen) \
   $(if $(LOAD_SRC),$(O)/kvload) $(if $(PRESS_SRC),$(O)/kvpress) \
   $(if $(LAYER_SRC),$(LIBLAYER)) $(if $(filter mutants,$(MODE)),$(O)/kvmutants)
-LIBRARIES := $(LIBBASE) $(LIBRAFT) $(LIBRPC) $(LIBTLS) $(LIBSTORAGE) $(LIBSERVER) \
+LIBRARIES := $(LIBBASE) $(LIBRAFT) $(LIBRPC) $(LIBNET) $(LIBTLS) $(LIBSTORAGE) $(LIBSERVER) \
   $(if $(CLIENT_SRC),$(LIBCLIENT) $(LIBKV) $(LIBKV_SO)) $(if $(JEPSEN_SRC),$(LIBJEPSEN))
 
 # ---- what to build --------------------------------------------------------------
@@ -222,7 +225,7 @@ define keep_text
 endef
 
 # -Werror does not change an object, so it is not among the flags that cause a rebuild.
-$(O)/flags: FORCE | need-uv need-msgpack need-xxhash need-tls
+$(O)/flags: FORCE | need-uv need-uring need-msgpack need-xxhash need-tls
 	$(call keep_text,$(CC) $(ALL_CFLAGS) | $(ALL_LDFLAGS))
 $(call obj,raft/base/crc32c.c): | need-isal
 $(call obj,$(STORAGE_SRC)): | need-lmdb
@@ -259,6 +262,7 @@ endef
 $(eval $(call archive,$(LIBBASE),$(call obj,$(BASE_SRC))))
 $(eval $(call archive,$(LIBRAFT),$(call obj,$(RAFT_SRC))))
 $(eval $(call archive,$(LIBRPC),$(call obj,$(RPC_SRC))))
+$(eval $(call archive,$(LIBNET),$(call obj,$(NET_SRC))))
 $(eval $(call archive,$(LIBTLS),$(call obj,$(TLS_SRC))))
 $(eval $(call archive,$(LIBSTORAGE),$(call obj,$(STORAGE_SRC))))
 $(eval $(call archive,$(LIBSERVER),$(call obj,$(SERVER_SRC)) $(LLHTTP_OBJ)))
@@ -281,7 +285,7 @@ $(LIBKV_LINK): $(call pic,$(CLIENT_SRC) $(KVBASE_SRC)) $(LIBCLIENT).list $(wildc
 	$(Q)$(CC) -shared -Wl,-soname,libkv.so.$(SOVERSION) \
 	  $(if $(filter release,$(MODE)),-Wl$(comma)-z$(comma)defs) \
 	  $(patsubst %,-Wl$(comma)--version-script=%,$(wildcard client/libkv.map)) \
-	  $(filter-out -pie,$(ALL_LDFLAGS)) -o $@ $(filter %.o,$^) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_tls)
+	  $(filter-out -pie,$(ALL_LDFLAGS)) -o $@ $(filter %.o,$^) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls)
 
 $(LIBKV_SO): $(LIBKV_LINK)
 	$(Q)ln -sf $(<F) $@
@@ -295,7 +299,7 @@ $(O)/tests/sim/report.o: ALL_CPPFLAGS += -DKV_COMMIT_STRING='"$(COMMIT)"'
 $(O)/tests/sim/report.o: $(O)/commit
 # A format that is no literal may be a user's text. Tests keep formats in tables.
 ifeq ($(MODE),debug)
-$(addprefix $(O)/,$(addsuffix /%.o,raft rpc tls storage server client pic)): private WARN += -Wformat-nonliteral
+$(addprefix $(O)/,$(addsuffix /%.o,raft rpc net tls storage server client pic)): private WARN += -Wformat-nonliteral
 endif
 $(O)/server/admin/page.o: server/admin/page.html
 # The examples include <kv.h>, as programs elsewhere do.
@@ -311,10 +315,10 @@ $(O)/kvd: $(call obj,server/main.c) $(HOUSE)
 	$(call link,$(HOUSE_LIBS))
 
 $(O)/kvctl: $(call obj,$(KVCTL_SRC)) $(LIBCLIENT)
-	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_tls) $(LIBS_jansson) -lm)
+	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls) $(LIBS_jansson) -lm)
 
 $(O)/kvload: $(call obj,$(LOAD_SRC)) $(LIBCLIENT)
-	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_tls))
+	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls))
 
 $(O)/kvpress: $(call obj,$(PRESS_SRC)) $(LIBRPC) $(LIBRAFT) $(LIBBASE)
 	$(call link,$(LIBS_msgpack))
@@ -382,7 +386,8 @@ $(foreach t,$(TEST_SRC),$(eval $(call test_rule,$(t))))
 $(O)/tests/client/test_time: private LDFLAGS += -Wl,--wrap=uv_hrtime,--wrap=uv_timer_start
 $(O)/tests/client/test_fault: private LDFLAGS += $(patsubst %,-Wl$(comma)--wrap=%,kv_mem_zalloc kv_mem_realloc \
   arena_alloc arena_zalloc arena_copy rpc_decoder_init rpc_reply_decode \
-  $(addprefix uv_,loop_init random tcp_init tcp_connect getaddrinfo read_start try_write))
+  $(addprefix uv_,loop_init random tcp_init tcp_connect getaddrinfo) \
+  $(addprefix stream_,open read_start try_write))
 $(O)/tests/storage/test_fault: private LDFLAGS += $(patsubst %,-Wl$(comma)--wrap=%,kv_mem_zalloc kv_mem_realloc \
   arena_alloc model_record)
 
@@ -543,8 +548,8 @@ bench: all $(patsubst %.c,$(O)/%,$(BENCH_SRC)) ## measure failover and throughpu
 # Load on etcd and redis; the only program that needs nghttp2, so `make all` leaves it out.
 RIVAL_SRC := $(wildcard tests/bench/rival*.c)
 $(call obj,$(RIVAL_SRC)): | need-nghttp2
-$(O)/kvrival: $(call obj,$(RIVAL_SRC) client/kvctl/hist.c) $(LIBRPC) $(LIBBASE)
-	$(call link,$(LIBS_nghttp2))
+$(O)/kvrival: $(call obj,$(RIVAL_SRC) client/kvctl/hist.c) $(LIBNET) $(LIBRPC) $(LIBBASE)
+	$(call link,$(LIBS_nghttp2) $(LIBS_uring))
 
 .PHONY: bench-limits bench-versus bench-redis bench-profile bench-failover bench-hour bench-stalls bench-growth bench-replace bench-door bench-storm bench-backup
 bench-limits: $(O)/tests/bench/bench_limits ## what the machine can do: sync, LMDB commits, loopback echo (SECONDS=1 ROUNDS=5)
@@ -557,7 +562,7 @@ bench-redis: deps-bench all $(O)/kvrival ## kvd by RESP, kvd by MessagePack and 
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/redis.sh
 
 $(O)/kvstorm: $(call obj,tests/bench/storm.c client/kvctl/hist.c) $(LIBCLIENT)
-	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_tls))
+	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls))
 
 bench-door: all $(O)/kvstorm ## TLS and users on and off in turn; memory per idle connection (ROUNDS=15 SECONDS_EACH=1)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/door.sh
@@ -566,7 +571,7 @@ bench-storm: all $(O)/kvstorm ## 4,096 clients log in at once while 64 write (RO
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/storm.sh
 
 $(O)/kvcross: $(call obj,tests/bench/cross.c client/kvctl/hist.c) $(LIBCLIENT)
-	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_tls))
+	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls))
 
 .PHONY: bench-cross
 bench-cross: all $(O)/kvcross ## transactions over groups beside puts: latency, rate, a hot key (ROUNDS=5 MS_EACH=1000)
@@ -595,7 +600,7 @@ bench-profile: all ## where a request's microseconds go, over all nodes (SHAPES=
 
 # ---- the tree's own rules -------------------------------------------------------
 
-C_FILES := $(shell find raft rpc tls storage server client jepsen tests -name "*.[ch]" 2>/dev/null)
+C_FILES := $(shell find raft rpc net tls storage server client jepsen tests -name "*.[ch]" 2>/dev/null)
 
 .PHONY: tidy tidy-source selftest fmt fmt-check lint check test test-long ci
 tidy: $(LIBRAFT) $(LIBBASE) $(LIBRPC) $(LIBSTORAGE) $(LIBSERVER) $(LIBJEPSEN) ## includes, purity, banned calls, READMEs, sizes

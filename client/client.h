@@ -16,11 +16,11 @@
 #include "client/budget.h"
 #include "client/kv.h"
 #include "client/latency.h"
+#include "net/stream.h"
 #include "raft/base/arena.h"
 #include "raft/base/check.h"
 #include "raft/base/err.h"
 #include "raft/base/prng.h"
-#include "raft/base/uring.h"
 #include "rpc/address.h"
 #include "rpc/buf.h"
 #include "rpc/map.h"
@@ -197,30 +197,29 @@ struct kv_conn {
 
     struct kv_client *client;
     enum conn_state state;
-    uint32_t node;       /* The node that answered hello there last; 0: none. */
-    bool is_endpoint;    /* The user named it: it stays. */
-    bool is_local;       /* It was reached at a loopback address. */
-    bool is_retired;     /* Not in the map any more. */
-    bool is_suspect;     /* A call timed out in silence: no new calls. */
-    bool is_left;        /* Watches went elsewhere: it may still tell of them. */
-    bool is_shaking;     /* Its TLS handshake is not done. */
-    bool is_writing;     /* uv_write is under way over `out`. */
-    bool is_failing;     /* The timer will break it with `error`. */
-    bool gai_busy;       /* uv_getaddrinfo has not called back. */
-    bool has_timer;      /* `timer` was initialized. */
-    uint64_t read_round; /* In which it came into client->io->readable last. */
-    uint64_t heard_at;   /* Last byte received, ms. */
+    uint32_t node;     /* The node that answered hello there last; 0: none. */
+    bool is_endpoint;  /* The user named it: it stays. */
+    bool is_local;     /* It was reached at a loopback address. */
+    bool is_retired;   /* Not in the map any more. */
+    bool is_suspect;   /* A call timed out in silence: no new calls. */
+    bool is_left;      /* Watches went elsewhere: it may still tell of them. */
+    bool is_shaking;   /* Its TLS handshake is not done. */
+    bool is_writing;   /* stream_write is under way over `out`. */
+    bool is_failing;   /* The timer will break it with `error`. */
+    bool gai_busy;     /* uv_getaddrinfo has not called back. */
+    bool has_timer;    /* `timer` was initialized. */
+    uint64_t heard_at; /* Last byte received, ms. */
 
     struct call_link queued;
     struct call_link sent;
     uint32_t calls_count;
     size_t calls_bytes;
 
-    struct tls *tls;   /* From GREETING to CLOSING; NULL: it is plain. */
-    struct buf sealed; /* What TLS has to say by itself: goes with the next write. */
-    struct buf out;    /* What uv_write works on. */
-    struct buf in;     /* The beginning of a message; the scan has seen it. */
-    uv_tcp_t tcp;      /* Live from CONNECTING to CLOSING. */
+    struct tls *tls;      /* From GREETING to CLOSING; NULL: it is plain. */
+    struct buf sealed;    /* What TLS has to say by itself: goes with the next write. */
+    struct buf out;       /* What stream_write works on. */
+    struct buf in;        /* The beginning of a message; the scan has seen it. */
+    struct stream stream; /* Live from CONNECTING to CLOSING. */
     struct scan scan;
     struct kv_health health;
     struct kv_call *slots[CONN_INFLIGHT_MAX]; /* By msgid % CONN_INFLIGHT_MAX. */
@@ -231,7 +230,6 @@ struct kv_conn {
     uv_timer_t timer;
     uv_getaddrinfo_t gai;
     uv_connect_t connect;
-    uv_write_t write;
     struct sockaddr_storage addrs[CONN_ADDRS_MAX];
     uint32_t addrs_count;
     uint32_t addr_next; /* The next one to try. */
@@ -259,17 +257,13 @@ struct kv_io {
     uv_prepare_t before_poll; /* Active while calls wait to be written: the loop */
     uv_check_t after_poll;    /* writes them before it polls, or when it has. */
     struct kv_client *writers;
-    struct kv_conn *readable[URING_ENTRIES]; /* To be read together. */
-    uint32_t readable_count;
-    uint64_t round; /* Of the loop, from 1; only those count in which it has work. */
     /* Empty between two calls; they take memory when it is first needed. */
-    struct buf received; /* Room for each connection that is read. */
     struct buf opened;   /* What one has received, out of its records. */
     struct buf unsealed; /* What one is to send, before it goes into records. */
     struct rpc_decoder decoder;
     struct kv_held_map *map; /* The last that was fetched, or NULL. */
-    struct uring ring;       /* Closed where libuv reads and writes. */
-    struct kv_client *last;  /* The last to leave it: holds the closing handles. */
+    struct stream_set streams;
+    struct kv_client *last; /* The last to leave it: holds the closing handles. */
     uint32_t handles;
 };
 
@@ -493,8 +487,8 @@ KV_MUST_CHECK bool kv_conn_encode(struct kv_conn *conn);
 /* The system took `wrote` bytes of it, or none: an error of libuv. */
 void kv_conn_wrote(struct kv_conn *conn, int wrote);
 
-/* conn_read.c: `count` bytes came, or an error of libuv. */
-void kv_conn_read(struct kv_conn *conn, const uint8_t *data, ssize_t count);
+/* The callbacks of every connection's stream. */
+extern const struct stream_ops kv_conn_stream_ops;
 
 /* Connects if nothing keeps it from that. */
 void kv_conn_wake(struct kv_conn *conn);
@@ -532,11 +526,8 @@ void kv_io_leave(struct kv_client *c);
  * together with whatever else begins until then. */
 void kv_io_write_soon(struct kv_client *c);
 
-/* Room to read `count` connections at once; NULL: no memory. */
-uint8_t *kv_io_room(struct kv_io *io, uint32_t count);
-
-/* libuv found the connection readable, and was given no buffer. */
-void kv_io_read_soon(struct kv_conn *conn);
+/* The connection is readable: it is read after the loop has polled. */
+void kv_io_read_soon(struct stream *stream);
 
 /* ---- session.c ---- */
 

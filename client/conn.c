@@ -97,9 +97,9 @@ static void on_timer_closed(uv_handle_t *handle)
     kv_client_unhold(conn->client);
 }
 
-static void on_tcp_closed(uv_handle_t *handle)
+static void on_tcp_closed(struct stream *stream)
 {
-    struct kv_conn *conn = handle->data;
+    struct kv_conn *conn = stream->data;
     struct kv_client *c = conn->client;
 
     conn->state = CONN_IDLE;
@@ -117,7 +117,7 @@ static void tcp_close(struct kv_conn *conn)
     conn->state = CONN_CLOSING;
     conn->is_left = false;
     kv_watch_conn_lost(conn);
-    uv_close((uv_handle_t *)&conn->tcp, on_tcp_closed);
+    stream_close(&conn->stream);
 }
 
 /* The socket's handle is live and not closing. */
@@ -292,7 +292,6 @@ static void on_connect(uv_connect_t *request, int status)
         return;
     }
     conn->state = CONN_GREETING;
-    (void)uv_tcp_nodelay(&conn->tcp, 1);
     rc = kv_conn_listen(conn);
     if (rc != 0) {
         kv_conn_break(conn, KV_ECONNECT, uv_strerror(rc));
@@ -315,7 +314,7 @@ static void conn_connect_address(struct kv_conn *conn)
 {
     struct kv_client *c = conn->client;
     const struct sockaddr *addr = (struct sockaddr *)&conn->addrs[conn->addr_next++];
-    int rc = uv_tcp_init(c->loop, &conn->tcp);
+    int rc = stream_init(&conn->stream, &c->io->streams, c->loop, conn);
 
     if (rc != 0) {
         conn->state = CONN_IDLE;
@@ -323,11 +322,9 @@ static void conn_connect_address(struct kv_conn *conn)
         return;
     }
     c->handles++;
-    conn->tcp.data = conn;
     conn->connect.data = conn;
-    conn->write.data = conn;
     conn->state = CONN_CONNECTING;
-    rc = uv_tcp_connect(&conn->connect, &conn->tcp, addr, on_connect);
+    rc = uv_tcp_connect(&conn->connect, &conn->stream.tcp, addr, on_connect);
     if (rc != 0) {
         conn_fail_soon(conn, KV_ECONNECT, rc, "connect");
     }
@@ -422,9 +419,9 @@ static void conn_connect(struct kv_conn *conn)
 
 /* ---- sending ---- */
 
-static void on_written(uv_write_t *request, int status)
+static void on_written(struct stream *stream, int status)
 {
-    struct kv_conn *conn = request->data;
+    struct kv_conn *conn = stream->data;
 
     if (conn->state != CONN_OPEN && conn->state != CONN_GREETING) {
         return;
@@ -437,6 +434,13 @@ static void on_written(uv_write_t *request, int status)
     kv_conn_flush(conn);
     kv_conn_write_sealed(conn);
 }
+
+const struct stream_ops kv_conn_stream_ops = {
+    .on_readable = kv_io_read_soon,
+    .on_read = kv_conn_read,
+    .on_written = on_written,
+    .on_closed = on_tcp_closed,
+};
 
 /* Gives the call a slot and appends its request. Returns 0 or the buffer's error. */
 static int conn_encode(struct kv_conn *conn, struct kv_call *call, struct buf *out)
@@ -467,16 +471,15 @@ static int conn_encode(struct kv_conn *conn, struct kv_call *call, struct buf *o
 
 void kv_conn_wrote(struct kv_conn *conn, int wrote)
 {
-    uv_buf_t rest = uv_buf_init((char *)conn->out.data, (unsigned)conn->out.len);
+    size_t done = (size_t)KV_MAX(wrote, 0);
     int rc = wrote;
 
-    if (wrote == (int)rest.len) {
+    if (wrote == (int)conn->out.len) {
         return;
     }
     if (wrote >= 0 || wrote == UV_EAGAIN) {
-        rest.base += KV_MAX(wrote, 0);
-        rest.len -= (size_t)KV_MAX(wrote, 0);
-        rc = uv_write(&conn->write, (uv_stream_t *)&conn->tcp, &rest, 1, on_written);
+        rc = stream_write(&conn->stream,
+                          kv_bytes(conn->out.data + done, conn->out.len - done));
         conn->is_writing = rc == 0; /* `out` stays as it is until on_written(). */
     }
     if (rc != 0) {
@@ -486,9 +489,7 @@ void kv_conn_wrote(struct kv_conn *conn, int wrote)
 
 static void conn_write(struct kv_conn *conn)
 {
-    uv_buf_t all = uv_buf_init((char *)conn->out.data, (unsigned)conn->out.len);
-
-    kv_conn_wrote(conn, uv_try_write((uv_stream_t *)&conn->tcp, &all, 1));
+    kv_conn_wrote(conn, (int)stream_try_write(&conn->stream, buf_bytes(&conn->out)));
 }
 
 static bool conn_seal(struct kv_conn *conn, struct kv_bytes plain)

@@ -22,5 +22,7 @@ void kv_conn_write_sealed(struct kv_conn *conn);
 
 /* The socket is connected: begins to read it. 0 or an error of libuv. */
 KV_MUST_CHECK int kv_conn_listen(struct kv_conn *conn);
+/* As stream_ops.on_read. */
+void kv_conn_read(struct stream *stream, const uint8_t *data, ssize_t count);
 
 #endif

@@ -1,6 +1,6 @@
 /* client/conn_read.c - what comes in on a connection: bytes, records, messages.
  *
- *   socket ──► io->received ──open──► io->opened ──► messages
+ *   socket ──► io->streams ──open──► io->opened ──► messages
  *
  * Messages are read where they came to lie, in memory that all connections share and
  * that stays in the processor's caches. Only one that is not whole waits in conn->in.
@@ -206,11 +206,12 @@ static void conn_read_sealed(struct kv_conn *conn, struct kv_bytes sealed)
     }
 }
 
-void kv_conn_read(struct kv_conn *conn, const uint8_t *data, ssize_t count)
+void kv_conn_read(struct stream *stream, const uint8_t *data, ssize_t count)
 {
+    struct kv_conn *conn = stream->data;
     char cause[CLIENT_CAUSE_MAX];
 
-    if (count == 0 || !is_heard(conn)) {
+    if (!is_heard(conn)) {
         return;
     }
     if (count < 0) {
@@ -234,33 +235,11 @@ void kv_conn_read(struct kv_conn *conn, const uint8_t *data, ssize_t count)
     kv_conn_settle(conn);
 }
 
-/* ---- libuv ---- */
-
-/* Without a buffer on_read gets UV_ENOBUFS. */
-static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *out)
-{
-    const struct kv_conn *conn = handle->data;
-    struct kv_io *io = conn->client->io;
-
-    (void)suggested;
-    *out = uv_buf_init(io->ring.fd >= 0 ? NULL : (char *)kv_io_room(io, 1),
-                       CONN_READ_BYTES);
-}
-
-static void on_read(uv_stream_t *stream, ssize_t count, const uv_buf_t *room)
-{
-    struct kv_conn *conn = stream->data;
-
-    if (count == UV_ENOBUFS && conn->client->io->ring.fd >= 0) {
-        kv_io_read_soon(conn);
-    } else {
-        kv_conn_read(conn, (const uint8_t *)room->base, count);
-    }
-}
-
 int kv_conn_listen(struct kv_conn *conn)
 {
+    int rc = stream_open(&conn->stream);
+
     buf_reset(&conn->in);
     scan_init(&conn->scan, &scan_limits_response);
-    return uv_read_start((uv_stream_t *)&conn->tcp, on_alloc, on_read);
+    return rc != 0 ? rc : stream_read_start(&conn->stream);
 }

@@ -3,17 +3,12 @@
  * Calls that begin in a turn of the loop are written before it polls, or when it has
  * polled. Clients that were made beside each other (kv_options.beside: libkv has no
  * globals by which they could find each other) share this: where the system has
- * io_uring, one call reads all their connections and one writes them. Then libuv gets
- * no buffers and only says which connections are readable.
+ * io_uring, one call reads all their connections and one writes them (net/stream.h).
  */
 #include "client/client.h"
 #include "raft/base/fetch.h"
 
-#include <errno.h>
-
 enum {
-    /* Not a multiple of a page: the pieces would all want the same lines of a cache. */
-    PIECE_BYTES = CONN_READ_BYTES + 7 * FETCH_LINE_BYTES,
     FEW_NODES = 3, /* Of the usual cluster. */
     FEW_GROUPS = 8,
 };
@@ -28,18 +23,18 @@ struct kv_io *kv_io_new(void)
         kv_mem_free(io);
         return NULL;
     }
-    io->ring.fd = -1;
-    io->round = 1;
-    buf_init(&io->received, (size_t)URING_ENTRIES * PIECE_BYTES);
     buf_init(&io->opened, CONN_READ_BYTES);
     buf_init(&io->unsealed, CONN_OUT_BYTES_MAX);
+    if (stream_set_init(&io->streams, &kv_conn_stream_ops) != 0) {
+        kv_io_free(io);
+        return NULL;
+    }
     return io;
 }
 
 void kv_io_free(struct kv_io *io)
 {
-    uring_close(&io->ring);
-    buf_close(&io->received);
+    stream_set_close(&io->streams);
     buf_close(&io->opened);
     buf_close(&io->unsealed);
     rpc_decoder_close(&io->decoder);
@@ -58,7 +53,8 @@ void kv_io_join(struct kv_io *io, struct kv_client *c)
     io->clients_count++;
     c->io = io;
     /* One client alone has too little to say. */
-    if (io->clients_count == 2 && io->ring.fd < 0 && !uring_open(&io->ring)) {
+    if (io->clients_count == 2 &&
+        !stream_set_open_ring(&io->streams, CONN_READ_BYTES)) {
         kv_client_log(c, KV_LOG_DEBUG, "no io_uring: each connection by itself");
     }
 }
@@ -101,22 +97,23 @@ void kv_io_leave(struct kv_client *c)
 /* Writes what these connections have encoded. */
 static void conns_write(struct kv_io *io, struct kv_conn *const *conns, uint32_t count)
 {
-    uv_os_fd_t fd;
+    struct batch_op ops[BATCH_OPS_MAX];
 
     for (uint32_t i = 0; i < count; i++) {
-        (void)uv_fileno((uv_handle_t *)&conns[i]->tcp, &fd);
-        uring_send(&io->ring, fd, conns[i]->out.data, conns[i]->out.len);
+        ops[i] = (struct batch_op){.fd = conns[i]->stream.fd,
+                                   .data = conns[i]->out.data,
+                                   .len = conns[i]->out.len};
     }
-    uring_run(&io->ring);
+    stream_set_write(&io->streams, ops, count);
     for (uint32_t i = 0; i < count; i++) {
-        kv_conn_wrote(conns[i], io->ring.results[i]);
+        kv_conn_wrote(conns[i], (int)ops[i].result);
         kv_conn_flush(conns[i]); /* More than a batch, or none. */
     }
 }
 
 static void io_write(struct kv_io *io)
 {
-    struct kv_conn *conns[URING_ENTRIES];
+    struct kv_conn *conns[BATCH_OPS_MAX];
     uint32_t count = 0;
 
     while (io->writers != NULL) {
@@ -125,12 +122,12 @@ static void io_write(struct kv_io *io)
         io->writers = c->next_writer;
         c->is_writer = false;
         for (uint32_t i = 0; i < c->conns_count; i++) {
-            if (io->ring.fd < 0) {
+            if (io->streams.batch.ring == NULL) {
                 kv_conn_flush(c->conns[i]);
             } else if (kv_conn_encode(c->conns[i])) {
                 conns[count++] = c->conns[i];
             }
-            if (count == URING_ENTRIES) {
+            if (count == BATCH_OPS_MAX) {
                 conns_write(io, conns, count);
                 count = 0;
             }
@@ -142,13 +139,6 @@ static void io_write(struct kv_io *io)
 }
 
 /* ---- in ---- */
-
-uint8_t *kv_io_room(struct kv_io *io, uint32_t count)
-{
-    buf_reset(&io->received);
-    return buf_grow(&io->received, (size_t)count * PIECE_BYTES) == 0 ? io->received.data
-                                                                     : NULL;
-}
 
 /* Of hundreds of clients, each has left the caches when its answer comes. */
 static void conn_fetch(const struct kv_conn *conn)
@@ -163,49 +153,7 @@ static void conn_fetch(const struct kv_conn *conn)
     kv_fetch(&conn->scan, FETCH_LINE_BYTES);
     kv_fetch(&conn->health, offsetof(struct kv_health, latency));
     kv_fetch(conn->slots, FETCH_LINE_BYTES);
-}
-
-static void conns_read(struct kv_io *io)
-{
-    struct kv_conn *conns[URING_ENTRIES];
-    uint32_t count = 0;
-    uint8_t *room;
-    uv_os_fd_t fd;
-
-    for (; io->readable_count > 0; io->readable_count--) {
-        struct kv_conn *conn = io->readable[io->readable_count - 1];
-
-        if (conn->state == CONN_OPEN || conn->state == CONN_GREETING) {
-            tls_fetch(conn->tls);
-            conns[count++] = conn;
-        }
-    }
-    room = count > 0 ? kv_io_room(io, count) : NULL;
-    if (room == NULL) {
-        for (uint32_t i = 0; i < count; i++) {
-            kv_conn_read(conns[i], NULL, UV_ENOBUFS);
-        }
-        return;
-    }
-    for (uint32_t i = 0; i < count; i++) {
-        conn_fetch(conns[i]);
-        (void)uv_fileno((uv_handle_t *)&conns[i]->tcp, &fd);
-        uring_recv(&io->ring, fd, room + (size_t)i * PIECE_BYTES, CONN_READ_BYTES);
-    }
-    uring_run(&io->ring);
-    /* Callbacks may close and free clients; their memory stays until libuv has closed
-     * the handles, later in this turn. They also fill the ring's next run. */
-    for (uint32_t i = 0; i < count; i++) {
-        int32_t result = io->ring.results[i];
-
-        if (i + 1 < count) {
-            kv_fetch(conns[i + 1]->sent.next, sizeof(struct kv_call)); /* The oldest. */
-        }
-        if (result != -EAGAIN && result != -EINTR) {
-            kv_conn_read(conns[i], room + (size_t)i * PIECE_BYTES,
-                         result == 0 ? UV_EOF : result);
-        }
-    }
+    tls_fetch(conn->tls);
 }
 
 /* ---- turns ---- */
@@ -223,8 +171,7 @@ static void on_after_poll(uv_check_t *check)
 {
     struct kv_io *io = check->data;
 
-    conns_read(io);
-    io->round++;
+    stream_set_read(&io->streams);
     (void)uv_prepare_stop(&io->before_poll);
     (void)uv_check_stop(&io->after_poll);
     io_write(io);
@@ -244,19 +191,10 @@ void kv_io_write_soon(struct kv_client *c)
     (void)uv_check_start(&io->after_poll, on_after_poll);
 }
 
-void kv_io_read_soon(struct kv_conn *conn)
+void kv_io_read_soon(struct stream *stream)
 {
-    struct kv_io *io = conn->client->io;
+    const struct kv_conn *conn = stream->data;
 
-    if (conn->read_round == io->round) {
-        return;
-    }
-    conn->read_round = io->round;
-    io->readable[io->readable_count++] = conn;
-    (void)uv_check_start(&io->after_poll, on_after_poll);
-    /* While libuv finds 1,024 readable it polls again, up to 48 times: so full batches
-     * cannot wait, and each connection is read once, or timers and writes would. */
-    if (io->readable_count == URING_ENTRIES) {
-        conns_read(io);
-    }
+    conn_fetch(conn);
+    (void)uv_check_start(&conn->client->io->after_poll, on_after_poll);
 }

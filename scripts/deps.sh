@@ -23,7 +23,7 @@ set -u
 # A|B: the first of these that the Debian release has.
 build_packages="gcc libc6-dev make pkg-config libuv1-dev libmsgpack-dev liblmdb-dev
   libxxhash-dev libllhttp-dev|node-llhttp libjansson-dev liblua5.1-0-dev lua-cjson-dev
-  libisal-dev libmd-dev libssl-dev"
+  libisal-dev libmd-dev libssl-dev liburing-dev"
 jepsen_packages="libhiredis-dev"
 test_packages="$jepsen_packages libcmocka-dev python3 python3-msgpack lmdb-utils procps"
 ci_packages="clang libclang-rt-dev clang-format-14|clang-format clang-tidy lld shellcheck curl

@@ -22,7 +22,7 @@ from mistakes import probed
 from mutate_house import BUILD, run
 
 OUT = f"{BUILD}/mutate"
-SOURCES = ("raft", "rpc", "tls", "storage", "server", "client")
+SOURCES = ("raft", "rpc", "net", "tls", "storage", "server", "client")
 CHECKS = ("raft/check.c", "server/node_check.c", "server/group/group_check.c")  # They are tests themselves.
 LINES = 1024  # Of a file; tidy allows fewer.
 SEEDS = {"memory": ["--seeds", "1..60"], "lmdb": ["--seeds", "1..10", "--store", "lmdb"]}

@@ -257,7 +257,7 @@ static void op_machine(struct env *env, struct facts *out)
     if (e->monitor != NULL) {
         uv_monitor_disk_facts(e->monitor, out);
     }
-    out->is_uring_off = e->net.ring.fd < 0;
+    out->is_uring_off = e->net.streams.batch.ring == NULL;
 }
 
 static const struct env_ops uv_env_ops = {
@@ -369,7 +369,7 @@ static void on_check(uv_check_t *check)
 {
     struct uv_env *e = check->data;
 
-    uv_sock_read_all(&e->net);
+    stream_set_read(&e->net.streams);
     if (e->http.has_asking) {
         uv_http_ask_again(&e->http);
     }

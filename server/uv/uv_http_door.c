@@ -11,6 +11,14 @@
 #include "tls/base64.h"
 #include "tls/secret.h"
 
+/* Returns the descriptor, for getpeername() only; -1 if the connection is closed. */
+static int conn_fd(const struct uv_http_conn *c)
+{
+    uv_os_fd_t fd;
+
+    return uv_fileno((const uv_handle_t *)&c->tcp, &fd) == 0 ? fd : -1;
+}
+
 /* ---- TLS ---- */
 
 void uv_http_put(struct uv_http_conn *c, struct kv_bytes bytes)
@@ -57,7 +65,7 @@ static void step_finish(struct uv_step *step)
         records_open(c, step->rest);
     } else if (step->rc != KV_EAGAIN) {
         if (step->rc == KV_EDENIED) {
-            uv_tls_refused(&e->tls, "http", &c->tcp, tls_why(c->tls));
+            uv_tls_refused(&e->tls, "http", conn_fd(c), tls_why(c->tls));
         }
         c->ending = true;
     }
@@ -223,7 +231,7 @@ int uv_http_judge(struct uv_http_conn *c, const char *path, const char **io_quer
         (door == RPC_DOOR_MOVING && c->tls == NULL)) {
         return 0;
     }
-    uv_tls_from(&c->tcp, c->tls, &from);
+    uv_tls_from(conn_fd(c), c->tls, &from);
     is_local = from.is_loopback && !c->is_proxied && host_is_local(c);
     if (c->tls == NULL && is_local) {
         return 0;

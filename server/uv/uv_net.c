@@ -100,7 +100,7 @@ static void accept_and_close(struct uv_listener *l)
     l->net->unplaced++;
     l->net->stats.turned_away++;
     s->phase = UV_SOCK_OPEN;
-    (void)uv_accept((uv_stream_t *)&l->tcp, (uv_stream_t *)&s->tcp);
+    (void)uv_accept((uv_stream_t *)&l->tcp, (uv_stream_t *)&s->stream.tcp);
     uv_sock_close(s);
 }
 
@@ -135,7 +135,12 @@ static void accept_one(struct uv_listener *l)
     }
     s->phase = has_tls ? UV_SOCK_LISTENING : UV_SOCK_OPEN;
     s->is_wary = true;
-    if (uv_accept((uv_stream_t *)&l->tcp, (uv_stream_t *)&s->tcp) != 0) {
+    if (uv_accept((uv_stream_t *)&l->tcp, (uv_stream_t *)&s->stream.tcp) != 0) {
+        uv_sock_close(s);
+    } else if (uv_sock_connected(s) != 0) {
+        /* It got the last free descriptor, and stream_open() needs another. */
+        away_log(l, max, false);
+        net->stats.turned_away++;
         uv_sock_close(s);
     } else if (has_tls) {
         uv_shake_begin(s);
@@ -298,7 +303,7 @@ static void dial_done(struct uv_sock *s, int status)
     }
     KV_ASSERT(s->phase == UV_SOCK_DIALING);
     uv_sock_deadline(s, 0);
-    if (status != 0 || s->net->e->node == NULL) {
+    if (status != 0 || s->net->e->node == NULL || uv_sock_connected(s) != 0) {
         s->refused = status == UV_ECONNREFUSED;
         uv_sock_close(s);
         return;
@@ -324,7 +329,7 @@ void uv_net_connect(struct uv_sock *s)
         uv_sock_deadline(s, uv_env_now_ms(s->net->e) + UV_NET_DIAL_MS);
     }
     s->dial.connect.request.data = s;
-    rc = uv_tcp_connect(&s->dial.connect.request, &s->tcp,
+    rc = uv_tcp_connect(&s->dial.connect.request, &s->stream.tcp,
                         (const struct sockaddr *)&s->dial.connect.address, on_connect);
     if (rc != 0) {
         dial_done(s, rc);
@@ -413,7 +418,7 @@ void uv_net_sweep(struct uv_net *net, uint64_t now_ms)
     for (struct uv_sock *s = net->timed; s != NULL; s = next) {
         next = s->timed_next;
         if (s->writing) {
-            size_t left = uv_stream_get_write_queue_size((const uv_stream_t *)&s->tcp);
+            size_t left = s->stream.unsent.len;
 
             if (left < s->stalled_bytes) {
                 s->stalled_bytes = left;
@@ -460,25 +465,19 @@ int uv_net_init(struct uv_net *net, struct uv_env *e, uint32_t max_connections,
         .slow_ms = slow_ms,
         .clients_out_max = clients_out_max,
         .slots_cap = max_connections + UV_NET_LINKS_IN_MAX + UV_NET_LINKS_OUT_MAX,
-        .ring = {.fd = -1},
-        .round = 1,
     };
     memset(net->spare_files, -1, sizeof net->spare_files);
     (void)uv_net_has_files(net);
     net->slots = kv_mem_zalloc(net->slots_cap * sizeof(struct uv_sock *));
     net->slots_free = kv_mem_zalloc(net->slots_cap * sizeof net->slots_free[0]);
-    if (net->slots == NULL || net->slots_free == NULL) {
+    if (net->slots == NULL || net->slots_free == NULL ||
+        stream_set_init(&net->streams, &uv_sock_stream_ops) != 0) {
         return KV_ENOMEM;
     }
     for (uint32_t i = net->slots_cap; i > 0; i--) {
         net->slots_free[net->slots_free_count++] = i - 1;
     }
-    /* Without it (old kernel, kernel.io_uring_disabled, a container's filter) each
-     * socket costs a call. */
-    if (uring_open(&net->ring)) {
-        net->pieces = kv_mem_zalloc((size_t)URING_ENTRIES * UV_NET_PIECE_BYTES);
-        return net->pieces == NULL ? KV_ENOMEM : 0;
-    }
+    (void)stream_set_open_ring(&net->streams, UV_NET_PIECE_BYTES);
     return 0;
 }
 
@@ -520,8 +519,7 @@ void uv_net_close(struct uv_net *net)
             close(net->spare_files[i]);
         }
     }
-    uring_close(&net->ring);
-    kv_mem_free(net->pieces);
+    stream_set_close(&net->streams);
     kv_mem_free(net->slots);
     kv_mem_free(net->slots_free);
     net->slots = NULL;

@@ -20,7 +20,6 @@
 
 #include "raft/base/bytes.h"
 #include "raft/base/check.h"
-#include "raft/base/uring.h"
 #include "rpc/buf.h"
 #include "rpc/limits.h"
 #include "server/admin/config.h"
@@ -84,11 +83,7 @@ struct uv_net {
     struct uv_sock *flush; /* Those with something to write at turn end. */
     struct uv_sock *links; /* Open ones to and from peers. */
     uint64_t look_ms;      /* When those are looked at next. */
-    struct uring ring;     /* For many of them at once; may be closed. */
-    uint8_t *pieces;       /* URING_ENTRIES * UV_NET_PIECE_BYTES */
-    struct uv_sock *readable[URING_ENTRIES]; /* To be read together. */
-    uint32_t readable_count;
-    uint64_t round;        /* Of the loop, from 1. */
+    struct stream_set streams;
     struct uv_sock *timed; /* Those with a deadline. */
     struct buf spares[UV_NET_SPARES];
     uint32_t spares_count;

@@ -21,7 +21,7 @@ _Static_assert((int)UV_SHAKE_PEER_PLACES < (int)UV_NET_LINKS_IN_MAX,
 static void log_refusal(const struct uv_sock *s, const char *why)
 {
     uv_tls_refused(&s->net->e->tls, s->kind == UV_SOCK_CLIENT ? "client" : "peer",
-                   &s->tcp, why);
+                   s->stream.fd, why);
 }
 
 /* ---- places ---- */
@@ -335,7 +335,6 @@ void uv_shake_begin(struct uv_sock *s)
 {
     struct uv_env *e = s->net->e;
 
-    (void)uv_tcp_nodelay(&s->tcp, 1);
     place_take(&e->shakes, s);
     s->is_wary = true;
     uv_sock_deadline(s, uv_env_now_ms(e) + UV_SHAKE_MS);

@@ -1,7 +1,6 @@
 /* server/uv/uv_sock.c - one socket: its slot, its bytes in and out, its end. */
 #include "server/uv/uv_sock.h"
 
-#include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <sys/socket.h>
@@ -14,7 +13,7 @@
 #include "server/uv/uv_env.h"
 
 enum {
-    READS_MAX = 32,  /* Of one socket in a turn. */
+    KEEPALIVE_S = 30,
     LOOK_MS = 50,    /* How often links are looked at. */
     REPEATS_MIN = 2, /* The first one comes after 200 ms, the second after 600. */
 };
@@ -168,11 +167,10 @@ struct uv_sock *uv_sock_new(struct uv_net *net, enum uv_sock_kind kind)
     s->net = net;
     buf_init(&s->out, UV_SOCK_LINK_OUT_MAX);
     buf_init(&s->flying, UV_SOCK_LINK_OUT_MAX);
-    if (uv_tcp_init(&net->e->loop, &s->tcp) != 0) {
+    if (stream_init(&s->stream, &net->streams, &net->e->loop, s) != 0) {
         kv_mem_free(s);
         return NULL;
     }
-    s->tcp.data = s;
     return s;
 }
 
@@ -207,24 +205,23 @@ void uv_sock_free(struct uv_sock *s)
 /* The same id on a new connection, without TLS. False: it stays closed. */
 static bool sock_redial(struct uv_sock *s)
 {
-    if (uv_tcp_init(&s->net->e->loop, &s->tcp) != 0) {
+    if (stream_init(&s->stream, &s->net->streams, &s->net->e->loop, s) != 0) {
         return false;
     }
-    s->tcp.data = s;
     tls_free(s->tls);
     s->tls = NULL;
     queued_sub(s, s->queued);
     buf_return(s->net, &s->out);
-    s->reading = s->is_wary = s->may_redial = false;
+    s->is_wary = s->may_redial = false;
     s->is_redialed = true;
     uv_sock_move(s, UV_SOCK_DIALING);
     uv_net_connect(s);
     return true;
 }
 
-static void on_closed(uv_handle_t *handle)
+static void on_closed(struct stream *stream)
 {
-    struct uv_sock *s = handle->data;
+    struct uv_sock *s = stream->data;
     struct uv_env *e = s->net->e;
 
     KV_ASSERT(s->magic == UV_SOCK_MAGIC);
@@ -275,14 +272,10 @@ void uv_sock_close(struct uv_sock *s)
     if (s->resolving) {
         uv_cancel((uv_req_t *)&s->dial.resolve.request);
     }
-    uv_close((uv_handle_t *)&s->tcp, on_closed);
+    stream_close(&s->stream);
 }
 
-/* ---- bytes in ----
- *
- * libuv would read each socket with a call of its own. Where there is a ring, it gets
- * no buffer: then it only says which sockets are readable, and all are read together.
- */
+/* ---- bytes in ---- */
 
 void uv_sock_deliver(struct uv_sock *s, struct kv_bytes bytes)
 {
@@ -299,11 +292,20 @@ void uv_sock_deliver(struct uv_sock *s, struct kv_bytes bytes)
     }
 }
 
-/* The socket gave `count` bytes; 0 at its end, or an error. */
-static void sock_received(struct uv_sock *s, const uint8_t *data, ssize_t count)
+/* The check handle of uv_env.c reads it. */
+static void on_readable(struct stream *stream)
 {
+    const struct uv_sock *s = stream->data;
+
+    tls_fetch(s->tls);
+}
+
+static void on_read(struct stream *stream, const uint8_t *data, ssize_t count)
+{
+    struct uv_sock *s = stream->data;
+
     KV_ASSERT(s->magic == UV_SOCK_MAGIC);
-    if (count <= 0) {
+    if (count < 0) {
         uv_sock_close(s);
     } else if (!s->is_wary) {
         uv_sock_deliver(s, kv_bytes(data, (size_t)count));
@@ -312,132 +314,16 @@ static void sock_received(struct uv_sock *s, const uint8_t *data, ssize_t count)
     }
 }
 
-/* Reads one socket until it has no more, up to READS_MAX buffers: others wait. */
-static void sock_read(struct uv_sock *s)
-{
-    uint8_t *buf = s->net->e->read_buf;
-    ssize_t count = UV_ENV_READ_BYTES;
-    uv_os_fd_t fd;
-
-    for (int i = 0; i < READS_MAX && count == UV_ENV_READ_BYTES && s->reading; i++) {
-        if (s->phase == UV_SOCK_CLOSING ||
-            uv_fileno((uv_handle_t *)&s->tcp, &fd) != 0) {
-            return;
-        }
-        do {
-            count = recv(fd, buf, UV_ENV_READ_BYTES, MSG_DONTWAIT);
-        } while (count < 0 && errno == EINTR);
-        if (count >= 0 || (errno != EAGAIN && errno != EWOULDBLOCK)) {
-            sock_received(s, buf, count);
-        }
-    }
-}
-
-/* Reads a piece of each, and the rest of those that have more. */
-static void socks_read(struct uv_net *net, struct uv_sock *const *socks, uint32_t count)
-{
-    uv_os_fd_t fd;
-
-    for (uint32_t i = 0; i < count; i++) {
-        (void)uv_fileno((uv_handle_t *)&socks[i]->tcp, &fd);
-        uring_recv(&net->ring, fd, net->pieces + (size_t)i * UV_NET_PIECE_BYTES,
-                   UV_NET_PIECE_BYTES);
-    }
-    uring_run(&net->ring);
-    for (uint32_t i = 0; i < count; i++) {
-        int32_t result = net->ring.results[i];
-
-        if (result == -EAGAIN || result == -EINTR) {
-            continue;
-        }
-        sock_received(socks[i], net->pieces + (size_t)i * UV_NET_PIECE_BYTES, result);
-        if (result == UV_NET_PIECE_BYTES) {
-            sock_read(socks[i]);
-        }
-    }
-}
-
-static void readable_read(struct uv_net *net)
-{
-    struct uv_sock *socks[URING_ENTRIES];
-    uint32_t count = 0;
-
-    for (; net->readable_count > 0; net->readable_count--) {
-        struct uv_sock *s = net->readable[net->readable_count - 1];
-
-        if (s->phase != UV_SOCK_CLOSING && s->reading) {
-            socks[count++] = s;
-        }
-    }
-    if (count == 1) {
-        sock_read(socks[0]);
-    } else if (count > 1) {
-        socks_read(net, socks, count);
-    }
-}
-
-/* Full batches cannot wait: while libuv finds 1,024 sockets readable it polls again, up
- * to 48 times. For the same reason each is read once only, or the turn would last. */
-static void readable_note(struct uv_sock *s)
-{
-    struct uv_net *net = s->net;
-
-    if (s->read_round == net->round) {
-        return;
-    }
-    tls_fetch(s->tls);
-    s->read_round = net->round;
-    net->readable[net->readable_count++] = s;
-    if (net->readable_count == URING_ENTRIES) {
-        readable_read(net);
-    }
-}
-
-void uv_sock_read_all(struct uv_net *net)
-{
-    readable_read(net);
-    net->round++;
-}
-
-static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buf)
-{
-    const struct uv_sock *s = handle->data;
-
-    if (s->net->ring.fd >= 0) {
-        *buf = uv_buf_init(NULL, 0); /* on_read() gets UV_ENOBUFS. */
-    } else {
-        uv_env_alloc(handle, suggested, buf);
-    }
-}
-
-static void on_read(uv_stream_t *stream, ssize_t nread, const uv_buf_t *buf)
-{
-    struct uv_sock *s = stream->data;
-
-    if (nread == UV_ENOBUFS && s->net->ring.fd >= 0) {
-        readable_note(s);
-    } else if (nread != 0) {
-        sock_received(s, (const uint8_t *)buf->base, nread < 0 ? -1 : nread);
-    }
-}
-
 void uv_sock_read_begin(struct uv_sock *s)
 {
-    if (s->reading) {
-        return;
-    }
-    s->reading = uv_read_start((uv_stream_t *)&s->tcp, on_alloc, on_read) == 0;
-    if (!s->reading) {
+    if (stream_read_start(&s->stream) != 0) {
         uv_sock_close(s);
     }
 }
 
 void uv_sock_read_end(struct uv_sock *s)
 {
-    if (s->reading) {
-        uv_read_stop((uv_stream_t *)&s->tcp);
-        s->reading = false;
-    }
+    stream_read_stop(&s->stream);
 }
 
 /* Does the other host acknowledge nothing? The kernel sends the bytes again after
@@ -448,11 +334,9 @@ static bool is_unheard(const struct uv_sock *s)
 {
     struct tcp_info info;
     socklen_t len = sizeof info;
-    uv_os_fd_t fd;
 
     /* If the system cannot say it, PEERS_SILENT_MS_MAX ends the link. */
-    return uv_fileno((const uv_handle_t *)&s->tcp, &fd) == 0 &&
-           getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 &&
+    return getsockopt(s->stream.fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 &&
            info.tcpi_retransmits >= REPEATS_MIN &&
            info.tcpi_last_ack_recv >= s->net->unacked_ms;
 }
@@ -473,14 +357,18 @@ void uv_sock_look_all(struct uv_net *net, uint64_t now_ms)
     }
 }
 
+int uv_sock_connected(struct uv_sock *s)
+{
+    (void)uv_tcp_keepalive(&s->stream.tcp, 1, KEEPALIVE_S);
+    return stream_open(&s->stream);
+}
+
 /* Tells the node of a connected socket, and begins to read it. */
 void uv_sock_open(struct uv_sock *s)
 {
     struct uv_env *e = s->net->e;
     struct env_from from;
 
-    uv_tcp_nodelay(&s->tcp, 1);
-    uv_tcp_keepalive(&s->tcp, 1, 30);
     if (s->kind != UV_SOCK_CLIENT) {
         s->in_links = true;
         s->links_next = s->net->links;
@@ -492,7 +380,7 @@ void uv_sock_open(struct uv_sock *s)
         s->tell = s->kind == UV_SOCK_LINK_OUT; /* Others were never announced. */
         return;
     }
-    uv_tls_from(&s->tcp, s->tls, &from);
+    uv_tls_from(s->stream.fd, s->tls, &from);
     uv_env_touch(e);
     if (s->kind != UV_SOCK_CLIENT) {
         node_link_open(e->node, s->id, s->kind == UV_SOCK_LINK_OUT, &from);
@@ -507,30 +395,22 @@ void uv_sock_open(struct uv_sock *s)
 
 static void sock_flush(struct uv_sock *s);
 
-static void on_shutdown(uv_shutdown_t *request, int status)
-{
-    struct uv_sock *s = request->data;
-
-    if (status != 0) {
-        uv_sock_close(s);
-    }
-}
-
 /* Everything is written: says so to the other side and waits for it to close, since
  * closing with unread input would throw away what it has not read yet. */
 static void sock_linger(struct uv_sock *s)
 {
     uv_sock_move(s, UV_SOCK_LINGERING);
-    s->shutdown.data = s;
     uv_sock_deadline(s, uv_env_now_ms(s->net->e) + UV_SOCK_LINGER_MS);
-    /* If that fails, the deadline ends it. */
-    (void)uv_shutdown(&s->shutdown, (uv_stream_t *)&s->tcp, on_shutdown);
+    if (stream_shutdown(&s->stream) != 0) {
+        uv_sock_close(s);
+        return;
+    }
     uv_sock_read_begin(s); /* It may have been stopped for back pressure. */
 }
 
-static void on_written(uv_write_t *request, int status)
+static void on_written(struct stream *stream, int status)
 {
-    struct uv_sock *s = request->data;
+    struct uv_sock *s = stream->data;
 
     KV_ASSERT(s->magic == UV_SOCK_MAGIC && s->writing);
     s->writing = false;
@@ -548,28 +428,33 @@ static void on_written(uv_write_t *request, int status)
     sock_flush(s);
 }
 
-/* Gives the rest of `out`, from `begin` on, to libuv; errors come to on_written(). */
+const struct stream_ops uv_sock_stream_ops = {
+    .on_readable = on_readable,
+    .on_read = on_read,
+    .on_written = on_written,
+    .on_closed = on_closed,
+};
+
+/* Writes the rest of `out`, from `begin` on, later; errors come to on_written(). */
 static void sock_write_rest(struct uv_sock *s, size_t begin)
 {
-    uv_buf_t rest;
+    struct kv_bytes rest;
     struct buf none = s->flying;
 
     s->flying = s->out;
     s->out = none;
-    rest =
-        uv_buf_init((char *)s->flying.data + begin, (unsigned)(s->flying.len - begin));
-    s->write.data = s;
+    rest = kv_bytes(s->flying.data + begin, s->flying.len - begin);
     s->writing = true;
     s->stalled_bytes = s->flying.len - begin;
     uv_sock_deadline(s, uv_env_now_ms(s->net->e) + s->net->slow_ms);
-    if (uv_write(&s->write, (uv_stream_t *)&s->tcp, &rest, 1, on_written) != 0) {
+    if (stream_write(&s->stream, rest) != 0) {
         s->writing = false;
         uv_sock_close(s);
     }
 }
 
 /* The system took `wrote` bytes of `out`, or there was an error: the rest goes through
- * libuv, which will meet the error again. */
+ * stream_write(), which will meet the error again. */
 static void sock_sent(struct uv_sock *s, ssize_t wrote)
 {
     size_t done = wrote > 0 ? (size_t)wrote : 0;
@@ -588,26 +473,10 @@ static void sock_sent(struct uv_sock *s, ssize_t wrote)
 /* Writes what lies in `out`, unless a write is under way: then on_written() goes on. */
 static void sock_flush(struct uv_sock *s)
 {
-    uv_buf_t all = uv_buf_init((char *)s->out.data, (unsigned)s->out.len);
+    struct kv_bytes all = buf_bytes(&s->out);
 
     if (!s->writing && s->phase != UV_SOCK_CLOSING) {
-        sock_sent(s, all.len == 0 ? 0 : uv_try_write((uv_stream_t *)&s->tcp, &all, 1));
-    }
-}
-
-/* The same for many, in one call. */
-static void socks_flush(struct uv_net *net, struct uv_sock *const *socks,
-                        uint32_t count)
-{
-    uv_os_fd_t fd;
-
-    for (uint32_t i = 0; i < count; i++) {
-        (void)uv_fileno((uv_handle_t *)&socks[i]->tcp, &fd);
-        uring_send(&net->ring, fd, socks[i]->out.data, socks[i]->out.len);
-    }
-    uring_run(&net->ring);
-    for (uint32_t i = 0; i < count; i++) {
-        sock_sent(socks[i], net->ring.results[i]);
+        sock_sent(s, all.len == 0 ? 0 : stream_try_write(&s->stream, all));
     }
 }
 
@@ -631,33 +500,36 @@ void uv_sock_wrote(struct uv_sock *s, size_t mark)
 
 void uv_sock_flush_all(struct uv_net *net)
 {
-    struct uv_sock *socks[URING_ENTRIES];
-    uint32_t count;
+    struct uv_sock *socks[BATCH_OPS_MAX];
+    struct batch_op ops[BATCH_OPS_MAX];
 
     while (net->flush != NULL) {
-        for (count = 0; net->flush != NULL && count < URING_ENTRIES;) {
+        uint32_t count = 0;
+
+        while (net->flush != NULL && count < BATCH_OPS_MAX) {
             struct uv_sock *s = net->flush;
 
             net->flush = s->flush_next;
             s->in_flush = false;
-            if (net->ring.fd < 0 || s->writing || s->out.len == 0) {
+            if (s->writing || s->out.len == 0) {
                 sock_flush(s);
             } else {
-                socks[count++] = s;
+                socks[count] = s;
+                ops[count++] = (struct batch_op){
+                    .fd = s->stream.fd, .data = s->out.data, .len = s->out.len};
             }
         }
-        if (count == 1) {
-            sock_flush(socks[0]);
-        } else if (count > 1) {
-            socks_flush(net, socks, count);
+        stream_set_write(&net->streams, ops, count);
+        for (uint32_t i = 0; i < count; i++) {
+            sock_sent(socks[i], ops[i].result);
         }
     }
 }
 
-/* Bytes that the kernel has not taken; of `flying` only what libuv still has. */
+/* Bytes that the kernel has not taken. */
 static size_t unsent(const struct uv_sock *s)
 {
-    return s->out.len + uv_stream_get_write_queue_size((const uv_stream_t *)&s->tcp);
+    return s->out.len + s->stream.unsent.len;
 }
 
 /* Is there room for `bytes` more? Counted per socket as the node counts it, and over

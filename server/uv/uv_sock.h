@@ -13,6 +13,7 @@
 #include <stdint.h>
 #include <uv.h>
 
+#include "net/stream.h"
 #include "raft/base/bytes.h"
 #include "raft/base/check.h"
 #include "rpc/buf.h"
@@ -50,7 +51,7 @@ enum uv_sock_phase {
     UV_SOCK_OPEN,
     UV_SOCK_FLUSHING,  /* The node closed it; output is still being written. */
     UV_SOCK_LINGERING, /* Our side is shut down; input is read and dropped. */
-    UV_SOCK_CLOSING,   /* uv_close() was called. */
+    UV_SOCK_CLOSING,   /* stream_close() was called. */
     UV_SOCK_PHASES_COUNT,
 };
 
@@ -64,8 +65,7 @@ struct uv_sock {
 
     bool tell;       /* The node wants to hear of the end. */
     bool refused;    /* Nothing listens at the dialled address. */
-    bool reading;    /* uv_read_start() was called, uv_read_stop() not yet. */
-    bool writing;    /* uv_write() is under way with `flying`. */
+    bool writing;    /* stream_write() is under way with `flying`. */
     bool in_flush;   /* Is in net->flush. */
     bool resolving;  /* A name is being looked up; memory stays until that ends. */
     bool in_links;   /* Is in net->links. */
@@ -73,14 +73,13 @@ struct uv_sock {
     bool is_wary;    /* What it receives goes to uv_shake_received(). */
     bool may_redial; /* If it closes now, it is dialled again without TLS. */
     bool is_redialed;
-    uint16_t port;       /* Where a dial goes. */
-    uint64_t read_round; /* In which it came into net->readable last. */
+    uint16_t port; /* Where a dial goes. */
 
     struct tls *tls;        /* NULL: plain. */
     struct uv_shake *shake; /* NULL: it has no place there. */
 
     struct buf out;    /* Gathered in this turn, or while `writing`. */
-    struct buf flying; /* Given to libuv. */
+    struct buf flying; /* Given to stream_write(). */
     size_t queued;     /* Bytes of both that the kernel has not taken, as accounted. */
     size_t stalled_bytes; /* Write queue at the last look; less means progress. */
     uint64_t deadline_ms; /* 0 none. Dial, stalled write, linger. In net->timed. */
@@ -88,7 +87,7 @@ struct uv_sock {
     struct uv_sock *flush_next, *links_next;
     struct uv_sock *timed_prev, *timed_next;
 
-    uv_tcp_t tcp;
+    struct stream stream;
     union {
         struct {
             uv_connect_t request;
@@ -99,9 +98,9 @@ struct uv_sock {
             char host[KV_HOST_BYTES_MAX + 1]; /* For the log. */
         } resolve;
     } dial;
-    uv_write_t write;
-    uv_shutdown_t shutdown;
 };
+
+extern const struct stream_ops uv_sock_stream_ops;
 
 /* ---- life ---- */
 
@@ -111,6 +110,9 @@ KV_MUST_CHECK struct uv_sock *uv_sock_new(struct uv_net *net, enum uv_sock_kind 
 KV_MUST_CHECK bool uv_sock_place(struct uv_net *net, struct uv_sock *s);
 /* Moves the phase; asserts that the move is in the picture. */
 void uv_sock_move(struct uv_sock *s, enum uv_sock_phase to);
+/* Prepares reading and writing after an accept or a connect. Returns 0, or a libuv
+ * error, after which the caller must close the socket. */
+KV_MUST_CHECK int uv_sock_connected(struct uv_sock *s);
 /* It is connected: reads it and tells the node. */
 void uv_sock_open(struct uv_sock *s);
 /* Closes it; the node hears of it from the close callback if it still wants to. */
@@ -136,9 +138,6 @@ int uv_sock_send(struct uv_net *net, uint64_t id, bool client, struct kv_bytes b
 uint64_t uv_sock_queued(const struct uv_net *net, uint64_t id, bool client);
 void uv_sock_end(struct uv_net *net, uint64_t id, bool client, bool now);
 void uv_sock_read(struct uv_net *net, uint64_t id, bool on);
-/* Reads what libuv found readable, and tells the node. To be called behind each poll:
- * sockets that were closed meanwhile still have their memory. */
-void uv_sock_read_all(struct uv_net *net);
 /* Gives up links whose bytes the other host does not acknowledge. */
 void uv_sock_look_all(struct uv_net *net, uint64_t now_ms);
 /* Writes what this turn queued. */

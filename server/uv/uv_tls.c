@@ -20,18 +20,18 @@ _Static_assert((int)TLS_AUTHORITIES_MAX == (int)RPC_DOOR_AUTHORITIES_MAX,
 
 /* ---- who is there ---- */
 
-void uv_tls_from(const uv_tcp_t *tcp, const struct tls *channel, struct env_from *out)
+void uv_tls_from(int fd, const struct tls *channel, struct env_from *out)
 {
     struct sockaddr_storage at = {0};
     const struct in6_addr *v6 = &((const struct sockaddr_in6 *)&at)->sin6_addr;
     const uint8_t *v4 = (const uint8_t *)&((const struct sockaddr_in *)&at)->sin_addr;
-    int len = sizeof at;
+    socklen_t len = sizeof at;
 
     *out = (struct env_from){.is_tls = channel != NULL, .address = "?"};
     if (channel != NULL) {
         out->name = *tls_peer(channel);
     }
-    if (uv_tcp_getpeername(tcp, (struct sockaddr *)&at, &len) != 0) {
+    if (getpeername(fd, (struct sockaddr *)&at, &len) != 0) {
         return; /* It is gone already. */
     }
     if (at.ss_family == AF_INET6 && !IN6_IS_ADDR_V4MAPPED(v6)) {
@@ -84,13 +84,12 @@ bool uv_tls_admit(struct uv_tls *t, const struct tls *channel)
     return true;
 }
 
-void uv_tls_refused(struct uv_tls *t, const char *port, const uv_tcp_t *tcp,
-                    const char *why)
+void uv_tls_refused(struct uv_tls *t, const char *port, int fd, const char *why)
 {
     struct env_from from;
 
     t->refusals++;
-    uv_tls_from(tcp, NULL, &from);
+    uv_tls_from(fd, NULL, &from);
     /* The log's budget goes by a line's letters: those of IPv6 would give each address
      * one of its own. */
     if (t->said_count++ < UV_TLS_LINES_MAX) {

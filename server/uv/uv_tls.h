@@ -59,13 +59,12 @@ void uv_tls_sweep(struct uv_tls *t, uint64_t now_ms);
 /* Counts a handshake that is done. False: its authority was removed meanwhile. */
 bool uv_tls_admit(struct uv_tls *t, const struct tls *channel);
 /* Counts and logs. port: "client", "peer" or "http". */
-void uv_tls_refused(struct uv_tls *t, const char *port, const uv_tcp_t *tcp,
-                    const char *why);
+void uv_tls_refused(struct uv_tls *t, const char *port, int fd, const char *why);
 
 /* ---- looking in ---- */
 
 /* Who is at the other end; channel may be NULL. */
-void uv_tls_from(const uv_tcp_t *tcp, const struct tls *channel, struct env_from *out);
+void uv_tls_from(int fd, const struct tls *channel, struct env_from *out);
 /* As env_ops.certificates and env_ops.tls. */
 void uv_tls_door(const struct uv_tls *t, struct rpc_door *out);
 bool uv_tls_state(const struct uv_tls *t, struct env_tls *out);

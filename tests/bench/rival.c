@@ -30,7 +30,7 @@
 
 #include "raft/base/arena.h"
 #include "raft/base/check.h"
-#include "raft/base/uring.h"
+#include "net/batch.h"
 
 enum {
     IN_BYTES = 64 * 1024,
@@ -148,32 +148,35 @@ static void client_turn(struct rival_client *c, uint8_t *in)
 
 /* The same for many of them, with one call for all reads and one for all writes, as
  * kvctl bench does it. in [count][IN_BYTES] */
-static void clients_turn(struct uring *ring, const struct epoll_event *events,
+static void clients_turn(struct batch *batch, const struct epoll_event *events,
                          uint32_t count, uint8_t *in)
 {
-    struct rival_client *writers[URING_ENTRIES];
+    struct rival_client *writers[BATCH_OPS_MAX];
+    struct batch_op ops[BATCH_OPS_MAX];
     uint32_t writing = 0;
 
     for (uint32_t i = 0; i < count; i++) {
         const struct rival_client *c = events[i].data.ptr;
 
-        uring_recv(ring, c->fd, in + (size_t)i * IN_BYTES, IN_BYTES);
+        ops[i] = (struct batch_op){
+            .fd = c->fd, .data = in + (size_t)i * IN_BYTES, .len = IN_BYTES};
     }
-    uring_run(ring);
+    batch_run(batch, BATCH_RECV, ops, count);
     for (uint32_t i = 0; i < count; i++) {
-        client_heard(events[i].data.ptr, in + (size_t)i * IN_BYTES, ring->results[i]);
+        client_heard(events[i].data.ptr, ops[i].data, ops[i].result);
     }
     for (uint32_t i = 0; i < count; i++) {
         struct rival_client *c = events[i].data.ptr;
 
         if (c->out_len > 0) {
-            writers[writing++] = c;
-            uring_send(ring, c->fd, c->out, c->out_len);
+            writers[writing] = c;
+            ops[writing++] =
+                (struct batch_op){.fd = c->fd, .data = c->out, .len = c->out_len};
         }
     }
-    uring_run(ring);
+    batch_run(batch, BATCH_SEND, ops, writing);
     for (uint32_t i = 0; i < writing; i++) {
-        client_wrote(writers[i], ring->results[i]);
+        client_wrote(writers[i], ops[i].result);
     }
 }
 
@@ -226,9 +229,9 @@ static void run(struct rival *r, const char *endpoints)
     uint32_t flying = 1;
     int epoll = epoll_create1(EPOLL_CLOEXEC);
     struct rival_client *clients = kv_mem_zalloc(r->clients * sizeof *clients);
-    uint8_t *in = kv_mem_zalloc((size_t)URING_ENTRIES * IN_BYTES);
-    struct uring ring;
-    bool has_ring = uring_open(&ring);
+    uint8_t *in = kv_mem_zalloc((size_t)BATCH_OPS_MAX * IN_BYTES);
+    struct batch batch = {0};
+    bool has_ring = batch_open(&batch);
 
     KV_ASSERT(r->wire != NULL);
     if (clients == NULL || in == NULL || epoll < 0) {
@@ -257,9 +260,9 @@ static void run(struct rival *r, const char *endpoints)
             rival_die("no answer for ten seconds");
         }
         for (int i = 0, step; i < n; i += step) {
-            step = has_ring ? KV_MIN(n - i, (int)URING_ENTRIES) : 1;
+            step = has_ring ? KV_MIN(n - i, (int)BATCH_OPS_MAX) : 1;
             if (step > 1) {
-                clients_turn(&ring, &events[i], (uint32_t)step, in);
+                clients_turn(&batch, &events[i], (uint32_t)step, in);
             } else {
                 client_turn(events[i].data.ptr, in);
             }
@@ -272,7 +275,7 @@ static void run(struct rival *r, const char *endpoints)
     for (uint32_t i = 0; i < r->clients; i++) {
         close(clients[i].fd);
     }
-    uring_close(&ring);
+    batch_close(&batch);
 }
 
 static uint32_t number(const char *text, uint32_t most)

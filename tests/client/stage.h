@@ -179,24 +179,17 @@ static inline void stage_deliver(uint32_t node, struct kv_bytes bytes, int error
 {
     struct stage_node *n = &stage.nodes[node];
 
-    assert_non_null(n->on_read);
+    assert_non_null(n->reader);
     do {
-        uv_buf_t room;
-        size_t len;
+        struct kv_bytes part =
+            kv_bytes(bytes.data, KV_MIN(bytes.len, (size_t)STREAM_READ_BYTES));
 
-        n->on_alloc((uv_handle_t *)n->tcp, 65536, &room);
-        len = KV_MIN(bytes.len, room.len);
-        if (len > 0) {
-            KV_ASSERT(bytes.data != NULL);
-            memcpy(room.base, bytes.data, len);
-            bytes = kv_bytes(bytes.data + len, bytes.len - len);
+        if (part.len > 0) {
+            bytes = kv_bytes(bytes.data + part.len, bytes.len - part.len);
         }
-        n->on_read((uv_stream_t *)n->tcp,
-                   room.len == 0 ? UV_ENOBUFS
-                   : len > 0     ? (ssize_t)len
-                                 : error,
-                   &room);
-    } while (bytes.len > 0 && n->on_read != NULL);
+        n->reader->ops->on_read(n->reader, part.data,
+                                part.len > 0 ? (ssize_t)part.len : error);
+    } while (bytes.len > 0 && n->reader != NULL);
 }
 
 /* Sends what stands in stage.b. */
@@ -298,12 +291,12 @@ static inline void stage_drop(uint32_t node)
 static inline void stage_written(uint32_t node, int status)
 {
     struct stage_node *n = &stage.nodes[node];
-    uv_write_t *write = n->write;
+    struct stream *write = n->write;
 
     assert_non_null(write);
-    buf_append(&n->in, n->unwritten.base, status == 0 ? n->unwritten.len : 0);
+    buf_append(&n->in, n->unwritten.data, status == 0 ? n->unwritten.len : 0);
     n->write = NULL;
-    n->on_written(write, status);
+    write->ops->on_written(write, status);
 }
 
 /* Opens what has come sealed. True: TLS had something to answer. */

@@ -1,4 +1,4 @@
-/* tests/client/stage_uv.h - libuv as libkv uses it, without a system behind it.
+/* tests/client/stage_uv.h - libuv and net/stream.h for libkv, without a system.
  *
  * Definitions, which win over those of the shared library: for stage.h. Time passes
  * when the test says so, and no socket is opened: what is dialled at port 7001 is
@@ -36,18 +36,15 @@ struct stage_node {
     bool is_mute;          /* The test answers the first hello. */
     bool is_deaf;          /* It does not even read. */
     size_t takes;          /* Bytes of a write that go at once; 0: all. */
-    int write_error;       /* Of uv_try_write(); 0. */
+    int write_error;       /* Of stream_try_write(); 0. */
     struct fake_lock lock; /* Of connections from now on. */
     /* Its one connection. */
     uv_tcp_t *tcp;
-    bool has_no_delay;
     uv_connect_t *connect;
     uv_connect_cb on_connect;
-    uv_alloc_cb on_alloc;
-    uv_read_cb on_read;
-    uv_write_t *write;
-    uv_write_cb on_written;
-    uv_buf_t unwritten;
+    struct stream *reader; /* Its stream while that is being read. */
+    struct stream *write;  /* Its stream while a write is in flight. */
+    struct kv_bytes unwritten;
     struct buf in;
     size_t in_plain; /* Bytes of it that are not sealed. */
     struct fake_door door;
@@ -185,12 +182,55 @@ static struct stage_timer *stage_timer_next(void)
 
 /* ---- sockets ---- */
 
-int uv_tcp_init(uv_loop_t *loop, uv_tcp_t *tcp)
+int stream_set_init(struct stream_set *set, const struct stream_ops *ops)
+{
+    *set = (struct stream_set){.ops = ops};
+    return 0;
+}
+
+bool stream_set_open_ring(struct stream_set *set, size_t piece_bytes)
+{
+    (void)set, (void)piece_bytes;
+    return true;
+}
+
+void stream_set_close(struct stream_set *set)
+{
+    (void)set;
+}
+
+/* stage_deliver() reads. */
+void stream_set_read(struct stream_set *set)
+{
+    (void)set;
+}
+
+void stream_set_write(struct stream_set *set, struct batch_op *ops, uint32_t count)
+{
+    (void)set, (void)ops, (void)count;
+    fail_msg("a set without a ring writes each stream by itself");
+}
+
+int stream_init(struct stream *s, struct stream_set *set, uv_loop_t *loop, void *data)
 {
     int rc = stage_once(&stage.init_error);
 
     (void)loop;
-    return rc != 0 ? rc : stage_handle_init(tcp, UV_TCP);
+    *s = (struct stream){
+        .data = data, .set = set, .ops = set->ops, .fd = -1, .tcp.data = s};
+    return rc != 0 ? rc : stage_handle_init(&s->tcp, UV_TCP);
+}
+
+static void stage_stream_closed(uv_handle_t *handle)
+{
+    struct stream *s = handle->data;
+
+    s->ops->on_closed(s);
+}
+
+void stream_close(struct stream *s)
+{
+    uv_close((uv_handle_t *)&s->tcp, stage_stream_closed);
 }
 
 int uv_tcp_connect(uv_connect_t *request, uv_tcp_t *tcp, const struct sockaddr *to,
@@ -211,7 +251,6 @@ int uv_tcp_connect(uv_connect_t *request, uv_tcp_t *tcp, const struct sockaddr *
         SAY("%u dialled at %s\n", node, address);
     }
     n->tcp = tcp;
-    n->has_no_delay = false;
     n->connect = request;
     n->on_connect = callback;
     stage.is_busy++;
@@ -220,52 +259,44 @@ int uv_tcp_connect(uv_connect_t *request, uv_tcp_t *tcp, const struct sockaddr *
     return 0;
 }
 
-int uv_tcp_nodelay(uv_tcp_t *tcp, int is_on)
+int stream_open(struct stream *s)
 {
-    stage.nodes[stage_node_of(tcp)].has_no_delay = is_on == 1;
+    (void)s;
     return 0;
 }
 
-int uv_read_start(uv_stream_t *stream, uv_alloc_cb on_alloc, uv_read_cb on_read)
+int stream_read_start(struct stream *s)
 {
-    struct stage_node *n = &stage.nodes[stage_node_of(stream)];
-
-    n->on_alloc = on_alloc;
-    n->on_read = on_read;
+    stage.nodes[stage_node_of(&s->tcp)].reader = s;
     return stage_once(&stage.read_error);
 }
 
-int uv_try_write(uv_stream_t *stream, const uv_buf_t bufs[], unsigned count)
+ssize_t stream_try_write(struct stream *s, struct kv_bytes bytes)
 {
-    struct stage_node *n = &stage.nodes[stage_node_of(stream)];
-    size_t len = n->takes != 0 ? KV_MIN(n->takes, bufs[0].len) : bufs[0].len;
+    struct stage_node *n = &stage.nodes[stage_node_of(&s->tcp)];
+    size_t len = n->takes != 0 ? KV_MIN(n->takes, bytes.len) : bytes.len;
 
-    assert_int_equal(count, 1);
     assert_null(n->write);
-    assert_true(n->has_no_delay);
     if (n->write_error != 0) {
         return stage_once(&n->write_error);
     }
     stage.is_busy++;
-    buf_append(&n->in, bufs[0].base, len);
+    buf_append(&n->in, bytes.data, len);
     stage.is_busy--;
-    return (int)len;
+    return (ssize_t)len;
 }
 
 /* It is under way until stage_written(). */
-int uv_write(uv_write_t *request, uv_stream_t *stream, const uv_buf_t bufs[],
-             unsigned count, uv_write_cb callback)
+int stream_write(struct stream *s, struct kv_bytes bytes)
 {
-    struct stage_node *n = &stage.nodes[stage_node_of(stream)];
+    struct stage_node *n = &stage.nodes[stage_node_of(&s->tcp)];
 
-    assert_int_equal(count, 1);
     assert_null(n->write);
     if (stage.write_error != 0) {
         return stage_once(&stage.write_error);
     }
-    n->write = request;
-    n->on_written = callback;
-    n->unwritten = bufs[0];
+    n->write = s;
+    n->unwritten = bytes;
     return 0;
 }
 
@@ -379,7 +410,7 @@ void uv_close(uv_handle_t *handle, uv_close_cb callback)
     } else if (handle->type == UV_PREPARE) {
         stage.prepare = NULL;
     } else if (n != stage.nodes) {
-        n->on_read = NULL;
+        n->reader = NULL;
         if (stage.shows_sockets) {
             SAY("%u closed\n", stage_node_of(handle));
         }
@@ -399,7 +430,7 @@ static void stage_close_one(void)
         n->on_connect(n->connect, UV_ECANCELED);
     }
     if (n->write != NULL) {
-        n->on_written(n->write, UV_ECANCELED);
+        n->write->ops->on_written(n->write, UV_ECANCELED);
     }
     n->tcp = NULL;
     n->connect = NULL;
@@ -442,7 +473,7 @@ static bool stage_turn(void)
             n->on_connect(request, n->dialled);
             return true;
         }
-        if (n->on_read != NULL && !n->is_deaf && stage_node_read(node)) {
+        if (n->reader != NULL && !n->is_deaf && stage_node_read(node)) {
             return true;
         }
     }

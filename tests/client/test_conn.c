@@ -1,7 +1,7 @@
 /* tests/client/test_conn.c - connections: pieces, drops, closing and freeing. */
+#include "net/batch.h"
 #include "raft/base/arena.h"
 #include "raft/base/portion.h"
-#include "raft/base/uring.h"
 #include "tests/client/probe.h"
 #include "tests/client/twice.h"
 
@@ -192,11 +192,11 @@ static void a_client_alone_has_no_ring(void **state)
     struct rig *rig = *state;
     struct kv_options options = rig_options(rig);
     uint32_t before = rings();
-    struct uring ring = {.fd = -1};
+    struct batch batch = {0};
     struct kv_client *clients[2];
-    uint32_t one = uring_open(&ring);
+    uint32_t one = batch_open(&batch);
 
-    uring_close(&ring);
+    batch_close(&batch);
     for (int i = 0; i < 2; i++) {
         options.beside = i == 0 ? NULL : clients[0];
         assert_int_equal(kv_new(&options, &clients[i]), 0);

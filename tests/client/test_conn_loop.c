@@ -258,17 +258,15 @@ static void a_lookup_that_has_not_begun_is_given_up(void **state)
 /* ---- many beside each other ---- */
 
 enum {
-    CROWD = URING_ENTRIES + 30,
+    CROWD = BATCH_OPS_MAX + 30,
 };
 
 /* libuv polls again and again while it finds many that nobody has read. */
 static void on_done_in_a_crowd(struct kv_client *c, const struct kv_result *r,
                                void *ctx)
 {
-    if (c->io->ring.fd >= 0) {
-        kv_io_read_soon(c->conns[0]); /* As if it had, and this one had more. */
-    }
-    assert_int_equal(c->io->readable_count, 0);
+    assert_int_equal(c->conns[0]->stream.read_round, c->io->streams.round);
+    assert_int_equal(c->io->streams.readable_count, 0);
     probe_on_done(c, r, ctx);
 }
 
@@ -289,7 +287,7 @@ static void a_crowd_is_read_in_batches_and_once_per_round(void **state)
     rig_run(rig, probes, CROWD);
     memset(probes, 0, sizeof probes);
     for (size_t i = 0; i < CROWD; i++) {
-        struct pollfd answer = {clients[i]->conns[0]->tcp.io_watcher.fd, POLLIN, 0};
+        struct pollfd answer = {clients[i]->conns[0]->stream.fd, POLLIN, 0};
 
         assert_int_equal(
             kv_start(clients[i], put_request(), on_done_in_a_crowd, &probes[i]), 0);

@@ -3,6 +3,7 @@
  * The Makefile puts the functions below between the client and those that they are
  * named after. The N-th of their calls fails, N = 1, 2, 3 ... until there are fewer.
  * Each call of the user ends once, as it says, and the client goes on. */
+#include "net/stream.h"
 #include "raft/base/arena.h"
 #include "tests/client/probe.h"
 
@@ -49,11 +50,10 @@ WRAP(int, uv_getaddrinfo,
      (uv_loop_t * loop, uv_getaddrinfo_t *request, uv_getaddrinfo_cb callback,
       const char *node, const char *service, const struct addrinfo *hints),
      (loop, request, callback, node, service, hints), UV_ENOMEM)
-WRAP(int, uv_read_start,
-     (uv_stream_t * stream, uv_alloc_cb on_alloc, uv_read_cb on_read),
-     (stream, on_alloc, on_read), UV_EIO)
-WRAP(int, uv_try_write, (uv_stream_t * stream, const uv_buf_t *bufs, unsigned count),
-     (stream, bufs, count), UV_EPIPE)
+WRAP(int, stream_open, (struct stream * s), (s), UV_EMFILE)
+WRAP(int, stream_read_start, (struct stream * s), (s), UV_EIO)
+WRAP(ssize_t, stream_try_write, (struct stream * s, struct kv_bytes bytes), (s, bytes),
+     UV_EPIPE)
 
 /* ---- stories ---- */
 

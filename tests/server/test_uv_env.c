@@ -346,8 +346,8 @@ static void options_reach_their_parts(void **state)
     assert_false(ops->tls(&e.env, &tls));
     ops->machine(&e.env, &facts);
     assert_string_equal(facts.data_dir, ".");
-    assert_int_equal(facts.is_uring_off, e.net.pieces == NULL);
-    uring_close(&e.net.ring);
+    assert_int_equal(facts.is_uring_off, e.net.streams.pieces == NULL);
+    batch_close(&e.net.streams.batch);
     ops->machine(&e.env, &facts);
     assert_true(facts.is_uring_off);
     uv_env_close(&e);
@@ -366,8 +366,13 @@ static void a_start_without_memory_leaves_nothing_behind(void **state)
     do {
         rig_fail("calloc", skips++, 0);
         rc = uv_env_init(&e, &o);
-        assert_int_equal(rc, rig.failing == NULL ? KV_ENOMEM : 0);
-    } while (rc != 0);
+        if (rc == 0 && rig.failing == NULL) { /* Only io_uring is optional. */
+            assert_null(e.net.streams.batch.ring);
+            uv_env_close(&e);
+        } else {
+            assert_int_equal(rc, rig.failing == NULL ? KV_ENOMEM : 0);
+        }
+    } while (rig.failing == NULL);
     rig.failing = NULL;
     assert_true(skips > 4);
     uv_env_close(&e);

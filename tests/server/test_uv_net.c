@@ -31,7 +31,7 @@ static int setup(void **state)
 static int setup_without_ring(void **state)
 {
     (void)setup(state);
-    uring_close(&edge.e.net.ring);
+    batch_close(&edge.e.net.streams.batch);
     return 0;
 }
 

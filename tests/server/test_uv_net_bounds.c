@@ -285,14 +285,14 @@ static void of_a_socket_that_cannot_be_read_only_who_dialled_hears(void **state)
 
     (void)state;
     for (int i = 0; i < 2; i++) {
-        rig_fail("uv_read_start", 0, UV_EINVAL);
+        rig_fail("uv_poll_start", 0, UV_EINVAL);
         is_turned_away(i == 0 ? edge.client_port : edge.peer_port);
     }
     assert_int_equal(
         stub.conns_open + stub.conns_closed + stub.links_open + stub.links_closed, 0);
     fd = come(true, &id);
     ops->conn_read(env, id, false);
-    rig_fail("uv_read_start", 0, UV_EINVAL);
+    rig_fail("uv_poll_start", 0, UV_EINVAL);
     ops->conn_read(env, id, true);
     EDGE_UNTIL(&edge, stub.conns_closed == 1);
     close(fd);
@@ -300,7 +300,7 @@ static void of_a_socket_that_cannot_be_read_only_who_dialled_hears(void **state)
     rig_fail("uv_tcp_init", 1, UV_ENOMEM);
     (void)ops->link_dial(env, "127.0.0.1", edge.peer_port);
     EDGE_UNTIL(&edge, net->peers.blocked && stub.links_open == 1);
-    rig_fail("uv_read_start", 0, UV_EINVAL);
+    rig_fail("uv_poll_start", 0, UV_EINVAL);
     (void)ops->link_dial(env, "127.0.0.1", edge.peer_port);
     EDGE_UNTIL(&edge, stub.links_closed == 1);
     assert_int_equal(stub.links_open, 1);
@@ -313,9 +313,12 @@ static void sockets_send_at_once_and_look_whether_the_other_lives(void **state)
         uint64_t id;
         int fd = come(is_client, &id);
 
-        assert_int_equal(option_of(&sock_of(id)->tcp, IPPROTO_TCP, TCP_NODELAY), 1);
-        assert_int_equal(option_of(&sock_of(id)->tcp, SOL_SOCKET, SO_KEEPALIVE), 1);
-        assert_int_equal(option_of(&sock_of(id)->tcp, IPPROTO_TCP, TCP_KEEPIDLE), 30);
+        assert_int_equal(option_of(&sock_of(id)->stream.poll, IPPROTO_TCP, TCP_NODELAY),
+                         1);
+        assert_int_equal(option_of(&sock_of(id)->stream.poll, SOL_SOCKET, SO_KEEPALIVE),
+                         1);
+        assert_int_equal(
+            option_of(&sock_of(id)->stream.poll, IPPROTO_TCP, TCP_KEEPIDLE), 30);
         close(fd);
     }
 }
@@ -340,7 +343,7 @@ static void the_node_hears_the_address_as_people_write_it(void **state)
         uint64_t id;
 
         rig.other = rows[i].other;
-        rig_fail(rig.other == NULL ? "uv_tcp_getpeername" : NULL, 0, UV_ENOTCONN);
+        rig_fail(rig.other == NULL ? "getpeername" : NULL, 0, UV_ENOTCONN);
         close(come(false, &id));
         assert_string_equal(stub.from.address, rows[i].shown);
         assert_int_equal(stub.from.is_loopback, rows[i].is_loopback);
@@ -516,7 +519,7 @@ static struct uv_sock *jam(bool is_client, uint64_t id, int fd)
     int small = 65536;
     uv_os_fd_t own;
 
-    assert_int_equal(uv_fileno((uv_handle_t *)&sock_of(id)->tcp, &own), 0);
+    assert_int_equal(uv_fileno((uv_handle_t *)&sock_of(id)->stream.poll, &own), 0);
     assert_int_equal(setsockopt(own, SOL_SOCKET, SO_SNDBUF, &small, sizeof small), 0);
     assert_int_equal(setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &small, sizeof small), 0);
     assert_int_equal(put(is_client, id, 4 << 20), 0);
@@ -552,6 +555,15 @@ static void who_reads_a_little_gets_time_and_who_reads_nothing_is_closed(void **
     }
 }
 
+ssize_t send(int fd, const void *data, size_t len, int flags)
+{
+    if (rig_fails("send")) {
+        errno = rig.rc;
+        return -1;
+    }
+    return syscall(SYS_sendto, fd, data, len, flags, NULL, 0);
+}
+
 static void what_cannot_be_written_at_once_goes_later_or_ends_the_socket(void **state)
 {
     char got[16] = "";
@@ -560,14 +572,14 @@ static void what_cannot_be_written_at_once_goes_later_or_ends_the_socket(void **
 
     (void)state;
     for (size_t i = 1; i <= 2; i++) {
-        rig_fail("uv_try_write", 0, UV_EAGAIN);
+        rig_fail("send", 0, EAGAIN);
         uv_env_touch(&edge.e);
         assert_int_equal(ops->conn_send(env, id, kv_bytes("abc", 3)), 0);
         EDGE_UNTIL(&edge, !hear(fd, got, sizeof got) && strlen(got) == 3 * i &&
                               !sock_of(id)->writing);
     }
     assert_string_equal(got, "abcabc");
-    rig_fail("uv_write", 0, UV_EPIPE);
+    rig_fail("uv_poll_start", 0, UV_EINVAL);
     assert_int_equal(put(true, id, 16 << 20), 0);
     EDGE_UNTIL(&edge, stub.conns_closed == 1);
     close(fd);

@@ -225,19 +225,11 @@ static struct {
     struct edge edge;
     int fds[CROWD];
     uint64_t ids[CROWD];
-    uv_read_cb on_read;
-    uint32_t told; /* So often libuv has said that one is readable. */
 } crowd;
 
-static uv_tcp_t *crowd_tcp(uint64_t conn)
+static struct stream *crowd_stream(uint64_t conn)
 {
-    return &crowd.edge.e.net.slots[conn & ((1u << UV_SOCK_SLOT_BITS) - 1)]->tcp;
-}
-
-static void on_read_count(uv_stream_t *stream, ssize_t count, const uv_buf_t *buf)
-{
-    crowd.told++;
-    crowd.on_read(stream, count, buf);
+    return &crowd.edge.e.net.slots[conn & ((1u << UV_SOCK_SLOT_BITS) - 1)]->stream;
 }
 
 /* The client sends a byte, and it arrives. */
@@ -251,11 +243,11 @@ static void crowd_say(struct stub *s, uint64_t conn)
         i++;
     }
     assert_int_equal(send(crowd.fds[i], "x", 1, 0), 1);
-    ours.fd = crowd_tcp(conn)->io_watcher.fd;
+    ours.fd = crowd_stream(conn)->fd;
     assert_int_equal(poll(&ours, 1, 60000), 1);
 }
 
-/* All are readable. False: this machine has too few files, or no io_uring. */
+/* All are readable. False: this machine has too few files. */
 static bool crowd_come(void)
 {
     struct sockaddr_in at = {.sin_family = AF_INET,
@@ -268,15 +260,9 @@ static bool crowd_come(void)
         return false;
     }
     edge_open(&crowd.edge, CROWD, 30000, -1);
-    if (crowd.edge.e.net.ring.fd < 0) {
-        edge_close(&crowd.edge);
-        return false;
-    }
     stub.echoes = false;
     at.sin_port = htons(crowd.edge.client_port);
     for (uint32_t i = 0; i < CROWD; i++) {
-        uv_tcp_t *tcp;
-
         crowd.fds[i] = socket(AF_INET, SOCK_STREAM, 0);
         assert_int_equal(connect(crowd.fds[i], (struct sockaddr *)&at, sizeof at), 0);
         while (stub.conns_open == i) {
@@ -284,14 +270,10 @@ static bool crowd_come(void)
             (void)uv_run(&crowd.edge.e.loop, UV_RUN_ONCE);
         }
         crowd.ids[i] = stub.last_conn;
-        tcp = crowd_tcp(crowd.ids[i]);
-        crowd.on_read = tcp->read_cb;
-        tcp->read_cb = on_read_count;
     }
     for (uint32_t i = 0; i < CROWD; i++) {
         crowd_say(&stub, crowd.ids[i]);
     }
-    crowd.told = 0;
     return true;
 }
 
@@ -301,17 +283,6 @@ static void crowd_go(void)
     for (uint32_t i = 0; i < CROWD; i++) {
         close(crowd.fds[i]);
     }
-}
-
-static void a_crowd_is_not_polled_again_and_again(void **state)
-{
-    (void)state;
-    if (!crowd_come()) {
-        skip();
-    }
-    EDGE_UNTIL(&crowd.edge, stub.bytes == CROWD);
-    assert_int_equal(crowd.told, CROWD);
-    crowd_go();
 }
 
 static void a_crowd_that_never_stops_does_not_hold_the_turn(void **state)
@@ -335,7 +306,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(slow_clients_end_in_any_order),
         cmocka_unit_test(who_gives_a_dial_up_waits_for_no_name_server),
         cmocka_unit_test(a_clock_that_is_shifted_has_another_name),
-        cmocka_unit_test(a_crowd_is_not_polled_again_and_again),
         cmocka_unit_test(a_crowd_that_never_stops_does_not_hold_the_turn),
     };
 

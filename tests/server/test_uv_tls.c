@@ -320,7 +320,8 @@ static void the_waits_of_a_handshake_add_up(void **state)
         int fd = dial(edge.client_port);
 
         EDGE_UNTIL(&edge, place->sock != NULL);
-        assert_int_equal(option_of(&place->sock->tcp, IPPROTO_TCP, TCP_NODELAY), 1);
+        assert_int_equal(option_of(&place->sock->stream.poll, IPPROTO_TCP, TCP_NODELAY),
+                         1);
         sweep_after(1000);
         say(fd, "\x16");
         EDGE_UNTIL(&edge, place->steps == 1);

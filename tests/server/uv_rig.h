@@ -107,11 +107,21 @@ RIG_CALL(uv_tcp_bind, (uv_tcp_t *t, const struct sockaddr *a, unsigned flags),
 RIG_CALL(uv_tcp_connect,
          (uv_connect_t *c, uv_tcp_t *t, const struct sockaddr *a, uv_connect_cb f),
          (c, t, a, f), rig_dialled(a))
-RIG_CALL(uv_tcp_getpeername, (const uv_tcp_t *t, struct sockaddr *a, int *len),
-         (t, a, len), if (rig_other(a)) { return 0; })
+RIG_CALL(uv_poll_start, (uv_poll_t *p, int on, uv_poll_cb f), (p, on, f), (void)0)
 RIG_CALL(uv_timer_start, (uv_timer_t *t, uv_timer_cb f, uint64_t ms, uint64_t again),
          (t, f, ms, again), if (t == rig.timer) { rig.timer_ms = ms; })
 /* clang-format on */
+
+/* The label avoids glibc's prototype, which has a transparent union. */
+int rig_getpeername(int fd, struct sockaddr *out,
+                    socklen_t *len) __asm__("getpeername");
+int rig_getpeername(int fd, struct sockaddr *out, socklen_t *len)
+{
+    if (rig_other(out)) {
+        return 0;
+    }
+    return rig_fails("getpeername") ? -1 : (int)syscall(SYS_getpeername, fd, out, len);
+}
 
 #ifdef __SANITIZE_THREAD__ /* It wants its own calloc(). */
 #define RIG_NEEDS_MEMORY_TO_FAIL() skip()
@@ -207,13 +217,13 @@ static inline struct uv_sock *sock_of(uint64_t id)
     return edge.e.net.slots[id & ((1u << UV_SOCK_SLOT_BITS) - 1)];
 }
 
-static inline int option_of(const uv_tcp_t *tcp, int level, int name)
+static inline int option_of(const void *handle, int level, int name)
 {
     int value = -1;
     socklen_t len = sizeof value;
     uv_os_fd_t fd;
 
-    assert_int_equal(uv_fileno((const uv_handle_t *)tcp, &fd), 0);
+    assert_int_equal(uv_fileno(handle, &fd), 0);
     assert_int_equal(getsockopt(fd, level, name, &value, &len), 0);
     return value;
 }

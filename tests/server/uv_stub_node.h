@@ -287,8 +287,7 @@ static inline void sock_check(const struct uv_sock *s)
     assert_true(s->deadline_ms <= uv_env_now_ms(s->net->e) + most_ms);
     assert_true(s->in_flush || s->writing || s->out.len == 0);
     assert_true(s->writing || s->queued == s->out.len);
-    assert_true(!s->writing || uv_stream_get_write_queue_size(
-                                   (const uv_stream_t *)&s->tcp) <= s->stalled_bytes);
+    assert_true(!s->writing || s->stream.unsent.len <= s->stalled_bytes);
     assert_int_equal(s->in_links, s->kind != UV_SOCK_CLIENT &&
                                       s->phase != UV_SOCK_DIALING && s->shake == NULL);
     assert_true(s->shake == NULL || (s->shake->sock == s && s->phase != UV_SOCK_OPEN));

@@ -18,22 +18,24 @@ BEGIN {
     may["raft/base"] = base
     may["raft"] = base " raft/"
     may["rpc"] = base " rpc/ " raft_public
+    may["net"] = base " net/"
     may["tls"] = base " tls/ rpc/buf.h rpc/text.h"
     may["storage"] = base " storage/ " raft_public
-    may["server"] = base " server/ rpc/ tls/ storage/store.h storage/state.h " \
+    may["server"] = base " server/ rpc/ net/ tls/ storage/store.h storage/state.h " \
                     "storage/failpoint.h " raft_public
     may["server/apply"] = base " server/apply/ rpc/ storage/store.h storage/state.h " \
                           raft_public
     may["server/run"] = base " server/run/ server/apply/ rpc/ storage/store.h"
-    may["client"] = base " client/ rpc/ tls/"
+    may["client"] = base " client/ rpc/ net/ tls/"
     may["jepsen"] = base " jepsen/ rpc/ tls/ client/kv.h"
 
     # A library's header, and the only files that may include it.
     only["xxhash.h"] = "raft/base/hash.c"
     only["isa-l/crc.h"] = "raft/base/crc32c.c"
     only["lmdb.h"] = "storage/ tests/storage/ tests/bench/bench_log.c tests/bench/bench_limits.c"
-    only["uv.h"] = "server/main.c server/uv/ client/ jepsen/ tests/"
+    only["uv.h"] = "net/ server/main.c server/uv/ client/ jepsen/ tests/"
     only["uv/version.h"] = only["uv.h"]
+    only["liburing.h"] = "net/batch.c tests/net/"
     only["msgpack.h"] = "rpc/ server/ client/ jepsen/ tests/"
     only["openssl"] = "tls/ tests/"
     only["lua.h"] = "server/run/script tests/"
@@ -60,8 +62,6 @@ FNR == 1 {
     name = part[2]
     if (name !~ /\// || name ~ /\.\./) {
         print FILENAME ":" FNR ": \"" name "\": write the path from the repository root"
-    } else if (folder == "raft" && name == "raft/base/uring.h") {
-        print FILENAME ":" FNR ": the core does no I/O, it may not include " name
     } else if (folder == "jepsen" && name == "rpc/resp.h") {
         print FILENAME ":" FNR ": jepsen/ uses hiredis, not the server's " name
     } else if (folder in may && !listed(name, may[folder])) {

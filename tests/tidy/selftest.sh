@@ -28,7 +28,7 @@ say() {
 fresh() {
   rm -rf "$work/tree"
   mkdir -p "$work/tree"
-  (cd "$tree" && cp -r --parents raft rpc tls storage server client jepsen tests scripts .ci "$work/tree" 2> /dev/null)
+  (cd "$tree" && cp -r --parents raft rpc net tls storage server client jepsen tests scripts .ci "$work/tree" 2> /dev/null)
 }
 
 tidy() {

@@ -15,11 +15,11 @@ here=$(cd "$(dirname "$0")" && pwd)
 bin=$(cd "${BIN:-build}" 2> /dev/null && pwd)
 cd "${TIDY_ROOT:-.}" || exit 1
 
-folders="raft raft/base rpc tls storage server $(printf '%s ' server/*/ | sed 's|/ | |g')client client/kvctl jepsen jepsen/checker jepsen/format"
+folders="raft raft/base rpc net tls storage server $(printf '%s ' server/*/ | sed 's|/ | |g')client client/kvctl jepsen jepsen/checker jepsen/format"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-find raft rpc tls storage server client jepsen -name '*.[ch]' 2> /dev/null | sort > "$work/house"
+find raft rpc net tls storage server client jepsen -name '*.[ch]' 2> /dev/null | sort > "$work/house"
 find tests -name '*.[ch]' 2> /dev/null | sort > "$work/tests"
 sort "$work/house" "$work/tests" > "$work/all"
 
@@ -141,7 +141,7 @@ check_head() { # each file begins with its path, each header has its guard
 
 check_globals() { # the libraries have no mutable globals
   local lib
-  for lib in raft base rpc tls storage server kv jepsen; do
+  for lib in raft base rpc net tls storage server kv jepsen; do
     [ -f "$bin/lib$lib.a" ] || continue
     nm -A -f sysv --defined-only "$bin/lib$lib.a" 2> /dev/null | awk -F'|' -v allow="$here/globals.allow" '
       BEGIN { while ((getline row < allow) > 0) if (row !~ /^#/ && row != "") { split(row, w, " "); ok[w[1]] = 1 } }
@@ -159,7 +159,7 @@ check_globals() { # the libraries have no mutable globals
 
 check_release() { # the release libraries hold no failpoint
   local lib
-  for lib in raft base rpc tls storage server kv; do
+  for lib in raft base rpc net tls storage server kv; do
     [ -f "$bin/lib$lib.a" ] || continue
     nm -A "$bin/lib$lib.a" 2> /dev/null | grep -E '[^A-Za-z0-9_]failpoint_' |
       awk '{ n = split($1, part, ":"); print part[n - 1] ": " $NF " is for test builds" }' | sed "s/^/lib$lib.a:/"
