@@ -64,8 +64,8 @@ static const char *journal_check(struct lmdb_store *ls, const char *name)
     struct journal_file *j = &ls->log.journal;
     const char *change = name_check(ls->dir_fd, name, j->disk.fd);
 
-    if (change == NULL &&
-        (is_shorter(j->disk.fd, j->form.bytes) || journal_file_check_rollback(j))) {
+    if (change == NULL && (is_shorter(j->disk.fd, j->form.bytes) ||
+                           journal_file_check_rollback(j, ls->dir_fd, name))) {
         change = overwritten;
     }
     return change;

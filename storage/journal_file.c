@@ -421,35 +421,47 @@ int journal_file_read(struct journal_file *r, uint64_t place, uint64_t offset,
     return is_ours ? 0 : KV_EDAMAGED;
 }
 
-/* Returns true if the sector before `end`, which this process wrote, is back to a
+/* Returns true if the block before `end`, which this process wrote, is back to a
  * previous round or was never written. Other damage is left to the scrubber. */
-static bool is_sector_rolled_back(const struct journal_file *r, uint64_t end)
+static bool is_block_rolled_back(const struct journal_file *r, int fd, uint64_t end)
 {
-    static const uint8_t zeros[JOURNAL_SECTOR_BYTES];
-    uint8_t sector[JOURNAL_SECTOR_BYTES];
-    uint64_t place = end - sizeof sector;
+    static const uint8_t zeros[JOURNAL_BLOCK_BYTES];
+    _Alignas(JOURNAL_BLOCK_BYTES) uint8_t block[JOURNAL_BLOCK_BYTES];
+    uint64_t place = end - sizeof block;
     uint64_t owner;
 
     if (end <= r->opened_end ||
-        file_read(r->disk.fd, sector, sizeof sector, place % r->form.bytes) !=
-            (ssize_t)sizeof sector) {
+        file_read(fd, block, sizeof block, place % r->form.bytes) !=
+            (ssize_t)sizeof block) {
         return false;
     }
-    owner = journal_owner(sector, &r->form, place);
-    return owner == 0 ? memcmp(sector, zeros, sizeof zeros) == 0
+    owner = journal_owner(block, &r->form, place);
+    return owner == 0 ? memcmp(block, zeros, sizeof zeros) == 0
                       : owner + r->form.bytes <= place;
 }
 
-bool journal_file_check_rollback(struct journal_file *r)
+bool journal_file_check_rollback(struct journal_file *r, int dir_fd, const char *name)
 {
     uint64_t previous_end = r->checked_end;
     struct journal_mark from, end;
+    bool is_rolled_back;
+    /* A buffered read would read ahead into blocks that are being written directly. */
+    int fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_DIRECT);
 
+    if (fd < 0 && errno == EINVAL) {
+        fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC);
+    }
+    if (fd < 0) {
+        return false;
+    }
     journal_file_span(r, &from, &end);
     r->checked_end = end.place;
     /* Under load, the newest commit was written after the copy. */
-    return is_sector_rolled_back(r, previous_end) ||
-           (end.place != previous_end && is_sector_rolled_back(r, end.place));
+    is_rolled_back =
+        is_block_rolled_back(r, fd, previous_end) ||
+        (end.place != previous_end && is_block_rolled_back(r, fd, end.place));
+    (void)close(fd);
+    return is_rolled_back;
 }
 
 void journal_file_span(struct journal_file *r, struct journal_mark *out_from,

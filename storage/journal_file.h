@@ -113,9 +113,10 @@ KV_MUST_CHECK int journal_file_read(struct journal_file *r, uint64_t place,
                                     uint64_t offset, size_t bytes, bool on_disk,
                                     uint8_t *out);
 
-/* Returns true if an older copy was written over the file. Reads the newest sector and
- * the one that was newest at the previous call. One thread at a time. */
-bool journal_file_check_rollback(struct journal_file *r);
+/* Returns true if an older copy was written over the journal's file, which is `name`.
+ * Reads the newest block and the one that was newest at the previous call. One thread
+ * at a time. */
+bool journal_file_check_rollback(struct journal_file *r, int dir_fd, const char *name);
 
 /* What counts: [*out_from, *out_end). */
 void journal_file_span(struct journal_file *r, struct journal_mark *out_from,
