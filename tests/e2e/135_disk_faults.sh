@@ -4,6 +4,7 @@
 . "$(dirname "$0")/lib.sh"
 plan 11
 
+# `within` counts whole seconds, so "within 2" allows at least one.
 disk=$work/disk
 export NGROUPS=2 KVD_ARGS="--reserve-bytes 1M --journal-bytes 4M"
 
@@ -18,7 +19,7 @@ has_exited() { ! kill -0 "$1"; }
 
 # exits_with STATUS TEXT: the single node exits with STATUS, and has logged TEXT.
 exits_with() {
-  within 1 has_exited "$pid" || kill -KILL "$pid"
+  within 2 has_exited "$pid" || kill -KILL "$pid"
   wait "$pid"
   [ $? -eq "$1" ] && grep -F "$2" "$work/log" && return
   cat "$work/log"
@@ -31,7 +32,7 @@ ok "two of them take writes" within 30 ctl put key value
 removed() {
   local node
   node=$(cat "$CLUSTER_DIR/n2/pid")
-  rm -r "$CLUSTER_DIR/n2/data" && within 1 grep -F "was removed" "$CLUSTER_DIR/n2/log" &&
+  rm -r "$CLUSTER_DIR/n2/data" && within 2 grep -F "was removed" "$CLUSTER_DIR/n2/log" &&
     grep -F "kvctl help node" "$CLUSTER_DIR/n2/log" && within 30 is_gone "$node"
 }
 is_gone() { ! grep -q . "/proc/$1/cmdline"; }
@@ -42,7 +43,7 @@ cluster kill 1 > /dev/null
 
 renamed() {
   start "$work/data" "$work/log" && mv "$work/data" "$work/away" &&
-    within 1 grep -F data_dir=moved "$work/log" && ctl_at 5 put key value
+    within 2 grep -F data_dir=moved "$work/log" && ctl_at 5 put key value
 }
 ok "a node whose directory is only renamed warns and continues" renamed
 replaced() { mkdir "$work/data" && exits_with 7 "data/ was replaced"; }
