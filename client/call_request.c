@@ -65,6 +65,7 @@ static void watch_fill(struct kv_call *call, const struct kv_request *from,
     o->prefix = watch->what == KV_WATCH_PREFIX;
     o->prev = watch->prev;
     o->ttl = watch->ttl;
+    o->long_ttl = watch->long_ttl;
     o->only = (uint8_t)watch->only;
     o->group = group;
     o->has |= (group != 0 ? RPC_OPT_BIT(RPC_OPT_group) : 0) |
@@ -72,6 +73,7 @@ static void watch_fill(struct kv_call *call, const struct kv_request *from,
               (o->prefix ? RPC_OPT_BIT(RPC_OPT_prefix) : 0) |
               (o->prev ? RPC_OPT_BIT(RPC_OPT_prev) : 0) |
               (o->ttl ? RPC_OPT_BIT(RPC_OPT_ttl) : 0) |
+              (o->long_ttl ? RPC_OPT_BIT(RPC_OPT_long_ttl) : 0) |
               (o->only != 0 ? RPC_OPT_BIT(RPC_OPT_only) : 0);
 }
 
@@ -120,6 +122,20 @@ static void backup_fill(struct kv_call *call, const struct kv_request *from)
     o->hashes = from->with_hashes;
     o->has |= takes & ((o->restore != 0 ? RPC_OPT_BIT(RPC_OPT_restore) : 0) |
                        (o->hashes ? RPC_OPT_BIT(RPC_OPT_hashes) : 0));
+}
+
+static void long_ttl_fill(struct rpc_request *q, const struct kv_request *from)
+{
+    if ((from->change & KV_CHANGE_LONG_TTL) == 0) {
+        return;
+    }
+    if (rpc_method_is_write(q->method)) {
+        q->options.long_ttl_ms = (uint64_t)from->delta;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_long_ttl_ms);
+    } else {
+        q->options.long_ttl = true;
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_long_ttl);
+    }
 }
 
 /* How to read, and how much. */
@@ -191,6 +207,7 @@ void kv_call_request_fill(struct kv_call *call, const struct kv_call_spec *spec)
         q->options.has |= RPC_OPT_BIT(RPC_OPT_w);
     }
     read_fill(q, from);
+    long_ttl_fill(q, from);
     if (from->idem.len > 0) {
         q->options.idem = bytes_take(call, from->idem);
         q->options.has |= RPC_OPT_BIT(RPC_OPT_idem);

@@ -157,6 +157,8 @@ enum kv_op {
     KV_OP_WAITS,       /* -> value: who waits for which lock (docs/deadlocks.md) */
     KV_OP_TOUCH,       /* Gives a key another time to live. */
     KV_OP_MOMENT, /* delta: writes wait so many ms at most. -> found, value: a token */
+    KV_OP_LOCK_LIST,   /* Lists the names of held locks. */
+    KV_OP_LOCK_REVOKE, /* Takes a lock away from its holder. */
 };
 
 /* Bits of kv_request.change. */
@@ -169,6 +171,10 @@ enum {
     KV_CHANGE_FILL = 4,   /* get, put: made by kv_get_fill() and its kin. */
     /* txn: made by kv_transact_one_slot(). */
     KV_CHANGE_ONE_SLOT = 8,
+    /* put: set by kv_with_ttl(). get, range: the result has TTLs of 64 bits; read them
+     * with kv_result_ttl_ms() and kv_item_ttl_ms(). Without this bit they are capped at
+     * UINT32_MAX ms, about 49 days. Needs feature level 11. */
+    KV_CHANGE_LONG_TTL = 16,
 };
 
 /* How fresh a read must be. */
@@ -191,6 +197,7 @@ enum kv_what {
                    * not. It must have the slot of the first compare: put it first. */
     KV_WHAT_LEASE, /* Ms that are left of the key's time to live (operand: `rev`);
                     * 0: it has none. */
+    KV_WHAT_NUMBER, /* See kv_compare_number(). */
 };
 
 enum kv_test {
@@ -211,6 +218,22 @@ struct kv_compare {
     uint64_t rev;
     bool exists;
 };
+
+/* Compares the key's value as a decimal int64, the format of kv_incr(). A missing key
+ * counts as 0. If the value is not such a number, every test is false, KV_TEST_NE too.
+ * Needs feature level 11. */
+static inline struct kv_compare kv_compare_number(struct kv_view key, enum kv_test test,
+                                                  int64_t number)
+{
+    struct kv_compare compare;
+
+    memset(&compare, 0, sizeof compare);
+    compare.what = KV_WHAT_NUMBER;
+    compare.test = test;
+    compare.key = key;
+    compare.rev = (uint64_t)number;
+    return compare;
+}
 
 /* KV_OP_GET, PUT, DEL, INCR, RANGE or ADD; fields as in struct kv_request. A range's
  * bounds must begin with the same {tag}. */
@@ -311,6 +334,20 @@ static inline struct kv_request kv_put(struct kv_view key, struct kv_view value)
 
     request.value = value;
     return request;
+}
+
+/* Gives a kv_put() a TTL of up to INT64_MAX ms; 0 means none. A TTL above 30 days needs
+ * feature level 11. */
+static inline struct kv_request kv_with_ttl(struct kv_request put, uint64_t ttl_ms)
+{
+    if (ttl_ms <= UINT64_C(30) * 24 * 3600 * 1000) {
+        put.ttl_ms = (uint32_t)ttl_ms;
+    } else {
+        put.ttl_ms = 0;
+        put.change |= KV_CHANGE_LONG_TTL;
+        put.delta = (int64_t)ttl_ms;
+    }
+    return put;
 }
 
 /* What kv_fill() is made of (docs/cache.md). A get; if the key is missing, or ends
@@ -516,8 +553,33 @@ static inline struct kv_request kv_lock_release(struct kv_view name, uint64_t to
     return request;
 }
 
-/* -> items (key: owner, value: what it shows, rev: token), permits, waiting,
- * token: the last that was given, 0 while nobody holds it */
+/* Releases the lock for the holder with this token, then raises the lock's fence in
+ * every group, so that no group accepts the token any more. Another holder of the lock
+ * is not affected. Of a semaphore, only its own group is certain to refuse the token.
+ * Safe to repeat. Needs feature level 11.
+ * -> released (false: the token was not held, or an earlier attempt released it) */
+static inline struct kv_request kv_lock_revoke(struct kv_view name, uint64_t token)
+{
+    struct kv_request request = kv_request_make(KV_OP_LOCK_REVOKE, name);
+
+    request.lock_token = token;
+    return request;
+}
+
+/* Lists the held locks, semaphores and elections whose names are in [begin, end), with
+ * bounds and `limit` as in kv_range(). Names for which the user lacks the lock
+ * permission are omitted. kv_lock_info() gives the holders. Needs feature level 11.
+ * -> items (key: name), more, next */
+static inline struct kv_request kv_lock_list(struct kv_view begin, struct kv_view end)
+{
+    struct kv_request request = kv_request_make(KV_OP_LOCK_LIST, begin);
+
+    request.value = end;
+    return request;
+}
+
+/* -> items (key: owner, value: what it shows, rev: token, ttl_ms: the remaining lease),
+ * permits, waiting, token: the last that was given, 0 while nobody holds it */
 static inline struct kv_request kv_lock_info(struct kv_view name)
 {
     return kv_request_make(KV_OP_LOCK_INFO, name);
@@ -708,8 +770,14 @@ struct kv_item {
     struct kv_view key;
     struct kv_view value;
     uint64_t rev;
-    uint32_t ttl_ms; /* range with with_ttl: until it ends; 0: it does not. */
+    uint32_t ttl_ms;      /* range with with_ttl: until it ends; 0: it does not. */
+    uint32_t ttl_ms_high; /* With KV_CHANGE_LONG_TTL: the upper 32 bits of ttl_ms. */
 };
+
+static inline uint64_t kv_item_ttl_ms(const struct kv_item *item)
+{
+    return (uint64_t)item->ttl_ms_high << 32 | item->ttl_ms;
+}
 
 /* What came of one operation of a transaction; fields as in struct kv_result. */
 struct kv_txn_result {
@@ -880,7 +948,14 @@ struct kv_result {
     uint32_t tries;     /* txn over groups: how often the server began it; else 0. */
     uint32_t waited_ms; /* The same: before the last of those began. */
     uint32_t runs;      /* kv_atomic(): how often the body ran. */
+    uint32_t
+        ttl_ms_high; /* get with KV_CHANGE_LONG_TTL: the upper 32 bits of ttl_ms. */
 };
+
+static inline uint64_t kv_result_ttl_ms(const struct kv_result *result)
+{
+    return (uint64_t)result->ttl_ms_high << 32 | result->ttl_ms;
+}
 
 /* ---- a client ---- */
 
@@ -1152,6 +1227,7 @@ struct kv_watch_options {
     struct kv_view pos; /* Where to go on; nil or empty: from now. */
     bool prev;          /* Events carry the value before. */
     bool ttl;           /* Batches have ttl_ms. KV_ERR_BAD_REQUEST from older nodes. */
+    bool long_ttl; /* ttl_ms is not capped at UINT32_MAX. Needs feature level 11. */
     enum kv_watch_only only;
     kv_watch_callback callback;
     void *ctx;

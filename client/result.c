@@ -47,6 +47,13 @@ static int build_ats(struct kv_client *c, const struct rpc_reply *reply,
     return 0;
 }
 
+/* The public structs have room for a TTL only in two halves. */
+static void ttl_split(uint64_t ttl_ms, uint32_t *out_low, uint32_t *out_high)
+{
+    *out_low = (uint32_t)ttl_ms;
+    *out_high = (uint32_t)(ttl_ms >> 32);
+}
+
 int kv_result_items(struct kv_client *c, const struct rpc_list *list,
                     const struct kv_item **out_items, size_t *out_count)
 {
@@ -65,7 +72,7 @@ int kv_result_items(struct kv_client *c, const struct rpc_list *list,
         items[i].key = kv_result_view(item.key);
         items[i].value = kv_result_view(item.value);
         items[i].rev = item.rev;
-        items[i].ttl_ms = item.ttl_ms;
+        ttl_split(item.ttl_ms, &items[i].ttl_ms, &items[i].ttl_ms_high);
     }
     *out_items = items;
     *out_count = list->count;
@@ -319,6 +326,7 @@ static int build_holders(struct kv_client *c, const struct rpc_reply *reply,
         items[i].key = kv_result_view(holder.owner);
         items[i].value = kv_result_view(holder.value);
         items[i].rev = holder.token;
+        items[i].ttl_ms = holder.left_ms;
     }
     out->items = items;
     out->items_count = reply->holders.count;
@@ -364,7 +372,7 @@ int kv_result_build(struct kv_client *c, const struct kv_call *call,
     out->released = reply->released;
     out->token = call->op == KV_OP_GET ? reply->fill : reply->lock_token;
     out->oldest = reply->oldest != 0 ? reply->oldest : reply->lock_token;
-    out->ttl_ms = reply->ttl_ms;
+    ttl_split(reply->ttl_ms, &out->ttl_ms, &out->ttl_ms_high);
     out->place = reply->place;
     out->waiting = reply->waiting;
     out->permits = reply->permits;
@@ -398,6 +406,7 @@ int kv_result_build(struct kv_client *c, const struct kv_call *call,
         out->number = (int64_t)reply->count;
         return 0;
     case KV_OP_RANGE:
+    case KV_OP_LOCK_LIST:
         return build_range(c, reply, out);
     case KV_OP_TXN:
         return kv_txn_results(c, reply, out);

@@ -57,6 +57,8 @@ static const struct start_row {
     [KV_OP_OPEN] = {RPC_CLUSTER_OPEN, false, false},
     [KV_OP_FILTER_DUMP] = {RPC_BF_DUMP, true, true},
     [KV_OP_FILTER_LOAD] = {RPC_BF_LOAD, true, true},
+    [KV_OP_LOCK_LIST] = {RPC_LOCK_LIST, false, false},
+    [KV_OP_LOCK_REVOKE] = {RPC_LOCK_REVOKE, true, false},
 };
 
 /* Notes a text and returns its error. */
@@ -70,7 +72,7 @@ static int refuse(struct kv_client *c, int error, const char *what)
 /* What concerns locks and fences. */
 static int lock_check(struct kv_client *c, const struct kv_request *q)
 {
-    bool is_lock = q->op >= KV_OP_LOCK && q->op <= KV_OP_LOCK_INFO;
+    bool is_lock = rpc_method_kind(start_rows[q->op].method) == RPC_KIND_LOCK;
 
     if (is_lock && q->key.len > KV_LOCK_NAME_BYTES_MAX) {
         return refuse(c, KV_ETOOLARGE, "the lock's name is longer than 256 bytes");
@@ -87,6 +89,9 @@ static int lock_check(struct kv_client *c, const struct kv_request *q)
     }
     if (q->op == KV_OP_LOCK_KEEPALIVE && q->lock_token == 0) {
         return refuse(c, KV_EINVAL, "a keepalive needs the token");
+    }
+    if (q->op == KV_OP_LOCK_REVOKE && q->lock_token == 0) {
+        return refuse(c, KV_EINVAL, "revoking a lock needs the holder's token");
     }
     if (q->op == KV_OP_LOCK_RELEASE && q->lock_token == 0 && q->owner.len == 0) {
         return refuse(c, KV_EINVAL, "a release needs the token or the owner");

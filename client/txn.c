@@ -8,7 +8,7 @@ enum {
         16 * 1024, /* All that is not key or value: 384 items and options. */
 };
 
-_Static_assert((int)KV_WHAT_LEASE == (int)RPC_TXN_LEASE, "the same numbers");
+_Static_assert((int)KV_WHAT_NUMBER == (int)RPC_TXN_NUMBER, "the same numbers");
 _Static_assert((int)KV_TEST_GE == (int)RPC_TXN_GE, "the same numbers");
 
 /* The lists as rpc/ wants them. */
@@ -61,7 +61,7 @@ static int compare_take(const struct kv_compare *from, struct kv_view *io_first,
     int rc = key_take(from->key, io_first, &out->key, out_wrong);
 
     if (rc == 0 &&
-        ((uint32_t)from->what > KV_WHAT_LEASE || (uint32_t)from->test > KV_TEST_GE ||
+        ((uint32_t)from->what > KV_WHAT_NUMBER || (uint32_t)from->test > KV_TEST_GE ||
          ((from->what == KV_WHAT_EXISTS || from->what == KV_WHAT_LOCK) &&
           from->test > KV_TEST_NE))) {
         rc = wrong_set(out_wrong, KV_EINVAL, "a compare that there is not");

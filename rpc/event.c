@@ -89,7 +89,7 @@ static bool read_event(const msgpack_object *o, struct rpc_event *out)
     *out = (struct rpc_event){0};
     return (unpack_is_array(o, 5) ||
             (unpack_is_array(o, 6) &&
-             unpack_u32(&items[5], UINT32_MAX, &out->ttl_ms))) &&
+             unpack_uint(&items[5], UINT64_MAX, &out->ttl_ms))) &&
            unpack_bytes(&items[0], &name) && type_find(name, &out->type) &&
            read_bytes(&items[1], &has_key, &out->key) &&
            read_bytes(&items[2], &out->has_value, &out->value) &&

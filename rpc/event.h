@@ -39,7 +39,7 @@ struct rpc_event {
     uint64_t rev;
     bool has_prev; /* The value before was asked for, and there was one. */
     struct kv_bytes prev;
-    uint32_t ttl_ms; /* What is left of the key; 0: no end, or not asked for. */
+    uint64_t ttl_ms; /* What is left of the key; 0: no end, or not asked for. */
 };
 
 const char *rpc_event_name(enum rpc_event_type type);

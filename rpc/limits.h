@@ -42,6 +42,8 @@ enum {
     KV_MOMENT_HOLD_MS_MAX = 2000, /* Writes wait for a cluster.moment. */
 
 #define KV_TTL_MS_MAX 2592000000u /* Option ttl_ms of keys: 30 days. */
+/* Option long_ttl_ms, and the latest expiry time that Redis commands accept. */
+#define KV_LONG_TTL_MS_MAX ((uint64_t)INT64_MAX)
 
     /* Exactly once. The retention is part of the state machine: every node of a cluster
      * must have the same. */

@@ -19,8 +19,10 @@ enum {
 #define OPTIONS_READ                                                                 \
     (OPTIONS_ANY | BIT(level) | BIT(r) | BIT(token) | BIT(max_age_ms) | BIT(fence) | \
      BIT(wait_ms) | BIT(trace) | BIT(restore))
-#define OPTIONS_GET   (OPTIONS_READ | BIT(fill) | BIT(fill_ms) | BIT(early_ms))
-#define OPTIONS_RANGE (OPTIONS_READ | BIT(limit) | BIT(ttl))
+#define OPTIONS_GET \
+    (OPTIONS_READ | BIT(fill) | BIT(fill_ms) | BIT(early_ms) | BIT(long_ttl))
+#define OPTIONS_RANGE (OPTIONS_READ | BIT(limit) | BIT(ttl) | BIT(long_ttl))
+#define OPTIONS_LOCKS (OPTIONS_READ | BIT(limit) | BIT(by))
 #define OPTIONS_WRITE                                                         \
     (OPTIONS_ANY | BIT(w) | BIT(token) | BIT(session) | BIT(seq) | BIT(ack) | \
      BIT(idem) | BIT(idem_ttl_ms) | BIT(stamp) | BIT(fence) | BIT(trace) |    \
@@ -29,7 +31,7 @@ enum {
 #define OPTIONS_PREPARE  (OPTIONS_ANY | BIT(fence))
 #define OPTIONS_END      (OPTIONS_ANY | BIT(w))
 #define OPTIONS_PUT      (OPTIONS_WRITE | BIT(ttl_ms) | BIT(if_rev))
-#define OPTIONS_FILL     (OPTIONS_PUT | BIT(fill))
+#define OPTIONS_FILL     (OPTIONS_PUT | BIT(fill) | BIT(long_ttl_ms))
 #define OPTIONS_DEL      (OPTIONS_WRITE | BIT(if_rev))
 #define OPTIONS_APPEND   (OPTIONS_WRITE | BIT(ttl_ms))
 #define OPTIONS_DELRANGE (OPTIONS_WRITE | BIT(limit))
@@ -53,7 +55,7 @@ enum {
 #define OPTIONS_LOAD     (OPTIONS_ANY | BIT(restore))
 #define OPTIONS_WATCH                                                            \
     (OPTIONS_ANY | BIT(prefix) | BIT(prev) | BIT(only) | BIT(pos) | BIT(group) | \
-     BIT(ttl))
+     BIT(ttl) | BIT(long_ttl))
 
 /* ---- the table ---- */
 
@@ -150,6 +152,7 @@ enum rpc_method rpc_method_lock(enum rpc_method method)
     case RPC_LOCK_RELEASE:
     case RPC_SEM_RELEASE:
     case RPC_ELECTION_RESIGN:
+    case RPC_LOCK_REVOKE:
         return RPC_LOCK_RELEASE;
     case RPC_LOCK_INFO:
     case RPC_SEM_INFO:

@@ -124,7 +124,9 @@ enum rpc_type {
     X(RPC_TXN_DECIDE, "txn.decide", PART, ONCE, WRITE, NODE, P_RUN)                    \
     X(RPC_TXN_END, "txn.end", PART, WRITE | FREES, END, NODE, P_RUN)                   \
     X(RPC_TXN_ASK, "txn.ask", PART, 0, ANY, NODE, P_RUN)                               \
-    X(RPC_TXN_READ, "txn.read", PART, 0, ANY, NODE, P_RUN)
+    X(RPC_TXN_READ, "txn.read", PART, 0, ANY, NODE, P_RUN)                             \
+    X(RPC_LOCK_LIST, "lock.list", RANGE, 0, LOCKS, LOGIN, P_BEGIN, P_END)              \
+    X(RPC_LOCK_REVOKE, "lock.revoke", LOCK, WRITE | FREES, ANY, LOCK, P_NAME, P_TOKEN)
 
 enum rpc_method {
     RPC_UNKNOWN = 0, /* A method that this version has never heard of. */
@@ -161,7 +163,8 @@ enum rpc_method {
     RPC_LOCK_ACQUIRE: case RPC_LOCK_KEEPALIVE: case RPC_LOCK_RELEASE:              \
     case RPC_LOCK_INFO: case RPC_SEM_ACQUIRE: case RPC_SEM_KEEPALIVE:              \
     case RPC_SEM_RELEASE: case RPC_SEM_INFO: case RPC_ELECTION_CAMPAIGN:           \
-    case RPC_ELECTION_KEEPALIVE: case RPC_ELECTION_RESIGN: case RPC_ELECTION_LEADER
+    case RPC_ELECTION_KEEPALIVE: case RPC_ELECTION_RESIGN: case RPC_ELECTION_LEADER: \
+    case RPC_LOCK_REVOKE
 /* clang-format on */
 
 /* Actions of rpc/user.h on all keys that a request names, or one of the first three. */

@@ -27,7 +27,7 @@ struct rpc_at {
     /* Beside `at` in the result, where they are set: */
     struct kv_bytes token; /* Empty: none. */
     struct kv_bytes audit; /* Empty: none; redis.read, redis.write: the audit report. */
-    uint32_t ttl_ms;       /* 0: none; a get: what is left of the key's time to live. */
+    uint64_t ttl_ms;       /* 0: none; a get: what is left of the key's time to live. */
     uint32_t replicas;     /* 0: none; a write with option w: replicas that hold it. */
     uint64_t fill;         /* 0: none; a get: the fill token that its asker holds. */
     bool has_swapped;      /* A write with option if_rev: it was carried out; */
@@ -44,7 +44,7 @@ struct rpc_item {
     struct kv_bytes key;
     struct kv_bytes value;
     uint64_t rev;
-    uint32_t ttl_ms; /* A range with option ttl: until it ends; 0: it does not. */
+    uint64_t ttl_ms; /* A range with option ttl: until it ends; 0: it does not. */
 };
 
 /* ---- encoders: each appends one whole response ---- */
@@ -315,7 +315,7 @@ struct rpc_reply {
     bool released;                /* release */
     uint64_t fill;                /* get with fill_ms; 0: no token. */
     uint64_t lock_token;          /* acquire: `token` */
-    uint32_t ttl_ms;         /* get; acquire, keepalive; session.open, .keepalive */
+    uint64_t ttl_ms;         /* get; acquire, keepalive; session.open, .keepalive */
     uint32_t place;          /* acquire */
     uint64_t oldest;         /* acquire of a semaphore; 0: lock_token. */
     uint32_t waiting;        /* info */

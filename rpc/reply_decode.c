@@ -65,7 +65,7 @@ enum field_kind {
     X(acquired, FIELD_BOOL, acquired)              \
     X(released, FIELD_BOOL, released)              \
     X(token, FIELD_TOKEN, lock_token)              \
-    X(ttl_ms, FIELD_U32, ttl_ms)                   \
+    X(ttl_ms, FIELD_U64, ttl_ms)                   \
     X(place, FIELD_U32, place)                     \
     X(deadlock, FIELD_BYTES, told)                 \
     X(oldest, FIELD_U64, oldest)                   \
@@ -168,6 +168,7 @@ static uint64_t field_required(enum rpc_method method)
     case RPC_KV_INCR:
         return FBIT(at) | FBIT(value) | FBIT(rev);
     case RPC_KV_RANGE:
+    case RPC_LOCK_LIST:
         return FBIT(at) | FBIT(items) | FBIT(more) | FBIT(next);
     case RPC_KV_COUNT:
         return FBIT(at) | FBIT(count) | FBIT(more) | FBIT(next);
@@ -192,6 +193,7 @@ static uint64_t field_required(enum rpc_method method)
     case RPC_KV_UNWATCH:
         return FBIT(at) | FBIT(ended);
     case RPC_CLUSTER_STATUS:
+    case RPC_CLUSTER_MAP:
         return FBIT(at) | FBIT(node) | FBIT(cluster) | FBIT(epoch) | FBIT(groups);
     case RPC_CLUSTER_MOVES:
         return FBIT(at) | FBIT(moves);
@@ -201,8 +203,6 @@ static uint64_t field_required(enum rpc_method method)
         return FBIT(at) | FBIT(w);
     case RPC_CHANGES:
         return FBIT(at) | FBIT(epoch) | FBIT(level) | FBIT(replicas);
-    case RPC_CLUSTER_MAP:
-        return FBIT(at) | FBIT(node) | FBIT(cluster) | FBIT(epoch) | FBIT(groups);
     case RPC_LOCKS:
         return FBIT(at) | field_required_of_lock(rpc_method_lock(method));
     case RPC_RUNS:
@@ -238,7 +238,7 @@ static bool decode_item(const msgpack_object *o, struct rpc_item *out)
     out->ttl_ms = 0;
     return (unpack_is_array(o, 3) ||
             (unpack_is_array(o, 4) &&
-             unpack_u32(&items[3], UINT32_MAX, &out->ttl_ms))) &&
+             unpack_uint(&items[3], UINT64_MAX, &out->ttl_ms))) &&
            unpack_bytes(&items[0], &out->key) && unpack_bytes(&items[1], &out->value) &&
            unpack_uint(&items[2], UINT64_MAX, &out->rev);
 }

@@ -75,6 +75,11 @@ static int option_u64(const struct request_parse *p, uint32_t option,
                              "%s: option %s must be an int, not negative",
                              request_name(p), option_names[option]);
     }
+    if (option == RPC_OPT_long_ttl_ms && (*out == 0 || *out > KV_LONG_TTL_MS_MAX)) {
+        return rpc_error_set(p->error, KV_EBADREQUEST,
+                             "%s: option long_ttl_ms must be an int from 1 to %llu",
+                             request_name(p), (unsigned long long)KV_LONG_TTL_MS_MAX);
+    }
     return 0;
 }
 
@@ -258,6 +263,8 @@ static bool *flag_of(struct rpc_options *options, uint32_t option)
         return &options->hashes;
     case RPC_OPT_reader:
         return &options->reader;
+    case RPC_OPT_long_ttl:
+        return &options->long_ttl;
     case RPC_OPT_one_slot:
         return &options->one_slot;
     case RPC_OPT_forward:
@@ -284,6 +291,8 @@ static uint64_t *number_of(struct rpc_options *options, uint32_t option)
         return &options->after;
     case RPC_OPT_fill:
         return &options->fill;
+    case RPC_OPT_long_ttl_ms:
+        return &options->long_ttl_ms;
     default:
         return &options->restore;
     }
@@ -326,6 +335,7 @@ static int option_value(const struct request_parse *p, uint32_t option,
     case RPC_OPT_after:
     case RPC_OPT_fill:
     case RPC_OPT_restore:
+    case RPC_OPT_long_ttl_ms:
         return option_u64(p, option, o, number_of(options, option));
     case RPC_OPT_max_age_ms:
     case RPC_OPT_wait_ms:
@@ -351,6 +361,7 @@ static int option_value(const struct request_parse *p, uint32_t option,
     case RPC_OPT_hashes:
     case RPC_OPT_reader:
     case RPC_OPT_one_slot:
+    case RPC_OPT_long_ttl:
     case RPC_OPT_forward:
         return option_bool(p, option, o, flag_of(options, option));
     case RPC_OPT_trace:
@@ -573,6 +584,11 @@ static int request_lock_check(const struct request_parse *p)
         return rpc_error_set(p->error, KV_EBADREQUEST,
                              "%s: option owner is needed: a name that no other holder "
                              "has, the same when asking again",
+                             request_name(p));
+    }
+    if (q->method == RPC_LOCK_REVOKE && q->token == 0) {
+        return rpc_error_set(p->error, KV_EBADREQUEST,
+                             "%s: parameter 2 (token) must be above 0",
                              request_name(p));
     }
     if (rpc_method_lock(q->method) == RPC_LOCK_RELEASE && q->token == 0 &&

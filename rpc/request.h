@@ -56,7 +56,9 @@
     X(secret)             \
     X(by)                 \
     X(trace)              \
-    X(one_slot)
+    X(one_slot)           \
+    X(long_ttl)           \
+    X(long_ttl_ms)
 
 enum rpc_option {
 #define RPC_OPTION_ENUM(name) RPC_OPT_##name,
@@ -123,7 +125,9 @@ struct rpc_options {
     struct kv_bytes by; /* Empty: between nodes, for whom it is done (rpc/user.h). */
     bool trace;         /* false: the result says where the time went. */
     struct kv_bytes trace_parent; /* Empty: `trace` as a traceparent (rpc/trace.h). */
-    bool one_slot; /* false: a transaction of several slots is refused. */
+    bool one_slot;        /* false: a transaction of several slots is refused. */
+    bool long_ttl;        /* false: TTLs in the result are not capped at UINT32_MAX. */
+    uint64_t long_ttl_ms; /* 0: the TTL of a put, if ttl_ms cannot hold it. */
 };
 
 /* What option `only` lets through: "put", or "del" (expired keys, too). */

@@ -44,6 +44,7 @@ static void encode_flag(struct buf *b, const struct rpc_options *o,
                      : option == RPC_OPT_hashes       ? o->hashes
                      : option == RPC_OPT_reader       ? o->reader
                      : option == RPC_OPT_one_slot     ? o->one_slot
+                     : option == RPC_OPT_long_ttl     ? o->long_ttl
                      : option == RPC_OPT_ttl          ? o->ttl
                                                       : o->prefix);
     }
@@ -107,6 +108,8 @@ static uint64_t number_of(const struct rpc_options *o, enum rpc_option option)
         return o->early_ms;
     case RPC_OPT_ttl_ms:
         return o->ttl_ms;
+    case RPC_OPT_long_ttl_ms:
+        return o->long_ttl_ms;
     case RPC_OPT_wait_ms:
         return o->wait_ms;
     case RPC_OPT_deadline_ms:
@@ -139,6 +142,7 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
     case RPC_OPT_fill_ms:
     case RPC_OPT_early_ms:
     case RPC_OPT_ttl_ms:
+    case RPC_OPT_long_ttl_ms:
     case RPC_OPT_wait_ms:
     case RPC_OPT_deadline_ms:
     case RPC_OPT_limit:
@@ -170,6 +174,7 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
     case RPC_OPT_hashes:
     case RPC_OPT_reader:
     case RPC_OPT_one_slot:
+    case RPC_OPT_long_ttl:
     case RPC_OPT_others:
     case RPC_OPT_user:
     case RPC_OPT_secret:

@@ -140,6 +140,17 @@ static bool compare_lock(struct item *it, struct rpc_txn_compare *out)
            refuse(it, KV_EBADREQUEST, "a lock is compared with a token, at least 1");
 }
 
+static bool compare_number(struct item *it, struct rpc_txn_compare *out)
+{
+    int64_t number;
+
+    if (!unpack_int(&it->fields[3], &number)) {
+        return refuse(it, KV_EBADREQUEST, "a number must be a signed int of 64 bits");
+    }
+    out->rev = (uint64_t)number;
+    return true;
+}
+
 static bool compare_read(struct item *it, const msgpack_object *o,
                          struct rpc_txn_compare *out)
 {
@@ -154,7 +165,7 @@ static bool compare_read(struct item *it, const msgpack_object *o,
     }
     if (!unpack_bytes(&it->fields[0], &name) || !rpc_txn_what_find(name, &out->what)) {
         return refuse(it, KV_EBADREQUEST,
-                      "what must be value, rev, exists, lock or lease");
+                      "what must be value, number, rev, exists, lock or lease");
     }
     if (!item_key(it, 1, &out->key)) {
         return false;
@@ -171,6 +182,8 @@ static bool compare_read(struct item *it, const msgpack_object *o,
     case RPC_TXN_LEASE:
         return unpack_uint(&it->fields[3], UINT64_MAX, &out->rev) ||
                refuse(it, KV_EBADREQUEST, "a lease must be an int of ms, not negative");
+    case RPC_TXN_NUMBER:
+        return compare_number(it, out);
     case RPC_TXN_LOCK:
         return compare_lock(it, out);
     case RPC_TXN_EXISTS:
@@ -326,6 +339,9 @@ static void compare_pack(struct buf *b, const struct rpc_txn_compare *c)
     case RPC_TXN_LOCK:
     case RPC_TXN_LEASE:
         pack_uint(b, c->rev);
+        return;
+    case RPC_TXN_NUMBER:
+        pack_int(b, (int64_t)c->rev);
         return;
     case RPC_TXN_EXISTS:
         pack_bool(b, c->exists);

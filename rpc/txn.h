@@ -2,7 +2,8 @@
  *
  *   compare    [what, key, op, operand]      what "value", "rev", "exists"; "lock": the
  *                                            key is a lock's name, the operand a token;
- *                                            "lease": ms that its time to live has left
+ *                                            "lease": ms that its TTL has left;
+ *                                            "number": the value as a decimal int64
  *   operation  ["get", key]  ["put", key, value, ttl_ms?]  ["del", key]
  *              ["incr", key, delta]  ["range", begin, end, limit?]
  *              ["add", prefix, value, ttl_ms?]
@@ -33,7 +34,8 @@ struct rpc_error;
     X(RPC_TXN_REV, "rev")       \
     X(RPC_TXN_EXISTS, "exists") \
     X(RPC_TXN_LOCK, "lock")     \
-    X(RPC_TXN_LEASE, "lease")
+    X(RPC_TXN_LEASE, "lease")   \
+    X(RPC_TXN_NUMBER, "number")
 
 enum rpc_txn_what {
 #define RPC_TXN_ENUM(name, wire) name,
@@ -81,7 +83,8 @@ struct rpc_txn_compare {
     struct kv_bytes value; /* RPC_TXN_VALUE: the operand. */
     uint64_t rev;          /* RPC_TXN_REV: the operand; RPC_TXN_LOCK: the token, = where
                             * it is held with that one; only = and !=; RPC_TXN_LEASE:
-                            * ms, 0: the key does not end. */
+                            * ms, 0: the key does not end; RPC_TXN_NUMBER: the operand,
+                            * an int64_t in two's complement. */
     bool exists;           /* RPC_TXN_EXISTS: the operand; only = and !=. */
 };
 

@@ -47,7 +47,7 @@ static void lock_do(struct lock *l, const struct command *c, uint64_t rev,
     case COMMAND_LOCK_ACQUIRE:
         ask.claim.owner = c->owner;
         ask.claim.value = c->value;
-        ask.claim.ttl_ms = c->ttl_ms;
+        ask.claim.ttl_ms = (uint32_t)c->ttl_ms;
         lock_acquire(l, &ask, rev, out);
         return;
     case COMMAND_LOCK_RELEASE:

@@ -78,7 +78,7 @@ KV_MUST_CHECK int apply_delrange_next(struct apply *a, const struct command *c,
 /* ---- server/apply/apply_ttl.c ---- */
 
 /* When a key that is written with this time to live (0: none) ends. */
-struct ttl apply_ttl_of(const struct apply *a, uint32_t ttl_ms, uint64_t rev,
+struct ttl apply_ttl_of(const struct apply *a, uint64_t ttl_ms, uint64_t rev,
                         uint16_t ordinal);
 
 /* Every change of a client's key goes through these: the time to live that it had no

@@ -220,9 +220,10 @@ int apply_receipt_begin(struct apply *a, const struct command *c, uint64_t time_
         return 0;
     }
     io->time_ms = time_ms;
-    out->hash = kv_hash64_seed(c->body.data, c->body.len, (uint64_t)c->kind) +
-                (c->has_if_rev ? 1 + c->if_rev : 0) +
-                (command_is(c->kind, COMMAND_TTL) ? (uint64_t)c->ttl_ms << 32 : 0);
+    out->hash =
+        kv_hash64_seed(c->body.data, c->body.len, (uint64_t)c->kind) +
+        (c->has_if_rev ? 1 + c->if_rev : 0) +
+        (command_is(c->kind, COMMAND_TTL) ? c->ttl_ms << 32 | c->ttl_ms >> 32 : 0);
     rc = key_of(a, c, &out->key);
     if (rc == 0) {
         rc = state_get(a->st, ROW_RECEIPT, out->key, &a->scratch, &row);

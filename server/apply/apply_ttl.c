@@ -97,12 +97,12 @@ static int lease_clear(struct apply *a, struct kv_bytes key)
 
 /* ---- changes of keys ---- */
 
-struct ttl apply_ttl_of(const struct apply *a, uint32_t ttl_ms, uint64_t rev,
+struct ttl apply_ttl_of(const struct apply *a, uint64_t ttl_ms, uint64_t rev,
                         uint16_t ordinal)
 {
     struct ttl t = {.rev = rev, .ordinal = ordinal};
 
-    t.until_ms = ttl_ms == 0 ? 0 : a->time_ms + ttl_ms;
+    t.until_ms = ttl_ms == 0 ? 0 : KV_MIN(a->time_ms + ttl_ms, KV_LONG_TTL_MS_MAX);
     return t;
 }
 

@@ -19,13 +19,15 @@ enum {
     COMMAND_PREFIX_IF_REV = 8,
     COMMAND_PREFIX_TTL = 16,
     COMMAND_PREFIX_OLDEST = 32,
-    COMMAND_PREFIX_ALL = 63,
+    COMMAND_PREFIX_LONG_TTL = 64,
+    COMMAND_PREFIX_ALL = 127,
     COMMAND_SESSION_BYTES = 4 * 8,
     COMMAND_IDEM_BYTES = 8 + 4 + 2,
     COMMAND_FENCE_BYTES = 8 + 2,
     COMMAND_IF_REV_BYTES = 8,
     COMMAND_TTL_BYTES = 4,
     COMMAND_OLDEST_BYTES = 8,
+    COMMAND_LONG_TTL_BYTES = 8,
 
     COMMAND_LOCK_WAIT = 1,
     COMMAND_LOCK_GIVE_BACK = 1,
@@ -50,9 +52,9 @@ static uint8_t prefix_mask(const struct command *c)
                      (c->idem.key.len > 0 ? COMMAND_PREFIX_IDEM : 0) |
                      (c->fence.lock.len > 0 ? COMMAND_PREFIX_FENCE : 0) |
                      (c->has_if_rev ? COMMAND_PREFIX_IF_REV : 0) |
-                     (command_is(c->kind, COMMAND_TTL) && c->ttl_ms > 0
-                          ? COMMAND_PREFIX_TTL
-                          : 0));
+                     (!command_is(c->kind, COMMAND_TTL) || c->ttl_ms == 0 ? 0
+                      : c->ttl_ms <= UINT32_MAX ? COMMAND_PREFIX_TTL
+                                                : COMMAND_PREFIX_LONG_TTL));
 }
 
 /* ---- writing ---- */
@@ -89,6 +91,9 @@ static size_t prefix_bytes(const struct command *c)
     }
     if ((mask & COMMAND_PREFIX_OLDEST) != 0) {
         bytes += COMMAND_OLDEST_BYTES;
+    }
+    if ((mask & COMMAND_PREFIX_LONG_TTL) != 0) {
+        bytes += COMMAND_LONG_TTL_BYTES;
     }
     return bytes;
 }
@@ -330,6 +335,9 @@ static uint8_t *write_prefixes(uint8_t *p, const struct command *c)
     }
     if ((mask & COMMAND_PREFIX_OLDEST) != 0) {
         p = fields_put_u64(p, c->fence.oldest);
+    }
+    if ((mask & COMMAND_PREFIX_LONG_TTL) != 0) {
+        p = fields_put_u64(p, c->ttl_ms);
     }
     return p;
 }
@@ -618,6 +626,11 @@ static int read_prefixes(struct fields *r, struct command *c)
     if ((mask & COMMAND_PREFIX_OLDEST) != 0) {
         c->fence.oldest = fields_u64(r);
         r->bad = r->bad || c->fence.oldest == 0;
+    }
+    if ((mask & COMMAND_PREFIX_LONG_TTL) != 0) {
+        r->bad = r->bad || c->ttl_ms != 0 || !command_is(c->kind, COMMAND_TTL);
+        c->ttl_ms = fields_u64(r);
+        r->bad = r->bad || c->ttl_ms <= UINT32_MAX || c->ttl_ms > KV_LONG_TTL_MS_MAX;
     }
     r->bad = r->bad || mask == 0 || !prefixes_fit(c->kind, mask) ||
              (mask & (COMMAND_PREFIX_SESSION | COMMAND_PREFIX_IDEM)) ==

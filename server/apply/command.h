@@ -19,6 +19,7 @@
  *   8  IF_REV   u64 revision: only where the key has it; 0: no such key
  *   16 TTL      u32 ms: the key ends so long after the entry's time
  *   32 OLDEST   u64 token: of FENCE or FENCE_MARK, the oldest that is held beside it
+ *   64 LONG_TTL u64 ms: in place of TTL, above UINT32_MAX (from LEVEL_NUMBERS on)
  *
  * A command without prefixes is written as version 1, so that logs stay small. Then, by
  * kind, the body:
@@ -198,7 +199,7 @@ struct command {
     bool may_wait;               /* LOCK_ACQUIRE */
     bool give_back;              /* LOCK_CANCEL */
     uint32_t permits;            /* LOCK_ACQUIRE: 1..KV_LOCK_PERMITS_MAX. */
-    uint32_t ttl_ms;             /* LOCK_ACQUIRE: at least KV_LOCK_TTL_MS_MIN; PUT,
+    uint64_t ttl_ms;             /* LOCK_ACQUIRE: at least KV_LOCK_TTL_MS_MIN; PUT,
                                   * GETSET: the prefix; 0: the key does not end. */
     uint64_t token;              /* LOCK_RELEASE, LOCK_EXPIRE, FENCE_MARK; > 0. */
     struct kv_bytes owner;       /* LOCK_*: 1..KV_LOCK_OWNER_BYTES_MAX bytes. */

@@ -47,6 +47,19 @@ bool txn_adds(const struct rpc_request *q)
     return false;
 }
 
+bool txn_compares_numbers(const struct rpc_request *q)
+{
+    struct rpc_txn_compare compare;
+
+    for (uint32_t i = 0; i < list_count(q, RPC_TXN_COMPARES); i++) {
+        rpc_txn_compare_get(&q->txn[RPC_TXN_COMPARES], i, &compare);
+        if (compare.what == RPC_TXN_NUMBER) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* ---- slots ---- */
 
 struct slot_check {
@@ -139,11 +152,9 @@ static int slot_add_op(struct slot_check *c, const struct rpc_txn_op *op)
 
 static size_t compare_bytes(const struct rpc_txn_compare *c)
 {
-    static const uint8_t operand[RPC_TXN_WHATS_COUNT] = {[RPC_TXN_VALUE] = 4,
-                                                         [RPC_TXN_REV] = 8,
-                                                         [RPC_TXN_EXISTS] = 1,
-                                                         [RPC_TXN_LOCK] = 8,
-                                                         [RPC_TXN_LEASE] = 8};
+    static const uint8_t operand[RPC_TXN_WHATS_COUNT] = {
+        [RPC_TXN_VALUE] = 4, [RPC_TXN_REV] = 8,   [RPC_TXN_EXISTS] = 1,
+        [RPC_TXN_LOCK] = 8,  [RPC_TXN_LEASE] = 8, [RPC_TXN_NUMBER] = 8};
 
     return 4 + c->key.len + operand[c->what] + c->value.len;
 }
@@ -195,6 +206,7 @@ static uint8_t *write_compare(uint8_t *p, const struct rpc_txn_compare *c)
     case RPC_TXN_REV:
     case RPC_TXN_LOCK:
     case RPC_TXN_LEASE:
+    case RPC_TXN_NUMBER:
         return fields_put_u64(p, c->rev);
     case RPC_TXN_EXISTS:
         *p = c->exists;
@@ -347,6 +359,7 @@ void txn_next_compare(struct txn_reader *r, struct rpc_txn_compare *out)
         return;
     case RPC_TXN_REV:
     case RPC_TXN_LEASE:
+    case RPC_TXN_NUMBER:
         out->rev = fields_u64(f);
         return;
     case RPC_TXN_LOCK:

@@ -2,7 +2,8 @@
  *
  *   body      u8 compares, u8 thens, u8 elses, then these items one behind the other
  *   compare   u8 what, u8 test, u16 key bytes, key, and by what:
- *             value u32 bytes, bytes; rev, lock and lease u64; exists u8
+ *             value u32 bytes, bytes; rev, lock and lease u64; exists u8;
+ *             number (from LEVEL_NUMBERS on) i64
  *   operation u8 verb, u16 key bytes, key, and by verb: put u32 bytes, bytes;
  *             incr i64; range u16 end bytes, end, u32 limit; 6, a put that ends: u32
  *             ttl ms, then as put; 7, an add (from LEVEL_PATTERNS on): u32 ttl ms or 0,
@@ -52,6 +53,8 @@ KV_MUST_CHECK int txn_encode(const struct rpc_request *q, struct arena *arena,
 
 /* Does a decoded request make numbered keys, in either list? */
 bool txn_adds(const struct rpc_request *q);
+/* Does a decoded kv.txn have a numeric compare? */
+bool txn_compares_numbers(const struct rpc_request *q);
 
 /* Is this a body as txn_encode() writes it? */
 bool txn_is_valid(struct kv_bytes body);

@@ -135,6 +135,17 @@ static int lease_holds(struct txn_eval *e, const struct rpc_txn_compare *c,
     return rc;
 }
 
+/* A missing key (`row` is NULL) counts as 0, as it does for incr. A value that is not a
+ * number fails every test, so that it never passes a guard. */
+static bool number_holds(const struct rpc_txn_compare *c, const struct row *row)
+{
+    int64_t operand = (int64_t)c->rev;
+    int64_t number = 0;
+
+    return (row == NULL || number_parse(row->value, &number)) &&
+           test_holds(c->test, (number > operand) - (number < operand));
+}
+
 /* A key that does not exist has rev 0, and a value that differs from every other. */
 static int compare_holds(struct txn_eval *e, const struct rpc_txn_compare *c,
                          struct arena *looks, bool *out)
@@ -158,6 +169,9 @@ static int compare_holds(struct txn_eval *e, const struct rpc_txn_compare *c,
     case RPC_TXN_VALUE:
         *out = found ? test_holds(c->test, kv_bytes_compare(row.value, c->value))
                      : c->test == RPC_TXN_NE;
+        return 0;
+    case RPC_TXN_NUMBER:
+        *out = number_holds(c, found ? &row : NULL);
         return 0;
     case RPC_TXN_REV:
         rev = found ? row.rev : 0;

@@ -128,7 +128,7 @@ static int need_range(const struct asking *a, uint32_t actions, struct kv_bytes 
 /* ---- methods ---- */
 
 /* A time to live can delete at once. */
-static uint32_t put_needs(uint32_t actions, uint32_t ttl_ms)
+static uint32_t put_needs(uint32_t actions, uint64_t ttl_ms)
 {
     return actions | (ttl_ms != 0 ? USER_DELETE : 0);
 }
@@ -207,7 +207,7 @@ static int need_method(const struct asking *a, const struct rpc_request *q)
     case RPC_KIND_KEY:
         actions = q->method == RPC_KV_CAS && !q->has_replacement
                       ? USER_READ | USER_DELETE
-                      : put_needs(actions, q->options.ttl_ms);
+                      : put_needs(actions, q->options.ttl_ms | q->options.long_ttl_ms);
         if ((q->options.has & RPC_OPT_BIT(RPC_OPT_fill_ms)) != 0) {
             actions |= USER_WRITE; /* Who holds a token keeps others waiting. */
         }
@@ -321,7 +321,7 @@ static int guest_check(struct node *n, struct request *req, struct rpc_error *er
     if (rc == 0 && q->options.fence_lock.len > 0 && !KV_BUG(n->config, K129)) {
         rc = need_key(&a, USER_LOCK, q->options.fence_lock);
     }
-    if (rc == 0 && q->method == RPC_CLUSTER_WAITS) {
+    if (rc == 0 && (q->method == RPC_CLUSTER_WAITS || q->method == RPC_LOCK_LIST)) {
         rc = sign(req, &a, a.rights);
     }
     if (rc == 0 && (q->method == RPC_USER_SET ||

@@ -169,8 +169,9 @@ uint64_t group_map_epoch(const struct group *g);
 KV_MUST_CHECK int group_users_read(struct group *g, uint64_t known_rev,
                                    struct arena *arena, struct kv_bytes *out_table,
                                    uint64_t *out_rev);
-/* What is left of a key that ends then: at least 1, but 0 for 0. */
-uint32_t group_left_ms(const struct group *g, uint64_t until_ms);
+/* What is left of a key that ends then: at least 1, but 0 for 0. Without `is_long`
+ * the result is capped at UINT32_MAX, which is all that older clients read. */
+uint64_t group_left_ms(const struct group *g, uint64_t until_ms, bool is_long);
 /* What it changed lately, for watches. */
 struct history *group_history(struct group *g);
 /* The bound of that: of a group that is watched, or is not. */

@@ -57,13 +57,13 @@ static int range_want(struct group *g, const struct request *req, uint64_t *io_n
 {
     const struct rpc_options *o = &req->rpc.options;
     uint32_t limit = o->limit == 0 ? KV_RANGE_ITEMS_DEFAULT : o->limit;
-    struct store_span span = {.group = g->id,
-                              .kind = ROW_KV,
-                              .begin = req->rpc.begin,
-                              .end = req->rpc.end,
-                              .rows_max = KV_MIN(limit, (uint32_t)KV_RANGE_ITEMS_MAX) +
-                                          COLD_RANGE_SLACK,
-                              .bytes_max = 2 * KV_RANGE_BYTES_MAX};
+    struct store_span span = {
+        .group = g->id,
+        .kind = req->rpc.method == RPC_LOCK_LIST ? ROW_LOCK : ROW_KV,
+        .begin = req->rpc.begin,
+        .end = req->rpc.end,
+        .rows_max = KV_MIN(limit, (uint32_t)KV_RANGE_ITEMS_MAX) + COLD_RANGE_SLACK,
+        .bytes_max = 2 * KV_RANGE_BYTES_MAX};
     int rc;
 
     if (req->rpc.method == RPC_KV_COUNT) {

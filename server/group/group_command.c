@@ -44,6 +44,11 @@ static void delrange_command(const struct group *g, const struct rpc_request *q,
     c->rows_max = (uint16_t)(limit == 0 ? (uint32_t)KV_RANGE_ITEMS_DEFAULT : limit);
 }
 
+static uint64_t put_ttl_ms(const struct rpc_options *o)
+{
+    return o->long_ttl_ms != 0 ? o->long_ttl_ms : o->ttl_ms;
+}
+
 static void cas_command(const struct rpc_request *q, struct command *c)
 {
     c->kind = COMMAND_KV_CAS;
@@ -78,7 +83,7 @@ struct command group_command_of(const struct group *g, const struct request *req
     case RPC_KV_PUT:
         c.kind = COMMAND_KV_PUT;
         c.value = q->value;
-        c.ttl_ms = q->options.ttl_ms;
+        c.ttl_ms = put_ttl_ms(&q->options);
         return c;
     case RPC_KV_DEL:
         c.kind = COMMAND_KV_DEL;

@@ -18,6 +18,7 @@
  *   group_quorum.c    what this replica says to a quorum read
  *   group_cold.c      reads that wait until their rows are in memory
  *   group_lock.c      leases of locks, and requests that wait for one
+ *   group_lock_list.c the names of held locks
  *   group_waits.c     who waits for them; victims of deadlocks
  *   group_fence.c     reads that carry a lock's token
  *   group_park.c      requests that wait for the keys of a transaction
@@ -507,6 +508,12 @@ void group_moment_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
 void group_bloom_flush(struct group *g);
 /* When it is due; UINT64_MAX: it leads nothing, or no filter can have gone. */
 uint64_t group_bloom_deadline_ms(const struct group *g);
+
+/* ---- group_lock_list.c ---- */
+
+/* Fills in the group's part of a lock.list, in the request's arena. Returns 0,
+ * KV_ENOMEM, or the error of reading the state. */
+int group_lock_list(struct group *g, struct request *req, struct reply_result *out);
 
 /* ---- group_local.c ---- */
 

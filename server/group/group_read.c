@@ -143,20 +143,20 @@ static struct rpc_at at_now(const struct group *g, const struct request *req)
     return at;
 }
 
-uint32_t group_left_ms(const struct group *g, uint64_t until_ms)
+uint64_t group_left_ms(const struct group *g, uint64_t until_ms, bool is_long)
 {
     uint64_t now_ms = until_ms == 0 ? 0 : KV_MIN(group_time_ms(g), until_ms - 1);
 
-    return (uint32_t)KV_MIN(until_ms - now_ms, (uint64_t)UINT32_MAX);
+    return KV_MIN(until_ms - now_ms, is_long ? KV_LONG_TTL_MS_MAX : UINT32_MAX);
 }
 
-static int ttl_left(struct group *g, struct kv_bytes key, struct arena *arena,
-                    uint32_t *out)
+static int ttl_left(struct group *g, struct request *req, struct kv_bytes key,
+                    uint64_t *out)
 {
     struct ttl ttl;
-    int rc = apply_ttl_find(&g->apply, key, arena, &ttl);
+    int rc = apply_ttl_find(&g->apply, key, &req->arena, &ttl);
 
-    *out = rc == 0 ? group_left_ms(g, ttl.until_ms) : 0;
+    *out = rc == 0 ? group_left_ms(g, ttl.until_ms, req->rpc.options.long_ttl) : 0;
     return rc;
 }
 
@@ -179,7 +179,7 @@ static void serve_get(struct group *g, struct request *req)
     }
     rc = state_get(g->st, ROW_KV, req->rpc.key, &req->arena, &row);
     if (rc == 0) {
-        rc = ttl_left(g, req->rpc.key, &req->arena, &reply.at.ttl_ms);
+        rc = ttl_left(g, req, req->rpc.key, &reply.at.ttl_ms);
     }
     if (rc == 0) {
         reply.found = true;
@@ -226,7 +226,7 @@ static struct kv_bytes bound_fit(struct kv_bytes bound, uint8_t *room)
 /* Option ttl: what is left of each row. */
 static int range_ttls(struct group *g, struct request *req, struct reply_result *reply)
 {
-    uint32_t *ttls;
+    uint64_t *ttls;
     int rc = 0;
 
     if (!req->rpc.options.ttl || !g->apply.has_ttls) {
@@ -237,7 +237,7 @@ static int range_ttls(struct group *g, struct request *req, struct reply_result 
         return KV_ENOMEM;
     }
     for (uint32_t i = 0; i < reply->rows_count && rc == 0; i++) {
-        rc = ttl_left(g, reply->rows[i].key, &req->arena, &ttls[i]);
+        rc = ttl_left(g, req, reply->rows[i].key, &ttls[i]);
     }
     reply->ttls = ttls;
     return rc;
@@ -295,8 +295,9 @@ static int range_count(struct group *g, struct request *req, struct reply_result
 static void serve_range(struct group *g, struct request *req)
 {
     struct reply_result reply = {.at = at_now(g, req)};
-    int rc = req->rpc.method == RPC_KV_COUNT ? range_count(g, req, &reply)
-                                             : range_rows(g, req, &reply);
+    int rc = req->rpc.method == RPC_KV_COUNT    ? range_count(g, req, &reply)
+             : req->rpc.method == RPC_LOCK_LIST ? group_lock_list(g, req, &reply)
+                                                : range_rows(g, req, &reply);
 
     if (rc == 0) {
         for (uint32_t i = 0; i < reply.rows_count; i++) {

@@ -71,7 +71,7 @@ static void request_on_done(struct node *n, void *owner, const struct rpc_reply 
     }
     call->place = reply->place;
     call->result = method == RPC_LOCK_ACQUIRE     ? (int64_t)reply->lock_token
-                   : method == RPC_LOCK_KEEPALIVE ? reply->ttl_ms
+                   : method == RPC_LOCK_KEEPALIVE ? (int64_t)reply->ttl_ms
                    : method == RPC_LOCK_RELEASE   ? reply->released
                                                 : is_holder(reply, call->request.token);
     metrics_count(n->metrics, method, reply->error,

@@ -37,7 +37,8 @@ bool lane_is_bulk(const struct rpc_request *q, bool is_part)
     if (q->method == RPC_KV_DELRANGE) {
         return !is_part; /* What has begun to delete goes on. */
     }
-    if (q->method == RPC_KV_RANGE) { /* An empty one asks a leader how far it is. */
+    /* An empty range asks a leader how far it is. */
+    if (q->method == RPC_KV_RANGE || q->method == RPC_LOCK_LIST) {
         return limit > LANE_RANGE_ITEMS_MAX &&
                (q->end.len == 0 || !kv_bytes_equal(q->begin, q->end));
     }

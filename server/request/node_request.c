@@ -3,7 +3,9 @@
 #include "rpc/level.h"
 #include "rpc/slot.h"
 #include "rpc/token.h"
+#include "server/apply/txn.h"
 #include "server/request/count.h"
+#include "server/request/lock_revoke.h"
 #include "server/request/delrange.h"
 #include "server/cluster/forming.h"
 #include "server/door/door.h"
@@ -157,6 +159,46 @@ static void request_deadline(struct node *n, struct request *req)
 
 /* ---- routing ---- */
 
+/* Names the feature of the request that needs LEVEL_NUMBERS, or returns NULL. */
+static const char *feature_of_level_numbers(const struct rpc_request *q)
+{
+    if ((q->options.has &
+         (RPC_OPT_BIT(RPC_OPT_long_ttl) | RPC_OPT_BIT(RPC_OPT_long_ttl_ms))) != 0) {
+        return "a TTL above 30 days";
+    }
+    if (q->method == RPC_LOCK_LIST || q->method == RPC_LOCK_REVOKE) {
+        return rpc_method_name(q->method);
+    }
+    return q->method == RPC_KV_TXN && txn_compares_numbers(q) ? "a numeric compare"
+                                                              : NULL;
+}
+
+/* Completes the request with an error, and returns true, if some node of the cluster
+ * might not understand it. A forwarded request was checked by the node that took it. */
+static bool request_refuse_level(const struct node *n, struct request *req)
+{
+    const char *feature;
+
+    if (req->origin == REQ_FROM_PEER ||
+        (n->map_known && n->map.level >= LEVEL_NUMBERS)) {
+        return false;
+    }
+    feature = feature_of_level_numbers(&req->rpc);
+    if (feature == NULL) {
+        return false;
+    }
+    if (n->map_known) {
+        reply_error(req, KV_EBADREQUEST,
+                    "%s needs feature level %d, the cluster has %u; run: kvctl cluster "
+                    "upgrade",
+                    feature, LEVEL_NUMBERS, n->map.level);
+    } else {
+        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
+                    n->waiting_for);
+    }
+    return true;
+}
+
 /* A txn's lists live in the decoder: its command is made here. */
 static void request_txn(struct node *n, struct request *req)
 {
@@ -215,7 +257,11 @@ static void request_route(struct node *n, struct request *req)
         request_range(n, req);
         return;
     case RPC_KIND_LOCK:
-        waiting_lock_submit(n, req);
+        if (req->rpc.method == RPC_LOCK_REVOKE) {
+            lock_revoke_submit(n, req);
+        } else {
+            waiting_lock_submit(n, req);
+        }
         return;
     case RPC_KIND_GROUP:
     case RPC_KIND_PART:
@@ -281,7 +327,7 @@ void node_request(struct node *n, struct request *req)
     }
     req->stages.counts = is_of_keys(req->rpc.method) && req->rpc.options.wait_ms == 0 &&
                          (!req->is_part || request_is_run(req));
-    if (!router_refuses_closed(n, req)) {
+    if (!router_refuses_closed(n, req) && !request_refuse_level(n, req)) {
         request_route(n, req);
     }
 }

@@ -54,7 +54,8 @@ enum {
 /* Options that each part has as well. */
 static const uint64_t range_part_options =
     RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_max_age_ms) |
-    RPC_OPT_BIT(RPC_OPT_token) | RPC_OPT_BIT(RPC_OPT_fence) | RPC_OPT_BIT(RPC_OPT_ttl);
+    RPC_OPT_BIT(RPC_OPT_token) | RPC_OPT_BIT(RPC_OPT_fence) | RPC_OPT_BIT(RPC_OPT_ttl) |
+    RPC_OPT_BIT(RPC_OPT_long_ttl) | RPC_OPT_BIT(RPC_OPT_by);
 
 #define RANGE_BUSY_TEXT \
     "the node's memory for ranges is used up; try again later, or with a lower limit"
@@ -280,7 +281,7 @@ static void part_ask(struct range *g, struct range_part *p)
     struct rpc_request q;
     uint32_t share;
 
-    rpc_request_init(&q, RPC_KV_RANGE, 0);
+    rpc_request_init(&q, g->parent->rpc.method, 0);
     q.begin = g->parent->rpc.begin;
     q.end = g->parent->rpc.end;
     share = portion(2 * g->limit / g->parts_count + RANGE_PART_ITEMS_MIN)

@@ -27,7 +27,7 @@ KV_MUST_CHECK int ranges_new(struct node *n, size_t memory_bytes_max,
 /* All parts must have ended. */
 void ranges_free(struct ranges *rs);
 
-/* Takes a decoded kv.range of a client. */
+/* Takes a decoded kv.range or lock.list of a client. */
 void range_submit(struct node *n, struct request *req);
 
 /* Ranges under way. */

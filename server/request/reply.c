@@ -190,6 +190,7 @@ static void encode_result(struct buf *b, struct request *req,
         encode_count(b, msgid, r);
         return;
     case RPC_KV_RANGE:
+    case RPC_LOCK_LIST:
         encode_range(b, req, &req->arena, r);
         return;
     case RPC_LOCKS:

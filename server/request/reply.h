@@ -26,7 +26,7 @@ struct reply_result {
     bool has_value;
     uint64_t rev;
     const struct row *rows; /* range; key, value, rev are used. */
-    const uint32_t *ttls;   /* Theirs, in ms; NULL: they are not told. */
+    const uint64_t *ttls;   /* Theirs, in ms; NULL: they are not told. */
     uint32_t rows_count;
     bool more;
     struct kv_bytes next;

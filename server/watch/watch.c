@@ -370,6 +370,7 @@ static struct watch *watch_new(struct watches *ws, struct request *req,
     w->conn = req->conn;
     w->wants_prev = req->rpc.options.prev;
     w->wants_ttl = req->rpc.options.ttl;
+    w->wants_long_ttl = req->rpc.options.long_ttl;
     w->only = req->rpc.options.only;
     return w;
 }

@@ -204,7 +204,8 @@ static void add_batch(struct rpc_event_writer *out, const struct watch *w,
                                   .prev = c.prev};
 
         if (is_wanted(w, c.cause) && holds(&w->node, c.key)) {
-            event.ttl_ms = w->wants_ttl ? group_left_ms(g, c.until_ms) : 0;
+            event.ttl_ms =
+                w->wants_ttl ? group_left_ms(g, c.until_ms, w->wants_long_ttl) : 0;
             rpc_event_add(out, &event);
         }
     }

@@ -94,6 +94,8 @@ static void each_operation_has_its_method_and_needs(void **state)
         {KV_OP_OPEN, "cluster.open", false, false},
         {KV_OP_FILTER_DUMP, "bf.dump", true, true},
         {KV_OP_FILTER_LOAD, "bf.load", true, true},
+        {KV_OP_LOCK_LIST, "lock.list", false, false},
+        {KV_OP_LOCK_REVOKE, "lock.revoke", true, false},
     };
 
     (void)state;
@@ -113,7 +115,7 @@ static void each_operation_has_its_method_and_needs(void **state)
         }
         assert_string_equal(rpc_method_name(heard(q).method), rows[i].method);
     }
-    expect_refused(request_of(KV_OP_MOMENT + 1, "k", "v"), KV_EINVAL,
+    expect_refused(request_of(KV_OP_LOCK_REVOKE + 1, "k", "v"), KV_EINVAL,
                    "INVALID: not a request that this library knows");
 }
 

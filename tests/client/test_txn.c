@@ -55,7 +55,7 @@ static void compares_are_checked(void **state)
         {.what = KV_WHAT_EXISTS, .key = kv_str("")},
         {.what = KV_WHAT_EXISTS},
         {.what = KV_WHAT_EXISTS, .key = kv_mem(big, 481)},
-        {.what = (enum kv_what)(KV_WHAT_LEASE + 1), .key = k},
+        {.what = (enum kv_what)(KV_WHAT_NUMBER + 1), .key = k},
         {.what = KV_WHAT_REV, .test = (enum kv_test)(KV_TEST_GE + 1), .key = k},
         {.what = KV_WHAT_EXISTS, .test = KV_TEST_LT, .key = k},
         {.what = KV_WHAT_LOCK, .test = KV_TEST_LT, .key = k, .rev = 1},

@@ -65,7 +65,8 @@ enum {
 /* ---- what fields may hold ---- */
 
 /* The forms of a parameter; those that it does not have are without a name. */
-static inline void param_sizes(enum method_param param, struct field out[FORMS_MAX])
+static inline void param_sizes(enum rpc_method method, enum method_param param,
+                               struct field out[FORMS_MAX])
 {
     memset(out, 0, FORMS_MAX * sizeof *out);
     switch (param) {
@@ -126,7 +127,8 @@ static inline void param_sizes(enum method_param param, struct field out[FORMS_M
         out[0] = NUMBER("permits", 1, KV_LOCK_PERMITS_MAX);
         return;
     case P_TOKEN:
-        out[0] = ANY_INT("token");
+        out[0] = method == RPC_LOCK_REVOKE ? NUMBER("token", 1, UINT64_MAX)
+                                           : ANY_INT("token");
         return;
     case P_COUNT:
         out[0] = NUMBER("number", 0, UINT32_MAX);
@@ -248,6 +250,10 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return FLAG("dry_run");
     case RPC_OPT_one_slot:
         return FLAG("one_slot");
+    case RPC_OPT_long_ttl:
+        return FLAG("long_ttl");
+    case RPC_OPT_long_ttl_ms:
+        return NUMBER("long_ttl_ms", 1, KV_LONG_TTL_MS_MAX);
     case RPC_OPT_trace:
         return FLAG("trace");
     case RPC_OPTIONS_COUNT:
@@ -263,7 +269,8 @@ static inline uint64_t needs(enum rpc_method method, uint64_t options)
 #define BIT(name) RPC_OPT_BIT(RPC_OPT_##name)
     enum rpc_method lock = rpc_method_lock(method);
 
-    if (lock == RPC_LOCK_ACQUIRE || lock == RPC_LOCK_RELEASE) {
+    if (lock == RPC_LOCK_ACQUIRE ||
+        (lock == RPC_LOCK_RELEASE && method != RPC_LOCK_REVOKE)) {
         options |= BIT(owner);
     }
     if (lock == RPC_LOCK_INFO && (options & BIT(wait_ms)) != 0) {
@@ -324,6 +331,10 @@ static inline void compare_sizes(enum rpc_txn_what what, struct field out[ITEM_F
         return;
     case RPC_TXN_LEASE:
         out[2] = ANY_INT("lease");
+        return;
+    case RPC_TXN_NUMBER:
+        out[2] = DELTA;
+        out[2].name = "number";
         return;
     case RPC_TXN_EXISTS:
         out[1].most = RPC_TXN_NE;

@@ -297,7 +297,7 @@ static void encode_range(struct buf *b, enum rpc_method method, const struct sai
     const struct rpc_delrange_result delrange = {s->ats, s->ats_count, r->deleted_count,
                                                  r->more, r->next};
 
-    if (method == RPC_KV_RANGE) {
+    if (method == RPC_KV_RANGE || method == RPC_LOCK_LIST) {
         rpc_reply_range(b, 1, &range);
     } else if (method == RPC_KV_COUNT) {
         rpc_reply_count(b, 1, &count);
@@ -309,8 +309,8 @@ static void encode_range(struct buf *b, enum rpc_method method, const struct sai
 static void encode_lock(struct buf *b, enum rpc_method method, const struct said *s)
 {
     const struct rpc_reply *r = &s->r;
-    const struct rpc_lock_result acquired = {r->acquired, r->lock_token, r->oldest,
-                                             r->ttl_ms,   r->place,      r->told};
+    const struct rpc_lock_result acquired = {
+        r->acquired, r->lock_token, r->oldest, (uint32_t)r->ttl_ms, r->place, r->told};
     const struct rpc_lock_info info = {s->holders, s->holders_count, r->waiting,
                                        r->permits, r->last_token};
 
@@ -319,7 +319,7 @@ static void encode_lock(struct buf *b, enum rpc_method method, const struct said
         rpc_reply_acquire(b, 1, &r->at, &acquired);
         return;
     case RPC_LOCK_KEEPALIVE:
-        rpc_reply_keepalive(b, 1, &r->at, r->ttl_ms);
+        rpc_reply_keepalive(b, 1, &r->at, (uint32_t)r->ttl_ms);
         return;
     case RPC_LOCK_RELEASE:
         rpc_reply_release(b, 1, &r->at, r->released);
@@ -340,7 +340,7 @@ static void encode_node(struct buf *b, enum rpc_method method, const struct fixt
                                     .cluster = r->cluster,
                                     .time_ms = r->time_ms,
                                     .clock_ms = r->time_ms / 2};
-    const struct rpc_session session = {r->session, r->ttl_ms, r->time_ms};
+    const struct rpc_session session = {r->session, (uint32_t)r->ttl_ms, r->time_ms};
     struct rpc_cluster levels = s->cluster;
 
     levels.level = r->cluster_level;
@@ -473,6 +473,7 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
         encode_txn(b, method, &at, s);
         return;
     case RPC_KV_RANGE:
+    case RPC_LOCK_LIST:
     case RPC_KV_COUNT:
     case RPC_KV_DELRANGE:
         encode_range(b, method, s);
@@ -514,6 +515,7 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
     case RPC_ELECTION_CAMPAIGN:
     case RPC_ELECTION_KEEPALIVE:
     case RPC_ELECTION_RESIGN:
+    case RPC_LOCK_REVOKE:
     case RPC_ELECTION_LEADER:
         encode_lock(b, method, s);
         return;

@@ -111,7 +111,7 @@ static void sample_make(struct sample *s, struct prng *p)
         if (c->what == RPC_TXN_VALUE) {
             c->value = random_bytes(p, s->bytes[i][1], 0, 64);
         }
-        c->rev = c->what == RPC_TXN_REV || c->what == RPC_TXN_LEASE ? test_random_u64(p)
+        c->rev = c->what == RPC_TXN_REV || c->what >= RPC_TXN_LEASE ? test_random_u64(p)
                  : c->what == RPC_TXN_LOCK ? test_random_u64(p) | 1
                                            : 0;
         c->exists = c->what == RPC_TXN_EXISTS && prng_below(p, 2) == 0;

@@ -381,7 +381,7 @@ void conn_reply_end(struct node *n, const struct request *req, int code)
     out->rev = r.rev;
     out->w = r.w;
     out->replicas = r.replicas;
-    out->ttl_ms = r.ttl_ms;
+    out->ttl_ms = (uint32_t)r.ttl_ms;
     out->at = r.at;
     out->value_len = r.value.len;
     fake_copy_text(out->value, sizeof out->value, r.value);

@@ -156,8 +156,8 @@ static struct rpc_txn_op some_op(struct run *x)
 
 static struct rpc_txn_compare some_compare(struct run *x)
 {
-    struct rpc_txn_compare c = {.what =
-                                    (enum rpc_txn_what)below(x, RPC_TXN_WHATS_COUNT)};
+    /* The hashes are those of released versions, which have no numeric compare. */
+    struct rpc_txn_compare c = {.what = (enum rpc_txn_what)below(x, RPC_TXN_NUMBER)};
     bool is_flag = c.what == RPC_TXN_EXISTS || c.what == RPC_TXN_LOCK;
 
     c.test = (enum rpc_txn_test)below(x, is_flag ? 2 : RPC_TXN_TESTS_COUNT);

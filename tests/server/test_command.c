@@ -273,9 +273,33 @@ static void a_prefix_of_a_later_version_stops_the_replica(void **state)
     c.session = (struct command_session){1, 2, 1, 4};
     len = command_bytes(&c);
     command_encode(&c, out);
-    for (int bit = 6; bit < 8; bit++) {
-        out[4] = (uint8_t)(1 | 1 << bit);
-        assert_int_equal(command_decode(kv_bytes(out, len), &back), KV_EFORMAT);
+    out[4] = 1 | 1 << 7;
+    assert_int_equal(command_decode(kv_bytes(out, len), &back), KV_EFORMAT);
+}
+
+static void only_ttls_above_32_bits_use_the_long_prefix(void **state)
+{
+    static const struct {
+        uint64_t ttl_ms;
+        uint8_t mask;
+        int error;
+    } rows[] = {{UINT32_MAX, 16, 0},
+                {UINT64_C(1) << 32, 64, 0},
+                {KV_LONG_TTL_MS_MAX, 64, 0},
+                {KV_LONG_TTL_MS_MAX + 1, 64, KV_ECORRUPT}};
+    struct command c = {.kind = COMMAND_KV_PUT, .key = kv_bytes_str("k")};
+    uint8_t out[128];
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct command back = {0};
+
+        c.ttl_ms = rows[i].ttl_ms;
+        command_encode(&c, out);
+        assert_int_equal(out[4], rows[i].mask);
+        assert_int_equal(command_decode(kv_bytes(out, command_bytes(&c)), &back),
+                         rows[i].error);
+        assert_int_equal(back.ttl_ms, rows[i].error == 0 ? c.ttl_ms : 0);
     }
 }
 
@@ -513,6 +537,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(if_rev_goes_there_and_back),
         cmocka_unit_test(an_oldest_token_needs_its_token),
         cmocka_unit_test(a_prefix_of_a_later_version_stops_the_replica),
+        cmocka_unit_test(only_ttls_above_32_bits_use_the_long_prefix),
         cmocka_unit_test(prefixes_that_no_encoder_writes_are_refused),
         cmocka_unit_test(flags_that_a_cas_does_not_have_are_refused),
         cmocka_unit_test(a_session_and_an_idempotency_key_exclude_each_other),

@@ -88,11 +88,14 @@ static void what_is_left_of_a_key_is_at_least_a_millisecond(void **state)
     uint64_t now_ms = group_time_ms(me->group);
 
     (void)state;
-    assert_int_equal(group_left_ms(me->group, 0), 0);
-    assert_int_equal(group_left_ms(me->group, now_ms - 5), 1);
-    assert_int_equal(group_left_ms(me->group, now_ms), 1);
-    assert_int_equal(group_left_ms(me->group, now_ms + 2), 2);
-    assert_int_equal(group_left_ms(me->group, now_ms + UINT32_MAX + 9), UINT32_MAX);
+    assert_int_equal(group_left_ms(me->group, 0, false), 0);
+    assert_int_equal(group_left_ms(me->group, now_ms - 5, false), 1);
+    assert_int_equal(group_left_ms(me->group, now_ms, false), 1);
+    assert_int_equal(group_left_ms(me->group, now_ms + 2, false), 2);
+    assert_int_equal(group_left_ms(me->group, now_ms + UINT32_MAX + 9, false),
+                     UINT32_MAX);
+    assert_int_equal(group_left_ms(me->group, now_ms + UINT32_MAX + 9, true),
+                     UINT64_C(9) + UINT32_MAX);
 }
 
 static void a_bound_that_is_longer_than_a_key_becomes_the_next_key(void **state)

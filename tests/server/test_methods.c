@@ -228,7 +228,8 @@ static void without_a_map_each_method_says_what_is_missing(void **state)
                 assert_int_equal(a.error, net_error_of(q.method));
             } else if (net_is_for_nodes(q.method)) {
                 assert_non_null(strstr(a.text, "is for nodes; speak RESP"));
-            } else if ((level == RPC_QUORUM && kind == RPC_KIND_RANGE) ||
+            } else if ((level == RPC_QUORUM && kind == RPC_KIND_RANGE &&
+                        q.method != RPC_LOCK_LIST) ||
                        (kind == RPC_KIND_RUN &&
                         (level == RPC_QUORUM || level == RPC_SESSION))) {
                 assert_int_equal(a.error, KV_EBADREQUEST);

@@ -17,7 +17,8 @@ static const char *needs_of(enum rpc_method method)
         {"kv.txn ", "r"},
         {"kv.watch ", "rn"},
         {"hello kv.unwatch session.open session.keepalive session.close cluster.status "
-         "cluster.map cluster.moves cluster.door cluster.facts cluster.waits ",
+         "cluster.map cluster.moves cluster.door cluster.facts cluster.waits "
+         "lock.list ",
          ""},
     };
     char name[64];
@@ -101,6 +102,11 @@ static void options_need_more(void **state)
     assert_needs(net, &q, "wd", "a");
     q.method = RPC_KV_GETSET;
     assert_needs(net, &q, "rwd", "a");
+
+    net_request_of(&q, RPC_KV_PUT);
+    q.options.long_ttl_ms = UINT64_C(1) << 32;
+    q.options.has = RPC_OPT_BIT(RPC_OPT_long_ttl_ms);
+    assert_needs(net, &q, "wd", "a");
 
     net_request_of(&q, RPC_KV_GET);
     q.options.fill_ms = 1;

@@ -253,6 +253,56 @@ static void a_lease_is_compared_at_the_time_that_is_given(void **state)
     }
 }
 
+static void numbers_are_compared_as_integers(void **state)
+{
+    static const struct {
+        const char *value; /* NULL: the key is missing. */
+        int64_t operand;
+        const char *holds; /* The tests that are true. */
+    } rows[] = {
+        {"9", 30, "!= < <= "},
+        {"100", 30, "!= > >= "},
+        {"30", 30, "= <= >= "},
+        {"030", 30, "= <= >= "},
+        {"-21", -3, "!= < <= "},
+        {"-0", 0, "= <= >= "},
+        {"9223372036854775807", INT64_MIN, "!= > >= "},
+        {"-9223372036854775808", INT64_MAX, "!= < <= "},
+        {NULL, 0, "= <= >= "},
+        {NULL, 1, "!= < <= "},
+        {"", 0, ""},
+        {"1.5", 1, ""},
+        {"+1", 1, ""},
+        {"30\n", 30, ""},
+        {"9223372036854775808", 0, ""},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct rpc_txn_compare c = {
+            .what = RPC_TXN_NUMBER,
+            .key = kv_bytes_str(rows[i].value != NULL ? "k" : "missing"),
+            .rev = (uint64_t)rows[i].operand};
+        const struct rpc_txn txn = {.compares = &c, .compares_count = 1};
+        char got[32] = "";
+        size_t len = 0;
+        bool holds;
+
+        if (rows[i].value != NULL) {
+            (void)put("k", kv_bytes_str(rows[i].value));
+        }
+        for (c.test = RPC_TXN_EQ; c.test < RPC_TXN_TESTS_COUNT; c.test++) {
+            txn_eval_init(&e, &m->apply, body_of(&txn, room), NULL);
+            assert_int_equal(txn_eval_compares(&e, &holds), 0);
+            if (holds) {
+                len += (size_t)snprintf(got + len, sizeof got - len, "%s ",
+                                        rpc_txn_test_name(c.test));
+            }
+        }
+        assert_string_equal(got, rows[i].holds);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -270,6 +320,8 @@ int main(int argc, char **argv)
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(a_lease_is_compared_at_the_time_that_is_given,
                                         setup, teardown),
+        cmocka_unit_test_setup_teardown(numbers_are_compared_as_integers, setup,
+                                        teardown),
     };
 
     if (argc > 1) {

@@ -37,7 +37,7 @@ struct watcher {
     uint32_t most;   /* Events of one notification. */
     int ended;       /* Word of an "end" as KV_E*. */
     uint64_t rev;    /* Of the last event. */
-    uint32_t ttl_ms; /* The same. */
+    uint64_t ttl_ms; /* The same. */
     char heard[HEARD_MAX][TEXT_MAX];
     struct rpc_decoder decoder;
 };
@@ -265,6 +265,22 @@ static void a_watch_that_asks_hears_what_is_left_of_a_key(void **state)
     watcher_listen(plain);
     assert_in_range(w->ttl_ms, 8000, 9000);
     assert_int_equal(plain->count, 4); /* A touch wakes nobody else. */
+
+    plain->request.options.ttl = plain->request.options.long_ttl = true;
+    plain->request.options.has =
+        RPC_OPT_BIT(RPC_OPT_ttl) | RPC_OPT_BIT(RPC_OPT_long_ttl);
+    watcher_close(plain);
+    assert_int_equal(watcher_open(plain, 2), 0);
+    rpc_request_init(&q, RPC_KV_PUT, 0);
+    q.key = q.value = kv_bytes_str("k");
+    q.options.long_ttl_ms = UINT64_C(1) << 40;
+    q.options.has = RPC_OPT_BIT(RPC_OPT_long_ttl_ms);
+    assert_int_equal(net_call_once(net, 1, &q, &a), 0);
+    net_run_ms(net, 500);
+    watcher_listen(w);
+    watcher_listen(plain);
+    assert_int_equal(w->ttl_ms, UINT32_MAX);
+    assert_in_range(plain->ttl_ms, q.options.long_ttl_ms - 1000, q.options.long_ttl_ms);
     watcher_close(w);
     watcher_close(plain);
     watcher_free(w);

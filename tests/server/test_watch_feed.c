@@ -85,10 +85,11 @@ uint64_t group_age_ms(const struct group *g)
     return g->age_ms;
 }
 
-uint32_t group_left_ms(const struct group *g, uint64_t until_ms)
+uint64_t group_left_ms(const struct group *g, uint64_t until_ms, bool is_long)
 {
     (void)g;
-    return (uint32_t)(until_ms / 10);
+    (void)is_long;
+    return until_ms / 10;
 }
 
 size_t group_history_bytes(const struct node *n, bool is_watched)
@@ -213,7 +214,7 @@ static void say_note(uint32_t conn, struct kv_bytes message)
                 e.has_prev ? " was " : "", TEXT(e.prev));
         }
         if (e.ttl_ms != 0) {
-            say(" ttl=%u", e.ttl_ms);
+            say(" ttl=%u", (unsigned)e.ttl_ms);
         }
     }
     if (world.is_brief) {

@@ -41,6 +41,8 @@ static const struct exception {
     {"method", "lock.waits", "only nodes ask it, whenever a deadlock is ended"},
     {"method", "moment.hold", "only nodes ask it, for each cluster.moment"},
     {"method", "cluster.waits", "it only shows; server/test_waiting.c"},
+    {"method", "lock.list", "read-only; server/test_lock_admin.c"},
+    {"method", "lock.revoke", "a release and fenced reads; server/test_lock_admin.c"},
     {"event", "peer_gone", "nobody vouches for a disk; server/test_moves.c"},
     {"count", "refused_directory", "an empty folder waits until it is let in"},
 };

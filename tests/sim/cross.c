@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "raft/base/arena.h"
+#include "rpc/level.h"
 #include "rpc/resp.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/tries.h"
@@ -242,6 +243,9 @@ static struct kv_bytes brief_draw(struct sim_client *c)
 
 static void compares_fill(struct sim *s, struct sim_client *c, struct crosser *k)
 {
+    const struct node *n = s->nodes[c->node].node;
+    bool has_numbers = n != NULL && n->map_known && n->map.level >= LEVEL_NUMBERS;
+
     k->txn.compares_count = draw(c, CROSS_COMPARES_MAX + 1);
     for (uint32_t i = 0; i < k->txn.compares_count; i++) {
         struct rpc_txn_compare *m = &k->compares[i];
@@ -253,6 +257,9 @@ static void compares_fill(struct sim *s, struct sim_client *c, struct crosser *k
             m->what = ask_chance(c, 2) ? RPC_TXN_EXISTS : RPC_TXN_LEASE;
             m->test = RPC_TXN_EQ;
             m->key = brief_draw(c);
+        } else if (has_numbers && i % 2 == 1) {
+            *m = (struct rpc_txn_compare){
+                .what = RPC_TXN_NUMBER, .test = RPC_TXN_GE, .key = m->key};
         }
     }
 }

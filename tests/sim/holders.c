@@ -127,7 +127,7 @@ static bool is_promised(const struct sim *s, const struct holder *h)
 
 /* ---- promises ---- */
 
-uint64_t holders_until_us(uint64_t sent_us, uint32_t ttl_ms)
+uint64_t holders_until_us(uint64_t sent_us, uint64_t ttl_ms)
 {
     uint64_t us = (uint64_t)(ttl_ms - KV_MIN(ttl_ms, (uint32_t)LEASE_MS)) * 1000;
 

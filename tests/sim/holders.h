@@ -36,7 +36,7 @@ struct kv_bytes holders_name(uint32_t lock, char *out);
 uint32_t holders_permits(uint32_t lock);
 
 /* When a lease of ttl_ms that was asked for at sent_us ends at the earliest. */
-uint64_t holders_until_us(uint64_t sent_us, uint32_t ttl_ms);
+uint64_t holders_until_us(uint64_t sent_us, uint64_t ttl_ms);
 /* A client was told that it holds the lock, with this token, until then. */
 void holders_told(struct sim *s, uint32_t lock, uint64_t token, uint64_t until_us);
 /* The client wants it no more: nothing is promised from here on. */

@@ -301,7 +301,7 @@ static void acquired(struct sim *s, struct locker *l, const struct rpc_reply *r)
         }
         l->stage = LOCKER_HOLDS;
         l->token = r->lock_token;
-        l->ttl_ms = KV_MIN(r->ttl_ms, (uint32_t)LOCKER_TTL_MS_MAX);
+        l->ttl_ms = KV_MIN((uint32_t)r->ttl_ms, (uint32_t)LOCKER_TTL_MS_MAX);
         l->renewed_us = l->sent_us;
         holders_told(s, l->lock, l->token, holders_until_us(l->sent_us, r->ttl_ms));
         return;
