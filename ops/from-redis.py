@@ -16,7 +16,7 @@ import socket
 import struct
 import sys
 
-KEY_MAX, VALUE_MAX, TTL_MAX, DATABASES = 480, 1 << 20, 30 * 86400 * 1000, 16
+KEY_MAX, VALUE_MAX, DATABASES = 480, 1 << 20, 16
 MAGIC = b"\xff\xfekvd\x00\x01\xfd"  # The packed values of server/run/object.h.
 TOO_LONG = "too long for kvd"
 # For each type: what tells its size, the most that can fit, and what reads it.
@@ -127,10 +127,9 @@ def print_keys(redis, prefix, keys, done, left):
             continue
         line = {**field("key", prefix + key), **field("value", value)}
         if ttl >= 0:
-            line["ttl_ms"] = max(1, min(ttl, TTL_MAX))
+            line["ttl_ms"] = max(1, ttl)
         print(json.dumps(line))
         done["keys"] += 1
-        done["shortened"] += ttl > TTL_MAX
 
 
 def print_all(redis, wanted):
@@ -153,8 +152,6 @@ def print_all(redis, wanted):
             print_keys(redis, prefix, chosen(redis, prefix, keys, left), done, left)
     sys.stdout.flush()
     told = [f"{done['keys']} keys"]
-    if done["shortened"]:
-        told.append(f"{done['shortened']} had more than 30 days to live, and get 30")
     told += [f"left out: {n} {why}" for why, n in sorted(left.items()) if n]
     print("from-redis: " + "; ".join(told), file=sys.stderr)
 

@@ -12,6 +12,7 @@
 
 #include "raft/base/arena.h"
 #include "raft/base/hash.h"
+#include "rpc/level.h"
 #include "raft/base/portion.h"
 #include "rpc/level.h"
 #include "rpc/typed.h"
@@ -56,6 +57,12 @@ static bool tally_line(struct backup_tally *t, const struct backup_line *line)
         t->counts.keys++;
     }
     return is_later;
+}
+
+bool backup_ttl_is_capped(const struct backup_head *head,
+                          const struct backup_line *line)
+{
+    return head->level < LEVEL_NUMBERS && line->until_ms >= head->began_ms + UINT32_MAX;
 }
 
 void backup_time_text(uint64_t ms, char out[BACKUP_TIME_BYTES])

@@ -85,6 +85,11 @@ struct backup_tally {
     uint8_t highest[KV_KEY_BYTES_MAX]; /* Key. */
 };
 
+/* Below LEVEL_NUMBERS nodes report at most UINT32_MAX ms of a TTL. Returns true if the
+ * line's key may therefore have had a longer TTL than the line records. */
+bool backup_ttl_is_capped(const struct backup_head *head,
+                          const struct backup_line *line);
+
 /* "2026-12-20T03:00:41.207Z" */
 void backup_time_text(uint64_t ms, char out[BACKUP_TIME_BYTES]);
 

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <uv.h>
 
+#include "client/kvctl/ttl.h"
 #include "raft/base/portion.h"
 #include "rpc/level.h"
 #include "rpc/user.h"
@@ -16,10 +17,17 @@ enum {
 
 /* ---- keys ---- */
 
+/* Returns the expiry time for a line; 0 if the key has no TTL. */
+static uint64_t until_of(uint64_t now_ms, uint64_t ttl_ms)
+{
+    return ttl_ms == 0 ? 0 : now_ms + KV_MIN(ttl_ms, KV_LONG_TTL_MS_MAX - now_ms);
+}
+
 static void key_write(struct backup *b, const struct backup_line *line)
 {
     backup_write_line(&b->writer, line);
     backup_filter_note(b, line);
+    b->has_capped_ttl |= backup_ttl_is_capped(&b->head, line);
 }
 
 static void on_keep(void *ctx, const struct backup_change *c)
@@ -55,7 +63,7 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
                                 .key = kv_bytes(e->key.data, e->key.len),
                                 .value = kv_bytes(e->value.data, e->value.len),
                                 .rev = e->rev,
-                                .until_ms = ttl_ms == 0 ? 0 : now_ms + ttl_ms,
+                                .until_ms = until_of(now_ms, ttl_ms),
                                 .group = b->slots[kv_slot(e->key)],
                                 .is_gone = e->type != KV_EVENT_PUT,
                             });
@@ -75,6 +83,7 @@ static int watch_begin(struct backup *b)
     options.what = KV_WATCH_PREFIX;
     options.key = kv_str("");
     options.ttl = true;
+    options.long_ttl = b->head.level >= LEVEL_NUMBERS;
     options.callback = on_batch;
     options.ctx = b;
     if (kv_watch_start(b->ctl->client, &options, &b->watch) != 0) {
@@ -94,6 +103,7 @@ static int page_take(struct backup *b)
 
     request.limit = portion(TAKE_PAGE);
     request.with_ttl = true;
+    request.change = b->head.level >= LEVEL_NUMBERS ? KV_CHANGE_LONG_TTL : 0;
     request.level = KV_LEVEL_SESSION;
     if (kv_token_add(b->ctl->client, kv_mem(token.data, token.len)) != 0) {
         return ctl_fail(CTL_REFUSED, "the endpoints are nodes of different clusters");
@@ -106,12 +116,12 @@ static int page_take(struct backup *b)
     for (size_t i = 0; i < r->items_count; i++) {
         const struct kv_item *item = &r->items[i];
 
-        key_write(b, &(struct backup_line){
-                         .kind = BACKUP_KEY,
-                         .key = item->key,
-                         .value = item->value,
-                         .rev = item->rev,
-                         .until_ms = item->ttl_ms == 0 ? 0 : now_ms + item->ttl_ms});
+        key_write(b, &(struct backup_line){.kind = BACKUP_KEY,
+                                           .key = item->key,
+                                           .value = item->value,
+                                           .rev = item->rev,
+                                           .until_ms =
+                                               until_of(now_ms, kv_item_ttl_ms(item))});
     }
     if (r->more && (r->next.len == 0 || r->next.len > KV_BOUND_BYTES_MAX)) {
         status = ctl_fail(CTL_DATA, "%s sent a page that leads nowhere", r->endpoint);
@@ -311,6 +321,9 @@ int backup_take(struct backup *b)
             "%d times the nodes had forgotten changes before kvctl heard of "
             "them. Make the backup nearer to a node, or with --fast",
             TAKE_TRIES);
+    }
+    if (status == CTL_OK && b->has_capped_ttl) {
+        ctl_say_ttls_capped();
     }
     if (status == CTL_OK) {
         backup_write_end(&b->writer, &b->end);

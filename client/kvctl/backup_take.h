@@ -36,6 +36,7 @@ struct backup {
         *filters; /* The keys whose last line is a Bloom filter's head -> that head. */
     uint32_t filters_lost;
     bool is_starved;
+    bool has_capped_ttl; /* See backup_ttl_is_capped(). */
 };
 
 /* ---- backup_take.c ---- */

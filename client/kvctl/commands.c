@@ -1,6 +1,7 @@
 /* client/kvctl/commands.c - each command with its words, options and help. */
 #include "client/kvctl/audit.h"
 #include "client/kvctl/ctl.h"
+#include "client/kvctl/locks.h"
 #include "client/kvctl/service.h"
 
 #define OPTIONS_WRITE                                                  \
@@ -76,17 +77,20 @@ const struct ctl_command ctl_commands[] = {
     {"txn", "[if ...] [then ...] [else ...]", "compare and change keys at once",
      "  kvctl txn then put ann 100 then put bob 50\n"
      "  kvctl txn if value ann = 100 then incr ann -30 then incr bob 30 else get ann\n"
+     "  kvctl txn if number ann '>=' 30 then incr ann -30    only if ann has enough\n"
      "  kvctl txn then get ann then get bob            both of one moment\n"
      "  kvctl txn --one-slot then put {a}x 1 then incr {a}n 5\n"
      "Each item begins with its word:\n"
      "  if value KEY OP VALUE | if rev KEY OP N | if exists KEY = true|false\n"
-     "  if lock NAME = TOKEN | if lease KEY OP MS\n"
+     "  if number KEY OP INTEGER | if lock NAME = TOKEN | if lease KEY OP MS\n"
      "  then|else  get KEY | put KEY VALUE [ttl 10s] | del KEY | incr KEY DELTA |\n"
      "             range BEGIN END | add PREFIX VALUE [ttl 10s]\n"
      "OP is = != '<' '>' '<=' or '>='. Where all that stands behind `if` is true,\n"
      "what stands behind `then` is carried out, else what stands behind `else`; all\n"
      "of it at one moment, or nothing. Any keys will do; those of one {tag} take one\n"
      "round, not three. BEGIN and END need one {tag}, and `if lock` stands first.\n"
+     "`value` compares bytes. `number` compares integers: a missing key counts as 0,\n"
+     "and a value that is not an integer makes the compare false.\n"
      "Prints one line per operation. Exit status 1 when a compare was false.\n",
      OPTIONS_FENCED | CTL_BIT(AT_END) | CTL_BIT(ONE_SLOT), 3, CTL_WORDS_MAX, ctl_txn},
     {"cache", "KEY --ttl 5m -- COMMAND...",
@@ -139,6 +143,16 @@ const struct ctl_command ctl_commands[] = {
      "  kvctl election web --follow                 and who leads next\n",
      CTL_BIT(TTL) | CTL_BIT(WAIT) | CTL_BIT(FOLLOW) | CTL_BIT(COUNT), 1, CTL_WORDS_MAX,
      ctl_election},
+    {"locks", "[PREFIX] | release NAME [TOKEN]", "list held locks, or release one",
+     "  kvctl locks                      with holder, token, lease and waiters\n"
+     "  kvctl locks deploy/ -o json      names that begin with deploy/; a line each\n"
+     "  kvctl locks release deploy 4711  only if it is still held with this token\n"
+     "  kvctl locks release deploy       whoever holds it now\n"
+     "Includes semaphores and elections, if you have the lock permission for them.\n"
+     "After a release the holder's fenced writes are refused, and its kvctl lock\n"
+     "stops the command. Exit status 1 when there was nothing to release. --timeout\n"
+     "is for each page of the list.\n",
+     0, 0, 3, ctl_locks},
     {"waits", "", "show who waits for which lock",
      "  kvctl waits\n"
      "  kvctl waits -o json\n"

@@ -183,7 +183,7 @@ static void lost_count(struct import *im)
 
 static void record_put(struct import *im)
 {
-    struct kv_request request = im->put;
+    struct kv_request request = kv_with_ttl(im->put, im->record.ttl_ms);
     uint64_t hash = hash_of(im->record.key);
     struct import_slot *slot = slot_take(im, hash);
     int rc;
@@ -193,7 +193,6 @@ static void record_put(struct import *im)
     }
     request.key = im->record.key;
     request.value = im->record.value;
-    request.ttl_ms = im->record.ttl_ms;
     rc = kv_start(im->client, request, on_put, slot);
     while (rc == KV_ERR_BUSY && im->flight > 0 && !im->is_ended) {
         (void)uv_run(im->loop, UV_RUN_ONCE); /* 64 MiB are on their way to a node. */

@@ -117,7 +117,7 @@ enum record_coding {
 struct record {
     struct kv_view key; /* Borrowed from the object, or in `bytes`. */
     struct kv_view value;
-    uint32_t ttl_ms;           /* 0: it does not end. */
+    uint64_t ttl_ms;           /* 0: it does not end. */
     uint32_t lost;             /* RECORD_LOSS() of what it had. */
     bool is_frame;             /* It only held a list, */
     bool is_partial;           /* which says that there is more. */

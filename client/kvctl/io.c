@@ -16,8 +16,8 @@
 #include <uv.h>
 
 #include "client/kvctl/ctl.h"
+#include "client/kvctl/ttl.h"
 #include "raft/base/portion.h"
-#include "rpc/limits.h"
 
 enum {
     IO_KEY_MAX = 480,
@@ -28,26 +28,20 @@ enum {
 
 /* ---- export ---- */
 
-/* Returns how many times to live were longer than an import takes: Redis clients can
- * set those. */
-static uint64_t export_page(const struct kv_result *r)
+static void export_page(const struct kv_result *r)
 {
-    uint64_t shortened = 0;
-
     for (size_t i = 0; i < r->items_count; i++) {
+        uint64_t ttl_ms = kv_item_ttl_ms(&r->items[i]);
         json_t *line = json_object();
 
         ctl_json_bytes(line, "key", r->items[i].key);
         ctl_json_bytes(line, "value", r->items[i].value);
         ctl_json_set(line, "rev", json_integer((json_int_t)r->items[i].rev));
-        if (r->items[i].ttl_ms > 0) {
-            ctl_json_set(line, "ttl_ms",
-                         json_integer(KV_MIN(r->items[i].ttl_ms, KV_TTL_MS_MAX)));
+        if (ttl_ms > 0) {
+            ctl_json_set(line, "ttl_ms", json_integer((json_int_t)ttl_ms));
         }
-        shortened += r->items[i].ttl_ms > KV_TTL_MS_MAX;
         ctl_json_print(line);
     }
-    return shortened;
 }
 
 /* How long the file is that is written to; -1: it is none. */
@@ -68,8 +62,8 @@ struct export
     struct kv_request request;
     enum kv_level fallback; /* Where there is no leader; DEFAULT: none. */
     uint64_t age_ms;        /* The oldest answer. */
-    uint64_t shortened;     /* Times to live. */
-    bool is_old;            /* Some answer may lack writes. */
+    bool has_capped_ttl;
+    bool is_old; /* Some answer may lack writes. */
 };
 
 /* Bounds and level out of the command line. CTL_OK, or CTL_USAGE after a message. */
@@ -117,7 +111,7 @@ static int export_read(struct ctl *ctl, struct export *e, const struct kv_result
     e->request.value = kv_mem(e->end, e->end_len);
     /* The timeout is for each page: nobody knows how long all will take. */
     ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
-    status = ctl_call(ctl, e->request, out);
+    status = ctl_call_with_ttls(ctl, &e->request, out, &e->has_capped_ttl);
     if (status == CTL_REFUSED && e->fallback != KV_LEVEL_DEFAULT) {
         (void)ctl_fail(CTL_OK, "going on with what replicas have (KVCTL_LEVEL=%s)",
                        ctl_level_name(e->fallback));
@@ -142,7 +136,7 @@ static int export_write(struct export *e, const struct kv_result *r)
     off_t whole = file_end();
     int status;
 
-    e->shortened += export_page(r);
+    export_page(r);
     status = ctl_flush(CTL_OK);
     if (status != CTL_OK) {
         /* Half a line would stay on a full disk. */
@@ -194,11 +188,8 @@ int ctl_export(struct ctl *ctl)
     }
     ctl_progress_end(&e.progress);
     export_tell_age(&e);
-    if (e.shortened > 0) {
-        (void)ctl_fail(
-            CTL_OK,
-            "%llu keys live for more than 30 days; an import of this gives them 30",
-            (unsigned long long)e.shortened);
+    if (e.has_capped_ttl) {
+        ctl_say_ttls_capped();
     }
     if (status != CTL_OK && e.progress.count > 0) {
         ctl_go_on(ctl, &e.progress, "exported", kv_mem(e.begin, e.begin_len));

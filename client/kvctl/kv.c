@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "client/kvctl/ttl.h"
 #include "raft/base/portion.h"
 
 enum {
@@ -172,13 +173,19 @@ int ctl_get(struct ctl *ctl)
 {
     struct kv_request request = kv_get(kv_str(ctl->words[0]));
     const struct kv_result *r;
+    bool is_capped = false;
     int status = ctl_level_take(ctl, &request);
 
     if (status == CTL_OK) {
-        status = ctl_call(ctl, request, &r);
+        status = ctl->format == CTL_JSON
+                     ? ctl_call_with_ttls(ctl, &request, &r, &is_capped)
+                     : ctl_call(ctl, request, &r);
     }
     if (status != CTL_OK) {
         return status;
+    }
+    if (is_capped) {
+        ctl_say_ttls_capped();
     }
     if (ctl->format == CTL_JSON) {
         json_t *out = json_result(r);
@@ -186,8 +193,8 @@ int ctl_get(struct ctl *ctl)
         ctl_json_bytes(out, "key", kv_str(ctl->words[0]));
         ctl_json_set(out, "found", json_boolean(r->found));
         ctl_json_bytes(out, "value", r->value);
-        if (r->ttl_ms > 0) {
-            ctl_json_set(out, "ttl_ms", json_integer(r->ttl_ms));
+        if (kv_result_ttl_ms(r) > 0) {
+            ctl_json_set(out, "ttl_ms", json_integer((json_int_t)kv_result_ttl_ms(r)));
         }
         ctl_json_print(out);
     } else if (!r->found) {

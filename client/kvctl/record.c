@@ -364,7 +364,7 @@ static const char *part_read(struct ctl *ctl, const json_t *object,
 }
 
 /* What is left of the key's time, if it ends. NULL, or what is wrong. */
-static const char *ttl_read(const json_t *object, uint32_t *out)
+static const char *ttl_read(const json_t *object, uint64_t *out)
 {
     const json_t *ttl = json_object_get(object, "ttl_ms");
     double ms = json_number_value(ttl);
@@ -373,10 +373,11 @@ static const char *ttl_read(const json_t *object, uint32_t *out)
     if (ttl == NULL) {
         return NULL;
     }
-    if (!(ms >= 1 && ms <= KV_TTL_MS_MAX) || ms != (uint32_t)ms) {
-        return "ttl_ms must be a number of ms up to 30 days: \"ttl_ms\":2000";
+    if (!(ms >= 1 && ms <= (double)KV_LONG_TTL_MS_MAX) || ms != (double)(uint64_t)ms) {
+        return "ttl_ms must be a whole number of ms, at least 1: \"ttl_ms\":2000";
     }
-    *out = (uint32_t)ms;
+    *out =
+        KV_MIN((uint64_t)ms, KV_LONG_TTL_MS_MAX); /* A double rounds the maximum up. */
     return NULL;
 }
 

@@ -12,6 +12,7 @@
 
 #include "client/kvctl/notes.h"
 #include "client/kvctl/restore.h"
+#include "rpc/level.h"
 
 enum {
     RESTORE_TIMEOUT_MS = 30 * 1000, /* Of each call: an election must not end it. */
@@ -123,6 +124,13 @@ static int cluster_look(struct restore *re)
                                  "the backup is of feature level %u, this cluster has "
                                  "%u. First: kvctl cluster upgrade",
                                  re->source.head.level, r->cluster->level));
+    } else if (r->cluster->level < LEVEL_NUMBERS &&
+               re->source.until_ms_max > re->source.end.moment_ms + KV_TTL_MS_MAX) {
+        status = refuse(
+            ctl_text(re->ctl,
+                     "the backup has TTLs above 30 days, which need feature "
+                     "level %d; this cluster has %u. First: kvctl cluster upgrade",
+                     LEVEL_NUMBERS, r->cluster->level));
     }
     kv_result_free(r);
     return status != CTL_OK ? status : restore_users_check(re->ctl, &re->source);

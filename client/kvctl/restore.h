@@ -43,9 +43,9 @@ struct source {
     struct backup_head head;
     struct backup_end end;
     uint64_t bytes;
-    struct buf users; /* A table of rpc/user.h, in the order of the file. */
-    bool has_ending;  /* Some key has a time to live. */
-    int fd;           /* Its own; it can be read again from `begin`. */
+    struct buf users;      /* A table of rpc/user.h, in the order of the file. */
+    uint64_t until_ms_max; /* The latest expiry time; 0: no key has a TTL. */
+    int fd;                /* Its own; it can be read again from `begin`. */
     off_t begin;
     uint64_t void_lines; /* They stand above an "again". */
     uint64_t hash;       /* Of the first reading. */
@@ -108,7 +108,7 @@ struct putter {
     struct kv_request put; /* What all of them have, as if_rev. */
     bool reads_back;       /* Each key that ends, right behind its put. */
     uint64_t done, there;  /* Put; not put, because of if_rev. */
-    uint64_t shortened;    /* Times to live. */
+    uint64_t capped;       /* Keys for which backup_ttl_is_capped() is true. */
     struct filters filters;
     struct ctl_progress progress;
     int status; /* The first failure. */

@@ -133,7 +133,7 @@ int restore_fill(struct putter *p, struct source *s, bool goes_on, uint64_t *out
     if (status == CTL_OK) {
         status = staying_compare(p->ctl, f.staying);
     }
-    if (status == CTL_OK && s->has_ending) {
+    if (status == CTL_OK && s->until_ms_max > 0) {
         p->put.has_if_rev = false; /* Those of an earlier run get their time anew. */
         p->reads_back = true;
         status = putter_end(p, source_walk(s, ending_put, &f));

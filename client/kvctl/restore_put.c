@@ -15,6 +15,7 @@ enum {
     PUTTER_BYTES = 8 * 1024 * 1024, /* Under way; more would only wait at the nodes. */
     PUTTER_TURN_LINES = 32,
     PUTTER_DRIFT_MS = 1000, /* By which a leader may count a time faster than we do. */
+    PUTTER_DRIFT_DIVISOR = 1000 * 1000,
     NS_PER_MS = 1000 * 1000,
 };
 
@@ -24,7 +25,8 @@ struct putter_slot {
     size_t bytes;
     /* For reading back: */
     struct sum sum;   /* Empty: it is not. */
-    uint64_t ends_at; /* Not before then; ms of uv_hrtime(). */
+    uint64_t ttl_ms;  /* That was put. */
+    uint64_t sent_at; /* Of the put; ms of uv_hrtime(). */
     size_t key_len;
     uint8_t key[KV_KEY_BYTES_MAX];
 };
@@ -94,23 +96,45 @@ static void slot_end(struct putter_slot *slot, const struct kv_result *r)
     p->free = slot;
 }
 
+/* Compares a key that was read back with the slot's put. Returns NULL, or how the key
+ * differs. */
+static const char *read_back_compare(const struct putter_slot *slot,
+                                     const struct kv_result *r)
+{
+    /* The relative part covers a TTL that the server cut at the latest expiry time. */
+    uint64_t drift_ms = PUTTER_DRIFT_MS + slot->ttl_ms / PUTTER_DRIFT_DIVISOR;
+    uint64_t passed_ms = uv_hrtime() / NS_PER_MS - slot->sent_at + drift_ms;
+    uint64_t left_ms = kv_result_ttl_ms(r);
+    struct sum sum = {0};
+
+    if (!r->found) {
+        return passed_ms >= slot->ttl_ms ? NULL : "as missing";
+    }
+    sum_add(&sum, kv_mem(slot->key, slot->key_len), r->value);
+    if (sum.hash != slot->sum.hash) {
+        return "with another value";
+    }
+    if (left_ms == 0) {
+        return "without its TTL";
+    }
+    if (left_ms > slot->ttl_ms + drift_ms ||
+        slot->ttl_ms - KV_MIN(left_ms, slot->ttl_ms) > passed_ms) {
+        return "with another TTL";
+    }
+    return NULL;
+}
+
 static void on_get(struct kv_client *client, const struct kv_result *r, void *ctx)
 {
     struct putter_slot *slot = ctx;
     struct putter *p = slot->putter;
-    struct kv_view key = kv_mem(slot->key, slot->key_len);
-    struct sum sum = {0};
-    bool is_right = uv_hrtime() / NS_PER_MS + PUTTER_DRIFT_MS >= slot->ends_at;
+    const char *difference = r->error == 0 ? read_back_compare(slot, r) : NULL;
 
     (void)client;
-    if (r->found) {
-        sum_add(&sum, key, r->value);
-        is_right = sum.hash == slot->sum.hash;
-    }
-    if (r->error == 0 && !is_right && fails_first(p)) {
-        p->status = ctl_fail(CTL_DATA, "not equal: \"%s\" was put, and is read back %s",
-                             ctl_escape(p->ctl, key),
-                             r->found ? "with another value" : "as missing");
+    if (difference != NULL && fails_first(p)) {
+        p->status =
+            ctl_fail(CTL_DATA, "not equal: \"%s\" was put, and is read back %s",
+                     ctl_escape(p->ctl, kv_mem(slot->key, slot->key_len)), difference);
     }
     slot_end(slot, r);
 }
@@ -135,6 +159,7 @@ static void on_put(struct kv_client *client, const struct kv_result *r, void *ct
     }
     if (r->error == 0 && slot->sum.count > 0 && p->status == CTL_OK) {
         get.level = KV_LEVEL_LINEARIZABLE;
+        get.change = slot->ttl_ms > KV_TTL_MS_MAX ? KV_CHANGE_LONG_TTL : 0;
         get.deadline_ms = p->ctl->timeout_ms;
         if (kv_start(client, get, on_get, slot) == 0) {
             return;
@@ -198,13 +223,12 @@ int putter_turn(struct putter *p)
 }
 
 /* What the key had left at the moment; 0: it does not end. */
-static uint32_t ttl_of(struct putter *p, const struct backup_line *l)
+static uint64_t ttl_of(const struct putter *p, const struct backup_line *l)
 {
     uint64_t moment_ms = p->source->end.moment_ms;
     uint64_t left_ms = l->until_ms > moment_ms ? l->until_ms - moment_ms : 1;
 
-    p->shortened += left_ms > KV_TTL_MS_MAX;
-    return l->until_ms == 0 ? 0 : (uint32_t)KV_MIN(left_ms, (uint64_t)KV_TTL_MS_MAX);
+    return l->until_ms == 0 ? 0 : left_ms;
 }
 
 static void flight_wait(struct putter *p)
@@ -216,7 +240,8 @@ static void flight_wait(struct putter *p)
 
 static int key_put(struct putter *p, const struct backup_line *l)
 {
-    struct kv_request request = p->put;
+    uint64_t ttl_ms = ttl_of(p, l);
+    struct kv_request request = kv_with_ttl(p->put, ttl_ms);
     struct putter_slot *slot;
 
     while (p->status == CTL_OK && (p->free == NULL || p->flight_bytes > PUTTER_BYTES)) {
@@ -227,15 +252,16 @@ static int key_put(struct putter *p, const struct backup_line *l)
     }
     request.key = l->key;
     request.value = l->value;
-    request.ttl_ms = ttl_of(p, l);
+    p->capped += backup_ttl_is_capped(&p->source->head, l);
     request.deadline_ms = p->ctl->timeout_ms;
     slot = p->free;
     slot->bytes = l->key.len + l->value.len;
     slot->sum = (struct sum){0};
-    if (p->reads_back && request.ttl_ms != 0) {
+    if (p->reads_back && ttl_ms != 0) {
         KV_ASSERT(l->key.len <= sizeof slot->key);
         sum_add(&slot->sum, l->key, l->value);
-        slot->ends_at = uv_hrtime() / NS_PER_MS + request.ttl_ms;
+        slot->ttl_ms = ttl_ms;
+        slot->sent_at = uv_hrtime() / NS_PER_MS;
         slot->key_len = l->key.len;
         memcpy(slot->key, l->key.data, l->key.len);
     }
@@ -274,8 +300,9 @@ int putter_end(struct putter *p, int status)
 
 void putter_tell(const struct putter *p)
 {
-    if (p->shortened > 0) {
-        ctl_say("%s had more than 30 days to live, and got 30",
-                restore_count(p->ctl, p->shortened, "key"));
+    if (p->capped > 0) {
+        ctl_say("the TTL of %s may be too short: a backup of feature level %u records "
+                "at most 49 days; set longer TTLs again with EXPIRE",
+                restore_count(p->ctl, p->capped, "key"), p->source->head.level);
     }
 }

@@ -183,13 +183,13 @@ static int line_note(struct source *s, const struct backup_line *l, uint64_t lin
 {
     if (l->kind == BACKUP_AGAIN) {
         s->void_lines = line;
-        s->has_ending = false;
+        s->until_ms_max = 0;
         later_close(&s->later);
         buf_reset(&s->users);
     } else if (l->kind == BACKUP_USER) {
         return user_note(s, l, line);
     } else if (l->kind == BACKUP_KEY || l->kind == BACKUP_GONE) {
-        s->has_ending = s->has_ending || l->until_ms != 0;
+        s->until_ms_max = KV_MAX(s->until_ms_max, l->until_ms);
         if (l->is_later && !later_add(&s->later, l->key, line)) {
             return ctl_fail(CTL_DATA, "out of memory");
         }

@@ -79,6 +79,8 @@ static int parse_compare(struct parse *p)
     if (strcmp(w[0], "value") == 0) {
         c->what = KV_WHAT_VALUE;
         c->value = kv_str(w[3]);
+    } else if (strcmp(w[0], "number") == 0 && number_read(w[3], true, &rev)) {
+        *c = kv_compare_number(c->key, c->test, rev);
     } else if (strcmp(w[0], "rev") == 0 && number_read(w[3], false, &rev)) {
         c->what = KV_WHAT_REV;
         c->rev = (uint64_t)rev;
@@ -95,8 +97,9 @@ static int parse_compare(struct parse *p)
     } else {
         return ctl_fail(
             CTL_USAGE,
-            "txn: \"if %s KEY %s %s\" is not: value KEY OP VALUE, rev KEY "
-            "OP N, exists KEY = true|false, lock NAME = TOKEN, lease KEY OP MS",
+            "txn: \"if %s KEY %s %s\" is not: value KEY OP VALUE, number KEY OP "
+            "INTEGER, rev KEY OP N, exists KEY = true|false, lock NAME = TOKEN, lease "
+            "KEY OP MS",
             w[0], w[2], w[3]);
     }
     return CTL_OK;
@@ -341,6 +344,32 @@ static void print_result(struct ctl *ctl, const struct kv_txn *txn,
     ctl_json_print(object);
 }
 
+/* Returns true for decimal text such as "30", "-7" or "9.50". */
+static bool looks_numeric(const char *text)
+{
+    text += text[0] == '-' || text[0] == '+';
+    return text[strspn(text, "0123456789.")] == '\0' &&
+           strpbrk(text, "0123456789") != NULL;
+}
+
+/* Warns of each compare that orders a number bytewise. The operands are words of the
+ * command line, so they end with a NUL. */
+static void bytewise_warn(struct ctl *ctl, const struct kv_txn *txn)
+{
+    for (size_t i = 0; i < txn->compares_count; i++) {
+        const struct kv_compare *c = &txn->compares[i];
+
+        if (c->what == KV_WHAT_VALUE && c->test >= KV_TEST_LT &&
+            looks_numeric(c->value.data)) {
+            ctl_say("warning: \"if value\" compares bytes, so 9 is greater than 30; to "
+                    "compare integers, use: if number %s '%s' %s",
+                    ctl_quoted(ctl, c->key.data), test_names[c->test],
+                    strchr(c->value.data, '.') == NULL ? (const char *)c->value.data
+                                                       : "INTEGER");
+        }
+    }
+}
+
 /* --at-end: the job's worker carries it out. */
 static int txn_note(struct ctl *ctl, const struct kv_txn *txn)
 {
@@ -361,6 +390,7 @@ int ctl_txn(struct ctl *ctl)
         ctl_has(ctl, CTL_OPT_ONE_SLOT) ? kv_transact_one_slot(&txn) : kv_transact(&txn);
     int status = ctl_txn_parse(&ctl->arena, ctl->words, ctl->words_count, &txn);
 
+    bytewise_warn(ctl, &txn);
     if (status == CTL_OK && ctl_has(ctl, CTL_OPT_AT_END)) {
         return txn_note(ctl, &txn);
     }

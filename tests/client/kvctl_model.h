@@ -271,7 +271,7 @@ static inline struct rpc_item *item_find(struct kv_bytes key)
 
 /* value NULL: it is deleted. Returns the revision. */
 static inline uint64_t item_set(struct kv_bytes key, const struct kv_bytes *value,
-                                uint32_t ttl_ms)
+                                uint64_t ttl_ms)
 {
     uint64_t rev = map_group_for_key(model.map, key) == 1 ? ++model.rev1 : ++model.rev2;
     uint32_t at = item_place(key), had = item_find(key) != NULL, has = value != NULL;
@@ -528,12 +528,14 @@ static inline void answer_keys(struct buf *b, const struct rpc_request *q,
     } else if (q->method == RPC_KV_RANGE) {
         answer_range(b, q);
     } else if (q->method == RPC_KV_GET) {
+        at->ttl_ms = item != NULL ? item->ttl_ms : 0;
         rpc_reply_get(b, q->msgid, at, item);
     } else if (q->method == RPC_KV_PUT) {
         at->has_swapped = (q->options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0;
         at->swapped = !at->has_swapped || item == NULL;
         rpc_reply_put(b, q->msgid, at,
-                      at->swapped ? item_set(q->key, &q->value, q->options.ttl_ms)
+                      at->swapped ? item_set(q->key, &q->value,
+                                             q->options.ttl_ms + q->options.long_ttl_ms)
                                   : item->rev);
     } else if (q->method == RPC_BF_DUMP) {
         answer_dump(b, q, at);
@@ -622,7 +624,7 @@ static inline bool model_change(const char *line)
     if (is_word(verb, "put")) {
         struct kv_bytes value = bytes_of(word_next(&rest));
 
-        (void)item_set(bytes_of(first), &value, (uint32_t)number_of(word_next(&rest)));
+        (void)item_set(bytes_of(first), &value, number_of(word_next(&rest)));
     } else if (is_word(verb, "del")) {
         (void)item_set(bytes_of(first), NULL, 0);
     } else if (is_word(verb, "user")) {
@@ -661,7 +663,9 @@ static inline void say_options(struct buf *out, const struct rpc_options *o)
     SAY_IF(o->limit != 0, out, " limit=%u", o->limit);
     say(out, "%s%s%s", o->prefix ? " prefix" : "", o->ttl ? " ttl" : "",
         o->hashes ? " hashes" : "");
+    say(out, "%s", o->long_ttl ? " long_ttl" : "");
     SAY_IF(o->ttl_ms != 0, out, " ttl_ms=%u", o->ttl_ms);
+    SAY_IF(o->long_ttl_ms != 0, out, " long_ttl_ms=%" PRIu64, o->long_ttl_ms);
     SAY_IF((o->has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0, out, " if_rev=%" PRIu64,
            o->if_rev);
     SAY_IF(o->fence_token != 0, out, " fence=%" PRIu64, o->fence_token);

@@ -55,7 +55,7 @@ static bool see_object(struct seen *s, struct ctl *ctl, const struct objects *o,
         see(s, "%.*s=%.*s ", (int)r->key.len, (const char *)r->key.data,
             (int)r->value.len, (const char *)r->value.data);
         if (r->ttl_ms > 0) {
-            see(s, "(%u) ", r->ttl_ms);
+            see(s, "(%llu) ", (unsigned long long)r->ttl_ms);
         }
         s->lost |= r->lost;
     }
@@ -240,15 +240,21 @@ static void a_list_can_be_read_from_its_middle(void **state)
     assert_int_equal(s.lines, 1);
 }
 
-static void times_to_live_are_whole_ms_up_to_30_days(void **state)
+static void ttls_are_whole_ms_of_any_length(void **state)
 {
     static const char wrong[] =
-        "1: ttl_ms must be a number of ms up to 30 days: \"ttl_ms\":2000";
+        "1: ttl_ms must be a whole number of ms, at least 1: \"ttl_ms\":2000";
     static const char *const rows[][2] = {
-        {"1", "a=1 (1) "},      {"2592000000", "a=1 (2592000000) "},
-        {"2e3", "a=1 (2000) "}, {"0", wrong},
-        {"2592000001", wrong},  {"1.5", wrong},
-        {"-1", wrong},          {"\"5\"", wrong},
+        {"1", "a=1 (1) "},
+        {"2592000000", "a=1 (2592000000) "},
+        {"2e3", "a=1 (2000) "},
+        {"0", wrong},
+        {"31536000000", "a=1 (31536000000) "},
+        {"9223372036854775807", "a=1 (9223372036854775807) "},
+        {"1e19", wrong},
+        {"1.5", wrong},
+        {"-1", wrong},
+        {"\"5\"", wrong},
         {"null", wrong}};
 
     (void)state;
@@ -486,7 +492,7 @@ static void a_dump_goes_on_behind_what_is_too_long(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(times_to_live_are_whole_ms_up_to_30_days),
+        cmocka_unit_test(ttls_are_whole_ms_of_any_length),
         cmocka_unit_test(base64_is_read_strictly),
         cmocka_unit_test(keys_and_values_have_their_most_bytes),
         cmocka_unit_test(losses_are_those_that_say_something),

@@ -167,19 +167,21 @@ static void an_import_gives_keys_the_time_that_they_had_left(void **state)
     const struct backup_line lines[] = {
         ENDS("a", MOMENT_MS + 5), ENDS("b", MOMENT_MS - 5),
         ENDS("c", MOMENT_MS + 2 * (uint64_t)KV_TTL_MS_MAX), KEY("d", "1"), GONE("e")};
-    const uint32_t ttls[] = {5, 1, KV_TTL_MS_MAX, 0};
+    const uint64_t ttls[] = {5, 1, 2 * (uint64_t)KV_TTL_MS_MAX, 0};
     struct box *box = *state;
     struct rpc_options options;
 
     (void)backup_make(lines, KV_ARRAY_COUNT(lines));
 
     assert_int_equal(run(box, "import b --flight 1"), CTL_OK);
-    assert_string_equal(box->err,
-                        "kvctl: 1 key had more than 30 days to live, and got 30\n"
-                        "kvctl: 4 keys imported\n");
+    assert_string_equal(
+        box->err,
+        "kvctl: the TTL of 1 key may be too short: a backup of feature level 1 "
+        "records at most 49 days; set longer TTLs again with EXPIRE\n"
+        "kvctl: 4 keys imported\n");
     for (uint32_t i = 0; i < KV_ARRAY_COUNT(ttls); i++) {
         assert_true(fake_server_options_at(box->server, RPC_KV_PUT, i, &options));
-        assert_int_equal(options.ttl_ms, ttls[i]);
+        assert_int_equal(options.ttl_ms + options.long_ttl_ms, ttls[i]);
     }
     assert_int_equal(fake_server_requests(box->server, RPC_KV_DEL), 0);
     assert_int_equal(run(box, "import b dd"), CTL_OK);
@@ -228,6 +230,48 @@ static void put_says(struct buf *b, const struct rpc_request *q)
     rpc_reply_put(b, q->msgid, &at, 1);
 }
 
+static uint64_t ttl_said_ms;
+
+static void get_says(struct buf *b, const struct rpc_request *q)
+{
+    const struct rpc_at at = {
+        .group = 1, .node = 1, .rev = 1, .term = 3, .ttl_ms = ttl_said_ms};
+    const struct rpc_item item = {.value = kv_bytes_str("1"), .rev = 1};
+
+    rpc_reply_get(b, q->msgid, &at, &item);
+}
+
+static void the_ttl_that_is_read_back_is_compared(void **state)
+{
+    const uint64_t year_ms = UINT64_C(365) * 24 * 3600 * 1000;
+    const struct backup_line lines[] = {ENDS("a", MOMENT_MS + year_ms)};
+    const struct {
+        uint64_t said_ms;
+        int status;
+    } rows[] = {
+        {year_ms, CTL_OK},
+        {year_ms - 500, CTL_OK},
+        {0, CTL_DATA},
+        {KV_TTL_MS_MAX, CTL_DATA},
+        {UINT32_MAX, CTL_DATA},
+        {year_ms + 3600000, CTL_DATA},
+        {year_ms - 3600000, CTL_DATA},
+    };
+    struct box *box = *state;
+
+    (void)backup_make(lines, 1);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        ttl_said_ms = rows[i].said_ms;
+        fake_server_script(box->server, (struct fake_step){.method = RPC_KV_PUT,
+                                                           .action = FAKE_SAYS,
+                                                           .says = put_says});
+        fake_server_script(box->server, (struct fake_step){.method = RPC_KV_GET,
+                                                           .action = FAKE_SAYS,
+                                                           .says = get_says});
+        assert_int_equal(fill(box, false), rows[i].status);
+    }
+}
+
 static void a_key_that_ends_is_read_back(void **state)
 {
     const struct backup_line lines[] = {ENDS("a", (uint64_t)2 * MOMENT_MS)};
@@ -240,7 +284,6 @@ static void a_key_that_ends_is_read_back(void **state)
 
     assert_int_equal(fill(box, false), CTL_DATA);
     assert_int_equal(fake_server_requests(box->server, RPC_KV_GET), 1);
-    assert_int_equal(fill(box, false), CTL_OK);
 }
 
 static void numbers_have_commas(void **state)
@@ -272,6 +315,7 @@ static const struct CMUnitTest tests[] = {
     WITH_FILE(going_on_puts_only_what_is_missing),
     WITH_FILE(a_cluster_that_holds_something_else_is_noticed),
     WITH_FILE(a_key_that_ends_is_read_back),
+    WITH_FILE(the_ttl_that_is_read_back_is_compared),
 };
 
 BOX_MAIN("client/kvctl_restore", tests)

@@ -1,7 +1,8 @@
 #!/bin/bash
 # tests/e2e/180_txn.sh - transactions on one slot: kvctl txn, and a bank whose leaders die.
+# shellcheck disable=SC2046  # printf makes the words of a transaction
 . "$(dirname "$0")/lib.sh"
-plan 17
+plan 24
 
 ok "three nodes start" up 3
 is "operations are carried out in order" $'OK\n5\n1' ctl txn then put '{a}x' 1 then incr '{a}n' 5 then get '{a}x'
@@ -22,6 +23,19 @@ import json, sys
 r = json.load(sys.stdin)
 assert r["succeeded"] and r["results"][0]["value"] == "2" and r["results"][1]["deleted"], r'; }
 ok "-o json has one result per operation" results
+
+# Eight payees, so that the transaction spans groups.
+withdraw() { ctl txn if number "$1" '>=' 30 then incr "$1" -30 $(printf 'then incr payee%d 1 ' 1 2 3 4 5 6 7 8) | head -n 1; }
+ctl txn then put poor 9 then put rich 100 > /dev/null
+is "a numeric compare refuses 9 >= 30" "" withdraw poor
+is "and accepts 100 >= 30" 70 withdraw rich
+is "numbers of several groups are compared" 9 \
+  ctl txn if number poor '>' -10 $(printf 'if number payee%d = 1 ' 1 2 3 4 5 6 7 8) then get poor
+exits "an operand must be an integer" 2 ctl txn if number poor '<' 9.5 then get poor
+exits "a bytewise compare still finds 9 >= 30" 0 ctl txn if value poor '>=' 30 then get poor
+ok "and warns" grep -F "use: if number poor '>=' 30" "$work/exits.out"
+stderr_of() { { "$@" > /dev/null; } 2>&1; }
+is "but not for text or equality" "" stderr_of ctl txn if value poor '<' a1 if value poor = 9 then get poor
 
 ports() { echo "$(client_port 1),$(client_port 2),$(client_port 3)"; }
 "$python" "$e2e/bank.py" 8 "$(ports)" > "$work/bank.out" 2>&1 &

@@ -42,8 +42,8 @@ is "--scan shows database 1 without the prefix" "a b c" \
   words sort <(redis_at 2 -n 1 --scan)
 is "and database 0 without database 1" "greeting user" words sort <(redis_at 2 --scan)
 redis_at 1 -n 2 set long v ex 9000000 > /dev/null
-ok "export shortens a time to live to what import takes" says '"ttl_ms":2592000000' ctl export
-ok "and says so" says "1 keys live for more than 30 days" ctl export
+ok "export keeps a long TTL" says '"ttl_ms":[89][0-9]{9}[,}]' ctl export
+ok "and so does get" says '"ttl_ms":[89][0-9]{9}[,}]' ctl get -o json '{db2}long'
 ok "--bigkeys finds the largest string" says "Biggest string found .*greeting.* has 5 bytes" \
   redis_at 1 --bigkeys
 check() { redis-cli --cluster check "127.0.0.1:$(client_port 1)"; }

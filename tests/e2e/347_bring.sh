@@ -98,7 +98,7 @@ END
   ok "and says so" grep -x "from-redis: .* NOAUTH .* Set REDISCLI_AUTH" "$work/exits.out"
   bring() { REDISCLI_AUTH=word from_redis 2> "$work/redis.err" | ctl --timeout 1m import - 2>&1; }
   is "a running Redis is imported" "kvctl: 709 lines imported" bring
-  is "what is left out is counted" "from-redis: 709 keys; 1 had more than 30 days to live, and get 30; left out: 1 of type list; left out: 1 too long for kvd; left out: 1 whose name is empty, or that of another database in kvd" \
+  is "what is left out is counted" "from-redis: 709 keys; left out: 1 of type list; left out: 1 too long for kvd; left out: 1 whose name is empty, or that of another database in kvd" \
     cat "$work/redis.err"
   ok "kvd answers as Redis does" alike << 'END'
 get r/700
@@ -113,7 +113,7 @@ ttl hash
 select 3
 hgetall hash
 END
-  ok "a key keeps its time" test "$(redis_at 1 ttl session)" -gt 3000
+  ok "keys keep their TTLs" test "$(redis_at 1 ttl session)" -gt 3000 -a "$(redis_at 1 ttl year)" -gt 31530000
   one() { REDISCLI_AUTH=word from_redis 3 | wc -l; }
   is "one database can be chosen" 1 one
   exits "dump.rdb is not read" 7 ctl import "$work/dump.rdb"

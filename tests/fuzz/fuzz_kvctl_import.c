@@ -35,7 +35,8 @@ static bool take(struct ctl *ctl, const struct objects *o, enum objects_found fo
         *io_hash = kv_hash64_seed(why, strlen(why), *io_hash);
     } else if (!r->is_frame && !r->is_long) {
         KV_ASSERT(r->key.len >= 1 && r->key.len <= KV_KEY_BYTES_MAX);
-        KV_ASSERT(r->value.len <= KV_VALUE_BYTES_MAX && r->ttl_ms <= KV_TTL_MS_MAX);
+        KV_ASSERT(r->value.len <= KV_VALUE_BYTES_MAX &&
+                  r->ttl_ms <= KV_LONG_TTL_MS_MAX);
         *io_hash = kv_hash64_seed(r->key.data, r->key.len, *io_hash);
         *io_hash = kv_hash64_seed(r->value.data, r->value.len, *io_hash);
     }

@@ -1,0 +1,13 @@
+/* client/kvctl/locks.h - `kvctl locks`: lists held locks, and releases a stuck one.
+ *
+ * Threads:  one.
+ */
+#ifndef KV_CLIENT_KVCTL_LOCKS_H
+#define KV_CLIENT_KVCTL_LOCKS_H
+
+#include "client/kvctl/ctl.h"
+
+/* Runs the command and returns an enum ctl_exit. */
+int ctl_locks(struct ctl *ctl);
+
+#endif
