@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "client/kvctl/load.h"
+#include "client/kvctl/terminal.h"
 #include "rpc/typed.h"
 
 enum {
@@ -200,13 +201,14 @@ static void on_progress(void *ctx, double elapsed_s, const struct hist *second,
                         uint64_t failed)
 {
     (void)ctx;
-    (void)fprintf(stderr, "\r%6.0f s  %8llu/s  p50 %8.3f ms  p99 %8.3f ms", elapsed_s,
+    terminal_control(STDERR_FILENO, "\r");
+    (void)fprintf(stderr, "%6.0f s  %8llu/s  p50 %8.3f ms  p99 %8.3f ms", elapsed_s,
                   (unsigned long long)second->count, ms(hist_quantile(second, 0.5)),
                   ms(hist_quantile(second, 0.99)));
     if (failed > 0) {
         (void)fprintf(stderr, "  %llu failed", (unsigned long long)failed);
     }
-    (void)fputs("\033[K", stderr);
+    terminal_control(STDERR_FILENO, "\033[K");
 }
 
 static json_t *hist_json(const struct hist *h)
@@ -389,7 +391,7 @@ int ctl_bench(struct ctl *ctl)
     }
     rc = load_run(&o, r);
     if (is_shown) {
-        (void)fputs("\r\033[K", stderr);
+        terminal_control(STDERR_FILENO, "\r\033[K");
     }
     if (rc == KV_ERR_INVALID) {
         return ctl_endpoints_wrong(ctl);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "client/kvctl/terminal.h"
 #include "rpc/typed.h"
 
 /* Closed standard streams: their numbers must not go to sockets. What is opened in
@@ -45,6 +46,7 @@ int ctl_run(int argc, char **argv)
 {
     static const struct sigaction ignore = {.sa_handler = SIG_IGN};
     static const struct sigaction usual = {.sa_handler = SIG_DFL};
+    struct terminal_filter out = {0}, err = {0};
     struct ctl ctl = {0};
     int status;
 
@@ -53,7 +55,12 @@ int ctl_run(int argc, char **argv)
     (void)sigaction(SIGPIPE, &ignore, NULL);
     arena_init(&ctl.arena, 16 * 1024, 0);
     environment_tidy(&ctl);
-    status = ctl_args_parse(&ctl, argc, argv);
+    status = terminal_filter_open(&err, &stderr) ? ctl_args_parse(&ctl, argc, argv)
+                                                 : ctl_fail(CTL_DATA, "out of memory");
+    if (status == CTL_OK && !ctl_has(&ctl, CTL_OPT_RAW) &&
+        !terminal_filter_open(&out, &stdout)) {
+        status = ctl_fail(CTL_DATA, "out of memory");
+    }
     if (status == CTL_OK) {
         status = ctl.command->run(&ctl);
     }
@@ -68,6 +75,8 @@ int ctl_run(int argc, char **argv)
     ctl_loop_close(&ctl);
     url_wipe(&ctl.url);
     arena_close(&ctl.arena);
+    terminal_filter_close(&out);
+    terminal_filter_close(&err);
     if (ctl.ended_by != 0) {
         /* Our parent sees that, as if the signal had never been caught. */
         (void)sigaction(ctl.ended_by, &usual, NULL);

@@ -9,6 +9,8 @@
 
 #include "client/kvctl/ctl.h"
 
+#include "client/kvctl/terminal.h"
+
 enum {
     SCAN_PROGRESS_MS = 200,
     SCAN_KEY_MAX = 480,
@@ -19,7 +21,8 @@ enum {
 
 static void progress_print(const struct ctl_progress *p)
 {
-    fprintf(stderr, "\r%llu %s", (unsigned long long)p->count, p->what);
+    terminal_control(STDERR_FILENO, "\r");
+    fprintf(stderr, "%llu %s", (unsigned long long)p->count, p->what);
     if (p->percent > 0) {
         fprintf(stderr, " (%d %%)", p->percent);
     }

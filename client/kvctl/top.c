@@ -13,6 +13,7 @@
 #include <uv.h>
 
 #include "client/kvctl/check.h"
+#include "client/kvctl/terminal.h"
 #include "rpc/address.h"
 
 enum {
@@ -56,7 +57,8 @@ static void screen_open(struct top *t)
 
     t->has_screen = true;
     (void)setvbuf(stdout, NULL, _IOFBF, 0); /* A picture comes in one piece. */
-    (void)fputs("\033[?1049h\033[?7l\033[?25l", stdout); /* No wrapping, no cursor. */
+    /* No wrapping, no cursor. */
+    terminal_control(STDOUT_FILENO, "\033[?1049h\033[?7l\033[?25l");
     t->has_keys =
         tcgetpgrp(STDIN_FILENO) == getpgrp() && tcgetattr(STDIN_FILENO, &t->keys) == 0;
     if (t->has_keys) {
@@ -75,8 +77,7 @@ static void screen_close(struct top *t)
         (void)tcsetattr(STDIN_FILENO, TCSANOW, &t->keys);
     }
     if (t->has_screen) {
-        (void)fputs("\033[?25h\033[?7h\033[?1049l", stdout);
-        (void)fflush(stdout);
+        terminal_control(STDOUT_FILENO, "\033[?25h\033[?7h\033[?1049l");
     }
 }
 
@@ -234,7 +235,7 @@ static void screen_draw(struct top *t, bool is_fresh)
     const struct facts_report *r = &t->samples[0].report;
     struct advice advice;
 
-    (void)fputs("\033[H\033[J", stdout);
+    terminal_control(STDOUT_FILENO, "\033[H\033[J");
     printf("cluster %016" PRIx64 ", asked node %" PRIu64 "      q quits\n\n",
            r->cluster, r->asked);
     if (!is_fresh) {

@@ -1,0 +1,8 @@
+#!/bin/bash
+# tests/e2e/215_terminal.sh - kvctl shows control characters in data as text on a terminal.
+. "$(dirname "$0")/lib.sh"
+plan 52
+
+ok "a node starts" up 1
+run_clients "$python" "$e2e/terminal.py" "$BIN/kvctl" "$(endpoints)"
+done_testing
