@@ -123,6 +123,7 @@ struct record {
     bool is_partial;           /* which says that there is more. */
     bool is_foreign;           /* Of another store's dump, */
     bool is_long;              /* and too long for kvd; key or value are empty then. */
+    bool is_enveloped;         /* In the list "kvs" of etcdctl's output. */
     enum record_coding coding; /* Of all records of a file; unknown before the first. */
     uint8_t *bytes;            /* RECORD_BYTES, the caller's. */
 };

@@ -9,7 +9,7 @@
  * Which program wrote it is told by fields that only that program writes. Any other
  * program's field is refused, so that nothing is dropped without a word. The strings of
  * other stores may have been decoded on the way (jq's @base64d): the first one that is
- * not empty tells.
+ * not empty tells. Within etcdctl's envelope a string that is valid base64 is base64.
  */
 #include "client/kvctl/import.h"
 #include "rpc/limits.h"
@@ -314,8 +314,8 @@ static const char *string_read(struct ctl *ctl, const struct part *p, const char
 }
 
 /* Another store's string: is it still base64? NULL, or that nothing tells. */
-static const char *coding_read(struct ctl *ctl, const char *name, const json_t *json,
-                               struct record *out)
+static const char *coding_read(struct ctl *ctl, const struct part *p,
+                               const json_t *json, struct record *out)
 {
     const char *text = json_string_value(json);
     size_t len = json_string_length(json);
@@ -326,15 +326,17 @@ static const char *coding_read(struct ctl *ctl, const char *name, const json_t *
     }
     if (!base64_decode(kv_bytes(text, len), out->bytes, RECORD_BYTES, &got)) {
         out->coding = RECORD_TEXT;
-    } else if (text[len - 1] == '=' || is_text(kv_mem(out->bytes, got))) {
+    } else if (out->is_enveloped || text[len - 1] == '=' ||
+               is_text(kv_mem(out->bytes, got))) {
         out->coding = RECORD_BASE64;
     } else {
         return ctl_text(
             ctl,
             "\"%s\" can be text or the base64 of bytes. If it is text, keep "
-            "only key and value: jq 'map({key, value})'; if not, for "
-            "Consul: jq 'map({key, value_b64: .value})'",
-            name);
+            "only key and value: jq 'map({key, value})'; if not, for %s",
+            p->name,
+            p->bytes == out->bytes ? "etcd: import the unedited output of etcdctl"
+                                   : "Consul: jq 'map({key, value_b64: .value})'");
     }
     return NULL;
 }
@@ -356,7 +358,7 @@ static const char *part_read(struct ctl *ctl, const json_t *object,
         return string_read(ctl, p, p->coded, base64, true, out);
     }
     if (p->is_foreign) {
-        why = coding_read(ctl, p->name, text, r);
+        why = coding_read(ctl, p, text, r);
     }
     return why != NULL ? why
                        : string_read(ctl, p, p->name, text,
@@ -401,6 +403,7 @@ const char *record_read(struct ctl *ctl, const json_t *object, enum objects_list
     out->is_foreign =
         form == FRAME ? json_object_get(object, "header") != NULL : form != KVCTL;
     out->is_long = false;
+    out->is_enveloped = list == OBJECTS_KVS;
     why = fields_check(ctl, object, form, list, &out->lost);
     if (why != NULL || form == FRAME) {
         return why;

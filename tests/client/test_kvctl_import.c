@@ -208,6 +208,10 @@ static void dumps_of_consul_and_etcd_are_decoded(void **state)
                  "\"Zm9v\",\"create_revision\":2,\"mod_revision\":2,\"version\":1,"
                  "\"value\":\"YmFy\"}],\"count\":1}\n" A,
                  "foo=bar a=1 ");
+    assert_reads("{\"header\":{},\"kvs\":[{\"key\":\"Af8C\",\"value\":\"Af8C\"}]}",
+                 "\x01\xff\x02=\x01\xff\x02 ");
+    assert_reads("{\"header\":{},\"kvs\":[{\"key\":\"a-b\",\"value\":\"true\"}]}",
+                 "a-b=true ");
     assert_reads("{\"key\":\"Zm9v\",\"mod_revision\":2,\"value\":\"YmFy\"}",
                  "foo=bar ");
     assert_reads("{\"key\":\"a\",\"flags\":0,\"value\":\"hello\"}\n"
