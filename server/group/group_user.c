@@ -205,11 +205,11 @@ static int moment_check(struct setting *s)
         from_ms <= wall_ms + USER_AHEAD_MS_MAX) {
         return 0;
     }
-    return rpc_error_set(&s->error, KV_EBADREQUEST,
-                         "your clock is %llu s ahead of that of node %u; set the one "
-                         "that is wrong, nothing was changed",
-                         (unsigned long long)(from_ms - wall_ms) / 1000,
-                         s->g->node->config.id);
+    return rpc_error_set(
+        &s->error, KV_EBADREQUEST,
+        "user %s was created or cut at a time %llu s ahead of the clock of node "
+        "%u; correct that clock, or the one that gave the time. Nothing was changed",
+        s->name, (unsigned long long)(from_ms - wall_ms) / 1000, s->g->node->config.id);
 }
 
 static int likes_check(struct setting *s)

@@ -127,14 +127,16 @@ static void a_cut_may_lie_five_seconds_ahead(void **state)
     ask(cut("ann", wall_ms + 5000));
     ask(cut("ann", wall_ms));
     ask(cut("ann", USER_NEVER));
-    expect("#1 BAD_REQUEST your clock is 5 s ahead of that of node 3; set the one "
-           "that is wrong, nothing was changed\n"
+    expect("#1 BAD_REQUEST user ann was created or cut at a time 5 s ahead of the "
+           "clock of node 3; correct that clock, or the one that gave the time. "
+           "Nothing was changed\n"
            "1004 USER_SET ann root\n"
            "#2 at 1004 swapped\n"
            "1005 USER_SET ann root\n"
            "#3 at 1005 swapped\n"
-           "#4 BAD_REQUEST your clock is 60 s ahead of that of node 3; set the one "
-           "that is wrong, nothing was changed\n"
+           "#4 BAD_REQUEST user ann was created or cut at a time 60 s ahead of the "
+           "clock of node 3; correct that clock, or the one that gave the time. "
+           "Nothing was changed\n"
            "1006 USER_SET ann root\n"
            "#5 at 1006 swapped\n"
            "= proposals+3");
