@@ -9,6 +9,7 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "client/kvctl/help.h"
 #include "rpc/address.h"
 #include "rpc/limits.h"
 #include "rpc/typed.h"
@@ -159,6 +160,10 @@ int ctl_command_unknown(const char *word)
     }
     for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
         nearer(word, c->name, &best, &meant);
+    }
+    if (help_topic_find(word) != NULL) {
+        return ctl_fail(CTL_USAGE, "unknown command \"%s\"; see: kvctl help %s", word,
+                        help_topic_find(word)[0]);
     }
     if (meant != NULL) {
         return ctl_fail(CTL_USAGE, "unknown command \"%s\"; did you mean: kvctl %s",

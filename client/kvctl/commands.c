@@ -372,8 +372,10 @@ const struct ctl_command ctl_commands[] = {
      CTL_BIT(NODES) | CTL_BIT(SCRIPT) | CTL_BIT(KEEP), 0, 0, ctl_demo},
     {"completion", "bash|zsh|fish", "print what lets a shell complete commands",
      "  source <(kvctl completion bash)\n", 0, 1, 1, ctl_completion},
-    {"help", "[COMMAND]", "show this, or more on a command", "", CTL_BIT(MAN), 0, 1,
-     ctl_help},
+    {"help", "[COMMAND]", "show this, or more on a command",
+     "  kvctl help put\n"
+     "  kvctl help tls    or another topic: auth, ttl, backup, lease, replication\n",
+     CTL_BIT(MAN), 0, 1, ctl_help},
     {"version", "", "print the version", "", 0, 0, 0, ctl_version},
     {NULL, NULL, NULL, NULL, 0, 0, 0, NULL},
 };

@@ -3,6 +3,8 @@
 
 #include <stdio.h>
 
+#include "rpc/words.h"
+
 enum {
     HELP_COLUMN = 30, /* Where the texts begin. */
 };
@@ -13,6 +15,42 @@ const struct help_option help_options[CTL_OPTIONS_COUNT] = {
     CTL_OPTION_MAP(CTL_HELP_ROW)
 #undef CTL_HELP_ROW
 };
+
+/* Subjects that are not commands, by their usual names. */
+static const struct help_topic {
+    const char *names; /* With a blank around each. */
+    const char *commands[HELP_TOPIC_COMMANDS_MAX];
+} help_topics[] = {
+    {" tls ssl mtls certificate certificates certs ca encryption ", {"cert", "login"}},
+    {" auth authentication authorization acl rbac permission permissions role roles "
+     "users password secret security ",
+     {"user", "login", "cert"}},
+    {" ttl expire expiry expiration ", {"put", "touch"}},
+    {" backups snapshot snapshots drill ", {"backup", "restore"}},
+    {" recovery disaster ", {"restore", "rescue"}},
+    {" migrate migration etcd consul redis ", {"import", "export"}},
+    {" transaction transactions compare ", {"txn", "cas"}},
+    {" lease leases mutex unlock fence fencing ", {"lock", "locks"}},
+    {" semaphore semaphores ", {"sem", "locks"}},
+    {" deadlock deadlocks ", {"waits", "locks"}},
+    {" job jobs queues worker ", {"queue", "follow"}},
+    {" discovery services ", {"service"}},
+    {" member members membership nodes scale ", {"node", "moves"}},
+    {" replication replicas quorum upgrade ", {"cluster"}},
+    {" consistency linearizable stale ", {"get"}},
+    {" health monitoring metrics ", {"check", "status", "top"}},
+    {" config configuration endpoints contexts ", {"context", "login"}},
+};
+
+const char *const *help_topic_find(const char *word)
+{
+    for (size_t i = 0; i < KV_ARRAY_COUNT(help_topics); i++) {
+        if (words_one_of(word, help_topics[i].names)) {
+            return help_topics[i].commands;
+        }
+    }
+    return NULL;
+}
 
 struct kv_bytes help_option_value(const struct help_option *o)
 {
@@ -87,6 +125,15 @@ void ctl_help_print(const struct ctl_command *command)
         "  3 cannot connect                7 data or I/O error\n");
 }
 
+/* Prints the help of a topic's first command, and names the others. */
+static void topic_print(const char *const *commands)
+{
+    ctl_help_print(ctl_command_find(commands[0]));
+    for (int i = 1; i < HELP_TOPIC_COMMANDS_MAX && commands[i] != NULL; i++) {
+        printf("%ssee also: kvctl help %s\n", i == 1 ? "\n" : "", commands[i]);
+    }
+}
+
 int ctl_help(struct ctl *ctl)
 {
     const struct ctl_command *command = NULL;
@@ -98,7 +145,13 @@ int ctl_help(struct ctl *ctl)
     if (ctl->words_count == 1) {
         command = ctl_command_find(ctl->words[0]);
         if (command == NULL) {
-            return ctl_command_unknown(ctl->words[0]);
+            const char *const *topic = help_topic_find(ctl->words[0]);
+
+            if (topic == NULL) {
+                return ctl_command_unknown(ctl->words[0]);
+            }
+            topic_print(topic);
+            return CTL_OK;
         }
     }
     ctl_help_print(command);

@@ -31,6 +31,14 @@ static inline bool help_has(ctl_bits bits, int option)
 struct kv_bytes help_option_value(const struct help_option *o);
 const char *help_option_text(const struct help_option *o);
 
+enum {
+    HELP_TOPIC_COMMANDS_MAX = 3,
+};
+
+/* Returns the names of the commands for a topic such as "tls", the main one first and
+ * unused ones NULL. Returns NULL if the word is not a topic. */
+const char *const *help_topic_find(const char *word);
+
 /* man.c: kvctl(1). */
 void help_man_print(void);
 
