@@ -223,6 +223,13 @@ void watches_on_reset(struct node *n, struct group *g)
     (void)g;
 }
 
+void node_request(struct node *n, struct request *req)
+{
+    (void)n;
+    (void)req;
+    fail();
+}
+
 void router_submit(struct node *n, struct request *req)
 {
     struct fake_node *f = fake_of(n);
