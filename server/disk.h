@@ -109,6 +109,8 @@ struct disk_job {
         struct {
             bool flush; /* Also move a part of the journal into LMDB. */
             bool more;  /* Out. */
+            uint64_t now_ms;
+            struct store_reclaim reclaim; /* Out. */
         } sweep;
         struct {
             size_t bytes;            /* To read, about. */

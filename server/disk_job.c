@@ -59,6 +59,11 @@ static int sweep_run(struct disk_job *job)
         rc = s->ops->sweep(s, &job->u.sweep.more);
     }
     job->u.sweep.more = job->u.sweep.more || flush_more;
+    if ((rc == 0 || rc == KV_ENOSPACE) && s->ops->reclaim != NULL) {
+        int reclaim_rc = s->ops->reclaim(s, job->u.sweep.now_ms, &job->u.sweep.reclaim);
+
+        rc = reclaim_rc != 0 ? reclaim_rc : rc;
+    }
     return rc;
 }
 

@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "raft/base/err.h"
@@ -15,28 +14,9 @@ enum {
     BALLAST_STEPS = 8
 }; /* Given up in parts of this many. */
 
-/* Is there room for `bytes` more, and as much again to live on? */
-static bool disk_has_room(int fd, uint64_t bytes)
+/* Allocates `more` bytes; the lock is held. Never holds a part of a failed try. */
+static bool grow(struct ballast *b, uint64_t more)
 {
-    struct statvfs s;
-
-    if (fstatvfs(fd, &s) != 0) {
-        return false;
-    }
-    return (uint64_t)s.f_bavail * s.f_frsize >= 2 * bytes;
-}
-
-/* Allocates up to full_bytes; the lock is held. Never holds a part of a failed try. */
-static bool fill(struct ballast *b)
-{
-    uint64_t more = b->full_bytes - b->held_bytes;
-
-    if (more == 0) {
-        return true;
-    }
-    if (!disk_has_room(b->fd, more)) {
-        return false;
-    }
     (void)KV_FAILPOINT(ballast_fill);
     if (posix_fallocate(b->fd, (off_t)b->held_bytes, (off_t)more) != 0) {
         /* Give back the part that fitted; if that fails, the file is longer than it
@@ -46,8 +26,16 @@ static bool fill(struct ballast *b)
         (void)rc;
         return false;
     }
-    b->held_bytes = b->full_bytes;
+    b->held_bytes += more;
     return true;
+}
+
+/* Allocates up to full_bytes if as much again stays free; the lock is held. */
+static bool fill(struct ballast *b)
+{
+    uint64_t more = b->full_bytes - b->held_bytes;
+
+    return more == 0 || (file_available_bytes(b->fd) >= 2 * more && grow(b, more));
 }
 
 int ballast_open(struct ballast *b, int dir_fd, uint64_t full_bytes)
@@ -105,15 +93,36 @@ bool ballast_restore(struct ballast *b)
     pthread_mutex_lock(&b->lock);
     full = fill(b);
     pthread_mutex_unlock(&b->lock);
-    return full;
+    return full || ballast_missing_bytes(b) == 0;
+}
+
+uint64_t ballast_missing_bytes(struct ballast *b)
+{
+    /* Free pages may be scattered, and long values need contiguous ones. */
+    uint64_t scattered = KV_MIN(b->state_free_bytes, b->full_bytes / 4 * 3);
+    uint64_t bytes = b->held_bytes + b->state_tail_bytes + scattered;
+
+    return b->full_bytes - KV_MIN(bytes, b->full_bytes);
+}
+
+void ballast_adjust(struct ballast *b, bool is_log_full)
+{
+    uint64_t wanted = b->full_bytes - KV_MIN(b->state_free_bytes, b->full_bytes / 2);
+
+    pthread_mutex_lock(&b->lock);
+    if (b->held_bytes < wanted) {
+        uint64_t more = KV_MIN(wanted - b->held_bytes, file_available_bytes(b->fd));
+
+        (void)(more > 0 && grow(b, more));
+    } else if (!is_log_full) {
+        (void)fill(b);
+    } else if (b->held_bytes > wanted && ftruncate(b->fd, (off_t)wanted) == 0) {
+        b->held_bytes = wanted;
+    }
+    pthread_mutex_unlock(&b->lock);
 }
 
 bool ballast_is_full(struct ballast *b)
 {
-    bool full;
-
-    pthread_mutex_lock(&b->lock);
-    full = b->held_bytes == b->full_bytes;
-    pthread_mutex_unlock(&b->lock);
-    return full;
+    return b->held_bytes == b->full_bytes;
 }

@@ -6,12 +6,17 @@
  * and tries again; when there is room again, it is restored. Its blocks are really
  * allocated.
  *
+ * Space that a checkpoint took stays in the state's file until that is defragmented.
+ * Unused space in that file therefore counts as part of the reserve; otherwise deleting
+ * keys on a full disk would never let ordinary writes continue.
+ *
  * Threads:  any; has a lock of its own.
  */
 #ifndef KV_STORAGE_BALLAST_H
 #define KV_STORAGE_BALLAST_H
 
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -20,9 +25,12 @@
 /* held_bytes <= full_bytes. */
 struct ballast {
     pthread_mutex_t lock;
-    int fd;              /* -1: not open. */
-    uint64_t full_bytes; /* What it should hold. */
-    uint64_t held_bytes; /* What it holds. */
+    int fd;                      /* -1: not open. */
+    uint64_t full_bytes;         /* What it should hold. */
+    _Atomic uint64_t held_bytes; /* What it holds; changed under the lock. */
+    /* Unused space in the state's file: free pages, and preallocation at its end. */
+    _Atomic uint64_t state_free_bytes;
+    _Atomic uint64_t state_tail_bytes;
 };
 
 /* Opens or makes the file DIR/ballast and fills it as far as the disk allows.
@@ -37,8 +45,18 @@ void ballast_close(struct ballast *b);
 /* Gives up at least `bytes`, or all that is left. False when nothing was left. */
 bool ballast_give(struct ballast *b, uint64_t bytes);
 
-/* Fills it up again if the disk has room for that. True when it is full now. */
+/* Fills it up again if the disk has room for that. Returns true if the reserve is
+ * complete now, that is, if ballast_missing_bytes() is 0. */
 bool ballast_restore(struct ballast *b);
+
+/* Returns the bytes of the reserve that are neither held nor unused in the state's
+ * file. Does not block. */
+uint64_t ballast_missing_bytes(struct ballast *b);
+
+/* Takes back as much of the missing reserve as the disk has. With `is_log_full`, gives
+ * up to half of the ballast to the disk instead, as far as the state's free pages
+ * replace it: the log cannot use those pages. */
+void ballast_adjust(struct ballast *b, bool is_log_full);
 
 /* True when it holds all that it should. */
 bool ballast_is_full(struct ballast *b);

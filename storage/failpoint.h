@@ -59,6 +59,11 @@
     X(env_grown, PLAIN, "lmdb_env.c: the file has space", "unused space")              \
     X(env_commit, ERROR, "lmdb_env.c: before a commit", "the commit before it")        \
     X(env_committed, PLAIN, "lmdb_env.c: behind a commit", "all of the commit")        \
+    X(defrag_step, PLAIN, "lmdb_defrag.c: before a step", "a copy to delete")          \
+    X(defrag_copied, PLAIN, "lmdb_defrag.c: the copy is whole", "a copy to delete")    \
+    X(defrag_rename, PLAIN, "lmdb_defrag.c: readers use the copy", "the old file")     \
+    X(defrag_sync, PLAIN, "lmdb_defrag.c: renamed, not synced", "either equal file")   \
+    X(defrag_switched, PLAIN, "lmdb_defrag.c: the rename is synced", "the new file")   \
     X(ballast_fill, PLAIN, "ballast.c: before the reserve is allocated",               \
       "less reserve")                                                                  \
     X(ballast_give, PLAIN, "ballast.c: before a part is given up", "all of it")        \

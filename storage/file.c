@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "raft/base/err.h"
@@ -29,6 +30,13 @@ int file_allocate(int fd, int mode, uint64_t offset, uint64_t len)
         rc = fallocate(fd, mode, (off_t)offset, (off_t)len) == 0 ? 0 : errno;
     } while (rc == EINTR);
     return rc;
+}
+
+uint64_t file_available_bytes(int fd)
+{
+    struct statvfs fs;
+
+    return fstatvfs(fd, &fs) == 0 ? (uint64_t)fs.f_bavail * fs.f_frsize : 0;
 }
 
 int file_write(int fd, const void *data, size_t len, uint64_t offset)

@@ -20,6 +20,10 @@ void file_discard(int dir_fd, const char *name);
 /* fallocate(), of which 0 or errno comes back. */
 KV_MUST_CHECK int file_allocate(int fd, int mode, uint64_t offset, uint64_t len);
 
+/* Returns the bytes that an unprivileged process may still allocate on the file system
+ * of `fd`, or 0 if that is unknown. */
+uint64_t file_available_bytes(int fd);
+
 /* Writes all of it. 0, or what file_error() says. */
 KV_MUST_CHECK int file_write(int fd, const void *data, size_t len, uint64_t offset);
 

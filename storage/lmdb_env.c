@@ -26,6 +26,7 @@ enum {
     ENV_PAGES_LEAST = 32,
     ENV_READER_BYTES = 256,     /* More than LMDB needs for each. */
     ENV_NUMBERS_PER_PAGE = 256, /* Half of what fits. */
+    ENV_TAIL_PART = 16,         /* A trim keeps this part of the reserve's size. */
 };
 
 /* Behind every row: no group has this number. */
@@ -61,6 +62,11 @@ int lmdb_error(int rc)
 }
 
 /* ---- marks ---- */
+
+bool lmdb_key_is_mark(const MDB_val *key)
+{
+    return kv_bytes_equal(lmdb_bytes(key), kv_bytes(mark_key, sizeof mark_key));
+}
 
 static int marks_put(struct lmdb_env *e, MDB_txn *txn)
 {
@@ -207,14 +213,41 @@ bool lmdb_env_is_rolled_back(const struct lmdb_env *e)
     return last_txn_id(e) < committed;
 }
 
+/* Returns the offset in the file at which the last page ends. */
+static uint64_t end_bytes(const struct lmdb_env *e)
+{
+    return (last_page(e) + 1) * e->pages.bytes;
+}
+
+void lmdb_env_measure(struct lmdb_env *e)
+{
+    uint64_t end = end_bytes(e);
+    uint64_t unused = end - KV_MIN(end, atomic_load(&e->shared.used_bytes));
+    uint64_t tail = e->file_bytes - KV_MIN(e->file_bytes, end);
+
+    atomic_store(&e->shared.free_bytes, unused);
+    atomic_store(&e->shared.tail_bytes, tail);
+    if (e->options.is_state) {
+        atomic_store(&e->shared.disk_bytes, file_available_bytes(e->fd));
+        atomic_store(&e->ballast->state_free_bytes, unused);
+        atomic_store(&e->ballast->state_tail_bytes, tail);
+    }
+}
+
 static void space_note(struct lmdb_env *e, uint64_t pages_used)
 {
-    uint64_t end = (last_page(e) + 1) * e->pages.bytes;
-    uint64_t used = pages_used * e->pages.bytes;
-
     atomic_store(&e->shared.txn_id, last_txn_id(e));
-    atomic_store(&e->shared.used_bytes, used);
-    atomic_store(&e->shared.free_bytes, end > used ? end - used : 0);
+    atomic_store(&e->shared.used_bytes, pages_used * e->pages.bytes);
+    lmdb_env_measure(e);
+}
+
+/* Is it certain that the file system lacks `bytes`? */
+static bool disk_lacks(int fd, uint64_t bytes)
+{
+    struct statvfs fs;
+
+    return fstatvfs(fd, &fs) == 0 && fs.f_blocks > 0 &&
+           (uint64_t)fs.f_bfree * fs.f_frsize < bytes;
 }
 
 /* One try to make the file `end` bytes long, with blocks where the file system can. */
@@ -225,18 +258,27 @@ static int file_extend(struct lmdb_env *e, uint64_t end)
     if (rc != 0) {
         return rc == KV_ENOSPACE ? ENOSPC : EIO;
     }
+    if (disk_lacks(e->fd, end - e->file_bytes)) {
+        return ENOSPC; /* The attempt would fill the disk for all other files. */
+    }
     rc = file_allocate(e->fd, 0, e->file_bytes, end - e->file_bytes);
+    if (file_error(rc) == KV_ENOSPACE) {
+        /* ext4 and XFS keep the part that fitted. */
+        (void)!ftruncate(e->fd, (off_t)KV_MAX(e->file_bytes, end_bytes(e)));
+    }
     if (rc == EOPNOTSUPP || rc == ENOSYS) {
         rc = ftruncate(e->fd, (off_t)end) == 0 ? 0 : errno;
     }
     if (rc == 0) {
         e->file_bytes = end;
+        lmdb_env_measure(e);
         (void)KV_FAILPOINT(env_grown);
     }
     return rc;
 }
 
-/* Makes the file at least `need` bytes long; an urgent write takes from the ballast. */
+/* Makes the file at least `need` bytes long. An urgent write takes from the ballast,
+ * but only if that is enough. */
 static int file_reserve(struct lmdb_env *e, uint64_t need, bool urgent)
 {
     uint64_t step =
@@ -245,6 +287,7 @@ static int file_reserve(struct lmdb_env *e, uint64_t need, bool urgent)
     int rc;
 
     need = KV_MIN(need, e->map_bytes);
+    e->reserved_bytes = KV_MAX(e->reserved_bytes, need);
     if (need <= e->file_bytes) {
         return 0;
     }
@@ -253,10 +296,27 @@ static int file_reserve(struct lmdb_env *e, uint64_t need, bool urgent)
         rc = file_extend(e, need); /* Perhaps just what is needed fits. */
     }
     while (file_error(rc) == KV_ENOSPACE && urgent &&
+           file_available_bytes(e->fd) + e->ballast->held_bytes >=
+               need - e->file_bytes &&
            ballast_give(e->ballast, need - e->file_bytes)) {
         rc = file_extend(e, need);
     }
     return rc;
+}
+
+/* No commit refers to a page after the newest commit's last one, so the truncation is
+ * safe whether or not it survives a crash. */
+void lmdb_env_trim(struct lmdb_env *e, bool keeps_recent)
+{
+    uint64_t keep = end_bytes(e) + e->ballast->full_bytes / ENV_TAIL_PART;
+
+    keep = KV_MAX(keep, keeps_recent ? e->reserved_bytes : 0);
+    keep = (keep / ENV_STEP_SMALL_BYTES + 1) * ENV_STEP_SMALL_BYTES;
+    e->reserved_bytes = 0;
+    if (keep < e->file_bytes && ftruncate(e->fd, (off_t)keep) == 0) {
+        e->file_bytes = keep;
+        lmdb_env_measure(e);
+    }
 }
 
 /* For each line of LMDB's readers: pid, thread, and the commit that is read. */
@@ -330,10 +390,10 @@ static int space_make(struct lmdb_env *e, const struct lmdb_demand *d, uint64_t 
                       bool may_take_ballast)
 {
     uint64_t used = atomic_load(&e->shared.used_bytes);
-    uint64_t end = (last_page(e) + 1) * e->pages.bytes;
+    uint64_t end = end_bytes(e);
     uint64_t inside = bytes_inside(e, 2 * need + e->ballast->full_bytes);
 
-    if (!d->urgent) {
+    if (!d->urgent && !d->frees) {
         if (used + need > e->quota_bytes) {
             return KV_ENOSPACE;
         }
@@ -344,9 +404,11 @@ static int space_make(struct lmdb_env *e, const struct lmdb_demand *d, uint64_t 
             return KV_ENOSPACE;
         }
     }
-    /* Free pages of the file need not lie side by side: runs may go to its end. */
+    /* Free pages of the file need not lie side by side: runs may go to its end. The
+     * list of the pages that this commit frees is such a run. */
     if (inside >= need) {
-        need = d->run_pages * e->pages.bytes;
+        need = (d->run_pages + need / e->pages.bytes / ENV_NUMBERS_PER_PAGE) *
+               e->pages.bytes;
     }
     return lmdb_error(file_reserve(e, end + need, may_take_ballast));
 }
@@ -462,7 +524,7 @@ static int commit(struct lmdb_env *e, MDB_txn *txn)
         }
         return rc;
     }
-    end = (last_page(e) + 1) * e->pages.bytes;
+    end = end_bytes(e);
     space_note(e, pages);
     atomic_fetch_add(&e->shared.commits, 1);
     if (end > e->file_bytes) {
@@ -506,15 +568,33 @@ int lmdb_write_end(struct lmdb_env *e, MDB_txn *txn, int rc)
 
 int lmdb_read_begin(struct lmdb_env *e, struct lmdb_reader *r)
 {
-    int rc = r->txn == NULL ? mdb_txn_begin(e->env, NULL, MDB_RDONLY, &r->txn)
-                            : mdb_txn_renew(r->txn);
+    int rc;
 
+    KV_ASSERT(!r->is_reading);
+    pthread_mutex_lock(&e->readers_lock);
+    if (r->env == NULL) {
+        r->env = e;
+        r->next = e->readers;
+        e->readers = r;
+    }
+    atomic_fetch_add(&e->reading_count, 1);
+    pthread_mutex_unlock(&e->readers_lock);
+    rc = r->txn == NULL ? mdb_txn_begin(e->env, NULL, MDB_RDONLY, &r->txn)
+                        : mdb_txn_renew(r->txn);
+    r->is_reading = rc == 0;
+    if (rc != 0) {
+        atomic_fetch_sub(&e->reading_count, 1);
+    }
     return lmdb_error(rc);
 }
 
 void lmdb_read_end(struct lmdb_reader *r)
 {
-    mdb_txn_reset(r->txn);
+    if (r->is_reading) {
+        mdb_txn_reset(r->txn);
+        r->is_reading = false;
+        atomic_fetch_sub(&r->env->reading_count, 1);
+    }
 }
 
 const struct lmdb_pages *lmdb_cursor_pages(MDB_cursor *cursor)
@@ -524,10 +604,80 @@ const struct lmdb_pages *lmdb_cursor_pages(MDB_cursor *cursor)
 
 void lmdb_reader_close(struct lmdb_reader *r)
 {
+    struct lmdb_env *e = r->env;
+    struct lmdb_reader **link;
+
+    if (e == NULL) {
+        return;
+    }
+    pthread_mutex_lock(&e->readers_lock);
+    for (link = &e->readers; *link != r; link = &(*link)->next) {
+        KV_ASSERT(*link != NULL);
+    }
+    *link = r->next;
+    if (!r->is_reading) {
+        atomic_fetch_add(&e->reading_count, 1); /* No swap before the abort. */
+    }
+    pthread_mutex_unlock(&e->readers_lock);
     if (r->txn != NULL) {
         mdb_txn_abort(r->txn);
-        r->txn = NULL;
     }
+    atomic_fetch_sub(&e->reading_count, 1);
+    *r = (struct lmdb_reader){0};
+}
+
+/* Exchanges everything that belongs to the open files. */
+static void files_swap(struct lmdb_env *a, struct lmdb_env *b)
+{
+    MDB_env *env = a->env;
+    int fd = a->fd;
+    struct lmdb_pages pages = a->pages;
+    uint64_t file_bytes = a->file_bytes;
+
+    KV_ASSERT(memcmp(a->dbis, b->dbis, sizeof a->dbis) == 0);
+    a->env = b->env;
+    a->fd = b->fd;
+    a->pages = b->pages;
+    a->file_bytes = b->file_bytes;
+    b->env = env;
+    b->fd = fd;
+    b->pages = pages;
+    b->file_bytes = file_bytes;
+    (void)mdb_env_set_userctx(a->env, &a->pages);
+    (void)mdb_env_set_userctx(b->env, &b->pages);
+}
+
+bool lmdb_env_swap(struct lmdb_env *e, struct lmdb_env *copy,
+                   void (*swapped)(void *ctx), void *ctx)
+{
+    MDB_txn *old[LMDB_READERS_MAX];
+    size_t count = 0;
+
+    lmdb_reader_close(&copy->free_reader);
+    KV_ASSERT(copy->readers == NULL);
+    pthread_mutex_lock(&e->readers_lock);
+    if (atomic_load(&e->reading_count) > 0) {
+        pthread_mutex_unlock(&e->readers_lock);
+        return false;
+    }
+    for (struct lmdb_reader *r = e->readers; r != NULL; r = r->next) {
+        if (r->txn != NULL) {
+            KV_ASSERT(count < LMDB_READERS_MAX);
+            old[count++] = r->txn;
+            r->txn = NULL;
+        }
+    }
+    files_swap(e, copy);
+    if (swapped != NULL) {
+        swapped(ctx);
+    }
+    pthread_mutex_unlock(&e->readers_lock);
+    while (count > 0) {
+        mdb_txn_abort(old[--count]);
+    }
+    e->reserved_bytes = 0;
+    space_note(e, atomic_load(&copy->shared.used_bytes) / e->pages.bytes);
+    return true;
 }
 
 /* ---- life ---- */
@@ -577,7 +727,7 @@ static int size_check(struct lmdb_env *e, const char **out_reason)
         return KV_EIO;
     }
     e->file_bytes = (uint64_t)st.st_size;
-    if (e->file_bytes < (last_page(e) + 1) * e->pages.bytes) {
+    if (e->file_bytes < end_bytes(e)) {
         *out_reason = "its data file is shorter than its meta page says";
         return KV_EDAMAGED;
     }
@@ -723,7 +873,11 @@ int lmdb_env_open(struct lmdb_env *e, const struct lmdb_env_options *o,
 
     *e = (struct lmdb_env){.ballast = o->ballast,
                            .map_bytes = o->map_bytes,
-                           .quota_bytes = o->quota_bytes};
+                           .quota_bytes = o->quota_bytes,
+                           .options = *o,
+                           .readers_lock = PTHREAD_MUTEX_INITIALIZER};
+    (void)snprintf(e->path, sizeof e->path, "%s", o->path);
+    e->options.path = e->path;
     *out_reason = "";
     (void)mdb_version(&version[0], &version[1], &version[2]);
     if (version[0] != MDB_VERSION_MAJOR || version[1] != MDB_VERSION_MINOR) {

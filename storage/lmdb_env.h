@@ -16,6 +16,7 @@
 #define KV_STORAGE_LMDB_ENV_H
 
 #include <lmdb.h>
+#include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -32,12 +33,16 @@
 enum {
     LMDB_DATABASES_MAX = 20,
     LMDB_READERS_MAX = 16,
+    LMDB_PATH_BYTES = 4096,
+    LMDB_BULK = 1, /* Place in lmdb_env.dbis of the only database that can be large. */
 };
 
 /* What the loop thread may look at while another one writes. */
 struct lmdb_shared {
     _Atomic uint64_t used_bytes; /* Pages in use, as of the last commit. */
     _Atomic uint64_t free_bytes; /* Pages of the file that are not. */
+    _Atomic uint64_t tail_bytes; /* Preallocated after the last page. */
+    _Atomic uint64_t disk_bytes; /* Available on the file system, at the last look. */
     _Atomic uint64_t commits;    /* Since open. */
     _Atomic uint64_t txn_id;     /* Of the last commit. */
     atomic_bool is_full;         /* The last ordinary write found no space. */
@@ -48,23 +53,10 @@ struct lmdb_shared {
 /* A reader: a read transaction that is reset between uses. What others free while it
  * reads cannot be used again until it ends. */
 struct lmdb_reader {
-    MDB_txn *txn; /* NULL before its first use. */
-};
-
-struct lmdb_env {
-    MDB_env *env;
-    int fd;                  /* Of the data file; LMDB's own. */
-    struct ballast *ballast; /* Borrowed; shared by the environments. */
-    bool is_lock_in_memory;  /* False: LMDB uses lock.mdb. */
-    struct lmdb_pages pages;
-    uint64_t map_bytes;
-    uint64_t quota_bytes; /* Ordinary writes stop here. */
-    uint64_t file_bytes;  /* Size of the data file, as far as it was extended. */
-    struct lmdb_reader free_reader; /* Of the list of free pages. Writer only. */
-    MDB_dbi dbis[LMDB_DATABASES_MAX];
-    uint32_t dbis_count;
-    uint32_t marked_count; /* The first so many databases carry marks. */
-    struct lmdb_shared shared;
+    MDB_txn *txn;         /* NULL before its first use, and after lmdb_env_swap(). */
+    struct lmdb_env *env; /* That lists this reader; NULL before its first use. */
+    struct lmdb_reader *next; /* In that list. */
+    bool is_reading;
 };
 
 struct lmdb_env_options {
@@ -78,6 +70,32 @@ struct lmdb_env_options {
     uint32_t databases_count;
     uint32_t marked_count;
     struct ballast *ballast;
+    bool is_state; /* Its unused space counts as part of the reserve. */
+};
+
+struct lmdb_env {
+    MDB_env *env;
+    int fd;                  /* Of the data file; LMDB's own. */
+    struct ballast *ballast; /* Borrowed; shared by the environments. */
+    bool is_lock_in_memory;  /* False: LMDB uses lock.mdb. */
+    struct lmdb_pages pages;
+    uint64_t map_bytes;
+    uint64_t quota_bytes; /* Ordinary writes stop here. */
+    uint64_t file_bytes;  /* Size of the data file, as far as it was extended. */
+    uint64_t
+        reserved_bytes; /* Largest size that a write asked for since the last trim. */
+    struct lmdb_defrag *defrag; /* NULL unless the file is being defragmented. */
+    /* Guards the next two fields and lmdb_env_swap(). Never held during I/O. */
+    pthread_mutex_t readers_lock;
+    struct lmdb_reader *readers;
+    atomic_uint reading_count;
+    struct lmdb_reader free_reader; /* Of the list of free pages. Writer only. */
+    MDB_dbi dbis[LMDB_DATABASES_MAX];
+    uint32_t dbis_count;
+    uint32_t marked_count; /* The first so many databases carry marks. */
+    struct lmdb_shared shared;
+    struct lmdb_env_options options; /* As opened; their path is this copy: */
+    char path[LMDB_PATH_BYTES];
 };
 
 /* ---- life ---- */
@@ -121,6 +139,7 @@ struct lmdb_demand {
     uint64_t row_bytes; /* Of all others; 0: not known. With them it is known how many
                          * pages a commit can dirty at most in a tree of this size. */
     bool urgent;        /* May use the reserve. */
+    bool frees;         /* Leads to less data: the quota does not apply. */
 };
 
 /* Begins a write transaction for which there is space.
@@ -133,6 +152,24 @@ KV_MUST_CHECK int lmdb_write_begin(struct lmdb_env *e, const struct lmdb_demand 
  * Returns 0; KV_ENOSPACE (nothing changed); a KV_E* that was passed in; else fatal: the
  * environment takes no further writes. */
 KV_MUST_CHECK int lmdb_write_end(struct lmdb_env *e, MDB_txn *txn, int rc);
+
+/* ---- returning space; no write may be in progress ---- */
+
+/* Measures the file system's available space again, for `shared`. */
+void lmdb_env_measure(struct lmdb_env *e);
+
+/* Truncates unused preallocation, except for a small rest. With `keeps_recent`, also
+ * keeps what writes have asked for since the last call. */
+void lmdb_env_trim(struct lmdb_env *e, bool keeps_recent);
+
+/* Exchanges the files of `e` and `copy`, which have the same contents, unless a reader
+ * of `e` is reading. Calls swapped(ctx), if not NULL, before any reader can begin
+ * again; that function must not block. Returns false if nothing was exchanged. */
+bool lmdb_env_swap(struct lmdb_env *e, struct lmdb_env *copy,
+                   void (*swapped)(void *ctx), void *ctx);
+
+/* Is this the key of a commit mark? */
+bool lmdb_key_is_mark(const MDB_val *key);
 
 /* ---- codes ---- */
 

@@ -5,6 +5,8 @@
 
 enum {
     INSTALL_ROW_PAGES = 512, /* More than the longest row needs. */
+    INSTALL_RESERVE_PART =
+        8, /* Of the reserve: the largest snapshot that may use it. */
 };
 
 /* A snapshot on its way into the state, a step in each call. */
@@ -16,6 +18,47 @@ struct snap_install {
     bool is_whole;       /* The file is what it should be: rows are written. */
     uint32_t generation; /* The new one; 0 before the first row. */
 };
+
+/* ---- space ---- */
+
+bool lmdb_snapshot_shrinks(struct lmdb_store *ls, group_id group,
+                           const struct raft_snapshot *snap)
+{
+    struct lmdb_reader *r = &ls->side_state_reader;
+    struct state_meta meta;
+    uint32_t generation;
+    bool shrinks = lmdb_read_begin(&ls->state, r) == 0 &&
+                   lmdb_state_meta(ls, r->txn, group, &meta, &generation) == 0 &&
+                   snap->bytes < meta.rows_bytes;
+
+    lmdb_read_end(r);
+    return shrinks;
+}
+
+bool lmdb_snapshot_is_urgent(struct lmdb_store *ls, group_id group,
+                             const struct raft_snapshot *snap)
+{
+    return snap->bytes <= ls->ballast.full_bytes / INSTALL_RESERVE_PART &&
+           lmdb_snapshot_shrinks(ls, group, snap);
+}
+
+/* Estimates a step of `step_pages`. A replica that missed deletes frees its space only
+ * by installing a snapshot, so such an install must proceed on a full disk. */
+static struct lmdb_demand demand_of(struct lmdb_store *ls,
+                                    const struct snap_install *in, uint64_t step_pages)
+{
+    /* Rows fill their pages at least by a third. */
+    uint64_t rest =
+        32 + 3 * (in->snap.bytes - in->frames.offset) / ls->state.pages.bytes;
+    uint64_t pages = KV_MIN(step_pages + INSTALL_ROW_PAGES, rest);
+
+    return (struct lmdb_demand){
+        .pages = pages,
+        .run_pages = pages,
+        .urgent = lmdb_snapshot_is_urgent(ls, in->group, &in->snap),
+        .frees = lmdb_snapshot_shrinks(ls, in->group, &in->snap),
+    };
+}
 
 /* ---- the steps ---- */
 
@@ -82,8 +125,7 @@ static int rows_write(struct lmdb_store *ls, struct snap_install *in, MDB_txn *t
 static int rows_step(struct lmdb_store *ls, struct snap_install *in)
 {
     uint64_t pages = ls->step_bytes / ls->state.pages.bytes + 1;
-    struct lmdb_demand d = {.pages = pages + INSTALL_ROW_PAGES,
-                            .run_pages = pages + INSTALL_ROW_PAGES};
+    struct lmdb_demand d = demand_of(ls, in, pages);
     bool is_end = false;
     MDB_txn *txn;
     int rc = lmdb_write_begin(&ls->state, &d, &txn);

@@ -232,6 +232,7 @@ static int file_publish(struct lmdb_store *ls, const struct raft_snapshot *about
     old = slot->made.id;
     slot->made =
         (struct snapshot_file){.id = about->id, .bytes = about->bytes, .about = *about};
+    slot->idle_looks = 0;
     pthread_mutex_unlock(&ls->files_lock);
     (void)KV_FAILPOINT(snap_made);
     if (old != 0 && old != about->id) {
@@ -249,10 +250,30 @@ static bool made_is(struct lmdb_store *ls, group_id group, uint64_t id,
     pthread_mutex_lock(&ls->files_lock);
     if (ls->files[group] != NULL && ls->files[group]->made.id == id) {
         *out = ls->files[group]->made.about;
+        ls->files[group]->idle_looks = 0;
         found = true;
     }
     pthread_mutex_unlock(&ls->files_lock);
     return found;
+}
+
+void lmdb_snapshot_expire(struct lmdb_store *ls, uint32_t looks_max)
+{
+    for (group_id g = 0; g < ls->groups_max; g++) {
+        struct snapshot_slot *slot;
+        uint64_t id = 0;
+
+        pthread_mutex_lock(&ls->files_lock);
+        slot = ls->files[g];
+        if (slot != NULL && slot->made.id != 0 && ++slot->idle_looks > looks_max) {
+            id = slot->made.id;
+            slot->made = (struct snapshot_file){0};
+        }
+        pthread_mutex_unlock(&ls->files_lock);
+        if (id != 0) {
+            snap_delete(ls, g, id, "snap");
+        }
+    }
 }
 
 void lmdb_snapshot_make_drop(struct lmdb_store *ls)

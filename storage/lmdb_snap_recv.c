@@ -92,10 +92,14 @@ int lmdb_snapshot_chunk_store(struct store *s, group_id group,
     if (chunk->offset == 0 && now.id != 0) {
         snap_delete(ls, group, now.id, "recv");
     }
-    if (chunk->offset == 0 && !file_fits(ls, snap->bytes)) {
+    if (chunk->offset == 0 && !file_fits(ls, snap->bytes) &&
+        !lmdb_snapshot_is_urgent(ls, group, snap)) {
         return KV_ENOSPACE;
     }
-    rc = chunk_write(ls, group, chunk);
+    do {
+        rc = chunk_write(ls, group, chunk);
+    } while (rc == KV_ENOSPACE && lmdb_snapshot_is_urgent(ls, group, snap) &&
+             ballast_give(&ls->ballast, chunk->len));
     if (rc == 0) {
         (void)KV_FAILPOINT(chunk_stored);
         pthread_mutex_lock(&ls->files_lock);

@@ -2,6 +2,7 @@
 #include "raft/base/err.h"
 #include "raft/base/portion.h"
 #include "storage/failpoint.h"
+#include "storage/lmdb_defrag.h"
 #include "storage/lmdb_page.h"
 #include "storage/lmdb_store.h"
 #include "storage/meta.h"
@@ -11,7 +12,9 @@ enum {
         64 * 1024, /* Larger neighbours are not read for a miss. */
     STATE_SMALL_ROW_BYTES = 1000,
     STATE_SMALL_ROW_PAGES = 2,
-    STATE_NODE_BYTES = 12, /* LMDB's own, for each row. */
+    STATE_NODE_BYTES = 12,   /* LMDB's own, for each row. */
+    STATE_COMMIT_PAGES = 32, /* That a checkpoint dirties apart from its rows. */
+    STATE_LEAF_PAGES = 3,    /* A changed leaf, its parent, and a sibling or a split. */
 };
 
 /* ---- keys ---- */
@@ -479,6 +482,7 @@ int lmdb_state_row_put(struct lmdb_store *ls, MDB_txn *txn, group_id group,
 
     if (rc == 0) {
         row_encode(group, r, value.mv_data);
+        lmdb_defrag_note(&ls->state, &key);
     }
     return rc;
 }
@@ -499,6 +503,7 @@ static int rows_write(struct lmdb_store *ls, MDB_txn *txn, group_id group,
             continue;
         }
         key = lmdb_val(row_key(group, generation, rows[i].kind, rows[i].key, room));
+        lmdb_defrag_note(&ls->state, &key);
         rc = mdb_del(txn, ls->state.dbis[STATE_ROWS], &key, NULL);
         rc = rc == MDB_NOTFOUND ? 0 : rc; /* It came and went between checkpoints. */
     }
@@ -605,11 +610,109 @@ static int sums_settle(struct lmdb_store *ls, group_id group, const struct row *
     return lmdb_error(rc);
 }
 
+/* The part of the tree that a checkpoint's rows touch, counted in their order. */
+struct touched {
+    uint64_t leaves;      /* That are copied and stay. */
+    uint64_t freed_pages; /* That are freed without a copy that stays. */
+    const uint8_t *leaf;  /* Of the last row. */
+    const void *next_key; /* In the tree after the last row, if that was deleted. */
+    uint32_t run_leaves;  /* Of the adjacent deleted rows that end with the last row. */
+};
+
+/* Counts one row. LMDB reuses a page that a transaction has copied and then emptied, so
+ * deleting adjacent rows costs only the two leaves at the ends. */
+static int touched_add(struct touched *t, MDB_cursor *cursor, struct kv_bytes wanted,
+                       bool is_deleted)
+{
+    const struct lmdb_pages *pages = lmdb_cursor_pages(cursor);
+    MDB_val key = lmdb_val(wanted);
+    MDB_val value;
+    int rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
+    bool exists = rc == 0 && kv_bytes_equal(lmdb_bytes(&key), wanted);
+
+    if (rc != 0 || (is_deleted && !exists)) {
+        return rc;
+    }
+    if (!is_deleted || key.mv_data != t->next_key) {
+        t->leaves += t->run_leaves > 2; /* The last leaf of that run stays. */
+        t->run_leaves = 0;
+    }
+    if (lmdb_page_of(pages, key.mv_data) != t->leaf) {
+        t->leaf = lmdb_page_of(pages, key.mv_data);
+        *(++t->run_leaves > 2 ? &t->freed_pages : &t->leaves) += 1;
+    }
+    t->freed_pages += exists ? value.mv_size / pages->bytes : 0;
+    rc = is_deleted ? mdb_cursor_get(cursor, &key, &value, MDB_NEXT) : 0;
+    t->next_key = is_deleted ? key.mv_data : NULL;
+    return rc;
+}
+
+/* Replaces the estimate in `d` by one from the leaves that the rows fall into, which
+ * costs a lookup per row. */
+static void demand_refine(struct lmdb_store *ls, group_id group, const struct row *rows,
+                          size_t count, struct lmdb_demand *d)
+{
+    const size_t page_bytes = ls->state.pages.bytes;
+    uint32_t generation = atomic_load(&ls->generations[group]);
+    struct touched t = {0};
+    MDB_cursor *cursor = NULL;
+    int rc = lmdb_read_begin(&ls->state, &ls->side_state_reader);
+
+    if (rc == 0) {
+        rc = mdb_cursor_open(ls->side_state_reader.txn, ls->state.dbis[STATE_ROWS],
+                             &cursor);
+    }
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        uint8_t room[STATE_KEY_BYTES_MAX];
+
+        rc = touched_add(&t, cursor,
+                         row_key(group, generation, rows[i].kind, rows[i].key, room),
+                         rows[i].deleted);
+    }
+    if (cursor != NULL) {
+        mdb_cursor_close(cursor);
+    }
+    lmdb_read_end(&ls->side_state_reader);
+    if (rc == 0) {
+        /* LMDB lists the numbers of freed pages on contiguous pages. */
+        d->run_pages += 2 * t.freed_pages * sizeof(uint64_t) / page_bytes;
+        d->pages = STATE_COMMIT_PAGES + d->run_pages + STATE_LEAF_PAGES * t.leaves +
+                   3 * d->row_bytes / page_bytes;
+    }
+}
+
+/* Estimates the pages that a checkpoint of these rows needs. */
+static struct lmdb_demand demand_of(struct lmdb_store *ls, group_id group,
+                                    const struct row *rows, size_t count)
+{
+    struct lmdb_demand d = {.pages = STATE_COMMIT_PAGES, .urgent = true};
+    const struct lmdb_shared *shared = &ls->state.shared;
+
+    for (size_t i = 0; i < count; i++) {
+        uint64_t pages = lmdb_state_row_pages(&rows[i], ls->state.pages.bytes);
+
+        d.pages += pages;
+        if (pages > STATE_SMALL_ROW_PAGES) {
+            d.run_pages += pages;
+        } else if (rows[i].deleted) {
+            d.row_bytes++; /* It adds nothing, but 0 would mean "not known". */
+        } else {
+            d.row_bytes += STATE_KEY_HEAD_BYTES + rows[i].key.len + ROW_HEAD_BYTES +
+                           rows[i].value.len + STATE_NODE_BYTES;
+        }
+    }
+    lmdb_env_measure(&ls->state);
+    if (2 * d.pages * ls->state.pages.bytes >
+        atomic_load(&shared->disk_bytes) + atomic_load(&shared->tail_bytes)) {
+        demand_refine(ls, group, rows, count, &d);
+    }
+    return d;
+}
+
 int lmdb_state_checkpoint(struct store *s, group_id group, struct state_meta *io_meta,
                           const struct row *rows, size_t count)
 {
     struct lmdb_store *ls = lmdb_store_of(s);
-    struct lmdb_demand d = {.pages = 32, .urgent = true};
     struct state_meta meta = *io_meta;
     uint32_t generation = 0;
     uint32_t none = 0;
@@ -621,22 +724,13 @@ int lmdb_state_checkpoint(struct store *s, group_id group, struct state_meta *io
     if (group >= ls->groups_max) {
         return KV_EINVAL;
     }
-    for (size_t i = 0; i < count; i++) {
-        uint64_t pages = lmdb_state_row_pages(&rows[i], ls->state.pages.bytes);
-
-        d.pages += pages;
-        if (pages > STATE_SMALL_ROW_PAGES) {
-            d.run_pages += pages;
-        } else {
-            d.row_bytes += STATE_KEY_HEAD_BYTES + rows[i].key.len + ROW_HEAD_BYTES +
-                           rows[i].value.len + STATE_NODE_BYTES;
-        }
-    }
     rc = KV_FAILPOINT(checkpoint);
     if (rc == 0) {
         rc = sums_settle(ls, group, rows, count, &meta);
     }
     if (rc == 0) {
+        struct lmdb_demand d = demand_of(ls, group, rows, count);
+
         rc = lmdb_write_begin(&ls->state, &d, &txn);
     }
     if (rc != 0) {
@@ -777,7 +871,7 @@ static int garbage_seek(struct lmdb_store *ls, MDB_txn *txn, MDB_cursor *cursor,
 }
 
 /* Deletes rows of the generation under the cursor. */
-static int garbage_delete(MDB_cursor *cursor)
+static int garbage_delete(struct lmdb_store *ls, MDB_cursor *cursor)
 {
     uint8_t prefix[8];
     MDB_val key;
@@ -793,6 +887,7 @@ static int garbage_delete(MDB_cursor *cursor)
             memcmp(key.mv_data, prefix, sizeof prefix) != 0) {
             break;
         }
+        lmdb_defrag_note(&ls->state, &key);
         rc = mdb_cursor_del(cursor, 0);
         if (rc == 0) {
             rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT);
@@ -811,7 +906,7 @@ static int sweep_in(struct lmdb_store *ls, MDB_txn *txn, bool delete, bool *out_
     }
     rc = garbage_seek(ls, txn, cursor, out_found);
     if (rc == 0 && *out_found && delete) {
-        rc = garbage_delete(cursor);
+        rc = garbage_delete(ls, cursor);
     }
     mdb_cursor_close(cursor);
     return rc;

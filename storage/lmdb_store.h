@@ -38,6 +38,23 @@ struct snapshot_file {
 struct snapshot_slot {
     struct snapshot_file made;
     struct snapshot_file received;
+    uint32_t idle_looks; /* Looks of lmdb_reclaim() since `made` was made or read. */
+};
+
+/* When to defragment one environment; see storage/lmdb_reclaim.c. */
+struct reclaim_file {
+    uint64_t
+        peak_bytes; /* Most in use since the last defragmentation; 0: no look yet. */
+    uint64_t last_bytes;   /* In use at the last look. */
+    uint64_t after_bytes;  /* The file's pages after the last one. */
+    uint64_t failed_bytes; /* In use when the last one failed; 0 if it did not. */
+    uint64_t pause_ms;     /* Until then, a file that grew again is left alone. */
+    uint64_t warn_ms;      /* Until then, a lack of space is not reported again. */
+};
+
+struct lmdb_reclaim {
+    struct reclaim_file state, log;
+    uint64_t look_ms, trim_ms; /* When the next ones are due. */
 };
 
 /* Where the scrubber goes on. */
@@ -100,6 +117,8 @@ struct lmdb_store {
     pthread_mutex_t files_lock;   /* Guards `files`. */
     struct snapshot_slot **files; /* By group; NULL until used. */
     struct scrub_place scrub;
+    struct lmdb_reclaim reclaim; /* Checkpoint thread. */
+    uint64_t files_place;        /* The inodes' share of note_place(), as of open. */
 };
 
 static inline struct lmdb_store *lmdb_store_of(struct store *s)
@@ -187,6 +206,18 @@ int lmdb_snapshot_install(struct store *s, group_id group,
 /* The generation that an install under way is writing; 0: none. Checkpoint thread. */
 uint32_t lmdb_snapshot_installing(const struct lmdb_store *ls, group_id group);
 
+/* Does this snapshot have less data than the group's state? Checkpoint thread. */
+bool lmdb_snapshot_shrinks(struct lmdb_store *ls, group_id group,
+                           const struct raft_snapshot *snap);
+
+/* May this snapshot use the reserve? It must shrink the state, and leave most of the
+ * reserve to other writes. Checkpoint thread. */
+bool lmdb_snapshot_is_urgent(struct lmdb_store *ls, group_id group,
+                             const struct raft_snapshot *snap);
+
+/* Deletes made files that nobody has read during more than `looks_max` calls. */
+void lmdb_snapshot_expire(struct lmdb_store *ls, uint32_t looks_max);
+
 /* Before close: end what is under way without a result. */
 void lmdb_snapshot_make_drop(struct lmdb_store *ls);
 void lmdb_snapshot_install_drop(struct lmdb_store *ls);
@@ -206,6 +237,17 @@ bool lmdb_all_is_warm(struct store *s);
 int lmdb_warm_open(struct lmdb_store *ls);
 void lmdb_warm_close(struct lmdb_warm *w);
 
+/* Returns the address of page 0 of a state environment, or NULL if it is not known. */
+const uint8_t *lmdb_warm_map_find(struct lmdb_env *e);
+
+/* Points `w` to that map. No reader may be reading. */
+void lmdb_warm_map_set(struct lmdb_warm *w, const struct lmdb_env *e,
+                       const uint8_t *map);
+
+/* ---- storage/lmdb_reclaim.c: verb ---- */
+
+int lmdb_reclaim(struct store *s, uint64_t now_ms, struct store_reclaim *out);
+
 /* ---- storage/lmdb_verify.c ---- */
 
 /* At open: counts and sums what is stored. Damaged groups are noted (their state_load
@@ -223,8 +265,11 @@ int note_load(struct store *s, const char *name, uint8_t *out, size_t room,
               size_t *out_bytes);
 int note_save(struct store *s, const char *name, struct kv_bytes value);
 uint64_t note_place(struct store *s);
-/* Makes the file by which it is told, if there is none. */
+/* Makes the file by which it is told, if there is none, and sets files_place. */
 void note_place_make(struct lmdb_store *ls);
+/* Records durably that note_place() keeps its value when state/defrag/data.mdb replaces
+ * the state's file. Errors as note_save(). */
+KV_MUST_CHECK int note_place_keep(struct lmdb_store *ls);
 
 /* A row of the database "node" as it lies there. 0, KV_ENOTFOUND, KV_EDAMAGED (longer
  * than `room`), KV_EIO; put: KV_ENOSPACE, fatal ones. */

@@ -283,39 +283,54 @@ static const uint8_t *map_of(const struct lmdb_pages *pages, const void *inside)
     return (const uint8_t *)((uintptr_t)page - u64_at(page) * pages->bytes);
 }
 
-int lmdb_warm_open(struct lmdb_store *ls)
+const uint8_t *lmdb_warm_map_find(struct lmdb_env *e)
 {
-    struct lmdb_warm *w = &ls->warm;
-    const struct lmdb_pages *pages = &ls->state.pages;
-    uint64_t runs = ls->state.map_bytes / pages->bytes / WARM_RUN_PAGES + 1;
+    struct lmdb_reader reader = {0};
+    const uint8_t *map = NULL;
     MDB_cursor *cursor;
     MDB_val key;
     MDB_val value;
     MDB_val record;
+    int rc = lmdb_read_begin(e, &reader);
+
+    rc = rc != 0 ? rc : mdb_cursor_open(reader.txn, e->dbis[STATE_ROWS], &cursor);
+    if (rc == 0) {
+        rc = mdb_cursor_get(cursor, &key, &value, MDB_LAST); /* The mark. */
+        mdb_cursor_close(cursor);
+    }
+    if (rc == 0 && rows_record(reader.txn, &record) &&
+        map_of(&e->pages, record.mv_data) == map_of(&e->pages, value.mv_data)) {
+        map = map_of(&e->pages, value.mv_data);
+    }
+    lmdb_reader_close(&reader);
+    return map;
+}
+
+/* What `runs` says of an earlier map expires within WARM_TRUST_MS. */
+void lmdb_warm_map_set(struct lmdb_warm *w, const struct lmdb_env *e,
+                       const uint8_t *map)
+{
+    w->map = map;
+    w->page_bytes = e->pages.bytes;
+    w->pages_end = map == NULL ? 0 : e->map_bytes / e->pages.bytes;
+}
+
+int lmdb_warm_open(struct lmdb_store *ls)
+{
+    struct lmdb_warm *w = &ls->warm;
+    /* Defragmentation may change the page size. */
+    uint64_t runs = ls->state.map_bytes / LMDB_PAGE_BYTES_MIN / WARM_RUN_PAGES + 1;
     int rc;
 
-    w->page_bytes = pages->bytes;
     w->kernel_page_bytes = getauxval(AT_PAGESZ);
     w->runs = kv_mem_zalloc(runs * sizeof *w->runs);
     if (w->runs == NULL) {
         return KV_ENOMEM;
     }
+    lmdb_warm_map_set(w, &ls->state, lmdb_warm_map_find(&ls->state));
     rc = lmdb_read_begin(&ls->state, &w->reader);
-    if (rc != 0) {
-        return rc;
-    }
-    rc = mdb_cursor_open(w->reader.txn, ls->state.dbis[STATE_ROWS], &cursor);
-    if (rc == 0) {
-        rc = mdb_cursor_get(cursor, &key, &value, MDB_LAST); /* The mark. */
-        mdb_cursor_close(cursor);
-    }
-    if (rc == 0 && rows_record(w->reader.txn, &record) &&
-        map_of(pages, record.mv_data) == map_of(pages, value.mv_data)) {
-        w->map = map_of(pages, value.mv_data);
-        w->pages_end = ls->state.map_bytes / pages->bytes;
-    }
     lmdb_read_end(&w->reader);
-    return 0;
+    return rc;
 }
 
 void lmdb_warm_close(struct lmdb_warm *w)
@@ -361,11 +376,10 @@ bool lmdb_span_is_warm(struct store *s, struct store_span *span, uint64_t now_ms
     MDB_val record;
     bool is_warm = true;
 
-    if (generation == 0 || ls->warm.map == NULL ||
-        lmdb_read_begin(&ls->state, &ls->state_reader) != 0) {
+    if (generation == 0 || lmdb_read_begin(&ls->state, &ls->state_reader) != 0) {
         return true;
     }
-    if (rows_record(ls->state_reader.txn, &record)) {
+    if (ls->warm.map != NULL && rows_record(ls->state_reader.txn, &record)) {
         l.begin = span_key(span, generation, room);
         is_warm = tree_is_in(&l, u64_at((const uint8_t *)record.mv_data + DB_ROOT_AT),
                              0, true);
@@ -384,10 +398,15 @@ static void range_fetch(const struct lmdb_warm *w, const uint8_t *begin, size_t 
 
 void lmdb_span_fetch(struct store *s, const struct store_span *span)
 {
-    const struct lmdb_warm *w = &lmdb_store_of(s)->warm;
+    struct lmdb_store *ls = lmdb_store_of(s);
+    struct lmdb_warm *w = &ls->warm;
 
-    if (span->missing != 0) {
-        range_fetch(w, w->map + span->missing * w->page_bytes, w->page_bytes);
+    /* The map stays the same only during a read transaction. */
+    if (span->missing != 0 && lmdb_read_begin(&ls->state, &w->reader) == 0) {
+        if (span->missing < w->pages_end) {
+            range_fetch(w, w->map + span->missing * w->page_bytes, w->page_bytes);
+        }
+        lmdb_read_end(&w->reader);
     }
 }
 
@@ -454,9 +473,8 @@ void lmdb_span_warm(struct store *s, const struct store_span *span)
     lmdb_read_end(&ls->warm.reader);
 }
 
-bool lmdb_all_is_warm(struct store *s)
+static bool map_is_warm(const struct lmdb_store *ls)
 {
-    const struct lmdb_store *ls = lmdb_store_of(s);
     const uint8_t *map = ls->warm.map;
     const size_t unit = ls->warm.kernel_page_bytes; /* Pages here are the kernel's. */
     unsigned char in[WARM_ALL_PAGES];
@@ -490,4 +508,14 @@ bool lmdb_all_is_warm(struct store *s)
         }
     }
     return true;
+}
+
+bool lmdb_all_is_warm(struct store *s)
+{
+    struct lmdb_store *ls = lmdb_store_of(s);
+    bool is_warm =
+        lmdb_read_begin(&ls->state, &ls->warm.reader) == 0 && map_is_warm(ls);
+
+    lmdb_read_end(&ls->warm.reader);
+    return is_warm;
 }

@@ -4,6 +4,7 @@
 #include "raft/base/crc.h"
 #include "raft/base/err.h"
 #include "raft/base/portion.h"
+#include "storage/lmdb_defrag.h"
 
 enum {
     ROWS_HEADS = 0, /* Places in lmdb_env.dbis. */
@@ -316,6 +317,7 @@ static int rows_put(struct log_rows *r, MDB_txn *txn, const struct log_rows_writ
         MDB_val key = entry_key(row->group, row->index, room);
         MDB_val value = lmdb_val(row->record);
 
+        lmdb_defrag_note(&r->env, &key);
         if (row->record.len > 0) {
             rc = mdb_put(txn, r->env.dbis[ROWS_ENTRIES], &key, &value, 0);
         } else {
@@ -398,6 +400,7 @@ static int old_delete(struct log_rows *r, MDB_txn *txn, group_id group, raft_ind
             break;
         }
         (*io_left)--;
+        lmdb_defrag_note(&r->env, &key);
         rc = mdb_cursor_del(cursor, 0);
         rc = rc == 0 ? mdb_cursor_get(cursor, &key, &value, MDB_NEXT) : rc;
     }

@@ -14,6 +14,9 @@
 
 enum {
     NOTE_HEAD_BYTES = 4, /* u32 CRC32C over the name and the value. */
+    /* The note "files": u64 files_place, then the u64 hashes that stand for it: with
+     * the state's file before the last defragmentation, and with its copy. */
+    NOTE_FILES_BYTES = 24,
 };
 
 int node_row_get(struct lmdb_store *ls, const char *name, uint8_t *out, size_t room,
@@ -97,7 +100,7 @@ static const char place_text[] =
     "kvd tells by this file whether its folder was copied\n";
 
 /* Written once and never again: what is copied over it changes its ctime. */
-void note_place_make(struct lmdb_store *ls)
+static void place_file_make(struct lmdb_store *ls)
 {
     int fd = openat(ls->dir_fd, "PLACE", O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 
@@ -127,10 +130,38 @@ static uint64_t place_hash(int dir, const char *path, uint64_t seed)
     return kv_hash64_seed(facts, sizeof facts, seed);
 }
 
+static uint64_t files_hash(int dir, const char *state_file)
+{
+    return place_hash(dir, state_file, place_hash(dir, "log", 0));
+}
+
+void note_place_make(struct lmdb_store *ls)
+{
+    uint64_t hash = files_hash(ls->dir_fd, "state/data.mdb");
+    uint8_t note[NOTE_FILES_BYTES];
+    size_t bytes = 0;
+    bool is_known = note_load(&ls->base, "files", note, sizeof note, &bytes) == 0 &&
+                    bytes == sizeof note &&
+                    (kv_get_u64le(note + 8) == hash || kv_get_u64le(note + 16) == hash);
+
+    place_file_make(ls);
+    ls->files_place = is_known ? kv_get_u64le(note) : hash;
+}
+
+int note_place_keep(struct lmdb_store *ls)
+{
+    uint8_t note[NOTE_FILES_BYTES];
+
+    kv_put_u64le(note, ls->files_place);
+    kv_put_u64le(note + 8, files_hash(ls->dir_fd, "state/data.mdb"));
+    kv_put_u64le(note + 16, files_hash(ls->dir_fd, "state/defrag/data.mdb"));
+    return note_save(&ls->base, "files", kv_bytes(note, sizeof note));
+}
+
 uint64_t note_place(struct store *s)
 {
     int dir = lmdb_store_of(s)->dir_fd;
-    uint64_t hash = place_hash(dir, "state/data.mdb", place_hash(dir, "log", 0));
+    uint64_t hash = lmdb_store_of(s)->files_place;
     struct stat st;
 
     if (fstatat(dir, "PLACE", &st, 0) == 0) {

@@ -11,6 +11,7 @@
 #include "storage/audit_files.h"
 #include "storage/failpoint.h"
 #include "storage/folder.h"
+#include "storage/lmdb_defrag.h"
 #include "storage/lmdb_store.h"
 #include "storage/log_v1.h"
 #include "storage/recover.h"
@@ -59,7 +60,8 @@ static bool is_full(struct lmdb_store *ls, struct lmdb_env *e)
 {
     uint64_t room = KV_MIN((uint64_t)STORE_ROOM_BYTES, e->quota_bytes / 8);
     uint64_t used = atomic_load(&e->shared.used_bytes);
-    uint64_t missing = 0;
+    uint64_t missing = ballast_missing_bytes(&ls->ballast);
+    uint64_t tail = atomic_load(&e->shared.tail_bytes);
     struct statvfs fs;
 
     if (!atomic_load(&e->shared.is_full)) {
@@ -68,15 +70,21 @@ static bool is_full(struct lmdb_store *ls, struct lmdb_env *e)
     if (used + STORE_ROOM_BYTES / 8 > e->quota_bytes) {
         return true;
     }
-    if (!ballast_is_full(&ls->ballast)) {
-        missing = ls->ballast.full_bytes; /* At most. */
-    }
-    /* LMDB's file never becomes shorter, so what is free inside of it counts. */
+    /* Free pages count: defragmentation may have no room to return them. */
     if (atomic_load(&e->shared.free_bytes) >= room + missing) {
         return false;
     }
+    if (e != &ls->state && atomic_load(&ls->state.shared.free_bytes) >= room) {
+        room = KV_MIN(room, ls->ballast.full_bytes / 4); /* See ballast_adjust(). */
+    }
     return fstatvfs(ls->dir_fd, &fs) != 0 ||
-           (uint64_t)fs.f_bavail * fs.f_frsize < 2 * missing + room;
+           (uint64_t)fs.f_bavail * fs.f_frsize + tail < 2 * missing + room;
+}
+
+static uint64_t file_bytes_of(const struct lmdb_env *e)
+{
+    return atomic_load(&e->shared.used_bytes) + atomic_load(&e->shared.free_bytes) +
+           atomic_load(&e->shared.tail_bytes);
 }
 
 static void store_stats(struct store *s, struct store_stats *out)
@@ -91,6 +99,11 @@ static void store_stats(struct store *s, struct store_stats *out)
         .state_bytes_max = ls->state.quota_bytes,
         .commits = atomic_load(&ls->log.commits),
         .checkpoints = atomic_load(&ls->checkpoints),
+        .log_file_bytes = file_bytes_of(&ls->log.rows.env),
+        .state_file_bytes = file_bytes_of(&ls->state),
+        .state_room_bytes = 1 + atomic_load(&ls->state.shared.disk_bytes) +
+                            atomic_load(&ls->state.shared.tail_bytes) +
+                            ls->ballast.held_bytes,
         .log_full = is_full(ls, &ls->log.rows.env),
         .state_full = is_full(ls, &ls->state),
     };
@@ -98,6 +111,8 @@ static void store_stats(struct store *s, struct store_stats *out)
 
 static void store_free(struct lmdb_store *ls)
 {
+    lmdb_defrag_free(lmdb_defrag_take(&ls->state));
+    lmdb_defrag_free(lmdb_defrag_take(&ls->log.rows.env));
     lmdb_snapshot_make_drop(ls);
     lmdb_snapshot_install_drop(ls);
     lmdb_reader_close(&ls->state_reader);
@@ -167,6 +182,7 @@ static const struct store_ops lmdb_ops = {
     .mark_clear = lmdb_state_mark_clear,
     .state_drop = lmdb_state_drop,
     .sweep = store_sweep,
+    .reclaim = lmdb_reclaim,
     .scrub = lmdb_scrub,
     .stats = store_stats,
     .close = store_close,
@@ -226,6 +242,7 @@ static int state_env_open(const struct opening *op)
         .databases = names,
         .databases_count = KV_ARRAY_COUNT(names),
         .marked_count = 2,
+        .is_state = true,
         .ballast = &op->ls->ballast,
     };
     int rc;
@@ -291,6 +308,8 @@ static int open_parts(const struct opening *op)
     int rc = folder_open(op, &is_new);
 
     if (rc == 0) {
+        lmdb_defrag_clear(op->ls->dir_fd, "log");
+        lmdb_defrag_clear(op->ls->dir_fd, "state");
         rc = ballast_open(&op->ls->ballast, op->ls->dir_fd,
                           reserve != 0 ? reserve : STORE_RESERVE_BYTES);
     }

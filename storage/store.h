@@ -11,7 +11,8 @@
  *   log_write                          one thread at a time: the disk thread
  *   checkpoint, install, mark_clear,
  *   snapshot_make, chunk_store, sweep, state_drop,
- *   log_flush, scrub, note_save        one thread at a time: the checkpoint thread
+ *   log_flush, scrub, note_save,
+ *   reclaim                            one thread at a time: the checkpoint thread
  *   span_fetch, span_warm,
  *   all_is_warm                        one thread at a time: the reading thread
  *   audit_*                            one thread at a time: the door's thread
@@ -158,8 +159,20 @@ struct store_stats {
     uint64_t state_bytes, state_bytes_max; /* In use, and quota. */
     uint64_t commits;                      /* Log commits since open. */
     uint64_t checkpoints;
+    uint64_t log_file_bytes, state_file_bytes; /* Sizes of the two LMDB files. */
+    /* By which the state's file can still grow, the reserve included; 0: not known. */
+    uint64_t state_room_bytes;
     bool log_full;   /* Only urgent writes get through. */
     bool state_full; /* Ordinary writes get NO_SPACE at the group. */
+};
+
+/* What one call of reclaim did. */
+struct store_reclaim {
+    bool more;        /* Call again soon. */
+    const char *file; /* Whose defragmentation has ended or cannot begin; else NULL. */
+    int result;       /* 0: the file was replaced. Else it is unchanged, and why. */
+    uint64_t old_bytes;
+    uint64_t new_bytes; /* Unless result is 0: what the copy would need at most. */
 };
 
 /* A finding of the scrubber. */
@@ -303,6 +316,10 @@ struct store_ops {
     /* Deletes rows of old generations and compacted entries in one bounded step.
      * *out_more: call again. */
     int (*sweep)(struct store *s, bool *out_more);
+    /* Returns unused space to the file system in one bounded step. To be called about
+     * once a second, with the time of a monotonic clock. Any error is fatal. NULL if
+     * the store has no files. */
+    int (*reclaim)(struct store *s, uint64_t now_ms, struct store_reclaim *out);
 
     /* Verifies about `bytes` bytes of records from where it stopped, but never more
      * than one pass. 0 even if it found damage. */

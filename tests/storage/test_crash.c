@@ -19,6 +19,7 @@
 #include "raft/base/portion.h"
 #include "raft/record.h"
 #include "storage/journal_file.h"
+#include "storage/lmdb_store.h"
 #include "tests/lib/fault_image.h"
 #include "tests/lib/fault_sample.h"
 #include "tests/lib/mem_store.h"
@@ -461,6 +462,60 @@ static void no_crash_in_a_flush_stop_or_switch_loses_a_commit(void **unused)
     crash_close(c);
 }
 
+/* ---- defragmentation ---- */
+
+/* Defragments the state, then the log, with other writes between the steps. */
+static void defrag_workload(struct crash *c)
+{
+    struct store_model m;
+    uint32_t replaced = 0;
+
+    store_dir_make_fast(c->dir);
+    store_dir_make_fast(c->image);
+    fault_io_begin(c->dir);
+    fault_io_skip_syncs(true);
+    fault_io_record(&c->recording);
+    open_with_journal(c, STORE_JOURNAL_NONE);
+    ack(c);
+    model_init(&m, c->s, 4);
+    m.batch_max = 6;
+    for (uint64_t step = 0, after = 0; after < 8; step++, after += replaced == 2) {
+        struct lmdb_store *ls = lmdb_store_of(c->s);
+        struct store_reclaim done = {0};
+
+        model_step(&m);
+        ack(c);
+        if (step >= 30 && replaced < 2) {
+            (replaced == 0 ? &ls->reclaim.state : &ls->reclaim.log)->peak_bytes = 1
+                                                                                  << 30;
+            assert_int_equal(c->s->ops->reclaim(c->s, step * 1000, &done), 0);
+            assert_int_equal(done.result, 0);
+            replaced += done.file != NULL;
+        }
+    }
+    model_check(&m);
+    fault_io_record_end();
+    model_close(&m);
+    c->s->ops->close(c->s);
+    fault_io_begin("");
+}
+
+static void no_crash_in_a_defragmentation_loses_a_commit(void **unused)
+{
+    struct crash *c = crash_new();
+    struct fault_image_result r;
+
+    (void)unused;
+    defrag_workload(c);
+    expectations_make(c);
+    fault_image_all(&c->recording, c->image, 1, 1, image_is_right, c, &r);
+    if (r.bad > 0) {
+        fail_msg("image %llu: %s", (unsigned long long)r.images, c->first_bad);
+    }
+    print_message("%llu images\n", (unsigned long long)r.images);
+    crash_close(c);
+}
+
 /* ---- a process that ends in the middle, and then the power ---- */
 
 static int entry_write(struct crash *c, uint32_t payload_bytes)
@@ -550,6 +605,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_crash_leaves_the_last_commit_or_the_next),
         cmocka_unit_test(no_crash_in_a_flush_stop_or_switch_loses_a_commit),
+        cmocka_unit_test(no_crash_in_a_defragmentation_loses_a_commit),
         cmocka_unit_test(a_start_believes_only_what_is_on_the_disk),
         cmocka_unit_test(a_left_out_sync_is_caught),
     };

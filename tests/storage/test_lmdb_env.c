@@ -218,6 +218,8 @@ static void on_a_full_disk_only_what_is_urgent_gets_the_ballast(void **state)
     assert_int_equal(l->ballast.held_bytes, BALLAST - 28 * RIG_PAGE);
     assert_int_equal(ask(l, (struct lmdb_demand){.pages = 75, .urgent = true}),
                      KV_ENOSPACE);
+    assert_int_equal(l->ballast.held_bytes, BALLAST - 28 * RIG_PAGE); /* Too little. */
+    assert_int_equal(ask(l, (struct lmdb_demand){.pages = 74, .urgent = true}), 0);
     assert_int_equal(l->ballast.held_bytes, 0);
     /* It comes back where as much stays free. */
     fault_io_space(2 * BALLAST - 1);

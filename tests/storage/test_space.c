@@ -22,6 +22,7 @@
 
 #include "raft/base/err.h"
 #include "raft/base/prng.h"
+#include "storage/file.h"
 #include "storage/lmdb_store.h"
 #include "storage/state.h"
 #include "tests/lib/store_dir.h"
@@ -785,6 +786,163 @@ static void a_snapshot_that_does_not_fit_is_refused_at_once(void **state)
     assert_int_equal(f->s->ops->chunk_store(f->s, 3, &snap, &chunk), 0);
 }
 
+/* ---- every way of removing rows works on a full disk ---- */
+
+static void sweep_all(struct fixture *f)
+{
+    for (bool more = true; more;) {
+        assert_int_equal(f->s->ops->sweep(f->s, &more), 0);
+    }
+}
+
+static void remove_by_range(struct fixture *f)
+{
+    rows_write(f, &(struct some_rows){1000, 4000, 1, 0});
+}
+
+static void remove_by_drop(struct fixture *f)
+{
+    assert_int_equal(f->s->ops->state_drop(f->s, 1), 0);
+    sweep_all(f);
+}
+
+/* The snapshot of a replica that has applied the deletes. */
+static void remove_by_snapshot(struct fixture *f)
+{
+    struct fixture *from;
+    struct raft_snapshot snap;
+    uint8_t data[4096];
+
+    assert_int_equal(setup_quota((void **)&from), 0);
+    assert_int_equal(append(from, 1, 10), 0);
+    rows_write(from, &(struct some_rows){0, 50, 1, 900});
+    assert_int_equal(store_dir_snapshot(from->s, 1, &snap), 0);
+    for (uint64_t at = 0; at < snap.bytes; at += sizeof data) {
+        uint32_t len = (uint32_t)KV_MIN(sizeof data, snap.bytes - at);
+        struct raft_chunk chunk = {.snapshot_id = snap.id,
+                                   .offset = at,
+                                   .len = len,
+                                   .data = kv_bytes(data, len)};
+
+        assert_int_equal(
+            from->s->ops->snapshot_read(from->s, 1, snap.id, at, len, data), 0);
+        assert_int_equal(f->s->ops->chunk_store(f->s, 1, &snap, &chunk), 0);
+    }
+    assert_int_equal(teardown((void **)&from), 0);
+    assert_int_equal(store_dir_install(f->s, 1, &snap), 0);
+    assert_int_equal(f->s->ops->state_load(f->s, 1, &(struct state_meta){0}), 0);
+    sweep_all(f);
+}
+
+/* Lets the store return space for a minute. */
+static void reclaim_all(struct fixture *f)
+{
+    for (uint64_t now_ms = 0; now_ms < 60 * 1000; now_ms += 1000) {
+        struct store_reclaim done;
+
+        assert_int_equal(f->s->ops->reclaim(f->s, now_ms, &done), 0);
+    }
+}
+
+static uint64_t disk_free_bytes(struct fixture *f)
+{
+    return file_available_bytes(lmdb_store_of(f->s)->dir_fd);
+}
+
+/* 3,000 rows that take four times the reserve, and nothing else is free. */
+static struct fixture *full_of_rows(void)
+{
+    struct fixture *f;
+
+    assert_int_equal(setup_disk((void **)&f), 0);
+    if (f->mount[0] == 0) {
+        assert_int_equal(teardown((void **)&f), 0);
+        print_message("no disk of our own here: skipped\n");
+        skip();
+    }
+    lmdb_store_of(f->s)->step_bytes = 256 * 1024;
+    assert_int_equal(append(f, 1, 10), 0);
+    for (int i = 1000; i < 4000; i += 100) {
+        rows_write(f, &(struct some_rows){i, i + 100, 1, 900});
+    }
+    lmdb_env_trim(&lmdb_store_of(f->s)->state, false);
+    file_fill(f, "other");
+    return f;
+}
+
+static void removing_rows_returns_space_to_a_full_disk(void **state)
+{
+    static void (*const ways[])(struct fixture *) = {remove_by_range, remove_by_drop,
+                                                     remove_by_snapshot};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(ways); i++) {
+        struct fixture *f = full_of_rows();
+
+        ways[i](f);
+        reclaim_all(f);
+        assert_in_range(disk_free_bytes(f), 2 * SPACE_RESERVE_BYTES, SPACE_DISK_BYTES);
+        assert_int_equal(ballast_bytes(f), SPACE_RESERVE_BYTES);
+        assert_int_equal(append(f, 2, 3000), 0);
+        assert_int_equal(teardown((void **)&f), 0);
+    }
+}
+
+static void a_checkpoint_that_cannot_fit_leaves_the_reserve(void **state)
+{
+    struct fixture *f = full_of_rows();
+
+    (void)state;
+    assert_int_equal(rows_try(f, &(struct some_rows){1000, 4000, 2, 0}), KV_ENOSPACE);
+    assert_int_equal(ballast_bytes(f), SPACE_RESERVE_BYTES);
+    assert_int_equal(append(f, 1, 10), 0);
+    assert_int_equal(teardown((void **)&f), 0);
+}
+
+static void a_copy_that_does_not_fit_is_postponed_while_writes_continue(void **state)
+{
+    struct fixture *f = full_of_rows();
+    uint64_t file_bytes = stats(f).state_file_bytes;
+
+    (void)state;
+    rows_write(f, &(struct some_rows){1000, 3000, 1, 0});
+    reclaim_all(f);
+    assert_true(stats(f).state_file_bytes > file_bytes / 4 * 3);
+    for (int i = 0; i < 20; i++) {
+        assert_int_equal(append(f, 1, 3000), 0);
+    }
+    file_drop(f, "other");
+    lmdb_store_of(f->s)->reclaim.look_ms = 0;
+    reclaim_all(f);
+    assert_true(stats(f).state_file_bytes < file_bytes / 2);
+    assert_int_equal(teardown((void **)&f), 0);
+}
+
+/* kvd 0.2.0 moved the whole reserve into the state's preallocation, and stopped. */
+static void preallocation_returns_to_the_reserve(void **state)
+{
+    struct fixture *f = full_of_rows();
+    char path[2 * STORE_DIR_BYTES];
+    struct stat st;
+    int fd;
+
+    (void)state;
+    f->s->ops->close(f->s);
+    snprintf(path, sizeof path, "%s/ballast", f->dir);
+    assert_int_equal(truncate(path, 0), 0);
+    snprintf(path, sizeof path, "%s/state/data.mdb", f->dir);
+    fd = open(path, O_WRONLY);
+    assert_int_equal(fstat(fd, &st), 0);
+    assert_int_equal(posix_fallocate(fd, st.st_size, SPACE_RESERVE_BYTES), 0);
+    assert_int_equal(close(fd), 0);
+    assert_int_equal(store_get(f, 0), 0);
+    reclaim_all(f);
+    assert_true(ballast_bytes(f) > SPACE_RESERVE_BYTES / 2);
+    remove_by_range(f);
+    assert_int_equal(append(f, 1, 3000), 0);
+    assert_int_equal(teardown((void **)&f), 0);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -825,6 +983,10 @@ int main(int argc, char **argv)
                                         teardown),
         cmocka_unit_test_setup_teardown(
             snapshots_on_a_full_disk_say_so_and_leave_nothing, setup_disk, teardown),
+        cmocka_unit_test(removing_rows_returns_space_to_a_full_disk),
+        cmocka_unit_test(a_checkpoint_that_cannot_fit_leaves_the_reserve),
+        cmocka_unit_test(a_copy_that_does_not_fit_is_postponed_while_writes_continue),
+        cmocka_unit_test(preallocation_returns_to_the_reserve),
     };
 
     if (argc > 1) {

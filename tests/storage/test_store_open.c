@@ -280,15 +280,16 @@ static void a_place_is_told_by_inodes_and_their_birth(void **state)
     struct lab *l = *state;
     uint64_t place;
 
-    assert_int_equal(lab_open(l), 0);
     for (size_t i = 0; i < 12; i++) {
         struct statx *about = &born[i % 2];
 
         about->stx_mask = i < 6 ? STATX_INO : STATX_INO | STATX_BTIME;
+        assert_int_equal(lab_open(l), 0);
         place = l->s->ops->place(l->s);
         about->stx_ino += i % 3 == 0;
         about->stx_btime.tv_sec += i % 3 == 1;
         about->stx_btime.tv_nsec += i % 3 == 2;
+        assert_int_equal(lab_open(l), 0);
         assert_int_equal(l->s->ops->place(l->s) != place, i >= 6 || i % 3 == 0);
     }
 }
@@ -524,7 +525,10 @@ static void full_is_over_the_quota_or_without_room(void **state)
         ls->state.shared.used_bytes = rows[i].used;
         ls->state.shared.free_bytes = rows[i].inside;
         ls->state.shared.is_full = rows[i].was_refused;
-        ls->ballast.held_bytes = RESERVE - rows[i].lacks_ballast;
+        ls->ballast.held_bytes = rows[i].lacks_ballast ? 0 : RESERVE;
+        ls->state.shared.tail_bytes = 0;
+        ls->ballast.state_free_bytes = 0;
+        ls->ballast.state_tail_bytes = 0;
         disk.f_bavail = rows[i].disk;
         l->s->ops->stats(l->s, &stats);
         assert_int_equal(stats.state_full, rows[i].is_full);

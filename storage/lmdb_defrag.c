@@ -1,0 +1,425 @@
+/* storage/lmdb_defrag.c - copies an environment in steps and switches to the copy. */
+#include "storage/lmdb_defrag.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "raft/base/arena.h"
+#include "raft/base/err.h"
+#include "storage/failpoint.h"
+#include "storage/file.h"
+
+enum {
+    DEFRAG_KEY_BYTES_MAX = 511, /* LMDB's limit. */
+    DEFRAG_NAME_BYTES = 64,
+    DEFRAG_BATCH_ROWS = 16384,                   /* Of one transaction. */
+    DEFRAG_CHANGED_BYTES_MAX = 64 * 1024 * 1024, /* Of keys between two steps. */
+    DEFRAG_COMMIT_PAGES = 32, /* That a commit dirties apart from its rows. */
+    DEFRAG_CHANGE_PAGES = 3,  /* That a changed row dirties in the tree. */
+    DEFRAG_NODE_BYTES = 12,   /* That LMDB adds to a row. */
+    DEFRAG_SWAP_TRIES = 100,  /* A millisecond apart. */
+};
+
+/* A row on its way to the copy: views into the read transaction. */
+struct defrag_row {
+    MDB_val key;
+    MDB_val value; /* mv_data NULL: the row is deleted. */
+};
+
+struct lmdb_defrag {
+    struct lmdb_env copy;
+    int dir_fd;       /* [borrowed] The data directory. */
+    const char *name; /* [borrowed] The environment's directory in it. */
+    struct lmdb_reader reader;
+    uint8_t last[DEFRAG_KEY_BYTES_MAX]; /* The scan has copied the keys up to this. */
+    size_t last_len;
+    bool is_scanned; /* The scan has reached the end. */
+    /* Keys that changed after the scan passed them, each after its length as u16. */
+    uint8_t *changed;
+    size_t changed_bytes, changed_cap;
+    bool has_lost_keys; /* A changed key did not fit. */
+    /* The next transaction. */
+    struct defrag_row rows[DEFRAG_BATCH_ROWS];
+    size_t rows_count;
+    uint64_t rows_bytes;
+};
+
+/* ---- files ---- */
+
+void lmdb_defrag_clear(int dir_fd, const char *name)
+{
+    static const char *const files[] = {"/data.mdb", "/data.mdb-lock", "/lock.mdb", ""};
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(files); i++) {
+        char path[DEFRAG_NAME_BYTES];
+
+        (void)snprintf(path, sizeof path, "%s/defrag%s", name, files[i]);
+        if (faccessat(dir_fd, path, F_OK, AT_SYMLINK_NOFOLLOW) == 0) {
+            (void)unlinkat(dir_fd, path, files[i][0] == 0 ? AT_REMOVEDIR : 0);
+        }
+    }
+}
+
+bool lmdb_defrag_fits(struct lmdb_env *e)
+{
+    uint64_t has = file_available_bytes(e->fd) + e->ballast->held_bytes / 2;
+
+    if (e->defrag != NULL) {
+        has += e->defrag->copy.file_bytes;
+    }
+    return has >= atomic_load(&e->shared.used_bytes);
+}
+
+int lmdb_defrag_begin(struct lmdb_env *e)
+{
+    const struct lmdb_env_options *o = &e->options;
+    struct lmdb_env_options options = *o;
+    char name[DEFRAG_NAME_BYTES];
+    char path[LMDB_PATH_BYTES];
+    const char *reason;
+    struct lmdb_defrag *d;
+    int rc;
+
+    KV_ASSERT(e->defrag == NULL);
+    (void)snprintf(name, sizeof name, "%s/defrag", o->name);
+    if (snprintf(path, sizeof path, "%s/defrag", o->path) >= (int)sizeof path) {
+        return KV_EINVAL;
+    }
+    d = kv_mem_zalloc(sizeof *d);
+    if (d == NULL) {
+        return KV_ENOMEM;
+    }
+    d->dir_fd = o->dir_fd;
+    d->name = o->name;
+    options.name = name;
+    options.path = path;
+    options.map_bytes = e->map_bytes;
+    options.marked_count = 0; /* MDB_APPEND needs that no mark follows the rows. */
+    options.is_state = false;
+    lmdb_defrag_clear(o->dir_fd, o->name);
+    if (file_available_bytes(e->fd) < DEFRAG_COMMIT_PAGES * e->pages.bytes) {
+        (void)ballast_give(e->ballast, DEFRAG_COMMIT_PAGES * e->pages.bytes);
+    }
+    rc = lmdb_env_open(&d->copy, &options, &reason);
+    if (rc == 0 && d->copy.map_bytes != e->map_bytes) {
+        rc = KV_ENOMEM; /* The address space has no room for a second map. */
+    }
+    if (rc != 0) {
+        lmdb_defrag_free(d);
+        return rc;
+    }
+    e->defrag = d;
+    return 0;
+}
+
+struct lmdb_env *lmdb_defrag_copy(struct lmdb_env *e)
+{
+    return &e->defrag->copy;
+}
+
+struct lmdb_defrag *lmdb_defrag_take(struct lmdb_env *e)
+{
+    struct lmdb_defrag *d = e->defrag;
+
+    e->defrag = NULL;
+    return d;
+}
+
+void lmdb_defrag_free(struct lmdb_defrag *d)
+{
+    if (d == NULL) {
+        return;
+    }
+    lmdb_reader_close(&d->reader);
+    lmdb_env_close(&d->copy);
+    lmdb_defrag_clear(d->dir_fd, d->name);
+    kv_mem_free(d->changed);
+    kv_mem_free(d);
+}
+
+/* ---- copying ---- */
+
+void lmdb_defrag_note(struct lmdb_env *e, const MDB_val *key)
+{
+    struct lmdb_defrag *d = e->defrag;
+    uint16_t len = (uint16_t)key->mv_size;
+    size_t end;
+
+    if (d == NULL ||
+        (!d->is_scanned &&
+         kv_bytes_compare(lmdb_bytes(key), kv_bytes(d->last, d->last_len)) > 0)) {
+        return;
+    }
+    end = d->changed_bytes + sizeof len + len;
+    if (end > d->changed_cap) {
+        size_t cap = KV_MIN(2 * end, (size_t)DEFRAG_CHANGED_BYTES_MAX);
+        uint8_t *changed = end <= cap ? kv_mem_realloc(d->changed, cap) : NULL;
+
+        if (changed == NULL) {
+            d->has_lost_keys = true;
+            return;
+        }
+        d->changed = changed;
+        d->changed_cap = cap;
+    }
+    memcpy(d->changed + d->changed_bytes, &len, sizeof len);
+    memcpy(d->changed + end - len, key->mv_data, len);
+    d->changed_bytes = end;
+}
+
+static bool batch_is_full(const struct lmdb_defrag *d, uint64_t step_bytes)
+{
+    return d->rows_count == DEFRAG_BATCH_ROWS || d->rows_bytes >= step_bytes;
+}
+
+static void batch_add(struct lmdb_defrag *d, const MDB_val *key, const MDB_val *value)
+{
+    d->rows[d->rows_count++] = (struct defrag_row){*key, *value};
+    d->rows_bytes += key->mv_size + value->mv_size + DEFRAG_NODE_BYTES;
+}
+
+/* Commits the batch to the copy and empties it. `flags` are those of mdb_put(). */
+static int batch_commit(struct lmdb_defrag *d, unsigned flags)
+{
+    const size_t count = d->rows_count;
+    const MDB_dbi dbi = d->copy.dbis[LMDB_BULK];
+    /* A row takes at most twice its size, on a leaf or on pages of its own. */
+    const uint64_t pages = 2 * d->rows_bytes / d->copy.pages.bytes;
+    struct lmdb_demand demand = {.pages = DEFRAG_COMMIT_PAGES + pages,
+                                 .run_pages = pages,
+                                 .row_bytes = 1,
+                                 .urgent = true};
+    MDB_txn *txn;
+    int rc;
+
+    d->rows_count = 0;
+    d->rows_bytes = 0;
+    if (count == 0) {
+        return 0;
+    }
+    demand.pages += flags == MDB_APPEND ? 0 : DEFRAG_CHANGE_PAGES * count;
+    rc = lmdb_write_begin(&d->copy, &demand, &txn);
+    if (rc != 0) {
+        return rc;
+    }
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        struct defrag_row *row = &d->rows[i];
+
+        rc = row->value.mv_data == NULL
+                 ? mdb_del(txn, dbi, &row->key, NULL)
+                 : mdb_put(txn, dbi, &row->key, &row->value, flags);
+        rc = rc == MDB_NOTFOUND ? 0 : rc;
+    }
+    /* MDB_APPEND refuses a key that is out of order. */
+    return lmdb_write_end(&d->copy, txn, rc == MDB_KEYEXIST ? KV_EDAMAGED : rc);
+}
+
+/* Copies the rows of all changed keys again. */
+static int changes_copy(struct lmdb_env *e, uint64_t step_bytes)
+{
+    struct lmdb_defrag *d = e->defrag;
+    int rc = 0;
+
+    for (size_t at = 0; rc == 0 && at < d->changed_bytes;) {
+        MDB_val value = {0};
+        MDB_val key;
+        uint16_t len;
+
+        memcpy(&len, d->changed + at, sizeof len);
+        key = (MDB_val){len, d->changed + at + sizeof len};
+        at += sizeof len + len;
+        rc = mdb_get(d->reader.txn, e->dbis[LMDB_BULK], &key, &value);
+        if (rc == 0 || rc == MDB_NOTFOUND) {
+            batch_add(d, &key, &value);
+            rc = batch_is_full(d, step_bytes) ? batch_commit(d, 0) : 0;
+        }
+    }
+    d->changed_bytes = 0;
+    return rc != 0 ? rc : batch_commit(d, 0);
+}
+
+/* Moves the cursor as mdb_cursor_get() does, and checks each leaf that it enters. The
+ * copy's pages are well formed, so it would hide such damage from later reads. */
+static int cursor_move(const struct lmdb_env *e, MDB_cursor *cursor, MDB_cursor_op op,
+                       struct defrag_row *io_row)
+{
+    const uint8_t *leaf =
+        op == MDB_NEXT ? lmdb_page_of(&e->pages, io_row->key.mv_data) : NULL;
+    int rc = mdb_cursor_get(cursor, &io_row->key, &io_row->value, op);
+
+    if (rc == 0 && ((lmdb_page_of(&e->pages, io_row->key.mv_data) != leaf &&
+                     !lmdb_page_leaf_ok(&e->pages, io_row->key.mv_data)) ||
+                    io_row->key.mv_size > DEFRAG_KEY_BYTES_MAX ||
+                    io_row->value.mv_size > e->file_bytes)) {
+        return KV_EDAMAGED;
+    }
+    return rc;
+}
+
+/* Appends the next rows in key order. */
+static int scan_copy(struct lmdb_env *e, uint64_t step_bytes)
+{
+    struct lmdb_defrag *d = e->defrag;
+    struct defrag_row row = {.key = {d->last_len, d->last}};
+    MDB_cursor *cursor;
+    int rc = mdb_cursor_open(d->reader.txn, e->dbis[LMDB_BULK], &cursor);
+
+    if (rc != 0) {
+        return rc;
+    }
+    rc = cursor_move(e, cursor, d->last_len == 0 ? MDB_FIRST : MDB_SET_RANGE, &row);
+    if (rc == 0 &&
+        kv_bytes_equal(lmdb_bytes(&row.key), kv_bytes(d->last, d->last_len))) {
+        rc = cursor_move(e, cursor, MDB_NEXT, &row);
+    }
+    while (rc == 0 && !lmdb_key_is_mark(&row.key) && !batch_is_full(d, step_bytes)) {
+        batch_add(d, &row.key, &row.value);
+        memcpy(d->last, row.key.mv_data, row.key.mv_size);
+        d->last_len = row.key.mv_size;
+        rc = cursor_move(e, cursor, MDB_NEXT, &row);
+    }
+    mdb_cursor_close(cursor);
+    if (rc != 0) {
+        return rc == MDB_NOTFOUND ? KV_EDAMAGED : rc; /* The mark follows every row. */
+    }
+    d->is_scanned = lmdb_key_is_mark(&row.key);
+    return batch_commit(d, MDB_APPEND);
+}
+
+/* Replaces a small database of the copy by that of `e`. */
+static int table_copy(struct lmdb_env *e, MDB_txn *txn, MDB_dbi dbi)
+{
+    struct defrag_row row;
+    MDB_cursor *cursor;
+    int rc = mdb_drop(txn, dbi, 0);
+
+    rc = rc != 0 ? rc : mdb_cursor_open(e->defrag->reader.txn, dbi, &cursor);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = cursor_move(e, cursor, MDB_FIRST, &row);
+    while (rc == 0) {
+        MDB_val value = row.value;
+
+        rc = mdb_put(txn, dbi, &row.key, &value, MDB_APPEND);
+        rc = rc != 0 ? rc : cursor_move(e, cursor, MDB_NEXT, &row);
+    }
+    mdb_cursor_close(cursor);
+    return rc == MDB_NOTFOUND ? 0 : rc == MDB_KEYEXIST ? KV_EDAMAGED : rc;
+}
+
+/* Copies the small databases, and commits them with the marks. */
+static int tables_copy(struct lmdb_env *e)
+{
+    struct lmdb_env *copy = &e->defrag->copy;
+    struct lmdb_demand demand = {.pages = DEFRAG_COMMIT_PAGES, .urgent = true};
+    MDB_stat tables[LMDB_DATABASES_MAX] = {0};
+    MDB_txn *txn;
+    int rc = 0;
+
+    for (uint32_t i = 0; rc == 0 && i < e->dbis_count; i++) {
+        rc = mdb_stat(e->defrag->reader.txn, e->dbis[i], &tables[i]);
+        if (i != LMDB_BULK) {
+            demand.pages += (tables[i].ms_branch_pages + tables[i].ms_leaf_pages +
+                             tables[i].ms_overflow_pages) *
+                            e->pages.bytes / copy->pages.bytes;
+        }
+    }
+    demand.run_pages = demand.pages;
+    rc = rc != 0 ? rc : lmdb_write_begin(copy, &demand, &txn);
+    if (rc != 0) {
+        return rc;
+    }
+    for (uint32_t i = 0; rc == 0 && i < e->dbis_count; i++) {
+        bool lacks_mark = i == LMDB_BULK && copy->marked_count == 0;
+        MDB_stat st;
+
+        rc = i == LMDB_BULK ? 0 : table_copy(e, txn, e->dbis[i]);
+        rc = rc != 0 ? rc : mdb_stat(txn, e->dbis[i], &st);
+        if (rc == 0 && st.ms_entries + lacks_mark != tables[i].ms_entries) {
+            rc = KV_EDAMAGED; /* The scan did not find every row. */
+        }
+    }
+    copy->marked_count = e->marked_count;
+    return lmdb_write_end(copy, txn, rc);
+}
+
+int lmdb_defrag_step(struct lmdb_env *e, uint64_t step_bytes)
+{
+    struct lmdb_defrag *d = e->defrag;
+    int rc = 0;
+
+    (void)KV_FAILPOINT(defrag_step);
+    if (lmdb_env_is_rolled_back(e)) {
+        rc = KV_ELOST; /* A switch would hide that the file was overwritten. */
+    }
+    if (rc == 0 && d->has_lost_keys) {
+        rc = KV_ENOMEM;
+    }
+    if (rc == 0 && !lmdb_defrag_fits(e)) {
+        rc = KV_ENOSPACE;
+    }
+    rc = rc != 0 ? rc : lmdb_read_begin(e, &d->reader);
+    rc = rc != 0 ? rc : changes_copy(e, step_bytes);
+    if (rc == 0 && !d->is_scanned) {
+        rc = scan_copy(e, step_bytes);
+    }
+    if (rc == 0) {
+        rc = d->is_scanned ? tables_copy(e) : KV_EAGAIN;
+    }
+    lmdb_read_end(&d->reader);
+    return lmdb_error(rc);
+}
+
+/* ---- switching ---- */
+
+/* Gives the copy's files the names of the old ones, durably. The lock file moves, too,
+ * as it is in use where it cannot be kept in memory. LMDB initializes a lock file that
+ * no process has open, so either one works after a crash. */
+static int files_rename(const struct lmdb_defrag *d)
+{
+    const int flags = O_RDONLY | O_DIRECTORY | O_CLOEXEC;
+    int to = openat(d->dir_fd, d->name, flags);
+    int from = to < 0 ? -1 : openat(to, "defrag", flags);
+    bool is_done = from >= 0 && renameat(from, "lock.mdb", to, "lock.mdb") == 0 &&
+                   KV_FAILPOINT(defrag_rename) == 0 &&
+                   renameat(from, "data.mdb", to, "data.mdb") == 0 &&
+                   KV_FAILPOINT(defrag_sync) == 0 && fsync(from) == 0 && fsync(to) == 0;
+
+    if (from >= 0) {
+        (void)close(from);
+    }
+    if (to >= 0) {
+        (void)close(to);
+    }
+    return is_done ? 0 : KV_EIO;
+}
+
+int lmdb_defrag_switch(struct lmdb_env *e, void (*swapped)(void *ctx), void *ctx)
+{
+    static const struct timespec pause = {.tv_nsec = 1000 * 1000};
+    struct lmdb_defrag *d = e->defrag;
+    int rc;
+
+    KV_ASSERT(d->is_scanned);
+    KV_ASSERT(d->changed_bytes == 0);
+    lmdb_env_trim(&d->copy, false);
+    (void)KV_FAILPOINT(defrag_copied);
+    /* A reader may be waiting for the writer's lock, so the wait must be bounded. */
+    for (int tries = 1; !lmdb_env_swap(e, &d->copy, swapped, ctx); tries++) {
+        if (tries == DEFRAG_SWAP_TRIES) {
+            return KV_EAGAIN;
+        }
+        (void)nanosleep(&pause, NULL);
+    }
+    rc = files_rename(d);
+    if (rc != 0) {
+        atomic_store(&e->shared.os_error, errno);
+        atomic_store(&e->shared.is_broken, true);
+    }
+    (void)KV_FAILPOINT(defrag_switched);
+    return rc;
+}
