@@ -55,7 +55,6 @@ void node_config_init(struct node_config *c)
         .log_window = 32768,
         .log_bytes_max = (uint64_t)128 * 1024 * 1024,
         .memory_bytes_max = (size_t)256 * 1024 * 1024,
-        .delta_bytes_max = (size_t)16 * 1024 * 1024,
         .cold_bytes_min = (uint64_t)256 * 1024 * 1024, /* Opening reads so much. */
         .history_bytes_max = (size_t)8 * 1024 * 1024,
         .checkpoint_ms_max = 30000,

@@ -52,7 +52,7 @@ struct node_config {
     uint32_t log_window;                        /* See group.h. */
     uint64_t log_bytes_max;                     /* See group.h; 128 MiB. */
     size_t memory_bytes_max; /* Budget over requests, buffers and queues; 256 MiB. */
-    size_t delta_bytes_max;  /* Of one delta of one group. */
+    size_t delta_bytes_max;  /* Of one delta of one group; 0: within the budget. */
     uint64_t cold_bytes_min; /* A smaller state counts as being in memory: reads do not
                                  * ask (server/warm.h); default 256 MiB. */
     size_t tail_bytes_max;   /* See group.h; 0: a share of the memory, 1 MiB at most. */
@@ -171,12 +171,13 @@ struct node {
     struct unwanted *unwanted;       /* cluster/unwanted.c: replicas that go */
     struct metrics *metrics;         /* server/admin/metrics.c */
     struct gather *gather;           /* admin/gather.c: NULL until somebody looks */
-    struct deadlock *deadlock; /* server/deadlock.c: NULL while none is looked for */
-    struct stages *stages;     /* server/stages.c */
-    struct upkeep *upkeep;     /* server/upkeep.c: sweeping and scrubbing */
-    struct ranges *ranges;     /* server/request/range.c */
-    struct quorums *quorums;   /* server/request/quorum_read.c: quorum reads */
-    struct crosses *crosses;   /* request/cross.c: NULL until there is one */
+    struct deadlock *deadlock;  /* server/deadlock.c: NULL while none is looked for */
+    struct stages *stages;      /* server/stages.c */
+    struct upkeep *upkeep;      /* server/upkeep.c: sweeping and scrubbing */
+    struct state_budget deltas; /* Of all groups; server/upkeep.c sets the limit. */
+    struct ranges *ranges;      /* server/request/range.c */
+    struct quorums *quorums;    /* server/request/quorum_read.c: quorum reads */
+    struct crosses *crosses;    /* request/cross.c: NULL until there is one */
     struct index_reads *index_reads; /* server/request/index_read.c */
     struct lock_views *lock_views;   /* server/request/lock_view.c */
     struct watches *watches;         /* server/watch/watch.c */

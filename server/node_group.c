@@ -14,6 +14,7 @@
 #include "server/watch/watch.h"
 
 enum {
+    NODE_DELTA_BYTES = 16 * 1024 * 1024,
     NODE_TAIL_BYTES_MAX = 1024 * 1024, /* Of one group, unless the config says else. */
 };
 
@@ -193,7 +194,8 @@ int node_group_open(struct node *n, group_id id)
         .heartbeat_ms = n->config.heartbeat_ms,
         .log_window = n->config.log_window,
         .log_bytes_max = n->config.log_bytes_max,
-        .delta_bytes_max = n->config.delta_bytes_max,
+        .delta_bytes_max = n->config.delta_bytes_max != 0 ? n->config.delta_bytes_max
+                                                          : NODE_DELTA_BYTES,
         .tail_bytes_max =
             n->config.tail_bytes_max != 0 ? n->config.tail_bytes_max : tail_share(n),
         .checkpoint_ms_max = n->config.checkpoint_ms_max,

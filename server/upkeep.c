@@ -3,6 +3,11 @@
 
 #include "raft/base/err.h"
 
+enum {
+    UPKEEP_ROOM_PER_DELTA = 4, /* Bytes on disk that a byte of a delta may need. */
+    UPKEEP_DELTAS_BYTES_MIN = 256 * 1024,
+};
+
 struct upkeep {
     struct disk_job sweep, scrub;
     bool sweeping, scrubbing; /* The job is under way. */
@@ -15,6 +20,23 @@ struct upkeep {
     bool flushing;
     struct upkeep_stats stats;
 };
+
+/* Limits the deltas of all groups by the memory budget, and to what fits on the disk:
+ * a later delete reaches the disk only after the puts that were applied before it. */
+static void deltas_limit(struct node *n)
+{
+    const struct node_config *c = &n->config;
+    uint64_t bytes = KV_MAX(c->memory_bytes_max / 4 * 3,
+                            (uint64_t)4 * c->delta_bytes_max * (c->groups + 1));
+    struct store_stats store = {0};
+
+    n->store->ops->stats(n->store, &store);
+    if (store.state_room_bytes != 0) {
+        bytes = KV_MIN(bytes, KV_MAX(store.state_room_bytes / UPKEEP_ROOM_PER_DELTA,
+                                     (uint64_t)UPKEEP_DELTAS_BYTES_MIN));
+    }
+    n->deltas.bytes_max = (size_t)bytes;
+}
 
 int upkeep_new(struct node *n, struct upkeep **out)
 {
@@ -29,6 +51,7 @@ int upkeep_new(struct node *n, struct upkeep **out)
     u->sweep_ms = n->now_ms + UPKEEP_SWEEP_MS;
     u->interval_ms = n->now_ms;
     u->scrub_ms = u->scrub_on ? n->now_ms + UPKEEP_SCRUB_MS : UINT64_MAX;
+    deltas_limit(n);
     *out = u;
     return 0;
 }
@@ -71,6 +94,7 @@ void upkeep_tick(struct node *n)
         u->sweep = (struct disk_job){.kind = DISK_SWEEP, .store = n->store};
         flush_decide(u, n);
         u->sweep.u.sweep.flush = u->flushing;
+        u->sweep.u.sweep.now_ms = n->now_ms;
         u->sweeping = true;
         disk_submit(n->disk, &u->sweep);
     }
@@ -114,6 +138,24 @@ static void scrub_done(struct node *n, const struct disk_job *job)
     }
 }
 
+static void reclaim_report(struct node *n, const struct store_reclaim *r)
+{
+    if (r->file == NULL) {
+        return;
+    }
+    if (r->result == 0) {
+        n->upkeep->stats.defrags++;
+        node_log(n, LOG_INFO, "disk defrag=done file=%s old_bytes=%llu new_bytes=%llu",
+                 r->file, (unsigned long long)r->old_bytes,
+                 (unsigned long long)r->new_bytes);
+        return;
+    }
+    node_log(n, LOG_WARN,
+             "disk defrag=postponed file=%s bytes=%llu copy_bytes=%llu error=\"%s\"",
+             r->file, (unsigned long long)r->old_bytes,
+             (unsigned long long)r->new_bytes, kv_err_text(r->result));
+}
+
 void upkeep_on_job(struct node *n, struct disk_job *job)
 {
     struct upkeep *u = n->upkeep;
@@ -124,7 +166,10 @@ void upkeep_on_job(struct node *n, struct disk_job *job)
         u->sweeping = false;
         u->flushing = u->flushing && has_more;
         u->stats.sweeps++;
+        has_more = has_more || job->u.sweep.reclaim.more;
         u->sweep_ms = has_more ? n->now_ms : n->now_ms + UPKEEP_SWEEP_MS;
+        reclaim_report(n, &job->u.sweep.reclaim);
+        deltas_limit(n);
     } else {
         KV_ASSERT(job == &u->scrub);
         u->scrubbing = false;

@@ -9,6 +9,9 @@
  * of UPKEEP_SWEEP_MS without a commit, or after UPKEEP_LIGHT_INTERVALS in a row with
  * light load. The flush ends early when the load is no longer light.
  *
+ * Each sweep also lets the store return unused space to the file system, and is
+ * followed by a new limit for the deltas of all groups (node.deltas).
+ *
  * Threads:  loop thread.
  */
 #ifndef KV_SERVER_UPKEEP_H
@@ -32,6 +35,7 @@ void upkeep_on_job(struct node *n, struct disk_job *job);
 
 struct upkeep_stats {
     uint64_t sweeps, scrubs, scrub_bytes, scrub_rounds, damages;
+    uint64_t defrags; /* Files that were replaced by a defragmented copy. */
 };
 void upkeep_stats_get(const struct upkeep *u, struct upkeep_stats *out);
 

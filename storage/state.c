@@ -39,7 +39,9 @@ struct store_look {
 struct state {
     struct store *store; /* Borrowed. */
     group_id group;
-    size_t delta_bytes_max;      /* Soft bound of each delta. */
+    size_t delta_bytes_max;                     /* Soft bound of each delta. */
+    struct state_budget *budget;                /* Borrowed; NULL: none. */
+    size_t counted_bytes, counted_active_bytes; /* This state's part of the budget. */
     struct delta deltas[2];      /* One is active, the other frozen or empty. */
     uint32_t active;             /* Which of them. */
     bool is_frozen;              /* The other one is with the checkpoint thread. */
@@ -61,6 +63,37 @@ static struct delta *active_of(struct state *st)
 static struct delta *frozen_of(struct state *st)
 {
     return &st->deltas[1 - st->active];
+}
+
+/* Updates the budget after a delta has changed. */
+static void budget_count(struct state *st)
+{
+    size_t active = delta_bytes(active_of(st));
+    size_t bytes = active + delta_bytes(frozen_of(st));
+
+    if (st->budget != NULL) {
+        st->budget->bytes = st->budget->bytes - st->counted_bytes + bytes;
+        st->budget->active_bytes =
+            st->budget->active_bytes - st->counted_active_bytes + active;
+    }
+    st->counted_bytes = bytes;
+    st->counted_active_bytes = active;
+}
+
+/* Empties a delta and keeps no block for it: there may be a thousand groups. */
+static void delta_drop(struct state *st, struct delta *d)
+{
+    delta_reset(d);
+    delta_close(d);
+    budget_count(st);
+}
+
+void state_share(struct state *st, struct state_budget *budget)
+{
+    KV_ASSERT(st->budget == NULL);
+    KV_ASSERT(st->counted_bytes == 0);
+    st->budget = budget;
+    budget->states_count++;
 }
 
 int state_open(struct store *s, group_id group, size_t delta_bytes_max,
@@ -98,8 +131,11 @@ void state_close(struct state *st)
     if (st == NULL) {
         return;
     }
-    delta_close(&st->deltas[0]);
-    delta_close(&st->deltas[1]);
+    delta_drop(st, &st->deltas[0]);
+    delta_drop(st, &st->deltas[1]);
+    if (st->budget != NULL) {
+        st->budget->states_count--;
+    }
     arena_close(&st->scratch);
     kv_mem_free(st);
 }
@@ -300,6 +336,7 @@ static int change(struct state *st, const struct row *r, uint64_t hash, bool bli
 
     row.blind = blind;
     rc = delta_put(active_of(st), &row, r->deleted ? 0 : hash);
+    budget_count(st);
     if (rc == 0) {
         kv_put_u64le(bytes, hash);
         st->meta.changes_hash =
@@ -598,21 +635,49 @@ const struct raft_base *state_checkpoint_base(const struct state *st)
     return &st->checkpoint;
 }
 
-bool state_has_room(const struct state *st)
+/* The last quarter of the budget is divided equally, so that states whose checkpoints
+ * cannot proceed do not stop the others. */
+static bool budget_has_room(const struct state *st)
+{
+    const struct state_budget *b = st->budget;
+
+    if (b == NULL || b->bytes_max == 0 || b->bytes < b->bytes_max / 4 * 3) {
+        return true;
+    }
+    return b->bytes < b->bytes_max &&
+           st->counted_bytes <= b->bytes_max / 4 / b->states_count;
+}
+
+/* Once half of the budget is in use, the deltas of more than average size are due. */
+static bool budget_is_due(const struct state *st)
+{
+    const struct state_budget *b = st->budget;
+    size_t bytes = state_delta_bytes(st);
+
+    return b != NULL && b->bytes_max != 0 && b->bytes > b->bytes_max / 2 && bytes > 0 &&
+           (bytes >= b->active_bytes / b->states_count || !budget_has_room(st));
+}
+
+static bool active_has_room(const struct state *st)
 {
     return state_delta_bytes(st) < st->delta_bytes_max &&
            st->deltas[st->active].rows_count < STATE_ROWS_MAX;
 }
 
+bool state_has_room(const struct state *st)
+{
+    return active_has_room(st) && budget_has_room(st);
+}
+
 bool state_is_due(const struct state *st)
 {
-    return state_delta_bytes(st) > st->delta_bytes_max / 2 ||
+    return state_delta_bytes(st) > st->delta_bytes_max / 2 || budget_is_due(st) ||
            st->deltas[st->active].rows_count >= STATE_ROWS_DUE;
 }
 
 bool state_full(const struct state *st)
 {
-    return st->is_frozen && !state_has_room(st);
+    return st->is_frozen && !active_has_room(st);
 }
 
 size_t state_delta_bytes(const struct state *st)
@@ -648,6 +713,7 @@ int state_freeze(struct state *st, struct state_frozen *out)
     st->frozen = out->meta;
     st->is_frozen = true;
     st->active = 1 - st->active;
+    budget_count(st);
     return 0;
 }
 
@@ -661,10 +727,17 @@ void state_checkpointed(struct state *st, const struct state_meta *written)
     st->meta.state_hash -= st->frozen.state_hash - written->state_hash;
     st->meta.rows_count -= st->frozen.rows_count - written->rows_count;
     st->meta.rows_bytes -= st->frozen.rows_bytes - written->rows_bytes;
-    delta_reset(frozen_of(st));
+    delta_drop(st, frozen_of(st));
     looks_forget(st);
     st->is_frozen = false;
     st->checkpoint = st->frozen.applied;
+}
+
+void state_checkpointed_part(struct state *st, const struct raft_base *applied)
+{
+    KV_ASSERT(st->is_frozen);
+    KV_ASSERT(applied->pos.index < st->frozen.applied.pos.index);
+    st->checkpoint = *applied;
 }
 
 int state_reload(struct state *st)
@@ -677,8 +750,8 @@ int state_reload(struct state *st)
     if (rc != 0) {
         return rc;
     }
-    delta_reset(&st->deltas[0]);
-    delta_reset(&st->deltas[1]);
+    delta_drop(st, &st->deltas[0]);
+    delta_drop(st, &st->deltas[1]);
     looks_forget(st);
     st->meta = meta;
     st->checkpoint = meta.applied;

@@ -22,6 +22,15 @@ enum {
 
 struct state; /* Opaque. */
 
+/* Memory that the deltas of several states share. They exceed bytes_max by at most one
+ * entry and the arrays of their frozen rows. */
+struct state_budget {
+    size_t bytes_max;    /* Set by the owner at any time; 0: no limit. */
+    size_t bytes;        /* In all deltas. */
+    size_t active_bytes; /* In the active ones. */
+    uint32_t states_count;
+};
+
 /* ---- life ---- */
 
 /* Opens the state of `group` over `s` [borrowed until state_close].
@@ -31,6 +40,10 @@ struct state; /* Opaque. */
 KV_MUST_CHECK int state_open(struct store *s, group_id group, size_t delta_bytes_max,
                              struct state **out);
 void state_close(struct state *st);
+
+/* Counts the deltas of a state that was just opened against `budget` [borrowed until
+ * state_close]. */
+void state_share(struct state *st, struct state_budget *budget);
 
 /* ---- rows ---- */
 
@@ -95,10 +108,10 @@ const struct raft_base *state_checkpoint_base(const struct state *st);
 /* True when applying more must wait: the active delta is full, the frozen in use. */
 bool state_full(const struct state *st);
 
-/* May the active delta take more? */
+/* May the active delta take more, by its own bound and by the budget? */
 bool state_has_room(const struct state *st);
 
-/* Is it half full, so that a checkpoint should begin? */
+/* Should a checkpoint begin, because the delta or the budget is half full? */
 bool state_is_due(const struct state *st);
 
 /* Bytes in the active delta. */
@@ -123,6 +136,11 @@ KV_MUST_CHECK int state_freeze(struct state *st, struct state_frozen *out);
  * it. NULL: it is not, and stays frozen so that the same checkpoint can be tried
  * again. */
 void state_checkpointed(struct state *st, const struct state_meta *written);
+
+/* The store has the changes of the frozen delta up to `applied`, from a checkpoint of
+ * another `struct state`. The frozen delta stays, as it has all rows that differ. It
+ * must not be written itself any more: its blind rows would meet other old rows. */
+void state_checkpointed_part(struct state *st, const struct raft_base *applied);
 
 /* A snapshot was installed in the store: forgets both deltas and reads the meta
  * anew. No checkpoint may be under way. Errors as state_open. */

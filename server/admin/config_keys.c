@@ -77,9 +77,11 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
     {"log-bytes", CONFIG_U64, AT(node.log_bytes_max), 64 * 1024, 1024 * GIB, "N",
      "the same in bytes of a group's log, whichever comes first; default 128M"},
     {"memory-bytes", CONFIG_SIZE, AT(node.memory_bytes_max), 16 * 1024 * 1024,
-     1024 * GIB, "N", "budget over requests, buffers and queues; default 256M"},
+     1024 * GIB, "N",
+     "budget over requests, buffers, queues and applied changes; default 256M"},
     {"delta-bytes", CONFIG_SIZE, AT(node.delta_bytes_max), 64 * 1024, 16 * GIB, "N",
-     "applied changes of a group in memory before a checkpoint; default 16M"},
+     "applied changes of a group in memory before a checkpoint, regardless of "
+     "--memory-bytes; default 16M, or less to stay within --memory-bytes"},
     {"cold-bytes", CONFIG_U64, AT(node.cold_bytes_min), 0, 1024 * GIB, "N",
      "reads of a state that is larger look first whether it is in memory; default "
      "256M"},

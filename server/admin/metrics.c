@@ -358,6 +358,11 @@ static void write_disk(struct node *n, struct buf *b)
     family(b, "store_quota_bytes", "gauge", "Most bytes that may be in use.");
     line(b, "kvd_store_quota_bytes{env=\"log\"} %" PRIu64, s.log_bytes_max);
     line(b, "kvd_store_quota_bytes{env=\"state\"} %" PRIu64, s.state_bytes_max);
+    family(b, "store_file_bytes", "gauge", "Size of the LMDB file, by environment.");
+    line(b, "kvd_store_file_bytes{env=\"log\"} %" PRIu64, s.log_file_bytes);
+    line(b, "kvd_store_file_bytes{env=\"state\"} %" PRIu64, s.state_file_bytes);
+    counter(b, "store_defrags_total", u.defrags,
+            "LMDB files that were defragmented to return space.");
     gauge(b, "disk_no_space", disk_no_space(n->disk) ? 1 : 0,
           "1 while ordinary writes are refused because the disk or the quota is full.");
     counter(b, "scrubbed_bytes_total", u.scrub_bytes,
@@ -457,6 +462,7 @@ static void write_node(struct node *n, struct buf *b)
          request_pool_bytes(n->requests));
     line(b, "kvd_memory_bytes{purpose=\"client_input\"} %zu", c.input_bytes);
     line(b, "kvd_memory_bytes{purpose=\"client_output\"} %zu", c.output_bytes);
+    line(b, "kvd_memory_bytes{purpose=\"deltas\"} %zu", n->deltas.bytes);
     gauge(b, "memory_budget_bytes", n->config.memory_bytes_max,
           "The node's memory budget.");
     gauge(b, "ranges", ranges_count(n->ranges), "Range requests under way.");

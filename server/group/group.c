@@ -156,6 +156,9 @@ static int open_parts(struct group *g)
         int opened = apply_open(&g->apply, g->st);
 
         rc = rc == 0 ? opened : rc;
+        if (g->id != NODE_META_GROUP) { /* Small, and needed to administer the node. */
+            state_share(g->st, &g->node->deltas);
+        }
         g->apply.retention_ms = g->options.limits.retention_ms;
         g->apply.results_max = g->options.limits.results_max;
         history_begin_at(g);
@@ -202,6 +205,7 @@ static int open_parts(struct group *g)
 static void group_free(struct group *g)
 {
     group_chunks_free(g);
+    group_split_end(g);
     if (g->apply.st != NULL) {
         apply_close(&g->apply);
     }

@@ -63,6 +63,7 @@ enum {
     GROUP_APPLY_BYTES = 1024 * 1024,        /* Read for entries applied in one go. */
     GROUP_HELD_BYTES_MAX = 8 * 1024 * 1024, /* Results that wait for more replicas. */
     GROUP_LOG_MARKS = 64,           /* Places where the log may be cut by its bytes. */
+    GROUP_BUDGET_MS = 100,          /* Between looks at a full budget for deltas. */
     GROUP_NO_SPACE_MS = 1000,       /* Until a job is tried again on a full disk. */
     GROUP_LIVE_MS = 1000,           /* A peer that answered since then is there. */
     GROUP_GONE_MS = 10 * 60 * 1000, /* The log keeps nothing for it any more. */
@@ -237,9 +238,11 @@ struct group {
 
     /* Checkpoints; their job is below, as those that follow. */
     bool checkpoint_running;
-    bool checkpoint_retry;  /* It met a full disk; again at checkpoint_ms. */
-    uint64_t checkpoint_ms; /* When the next one is due; UINT64_MAX: not by time. */
-    uint64_t quiet_ms;      /* The same, if nothing more changes until then. */
+    bool checkpoint_retry;     /* It met a full disk; again at checkpoint_ms. */
+    struct group_split *split; /* It is written in parts; else NULL. */
+    uint64_t checkpoint_ms;    /* When the next one is due; UINT64_MAX: not by time. */
+    uint64_t quiet_ms;         /* The same, if nothing more changes until then. */
+    uint64_t budget_ms; /* When to look for room in node.deltas again; 0: never. */
 
     /* Snapshots out. */
     bool make_running;
@@ -641,6 +644,19 @@ void group_tail_trim(struct group *g);
 void group_compact(struct group *g, const struct raft_base *base);
 /* Notes that something changed that a checkpoint will write. */
 void group_store_touched(struct group *g);
+
+/* ---- group_split.c: a checkpoint that does not fit on the disk, in parts ---- */
+
+/* Plans a smaller part after g->checkpoint_job found no space. Returns false if there
+ * is none, and the same job has to be tried again later. */
+bool group_split_shrink(struct group *g);
+/* Puts the next part into g->checkpoint_job. Returns 0, KV_EAGAIN (call again in the
+ * next turn), or an error of the log or the state. */
+KV_MUST_CHECK int group_split_prepare(struct group *g);
+/* Continues after g->checkpoint_job was written. Returns true if parts remain. */
+bool group_split_next(struct group *g);
+/* Frees g->split, if there is one. */
+void group_split_end(struct group *g);
 /* A record from the tail or the log, in `arena` then. Errors of log_read. */
 KV_MUST_CHECK int group_record(struct group *g, raft_index index, struct arena *arena,
                                struct kv_bytes *out);

@@ -266,6 +266,7 @@ static void install_done(struct group *g, const struct disk_job *job)
     }
     if (g->checkpoint_retry) {
         g->checkpoint_retry = false;
+        group_split_end(g);
         /* Dropped; state_reload() reads what is there. */
         state_checkpointed(g->st, &g->checkpoint_job.u.checkpoint.meta);
     }

@@ -166,13 +166,53 @@ static bool checkpoint_may_begin(const struct group *g)
             KV_BUG(g->node->config, K11));
 }
 
+/* Do committed entries wait for memory that other groups hold? */
+static bool waits_for_budget(const struct group *g)
+{
+    return group_applied(g) < g->commit && !state_has_room(g->st) && !state_full(g->st);
+}
+
+/* Wakes those groups after a checkpoint. Memory that is freed in other ways is found
+ * after GROUP_BUDGET_MS. */
+static void budget_waiters_wake(struct node *n)
+{
+    for (group_id id = 0; id < n->groups_end; id++) {
+        struct group *g = n->groups[id];
+
+        if (g != NULL && group_applied(g) < g->commit && state_has_room(g->st)) {
+            node_group_touch(n, id);
+            group_wake(g);
+        }
+    }
+}
+
 uint64_t group_store_deadline_ms(const struct group *g)
 {
+    uint64_t at = g->budget_ms != 0 ? g->budget_ms : UINT64_MAX;
+
     if (!checkpoint_may_begin(g)) {
-        return UINT64_MAX;
+        return at;
     }
-    return g->checkpoint_retry ? g->checkpoint_ms
-                               : KV_MIN(g->checkpoint_ms, g->quiet_ms);
+    at = KV_MIN(at, g->checkpoint_ms);
+    return g->checkpoint_retry ? at : KV_MIN(at, g->quiet_ms);
+}
+
+static void checkpoint_repeat(struct group *g)
+{
+    int rc = g->split != NULL ? group_split_prepare(g) : 0;
+
+    if (rc == KV_EAGAIN) {
+        group_wake(g);
+    } else if (rc != 0) {
+        g->checkpoint_ms = g->now_ms + GROUP_NO_SPACE_MS;
+        group_log(g, LOG_WARN, "checkpoint=postponed error=\"%s\" retry_ms=%d",
+                  kv_err_text(rc), GROUP_NO_SPACE_MS);
+    } else {
+        g->checkpoint_retry = false;
+        g->checkpoint_running = true;
+        g->checkpoint_ms = UINT64_MAX;
+        disk_submit(g->node->disk, &g->checkpoint_job);
+    }
 }
 
 static void checkpoint_flush(struct group *g)
@@ -182,10 +222,7 @@ static void checkpoint_flush(struct group *g)
     }
     if (g->checkpoint_retry) {
         if (g->now_ms >= g->checkpoint_ms) {
-            g->checkpoint_retry = false;
-            g->checkpoint_running = true;
-            g->checkpoint_ms = UINT64_MAX;
-            disk_submit(g->node->disk, &g->checkpoint_job);
+            checkpoint_repeat(g);
         }
         return;
     }
@@ -199,8 +236,14 @@ static void checkpoint_done(struct group *g, const struct disk_job *job)
     KV_ASSERT(g->checkpoint_running);
     g->checkpoint_running = false;
     group_wake(g);
+    if (job->result == 0 && group_split_next(g)) {
+        g->checkpoint_retry = true;
+        g->checkpoint_ms = g->now_ms;
+        return;
+    }
     if (job->result == 0) {
         state_checkpointed(g->st, &job->u.checkpoint.meta);
+        budget_waiters_wake(g->node);
         g->stats.checkpoints++;
         if (state_delta_bytes(g->st) > 0) {
             group_store_touched(g);
@@ -219,6 +262,10 @@ static void checkpoint_done(struct group *g, const struct disk_job *job)
         return;
     }
     g->checkpoint_retry = true;
+    if (group_split_shrink(g)) {
+        g->checkpoint_ms = g->now_ms;
+        return;
+    }
     g->checkpoint_ms = g->now_ms + GROUP_NO_SPACE_MS;
     group_log(g, LOG_WARN, "checkpoint=no_space retry_ms=%d", GROUP_NO_SPACE_MS);
 }
@@ -406,6 +453,7 @@ static void compact_flush(struct group *g)
 void group_store_flush(struct group *g)
 {
     checkpoint_flush(g);
+    g->budget_ms = waits_for_budget(g) ? g->now_ms + GROUP_BUDGET_MS : 0;
     if (g->is_pressed) {
         compact_flush(g);
         g->is_pressed = disk_no_space(g->node->disk);

@@ -46,6 +46,7 @@ SITUATIONS = {
     "round": "log_sweep log_swept",
     "start": "open_lock open_boot open_snapshots open_verified open_done node_start "
              "hello_send hello_accept",
+    "defrag": "defrag_step defrag_copied defrag_rename defrag_sync defrag_switched",
     "grow": "env_grow env_grown",
     "load": "env_commit env_committed log_write log_filled log_written log_compact "
             "log_compacted checkpoint_freeze checkpoint checkpoint_rows "
@@ -69,7 +70,7 @@ SITUATIONS = {
     "repair": "log_repair log_repaired",
 }
 LOADED = ("full", "fresh", "load", "cross", "round", "start", "election", "stop", "make",
-          "install", "recover", "grow")
+          "install", "recover", "defrag", "grow")
 QUIET = ("truncate", "repair")  # Nobody writes but the situation itself.
 
 numbers = iter(range(1, 10000))
@@ -335,6 +336,25 @@ class Cluster:
         """New keys make the state's file grow, by 16 MiB at once when it is large."""
         turn = self.turn
         return self.fill(name, how, lambda i: b"new-%d-%d" % (turn, i), LONG)
+
+    def defrag(self, name, how="panic"):
+        """Most of the state is deleted. The restart ends the pause between two runs."""
+        node = self.next()
+        node.arm(f"{name}={how}")
+        other = self.others(node)[0]
+        for i in range(24):
+            self.ask(other, "kv.put", b"defrag-%d" % i, LONG)
+        path = node.dir + "/state/data.mdb"
+        until(10, lambda: node.dies(name, 0) or os.path.getsize(path) > 24 * len(LONG))
+        for i in range(24):
+            self.ask(other, "kv.del", b"defrag-%d" % i)
+        if not node.dies(name, 0):
+            node.kill()
+            node.start(f"{name}={how}")
+        if node.dies(name, 10):
+            return True
+        node.arm(f"{name}=off")
+        return False
 
     def round(self, name, how="panic"):
         """Long values fill the journal; the state has them, so old ones go."""

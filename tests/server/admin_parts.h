@@ -144,7 +144,7 @@ FILLS(disk_stats_get(const struct disk *d, struct disk_stats *out), disk_stats,
       .log_us_total = 2500001, .log_jobs = 302, .log_writes = 303, .log_records = 304,
       .log_bytes = 305, .log_queued = 306, .state_jobs = {[DISK_CHECKPOINT] = 307})
 FILLS(upkeep_stats_get(const struct upkeep *u, struct upkeep_stats *out), upkeep_stats,
-      .scrub_bytes = 311, .scrub_rounds = 312, .damages = 313)
+      .scrub_bytes = 311, .scrub_rounds = 312, .damages = 313, .defrags = 314)
 FILLS(watches_stats_get(const struct watches *ws, struct watches_stats *out),
       watches_stats,
       .open = 321, .behind = 322, .bytes = 323, .events = 324, .overflows = 325)
@@ -229,6 +229,8 @@ static inline void parts_open(void)
     parts.wall_ms = 1700000000000;
     parts.sizes = (struct store_stats){.log_bytes = 701,
                                        .log_bytes_max = 1702,
+                                       .log_file_bytes = 706,
+                                       .state_file_bytes = 707,
                                        .state_bytes = 703,
                                        .state_bytes_max = 2705};
     n->env = &parts.env;

@@ -321,36 +321,39 @@ static void each_figure_is_that_of_its_part(void **state)
     assert_string_equal(lines("kvd_group_is_leader"),
                         "{group=\"0\"} 1\n{group=\"3\"} 0\n");
     samples_are(
-        "",
-        "uptime_seconds 12.345 map_epoch 811 groups_differing 201 groups_led 202 "
-        "balance_transfers_total 203 move_bytes_total 204 replicas_missing 205 "
-        "requests_in_use 214 ranges 216 memory_budget_bytes 803 "
-        "log_commit_duration_seconds_sum 2.500001 "
-        "log_commit_duration_seconds_count 302 log_writes_total 303 "
-        "log_records_total 304 log_written_bytes_total 305 log_queued_writes 306 "
-        "log_loop_commits_total 0 disk_no_space 1 scrubbed_bytes_total 311 "
-        "scrub_rounds_total 312 damages_found_total 313 watches 321 watches_behind 322 "
-        "watches_bytes 323 watch_events_total 324 watch_overflows_total 325 "
-        "peers_up 401 raft_messages_dropped_total 408 peers_refused_total 409 "
-        "peer_protocol_errors_total 410 peer_queued_bytes 411 connections 421 "
-        "connections_paused 422 connections_accepted_total 423 "
-        "connections_refused_total 424 connections_slow_total 425 "
-        "client_protocol_errors_total 426 requests_busy_total 429 "
-        "requests_waiting_for_leader 441 requests_forwarded 442 forwards_total 443 "
-        "forward_retries_total 444 forwards_unknown_total 445");
+        "", "uptime_seconds 12.345 map_epoch 811 groups_differing 201 groups_led 202 "
+            "balance_transfers_total 203 move_bytes_total 204 replicas_missing 205 "
+            "requests_in_use 214 ranges 216 memory_budget_bytes 803 "
+            "log_commit_duration_seconds_sum 2.500001 "
+            "log_commit_duration_seconds_count 302 log_writes_total 303 "
+            "log_records_total 304 log_written_bytes_total 305 log_queued_writes 306 "
+            "log_loop_commits_total 0 disk_no_space 1 scrubbed_bytes_total 311 "
+            "scrub_rounds_total 312 damages_found_total 313 "
+            "store_defrags_total 314 watches 321 watches_behind 322 "
+            "watches_bytes 323 watch_events_total 324 watch_overflows_total 325 "
+            "peers_up 401 raft_messages_dropped_total 408 peers_refused_total 409 "
+            "peer_protocol_errors_total 410 peer_queued_bytes 411 connections 421 "
+            "connections_paused 422 connections_accepted_total 423 "
+            "connections_refused_total 424 connections_slow_total 425 "
+            "client_protocol_errors_total 426 requests_busy_total 429 "
+            "requests_waiting_for_leader 441 requests_forwarded 442 forwards_total 443 "
+            "forward_retries_total 444 forwards_unknown_total 445");
     samples_are("{direction=\"in\"}",
                 "peer_frames_total 402 peer_bytes_total 404 raft_messages_total 406 "
                 "client_bytes_total 427");
     samples_are("{direction=\"out\"}",
                 "peer_frames_total 403 peer_bytes_total 405 raft_messages_total 407 "
                 "client_bytes_total 428");
-    samples_are("{env=\"log\"}", "store_used_bytes 701 store_quota_bytes 1702");
-    samples_are("{env=\"state\"}", "store_used_bytes 703 store_quota_bytes 2705");
+    samples_are("{env=\"log\"}",
+                "store_used_bytes 701 store_quota_bytes 1702 store_file_bytes 706");
+    samples_are("{env=\"state\"}",
+                "store_used_bytes 703 store_quota_bytes 2705 store_file_bytes 707");
     samples_are("{kind=\"checkpoint\"}", "state_jobs_total 307");
     samples_are("{node=\"5\",cluster=\"00000000000000c1\"}", "node_info 1");
     assert_string_equal(
         lines("kvd_memory_bytes{purpose="),
-        "\"requests\"} 215\n\"client_input\"} 430\n\"client_output\"} 431\n");
+        "\"requests\"} 215\n\"client_input\"} 430\n\"client_output\"} 431\n"
+        "\"deltas\"} 0\n");
     assert_string_equal(lines("kvd_lane_busy_total{lane="),
                         "\"ordinary\"} 211\n\"urgent\"} 212\n\"bulk\"} 213\n");
     assert_string_equal(

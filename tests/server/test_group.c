@@ -579,8 +579,10 @@ static void a_full_disk_delays_a_checkpoint_and_nothing_else(void **state)
     group_tick(f->group);
     fake_turn_end(f);
     assert_int_equal(f->jobs_count[DISK_LANE_STATE], 1);
-    mem_store_fail(f->mem, 1, KV_ENOSPACE, false);
-    assert_true(fake_run_job(f, DISK_LANE_STATE));
+    do { /* The checkpoint, and ever smaller parts of it. */
+        mem_store_fail(f->mem, 1, KV_ENOSPACE, false);
+    } while (fake_run_job(f, DISK_LANE_STATE));
+    mem_store_fail(f->mem, 0, 0, false);
     fake_get_is(f, "a", "1");
     fake_put_ok(f, "b", "1");
     group_stats_get(f->group, &stats);

@@ -230,6 +230,112 @@ static void survives_a_storm(void **state)
     fake_world_free(w);
 }
 
+/* ---- a disk on which only small checkpoints fit ---- */
+
+static struct {
+    struct store_ops ops;
+    const struct store_ops *real;
+    size_t rows_max;
+    uint32_t successes_left;
+} tight;
+
+static int tight_checkpoint(struct store *s, group_id group, struct state_meta *io_meta,
+                            const struct row *rows, size_t count)
+{
+    if (count > tight.rows_max || tight.successes_left == 0) {
+        return KV_ENOSPACE;
+    }
+    tight.successes_left--;
+    return tight.real->checkpoint(s, group, io_meta, rows, count);
+}
+
+static void tighten(struct fake_node *f, uint32_t successes)
+{
+    struct store *s = mem_store_base(f->mem);
+
+    tight.real = s->ops;
+    tight.ops = *s->ops;
+    tight.ops.checkpoint = tight_checkpoint;
+    tight.rows_max = 5;
+    tight.successes_left = successes;
+    s->ops = &tight.ops;
+}
+
+/* Overwrites, deletes and increments: none of them may be applied twice or left out. */
+static void write_mix(struct fake_world *w)
+{
+    for (int i = 0; i < 90; i++) {
+        static const enum rpc_method methods[] = {RPC_KV_PUT, RPC_KV_INCR, RPC_KV_DEL};
+        char key[16];
+        struct request *req;
+
+        (void)snprintf(key, sizeof key, "k%d", i % 40);
+        req =
+            fake_request(fake_leader(w), methods[i % 3], key, i % 3 == 0 ? "7" : NULL);
+        req->rpc.delta = 1;
+        (void)fake_submit(fake_leader(w), req);
+        fake_settle(w);
+    }
+}
+
+static struct state_meta stored_meta(struct fake_node *f)
+{
+    struct store *s = mem_store_base(f->mem);
+    struct state_meta meta;
+
+    assert_int_equal(s->ops->state_load(s, FAKE_GROUP, &meta), 0);
+    return meta;
+}
+
+static void a_checkpoint_that_does_not_fit_is_written_in_parts(void **state)
+{
+    enum {
+        GOES_ON,
+        CRASHES,
+        GETS_A_SNAPSHOT,
+        ENDS_COUNT
+    };
+
+    (void)state;
+    for (int end = 0; end < ENDS_COUNT; end++) {
+        struct fake_world *w = fake_world_new(3);
+        struct fake_node *f;
+        struct state_meta before, ours, theirs;
+
+        fake_world_start(w);
+        f = follower_of(w, fake_elect(w));
+        write_mix(w);
+        fake_pass_ms(w, 2500);
+        before = stored_meta(f);
+        tighten(f, 3);
+        write_mix(w);
+        fake_pass_ms(w, 2500);
+        assert_in_range(stored_meta(f).applied.pos.index, before.applied.pos.index + 1,
+                        group_state_meta(f->group)->applied.pos.index - 1);
+        write_mix(w); /* Reads rows while a part of the frozen delta is stored. */
+        assert_converged(w);
+        if (end == CRASHES) {
+            fake_crash(f);
+            fake_restart(w, (uint32_t)(f - w->nodes));
+        } else if (end == GETS_A_SNAPSHOT) {
+            group_on_damage(f->group, &(struct store_damage){FAKE_GROUP, true, 0});
+            fake_pass_ms(w, 2500);
+            assert_true(group_state_is_whole(f->group));
+            write_mix(w);
+        }
+        tight.successes_left = UINT32_MAX;
+        fake_pass_ms(w, 8000);
+        ours = stored_meta(f);
+        theirs = stored_meta(fake_leader(w));
+        assert_int_equal(ours.applied.pos.index, theirs.applied.pos.index);
+        assert_int_equal(ours.state_hash, theirs.state_hash);
+        assert_int_equal(ours.rows_count, theirs.rows_count);
+        assert_int_equal(group_state_meta(f->group)->state_hash, theirs.state_hash);
+        assert_int_equal(f->node->deltas.bytes, 0);
+        fake_world_free(w);
+    }
+}
+
 int main(int argc, char **argv)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -239,6 +345,7 @@ int main(int argc, char **argv)
         CASE(a_slow_disk_holds_its_checkpoint_back),
         CASE(a_node_that_has_halted_stores_no_state),
         cmocka_unit_test(a_busy_group_is_checkpointed_later_than_a_quiet_one),
+        cmocka_unit_test(a_checkpoint_that_does_not_fit_is_written_in_parts),
         cmocka_unit_test(survives_a_storm),
     };
 

@@ -131,6 +131,9 @@ static void what_the_store_would_copy_is_checkpointed_if_it_is_much(void **state
 static void a_checkpoint_without_space_is_tried_each_second(void **state)
 {
     (void)state;
+    checkpoint();
+    write_some(1); /* A single entry cannot be split. */
+    forget();
     around.job_code[DISK_CHECKPOINT] = KV_ENOSPACE;
     checkpoint_begins();
     around.job_code[DISK_CHECKPOINT] = KV_ENOSPACE;
@@ -139,8 +142,8 @@ static void a_checkpoint_without_space_is_tried_each_second(void **state)
     pass(3000);
     expect("+1 job checkpoint\n"
            "+1 warn group=1 checkpoint=no_space retry_ms=1000\n"
-           "+401 1004 KV_PUT k\n"
-           "+401 #1 at 1004\n"
+           "+401 1005 KV_PUT k\n"
+           "+401 #2 at 1005\n"
            "+1001 job checkpoint\n"
            "+1001 warn group=1 checkpoint=no_space retry_ms=1000\n"
            "+2001 job checkpoint\n"

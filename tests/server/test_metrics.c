@@ -291,6 +291,7 @@ static const struct figure {
     {"memory_bytes{purpose=\"requests\"}", 1, 10000},
     {"memory_bytes{purpose=\"client_input\"}", 1, 10000},
     {"memory_bytes{purpose=\"client_output\"}", 1200100, 1200100},
+    {"memory_bytes{purpose=\"deltas\"}", 600000, 610000},
     {"memory_budget_bytes", 67108864, 67108864},
     {"requests_total{method=\"kv.get\",outcome=\"ok\"}", 5, 5},
     {"requests_total{method=\"kv.put\",outcome=\"ok\"}", 6, 6},

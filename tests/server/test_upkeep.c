@@ -191,6 +191,120 @@ static void a_watch_outlives_a_damaged_row(void **state)
     net_free(net);
 }
 
+/* ---- the budget for deltas ---- */
+
+enum {
+    MIB = 1024 * 1024,
+    VALUE_BYTES = 200 * 1000,
+};
+
+static struct {
+    struct store_ops ops;
+    const struct store_ops *real;
+    const struct store *stalled; /* Writes no checkpoint. */
+    uint64_t room_bytes;
+} wrapped;
+
+static int wrapped_checkpoint(struct store *s, group_id group,
+                              struct state_meta *io_meta, const struct row *rows,
+                              size_t count)
+{
+    return s == wrapped.stalled
+               ? KV_ENOSPACE
+               : wrapped.real->checkpoint(s, group, io_meta, rows, count);
+}
+
+static void wrapped_stats(struct store *s, struct store_stats *out)
+{
+    wrapped.real->stats(s, out);
+    out->state_room_bytes = wrapped.room_bytes;
+}
+
+static struct net *budgeted(uint32_t groups, size_t delta_bytes, uint64_t room_bytes)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 3, .groups = groups, .replicas = 3});
+
+    wrapped.real = mem_store_base(net->nodes[1].store)->ops;
+    wrapped.ops = *wrapped.real;
+    wrapped.ops.checkpoint = wrapped_checkpoint;
+    wrapped.ops.stats = wrapped_stats;
+    wrapped.stalled = NULL;
+    wrapped.room_bytes = room_bytes;
+    for (uint32_t id = 1; id <= 3; id++) {
+        mem_store_base(net->nodes[id].store)->ops = &wrapped.ops;
+        net->nodes[id].config.memory_bytes_max = 16 * MIB;
+        net->nodes[id].config.delta_bytes_max = delta_bytes;
+        net->nodes[id].config.checkpoint_ms_max = 3600 * 1000;
+    }
+    net_start_all(net);
+    assert_true(net_run_until(net, net_is_ready, NULL, 20000));
+    return net;
+}
+
+/* Puts 20 MB through node 1; returns the most that a node's deltas have held. */
+static size_t deltas_peak(struct net *net)
+{
+    static char value[VALUE_BYTES + 1];
+    size_t peak = 0;
+
+    memset(value, 'v', VALUE_BYTES);
+    for (uint32_t i = 0; i < 100; i++) {
+        char key[16];
+
+        snprintf(key, sizeof key, "key%u", i);
+        assert_int_equal(net_put(net, 1, key, value), 0);
+        for (uint32_t id = 1; id <= 3; id++) {
+            peak = KV_MAX(peak, net->nodes[id].node->deltas.bytes);
+        }
+    }
+    return peak;
+}
+
+static void deltas_stay_within_memory_and_disk(void **state)
+{
+    static const struct {
+        uint32_t groups;
+        size_t delta_bytes;
+        uint64_t room_bytes;
+        size_t least, most;
+    } rows[] = {
+        {1, 0, 0, 4 * MIB, 12 * MIB},
+        {40, 0, 0, 4 * MIB, 12 * MIB},
+        {4, 0, 8 * MIB, 0, 2 * MIB + VALUE_BYTES},
+        {1, 64 * MIB, 0, 18 * MIB, 21 * MIB}, /* --delta-bytes overrides the budget. */
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct net *net =
+            budgeted(rows[i].groups, rows[i].delta_bytes, rows[i].room_bytes);
+
+        assert_in_range(deltas_peak(net), rows[i].least, rows[i].most);
+        net_free(net);
+    }
+}
+
+static bool has_applied_all(struct net *net, void *ctx)
+{
+    return group_state_meta(node_group(net->nodes[*(uint32_t *)ctx].node, 1))
+               ->rows_count > 100;
+}
+
+static void a_follower_with_full_deltas_waits_and_catches_up(void **state)
+{
+    struct net *net = budgeted(1, 0, 0);
+    uint32_t follower = net_leader(net, 1) == 3 ? 2 : 3;
+
+    (void)state;
+    wrapped.stalled = mem_store_base(net->nodes[follower].store);
+    assert_in_range(deltas_peak(net), 8 * MIB, 12 * MIB);
+    assert_false(has_applied_all(net, &follower));
+    wrapped.stalled = NULL;
+    assert_true(net_run_until(net, has_applied_all, &follower, 20000));
+    net_free(net);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -201,6 +315,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_damaged_entry_is_fetched_from_another_node),
         cmocka_unit_test(a_damaged_row_is_told_and_replaced),
         cmocka_unit_test(a_watch_outlives_a_damaged_row),
+        cmocka_unit_test(deltas_stay_within_memory_and_disk),
+        cmocka_unit_test(a_follower_with_full_deltas_waits_and_catches_up),
     };
 
     if (argc > 1) {

@@ -54,8 +54,16 @@ static void on_halt(struct env *e, int code, const char *why)
     on_log(e, LOG_ERROR, why);
 }
 
+static void on_stats(struct store *s, struct store_stats *out)
+{
+    (void)s;
+    *out = (struct store_stats){0};
+}
+
 static int setup(void **state)
 {
+    static const struct store_ops store_ops = {.stats = on_stats};
+    static struct store store = {.ops = &store_ops};
     static const struct env_ops ops = {.log = on_log, .halt = on_halt};
     static struct env env = {&ops};
 
@@ -64,6 +72,7 @@ static int setup(void **state)
     memset(jobs, 0, sizeof jobs);
     memset(&written, 0, sizeof written);
     node.env = &env;
+    node.store = &store;
     node.now_ms = 5000;
     node.groups = groups;
     node.groups_cap = KV_ARRAY_COUNT(groups);

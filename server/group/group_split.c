@@ -1,0 +1,172 @@
+/* server/group/group_split.c - writes a checkpoint in parts when the disk is full.
+ *
+ * LMDB copies every page that a transaction changes, so even deleting needs space, in
+ * proportion to the rows of the checkpoint. A frozen delta cannot be divided by key:
+ * the state on disk must always be the state after some log entry. Instead, the entries
+ * of the delta are applied once more to a second state machine, which has no side
+ * effects, and that one is checkpointed after every few entries. Each part is an
+ * ordinary checkpoint, and reuses the pages that earlier parts freed.
+ *
+ * The log still has these entries, since it is never compacted past the checkpoint.
+ * Reads stay correct, since the frozen delta hides every row that a part changes.
+ */
+#include "raft/record.h"
+#include "server/group/group_parts.h"
+
+enum {
+    SPLIT_PART_BYTES = 1024 * 1024, /* A part ends when its delta has this size. */
+    SPLIT_TURN_ENTRIES = 256,       /* Applied in one turn of the loop. */
+};
+
+struct group_split {
+    raft_index end;        /* The last entry of the frozen delta, */
+    uint64_t changes_hash; /* and the hash that the last part must arrive at. */
+    uint64_t entries_max;  /* Of one part. */
+    bool is_prepared;      /* The group's checkpoint_job is the next part. */
+    struct state *st;      /* NULL until a part begins. */
+    struct apply apply;
+};
+
+static void machine_close(struct group_split *s)
+{
+    if (s->apply.st != NULL) {
+        apply_close(&s->apply);
+    }
+    state_close(s->st);
+    s->st = NULL;
+    s->apply.st = NULL;
+    s->is_prepared = false;
+}
+
+/* Opens the second state machine at the last checkpoint, as a restart would. */
+static int machine_open(struct group *g, struct group_split *s)
+{
+    int rc = state_open(g->node->store, g->id, g->options.delta_bytes_max, &s->st);
+
+    if (rc == 0) {
+        rc = apply_open(&s->apply, s->st);
+        s->apply.retention_ms = g->apply.retention_ms;
+        s->apply.results_max = g->apply.results_max;
+        s->apply.marks_max = g->apply.marks_max;
+    }
+    return rc;
+}
+
+static int entry_apply(struct group *g, struct group_split *s, raft_index index)
+{
+    struct apply_result result;
+    struct raft_entry entry;
+    struct kv_bytes record;
+    int rc;
+
+    arena_reset(&g->records_arena);
+    rc = group_record(g, index, &g->records_arena, &record);
+    rc = rc != 0 ? rc : raft_record_decode(record, &entry);
+    if (rc == KV_EDAMAGED) {
+        group_entry_damaged(g, index);
+        return KV_ENOTFOUND; /* The state is not what is damaged. */
+    }
+    return rc != 0 ? rc : apply_entry(&s->apply, &entry, NULL, &result);
+}
+
+/* Applies entries until the part is complete. Returns 0, KV_EAGAIN or an error. */
+static int part_fill(struct group *g, struct group_split *s)
+{
+    raft_index begin = state_checkpoint_base(s->st)->pos.index;
+    raft_index end = KV_MIN(s->end, begin + s->entries_max);
+    size_t read_bytes = 0;
+
+    for (uint32_t count = 0;; count++) {
+        raft_index applied = state_meta_get(s->st)->applied.pos.index;
+        int rc;
+
+        if (applied == end || state_delta_bytes(s->st) >= SPLIT_PART_BYTES) {
+            return 0;
+        }
+        if (count == SPLIT_TURN_ENTRIES || read_bytes >= GROUP_APPLY_BYTES) {
+            return KV_EAGAIN;
+        }
+        rc = entry_apply(g, s, applied + 1);
+        if (rc != 0) {
+            return rc;
+        }
+        read_bytes += s->apply.scratch.used_bytes + s->apply.looked_bytes;
+    }
+}
+
+int group_split_prepare(struct group *g)
+{
+    struct group_split *s = g->split;
+    struct state_frozen part;
+    int rc;
+
+    if (s->is_prepared) {
+        return 0;
+    }
+    rc = s->st == NULL ? machine_open(g, s) : 0;
+    rc = rc != 0 ? rc : part_fill(g, s);
+    rc = rc != 0 ? rc : state_freeze(s->st, &part);
+    if (rc == 0 && part.meta.applied.pos.index == s->end &&
+        part.meta.changes_hash != s->changes_hash) {
+        rc = KV_EDAMAGED;
+    }
+    if (rc == 0) {
+        g->checkpoint_job.u.checkpoint = part;
+        s->is_prepared = true;
+    } else if (rc != KV_EAGAIN) {
+        machine_close(s);
+    }
+    if (rc == KV_EDAMAGED) {
+        group_state_damaged(g);
+    }
+    return rc;
+}
+
+bool group_split_shrink(struct group *g)
+{
+    const struct state_meta *meta = &g->checkpoint_job.u.checkpoint.meta;
+    uint64_t entries =
+        meta->applied.pos.index - state_checkpoint_base(g->st)->pos.index;
+
+    if (entries < 2) {
+        return false;
+    }
+    if (g->split == NULL) {
+        g->split = kv_mem_zalloc(sizeof *g->split);
+        if (g->split == NULL) {
+            return false;
+        }
+        g->split->end = meta->applied.pos.index;
+        g->split->changes_hash = meta->changes_hash;
+        group_log(g, LOG_WARN, "checkpoint=no_space entries=%llu next=in_parts",
+                  (unsigned long long)entries);
+    }
+    g->split->entries_max = entries / 2;
+    machine_close(g->split);
+    return true;
+}
+
+bool group_split_next(struct group *g)
+{
+    const struct state_meta *written = &g->checkpoint_job.u.checkpoint.meta;
+    struct group_split *s = g->split;
+
+    if (s == NULL || written->applied.pos.index == s->end) {
+        group_split_end(g);
+        return false;
+    }
+    state_checkpointed(s->st, written);
+    state_checkpointed_part(g->st, &written->applied);
+    s->entries_max = KV_MIN(s->entries_max + s->entries_max / 4 + 1, s->end);
+    s->is_prepared = false;
+    return true;
+}
+
+void group_split_end(struct group *g)
+{
+    if (g->split != NULL) {
+        machine_close(g->split);
+        kv_mem_free(g->split);
+        g->split = NULL;
+    }
+}
