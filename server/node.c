@@ -384,6 +384,7 @@ void node_disk_done(struct node *n, struct disk_job *job)
     disk_done(n->disk, job);
     if (n->phase != NODE_HALTED) {
         node_on_job(n, job);
+        upkeep_limits_update(n);
     }
 }
 

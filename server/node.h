@@ -133,6 +133,14 @@ enum {
     NODE_GROUP_WORDS = (KV_GROUPS_MAX + 64) / 64, /* Of a bit set over group ids. */
 };
 
+/* Log entries of all groups that are not applied yet. A delete takes effect only after
+ * the puts before it, so a leader proposes only puts that the disk can store. */
+struct group_backlog {
+    uint64_t bytes;
+    uint64_t bytes_max;
+    bool is_limited; /* bytes_max applies. */
+};
+
 struct node {
     uint32_t magic;
     enum node_phase phase;
@@ -171,13 +179,14 @@ struct node {
     struct unwanted *unwanted;       /* cluster/unwanted.c: replicas that go */
     struct metrics *metrics;         /* server/admin/metrics.c */
     struct gather *gather;           /* admin/gather.c: NULL until somebody looks */
-    struct deadlock *deadlock;  /* server/deadlock.c: NULL while none is looked for */
-    struct stages *stages;      /* server/stages.c */
-    struct upkeep *upkeep;      /* server/upkeep.c: sweeping and scrubbing */
-    struct state_budget deltas; /* Of all groups; server/upkeep.c sets the limit. */
-    struct ranges *ranges;      /* server/request/range.c */
-    struct quorums *quorums;    /* server/request/quorum_read.c: quorum reads */
-    struct crosses *crosses;    /* request/cross.c: NULL until there is one */
+    struct deadlock *deadlock;    /* server/deadlock.c: NULL while none is looked for */
+    struct stages *stages;        /* server/stages.c */
+    struct upkeep *upkeep;        /* server/upkeep.c: sweeping and scrubbing */
+    struct state_budget deltas;   /* Of all groups; server/upkeep.c sets the limit. */
+    struct group_backlog backlog; /* The same. */
+    struct ranges *ranges;        /* server/request/range.c */
+    struct quorums *quorums;      /* server/request/quorum_read.c: quorum reads */
+    struct crosses *crosses;      /* request/cross.c: NULL until there is one */
     struct index_reads *index_reads; /* server/request/index_read.c */
     struct lock_views *lock_views;   /* server/request/lock_view.c */
     struct watches *watches;         /* server/watch/watch.c */

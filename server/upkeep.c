@@ -5,6 +5,8 @@
 
 enum {
     UPKEEP_ROOM_PER_DELTA = 4, /* Bytes on disk that a byte of a delta may need. */
+    UPKEEP_ROOM_PER_ENTRY = 8, /* The same for an entry, in the log and in the state. */
+    UPKEEP_LIMIT_MS = 10,      /* Between two updates of the limits, at least. */
     UPKEEP_DELTAS_BYTES_MIN = 256 * 1024,
 };
 
@@ -13,6 +15,7 @@ struct upkeep {
     bool sweeping, scrubbing; /* The job is under way. */
     bool scrub_on;
     uint64_t sweep_ms, scrub_ms; /* When the next one begins. */
+    uint64_t limit_ms;           /* When the limits may be updated next. */
     size_t scrub_step_bytes;
     /* The interval over which log load is measured, and the counters at its start. */
     uint64_t interval_ms, interval_commits, interval_bytes;
@@ -21,9 +24,9 @@ struct upkeep {
     struct upkeep_stats stats;
 };
 
-/* Limits the deltas of all groups by the memory budget, and to what fits on the disk:
- * a later delete reaches the disk only after the puts that were applied before it. */
-static void deltas_limit(struct node *n)
+/* Limits the deltas of all groups by the memory budget, and deltas and backlog to what
+ * fits on the disk: a delete reaches the disk only after the puts before it. */
+static void limits_update(struct node *n)
 {
     const struct node_config *c = &n->config;
     uint64_t bytes = KV_MAX(c->memory_bytes_max / 4 * 3,
@@ -36,6 +39,17 @@ static void deltas_limit(struct node *n)
                                      (uint64_t)UPKEEP_DELTAS_BYTES_MIN));
     }
     n->deltas.bytes_max = (size_t)bytes;
+    n->backlog.is_limited = store.state_room_bytes != 0;
+    n->backlog.bytes_max =
+        store.state_full ? 0 : 1 + store.state_room_bytes / UPKEEP_ROOM_PER_ENTRY;
+}
+
+void upkeep_limits_update(struct node *n)
+{
+    if (n->now_ms >= n->upkeep->limit_ms) {
+        n->upkeep->limit_ms = n->now_ms + UPKEEP_LIMIT_MS;
+        limits_update(n);
+    }
 }
 
 int upkeep_new(struct node *n, struct upkeep **out)
@@ -51,7 +65,7 @@ int upkeep_new(struct node *n, struct upkeep **out)
     u->sweep_ms = n->now_ms + UPKEEP_SWEEP_MS;
     u->interval_ms = n->now_ms;
     u->scrub_ms = u->scrub_on ? n->now_ms + UPKEEP_SCRUB_MS : UINT64_MAX;
-    deltas_limit(n);
+    limits_update(n);
     *out = u;
     return 0;
 }
@@ -169,7 +183,6 @@ void upkeep_on_job(struct node *n, struct disk_job *job)
         has_more = has_more || job->u.sweep.reclaim.more;
         u->sweep_ms = has_more ? n->now_ms : n->now_ms + UPKEEP_SWEEP_MS;
         reclaim_report(n, &job->u.sweep.reclaim);
-        deltas_limit(n);
     } else {
         KV_ASSERT(job == &u->scrub);
         u->scrubbing = false;

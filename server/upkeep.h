@@ -9,8 +9,8 @@
  * of UPKEEP_SWEEP_MS without a commit, or after UPKEEP_LIGHT_INTERVALS in a row with
  * light load. The flush ends early when the load is no longer light.
  *
- * Each sweep also lets the store return unused space to the file system, and is
- * followed by a new limit for the deltas of all groups (node.deltas).
+ * Each sweep also lets the store return unused space to the file system. The limits of
+ * node.deltas and node.backlog follow the space that is left.
  *
  * Threads:  loop thread.
  */
@@ -32,6 +32,9 @@ void upkeep_free(struct upkeep *u); /* No job may be running. */
 void upkeep_tick(struct node *n);
 uint64_t upkeep_deadline_ms(const struct upkeep *u);
 void upkeep_on_job(struct node *n, struct disk_job *job);
+
+/* Adapts the limits to the store's space; to be called after each disk job. */
+void upkeep_limits_update(struct node *n);
 
 struct upkeep_stats {
     uint64_t sweeps, scrubs, scrub_bytes, scrub_rounds, damages;

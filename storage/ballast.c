@@ -27,6 +27,9 @@ static bool grow(struct ballast *b, uint64_t more)
         return false;
     }
     b->held_bytes += more;
+    if (b->held_bytes == b->full_bytes) {
+        b->is_used_by_state = false;
+    }
     return true;
 }
 

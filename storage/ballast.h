@@ -31,6 +31,10 @@ struct ballast {
     /* Unused space in the state's file: free pages, and preallocation at its end. */
     _Atomic uint64_t state_free_bytes;
     _Atomic uint64_t state_tail_bytes;
+    _Atomic uint64_t disk_bytes; /* Available on the file system, at the last look. */
+    /* The state has taken from it since it was last full. Free pages of the log cannot
+     * replace that space. */
+    atomic_bool is_used_by_state;
 };
 
 /* Opens or makes the file DIR/ballast and fills it as far as the disk allows.

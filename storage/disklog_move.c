@@ -159,7 +159,8 @@ static int edge_rewrite(struct disklog *l)
 static bool is_reserve_whole(struct disklog *l)
 {
     return ballast_is_full(l->ballast) || ballast_restore(l->ballast) ||
-           atomic_load(&l->rows.env.shared.free_bytes) >= l->ballast->full_bytes;
+           (!l->ballast->is_used_by_state &&
+            atomic_load(&l->rows.env.shared.free_bytes) >= l->ballast->full_bytes);
 }
 
 int disklog_room(struct disklog *l, uint64_t bytes, bool is_urgent)

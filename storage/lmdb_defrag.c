@@ -250,6 +250,7 @@ static int cursor_move(const struct lmdb_env *e, MDB_cursor *cursor, MDB_cursor_
         op == MDB_NEXT ? lmdb_page_of(&e->pages, io_row->key.mv_data) : NULL;
     int rc = mdb_cursor_get(cursor, &io_row->key, &io_row->value, op);
 
+    KV_ASSERT_IMPLIES(rc == 0, io_row->key.mv_data != NULL);
     if (rc == 0 && ((lmdb_page_of(&e->pages, io_row->key.mv_data) != leaf &&
                      !lmdb_page_leaf_ok(&e->pages, io_row->key.mv_data)) ||
                     io_row->key.mv_size > DEFRAG_KEY_BYTES_MAX ||

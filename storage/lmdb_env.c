@@ -227,8 +227,8 @@ void lmdb_env_measure(struct lmdb_env *e)
 
     atomic_store(&e->shared.free_bytes, unused);
     atomic_store(&e->shared.tail_bytes, tail);
+    atomic_store(&e->ballast->disk_bytes, file_available_bytes(e->fd));
     if (e->options.is_state) {
-        atomic_store(&e->shared.disk_bytes, file_available_bytes(e->fd));
         atomic_store(&e->ballast->state_free_bytes, unused);
         atomic_store(&e->ballast->state_tail_bytes, tail);
     }
@@ -299,6 +299,9 @@ static int file_reserve(struct lmdb_env *e, uint64_t need, bool urgent)
            file_available_bytes(e->fd) + e->ballast->held_bytes >=
                need - e->file_bytes &&
            ballast_give(e->ballast, need - e->file_bytes)) {
+        if (e->options.is_state) {
+            atomic_store(&e->ballast->is_used_by_state, true);
+        }
         rc = file_extend(e, need);
     }
     return rc;

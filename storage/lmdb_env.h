@@ -42,7 +42,6 @@ struct lmdb_shared {
     _Atomic uint64_t used_bytes; /* Pages in use, as of the last commit. */
     _Atomic uint64_t free_bytes; /* Pages of the file that are not. */
     _Atomic uint64_t tail_bytes; /* Preallocated after the last page. */
-    _Atomic uint64_t disk_bytes; /* Available on the file system, at the last look. */
     _Atomic uint64_t commits;    /* Since open. */
     _Atomic uint64_t txn_id;     /* Of the last commit. */
     atomic_bool is_full;         /* The last ordinary write found no space. */
@@ -155,7 +154,7 @@ KV_MUST_CHECK int lmdb_write_end(struct lmdb_env *e, MDB_txn *txn, int rc);
 
 /* ---- returning space; no write may be in progress ---- */
 
-/* Measures the file system's available space again, for `shared`. */
+/* Measures the file system's available space again, for `shared` and the ballast. */
 void lmdb_env_measure(struct lmdb_env *e);
 
 /* Truncates unused preallocation, except for a small rest. With `keeps_recent`, also

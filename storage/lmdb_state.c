@@ -703,7 +703,7 @@ static struct lmdb_demand demand_of(struct lmdb_store *ls, group_id group,
     }
     lmdb_env_measure(&ls->state);
     if (2 * d.pages * ls->state.pages.bytes >
-        atomic_load(&shared->disk_bytes) + atomic_load(&shared->tail_bytes)) {
+        atomic_load(&ls->ballast.disk_bytes) + atomic_load(&shared->tail_bytes)) {
         demand_refine(ls, group, rows, count, &d);
     }
     return d;

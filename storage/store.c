@@ -63,8 +63,9 @@ static bool is_full(struct lmdb_store *ls, struct lmdb_env *e)
     uint64_t missing = ballast_missing_bytes(&ls->ballast);
     uint64_t tail = atomic_load(&e->shared.tail_bytes);
     struct statvfs fs;
+    bool is_short = e == &ls->state && missing > 0 && ls->ballast.is_used_by_state;
 
-    if (!atomic_load(&e->shared.is_full)) {
+    if (!atomic_load(&e->shared.is_full) && !is_short) {
         return used > e->quota_bytes;
     }
     if (used + STORE_ROOM_BYTES / 8 > e->quota_bytes) {
@@ -101,7 +102,7 @@ static void store_stats(struct store *s, struct store_stats *out)
         .checkpoints = atomic_load(&ls->checkpoints),
         .log_file_bytes = file_bytes_of(&ls->log.rows.env),
         .state_file_bytes = file_bytes_of(&ls->state),
-        .state_room_bytes = 1 + atomic_load(&ls->state.shared.disk_bytes) +
+        .state_room_bytes = 1 + atomic_load(&ls->ballast.disk_bytes) +
                             atomic_load(&ls->state.shared.tail_bytes) +
                             ls->ballast.held_bytes,
         .log_full = is_full(ls, &ls->log.rows.env),

@@ -206,6 +206,7 @@ static void group_free(struct group *g)
 {
     group_chunks_free(g);
     group_split_end(g);
+    group_backlog_set(g, 0);
     if (g->apply.st != NULL) {
         apply_close(&g->apply);
     }

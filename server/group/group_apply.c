@@ -369,6 +369,8 @@ static bool apply_one(struct group *g, raft_index index, struct done *out,
         g->node->env->ops->applied(g->node->env, g, &entry, &out->result);
     }
     g->stats.applied++;
+    group_backlog_set(g,
+                      g->backlog_bytes - KV_MIN(g->backlog_bytes, entry.payload.len));
     if (entry.type == RAFT_ENTRY_COMMAND) {
         group_store_touched(g);
     }

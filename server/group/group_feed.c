@@ -73,6 +73,7 @@ static bool encode_entries(struct group *g, const struct raft_update *up,
             return false;
         }
         g->log_bytes += records[i].len;
+        group_backlog_set(g, g->backlog_bytes + up->entries[i].payload.len);
         urgent = note_entry(g, &up->entries[i]) && urgent;
     }
     *out_urgent = urgent;

@@ -242,7 +242,8 @@ struct group {
     struct group_split *split; /* It is written in parts; else NULL. */
     uint64_t checkpoint_ms;    /* When the next one is due; UINT64_MAX: not by time. */
     uint64_t quiet_ms;         /* The same, if nothing more changes until then. */
-    uint64_t budget_ms; /* When to look for room in node.deltas again; 0: never. */
+    uint64_t backlog_bytes;    /* This group's part of node.backlog. */
+    uint64_t budget_ms; /* When to look for room in a node budget again; 0: never. */
 
     /* Snapshots out. */
     bool make_running;
@@ -360,6 +361,21 @@ static inline void group_wake(struct group *g)
 static inline raft_index group_applied(const struct group *g)
 {
     return state_meta_get(g->st)->applied.pos.index;
+}
+static inline void group_backlog_set(struct group *g, uint64_t bytes)
+{
+    g->node->backlog.bytes = g->node->backlog.bytes - g->backlog_bytes + bytes;
+    g->backlog_bytes = bytes;
+}
+/* May a put be proposed after `more_bytes` of others? The second half of the limit is
+ * for groups without a backlog, so that one group cannot keep all of it. */
+static inline bool group_backlog_has_room(const struct group *g, uint64_t more_bytes)
+{
+    const struct group_backlog *b = &g->node->backlog;
+    bool is_first = g->backlog_bytes + more_bytes == 0;
+
+    return !b->is_limited || g->id == NODE_META_GROUP ||
+           b->bytes + more_bytes < (is_first ? b->bytes_max : b->bytes_max / 2);
 }
 static inline bool group_leads(const struct group *g)
 {

@@ -166,13 +166,15 @@ static bool checkpoint_may_begin(const struct group *g)
             KV_BUG(g->node->config, K11));
 }
 
-/* Do committed entries wait for memory that other groups hold? */
+/* Do entries or writes wait for a budget that other groups use up? */
 static bool waits_for_budget(const struct group *g)
 {
-    return group_applied(g) < g->commit && !state_has_room(g->st) && !state_full(g->st);
+    return (group_applied(g) < g->commit && !state_has_room(g->st) &&
+            !state_full(g->st)) ||
+           (g->queued.head != NULL && !group_backlog_has_room(g, 0));
 }
 
-/* Wakes those groups after a checkpoint. Memory that is freed in other ways is found
+/* Wakes groups that waited for memory, after a checkpoint. Other room is found
  * after GROUP_BUDGET_MS. */
 static void budget_waiters_wake(struct node *n)
 {
@@ -453,6 +455,9 @@ static void compact_flush(struct group *g)
 void group_store_flush(struct group *g)
 {
     checkpoint_flush(g);
+    if (group_applied(g) >= g->last.index) {
+        group_backlog_set(g, 0); /* Also entries that were truncated or skipped. */
+    }
     g->budget_ms = waits_for_budget(g) ? g->now_ms + GROUP_BUDGET_MS : 0;
     if (g->is_pressed) {
         compact_flush(g);

@@ -485,15 +485,38 @@ static int propose_some(struct group *g, uint32_t max)
     return 0;
 }
 
+/* Returns how many of the first `max` queued writes the disk has room for. */
+static uint32_t backlog_room(const struct group *g, uint32_t max)
+{
+    uint64_t bytes = 0;
+    uint32_t count = 0;
+
+    if (group_backlog_has_room(g, g->node->config.memory_bytes_max)) {
+        return max; /* More than all requests together. */
+    }
+    for (const struct request *req = g->queued.head;
+         req != NULL && count < max &&
+         (goes_on_full(req) || group_backlog_has_room(g, bytes));
+         req = req->next) {
+        bytes += req->message.len + 1;
+        count++;
+    }
+    return count;
+}
+
 static void propose_queued(struct group *g)
 {
     uint32_t max = g->options.limits.batch_max;
 
     while (g->queued.head != NULL && !g->propose_blocked) {
+        uint32_t fitting = backlog_room(g, max);
         int rc;
 
+        if (fitting == 0) {
+            return; /* Apply or group_store_deadline_ms() wakes the group. */
+        }
         max = KV_MIN(max, ring_room(g));
-        rc = max == 0 ? KV_EBUSY : propose_some(g, max);
+        rc = max == 0 ? KV_EBUSY : propose_some(g, KV_MIN(max, fitting));
         if (rc == KV_EAGAIN) {
             return; /* Apply, the disk or the next turn wakes the group. */
         }

@@ -179,9 +179,9 @@ def flushdb_after_overwrites_that_are_not_checkpointed(node):
 
 
 def flushall_after_kvd_has_filled_the_disk(node):
+    large = bytes(80000)  # The puts in flight are four times the reserve.
     node.start()
-    assert not node.each("kv.put", [(b"k/%d" % k, VALUE * 4) for k in shuffled(range(9000))],
-                         stop_at=b"NO_SPACE")
+    assert not node.each("kv.put", [(b"k/%d" % k, large) for k in range(900)], stop_at=b"NO_SPACE")
     node.fill_disk()
     node.redis(b"FLUSHALL")
     node.recovers()

@@ -336,6 +336,35 @@ static void a_checkpoint_that_does_not_fit_is_written_in_parts(void **state)
     }
 }
 
+static void a_leader_proposes_no_more_puts_than_its_disk_can_store(void **state)
+{
+    struct fake_world *w = *state;
+    struct fake_node *f = fake_leader(w);
+    struct group_backlog *backlog = &f->node->backlog;
+    uint64_t put = 0;
+    uint64_t del;
+
+    f->node->config.memory_bytes_max = 1 << 20;
+    *backlog = (struct group_backlog){.bytes_max = 400, .is_limited = true};
+    for (int i = 0; i < 50; i++) {
+        put = fake_put(f, "key", "a value of about thirty-two bytes");
+    }
+    assert_in_range(backlog->bytes, 200, 400);
+    fake_settle(w);
+    assert_true(fake_reply_of(w, put)->done && fake_reply_of(w, put)->error == 0);
+    assert_int_equal(backlog->bytes, 0);
+
+    backlog->bytes_max = 0;
+    del = fake_submit(f, fake_request(f, RPC_KV_DEL, "key", NULL));
+    put = fake_put(f, "other", "value");
+    fake_pass_ms(w, 300);
+    assert_true(fake_reply_of(w, del)->deleted);
+    assert_false(fake_reply_of(w, put)->done);
+    backlog->bytes_max = 400;
+    fake_pass_ms(w, 110);
+    assert_true(fake_reply_of(w, put)->done && fake_reply_of(w, put)->error == 0);
+}
+
 int main(int argc, char **argv)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -346,6 +375,7 @@ int main(int argc, char **argv)
         CASE(a_node_that_has_halted_stores_no_state),
         cmocka_unit_test(a_busy_group_is_checkpointed_later_than_a_quiet_one),
         cmocka_unit_test(a_checkpoint_that_does_not_fit_is_written_in_parts),
+        CASE(a_leader_proposes_no_more_puts_than_its_disk_can_store),
         cmocka_unit_test(survives_a_storm),
     };
 
