@@ -57,8 +57,6 @@ static void screen_open(struct top *t)
 
     t->has_screen = true;
     (void)setvbuf(stdout, NULL, _IOFBF, 0); /* A picture comes in one piece. */
-    /* No wrapping, no cursor. */
-    terminal_control(STDOUT_FILENO, "\033[?1049h\033[?7l\033[?25l");
     t->has_keys =
         tcgetpgrp(STDIN_FILENO) == getpgrp() && tcgetattr(STDIN_FILENO, &t->keys) == 0;
     if (t->has_keys) {
@@ -69,6 +67,8 @@ static void screen_open(struct top *t)
             _POSIX_VDISABLE; /* They would leave it so. */
         (void)tcsetattr(STDIN_FILENO, TCSANOW, &raw);
     }
+    /* No wrapping, no cursor. Echo is off by now, so no key appears on the screen. */
+    terminal_control(STDOUT_FILENO, "\033[?1049h\033[?7l\033[?25l");
 }
 
 static void screen_close(struct top *t)
