@@ -185,6 +185,9 @@ static void a_command_that_no_encoder_writes_is_refused(void **state)
         "b2 b2 h9 b4 q0 h1 'l h1 'k",
         "b2 b2 h9 b16 w5 h1 'k",
         "b2 b17 h9 b16 w0 h1 'k",
+        "b2 b17 h9 b64 q5 h1 'k",
+        "b2 b17 h9 b80 w5 q4294967296 h1 'k",
+        "b2 b2 h9 b64 q4294967296 h1 'k",
         "b2 b4 h9 b8 q5 q1 h1 'k",
         "b2 b2 h9 b36 q5 h1 'l q0 h1 'k",
         "b2 b2 h9 b36 q5 h1 'l q6 h1 'k",
@@ -194,8 +197,8 @@ static void a_command_that_no_encoder_writes_is_refused(void **state)
         "b2 b20 h0 b1 q1 q7 q7 q8 h5",
     };
     static const char *const later[] = {
-        "b0 b2 h9 h1 'k", "b3 b2 h9 h1 'k",     "b1 b0 h9",
-        "b1 b255 h9",     "b2 b2 h9 b64 h1 'k", "b2 b2 h9 b128 h1 'k",
+        "b0 b2 h9 h1 'k", "b3 b2 h9 h1 'k",      "b1 b0 h9",
+        "b1 b255 h9",     "b2 b2 h9 b128 h1 'k",
     };
     struct command c;
 
