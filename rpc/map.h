@@ -74,8 +74,9 @@ struct map_node {
     raft_id meta;
     uint8_t state;  /* enum map_state */
     bool is_reader; /* It learns in all groups, and votes in none. */
-    /* The number that it had with a disk of which an operator said that nothing runs on
-     * it any more: no write waits for those replicas. 0: none. */
+    /* A lost replica: an operator stated that no process runs on its disk any more, so
+     * no write waits for it. 0: none. The fields of all nodes together are the set of
+     * lost replicas; an entry can be a former replica of any node. */
     raft_id gone;
 };
 

@@ -49,8 +49,6 @@ uint32_t change_move(struct map *m, const struct map_node *node);
 void change_add(struct map *m, const struct map_node *node);
 /* It came, with this data folder: it gets its share. */
 uint32_t change_admit(struct map *m, uint32_t node, uint64_t incarnation);
-/* Nothing runs as this replica any more, which the node had before. */
-void change_gone(struct map *m, uint32_t node, raft_id replica);
 /* The node is away, or here again; replicas are placed accordingly. */
 uint32_t change_state(struct map *m, uint32_t node, enum map_state state);
 /* These nodes give their replicas to others; once they have them they are forgotten.

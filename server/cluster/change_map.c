@@ -126,8 +126,9 @@ uint32_t change_remove(struct map *m, const uint32_t *nodes, uint32_t count,
                        uint64_t down)
 {
     for (uint32_t i = 0; i < count; i++) {
+        /* A node's entry in the set of lost replicas stays until all groups follow. */
         if (node_in(m, nodes[i])->state == MAP_JOINING &&
-            !map_node_has_replicas(m, nodes[i])) {
+            node_in(m, nodes[i])->gone == 0 && !map_node_has_replicas(m, nodes[i])) {
             /* The nodes after it move up by one place, and so must their bits. */
             uint64_t before = ((uint64_t)1 << (node_in(m, nodes[i]) - m->nodes)) - 1;
 
@@ -138,11 +139,6 @@ uint32_t change_remove(struct map *m, const uint32_t *nodes, uint32_t count,
         }
     }
     return placement_change(m, down);
-}
-
-void change_gone(struct map *m, uint32_t node, raft_id replica)
-{
-    node_in(m, node)->gone = replica;
 }
 
 void change_back(struct map *m, uint16_t group, const raft_id *voters, uint32_t count)

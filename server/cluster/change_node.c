@@ -6,6 +6,7 @@
 #include "rpc/text.h"
 #include "server/cluster/change_parts.h"
 #include "server/cluster/moves.h"
+#include "server/cluster/news.h"
 #include "server/cluster/peers.h"
 #include "server/cluster/refound.h"
 #include "server/cluster/wish.h"
@@ -35,6 +36,53 @@ static bool can_go_on(const struct asked *a, uint32_t node)
             a->req->rpc.method == RPC_CLUSTER_REMOVE ? "remove" : "replace", node);
         return false;
     }
+    return true;
+}
+
+/* Returns true unless the leaders of all groups report a configuration that is not
+ * joint and lacks the replica. */
+static bool may_still_vote(const struct node *n, raft_id replica)
+{
+    for (uint32_t i = 0; i <= n->map.groups_count; i++) {
+        struct peer_news_group g;
+
+        if (!news_of_group(n, i == 0 ? NODE_META_GROUP : n->map.groups[i - 1].id, &g) ||
+            (g.flags & PEER_NEWS_JOINT) != 0 ||
+            members_list_has(g.voters, g.voters_count, replica)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Adds the replica of `old`, a node of the current map, to the next map's set of lost
+ * replicas. A free entry is used first, then that of the oldest replica that no
+ * configuration contains. Returns false if the request was refused. */
+static bool lost_replica_add(const struct asked *a, const struct map_node *old)
+{
+    uint32_t own = (uint32_t)(map_node_find(a->m, old->id) - a->m->nodes);
+    struct map_node *entry = NULL;
+
+    if (old->state == MAP_JOINING || old->incarnation == REFOUND_NO_FOLDER) {
+        return true; /* The replica has never run, so it has never voted. */
+    }
+    for (uint32_t i = 0; i < a->m->nodes_count; i++) {
+        struct map_node *m = &a->m->nodes[(own + i) % a->m->nodes_count];
+
+        if ((entry == NULL || m->gone < entry->gone) &&
+            (m->gone == 0 || !may_still_vote(a->n, m->gone))) {
+            entry = m;
+        }
+    }
+    if (entry == NULL) {
+        (void)change_refuse(a,
+                            "%u lost disks may still vote, and the cluster map records "
+                            "one per node. Start the nodes that are down, or first: "
+                            "kvctl node add",
+                            a->m->nodes_count);
+        return false;
+    }
+    entry->gone = old->meta;
     return true;
 }
 
@@ -129,15 +177,20 @@ static enum answer refuse_whole(const struct asked *a, uint32_t node)
         node, text_span(peers_silent_ms(a->n, node), span), node);
 }
 
-/* The node has another number in the next map; `old` is the one before. Returns the
- * bytes that are copied to it. */
-static uint64_t replaced(const struct asked *a, const struct map_node *old)
+/* Checks that the cluster can continue without the node's disk, and records the disk as
+ * lost if the request says so. Returns false if the request was refused. */
+static bool old_disk_give_up(const struct asked *a, const struct map_node *old)
+{
+    return (old->incarnation == REFOUND_NO_FOLDER || can_go_on(a, old->id)) &&
+           (!a->req->rpc.options.disk_is_gone || lost_replica_add(a, old));
+}
+
+/* A node has another number in the next map. Returns the bytes that are copied to
+ * it. */
+static uint64_t replaced(const struct asked *a)
 {
     uint64_t bytes = change_cost(a).bytes;
 
-    if (a->req->rpc.options.disk_is_gone) {
-        change_gone(a->m, old->id, old->meta);
-    }
     a->out->told.replicas++; /* That of `meta`. */
     return bytes;
 }
@@ -164,11 +217,11 @@ static enum answer replace_machine(const struct asked *a, const struct map_node 
         return change_refuse(
             a, "node %u is leaving. For another machine: kvctl node add", now->id);
     }
-    if (now->incarnation != REFOUND_NO_FOLDER && !can_go_on(a, now->id)) {
+    if (!old_disk_give_up(a, now)) {
         return REFUSED;
     }
     (void)change_move(a->m, &node);
-    (void)replaced(a, now);
+    (void)replaced(a);
     return tell_secret(a, CHANGED, &node);
 }
 
@@ -203,11 +256,11 @@ static enum answer replace_disk(const struct asked *a, const struct map_node *no
             "it there with its old flags and an empty --data-dir, then again",
             node);
     }
-    if (now->incarnation != REFOUND_NO_FOLDER && !can_go_on(a, node)) {
+    if (!old_disk_give_up(a, now)) {
         return REFUSED;
     }
     (void)change_replace(a->m, node, blank);
-    bytes = replaced(a, now);
+    bytes = replaced(a);
     return change_tell(
         a, CHANGED,
         "node %u: %s; %u replicas (%s) %s copied to it, %d at a time, about %s. Look: "
@@ -433,7 +486,10 @@ enum answer change_ask_remove(const struct asked *a)
             continue; /* It was removed. */
         }
         nodes[left++] = nodes[i];
-        staying += node->state != MAP_LEAVING;
+        /* The disk of a leaving node can be lost before its replicas have moved. */
+        staying +=
+            node->state != MAP_LEAVING || (a->req->rpc.options.disk_is_gone &&
+                                           node->incarnation != REFOUND_NO_FOLDER);
         going += map_node_holds(node) || map_node_has_replicas(a->m, node->id);
         here += !map_node_holds(node) && map_node_has_replicas(a->m, node->id);
     }
@@ -458,14 +514,14 @@ enum answer change_ask_remove(const struct asked *a)
         }
     }
     for (uint32_t i = 0; a->req->rpc.options.disk_is_gone && i < left; i++) {
-        raft_id replica = map_node_find(a->m, nodes[i])->meta;
-
         if (change_is_here(a->n, nodes[i])) {
             return refuse_whole(a, nodes[i]);
         }
+        if (!lost_replica_add(a, map_node_find(&a->n->map, nodes[i]))) {
+            return REFUSED;
+        }
         (void)change_replace(a->m, nodes[i],
                              REFOUND_NO_FOLDER); /* It must not come back. */
-        change_gone(a->m, nodes[i], replica);
     }
     /* Where groups shrink, they drop the replicas of nodes that are down first. */
     (void)change_remove(a->m, nodes, left,

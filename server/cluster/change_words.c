@@ -237,8 +237,10 @@ uint32_t change_w_by_hand(const struct node *n, uint32_t node, uint32_t *out_vot
 
     for (uint32_t i = 1; i <= n->map.groups_count; i++) {
         group_at(n, i, &g);
+        /* In a joint configuration the node may be one of the former voters. */
         if (g.w > g.voters_count / 2 + 1 &&
-            (node == 0 || (votes(n, &g, node) && voters_there(n, &g, node) < g.w))) {
+            (node == 0 || (g.flags & PEER_NEWS_JOINT) != 0 ||
+             (votes(n, &g, node) && voters_there(n, &g, node) < g.w))) {
             groups[g.group / 64] |= (uint64_t)1 << (g.group % 64);
             *out_voters = w == 0 ? g.voters_count : *out_voters;
             w = w == 0 ? g.w : w;

@@ -290,6 +290,114 @@ static void a_node_that_each_write_needs_is_removed(void **state)
     net_free(net);
 }
 
+static struct rpc_request disk_is_gone(struct rpc_request q)
+{
+    q.options.has |= RPC_OPT_BIT(RPC_OPT_disk_is_gone);
+    q.options.disk_is_gone = true;
+    return q;
+}
+
+/* Does the newest replica of node 3 vote in a data group? */
+static bool is_partly_replaced(struct net *net, void *ctx)
+{
+    const struct node *n = net->nodes[1].node;
+    const struct map_node *m = map_node_find(&n->map, 3);
+
+    (void)ctx;
+    for (group_id g = 1; g <= GROUPS; g++) {
+        const struct group *here = node_group(n, g);
+
+        if (here != NULL &&
+            m->incarnation == net->nodes[3].node->identity.incarnation &&
+            members_list_has(group_config(here)->voters,
+                             group_config(here)->voters_count, m->meta)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Runs one step of a row of lost_disks_are_remembered(); node 3 is the subject. */
+static void lost_disk_step(struct net *net, char step)
+{
+    struct rpc_request q = asking(RPC_CLUSTER_REPLACE_WITH, 3, 0);
+    struct net_answer a;
+
+    switch (step) {
+    case 'k': /* Its disk is lost. */
+        net_kill(net, 3);
+        net_wipe(net, 3);
+        break;
+    case 't': /* It is replaced at a mistyped address, */
+        q.value = kv_bytes_str("typo:1003");
+        answered(net, disk_is_gone(q), 0, "3.");
+        break;
+    case 'w': /* at the right address, */
+        answered(net, disk_is_gone(q), 0, "3.");
+        break;
+    case 'j': /* and the new machine starts. */
+        start_joining(net, 3, SECRET + 3, 2);
+        break;
+    case 'd': /* An empty disk replaces it in place. */
+        assert_int_equal(net_start(net, 3), 0);
+        net_run_ms(net, 2000);
+        answered(net, disk_is_gone(asking(RPC_CLUSTER_REPLACE, 3, 0)), 0, "admitted");
+        return;
+    case 'p': /* Some groups, but not all, replace the lost replica. */
+        assert_true(net_run_until(net, is_partly_replaced, NULL, 20000));
+        return;
+    case 'l': /* It begins to leave. */
+        done(net, RPC_CLUSTER_REMOVE, 3, 0);
+        return;
+    case 'x':
+        answered(net, disk_is_gone(asking(RPC_CLUSTER_REMOVE, 3, 0)), 0, "");
+        return;
+    case 'c': /* Groups that still count on a lost disk refuse this. */
+        for (group_id g = 1; g <= GROUPS; g++) {
+            (void)ask(net, RPC_CLUSTER_CANCEL, g, 0, &a);
+        }
+        break;
+    default: /* The other nodes restart. */
+        assert_int_equal(step, 'r');
+        for (uint32_t id = 1; id <= net->nodes_count; id += id == 2 ? 2 : 1) {
+            net_kill(net, id);
+            assert_int_equal(net_start(net, id), 0);
+        }
+    }
+    net_run_ms(net, 4000);
+}
+
+/* With W = 3 a group stops for good if it waits for a lost replica. */
+static void lost_disks_are_remembered(void **state)
+{
+    static const struct {
+        uint32_t nodes;
+        const char *steps;
+    } rows[] = {
+        {3, "ktwrj"},   {3, "ktwtwcrj"},  {3, "kdpkdr"},
+        {3, "kdpkwrj"}, {4, "ktxr"},      {4, "kdpkxr"},
+        {4, "lkxr"},    {3, "kdpkdpkdr"}, {3, "kdrkdrkdrkdrkdr"},
+    };
+
+    (void)state;
+    portion_set(3); /* Groups move two at a time. */
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct net *net = make(rows[i].nodes, rows[i].nodes, 3);
+
+        print_message("# %s\n", rows[i].steps);
+        set_w(net, 3);
+        for (const char *step = rows[i].steps; *step != '\0'; step++) {
+            lost_disk_step(net, *step);
+        }
+        settle(net);
+        assert_w(net, 3, 3);
+        assert_int_equal(net_put(net, 1, "k0", "k0"), 0);
+        assert_keys(net);
+        net_free(net);
+    }
+    portion_set(0);
+}
+
 static void a_group_that_was_left_short_is_counted_and_made_whole(void **state)
 {
     struct net *net = make(4, 4, 3);
@@ -365,6 +473,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_w_set_by_hand_is_not_guessed),
         cmocka_unit_test(writes_of_all_go_on_when_a_disk_is_gone),
         cmocka_unit_test(a_node_that_each_write_needs_is_removed),
+        cmocka_unit_test(lost_disks_are_remembered),
         cmocka_unit_test(a_group_that_was_left_short_is_counted_and_made_whole),
         cmocka_unit_test(a_reader_learns_all_and_never_votes),
     };
