@@ -1,6 +1,7 @@
 /* client/kvctl/rescue.c - `rescue plan`: reports in, a plan for `kvd --rescue` out. */
 #include "client/kvctl/rescue.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <time.h>
@@ -10,8 +11,10 @@
 #include "rpc/buf.h"
 #include "rpc/limits.h"
 #include "rpc/text.h"
+#include "rpc/typed.h"
 
 enum {
+    REPORT_FILE_BYTES_MAX = 64 * 1024 * 1024,
     PLAN_BYTES_MAX = 8 * 1024 * 1024,
     LINE_BYTES_MAX = 512,
 };
@@ -129,11 +132,44 @@ static bool lists_read(struct ctl *ctl, const json_t *o, struct rescue_report *o
     return ok && out->nodes_count > 0 && out->replicas_count > 0;
 }
 
+/* Reads a JSON file in any encoding that typed_decode() accepts. Returns NULL and sets
+ * error->text on failure. */
+static json_t *report_load(const char *name, json_error_t *error)
+{
+    FILE *file = fopen(name, "rb");
+    struct buf bytes, text;
+    uint8_t block[4096];
+    json_t *o = NULL;
+    size_t len;
+
+    if (file == NULL) {
+        (void)snprintf(error->text, sizeof error->text, "%s", strerror(errno));
+        return NULL;
+    }
+    buf_init(&bytes, REPORT_FILE_BYTES_MAX);
+    buf_init(&text, REPORT_FILE_BYTES_MAX);
+    while (bytes.error == 0 && (len = fread(block, 1, sizeof block, file)) > 0) {
+        buf_append(&bytes, block, len);
+    }
+    (void)fclose(file);
+    if (bytes.error == 0 && typed_decode(buf_bytes(&bytes), &text) && text.error == 0 &&
+        text.len > 0) {
+        o = json_loadb((const char *)text.data, text.len, JSON_REJECT_DUPLICATES,
+                       error);
+    } else {
+        (void)snprintf(error->text, sizeof error->text,
+                       "is no report; make one with: kvd --data-dir DIR --report");
+    }
+    buf_close(&bytes);
+    buf_close(&text);
+    return o;
+}
+
 /* CTL_OK, or a status after a message. */
 static int report_read(struct ctl *ctl, const char *name, struct rescue_report *out)
 {
     json_error_t error;
-    json_t *o = json_load_file(name, JSON_REJECT_DUPLICATES, &error);
+    json_t *o = report_load(name, &error);
     const char *kind = json_string_value(json_object_get(o, "kvd"));
     const char *map = json_string_value(json_object_get(o, "map"));
     uint64_t version = 0;

@@ -11,6 +11,7 @@
 #include "raft/record.h"
 #include "rpc/level.h"
 #include "rpc/text.h"
+#include "rpc/typed.h"
 #include "server/admin/report.h"
 #include "server/apply/command.h"
 #include "server/apply/founding.h"
@@ -136,7 +137,8 @@ static int line_read(struct kv_bytes line, struct refound_plan *p)
     return bad || line.len > 0 ? KV_EPROTO : 0;
 }
 
-int refound_plan_read(struct kv_bytes text, struct refound_plan *out)
+/* Reads the text exactly as kvctl prints it. */
+static int plan_parse(struct kv_bytes text, struct refound_plan *out)
 {
     static const size_t check_bytes = sizeof "check 0123456789abcdef\n" - 1;
     size_t head = sizeof plan_head - 1;
@@ -162,6 +164,32 @@ int refound_plan_read(struct kv_bytes text, struct refound_plan *out)
         head += end == NULL ? 0 : (size_t)(end - begin) + 1;
     }
     return rc != 0 || out->map.epoch != 0 ? rc : KV_EPROTO;
+}
+
+int refound_plan_read(struct kv_bytes text, struct refound_plan *out)
+{
+    struct buf decoded, plain;
+    int rc;
+
+    buf_init(&decoded, 2 * text.len + 1);
+    buf_init(&plain, 2 * text.len + 2);
+    rc = typed_decode(text, &decoded) ? decoded.error : KV_EPROTO;
+    for (size_t at = 0; rc == 0 && at < decoded.len; at++) {
+        const uint8_t *end = memchr(decoded.data + at, '\n', decoded.len - at);
+        size_t len = end != NULL ? (size_t)(end - decoded.data) - at : decoded.len - at;
+        struct kv_bytes line = typed_trim(kv_bytes(decoded.data + at, len));
+
+        if (line.len > 0) {
+            buf_append_bytes(&plain, line);
+            buf_append(&plain, "\n", 1);
+        }
+        at += len;
+        rc = plain.error;
+    }
+    rc = rc != 0 ? rc : plan_parse(buf_bytes(&plain), out);
+    buf_close(&decoded);
+    buf_close(&plain);
+    return rc;
 }
 
 /* ---- the next map ---- */

@@ -86,10 +86,42 @@ static void a_plan_is_read_whole_or_not_at_all(void **state)
                 p->groups[0].term == 4 && p->groups[0].voters_count == 1);
     assert_true(p->groups[1].is_new && p->groups[1].id == 2);
     for (size_t i = 0; i < len; i++) {
-        assert_int_equal(refound_plan_read(kv_bytes(text, i), p), KV_EPROTO);
-        text[i] ^= 1;
+        assert_int_equal(
+            refound_plan_read(kv_bytes(text, i), p),
+            i == len - 1 ? 0 : KV_EPROTO); /* The last newline may be missing. */
+        text[i] ^= 0x40;
         assert_int_equal(refound_plan_read(kv_bytes(text, len), p), KV_EPROTO);
-        text[i] ^= 1;
+        text[i] ^= 0x40;
+    }
+    kv_mem_free(p);
+}
+
+static void a_plan_is_read_however_it_was_saved(void **state)
+{
+    static const struct {
+        const char *head, *newline, *tail;
+    } rows[] = {
+        {"", "\r\n", ""},     {"\xef\xbb\xbf", "\n", ""},       {"", "\n", "\n\n"},
+        {"\n", " \n\n", " "}, {"\xef\xbb\xbf", "\r\n", "\r\n"},
+    };
+    struct refound_plan *p = kv_mem_zalloc(sizeof *p);
+    char text[TEXT_BYTES];
+    size_t len = plan_make(text, lines);
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct buf b;
+
+        buf_init(&b, (size_t)2 * TEXT_BYTES);
+        buf_append_bytes(&b, kv_bytes_str(rows[i].head));
+        for (size_t k = 0; k < len; k++) {
+            buf_append_bytes(&b, text[k] == '\n' ? kv_bytes_str(rows[i].newline)
+                                                 : kv_bytes(&text[k], 1));
+        }
+        buf_append_bytes(&b, kv_bytes_str(rows[i].tail));
+        assert_int_equal(refound_plan_read(buf_bytes(&b), p), 0);
+        assert_int_equal(p->groups_count, 2);
+        buf_close(&b);
     }
     kv_mem_free(p);
 }
@@ -112,7 +144,6 @@ static void a_line_that_no_plan_has_is_refused(void **state)
         "new 1024 1\n",
         "new 1\n",
         "else 1\n",
-        "\n",
         "map 00\n",
     };
     struct refound_plan *p = kv_mem_zalloc(sizeof *p);
@@ -317,6 +348,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_plan_is_read_whole_or_not_at_all),
+        cmocka_unit_test(a_plan_is_read_however_it_was_saved),
         cmocka_unit_test(a_line_that_no_plan_has_is_refused),
         cmocka_unit_test(the_next_map_has_no_lost_disk),
         cmocka_unit_test(a_group_gets_a_place_where_it_goes_on),
