@@ -1,6 +1,7 @@
 /* rpc/address.c - see address.h. */
 #include "rpc/address.h"
 
+#include <arpa/inet.h>
 #include <stdio.h>
 #include <strings.h>
 
@@ -127,6 +128,16 @@ bool address_next(struct kv_bytes *list, struct kv_bytes *out)
     *out = kv_bytes(list->data + begin, end - begin);
     *list = kv_bytes(list->data + end, list->len - end);
     return out->len > 0;
+}
+
+const char *address_without_wildcard(const char *host)
+{
+    struct in6_addr v6;
+
+    if (inet_pton(AF_INET6, host, &v6) == 1 && IN6_IS_ADDR_UNSPECIFIED(&v6)) {
+        return "::1";
+    }
+    return strcmp(host, "0.0.0.0") == 0 ? "127.0.0.1" : host;
 }
 
 const char *address_print(const char *host, uint32_t port, char out[ADDRESS_TEXT_BYTES])

@@ -32,6 +32,15 @@ KV_MUST_CHECK const char *address_parse(struct kv_bytes text,
  * ends or quotes. False when none is left. */
 bool address_next(struct kv_bytes *list, struct kv_bytes *out);
 
+/* Returns the loopback address of the same family if `host` is a wildcard address
+ * (0.0.0.0 or ::), otherwise `host` itself. */
+const char *address_without_wildcard(const char *host);
+
+static inline bool address_is_wildcard(const char *host)
+{
+    return address_without_wildcard(host) != host;
+}
+
 /* Writes "host:port" or "[v6]:port". Returns out. */
 const char *address_print(const char *host, uint32_t port,
                           char out[ADDRESS_TEXT_BYTES]);

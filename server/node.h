@@ -35,12 +35,23 @@ struct node_address {
     char zone[32];      /* "" unless it is this node's own --zone. */
 };
 
+/* What this node knows about where another node is (cluster/nodes.h). An address with
+ * id 0 is not known. */
+struct node_route {
+    uint64_t met;               /* Incarnation in the node's last accepted HELLO. */
+    struct node_address mapped; /* In the cluster map, as that was received. */
+    struct node_address hint;   /* Dialed first: it worked, or a contact reported it. */
+};
+
 struct node_config {
     uint32_t id;
     struct node_address
         nodes[STORE_NODES_MAX]; /* Ascending by id; this node included. */
     uint32_t nodes_count;
     char zone[32];
+    char advertise[KV_HOST_BYTES_MAX + 1]; /* --advertise; "" if it is not given. */
+    bool never_bootstraps;                 /* --initial-cluster-state existing */
+    bool groups_given;                     /* --groups */
     uint32_t groups; /* Data groups to form the cluster with; default 8. */
     /* --replicas. Without it 3, or nodes_count if that is smaller: the value is hashed
      * into the founding id, so it must be the same in every release. */
@@ -64,7 +75,8 @@ struct node_config {
     uint32_t request_deadline_ms; /* Default 5000; and at most 60000. */
     uint32_t redis_deadline_ms;   /* Of a Redis command; default 1500. */
     uint64_t join; /* Secret of a node that was added, for an empty data folder. */
-    /* Nodes of --join without an id: they are asked for the map while none is known. */
+    /* Nodes of --join without an id: they are asked for the map while none is known,
+     * and for the addresses of nodes that cannot be reached. */
     struct node_address contacts[STORE_NODES_MAX];
     uint32_t contacts_count;
     enum rpc_door_state door;  /* By --tls and --insecure. */
@@ -153,8 +165,10 @@ struct node {
     uint64_t now_us;     /* The last reading of that clock in this event; 0: none. */
 
     struct node_address nodes[STORE_NODES_MAX]; /* Who is there (cluster/nodes.h). */
-    uint64_t nodes_met[STORE_NODES_MAX]; /* The folder that was where the flags say. */
-    uint32_t nodes_end;                  /* Places below it; id 0: free. */
+    struct node_route routes[STORE_NODES_MAX];  /* By the same places. */
+    uint32_t nodes_end;                         /* Places below it; id 0: free. */
+    bool advertises_listen; /* A node with --join; see cluster/nodes.h. */
+    bool has_caught_up;     /* See admin/readiness.h. */
 
     struct map map; /* Current cluster map; epoch 0 until meta has one. */
     bool map_known;

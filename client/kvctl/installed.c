@@ -114,9 +114,6 @@ bool installed_parse(struct kv_bytes text, struct installed *out)
     } else if (value.len == 0 || address_parse(value, host, &port) != NULL) {
         return false;
     }
-    (void)address_print(strcmp(host, "0.0.0.0") == 0 ? "127.0.0.1"
-                        : strcmp(host, "::") == 0    ? "::1"
-                                                     : host,
-                        port, out->address);
+    (void)address_print(address_without_wildcard(host), port, out->address);
     return true;
 }

@@ -136,8 +136,7 @@ static bool hosts_agree(const char *listen, const char *host)
     unsigned char a[sizeof(struct in6_addr)];
     unsigned char b[sizeof(struct in6_addr)];
 
-    if (strcmp(listen, host) == 0 || strcmp(listen, "0.0.0.0") == 0 ||
-        strcmp(listen, "::") == 0) {
+    if (strcmp(listen, host) == 0 || address_is_wildcard(listen)) {
         return true;
     }
     for (int i = 0; i < 2; i++) {
@@ -242,7 +241,8 @@ static int addresses_settle(struct config *c, char *error, size_t error_bytes)
         return config_fail(
             error, error_bytes,
             "--initial-cluster: does not name node %u, which --id says this is; "
-            "add %u=HOST:CLIENTPORT:PEERPORT to it on every node",
+            "to join a running cluster: kvctl node add; for a new one, add "
+            "%u=HOST:CLIENTPORT:PEERPORT to it on every node",
             c->node.id, c->node.id);
     }
     rc =
@@ -292,6 +292,39 @@ static int join_settle(struct config *c, char *error, size_t error_bytes)
     return 0;
 }
 
+static int advertise_settle(struct config *c, char *error, size_t error_bytes)
+{
+    char *host = c->node.advertise;
+    char text[ADDRESS_TEXT_BYTES], parsed[ADDRESS_HOST_BYTES];
+    uint16_t port;
+
+    if (host[0] == '\0') {
+        return 0;
+    }
+    (void)address_print(host, 1, text);
+    if (address_parse(kv_bytes_str(text), parsed, &port) != NULL ||
+        strcmp(parsed, host) != 0 || address_is_wildcard(host) ||
+        (strchr(host, ':') != NULL && !config_host_is_number(host))) {
+        return config_fail(error, error_bytes,
+                           "--advertise %.254s: is no host that others can connect to; "
+                           "write a name or an IP address, without a port",
+                           host);
+    }
+    return 0;
+}
+
+static int cluster_state_settle(struct config *c, char *error, size_t error_bytes)
+{
+    c->node.never_bootstraps = strcmp(c->cluster_state, "existing") == 0;
+    if (c->cluster_state[0] != '\0' && !c->node.never_bootstraps &&
+        strcmp(c->cluster_state, "new") != 0) {
+        return config_fail(error, error_bytes,
+                           "--initial-cluster-state %s: must be new or existing",
+                           c->cluster_state);
+    }
+    return 0;
+}
+
 static void door_settle(struct config *c)
 {
     c->node.is_insecure = c->insecure;
@@ -320,6 +353,8 @@ static int config_settle(struct config *c, char *error, size_t error_bytes)
             c->node.id);
     }
     rc = addresses_settle(c, error, error_bytes);
+    rc = rc != 0 ? rc : advertise_settle(c, error, error_bytes);
+    rc = rc != 0 ? rc : cluster_state_settle(c, error, error_bytes);
     if (rc != 0) {
         return rc;
     }

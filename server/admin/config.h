@@ -53,6 +53,7 @@ struct config {
     /* As text, before it is split into node.nodes. */
     char cluster[CONFIG_CLUSTER_BYTES];
     char join[CONFIG_CLUSTER_BYTES]; /* The same of --join. */
+    char cluster_state[64];          /* --initial-cluster-state */
     bool replicas_given;
     bool is_check;                /* --check was said. */
     char plan[CONFIG_PATH_BYTES]; /* Of --rescue. */

@@ -25,6 +25,9 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
     {"initial-cluster", CONFIG_TEXT, AT(cluster), 1, CONFIG_CLUSTER_BYTES - 1,
      "ID=HOST:CLIENTPORT:PEERPORT,...",
      "all nodes, this one included, the same on every node; default: this one alone"},
+    {"initial-cluster-state", CONFIG_NAME, AT(cluster_state), 1, 63, "new|existing",
+     "existing: an empty data directory never bootstraps a cluster, but waits for "
+     "kvctl node replace; set it after the first start; default new"},
     {"join", CONFIG_TEXT, AT(join), 1, CONFIG_CLUSTER_BYTES - 1,
      "ID.SECRET@HOST:PEERPORT,...",
      "join a running cluster, as kvctl node add prints it; in place of --id and "
@@ -35,6 +38,9 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "for the other nodes; default: its entry in --initial-cluster, else listen + 1"},
     {"http", CONFIG_ADDRESS, AT(http), 0, 0, "HOST:PORT",
      "for health checks and metrics; default: the peer port + 1"},
+    {"advertise", CONFIG_NAME, AT(node.advertise), 1, KV_HOST_BYTES_MAX, "HOST",
+     "where clients and other nodes reach this node; default: its entry in "
+     "--initial-cluster, else the host of --listen, but never a wildcard address"},
     {"tls", CONFIG_PATH, AT(tls_dir), 1, CONFIG_PATH_BYTES - 1, "DIR",
      "encrypt everything and demand logins; DIR is this node's from kvctl cert "
      "create, and is read again when it changes and at SIGHUP"},
@@ -227,6 +233,7 @@ int config_key_set(struct config *c, const struct config_key *key, const char *v
     case CONFIG_U64:
     case CONFIG_SIZE:
         c->replicas_given |= key->offset == AT(node.replicas);
+        c->node.groups_given |= key->offset == AT(node.groups);
         return number_set(c, key, bare, error, error_bytes);
     case CONFIG_PATH:
         if (config_path_settle(key->name, value, bare, key->max + 1, error,

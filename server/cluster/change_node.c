@@ -97,7 +97,7 @@ static bool newcomer_take(const struct asked *a, struct map_node *out)
     *out = (struct map_node){
         .id = q->node, .incarnation = q->token, .is_reader = q->options.reader};
     wrong = address_parse(q->value, host, &out->client_port);
-    if (wrong == NULL && (strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0)) {
+    if (wrong == NULL && address_is_wildcard(host)) {
         wrong = "nobody can connect to this host";
     }
     if (wrong != NULL || out->client_port == UINT16_MAX) {
@@ -419,12 +419,13 @@ static uint32_t leavers_take(const struct asked *a, uint32_t *out)
 static enum answer removed(const struct asked *a, const char *who)
 {
     struct cost cost = change_cost(a);
-    char size[TEXT_AMOUNT_BYTES], factor[64] = "";
+    char size[TEXT_AMOUNT_BYTES], factor[96] = "";
 
     if (a->m->copies != a->n->map.copies) {
         (void)snprintf(factor, sizeof factor,
-                       "the replication factor drops from %u to %u; ", a->n->map.copies,
-                       a->m->copies);
+                       "the replication factor drops from %u to %u%s; ",
+                       a->n->map.copies, a->m->copies,
+                       a->m->copies < 3 ? ", so no node may fail" : "");
     }
     if (cost.replicas == 0) {
         return change_tell(a, CHANGED, "%snothing is to be moved; %s may be stopped",

@@ -46,7 +46,7 @@ static void map_of_config(const struct node *n, uint64_t cluster, struct map *ou
     out->vnodes = n->config.vnodes;
     out->nodes_count = n->config.nodes_count;
     for (i = 0; i < n->config.nodes_count; i++) {
-        const struct node_address *a = &n->config.nodes[i];
+        const struct node_address *a = &n->nodes[i]; /* The same nodes, so far. */
         const struct peer_hello *hello = peers_hello_get(n, a->id);
         struct map_node *node = &out->nodes[i];
 

@@ -18,6 +18,8 @@ enum {
 };
 
 static const char note_name[] = "replica";
+/* Exists if node.advertises_listen is true; its value is one byte, 1. */
+static const char listen_note_name[] = "listen";
 
 struct forming {
     uint64_t cluster;             /* Stored; before that the founding one. */
@@ -36,9 +38,11 @@ struct forming {
     struct store_identity joins;
     uint8_t note[FORMING_NOTE_BYTES];
     struct disk_job note_job;
-    uint64_t removed;  /* Bits, by config.nodes: a map of the cluster lacks them. */
-    uint64_t tell_ms;  /* When to say again what it waits for. */
-    uint64_t store_ms; /* The disk was full: not before. */
+    struct disk_job listen_job;
+    uint32_t refused_by; /* See forming_refused(); 0: none. */
+    uint64_t removed;    /* Bits, by config.nodes: a map of the cluster lacks them. */
+    uint64_t tell_ms;    /* When to say again what it waits for. */
+    uint64_t store_ms;   /* The disk was full: not before. */
 };
 
 /* ---- life ---- */
@@ -79,6 +83,9 @@ int forming_new(const struct node *n, struct forming **out)
         return rc;
     }
     f->wanted = n->identity;
+    /* A bootstrap that has begun, and that the others may have finished, continues. */
+    f->is_taken = n->config.never_bootstraps && n->config.join == 0 &&
+                  n->identity.cluster == 0 && n->identity.peers_count == 0;
     f->founding = forming_founding_id(&n->config);
     f->cluster = n->identity.cluster != 0 ? n->identity.cluster : f->founding;
     *out = f;
@@ -257,6 +264,16 @@ void forming_replaces(struct node *n)
     }
 }
 
+void forming_refused(struct node *n, uint32_t by)
+{
+    struct forming *f = n->forming;
+
+    if (f->refused_by == 0) {
+        f->refused_by = by;
+        f->tell_ms = n->now_ms;
+    }
+}
+
 static void note_done(struct node *n, struct disk_job *job)
 {
     struct forming *f = n->forming;
@@ -340,6 +357,46 @@ bool forming_join(struct node *n, const struct map *map)
 
 /* ---- until it is formed ---- */
 
+/* Describes why this node bootstraps no cluster. Returns false if it does. */
+static bool joining_tell(struct node *n)
+{
+    const struct forming *f = n->forming;
+    char *text = n->waiting_for;
+    size_t room = sizeof(n->waiting_for);
+
+    if (f->replaces && (n->config.join == 0 || f->is_taken)) {
+        snprintf(
+            text, room,
+            "this data directory is empty, and the cluster knows node %u with "
+            "another one. Is its disk mounted? If it is lost: kvctl node replace %u",
+            n->config.id, n->config.id);
+    } else if (f->replaces) {
+        snprintf(
+            text, room,
+            "the cluster has not let node %u in yet. If that stays so, this --join "
+            "is of a node that was removed or is there already: kvctl node add",
+            n->config.id);
+    } else if (n->config.join != 0) {
+        snprintf(
+            text, room,
+            "to join the cluster: no node of --join has answered. Are they up, and "
+            "are those their peer ports?");
+    } else if (f->refused_by != 0) {
+        snprintf(text, room,
+                 "node %u runs a cluster without this node. Check --initial-cluster, "
+                 "--groups and --replicas; to join that cluster: kvctl node add",
+                 f->refused_by);
+    } else if (f->is_taken) {
+        snprintf(text, room,
+                 "this data directory is empty, and --initial-cluster-state is "
+                 "existing. Mount the disk, or start the other nodes; to bootstrap, "
+                 "set it to new");
+    } else {
+        return false;
+    }
+    return true;
+}
+
 /* The missing nodes, for people: the first few nodes and what is wrong with them. */
 static void forming_tell(struct node *n)
 {
@@ -350,27 +407,7 @@ static void forming_tell(struct node *n)
     const int head = used;
     uint32_t i;
 
-    if (n->forming->replaces && n->config.join != 0) {
-        snprintf(
-            text, room,
-            "the cluster has not let node %u in yet. If that stays so, this --join "
-            "is of a node that was removed or is there already: kvctl node add",
-            n->config.id);
-        return;
-    }
-    if (n->config.join != 0) {
-        snprintf(
-            text, room,
-            "to join the cluster: no node of --join has answered. Are they up, and "
-            "are those their peer ports?");
-        return;
-    }
-    if (n->forming->replaces) {
-        snprintf(
-            text, room,
-            "this data directory is empty, and the cluster knows node %u with "
-            "another one. Is its disk mounted? If it is lost: kvctl node replace %u",
-            n->config.id, n->config.id);
+    if (joining_tell(n)) {
         return;
     }
     for (i = 0; i < n->config.nodes_count; i++) {
@@ -415,10 +452,40 @@ static bool forming_complete(const struct node *n)
     return true;
 }
 
+static void listen_note_done(struct node *n, struct disk_job *job)
+{
+    if (job->result != 0 && job->result != KV_ENOSPACE) { /* Else at the next start. */
+        node_halt(n, job->result, "a note cannot be stored: %s",
+                  kv_err_text(job->result));
+    }
+}
+
+/* Records that the map has the host on which this added node listens. */
+static void listen_note_write(struct node *n)
+{
+    struct disk_job *job = &n->forming->listen_job;
+    const char *mapped = n->routes[node_position(n, n->config.id)].mapped.host;
+
+    for (uint32_t i = 0; i < n->config.nodes_count; i++) {
+        if (n->config.nodes[i].id == n->config.id &&
+            strcmp(n->config.nodes[i].host, mapped) == 0) {
+            n->advertises_listen = true;
+            *job = (struct disk_job){.kind = DISK_NOTE, .store = n->store};
+            job->u.note.name = listen_note_name;
+            job->u.note.value = kv_bytes_str("\1");
+            job->u.note.done = listen_note_done;
+            disk_submit(n->disk, job);
+        }
+    }
+}
+
 void forming_flush(struct node *n)
 {
     struct forming *f = n->forming;
 
+    if (n->phase == NODE_RUNNING && n->config.join != 0 && !n->advertises_listen) {
+        listen_note_write(n);
+    }
     if (n->phase != NODE_FORMING) {
         return;
     }
@@ -447,7 +514,7 @@ void forming_flush(struct node *n)
 
         f->tell_ms = n->now_ms + FORMING_TELL_MS;
         forming_tell(n);
-        if (f->replaces || (!first && !forming_complete(n))) {
+        if (f->replaces || f->is_taken || (!first && !forming_complete(n))) {
             node_log(n, LOG_INFO, "node=%u waiting=\"%s\"", n->config.id,
                      n->waiting_for);
         }
@@ -508,19 +575,16 @@ void forming_on_job(struct node *n, struct disk_job *job)
 
 int forming_start(struct node *n)
 {
+    uint8_t note;
+    size_t bytes;
+
     if (n->identity.cluster == 0) {
         forming_tell(n);
         return 0;
     }
-    /* Only a founder can recompute the cluster id from its flags. */
-    if (n->forming->replica == 0 && n->identity.cluster != n->forming->founding &&
-        n->identity.cluster != cluster_own(n, &n->identity)) {
-        node_log(
-            n, LOG_WARN,
-            "node=%u cluster=%016llx text=\"the stored cluster was formed with another "
-            "initial-cluster, groups or replicas; the stored one counts\"",
-            n->config.id, (unsigned long long)n->identity.cluster);
-    }
+    n->advertises_listen = n->config.join != 0 &&
+                           n->store->ops->note_load(n->store, listen_note_name, &note,
+                                                    sizeof note, &bytes) == 0;
     n->phase = NODE_RUNNING;
     return cluster_map_start(n);
 }

@@ -54,6 +54,8 @@ enum forming_verdict {
 bool forming_join(struct node *n, const struct map *map);
 /* The other nodes know this node with another data folder: it waits to be let in. */
 void forming_replaces(struct node *n);
+/* A node of a formed cluster does not know this node as a member. */
+void forming_refused(struct node *n, uint32_t by);
 /* This node's replica of `meta`, if it was let in; 0: it founded the cluster. */
 raft_id forming_replica(const struct node *n);
 /* Has a map told this empty folder that it may join? Then others may know it from a

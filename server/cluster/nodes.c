@@ -1,6 +1,9 @@
 /* server/cluster/nodes.c - places for nodes, as flags and map name them. */
 #include "server/cluster/nodes.h"
 
+#include <stdio.h>
+
+#include "rpc/address.h"
 #include "rpc/level.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/peers.h"
@@ -23,21 +26,15 @@ const struct node_address *node_address_find(const struct node *n, uint32_t node
     return at == UINT32_MAX ? NULL : &n->nodes[at];
 }
 
-void nodes_init(struct node *n)
+static void host_set(struct node_address *a, const char *host)
 {
-    memcpy(n->nodes, n->config.nodes, n->config.nodes_count * sizeof n->nodes[0]);
-    n->nodes_end = n->config.nodes_count;
+    (void)snprintf(a->host, sizeof a->host, "%s", address_without_wildcard(host));
 }
 
-_Static_assert(sizeof(((struct map_node *)0)->host) ==
-                   sizeof(((struct node_address *)0)->host),
-               "a host is copied whole");
-
-/* What --initial-cluster says of a node; NULL: nothing. The flags of a node that joined
- * name only whom it asked. */
+/* The node's entry in --initial-cluster or --join, or NULL. */
 static const struct node_address *in_flags(const struct node *n, uint32_t node)
 {
-    for (uint32_t i = 0; n->config.join == 0 && i < n->config.nodes_count; i++) {
+    for (uint32_t i = 0; i < n->config.nodes_count; i++) {
         if (n->config.nodes[i].id == node) {
             return &n->config.nodes[i];
         }
@@ -45,21 +42,63 @@ static const struct node_address *in_flags(const struct node *n, uint32_t node)
     return NULL;
 }
 
-/* A cluster may have moved since its map was made: then the flags know better. But a
- * founder's id may have gone to another machine: then the map does. */
-static bool flags_count(const struct node *n, uint32_t at, const struct map_node *m)
+void nodes_init(struct node *n)
 {
-    return in_flags(n, m->id) != NULL && (m->id == n->config.id || m->meta == m->id ||
-                                          m->incarnation == n->nodes_met[at]);
+    n->nodes_end = n->config.nodes_count;
+    for (uint32_t i = 0; i < n->nodes_end; i++) {
+        const struct node_address *a = &n->config.nodes[i];
+        bool is_advertised = a->id == n->config.id && n->config.advertise[0] != '\0';
+
+        n->nodes[i] = *a;
+        host_set(&n->nodes[i], is_advertised ? n->config.advertise : a->host);
+    }
 }
 
-static void address_take(struct node_address *to, const struct map_node *m)
+static struct node_address address_of(const struct map_node *m)
 {
-    to->id = m->id;
-    to->client_port = m->client_port;
-    to->peer_port = m->peer_port;
-    to->http_port = m->http_port;
-    memcpy(to->host, m->host, sizeof m->host);
+    struct node_address a = {.id = m->id,
+                             .client_port = m->client_port,
+                             .peer_port = m->peer_port,
+                             .http_port = m->http_port};
+
+    host_set(&a, m->host);
+    return a;
+}
+
+static bool is_same_peer_address(const struct node_address *a,
+                                 const struct node_address *b)
+{
+    return a->peer_port == b->peer_port && strcmp(a->host, b->host) == 0;
+}
+
+static bool is_same_address(const struct node_address *a, const struct node_address *b)
+{
+    return a->client_port == b->client_port && is_same_peer_address(a, b);
+}
+
+/* The ports of this node are those that it listens on; nodes.h explains the host. */
+static void own_host_choose(struct node *n, uint32_t at, const struct map *map)
+{
+    const struct node_address *own = in_flags(n, n->config.id);
+
+    if (own == NULL || n->config.advertise[0] != '\0') {
+        return;
+    }
+    if ((n->config.join != 0 && !n->advertises_listen) ||
+        (address_is_wildcard(own->host) && map->nodes_count > 1)) {
+        host_set(&n->nodes[at], n->routes[at].mapped.host);
+    } else {
+        host_set(&n->nodes[at], own->host);
+    }
+}
+
+/* Returns true if the map's address of another node replaces the one in use. */
+static bool map_counts(const struct node *n, uint32_t at, const struct map_node *m)
+{
+    if (n->routes[at].met == m->incarnation) {
+        return !peers_is_up(n, m->id); /* It may have moved again. */
+    }
+    return n->config.join != 0 || in_flags(n, m->id) == NULL || m->meta != m->id;
 }
 
 static void node_add(struct node *n, const struct map_node *m)
@@ -73,8 +112,8 @@ static void node_add(struct node *n, const struct map_node *m)
         return; /* change.c lets no more in. */
     }
     n->nodes_end = KV_MAX(n->nodes_end, at + 1);
-    n->nodes[at] = (struct node_address){0};
-    address_take(&n->nodes[at], m);
+    n->nodes[at] = address_of(m);
+    n->routes[at] = (struct node_route){.mapped = n->nodes[at]};
     agree_node_new(n, at);
     peers_node_new(n, m->id);
     node_log(n, LOG_INFO, "node=%u peer=%u is=new host=%s port=%u", n->config.id, m->id,
@@ -101,11 +140,13 @@ void nodes_adopt(struct node *n, const struct map *map)
 
         if (at == UINT32_MAX) {
             node_add(n, m);
-        } else if (m->id == n->config.id && n->config.join != 0) {
-            /* Its ports are what it listens on: the map learns them from it. */
-            memcpy(n->nodes[at].host, m->host, sizeof m->host);
-        } else if (!flags_count(n, at, m)) {
-            address_take(&n->nodes[at], m);
+            continue;
+        }
+        n->routes[at].mapped = address_of(m);
+        if (m->id == n->config.id) {
+            own_host_choose(n, at, map);
+        } else if (map_counts(n, at, m)) {
+            n->nodes[at] = n->routes[at].mapped;
         }
     }
 }
@@ -113,21 +154,72 @@ void nodes_adopt(struct node *n, const struct map *map)
 const struct node_address *node_address_dial(const struct node *n, uint32_t node,
                                              uint32_t failures)
 {
-    const struct node_address *flags = in_flags(n, node);
+    uint32_t at = node_position(n, node), count = 0;
+    const struct node_address *known[4], *distinct[4];
 
-    return flags != NULL && failures % 2 == 1 ? flags : node_address_find(n, node);
+    KV_ASSERT(at != UINT32_MAX);
+    known[0] = &n->routes[at].hint;
+    known[1] = &n->nodes[at];
+    known[2] = in_flags(n, node);
+    known[3] = &n->routes[at].mapped;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(known); i++) {
+        bool is_new = known[i] != NULL && known[i]->id == node;
+
+        for (uint32_t k = 0; is_new && k < count; k++) {
+            is_new = !is_same_peer_address(known[i], distinct[k]);
+        }
+        if (is_new) {
+            distinct[count++] = known[i];
+        }
+    }
+    KV_ASSERT(count > 0);
+    return distinct[failures % count];
 }
 
 void nodes_met(struct node *n, uint32_t node, uint64_t incarnation,
-               const struct peer_hello *hello)
+               const struct peer_hello *hello, const struct node_address *dialed)
 {
-    const struct node_address *flags = in_flags(n, node);
+    uint32_t at = node_position(n, node);
+    struct node_address *a = &n->nodes[at];
+
+    if (!address_is_wildcard(hello->host)) { /* Older versions send one. */
+        host_set(a, hello->host);
+    }
+    a->client_port = hello->client_port;
+    a->peer_port = hello->peer_port;
+    n->routes[at].met = incarnation;
+    /* The advertised address may be unreachable from here, as through a tunnel. */
+    n->routes[at].hint = dialed != NULL && !is_same_peer_address(dialed, a)
+                             ? *dialed
+                             : (struct node_address){0};
+}
+
+void nodes_hint(struct node *n, const struct map *map, uint32_t from,
+                const struct node_address *contact)
+{
+    for (uint32_t i = 0; i < map->nodes_count; i++) {
+        uint32_t id = map->nodes[i].id, at = node_position(n, id);
+        struct node_address hint = id == from ? *contact : address_of(&map->nodes[i]);
+
+        if (at != UINT32_MAX && id != n->config.id && !peers_is_up(n, id) &&
+            !is_same_peer_address(&hint, &n->nodes[at])) {
+            hint.id = id;
+            n->routes[at].hint = hint;
+        }
+    }
+}
+
+bool nodes_has_moved(const struct node *n, uint32_t node)
+{
     uint32_t at = node_position(n, node);
 
-    if (flags != NULL && strcmp(flags->host, hello->host) == 0 &&
-        flags->client_port == hello->client_port &&
-        flags->peer_port == hello->peer_port) {
-        n->nodes[at] = *flags;
-        n->nodes_met[at] = incarnation;
-    }
+    return at != UINT32_MAX && n->routes[at].mapped.id != 0 &&
+           (node == n->config.id || (n->routes[at].met != 0 && peers_is_up(n, node))) &&
+           !is_same_address(&n->nodes[at], &n->routes[at].mapped);
+}
+
+bool nodes_must_dial(const struct node *n, uint32_t node)
+{
+    return nodes_has_moved(n, n->config.id) ||
+           n->routes[node_position(n, node)].hint.id != 0;
 }

@@ -161,8 +161,9 @@ static uint64_t heard_ms(const struct peer *p)
     return p->up_since_ms != 0 && p->link != NULL ? p->link->heard_ms : p->heard_ms;
 }
 
-/* A node that was removed while it was down is in nobody's map any more, so that nobody
- * dials it. It has to ask those with higher ids, who tell it. */
+/* Normally the higher id dials. A node without any link dials all nodes: it may have
+ * been removed while it was down, and then nobody dials it. The same is necessary after
+ * a change of addresses. */
 static void alone_look(struct node *n)
 {
     struct peers *ps = n->peers;
@@ -173,13 +174,15 @@ static void alone_look(struct node *n)
     }
     if (!is_alone) {
         ps->linked_ms = n->now_ms;
-        return;
     }
-    for (uint32_t i = 0; i < ps->count; i++) {
+    for (uint32_t i = 0; n->phase == NODE_RUNNING && i < ps->count; i++) {
         struct peer *p = &ps->peers[i];
 
         if (p->node != 0 && p->node != n->config.id && !p->is_gone && p->link == NULL &&
-            n->now_ms >= p->dial_ms && n->now_ms >= ps->linked_ms + PEERS_ALONE_MS) {
+            n->now_ms >= p->dial_ms &&
+            (n->now_ms >= ps->linked_ms + PEERS_ALONE_MS ||
+             (peers_silent_ms(n, p->node) >= PEERS_MOVED_MS &&
+              nodes_must_dial(n, p->node)))) {
             link_dial(n, p, false);
         }
     }
@@ -441,6 +444,18 @@ const char *peers_trouble(const struct node *n, uint32_t node)
     const struct peer *p = peer_get(n, node);
 
     return p == NULL ? "" : hello_refusal_text(p->trouble);
+}
+
+uint32_t peers_foreign(const struct node *n, uint32_t out[PEERS_FOREIGN_MAX])
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < PEERS_FOREIGN_MAX; i++) {
+        if (n->now_ms < n->peers->foreign[i].until_ms) {
+            out[count++] = n->peers->foreign[i].node;
+        }
+    }
+    return count;
 }
 
 void peers_stats_get(const struct node *n, struct peers_stats *out)

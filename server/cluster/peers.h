@@ -26,6 +26,7 @@ enum {
      * appends with entries. Heartbeats and votes always go. */
     PEERS_BULK_QUEUE_BYTES_MAX = 2 * 1024 * 1024,
     PEERS_APPEND_QUEUE_BYTES_MAX = 16 * 1024 * 1024,
+    PEERS_FOREIGN_MAX = 8, /* Nodes of other clusters that are remembered. */
 };
 
 /* ---- life ---- */
@@ -142,6 +143,9 @@ const struct peer_hello *peers_joining(const struct node *n, uint32_t node,
 bool peers_door(const struct node *n, uint32_t node, enum rpc_door_state *out);
 /* Why it refuses us or we refuse it, "" when nothing is wrong. Static text. */
 const char *peers_trouble(const struct node *n, uint32_t node);
+/* Writes the ids of nodes of other clusters that have connected to this node recently.
+ * Returns their number. */
+uint32_t peers_foreign(const struct node *n, uint32_t out[PEERS_FOREIGN_MAX]);
 
 struct peers_stats {
     uint32_t up;

@@ -14,7 +14,8 @@
  *   MAP (epoch 7) ──►          adopts it, closes the link; the next one begins anew
  *
  * A node that joins may know addresses only. Its HELLO is to node 0, and is answered
- * with the map alone; then it knows whom to dial.
+ * with the map alone; then it knows whom to dial. A member asks in the same way for the
+ * addresses of nodes that it cannot reach.
  *
  * The leader of `meta` sends a new map to the nodes that its log does not reach. For
  * those that miss it, each node says HELLO again to one other node each second, in
@@ -275,6 +276,10 @@ bool map_take(struct node *n, struct link *l, const struct peer_frame *f)
     if (rc == 0) {
         is_news = map_look(n, encoded, map);
     }
+    if (rc == 0 && l->dialed && l->peer == NULL &&
+        map->cluster == n->identity.cluster) {
+        nodes_hint(n, map, f->head.from, &l->address);
+    }
     kv_mem_free(map);
     if (rc != 0 && rc != KV_ENOMEM) {
         link_broken(n, l, rc, "not a map");
@@ -303,7 +308,7 @@ static void peer_trouble(struct node *n, struct peer *p, enum peers_refusal r,
     node_log(n, LOG_WARN, "peer=%u node=%u %s why=\"%s\"", p->node, n->config.id,
              by_it ? "refuses_us=yes" : "refused=yes",
              by_it && r == REFUSAL_STRANGER
-                 ? "this node is not in its --initial-cluster"
+                 ? "this node is no member of its cluster; see: kvctl node add"
                  : hello_refusal_text(r));
 }
 
@@ -314,6 +319,19 @@ static bool is_awaited(const struct node *n, uint32_t node)
 
     return m != NULL && m->state == MAP_JOINING &&
            peers_joining(n, node, m->incarnation) != NULL;
+}
+
+/* Records that a node of another, formed cluster has connected. */
+static void foreign_note(struct node *n, uint32_t node)
+{
+    struct peers_foreign_node *all = n->peers->foreign, *entry = all;
+
+    for (uint32_t i = 1; i < PEERS_FOREIGN_MAX && entry->node != node; i++) {
+        if (all[i].node == node || all[i].until_ms < entry->until_ms) {
+            entry = &all[i];
+        }
+    }
+    *entry = (struct peers_foreign_node){node, n->now_ms + PEERS_FOREIGN_MS};
 }
 
 static void hello_refuse(struct node *n, struct link *l, uint32_t from,
@@ -395,6 +413,10 @@ static bool hello_refused(struct node *n, struct link *l, const struct peer_head
             folder_lost(n, p->node);
             return false;
         } /* Else by an old map: a newer one says so itself. */
+    }
+    if ((r == REFUSAL_STRANGER || r == REFUSAL_CLUSTER) &&
+        (h->flags & PEERS_FLAG_FORMED) != 0) {
+        forming_refused(n, p->node);
     }
     if (r != REFUSAL_INCARNATION || !forming_is_awaited(n)) {
         peer_trouble(n, p, r == REFUSAL_NONE ? REFUSAL_STRANGER : r, true);
@@ -536,7 +558,8 @@ static bool hello_decide(struct node *n, struct link *l, const struct peer_frame
     if (r == REFUSAL_NONE) {
         peers_find(n->peers, f->head.from)->hello = *hello;
         hello_accept(n, l, &f->head);
-        nodes_met(n, f->head.from, f->head.incarnation, hello);
+        nodes_met(n, f->head.from, f->head.incarnation, hello,
+                  l->dialed ? &l->address : NULL);
         cluster_map_met(n, f->head.from);
         map_offer(n, l, f->head.from, hello);
         return true;
@@ -609,6 +632,11 @@ bool hello_take(struct node *n, struct link *l, const struct peer_frame *f)
         ps->stats.closed_protocol++;
         link_drop(n, l);
         return false;
+    }
+    if (!l->dialed && n->identity.cluster != 0 &&
+        (f->head.flags & PEERS_FLAG_FORMED) != 0 &&
+        !forming_is_ours(n, f->head.cluster)) {
+        foreign_note(n, f->head.from);
     }
     if (f->head.to == 0 && l->peer == NULL) {
         contact_answer(n, l, &f->head, &hello);

@@ -73,10 +73,24 @@ void link_dial(struct node *n, struct peer *p, bool probe)
         return;
     }
     l->dialed = true;
+    l->address = *a;
     l->peer = p;
     if (!probe) {
         p->link = l;
     }
+}
+
+static bool misses_a_node(const struct node *n)
+{
+    for (uint32_t i = 0; i < n->map.nodes_count; i++) {
+        const struct map_node *m = &n->map.nodes[i];
+
+        if (m->id != n->config.id && m->state != MAP_JOINING &&
+            !peers_is_up(n, m->id)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void link_contact(struct node *n)
@@ -86,7 +100,7 @@ void link_contact(struct node *n)
     struct link *l;
     uint64_t id;
 
-    if (n->map_known || n->config.contacts_count == 0 ||
+    if (n->config.contacts_count == 0 || (n->map_known && !misses_a_node(n)) ||
         ps->strangers >= PEERS_STRANGERS_MAX) {
         return;
     }
@@ -99,6 +113,7 @@ void link_contact(struct node *n)
         return;
     }
     l->dialed = true;
+    l->address = *a;
     l->awaits_map = true;
     ps->strangers++;
 }

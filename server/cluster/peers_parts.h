@@ -27,7 +27,10 @@ enum {
     PEERS_LOOK_MS = 100,        /* Between looks at silent links. */
     PEERS_BACKOFF_MS_MIN = 20,
     PEERS_BACKOFF_MS_MAX = 250,
-    PEERS_ALONE_MS = 2000,     /* Without any link: then higher ids are dialled, too. */
+    PEERS_ALONE_MS = 2000, /* Without any link: then higher ids are dialled, too. */
+    PEERS_MOVED_MS =
+        500, /* Without a link to a node after an address change: the same. */
+    PEERS_FOREIGN_MS = 10000,  /* How long a node of another cluster is reported. */
     PEERS_RECONNECT_MS = 2000, /* A dial refused so soon after a loss: it died. */
 };
 
@@ -96,8 +99,9 @@ struct link {
     uint64_t id;
     struct peer *peer; /* NULL: a stranger. */
     bool dialed;
-    bool told_stored; /* A HELLO with STORED went out. */
-    bool awaits_map;  /* The other end has a newer map, and sends it before all else. */
+    struct node_address address; /* That was dialed; id 0: a contact of --join. */
+    bool told_stored;            /* A HELLO with STORED went out. */
+    bool awaits_map; /* The other end has a newer map, and sends it before all else. */
     bool is_cut; /* Since it was opened: nothing of it counts, and it is closed soon. */
     struct tls_name proven; /* By its certificate; TLS_NOBODY: a plain link. */
     uint64_t begin_ms;      /* Of its state. */
@@ -163,6 +167,10 @@ struct peers {
     uint64_t changed[NODE_GROUP_WORDS]; /* Groups to tell about. */
     bool any_changed;
     bool has_contacts; /* There is somebody to dial, though no node is known. */
+    struct peers_foreign_node {
+        uint32_t node;
+        uint64_t until_ms;
+    } foreign[PEERS_FOREIGN_MAX]; /* See peers_foreign(). */
     struct peers_stats stats;
 };
 
@@ -179,8 +187,8 @@ void peers_cut(struct node *n, struct peer *p);
 /* ---- peers_link.c ---- */
 
 void link_dial(struct node *n, struct peer *p, bool probe);
-/* A node without a map dials the next address of --join that has no id, to ask for
- * one. */
+/* Dials the next address of --join that has no id, to ask for the map, if this node has
+ * none or cannot reach one of its nodes. */
 void link_contact(struct node *n);
 /* Closes it from our side and forgets it. */
 void link_drop(struct node *n, struct link *l);

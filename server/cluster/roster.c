@@ -30,8 +30,20 @@ void roster_free(struct roster *r)
     kv_mem_free(r);
 }
 
-/* Is there a node that may come or go, or a replication factor to raise, and this
- * one to see to it? */
+/* The node's map already has the advertised addresses (cluster_map.c), so any next map
+ * stores them. */
+static bool has_address_change(const struct node *n)
+{
+    for (uint32_t i = 0; n->map_known && i < n->map.nodes_count; i++) {
+        if (nodes_has_moved(n, n->map.nodes[i].id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Is there a node that may come or go, an address to store or a replication factor to
+ * raise, and this one to see to it? */
 static bool is_waiting(const struct node *n)
 {
     bool waiting = n->map_known && n->map.heal_ms != 0;
@@ -42,7 +54,7 @@ static bool is_waiting(const struct node *n)
         holders += map_node_holds(&n->map.nodes[i]);
     }
     waiting = waiting || map_copies_for(&n->map, holders) > n->map.copies;
-    return waiting && node_leads(n, NODE_META_GROUP);
+    return node_leads(n, NODE_META_GROUP) && (waiting || has_address_change(n));
 }
 
 /* Do all groups do without the nodes that are to leave? */
@@ -163,7 +175,7 @@ void roster_tick(struct node *n)
         return;
     }
     *m = n->map;
-    if (next_make(n, m)) {
+    if (next_make(n, m) || has_address_change(n)) {
         change_finish(m, &n->map);
         next_propose(n, m);
         r->look_ms = n->now_ms + ROSTER_AGAIN_MS;

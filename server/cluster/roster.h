@@ -3,6 +3,7 @@
  *
  *   node add     ──► the map names it ──► it says HELLO with its secret ──► let in
  *   node remove  ──► the map wants nothing there ──► all groups follow ──► forgotten
+ *   a node advertises a new address ──► the map stores it (nodes.h)
  *   silent for too long ──► away, until it is heard again (heal.h)
  *
  * Threads:  loop thread.

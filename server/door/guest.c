@@ -422,10 +422,9 @@ static int refuse_outside(const struct guest *g, struct rpc_error *out_error)
     const struct tls_name *name = &g->from.name;
     char address[ADDRESS_TEXT_BYTES] = "HOST:PORT";
 
-    for (uint32_t i = 0; i < n->config.nodes_count; i++) {
-        if (n->config.nodes[i].id == n->config.id) {
-            (void)address_print(n->config.nodes[i].host, n->config.nodes[i].client_port,
-                                address);
+    for (uint32_t i = 0; i < n->nodes_end; i++) {
+        if (n->nodes[i].id == n->config.id) {
+            (void)address_print(n->nodes[i].host, n->nodes[i].client_port, address);
         }
     }
     if (guest_is_plain(g)) {

@@ -15,6 +15,8 @@
 #include "raft/base/err.h"
 #include "server/admin/config_keys.h"
 
+#define NO_HOST \
+    ": is no host that others can connect to; write a name or an IP address, without a port"
 #define ONE "--id 2 --data-dir d "
 #define TWO ONE "--initial-cluster 1=10.0.0.1:10:11,2=10.0.0.2:20:21 "
 #define PORTS(ports)                            \
@@ -101,8 +103,15 @@ static void each_mistake_has_its_line(void **state)
          "--listen [::2]:20: the other nodes look for node 2 at [::1]:20, as "
          "--initial-cluster says; make them the same, or leave --listen out"},
         {ONE "--initial-cluster 1=a:20:21",
-         "--initial-cluster: does not name node 2, which --id says this is; add "
+         "--initial-cluster: does not name node 2, which --id says this is; to join a "
+         "running cluster: kvctl node add; for a new one, add "
          "2=HOST:CLIENTPORT:PEERPORT to it on every node"},
+        {ONE "--initial-cluster-state existing --advertise ::1", ""},
+        {ONE "--initial-cluster-state new --advertise db.example", ""},
+        {ONE "--initial-cluster-state old",
+         "--initial-cluster-state old: must be new or existing"},
+        {ONE "--advertise 0.0.0.0", "--advertise 0.0.0.0" NO_HOST},
+        {ONE "--advertise db:7410", "--advertise db:7410" NO_HOST},
         {TWO "--insecure --replicas 2", ""},
         {TWO "--insecure --replicas 3",
          "--replicas 3: --initial-cluster names only 2 nodes; set --replicas 2 or "

@@ -300,10 +300,7 @@ static void a_formed_node_starts_with_its_noted_map(void **state)
     for (const struct map_node *m = self->map.nodes; m < self->map.nodes + 3; m++) {
         say("%s:%u,%u,%u\n", m->host, m->client_port, m->peer_port, m->http_port);
     }
-    said("warn: node=2 cluster=00000000000000c1 text=\"the stored cluster was "
-         "formed with another initial-cluster, groups or replicas; the stored one "
-         "counts\"\n"
-         "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
+    said("info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
          "0 ms, link 101 dials h1:101\n"
          "0 ms, notes folder\n"
          "waits: \n"
@@ -458,18 +455,12 @@ static void a_folder_that_is_told_to_be_older_doubts(void **state)
     assert_int_equal(start(), 0);
     said("warn: node=2 data=copied text=\"the data folder was copied, or put back "
          "out of a backup: this node votes again once it has heard all others\"\n"
-         "warn: node=2 cluster=00000000000000c1 text=\"the stored cluster was "
-         "formed with another initial-cluster, groups or replicas; the stored one "
-         "counts\"\n"
          "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
          "0 ms, link 102 dials h1:101\n");
     assert_true(folder_is_doubtful(self) && folder_doubt_is_stored(self));
     lone.config.trust_data = true;
     assert_int_equal(start(), 0);
     said("warn: node=2 data=trusted why=\"--trust-data\"\n"
-         "warn: node=2 cluster=00000000000000c1 text=\"the stored cluster was "
-         "formed with another initial-cluster, groups or replicas; the stored one "
-         "counts\"\n"
          "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
          "0 ms, link 103 dials h1:101\n"
          "0 ms, notes folder\n");

@@ -317,8 +317,8 @@ static void refusals_by_others_are_logged(void **state)
     hello(incoming(), .from = 3, .flags = FLAG(REFUSED));
     hello(incoming(), .from = 3, .flags = FLAG(REFUSED) | REFUSALS_COUNT << 8);
     hello(incoming(), .from = 9, .flags = FLAG(REFUSED));
-    said("warn: peer=3 node=2 refuses_us=yes why=\"this node is not in its "
-         "--initial-cluster\"\n"
+    said("warn: peer=3 node=2 refuses_us=yes why=\"this node is no member of its "
+         "cluster; see: kvctl node add\"\n"
          "link 1 closed\n"
          "warn: peer=3 node=2 refuses_us=yes why=\"it is refused\"\n"
          "link 2 closed\n"

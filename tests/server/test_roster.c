@@ -210,22 +210,16 @@ static void the_flags_say_where_founders_are(void **state)
                          failures % 2 == 0 ? 301 : 22);
         assert_int_equal(node_address_dial(self, 4, failures)->peer_port, 401);
     }
-    for (uint16_t i = 0; i < 4; i++) {
-        struct peer_hello hello = right;
-
-        hello.host[0] = i == 0 ? 'x' : 'f';
-        hello.client_port = i == 1 ? 13 : 12;
-        hello.peer_port = i == 2 ? 23 : 22;
-        nodes_met(self, 3, mapped(3)->incarnation, &hello);
-        assert_int_equal(node_address_find(self, 3)->peer_port, i == 3 ? 22 : 301);
-    }
+    assert_false(nodes_has_moved(self, 3));
+    nodes_met(self, 3, mapped(3)->incarnation, &right, NULL);
+    assert_true(nodes_has_moved(self, 3));
     nodes_adopt(self, &self->map);
     say_places();
     mapped(3)->incarnation++;
     self->config.join = 5; /* Then its flags name only whom it asked. */
     nodes_adopt(self, &self->map);
     say_places();
-    said("1=flag:10,20,30 2=flag:11,21,31 3=flag:12,22,32 4=h:400,401,405 \n"
+    said("1=flag:10,20,30 2=flag:11,21,31 3=flag:12,22,305 4=h:400,401,405 \n"
          "1=h:100,101,105 2=h:11,21,31 3=h:300,301,305 4=h:400,401,405 \n");
 }
 
