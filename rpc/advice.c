@@ -185,7 +185,7 @@ static int judge_begin(struct judge *j, const struct facts_report *r,
         j->leaders[i] = spare_leader(r, r->groups[i].id);
     }
     for (uint32_t i = 0; i < r->nodes_count; i++) {
-        j->is_trial = j->is_trial && advice_is_loopback(r->nodes[i].host);
+        j->is_trial = j->is_trial && advice_is_local(&r->nodes[i]);
     }
     return 0;
 }

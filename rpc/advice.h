@@ -56,6 +56,13 @@ KV_MUST_CHECK int advice_without(const struct facts_report *r, uint32_t node,
 /* "This cluster can lose 1 more node."; "": it is not known. Returns out. */
 const char *advice_verdict(const struct spare *s, char out[ADVICE_VERDICT_BYTES]);
 
+/* An ignored --initial-cluster is ADVICE_WARN, because the cluster lacks nodes that its
+ * operator counts on. Other ignored settings are ADVICE_NOTE. */
+enum advice_severity advice_of_ignored(const struct facts_ignored *setting);
+
+/* Returns true for 127.0.0.0/8, ::1 and localhost. */
+bool advice_is_loopback(const char *host);
+
 /* "ok", "note", "warn", "bad" */
 const char *advice_severity_word(enum advice_severity severity);
 

@@ -15,6 +15,11 @@ bool advice_is_loopback(const char *host)
            strcmp(host, "::1") == 0 || strcmp(host, "localhost") == 0;
 }
 
+bool advice_is_local(const struct facts_node *n)
+{
+    return advice_is_loopback(n->host) && !n->facts.listens_on_all;
+}
+
 bool advice_share_machine(const struct facts_node *a, const struct facts_node *b)
 {
     if (a->facts.machine != 0 && b->facts.machine != 0) {
@@ -246,6 +251,9 @@ static void of_replication_factor(struct judge *j)
     uint32_t nodes = 0, copies = 0;
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        if (j->r->nodes[i].state == MAP_JOINING && !j->r->nodes[i].is_reader) {
+            return; /* An automatic factor rises when the node has joined. */
+        }
         nodes += j->r->nodes[i].state == MAP_HERE && !j->r->nodes[i].is_reader;
     }
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
@@ -260,8 +268,40 @@ static void of_replication_factor(struct judge *j)
     }
 }
 
+/* ---- settings ---- */
+
+enum advice_severity advice_of_ignored(const struct facts_ignored *setting)
+{
+    return strcmp(setting->name, "initial-cluster") == 0 ? ADVICE_WARN : ADVICE_NOTE;
+}
+
+static void of_settings(struct judge *j, const struct facts_node *n)
+{
+    struct advice_list foreign = {0};
+
+    for (uint32_t i = 0; i < n->facts.ignored_count; i++) {
+        const struct facts_ignored *s = &n->facts.ignored[i];
+
+        advice_add(j, (struct topic){advice_of_ignored(s), "setting-ignored", n->id},
+                   s->command, "node %" PRIu64 ": %s", n->id, s->what);
+    }
+    for (uint32_t i = 0; i < n->facts.foreign.count; i++) {
+        advice_list_add(&foreign, n->facts.foreign.ids[i]);
+    }
+    if (foreign.count > 0) {
+        advice_add(j, (struct topic){ADVICE_WARN, "other-cluster", n->id},
+                   "if this cluster was started without its disks, stop it and mount "
+                   "them; otherwise stop those nodes",
+                   "node %" PRIu64 " refuses connections from %s of another cluster",
+                   n->id, advice_nodes(j, &foreign));
+    }
+}
+
 void advice_of_care(struct judge *j)
 {
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        of_settings(j, &j->r->nodes[i]);
+    }
     if (j->r->keeps_notes) {
         of_note(j, "backup", BACKUP_DAYS, "kvctl backup FILE");
     }

@@ -367,7 +367,7 @@ static void of_doors(struct judge *j)
     bool is_local = true;
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
-        is_local = is_local && advice_is_loopback(j->r->nodes[i].host);
+        is_local = is_local && advice_is_local(&j->r->nodes[i]);
     }
     if (nodes_that(j, has_tls).count > 0) {
         say_of(j, t, lacks_tls, "the door is open, there is no --tls",

@@ -94,7 +94,8 @@ void advice_of_machines(struct judge *j);
 /* ---- advice_care.c: backups, versions, placement ---- */
 
 void advice_of_care(struct judge *j);
-bool advice_is_loopback(const char *host);
+/* Returns true if only its own machine can reach the node. */
+bool advice_is_local(const struct facts_node *n);
 bool advice_share_machine(const struct facts_node *a, const struct facts_node *b);
 
 #endif

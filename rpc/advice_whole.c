@@ -170,9 +170,31 @@ static bool is_hidden(const struct judge *j, const struct facts_group *g)
     return false;
 }
 
+/* Returns true if more than half of the voters of each group have answered. */
+static bool all_have_majorities(const struct judge *j)
+{
+    for (uint32_t i = 0; i < j->r->groups_count; i++) {
+        struct facts_ids voters =
+            j->views[i] != NULL ? j->views[i]->voters : j->r->groups[i].wanted;
+        uint32_t up = 0;
+
+        for (uint32_t k = 0; k < voters.count; k++) {
+            const struct facts_node *n = facts_node_find(j->r, voters.ids[k]);
+
+            up += n != NULL && n->answer != FACTS_NONE;
+        }
+        if (up <= voters.count / 2) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static void of_leaders(struct judge *j)
 {
     struct advice_list without = {0};
+    /* While all groups have a majority, an election is under way. */
+    bool lacks_majority = j->out->down > 0 && !all_have_majorities(j);
     uint32_t led = 0;
 
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
@@ -186,9 +208,9 @@ static void of_leaders(struct judge *j)
     j->out->leaderless = without.count;
     if (without.count > 0) {
         advice_add(j, (struct topic){ADVICE_BAD, "no-leader", 0},
-                   j->out->down > 0 ? "start the nodes that are down; if most are lost "
-                                      "for good: kvctl help rescue"
-                                    : "kvctl status",
+                   lacks_majority ? "start the nodes that are down; if most are lost "
+                                    "for good: kvctl help rescue"
+                                  : "kvctl status",
                    "%s %s no leader, and cannot be written", advice_groups(j, &without),
                    without.count == 1 ? "has" : "have");
     } else if (led > 0) {

@@ -107,6 +107,11 @@ SHAPE(replica_shape, facts_replica, true,
       PLAIN(facts_replica, w_old, NUMBER),
       PLAIN(facts_replica, uncounted, IDS));
 
+SHAPE(ignored_shape, facts_ignored, false,
+      PLAIN(facts_ignored, name, TEXT),
+      PLAIN(facts_ignored, what, TEXT),
+      PLAIN(facts_ignored, command, TEXT));
+
 SHAPE(facts_shape, facts, false,
       PLAIN(facts, id, NUMBER),
       PLAIN(facts, version, TEXT),
@@ -155,6 +160,9 @@ SHAPE(facts_shape, facts, false,
       NUMBERS(facts, puts, FACTS_BUCKETS),
       STRUCT(facts, read_stages, stages_shape),
       STRUCT(facts, write_stages, stages_shape),
+      PLAIN(facts, listens_on_all, FLAG),
+      PLAIN(facts, foreign, IDS),
+      LIST(facts, ignored, ignored_shape, FACTS_IGNORED_MAX),
       LIST(facts, peers, peer_shape, KV_NODES_MAX),
       LIST(facts, replicas, replica_shape, KV_GROUPS_MAX),
       LIST(facts, slow, slow_shape, FACTS_SLOW_MAX));

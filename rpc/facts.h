@@ -27,6 +27,7 @@ enum {
     FACTS_BUCKETS = 14,
     FACTS_SLOW_MAX = 32,
     FACTS_NOTES_MAX = 64,
+    FACTS_IGNORED_MAX = 16,
     FACTS_TEXT_MAX = 255,         /* Longer texts are cut. */
     FACTS_SYNC_SLOW_US = 50000,   /* See sync_slow_ms. */
     FACTS_ARENA_BYTES = 32 << 20, /* Enough to decode and judge the largest report. */
@@ -97,6 +98,12 @@ struct facts_replica {
     struct facts_ids uncounted;
 };
 
+/* A setting that has no effect, because the cluster has stored another value. */
+struct facts_ignored {
+    const char *name; /* Without the dashes. */
+    const char *what, *command;
+};
+
 /* What one node says of itself. */
 struct facts {
     uint64_t id;
@@ -136,12 +143,17 @@ struct facts {
     struct facts_times gets, puts;
     struct facts_stages read_stages, write_stages;
 
+    bool listens_on_all; /* On a wildcard address. */
+
     const struct facts_peer *peers;
     uint32_t peers_count;
     const struct facts_replica *replicas; /* Ascending groups. */
     uint32_t replicas_count;
     const struct facts_slow *slow; /* The slowest of the last 10 minutes. */
     uint32_t slow_count;
+    struct facts_ids foreign; /* Nodes of other clusters that connect to this one. */
+    const struct facts_ignored *ignored;
+    uint32_t ignored_count;
 };
 
 enum facts_answer {

@@ -15,7 +15,9 @@
 #include "server/cluster/members.h"
 #include "server/cluster/refound.h"
 #include "server/admin/gather.h"
+#include "server/admin/ignored.h"
 #include "server/admin/metrics.h"
+#include "server/admin/readiness.h"
 #include "server/watch/leaders.h"
 #include "server/deadlock.h"
 #include "server/door/audit.h"
@@ -405,6 +407,9 @@ void node_tick(struct node *n)
     door_tick(n);
     cluster_map_tick(n);
     folder_tick(n);
+    if (readiness_tick(n)) {
+        ignored_log(n); /* Before, the map may have been out of date. */
+    }
     balance_tick(n);
     members_tick(n);
     roster_tick(n);

@@ -18,6 +18,7 @@
 #include "server/admin/overview.h"
 #include "server/admin/page.h"
 #include "server/admin/print.h"
+#include "server/admin/readiness.h"
 #include "server/admin/tojson.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers.h"
@@ -90,6 +91,9 @@ bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS])
         &out[5], "data", !folder_is_doubtful(n),
         "the data folder was copied or put back: this node votes again once it has "
         "heard all others");
+    check_set(&out[6], "catchup", readiness_behind(n) == 0,
+              "%u replicas have not caught up with their leaders since the start",
+              readiness_behind(n));
     for (i = 0; i < ADMIN_CHECKS; i++) {
         /* Disks fill up everywhere at once, and the deletes that help need a way in. */
         all = all && (out[i].ok || i == CHECK_DISK);

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "server/admin/readiness.h"
 #include "server/node_parts.h"
 
 void banner_state_get(const struct node *n, struct banner_state *out)
@@ -23,7 +24,9 @@ void banner_state_get(const struct node *n, struct banner_state *out)
         s.leaderless += group_leader_node(g) == 0 && !node_group_is_unwanted(n, id);
     }
     s.nodes = n->map_known ? n->map.nodes_count : 0;
-    s.ready = n->phase == NODE_RUNNING && n->map_known && s.leaderless == 0;
+    s.behind = readiness_behind(n);
+    s.ready =
+        n->phase == NODE_RUNNING && n->map_known && s.leaderless == 0 && s.behind == 0;
     *out = s;
 }
 
@@ -43,6 +46,9 @@ void banner_status(const struct node *n, const struct banner_state *s, char *out
             "node=%u waiting: for a leader of %u groups; a majority of their nodes "
             "must be up",
             n->config.id, s->leaderless);
+    } else if (s->behind > 0) {
+        snprintf(out, size, "node=%u waiting: for %u replicas to catch up",
+                 n->config.id, s->behind);
     } else {
         snprintf(out, size, "node=%u waiting: for the cluster map", n->config.id);
     }

@@ -2,7 +2,9 @@
 #include "server/admin/facts.h"
 
 #include "raft/base/err.h"
+#include "rpc/address.h"
 #include "rpc/level.h"
+#include "server/admin/ignored.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/moves.h"
@@ -148,6 +150,29 @@ static void peers_fill(struct making *m, struct facts *f)
     f->peers = peers;
 }
 
+static void membership_fill(struct making *m, struct facts *f)
+{
+    const struct node *n = m->node;
+    struct ignored_setting settings[FACTS_IGNORED_MAX];
+    uint32_t foreign[PEERS_FOREIGN_MAX];
+    uint32_t count = ignored_find(n, settings);
+    struct facts_ignored *ignored = take(m, count, sizeof *ignored);
+
+    for (uint32_t i = 0; ignored != NULL && i < count; i++) {
+        ignored[i] = (struct facts_ignored){
+            settings[i].name, text_of(m, kv_bytes_str(settings[i].what)),
+            text_of(m, kv_bytes_str(settings[i].command))};
+    }
+    f->ignored = ignored;
+    f->ignored_count = count;
+    count = peers_foreign(n, foreign);
+    f->foreign = ids_of(m, foreign, count);
+    for (uint32_t i = 0; i < n->config.nodes_count; i++) {
+        f->listens_on_all |= n->config.nodes[i].id == n->config.id &&
+                             address_is_wildcard(n->config.nodes[i].host);
+    }
+}
+
 static void disk_fill(struct node *n, struct facts *f)
 {
     struct store_stats store;
@@ -224,6 +249,7 @@ static void own_fill(struct making *m, struct facts *f)
     door_fill(m, f);
     stages_facts(n, f);
     slow_fill(m, f);
+    membership_fill(m, f);
     peers_fill(m, f);
     replicas_fill(m, f);
 }

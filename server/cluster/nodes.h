@@ -4,10 +4,10 @@
  *   map of level 3 or above      ──► exactly its nodes
  *
  * Addresses. Each node advertises its address in HELLO. Once that HELLO is accepted,
- * the receiver reports the address to clients, and the leader of `meta` writes it to the
- * cluster map (roster.h). Until then --initial-cluster counts for an initial node with
- * its first data directory, and the map for all others. Addresses only decide where to
- * dial: whether a process is accepted as a node depends on its HELLO alone.
+ * the receiver reports the address to clients, and the leader of `meta` writes it to
+ * the cluster map (roster.h). Until then --initial-cluster counts for an initial node
+ * with its first data directory, and the map for all others. Addresses only decide
+ * where to dial: whether a process is accepted as a node depends on its HELLO alone.
  *
  * A node advertises --advertise, else its own entry of the configuration. There are two
  * exceptions, in which it keeps the host that the map has: the entry is a wildcard

@@ -59,6 +59,25 @@ static const char *found_without(uint32_t node)
 #define FINDS(want) assert_string_equal(found(), want)
 #define SAYS(want)  assert_string_equal(advice.findings[0].what, want)
 
+static void ignored_settings_and_other_clusters_are_found(void **state)
+{
+    static const uint32_t foreign[] = {4, 5};
+    struct facts_ignored setting = {"zone", "it is ignored", "set it back"};
+    struct facts *f = &world.r.nodes[0].facts;
+
+    (void)state;
+    f->ignored = &setting;
+    f->ignored_count = 1;
+    FINDS("note setting-ignored");
+    setting.name = "initial-cluster";
+    FINDS("warn setting-ignored");
+    assert_string_equal(found_without(2), "");
+    f->ignored_count = 0;
+    f->foreign = (struct facts_ids){foreign, 2};
+    FINDS("warn other-cluster");
+    SAYS("node 1 refuses connections from nodes 4 5 of another cluster");
+}
+
 static void a_healthy_cluster_has_only_things_in_order(void **state)
 {
     (void)state;
@@ -468,6 +487,7 @@ static void a_node_may_stop_only_in_a_whole_cluster(void **state)
 
 static const struct CMUnitTest tests[] = {
     CASE(a_healthy_cluster_has_only_things_in_order),
+    CASE(ignored_settings_and_other_clusters_are_found),
     CASE(a_trial_on_one_machine_has_only_notes),
     CASE(a_node_is_down),
     CASE(one_does_not_hear_another),

@@ -199,6 +199,10 @@ static void a_group_without_a_leader_may_be_with_an_older_node(void **state)
     world_replica(2, 4)->leader = 0;
     FINDS("no-leader",
           "bad 0 group 4 has no leader, and cannot be written -> kvctl status\n");
+    world_kill(3, 9000); /* A majority is left, so no rescue is suggested. */
+    world_replica(1, 4)->leader = world_replica(2, 4)->leader = 0;
+    FINDS("no-leader",
+          "bad 0 group 4 has no leader, and cannot be written -> kvctl status\n");
     world_make(3, 3, 1);
     world_kill(2, 9000);
     FINDS("no-leader", "bad 0 group 1 has no leader, and cannot be written -> start "
@@ -695,6 +699,9 @@ static void a_low_replication_factor_is_a_note(void **state)
     FINDS("few-replicas", "");
     world_make(5, 3, 3);
     world_kill(5, 1); /* Its replicas could not be created. */
+    FINDS("few-replicas", "");
+    world_make(3, 3, 1);
+    world.nodes[2].state = MAP_JOINING;
     FINDS("few-replicas", "");
 }
 

@@ -37,6 +37,11 @@ static struct net *make(void)
     return net_new(&o);
 }
 
+static bool has_caught_up(struct net *net, void *ctx)
+{
+    return net_is_ready(net, ctx) && net->nodes[1].node->has_caught_up;
+}
+
 static void a_forming_node_lives_but_is_not_ready(void **state)
 {
     struct net *net = make();
@@ -48,11 +53,12 @@ static void a_forming_node_lives_but_is_not_ready(void **state)
     assert_int_equal(get(net, "/livez", NULL), 200);
     assert_string_equal(body, "ok\n");
     assert_int_equal(get(net, "/readyz", "verbose"), 503);
-    snprintf(want, sizeof want,
-             "[-]formed failed: waiting: %s\n[-]map failed: waiting: %s\n"
-             "[-]groups failed: 0 groups without a known leader, the first is 0\n"
-             "[+]disk ok\n[+]running ok\n[+]data ok\nreadyz check failed\n",
-             net->nodes[1].node->waiting_for, net->nodes[1].node->waiting_for);
+    snprintf(
+        want, sizeof want,
+        "[-]formed failed: waiting: %s\n[-]map failed: waiting: %s\n"
+        "[-]groups failed: 0 groups without a known leader, the first is 0\n"
+        "[+]disk ok\n[+]running ok\n[+]data ok\n[+]catchup ok\nreadyz check failed\n",
+        net->nodes[1].node->waiting_for, net->nodes[1].node->waiting_for);
     assert_string_equal(body, want);
     assert_non_null(strstr(body, "waiting: to form the cluster: node 2"));
     assert_int_equal(get(net, "/readyz", NULL), 503);
@@ -74,7 +80,7 @@ static void each_path_says_what_it_sends(void **state)
 
     (void)state;
     net_start_all(net);
-    assert_true(net_run_until(net, net_is_ready, NULL, 5000));
+    assert_true(net_run_until(net, has_caught_up, NULL, 5000));
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         assert_int_equal(get(net, rows[i][0], NULL), 200);
         assert_string_equal(type, rows[i][1]);
@@ -88,10 +94,11 @@ static void a_running_node_is_ready(void **state)
 
     (void)state;
     net_start_all(net);
-    assert_true(net_run_until(net, net_is_ready, NULL, 5000));
+    assert_true(net_run_until(net, has_caught_up, NULL, 5000));
     assert_int_equal(get(net, "/readyz", "verbose"), 200);
-    assert_string_equal(body, "[+]formed ok\n[+]map ok\n[+]groups ok\n[+]disk ok\n"
-                              "[+]running ok\n[+]data ok\nreadyz check passed\n");
+    assert_string_equal(
+        body, "[+]formed ok\n[+]map ok\n[+]groups ok\n[+]disk ok\n"
+              "[+]running ok\n[+]data ok\n[+]catchup ok\nreadyz check passed\n");
     assert_int_equal(get(net, "/readyz", NULL), 200);
     assert_string_equal(body, "ok\n");
     net_free(net);
@@ -103,14 +110,15 @@ static void a_cut_off_node_is_not_ready(void **state)
 
     (void)state;
     net_start_all(net);
-    assert_true(net_run_until(net, net_is_ready, NULL, 5000));
+    assert_true(net_run_until(net, has_caught_up, NULL, 5000));
     net_isolate(net, 1, true);
     net_run_ms(net, 3000);
     assert_int_equal(get(net, "/readyz", "verbose"), 503);
     assert_string_equal(
-        body, "[+]formed ok\n[+]map ok\n"
-              "[-]groups failed: 5 groups without a known leader, the first is 0\n"
-              "[+]disk ok\n[+]running ok\n[+]data ok\nreadyz check failed\n");
+        body,
+        "[+]formed ok\n[+]map ok\n"
+        "[-]groups failed: 5 groups without a known leader, the first is 0\n"
+        "[+]disk ok\n[+]running ok\n[+]data ok\n[+]catchup ok\nreadyz check failed\n");
     assert_int_equal(get(net, "/livez", NULL), 200);
     net_free(net);
 }

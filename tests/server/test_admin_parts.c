@@ -16,8 +16,9 @@
 #include "storage/failpoint.h"
 #include "tests/server/admin_parts.h"
 
-#define ALL_OK \
-    "[+]formed ok\n[+]map ok\n[+]groups ok\n[+]disk ok\n[+]running ok\n[+]data ok\n"
+#define ALL_OK                                                                       \
+    "[+]formed ok\n[+]map ok\n[+]groups ok\n[+]disk ok\n[+]running ok\n[+]data ok\n" \
+    "[+]catchup ok\n"
 #define OURS  "cluster=\"00000000000000c2\""
 #define PLAIN "text/plain; charset=utf-8"
 

@@ -16,7 +16,13 @@ struct group {
     uint32_t leader;
     bool led_here;
     bool is_unwanted;
+    uint64_t age_ms;
 };
+
+uint64_t group_age_ms(const struct group *g)
+{
+    return g->age_ms;
+}
 
 bool group_is_leader(const struct group *g)
 {
@@ -143,6 +149,12 @@ static void readiness_needs_map_and_leaders(void **state)
     banner_status(&node, &s, text, sizeof text);
     assert_string_equal(
         text, "node=1 ready: leads 1 of 8 groups, hosts 3; cluster=0000000000000000");
+
+    groups[3].age_ms = RPC_AGE_UNKNOWN;
+    banner_state_get(&node, &s);
+    assert_false(s.ready);
+    banner_status(&node, &s, text, sizeof text);
+    assert_string_equal(text, "node=1 waiting: for 1 replicas to catch up");
 
     groups[3].leader = 0;
     banner_state_get(&node, &s);

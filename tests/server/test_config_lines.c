@@ -15,8 +15,9 @@
 #include "raft/base/err.h"
 #include "server/admin/config_keys.h"
 
-#define NO_HOST \
-    ": is no host that others can connect to; write a name or an IP address, without a port"
+#define NO_HOST                                 \
+    ": is no host that others can connect to; " \
+    "write a name or an IP address, without a port"
 #define ONE "--id 2 --data-dir d "
 #define TWO ONE "--initial-cluster 1=10.0.0.1:10:11,2=10.0.0.2:20:21 "
 #define PORTS(ports)                            \

@@ -153,11 +153,13 @@ static void the_stored_cluster_counts_not_the_flags(void **state)
     assert_true(net_run_until(net, net_is_ready, NULL, 5000));
     net_kill(net, 1);
     net->nodes[1].config.groups = 7;
+    net->nodes[1].config.groups_given = true;
 
     assert_int_equal(net_start(net, 1), 0);
     assert_true(net_run_until(net, net_is_ready, NULL, 5000));
     assert_int_equal(net->nodes[1].node->map.groups_count, 3);
-    assert_int_equal(net_lines(net, "the stored one counts"), 1);
+    net_run_ms(net, 1000);
+    assert_int_equal(net_lines(net, "--groups 7 is ignored"), 1);
     net_free(net);
 }
 

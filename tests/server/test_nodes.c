@@ -1,6 +1,13 @@
 /* tests/server/test_nodes.c - nodes come and go while the cluster serves. */
 #include "tests/server/nodes_test.h"
 
+#include "rpc/address.h"
+#include "rpc/level.h"
+#include "server/admin/admin.h"
+#include "server/admin/ignored.h"
+#include "server/cluster/forming.h"
+#include "server/cluster/peers_parts.h"
+
 /* ---- stories ---- */
 
 static void a_node_is_added_and_takes_its_share(void **state)
@@ -253,6 +260,387 @@ static void what_cannot_be_is_refused(void **state)
     net_free(net);
 }
 
+/* ---- addresses ---- */
+
+enum {
+    MOVED = 100, /* Added to a node's ports and to the number in its host name. */
+};
+
+static struct node_address address_of(uint32_t id, bool is_moved)
+{
+    uint32_t number = id + (is_moved ? MOVED : 0);
+    struct node_address a = {.id = id,
+                             .client_port = (uint16_t)(NET_CLIENT_PORT + number),
+                             .peer_port = (uint16_t)(NET_PEER_PORT + number)};
+
+    snprintf(a.host, sizeof a.host, "node%u", number);
+    return a;
+}
+
+/* Adds a node whose --join names node 1 only. */
+static void add_node(struct net *net, uint32_t id)
+{
+    struct node_config *c = &net->nodes[id].config;
+
+    done(net, RPC_CLUSTER_ADD, id, 0);
+    c->contacts[0] = address_of(1, false);
+    c->contacts[0].id = 0;
+    c->contacts_count = 1;
+    start_joining(net, id, SECRET + id, 0);
+    settle(net);
+}
+
+static void restart(struct net *net, uint32_t id)
+{
+    net_kill(net, id);
+    assert_int_equal(net_start(net, id), 0);
+}
+
+static void kill_all(struct net *net)
+{
+    for (uint32_t id = 1; id <= net->nodes_count; id++) {
+        net_kill(net, id);
+    }
+}
+
+static bool has(const char *nodes, uint32_t id)
+{
+    return strchr(nodes, (int)('0' + id)) != NULL;
+}
+
+/* Are all nodes connected, and does the stored map have the new addresses of the nodes
+ * in ctx? */
+static bool knows_addresses(struct net *net, void *ctx)
+{
+    for (uint32_t at = 1; at <= net->nodes_count; at++) {
+        const struct node *n = net->nodes[at].node;
+
+        for (uint32_t id = 1; id <= net->nodes_count; id++) {
+            struct node_address a = address_of(id, has(ctx, id));
+            const struct map_node *m = map_node_find(&n->map, id);
+
+            if (m == NULL || (id != at && !peers_is_up(n, id)) ||
+                nodes_has_moved(n, id) || strcmp(m->host, a.host) != 0 ||
+                m->client_port != a.client_port || m->peer_port != a.peer_port) {
+                return false;
+            }
+        }
+    }
+    return true;
+}
+
+/* Nodes 1 to 3 are initial nodes; 4 and 5 were added. */
+static void new_addresses_reach_the_map(void **state)
+{
+    static const struct {
+        char *moved;
+        const char *told; /* Nodes whose flags name the others' new addresses. */
+        bool is_cold;     /* All nodes stop, not only those that move. */
+    } rows[] = {
+        {"12345", "12345", true}, {"4", "", false},        {"5", "", false},
+        {"45", "", true},         {"1", "", false},        {"1", "", true},
+        {"3", "", false},         {"123", "12345", false},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct net *net = make(5, 3, 3);
+
+        add_node(net, 4);
+        add_node(net, 5);
+        for (uint32_t id = 1; id <= 5; id++) {
+            struct node_config *c = &net->nodes[id].config;
+
+            if (rows[i].is_cold || has(rows[i].moved, id) || has(rows[i].told, id)) {
+                net_kill(net, id);
+            }
+            for (struct node_address *a = c->nodes; a < c->nodes + c->nodes_count;
+                 a++) {
+                *a = address_of(a->id, has(rows[i].moved, a->id) &&
+                                           (a->id == id || has(rows[i].told, id)));
+            }
+            c->contacts[0] =
+                address_of(1, has(rows[i].moved, 1) && has(rows[i].told, id));
+            c->contacts[0].id = 0;
+            net->nodes[id].peer_port = address_of(id, has(rows[i].moved, id)).peer_port;
+        }
+        for (uint32_t start = 1; start <= 2; start++) {
+            net_start_all(net);
+            if (!net_run_until(net, knows_addresses, rows[i].moved, 20000)) {
+                fail_msg("row %zu, start %u: an address is not known", i, start);
+            }
+            settle(net);
+            assert_keys(net);
+            kill_all(net);
+        }
+        assert_int_equal(net_lines(net, "ignored="), 0);
+        net_free(net);
+    }
+}
+
+static void a_second_process_does_not_move_a_running_node(void **state)
+{
+    struct net *net = make(3, 3, 3);
+    struct peer_head head = {.kind = PEER_HELLO, .from = 3, .to = 1, .boot_nonce = 5};
+    struct peer_hello hello = {.host = "copy",
+                               .client_port = 8,
+                               .peer_port = 9,
+                               .level_min = 1,
+                               .level_max = LEVEL_NEWEST};
+    struct node *n = net->nodes[1].node;
+    uint64_t epoch = n->map.epoch;
+    struct buf b;
+    size_t mark;
+
+    (void)state;
+    head.cluster = forming_cluster(n);
+    head.incarnation = net->nodes[3].node->identity.incarnation;
+    head.flags = PEERS_FLAG_FORMED;
+    buf_init(&b, 4096);
+    mark = peer_frame_begin(&b, &head);
+    peer_hello_encode(&b, &hello);
+    assert_int_equal(peer_frame_end(&b, mark), 0);
+    net_raw_send(net, net_raw_open(net, 1), buf_bytes(&b));
+    buf_close(&b);
+    net_run_ms(net, 3000);
+    assert_int_equal(net_lines(net, "two processes run with the same id"), 1);
+    assert_string_equal(map_node_find(&n->map, 3)->host, "node3");
+    assert_int_equal(n->map.epoch, epoch);
+    net_free(net);
+}
+
+static void a_node_advertises_a_host_that_others_can_use(void **state)
+{
+    static const struct {
+        uint32_t nodes; /* The last one is the subject; it was added if > 1. */
+        const char *first, *listen; /* Its host at the first and the second start. */
+        const char *advertise, *wanted;
+        uint32_t ignored;
+    } rows[] = {
+        {1, "0.0.0.0", "0.0.0.0", "", "127.0.0.1", 0},
+        {1, "node1", "::", "", "::1", 0},
+        {1, "0.0.0.0", "0.0.0.0", "public", "public", 0},
+        {2, "node2", "0.0.0.0", "", "node2", 0},
+        {2, "0.0.0.0", "0.0.0.0", "public", "public", 0},
+        {2, "behind-nat", "behind-nat", "", "node2", 1},
+    };
+    struct ignored_setting ignored[FACTS_IGNORED_MAX];
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        uint32_t id = rows[i].nodes;
+        struct net *net = net_new(
+            &(struct net_options){.nodes = id, .groups = GROUPS, .replicas = 1});
+        struct node_config *c = &net->nodes[id].config;
+
+        net->nodes[1].config.nodes_count = c->nodes_count = 1;
+        c->nodes[0] = address_of(id, false);
+        snprintf(c->nodes[0].host, sizeof c->nodes[0].host, "%s", rows[i].first);
+        assert_int_equal(net_start(net, 1), 0);
+        settle(net);
+        if (id == 2) {
+            done(net, RPC_CLUSTER_ADD, 2, 0);
+            c->contacts[c->contacts_count++] = net->nodes[1].config.nodes[0];
+            c->join = SECRET + 2;
+            assert_int_equal(net_start(net, 2), 0);
+            settle(net);
+        }
+        assert_false(address_is_wildcard(net->nodes[1].node->map.nodes[id - 1].host));
+        snprintf(c->nodes[0].host, sizeof c->nodes[0].host, "%s", rows[i].listen);
+        snprintf(c->advertise, sizeof c->advertise, "%s", rows[i].advertise);
+        restart(net, id);
+        net_run_ms(net, 3000);
+        assert_string_equal(net->nodes[1].node->map.nodes[id - 1].host, rows[i].wanted);
+        assert_false(nodes_has_moved(net->nodes[1].node, id));
+        assert_int_equal(ignored_find(net->nodes[id].node, ignored), rows[i].ignored);
+        net_free(net);
+    }
+}
+
+/* ---- readiness ---- */
+
+/* ctx: the node's id. */
+static bool is_ready(struct net *net, void *ctx)
+{
+    struct admin_check checks[ADMIN_CHECKS];
+
+    return admin_checks(net->nodes[*(uint32_t *)ctx].node, checks);
+}
+
+static void a_node_is_ready_once_it_has_caught_up(void **state)
+{
+    struct net *net = make(3, 3, 3);
+    struct admin_check checks[ADMIN_CHECKS];
+    uint32_t id = 3;
+
+    (void)state;
+    net_kill(net, id);
+    net_run_ms(net, 2000);
+    assert_int_equal(net_put(net, 1, "missed", "v"), 0);
+    net->link_queued = PEERS_APPEND_QUEUE_BYTES_MAX + 1; /* Only heartbeats are sent. */
+    assert_int_equal(net_start(net, id), 0);
+    assert_false(net_run_until(net, is_ready, &id, 3000));
+    (void)admin_checks(net->nodes[id].node, checks);
+    for (size_t i = 0; i < ADMIN_CHECKS; i++) {
+        assert_int_equal(checks[i].ok, strcmp(checks[i].name, "catchup") != 0);
+    }
+    net->link_queued = 0;
+    assert_true(net_run_until(net, is_ready, &id, 3000));
+    net_run_ms(net, 100);
+    assert_true(net->nodes[id].node->has_caught_up);
+    net_free(net);
+}
+
+/* No node waits for the readiness of another, nor for more than a majority. */
+static void a_cold_start_of_a_majority_becomes_ready(void **state)
+{
+    (void)state;
+    for (uint32_t nodes = 1; nodes <= 3; nodes += 2) {
+        struct net *net = make(nodes, nodes, nodes);
+
+        kill_all(net);
+        for (uint32_t id = 1; id <= nodes / 2 + 1; id++) {
+            assert_int_equal(net_start(net, id), 0);
+        }
+        for (uint32_t id = 1; id <= nodes / 2 + 1; id++) {
+            assert_true(net_run_until(net, is_ready, &id, 3000));
+        }
+        net_free(net);
+    }
+}
+
+/* ---- settings and disks that do not fit the cluster ---- */
+
+/* Restarts the node, and checks which setting it reports as ignored; "": none. */
+static void assert_ignored(struct net *net, uint32_t id, const char *name,
+                           const char *command)
+{
+    struct ignored_setting ignored[FACTS_IGNORED_MAX];
+    uint32_t lines = net_lines(net, "ignored="), count = name[0] != '\0';
+
+    restart(net, id);
+    net_run_ms(net, 2000);
+    assert_int_equal(ignored_find(net->nodes[id].node, ignored), count);
+    assert_int_equal(net_lines(net, "ignored="), lines + count);
+    if (count > 0) {
+        assert_string_equal(ignored[0].name, name);
+        assert_non_null(strstr(ignored[0].command, command));
+    }
+}
+
+static void ignored_settings_are_reported(void **state)
+{
+    struct net *net = make(3, 1, 1);
+    struct node_config *c = &net->nodes[1].config, first = *c;
+
+    (void)state;
+    c->nodes[0].client_port++;
+    c->groups++; /* Only the default differs. */
+    assert_ignored(net, 1, "", "");
+    c->groups_given = true;
+    assert_ignored(net, 1, "groups", "--groups 6");
+    *c = first;
+    snprintf(c->zone, sizeof c->zone, "%s", "west");
+    assert_ignored(net, 1, "zone", "--zone");
+    *c = first;
+    c->first_rev = (uint64_t)1 << 52;
+    assert_ignored(net, 1, "first-rev", "new cluster");
+    *c = first;
+    c->nodes_count = 3;
+    assert_ignored(net, 1, "initial-cluster", "kvctl node add 2 --listen node2:1002");
+    net->nodes[2].config.nodes_count = 3;
+    assert_int_equal(net_start(net, 2), 0);
+    net_run_ms(net, 1000);
+    assert_non_null(strstr(net->nodes[2].node->waiting_for, "kvctl node add"));
+    net_kill(net, 2);
+    add_node(net, 2); /* The directory of the refused start will do. */
+    add_node(net, 3);
+    assert_ignored(net, 1, "", "");
+    c->replicas = 3;
+    assert_ignored(net, 1, "replicas", "kvctl cluster set-replicas 3");
+
+    /* Flags stay as they are when kvctl changes the cluster. */
+    c->replicas = 1;
+    done(net, RPC_CLUSTER_SET_REPLICAS, 0, 2);
+    done(net, RPC_CLUSTER_REMOVE, 3, 0);
+    settle(net);
+    assert_ignored(net, 1, "", "");
+    net_free(net);
+}
+
+static void an_added_node_with_an_empty_disk_asks_to_be_replaced(void **state)
+{
+    struct net *net = make(4, 3, 3);
+
+    (void)state;
+    add_node(net, 4);
+    net_kill(net, 4);
+    net_wipe(net, 4);
+    assert_int_equal(net_start(net, 4), 0);
+    net_run_ms(net, 2000);
+    assert_non_null(strstr(net->nodes[4].node->waiting_for, "kvctl node replace 4"));
+    net_free(net);
+}
+
+/* All nodes stop, and the initial ones start first, with empty disks. */
+static struct net *founders_start_empty(bool never_bootstraps)
+{
+    struct net *net = make(4, 3, 3);
+
+    add_node(net, 4);
+    kill_all(net);
+    for (uint32_t id = 1; id <= 3; id++) {
+        net_wipe(net, id);
+        net->nodes[id].config.never_bootstraps = never_bootstraps && id == 2;
+        assert_int_equal(net_start(net, id), 0);
+    }
+    net_run_ms(net, 3000);
+    return net;
+}
+
+static void nodes_of_another_cluster_are_reported(void **state)
+{
+    struct net *net = founders_start_empty(false);
+    uint32_t foreign[PEERS_FOREIGN_MAX];
+
+    (void)state;
+    assert_int_equal(peers_foreign(net->nodes[2].node, foreign), 0);
+    assert_int_equal(net_start(net, 4), 0);
+    net_run_ms(net, 2000);
+    assert_int_equal(peers_foreign(net->nodes[2].node, foreign), 1);
+    assert_int_equal(foreign[0], 4);
+    net_kill(net, 4);
+    net_run_ms(net, PEERS_FOREIGN_MS + 100);
+    assert_int_equal(peers_foreign(net->nodes[2].node, foreign), 0);
+    net_free(net);
+}
+
+static void cluster_state_existing_prevents_a_bootstrap(void **state)
+{
+    struct net *net = founders_start_empty(true);
+
+    (void)state;
+    for (uint32_t id = 1; id <= 3; id++) {
+        assert_int_equal(net->nodes[id].node->phase, NODE_FORMING);
+    }
+    assert_non_null(strstr(net->nodes[2].node->waiting_for, "--initial-cluster-state"));
+    net_free(net);
+
+    /* It prevents neither a restart nor a replacement. */
+    net = make(3, 3, 3);
+    kill_all(net);
+    net_wipe(net, 2);
+    for (uint32_t id = 1; id <= 3; id++) {
+        net->nodes[id].config.never_bootstraps = true;
+    }
+    net_start_all(net);
+    net_run_ms(net, 3000);
+    done(net, RPC_CLUSTER_REPLACE, 2, 0);
+    settle(net);
+    assert_keys(net);
+    net_free(net);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -265,6 +653,15 @@ int main(int argc, char **argv)
         cmocka_unit_test(groups_get_more_and_fewer_replicas),
         cmocka_unit_test(fewer_replicas_while_a_node_is_down),
         cmocka_unit_test(what_cannot_be_is_refused),
+        cmocka_unit_test(new_addresses_reach_the_map),
+        cmocka_unit_test(a_second_process_does_not_move_a_running_node),
+        cmocka_unit_test(a_node_advertises_a_host_that_others_can_use),
+        cmocka_unit_test(a_node_is_ready_once_it_has_caught_up),
+        cmocka_unit_test(a_cold_start_of_a_majority_becomes_ready),
+        cmocka_unit_test(ignored_settings_are_reported),
+        cmocka_unit_test(an_added_node_with_an_empty_disk_asks_to_be_replaced),
+        cmocka_unit_test(nodes_of_another_cluster_are_reported),
+        cmocka_unit_test(cluster_state_existing_prevents_a_bootstrap),
     };
 
     if (argc > 1) {

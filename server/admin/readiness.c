@@ -1,0 +1,24 @@
+/* server/admin/readiness.c - see readiness.h. */
+#include "server/admin/readiness.h"
+
+#include "server/node_parts.h"
+
+uint32_t readiness_behind(const struct node *n)
+{
+    uint32_t count = 0;
+
+    for (group_id id = 0; !n->has_caught_up && id < n->groups_cap; id++) {
+        count += n->groups[id] != NULL && !node_group_is_unwanted(n, id) &&
+                 group_age_ms(n->groups[id]) == RPC_AGE_UNKNOWN;
+    }
+    return count;
+}
+
+bool readiness_tick(struct node *n)
+{
+    if (n->has_caught_up || !n->map_known || readiness_behind(n) > 0) {
+        return false;
+    }
+    n->has_caught_up = true;
+    return true;
+}

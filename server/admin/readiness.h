@@ -1,0 +1,22 @@
+/* server/admin/readiness.h - has this node caught up since its start?
+ *
+ * A replica has caught up once it has applied a commit index that its leader reported
+ * after the replica was opened (raft/fresh.h). This needs a leader that can commit, and
+ * never the readiness of another node, so a whole cluster can start at once. After all
+ * replicas have caught up together, the node stays caught up: later lag, or a replica
+ * that moves here, does not take it out of service.
+ *
+ * Threads:  loop thread.
+ */
+#ifndef KV_SERVER_ADMIN_READINESS_H
+#define KV_SERVER_ADMIN_READINESS_H
+
+#include "server/node.h"
+
+/* Returns the number of replicas that still have to catch up. */
+uint32_t readiness_behind(const struct node *n);
+
+/* Records that the node has caught up. Returns true in the one call that does so. */
+bool readiness_tick(struct node *n);
+
+#endif
