@@ -6,6 +6,7 @@
 
 #include "client/kvctl/look.h"
 #include "rpc/address.h"
+#include "rpc/advice.h"
 #include "rpc/limits.h"
 #include "tls/make.h"
 
@@ -204,8 +205,19 @@ int ctl_cluster(struct ctl *ctl)
 
 /* ---- nodes that are to come ---- */
 
-/* The nodes that a newcomer asks: all but one. */
-static int members_list(struct ctl *ctl, uint32_t but, const char **out)
+static bool is_loopback(const char *address)
+{
+    char host[ADDRESS_HOST_BYTES];
+    uint16_t port;
+
+    return address_parse(kv_bytes_str(address), host, &port) == NULL &&
+           advice_is_loopback(host);
+}
+
+/* The nodes that a newcomer asks: all but one. *out_local is one of them that
+ * advertises a loopback address, or 0. */
+static int members_list(struct ctl *ctl, uint32_t but, const char **out,
+                        uint32_t *out_local)
 {
     const struct kv_result *r;
     int status = ctl_call(ctl, kv_map(), &r);
@@ -216,11 +228,14 @@ static int members_list(struct ctl *ctl, uint32_t but, const char **out)
     *out = "";
     for (size_t i = 0; i < r->cluster->nodes_count; i++) {
         const struct kv_node *n = &r->cluster->nodes[i];
+        const char *host = address_without_wildcard(n->host); /* From an older kvd. */
         char address[ADDRESS_TEXT_BYTES];
 
         if (n->id != but) {
             *out = ctl_text(ctl, "%s%s%s", *out, (*out)[0] != '\0' ? "," : "",
-                            address_print(n->host, n->peer_port, address));
+                            address_print(host, n->peer_port, address));
+            *out_local =
+                *out_local == 0 && advice_is_loopback(host) ? n->id : *out_local;
         }
     }
     kv_result_free(r);
@@ -245,9 +260,7 @@ static const char *start_line(struct ctl *ctl, const char *listen, const char *t
                               const char *members)
 {
     const char *zone = ctl->values[CTL_OPT_ZONE];
-    bool is_near = strncmp(listen, "127.", 4) == 0 ||
-                   strncmp(listen, "localhost:", 10) == 0 ||
-                   strncmp(listen, "[::1]:", 6) == 0;
+    bool is_near = is_loopback(listen);
 
     return ctl_text(ctl, "kvd --data-dir DIR --listen %s%s%s%s --join %s@%s", listen,
                     zone != NULL ? " --zone " : "", zone != NULL ? zone : "",
@@ -277,11 +290,17 @@ static const char *certificate_line(struct ctl *ctl, unsigned long node,
                     signers.cluster[0] != '\0' ? signers.cluster : "DIR", node, host);
 }
 
+/* The answer is NODE.SECRET, or NODE alone if that node has joined already. */
+static bool has_secret(const char *ticket)
+{
+    return strchr(ticket, '.') != NULL;
+}
+
 static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
                            const char *listen, const char *members)
 {
     const char *ticket = ctl_escape(ctl, r->told); /* NODE.SECRET */
-    bool has_come = strchr(ticket, '.') == NULL;
+    bool has_come = !has_secret(ticket);
     const char *line = has_come ? "" : start_line(ctl, listen, ticket, members);
     unsigned long node = strtoul(ticket, NULL, 10);
     const char *certificate = has_come ? "" : certificate_line(ctl, node, listen);
@@ -324,8 +343,8 @@ static int newcomer(struct ctl *ctl, struct kv_request request, const char *list
 {
     const char *members = "";
     const struct kv_result *r;
-    uint32_t secret = 0, wait_ms;
-    int status = members_list(ctl, request.node, &members);
+    uint32_t secret = 0, local = 0, wait_ms;
+    int status = members_list(ctl, request.node, &members, &local);
 
     status = status != CTL_OK ? status : ticket_make(&secret);
     request.lock_token = secret;
@@ -335,6 +354,13 @@ static int newcomer(struct ctl *ctl, struct kv_request request, const char *list
         return status;
     }
     newcomer_print(ctl, r, listen, members);
+    if (local != 0 && !is_loopback(listen) && has_secret(ctl_escape(ctl, r->told))) {
+        (void)ctl_fail(CTL_OK,
+                       "node %u advertises a loopback address, which other machines "
+                       "cannot reach. Restart it with --listen or --advertise set to "
+                       "its host, then repeat this command",
+                       local);
+    }
     status = wait_ms > 0
                  ? wait_for_map(ctl, wait_ms, r->epoch,
                                 (uint32_t)strtoul(ctl_escape(ctl, r->told), NULL, 10))

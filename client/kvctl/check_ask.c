@@ -34,13 +34,14 @@ static const struct kv_result *ask(const struct node_view *v, bool is_alone)
     return r;
 }
 
+/* Any node of the cluster may have answered: the address may be a load balancer's. */
 static bool report_take(const struct node_view *v, const struct kv_result *r,
                         struct facts_report *out)
 {
     return r != NULL && r->error == 0 &&
            facts_decode(kv_bytes(r->value.data, r->value.len), &v->ctl->arena, out) ==
                0 &&
-           out->asked == v->node->id && out->cluster == v->cluster;
+           out->asked != 0 && out->cluster == v->cluster;
 }
 
 /* Of the nodes that are up and were not tried, one with the newest map. */
@@ -92,16 +93,19 @@ static uint64_t now_ms(void)
     return uv_hrtime() / NS_PER_MS;
 }
 
-static void node_ask(const struct node_view *v, struct facts_report *report,
+/* Returns false if another node has answered. */
+static bool node_ask(const struct node_view *v, struct facts_report *report,
                      struct moment first, struct facts_node *n)
 {
     struct moment now = {.began = now_ms()};
     const struct kv_result *r = ask(v, true);
     const struct facts_node *own;
     struct facts_report one;
+    bool has_report;
 
     now.came = now_ms();
-    own = report_take(v, r, &one) ? facts_node_find(&one, n->id) : NULL;
+    has_report = report_take(v, r, &one);
+    own = has_report && one.asked == n->id ? facts_node_find(&one, n->id) : NULL;
     if (own != NULL) {
         uint64_t between = (now.began + now.came - first.began - first.came) / 2;
 
@@ -113,6 +117,7 @@ static void node_ask(const struct node_view *v, struct facts_report *report,
         n->answer = FACTS_NO_MORE;
     }
     kv_result_free(r);
+    return own != NULL || !has_report;
 }
 
 const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
@@ -143,9 +148,11 @@ const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
     kv_result_free(failure);
     for (uint32_t i = 0; i < out->nodes_count && now_ms() < until; i++) {
         const struct node_view *v = look_node(s, (uint32_t)out->nodes[i].id);
+        bool is_done = out->nodes[i].answer != FACTS_NONE || v == NULL || !v->is_up;
 
-        if (out->nodes[i].answer == FACTS_NONE && v != NULL && v->is_up) {
-            node_ask(v, out, first, &out->nodes[i]);
+        for (uint32_t k = 0; !is_done && k < out->nodes_count && now_ms() < until;
+             k++) {
+            is_done = node_ask(v, out, first, &out->nodes[i]);
         }
     }
     return NULL;

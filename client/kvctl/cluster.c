@@ -168,7 +168,8 @@ static const char *state_text(struct ctl *ctl, const struct status *s,
     uint32_t has, wanted;
 
     count_wanted(s, v->node->id, &has, &wanted);
-    return !v->is_up ? down_text(ctl, newest, v, leads)
+    return v->is_relayed ? "up, seen through another node"
+           : !v->is_up   ? down_text(ctl, newest, v, leads)
            : is_in(newest->leaving, newest->leaving_count, v->node->id) ? "up, leaving"
            : is_in(newest->readers, newest->readers_count, v->node->id) ? "up, reader"
            : has < wanted ? ctl_text(ctl, "joining, %u of %u replicas", has, wanted)
@@ -316,7 +317,7 @@ static int status_judge(struct ctl *ctl, const struct status *s)
     uint32_t differing = 0;
 
     for (size_t i = 0; i < s->map->nodes_count; i++) {
-        down += !s->views[i].is_up;
+        down += !s->views[i].is_up && !s->views[i].is_relayed;
         differing = KV_MAX(differing, s->views[i].differing);
     }
     for (size_t i = 0; i < s->groups_count; i++) {
@@ -329,7 +330,8 @@ static int status_judge(struct ctl *ctl, const struct status *s)
         }
     }
     for (size_t i = 0; i < s->map->nodes_count; i++) {
-        if (!s->views[i].is_up && s->views[i].code == KV_ERR_DENIED) {
+        if (!s->views[i].is_up && !s->views[i].is_relayed &&
+            s->views[i].code == KV_ERR_DENIED) {
             return ctl_fail(CTL_NO, "node %u runs, but kvctl does not get in: %s",
                             s->views[i].node->id, s->views[i].error);
         }
@@ -352,6 +354,24 @@ static int status_judge(struct ctl *ctl, const struct status *s)
     return CTL_OK;
 }
 
+/* Prints the nodes' ignored settings to stderr. Returns `status`, or CTL_NO if that was
+ * CTL_OK and a setting needs action. */
+static int ignored_print(const struct facts_report *r, int status)
+{
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        const struct facts *f = &r->nodes[i].facts;
+
+        for (uint32_t k = 0; k < f->ignored_count; k++) {
+            (void)ctl_fail(CTL_NO, "node %u: %s. Next: %s", (uint32_t)r->nodes[i].id,
+                           f->ignored[k].what, f->ignored[k].command);
+            if (status == CTL_OK && advice_of_ignored(&f->ignored[k]) >= ADVICE_WARN) {
+                status = CTL_NO;
+            }
+        }
+    }
+    return status;
+}
+
 int ctl_status(struct ctl *ctl)
 {
     const struct kv_result *r, *moves;
@@ -366,6 +386,12 @@ int ctl_status(struct ctl *ctl)
     }
     moves = look_moves(&s);
     kv_result_free(check_ask(ctl, &s, &report));
+    for (size_t i = 0; s.is_indirect && i < s.map->nodes_count; i++) {
+        const struct facts_node *n = facts_node_find(&report, s.views[i].node->id);
+
+        s.views[i].is_relayed =
+            !s.views[i].is_up && n != NULL && n->answer == FACTS_GIVEN;
+    }
     spare = spare_find(&report, 0);
     if (ctl->format == CTL_JSON) {
         status_json(ctl, &s, &spare);
@@ -377,7 +403,7 @@ int ctl_status(struct ctl *ctl)
             printf("\n%s\n", advice_verdict(&spare, verdict));
         }
     }
-    status = status_judge(ctl, &s);
+    status = ignored_print(&report, status_judge(ctl, &s));
     kv_result_free(moves);
     kv_result_free(r);
     return status;

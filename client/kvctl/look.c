@@ -8,7 +8,8 @@
 #include "rpc/address.h"
 
 enum {
-    NODE_MS_MAX = 2000, /* What a node gets for its status, of what is left. */
+    NODE_MS_MAX = 2000,  /* What a node gets for its status, of what is left. */
+    IDLE_ROUNDS_MAX = 3, /* Of connections to a load balancer that reach no new node. */
 };
 
 /* The cause alone: what the log says is longer than a table's cell. */
@@ -168,10 +169,8 @@ static void doors_ask(struct node_view *views, size_t count)
     }
 }
 
-/* The cluster's own addresses may lead nowhere from here, or to another cluster: what a
- * node says at an endpoint comes first. */
-static void view_settle(struct node_view *view, const struct node_view *ends,
-                        size_t ends_count, uint64_t cluster)
+/* Marks the view as down if another node than the map's has answered. */
+static void view_verify(struct node_view *view, uint64_t cluster)
 {
     if (view->is_up && (view->id != view->node->id || view->cluster != cluster)) {
         view->is_up = view->has_door = false;
@@ -183,61 +182,135 @@ static void view_settle(struct node_view *view, const struct node_view *ends,
                            view->id)
                 : "another node answers there";
     }
-    for (size_t i = 0; i < ends_count; i++) {
-        if (ends[i].is_up && ends[i].id == view->node->id &&
-            ends[i].cluster == cluster) {
-            const struct kv_node *node = view->node;
-            const char *address = view->address;
-
-            *view = ends[i];
-            view->node = node;
-            view->address = address;
-        }
-    }
 }
 
-/* Asks each node of the map by itself, and each endpoint, all at once. */
-static int ask_nodes(struct ctl *ctl, struct status *s, bool wants_door)
+/* The cluster's own addresses may lead nowhere from here, or to another cluster: what a
+ * node says at an endpoint comes first. Returns true if the node had not answered
+ * before. */
+static bool endpoint_view_take(struct status *s, const struct node_view *end)
 {
-    struct kv_bytes list = kv_bytes_str(ctl->endpoints);
-    struct node_view ends[CTL_ENDPOINTS_MAX] = {0};
-    struct kv_bytes item;
-    size_t ends_count = 0;
+    for (size_t i = 0; end->is_up && i < s->map->nodes_count; i++) {
+        struct node_view *view = &s->views[i], before = *view;
+
+        if (end->id == view->node->id && end->cluster == s->map->id) {
+            *view = *end;
+            view->node = before.node;
+            view->address = before.address;
+            return !before.is_up;
+        }
+    }
+    return false;
+}
+
+/* Asks at the addresses of both lists of views, all at once. */
+static int views_ask(struct node_view *views, size_t count, struct node_view *ends,
+                     size_t ends_count, bool wants_door)
+{
     uv_loop_t loop;
     int rc = uv_loop_init(&loop);
 
     if (rc != 0) {
         return ctl_fail(CTL_DATA, "cannot make a loop: %s", uv_strerror(rc));
     }
-    for (size_t i = 0; i < s->map->nodes_count; i++) {
-        s->views[i] =
-            (struct node_view){.ctl = ctl,
-                               .node = &s->map->nodes[i],
-                               .address = look_address(ctl, &s->map->nodes[i]),
-                               .wants_door = wants_door};
-        view_ask(&s->views[i], &loop);
-    }
-    while (ends_count < CTL_ENDPOINTS_MAX && address_next(&list, &item)) {
-        ends[ends_count] = (struct node_view){
-            .ctl = ctl,
-            .address = ctl_text(ctl, "%.*s", (int)item.len, (const char *)item.data),
-            .wants_door = wants_door};
-        view_ask(&ends[ends_count++], &loop);
+    for (size_t i = 0; i < count + ends_count; i++) {
+        struct node_view *view = i < count ? &views[i] : &ends[i - count];
+
+        view->wants_door = wants_door;
+        view_ask(view, &loop);
     }
     if (wants_door) { /* Last, so that they are as new as they can be. */
-        while (views_wait(s->views, s->map->nodes_count) ||
-               views_wait(ends, ends_count)) {
+        while (views_wait(views, count) || views_wait(ends, ends_count)) {
             (void)uv_run(&loop, UV_RUN_ONCE);
         }
-        doors_ask(s->views, s->map->nodes_count);
+        doors_ask(views, count);
         doors_ask(ends, ends_count);
     }
     (void)uv_run(&loop, UV_RUN_DEFAULT);
     (void)uv_loop_close(&loop);
-    for (size_t i = 0; i < s->map->nodes_count; i++) {
-        view_settle(&s->views[i], ends, ends_count, s->map->id);
-    }
     return CTL_OK;
+}
+
+/* Returns true if the node answers, or if kvctl reaches the cluster only through its
+ * endpoints and the other nodes have heard from the node recently. */
+static bool is_running(const struct status *s, uint32_t node)
+{
+    const struct node_view *v = look_node(s, node), *newest = look_newest(s);
+    bool is_heard = v != NULL && s->is_indirect && !v->is_empty;
+
+    for (size_t i = 0; i < newest->silent_count; i++) {
+        is_heard = is_heard && newest->silent[i] != node;
+    }
+    return is_heard || (v != NULL && v->is_up);
+}
+
+static bool misses_a_node(const struct status *s)
+{
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        if (!s->views[i].is_up && is_running(s, s->views[i].node->id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Connects again and again to an endpoint that may be a load balancer. */
+static int balancer_ask(struct ctl *ctl, struct status *s, const char *endpoint,
+                        bool wants_door)
+{
+    size_t count = KV_MIN(s->map->nodes_count, (size_t)CTL_ENDPOINTS_MAX);
+    struct node_view ends[CTL_ENDPOINTS_MAX];
+    int status = CTL_OK;
+
+    for (uint32_t idle = 0; status == CTL_OK && idle < IDLE_ROUNDS_MAX &&
+                            misses_a_node(s) && ctl_left_ms(ctl) > 1;) {
+        for (size_t i = 0; i < count; i++) {
+            ends[i] = (struct node_view){.ctl = ctl, .address = endpoint};
+        }
+        status = views_ask(NULL, 0, ends, count, wants_door);
+        idle++;
+        for (size_t i = 0; i < count; i++) {
+            idle = endpoint_view_take(s, &ends[i]) ? 0 : idle;
+        }
+    }
+    return status;
+}
+
+/* Asks each node of the map by itself, and each endpoint, all at once. */
+static int ask_nodes(struct ctl *ctl, struct status *s, bool wants_door)
+{
+    struct kv_bytes list = kv_bytes_str(ctl->endpoints);
+    struct node_view ends[CTL_ENDPOINTS_MAX];
+    bool is_indirect[CTL_ENDPOINTS_MAX];
+    struct kv_bytes item;
+    size_t ends_count = 0;
+    int status;
+
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        s->views[i] =
+            (struct node_view){.ctl = ctl,
+                               .node = &s->map->nodes[i],
+                               .address = look_address(ctl, &s->map->nodes[i])};
+    }
+    while (ends_count < CTL_ENDPOINTS_MAX && address_next(&list, &item)) {
+        ends[ends_count++] = (struct node_view){
+            .ctl = ctl,
+            .address = ctl_text(ctl, "%.*s", (int)item.len, (const char *)item.data)};
+    }
+    status = views_ask(s->views, s->map->nodes_count, ends, ends_count, wants_door);
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        view_verify(&s->views[i], s->map->id);
+    }
+    s->is_indirect = false;
+    for (size_t i = 0; i < ends_count; i++) {
+        is_indirect[i] = endpoint_view_take(s, &ends[i]);
+        s->is_indirect = s->is_indirect || is_indirect[i];
+    }
+    for (size_t i = 0; status == CTL_OK && i < ends_count; i++) {
+        if (is_indirect[i]) {
+            status = balancer_ask(ctl, s, ends[i].address, wants_door);
+        }
+    }
+    return status;
 }
 
 /* ---- putting it together ---- */
@@ -377,7 +450,7 @@ const struct kv_result *look_moves(struct status *s)
     if (asked == NULL) {
         return NULL;
     }
-    ctl_options(asked->ctl, asked->address, &options);
+    ctl_options(asked->ctl, asked->reached_at, &options);
     options.deadline_ms = NODE_MS_MAX;
     options.connect_rounds = 1;
     options.routing = KV_ROUTE_ENDPOINTS;
@@ -427,14 +500,8 @@ const struct node_view *look_node(const struct status *s, uint32_t node)
     return NULL;
 }
 
-/* One that is down may be lost, as after a rescue: `moving` says what is expected. */
-static bool is_up(const struct status *s, uint32_t node)
-{
-    const struct node_view *v = look_node(s, node);
-
-    return v != NULL && v->is_up;
-}
-
+/* A node that is down may be lost, as after a rescue: `moving` says what is
+ * expected. */
 static const char *pending_group(struct ctl *ctl, const struct status *s,
                                  const struct kv_group *wanted)
 {
@@ -444,7 +511,7 @@ static const char *pending_group(struct ctl *ctl, const struct status *s,
         return ctl_text(ctl, "nobody knows group %u", wanted->id);
     }
     for (size_t i = 0; i < wanted->nodes_count; i++) {
-        if (!look_has(g, wanted->nodes[i]) && is_up(s, wanted->nodes[i])) {
+        if (!look_has(g, wanted->nodes[i]) && is_running(s, wanted->nodes[i])) {
             return ctl_text(ctl, "group %u is copied to node %u", wanted->id,
                             wanted->nodes[i]);
         }

@@ -1,7 +1,8 @@
 /* client/kvctl/look.h - the cluster as all its nodes together see it.
  *
  * The map comes from one node; then each node of the map, and each endpoint, is asked
- * by itself.
+ * by itself. An endpoint may be a load balancer: where the nodes' own addresses do not
+ * work, it is asked repeatedly, to reach the other nodes behind it.
  *
  * Threads:  one.
  */
@@ -17,6 +18,7 @@ struct node_view {
     const char *address;
     const char *reached_at; /* That, or the endpoint at which it answered. */
     bool is_up;
+    bool is_relayed;   /* `status`: not reached, but another node got its facts. */
     bool is_empty;     /* It answers, with a data folder that waits to be let in. */
     const char *error; /* Why not, when it is not. */
     uint32_t id;       /* The node that said it, */
@@ -54,6 +56,7 @@ struct status {
     struct kv_group *groups; /* The best view of each. */
     size_t groups_count;
     size_t groups_max;
+    bool is_indirect; /* A node answered at an endpoint, but not at its own address. */
     const struct kv_move *moves; /* Behind look_moves(). */
     size_t moves_count;
 };

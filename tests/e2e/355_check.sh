@@ -2,7 +2,7 @@
 # tests/e2e/355_check.sh - check, top, and how many nodes may fail, while nodes and links do.
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
-plan 37
+plan 45
 
 # prints STATUS PATTERN COMMAND...: all that it prints fits the shell's pattern.
 prints() {

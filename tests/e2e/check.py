@@ -1,8 +1,10 @@
 """tests/e2e/check.py - parts of 355_check.sh; prints "ok" or "not ok" for each test.
 
-    check.py link BIN FOLDER    three nodes, of which two do not hear each other
+    check.py link BIN FOLDER    three nodes: behind a load balancer, and with a broken link
     check.py screen KVCTL ...   kvctl top on a terminal
 """
+import asyncio
+import itertools
 import json
 import os
 import pty
@@ -20,6 +22,52 @@ def report(good, sentence, shown):
     if not good:
         print(shown)
     print("ok" if good else "not ok", sentence, flush=True)
+
+
+def balancer_start(cluster, nodes):
+    """Starts a TCP load balancer that takes these nodes in turn; returns its address."""
+    turns = itertools.cycle(nodes)
+
+    async def copy(reader, writer):
+        try:
+            while data := await reader.read(65536):
+                writer.write(data)
+                await writer.drain()
+        finally:
+            writer.close()
+
+    async def serve(reader, writer):
+        node = next(turns)
+        inner, out = await asyncio.open_connection(back(node), cluster.client[node])
+        await asyncio.gather(copy(reader, out), copy(inner, writer), return_exceptions=True)
+
+    server = asyncio.run_coroutine_threadsafe(
+        asyncio.start_server(serve, "127.0.0.1", 0), cluster.proxy.loop).result()
+    return f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
+
+
+def balanced(bin_folder, cluster):
+    """The addresses in the cluster map lead nowhere: only the balancer reaches the nodes."""
+    for name, nodes, reached in ("round-robin", (1, 2, 3), 3), ("sticky", (2,), 1):
+        kvctl = [f"{bin_folder}/kvctl", "--endpoints", balancer_start(cluster, nodes)]
+        rows = (
+            (["status", "-o", "json"], lambda out, reached=reached: reached == sum(
+                n["reachable"] for n in json.loads(out)["nodes"])),
+            (["check", "--all"], lambda out: "ok 3 nodes up" in out),
+            (["check", "--without", "1"], lambda out: "goes on without node 1" in out),
+            (["moves", "--wait", "10s"], lambda out: "done" in out),
+        )
+        for words, is_right in rows:
+            end = time.monotonic() + 60
+            while True:
+                run = subprocess.run(kvctl + words, capture_output=True, text=True,
+                                     timeout=60, check=False)
+                good = run.returncode == 0 and is_right(run.stdout)
+                if good or time.monotonic() > end:
+                    break
+                time.sleep(0.3)
+            report(good, f"{' '.join(words)} works behind a {name} load balancer",
+                   run.stdout + run.stderr)
 
 
 def link(bin_folder, folder):
@@ -45,6 +93,7 @@ def link(bin_folder, folder):
 
     try:
         until("with all links one node may fail", (1,), 1, [])
+        balanced(bin_folder, cluster)
         cluster.proxy.cuts = {frozenset((1, 3))}
         for nodes in (1, 2, 3), (2,), (1,):
             until(f"a broken link is named, and no node may fail: asked {nodes}", nodes, 0,
