@@ -6,9 +6,9 @@
 . "$(dirname "$0")/lib.sh"
 
 if [ -z "${KVD_PODS:-}" ]; then
-  plan 5
+  plan 6
   if ! unshare -mn true 2> /dev/null || ! command -v ip > /dev/null; then
-    for i in 1 2 3 4 5; do skip "kubernetes $i" "no network namespaces here"; done
+    for i in 1 2 3 4 5 6; do skip "kubernetes $i" "no network namespaces here"; done
     done_testing
     exit
   fi
@@ -19,7 +19,8 @@ fi
 # The lines behind "- |", without their indentation.
 awk '/^ *- \|$/ { on = 1; next } on && !/^          / { exit } on { sub(/^ +/, ""); print }' \
   docs/kubernetes.md > "$work/command"
-for i in 0 1 2; do echo "10.77.0.1$i kvd-$i.kvd"; done > "$work/hosts"
+domain=kvd.default.svc.cluster.local
+for i in 0 1 2 3; do echo "10.77.0.1$i kvd-$i.$domain"; done > "$work/hosts"
 mount --bind "$work/hosts" /etc/hosts
 ip link add br0 type bridge
 ip addr add 10.77.0.1/24 dev br0
@@ -33,7 +34,7 @@ pod() {
     mount --bind "$1" /mnt && mkdir -p /mnt/data && cd /mnt
     until ip link show eth0 > /dev/null 2>&1; do sleep 0.05; done
     ip link set lo up; ip addr add "$2/24" dev eth0; ip link set eth0 up
-    sed "s,/data/kvd,/mnt/data/kvd," "$3" > /mnt/command; exec sh /mnt/command' \
+    sed "s,/data/kvd,/mnt&,; s,/join/,/mnt&," "$3" > /mnt/command; exec sh /mnt/command' \
     pod "$work/pod$1" "10.77.0.1$1" "$work/command" > "$work/log$1" 2>&1 &
   pods[$1]=$!
   in_pod() { [ "$(readlink "/proc/${pods[$1]}/ns/net")" != "$(readlink /proc/self/ns/net)" ]; }
@@ -41,9 +42,9 @@ pod() {
   ip link add "pod$1" master br0 type veth peer name eth0 netns "${pods[$1]}"
   ip link set "pod$1" up
 }
-ready() { curl -fsS --max-time 2 "http://kvd-$1.kvd:7412/readyz"; }
-lives() { curl -fsS --max-time 2 "http://kvd-$1.kvd:7412/livez"; }
-export KVCTL_ENDPOINTS=kvd-0.kvd:7410,kvd-1.kvd:7410,kvd-2.kvd:7410
+ready() { curl -fsS --max-time 2 "http://kvd-$1.$domain:7412/readyz"; }
+lives() { curl -fsS --max-time 2 "http://kvd-$1.$domain:7412/livez"; }
+export KVCTL_ENDPOINTS=kvd-0.$domain:7410,kvd-1.$domain:7410,kvd-2.$domain:7410
 
 pod 0
 ok "the first pod lives" within 20 lives 0
@@ -54,6 +55,10 @@ all_ready() { ready 0 && ready 1 && ready 2; }
 ok "all are ready once all have met" within 30 all_ready
 ok "clients write by the pods' names" "$BIN/kvctl" put greeting hello
 is "and read" hello "$BIN/kvctl" get greeting
+mkdir -p "$work/pod3/join"
+"$BIN/kvctl" node add 4 --listen "kvd-3.$domain:7410" | sed -n 's/.*--join //p' > "$work/pod3/join/kvd-3"
+pod 3
+ok "a fourth pod joins with the same command" within 30 ready 3
 [ $test_failed -eq 0 ] || for i in 0 1 2; do tail -n 5 "$work/log$i" | sed "s/^/# pod $i: /"; done
 kill "${pods[@]}"
 wait
