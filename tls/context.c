@@ -15,13 +15,10 @@
 #include "raft/base/err.h"
 #include "tls/parts.h"
 
-#define CIPHERS_1_2 "ECDHE+AES128+AESGCM:ECDHE+AESGCM:ECDHE+CHACHA20"
-#define CIPHERS_1_3 \
-    "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
-
 enum {
     FILE_BYTES_MAX = 1024 * 1024,
-    SECURITY_LEVEL = 2, /* 112 bits: RSA from 2048 on, no SHA-1. */
+    SECURITY_LEVEL_MIN = 2, /* 112 bits: RSA from 2048 on, no SHA-1. */
+    CIPHER_NAMES_BYTES = 4096,
 };
 
 /* One making of a context. */
@@ -327,7 +324,7 @@ static int chain_check(struct load *l, int purpose)
         X509_STORE_CTX_set_flags(store,
                                  X509_V_FLAG_PARTIAL_CHAIN | X509_V_FLAG_NO_CHECK_TIME);
         X509_VERIFY_PARAM_set_auth_level(X509_STORE_CTX_get0_param(store),
-                                         SECURITY_LEVEL);
+                                         SSL_CTX_get_security_level(l->context->ssl));
         if (X509_verify_cert(store) == 1) {
             rc = chain_adopt(l, store);
         } else if (l->source->node == 0) {
@@ -432,6 +429,41 @@ static int faces_load(struct load *l)
 
 /* ---- life ---- */
 
+/* Keeps those of the system's TLS 1.2 cipher suites that use ECDHE and an AEAD. If
+ * there are none, TLS 1.2 is disabled. */
+static bool ciphers_restrict(SSL_CTX *ssl)
+{
+    const STACK_OF(SSL_CIPHER) *all = SSL_CTX_get_ciphers(ssl);
+    char names[CIPHER_NAMES_BYTES] = "";
+    size_t len = 0;
+
+    for (int i = 0; i < sk_SSL_CIPHER_num(all) && len < sizeof names; i++) {
+        const SSL_CIPHER *suite = sk_SSL_CIPHER_value(all, i);
+
+        if (SSL_CIPHER_get_kx_nid(suite) == NID_kx_ecdhe &&
+            SSL_CIPHER_is_aead(suite) == 1) {
+            len += (size_t)snprintf(names + len, sizeof names - len,
+                                    "%s:", SSL_CIPHER_get_name(suite));
+        }
+    }
+    return len > 0 ? SSL_CTX_set_cipher_list(ssl, names) == 1
+                   : SSL_CTX_set_min_proto_version(ssl, TLS1_3_VERSION) == 1;
+}
+
+/* A new SSL_CTX has the system's policy, `system_default` in openssl.cnf. kvd only
+ * tightens it, and leaves groups and TLS 1.3 cipher suites alone. */
+static bool policy_tighten(SSL_CTX *ssl)
+{
+    if (SSL_CTX_get_security_level(ssl) < SECURITY_LEVEL_MIN) {
+        SSL_CTX_set_security_level(ssl, SECURITY_LEVEL_MIN);
+    }
+    if (SSL_CTX_get_min_proto_version(ssl) < TLS1_2_VERSION &&
+        SSL_CTX_set_min_proto_version(ssl, TLS1_2_VERSION) != 1) {
+        return false;
+    }
+    return ciphers_restrict(ssl);
+}
+
 /* No tickets and no cache: a resumed session passes over the checks of certificates.
  * Without RELEASE_BUFFERS an idle connection takes three times the memory.
  * Records are not padded, because tls_sealed_bytes() must bound their size. */
@@ -443,13 +475,8 @@ static bool settings_make(SSL_CTX *ssl)
     (void)SSL_CTX_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN |
                                     SSL_MODE_AUTO_RETRY);
     (void)SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
-    SSL_CTX_set_security_level(ssl, SECURITY_LEVEL);
     return SSL_CTX_set_num_tickets(ssl, 0) == 1 &&
-           SSL_CTX_set_block_padding(ssl, 0) == 1 &&
-           SSL_CTX_set_min_proto_version(ssl, TLS1_2_VERSION) == 1 &&
-           SSL_CTX_set_cipher_list(ssl, CIPHERS_1_2) == 1 &&
-           SSL_CTX_set_ciphersuites(ssl, CIPHERS_1_3) == 1 &&
-           SSL_CTX_set1_groups_list(ssl, "X25519:P-256:P-384") == 1;
+           SSL_CTX_set_block_padding(ssl, 0) == 1 && policy_tighten(ssl);
 }
 
 static int load(struct load *l)

@@ -256,7 +256,7 @@ static const char *words_of(const struct tls *t, int reason)
         }
         if (t->role == TLS_IS_CLIENT) {
             return "does not speak TLS: it runs without --tls. If that is right, write "
-                   "kvd:// for kvds://";
+                   "kvd:// for kvds://. If not, compare both sides' openssl.cnf";
         }
         return dials ? "does not speak TLS: it runs without --tls" : NULL;
     case SSL_R_TLSV1_ALERT_UNKNOWN_CA:
@@ -278,7 +278,14 @@ static const char *words_of(const struct tls *t, int reason)
         return "has no certificate, and this port is for nodes";
     case SSL_R_UNSUPPORTED_PROTOCOL:
     case SSL_R_VERSION_TOO_LOW:
-        return "speaks a version of TLS that is too old: clients need 1.2, nodes 1.3";
+        return "speaks a version of TLS that is too old: clients need 1.2, nodes 1.3, "
+               "and openssl.cnf may require more";
+    case SSL_R_TLSV1_ALERT_PROTOCOL_VERSION:
+    case SSL_R_NO_SHARED_CIPHER:
+    case SSL_R_NO_SHARED_GROUPS:
+    case SSL_R_NO_SUITABLE_KEY_SHARE:
+        return "has no TLS version, cipher suite or group in common with this side; "
+               "compare both sides' openssl.cnf";
     default:
         return NULL;
     }

@@ -60,8 +60,8 @@ ok "the banner says whose certificate it is" grep -q "^  tls  *$certs/node1: kvd
 
 # ---- openssl s_client ----
 port=$(client_port 1)
-ok "TLS 1.3" says "New, TLSv1.3, Cipher is TLS_AES_128_GCM_SHA256" shake "$port" -verify_ip 127.0.0.1
-ok "TLS 1.2" says "New, TLSv1.2, Cipher is ECDHE-ECDSA-AES128-GCM" shake "$port" -tls1_2
+ok "TLS 1.3" says "New, TLSv1.3, Cipher is TLS_" shake "$port" -verify_ip 127.0.0.1
+ok "TLS 1.2" says "New, TLSv1.2, Cipher is ECDHE-ECDSA-" shake "$port" -tls1_2
 ok "TLS 1.1 is refused" says "alert protocol version" shake "$port" -tls1_1 -cipher 'ALL:@SECLEVEL=0'
 ok "a cipher that is no AEAD is refused" says "alert handshake failure" shake "$port" -tls1_2 -cipher ECDHE-ECDSA-AES128-SHA256
 ok "a wrong name is seen" says "hostname mismatch" shake "$port" -verify_hostname db9.example
