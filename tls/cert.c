@@ -53,6 +53,16 @@ bool cert_key_hash(const X509 *cert, uint8_t out[TLS_HASH_BYTES])
     return is_done;
 }
 
+void cert_issuer(const X509 *cert, char out[CERT_ISSUER_BYTES])
+{
+    if (X509_NAME_oneline(X509_get_issuer_name(cert), out, CERT_ISSUER_BYTES) == NULL) {
+        out[0] = '\0';
+    }
+    for (char *at = strchr(out, '"'); at != NULL; at = strchr(at, '"')) {
+        *at = '\''; /* Log lines put the text in quotes. */
+    }
+}
+
 static struct kv_bytes bytes_of(const ASN1_STRING *text)
 {
     return kv_bytes(ASN1_STRING_get0_data(text), (size_t)ASN1_STRING_length(text));
@@ -105,7 +115,8 @@ const char *cert_name(const X509 *cert, struct tls_name *out)
         return "has more than one kvd:// URI";
     }
     if (name.kind == TLS_NOBODY) {
-        return "has no URI like kvd://CLUSTER/node/N, /user/NAME or /root";
+        return "has no URI like kvd://CLUSTER/node/N, /user/NAME or /root among its "
+               "subject alternative names (SAN)";
     }
     name.from_ms = cert_from_ms(cert);
     name.until_ms = cert_until_ms(cert);

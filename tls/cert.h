@@ -12,6 +12,7 @@
 enum {
     CERT_DAY_BYTES = 16,
     CERT_HOSTS_BYTES = 96,
+    CERT_ISSUER_BYTES = 80,
 };
 
 /* Since 1970; 0: before that, or not readable. */
@@ -22,6 +23,9 @@ void cert_day(uint64_t ms, char out[CERT_DAY_BYTES]);
 
 /* False: no memory. */
 KV_MUST_CHECK bool cert_key_hash(const X509 *cert, uint8_t out[TLS_HASH_BYTES]);
+
+/* Writes the issuer's name, such as "/O=Shop/CN=CA 2", escaped and cut to fit. */
+void cert_issuer(const X509 *cert, char out[CERT_ISSUER_BYTES]);
 
 /* NULL, or what is wrong, as it goes on behind "the certificate ". */
 const char *cert_name(const X509 *cert, struct tls_name *out);

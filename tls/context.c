@@ -1,6 +1,5 @@
 /* tls/context.c - reads the files, and checks that they belong together. */
 #include <errno.h>
-#include <fcntl.h>
 #include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -8,15 +7,14 @@
 #include <unistd.h>
 
 #include <openssl/err.h>
-#include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
 #include "raft/base/arena.h"
 #include "raft/base/err.h"
 #include "tls/parts.h"
+#include "tls/pem.h"
 
 enum {
-    FILE_BYTES_MAX = 1024 * 1024,
     SECURITY_LEVEL_MIN = 2, /* 112 bits: RSA from 2048 on, no SHA-1. */
     CIPHER_NAMES_BYTES = 4096,
 };
@@ -27,12 +25,6 @@ struct load {
     struct tls_context *context;
     struct tls_face own;
     char *why;
-};
-
-struct text {
-    char *data; /* Ends with a NUL. */
-    size_t len;
-    bool is_readable; /* By others. */
 };
 
 KV_PRINTF(2, 3) static int wrong(struct load *l, const char *format, ...)
@@ -47,157 +39,40 @@ KV_PRINTF(2, 3) static int wrong(struct load *l, const char *format, ...)
 
 /* ---- files ---- */
 
+static const char *path_of(const char *dir, const char *name, char out[PATH_MAX])
+{
+    (void)snprintf(out, PATH_MAX, "%s/%s", dir, name);
+    return out;
+}
+
 static bool is_there(const char *dir, const char *name)
 {
     char path[PATH_MAX];
 
-    (void)snprintf(path, sizeof path, "%s/%s", dir, name);
-    return access(path, F_OK) == 0 || errno != ENOENT;
+    return access(path_of(dir, name, path), F_OK) == 0 || errno != ENOENT;
 }
 
-static void text_close(struct text *text)
+/* Translates the result of reading a file with pem.h. */
+static int read_result(struct load *l, const char *name, int rc)
 {
-    if (text->data != NULL) {
-        OPENSSL_cleanse(text->data, text->len);
-    }
-    kv_mem_free(text->data);
-}
-
-static int text_fill(struct load *l, int fd, const char *name, struct text *text)
-{
-    struct stat st;
-
-    if (fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) || st.st_size > FILE_BYTES_MAX) {
-        return wrong(l, "%s is no plain file of at most 1 MiB", name);
-    }
-    text->is_readable = (st.st_mode & S_IROTH) != 0;
-    text->data = kv_mem_zalloc((size_t)st.st_size + 1);
-    if (text->data == NULL) {
-        return KV_ENOMEM;
-    }
-    while (text->len < (size_t)st.st_size) {
-        ssize_t got = read(fd, text->data + text->len, (size_t)st.st_size - text->len);
-
-        if (got == 0) {
-            break;
-        }
-        if (got < 0 && errno != EINTR) {
-            return wrong(l, "%s cannot be read: %s", name, strerror(errno));
-        }
-        text->len += got > 0 ? (size_t)got : 0;
-    }
-    return 0;
-}
-
-/* dir may be NULL. text_close() is owed also after an error. */
-static int text_read(struct load *l, const char *dir, const char *name,
-                     struct text *text)
-{
-    char path[PATH_MAX];
-    int fd, rc;
-
-    (void)snprintf(path, sizeof path, "%s%s%s", dir != NULL ? dir : "",
-                   dir != NULL ? "/" : "", name);
-    fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    if (fd < 0 && errno == ENOENT && l->source->node != 0) {
+    if (rc == KV_EIO && l->source->node != 0 && !is_there(l->source->dir, name)) {
         return wrong(l,
                      "%s is missing; copy the folder node%u that kvctl cert create has "
                      "made",
                      name, l->source->node);
     }
-    if (fd < 0) {
-        return wrong(l, "%s cannot be read: %s", name, strerror(errno));
-    }
-    rc = text_fill(l, fd, name, text);
-    (void)close(fd);
-    return rc;
-}
-
-/* Else OpenSSL would ask at the terminal. */
-/* NOLINTNEXTLINE(readability-non-const-parameter) */
-static int no_passphrase(char *to, int room, int is_writing, void *unused)
-{
-    (void)to;
-    (void)room;
-    (void)is_writing;
-    (void)unused;
-    return -1;
-}
-
-static int certs_parse(struct load *l, const char *name, const struct text *text,
-                       STACK_OF(X509) * certs)
-{
-    BIO *bio = BIO_new_mem_buf(text->data, (int)text->len);
-    const char *rest = text->data;
-    bool is_whole;
-
-    if (bio == NULL) {
-        return KV_ENOMEM;
-    }
-    for (;;) {
-        X509 *cert = PEM_read_bio_X509(bio, NULL, no_passphrase, NULL);
-
-        if (cert == NULL) {
-            break;
-        }
-        if (sk_X509_push(certs, cert) <= 0) {
-            X509_free(cert);
-            BIO_free(bio);
-            return KV_ENOMEM;
-        }
-        rest = text->data + text->len - BIO_ctrl_pending(bio);
-    }
-    BIO_free(bio);
-    /* OpenSSL takes half a first line for a comment. */
-    rest = strrchr(rest, '\n') != NULL ? strrchr(rest, '\n') + 1 : rest;
-    is_whole =
-        ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE && rest[0] != '-';
-    if (!is_whole) {
-        return wrong(l, "%s ends half-way or is damaged; copy it again", name);
-    }
-    if (sk_X509_num(certs) == 0) {
-        return wrong(l, "%s holds no certificate in the form PEM; copy it again", name);
-    }
-    return 0;
-}
-
-/* *out is the caller's also after an error. */
-static int certs_read(struct load *l, const char *dir, const char *name,
-                      STACK_OF(X509) * *out)
-{
-    struct text text = {0};
-    int rc;
-
-    *out = sk_X509_new_null();
-    rc = *out != NULL ? text_read(l, dir, name, &text) : KV_ENOMEM;
-    if (rc == 0) {
-        rc = certs_parse(l, name, &text, *out);
-    }
-    text_close(&text);
-    return rc;
+    return rc == KV_EIO ? KV_EINVAL : rc;
 }
 
 static int key_read(struct load *l, const char *name, EVP_PKEY **out)
 {
-    struct text text = {0};
-    int rc = text_read(l, l->source->dir, name, &text);
+    char path[PATH_MAX];
+    struct stat st;
 
-    if (rc == 0) {
-        BIO *bio = BIO_new_mem_buf(text.data, (int)text.len);
-
-        *out = bio != NULL ? PEM_read_bio_PrivateKey(bio, NULL, no_passphrase, NULL)
-                           : NULL;
-        BIO_free(bio);
-        l->context->facts.is_key_readable |= text.is_readable;
-        if (*out == NULL) {
-            rc = wrong(l,
-                       "%s holds no whole key in the form PEM, without a passphrase; "
-                       "copy it again",
-                       name);
-        }
+    if (stat(path_of(l->source->dir, name, path), &st) == 0) {
+        l->context->facts.is_key_readable |= (st.st_mode & S_IROTH) != 0;
     }
-    text_close(&text);
-    return rc;
+    return read_result(l, name, pem_key_read(path, name, out, l->why));
 }
 
 static void face_close(struct tls_face *face)
@@ -210,7 +85,10 @@ static void face_close(struct tls_face *face)
 static int face_read(struct load *l, const char *cert_file, const char *key_file,
                      struct tls_face *face)
 {
-    int rc = certs_read(l, l->source->dir, cert_file, &face->chain);
+    char path[PATH_MAX];
+    int rc = read_result(l, cert_file,
+                         pem_chain_read(path_of(l->source->dir, cert_file, path),
+                                        cert_file, &face->chain, l->why));
 
     if (rc == 0) {
         face->cert = sk_X509_shift(face->chain);
@@ -256,10 +134,10 @@ static int authority_add(struct load *l, const char *name, X509 *cert)
     return 0;
 }
 
-static int authorities_read(struct load *l, const char *dir, const char *name)
+static int authorities_read(struct load *l, const char *path, const char *name)
 {
     STACK_OF(X509) *certs = NULL;
-    int rc = certs_read(l, dir, name, &certs);
+    int rc = read_result(l, name, pem_certs_read(path, name, &certs, l->why));
 
     for (int i = 0; rc == 0 && i < sk_X509_num(certs); i++) {
         rc = authority_add(l, name, sk_X509_value(certs, i));
@@ -272,12 +150,13 @@ static int authorities_read(struct load *l, const char *dir, const char *name)
 static int authorities_load(struct load *l)
 {
     const struct tls_source *s = l->source;
+    char path[PATH_MAX];
 
     if (s->node != 0 || (s->dir != NULL && is_there(s->dir, "ca.crt"))) {
-        return authorities_read(l, s->dir, "ca.crt");
+        return authorities_read(l, path_of(s->dir, "ca.crt", path), "ca.crt");
     }
     if (s->ca_file != NULL) {
-        return authorities_read(l, NULL, s->ca_file);
+        return authorities_read(l, s->ca_file, s->ca_file);
     }
     if (s->ca_hash != NULL) {
         l->context->trust = TLS_TRUSTS_HASH;
@@ -312,6 +191,30 @@ static int chain_adopt(struct load *l, X509_STORE_CTX *store)
     return 0;
 }
 
+static int chain_refuse(struct load *l, const X509_STORE_CTX *store)
+{
+    int code = X509_STORE_CTX_get_error(store);
+    char issuer[CERT_ISSUER_BYTES];
+
+    if (code == X509_V_ERR_INVALID_PURPOSE) {
+        return wrong(l, "tls.crt must be for both server and client use; issue it with "
+                        "the extended key usages serverAuth and clientAuth, as kvctl "
+                        "cert node does");
+    }
+    if (code == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY) {
+        cert_issuer(X509_STORE_CTX_get_current_cert(store), issuer);
+        return wrong(l,
+                     "tls.crt needs the certificate of its issuer, %s. If that is an "
+                     "intermediate CA, append it: cat intermediate.crt >> tls.crt. "
+                     "Otherwise add it to ca.crt",
+                     issuer);
+    }
+    return wrong(l,
+                 "no authority in ca.crt vouches for tls.crt (%s); copy the whole "
+                 "folder again",
+                 X509_verify_cert_error_string(code));
+}
+
 static int chain_check(struct load *l, int purpose)
 {
     X509_STORE_CTX *store = X509_STORE_CTX_new();
@@ -329,15 +232,8 @@ static int chain_check(struct load *l, int purpose)
             rc = chain_adopt(l, store);
         } else if (l->source->node == 0) {
             rc = 0; /* The nodes' ca.crt decides, not a client's. */
-        } else if (X509_STORE_CTX_get_error(store) == X509_V_ERR_INVALID_PURPOSE) {
-            rc = wrong(l, "tls.crt must be for both server and client use; kvctl cert "
-                          "node makes such a one");
         } else {
-            rc =
-                wrong(l,
-                      "no authority in ca.crt vouches for tls.crt (%s); copy the whole "
-                      "folder again",
-                      X509_verify_cert_error_string(X509_STORE_CTX_get_error(store)));
+            rc = chain_refuse(l, store);
         }
     }
     X509_STORE_CTX_free(store);

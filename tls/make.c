@@ -16,6 +16,8 @@
 #include <openssl/x509v3.h>
 
 #include "raft/base/err.h"
+#include "tls/cert.h"
+#include "tls/pem.h"
 
 #define AUTHORITY_NAME "kvd authority "
 
@@ -131,32 +133,11 @@ static int pem_write(const char *dir, const char *name, const struct bundle *b,
     return rc;
 }
 
-static int file_open(const char *dir, const char *name, FILE **out, char *why)
+static int key_read(const char *dir, const char *name, EVP_PKEY **out, char *why)
 {
     char path[PATH_MAX + 1];
 
-    *out = fopen(path_of(dir, name, path), "re");
-    return *out != NULL
-               ? 0
-               : fail(why, KV_EIO, "cannot read %s: %s", path, strerror(errno));
-}
-
-static int key_read(const char *dir, const char *name, EVP_PKEY **out, char *why)
-{
-    char no_phrase[] = ""; /* Else OpenSSL asks at the terminal. */
-    FILE *file;
-    int rc = file_open(dir, name, &file, why);
-
-    if (rc != 0) {
-        return rc;
-    }
-    *out = PEM_read_PrivateKey(file, NULL, NULL, no_phrase);
-    (void)fclose(file);
-    return *out != NULL
-               ? 0
-               : fail(why, KV_EINVAL,
-                      "%s/%s is no key in PEM form, is cut off, or has a pass phrase",
-                      dir, name);
+    return pem_key_read(path_of(dir, name, path), path, out, why);
 }
 
 static void bundle_close(struct bundle *b)
@@ -172,30 +153,24 @@ static void bundle_close(struct bundle *b)
 static int bundle_read(const char *dir, const char *name, const char *key_file,
                        struct bundle *out, char *why)
 {
-    FILE *file;
-    X509 *next;
-    int rc = file_open(dir, name, &file, why);
+    char path[PATH_MAX + 1];
+    STACK_OF(X509) *certs = NULL;
+    int rc = strcmp(name, "tls.crt") == 0
+                 ? pem_chain_read(path_of(dir, name, path), path, &certs, why)
+                 : pem_certs_read(path_of(dir, name, path), path, &certs, why);
 
     if (rc != 0) {
         return rc;
     }
-    ERR_clear_error();
-    next = PEM_read_X509(file, NULL, NULL, NULL);
-    while (next != NULL && out->count < TLS_AUTHORITIES_MAX) {
-        out->all[out->count++] = next;
-        next = PEM_read_X509(file, NULL, NULL, NULL);
-    }
-    (void)fclose(file);
-    if (next != NULL) {
-        X509_free(next);
-        return fail(why, KV_EINVAL, "%s/%s has more than %d certificates", dir, name,
+    if (sk_X509_num(certs) > TLS_AUTHORITIES_MAX) {
+        sk_X509_pop_free(certs, X509_free);
+        return fail(why, KV_EINVAL, "%s has more than %d certificates", path,
                     TLS_AUTHORITIES_MAX);
     }
-    if (out->count == 0 ||
-        ERR_GET_REASON(ERR_peek_last_error()) != PEM_R_NO_START_LINE) {
-        return fail(why, KV_EINVAL,
-                    "%s/%s is no certificate in PEM form, or is cut off", dir, name);
+    while (sk_X509_num(certs) > 0) {
+        out->all[out->count++] = sk_X509_shift(certs);
     }
+    sk_X509_free(certs);
     rc = key_file == NULL ? 0 : key_read(dir, key_file, &out->key, why);
     for (uint32_t i = 0; out->key != NULL && i < out->count; i++) {
         out->own =
@@ -221,14 +196,6 @@ static bool key_hash(const EVP_PKEY *key, uint8_t out[TLS_HASH_BYTES])
 
     OPENSSL_free(der);
     return is_done;
-}
-
-static uint64_t ms_of(const ASN1_TIME *moment)
-{
-    struct tm parts;
-    time_t s = ASN1_TIME_to_tm(moment, &parts) == 1 ? timegm(&parts) : 0;
-
-    return s > 0 ? (uint64_t)s * 1000 : 0;
 }
 
 static void subject_get(const X509 *x, int nid, char out[TLS_WORD_BYTES_MAX + 1])
@@ -265,7 +232,7 @@ int tls_signers_read(const char *dir, const char *key_file, struct tls_signers *
     *out = (struct tls_signers){.count = b.count};
     for (uint32_t i = 0; rc == 0 && i < b.count; i++) {
         cluster_get(b.all[i], out->cluster);
-        out->all[i].until_ms = ms_of(X509_get0_notAfter(b.all[i]));
+        out->all[i].until_ms = cert_until_ms(b.all[i]);
         out->all[i].signs_own = b.all[i] == b.own;
         if (!key_hash(X509_get0_pubkey(b.all[i]), out->all[i].hash)) {
             rc = fail(why, KV_EINVAL, "%s/ca.crt has a key of an unknown kind", dir);
@@ -324,8 +291,8 @@ int tls_order_read(const char *dir, struct tls_order *out, char why[TLS_WHY_BYTE
         order_take(out, sk_GENERAL_NAME_value(names, i));
     }
     if (out->name.kind != TLS_NOBODY) {
-        out->name.from_ms = ms_of(X509_get0_notBefore(b.all[0]));
-        out->name.until_ms = ms_of(X509_get0_notAfter(b.all[0]));
+        out->name.from_ms = cert_from_ms(b.all[0]);
+        out->name.until_ms = cert_until_ms(b.all[0]);
         (void)key_hash(X509_get0_pubkey(b.all[b.count - 1]), out->signer);
     } else if (rc == 0) {
         rc = fail(why, KV_EINVAL, "%s/tls.crt names no node or user of kvd", dir);

@@ -440,7 +440,7 @@ static void names_and_times_that_cannot_be_are_refused(void **state)
          "! kvctl: cert renew has no option --ttl; see: kvctl help cert\n"
          "= 2\n");
     says(box, "cert renew prod node7 node1",
-         "! kvctl: cannot read prod/node7/tls.crt: No such file or directory\n"
+         "! kvctl: prod/node7/tls.crt cannot be read: No such file or directory\n"
          "= 7\n");
     says(box, "cert rotate prod more",
          "! kvctl: too many arguments; usage: kvctl cert rotate DIR\n"
@@ -454,10 +454,9 @@ static void names_and_times_that_cannot_be_are_refused(void **state)
          "! kvctl: cannot make the folder prod/old/root.1: Not a directory\n"
          "= 7\n");
     file_write("prod/ca.key", "no key");
-    says(
-        box, "cert root prod",
-        "! kvctl: prod/ca.key is no key in PEM form, is cut off, or has a pass phrase\n"
-        "= 7\n");
+    says(box, "cert root prod",
+         "! kvctl: prod/ca.key holds no complete key in PEM format; copy it again\n"
+         "= 7\n");
     tree_remove("prod/ca.key");
     says(box, "cert root prod",
          "! kvctl: there is no prod/ca.key. Put your copy there; if it is gone for "

@@ -361,11 +361,10 @@ static void it_says_what_is_wrong_with_endpoints(void **state)
               "! kvctl: the certificates have just changed; try again\n"
               "= 2\n");
     file_write("prod/root/tls.key", "no key");
-    part_says(
-        box, wrong, "status --context prod/root",
-        "! kvctl: tls.key holds no whole key in the form PEM, without a passphrase; "
-        "copy it again\n"
-        "= 2\n");
+    part_says(box, wrong, "status --context prod/root",
+              "! kvctl: tls.key holds no complete key in PEM format; "
+              "copy it again\n"
+              "= 2\n");
     assert_int_equal(
         desk_part_run(box, textf("status --endpoints %s", repeated('h', 301)), wrong),
         CTL_USAGE);

@@ -353,10 +353,9 @@ static void the_next_key_is_enough_to_go_on(void **state)
          "| Then: kvctl cert rotate prod\n");
     assert_int_equal(access("prod/ca.key", F_OK), 0);
     file_write("prod/ca.key", "no key");
-    says(
-        box, "cert rotate prod",
-        "! kvctl: prod/ca.key is no key in PEM form, is cut off, or has a pass phrase\n"
-        "= 7\n");
+    says(box, "cert rotate prod",
+         "! kvctl: prod/ca.key holds no complete key in PEM format; copy it again\n"
+         "= 7\n");
     says(box, "cert rotate nothing",
          "! kvctl: there is no nothing/ca.crt. Name the folder that kvctl cert create "
          "has made, or make one: kvctl cert create nothing HOST...\n"

@@ -6,7 +6,10 @@
 
 #include <cmocka.h>
 
+#include <openssl/pkcs12.h>
+
 #include "tests/tls/certs.h"
+#include "tls/make.h"
 
 #define NODE_1 "URI:kvd://prod/node/1,IP:10.0.0.1,DNS:localhost,IP:127.0.0.1,IP:::1"
 
@@ -90,12 +93,12 @@ static void a_file_that_is_cut_at_any_byte_is_refused(void **state)
     made_write_cert("n", "ca.crt", "a", foreign);
     for (off_t len = size_of("n/ca.crt") - 2; len > first; len--) {
         assert_int_equal(truncate("n/ca.crt", len), 0);
-        refused("ca.crt ends half-way");
+        refused("ca.crt is truncated");
     }
     made_write_cert("n", "ca.crt", "w", ca);
     for (off_t len = size_of("n/tls.key") - 2; len >= 0; len--) {
         assert_int_equal(truncate("n/tls.key", len), 0);
-        refused("tls.key holds no whole key");
+        refused("tls.key holds no complete key");
     }
     assert_int_equal(truncate("n/tls.crt", 0), 0);
     refused("tls.crt holds no certificate");
@@ -109,7 +112,7 @@ static void parts_that_do_not_fit_are_named(void **state)
     assert_int_equal(unlink("n/tls.key"), 0);
     refused("tls.key is missing");
     made_folder("n", ca, foreign, (struct wish){.names = NODE_1});
-    refused("no authority in ca.crt vouches for tls.crt");
+    refused("tls.crt needs the certificate of its issuer, /CN=authority.");
     made_folder("n", ca, ca, (struct wish){.names = "URI:kvd://prod/node/2"});
     refused("tls.crt is that of node 2, and --id says 1; copy the folder of node 1");
     made_folder("n", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
@@ -149,6 +152,152 @@ static void a_node_starts_below_a_company_and_after_its_end(void **state)
     made_free(below);
 }
 
+static void names_a_missing_intermediate(void **state)
+{
+    struct made mid =
+        made_new(&ca, (struct wish){.is_authority = true, .common_name = "mid"});
+
+    (void)state;
+    made_folder("n", ca, mid, (struct wish){.names = NODE_1});
+    refused("issuer, /CN=mid. If that is an intermediate CA, append it");
+    made_write_cert("n", "tls.crt", "a", mid);
+    assert_true(facts_read().authorities[0].signs_own);
+    made_free(mid);
+}
+
+enum format {
+    DER_CERT,
+    DER_KEY,
+    DER_PKCS7,
+    PEM_PKCS7,
+    DER_PKCS12,
+    PEM_CERT,
+    PEM_KEY,
+    PEM_KEY_ENCRYPTED,
+    PEM_REQUEST,
+    PEM_CHAIN_REVERSED,
+};
+
+static int format_write(FILE *file, enum format format, struct made m, PKCS7 *p7,
+                        PKCS12 *p12, X509_REQ *request)
+{
+    switch (format) {
+    case DER_CERT:
+        return i2d_X509_fp(file, m.cert);
+    case DER_KEY:
+        return i2d_PrivateKey_fp(file, m.key);
+    case DER_PKCS7:
+        return i2d_PKCS7_fp(file, p7);
+    case PEM_PKCS7:
+        return PEM_write_PKCS7(file, p7);
+    case DER_PKCS12:
+        return i2d_PKCS12_fp(file, p12);
+    case PEM_CERT:
+        return PEM_write_X509(file, m.cert);
+    case PEM_KEY:
+        return PEM_write_PrivateKey(file, m.key, NULL, NULL, 0, NULL, NULL);
+    case PEM_KEY_ENCRYPTED:
+        return PEM_write_PrivateKey(file, m.key, EVP_aes_128_cbc(),
+                                    (const uint8_t *)"open", 4, NULL, NULL);
+    case PEM_REQUEST:
+        return PEM_write_X509_REQ(file, request);
+    case PEM_CHAIN_REVERSED:
+        return PEM_write_X509(file, ca.cert) * PEM_write_X509(file, m.cert);
+    }
+    return 0;
+}
+
+/* Every reader of n/`name` must fail with that name, followed by `words`. */
+static void readers_refuse(const char *name, const char *words)
+{
+    bool is_ca_key = strcmp(name, "ca.key") == 0, is_ca = strcmp(name, "ca.crt") == 0;
+    char wanted[TLS_WHY_BYTES], why[4][TLS_WHY_BYTES];
+    struct tls_signers signers;
+    struct tls_context *c;
+    struct tls_order order;
+    size_t count = 0;
+    int rc = 0;
+
+    if (!is_ca_key) {
+        rc += tls_context_new(&node_1, &c, why[count++]);
+    }
+    if (!is_ca_key && strncmp(name, "public", 6) != 0) {
+        rc += tls_context_new(&(struct tls_source){.dir = "n"}, &c, why[count++]);
+    }
+    if (is_ca) {
+        rc += tls_context_new(&(struct tls_source){.ca_file = "n/ca.crt"}, &c,
+                              why[count++]);
+    }
+    if (is_ca || is_ca_key) {
+        rc += tls_signers_read("n", "ca.key", &signers, why[count++]);
+    }
+    if (strcmp(name, "tls.crt") == 0) {
+        rc += tls_order_read("n", &order, why[count++]);
+    }
+    assert_int_equal(rc, (int)count * KV_EINVAL);
+    (void)snprintf(wanted, sizeof wanted, "%s %s", name, words);
+    for (size_t i = 0; i < count; i++) {
+        if (strstr(why[i], wanted) == NULL) {
+            fail_msg("\"%s\" lacks \"%s\"", why[i], wanted);
+        }
+    }
+}
+
+#define CONVERT " format, and PEM is required; convert it with: openssl "
+
+static void names_the_format_of_each_file_and_its_conversion(void **state)
+{
+    static const char *const certs[] = {"ca.crt", "tls.crt", "public.crt", NULL};
+    static const char *const keys[] = {"ca.key", "tls.key", "public.key", NULL};
+    static const struct {
+        const char *const *names;
+        enum format format;
+        const char *words;
+    } rows[] = {
+        {certs, DER_CERT, "is in DER" CONVERT "x509 -inform der"},
+        {certs, DER_PKCS7, "is in PKCS#7" CONVERT "pkcs7 -print_certs -inform der"},
+        {certs, PEM_PKCS7, "is in PKCS#7" CONVERT "pkcs7 -print_certs -in "},
+        {certs, DER_PKCS12, "is in PKCS#12" CONVERT "pkcs12 -nokeys"},
+        {certs, PEM_REQUEST, "is a certificate request"},
+        {certs, PEM_KEY, "is a private key"},
+        {certs + 1, PEM_CHAIN_REVERSED,
+         "has its chain in the wrong order; move certificate 2"},
+        {keys, DER_KEY, "is in DER" CONVERT "pkey -inform der"},
+        {keys, DER_PKCS12, "is in PKCS#12" CONVERT "pkcs12 -nocerts -noenc"},
+        {keys, PEM_KEY_ENCRYPTED, "has a passphrase; remove it with: openssl pkey"},
+        {keys, PEM_CERT, "is a certificate"},
+    };
+    struct made m = made_new(&ca, (struct wish){.names = NODE_1});
+    PKCS7 *p7 = PKCS7_sign(NULL, NULL, NULL, NULL, PKCS7_PARTIAL);
+    PKCS12 *p12 = PKCS12_create("open", NULL, m.key, m.cert, NULL, 0, 0, 0, 0, 0);
+    X509_REQ *request = X509_to_X509_REQ(m.cert, m.key, EVP_sha256());
+
+    (void)state;
+    assert_int_equal(PKCS7_add_certificate(p7, m.cert), 1);
+    made_write_key("n", "ca.key", ca);
+    made_write_cert("n", "public.crt", "w", m);
+    made_write_key("n", "public.key", m);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        for (const char *const *name = rows[i].names; *name != NULL; name++) {
+            char path[32];
+            FILE *file;
+
+            (void)snprintf(path, sizeof path, "n/%s", *name);
+            assert_int_equal(rename(path, "good"), 0);
+            file = made_open("n", *name, "w");
+            assert_int_equal(format_write(file, rows[i].format, m, p7, p12, request),
+                             1);
+            assert_int_equal(fclose(file), 0);
+            readers_refuse(*name, rows[i].words);
+            assert_int_equal(rename("good", path), 0);
+        }
+    }
+    X509_REQ_free(request);
+    PKCS12_free(p12);
+    PKCS7_free(p7);
+    made_free(m);
+}
+
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(int argc, char **argv)
@@ -158,6 +307,8 @@ int main(int argc, char **argv)
         T(a_file_that_is_cut_at_any_byte_is_refused),
         T(parts_that_do_not_fit_are_named),
         T(a_bundle_of_authorities_is_refused),
+        T(names_a_missing_intermediate),
+        T(names_the_format_of_each_file_and_its_conversion),
         T(a_node_starts_below_a_company_and_after_its_end),
     };
 

@@ -158,10 +158,11 @@ static void wrong_files_and_hosts_are_named(void **state)
     assert_int_equal(rename("dir/root/tls.key", "dir/ca.key"), 0);
     refused(tls_make_folder("dir", &o, "shop", why), "key of no certificate");
     assert_int_equal(truncate("dir/ca.key", 100), 0);
-    refused(tls_make_folder("dir", &o, "shop", why), "dir/ca.key is no key");
+    refused(tls_make_folder("dir", &o, "shop", why),
+            "dir/ca.key holds no complete key");
     assert_int_equal(
         truncate("dir/node1/tls.crt", stat_of("dir/node1/tls.crt").st_size - 99), 0);
-    refused(tls_order_read("dir/node1", &o, why), "is cut off");
+    refused(tls_order_read("dir/node1", &o, why), "is truncated");
 }
 
 #define CASE(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
