@@ -31,6 +31,37 @@ uint64_t cert_until_ms(const X509 *cert)
     return ms_of(X509_get0_notAfter(cert));
 }
 
+uint64_t cert_chain_until_ms(STACK_OF(X509) * chain, int first)
+{
+    uint64_t until_ms = UINT64_MAX;
+
+    for (int i = first; i < sk_X509_num(chain); i++) {
+        until_ms = KV_MIN(until_ms, cert_until_ms(sk_X509_value(chain, i)));
+    }
+    return until_ms;
+}
+
+uint64_t cert_now_ms(void)
+{
+    struct timespec now = {0};
+
+    (void)clock_gettime(CLOCK_REALTIME, &now);
+    return (uint64_t)now.tv_sec * 1000;
+}
+
+static int on_verify(int is_ok, X509_STORE_CTX *store)
+{
+    int code = X509_STORE_CTX_get_error(store);
+
+    return is_ok != 0 || code == X509_V_ERR_CERT_HAS_EXPIRED ||
+           code == X509_V_ERR_CERT_NOT_YET_VALID;
+}
+
+void cert_verify_at_any_time(X509_STORE_CTX *store)
+{
+    X509_STORE_CTX_set_verify_cb(store, on_verify);
+}
+
 void cert_day(uint64_t ms, char out[CERT_DAY_BYTES])
 {
     time_t seconds = (time_t)(ms / 1000);

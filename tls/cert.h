@@ -18,6 +18,15 @@ enum {
 /* Since 1970; 0: before that, or not readable. */
 uint64_t cert_from_ms(const X509 *cert);
 uint64_t cert_until_ms(const X509 *cert);
+/* The earliest expiry among the certificates of `chain` from index `first` on;
+ * UINT64_MAX if there are none. */
+uint64_t cert_chain_until_ms(STACK_OF(X509) * chain, int first);
+/* The wall clock, in whole seconds. TLS never runs in the simulator. */
+uint64_t cert_now_ms(void);
+/* Makes X509_verify_cert() accept certificates outside their validity period, which
+ * the caller then checks. Unlike with X509_V_FLAG_NO_CHECK_TIME, OpenSSL still prefers
+ * a valid issuer to an expired one with the same key. */
+void cert_verify_at_any_time(X509_STORE_CTX *store);
 /* "2031-12-19" */
 void cert_day(uint64_t ms, char out[CERT_DAY_BYTES]);
 

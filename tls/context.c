@@ -120,6 +120,8 @@ static int authority_add(struct load *l, const char *name, X509 *cert)
     }
     for (uint32_t i = 0; i < facts->authorities_count; i++) {
         if (memcmp(facts->authorities[i].hash, one.hash, sizeof one.hash) == 0) {
+            facts->authorities[i].until_ms =
+                KV_MAX(facts->authorities[i].until_ms, one.until_ms);
             return 0;
         }
     }
@@ -184,6 +186,10 @@ static int chain_adopt(struct load *l, X509_STORE_CTX *store)
     for (uint32_t i = 0; i < facts->authorities_count; i++) {
         facts->authorities[i].signs_own =
             memcmp(facts->authorities[i].hash, hash, sizeof hash) == 0;
+        if (facts->authorities[i].signs_own) {
+            facts->authorities[i].until_ms =
+                cert_chain_until_ms(chain, sk_X509_num(chain) - 1);
+        }
     }
     X509_free(sk_X509_shift(chain));
     sk_X509_pop_free(l->own.chain, X509_free);
@@ -215,26 +221,77 @@ static int chain_refuse(struct load *l, const X509_STORE_CTX *store)
                  X509_verify_cert_error_string(code));
 }
 
-static int chain_check(struct load *l, int purpose)
+/* Verifies tls.crt, preferring issuers that are valid at at_ms. Returns NULL if memory
+ * is short; otherwise the caller frees the result. */
+static X509_STORE_CTX *chain_verify(struct load *l, int purpose, uint64_t at_ms,
+                                    bool *out_is_valid)
 {
     X509_STORE_CTX *store = X509_STORE_CTX_new();
-    int rc = KV_ENOMEM;
 
-    if (store != NULL &&
+    if (store == NULL ||
         X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(l->context->ssl), l->own.cert,
-                            l->own.chain) == 1 &&
-        X509_STORE_CTX_set_purpose(store, purpose) == 1) {
-        X509_STORE_CTX_set_flags(store,
-                                 X509_V_FLAG_PARTIAL_CHAIN | X509_V_FLAG_NO_CHECK_TIME);
-        X509_VERIFY_PARAM_set_auth_level(X509_STORE_CTX_get0_param(store),
-                                         SSL_CTX_get_security_level(l->context->ssl));
-        if (X509_verify_cert(store) == 1) {
-            rc = chain_adopt(l, store);
-        } else if (l->source->node == 0) {
-            rc = 0; /* The nodes' ca.crt decides, not a client's. */
-        } else {
-            rc = chain_refuse(l, store);
+                            l->own.chain) != 1 ||
+        X509_STORE_CTX_set_purpose(store, purpose) != 1) {
+        X509_STORE_CTX_free(store);
+        return NULL;
+    }
+    X509_STORE_CTX_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN);
+    X509_STORE_CTX_set_time(store, 0, (time_t)(at_ms / 1000));
+    X509_VERIFY_PARAM_set_auth_level(X509_STORE_CTX_get0_param(store),
+                                     SSL_CTX_get_security_level(l->context->ssl));
+    cert_verify_at_any_time(store);
+    *out_is_valid = X509_verify_cert(store) == 1;
+    return store;
+}
+
+static bool issuers_have_begun(STACK_OF(X509) * chain)
+{
+    for (int i = 1; i < sk_X509_num(chain); i++) {
+        if (cert_from_ms(sk_X509_value(chain, i)) > cert_now_ms() + TLS_EARLY_MS) {
+            return false;
         }
+    }
+    return true;
+}
+
+/* A renewed CA certificate may lie beside its predecessor while both are valid. The
+ * chain is kept until the next reload, so it must be the one that lasts longest.
+ * Takes `store` and returns it, or a better one. */
+static X509_STORE_CTX *chain_prefer_renewed(struct load *l, int purpose,
+                                            X509_STORE_CTX *store)
+{
+    for (;;) {
+        uint64_t until_ms = cert_chain_until_ms(X509_STORE_CTX_get0_chain(store), 1);
+        bool is_valid = false;
+        X509_STORE_CTX *later =
+            until_ms != UINT64_MAX
+                ? chain_verify(l, purpose, until_ms + 1000, &is_valid)
+                : NULL;
+
+        if (!is_valid || !issuers_have_begun(X509_STORE_CTX_get0_chain(later)) ||
+            cert_chain_until_ms(X509_STORE_CTX_get0_chain(later), 1) <= until_ms) {
+            X509_STORE_CTX_free(later);
+            return store;
+        }
+        X509_STORE_CTX_free(store);
+        store = later;
+    }
+}
+
+static int chain_check(struct load *l, int purpose)
+{
+    bool is_valid = false;
+    X509_STORE_CTX *store = chain_verify(l, purpose, cert_now_ms(), &is_valid);
+    int rc = 0;
+
+    if (store == NULL) {
+        return KV_ENOMEM;
+    }
+    if (is_valid) {
+        store = chain_prefer_renewed(l, purpose, store);
+        rc = chain_adopt(l, store);
+    } else if (l->source->node != 0) { /* The nodes' ca.crt decides, not a client's. */
+        rc = chain_refuse(l, store);
     }
     X509_STORE_CTX_free(store);
     return rc;

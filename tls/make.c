@@ -33,7 +33,7 @@ struct bundle {
     X509 *all[TLS_AUTHORITIES_MAX];
     uint32_t count;
     EVP_PKEY *key;
-    X509 *own; /* That of `all` whose key it is. */
+    X509 *own; /* Of those in `all` with that key, the one that expires last. */
 };
 
 static KV_PRINTF(3, 4) int fail(char *why, int rc, const char *format, ...)
@@ -173,8 +173,11 @@ static int bundle_read(const char *dir, const char *name, const char *key_file,
     sk_X509_free(certs);
     rc = key_file == NULL ? 0 : key_read(dir, key_file, &out->key, why);
     for (uint32_t i = 0; out->key != NULL && i < out->count; i++) {
-        out->own =
-            X509_check_private_key(out->all[i], out->key) == 1 ? out->all[i] : out->own;
+        if (X509_check_private_key(out->all[i], out->key) == 1 &&
+            (out->own == NULL ||
+             cert_until_ms(out->all[i]) > cert_until_ms(out->own))) {
+            out->own = out->all[i];
+        }
     }
     ERR_clear_error();
     return out->key == NULL || out->own != NULL
@@ -229,14 +232,24 @@ int tls_signers_read(const char *dir, const char *key_file, struct tls_signers *
     struct bundle b = {0};
     int rc = bundle_read(dir, "ca.crt", key_file, &b, why);
 
-    *out = (struct tls_signers){.count = b.count};
+    *out = (struct tls_signers){0};
     for (uint32_t i = 0; rc == 0 && i < b.count; i++) {
+        struct tls_authority *a = out->all;
+        uint8_t hash[TLS_HASH_BYTES];
+
         cluster_get(b.all[i], out->cluster);
-        out->all[i].until_ms = cert_until_ms(b.all[i]);
-        out->all[i].signs_own = b.all[i] == b.own;
-        if (!key_hash(X509_get0_pubkey(b.all[i]), out->all[i].hash)) {
+        if (!key_hash(X509_get0_pubkey(b.all[i]), hash)) {
             rc = fail(why, KV_EINVAL, "%s/ca.crt has a key of an unknown kind", dir);
+            break;
         }
+        /* A certificate and its renewal are one authority. */
+        while (a < out->all + out->count && memcmp(a->hash, hash, sizeof hash) != 0) {
+            a++;
+        }
+        out->count += a == out->all + out->count;
+        memcpy(a->hash, hash, sizeof hash);
+        a->until_ms = KV_MAX(a->until_ms, cert_until_ms(b.all[i]));
+        a->signs_own |= b.all[i] == b.own;
     }
     bundle_close(&b);
     return rc;

@@ -1,7 +1,6 @@
 /* tls/trust.c - whether the other side's certificate counts, and the words if not. */
 #include <stdarg.h>
 #include <stdio.h>
-#include <time.h>
 
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
@@ -87,11 +86,9 @@ static int judge_chain(struct tls *t, X509_STORE_CTX *store)
     STACK_OF(X509) *trusted = NULL;
     int code = X509_V_OK;
 
-    /* The system's store may hold what has ended beside what follows it: there OpenSSL
-     * needs the time to choose. */
     if (t->context->trust != TLS_TRUSTS_SYSTEM) {
-        X509_STORE_CTX_set_flags(store,
-                                 X509_V_FLAG_PARTIAL_CHAIN | X509_V_FLAG_NO_CHECK_TIME);
+        X509_STORE_CTX_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN);
+        cert_verify_at_any_time(store); /* See judge_times(). */
     }
     if (t->context->trust == TLS_TRUSTS_HASH) {
         trusted = sk_X509_new_null();
@@ -106,18 +103,9 @@ static int judge_chain(struct tls *t, X509_STORE_CTX *store)
     return code;
 }
 
-/* Channels run at the edge and in clients, never in the simulator. */
-static uint64_t wall_ms(void)
-{
-    struct timespec now = {0};
-
-    (void)clock_gettime(CLOCK_REALTIME, &now);
-    return (uint64_t)now.tv_sec * 1000;
-}
-
 static int judge_times(struct tls *t, STACK_OF(X509) * chain)
 {
-    uint64_t now_ms = wall_ms();
+    uint64_t now_ms = cert_now_ms();
     char day[CERT_DAY_BYTES];
 
     for (int i = 0; i < sk_X509_num(chain); i++) {
@@ -235,6 +223,13 @@ static void explain_ended(struct tls *t, const char *who)
     char day[CERT_DAY_BYTES];
 
     cert_day(own->until_ms, day);
+    if (own->until_ms > cert_now_ms()) {
+        (void)snprintf(t->why, sizeof t->why,
+                       "%.80s says that our certificate or its CA's has expired, but "
+                       "ours is valid until %s; check ca.crt and the clock there",
+                       who, day);
+        return;
+    }
     (void)snprintf(t->why, sizeof t->why,
                    "%.80s says that our certificate has ended; it is valid until %s. "
                    "Make a new one: kvctl cert %s %s%s%s",

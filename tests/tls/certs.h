@@ -103,6 +103,19 @@ static inline struct made made_authority(void)
     return made_new(NULL, (struct wish){.is_authority = true, .until_s = 900 * DAY_S});
 }
 
+/* A copy of an authority's certificate with the same key and other dates. */
+static inline struct made made_redated(struct made m, struct made by, long from_s,
+                                       long until_s)
+{
+    struct made copy = {X509_dup(m.cert), m.key};
+
+    KV_ASSERT(EVP_PKEY_up_ref(m.key) == 1);
+    X509_gmtime_adj(X509_getm_notBefore(copy.cert), from_s);
+    X509_gmtime_adj(X509_getm_notAfter(copy.cert), until_s);
+    KV_ASSERT(X509_sign(copy.cert, by.key, EVP_sha256()) > 0);
+    return copy;
+}
+
 static inline void made_free(struct made m)
 {
     X509_free(m.cert);

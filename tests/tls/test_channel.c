@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "tests/tls/certs.h"
+#include "tls/make.h"
 #include "tls/parts.h"
 
 #define NODE_1 "URI:kvd://prod/node/1,IP:10.0.0.1,DNS:localhost,IP:127.0.0.1,IP:::1"
@@ -315,6 +316,74 @@ static void the_public_face_is_for_those_who_do_not_know_the_cluster(void **stat
     made_free(face);
 }
 
+static void cert_pair_write(const char *dir, const char *name, const char *mode,
+                            struct made a, struct made b, bool is_a_first)
+{
+    made_write_cert(dir, name, mode, is_a_first ? a : b);
+    made_write_cert(dir, name, "a", is_a_first ? b : a);
+}
+
+/* The predecessor has expired or soon will, and comes first or last in each file. */
+static void uses_the_renewal_of_a_ca_certificate(void **state)
+{
+    struct made mid = made_new(&ca, (struct wish){.is_authority = true,
+                                                  .common_name = "mid",
+                                                  .until_s = 800 * DAY_S});
+    char why[TLS_WHY_BYTES];
+    struct tls_signers signers;
+
+    (void)state;
+    for (int i = 0; i < 4; i++) {
+        long until_s = i < 2 ? -DAY_S : DAY_S;
+        struct made old = made_redated(ca, ca, -9 * DAY_S, until_s);
+        struct made old_mid = made_redated(mid, ca, -9 * DAY_S, until_s);
+        const struct tls_authority *authority;
+
+        made_folder("n", ca, mid, (struct wish){.names = NODE_1});
+        made_folder("c", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
+        cert_pair_write("n", "tls.crt", "a", old_mid, mid, i % 2 == 0);
+        cert_pair_write("n", "ca.crt", "w", old, ca, i % 2 == 0);
+        cert_pair_write("c", "ca.crt", "w", old, ca, i % 2 == 0);
+        node_read_again();
+        authority = tls_context_facts(node)->authorities;
+        assert_int_equal(authority->until_ms, cert_until_ms(ca.cert));
+        assert_true(dial((struct tls_source){.dir = "c"}, "localhost"));
+        assert_true(dial(with_file, "localhost"));
+        assert_true(dial((struct tls_source){.dir = "n", .node = 1}, NULL));
+        assert_true(dial((struct tls_source){.ca_hash = authority->hash}, "localhost"));
+        assert_int_equal(
+            cert_chain_until_ms(SSL_get_peer_cert_chain(client.tls->ssl), 1),
+            cert_until_ms(mid.cert));
+
+        made_write_key("c", "ca.key", ca);
+        assert_int_equal(tls_signers_read("c", "ca.key", &signers, why), 0);
+        assert_int_equal(signers.count, 1);
+        assert_true(signers.all[0].signs_own);
+        assert_int_equal(tls_make_sole("c", why), 0);
+        assert_int_equal(tls_signers_read("c", NULL, &signers, why), 0);
+        assert_int_equal(signers.all[0].until_ms, cert_until_ms(ca.cert));
+        made_free(old);
+        made_free(old_mid);
+    }
+    made_free(mid);
+}
+
+static void refuses_an_expired_ca_certificate_without_a_renewal(void **state)
+{
+    struct made old = made_redated(ca, ca, -9 * DAY_S, -DAY_S);
+
+    (void)state;
+    made_folder("c", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
+    made_write_cert("n", "ca.crt", "w", old);
+    node_read_again();
+    assert_false(dial(with_file, "localhost"));
+    says(&client, "has an authority that ended on");
+    assert_false(dial((struct tls_source){.dir = "c"}, "localhost"));
+    says(&client, "check ca.crt and the clock there");
+    assert_true(dial((struct tls_source){.dir = "n", .node = 1}, NULL));
+    made_free(old);
+}
+
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 /* How many certificates the node shows to this client. */
@@ -346,6 +415,8 @@ int main(int argc, char **argv)
         T(garbage_and_endless_handshakes_are_refused),
         T(a_client_demands_authority_host_and_a_nodes_uri),
         T(a_hash_names_the_authority),
+        T(uses_the_renewal_of_a_ca_certificate),
+        T(refuses_an_expired_ca_certificate_without_a_renewal),
         T(the_root_is_shown_only_to_who_lacks_it),
         T(a_clients_certificate_counts_only_if_all_is_right),
         T(between_nodes_the_uri_counts_and_time_does_not),
