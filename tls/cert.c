@@ -120,10 +120,10 @@ static void person_of(const X509 *cert, char out[TLS_WORD_BYTES_MAX + 1])
     out[len] = '\0';
 }
 
-const char *cert_name(const X509 *cert, struct tls_name *out)
+/* Parses each kvd:// URI into *name, and returns their number. */
+static uint32_t uris_parse(const X509 *cert, struct tls_name *name)
 {
     GENERAL_NAMES *names = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
-    struct tls_name name = {.kind = TLS_NOBODY};
     size_t scheme_len = strlen(TLS_URI_SCHEME);
     uint32_t count = 0;
 
@@ -138,11 +138,23 @@ const char *cert_name(const X509 *cert, struct tls_name *out)
         if (uri.len >= scheme_len &&
             memcmp(uri.data, TLS_URI_SCHEME, scheme_len) == 0) {
             count++;
-            (void)tls_name_parse(uri, &name);
+            (void)tls_name_parse(uri, name);
         }
     }
     GENERAL_NAMES_free(names);
-    if (count > 1) {
+    return count;
+}
+
+bool cert_has_uri(const X509 *cert)
+{
+    return uris_parse(cert, &(struct tls_name){0}) > 0;
+}
+
+const char *cert_name(const X509 *cert, struct tls_name *out)
+{
+    struct tls_name name = {.kind = TLS_NOBODY};
+
+    if (uris_parse(cert, &name) > 1) {
         return "has more than one kvd:// URI";
     }
     if (name.kind == TLS_NOBODY) {

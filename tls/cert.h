@@ -36,6 +36,8 @@ KV_MUST_CHECK bool cert_key_hash(const X509 *cert, uint8_t out[TLS_HASH_BYTES]);
 /* Writes the issuer's name, such as "/O=Shop/CN=CA 2", escaped and cut to fit. */
 void cert_issuer(const X509 *cert, char out[CERT_ISSUER_BYTES]);
 
+/* Whether the certificate has a kvd:// URI, valid or not. */
+bool cert_has_uri(const X509 *cert);
 /* NULL, or what is wrong, as it goes on behind "the certificate ". */
 const char *cert_name(const X509 *cert, struct tls_name *out);
 

@@ -15,9 +15,9 @@
 #include "raft/base/portion.h"
 #include "tls/parts.h"
 
-/* Protocols (ALPN), each behind its length. A client that adds the second knows the
- * cluster's authority, and is never shown public.crt. Unless he adds the third too, he
- * knows only its hash. */
+/* Protocols (ALPN), each behind its length. A client that adds the second was given a CA,
+ * and is shown public.crt only if it lists its CAs and the node's is not among them.
+ * Unless it also adds the third, it knows only the hash of the CA's key. */
 #define ALPN_CLIENT    "\003kvd"
 #define ALPN_NODE_FACE "\010kvd-node"
 #define ALPN_HAS_ROOT  "\006kvd-ca"
@@ -165,6 +165,35 @@ static int on_hello(SSL *ssl, int *alert, void *unused)
     return SSL_CLIENT_HELLO_SUCCESS;
 }
 
+static bool names_have(const STACK_OF(X509_NAME) * names, const X509 *cert)
+{
+    for (int i = 0; i < sk_X509_NAME_num(names); i++) {
+        const X509_NAME *name = sk_X509_NAME_value(names, i);
+
+        if (X509_NAME_cmp(name, X509_get_issuer_name(cert)) == 0 ||
+            X509_NAME_cmp(name, X509_get_subject_name(cert)) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* False if the client lists its CAs (RFC 8446, section 4.2.4), and none of them is in
+ * the chain of tls.crt. */
+static bool may_trust_node(SSL *ssl)
+{
+    const STACK_OF(X509_NAME) *names = SSL_get0_peer_CA_list(ssl);
+    bool may_trust =
+        sk_X509_NAME_num(names) <= 0 || names_have(names, SSL_get_certificate(ssl));
+    STACK_OF(X509) *chain = NULL;
+
+    (void)SSL_get0_chain_certs(ssl, &chain);
+    for (int i = 0; !may_trust && i < sk_X509_num(chain); i++) {
+        may_trust = names_have(names, sk_X509_value(chain, i));
+    }
+    return may_trust;
+}
+
 static int on_face(SSL *ssl, void *unused)
 {
     struct tls *t = SSL_get_app_data(ssl);
@@ -176,9 +205,9 @@ static int on_face(SSL *ssl, void *unused)
         t->shows_root = true; /* A client may have to say hello twice. */
         return SSL_add1_chain_cert(ssl, t->context->root) == 1;
     }
-    if ((t->role != TLS_SERVES_CLIENTS && t->role != TLS_SERVES_HTTP) ||
-        t->wants_node_face || host == NULL || face->cert == NULL ||
-        !cert_is_for(face->cert, host)) {
+    if ((t->role != TLS_SERVES_CLIENTS && t->role != TLS_SERVES_HTTP) || host == NULL ||
+        face->cert == NULL || !cert_is_for(face->cert, host) ||
+        (t->wants_node_face && may_trust_node(ssl))) {
         return 1;
     }
     SSL_certs_clear(ssl);

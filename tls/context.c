@@ -17,6 +17,7 @@
 enum {
     SECURITY_LEVEL_MIN = 2, /* 112 bits: RSA from 2048 on, no SHA-1. */
     CIPHER_NAMES_BYTES = 4096,
+    CA_NAMES_BYTES_MAX = TLS_SHAKE_BYTES_MAX / 4,
 };
 
 /* One making of a context. */
@@ -136,6 +137,23 @@ static int authority_add(struct load *l, const char *name, X509 *cert)
     return 0;
 }
 
+/* A client sends the names of its CAs, so that a node can choose between tls.crt and
+ * public.crt. It sends none if they would take too much of the handshake. */
+static int authorities_announce(struct load *l, STACK_OF(X509) * certs)
+{
+    long bytes = 0;
+
+    for (int i = 0; i < sk_X509_num(certs); i++) {
+        bytes += i2d_X509_NAME(X509_get_subject_name(sk_X509_value(certs, i)), NULL);
+    }
+    for (int i = 0; bytes <= CA_NAMES_BYTES_MAX && i < sk_X509_num(certs); i++) {
+        if (SSL_CTX_add1_to_CA_list(l->context->ssl, sk_X509_value(certs, i)) != 1) {
+            return KV_ENOMEM;
+        }
+    }
+    return 0;
+}
+
 static int authorities_read(struct load *l, const char *path, const char *name)
 {
     STACK_OF(X509) *certs = NULL;
@@ -143,6 +161,9 @@ static int authorities_read(struct load *l, const char *path, const char *name)
 
     for (int i = 0; rc == 0 && i < sk_X509_num(certs); i++) {
         rc = authority_add(l, name, sk_X509_value(certs, i));
+    }
+    if (rc == 0 && l->source->node == 0) {
+        rc = authorities_announce(l, certs);
     }
     sk_X509_pop_free(certs, X509_free);
     l->context->trust = TLS_TRUSTS_FILE;

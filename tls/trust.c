@@ -136,8 +136,11 @@ static int judge_name(struct tls *t, const X509 *cert, struct tls_name *out)
     const char *wrong = cert_name(cert, out);
     char uri[TLS_URI_BYTES];
 
-    if (t->context->trust == TLS_TRUSTS_SYSTEM) {
-        *out = (struct tls_name){.kind = TLS_NOBODY}; /* They vouch for hosts only. */
+    /* The system's CAs certify only host names, and so does the CA of a public.crt. */
+    if (t->context->trust == TLS_TRUSTS_SYSTEM ||
+        (t->role == TLS_IS_CLIENT && t->context->trust == TLS_TRUSTS_FILE &&
+         wrong != NULL && !cert_has_uri(cert))) {
+        *out = (struct tls_name){.kind = TLS_NOBODY};
         return X509_V_OK;
     }
     if (wrong != NULL) {

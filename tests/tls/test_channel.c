@@ -316,6 +316,44 @@ static void the_public_face_is_for_those_who_do_not_know_the_cluster(void **stat
     made_free(face);
 }
 
+static void a_ca_file_selects_the_certificate_that_it_can_verify(void **state)
+{
+    struct made company =
+        made_new(NULL, (struct wish){.is_authority = true, .common_name = "company"});
+    struct made mid =
+        made_new(&ca, (struct wish){.is_authority = true, .common_name = "mid"});
+    struct made face = made_new(&company, (struct wish){.names = "DNS:localhost"});
+    const struct tls_source file = {.ca_file = "c/ca.crt"}, login = {.dir = "c"};
+
+    (void)state;
+    made_folder("n", ca, mid, (struct wish){.names = NODE_1});
+    made_write_cert("n", "tls.crt", "a", mid);
+    made_write_cert("n", "public.crt", "w", face);
+    made_write_key("n", "public.key", face);
+    node_read_again();
+
+    made_folder("c", company, ca, (struct wish){.names = "URI:kvd://prod/root"});
+    assert_true(dial(file, "localhost"));
+    assert_int_equal(tls_peer(client.tls)->kind, TLS_NOBODY);
+    assert_true(dial(login, "localhost"));
+    assert_int_equal(tls_peer(server.tls)->kind, TLS_ROOT);
+    assert_false(dial(file, "10.0.0.1"));
+
+    for (int i = 0; i < 2; i++) { /* Any CA of the node's chain selects tls.crt. */
+        made_write_cert("c", "ca.crt", "w", company);
+        made_write_cert("c", "ca.crt", "a", i == 0 ? ca : mid);
+        assert_true(dial(file, "localhost"));
+        assert_int_equal(tls_peer(client.tls)->kind, TLS_NODE);
+    }
+    for (int i = 0; i < 900; i++) { /* So many names would not fit into a handshake. */
+        made_write_cert("c", "ca.crt", "a", company);
+    }
+    assert_true(dial(file, "localhost"));
+    made_free(company);
+    made_free(mid);
+    made_free(face);
+}
+
 static void cert_pair_write(const char *dir, const char *name, const char *mode,
                             struct made a, struct made b, bool is_a_first)
 {
@@ -415,6 +453,7 @@ int main(int argc, char **argv)
         T(garbage_and_endless_handshakes_are_refused),
         T(a_client_demands_authority_host_and_a_nodes_uri),
         T(a_hash_names_the_authority),
+        T(a_ca_file_selects_the_certificate_that_it_can_verify),
         T(uses_the_renewal_of_a_ca_certificate),
         T(refuses_an_expired_ca_certificate_without_a_renewal),
         T(the_root_is_shown_only_to_who_lacks_it),
