@@ -879,6 +879,10 @@ struct kv_door_info {
     size_t authorities_count;
     const char *strangers; /* KV_DOOR_MOVING: some addresses that come without a login,
                             * with commas; else "". */
+    /* How long before the expiry of its certificate, and of its CA's, the node warns.
+     * 0 from an older node. */
+    uint64_t warn_ms, authority_warn_ms;
+    bool is_intermediate_first; /* until_ms is the expiry of an intermediate CA. */
 };
 
 /* Where the time of a request went on the node that carried it out (docs/slow.md). */

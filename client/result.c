@@ -210,12 +210,16 @@ static int build_door(struct kv_client *c, const struct rpc_reply *reply,
         all->authorities[i].connections = from->connections;
         all->authorities[i].signs_node = from->signs_node;
     }
-    all->info = (struct kv_door_info){.state = (enum kv_door_state)all->from.state,
-                                      .users_rev = all->from.users_rev,
-                                      .until_ms = all->from.until_ms,
-                                      .authorities = all->authorities,
-                                      .authorities_count = all->from.authorities_count,
-                                      .strangers = all->from.strangers};
+    all->info =
+        (struct kv_door_info){.state = (enum kv_door_state)all->from.state,
+                              .users_rev = all->from.users_rev,
+                              .until_ms = all->from.until_ms,
+                              .warn_ms = all->from.warn_ms,
+                              .authority_warn_ms = all->from.authority_warn_ms,
+                              .is_intermediate_first = all->from.is_intermediate_first,
+                              .authorities = all->authorities,
+                              .authorities_count = all->from.authorities_count,
+                              .strangers = all->from.strangers};
     out->door = &all->info;
     return 0;
 }

@@ -117,9 +117,12 @@ groups:
       action: "kvctl backup FILE"
 
   - alert: KvdCertificateEnds
-    expr: kvd_certificate_seconds * on (job, instance) group_left (cluster) kvd_node_info < 60 * 86400
+    # Older nodes lack kvd_certificate_warning_seconds; for them the period is 60 days.
+    expr: |
+      (kvd_certificate_seconds < (kvd_certificate_warning_seconds or kvd_certificate_seconds * 0 + 60 * 86400))
+        * on (job, instance) group_left (cluster) kvd_node_info
     for: 5m
     labels: {severity: ticket}
     annotations:
-      summary: "{{ $labels.file }} of {{ $labels.instance }} ends within 60 days, or has ended"
+      summary: "{{ $labels.file }} of {{ $labels.instance }} expires soon, or has expired"
       action: "kvctl check"

@@ -231,5 +231,21 @@ tests:
     exp_alerts:
     - exp_labels: {severity: ticket, cluster: c, file: tls.crt, instance: n1}
       exp_annotations:
-        summary: "tls.crt of n1 ends within 60 days, or has ended"
+        summary: "tls.crt of n1 expires soon, or has expired"
+        action: "kvctl check"
+
+- name: a certificate for 30 days is reported in its last quarter
+  interval: 1m
+  input_series:
+  - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x130'}
+  - {series: 'kvd_certificate_seconds{file="tls.crt",instance="n1"}', values: '648600-60x30'}
+  - {series: 'kvd_certificate_warning_seconds{file="tls.crt",instance="n1"}', values: '648000x30'}
+  alert_rule_test:
+  - {eval_time: 10m, alertname: KvdCertificateEnds, exp_alerts: []}
+  - eval_time: 20m
+    alertname: KvdCertificateEnds
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c, file: tls.crt, instance: n1}
+      exp_annotations:
+        summary: "tls.crt of n1 expires soon, or has expired"
         action: "kvctl check"

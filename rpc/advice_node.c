@@ -278,6 +278,7 @@ struct certificate {
     const char *command;
     uint64_t until_at_ms;
     uint64_t node;
+    uint64_t warn_ms; /* 0 from an older node. */
 };
 
 /* Returns what is left of it; UINT64_MAX: there is none. */
@@ -293,7 +294,8 @@ static uint64_t of_certificate(struct judge *j, struct certificate c)
                    "%s has ended", c.name);
         return 0;
     }
-    if (c.until_at_ms - now_ms <= CERTIFICATE_DAYS * ADVICE_DAY_MS) {
+    if (c.until_at_ms - now_ms <=
+        (c.warn_ms != 0 ? c.warn_ms : CERTIFICATE_DAYS * ADVICE_DAY_MS)) {
         advice_add(j, (struct topic){ADVICE_WARN, "certificate", c.node}, c.command,
                    "%s ends in %s", c.name, advice_span(j, c.until_at_ms - now_ms));
     }
@@ -318,22 +320,28 @@ static void of_certificates(struct judge *j)
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         const struct facts *f = &j->r->nodes[i].facts;
         uint64_t id = j->r->nodes[i].id;
+        struct certificate own = {
+            advice_text(j, "the certificate of node %" PRIu64, id),
+            advice_text(j, "kvctl cert renew %s", folder_of(f)), f->cert_until_at_ms,
+            id, f->cert_warn_ms};
 
-        left = of_certificate(
-            j,
-            (struct certificate){advice_text(j, "the certificate of node %" PRIu64, id),
-                                 advice_text(j, "kvctl cert renew %s", folder_of(f)),
-                                 f->cert_until_at_ms, id});
+        if (f->is_intermediate_first) {
+            own.name =
+                advice_text(j, "an intermediate CA certificate of node %" PRIu64, id);
+            own.command = "put its renewal into tls.crt";
+        }
+        left = of_certificate(j, own);
         least = KV_MIN(least, left);
         left = of_certificate(
             j, (struct certificate){advice_text(j, "public.crt of node %" PRIu64, id),
                                     "replace public.crt and public.key",
-                                    f->public_until_at_ms, id});
+                                    f->public_until_at_ms, id, f->public_warn_ms});
         least = KV_MIN(least, left);
         if (f->authority_until_at_ms != 0 &&
             (authority.until_at_ms == 0 ||
              f->authority_until_at_ms < authority.until_at_ms)) {
             authority.until_at_ms = f->authority_until_at_ms;
+            authority.warn_ms = f->authority_warn_ms;
             authority.command = advice_text(j, "kvctl cert rotate %s", folder_of(f));
         }
     }

@@ -138,6 +138,8 @@ struct facts {
     uint64_t door;           /* enum rpc_door_state */
     const char *tls_cluster; /* The name in its certificate. */
     uint64_t cert_until_at_ms, authority_until_at_ms, public_until_at_ms;
+    uint64_t cert_warn_ms, authority_warn_ms, public_warn_ms; /* struct tls_warnings */
+    bool is_intermediate_first;
 
     uint64_t reads, writes; /* Of its clients, Redis too, since its start. */
     struct facts_times gets, puts;

@@ -654,12 +654,18 @@ void rpc_reply_set_w(struct buf *b, uint32_t msgid, const struct rpc_at *at, uin
 void rpc_reply_door(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                     const struct rpc_door *door)
 {
-    reply_begin_at(b, msgid, 6, at);
+    reply_begin_at(b, msgid, 9, at);
     pack_str(b, "door");
     pack_uint(b, door->state);
     reply_pack_rev(b, door->users_rev);
     pack_str(b, "until");
     pack_uint(b, door->until_ms);
+    pack_str(b, "intermediate");
+    pack_bool(b, door->is_intermediate_first);
+    pack_str(b, "warn_ms");
+    pack_uint(b, door->warn_ms);
+    pack_str(b, "ca_warn_ms");
+    pack_uint(b, door->authority_warn_ms);
     pack_str(b, "strangers");
     pack_str(b, door->strangers);
     pack_str(b, "authorities");

@@ -364,7 +364,8 @@ struct rpc_reply {
     struct rpc_list leaders;   /* map (rpc_reply_node_get()) */
     struct kv_bytes user;      /* hello: who is logged in */
     uint32_t door;             /* door: all of these by rpc_reply_door_get() */
-    uint64_t until_ms;
+    uint64_t until_ms, warn_ms, authority_warn_ms;
+    bool intermediate;
     struct rpc_list authorities;
     struct kv_bytes strangers;
     struct rpc_trace trace; /* With option trace. */

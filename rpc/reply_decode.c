@@ -95,6 +95,9 @@ enum field_kind {
     X(until, FIELD_U64, until_ms)                  \
     X(authorities, FIELD_AUTHORITIES, authorities) \
     X(strangers, FIELD_BYTES, strangers)           \
+    X(intermediate, FIELD_BOOL, intermediate)      \
+    X(warn_ms, FIELD_U64, warn_ms)                 \
+    X(ca_warn_ms, FIELD_U64, authority_warn_ms)    \
     X(trace, FIELD_TRACE, trace)                   \
     X(ats, FIELD_ATS, ats)                         \
     X(tries, FIELD_U32, tries)                     \
@@ -527,6 +530,9 @@ void rpc_reply_door_get(const struct rpc_reply *r, struct rpc_door *out)
         .state = (enum rpc_door_state)KV_MIN(r->door, (uint32_t)RPC_DOOR_LOCKED),
         .users_rev = r->rev,
         .until_ms = r->until_ms,
+        .warn_ms = r->warn_ms,
+        .authority_warn_ms = r->authority_warn_ms,
+        .is_intermediate_first = r->intermediate,
         .authorities_count =
             KV_MIN(r->authorities.count, (uint32_t)RPC_DOOR_AUTHORITIES_MAX)};
     for (uint32_t i = 0; i < out->authorities_count; i++) {

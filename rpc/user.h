@@ -164,6 +164,9 @@ struct rpc_door {
     /* RPC_DOOR_MOVING: addresses that are served without a login, with commas; behind
      * one that has gone: " 95 s ago". */
     char strangers[RPC_DOOR_STRANGERS_BYTES];
+    uint64_t warn_ms,
+        authority_warn_ms; /* struct tls_warnings; 0 from an older node. */
+    bool is_intermediate_first;
 };
 
 #endif

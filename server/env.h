@@ -61,6 +61,7 @@ struct env_tls {
     struct tls_name own;
     uint64_t authority_until_ms; /* Of the one that vouches for it. */
     uint64_t public_until_ms;    /* 0: there is no public.crt. */
+    struct tls_warnings warnings;
     uint64_t handshakes, refusals, reloads, reloads_failed;
     bool is_stale; /* The folder has files that were refused. */
 };

@@ -61,7 +61,8 @@ struct kv_bytes tls_refusal(void);
 /* After KV_EDENIED: one line for a person. */
 const char *tls_why(const struct tls *t);
 
-/* After the handshake: whose certificate the other side has shown. */
+/* After the handshake: whose certificate the other side has shown. until_ms is the
+ * earliest expiry in its chain. */
 const struct tls_name *tls_peer(const struct tls *t);
 /* The hash of the authority that has vouched for it; NULL: it has shown none. */
 const uint8_t *tls_peer_authority(const struct tls *t);

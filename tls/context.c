@@ -25,6 +25,7 @@ struct load {
     const struct tls_source *source;
     struct tls_context *context;
     struct tls_face own;
+    const X509 *anchor; /* The last of own.chain, if that is in ca.crt; else NULL. */
     char *why;
 };
 
@@ -102,6 +103,57 @@ static int face_read(struct load *l, const char *cert_file, const char *key_file
         rc = wrong(l, "%s is too weak; take P-256, or RSA from 2048 bits on", key_file);
     }
     return rc;
+}
+
+/* ---- expiry ---- */
+
+static uint64_t lifetime_ms(const X509 *cert)
+{
+    return cert_until_ms(cert) - KV_MIN(cert_from_ms(cert), cert_until_ms(cert));
+}
+
+/* How long before its expiry `cert` is warned of. A CA's certificate is given at least
+ * the period of `leaf`, whose renewal is not due by then. */
+static uint64_t warn_ms_of(const X509 *cert, const X509 *leaf)
+{
+    const uint64_t most_ms = UINT64_C(60) * 24 * 3600 * 1000;
+    uint64_t ms = KV_MAX(lifetime_ms(cert), lifetime_ms(leaf)) / 4;
+
+    return KV_MAX(KV_MIN(ms, most_ms), UINT64_C(1));
+}
+
+/* Finds the earliest expiry of a certificate and its intermediate CAs, and how long
+ * before that the first warning is due. A root does not count: the other side uses
+ * its own copy. */
+static void face_expiry(const struct tls_face *face, const X509 *anchor,
+                        uint64_t *out_until_ms, uint64_t *out_warn_ms)
+{
+    uint64_t until_ms = UINT64_MAX, warn_at_ms = UINT64_MAX;
+
+    for (int i = -1; i < sk_X509_num(face->chain); i++) {
+        X509 *cert = i < 0 ? face->cert : sk_X509_value(face->chain, i);
+        uint64_t ms = cert_until_ms(cert);
+
+        if (i < 0 || (cert != anchor && X509_self_signed(cert, 0) != 1)) {
+            until_ms = KV_MIN(until_ms, ms);
+            warn_at_ms =
+                KV_MIN(warn_at_ms, ms - KV_MIN(ms, warn_ms_of(cert, face->cert)));
+        }
+    }
+    *out_until_ms = until_ms;
+    *out_warn_ms = until_ms - warn_at_ms;
+}
+
+static void own_expiry(struct load *l)
+{
+    struct tls_facts *facts = &l->context->facts;
+
+    face_expiry(&l->own, l->anchor, &facts->own.until_ms, &facts->warnings.own_ms);
+    facts->warnings.is_intermediate_first =
+        facts->own.until_ms < cert_until_ms(l->own.cert);
+    if (l->anchor != NULL) {
+        facts->warnings.authority_ms = warn_ms_of(l->anchor, l->own.cert);
+    }
 }
 
 /* ---- authorities ---- */
@@ -215,6 +267,7 @@ static int chain_adopt(struct load *l, X509_STORE_CTX *store)
     X509_free(sk_X509_shift(chain));
     sk_X509_pop_free(l->own.chain, X509_free);
     l->own.chain = chain;
+    l->anchor = sk_X509_value(chain, sk_X509_num(chain) - 1);
     return 0;
 }
 
@@ -367,6 +420,9 @@ static int own_load(struct load *l)
     if (rc == 0 && l->source->node != 0) {
         rc = chain_check(l, X509_PURPOSE_SSL_SERVER);
     }
+    if (rc == 0) {
+        own_expiry(l);
+    }
     root_set_aside(l);
     if (rc == 0 && SSL_CTX_use_cert_and_key(l->context->ssl, l->own.cert, l->own.key,
                                             l->own.chain, 1) != 1) {
@@ -396,7 +452,10 @@ static int faces_load(struct load *l)
     }
     if (is_there(s->dir, "public.crt")) {
         rc = face_read(l, "public.crt", "public.key", &c->public_face);
-        c->facts.public_until_ms = rc == 0 ? cert_until_ms(c->public_face.cert) : 0;
+        if (rc == 0) {
+            face_expiry(&c->public_face, NULL, &c->facts.public_until_ms,
+                        &c->facts.warnings.public_ms);
+        }
     }
     return rc;
 }

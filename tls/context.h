@@ -40,9 +40,12 @@ struct tls_authority {
 };
 
 struct tls_facts {
+    /* own.until_ms and public_until_ms are the earliest expiry of the certificate and
+     * its intermediate CAs. */
     struct tls_name own;
     uint64_t public_until_ms; /* 0: there is no public.crt. */
-    bool is_key_readable;     /* By others. */
+    struct tls_warnings warnings;
+    bool is_key_readable; /* By others. */
     uint32_t authorities_count;
     struct tls_authority authorities[TLS_AUTHORITIES_MAX];
 };

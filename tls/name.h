@@ -37,6 +37,14 @@ struct tls_name {
     uint64_t from_ms, until_ms;
 };
 
+/* How long before its expiry a node warns of each of its files: a quarter of the
+ * certificate's lifetime, at most 60 days. Automatic renewal usually happens when a
+ * third is left. 0: there is no such file. */
+struct tls_warnings {
+    uint64_t own_ms, authority_ms, public_ms;
+    bool is_intermediate_first; /* In tls.crt, an intermediate CA expires first. */
+};
+
 /* May it stand in the name of a cluster or a user? */
 bool tls_name_has_letter(uint8_t c);
 /* Reads a URI into kind, node, cluster and user; the times are 0. False: it is none of

@@ -204,6 +204,7 @@ static int judge(struct tls *t, X509_STORE_CTX *store)
     X509_free(t->authority);
     t->authority = authority;
     t->peer = name;
+    t->peer.until_ms = cert_chain_until_ms(chain, 0);
     return X509_V_OK;
 }
 
@@ -230,6 +231,13 @@ static void explain_ended(struct tls *t, const char *who)
         (void)snprintf(t->why, sizeof t->why,
                        "%.80s says that our certificate or its CA's has expired, but "
                        "ours is valid until %s; check ca.crt and the clock there",
+                       who, day);
+        return;
+    }
+    if (t->context->facts.warnings.is_intermediate_first) {
+        (void)snprintf(t->why, sizeof t->why,
+                       "%.80s refuses our certificate: an intermediate CA in tls.crt "
+                       "expired on %s; replace it with the renewed one",
                        who, day);
         return;
     }

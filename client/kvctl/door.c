@@ -6,18 +6,23 @@
 #include "tls/make.h"
 
 enum {
-    WARNING_DAYS = 60,
+    WARNING_DAYS = 60, /* For older nodes, which report no period. */
 };
 
-/* Of the context; all zeroes if it has none. */
+/* The context's certificate, with the earliest expiry of its intermediate CAs; all
+ * zeroes if it has none. */
 static struct tls_name own_certificate(const struct ctl *ctl)
 {
+    struct tls_name name = {0};
     char why[TLS_WHY_BYTES];
-    struct tls_order o;
+    struct tls_context *c;
 
-    return ctl->tls_dir != NULL && tls_order_read(ctl->tls_dir, &o, why) == 0
-               ? o.name
-               : (struct tls_name){0};
+    if (ctl->tls_dir != NULL &&
+        tls_context_new(&(struct tls_source){.dir = ctl->tls_dir}, &c, why) == 0) {
+        name = tls_context_facts(c)->own;
+        tls_context_free(c);
+    }
+    return name;
 }
 
 void door_head_print(struct ctl *ctl)
@@ -35,24 +40,32 @@ void door_head_print(struct ctl *ctl)
     }
 }
 
-/* "" if it is far away. */
+/* "" if the expiry is more than warn_ms away. verb NULL: kvctl cannot renew it. */
 static const char *end_line(struct ctl *ctl, const char *what, uint64_t until_ms,
-                            const char *verb)
+                            uint64_t warn_ms, const char *verb)
 {
-    struct tls_name own = own_certificate(ctl);
     uint64_t now_ms = ctl_clock_ms();
+    struct tls_name own;
 
-    if (until_ms == 0 || until_ms > now_ms + WARNING_DAYS * TLS_DAY_MS) {
+    warn_ms = warn_ms != 0 ? warn_ms : WARNING_DAYS * TLS_DAY_MS;
+    if (until_ms == 0 || until_ms > now_ms + warn_ms) {
         return "";
     }
-    return ctl_text(ctl, "%s %s %s: kvctl cert %s %s\n", what,
+    own = own_certificate(ctl);
+    return ctl_text(ctl, "%s %s %s: %s\n", what,
                     until_ms < now_ms ? "has ended," : "ends", ctl_date(ctl, until_ms),
-                    verb, own.cluster[0] != '\0' ? own.cluster : "DIR");
+                    verb == NULL
+                        ? "put its renewal into tls.crt"
+                        : ctl_text(ctl, "kvctl cert %s %s", verb,
+                                   own.cluster[0] != '\0' ? own.cluster : "DIR"));
 }
 
 static const char *node_lines(struct ctl *ctl, const struct node_view *v)
 {
     uint32_t id = v->node->id;
+    bool is_ca = v->door.is_intermediate_first;
+    const char *what = ctl_text(ctl, "%s certificate of node %u",
+                                is_ca ? "an intermediate CA" : "the", id);
     const char *open = "";
 
     if (v->door.state != KV_DOOR_LOCKED) {
@@ -62,9 +75,9 @@ static const char *node_lines(struct ctl *ctl, const struct node_view *v)
                                                        : "; all that come log in",
                         v->door.strangers);
     }
-    return ctl_text(ctl, "%s%s", open,
-                    end_line(ctl, ctl_text(ctl, "the certificate of node %u", id),
-                             v->door.until_ms, "renew"));
+    return ctl_text(
+        ctl, "%s%s", open,
+        end_line(ctl, what, v->door.until_ms, v->door.warn_ms, is_ca ? NULL : "renew"));
 }
 
 /* It answers, and most of the others do not hear it. */
@@ -87,7 +100,7 @@ static const char *outcast_line(struct ctl *ctl, const struct status *s, uint32_
 
 void door_lines_print(struct ctl *ctl, const struct status *s)
 {
-    uint64_t authority_ms = UINT64_MAX;
+    uint64_t authority_ms = UINT64_MAX, warn_ms = 0;
     const char *lines = "";
     bool has_tls = false;
 
@@ -101,13 +114,15 @@ void door_lines_print(struct ctl *ctl, const struct status *s)
         lines = ctl_text(ctl, "%s%s%s", lines, node_lines(ctl, v),
                          outcast_line(ctl, s, v->node->id));
         for (size_t k = 0; k < v->door.authorities_count; k++) {
-            if (v->door.authorities[k].signs_node) {
-                authority_ms = KV_MIN(authority_ms, v->door.authorities[k].until_ms);
+            if (v->door.authorities[k].signs_node &&
+                v->door.authorities[k].until_ms < authority_ms) {
+                authority_ms = v->door.authorities[k].until_ms;
+                warn_ms = v->door.authority_warn_ms;
             }
         }
     }
     lines = ctl_text(ctl, "%s%s", lines,
-                     end_line(ctl, "the authority", authority_ms, "rotate"));
+                     end_line(ctl, "the authority", authority_ms, warn_ms, "rotate"));
     if (has_tls && lines[0] != '\0') {
         printf("\n%s", lines);
     }

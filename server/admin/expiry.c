@@ -7,14 +7,15 @@ static const uint64_t DAY_MS = 24ull * 3600 * 1000;
 
 /* True: it has ended. */
 static bool say(struct expiry *out, const char *which, uint64_t until_ms,
-                uint64_t wall_ms, const char *help, const char *cluster)
+                uint64_t warn_ms, uint64_t wall_ms, const char *help,
+                const char *cluster)
 {
     size_t len = strlen(out->words);
     bool has_ended = until_ms <= wall_ms;
     uint64_t days = has_ended ? 0 : (until_ms - wall_ms + DAY_MS - 1) / DAY_MS;
     char left[32] = "has ended";
 
-    if (days > EXPIRY_WARN_DAYS) {
+    if (!has_ended && until_ms - wall_ms > warn_ms) {
         return false;
     }
     if (!has_ended) {
@@ -29,13 +30,20 @@ static bool say(struct expiry *out, const char *which, uint64_t until_ms,
 
 void expiry_judge(const struct env_tls *tls, uint64_t wall_ms, struct expiry *out)
 {
+    const struct tls_warnings *warn = &tls->warnings;
+
     *out = (struct expiry){0};
-    out->bars_client |= say(out, "node", tls->own.until_ms, wall_ms,
-                            "kvctl cert renew ", tls->own.cluster);
-    out->bars_client |= say(out, "authority", tls->authority_until_ms, wall_ms,
-                            "kvctl cert rotate ", tls->own.cluster);
+    out->bars_client |=
+        warn->is_intermediate_first
+            ? say(out, "intermediate CA", tls->own.until_ms, warn->own_ms, wall_ms,
+                  "put its renewed certificate into tls.crt", "")
+            : say(out, "node", tls->own.until_ms, warn->own_ms, wall_ms,
+                  "kvctl cert renew ", tls->own.cluster);
+    out->bars_client |=
+        say(out, "authority", tls->authority_until_ms, warn->authority_ms, wall_ms,
+            "kvctl cert rotate ", tls->own.cluster);
     if (tls->public_until_ms != 0) {
-        (void)say(out, "public", tls->public_until_ms, wall_ms,
+        (void)say(out, "public", tls->public_until_ms, warn->public_ms, wall_ms,
                   "replace public.crt and public.key", "");
     }
 }

@@ -7,10 +7,6 @@
 
 #include "server/env.h"
 
-enum {
-    EXPIRY_WARN_DAYS = 60,
-};
-
 struct expiry {
     bool has_ended;   /* One of them. */
     bool bars_client; /* The node's or its authority's: no client believes the node. */

@@ -202,6 +202,10 @@ static void door_fill(struct making *m, struct facts *f)
         f->cert_until_at_ms = tls.own.until_ms;
         f->authority_until_at_ms = tls.authority_until_ms;
         f->public_until_at_ms = tls.public_until_ms;
+        f->cert_warn_ms = tls.warnings.own_ms;
+        f->authority_warn_ms = tls.warnings.authority_ms;
+        f->public_warn_ms = tls.warnings.public_ms;
+        f->is_intermediate_first = tls.warnings.is_intermediate_first;
     }
 }
 

@@ -475,6 +475,12 @@ static void seconds_left(struct buf *b, const char *file, uint64_t until_ms,
          ((int64_t)until_ms - (int64_t)wall_ms) / 1000);
 }
 
+static void seconds_warned(struct buf *b, const char *file, uint64_t warn_ms)
+{
+    line(b, "kvd_certificate_warning_seconds{file=\"%s\"} %" PRIu64, file,
+         warn_ms / 1000);
+}
+
 static void write_tls(struct node *n, struct buf *b)
 {
     struct env_tls tls;
@@ -490,6 +496,13 @@ static void write_tls(struct node *n, struct buf *b)
     seconds_left(b, "ca.crt", tls.authority_until_ms, wall_ms);
     if (tls.public_until_ms != 0) {
         seconds_left(b, "public.crt", tls.public_until_ms, wall_ms);
+    }
+    family(b, "certificate_warning_seconds", "gauge",
+           "Renewal is overdue when kvd_certificate_seconds falls below this.");
+    seconds_warned(b, "tls.crt", tls.warnings.own_ms);
+    seconds_warned(b, "ca.crt", tls.warnings.authority_ms);
+    if (tls.public_until_ms != 0) {
+        seconds_warned(b, "public.crt", tls.warnings.public_ms);
     }
     counter(b, "tls_handshakes_total", tls.handshakes, "Handshakes that were done.");
     counter(b, "tls_refusals_total", tls.refusals,

@@ -109,6 +109,9 @@ void uv_tls_door(const struct uv_tls *t, struct rpc_door *out)
     facts = tls_context_facts(t->context);
     net = &t->e->net;
     out->until_ms = facts->own.until_ms;
+    out->warn_ms = facts->warnings.own_ms;
+    out->authority_warn_ms = facts->warnings.authority_ms;
+    out->is_intermediate_first = facts->warnings.is_intermediate_first;
     out->authorities_count = facts->authorities_count;
     for (uint32_t i = 0; i < facts->authorities_count; i++) {
         out->authorities[i] =
@@ -137,6 +140,7 @@ bool uv_tls_state(const struct uv_tls *t, struct env_tls *out)
         .own = tls_context_facts(t->context)->own,
         .authority_until_ms = authority_own(t->context)->until_ms,
         .public_until_ms = tls_context_facts(t->context)->public_until_ms,
+        .warnings = tls_context_facts(t->context)->warnings,
         .handshakes = t->handshakes,
         .refusals = t->refusals,
         .reloads = t->reloads,

@@ -56,8 +56,8 @@ static void open_doors_are_told_if_any_node_has_tls(void **state)
     }
     part_says(box, lines, "status", "");
     views[0].has_door = false;
-    views[1].door = (struct kv_door_info){KV_DOOR_MOVING,     5, DAYS(800), two, 2,
-                                          "10.0.0.7,10.0.0.8"};
+    views[1].door = (struct kv_door_info){
+        KV_DOOR_MOVING, 5, DAYS(800), two, 2, .strangers = "10.0.0.7,10.0.0.8"};
     views[2].door.state = KV_DOOR_MOVING;
     part_says(box, lines, "status",
               "|\n"
@@ -88,13 +88,15 @@ static void ends_are_told_from_60_days_before(void **state)
     static const struct kv_authority third[] = {{{4}, DAYS(40), 0, true}};
 
     views_reset();
-    views[0].door =
-        (struct kv_door_info){KV_DOOR_LOCKED, 5, DAYS(60) + 1, first, 2, ""};
+    views[0].door = (struct kv_door_info){KV_DOOR_LOCKED, 5, DAYS(60) + 1,
+                                          first,          2, .strangers = ""};
     part_says(box, lines, "status",
               "|\n"
               "| the authority ends 2030-05-06: kvctl cert rotate DIR\n");
-    views[1].door = (struct kv_door_info){KV_DOOR_LOCKED, 5, DAYS(60), second, 1, ""};
-    views[2].door = (struct kv_door_info){KV_DOOR_LOCKED, 5, DAYS(0), third, 1, ""};
+    views[1].door =
+        (struct kv_door_info){KV_DOOR_LOCKED, 5, DAYS(60), second, 1, .strangers = ""};
+    views[2].door =
+        (struct kv_door_info){KV_DOOR_LOCKED, 5, DAYS(0), third, 1, .strangers = ""};
     views[3].door.until_ms = DAYS(0) - 1;
     does(box, "cert create prod a --context none");
     part_says(
@@ -105,6 +107,16 @@ static void ends_are_told_from_60_days_before(void **state)
         "| the certificate of node 9 has ended, 2030-03-17 17:46 UTC: kvctl cert renew "
         "prod\n"
         "| the authority ends 2030-04-16: kvctl cert rotate prod\n");
+
+    for (size_t i = 0; i < 4; i++) { /* Nodes that report their warning periods. */
+        views[i].door.warn_ms = views[i].door.authority_warn_ms = 1000;
+    }
+    views[2].door.until_ms = DAYS(1);
+    views[3].door.is_intermediate_first = true;
+    part_says(
+        box, lines, "status",
+        "|\n"
+        "| an intermediate CA certificate of node 9 has ended, 2030-03-17 17:46 UTC: put its renewal into tls.crt\n");
 }
 
 static void a_node_that_half_of_all_do_not_hear_is_named(void **state)

@@ -386,6 +386,24 @@ static void a_certificate_ends(void **state)
     assert_string_equal(advice.findings[0].command, "kvctl cert rotate DIR");
 }
 
+static void each_certificate_has_its_warning_period(void **state)
+{
+    struct facts *f = world_facts(2);
+
+    (void)state;
+    f->cert_until_at_ms = f->authority_until_at_ms = f->public_until_at_ms =
+        WORLD_NOW_MS + 7 * WORLD_DAY_MS;
+    f->cert_warn_ms = f->authority_warn_ms = f->public_warn_ms = 7 * WORLD_DAY_MS - 1;
+    FINDS("");
+    f->cert_warn_ms++;
+    f->is_intermediate_first = true;
+    FINDS("warn certificate");
+    SAYS("an intermediate CA certificate of node 2 ends in 7 days");
+    f->authority_warn_ms++;
+    f->public_warn_ms++;
+    FINDS("warn certificate, warn certificate, warn certificate");
+}
+
 static void a_door_is_open(void **state)
 {
     (void)state;
@@ -505,6 +523,7 @@ static const struct CMUnitTest tests[] = {
     CASE(a_file_system_is_unfit),
     CASE(the_system_is_tight),
     CASE(a_certificate_ends),
+    CASE(each_certificate_has_its_warning_period),
     CASE(a_door_is_open),
     CASE(data_are_damaged),
     CASE(the_scrubber_does_not_finish),

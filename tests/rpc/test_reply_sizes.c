@@ -105,8 +105,14 @@ static void greatest_lists(struct fixture *f, struct said *s)
     s->moves_count = KV_GROUPS_MAX;
     s->each_count = KV_BLOOM_ITEMS_MAX - 1;
     s->fact = UINT32_MAX;
-    s->door = (struct rpc_door){RPC_DOOR_LOCKED, UINT64_MAX, UINT64_MAX - 1,
-                                RPC_DOOR_AUTHORITIES_MAX, .strangers = ""};
+    s->door = (struct rpc_door){RPC_DOOR_LOCKED,
+                                UINT64_MAX,
+                                UINT64_MAX - 1,
+                                RPC_DOOR_AUTHORITIES_MAX,
+                                .strangers = "",
+                                .warn_ms = UINT64_MAX - 2,
+                                .authority_warn_ms = UINT64_MAX - 3,
+                                .is_intermediate_first = true};
     memset(s->door.strangers, 'x', sizeof s->door.strangers - 1);
     for (uint8_t i = 0; i < (uint8_t)RPC_DOOR_AUTHORITIES_MAX; i++) {
         s->door.authorities[i] =

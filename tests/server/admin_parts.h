@@ -337,6 +337,7 @@ static inline void parts_open(void)
     parts.moves[2] = parts.moves[0];
     parts.tls = (struct env_tls){.own = {.cluster = "prod", .until_ms = 1800000000000},
                                  .authority_until_ms = 1900000000000,
+                                 .warnings = {5184000000, 5184000000, 5184000000},
                                  .handshakes = 521,
                                  .refusals = 522,
                                  .reloads = 523,

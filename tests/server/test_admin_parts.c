@@ -386,8 +386,11 @@ static void a_node_with_a_door_has_more_figures(void **state)
     assert_string_equal(lines("kvd_certificate_seconds{file="),
                         "\"tls.crt\"} 100000000\n\"ca.crt\"} 200000000\n");
     parts.tls.public_until_ms = parts.wall_ms - 5000;
+    parts.tls.warnings = (struct tls_warnings){1000, 2000, 3000, false};
     (void)get("/metrics", NULL, 200);
     samples_are("{file=\"public.crt\"}", "certificate_seconds -5");
+    assert_string_equal(lines("kvd_certificate_warning_seconds{file="),
+                        "\"tls.crt\"} 1\n\"ca.crt\"} 2\n\"public.crt\"} 3\n");
 }
 
 static void requests_count_by_outcome_and_in_the_bucket_of_their_time(void **state)
@@ -517,10 +520,13 @@ static void a_node_says_what_its_parts_say(void **state)
     assert_string_equal(f->peers[2].trouble, "odd");
     parts.has_tls = parts.has_no_space = true;
     parts.tls.public_until_ms = 77;
+    parts.tls.warnings = (struct tls_warnings){11, 12, 13, true};
     n->phase = NODE_STOPPING;
     f = own(false);
     ARE("1 1 1800000000000 1900000000000 77", f->is_stopping, f->is_full,
         f->cert_until_at_ms, f->authority_until_at_ms, f->public_until_at_ms);
+    ARE("11 12 13 1", f->cert_warn_ms, f->authority_warn_ms, f->public_warn_ms,
+        f->is_intermediate_first);
     assert_string_equal(f->tls_cluster, "prod");
     parts.has_no_space = false;
     parts.sizes.state_full = true;

@@ -122,11 +122,12 @@ static void each_node_knows_whose_door_is_open(void **state)
     net_free(net);
 }
 
-static void ends_are_told_from_sixty_days_on(void **state)
+static void expiry_is_reported_in_the_warning_period(void **state)
 {
     const uint64_t day = 24ull * 3600 * 1000;
     struct env_tls tls = {.own = {.cluster = "prod", .until_ms = 100 * day},
-                          .authority_until_ms = 900 * day};
+                          .authority_until_ms = 900 * day,
+                          .warnings = {60 * day, 60 * day, 60 * day}};
     struct expiry e;
 
     (void)state;
@@ -139,6 +140,15 @@ static void ends_are_told_from_sixty_days_on(void **state)
     assert_true(e.has_ended && !e.bars_client);
     expiry_judge(&tls, 100 * day, &e);
     assert_true(e.bars_client);
+
+    tls.public_until_ms = 0;
+    tls.warnings = (struct tls_warnings){7 * day, day, day, true};
+    expiry_judge(&tls, 93 * day - 1, &e);
+    assert_string_equal(e.words, "");
+    expiry_judge(&tls, 93 * day, &e);
+    assert_string_equal(
+        e.words,
+        "intermediate CA 7 days left: put its renewed certificate into tls.crt");
 }
 
 int main(int argc, char **argv)
@@ -148,7 +158,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(the_dialled_node_must_be_the_certificates),
         cmocka_unit_test(a_cut_certificate_loses_its_link_and_gets_no_other),
         cmocka_unit_test(each_node_knows_whose_door_is_open),
-        cmocka_unit_test(ends_are_told_from_sixty_days_on),
+        cmocka_unit_test(expiry_is_reported_in_the_warning_period),
     };
 
     if (argc > 1) {

@@ -155,14 +155,14 @@ static void files_that_are_refused_leave_the_old_ones_in_force(void **state)
 static void the_end_of_a_certificate_is_told_once_a_day(void **state)
 {
     (void)state;
-    rig.wall_ms = begin_ms + 39 * DAY_MS - 1;
+    rig.wall_ms = begin_ms + 99 * DAY_MS - told().warnings.own_ms - 1;
     sweep_after(UV_TLS_LOOK_MS);
     assert_string_equal(logged(), "");
     rig.wall_ms++;
     sweep_after(UV_TLS_LOOK_MS);
     assert_string_equal(
         logged(),
-        "<4>certificates=ending why=\"node 60 days left: kvctl cert renew prod\"\n");
+        "<4>certificates=ending why=\"node 25 days left: kvctl cert renew prod\"\n");
     rig.wall_ms = begin_ms + 99 * DAY_MS;
     sweep_after(DAY_MS - UV_TLS_LOOK_MS);
     assert_string_equal(logged(), "");
@@ -172,7 +172,8 @@ static void the_end_of_a_certificate_is_told_once_a_day(void **state)
         "<3>certificates=ended why=\"node has ended: kvctl cert renew prod\"\n");
     /* New files are judged at once. */
     rig.wall_ms = begin_ms;
-    made_folder("n", ca, ca, (struct wish){.names = NODE_1, .until_s = DAY_S});
+    made_folder("n", ca, ca,
+                (struct wish){.names = NODE_1, .from_s = -9 * DAY_S, .until_s = DAY_S});
     uv_tls_reload(tls);
     (void)logged();
     sweep_after(UV_TLS_LOOK_MS);
@@ -201,6 +202,8 @@ static void authorities_are_told_with_their_ends_and_connections(void **state)
     }
     stub.env->ops->certificates(stub.env, &door);
     assert_int_equal(door.until_ms, begin_ms + 99 * DAY_MS);
+    assert_int_equal(door.warn_ms, 99 * DAY_MS / 4);
+    assert_int_equal(door.authority_warn_ms, 60 * DAY_MS);
     assert_int_equal(told().authority_until_ms, begin_ms + 900 * DAY_MS);
     assert_int_equal(door.authorities_count, 2);
     for (uint32_t i = 0; i < 2; i++) {

@@ -354,6 +354,29 @@ static void a_ca_file_selects_the_certificate_that_it_can_verify(void **state)
     made_free(face);
 }
 
+static void a_login_expires_with_its_intermediate_ca(void **state)
+{
+    (void)state;
+    for (int has_expired = 0; has_expired < 2; has_expired++) {
+        struct made mid =
+            made_new(&ca, (struct wish){.is_authority = true,
+                                        .common_name = "mid",
+                                        .from_s = -9 * DAY_S,
+                                        .until_s = has_expired ? -DAY_S : DAY_S});
+
+        made_folder("c", ca, mid, (struct wish){.names = "URI:kvd://prod/root"});
+        made_write_cert("c", "tls.crt", "a", mid);
+        assert_int_equal(dial((struct tls_source){.dir = "c"}, "localhost"),
+                         !has_expired);
+        if (has_expired) {
+            says(&client, "an intermediate CA in tls.crt expired on");
+        } else {
+            assert_int_equal(tls_peer(server.tls)->until_ms, cert_until_ms(mid.cert));
+        }
+        made_free(mid);
+    }
+}
+
 static void cert_pair_write(const char *dir, const char *name, const char *mode,
                             struct made a, struct made b, bool is_a_first)
 {
@@ -453,6 +476,7 @@ int main(int argc, char **argv)
         T(garbage_and_endless_handshakes_are_refused),
         T(a_client_demands_authority_host_and_a_nodes_uri),
         T(a_hash_names_the_authority),
+        T(a_login_expires_with_its_intermediate_ca),
         T(a_ca_file_selects_the_certificate_that_it_can_verify),
         T(uses_the_renewal_of_a_ca_certificate),
         T(refuses_an_expired_ca_certificate_without_a_renewal),

@@ -165,6 +165,54 @@ static void names_a_missing_intermediate(void **state)
     made_free(mid);
 }
 
+/* All times are days from now. */
+static void expiry_covers_intermediates_and_follows_the_lifetime(void **state)
+{
+    static const struct {
+        long leaf_until, mid_from, mid_until;
+        long until, warn_at;
+    } rows[] = {
+        {365, 0, 800, 365, 305}, /* At most 60 days. */
+        {28, 0, 800, 28, 21},    /* A quarter of the lifetime. */
+        {365, 0, 1, 1, -59},     /* The intermediate cuts the leaf's lifetime short. */
+        {4, -700, 30, 4, -30},   /* Its warning is due before the leaf's. */
+        {4, 0, 40, 4, 3},        /* Both are short-lived. */
+    };
+    const long now_s = (long)time(NULL);
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct made mid =
+            made_new(&ca, (struct wish){.is_authority = true,
+                                        .common_name = "mid",
+                                        .from_s = rows[i].mid_from * DAY_S,
+                                        .until_s = rows[i].mid_until * DAY_S});
+        struct made leaf =
+            made_new(&mid, (struct wish){.names = NODE_1,
+                                         .until_s = rows[i].leaf_until * DAY_S});
+        long until_s = now_s + rows[i].until * DAY_S;
+        long warn_at_s = now_s + rows[i].warn_at * DAY_S;
+        struct tls_facts f;
+
+        for (int k = 0; k < 2; k++) {
+            made_write_cert("n", k == 0 ? "tls.crt" : "public.crt", "w", leaf);
+            made_write_cert("n", k == 0 ? "tls.crt" : "public.crt", "a", mid);
+            made_write_key("n", k == 0 ? "tls.key" : "public.key", leaf);
+        }
+        f = facts_read();
+        assert_in_range(f.own.until_ms / 1000, until_s, until_s + 3600);
+        assert_in_range((f.own.until_ms - f.warnings.own_ms) / 1000, warn_at_s,
+                        warn_at_s + 3600);
+        assert_int_equal(f.warnings.is_intermediate_first,
+                         rows[i].until < rows[i].leaf_until);
+        assert_int_equal(f.public_until_ms, f.own.until_ms);
+        assert_int_equal(f.warnings.public_ms, f.warnings.own_ms);
+        assert_int_equal(f.warnings.authority_ms, 60000ull * DAY_S);
+        made_free(mid);
+        made_free(leaf);
+    }
+}
+
 enum format {
     DER_CERT,
     DER_KEY,
@@ -308,6 +356,7 @@ int main(int argc, char **argv)
         T(parts_that_do_not_fit_are_named),
         T(a_bundle_of_authorities_is_refused),
         T(names_a_missing_intermediate),
+        T(expiry_covers_intermediates_and_follows_the_lifetime),
         T(names_the_format_of_each_file_and_its_conversion),
         T(a_node_starts_below_a_company_and_after_its_end),
     };
