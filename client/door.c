@@ -210,13 +210,20 @@ static void nobody_say(const struct kv_conn *conn, char *why)
                        given(door->user, "USER"), conn->name);
         return;
     }
+    if (own->kind == TLS_USER) {
+        /* The node does not reveal whether the user exists. */
+        (void)snprintf(
+            why, CLIENT_CAUSE_MAX,
+            "the certificate of %s is older than kvctl user add or user cut, "
+            "or the user does not exist. Once it does, run: kvctl cert user %s %s",
+            own->user, own->cluster, own->user);
+        return;
+    }
     tls_name_print(own, uri);
-    (void)snprintf(why, CLIENT_CAUSE_MAX, "the certificate of %s logs nobody in: %s",
-                   uri,
-                   own->kind == TLS_NODE ? "it is a node's. Take a user's, or root's"
-                   : own->kind == TLS_ROOT
-                       ? "it was cut. Make a new one: kvctl cert root"
-                       : "it was cut, or there is no such user. See: kvctl user list");
+    (void)snprintf(
+        why, CLIENT_CAUSE_MAX, "the certificate of %s logs nobody in: %s", uri,
+        own->kind == TLS_NODE ? "it is a node's. Take a user's, or root's"
+                              : "it was cut. Make a new one: kvctl cert root");
 }
 
 int kv_door_greeted(struct kv_conn *conn, const struct rpc_reply *hello, char *why)

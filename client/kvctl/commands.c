@@ -269,7 +269,7 @@ const struct ctl_command ctl_commands[] = {
     {"cert", "create|node|user|root|renew|rotate DIR ...", "make certificates",
      "  kvctl cert create prod 10.0.0.1 10.0.0.2 10.0.0.3    all that a cluster needs\n"
      "  kvctl cert node prod 4 10.0.0.4+db4.example    one more node, or other names\n"
-     "  kvctl cert user prod shop          logs shop in without a secret, for a year\n"
+     "  kvctl cert user prod shop          a login for a year; run user add before it\n"
      "  kvctl cert root prod --for ann     every right, for 7 days; --ttl up to 31d\n"
      "  kvctl cert renew prod              all that is in prod/; or: node1 root\n"
      "  kvctl cert rotate prod             a new authority: one of three steps per "

@@ -443,13 +443,18 @@ static int refuse_outside(const struct guest *g, struct rpc_error *out_error)
         door_is_behind(g->door)) {
         return door_refuse_behind(g->door, out_error);
     }
-    if (g->state == GUEST_STRANGER &&
-        (name->kind == TLS_USER || name->kind == TLS_ROOT)) {
-        return rpc_error_set(out_error, KV_EDENIED,
-                             "the certificate of %s was cut, or there is no such user; "
-                             "kvctl cert %s makes a new one",
-                             name->kind == TLS_ROOT ? USER_ROOT : name->user,
-                             name->kind == TLS_ROOT ? "root" : "user");
+    if (g->state == GUEST_STRANGER && name->kind == TLS_ROOT) {
+        return rpc_error_set(
+            out_error, KV_EDENIED,
+            "the certificate of root was cut; kvctl cert root makes a new one");
+    }
+    /* One text for all causes: a revoked certificate must not reveal whether its user exists. */
+    if (g->state == GUEST_STRANGER && name->kind == TLS_USER) {
+        return rpc_error_set(
+            out_error, KV_EDENIED,
+            "the certificate of %s is older than kvctl user add or user cut, "
+            "or the user does not exist. Once it does, run: kvctl cert user",
+            name->user);
     }
     return rpc_error_set(out_error, KV_EDENIED,
                          "log in first: kvctl login kvds://USER@%s", address);

@@ -267,8 +267,9 @@ static void nobody_is_told_what_to_do(void **state)
          FAILED("DENIED", "the certificate of kvd://prod/root logs nobody in: it was "
                           "cut. Make a new one: kvctl cert root")},
         {"", "ann",
-         FAILED("DENIED", "the certificate of kvd://prod/user/ann logs nobody in: it "
-                          "was cut, or there is no such user. See: kvctl user list")},
+         FAILED(
+             "DENIED",
+             "the certificate of ann is older than kvctl user add or user cut, or the user does not exist. Once it does, run: kvctl cert user prod ann")},
     };
 
     (void)state;

@@ -187,7 +187,7 @@ is "one that is made right after it counts" 1 kvctl --context prod/user-shop get
 root user del shop > /dev/null
 exits "until he is deleted" 6 kvctl --context prod/user-shop get shop/a
 root user add shop all:shop/ > /dev/null
-exits "nor does it count for the next of his name" 6 kvctl --context prod/user-shop get shop/a
+says "nor does it count for the next of his name" 6 "*is older than kvctl user add*" kvctl --context prod/user-shop get shop/a
 root user cut node/3 > /dev/null 2>&1
 is_out() { root status | grep 'the others do not hear node 3: its certificate may be cut'; }
 ok "a node that is cut is out, and status says so" within 60 is_out

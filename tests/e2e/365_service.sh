@@ -4,7 +4,7 @@
 # Three secured nodes, each with a folder as if it were a machine. service.py stands in for
 # systemd and systemctl.
 . "$(dirname "$0")/lib.sh"
-plan 29
+plan 30
 
 jailed=
 if ! command -v systemd-analyze > /dev/null; then
@@ -75,7 +75,14 @@ for i in 1 2 3; do
   hosts+=("localhost:$(client_port $i)")
   list+=("$i = localhost:$(client_port $i):$(peer_port $i)")
 done
-bin/kvctl cert create prod "${hosts[@]}" --context none > /dev/null
+# guide FROM TO: runs the kvctl commands of docs/install.md between two lines, in their
+# order, on the administrator's machine. Fails if there are none.
+guide() {
+  local commands
+  commands=$(sed -n "/$1/,/$2/p" "$e2e/../../docs/install.md" | grep '^kvctl ') &&
+    XDG_CONFIG_HOME=$work/admin PATH=$work/bin:$PATH bash -ec "${commands/10.0.0.1 10.0.0.2 10.0.0.3/${hosts[*]}}"
+}
+guide '^## From one node to three' '^systemctl start kvd' > /dev/null
 root() { bin/kvctl --context prod/root --timeout 60s "$@"; }
 for i in 1 2 3; do
   machine n$i "id = $i" "tls = $work/n$i/tls" "cold-bytes = 4096" "log-window = 16" "delta-bytes = 64K" \
@@ -89,10 +96,11 @@ unit n2 start
 unit n3 start
 whole() { root check --without 1; }
 ok "the cluster forms" within 60 whole
+ok "the install guide yields a login that works" guide '^systemctl start kvd' '^### '
 unit n3 stop
 echo 'twelve letters' > secret
 work_do() {
-  root put greeting hello && root user add restart lock:kvd/ --password < secret &&
+  root put greeting hello && root user secret restart --password < secret &&
     root bench --mix get=4,put=4,range=1,incr=1,del=1 --clients 8 --keys 2000 --fill --count 4000 --warmup 0s
 }
 ok "it works under load, while node 3 is away" work_do
@@ -111,7 +119,6 @@ ok "and serves its pages" within 30 pages 1
 
 upgrade n1 && upgrade n2 && upgrade n3
 is "without a login no node is restarted" "1 " turns restart n1
-root cert user prod restart > /dev/null
 cp -r prod/user-restart n1/login
 cp -r prod/user-restart n2/login
 bin/kvctl login "kvds://restart@${hosts[0]}/?ca=prod/ca.crt" --secret-file secret --context "$work/n3/login" > /dev/null

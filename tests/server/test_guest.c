@@ -152,8 +152,9 @@ static void a_connection_ends_with_what_it_came_by(void **state)
     assert_int_equal(on_key(net, holder, RPC_KV_GET, "a").error, 0);
     user_store(net, "ann", u, NULL);
     assert_true(!fresh->open && !holder->open);
-    assert_has(on_key(net, come(net, 2, "ann"), RPC_KV_GET, "a").text,
-               "the certificate of ann was cut, or there is no such user");
+    assert_has(
+        on_key(net, come(net, 2, "ann"), RPC_KV_GET, "a").text,
+        "the certificate of ann is older than kvctl user add or user cut, or the");
 }
 
 static void roots_certificate_ends_and_is_cut(void **state)
