@@ -76,6 +76,13 @@ int cert_begin(struct ctl *ctl, const char *key_file, struct cert *out)
 
     cert_init(ctl, out);
     if (access(cert_path(out, "ca.crt"), F_OK) != 0 && errno != EACCES) {
+        if (strcmp(ctl->words[0], "rotate") == 0) {
+            return ctl_fail(
+                CTL_USAGE,
+                "there is no %s/ca.crt. If the directory is lost, create it, copy a "
+                "node's ca.crt into it, and run: kvctl cert rotate %s --new",
+                out->dir, out->typed);
+        }
         return ctl_fail(
             CTL_USAGE,
             "there is no %s/ca.crt. Name the folder that kvctl cert create has "

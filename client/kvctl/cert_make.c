@@ -335,13 +335,21 @@ static int root_issue(struct cert *c)
 {
     const char *person = c->ctl->values[CTL_OPT_FOR];
     struct tls_order o = {.name = {.kind = TLS_ROOT}};
+    int status;
 
     if (person != NULL && !cert_word_is_valid(person)) {
         return ctl_fail(CTL_USAGE, "--for \"%s\" is no name of a person: " NAME_RULE,
                         person);
     }
     (void)snprintf(o.name.user, sizeof o.name.user, "%s", person != NULL ? person : "");
-    return issue(c, USER_ROOT, &o);
+    status = issue(c, USER_ROOT, &o);
+    if (status == CTL_OK && context_current(c->ctl) == NULL) {
+        cert_say(
+            c,
+            "Use it with --context %s/root, or make it the default: kvctl context %s/root",
+            c->typed, c->typed);
+    }
+    return status;
 }
 
 static int renew_all(struct cert *c)

@@ -161,11 +161,20 @@ static int context_take(struct ctl *ctl, const char *name)
     path = ctl_text(ctl, "%s/url", folder);
     text = file_text(ctl, path);
     if (text == NULL) {
-        return errno == ENOENT
+        int cause = errno;
+
+        if (cause == ENOENT && (file_exists(ctl, folder, "tls.crt") ||
+                                file_exists(ctl, folder, "ca.crt"))) {
+            return ctl_fail(
+                CTL_USAGE,
+                "the context %s names no nodes; add them with: echo kvds://HOST:PORT > %s",
+                name, ctl_quoted(ctl, path));
+        }
+        return cause == ENOENT
                    ? ctl_fail(CTL_USAGE,
                               "there is no context %s (%s); see: kvctl context", name,
                               path)
-                   : ctl_fail(CTL_DATA, "cannot read %s: %s", path, strerror(errno));
+                   : ctl_fail(CTL_DATA, "cannot read %s: %s", path, strerror(cause));
     }
     status = url_take(ctl, text, path);
     ctl->context = name;

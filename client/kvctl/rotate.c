@@ -194,6 +194,20 @@ static int clients_ask(struct cert *c)
 
 /* ---- the steps ---- */
 
+/* After the whole directory was lost, there is nothing to renew from. */
+static void rebuild_say(struct cert *c)
+{
+    cert_say(c,
+             "Next, copy %s/ca.crt into each node's --tls directory, and run:", c->dir);
+    cert_say(c, "  echo kvds://HOST:PORT,... > %s/url", c->typed);
+    cert_say(c, "  kvctl cert root %s", c->typed);
+    cert_say(
+        c,
+        "Once all clients have ca.crt, issue and copy a certificate for each node and user:");
+    cert_say(c, "  kvctl cert node %s NODE HOST", c->typed);
+    cert_say(c, "  kvctl cert user %s USER", c->typed);
+}
+
 static int step_trust(struct cert *c)
 {
     bool is_new = ctl_has(c->ctl, CTL_OPT_NEW);
@@ -212,7 +226,11 @@ static int step_trust(struct cert *c)
     }
     status = status != CTL_OK ? status : folders_refresh(c, NULL);
     if (status == CTL_OK) {
-        cert_copies_say(c, "ca.crt");
+        if (cert_folders(c)[0] == NULL) {
+            rebuild_say(c);
+        } else {
+            cert_copies_say(c, "ca.crt");
+        }
         cert_say(
             c,
             "Give %s/ca.crt to each client, too: as its ?ca=FILE, or into its context.",

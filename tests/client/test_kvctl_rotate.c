@@ -244,9 +244,10 @@ static void the_nodes_are_asked_as_root_unless_a_context_is_named(void **state)
     does(box, "cert rotate prod");
     node_tells(box->server, 2, 1, 3);
     tree_remove("prod/root/url");
-    says(box, "cert rotate prod",
-         "! kvctl: there is no context prod/root (prod/root/url); see: kvctl context\n"
-         "= 2\n");
+    says(
+        box, "cert rotate prod",
+        "! kvctl: the context prod/root names no nodes; add them with: echo kvds://HOST:PORT > prod/root/url\n"
+        "= 2\n");
     says(box, "cert rotate prod --context prod",
          "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut "
          "off. When all have it: kvctl cert rotate prod --yes\n"
@@ -333,6 +334,36 @@ static void a_lost_key_is_replaced_at_the_first_step(void **state)
         "| Root comes in again once the nodes have it. Then: kvctl cert rotate prod\n");
 }
 
+static void a_lost_directory_is_rebuilt_from_ca_crt(void **state)
+{
+    struct box *box = *state;
+
+    does(box, "cert create prod localhost --context none");
+    assert_int_equal(rename("prod/node1/ca.crt", "ca.crt"), 0);
+    tree_remove("prod");
+    assert_int_equal(mkdir("prod", 0700), 0);
+    assert_int_equal(rename("ca.crt", "prod/ca.crt"), 0);
+    desk_shows_files = false;
+    says(
+        box, "cert rotate prod --new",
+        "| step 1 of 3: prod/ca.crt has the old authority and a new one\n"
+        "| Next, copy prod/ca.crt into each node's --tls directory, and run:\n"
+        "|   echo kvds://HOST:PORT,... > prod/url\n"
+        "|   kvctl cert root prod\n"
+        "| Once all clients have ca.crt, issue and copy a certificate for each node and user:\n"
+        "|   kvctl cert node prod NODE HOST\n"
+        "|   kvctl cert user prod USER\n"
+        "| Give prod/ca.crt to each client, too: as its ?ca=FILE, or into its context.\n"
+        "| One whose URL has ?ca=HASH needs ?ca=FILE from now on.\n"
+        "| Root comes in again once the nodes have it. Then: kvctl cert rotate prod\n");
+    file_write("prod/url", "kvds://localhost:1\n");
+    says(
+        box, "cert root prod",
+        "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl cert root prod\n"
+        "| Use it with --context prod/root, or make it the default: kvctl context prod/root\n");
+    does(box, "context prod/root");
+}
+
 static void the_next_key_is_enough_to_go_on(void **state)
 {
     struct box *box = *state;
@@ -356,10 +387,10 @@ static void the_next_key_is_enough_to_go_on(void **state)
     says(box, "cert rotate prod",
          "! kvctl: prod/ca.key holds no complete key in PEM format; copy it again\n"
          "= 7\n");
-    says(box, "cert rotate nothing",
-         "! kvctl: there is no nothing/ca.crt. Name the folder that kvctl cert create "
-         "has made, or make one: kvctl cert create nothing HOST...\n"
-         "= 2\n");
+    says(
+        box, "cert rotate nothing",
+        "! kvctl: there is no nothing/ca.crt. If the directory is lost, create it, copy a node's ca.crt into it, and run: kvctl cert rotate nothing --new\n"
+        "= 2\n");
 }
 
 static void now_replaces_all_at_once_also_amid_a_rotation(void **state)
@@ -421,6 +452,7 @@ static const struct CMUnitTest tests[] = {
     AT_DESK(a_terminal_is_asked_about_the_clients),
     AT_DESK(a_lost_key_is_replaced_at_the_first_step),
     AT_DESK(the_next_key_is_enough_to_go_on),
+    AT_DESK(a_lost_directory_is_rebuilt_from_ca_crt),
     AT_DESK(now_replaces_all_at_once_also_amid_a_rotation),
 };
 
