@@ -15,9 +15,9 @@
 #include "raft/base/portion.h"
 #include "tls/parts.h"
 
-/* Protocols (ALPN), each behind its length. A client that adds the second was given a CA,
- * and is shown public.crt only if it lists its CAs and the node's is not among them.
- * Unless it also adds the third, it knows only the hash of the CA's key. */
+/* Protocols (ALPN), each behind its length. A client that adds the second was given a
+ * CA, and is shown public.crt only if it lists its CAs and the node's is not among
+ * them. Unless it also adds the third, it knows only the hash of the CA's key. */
 #define ALPN_CLIENT    "\003kvd"
 #define ALPN_NODE_FACE "\010kvd-node"
 #define ALPN_HAS_ROOT  "\006kvd-ca"

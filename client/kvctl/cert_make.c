@@ -344,10 +344,10 @@ static int root_issue(struct cert *c)
     (void)snprintf(o.name.user, sizeof o.name.user, "%s", person != NULL ? person : "");
     status = issue(c, USER_ROOT, &o);
     if (status == CTL_OK && context_current(c->ctl) == NULL) {
-        cert_say(
-            c,
-            "Use it with --context %s/root, or make it the default: kvctl context %s/root",
-            c->typed, c->typed);
+        cert_say(c,
+                 "Use it with --context %s/root, or make it the default: kvctl context "
+                 "%s/root",
+                 c->typed, c->typed);
     }
     return status;
 }

@@ -167,7 +167,8 @@ static int context_take(struct ctl *ctl, const char *name)
                                 file_exists(ctl, folder, "ca.crt"))) {
             return ctl_fail(
                 CTL_USAGE,
-                "the context %s names no nodes; add them with: echo kvds://HOST:PORT > %s",
+                "the context %s names no nodes; add them with: echo kvds://HOST:PORT "
+                "> %s",
                 name, ctl_quoted(ctl, path));
         }
         return cause == ENOENT

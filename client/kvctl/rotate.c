@@ -203,7 +203,8 @@ static void rebuild_say(struct cert *c)
     cert_say(c, "  kvctl cert root %s", c->typed);
     cert_say(
         c,
-        "Once all clients have ca.crt, issue and copy a certificate for each node and user:");
+        "Once all clients have ca.crt, issue and copy a certificate for each node and "
+        "user:");
     cert_say(c, "  kvctl cert node %s NODE HOST", c->typed);
     cert_say(c, "  kvctl cert user %s USER", c->typed);
 }

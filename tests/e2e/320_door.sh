@@ -202,9 +202,14 @@ exits "and is out" 6 root status
 kvctl cert root prod --for ann > /dev/null
 ok "until cert root, which renews his context" root user list
 kvctl cert node prod 2 --ttl 30d > /dev/null
-kill -HUP "${pids[1]}"
-warned() { root status | grep 'the certificate of node 2 ends 20.*: kvctl cert renew prod'; }
-ok "status warns of a certificate that ends soon" within 30 warned
+warned() { root status > warnings && grep 'the authority ends 20.*: kvctl cert rotate prod' warnings && ! grep 'of node 2 ends' warnings; }
+if command -v openssl > /dev/null; then
+  openssl x509 -in prod/ca.crt -signkey prod/ca.key -days 5 -out prod/node2/ca.crt
+  kill -HUP "${pids[1]}"
+  ok "status warns of a CA that expires soon, not of a new certificate for 30 days" within 30 warned
+else
+  skip "status warns of a CA that expires soon" "no openssl"
+fi
 kill "${pids[2]}"
 wait "${pids[2]}"
 read -r -a line < <(sed -n 's/ --tls [^ ]*//p' created | sed -n 3p)

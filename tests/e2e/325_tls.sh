@@ -114,17 +114,18 @@ before=$(serial)
 cp -a "$certs/node1" "$work/good"
 refused() { kill -HUP "${pids[1]}" && within 30 grep -q "tls=not_reloaded.*$1" "$work/log1" && [ "$(serial)" = "$before" ]; }
 { cat "$work/good/ca.crt"; head -c 300 "$work/good/ca.crt"; } > "$certs/node1/ca.crt"
-ok "half a copy is not taken" refused "ca.crt ends half-way"
+ok "half a copy is not taken" refused "ca.crt is truncated"
 ok "and /readyz says so" says 'certificates.*the new files were refused' plain 1 '/readyz?verbose'
 cp "$work/good/ca.crt" "$certs/node1/"
 cp "$certs/node2/tls.key" "$certs/node1/"
 ok "nor a key that does not fit" refused "tls.key is not the key of tls.crt"
 ok "both are counted" test "$(metric 1 tls_reloads_failed_total)" -ge 2
 cp "$work/good/tls.key" "$certs/node1/"
-"$BIN/kvctl" cert node "$certs" 1 127.0.0.1 --ttl 31d > "$work/node.out" 2>&1 || cat "$work/node.out"
+"$BIN/kvctl" cert node "$certs" 1 127.0.0.1 > "$work/node.out" 2>&1 || cat "$work/node.out"
+openssl x509 -in "$certs/ca.crt" -signkey "$certs/ca.key" -days 31 -out "$certs/node1/ca.crt"
 is_new() { [ "$(serial)" != "$before" ]; }
 ok "files that have rested are taken without a signal" within 60 is_new
-ok "an end that is near is told" says "certificates ok, node 31 days left: kvctl cert renew prod" plain 1 '/readyz?verbose'
+ok "an end that is near is told" says "certificates ok, authority 31 days left: kvctl cert rotate prod" plain 1 '/readyz?verbose'
 ok "also in the log" within 30 grep -q 'certificates=ending' "$work/log1"
 touch "$work/enough"
 wait $writer

@@ -100,7 +100,7 @@ ok "the install guide yields a login that works" guide '^systemctl start kvd' '^
 unit n3 stop
 echo 'twelve letters' > secret
 work_do() {
-  root put greeting hello && root user secret restart --password < secret &&
+  root put greeting hello && root user secret restart --password < ./secret &&
     root bench --mix get=4,put=4,range=1,incr=1,del=1 --clients 8 --keys 2000 --fill --count 4000 --warmup 0s
 }
 ok "it works under load, while node 3 is away" work_do

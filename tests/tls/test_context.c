@@ -9,6 +9,7 @@
 #include <openssl/pkcs12.h>
 
 #include "tests/tls/certs.h"
+#include "tls/cert.h"
 #include "tls/make.h"
 
 #define NODE_1 "URI:kvd://prod/node/1,IP:10.0.0.1,DNS:localhost,IP:127.0.0.1,IP:::1"
@@ -178,7 +179,7 @@ static void expiry_covers_intermediates_and_follows_the_lifetime(void **state)
         {4, -700, 30, 4, -30},   /* Its warning is due before the leaf's. */
         {4, 0, 40, 4, 3},        /* Both are short-lived. */
     };
-    const long now_s = (long)time(NULL);
+    const long now_s = (long)(cert_now_ms() / 1000);
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
