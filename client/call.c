@@ -204,6 +204,9 @@ static void call_end_error(struct kv_call *call, int error, enum kv_outcome outc
     struct kv_result result;
 
     if (error == KV_ECONNECT) {
+        error = kv_route_unreachable(call);
+    }
+    if (error == KV_ECONNECT) {
         error = refusal_take(call, error);
     }
     if (call->is_unknown && outcome == KV_OUTCOME_NOT_DONE && !is_decisive(error)) {

@@ -22,7 +22,12 @@ static void lock_fill(struct kv_call *call, const struct kv_request *from)
     struct rpc_request *q = &call->request;
 
     q->token = from->lock_token;
-    q->options.owner = bytes_take(call, from->owner);
+    if ((from->change & KV_CHANGE_OUTER_FENCES) != 0) {
+        q->options.under = bytes_take(call, from->owner);
+        q->options.has |= q->options.under.len > 0 ? RPC_OPT_BIT(RPC_OPT_under) : 0;
+    } else {
+        q->options.owner = bytes_take(call, from->owner);
+    }
     q->options.fence_lock = bytes_take(call, from->fence_lock);
     q->options.fence_token = from->fence_token;
     q->options.fence_oldest = from->fence_oldest;

@@ -280,6 +280,13 @@ struct kv_route {
     struct kv_conn *conns[KV_NODES_MAX]; /* Of map->nodes[i]; NULL: no room. */
     uint32_t leaders[KV_GROUPS_MAX];     /* Node of map->groups[i]; 0 unknown. */
     uint64_t terms[KV_GROUPS_MAX];       /* In which it led, as was told; 0: unknown. */
+
+    bool reports_other_cluster; /* kv_report_other_cluster() was called. */
+    /* The endpoint that last answered for another cluster, that cluster's id, and the
+     * time. NULL after a node of the client's own cluster has answered. */
+    struct kv_conn *other_conn;
+    uint64_t other_cluster;
+    uint64_t other_at;
 };
 
 /* Numbered writes by slot, oldest first. */
@@ -576,6 +583,10 @@ void kv_route_unhold(struct kv_held_map *held);
  * text. */
 KV_MUST_CHECK bool kv_route_meet(struct kv_client *c, struct kv_conn *conn,
                                  const struct rpc_reply *hello, char *why);
+
+/* The error for a call that ends without a connection: KV_ECONNECT, or
+ * KV_ERR_OTHER_CLUSTER, in which case the call's last error and cause are set. */
+int kv_route_unreachable(struct kv_call *call);
 
 /* Chooses a connection for a call; NULL: wait *out_wait_ms, then ask again. */
 struct kv_conn *kv_route_pick(struct kv_client *c, struct kv_call *call,

@@ -42,6 +42,8 @@ const char *kv_strerror(int error)
         return "a system call failed";
     case KV_EBUSY:
         return "too much is under way, on the server or in this client";
+    case KV_ERR_OTHER_CLUSTER:
+        return "the endpoints lead to another cluster than before";
     default:
         return kv_err_text(error);
     }
@@ -64,6 +66,8 @@ const char *kv_errname(int error)
         return "CONNECT";
     case KV_ECLOSED:
         return "CLOSED";
+    case KV_ERR_OTHER_CLUSTER:
+        return "OTHER_CLUSTER";
     default:
         return kv_err_word(error)[0] != '\0' ? kv_err_word(error) : "ERROR";
     }

@@ -75,6 +75,8 @@ enum kv_error {
     KV_ERR_IO = -19973,
     KV_ERR_CONNECT = -19970, /* No endpoint can be reached. */
     KV_ERR_CLOSED = -19969,  /* The connection broke, or the client was closed. */
+    /* The endpoints lead to another cluster; see kv_report_other_cluster(). */
+    KV_ERR_OTHER_CLUSTER = -19950,
 };
 
 /* Returns a static one-line text for any code, foreign ones included. */
@@ -175,6 +177,7 @@ enum {
      * with kv_result_ttl_ms() and kv_item_ttl_ms(). Without this bit they are capped at
      * UINT32_MAX ms, about 49 days. Needs feature level 11. */
     KV_CHANGE_LONG_TTL = 16,
+    KV_CHANGE_OUTER_FENCES = 32, /* Writes: made by kv_outer_fences(). */
 };
 
 /* How fresh a read must be. */
@@ -533,6 +536,18 @@ static inline struct kv_request kv_under(struct kv_request lock,
     lock.expected = kv_mem(held, count * sizeof *held);
     lock.delta = (int64_t)count;
     return lock;
+}
+
+/* Adds up to 16 more fences to a write that has `fence_lock`, for nested locks. The
+ * write is refused (KV_ERR_FENCED) if a newer holder of any of the locks was seen.
+ * `held` is read until the call began. KV_ERR_BAD_REQUEST below feature level 11. */
+static inline struct kv_request kv_outer_fences(struct kv_request request,
+                                                const struct kv_held *held,
+                                                size_t count)
+{
+    request.owner = kv_mem(held, count * sizeof *held);
+    request.change |= KV_CHANGE_OUTER_FENCES;
+    return request;
 }
 
 /* -> ttl_ms; KV_ERR_FENCED: it is lost */
@@ -1066,6 +1081,13 @@ KV_API int kv_new(const struct kv_options *options, struct kv_client **out_clien
 /* kv_new() with a private loop and defaults, for blocking calls. */
 KV_API int kv_open(const char *endpoints, struct kv_client **out_client);
 
+/* A client only ever uses the cluster that answered it first. If its endpoints lead to
+ * another cluster later, as after a restore, calls fail with KV_ERR_CONNECT and watches
+ * keep trying. After this function, both end with KV_ERR_OTHER_CLUSTER instead, when no
+ * node of the first cluster can be reached. Retrying does not help: locks, revisions
+ * and watch positions are invalid there, so discard them and make a new client. */
+KV_API void kv_report_other_cluster(struct kv_client *client);
+
 /* The result and all that it points to are valid until the callback returns. The
  * callback may start calls, and close or free the client; it must not run the loop. */
 typedef void (*kv_callback)(struct kv_client *client, const struct kv_result *result,
@@ -1248,7 +1270,7 @@ KV_API void kv_watch_options_init(struct kv_watch_options *options);
  * (each node has said that it no longer keeps what came behind the position: read the
  * keys anew), KV_ERR_DENIED (the right or the login is gone; a watch that begins at its
  * position misses nothing), KV_ERR_BAD_REQUEST, KV_ERR_CLOSED (the client was closed),
- * KV_ERR_NO_MEMORY.
+ * KV_ERR_NO_MEMORY, KV_ERR_OTHER_CLUSTER.
  * Returns 0; KV_ERR_INVALID (options, or a client with a private loop),
  * KV_ERR_TOO_LARGE, KV_ERR_CLOSED, KV_ERR_NO_MEMORY. */
 KV_API int kv_watch_start(struct kv_client *client,

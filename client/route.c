@@ -19,6 +19,7 @@ enum {
     FETCH_MAX_MS = 5000,  /* up to this; then jitter over all of it. */
     SCRATCH_BYTES = 128 * 1024,
     SUSPECT_MS = 20, /* Until what is silent, or not open yet, is looked at again. */
+    OTHER_CLUSTER_MS = 10000, /* How long an answer of another cluster counts. */
 };
 
 /* ---- the map ---- */
@@ -227,6 +228,39 @@ void kv_route_refresh(struct kv_client *c)
 
 /* ---- who answers ---- */
 
+static void other_cluster_describe(const struct kv_client *c, uint64_t other, char *why)
+{
+    (void)snprintf(why, CLIENT_CAUSE_MAX,
+                   "this node belongs to another cluster (%016llx) than the one "
+                   "that this client began with (%016llx)",
+                   (unsigned long long)other, (unsigned long long)c->cluster);
+}
+
+void kv_report_other_cluster(struct kv_client *c)
+{
+    c->route.reports_other_cluster = true;
+}
+
+int kv_route_unreachable(struct kv_call *call)
+{
+    const struct kv_client *c = call->client;
+    const struct kv_route *r = &c->route;
+
+    if (!r->reports_other_cluster || r->other_conn == NULL ||
+        kv_client_now(c) - r->other_at > OTHER_CLUSTER_MS) {
+        return KV_ECONNECT;
+    }
+    for (uint32_t i = 0; i < c->conns_count; i++) {
+        if (c->conns[i]->state == CONN_OPEN) {
+            return KV_ECONNECT;
+        }
+    }
+    call->last = r->other_conn;
+    call->last_error = KV_ERR_OTHER_CLUSTER;
+    other_cluster_describe(c, r->other_cluster, call->last_cause);
+    return KV_ERR_OTHER_CLUSTER;
+}
+
 bool kv_route_meet(struct kv_client *c, struct kv_conn *conn,
                    const struct rpc_reply *hello, char *why)
 {
@@ -237,10 +271,12 @@ bool kv_route_meet(struct kv_client *c, struct kv_conn *conn,
 
     if (cluster != c->cluster && c->cluster != 0 &&
         (cluster != 0 || !conn->is_endpoint)) {
-        (void)snprintf(why, CLIENT_CAUSE_MAX,
-                       "this node belongs to another cluster (%016llx) than the one "
-                       "that this client began with (%016llx)",
-                       (unsigned long long)cluster, (unsigned long long)c->cluster);
+        other_cluster_describe(c, cluster, why);
+        if (conn->is_endpoint) {
+            r->other_conn = conn;
+            r->other_cluster = cluster;
+            r->other_at = kv_client_now(c);
+        }
         return false;
     }
     if (!conn->is_endpoint && place != UINT32_MAX && r->conns[place] != conn) {
@@ -249,7 +285,10 @@ bool kv_route_meet(struct kv_client *c, struct kv_conn *conn,
                        node);
         return false;
     }
-    c->cluster = cluster != 0 ? cluster : c->cluster;
+    if (cluster != 0) {
+        c->cluster = cluster;
+        r->other_conn = NULL;
+    }
     if (conn->node != node && node != 0) {
         conn->node = node;
         if (conn->is_endpoint && place != UINT32_MAX && r->conns[place] != conn) {
@@ -480,6 +519,11 @@ int kv_route_leaders(struct kv_client *c, struct kv_bytes message)
         rpc_leader_get(&leaders, i, &leader);
         group = group_place(r, leader.group);
         node = node_place(r, leader.node);
+        if (r->map != NULL && leader.node != 0 && node == UINT32_MAX) {
+            /* An idle client must learn of new nodes before the old ones are gone. */
+            r->is_stale = true;
+            kv_route_refresh(c);
+        }
         if (group == UINT32_MAX || node == UINT32_MAX ||
             leader.term <= r->terms[group]) {
             continue;

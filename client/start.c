@@ -73,11 +73,17 @@ static int refuse(struct kv_client *c, int error, const char *what)
 static int lock_check(struct kv_client *c, const struct kv_request *q)
 {
     bool is_lock = rpc_method_kind(start_rows[q->op].method) == RPC_KIND_LOCK;
+    bool has_outer = (q->change & KV_CHANGE_OUTER_FENCES) != 0;
 
+    if (has_outer &&
+        (q->fence_lock.len == 0 || !rpc_method_is_once(start_rows[q->op].method))) {
+        return refuse(c, KV_EINVAL, "outer fences are for writes that have a fence");
+    }
     if (is_lock && q->key.len > KV_LOCK_NAME_BYTES_MAX) {
         return refuse(c, KV_ETOOLARGE, "the lock's name is longer than 256 bytes");
     }
-    if (q->owner.len > KV_LOCK_OWNER_BYTES_MAX || q->permits > KV_LOCK_PERMITS_MAX ||
+    if ((!has_outer && q->owner.len > KV_LOCK_OWNER_BYTES_MAX) ||
+        q->permits > KV_LOCK_PERMITS_MAX ||
         (is_lock && q->value.len > KV_LOCK_VALUE_BYTES_MAX)) {
         return refuse(
             c, KV_EINVAL,
@@ -226,14 +232,15 @@ static void fill_take(const struct kv_request *q, struct rpc_options *o)
     }
 }
 
-/* Makes `expected` of a lock what kv_under() has named, as bytes in `packed`. */
-static int under_pack(struct kv_client *c, struct kv_request *q, struct buf *packed)
+/* Replaces *io_list, an array of struct kv_held, with its encoding as option `under`,
+ * which is written to `room`. */
+static int under_pack(struct kv_client *c, struct kv_view *io_list,
+                      uint8_t room[RPC_UNDER_BYTES_MAX])
 {
-    const struct kv_held *held = (const void *)q->expected.data;
-    size_t count = q->delta > 0 ? q->expected.len / sizeof *held : 0;
-    uint8_t bytes[RPC_UNDER_BYTES_MAX], *end = bytes;
+    const struct kv_held *held = io_list->data;
+    uint8_t *end = room;
 
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; i < io_list->len / sizeof *held; i++) {
         struct rpc_under one = {kv_bytes(held[i].name.data, held[i].name.len),
                                 held[i].token};
 
@@ -244,9 +251,20 @@ static int under_pack(struct kv_client *c, struct kv_request *q, struct buf *pac
         }
         end = rpc_under_put(end, &one);
     }
-    buf_append(packed, bytes, (size_t)(end - bytes));
-    q->expected = kv_mem(packed->data, packed->len);
-    return packed->error == 0 ? 0 : refuse(c, KV_ENOMEM, kv_strerror(KV_ENOMEM));
+    *io_list = kv_mem(room, (size_t)(end - room));
+    return 0;
+}
+
+/* Encodes the locks that kv_under() or kv_outer_fences() added to a request. */
+static int held_pack(struct kv_client *c, struct kv_request *q,
+                     uint8_t room[RPC_UNDER_BYTES_MAX])
+{
+    if (q->op == KV_OP_LOCK) {
+        q->expected.len = q->delta > 0 ? q->expected.len : 0;
+        return under_pack(c, &q->expected, room);
+    }
+    return (q->change & KV_CHANGE_OUTER_FENCES) != 0 ? under_pack(c, &q->owner, room)
+                                                     : 0;
 }
 
 /* The common part. */
@@ -260,11 +278,13 @@ static int start(struct kv_client *c, const struct kv_request *request,
     };
     const char *wrong = NULL;
     struct kv_call *call;
+    uint8_t under[RPC_UNDER_BYTES_MAX];
     struct buf packed;
     int rc;
 
     level_take(&c->options, &spec.request);
     rc = request_check(c, &spec.request);
+    rc = rc != 0 ? rc : held_pack(c, &spec.request, under);
     if (rc != 0) {
         return rc;
     }
@@ -279,13 +299,9 @@ static int start(struct kv_client *c, const struct kv_request *request,
         spec.only_reads = kv_txn_only_reads(request);
         if ((request->change & KV_CHANGE_ONE_SLOT) != 0 &&
             kv_txn_is_of_slot(request->txn, kv_slot(spec.request.key))) {
-            spec.request.change = 0; /* Older nodes would refuse the option. */
+            /* Older nodes would refuse the option. */
+            spec.request.change &= (uint8_t)~KV_CHANGE_ONE_SLOT;
         }
-    }
-    rc = request->op == KV_OP_LOCK ? under_pack(c, &spec.request, &packed) : 0;
-    if (rc != 0) {
-        buf_close(&packed);
-        return rc;
     }
     spec.method = start_rows[request->op].method;
     rc = kv_call_begin(c, &spec, &call);

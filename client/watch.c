@@ -252,8 +252,9 @@ static void watch_refused(struct kv_watch *w, const struct kv_call *call)
     char text[CLIENT_TEXT_MAX];
     int error = call->last_error;
     uint32_t at = conn_place(c, call->last);
+    bool is_final = error == KV_EDENIED || error == KV_ERR_OTHER_CLUSTER;
 
-    if (error == KV_ECOMPACTED || (w->refused_count > 0 && error != KV_EDENIED)) {
+    if (error == KV_ECOMPACTED || (w->refused_count > 0 && !is_final)) {
         /* A node without a replica does not keep it either. With other errors nodes
          * were busy or silent, and the call ended at one that had said no before. */
         bool is_no =
@@ -268,8 +269,8 @@ static void watch_refused(struct kv_watch *w, const struct kv_call *call)
                w->options.what != KV_WATCH_KEY) {
         kv_watch_joint_ask(w); /* Perhaps no node has replicas of all its groups. */
         return;
-    } else if (error == KV_EBADREQUEST || error == KV_ETOOLARGE ||
-               error == KV_EDENIED || error == KV_EPROTO) {
+    } else if (is_final || error == KV_EBADREQUEST || error == KV_ETOOLARGE ||
+               error == KV_EPROTO) {
         (void)snprintf(text, sizeof text, "%s: %s", kv_errname(error),
                        call->last_cause);
         kv_watch_fail(w, error, text);

@@ -377,6 +377,8 @@ int ctl_bench(struct ctl *ctl)
     int status = options_parse(ctl, &o);
     int rc;
 
+    o.fenced = kv_put(kv_nil(), kv_nil());
+    status = status == CTL_OK ? ctl_fence(ctl, &o.fenced) : status;
     status = status == CTL_OK ? ctl_endpoints(ctl) : status;
     if (status != CTL_OK) {
         return status;

@@ -8,17 +8,17 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 #include <uv.h>
 
-#include "client/kvctl/ctl.h"
+#include "client/kvctl/child.h"
 #include "rpc/limits.h"
 #include "rpc/typed.h"
 
 enum {
     CACHE_FILL_MS = 5000,
     CACHE_KEEP_MS = 1000,
+    CACHE_RETRY_MS = 200,
     CACHE_WAIT_PART =
         4, /* Of --timeout: libkv leaves a node that is silent for long. */
     CACHE_ROOM = KV_VALUE_BYTES_MAX + 1,
@@ -34,7 +34,8 @@ struct cache {
     uint64_t keep_at; /* When it is renewed. */
     uint8_t *output;  /* CACHE_ROOM */
     size_t len;
-    bool is_too_long; /* Output is passed on as it comes. */
+    bool is_too_long;      /* Output is passed on as it comes. */
+    struct kv_request put; /* With the fences of enclosing locks. */
 };
 
 static uint64_t now_ms(void)
@@ -79,7 +80,8 @@ static int arguments_take(struct ctl *ctl, struct cache *c)
     }
     c->key = kv_str(ctl->words[0]);
     c->wait_until = ctl_has(ctl, CTL_OPT_WAIT) ? now_ms() + wait_ms : UINT64_MAX;
-    return CTL_OK;
+    c->put = kv_put_fill(c->key, kv_nil(), 0);
+    return ctl_fence(ctl, &c->put);
 }
 
 /* ---- running the command ---- */
@@ -119,22 +121,16 @@ static bool output_read(struct cache *c, int fd)
 }
 
 /* Starts it with a pipe as its stdout. */
-static int command_start(struct cache *c, pid_t *out_child, int *out_fd)
+static int command_start(struct cache *c, struct ctl_child *child, int *out_fd)
 {
-    const char *variables[3] = {NULL};
-    struct ctl_child child = {.words = c->ctl->words + 1,
-                              .variables = variables,
-                              .input = -1,
-                              .is_bound = true};
     int ours = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0);
     int fds[2], status;
 
     if (ours < 0 || pipe2(fds, O_CLOEXEC) != 0) {
         return ctl_fail(CTL_DATA, "cannot make a pipe: %s", strerror(errno));
     }
-    ctl_variables(c->ctl, variables);
     (void)dup2(fds[1], STDOUT_FILENO);
-    status = ctl_child_start(&child, &c->ctl->arena, out_child);
+    status = ctl_child_start(child, &c->ctl->arena);
     (void)dup2(ours, STDOUT_FILENO);
     (void)close(ours);
     (void)close(fds[1]);
@@ -146,9 +142,12 @@ static int command_start(struct cache *c, pid_t *out_child, int *out_fd)
 static int command_run(struct cache *c)
 {
     struct pollfd p = {.fd = -1, .events = POLLIN};
-    pid_t child = 0;
+    const char *variables[3] = {NULL};
+    struct ctl_child child = {
+        .words = c->ctl->words + 1, .variables = variables, .input = -1};
     int status;
 
+    ctl_variables(c->ctl, variables);
     c->output = arena_alloc(&c->ctl->arena, CACHE_ROOM);
     status = c->output == NULL ? ctl_fail(CTL_DATA, "out of memory")
                                : command_start(c, &child, &p.fd);
@@ -156,7 +155,7 @@ static int command_run(struct cache *c)
         return status;
     }
     c->keep_at = now_ms() + CACHE_KEEP_MS;
-    while (p.fd >= 0 || !ctl_child_ended(child, false, &status)) {
+    while (p.fd >= 0 || !ctl_child_poll(&child, false)) {
         uint64_t now = now_ms();
 
         if (now >= c->keep_at) {
@@ -168,14 +167,16 @@ static int command_run(struct cache *c)
             p.fd = -1;
         }
     }
-    return status;
+    return child.status;
 }
 
 static void output_store(struct cache *c)
 {
-    struct kv_request q = kv_put_fill(c->key, kv_mem(c->output, c->len), c->token);
+    struct kv_request q = c->put;
     const struct kv_result *r;
 
+    q.value = kv_mem(c->output, c->len);
+    q.lock_token = c->token;
     q.ttl_ms = c->ttl_ms + c->stale_ms;
     q.deadline_ms = c->ctl->timeout_ms;
     r = kv_wait(c->ctl->client, q);
@@ -205,20 +206,6 @@ static int fill(struct cache *c)
     return status;
 }
 
-/* Closes every file descriptor from `first` up. musl has no closefrom(). */
-static void close_from(int first)
-{
-#ifdef __GLIBC__
-    closefrom(first);
-#else
-    if (syscall(SYS_close_range, first, ~0u, 0) != 0) { /* Before Linux 5.9. */
-        for (long fd = sysconf(_SC_OPEN_MAX) - 1; fd >= first; fd--) {
-            (void)close((int)fd);
-        }
-    }
-#endif
-}
-
 /* Goes on in a new process. Its client is its own: the caller's has ended. */
 static int refresh(struct cache *c)
 {
@@ -241,9 +228,8 @@ static int refresh(struct cache *c)
     for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {
         (void)dup2(nothing, fd);
     }
-    close_from(STDERR_FILENO + 1);
+    ctl_close_from(STDERR_FILENO + 1);
     ctl_options(ctl, ctl->endpoints, &options);
-    options.routing = KV_ROUTE_ENDPOINTS;
     _exit(kv_new(&options, &ctl->client) == 0 ? fill(c) : CTL_DATA);
 }
 
@@ -264,7 +250,12 @@ static int ask(struct cache *c, const struct kv_result **out)
         *out = r;
         return CTL_OK;
     }
-    if (r->error != 0) {
+    if (r->error == 0) {
+        c->ctl->has_answer = true;
+    } else if (c->ctl->has_answer && !ctl_error_is_final(r->error) &&
+               now_ms() + CACHE_RETRY_MS < c->wait_until) {
+        uv_sleep(CACHE_RETRY_MS);
+    } else {
         status = ctl_result_fail(c->ctl, r);
     }
     kv_result_free(r);
@@ -278,6 +269,7 @@ int ctl_cache(struct ctl *ctl)
     int status = arguments_take(ctl, &c);
     bool found;
 
+    ctl->is_long_running = true;
     status = status == CTL_OK ? ctl_open(ctl) : status;
     if (status != CTL_OK) {
         return status;

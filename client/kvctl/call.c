@@ -6,12 +6,15 @@
 #include <stdlib.h>
 #include <uv.h>
 
+#include "client/kvctl/fence.h"
+#include "rpc/address.h"
 #include "rpc/typed.h"
 
 enum {
     RENEW_MS = 250, /* Between the new key and the new certificate of a context. */
     MESSAGE_BYTES = 8192,
     CONNECT_MS = 1000,
+    RETRY_PAUSE_MS = 200,
     NS_PER_MS = 1000 * 1000,
 };
 
@@ -37,13 +40,13 @@ static void on_log(void *ctx, enum kv_log_level level, const char *line)
     struct ctl *ctl = ctx;
     size_t used = strlen(ctl->failures);
     const char *colon = strstr(line, ": ");
-    const char *name;
+    char name[ADDRESS_TEXT_BYTES + 2];
 
     if (level != KV_LOG_WARN || colon == NULL) {
         return;
     }
     /* Whole, so that h:741 is not h:7410. */
-    name = ctl_text(ctl, "%.*s (", (int)(colon - line), line);
+    (void)snprintf(name, sizeof name, "%.*s (", (int)(colon - line), line);
     for (const char *at = ctl->failures; (at = strstr(at, name)) != NULL; at++) {
         if (at == ctl->failures || at[-1] == ' ') {
             return;
@@ -55,6 +58,7 @@ static void on_log(void *ctx, enum kv_log_level level, const char *line)
 
 int ctl_open(struct ctl *ctl)
 {
+    bool is_long_running = ctl->is_long_running || ctl_has(ctl, CTL_OPT_WAIT);
     struct kv_options options;
     int rc = ctl_endpoints(ctl);
 
@@ -66,7 +70,7 @@ int ctl_open(struct ctl *ctl)
     /* A node that stands still takes connections and says nothing: on to the next. */
     options.connect_ms = KV_MIN((ctl->timeout_ms + 2) / 3, CONNECT_MS);
     options.connect_rounds = 1;
-    options.routing = KV_ROUTE_ENDPOINTS;
+    options.routing = is_long_running ? KV_ROUTE_LEADER : KV_ROUTE_ENDPOINTS;
     options.log = on_log;
     options.log_ctx = ctl;
     rc = ctl_level_default(&options);
@@ -85,10 +89,28 @@ int ctl_open(struct ctl *ctl)
     if (rc != 0) {
         return ctl_fail(CTL_DATA, "%s", kv_strerror(rc));
     }
+    if (is_long_running) {
+        kv_report_other_cluster(ctl->client);
+    }
     return ctl_token_load(ctl);
 }
 
 /* ---- calls ---- */
+
+bool ctl_error_is_final(int error)
+{
+    return error == KV_ERR_BAD_REQUEST || error == KV_ERR_INVALID ||
+           error == KV_ERR_TOO_LARGE || error == KV_ERR_DENIED ||
+           error == KV_ERR_CROSS_SLOT || error == KV_ERR_OVERFLOW ||
+           error == KV_ERR_OTHER_CLUSTER;
+}
+
+int ctl_other_cluster_fail(void)
+{
+    return ctl_fail(CTL_CONNECT,
+                    "the endpoints now belong to another cluster, as after a restore; "
+                    "start this command again to use that cluster");
+}
 
 /* Which exit status an error is. */
 static int status_of(const struct kv_result *result)
@@ -195,6 +217,9 @@ int ctl_result_fail(struct ctl *ctl, const struct kv_result *result)
     const char *next;
     size_t len;
 
+    if (result->error == KV_ERR_OTHER_CLUSTER) {
+        return ctl_other_cluster_fail();
+    }
     if (status == CTL_CONNECT) {
         return ctl_fail(status, "cannot reach any endpoint%s%s: %s. %s",
                         ctl->context != NULL ? " of the context " : "",
@@ -268,15 +293,51 @@ static int call_wait(struct ctl *ctl, struct kv_request request,
     return CTL_OK;
 }
 
+static bool may_retry(const struct ctl *ctl, const struct kv_result *r)
+{
+    return ctl->has_answer && r->outcome == KV_NOT_DONE &&
+           !ctl_error_is_final(r->error) && uv_hrtime() / NS_PER_MS < ctl->retry_until;
+}
+
 /* The same, but an error is said. */
 static int call_done(struct ctl *ctl, struct kv_request request,
                      const struct kv_result **out_result)
 {
     int status = call_wait(ctl, request, out_result);
 
+    while (status == CTL_OK && may_retry(ctl, *out_result)) {
+        kv_result_free(*out_result);
+        uv_sleep(RETRY_PAUSE_MS);
+        ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
+        status = call_wait(ctl, request, out_result);
+    }
     if (status == CTL_OK && (*out_result)->error != 0) {
         status = ctl_result_fail(ctl, *out_result);
         kv_result_free(*out_result);
+    }
+    ctl->has_answer = ctl->has_answer || status == CTL_OK;
+    return status;
+}
+
+/* A read carries one fence, so it is first made under each outer fence. The groups that
+ * it touches then refuse former holders of every lock, before any value is shown. */
+static int outer_fences_read(struct ctl *ctl, struct kv_request request)
+{
+    const struct kv_held *outer = NULL;
+    size_t count = ctl_outer_fences_for_read(ctl, &request, &outer);
+    int status = CTL_OK;
+
+    request.fence_oldest = 0;
+    request.limit = request.op == KV_OP_RANGE ? 1 : 0;
+    for (size_t i = 0; i < count && status == CTL_OK; i++) {
+        const struct kv_result *result = NULL;
+
+        request.fence_lock = outer[i].name;
+        request.fence_token = outer[i].token;
+        status = call_done(ctl, request, &result);
+        if (status == CTL_OK) {
+            kv_result_free(result);
+        }
     }
     return status;
 }
@@ -321,6 +382,7 @@ int ctl_call(struct ctl *ctl, struct kv_request request,
     }
     if (takes_fence(request.op)) {
         status = ctl_fence(ctl, &request);
+        status = status == CTL_OK ? outer_fences_read(ctl, request) : status;
         if (status != CTL_OK) {
             return status;
         }

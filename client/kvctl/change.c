@@ -66,6 +66,7 @@ static int wait_for_map(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch,
     uint64_t until_ms = now_ms + wait_ms;
     const char *left = "";
 
+    ctl->retry_until = until_ms;
     for (;;) {
         int status;
 

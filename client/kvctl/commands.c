@@ -127,9 +127,11 @@ const struct ctl_command ctl_commands[] = {
      "  kvctl lock backup --wait 0 -- true      not at all; status 1 when it is held\n"
      "  kvctl lock info backup                  who holds it\n"
      "The command gets KVCTL_FENCE=NAME:TOKEN, which kvctl get, put... take as\n"
-     "--fence: they are refused (status 4) once a newer holder was seen. When the\n"
-     "lock is lost the command, and all that it started, gets SIGTERM, 5s later\n"
-     "SIGKILL. Ends with the command's status.\n"
+     "--fence: they are refused (status 4) once a newer holder of this lock, or of\n"
+     "one around it, was seen. The lock is held until the command and all that it\n"
+     "started have exited. Before the lock is lost they get SIGTERM, and SIGKILL\n"
+     "when the lease ends. kvctl has the command's status; 143 instead of 0 if the\n"
+     "lock was lost. See docs/commands.md.\n"
      "A lock within the command knows of this one by KVCTL_UNDER: of those that wait\n"
      "for each other, the last that came ends with status 1, and says why.\n",
      CTL_BIT(TTL) | CTL_BIT(WAIT), 1, CTL_WORDS_MAX, ctl_lock},

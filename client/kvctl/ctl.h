@@ -198,6 +198,12 @@ struct ctl {
     struct kv_client *client;   /* Opened by ctl_open(). */
     struct ctl_loop *loop;      /* Where signals end calls; NULL: they end us. */
     int ended_by;               /* The signal that ended this run; 0: none. */
+    bool is_long_running;       /* Set before ctl_open(): the client also uses the nodes
+                                 * of the cluster map, so it outlives its endpoints. */
+    bool has_answer;            /* A call of ctl_call() has succeeded. */
+    uint64_t retry_until;       /* Until then, in ms of uv_hrtime(), ctl_call() repeats
+                                 * a call that was not applied, if has_answer. */
+    struct ctl_fences *fences;  /* fence.c; NULL until they are first needed. */
     struct arena arena;         /* Texts and tables, until the end. */
     char failures[CTL_FAILURES_MAX]; /* "h:p (connection refused), ..." */
 };
@@ -267,6 +273,13 @@ uint32_t ctl_left_ms(const struct ctl *ctl);
  * message. The result is the caller's to free. */
 int ctl_call(struct ctl *ctl, struct kv_request request,
              const struct kv_result **out_result);
+
+/* Is this an error that repeating the call cannot fix? Long-running commands exit on
+ * these errors and outlast all others. */
+bool ctl_error_is_final(int error);
+
+/* Prints the message for KV_ERR_OTHER_CLUSTER. Returns CTL_CONNECT. */
+int ctl_other_cluster_fail(void);
 
 /* The exit status of a failed result, and its message. */
 int ctl_result_fail(struct ctl *ctl, const struct kv_result *result);
@@ -340,29 +353,11 @@ void ctl_loop_hold(struct ctl *ctl, bool on);
 /* Takes the signal that came last; 0: none. */
 int ctl_loop_signal(struct ctl *ctl);
 
-/* ---- child.c ---- */
-
-struct ctl_child {
-    const char *const *words;     /* The command; a NULL ends them. */
-    const char *const *variables; /* "NAME=value" for its environment, or "NAME", which
-                                   * it is not to have; as well. */
-    int input;                    /* Its stdin; -1: ours. */
-    bool is_bound; /* It gets SIGTERM when kvctl is killed; see ctl_child_signal(). */
-};
+/* ---- child.c; the rest is in child.h ---- */
 
 /* fork() for a process that will exec. The child never runs kvctl's signal handlers,
  * which would swallow a signal that arrives before the exec. */
 pid_t ctl_fork(void);
-/* Starts a command. CTL_OK, or CTL_DATA after a message; one that cannot be run says so
- * itself and ends with 127. */
-int ctl_child_start(const struct ctl_child *c, struct arena *scratch, pid_t *out);
-/* A file without a name that holds the value; -1: there is no room for it. */
-int ctl_child_input(struct kv_view value);
-/* Has it ended, or wait for that? Then *out is its status, as a shell would say it. */
-bool ctl_child_ended(pid_t child, bool waits, int *out);
-/* Sends a signal (0: none) to all that a bound command started, and it, but not to the
- * process group `but` (0: none). Returns how many there were. */
-uint32_t ctl_child_signal(struct arena *scratch, int signal, pid_t but);
 
 /* ---- token.c ---- */
 
@@ -452,10 +447,14 @@ int ctl_value_take(struct ctl *ctl, const char *word, struct kv_view *out);
 int ctl_txn_parse(struct arena *arena, const char *const *words, int count,
                   struct kv_txn *out);
 
+/* ---- fence.c; the rest is in fence.h ---- */
+
+/* Adds the fences of --fence and of all enclosing locks to a request on keys. A read
+ * gets only the innermost one. Returns CTL_OK, or a status after a message. */
+int ctl_fence(struct ctl *ctl, struct kv_request *request);
+
 /* ---- lock.c ---- */
 
-/* Puts --fence or KVCTL_FENCE into a request on keys. CTL_OK or CTL_USAGE. */
-int ctl_fence(struct ctl *ctl, struct kv_request *request);
 int ctl_lock(struct ctl *ctl);
 int ctl_sem(struct ctl *ctl);
 int ctl_election(struct ctl *ctl);

@@ -226,6 +226,7 @@ int ctl_follow(struct ctl *ctl)
     int status = f == NULL ? ctl_fail(CTL_DATA, "out of memory") : options_read(ctl, f);
     struct jobs *j = NULL;
 
+    ctl->is_long_running = true;
     status = status == CTL_OK ? job_open(ctl, ctl->words[0], 1, &j) : status;
     if (status != CTL_OK) {
         return status;

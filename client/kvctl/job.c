@@ -171,13 +171,6 @@ static void on_result(struct kv_client *client, const struct kv_result *result,
     uv_stop(ctl_loop_uv(j->ctl));
 }
 
-static bool is_final(int error)
-{
-    return error == KV_ERR_BAD_REQUEST || error == KV_ERR_INVALID ||
-           error == KV_ERR_TOO_LARGE || error == KV_ERR_DENIED ||
-           error == KV_ERR_CROSS_SLOT || error == KV_ERR_OVERFLOW;
-}
-
 /* Once. A signal does not end it: what was begun for a job is finished. */
 static int call_once(struct jobs *j, struct kv_request request)
 {
@@ -203,11 +196,18 @@ int job_call(struct jobs *j, struct kv_request request, const struct kv_result *
     request.deadline_ms = j->ctl->timeout_ms;
     if (request.op != KV_OP_TXN) {
         request.level = KV_LEVEL_LINEARIZABLE; /* Whatever KVCTL_LEVEL says. */
+    } else if (request.txn->then_count > 0 && ctl_fence(j->ctl, &request) != CTL_OK) {
+        return CTL_USAGE;
     }
     for (status = call_once(j, request); status == CTL_OK && j->result->error != 0;) {
+        /* These errors concern the whole run, not this request. */
+        bool ends_run = j->result->error == KV_ERR_OTHER_CLUSTER ||
+                        (j->result->error == KV_ERR_FENCED && request.fence_token != 0);
+
         j->is_unsure = j->is_unsure || j->result->outcome == KV_UNKNOWN;
-        j->is_refused = is_final(j->result->error);
-        if (j->is_refused || j->signal != 0 || j->is_brief || !j->has_answer) {
+        j->is_refused = !ends_run && ctl_error_is_final(j->result->error);
+        if (ends_run || j->is_refused || j->signal != 0 || j->is_brief ||
+            !j->has_answer) {
             status = ctl_result_fail(j->ctl, j->result);
         } else if (pause_ms == JOB_PAUSE_MS) {
             ctl_say("%s: trying again: %s", j->name, j->result->text);
@@ -305,8 +305,10 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
         j->is_woken = true;
         if (batch->error != KV_ERR_COMPACTED && j->watch_status == CTL_OK) {
             j->watch_status =
-                ctl_fail(batch->error == KV_ERR_DENIED ? CTL_AUTH : CTL_REFUSED,
-                         "%s: watch: %s", j->name, batch->text);
+                batch->error == KV_ERR_OTHER_CLUSTER
+                    ? ctl_other_cluster_fail()
+                    : ctl_fail(batch->error == KV_ERR_DENIED ? CTL_AUTH : CTL_REFUSED,
+                               "%s: watch: %s", j->name, batch->text);
         }
     } else if (!w->has_begun && batch->text[0] == '\0') {
         w->has_begun = true; /* It knows nothing of what was before. */

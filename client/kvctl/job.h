@@ -131,7 +131,8 @@ int job_take(struct jobs *j, const struct kv_txn *txn, bool *out_taken);
 uint64_t job_keep(struct jobs *j);
 
 /* Runs the command for a job and keeps the lease; if that is lost the command is ended.
- * *out_status is the command's; with 0, j->at_end is what it has noted. */
+ * *out_status is the command's, and never 0 if the command was told to stop. With 0,
+ * j->at_end is what it has noted. */
 int job_run(struct jobs *j, const struct job *job, uint64_t try_number,
             int *out_status);
 /* Carries out j->at_end and `own` as one, if the lease is ours. */

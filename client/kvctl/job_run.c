@@ -16,11 +16,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "client/kvctl/child.h"
 #include "rpc/limits.h"
 
 enum {
-    JOB_KILL_MS = 5000, /* Between SIGTERM and SIGKILL. */
-    JOB_ENDING_MS = 50, /* Between looks while the command is being ended. */
     JOB_RENEW_PAUSE_MS = 200,
     JOB_VARIABLE_BYTES = 96,
 };
@@ -85,7 +84,8 @@ static void on_renewed(struct kv_client *client, const struct kv_result *r, void
     j->lease.is_asking = false;
     if (r->error == 0 && r->succeeded) {
         j->lease.asked_at = KV_MAX(j->lease.asked_at, j->lease.sent_at);
-    } else if (r->error == 0) {
+    } else if (r->error == 0 || r->error == KV_ERR_FENCED ||
+               r->error == KV_ERR_OTHER_CLUSTER) {
         j->lease.is_lost = true;
     }
 }
@@ -108,7 +108,8 @@ uint64_t job_keep(struct jobs *j)
     if (!l->is_asking && now >= due) {
         request.deadline_ms = KV_MIN(l->ms / 3, j->ctl->timeout_ms);
         l->sent_at = now;
-        l->is_asking = kv_start(j->ctl->client, request, on_renewed, j) == 0;
+        l->is_asking = ctl_fence(j->ctl, &request) == CTL_OK &&
+                       kv_start(j->ctl->client, request, on_renewed, j) == 0;
     }
     return due > now ? due - now : JOB_RENEW_PAUSE_MS;
 }
@@ -228,65 +229,56 @@ int job_end(struct jobs *j, const struct kv_txn *own, bool *out_succeeded)
 
 /* ---- the command ---- */
 
-/* Sends a signal to the command and all that it started. Returns how many they are. */
-static uint32_t command_signal(struct jobs *j, pid_t child, int signal)
+/* Returns the ms until a command must be told to stop, so that it is gone when the lease
+ * ends. At 0 the lease counts as lost. */
+static uint64_t lease_left_ms(struct jobs *j)
 {
-    uint32_t count;
+    uint64_t stop_at =
+        j->lease.asked_at + j->lease.ms - ctl_child_grace_ms(j->lease.ms);
+    uint64_t now = job_now_ms();
 
-    arena_reset(&j->scratch);
-    count = ctl_child_signal(&j->scratch, signal, 0);
-    if (count == 0 && child != 0) {
-        (void)kill(child, signal); /* There is no /proc. */
-    }
-    return count;
+    j->lease.is_lost = j->lease.is_lost || now >= stop_at;
+    return j->lease.is_lost ? 0 : stop_at - now;
 }
 
-/* Waits for its end, and returns its status. A first signal lets it finish; a second
- * one, or a lease that is lost, ends it with all that it started. */
-static int command_wait(struct jobs *j, const struct job *job, pid_t child)
+/* Keeps the lease until the command has ended. A first signal lets the command finish;
+ * a second signal or a lost lease stops it. */
+static void command_wait(struct jobs *j, const struct job *job, struct ctl_child *child)
 {
-    uint64_t kill_at = 0;
-    uint32_t left = 0;
-    bool is_running = true, has_told = false;
-    int status = 0;
+    bool is_stopping = false, has_told = false;
 
-    while (is_running || left > 0) {
-        uint64_t ms = job_keep(j);
+    do {
+        uint64_t left_ms = lease_left_ms(j);
+        uint64_t renew_ms = job_keep(j);
 
-        if (kill_at == 0 && (j->lease.is_lost || j->signals_count > 1)) {
+        if (!is_stopping && (j->lease.is_lost || j->signals_count > 1)) {
             ctl_say("%s: job %s: %s; its command is ended", j->name, job->id,
                     j->lease.is_lost ? "the lease is lost" : "a second signal");
-            kill_at = job_now_ms() + JOB_KILL_MS;
-            (void)command_signal(j, child, SIGTERM);
-        } else if (kill_at == 0 && j->signal != 0 && !has_told) {
+            ctl_child_stop(child, j->lease.asked_at + j->lease.ms);
+            is_stopping = true;
+        } else if (!is_stopping && j->signal != 0 && !has_told) {
             ctl_say("%s: ending behind job %s; another signal ends it now", j->name,
                     job->id);
             has_told = true;
         }
-        job_turn(j, kill_at != 0 ? JOB_ENDING_MS : ms);
-        is_running = !ctl_child_ended(child, false, &status) && is_running;
-        if (kill_at != 0) {
-            left = command_signal(j, is_running ? child : 0,
-                                  job_now_ms() >= kill_at ? SIGKILL : 0);
-        }
-    }
-    return status;
+        job_turn(j, j->lease.is_lost ? JOB_LOOK_MS : KV_MIN(left_ms, renew_ms));
+    } while (!ctl_child_poll(child, false));
 }
 
-static int command_start(struct jobs *j, const struct job *job, uint64_t try_number,
-                         const int files[2], pid_t *out)
+static int command_run(struct jobs *j, const struct job *job, uint64_t try_number,
+                       const int files[2], int *out_status)
 {
     char texts[3][JOB_VARIABLE_BYTES] = {"", "", "KVCTL_TRY"};
     const char *const variables[] = {texts[0],        texts[1],        texts[2],
                                      j->variables[0], j->variables[1], NULL};
-    const struct ctl_child c = {.words = j->command,
-                                .variables = variables,
-                                .input = files[0],
-                                .is_bound = true};
+    struct ctl_child c = {.words = j->command,
+                          .variables = variables,
+                          .input = files[0],
+                          .lease_ms = j->lease.ms};
     struct stat st;
+    int status;
 
-    if (files[0] < 0 || files[1] < 0 || !write_all(files[0], job->value) ||
-        lseek(files[0], 0, SEEK_SET) != 0 || fstat(files[1], &st) != 0) {
+    if (files[0] < 0 || files[1] < 0 || fstat(files[1], &st) != 0) {
         return ctl_fail(CTL_DATA, "no room for a job's value: %s", strerror(errno));
     }
     (void)snprintf(texts[0], sizeof texts[0], "KVCTL_JOB=%s", job->id);
@@ -296,23 +288,27 @@ static int command_start(struct jobs *j, const struct job *job, uint64_t try_num
         (void)snprintf(texts[2], sizeof texts[2], "KVCTL_TRY=%llu",
                        (unsigned long long)try_number);
     }
-    return ctl_child_start(&c, &j->scratch, out);
+    if (lease_left_ms(j) == 0) { /* Reading the job took too long. */
+        *out_status = CTL_CHILD_SIGNALED + SIGTERM;
+        return CTL_OK;
+    }
+    status = ctl_child_start(&c, &j->scratch);
+    if (status == CTL_OK) {
+        command_wait(j, job, &c);
+        *out_status = c.status == 0 ? notes_read(j, files[1]) : c.status;
+    }
+    return status;
 }
 
 int job_run(struct jobs *j, const struct job *job, uint64_t try_number, int *out_status)
 {
-    const int files[2] = {memfd_create("kvctl job", MFD_CLOEXEC),
+    const int files[2] = {ctl_child_input(job->value),
                           memfd_create("kvctl at end", MFD_CLOEXEC)};
-    pid_t child = 0;
     int status;
 
     arena_reset(&j->scratch);
     j->at_end = (struct kv_txn){0};
-    status = command_start(j, job, try_number, files, &child);
-    if (status == CTL_OK) {
-        *out_status = command_wait(j, job, child);
-        *out_status = *out_status == 0 ? notes_read(j, files[1]) : *out_status;
-    }
+    status = command_run(j, job, try_number, files, out_status);
     for (size_t i = 0; i < KV_ARRAY_COUNT(files); i++) {
         if (files[i] >= 0) {
             (void)close(files[i]);

@@ -158,6 +158,13 @@ static void slot_begin(struct load_slot *slot, uint64_t due_ns)
                            l->phase == LOAD_FILLING ? l->filled++ : keys_next(&l->keys),
                            name);
     request.deadline_ms = l->o->deadline_ms;
+    if (request.op != KV_OP_GET && request.op != KV_OP_RANGE) {
+        request.fence_lock = l->o->fenced.fence_lock;
+        request.fence_token = l->o->fenced.fence_token;
+        request.fence_oldest = l->o->fenced.fence_oldest;
+        request.owner = l->o->fenced.owner; /* Set by kv_outer_fences(). */
+        request.change = l->o->fenced.change;
+    }
     l->under_way++;
     if (l->phase != LOAD_FILLING && due_ns >= l->count_ns) {
         l->begun++;

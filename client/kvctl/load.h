@@ -57,7 +57,8 @@ struct load_options {
     uint64_t count; /* Ends after so many calls behind the warm-up; 0: no bound. */
     bool fill;      /* First writes every key once, uncounted. */
     uint64_t seed;
-    uint32_t deadline_ms; /* Of each call. */
+    uint32_t deadline_ms;     /* Of each call. */
+    struct kv_request fenced; /* A write whose fences all writes get; or zeroes. */
     /* Called once a second; NULL for silence. `second` holds that second alone. */
     void (*progress)(void *ctx, double elapsed_s, const struct hist *second,
                      uint64_t failed);

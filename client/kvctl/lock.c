@@ -1,17 +1,14 @@
 /* client/kvctl/lock.c - the commands lock, sem and election: a command under a lock.
  *
- * The command runs while kvctl keeps the lease alive. When the lock is lost, or its
- * lease may have run out because no node answers, the command and all that it started
- * are told to end (SIGTERM), and ended 5 s later (SIGKILL). Time counts from before a
- * call was sent. A run that is ended while it waits gives its place back.
+ * The command runs while kvctl keeps the lease alive. If no node confirms the lease, the
+ * command is stopped early enough to be gone when the lease ends (child.h). The lease
+ * counts from before a call was sent. A run that is ended while it waits gives its place
+ * back.
  *
  * KVCTL_UNDER tells a kvctl within the command which locks are held around it:
  * TOKEN:NAME in hex, with commas between.
  */
-#include "client/kvctl/ctl.h"
-
 #include <errno.h>
-#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,19 +16,19 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "client/kvctl/child.h"
+#include "client/kvctl/fence.h"
 #include "rpc/waits.h"
+#include "rpc/words.h"
 
 enum {
     LOCK_TTL_MS_DEFAULT = 10000,
     LOCK_TTL_MS_MIN = 1000,
-    LOCK_KILL_MS = 5000, /* Between SIGTERM and SIGKILL. */
-    LOCK_LOOK_MS = 50,   /* While the command is being ended. */
     LOCK_PAUSE_MS = 200, /* Behind an answer that did not help. */
     LOCK_CALL_MS_MAX = 60000,
     LOCK_LEAVE_MS = 2000,  /* For giving back what a lease would end anyway. */
     LOCK_OWNER_BYTES = 33, /* 128 bits in hex. */
     NS_PER_MS = 1000 * 1000,
-    EXIT_SIGNAL = 128, /* As a shell says it. */
 };
 
 /* One lock on its way. */
@@ -45,19 +42,17 @@ struct ctl_lock {
     bool must_ask;  /* Once more, whatever the time is. */
     bool is_victim; /* Of a deadlock; that was said. */
     uint32_t ttl_ms;
-    uint64_t wait_until;  /* UINT64_MAX: as long as a node answers. */
-    uint64_t answered_at; /* When one did last, or the waiting began. */
-    bool has_told;        /* That no node answers. */
+    uint64_t wait_until; /* UINT64_MAX: no --wait was given. */
+    uint64_t give_up_at; /* Without --wait; UINT64_MAX once the cluster was reached. */
+    bool has_told;       /* That no node answers. */
     uint64_t token;
     uint64_t oldest;      /* Token that is held beside it, of a semaphore. */
     uint64_t valid_until; /* The lease holds until then for certain. */
     uint64_t asked_at;    /* The last keepalive; */
     bool is_asking;       /* it is under way. */
     uint64_t keepalive_at;
-    pid_t child;
-    uint64_t kill_at; /* SIGKILL then; 0: it was not told to end. */
+    struct ctl_child child;
     bool is_lost;
-    struct arena scratch;
 };
 
 static uint64_t now_ms(void)
@@ -95,40 +90,16 @@ static int owner_draw(struct ctl_lock *l)
     return CTL_OK;
 }
 
-/* Reads KVCTL_UNDER, as far as it is what kvctl writes. */
-static void under_read(struct ctl_lock *l)
-{
-    const char *text = getenv("KVCTL_UNDER");
-
-    while (text != NULL && *text >= '1' && *text <= '9' &&
-           l->under_count < RPC_UNDER_MAX) {
-        char *colon = NULL;
-        uint64_t token = strtoull(text, &colon, 10);
-        size_t digits = *colon == ':' ? strcspn(colon + 1, ",") : 0;
-        uint8_t *name = arena_alloc(&l->ctl->arena, KV_LOCK_NAME_BYTES_MAX);
-
-        if (name == NULL || digits == 0 || digits / 2 > KV_LOCK_NAME_BYTES_MAX ||
-            ctl_hex_read(kv_mem(colon + 1, digits), name) == 0) {
-            return;
-        }
-        l->under[l->under_count++] = (struct kv_held){kv_mem(name, digits / 2), token};
-        text = colon[1 + digits] == ',' ? colon + digits + 2 : NULL;
-    }
-}
-
-/* The same for the command, with this lock. */
+/* Returns KVCTL_UNDER for the command: this lock, then those around it. */
 static const char *under_variable(const struct ctl_lock *l)
 {
     struct ctl *ctl = l->ctl;
     const char *text =
-        ctl_text(ctl, "KVCTL_UNDER=%llu:%s", (unsigned long long)l->token,
-                 ctl_hex(ctl, (const uint8_t *)l->name, strlen(l->name)));
+        ctl_text(ctl, "KVCTL_UNDER=%s",
+                 ctl_held_format(ctl, (struct kv_held){kv_str(l->name), l->token}));
 
     for (size_t i = 0; i < l->under_count && i + 1 < RPC_UNDER_MAX; i++) {
-        const struct kv_held *h = &l->under[i];
-
-        text = ctl_text(ctl, "%s,%llu:%s", text, (unsigned long long)h->token,
-                        ctl_hex(ctl, (const uint8_t *)h->name.data, h->name.len));
+        text = ctl_text(ctl, "%s,%s", text, ctl_held_format(ctl, l->under[i]));
     }
     return text;
 }
@@ -172,6 +143,7 @@ static int lock_begin(struct ctl *ctl, struct ctl_lock **out)
         status = ctl_loop_open(ctl);
     }
     if (status == CTL_OK) {
+        ctl->is_long_running = true;
         status = ctl_open(ctl);
     }
     if (status != CTL_OK) {
@@ -179,11 +151,11 @@ static int lock_begin(struct ctl *ctl, struct ctl_lock **out)
     }
     l->ttl_ms = ttl_ms;
     l->wait_until = ctl_has(ctl, CTL_OPT_WAIT) ? now_ms() + wait_ms : UINT64_MAX;
-    l->answered_at = now_ms();
+    l->give_up_at = now_ms() + ctl->timeout_ms;
     l->ask = kv_lock(kv_str(l->name), kv_str(l->owner));
     l->ask.ttl_ms = ttl_ms;
     l->ask.value = kv_str(who_am_i(ctl));
-    under_read(l);
+    (void)ctl_held_parse(ctl, getenv("KVCTL_UNDER"), l->under, &l->under_count);
     l->ask = kv_under(l->ask, l->under, l->under_count);
     *out = l;
     return CTL_OK;
@@ -191,26 +163,29 @@ static int lock_begin(struct ctl *ctl, struct ctl_lock **out)
 
 /* ---- getting it ---- */
 
-/* Gives back whatever the owner has or waits for. */
-static void lock_leave(struct ctl_lock *l)
+/* Gives back whatever the owner has or waits for. Returns false if the cluster says
+ * that the owner had nothing. */
+static bool lock_leave(struct ctl_lock *l)
 {
     struct kv_request q = kv_lock_release(kv_str(l->name), l->token);
     const struct kv_result *r = NULL;
     int ended_by = l->ctl->ended_by;
+    bool had_nothing;
 
     q.owner = l->token == 0 ? kv_str(l->owner) : kv_mem("", 0);
     q.deadline_ms =
         KV_MIN(KV_MIN(l->ctl->timeout_ms, l->ttl_ms), (uint32_t)LOCK_LEAVE_MS);
     (void)ctl_loop_call(l->ctl, q, &r);
+    had_nothing = r != NULL && r->error == 0 && !r->released && r->sendings == 1;
     kv_result_free(r);
     l->ctl->ended_by = ended_by != 0 ? ended_by : l->ctl->ended_by;
+    return !had_nothing;
 }
 
-/* Asking again does not help. */
-static bool is_final(int error)
+/* When the command must be told to stop, unless the lease is renewed before. */
+static uint64_t stop_at(const struct ctl_lock *l)
 {
-    return error == KV_ERR_BAD_REQUEST || error == KV_ERR_INVALID ||
-           error == KV_ERR_TOO_LARGE || error == KV_ERR_DENIED;
+    return l->valid_until - ctl_child_grace_ms(l->child.lease_ms);
 }
 
 /* It got an error instead of an answer. CTL_NO: ask again. Any other status ends the
@@ -218,17 +193,17 @@ static bool is_final(int error)
 static int lock_unanswered(struct ctl_lock *l, const struct kv_result *r)
 {
     uint64_t next = now_ms() + LOCK_PAUSE_MS; /* When it would be asked again. */
-    bool is_over = l->wait_until == UINT64_MAX
-                       ? next >= l->answered_at + l->ctl->timeout_ms
-                       : next >= l->wait_until;
+    bool is_over =
+        next >= (l->wait_until == UINT64_MAX ? l->give_up_at : l->wait_until);
+    bool is_final = ctl_error_is_final(r->error);
 
-    if (l->ask.expected.len > 0 && is_final(r->error)) {
+    if (l->ask.expected.len > 0 && is_final && r->error != KV_ERR_OTHER_CLUSTER) {
         /* An older cluster, or another user than around it: the lock works without. */
         l->ask = kv_under(l->ask, NULL, 0);
         l->must_ask = true;
         return CTL_NO;
     }
-    if (is_over || is_final(r->error)) {
+    if (is_over || is_final) {
         return ctl_result_fail(l->ctl, r);
     }
     if (!l->has_told) {
@@ -259,12 +234,15 @@ static int lock_ask(struct ctl_lock *l)
     if (status != CTL_OK) {
         return status;
     }
-    if (r->error == 0) {
-        l->answered_at = now_ms();
+    /* A request that waits in the queue when its node stops has an unknown outcome. */
+    if (r->error == 0 || r->outcome == KV_UNKNOWN) {
+        l->give_up_at = UINT64_MAX;
     }
+    l->has_told = l->has_told && r->error != 0;
     if (r->error == 0 && r->held) {
         l->token = r->token;
         l->oldest = r->oldest;
+        l->child.lease_ms = r->ttl_ms;
         l->valid_until = begin + r->ttl_ms;
         l->keepalive_at = begin + r->ttl_ms / 3;
     } else if (r->error == 0 && r->told.len > 0) {
@@ -286,25 +264,34 @@ static int lock_get(struct ctl_lock *l)
 
     do {
         status = lock_ask(l);
-        if (status == CTL_OK && now_ms() >= l->valid_until) {
-            lock_leave(l);
+        if (status == CTL_OK && now_ms() >= stop_at(l)) {
+            (void)lock_leave(l);
             l->token = 0;
             status = CTL_NO;
         }
     } while (status == CTL_NO && !l->is_victim &&
              (l->must_ask || now_ms() < l->wait_until));
     if (status == CTL_NO && !l->is_victim) {
-        lock_leave(l);
+        (void)lock_leave(l);
         return ctl_fail(CTL_NO, "%s is held by somebody else. See: kvctl lock info %s",
                         l->name, l->name);
     }
     if (status != CTL_OK && status != CTL_CONNECT && status != CTL_USAGE) {
-        lock_leave(l);
+        (void)lock_leave(l);
     }
     return status;
 }
 
 /* ---- keeping it ---- */
+
+static void lock_lose(struct ctl_lock *l, const char *why)
+{
+    if (!l->is_lost) {
+        ctl_say("%s is lost: %s", l->name, why);
+        ctl_child_stop(&l->child, l->valid_until);
+        l->is_lost = true;
+    }
+}
 
 static void on_kept(struct kv_client *client, const struct kv_result *r, void *ctx)
 {
@@ -315,113 +302,80 @@ static void on_kept(struct kv_client *client, const struct kv_result *r, void *c
     if (r->error == 0) {
         l->valid_until = l->asked_at + r->ttl_ms;
         l->keepalive_at = l->asked_at + r->ttl_ms / 3;
-    } else if (r->error == KV_ERR_FENCED && !l->is_lost) {
-        (void)ctl_fail(CTL_NO, "%s is lost: %s", l->name, r->text);
-        l->is_lost = true;
+    } else if ((r->error == KV_ERR_FENCED || r->error == KV_ERR_OTHER_CLUSTER) &&
+               l->child.supervisor != 0) {
+        lock_lose(l, r->text);
     } else {
         l->keepalive_at = now_ms() + LOCK_PAUSE_MS;
     }
 }
 
-/* Does what is due; until when there is nothing more to do. */
+/* Renews the lease if that is due, or gives the lock up. Returns the ms until the next
+ * call. */
 static uint64_t lock_keep(struct ctl_lock *l)
 {
     struct kv_request q = kv_lock_keepalive(kv_str(l->name), l->token);
     uint64_t now = now_ms();
 
-    if (now >= l->valid_until) {
-        (void)ctl_fail(CTL_UNKNOWN, "%s is lost: nobody confirmed its lease in time",
-                       l->name);
-        l->is_lost = true;
-        return now;
+    if (now >= stop_at(l)) {
+        lock_lose(l, "nobody confirmed its lease in time");
+    }
+    if (l->is_lost) {
+        return LOCK_CALL_MS_MAX;
     }
     if (!l->is_asking && now >= l->keepalive_at) {
         l->asked_at = now;
-        q.deadline_ms = (uint32_t)KV_MIN((uint64_t)l->ttl_ms / 3, l->valid_until - now);
+        q.deadline_ms = (uint32_t)KV_MIN((uint64_t)l->ttl_ms / 3, stop_at(l) - now);
         l->is_asking = kv_start(l->ctl->client, q, on_kept, l) == 0;
         l->keepalive_at = now + LOCK_PAUSE_MS;
     }
-    return l->is_asking ? l->valid_until : KV_MIN(l->keepalive_at, l->valid_until);
+    return (l->is_asking ? stop_at(l) : KV_MIN(l->keepalive_at, stop_at(l))) - now;
 }
 
 /* ---- the command ---- */
 
-/* Starts the command with KVCTL_FENCE and KVCTL_UNDER. CTL_OK or an exit status. */
+/* Starts the command with the variables that describe its locks. Returns CTL_OK or an
+ * exit status. */
 static int child_start(struct ctl_lock *l, const char *const *words)
 {
     unsigned long long token = l->token;
-    const char *variables[5] = {
+    const char *variables[6] = {
         l->oldest == l->token ? ctl_text(l->ctl, "KVCTL_FENCE=%s:%llu", l->name, token)
                               : ctl_text(l->ctl, "KVCTL_FENCE=%s:%llu,%llu", l->name,
-                                         token, (unsigned long long)l->oldest)};
-    const struct ctl_child c = {
-        .words = words, .variables = variables, .input = -1, .is_bound = true};
+                                         token, (unsigned long long)l->oldest),
+        ctl_outer_fences_variable(l->ctl), under_variable(l)};
+    int status;
 
-    variables[1] = under_variable(l);
-    ctl_variables(l->ctl, variables + 2);
-    return ctl_child_start(&c, &l->scratch, &l->child);
+    ctl_variables(l->ctl, variables + 3);
+    l->child.words = words;
+    l->child.variables = variables;
+    l->child.input = -1;
+    status = ctl_child_start(&l->child, &l->ctl->arena);
+    l->child.variables = NULL;
+    return status;
 }
 
-/* Ends the command and all that it started. Returns how many of them are left. */
-static uint32_t child_end(struct ctl_lock *l)
+/* Keeps the lock and passes signals on until the command has ended. */
+static void child_wait(struct ctl_lock *l)
 {
-    int signal = 0;
+    int passed = 0;
+    bool has_ended;
 
-    if (l->kill_at == 0) {
-        l->kill_at = now_ms() + LOCK_KILL_MS;
-        signal = SIGTERM;
-    } else if (now_ms() >= l->kill_at) {
-        signal = SIGKILL;
-    }
-    arena_reset(&l->scratch);
-    return ctl_child_signal(&l->scratch, signal, 0);
-}
+    do {
+        int signal;
 
-/* The process group that has got the signal already: ours, if it is in the foreground
- * of its terminal, which then sent the SIGINT to all of it. 0: none. */
-static pid_t group_told(int signal)
-{
-    int terminal =
-        signal == SIGINT ? open("/dev/tty", O_RDONLY | O_NOCTTY | O_CLOEXEC) : -1;
-    pid_t group = terminal >= 0 ? tcgetpgrp(terminal) : 0;
-
-    if (terminal >= 0) {
-        (void)close(terminal);
-    }
-    return group == getpgrp() ? group : 0;
-}
-
-/* Runs the command to its end and returns its status. If the lock was lost, this waits
- * for all that the command started, too. */
-static int child_run(struct ctl_lock *l, const char *const *words)
-{
-    int status = child_start(l, words);
-    bool is_running = status == CTL_OK;
-    uint32_t left = 0; /* Of what it started, once the lock is lost. */
-    int signal, passed = 0;
-    uint64_t until;
-
-    while (is_running || left > 0) {
+        ctl_loop_turn(l->ctl, lock_keep(l));
+        has_ended = ctl_child_poll(&l->child, false);
         signal = ctl_loop_signal(l->ctl);
         if (signal != 0) {
             passed = signal;
+            ctl_child_signal(&l->child, signal);
         }
-        if (signal != 0) {
-            arena_reset(&l->scratch);
-            if (ctl_child_signal(&l->scratch, signal, group_told(signal)) == 0 &&
-                is_running) {
-                (void)kill(l->child, signal); /* There is no /proc. */
-            }
-        }
-        until = l->is_lost ? now_ms() + LOCK_LOOK_MS : lock_keep(l);
-        ctl_loop_turn(l->ctl, until - KV_MIN(until, now_ms()));
-        left = l->is_lost ? child_end(l) : 0;
-        is_running = !ctl_child_ended(l->child, false, &status) && is_running;
+    } while (!has_ended);
+    if (now_ms() >= l->valid_until) { /* kvctl was paused. */
+        lock_lose(l, "nobody confirmed its lease in time");
     }
-    signal = ctl_loop_signal(l->ctl); /* One that came with the command's end. */
-    passed = signal != 0 ? signal : passed;
-    l->ctl->ended_by = passed != 0 && status == EXIT_SIGNAL + passed ? passed : 0;
-    return status;
+    l->ctl->ended_by = l->child.status == CTL_CHILD_SIGNALED + passed ? passed : 0;
 }
 
 static int lock_run(struct ctl_lock *l, const char *const *words)
@@ -431,13 +385,15 @@ static int lock_run(struct ctl_lock *l, const char *const *words)
     if (status != CTL_OK) {
         return status;
     }
-    arena_init(&l->scratch, 16 * 1024, 0);
-    status = child_run(l, words);
-    arena_close(&l->scratch);
-    if (!l->is_lost) {
-        lock_leave(l);
+    status = child_start(l, words);
+    if (status == CTL_OK) {
+        child_wait(l);
+        status = l->child.status;
     }
-    return status;
+    if (!l->is_lost && !lock_leave(l)) {
+        lock_lose(l, "it was released while the command ran");
+    }
+    return l->is_lost && status == 0 ? CTL_CHILD_SIGNALED + SIGTERM : status;
 }
 
 /* ---- looking ---- */
@@ -489,6 +445,8 @@ static int info_print(struct ctl *ctl, const char *name)
 
 /* ---- commands ---- */
 
+static const char subcommand_guesses[] = " release unlock break status list ls ";
+
 /* The command that stands behind `count` words, or behind "--" where that is given.
  * NULL: there are other words than those. */
 static const char *const *command_of(const struct ctl *ctl, int count)
@@ -496,6 +454,25 @@ static const char *const *command_of(const struct ctl *ctl, int count)
     bool fits = ctl->words_ended < 0 || ctl->words_ended == count;
 
     return fits && ctl->words_count > count ? ctl->words + count : NULL;
+}
+
+/* Without "--", a guessed subcommand runs a program: `kvctl lock release deploy` runs
+ * deploy under a lock named release. Released scripts rely on that form, so it stays. */
+static void separator_warn(const struct ctl *ctl, const char *const *command)
+{
+    if (ctl->words_ended >= 0) {
+        return;
+    }
+    if (words_one_of(ctl->words[0], subcommand_guesses)) {
+        ctl_say(
+            "warning: running the program \"%s\" under a lock named \"%s\"; to list "
+            "or release locks, use: kvctl locks",
+            command[0], ctl->words[0]);
+    } else {
+        ctl_say("warning: write -- before the command \"%s\", or kvctl takes the "
+                "command's options as its own",
+                command[0]);
+    }
 }
 
 /* Is it `info NAME`? Behind "--" stands a command, also for a lock named info. */
@@ -514,10 +491,17 @@ int ctl_lock(struct ctl *ctl)
     if (is_info(ctl)) {
         return info_print(ctl, ctl->words[1]);
     }
+    if (command == NULL && words_one_of(ctl->words[0], subcommand_guesses)) {
+        return ctl_fail(CTL_USAGE,
+                        "lock has no subcommand \"%s\"; to list or release locks, use: "
+                        "kvctl locks",
+                        ctl->words[0]);
+    }
     if (command == NULL) {
         return ctl_fail(CTL_USAGE, "which command? Write it like: kvctl lock NAME -- "
                                    "COMMAND");
     }
+    separator_warn(ctl, command);
     status = lock_begin(ctl, &l);
     return status != CTL_OK ? status : lock_run(l, command);
 }
@@ -538,6 +522,7 @@ int ctl_sem(struct ctl *ctl)
                         "write it like: kvctl sem NAME 3 -- COMMAND, with 1 to 512 "
                         "permits");
     }
+    separator_warn(ctl, command);
     status = lock_begin(ctl, &l);
     if (status != CTL_OK) {
         return status;
@@ -562,42 +547,11 @@ int ctl_election(struct ctl *ctl)
         return ctl_fail(CTL_USAGE,
                         "write it like: kvctl election NAME VALUE -- COMMAND");
     }
+    separator_warn(ctl, command);
     status = lock_begin(ctl, &l);
     if (status != CTL_OK) {
         return status;
     }
     l->ask.value = kv_str(ctl->words[1]);
     return lock_run(l, command);
-}
-
-/* Reads TOKEN, or TOKEN,OLDEST of a semaphore. */
-static bool tokens_read(const char *text, struct kv_request *out)
-{
-    char *end = NULL;
-
-    errno = 0;
-    out->fence_token = strtoull(text, &end, 10);
-    if (*end == ',' && end[1] >= '1' && end[1] <= '9') {
-        out->fence_oldest = strtoull(end + 1, &end, 10);
-    }
-    return *end == '\0' && errno == 0 && text[0] >= '1' && text[0] <= '9' &&
-           out->fence_oldest <= out->fence_token;
-}
-
-int ctl_fence(struct ctl *ctl, struct kv_request *request)
-{
-    const char *text = ctl_has(ctl, CTL_OPT_FENCE) ? ctl->values[CTL_OPT_FENCE]
-                                                   : getenv("KVCTL_FENCE");
-    const char *colon = text == NULL ? NULL : strrchr(text, ':');
-
-    if (text == NULL || (text[0] == '\0' && !ctl_has(ctl, CTL_OPT_FENCE))) {
-        return CTL_OK; /* An empty variable means no fence. An empty --fence is refused
-                        * below: it comes from a lock that was not got. */
-    }
-    if (colon == NULL || colon == text || !tokens_read(colon + 1, request)) {
-        return ctl_fail(CTL_USAGE, "\"%s\" is not a fence; write it like: NAME:TOKEN",
-                        text);
-    }
-    request->fence_lock = kv_mem(text, (size_t)(colon - text));
-    return CTL_OK;
 }

@@ -6,6 +6,7 @@ static const struct roff_row variables[] = {
     {"KVCTL_ENDPOINTS, KVCTL_CONTEXT, KVCTL_OUTPUT, KVCTL_LEVEL, KVCTL_MAX_AGE",
      "stand for the options of these names"},
     {"KVCTL_FENCE", "stands for --fence; kvctl lock sets it for its command"},
+    {"KVCTL_OUTER_FENCES", "the fences of outer locks; a nested kvctl lock sets it"},
     {"KVD_CONF", "in place of /etc/kvd/kvd.conf"},
 };
 

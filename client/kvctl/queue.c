@@ -78,6 +78,43 @@ static int count_read(struct jobs *j, char kind, uint64_t *out)
     return status;
 }
 
+/* Counts the `w/` keys whose job exists. A job may expire or be deleted during its lease
+ * or backoff. That is rare, so many jobs are tested at once, and halved on a miss. */
+static int waits_add(struct jobs *j, const struct job *waits, uint32_t count,
+                     struct queue_counts *io)
+{
+    struct kv_compare *exists = arena_zalloc(&j->scratch, count * sizeof *exists);
+    char(*keys)[JOB_KEY_BYTES] = arena_alloc(&j->scratch, count * sizeof *keys);
+    bool all_exist = false;
+    int status;
+
+    if (exists == NULL || keys == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        exists[i] =
+            (struct kv_compare){.what = KV_WHAT_EXISTS,
+                                .key = job_key(j->name, 'q', waits[i].id, keys[i]),
+                                .exists = true};
+    }
+    status = job_transact(
+        j, &(struct kv_txn){.compares = exists, .compares_count = count}, &all_exist);
+    arena_reset(&j->scratch);
+    for (uint32_t i = 0; all_exist && i < count; i++) {
+        const struct kv_view value = waits[i].value;
+        bool is_work = value.len == 4 && memcmp(value.data, "work", 4) == 0;
+
+        io->at_work += is_work;
+        io->later += !is_work;
+    }
+    if (status != CTL_OK || all_exist || count == 1) {
+        return status;
+    }
+    status = waits_add(j, waits, count / 2, io);
+    return status == CTL_OK ? waits_add(j, waits + count / 2, count - count / 2, io)
+                            : status;
+}
+
 static int waits_count(struct jobs *j, struct job_page *page, struct queue_counts *io)
 {
     char from[JOB_ID_BYTES] = "";
@@ -85,15 +122,14 @@ static int waits_count(struct jobs *j, struct job_page *page, struct queue_count
 
     do {
         status = job_page_read(j, 'w', from, JOB_PAGE_MAX, page);
-        for (uint32_t i = 0; i < page->count; i++) {
-            const struct kv_view value = page->jobs[i].value;
-            bool is_work = value.len == 4 && memcmp(value.data, "work", 4) == 0;
-
-            io->at_work += is_work;
-            io->later += !is_work;
-            job_id_behind(page->jobs[i].id, from);
+        for (uint32_t i = 0; i < page->count && status == CTL_OK; i += KV_TXN_OPS_MAX) {
+            status = waits_add(j, &page->jobs[i],
+                               KV_MIN(page->count - i, (uint32_t)KV_TXN_OPS_MAX), io);
         }
-    } while (page->count > 0 && page->result->more);
+        if (page->count > 0) {
+            job_id_behind(page->jobs[page->count - 1].id, from);
+        }
+    } while (status == CTL_OK && page->count > 0 && page->result->more);
     return status;
 }
 

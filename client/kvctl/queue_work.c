@@ -279,6 +279,7 @@ int queue_work(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "--tries takes a number from 1 to %d",
                         WORK_TRIES_MAX);
     }
+    ctl->is_long_running = true;
     status = job_time_option(ctl, CTL_OPT_BACKOFF, 1, &w->backoff_ms);
     status = status == CTL_OK ? job_open(ctl, ctl->words[1], 2, &w->j) : status;
     if (status != CTL_OK) {

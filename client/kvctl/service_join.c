@@ -14,6 +14,7 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "client/kvctl/child.h"
 #include "client/kvctl/service.h"
 #include "rpc/text.h"
 
@@ -23,7 +24,6 @@ enum {
     JOIN_ADDRESS_BYTES_MAX = 300,
     JOIN_FAILURES = 3,   /* Of the check, in a row. */
     JOIN_PAUSE_MS = 100, /* After a call that failed. */
-    JOIN_SIGNAL_STATUS = 128,
 };
 
 struct join {
@@ -40,8 +40,8 @@ struct join {
     uint64_t check_at;
     uint32_t failures;
     uint32_t first_failures; /* Before any success, until they were told of. */
-    pid_t child;             /* 0: there is none, or no more. */
-    bool is_ending;          /* Its key is to go, whatever the check says. */
+    struct ctl_child child;
+    bool is_ending; /* Its key is to go, whatever the check says. */
     int status;
 };
 
@@ -64,7 +64,7 @@ static void on_answer(struct kv_client *client, const struct kv_result *r, void 
 
     (void)client;
     j->is_asking = false;
-    if (r->error == KV_ERR_DENIED || r->error == KV_ERR_BAD_REQUEST) {
+    if (ctl_error_is_final(r->error) || r->error == KV_ERR_FENCED) {
         j->status = j->is_ending ? j->status : ctl_result_fail(j->ctl, r);
         j->is_ending = true;
     } else if (r->error != 0) {
@@ -95,7 +95,8 @@ static void key_ask(struct join *j)
     q.if_rev = j->rev;
     q.deadline_ms = KV_MIN(j->ttl_ms / 3, j->ctl->timeout_ms);
     j->ask_at = now_ms() + j->ttl_ms / 3;
-    j->is_asking = kv_start(j->ctl->client, q, on_answer, j) == 0;
+    j->is_asking = ctl_fence(j->ctl, &q) == CTL_OK &&
+                   kv_start(j->ctl->client, q, on_answer, j) == 0;
 }
 
 /* ---- the check ---- */
@@ -172,12 +173,10 @@ static void children_look(struct join *j)
         if (pid == j->checker) {
             j->checker = 0;
             check_judge(j, status == 0);
-        } else if (pid == j->child) {
-            j->child = 0;
+        } else if (pid == j->child.supervisor) {
+            ctl_child_reaped(&j->child);
             j->is_ending = true;
-            status = WIFEXITED(status) ? WEXITSTATUS(status)
-                                       : JOIN_SIGNAL_STATUS + WTERMSIG(status);
-            j->status = j->status != CTL_OK ? j->status : status;
+            j->status = j->status != CTL_OK ? j->status : j->child.status;
         }
     }
 }
@@ -214,7 +213,6 @@ static int stay(struct join *j)
 static void leave(struct join *j, int signal)
 {
     bool has_asked = false;
-    struct arena scratch;
 
     check_end(j);
     while (j->is_asking || (j->rev != 0 && !has_asked)) {
@@ -225,19 +223,18 @@ static void leave(struct join *j, int signal)
         (void)ctl_loop_signal(j->ctl);
         ctl_loop_turn(j->ctl, JOIN_PAUSE_MS);
     }
-    j->ctl->ended_by = j->child == 0 ? signal : 0;
-    arena_init(&scratch, 16 * 1024, 0);
-    for (int next = signal != 0 ? signal : SIGTERM; j->child != 0;
-         next = ctl_loop_signal(j->ctl)) {
-        arena_reset(&scratch);
-        if (next != 0 && ctl_child_signal(&scratch, next, 0) == 0) {
-            (void)kill(j->child, next);
+    j->ctl->ended_by = j->child.supervisor == 0 ? signal : 0;
+    if (signal == 0) {
+        ctl_child_stop(&j->child, UINT64_MAX);
+    }
+    for (int next = signal; j->child.supervisor != 0; next = ctl_loop_signal(j->ctl)) {
+        if (next != 0) {
+            ctl_child_signal(&j->child, next);
         }
         ctl_loop_turn(j->ctl, JOIN_PAUSE_MS);
         children_look(j);
     }
-    arena_close(&scratch);
-    if (signal != 0 && j->status == JOIN_SIGNAL_STATUS + signal) {
+    if (signal != 0 && j->status == CTL_CHILD_SIGNALED + signal) {
         j->ctl->ended_by = signal;
     }
 }
@@ -276,14 +273,16 @@ static int words_read(struct join *j, const char *const **out_command)
 int service_join(struct ctl *ctl)
 {
     const char *variables[3] = {0};
-    struct ctl_child c = {.variables = variables, .input = -1, .is_bound = true};
-    struct join j = {.ctl = ctl};
-    int status = words_read(&j, &c.words);
+    struct join j = {.ctl = ctl, .child = {.variables = variables, .input = -1}};
+    struct kv_request put = kv_put(kv_nil(), kv_nil());
+    int status = words_read(&j, &j.child.words);
 
+    ctl->is_long_running = true;
+    status = status != CTL_OK ? status : ctl_fence(ctl, &put); /* Checks the syntax. */
     status = status != CTL_OK ? status : service_open(ctl);
-    if (status == CTL_OK && c.words != NULL) {
+    if (status == CTL_OK && j.child.words != NULL) {
         ctl_variables(ctl, variables);
-        status = ctl_child_start(&c, &ctl->arena, &j.child);
+        status = ctl_child_start(&j.child, &ctl->arena);
     }
     if (status != CTL_OK) {
         return status;

@@ -39,6 +39,8 @@ struct top {
     struct kv_client *client;       /* Of that place; NULL: none yet. */
     const struct kv_result *result; /* Of the last question; NULL: none has come. */
     bool is_asking;
+    bool met_other_cluster;   /* In the last round of questions. */
+    uint64_t epoch;           /* Of the map that `places` has the nodes of. */
     struct sample samples[2]; /* The newest, and the one before it. */
     bool has_screen, has_keys, quits;
     struct termios keys; /* As they were. */
@@ -79,6 +81,7 @@ static void screen_close(struct top *t)
     if (t->has_screen) {
         terminal_control(STDOUT_FILENO, "\033[?25h\033[?7h\033[?1049l");
     }
+    t->has_keys = t->has_screen = false;
 }
 
 static uint32_t screen_rows(void)
@@ -106,28 +109,43 @@ static void turn(struct top *t, uint64_t ms)
 
 /* ---- asking ---- */
 
+/* Adds a place unless it is there already. */
+static void place_add(struct top *t, const char *address)
+{
+    ctl_options(t->ctl, address, &t->options);
+    for (uint32_t i = 0; i < t->places_count; i++) {
+        if (strcmp(t->places[i], t->options.endpoints) == 0) {
+            return;
+        }
+    }
+    if (t->places_count < PLACES_MAX) {
+        t->places[t->places_count++] = t->options.endpoints;
+    }
+}
+
 static void places_take(struct top *t, const struct kv_cluster *map)
 {
     struct kv_bytes list = kv_bytes_str(t->ctl->endpoints), item;
 
     while (t->places_count < CTL_ENDPOINTS_MAX && address_next(&list, &item)) {
-        t->places[t->places_count++] =
-            ctl_text(t->ctl, "%.*s", (int)item.len, (const char *)item.data);
+        place_add(t, ctl_text(t->ctl, "%.*s", (int)item.len, (const char *)item.data));
     }
-    for (size_t i = 0; i < map->nodes_count && t->places_count < PLACES_MAX; i++) {
-        const char *address = look_address(t->ctl, &map->nodes[i]);
-        uint32_t k = 0;
+    for (size_t i = 0; i < map->nodes_count; i++) {
+        place_add(t, look_address(t->ctl, &map->nodes[i]));
+    }
+    t->epoch = map->epoch;
+}
 
-        while (k < t->places_count && strcmp(t->places[k], address) != 0) {
-            k++;
-        }
-        t->places[k] = address;
-        t->places_count = KV_MAX(t->places_count, k + 1);
+/* Adds nodes that have joined, so that top outlives the nodes that it began with. */
+static void places_update(struct top *t, const struct facts_report *r)
+{
+    for (uint32_t i = 0; r->epoch > t->epoch && i < r->nodes_count; i++) {
+        const struct kv_node node = {.host = r->nodes[i].host,
+                                     .client_port = (uint16_t)r->nodes[i].client_port};
+
+        place_add(t, look_address(t->ctl, &node));
     }
-    for (uint32_t i = 0; i < t->places_count; i++) {
-        ctl_options(t->ctl, t->places[i], &t->options);
-        t->places[i] = t->options.endpoints;
-    }
+    t->epoch = KV_MAX(t->epoch, r->epoch);
 }
 
 static void place_leave(struct top *t)
@@ -190,12 +208,18 @@ static bool sample_take(struct top *t, uint64_t cluster)
     struct sample next;
 
     arena_init(&next.arena, ARENA_BLOCK_BYTES, FACTS_ARENA_BYTES);
+    t->met_other_cluster = false;
     for (uint32_t i = 0; i < t->places_count && !t->quits; i++) {
+        bool has_report;
+
         ask(t);
-        if (t->result != NULL && t->result->error == 0 &&
-            facts_decode(kv_bytes(t->result->value.data, t->result->value.len),
-                         &next.arena, &next.report) == 0 &&
-            next.report.cluster == cluster) {
+        has_report = t->result != NULL && t->result->error == 0 &&
+                     facts_decode(kv_bytes(t->result->value.data, t->result->value.len),
+                                  &next.arena, &next.report) == 0;
+        if (has_report && next.report.cluster != cluster && next.report.cluster != 0) {
+            t->met_other_cluster = true;
+        } else if (has_report && next.report.cluster == cluster) {
+            places_update(t, &next.report);
             arena_close(&t->samples[1].arena);
             t->samples[1] = t->samples[0];
             t->samples[0] = next;
@@ -216,6 +240,9 @@ static bool sample_take(struct top *t, uint64_t cluster)
 
 static int sample_fail(struct top *t)
 {
+    if (t->met_other_cluster) {
+        return ctl_other_cluster_fail();
+    }
     if (t->result != NULL && check_is_too_old(t->result)) {
         return ctl_fail(CTL_REFUSED,
                         "kvd at %s is too old to say what it does. Try: kvctl status",
@@ -277,6 +304,10 @@ static int run(struct top *t, uint64_t cluster, uint64_t count)
             break;
         }
         arena_reset(&t->frame->arena);
+        if (count == 0 && !is_fresh && t->met_other_cluster) {
+            screen_close(t);
+            return sample_fail(t);
+        }
         if (count == 0) {
             screen_draw(t, is_fresh);
         } else if (is_fresh) {

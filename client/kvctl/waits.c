@@ -205,13 +205,6 @@ static int leader_print(const struct ctl *ctl, const struct kv_result *r)
     return ctl_flush(CTL_OK);
 }
 
-/* Waiting mends all else. */
-static bool is_final(int error)
-{
-    return error == KV_ERR_BAD_REQUEST || error == KV_ERR_INVALID ||
-           error == KV_ERR_TOO_LARGE || error == KV_ERR_DENIED;
-}
-
 static int follow(struct ctl *ctl, uint64_t lines_max)
 {
     struct kv_request q = kv_lock_info(kv_str(ctl->words[0]));
@@ -230,7 +223,7 @@ static int follow(struct ctl *ctl, uint64_t lines_max)
             lines++;
             status = leader_print(ctl, r);
             q = kv_lock_next(q.key, r->token, FOLLOW_WAIT_MS);
-        } else if (r->error != 0 && (lines == 0 || is_final(r->error))) {
+        } else if (r->error != 0 && (lines == 0 || ctl_error_is_final(r->error))) {
             status = ctl_result_fail(ctl, r);
         } else if (r->error != 0) {
             if (!has_told) {
@@ -257,6 +250,7 @@ int ctl_election_follow(struct ctl *ctl)
         return ctl_fail(CTL_USAGE,
                         "write it like: kvctl election NAME --follow [--count 2]");
     }
+    ctl->is_long_running = true;
     status = ctl_loop_open(ctl);
     status = status != CTL_OK ? status : ctl_open(ctl);
     return status != CTL_OK ? status : follow(ctl, lines_max);

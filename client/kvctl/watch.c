@@ -1,5 +1,5 @@
 /* client/kvctl/watch.c - the command watch: changes as lines, or runs of a command. */
-#include "client/kvctl/ctl.h"
+#include "client/kvctl/child.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -143,18 +143,14 @@ static int run_command(struct run *r, const struct kv_event *e, const char *pos)
     struct ctl_child c = {.words = r->command,
                           .variables = variables,
                           .input = ctl_child_input(e->value)};
-    pid_t pid;
     int status;
 
     if (c.input < 0) {
         return ctl_fail(CTL_DATA, "no room for a value: %s", strerror(errno));
     }
-    status = ctl_child_start(&c, a, &pid);
+    status = ctl_child_start(&c, a);
     (void)close(c.input);
-    if (status == CTL_OK && !ctl_child_ended(pid, true, &status)) {
-        return ctl_fail(CTL_DATA, "lost sight of %s", r->command[0]);
-    }
-    return status;
+    return status == CTL_OK && ctl_child_poll(&c, true) ? c.status : status;
 }
 
 /* ---- the watch ---- */
@@ -211,7 +207,10 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
     (void)watch;
     if (batch->error != 0) {
         if (!r->is_done) {
-            finish(r, ctl_fail(status_of(batch->error), "watch: %s", batch->text));
+            finish(r,
+                   batch->error == KV_ERR_OTHER_CLUSTER
+                       ? ctl_other_cluster_fail()
+                       : ctl_fail(status_of(batch->error), "watch: %s", batch->text));
         }
         return;
     }
@@ -289,6 +288,7 @@ static int watch_run(struct run *r, const struct kv_watch_options *o)
     }
     rc = kv_new(&options, &r->client);
     if (rc == 0) {
+        kv_report_other_cluster(r->client);
         rc = kv_watch_start(r->client, o, &r->watch);
     }
     if (rc == 0) {

@@ -275,9 +275,18 @@ static int fence_look(struct apply *a, const struct command_fence *fence,
 int apply_fence_verdict(struct apply *a, const struct command_fence *fence,
                         enum fence_verdict *out)
 {
+    struct kv_bytes rest = fence->outer;
+    struct command_fence outer;
     struct fence_mark mark;
+    int rc = fence_look(a, fence, out, &mark);
 
-    return fence_look(a, fence, out, &mark);
+    while (rc == 0 && *out != FENCE_STALE && command_outer_fence_next(&rest, &outer)) {
+        enum fence_verdict verdict = FENCE_PASSES;
+
+        rc = fence_look(a, &outer, &verdict, &mark);
+        *out = verdict == FENCE_PASSES ? *out : verdict;
+    }
+    return rc;
 }
 
 int apply_fence_look(struct apply *a, const struct command_fence *fence,
@@ -287,8 +296,8 @@ int apply_fence_look(struct apply *a, const struct command_fence *fence,
     return apply_fence_verdict(a, fence, out);
 }
 
-int apply_fence(struct apply *a, const struct command_fence *fence,
-                struct apply_result *out)
+static int fence_apply_one(struct apply *a, const struct command_fence *fence,
+                           struct apply_result *out)
 {
     struct fence_key key;
     enum fence_verdict verdict;
@@ -314,6 +323,19 @@ int apply_fence(struct apply *a, const struct command_fence *fence,
     }
     if (rc == 0 && !mark.exists) {
         a->marks_count++;
+    }
+    return rc;
+}
+
+int apply_fence(struct apply *a, const struct command_fence *fence,
+                struct apply_result *out)
+{
+    struct kv_bytes rest = fence->outer;
+    struct command_fence outer;
+    int rc = fence_apply_one(a, fence, out);
+
+    while (rc == 0 && out->code == 0 && command_outer_fence_next(&rest, &outer)) {
+        rc = fence_apply_one(a, &outer, out);
     }
     return rc;
 }

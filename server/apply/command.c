@@ -20,7 +20,7 @@ enum {
     COMMAND_PREFIX_TTL = 16,
     COMMAND_PREFIX_OLDEST = 32,
     COMMAND_PREFIX_LONG_TTL = 64,
-    COMMAND_PREFIX_ALL = 127,
+    COMMAND_PREFIX_OUTER = 128, /* The last bit: another prefix needs version 3. */
     COMMAND_SESSION_BYTES = 4 * 8,
     COMMAND_IDEM_BYTES = 8 + 4 + 2,
     COMMAND_FENCE_BYTES = 8 + 2,
@@ -28,6 +28,7 @@ enum {
     COMMAND_TTL_BYTES = 4,
     COMMAND_OLDEST_BYTES = 8,
     COMMAND_LONG_TTL_BYTES = 8,
+    COMMAND_OUTER_BYTES = 2,
 
     COMMAND_LOCK_WAIT = 1,
     COMMAND_LOCK_GIVE_BACK = 1,
@@ -49,6 +50,7 @@ static uint8_t prefix_mask(const struct command *c)
 {
     return (uint8_t)((c->session.session != 0 ? COMMAND_PREFIX_SESSION : 0) |
                      (c->fence.oldest != 0 ? COMMAND_PREFIX_OLDEST : 0) |
+                     (c->fence.outer.len > 0 ? COMMAND_PREFIX_OUTER : 0) |
                      (c->idem.key.len > 0 ? COMMAND_PREFIX_IDEM : 0) |
                      (c->fence.lock.len > 0 ? COMMAND_PREFIX_FENCE : 0) |
                      (c->has_if_rev ? COMMAND_PREFIX_IF_REV : 0) |
@@ -66,7 +68,8 @@ static bool prefixes_fit(enum command_kind kind, uint8_t mask)
         return mask == COMMAND_PREFIX_OLDEST;
     }
     return command_is(kind, COMMAND_SLOT) &&
-           ((mask & COMMAND_PREFIX_OLDEST) == 0 || (mask & COMMAND_PREFIX_FENCE) != 0);
+           ((mask & (COMMAND_PREFIX_OLDEST | COMMAND_PREFIX_OUTER)) == 0 ||
+            (mask & COMMAND_PREFIX_FENCE) != 0);
 }
 
 static size_t prefix_bytes(const struct command *c)
@@ -94,6 +97,9 @@ static size_t prefix_bytes(const struct command *c)
     }
     if ((mask & COMMAND_PREFIX_LONG_TTL) != 0) {
         bytes += COMMAND_LONG_TTL_BYTES;
+    }
+    if ((mask & COMMAND_PREFIX_OUTER) != 0) {
+        bytes += COMMAND_OUTER_BYTES + c->fence.outer.len;
     }
     return bytes;
 }
@@ -339,7 +345,19 @@ static uint8_t *write_prefixes(uint8_t *p, const struct command *c)
     if ((mask & COMMAND_PREFIX_LONG_TTL) != 0) {
         p = fields_put_u64(p, c->ttl_ms);
     }
+    if ((mask & COMMAND_PREFIX_OUTER) != 0) {
+        p = fields_put_u16(p, c->fence.outer.len);
+        p = fields_put_bytes(p, c->fence.outer);
+    }
     return p;
+}
+
+uint8_t *command_outer_fence_put(uint8_t *p, const struct command_fence *fence)
+{
+    p = fields_put_u64(p, fence->oldest);
+    p = fields_put_u64(p, fence->token);
+    p = fields_put_u16(p, fence->lock.len);
+    return fields_put_bytes(p, fence->lock);
 }
 
 void command_encode(const struct command *c, uint8_t *out)
@@ -596,15 +614,37 @@ static void read_fence(struct fields *r, struct command_fence *f)
     r->bad = r->bad || f->token == 0;
 }
 
+bool command_outer_fence_next(struct kv_bytes *io_rest, struct command_fence *out)
+{
+    struct fields r = fields_of(*io_rest);
+    struct command_fence fence = {.oldest = fields_u64(&r)};
+
+    read_fence(&r, &fence);
+    if (r.bad || fence.oldest > fence.token) {
+        return false;
+    }
+    *io_rest = kv_bytes(r.at, r.left);
+    *out = fence;
+    return true;
+}
+
+static void read_outer_fences(struct fields *r, struct command_fence *f)
+{
+    struct command_fence one;
+    struct kv_bytes rest;
+
+    f->outer = fields_bytes(r, fields_u16(r), 1, UINT16_MAX);
+    for (rest = f->outer; !r->bad && rest.len > 0;) {
+        r->bad = !command_outer_fence_next(&rest, &one);
+    }
+}
+
 static int read_prefixes(struct fields *r, struct command *c)
 {
     uint8_t mask = fields_u8(r);
 
     if (r->bad) {
         return KV_ECORRUPT;
-    }
-    if ((mask & ~COMMAND_PREFIX_ALL) != 0) {
-        return KV_EFORMAT; /* A prefix of a later version. */
     }
     if ((mask & COMMAND_PREFIX_SESSION) != 0) {
         read_session(r, &c->session);
@@ -631,6 +671,9 @@ static int read_prefixes(struct fields *r, struct command *c)
         r->bad = r->bad || c->ttl_ms != 0 || !command_is(c->kind, COMMAND_TTL);
         c->ttl_ms = fields_u64(r);
         r->bad = r->bad || c->ttl_ms <= UINT32_MAX || c->ttl_ms > KV_LONG_TTL_MS_MAX;
+    }
+    if ((mask & COMMAND_PREFIX_OUTER) != 0) {
+        read_outer_fences(r, &c->fence);
     }
     r->bad = r->bad || mask == 0 || !prefixes_fit(c->kind, mask) ||
              (mask & (COMMAND_PREFIX_SESSION | COMMAND_PREFIX_IDEM)) ==

@@ -20,6 +20,8 @@
  *   16 TTL      u32 ms: the key ends so long after the entry's time
  *   32 OLDEST   u64 token: of FENCE or FENCE_MARK, the oldest that is held beside it
  *   64 LONG_TTL u64 ms: in place of TTL, above UINT32_MAX (from LEVEL_NUMBERS on)
+ *   128 OUTER   u16 bytes, and that many of further fences, each as u64 oldest token,
+ *               then as FENCE; only with FENCE, from feature level 11 on
  *
  * A command without prefixes is written as version 1, so that logs stay small. Then, by
  * kind, the body:
@@ -181,7 +183,19 @@ struct command_fence {
     struct kv_bytes lock; /* 1..KV_LOCK_NAME_BYTES_MAX bytes; empty: no such prefix. */
     uint64_t token;       /* >= 1 */
     uint64_t oldest;      /* 1..token: the oldest that is held beside it; 0: token. */
+    struct kv_bytes
+        outer; /* Further fences, encoded as in the prefix OUTER; or empty. */
 };
+
+enum {
+    COMMAND_OUTER_FENCE_BYTES = 8 + 8 + 2, /* Of each, without the lock's name. */
+};
+
+/* Encodes one of the further fences at `p`, and returns the end of it. */
+uint8_t *command_outer_fence_put(uint8_t *p, const struct command_fence *fence);
+
+/* Removes the first fence from *io_rest. Returns false if there is no valid one. */
+bool command_outer_fence_next(struct kv_bytes *io_rest, struct command_fence *out);
 
 /* One command; each kind uses the fields named above, the others are zero. All bytes
  * are borrowed: decoded ones point into the payload. */

@@ -178,11 +178,12 @@ static int need_txn(const struct asking *a, const struct rpc_request *q)
 }
 
 /* Who names a lock as his own can get its waiters given up. */
-static int need_lock(const struct asking *a, const struct rpc_request *q)
+static int need_lock(const struct asking *a, const struct rpc_request *q,
+                     struct kv_bytes lock)
 {
     struct kv_bytes rest = q->options.under;
     struct rpc_under one;
-    int rc = need_key(a, USER_LOCK, q->key);
+    int rc = need_key(a, USER_LOCK, lock);
 
     while (rc == 0 && rpc_under_next(&rest, &one)) {
         rc = need_key(a, USER_LOCK, one.lock);
@@ -220,7 +221,7 @@ static int need_method(const struct asking *a, const struct rpc_request *q)
         return q->is_range ? need_range(a, actions, q->begin, q->end)
                            : need_key(a, actions, q->key);
     case RPC_KIND_LOCK:
-        return need_lock(a, q);
+        return need_lock(a, q, q->key);
     case RPC_KIND_RUN:
         return need_key(a, actions, q->key);
     case RPC_KIND_NODE:
@@ -319,7 +320,7 @@ static int guest_check(struct node *n, struct request *req, struct rpc_error *er
              ? 0
              : need_method(&a, q);
     if (rc == 0 && q->options.fence_lock.len > 0 && !KV_BUG(n->config, K129)) {
-        rc = need_key(&a, USER_LOCK, q->options.fence_lock);
+        rc = need_lock(&a, q, q->options.fence_lock);
     }
     if (rc == 0 && (q->method == RPC_CLUSTER_WAITS || q->method == RPC_LOCK_LIST)) {
         rc = sign(req, &a, a.rights);

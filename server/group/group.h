@@ -93,6 +93,11 @@ KV_MUST_CHECK bool group_submit_at(struct group *g, struct request *req, uint64_
 struct lock_view;
 void group_fence_heard(struct node *n, struct request *req,
                        const struct lock_view *view);
+/* The lock of the first fence of a request whose token is not validated yet. */
+struct kv_bytes group_fence_doubted_lock(const struct request *req);
+/* Sets req->outer_fences from option `under` of a write that was just decoded. Returns
+ * false after it has completed the request with an error. */
+KV_MUST_CHECK bool group_fence_take_outer(struct node *n, struct request *req);
 /* What this replica says to a quorum read of a key; out->ok false: nothing. The value
  * lies in `arena` or in the state, valid until it changes. */
 struct peer_quorum_answer;

@@ -17,9 +17,13 @@
  * says nothing until an entry has noted it: such a read goes through the log
  * (FENCE_MARK) and is answered when that is applied. Writes carry their token in
  * their own entry.
+ *
+ * A write below nested locks has further fences in its option `under`. Each is validated
+ * and applied like the first one.
  */
 #include "raft/base/err.h"
 #include "rpc/slot.h"
+#include "server/group/group_fence_outer.h"
 #include "server/group/group_parts.h"
 #include "server/request/lock_view.h"
 
@@ -33,7 +37,15 @@ static struct command_fence fence_of(const struct request *req)
 {
     return (struct command_fence){.lock = req->rpc.options.fence_lock,
                                   .token = req->rpc.options.fence_token,
-                                  .oldest = req->rpc.options.fence_oldest};
+                                  .oldest = req->rpc.options.fence_oldest,
+                                  .outer = req->outer_fences};
+}
+
+static struct command_fence fence_doubted(const struct request *req)
+{
+    struct command_fence outer;
+
+    return group_fence_outer_doubted(req, &outer) ? outer : fence_of(req);
 }
 
 void group_fence_refused(struct group *g, struct request *req)
@@ -42,9 +54,10 @@ void group_fence_refused(struct group *g, struct request *req)
 
     reply_error(
         req, KV_EFENCED,
-        "group %u: token %llu of the lock is not the newest that was seen or is "
+        "group %u: token %llu of the lock%s is not the newest that was seen or is "
         "not held any more; take the lock again",
-        g->id, (unsigned long long)o->fence_token);
+        g->id, (unsigned long long)o->fence_token,
+        req->outer_fences.len > 0 ? ", or that of an outer lock," : "");
 }
 
 /* ---- tokens that nobody was given ---- */
@@ -81,18 +94,18 @@ static void view_from_replica(struct node *n, const struct command_fence *fence)
 
 /* Does the view that is kept cover the token? Then the mark that the request may leave
  * is lowered to the oldest holder's token. */
-static bool view_lets_in(const struct node *n, struct rpc_options *o)
+static bool view_lets_in(const struct node *n, struct command_fence *io)
 {
-    struct lock_view view = lock_view_find(n, o->fence_lock);
+    struct lock_view view = lock_view_find(n, io->lock);
 
     if (KV_BUG(n->config, K126)) {
-        return o->fence_token <= view.rev;
+        return io->token <= view.rev;
     }
-    if (o->fence_token > view.newest) {
+    if (io->token > view.newest) {
         return false;
     }
-    if ((o->fence_oldest != 0 ? o->fence_oldest : o->fence_token) > view.oldest) {
-        o->fence_oldest = view.oldest;
+    if ((io->oldest != 0 ? io->oldest : io->token) > view.oldest) {
+        io->oldest = view.oldest;
     }
     return true;
 }
@@ -106,22 +119,51 @@ static bool mark_decides(struct group *g, const struct command_fence *fence)
     return apply_fence_look(&g->apply, &alone, &verdict) == 0 && verdict != FENCE_MARK;
 }
 
+/* May the fence go into an entry without a question to its lock's group? Lowers
+ * io->oldest as view_lets_in() does. */
+static bool fence_validate(struct group *g, struct command_fence *io)
+{
+    struct node *n = g->node;
+    group_id home = home_of(n, io->lock);
+
+    if (home == g->id || home >= KV_GROUPS_MAX || view_lets_in(n, io) ||
+        mark_decides(g, io)) {
+        return true;
+    }
+    view_from_replica(n, io);
+    return view_lets_in(n, io);
+}
+
+/* Validates outer fences in place. The request remembers how far it got, since two
+ * locks may evict each other's views. Returns false at one that needs a question. */
+static bool outer_validate(struct group *g, struct request *req)
+{
+    struct command_fence outer;
+
+    while (group_fence_outer_doubted(req, &outer)) {
+        uint8_t *at = (uint8_t *)(uintptr_t)req->outer_fences.data +
+                      req->outer_fences_valid_bytes;
+
+        if (!fence_validate(g, &outer)) {
+            return false;
+        }
+        kv_put_u64le(at, outer.oldest);
+        req->outer_fences_valid_bytes += COMMAND_OUTER_FENCE_BYTES + outer.lock.len;
+    }
+    return true;
+}
+
 bool group_fence_doubts(struct group *g, struct request *req)
 {
     struct command_fence fence = fence_of(req);
     struct node *n = g->node;
-    group_id home;
 
     if (fence.lock.len == 0 || KV_BUG(n->config, K45)) {
         return false;
     }
-    home = home_of(n, fence.lock);
-    if (home == g->id || home >= KV_GROUPS_MAX || view_lets_in(n, &req->rpc.options) ||
-        mark_decides(g, &fence)) {
-        return false;
-    }
-    view_from_replica(n, &fence);
-    if (view_lets_in(n, &req->rpc.options)) {
+    KV_ASSERT(req->rpc.options.under.len == 0 || req->outer_fences.len > 0);
+    if (outer_validate(g, req) && fence_validate(g, &fence)) {
+        req->rpc.options.fence_oldest = fence.oldest;
         return false;
     }
     lock_view_ask(n, req);
@@ -131,8 +173,9 @@ bool group_fence_doubts(struct group *g, struct request *req)
 void group_fence_heard(struct node *n, struct request *req,
                        const struct lock_view *view)
 {
-    uint64_t token = req->rpc.options.fence_token;
-    group_id home = home_of(n, req->rpc.options.fence_lock);
+    struct command_fence doubted = fence_doubted(req);
+    uint64_t token = doubted.token;
+    group_id home = home_of(n, doubted.lock);
     struct group *g = node_group(n, req->group);
 
     if (view != NULL && token > view->newest) {

@@ -3,6 +3,7 @@
 
 #include "raft/base/err.h"
 #include "rpc/slot.h"
+#include "server/group/group.h"
 #include "server/node.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
@@ -75,7 +76,7 @@ static void ask(struct node *n, const group_id *group, const struct rpc_request 
         reply_error(req, KV_EBUSY, "no memory to decode the request");
     } else if (request_is_run(req)) {
         run_request_submit(n, req);
-    } else {
+    } else if (group_fence_take_outer(n, req)) {
         router_submit(n, req);
     }
 }

@@ -34,7 +34,8 @@ struct crosses {
 static const uint64_t cross_once_options =
     RPC_OPT_BIT(RPC_OPT_session) | RPC_OPT_BIT(RPC_OPT_seq) | RPC_OPT_BIT(RPC_OPT_ack) |
     RPC_OPT_BIT(RPC_OPT_idem) | RPC_OPT_BIT(RPC_OPT_idem_ttl_ms) |
-    RPC_OPT_BIT(RPC_OPT_stamp) | RPC_OPT_BIT(RPC_OPT_fence);
+    RPC_OPT_BIT(RPC_OPT_stamp) | RPC_OPT_BIT(RPC_OPT_fence) |
+    RPC_OPT_BIT(RPC_OPT_under);
 
 /* ---- life ---- */
 
@@ -329,7 +330,9 @@ static void ask_votes(struct cross *x, const struct share *alone)
 
         if (alone == NULL ? !s->has_vote : s == alone) {
             s->is_sent = true;
-            share_ask(s, RPC_TXN_PREPARE, &p, RPC_OPT_BIT(RPC_OPT_fence), deadline_ms);
+            share_ask(s, RPC_TXN_PREPARE, &p,
+                      RPC_OPT_BIT(RPC_OPT_fence) | RPC_OPT_BIT(RPC_OPT_under),
+                      deadline_ms);
         }
     }
     step_end(x);

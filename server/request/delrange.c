@@ -35,7 +35,8 @@ static const uint64_t delrange_part_options =
     RPC_OPT_BIT(RPC_OPT_w) | RPC_OPT_BIT(RPC_OPT_session) | RPC_OPT_BIT(RPC_OPT_seq) |
     RPC_OPT_BIT(RPC_OPT_ack) | RPC_OPT_BIT(RPC_OPT_idem) |
     RPC_OPT_BIT(RPC_OPT_idem_ttl_ms) | RPC_OPT_BIT(RPC_OPT_stamp) |
-    RPC_OPT_BIT(RPC_OPT_fence) | RPC_OPT_BIT(RPC_OPT_limit);
+    RPC_OPT_BIT(RPC_OPT_fence) | RPC_OPT_BIT(RPC_OPT_under) |
+    RPC_OPT_BIT(RPC_OPT_limit);
 
 /* ---- the answer ---- */
 

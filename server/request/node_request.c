@@ -232,6 +232,9 @@ static void request_range(struct node *n, struct request *req)
 
 static void request_route(struct node *n, struct request *req)
 {
+    if (!group_fence_take_outer(n, req)) {
+        return;
+    }
     switch (rpc_method_kind(req->rpc.method)) {
     case RPC_KIND_NODE:
         node_answer(n, req);

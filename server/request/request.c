@@ -81,7 +81,7 @@ void request_list_push_read(struct request_list *l, struct request *req)
 static bool may_pass(const struct request *release, const struct request *other)
 {
     return other->passed < REQUEST_PASSED_MAX && other->lane != LANE_URGENT &&
-           other->slot != release->slot &&
+           other->slot != release->slot && other->outer_fences.len == 0 &&
            !kv_bytes_equal(other->rpc.options.fence_lock, release->rpc.key);
 }
 

@@ -30,6 +30,7 @@ static void every_public_error_has_a_word_and_a_text(void **state)
         {KV_ERR_IO, "IO"},
         {KV_ERR_CONNECT, "CONNECT"},
         {KV_ERR_CLOSED, "CLOSED"},
+        {KV_ERR_OTHER_CLUSTER, "OTHER_CLUSTER"},
     };
 
     (void)state;

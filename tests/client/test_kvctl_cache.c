@@ -157,7 +157,7 @@ static void one_that_could_not_be_renewed_may_still_stand(void **state)
 }
 
 /* Its command waits until kvctl has ended, and says which streams it has and whether
- * its parent leads a session. */
+ * its kvctl leads a session. */
 static void a_stale_value_is_refreshed_by_a_process_of_its_own(void **state)
 {
     struct box *box = *state;
@@ -169,7 +169,7 @@ static void a_stale_value_is_refreshed_by_a_process_of_its_own(void **state)
     assert_int_equal(run(box, "cache k --ttl 5m --stale 1h -- sh -c '"
                               "until [ -e go -o ! -e in ]; do sleep 0.01; done; "
                               "readlink /proc/$$/fd/0 /proc/$$/fd/2; "
-                              "set -- $(cat /proc/$PPID/stat); echo $(($1 - $6))'"),
+                              "set -- $(cat /proc/$PPID/stat); echo $(($4 - $6))'"),
                      0);
     assert_string_equal(box->out, "old");
     assert_string_equal(box->err, "");

@@ -1,70 +1,290 @@
-/* tests/client/test_kvctl_child.c - who gets the signals that kvctl passes on. */
+/* tests/client/test_kvctl_child.c - the guarantees of client/kvctl/child.h. */
+#include <fcntl.h>
 #include <setjmp.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <sys/prctl.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include <cmocka.h>
 #include <uv.h>
 
-#include "client/kvctl/ctl.h"
+#include "client/kvctl/child.h"
 
-/* A process that waits for its end, in a group of its own. */
-static pid_t start(void)
+enum {
+    HANG_SECONDS = 120,
+    LONG_LEASE_MS = 60000,
+};
+
+/* Scripts write lines to descriptor 8 and read lines from their stdin. */
+static int from_script[2], to_script[2];
+static struct arena scratch;
+
+static int setup(void **state)
 {
-    pid_t pid = fork();
-
-    assert_true(pid >= 0);
-    if (pid == 0) {
-        (void)prctl(PR_SET_PDEATHSIG, SIGKILL); /* If the test fails. */
-        for (;;) {
-            (void)pause();
-        }
-    }
-    assert_int_equal(setpgid(pid, pid), 0);
-    return pid;
-}
-
-/* Does the signal end it within five seconds? */
-static bool is_ended_by(pid_t pid, int signal)
-{
-    uint64_t end = uv_hrtime() + 5000000000ull;
-    int status = 0;
-    pid_t ended = 0;
-
-    while (ended == 0 && uv_hrtime() < end) {
-        ended = waitpid(pid, &status, WNOHANG);
-        uv_sleep(1);
-    }
-    return ended == pid && WIFSIGNALED(status) && WTERMSIG(status) == signal;
-}
-
-/* Ctrl-C of a terminal reaches its foreground group by itself: twice would be as if the
- * user had pressed it twice. All others hear of it from kvctl. */
-static void a_group_that_was_told_is_left_out(void **state)
-{
-    struct arena scratch;
-    pid_t told = start();
-    pid_t other = start();
+    static const struct sigaction usual = {.sa_handler = SIG_DFL};
 
     (void)state;
+    (void)alarm(HANG_SECONDS);
+    (void)sigaction(SIGINT, &usual, NULL);
     arena_init(&scratch, 16 * 1024, 0);
-    assert_int_equal(ctl_child_signal(&scratch, SIGINT, told), 2);
-    assert_true(is_ended_by(other, SIGINT));
-    assert_int_equal(ctl_child_signal(&scratch, 0, 0), 1); /* Nothing but a count. */
-    assert_int_equal(ctl_child_signal(&scratch, SIGTERM, 0), 1);
-    assert_true(is_ended_by(told, SIGTERM));
-    assert_int_equal(ctl_child_signal(&scratch, SIGTERM, 0), 0);
-    arena_close(&scratch);
+    assert_int_equal(dup2(STDERR_FILENO, 8), 8); /* Keeps the pipes away from it. */
+    assert_int_equal(pipe2(from_script, O_CLOEXEC), 0);
+    assert_int_equal(pipe2(to_script, O_CLOEXEC), 0);
+    assert_int_equal(dup2(from_script[1], 8), 8);
+    return close(from_script[1]);
 }
+
+static int teardown(void **state)
+{
+    (void)state;
+    arena_close(&scratch);
+    return close(from_script[0]) | close(to_script[0]) | close(to_script[1]);
+}
+
+static struct ctl_child start(uint32_t lease_ms, const char *script)
+{
+    static const char *const no_variables[] = {NULL};
+    static const char *words[] = {"sh", "-c", NULL, NULL};
+    struct ctl_child c = {.words = words,
+                          .variables = no_variables,
+                          .input = to_script[0],
+                          .lease_ms = lease_ms};
+
+    words[2] = script;
+    assert_int_equal(ctl_child_start(&c, &scratch), CTL_OK);
+    assert_int_equal(close(8), 0);
+    return c;
+}
+
+/* "" means that all processes of the script have exited. */
+static void expect_line(const char *expected)
+{
+    char line[64] = "";
+
+    for (size_t i = 0; i + 1 < sizeof line && read(from_script[0], &line[i], 1) == 1;
+         i++) {
+        if (line[i] == '\n') {
+            line[i] = '\0';
+            break;
+        }
+    }
+    assert_string_equal(line, expected);
+}
+
+static void send_line(void)
+{
+    assert_int_equal(write(to_script[1], "\n", 1), 1);
+}
+
+static int status_of(struct ctl_child *c)
+{
+    assert_true(ctl_child_poll(c, true));
+    return c->status;
+}
+
+/* Fails if the command ends although a descendant waits for a line. */
+static void expect_running(struct ctl_child *c)
+{
+    uv_sleep(150);
+    assert_false(ctl_child_poll(c, false));
+}
+
+#define EXITS_0_ON_TERM "trap 'exit 0' TERM; echo ready >&8; read line"
+
+static void status_0_after_a_forwarded_signal_is_not_success(void **state)
+{
+    struct ctl_child c = start(0, EXITS_0_ON_TERM);
+
+    (void)state;
+    expect_line("ready");
+    ctl_child_signal(&c, SIGTERM);
+    assert_int_equal(status_of(&c), 143);
+}
+
+static void status_0_after_a_stop_is_not_success(void **state)
+{
+    struct ctl_child c = start(0, EXITS_0_ON_TERM);
+
+    (void)state;
+    expect_line("ready");
+    ctl_child_stop(&c, UINT64_MAX);
+    assert_int_equal(status_of(&c), 143);
+}
+
+/* systemd signals every process of a unit. */
+static void status_0_after_a_signal_to_all_processes_is_not_success(void **state)
+{
+    struct ctl_child c = start(0, "echo ready >&8; read line");
+
+    (void)state;
+    expect_line("ready");
+    assert_int_equal(kill(c.supervisor, SIGTERM), 0);
+    send_line();
+    assert_int_equal(status_of(&c), 143);
+}
+
+static void a_stopped_command_ends_with_its_last_descendant(void **state)
+{
+    struct ctl_child c =
+        start(0, "exec 7<&0; setsid sh -c 'trap \"echo stopping >&8; read line; exit\" "
+                 "TERM; echo ready >&8; read line' <&7 & trap 'exit 9' TERM; wait");
+
+    (void)state;
+    expect_line("ready");
+    ctl_child_signal(&c, SIGTERM);
+    expect_line("stopping");
+    expect_running(&c);
+    send_line();
+    assert_int_not_equal(status_of(&c), 0);
+    expect_line("");
+}
+
+static void background_jobs_get_sigterm_after_sigint_ended_the_command(void **state)
+{
+    struct ctl_child c = start(0, "(echo ready >&8; exec sleep 600) & read line");
+
+    (void)state;
+    expect_line("ready");
+    ctl_child_signal(&c, SIGINT);
+    assert_int_equal(status_of(&c), 130);
+    expect_line("");
+}
+
+static void sigkill_comes_at_the_latest_time(void **state)
+{
+    struct ctl_child c =
+        start(LONG_LEASE_MS, "trap '' TERM; sleep 600 & echo ready >&8; read line");
+    uint64_t began_ms;
+
+    (void)state;
+    expect_line("ready");
+    began_ms = uv_hrtime() / 1000000;
+    ctl_child_stop(&c, began_ms + 100);
+    assert_int_equal(status_of(&c), 137);
+    assert_in_range(uv_hrtime() / 1000000 - began_ms, 100, 4999);
+    expect_line("");
+}
+
+#define BACKGROUND_JOB(launcher) \
+    "exec 7<&0; " launcher " sh -c 'echo ready >&8; read line; echo done >&8' <&7 &"
+
+static void a_command_under_a_lease_ends_with_its_background_jobs(void **state)
+{
+    struct ctl_child c = start(LONG_LEASE_MS, BACKGROUND_JOB(""));
+
+    (void)state;
+    expect_line("ready");
+    expect_running(&c);
+    send_line();
+    assert_int_equal(status_of(&c), 0);
+    expect_line("done");
+}
+
+static void expect_job_outlives(struct ctl_child c)
+{
+    assert_int_equal(status_of(&c), 0);
+    expect_line("ready");
+    send_line();
+    expect_line("done");
+}
+
+static void a_detached_process_outlives_a_command_under_a_lease(void **state)
+{
+    (void)state;
+    expect_job_outlives(start(LONG_LEASE_MS, BACKGROUND_JOB("setsid")));
+}
+
+static void a_background_job_outlives_a_command_without_a_lease(void **state)
+{
+    (void)state;
+    expect_job_outlives(start(0, BACKGROUND_JOB("")));
+}
+
+/* The supervisor sees the death of kvctl as the end of the socket. */
+static void descendants_are_killed_after_kvctl_has_died(void **state)
+{
+    struct ctl_child c =
+        start(500, "(trap '' TERM; setsid sleep 600 &); echo ready >&8; read line");
+
+    (void)state;
+    expect_line("ready");
+    assert_int_equal(close(c.channel), 0);
+    expect_line("");
+    assert_int_equal(waitpid(c.supervisor, NULL, 0), c.supervisor);
+}
+
+/* Plays kvctl in a session of its own on `terminal`. Exits with the command's status. */
+static _Noreturn void run_on_terminal(const char *terminal)
+{
+    struct ctl_child c;
+    sigset_t interrupt;
+    int signal;
+
+    (void)alarm(HANG_SECONDS);
+    if (setsid() < 0 || open(terminal, O_RDWR | O_CLOEXEC) < 0) {
+        _exit(1);
+    }
+    c = start(0, "n=0; trap 'n=$((n + 1)); echo interrupted >&8' INT; "
+                 "trap 'exit $((10 + n))' TERM; echo ready >&8; while :; do read line; "
+                 "done");
+    (void)sigemptyset(&interrupt);
+    (void)sigaddset(&interrupt, SIGINT);
+    (void)sigprocmask(SIG_BLOCK, &interrupt, NULL);
+    (void)kill(getppid(), SIGUSR1);
+    (void)sigwait(&interrupt, &signal);
+    uv_sleep(100); /* Two signals that are pending together would merge. */
+    ctl_child_signal(&c, signal);
+    uv_sleep(100);
+    ctl_child_signal(&c, SIGTERM);
+    (void)ctl_child_poll(&c, true);
+    _exit(c.status);
+}
+
+static void ctrl_c_reaches_the_command_once(void **state)
+{
+    int master = posix_openpt(O_RDWR | O_NOCTTY | O_CLOEXEC);
+    int signal, status = 0;
+    sigset_t started;
+    pid_t pid;
+
+    (void)state;
+    assert_true(master >= 0 && grantpt(master) == 0 && unlockpt(master) == 0);
+    (void)sigemptyset(&started);
+    (void)sigaddset(&started, SIGUSR1);
+    (void)sigprocmask(SIG_BLOCK, &started, NULL);
+    pid = fork();
+    if (pid == 0) {
+        run_on_terminal(ptsname(master));
+    }
+    assert_int_equal(sigwait(&started, &signal), 0);
+    expect_line("ready");
+    assert_int_equal(write(master, "\003", 1), 1);
+    expect_line("interrupted");
+    assert_int_equal(waitpid(pid, &status, 0), pid);
+    assert_int_equal(WEXITSTATUS(status), 11);
+    assert_int_equal(close(master) | close(8), 0);
+}
+
+#define CASE(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_group_that_was_told_is_left_out),
+        CASE(status_0_after_a_forwarded_signal_is_not_success),
+        CASE(status_0_after_a_stop_is_not_success),
+        CASE(status_0_after_a_signal_to_all_processes_is_not_success),
+        CASE(a_stopped_command_ends_with_its_last_descendant),
+        CASE(background_jobs_get_sigterm_after_sigint_ended_the_command),
+        CASE(sigkill_comes_at_the_latest_time),
+        CASE(a_command_under_a_lease_ends_with_its_background_jobs),
+        CASE(a_detached_process_outlives_a_command_under_a_lease),
+        CASE(a_background_job_outlives_a_command_without_a_lease),
+        CASE(descendants_are_killed_after_kvctl_has_died),
+        CASE(ctrl_c_reaches_the_command_once),
     };
 
     if (argc > 1) {

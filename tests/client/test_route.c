@@ -668,6 +668,39 @@ static void an_address_of_the_map_is_used_only_for_its_own_node(void **state)
     fake_server_stop(other);
 }
 
+static int put_error(struct kv_client *client)
+{
+    const struct kv_result *r = kv_wait(client, kv_put(kv_str("k"), kv_str("v")));
+    int error = r->error;
+
+    kv_result_free(r);
+    return error;
+}
+
+static void another_cluster_has_its_own_error_only_on_request(void **state)
+{
+    struct cluster *c = *state;
+    struct kv_client *client = NULL;
+    struct kv_options options;
+
+    kv_options_init(&options);
+    options.endpoints = fake_server_endpoint(c->servers[0]);
+    options.routing = KV_ROUTE_ENDPOINTS;
+    options.deadline_ms = 2000;
+    options.connect_rounds = 1;
+    assert_int_equal(kv_new(&options, &client), 0);
+    assert_int_equal(put_error(client), 0);
+    c->map->cluster++;
+    fake_server_set_map(c->servers[0], c->map, c->leaders);
+    fake_server_script(c->servers[0],
+                       (struct fake_step){.method = RPC_KV_PUT, .action = FAKE_DROP});
+    assert_int_equal(put_error(client), KV_ERR_UNKNOWN); /* It was sent to the first. */
+    assert_int_equal(put_error(client), KV_ERR_CONNECT);
+    kv_report_other_cluster(client);
+    assert_int_equal(put_error(client), KV_ERR_OTHER_CLUSTER);
+    kv_free(client);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -693,6 +726,7 @@ int main(int argc, char **argv)
         WITH_CLUSTER(no_call_waits_for_an_address_that_leads_nowhere),
         WITH_CLUSTER(loopback_addresses_of_another_host_are_left_alone),
         WITH_CLUSTER(an_address_of_the_map_is_used_only_for_its_own_node),
+        WITH_CLUSTER(another_cluster_has_its_own_error_only_on_request),
     };
 
     if (argc > 1) {

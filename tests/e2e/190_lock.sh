@@ -125,9 +125,9 @@ exits "behind -- stands the command" 2 ctl election e -- true
 leader() { ctl election e here --wait 20s -- "$kvctl" election e | grep -q here; }
 ok "an election shows who leads" leader
 
-ctl lock l --ttl 2s --wait 20s -- sh -c 'trap "exit 9" TERM; while :; do sleep 0.1; done' 2> /dev/null &
+ctl lock l --ttl 5s --wait 20s -- sh -c 'trap "exit 9" TERM; echo > "$work/trapped"; while :; do sleep 0.1; done' 2> /dev/null &
 holder=$!
-sleep 1
+within 20 test -e "$work/trapped" > /dev/null
 cluster kill 1 2
 lost() { wait "$holder"; [ $? -eq 9 ]; }
 ok "a command ends when nobody confirms its lock" lost

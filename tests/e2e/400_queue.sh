@@ -5,7 +5,7 @@
 # key: so nothing depends on how fast the machine is. One case lets a lease run out.
 # shellcheck disable=SC2016,SC2317,SC1010  # scripts for other shells; functions that ok() calls; txn's then
 . "$(dirname "$0")/lib.sh"
-plan 76
+plan 77
 
 ok "three nodes start" up 3
 PATH=$BIN:$PATH
@@ -83,6 +83,10 @@ for i in $(seq 40); do printf 'then add {far}q/ %s ' "$i"; done | xargs kvctl tx
 run kvctl queue work far --count 39 --backoff 1h -- false 2> /dev/null
 is "nor do pages of them" 40 run kvctl queue work far --count 1 -- cat
 
+kvctl del "$(kvctl range --prefix '{far}q/' --keys-only | sed -n 7p)" > /dev/null
+kvctl queue push far 41 > /dev/null
+is "a job that is gone during its backoff is not counted" "ready 1  at work 0  later 38  dead 0" counts far
+
 # ---- workers that wait, and are told to end ----
 
 kvctl queue work idle -- sh -c 'cat > "$OUTSIDE/began"; until [ -e "$OUTSIDE/go" ]; do sleep 0.05; done' 2> "$work/idle.err" &
@@ -155,7 +159,7 @@ kvctl queue push kill lease > /dev/null
 ok "a dead worker's lease runs out, which wakes the next" timeout 25 kvctl queue work kill --drain -- "$work/job.sh"
 
 kvctl queue push kill late > /dev/null
-kvctl queue work kill --count 1 -- sh -c '"$0"; kill -STOP $PPID; touch "$OUTSIDE/stopped"' "$work/job.sh" 2> "$work/late.err" &
+kvctl queue work kill --count 1 -- sh -c '"$0"; kill -STOP "${KVCTL_AT_END%%:*}"; touch "$OUTSIDE/stopped"' "$work/job.sh" 2> "$work/late.err" &
 worker=$!
 within 30 test -e "$OUTSIDE/stopped"
 kvctl del --prefix '{kill}w/' > /dev/null

@@ -32,13 +32,13 @@ static int put(struct machine *m, const char *lock, uint64_t token)
     struct command c = machine_command(COMMAND_KV_PUT, "key");
 
     c.value = kv_bytes_str("v");
-    c.fence = (struct command_fence){kv_bytes_str(lock), token, 0};
+    c.fence = (struct command_fence){kv_bytes_str(lock), token, 0, {0}};
     return machine_run(m, &c).code;
 }
 
 static enum fence_verdict look(struct machine *m, const char *lock, uint64_t token)
 {
-    struct command_fence fence = {kv_bytes_str(lock), token, 0};
+    struct command_fence fence = {kv_bytes_str(lock), token, 0, {0}};
     enum fence_verdict verdict;
 
     assert_int_equal(apply_fence_look(&m->apply, &fence, &verdict), 0);
@@ -66,7 +66,7 @@ static int put_beside(struct machine *m, uint64_t token, uint64_t oldest)
     struct command c = machine_command(COMMAND_KV_PUT, "key");
 
     c.value = kv_bytes_str("v");
-    c.fence = (struct command_fence){kv_bytes_str("s"), token, oldest};
+    c.fence = (struct command_fence){kv_bytes_str("s"), token, oldest, {0}};
     return machine_run(m, &c).code;
 }
 
@@ -126,7 +126,7 @@ static void a_fenced_write_changes_nothing(void **state)
     {
         struct command c = machine_command(COMMAND_KV_DEL, "key");
 
-        c.fence = (struct command_fence){kv_bytes_str("l"), 4, 0};
+        c.fence = (struct command_fence){kv_bytes_str("l"), 4, 0, {0}};
         assert_int_equal(machine_run(m, &c).code, KV_EFENCED);
     }
     assert_int_equal(state_get(m->st, ROW_KV, kv_bytes_str("key"), &m->keep, &row), 0);

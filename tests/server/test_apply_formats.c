@@ -132,7 +132,10 @@ static const struct {
      {COMMAND_KV_DEL, 9, .key = B("k"), .idem = {B("i"), 5, 1}, .fence = {B("l"), 1}}},
     {"b2 b1 h9 b61 q11 q13 q12 q14 q16 h4 'lock q17 w18 q15 h1 w0 'k",
      {COMMAND_KV_PUT, 9, .key = B("k"), .ttl_ms = 18, .has_if_rev = true, .if_rev = 17,
-      .session = {11, 13, 12, 14}, .fence = {B("lock"), 16, 15}}},
+      .session = {11, 13, 12, 14}, .fence = {B("lock"), 16, 15, {0}}}},
+    {"b2 b2 h9 b132 q3 h1 'l h19 q1 q2 h1 'o h1 'k",
+     {COMMAND_KV_DEL, 9, .key = B("k"),
+      .fence = {B("l"), 3, 0, B("\1\0\0\0\0\0\0\0\2\0\0\0\0\0\0\0\1\0o")}}},
 };
 
 static void a_command_has_the_bytes_that_logs_hold(void **state)
@@ -185,9 +188,6 @@ static void a_command_that_no_encoder_writes_is_refused(void **state)
         "b2 b2 h9 b4 q0 h1 'l h1 'k",
         "b2 b2 h9 b16 w5 h1 'k",
         "b2 b17 h9 b16 w0 h1 'k",
-        "b2 b17 h9 b64 q5 h1 'k",
-        "b2 b17 h9 b80 w5 q4294967296 h1 'k",
-        "b2 b2 h9 b64 q4294967296 h1 'k",
         "b2 b4 h9 b8 q5 q1 h1 'k",
         "b2 b2 h9 b36 q5 h1 'l q0 h1 'k",
         "b2 b2 h9 b36 q5 h1 'l q6 h1 'k",
@@ -197,8 +197,10 @@ static void a_command_that_no_encoder_writes_is_refused(void **state)
         "b2 b20 h0 b1 q1 q7 q7 q8 h5",
     };
     static const char *const later[] = {
-        "b0 b2 h9 h1 'k", "b3 b2 h9 h1 'k",      "b1 b0 h9",
-        "b1 b255 h9",     "b2 b2 h9 b128 h1 'k",
+        "b0 b2 h9 h1 'k",
+        "b3 b2 h9 h1 'k",
+        "b1 b0 h9",
+        "b1 b255 h9",
     };
     struct command c;
 

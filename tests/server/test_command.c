@@ -45,7 +45,7 @@ static const struct command *examples(size_t *out_count)
     c[8] = c[1];
     c[8].idem = (struct command_idem){kv_bytes_str("order-1"), 77, 60000};
     c[9] = c[4];
-    c[9].fence = (struct command_fence){kv_bytes_str("lock"), 3, 0};
+    c[9].fence = (struct command_fence){kv_bytes_str("lock"), 3, 0, {0}};
     c[10] = c[2];
     c[10].session = (struct command_session){1, 2, 0, 0};
     c[10].fence = c[9].fence;
@@ -215,7 +215,7 @@ static void the_body_is_the_same_whatever_the_prefix_says(void **state)
     command_encode(&c, plain);
     assert_int_equal(command_decode(kv_bytes(plain, len), &back[0]), 0);
     c.session = (struct command_session){1, 2, 1, 4};
-    c.fence = (struct command_fence){kv_bytes_str("lock"), 3, 0};
+    c.fence = (struct command_fence){kv_bytes_str("lock"), 3, 0, {0}};
     len = command_bytes(&c);
     command_encode(&c, prefixed);
     assert_int_equal(command_decode(kv_bytes(prefixed, len), &back[1]), 0);
@@ -261,7 +261,7 @@ static void an_oldest_token_needs_its_token(void **state)
     assert_int_equal(command_decode(kv_bytes(out, len), &back), KV_ECORRUPT);
 }
 
-static void a_prefix_of_a_later_version_stops_the_replica(void **state)
+static void outer_fences_without_a_fence_are_refused(void **state)
 {
     uint8_t out[128];
     struct command c = {.kind = COMMAND_KV_DEL};
@@ -274,7 +274,7 @@ static void a_prefix_of_a_later_version_stops_the_replica(void **state)
     len = command_bytes(&c);
     command_encode(&c, out);
     out[4] = 1 | 1 << 7;
-    assert_int_equal(command_decode(kv_bytes(out, len), &back), KV_EFORMAT);
+    assert_int_equal(command_decode(kv_bytes(out, len), &back), KV_ECORRUPT);
 }
 
 static void only_ttls_above_32_bits_use_the_long_prefix(void **state)
@@ -536,7 +536,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(the_body_is_the_same_whatever_the_prefix_says),
         cmocka_unit_test(if_rev_goes_there_and_back),
         cmocka_unit_test(an_oldest_token_needs_its_token),
-        cmocka_unit_test(a_prefix_of_a_later_version_stops_the_replica),
+        cmocka_unit_test(outer_fences_without_a_fence_are_refused),
         cmocka_unit_test(only_ttls_above_32_bits_use_the_long_prefix),
         cmocka_unit_test(prefixes_that_no_encoder_writes_are_refused),
         cmocka_unit_test(flags_that_a_cas_does_not_have_are_refused),

@@ -1,6 +1,9 @@
 /* tests/server/test_lock_view.c - made-up tokens, and what it takes to know them. */
 #include "tests/server/lock_test.h"
 
+#include "rpc/level.h"
+#include "rpc/waits.h"
+
 /* A made-up token would shut out all true ones. */
 static void a_token_that_nobody_was_given_changes_nothing(void **state)
 {
@@ -17,6 +20,61 @@ static void a_token_that_nobody_was_given_changes_nothing(void **state)
 
     assert_int_equal(fenced_put(f, key, "l", token), 0);
     assert_int_equal(fenced_get(f, key, "l", token), 0);
+}
+
+/* A put with the fence of "inner", and that of "outer" in option `under`. */
+static int nested_put(struct fixture *f, const char *key, uint64_t inner,
+                      uint64_t outer)
+{
+    struct rpc_request q = request_of(RPC_KV_PUT, key);
+    uint8_t under[RPC_UNDER_BYTES_MAX];
+    uint8_t *end =
+        rpc_under_put(under, &(struct rpc_under){kv_bytes_str("outer"), outer});
+
+    q.value = kv_bytes_str("v");
+    if (inner != 0) {
+        fence(&q, "inner", inner);
+    }
+    q.options.under = kv_bytes(under, (size_t)(end - under));
+    q.options.has |= RPC_OPT_BIT(RPC_OPT_under);
+    return call(f, &q);
+}
+
+static void an_outer_fence_is_validated_checked_and_noted(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t inner = acquire(f, "inner", "ann");
+    uint64_t former = acquire(f, "outer", "ann");
+    uint64_t outer;
+    char key[16];
+
+    assert_true(release(f, "outer", former));
+    outer = acquire(f, "outer", "bob");
+    for (uint32_t k = 0; k < 8; k++) { /* In the groups of both locks, and in others. */
+        (void)snprintf(key, sizeof key, "key%u", k);
+        assert_int_equal(nested_put(f, key, inner, outer + 1000), KV_EFENCED);
+        assert_int_equal(nested_put(f, key, inner + 1000, outer), KV_EFENCED);
+        assert_int_equal(nested_put(f, key, inner, outer), 0);
+        assert_int_equal(nested_put(f, key, inner, former), KV_EFENCED);
+        assert_int_equal(fenced_put(f, key, "outer", former), KV_EFENCED);
+    }
+    assert_int_equal(nested_put(f, key, 0, outer), KV_EBADREQUEST);
+}
+
+static void outer_fences_are_refused_below_their_feature_level(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t inner = acquire(f, "inner", "ann");
+    uint64_t outer = acquire(f, "outer", "ann");
+
+    for (uint32_t i = 1; i <= 3; i++) {
+        f->net->nodes[i].node->map.level = LEVEL_NUMBERS - 1;
+    }
+    assert_int_equal(nested_put(f, "key", inner, outer), KV_EBADREQUEST);
+    for (uint32_t i = 1; i <= 3; i++) {
+        f->net->nodes[i].node->map.level = LEVEL_NEWEST;
+    }
+    assert_int_equal(nested_put(f, "key", inner, outer), 0);
 }
 
 /* The leader of the key's group knows nothing of the lock at first: it asks, once. */
@@ -320,6 +378,9 @@ int main(int argc, char **argv)
         CASE(a_token_that_nobody_was_given_changes_nothing),
         CASE(a_new_token_is_believed_everywhere_at_once),
         SPREAD(a_new_token_is_believed_everywhere_at_once),
+        CASE(an_outer_fence_is_validated_checked_and_noted),
+        SPREAD(an_outer_fence_is_validated_checked_and_noted),
+        CASE(outer_fences_are_refused_below_their_feature_level),
         CASE(without_the_locks_group_nothing_is_done),
         CASE(a_revision_that_was_no_token_changes_nothing),
         SPREAD(a_revision_that_was_no_token_changes_nothing),

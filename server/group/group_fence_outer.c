@@ -1,0 +1,69 @@
+/* server/group/group_fence_outer.c - keeps a write's option `under` in its request. */
+#include "server/group/group_fence_outer.h"
+
+#include "raft/base/err.h"
+#include "rpc/level.h"
+#include "rpc/waits.h"
+#include "server/group/group_parts.h"
+
+bool group_fence_outer_doubted(const struct request *req, struct command_fence *out)
+{
+    size_t valid = req->outer_fences_valid_bytes;
+    struct kv_bytes rest;
+
+    if (valid == req->outer_fences.len) {
+        return false;
+    }
+    rest = kv_bytes(req->outer_fences.data + valid, req->outer_fences.len - valid);
+    return command_outer_fence_next(&rest, out);
+}
+
+struct kv_bytes group_fence_doubted_lock(const struct request *req)
+{
+    struct command_fence outer;
+
+    return group_fence_outer_doubted(req, &outer) ? outer.lock
+                                                  : req->rpc.options.fence_lock;
+}
+
+bool group_fence_take_outer(struct node *n, struct request *req)
+{
+    struct rpc_options *o = &req->rpc.options;
+    uint8_t *begin, *end;
+    struct rpc_under one;
+
+    if (o->under.len == 0 || rpc_method_kind(req->rpc.method) == RPC_KIND_LOCK) {
+        return true;
+    }
+    if (o->fence_lock.len == 0) {
+        reply_error(req, KV_EBADREQUEST, "option under of a write needs option fence");
+        return false;
+    }
+    if (!n->map_known) {
+        reply_error(req, KV_EBUSY, "this node has no cluster map yet; try again");
+        return false;
+    }
+    if (n->map.level < LEVEL_NUMBERS) {
+        reply_error(
+            req, KV_EBADREQUEST,
+            "a write below nested locks needs feature level %d, the cluster has "
+            "%u; run: kvctl cluster upgrade",
+            LEVEL_NUMBERS, n->map.level);
+        return false;
+    }
+    begin = arena_alloc(&req->arena, o->under.len + (size_t)RPC_UNDER_MAX *
+                                                        (COMMAND_OUTER_FENCE_BYTES -
+                                                         RPC_UNDER_HEAD_BYTES));
+    if (begin == NULL || arena_copy(&req->arena, o->under, &o->under) != 0) {
+        reply_error(req, KV_EBUSY, "no memory for the request; try again");
+        return false;
+    }
+    end = begin;
+    for (struct kv_bytes rest = o->under; rpc_under_next(&rest, &one);) {
+        end = command_outer_fence_put(
+            end, &(struct command_fence){.lock = one.lock, .token = one.token});
+    }
+    req->outer_fences = kv_bytes(begin, (size_t)(end - begin));
+    req->outer_fences_valid_bytes = 0;
+    return true;
+}
