@@ -273,9 +273,14 @@ $(eval $(call archive,$(LIBCLIENT),$(call pic,$(CLIENT_SRC) $(KVBASE_SRC))))
 
 # libkv.a is for others: one object in which only what kv.h declares has a name.
 # Our own programs and tests link libclient.a, the same code with all its names.
-$(LIBKV): $(LIBCLIENT)
+LIBKV_OBJ := $(call pic,$(filter-out net/batch.c,$(CLIENT_SRC) $(KVBASE_SRC))) $(O)/pic/net/batch_plain.o
+$(O)/pic/net/batch_plain.o: net/batch.c $(O)/flags
+	$(call say,CC,$@)
+	@mkdir -p $(@D)
+	$(Q)$(CC) $(filter-out -fPIE,$(ALL_CFLAGS)) $(STRICT) -DKV_WITHOUT_URING -fPIC -fvisibility=hidden -MMD -MP -c $< -o $@
+$(LIBKV): $(LIBKV_OBJ) $(LIBCLIENT).list
 	$(call say,AR,$@)
-	$(Q)$(LD) -r -o $(O)/libkv.o --whole-archive $<
+	$(Q)$(LD) -r -o $(O)/libkv.o $(LIBKV_OBJ)
 	$(Q)$(OBJCOPY) --localize-hidden $(O)/libkv.o
 	$(Q)rm -f $@ && $(AR) rcs $@ $(O)/libkv.o
 

@@ -3,6 +3,7 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "client/door.h"
 #include "client/fill.h"
@@ -168,7 +169,8 @@ static int options_take(struct kv_client *c, const struct kv_options *options)
     }
     if (c->options.beside != NULL &&
         (c->options.loop == NULL || c->options.beside->state == CLIENT_ENDING ||
-         c->options.beside->loop != c->options.loop)) {
+         c->options.beside->loop != c->options.loop ||
+         c->options.beside->pid != c->pid)) {
         return KV_EINVAL;
     }
     return 0;
@@ -181,6 +183,7 @@ static int client_init(struct kv_client *c, const struct kv_options *options)
     int rc;
 
     c->magic = CLIENT_MAGIC;
+    c->pid = getpid();
     arena_init(&c->results, 16 * 1024, RESULTS_BYTES_MAX);
     rc = options_take(c, options);
     if (rc == 0) {
@@ -302,12 +305,13 @@ static void own_loop_finish(uv_loop_t *loop)
 
 void kv_close(struct kv_client *c, void (*on_closed)(void *ctx), void *ctx)
 {
-    uv_loop_t *own_loop = c->own_loop;
+    uv_loop_t *own_loop;
 
     KV_ASSERT(c->magic == CLIENT_MAGIC);
-    if (c->state != CLIENT_OPEN) {
+    if (c->state != CLIENT_OPEN || !kv_fork_prepare_close(c)) {
         return;
     }
+    own_loop = c->own_loop;
     c->state = CLIENT_CLOSING;
     c->on_closed = on_closed;
     c->on_closed_ctx = ctx;
@@ -327,6 +331,9 @@ void kv_free(struct kv_client *c)
     KV_ASSERT(c->magic == CLIENT_MAGIC);
     if (c->is_freeing || c->state == CLIENT_ENDING) {
         return; /* A callback asks once more. */
+    }
+    if (!kv_fork_prepare_close(c)) {
+        return;
     }
     own_loop = c->own_loop;
     c->is_freeing = true;

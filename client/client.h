@@ -336,6 +336,7 @@ struct kv_client {
     uv_loop_t *loop;
     uv_loop_t *own_loop; /* NULL when the loop is the user's. */
     bool is_freeing;     /* kv_free() is calling back. */
+    pid_t pid;           /* The process that owns the loop; see fork.c. */
     struct kv_options options;
     struct prng prng;
     uint32_t handles;     /* uv handles and lookups that must still call back. */
@@ -397,6 +398,17 @@ void kv_client_log(const struct kv_client *c, enum kv_log_level level,
 
 /* Finds or makes the connection for host and port; NULL when there is no room. */
 struct kv_conn *kv_client_conn(struct kv_client *c, const char *host, uint32_t port);
+
+/* ---- fork.c ---- */
+
+/* Must precede any use of the loop or the session for the caller. In a child process it
+ * renews a client with a private loop, and refuses another one with KV_EINVAL. Returns
+ * 0, or an error with its text in c->last_error. */
+KV_MUST_CHECK int kv_fork_enter(struct kv_client *c);
+
+/* Makes it safe to close the client's handles in this process. Returns false if that
+ * failed; the client must then be left as it is. */
+KV_MUST_CHECK bool kv_fork_prepare_close(struct kv_client *c);
 
 /* ---- call.c ---- */
 

@@ -473,6 +473,7 @@ int kv_fill(struct kv_client *c, const struct kv_fill_options *o)
     bool is_first;
     int rc = admit(c, o);
 
+    rc = rc != 0 ? rc : kv_fork_enter(c);
     if (rc != 0) {
         return rc;
     }

@@ -6,6 +6,9 @@
  * io_uring, one call reads all their connections and one writes them (net/stream.h).
  */
 #include "client/client.h"
+
+#include <unistd.h>
+
 #include "raft/base/fetch.h"
 
 enum {
@@ -29,6 +32,7 @@ struct kv_io *kv_io_new(void)
         kv_io_free(io);
         return NULL;
     }
+    io->streams.batch.owner = getpid();
     return io;
 }
 

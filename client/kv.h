@@ -17,6 +17,12 @@
  *
  * Threads:  A kv_client is not thread-safe: use one per thread or lock around it;
  *           different clients may be used from different threads at once.
+ * Fork:     a child may go on using a client with a private loop (kv_open()). It gets
+ *           its own session and connections, and keeps the session token. The parent's
+ *           descriptors stay open, unused, until the child closes them or calls exec.
+ *           A client on your own loop belongs to the parent, and so do its calls and
+ *           watches: in a child new calls get KV_ERR_INVALID, and results say nothing
+ *           about the parent's calls. Free it there and create a new one.
  * Memory:   the library copies what you pass in, before the call returns.
  * Limits:   key 1 to 480 bytes, value up to 1 MiB, 1,024 requests under way per
  *           connection, one connection per node.

@@ -320,12 +320,15 @@ static int start(struct kv_client *c, const struct kv_request *request,
 int kv_start(struct kv_client *c, struct kv_request request, kv_callback callback,
              void *ctx)
 {
+    int rc;
+
     if (callback == NULL || c->own_loop != NULL) {
         return refuse(c, KV_EINVAL,
                       callback == NULL ? "no callback"
                                        : "kv_start() needs a client on your own loop");
     }
-    return start(c, &request, callback, ctx);
+    rc = kv_fork_enter(c);
+    return rc != 0 ? rc : start(c, &request, callback, ctx);
 }
 
 int kv_trace_parent(struct kv_client *c, const char *traceparent)
@@ -389,6 +392,10 @@ const struct kv_result *kv_wait(struct kv_client *c, struct kv_request request)
 
     if (c->own_loop == NULL) {
         rc = refuse(c, KV_EINVAL, "kv_wait() needs a client with a private loop");
+        return kv_result_error(request.op, rc, c->last_error);
+    }
+    rc = kv_fork_enter(c);
+    if (rc != 0) {
         return kv_result_error(request.op, rc, c->last_error);
     }
     is_blocked = sigpipe_block(&old);

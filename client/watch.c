@@ -616,6 +616,7 @@ int kv_watch_start(struct kv_client *c, const struct kv_watch_options *options,
     struct kv_watch *w;
     int rc = options_check(c, options);
 
+    rc = rc != 0 ? rc : kv_fork_enter(c);
     if (rc != 0) {
         return rc;
     }

@@ -2,14 +2,46 @@
 #include "net/batch.h"
 
 #include <errno.h>
-#include <liburing.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 #include "raft/base/arena.h"
 
 enum {
     FLAGS = MSG_DONTWAIT | MSG_NOSIGNAL,
 };
+
+static void plain_run(enum batch_kind kind, struct batch_op *op)
+{
+    do {
+        op->result = kind == BATCH_SEND ? send(op->fd, op->data, op->len, FLAGS)
+                                        : recv(op->fd, op->data, op->len, FLAGS);
+    } while (op->result < 0 && errno == EINTR);
+    if (op->result < 0) {
+        op->result = -errno;
+    }
+}
+
+/* libkv.a is built without io_uring, so that the libraries that programs must link with
+ * it stay the same as in earlier releases. */
+#ifdef KV_WITHOUT_URING
+
+bool batch_open(struct batch *b)
+{
+    (void)b;
+    return false;
+}
+
+void batch_close(struct batch *b)
+{
+    (void)b;
+}
+
+#define ring_run(ring, kind, ops, count) 0
+
+#else
+
+#include <liburing.h>
 
 bool batch_open(struct batch *b)
 {
@@ -42,17 +74,6 @@ void batch_close(struct batch *b)
         io_uring_queue_exit(b->ring);
         kv_mem_free(b->ring);
         b->ring = NULL;
-    }
-}
-
-static void plain_run(enum batch_kind kind, struct batch_op *op)
-{
-    do {
-        op->result = kind == BATCH_SEND ? send(op->fd, op->data, op->len, FLAGS)
-                                        : recv(op->fd, op->data, op->len, FLAGS);
-    } while (op->result < 0 && errno == EINTR);
-    if (op->result < 0) {
-        op->result = -errno;
     }
 }
 
@@ -93,13 +114,19 @@ static uint32_t ring_run(struct io_uring *ring, enum batch_kind kind,
     return submitted > 0 ? (uint32_t)submitted : 0;
 }
 
+#endif
+
 void batch_run(struct batch *b, enum batch_kind kind, struct batch_op *ops,
                uint32_t count)
 {
     uint32_t done = 0;
 
     KV_ASSERT(count <= BATCH_OPS_MAX);
-    if (b->ring != NULL && count > 1) {
+    if (b->owner != 0 && b->owner != getpid()) {
+        for (; done < count; done++) {
+            ops[done].result = -EBADF;
+        }
+    } else if (b->ring != NULL && count > 1) {
         done = ring_run(b->ring, kind, ops, count);
         if (done < count) {
             /* The kernel is short of memory. Closing the ring withdraws the entries

@@ -37,6 +37,9 @@ struct io_uring;
 /* A zeroed batch is valid and uses plain system calls. */
 struct batch {
     struct io_uring *ring; /* NULL without io_uring. */
+    /* If not 0, operations fail with -EBADF in any other process, such as a child that
+     * shares the sockets after fork(). */
+    pid_t owner;
 };
 
 /* Starts using io_uring. Returns false if it is unavailable; the batch stays usable. */

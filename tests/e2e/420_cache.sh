@@ -84,7 +84,7 @@ is "by one" 2 runs killed
 sanitize=()
 [ "${BIN##*/}" != asan ] || sanitize=('-fsanitize=address,undefined')
 ok "a program with kv_fill() is built" gcc -I. "${sanitize[@]}" "$e2e/client_fill.c" "$BIN/libkv.a" \
-  -o "$work/fill" -luv -luring -lmsgpackc -lssl -lcrypto
+  -o "$work/fill" -luv -lmsgpackc -lssl -lcrypto
 pids=()
 for way in loop wait loop wait loop wait; do
   "$work/fill" "$KVCTL_ENDPOINTS" program $way >> "$work/program.out" &

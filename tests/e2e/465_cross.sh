@@ -50,7 +50,7 @@ is "and its token stands for both groups" $'65\n85' seen
 sanitize=()
 [ "${BIN##*/}" != asan ] || sanitize=('-fsanitize=address,undefined')
 ok "the example with kv_atomic() is built" gcc -Iclient "${sanitize[@]}" client/examples/transfer.c "$BIN/libkv.a" \
-  -o "$work/transfer" -luv -luring -lmsgpackc -lssl -lcrypto
+  -o "$work/transfer" -luv -lmsgpackc -lssl -lcrypto
 nodes=$(endpoints)
 ok "it gives up where there is not enough" within 30 fits 1 'refused in run 1' "$work/transfer" "$nodes" ann bob 66
 ok "or no account" within 30 fits 1 'refused in run 1' "$work/transfer" "$nodes" nobody bob 1

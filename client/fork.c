@@ -1,0 +1,124 @@
+/* client/fork.c - clients that a child process inherits from fork().
+ *
+ * The child shares the parent's sockets, epoll set and io_uring, and has a copy of its
+ * session. Reading a socket would take the parent's replies, closing a handle would
+ * remove it from the parent's epoll set, and the server would take writes in the same
+ * session for retries of the parent's.
+ *
+ * A client with a private loop therefore starts again with a new loop, session and
+ * connections. It abandons the old ones instead of closing them: libuv cannot close a
+ * loop whose name lookup was running in a thread of the parent, and a daemon may have
+ * closed the descriptors and reused their numbers.
+ *
+ * A client on the caller's loop cannot leave that loop, so it refuses new calls. If the
+ * child runs the loop, net/batch.h refuses all I/O on the client's sockets.
+ */
+#include "client/client.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+static bool is_inherited(const struct kv_client *c)
+{
+    return c->pid != getpid();
+}
+
+/* Creates the endpoints' connections anew, in `conns`. Returns 0 or KV_ENOMEM. */
+static int endpoints_copy(struct kv_client *c, struct kv_conn **conns)
+{
+    for (uint32_t i = 0; i < c->endpoints_count; i++) {
+        conns[i] = kv_conn_new(c, c->conns[i]->host,
+                               (uint32_t)strtoul(c->conns[i]->port, NULL, 10));
+        if (conns[i] == NULL) {
+            return KV_ENOMEM;
+        }
+        conns[i]->is_endpoint = true;
+    }
+    return 0;
+}
+
+/* Forgets all that refers to the old loop. The session token, the login and the
+ * cluster's id stay. */
+static void loop_replace(struct kv_client *c, uv_loop_t *loop, struct kv_io *io,
+                         struct kv_conn *const *conns)
+{
+    c->pid = getpid();
+    c->loop = c->own_loop = loop;
+    c->is_writer = false;
+    c->heap_count = 0;
+    c->calls_count = 0;
+    c->conns_count = c->endpoints_count;
+    memcpy(c->conns, conns, c->endpoints_count * sizeof(struct kv_conn *));
+    memset(&c->route, 0, sizeof c->route);
+    kv_io_join(io, c);
+    (void)uv_timer_init(loop, &c->timer);
+    c->timer.data = c;
+    c->timer_at = 0;
+    c->handles = 1;
+    /* Siblings must not all choose the same endpoints and retry pauses. */
+    prng_init(&c->prng, uv_hrtime() ^ (uint64_t)c->pid);
+}
+
+/* Returns 0, KV_ENOMEM or KV_EIO. After an error it may be called again. */
+static int client_renew(struct kv_client *c)
+{
+    struct kv_conn *conns[CLIENT_ENDPOINTS_MAX] = {0};
+    uv_loop_t *loop = kv_mem_zalloc(sizeof *loop);
+    struct kv_io *io = kv_io_new();
+    int rc = loop == NULL || io == NULL ? KV_ENOMEM : endpoints_copy(c, conns);
+
+    if (rc == 0) {
+        c->session.id = 0;
+        rc = kv_session_init(c);
+    }
+    if (rc == 0 && uv_loop_init(loop) != 0) {
+        rc = KV_EIO;
+    }
+    if (rc == 0) {
+        loop_replace(c, loop, io, conns);
+        return 0;
+    }
+    for (uint32_t i = 0; i < c->endpoints_count && conns[i] != NULL; i++) {
+        kv_conn_free(conns[i]);
+    }
+    if (io != NULL) {
+        kv_io_free(io);
+    }
+    kv_mem_free(loop);
+    return rc;
+}
+
+int kv_fork_enter(struct kv_client *c)
+{
+    int rc;
+
+    if (!is_inherited(c)) {
+        return 0;
+    }
+    rc = c->own_loop != NULL ? client_renew(c) : KV_EINVAL;
+    if (rc != 0) {
+        (void)snprintf(c->last_error, sizeof c->last_error, "%s: %s", kv_errname(rc),
+                       rc == KV_EINVAL ? "this client is on a loop of the parent "
+                                         "process; create a new client after fork()"
+                                       : "cannot create a new session after fork()");
+    }
+    return rc;
+}
+
+bool kv_fork_prepare_close(struct kv_client *c)
+{
+    if (!is_inherited(c)) {
+        return true;
+    }
+    if (c->own_loop != NULL) {
+        return client_renew(c) == 0;
+    }
+    for (uint32_t i = 0; i < c->heap_count; i++) {
+        struct kv_call *call = c->heap[i];
+
+        /* The parent sends it, even if it was still queued at the fork. */
+        call->is_unknown |= call->is_write || call->op == KV_OP_LOCK;
+    }
+    return uv_loop_fork(c->loop) == 0;
+}
