@@ -26,7 +26,7 @@
     X(LEVEL_PATTERNS, 8, "numbered keys, kv.touch, fill tokens, waits of locks")      \
     X(LEVEL_CROSS, 9, "transactions over all keys: the entries TXN_*, methods txn.*") \
     X(LEVEL_AUTO_REPLICAS, 10, "automatic replication factor: map with \"v\": 5")     \
-    X(LEVEL_NUMBERS, 11, "numeric compares in transactions")
+    X(LEVEL_NUMBERS, 11, "numeric compares, long TTLs, lock list, nested fences")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),

@@ -164,8 +164,9 @@ struct rpc_door {
     /* RPC_DOOR_MOVING: addresses that are served without a login, with commas; behind
      * one that has gone: " 95 s ago". */
     char strangers[RPC_DOOR_STRANGERS_BYTES];
-    uint64_t warn_ms,
-        authority_warn_ms; /* struct tls_warnings; 0 from an older node. */
+    /* As in struct tls_warnings; 0 from an older node. */
+    uint64_t warn_ms;
+    uint64_t authority_warn_ms;
     bool is_intermediate_first;
 };
 

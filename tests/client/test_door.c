@@ -352,7 +352,8 @@ static void says_door(struct buf *b, const struct rpc_request *q)
 {
     const struct rpc_at at = {.node = 1};
     const struct rpc_door door = {
-        RPC_DOOR_MOVING, 7, 8, 2, {{.until_ms = 1}, {{9}, 10, 11, true}}, "10.0.0.7"};
+        RPC_DOOR_MOVING, 7, 8, 2,    {{.until_ms = 1}, {{9}, 10, 11, true}},
+        "10.0.0.7",      0, 0, false};
 
     rpc_reply_door(b, q->msgid, &at, &door);
 }

@@ -69,7 +69,10 @@ static const struct rpc_door door = {
     13,
     2,
     {{{1, [31] = 2}, 14, 15, false}, {{3, [31] = 4}, 16, 17, true}},
-    "a,b"};
+    "a,b",
+    0,
+    0,
+    false};
 
 static void say_door(uint32_t msgid, const struct rpc_at *at)
 {

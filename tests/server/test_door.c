@@ -23,7 +23,8 @@ static void a_change_that_makes_no_sense_is_refused(void **state)
     assert_has(user_ask(net, boss, "root", none, "").text, "only root may change root");
     assert_has(user_ask(net, boss, "node/3", none, NULL).text, "only root may");
     assert_has(user_ask(net, root, "node/3", none, "r:").text, "he can only be cut");
-    assert_has(user_ask(net, root, "root", cut, "").text, "s ahead of that of node");
+    assert_has(user_ask(net, root, "root", cut, "").text,
+               "s ahead of the clock of node");
     cut.certificates_from_ms = USER_NEVER;
     assert_has(user_ask(net, root, "root", cut, "").text, "he can only be cut");
     assert_has(user_ask(net, boss, "bob", none, "like:eve").text, "does not exist");
