@@ -64,6 +64,8 @@ struct supervisor {
     bool has_warned;
     uint64_t kill_at_ms;
     struct process *processes; /* PROCESSES_MAX */
+    pid_t *signaled;           /* PROCESSES_MAX: the processes that were sent `sent`. */
+    size_t signaled_count;
 };
 
 static uint64_t now_ms(void)
@@ -300,12 +302,33 @@ static void descendants_signal(struct supervisor *s, int signal)
         if (!skips_group || getpgid(s->processes[i].pid) != getpgrp()) {
             (void)kill(s->processes[i].pid, signal);
         }
+        s->signaled[i] = s->processes[i].pid;
     }
+    s->signaled_count = count;
     if (count == 0 && s->command != 0 && !skips_group) {
         (void)kill(s->command, signal); /* /proc is not mounted. */
     }
     s->has_terminal_sigint = false;
     s->sent = signal;
+}
+
+/* A process that was forked during a scan has missed the signal. It is sent the signal
+ * once its parent has exited. Until then it may be part of that parent's shutdown. */
+static void late_orphans_signal(struct supervisor *s)
+{
+    size_t count = descendants_find(s->processes);
+
+    for (size_t i = 0; i < count && s->processes[i].parent == getpid(); i++) {
+        size_t at = 0;
+
+        while (at < s->signaled_count && s->signaled[at] != s->processes[i].pid) {
+            at++;
+        }
+        if (at == s->signaled_count && at < PROCESSES_MAX) {
+            s->signaled[s->signaled_count++] = s->processes[i].pid;
+            (void)kill(s->processes[i].pid, s->sent);
+        }
+    }
 }
 
 /* Counts the descendants that have not detached themselves with setsid(). */
@@ -387,6 +410,7 @@ static int orphans_handle(struct supervisor *s)
         descendants_signal(s, SIGTERM); /* A script's background jobs ignore SIGINT. */
     }
     if (s->sent != 0) {
+        late_orphans_signal(s);
         return SCAN_MS_MAX;
     }
     count = s->child->lease_ms != 0 ? attached_count(s) : 0;
@@ -472,7 +496,8 @@ int ctl_child_start(struct ctl_child *c, struct arena *scratch)
     pid_t pid;
 
     s.processes = arena_alloc(scratch, PROCESSES_MAX * sizeof *s.processes);
-    if (env == NULL || s.processes == NULL) {
+    s.signaled = arena_alloc(scratch, PROCESSES_MAX * sizeof *s.signaled);
+    if (env == NULL || s.processes == NULL || s.signaled == NULL) {
         return ctl_fail(CTL_DATA, "out of memory");
     }
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) != 0) {

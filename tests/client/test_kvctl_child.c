@@ -154,6 +154,22 @@ static void background_jobs_get_sigterm_after_sigint_ended_the_command(void **st
     expect_line("");
 }
 
+static void a_process_that_missed_the_signal_gets_it_as_an_orphan(void **state)
+{
+    struct ctl_child c =
+        start(0, "trap '(echo late >&8; exec sleep 600) & read line; exit 0' TERM; "
+                 "echo ready >&8; while :; do sleep 0.1; done");
+
+    (void)state;
+    expect_line("ready");
+    ctl_child_signal(&c, SIGTERM);
+    expect_line("late");
+    expect_running(&c);
+    send_line();
+    assert_int_equal(status_of(&c), 143);
+    expect_line("");
+}
+
 static void sigkill_comes_at_the_latest_time(void **state)
 {
     struct ctl_child c =
@@ -279,6 +295,7 @@ int main(int argc, char **argv)
         CASE(status_0_after_a_signal_to_all_processes_is_not_success),
         CASE(a_stopped_command_ends_with_its_last_descendant),
         CASE(background_jobs_get_sigterm_after_sigint_ended_the_command),
+        CASE(a_process_that_missed_the_signal_gets_it_as_an_orphan),
         CASE(sigkill_comes_at_the_latest_time),
         CASE(a_command_under_a_lease_ends_with_its_background_jobs),
         CASE(a_detached_process_outlives_a_command_under_a_lease),
