@@ -258,6 +258,12 @@ static inline struct group *node_group(const struct node *n, group_id id)
     return id < n->groups_cap ? n->groups[id] : NULL;
 }
 
+/* The cluster's number of data groups. --groups counts only until the map is known. */
+static inline uint32_t node_data_groups_count(const struct node *n)
+{
+    return n->map.groups_count > 0 ? n->map.groups_count : n->config.groups;
+}
+
 /* The group had an event: it is flushed at the turn's end, and its deadline is asked
  * again. Callers of a group_*() that may change it call this, too. */
 static inline void node_group_touch(struct node *n, group_id id)

@@ -181,7 +181,7 @@ static void config_initial(const struct node *n, group_id id, raft_id self,
 /* What followers need again soon; what is older they are read from the log. */
 static size_t tail_share(const struct node *n)
 {
-    return KV_MIN(n->config.memory_bytes_max / 8 / (n->config.groups + 1),
+    return KV_MIN(n->config.memory_bytes_max / 8 / (node_data_groups_count(n) + 1),
                   (size_t)NODE_TAIL_BYTES_MAX);
 }
 

@@ -10,8 +10,7 @@
 
 void banner_state_get(const struct node *n, struct banner_state *out)
 {
-    struct banner_state s = {.groups = n->map.groups_count > 0 ? n->map.groups_count
-                                                               : n->config.groups};
+    struct banner_state s = {.groups = node_data_groups_count(n)};
 
     for (group_id id = 0; id < n->groups_cap; id++) {
         const struct group *g = n->groups[id];

@@ -589,7 +589,8 @@ struct history *group_history(struct group *g)
 
 size_t group_history_bytes(const struct node *n, bool is_watched)
 {
-    size_t share = n->config.memory_bytes_max / 4 / KV_MAX(n->config.groups, 1u);
+    size_t share =
+        n->config.memory_bytes_max / 4 / KV_MAX(node_data_groups_count(n), 1u);
     size_t bytes = KV_MIN(n->config.history_bytes_max, share);
 
     return is_watched ? bytes : bytes / 8;

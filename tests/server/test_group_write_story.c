@@ -455,15 +455,20 @@ static void changes_of_the_leader_are_counted(void **state)
 static void histories_share_a_quarter_of_the_memory(void **state)
 {
     struct node_config *c = &me->node->config;
+    uint32_t groups_count = me->node->map.groups_count;
 
     (void)state;
     c->memory_bytes_max = 64000;
     c->history_bytes_max = 8000;
     c->groups = 5;
+    me->node->map.groups_count = 10; /* An added node need not be given --groups. */
+    assert_int_equal(group_history_bytes(me->node, true), 1600);
+    me->node->map.groups_count = 0;
     assert_int_equal(group_history_bytes(me->node, true), 3200);
     assert_int_equal(group_history_bytes(me->node, false), 400);
     c->groups = 0;
     assert_int_equal(group_history_bytes(me->node, true), 8000);
+    me->node->map.groups_count = groups_count;
 }
 
 /* ---- steps and stages ---- */
