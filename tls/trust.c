@@ -57,7 +57,8 @@ static int refuse_chain(struct tls *t, int code)
     return refuse(
         t, code,
         "is signed by no authority in ca.crt: of another cluster, or one side "
-        "lacks the present ca.crt. If an intermediate CA issued it, its file must include that CA's certificate");
+        "lacks the present ca.crt. If an intermediate CA issued it, its file must "
+        "include that CA's certificate");
 }
 
 /* Of what the node has sent, the authority whose key has our hash. Whatever else that
@@ -269,7 +270,8 @@ static const char *words_of(const struct tls *t, int reason)
         return dials ? "does not speak TLS: it runs without --tls" : NULL;
     case SSL_R_TLSV1_ALERT_UNKNOWN_CA:
         return "does not know the authority of our certificate: it is of another "
-               "cluster, or one side lacks the present ca.crt. If an intermediate CA issued ours, append that CA's certificate to tls.crt";
+               "cluster, or one side lacks the present ca.crt. If an intermediate CA "
+               "issued ours, append that CA's certificate to tls.crt";
     case SSL_R_SSLV3_ALERT_BAD_CERTIFICATE:
     case SSL_R_SSLV3_ALERT_UNSUPPORTED_CERTIFICATE:
     case SSL_R_SSLV3_ALERT_CERTIFICATE_UNKNOWN:

@@ -41,7 +41,8 @@ const char *ctl_held_format(struct ctl *ctl, struct kv_held held)
                     ctl_hex(ctl, held.name.data, held.name.len));
 }
 
-/* Parses NAME:TOKEN, or NAME:TOKEN,OLDEST of a semaphore. The name points into `text`. */
+/* Parses NAME:TOKEN, or NAME:TOKEN,OLDEST of a semaphore. The name points into
+ * `text`. */
 static bool fence_parse(const char *text, struct fence *out)
 {
     const char *colon = strrchr(text, ':');

@@ -2,7 +2,7 @@
  *
  * `kvctl lock` describes its lock and those around it in three variables:
  *
- *   KVCTL_FENCE         NAME:TOKEN[,OLDEST]  the innermost lock; empty: no fences at all
+ *   KVCTL_FENCE         NAME:TOKEN[,OLDEST]  the innermost lock; empty: no fences
  *   KVCTL_OUTER_FENCES  a list               the other locks; unset if there are none
  *   KVCTL_UNDER         a list               for deadlock detection only (lock.c)
  *
@@ -29,8 +29,8 @@ const char *ctl_held_format(struct ctl *ctl, struct kv_held held);
  * it. */
 const char *ctl_outer_fences_variable(struct ctl *ctl);
 
-/* Returns the number of fences that ctl_fence() could not add to `request` because it is
- * a read, and points *out_fences at them. */
+/* Returns the number of fences that ctl_fence() could not add to `request` because it
+ * is a read, and points *out_fences at them. */
 size_t ctl_outer_fences_for_read(const struct ctl *ctl,
                                  const struct kv_request *request,
                                  const struct kv_held **out_fences);

@@ -229,8 +229,8 @@ int job_end(struct jobs *j, const struct kv_txn *own, bool *out_succeeded)
 
 /* ---- the command ---- */
 
-/* Returns the ms until a command must be told to stop, so that it is gone when the lease
- * ends. At 0 the lease counts as lost. */
+/* Returns the ms until a command must be told to stop, so that it is gone when the
+ * lease ends. At 0 the lease counts as lost. */
 static uint64_t lease_left_ms(struct jobs *j)
 {
     uint64_t stop_at =

@@ -1,9 +1,9 @@
 /* client/kvctl/lock.c - the commands lock, sem and election: a command under a lock.
  *
- * The command runs while kvctl keeps the lease alive. If no node confirms the lease, the
- * command is stopped early enough to be gone when the lease ends (child.h). The lease
- * counts from before a call was sent. A run that is ended while it waits gives its place
- * back.
+ * The command runs while kvctl keeps the lease alive. If no node confirms the lease,
+ * the command is stopped early enough to be gone when the lease ends (child.h). The
+ * lease counts from before a call was sent. A run that is ended while it waits gives
+ * its place back.
  *
  * KVCTL_UNDER tells a kvctl within the command which locks are held around it:
  * TOKEN:NAME in hex, with commas between.
@@ -457,7 +457,8 @@ static const char *const *command_of(const struct ctl *ctl, int count)
 }
 
 /* Without "--", a guessed subcommand runs a program: `kvctl lock release deploy` runs
- * deploy under a lock named release. Released scripts rely on that form, so it stays. */
+ * deploy under a lock named release. Released scripts rely on that form, so it
+ * stays. */
 static void separator_warn(const struct ctl *ctl, const char *const *command)
 {
     if (ctl->words_ended >= 0) {

@@ -78,8 +78,9 @@ static int count_read(struct jobs *j, char kind, uint64_t *out)
     return status;
 }
 
-/* Counts the `w/` keys whose job exists. A job may expire or be deleted during its lease
- * or backoff. That is rare, so many jobs are tested at once, and halved on a miss. */
+/* Counts the `w/` keys whose job exists. A job may expire or be deleted during its
+ * lease or backoff. That is rare, so many jobs are tested at once, and halved on a
+ * miss. */
 static int waits_add(struct jobs *j, const struct job *waits, uint32_t count,
                      struct queue_counts *io)
 {

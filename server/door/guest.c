@@ -448,7 +448,8 @@ static int refuse_outside(const struct guest *g, struct rpc_error *out_error)
             out_error, KV_EDENIED,
             "the certificate of root was cut; kvctl cert root makes a new one");
     }
-    /* One text for all causes: a revoked certificate must not reveal whether its user exists. */
+    /* One text for all causes: a revoked certificate must not reveal whether its user
+     * exists. */
     if (g->state == GUEST_STRANGER && name->kind == TLS_USER) {
         return rpc_error_set(
             out_error, KV_EDENIED,

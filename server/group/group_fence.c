@@ -18,8 +18,8 @@
  * (FENCE_MARK) and is answered when that is applied. Writes carry their token in
  * their own entry.
  *
- * A write below nested locks has further fences in its option `under`. Each is validated
- * and applied like the first one.
+ * A write below nested locks has further fences in its option `under`. Each is
+ * validated and applied like the first one.
  */
 #include "raft/base/err.h"
 #include "rpc/slot.h"

@@ -269,7 +269,8 @@ static void nobody_is_told_what_to_do(void **state)
         {"", "ann",
          FAILED(
              "DENIED",
-             "the certificate of ann is older than kvctl user add or user cut, or the user does not exist. Once it does, run: kvctl cert user prod ann")},
+             "the certificate of ann is older than kvctl user add or user cut, or the "
+             "user does not exist. Once it does, run: kvctl cert user prod ann")},
     };
 
     (void)state;

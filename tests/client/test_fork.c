@@ -1,5 +1,6 @@
 /* tests/client/test_fork.c - clients that a child process inherits. The fake server's
- * thread runs in the parent. A child reports by its exit status: 0, or a line number. */
+ * thread runs in the parent. A child reports by its exit status: 0, or a line
+ * number. */
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -145,7 +146,8 @@ static void child_is_refused(struct rig *rig)
     CHILD_CHECK(kv_new(&options, &other) == KV_ERR_INVALID);
 }
 
-/* A write is queued at the fork. One child frees the client, the other runs its loop. */
+/* A write is queued at the fork. One child frees the client, the other runs its
+ * loop. */
 static void a_child_leaves_the_parents_loop_and_calls_alone(void **state)
 {
     struct rig *rig = *state;

@@ -233,7 +233,8 @@ static void descendants_are_killed_after_kvctl_has_died(void **state)
     assert_int_equal(waitpid(c.supervisor, NULL, 0), c.supervisor);
 }
 
-/* Plays kvctl in a session of its own on `terminal`. Exits with the command's status. */
+/* Plays kvctl in a session of its own on `terminal`. Exits with the command's
+ * status. */
 static _Noreturn void run_on_terminal(const char *terminal)
 {
     struct ctl_child c;

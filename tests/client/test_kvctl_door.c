@@ -116,7 +116,8 @@ static void ends_are_told_from_60_days_before(void **state)
     part_says(
         box, lines, "status",
         "|\n"
-        "| an intermediate CA certificate of node 9 has ended, 2030-03-17 17:46 UTC: put its renewal into tls.crt\n");
+        "| an intermediate CA certificate of node 9 has ended, 2030-03-17 17:46 UTC: "
+        "put its renewal into tls.crt\n");
 }
 
 static void a_node_that_half_of_all_do_not_hear_is_named(void **state)

@@ -244,10 +244,10 @@ static void the_nodes_are_asked_as_root_unless_a_context_is_named(void **state)
     does(box, "cert rotate prod");
     node_tells(box->server, 2, 1, 3);
     tree_remove("prod/root/url");
-    says(
-        box, "cert rotate prod",
-        "! kvctl: the context prod/root names no nodes; add them with: echo kvds://HOST:PORT > prod/root/url\n"
-        "= 2\n");
+    says(box, "cert rotate prod",
+         "! kvctl: the context prod/root names no nodes; add them with: echo "
+         "kvds://HOST:PORT > prod/root/url\n"
+         "= 2\n");
     says(box, "cert rotate prod --context prod",
          "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut "
          "off. When all have it: kvctl cert rotate prod --yes\n"
@@ -350,17 +350,20 @@ static void a_lost_directory_is_rebuilt_from_ca_crt(void **state)
         "| Next, copy prod/ca.crt into each node's --tls directory, and run:\n"
         "|   echo kvds://HOST:PORT,... > prod/url\n"
         "|   kvctl cert root prod\n"
-        "| Once all clients have ca.crt, issue and copy a certificate for each node and user:\n"
+        "| Once all clients have ca.crt, issue and copy a certificate for each node "
+        "and user:\n"
         "|   kvctl cert node prod NODE HOST\n"
         "|   kvctl cert user prod USER\n"
-        "| Give prod/ca.crt to each client, too: as its ?ca=FILE, or into its context.\n"
+        "| Give prod/ca.crt to each client, too: as its ?ca=FILE, or into its "
+        "context.\n"
         "| One whose URL has ?ca=HASH needs ?ca=FILE from now on.\n"
         "| Root comes in again once the nodes have it. Then: kvctl cert rotate prod\n");
     file_write("prod/url", "kvds://localhost:1\n");
-    says(
-        box, "cert root prod",
-        "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl cert root prod\n"
-        "| Use it with --context prod/root, or make it the default: kvctl context prod/root\n");
+    says(box, "cert root prod",
+         "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
+         "cert root prod\n"
+         "| Use it with --context prod/root, or make it the default: kvctl context "
+         "prod/root\n");
     does(box, "context prod/root");
 }
 
@@ -387,10 +390,10 @@ static void the_next_key_is_enough_to_go_on(void **state)
     says(box, "cert rotate prod",
          "! kvctl: prod/ca.key holds no complete key in PEM format; copy it again\n"
          "= 7\n");
-    says(
-        box, "cert rotate nothing",
-        "! kvctl: there is no nothing/ca.crt. If the directory is lost, create it, copy a node's ca.crt into it, and run: kvctl cert rotate nothing --new\n"
-        "= 2\n");
+    says(box, "cert rotate nothing",
+         "! kvctl: there is no nothing/ca.crt. If the directory is lost, create it, "
+         "copy a node's ca.crt into it, and run: kvctl cert rotate nothing --new\n"
+         "= 2\n");
 }
 
 static void now_replaces_all_at_once_also_amid_a_rotation(void **state)

@@ -311,7 +311,8 @@ static void each_reply_becomes_a_whole_result(void **state)
         {kv_lock_keepalive(k, 1), say_keepalive, " ttl_ms=71" AT},
         {kv_lock_release(k, 1), say_released, " released=1" AT},
         {kv_lock_info(k), say_info,
-         " token=78 waiting=76 permits=77 { key=\"me\" value=\"shown\" rev=72 ttl_ms=73 }"
+         " token=78 waiting=76 permits=77 { key=\"me\" value=\"shown\" rev=72 "
+         "ttl_ms=73 }"
          " { key=\"you\" value=\"\" rev=74 ttl_ms=75 }" AT},
         {kv_set_w(3, 3), say_set_w, " w=3" AT},
         {kv_upgrade(0), say_change, " replicas=89 level=88 epoch=87" AT},

@@ -101,9 +101,8 @@ SAYS(bool, peers_door(const struct node *n, uint32_t node, enum rpc_door_state *
      (*out = (enum rpc_door_state)(KV_MAX(parts.doors[node], 1) - 1),
       parts.doors[node] != 0))
 SAYS(uint32_t, peers_foreign(const struct node *n, uint32_t out[PEERS_FOREIGN_MAX]), 0)
-SAYS(uint32_t,
-     ignored_find(const struct node *n, struct ignored_setting out[FACTS_IGNORED_MAX]),
-     0)
+SAYS(uint32_t, ignored_find(const struct node *n,
+                            struct ignored_setting out[FACTS_IGNORED_MAX]), 0)
 SAYS(uint64_t, forming_cluster(const struct node *n), 0xc1)
 SAYS(uint64_t, forming_cluster_told(const struct node *n), 0xc2)
 SAYS(bool, folder_is_doubtful(const struct node *n), parts.is_doubtful)
