@@ -218,6 +218,17 @@ static void parts_sizes(struct store *s, struct store_stats *out)
 #pragma GCC diagnostic pop
 /* clang-format on */
 
+static inline void parts_tls_open(void)
+{
+    parts.tls = (struct env_tls){.own = {.cluster = "prod", .until_ms = 1800000000000},
+                                 .authority_until_ms = 1900000000000,
+                                 .warnings = {5184000000, 5184000000, 5184000000},
+                                 .handshakes = 521,
+                                 .refusals = 522,
+                                 .reloads = 523,
+                                 .reloads_failed = 524};
+}
+
 /* Node 5 of 2, 5, 7 and 9. It has `meta` and group 3, and not group 1. */
 static inline void parts_open(void)
 {
@@ -334,13 +345,7 @@ static inline void parts_open(void)
                                             .to_count = 2,
                                             .to = {7, 9}}};
     parts.moves[2] = parts.moves[0];
-    parts.tls = (struct env_tls){.own = {.cluster = "prod", .until_ms = 1800000000000},
-                                 .authority_until_ms = 1900000000000,
-                                 .warnings = {5184000000, 5184000000, 5184000000},
-                                 .handshakes = 521,
-                                 .refusals = 522,
-                                 .reloads = 523,
-                                 .reloads_failed = 524};
+    parts_tls_open();
     assert_int_equal(metrics_new(&n->metrics), 0);
 }
 
