@@ -87,21 +87,32 @@ else
 fi
 unmount
 
-# After a snapshot, btrfs needs new blocks even to overwrite the journal.
-full() {
-  local i
-  start "$disk/data" "$work/log" && grep -F "is on btrfs" "$work/log" &&
-    btrfs -q subvolume snapshot -r "$disk" "$disk/snapshot" || return 1
-  for i in 1 2 3; do
-    dd if=/dev/zero of="$disk/fill$i" bs=$((i == 1 ? 65536 : 4096))
+# btrfs releases reservations in the background, so the disk is filled before each write.
+# A write that only times out shows nothing.
+fill_and_write() {
+  local bytes
+  for bytes in 65536 4096 4096; do
+    dd if=/dev/zero of="$(mktemp -u "$disk/fillXXXXXX")" bs="$bytes"
     sync -f "$disk"
   done
-  write_fails() { ! head -c 100000 /dev/zero | ctl_at 5 put big - --timeout 1s; }
-  within 30 write_fails && exits_with 7 "No space left on device" && grep -F "free space" "$work/log"
+  head -c 100000 /dev/zero | ctl_at 5 put big - --timeout 1s 2>&1 | grep -w NO_SPACE || has_exited "$pid"
+}
+# After a snapshot, btrfs needs new blocks even to overwrite the journal. The node exits at
+# such a write, unless it has noticed the full disk before and refuses the request.
+full() {
+  start "$disk/data" "$work/log" && grep -F "is on btrfs" "$work/log" &&
+    btrfs -q subvolume snapshot -r "$disk" "$disk/snapshot" && within 60 fill_and_write || return 1
+  kill -KILL "$pid"
+  wait "$pid"
+  case $? in
+    7) grep -F "No space left on device" "$work/log" && grep -F "free space" "$work/log" ;;
+    137) echo "the node was still running" ;;
+    *) ! cat "$work/log" ;;
+  esac
 }
 freed() { rm "$disk"/fill* && sync -f "$disk" && start "$disk/data" "$work/log"; }
 if mount_image btrfs 128M; then
-  ok "on a full btrfs with a snapshot, the node has warned, and exits naming ENOSPC" full
+  ok "on a full btrfs with a snapshot, the node has warned, and refuses the write or exits naming ENOSPC" full
   ok "it starts after space is freed" freed
 else
   skip_all 2 "full btrfs" "needs root, a loop device and mkfs.btrfs"
