@@ -14,6 +14,7 @@
 #include <openssl/x509v3.h>
 
 #include "raft/base/arena.h"
+#include "raft/base/check.h"
 #include "raft/base/err.h"
 
 enum {
@@ -70,13 +71,15 @@ static int file_fill(struct file *f, int fd)
 static int file_open(struct file *f, const char *path)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    int rc;
+    int rc = KV_EIO;
 
     if (fd < 0) {
-        return fail(f, KV_EIO, "cannot be read: %s", strerror(errno));
+        (void)fail(f, rc, "cannot be read: %s", strerror(errno));
+    } else {
+        rc = file_fill(f, fd);
+        (void)close(fd);
     }
-    rc = file_fill(f, fd);
-    (void)close(fd);
+    KV_ASSERT(rc != 0 || f->data != NULL);
     return rc;
 }
 
