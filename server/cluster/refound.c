@@ -145,7 +145,8 @@ static int plan_parse(struct kv_bytes text, struct refound_plan *out)
     char check[sizeof "check 0123456789abcdef\n"];
     int rc = 0;
 
-    if (text.len < head + check_bytes || memcmp(text.data, plan_head, head) != 0) {
+    if (text.data == NULL || text.len < head + check_bytes ||
+        memcmp(text.data, plan_head, head) != 0) {
         return KV_EPROTO;
     }
     text.len -= check_bytes;

@@ -40,6 +40,7 @@ void uv_tls_from(int fd, const struct tls *channel, struct env_from *out)
         return;
     }
     v4 = at.ss_family == AF_INET6 ? &v6->s6_addr[12] : v4;
+    /* NOLINTNEXTLINE(clang-analyzer-core.UndefinedBinaryOperatorResult): getpeername */
     out->is_loopback = v4[0] == 127;
     (void)uv_inet_ntop(AF_INET, v4, out->address, sizeof out->address);
 }
