@@ -455,6 +455,7 @@ class Cluster:
 
         The entry must not be in a checkpoint, or the node would not need it. And node 3
         must not lead its group, or the next leader's first entries would overwrite it.
+        Another commit must follow, or the entry would count as a torn write.
         """
         node = self.nodes[2]
         if node.process.poll() is None:
@@ -467,6 +468,8 @@ class Cluster:
                 group, leader = at[0], at[3]
                 if leader != node.number:
                     break
+            until(60, lambda: self.equal() == "")
+            self.ask(self.nodes[0], "kv.put", b"damage-%d" % i, b"next")
             until(60, lambda: self.equal() == "")
             groups = json.loads(node.get("/v1/status"))["groups"]
             if any(g["id"] == group and g["leader"] == node.number for g in groups):
