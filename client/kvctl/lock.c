@@ -43,7 +43,7 @@ struct ctl_lock {
     bool is_victim; /* Of a deadlock; that was said. */
     uint32_t ttl_ms;
     uint64_t wait_until; /* UINT64_MAX: no --wait was given. */
-    uint64_t give_up_at; /* Without --wait; UINT64_MAX once the cluster was reached. */
+    uint64_t give_up_at; /* Without --wait; UINT64_MAX after the first answer. */
     bool has_told;       /* That no node answers. */
     uint64_t token;
     uint64_t oldest;      /* Token that is held beside it, of a semaphore. */
@@ -229,13 +229,16 @@ static int lock_ask(struct ctl_lock *l)
          * after half of it. The place in the queue is kept between questions. */
         l->ask.deadline_ms = KV_MIN(l->ask.deadline_ms, l->ttl_ms / 2);
     }
+    if (l->wait_until == UINT64_MAX && l->give_up_at != UINT64_MAX) {
+        /* A queued request is answered late, and until then looks like an outage. */
+        l->ask.wait_ms = 0;
+    }
     l->must_ask = false;
     status = ctl_loop_call(l->ctl, l->ask, &r);
     if (status != CTL_OK) {
         return status;
     }
-    /* A request that waits in the queue when its node stops has an unknown outcome. */
-    if (r->error == 0 || r->outcome == KV_UNKNOWN) {
+    if (r->error == 0) {
         l->give_up_at = UINT64_MAX;
     }
     l->has_told = l->has_told && r->error != 0;
