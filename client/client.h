@@ -162,14 +162,16 @@ struct kv_call_spec {
 
 /* ---- a connection ---- */
 
-/*  IDLE ──► RESOLVING ──► CONNECTING ──► GREETING ──► OPEN
- *   ▲           │              │            │          │
- *   └───────────┴── CLOSING ◄──┴────────────┴──────────┘
+/*  IDLE ──► PACED ──► RESOLVING ──► CONNECTING ──► GREETING ──► OPEN
+ *   ▲                     │              │            │          │
+ *   └─────────────────────┴── CLOSING ◄──┴────────────┴──────────┘
+ * PACED: it waits behind other TLS connections; see kv_io_connect().
  * GREETING: the TLS handshake, then `hello`, is under way. A process that was stopped,
  * or is no kvd, accepts connections too; no request is sent before the other side has
  * answered once. CLOSING: the socket's handle closes. */
 enum conn_state {
     CONN_IDLE,
+    CONN_PACED,
     CONN_RESOLVING,
     CONN_CONNECTING,
     CONN_GREETING,
@@ -227,6 +229,7 @@ struct kv_conn {
     char name[ADDRESS_TEXT_BYTES]; /* "host:port", for people and for finding it. */
     char host[ADDRESS_HOST_BYTES]; /* Without brackets. */
     char port[8];
+    struct call_link paced; /* PACED: on io->paced. */
     uv_timer_t timer;
     uv_getaddrinfo_t gai;
     uv_connect_t connect;
@@ -257,6 +260,9 @@ struct kv_io {
     uv_prepare_t before_poll; /* Active while calls wait to be written: the loop */
     uv_check_t after_poll;    /* writes them before it polls, or when it has. */
     struct kv_client *writers;
+    uv_idle_t pacer;         /* Active while TLS connections are being started. */
+    struct call_link paced;  /* Connections that wait to be started, oldest first. */
+    uint32_t connects_count; /* Started in this iteration of the loop. */
     /* Empty between two calls; they take memory when it is first needed. */
     struct buf opened;   /* What one has received, out of its records. */
     struct buf unsealed; /* What one is to send, before it goes into records. */
@@ -509,6 +515,9 @@ void kv_conn_wrote(struct kv_conn *conn, int wrote);
 /* The callbacks of every connection's stream. */
 extern const struct stream_ops kv_conn_stream_ops;
 
+/* Starts an attempt to connect, and its timeout. For kv_io_connect(). */
+void kv_conn_start(struct kv_conn *conn);
+
 /* Connects if nothing keeps it from that. */
 void kv_conn_wake(struct kv_conn *conn);
 
@@ -540,6 +549,9 @@ void kv_io_join(struct kv_io *io, struct kv_client *c);
 
 /* And no more; the last one's handles close with the client's. */
 void kv_io_leave(struct kv_client *c);
+
+/* Calls kv_conn_start(), now or in a later iteration of the loop. */
+void kv_io_connect(struct kv_conn *conn);
 
 /* Calls are queued on an open connection: they are written in this turn of the loop,
  * together with whatever else begins until then. */

@@ -130,6 +130,9 @@ static bool has_tcp(const struct kv_conn *conn)
 void kv_conn_end(struct kv_conn *conn)
 {
     KV_ASSERT(conn->calls_count == 0);
+    if (conn->state == CONN_PACED) {
+        call_link_remove(&conn->paced);
+    }
     if (conn->gai_busy) {
         (void)uv_cancel((uv_req_t *)&conn->gai);
     }
@@ -404,7 +407,12 @@ static void conn_connect(struct kv_conn *conn)
         timer_start(conn, conn->retry_at - now);
         return;
     }
-    conn->waits_ms = c->options.connect_ms;
+    kv_io_connect(conn);
+}
+
+void kv_conn_start(struct kv_conn *conn)
+{
+    conn->waits_ms = conn->client->options.connect_ms;
     timer_start(conn, conn->waits_ms);
     if (conn->gai_busy) { /* One that was given up may be in time for this try. */
         conn->state = CONN_RESOLVING;

@@ -14,6 +14,7 @@
 enum {
     FEW_NODES = 3, /* Of the usual cluster. */
     FEW_GROUPS = 8,
+    CONNECTS_MAX = 2, /* TLS connections started in one iteration of the loop. */
 };
 
 /* ---- life ---- */
@@ -26,6 +27,7 @@ struct kv_io *kv_io_new(void)
         kv_mem_free(io);
         return NULL;
     }
+    call_link_init(&io->paced);
     buf_init(&io->opened, CONN_READ_BYTES);
     buf_init(&io->unsealed, CONN_OUT_BYTES_MAX);
     if (stream_set_init(&io->streams, &kv_conn_stream_ops) != 0) {
@@ -51,6 +53,8 @@ void kv_io_join(struct kv_io *io, struct kv_client *c)
     if (io->clients_count == 0) {
         (void)uv_prepare_init(c->loop, &io->before_poll);
         (void)uv_check_init(c->loop, &io->after_poll);
+        (void)uv_idle_init(c->loop, &io->pacer);
+        io->pacer.data = io;
         io->before_poll.data = io;
         io->after_poll.data = io;
     }
@@ -89,10 +93,52 @@ void kv_io_leave(struct kv_client *c)
     io->clients_count--;
     if (io->clients_count == 0) {
         io->last = c;
-        io->handles = 2;
-        c->handles += 2;
+        io->handles = 3;
+        c->handles += 3;
+        uv_close((uv_handle_t *)&io->pacer, on_closed);
         uv_close((uv_handle_t *)&io->before_poll, on_closed);
         uv_close((uv_handle_t *)&io->after_poll, on_closed);
+    }
+}
+
+/* ---- connecting ---- */
+
+static void on_pace(uv_idle_t *pacer)
+{
+    struct kv_io *io = pacer->data;
+
+    io->connects_count = 0;
+    while (io->connects_count < CONNECTS_MAX && io->paced.next != &io->paced) {
+        struct kv_conn *conn =
+            (void *)((char *)io->paced.next - offsetof(struct kv_conn, paced));
+
+        call_link_remove(&conn->paced);
+        io->connects_count++;
+        kv_conn_start(conn);
+    }
+    if (io->connects_count == 0) {
+        (void)uv_idle_stop(pacer);
+    }
+}
+
+/* A TLS handshake can take milliseconds of CPU time. If hundreds began together, each
+ * would time out while the loop computed the others, and so would each retry. With a
+ * few per iteration the loop finishes those that have an answer before it adds more. */
+void kv_io_connect(struct kv_conn *conn)
+{
+    struct kv_io *io = conn->client->io;
+
+    if (conn->client->door.trust == NULL || io->clients_count == 1) {
+        kv_conn_start(conn);
+        return;
+    }
+    (void)uv_idle_start(&io->pacer, on_pace);
+    if (io->connects_count < CONNECTS_MAX) {
+        io->connects_count++;
+        kv_conn_start(conn);
+    } else {
+        conn->state = CONN_PACED;
+        call_link_append(&io->paced, &conn->paced);
     }
 }
 

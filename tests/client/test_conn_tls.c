@@ -1,4 +1,5 @@
 /* tests/client/test_conn_tls.c - sealed bytes: large, small, many, and broken off. */
+#include "client/client.h"
 #include "tests/client/locked.h"
 
 enum {
@@ -102,6 +103,44 @@ static void a_client_may_be_freed_at_each_step(void **state)
     }
 }
 
+/* Otherwise the first ones time out while the loop computes the others' handshakes. */
+static void many_clients_connect_in_order_and_may_end_while_they_wait(void **state)
+{
+    enum {
+        CLIENTS = 12,
+        FREED = 7,
+    };
+    struct locked *l = *state;
+    struct kv_options options = locked_options(l, "shop:" LOCKED_SECRET "@", 1, NULL);
+    struct kv_client *clients[CLIENTS];
+    struct probe probes[CLIENTS] = {0};
+
+    for (int i = 0; i < CLIENTS; i++) {
+        assert_int_equal(kv_new(&options, &clients[i]), 0);
+        options.beside = clients[0];
+    }
+    for (int i = 0; i < CLIENTS; i++) {
+        assert_int_equal(kv_start(clients[i], get_request(), probe_on_done, &probes[i]),
+                         0);
+    }
+    for (int begun = 2; begun <= 4; begun += 2) {
+        for (int i = 0; i < CLIENTS; i++) {
+            assert_int_equal(clients[i]->conns[0]->state >= CONN_CONNECTING, i < begun);
+        }
+        (void)uv_run(&l->rig.loop, UV_RUN_NOWAIT);
+    }
+    kv_free(clients[FREED]);
+    rig_run(&l->rig, probes, CLIENTS);
+
+    for (int i = 0; i < CLIENTS; i++) {
+        assert_int_equal(probes[i].error, i == FREED ? KV_ERR_CLOSED : 0);
+        if (i != FREED) {
+            kv_free(clients[i]);
+        }
+    }
+    assert_int_equal(fake_server_connections(l->servers[0]), CLIENTS - 1);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -110,6 +149,7 @@ int main(int argc, char **argv)
         LOCKED(an_answer_may_come_in_records_of_one_byte),
         LOCKED(a_broken_connection_is_made_anew_with_its_login),
         LOCKED(a_client_may_be_freed_at_each_step),
+        LOCKED(many_clients_connect_in_order_and_may_end_while_they_wait),
     };
 
     if (argc > 1) {
