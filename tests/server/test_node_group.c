@@ -403,8 +403,11 @@ static void a_group_gets_the_settings_of_its_node(void **state)
     struct node_config *c = &self->config;
 
     (void)state;
+    for (group_id id = 1; id <= 6; id++) {
+        map_has(id, "", "");
+    }
     map_has(FAR, "321", "24");
-    c->groups = 7;
+    c->groups = 1; /* Memory is divided by the seven groups of the map. */
     c->election_timeout_ms = 21;
     c->heartbeat_ms = 22;
     c->log_window = 23;
