@@ -546,7 +546,8 @@ static inline struct kv_request kv_under(struct kv_request lock,
 
 /* Adds up to 16 more fences to a write that has `fence_lock`, for nested locks. The
  * write is refused (KV_ERR_FENCED) if a newer holder of any of the locks was seen.
- * `held` is read until the call began. KV_ERR_BAD_REQUEST below feature level 11. */
+ * `held` is read until the call began. Below feature level 11 the cluster ignores
+ * these fences, as nodes before 0.3.0 do, and checks only `fence_lock`. */
 static inline struct kv_request kv_outer_fences(struct kv_request request,
                                                 const struct kv_held *held,
                                                 size_t count)
@@ -1038,7 +1039,8 @@ struct kv_options {
     enum kv_sessions sessions;
     /* Another client on your loop: both are read and written together (Linux, with
      * io_uring) and share buffers and the map, which saves time and memory if a program
-     * has many clients. Either may go first. NULL: by itself. */
+     * has many clients. Their TLS connections start a few at a time; `connect_ms` counts
+     * from then. Either may go first. NULL: by itself. */
     struct kv_client *beside;
     /* Of gets and ranges that have KV_LEVEL_DEFAULT, as in struct kv_request. A read
      * that cannot have it (ranges: quorum; fences: all) is linearizable. */

@@ -44,12 +44,11 @@ bool group_fence_take_outer(struct node *n, struct request *req)
         return false;
     }
     if (n->map.level < LEVEL_NUMBERS) {
-        reply_error(
-            req, KV_EBADREQUEST,
-            "a write below nested locks needs feature level %d, the cluster has "
-            "%u; run: kvctl cluster upgrade",
-            LEVEL_NUMBERS, n->map.level);
-        return false;
+        /* Older nodes ignore the option, and scripts that nest locks must keep working
+         * during an upgrade. */
+        o->under = kv_bytes(NULL, 0);
+        o->has &= ~RPC_OPT_BIT(RPC_OPT_under);
+        return true;
     }
     begin = arena_alloc(&req->arena, o->under.len + (size_t)RPC_UNDER_MAX *
                                                         (COMMAND_OUTER_FENCE_BYTES -
