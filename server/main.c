@@ -405,11 +405,13 @@ static int kvd_tls_open(struct kvd *k)
     char why[TLS_WHY_BYTES], error[CONFIG_ERROR_BYTES + TLS_WHY_BYTES];
     char line[sizeof error];
 
+    /* Until the loop runs, and for good without TLS: `systemctl reload` sends SIGHUP,
+     * and systemd does not restart a service that dies of it. */
+    sigaction(SIGHUP, &ignore, NULL);
     if (c->node.door == RPC_DOOR_OPEN) {
         return 0;
     }
-    sigaction(SIGHUP, &ignore, NULL); /* Until the loop runs. */
-    (void)prctl(PR_SET_DUMPABLE, 0);  /* A core file would hold the key. */
+    (void)prctl(PR_SET_DUMPABLE, 0); /* A core file would hold the key. */
     if (uv_tls_start(&k->env, c->tls_dir, c->node.id, c->node.door, why) != 0) {
         snprintf(line, sizeof line, "--tls %s: %s", c->tls_dir, why);
         typed_escape(line, error, sizeof error);

@@ -44,7 +44,7 @@ static const struct roff_row signals[] = {
     {"SIGTERM, SIGINT",
      "hands the groups that it leads to others, and stops; a second one ends it "
      "at once"},
-    {"SIGHUP", "with --tls: reads the certificates again"},
+    {"SIGHUP", "with --tls: reads the certificates again; otherwise ignored"},
 };
 
 static const struct roff_row variables[] = {

@@ -4,7 +4,7 @@
 # Three secured nodes, each with a folder as if it were a machine. service.py stands in for
 # systemd and systemctl.
 . "$(dirname "$0")/lib.sh"
-plan 30
+plan 31
 
 jailed=
 if ! command -v systemd-analyze > /dev/null; then
@@ -52,6 +52,8 @@ turns() {
 machine alone "id = 1" "listen = 127.0.0.1:$(client_port 4)"
 NOTIFY_ABSTRACT=1 ok "a node says READY=1, also to an abstract socket" unit alone start
 ok "its status follows" within 30 told alone '^node=1 ready: leads 2 of 2 groups.*; nodes=1$'
+reloaded() { kill -HUP "$(cat alone/pid)" && KVCTL_ENDPOINTS=127.0.0.1:$(client_port 4) "$BIN/kvctl" put after reload; }
+ok "it survives the signal of systemctl reload, although it has no certificates" reloaded
 is "with nothing new, it is not restarted" "0 " turns restart alone
 upgrade alone
 echo "groups = 3" >> alone/kvd.conf
