@@ -5,17 +5,19 @@
 #
 # Both have three nodes and the same keys; locked.sh says what the ways `open`, `root` and
 # `user` are. Each round runs a shape on one after the other, by `kvctl bench`, whose
-# first second, with the handshakes, does not count (storm.sh measures those). The table
+# warm-up, with the handshakes, does not count (storm.sh measures those). The table
 # has medians; ratios are taken within a round. Processor time is that of the nodes. A
 # request that fails ends the script. Before the rounds CONNS clients get one key each at a
 # node and stay, which gives the memory per idle connection. No figure has a target.
 #
-# Env: ROUNDS (15), SECONDS_EACH (1), KEYS (100000), VALUE_BYTES (256), CONNS (10000),
+# Env: ROUNDS (7), WARMUP (4 seconds; all handshakes must fit in it), SECONDS_EACH (1),
+#      KEYS (100000), VALUE_BYTES (256), CONNS (10000),
 #      SHAPES ("get:64:1 ...": op, clients, requests under way on each).
 # shellcheck source=tests/bench/locked.sh
 . "$(dirname "$0")/locked.sh"
 
-rounds=${ROUNDS:-15}
+rounds=${ROUNDS:-7}
+warmup=${WARMUP:-4}
 seconds=${SECONDS_EACH:-1}
 keys=(--keys "${KEYS:-100000}" --bytes "${VALUE_BYTES:-256}")
 conns=${CONNS:-10000}
@@ -28,9 +30,9 @@ measure() {
   local -a pids
   mapfile -t pids < <(node_pids)
   IFS=: read -r op clients flight <<< "$1"
-  "$BIN/kvctl" -o simple bench --mix "$op" --clients "$clients" --flight "$flight" --warmup 1s \
-    --duration "${seconds}s" "${keys[@]}" > "$work/bench" &
-  sleep 1
+  "$BIN/kvctl" -o simple bench --mix "$op" --clients "$clients" --flight "$flight" \
+    --warmup "${warmup}s" --duration "${seconds}s" "${keys[@]}" > "$work/bench" &
+  sleep "$warmup"
   before=$(cpu_us "${pids[@]}")
   wait $!
   read -r count per_s failed < <(awk 'NR == 2 { print $2, $3, $9 + $10 }' "$work/bench")

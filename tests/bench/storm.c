@@ -34,7 +34,7 @@ enum {
     VALUE_BYTES = 256,
     KEYS_EACH = 1000,
     /* One loop does the handshakes of all clients, so it must not give up on itself. */
-    PATIENCE_MS = 60000,
+    PATIENCE_MS = 300000,
 };
 
 enum phase {
