@@ -733,7 +733,7 @@ deb: ## Debian packages in $(BUILD)/deb: kvd, kvctl, libkv0, libkv-dev
 
 deb-test: ## build them, then install, upgrade, remove and purge them in a fresh root
 	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh deb deb-test
-	@mkdir -p '$(BUILD)' && BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n deb -j 1 tests/e2e/deb.sh
+	@mkdir -p '$(BUILD)' && BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n deb -t 1800 -j 1 tests/e2e/deb.sh
 
 debian-test: ## README's commands in an empty Debian root (DEBIAN=13); FULL=1: also make test and make deb
 	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh deb-test

@@ -50,7 +50,10 @@ for kind in "${@:-build}"; do
       ;;
     old) want="$want $build_packages libinih-dev" ;;
     deb) want="$want $build_packages build-essential debhelper" ;;
-    deb-test) want="$want lintian mmdebstrap iproute2" ;;
+    deb-test)
+      want="$want lintian mmdebstrap iproute2 e2fsprogs"
+      [ "$(uname -m)" != x86_64 ] || want="$want qemu-system-x86"
+      ;;
     bench) want="$want libnghttp2-dev redis-tools curl" ;;
     etcd) want_etcd=1 && continue ;;
     tools) want_tools=1 && continue ;;

@@ -3,12 +3,15 @@
 #
 # For `make deb-test`; needs root. The root is made by mmdebstrap from the Debian mirror that
 # this machine's apt has. No systemd runs there: a stand-in for systemctl notes what the
-# packages start and stop. kvd runs in a network of its own.
+# packages start and stop. kvd runs in a network of its own. A copy of the root boots in qemu
+# meanwhile, for the checks that need a real systemd (systemd.sh).
 # Env: DEBS, a folder with packages that are built already.
 . "$(dirname "$0")/lib.sh"
 . "$e2e/debian_root.sh"
+. "$e2e/systemd.sh"
 cd "$checkout" || exit 1 # The sources are packed as files, not as links.
-tests=26
+machine_tests=$(($(systemd_checks | wc -l) + 1))
+tests=$((26 + machine_tests))
 
 plan $tests
 if why=$(root_impossible); then
@@ -85,6 +88,14 @@ cp -r "$debs" "$root/debs"
 ok "the packages can be installed, and systemd takes their units" inside "apt-get update && apt-get install -y --no-install-recommends \
   systemd gcc libc6-dev pkgconf /debs/*.deb && systemd-analyze verify --man=no /lib/systemd/system/kvd* &&
   dpkg --purge kvd && userdel kvd"
+dpkg-deb -R "$debs"/kvd_*.deb "$work/newer"
+sed -i "s/^Version: .*/Version: $version+1/" "$work/newer/DEBIAN/control"
+dpkg-deb -Znone -b "$work/newer" "$root/newer.deb" > /dev/null
+if ! no_machine=$(systemd_impossible); then
+  cp -a "$root" "$work/machine"
+  root=$work/machine systemd_boot > "$work/machine.log" 2>&1 &
+  machine=$!
+fi
 mkdir -p "$root/run/systemd/system"
 mv "$root/bin/systemctl" "$root/opt/systemctl"
 cat > "$root/bin/systemctl" << 'SH'
@@ -121,12 +132,6 @@ ok "the examples build with libkv-dev, shared and static" inside 'cd /tmp; for f
   gcc $f $(pkg-config --cflags --libs --static libkv | sed s/-lkv/-l:libkv.a/) -o static; done'
 is "and one runs" hello serving "$node" "/tmp/sync 127.0.0.1:7410"
 
-newer() {
-  dpkg-deb -R "$debs"/kvd_*.deb "$work/newer"
-  sed -i "s/^Version: .*/Version: $version+1/" "$work/newer/DEBIAN/control"
-  dpkg-deb -Znone -b "$work/newer" "$root/newer.deb" > /dev/null
-}
-newer
 echo "zone = mine" >> "$root/etc/kvd/kvd.conf"
 is "an upgrade stops nothing, and leaves the restart to kvd-restart" "start --no-block kvd-restart.service" asked "dpkg -i /newer.deb"
 is "as does needrestart" "start --no-block kvd-restart.service" asked /etc/needrestart/restart.d/kvd.service
@@ -140,4 +145,11 @@ is "and leaves nothing else" "" find "$root/etc" "$root/usr" -name 'kvd*' -o -na
 asked "dpkg -i /debs/kvd_*.deb /debs/kvctl_*.deb" > /dev/null
 is "the next installation has it again" hello serving "$node" 'kvctl get greeting'
 ok "lintian has no error and no warning" waited $linter "$work/lintian.log"
+
+if [ -n "$no_machine" ]; then
+  skip_all $machine_tests systemd "$no_machine"
+else
+  ok "a virtual machine boots and powers off" waited "$machine" "$work/machine.log"
+  systemd_report
+fi
 done_testing
