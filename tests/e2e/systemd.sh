@@ -40,7 +40,7 @@ StandardOutput=tty
 TTYPath=/dev/ttyS0
 UNIT
   mke2fs -q -t ext4 -d "$root" "$work/disk" 3G || return
-  timeout 1500 qemu-system-x86_64 -machine accel=kvm:tcg -cpu max -m 1G -nic none -display none -no-reboot \
+  timeout --foreground 1500 qemu-system-x86_64 -machine accel=kvm:tcg -cpu max -m 1G -nic none -display none -no-reboot \
     -serial "file:$work/console" -kernel "$work/vmlinuz" \
     -drive "file=$work/disk,format=raw,if=none,id=disk,cache=unsafe" -device nvme,drive=disk,serial=kvd \
     -append "root=/dev/nvme0n1 rw console=ttyS0 quiet panic=-1 mitigations=off systemd.unit=guest.service" < /dev/null
