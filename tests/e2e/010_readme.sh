@@ -10,7 +10,9 @@ tree=$work/tree
 copy_tree "$tree"
 CLUSTER_DIR=$tree/cluster # Cleaned up at the end; the commands find it by themselves.
 
-plan $(($("$e2e/readme.sh" list "$leave_out" | wc -l) + 1))
+plan $(($("$e2e/readme.sh" list "$leave_out" | wc -l) + 2))
 run_clients env -C "$tree" -u CLUSTER_DIR -u BIN -u BUILD "$e2e/readme.sh" run "$leave_out"
 ok "the partition test has left its report" ls "$tree"/jepsen/store/*/latest/report.html
+builds_programs() { make -C "$tree" -n BUILD="$work/none" | grep -e "-o $work/none/kvctl "; }
+ok "make without a target builds the programs" builds_programs
 done_testing
