@@ -370,6 +370,15 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
         }
         (void)snprintf(cause, sizeof cause, "%.*s", (int)reply->error_detail.len,
                        (const char *)reply->error_detail.data);
+        /* The text is that of released nodes. With one of them in the cluster, its
+         * level is below 11, where outer fences do not count. */
+        if (reply->error == KV_EBADREQUEST && call->op != KV_OP_LOCK &&
+            (strstr(cause, "takes no option under") != NULL ||
+             strstr(cause, "unknown option \"under\"") != NULL)) {
+            call->last->lacks_under = true;
+            kv_call_failed(call, KV_ENOTLEADER, KV_OUTCOME_NOT_DONE, cause);
+            return;
+        }
         if (kv_session_restamp(call, reply)) {
             kv_call_failed(call, KV_EBUSY, KV_OUTCOME_NOT_DONE, cause);
             return;

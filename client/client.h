@@ -205,6 +205,7 @@ struct kv_conn {
     bool is_retired;   /* Not in the map any more. */
     bool is_suspect;   /* A call timed out in silence: no new calls. */
     bool is_left;      /* Watches went elsewhere: it may still tell of them. */
+    bool lacks_under;  /* A node before 0.3.0: it refuses outer fences. */
     bool is_shaking;   /* Its TLS handshake is not done. */
     bool is_writing;   /* stream_write is under way over `out`. */
     bool is_failing;   /* The timer will break it with `error`. */

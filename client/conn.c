@@ -116,6 +116,7 @@ static void tcp_close(struct kv_conn *conn)
 {
     conn->state = CONN_CLOSING;
     conn->is_left = false;
+    conn->lacks_under = false;
     kv_watch_conn_lost(conn);
     stream_close(&conn->stream);
 }
@@ -456,6 +457,8 @@ static int conn_encode(struct kv_conn *conn, struct kv_call *call, struct buf *o
     struct rpc_request *q = &call->request;
     size_t mark = buf_mark(out);
     uint32_t slot;
+    bool omits_under = conn->lacks_under && call->op != KV_OP_LOCK &&
+                       (q->options.has & RPC_OPT_BIT(RPC_OPT_under)) != 0;
 
     KV_ASSERT(conn->slots_free_count > 0);
     slot = conn->slots_free[conn->slots_free_count - 1];
@@ -464,7 +467,9 @@ static int conn_encode(struct kv_conn *conn, struct kv_call *call, struct buf *o
     q->options.has |= RPC_OPT_BIT(RPC_OPT_deadline_ms);
     kv_session_stamp(call);
     kv_session_token(call);
+    q->options.has ^= omits_under ? RPC_OPT_BIT(RPC_OPT_under) : 0;
     rpc_request_encode(out, q);
+    q->options.has ^= omits_under ? RPC_OPT_BIT(RPC_OPT_under) : 0;
     if (out->error != 0) {
         int error = out->error;
 

@@ -546,8 +546,8 @@ static inline struct kv_request kv_under(struct kv_request lock,
 
 /* Adds up to 16 more fences to a write that has `fence_lock`, for nested locks. The
  * write is refused (KV_ERR_FENCED) if a newer holder of any of the locks was seen.
- * `held` is read until the call began. Below feature level 11 the cluster ignores
- * these fences, as nodes before 0.3.0 do, and checks only `fence_lock`. */
+ * `held` is read until the call began. Below feature level 11 these fences are
+ * ignored, and only `fence_lock` is checked. */
 static inline struct kv_request kv_outer_fences(struct kv_request request,
                                                 const struct kv_held *held,
                                                 size_t count)

@@ -134,10 +134,9 @@ static void enter_last(struct kv_bytes *io_rest)
     }
 }
 
-void rpc_trace_strip(struct buf *b, struct kv_bytes message)
+void rpc_option_strip(struct buf *b, struct kv_bytes message, const char *name)
 {
-    static const char name[] = "trace"; /* No other option's name ends like it. */
-    const size_t name_len = sizeof name - 1;
+    const size_t name_len = strlen(name);
     struct kv_bytes rest = message;
     uint32_t pairs;
 

@@ -48,8 +48,9 @@ bool rpc_trace_parent_is_valid(struct kv_bytes text);
  * buffer. An error stays as it is, and so does a result for which there is no room. */
 void rpc_trace_add(struct buf *b, size_t mark, const struct rpc_trace *t);
 
-/* Appends a request without its option `trace`, for a node that would refuse that.
- * rpc_request_decode() has taken `message`, and has found the option in it. */
-void rpc_trace_strip(struct buf *b, struct kv_bytes message);
+/* Appends a request without its option `name`, for a node that would refuse that.
+ * rpc_request_decode() has taken `message`, and has found the option in it. No other
+ * option's name may end with `name`. */
+void rpc_option_strip(struct buf *b, struct kv_bytes message, const char *name);
 
 #endif

@@ -3,6 +3,7 @@
 
 #include "raft/base/err.h"
 #include "rpc/level.h"
+#include "rpc/trace.h"
 #include "rpc/waits.h"
 #include "server/group/group_parts.h"
 
@@ -26,6 +27,28 @@ struct kv_bytes group_fence_doubted_lock(const struct request *req)
                                                   : req->rpc.options.fence_lock;
 }
 
+/* Older nodes refuse the option, and scripts that nest locks must keep working during
+ * an upgrade. Returns false if it has answered the request. */
+static bool under_drop(struct request *req)
+{
+    struct buf b;
+    int rc;
+
+    req->rpc.options.under = kv_bytes(NULL, 0);
+    req->rpc.options.has &= ~RPC_OPT_BIT(RPC_OPT_under);
+    if (req->origin == REQ_FROM_DOOR) {
+        return true; /* It is encoded only when it is forwarded. */
+    }
+    buf_init(&b, req->message.len);
+    rpc_option_strip(&b, req->message, "under");
+    rc = b.error != 0 ? b.error : arena_copy(&req->arena, buf_bytes(&b), &req->message);
+    buf_close(&b);
+    if (rc != 0) {
+        reply_error(req, KV_EBUSY, "no memory for the request; try again");
+    }
+    return rc == 0;
+}
+
 bool group_fence_take_outer(struct node *n, struct request *req)
 {
     struct rpc_options *o = &req->rpc.options;
@@ -44,11 +67,7 @@ bool group_fence_take_outer(struct node *n, struct request *req)
         return false;
     }
     if (n->map.level < LEVEL_NUMBERS) {
-        /* Older nodes ignore the option, and scripts that nest locks must keep working
-         * during an upgrade. */
-        o->under = kv_bytes(NULL, 0);
-        o->has &= ~RPC_OPT_BIT(RPC_OPT_under);
-        return true;
+        return under_drop(req);
     }
     begin = arena_alloc(&req->arena, o->under.len + (size_t)RPC_UNDER_MAX *
                                                         (COMMAND_OUTER_FENCE_BYTES -

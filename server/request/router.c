@@ -245,7 +245,7 @@ static struct kv_bytes forward_message(struct node *n, const struct request *req
         rpc_request_encode(b, &req->rpc);
     } else if ((req->rpc.options.has & RPC_OPT_BIT(RPC_OPT_trace)) != 0 &&
                !knows_trace(n, node)) {
-        rpc_trace_strip(b, req->message);
+        rpc_option_strip(b, req->message, "trace");
     } else {
         return req->message;
     }

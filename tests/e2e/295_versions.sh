@@ -7,8 +7,8 @@
 
 release=${1:-0.1.0}
 case $release in
-  0.1.0) old_level=1 tests=32 ;;
-  0.2.0) old_level=9 tests=33 ;;
+  0.1.0) old_level=1 tests=33 ;;
+  0.2.0) old_level=9 tests=34 ;;
 esac
 new_level=$(sed -n 's/^ *X(LEVEL_[A-Z_]*, \([0-9]*\),.*/\1/p' rpc/level.h | tail -n 1)
 released_or_skip "$release"
@@ -47,6 +47,16 @@ count_up() { # KVCTL COUNTER
   done
   echo "$acked $other" > "$work/$2"
 }
+# nested_writes KVCTL ENDPOINTS: writes to several groups below two locks.
+nested_writes() {
+  KVCTL_ENDPOINTS=$2 "$1" lock outer --wait 30s -- "$1" lock inner --wait 30s -- sh -ec '
+    for key in a b c d e f; do
+      "$0" --timeout 30s put "nested/$key" 1
+      "$0" --timeout 30s txn if value "nested/$key" = 1 then del "nested/$key"
+    done
+    "$0" --timeout 30s put nested/last 1
+    "$0" --timeout 30s del --prefix nested/' "$1"
+}
 works() ( # KVCTL: a client of one version, with nodes of the other.
   ctl() { "$kvctl" --endpoints "$nodes" --timeout 30s "$@"; }
   kvctl=$1
@@ -57,6 +67,7 @@ works() ( # KVCTL: a client of one version, with nodes of the other.
     { [ "$1" != "$BIN/kvctl" ] || [ "$(ctl txn --one-slot 'then' get talk)" = said ]; } &&
     ctl lock talk --wait 30s -- "$kvctl" --endpoints "$nodes" put talk locked &&
     ctl export talk | grep locked &&
+    nested_writes "$kvctl" "$nodes" &&
     ctl del --prefix talk &&
     ctl status | grep "127.0.0.1:$(client_port 3)"
 )
@@ -89,6 +100,7 @@ ok "all nodes are of kvd $release" all_run "$old"
 # Forth again, and for good. An old node that leads `meta` does not know the word.
 refuses() { [[ $(ctl cluster upgrade 2>&1) = "$1" ]]; }
 ok "node 1 is of today again" replace 1 "$BIN"
+ok "nested locks work in the mixed cluster" nested_writes "$BIN/kvctl" "127.0.0.1:$(client_port 1)"
 ok "node 3, too" replace 3 "$BIN"
 ok "the last old one restarts, and leads no more" replace 2 "$old"
 if [ "$new_level" -gt "$old_level" ]; then

@@ -86,7 +86,7 @@ static void the_option_is_taken_out_however_it_was_written(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         assert_int_equal(decode(rows[i].with, &q), 0);
         buf_reset(&b);
-        rpc_trace_strip(&b, rows[i].with);
+        rpc_option_strip(&b, rows[i].with, "trace");
         test_assert_bytes(buf_bytes(&b), rows[i].without);
     }
     buf_close(&b);
