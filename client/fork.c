@@ -43,6 +43,8 @@ static int endpoints_copy(struct kv_client *c, struct kv_conn **conns)
 static void loop_replace(struct kv_client *c, uv_loop_t *loop, struct kv_io *io,
                          struct kv_conn *const *conns)
 {
+    bool reports_other_cluster = c->route.reports_other_cluster;
+
     c->pid = getpid();
     c->loop = c->own_loop = loop;
     c->is_writer = false;
@@ -51,6 +53,7 @@ static void loop_replace(struct kv_client *c, uv_loop_t *loop, struct kv_io *io,
     c->conns_count = c->endpoints_count;
     memcpy(c->conns, conns, c->endpoints_count * sizeof(struct kv_conn *));
     memset(&c->route, 0, sizeof c->route);
+    c->route.reports_other_cluster = reports_other_cluster;
     kv_io_join(io, c);
     (void)uv_timer_init(loop, &c->timer);
     c->timer.data = c;

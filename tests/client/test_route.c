@@ -5,6 +5,7 @@
 
 #include <netinet/in.h>
 #include <sys/socket.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 /* ---- the map ---- */
@@ -682,6 +683,8 @@ static void another_cluster_has_its_own_error_only_on_request(void **state)
     struct cluster *c = *state;
     struct kv_client *client = NULL;
     struct kv_options options;
+    pid_t child;
+    int status;
 
     kv_options_init(&options);
     options.endpoints = fake_server_endpoint(c->servers[0]);
@@ -698,6 +701,12 @@ static void another_cluster_has_its_own_error_only_on_request(void **state)
     assert_int_equal(put_error(client), KV_ERR_CONNECT);
     kv_report_other_cluster(client);
     assert_int_equal(put_error(client), KV_ERR_OTHER_CLUSTER);
+    child = fork();
+    if (child == 0) {
+        _exit(put_error(client) == KV_ERR_OTHER_CLUSTER ? 0 : 1);
+    }
+    assert_int_equal(waitpid(child, &status, 0), child);
+    assert_int_equal(status, 0);
     kv_free(client);
 }
 
