@@ -37,6 +37,7 @@ enum {
     SCAN_MS_MAX = 1000, /* and once descendants have outlived the command so long. */
     PROCESSES_MAX = 32768,
     STAT_BYTES = 512,
+    ORDER_RELOAD = -1, /* In place of a signal. */
 };
 
 /* From kvctl to the supervisor. The only message back is the exit status, an int. */
@@ -61,6 +62,7 @@ struct supervisor {
     int sent;       /* The last signal that was sent to the descendants; 0: none. */
     int stopped_by; /* The last request to stop, by any route; 0: none. */
     bool has_terminal_sigint; /* The process group has received it already. */
+    bool has_reloaded;
     bool has_warned;
     uint64_t kill_at_ms;
     struct process *processes; /* PROCESSES_MAX */
@@ -364,6 +366,12 @@ static void signals_read(struct supervisor *s)
 
 static void order_execute(struct supervisor *s, struct order order)
 {
+    if (order.signal == ORDER_RELOAD && s->command != 0) {
+        s->has_reloaded = true;
+        (void)kill(s->command, SIGHUP);
+        return;
+    }
+    order.signal = order.signal == ORDER_RELOAD ? SIGHUP : order.signal;
     if (order.kill_at_ms == UINT64_MAX || s->sent != order.signal) {
         descendants_signal(s, (int)order.signal);
     }
@@ -395,6 +403,10 @@ static bool children_reap(struct supervisor *s)
             s->exited_at_ms = now_ms();
             s->status = WIFEXITED(status) ? WEXITSTATUS(status)
                                           : CTL_CHILD_SIGNALED + WTERMSIG(status);
+            if (s->has_reloaded && s->sent == 0 &&
+                s->status == CTL_CHILD_SIGNALED + SIGHUP) {
+                s->sent = SIGHUP; /* So that its descendants are stopped. */
+            }
         }
     }
     return pid == 0;
@@ -559,6 +571,11 @@ static void order_send(const struct ctl_child *c, struct order order)
 void ctl_child_signal(const struct ctl_child *c, int signal)
 {
     order_send(c, (struct order){signal, UINT64_MAX});
+}
+
+void ctl_child_reload(const struct ctl_child *c)
+{
+    order_send(c, (struct order){ORDER_RELOAD, UINT64_MAX});
 }
 
 void ctl_child_stop(const struct ctl_child *c, uint64_t latest_ms)

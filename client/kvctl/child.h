@@ -52,6 +52,10 @@ void ctl_child_reaped(struct ctl_child *c);
 /* Passes a signal on to the command and its descendants. No SIGKILL follows. */
 void ctl_child_signal(const struct ctl_child *c, int signal);
 
+/* Sends SIGHUP to the command alone. That counts as a request to stop only if the
+ * command dies of it, or has exited already. */
+void ctl_child_reload(const struct ctl_child *c);
+
 /* Sends SIGTERM to the command and its descendants, and SIGKILL after the grace period
  * or at `latest_ms`, whichever is earlier. */
 void ctl_child_stop(const struct ctl_child *c, uint64_t latest_ms);

@@ -370,8 +370,10 @@ static void child_wait(struct ctl_lock *l)
         ctl_loop_turn(l->ctl, lock_keep(l));
         has_ended = ctl_child_poll(&l->child, false);
         signal = ctl_loop_signal(l->ctl);
-        if (signal != 0) {
-            passed = signal;
+        passed = signal != 0 ? signal : passed;
+        if (signal == SIGHUP) {
+            ctl_child_reload(&l->child);
+        } else if (signal != 0) {
             ctl_child_signal(&l->child, signal);
         }
     } while (!has_ended);

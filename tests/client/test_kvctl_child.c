@@ -115,6 +115,30 @@ static void status_0_after_a_stop_is_not_success(void **state)
     assert_int_equal(status_of(&c), 143);
 }
 
+static void a_command_that_survives_a_reload_can_succeed(void **state)
+{
+    struct ctl_child c = start(0, "trap 'echo reloaded >&8; read line; exit 0' HUP; "
+                                  "echo ready >&8; while :; do sleep 0.05; done");
+
+    (void)state;
+    expect_line("ready");
+    ctl_child_reload(&c);
+    expect_line("reloaded");
+    send_line();
+    assert_int_equal(status_of(&c), 0);
+}
+
+static void descendants_are_stopped_if_a_reload_kills_the_command(void **state)
+{
+    struct ctl_child c = start(0, "sleep 1000 & echo ready >&8; wait");
+
+    (void)state;
+    expect_line("ready");
+    ctl_child_reload(&c);
+    assert_int_equal(status_of(&c), 129);
+    expect_line("");
+}
+
 /* systemd signals every process of a unit. */
 static void status_0_after_a_signal_to_all_processes_is_not_success(void **state)
 {
@@ -293,6 +317,8 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         CASE(status_0_after_a_forwarded_signal_is_not_success),
         CASE(status_0_after_a_stop_is_not_success),
+        CASE(a_command_that_survives_a_reload_can_succeed),
+        CASE(descendants_are_stopped_if_a_reload_kills_the_command),
         CASE(status_0_after_a_signal_to_all_processes_is_not_success),
         CASE(a_stopped_command_ends_with_its_last_descendant),
         CASE(background_jobs_get_sigterm_after_sigint_ended_the_command),
