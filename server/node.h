@@ -198,6 +198,7 @@ struct node {
     struct upkeep *upkeep;        /* server/upkeep.c: sweeping and scrubbing */
     struct state_budget deltas;   /* Of all groups; server/upkeep.c sets the limit. */
     struct group_backlog backlog; /* The same. */
+    uint32_t delete_rows_max;     /* As in struct store_stats. */
     struct ranges *ranges;        /* server/request/range.c */
     struct quorums *quorums;      /* server/request/quorum_read.c: quorum reads */
     struct crosses *crosses;      /* request/cross.c: NULL until there is one */

@@ -38,7 +38,11 @@ static void limits_update(struct node *n)
         bytes = KV_MIN(bytes, KV_MAX(store.state_room_bytes / UPKEEP_ROOM_PER_DELTA,
                                      (uint64_t)UPKEEP_DELTAS_BYTES_MIN));
     }
-    n->deltas.bytes_max = (size_t)bytes;
+    /* A lower limit leaves some room above what is held already. Otherwise a group
+     * whose checkpoint does not fit would stop the deletes of all other groups. */
+    n->deltas.bytes_max =
+        (size_t)KV_MAX(bytes, KV_MIN(n->deltas.bytes_max, n->deltas.bytes + bytes / 4));
+    n->delete_rows_max = store.delete_rows_max;
     n->backlog.is_limited = store.state_room_bytes != 0;
     n->backlog.bytes_max =
         store.state_full ? 0 : 1 + store.state_room_bytes / UPKEEP_ROOM_PER_ENTRY;

@@ -610,6 +610,14 @@ static int sums_settle(struct lmdb_store *ls, group_id group, const struct row *
     return lmdb_error(rc);
 }
 
+/* Half of the reserve: the rows of an expiry index and the log need space too. */
+uint32_t lmdb_state_delete_rows_max(const struct lmdb_store *ls)
+{
+    uint64_t pages = ls->ballast.full_bytes / 2 / ls->state.pages.bytes;
+
+    return (uint32_t)KV_MAX(pages / STATE_LEAF_PAGES, UINT64_C(1));
+}
+
 /* The part of the tree that a checkpoint's rows touch, counted in their order. */
 struct touched {
     uint64_t leaves;      /* That are copied and stay. */

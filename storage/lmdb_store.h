@@ -187,6 +187,9 @@ bool lmdb_state_key_split(const MDB_val *key, group_id *out_group,
 /* Pages that a commit of this row may dirty. */
 uint64_t lmdb_state_row_pages(const struct row *r, size_t page_bytes);
 
+/* How many scattered rows one checkpoint can delete on a full disk; at least 1. */
+uint32_t lmdb_state_delete_rows_max(const struct lmdb_store *ls);
+
 /* Deletes rows of generations that nobody reads, at most SWEEP_STEP, in one commit. */
 int lmdb_state_sweep(struct lmdb_store *ls, bool *out_more);
 

@@ -10,6 +10,7 @@
 #include "raft/base/err.h"
 #include "storage/audit_files.h"
 #include "storage/failpoint.h"
+#include "storage/file.h"
 #include "storage/folder.h"
 #include "storage/lmdb_defrag.h"
 #include "storage/lmdb_store.h"
@@ -105,6 +106,7 @@ static void store_stats(struct store *s, struct store_stats *out)
         .state_room_bytes = 1 + atomic_load(&ls->ballast.disk_bytes) +
                             atomic_load(&ls->state.shared.tail_bytes) +
                             ls->ballast.held_bytes,
+        .delete_rows_max = lmdb_state_delete_rows_max(ls),
         .log_full = is_full(ls, &ls->log.rows.env),
         .state_full = is_full(ls, &ls->state),
     };
@@ -349,6 +351,13 @@ static int open_parts(const struct opening *op)
     if (rc == 0) {
         (void)KV_FAILPOINT(open_verified);
         rc = groups_recover(op);
+    }
+    /* Otherwise the first put would be proposed, and then wait until space is freed.
+     * is_full() decides whether the remaining space is enough. */
+    if (rc == 0 && !is_new &&
+        (!ballast_is_full(&op->ls->ballast) ||
+         file_available_bytes(op->ls->dir_fd) < STORE_ROOM_BYTES)) {
+        atomic_store(&op->ls->log.rows.env.shared.is_full, true);
     }
     return rc;
 }

@@ -162,6 +162,8 @@ struct store_stats {
     uint64_t log_file_bytes, state_file_bytes; /* Sizes of the two LMDB files. */
     /* By which the state's file can still grow, the reserve included; 0: not known. */
     uint64_t state_room_bytes;
+    /* So many scattered rows can be deleted within the reserve; 0: not known. */
+    uint32_t delete_rows_max;
     bool log_full;   /* Only urgent writes get through. */
     bool state_full; /* Ordinary writes get NO_SPACE at the group. */
 };

@@ -69,6 +69,10 @@ static void propose_expire(struct group *g)
     struct command c = {.kind = COMMAND_EXPIRE,
                         .rows_max = (uint16_t)portion(TTL_KEYS_MAX)};
 
+    /* A checkpoint cannot divide an entry, and this one must fit on a full disk. */
+    if (g->node->delete_rows_max != 0) {
+        c.rows_max = (uint16_t)KV_MIN((uint32_t)c.rows_max, g->node->delete_rows_max);
+    }
     if (group_propose(g, &c) == 0) {
         g->ttl.wait_for = g->last.index;
     } else {

@@ -164,7 +164,10 @@ def single_deletes_and_a_crash(node):
 def expiry(node):
     node.load()
     node.each("kv.touch", [(k, 3000) for k in shuffled(KEYS)])
+    node.process.send_signal(signal.SIGSTOP)
     node.fill_disk()
+    time.sleep(3)  # All keys are due at once, so each entry deletes as many as it may.
+    node.process.send_signal(signal.SIGCONT)
     node.recovers()
 
 

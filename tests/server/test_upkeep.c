@@ -8,6 +8,8 @@
 
 #include "raft/base/err.h"
 #include "rpc/event.h"
+#include "rpc/slot.h"
+#include "server/group/group_parts.h"
 #include "server/node_parts.h"
 #include "server/upkeep.h"
 #include "tests/lib/node_net.h"
@@ -305,12 +307,42 @@ static void a_follower_with_full_deltas_waits_and_catches_up(void **state)
     net_free(net);
 }
 
+/* Their deletes are what frees the disk for the group that cannot write. */
+static void other_groups_apply_when_the_budget_shrinks_below_a_stuck_delta(void **state)
+{
+    static char value[VALUE_BYTES + 1];
+    struct net *net = budgeted(2, 0, 0);
+    const struct node *n = net->nodes[1].node;
+    group_id stuck = n->map.slots[slot_of(kv_bytes_str("a"))];
+
+    (void)state;
+    memset(value, 'v', VALUE_BYTES);
+    wrapped.stalled = mem_store_base(net->nodes[1].store);
+    for (uint32_t i = 0; i < 10; i++) {
+        char key[16];
+
+        snprintf(key, sizeof key, "{a}%u", i);
+        assert_int_equal(net_put(net, 1, key, value), 0);
+    }
+    wrapped.room_bytes = MIB;
+    net_run_ms(net, 2000);
+    assert_false(state_has_room(node_group(n, stuck)->st));
+    assert_true(state_has_room(node_group(n, stuck == 1 ? 2 : 1)->st));
+
+    wrapped.stalled = NULL;
+    net_run_ms(net, 20000);
+    assert_in_range(n->deltas.bytes_max, 1, MIB / 2);
+    net_free(net);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(scrubs_so_many_bytes_a_second),
         cmocka_unit_test(pauses_after_each_round),
         cmocka_unit_test(can_be_switched_off),
+        cmocka_unit_test(
+            other_groups_apply_when_the_budget_shrinks_below_a_stuck_delta),
         cmocka_unit_test(tells_the_group_whose_entry_is_damaged),
         cmocka_unit_test(a_damaged_entry_is_fetched_from_another_node),
         cmocka_unit_test(a_damaged_row_is_told_and_replaced),

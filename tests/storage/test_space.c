@@ -345,6 +345,7 @@ static void a_full_disk_keeps_votes_reads_and_its_word(void **state)
     assert_int_equal(append(f, 1, 3000), KV_ENOSPACE);
     f->s->ops->close(f->s);
     assert_int_equal(store_get(f, 0), 0);
+    assert_true(stats(f).log_full); /* Before any write has failed. */
     assert_int_equal(last_of(f, 1), last);
     assert_int_equal(vote(f), 0);
     free_space(f, 1);
