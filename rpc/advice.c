@@ -100,7 +100,7 @@ const char *advice_verdict(const struct spare *s, char out[ADVICE_VERDICT_BYTES]
     } else {
         (void)snprintf(out, ADVICE_VERDICT_BYTES, "%s",
                        s->nodes == 0 ? "This cluster cannot lose another node."
-                                     : "This cluster lacks nodes already.");
+                                     : "This cluster has too few healthy nodes.");
     }
     return out;
 }

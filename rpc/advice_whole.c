@@ -332,8 +332,10 @@ void advice_of_spare(struct judge *j)
         return;
     }
     if (s->nodes < 0) {
-        advice_add(j, (struct topic){ADVICE_BAD, "no-spare", 0}, "kvctl status",
-                   "%s has too few voters that are well and hear each other", group);
+        advice_add(
+            j, (struct topic){ADVICE_BAD, "no-spare", 0}, "kvctl status",
+            "%s has too few healthy voters (down, cut off, behind, damaged or full)",
+            group);
     } else if (s->nodes == 0 && s->nodes_whole > 0) {
         advice_add(j, (struct topic){ADVICE_WARN, "no-spare", 0},
                    "stop no node until the others are back: kvctl status",

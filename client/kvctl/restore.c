@@ -129,7 +129,8 @@ static int cluster_look(struct restore *re)
         status = refuse(
             ctl_text(re->ctl,
                      "the backup has TTLs above 30 days, which need feature "
-                     "level %d; this cluster has %u. First: kvctl cluster upgrade",
+                     "level %d; this cluster has %u. Run kvd 0.3.0 or later on all "
+                     "nodes, then: kvctl cluster upgrade",
                      LEVEL_NUMBERS, r->cluster->level));
     }
     kv_result_free(r);

@@ -83,7 +83,7 @@ ok "top goes on without them" within 60 prints 0 "*
 4  *no answer*" ctl top
 cluster kill 5
 ok "without a majority check still answers" within 60 prints 1 \
-  "!! groups meta 1 2 have no leader, and cannot be written*This cluster lacks nodes already." ctl check
+  "!! groups meta 1 2 have no leader, and cannot be written*This cluster has too few healthy nodes." ctl check
 ok "and indeed no write is acknowledged" fails ctl put --timeout 500ms key 2
 ok "programs get the same" within 60 prints 0 "(False, 'bad', -1, 2, 'no-leader')" json \
   'j["ok"], j["worst"], j["spare"]["nodes"], j["spare"]["nodes_whole"], j["findings"][0]["id"]' ctl check

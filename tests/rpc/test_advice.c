@@ -159,7 +159,7 @@ static void no_other_node_may_fail(void **state)
     assert_string_equal(advice.verdict, "This cluster cannot lose another node.");
     world_facts(2)->is_stopping = true;
     FINDS("bad no-spare, warn node-down, note stopping");
-    assert_string_equal(advice.verdict, "This cluster lacks nodes already.");
+    assert_string_equal(advice.verdict, "This cluster has too few healthy nodes.");
     world_make(1, 9, 1);
     FINDS("note no-spare");
 }

@@ -326,8 +326,8 @@ static void what_may_still_fail_is_counted(void **state)
     FINDS("no-spare", "warn 0 no other node may fail: group meta would stop -> stop no "
                       "node until the others are back: kvctl status\n");
     world_facts(2)->is_stopping = true;
-    FINDS("no-spare", "bad 0 group meta has too few voters that are well and hear each "
-                      "other -> kvctl status\n");
+    FINDS("no-spare", "bad 0 group meta has too few healthy voters (down, cut off, "
+                      "behind, damaged or full) -> kvctl status\n");
     world_make(2, 2, 2);
     FINDS("no-spare", TAKES_3 " -> kvctl help node\n");
     world_make(3, 2, 2);
