@@ -135,6 +135,17 @@ static uint64_t files_raise(struct config *c)
     return limit.rlim_cur;
 }
 
+/* Grows the table of descriptors now, before there are threads. With threads the kernel
+ * stops the caller for tens of milliseconds at each doubling. */
+static void files_reserve(uint32_t count)
+{
+    int fd = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, (int)count);
+
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+}
+
 /* ---- status ---- */
 
 /* The status line, which systemd hears whenever it changes; ops/restart.sh reads it. */
@@ -604,6 +615,7 @@ static int kvd_main(struct kvd *k, enum config_action action)
     int status;
 
     k->files_short = files_raise(&k->config);
+    files_reserve(k->config.node.max_connections + OTHER_FILES);
     o.max_connections = k->config.node.max_connections;
     o.files_short = k->files_short != 0;
     signals_prepare();

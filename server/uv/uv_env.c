@@ -370,6 +370,7 @@ static void on_check(uv_check_t *check)
     struct uv_env *e = check->data;
 
     stream_set_read(&e->net.streams);
+    uv_net_accept_more(&e->net);
     if (e->http.has_asking) {
         uv_http_ask_again(&e->http);
     }

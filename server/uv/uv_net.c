@@ -167,7 +167,23 @@ static void on_connection(uv_stream_t *stream, int status)
         uv_net_accept_failed(l->net, status);
         return;
     }
+    /* libuv would accept the whole backlog at once, and heartbeats would wait. It stops
+     * while a connection is not taken. */
+    if (l->kind == UV_SOCK_CLIENT && ++l->burst > UV_NET_ACCEPTS_MAX) {
+        l->blocked = true;
+        return;
+    }
     accept_one(l);
+}
+
+void uv_net_accept_more(struct uv_net *net)
+{
+    struct uv_listener *l = &net->clients;
+
+    if (l->burst > UV_NET_ACCEPTS_MAX && l->blocked) {
+        accept_one(l);
+    }
+    l->burst = 0;
 }
 
 /* Resolves a host name to an address, IPv4 first. 0 or a libuv code. */

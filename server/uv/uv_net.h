@@ -37,6 +37,7 @@ enum {
     UV_NET_RESOLVES_MAX = 64, /* Look-ups that outlive their dial; then names fail. */
     UV_NET_BACKLOG = 8192,
     UV_NET_PIECE_BYTES = 16 * 1024, /* Read from each of many sockets at once. */
+    UV_NET_ACCEPTS_MAX = 32,        /* Clients accepted in one iteration of the loop. */
     UV_NET_SPARE_FILES = 4,         /* See uv_net_accept_failed(). */
     UV_NET_AWAY_MS = 60000,         /* Between two lines on connections turned away. */
 };
@@ -46,7 +47,8 @@ struct uv_listener {
     enum uv_sock_kind kind;
     uv_tcp_t tcp;
     bool open;
-    bool blocked; /* A connection waits, for memory or for a place to shake hands. */
+    bool blocked;   /* A connection waits, for memory or for a place to shake hands. */
+    uint32_t burst; /* Connections that arrived in this iteration of the loop. */
     uint64_t away_ms; /* When a line may tell of connections turned away; */
     uint32_t away;    /* so many since the last one. */
 };
@@ -117,6 +119,9 @@ uint64_t uv_net_dial(struct uv_net *net, const char *host, uint16_t port);
 void uv_net_connect(struct uv_sock *s);
 /* Tries again what had to wait at the listeners. */
 void uv_net_accept_again(struct uv_net *net);
+
+/* Once per iteration of the loop: allows the next UV_NET_ACCEPTS_MAX clients. */
+void uv_net_accept_more(struct uv_net *net);
 /* Looks after deadlines; to be called every UV_ENV_SWEEP_MS. */
 void uv_net_sweep(struct uv_net *net, uint64_t now_ms);
 /* Sockets that are not yet given back, those turned away included. */

@@ -1,9 +1,11 @@
 #!/bin/bash
 # tests/e2e/020_one_key.sh - three nodes; a key written through one is read through all.
 . "$(dirname "$0")/lib.sh"
-plan 29
+plan 30
 
 ok "three nodes start and every group gets a leader" up 3
+table_size() { sed -n 's/^FDSize:\t//p' "/proc/$(< "$CLUSTER_DIR/n1/pid")/status"; }
+ok "the descriptor table need not grow for 1,000 clients" test "$(table_size)" -ge 1024
 ok "a key is written" ctl put greeting hello
 is "get prints the value only" hello ctl get greeting
 for i in 1 2 3; do

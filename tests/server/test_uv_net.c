@@ -300,6 +300,23 @@ static void idle_clients_hold_no_buffer(void **state)
     }
 }
 
+static void a_full_backlog_is_accepted_over_several_iterations(void **state)
+{
+    int fds[3 * UV_NET_ACCEPTS_MAX];
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
+        fds[i] = dial(edge.client_port);
+    }
+    uv_run(&edge.e.loop, UV_RUN_NOWAIT);
+    assert_in_range(stub.conns_open, 1, UV_NET_ACCEPTS_MAX + 1);
+    EDGE_UNTIL(&edge, stub.conns_open == KV_ARRAY_COUNT(fds));
+    for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
+        close(fds[i]);
+    }
+    EDGE_UNTIL(&edge, uv_net_count(&edge.e.net) == 0);
+}
+
 static void turns_clients_away_beyond_the_limit(void **state)
 {
     int fds[110];
@@ -921,6 +938,7 @@ int main(int argc, char **argv)
         T(reads_all_that_many_clients_send),
         T(a_node_may_close_all_others_while_it_hears_one),
         T(idle_clients_hold_no_buffer),
+        T(a_full_backlog_is_accepted_over_several_iterations),
         T(turns_clients_away_beyond_the_limit),
         T(a_client_the_node_does_not_want_is_closed_and_not_told),
         T(survives_running_out_of_descriptors),
