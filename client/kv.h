@@ -1039,8 +1039,8 @@ struct kv_options {
     enum kv_sessions sessions;
     /* Another client on your loop: both are read and written together (Linux, with
      * io_uring) and share buffers and the map, which saves time and memory if a program
-     * has many clients. Their TLS connections start a few at a time; `connect_ms` counts
-     * from then. Either may go first. NULL: by itself. */
+     * has many clients. Their TLS connections start a few at a time, and
+     * `connect_ms` counts from then. Either may go first. NULL: by itself. */
     struct kv_client *beside;
     /* Of gets and ranges that have KV_LEVEL_DEFAULT, as in struct kv_request. A read
      * that cannot have it (ranges: quorum; fences: all) is linearizable. */
