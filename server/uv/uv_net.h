@@ -119,7 +119,6 @@ uint64_t uv_net_dial(struct uv_net *net, const char *host, uint16_t port);
 void uv_net_connect(struct uv_sock *s);
 /* Tries again what had to wait at the listeners. */
 void uv_net_accept_again(struct uv_net *net);
-
 /* Once per iteration of the loop: allows the next UV_NET_ACCEPTS_MAX clients. */
 void uv_net_accept_more(struct uv_net *net);
 /* Looks after deadlines; to be called every UV_ENV_SWEEP_MS. */

@@ -67,6 +67,8 @@ static struct {
     uint64_t timers_order;
     uv_prepare_t *prepare;
     uv_prepare_cb on_prepare;
+    uv_idle_t *idle;
+    uv_idle_cb on_idle;
     uv_handle_t *closing[STAGE_HANDLES];
     uv_close_cb on_closed[STAGE_HANDLES];
     uint32_t closing_count, handles;
@@ -379,6 +381,26 @@ int uv_prepare_stop(uv_prepare_t *prepare)
     return 0;
 }
 
+int uv_idle_init(uv_loop_t *loop, uv_idle_t *idle)
+{
+    (void)loop;
+    return stage_handle_init(idle, UV_IDLE);
+}
+
+int uv_idle_start(uv_idle_t *idle, uv_idle_cb callback)
+{
+    stage.idle = idle;
+    stage.on_idle = callback;
+    return 0;
+}
+
+int uv_idle_stop(uv_idle_t *idle)
+{
+    (void)idle;
+    stage.idle = NULL;
+    return 0;
+}
+
 /* All is written before the loop polls. */
 int uv_check_init(uv_loop_t *loop, uv_check_t *check)
 {
@@ -409,6 +431,8 @@ void uv_close(uv_handle_t *handle, uv_close_cb callback)
         (void)uv_timer_stop((uv_timer_t *)handle);
     } else if (handle->type == UV_PREPARE) {
         stage.prepare = NULL;
+    } else if (handle->type == UV_IDLE) {
+        stage.idle = NULL;
     } else if (n != stage.nodes) {
         n->reader = NULL;
         if (stage.shows_sockets) {
@@ -458,6 +482,10 @@ static bool stage_turn(void)
         next->at = stage.now + t.repeat;
         next->timer = t.repeat != 0 ? t.timer : NULL;
         t.callback(t.timer);
+        return true;
+    }
+    if (stage.idle != NULL) {
+        stage.on_idle(stage.idle);
         return true;
     }
     if (stage.prepare != NULL) {
