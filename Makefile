@@ -236,20 +236,23 @@ $(O)/jepsen/redis.o: | need-hiredis
 
 say = $(if $(V),,@printf '  %-5s %s\n' $(1) $(2))
 
+# A dependency file names its object through $(O), so it holds however BUILD is spelled.
+DEPFLAGS = -MMD -MP -MT '$$(O)/$(@:$(O:./%=%)/%=%)'
+
 $(O)/%.o: %.c $(O)/flags
 	$(call say,CC,$@)
 	@mkdir -p $(@D)
-	$(Q)$(CC) $(ALL_CFLAGS) $(STRICT) $(TEST_CFLAGS) -MMD -MP -c $< -o $@
+	$(Q)$(CC) $(ALL_CFLAGS) $(STRICT) $(TEST_CFLAGS) $(DEPFLAGS) -c $< -o $@
 
 $(O)/pic/%.o: %.c $(O)/flags
 	$(call say,CC,$@)
 	@mkdir -p $(@D)
-	$(Q)$(CC) $(filter-out -fPIE,$(ALL_CFLAGS)) $(STRICT) -fPIC -fvisibility=hidden -MMD -MP -c $< -o $@
+	$(Q)$(CC) $(filter-out -fPIE,$(ALL_CFLAGS)) $(STRICT) -fPIC -fvisibility=hidden $(DEPFLAGS) -c $< -o $@
 
 $(O)/llhttp/%.o: $(LLHTTP_DIR)/%.c $(O)/flags
 	$(call say,CC,$@)
 	@mkdir -p $(@D)
-	$(Q)$(CC) $(filter-out $(WARN),$(ALL_CFLAGS)) -w -MMD -MP -c $< -o $@
+	$(Q)$(CC) $(filter-out $(WARN),$(ALL_CFLAGS)) -w $(DEPFLAGS) -c $< -o $@
 
 # $(1) archive, $(2) its objects.
 define archive
@@ -277,7 +280,7 @@ LIBKV_OBJ := $(call pic,$(filter-out net/batch.c,$(CLIENT_SRC) $(KVBASE_SRC))) $
 $(O)/pic/net/batch_plain.o: net/batch.c $(O)/flags
 	$(call say,CC,$@)
 	@mkdir -p $(@D)
-	$(Q)$(CC) $(filter-out -fPIE,$(ALL_CFLAGS)) $(STRICT) -DKV_WITHOUT_URING -fPIC -fvisibility=hidden -MMD -MP -c $< -o $@
+	$(Q)$(CC) $(filter-out -fPIE,$(ALL_CFLAGS)) $(STRICT) -DKV_WITHOUT_URING -fPIC -fvisibility=hidden $(DEPFLAGS) -c $< -o $@
 $(LIBKV): $(LIBKV_OBJ) $(LIBCLIENT).list
 	$(call say,AR,$@)
 	$(Q)$(LD) -r -o $(O)/libkv.o $(LIBKV_OBJ)

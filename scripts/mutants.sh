@@ -52,7 +52,6 @@ copy_tree() {
   [ ! -d jepsen ] || cp -a jepsen "$tree/"
   if [ -d "${BUILD:-build}/debug" ]; then
     cp -a "${BUILD:-build}/debug" "$tree/build/"
-    find "$tree/build" -name '*.d' -exec sed -i "s|${BUILD:-build}/debug/|build/debug/|g" {} +
   fi
 }
 

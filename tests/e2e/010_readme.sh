@@ -10,9 +10,14 @@ tree=$work/tree
 copy_tree "$tree"
 CLUSTER_DIR=$tree/cluster # Cleaned up at the end; the commands find it by themselves.
 
-plan $(($("$e2e/readme.sh" list "$leave_out" | wc -l) + 2))
+plan $(($("$e2e/readme.sh" list "$leave_out" | wc -l) + 3))
 run_clients env -C "$tree" -u CLUSTER_DIR -u BIN -u BUILD "$e2e/readme.sh" run "$leave_out"
 ok "the partition test has left its report" ls "$tree"/jepsen/store/*/latest/report.html
 builds_programs() { make -C "$tree" -n BUILD="$work/none" | grep -e "-o $work/none/kvctl "; }
 ok "make without a target builds the programs" builds_programs
+follows_header() {
+  make -C "$tree" BUILD="$tree/other" "$tree/other/rpc/slot.o" && touch -d tomorrow "$tree/rpc/slot.h" &&
+    make -C "$tree" BUILD=other other/rpc/slot.o | grep 'CC .*slot.o'
+}
+ok "a changed header rebuilds an object that was built under an absolute BUILD" follows_header
 done_testing
