@@ -95,11 +95,12 @@ CHECKED := -DKV_DEBUG_CHECKS=1 -fno-omit-frame-pointer
 FAILPOINTS := -DKV_FAILPOINTS=1
 CFLAGS_release := -O2 -g -D_FORTIFY_SOURCE=2 -fstack-protector-strong
 CFLAGS_debug   := -O1 -g $(CHECKED) $(FAILPOINTS)
-CFLAGS_asan    := -O1 -g $(CHECKED) $(FAILPOINTS) -fsanitize=address,undefined -fno-sanitize-recover=all
-CFLAGS_tsan    := -O1 -g $(CHECKED) -fsanitize=thread
-CFLAGS_fuzz    := -O1 -g $(CHECKED) -fsanitize=fuzzer-no-link,address,undefined \
+# Reports need only line tables (-g1), which compile faster.
+CFLAGS_asan    := -O1 -g1 $(CHECKED) $(FAILPOINTS) -fsanitize=address,undefined -fno-sanitize-recover=all
+CFLAGS_tsan    := -O1 -g1 $(CHECKED) -fsanitize=thread
+CFLAGS_fuzz    := -O1 -g1 $(CHECKED) -fsanitize=fuzzer-no-link,address,undefined \
   -fno-sanitize-recover=all -Wno-gnu-zero-variadic-macro-arguments
-CFLAGS_mutants := -O2 -g -DKV_MUTANTS=1 $(FAILPOINTS)
+CFLAGS_mutants := -O2 -g1 -DKV_MUTANTS=1 $(FAILPOINTS)
 LDFLAGS_release := -pie -Wl,-z,relro,-z,now
 LDFLAGS_asan   := -fsanitize=address,undefined
 LDFLAGS_tsan   := -fsanitize=thread
