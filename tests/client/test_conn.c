@@ -257,12 +257,16 @@ static void sends_no_write_to_a_node_that_does_not_greet(void **state)
     char endpoints[128];
 
     options.connect_ms = 500;
+    options.deadline_ms = PROBE_WAIT_MS;
     for (size_t i = 0; i < sizeof actions / sizeof actions[0]; i++) {
         struct probe p;
 
         use_two(rig, second, endpoints, options);
-        fake_server_script(
-            rig->server, (struct fake_step){.method = RPC_HELLO, .action = actions[i]});
+        /* For every hello: the client tries again if the second server is slow. */
+        fake_server_forget_script(rig->server);
+        fake_server_script(rig->server, (struct fake_step){.method = RPC_HELLO,
+                                                           .action = actions[i],
+                                                           .times = FAKE_FOREVER});
         p = rig_call(rig, put_request());
         assert_int_equal(p.error, 0);
         assert_int_equal(p.sendings, 1);
