@@ -30,6 +30,7 @@ static int setup(void **state)
     (void)state;
     (void)alarm(HANG_SECONDS);
     (void)sigaction(SIGINT, &usual, NULL);
+    (void)sigaction(SIGHUP, &usual, NULL);
     arena_init(&scratch, 16 * 1024, 0);
     assert_int_equal(dup2(STDERR_FILENO, 8), 8); /* Keeps the pipes away from it. */
     assert_int_equal(pipe2(from_script, O_CLOEXEC), 0);
