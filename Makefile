@@ -255,10 +255,10 @@ $(O)/llhttp/%.o: $(LLHTTP_DIR)/%.c $(O)/flags
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(filter-out $(WARN),$(ALL_CFLAGS)) -w $(DEPFLAGS) -c $< -o $@
 
-# $(1) archive, $(2) its objects.
+# $(1) archive, $(2) its objects. The list omits $(O), so it holds however BUILD is spelled.
 define archive
 $(1).list: FORCE
-	$$(call keep_text,$(2))
+	$$(call keep_text,$(2:$(O)/%=%))
 $(1): $(2) $(1).list
 	$$(call say,AR,$$@)
 	$$(Q)rm -f $$@ && $$(AR) rcs $$@ $(2)

@@ -1,9 +1,10 @@
 #!/bin/bash
 # tests/e2e/110_install.sh - make install, and a program that uses the installed libkv.
 . "$(dirname "$0")/lib.sh"
-plan 24
+plan 25
 
 dest=$work/dest
+linked=$(stat -L -c %y "$BUILD/kvd" "$BUILD/kvctl")
 ok "make install into DESTDIR" make install DESTDIR="$dest" PREFIX=/usr LIBDIR=/usr/lib/kv
 for f in /usr/bin/kvd /usr/bin/kvctl /usr/lib/kv/libkv.a /usr/lib/kv/libkv.so.0 \
   /usr/include/kv.h /usr/lib/kv/pkgconfig/libkv.pc /usr/share/man/man1/kvctl.1 \
@@ -108,4 +109,6 @@ echo "id = 7" > "$work/a b/etc/kvd/kvd.conf"
 again() { service install-service && test -s "$work/a b/opt/man/man8/kvd.8" && service uninstall; }
 ok "again, then uninstall" again
 is "only the settings are left, as they were" "id = 7" find "$work/a b" -type f -exec cat {} +
+is "the programs, which other scripts are running, were not linked again" "$linked" \
+  stat -L -c %y "$BUILD/kvd" "$BUILD/kvctl"
 done_testing
