@@ -25,7 +25,7 @@ struct pinger {
     bool is_reading;
     int error;                  /* Of the last read, */
     char text[PING_TEXT_BYTES]; /* and its line. */
-    const char *told;           /* The state that --follow has printed; NULL. */
+    char told[PING_TEXT_BYTES]; /* What --follow printed last, without digits. */
 };
 
 struct ping {
@@ -71,16 +71,36 @@ static json_t *pinger_json(const struct pinger *p)
     return out;
 }
 
+/* Remembers `state` and `why`; returns whether they differ from the previous ones.
+ * Digits are ignored, since a reason may contain a count or a time. */
+static bool change_record(struct pinger *p, const char *state, const char *why)
+{
+    char now[PING_TEXT_BYTES];
+    size_t len = 0;
+
+    (void)snprintf(now, sizeof now, "%s %.1000s", state, why);
+    for (const char *at = now; *at != '\0'; at++) {
+        if (*at < '0' || *at > '9') {
+            now[len++] = *at;
+        }
+    }
+    now[len] = '\0';
+    if (strcmp(now, p->told) == 0) {
+        return false;
+    }
+    memcpy(p->told, now, len + 1);
+    return true;
+}
+
 /* Takes nothing from the arena: it may run for years. */
 static int change_print(const struct ctl *ctl, struct pinger *p)
 {
     struct kv_endpoint e;
     const char *state = look(p, &e);
 
-    if (p->told != NULL && strcmp(p->told, state) == 0) {
+    if (!change_record(p, state, e.why)) {
         return CTL_OK;
     }
-    p->told = state;
     if (ctl->format == CTL_JSON) {
         ctl_json_print(pinger_json(p));
     } else {
