@@ -66,6 +66,17 @@ one() {
   fi
 }
 
+# with_reasons LOG: appends to each "not ok" line the last three comments before it.
+with_reasons() {
+  awk '
+    /^# / { sub(/^# +/, ""); gsub(/[ \t]+/, " "); said[++n] = substr($0, 1, 120); next }
+    /^not ok / && n > 0 {
+      for (i = n > 3 ? n - 2 : 1; i <= n; i++) why = why " / " said[i]
+      $0 = $0 " (" substr(why, 4) ")"
+    }
+    { print; n = 0; why = "" }' "$1"
+}
+
 # Prints "COMMAND: test | reason; COMMAND: test" for what failed.
 which_failed() {
   local f slug bad
@@ -74,9 +85,9 @@ which_failed() {
     [ "${bad:-0}" -gt 0 ] || continue
     slug=$(basename "$f" .count)
     printf '%s: ' "$slug"
-    sed -nE -e '/test\(s\)/d' -e 's/^\[ +(FAILED|ERROR|LINE) +\] (--- )?//p' \
-      -e 's/^not ok [0-9]+ (- )?//p' -e '/^SUMMARY: /p' "$dir/$slug.log" |
-      tr -d '\r\t' | awk '!seen[$0]++' | head -n 10 | paste -sd '|' | cut -c 1-400
+    with_reasons "$dir/$slug.log" | sed -nE -e '/test\(s\)/d' -e 's/^\[ +(FAILED|ERROR|LINE) +\] (--- )?//p' \
+      -e 's/^not ok [0-9]+ (- )?//p' -e '/^SUMMARY: /p' |
+      tr -d '\r\t' | awk '!seen[$0]++' | head -n 10 | paste -sd '|' | cut -c 1-800
   done | paste -sd ';' | sed -e 's/;/; /g' -e 's/|/ | /g'
 }
 
