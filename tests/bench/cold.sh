@@ -27,10 +27,10 @@ limit=/sys/fs/cgroup/blkio/kvd-cold-$$
 export KVD_ARGS="--scrub-bytes-per-s 0 ${KVD_ARGS:-}" # Reading over everything would warm it.
 
 end() {
-  finish
+  cluster wipe > /dev/null 2>&1
   [ ! -d "$limit" ] || rmdir "$limit"/* "$limit" 2> /dev/null
 }
-trap end EXIT
+at_exit end
 
 # Files that nobody has mapped leave the page cache.
 drop() {

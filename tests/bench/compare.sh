@@ -38,7 +38,7 @@ wipe() {
   in_cluster old scripts/cluster.sh wipe
   in_cluster new scripts/cluster.sh wipe
 } > /dev/null 2>&1
-trap 'wipe; finish' EXIT
+at_exit wipe
 
 cluster_cpu_us() {
   # shellcheck disable=SC2046

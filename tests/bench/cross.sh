@@ -37,10 +37,15 @@ measure_cpu() {
   echo "$row $((($(cpu_us "${pids[@]}") - before) * 100 * 1000 * 5 / (${row%% *} * ms * 6 + 1)))"
 }
 
+wipe_both() {
+  with old cluster wipe
+  with new cluster wipe
+} > /dev/null 2>&1
+
 compare() {
   local -A kvd=([old]=$1 [new]=$2)
   local name shape round row per_s p50 p99 cpu order=(old new)
-  trap '{ with old cluster wipe; with new cluster wipe; } > /dev/null 2>&1; bench_finish' EXIT
+  at_exit wipe_both
   for name in old new; do
     mkdir "$work/$name"
     cp "${kvd[$name]}" "$work/$name/kvd" && cp "$BIN/kvctl" "$work/$name" || exit 2

@@ -3,7 +3,7 @@
 #
 # Sourced. Three nodes of etcd and a redis-server beside the cluster, processor time,
 # counters of the nodes.
-# Everything is ended with the script; one with a trap of its own calls bench_finish.
+# Everything is ended with the script.
 . "$(dirname "${BASH_SOURCE[0]}")/../e2e/lib.sh"
 
 etcd=$(command -v etcd || echo "$tools/etcd/usr/bin/etcd")
@@ -17,9 +17,9 @@ bench_finish() {
     [[ " $(etcd_pids) " == *" $job "* ]] || stop_pids "$job"
   done
   etcd_stop
-  CLUSTER_DIR=$work/cluster finish # The script may end while it deals with a second one.
+  CLUSTER_DIR=$work/cluster # The script may end while it deals with a second one.
 }
-trap bench_finish EXIT
+at_exit bench_finish
 
 die() {
   echo "$(basename "$0" .sh): $1" >&2

@@ -32,12 +32,9 @@ first_pid() {
 }
 
 locked_finish() {
-  local status=$?
   [ ! -d "$locked_dir" ] || at root cluster wipe > /dev/null 2>&1
-  (exit $status)
-  bench_finish
 }
-trap locked_finish EXIT
+at_exit locked_finish
 
 users_make() {
   local secret folder=$XDG_CONFIG_HOME/kvctl/bench

@@ -36,12 +36,9 @@ spread() {
 }
 
 versus_finish() {
-  local status=$?
   [ ! -d "$work/spread" ] || spread cluster wipe > /dev/null 2>&1
-  (exit $status)
-  bench_finish
 }
-trap versus_finish EXIT
+at_exit versus_finish
 
 pids_of() {
   case $1 in

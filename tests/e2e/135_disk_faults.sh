@@ -66,7 +66,7 @@ unmount() {
   wait "$pid"
   umount "$disk"
 } 2> /dev/null
-trap 'status=$?; unmount; (exit $status); finish || exit $?' EXIT
+at_exit unmount
 
 # The log is on the frozen file system too, and gets a line for each request.
 frozen() {

@@ -65,17 +65,17 @@ exits "an unknown workload as well" 3 "$BIN/kvjepsen" --workload nothing
 
 # ---- Ctrl-C ----
 
-"$BIN/kvjepsen" "${run[@]}" --time 60 --name ended > "$work/out" 2>&1 &
+"$BIN/kvjepsen" "${run[@]}" --time 60 --name ended > "$work/ended.out" 2>&1 &
 pid=$!
-within 20 grep -q 'ops/s' "$work/out"
+within 20 grep -q 'ops/s' "$work/ended.out"
 kill -INT $pid
 wait $pid
 is "Ctrl-C ends a run as the harness' failure" 3 echo $?
 is "and leaves no process" "" left
 
-"$BIN/kvjepsen" "${run[@]}" --time 60 --name killed > "$work/out" 2>&1 &
+"$BIN/kvjepsen" "${run[@]}" --time 60 --name killed > "$work/killed.out" 2>&1 &
 pid=$!
-within 20 grep -q 'ops/s' "$work/out"
+within 20 grep -q 'ops/s' "$work/killed.out"
 kill -KILL $pid
 wait $pid 2> /dev/null
 nothing_left() { [ -z "$(left)" ]; }

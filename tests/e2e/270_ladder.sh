@@ -1,7 +1,8 @@
 #!/bin/bash
 # tests/e2e/270_ladder.sh - the test runner: hangs, slow tests, Ctrl-C, the user's settings.
+# shellcheck disable=SC2016  # scripts for other shells
 . "$(dirname "$0")/lib.sh"
-plan 8
+plan 11
 
 # program NAME BODY: a test that announces one check.
 program() {
@@ -32,6 +33,16 @@ ok "a test that makes progress may take longer than the limit" run -t 3 "$work/s
 program settings '! env | grep -E "^(KVCTL_|KVD_|XDG_CONFIG_HOME=/mine)" && echo ok 1'
 settings() { KVCTL_OUTPUT=json KVCTL_FENCE=l:1 KVD_ARGS=--lead XDG_CONFIG_HOME=/mine run "$work/settings"; }
 ok "a test does not see the user's settings" settings
+
+program says 'echo "# want: 7"; echo "# got:  8"; echo "not ok 1 - it counts"'
+summary() { LADDER=$work/table scripts/rung.sh -o "$work" -n inner "$work/says" > /dev/null; cut -f 6 "$work/table"; }
+is "the summary has the last lines of a failed check" "says: it counts (want: 7 / got: 8)" summary
+
+# script TEXT: runs TEXT as an end-to-end script.
+script() { bash -c '. "$0"; '"$1" "$e2e/lib.sh"; }
+is "a job that is killed as it starts does not clean up for its script" "kept cleaned" script \
+  'at_exit echo cleaned; for i in {1..20}; do sleep 60 & kill $!; wait $!; done; [ -d "$work" ] && printf "kept "'
+exits "cleanups keep a script's exit status" 5 script 'at_exit false; exit 5'
 
 # A checkout whose cluster/endpoints names a port on which nobody listens.
 mkdir -p "$work/tree/"{cluster,build,tests/e2e,tests/lib}

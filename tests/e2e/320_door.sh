@@ -8,7 +8,7 @@ PATH=$BIN:$PATH
 cd "$work" || exit 1
 port=$(client_port 1)
 one=127.0.0.2:$port
-trap 'cd "$e2e/../.." && finish || exit $?' EXIT
+at_exit cd "$e2e/../.."
 
 # says "sentence" STATUS PATTERN COMMAND...: all that it prints fits the shell's pattern.
 says() {

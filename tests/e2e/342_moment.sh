@@ -8,6 +8,7 @@ slow() { ctl --timeout 1m "$@"; }
 py() { "$python" -B "$e2e/backup.py" "$@"; }
 has_lines() { [ "$(wc -l < "$1")" -ge "$2" ]; }
 move_begin() {
+  : > "$work/moved" # The job may open it only after the first check.
   "$python" -B "$e2e/backup.py" move "$(endpoints)" > "$work/moved" &
   movers=$!
   within 60 has_lines "$work/moved" 50

@@ -38,7 +38,7 @@ stop_all() {
     [ ! -s "$work/$node/pid" ] || kill -KILL "$(cat "$work/$node/pid")"
   done 2> /dev/null
 }
-trap 'status=$?; stop_all; (exit $status); finish || exit $?' EXIT
+at_exit stop_all
 told() { unit "$1" show --value -p StatusText | grep -e "$2"; }
 # turns COMMAND...: who went down and came up meanwhile.
 turns() {

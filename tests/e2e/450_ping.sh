@@ -14,8 +14,6 @@ TERM=xterm "$python" -c 'import pty, sys; pty.spawn(sys.argv[1:])' \
   sh -c 'stty rows 30 cols 120; exec "$0" demo --nodes 3' "$BIN/kvctl" < "$work/keys" > "$work/screen" &
 demo=$!
 exec 3> "$work/keys"
-follower=
-trap 'kill $demo $follower 2> /dev/null; finish' EXIT
 
 all_found() {
   local first
@@ -64,5 +62,4 @@ is "a signal ends --follow" 143 echo $?
 sed 's/^/# /' "$work/follow"
 printf q >&3
 wait $demo
-trap finish EXIT
 done_testing

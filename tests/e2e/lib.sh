@@ -88,8 +88,20 @@ nodes_end() {
   return $rc
 }
 
+# at_exit COMMAND...: runs when the script ends, the last one first, before the cluster is
+# deleted. Scripts use this instead of an EXIT trap.
+cleanups=()
+at_exit() {
+  cleanups=("${*@Q}" "${cleanups[@]}")
+}
+
 finish() {
   local i status=$?
+  # Bash also runs this trap in a background job that is killed before it has started.
+  [ $BASHPID = $$ ] || return $status
+  for i in "${cleanups[@]}"; do
+    eval "$i"
+  done
   [ ! -f "$CLUSTER_DIR/params" ] || nodes_end || status=1
   for i in $(jobs -p); do
     kill "$i" 2> /dev/null
