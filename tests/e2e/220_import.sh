@@ -38,6 +38,14 @@ ok "what was exported can be imported" there_and_back
 same() { cmp <(sed 's/,"rev".*//' "$work/out.jsonl") <(sed 's/,"rev".*//' "$work/again.jsonl"); }
 ok "and is the same" same
 
+# These checks come before the bulk imports and the paused node. A write that is resent
+# after a change of leader ends as UNKNOWN instead of FENCED (docs/protocol.md).
+fence=$(ctl lock l --wait 20s -- sh -c 'echo "$KVCTL_FENCE"')
+ctl lock l --wait 20s -- "$BIN/kvctl" put user/0007 newer
+echo '{"key":"user/0007","value":"older"}' > "$work/one.jsonl"
+exits "an import under a lost lock is refused" 4 env KVCTL_FENCE="$fence" "$BIN/kvctl" --endpoints "$(endpoints)" import "$work/one.jsonl"
+exits "an export, too" 4 ctl export user/ --fence "$fence"
+
 exits "a key before the prefix is no place to go on" 2 ctl export user/ --from a
 exits "what could not be written is not exported" 7 sh -c '"$1" --endpoints "$2" export > /dev/full' - "$BIN/kvctl" "$(endpoints)"
 is "which is said once" 1 sh -c '"$1" --endpoints "$2" range 2>&1 > /dev/full | wc -l' - "$BIN/kvctl" "$(endpoints)"
@@ -106,12 +114,6 @@ ctl del --prefix '{big}' > /dev/null
 exits "zeros at the end are no line" 7 ctl import "$work/nul.jsonl"
 printf '{"key":"x","value":"1"}\0{"key"\n' > "$work/nul.jsonl"
 exits "nor is what stands behind one" 7 ctl import "$work/nul.jsonl"
-
-fence=$(ctl lock l --wait 20s -- sh -c 'echo "$KVCTL_FENCE"')
-ctl lock l --wait 20s -- "$BIN/kvctl" put user/0007 newer
-echo '{"key":"user/0007","value":"older"}' > "$work/one.jsonl"
-exits "an import under a lost lock is refused" 4 env KVCTL_FENCE="$fence" "$BIN/kvctl" --endpoints "$(endpoints)" import "$work/one.jsonl"
-exits "an export, too" 4 ctl export user/ --fence "$fence"
 
 { head -20 "$work/in.jsonl"; echo '{"key":"x"}'; tail -3 "$work/in.jsonl"; } > "$work/bad.jsonl"
 exits "a line without a value ends it" 7 ctl import "$work/bad.jsonl"
