@@ -162,7 +162,7 @@ enum kv_op {
     KV_OP_FILTER_DUMP, /* key; value: from which part, and its head. -> value */
     KV_OP_FILTER_LOAD, /* key; value: parts. */
     KV_OP_ADD,         /* Writes a numbered key. */
-    KV_OP_WAITS,       /* -> value: who waits for which lock (docs/deadlocks.md) */
+    KV_OP_WAITS,       /* -> value: who waits for which lock (docs/locks.md) */
     KV_OP_TOUCH,       /* Gives a key another time to live. */
     KV_OP_MOMENT, /* delta: writes wait so many ms at most. -> found, value: a token */
     KV_OP_LOCK_LIST,   /* Lists the names of held locks. */
@@ -907,7 +907,7 @@ struct kv_door_info {
     bool is_intermediate_first; /* until_ms is the expiry of an intermediate CA. */
 };
 
-/* Where the time of a request went on the node that carried it out (docs/slow.md). */
+/* Where the time of a request went on the node that carried it out (docs/troubleshooting.md). */
 struct kv_trace {
     uint32_t node;
     uint32_t asked;     /* The node that got it from this client. */

@@ -195,7 +195,7 @@ enum rpc_kind {
     RPC_KIND_PART,  /* The group that a node asks for its part of a transaction. */
 };
 
-/* X(name, wire name). How fresh a read must be (docs/promises.md). */
+/* X(name, wire name). How fresh a read must be (docs/guarantees.md). */
 #define RPC_LEVEL_MAP(X)                \
     X(RPC_LINEARIZABLE, "linearizable") \
     X(RPC_QUORUM, "quorum")             \

@@ -1,7 +1,7 @@
 /* rpc/trace.h - where the time of a request went: option `trace`, and its answer.
  *
  * Threads:  any.
- * Source:   docs/slow.md; W3C Trace Context, section 3.2 (traceparent).
+ * Source:   docs/troubleshooting.md; W3C Trace Context, section 3.2 (traceparent).
  */
 #ifndef KV_RPC_TRACE_H
 #define KV_RPC_TRACE_H

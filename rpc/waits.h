@@ -13,7 +13,7 @@
  *  20  ...  text, under
  *
  * Threads:  any.
- * Source:   docs/deadlocks.md.
+ * Source:   docs/locks.md.
  */
 #ifndef KV_RPC_WAITS_H
 #define KV_RPC_WAITS_H

@@ -233,7 +233,7 @@ const struct ctl_command ctl_commands[] = {
      "  kvd --data-dir DIR --report > n1.json\n"
      "  kvctl rescue plan --lost 2,3 n1.json > plan\n"
      "  kvd --data-dir DIR --rescue plan\n"
-     "The plan says on stderr what may be missing. See docs/data-folder.md.\n",
+     "The plan says on stderr what may be missing. See docs/recovery.md.\n",
      CTL_BIT(LOST), 2, CTL_WORDS_MAX, ctl_rescue},
     {"user", "add|del|list|allow|revoke|can|secret|cut|limit ...",
      "say who may do what",

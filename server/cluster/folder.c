@@ -263,7 +263,7 @@ static void waiting_tell(struct node *n, uint32_t groups)
     node_log(
         n, LOG_WARN,
         "node=%u data=copied groups=%u down=\"%s\" next=\"%s; if one is lost for good: "
-        "docs/data-folder.md\"",
+        "docs/recovery.md\"",
         n->config.id, groups, used == 0 ? "" : down + 1,
         used == 0 ? "look for halted or damaged groups in the logs of the other nodes"
                   : "start the nodes that are down");

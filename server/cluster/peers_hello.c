@@ -389,7 +389,7 @@ static void folder_lost(struct node *n, uint32_t by)
         "was lost or replaced, and with it votes and acknowledged writes. Bring "
         "it back in place of this one, which is new; if it is gone, the others go "
         "on without this node: kvctl export from them, and kvctl import into a "
-        "new cluster (docs/data-folder.md)",
+        "new cluster (docs/recovery.md)",
         by, n->config.id);
 }
 

@@ -178,7 +178,7 @@ static void users_tell(struct redis_call *c)
     if (guest_name(c->s->guest).len == 0) {
         resp_error(c->out,
                    "NOPERM users are shown to administrators who are logged in, "
-                   "over TLS; see docs/door.md of kvd");
+                   "over TLS; see docs/security.md of kvd");
         return;
     }
     if (!redis_may(c, USER_ADMIN, kv_bytes(NULL, 0))) {

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/286_operator.sh - what an operator types and reads, word for word: docs/nodes.md.
+# tests/e2e/286_operator.sh - what an operator types and reads, word for word: docs/membership.md.
 . "$(dirname "$0")/lib.sh"
 plan 31
 

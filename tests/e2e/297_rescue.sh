@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/297_rescue.sh - two of three disks are lost for good, and the cluster goes on with the third.
 #
-# The commands are those of docs/data-folder.md, word for word but for DIR.
+# The commands are those of docs/recovery.md, word for word but for DIR.
 . "$(dirname "$0")/lib.sh"
 plan 23
 
@@ -12,7 +12,7 @@ here() { # COMMAND...: in a folder of its own, with kvd and kvctl in the PATH.
 }
 told() { # BEGINNING: runs the documented command that begins so.
   local line
-  line=$(sed -n '/^## A majority is lost/,/^## Levels/p' docs/data-folder.md | grep -m 1 "^$1") || return 1
+  line=$(sed -n '/^## A majority is lost/,/^## Levels/p' docs/recovery.md | grep -m 1 "^$1") || return 1
   here bash -c "${line//DIR/\"$DIR\"}"
 }
 keys() { ctl count --prefix user/; }

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/357_trace.sh - --trace, slow requests and cluster.facts, as docs/slow.md tells them.
+# tests/e2e/357_trace.sh - --trace, slow requests and cluster.facts, as docs/troubleshooting.md tells them.
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
 plan 18

@@ -265,7 +265,7 @@ nodes_end
 secured() { SECURE=1 up 1 && ctl restore "$work/backup.jsonl"; }
 ok "a backup is restored into a new cluster" secured
 unset KVCTL_ENDPOINTS
-# as USER ...: he has the rights of docs/queues.md.
+# as USER ...: he has the rights of docs/recipes.md.
 as() { run kvctl --endpoints "$(grep -o "kvds://[^']*" "$work/$1")" --secret-file <(grep -o 'kvd_[A-Za-z0-9]*' "$work/$1") "${@:2}"; }
 ctl user add shop 'write:{orders}' > "$work/shop"
 ctl user add clerk 'read,write,delete,watch:{orders}' > "$work/clerk"

@@ -7,7 +7,7 @@ Starts three nodes with one group of keys and puts them into the situations belo
 --repeat times. In each one it asks one node for everything that kvd promises, all at
 once, with a deadline, and notes the word of each answer and the milliseconds until it
 came, and prints that as a table. faults.tsv has the words that each question may get in
-each situation; the table "Under faults" of docs/promises.md sums them up. Exit status 1,
+each situation; the table "Under faults" of docs/guarantees.md sums them up. Exit status 1,
 and a line per finding, when
 
 - that table and faults.tsv do not name the same words for a situation's reads or writes;
@@ -708,7 +708,7 @@ def compare(expect, docs):
     for (question, situation), words in expect.items():
         kind = "reads" if question.startswith(READS) else "writes"
         sums.setdefault((situation, kind), set()).update(words)
-    return [f"docs/promises.md: {situation}: {kind}: {sorted(docs.get(cell, ()))}; "
+    return [f"docs/guarantees.md: {situation}: {kind}: {sorted(docs.get(cell, ()))}; "
             f"faults.tsv: {sorted(sums.get(cell, ()))}"
             for cell in sorted(sums.keys() | docs.keys())
             for situation, kind in [cell] if sums.get(cell) != docs.get(cell)]
@@ -762,7 +762,7 @@ def main():
     names = [n.strip() for n in o.only.split(";") if n.strip()] or list(SITUATIONS)
     expect = expected()
     folder = tempfile.mkdtemp(prefix="kvd-faults.")
-    seen, found, number = {}, compare(expect, documented("docs/promises.md")), 0
+    seen, found, number = {}, compare(expect, documented("docs/guarantees.md")), 0
     for full in (False, True):
         todo = [n for n in names if (n == "disk full") == full]
         if not todo:

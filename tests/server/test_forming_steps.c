@@ -214,7 +214,7 @@ static void a_copy_from_before_the_forming_ends(void **state)
          "of node 2 was lost or replaced, and with it votes and acknowledged "
          "writes. Bring it back in place of this one, which is new; if it is gone, "
          "the others go on without this node: kvctl export from them, and kvctl "
-         "import into a new cluster (docs/data-folder.md)\n");
+         "import into a new cluster (docs/recovery.md)\n");
 }
 
 static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
@@ -413,7 +413,7 @@ static void the_group_with_the_greatest_id_is_one_like_any(void **state)
         pass(2100);
     }
     said("10000 ms, warn: node=2 data=copied groups=3 down=\"1\" next=\"start the "
-         "nodes that are down; if one is lost for good: docs/data-folder.md\"\n");
+         "nodes that are down; if one is lost for good: docs/recovery.md\"\n");
     for (size_t i = 0; i < KV_ARRAY_COUNT(paths); i++) {
         const char *type;
 
@@ -450,7 +450,7 @@ static void a_folder_that_is_told_to_be_older_doubts(void **state)
         pass(2100);
     }
     said("10100 ms, warn: node=2 data=copied groups=2 down=\"1\" next=\"start the "
-         "nodes that are down; if one is lost for good: docs/data-folder.md\"\n");
+         "nodes that are down; if one is lost for good: docs/recovery.md\"\n");
     assert_true(folder_would_doubt(mem_store_base(lone.store)));
     assert_int_equal(start(), 0);
     said("warn: node=2 data=copied text=\"the data folder was copied, or put back "

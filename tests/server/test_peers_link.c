@@ -333,7 +333,7 @@ static void refusals_by_others_are_logged(void **state)
          "of node 2 was lost or replaced, and with it votes and acknowledged "
          "writes. Bring it back in place of this one, which is new; if it is gone, "
          "the others go on without this node: kvctl export from them, and kvctl "
-         "import into a new cluster (docs/data-folder.md)\n");
+         "import into a new cluster (docs/recovery.md)\n");
 }
 
 static void a_certificate_names_the_only_sender(void **state)

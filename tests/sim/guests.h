@@ -1,6 +1,6 @@
 /* tests/sim/guests.h - what the files of the kind `guests` share.
  *
- * Whoever makes a request notes what it needs by docs/door.md; tables.h says whether
+ * Whoever makes a request notes what it needs by docs/security.md; tables.h says whether
  * the answer may be what it is. Guests have keys of their own.
  *
  * Threads:  one.
