@@ -157,7 +157,7 @@ ALL_LDFLAGS = $(LDFLAGS_$(MODE)) $(LDFLAGS)
 obj  = $(patsubst %.c,$(O)/%.o,$(1))
 pic  = $(patsubst %.c,$(O)/pic/%.o,$(1))
 
-BASE_SRC    := $(wildcard raft/base/*.c)
+BASE_SRC    := $(wildcard common/base/*.c)
 RAFT_SRC    := $(wildcard raft/*.c)
 RPC_SRC     := $(wildcard rpc/*.c)
 NET_SRC     := $(wildcard net/*.c)
@@ -228,7 +228,7 @@ endef
 # -Werror does not change an object, so it is not among the flags that cause a rebuild.
 $(O)/flags: FORCE | need-uv need-uring need-msgpack need-xxhash need-tls
 	$(call keep_text,$(CC) $(ALL_CFLAGS) | $(ALL_LDFLAGS))
-$(call obj,raft/base/crc32c.c): | need-isal
+$(call obj,common/base/crc32c.c): | need-isal
 $(call obj,$(STORAGE_SRC)): | need-lmdb
 $(call obj,$(SERVER_SRC) server/main.c): | need-lmdb need-lua51 need-cjson need-md need-llhttp need-jansson
 $(call obj,$(KVCTL_SRC) $(JEPSEN_SRC)): | need-jansson
@@ -277,8 +277,8 @@ $(eval $(call archive,$(LIBCLIENT),$(call pic,$(CLIENT_SRC) $(KVBASE_SRC))))
 
 # libkv.a is for others: one object in which only what kv.h declares has a name.
 # Our own programs and tests link libclient.a, the same code with all its names.
-LIBKV_OBJ := $(call pic,$(filter-out net/batch.c,$(CLIENT_SRC) $(KVBASE_SRC))) $(O)/pic/net/batch_plain.o
-$(O)/pic/net/batch_plain.o: net/batch.c $(O)/flags
+LIBKV_OBJ := $(call pic,$(filter-out common/io/batch.c,$(CLIENT_SRC) $(KVBASE_SRC))) $(O)/pic/net/batch_plain.o
+$(O)/pic/net/batch_plain.o: common/io/batch.c $(O)/flags
 	$(call say,CC,$@)
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(filter-out -fPIE,$(ALL_CFLAGS)) $(STRICT) -DKV_WITHOUT_URING -fPIC -fvisibility=hidden $(DEPFLAGS) -c $< -o $@

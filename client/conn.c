@@ -7,8 +7,8 @@
 #include "client/conn_parts.h"
 
 #include "client/door.h"
-#include "raft/base/portion.h"
-#include "tls/secret.h"
+#include "common/base/step_size.h"
+#include "common/tls/secret.h"
 
 #include <stdio.h>
 #include <stdlib.h>

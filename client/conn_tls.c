@@ -6,7 +6,7 @@
  */
 #include "client/door.h"
 
-#include "tls/secret.h"
+#include "common/tls/secret.h"
 
 enum {
     HELLO_BYTES_MAX = 1024,

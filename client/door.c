@@ -8,8 +8,8 @@
 #include <stdio.h>
 #include <sys/stat.h>
 
-#include "raft/base/hash.h"
-#include "tls/secret.h"
+#include "common/base/hash.h"
+#include "common/tls/secret.h"
 
 enum {
     REFUSAL_COUNTS_MS = 10000,

@@ -14,7 +14,7 @@
 #include <stdio.h>
 
 #include "client/client.h"
-#include "raft/base/hash.h"
+#include "common/base/hash.h"
 
 enum {
     FILL_BUCKETS = 1024,

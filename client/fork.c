@@ -11,7 +11,7 @@
  * closed the descriptors and reused their numbers.
  *
  * A client on the caller's loop cannot leave that loop, so it refuses new calls. If the
- * child runs the loop, net/batch.h refuses all I/O on the client's sockets.
+ * child runs the loop, common/io/batch.h refuses all I/O on the client's sockets.
  */
 #include "client/client.h"
 

@@ -3,13 +3,13 @@
  * Calls that begin in a turn of the loop are written before it polls, or when it has
  * polled. Clients that were made beside each other (kv_options.beside: libkv has no
  * globals by which they could find each other) share this: where the system has
- * io_uring, one call reads all their connections and one writes them (net/stream.h).
+ * io_uring, one call reads all their connections and one writes them (common/io/stream.h).
  */
 #include "client/client.h"
 
 #include <unistd.h>
 
-#include "raft/base/fetch.h"
+#include "common/base/prefetch.h"
 
 enum {
     FEW_NODES = 3, /* Of the usual cluster. */

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 uint32_t kv_jitter_ms(enum kv_jitter kind, uint32_t failures, uint32_t last_ms,
                       struct prng *prng)

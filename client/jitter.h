@@ -6,7 +6,7 @@
 #define KV_CLIENT_JITTER_H
 
 #include "client/kv.h"
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 
 enum {
     JITTER_FIRST_MS = 10, /* Doubles with each failure, */

@@ -1,7 +1,7 @@
 /* client/url.c - reads and writes the URL of a cluster. */
 #include "client/url.h"
 
-#include "tls/secret.h"
+#include "common/tls/secret.h"
 
 static const char digits[] = "0123456789abcdef";
 /* What files and shells leave around a text. */
@@ -199,7 +199,7 @@ static const char *tls_parse(struct kv_bytes text, struct url *out)
     return wrong;
 }
 
-/* A list without TLS, whose items may have schemes of their own (rpc/address.h). */
+/* A list without TLS, whose items may have schemes of their own (common/util/address.h). */
 static const char *plain_check(struct kv_bytes text)
 {
     if (text.len > 7 && memcmp(text.data, "rediss:", 7) == 0) {

@@ -11,9 +11,9 @@
 #ifndef KV_CLIENT_URL_H
 #define KV_CLIENT_URL_H
 
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 #include "rpc/user.h"
-#include "tls/context.h"
+#include "common/tls/context.h"
 
 enum {
     URL_FILE_BYTES = 4096,

@@ -1,8 +1,8 @@
 /* jepsen/history.c - what the clients of a run saw: operations in order of time. */
 #include "jepsen/history.h"
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 /* What open[process] says besides the row of an invocation. */
 #define OPEN_NONE HISTORY_NO_MATE

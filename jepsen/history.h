@@ -20,8 +20,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "raft/base/bytes.h"
-#include "raft/base/check.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
 
 enum {
     HISTORY_NEMESIS = -1, /* The process of nemesis rows; clients count from 0. */

@@ -19,7 +19,7 @@
 #include "jepsen/checker/unique.h"
 #include "jepsen/checker/versions.h"
 #include "jepsen/checker/watch.h"
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 
 enum {
     JUDGE_LINE_BYTES = 512

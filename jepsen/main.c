@@ -14,8 +14,8 @@
 #include "jepsen/report/report.h"
 #include "jepsen/run.h"
 #include "jepsen/store.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 enum {
     EXIT_HARNESS = 3

@@ -9,7 +9,7 @@
 
 #include "jepsen/env/cluster.h"
 #include "jepsen/workload/workload.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum option_kind {
     OPTION_TEXT,

@@ -10,7 +10,7 @@
 #include <stdint.h>
 
 #include "client/kv.h"
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 enum {
     OPTIONS_ARGS_MAX = 64, /* Words of --kvd-args. */

@@ -10,10 +10,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
-#include "rpc/address.h"
-#include "tls/channel.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
+#include "common/util/address.h"
+#include "common/tls/channel.h"
 
 enum {
     REDIS_BYTES = 1024, /* Of a command, and of an answer. */

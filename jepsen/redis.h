@@ -20,7 +20,7 @@
 #include <uv.h>
 
 #include "client/kv.h"
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 struct redis_client;
 

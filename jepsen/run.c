@@ -9,8 +9,8 @@
 #include <uv.h>
 
 #include "jepsen/status.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 enum {
     RUN_TICK_MS = 10,

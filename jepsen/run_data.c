@@ -3,8 +3,8 @@
 #include <string.h>
 
 #include "jepsen/run.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 #define NS_PER_MS INT64_C(1000000)
 

@@ -9,8 +9,8 @@
 #include <uv.h>
 
 #include "jepsen/run.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 enum {
     STATUS_BYTES = 1 << 20,

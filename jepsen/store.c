@@ -15,7 +15,7 @@
 
 #include "jepsen/format/results.h"
 #include "jepsen/format/rows.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     STORE_PATH_BYTES = 1024,

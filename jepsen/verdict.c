@@ -4,7 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 
 void verdict_init(struct verdict *v, const char *checker)
 {

@@ -6,9 +6,9 @@
 #include <string.h>
 
 #include "jepsen/redis.h"
-#include "raft/base/arena.h"
-#include "raft/base/check.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/check.h"
+#include "common/base/err.h"
 
 enum {
     WORKER_TICK_MS = 1,

@@ -20,7 +20,7 @@
 #include "jepsen/env/door.h"
 #include "jepsen/history.h"
 #include "jepsen/workload/workload.h"
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 
 enum {
     WORKERS_MAX = 1024,

@@ -1,7 +1,7 @@
 /* raft/config.c - adopted at append, rolled back at truncation, two quorums between. */
 #include "raft/config.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/election.h"
 #include "raft/replication.h"
 #include "raft/state.h"

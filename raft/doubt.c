@@ -1,7 +1,7 @@
 /* raft/doubt.c - promises that may be forgotten are made again. */
 #include "raft/doubt.h"
 
-#include "raft/base/hash.h"
+#include "common/base/hash.h"
 #include "raft/election.h"
 #include "raft/quorum.h"
 #include "raft/reply.h"

@@ -1,7 +1,7 @@
 /* raft/election.c - who may stand, who has won, and who steps down. */
 #include "raft/election.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/read.h"
 #include "raft/replication.h"
 #include "raft/state.h"

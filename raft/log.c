@@ -1,7 +1,7 @@
 /* raft/log.c - the ring of metas and what moves it. */
 #include "raft/log.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 static struct raft_meta *log_slot(const struct raft_log *log, raft_index index)
 {

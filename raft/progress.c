@@ -1,7 +1,7 @@
 /* raft/progress.c - the moves of one peer's progress, and its flight. */
 #include "raft/progress.h"
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 struct progress_row {
     const char *text;

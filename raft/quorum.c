@@ -1,7 +1,7 @@
 /* raft/quorum.c - the k-th largest of few numbers, in each half. */
 #include "raft/quorum.h"
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 uint32_t raft_quorum_w(const struct raft_config *c)
 {

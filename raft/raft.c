@@ -1,7 +1,7 @@
 /* raft/raft.c - one event in, one update out: takes an event to its file. */
 #include "raft/raft.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/election.h"
 #include "raft/read.h"
 #include "raft/recv.h"

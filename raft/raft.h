@@ -22,8 +22,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "raft/base/bytes.h"
-#include "raft/base/check.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
 #include "raft/types.h"
 
 struct raft; /* Opaque: raft/state.h, for raft/ and its tests only. */
@@ -215,7 +215,7 @@ struct raft_options {
     uint32_t snapshot_chunk_bytes; /* Bytes per snapshot chunk. */
     uint32_t snapshot_flight_max;  /* Chunks not yet answered. */
 #ifdef KV_MUTANTS
-    uint32_t bug; /* Planted: enum kv_bug in raft/base/bug.h; 0: none. */
+    uint32_t bug; /* Planted: enum kv_bug in common/base/bug.h; 0: none. */
 #endif
 };
 

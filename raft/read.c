@@ -1,7 +1,7 @@
 /* raft/read.c - reads wait for a round, rounds wait for a majority. */
 #include "raft/read.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/replication.h"
 #include "raft/state.h"
 #include "raft/update.h"

@@ -1,9 +1,9 @@
 /* raft/record.c - entries and configurations to bytes and back. */
 #include "raft/record.h"
 
-#include "raft/base/crc.h"
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/crc.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 #include "raft/quorum.h"
 
 enum {

@@ -19,7 +19,7 @@
 #ifndef KV_RAFT_RECORD_H
 #define KV_RAFT_RECORD_H
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 #include "raft/types.h"
 
 enum {

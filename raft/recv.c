@@ -1,7 +1,7 @@
 /* raft/recv.c - checks the envelope, hands a message to its function. */
 #include "raft/recv.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/election.h"
 #include "raft/state.h"
 

@@ -1,5 +1,5 @@
 /* raft/recv_append.c - the follower's side of the log (Figure 2, AppendEntries). */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/election.h"
 #include "raft/recv.h"
 #include "raft/reply.h"

@@ -1,5 +1,5 @@
 /* raft/recv_heartbeat.c - a sign of life with a round and a commit index. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/election.h"
 #include "raft/recv.h"
 #include "raft/reply.h"

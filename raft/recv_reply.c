@@ -1,5 +1,5 @@
 /* raft/recv_reply.c - what followers answer to AppendEntries and heartbeats. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/election.h"
 #include "raft/fresh.h"
 #include "raft/read.h"

@@ -1,5 +1,5 @@
 /* raft/recv_snapshot.c - chunks of a snapshot, and what is said about them. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/election.h"
 #include "raft/recv.h"
 #include "raft/replication.h"

@@ -1,5 +1,5 @@
 /* raft/recv_timeout_now.c - the leader wants us to take over. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/election.h"
 #include "raft/recv.h"
 #include "raft/state.h"

@@ -1,7 +1,7 @@
 /* raft/replication.c - appends, sends, counts; heartbeats and check-quorum. */
 #include "raft/replication.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/election.h"
 #include "raft/read.h"
 #include "raft/snapshot.h"

@@ -1,7 +1,7 @@
 /* raft/snapshot.c - chunks out, chunks in, and the log after an install. */
 #include "raft/snapshot.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/config.h"
 #include "raft/election.h"
 #include "raft/replication.h"

@@ -8,8 +8,8 @@
 #ifndef KV_RAFT_STATE_H
 #define KV_RAFT_STATE_H
 
-#include "raft/base/bug.h"
-#include "raft/base/prng.h"
+#include "common/base/bug.h"
+#include "common/base/prng.h"
 #include "raft/config.h"
 #include "raft/doubt.h"
 #include "raft/fresh.h"

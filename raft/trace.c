@@ -1,7 +1,7 @@
 /* raft/trace.c - small helpers that append to a bounded buffer. */
 #include "raft/trace.h"
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 /* used < cap; text[used] is the NUL. */
 struct line {

@@ -1,7 +1,7 @@
 /* raft/transfer.c - one transfer at a time. */
 #include "raft/transfer.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/replication.h"
 #include "raft/state.h"
 #include "raft/update.h"

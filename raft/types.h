@@ -1,7 +1,7 @@
 /* raft/types.h - positions, entries, configurations, messages: Raft's nouns.
  *
  * Plain values that the core, the storage and the codecs share. None of them owns
- * memory: payloads are views (raft/base/bytes.h).
+ * memory: payloads are views (common/base/bytes.h).
  *
  * Threads:  any.
  * Source:   §5.1-§7 and Figure 2; diss. §4 (configurations), §6.4 (reads).
@@ -13,7 +13,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "raft/base/bytes.h"
+#include "common/base/bytes.h"
 
 typedef uint64_t raft_index; /* Of an entry; the first is 1, 0 means "before all". */
 typedef uint64_t raft_term;  /* 0 before the first election. */

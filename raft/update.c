@@ -1,7 +1,7 @@
 /* raft/update.c - fills the outgoing arrays and the update. */
 #include "raft/update.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/election.h"
 #include "raft/replication.h"
 #include "raft/state.h"

@@ -2,9 +2,9 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/advice_parts.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 
 enum {
     SENTENCE_BYTES = 1024,

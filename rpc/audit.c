@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <time.h>
 
-#include "rpc/text.h"
+#include "common/util/text.h"
 
 #define LINE_HEAD "{\"n\":"
 #define HASH_HEAD ",\"h\":\""

@@ -20,7 +20,7 @@
 
 #include <stdbool.h>
 
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 
 #define AUDIT_FOLDER "audit"
 #define AUDIT_ENDING ".jsonl"
@@ -40,7 +40,7 @@ enum {
     AUDIT_NAME_BYTES = 40, /* Of a file, with a NUL. */
 };
 
-/* secret_hash() of tls/secret.h. */
+/* secret_hash() of common/tls/secret.h. */
 typedef void audit_sha256(struct kv_bytes first, struct kv_bytes second,
                           uint8_t out[32]);
 

@@ -19,8 +19,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "raft/base/arena.h"
-#include "rpc/buf.h"
+#include "common/base/arena.h"
+#include "common/util/buf.h"
 #include "rpc/limits.h"
 
 enum {

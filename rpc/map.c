@@ -1,11 +1,11 @@
 /* rpc/map.c - the map's rules, its slots, and its encoding. */
 #include "rpc/map.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "rpc/pack.h"
 #include "rpc/slot.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 
 void map_init(struct map *m, uint64_t cluster)
 {

@@ -26,11 +26,11 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/bytes.h"
-#include "raft/base/check.h"
+#include "common/base/arena.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
 #include "raft/types.h"
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 #include "rpc/limits.h"
 #include "rpc/ring.h"
 

@@ -4,11 +4,11 @@
  * up in a list, each must come exactly once. The format decides how many of the list
  * there are: a newer one has names behind those of the older.
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "rpc/map.h"
 #include "rpc/scan.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 #include "rpc/unpack.h"
 
 /* A position in `names`, by the key; `extra` lets unknown names pass (names_count).

@@ -17,10 +17,10 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "raft/base/bytes.h"
-#include "raft/base/check.h"
-#include "raft/base/err.h"
-#include "rpc/buf.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
+#include "common/base/err.h"
+#include "common/util/buf.h"
 #include "rpc/limits.h"
 #include "rpc/user.h"
 

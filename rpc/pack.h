@@ -13,7 +13,7 @@
 
 #include <msgpack.h>
 
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 
 /* The packer's callback. msgpack-c goes on after an error; the buffer keeps it. */
 static inline int pack_write(void *ctx, const char *data, size_t len)

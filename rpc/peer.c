@@ -1,8 +1,8 @@
 /* rpc/peer.c - frames, and the bodies that are not Raft's. */
 #include "rpc/peer.h"
 
-#include "raft/base/crc.h"
-#include "raft/base/err.h"
+#include "common/base/crc.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "rpc/pack.h"
 #include "rpc/peer_body.h"

@@ -1,5 +1,5 @@
 /* rpc/peer_news.c - the body of NEWS: how the groups are that a node leads. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/pack.h"
 #include "rpc/peer.h"
 #include "rpc/peer_body.h"

@@ -1,5 +1,5 @@
 /* rpc/peer_quorum.c - the question of a quorum read, and a replica's answer. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/record.h"
 #include "rpc/pack.h"
 #include "rpc/peer.h"

@@ -6,7 +6,7 @@
  * bits, yes-or-no fields are their bit alone. So a heartbeat takes a dozen bytes, every
  * field of struct raft_msg travels with every type, and unknown bits are refused.
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/record.h"
 #include "rpc/pack.h"
 #include "rpc/peer_body.h"

@@ -4,7 +4,7 @@
 #include "rpc/map.h"
 #include "rpc/pack.h"
 #include "rpc/resp.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 
 static void reply_begin(struct buf *b, uint32_t msgid, uint32_t pairs)
 {

@@ -8,7 +8,7 @@
 
 #include "rpc/method.h"
 #include "rpc/reply.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 #include "rpc/unpack.h"
 
 enum field_kind {

@@ -2,7 +2,7 @@
 #include "rpc/request.h"
 
 #include "rpc/method.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 #include "rpc/unpack.h"
 #include "rpc/waits.h"
 

@@ -5,7 +5,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     RESP_ARGS_MAX = 1024 * 1024,             /* More are not RESP, */

@@ -15,8 +15,8 @@
 #ifndef KV_RPC_RESP_H
 #define KV_RPC_RESP_H
 
-#include "raft/base/arena.h"
-#include "rpc/buf.h"
+#include "common/base/arena.h"
+#include "common/util/buf.h"
 #include "rpc/limits.h"
 
 enum {

@@ -8,9 +8,9 @@
  */
 #include "rpc/ring.h"
 
-#include "raft/base/bytes.h"
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/bytes.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 
 enum {
     RING_CELL_SHIFT = 50

@@ -15,8 +15,8 @@
 
 #include <stdint.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/check.h"
+#include "common/base/arena.h"
+#include "common/base/check.h"
 #include "rpc/limits.h"
 
 enum {

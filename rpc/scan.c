@@ -9,8 +9,8 @@
 
 #include <string.h>
 
-#include "raft/base/bytes.h"
-#include "raft/base/err.h"
+#include "common/base/bytes.h"
+#include "common/base/err.h"
 
 const struct scan_limits scan_limits_request = {
     .bytes_max = KV_REQUEST_BYTES_MAX,

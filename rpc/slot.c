@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "raft/base/crc.h"
+#include "common/base/crc.h"
 
 struct kv_bytes slot_tag(struct kv_bytes key)
 {

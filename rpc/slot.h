@@ -12,7 +12,7 @@
 
 #include <stdint.h>
 
-#include "raft/base/bytes.h"
+#include "common/base/bytes.h"
 #include "rpc/limits.h"
 
 /* The part of the key that decides: between the first `{` and the first `}` behind

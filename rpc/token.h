@@ -21,9 +21,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/bytes.h"
-#include "raft/base/check.h"
+#include "common/base/arena.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
 #include "rpc/limits.h"
 
 enum {

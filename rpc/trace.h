@@ -9,7 +9,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 
 /* X(name, word). What a request waits for; it is in exactly one at any time. */
 #define TRACE_STAGE_MAP(X)                                                       \

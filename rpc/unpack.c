@@ -1,7 +1,7 @@
 /* rpc/unpack.c - one msgpack_unpack() per message, in a zone that is used again. */
 #include "rpc/unpack.h"
 
-#include "rpc/text.h"
+#include "common/util/text.h"
 
 /* Objects of a usual request take far less, those of a full append about 400 bytes. */
 enum {

@@ -13,7 +13,7 @@
 
 #include <msgpack.h>
 
-#include "raft/base/bytes.h"
+#include "common/base/bytes.h"
 #include "rpc/msg.h"
 
 /* Unpacks exactly one object; what the zone held before is gone.

@@ -17,7 +17,7 @@
 
 #include <stdbool.h>
 
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 #include "rpc/limits.h"
 
 #define USER_ROOT        "root"
@@ -61,7 +61,7 @@ enum user_action {
 };
 
 enum user_secret_kind {
-    USER_SECRET_MADE = 1,     /* secret_hash() of tls/secret.h */
+    USER_SECRET_MADE = 1,     /* secret_hash() of common/tls/secret.h */
     USER_SECRET_PASSWORD = 2, /* secret_hash_password() */
 };
 
@@ -149,7 +149,7 @@ enum {
 };
 
 struct rpc_authority {
-    uint8_t hash[32]; /* Of its key (tls/context.h). */
+    uint8_t hash[32]; /* Of its key (common/tls/context.h). */
     uint64_t until_ms;
     uint32_t connections; /* Links and clients here that it has vouched for. */
     bool signs_node;      /* It vouches for this node. */

@@ -18,7 +18,7 @@
 #ifndef KV_RPC_WAITS_H
 #define KV_RPC_WAITS_H
 
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 #include "rpc/limits.h"
 
 enum {

@@ -3,7 +3,7 @@
 #
 #   jepsen-bugs.sh [BUG...]     those of the list below, or all
 #
-# Each bug of raft/base/bug.h has a cell in which kvjepsen has to find invalid what a kvd
+# Each bug of common/base/bug.h has a cell in which kvjepsen has to find invalid what a kvd
 # with that bug does, within 5 minutes, the time until it starts to judge included. What
 # needs luck is tried with up to TRIES seeds in that time. Exit status 1: one was missed.
 #
@@ -87,7 +87,7 @@ one() {
   [ $rc -eq 1 ] && verdict=invalid
   what=$([ $rc -eq 1 ] && said)
   printf '| %s | %s | %s | %s, %s, %d nodes | %d s, %d | %s | %s |\n' "$bug" \
-    "$(sed -n "s/^ *X($bug, \"\\([^\"]*\\)\".*/\\1/p" raft/base/bug.h)" "$cell" "$3" "$4" "$5" \
+    "$(sed -n "s/^ *X($bug, \"\\([^\"]*\\)\".*/\\1/p" common/base/bug.h)" "$cell" "$3" "$4" "$5" \
     $((SECONDS - begin)) $try "$verdict" "$what"
   [ $rc -eq 1 ]
 }

@@ -129,7 +129,7 @@ tier_longer() {
   stage deb deb-test
   stage debian-13 debian-test DEBIAN=13
   join sanitizer_builds
-  # With KV_PORTION all work is done in small steps (raft/base/portion.h).
+  # With KV_PORTION all work is done in small steps (common/base/step_size.h).
   KV_PORTION=1 stage sim-asan MODE=asan sim SIM_SEEDS=100
   KV_PORTION=1 KV_TEST_SAMPLE=10 stage unit-asan MODE=asan unit UNITS=quick
   KV_PORTION=1 stage scenario-asan MODE=asan scenario

@@ -57,7 +57,7 @@ def sources(wanted=""):
 
 def folders(file):
     """The folders below tests/ that test a source."""
-    return ["base", "raft"] if file.startswith("raft/base/") else [file.split("/")[0]]
+    return ["base", "raft"] if file.startswith("common/base/") else [file.split("/")[0]]
 
 
 def own_names(file):

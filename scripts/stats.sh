@@ -4,9 +4,9 @@
 # Aims: comments 12-20 %, at least two asserts per function in raft/ and storage/.
 set -u
 printf '%-14s %6s %7s %9s %9s %10s %8s %8s\n' folder files lines comment% functions asserts/f longest public
-for folder in raft/base raft rpc net tls storage server client jepsen tests; do
-  # raft/base has its own row.
-  find "$folder" -mindepth 1 -path raft/base -prune -o -name '*.[ch]' -print0 | xargs -0 -r awk -v folder="$folder" '
+for folder in common/base raft rpc net tls storage server client jepsen tests; do
+  # common/base has its own row.
+  find "$folder" -mindepth 1 -path common/base -prune -o -name '*.[ch]' -print0 | xargs -0 -r awk -v folder="$folder" '
     FNR == 1 { files++; inside = 0; comment = 0 }
     { lines++ }
     /\/\*/ { comment = 1 }

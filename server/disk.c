@@ -11,8 +11,8 @@
 #include <errno.h>
 #include <string.h>
 
-#include "raft/base/err.h"
-#include "raft/base/portion.h"
+#include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "rpc/limits.h"
 #include "server/env.h"
 #include "server/node.h"

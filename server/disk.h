@@ -14,7 +14,7 @@
 #ifndef KV_SERVER_DISK_H
 #define KV_SERVER_DISK_H
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "raft/raft.h"
 #include "rpc/user.h"
 #include "storage/state.h"

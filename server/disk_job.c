@@ -1,11 +1,11 @@
 /* server/disk_job.c - what a job does, on the thread of its lane. */
 #include <errno.h>
 
-#include "raft/base/bug.h"
-#include "raft/base/err.h"
+#include "common/base/bug.h"
+#include "common/base/err.h"
 #include "server/disk.h"
 #include "server/door/audit_write.h"
-#include "tls/secret.h"
+#include "common/tls/secret.h"
 
 static const struct {
     enum disk_lane lane;

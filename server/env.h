@@ -18,8 +18,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "raft/base/bytes.h"
-#include "tls/name.h"
+#include "common/base/bytes.h"
+#include "common/tls/name.h"
 
 struct apply_result;
 struct disk_job;

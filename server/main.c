@@ -9,10 +9,10 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
-#include "rpc/typed.h"
+#include "common/util/parse.h"
 #include "server/admin/banner.h"
 #include "server/admin/config.h"
 #include "server/admin/log.h"
@@ -676,7 +676,7 @@ static bool streams_hold(void)
 
 #ifdef KV_MUTANTS
 /* Switches on the bug that the environment variable KVD_BUG names ("B04"; see
- * raft/base/bug.h), so that a harness can show that it finds it. -1, or an exit
+ * common/base/bug.h), so that a harness can show that it finds it. -1, or an exit
  * status. */
 static int bug_begin(struct config *c)
 {
@@ -691,7 +691,7 @@ static int bug_begin(struct config *c)
             return -1;
         }
     }
-    complain("KVD_BUG names no bug of raft/base/bug.h");
+    complain("KVD_BUG names no bug of common/base/bug.h");
     return EXIT_USAGE;
 }
 #else

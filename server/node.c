@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/audit.h"
 #include "rpc/level.h"
 #include "server/cluster/agree.h"

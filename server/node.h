@@ -10,8 +10,8 @@
 #ifndef KV_SERVER_NODE_H
 #define KV_SERVER_NODE_H
 
-#include "raft/base/arena.h"
-#include "raft/base/bug.h"
+#include "common/base/arena.h"
+#include "common/base/bug.h"
 #include "rpc/map.h"
 #include "rpc/user.h"
 #include "server/disk.h"
@@ -91,7 +91,7 @@ struct node_config {
                            * not as server/apply/founding.h says. */
     uint64_t first_rev;   /* Groups that it founds begin there at least; 0. */
 #ifdef KV_MUTANTS
-    uint32_t bug; /* Planted: enum kv_bug in raft/base/bug.h; 0: none. */
+    uint32_t bug; /* Planted: enum kv_bug in common/base/bug.h; 0: none. */
 #endif
     uint32_t requests_max;      /* Under way on this node; more get BUSY; 65536. */
     uint32_t waiting_max;       /* For a leader, per group; more get BUSY; 8192. */
@@ -206,7 +206,7 @@ struct node {
     struct lock_views *lock_views;   /* server/request/lock_view.c */
     struct watches *watches;         /* server/watch/watch.c */
     struct leaders *leaders;         /* server/watch/leaders.c */
-    struct timers *timers;           /* server/timers.c: deadlines of the groups */
+    struct timers *timers;           /* common/util/timers.c: deadlines of the groups */
     struct times *times;             /* server/times.c: what time it is in them */
     struct door *door;               /* server/door/: NULL without --tls */
     struct redis *redis; /* server/redis/: NULL until somebody speaks RESP */

@@ -9,7 +9,7 @@
 #include "server/request/quorum_read.h"
 #include "server/request/range.h"
 #include "server/request/router.h"
-#include "server/timers.h"
+#include "common/util/timers.h"
 #include "server/warm.h"
 #include "server/watch/watch.h"
 

@@ -1,7 +1,7 @@
 /* server/node_group.c - the node's replicas: opening, flushing, who hosts what. */
 #include <stdio.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "server/cluster/balance.h"
 #include "server/cluster/forming.h"

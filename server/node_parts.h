@@ -10,7 +10,7 @@
 
 #include "server/cluster/nodes.h"
 #include "server/node.h"
-#include "server/timers.h"
+#include "common/util/timers.h"
 
 #ifndef KV_VERSION_STRING
 #define KV_VERSION_STRING "0.3.0"

@@ -1,5 +1,5 @@
 /* server/node_stop.c - the clean end: hand over, finish what is under way, be done. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/request/conn.h"
 #include "server/door/audit.h"
 #include "server/node_parts.h"

@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 const uint64_t stages_bucket_us[STAGES_BUCKETS] = {
     10,    25,    50,    100,    250,    500,     1000,     2500,       5000,

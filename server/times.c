@@ -5,7 +5,7 @@
  */
 #include "server/times.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/apply/fields.h"
 
 enum {

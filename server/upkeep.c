@@ -1,7 +1,7 @@
 /* server/upkeep.c - when to sweep and to scrub. */
 #include "server/upkeep.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     UPKEEP_ROOM_PER_DELTA = 4, /* Bytes on disk that a byte of a delta may need. */

@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "raft/base/bug.h"
-#include "raft/base/err.h"
+#include "common/base/bug.h"
+#include "common/base/err.h"
 
 enum {
     PASSES_MAX = 8,   /* Victims that one knot can have in a round. */

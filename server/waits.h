@@ -15,7 +15,7 @@
 #ifndef KV_SERVER_WAITS_H
 #define KV_SERVER_WAITS_H
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "rpc/waits.h"
 
 enum {

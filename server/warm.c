@@ -5,8 +5,8 @@
  */
 #include "server/warm.h"
 
-#include "raft/base/err.h"
-#include "raft/base/portion.h"
+#include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "server/env.h"
 #include "server/node.h"
 

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <sys/stat.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "storage/file.h"
 #include "storage/listing.h"
 #include "storage/lmdb_store.h"

@@ -20,7 +20,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 /* held_bytes <= full_bytes. */
 struct ballast {

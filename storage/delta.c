@@ -1,8 +1,8 @@
 /* storage/delta.c - a B+tree that only grows, over an arena. */
 #include "storage/delta.h"
 
-#include "raft/base/err.h"
-#include "raft/base/fetch.h"
+#include "common/base/err.h"
+#include "common/base/prefetch.h"
 #include "storage/row.h"
 
 enum {

@@ -8,8 +8,8 @@
  * An entry that cannot be read any more leaves nothing: an older row in its place goes,
  * too, so that nobody takes it for the entry.
  */
-#include "raft/base/err.h"
-#include "raft/base/portion.h"
+#include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "storage/disklog.h"
 #include "storage/failpoint.h"
 #include "storage/lmdb_store.h"

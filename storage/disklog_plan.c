@@ -1,8 +1,8 @@
 /* storage/disklog_plan.c - what a commit is going to store, written as one frame. */
 #include "storage/disklog_plan.h"
 
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 
 enum {
     OUT_BYTES_KEPT = 1024 * 1024, /* Of the buffer, between commits. */

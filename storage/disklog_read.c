@@ -1,6 +1,6 @@
 /* storage/disklog_read.c - reading the log: heads and entries. */
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 #include "storage/disklog.h"
 #include "storage/lmdb_store.h"
 

@@ -1,7 +1,7 @@
 /* storage/disklog_write.c - writing the log: entries, term, vote and base of all
  * groups. */
-#include "raft/base/bug.h"
-#include "raft/base/err.h"
+#include "common/base/bug.h"
+#include "common/base/err.h"
 #include "storage/disklog_plan.h"
 #include "storage/failpoint.h"
 #include "storage/lmdb_store.h"

@@ -11,9 +11,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "raft/base/bytes.h"
-#include "raft/base/check.h"
-#include "raft/base/err.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
+#include "common/base/err.h"
 
 enum {
     FAILPOINT_EXIT = 99, /* As a test's script can tell it from other ends. */

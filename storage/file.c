@@ -6,7 +6,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 int file_error(int code)
 {

@@ -9,7 +9,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 /* Translates an error number to KV_ENOSPACE or KV_EIO, and leaves it in errno. */
 int file_error(int code);

@@ -12,8 +12,8 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "raft/base/err.h"
-#include "raft/base/ioctl.h"
+#include "common/base/err.h"
+#include "common/base/ioctl.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"
 #include "storage/listing.h"

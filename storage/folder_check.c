@@ -14,7 +14,7 @@
 #include <stdio.h>
 #include <sys/stat.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "storage/lmdb_store.h"
 
 static const char removed[] = "removed or renamed";

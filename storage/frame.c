@@ -1,8 +1,8 @@
 /* storage/frame.c - a commit of the log as bytes. */
 #include "storage/frame.h"
 
-#include "raft/base/crc.h"
-#include "raft/base/err.h"
+#include "common/base/crc.h"
+#include "common/base/err.h"
 
 /* ---- writing ---- */
 

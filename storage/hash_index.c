@@ -3,9 +3,9 @@
 
 #include <string.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 
 enum {
     PLACES_BITS = 17, /* 1 MiB. */

@@ -4,7 +4,7 @@
  * alone. A directory is made in the order log (boots 0), state, log (boots
  * 1), so that afterwards each says whether the other one was lost.
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "storage/failpoint.h"
 #include "storage/lmdb_store.h"
 #include "storage/log_v1.h"

@@ -3,8 +3,8 @@
 
 #include <string.h>
 
-#include "raft/base/bytes.h"
-#include "raft/base/crc.h"
+#include "common/base/bytes.h"
+#include "common/base/crc.h"
 
 /* Behind the body of each sector. */
 struct stamp {

@@ -25,7 +25,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 enum {
     JOURNAL_SECTOR_BYTES = 512,

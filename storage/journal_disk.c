@@ -7,8 +7,8 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "raft/base/bytes.h"
-#include "raft/base/err.h"
+#include "common/base/bytes.h"
+#include "common/base/err.h"
 #include "storage/file.h"
 #include "storage/journal.h"
 

@@ -7,8 +7,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"
 

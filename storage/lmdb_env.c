@@ -12,8 +12,8 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "raft/base/crc.h"
-#include "raft/base/err.h"
+#include "common/base/crc.h"
+#include "common/base/err.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"
 

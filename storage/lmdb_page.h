@@ -22,7 +22,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "raft/base/bytes.h"
+#include "common/base/bytes.h"
 
 #if UINTPTR_MAX != UINT64_MAX || __BYTE_ORDER__ != __ORDER_LITTLE_ENDIAN__
 #error "kvd supports only 64-bit little-endian platforms: it reads LMDB's page layout"

@@ -9,7 +9,7 @@
  * fill at most a fifth of the file. A file that grows again afterwards is left alone
  * for RECLAIM_PAUSE_MS, unless the disk is full.
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "storage/lmdb_defrag.h"
 #include "storage/lmdb_store.h"
 

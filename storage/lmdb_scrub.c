@@ -3,7 +3,7 @@
  * One round walks the entries of all groups, then all rows that are in use. Each call
  * reads a bounded number of bytes from where the last one stopped.
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/record.h"
 #include "storage/lmdb_page.h"
 #include "storage/lmdb_store.h"

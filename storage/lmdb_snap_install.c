@@ -1,5 +1,5 @@
 /* storage/lmdb_snap_install.c - a received snapshot becomes the state, step by step. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "storage/failpoint.h"
 #include "storage/lmdb_snapfile.h"
 

@@ -6,7 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"
 #include "storage/lmdb_snapfile.h"

@@ -5,7 +5,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"
 #include "storage/lmdb_snapfile.h"

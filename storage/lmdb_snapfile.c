@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "storage/file.h"
 #include "storage/listing.h"
 

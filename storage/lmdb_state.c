@@ -1,6 +1,6 @@
 /* storage/lmdb_state.c - rows and meta of all groups in the state environment. */
-#include "raft/base/err.h"
-#include "raft/base/portion.h"
+#include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "storage/failpoint.h"
 #include "storage/lmdb_defrag.h"
 #include "storage/lmdb_page.h"

@@ -6,7 +6,7 @@
  * says. That reads the whole state; above VERIFY_BYTES_MAX it is left to the scrubber,
  * which says later what this would have said now.
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "storage/lmdb_page.h"
 #include "storage/lmdb_store.h"
 #include "storage/meta.h"

@@ -1,8 +1,8 @@
 /* storage/log_index.c - in memory: what the log says, and where each entry lies. */
 #include "storage/log_index.h"
 
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 
 enum {
     PLACES_CAP_MIN = 16,

@@ -1,9 +1,9 @@
 /* storage/log_rows.c - the part of the log that lies in LMDB. */
 #include "storage/log_rows.h"
 
-#include "raft/base/crc.h"
-#include "raft/base/err.h"
-#include "raft/base/portion.h"
+#include "common/base/crc.h"
+#include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "storage/lmdb_defrag.h"
 
 enum {

@@ -18,7 +18,7 @@
 #ifndef KV_STORAGE_LOG_ROWS_H
 #define KV_STORAGE_LOG_ROWS_H
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "storage/lmdb_env.h"
 #include "storage/log_index.h"
 #include "storage/journal_file.h"

@@ -1,8 +1,8 @@
 /* storage/log_scan.c - at open: what a row of commits says of the log. */
 #include "storage/log_scan.h"
 
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 
 int log_scan_open(struct log_scan *s, struct log_index *index,
                   struct log_source *source, uint64_t known)

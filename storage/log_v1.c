@@ -9,9 +9,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "raft/base/crc.h"
-#include "raft/base/err.h"
-#include "raft/base/portion.h"
+#include "common/base/crc.h"
+#include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "storage/file.h"
 #include "storage/listing.h"
 #include "storage/log_scan.h"

@@ -1,8 +1,8 @@
 /* storage/meta.c - small records as bytes. */
 #include "storage/meta.h"
 
-#include "raft/base/crc.h"
-#include "raft/base/err.h"
+#include "common/base/crc.h"
+#include "common/base/err.h"
 
 /* What a record's checksum begins with, so that a record under another's key is not
  * taken for it. */

@@ -7,9 +7,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "raft/base/crc.h"
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/crc.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 #include "storage/lmdb_store.h"
 
 enum {

@@ -1,8 +1,8 @@
 /* storage/recover.c - log and state must tell one story. */
 #include "storage/recover.h"
 
-#include "raft/base/bug.h"
-#include "raft/base/err.h"
+#include "common/base/bug.h"
+#include "common/base/err.h"
 #include "storage/failpoint.h"
 
 static int reset_finish(struct store *s, group_id group, const struct raft_base *to)

@@ -1,9 +1,9 @@
 /* storage/row.c - rows as bytes. */
 #include "storage/row.h"
 
-#include "raft/base/crc.h"
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/crc.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 
 bool row_fits(const struct row *r)
 {

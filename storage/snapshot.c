@@ -1,9 +1,9 @@
 /* storage/snapshot.c - snapshot streams: frames out, frames in. */
 #include "storage/snapshot.h"
 
-#include "raft/base/crc.h"
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/crc.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 
 static const char snapshot_magic[8] = {'K', 'V', 'D', 'S', 'N', 'A', 'P', '\n'};
 

@@ -6,9 +6,9 @@
  */
 #include "storage/state.h"
 
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
-#include "raft/base/portion.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
+#include "common/base/step_size.h"
 #include "storage/delta.h"
 #include "storage/row.h"
 

@@ -7,7 +7,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "storage/audit_files.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"

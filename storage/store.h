@@ -28,9 +28,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/bytes.h"
-#include "raft/base/check.h"
+#include "common/base/arena.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
 #include "raft/types.h"
 
 typedef uint32_t group_id; /* 0 is the meta group; data groups are 1..n. */
@@ -347,7 +347,7 @@ struct store_ops {
 struct store {
     const struct store_ops *ops;
 #ifdef KV_MUTANTS
-    uint32_t bug; /* Planted: enum kv_bug in raft/base/bug.h; 0: none. */
+    uint32_t bug; /* Planted: enum kv_bug in common/base/bug.h; 0: none. */
 #endif
 };
 

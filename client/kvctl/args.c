@@ -10,10 +10,10 @@
 #include <unistd.h>
 
 #include "client/kvctl/help.h"
-#include "rpc/address.h"
+#include "common/util/address.h"
 #include "rpc/limits.h"
-#include "rpc/typed.h"
-#include "rpc/words.h"
+#include "common/util/parse.h"
+#include "common/util/suggest.h"
 
 enum {
     TIMEOUT_MS_DEFAULT = 5000,

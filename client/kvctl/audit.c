@@ -12,7 +12,7 @@
 #include <sys/stat.h>
 
 #include "rpc/audit_check.h"
-#include "tls/secret.h"
+#include "common/tls/secret.h"
 
 enum {
     READ_BYTES = 64 * 1024,

@@ -10,13 +10,13 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/hash.h"
+#include "common/base/arena.h"
+#include "common/base/hash.h"
 #include "rpc/level.h"
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "rpc/level.h"
-#include "rpc/typed.h"
-#include "tls/base64.h"
+#include "common/util/parse.h"
+#include "common/tls/base64.h"
 
 #define FIRST_BYTES "{\"kvd\":\"backup\""
 #define BOM         "\xef\xbb\xbf"

@@ -22,7 +22,7 @@
 #include <jansson.h>
 
 #include "client/kv.h"
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 #include "rpc/limits.h"
 
 enum {

@@ -1,7 +1,7 @@
 /* client/kvctl/backup_merge.c - which changes are written, held back, or dropped. */
 #include "client/kvctl/backup_merge.h"
 
-#include "raft/base/bug.h"
+#include "common/base/bug.h"
 
 void backup_merge_init(struct backup_merge *m, size_t held_bytes_max,
                        backup_keep_fn keep, void *ctx)

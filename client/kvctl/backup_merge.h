@@ -18,7 +18,7 @@
 #ifndef KV_CLIENT_KVCTL_BACKUP_MERGE_H
 #define KV_CLIENT_KVCTL_BACKUP_MERGE_H
 
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 #include "rpc/token.h"
 
 enum backup_phase {

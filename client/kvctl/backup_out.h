@@ -12,7 +12,7 @@
 #define KV_CLIENT_KVCTL_BACKUP_OUT_H
 
 #include "client/kvctl/ctl.h"
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 
 enum {
     BACKUP_WAITING_BYTES_MAX = 256 * 1024 * 1024,

@@ -5,7 +5,7 @@
 #include <uv.h>
 
 #include "client/kvctl/ttl.h"
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "rpc/level.h"
 #include "rpc/user.h"
 

@@ -7,7 +7,7 @@
 
 #include "client/kvctl/load.h"
 #include "client/kvctl/terminal.h"
-#include "rpc/typed.h"
+#include "common/util/parse.h"
 
 enum {
     NS_PER_MS = 1000 * 1000,

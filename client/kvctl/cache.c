@@ -13,7 +13,7 @@
 
 #include "client/kvctl/child.h"
 #include "rpc/limits.h"
-#include "rpc/typed.h"
+#include "common/util/parse.h"
 
 enum {
     CACHE_FILL_MS = 5000,

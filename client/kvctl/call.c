@@ -7,8 +7,8 @@
 #include <uv.h>
 
 #include "client/kvctl/fence.h"
-#include "rpc/address.h"
-#include "rpc/typed.h"
+#include "common/util/address.h"
+#include "common/util/parse.h"
 
 enum {
     RENEW_MS = 250, /* Between the new key and the new certificate of a context. */

@@ -12,7 +12,7 @@
 #define KV_CLIENT_KVCTL_CERT_H
 
 #include "client/kvctl/context.h"
-#include "tls/make.h"
+#include "common/tls/make.h"
 
 #define NAME_RULE "1 to 64 of a-z 0-9 . _ @ -"
 
@@ -35,7 +35,7 @@ int cert_end(struct cert *c, int status);
 int cert_keyless(const struct cert *c);
 
 void cert_say(struct cert *c, const char *format, ...) KV_PRINTF(2, 3);
-/* The status of what a function of tls/make.h has returned. */
+/* The status of what a function of common/tls/make.h has returned. */
 int cert_status(int rc, const char *why);
 const char *cert_path(const struct cert *c, const char *name);
 /* The folders with a certificate; a NULL ends them. */

@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "client/kvctl/cert.h"
-#include "rpc/typed.h"
+#include "common/util/parse.h"
 
 enum {
     NODES_MAX = 64,

@@ -5,10 +5,10 @@
 #include <uv.h>
 
 #include "client/kvctl/look.h"
-#include "rpc/address.h"
+#include "common/util/address.h"
 #include "rpc/advice.h"
 #include "rpc/limits.h"
-#include "tls/make.h"
+#include "common/tls/make.h"
 
 enum {
     LOOK_MS = 200, /* Between looks while it waits. */

@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "rpc/text.h"
+#include "common/util/text.h"
 
 enum {
     LINE_COLUMNS = 128, /* A finding and its command share a line up to this. */

@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/check.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 
 /* Groups that the node leads, and groups of which it is a voter. */
 static void count_groups(const struct status *s, uint32_t node, uint32_t *out_leads,

@@ -10,9 +10,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "rpc/typed.h"
-#include "tls/make.h"
-#include "tls/secret.h"
+#include "common/util/parse.h"
+#include "common/tls/make.h"
+#include "common/tls/secret.h"
 
 enum {
     FILE_BYTES_MAX = 64 * 1024,

@@ -16,8 +16,8 @@
 
 #include "client/kv.h"
 #include "client/url.h"
-#include "raft/base/arena.h"
-#include "raft/base/check.h"
+#include "common/base/arena.h"
+#include "common/base/check.h"
 
 enum ctl_exit {
     CTL_OK = 0,

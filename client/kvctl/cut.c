@@ -1,7 +1,7 @@
 /* client/kvctl/cut.c - a proxy between local nodes that can cut one off. */
 #include "client/kvctl/cut.h"
 
-#include "raft/base/bytes.h"
+#include "common/base/bytes.h"
 
 enum {
     SENDER_AT = 24, /* In the head of a frame: rpc/peer.h. */

@@ -4,7 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "rpc/typed.h"
+#include "common/util/parse.h"
 
 enum {
     LINES_MAX = 40,

@@ -6,7 +6,7 @@
 #define KV_CLIENT_KVCTL_DEMO_FRAME_H
 
 #include "client/kvctl/local.h"
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 
 enum {
     DEMO_NODES_MAX = 5,

@@ -8,7 +8,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "raft/base/bytes.h"
+#include "common/base/bytes.h"
 
 enum {
     DEMO_UP = '-',

@@ -4,7 +4,7 @@
 
 #include <stdio.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 const char *ledger_name(uint32_t key, struct ledger_texts *out)
 {

@@ -3,7 +3,7 @@
 
 #include "client/kvctl/context.h"
 #include "client/kvctl/look.h"
-#include "tls/make.h"
+#include "common/tls/make.h"
 
 enum {
     WARNING_DAYS = 60, /* For older nodes, which report no period. */

@@ -11,11 +11,11 @@
 
 #include "client/kvctl/context.h"
 #include "client/kvctl/installed.h"
-#include "rpc/address.h"
-#include "rpc/typed.h"
-#include "rpc/words.h"
-#include "tls/make.h"
-#include "tls/secret.h"
+#include "common/util/address.h"
+#include "common/util/parse.h"
+#include "common/util/suggest.h"
+#include "common/tls/make.h"
+#include "common/tls/secret.h"
 
 enum {
     ENDPOINTS_FILE_MAX = 8192,

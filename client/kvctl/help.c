@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "rpc/words.h"
+#include "common/util/suggest.h"
 
 enum {
     HELP_COLUMN = 30, /* Where the texts begin. */

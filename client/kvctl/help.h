@@ -6,7 +6,7 @@
 #define KV_CLIENT_KVCTL_HELP_H
 
 #include "client/kvctl/ctl.h"
-#include "raft/base/bytes.h"
+#include "common/base/bytes.h"
 
 /* Those that each command has. */
 #define HELP_GLOBAL                                                               \

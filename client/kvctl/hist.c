@@ -1,7 +1,7 @@
 /* client/kvctl/hist.c - a log-linear histogram of latencies. */
 #include "client/kvctl/hist.h"
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 uint32_t hist_bucket(uint64_t value)
 {

@@ -14,7 +14,7 @@
 
 #include "client/kvctl/import.h"
 #include "client/kvctl/restore.h"
-#include "rpc/typed.h"
+#include "common/util/parse.h"
 
 enum {
     IO_OBJECT_MAX = 8 * 1024 * 1024, /* A value of 1 MiB, each byte as \u00XX. */

@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "rpc/typed.h"
-#include "rpc/words.h"
+#include "common/util/parse.h"
+#include "common/util/suggest.h"
 
 enum {
     NAME_BYTES = 32,

@@ -8,7 +8,7 @@
 #ifndef KV_CLIENT_KVCTL_INSTALLED_H
 #define KV_CLIENT_KVCTL_INSTALLED_H
 
-#include "rpc/address.h"
+#include "common/util/address.h"
 
 struct installed {
     char address[ADDRESS_TEXT_BYTES]; /* "host:port", from this machine. */

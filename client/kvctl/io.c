@@ -17,7 +17,7 @@
 
 #include "client/kvctl/ctl.h"
 #include "client/kvctl/ttl.h"
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 
 enum {
     IO_KEY_MAX = 480,

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 bool job_name_is_valid(const char *name)
 {

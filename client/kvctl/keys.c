@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 /* Greater than any count and prime: multiplying by it modulo the count only shuffles,
  * and KEYS_MAX times it fits into 64 bits. */

@@ -12,7 +12,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 
 enum {
     KEYS_MAX = 1000 * 1000 * 1000

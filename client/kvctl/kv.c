@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "client/kvctl/ttl.h"
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 
 enum {
     KEY_BYTES_MAX = 480,

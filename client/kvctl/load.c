@@ -9,7 +9,7 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 
 enum {
     NS_PER_S = 1000 * 1000 * 1000,

@@ -17,7 +17,7 @@
 #include "client/kv.h"
 #include "client/kvctl/hist.h"
 #include "client/kvctl/keys.h"
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 /* X(operation, name) in the order in which they are reported. */
 #define LOAD_OP_MAP(X) \

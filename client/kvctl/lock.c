@@ -19,7 +19,7 @@
 #include "client/kvctl/child.h"
 #include "client/kvctl/fence.h"
 #include "rpc/waits.h"
-#include "rpc/words.h"
+#include "common/util/suggest.h"
 
 enum {
     LOCK_TTL_MS_DEFAULT = 10000,

@@ -7,9 +7,9 @@
 #include <stdio.h>
 #include <uv.h>
 
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "rpc/limits.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 
 enum {
     LOCKS_PAGE = 256,

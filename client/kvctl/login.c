@@ -7,10 +7,10 @@
 
 #include "client/kvctl/context.h"
 #include "client/kvctl/look.h"
-#include "rpc/address.h"
-#include "rpc/typed.h"
-#include "tls/make.h"
-#include "tls/secret.h"
+#include "common/util/address.h"
+#include "common/util/parse.h"
+#include "common/tls/make.h"
+#include "common/tls/secret.h"
 
 enum {
     USUAL_PORT = 7410,

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <uv.h>
 
-#include "rpc/address.h"
+#include "common/util/address.h"
 
 enum {
     NODE_MS_MAX = 2000,  /* What a node gets for its status, of what is left. */

@@ -1,6 +1,6 @@
 /* client/kvctl/man.c - kvctl(1), from the tables of commands and options. */
 #include "client/kvctl/help.h"
-#include "rpc/roff.h"
+#include "common/util/roff.h"
 
 static const struct roff_row variables[] = {
     {"KVCTL_ENDPOINTS, KVCTL_CONTEXT, KVCTL_OUTPUT, KVCTL_LEVEL, KVCTL_MAX_AGE",

@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/look.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 
 static bool is(const struct kv_move *m, const char *state)
 {

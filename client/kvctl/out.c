@@ -6,8 +6,8 @@
 #include <stdio.h>
 #include <time.h>
 
-#include "rpc/typed.h"
-#include "tls/base64.h"
+#include "common/util/parse.h"
+#include "common/tls/base64.h"
 
 /* ---- texts ---- */
 

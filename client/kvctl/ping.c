@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <uv.h>
 
-#include "rpc/address.h"
+#include "common/util/address.h"
 
 enum {
     PING_READS = 5, /* As many as open a breaker. */

@@ -13,9 +13,9 @@
  */
 #include "client/kvctl/import.h"
 #include "rpc/limits.h"
-#include "rpc/typed.h"
-#include "rpc/words.h"
-#include "tls/base64.h"
+#include "common/util/parse.h"
+#include "common/util/suggest.h"
+#include "common/tls/base64.h"
 
 #include <strings.h>
 

@@ -7,11 +7,11 @@
 #include <time.h>
 
 #include "client/kvctl/ctl.h"
-#include "raft/base/hash.h"
-#include "rpc/buf.h"
+#include "common/base/hash.h"
+#include "common/util/buf.h"
 #include "rpc/limits.h"
-#include "rpc/text.h"
-#include "rpc/typed.h"
+#include "common/util/text.h"
+#include "common/util/parse.h"
 
 enum {
     REPORT_FILE_BYTES_MAX = 64 * 1024 * 1024,

@@ -17,7 +17,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 enum {
     RESCUE_VOTERS_MAX = 16,

@@ -5,7 +5,7 @@
  * Bits go only where the backup's head stands: a filter that lives on is left alone.
  */
 #include "client/kvctl/restore.h"
-#include "raft/base/hash.h"
+#include "common/base/hash.h"
 
 #define FILTER_MAGIC          \
     "\xff\xfekvd\x00\x01\xfd" \

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "client/kvctl/restore.h"
-#include "raft/base/hash.h"
+#include "common/base/hash.h"
 
 enum {
     LATER_ROWS_MIN = 1024,

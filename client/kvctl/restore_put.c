@@ -7,7 +7,7 @@
 #include <uv.h>
 
 #include "client/kvctl/restore.h"
-#include "raft/base/hash.h"
+#include "common/base/hash.h"
 
 enum {
     PUTTER_FLIGHT = 256,

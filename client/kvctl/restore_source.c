@@ -9,7 +9,7 @@
 
 #include "client/kvctl/import.h"
 #include "client/kvctl/restore.h"
-#include "rpc/typed.h"
+#include "common/util/parse.h"
 #include "rpc/user.h"
 
 enum {

@@ -14,7 +14,7 @@
 
 #include "client/kvctl/cert.h"
 #include "client/kvctl/look.h"
-#include "rpc/typed.h"
+#include "common/util/parse.h"
 
 #define NEXT_KEY "ca-next.key"
 

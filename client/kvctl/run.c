@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "client/kvctl/terminal.h"
-#include "rpc/typed.h"
+#include "common/util/parse.h"
 
 /* Closed standard streams: their numbers must not go to sockets. What is opened in
  * their place fails as they do, so that a result that cannot be written is an error. */

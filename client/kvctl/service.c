@@ -7,9 +7,9 @@
 #include <uv.h>
 
 #include "client/kvctl/child.h"
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 #include "rpc/limits.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 
 enum {
     SERVICE_NAME_BYTES_MAX = 128,

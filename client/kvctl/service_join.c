@@ -16,7 +16,7 @@
 
 #include "client/kvctl/child.h"
 #include "client/kvctl/service.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 
 enum {
     JOIN_TTL_MS = 15 * 1000,

@@ -4,7 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "rpc/typed.h"
+#include "common/util/parse.h"
 
 enum {
     CHUNK_BYTES = 8192,

@@ -8,7 +8,7 @@
 #include <sys/file.h>
 #include <unistd.h>
 
-#include "rpc/typed.h"
+#include "common/util/parse.h"
 
 enum {
     TEXT_BYTES_MAX = 32 * 1024, /* Longer than any. */

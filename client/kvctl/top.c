@@ -14,7 +14,7 @@
 
 #include "client/kvctl/check.h"
 #include "client/kvctl/terminal.h"
-#include "rpc/address.h"
+#include "common/util/address.h"
 
 enum {
     EVERY_MS = 1000,

@@ -4,7 +4,7 @@
 
 #include "client/kvctl/check.h"
 #include "client/kvctl/top.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 
 enum {
     /* Nodes are not asked in the same moment: a replica whose state is younger than

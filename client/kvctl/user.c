@@ -6,9 +6,9 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include "rpc/typed.h"
-#include "tls/make.h"
-#include "tls/secret.h"
+#include "common/util/parse.h"
+#include "common/tls/make.h"
+#include "common/tls/secret.h"
 
 enum {
     SECRET_DAYS_MAX = 100 * 365,

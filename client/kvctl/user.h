@@ -10,7 +10,7 @@
 
 #include "client/kvctl/look.h"
 #include "client/kvctl/rights.h"
-#include "tls/secret.h"
+#include "common/tls/secret.h"
 
 enum {
     CHANGE_LOOK_MS = 50,

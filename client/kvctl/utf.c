@@ -1,6 +1,6 @@
 /* client/kvctl/utf.c - a file's bytes as UTF-8, or what else it is. */
 #include "client/kvctl/import.h"
-#include "rpc/typed.h"
+#include "common/util/parse.h"
 
 #define CONSUL_HOW                                                                \
     "start `consul agent -dev`, then: consul snapshot restore FILE && consul kv " \

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "rpc/text.h"
+#include "common/util/text.h"
 #include "rpc/waits.h"
 
 enum {

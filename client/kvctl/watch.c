@@ -7,7 +7,7 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include "rpc/typed.h"
+#include "common/util/parse.h"
 
 enum {
     WATCH_VARIABLE_BYTES = 64 * 1024, /* The system takes 128 KiB. */

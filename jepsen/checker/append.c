@@ -8,8 +8,8 @@
 #include "jepsen/checker/cycles.h"
 #include "jepsen/checker/keys.h"
 #include "jepsen/checker/pairs.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 #define NONE     UINT32_MAX
 #define NONE_ROW HISTORY_NO_MATE

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 
 static bool is_success(const struct history_op *op)
 {

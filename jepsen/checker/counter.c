@@ -6,8 +6,8 @@
 
 #include "jepsen/checker/keys.h"
 #include "jepsen/checker/pairs.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 /* A counter at a row. Sums of what was added above and below zero. */
 struct sums {

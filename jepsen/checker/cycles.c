@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 #define NONE UINT32_MAX
 

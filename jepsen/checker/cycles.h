@@ -15,7 +15,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 enum cycles_kind {
     CYCLES_WW,       /* The next version of something. */

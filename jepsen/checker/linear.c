@@ -7,8 +7,8 @@
 #include "jepsen/checker/keys.h"
 #include "jepsen/checker/linear_shrink.h"
 #include "jepsen/checker/pairs.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 #define REGISTER_FS (KEYS_F(HISTORY_READ) | KEYS_F(HISTORY_WRITE) | KEYS_F(HISTORY_CAS))
 

@@ -4,9 +4,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 
 #define NONE UINT32_MAX
 

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 
 enum {
     SHRINK_STEPS = 2000000, /* Over all searches. */

@@ -5,8 +5,8 @@
 #include <stdio.h>
 
 #include "jepsen/checker/keys.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 /* What was added to a key. */
 struct total {

@@ -3,8 +3,8 @@
 
 #include <string.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 enum {
     MAP_CAP_FIRST = 64,

@@ -10,7 +10,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 #define PAIRS_NONE UINT64_MAX
 

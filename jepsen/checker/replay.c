@@ -8,8 +8,8 @@
 
 #include "jepsen/checker/keys.h"
 #include "jepsen/checker/pairs.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 enum item_kind {
     ITEM_WRITE, /* The value was set: known from its reply, or found by a read. */

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "jepsen/checker/pairs.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 static int id_check(const struct history *h, const struct history_op *op,
                     struct pairs *seen, struct verdict *v)

@@ -6,8 +6,8 @@
 #include <stdlib.h>
 
 #include "jepsen/checker/cycles.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 #define NONE UINT32_MAX
 

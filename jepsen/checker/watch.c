@@ -7,8 +7,8 @@
 #include <stdlib.h>
 
 #include "jepsen/checker/pairs.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 /* A write that is known to have taken effect, and where. */
 struct commit {

@@ -20,8 +20,8 @@
 #include "jepsen/env/cluster_parts.h"
 #include "jepsen/env/power.h"
 #include "jepsen/env/preload.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 enum {
     CLUSTER_STEP_MS = 5,     /* Between looks at a state that must come. */

@@ -26,7 +26,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 enum {
     CLUSTER_NODES_MAX = 9,

@@ -11,8 +11,8 @@
 
 #include "jepsen/env/cluster_parts.h"
 #include "jepsen/env/socket.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 enum {
     STATUS_BYTES = 65536,

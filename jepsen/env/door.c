@@ -6,9 +6,9 @@
 #include <time.h>
 
 #include "jepsen/env/cluster_parts.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/user.h"
-#include "tls/make.h"
+#include "common/tls/make.h"
 
 #define DOOR_CLUSTER  "jepsen"
 #define DOOR_NEXT_KEY "next.key"

@@ -13,7 +13,7 @@
 
 #include "client/kv.h"
 #include "jepsen/env/cluster.h"
-#include "tls/secret.h"
+#include "common/tls/secret.h"
 
 /* A user with a generated secret. */
 struct door_user {

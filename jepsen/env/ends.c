@@ -13,7 +13,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     ENDS_PROBE_PORT = 7

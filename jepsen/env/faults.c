@@ -9,8 +9,8 @@
 #include "jepsen/env/cluster_parts.h"
 #include "jepsen/env/power.h"
 #include "jepsen/env/socket.h"
-#include "raft/base/bytes.h"
-#include "raft/base/err.h"
+#include "common/base/bytes.h"
+#include "common/base/err.h"
 
 enum {
     CLOCK_ASK_MS = 1000

@@ -15,8 +15,8 @@
 #include "jepsen/env/cluster_parts.h"
 #include "jepsen/env/faults.h"
 #include "jepsen/env/power.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 enum {
     FILES_MAX = 256,

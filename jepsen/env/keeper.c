@@ -16,8 +16,8 @@
 #include <unistd.h>
 
 #include "jepsen/env/power.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 enum {
     KEEPER_EVENTS = 64,

@@ -9,7 +9,7 @@
 #define KV_JEPSEN_ENV_LINK_H
 
 #include "jepsen/env/faults.h"
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 
 /* A limited link holds at most this much time in its queue; more is lost. */
 #define LINK_QUEUE_NS 1000000000ull

@@ -8,8 +8,8 @@
 #include <time.h>
 
 #include "jepsen/env/keeper.h"
-#include "raft/base/bytes.h"
-#include "raft/base/err.h"
+#include "common/base/bytes.h"
+#include "common/base/err.h"
 
 uint64_t net_now_ns(void)
 {

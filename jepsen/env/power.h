@@ -11,7 +11,7 @@
 #define KV_JEPSEN_ENV_POWER_H
 
 #include "jepsen/layer/layer.h"
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 /* Makes the layer's folder and its control page; NULL with errno. */
 struct layer_control *power_layer_open(const char *state_dir);

@@ -9,7 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 enum {
     PRELOAD_UP = 4, /* Folders looked into. */

@@ -18,11 +18,11 @@
 #include <unistd.h>
 
 #include "jepsen/env/net.h"
-#include "raft/base/arena.h"
-#include "raft/base/bytes.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/bytes.h"
+#include "common/base/err.h"
 #include "rpc/peer.h"
-#include "tls/channel.h"
+#include "common/tls/channel.h"
 
 enum {
     PROXY_STREAMS_MAX = 1024,

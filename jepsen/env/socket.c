@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "jepsen/env/net.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 /* Waits until fd is ready for `events`. */
 static int ready_wait(int fd, short events, uint64_t end_ns)

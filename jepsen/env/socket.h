@@ -8,7 +8,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 /* All take the end of patience in net_now_ns() time and return 0, KV_ECONNECT
  * (refused, broken) or KV_ETIMEOUT. */

@@ -19,9 +19,9 @@
 #include <unistd.h>
 
 #include "jepsen/env/ends.h"
-#include "raft/base/arena.h"
-#include "raft/base/bytes.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/bytes.h"
+#include "common/base/err.h"
 
 enum {
     SWITCH_MTU = 1500,

@@ -17,8 +17,8 @@
 #include <unistd.h>
 
 #include "jepsen/env/ends.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 enum {
     VETH_TEXT_BYTES = 16384, /* The commands of one call of ip or nft. */

@@ -1,7 +1,7 @@
 /* jepsen/format/edn.c - a bounded reader of EDN, form by form. */
 #include "jepsen/format/edn.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 void edn_init(struct edn_reader *r, struct kv_bytes input)
 {

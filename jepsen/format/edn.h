@@ -12,8 +12,8 @@
 #ifndef KV_JEPSEN_FORMAT_EDN_H
 #define KV_JEPSEN_FORMAT_EDN_H
 
-#include "raft/base/arena.h"
-#include "raft/base/bytes.h"
+#include "common/base/arena.h"
+#include "common/base/bytes.h"
 
 enum {
     EDN_DEPTH_MAX = 32,

@@ -5,7 +5,7 @@
 #include <math.h>
 #include <string.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 void emit_init(struct emit *e, FILE *out, enum emit_style style)
 {

@@ -11,8 +11,8 @@
 #include <unistd.h>
 
 #include "jepsen/format/edn.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 enum {
     TEXT_MAX = 1000, /* Bytes of an error or of a nemesis' value that are kept. */

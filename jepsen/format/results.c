@@ -1,7 +1,7 @@
 /* jepsen/format/results.c - writes what the checkers said. */
 #include "jepsen/format/results.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum verdict_valid results_valid(const struct results *r)
 {

@@ -10,8 +10,8 @@
 #include "jepsen/checker/keys.h"
 #include "jepsen/format/edn.h"
 #include "jepsen/format/emit.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 enum {
     FORM_MAX = 1000,      /* Bytes of a nemesis' value that may be EDN. */

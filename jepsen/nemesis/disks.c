@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "jepsen/nemesis/nemesis_parts.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     KEEP_HALF_PPM = 500000,

@@ -3,7 +3,7 @@
 
 #include "jepsen/env/door.h"
 #include "jepsen/nemesis/nemesis_parts.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     DOOR_ANSWER_MS = 300,

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "jepsen/nemesis/nemesis_parts.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     REFUSE_MS = 10000, /* For a node to find out and say so. */

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "jepsen/nemesis/nemesis_parts.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     PROBE_CUT_MS = 60, /* What has not come through a cut by then does not come. */

@@ -8,8 +8,8 @@
 #include <time.h>
 
 #include "jepsen/nemesis/nemesis_parts.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 #include "rpc/map.h"
 
 static const struct nemesis_action *const actions[] = {

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     PLAN_PERIODS_EMPTY_MAX = 64 /* In a row; more are no chance. */

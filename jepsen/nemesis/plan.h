@@ -11,7 +11,7 @@
 #define KV_JEPSEN_NEMESIS_PLAN_H
 
 #include "jepsen/nemesis/nemesis.h"
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 
 enum {
     PLAN_ITEMS_MAX = 24,

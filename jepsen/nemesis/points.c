@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "jepsen/nemesis/nemesis_parts.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     POINTS_TEXT_BYTES = 16384,

@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "jepsen/nemesis/nemesis_parts.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     TERM_WAIT_MS = 10000,

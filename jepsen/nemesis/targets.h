@@ -6,7 +6,7 @@
 #define KV_JEPSEN_NEMESIS_TARGETS_H
 
 #include "jepsen/env/faults.h"
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 
 /* Words for sets of nodes: one minority minority-third majority all. */
 #define TARGETS_NODES "one minority majority all"

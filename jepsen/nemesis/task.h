@@ -12,7 +12,7 @@
 
 #include "client/kv.h"
 #include "jepsen/nemesis/nemesis.h"
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 
 struct nemesis_action;
 struct nemesis_fault;

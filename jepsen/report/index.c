@@ -6,8 +6,8 @@
 
 #include "jepsen/report/page.h"
 #include "jepsen/report/report.h"
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 enum {
     INDEX_PATH_BYTES = 1024,

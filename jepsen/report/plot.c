@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "jepsen/report/report.h"
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 
 enum {
     PLOT_BANDS_MAX = 12, /* Kinds of faults side by side. */

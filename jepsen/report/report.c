@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "jepsen/report/page.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     REPORT_ANOMALIES_MAX = 12, /* With a timeline. */

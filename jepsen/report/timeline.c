@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "jepsen/report/report.h"
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 
 enum {
     TIMELINE_OPS_MAX = 400,

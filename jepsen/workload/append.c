@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "jepsen/workload/workload.h"
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 enum {
     APPEND_TRIES = 4, /* Fresh reads after a cas that did not match. */

@@ -14,7 +14,7 @@
 #include <string.h>
 
 #include "jepsen/workload/workload.h"
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 enum {
     BANK_ACCOUNTS = WORKLOAD_TXN_KEYS,

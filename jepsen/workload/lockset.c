@@ -17,7 +17,7 @@
 #include <string.h>
 
 #include "jepsen/workload/workload.h"
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 enum {
     LOCKSET_TTL_MS = 300,

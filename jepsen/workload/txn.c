@@ -14,7 +14,7 @@
 #include <string.h>
 
 #include "jepsen/workload/workload.h"
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 enum {
     TXN_LISTS = 4,     /* Per key of a lane. */

@@ -18,7 +18,7 @@
 
 #include "jepsen/checker/watch.h"
 #include "jepsen/workload/workload.h"
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "rpc/token.h"
 
 enum {

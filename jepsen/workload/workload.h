@@ -27,7 +27,7 @@
 
 #include "client/kv.h"
 #include "jepsen/history.h"
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 #include "rpc/limits.h"
 
 enum {

@@ -6,8 +6,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "raft/base/err.h"
-#include "rpc/buf.h"
+#include "common/base/err.h"
+#include "common/util/buf.h"
 #include "rpc/msg.h"
 #include "server/cluster/folder.h"
 #include "server/cluster/forming.h"

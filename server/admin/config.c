@@ -5,7 +5,7 @@
 #include <getopt.h>
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/admin/config_keys.h"
 
 /* ---- the command line ---- */

@@ -14,8 +14,8 @@
 #include <stdint.h>
 #include <stdio.h>
 
-#include "raft/base/check.h"
-#include "rpc/address.h"
+#include "common/base/check.h"
+#include "common/util/address.h"
 #include "server/env.h"
 #include "server/node.h"
 

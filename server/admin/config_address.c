@@ -6,9 +6,9 @@
 #include <string.h>
 #include <strings.h>
 
-#include "raft/base/err.h"
-#include "rpc/address.h"
-#include "rpc/typed.h"
+#include "common/base/err.h"
+#include "common/util/address.h"
+#include "common/util/parse.h"
 #include "server/admin/config_keys.h"
 
 int config_fail(char *error, size_t error_bytes, const char *format, ...)

@@ -8,10 +8,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
-#include "rpc/typed.h"
-#include "rpc/words.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
+#include "common/util/parse.h"
+#include "common/util/suggest.h"
 #include "server/admin/config_keys.h"
 
 enum {

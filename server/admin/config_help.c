@@ -1,5 +1,5 @@
 /* server/admin/config_help.c - --help, kvd(8) and kvd.conf(5), from the same tables. */
-#include "rpc/roff.h"
+#include "common/util/roff.h"
 #include "server/admin/config_keys.h"
 
 static const char examples[] =

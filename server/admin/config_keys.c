@@ -7,11 +7,11 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/limits.h"
-#include "rpc/text.h"
-#include "rpc/typed.h"
-#include "rpc/words.h"
+#include "common/util/text.h"
+#include "common/util/parse.h"
+#include "common/util/suggest.h"
 #include "server/admin/log.h"
 #include "storage/store.h"
 

@@ -2,8 +2,8 @@
  * meant. */
 #include <string.h>
 
-#include "raft/base/check.h"
-#include "rpc/words.h"
+#include "common/base/check.h"
+#include "common/util/suggest.h"
 #include "server/admin/config_keys.h"
 
 /* What other stores call our settings. */

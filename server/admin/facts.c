@@ -1,8 +1,8 @@
 /* server/admin/facts.c - each part of the node is asked for its facts. */
 #include "server/admin/facts.h"
 
-#include "raft/base/err.h"
-#include "rpc/address.h"
+#include "common/base/err.h"
+#include "common/util/address.h"
 #include "rpc/level.h"
 #include "server/admin/ignored.h"
 #include "server/cluster/agree.h"

@@ -1,7 +1,7 @@
 /* server/admin/gather.c - rounds of cluster.facts, and the newest report. */
 #include "server/admin/gather.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "server/admin/facts.h"
 #include "server/cluster/peers.h"

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "rpc/address.h"
+#include "common/util/address.h"
 #include "server/cluster/forming.h"
 #include "server/node_parts.h"
 

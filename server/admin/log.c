@@ -7,8 +7,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "raft/base/hash.h"
-#include "rpc/words.h"
+#include "common/base/hash.h"
+#include "common/util/suggest.h"
 
 static const char *const level_texts[] = {
     [LOG_ERROR] = "ERROR",

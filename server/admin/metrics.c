@@ -9,7 +9,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/spare.h"
 #include "server/admin/facts.h"
 #include "server/admin/gather.h"

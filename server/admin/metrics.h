@@ -6,7 +6,7 @@
 #ifndef KV_SERVER_ADMIN_METRICS_H
 #define KV_SERVER_ADMIN_METRICS_H
 
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 #include "rpc/msg.h"
 #include "server/node.h"
 

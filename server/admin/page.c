@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/check.h"
-#include "tls/base64.h"
-#include "tls/secret.h"
+#include "common/base/check.h"
+#include "common/tls/base64.h"
+#include "common/tls/secret.h"
 
 /* The path is from the repository's root, where the compiler runs. */
 __asm__(".pushsection .rodata\n"

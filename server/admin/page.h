@@ -7,7 +7,7 @@
 #ifndef KV_SERVER_ADMIN_PAGE_H
 #define KV_SERVER_ADMIN_PAGE_H
 
-#include "raft/base/bytes.h"
+#include "common/base/bytes.h"
 
 #define PAGE_PATH "/index.html"
 #define PAGE_TYPE "text/html; charset=utf-8"

@@ -11,8 +11,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "rpc/typed.h"
-#include "rpc/words.h"
+#include "common/util/parse.h"
+#include "common/util/suggest.h"
 
 enum {
     SYNCS = 3,

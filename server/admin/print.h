@@ -5,7 +5,7 @@
 #ifndef KV_SERVER_ADMIN_PRINT_H
 #define KV_SERVER_ADMIN_PRINT_H
 
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 
 enum {
     PRINT_BYTES = 512, /* What one print_text() gives beyond this is cut off. */

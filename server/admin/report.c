@@ -1,7 +1,7 @@
 /* server/admin/report.c - a stopped node's logs and map, read and printed. */
 #include "server/admin/report.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/record.h"
 #include "rpc/level.h"
 #include "server/admin/print.h"

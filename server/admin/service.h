@@ -11,7 +11,7 @@
 #include <sys/socket.h>
 #include <sys/un.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 enum {
     SERVICE_STATUS_BYTES = 512,

@@ -1,9 +1,9 @@
 /* server/admin/tojson.c - builds the server's JSON documents with jansson. */
 #include "server/admin/tojson.h"
 
-#include "raft/base/err.h"
-#include "rpc/text.h"
-#include "rpc/typed.h"
+#include "common/base/err.h"
+#include "common/util/text.h"
+#include "common/util/parse.h"
 
 json_t *tojson_uint(uint64_t value)
 {

@@ -11,7 +11,7 @@
 
 #include <jansson.h>
 
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 
 /* jansson's integers are signed, so a value above INT64_MAX becomes the nearest
  * floating-point number. Use tojson_hex64() for ids and hashes. */

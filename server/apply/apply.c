@@ -1,7 +1,7 @@
 /* server/apply/apply.c - what each command does to the state. */
 #include "server/apply/apply.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/record.h"
 #include "server/apply/apply_parts.h"
 #include "server/apply/apply_receipt.h"

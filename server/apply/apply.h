@@ -12,9 +12,9 @@
 #ifndef KV_SERVER_APPLY_APPLY_H
 #define KV_SERVER_APPLY_APPLY_H
 
-#include "raft/base/arena.h"
-#include "raft/base/bug.h"
-#include "raft/base/check.h"
+#include "common/base/arena.h"
+#include "common/base/bug.h"
+#include "common/base/check.h"
 #include "rpc/msg.h"
 #include "server/apply/command.h"
 #include "server/apply/lock.h"

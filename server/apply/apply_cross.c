@@ -10,7 +10,7 @@
  *
  * A vote is not stored: the keys are locked, so END finds what PREPARE found.
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/apply/apply_parts.h"
 #include "server/apply/txn_eval.h"
 #include "server/apply/txn_rule.h"

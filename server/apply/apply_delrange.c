@@ -3,7 +3,7 @@
  * The entry names the range, not its keys: which ones are first is decided when it is
  * applied, the same on all replicas. Keys of all slots of the group count.
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/apply/apply_parts.h"
 
 /* An end that does not lie behind the begin: no key is between them. */

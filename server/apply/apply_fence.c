@@ -20,8 +20,8 @@
  * forgotten mark and an older token, is refused although it still holds, and has to
  * take its lock again.
  */
-#include "raft/base/err.h"
-#include "raft/base/portion.h"
+#include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "rpc/slot.h"
 #include "server/apply/apply.h"
 

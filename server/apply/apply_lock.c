@@ -1,5 +1,5 @@
 /* server/apply/apply_lock.c - what the commands of locks do to the state. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/apply/apply.h"
 
 int apply_lock_read(struct state *st, struct kv_bytes name, struct arena *arena,

@@ -1,8 +1,8 @@
 /* server/apply/apply_receipt.c - results kept, found again, and forgotten in time. */
 #include "server/apply/apply_receipt.h"
 
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 #include "server/apply/apply_parts.h"
 
 enum {

@@ -28,8 +28,8 @@
 #ifndef KV_SERVER_APPLY_APPLY_RECEIPT_H
 #define KV_SERVER_APPLY_APPLY_RECEIPT_H
 
-#include "raft/base/arena.h"
-#include "raft/base/check.h"
+#include "common/base/arena.h"
+#include "common/base/check.h"
 #include "server/apply/command.h"
 #include "storage/state.h"
 

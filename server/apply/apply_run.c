@@ -1,6 +1,6 @@
 /* server/apply/apply_run.c - the effects of a run: written as they are, without a
  * condition. The leader has evaluated later runs on top of them already. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/apply/apply_parts.h"
 #include "server/apply/apply_receipt.h"
 #include "server/apply/effect.h"

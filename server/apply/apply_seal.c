@@ -3,7 +3,7 @@
  *   u32be node                u64 how many it has had
  *   u32be node, u64be serial  a seal (rpc/audit.h); the last AUDIT_SEALS_MAX are kept
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/apply/apply_parts.h"
 
 enum {

@@ -10,7 +10,7 @@
  * time, and the ordinal tells its keys apart. ROW_DUE is the order in which keys
  * end: finding the next ones takes no walk.
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/slot.h"
 #include "server/apply/apply_parts.h"
 #include "server/apply/history.h"

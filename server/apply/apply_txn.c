@@ -1,6 +1,6 @@
 /* server/apply/apply_txn.c - kv.txn: compares, then one of two lists, all of it or
  * nothing. It is evaluated first (txn_eval.h), and written if nothing fails. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/slot.h"
 #include "server/apply/apply_parts.h"
 #include "server/apply/txn_eval.h"

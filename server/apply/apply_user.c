@@ -3,7 +3,7 @@
  * One more row counts them: u32 users, u32 bytes of their table (rpc/user.h). Its
  * revision is that of the table.
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/user.h"
 #include "server/apply/apply_parts.h"
 

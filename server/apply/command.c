@@ -1,7 +1,7 @@
 /* server/apply/command.c - commands to bytes and back. */
 #include "server/apply/command.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/user.h"
 #include "server/apply/effect.h"
 #include "server/apply/fields.h"

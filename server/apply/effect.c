@@ -1,7 +1,7 @@
 /* server/apply/effect.c - effects to bytes and back; patches made and laid on. */
 #include "server/apply/effect.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/limits.h"
 #include "server/apply/fields.h"
 #include "storage/store.h"

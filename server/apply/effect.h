@@ -19,8 +19,8 @@
 #ifndef KV_SERVER_APPLY_EFFECT_H
 #define KV_SERVER_APPLY_EFFECT_H
 
-#include "raft/base/arena.h"
-#include "rpc/buf.h"
+#include "common/base/arena.h"
+#include "common/util/buf.h"
 
 enum {
     EFFECTS_MAX = 10000, /* Of one entry. */

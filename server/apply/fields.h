@@ -10,8 +10,8 @@
 #ifndef KV_SERVER_APPLY_FIELDS_H
 #define KV_SERVER_APPLY_FIELDS_H
 
-#include "raft/base/bytes.h"
-#include "raft/base/check.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
 
 /* ---- writing ---- */
 

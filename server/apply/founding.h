@@ -13,7 +13,7 @@
 
 #include <stdint.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 enum {
     FOUNDING_SHIFT = 20,

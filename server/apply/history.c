@@ -7,8 +7,8 @@
  */
 #include "server/apply/history.h"
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 enum {
     HISTORY_BATCH_HEAD = 24,

@@ -16,7 +16,7 @@
 #ifndef KV_SERVER_APPLY_HISTORY_H
 #define KV_SERVER_APPLY_HISTORY_H
 
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 #include "storage/store.h"
 
 enum history_cause {

@@ -1,7 +1,7 @@
 /* server/apply/lock.c - holders and waiters of one lock. */
 #include "server/apply/lock.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/apply/fields.h"
 
 enum {

@@ -1,7 +1,7 @@
 /* server/apply/part.c - parts and votes, to bytes and back. */
 #include "server/apply/part.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     PART_FLAGS = PART_ALONE | PART_FAILS | PART_FENCED,

@@ -2,7 +2,7 @@
 #include "server/apply/txn.h"
 
 #include "rpc/slot.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 
 enum {
     TXN_PUT_TTL = 6, /* The number of a put that ends. */

@@ -17,8 +17,8 @@
 #ifndef KV_SERVER_APPLY_TXN_H
 #define KV_SERVER_APPLY_TXN_H
 
-#include "raft/base/arena.h"
-#include "raft/base/check.h"
+#include "common/base/arena.h"
+#include "common/base/check.h"
 #include "rpc/msg.h"
 #include "server/apply/fields.h"
 

@@ -2,7 +2,7 @@
  * writes. */
 #include "server/apply/txn_eval.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/apply/number.h"
 
 enum {

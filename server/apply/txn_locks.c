@@ -1,7 +1,7 @@
 /* server/apply/txn_locks.c - a list of parts, each with its claims. */
 #include "server/apply/txn_locks.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/slot.h"
 
 /* ---- claims ---- */

@@ -1,7 +1,7 @@
 /* server/cluster/agree.c - hashes of states, compared at equal indexes. */
 #include "server/cluster/agree.h"
 
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "rpc/level.h"
 #include "server/cluster/peers_parts.h"
 #include "server/node_parts.h"

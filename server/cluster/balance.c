@@ -1,7 +1,7 @@
 /* server/cluster/balance.c - one gentle transfer at a time. */
 #include "server/cluster/balance.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/disk.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers.h"

@@ -3,9 +3,9 @@
 
 #include <stdio.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 #include "server/apply/apply.h"
 #include "server/cluster/change_parts.h"
 #include "server/cluster/news.h"

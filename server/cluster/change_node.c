@@ -1,9 +1,9 @@
 /* server/cluster/change_node.c - nodes are replaced, added and removed, or why not. */
 #include <stdio.h>
 
-#include "rpc/address.h"
+#include "common/util/address.h"
 #include "rpc/level.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 #include "server/cluster/change_parts.h"
 #include "server/cluster/moves.h"
 #include "server/cluster/news.h"

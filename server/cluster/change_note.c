@@ -4,7 +4,7 @@
  * backup, and refuses requests while the cluster is closed, without asking anybody.
  */
 #include "rpc/level.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 #include "server/cluster/change_parts.h"
 #include "server/node_parts.h"
 

@@ -3,7 +3,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/cluster/change_parts.h"
 #include "server/cluster/news.h"
 #include "server/cluster/peers.h"

@@ -3,8 +3,8 @@
 
 #include <stdio.h>
 
-#include "raft/base/err.h"
-#include "rpc/buf.h"
+#include "common/base/err.h"
+#include "common/util/buf.h"
 #include "rpc/level.h"
 #include "server/apply/apply.h"
 #include "server/apply/command.h"

@@ -4,7 +4,7 @@
 
 #include <stdio.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/node_parts.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/peers.h"

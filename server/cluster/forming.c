@@ -3,8 +3,8 @@
 
 #include <stdio.h>
 
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 #include "rpc/level.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/peers.h"

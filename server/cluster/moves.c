@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "rpc/level.h"
 #include "server/cluster/members.h"
 #include "server/cluster/news.h"

@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "rpc/address.h"
+#include "common/util/address.h"
 #include "rpc/level.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/peers.h"

@@ -2,7 +2,7 @@
  * turn. */
 #include "server/cluster/peers.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/news.h"

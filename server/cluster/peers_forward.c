@@ -1,5 +1,5 @@
 /* server/cluster/peers_forward.c - requests passed on, and their answers. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/scan.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers_parts.h"

@@ -21,7 +21,7 @@
  * those that miss it, each node says HELLO again to one other node each second, in
  * turn.
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/folder.h"

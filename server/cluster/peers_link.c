@@ -1,6 +1,6 @@
 /* server/cluster/peers_link.c - links: dialling, losing, and the frames that come
  * in. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/balance.h"
 #include "server/cluster/news.h"

@@ -5,7 +5,7 @@
 #ifndef KV_SERVER_CLUSTER_PEERS_PARTS_H
 #define KV_SERVER_CLUSTER_PEERS_PARTS_H
 
-#include "server/idmap.h"
+#include "common/util/idmap.h"
 #include "server/cluster/peers.h"
 
 enum {

@@ -1,5 +1,5 @@
 /* server/cluster/peers_quorum.c - the frames of quorum reads. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/cluster/peers_parts.h"
 #include "server/request/quorum_read.h"
 

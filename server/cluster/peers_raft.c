@@ -1,6 +1,6 @@
 /* server/cluster/peers_raft.c - Raft messages: those of a turn to one node share a
  * frame. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers_parts.h"
 #include "storage/failpoint.h"

@@ -1,5 +1,5 @@
 /* server/cluster/peers_state.c - who leads what, told to each other. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/cluster/balance.h"
 #include "server/cluster/peers_parts.h"
 #include "server/door/door.h"

@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/ring.h"
 
 /* The state of one placement; indexes are positions in map.nodes. */

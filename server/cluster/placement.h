@@ -14,7 +14,7 @@
 
 #include <stdint.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 #include "rpc/map.h"
 
 enum {

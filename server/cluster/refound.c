@@ -6,12 +6,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 #include "raft/record.h"
 #include "rpc/level.h"
-#include "rpc/text.h"
-#include "rpc/typed.h"
+#include "common/util/text.h"
+#include "common/util/parse.h"
 #include "server/admin/report.h"
 #include "server/apply/command.h"
 #include "server/apply/founding.h"

@@ -1,7 +1,7 @@
 /* server/cluster/roster.c - the next map, when a node has come or may go. */
 #include "server/cluster/roster.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/apply/command.h"
 #include "server/cluster/change.h"
 #include "server/cluster/heal.h"

@@ -1,7 +1,7 @@
 /* server/cluster/unwanted.c - closes replicas, and gives their space back. */
 #include "server/cluster/unwanted.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "server/cluster/members.h"
 #include "server/node_parts.h"

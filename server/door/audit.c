@@ -1,7 +1,7 @@
 /* server/door/audit.c - lines are counted, queued, handed to the disk, and sealed. */
 #include "server/door/audit_parts.h"
 
-#include "raft/base/hash.h"
+#include "common/base/hash.h"
 #include "rpc/level.h"
 #include "server/request/ask.h"
 

@@ -1,8 +1,8 @@
 /* server/door/audit_write.c - the job DISK_AUDIT. */
 #include "server/door/audit_write.h"
 
-#include "raft/base/err.h"
-#include "tls/secret.h"
+#include "common/base/err.h"
+#include "common/tls/secret.h"
 
 enum {
     TAIL_BYTES = 2 * AUDIT_LINE_BYTES_MAX, /* A torn line, and a whole one before. */

@@ -13,7 +13,7 @@
 #include "server/node_parts.h"
 #include "server/request/ask.h"
 #include "server/request/reply.h"
-#include "tls/secret.h"
+#include "common/tls/secret.h"
 
 enum {
     DOOR_FETCH_MS = 1000,
@@ -24,7 +24,7 @@ enum {
 
 _Static_assert((int)SECRET_SALT_BYTES == (int)USER_SALT_BYTES &&
                    (int)SECRET_HASH_BYTES == (int)USER_HASH_BYTES,
-               "rows hold what tls/secret.h makes");
+               "rows hold what common/tls/secret.h makes");
 
 /* ---- life ---- */
 

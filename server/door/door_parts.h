@@ -5,7 +5,7 @@
 #ifndef KV_SERVER_DOOR_DOOR_PARTS_H
 #define KV_SERVER_DOOR_DOOR_PARTS_H
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/door/audit.h"
 #include "server/door/door.h"
 #include "server/door/guest.h"

@@ -1,11 +1,11 @@
 /* server/door/guest.c - guests come, log in, are judged anew, and are shown out. */
 #include "server/door/door_parts.h"
 
-#include "rpc/address.h"
+#include "common/util/address.h"
 #include "server/node_parts.h"
 #include "server/request/conn.h"
 #include "server/request/reply.h"
-#include "raft/base/fetch.h"
+#include "common/base/prefetch.h"
 
 enum {
     GUEST_OUTSIDE_SHARE =

@@ -61,7 +61,7 @@ bool guest_is_plain(const struct guest *g);
 bool guest_is_outside(const struct guest *g);
 /* Nothing more of him may begin until his password is hashed. */
 bool guest_waits(const struct guest *g);
-/* Its bytes have come (raft/base/fetch.h). NULL is fine. */
+/* Its bytes have come (common/base/prefetch.h). NULL is fine. */
 void guest_fetch(const struct guest *g);
 /* Empty: he has not logged in. */
 struct kv_bytes guest_name(const struct guest *g);

@@ -7,9 +7,9 @@
 
 #include <arpa/inet.h>
 
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
-#include "tls/secret.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
+#include "common/tls/secret.h"
 
 enum {
     RIGHT_COUNT = 4096,

@@ -8,7 +8,7 @@
 
 #include <stdio.h>
 
-#include "rpc/text.h"
+#include "common/util/text.h"
 #include "rpc/waits.h"
 #include "server/apply/fields.h"
 #include "server/request/reply.h"

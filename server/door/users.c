@@ -1,8 +1,8 @@
 /* server/door/users.c - one block: accounts, then the bytes that they point into. */
 #include "server/door/users.h"
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 
 _Static_assert(USERS_MAX <= UINT16_MAX, "a like is a place");
 

@@ -1,7 +1,7 @@
 /* server/group/ahead.c - a table by key, and a list by index. */
 #include "server/group/ahead.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/apply/fields.h"
 
 static size_t bytes_of(struct kv_bytes key, const struct run_row *row)

@@ -1,7 +1,7 @@
 /* server/group/fill.c - the leader's table of fill tokens, and who waits for them. */
 #include "server/group/fill.h"
 
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "server/apply/effect.h"
 #include "server/apply/txn.h"
 #include "server/group/group_parts.h"

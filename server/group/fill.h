@@ -28,7 +28,7 @@
 #define KV_SERVER_GROUP_FILL_H
 
 #include "server/request/request.h"
-#include "server/run/names.h"
+#include "common/util/name_table.h"
 
 struct command;
 struct fill;

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "server/cluster/folder.h"
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "server/group/group_parts.h"
 
 enum {

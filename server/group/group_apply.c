@@ -1,7 +1,7 @@
 /* server/group/group_apply.c - committed entries into the state, results to
  * requests. */
 #include "raft/record.h"
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/cluster_map.h"
 #include "server/door/audit.h"
@@ -10,7 +10,7 @@
 #include "server/redis/redis.h"
 #include "server/watch/watch.h"
 #include "storage/failpoint.h"
-#include "raft/base/fetch.h"
+#include "common/base/prefetch.h"
 
 /* ---- reading records: the tail, or a stretch of the log read ahead ---- */
 

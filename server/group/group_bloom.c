@@ -7,7 +7,7 @@
  */
 #include "server/group/group_parts.h"
 
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "server/request/ask.h"
 
 enum {

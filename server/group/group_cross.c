@@ -8,7 +8,7 @@
  * txn.ask is a linearizable read, so a deposed leader never answers it: its successor
  * may be about to decide.
  */
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "server/apply/txn_eval.h"
 #include "server/apply/txn_rule.h"
 #include "server/group/group_parts.h"

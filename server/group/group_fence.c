@@ -21,7 +21,7 @@
  * A write below nested locks has further fences in its option `under`. Each is
  * validated and applied like the first one.
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/slot.h"
 #include "server/group/group_fence_outer.h"
 #include "server/group/group_parts.h"

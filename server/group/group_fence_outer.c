@@ -1,7 +1,7 @@
 /* server/group/group_fence_outer.c - keeps a write's option `under` in its request. */
 #include "server/group/group_fence_outer.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "rpc/trace.h"
 #include "rpc/waits.h"

@@ -12,7 +12,7 @@
  * Apply looks at the locks again: safety does not rest on what a leader holds back,
  * but for runs and reads.
  */
-#include "rpc/text.h"
+#include "common/util/text.h"
 #include "server/apply/txn_rule.h"
 #include "server/group/group_parts.h"
 #include "server/request/busy.h"

@@ -37,7 +37,7 @@
 #ifndef KV_SERVER_GROUP_GROUP_PARTS_H
 #define KV_SERVER_GROUP_GROUP_PARTS_H
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/apply/apply.h"
 #include "server/apply/apply_receipt.h"
 #include "server/clock.h"

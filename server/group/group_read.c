@@ -12,7 +12,7 @@
 #include "server/request/busy.h"
 #include "storage/failpoint.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     COUNT_KEY_COST = 64, /* Counting a key takes as long as sending so many bytes. */

@@ -8,7 +8,7 @@
  */
 #include "server/group/group_parts.h"
 
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 
 enum {
     RECEIPT_LOOK_MS = 10,       /* Between two stretches of a round, */

@@ -22,7 +22,7 @@
  */
 #include "server/group/group_parts.h"
 
-#include "raft/base/hash.h"
+#include "common/base/hash.h"
 #include "rpc/slot.h"
 #include "server/redis/redis.h"
 #include "server/request/run_request.h"

@@ -12,7 +12,7 @@
  */
 #include "server/group/group_parts.h"
 
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 
 enum {
     TTL_KEYS_MAX = 256, /* Of one entry, */

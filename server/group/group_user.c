@@ -6,9 +6,9 @@
  */
 #include "server/group/group_parts.h"
 
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "rpc/level.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 #include "server/apply/fields.h"
 
 enum {

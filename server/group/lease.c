@@ -1,8 +1,8 @@
 /* server/group/lease.c - a heap of deadlines, and a table to find them. */
 #include "server/group/lease.h"
 
-#include "raft/base/arena.h"
-#include "raft/base/hash.h"
+#include "common/base/arena.h"
+#include "common/base/hash.h"
 
 enum {
     LEASES_CELLS_MIN = 64,

@@ -13,8 +13,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "raft/base/bytes.h"
-#include "raft/base/check.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
 
 struct request;
 

@@ -1,8 +1,8 @@
 /* server/group/log_tail.c - a ring of views into a chain of chunks. */
 #include "server/group/log_tail.h"
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 #include "raft/record.h"
 
 enum {

@@ -15,8 +15,8 @@
 #ifndef KV_SERVER_GROUP_LOG_TAIL_H
 #define KV_SERVER_GROUP_LOG_TAIL_H
 
-#include "raft/base/bytes.h"
-#include "raft/base/check.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
 #include "raft/types.h"
 
 struct tail_chunk;

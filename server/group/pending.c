@@ -1,9 +1,9 @@
 /* server/group/pending.c - a ring of hashes, one per entry that is not applied. */
 #include "server/group/pending.h"
 
-#include "raft/base/arena.h"
-#include "raft/base/bug.h"
-#include "raft/base/hash.h"
+#include "common/base/arena.h"
+#include "common/base/bug.h"
+#include "common/base/hash.h"
 #include "rpc/slot.h"
 
 enum {

@@ -12,7 +12,7 @@
 #ifndef KV_SERVER_GROUP_PENDING_H
 #define KV_SERVER_GROUP_PENDING_H
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 #include "raft/types.h"
 #include "server/apply/command.h"
 

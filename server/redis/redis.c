@@ -1,8 +1,8 @@
 /* server/redis/redis.c - sessions: commands wait, and begin in the order they came. */
 #include "server/redis/redis_parts.h"
 
-#include "raft/base/fetch.h"
-#include "raft/base/portion.h"
+#include "common/base/prefetch.h"
+#include "common/base/step_size.h"
 #include "rpc/slot.h"
 #include "server/door/audit.h"
 #include "server/request/conn.h"

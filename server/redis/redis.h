@@ -27,7 +27,7 @@ KV_MUST_CHECK int redis_open(struct node *n, uint64_t conn, struct guest *guest,
                              struct redis_session **out);
 /* The client has gone. What it has sent is carried out, up to the first failure. */
 void redis_closed(struct redis_session *s);
-/* Its bytes have come (raft/base/fetch.h). NULL is fine. */
+/* Its bytes have come (common/base/prefetch.h). NULL is fine. */
 void redis_session_fetch(const struct redis_session *s);
 
 /* Looks for the end of a command. 0: it is after *out_part bytes; KV_EAGAIN; KV_EPROTO,

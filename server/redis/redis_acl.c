@@ -1,7 +1,7 @@
 /* server/redis/redis_acl.c - logins and users in the words of Redis. */
 #include "server/redis/redis_parts.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/door/audit.h"
 #include "server/door/door.h"
 

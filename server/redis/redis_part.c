@@ -6,7 +6,7 @@
 #include "server/times.h"
 #include "server/stages.h"
 #include "server/request/busy.h"
-#include "raft/base/fetch.h"
+#include "common/base/prefetch.h"
 
 enum {
     PARTS_SPARE_MAX = 1024,

@@ -5,7 +5,7 @@
 #ifndef KV_SERVER_REDIS_REDIS_PARTS_H
 #define KV_SERVER_REDIS_REDIS_PARTS_H
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "server/door/guest.h"
 #include "server/redis/redis.h"

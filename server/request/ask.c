@@ -1,7 +1,7 @@
 /* server/request/ask.c - makes the request and hands it to the router. */
 #include "server/request/ask.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/slot.h"
 #include "server/group/group.h"
 #include "server/node.h"

@@ -12,10 +12,10 @@
 
 #include <stdio.h>
 
-#include "raft/base/err.h"
-#include "raft/base/fetch.h"
+#include "common/base/err.h"
+#include "common/base/prefetch.h"
 #include "rpc/resp.h"
-#include "server/idmap.h"
+#include "common/util/idmap.h"
 #include "server/admin/metrics.h"
 #include "server/door/guest.h"
 #include "server/redis/redis.h"

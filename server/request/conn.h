@@ -15,7 +15,7 @@
 #ifndef KV_SERVER_REQUEST_CONN_H
 #define KV_SERVER_REQUEST_CONN_H
 
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 #include "server/node.h"
 
 enum {

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/msg.h"
 #include "rpc/reply.h"
 

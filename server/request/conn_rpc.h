@@ -8,8 +8,8 @@
 #ifndef KV_SERVER_REQUEST_CONN_RPC_H
 #define KV_SERVER_REQUEST_CONN_RPC_H
 
-#include "raft/base/bytes.h"
-#include "rpc/buf.h"
+#include "common/base/bytes.h"
+#include "common/util/buf.h"
 #include "rpc/scan.h"
 
 enum {

@@ -1,7 +1,7 @@
 /* server/request/count.c - asks every group for its steps, adds up, answers once. */
 #include "server/request/count.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/node_parts.h"
 #include "server/request/ask.h"
 #include "server/request/reply.h"

@@ -5,8 +5,8 @@
  */
 #include <stdio.h>
 
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 #include "server/apply/txn_rule.h"
 #include "server/node.h"
 #include "server/request/ask.h"

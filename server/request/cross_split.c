@@ -1,9 +1,9 @@
 /* server/request/cross_split.c - a transaction falls into the shares of its groups, and
  * their results make one answer. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "rpc/slot.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 #include "server/apply/apply.h"
 #include "server/node.h"
 #include "server/request/cross_parts.h"

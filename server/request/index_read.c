@@ -1,7 +1,7 @@
 /* server/request/index_read.c - asks leaders how far they are. */
 #include "server/request/index_read.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/node_parts.h"
 #include "server/request/ask.h"
 #include "server/request/reply.h"

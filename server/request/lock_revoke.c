@@ -1,7 +1,7 @@
 /* server/request/lock_revoke.c - releases a lock, then raises its fence everywhere. */
 #include "server/request/lock_revoke.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/node_parts.h"
 #include "server/request/ask.h"
 #include "server/request/reply.h"

@@ -1,8 +1,8 @@
 /* server/request/lock_view.c - keeps views of locks, and asks for new ones. */
 #include "server/request/lock_view.h"
 
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 #include "server/node_parts.h"
 #include "server/request/ask.h"
 #include "server/request/reply.h"

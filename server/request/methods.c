@@ -1,6 +1,6 @@
 /* server/request/methods.c - what a node answers by itself: hello, status, map,
  * sessions. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/msg.h"
 #include "server/admin/gather.h"
 #include "server/cluster/agree.h"

@@ -1,8 +1,8 @@
 /* server/request/moment.c - the rounds of cluster.moment, at the asked node. */
 #include "server/request/moment.h"
 
-#include "raft/base/bug.h"
-#include "raft/base/err.h"
+#include "common/base/bug.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "rpc/token.h"
 #include "server/apply/fields.h"

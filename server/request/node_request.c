@@ -1,5 +1,5 @@
 /* server/request/node_request.c - decodes requests and hands them on by their kind. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "rpc/slot.h"
 #include "rpc/token.h"

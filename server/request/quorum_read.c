@@ -2,8 +2,8 @@
  * others. */
 #include "server/request/quorum_read.h"
 
-#include "raft/base/err.h"
-#include "server/idmap.h"
+#include "common/base/err.h"
+#include "common/util/idmap.h"
 #include "server/cluster/peers.h"
 #include "server/request/quorum_rule.h"
 #include "server/request/reply.h"

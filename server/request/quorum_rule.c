@@ -1,7 +1,7 @@
 /* server/request/quorum_rule.c - counts answers, compares X with P. */
 #include "server/request/quorum_rule.h"
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 /* Answers that are counted together: bit i for answers[i]. */
 typedef uint32_t quorum_set;

@@ -24,7 +24,7 @@
 #ifndef KV_SERVER_REQUEST_QUORUM_RULE_H
 #define KV_SERVER_REQUEST_QUORUM_RULE_H
 
-#include "raft/base/bug.h"
+#include "common/base/bug.h"
 #include "raft/types.h"
 
 /* What one replica said. */
@@ -46,7 +46,7 @@ struct quorum_question {
     uint32_t r;      /* As asked for; 0: as few as are enough. */
     raft_index goal; /* The P that enough answers named before; 0: none did yet. */
 #ifdef KV_MUTANTS
-    uint32_t bug; /* Planted (raft/base/bug.h); 0. */
+    uint32_t bug; /* Planted (common/base/bug.h); 0. */
 #endif
 };
 

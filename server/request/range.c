@@ -2,8 +2,8 @@
  * one. */
 #include "server/request/range.h"
 
-#include "raft/base/err.h"
-#include "raft/base/portion.h"
+#include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "server/node_parts.h"
 #include "server/request/ask.h"
 #include "server/request/reply.h"

@@ -5,8 +5,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "raft/base/err.h"
-#include "rpc/buf.h"
+#include "common/base/err.h"
+#include "common/util/buf.h"
 #include "rpc/token.h"
 #include "server/cluster/change.h"
 #include "server/request/conn.h"

@@ -8,7 +8,7 @@
 #ifndef KV_SERVER_REQUEST_REPLY_H
 #define KV_SERVER_REQUEST_REPLY_H
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 #include "server/apply/part.h"
 #include "server/request/request.h"
 

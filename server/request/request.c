@@ -1,8 +1,8 @@
 /* server/request/request.c - the pool of requests, their phases, and lists of them. */
 #include "server/request/request.h"
 
-#include "raft/base/err.h"
-#include "raft/base/fetch.h"
+#include "common/base/err.h"
+#include "common/base/prefetch.h"
 
 enum {
     REQUEST_ARENA_BLOCK_BYTES =

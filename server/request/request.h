@@ -14,7 +14,7 @@
 #ifndef KV_SERVER_REQUEST_REQUEST_H
 #define KV_SERVER_REQUEST_REQUEST_H
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "raft/types.h"
 #include "rpc/msg.h"
 #include "server/request/lane.h"
@@ -196,7 +196,7 @@ KV_MUST_CHECK int request_new_in(struct request_pool *p, enum lane lane,
 bool request_fits_lane(const struct request *req);
 /* Gives it back; reply.c only. Must be REQ_REPLIED and in no list. */
 void request_free(struct request *req);
-/* It has its turn soon (raft/base/fetch.h): the request itself, which may be NULL; and
+/* It has its turn soon (common/base/prefetch.h): the request itself, which may be NULL; and
  * later, when that has come, what it points to. */
 void request_fetch(const struct request *req);
 void request_fetch_rest(const struct request *req);

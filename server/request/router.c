@@ -4,12 +4,12 @@
 
 #include <stdio.h>
 
-#include "raft/base/bug.h"
-#include "raft/base/err.h"
-#include "rpc/address.h"
+#include "common/base/bug.h"
+#include "common/base/err.h"
+#include "common/util/address.h"
 #include "rpc/level.h"
 #include "server/admin/gather.h"
-#include "server/idmap.h"
+#include "common/util/idmap.h"
 #include "server/request/index_read.h"
 #include "server/node_parts.h"
 #include "server/watch/leaders.h"

@@ -1,7 +1,7 @@
 /* server/request/waiting.c - the level that waits need; the waits of all groups. */
 #include "server/request/waiting.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "rpc/slot.h"
 #include "rpc/waits.h"

@@ -4,7 +4,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/apply/fields.h"
 
 enum {

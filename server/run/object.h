@@ -18,7 +18,7 @@
 #ifndef KV_SERVER_RUN_OBJECT_H
 #define KV_SERVER_RUN_OBJECT_H
 
-#include "server/run/names.h"
+#include "common/util/name_table.h"
 
 #define OBJECT_MAGIC "\xff\xfekvd\x00\x01\xfd"
 

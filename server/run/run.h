@@ -14,9 +14,9 @@
 #ifndef KV_SERVER_RUN_RUN_H
 #define KV_SERVER_RUN_RUN_H
 
-#include "raft/base/bug.h"
+#include "common/base/bug.h"
 #include "rpc/resp.h"
-#include "server/run/names.h"
+#include "common/util/name_table.h"
 #include "storage/store.h"
 
 enum {

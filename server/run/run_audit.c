@@ -10,7 +10,7 @@
  *   record  u8 enum run_audit_outcome, u8 is_walk, u8 command bytes, u16 key bytes,
  *           command, key (with the database's prefix)
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/apply/fields.h"
 #include "server/run/run_parts.h"
 

@@ -19,8 +19,8 @@
  */
 #include <math.h>
 
-#include "raft/base/hash.h"
-#include "raft/base/portion.h"
+#include "common/base/hash.h"
+#include "common/base/step_size.h"
 #include "server/apply/fields.h"
 #include "server/run/run_parts.h"
 

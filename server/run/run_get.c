@@ -4,7 +4,7 @@
  * change. Whatever is unusual about one takes the way of all commands, which
  * tests/server/test_run_get.c compares with this one.
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/slot.h"
 #include "server/apply/fields.h"
 #include "server/run/run_parts.h"

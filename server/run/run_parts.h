@@ -8,7 +8,7 @@
 #ifndef KV_SERVER_RUN_RUN_PARTS_H
 #define KV_SERVER_RUN_RUN_PARTS_H
 
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 #include "rpc/user.h"
 #include "server/run/object.h"
 #include "server/run/run.h"

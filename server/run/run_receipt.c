@@ -7,8 +7,8 @@
  *   value  u8 version (2), u64 until ms, u64 seq or hash of the command, u32 units,
  *          the answers; none where they were too long to keep
  */
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 #include "server/apply/apply_receipt.h"
 #include "server/apply/fields.h"
 #include "server/run/run_parts.h"

@@ -2,9 +2,9 @@
  * changes. */
 #include <stdio.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/slot.h"
-#include "rpc/text.h"
+#include "common/util/text.h"
 #include "server/apply/fields.h"
 #include "server/run/run_parts.h"
 

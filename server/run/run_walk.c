@@ -2,7 +2,7 @@
  * database inside a script or MULTI. */
 #include <strings.h>
 
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "server/apply/fields.h"
 #include "server/run/run_parts.h"
 

@@ -3,7 +3,7 @@
 
 #include <sha1.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     SCRIPT_HOOK_COUNT = 100, /* Instructions between two looks. */

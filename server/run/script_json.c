@@ -14,7 +14,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/run/script.h"
 
 enum {

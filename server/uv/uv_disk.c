@@ -3,7 +3,7 @@
 
 #include <sys/resource.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 /* Takes the oldest job; waits for one. NULL when the lane is to stop. */
 static struct disk_job *lane_take(struct uv_disk_lane *lane)

@@ -14,7 +14,7 @@
 #include <stdint.h>
 #include <uv.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 #include "server/disk.h"
 
 struct uv_disk;

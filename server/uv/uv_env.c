@@ -11,9 +11,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 #include "server/node.h"
 #include "server/uv/uv_machine.h"
 #include "server/uv/uv_monitor.h"

@@ -6,13 +6,13 @@
 #include <strings.h>
 #include <time.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 #include "server/admin/admin.h"
 #include "server/admin/page.h"
 #include "server/node.h"
 #include "server/uv/uv_env.h"
-#include "tls/secret.h"
+#include "common/tls/secret.h"
 
 /* Room for the answers of one read: what UV_HTTP_OUT_BYTES lets wait, and one more,
  * sealed. */

@@ -24,8 +24,8 @@
 #include <stdint.h>
 #include <uv.h>
 
-#include "raft/base/check.h"
-#include "rpc/buf.h"
+#include "common/base/check.h"
+#include "common/util/buf.h"
 #include "server/admin/config.h"
 
 struct tls;

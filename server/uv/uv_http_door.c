@@ -5,11 +5,11 @@
 #include <stdio.h>
 #include <strings.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/door/door.h"
 #include "server/uv/uv_env.h"
-#include "tls/base64.h"
-#include "tls/secret.h"
+#include "common/tls/base64.h"
+#include "common/tls/secret.h"
 
 /* Returns the descriptor, for getpeername() only; -1 if the connection is closed. */
 static int conn_fd(const struct uv_http_conn *c)

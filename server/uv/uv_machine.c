@@ -12,8 +12,8 @@
 #include <sys/timex.h>
 #include <unistd.h>
 
-#include "raft/base/hash.h"
-#include "raft/base/ioctl.h"
+#include "common/base/hash.h"
+#include "common/base/ioctl.h"
 
 /* ---- the process ---- */
 

@@ -1,8 +1,8 @@
 /* server/uv/uv_monitor.c - the thread that checks the data directory. */
 #include "server/uv/uv_monitor.h"
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 #include "server/uv/uv_env.h"
 #include "server/uv/uv_machine.h"
 #include "storage/store.h"

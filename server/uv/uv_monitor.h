@@ -9,7 +9,7 @@
 #ifndef KV_SERVER_UV_UV_MONITOR_H
 #define KV_SERVER_UV_UV_MONITOR_H
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 struct facts;
 struct store;

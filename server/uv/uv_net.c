@@ -7,8 +7,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 #include "server/uv/uv_env.h"
 
 _Static_assert(KV_CONNECTIONS_MAX + UV_NET_LINKS_IN_MAX + UV_NET_LINKS_OUT_MAX <

@@ -18,9 +18,9 @@
 #include <stdint.h>
 #include <uv.h>
 
-#include "raft/base/bytes.h"
-#include "raft/base/check.h"
-#include "rpc/buf.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
+#include "common/util/buf.h"
 #include "rpc/limits.h"
 #include "server/admin/config.h"
 #include "server/uv/uv_sock.h"

@@ -7,8 +7,8 @@
 
 #include <string.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 #include "server/env.h"
 #include "server/uv/uv_env.h"
 

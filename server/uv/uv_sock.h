@@ -13,10 +13,10 @@
 #include <stdint.h>
 #include <uv.h>
 
-#include "net/stream.h"
-#include "raft/base/bytes.h"
-#include "raft/base/check.h"
-#include "rpc/buf.h"
+#include "common/io/stream.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
+#include "common/util/buf.h"
 #include "rpc/limits.h"
 
 struct tls;

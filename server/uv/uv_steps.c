@@ -1,7 +1,7 @@
 /* server/uv/uv_steps.c - two batches, which the loop and the thread swap. */
 #include "server/uv/uv_steps.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     OUT_BYTES_MAX = 2 * 1024 * 1024, /* More than a file of certificates may have. */

@@ -17,7 +17,7 @@
 
 #include <uv.h>
 
-#include "tls/channel.h"
+#include "common/tls/channel.h"
 
 enum {
     UV_STEPS_BATCH = 16, /* Some 5 ms of the thread; finishing them is one turn. */

@@ -5,9 +5,9 @@
 #include <stdio.h>
 #include <sys/stat.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 #include "server/admin/expiry.h"
 #include "server/uv/uv_env.h"
 

@@ -14,7 +14,7 @@
 
 #include "rpc/user.h"
 #include "server/env.h"
-#include "tls/channel.h"
+#include "common/tls/channel.h"
 
 struct uv_env;
 

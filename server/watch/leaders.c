@@ -1,10 +1,10 @@
 /* server/watch/leaders.c - keeps the newest word on each group's leader; tells it. */
 #include "server/watch/leaders.h"
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 #include "rpc/leaders.h"
-#include "server/idmap.h"
+#include "common/util/idmap.h"
 #include "server/node_parts.h"
 #include "server/request/conn.h"
 #include "server/request/router.h"

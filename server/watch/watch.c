@@ -1,5 +1,5 @@
 /* server/watch/watch.c - watches come and go; where they stand. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/slot.h"
 #include "server/cluster/forming.h"
 #include "server/node_parts.h"

@@ -1,6 +1,6 @@
 /* server/watch/watch_feed.c - from a group's history into clients' buffers. */
-#include "raft/base/err.h"
-#include "raft/base/portion.h"
+#include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "rpc/event.h"
 #include "server/apply/effect.h"
 #include "server/door/guest.h"

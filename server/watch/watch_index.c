@@ -1,9 +1,9 @@
 /* server/watch/watch_index.c - a hash table of keys and a treap of ranges. */
 #include "server/watch/watch_index.h"
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 
 enum {
     WATCH_BUCKETS_FIRST = 64,

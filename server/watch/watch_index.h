@@ -15,8 +15,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "raft/base/bytes.h"
-#include "raft/base/check.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
 
 /* Embedded in a watch. Its owner sets the first four, and keeps them as they are. */
 struct watch_node {

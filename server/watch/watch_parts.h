@@ -10,7 +10,7 @@
 
 #include "rpc/token.h"
 #include "server/apply/history.h"
-#include "server/idmap.h"
+#include "common/util/idmap.h"
 #include "server/watch/watch.h"
 #include "server/watch/watch_index.h"
 

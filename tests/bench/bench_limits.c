@@ -29,9 +29,9 @@
 #include <uv.h>
 
 #include "client/kvctl/hist.h"
-#include "raft/base/arena.h"
-#include "raft/base/bytes.h"
-#include "raft/base/check.h"
+#include "common/base/arena.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
 #include "tests/lib/store_dir.h"
 
 enum {

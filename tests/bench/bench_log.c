@@ -16,7 +16,7 @@
 #include <sys/stat.h>
 #include <time.h>
 
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 #include "raft/record.h"
 #include "storage/delta.h"
 #include "storage/row.h"

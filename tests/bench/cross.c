@@ -21,8 +21,8 @@
 
 #include "client/kv.h"
 #include "client/kvctl/hist.h"
-#include "raft/base/check.h"
-#include "raft/base/prng.h"
+#include "common/base/check.h"
+#include "common/base/prng.h"
 
 enum {
     CLIENTS_MAX = 256,

@@ -21,8 +21,8 @@
 #include <uv.h>
 
 #include "client/kv.h"
-#include "raft/base/arena.h"
-#include "raft/base/check.h"
+#include "common/base/arena.h"
+#include "common/base/check.h"
 
 enum {
     GROUPS_MAX = 1024,

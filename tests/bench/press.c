@@ -29,9 +29,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/check.h"
-#include "raft/base/prng.h"
+#include "common/base/arena.h"
+#include "common/base/check.h"
+#include "common/base/prng.h"
 #include "rpc/scan.h"
 
 enum {

@@ -28,9 +28,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/check.h"
-#include "net/batch.h"
+#include "common/base/arena.h"
+#include "common/base/check.h"
+#include "common/io/batch.h"
 
 enum {
     IN_BYTES = 64 * 1024,

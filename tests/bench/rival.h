@@ -15,7 +15,7 @@
 #include <stdint.h>
 
 #include "client/kvctl/hist.h"
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 
 enum {
     RIVAL_CLIENTS_MAX = 1024,

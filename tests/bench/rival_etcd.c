@@ -8,8 +8,8 @@
 #include <nghttp2/nghttp2.h>
 #include <string.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/bytes.h"
+#include "common/base/arena.h"
+#include "common/base/bytes.h"
 #include "tests/bench/rival.h"
 
 enum {

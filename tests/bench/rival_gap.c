@@ -12,8 +12,8 @@
 #include <sys/epoll.h>
 #include <unistd.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/check.h"
+#include "common/base/arena.h"
+#include "common/base/check.h"
 #include "tests/bench/rival.h"
 
 enum {

@@ -2,8 +2,8 @@
  * the node it is connected to, whoever leads, and without numbers on its writes. */
 #include <string.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 #include "rpc/scan.h"
 #include "tests/bench/rival.h"
 

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/bench/rival.h"
 
 /* Answers come in the order of the requests. */

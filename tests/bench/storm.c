@@ -25,7 +25,7 @@
 #include "client/kv.h"
 #include "client/kvctl/hist.h"
 #include "client/url.h"
-#include "rpc/address.h"
+#include "common/util/address.h"
 
 enum {
     CLIENTS_MAX = 20000,

@@ -20,7 +20,7 @@
 #include <jansson.h>
 
 #include "client/kvctl/ctl.h"
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/client/probe.h"
 
 extern char **environ;

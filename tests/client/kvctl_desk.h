@@ -24,7 +24,7 @@
 #include <sys/syscall.h>
 
 #include "client/kvctl/context.h"
-#include "tls/make.h"
+#include "common/tls/make.h"
 
 #define DESK_BEGIN_MS UINT64_C(1900000000000) /* 2030-03-17 17:46:40 */
 

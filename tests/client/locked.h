@@ -9,9 +9,9 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/client/probe.h"
-#include "tls/make.h"
+#include "common/tls/make.h"
 
 #define LOCKED_SECRET "kvd_hush"
 

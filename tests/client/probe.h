@@ -17,7 +17,7 @@
 #include <uv.h>
 
 #include "client/kv.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "tests/lib/fake_server.h"
 
 enum {

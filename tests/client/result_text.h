@@ -9,7 +9,7 @@
 #include <stdio.h>
 
 #include "client/kv.h"
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 enum {
     RESULT_TEXT_MAX = 4096,

@@ -6,7 +6,7 @@
 #ifndef KV_TESTS_CLIENT_ROUTE_CLUSTER_H
 #define KV_TESTS_CLIENT_ROUTE_CLUSTER_H
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/client/probe.h"
 
 enum {

@@ -1,4 +1,4 @@
-/* tests/client/stage_uv.h - libuv and net/stream.h for libkv, without a system.
+/* tests/client/stage_uv.h - libuv and common/io/stream.h for libkv, without a system.
  *
  * Definitions, which win over those of the shared library: for stage.h. Time passes
  * when the test says so, and no socket is opened: what is dialled at port 7001 is

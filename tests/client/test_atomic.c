@@ -3,7 +3,7 @@
  * Gets go to an honest store; what comes of each commit is scripted. */
 #include "tests/client/probe.h"
 
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 
 enum {
     GIVES_UP = 7,

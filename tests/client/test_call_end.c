@@ -1,5 +1,5 @@
 /* tests/client/test_call_end.c - when calls end, in which order, with which text. */
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 #include "tests/client/probe.h"
 
 #define WITH_RIG(test) cmocka_unit_test_setup_teardown(test, rig_setup, rig_teardown)

@@ -3,7 +3,7 @@
  * A row has a request as users make it, and the same as the protocol has it. */
 #include "tests/client/probe.h"
 
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 #include "rpc/token.h"
 
 struct row {

@@ -1,7 +1,7 @@
 /* tests/client/test_conn.c - connections: pieces, drops, closing and freeing. */
-#include "net/batch.h"
-#include "raft/base/arena.h"
-#include "raft/base/portion.h"
+#include "common/io/batch.h"
+#include "common/base/arena.h"
+#include "common/base/step_size.h"
 #include "tests/client/probe.h"
 #include "tests/client/twice.h"
 

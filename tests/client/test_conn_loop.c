@@ -1,7 +1,7 @@
 /* tests/client/test_conn_loop.c - connections and the loop that they run on: large
  * writes, lookups, and when the loop has nothing left. */
 #include "client/client.h"
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "tests/client/probe.h"
 
 #include <poll.h>

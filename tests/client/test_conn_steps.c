@@ -1,6 +1,6 @@
 /* tests/client/test_conn_steps.c - a connection, call by call and to the ms. */
 #include "client/door.h"
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "tests/client/stage.h"
 
 #define NAME    "db.invalid:7001"

@@ -5,7 +5,7 @@
 
 #include "client/door.h"
 #include "tests/client/stage.h"
-#include "tls/make.h"
+#include "common/tls/make.h"
 
 #define SHOP "shop:kvd_hush@"
 #define FAILED(word, why) \

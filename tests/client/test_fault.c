@@ -3,8 +3,8 @@
  * The Makefile puts the functions below between the client and those that they are
  * named after. The N-th of their calls fails, N = 1, 2, 3 ... until there are fewer.
  * Each call of the user ends once, as it says, and the client goes on. */
-#include "net/stream.h"
-#include "raft/base/arena.h"
+#include "common/io/stream.h"
+#include "common/base/arena.h"
 #include "tests/client/probe.h"
 
 /* ---- failing ---- */

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "client/kvctl/backup_file.h"
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "rpc/level.h"
 
 #define V(text)                \

@@ -12,9 +12,9 @@
 #include <glob.h>
 #include <limits.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "rpc/pack.h"
-#include "rpc/typed.h"
+#include "common/util/parse.h"
 #include "tests/client/kvctl_clock.h"
 #include "tests/client/kvctl_lists.h"
 #include "tests/client/kvctl_vague.h"

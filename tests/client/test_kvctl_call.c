@@ -4,7 +4,7 @@
 
 #include <sys/mman.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "rpc/event.h"
 
 #define EVERY_OP (-1)

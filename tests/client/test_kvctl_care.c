@@ -11,9 +11,9 @@
 #include <sys/file.h>
 
 #include "client/kvctl/backup_file.h"
-#include "raft/base/portion.h"
-#include "tls/make.h"
-#include "tls/secret.h"
+#include "common/base/step_size.h"
+#include "common/tls/make.h"
+#include "common/tls/secret.h"
 
 #define ANNS_SECRET "kvd_hush"
 

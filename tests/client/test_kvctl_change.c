@@ -3,7 +3,7 @@
  * tests/scenarios/kvctl/045_members.txt has the commands themselves. */
 #include "tests/client/kvctl_box.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     TIMEOUT_MS = 50,

@@ -8,8 +8,8 @@
 #include <cmocka.h>
 
 #include "client/kvctl/hist.h"
-#include "raft/base/check.h"
-#include "raft/base/prng.h"
+#include "common/base/check.h"
+#include "common/base/prng.h"
 
 static struct hist hist, other;
 

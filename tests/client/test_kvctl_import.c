@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "client/kvctl/import.h"
-#include "rpc/typed.h"
+#include "common/util/parse.h"
 
 enum {
     ROOM = 4096,

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "client/kvctl/keys.h"
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 enum {
     COUNT = 1000,

@@ -4,7 +4,7 @@
 
 #include <stdio.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "server/admin/report.h"
 #include "server/cluster/peers.h"

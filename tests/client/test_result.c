@@ -1,5 +1,5 @@
 /* tests/client/test_result.c - results: what each request fills in, and copies. */
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/client/probe.h"
 
 /* A blocking client of a fake server. */

@@ -2,7 +2,7 @@
  * same in a copy of it.
  *
  * The server says more at once than any store would, so no field is 0 by chance. */
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/client/probe.h"
 #include "tests/client/result_text.h"
 

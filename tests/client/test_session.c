@@ -1,6 +1,6 @@
 /* tests/client/test_session.c - writes that are sent again and done once, and what
  * tokens of sessions say. */
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "rpc/token.h"
 #include "tests/client/probe.h"
 #include "tests/client/twice.h"

@@ -1,6 +1,6 @@
 /* tests/client/test_txn.c - what kv_transact() refuses before it costs anything, and
  * what it makes of reads, slots and groups. */
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "rpc/limits.h"
 #include "rpc/token.h"
 #include "tests/client/probe.h"

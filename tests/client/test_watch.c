@@ -1,5 +1,5 @@
 /* tests/client/test_watch.c - where a watch goes on, and when it gives up. */
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "rpc/event.h"
 #include "rpc/token.h"
 #include "tests/client/probe.h"

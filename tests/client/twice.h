@@ -13,7 +13,7 @@
 
 #include <stdint.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 /* How long the order is: a step for each pair, and the first one's beginning. */
 static inline uint32_t twice_steps(uint32_t count)

@@ -6,7 +6,7 @@
 #include <stdint.h>
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/apply/txn_locks.h"
 
 enum {

@@ -5,7 +5,7 @@
  */
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/limits.h"
 #include "server/admin/config.h"
 

@@ -3,7 +3,7 @@
  * The first byte says how the rest is cut. Whatever comes, the node goes on, forgets
  * the client when it has gone, and answers another one.
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/redis/redis_parts.h"
 #include "server/request/conn.h"
 #include "tests/lib/node_net.h"

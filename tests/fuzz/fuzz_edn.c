@@ -9,8 +9,8 @@
 
 #include "jepsen/format/read.h"
 #include "jepsen/format/rows.h"
-#include "raft/base/check.h"
-#include "raft/base/err.h"
+#include "common/base/check.h"
+#include "common/base/err.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

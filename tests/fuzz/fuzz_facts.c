@@ -4,7 +4,7 @@
  */
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/advice.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);

@@ -3,7 +3,7 @@
  * The first byte says who sends the rest: a stranger, ann, who has the keys behind "a",
  * or an administrator, who has none. Only root reads or changes the key "hidden".
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/door/door_parts.h"
 #include "tests/lib/node_net.h"
 

@@ -12,7 +12,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 
 #define assert_int_equal(a, b) KV_ASSERT((a) == (b))
 #define assert_true(a)         KV_ASSERT(a)

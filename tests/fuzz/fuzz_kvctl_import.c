@@ -8,9 +8,9 @@
 
 #include "client/kvctl/backup_file.h"
 #include "client/kvctl/import.h"
-#include "raft/base/hash.h"
+#include "common/base/hash.h"
 #include "rpc/limits.h"
-#include "rpc/typed.h"
+#include "common/util/parse.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

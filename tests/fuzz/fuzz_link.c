@@ -6,7 +6,7 @@
  * head and checksum, on a link that has said HELLO. Kinds above the last one stand for
  * RAFT messages built from the bytes, so that their fields are reached at once.
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/cluster/forming.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers_parts.h"

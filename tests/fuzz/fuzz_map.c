@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/map.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);

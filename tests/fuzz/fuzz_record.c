@@ -8,7 +8,7 @@
 #include <stdint.h>
 #include <string.h>
 
-#include "raft/base/crc.h"
+#include "common/base/crc.h"
 #include "raft/record.h"
 #include "storage/lmdb_page.h"
 #include "storage/meta.h"

@@ -6,8 +6,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 #include "raft/record.h"
 #include "server/cluster/refound.h"
 

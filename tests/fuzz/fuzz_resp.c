@@ -3,7 +3,7 @@
  * The first byte chooses the size of the pieces. What the scanner lets through must
  * split, and be written back as it came; numbers must read back as they are printed.
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/resp.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);

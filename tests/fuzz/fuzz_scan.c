@@ -9,7 +9,7 @@
 
 #include <msgpack.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/scan.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);

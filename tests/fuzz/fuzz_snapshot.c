@@ -8,8 +8,8 @@
 #include <stdint.h>
 #include <string.h>
 
-#include "raft/base/crc.h"
-#include "raft/base/err.h"
+#include "common/base/crc.h"
+#include "common/base/err.h"
 #include "storage/snapshot.h"
 
 enum {

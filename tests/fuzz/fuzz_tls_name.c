@@ -1,6 +1,6 @@
 /* tests/fuzz/fuzz_tls_name.c - a URI that is taken is the only one of its holder. */
-#include "raft/base/check.h"
-#include "tls/name.h"
+#include "common/base/check.h"
+#include "common/tls/name.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

@@ -3,7 +3,7 @@
  * The first byte chooses the port and the size of the pieces. Bytes that were made
  * before our answer can finish no handshake, and are taken up to a bound only.
  */
-#include "tests/tls/certs.h"
+#include "tests/common/certs.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

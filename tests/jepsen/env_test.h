@@ -20,7 +20,7 @@
 #include "jepsen/env/door.h"
 #include "jepsen/env/faults.h"
 #include "jepsen/env/net.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     ENV_READY_MS = 20000

@@ -14,7 +14,7 @@
 #include "jepsen/checker/replay.h"
 #include "jepsen/checker/set.h"
 #include "jepsen/format/read.h"
-#include "raft/base/check.h"
+#include "common/base/check.h"
 #include "tests/lib/history_rules.h"
 
 #define FOLDER "tests/jepsen/histories/"

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "jepsen/history.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 static int setup(void **state)
 {

@@ -12,7 +12,7 @@
 #include <cmocka.h>
 
 #include "jepsen/checker/linear.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 /* Appends "0 invoke write 3", "1 ok read nil", "2 fail cas 1 2" of a key. A cas that
  * failed looked and did not match. */

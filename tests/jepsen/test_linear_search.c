@@ -9,7 +9,7 @@
 
 #include "jepsen/checker/linear_search.h"
 #include "jepsen/checker/linear_shrink.h"
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 
 enum {
     OPS_MAX = 9,

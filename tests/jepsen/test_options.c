@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "jepsen/options.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 static struct options o;
 static char error[256];

@@ -16,7 +16,7 @@
 
 #include "jepsen/env/power.h"
 #include "jepsen/env/preload.h"
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 
 enum {
     PAGE = 4096

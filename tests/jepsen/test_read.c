@@ -10,7 +10,7 @@
 
 #include "jepsen/format/read.h"
 #include "jepsen/format/rows.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "tests/lib/history_gen.h"
 #include "tests/lib/history_rules.h"
 

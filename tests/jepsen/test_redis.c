@@ -12,7 +12,7 @@
 
 #include "jepsen/redis.h"
 #include "jepsen/workload/workload.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/resp.h"
 
 enum {

@@ -13,7 +13,7 @@
 
 #include "jepsen/report/report.h"
 #include "jepsen/store.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 static struct run run;
 static struct options options;

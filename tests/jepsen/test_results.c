@@ -11,7 +11,7 @@
 
 #include "jepsen/format/edn.h"
 #include "jepsen/format/results.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 static char *written(const struct results *r, enum emit_style style)
 {

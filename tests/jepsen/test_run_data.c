@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "jepsen/run.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 static struct run run;
 static struct options options;

@@ -13,7 +13,7 @@
 #include "jepsen/checker/set.h"
 #include "jepsen/checker/unique.h"
 #include "jepsen/format/read.h"
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 #include "tests/lib/naive_order.h"
 
 enum {

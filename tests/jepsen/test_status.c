@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "jepsen/status.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 static const char page[] =
     "{\"node\":2,\"meta\":{\"id\":0,\"state_index\":4,"

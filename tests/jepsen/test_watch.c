@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "jepsen/checker/watch.h"
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 
 enum {
     INTS_MAX = 4096,

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "jepsen/worker.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "tests/lib/fake_server.h"
 
 static struct fake_server *server;

@@ -5,7 +5,7 @@
 #ifndef KV_TESTS_LIB_BUG_H
 #define KV_TESTS_LIB_BUG_H
 
-#include "raft/base/bug.h"
+#include "common/base/bug.h"
 
 /* The number of the bug with this name; 0 for "none", for an unknown name, and in
  * builds that contain none. */

@@ -1,5 +1,5 @@
 /* tests/lib/fake_map.c - the map of a cluster of fake servers. */
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/lib/fake_server.h"
 
 struct map *fake_server_map(struct fake_server *const *servers, uint32_t servers_count,

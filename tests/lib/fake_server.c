@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <uv.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "rpc/leaders.h"
 #include "rpc/level.h"
 #include "rpc/scan.h"

@@ -1,7 +1,7 @@
 /* tests/lib/fake_server_door.c - TLS and logins of a fake node's connection. */
 #include "tests/lib/fake_server_door.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 void fake_door_open(struct fake_door *d, const struct fake_lock *lock, uint32_t node)
 {

@@ -7,7 +7,7 @@
 #define KV_TESTS_LIB_FAKE_SERVER_DOOR_H
 
 #include "tests/lib/fake_server.h"
-#include "tls/channel.h"
+#include "common/tls/channel.h"
 
 struct fake_door {
     struct tls *tls; /* NULL: the connection is plain. */

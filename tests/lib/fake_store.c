@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 
 struct kv_bytes fake_bytes_copy(struct kv_bytes from)
 {

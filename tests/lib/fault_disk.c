@@ -8,8 +8,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/check.h"
+#include "common/base/arena.h"
+#include "common/base/check.h"
 #include "tests/lib/store_dir.h"
 
 enum {

@@ -13,7 +13,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 #include "tests/lib/fault_io.h"
 
 struct fault_disk; /* Opaque. */

@@ -3,9 +3,9 @@
 
 #include <string.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/check.h"
-#include "raft/base/prng.h"
+#include "common/base/arena.h"
+#include "common/base/check.h"
+#include "common/base/prng.h"
 #include "tests/lib/fault_disk.h"
 #include "tests/lib/fault_sample.h"
 

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "raft/base/hash.h"
+#include "common/base/hash.h"
 
 static uint64_t ratio; /* 0 until the environment has been read. */
 static uint64_t seed;

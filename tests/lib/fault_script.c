@@ -3,8 +3,8 @@
 
 #include <stdio.h>
 
-#include "raft/base/check.h"
-#include "raft/base/err.h"
+#include "common/base/check.h"
+#include "common/base/err.h"
 #include "raft/record.h"
 #include "storage/state.h"
 #include "tests/lib/mem_store.h"

@@ -1,7 +1,7 @@
 /* tests/lib/held.c - a test program that ends with memory of ours or open files fails.
  *
  * The Makefile links this file into each program of unit tests, which need to do
- * nothing for it. When main() returns, what was taken through raft/base/arena.h must
+ * nothing for it. When main() returns, what was taken through common/base/arena.h must
  * have gone back, each file, socket and timer must be closed, and no file mapped. What
  * was open in the beginning must be open still, and nobody may close what is not open:
  * with a little less luck that is somebody else's file.
@@ -16,7 +16,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 
 #ifdef KV_DEBUG_CHECKS
 /* Closes libuv's own pipe for signals, in programs that have libuv. */

@@ -3,8 +3,8 @@
 
 #include <stdlib.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/prng.h"
+#include "common/base/arena.h"
+#include "common/base/prng.h"
 
 enum {
     GEN_TXN_MAX = 8,

@@ -2,7 +2,7 @@
 #include "tests/lib/history_rules.h"
 
 #include "jepsen/format/edn.h"
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 enum {
     PROCESSES_MAX = 4096,

@@ -9,7 +9,7 @@
 #ifndef KV_TESTS_LIB_HISTORY_RULES_H
 #define KV_TESTS_LIB_HISTORY_RULES_H
 
-#include "raft/base/bytes.h"
+#include "common/base/bytes.h"
 
 /* NULL where it does; else what is wrong. *out_rows: rows read. */
 const char *history_rules(struct kv_bytes text, size_t *out_rows);

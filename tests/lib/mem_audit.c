@@ -2,7 +2,7 @@
  * only a full disk; no crash takes anything back. */
 #include <stdio.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "tests/lib/mem_store_parts.h"
 
 static struct mem_audit_file **link_of(struct store *s, const char *name)

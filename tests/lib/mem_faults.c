@@ -1,5 +1,5 @@
 /* tests/lib/mem_faults.c - the memory store's faults: failures, full disks, bit rot. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "storage/row.h"
 #include "tests/lib/mem_store_parts.h"
 

@@ -1,7 +1,7 @@
 /* tests/lib/mem_log.c - the memory store's log: an array of records per group. */
 #include "tests/lib/mem_store_parts.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/record.h"
 
 /* ---- the array ---- */

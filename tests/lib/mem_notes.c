@@ -1,5 +1,5 @@
 /* tests/lib/mem_notes.c - notes of the memory store. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "tests/lib/mem_store_parts.h"
 
 static uint32_t place_of(struct mem_store *m, const char *name)

@@ -1,8 +1,8 @@
 /* tests/lib/mem_rows.c - the memory store's state: sorted arrays of shared rows. */
 #include "tests/lib/mem_store_parts.h"
 
-#include "raft/base/bug.h"
-#include "raft/base/err.h"
+#include "common/base/bug.h"
+#include "common/base/err.h"
 #include "storage/row.h"
 #include "storage/snapshot.h"
 

@@ -1,8 +1,8 @@
 /* tests/lib/mem_store.c - the memory store's table of verbs, its faults and crashes. */
 #include "tests/lib/mem_store.h"
 
-#include "raft/base/bug.h"
-#include "raft/base/err.h"
+#include "common/base/bug.h"
+#include "common/base/err.h"
 #include "raft/record.h"
 #include "storage/recover.h"
 #include "storage/row.h"

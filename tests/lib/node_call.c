@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "tests/lib/node_net.h"
 
 uint32_t net_ask(struct net *net, struct net_client *c, struct rpc_request *q)

@@ -13,8 +13,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "raft/base/prng.h"
-#include "rpc/buf.h"
+#include "common/base/prng.h"
+#include "common/util/buf.h"
 #include "rpc/msg.h"
 #include "rpc/peer.h"
 #include "rpc/scan.h"

@@ -1,7 +1,7 @@
 /* tests/lib/raft_disk.c - logs in arrays, jobs in a queue. */
 #include "tests/lib/raft_disk.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 
 /* ---- logs ---- */
 

@@ -9,7 +9,7 @@
 #ifndef KV_TESTS_LIB_RAFT_DISK_H
 #define KV_TESTS_LIB_RAFT_DISK_H
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "raft/raft.h"
 
 enum {

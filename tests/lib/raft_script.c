@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/record.h"
 #include "raft/state.h"
 #include "raft/trace.h"

@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/check.h"
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/check.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 #include "raft/record.h"
 #include "storage/row.h"
 

@@ -9,7 +9,7 @@
 #ifndef KV_TESTS_LIB_STORE_MODEL_H
 #define KV_TESTS_LIB_STORE_MODEL_H
 
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 #include "storage/state.h"
 #include "storage/store.h"
 

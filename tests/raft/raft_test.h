@@ -12,7 +12,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/election.h"
 #include "raft/replication.h"
 #include "raft/state.h"

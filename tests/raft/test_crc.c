@@ -5,8 +5,8 @@
 
 #include <cmocka.h>
 
-#include "raft/base/crc.h"
-#include "raft/base/prng.h"
+#include "common/base/crc.h"
+#include "common/base/prng.h"
 
 enum {
     BYTES_MAX = 2300, /* Long enough for ISA-L's block loops and their remainders. */
@@ -124,5 +124,5 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("raft/base/crc", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("common/base/crc", tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* tests/raft/test_election_steps.c - timers, votes and doubt of one replica. */
-#include "raft/base/hash.h"
+#include "common/base/hash.h"
 #include "tests/raft/solo_test.h"
 
 #define ASKED(term) "7 t" #term " 10/3, 9 t" #term " 10/3"

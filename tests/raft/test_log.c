@@ -5,7 +5,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/log.h"
 
 enum {

@@ -5,7 +5,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 #include "raft/progress.h"
 
 enum {

@@ -5,8 +5,8 @@
 
 #include <cmocka.h>
 
-#include "raft/base/check.h"
-#include "raft/base/prng.h"
+#include "common/base/check.h"
+#include "common/base/prng.h"
 #include "raft/quorum.h"
 
 /* Numbers by id. */

@@ -17,7 +17,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 #include "raft/quorum.h"
 #include "tests/lib/raft_cluster.h"
 

@@ -5,10 +5,10 @@
 
 #include <cmocka.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/crc.h"
-#include "raft/base/err.h"
-#include "raft/base/prng.h"
+#include "common/base/arena.h"
+#include "common/base/crc.h"
+#include "common/base/err.h"
+#include "common/base/prng.h"
 #include "raft/record.h"
 
 static struct raft_entry sample(void)

@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 #include "tests/raft/raft_test.h"
 
 static const uint8_t some_bytes[64];

@@ -13,7 +13,7 @@
 #include <cmocka.h>
 #include <glob.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/lib/raft_script.h"
 
 #define SCENARIO_DIR "tests/scenarios/raft"

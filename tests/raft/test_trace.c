@@ -5,7 +5,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 #include "raft/trace.h"
 
 static void writes_one_line_per_message(void **state)

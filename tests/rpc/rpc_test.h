@@ -16,9 +16,9 @@
 #include <cmocka.h>
 #include <msgpack.h>
 
-#include "raft/base/bytes.h"
-#include "raft/base/prng.h"
-#include "rpc/buf.h"
+#include "common/base/bytes.h"
+#include "common/base/prng.h"
+#include "common/util/buf.h"
 
 /* Seeds from KV_SEED, else the given one, and says which. */
 static inline void test_seed(struct prng *p, uint64_t otherwise)

@@ -1,7 +1,7 @@
 /* tests/rpc/test_advice_words.c - findings as a whole: node, sentence and command. */
 #include "tests/rpc/facts_world.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/advice_parts.h"
 #include "rpc/map.h"
 

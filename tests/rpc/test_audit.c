@@ -7,7 +7,7 @@
 #include <cmocka.h>
 #include <stdio.h>
 
-#include "raft/base/hash.h"
+#include "common/base/hash.h"
 #include "rpc/audit_check.h"
 
 enum {

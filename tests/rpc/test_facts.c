@@ -1,7 +1,7 @@
 /* tests/rpc/test_facts.c - reports as bytes: there and back, later names, junk. */
 #include "tests/rpc/facts_world.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/advice.h"
 #include "rpc/pack.h"
 #include "tests/rpc/spoil.h"

@@ -1,7 +1,7 @@
 /* tests/rpc/test_map.c - the map's rules, its bytes, and routing by it. */
 #include "tests/rpc/spoil.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "rpc/map.h"
 #include "rpc/pack.h"

@@ -1,7 +1,7 @@
 /* tests/rpc/test_map_decode.c - a stored map is read strictly. */
 #include "tests/rpc/rpc_test.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "rpc/map.h"
 #include "rpc/pack.h"

@@ -3,7 +3,7 @@
 
 #include <stddef.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "rpc/map.h"
 

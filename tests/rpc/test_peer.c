@@ -1,7 +1,7 @@
 /* tests/rpc/test_peer.c - frames and the bodies that are not Raft's. */
 #include "tests/rpc/spoil.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/pack.h"
 #include "rpc/peer.h"
 

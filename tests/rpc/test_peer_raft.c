@@ -1,7 +1,7 @@
 /* tests/rpc/test_peer_raft.c - Raft messages on the wire and back. */
 #include "tests/rpc/spoil.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/record.h"
 #include "rpc/pack.h"
 #include "rpc/peer.h"

@@ -1,8 +1,8 @@
 /* tests/rpc/test_resp.c - the scanner, lines, numbers, writers and the reader. */
 #include "tests/rpc/rpc_test.h"
 
-#include "raft/base/err.h"
-#include "raft/base/prng.h"
+#include "common/base/err.h"
+#include "common/base/prng.h"
 #include "rpc/resp.h"
 
 static const char *const commands[] = {"*2\r\n$3\r\nGET\r\n$4\r\n\r\n*\n\r\n",

@@ -3,7 +3,7 @@
 
 #include <ctype.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/resp.h"
 
 static struct buf b;

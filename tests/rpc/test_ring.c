@@ -1,7 +1,7 @@
 /* tests/rpc/test_ring.c - ownership against a naive ring, spread, and what moves. */
 #include "tests/rpc/rpc_test.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/ring.h"
 #include "rpc/slot.h"
 

@@ -3,7 +3,7 @@
 
 #include <msgpack.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/scan.h"
 
 static const struct scan_limits small = {

@@ -1,8 +1,8 @@
 /* tests/rpc/test_token.c - session tokens: small, checked, merged. */
 #include "tests/rpc/rpc_test.h"
 
-#include "raft/base/crc.h"
-#include "raft/base/prng.h"
+#include "common/base/crc.h"
+#include "common/base/prng.h"
 #include "rpc/token.h"
 
 enum {

@@ -1,7 +1,7 @@
 /* tests/rpc/test_unpack.c - strict getters, and a zone that is used again. */
 #include "tests/rpc/rpc_test.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/unpack.h"
 
 #define BYTES(text) kv_bytes((text), sizeof(text) - 1)

@@ -5,7 +5,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 #include "rpc/user.h"
 
 enum {

@@ -12,7 +12,7 @@
 
 #include <stdlib.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/group/group_parts.h"
 #include "tests/server/redis_test.h"
 

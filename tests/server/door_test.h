@@ -6,10 +6,10 @@
 #ifndef KV_TESTS_SERVER_DOOR_TEST_H
 #define KV_TESTS_SERVER_DOOR_TEST_H
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/door/door_parts.h"
 #include "tests/server/redis_test.h"
-#include "tls/secret.h"
+#include "common/tls/secret.h"
 
 #define SECRET   "kvd_secret" /* Of each user of user_put(). */
 #define PASSWORD "correct horse battery"

@@ -20,9 +20,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/record.h"
-#include "rpc/buf.h"
+#include "common/util/buf.h"
 #include "rpc/slot.h"
 #include "server/deadlock.h"
 #include "server/apply/command.h"

@@ -10,7 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/apply/effect.h"
 #include "server/run/run.h"
 

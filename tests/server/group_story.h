@@ -48,7 +48,7 @@
 #undef router_submit
 #undef watches_on_reset
 
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "rpc/waits.h"
 #include "server/group/group_parts.h"
 #include "server/run/run.h"

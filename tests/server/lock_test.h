@@ -16,8 +16,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/err.h"
-#include "raft/base/portion.h"
+#include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "rpc/slot.h"
 #include "tests/lib/node_net.h"
 

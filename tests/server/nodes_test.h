@@ -13,7 +13,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/quorum.h"
 #include "server/cluster/members.h"
 #include "server/cluster/peers.h"

@@ -19,7 +19,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "rpc/resp.h"
 
 enum {

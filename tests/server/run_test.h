@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 #include "tests/server/fake_run.h"
 
 static inline int world_up(void **state)

@@ -17,7 +17,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/env.h"
 
 /* For %llu, and for %.*s. */

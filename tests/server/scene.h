@@ -12,7 +12,7 @@
 #ifndef KV_TESTS_SERVER_SCENE_H
 #define KV_TESTS_SERVER_SCENE_H
 
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "raft/raft.h"
 #include "rpc/level.h"
 #include "server/apply/command.h"

@@ -8,8 +8,8 @@
 #include <cmocka.h>
 #include <jansson.h>
 
-#include "raft/base/err.h"
-#include "rpc/buf.h"
+#include "common/base/err.h"
+#include "common/util/buf.h"
 #include "server/admin/admin.h"
 #include "tests/lib/node_net.h"
 

@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/admin/admin.h"
 #include "server/admin/facts.h"
 #include "server/admin/page.h"

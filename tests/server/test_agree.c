@@ -6,8 +6,8 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
-#include "raft/base/portion.h"
+#include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "server/cluster/agree.h"
 #include "tests/lib/node_net.h"
 

@@ -9,8 +9,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/err.h"
-#include "raft/base/prng.h"
+#include "common/base/err.h"
+#include "common/base/prng.h"
 #include "raft/record.h"
 #include "server/apply/history.h"
 #include "server/group/ahead.h"

@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/err.h"
-#include "raft/base/prng.h"
+#include "common/base/err.h"
+#include "common/base/prng.h"
 #include "raft/record.h"
 #include "rpc/slot.h"
 #include "tests/lib/machine.h"

@@ -4,7 +4,7 @@
 
 #include <stdio.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/record.h"
 #include "rpc/slot.h"
 #include "tests/lib/machine.h"

@@ -8,8 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/base/err.h"
-#include "raft/base/prng.h"
+#include "common/base/err.h"
+#include "common/base/prng.h"
 #include "rpc/slot.h"
 #include "tests/lib/machine.h"
 

@@ -1,7 +1,7 @@
 /* tests/server/test_apply_faults.c - each kind of command on a state that has each kind
  * of row: when a read or an allocation fails, and when a row is none of ours. A replica
  * either stops, or comes to the same state as all others. */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/record.h"
 #include "rpc/slot.h"
 #include "server/apply/apply_receipt.h"

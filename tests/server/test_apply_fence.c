@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/slot.h"
 #include "tests/lib/machine.h"
 

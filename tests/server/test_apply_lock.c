@@ -6,7 +6,7 @@
 #include <cmocka.h>
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/slot.h"
 #include "tests/lib/machine.h"
 

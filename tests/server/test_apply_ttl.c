@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/err.h"
-#include "raft/base/prng.h"
+#include "common/base/err.h"
+#include "common/base/prng.h"
 #include "rpc/slot.h"
 #include "server/apply/effect.h"
 #include "server/apply/txn.h"

@@ -8,9 +8,9 @@
 
 #include <stdio.h>
 
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
-#include "raft/base/prng.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
+#include "common/base/prng.h"
 #include "raft/record.h"
 #include "rpc/slot.h"
 #include "tests/lib/machine.h"

@@ -2,7 +2,7 @@
  * memory: numbers, files, torn and lost lines. */
 #include "tests/server/run_book.h"
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/door/audit_write.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/lib/mem_store_parts.h"

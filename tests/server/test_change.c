@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "server/cluster/change.h"
 #include "server/cluster/cluster_map.h"

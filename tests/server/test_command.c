@@ -3,8 +3,8 @@
 
 #include <string.h>
 
-#include "raft/base/err.h"
-#include "raft/base/prng.h"
+#include "common/base/err.h"
+#include "common/base/prng.h"
 #include "server/apply/command.h"
 #include "server/apply/part.h"
 #include "server/apply/effect.h"

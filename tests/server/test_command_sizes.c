@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/apply/command.h"
 #include "server/apply/effect.h"
 #include "server/apply/part.h"

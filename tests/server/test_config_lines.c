@@ -12,7 +12,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/admin/config_keys.h"
 
 #define NO_HOST                                 \

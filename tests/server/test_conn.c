@@ -7,8 +7,8 @@
 
 #include <cmocka.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 #include "rpc/slot.h"
 #include "server/request/conn.h"
 #include "tests/lib/node_net.h"

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/reply.h"
 #include "rpc/request.h"
 #include "server/request/conn_rpc.h"

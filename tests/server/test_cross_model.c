@@ -14,7 +14,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "raft/base/hash.h"
+#include "common/base/hash.h"
 #include "tests/server/cross_model.h"
 
 enum {

@@ -8,9 +8,9 @@
 
 #include <cmocka.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
-#include "raft/base/prng.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
+#include "common/base/prng.h"
 #include "rpc/token.h"
 #include "server/node_parts.h"
 #include "tests/lib/node_net.h"

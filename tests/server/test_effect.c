@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 #include "rpc/limits.h"
 #include "server/apply/effect.h"
 #include "storage/store.h"

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/cluster/forming.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers.h"

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "rpc/token.h"
 #include "server/apply/founding.h"

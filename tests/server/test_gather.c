@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "server/admin/gather.h"
 #include "server/request/router.h"

@@ -1,7 +1,7 @@
 /* tests/server/test_group_cold.c - reads whose rows are not in memory. */
 #include "tests/server/fake_cluster.h"
 
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "server/group/group_parts.h"
 
 /* The store's verbs, with a count of the rows that the loop looked at. */

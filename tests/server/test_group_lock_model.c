@@ -13,7 +13,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/node_parts.h"
 #include "tests/lib/node_net.h"
 

@@ -1,6 +1,6 @@
 /* tests/server/test_group_ttl.c - keys end over leaders, restarts and full disks. */
 #include "server/group/group_parts.h"
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "tests/server/fake_cluster.h"
 
 static uint64_t put(struct fake_node *f, const char *key, uint32_t ttl_ms)

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/leaders.h"
 #include "server/node_parts.h"
 #include "server/watch/leaders.h"

@@ -6,7 +6,7 @@
 #include <cmocka.h>
 #include <stdio.h>
 
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 #include "server/group/lease.h"
 
 enum {

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 #include "raft/record.h"
 #include "server/group/log_tail.h"
 

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "rpc/peer.h"
 #include "server/admin/metrics.h"

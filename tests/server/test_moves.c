@@ -2,7 +2,7 @@
  * is. */
 #include "tests/server/nodes_test.h"
 
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "server/cluster/moves.h"
 #include "server/cluster/news.h"
 

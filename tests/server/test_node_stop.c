@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/cluster/peers.h"
 #include "server/door/audit.h"
 #include "server/node_parts.h"

@@ -1,7 +1,7 @@
 /* tests/server/test_nodes.c - nodes come and go while the cluster serves. */
 #include "tests/server/nodes_test.h"
 
-#include "rpc/address.h"
+#include "common/util/address.h"
 #include "rpc/level.h"
 #include "server/admin/admin.h"
 #include "server/admin/ignored.h"

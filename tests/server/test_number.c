@@ -6,7 +6,7 @@
 #include <cmocka.h>
 #include <string.h>
 
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 #include "server/apply/number.h"
 
 static void numbers_come_back(void **state)

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "server/node_parts.h"
 #include "tests/lib/machine.h"

@@ -1,8 +1,8 @@
 /* tests/server/test_part.c - parts and votes: their bytes, their limits, their sums. */
 #include "tests/server/txn_test.h"
 
-#include "raft/base/err.h"
-#include "raft/base/prng.h"
+#include "common/base/err.h"
+#include "common/base/prng.h"
 #include "server/apply/part.h"
 
 enum {

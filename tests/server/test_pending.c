@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/prng.h"
+#include "common/base/arena.h"
+#include "common/base/prng.h"
 #include "rpc/slot.h"
 #include "server/apply/command.h"
 #include "server/group/pending.h"

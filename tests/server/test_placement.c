@@ -7,8 +7,8 @@
 
 #include <cmocka.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 #include "server/cluster/placement.h"
 
 static const uint32_t sizes[] = {3, 5, 7};

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/node_parts.h"
 #include "server/request/quorum_read.h"
 #include "tests/lib/node_net.h"

@@ -8,10 +8,10 @@
 
 #include <cmocka.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
-#include "raft/base/portion.h"
-#include "raft/base/prng.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
+#include "common/base/step_size.h"
+#include "common/base/prng.h"
 #include "rpc/token.h"
 #include "server/node_parts.h"
 #include "server/request/range.h"

@@ -1,6 +1,6 @@
 /* tests/server/test_range_steps.c - requests to all groups, whose leaders are the test:
  * what each group is asked, and what is made of their answers. */
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "rpc/waits.h"
 #include "server/request/range.h"
 #include "tests/lib/fault_malloc.h"

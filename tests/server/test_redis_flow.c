@@ -2,7 +2,7 @@
  * is much of them. */
 #include "tests/server/redis_alone.h"
 
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "server/request/conn.h"
 
 enum {

@@ -2,7 +2,7 @@
  * exactly, what travels together, and lack of memory. */
 #include "tests/server/redis_alone.h"
 
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "server/admin/metrics.h"
 #include "server/request/conn.h"
 #include "tests/lib/fault_malloc.h"

@@ -2,7 +2,7 @@
  * groups. */
 #include <stdlib.h>
 
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "tests/server/redis_test.h"
 
 enum {

@@ -9,8 +9,8 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 #include "rpc/level.h"
 #include "server/cluster/refound.h"
 

@@ -6,7 +6,7 @@
 #include <cmocka.h>
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/door/audit.h"
 #include "server/request/conn.h"
 #include "server/cluster/forming.h"

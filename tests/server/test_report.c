@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "server/admin/report.h"
 #include "server/cluster/cluster_map.h"

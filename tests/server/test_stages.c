@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/level.h"
 #include "server/stages.h"
 #include "tests/lib/node_net.h"

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/times.h"
 #include "tests/lib/node_net.h"
 

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 #include "rpc/slot.h"
 #include "server/apply/command.h"
 

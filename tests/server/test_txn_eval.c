@@ -3,8 +3,8 @@
 
 #include <stdio.h>
 
-#include "raft/base/err.h"
-#include "raft/base/prng.h"
+#include "common/base/err.h"
+#include "common/base/prng.h"
 #include "server/apply/txn_eval.h"
 #include "tests/lib/machine.h"
 

@@ -1,7 +1,7 @@
 /* tests/server/test_txn_locks.c - the lock table, against sets of keys. */
 #include "tests/server/txn_test.h"
 
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 #include "rpc/slot.h"
 #include "server/apply/txn_locks.h"
 

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/event.h"
 #include "rpc/slot.h"
 #include "server/group/group_parts.h"

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/disk.h"
 #include "server/upkeep.h"
 

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <uv.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "server/uv/uv_disk.h"
 
 enum {

@@ -19,7 +19,7 @@
 #include <sys/timex.h>
 #include <unistd.h>
 
-#include "raft/base/hash.h"
+#include "common/base/hash.h"
 #include "server/uv/uv_machine.h"
 
 static struct facts facts_of(const char *dir)

@@ -16,7 +16,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "tests/server/uv_stub_node.h"
 
 /* What the kernel says of all connections. */

@@ -8,8 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/err.h"
-#include "raft/base/portion.h"
+#include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "server/disk.h"
 #include "server/node.h"
 #include "server/warm.h"

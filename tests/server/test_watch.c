@@ -11,7 +11,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/event.h"
 #include "server/node_parts.h"
 #include "server/watch/watch.h"

@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "rpc/event.h"
 #include "rpc/slot.h"
 #include "server/watch/watch_parts.h"

@@ -5,7 +5,7 @@
  */
 #include <msgpack.h>
 
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "rpc/event.h"
 #include "rpc/slot.h"
 #include "server/cluster/forming.h"

@@ -7,8 +7,8 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
-#include "raft/base/prng.h"
+#include "common/base/err.h"
+#include "common/base/prng.h"
 #include "server/watch/watch_index.h"
 #include "tests/lib/fault_malloc.h"
 

@@ -10,8 +10,8 @@
 #include <sys/socket.h>
 
 #include "tests/server/uv_stub_node.h"
-#include "tests/tls/certs.h"
-#include "tls/parts.h"
+#include "tests/common/certs.h"
+#include "common/tls/tls_internal.h"
 
 static struct edge edge;
 

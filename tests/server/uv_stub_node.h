@@ -13,8 +13,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/err.h"
-#include "rpc/buf.h"
+#include "common/base/err.h"
+#include "common/util/buf.h"
 #include "server/admin/admin.h"
 #include "server/admin/page.h"
 #include "server/door/door.h"

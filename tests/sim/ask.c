@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 
 /* ---- keys and values ---- */
 

@@ -12,8 +12,8 @@
 #include <stdio.h>
 
 #include "client/kvctl/backup_merge.h"
-#include "raft/base/arena.h"
-#include "raft/base/bug.h"
+#include "common/base/arena.h"
+#include "common/base/bug.h"
 #include "rpc/event.h"
 #include "server/apply/history.h"
 #include "server/apply/number.h"

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/feed.h"
 #include "tests/sim/levels.h"

@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/sim/holders.h"
 
 struct chain_page {

@@ -1,7 +1,7 @@
 /* tests/sim/check.c - the history of each key must be linearizable. */
 #include <stdlib.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/sim/sim.h"
 
 void check_history(struct sim *s)

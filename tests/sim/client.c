@@ -4,7 +4,7 @@
  * and unknown are kept apart; a client whose request ended as unknown goes on as a
  * new process on a new connection.
  */
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/doors.h"
 #include "tests/sim/flood.h"

@@ -9,7 +9,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "rpc/level.h"
 #include "rpc/resp.h"
 #include "tests/sim/disks.h"

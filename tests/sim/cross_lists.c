@@ -10,7 +10,7 @@
  */
 #include <stdio.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "rpc/resp.h"
 #include "tests/sim/cross.h"
 

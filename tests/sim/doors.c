@@ -4,7 +4,7 @@
 #include <inttypes.h>
 
 #include "tests/sim/kinds.h"
-#include "tls/secret.h"
+#include "common/tls/secret.h"
 
 enum {
     DOORS_RENEW_MS = 3000, /* So long a node that is cut may keep its certificate. */

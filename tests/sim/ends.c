@@ -7,7 +7,7 @@
  */
 #include <stdio.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/vanish.h"
 

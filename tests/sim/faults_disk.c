@@ -5,7 +5,7 @@
  * time: by a lost node, a damaged entry or row, a state that is not whole yet. Then
  * some whole replica holds each committed entry, and a majority can elect it.
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "tests/lib/mem_store.h"
 #include "raft/quorum.h"
 #include "tests/sim/disks.h"

@@ -10,7 +10,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "rpc/level.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/kinds.h"

@@ -7,7 +7,7 @@
 
 #include <stdio.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "server/request/lane.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/kinds.h"

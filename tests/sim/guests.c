@@ -8,7 +8,7 @@
 
 #include <inttypes.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "rpc/event.h"
 #include "rpc/resp.h"
 #include "server/door/password.h"

@@ -1,5 +1,5 @@
 /* tests/sim/heap.c - events by time, then by order of creation. */
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/sim/sim.h"
 
 static bool event_before(const struct sim_event *a, const struct sim_event *b)

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/rings.h"

@@ -1,8 +1,8 @@
 /* tests/sim/judge.c - one step of one replica against all that was seen before. */
 #include "tests/sim/judge.h"
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 #include "raft/quorum.h"
 #include "tests/sim/judge_facts.h"
 

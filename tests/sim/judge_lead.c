@@ -4,7 +4,7 @@
  * Pre-vote: time alone never raises the term where others have a vote (diss. §9.6).
  * Check-quorum: a quorum has heard the leader not long ago.
  */
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "raft/quorum.h"
 #include "tests/sim/judge_facts.h"
 

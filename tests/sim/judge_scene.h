@@ -13,8 +13,8 @@
 
 #include <cmocka.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
 #include "tests/sim/judge.h"
 
 enum {

@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 
 enum {
     /* A node's clock may be wrong by 50,000 ppm, and counts whole milliseconds. */

@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/hash.h"
+#include "common/base/arena.h"
+#include "common/base/hash.h"
 
 /* Calls and returns in time order, as a doubly linked list (Lowe, section 3). */
 struct entry {

@@ -11,7 +11,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/chain.h"
 #include "tests/sim/holders.h"

@@ -18,7 +18,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/lib/bug.h"
 #include "tests/sim/jobs.h"
 #include "tests/sim/options.h"

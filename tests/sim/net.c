@@ -4,7 +4,7 @@
  * lost, doubled or overtaken together. A real TCP connection does none of that, so
  * this is harder than the real network: Raft must stand it anyway.
  */
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/sim/doors.h"
 
 enum {

@@ -11,7 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/bank.h"
 #include "tests/sim/cross.h"

@@ -392,7 +392,7 @@ int options_parse(int argc, char **argv, struct sim_command *out)
         {"keep", no_argument, NULL, OPT_KEEP},
         {"quiet", no_argument, NULL, OPT_QUIET},
 #ifdef KV_MUTANTS
-        {"bug", required_argument, NULL, OPT_BUG}, /* B05: raft/base/bug.h */
+        {"bug", required_argument, NULL, OPT_BUG}, /* B05: common/base/bug.h */
 #endif
         {"help", no_argument, NULL, 'h'},
         {NULL, 0, NULL, 0},

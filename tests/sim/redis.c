@@ -8,7 +8,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "rpc/resp.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/disks.h"

@@ -2,9 +2,9 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
-#include "raft/base/portion.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "rpc/level.h"
 #include "server/request/conn.h"
 #include "tests/sim/chain.h"

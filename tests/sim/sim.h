@@ -15,7 +15,7 @@
 #include <stdint.h>
 #include <stdio.h>
 
-#include "raft/base/prng.h"
+#include "common/base/prng.h"
 #include "rpc/msg.h"
 #include "rpc/scan.h"
 #include "rpc/token.h"

@@ -1,7 +1,7 @@
 /* tests/sim/store.c - a node's store: memory, or LMDB on a simulated disk. */
 #include <stdio.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "tests/lib/fault_io.h"
 #include "tests/lib/mem_store.h"
 #include "tests/lib/store_dir.h"

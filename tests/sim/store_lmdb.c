@@ -5,9 +5,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/err.h"
-#include "raft/base/prng.h"
+#include "common/base/arena.h"
+#include "common/base/err.h"
+#include "common/base/prng.h"
 #include "tests/lib/fault_disk.h"
 #include "tests/lib/fault_io.h"
 #include "tests/lib/store_dir.h"

@@ -4,9 +4,9 @@
 
 #include <inttypes.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "server/door/door.h"
-#include "tls/secret.h"
+#include "common/tls/secret.h"
 
 enum {
     /* A row's limit of requests is this plus the number of its draft: nobody meets it,

@@ -5,7 +5,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "tests/sim/chain.h"
 #include "tests/sim/holders.h"
 

@@ -6,8 +6,8 @@
 
 #include <cmocka.h>
 
-#include "raft/base/check.h"
-#include "raft/base/prng.h"
+#include "common/base/check.h"
+#include "common/base/prng.h"
 #include "tests/sim/linear.h"
 
 enum {

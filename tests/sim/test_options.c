@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/check.h"
+#include "common/base/check.h"
 #include "tests/sim/options.h"
 
 enum {

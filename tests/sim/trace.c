@@ -4,8 +4,8 @@
 #include <stdarg.h>
 #include <string.h>
 
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
 #include "raft/trace.h"
 
 typedef unsigned long long ull;

@@ -3,8 +3,8 @@
 
 #include <inttypes.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/hash.h"
+#include "common/base/arena.h"
+#include "common/base/hash.h"
 #include "server/group/group.h"
 #include "server/apply/history.h"
 #include "tests/sim/kinds.h"

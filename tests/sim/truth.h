@@ -12,7 +12,7 @@
 #ifndef KV_TESTS_SIM_TRUTH_H
 #define KV_TESTS_SIM_TRUTH_H
 
-#include "raft/base/bytes.h"
+#include "common/base/bytes.h"
 #include "tests/sim/peace.h"
 #include "tests/sim/sim.h"
 

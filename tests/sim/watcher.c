@@ -8,7 +8,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "rpc/event.h"
 #include "server/group/group.h"
 #include "server/apply/history.h"

@@ -15,7 +15,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "tests/lib/mem_store.h"
 #include "tests/lib/store_dir.h"
 

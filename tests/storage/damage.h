@@ -23,10 +23,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "raft/base/err.h"
-#include "raft/base/hash.h"
-#include "raft/base/portion.h"
-#include "raft/base/prng.h"
+#include "common/base/err.h"
+#include "common/base/hash.h"
+#include "common/base/step_size.h"
+#include "common/base/prng.h"
 #include "raft/record.h"
 #include "storage/row.h"
 #include "tests/lib/fault_script.h"

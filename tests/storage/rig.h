@@ -13,7 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "raft/base/portion.h"
+#include "common/base/step_size.h"
 #include "raft/record.h"
 #include "storage/lmdb_store.h"
 #include "storage/meta.h"

@@ -15,8 +15,8 @@
 #include <cmocka.h>
 #include <errno.h>
 
-#include "raft/base/err.h"
-#include "raft/base/portion.h"
+#include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "raft/record.h"
 #include "storage/journal_file.h"
 #include "storage/lmdb_store.h"

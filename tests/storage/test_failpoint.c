@@ -10,8 +10,8 @@
 
 #include <cmocka.h>
 
-#include "raft/base/check.h"
-#include "raft/base/err.h"
+#include "common/base/check.h"
+#include "common/base/err.h"
 #include "storage/failpoint.h"
 
 #ifdef KV_FAILPOINTS

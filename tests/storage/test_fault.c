@@ -17,8 +17,8 @@
 #include <errno.h>
 #include <lmdb.h>
 
-#include "raft/base/err.h"
-#include "raft/base/portion.h"
+#include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "tests/lib/fault_sample.h"
 #include "tests/lib/fault_script.h"
 #include "tests/lib/store_dir.h"

@@ -24,7 +24,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "storage/failpoint.h"
 #include "tests/lib/store_dir.h"
 #include "tests/lib/store_model.h"

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/base/arena.h"
+#include "common/base/arena.h"
 #include "storage/hash_index.h"
 #include "storage/lmdb_page.h"
 #include "storage/row.h"

@@ -12,8 +12,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/base/bytes.h"
-#include "raft/base/prng.h"
+#include "common/base/bytes.h"
+#include "common/base/prng.h"
 #include "storage/journal.h"
 #include "tests/lib/store_dir.h"
 

@@ -8,7 +8,7 @@
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
 
-#include "raft/base/crc.h"
+#include "common/base/crc.h"
 
 enum {
     STEP = 256 * 1024,

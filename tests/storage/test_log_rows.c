@@ -3,7 +3,7 @@
  */
 #include "tests/storage/rig.h"
 
-#include "raft/base/crc.h"
+#include "common/base/crc.h"
 
 enum {
     GROUPS = 4,

@@ -3,7 +3,7 @@
  */
 #include "tests/storage/rig.h"
 
-#include "raft/base/hash.h"
+#include "common/base/hash.h"
 #include "storage/frame.h"
 #include "storage/log_scan.h"
 

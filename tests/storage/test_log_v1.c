@@ -11,8 +11,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "raft/base/err.h"
-#include "raft/base/portion.h"
+#include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "storage/frame.h"
 #include "tests/lib/fault_script.h"
 #include "tests/lib/store_dir.h"

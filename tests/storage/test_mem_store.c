@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "tests/lib/mem_store.h"
 #include "tests/lib/store_model.h"
 

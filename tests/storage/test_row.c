@@ -5,9 +5,9 @@
 
 #include <cmocka.h>
 
-#include "raft/base/arena.h"
-#include "raft/base/crc.h"
-#include "raft/base/err.h"
+#include "common/base/arena.h"
+#include "common/base/crc.h"
+#include "common/base/err.h"
 #include "storage/meta.h"
 #include "storage/row.h"
 

@@ -20,8 +20,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "raft/base/err.h"
-#include "raft/base/prng.h"
+#include "common/base/err.h"
+#include "common/base/prng.h"
 #include "storage/file.h"
 #include "storage/lmdb_store.h"
 #include "storage/state.h"

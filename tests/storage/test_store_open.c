@@ -8,8 +8,8 @@
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
 
-#include "raft/base/crc.h"
-#include "raft/base/hash.h"
+#include "common/base/crc.h"
+#include "common/base/hash.h"
 #include "storage/frame.h"
 #include "tests/lib/log_damage.h"
 

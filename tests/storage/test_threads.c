@@ -14,7 +14,7 @@
 #include <stdatomic.h>
 #include <stdio.h>
 
-#include "raft/base/err.h"
+#include "common/base/err.h"
 #include "storage/row.h"
 #include "tests/lib/store_dir.h"
 #include "tests/lib/store_model.h"

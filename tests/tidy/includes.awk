@@ -14,12 +14,12 @@ function listed(name, list,    n, words, i) {
 
 BEGIN {
     raft_public = "raft/raft.h raft/record.h raft/types.h"
-    base = "raft/base/"
-    may["raft/base"] = base
+    base = "common/base/"
+    may["common/base"] = base
     may["raft"] = base " raft/"
     may["rpc"] = base " rpc/ " raft_public
     may["net"] = base " net/"
-    may["tls"] = base " tls/ rpc/buf.h rpc/text.h"
+    may["tls"] = base " tls/ common/util/buf.h common/util/text.h"
     may["storage"] = base " storage/ " raft_public
     may["server"] = base " server/ rpc/ net/ tls/ storage/store.h storage/state.h " \
                     "storage/failpoint.h " raft_public
@@ -30,12 +30,12 @@ BEGIN {
     may["jepsen"] = base " jepsen/ rpc/ tls/ client/kv.h"
 
     # A library's header, and the only files that may include it.
-    only["xxhash.h"] = "raft/base/hash.c"
-    only["isa-l/crc.h"] = "raft/base/crc32c.c"
+    only["xxhash.h"] = "common/base/hash.c"
+    only["isa-l/crc.h"] = "common/base/crc32c.c"
     only["lmdb.h"] = "storage/ tests/storage/ tests/bench/bench_log.c tests/bench/bench_limits.c"
     only["uv.h"] = "net/ server/main.c server/uv/ client/ jepsen/ tests/"
     only["uv/version.h"] = only["uv.h"]
-    only["liburing.h"] = "net/batch.c tests/net/"
+    only["liburing.h"] = "common/io/batch.c tests/net/"
     only["msgpack.h"] = "rpc/ server/ client/ jepsen/ tests/"
     only["openssl"] = "tls/ tests/"
     only["lua.h"] = "server/run/script tests/"

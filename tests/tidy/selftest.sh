@@ -71,7 +71,7 @@ fresh
 touch "$work/tree/raft/README.md" "$work/tree/tests/README.md"
 plant includes raft/zz.c '#include "storage/store.h"\n' 'may not include' 'the core looks up to storage'
 plant includes raft/zz.c '#include <stdio.h>\n' 'may not include' 'the core includes stdio'
-plant includes raft/base/zz.c '#include "raft/raft.h"\n' 'may not include' 'the floor looks up to raft'
+plant includes common/base/zz.c '#include "raft/raft.h"\n' 'may not include' 'the floor looks up to raft'
 plant includes rpc/zz.c '#include "server/node.h"\n' 'may not include' 'rpc looks up to the server'
 plant includes rpc/zz.c '#include "raft/zz_inner.h"\n' 'may not include' 'rpc looks into the core'
 plant includes storage/zz.c '#include "rpc/msg.h"\n' 'may not include' 'storage looks sideways to rpc'

@@ -15,7 +15,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 bin=$(cd "${BIN:-build}" 2> /dev/null && pwd)
 cd "${TIDY_ROOT:-.}" || exit 1
 
-folders="raft raft/base rpc net tls storage server $(printf '%s ' server/*/ | sed 's|/ | |g')client client/kvctl jepsen jepsen/checker jepsen/format"
+folders="raft common/base rpc net tls storage server $(printf '%s ' server/*/ | sed 's|/ | |g')client client/kvctl jepsen jepsen/checker jepsen/format"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -54,7 +54,7 @@ check_purity() { # libraft.a needs nothing but libbase.a and mem*
     }
     !($NF in ours) {
       split($1, part, ":")
-      print "libraft.a:" part[2] ": reaches " $NF ", the core may only use mem* and raft/base"
+      print "libraft.a:" part[2] ": reaches " $NF ", the core may only use mem* and common/base"
     }'
 }
 
@@ -63,13 +63,13 @@ check_base() { # in libbase.a only arena.o allocates and only check.o prints
   nm -A -u "$bin/libbase.a" | awk '
     { split($1, part, ":"); object = part[2] }
     $NF ~ /^(malloc|calloc|realloc|free|reallocarray|aligned_alloc)$/ && object != "arena.o" {
-      print "libbase.a:" object ": calls " $NF ", only raft/base/arena.c may" }
+      print "libbase.a:" object ": calls " $NF ", only common/base/arena.c may" }
     $NF ~ /(printf|puts|write|abort|exit)(_chk)?$/ && object != "check.o" && $NF !~ /^(__)?v?snprintf/ {
-      print "libbase.a:" object ": calls " $NF ", only raft/base/check.c may" }'
+      print "libbase.a:" object ": calls " $NF ", only common/base/check.c may" }'
 }
 
-check_memory() { # memory comes from raft/base/arena.c
-  code | grep -vE '^(raft/base/arena\.c|tests/)' |
+check_memory() { # memory comes from common/base/arena.c
+  code | grep -vE '^(common/base/arena\.c|tests/)' |
     grep -E '(^|[^A-Za-z0-9_.>])(malloc|calloc|realloc|reallocarray|free|strdup|strndup|asprintf|vasprintf|posix_memalign|aligned_alloc) *\(' |
     sed -E 's/^([^:]*:[0-9]*):.*[^A-Za-z0-9_]?(malloc|calloc|realloc|reallocarray|free|strdup|strndup|asprintf|vasprintf|posix_memalign|aligned_alloc) *\(.*/\1: \2(): use arena_* or kv_mem_zalloc\/kv_mem_free/'
 }
@@ -166,11 +166,11 @@ check_release() { # the release libraries hold no failpoint
   done
 }
 
-check_bugs() { # planted bugs (raft/base/bug.h) are in MODE=mutants, all of them, and in no other build
+check_bugs() { # planted bugs (common/base/bug.h) are in MODE=mutants, all of them, and in no other build
   local f name planted
   planted=$(grep -rohE 'KV_BUG\([^,]*, [A-Z0-9]+\)' --include='*.c' raft server storage client tests/lib tests/sim 2> /dev/null)
-  [ ! -f raft/base/bug.h ] || sed -n 's/^    X(\([A-Z0-9]*\),.*/\1/p' raft/base/bug.h | while read -r name; do
-    [[ $planted == *", $name)"* ]] || echo "raft/base/bug.h:1: $name is planted nowhere"
+  [ ! -f common/base/bug.h ] || sed -n 's/^    X(\([A-Z0-9]*\),.*/\1/p' common/base/bug.h | while read -r name; do
+    [[ $planted == *", $name)"* ]] || echo "common/base/bug.h:1: $name is planted nowhere"
   done
   ! grep -qs KV_MUTANTS "$bin/flags" || echo "$bin/flags:1: is a build with planted bugs"
   with house grep -lE 'KV_BUG|KV_MUTANTS|[.>]bug\b' | grep '\.c$' | while read -r f; do
@@ -184,7 +184,7 @@ check_readmes() { # the README.md of each folder lists its files
   for folder in $folders; do
     compgen -G "$folder/*.[ch]" > /dev/null || continue
     readme=$folder/README.md
-    [ -f "$readme" ] || [ "$folder" != raft/base ] || readme=raft/README.md
+    [ -f "$readme" ] || [ "$folder" != common/base ] || readme=raft/README.md
     if [ ! -f "$readme" ]; then
       echo "$folder:1: has no README.md"
       continue
@@ -217,7 +217,7 @@ check_mirror() { # each source has a test of its name or a line in tests/README.
   texts=$(cat tests/README.md 2> /dev/null)
   while read -r f; do
     case $f in
-      raft/base/*.c) folder=base ;;
+      common/base/*.c) folder=base ;;
       jepsen/checker/*.c | jepsen/format/*.c) folder=jepsen ;;
       client/kvctl/*.c)
         compgen -G "tests/client/test_kvctl_${f##*/}" > /dev/null && continue

@@ -1,0 +1,610 @@
+/* common/tls/make.c - over libcrypto. */
+#include "common/tls/make.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
+
+#include "common/base/err.h"
+#include "common/tls/cert.h"
+#include "common/tls/pem.h"
+
+#define AUTHORITY_NAME "kvd authority "
+
+enum {
+    HOST_BYTES = 254,
+    SERIAL_BITS = 127,
+};
+
+static const char *const hosts_own[] = {"localhost", "127.0.0.1", "::1"};
+
+/* The certificates of a file, and a key. */
+struct bundle {
+    X509 *all[TLS_AUTHORITIES_MAX];
+    uint32_t count;
+    EVP_PKEY *key;
+    X509 *own; /* Of those in `all` with that key, the one that expires last. */
+};
+
+static KV_PRINTF(3, 4) int fail(char *why, int rc, const char *format, ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(why, TLS_WHY_BYTES, format, args);
+    va_end(args);
+    ERR_clear_error();
+    return rc;
+}
+
+/* ---- files ---- */
+
+/* One that is too long becomes a path that the system refuses. */
+static const char *path_of(const char *dir, const char *name, char out[PATH_MAX + 1])
+{
+    (void)snprintf(out, PATH_MAX + 1, "%s/%s", dir, name);
+    return out;
+}
+
+static bool exists(const char *dir, const char *name)
+{
+    char path[PATH_MAX + 1];
+    struct stat seen;
+
+    return lstat(path_of(dir, name, path), &seen) == 0;
+}
+
+static bool write_whole(int fd, struct kv_bytes bytes)
+{
+    while (bytes.len > 0) {
+        ssize_t len = write(fd, bytes.data, bytes.len);
+
+        if (len < 0) {
+            return false;
+        }
+        bytes = kv_bytes(bytes.data + len, bytes.len - (size_t)len);
+    }
+    return fsync(fd) == 0;
+}
+
+int tls_make_file(const char *dir, const char *name, struct kv_bytes bytes,
+                  bool is_secret, char why[TLS_WHY_BYTES])
+{
+    char path[PATH_MAX + 1], draft[PATH_MAX + 1];
+    int fd, rc = 0;
+
+    if (mkdir(dir, 0700) != 0 && errno != EEXIST) {
+        return fail(why, KV_EIO, "cannot make the folder %s: %s", dir, strerror(errno));
+    }
+    (void)path_of(dir, ".draft-XXXXXX", draft);
+    fd = mkostemp(draft, O_CLOEXEC);
+    if (fd < 0 || fchmod(fd, is_secret ? 0600 : 0644) != 0 || !write_whole(fd, bytes) ||
+        rename(draft, path_of(dir, name, path)) != 0) {
+        rc = fail(why, KV_EIO, "cannot write %s/%s: %s", dir, name, strerror(errno));
+    }
+    if (fd < 0) {
+        return rc;
+    }
+    (void)close(fd);
+    if (rc != 0) {
+        (void)unlink(draft);
+        return rc;
+    }
+    fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd >= 0) {
+        (void)fsync(fd);
+        (void)close(fd);
+    }
+    return 0;
+}
+
+/* Writes the key if there is one, else the certificates. */
+static int pem_write(const char *dir, const char *name, const struct bundle *b,
+                     char *why)
+{
+    BIO *text = BIO_new(BIO_s_secmem());
+    bool is_done = text != NULL;
+    char *data = NULL;
+    long len;
+    int rc;
+
+    if (b->key != NULL) {
+        is_done = is_done && PEM_write_bio_PrivateKey(text, b->key, NULL, NULL, 0, NULL,
+                                                      NULL) == 1;
+    }
+    for (uint32_t i = 0; b->key == NULL && i < b->count; i++) {
+        is_done = is_done && PEM_write_bio_X509(text, b->all[i]) == 1;
+    }
+    len = is_done ? BIO_get_mem_data(text, &data) : 0;
+    rc = is_done ? tls_make_file(dir, name, kv_bytes(data, (size_t)len), b->key != NULL,
+                                 why)
+                 : fail(why, KV_EIO, "cannot write %s/%s: out of memory", dir, name);
+    BIO_free(text);
+    return rc;
+}
+
+static int key_read(const char *dir, const char *name, EVP_PKEY **out, char *why)
+{
+    char path[PATH_MAX + 1];
+
+    return pem_key_read(path_of(dir, name, path), path, out, why);
+}
+
+static void bundle_close(struct bundle *b)
+{
+    for (uint32_t i = 0; i < b->count; i++) {
+        X509_free(b->all[i]);
+    }
+    EVP_PKEY_free(b->key);
+    *b = (struct bundle){0};
+}
+
+/* key_file may be NULL. The bundle is to be closed after an error, too. */
+static int bundle_read(const char *dir, const char *name, const char *key_file,
+                       struct bundle *out, char *why)
+{
+    char path[PATH_MAX + 1];
+    STACK_OF(X509) *certs = NULL;
+    int rc = strcmp(name, "tls.crt") == 0
+                 ? pem_chain_read(path_of(dir, name, path), path, &certs, why)
+                 : pem_certs_read(path_of(dir, name, path), path, &certs, why);
+
+    if (rc != 0) {
+        return rc;
+    }
+    if (sk_X509_num(certs) > TLS_AUTHORITIES_MAX) {
+        sk_X509_pop_free(certs, X509_free);
+        return fail(why, KV_EINVAL, "%s has more than %d certificates", path,
+                    TLS_AUTHORITIES_MAX);
+    }
+    while (sk_X509_num(certs) > 0) {
+        out->all[out->count++] = sk_X509_shift(certs);
+    }
+    sk_X509_free(certs);
+    rc = key_file == NULL ? 0 : key_read(dir, key_file, &out->key, why);
+    for (uint32_t i = 0; out->key != NULL && i < out->count; i++) {
+        if (X509_check_private_key(out->all[i], out->key) == 1 &&
+            (out->own == NULL ||
+             cert_until_ms(out->all[i]) > cert_until_ms(out->own))) {
+            out->own = out->all[i];
+        }
+    }
+    ERR_clear_error();
+    return out->key == NULL || out->own != NULL
+               ? rc
+               : fail(why, KV_EINVAL,
+                      "%s/%s is the key of no certificate in %s; are they of two "
+                      "clusters?",
+                      dir, key_file, name);
+}
+
+/* ---- what a certificate says ---- */
+
+static bool key_hash(const EVP_PKEY *key, uint8_t out[TLS_HASH_BYTES])
+{
+    uint8_t *der = NULL;
+    int len = i2d_PUBKEY(key, &der);
+    bool is_done =
+        len > 0 && EVP_Digest(der, (size_t)len, out, NULL, EVP_sha256(), NULL) == 1;
+
+    OPENSSL_free(der);
+    return is_done;
+}
+
+static void subject_get(const X509 *x, int nid, char out[TLS_WORD_BYTES_MAX + 1])
+{
+    const X509_NAME *subject = X509_get_subject_name(x);
+    int index = X509_NAME_get_index_by_NID(subject, nid, -1);
+    const ASN1_STRING *text;
+
+    out[0] = '\0';
+    if (index >= 0) {
+        text = X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, index));
+        (void)snprintf(out, TLS_WORD_BYTES_MAX + 1, "%.*s", ASN1_STRING_length(text),
+                       (const char *)ASN1_STRING_get0_data(text));
+    }
+}
+
+/* Leaves `out` as it is for an authority that was not made here. */
+static void cluster_get(const X509 *authority, char out[TLS_WORD_BYTES_MAX + 1])
+{
+    char common[TLS_WORD_BYTES_MAX + 1];
+
+    subject_get(authority, NID_commonName, common);
+    if (strncmp(common, AUTHORITY_NAME, strlen(AUTHORITY_NAME)) == 0) {
+        subject_get(authority, NID_organizationName, out);
+    }
+}
+
+int tls_signers_read(const char *dir, const char *key_file, struct tls_signers *out,
+                     char why[TLS_WHY_BYTES])
+{
+    struct bundle b = {0};
+    int rc = bundle_read(dir, "ca.crt", key_file, &b, why);
+
+    *out = (struct tls_signers){0};
+    for (uint32_t i = 0; rc == 0 && i < b.count; i++) {
+        struct tls_authority *a = out->all;
+        uint8_t hash[TLS_HASH_BYTES];
+
+        cluster_get(b.all[i], out->cluster);
+        if (!key_hash(X509_get0_pubkey(b.all[i]), hash)) {
+            rc = fail(why, KV_EINVAL, "%s/ca.crt has a key of an unknown kind", dir);
+            break;
+        }
+        /* A certificate and its renewal are one authority. */
+        while (a < out->all + out->count && memcmp(a->hash, hash, sizeof hash) != 0) {
+            a++;
+        }
+        out->count += a == out->all + out->count;
+        memcpy(a->hash, hash, sizeof hash);
+        a->until_ms = KV_MAX(a->until_ms, cert_until_ms(b.all[i]));
+        a->signs_own |= b.all[i] == b.own;
+    }
+    bundle_close(&b);
+    return rc;
+}
+
+static bool host_is_own(const char *host)
+{
+    bool is_own = false;
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(hosts_own); i++) {
+        is_own = is_own || strcmp(host, hosts_own[i]) == 0;
+    }
+    return is_own;
+}
+
+static void order_take(struct tls_order *o, const GENERAL_NAME *name)
+{
+    char host[HOST_BYTES] = "";
+    size_t used = strlen(o->hosts);
+    int type = 0;
+    const ASN1_STRING *value = GENERAL_NAME_get0_value(name, &type);
+    struct kv_bytes bytes;
+
+    if (type != GEN_URI && type != GEN_DNS && type != GEN_IPADD) {
+        return;
+    }
+    bytes = kv_bytes(ASN1_STRING_get0_data(value), (size_t)ASN1_STRING_length(value));
+    if (type == GEN_URI && o->name.kind == TLS_NOBODY) {
+        o->name.kind = tls_name_parse(bytes, &o->name) ? o->name.kind : TLS_NOBODY;
+    } else if (type == GEN_DNS) {
+        (void)snprintf(host, sizeof host, "%.*s", (int)bytes.len,
+                       (const char *)bytes.data);
+    } else if (type == GEN_IPADD && (bytes.len == 4 || bytes.len == 16)) {
+        (void)inet_ntop(bytes.len == 4 ? AF_INET : AF_INET6, bytes.data, host,
+                        sizeof host);
+    }
+    if (host[0] != '\0' && !host_is_own(host)) {
+        (void)snprintf(o->hosts + used, sizeof o->hosts - used, "%s%s",
+                       used > 0 ? "+" : "", host);
+    }
+}
+
+int tls_order_read(const char *dir, struct tls_order *out, char why[TLS_WHY_BYTES])
+{
+    struct bundle b = {0};
+    int rc = bundle_read(dir, "tls.crt", NULL, &b, why);
+    GENERAL_NAMES *names =
+        rc == 0 ? X509_get_ext_d2i(b.all[0], NID_subject_alt_name, NULL, NULL) : NULL;
+
+    *out = (struct tls_order){0};
+    for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
+        order_take(out, sk_GENERAL_NAME_value(names, i));
+    }
+    if (out->name.kind != TLS_NOBODY) {
+        out->name.from_ms = cert_from_ms(b.all[0]);
+        out->name.until_ms = cert_until_ms(b.all[0]);
+        (void)key_hash(X509_get0_pubkey(b.all[b.count - 1]), out->signer);
+    } else if (rc == 0) {
+        rc = fail(why, KV_EINVAL, "%s/tls.crt names no node or user of kvd", dir);
+    }
+    if (out->name.kind == TLS_ROOT) {
+        subject_get(b.all[0], NID_commonName, out->name.user);
+    }
+    GENERAL_NAMES_free(names);
+    bundle_close(&b);
+    return rc;
+}
+
+/* ---- certificates ---- */
+
+static bool host_is_address(const char *host)
+{
+    struct in6_addr address;
+
+    return inet_pton(AF_INET, host, &address) == 1 ||
+           inet_pton(AF_INET6, host, &address) == 1;
+}
+
+bool tls_host_is_valid(const char *host)
+{
+    const char *name = strncmp(host, "*.", 2) == 0 ? host + 2 : host;
+    size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyz"
+                              "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_");
+
+    return host_is_address(host) ||
+           (name[len] == '\0' && strlen(host) < HOST_BYTES && name[0] != '.' &&
+            name[0] != '-' && strstr(name, "..") == NULL &&
+            strspn(name, "0123456789.") < len);
+}
+
+static bool name_add(GENERAL_NAMES *names, int type, const char *text)
+{
+    GENERAL_NAME *name = a2i_GENERAL_NAME(NULL, NULL, NULL, type, text, 0);
+
+    if (name == NULL || sk_GENERAL_NAME_push(names, name) <= 0) {
+        GENERAL_NAME_free(name);
+        return false;
+    }
+    return true;
+}
+
+static bool host_add(GENERAL_NAMES *names, const char *host)
+{
+    return name_add(names, host_is_address(host) ? GEN_IPADD : GEN_DNS, host);
+}
+
+/* Takes the next host off a list. One that is too long is cut to one that is wrong. */
+static bool host_next(const char **io_list, char out[HOST_BYTES + 1])
+{
+    size_t len = strcspn(*io_list, "+");
+
+    if (**io_list == '\0') {
+        return false;
+    }
+    (void)snprintf(out, HOST_BYTES + 1, "%.*s", (int)len, *io_list);
+    *io_list += len + ((*io_list)[len] == '+');
+    return true;
+}
+
+static bool names_set(X509 *x, const struct tls_name *name, const char *hosts)
+{
+    GENERAL_NAMES *names = GENERAL_NAMES_new();
+    char uri[TLS_URI_BYTES], host[HOST_BYTES + 1];
+    bool is_done;
+
+    tls_name_print(name, uri);
+    is_done = names != NULL && name_add(names, GEN_URI, uri);
+    while (name->kind == TLS_NODE && host_next(&hosts, host)) {
+        is_done = is_done && (host_is_own(host) || host_add(names, host));
+    }
+    for (size_t i = 0; name->kind == TLS_NODE && i < KV_ARRAY_COUNT(hosts_own); i++) {
+        is_done = is_done && host_add(names, hosts_own[i]);
+    }
+    is_done = is_done && X509_add1_ext_i2d(x, NID_subject_alt_name, names, 0, 0) == 1;
+    GENERAL_NAMES_free(names);
+    return is_done;
+}
+
+static bool extension_add(X509 *x, X509 *issuer, int nid, const char *value)
+{
+    X509_EXTENSION *extension;
+    X509V3_CTX ctx;
+    bool is_done;
+
+    X509V3_set_ctx(&ctx, issuer, x, NULL, NULL, 0);
+    extension = X509V3_EXT_nconf_nid(NULL, &ctx, nid, value);
+    is_done = extension != NULL && X509_add_ext(x, extension, -1) == 1;
+    X509_EXTENSION_free(extension);
+    return is_done;
+}
+
+static bool subject_add(X509_NAME *subject, int nid, const char *text)
+{
+    return text[0] == '\0' ||
+           X509_NAME_add_entry_by_NID(subject, nid, MBSTRING_UTF8,
+                                      (const uint8_t *)text, -1, -1, 0) == 1;
+}
+
+static bool subject_set(X509 *x, const char *organization, const char *common)
+{
+    X509_NAME *subject = X509_NAME_new();
+    bool is_done = subject != NULL &&
+                   subject_add(subject, NID_organizationName, organization) &&
+                   subject_add(subject, NID_commonName, common) &&
+                   X509_set_subject_name(x, subject) == 1;
+
+    X509_NAME_free(subject);
+    return is_done;
+}
+
+/* What all have. Of `name` the cluster and the times count. issuer NULL: x itself. */
+static bool certificate_begin(X509 *x, EVP_PKEY *key, const struct tls_name *name,
+                              const char *common, X509 *issuer)
+{
+    BIGNUM *serial = BN_new();
+    X509 *above = issuer != NULL ? issuer : x;
+    bool is_done =
+        serial != NULL &&
+        BN_rand(serial, SERIAL_BITS, BN_RAND_TOP_ONE, BN_RAND_BOTTOM_ANY) == 1 &&
+        BN_to_ASN1_INTEGER(serial, X509_get_serialNumber(x)) != NULL &&
+        X509_set_version(x, X509_VERSION_3) == 1 && X509_set_pubkey(x, key) == 1 &&
+        ASN1_TIME_set(X509_getm_notBefore(x), (time_t)(name->from_ms / 1000)) != NULL &&
+        ASN1_TIME_set(X509_getm_notAfter(x), (time_t)(name->until_ms / 1000)) != NULL &&
+        subject_set(x, name->cluster, common) &&
+        X509_set_issuer_name(x, X509_get_subject_name(above)) == 1 &&
+        extension_add(x, above, NID_subject_key_identifier, "hash") &&
+        extension_add(x, above, NID_basic_constraints,
+                      issuer == NULL ? "critical,CA:TRUE,pathlen:0"
+                                     : "critical,CA:FALSE") &&
+        extension_add(x, above, NID_key_usage,
+                      issuer == NULL ? "critical,keyCertSign,cRLSign"
+                                     : "critical,digitalSignature");
+
+    BN_free(serial);
+    return is_done;
+}
+
+/* Two authorities of one cluster have two names. */
+static bool authority_fill(X509 *x, EVP_PKEY *key, const char *cluster, uint64_t now_ms)
+{
+    struct tls_name name = {.from_ms = now_ms,
+                            .until_ms = now_ms + TLS_AUTHORITY_DAYS * TLS_DAY_MS};
+    uint8_t hash[TLS_HASH_BYTES];
+    char common[TLS_WORD_BYTES_MAX];
+
+    if (!key_hash(key, hash)) {
+        return false;
+    }
+    (void)snprintf(name.cluster, sizeof name.cluster, "%s", cluster);
+    (void)snprintf(common, sizeof common, AUTHORITY_NAME "%08x", kv_get_u32be(hash));
+    return certificate_begin(x, key, &name, common, NULL) &&
+           X509_sign(x, key, EVP_sha256()) > 0;
+}
+
+static bool leaf_fill(X509 *x, EVP_PKEY *key, const struct tls_order *order,
+                      const struct bundle *authority)
+{
+    struct tls_name name = order->name;
+    uint64_t days = name.kind == TLS_NODE   ? TLS_NODE_DAYS
+                    : name.kind == TLS_USER ? TLS_USER_DAYS
+                                            : TLS_ROOT_DAYS;
+    char node[32];
+
+    if (name.cluster[0] == '\0') {
+        cluster_get(authority->own, name.cluster);
+    }
+    name.until_ms =
+        name.until_ms != 0 ? name.until_ms : name.from_ms + days * TLS_DAY_MS;
+    (void)snprintf(node, sizeof node, "node %u", name.node);
+    return name.cluster[0] != '\0' &&
+           certificate_begin(x, key, &name, name.kind == TLS_NODE ? node : name.user,
+                             authority->own) &&
+           extension_add(x, authority->own, NID_authority_key_identifier,
+                         "keyid,issuer") &&
+           extension_add(x, authority->own, NID_ext_key_usage,
+                         name.kind == TLS_NODE ? "serverAuth,clientAuth"
+                                               : "clientAuth") &&
+           names_set(x, &name, order->hosts) &&
+           X509_sign(x, authority->key, EVP_sha256()) > 0;
+}
+
+/* ---- folders ---- */
+
+int tls_make_authority(const char *dir, const char *key_file, const char *cluster,
+                       uint64_t now_ms, char why[TLS_WHY_BYTES])
+{
+    struct bundle b = {0}, made = {0};
+    int rc = exists(dir, "ca.crt") ? bundle_read(dir, "ca.crt", NULL, &b, why) : 0;
+
+    if (rc == 0 && exists(dir, key_file)) {
+        rc = fail(why, KV_EINVAL, "%s/%s exists, and no key is written over another",
+                  dir, key_file);
+    } else if (rc == 0 && b.count == TLS_AUTHORITIES_MAX) {
+        rc = fail(why, KV_EINVAL, "%s/ca.crt has %d authorities, and no room for more",
+                  dir, TLS_AUTHORITIES_MAX);
+    } else if (rc == 0) {
+        X509 *x = X509_new();
+
+        b.all[b.count++] = x;
+        made.key = EVP_EC_gen("P-256");
+        if (x == NULL || made.key == NULL ||
+            !authority_fill(x, made.key, cluster, now_ms)) {
+            rc = fail(why, KV_EIO, "cannot make an authority for %s", dir);
+        }
+    }
+    if (rc == 0 && !exists(dir, ".gitignore")) {
+        rc = tls_make_file(dir, ".gitignore", kv_bytes_str("*\n"), false, why);
+    }
+    /* A certificate without its key vouches for nobody; the other way round is
+     * stuck. */
+    rc = rc != 0 ? rc : pem_write(dir, "ca.crt", &b, why);
+    rc = rc != 0 ? rc : pem_write(dir, key_file, &made, why);
+    bundle_close(&made);
+    bundle_close(&b);
+    return rc;
+}
+
+static int hosts_check(const char *hosts, char *why)
+{
+    char host[HOST_BYTES + 1];
+
+    while (host_next(&hosts, host)) {
+        if (!tls_host_is_valid(host)) {
+            return fail(why, KV_EINVAL, "\"%s\" is no address and no name of a host",
+                        host);
+        }
+    }
+    return 0;
+}
+
+int tls_make_folder(const char *authority_dir, const struct tls_order *order,
+                    const char *dir, char why[TLS_WHY_BYTES])
+{
+    bool keeps_key = !order->wants_new_key && exists(dir, "tls.key");
+    struct bundle authority = {0}, made = {0}, chain = {.count = 2};
+    int rc = hosts_check(order->hosts, why);
+
+    rc = rc != 0 ? rc
+                 : bundle_read(authority_dir, "ca.crt", TLS_CA_KEY, &authority, why);
+    if (rc == 0 && keeps_key) {
+        rc = key_read(dir, "tls.key", &made.key, why);
+    } else if (rc == 0) {
+        made.key = EVP_EC_gen("P-256");
+    }
+    chain.all[0] = X509_new();
+    chain.all[1] = authority.own;
+    if (rc == 0 && (chain.all[0] == NULL || made.key == NULL ||
+                    !leaf_fill(chain.all[0], made.key, order, &authority))) {
+        rc = fail(why, KV_EINVAL, "cannot make a certificate for %s with %s/ca.key",
+                  dir, authority_dir);
+    }
+    EVP_PKEY_free(authority.key);
+    authority.key = NULL;
+    rc = rc != 0 ? rc : pem_write(dir, "ca.crt", &authority, why);
+    rc = rc != 0 || keeps_key ? rc : pem_write(dir, "tls.key", &made, why);
+    rc = rc != 0 ? rc : pem_write(dir, "tls.crt", &chain, why);
+    X509_free(chain.all[0]);
+    bundle_close(&made);
+    bundle_close(&authority);
+    return rc;
+}
+
+int tls_make_cluster(const char *dir, const char *cluster, const char *const *hosts,
+                     uint32_t count, uint64_t now_ms, char why[TLS_WHY_BYTES])
+{
+    struct tls_order order = {.name = {.kind = TLS_NODE, .from_ms = now_ms}};
+    char path[PATH_MAX + 1], name[32];
+    int rc = 0;
+
+    for (uint32_t i = 0; rc == 0 && hosts != NULL && i < count; i++) {
+        rc = strlen(hosts[i]) < sizeof order.hosts
+                 ? hosts_check(hosts[i], why)
+                 : fail(why, KV_EINVAL, "node %u has too many hosts", i + 1);
+    }
+    rc = rc != 0 ? rc : tls_make_authority(dir, TLS_CA_KEY, cluster, now_ms, why);
+    for (uint32_t i = 0; rc == 0 && i < count; i++) {
+        order.name.node = i + 1;
+        (void)snprintf(order.hosts, sizeof order.hosts, "%s",
+                       hosts != NULL ? hosts[i] : "");
+        (void)snprintf(name, sizeof name, "node%u", i + 1);
+        rc = tls_make_folder(dir, &order, path_of(dir, name, path), why);
+    }
+    order = (struct tls_order){.name = {.kind = TLS_ROOT, .from_ms = now_ms}};
+    return rc != 0 ? rc : tls_make_folder(dir, &order, path_of(dir, "root", path), why);
+}
+
+int tls_make_sole(const char *dir, char why[TLS_WHY_BYTES])
+{
+    struct bundle b = {0};
+    int rc = bundle_read(dir, "ca.crt", TLS_CA_KEY, &b, why);
+
+    if (rc == 0) {
+        rc =
+            pem_write(dir, "ca.crt", &(struct bundle){.all = {b.own}, .count = 1}, why);
+    }
+    bundle_close(&b);
+    return rc;
+}

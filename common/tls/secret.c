@@ -1,0 +1,81 @@
+/* common/tls/secret.c - over libcrypto. */
+#include "common/tls/secret.h"
+
+#include <string.h>
+
+/* The plain functions of SHA-256 take no memory, so they cannot fail. */
+#define OPENSSL_SUPPRESS_DEPRECATED
+#include <openssl/crypto.h>
+#include <openssl/evp.h>
+#include <openssl/rand.h>
+#include <openssl/sha.h>
+
+enum {
+    SCRYPT_N = 1 << 14,
+    SCRYPT_R = 8,
+    SCRYPT_P = 1,
+    SCRYPT_BYTES_MAX = 32 * 1024 * 1024,
+};
+
+bool secret_random(uint8_t *out, size_t len)
+{
+    return RAND_bytes(out, (int)len) == 1;
+}
+
+bool secret_make(char out[SECRET_TEXT_BYTES])
+{
+    static const char digits[] =
+        "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
+    size_t len = strlen(SECRET_PREFIX);
+
+    memcpy(out, SECRET_PREFIX, sizeof SECRET_PREFIX);
+    while (len < SECRET_TEXT_BYTES - 1) {
+        uint8_t chance;
+
+        if (!secret_random(&chance, 1)) {
+            return false;
+        }
+        if ((chance & 63u) < sizeof digits - 1) {
+            out[len++] = digits[chance & 63];
+        }
+    }
+    out[len] = '\0';
+    return true;
+}
+
+bool secret_is_made(struct kv_bytes text)
+{
+    return text.len >= strlen(SECRET_PREFIX) &&
+           memcmp(text.data, SECRET_PREFIX, strlen(SECRET_PREFIX)) == 0;
+}
+
+void secret_hash(struct kv_bytes first, struct kv_bytes second,
+                 uint8_t out[SECRET_HASH_BYTES])
+{
+    SHA256_CTX sha;
+
+    (void)SHA256_Init(&sha);
+    (void)SHA256_Update(&sha, first.data, first.len);
+    (void)SHA256_Update(&sha, second.data, second.len);
+    (void)SHA256_Final(out, &sha);
+    secret_wipe(&sha, sizeof sha);
+}
+
+bool secret_hash_password(const uint8_t salt[SECRET_SALT_BYTES],
+                          struct kv_bytes password, uint8_t out[SECRET_HASH_BYTES])
+{
+    return EVP_PBE_scrypt((const char *)password.data, password.len, salt,
+                          SECRET_SALT_BYTES, SCRYPT_N, SCRYPT_R, SCRYPT_P,
+                          SCRYPT_BYTES_MAX, out, SECRET_HASH_BYTES) == 1;
+}
+
+bool secret_equal(const uint8_t a[SECRET_HASH_BYTES],
+                  const uint8_t b[SECRET_HASH_BYTES])
+{
+    return CRYPTO_memcmp(a, b, SECRET_HASH_BYTES) == 0;
+}
+
+void secret_wipe(void *data, size_t len)
+{
+    OPENSSL_cleanse(data, len);
+}

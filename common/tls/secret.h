@@ -1,0 +1,40 @@
+/* common/tls/secret.h - secrets and passwords: made, hashed, compared, wiped.
+ *
+ * Threads:  any.
+ */
+#ifndef KV_COMMON_TLS_SECRET_H
+#define KV_COMMON_TLS_SECRET_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/base/bytes.h"
+#include "common/base/check.h"
+
+#define SECRET_PREFIX "kvd_"
+
+enum {
+    SECRET_SALT_BYTES = 16,
+    SECRET_HASH_BYTES = 32,
+    SECRET_TEXT_BYTES = 37, /* The prefix, 32 letters and digits (190 bits), a NUL. */
+};
+
+/* False: the system has no chance to give. */
+KV_MUST_CHECK bool secret_random(uint8_t *out, size_t len);
+KV_MUST_CHECK bool secret_make(char out[SECRET_TEXT_BYTES]);
+/* Does it begin like one that secret_make() has made? Then it is no password. */
+bool secret_is_made(struct kv_bytes text);
+
+/* SHA-256 of one behind the other. For a made secret: of its salt and its text. */
+void secret_hash(struct kv_bytes first, struct kv_bytes second,
+                 uint8_t out[SECRET_HASH_BYTES]);
+/* scrypt with N 2^14, r 8, p 1: some 70 ms and 16 MiB. False: no memory. */
+KV_MUST_CHECK bool secret_hash_password(const uint8_t salt[SECRET_SALT_BYTES],
+                                        struct kv_bytes password,
+                                        uint8_t out[SECRET_HASH_BYTES]);
+/* In a time that does not depend on where they differ. */
+bool secret_equal(const uint8_t a[SECRET_HASH_BYTES],
+                  const uint8_t b[SECRET_HASH_BYTES]);
+void secret_wipe(void *data, size_t len);
+
+#endif

@@ -1,0 +1,323 @@
+/* common/tls/trust.c - whether the other side's certificate counts, and the words if not. */
+#include <stdarg.h>
+#include <stdio.h>
+
+#include <openssl/err.h>
+#include <openssl/x509v3.h>
+
+#include "common/tls/tls_internal.h"
+
+static bool is_between_nodes(const struct tls *t)
+{
+    return t->role == TLS_SERVES_NODES || t->role == TLS_DIALS_NODE;
+}
+
+/* Says "the certificate of HOST ...", and returns `code`, which picks the alert. */
+KV_PRINTF(3, 4) static int refuse(struct tls *t, int code, const char *format, ...)
+{
+    int len =
+        t->role == TLS_IS_CLIENT
+            ? snprintf(t->why, sizeof t->why, "the certificate of %.100s ", t->host)
+            : snprintf(t->why, sizeof t->why, "its certificate ");
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(t->why + len, sizeof t->why - (size_t)len, format, args);
+    va_end(args);
+    return code;
+}
+
+static int refuse_chain(struct tls *t, int code)
+{
+    switch (code) {
+    case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
+    case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
+    case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
+    case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
+    case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
+    case X509_V_ERR_CERT_SIGNATURE_FAILURE:
+        break;
+    default:
+        return refuse(t, code == X509_V_OK ? X509_V_ERR_UNSPECIFIED : code,
+                      "does not count: %s", X509_verify_cert_error_string(code));
+    }
+    code = X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY;
+    if (t->context->trust == TLS_TRUSTS_SYSTEM) {
+        return refuse(
+            t, code,
+            "is signed by no authority of this system. Name the cluster's: "
+            "kvds://HOST:PORT/?ca=FILE. If an intermediate CA issued it, the node's "
+            "file must include that CA's certificate");
+    }
+    if (t->context->trust == TLS_TRUSTS_HASH) {
+        return refuse(t, code,
+                      "is not signed by the authority that ca= names: another cluster, "
+                      "or it has a new authority. Ask for its present URL");
+    }
+    return refuse(
+        t, code,
+        "is signed by no authority in ca.crt: of another cluster, or one side "
+        "lacks the present ca.crt. If an intermediate CA issued it, its file must "
+        "include that CA's certificate");
+}
+
+/* Of what the node has sent, the authority whose key has our hash. Whatever else that
+ * certificate says, the node's must be signed with this key. */
+static bool trust_by_hash(const struct tls *t, X509_STORE_CTX *store,
+                          STACK_OF(X509) * trusted)
+{
+    STACK_OF(X509) *sent = X509_STORE_CTX_get0_untrusted(store);
+
+    for (int i = 1; i < sk_X509_num(sent); i++) {
+        X509 *cert = sk_X509_value(sent, i);
+        uint8_t hash[TLS_HASH_BYTES];
+
+        if (cert_key_hash(cert, hash) &&
+            memcmp(hash, t->context->ca_hash, sizeof hash) == 0) {
+            X509_STORE_CTX_set0_trusted_stack(store, trusted);
+            X509_STORE_CTX_set_flags(store, X509_V_FLAG_CHECK_SS_SIGNATURE);
+            return sk_X509_push(trusted, cert) > 0;
+        }
+    }
+    return false;
+}
+
+static int judge_chain(struct tls *t, X509_STORE_CTX *store)
+{
+    STACK_OF(X509) *trusted = NULL;
+    int code = X509_V_OK;
+
+    if (t->context->trust != TLS_TRUSTS_SYSTEM) {
+        X509_STORE_CTX_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN);
+        cert_verify_at_any_time(store); /* See judge_times(). */
+    }
+    if (t->context->trust == TLS_TRUSTS_HASH) {
+        trusted = sk_X509_new_null();
+        if (trusted == NULL || !trust_by_hash(t, store, trusted)) {
+            code = refuse_chain(t, X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY);
+        }
+    }
+    if (code == X509_V_OK && X509_verify_cert(store) != 1) {
+        code = refuse_chain(t, X509_STORE_CTX_get_error(store));
+    }
+    sk_X509_free(trusted);
+    return code;
+}
+
+static int judge_times(struct tls *t, STACK_OF(X509) * chain)
+{
+    uint64_t now_ms = cert_now_ms();
+    char day[CERT_DAY_BYTES];
+
+    for (int i = 0; i < sk_X509_num(chain); i++) {
+        const X509 *cert = sk_X509_value(chain, i);
+        const char *whose = i == 0 ? "" : "has an authority that ";
+
+        if (cert_until_ms(cert) < now_ms) {
+            cert_day(cert_until_ms(cert), day);
+            return refuse(t, X509_V_ERR_CERT_HAS_EXPIRED,
+                          "%sended on %s. If this clock is right: kvctl cert %s", whose,
+                          day, i == 0 ? "renew" : "rotate");
+        }
+        if (cert_from_ms(cert) > now_ms + TLS_EARLY_MS) {
+            cert_day(cert_from_ms(cert), day);
+            return refuse(
+                t, X509_V_ERR_CERT_NOT_YET_VALID,
+                "%sbegins only later, on %s: this clock is behind, or that of "
+                "its maker was ahead",
+                whose, day);
+        }
+    }
+    return X509_V_OK;
+}
+
+static int judge_name(struct tls *t, const X509 *cert, struct tls_name *out)
+{
+    const struct tls_name *own = &t->context->facts.own;
+    const char *wrong = cert_name(cert, out);
+    char uri[TLS_URI_BYTES];
+
+    /* The system's CAs certify only host names, and so does the CA of a public.crt. */
+    if (t->context->trust == TLS_TRUSTS_SYSTEM ||
+        (t->role == TLS_IS_CLIENT && t->context->trust == TLS_TRUSTS_FILE &&
+         wrong != NULL && !cert_has_uri(cert))) {
+        *out = (struct tls_name){.kind = TLS_NOBODY};
+        return X509_V_OK;
+    }
+    if (wrong != NULL) {
+        return refuse(t, X509_V_ERR_CERT_REJECTED, "%s; kvctl cert makes a right one",
+                      wrong);
+    }
+    if (own->kind != TLS_NOBODY && strcmp(own->cluster, out->cluster) != 0) {
+        return refuse(t, X509_V_ERR_CERT_REJECTED, "is of the cluster %s, ours of %s",
+                      out->cluster, own->cluster);
+    }
+    if (out->kind != TLS_NODE && (is_between_nodes(t) || t->role == TLS_IS_CLIENT)) {
+        tls_name_print(out, uri);
+        return refuse(t, X509_V_ERR_CERT_REJECTED, "is that of %s, not a node's", uri);
+    }
+    return X509_V_OK;
+}
+
+static int judge_host(struct tls *t, X509 *cert, const struct tls_name *name)
+{
+    char shown[CERT_HOSTS_BYTES], given[CERT_HOSTS_BYTES];
+
+    if (cert_is_for(cert, t->host)) {
+        return X509_V_OK;
+    }
+    cert_hosts(cert, shown, given);
+    if (name->kind != TLS_NODE) {
+        return refuse(t, X509_V_ERR_HOSTNAME_MISMATCH, "is for %s. Use such a name",
+                      shown[0] != '\0' ? shown : "no host");
+    }
+    return refuse(t, X509_V_ERR_HOSTNAME_MISMATCH,
+                  "is for %s. Make one that names it: kvctl cert node %s %u %s%s%s",
+                  shown[0] != '\0' ? shown : "no host", name->cluster, name->node,
+                  given, given[0] != '\0' ? "+" : "", t->host);
+}
+
+static int judge(struct tls *t, X509_STORE_CTX *store)
+{
+    X509 *cert = X509_STORE_CTX_get0_cert(store), *authority;
+    struct tls_name name = {.kind = TLS_NOBODY};
+    STACK_OF(X509) * chain;
+    int code = judge_chain(t, store);
+
+    if (code != X509_V_OK) {
+        return code;
+    }
+    chain = X509_STORE_CTX_get0_chain(store);
+    code = judge_name(t, cert, &name);
+    if (code == X509_V_OK && !is_between_nodes(t)) {
+        code = judge_times(t, chain);
+    }
+    if (code == X509_V_OK && t->role == TLS_IS_CLIENT) {
+        code = judge_host(t, cert, &name);
+    }
+    if (code != X509_V_OK) {
+        return code;
+    }
+    authority = sk_X509_value(chain, sk_X509_num(chain) - 1);
+    if (!cert_key_hash(authority, t->authority_hash) || X509_up_ref(authority) != 1) {
+        return refuse(t, X509_V_ERR_OUT_OF_MEM, "cannot be checked: no memory");
+    }
+    X509_free(t->authority);
+    t->authority = authority;
+    t->peer = name;
+    t->peer.until_ms = cert_chain_until_ms(chain, 0);
+    return X509_V_OK;
+}
+
+int tls_trust_judge(X509_STORE_CTX *store, void *unused)
+{
+    const SSL *ssl =
+        X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
+    int code = judge(SSL_get_app_data(ssl), store);
+
+    (void)unused;
+    X509_STORE_CTX_set_error(store, code);
+    return code == X509_V_OK;
+}
+
+/* ---- what the other side has refused, or done wrong ---- */
+
+static void explain_ended(struct tls *t, const char *who)
+{
+    const struct tls_name *own = &t->context->facts.own;
+    char day[CERT_DAY_BYTES];
+
+    cert_day(own->until_ms, day);
+    if (own->until_ms > cert_now_ms()) {
+        (void)snprintf(t->why, sizeof t->why,
+                       "%.80s says that our certificate or its CA's has expired, but "
+                       "ours is valid until %s; check ca.crt and the clock there",
+                       who, day);
+        return;
+    }
+    if (t->context->facts.warnings.is_intermediate_first) {
+        (void)snprintf(t->why, sizeof t->why,
+                       "%.80s refuses our certificate: an intermediate CA in tls.crt "
+                       "expired on %s; replace it with the renewed one",
+                       who, day);
+        return;
+    }
+    (void)snprintf(t->why, sizeof t->why,
+                   "%.80s says that our certificate has ended; it is valid until %s. "
+                   "Make a new one: kvctl cert %s %s%s%s",
+                   who, day,
+                   own->kind == TLS_ROOT   ? "root"
+                   : own->kind == TLS_USER ? "user"
+                                           : "renew",
+                   own->cluster, own->kind == TLS_USER ? " " : "",
+                   own->kind == TLS_USER ? own->user : "");
+}
+
+static const char *words_of(const struct tls *t, int reason)
+{
+    bool dials = t->role == TLS_IS_CLIENT || t->role == TLS_DIALS_NODE;
+
+    switch (reason) {
+    case SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE:
+    case SSL_R_WRONG_VERSION_NUMBER:
+        if (t->authority != NULL) {
+            return NULL; /* It has shown a certificate. */
+        }
+        if (t->role == TLS_IS_CLIENT) {
+            return "does not speak TLS: it runs without --tls. If that is right, write "
+                   "kvd:// for kvds://. If not, compare both sides' openssl.cnf";
+        }
+        return dials ? "does not speak TLS: it runs without --tls" : NULL;
+    case SSL_R_TLSV1_ALERT_UNKNOWN_CA:
+        return "does not know the authority of our certificate: it is of another "
+               "cluster, or one side lacks the present ca.crt. If an intermediate CA "
+               "issued ours, append that CA's certificate to tls.crt";
+    case SSL_R_SSLV3_ALERT_BAD_CERTIFICATE:
+    case SSL_R_SSLV3_ALERT_UNSUPPORTED_CERTIFICATE:
+    case SSL_R_SSLV3_ALERT_CERTIFICATE_UNKNOWN:
+        return dials
+                   ? "refuses our certificate; its log says why"
+                   : "refuses our certificate, which may lack the name that it dialled";
+    case SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED:
+    case SSL_R_TLSV1_ALERT_NO_APPLICATION_PROTOCOL:
+        return "serves something else at this port; compare its ports for clients, "
+               "peers and HTTP";
+    case SSL_R_NO_APPLICATION_PROTOCOL:
+        return "asks for a protocol that this port does not serve (ALPN)";
+    case SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE:
+        return "has no certificate, and this port is for nodes";
+    case SSL_R_UNSUPPORTED_PROTOCOL:
+    case SSL_R_VERSION_TOO_LOW:
+        return "speaks a version of TLS that is too old: clients need 1.2, nodes 1.3, "
+               "and openssl.cnf may require more";
+    case SSL_R_TLSV1_ALERT_PROTOCOL_VERSION:
+    case SSL_R_NO_SHARED_CIPHER:
+    case SSL_R_NO_SHARED_GROUPS:
+    case SSL_R_NO_SUITABLE_KEY_SHARE:
+        return "has no TLS version, cipher suite or group in common with this side; "
+               "compare both sides' openssl.cnf";
+    default:
+        return NULL;
+    }
+}
+
+void tls_trust_explain(struct tls *t)
+{
+    unsigned long error = ERR_peek_last_error();
+    int reason = ERR_GET_LIB(error) == ERR_LIB_SSL ? ERR_GET_REASON(error) : 0;
+    const char *theirs = ERR_reason_error_string(error);
+    const char *who = t->role == TLS_IS_CLIENT ? t->host : "it";
+    const char *words = words_of(t, reason);
+
+    if (t->why[0] != '\0') {
+        return;
+    }
+    if (reason == SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED) {
+        explain_ended(t, who);
+    } else if (words != NULL) {
+        (void)snprintf(t->why, sizeof t->why, "%.100s %s", who, words);
+    } else {
+        (void)snprintf(t->why, sizeof t->why, "TLS with %.100s failed: %s", who,
+                       theirs != NULL ? theirs : "bytes that break the protocol");
+    }
+}

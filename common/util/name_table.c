@@ -1,0 +1,111 @@
+/* common/util/name_table.c - chains, twice as many when they hold one object each. */
+#include "common/util/name_table.h"
+
+#include "common/base/hash.h"
+
+enum {
+    NAMES_FEW = 8,
+};
+
+void names_close(struct names *t)
+{
+    if (t->arena == NULL) {
+        kv_mem_free(t->chains);
+    }
+    *t = (struct names){.seed = t->seed, .arena = t->arena};
+}
+
+static uint32_t hash_of(const struct names *t, uint8_t kind, struct kv_bytes name)
+{
+    return (uint32_t)kv_hash64_seed(name.data, name.len, t->seed) + kind;
+}
+
+static struct named **chain_of(struct names *t, uint32_t hash)
+{
+    return t->chains == NULL ? &t->few : &t->chains[hash & (t->chains_count - 1)];
+}
+
+void *names_find(const struct names *t, uint8_t kind, struct kv_bytes name)
+{
+    struct named *at;
+    uint32_t hash;
+
+    if (t->count == 0) {
+        return NULL;
+    }
+    hash = hash_of(t, kind, name);
+    at = t->chains == NULL ? t->few : t->chains[hash & (t->chains_count - 1)];
+    while (at != NULL &&
+           (at->hash != hash || at->kind != kind || !kv_bytes_equal(at->name, name))) {
+        at = at->next;
+    }
+    return at;
+}
+
+void *names_next(const struct names *t, const struct named *item)
+{
+    uint32_t i = item == NULL ? 0 : (item->hash & (t->chains_count - 1)) + 1;
+
+    if (item != NULL && item->next != NULL) {
+        return item->next;
+    }
+    if (t->chains == NULL) {
+        return item == NULL ? t->few : NULL;
+    }
+    while (i < t->chains_count && t->chains[i] == NULL) {
+        i++;
+    }
+    return i < t->chains_count ? t->chains[i] : NULL;
+}
+
+static void link_in(struct names *t, struct named *item)
+{
+    struct named **chain = chain_of(t, item->hash);
+
+    item->next = *chain;
+    *chain = item;
+}
+
+static void grow(struct names *t)
+{
+    struct names old = *t;
+    uint32_t count = KV_MAX(2 * t->chains_count, (uint32_t)4 * NAMES_FEW);
+    size_t bytes = count * sizeof(struct named *);
+    struct named **chains =
+        t->arena != NULL ? arena_zalloc(t->arena, bytes) : kv_mem_zalloc(bytes);
+    struct named *next;
+
+    if (chains == NULL) {
+        return;
+    }
+    t->chains = chains;
+    t->chains_count = count;
+    t->few = NULL;
+    for (struct named *at = names_next(&old, NULL); at != NULL; at = next) {
+        next = names_next(&old, at);
+        link_in(t, at);
+    }
+    names_close(&old);
+}
+
+void names_add(struct names *t, struct named *item)
+{
+    if (t->count >= KV_MAX(t->chains_count, (uint32_t)NAMES_FEW)) {
+        grow(t);
+    }
+    item->hash = hash_of(t, item->kind, item->name);
+    link_in(t, item);
+    t->count++;
+}
+
+void names_remove(struct names *t, struct named *item)
+{
+    struct named **at = chain_of(t, item->hash);
+
+    while (*at != item) {
+        KV_ASSERT(*at != NULL);
+        at = &(*at)->next;
+    }
+    *at = item->next;
+    t->count--;
+}

@@ -1,0 +1,333 @@
+/* common/util/parse.c - see parse.h. */
+#include "common/util/parse.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <strings.h>
+
+#include "common/base/check.h"
+#include "common/util/suggest.h"
+
+/* ---- around a value ---- */
+
+/* Blanks that are more than one byte: no-break space, byte-order mark, zero width. */
+static const char *const wide_blanks[] = {"\xc2\xa0", "\xef\xbb\xbf", "\xe2\x80\x8b"};
+
+static const char *const quotes[][2] = {
+    {"\"", "\""},
+    {"'", "'"},
+    {"\xe2\x80\x9c", "\xe2\x80\x9d"}, /* 66 above, 99 above, */
+    {"\xe2\x80\x9e", "\xe2\x80\x9c"}, /* 99 below, 66 above, */
+    {"\xe2\x80\x98", "\xe2\x80\x99"}, /* 6 above, 9 above. */
+};
+
+static bool begins(struct kv_bytes text, const char *with)
+{
+    size_t len = strlen(with);
+
+    return text.len >= len && memcmp(text.data, with, len) == 0;
+}
+
+static bool ends(struct kv_bytes text, const char *with)
+{
+    size_t len = strlen(with);
+
+    return text.len >= len && memcmp(text.data + text.len - len, with, len) == 0;
+}
+
+/* Bytes of the blank at one end of the text, 0 when there is none. */
+static size_t blank_len(struct kv_bytes text, bool at_end)
+{
+    if (text.len > 0 && text.data[at_end ? text.len - 1 : 0] <= ' ') {
+        return 1;
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(wide_blanks); i++) {
+        if (at_end ? ends(text, wide_blanks[i]) : begins(text, wide_blanks[i])) {
+            return strlen(wide_blanks[i]);
+        }
+    }
+    return 0;
+}
+
+struct kv_bytes typed_trim(struct kv_bytes text)
+{
+    size_t len;
+
+    while ((len = blank_len(text, false)) > 0) {
+        text = kv_bytes(text.data + len, text.len - len);
+    }
+    while ((len = blank_len(text, true)) > 0) {
+        text.len -= len;
+    }
+    return text;
+}
+
+struct kv_bytes typed_bare(struct kv_bytes text)
+{
+    text = typed_trim(text);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(quotes); i++) {
+        size_t open = strlen(quotes[i][0]);
+        size_t both = open + strlen(quotes[i][1]);
+
+        if (text.len >= both && begins(text, quotes[i][0]) &&
+            ends(text, quotes[i][1])) {
+            return kv_bytes(text.data + open, text.len - both);
+        }
+    }
+    return text;
+}
+
+/* ---- files ---- */
+
+size_t typed_char_len(const uint8_t *p, size_t left)
+{
+    uint32_t code;
+    size_t len;
+
+    if (p[0] < 0x80) {
+        return 1;
+    }
+    len = p[0] >= 0xf0 ? 4 : p[0] >= 0xe0 ? 3 : 2;
+    if (p[0] < 0xc2 || p[0] > 0xf4 || len > left) {
+        return 0;
+    }
+    code = p[0] & (0x7fu >> len);
+    for (size_t i = 1; i < len; i++) {
+        if ((p[i] & 0xc0) != 0x80) {
+            return 0;
+        }
+        code = code << 6 | (p[i] & 0x3fu);
+    }
+    if ((len == 3 && code < 0x800) || (len == 4 && code < 0x10000) || code > 0x10ffff ||
+        (code >= 0xd800 && code <= 0xdfff)) {
+        return 0;
+    }
+    return len;
+}
+
+bool typed_is_utf8(struct kv_bytes text)
+{
+    size_t len;
+
+    for (size_t i = 0; i < text.len; i += len) {
+        len = typed_char_len(text.data + i, text.len - i);
+        if (len == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+size_t typed_utf8_write(uint32_t code, uint8_t *out)
+{
+    static const uint8_t first[] = {0, 0, 0xc0, 0xe0, 0xf0};
+    size_t len = code < 0x80 ? 1 : code < 0x800 ? 2 : code < 0x10000 ? 3 : 4;
+
+    for (size_t i = len - 1; i > 0; i--) {
+        out[i] = (uint8_t)(0x80 | (code & 0x3f));
+        code >>= 6;
+    }
+    out[0] = (uint8_t)(first[len] | code);
+    return len;
+}
+
+int typed_utf16_high(struct kv_bytes file)
+{
+    if (file.len < 2) {
+        return -1;
+    }
+    if (begins(file, "\xff\xfe") || (file.data[0] != 0 && file.data[1] == 0)) {
+        return 1;
+    }
+    return begins(file, "\xfe\xff") || (file.data[0] == 0 && file.data[1] != 0) ? 0
+                                                                                : -1;
+}
+
+size_t typed_utf16_next(struct kv_bytes rest, int high, uint32_t *out)
+{
+    uint32_t low;
+
+    if (rest.len < 2) {
+        return 0;
+    }
+    *out = (uint32_t)rest.data[high] << 8 | rest.data[1 - high];
+    if (*out < 0xd800 || *out > 0xdbff) {
+        return 2;
+    }
+    if (rest.len < 4) {
+        return 0;
+    }
+    low = (uint32_t)rest.data[2 + high] << 8 | rest.data[3 - high];
+    if (low < 0xdc00 || low > 0xdfff) {
+        return 2;
+    }
+    *out = 0x10000 + ((*out & 0x3ff) << 10) + (low & 0x3ff);
+    return 4;
+}
+
+bool typed_decode(struct kv_bytes file, struct buf *out)
+{
+    int high = file.len % 2 == 0 ? typed_utf16_high(file) : -1;
+    uint32_t before = 0;
+    uint32_t code;
+    uint8_t bytes[4];
+    size_t len = 1;
+
+    if (begins(file, "\xef\xbb\xbf")) {
+        file = kv_bytes(file.data + 3, file.len - 3);
+    }
+    for (size_t i = 0; i < file.len; i += len, before = code) {
+        code = file.data[i];
+        if (high >= 0) {
+            len = typed_utf16_next(kv_bytes(file.data + i, file.len - i), high, &code);
+        }
+        if (code == 0 || len == 0) {
+            return false;
+        }
+        if ((code == '\n' && before == '\r') || code == 0xfeff) {
+            continue;
+        }
+        if (high < 0 && code != '\r') {
+            buf_append(out, &file.data[i], 1);
+        } else {
+            buf_append(out, bytes, typed_utf8_write(code == '\r' ? '\n' : code, bytes));
+        }
+    }
+    return true;
+}
+
+/* ---- messages ---- */
+
+void typed_escape(const char *text, char *out, size_t out_bytes)
+{
+    size_t len = 0;
+
+    KV_ASSERT(out_bytes > 0);
+    for (const char *p = text; *p != '\0'; p++) {
+        unsigned char byte = (unsigned char)*p;
+        char shown[8] = {*p};
+
+        if (byte < 0x20 || byte == 0x7f) {
+            const char *letter = strchr("\rr\nn\tt", byte);
+
+            (void)snprintf(shown, sizeof shown, letter != NULL ? "\\%c" : "\\x%02x",
+                           letter != NULL ? letter[1] : byte);
+        }
+        if (len + strlen(shown) >= out_bytes) {
+            break;
+        }
+        memcpy(out + len, shown, strlen(shown));
+        len += strlen(shown);
+    }
+    out[len] = '\0';
+}
+
+/* ---- paths ---- */
+
+bool typed_home(const char *path, const char *home, char *out, size_t out_bytes)
+{
+    int len;
+
+    if (home == NULL || home[0] == '\0' || path[0] != '~' ||
+        (path[1] != '/' && path[1] != '\0')) {
+        return false;
+    }
+    len = snprintf(out, out_bytes, "%s%s", home, path + 1);
+    return len > 0 && (size_t)len < out_bytes;
+}
+
+/* ---- numbers with units ---- */
+
+struct unit {
+    const char *names; /* With a blank around each. */
+    uint64_t factor;
+};
+
+/* The factor of the unit that begins at `text`, and where it ends. 0: there is none. */
+static uint64_t unit_find(const struct unit *units, size_t count, const char **text)
+{
+    char word[16] = "";
+    size_t len = 0;
+
+    while (((*text)[len] | 0x20) >= 'a' && ((*text)[len] | 0x20) <= 'z') {
+        len++;
+    }
+    if (len >= sizeof word) {
+        return 0;
+    }
+    memcpy(word, *text, len);
+    for (size_t i = 0; i < count; i++) {
+        if (words_one_of(word, units[i].names)) {
+            *text += len;
+            return units[i].factor;
+        }
+    }
+    return 0;
+}
+
+/* Adds up numbers with their units; one without counts `bare`, 0: there must be one. */
+static bool amount_parse(const char *text, const struct unit *units, size_t count,
+                         uint64_t bare, uint64_t *out)
+{
+    const char *begin = text + strspn(text, " ");
+    double sum = 0;
+    bool is_bare = false;
+
+    text = begin;
+    do {
+        char *end = NULL;
+        double value;
+        uint64_t factor;
+
+        if (is_bare || *text == '\0' || strchr("+.0123456789", *text) == NULL ||
+            (text[1] | 0x20) == 'x') {
+            return false;
+        }
+        value = strtod(text, &end);
+        if (end == text) {
+            return false;
+        }
+        end += strspn(end, " ");
+        factor = unit_find(units, count, (const char **)&end);
+        is_bare = factor == 0;
+        if (is_bare && text != begin) {
+            return false; /* 1m30: of what? */
+        }
+        text = end;
+        sum += value * (double)(is_bare ? bare : factor);
+        text += strspn(text, " ");
+    } while (*text != '\0');
+    if (!(sum >= 0 && sum < 9e18)) {
+        return false;
+    }
+    *out = (uint64_t)sum;
+    return true;
+}
+
+bool typed_size(const char *text, uint64_t *out_bytes)
+{
+    static const struct unit units[] = {
+        {" b byte bytes ", 1},
+        {" k kb kib ", UINT64_C(1) << 10},
+        {" m mb mib ", UINT64_C(1) << 20},
+        {" g gb gib ", UINT64_C(1) << 30},
+        {" t tb tib ", UINT64_C(1) << 40},
+    };
+
+    /* 1.000 alone is a thousand to some and one to others. */
+    return (strchr(text, '.') == NULL || text[strspn(text, " +.0123456789")] != '\0') &&
+           amount_parse(text, units, KV_ARRAY_COUNT(units), 1, out_bytes);
+}
+
+bool typed_time(const char *text, uint64_t bare_ms, uint64_t *out_ms)
+{
+    static const struct unit units[] = {
+        {" ms msec msecs millisecond milliseconds ", 1},
+        {" s sec secs second seconds ", 1000},
+        {" m min mins minute minutes ", 60 * 1000},
+        {" h hr hrs hour hours ", 3600 * 1000},
+        {" d day days ", 24 * 3600 * 1000},
+    };
+
+    return amount_parse(text, units, KV_ARRAY_COUNT(units), bare_ms, out_ms);
+}

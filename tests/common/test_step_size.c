@@ -1,0 +1,64 @@
+/* tests/common/test_step_size.c - no step takes more than a test lets it. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+#include <cmocka.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "common/base/check.h"
+#include "common/base/step_size.h"
+
+static void no_step_takes_more_than_it_may(void **state)
+{
+    (void)state;
+    portion_set(3);
+    assert_int_equal(portion(256), 3);
+    assert_int_equal(portion(3), 3);
+    assert_int_equal(portion(2), 2);
+    portion_set(UINT32_MAX);
+    assert_int_equal(portion(256), 256);
+    portion_set(0);
+}
+
+/* The program starts itself, as those do that run with small steps. */
+static void the_environment_says_it_for_a_whole_run(void **state)
+{
+    static const char *const values[] = {"0", "3", "300"};
+    static const int want[] = {100, 3, 100};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(values); i++) {
+        int status;
+        pid_t pid = fork();
+
+        assert_true(pid >= 0);
+        if (pid == 0) {
+            (void)setenv("KV_PORTION", values[i], 1);
+            (void)execl("/proc/self/exe", "test_portion", "--print", NULL);
+            _exit(1);
+        }
+        assert_int_equal(waitpid(pid, &status, 0), pid);
+        assert_true(WIFEXITED(status));
+        assert_int_equal(WEXITSTATUS(status), want[i]);
+    }
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(no_step_takes_more_than_it_may),
+        cmocka_unit_test(the_environment_says_it_for_a_whole_run),
+    };
+
+    if (argc > 1 && strcmp(argv[1], "--print") == 0) {
+        return (int)portion(100);
+    }
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("base/portion", tests, NULL, NULL);
+}

@@ -1,0 +1,61 @@
+/* tests/common/test_suggest.c - which known word a mistyped one was meant to be. */
+#include "tests/rpc/rpc_test.h"
+
+#include <limits.h>
+
+#include "common/util/suggest.h"
+
+static void a_word_is_found_whole_only(void **state)
+{
+    (void)state;
+    assert_true(words_one_of("Set", " put set "));
+    assert_false(words_one_of("se", " put set "));
+    assert_false(words_one_of("put set", " put set "));
+    assert_false(words_one_of("", " put set "));
+    assert_true(words_one_of("a", " aa a "));
+}
+
+static void words_are_as_far_apart_as_edits(void **state)
+{
+    (void)state;
+    assert_int_equal(words_distance("put", "put"), 0);
+    assert_int_equal(words_distance("putt", "put"), 1);
+    assert_int_equal(words_distance("ptu", "put"), 1); /* Neighbours swapped. */
+    assert_int_equal(words_distance("statsu", "status"), 1);
+    assert_int_equal(words_distance("", "get"), 3);
+    assert_int_equal(words_distance("kitten", "sitting"), 3);
+    assert_int_equal(words_distance("ab", "ba"), 1);
+    assert_int_equal(words_distance("xab", "xba"), 1);
+    assert_int_equal(words_distance("abc", "bca"), 2);
+}
+
+/* Both ways, and up to the greatest length. */
+static void a_distance_is_at_most_the_longer_word(void **state)
+{
+    char a[WORDS_BYTES_MAX + 2] = "";
+    char b[WORDS_BYTES_MAX + 2] = "";
+
+    (void)state;
+    for (int i = 0; i <= WORDS_BYTES_MAX + 1; i++) {
+        for (int j = 0; j <= WORDS_BYTES_MAX + 1; j++) {
+            int longer = i > j ? i : j;
+
+            memset(a, 'a', sizeof a);
+            memset(b, 'b', sizeof b);
+            a[i] = b[j] = '\0';
+            assert_int_equal(words_distance(a, b),
+                             longer > WORDS_BYTES_MAX ? INT_MAX : longer);
+            memset(b, 'a', (size_t)j);
+            assert_int_equal(words_distance(a, b),
+                             longer > WORDS_BYTES_MAX ? INT_MAX : abs(i - j));
+        }
+    }
+}
+
+static const struct CMUnitTest tests[] = {
+    cmocka_unit_test(a_word_is_found_whole_only),
+    cmocka_unit_test(words_are_as_far_apart_as_edits),
+    cmocka_unit_test(a_distance_is_at_most_the_longer_word),
+};
+
+TEST_MAIN("rpc/words", tests)
