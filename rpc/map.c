@@ -2,7 +2,7 @@
 #include "rpc/map.h"
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/pack.h"
 #include "rpc/slot.h"
 #include "common/util/text.h"

@@ -9,7 +9,7 @@
  *    "nodes":  [{"id", "host", "client", "peer", "http", "zone"}...]   ascending ids
  *    "groups": [{"id", "w", "replicas": [[replica, node]...]}...]}     ascending ids
  *
- * From feature level 2 on (rpc/level.h) nodes are replaced, and "v" is 2. Then the map
+ * From feature level 2 on (rpc/feature_level.h) nodes are replaced, and "v" is 2. Then the map
  * has two more keys, "level" and "next", each node "incarnation" and "meta", and each
  * group "founders": [replica...]. From level 3 on nodes come and go, "v" is 3, the map
  * has "copies", "w", "heal" and "last_node", each node "state", "reader" and "gone",
@@ -102,7 +102,7 @@ struct map_group {
 struct map {
     uint64_t cluster; /* Cluster id; 0 before the cluster exists. */
     uint64_t epoch;   /* Grows with every change; 0: empty map. */
-    uint32_t level;   /* Feature level of the cluster (rpc/level.h); >= 1. */
+    uint32_t level;   /* Feature level of the cluster (rpc/feature_level.h); >= 1. */
     raft_id next;     /* From it on no replica's number was ever given; 0: level 1. */
     uint32_t copies;  /* Of each group, as far as there are nodes; 0: below level 3. */
     uint32_t w;       /* Of a group that gets to so many; 0: the majority. */

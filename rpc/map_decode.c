@@ -5,7 +5,7 @@
  * there are: a newer one has names behind those of the older.
  */
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/map.h"
 #include "rpc/scan.h"
 #include "common/util/text.h"

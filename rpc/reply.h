@@ -215,7 +215,7 @@ void rpc_reply_unwatch(struct buf *b, uint32_t msgid, const struct rpc_at *at,
 
 /* What cluster.status says of the whole cluster. */
 struct rpc_cluster {
-    uint32_t level;     /* Feature level (rpc/level.h), */
+    uint32_t level;     /* Feature level (rpc/feature_level.h), */
     uint32_t level_max; /* and the highest that all nodes speak; 0: one is down. */
     uint32_t differing; /* Groups whose replicas hold different data. */
     /* Groups of the answering node, `meta` among them, whose voters do not follow the
@@ -276,7 +276,7 @@ void rpc_reply_change(struct buf *b, uint32_t msgid, const struct rpc_at *at,
 
 /* cluster.door. user.list and user.fetch are answered as a get: `value` is the table,
  * `rev` its revision; user.set as a cas. cluster.facts as a get: `value` is the report
- * (rpc/facts.h). */
+ * (rpc/admin/diagnostics.h). */
 void rpc_reply_door(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                     const struct rpc_door *door);
 

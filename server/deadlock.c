@@ -1,7 +1,7 @@
 /* server/deadlock.c - rounds of questions, and the ends of victims. */
 #include "server/deadlock.h"
 
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/apply/fields.h"
 #include "server/node_parts.h"
 #include "server/request/ask.h"

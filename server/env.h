@@ -91,7 +91,7 @@ struct env_ops {
     /* Starts to connect to a peer's port. The result comes as node_link_open() or
      * node_link_closed(). Returns the link's id, never reused, never 0. */
     uint64_t (*link_dial)(struct env *e, const char *host, uint16_t port);
-    /* Queues whole frames (rpc/peer.h); the bytes are copied. 0, KV_EBUSY (output
+    /* Queues whole frames (rpc/peer/peer.h); the bytes are copied. 0, KV_EBUSY (output
      * bound reached, nothing queued), KV_ECLOSED. */
     int (*link_send)(struct env *e, uint64_t link, struct kv_bytes frames);
     /* Bytes queued and not yet taken by the kernel. */
@@ -115,7 +115,7 @@ struct env_ops {
     void (*certificates)(struct env *e, struct rpc_door *out);
     /* False: without --tls. May be NULL. */
     bool (*tls)(struct env *e, struct env_tls *out);
-    /* Fills in what only the machine can tell (rpc/facts.h): file system, free space,
+    /* Fills in what only the machine can tell (rpc/admin/diagnostics.h): file system, free space,
      * the clock's state, files, memory, io_uring. Texts live as long as `e`. May be
      * NULL. */
     void (*machine)(struct env *e, struct facts *out);

@@ -11,7 +11,7 @@
 
 #include "common/base/arena.h"
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "common/util/parse.h"
 #include "server/admin/banner.h"
 #include "server/admin/config.h"

@@ -4,8 +4,8 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
-#include "rpc/audit.h"
-#include "rpc/level.h"
+#include "rpc/admin/audit.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/balance.h"
 #include "server/request/conn.h"

@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/balance.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/members.h"

@@ -13,7 +13,7 @@
 #ifndef KV_SERVER_STAGES_H
 #define KV_SERVER_STAGES_H
 
-#include "rpc/facts.h"
+#include "rpc/admin/diagnostics.h"
 #include "rpc/trace.h"
 #include "server/node.h"
 

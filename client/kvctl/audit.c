@@ -11,7 +11,7 @@
 #include <stdio.h>
 #include <sys/stat.h>
 
-#include "rpc/audit_check.h"
+#include "rpc/admin/audit_check.h"
 #include "common/tls/secret.h"
 
 enum {

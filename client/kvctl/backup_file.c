@@ -12,9 +12,9 @@
 
 #include "common/base/arena.h"
 #include "common/base/hash.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "common/base/step_size.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "common/util/parse.h"
 #include "common/tls/base64.h"
 

@@ -1,6 +1,6 @@
 /* client/kvctl/backup_filter.c - the bits of Bloom filters, behind all keys. */
 #include "client/kvctl/backup_take.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 
 /* How the value of a Bloom filter begins (server/run/object.h). */
 #define FILTER_HEAD           \

@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/backup_take.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 
 enum {
     MOMENT_READS = 20,

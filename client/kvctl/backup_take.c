@@ -6,7 +6,7 @@
 
 #include "client/kvctl/ttl.h"
 #include "common/base/step_size.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/user.h"
 
 enum {

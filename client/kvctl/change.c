@@ -6,7 +6,7 @@
 
 #include "client/kvctl/look.h"
 #include "common/util/address.h"
-#include "rpc/advice.h"
+#include "rpc/admin/health.h"
 #include "rpc/limits.h"
 #include "common/tls/make.h"
 

@@ -6,7 +6,7 @@
 #define KV_CLIENT_KVCTL_CHECK_H
 
 #include "client/kvctl/look.h"
-#include "rpc/advice.h"
+#include "rpc/admin/health.h"
 
 /* Asks one of the nodes that are up for the report, and those that it has not heard for
  * their own facts. Says nothing itself. The report lives in ctl->arena.

@@ -4,7 +4,7 @@
 #include "common/base/bytes.h"
 
 enum {
-    SENDER_AT = 24, /* In the head of a frame: rpc/peer.h. */
+    SENDER_AT = 24, /* In the head of a frame: rpc/peer/peer.h. */
     NAME_BYTES = SENDER_AT + 4,
     END_BYTES = 32 * 1024,
     BACKLOG = 128,

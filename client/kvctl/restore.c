@@ -12,7 +12,7 @@
 
 #include "client/kvctl/notes.h"
 #include "client/kvctl/restore.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 
 enum {
     RESTORE_TIMEOUT_MS = 30 * 1000, /* Of each call: an election must not end it. */

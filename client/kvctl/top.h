@@ -6,7 +6,7 @@
 #define KV_CLIENT_KVCTL_TOP_H
 
 #include "client/kvctl/ctl.h"
-#include "rpc/facts.h"
+#include "rpc/admin/diagnostics.h"
 
 /* Times are 0 where nothing came. */
 struct top_row {

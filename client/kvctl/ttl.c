@@ -1,7 +1,7 @@
 /* client/kvctl/ttl.c - repeats a read whose TTLs were capped. */
 #include "client/kvctl/ttl.h"
 
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 
 static bool has_capped_ttl(const struct kv_result *r)
 {

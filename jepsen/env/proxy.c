@@ -21,7 +21,7 @@
 #include "common/base/arena.h"
 #include "common/base/bytes.h"
 #include "common/base/err.h"
-#include "rpc/peer.h"
+#include "rpc/peer/peer.h"
 #include "common/tls/channel.h"
 
 enum {

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "jepsen/nemesis/nemesis_parts.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 
 enum {
     UPGRADE_STOP_MS = 30000,

@@ -3,7 +3,7 @@
 
 #include "common/base/err.h"
 #include "common/util/address.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/admin/ignored.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/forming.h"

@@ -1,11 +1,11 @@
-/* server/admin/facts.h - what this node knows by itself, in the form of rpc/facts.h.
+/* server/admin/facts.h - what this node knows by itself, in the form of rpc/admin/diagnostics.h.
  *
  * Threads:  loop thread.
  */
 #ifndef KV_SERVER_ADMIN_FACTS_H
 #define KV_SERVER_ADMIN_FACTS_H
 
-#include "rpc/facts.h"
+#include "rpc/admin/diagnostics.h"
 #include "server/node.h"
 
 /* Makes a report in which only this node has facts; the others are FACTS_NONE.

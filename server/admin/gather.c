@@ -2,7 +2,7 @@
 #include "server/admin/gather.h"
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/admin/facts.h"
 #include "server/cluster/peers.h"
 #include "server/node_parts.h"

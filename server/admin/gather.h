@@ -11,7 +11,7 @@
 #ifndef KV_SERVER_ADMIN_GATHER_H
 #define KV_SERVER_ADMIN_GATHER_H
 
-#include "rpc/facts.h"
+#include "rpc/admin/diagnostics.h"
 #include "server/node.h"
 
 enum {

@@ -9,7 +9,7 @@
 #ifndef KV_SERVER_ADMIN_IGNORED_H
 #define KV_SERVER_ADMIN_IGNORED_H
 
-#include "rpc/facts.h"
+#include "rpc/admin/diagnostics.h"
 #include "server/node.h"
 
 struct ignored_setting {

@@ -10,7 +10,7 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
-#include "rpc/spare.h"
+#include "rpc/admin/fault_tolerance.h"
 #include "server/admin/facts.h"
 #include "server/admin/gather.h"
 #include "server/door/door.h"

@@ -8,7 +8,7 @@
 #ifndef KV_SERVER_ADMIN_OVERVIEW_H
 #define KV_SERVER_ADMIN_OVERVIEW_H
 
-#include "rpc/advice.h"
+#include "rpc/admin/health.h"
 
 /* Appends one line; the buffer's error tells whether it fitted. */
 void overview_write(const struct facts_report *r, const struct advice *advice,

@@ -8,7 +8,7 @@
 #ifndef KV_SERVER_ADMIN_PREFLIGHT_H
 #define KV_SERVER_ADMIN_PREFLIGHT_H
 
-#include "rpc/facts.h"
+#include "rpc/admin/diagnostics.h"
 #include "server/admin/config.h"
 
 struct preflight {

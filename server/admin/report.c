@@ -3,7 +3,7 @@
 
 #include "common/base/err.h"
 #include "raft/record.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/admin/print.h"
 #include "server/admin/tojson.h"
 #include "server/apply/apply.h"

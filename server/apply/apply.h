@@ -220,7 +220,7 @@ KV_MUST_CHECK int apply_map_read(struct state *st, struct arena *arena,
 /* Group meta: the revision of the table of users; 0: there never was one. */
 KV_MUST_CHECK int apply_users_rev(struct apply *a, struct arena *arena,
                                   uint64_t *out_rev);
-/* The seals of a node's audit log (rpc/audit.h), oldest first, in `arena`. */
+/* The seals of a node's audit log (rpc/admin/audit.h), oldest first, in `arena`. */
 KV_MUST_CHECK int apply_seals_read(struct apply *a, uint32_t node, struct arena *arena,
                                    struct kv_bytes *out);
 

@@ -53,7 +53,7 @@
  *   REFOUND    u64 least revision that it may have itself
  *   USER_SET   u64 revision of the row that it replaces (0: none), u8 author bytes, u8
  *              name bytes, u32 row bytes (0: it is deleted), author, name, row
- *   AUDIT_SEAL a seal of rpc/audit.h
+ *   AUDIT_SEAL a seal of rpc/admin/audit.h
  *
  * A replica that meets a version, kind or prefix that it does not know must not go on:
  * it would apply something else than the others.
@@ -68,8 +68,8 @@
 
 #include "common/base/bytes.h"
 #include "common/base/check.h"
-#include "rpc/audit.h"
-#include "rpc/level.h"
+#include "rpc/admin/audit.h"
+#include "rpc/feature_level.h"
 #include "rpc/limits.h"
 
 enum {

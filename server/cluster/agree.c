@@ -2,7 +2,7 @@
 #include "server/cluster/agree.h"
 
 #include "common/base/step_size.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/peers_parts.h"
 #include "server/node_parts.h"
 

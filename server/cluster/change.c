@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "common/util/text.h"
 #include "server/apply/apply.h"
 #include "server/cluster/change_parts.h"

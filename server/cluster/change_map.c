@@ -1,5 +1,5 @@
 /* server/cluster/change_map.c - the next cluster map: pure. */
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/change.h"
 #include "server/cluster/placement.h"
 

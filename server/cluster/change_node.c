@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "common/util/address.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "common/util/text.h"
 #include "server/cluster/change_parts.h"
 #include "server/cluster/moves.h"

@@ -3,7 +3,7 @@
  * Both stand in the map, which each node has and keeps: so any node tells the age of a
  * backup, and refuses requests while the cluster is closed, without asking anybody.
  */
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "common/util/text.h"
 #include "server/cluster/change_parts.h"
 #include "server/node_parts.h"

@@ -5,7 +5,7 @@
 
 #include "common/base/err.h"
 #include "common/util/buf.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/apply/apply.h"
 #include "server/apply/command.h"
 #include "server/cluster/change.h"

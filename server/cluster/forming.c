@@ -5,7 +5,7 @@
 
 #include "common/base/err.h"
 #include "common/base/hash.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/peers.h"
 #include "server/node_parts.h"

@@ -2,7 +2,7 @@
 #include "server/cluster/members.h"
 
 #include "raft/raft.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/apply/command.h"
 #include "server/cluster/moves.h"
 #include "server/cluster/peers.h"

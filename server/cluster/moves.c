@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "common/base/step_size.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/members.h"
 #include "server/cluster/news.h"
 #include "server/cluster/peers.h"

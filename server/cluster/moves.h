@@ -12,7 +12,7 @@
 #define KV_SERVER_CLUSTER_MOVES_H
 
 #include "rpc/msg.h"
-#include "rpc/peer.h"
+#include "rpc/peer/peer.h"
 #include "server/cluster/wish.h"
 #include "server/node.h"
 

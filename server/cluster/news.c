@@ -1,7 +1,7 @@
 /* server/cluster/news.c - the frame NEWS, and the last one of each group and node. */
 #include "server/cluster/news.h"
 
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/heal.h"
 #include "server/cluster/members.h"
 #include "server/cluster/moves.h"

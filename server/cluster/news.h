@@ -12,7 +12,7 @@
 #ifndef KV_SERVER_CLUSTER_NEWS_H
 #define KV_SERVER_CLUSTER_NEWS_H
 
-#include "rpc/peer.h"
+#include "rpc/peer/peer.h"
 #include "server/node.h"
 
 enum {

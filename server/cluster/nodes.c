@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "common/util/address.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/peers.h"
 #include "server/node_parts.h"

@@ -22,7 +22,7 @@
 #ifndef KV_SERVER_CLUSTER_NODES_H
 #define KV_SERVER_CLUSTER_NODES_H
 
-#include "rpc/peer.h"
+#include "rpc/peer/peer.h"
 #include "server/node.h"
 
 /* From the configuration. */

@@ -15,7 +15,7 @@
 #ifndef KV_SERVER_CLUSTER_PEERS_H
 #define KV_SERVER_CLUSTER_PEERS_H
 
-#include "rpc/peer.h"
+#include "rpc/peer/peer.h"
 #include "server/node.h"
 #include "server/request/lane.h"
 

@@ -22,7 +22,7 @@
  * turn.
  */
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/folder.h"
 #include "server/cluster/forming.h"

@@ -9,7 +9,7 @@
 #include "common/base/err.h"
 #include "common/base/hash.h"
 #include "raft/record.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "common/util/text.h"
 #include "common/util/parse.h"
 #include "server/admin/report.h"

@@ -2,7 +2,7 @@
 #include "server/cluster/unwanted.h"
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/members.h"
 #include "server/node_parts.h"
 

@@ -2,7 +2,7 @@
 #include "server/door/audit_parts.h"
 
 #include "common/base/hash.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/request/ask.h"
 
 enum {

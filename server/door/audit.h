@@ -5,7 +5,7 @@
  *
  * Nothing waits for a line, and none can fail a request: what finds no room in memory
  * or on disk is counted. Values and secrets are never noted, nor a name that no user
- * has. rpc/audit.h has the format.
+ * has. rpc/admin/audit.h has the format.
  *
  * Threads:  loop thread.
  */

@@ -8,7 +8,7 @@
 #ifndef KV_SERVER_DOOR_AUDIT_WRITE_H
 #define KV_SERVER_DOOR_AUDIT_WRITE_H
 
-#include "rpc/audit.h"
+#include "rpc/admin/audit.h"
 #include "storage/store.h"
 
 /* In a batch, before the fields of each line. */

@@ -8,7 +8,7 @@
 
 #include <stdio.h>
 
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/peers.h"
 #include "server/node_parts.h"
 #include "server/request/ask.h"

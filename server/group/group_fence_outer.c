@@ -2,7 +2,7 @@
 #include "server/group/group_fence_outer.h"
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/trace.h"
 #include "rpc/waits.h"
 #include "server/group/group_parts.h"

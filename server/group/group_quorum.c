@@ -5,7 +5,7 @@
  * nothing if it has a damaged entry, lost its state, installs another one or is an
  * older copy: the newest write may be in what it cannot read.
  */
-#include "rpc/peer.h"
+#include "rpc/peer/peer.h"
 #include "rpc/slot.h"
 #include "server/group/group_parts.h"
 

@@ -7,7 +7,7 @@
 #include "server/group/group_parts.h"
 
 #include "common/base/step_size.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "common/util/text.h"
 #include "server/apply/fields.h"
 

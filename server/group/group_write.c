@@ -5,7 +5,7 @@
  *     │                    └──deadline, or the index went by in a snapshot──► UNKNOWN
  *     └──deadline──► TIMEOUT (nothing was appended);  not leader──► router
  */
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/apply/founding.h"
 #include "server/cluster/change.h"
 #include "server/group/group_parts.h"

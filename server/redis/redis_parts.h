@@ -6,7 +6,7 @@
 #define KV_SERVER_REDIS_REDIS_PARTS_H
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/door/guest.h"
 #include "server/redis/redis.h"
 #include "server/run/run.h"

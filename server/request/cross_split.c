@@ -1,7 +1,7 @@
 /* server/request/cross_split.c - a transaction falls into the shares of its groups, and
  * their results make one answer. */
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "common/util/text.h"
 #include "server/apply/apply.h"

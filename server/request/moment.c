@@ -3,7 +3,7 @@
 
 #include "common/base/bug.h"
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/token.h"
 #include "server/apply/fields.h"
 #include "server/cluster/forming.h"

@@ -1,6 +1,6 @@
 /* server/request/node_request.c - decodes requests and hands them on by their kind. */
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "rpc/token.h"
 #include "server/apply/txn.h"

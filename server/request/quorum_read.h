@@ -14,7 +14,7 @@
 #ifndef KV_SERVER_REQUEST_QUORUM_READ_H
 #define KV_SERVER_REQUEST_QUORUM_READ_H
 
-#include "rpc/peer.h"
+#include "rpc/peer/peer.h"
 #include "server/node.h"
 
 enum {

@@ -7,7 +7,7 @@
 #include "common/base/bug.h"
 #include "common/base/err.h"
 #include "common/util/address.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/admin/gather.h"
 #include "common/util/idmap.h"
 #include "server/request/index_read.h"

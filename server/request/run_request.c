@@ -1,7 +1,7 @@
 /* server/request/run_request.c - bodies of runs, found or made. */
 #include "server/request/run_request.h"
 
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"

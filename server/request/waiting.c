@@ -2,7 +2,7 @@
 #include "server/request/waiting.h"
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "rpc/waits.h"
 #include "server/deadlock.h"

@@ -5,7 +5,7 @@
 #ifndef KV_SERVER_UV_UV_MACHINE_H
 #define KV_SERVER_UV_UV_MACHINE_H
 
-#include "rpc/facts.h"
+#include "rpc/admin/diagnostics.h"
 
 /* Fills in the clock's state, `machine`, the files, the memory and, unless `data_dir`
  * [borrowed while *out is used] is NULL, its file system. What the system does not tell

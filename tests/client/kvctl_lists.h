@@ -11,7 +11,7 @@
 #include "tests/client/kvctl_box.h"
 
 #include "rpc/waits.h"
-#include "tests/rpc/facts_world.h"
+#include "tests/rpc/diagnostics_sample.h"
 
 /* The next word as a number. */
 static inline uint64_t number_next(char **rest)

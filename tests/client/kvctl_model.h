@@ -13,9 +13,9 @@
 #include <pthread.h>
 
 #include "client/kvctl/rights.h"
-#include "rpc/audit.h"
+#include "rpc/admin/audit.h"
 #include "rpc/event.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/token.h"
 #include "tests/client/kvctl_still.h"
 

@@ -9,7 +9,7 @@
 
 #include "client/kvctl/backup_file.h"
 #include "common/base/step_size.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 
 #define V(text)                \
     {                          \

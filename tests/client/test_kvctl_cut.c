@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "client/kvctl/cut.h"
-#include "rpc/peer.h"
+#include "rpc/peer/peer.h"
 
 enum {
     TURNS_MAX = 20000,

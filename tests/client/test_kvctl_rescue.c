@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/admin/report.h"
 #include "server/cluster/peers.h"
 #include "server/cluster/refound.h"

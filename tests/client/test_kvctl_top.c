@@ -1,5 +1,5 @@
 /* tests/client/test_kvctl_top.c - a row of `kvctl top` out of two reports. */
-#include "tests/rpc/facts_world.h"
+#include "tests/rpc/diagnostics_sample.h"
 
 #include "client/kvctl/top.h"
 

@@ -3,7 +3,7 @@
 
 #include <sys/ioctl.h>
 
-#include "tests/rpc/facts_world.h"
+#include "tests/rpc/diagnostics_sample.h"
 
 #define OPEN  "\033[?1049h\033[?7l\033[?25l"
 #define CLOSE "\033[?25h\033[?7h\033[?1049l"

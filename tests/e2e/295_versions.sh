@@ -10,7 +10,7 @@ case $release in
   0.1.0) old_level=1 tests=33 ;;
   0.2.0) old_level=9 tests=34 ;;
 esac
-new_level=$(sed -n 's/^ *X(LEVEL_[A-Z_]*, \([0-9]*\),.*/\1/p' rpc/level.h | tail -n 1)
+new_level=$(sed -n 's/^ *X(LEVEL_[A-Z_]*, \([0-9]*\),.*/\1/p' rpc/feature_level.h | tail -n 1)
 released_or_skip "$release"
 plan "$tests"
 ok "kvd $release is built" released_build "$release" || exit 1

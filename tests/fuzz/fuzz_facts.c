@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
-#include "rpc/advice.h"
+#include "rpc/admin/health.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "raft/record.h"
-#include "rpc/peer.h"
+#include "rpc/peer/peer.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

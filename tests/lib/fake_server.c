@@ -8,7 +8,7 @@
 
 #include "common/base/arena.h"
 #include "rpc/leaders.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/scan.h"
 #include "tests/lib/fake_server_door.h"
 #include "tests/lib/fake_store.h"

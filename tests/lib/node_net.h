@@ -16,7 +16,7 @@
 #include "common/base/prng.h"
 #include "common/util/buf.h"
 #include "rpc/msg.h"
-#include "rpc/peer.h"
+#include "rpc/peer/peer.h"
 #include "rpc/scan.h"
 #include "server/env.h"
 #include "server/node.h"

@@ -8,7 +8,7 @@
 #include <stdio.h>
 
 #include "common/base/hash.h"
-#include "rpc/audit_check.h"
+#include "rpc/admin/audit_check.h"
 
 enum {
     FILES = 6, /* Of the chain that keeps 4. */

@@ -10,7 +10,7 @@
 
 #include "raft/record.h"
 #include "rpc/msg.h"
-#include "rpc/peer.h"
+#include "rpc/peer/peer.h"
 #include "rpc/scan.h"
 #include "rpc/slot.h"
 

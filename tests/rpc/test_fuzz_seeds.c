@@ -7,11 +7,11 @@
 #include "tests/rpc/rpc_test.h"
 
 #include "raft/record.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/map.h"
 #include "rpc/msg.h"
 #include "rpc/pack.h"
-#include "rpc/peer.h"
+#include "rpc/peer/peer.h"
 #include "rpc/scan.h"
 
 #define BYTES(text) kv_bytes((text), sizeof(text) - 1)

@@ -2,7 +2,7 @@
 #include "tests/rpc/spoil.h"
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/map.h"
 #include "rpc/pack.h"
 #include "rpc/slot.h"

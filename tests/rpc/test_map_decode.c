@@ -2,7 +2,7 @@
 #include "tests/rpc/rpc_test.h"
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/map.h"
 #include "rpc/pack.h"
 #include "tests/rpc/spoil.h"

@@ -4,7 +4,7 @@
 #include <stddef.h>
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/map.h"
 
 enum {

@@ -3,7 +3,7 @@
 
 #include "common/base/err.h"
 #include "rpc/pack.h"
-#include "rpc/peer.h"
+#include "rpc/peer/peer.h"
 
 #define BYTES(text) kv_bytes((text), sizeof(text) - 1)
 

@@ -4,7 +4,7 @@
 #include "common/base/err.h"
 #include "raft/record.h"
 #include "rpc/pack.h"
-#include "rpc/peer.h"
+#include "rpc/peer/peer.h"
 
 enum {
     ENTRIES_TRIED = 16

@@ -5,7 +5,7 @@
  * compiler names a new method that has no reply here. */
 #include "tests/rpc/spoil.h"
 
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/map.h"
 #include "rpc/msg.h"
 #include "rpc/resp.h"

@@ -6,7 +6,7 @@
 #ifndef KV_TESTS_SERVER_ADMIN_PARTS_H
 #define KV_TESTS_SERVER_ADMIN_PARTS_H
 
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/admin/gather.h"
 #include "server/admin/ignored.h"
 #include "server/admin/metrics.h"

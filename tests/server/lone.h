@@ -12,7 +12,7 @@
 #ifndef KV_TESTS_SERVER_LONE_H
 #define KV_TESTS_SERVER_LONE_H
 
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/peers_parts.h"

@@ -14,7 +14,7 @@
 
 #include "common/base/step_size.h"
 #include "raft/raft.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/apply/command.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/balance.h"

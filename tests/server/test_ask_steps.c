@@ -3,7 +3,7 @@
  *
  * Groups, the router and ask.c are stand-ins that say what they get. A request is
  * known by its msgid. */
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "server/node_parts.h"
 #include "server/request/ask.h"

@@ -1,6 +1,6 @@
 /* tests/server/test_audit.c - what three nodes with a door write, and what they
  * seal. */
-#include "rpc/audit_check.h"
+#include "rpc/admin/audit_check.h"
 #include "server/door/audit_parts.h"
 #include "server/group/group_parts.h"
 #include "tests/lib/mem_store_parts.h"

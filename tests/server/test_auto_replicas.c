@@ -1,5 +1,5 @@
 /* tests/server/test_auto_replicas.c - the replication factor without --replicas. */
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "tests/server/nodes_test.h"
 
 enum {

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/change.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/forming.h"

@@ -1,7 +1,7 @@
 /* tests/server/test_change_note.c - notes of backups; a cluster that is closed. */
 #include "tests/server/nodes_test.h"
 
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 
 static struct rpc_request with(enum rpc_method method, const char *name,
                                uint64_t number)

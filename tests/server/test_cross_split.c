@@ -1,7 +1,7 @@
 /* tests/server/test_cross_split.c - the way of a transaction, and its one answer. */
 #include "tests/server/cross_test.h"
 
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/token.h"
 #include "tests/server/door_test.h"
 

@@ -1,6 +1,6 @@
 /* tests/server/test_door.c - users are changed, and reach each node or keep it from
  * judging. */
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "tests/server/door_test.h"
 
 static uint32_t beside_meta(struct net *net)

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/token.h"
 #include "server/apply/founding.h"
 #include "server/cluster/forming.h"

@@ -1,6 +1,6 @@
 /* tests/server/test_group_read_story.c - reads of each level: their whole answers, what
  * they count as, and each way in which they fail. */
-#include "rpc/peer.h"
+#include "rpc/peer/peer.h"
 #include "rpc/token.h"
 #include "tests/server/group_story.h"
 

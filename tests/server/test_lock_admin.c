@@ -2,7 +2,7 @@
  * that they share with numeric compares and long TTLs. */
 #include "tests/server/door_test.h"
 
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/method.h"
 
 enum {

@@ -1,7 +1,7 @@
 /* tests/server/test_lock_view.c - made-up tokens, and what it takes to know them. */
 #include "tests/server/lock_test.h"
 
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/waits.h"
 
 /* A made-up token would shut out all true ones. */

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/pack.h"
 #include "server/admin/admin.h"
 #include "server/admin/report.h"

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/node_parts.h"
 #include "tests/lib/node_net.h"
 

@@ -9,8 +9,8 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
-#include "rpc/level.h"
-#include "rpc/peer.h"
+#include "rpc/feature_level.h"
+#include "rpc/peer/peer.h"
 #include "server/admin/metrics.h"
 #include "tests/lib/node_net.h"
 

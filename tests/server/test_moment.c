@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/token.h"
 #include "server/group/group_parts.h"
 #include "server/request/ask.h"

@@ -3,7 +3,7 @@
  * Groups and the store are the test. This is node 2 of 1 to 3; by the map, replicas
  * have the number of their node and 10.
  */
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/balance.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/members.h"

@@ -2,7 +2,7 @@
 #include "tests/server/nodes_test.h"
 
 #include "common/util/address.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/admin/admin.h"
 #include "server/admin/ignored.h"
 #include "server/cluster/forming.h"

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/node_parts.h"
 #include "tests/lib/machine.h"
 #include "tests/lib/node_net.h"

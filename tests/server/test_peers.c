@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/forming.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers_parts.h"

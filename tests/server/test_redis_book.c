@@ -11,7 +11,7 @@
  */
 #include "tests/server/run_book.h"
 
-#include "rpc/audit.h"
+#include "rpc/admin/audit.h"
 #include "server/cluster/forming.h"
 #include "tests/lib/mem_store_parts.h"
 #include "tests/server/door_test.h"

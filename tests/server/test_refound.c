@@ -11,7 +11,7 @@
 
 #include "common/base/err.h"
 #include "common/base/hash.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/refound.h"
 
 enum {

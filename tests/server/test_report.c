@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/admin/report.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/refound.h"

@@ -3,7 +3,7 @@
  * server/deadlock.c and server/admin/gather.c are real; groups, other nodes and the
  * clock are the test. This is node 2 of 1 to 4.
  */
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "server/admin/facts.h"
 #include "server/admin/gather.h"

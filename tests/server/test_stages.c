@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/stages.h"
 #include "tests/lib/node_net.h"
 

@@ -5,7 +5,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "rpc/facts.h"
+#include "rpc/admin/diagnostics.h"
 #include "tests/server/uv_rig.h"
 
 static const struct env_ops *ops;

@@ -1,7 +1,7 @@
 /* tests/server/test_waiting.c - who may say and see what of waits; the level. */
 #include "tests/server/door_test.h"
 
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/waits.h"
 
 /* held NULL: without `under`. */

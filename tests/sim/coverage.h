@@ -14,7 +14,7 @@
 
 #include "raft/raft.h"
 #include "rpc/msg.h"
-#include "rpc/peer.h"
+#include "rpc/peer/peer.h"
 #include "server/disk.h"
 
 enum {

@@ -10,7 +10,7 @@
 #include <stdio.h>
 
 #include "common/base/arena.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/resp.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/tries.h"

@@ -2,7 +2,7 @@
 #include "tests/sim/disks.h"
 
 #include "raft/quorum.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/request/ask.h"
 #include "tests/lib/mem_store.h"
 

@@ -92,7 +92,7 @@ void doors_frames(struct sim *s, const struct sim_link *l, struct kv_bytes frame
 {
     uint64_t rev;
 
-    /* Kind at 5 (rpc/peer.h). HELLO may tell why it is refused. */
+    /* Kind at 5 (rpc/peer/peer.h). HELLO may tell why it is refused. */
     if (s->tables == NULL || s->is_rescued || frames.data[5] == PEER_HELLO ||
         l->certificate == s->nodes[l->peer_node].cut) {
         return;

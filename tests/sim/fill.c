@@ -11,7 +11,7 @@
 #include <stdio.h>
 
 #include "common/base/arena.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/kinds.h"
 

@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/members.h"
 #include "server/cluster/refound.h"
 #include "tests/lib/mem_store.h"

@@ -5,7 +5,7 @@
  */
 #include "client/kvctl/rescue.h"
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/admin/report.h"
 #include "server/cluster/refound.h"
 #include "tests/sim/rescue.h"

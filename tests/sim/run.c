@@ -5,7 +5,7 @@
 #include "common/base/arena.h"
 #include "common/base/err.h"
 #include "common/base/step_size.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "server/request/conn.h"
 #include "tests/sim/chain.h"
 #include "tests/sim/cross.h"

@@ -343,7 +343,7 @@ void watch_frames(struct sim *s, uint32_t id, struct kv_bytes frames)
 {
     size_t at = 0;
 
-    /* Whole frames: kind at 5, length of the body at 8 (rpc/peer.h). */
+    /* Whole frames: kind at 5, length of the body at 8 (rpc/peer/peer.h). */
     while (at + PEER_HEAD_BYTES <= frames.len) {
         uint8_t kind = frames.data[at + 5];
 

@@ -1,4 +1,4 @@
-/* rpc/audit.h - the audit log as kvd writes it and kvctl reads it: lines, and seals.
+/* rpc/admin/audit.h - the audit log as kvd writes it and kvctl reads it: lines, and seals.
  *
  * A node has two chains of lines, each in files of its own: audit/N.jsonl and
  * audit/admin-N.jsonl. A line is one object of JSON in ASCII:
@@ -15,8 +15,8 @@
  *
  * Threads:  any.
  */
-#ifndef KV_RPC_AUDIT_H
-#define KV_RPC_AUDIT_H
+#ifndef KV_RPC_ADMIN_AUDIT_H
+#define KV_RPC_ADMIN_AUDIT_H
 
 #include <stdbool.h>
 

@@ -1,9 +1,9 @@
-/* rpc/advice.c - collects findings, words their numbers, and puts the worst first. */
+/* rpc/admin/health.c - collects findings, words their numbers, and puts the worst first. */
 #include <stdarg.h>
 #include <stdio.h>
 
 #include "common/base/err.h"
-#include "rpc/advice_parts.h"
+#include "rpc/admin/health_internal.h"
 #include "common/util/text.h"
 
 enum {

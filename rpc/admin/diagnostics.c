@@ -1,5 +1,5 @@
-/* rpc/facts.c - one table of names for each struct; writer and reader walk them. */
-#include "rpc/facts.h"
+/* rpc/admin/diagnostics.c - one table of names for each struct; writer and reader walk them. */
+#include "rpc/admin/diagnostics.h"
 
 #include <stddef.h>
 

@@ -1,4 +1,4 @@
-/* rpc/spare.h - how many more nodes a cluster can lose, found by trying.
+/* rpc/admin/fault_tolerance.h - how many more nodes a cluster can lose, found by trying.
  *
  * A group goes on while one of its voters hears enough of them: the higher of W and the
  * majority, in both halves of a joint configuration. Two hear each other if both say
@@ -7,10 +7,10 @@
  *
  * Threads:  any.
  */
-#ifndef KV_RPC_SPARE_H
-#define KV_RPC_SPARE_H
+#ifndef KV_RPC_ADMIN_FAULT_TOLERANCE_H
+#define KV_RPC_ADMIN_FAULT_TOLERANCE_H
 
-#include "rpc/facts.h"
+#include "rpc/admin/diagnostics.h"
 
 enum {
     SPARE_BEHIND_ENTRIES = 10000,

@@ -1,4 +1,4 @@
-/* rpc/audit_check.h - holds the files of one chain against each other and its seals.
+/* rpc/admin/audit_check.h - holds the files of one chain against each other and its seals.
  *
  * The hashes show a line that was changed, removed or added. Who computes all hashes
  * behind it anew, or cuts off the end, is found by the next seal: then only the stretch
@@ -6,10 +6,10 @@
  *
  * Threads:  any.
  */
-#ifndef KV_RPC_AUDIT_CHECK_H
-#define KV_RPC_AUDIT_CHECK_H
+#ifndef KV_RPC_ADMIN_AUDIT_CHECK_H
+#define KV_RPC_ADMIN_AUDIT_CHECK_H
 
-#include "rpc/audit.h"
+#include "rpc/admin/audit.h"
 
 enum {
     AUDIT_FINDING_BYTES = 256,

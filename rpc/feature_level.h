@@ -1,4 +1,4 @@
-/* rpc/level.h - feature levels: a cluster writes only what all its nodes can read.
+/* rpc/feature_level.h - feature levels: a cluster writes only what all its nodes can read.
  *
  * Nodes of two versions work in one cluster while its nodes are restarted one by one.
  * So the cluster has a level, a number in its map, and nothing is written that a node
@@ -9,8 +9,8 @@
  *
  * Threads:  any.
  */
-#ifndef KV_RPC_LEVEL_H
-#define KV_RPC_LEVEL_H
+#ifndef KV_RPC_FEATURE_LEVEL_H
+#define KV_RPC_FEATURE_LEVEL_H
 
 #include <stdint.h>
 

@@ -1,15 +1,15 @@
-/* rpc/advice_parts.h - what the files of the advice share.
+/* rpc/admin/health_internal.h - what the files of the advice share.
  *
  * Private to rpc/. Want of memory is remembered, and looked at once, at the end.
  *
  * Threads:  one owner at a time.
  */
-#ifndef KV_RPC_ADVICE_PARTS_H
-#define KV_RPC_ADVICE_PARTS_H
+#ifndef KV_RPC_ADMIN_HEALTH_INTERNAL_H
+#define KV_RPC_ADMIN_HEALTH_INTERNAL_H
 
 #include <inttypes.h>
 
-#include "rpc/advice.h"
+#include "rpc/admin/health.h"
 
 #define ADVICE_MINUTE_MS UINT64_C(60000)
 #define ADVICE_DAY_MS    UINT64_C(86400000)
@@ -66,7 +66,7 @@ static inline const char *advice_or_empty(const char *text)
     return text != NULL ? text : "";
 }
 
-/* ---- advice.c ---- */
+/* ---- health.c ---- */
 
 /* These give texts in the arena; "" without memory. */
 const char *advice_text(struct judge *j, const char *format, ...) KV_PRINTF(2, 3);
@@ -82,16 +82,16 @@ void advice_add(struct judge *j, struct topic t, const char *command,
 void advice_ok(struct judge *j, const char *id, const char *format, ...)
     KV_PRINTF(3, 4);
 
-/* ---- advice_whole.c: is everything there? ---- */
+/* ---- health_cluster.c: is everything there? ---- */
 
 void advice_of_whole(struct judge *j);
 void advice_of_spare(struct judge *j);
 
-/* ---- advice_node.c: disks, clocks, limits, doors ---- */
+/* ---- health_node.c: disks, clocks, limits, doors ---- */
 
 void advice_of_machines(struct judge *j);
 
-/* ---- advice_care.c: backups, versions, placement ---- */
+/* ---- health_operations.c: backups, versions, placement ---- */
 
 void advice_of_care(struct judge *j);
 /* Returns true if only its own machine can reach the node. */

@@ -1,16 +1,16 @@
-/* tests/rpc/facts_world.h - the report of a cluster in which all is well, to be spoilt.
+/* tests/rpc/diagnostics_sample.h - the report of a cluster in which all is well, to be spoilt.
  *
  * Node i is nodes[i - 1]; group g has its voters on the nodes from g + 1 on, and the
  * first of them leads. A program has one world at a time.
  *
  * Threads:  one.
  */
-#ifndef KV_TESTS_RPC_FACTS_WORLD_H
-#define KV_TESTS_RPC_FACTS_WORLD_H
+#ifndef KV_TESTS_RPC_DIAGNOSTICS_SAMPLE_H
+#define KV_TESTS_RPC_DIAGNOSTICS_SAMPLE_H
 
 #include "tests/rpc/rpc_test.h"
 
-#include "rpc/facts.h"
+#include "rpc/admin/diagnostics.h"
 #include "rpc/user.h"
 
 #define WORLD_DAY_MS UINT64_C(86400000)

@@ -1,8 +1,8 @@
-/* tests/rpc/test_advice_words.c - findings as a whole: node, sentence and command. */
-#include "tests/rpc/facts_world.h"
+/* tests/rpc/test_health_text.c - findings as a whole: node, sentence and command. */
+#include "tests/rpc/diagnostics_sample.h"
 
 #include "common/base/err.h"
-#include "rpc/advice_parts.h"
+#include "rpc/admin/health_internal.h"
 #include "rpc/map.h"
 
 static struct arena arena;

@@ -1,7 +1,7 @@
-/* tests/rpc/test_spare.c - the number of spare nodes, by hand and by brute force. */
-#include "tests/rpc/facts_world.h"
+/* tests/rpc/test_fault_tolerance.c - the number of spare nodes, by hand and by brute force. */
+#include "tests/rpc/diagnostics_sample.h"
 
-#include "rpc/spare.h"
+#include "rpc/admin/fault_tolerance.h"
 
 static int32_t spare_now(void)
 {

@@ -1,5 +1,5 @@
-/* rpc/spare.c - tries which voters of a group may be missing, the fewest first. */
-#include "rpc/spare.h"
+/* rpc/admin/fault_tolerance.c - tries which voters of a group may be missing, the fewest first. */
+#include "rpc/admin/fault_tolerance.h"
 
 enum {
     SEATS_MAX = RAFT_REPLICAS_MAX,

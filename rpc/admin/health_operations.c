@@ -1,5 +1,5 @@
-/* rpc/advice_care.c - what an operator forgets: backups, upgrades, placement. */
-#include "rpc/advice_parts.h"
+/* rpc/admin/health_operations.c - what an operator forgets: backups, upgrades, placement. */
+#include "rpc/admin/health_internal.h"
 #include "rpc/map.h"
 
 enum {

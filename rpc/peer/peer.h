@@ -1,4 +1,4 @@
-/* rpc/peer.h - frames between nodes: header, checksum, kinds, and their bodies.
+/* rpc/peer/peer.h - frames between nodes: header, checksum, kinds, and their bodies.
  *
  * A frame is a header of 48 bytes, all integers little-endian, and a body in
  * MessagePack:
@@ -39,8 +39,8 @@
  *
  * Threads:  a decoder has one owner at a time.
  */
-#ifndef KV_RPC_PEER_H
-#define KV_RPC_PEER_H
+#ifndef KV_RPC_PEER_PEER_H
+#define KV_RPC_PEER_PEER_H
 
 #include <stdint.h>
 
@@ -122,7 +122,7 @@ struct peer_hello {
     uint16_t peer_port;
     uint16_t http_port;
     char zone[KV_ZONE_BYTES_MAX + 1];
-    uint8_t level_min; /* Feature levels that it speaks (rpc/level.h); >= 1. */
+    uint8_t level_min; /* Feature levels that it speaks (rpc/feature_level.h); >= 1. */
     uint8_t level_max;
     uint64_t epoch; /* Of its map, from LEVEL_MEMBERS on; 0: it has none. */
 };

@@ -1,11 +1,11 @@
-/* rpc/peer.c - frames, and the bodies that are not Raft's. */
-#include "rpc/peer.h"
+/* rpc/peer/peer.c - frames, and the bodies that are not Raft's. */
+#include "rpc/peer/peer.h"
 
 #include "common/base/crc.h"
 #include "common/base/err.h"
-#include "rpc/level.h"
+#include "rpc/feature_level.h"
 #include "rpc/pack.h"
-#include "rpc/peer_body.h"
+#include "rpc/peer/peer_body.h"
 #include "rpc/scan.h"
 
 /* Offsets in the header, see peer.h. */

@@ -1,4 +1,4 @@
-/* rpc/facts.h - all that nodes say of themselves, and the report that gathers it.
+/* rpc/admin/diagnostics.h - all that nodes say of themselves, and the report that gathers it.
  *
  * `cluster.facts` is answered with one report, as a bin: it has more items than a
  * response may. With `forward: false` only the asked node has facts in it.
@@ -13,8 +13,8 @@
  *
  * Threads:  any.
  */
-#ifndef KV_RPC_FACTS_H
-#define KV_RPC_FACTS_H
+#ifndef KV_RPC_ADMIN_DIAGNOSTICS_H
+#define KV_RPC_ADMIN_DIAGNOSTICS_H
 
 #include <stdbool.h>
 #include <stdint.h>

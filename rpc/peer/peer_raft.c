@@ -1,4 +1,4 @@
-/* rpc/peer_raft.c - Raft messages as MessagePack arrays.
+/* rpc/peer/peer_raft.c - Raft messages as MessagePack arrays.
  *
  *   [group, type, from, to, term, mask, field...]
  *
@@ -9,8 +9,8 @@
 #include "common/base/err.h"
 #include "raft/record.h"
 #include "rpc/pack.h"
-#include "rpc/peer_body.h"
-#include "rpc/peer.h"
+#include "rpc/peer/peer_body.h"
+#include "rpc/peer/peer.h"
 
 /* Order on the wire. New ones come last, and wait for a feature bit in HELLO. */
 enum {

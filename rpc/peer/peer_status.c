@@ -1,8 +1,8 @@
-/* rpc/peer_news.c - the body of NEWS: how the groups are that a node leads. */
+/* rpc/peer/peer_status.c - the body of NEWS: how the groups are that a node leads. */
 #include "common/base/err.h"
 #include "rpc/pack.h"
-#include "rpc/peer.h"
-#include "rpc/peer_body.h"
+#include "rpc/peer/peer.h"
+#include "rpc/peer/peer_body.h"
 #include "rpc/unpack.h"
 
 enum {

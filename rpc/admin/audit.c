@@ -1,9 +1,9 @@
-/* rpc/audit.c - names of files, lines and seals, written and read.
+/* rpc/admin/audit.c - names of files, lines and seals, written and read.
  *
  * Fields are found by their text. That is safe because every quote inside a string has
  * a backslash before it: no key can look like `,"rev":`.
  */
-#include "rpc/audit.h"
+#include "rpc/admin/audit.h"
 
 #include <stdio.h>
 #include <time.h>

@@ -1,14 +1,14 @@
-/* rpc/advice.h - from the facts of all nodes to what somebody has to do.
+/* rpc/admin/health.h - from the facts of all nodes to what somebody has to do.
  *
  * `kvctl check` and the page show the same, since both call this.
  *
  * Threads:  any.
  */
-#ifndef KV_RPC_ADVICE_H
-#define KV_RPC_ADVICE_H
+#ifndef KV_RPC_ADMIN_HEALTH_H
+#define KV_RPC_ADMIN_HEALTH_H
 
-#include "rpc/facts.h"
-#include "rpc/spare.h"
+#include "rpc/admin/diagnostics.h"
+#include "rpc/admin/fault_tolerance.h"
 
 enum advice_severity {
     ADVICE_OK,   /* It was looked at, and is in order. */

@@ -1,9 +1,9 @@
-/* rpc/peer_body.h - what the files of rpc/peer share. Private to rpc/.
+/* rpc/peer/peer_body.h - what the files of rpc/peer share. Private to rpc/.
  *
  * Threads:  a decoder has one owner at a time.
  */
-#ifndef KV_RPC_PEER_BODY_H
-#define KV_RPC_PEER_BODY_H
+#ifndef KV_RPC_PEER_PEER_BODY_H
+#define KV_RPC_PEER_PEER_BODY_H
 
 #include "rpc/unpack.h"
 

@@ -1,5 +1,5 @@
-/* rpc/audit_check.c - one pass over the lines, up to the first that is wrong. */
-#include "rpc/audit_check.h"
+/* rpc/admin/audit_check.c - one pass over the lines, up to the first that is wrong. */
+#include "rpc/admin/audit_check.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -1,5 +1,5 @@
-/* rpc/advice_whole.c - are all nodes, links, leaders and replicas there? */
-#include "rpc/advice_parts.h"
+/* rpc/admin/health_cluster.c - are all nodes, links, leaders and replicas there? */
+#include "rpc/admin/health_internal.h"
 #include "rpc/map.h"
 
 enum {

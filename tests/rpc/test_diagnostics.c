@@ -1,8 +1,8 @@
-/* tests/rpc/test_facts.c - reports as bytes: there and back, later names, junk. */
-#include "tests/rpc/facts_world.h"
+/* tests/rpc/test_diagnostics.c - reports as bytes: there and back, later names, junk. */
+#include "tests/rpc/diagnostics_sample.h"
 
 #include "common/base/err.h"
-#include "rpc/advice.h"
+#include "rpc/admin/health.h"
 #include "rpc/pack.h"
 #include "tests/rpc/spoil.h"
 

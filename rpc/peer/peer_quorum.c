@@ -1,9 +1,9 @@
-/* rpc/peer_quorum.c - the question of a quorum read, and a replica's answer. */
+/* rpc/peer/peer_quorum.c - the question of a quorum read, and a replica's answer. */
 #include "common/base/err.h"
 #include "raft/record.h"
 #include "rpc/pack.h"
-#include "rpc/peer.h"
-#include "rpc/peer_body.h"
+#include "rpc/peer/peer.h"
+#include "rpc/peer/peer_body.h"
 
 enum {
     ASK_FIELDS = 4,

@@ -1,5 +1,5 @@
-/* rpc/facts_find.c - looking into a report. */
-#include "rpc/facts.h"
+/* rpc/admin/diagnostics_find.c - looking into a report. */
+#include "rpc/admin/diagnostics.h"
 
 struct facts_node *facts_node_find(const struct facts_report *r, uint64_t id)
 {

@@ -1,5 +1,5 @@
-/* rpc/advice_node.c - what a machine may lack: room, speed, time, certificates. */
-#include "rpc/advice_parts.h"
+/* rpc/admin/health_node.c - what a machine may lack: room, speed, time, certificates. */
+#include "rpc/admin/health_internal.h"
 #include "rpc/user.h"
 
 enum {

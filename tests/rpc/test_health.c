@@ -1,7 +1,7 @@
-/* tests/rpc/test_advice.c - each finding, just off and just on. */
-#include "tests/rpc/facts_world.h"
+/* tests/rpc/test_health.c - each finding, just off and just on. */
+#include "tests/rpc/diagnostics_sample.h"
 
-#include "rpc/advice.h"
+#include "rpc/admin/health.h"
 #include "rpc/map.h"
 
 static struct arena arena;
