@@ -9,7 +9,7 @@
 
 #include <stdio.h>
 
-#include "client/door.h"
+#include "client/auth.h"
 
 enum {
     CALL_MAGIC = 0x6b766361,

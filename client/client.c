@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "client/door.h"
+#include "client/auth.h"
 #include "client/fill.h"
 #include "rpc/slot.h"
 

@@ -320,7 +320,7 @@ struct kv_seen {
     uint8_t token[KV_TOKEN_BYTES_MAX]; /* Made when it is asked for. */
 };
 
-/* How the client gets in; see door.h. */
+/* How the client gets in; see auth.h. */
 struct kv_door {
     struct kv_trust *trust; /* NULL: it speaks no TLS. */
     char user[USER_NAME_BYTES_MAX + 1];

@@ -4,9 +4,9 @@
  * calls to kv_call_failed(), saying whether it may have been sent. No error is
  * reported from inside kv_conn_take(): what fails at once fails in the next turn.
  */
-#include "client/conn_parts.h"
+#include "client/conn_internal.h"
 
-#include "client/door.h"
+#include "client/auth.h"
 #include "common/base/step_size.h"
 #include "common/tls/secret.h"
 

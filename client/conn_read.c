@@ -5,9 +5,9 @@
  * Messages are read where they came to lie, in memory that all connections share and
  * that stays in the processor's caches. Only one that is not whole waits in conn->in.
  */
-#include "client/conn_parts.h"
+#include "client/conn_internal.h"
 
-#include "client/door.h"
+#include "client/auth.h"
 
 #include <stdio.h>
 

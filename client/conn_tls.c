@@ -4,7 +4,7 @@
  *
  * What TLS has to say by itself waits in `sealed`, so records leave in their order.
  */
-#include "client/door.h"
+#include "client/auth.h"
 
 #include "common/tls/secret.h"
 

@@ -17,7 +17,7 @@
 #include <stdint.h>
 #include <uv.h>
 
-#include "jepsen/env/door.h"
+#include "jepsen/env/auth.h"
 #include "jepsen/history.h"
 #include "jepsen/workload/workload.h"
 #include "common/base/prng.h"

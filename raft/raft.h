@@ -234,7 +234,7 @@ struct raft_restore {
     raft_index config_index;
     bool impaired; /* A stored entry behind `applied` is damaged. */
     /* All this may be an older copy: promises that were made since are forgotten. No
-     * vote, ack or lead until every other voter was heard (raft/doubt.h). */
+     * vote, ack or lead until every other voter was heard (raft/rollback.h). */
     bool doubtful;
 };
 

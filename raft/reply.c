@@ -151,7 +151,7 @@ static void pay_ack(struct raft *r, bool persisted)
 }
 
 /* What is committed needs no promise. Without this ack the leader would send no more,
- * and what it has not sent may say who votes (doubt.h). */
+ * and what it has not sent may say who votes (rollback.h). */
 static void pay_ack_in_doubt(struct raft *r)
 {
     struct raft_msg *m;

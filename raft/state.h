@@ -11,7 +11,7 @@
 #include "common/base/bug.h"
 #include "common/base/prng.h"
 #include "raft/config.h"
-#include "raft/doubt.h"
+#include "raft/rollback.h"
 #include "raft/fresh.h"
 #include "raft/log.h"
 #include "raft/progress.h"
@@ -139,7 +139,7 @@ struct raft {
     uint64_t election_at_ms; /* Campaign then, unless a leader is heard. */
     uint64_t heard_ms;       /* When the leader was heard last. */
 
-    /* A disk that may be older than what was promised (doubt.c). */
+    /* A disk that may be older than what was promised (rollback.c). */
     struct raft_doubt doubt;
 
     /* Candidates (election.c). */

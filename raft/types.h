@@ -177,7 +177,7 @@ struct raft_msg {
      * here. 0, like round, if its log is damaged: it promises nothing. */
     raft_index match;
     /* Replies: chain hash at match, for the amnesia check. PRE_VOTE, VOTE: fingerprint
-     * of the voters (raft/doubt.h). */
+     * of the voters (raft/rollback.h). */
     uint64_t hash;
     /* Rejection: the last position at or before prev where the logs may agree.
      * HEARTBEAT_REPLY: a snapshot that ends before conflict.index is of no use. */

@@ -33,8 +33,8 @@
 /* X(name, kinds, where, what a crash there must leave) */
 #define FAILPOINT_MAP(X)                                                               \
     /* Opening a data directory. */                                                    \
-    X(open_lock, PLAIN, "folder.c: the lock is taken", "nothing was changed")          \
-    X(open_new, PLAIN, "folder.c: NEW lies in the folder", "the next start clears up") \
+    X(open_lock, PLAIN, "datadir.c: the lock is taken", "nothing was changed")          \
+    X(open_new, PLAIN, "datadir.c: NEW lies in the folder", "the next start clears up") \
     X(open_log, PLAIN, "store.c: the log is open", "a half directory is made anew")    \
     X(open_state, PLAIN, "store.c: the state is open",                                 \
       "a half directory is made anew")                                                 \
@@ -43,7 +43,7 @@
     X(open_identity_state, PLAIN, "identity.c: both know, no boot is counted",         \
       "a half identity is finished")                                                   \
     X(open_boot, PLAIN, "identity.c: the boot is counted", "boots may skip a number")  \
-    X(open_new_gone, PLAIN, "folder.c: NEW is deleted, not yet synced",                \
+    X(open_new_gone, PLAIN, "datadir.c: NEW is deleted, not yet synced",                \
       "the directory is believed or made anew, nobody knew it")                        \
     X(open_snapshots, PLAIN, "store.c: snap/ is tidy", "files are received anew")      \
     X(open_verified, PLAIN, "store.c: the rows add up", "nothing was changed")         \

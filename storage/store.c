@@ -11,7 +11,7 @@
 #include "storage/audit_files.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"
-#include "storage/folder.h"
+#include "storage/datadir.h"
 #include "storage/lmdb_defrag.h"
 #include "storage/lmdb_store.h"
 #include "storage/log_v1.h"

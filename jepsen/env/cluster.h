@@ -60,7 +60,7 @@ struct cluster_options {
     const char *pcap;    /* netns: all packets of the switch go there; NULL: none. */
     uint64_t seed;       /* Of delays, losses and torn writes. */
     bool bare_disk;      /* Without the disk layer: no power, disk and clock faults. */
-    bool secure;         /* Nodes get --tls; see door.h. */
+    bool secure;         /* Nodes get --tls; see auth.h. */
     const char *const
         *kvd_args; /* More flags for each node, NULL-terminated; or NULL. */
 };

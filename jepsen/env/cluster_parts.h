@@ -7,7 +7,7 @@
 
 #include <pthread.h>
 
-#include "jepsen/env/door.h"
+#include "jepsen/env/auth.h"
 #include "jepsen/env/keeper.h"
 #include "jepsen/layer/layer.h"
 
@@ -52,7 +52,7 @@ int cluster_socket(struct cluster *c, uint32_t node);
 /* Sends SIGHUP to those of the mask that are up. */
 void cluster_hang_up(struct cluster *c, uint32_t mask);
 
-/* door.c: makes all certificates. */
+/* auth.c: makes all certificates. */
 KV_MUST_CHECK bool cluster_door_open(struct cluster *c);
 
 void cluster_sleep_ms(uint32_t ms);

@@ -5,7 +5,7 @@
 #ifndef KV_JEPSEN_NEMESIS_NEMESIS_PARTS_H
 #define KV_JEPSEN_NEMESIS_NEMESIS_PARTS_H
 
-#include "jepsen/env/door.h"
+#include "jepsen/env/auth.h"
 #include "jepsen/nemesis/plan.h"
 #include "jepsen/nemesis/targets.h"
 #include "jepsen/nemesis/task.h"

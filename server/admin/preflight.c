@@ -31,7 +31,7 @@ static uint64_t now_us(void)
     return (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_nsec / 1000;
 }
 
-/* Asks for the lock of storage/folder.c without taking it. */
+/* Asks for the lock of storage/datadir.c without taking it. */
 static bool is_locked(const char *dir)
 {
     struct flock all = {.l_type = F_WRLCK, .l_whence = SEEK_SET};

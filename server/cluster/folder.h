@@ -2,7 +2,7 @@
  *
  * A folder that was copied, or put back out of a backup, may lack votes and
  * acknowledgements that were given since. The node notes where its folder lies
- * (storage/store.h: place); if that changes, its replicas are in doubt (raft/doubt.h).
+ * (storage/store.h: place); if that changes, its replicas are in doubt (raft/rollback.h).
  * They stay so, over restarts, until all of them have heard every other voter:
  *
  *   same place ───────────────────────────────────────────────────────────► trusted

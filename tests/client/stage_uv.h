@@ -18,7 +18,7 @@
 
 #include "client/client.h"
 #include "tests/client/result_text.h"
-#include "tests/lib/fake_server_door.h"
+#include "tests/lib/fake_server_auth.h"
 
 enum {
     STAGE_NODES = 6,

@@ -1,5 +1,5 @@
 /* tests/client/test_conn_steps.c - a connection, call by call and to the ms. */
-#include "client/door.h"
+#include "client/auth.h"
 #include "common/base/step_size.h"
 #include "tests/client/stage.h"
 

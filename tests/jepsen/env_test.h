@@ -17,7 +17,7 @@
 #include <unistd.h>
 
 #include "client/kv.h"
-#include "jepsen/env/door.h"
+#include "jepsen/env/auth.h"
 #include "jepsen/env/faults.h"
 #include "jepsen/env/net.h"
 #include "common/base/err.h"

@@ -10,7 +10,7 @@
 #include "rpc/leaders.h"
 #include "rpc/feature_level.h"
 #include "rpc/scan.h"
-#include "tests/lib/fake_server_door.h"
+#include "tests/lib/fake_server_auth.h"
 #include "tests/lib/fake_store.h"
 #include "tests/lib/fake_watch.h"
 

@@ -6,7 +6,7 @@
  */
 #include "common/base/arena.h"
 #include "tests/sim/ask.h"
-#include "tests/sim/doors.h"
+#include "tests/sim/auth_sim.h"
 #include "tests/sim/flood.h"
 #include "tests/sim/levels.h"
 #include "tests/sim/rescue.h"

@@ -5,7 +5,7 @@
  * this is harder than the real network: Raft must stand it anyway.
  */
 #include "common/base/arena.h"
-#include "tests/sim/doors.h"
+#include "tests/sim/auth_sim.h"
 
 enum {
     NET_MAP_LOSS_PPM = 500000,

@@ -9,7 +9,7 @@
 #include "server/request/conn.h"
 #include "tests/sim/chain.h"
 #include "tests/sim/cross.h"
-#include "tests/sim/doors.h"
+#include "tests/sim/auth_sim.h"
 #include "tests/sim/holders.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/levels.h"

@@ -281,7 +281,7 @@ struct sim_node {
     uint64_t boots;        /* Names its steady clock; 0: that has no name. */
     int64_t wall_off_ms;   /* What its wall clock is wrong by. */
     uint64_t tick_at_us;   /* When the next tick event fires; 0 none. */
-    /* Moments (doors.h): of its certificate, and of the one that it gets later. */
+    /* Moments (auth_sim.h): of its certificate, and of the one that it gets later. */
     uint64_t certificate, cut;
     uint64_t renews_us;
     struct disk_job *running[DISK_LANES_COUNT];
@@ -294,7 +294,7 @@ struct sim_link {
     uint64_t life;  /* Of the owner. */
     uint64_t other; /* The other end, 0 while dialing. */
     uint64_t last_at_us;
-    uint64_t certificate; /* Its moment, of the other end (doors.h). */
+    uint64_t certificate; /* Its moment, of the other end (auth_sim.h). */
     bool open;
 };
 

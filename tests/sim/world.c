@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "tests/sim/doors.h"
+#include "tests/sim/auth_sim.h"
 #include "tests/sim/tries.h"
 #include "tests/sim/truth.h"
 

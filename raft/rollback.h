@@ -1,4 +1,4 @@
-/* raft/doubt.h - a replica whose disk may be an older copy of itself.
+/* raft/rollback.h - a replica whose disk may be an older copy of itself.
  *
  * It may have promised more than it knows: a vote, an ack, a term. So it promises
  * nothing until it has heard from every other voter, which makes its own promises
@@ -17,8 +17,8 @@
  * one whom it has not heard, is SILENT. It votes for no log that names other voters
  * than its own: one of those may hold what it forgot.
  */
-#ifndef KV_RAFT_DOUBT_H
-#define KV_RAFT_DOUBT_H
+#ifndef KV_RAFT_ROLLBACK_H
+#define KV_RAFT_ROLLBACK_H
 
 #include <stdbool.h>
 

@@ -1,17 +1,17 @@
-/* client/door.h - how a client gets in: whom it believes, who it is, who refused it.
+/* client/auth.h - how a client gets in: whom it believes, who it is, who refused it.
  *
- *   door.c      certificates and login, from the options; refusals
+ *   auth.c      certificates and login, from the options; refusals
  *   conn_tls.c  the bytes of one connection, sealed and opened
  *
  * Threads:  the loop's thread only.
  */
-#ifndef KV_CLIENT_DOOR_H
-#define KV_CLIENT_DOOR_H
+#ifndef KV_CLIENT_AUTH_H
+#define KV_CLIENT_AUTH_H
 
 #include "client/client.h"
 #include "client/url.h"
 
-/* ---- door.c ---- */
+/* ---- auth.c ---- */
 
 /* Takes what URL and options say. 0; KV_EINVAL (the log says why), KV_ENOMEM. */
 KV_MUST_CHECK int kv_door_init(struct kv_client *c, const struct url *url);

@@ -1,5 +1,5 @@
-/* tests/lib/fake_server_door.c - TLS and logins of a fake node's connection. */
-#include "tests/lib/fake_server_door.h"
+/* tests/lib/fake_server_auth.c - TLS and logins of a fake node's connection. */
+#include "tests/lib/fake_server_auth.h"
 
 #include "common/base/err.h"
 

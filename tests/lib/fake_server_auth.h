@@ -1,10 +1,10 @@
-/* tests/lib/fake_server_door.h - TLS and logins of a fake node's connection.
+/* tests/lib/fake_server_auth.h - TLS and logins of a fake node's connection.
  *
  * Used by:  fake_server.c.
  * Threads:  the server's.
  */
-#ifndef KV_TESTS_LIB_FAKE_SERVER_DOOR_H
-#define KV_TESTS_LIB_FAKE_SERVER_DOOR_H
+#ifndef KV_TESTS_LIB_FAKE_SERVER_AUTH_H
+#define KV_TESTS_LIB_FAKE_SERVER_AUTH_H
 
 #include "tests/lib/fake_server.h"
 #include "common/tls/channel.h"

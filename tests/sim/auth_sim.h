@@ -1,12 +1,12 @@
-/* tests/sim/doors.h - what the edge of kvd says and does where nodes have a door.
+/* tests/sim/auth_sim.h - what the edge of kvd says and does where nodes have a door.
  *
  * Nodes have one in the seeds with clients of the kind `guests`. There is no TLS here:
  * the world says who connects, and with which certificate.
  *
  * Threads:  one.
  */
-#ifndef KV_TESTS_SIM_DOORS_H
-#define KV_TESTS_SIM_DOORS_H
+#ifndef KV_TESTS_SIM_AUTH_SIM_H
+#define KV_TESTS_SIM_AUTH_SIM_H
 
 #include "tests/sim/tables.h"
 

@@ -1,9 +1,9 @@
-/* client/door.c - certificates and login of a client, and nodes that refuse them.
+/* client/auth.c - certificates and login of a client, and nodes that refuse them.
  *
  * One node's refusal ends no call while there are others: its clock may be wrong, or it
  * may not have heard of the user yet.
  */
-#include "client/door.h"
+#include "client/auth.h"
 
 #include <stdio.h>
 #include <sys/stat.h>

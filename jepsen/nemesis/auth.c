@@ -1,7 +1,7 @@
-/* jepsen/nemesis/door.c - certs, users: what changes at the door while clients work. */
+/* jepsen/nemesis/auth.c - certs, users: what changes at the door while clients work. */
 #include <stdio.h>
 
-#include "jepsen/env/door.h"
+#include "jepsen/env/auth.h"
 #include "jepsen/nemesis/nemesis_parts.h"
 #include "common/base/err.h"
 

@@ -1,10 +1,10 @@
-/* tests/sim/guests.c - clients who come with a name, and an administrator.
+/* tests/sim/principals.c - clients who come with a name, and an administrator.
  *
  * Client 0 is root, and changes users all the time. The others come with a certificate,
  * a secret, a password or nothing, also with one that counts no more, and ask without
  * regard to their rights. Each answer and each notification is held against tables.h.
  */
-#include "tests/sim/guests.h"
+#include "tests/sim/principals.h"
 
 #include <inttypes.h>
 

@@ -1,5 +1,5 @@
-/* tests/sim/guests_ask.c - what guests ask for, and which rights that takes. */
-#include "tests/sim/guests.h"
+/* tests/sim/principals_ask.c - what guests ask for, and which rights that takes. */
+#include "tests/sim/principals.h"
 
 #include <inttypes.h>
 

@@ -1,4 +1,4 @@
-/* storage/folder_check.c - detects data files that were removed, replaced or
+/* storage/datadir_check.c - detects data files that were removed, replaced or
  * overwritten while the store is open.
  *
  * Writes to an open descriptor succeed after the file has lost its name, but the next

@@ -1,5 +1,5 @@
-/* tests/sim/doors.c - locked and moving doors, certificates, the hash thread. */
-#include "tests/sim/doors.h"
+/* tests/sim/auth_sim.c - locked and moving doors, certificates, the hash thread. */
+#include "tests/sim/auth_sim.h"
 
 #include <inttypes.h>
 

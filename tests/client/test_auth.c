@@ -1,4 +1,4 @@
-/* tests/client/test_door.c - logins, whom a client believes, and when it gives up. */
+/* tests/client/test_auth.c - logins, whom a client believes, and when it gives up. */
 #include "tests/client/locked.h"
 
 #define SHOP "shop:" LOCKED_SECRET "@"

@@ -1,9 +1,9 @@
-/* tests/client/test_door_steps.c - TLS and logins: whole texts, and times to the ms. */
+/* tests/client/test_auth_steps.c - TLS and logins: whole texts, and times to the ms. */
 #include <ftw.h>
 #include <stdlib.h>
 #include <time.h>
 
-#include "client/door.h"
+#include "client/auth.h"
 #include "tests/client/stage.h"
 #include "common/tls/make.h"
 

@@ -1,15 +1,15 @@
-/* tests/sim/guests.h - what the files of the kind `guests` share.
+/* tests/sim/principals.h - what the files of the kind `guests` share.
  *
  * Whoever makes a request notes what it needs by docs/security.md; tables.h says whether
  * the answer may be what it is. Guests have keys of their own.
  *
  * Threads:  one.
  */
-#ifndef KV_TESTS_SIM_GUESTS_H
-#define KV_TESTS_SIM_GUESTS_H
+#ifndef KV_TESTS_SIM_PRINCIPALS_H
+#define KV_TESTS_SIM_PRINCIPALS_H
 
 #include "tests/sim/ask.h"
-#include "tests/sim/doors.h"
+#include "tests/sim/auth_sim.h"
 
 enum {
     GUESTS_REFUSED = 16, /* Values that are remembered. */
@@ -43,7 +43,7 @@ struct sim_guest {
     struct tables_floor watch_floor;
 };
 
-/* ---- guests_ask.c: each notes what it needs, and encodes it ---- */
+/* ---- principals_ask.c: each notes what it needs, and encodes it ---- */
 
 void guests_ask_login(struct sim *s, struct sim_client *c, struct buf *b);
 /* Changes a user or a role; the administrator also cuts root and nodes. */

@@ -1,9 +1,9 @@
-/* client/conn_parts.h - what conn_read.c needs of conn.c, and the other way round.
+/* client/conn_internal.h - what conn_read.c needs of conn.c, and the other way round.
  *
  * Threads:  the loop's.
  */
-#ifndef KV_CLIENT_CONN_PARTS_H
-#define KV_CLIENT_CONN_PARTS_H
+#ifndef KV_CLIENT_CONN_INTERNAL_H
+#define KV_CLIENT_CONN_INTERNAL_H
 
 #include "client/client.h"
 

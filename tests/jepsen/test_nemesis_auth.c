@@ -1,4 +1,4 @@
-/* tests/jepsen/test_nemesis_door.c - a secure cluster of real nodes, and its
+/* tests/jepsen/test_nemesis_auth.c - a secure cluster of real nodes, and its
  * nemeses. */
 #include "tests/jepsen/nemesis_test.h"
 

@@ -1,5 +1,5 @@
-/* jepsen/env/door.c - certificates and users of a secure cluster. */
-#include "jepsen/env/door.h"
+/* jepsen/env/auth.c - certificates and users of a secure cluster. */
+#include "jepsen/env/auth.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -1,5 +1,5 @@
-/* storage/folder.c - the data folder itself: is it ours, and is it fit? */
-#include "storage/folder.h"
+/* storage/datadir.c - the data folder itself: is it ours, and is it fit? */
+#include "storage/datadir.h"
 
 #include <errno.h>
 #include <fcntl.h>

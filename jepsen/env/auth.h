@@ -1,4 +1,4 @@
-/* jepsen/env/door.h - certificates and users of a cluster that was opened as secure.
+/* jepsen/env/auth.h - certificates and users of a cluster that was opened as secure.
  *
  *   DIR/tls/          the authority; its ca.crt is what clients believe
  *   DIR/tls/nodeI/    what node I has as --tls
@@ -8,8 +8,8 @@
  *
  * Threads:  any, one at a time.
  */
-#ifndef KV_JEPSEN_ENV_DOOR_H
-#define KV_JEPSEN_ENV_DOOR_H
+#ifndef KV_JEPSEN_ENV_AUTH_H
+#define KV_JEPSEN_ENV_AUTH_H
 
 #include "client/kv.h"
 #include "jepsen/env/cluster.h"

@@ -1,12 +1,12 @@
-/* storage/folder.h - the data folder itself: is it ours, and is it fit?
+/* storage/datadir.h - the data folder itself: is it ours, and is it fit?
  *
  * Looked at before anything in it is opened, so that what a person can mend is said in
  * one line, and so that nothing of another program is ever changed.
  *
  * Threads:  the one that opens.
  */
-#ifndef KV_STORAGE_FOLDER_H
-#define KV_STORAGE_FOLDER_H
+#ifndef KV_STORAGE_DATADIR_H
+#define KV_STORAGE_DATADIR_H
 
 #include "storage/lmdb_store.h"
 #include "storage/store.h"

@@ -1,4 +1,4 @@
-/* tests/storage/test_folder.c - the surroundings of a store: markers, files of others,
+/* tests/storage/test_datadir.c - the surroundings of a store: markers, files of others,
  * owners, file systems, locks of other hosts.
  *
  * File systems are played: fstatfs and ioctl answer what a case wants.

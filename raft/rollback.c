@@ -1,5 +1,5 @@
-/* raft/doubt.c - promises that may be forgotten are made again. */
-#include "raft/doubt.h"
+/* raft/rollback.c - promises that may be forgotten are made again. */
+#include "raft/rollback.h"
 
 #include "common/base/hash.h"
 #include "raft/election.h"
