@@ -574,7 +574,7 @@ $(O)/kvstorm: $(call obj,tests/bench/storm.c client/kvctl/hist.c) $(LIBCLIENT)
 	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls))
 
 bench-door: all $(O)/kvstorm ## TLS and users on and off in turn; memory per idle connection (ROUNDS=15 SECONDS_EACH=1)
-	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/door.sh
+	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/tls.sh
 
 bench-storm: all $(O)/kvstorm ## 4,096 clients log in at once while 64 write (ROUNDS=5 CLIENTS=4096)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/storm.sh

@@ -4,7 +4,7 @@
 #include "common/base/bug.h"
 #include "common/base/err.h"
 #include "server/disk.h"
-#include "server/door/audit_write.h"
+#include "server/audit/audit_write.h"
 #include "common/tls/secret.h"
 
 static const struct {

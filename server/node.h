@@ -208,7 +208,7 @@ struct node {
     struct leaders *leaders;         /* server/watch/leaders.c */
     struct timers *timers;           /* common/util/timers.c: deadlines of the groups */
     struct times *times;             /* server/times.c: what time it is in them */
-    struct door *door;               /* server/door/: NULL without --tls */
+    struct door *door;               /* server/auth/: NULL without --tls */
     struct redis *redis; /* server/redis/: NULL until somebody speaks RESP */
     struct run *run;     /* server/run/: NULL until a run is evaluated here */
     struct request_pool *requests;

@@ -2,7 +2,7 @@
 #include "server/cluster/balance.h"
 #include "server/cluster/peers.h"
 #include "server/node.h"
-#include "server/door/door.h"
+#include "server/auth/auth.h"
 #include "server/redis/redis.h"
 #include "server/request/conn.h"
 #include "server/request/cross.h"

@@ -1,7 +1,7 @@
 /* server/node_stop.c - the clean end: hand over, finish what is under way, be done. */
 #include "common/base/err.h"
 #include "server/request/conn.h"
-#include "server/door/audit.h"
+#include "server/audit/audit.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers.h"
 #include "server/request/router.h"

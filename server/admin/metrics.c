@@ -13,7 +13,7 @@
 #include "rpc/admin/fault_tolerance.h"
 #include "server/admin/facts.h"
 #include "server/admin/gather.h"
-#include "server/door/door.h"
+#include "server/auth/auth.h"
 #include "server/cluster/agree.h"
 #include "server/cluster/balance.h"
 #include "server/request/conn.h"

@@ -27,7 +27,7 @@
 #include "server/cluster/folder.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/members.h"
-#include "server/door/door.h"
+#include "server/auth/auth.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers_parts.h"
 #include "server/request/router.h"

@@ -4,7 +4,7 @@
 #include "server/cluster/agree.h"
 #include "server/cluster/balance.h"
 #include "server/cluster/news.h"
-#include "server/door/door.h"
+#include "server/auth/auth.h"
 #include "server/redis/redis.h"
 #include "server/node_parts.h"
 #include "server/cluster/forming.h"

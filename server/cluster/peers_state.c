@@ -2,7 +2,7 @@
 #include "common/base/err.h"
 #include "server/cluster/balance.h"
 #include "server/cluster/peers_parts.h"
-#include "server/door/door.h"
+#include "server/auth/auth.h"
 #include "server/node_parts.h"
 #include "server/watch/leaders.h"
 #include "server/watch/watch.h"

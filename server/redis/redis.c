@@ -4,7 +4,7 @@
 #include "common/base/prefetch.h"
 #include "common/base/step_size.h"
 #include "rpc/slot.h"
-#include "server/door/audit.h"
+#include "server/audit/audit.h"
 #include "server/request/conn.h"
 
 enum {

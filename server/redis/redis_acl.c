@@ -2,8 +2,8 @@
 #include "server/redis/redis_parts.h"
 
 #include "common/base/err.h"
-#include "server/door/audit.h"
-#include "server/door/door.h"
+#include "server/audit/audit.h"
+#include "server/auth/auth.h"
 
 #define WRONGPASS "WRONGPASS invalid username-password pair or user is disabled."
 

@@ -11,7 +11,7 @@
 #include "server/redis/redis_parts.h"
 
 #include "server/admin/metrics.h"
-#include "server/door/audit.h"
+#include "server/audit/audit.h"
 #include "server/request/ask.h"
 
 enum {

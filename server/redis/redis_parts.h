@@ -7,7 +7,7 @@
 
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
-#include "server/door/guest.h"
+#include "server/auth/principal.h"
 #include "server/redis/redis.h"
 #include "server/run/run.h"
 #include "server/run/run_table.h"

@@ -17,7 +17,7 @@
 #include "rpc/resp.h"
 #include "common/util/idmap.h"
 #include "server/admin/metrics.h"
-#include "server/door/guest.h"
+#include "server/auth/principal.h"
 #include "server/redis/redis.h"
 #include "server/request/conn_rpc.h"
 #include "server/watch/leaders.h"

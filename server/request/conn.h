@@ -81,7 +81,7 @@ void conn_resp_go_on(struct node *n, uint64_t conn);
 /* Closes it at the turn's end: behind its answers, or as a slow reader without them. */
 void conn_finish(struct node *n, uint64_t conn, bool is_slow);
 
-/* ---- the door (server/door/) ---- */
+/* ---- the door (server/auth/) ---- */
 
 /* Its guest may have other rights, or wait no more. It may have gone. */
 void conn_judge_anew(struct node *n, uint64_t conn);

@@ -8,7 +8,7 @@
 #include "server/request/lock_revoke.h"
 #include "server/request/delrange.h"
 #include "server/cluster/forming.h"
-#include "server/door/door.h"
+#include "server/auth/auth.h"
 #include "server/group/fill.h"
 #include "server/node_parts.h"
 #include "server/request/quorum_read.h"

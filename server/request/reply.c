@@ -12,7 +12,7 @@
 #include "server/request/conn.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/peers.h"
-#include "server/door/audit.h"
+#include "server/audit/audit.h"
 #include "server/request/run_request.h"
 #include "server/stages.h"
 #include "storage/failpoint.h"

@@ -21,7 +21,7 @@
 #include "server/uv/uv_disk.h"
 #include "server/uv/uv_http.h"
 #include "server/uv/uv_net.h"
-#include "server/uv/uv_shake.h"
+#include "server/uv/uv_handshake.h"
 #include "server/uv/uv_tls.h"
 
 enum {

@@ -56,7 +56,7 @@ enum {
 enum uv_http_phase {
     UV_HTTP_LISTENING, /* For its first byte. */
     UV_HTTP_SHAKING,
-    UV_HTTP_STEP_DUE, /* `held` waits for a step of the handshake (uv_shake.h). */
+    UV_HTTP_STEP_DUE, /* `held` waits for a step of the handshake (uv_handshake.h). */
     UV_HTTP_STEPPING, /* That is under way, and has `tls`. */
     UV_HTTP_SERVING,
     UV_HTTP_ASKING, /* For the door or an answer; `held` came behind it. */
@@ -148,10 +148,10 @@ void uv_http_stop(struct uv_http *h);
 void uv_http_close(struct uv_http *h);
 /* Requests that wait ask again. */
 void uv_http_ask_again(struct uv_http *h);
-/* Chooses the next step of a handshake (uv_steps.h). False: none waits. */
+/* Chooses the next step of a handshake (uv_handshake_worker.h). False: none waits. */
 bool uv_http_step(struct uv_http *h, struct uv_step *out);
 
-/* ---- uv_http.c, for uv_http_door.c ---- */
+/* ---- uv_http.c, for uv_http_auth.c ---- */
 
 void uv_http_conn_close(struct uv_http_conn *c);
 void uv_http_conn_flush(struct uv_http_conn *c);
@@ -162,7 +162,7 @@ void uv_http_conn_hold(struct uv_http_conn *c, enum uv_http_phase phase,
                        struct kv_bytes bytes);
 struct buf uv_http_conn_resume(struct uv_http_conn *c);
 
-/* ---- uv_http_door.c ---- */
+/* ---- uv_http_auth.c ---- */
 
 /* Bytes as they came from the socket; plain bytes on their way out. */
 void uv_http_received(struct uv_http_conn *c, struct kv_bytes bytes);

@@ -122,7 +122,7 @@ void uv_sock_free(struct uv_sock *s);
 /* Sets or moves the deadline; 0 takes it away. */
 void uv_sock_deadline(struct uv_sock *s, uint64_t deadline_ms);
 
-/* ---- for uv_shake.c ---- */
+/* ---- for uv_handshake.c ---- */
 
 /* Reads, or goes on reading; an error closes. */
 void uv_sock_read_begin(struct uv_sock *s);

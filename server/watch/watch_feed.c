@@ -3,7 +3,7 @@
 #include "common/base/step_size.h"
 #include "rpc/event.h"
 #include "server/apply/effect.h"
-#include "server/door/guest.h"
+#include "server/auth/principal.h"
 #include "server/redis/redis.h"
 #include "server/request/conn.h"
 #include "server/node_parts.h"

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/bench/locked.sh - a locked cluster beside the open one, for door.sh and storm.sh.
+# tests/bench/locked.sh - a locked cluster beside the open one, for tls.sh and storm.sh.
 #
 # Sourced. After both_up there are three ways in:
 #

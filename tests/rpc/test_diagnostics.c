@@ -219,7 +219,7 @@ static void finds_quantiles_of_what_came_since(void **state)
 /* With KV_WRITE_SEEDS=1 it is written anew. */
 static void the_seed_of_the_fuzzer_is_a_report(void **state)
 {
-    const char *path = "tests/fuzz/corpus/facts/joint";
+    const char *path = "tests/fuzz/corpus/diagnostics/joint";
     uint8_t seed[16 * 1024];
     FILE *file;
 

@@ -17,7 +17,7 @@
 #include "server/cluster/moves.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/peers.h"
-#include "server/door/door.h"
+#include "server/auth/auth.h"
 #include "server/node_parts.h"
 #include "server/request/conn.h"
 #include "server/request/range.h"

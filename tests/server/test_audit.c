@@ -1,10 +1,10 @@
 /* tests/server/test_audit.c - what three nodes with a door write, and what they
  * seal. */
 #include "rpc/admin/audit_check.h"
-#include "server/door/audit_parts.h"
+#include "server/audit/audit_internal.h"
 #include "server/group/group_parts.h"
 #include "tests/lib/mem_store_parts.h"
-#include "tests/server/door_test.h"
+#include "tests/server/auth_test.h"
 
 enum {
     FILE_BYTES = 16 * 1024,

@@ -3,7 +3,7 @@
 #include "tests/server/run_book.h"
 
 #include "common/base/err.h"
-#include "server/door/audit_write.h"
+#include "server/audit/audit_write.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/lib/mem_store_parts.h"
 

@@ -3,7 +3,7 @@
 
 #include "rpc/feature_level.h"
 #include "rpc/token.h"
-#include "tests/server/door_test.h"
+#include "tests/server/auth_test.h"
 
 static uint64_t entries(void)
 {

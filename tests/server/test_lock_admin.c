@@ -1,6 +1,6 @@
 /* tests/server/test_lock_admin.c - lock.list and lock.revoke, and the feature level
  * that they share with numeric compares and long TTLs. */
-#include "tests/server/door_test.h"
+#include "tests/server/auth_test.h"
 
 #include "rpc/feature_level.h"
 #include "rpc/method.h"

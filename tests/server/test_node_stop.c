@@ -11,7 +11,7 @@
 
 #include "common/base/err.h"
 #include "server/cluster/peers.h"
-#include "server/door/audit.h"
+#include "server/audit/audit.h"
 #include "server/node_parts.h"
 #include "server/times.h"
 

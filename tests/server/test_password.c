@@ -1,5 +1,5 @@
 /* tests/server/test_password.c - passwords cost one hash, and cannot be guessed. */
-#include "tests/server/door_test.h"
+#include "tests/server/auth_test.h"
 
 static uint64_t hashes(const struct net *net)
 {

@@ -1,5 +1,5 @@
 /* tests/server/test_redis_acl.c - Redis clients at a locked door. */
-#include "tests/server/door_test.h"
+#include "tests/server/auth_test.h"
 
 #define WRONGPASS "-WRONGPASS invalid username-password pair or user is disabled."
 #define NOAUTH    "-NOAUTH Authentication required."

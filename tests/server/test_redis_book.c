@@ -1,5 +1,5 @@
 /* tests/server/test_redis_book.c - three nodes answer, refuse and note what
- * tests/scenarios/redis and tests/scenarios/door say.
+ * tests/scenarios/redis and tests/scenarios/auth say.
  *
  *   a> COMMANDS            the Redis client a sends them in one piece
  *   a! METHOD NAME=VALUE   the client a of kvd's own protocol asks
@@ -14,7 +14,7 @@
 #include "rpc/admin/audit.h"
 #include "server/cluster/forming.h"
 #include "tests/lib/mem_store_parts.h"
-#include "tests/server/door_test.h"
+#include "tests/server/auth_test.h"
 
 enum {
     CLIENTS = 26,

@@ -1,7 +1,7 @@
 /* tests/server/test_redis_lock.c - KVD LOCK, RENEW, UNLOCK and FENCE on three nodes. */
 #include <stdlib.h>
 
-#include "tests/server/door_test.h"
+#include "tests/server/auth_test.h"
 
 enum {
     KEYS = 40, /* Enough to reach every group. */

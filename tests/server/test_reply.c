@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
-#include "server/door/audit.h"
+#include "server/audit/audit.h"
 #include "server/request/conn.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/peers.h"

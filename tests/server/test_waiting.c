@@ -1,5 +1,5 @@
 /* tests/server/test_waiting.c - who may say and see what of waits; the level. */
-#include "tests/server/door_test.h"
+#include "tests/server/auth_test.h"
 
 #include "rpc/feature_level.h"
 #include "rpc/waits.h"

@@ -10,7 +10,7 @@
 #include "rpc/slot.h"
 #include "server/cluster/forming.h"
 #include "server/cluster/peers.h"
-#include "server/door/guest.h"
+#include "server/auth/principal.h"
 #include "server/node_parts.h"
 #include "server/redis/redis.h"
 #include "server/request/conn.h"

@@ -17,7 +17,7 @@
 #include "common/util/buf.h"
 #include "server/admin/admin.h"
 #include "server/admin/page.h"
-#include "server/door/door.h"
+#include "server/auth/auth.h"
 #include "server/env.h"
 #include "server/node.h"
 #include "server/uv/uv_env.h"

@@ -11,7 +11,7 @@
 #include "common/base/arena.h"
 #include "rpc/event.h"
 #include "rpc/resp.h"
-#include "server/door/password.h"
+#include "server/auth/password.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/kinds.h"
 

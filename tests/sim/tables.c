@@ -5,7 +5,7 @@
 #include <inttypes.h>
 
 #include "common/base/arena.h"
-#include "server/door/door.h"
+#include "server/auth/auth.h"
 #include "common/tls/secret.h"
 
 enum {

@@ -1,7 +1,7 @@
 /* tests/sim/tables.h - the tables of users that there were, and what each allows.
  *
  * Clients draft rows; a table is known once a node has it, and is a list of drafts.
- * What it allows is worked out here place by place, without the code of server/door/
+ * What it allows is worked out here place by place, without the code of server/auth/
  * or the rights of rpc/user.c. A place is a stretch of keys within which no prefix of a
  * right begins or ends, so its first key speaks for all of it.
  *

@@ -1,0 +1,572 @@
+/* server/audit/audit_request.c - requests: refused, of administrators, on audited keys.
+ *
+ * When a request ends its guest may be gone, and so are the lists of a txn: what its
+ * lines will say is copied into a note while it is let in. The keys and outcomes of
+ * Redis commands come from the report of their evaluation (server/run/run_audit.c).
+ */
+#include "server/audit/audit_internal.h"
+
+#include <stdio.h>
+
+#include "server/run/run.h"
+#include "server/run/run_table.h"
+
+enum {
+    REFUSED_KEY_BYTES = 128, /* So much of a key is kept with a refusal. */
+    WHAT_BYTES = 128,
+};
+
+/* One line to be. */
+struct audit_item {
+    struct audit_item *next;
+    const char *did;
+    const char *what;       /* Or NULL. */
+    enum rpc_txn_list list; /* It counts only in this branch; COMPARES: in any case. */
+    bool has_key, has_end;
+    struct kv_bytes key, end;
+};
+
+struct audit_note {
+    struct audit_who who;
+    enum audit_chain chain;
+    struct audit_item *items, **items_end;
+};
+
+struct noting {
+    struct request *req;
+    struct kv_bytes rights;
+    bool is_lost;
+};
+
+static struct audit *audit_of(const struct request *req)
+{
+    return req->node->door->audit;
+}
+
+static bool is_audited(struct kv_bytes rights, struct kv_bytes key)
+{
+    return (user_actions_on(rights, key) & USER_AUDIT) != 0;
+}
+
+/* Is any key audited that begins so? */
+static bool has_audited(struct kv_bytes rights, struct kv_bytes prefix)
+{
+    struct user_right right;
+
+    while (user_right_next(&rights, &right)) {
+        size_t len = KV_MIN(prefix.len, right.prefix.len);
+
+        if ((right.actions & USER_AUDIT) != 0 &&
+            (len == 0 || memcmp(prefix.data, right.prefix.data, len) == 0)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* What a stranger names is not kept: he can make up any number of keys. */
+static void refusal_count(struct audit *a, const struct audit_who *who, const char *did,
+                          struct kv_bytes key, int code)
+{
+    struct buf *b = audit_begin(a, who, did);
+
+    if (who->name.len > 0 && key.len > 0 && code == KV_EDENIED) {
+        audit_put_string(
+            b, "key", kv_bytes(key.data, KV_MIN(key.len, (size_t)REFUSED_KEY_BYTES)));
+    }
+    audit_put_outcome(b, code);
+    audit_count(a, TALLY_REFUSALS);
+}
+
+/* ---- a request is let in ---- */
+
+static bool note_make(struct noting *x)
+{
+    struct request *req = x->req;
+    struct audit_note *note;
+    struct audit_who who;
+
+    if (req->note != NULL) {
+        return true;
+    }
+    who = audit_who_of(req->guest);
+    note = arena_alloc(&req->arena, sizeof *note);
+    if (note != NULL) {
+        *note = (struct audit_note){.chain = AUDIT_USE, .items_end = &note->items};
+    }
+    if (note == NULL || arena_copy(&req->arena, who.name, &note->who.name) != 0 ||
+        arena_copy(&req->arena, who.person, &note->who.person) != 0 ||
+        arena_copy(&req->arena, who.from, &note->who.from) != 0) {
+        x->is_lost = true;
+        return false;
+    }
+    req->note = note;
+    return true;
+}
+
+/* Its bytes lie in the request's arena. */
+static void item_add(struct noting *x, struct audit_item item)
+{
+    struct audit_item *kept =
+        note_make(x) ? arena_alloc(&x->req->arena, sizeof *kept) : NULL;
+
+    x->is_lost |= kept == NULL;
+    if (kept != NULL) {
+        *kept = item;
+        *x->req->note->items_end = kept;
+        x->req->note->items_end = &kept->next;
+    }
+}
+
+static void item_consider(struct noting *x, struct audit_item item)
+{
+    item.has_key = true;
+    if (item.has_end
+            ? (user_actions_within(x->rights, item.key, item.end) & USER_AUDIT) != 0
+            : is_audited(x->rights, item.key)) {
+        item_add(x, item);
+    }
+}
+
+static void txn_consider(struct noting *x, const char *did)
+{
+    static const char *const verbs[RPC_TXN_VERBS_COUNT] = {
+        [RPC_TXN_GET] = "get",   [RPC_TXN_PUT] = "put",     [RPC_TXN_DEL] = "del",
+        [RPC_TXN_INCR] = "incr", [RPC_TXN_RANGE] = "range", [RPC_TXN_ADD] = "add",
+    };
+    const struct rpc_txn_items *lists = x->req->rpc.txn;
+
+    for (uint32_t i = 0; i < lists[RPC_TXN_COMPARES].count; i++) {
+        struct rpc_txn_compare compare;
+
+        rpc_txn_compare_get(&lists[RPC_TXN_COMPARES], i, &compare);
+        item_consider(
+            x, (struct audit_item){.did = did, .what = "compare", .key = compare.key});
+    }
+    for (int list = RPC_TXN_THEN; list < RPC_TXN_LISTS_COUNT; list++) {
+        for (uint32_t i = 0; i < lists[list].count; i++) {
+            struct rpc_txn_op op;
+
+            rpc_txn_op_get(&lists[list], i, &op);
+            item_consider(x, (struct audit_item){.did = did,
+                                                 .what = verbs[op.verb],
+                                                 .list = (enum rpc_txn_list)list,
+                                                 .has_end = op.verb == RPC_TXN_RANGE,
+                                                 .key = op.key,
+                                                 .end = op.value});
+        }
+    }
+}
+
+static void keys_consider(struct noting *x)
+{
+    const struct rpc_request *q = &x->req->rpc;
+    enum rpc_kind kind = rpc_method_kind(q->method);
+    struct audit_item item = {.did = rpc_method_name(q->method), .key = q->key};
+
+    if (kind == RPC_KIND_KEYS) {
+        txn_consider(x, item.did);
+    } else if (kind == RPC_KIND_RANGE || (kind == RPC_KIND_WATCH && q->is_range)) {
+        item.key = q->begin;
+        item.end = q->end;
+        item.has_end = true;
+        item_consider(x, item);
+    } else if (kind == RPC_KIND_WATCH && q->options.prefix) {
+        item.what = "prefix";
+        item.has_key = true;
+        if (has_audited(x->rights, q->key)) {
+            item_add(x, item);
+        }
+    } else if (kind != RPC_KIND_NODE && kind != RPC_KIND_GROUP) {
+        item_consider(x, item);
+    }
+}
+
+/* Its parameters, but no row of a user and no secret of a node. */
+static void admin_describe(const struct request *req, char out[WHAT_BYTES])
+{
+    const struct rpc_request *q = &req->rpc;
+    const char *dry = q->options.dry_run ? " --dry-run" : "";
+    struct kv_bytes more =
+        q->method == RPC_CLUSTER_REMOVE ? q->options.others : q->value;
+
+    out[0] = '\0';
+    if (q->method == RPC_USER_SET || q->method == RPC_USER_LIST) {
+        if (users_find(&req->node->door->users, q->key) != NULL) {
+            (void)snprintf(out, WHAT_BYTES, "%.*s%s", (int)q->key.len,
+                           (const char *)q->key.data,
+                           q->options.hashes ? " with hashes" : "");
+        } else if (q->options.hashes) {
+            (void)snprintf(out, WHAT_BYTES, "with hashes");
+        }
+    } else if (q->method == RPC_CLUSTER_SET_W) {
+        (void)snprintf(out, WHAT_BYTES, "group %u w %u", q->group, q->w);
+    } else if (q->method == RPC_CLUSTER_CANCEL) {
+        (void)snprintf(out, WHAT_BYTES, "group %u%s", q->group, dry);
+    } else if (q->method == RPC_CLUSTER_SET_REPLICAS) {
+        (void)snprintf(out, WHAT_BYTES, "replicas %u w %u%s", q->count, q->w, dry);
+    } else if (q->method == RPC_CLUSTER_NOTE) {
+        (void)snprintf(out, WHAT_BYTES, "%.*s %llu%s",
+                       (int)KV_MIN(q->value.len, (size_t)16),
+                       q->value.len > 0 ? (const char *)q->value.data : "",
+                       (unsigned long long)q->token, dry);
+    } else if (q->method == RPC_CLUSTER_CLOSE || q->method == RPC_CLUSTER_OPEN) {
+        (void)snprintf(out, WHAT_BYTES, "restore %016llx%s",
+                       (unsigned long long)q->token, dry);
+    } else if (q->method == RPC_BF_DUMP) {
+        (void)snprintf(out, WHAT_BYTES, "a filter's bits");
+    } else if (q->method == RPC_CLUSTER_SET_HEAL) {
+        (void)snprintf(out, WHAT_BYTES, "%u ms%s", q->count, dry);
+    } else {
+        (void)snprintf(out, WHAT_BYTES, "node %u%s%s%.*s", q->node, dry,
+                       more.len > 0 ? " " : "", (int)more.len,
+                       more.len > 0 ? (const char *)more.data : "");
+    }
+}
+
+/* At a door that is moving anybody may ask this, and could flood the files. */
+static enum audit_chain admin_chain(const struct guest *g)
+{
+    return guest_name(g).len > 0 ? AUDIT_ADMIN : AUDIT_USE;
+}
+
+void audit_request(struct request *req, int code)
+{
+    const struct rpc_request *q = &req->rpc;
+    const char *did = rpc_method_name(q->method);
+    enum audit_chain chain = AUDIT_USE;
+    struct noting x = {.req = req};
+
+    if (code != 0) {
+        struct audit_who who = audit_who_of(req->guest);
+        bool names_user = q->method == RPC_USER_SET || q->method == RPC_USER_LIST;
+        struct kv_bytes key = q->key.len > 0 ? q->key : q->begin;
+
+        refusal_count(audit_of(req), &who, did, names_user ? kv_bytes(NULL, 0) : key,
+                      code);
+    } else if (rpc_method_needs(q->method) == RPC_NEEDS_ADMIN) {
+        char *what = arena_alloc(&req->arena, WHAT_BYTES);
+
+        chain = admin_chain(req->guest);
+        if (what != NULL) {
+            admin_describe(req, what);
+        }
+        item_add(&x, (struct audit_item){.did = did, .what = what});
+    } else if (req->origin == REQ_FROM_DOOR) {
+        if (q->options.by.len > 0) { /* It has rights, and may be refused by them. */
+            (void)note_make(&x);
+        }
+    } else if (guest_rights(req->guest, &x.rights) &&
+               has_audited(x.rights, kv_bytes(NULL, 0))) {
+        keys_consider(&x);
+    }
+    if (req->note != NULL) {
+        req->note->chain = chain;
+    }
+    if (x.is_lost) {
+        audit_lose(audit_of(req), chain);
+    }
+}
+
+/* ---- runs ---- */
+
+/* One unit of a run that has ended. */
+struct unit {
+    struct audit *audit;
+    const struct audit_who *who;
+    struct kv_bytes rights;
+    uint8_t db;
+    int code;
+    uint64_t rev;
+};
+
+static void unit_end(const struct unit *u, struct buf *b)
+{
+    audit_put_outcome(b, u->code);
+    if (u->rev != 0) {
+        audit_put_number(b, "rev", u->rev);
+    }
+    audit_queue(u->audit, AUDIT_USE, (struct audit_record){0});
+}
+
+static void walk_note(const struct unit *u, const char *command)
+{
+    char room[RUN_PREFIX_BYTES];
+    bool is_of_all = strcmp(command, "flushall") == 0;
+
+    if (has_audited(u->rights, run_prefix(is_of_all ? 0 : u->db, room))) {
+        struct buf *b = audit_begin(u->audit, u->who, command);
+
+        audit_put_number(b, "db", u->db);
+        unit_end(u, b);
+    }
+}
+
+/* The key as kvd has it, as far as one can be long. */
+static struct kv_bytes key_of(const struct unit *u, struct kv_bytes name,
+                              char room[KV_KEY_BYTES_MAX])
+{
+    size_t prefix = run_prefix(u->db, room).len;
+    size_t len = KV_MIN(name.len, KV_KEY_BYTES_MAX - prefix);
+
+    if (len > 0) {
+        memcpy(room + prefix, name.data, len);
+    }
+    return kv_bytes(room, prefix + len);
+}
+
+static void key_note(const struct unit *u, const char *command, struct kv_bytes key)
+{
+    struct buf *b = audit_begin(u->audit, u->who, command);
+
+    audit_put_string(b, "key", key);
+    unit_end(u, b);
+}
+
+/* Logs the records of an evaluation's audit report. */
+static void report_note(struct unit *u, struct kv_bytes report)
+{
+    uint32_t lost = run_audit_read_header(&report);
+    struct run_audit_record record;
+
+    while (run_audit_read_record(&report, &record)) {
+        char command[UINT8_MAX + 1];
+
+        (void)snprintf(command, sizeof command, "%.*s", (int)record.command.len,
+                       (const char *)record.command.data);
+        u->code = record.outcome == RUN_AUDIT_APPLIED  ? 0
+                  : record.outcome == RUN_AUDIT_FAILED ? KV_EBADREQUEST
+                                                       : KV_EDENIED;
+        if (record.outcome == RUN_AUDIT_DENIED_KEY) {
+            refusal_count(u->audit, u->who, command, record.key, u->code);
+        } else if (record.is_walk) {
+            walk_note(u, command);
+        } else {
+            key_note(u, command, record.key);
+        }
+    }
+    audit_lose_lines(u->audit, AUDIT_USE, (uint64_t)lost + (report.len > 0 ? 1 : 0));
+}
+
+/* Logs the keys that a command names. */
+static void command_note(const struct unit *u, struct resp_args a)
+{
+    const struct run_command *c = run_command_unwrap(&a);
+    char room[KV_KEY_BYTES_MAX];
+    struct run_keys keys;
+
+    if (c == NULL || (c->flags & CMD_OURS) != 0) {
+        return;
+    }
+    keys = run_command_keys(c, a);
+    if (u->code == KV_EDENIED) {
+        refusal_count(u->audit, u->who, c->name,
+                      keys.first < keys.end ? key_of(u, a.v[keys.first], room)
+                                            : kv_bytes(NULL, 0),
+                      u->code);
+        return;
+    }
+    if (run_command_walks(c)) {
+        walk_note(u, c->name);
+    }
+    for (uint32_t i = keys.first; i < keys.end; i = run_keys_next(keys, i)) {
+        struct kv_bytes key = key_of(u, a.v[i], room);
+
+        if (is_audited(u->rights, key)) {
+            key_note(u, c->name, key);
+        }
+    }
+}
+
+static bool begins_with(struct kv_bytes text, const char *word)
+{
+    return text.len >= strlen(word) && memcmp(text.data, word, strlen(word)) == 0;
+}
+
+/* Removes the reply to the unit that begins with command `a` from `*io`, and returns
+ * the outcome as far as the reply shows it. KV_EAGAIN means that the unit was not
+ * executed: it is sent again, or is a MULTI whose watched keys changed. */
+static int answer_code(struct kv_bytes *io, struct resp_args a, bool is_multi)
+{
+    const struct run_command *c = run_command_unwrap(&a);
+    struct kv_bytes first = *io;
+    struct resp_item item = {0};
+    bool is_there = resp_next(&first, &item) && resp_skip(io);
+
+    if (!is_there || item.type != '-') {
+        return is_there && !(is_multi && item.type == '_') ? 0 : KV_EAGAIN;
+    }
+    /* A script can write and then return any error text. */
+    if ((c != NULL && (c->flags & CMD_SCRIPT) != 0) ||
+        begins_with(item.text, "UNKNOWN ")) {
+        return KV_EUNKNOWN;
+    }
+    return begins_with(item.text, RUN_ELSEWHERE) ? KV_EAGAIN
+           : begins_with(item.text, "NOPERM ")   ? KV_EDENIED
+                                                 : KV_EBADREQUEST;
+}
+
+/* Logs a run that has no audit report, because the request failed, was answered from
+ * its receipt after a failover, or was evaluated by an older kvd. */
+static void commands_note(struct unit *u, struct kv_bytes commands,
+                          const struct rpc_reply *reply)
+{
+    struct kv_bytes answers = reply->value;
+    bool in_multi = false;
+    struct arena scratch;
+    struct resp_args a;
+    int rc = 0;
+
+    arena_init(&scratch, 4096, 0);
+    while (commands.len > 0 && (rc = resp_split(&commands, &scratch, &a)) == 0) {
+        if (!in_multi) { /* All that follows it has its one answer. */
+            in_multi = a.count > 0 && resp_is(a.v[0], "kvd.exec");
+            u->code =
+                reply->error != 0 ? reply->error : answer_code(&answers, a, in_multi);
+        }
+        if (u->code != KV_EAGAIN) {
+            command_note(u, a);
+        }
+        arena_reset(&scratch);
+    }
+    arena_close(&scratch);
+    if (rc != 0) {
+        audit_lose(u->audit, AUDIT_USE);
+    }
+}
+
+static void run_answered(const struct request *req, const struct rpc_reply *reply)
+{
+    struct unit u = {.audit = audit_of(req), .who = &req->note->who};
+    struct kv_bytes body = req->rpc.value;
+    struct run_head head;
+
+    if (!run_head_decode(body, &head)) {
+        return;
+    }
+    (void)user_by_name(req->rpc.options.by, &u.rights);
+    u.db = head.db;
+    u.rev = reply->error == 0 ? reply->at.rev : 0;
+    if (reply->error == 0 && reply->at.audit.len > 0) {
+        report_note(&u, reply->at.audit);
+    } else {
+        commands_note(
+            &u, kv_bytes(body.data + RUN_HEAD_BYTES, body.len - RUN_HEAD_BYTES), reply);
+    }
+}
+
+void audit_walk(const struct guest *g, const struct run_command *command, uint8_t db)
+{
+    struct audit_who who;
+    struct unit u = {.who = &who, .db = db};
+
+    if (g != NULL && run_command_walks(command) && guest_rights(g, &u.rights)) {
+        who = audit_who_of(g);
+        u.audit = g->door->audit;
+        walk_note(&u, command->name);
+    }
+}
+
+void audit_command_refused(const struct guest *g, struct resp_args a, uint8_t db,
+                           int code)
+{
+    struct audit_who who;
+    struct unit u = {.who = &who, .db = db, .code = code};
+
+    if (g != NULL && guest_rights(g, &u.rights)) {
+        who = audit_who_of(g);
+        u.audit = g->door->audit;
+        command_note(&u, a);
+    }
+}
+
+void audit_command(const struct guest *g, const struct run_command *command,
+                   uint32_t action, struct kv_bytes name, int code)
+{
+    const char *did = command != NULL ? command->name : "?";
+    struct kv_bytes rights;
+    struct audit_who who;
+    struct buf *b;
+
+    if (g == NULL) {
+        return;
+    }
+    who = audit_who_of(g);
+    if (code != 0) {
+        refusal_count(g->door->audit, &who, did, name, code);
+    } else if (action == USER_ADMIN ||
+               (guest_rights(g, &rights) && is_audited(rights, name))) {
+        b = audit_begin(g->door->audit, &who, did);
+        audit_put_string(b, action == USER_ADMIN ? "what" : "key", name);
+        audit_put_outcome(b, 0);
+        audit_queue(g->door->audit, action == USER_ADMIN ? admin_chain(g) : AUDIT_USE,
+                    (struct audit_record){0});
+    }
+}
+
+/* ---- a request ends ---- */
+
+static bool has_condition(const struct rpc_request *q)
+{
+    return q->method == RPC_KV_CAS || q->method == RPC_USER_SET ||
+           (q->options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0;
+}
+
+static void item_tell(const struct request *req, const struct audit_item *item,
+                      const struct rpc_reply *reply)
+{
+    struct buf *b = audit_begin(audit_of(req), &req->note->who, item->did);
+    uint64_t rev = reply->rev != 0 ? reply->rev : reply->at.rev;
+
+    if (item->what != NULL && item->what[0] != '\0') {
+        audit_put_string(b, "what", kv_bytes_str(item->what));
+    }
+    if (item->has_key) {
+        audit_put_string(b, "key", item->key);
+    }
+    if (item->has_end) {
+        audit_put_string(b, "end", item->end);
+    }
+    audit_put_outcome(b, reply->error);
+    if (reply->error == 0 && has_condition(&req->rpc)) {
+        audit_put_bool(b, "swapped", reply->swapped);
+    }
+    /* A range has one revision for each group. */
+    if (reply->error == 0 && rev != 0 &&
+        rpc_method_kind(req->rpc.method) != RPC_KIND_RANGE &&
+        rpc_method_kind(req->rpc.method) != RPC_KIND_WATCH) {
+        audit_put_number(b, "rev", rev);
+    }
+    audit_queue(audit_of(req), req->note->chain, (struct audit_record){0});
+}
+
+void audit_answered(const struct request *req, const struct rpc_reply *reply)
+{
+    enum rpc_txn_list passed = reply->succeeded ? RPC_TXN_ELSE : RPC_TXN_THEN;
+
+    if (req->node->phase == NODE_HALTED) {
+        return;
+    }
+    if (req->origin == REQ_FROM_DOOR) {
+        run_answered(req, reply);
+    }
+    for (const struct audit_item *i = req->note->items; i != NULL; i = i->next) {
+        if (reply->error != 0 || i->list != passed) {
+            item_tell(req, i, reply);
+        }
+    }
+}
+
+void audit_answered_tail(const struct request *req, struct kv_bytes tail)
+{
+    struct rpc_reply reply;
+
+    if (req->node->phase == NODE_HALTED) {
+        return;
+    }
+    if (rpc_reply_decode_tail(&audit_of(req)->decoder, tail, req->rpc.method, &reply) !=
+        0) {
+        reply = (struct rpc_reply){.error = KV_EUNKNOWN};
+    }
+    audit_answered(req, &reply);
+}

@@ -1,0 +1,215 @@
+/* server/audit/audit_user.c - what has changed of a user, in the words of kvctl user.
+ *
+ *   shop add all:shop/ like:web; secret          shop allow read:pay/; revoke admin
+ */
+#include "server/audit/audit_internal.h"
+
+#include <stdio.h>
+
+#include "server/apply/apply.h"
+
+struct telling {
+    struct buf *b;
+    const char *verb; /* To be said before the next word; NULL: it has been. */
+    bool has_said;
+};
+
+static void say(struct telling *t, const char *text)
+{
+    audit_put_text(t->b, kv_bytes_str(text));
+}
+
+static void verb_say(struct telling *t, const char *verb)
+{
+    say(t, t->has_said ? "; " : " ");
+    say(t, verb);
+    t->has_said = true;
+    t->verb = NULL;
+}
+
+static void word_begin(struct telling *t)
+{
+    if (t->verb != NULL) {
+        verb_say(t, t->verb);
+    }
+    say(t, " ");
+}
+
+/* ---- rights ---- */
+
+/* A blank in a prefix must not read as its end. */
+static void prefix_say(struct telling *t, struct kv_bytes prefix)
+{
+    for (size_t i = 0; i < prefix.len; i++) {
+        if (prefix.data[i] == ' ') {
+            buf_append_bytes(t->b, kv_bytes_str("\\\\x20"));
+        } else {
+            audit_put_text(t->b, kv_bytes(prefix.data + i, 1));
+        }
+    }
+}
+
+static void right_say(struct telling *t, uint32_t actions, struct kv_bytes prefix)
+{
+    const char *between = "";
+    uint32_t left = actions;
+
+    word_begin(t);
+    if ((actions & USER_ALL) == USER_ALL) {
+        say(t, "all");
+        left &= ~(uint32_t)USER_ALL;
+        between = ",";
+    }
+    for (; left != 0; left &= left - 1) {
+        say(t, between);
+        say(t, user_action_word(left));
+        between = ",";
+    }
+    say(t, actions == USER_ADMIN ? "" : ":");
+    prefix_say(t, prefix);
+}
+
+static uint32_t actions_at(struct kv_bytes rights, struct kv_bytes prefix)
+{
+    struct user_right right;
+    uint32_t actions = 0;
+
+    while (user_right_next(&rights, &right)) {
+        actions |= kv_bytes_equal(right.prefix, prefix) ? right.actions : 0;
+    }
+    return actions;
+}
+
+static bool is_like(const struct user *u, struct kv_bytes name)
+{
+    for (uint32_t i = 0; i < u->likes_count; i++) {
+        if (kv_bytes_equal(u->likes[i], name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Says what `one` has and `other` has not. */
+static void surplus_say(struct telling *t, const struct user *one,
+                        const struct user *other)
+{
+    struct kv_bytes rest = one->rights;
+    struct user_right right;
+
+    while (user_right_next(&rest, &right)) {
+        uint32_t actions = right.actions & ~actions_at(other->rights, right.prefix);
+
+        if (actions != 0) {
+            right_say(t, actions, right.prefix);
+        }
+    }
+    for (uint32_t i = 0; i < one->likes_count; i++) {
+        if (!is_like(other, one->likes[i])) {
+            word_begin(t);
+            say(t, "like:");
+            audit_put_text(t->b, one->likes[i]);
+        }
+    }
+}
+
+/* ---- ways in, and limits ---- */
+
+static const struct user_secret *secret_find(const struct user *u,
+                                             const struct user_secret *s)
+{
+    for (uint32_t i = 0; i < u->secrets_count; i++) {
+        if (memcmp(u->secrets[i].salt, s->salt, sizeof s->salt) == 0 &&
+            memcmp(u->secrets[i].hash, s->hash, sizeof s->hash) == 0) {
+            return &u->secrets[i];
+        }
+    }
+    return NULL;
+}
+
+static void secrets_say(struct telling *t, const struct user *old,
+                        const struct user *now)
+{
+    for (uint32_t i = 0; i < now->secrets_count; i++) {
+        const struct user_secret *s = &now->secrets[i], *was = secret_find(old, s);
+
+        if (was == NULL) {
+            verb_say(t, s->kind == USER_SECRET_MADE ? "secret" : "secret --password");
+        } else if (was->until_ms != s->until_ms) {
+            verb_say(t, s->until_ms != 0 &&
+                                (was->until_ms == 0 || s->until_ms < was->until_ms)
+                            ? "an old secret ends sooner"
+                            : "an old secret ends later");
+        }
+    }
+    for (uint32_t i = 0; i < old->secrets_count; i++) {
+        if (secret_find(now, &old->secrets[i]) == NULL) {
+            verb_say(t, "an old secret is gone");
+        }
+    }
+}
+
+static void limit_say(struct telling *t, const char *option, uint32_t old, uint32_t now,
+                      const char *unit)
+{
+    char text[48];
+
+    if (old != now) {
+        (void)snprintf(text, sizeof text, "%s %u%s", option, now, unit);
+        verb_say(t, text);
+    }
+}
+
+static void change_say(struct telling *t, const struct apply_user *u)
+{
+    bool is_added = u->before.len == 0 && !user_name_is_reserved(u->name);
+    struct user old = {0}, now;
+
+    if (!user_decode(u->after, &now)) {
+        verb_say(t, "del");
+        return;
+    }
+    if (!user_decode(u->before, &old)) {
+        old = (struct user){0};
+    }
+    t->verb = "allow";
+    if (is_added) {
+        verb_say(t, "add");
+    }
+    surplus_say(t, &now, &old);
+    t->verb = "revoke";
+    surplus_say(t, &old, &now);
+    if (!is_added && now.certificates_from_ms != old.certificates_from_ms) {
+        verb_say(t, now.certificates_from_ms == USER_NEVER ? "no certificate counts"
+                    : now.certificates_from_ms > old.certificates_from_ms
+                        ? "cut"
+                        : "more certificates count");
+    }
+    secrets_say(t, &old, &now);
+    limit_say(t, "--connections", old.connections_max, now.connections_max, "");
+    limit_say(t, "--limit", old.per_s_max, now.per_s_max, "/s");
+    if (!t->has_said) {
+        verb_say(t, "is as before");
+    }
+}
+
+void audit_user_changed(struct node *n, raft_index index, const struct apply_result *r)
+{
+    struct audit *a = n->door != NULL ? n->door->audit : NULL;
+    struct telling t;
+
+    if (a == NULL) {
+        return;
+    }
+    t = (struct telling){
+        .b = audit_begin(a, &(struct audit_who){.name = r->user.by}, "user.set")};
+    buf_append_bytes(t.b, kv_bytes_str(",\"what\":\""));
+    audit_put_text(t.b, r->user.name);
+    change_say(&t, &r->user);
+    buf_append_bytes(t.b, kv_bytes_str("\""));
+    audit_put_outcome(t.b, 0);
+    audit_put_number(t.b, "rev", r->rev);
+    audit_queue(a, AUDIT_ADMIN,
+                (struct audit_record){.users_rev = r->rev,
+                                      .is_replayed = index <= a->replayed});
+}

@@ -1,0 +1,255 @@
+/* server/audit/audit_write.c - the job DISK_AUDIT. */
+#include "server/audit/audit_write.h"
+
+#include "common/base/err.h"
+#include "common/tls/secret.h"
+
+enum {
+    TAIL_BYTES = 2 * AUDIT_LINE_BYTES_MAX, /* A torn line, and a whole one before. */
+    PIECE_BYTES = 1024 * 1024,             /* Of one write, about. */
+};
+
+/* One chain during one job. */
+struct writing {
+    struct audit_writer *w;
+    struct store *s;
+    enum audit_chain chain;
+    struct audit_pen *pen;
+    struct audit_end end; /* Behind `piece`. */
+    struct buf piece;
+};
+
+static int file_cut(const struct writing *x, uint64_t number, uint64_t bytes)
+{
+    char name[AUDIT_NAME_BYTES];
+
+    return x->s->ops->audit_cut(x->s, audit_file_name(x->chain, number, name), bytes);
+}
+
+/* Only when the newest is there: a check wants all that are kept. */
+static void oldest_remove(const struct writing *x)
+{
+    if (x->end.file > audit_files_max(x->chain)) {
+        (void)file_cut(x, x->end.file - audit_files_max(x->chain), 0);
+    }
+}
+
+/* ---- where the last process has ended ---- */
+
+static void file_found(void *ctx, const char *name)
+{
+    struct writing *x = ctx;
+
+    x->end.file = KV_MAX(x->end.file, audit_file_number(x->chain, name));
+}
+
+/* Goes on behind the last line that is one. Whatever else is there stays, for the check
+ * to find. */
+static void head_find(struct audit_end *end, const uint8_t *data, size_t len)
+{
+    while (len > 0) {
+        const uint8_t *before = memrchr(data, '\n', len - 1);
+        size_t begin = before == NULL ? 0 : (size_t)(before - data) + 1;
+        struct kv_bytes line = kv_bytes(data + begin, len - 1 - begin);
+        struct audit_head head;
+
+        if (audit_line_parse(line, &head)) {
+            end->head = head;
+            (void)audit_line_number(line, "users", &end->users_rev);
+            return;
+        }
+        len = begin;
+    }
+}
+
+/* Cuts a torn line off the newest file. KV_EAGAIN: that was all of it. */
+static int tail_take(struct writing *x, struct store_tail tail)
+{
+    char name[AUDIT_NAME_BYTES];
+    int rc = x->s->ops->audit_tail(x->s, audit_file_name(x->chain, x->end.file, name),
+                                   &tail);
+    const uint8_t *last = rc == 0 ? memrchr(tail.data, '\n', tail.len) : NULL;
+    size_t whole = last == NULL ? 0 : (size_t)(last - tail.data) + 1;
+
+    if (rc != 0) {
+        return rc;
+    }
+    x->end.bytes = tail.file_bytes - (tail.len - whole);
+    if (whole < tail.len || whole == 0) {
+        rc = file_cut(x, x->end.file, x->end.bytes);
+        x->pen->torn_bytes += rc == 0 ? tail.len - whole : 0;
+    }
+    head_find(&x->end, tail.data, whole);
+    return rc == 0 && whole == 0 ? KV_EAGAIN : rc;
+}
+
+static int end_find(struct writing *x)
+{
+    struct store_tail tail = {.data = kv_mem_zalloc(TAIL_BYTES), .len = TAIL_BYTES};
+    int rc = tail.data == NULL ? KV_ENOMEM : KV_EAGAIN;
+
+    while (rc == KV_EAGAIN) {
+        x->end = (struct audit_end){0};
+        rc = x->s->ops->audit_list(x->s, file_found, x);
+        rc = rc != 0 || x->end.file == 0 ? rc : tail_take(x, tail);
+    }
+    kv_mem_free(tail.data);
+    if (rc == 0) {
+        oldest_remove(x);
+        x->pen->end = x->end;
+        x->pen->is_found = true;
+    }
+    return rc;
+}
+
+/* ---- lines ---- */
+
+static size_t line_begin(struct writing *x, uint64_t wall_ms)
+{
+    size_t mark = audit_line_begin(&x->piece, &x->end.head);
+
+    audit_put_time(&x->piece, "t", wall_ms);
+    return mark;
+}
+
+static void line_end(struct writing *x, size_t mark)
+{
+    if (x->chain == AUDIT_ADMIN) {
+        audit_put_number(&x->piece, "users", x->end.users_rev);
+    }
+    audit_line_end(&x->piece, mark, secret_hash, &x->end.head);
+}
+
+static void count_tell(struct writing *x, const char *did, const char *unit,
+                       uint64_t count)
+{
+    if (count > 0) {
+        size_t mark = line_begin(x, x->w->wall_ms);
+
+        audit_put_string(&x->piece, "did", kv_bytes_str(did));
+        audit_put_number(&x->piece, unit, count);
+        line_end(x, mark);
+    }
+}
+
+static bool record_next(struct kv_bytes *io, struct audit_record *out,
+                        struct kv_bytes *out_fields)
+{
+    if (io->len == 0) {
+        return false;
+    }
+    memcpy(out, io->data, sizeof *out);
+    *out_fields = kv_bytes(io->data + sizeof *out, out->bytes);
+    *io = kv_bytes(out_fields->data + out->bytes, io->len - sizeof *out - out->bytes);
+    return true;
+}
+
+static bool is_noted(const struct audit_record *r, const struct audit_end *end)
+{
+    return r->is_replayed && r->users_rev <= end->users_rev;
+}
+
+/* Takes records off *io, at least one, while the file has room. Returns how many lines
+ * they make. */
+static uint64_t piece_make(struct writing *x, struct kv_bytes *io)
+{
+    struct audit_record r;
+    struct kv_bytes fields;
+    uint64_t count = 0;
+
+    buf_reset(&x->piece);
+    if (x->end.bytes == 0) {
+        size_t mark = line_begin(x, x->w->wall_ms);
+
+        audit_put_opening(
+            &x->piece, &(struct audit_opening){x->w->node, x->w->folder, x->end.head});
+        line_end(x, mark);
+    }
+    count_tell(x, "audit.torn", "bytes", x->pen->torn_bytes);
+    count_tell(x, "audit.lost", "lines", x->pen->untold);
+    while ((count == 0 || (x->piece.len < PIECE_BYTES &&
+                           x->end.bytes + x->piece.len < x->w->file_bytes)) &&
+           record_next(io, &r, &fields)) {
+        size_t mark;
+
+        if (is_noted(&r, &x->end)) {
+            continue;
+        }
+        x->end.users_rev = r.users_rev != 0 ? r.users_rev : x->end.users_rev;
+        mark = line_begin(x, r.wall_ms);
+        buf_append_bytes(&x->piece, fields);
+        line_end(x, mark);
+        count++;
+    }
+    return count;
+}
+
+/* Writes what one file takes of *io, into a new one if `is_full`. */
+static int piece_write(struct writing *x, struct kv_bytes *io, bool is_full)
+{
+    struct audit_pen *pen = x->pen;
+    struct kv_bytes rest = *io;
+    char name[AUDIT_NAME_BYTES];
+    uint64_t count;
+    int rc = 0;
+
+    x->end = pen->end;
+    if (is_full || x->end.file == 0 || x->end.bytes >= x->w->file_bytes) {
+        x->end.file++;
+        x->end.bytes = 0;
+    }
+    count = piece_make(x, &rest);
+    if (count + pen->untold + pen->torn_bytes > 0) {
+        rc = x->piece.error != 0
+                 ? x->piece.error
+                 : x->s->ops->audit_append(x->s,
+                                           audit_file_name(x->chain, x->end.file, name),
+                                           x->end.bytes, buf_bytes(&x->piece));
+        if (rc != 0) {
+            return rc;
+        }
+        if (x->end.bytes == 0) {
+            oldest_remove(x);
+        }
+        x->end.bytes += x->piece.len;
+        pen->end = x->end;
+        pen->untold = pen->torn_bytes = 0;
+        x->w->written += count;
+    }
+    *io = rest;
+    return rc;
+}
+
+static void chain_write(struct writing *x)
+{
+    struct audit_pen *pen = x->pen;
+    struct kv_bytes rest = buf_bytes(&pen->batch), fields;
+    struct audit_record r;
+    int rc = pen->is_found ? 0 : end_find(x);
+
+    while (rc == 0 && rest.len + pen->untold + pen->torn_bytes > 0) {
+        rc = piece_write(x, &rest, false);
+        /* Somebody else has been at the file: it stays as he has left it. */
+        rc = rc == KV_ELOST ? piece_write(x, &rest, true) : rc;
+    }
+    while (record_next(&rest, &r, &fields)) {
+        pen->untold += !is_noted(&r, &pen->end);
+        x->w->lost += !is_noted(&r, &pen->end);
+    }
+    x->w->error = rc != 0 ? rc : x->w->error;
+    buf_close(&pen->batch);
+}
+
+void audit_write(struct audit_writer *w, struct store *s)
+{
+    w->written = w->lost = 0;
+    w->error = 0;
+    for (int chain = AUDIT_CHAINS - 1; chain >= 0; chain--) { /* Admin's first. */
+        struct writing x = {
+            .w = w, .s = s, .chain = (enum audit_chain)chain, .pen = &w->pens[chain]};
+
+        buf_init(&x.piece, PIECE_BYTES + 2 * AUDIT_LINE_BYTES_MAX);
+        chain_write(&x);
+        buf_close(&x.piece);
+    }
+}

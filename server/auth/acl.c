@@ -1,0 +1,367 @@
+/* server/auth/acl.c - may this guest have this request?
+ *
+ * A method's row says what it needs (rpc/msg.h); options and the items of a transaction
+ * may need more. A run names its keys only while it is evaluated: so it takes its
+ * guest's rights along, as option `by`, and server/run/ asks them of each key.
+ */
+#include "server/auth/auth_internal.h"
+
+#include <stdio.h>
+
+#include "common/util/text.h"
+#include "rpc/waits.h"
+#include "server/apply/fields.h"
+#include "server/request/reply.h"
+
+enum {
+    RIGHTS_LIST_BYTES = 64,         /* Of the prefixes that a refusal names. */
+    RIGHTS_RUN_BESIDE_BYTES = 1024, /* What else a forwarded run has. */
+};
+
+struct asking {
+    struct kv_bytes name, rights;
+    struct rpc_error *error;
+    const struct node *node;
+};
+
+/* ---- keys and ranges ---- */
+
+/* Can it stand in a command line as it is? */
+static bool is_word(struct kv_bytes text)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.data[i] <= ' ' || text.data[i] > '~' ||
+            strchr("!\"#$&'()*;<>?[\\]`|~", text.data[i]) != NULL) {
+            return false;
+        }
+    }
+    return text.len <= USER_NAME_BYTES_MAX;
+}
+
+static int refuse_key(const struct asking *a, uint32_t lacking, struct kv_bytes key)
+{
+    const char *action = user_action_word(lacking);
+    const uint8_t *slash = key.len == 0 ? NULL : memrchr(key.data, '/', key.len);
+    size_t prefix = slash == NULL ? key.len : (size_t)(slash - key.data) + 1;
+    char quoted[TEXT_QUOTE_BYTES];
+    struct kv_bytes shown = is_word(key) ? key : kv_bytes_str(text_quote(key, quoted));
+    struct kv_bytes advised = is_word(kv_bytes(key.data, prefix))
+                                  ? kv_bytes(key.data, prefix)
+                                  : kv_bytes_str("PREFIX");
+
+    shown = key.len == 0 ? kv_bytes_str("all keys") : shown;
+    return rpc_error_set(a->error, KV_EDENIED,
+                         "%.*s may not %s %.*s. An administrator can allow it: kvctl "
+                         "user allow %.*s %s:%.*s",
+                         (int)a->name.len, (const char *)a->name.data, action,
+                         (int)shown.len, (const char *)shown.data, (int)a->name.len,
+                         (const char *)a->name.data, action, (int)advised.len,
+                         advised.len > 0 ? (const char *)advised.data : "");
+}
+
+static int need_key(const struct asking *a, uint32_t actions, struct kv_bytes key)
+{
+    uint32_t lacking = actions & ~user_actions_on(a->rights, key);
+
+    return lacking == 0 ? 0 : refuse_key(a, lacking, key);
+}
+
+/* The least prefix above *io_last that allows some of the range. False: there is
+ * none. */
+static bool part_next(const struct asking *a, uint32_t action, struct kv_bytes begin,
+                      struct kv_bytes end, struct kv_bytes *io_last)
+{
+    struct kv_bytes rest = a->rights, least = {0};
+    struct user_right right;
+
+    for (struct kv_bytes one = rest; user_right_next(&rest, &right); one = rest) {
+        one.len -= rest.len;
+        if (kv_bytes_compare(right.prefix, *io_last) > 0 &&
+            (least.len == 0 || kv_bytes_compare(right.prefix, least) < 0) &&
+            (user_actions_within(one, begin, end) & action) != 0 &&
+            is_word(right.prefix)) {
+            least = right.prefix;
+        }
+    }
+    *io_last = least.len > 0 ? least : *io_last;
+    return least.len > 0;
+}
+
+/* Names what he has of it, so that nobody takes a part for the whole. */
+static int refuse_part(const struct asking *a, uint32_t action, struct kv_bytes begin,
+                       struct kv_bytes end)
+{
+    const char *command = action == USER_READ     ? "range"
+                          : action == USER_DELETE ? "del"
+                                                  : "watch";
+    char list[RIGHTS_LIST_BYTES + USER_NAME_BYTES_MAX + 2] = "";
+    struct kv_bytes last = {0};
+    size_t len = 0;
+
+    while (len < RIGHTS_LIST_BYTES && part_next(a, action, begin, end, &last)) {
+        len += (size_t)snprintf(list + len, sizeof list - len, " %.*s", (int)last.len,
+                                (const char *)last.data);
+    }
+    last = last.len > 0 ? last : kv_bytes_str("PREFIX");
+    return rpc_error_set(a->error, KV_EDENIED,
+                         "%.*s may %s only a part of this range%s%s. Try: kvctl %s "
+                         "--prefix %.*s",
+                         (int)a->name.len, (const char *)a->name.data,
+                         user_action_word(action), len > 0 ? ":" : "", list, command,
+                         (int)last.len, (const char *)last.data);
+}
+
+static int need_range(const struct asking *a, uint32_t actions, struct kv_bytes begin,
+                      struct kv_bytes end)
+{
+    uint32_t lacking = actions & ~user_actions_over(a->rights, begin, end);
+    uint32_t action = lacking & -lacking;
+
+    if (lacking == 0 || (KV_BUG(a->node->config, K127) && end.len == 0)) {
+        return 0;
+    }
+    return (user_actions_within(a->rights, begin, end) & action) != 0
+               ? refuse_part(a, action, begin, end)
+               : refuse_key(a, action, begin);
+}
+
+/* ---- methods ---- */
+
+/* A time to live can delete at once. */
+static uint32_t put_needs(uint32_t actions, uint64_t ttl_ms)
+{
+    return actions | (ttl_ms != 0 ? USER_DELETE : 0);
+}
+
+static int need_op(const struct asking *a, const struct rpc_txn_op *op)
+{
+    switch (op->verb) {
+    case RPC_TXN_GET:
+        return need_key(a, rpc_method_needs(RPC_KV_GET), op->key);
+    case RPC_TXN_PUT:
+    case RPC_TXN_ADD: /* Who may a prefix may all that begin with it. */
+        return need_key(a, put_needs(rpc_method_needs(RPC_KV_PUT), op->ttl_ms),
+                        op->key);
+    case RPC_TXN_DEL:
+        return need_key(a, rpc_method_needs(RPC_KV_DEL), op->key);
+    case RPC_TXN_INCR:
+        return need_key(a, rpc_method_needs(RPC_KV_INCR), op->key);
+    case RPC_TXN_RANGE:
+        return need_range(a, rpc_method_needs(RPC_KV_RANGE), op->key, op->value);
+    case RPC_TXN_VERBS_COUNT:
+        break;
+    }
+    KV_UNREACHABLE();
+}
+
+/* Both branches: a refusal must not tell how the compares came out. */
+static int need_txn(const struct asking *a, const struct rpc_request *q)
+{
+    int rc = 0;
+
+    for (uint32_t i = 0; rc == 0 && i < q->txn[RPC_TXN_COMPARES].count; i++) {
+        struct rpc_txn_compare compare;
+
+        rpc_txn_compare_get(&q->txn[RPC_TXN_COMPARES], i, &compare);
+        rc = need_key(a, compare.what == RPC_TXN_LOCK ? USER_LOCK : USER_READ,
+                      compare.key);
+    }
+    for (int list = RPC_TXN_THEN; list < RPC_TXN_LISTS_COUNT; list++) {
+        for (uint32_t i = 0; rc == 0 && i < q->txn[list].count; i++) {
+            struct rpc_txn_op op;
+
+            rpc_txn_op_get(&q->txn[list], i, &op);
+            rc = need_op(a, &op);
+        }
+    }
+    return rc;
+}
+
+/* Who names a lock as his own can get its waiters given up. */
+static int need_lock(const struct asking *a, const struct rpc_request *q,
+                     struct kv_bytes lock)
+{
+    struct kv_bytes rest = q->options.under;
+    struct rpc_under one;
+    int rc = need_key(a, USER_LOCK, lock);
+
+    while (rc == 0 && rpc_under_next(&rest, &one)) {
+        rc = need_key(a, USER_LOCK, one.lock);
+    }
+    return rc;
+}
+
+static int need_method(const struct asking *a, const struct rpc_request *q)
+{
+    uint32_t actions = rpc_method_needs(q->method);
+
+    if (actions == RPC_NEEDS_ADMIN) {
+        return (user_actions_on(a->rights, kv_bytes(NULL, 0)) & USER_ADMIN) != 0
+                   ? 0
+                   : rpc_error_set(a->error, KV_EDENIED,
+                                   "%.*s is no administrator. One can make him one: "
+                                   "kvctl user allow %.*s admin",
+                                   (int)a->name.len, (const char *)a->name.data,
+                                   (int)a->name.len, (const char *)a->name.data);
+    }
+    switch (rpc_method_kind(q->method)) {
+    case RPC_KIND_KEY:
+        actions = q->method == RPC_KV_CAS && !q->has_replacement
+                      ? USER_READ | USER_DELETE
+                      : put_needs(actions, q->options.ttl_ms | q->options.long_ttl_ms);
+        if ((q->options.has & RPC_OPT_BIT(RPC_OPT_fill_ms)) != 0) {
+            actions |= USER_WRITE; /* Who holds a token keeps others waiting. */
+        }
+        return need_key(a, actions, q->key);
+    case RPC_KIND_KEYS:
+        return KV_BUG(a->node->config, K128) ? 0 : need_txn(a, q);
+    case RPC_KIND_RANGE:
+        return need_range(a, actions, q->begin, q->end);
+    case RPC_KIND_WATCH: /* Who may a prefix may all that begin with it. */
+        return q->is_range ? need_range(a, actions, q->begin, q->end)
+                           : need_key(a, actions, q->key);
+    case RPC_KIND_LOCK:
+        return need_lock(a, q, q->key);
+    case RPC_KIND_RUN:
+        return need_key(a, actions, q->key);
+    case RPC_KIND_NODE:
+    case RPC_KIND_GROUP:
+    case RPC_KIND_PART:
+        KV_ASSERT(actions == RPC_NEEDS_LOGIN);
+        return 0;
+    }
+    KV_UNREACHABLE();
+}
+
+/* ---- for whom it is done ---- */
+
+/* Gives the request option `by`. */
+static int sign(struct request *req, const struct asking *a, struct kv_bytes rights)
+{
+    size_t len = 1 + a->name.len + rights.len;
+    uint8_t *by = arena_alloc(&req->arena, len);
+
+    if (req->message.len + len + RIGHTS_RUN_BESIDE_BYTES > KV_REQUEST_BYTES_MAX) {
+        return rpc_error_set(a->error, KV_ETOOLARGE,
+                             "together with the %zu bytes of your rights it has more "
+                             "than %d; send less at a time",
+                             rights.len,
+                             KV_REQUEST_BYTES_MAX - RIGHTS_RUN_BESIDE_BYTES);
+    }
+    if (by == NULL) {
+        return rpc_error_set(a->error, KV_EBUSY,
+                             "no memory for the request; try again");
+    }
+    (void)fields_put_bytes(fields_put_bytes(fields_put_u8(by, a->name.len), a->name),
+                           rights);
+    req->rpc.options.by = kv_bytes(by, len);
+    req->rpc.options.has |= RPC_OPT_BIT(RPC_OPT_by);
+    return 0;
+}
+
+/* ---- requests ---- */
+
+static bool is_of_users(enum rpc_method method)
+{
+    return method == RPC_USER_SET || method == RPC_USER_LIST;
+}
+
+/* Or somebody makes himself a user while the door is open, and stays. */
+static int refuse_nameless(const struct node *n, struct rpc_error *error)
+{
+    return rpc_error_set(
+        error, KV_EDENIED, "%s",
+        n->door == NULL ? "users need TLS, and this node runs without: see kvctl "
+                          "cert create, and kvd --tls"
+                        : "only an administrator who is logged in may see or change "
+                          "users: kvctl cert root makes one");
+}
+
+/* While this node is behind, root may see what it has, and nothing is passed on. */
+static int root_check(struct door *d, struct request *req, struct rpc_error *error)
+{
+    const struct rpc_request *q = &req->rpc;
+
+    if (!door_is_behind(d) || rpc_method_kind(q->method) == RPC_KIND_NODE ||
+        (rpc_method_reads_keys(q->method) && q->options.level == RPC_STALE)) {
+        return 0;
+    }
+    return rpc_error_set(error, KV_ENOLEADER,
+                         "node %u has not heard a leader of meta, and only serves the "
+                         "level stale; are most nodes up? see kvctl status",
+                         d->node->config.id);
+}
+
+static int guest_check(struct node *n, struct request *req, struct rpc_error *error)
+{
+    const struct rpc_request *q = &req->rpc;
+    struct guest *g = req->guest;
+    struct asking a = {.name = guest_name(g), .error = error, .node = n};
+    int rc;
+
+    if (g == NULL) {
+        return rpc_error_set(error, KV_EDENIED, "nobody has asked for this");
+    }
+    if (rpc_method_needs(q->method) == RPC_NEEDS_NOTHING && !guest_is_plain(g)) {
+        return 0;
+    }
+    /* A Redis client's commands were counted one by one. */
+    rc = lane_is_of_lease(q->method)
+             ? guest_admit_lease(g, error)
+             : guest_admit(g, req->origin == REQ_FROM_CONN, error);
+    rc = rc == 0 && guest_is_root(g) ? root_check(n->door, req, error) : rc;
+    if (rc != 0 || !guest_rights(g, &a.rights)) {
+        return rc == 0 && q->method == RPC_USER_SET && a.name.len > 0
+                   ? sign(req, &a, kv_bytes(NULL, 0))
+                   : rc;
+    }
+    rc = KV_BUG(n->config, K132) && q->key.len > 0 && n->map_known &&
+                 node_group(n, map_group_for_key(&n->map, q->key)) == NULL
+             ? 0
+             : need_method(&a, q);
+    if (rc == 0 && q->options.fence_lock.len > 0 && !KV_BUG(n->config, K129)) {
+        rc = need_lock(&a, q, q->options.fence_lock);
+    }
+    if (rc == 0 && (q->method == RPC_CLUSTER_WAITS || q->method == RPC_LOCK_LIST)) {
+        rc = sign(req, &a, a.rights);
+    }
+    if (rc == 0 && (q->method == RPC_USER_SET ||
+                    (req->origin == REQ_FROM_DOOR && !req->run.is_own))) {
+        rc = sign(req, &a, request_is_run(req) ? a.rights : kv_bytes(NULL, 0));
+    }
+    return rc;
+}
+
+bool rights_check(struct node *n, struct request *req)
+{
+    enum rpc_method method = req->rpc.method;
+    struct rpc_error error;
+    int rc = 0;
+
+    if (req->origin == REQ_FROM_PEER) {
+        return true; /* The node that took it has looked. */
+    }
+    if (rpc_method_needs(method) == RPC_NEEDS_NODE || req->rpc.options.by.len > 0) {
+        rc = rpc_error_set(&error, KV_EDENIED, "%s is for nodes",
+                           req->rpc.options.by.len > 0 ? "option by"
+                                                       : rpc_method_name(method));
+    } else if (n->door != NULL && !(KV_BUG(n->config, K131) && req->guest == NULL)) {
+        rc = guest_check(n, req, &error);
+    }
+    if (rc == 0 && is_of_users(method) && guest_name(req->guest).len == 0 &&
+        !KV_BUG(n->config, K136)) {
+        rc = refuse_nameless(n, &error);
+    }
+    if (req->guest != NULL) {
+        audit_request(req, rc);
+    }
+    req->guest = method == RPC_HELLO && rc == 0 ? req->guest : NULL;
+    if (rc != 0) {
+        if (n->door != NULL) {
+            n->door->stats.denied += rc == KV_EDENIED;
+        }
+        req->defaults = NULL;
+        reply_error(req, rc, "%s", error.text);
+    }
+    return rc == 0;
+}

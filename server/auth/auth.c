@@ -1,0 +1,451 @@
+/* server/auth/auth.c - the table is kept fresh; secrets and certificates are judged.
+ *
+ * Every node asks the leader of meta, with a replica of meta or without: once a second,
+ * and at once when it hears of a newer table. Without a leader it goes on with what it
+ * has.
+ */
+#include "server/auth/auth_internal.h"
+
+#include <stdio.h>
+
+#include "rpc/feature_level.h"
+#include "server/cluster/peers.h"
+#include "server/node_parts.h"
+#include "server/request/ask.h"
+#include "server/request/reply.h"
+#include "common/tls/secret.h"
+
+enum {
+    DOOR_FETCH_MS = 1000,
+    DOOR_AGAIN_MS = 50,
+    DOOR_BEHIND_MS = 5000, /* So long it may lack a table that it has heard of. */
+    DOOR_LOOK_MS = 50,
+};
+
+_Static_assert((int)SECRET_SALT_BYTES == (int)USER_SALT_BYTES &&
+                   (int)SECRET_HASH_BYTES == (int)USER_HASH_BYTES,
+               "rows hold what common/tls/secret.h makes");
+
+/* ---- life ---- */
+
+int door_new(struct node *n, struct door **out)
+{
+    if (n->config.door == RPC_DOOR_OPEN) {
+        return 0;
+    }
+    *out = kv_mem_zalloc(sizeof **out);
+    if (*out == NULL) {
+        return KV_ENOMEM;
+    }
+    (*out)->node = n;
+    (*out)->ends_ms = UINT64_MAX;
+    return audit_new(n, &(*out)->audit) != 0 ? KV_ENOMEM
+                                             : passwords_new(n, &(*out)->passwords);
+}
+
+void door_free(struct door *d)
+{
+    if (d != NULL) {
+        KV_ASSERT(d->guests[GUESTS_OUTSIDE].count + d->guests[GUESTS_INSIDE].count ==
+                  0);
+        passwords_free(d->passwords);
+        audit_free(d->audit);
+        users_close(&d->users);
+        kv_mem_free(d);
+    }
+}
+
+/* ---- the table ---- */
+
+static int table_take(struct door *d, struct kv_bytes table, uint64_t rev)
+{
+    struct users before = d->users;
+    int rc = users_init(&d->users, table, rev, &before);
+
+    if (rc == 0) {
+        guests_judge_anew(d);
+        users_close(&before);
+        peers_judge_anew(d->node);
+    }
+    return rc;
+}
+
+int door_start(struct node *n)
+{
+    struct group *meta = node_group(n, NODE_META_GROUP);
+    struct kv_bytes table = {0};
+    struct arena arena;
+    uint64_t rev = 0;
+    int rc = 0;
+
+    arena_init(&arena, 4096, 0);
+    /* What cannot be read is mended by its group, and asked of a leader meanwhile. */
+    if (meta != NULL && group_users_read(meta, 0, &arena, &table, &rev) == 0 &&
+        table.len > 0) {
+        if (n->door != NULL) {
+            (void)table_take(n->door, table, rev);
+        } else if (!n->config.is_insecure) {
+            rc = KV_EDENIED;
+        }
+    }
+    arena_close(&arena);
+    return rc;
+}
+
+static void fetch_done(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    struct door *d = owner;
+    bool has_none = reply->error == KV_EBADREQUEST && n->map.level < LEVEL_USERS;
+    bool had_heard = d->has_heard;
+    uint64_t rev = d->users.rev;
+
+    d->is_fetching = false;
+    d->fetch_ms = n->now_ms + DOOR_AGAIN_MS;
+    if (n->phase == NODE_HALTED || (reply->error != 0 && !has_none)) {
+        return;
+    }
+    if (!has_none && reply->found && table_take(d, reply->value, reply->rev) != 0) {
+        door_heard(n, KV_MAX(reply->rev, rev + 1));
+        return;
+    }
+    d->has_heard = true;
+    /* A leader that was asked afterwards knows better: a rescue may have lost some. */
+    if (d->wanted_rev <= KV_MAX(d->users.rev, d->asked_rev)) {
+        d->wanted_rev = 0;
+    } else {
+        d->wanted_ms = n->now_ms;
+    }
+    d->fetch_ms = n->now_ms + (d->wanted_rev == 0 ? DOOR_FETCH_MS : 0);
+    if (!had_heard) {
+        guests_judge_anew(d);
+    }
+    if (!had_heard || d->users.rev != rev) {
+        peers_tell_state(n);
+    }
+}
+
+static void fetch(struct door *d)
+{
+    struct rpc_request q;
+
+    rpc_request_init(&q, RPC_USER_FETCH, 0);
+    q.options.if_rev = d->users.rev;
+    q.options.has = RPC_OPT_BIT(RPC_OPT_if_rev);
+    d->is_fetching = true;
+    d->asked_rev = d->wanted_rev;
+    ask_group(d->node, NODE_META_GROUP, &q, d->node->now_ms + 2 * DOOR_FETCH_MS,
+              fetch_done, d);
+}
+
+void door_heard(struct node *n, uint64_t users_rev)
+{
+    struct door *d = n->door;
+
+    if (d != NULL && users_rev > KV_MAX(d->users.rev, d->wanted_rev)) {
+        d->wanted_ms = d->wanted_rev == 0 ? n->now_ms : d->wanted_ms;
+        d->wanted_rev = users_rev;
+        d->fetch_ms = n->now_ms;
+    }
+}
+
+bool door_is_behind(const struct door *d)
+{
+    return (!d->has_heard && !KV_BUG(d->node->config, K133)) ||
+           (d->wanted_rev != 0 && d->node->now_ms >= d->wanted_ms + DOOR_BEHIND_MS);
+}
+
+int door_refuse_behind(const struct door *d, struct rpc_error *out_error)
+{
+    return rpc_error_set(out_error, KV_ENOLEADER,
+                         "node %u has not heard who the users are now; ask another "
+                         "node, or see kvctl status as root",
+                         d->node->config.id);
+}
+
+/* ---- time ---- */
+
+static bool may_fetch(const struct door *d)
+{
+    return !d->is_fetching && d->node->phase == NODE_RUNNING && d->node->map_known;
+}
+
+void door_tick(struct node *n)
+{
+    struct door *d = n->door;
+
+    if (d == NULL) {
+        return;
+    }
+    if (may_fetch(d) && n->now_ms >= d->fetch_ms) {
+        fetch(d);
+    }
+    guests_tick(d);
+    if (n->now_ms >= d->look_ms) {
+        guests_wake(d, true);
+        if (door_wall_ms(d) >= d->ends_ms) {
+            guests_judge_anew(d);
+        }
+        d->look_ms = n->now_ms + DOOR_LOOK_MS;
+    }
+    audit_tick(d->audit);
+}
+
+uint64_t door_deadline_ms(const struct node *n)
+{
+    const struct door *d = n->door;
+    const struct guest *oldest;
+    uint64_t first;
+
+    if (d == NULL) {
+        return UINT64_MAX;
+    }
+    first = d->look_ms + (d->waiting_count > 0 ? 0 : DOOR_FETCH_MS);
+    first = may_fetch(d) ? KV_MIN(first, d->fetch_ms) : first;
+    first = KV_MIN(first, audit_deadline_ms(d->audit));
+    oldest = d->guests[GUESTS_OUTSIDE].head;
+    return oldest != NULL ? KV_MIN(first, oldest->outside_ms + GUEST_PATIENCE_MS)
+                          : first;
+}
+
+void door_on_job(struct node *n, struct disk_job *job)
+{
+    n->door->stats.hashes++;
+    passwords_on_job(n->door->passwords, job);
+    guests_wake(n->door, false);
+}
+
+/* ---- secrets and certificates ---- */
+
+static enum password_verdict made_check(const struct user *row, struct kv_bytes secret,
+                                        uint32_t *out_place)
+{
+    enum password_verdict verdict = PASSWORD_WRONG;
+
+    for (uint32_t i = 0; i < USER_SECRETS_MAX; i++) { /* As long for every name. */
+        const struct user_secret *s = &row->secrets[i];
+        uint8_t hash[SECRET_HASH_BYTES];
+
+        secret_hash(kv_bytes(s->salt, sizeof s->salt), secret, hash);
+        if (secret_equal(hash, s->hash) && s->kind == USER_SECRET_MADE) {
+            verdict = PASSWORD_RIGHT;
+            *out_place = i;
+        }
+    }
+    return verdict;
+}
+
+int door_login(struct door *d, const struct env_from *from, struct kv_bytes user,
+               struct kv_bytes secret, struct user_secret *out_secret,
+               struct rpc_error *out_error)
+{
+    const struct account *a =
+        user_name_is_valid(user) ? users_find(&d->users, user) : NULL;
+    struct user row = a != NULL ? users_row(a) : (struct user){0};
+    struct password_try attempt = {from->address, user, secret, &row};
+    enum password_verdict verdict = PASSWORD_WRONG;
+    uint32_t place = 0;
+
+    if (door_is_behind(d)) {
+        return door_refuse_behind(d, out_error);
+    }
+    if (secret.len > 0 && secret.len <= USER_SECRET_BYTES_MAX) {
+        verdict = secret_is_made(secret)
+                      ? made_check(&row, secret, &place)
+                      : password_check(d->passwords, &attempt, &place);
+    }
+    *out_secret = row.secrets[place];
+    if (verdict == PASSWORD_LATER) {
+        return KV_EAGAIN;
+    }
+    if (verdict == PASSWORD_BUSY) {
+        return rpc_error_set(out_error, KV_EBUSY,
+                             "too many passwords wait to be checked; try again");
+    }
+    if (verdict == PASSWORD_RIGHT &&
+        (out_secret->until_ms == 0 || out_secret->until_ms > door_wall_ms(d))) {
+        return 0;
+    }
+    d->stats.logins_refused++;
+    return rpc_error_set(out_error, KV_EDENIED, "%s",
+                         verdict == PASSWORD_TOO_OFTEN
+                             ? "too many wrong passwords have come from this address; "
+                               "wait a minute"
+                             : "wrong user or secret");
+}
+
+bool door_is_cut(const struct node *n, const struct tls_name *name)
+{
+    char row[TLS_WORD_BYTES_MAX + 1];
+    const struct account *a;
+
+    if (n->door == NULL || name->kind == TLS_NOBODY) {
+        return false;
+    }
+    if (name->kind == TLS_NODE) {
+        (void)snprintf(row, sizeof row, USER_NODE_PREFIX "%u", name->node);
+    } else {
+        (void)snprintf(row, sizeof row, "%s",
+                       name->kind == TLS_ROOT ? USER_ROOT : name->user);
+    }
+    a = users_find(&n->door->users, kv_bytes_str(row));
+    return a != NULL && name->from_ms < users_row(a).certificates_from_ms;
+}
+
+bool door_takes_certificate(const struct door *d, const struct tls_name *name)
+{
+    struct kv_bytes user = kv_bytes_str(name->user);
+
+    return (name->kind == TLS_ROOT ||
+            (name->kind == TLS_USER && user_name_is_valid(user) &&
+             users_find(&d->users, user) != NULL)) &&
+           name->until_ms > door_wall_ms(d) && !door_is_cut(d->node, name);
+}
+
+int door_http(struct node *n, const struct env_from *from, struct kv_bytes user,
+              struct kv_bytes secret)
+{
+    struct user_secret which;
+    struct rpc_error error;
+    struct door *d = n->door;
+
+    if (d == NULL || !from->is_tls) {
+        return n->config.door != RPC_DOOR_LOCKED || from->is_loopback ? 0 : KV_EDENIED;
+    }
+    if (user.len > 0) {
+        int rc = door_login(d, from, user, secret, &which, &error);
+
+        if (rc != KV_EAGAIN) {
+            audit_login(d, from, user, "http", rc);
+        }
+        return rc;
+    }
+    if (n->config.door == RPC_DOOR_MOVING) {
+        return 0;
+    }
+    if (from->name.kind == TLS_USER && door_is_behind(d)) {
+        return KV_ENOLEADER;
+    }
+    return door_takes_certificate(d, &from->name) ? 0 : KV_EDENIED;
+}
+
+/* ---- user.list, cluster.door ---- */
+
+static void list_add(const struct account *a, bool with_hashes, struct buf *row,
+                     struct buf *table)
+{
+    struct user_item item = a->item;
+    struct user u = users_row(a);
+
+    for (uint32_t i = 0; !with_hashes && i < u.secrets_count; i++) {
+        memset(u.secrets[i].hash, 0, USER_HASH_BYTES);
+    }
+    buf_reset(row);
+    user_encode(row, &u);
+    item.row = buf_bytes(row);
+    user_item_append(table, &item);
+    table->error = row->error != 0 ? row->error : table->error;
+}
+
+static void list_encode(const struct users *u, const struct rpc_at *at,
+                        const struct rpc_request *q, struct buf *out)
+{
+    struct kv_bytes name = q->key;
+    struct buf row, table;
+
+    buf_init(&row, USER_ROW_BYTES_MAX);
+    buf_init(&table, USERS_BYTES_MAX);
+    for (uint32_t i = 0; i < u->count; i++) {
+        if (name.len == 0 || kv_bytes_equal(name, u->accounts[i].item.name)) {
+            list_add(&u->accounts[i], q->options.hashes, &row, &table);
+        }
+    }
+    rpc_reply_get(out, 0, at,
+                  &(struct rpc_item){.value = buf_bytes(&table), .rev = u->rev});
+    out->error = table.error != 0 ? table.error : out->error;
+    buf_close(&row);
+    buf_close(&table);
+}
+
+/* `list` begins with a comma, and each item ends with one. */
+static void stranger_add(char list[RPC_DOOR_STRANGERS_BYTES], const char *address,
+                         const char *when)
+{
+    char item[RPC_DOOR_STRANGERS_BYTES];
+    size_t len = strlen(list);
+
+    (void)snprintf(item, sizeof item, ",%s,", address);
+    if (strstr(list, item) == NULL &&
+        len + strlen(address) + strlen(when) + 1 < RPC_DOOR_STRANGERS_BYTES) {
+        (void)snprintf(list + len, RPC_DOOR_STRANGERS_BYTES - len, "%s%s,", address,
+                       when);
+    }
+}
+
+/* Each address once, as many as fit: those that are there, then those that were. */
+static void strangers_tell(const struct door *d, char out[RPC_DOOR_STRANGERS_BYTES])
+{
+    char list[RPC_DOOR_STRANGERS_BYTES] = ",";
+
+    for (const struct guest *g = d->guests[GUESTS_INSIDE].head; g != NULL;
+         g = g->next) {
+        if (g->state == GUEST_STRANGER && g->messages > 0 && g->conn != 0) {
+            stranger_add(list, g->from.address, "");
+        }
+    }
+    for (const struct passer_by *p = d->passers_by;
+         p < d->passers_by + DOOR_PASSERS_BY && p->address[0] != '\0'; p++) {
+        char when[32];
+
+        (void)snprintf(when, sizeof when, " %llu s ago",
+                       (unsigned long long)(d->node->now_ms - p->gone_ms) / 1000);
+        stranger_add(list, p->address, when);
+    }
+    list[strlen(list) - 1] = '\0';
+    (void)snprintf(out, RPC_DOOR_STRANGERS_BYTES, "%s", list + (list[0] != '\0'));
+}
+
+void door_answer(struct node *n, struct request *req)
+{
+    struct rpc_at at = {.node = n->config.id, .level = RPC_STALE};
+    struct rpc_door door = {0};
+    struct buf b;
+
+    buf_init(&b, KV_RESPONSE_BYTES_MAX);
+    if (req->rpc.method == RPC_USER_LIST) {
+        list_encode(&n->door->users, &at, &req->rpc, &b);
+    } else {
+        if (n->door != NULL && n->env->ops->certificates != NULL) {
+            n->env->ops->certificates(n->env, &door);
+        }
+        if (n->door != NULL) {
+            door.users_rev = n->door->users.rev;
+            strangers_tell(n->door, door.strangers);
+        }
+        door.state = n->config.door;
+        rpc_reply_door(&b, 0, &at, &door);
+    }
+    node_reply_encoded(req, &b);
+    buf_close(&b);
+}
+
+bool door_user_at(const struct node *n, uint32_t at, struct user_item *out)
+{
+    if (at < n->door->users.count) {
+        *out = n->door->users.accounts[at].item;
+    }
+    return at < n->door->users.count;
+}
+
+void door_stats_get(const struct node *n, struct door_stats *out)
+{
+    const struct door *d = n->door;
+
+    *out = d != NULL ? d->stats : (struct door_stats){0};
+    if (d != NULL) {
+        out->users_rev = d->users.rev;
+        out->users = d->users.count;
+        out->strangers = d->guests[GUESTS_OUTSIDE].count;
+        out->guests = out->strangers + d->guests[GUESTS_INSIDE].count;
+        out->is_behind = door_is_behind(d);
+    }
+}

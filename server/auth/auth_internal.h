@@ -1,0 +1,113 @@
+/* server/auth/auth_internal.h - what the files of the door share. Private to them.
+ *
+ * Threads:  loop thread.
+ */
+#ifndef KV_SERVER_AUTH_AUTH_INTERNAL_H
+#define KV_SERVER_AUTH_AUTH_INTERNAL_H
+
+#include "common/base/err.h"
+#include "server/audit/audit.h"
+#include "server/auth/auth.h"
+#include "server/auth/principal.h"
+#include "server/auth/password.h"
+#include "server/auth/users.h"
+
+enum {
+    DOOR_PASSERS_BY = 8,
+};
+
+enum guest_state {
+    GUEST_STRANGER,
+    GUEST_REFUSED, /* What he has sent behind that login must not be done for nobody. */
+    GUEST_USER,
+    GUEST_ROOT,
+};
+
+struct guest_list {
+    struct guest *head, *tail;
+    uint32_t count;
+};
+
+enum guest_place {
+    GUESTS_OUTSIDE, /* Oldest first. */
+    GUESTS_INSIDE,  /* And strangers at a door that is moving. */
+    GUESTS_COUNT,
+};
+
+/* Each request needs what stands before from.name. */
+struct guest {
+    struct door *door;
+    struct account *account; /* USER */
+    enum guest_state state;
+    enum guest_place place;
+    uint32_t holders;
+    uint32_t bytes, messages;
+    bool is_waiting;
+    struct env_from from;
+
+    struct guest *prev, *next;
+    uint64_t conn;   /* 0: it has ended. */
+    int refusal;     /* REFUSED: the code of that login. */
+    bool has_secret; /* USER: he came with the one of this salt. */
+    uint8_t salt[USER_SALT_BYTES];
+    uint64_t outside_ms;   /* Since when. */
+    struct request *hello; /* is_waiting; NULL: a Redis client. */
+};
+
+/* An address that was served without a login, and has gone. */
+struct passer_by {
+    char address[sizeof((struct env_from *)0)->address];
+    uint64_t gone_ms;
+};
+
+struct door {
+    struct node *node;
+    struct users users;
+    struct passwords *passwords;
+    struct audit *audit;
+    struct guest_list guests[GUESTS_COUNT];
+    uint32_t waiting_count;
+    struct passer_by passers_by[DOOR_PASSERS_BY]; /* The latest first. */
+    uint64_t ends_ms; /* On the wall: nobody's secret or certificate ends before. */
+
+    bool has_heard; /* A leader of meta, since the start. */
+    bool is_fetching;
+    uint64_t fetch_ms;
+    uint64_t wanted_rev; /* Above users.rev since wanted_ms, or 0. */
+    uint64_t wanted_ms;
+    uint64_t asked_rev; /* wanted_rev when the fetch began. */
+    uint64_t look_ms;
+
+    struct door_stats stats;
+    uint8_t rights[USER_BY_BYTES_MAX]; /* Of guest_rights(). */
+};
+
+static inline uint64_t door_wall_ms(const struct door *d)
+{
+    return d->node->env->ops->wall_ms(d->node->env);
+}
+
+/* ---- auth.c ---- */
+
+/* Its table may be an old one, so it does not judge. */
+bool door_is_behind(const struct door *d);
+int door_refuse_behind(const struct door *d, struct rpc_error *out_error);
+/* Whose this secret is. 0, and the secret of that user that it is; KV_EAGAIN; or an
+ * error. */
+int door_login(struct door *d, const struct env_from *from, struct kv_bytes user,
+               struct kv_bytes secret, struct user_secret *out_secret,
+               struct rpc_error *out_error);
+/* Does the certificate of a user or of root let him in? */
+bool door_takes_certificate(const struct door *d, const struct tls_name *name);
+
+/* ---- principal.c ---- */
+
+/* The table is another one, or time has passed. Accounts of the table before are still
+ * there. */
+void guests_judge_anew(struct door *d);
+/* Those who wait for a hash ask again, or are told that it takes too long. */
+void guests_wake(struct door *d, bool only_late);
+/* Closes strangers whose time is up. */
+void guests_tick(struct door *d);
+
+#endif

@@ -1,0 +1,544 @@
+/* server/auth/principal.c - guests come, log in, are judged anew, and are shown out. */
+#include "server/auth/auth_internal.h"
+
+#include "common/util/address.h"
+#include "server/node_parts.h"
+#include "server/request/conn.h"
+#include "server/request/reply.h"
+#include "common/base/prefetch.h"
+
+enum {
+    GUEST_OUTSIDE_SHARE =
+        4, /* One in so many connections is for strangers and admins. */
+};
+
+/* ---- lists ---- */
+
+static void list_leave(struct guest *g)
+{
+    struct guest_list *l = &g->door->guests[g->place];
+
+    *(g->prev != NULL ? &g->prev->next : &l->head) = g->next;
+    *(g->next != NULL ? &g->next->prev : &l->tail) = g->prev;
+    l->count--;
+}
+
+static void list_join(struct guest *g, enum guest_place place)
+{
+    struct guest_list *l = &g->door->guests[place];
+
+    g->place = place;
+    g->prev = l->tail;
+    g->next = NULL;
+    *(l->tail != NULL ? &l->tail->next : &l->head) = g;
+    l->tail = g;
+    l->count++;
+    g->outside_ms = g->door->node->now_ms;
+}
+
+/* Who has gone waits for nothing, and takes nobody's room. */
+static void place_find(struct guest *g)
+{
+    enum guest_place place =
+        guest_is_outside(g) && g->conn != 0 ? GUESTS_OUTSIDE : GUESTS_INSIDE;
+
+    if (place != g->place) {
+        list_leave(g);
+        list_join(g, place);
+    }
+}
+
+static void become(struct guest *g, enum guest_state state, struct account *a)
+{
+    if (g->account != NULL) {
+        g->account->connections -= g->conn != 0;
+    }
+    if (a != NULL) {
+        a->connections += g->conn != 0;
+    }
+    g->state = state;
+    g->account = a;
+    place_find(g);
+}
+
+static void refuse(struct guest *g, int code)
+{
+    g->refusal = code;
+    become(g, GUEST_REFUSED, NULL);
+}
+
+static void show_out(struct guest *g)
+{
+    struct node *n = g->door->node;
+    uint64_t conn = g->conn;
+
+    refuse(g, KV_EDENIED);
+    guest_closed(g);
+    if (conn != 0) {
+        conn_finish(n, conn, false);
+    }
+}
+
+/* ---- coming in ---- */
+
+static uint32_t outside_max(const struct door *d)
+{
+    return KV_MAX(d->node->config.max_connections / GUEST_OUTSIDE_SHARE, 1u);
+}
+
+static int room_check(const struct guest *g, const struct account *a,
+                      struct rpc_error *out_error)
+{
+    struct door *d = g->door;
+    uint32_t others = d->guests[GUESTS_INSIDE].count - (g->place == GUESTS_INSIDE);
+    struct kv_bytes rights = users_rights(&d->users, a, d->rights);
+
+    if (a->connections_max != 0 &&
+        a->connections - (g->account == a && g->conn != 0) >= a->connections_max) {
+        return rpc_error_set(out_error, KV_EBUSY,
+                             "%.*s has as many connections to this node as he may, %u",
+                             (int)a->item.name.len, (const char *)a->item.name.data,
+                             a->connections_max);
+    }
+    if (d->node->config.door == RPC_DOOR_LOCKED &&
+        others + outside_max(d) >= KV_MAX(d->node->config.max_connections, 2u) &&
+        (user_actions_on(rights, kv_bytes(NULL, 0)) & USER_ADMIN) == 0) {
+        return rpc_error_set(out_error, KV_EBUSY,
+                             "node %u has %u clients, and keeps the rest of "
+                             "--max-connections for logins and administrators",
+                             d->node->config.id, others);
+    }
+    return 0;
+}
+
+static void ends_note(struct door *d, uint64_t until_ms)
+{
+    d->ends_ms = until_ms != 0 ? KV_MIN(d->ends_ms, until_ms) : d->ends_ms;
+}
+
+static void certificate_try(struct guest *g)
+{
+    const struct tls_name *name = &g->from.name;
+    struct door *d = g->door;
+    struct account *a = users_find(&d->users, kv_bytes_str(name->user));
+    struct rpc_error error;
+
+    if (!door_takes_certificate(d, name)) {
+        return;
+    }
+    g->has_secret = false;
+    ends_note(d, name->until_ms);
+    if (name->kind == TLS_ROOT) {
+        become(g, GUEST_ROOT, NULL);
+    } else if (room_check(g, a, &error) != 0) {
+        refuse(g, KV_EBUSY);
+    } else {
+        become(g, GUEST_USER, a);
+    }
+    audit_login(d, &g->from, kv_bytes_str(guest_is_root(g) ? USER_ROOT : name->user),
+                "certificate", g->state == GUEST_REFUSED ? KV_EBUSY : 0);
+}
+
+struct guest *guest_new(struct node *n, uint64_t conn, const struct env_from *from)
+{
+    static const struct env_from plain = {.address = "127.0.0.1", .is_loopback = true};
+    struct guest_list *outside = &n->door->guests[GUESTS_OUTSIDE];
+    struct guest *g = kv_mem_zalloc(sizeof *g);
+
+    if (g == NULL) {
+        return NULL;
+    }
+    *g = (struct guest){
+        .door = n->door, .holders = 1, .conn = conn, .from = from ? *from : plain};
+    list_join(g, GUESTS_INSIDE);
+    place_find(g);
+    certificate_try(g);
+    if (outside->count > outside_max(n->door)) {
+        show_out(outside->head);
+    }
+    return g;
+}
+
+/* Ends his waiting. Returns the hello that he holds, or NULL. */
+static struct request *wait_end(struct guest *g)
+{
+    struct request *hello = g->hello;
+
+    g->door->waiting_count -= g->is_waiting;
+    g->is_waiting = false;
+    g->hello = NULL;
+    return hello;
+}
+
+/* A job that comes once an hour must be known before the door is closed. */
+static void passer_by_note(const struct guest *g)
+{
+    struct passer_by *all = g->door->passers_by;
+    size_t at = 0;
+
+    while (at < DOOR_PASSERS_BY - 1 && strcmp(all[at].address, g->from.address) != 0) {
+        at++;
+    }
+    memmove(all + 1, all, at * sizeof *all);
+    memcpy(all->address, g->from.address, sizeof all->address);
+    all->gone_ms = g->door->node->now_ms;
+}
+
+void guest_closed(struct guest *g)
+{
+    struct request *hello;
+
+    if (g == NULL) {
+        return;
+    }
+    hello = g->hello != NULL ? wait_end(g) : NULL;
+    if (g->state == GUEST_STRANGER && !guest_is_outside(g) && g->messages > 0) {
+        passer_by_note(g);
+    }
+    if (g->account != NULL) {
+        g->account->connections -= g->conn != 0;
+    }
+    g->conn = 0;
+    place_find(g);
+    if (hello != NULL && g->door->node->phase != NODE_HALTED) {
+        reply_error(hello, KV_EBUSY, "the login has taken too long; try again");
+    }
+}
+
+struct guest *guest_keep(struct guest *g)
+{
+    if (g != NULL) {
+        g->holders++;
+    }
+    return g;
+}
+
+void guest_release(struct guest *g)
+{
+    if (g != NULL && --g->holders == 0) {
+        KV_ASSERT(g->conn == 0);
+        (void)wait_end(g);
+        list_leave(g);
+        kv_mem_free(g);
+    }
+}
+
+bool guest_takes(struct guest *g, size_t bytes, bool is_whole)
+{
+    if (g->place == GUESTS_INSIDE) {
+        g->messages = is_whole ? 1 : g->messages;
+        g->bytes = 0;
+        return true;
+    }
+    g->messages += is_whole;
+    g->bytes += (uint32_t)KV_MIN(bytes, (size_t)GUEST_INPUT_BYTES_MAX + 1);
+    return g->bytes <= GUEST_INPUT_BYTES_MAX && g->messages <= GUEST_MESSAGES_MAX;
+}
+
+int guest_login(struct guest *g, struct kv_bytes user, struct kv_bytes secret,
+                struct request *hello, struct rpc_error *out_error)
+{
+    struct door *d = g->door;
+    struct account *a = users_find(&d->users, user);
+    struct user_secret which = {0};
+    int rc = g->from.is_tls
+                 ? door_login(d, &g->from, user, secret, &which, out_error)
+                 : rpc_error_set(out_error, KV_EDENIED,
+                                 "a login needs TLS; what you sent could be read on "
+                                 "the way, so change this secret");
+
+    (void)wait_end(g);
+    if (rc == KV_EAGAIN) {
+        g->is_waiting = true;
+        g->hello = hello;
+        d->waiting_count++;
+        return rc;
+    }
+    rc = rc != 0 ? rc : room_check(g, a, out_error);
+    audit_login(d, &g->from, user, "secret", rc);
+    if (rc != 0) {
+        refuse(g, rc);
+    } else {
+        become(g, GUEST_USER, a);
+        g->has_secret = true;
+        memcpy(g->salt, which.salt, sizeof g->salt);
+        ends_note(d, which.until_ms);
+        d->stats.logins++;
+    }
+    conn_judge_anew(d->node, g->conn);
+    return rc;
+}
+
+void guest_logout(struct guest *g)
+{
+    if (g != NULL && (g->state != GUEST_REFUSED || g->conn != 0)) {
+        become(g, GUEST_STRANGER, NULL);
+        certificate_try(g);
+    }
+}
+
+/* ---- being judged anew ---- */
+
+/* Does what he came with still count? `a` is his account now, or NULL. */
+static bool still_counts(struct guest *g, const struct account *a)
+{
+    struct user row = a != NULL ? users_row(a) : (struct user){0};
+
+    if (!g->has_secret) {
+        ends_note(g->door, g->from.name.until_ms);
+        return door_takes_certificate(g->door, &g->from.name);
+    }
+    for (uint32_t i = 0; i < row.secrets_count; i++) {
+        const struct user_secret *s = &row.secrets[i];
+
+        if (memcmp(s->salt, g->salt, sizeof g->salt) == 0) {
+            ends_note(g->door, s->until_ms);
+            return s->until_ms == 0 || s->until_ms > door_wall_ms(g->door);
+        }
+    }
+    return false;
+}
+
+static void judge_anew(struct guest *g)
+{
+    struct account *a =
+        g->account == NULL ? NULL : users_find(&g->door->users, g->account->item.name);
+
+    if (g->state == GUEST_STRANGER) {
+        certificate_try(g);
+    } else if (g->state != GUEST_REFUSED && still_counts(g, a)) {
+        become(g, g->state, a);
+    } else if (g->state != GUEST_REFUSED) {
+        g->door->stats.thrown_out++;
+        audit_thrown_out(g);
+        show_out(g);
+    }
+    conn_judge_anew(g->door->node, g->conn);
+}
+
+void guests_judge_anew(struct door *d)
+{
+    d->ends_ms = UINT64_MAX;
+    /* Who changes his list comes to its end, and may be judged twice. */
+    for (int place = GUESTS_COUNT - 1; place >= 0; place--) {
+        struct guest *g = d->guests[place].head;
+
+        for (uint32_t left = d->guests[place].count; left > 0; left--) {
+            struct guest *next = g->next;
+
+            judge_anew(g);
+            g = next;
+        }
+    }
+}
+
+static void wake(struct guest *g, bool only_late)
+{
+    struct node *n = g->door->node;
+    bool is_late = g->hello != NULL && n->now_ms >= g->hello->deadline_ms;
+    struct request *hello;
+
+    if (only_late && !is_late) {
+        return;
+    }
+    hello = wait_end(g);
+    if (is_late) {
+        refuse(g, KV_EBUSY);
+        reply_error(hello, KV_EBUSY,
+                    "too many passwords wait to be checked; try again");
+    } else if (hello != NULL) {
+        node_answer(n, hello);
+    }
+    conn_judge_anew(n, g->conn);
+}
+
+void guests_wake(struct door *d, bool only_late)
+{
+    for (int place = GUESTS_COUNT - 1; place >= 0 && d->waiting_count > 0; place--) {
+        struct guest *g = d->guests[place].head;
+
+        for (uint32_t left = d->guests[place].count; left > 0; left--) {
+            struct guest *next = g->next;
+
+            if (g->is_waiting) {
+                wake(g, only_late);
+            }
+            g = next;
+        }
+    }
+}
+
+void guests_tick(struct door *d)
+{
+    struct guest *g;
+
+    while ((g = d->guests[GUESTS_OUTSIDE].head) != NULL &&
+           d->node->now_ms >= g->outside_ms + GUEST_PATIENCE_MS) {
+        show_out(g);
+    }
+}
+
+/* ---- asking ---- */
+
+bool guest_is_plain(const struct guest *g)
+{
+    return g != NULL && !g->from.is_tls &&
+           g->door->node->config.door == RPC_DOOR_LOCKED;
+}
+
+bool guest_is_outside(const struct guest *g)
+{
+    return g != NULL &&
+           ((g->state == GUEST_REFUSED && !KV_BUG(g->door->node->config, K138)) ||
+            (g->state == GUEST_STRANGER &&
+             g->door->node->config.door == RPC_DOOR_LOCKED));
+}
+
+void guest_fetch(const struct guest *g)
+{
+    kv_fetch(g, offsetof(struct guest, from.name));
+}
+
+bool guest_waits(const struct guest *g)
+{
+    return g != NULL && g->is_waiting;
+}
+
+struct kv_bytes guest_name(const struct guest *g)
+{
+    return guest_is_root(g)                  ? kv_bytes_str(USER_ROOT)
+           : g != NULL && g->account != NULL ? g->account->item.name
+                                             : kv_bytes(NULL, 0);
+}
+
+bool guest_is_root(const struct guest *g)
+{
+    return g != NULL && g->state == GUEST_ROOT;
+}
+
+static int refuse_outside(const struct guest *g, struct rpc_error *out_error)
+{
+    const struct node *n = g->door->node;
+    const struct tls_name *name = &g->from.name;
+    char address[ADDRESS_TEXT_BYTES] = "HOST:PORT";
+
+    for (uint32_t i = 0; i < n->nodes_end; i++) {
+        if (n->nodes[i].id == n->config.id) {
+            (void)address_print(n->nodes[i].host, n->nodes[i].client_port, address);
+        }
+    }
+    if (guest_is_plain(g)) {
+        return rpc_error_set(out_error, KV_EDENIED,
+                             "%s wants TLS; write kvds://%s. What you sent could be "
+                             "read on the way",
+                             address, address);
+    }
+    if (g->state == GUEST_REFUSED && g->refusal != KV_EDENIED) {
+        return rpc_error_set(out_error, g->refusal,
+                             "node %u could not take your login just then, or has no "
+                             "room for one more connection of yours; connect anew",
+                             n->config.id);
+    }
+    if (g->state == GUEST_STRANGER && name->kind == TLS_USER &&
+        door_is_behind(g->door)) {
+        return door_refuse_behind(g->door, out_error);
+    }
+    if (g->state == GUEST_STRANGER && name->kind == TLS_ROOT) {
+        return rpc_error_set(
+            out_error, KV_EDENIED,
+            "the certificate of root was cut; kvctl cert root makes a new one");
+    }
+    /* One text for all causes: a revoked certificate must not reveal whether its user
+     * exists. */
+    if (g->state == GUEST_STRANGER && name->kind == TLS_USER) {
+        return rpc_error_set(
+            out_error, KV_EDENIED,
+            "the certificate of %s is older than kvctl user add or user cut, "
+            "or the user does not exist. Once it does, run: kvctl cert user",
+            name->user);
+    }
+    return rpc_error_set(out_error, KV_EDENIED,
+                         "log in first: kvctl login kvds://USER@%s", address);
+}
+
+/* spend NULL: it is not counted. */
+static int admit(struct guest *g, bool (*spend)(struct account *a, uint64_t now_ms),
+                 struct rpc_error *out_error)
+{
+    if (guest_is_outside(g)) {
+        return refuse_outside(g, out_error);
+    }
+    if (g == NULL || g->account == NULL) {
+        return 0;
+    }
+    if (door_is_behind(g->door)) {
+        return door_refuse_behind(g->door, out_error);
+    }
+    if (spend != NULL && !spend(g->account, g->door->node->now_ms)) {
+        g->door->stats.limited++;
+        return rpc_error_set(out_error, KV_EBUSY,
+                             "%.*s has had his %u requests of this second at this node",
+                             (int)g->account->item.name.len,
+                             (const char *)g->account->item.name.data,
+                             g->account->per_s_max);
+    }
+    return 0;
+}
+
+int guest_admit(struct guest *g, bool is_counted, struct rpc_error *out_error)
+{
+    return admit(g, is_counted ? users_spend : NULL, out_error);
+}
+
+int guest_admit_lease(struct guest *g, struct rpc_error *out_error)
+{
+    return admit(g, users_spend_lease, out_error);
+}
+
+bool guest_rights(const struct guest *g, struct kv_bytes *out_rights)
+{
+    if (g == NULL || g->account == NULL) {
+        *out_rights = kv_bytes(NULL, 0);
+        return guest_is_outside(g);
+    }
+    *out_rights = users_rights(&g->door->users, g->account, g->door->rights);
+    return true;
+}
+
+bool guest_may(const struct guest *g, uint32_t actions, struct kv_bytes key)
+{
+    struct kv_bytes rights;
+
+    return !guest_rights(g, &rights) ||
+           (user_actions_on(rights, key) & actions) == actions;
+}
+
+/* ---- accounts ---- */
+
+void door_check(const struct node *n, bool is_quiet)
+{
+    const struct door *d = n->door;
+    uint32_t waiting = 0, connections = 0;
+
+    for (int place = 0; d != NULL && place < GUESTS_COUNT; place++) {
+        uint32_t count = 0;
+
+        for (const struct guest *g = d->guests[place].head; g != NULL; g = g->next) {
+            KV_ASSERT((place == GUESTS_OUTSIDE) ==
+                      (guest_is_outside(g) && g->conn != 0));
+            KV_ASSERT((g->account != NULL) == (g->state == GUEST_USER));
+            KV_ASSERT(g->account == NULL ||
+                      g->account == users_find(&d->users, g->account->item.name));
+            KV_ASSERT_IMPLIES(is_quiet, g->conn == 0);
+            count++;
+            waiting += g->is_waiting;
+            connections += g->account != NULL && g->conn != 0;
+        }
+        KV_ASSERT(count == d->guests[place].count);
+    }
+    for (uint32_t i = 0; d != NULL && i < d->users.count; i++) {
+        connections -= d->users.accounts[i].connections;
+    }
+    KV_ASSERT(connections == 0);
+    KV_ASSERT(d == NULL || waiting == d->waiting_count);
+}

@@ -1,0 +1,418 @@
+/* server/uv/uv_handshake.c - first bytes, handshakes by turns, and records that come in. */
+#include "server/uv/uv_handshake.h"
+
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+
+#include "common/base/arena.h"
+#include "common/base/err.h"
+#include "server/uv/uv_env.h"
+
+enum {
+    PORT_HTTP = UV_SOCK_KINDS_COUNT,
+    PORTS_COUNT,
+};
+
+_Static_assert((int)UV_NET_LINKS_OUT_MAX <= (int)UV_SHAKE_PLACES,
+               "each dial has a place");
+_Static_assert((int)UV_SHAKE_PEER_PLACES < (int)UV_NET_LINKS_IN_MAX,
+               "strangers leave sockets to links");
+
+static void log_refusal(const struct uv_sock *s, const char *why)
+{
+    uv_tls_refused(&s->net->e->tls, s->kind == UV_SOCK_CLIENT ? "client" : "peer",
+                   s->stream.fd, why);
+}
+
+/* ---- places ---- */
+
+static struct uv_shake *places_of(const struct uv_shakes *all, uint32_t kind)
+{
+    return &all->places[(size_t)kind * UV_SHAKE_PLACES];
+}
+
+static void place_take(struct uv_shakes *all, struct uv_sock *s)
+{
+    struct uv_shake *place = places_of(all, s->kind);
+
+    KV_ASSERT(all->counts[s->kind] < UV_SHAKE_PLACES);
+    while (place->sock != NULL) {
+        place++;
+    }
+    *place = (struct uv_shake){.sock = s, .silent_ms = uv_env_now_ms(all->e)};
+    buf_init(&place->in, UV_ENV_READ_BYTES);
+    if (all->counts[s->kind]++ == 0 && s->kind == UV_SOCK_CLIENT) {
+        all->patient_ms =
+            place->silent_ms + UV_SHAKE_PATIENT_MS; /* A crowd begins so. */
+    }
+    s->shake = place;
+}
+
+void uv_shake_leave(struct uv_sock *s)
+{
+    if (s->shake != NULL) {
+        uv_steps_forget(&s->net->e->shakes.steps, s);
+        buf_close(&s->shake->in);
+        *s->shake = (struct uv_shake){0};
+        s->shake = NULL;
+        s->net->e->shakes.counts[s->kind]--;
+    }
+}
+
+/* It is known who is there: the node hears of it. */
+static void admit(struct uv_sock *s)
+{
+    uv_shake_leave(s);
+    if (!s->writing) {
+        uv_sock_deadline(s, 0);
+    }
+    s->may_redial = false;
+    s->is_wary = s->tls != NULL;
+    uv_sock_move(s, UV_SOCK_OPEN);
+    uv_sock_open(s);
+}
+
+static void give_up(struct uv_sock *s)
+{
+    struct uv_env *e = s->net->e;
+
+    /* Plain clients may be silent for long, as those in a pool are. */
+    if (s->phase == UV_SOCK_LISTENING && s->kind == UV_SOCK_CLIENT &&
+        e->tls.door == RPC_DOOR_MOVING && e->node != NULL && !e->halted) {
+        admit(s);
+        return;
+    }
+    e->tls.refusals += s->phase == UV_SOCK_SHAKING;
+    s->may_redial = false;
+    uv_sock_close(s);
+}
+
+static uint64_t patience_ms(const struct uv_net *net, enum uv_sock_kind kind)
+{
+    struct tcp_info info;
+    socklen_t len = sizeof info;
+    uv_os_fd_t fd;
+
+    if (kind == UV_SOCK_CLIENT && uv_env_now_ms(net->e) < net->e->shakes.patient_ms) {
+        return UV_SHAKE_PATIENT_MS;
+    }
+    /* Of a listener these two say how many wait to be accepted, and how many may. */
+    return kind == UV_SOCK_CLIENT &&
+                   uv_fileno((const uv_handle_t *)&net->clients.tcp, &fd) == 0 &&
+                   getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 &&
+                   info.tcpi_unacked < info.tcpi_sacked / 8 * 7
+               ? UV_SHAKE_PATIENT_MS
+               : UV_SHAKE_DAWDLE_MS;
+}
+
+static uint64_t waited_ms(const struct uv_shake *place, uint64_t now_ms)
+{
+    bool is_silent =
+        place->ticket == 0 && !place->is_stepping && now_ms > place->silent_ms;
+
+    return place->waited_ms + (is_silent ? now_ms - place->silent_ms : 0);
+}
+
+static bool dawdles(const struct uv_shake *place, uint64_t now_ms, uint64_t most_ms)
+{
+    return waited_ms(place, now_ms) >= most_ms || place->steps >= UV_SHAKE_DAWDLE_STEPS;
+}
+
+void uv_shake_overdue(struct uv_sock *s, uint64_t now_ms)
+{
+    if (s->phase == UV_SOCK_SHAKING && !dawdles(s->shake, now_ms, UV_SHAKE_MS)) {
+        uv_sock_deadline(s, now_ms + UV_SHAKE_MS - waited_ms(s->shake, now_ms));
+    } else {
+        give_up(s);
+    }
+}
+
+static void on_retry(uv_timer_t *timer)
+{
+    const struct uv_shakes *all = timer->data;
+
+    uv_net_accept_again(&all->e->net);
+}
+
+bool uv_shakes_make_room(struct uv_shakes *all, enum uv_sock_kind kind, uint32_t max)
+{
+    uint32_t places_count =
+        kind == UV_SOCK_CLIENT ? UV_SHAKE_PLACES : UV_SHAKE_PEER_PLACES;
+    bool has_socket = all->e->net.counts[kind] < max;
+    uint64_t now_ms = uv_env_now_ms(all->e);
+    struct uv_sock *oldest = NULL;
+    uint64_t most_ms;
+
+    /* Where all sockets belong to those who are in, the newcomer is turned away. */
+    if (all->counts[kind] == 0 || (has_socket && all->counts[kind] < places_count)) {
+        return true;
+    }
+    most_ms = patience_ms(&all->e->net, kind);
+    for (uint32_t i = 0; i < UV_SHAKE_PLACES; i++) {
+        const struct uv_shake *place = &places_of(all, kind)[i];
+
+        if (place->sock != NULL && dawdles(place, now_ms, most_ms) &&
+            (oldest == NULL || place->sock->id < oldest->id)) {
+            oldest = place->sock;
+        }
+    }
+    if (oldest != NULL) {
+        give_up(oldest);
+    }
+    if (oldest != NULL && has_socket) {
+        return true;
+    }
+    /* A socket that was closed is free only when libuv has said so. */
+    (void)uv_timer_start(&all->retry, on_retry, oldest != NULL ? 1 : UV_SHAKE_RETRY_MS,
+                         0);
+    return false;
+}
+
+/* ---- records ---- */
+
+static void sealed_take(struct uv_sock *s, struct kv_bytes in)
+{
+    struct uv_tls *t = &s->net->e->tls;
+    size_t len = 1;
+    int rc = 0;
+
+    while (rc == 0 && len > 0 && s->phase == UV_SOCK_OPEN) {
+        size_t mark = s->out.len;
+
+        rc = tls_open(s->tls, &in, t->plain, UV_TLS_PLAIN_BYTES, &len, &s->out);
+        if (s->out.len > mark) {
+            /* Who asks for alerts and does not read them gets no more. */
+            rc = rc == 0 && s->writing ? KV_ECLOSED : rc;
+            uv_sock_wrote(s, mark);
+        }
+        if (rc == 0 && len > 0) {
+            uv_sock_deliver(s, kv_bytes(t->plain, len));
+        }
+    }
+    if (rc == KV_EDENIED) {
+        log_refusal(s, tls_why(s->tls));
+    }
+    if (rc != 0) {
+        uv_sock_close(s);
+    }
+}
+
+/* ---- steps ---- */
+
+static void step_failed(struct uv_sock *s, size_t mark)
+{
+    static const char is_plain[] = "it does not speak TLS";
+    const char *why = tls_why(s->tls);
+
+    if (!s->may_redial || strncmp(why, is_plain, sizeof is_plain - 1) != 0) {
+        log_refusal(s, why[0] != '\0' ? why : "out of memory");
+    }
+    if (s->kind == UV_SOCK_LINK_OUT) {
+        uv_sock_wrote(s, mark);
+        uv_sock_close(s);
+        return;
+    }
+    /* Closed at once, bytes that it has sent meanwhile would destroy the alert. */
+    s->shake->steps = UV_SHAKE_DAWDLE_STEPS;
+    uv_sock_move(s, UV_SOCK_FLUSHING);
+    uv_sock_wrote(s, mark);
+}
+
+/* Many who come at once are slow, and get through. To throw them out for newcomers who
+ * are as slow would let nobody in. */
+static void progress_note(struct uv_shakes *all)
+{
+    uint64_t now_ms = uv_env_now_ms(all->e);
+
+    all->patient_ms = KV_MIN(KV_MAX(all->patient_ms, now_ms) + UV_SHAKE_DAWDLE_MS,
+                             now_ms + UV_SHAKE_PATIENT_MS);
+}
+
+static void step_finish(struct uv_step *step)
+{
+    struct uv_sock *s = step->owner;
+    struct uv_env *e = s->net->e;
+    size_t mark = s->out.len;
+    int rc = step->rc;
+
+    s->tls = step->tls;
+    s->shake->is_stepping = false;
+    s->shake->steps++;
+    s->shake->silent_ms = uv_env_now_ms(e);
+    buf_append_bytes(&s->out, buf_bytes(&step->out));
+    if (s->out.error != 0 || e->node == NULL || e->halted) {
+        buf_rewind(&s->out, mark); /* They were never counted as queued. */
+        uv_sock_close(s);
+    } else if (rc != 0 && rc != KV_EAGAIN) {
+        step_failed(s, mark);
+    } else {
+        uv_sock_wrote(s, mark);
+    }
+    if (s->phase == UV_SOCK_SHAKING && rc == KV_EAGAIN) {
+        uv_sock_read_begin(s);
+    } else if (s->phase == UV_SOCK_SHAKING && uv_tls_admit(&e->tls, s->tls)) {
+        progress_note(&e->shakes);
+        admit(s);
+        sealed_take(s, step->rest); /* A request may have come with the last message. */
+    } else if (s->phase == UV_SOCK_SHAKING) {
+        uv_sock_close(s);
+    }
+    uv_net_accept_again(&e->net);
+}
+
+static bool step_newest(struct uv_shakes *all, uint32_t kind, struct uv_step *out)
+{
+    struct uv_shake *places = places_of(all, kind), *newest = places;
+
+    for (uint32_t i = 1; i < UV_SHAKE_PLACES && all->counts[kind] > 0; i++) {
+        newest = places[i].ticket > newest->ticket ? &places[i] : newest;
+    }
+    if (newest->ticket == 0) {
+        return false;
+    }
+    *out = (struct uv_step){.owner = newest->sock,
+                            .finish = step_finish,
+                            .tls = newest->sock->tls,
+                            .came = newest->in};
+    newest->sock->tls = NULL;
+    buf_init(&newest->in, out->came.max);
+    newest->ticket = 0;
+    newest->is_stepping = true;
+    return true;
+}
+
+static bool step_choose(void *ctx, struct uv_step *out)
+{
+    struct uv_shakes *all = ctx;
+    struct uv_env *e = all->e;
+
+    for (uint32_t i = 0; i < PORTS_COUNT && e->node != NULL && !e->halted; i++) {
+        all->port = (all->port + 1) % PORTS_COUNT;
+        if (all->port == PORT_HTTP ? uv_http_step(&e->http, out)
+                                   : step_newest(all, all->port, out)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void step_later(struct uv_sock *s, struct kv_bytes bytes)
+{
+    struct uv_shakes *all = &s->net->e->shakes;
+    struct uv_shake *place = s->shake;
+    uint64_t now_ms = uv_env_now_ms(all->e);
+
+    buf_append_bytes(&place->in, bytes);
+    if (place->in.error != 0) {
+        uv_sock_close(s);
+        return;
+    }
+    uv_sock_read_end(s);
+    place->waited_ms += now_ms - KV_MIN(now_ms, place->silent_ms);
+    place->ticket = ++all->tickets;
+    uv_steps_wake(&all->steps);
+}
+
+/* ---- first bytes ---- */
+
+static void handshake_begin(struct uv_sock *s, struct kv_bytes bytes)
+{
+    static const enum tls_role roles[UV_SOCK_KINDS_COUNT] = {
+        [UV_SOCK_CLIENT] = TLS_SERVES_CLIENTS,
+        [UV_SOCK_LINK_IN] = TLS_SERVES_NODES,
+        [UV_SOCK_LINK_OUT] = TLS_DIALS_NODE,
+    };
+
+    uv_sock_move(s, UV_SOCK_SHAKING);
+    if (tls_new(s->net->e->tls.context, roles[s->kind], NULL, &s->tls) != 0) {
+        uv_sock_close(s);
+        return;
+    }
+    step_later(s, bytes);
+}
+
+void uv_shake_begin(struct uv_sock *s)
+{
+    struct uv_env *e = s->net->e;
+
+    place_take(&e->shakes, s);
+    s->is_wary = true;
+    uv_sock_deadline(s, uv_env_now_ms(e) + UV_SHAKE_MS);
+    if (s->kind == UV_SOCK_LINK_OUT) {
+        s->may_redial = e->tls.door == RPC_DOOR_MOVING;
+        handshake_begin(s, kv_bytes(NULL, 0));
+    } else {
+        uv_sock_read_begin(s);
+    }
+}
+
+static void first_bytes(struct uv_sock *s, struct kv_bytes bytes)
+{
+    if (bytes.data[0] == TLS_FIRST_BYTE) {
+        handshake_begin(s, bytes);
+    } else if (s->kind == UV_SOCK_CLIENT || s->net->e->tls.door == RPC_DOOR_MOVING) {
+        admit(s); /* What a plain client may do, the node says. */
+        uv_sock_deliver(s, bytes);
+    } else {
+        log_refusal(s, "it speaks without TLS; start that node with --tls, or this one "
+                       "with --insecure until all have it");
+        uv_sock_close(s);
+    }
+}
+
+/* Without --tls the node has heard of the socket before its first byte. */
+static void first_bytes_plain(struct uv_sock *s, struct kv_bytes bytes)
+{
+    size_t mark = s->out.len;
+
+    s->is_wary = false;
+    if (bytes.data[0] != TLS_FIRST_BYTE) {
+        uv_sock_deliver(s, bytes);
+        return;
+    }
+    buf_append_bytes(&s->out, tls_refusal());
+    uv_sock_move(s, UV_SOCK_FLUSHING);
+    uv_sock_wrote(s, mark);
+}
+
+void uv_shake_received(struct uv_sock *s, struct kv_bytes bytes)
+{
+    if (s->phase == UV_SOCK_OPEN && s->tls != NULL) {
+        sealed_take(s, bytes);
+    } else if (s->phase == UV_SOCK_OPEN) {
+        first_bytes_plain(s, bytes);
+    } else if (s->phase == UV_SOCK_LISTENING) {
+        first_bytes(s, bytes);
+    } else if (s->phase == UV_SOCK_SHAKING) {
+        step_later(s, bytes);
+    }
+}
+
+/* ---- life ---- */
+
+int uv_shakes_start(struct uv_shakes *all, struct uv_env *e)
+{
+    *all = (struct uv_shakes){.e = e};
+    all->places = kv_mem_zalloc((size_t)UV_SOCK_KINDS_COUNT * UV_SHAKE_PLACES *
+                                sizeof *all->places);
+    if (all->places == NULL) {
+        return KV_ENOMEM;
+    }
+    KV_ASSERT(uv_timer_init(&e->loop, &all->retry) == 0);
+    all->retry.data = all;
+    return uv_steps_start(&all->steps, &e->loop, step_choose, all);
+}
+
+void uv_shakes_stop(struct uv_shakes *all)
+{
+    if (all->places != NULL) {
+        uv_steps_stop(&all->steps);
+        uv_close((uv_handle_t *)&all->retry, NULL);
+    }
+}
+
+void uv_shakes_close(struct uv_shakes *all)
+{
+    kv_mem_free(all->places);
+    all->places = NULL;
+}

@@ -1,0 +1,121 @@
+/* server/uv/uv_handshake_worker.c - two batches, which the loop and the thread swap. */
+#include "server/uv/uv_handshake_worker.h"
+
+#include "common/base/err.h"
+
+enum {
+    OUT_BYTES_MAX = 2 * 1024 * 1024, /* More than a file of certificates may have. */
+};
+
+static void thread_main(void *arg)
+{
+    struct uv_steps *s = arg;
+
+    for (uv_sem_wait(&s->go); s->given != NULL; uv_sem_wait(&s->go)) {
+        for (uint32_t i = 0; i < s->given->count; i++) {
+            struct uv_step *step = &s->given->steps[i];
+
+            step->rest = buf_bytes(&step->came);
+            step->rc = tls_shake(step->tls, &step->rest, &step->out);
+        }
+        uv_sem_post(&s->done);
+        (void)uv_async_send(&s->async);
+    }
+}
+
+static void batch_give(struct uv_steps *s, struct uv_steps_batch *b)
+{
+    KV_ASSERT(b->count == 0);
+    while (b->count < UV_STEPS_BATCH && s->choose(s->ctx, &b->steps[b->count])) {
+        buf_init(&b->steps[b->count++].out, OUT_BYTES_MAX);
+    }
+    s->given = b->count > 0 ? b : NULL;
+    if (s->given != NULL) {
+        uv_sem_post(&s->go);
+    }
+}
+
+/* Finishing one may end the owner of a later one. */
+static void batch_finish(struct uv_steps_batch *b, bool is_wanted)
+{
+    for (uint32_t i = 0; i < b->count; i++) {
+        struct uv_step *step = &b->steps[i];
+
+        if (is_wanted && step->owner != NULL) {
+            step->finish(step);
+        } else {
+            tls_free(step->tls);
+        }
+        buf_close(&step->came);
+        buf_close(&step->out);
+    }
+    b->count = 0;
+}
+
+static void on_async(uv_async_t *async)
+{
+    struct uv_steps *s = async->data;
+    struct uv_steps_batch *back = s->given;
+
+    if (back == NULL) {
+        batch_give(s, &s->batches[0]);
+    } else if (uv_sem_trywait(&s->done) == 0) {
+        batch_give(s, &s->batches[back == &s->batches[0]]);
+        batch_finish(back, true);
+    }
+}
+
+void uv_steps_wake(struct uv_steps *s)
+{
+    if (s->is_open && s->given == NULL) {
+        (void)uv_async_send(&s->async);
+    }
+}
+
+void uv_steps_forget(struct uv_steps *s, const void *owner)
+{
+    for (size_t b = 0; b < KV_ARRAY_COUNT(s->batches); b++) {
+        for (uint32_t i = 0; i < s->batches[b].count; i++) {
+            if (s->batches[b].steps[i].owner == owner) {
+                s->batches[b].steps[i].owner = NULL;
+            }
+        }
+    }
+}
+
+/* ---- life ---- */
+
+int uv_steps_start(struct uv_steps *s, uv_loop_t *loop,
+                   bool (*choose)(void *ctx, struct uv_step *out), void *ctx)
+{
+    *s = (struct uv_steps){.choose = choose, .ctx = ctx};
+    KV_ASSERT(uv_sem_init(&s->go, 0) == 0 && uv_sem_init(&s->done, 0) == 0);
+    if (uv_thread_create(&s->thread, thread_main, s) != 0) {
+        uv_sem_destroy(&s->go);
+        uv_sem_destroy(&s->done);
+        return KV_ENOMEM;
+    }
+    /* The loop has made what it needs for that with its own handle of this kind. */
+    KV_ASSERT(uv_async_init(loop, &s->async, on_async) == 0);
+    s->async.data = s;
+    s->is_open = true;
+    return 0;
+}
+
+void uv_steps_stop(struct uv_steps *s)
+{
+    if (!s->is_open) {
+        return;
+    }
+    s->is_open = false;
+    if (s->given != NULL) {
+        uv_sem_wait(&s->done);
+        batch_finish(s->given, false);
+        s->given = NULL;
+    }
+    uv_sem_post(&s->go);
+    (void)uv_thread_join(&s->thread);
+    uv_sem_destroy(&s->go);
+    uv_sem_destroy(&s->done);
+    uv_close((uv_handle_t *)&s->async, NULL);
+}

@@ -1,0 +1,234 @@
+#!/bin/bash
+# tests/e2e/320_auth.sh - a secured cluster as its users see it: what they type, and each refusal.
+# shellcheck disable=SC2016,SC2317  # scripts for other shells; functions that ok() calls
+source "$(dirname "$0")/lib.sh"
+plan 66
+
+PATH=$BIN:$PATH
+cd "$work" || exit 1
+port=$(client_port 1)
+one=127.0.0.2:$port
+at_exit cd "$e2e/../.."
+
+# says "sentence" STATUS PATTERN COMMAND...: all that it prints fits the shell's pattern.
+says() {
+  local sentence=$1 status=$2 pattern=$3 got rc
+  shift 3
+  got=$("$@" 2>&1 < "${input:-/dev/null}")
+  rc=$?
+  fits() {
+    echo "status $rc: $got"
+    # shellcheck disable=SC2053
+    [[ $rc == "$status" && $got == $pattern ]]
+  }
+  ok "$sentence" fits
+}
+root() { kvctl --context prod "$@"; }
+secret_of() { grep -o 'kvd_[A-Za-z0-9]*' "$1"; }
+all_up() { root --timeout 2s count && root status; }
+
+# ---- one command makes all, and says what to start ----
+
+says "cert create says what it made, and what comes next" 0 \
+  "far/ca.key    signs everything: keep it off the nodes, and keep a copy
+far/node1/    for 10.0.0.1, until 20*
+far/root/     for you: every right, until 20*; again with: kvctl cert root far
+Next, for each node:
+  scp -rp far/node1 10.0.0.1:/etc/kvd/tls
+  kvd --id 1 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster 1=10.0.0.1:7410:7411,2=10.0.0.2:7410:7411,3=10.0.0.3:7410:7411
+*3=10.0.0.3:7410:7411" kvctl cert create far 10.0.0.1 10.0.0.2 10.0.0.3 --context none
+kvctl cert create prod "$one" "127.0.0.3:$(client_port 2)" "127.0.0.4:$(client_port 3)" > created
+pids=()
+while read -r -a line; do
+  "${line[@]}" --http "127.0.0.1:$(http_port "${line[2]}")" < /dev/null > "log${line[2]}" 2>&1 &
+  pids+=($!)
+done < <(grep '^  kvd ' created)
+ok "the commands that it prints start a cluster" within 60 all_up
+says "kvctl uses its context from now on" 0 "context prod, as root until 20*" sh -c 'kvctl status | head -n 1'
+
+# ---- users ----
+
+kvctl user add shop all:shop/ read:rates/ > added
+says "user add shows the rights, the secret and the login" 0 \
+  "shop: read write delete lock watch shop/; read rates/
+secret, shown only now: kvd_*    On shop's machine: kvctl login 'kvds://shop@127.0.0.?:*/?ca=*'" cat added
+secret_of added > secret
+secret=$(cat secret)
+url=$(grep -o "kvds://[^']*" added)
+says "a second add changes nothing" 1 "kvctl: the user shop exists; *" kvctl user add shop admin
+echo kvd_wrong > wrong
+says "a wrong secret" 6 "kvctl: DENIED wrong user or secret" kvctl login "$url" --secret-file wrong
+printf '\xef\xbb\xbf%s\r\n' "$secret" > saved
+says "login takes a file as Windows saves it" 0 'kvctl uses the context "shop" from now on, as shop' \
+  kvctl login "$url" --secret-file saved --context shop
+is "only he can read his secret" "700 600" sh -c 'stat -c %a config/kvctl/shop config/kvctl/shop/secret | xargs'
+ok "he writes under his prefix" kvctl put shop/a 1
+says "and not elsewhere" 6 \
+  "kvctl: DENIED shop may not write pay/7. An administrator can allow it: kvctl user allow shop write:pay/" \
+  kvctl put pay/7 x
+says "a range is refused, not filtered" 6 \
+  "kvctl: DENIED shop may read only a part of this range: rates/ shop/. Try: kvctl range --prefix shop/" kvctl range
+says "so is a watch" 6 "kvctl: *DENIED*shop may not * pay/7*" kvctl watch pay/7
+exits "a benchmark" 6 kvctl bench --clients 1 --count 5 --warmup 0
+echo '{"key":"pay/7","value":"x"}' > lines
+exits "an import" 6 kvctl import lines
+exits "and a change of users" 6 kvctl user allow shop admin
+root put pay/7 paid
+root user allow shop read:pay/ > /dev/null
+is "an allowed right counts at once" paid kvctl get pay/7
+says "user can says by what" 0 "yes: read pay/" root user can shop read pay/7
+says "or what he has" 1 "no, not write. shop: *; read pay/" root user can shop write pay/7
+root user revoke shop read:pay/ > /dev/null
+exits "a revoked one is gone at once" 6 kvctl get pay/7
+says "a mistyped revoke is noticed" 1 "kvctl: shop has no right written as read:pya/; *" root user revoke shop read:pya/
+
+root user add web all:web/ --no-login > /dev/null
+echo 'a password, with : and @' > password
+input=password says "a password comes from stdin, and is not shown" 0 \
+  "ann: like web; admin; read web/x
+On ann's machine: kvctl login '*'" root user add ann like:web admin read:web/x --password
+ann() { kvctl --endpoints "${url/shop@/ann@}" --secret-file password "$@"; }
+ok "she has the rights of her role" ann put web/a 1
+says "and administers" 0 "shop: *; at each node 1000 requests/s, 50 connections" \
+  ann user limit shop --limit 1000/s --connections 50
+says "what remains after a revoke is said" 0 "*ann still has read:web/x, by: read web/, like web" \
+  root user revoke ann read:web/x
+says "a role has no secret" 1 "kvctl: web is a role*" root user secret web
+says "nor goes while others are like it" 4 "refused: *" root user del web
+says "user list as JSON" 0 '{"user":"ann",*"like":?"web"?,*"kind":"password"*"limit_per_s":1000,"connections":50}*{"user":"web",*}' \
+  root user list -o json
+
+# ---- what lock and watch run ----
+
+is "a command under a lock has the context" 1 kvctl --context shop lock shop/l -- sh -c 'cd / && kvctl get shop/a'
+is "or the password that was given" 1 ann lock web/l -- sh -c 'cd / && kvctl get web/a'
+ann watch web/w --count 1 -- kvctl get web/a > watched &
+watcher=$!
+heard() { root put web/w 1 && grep -x 1 watched; }
+ok "so has that of a watch" within 30 heard || kill $watcher
+wait $watcher
+ps_clean() { ann lock web/l -- sh -c '! cat /proc/$PPID/cmdline /proc/$$/cmdline | grep -aFf password'; }
+ok "and no command line has it" ps_clean
+says "a context's login goes to no other address" 6 "kvctl: --context shop is not used: *wants TLS*" \
+  kvctl --context shop --endpoints "kvd://$one" get shop/a
+
+# ---- refusals ----
+
+says "no login" 6 "kvctl: DENIED log in first: kvctl login kvds://USER@$one" \
+  kvctl --endpoints "kvds://$one/?ca=prod/ca.crt" get a
+says "no TLS" 6 "kvctl: $one wants TLS; write kvds://$one. What you sent could be read on the way" \
+  kvctl --endpoints "$one" get a
+says "a secret on the command line" 2 \
+  "kvctl: a secret on the command line can be read by everybody on this machine; use kvctl login, or KVCTL_ENDPOINTS" \
+  kvctl --endpoints "kvds://shop:kvd_wrong@$one" get a
+as_shop() { KVCTL_ENDPOINTS="kvds://shop:$1@$one/?ca=prod/ca.crt" kvctl get shop/a; }
+is "in the environment it is taken" 1 as_shop "$secret"
+says "another cluster's authority" 6 "kvctl: the certificate of 127.0.0.2 *" \
+  kvctl --endpoints "kvds://$one/?ca=far/ca.crt" get a
+kvd --id 1 --data-dir lone --tls prod/node1 --http "127.0.0.1:$(http_port 4)" \
+  --initial-cluster "1=127.0.0.9:$(client_port 4):$(peer_port 4)" < /dev/null > log4 2>&1 &
+lone=$!
+within 30 curl -fs "http://127.0.0.1:$(http_port 4)/livez"
+says "a name that the certificate lacks" 6 \
+  "kvctl: the certificate of 127.0.0.9 is for 127.0.0.2 *. Make one that names it: kvctl cert node prod 1 127.0.0.2+127.0.0.9" \
+  kvctl --endpoints "kvds://127.0.0.9:$(client_port 4)/?ca=prod/ca.crt" get a
+kill $lone
+says "kvd without --tls, not on loopback" 2 \
+  "kvd: --listen 10.0.0.1:7410: is no loopback address, so anybody could read and write all data. Add --tls DIR (kvctl cert create makes it), or --insecure in a network that you trust*" \
+  timeout 20 kvd --id 1 --data-dir none --listen 10.0.0.1:7410
+says "kvd with another node's folder" 2 "kvd: --tls prod/node2: tls.crt is that of node 2, and --id says 1; copy the folder of node 1*" \
+  timeout 20 kvd --id 1 --data-dir none --tls prod/node2 --listen "127.0.0.1:$(client_port 5)"
+
+# ---- others' clients ----
+
+redis() { redis-cli --tls --cacert prod/ca.crt -h 127.0.0.2 -p "$port" "$@"; }
+if command -v redis-cli > /dev/null; then
+  input=secret says "redis-cli logs in" 0 "*1" redis --user shop --askpass get shop/a
+  input=secret says "and has his rights" 0 "*NOPERM*" redis --user shop --askpass get pay/7
+  says "without a login, none" 0 "NOAUTH Authentication required.*" redis get shop/a
+else
+  skip_all 3 redis-cli "not installed"
+fi
+if has_library python; then
+  is "python3-redis logs in" "b'1'" "$python" -c '
+import redis, sys
+print(redis.Redis("127.0.0.2", int(sys.argv[1]), username="shop", password=open("secret").read().strip(),
+                  ssl=True, ssl_ca_certs="prod/ca.crt").get("shop/a"))' "$port"
+else
+  skip python3-redis "not installed"
+fi
+if has_library ioredis; then
+  NODE_PATH=$tools/npm/node_modules is "ioredis logs in" 1 timeout 30 node -e '
+const fs = require("fs"), Redis = require("ioredis");
+const r = new Redis({host: "127.0.0.2", port: +process.argv[1], username: "shop",
+  password: fs.readFileSync("secret", "utf8").trim(), tls: {ca: fs.readFileSync("prod/ca.crt")}});
+r.get("shop/a").then(v => { console.log(v); r.disconnect(); });' "$port"
+else
+  skip ioredis "not installed"
+fi
+basic() {
+  curl -s -o /dev/null -w '%{http_code}' --cacert prod/ca.crt -K - "https://127.0.0.1:$(http_port 1)/v1/status" <<< "user = shop:$1"
+}
+is "curl logs in with Basic" 200 basic "$secret"
+is "not with a wrong secret" 401 basic kvd_wrong
+
+# ---- secrets and certificates end ----
+
+root user secret shop > again
+is "after user secret the new one counts" 1 as_shop "$(secret_of again)"
+says "and the old one for a day" 0 "*secret until 20* UTC, secret *" root user list shop
+kvctl cert user prod shop > /dev/null
+is "a certificate logs in by itself" 1 kvctl --context prod/user-shop get shop/a
+root user cut shop > /dev/null
+exits "user cut ends it" 6 kvctl --context prod/user-shop get shop/a
+says "and all secrets" 6 "kvctl: DENIED wrong user or secret (context shop)" kvctl get shop/a
+kvctl cert user prod shop > /dev/null
+is "one that is made right after it counts" 1 kvctl --context prod/user-shop get shop/a
+root user del shop > /dev/null
+exits "until he is deleted" 6 kvctl --context prod/user-shop get shop/a
+root user add shop all:shop/ > /dev/null
+says "nor does it count for the next of his name" 6 "*is older than kvctl user add*" kvctl --context prod/user-shop get shop/a
+root user cut node/3 > /dev/null 2>&1
+is_out() { root status | grep 'the others do not hear node 3: its certificate may be cut'; }
+ok "a node that is cut is out, and status says so" within 60 is_out
+says "cert renew says what to copy, for the named node only" 0 "prod/node3/*
+Next (kvd takes it after 10 s, or at SIGHUP):
+  cp -p prod/node3/? DIR/    unless it runs with --tls prod/node3" kvctl cert renew prod node3
+kill -HUP "${pids[2]}"
+is_in() { ! is_out && all_up; }
+ok "with a new certificate it is in again" within 60 is_in
+ok "root cuts himself" root user cut root
+exits "and is out" 6 root status
+kvctl cert root prod --for ann > /dev/null
+ok "until cert root, which renews his context" root user list
+kvctl cert node prod 2 --ttl 30d > /dev/null
+warned() { root status > warnings && grep 'the authority ends 20.*: kvctl cert rotate prod' warnings && ! grep 'of node 2 ends' warnings; }
+if command -v openssl > /dev/null; then
+  openssl x509 -in prod/ca.crt -signkey prod/ca.key -days 5 -out prod/node2/ca.crt
+  kill -HUP "${pids[1]}"
+  ok "status warns of a CA that expires soon, not of a new certificate for 30 days" within 30 warned
+else
+  skip "status warns of a CA that expires soon" "no openssl"
+fi
+kill "${pids[2]}"
+wait "${pids[2]}"
+read -r -a line < <(sed -n 's/ --tls [^ ]*//p' created | sed -n 3p)
+"${line[@]}" --insecure --http "127.0.0.1:$(http_port 3)" < /dev/null >> log3 2>&1 &
+pids[2]=$!
+told() { root status 2>&1 | grep '^kvctl: node 3 runs, but .* does not speak TLS'; }
+ok "status does not call for starting a node that runs without TLS" within 30 told
+says "node add says how the node gets its certificate" 0 \
+  "*kvctl cert node prod 4 127.0.0.5*kvd --data-dir DIR --listen 127.0.0.5:$port --tls /etc/kvd/tls --join 4.*" \
+  root node add --listen "127.0.0.5:$port"
+
+kill "${pids[@]}"
+wait "${pids[@]}"
+read -r -a line < <(sed -n 's/ --tls [^ ]*//p' created)
+says "kvd without --tls, on data that has users" 7 \
+  "*kvd: --data-dir * has users, and without --tls everybody passes them by. Add --tls DIR, or --insecure*" \
+  timeout 20 "${line[@]}" --http "127.0.0.1:$(http_port 1)"
+secret_of again | cat - secret password > secrets
+exits "no log, and no file of a node, has a secret" 1 grep -rlaFf secrets log? data?
+
+[ $test_failed -eq 0 ] || tail -n 20 log? | sed 's/^/# /'
+done_testing

@@ -1,0 +1,54 @@
+/* tests/fuzz/fuzz_diagnostics.c - a report from bytes.
+ *
+ * What was accepted keeps its encoding from then on, and can be judged.
+ */
+#include <string.h>
+
+#include "common/base/err.h"
+#include "rpc/admin/health.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
+
+static void judge(const struct facts_report *r, struct arena *arena)
+{
+    struct advice advice;
+    int rc = advice_give(r, arena, &advice);
+
+    KV_ASSERT(rc == 0);
+    KV_ASSERT(advice.spare.nodes <= advice.spare.nodes_whole);
+    for (uint32_t i = 0; i < advice.count; i++) {
+        KV_ASSERT(advice.findings[i].what[0] != '\0');
+        KV_ASSERT(advice.findings[i].severity <= advice.worst);
+    }
+    rc = advice_without(r, 1, arena, &advice);
+    KV_ASSERT(rc == 0);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
+{
+    struct facts_report r;
+    struct arena arena;
+    struct buf first, second;
+    int rc;
+
+    arena_init(&arena, 64 * 1024, 0);
+    buf_init(&first, KV_RESPONSE_BYTES_MAX);
+    buf_init(&second, KV_RESPONSE_BYTES_MAX);
+    rc = facts_decode(kv_bytes(data, len), &arena, &r);
+    KV_ASSERT(rc == 0 || rc == KV_EPROTO);
+    if (rc == 0) {
+        judge(&r, &arena);
+        facts_encode(&first, &r);
+    }
+    if (rc == 0 && first.error == 0) {
+        rc = facts_decode(buf_bytes(&first), &arena, &r);
+        KV_ASSERT(rc == 0);
+        facts_encode(&second, &r);
+        KV_ASSERT(first.len == second.len);
+        KV_ASSERT(memcmp(first.data, second.data, first.len) == 0);
+    }
+    buf_close(&first);
+    buf_close(&second);
+    arena_close(&arena);
+    return 0;
+}

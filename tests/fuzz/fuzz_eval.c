@@ -1,0 +1,75 @@
+/* tests/fuzz/fuzz_eval.c - bodies against a world; fake_run.h judges each result.
+ *
+ * The first byte chooses the protocol, a lane, database 0, and whether the commands
+ * travel together. Then come commands as lines, or behind a '*' a body's own bytes.
+ * A line that begins with '=' is the value of the key "k", as kv.put could write it.
+ */
+#include "tests/server/fake_run.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
+
+enum {
+    WORK_MAX = 5 * 1000 * 1000, /* No further run begins: sanitizers are slow. */
+};
+
+static void key_found(void *ctx, struct kv_bytes key)
+{
+    (void)ctx;
+    KV_ASSERT(key.len >= KV_KEY_BYTES_MIN && key.len <= KV_KEY_BYTES_MAX);
+}
+
+/* Returns its work. */
+static uint64_t send_body(struct fake_run *f)
+{
+    int rc;
+
+    run_keys_each(buf_bytes(&f->body), &f->arena, key_found, NULL);
+    f->world.seq++;
+    f->world.stamp_ms = f->world.now_ms;
+    rc = fake_run_body(f, buf_bytes(&f->body));
+    KV_ASSERT(rc == 0 || rc == KV_EPROTO || rc == KV_ENOMEM);
+    buf_rewind(&f->body, RUN_HEAD_BYTES);
+    fake_run_pass(f, 1);
+    return f->result.work;
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
+{
+    struct fake_run f;
+    uint64_t work = 0;
+
+    if (len < 2) {
+        return 0;
+    }
+    fake_run_open(&f);
+    f.head =
+        (struct run_head){.db = (data[0] & 12) != 12, .flags = data[0] & RUN_RESP3};
+    f.world.lane = data[0] & 2;
+    f.slow_ms = 1; /* A script ends after some thousand instructions. */
+    run_head_encode(&f.body, &f.head);
+    for (size_t at = 1; at < len && work < WORK_MAX;) {
+        const uint8_t *end = data[at] == '*' ? NULL : memchr(data + at, '\n', len - at);
+        struct kv_bytes line =
+            kv_bytes(data + at, end == NULL ? len - at : (size_t)(end - data) - at);
+
+        at += line.len + 1;
+        if (line.len > 0 && line.data[0] == '=') {
+            fake_run_write(&f,
+                           &(struct effect){
+                               .verb = EFFECT_PUT,
+                               .kind = ROW_KV,
+                               .key = kv_bytes_str("{db1}k"),
+                               .value = kv_bytes(line.data + 1,
+                                                 KV_MIN(line.len - 1, (size_t)4096))});
+        } else if (line.len > 0 && line.data[0] == '*') {
+            buf_append_bytes(&f.body, line);
+        } else {
+            (void)!resp_line_convert(line, &f.body);
+        }
+        if ((data[0] & 16) == 0 || at >= len) {
+            work += send_body(&f);
+        }
+    }
+    fake_run_close(&f);
+    return 0;
+}

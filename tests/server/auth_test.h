@@ -1,0 +1,245 @@
+/* tests/server/auth_test.h - three nodes with a door, and guests of all kinds.
+ *
+ * Rights are written as words: "rw:shop/ d:a/ A like:web". r w d l n stand for read,
+ * write, delete, lock and watch, * for these five, A for admin, U for audit.
+ */
+#ifndef KV_TESTS_SERVER_AUTH_TEST_H
+#define KV_TESTS_SERVER_AUTH_TEST_H
+
+#include "common/base/err.h"
+#include "server/auth/auth_internal.h"
+#include "tests/server/redis_test.h"
+#include "common/tls/secret.h"
+
+#define SECRET   "kvd_secret" /* Of each user of user_put(). */
+#define PASSWORD "correct horse battery"
+
+static inline bool all_judge(struct net *net, void *ctx)
+{
+    const uint64_t *rev = ctx;
+
+    for (uint32_t id = 1; id <= net->nodes_count; id++) {
+        const struct door *d = net->nodes[id].up ? net->nodes[id].node->door : NULL;
+
+        if (d != NULL && (door_is_behind(d) || (rev != NULL && d->users.rev < *rev))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static inline struct net *door_net(struct net_options options, enum rpc_door_state door)
+{
+    struct net *net = net_new(&options);
+
+    for (uint32_t id = 1; id <= options.nodes; id++) {
+        net->nodes[id].config.door = door;
+        net->nodes[id].config.is_insecure = door == RPC_DOOR_MOVING;
+        net->nodes[id].config.max_connections = 400;
+    }
+    net_start_all(net);
+    assert_true(net_run_until(net, net_is_ready, NULL, PATIENCE_MS));
+    assert_true(net_run_until(net, all_judge, NULL, PATIENCE_MS));
+    net_run_ms(net, 500);
+    return net;
+}
+
+static inline int setup_locked(void **state)
+{
+    *state = door_net((struct net_options){NODES, GROUPS, 3, {0}}, RPC_DOOR_LOCKED);
+    return 0;
+}
+
+static inline int setup_moving(void **state)
+{
+    *state = door_net((struct net_options){NODES, GROUPS, 3, {0}}, RPC_DOOR_MOVING);
+    return 0;
+}
+
+#define LOCKED_TEST(name) cmocka_unit_test_setup_teardown(name, setup_locked, teardown)
+#define MOVING_TEST(name) cmocka_unit_test_setup_teardown(name, setup_moving, teardown)
+
+static inline uint64_t wall_of(struct net *net)
+{
+    return net->nodes[1].env.ops->wall_ms(&net->nodes[1].env);
+}
+
+/* ---- guests ---- */
+
+/* Over TLS, with a certificate of this moment for a day: "root", a user's, or NULL. */
+static inline struct env_from from_of(struct net *net, const char *holder)
+{
+    struct env_from from = {.address = "10.0.0.7", .is_tls = true};
+
+    if (holder != NULL) {
+        from.name =
+            (struct tls_name){.kind = strcmp(holder, "root") == 0 ? TLS_ROOT : TLS_USER,
+                              .cluster = "prod",
+                              .from_ms = wall_of(net),
+                              .until_ms = wall_of(net) + (uint64_t)24 * 3600 * 1000};
+        (void)snprintf(from.name.user, sizeof from.name.user, "%s",
+                       from.name.kind == TLS_USER ? holder : "");
+    }
+    return from;
+}
+
+static inline struct net_client *come(struct net *net, uint32_t node,
+                                      const char *holder)
+{
+    struct env_from from = from_of(net, holder);
+
+    return net_connect_from(net, node, &from);
+}
+
+/* An answer, copied. */
+struct said {
+    int error;
+    char text[KV_ERROR_TEXT_MAX + 1]; /* Of the error; of hello the user. */
+    struct rpc_reply reply;           /* Without what it points to. */
+};
+
+static inline struct said call(struct net *net, struct net_client *c,
+                               struct rpc_request *q)
+{
+    struct said said = {0};
+    struct kv_bytes text;
+    struct rpc_decoder d;
+
+    assert_int_equal(rpc_decoder_init(&d), 0);
+    said.error = net_call(net, c, q, &d, &said.reply);
+    if (said.error == 0) {
+        said.error = said.reply.error;
+        text = said.error != 0 ? said.reply.error_detail : said.reply.user;
+        (void)snprintf(said.text, sizeof said.text, "%.*s", (int)text.len,
+                       text.len > 0 ? (const char *)text.data : "");
+    }
+    rpc_decoder_close(&d);
+    return said;
+}
+
+static inline struct rpc_request hello_of(const char *user, const char *secret)
+{
+    struct rpc_request q;
+
+    rpc_request_init(&q, RPC_HELLO, 0);
+    q.options.user = kv_bytes_str(user);
+    q.options.secret = kv_bytes_str(secret);
+    q.options.has = RPC_OPT_BIT(RPC_OPT_user) | RPC_OPT_BIT(RPC_OPT_secret);
+    return q;
+}
+
+static inline struct said login(struct net *net, struct net_client *c, const char *user,
+                                const char *secret)
+{
+    struct rpc_request q = hello_of(user, secret);
+
+    return call(net, c, &q);
+}
+
+static inline struct net_client *come_as(struct net *net, uint32_t node,
+                                         const char *user)
+{
+    struct net_client *c = come(net, node, NULL);
+
+    assert_string_equal(login(net, c, user, SECRET).text, user);
+    return c;
+}
+
+static inline struct said on_key(struct net *net, struct net_client *c,
+                                 enum rpc_method method, const char *key)
+{
+    struct rpc_request q;
+
+    net_request_of(&q, method);
+    q.key = kv_bytes_str(key);
+    return call(net, c, &q);
+}
+
+/* ---- users ---- */
+
+static inline struct user_secret secret_of(const char *text, uint8_t salt)
+{
+    struct user_secret s = {.kind = USER_SECRET_MADE, .salt = {salt}};
+
+    if (secret_is_made(kv_bytes_str(text))) {
+        secret_hash(kv_bytes(s.salt, sizeof s.salt), kv_bytes_str(text), s.hash);
+    } else {
+        s.kind = USER_SECRET_PASSWORD;
+        assert_true(secret_hash_password(s.salt, kv_bytes_str(text), s.hash));
+    }
+    return s;
+}
+
+static inline void row_encode(struct buf *out, struct user u, const char *words)
+{
+    static const char letters[] = "rwdlnAU";
+    struct buf rights;
+
+    buf_init(&rights, USER_ROW_BYTES_MAX);
+    for (size_t len; *words != '\0'; words += len + (words[len] == ' ')) {
+        size_t head = strcspn(words, ": ");
+        struct user_right right = {0};
+
+        len = strcspn(words, " ");
+        right.prefix = kv_bytes(words + head + 1, len - KV_MIN(len, head + 1));
+        if (strncmp(words, "like:", 5) == 0) {
+            u.likes[u.likes_count++] = right.prefix;
+            continue;
+        }
+        for (size_t i = 0; i < head; i++) {
+            right.actions |=
+                (uint16_t)(words[i] == '*'
+                               ? USER_ALL
+                               : 1 << (strchr(letters, words[i]) - letters));
+        }
+        user_right_append(&rights, right);
+    }
+    u.rights = buf_bytes(&rights);
+    user_encode(out, &u);
+    buf_close(&rights);
+}
+
+/* `words` NULL deletes him. Does not wait for the nodes to have it. */
+static inline struct said user_ask(struct net *net, struct net_client *c,
+                                   const char *name, struct user u, const char *words)
+{
+    struct rpc_request q;
+    struct said said;
+    struct buf row;
+
+    buf_init(&row, 2 * (size_t)USER_ROW_BYTES_MAX);
+    row_encode(&row, u, words != NULL ? words : "");
+    rpc_request_init(&q, RPC_USER_SET, 0);
+    q.key = kv_bytes_str(name);
+    q.has_replacement = words != NULL;
+    q.replacement = buf_bytes(&row);
+    said = call(net, c, &q);
+    buf_close(&row);
+    return said;
+}
+
+/* As root at the leader of meta; returns when all nodes that run have it. */
+static inline void user_store(struct net *net, const char *name, struct user u,
+                              const char *words)
+{
+    struct net_client *root = come(net, net_leader(net, NODE_META_GROUP), "root");
+    struct said said = user_ask(net, root, name, u, words);
+
+    assert_string_equal(said.text, "");
+    assert_true(said.error == 0 && said.reply.swapped);
+    net_disconnect(net, root);
+    assert_true(net_run_until(net, all_judge, &said.reply.rev, PATIENCE_MS));
+    net_run_ms(net, 5);
+}
+
+static inline struct user with_secret(const char *text)
+{
+    return (struct user){.secrets_count = 1, .secrets = {secret_of(text, 1)}};
+}
+
+static inline void user_put(struct net *net, const char *name, const char *words)
+{
+    user_store(net, name, with_secret(SECRET), words);
+}
+
+#endif

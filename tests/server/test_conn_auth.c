@@ -1,0 +1,540 @@
+/* tests/server/test_conn_auth.c - one node's connections with a door, with watches and
+ * with RESP; reads of rows that are not in memory; requests without memory. */
+#include "server/auth/auth.h"
+#include "server/auth/principal.h"
+#include "server/request/quorum_read.h"
+#include "server/request/reply.h"
+#include "tests/lib/fault_malloc.h"
+#include "tests/server/lone_client.h"
+
+static uint8_t filler[300 * 1024];
+static uint32_t fails_in;
+static bool all_fail;
+
+static bool malloc_fails(void)
+{
+    return all_fail || (fails_in > 0 && --fails_in == 0);
+}
+
+static void sends(uint64_t conn, const void *data, size_t len)
+{
+    node_conn_data(self, conn, data, len);
+    turn();
+}
+
+/* ---- the door ---- */
+
+static const struct env_from by_tls = {.address = "127.0.0.1", .is_tls = true};
+
+static void locked(void)
+{
+    lone.config.door = RPC_DOOR_LOCKED;
+    lone.config.election_timeout_ms = 500000;
+    formed();
+    assert_true(node_conn_open(self, 1, &by_tls));
+    from_now();
+}
+
+static void a_stranger_is_told_nothing_of_the_node(void **state)
+{
+    struct env_from root = by_tls;
+
+    (void)state;
+    locked();
+    root.name = (struct tls_name){.kind = TLS_ROOT, .until_ms = UINT64_MAX};
+    assert_true(node_conn_open(self, 2, &root));
+    assert_true(node_conn_open(self, 3, NULL));
+    ask("hello [{leaders true}]");
+    ask("kv.get [a]");
+    ask("hello [{user ann, secret wrong}]");
+    ask_on(2, "hello []");
+    turn();
+    said("#1 {at [0 0 0 0 linearizable 0], server kvd, version , proto 1, node 0, "
+         "cluster 0000000000000000, features [], time 0, clock 0}\n"
+         "#2 DENIED log in first: kvctl login kvds://USER@h2:200\n"
+         "#3 NO_LEADER node 2 has not heard who the users are now; ask another "
+         "node, or see kvctl status as root\n"
+         "conn 2, #4 {at [0 0 0 2 linearizable 0], user root, server kvd, version "
+         "" KV_VERSION_STRING
+         ", proto 1, node 2, cluster 00000000000000c1, features [], time "
+         "1700000100000, clock 1700000100000}\n");
+    ask_on(3, "kv.get [a]"); /* Without TLS it gets one answer. */
+    ask_on(3, "kv.get [a]");
+    turn();
+    said("conn 3, #5 DENIED h2:200 wants TLS; write kvds://h2:200. What you sent "
+         "could be read on the way\n"
+         "conn 3 closed\n");
+}
+
+static void a_stranger_may_send_only_so_much(void **state)
+{
+    static const char head[] = "\x94\x00\x07\xa6kv.put\x92\xa1k\xc6\x00\x10\x00\x00";
+
+    (void)state;
+    locked();
+    assert_true(node_conn_open(self, 2, &by_tls));
+    sends(2, head, sizeof head - 1);
+    sends(2, filler, GUEST_INPUT_BYTES_MAX - (sizeof head - 1));
+    clients.is_quiet = true;
+    for (uint32_t i = 0; i < GUEST_MESSAGES_MAX; i++) {
+        ask("hello []");
+    }
+    clients.is_quiet = false;
+    said("");
+    sends(2, filler, 1);
+    ask("hello []");
+    said("warn: client=closed node=2 why=\"too much input before a login\" "
+         "speaks=\"no MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
+         "debug: conn=2 node=2 closed=protocol why=\"too much input before a "
+         "login\"\n"
+         "conn 2 closed\n"
+         "debug: conn=1 node=2 closed=protocol why=\"too much input before a "
+         "login\"\n"
+         "conn 1 closed\n");
+}
+
+static void a_connection_without_memory_is_refused(void **state)
+{
+    (void)state;
+    locked();
+    for (uint32_t nth = 1; nth <= 2; nth++) {
+        fails_in = nth;
+        assert_false(node_conn_open(self, 1 + nth, &by_tls));
+    }
+    fails_in = 1;
+    sends(1, "PING\r\n", 6);
+    said("warn: conn=2 node=2 refused=too_many open=1\n"
+         "warn: conn=3 node=2 refused=too_many open=1\n"
+         "conn 1 closed\n");
+}
+
+/* ---- the users' table ---- */
+
+static void users_are(uint64_t rev)
+{
+    struct rpc_at at = at_of(NODE_META_GROUP);
+
+    rpc_reply_get(&clients.reply, 0, &at,
+                  &(struct rpc_item){.value = kv_bytes_str(""), .rev = rev});
+    replied(clients.last[0]);
+}
+
+static void nodes_tell_each_other_of_a_newer_table(void **state)
+{
+    struct peer_state states[] = {{2, 3, 8, 5}, {.applied = 44}};
+
+    (void)state;
+    lone.config.door = RPC_DOOR_MOVING;
+    lone.config.election_timeout_ms = 500000;
+    lone.map.groups_count = 2;
+    serving();
+    state_comes(101, NODE_META_GROUP, 1, 7);
+    lone.shown |= KIND(STATE);
+    users_are(44);
+    pass(0);
+    said("link 101 to 1: FORWARD 1 flags=8000 left=950 user.fetch [{if_rev 0}]\n"
+         "0 ms, link 101 to 1: STATE flags=a r0:leader=0,term=0\n"
+         "0 ms, link 1 to 3: STATE flags=a r0:leader=0,term=0\n");
+    for (; states[1].applied <= 45; states[1].applied++) {
+        peer_state_encode(&lone.body, states, 2);
+        frame(1, PEER_STATE, FLAG(USERS));
+        pass(0);
+        say("told of %llu\n", LLU(states[1].applied));
+    }
+    users_are(45);
+    pass(0);
+    peer_state_encode(&lone.body, NULL, 0);
+    frame(1, PEER_STATE, FLAG(USERS));
+    ask("kv.put [@2 v {forward false}]");
+    said("told of 44\n"
+         "0 ms, link 101 to 1: FORWARD 2 flags=8000 left=1950 user.fetch [{if_rev "
+         "44}]\n"
+         "told of 45\n"
+         "0 ms, link 101 to 1: STATE flags=a r0:leader=0,term=0\n"
+         "0 ms, link 1 to 3: STATE flags=a r0:leader=0,term=0\n"
+         "#1 NOT_LEADER h3:300\n");
+    state_comes(1, KV_GROUPS_MAX, 3, 8);
+    said("warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"a frame "
+         "that no node sends\"\n"
+         "link 1 closed\n"
+         "info: peer=3 node=2 link=down\n"
+         "link 102 dials h3:301\n"
+         "closed_protocol +1\n");
+}
+
+/* ---- paused in the middle ---- */
+
+static void half_a_message_waits_as_long_as_it_is_not_read(void **state)
+{
+    (void)state;
+    lone.config.election_timeout_ms = 500000;
+    lone.map.groups_count = 2;
+    led();
+    clients.unread[1] = CONN_OUTPUT_PAUSE_BYTES + 1;
+    ask_on(1, "session.close [5]");
+    sends(1, "\x94\x00\x07\xad", 4);
+    later(CONN_PARTIAL_MS_MAX + 5000);
+    sends(1, "session", 7);
+    clients.unread[1] = 0;
+    later(CONN_PARTIAL_MS_MAX + 100);
+    said("#1 {at [0 0 0 2 linearizable 0], closed true}\n"
+         "conn 1 is not read\n"
+         "35020 ms, conn 1 is read\n"
+         "65020 ms, info: conn=1 node=2 closed=slow_sender bytes=11\n"
+         "65020 ms, conn 1 closed at once\n");
+}
+
+/* ---- watches ---- */
+
+static void watches_end_with_their_connection(void **state)
+{
+    (void)state;
+    serving();
+    for (uint64_t conn = 2; conn <= 4; conn++) {
+        assert_true(node_conn_open(self, conn, NULL));
+        clients.is_quiet = true;
+        ask_on(conn, "hello [{leaders true}]");
+        ask_on(conn, "kv.watch [@70]");
+        turn();
+    }
+    node_conn_closed(self, 2);
+    conn_finish(self, 3, false);
+    later(10);
+    clients.is_quiet = false;
+    for (uint64_t conn = 2; conn <= 3; conn++) { /* The next ones inherit nothing. */
+        assert_true(node_conn_open(self, conn, NULL));
+    }
+    from_now();
+    ask("kv.put [@70 v]");
+    state_comes(101, 2, 1, 7);
+    later(200);
+    assert_non_null(strstr(said_text, "conn 4, "));
+    assert_null(strstr(said_text, "conn 2, "));
+    assert_null(strstr(said_text, "conn 3, "));
+}
+
+/* ---- rows that are not in memory ---- */
+
+static void a_quorum_read_waits_for_the_disk(void **state)
+{
+    (void)state;
+    lone.config.cold_bytes_min = 0;
+    mem_store_cool(lone.store, 1);
+    serving();
+    lone.is_disk_held = true;
+    ask("kv.get [@70 {level quorum}]");
+    peer_quorum_ask_encode(
+        &lone.body, &(struct peer_quorum_ask){9, FAR, kv_bytes_str(key_of(FAR)), 0});
+    frame(1, PEER_QUORUM_ASK, 0);
+    pass(2 * QUORUM_AGAIN_MS);
+    said("");
+    lone.is_disk_held = false;
+    turn();
+    said("#1 {at [70 2 1 2 quorum 0], found false, rev 0, value nil}\n"
+         "link 1 to 3: ANSWER 9 r70 replica=2 ok=1 found=0\n");
+    assert_true(mem_store_warmed(lone.store) > 0);
+    mem_store_cool(lone.store, 0);
+}
+
+/* ---- memory of a request ---- */
+
+static char outcome[KV_ERROR_TEXT_MAX + 64];
+
+static void outcome_note(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    (void)n;
+    (void)owner;
+    assert_string_equal(outcome, "");
+    (void)snprintf(outcome, sizeof outcome, "%s %.*s", kv_err_name(reply->error),
+                   TEXT(reply->error_detail));
+}
+
+/* A request whose message has filled its arena's block; the nth allocation fails.
+ * False: there were not so many. */
+static bool comes_full(const char *text, uint32_t nth)
+{
+    struct request *req;
+    bool has_failed;
+
+    request_pack(&lone.body, text);
+    assert_int_equal(request_new(self->requests, buf_bytes(&lone.body), &req), 0);
+    buf_reset(&lone.body);
+    assert_non_null(
+        arena_alloc(&req->arena, req->arena.taken_bytes - req->arena.used_bytes));
+    req->origin = REQ_FROM_INTERNAL;
+    req->on_done = outcome_note;
+    req->deadline_ms = lone.now_ms + 1;
+    outcome[0] = '\0';
+    fails_in = nth;
+    node_request(self, req);
+    has_failed = fails_in == 0;
+    fails_in = 0;
+    turn();
+    later(60);
+    assert_string_not_equal(outcome, "");
+    assert_int_equal(request_pool_count(self->requests), 0);
+    return has_failed;
+}
+
+static void each_lack_of_memory_is_named(void **state)
+{
+    static const char *const requests[] = {
+        "cluster.status []",
+        "cluster.moves []",
+        "cluster.map []",
+        "session.open []",
+        "hello []",
+        "cluster.waits []",
+        "cluster.moment [5]",
+        "lock.acquire [@2 {owner me, under [[b 5]]}]",
+        "bf.add [@2 x]",
+        "kv.get [@70 {level quorum}]",
+        "kv.count [a b]",
+        "kv.range [a b]",
+        "kv.delrange [a b]",
+        "kv.txn [nil [[get @2]] nil]",
+        "kv.txn [nil [[get @1] [get @2]] nil]",
+    };
+    char all[4096] = "";
+
+    (void)state;
+    lone.config.election_timeout_ms = 500000;
+    lone.map.groups[2] = lone.map.groups[1];
+    lone.map.groups[2].id = FAR;
+    serving();
+    for (size_t i = 0; i < KV_ARRAY_COUNT(requests); i++) {
+        (void)comes_full(requests[i], 0); /* What is made once is there now. */
+        if (comes_full(requests[i], 1)) {
+            (void)snprintf(all + strlen(all), sizeof all - strlen(all), "%.*s: %s\n",
+                           (int)strcspn(requests[i], " "), requests[i], outcome);
+        }
+        for (uint32_t nth = 2; comes_full(requests[i], nth); nth++) {
+            assert_true(nth < 100);
+        }
+    }
+    said_forget();
+    say("%s", all);
+    said("cluster.status: KV_EBUSY no memory for the reply\n"
+         "cluster.moves: KV_EBUSY no memory for the reply\n"
+         "cluster.map: KV_EBUSY no memory for the reply\n"
+         "session.open: KV_EBUSY no memory for the reply\n"
+         "hello: KV_EBUSY no memory for the reply\n"
+         "cluster.waits: KV_EBUSY no memory for the waits; try again\n"
+         "cluster.moment: KV_EBUSY no memory for the moment; try again\n"
+         "lock.acquire: KV_EBUSY no memory to decode the request\n"
+         "bf.add: KV_EBUSY no memory for the request; try again\n"
+         "kv.get: KV_EBUSY 10 ms: too many quorum reads are under way; try again\n"
+         "kv.count: KV_EBUSY no memory for the parts of the range; try again\n"
+         "kv.range: KV_EBUSY 20 ms: the node's memory for ranges is used up; try "
+         "again later, or with a lower limit\n"
+         "kv.delrange: KV_EBUSY no memory for the parts of the range; try again\n"
+         "kv.txn: KV_EBUSY no memory for the transaction\n"
+         "kv.txn: KV_EBUSY no memory for the transaction\n");
+}
+
+static void input_that_cannot_be_kept_is_not_lost_in_silence(void **state)
+{
+    (void)state;
+    serving();
+    ask("session.close [5]");
+    from_now();
+    sends(1, "\x94\x00\x07\xadsession.close\x91\xc5\xff\xff", 21);
+    fails_in = 1;
+    sends(1, filler, 0xffff);
+    ask("session.close [5]");
+    said("#7 BUSY 10 ms: the node's memory for input is used up; try again later\n"
+         "#2 {at [0 0 0 2 linearizable 0], closed true}\n");
+    clients.unread[1] = CONN_OUTPUT_PAUSE_BYTES + 1;
+    ask("session.close [5]");
+    from_now();
+    fails_in = 1;
+    sends(1, filler, 100);
+    said("warn: client=closed node=2 why=\"more input than was asked for\" "
+         "speaks=\"no MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
+         "debug: conn=1 node=2 closed=protocol why=\"more input than was asked "
+         "for\"\n"
+         "conn 1 closed\n");
+}
+
+/* ---- the end ---- */
+
+static void say_outcome(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    (void)n;
+    say("%s: %s %.*s\n", (const char *)owner, kv_err_name(reply->error),
+        TEXT(reply->error_detail));
+}
+
+static void all_that_is_under_way_ends_with_the_node(void **state)
+{
+    static char requests[][32] = {"kv.put [@2 v]", "kv.get [@2]", "kv.put [@1 v]",
+                                  "kv.get [@2 {level quorum}]"};
+    (void)state;
+    serving();
+    state_comes(101, 2, 1, 7);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(requests); i++) {
+        struct request *req;
+
+        request_pack(&lone.body, requests[i]);
+        assert_int_equal(request_new(self->requests, buf_bytes(&lone.body), &req), 0);
+        buf_reset(&lone.body);
+        req->origin = REQ_FROM_INTERNAL;
+        req->on_done = say_outcome;
+        req->owner = requests[i];
+        node_request(self, req);
+    }
+    turn();
+    from_now();
+    stop();
+    said("kv.put [@1 v]: KV_ENOLEADER the node has stopped\n"
+         "kv.put [@2 v]: KV_EUNKNOWN the node has stopped\n"
+         "kv.get [@2]: KV_ENOLEADER the node has stopped\n"
+         "kv.get [@2 {level quorum}]: KV_ENOLEADER the node has stopped\n");
+}
+
+static void a_node_that_stops_takes_nothing_of_keys(void **state)
+{
+    static const char *const requests[] = {
+        "kv.get [@2]",        "kv.txn [nil [[get @2]] nil]",
+        "kv.count [a b]",     "lock.info [@2]",
+        "bf.info [@2]",       "session.close [5]",
+        "cluster.set_w [2 2]"};
+
+    (void)state;
+    led();
+    self->phase = NODE_STOPPING;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(requests); i++) {
+        ask_on(1, requests[i]);
+    }
+    self->phase = NODE_RUNNING;
+    turn();
+    said("link 101 to 1: FORWARD 1 flags=0 left=4950 cluster.set_w [2 2]\n"
+         "#1 NO_LEADER node 2 is stopping; ask another node\n"
+         "#2 NO_LEADER node 2 is stopping; ask another node\n"
+         "#3 NO_LEADER node 2 is stopping; ask another node\n"
+         "#4 NO_LEADER node 2 is stopping; ask another node\n"
+         "#5 NO_LEADER node 2 is stopping; ask another node\n"
+         "#6 {at [0 0 0 2 linearizable 0], closed true}\n");
+}
+
+static void a_node_that_is_not_formed_cannot_judge_a_token(void **state)
+{
+    (void)state;
+    assert_int_equal(start(), 0);
+    assert_true(node_conn_open(self, 1, NULL));
+    from_now();
+    ask("kv.get [a {token abcdefghijklmn}]");
+    said("#1 NO_LEADER the cluster has no map yet; waiting: to form the cluster: "
+         "node 1 (h1:101) node 3 (h3:301); start them with the same "
+         "--initial-cluster\n");
+}
+
+/* ---- answers without room ---- */
+
+static void a_write_whose_answer_has_no_room_is_unknown(void **state)
+{
+    const struct rpc_item large = {.value = {filler, sizeof filler}, .rev = 5};
+    struct rpc_at at = at_of(2);
+
+    (void)state;
+    led();
+    ask("kv.getset [@2 v]");
+    ask("kv.get [@2]");
+    clients.unread[1] = CONN_OUTPUT_BYTES_MAX;
+    ask("session.close [5]");
+    from_now();
+    rpc_reply_getset(&clients.reply, 0, &at, &large, 6);
+    replied(1);
+    rpc_reply_get(&clients.reply, 0, &at, &large);
+    replied(2);
+    said("#1 UNKNOWN no memory for the reply; read the key to see what is there\n"
+         "#2 BUSY no memory for the reply; read the key to see what is there\n");
+}
+
+static void another_node_hears_the_outcome_without_any_memory(void **state)
+{
+    static const int codes[] = {0, KV_EUNKNOWN, KV_EFENCED};
+
+    (void)state;
+    led();
+    for (uint32_t i = 0; i < 2 * KV_ARRAY_COUNT(codes); i++) {
+        struct request *req;
+
+        assert_int_equal(request_new(self->requests, kv_bytes_str("-"), &req), 0);
+        req->is_write = i >= KV_ARRAY_COUNT(codes);
+        rpc_request_init(&req->rpc, req->is_write ? RPC_KV_PUT : RPC_KV_GET, 0);
+        req->origin = REQ_FROM_PEER;
+        req->begin_us = req->stages.since_us = lone.now_ms * 1000;
+        req->asker = (struct request_asker){3, lone.heads[1].boot_nonce, 1 + i, false};
+        all_fail = true;
+        if (i % KV_ARRAY_COUNT(codes) == 0) {
+            reply_result(req, &(struct reply_result){.rev = 5});
+        } else {
+            reply_error(req, codes[i % KV_ARRAY_COUNT(codes)], "why");
+        }
+        all_fail = false;
+        turn();
+    }
+    said("link 1 to 3: REPLY 1 KV_EBUSY\n"
+         "link 1 to 3: REPLY 2 KV_EBUSY\n"
+         "link 1 to 3: REPLY 3 KV_EBUSY\n"
+         "link 1 to 3: REPLY 4 KV_EUNKNOWN\n"
+         "link 1 to 3: REPLY 5 KV_EUNKNOWN\n"
+         "link 1 to 3: REPLY 6 KV_EBUSY\n");
+}
+
+static void a_large_answer_without_memory_becomes_a_small_one(void **state)
+{
+    struct request_asker to = {.node = 3};
+
+    (void)state;
+    led();
+    to.nonce = lone.heads[1].boot_nonce;
+    for (to.id = 1; to.id <= 2; to.id++) {
+        fails_in = 1;
+        peers_forward_reply(self, &to, kv_bytes(filler, sizeof filler), to.id == 2);
+        turn();
+    }
+    said("link 1 to 3: REPLY 1 KV_EBUSY no memory for the answer; read the key to "
+         "see what is there\n"
+         "link 1 to 3: REPLY 2 KV_EUNKNOWN no memory for the answer; read the key "
+         "to see what is there\n");
+    fails_in = 1;
+    assert_false(peers_channels(self, 3, kv_bytes(filler, sizeof filler)));
+    fails_in = 1;
+    assert_int_equal(
+        peers_forward(self,
+                      &(struct peers_forward){.node = 3,
+                                              .id = 9,
+                                              .deadline_ms = 5,
+                                              .request = {filler, sizeof filler}}),
+        KV_EBUSY);
+    turn();
+    said("");
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        STORY(a_stranger_is_told_nothing_of_the_node),
+        STORY(a_stranger_may_send_only_so_much),
+        STORY(a_connection_without_memory_is_refused),
+        STORY(nodes_tell_each_other_of_a_newer_table),
+        STORY(half_a_message_waits_as_long_as_it_is_not_read),
+        STORY(watches_end_with_their_connection),
+        STORY(a_quorum_read_waits_for_the_disk),
+        STORY(each_lack_of_memory_is_named),
+        STORY(input_that_cannot_be_kept_is_not_lost_in_silence),
+        STORY(all_that_is_under_way_ends_with_the_node),
+        STORY(a_node_that_stops_takes_nothing_of_keys),
+        STORY(a_node_that_is_not_formed_cannot_judge_a_token),
+        STORY(a_write_whose_answer_has_no_room_is_unknown),
+        STORY(another_node_hears_the_outcome_without_any_memory),
+        STORY(a_large_answer_without_memory_becomes_a_small_one),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/conn_door", tests, NULL, NULL);
+}

@@ -1,0 +1,394 @@
+/* tests/server/test_uv_handshake.c - TLS over real sockets: steps, bounds, reloads,
+ * HTTP. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <sys/socket.h>
+
+#include "tests/server/uv_guest.h"
+
+#define NODE_1 "URI:kvd://prod/node/1,IP:10.0.0.1,DNS:localhost,IP:127.0.0.1,IP:::1"
+
+static struct made ca, foreign;
+static struct tls_context *root;
+
+static int setup(void **state)
+{
+    char why[TLS_WHY_BYTES];
+
+    (void)state;
+    made_enter();
+    ca = made_authority();
+    foreign = made_authority();
+    made_folder("n", ca, ca, (struct wish){.names = NODE_1});
+    made_folder("root", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
+    root = made_context((struct tls_source){.dir = "root"});
+    edge_open(&edge, 1000, 30000, -1);
+    return uv_tls_start(&edge.e, "n", 1, RPC_DOOR_LOCKED, why);
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    edge_close(&edge);
+    tls_context_free(root);
+    made_free(ca);
+    made_free(foreign);
+    made_leave();
+    return 0;
+}
+
+static void the_node_hears_who_it_is_and_then_plain_bytes(void **state)
+{
+    static uint8_t big[3000000];
+    struct guest g;
+
+    (void)state;
+    for (size_t i = 0; i < sizeof big; i++) {
+        big[i] = (uint8_t)(i % 251);
+    }
+    guest_shake(&g, root, edge.client_port);
+    assert_int_equal(stub.conns_open, 0);
+    assert_int_equal(tls_seal(g.end.tls, kv_bytes(big, sizeof big), &g.end.out), 0);
+    EDGE_UNTIL(&edge, guest_pump(&g)->plain.len == sizeof big);
+    assert_memory_equal(g.plain.data, big, sizeof big);
+    assert_true(stub.from.is_tls && stub.from.is_loopback);
+    assert_string_equal(stub.from.address, "127.0.0.1");
+    assert_int_equal(stub.from.name.kind, TLS_ROOT);
+
+    uv_env_touch(&edge.e);
+    stub.env->ops->conn_close(stub.env, stub.last_conn, false);
+    EDGE_UNTIL(&edge, guest_pump(&g)->end.rc == KV_ECLOSED);
+    guest_close(&g);
+}
+
+static void plain_clients_are_handed_on_and_plain_links_only_while_moving(void **state)
+{
+    int client = dial(edge.client_port), link = dial(edge.peer_port), later;
+
+    (void)state;
+    assert_int_equal(write(client, "PING", 4) + write(link, "KVP1", 4), 8);
+    EDGE_UNTIL(&edge, stub.bytes == 4 && is_ended(link));
+    assert_false(stub.from.is_tls);
+    assert_int_equal(stub.links_open, 0);
+    edge.e.tls.door = RPC_DOOR_MOVING;
+    later = dial(edge.peer_port);
+    assert_int_equal(write(later, "KVP1", 4), 4);
+    EDGE_UNTIL(&edge, stub.link_bytes == 4);
+    close(client);
+    close(link);
+    close(later);
+}
+
+static void the_silent_end_but_not_while_moving(void **state)
+{
+    int fd = dial(edge.client_port);
+
+    (void)state;
+    EDGE_UNTIL(&edge, edge.e.shakes.counts[UV_SOCK_CLIENT] == 1);
+    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + UV_SHAKE_MS);
+    EDGE_UNTIL(&edge, is_ended(fd));
+    assert_int_equal(stub.conns_open + stub.conns_closed, 0);
+    close(fd);
+
+    edge.e.tls.door = RPC_DOOR_MOVING;
+    fd = dial(edge.client_port);
+    EDGE_UNTIL(&edge, edge.e.shakes.counts[UV_SOCK_CLIENT] == 1);
+    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + UV_SHAKE_MS);
+    assert_int_equal(stub.conns_open, 1);
+    close(fd);
+}
+
+static void the_newest_is_first_and_ports_take_turns(void **state)
+{
+    struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
+    struct uv_shakes *all = &edge.e.shakes;
+    struct guest g[4];
+    uint64_t ids[4];
+
+    (void)state;
+    all->steps.is_open = false; /* Nobody is woken. */
+    for (uint32_t i = 0; i < 4; i++) {
+        guest_init(&g[i], i == 0 ? node : root,
+                   i == 0 ? edge.peer_port : edge.client_port);
+        EDGE_UNTIL(&edge, all->tickets == i + 1);
+        ids[i] =
+            all->places[i == 0 ? UV_SOCK_LINK_IN * UV_SHAKE_PLACES : i - 1].sock->id;
+    }
+    all->steps.is_open = true;
+    uv_steps_wake(&all->steps);
+    uv_run(&edge.e.loop, UV_RUN_NOWAIT);
+    assert_int_equal(all->steps.given->count, 4);
+    for (uint32_t i = 0; i < 4; i++) {
+        const struct uv_sock *s = all->steps.given->steps[i].owner;
+
+        assert_int_equal(s->id, ids[(4 - i) % 4]);
+        assert_null(s->tls);
+        guest_close(&g[i]);
+    }
+    tls_context_free(node);
+}
+
+static void who_is_closed_during_his_step_hears_nothing(void **state)
+{
+    struct uv_shake *place = edge.e.shakes.places;
+    struct guest g, next;
+
+    (void)state;
+    guest_init(&g, root, edge.client_port);
+    EDGE_UNTIL(&edge, place->is_stepping);
+    uv_sock_close(place->sock);
+    guest_shake(&next, root, edge.client_port); /* In the same place. */
+    guest_send(&next);
+    EDGE_UNTIL(&edge, stub.conns_open == 1 && is_ended(g.fd));
+    assert_int_equal(edge.e.tls.handshakes, 1);
+    guest_close(&g);
+    guest_close(&next);
+}
+
+static void a_link_in_its_step_ends_when_the_authority_changes(void **state)
+{
+    struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
+    struct uv_shake *place = &edge.e.shakes.places[UV_SOCK_LINK_IN * UV_SHAKE_PLACES];
+    struct guest g;
+
+    (void)state;
+    made_folder("n", foreign, foreign, (struct wish){.names = NODE_1});
+    made_write_cert("n", "ca.crt", "a", ca);
+    guest_init(&g, node, edge.peer_port);
+    EDGE_UNTIL(&edge, place->is_stepping);
+    uv_tls_reload(&edge.e.tls);
+    assert_null(place->sock);
+    guest_close(&g);
+    tls_context_free(node);
+}
+
+static void only_the_time_that_we_wait_counts(void **state)
+{
+    struct uv_shake *place = edge.e.shakes.places;
+    struct guest g;
+
+    (void)state;
+    guest_init(&g, root, edge.client_port);
+    EDGE_UNTIL(&edge, place->ticket != 0);
+    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + UV_SHAKE_MS);
+    assert_non_null(place->sock);
+    while (!place->is_stepping) {
+        uv_run(&edge.e.loop, UV_RUN_ONCE);
+    }
+    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + 2ull * UV_SHAKE_MS);
+    assert_non_null(place->sock);
+    while (place->steps == 0) {
+        uv_run(&edge.e.loop, UV_RUN_ONCE);
+    }
+    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + 8ull * UV_SHAKE_MS);
+    assert_null(place->sock);
+    guest_close(&g);
+}
+
+static void in_a_flood_the_oldest_makes_room(void **state)
+{
+    struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
+    int fds[UV_SHAKE_PEER_PLACES + 20];
+    struct guest g;
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
+        fds[i] = dial(edge.peer_port);
+    }
+    guest_shake(&g, node, edge.peer_port);
+    EDGE_UNTIL(&edge, guest_pump(&g) != NULL && stub.links_open == 1);
+    assert_int_equal(stub.from.name.node, 1);
+    assert_true(is_ended(fds[0]));
+    assert_true(edge.e.shakes.counts[UV_SOCK_LINK_IN] < UV_SHAKE_PEER_PLACES);
+    assert_int_equal(edge.e.net.stats.turned_away, 0);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
+        close(fds[i]);
+    }
+    guest_close(&g);
+    tls_context_free(node);
+}
+
+static void a_crowd_that_gets_through_is_no_flood(void **state)
+{
+    struct uv_shakes *all = &edge.e.shakes;
+    struct uv_shake *places = &all->places[(size_t)UV_SOCK_CLIENT * UV_SHAKE_PLACES];
+    int fds[UV_SHAKE_PLACES];
+    uv_os_fd_t listener;
+    struct guest g;
+
+    (void)state;
+    guest_shake(&g, root, edge.client_port);
+    assert_true(all->patient_ms >=
+                UV_SHAKE_PATIENT_MS); /* The first one has earned it, */
+    all->patient_ms = 0;
+    EDGE_UNTIL(&edge, guest_pump(&g) != NULL && stub.conns_open == 1);
+    assert_true(all->patient_ms > 0); /* and each who is through. */
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
+        fds[i] = dial(edge.client_port);
+    }
+    EDGE_UNTIL(&edge, all->counts[UV_SOCK_CLIENT] == UV_SHAKE_PLACES);
+    assert_int_equal(uv_fileno((uv_handle_t *)&edge.e.net.clients.tcp, &listener), 0);
+    assert_int_equal(listen(listener, 0), 0); /* Its backlog is full. */
+    for (uint32_t is_flood = 0; is_flood < 2; is_flood++) {
+        for (size_t i = 0; i < UV_SHAKE_PLACES; i++) {
+            places[i].waited_ms = UV_SHAKE_DAWDLE_MS;
+            places[i].silent_ms = UINT64_MAX;
+        }
+        all->patient_ms = is_flood ? 0 : UINT64_MAX;
+        assert_int_equal(uv_shakes_make_room(all, UV_SOCK_CLIENT, UINT32_MAX),
+                         is_flood);
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
+        close(fds[i]);
+    }
+    guest_close(&g);
+}
+
+static void who_moves_dials_again_without_tls(void **state)
+{
+    struct sockaddr_in at = {.sin_family = AF_INET,
+                             .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    int listener = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0), fd = -1;
+    socklen_t len = sizeof at;
+    uint64_t link = 0;
+
+    (void)state;
+    assert_int_equal(bind(listener, (struct sockaddr *)&at, len) | listen(listener, 4),
+                     0);
+    assert_int_equal(getsockname(listener, (struct sockaddr *)&at, &len), 0);
+    for (int moves = 0; moves < 2; moves++) {
+        uint8_t first = 0;
+
+        edge.e.tls.door = moves ? RPC_DOOR_MOVING : RPC_DOOR_LOCKED;
+        link = stub.env->ops->link_dial(stub.env, "127.0.0.1", ntohs(at.sin_port));
+        fd = -1;
+        EDGE_UNTIL(&edge, fd >= 0 || (fd = accept(listener, NULL, NULL)) >= 0);
+        EDGE_UNTIL(&edge, first != 0 || recv(fd, &first, 1, MSG_DONTWAIT) == 1);
+        assert_int_equal(first, TLS_FIRST_BYTE);
+        close(fd);
+        EDGE_UNTIL(&edge, stub.links_closed == 1 && stub.links_open == (uint64_t)moves);
+    }
+    assert_int_equal(stub.last_link, link);
+    assert_false(stub.from.is_tls);
+    close(listener);
+}
+
+static void a_removed_authority_ends_only_its_connections(void **state)
+{
+    struct tls_context *old;
+    struct rpc_door door = {0};
+    struct guest stays, goes, late;
+
+    (void)state;
+    made_folder("old", ca, foreign, (struct wish){.names = "URI:kvd://prod/user/a"});
+    old = made_context((struct tls_source){.dir = "old"});
+    made_write_cert("n", "ca.crt", "a", foreign);
+    edge.e.tls.rest_ms = 0;
+    EDGE_UNTIL(&edge, edge.e.tls.reloads == 1);
+    guest_shake(&stays, root, edge.client_port);
+    guest_shake(&goes, old, edge.client_port);
+    guest_send(&stays);
+    guest_send(&goes);
+    EDGE_UNTIL(&edge, stub.conns_open == 2);
+    stub.env->ops->certificates(stub.env, &door);
+    assert_int_equal(door.authorities_count, 2);
+    assert_true(door.authorities[0].signs_node && door.authorities[1].connections == 1);
+    guest_shake(&late, old, edge.client_port);
+
+    made_write_cert("n", "ca.crt", "w", ca);
+    uv_tls_reload(&edge.e.tls);
+    EDGE_UNTIL(&edge, guest_pump(&goes)->has_ended && guest_pump(&late)->has_ended);
+    guest_say(&stays, "still here");
+    EDGE_UNTIL(&edge, guest_has(&stays, "still here"));
+    assert_true(stub.conns_open == 2 && stub.conns_closed == 1);
+
+    made_folder("n", ca, ca, (struct wish){.names = "URI:kvd://test/node/1"});
+    uv_tls_reload(&edge.e.tls);
+    assert_int_equal(edge.e.tls.reloads_failed, 1);
+    guest_close(&stays);
+    guest_close(&goes);
+    guest_close(&late);
+    tls_context_free(old);
+}
+
+static void links_begin_anew_only_below_another_authority(void **state)
+{
+    struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
+    struct guest g;
+
+    (void)state;
+    guest_shake(&g, node, edge.peer_port);
+    guest_send(&g);
+    EDGE_UNTIL(&edge, stub.links_open == 1);
+    made_folder("n", ca, ca, (struct wish){.names = NODE_1});
+    uv_tls_reload(&edge.e.tls);
+    guest_say(&g, "ping");
+    EDGE_UNTIL(&edge, guest_pump(&g) != NULL && stub.link_bytes == 4);
+
+    made_folder("n", foreign, foreign, (struct wish){.names = NODE_1});
+    made_write_cert("n", "ca.crt", "a", ca);
+    uv_tls_reload(&edge.e.tls);
+    EDGE_UNTIL(&edge, stub.links_closed == 1);
+    guest_close(&g);
+    tls_context_free(node);
+}
+
+static void http_waits_for_the_door_and_keeps_the_order(void **state)
+{
+    struct guest g;
+
+    (void)state;
+    stub.door_rc = KV_EAGAIN;
+    guest_shake(&g, root, edge.http_port);
+    guest_say(&g, "GET /livez HTTP/1.1\r\nHost: a\r\n\r\n"
+                  "GET /metrics?x HTTP/1.1\r\nHost: a\r\n"
+                  "authorization: basic YW5uOmE6Yg==\r\n\r\n"
+                  "GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n");
+    EDGE_UNTIL(&edge, guest_has(&g, "path=/livez") && stub.door_asks >= 3);
+    assert_string_equal(stub.login, "ann/a:b");
+    assert_false(guest_has(&g, "path=/metrics") || guest_has(&g, "path=/readyz"));
+    stub.door_rc = 0;
+    EDGE_UNTIL(&edge,
+               guest_has(&g, "path=/metrics query=x") && guest_has(&g, "path=/readyz"));
+
+    stub.door_rc = KV_EDENIED;
+    guest_say(&g, "GET /readyz?verbose HTTP/1.1\r\nHost: a\r\n\r\n");
+    EDGE_UNTIL(&edge, guest_has(&g, "WWW-Authenticate: Basic"));
+    assert_string_equal(stub.login, "/");
+    assert_false(guest_has(&g, "query=verbose"));
+    guest_close(&g);
+}
+
+#define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        T(the_node_hears_who_it_is_and_then_plain_bytes),
+        T(plain_clients_are_handed_on_and_plain_links_only_while_moving),
+        T(the_silent_end_but_not_while_moving),
+        T(the_newest_is_first_and_ports_take_turns),
+        T(who_is_closed_during_his_step_hears_nothing),
+        T(a_link_in_its_step_ends_when_the_authority_changes),
+        T(only_the_time_that_we_wait_counts),
+        T(in_a_flood_the_oldest_makes_room),
+        T(a_crowd_that_gets_through_is_no_flood),
+        T(who_moves_dials_again_without_tls),
+        T(a_removed_authority_ends_only_its_connections),
+        T(links_begin_anew_only_below_another_authority),
+        T(http_waits_for_the_door_and_keeps_the_order),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/uv_shake", tests, NULL, NULL);
+}
