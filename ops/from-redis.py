@@ -17,7 +17,7 @@ import struct
 import sys
 
 KEY_MAX, VALUE_MAX, DATABASES = 480, 1 << 20, 16
-MAGIC = b"\xff\xfekvd\x00\x01\xfd"  # The packed values of server/run/object.h.
+MAGIC = b"\xff\xfekvd\x00\x01\xfd"  # The packed values of server/redis/eval/object.h.
 TOO_LONG = "too long for kvd"
 # For each type: what tells its size, the most that can fit, and what reads it.
 TYPES = {

@@ -35,7 +35,7 @@
 #include "server/request/range.h"
 #include "server/request/router.h"
 #include "server/redis/redis.h"
-#include "server/run/run.h"
+#include "server/redis/eval/eval.h"
 #include "server/stages.h"
 #include "server/times.h"
 #include "server/upkeep.h"

@@ -210,7 +210,7 @@ struct node {
     struct times *times;             /* server/times.c: what time it is in them */
     struct door *door;               /* server/auth/: NULL without --tls */
     struct redis *redis; /* server/redis/: NULL until somebody speaks RESP */
-    struct run *run;     /* server/run/: NULL until a run is evaluated here */
+    struct run *run;     /* server/redis/eval/: NULL until a run is evaluated here */
     struct request_pool *requests;
     struct rpc_decoder decoder; /* For the message at hand. */
 

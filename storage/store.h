@@ -86,7 +86,7 @@ enum row_kind {
     ROW_TXN = 21,     /* Transactions over groups, under way (apply_cross.c). */
     ROW_USER = 22,    /* In meta: a user (rpc/user.h). */
     ROW_SEAL = 23,    /* In meta: where a node's audit log stood (apply_seal.c). */
-    ROW_BLOOM = 26,   /* Bits of a filter (server/run/run_bloom.c). */
+    ROW_BLOOM = 26,   /* Bits of a filter (server/redis/eval/eval_bloom.c). */
 };
 
 /* One row of a group's state. Rows are ordered by (kind, key bytes). */

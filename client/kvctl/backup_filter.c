@@ -2,7 +2,7 @@
 #include "client/kvctl/backup_take.h"
 #include "rpc/feature_level.h"
 
-/* How the value of a Bloom filter begins (server/run/object.h). */
+/* How the value of a Bloom filter begins (server/redis/eval/object.h). */
 #define FILTER_HEAD           \
     "\xff\xfekvd\x00\x01\xfd" \
     "b"

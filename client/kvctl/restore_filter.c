@@ -1,6 +1,6 @@
 /* client/kvctl/restore_filter.c - the bits of Bloom filters, behind their keys.
  *
- * A filter's key holds only its head (server/run/run_bloom.c). Loading sets bits and
+ * A filter's key holds only its head (server/redis/eval/eval_bloom.c). Loading sets bits and
  * never clears one, so it may be done twice; the first load gives the head another id.
  * Bits go only where the backup's head stands: a filter that lives on is left alone.
  */

@@ -40,7 +40,7 @@ enum {
     RECEIPT_RESULTS_MAX = 128, /* Of one session in one slot, not yet acknowledged. */
     RECEIPT_SWEEP_ROWS_MAX = 256, /* Looked at by one RECEIPT_SWEEP. */
     RECEIPT_VALUE_BYTES_MAX = 8 * 1024,
-    /* Rows of server/run/run_receipt.c: only `until` is where it is here. */
+    /* Rows of server/redis/eval/eval_receipt.c: only `until` is where it is here. */
     RECEIPT_VERSION_RUN = 2,
     RECEIPT_ONCE = 'o', /* The kind of its rows for KVD ONCE. */
 };

@@ -1,7 +1,7 @@
 /* server/apply/effect.h - the body of a RUN: rows as they are to be, one after the
  * other.
  *
- * A run was evaluated at the leader (server/run/), so nothing is left to decide, and no
+ * A run was evaluated at the leader (server/redis/eval/), so nothing is left to decide, and no
  * row comes twice. Each effect, little-endian:
  *
  *   u8 verb, u8 kind of the row, u16 key bytes, key; then, but for DEL,

@@ -2,14 +2,14 @@
  *
  * When a request ends its guest may be gone, and so are the lists of a txn: what its
  * lines will say is copied into a note while it is let in. The keys and outcomes of
- * Redis commands come from the report of their evaluation (server/run/run_audit.c).
+ * Redis commands come from the report of their evaluation (server/redis/eval/eval_audit.c).
  */
 #include "server/audit/audit_internal.h"
 
 #include <stdio.h>
 
-#include "server/run/run.h"
-#include "server/run/run_table.h"
+#include "server/redis/eval/eval.h"
+#include "server/redis/eval/eval_table.h"
 
 enum {
     REFUSED_KEY_BYTES = 128, /* So much of a key is kept with a refusal. */

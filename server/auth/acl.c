@@ -2,7 +2,7 @@
  *
  * A method's row says what it needs (rpc/msg.h); options and the items of a transaction
  * may need more. A run names its keys only while it is evaluated: so it takes its
- * guest's rights along, as option `by`, and server/run/ asks them of each key.
+ * guest's rights along, as option `by`, and server/redis/eval/ asks them of each key.
  */
 #include "server/auth/auth_internal.h"
 

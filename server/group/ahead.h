@@ -10,7 +10,7 @@
 #define KV_SERVER_GROUP_AHEAD_H
 
 #include "raft/types.h"
-#include "server/run/run.h"
+#include "server/redis/eval/eval.h"
 
 struct ahead_row {
     struct named named;

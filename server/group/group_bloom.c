@@ -3,7 +3,7 @@
  *
  * It walks over the filters, a stretch at a time, and only while something changes. For
  * one that seems to have lost its key it asks for a run, which looks again and deletes
- * (server/run/run_bloom.c). A group without filters is looked at once per term.
+ * (server/redis/eval/eval_bloom.c). A group without filters is looked at once per term.
  */
 #include "server/group/group_parts.h"
 

@@ -5,7 +5,7 @@
  *   group_feed.c      the one call of raft_step(), and the duties of its update
  *   group_write.c     writes in, proposals out
  *   group_command.c   the command that a request becomes
- *   group_run.c       Redis commands, evaluated here
+ *   group_eval.c       Redis commands, evaluated here
  *   group_bloom.c     the leader sweeps the rows of filters that are gone
  *   group_apply.c     committed entries into the state, results to their requests
  *   group_config.c    the configuration, and changes of W
@@ -147,7 +147,7 @@ struct group_ttl {
     raft_index wait_for; /* An EXPIRE was proposed: not before this is applied; 0. */
 };
 
-/* Runs that write, while this replica leads; see group_run.c. */
+/* Runs that write, while this replica leads; see group_eval.c. */
 struct group_runs {
     raft_term term;      /* Of `ahead`. */
     raft_index wait_for; /* None is evaluated before this is applied. */
@@ -451,7 +451,7 @@ void group_read_answer(struct group *g, struct request *req);
 bool group_range_bounds(struct kv_bytes begin, struct kv_bytes end,
                         struct range_bounds *out);
 
-/* ---- group_run.c ---- */
+/* ---- group_eval.c ---- */
 
 /* Has the rows of its keys fetched; req->warm says until when. */
 void group_run_want(struct group *g, struct request *req);

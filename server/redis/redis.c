@@ -1,5 +1,5 @@
 /* server/redis/redis.c - sessions: commands wait, and begin in the order they came. */
-#include "server/redis/redis_parts.h"
+#include "server/redis/redis_internal.h"
 
 #include "common/base/prefetch.h"
 #include "common/base/step_size.h"

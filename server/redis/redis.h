@@ -2,7 +2,7 @@
  *
  *   bytes ──► commands wait in their session ──► begun, in order ──► answers, in order
  *                                                 ├─ by the door itself
- *                                                 └─ as a run (server/run/)
+ *                                                 └─ as a run (server/redis/eval/)
  *
  * The door is made when the first client speaks RESP, or another node tells of a
  * channel. Until then each of these calls is one branch.

@@ -1,5 +1,5 @@
 /* server/redis/redis_acl.c - logins and users in the words of Redis. */
-#include "server/redis/redis_parts.h"
+#include "server/redis/redis_internal.h"
 
 #include "common/base/err.h"
 #include "server/audit/audit.h"

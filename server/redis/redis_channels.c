@@ -7,7 +7,7 @@
  *
  *   :kind  $name  $message        or        :kind  $name  :subscribers
  */
-#include "server/redis/redis_parts.h"
+#include "server/redis/redis_internal.h"
 
 #include "server/cluster/nodes.h"
 #include "server/cluster/peers.h"

@@ -1,5 +1,5 @@
 /* server/redis/redis_client.c - what a client says about itself and its connection. */
-#include "server/redis/redis_parts.h"
+#include "server/redis/redis_internal.h"
 
 void redis_cmd_ok(struct redis_call *c)
 {

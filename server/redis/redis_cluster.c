@@ -5,7 +5,7 @@
  * shows one range of slots, as a master without replicas. The ring's real ranges would
  * be thousands. For Sentinel each node names itself as the master.
  */
-#include "server/redis/redis_parts.h"
+#include "server/redis/redis_internal.h"
 
 #include <stdio.h>
 

@@ -4,7 +4,7 @@
  * the order in which they came. Runs of different slots go side by side. Until a run is
  * sent, later commands of its slot join it, also with others between them.
  */
-#include "server/redis/redis_parts.h"
+#include "server/redis/redis_internal.h"
 
 #include "rpc/slot.h"
 

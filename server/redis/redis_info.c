@@ -1,6 +1,6 @@
 /* server/redis/redis_info.c - what clients ask about the server: INFO, CONFIG,
  * COMMAND. */
-#include "server/redis/redis_parts.h"
+#include "server/redis/redis_internal.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -8,7 +8,7 @@
  * A long WAIT is a series of requests. A request that reaches its deadline keeps the
  * owner's place in the queue, and the next request finds that place or the grant.
  */
-#include "server/redis/redis_parts.h"
+#include "server/redis/redis_internal.h"
 
 #include "server/admin/metrics.h"
 #include "server/audit/audit.h"

@@ -1,6 +1,6 @@
 /* server/redis/redis_multi.c - MULTI gathers commands for one unit; WATCH notes
  * revisions, which that unit compares before anything else. */
-#include "server/redis/redis_parts.h"
+#include "server/redis/redis_internal.h"
 
 #include "rpc/slot.h"
 

@@ -3,7 +3,7 @@
  * They do not travel between nodes: each node tells its own subscribers what its
  * replicas apply.
  */
-#include "server/redis/redis_parts.h"
+#include "server/redis/redis_internal.h"
 
 #include <stdio.h>
 

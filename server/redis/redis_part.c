@@ -1,5 +1,5 @@
 /* server/redis/redis_part.c - parts under way as runs, and their answers in order. */
-#include "server/redis/redis_parts.h"
+#include "server/redis/redis_internal.h"
 
 #include "server/admin/metrics.h"
 #include "server/request/conn.h"

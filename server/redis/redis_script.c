@@ -4,7 +4,7 @@
  * {redis}script/NAME, where each node finds it, also after a restart. EVAL only fills
  * this node's cache: some programs make a new text each time.
  */
-#include "server/redis/redis_parts.h"
+#include "server/redis/redis_internal.h"
 
 #include <ctype.h>
 

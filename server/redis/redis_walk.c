@@ -6,7 +6,7 @@
  * A cursor of SCAN is a number, and keys are none. So the node keeps where each scan
  * is, and the cursor names that place; one that is not known begins anew, as SCAN may.
  */
-#include "server/redis/redis_parts.h"
+#include "server/redis/redis_internal.h"
 
 #include "server/apply/fields.h"
 #include "server/node_parts.h"

@@ -7,7 +7,7 @@
 #include "server/node.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
-#include "server/request/run_request.h"
+#include "server/request/eval_request.h"
 #include "server/request/busy.h"
 
 /* A request with a copy of `q`, not decoded yet. NULL: *out_error says why not. */

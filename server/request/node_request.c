@@ -15,7 +15,7 @@
 #include "server/request/range.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
-#include "server/request/run_request.h"
+#include "server/request/eval_request.h"
 #include "server/request/waiting.h"
 #include "server/request/cross.h"
 #include "server/stages.h"

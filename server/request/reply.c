@@ -13,7 +13,7 @@
 #include "server/cluster/forming.h"
 #include "server/cluster/peers.h"
 #include "server/audit/audit.h"
-#include "server/request/run_request.h"
+#include "server/request/eval_request.h"
 #include "server/stages.h"
 #include "storage/failpoint.h"
 

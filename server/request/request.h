@@ -66,7 +66,7 @@ struct read_defaults {
     uint32_t max_age_ms;
 };
 
-/* Of a request that is a run (server/run/run.h); all in its arena. */
+/* Of a request that is a run (server/redis/eval/eval.h); all in its arena. */
 struct request_run {
     struct kv_bytes body;
     bool frees;                /* It only deletes. */

@@ -4,7 +4,7 @@
  * the client when it has gone, and answers another one.
  */
 #include "common/base/err.h"
-#include "server/redis/redis_parts.h"
+#include "server/redis/redis_internal.h"
 #include "server/request/conn.h"
 #include "tests/lib/node_net.h"
 

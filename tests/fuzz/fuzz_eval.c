@@ -1,10 +1,10 @@
-/* tests/fuzz/fuzz_eval.c - bodies against a world; fake_run.h judges each result.
+/* tests/fuzz/fuzz_eval.c - bodies against a world; fake_eval.h judges each result.
  *
  * The first byte chooses the protocol, a lane, database 0, and whether the commands
  * travel together. Then come commands as lines, or behind a '*' a body's own bytes.
  * A line that begins with '=' is the value of the key "k", as kv.put could write it.
  */
-#include "tests/server/fake_run.h"
+#include "tests/server/fake_eval.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

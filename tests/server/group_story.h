@@ -51,7 +51,7 @@
 #include "common/base/step_size.h"
 #include "rpc/waits.h"
 #include "server/group/group_parts.h"
-#include "server/run/run.h"
+#include "server/redis/eval/eval.h"
 #include "tests/server/txn_test.h"
 
 #define FOREIGN "foreign" /* The only key whose slot the group does not own. */

@@ -3,7 +3,7 @@
 #define KV_TESTS_SERVER_REDIS_ALONE_H
 
 #include "tests/server/redis_test.h"
-#include "tests/server/run_book.h"
+#include "tests/server/eval_golden.h"
 
 static inline int setup_alone(void **state)
 {
@@ -20,7 +20,7 @@ static inline int setup_alone(void **state)
 
 #define ALONE_TEST(name) cmocka_unit_test_setup_teardown(name, setup_alone, teardown)
 
-/* Commands as a step of run_book.h has them, in one piece. Returns how many. */
+/* Commands as a step of eval_golden.h has them, in one piece. Returns how many. */
 static inline uint32_t tell(struct net *net, struct net_client *c, const char *step)
 {
     struct buf expanded, b;

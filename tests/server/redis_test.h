@@ -15,7 +15,7 @@
 #include <cmocka.h>
 
 #include "rpc/slot.h"
-#include "server/redis/redis_parts.h"
+#include "server/redis/redis_internal.h"
 #include "tests/lib/node_net.h"
 
 enum {

@@ -1,5 +1,5 @@
 /* tests/server/test_ask_steps.c - who asks other groups for a request's sake, with what
- * and until when: index_read.c, lock_view.c; and the bodies of run_request.c.
+ * and until when: index_read.c, lock_view.c; and the bodies of eval_request.c.
  *
  * Groups, the router and ask.c are stand-ins that say what they get. A request is
  * known by its msgid. */
@@ -11,8 +11,8 @@
 #include "server/request/lock_view.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
-#include "server/request/run_request.h"
-#include "server/run/run.h"
+#include "server/request/eval_request.h"
+#include "server/redis/eval/eval.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/server/said.h"
 

@@ -1,6 +1,6 @@
 /* tests/server/test_audit_write.c - the writer of the audit log alone, over a store in
  * memory: numbers, files, torn and lost lines. */
-#include "tests/server/run_book.h"
+#include "tests/server/eval_golden.h"
 
 #include "common/base/err.h"
 #include "server/audit/audit_write.h"

@@ -12,7 +12,7 @@
 #include "server/cluster/forming.h"
 #include "server/node_parts.h"
 #include "server/cluster/peers_parts.h"
-#include "server/run/run.h"
+#include "server/redis/eval/eval.h"
 #include "tests/lib/node_net.h"
 
 static struct net *ready(void)

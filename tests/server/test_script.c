@@ -1,9 +1,9 @@
 /* tests/server/test_script.c - scripts: values, the sandbox, and each bound. */
-#include "tests/server/run_test.h"
+#include "tests/server/eval_test.h"
 
 #include <lualib.h>
 
-#include "server/run/script.h"
+#include "server/redis/eval/script.h"
 
 #include <lua-cjson.h> /* Needs lua.h. */
 

@@ -17,7 +17,7 @@
 #include "rpc/event.h"
 #include "server/apply/history.h"
 #include "server/apply/number.h"
-#include "server/run/object.h"
+#include "server/redis/eval/object.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/truth.h"

@@ -25,7 +25,7 @@ BEGIN {
                     "storage/failpoint.h " raft_public
     may["server/apply"] = base " server/apply/ rpc/ storage/store.h storage/state.h " \
                           raft_public
-    may["server/run"] = base " server/run/ server/apply/ rpc/ storage/store.h"
+    may["server/redis/eval"] = base " server/redis/eval/ server/apply/ rpc/ storage/store.h"
     may["client"] = base " client/ rpc/ net/ tls/"
     may["jepsen"] = base " jepsen/ rpc/ tls/ client/kv.h"
 
@@ -38,7 +38,7 @@ BEGIN {
     only["liburing.h"] = "common/io/batch.c tests/net/"
     only["msgpack.h"] = "rpc/ server/ client/ jepsen/ tests/"
     only["openssl"] = "tls/ tests/"
-    only["lua.h"] = "server/run/script tests/"
+    only["lua.h"] = "server/redis/eval/script tests/"
     only["llhttp.h"] = "server/uv/ tests/"
     only["jansson.h"] = "server/ client/kvctl/ jepsen/ tests/"
     only["hiredis/hiredis.h"] = "jepsen/redis.c tests/"

@@ -1,0 +1,520 @@
+/* server/redis/eval/eval_bloom.c - Bloom filters: split blocks of one row each, in layers.
+ *
+ * An item's hash picks one row of a layer. The row is split into k sections, and the
+ * item has one bit in each. So an add changes one row however large the filter is, and
+ * a question reads one row per layer. A row that is missing is all zeroes. A full layer
+ * is followed by a larger one with half its rate of false positives; the first has half
+ * of what was asked for, so all together stay below that.
+ *
+ *   the key's value    the head of object.h, id, f64 rate, u32 expansion (0: none),
+ *                      and per layer u64 capacity, u64 items, u32 rows, u8 k
+ *   ROW_BLOOM 'o' id   the filter's key; empty once its rows are being deleted
+ *   ROW_BLOOM 'r' id, u8 layer, u32be number      4 KiB of bits
+ *
+ * The id is u64be revision and u16 count: no other filter of the group ever has it. The
+ * key ends or is replaced like any other; its rows are swept later (group_bloom.c).
+ *
+ * Source: Putze, Sanders, Singler: Cache-, Hash- and Space-Efficient Bloom Filters;
+ * Almeida et al.: Scalable Bloom Filters.
+ */
+#include <math.h>
+
+#include "common/base/hash.h"
+#include "common/base/step_size.h"
+#include "server/apply/fields.h"
+#include "server/redis/eval/eval_internal.h"
+
+enum {
+    BLOOM_ROW_BYTES = 4096,
+    BLOOM_ROW_BITS = 8 * BLOOM_ROW_BYTES,
+    BLOOM_ROWS_MAX = 65536, /* Of a layer. */
+    BLOOM_LAYERS_MAX = 32,
+    BLOOM_EXPANSION_MAX = 32768,
+    BLOOM_ID_BYTES = 10,
+    BLOOM_HEAD_BYTES = OBJECT_HEAD_BYTES + BLOOM_ID_BYTES + 8 + 4,
+    BLOOM_LAYER_BYTES = 8 + 8 + 4 + 1,
+    BLOOM_KEY_BYTES = 1 + BLOOM_ID_BYTES + 1 + 4,
+    BLOOM_SWEEP_ROWS = 256,
+    BLOOM_DUMP_ROWS = 64,
+    BLOOM_PART_BYTES = 4 + BLOOM_ROW_BYTES,
+    BLOOM_CAPACITY_DEFAULT = 100,
+    BLOOM_EXPANSION_DEFAULT = 2,
+};
+
+#define BLOOM_RATE_DEFAULT 0.01
+#define BLOOM_RATE_MIN     1e-12
+/* Some rows get more items than others. */
+#define BLOOM_SLACK 1.03
+
+struct layer {
+    uint64_t capacity, items;
+    uint32_t rows;
+    uint8_t k;
+};
+
+struct filter {
+    uint8_t id[BLOOM_ID_BYTES];
+    double rate;
+    uint32_t expansion;
+    uint32_t count;
+    struct layer layers[BLOOM_LAYERS_MAX];
+};
+
+/* ---- the head ---- */
+
+static bool filter_decode(struct kv_bytes value, struct filter *out)
+{
+    struct fields f = fields_of(value);
+    struct kv_bytes id;
+    uint64_t bits;
+
+    (void)fields_bytes(&f, OBJECT_HEAD_BYTES, 0, SIZE_MAX);
+    id = fields_bytes(&f, BLOOM_ID_BYTES, 0, SIZE_MAX);
+    (void)fields_put_bytes(out->id, id);
+    bits = fields_u64(&f);
+    memcpy(&out->rate, &bits, sizeof bits);
+    out->expansion = fields_u32(&f);
+    for (out->count = 0; f.left > 0 && !f.bad && out->count < BLOOM_LAYERS_MAX;) {
+        struct layer *l = &out->layers[out->count++];
+
+        l->capacity = fields_u64(&f);
+        l->items = fields_u64(&f);
+        l->rows = fields_u32(&f);
+        l->k = fields_u8(&f);
+        f.bad |= l->rows == 0 || l->k == 0 || l->capacity > UINT32_MAX ||
+                 l->items > l->capacity;
+    }
+    return !f.bad && f.left == 0 && out->count > 0 && out->rate >= BLOOM_RATE_MIN &&
+           out->rate < 1 && object_type_of(value) == OBJECT_BLOOM;
+}
+
+static void filter_store(struct run *r, struct run_key *k, const struct filter *f)
+{
+    uint8_t *p = run_key_room(r, k, BLOOM_HEAD_BYTES + f->count * BLOOM_LAYER_BYTES);
+    uint64_t bits;
+
+    if (p == NULL) {
+        return;
+    }
+    memcpy(&bits, &f->rate, sizeof bits);
+    p = fields_put_bytes(object_head(p, OBJECT_BLOOM), kv_bytes(f->id, sizeof f->id));
+    p = fields_put_u32(fields_put_u64(p, bits), f->expansion);
+    for (uint32_t i = 0; i < f->count; i++) {
+        p = fields_put_u64(fields_put_u64(p, f->layers[i].capacity),
+                           f->layers[i].items);
+        p = fields_put_u8(fields_put_u32(p, f->layers[i].rows), f->layers[i].k);
+    }
+}
+
+static struct run_key *owner_row(struct run *r, const uint8_t *id)
+{
+    uint8_t key[1 + BLOOM_ID_BYTES] = RUN_BLOOM_OWNER;
+
+    memcpy(key + 1, id, BLOOM_ID_BYTES);
+    return run_row(r, ROW_BLOOM, kv_bytes(key, sizeof key));
+}
+
+bool run_bloom_is_head(struct kv_bytes owner_key, struct kv_bytes value)
+{
+    struct filter f;
+
+    return filter_decode(value, &f) && owner_key.len == 1 + BLOOM_ID_BYTES &&
+           memcmp(owner_key.data + 1, f.id, BLOOM_ID_BYTES) == 0;
+}
+
+/* The owner's row of a key that is a filter with its rows; else NULL. */
+static struct run_key *filter_find(struct run *r, const struct run_key *k,
+                                   struct filter *out)
+{
+    struct run_key *owner = k->object == NULL && filter_decode(k->row.value, out)
+                                ? owner_row(r, out->id)
+                                : NULL;
+
+    return owner != NULL && kv_bytes_equal(owner->row.value, k->named.name) ? owner
+                                                                            : NULL;
+}
+
+static bool filter_read(struct run *r, const struct run_key *k, struct filter *out)
+{
+    if (filter_find(r, k, out) == NULL) {
+        run_refuse(r, "ERR this key is only the head of a filter, as an export has it; "
+                      "delete it and add the items again");
+        return false;
+    }
+    return true;
+}
+
+void run_bloom_renamed(struct run *r, const struct run_key *from,
+                       const struct run_key *to)
+{
+    struct filter f;
+    struct run_key *owner = filter_find(r, from, &f);
+
+    if (owner != NULL) {
+        run_key_put(r, owner, to->named.name);
+    }
+}
+
+/* Adds a layer for so many items, or as many of them as a layer holds. */
+static void layer_add(struct filter *f, uint64_t capacity)
+{
+    double k = -log2(f->rate) + f->count + 1;
+    double bits = BLOOM_SLACK * k / M_LN2; /* Of an item. */
+
+    capacity = KV_MIN(
+        capacity, (uint64_t)((double)BLOOM_ROWS_MAX * (double)BLOOM_ROW_BITS / bits));
+    f->layers[f->count++] = (struct layer){
+        .capacity = capacity,
+        .rows = (uint32_t)ceil((double)capacity * bits / (double)BLOOM_ROW_BITS),
+        .k = (uint8_t)lround(k)};
+}
+
+/* Gives a filter with one layer its id, and the key. */
+static bool filter_make(struct run *r, struct run_key *k, struct filter *f)
+{
+    struct run_key *owner;
+
+    kv_put_u64be(f->id, r->world->rev);
+    kv_put_u16le(f->id + 8, r->filters++);
+    owner = owner_row(r, f->id);
+    if (owner != NULL) {
+        run_key_put(r, owner, k->named.name);
+        filter_store(r, k, f);
+    }
+    return !run_is_over(r);
+}
+
+/* ---- bits ---- */
+
+/* Stored filters depend on it: the next of a sequence that an item's hash begins. */
+static uint32_t draw(uint64_t *io_state, uint32_t below)
+{
+    uint64_t x = *io_state += 0x9e3779b97f4a7c15;
+
+    x = (x ^ x >> 30) * 0xbf58476d1ce4e5b9;
+    x = (x ^ x >> 27) * 0x94d049bb133111eb;
+    return (uint32_t)((x >> 32) * below >> 32);
+}
+
+/* Are all bits of the item set in this layer? With `sets` they are afterwards. */
+static bool layer_has(struct run *r, const struct filter *f, uint32_t layer,
+                      struct kv_bytes item, bool sets)
+{
+    const struct layer *l = &f->layers[layer];
+    uint64_t state = kv_hash64_seed(item.data, item.len, layer);
+    uint32_t section = BLOOM_ROW_BITS / l->k;
+    uint8_t key[BLOOM_KEY_BYTES] = {'r'};
+    struct run_key *row;
+    uint8_t *room = NULL;
+    bool has = true;
+
+    memcpy(key + 1, f->id, BLOOM_ID_BYTES);
+    key[1 + BLOOM_ID_BYTES] = (uint8_t)layer;
+    kv_put_u32be(key + 2 + BLOOM_ID_BYTES, draw(&state, l->rows));
+    row = run_spend(r, 5 * RUN_WORK_MEMBER + item.len / 8)
+              ? run_row(r, ROW_BLOOM, kv_bytes(key, sizeof key))
+              : NULL;
+    if (row != NULL && sets) {
+        room = run_key_room(r, row, BLOOM_ROW_BYTES);
+    }
+    if (row == NULL || row->row.value.len != BLOOM_ROW_BYTES) {
+        return false;
+    }
+    for (uint32_t i = 0; i < l->k && (has || sets); i++) {
+        uint32_t bit = i * section + draw(&state, section);
+
+        has &= (row->row.value.data[bit / 8] >> bit % 8 & 1) != 0;
+        if (room != NULL) {
+            room[bit / 8] |= (uint8_t)(1u << bit % 8);
+        }
+    }
+    return has;
+}
+
+static bool filter_has(struct run *r, const struct filter *f, struct kv_bytes item)
+{
+    for (uint32_t layer = f->count; layer > 0; layer--) {
+        if (layer_has(r, f, layer - 1, item, false)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void filter_add(struct run *r, struct run_key *k, struct filter *f,
+                       struct kv_bytes item)
+{
+    const struct layer *last = &f->layers[f->count - 1];
+
+    if (filter_has(r, f, item)) {
+        resp_bool(r->out, false);
+        return;
+    }
+    if (last->items == last->capacity) {
+        if (f->expansion == 0 || f->count == BLOOM_LAYERS_MAX) {
+            run_refuse(r, f->expansion == 0
+                              ? "ERR non scaling filter is full"
+                              : "ERR the filter is full: it has 32 layers");
+            return;
+        }
+        layer_add(f, KV_MAX(last->capacity * f->expansion, (uint64_t)1));
+    }
+    (void)layer_has(r, f, f->count - 1, item, true);
+    f->layers[f->count - 1].items++;
+    filter_store(r, k, f);
+    resp_bool(r->out, true);
+}
+
+/* ---- commands ---- */
+
+static const char *reserve_read(struct resp_args a, struct filter *f, int64_t *capacity)
+{
+    int64_t expansion = 0;
+    bool scales = true;
+
+    if (!resp_parse_double(a.v[2], &f->rate) || f->rate < BLOOM_RATE_MIN ||
+        f->rate >= 1) {
+        return "ERR the error rate must be from 0.000000000001 to below 1";
+    }
+    if (!resp_parse_int(a.v[3], capacity) || *capacity < 1) {
+        return "ERR (capacity should be larger than 0)";
+    }
+    for (uint32_t i = 4; i < a.count; i++) {
+        if (resp_is(a.v[i], "nonscaling")) {
+            scales = false;
+        } else if (!resp_is(a.v[i], "expansion") || ++i == a.count) {
+            return RUN_SYNTAX_ERROR;
+        } else if (!resp_parse_int(a.v[i], &expansion) || expansion < 1 ||
+                   expansion > BLOOM_EXPANSION_MAX) {
+            return "ERR the expansion must be from 1 to 32768";
+        }
+    }
+    f->expansion = !scales         ? 0
+                   : expansion > 0 ? (uint32_t)expansion
+                                   : BLOOM_EXPANSION_DEFAULT;
+    return !scales && expansion > 0 ? "ERR Nonscaling filters cannot expand" : NULL;
+}
+
+void run_cmd_bf_reserve(struct run *r, struct resp_args a)
+{
+    struct filter f = {0};
+    int64_t capacity = 0;
+    const char *error = reserve_read(a, &f, &capacity);
+    struct run_key *k = error == NULL ? run_key_of(r, a.v[1], OBJECT_BLOOM) : NULL;
+
+    if (error != NULL || (k != NULL && k->exists)) {
+        run_refuse(r, error != NULL ? error : "ERR item exists");
+    } else if (k != NULL) {
+        layer_add(&f, (uint64_t)capacity);
+        if (f.layers[0].capacity < (uint64_t)capacity) {
+            resp_error(r->out, "ERR at this error rate the capacity is %llu at most",
+                       (unsigned long long)f.layers[0].capacity);
+        } else if (filter_make(r, k, &f)) {
+            resp_simple(r->out, "OK");
+        }
+    }
+}
+
+/* BF.ADD, BF.MADD, BF.EXISTS, BF.MEXISTS */
+void run_cmd_bf_items(struct run *r, struct resp_args a)
+{
+    struct filter f = {.rate = BLOOM_RATE_DEFAULT,
+                       .expansion = BLOOM_EXPANSION_DEFAULT};
+    bool adds = (a.v[0].data[a.v[0].len - 1] | 0x20) == 'd';
+    struct run_key *k = run_key_of(r, a.v[1], OBJECT_BLOOM);
+
+    if (k == NULL || (k->exists && !filter_read(r, k, &f))) {
+        return;
+    }
+    if (!k->exists && adds) {
+        layer_add(&f, BLOOM_CAPACITY_DEFAULT);
+        (void)filter_make(r, k, &f);
+    }
+    if ((a.v[0].data[3] | 0x20) == 'm') {
+        resp_list(r->out, RESP_ARRAY, a.count - 2);
+    }
+    for (uint32_t i = 2; i < a.count && !run_is_over(r); i++) {
+        if (adds) {
+            filter_add(r, k, &f, a.v[i]);
+        } else {
+            resp_bool(r->out, filter_has(r, &f, a.v[i]));
+        }
+    }
+}
+
+void run_cmd_bf_info(struct run *r, struct resp_args a)
+{
+    static const char *const words[] = {"capacity", "size", "filters", "items",
+                                        "expansion"};
+    static const char *const names[] = {"Capacity", "Size", "Number of filters",
+                                        "Number of items inserted", "Expansion rate"};
+    const struct run_key *k = run_key_of(r, a.v[1], OBJECT_BLOOM);
+    uint32_t first = 0, end = KV_ARRAY_COUNT(words);
+    uint64_t values[KV_ARRAY_COUNT(words)] = {0};
+    struct filter f;
+
+    while (a.count > 2 && first < end &&
+           (a.count > 3 || !resp_is(a.v[2], words[first]))) {
+        first++;
+    }
+    if (k != NULL && (!k->exists || first == end)) {
+        run_refuse(r, k->exists ? "ERR Invalid information value" : "ERR not found");
+        return;
+    }
+    if (k == NULL || !filter_read(r, k, &f)) {
+        return;
+    }
+    for (uint32_t i = 0; i < f.count; i++) {
+        values[0] += f.layers[i].capacity;
+        values[1] += (uint64_t)f.layers[i].rows * BLOOM_ROW_BYTES;
+        values[3] += f.layers[i].items;
+    }
+    values[2] = f.count;
+    values[4] = f.expansion;
+    end = a.count > 2 ? first + 1 : end;
+    resp_list(r->out, a.count > 2 && !r->out.is_3 ? RESP_ARRAY : RESP_MAP, end - first);
+    for (uint32_t i = first; i < end; i++) {
+        if (a.count == 2 || r->out.is_3) {
+            resp_simple(r->out, names[i]);
+        }
+        if (i == 4 && f.expansion == 0) {
+            resp_nil(r->out);
+        } else {
+            resp_int(r->out, (int64_t)values[i]);
+        }
+    }
+}
+
+/* kvd.sweep OWNER: deletes some rows of a filter whose key is gone, the owner's
+ * last. */
+void run_cmd_bf_sweep(struct run *r, struct resp_args a)
+{
+    uint8_t begin[1 + BLOOM_ID_BYTES] = {'r'}, end[2 + BLOOM_ID_BYTES];
+    struct run_range range = {.kind = ROW_BLOOM,
+                              .begin = kv_bytes(begin, sizeof begin),
+                              .end = kv_bytes(end, sizeof end),
+                              .rows_max = portion(BLOOM_SWEEP_ROWS)};
+    struct run_key *owner =
+        a.v[1].len == sizeof begin ? owner_row(r, a.v[1].data + 1) : NULL;
+    const struct run_key *head = NULL;
+
+    resp_simple(r->out, "OK");
+    if (owner != NULL && owner->row.value.len > 0) {
+        head = run_row(r, ROW_KV, owner->row.value);
+    }
+    if (owner == NULL || !owner->exists || run_is_over(r) ||
+        (head != NULL && run_bloom_is_head(a.v[1], head->row.value))) {
+        return;
+    }
+    memcpy(begin + 1, a.v[1].data + 1, BLOOM_ID_BYTES);
+    memcpy(end, begin, sizeof begin);
+    end[sizeof begin] = 0xff;
+    r->error = r->world->range(r->world->ctx, &range, &r->arena);
+    for (uint32_t i = 0; r->error == 0 && i < range.count; i++) {
+        struct run_key *row = run_row(r, ROW_BLOOM, range.rows[i].key);
+
+        if (row != NULL) {
+            run_key_del(r, row);
+        }
+    }
+    if (range.more) {
+        run_key_put(r, owner, kv_bytes(NULL, 0));
+    } else {
+        run_key_del(r, owner);
+    }
+}
+
+/* ---- backups: rows as (u32be part, 4 KiB)...; part = layer << 16 | number ---- */
+
+static struct kv_bytes part_key(const struct filter *f, uint32_t part,
+                                uint8_t out[BLOOM_KEY_BYTES])
+{
+    out[0] = 'r';
+    memcpy(out + 1, f->id, BLOOM_ID_BYTES);
+    out[1 + BLOOM_ID_BYTES] = (uint8_t)(part >> 16);
+    kv_put_u32be(out + 2 + BLOOM_ID_BYTES, part & 0xffff);
+    return kv_bytes(out, BLOOM_KEY_BYTES);
+}
+
+/* bf.dump KEY FROM+HEAD: some rows from part FROM on; nil: they are being deleted. They
+ * are found by the head, as the key may have been renamed since it was read. */
+void run_cmd_bf_dump(struct run *r, struct resp_args a)
+{
+    uint8_t begin[BLOOM_KEY_BYTES], end[BLOOM_KEY_BYTES], *parts, *p;
+    struct run_range range = {.kind = ROW_BLOOM, .rows_max = portion(BLOOM_DUMP_ROWS)};
+    const struct run_key *owner;
+    struct filter f;
+
+    if (a.v[2].len < 4 || kv_get_u32be(a.v[2].data) > BLOOM_LAYERS_MAX << 16 ||
+        !filter_decode(kv_bytes(a.v[2].data + 4, a.v[2].len - 4), &f)) {
+        resp_nil(r->out);
+        return;
+    }
+    owner = owner_row(r, f.id);
+    if (owner == NULL || owner->row.value.len == 0) {
+        resp_nil(r->out);
+        return;
+    }
+    range.begin = part_key(&f, KV_MIN(kv_get_u32be(a.v[2].data), f.count << 16), begin);
+    range.end = part_key(&f, f.count << 16, end);
+    r->error = r->world->range(r->world->ctx, &range, &r->arena);
+    parts =
+        r->error == 0 ? run_alloc(r, (size_t)range.count * BLOOM_PART_BYTES + 1) : NULL;
+    if (parts == NULL) {
+        return;
+    }
+    p = parts;
+    for (uint32_t i = 0; i < range.count; i++) {
+        const struct row *row = &range.rows[i];
+
+        if (row->key.len == BLOOM_KEY_BYTES && row->value.len == BLOOM_ROW_BYTES) {
+            kv_put_u32be(p, (uint32_t)row->key.data[1 + BLOOM_ID_BYTES] << 16 |
+                                kv_get_u32be(row->key.data + 2 + BLOOM_ID_BYTES));
+            p = fields_put_bytes(p + 4, row->value);
+        }
+    }
+    resp_bulk(r->out, kv_bytes(parts, (size_t)(p - parts)));
+}
+
+static bool parts_fit(const struct filter *f, struct kv_bytes parts)
+{
+    bool fit = parts.len % BLOOM_PART_BYTES == 0;
+
+    for (size_t at = 0; fit && at < parts.len; at += BLOOM_PART_BYTES) {
+        uint32_t part = kv_get_u32be(parts.data + at);
+
+        fit = part >> 16 < f->count && (part & 0xffff) < f->layers[part >> 16].rows;
+    }
+    return fit;
+}
+
+/* bf.load KEY PARTS: sets these bits, too. A head without rows becomes a filter of this
+ * group by it, with another id. */
+void run_cmd_bf_load(struct run *r, struct resp_args a)
+{
+    struct run_key *k = run_key_of(r, a.v[1], OBJECT_BLOOM);
+    struct kv_bytes parts = a.v[2];
+    struct filter f;
+
+    if (k == NULL) {
+        return;
+    }
+    if (!k->exists || !filter_decode(k->row.value, &f) || !parts_fit(&f, parts)) {
+        run_refuse(r, "ERR the key holds no filter that these rows belong to");
+        return;
+    }
+    if (filter_find(r, k, &f) == NULL && !filter_make(r, k, &f)) {
+        return;
+    }
+    for (size_t at = 0; at < parts.len && !run_is_over(r); at += BLOOM_PART_BYTES) {
+        uint8_t key[BLOOM_KEY_BYTES];
+        struct run_key *row =
+            run_row(r, ROW_BLOOM, part_key(&f, kv_get_u32be(parts.data + at), key));
+        uint8_t *room = row != NULL ? run_key_room(r, row, BLOOM_ROW_BYTES) : NULL;
+
+        for (size_t i = 0; room != NULL && i < BLOOM_ROW_BYTES; i++) {
+            room[i] |= parts.data[at + 4 + i];
+        }
+    }
+    resp_simple(r->out, "OK");
+}

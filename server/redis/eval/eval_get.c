@@ -1,0 +1,66 @@
+/* server/redis/eval/eval_get.c - the short way of a GET that travels alone.
+ *
+ * Most runs are that, and it needs neither arguments in a list nor a view of rows that
+ * change. Whatever is unusual about one takes the way of all commands, which
+ * tests/server/test_eval_get.c compares with this one.
+ */
+#include "common/base/err.h"
+#include "rpc/slot.h"
+#include "server/apply/fields.h"
+#include "server/redis/eval/eval_internal.h"
+
+/* The key, if that is all of `commands`; else empty. */
+static struct kv_bytes name_of(struct kv_bytes commands)
+{
+    static const char upper[] = "*2\r\n$3\r\nGET\r\n$",
+                      lower[] = "*2\r\n$3\r\nget\r\n$";
+    const uint8_t *p = commands.data;
+    size_t at = sizeof upper - 1, len = 0;
+
+    if (commands.len < at + 6 || p[at] == '0' ||
+        (memcmp(p, upper, at) != 0 && memcmp(p, lower, at) != 0)) {
+        return kv_bytes(NULL, 0);
+    }
+    for (size_t end = at + 3; at < end && p[at] >= '0' && p[at] <= '9'; at++) {
+        len = 10 * len + (size_t)(p[at] - '0');
+    }
+    if (commands.len != at + 2 + len + 2 || memcmp(p + at, "\r\n", 2) != 0 ||
+        memcmp(p + at + 2 + len, "\r\n", 2) != 0) {
+        return kv_bytes(NULL, 0);
+    }
+    return kv_bytes(p + at + 2, len);
+}
+
+bool run_get_alone(struct run *r, const struct run_head *head, struct kv_bytes commands)
+{
+    const struct run_world *w = r->world;
+    struct resp_out out = {&r->answers, (head->flags & RUN_RESP3) != 0};
+    uint8_t room[KV_KEY_BYTES_MAX];
+    struct kv_bytes key = name_of(commands);
+    size_t prefix = run_prefix(head->db, (char *)room).len;
+    struct run_row row;
+    int rc;
+
+    if (key.len == 0 || prefix + key.len > sizeof room || w->may_write ||
+        w->lane != 0 || w->is_fenced || (head->db == 0 && slot_of(key) != head->slot)) {
+        return false;
+    }
+    if (prefix > 0) {
+        (void)fields_put_bytes(room + prefix, key);
+        key = kv_bytes(room, prefix + key.len);
+    }
+    if (!run_may(r, USER_READ, key) || (w->is_judged && run_may(r, USER_AUDIT, key))) {
+        return false;
+    }
+    rc = w->get(w->ctx, ROW_KV, key, &r->arena, &row);
+    r->error = rc == KV_ENOTFOUND ? 0 : rc;
+    if (rc != 0 || run_row_has_ended(w, &row)) {
+        resp_nil(out);
+    } else if (!object_has_magic(row.value)) {
+        resp_bulk(out, row.value);
+    } else {
+        return false;
+    }
+    r->work += RUN_WORK_COMMAND + RUN_WORK_ROW + r->answers.len * 3 / 4;
+    return true;
+}

@@ -1,0 +1,193 @@
+/* server/redis/eval/eval_members.c - what hashes, sets and sorted sets have in common. The
+ * first letter of a command says which it is for. */
+#include "server/redis/eval/eval_internal.h"
+
+enum {
+    RANDOM_COUNT_MAX = 1000 * 1000,
+    RANDOM_WORK_DRAW = 250, /* A member from anywhere, and its answer. */
+};
+
+static struct object *object_for(struct run *r, struct resp_args a,
+                                 struct run_key **out_key)
+{
+    return run_object(r, a.v[1], (enum object_type)(a.v[0].data[0] | 0x20), out_key);
+}
+
+/* HLEN, SCARD, ZCARD */
+void run_cmd_card(struct run *r, struct resp_args a)
+{
+    const struct object *o = object_for(r, a, NULL);
+
+    if (o != NULL) {
+        resp_int(r->out, o->count);
+    }
+}
+
+/* HEXISTS, SISMEMBER, SMISMEMBER */
+void run_cmd_has(struct run *r, struct resp_args a)
+{
+    struct object *o = object_for(r, a, NULL);
+
+    if (o != NULL && resp_is(a.v[0], "smismember")) {
+        resp_list(r->out, RESP_ARRAY, a.count - 2);
+    }
+    for (uint32_t i = 2; o != NULL && i < a.count; i++) {
+        resp_int(r->out, object_find(o, a.v[i]) != NULL);
+    }
+}
+
+/* HDEL, SREM, ZREM */
+void run_cmd_remove(struct run *r, struct resp_args a)
+{
+    struct run_key *k;
+    struct object *o = object_for(r, a, &k);
+    int64_t count = 0;
+
+    if (o == NULL) {
+        return;
+    }
+    for (uint32_t i = 2; i < a.count; i++) {
+        struct member *m = object_find(o, a.v[i]);
+
+        if (m != NULL) {
+            object_remove(o, m);
+            count++;
+        }
+    }
+    if (count > 0) {
+        run_object_changed(r, k);
+    }
+    resp_int(r->out, count);
+}
+
+static bool cursor_read(struct run *r, struct kv_bytes arg)
+{
+    for (size_t i = 0; i < arg.len; i++) {
+        if (arg.data[i] < '0' || arg.data[i] > '9') {
+            run_refuse(r, "ERR invalid cursor");
+            return false;
+        }
+    }
+    return true;
+}
+
+/* HSCAN, SSCAN, ZSCAN: all in one step, as Redis does for small ones. */
+void run_cmd_members_scan(struct run *r, struct resp_args a)
+{
+    struct run_scan scan;
+    struct object *o = cursor_read(r, a.v[2]) && run_scan_options(a, 3, r->out, &scan)
+                           ? object_for(r, a, NULL)
+                           : NULL;
+    struct resp_out plain = {.buf = r->out.buf};
+    struct member **list;
+    size_t mark, count = 0;
+
+    if (o == NULL) {
+        return;
+    }
+    list = object_list(o);
+    resp_list(r->out, RESP_ARRAY, 2);
+    resp_str(r->out, "0");
+    mark = buf_mark(&r->answers);
+    for (uint32_t i = 0;
+         i < o->count && run_spend(r, scan.match.len * list[i]->named.name.len); i++) {
+        if (!run_glob(scan.match, list[i]->named.name)) {
+            continue;
+        }
+        resp_bulk(plain, list[i]->named.name);
+        count += o->type == OBJECT_SET || scan.no_values ? 1 : 2;
+        if (o->type == OBJECT_ZSET) {
+            run_score(r, plain, list[i]->score);
+        } else if (o->type == OBJECT_HASH && !scan.no_values) {
+            resp_bulk(plain, list[i]->value);
+        }
+    }
+    resp_list_before(r->out, mark, RESP_ARRAY, count);
+}
+
+/* ---- by chance ---- */
+
+struct draw {
+    int64_t count; /* Negative: one may come twice. */
+    bool with_values;
+    bool pops;
+};
+
+static bool draw_read(struct run *r, struct resp_args a, struct draw *d)
+{
+    *d = (struct draw){.count = 1, .pops = resp_is(a.v[0], "spop")};
+    d->with_values =
+        a.count == 4 &&
+        ((resp_is(a.v[0], "hrandfield") && resp_is(a.v[3], "withvalues")) ||
+         (resp_is(a.v[0], "zrandmember") && resp_is(a.v[3], "withscores")));
+    if (a.count > 3 && !d->with_values) {
+        run_refuse(r, RUN_SYNTAX_ERROR);
+        return false;
+    }
+    if (a.count > 2 && d->pops && !resp_parse_int(a.v[2], &d->count)) {
+        d->count = -1;
+    } else if (a.count > 2 && !run_int(r, a.v[2], &d->count)) {
+        return false;
+    }
+    if (d->count < (d->pops ? 0 : -RANDOM_COUNT_MAX)) {
+        run_refuse(r, d->pops ? "ERR value is out of range, must be positive"
+                              : "ERR value is out of range");
+        return false;
+    }
+    return true;
+}
+
+static void draw_answer(struct run *r, const struct object *o, const struct member *m,
+                        bool with_values)
+{
+    if (with_values && r->out.is_3) {
+        resp_list(r->out, RESP_ARRAY, 2);
+    }
+    resp_bulk(r->out, m->named.name);
+    if (with_values && o->type == OBJECT_HASH) {
+        resp_bulk(r->out, m->value);
+    } else if (with_values) {
+        run_score(r, r->out, m->score);
+    }
+}
+
+/* HRANDFIELD, SRANDMEMBER, ZRANDMEMBER, SPOP */
+void run_cmd_random(struct run *r, struct resp_args a)
+{
+    struct run_key *k;
+    struct draw d;
+    struct object *o = draw_read(r, a, &d) ? object_for(r, a, &k) : NULL;
+    struct member **list = o == NULL ? NULL : object_list(o);
+    uint32_t all = o == NULL ? 0 : o->count, count;
+
+    if (o == NULL) {
+        return;
+    }
+    count = (uint32_t)(d.count < 0 && all > 0 ? -d.count
+                       : d.count < 0          ? 0
+                                              : KV_MIN(d.count, (int64_t)all));
+    if (a.count > 2) {
+        resp_list(r->out, d.pops ? RESP_SET : RESP_ARRAY,
+                  d.with_values && !r->out.is_3 ? 2 * count : count);
+    } else if (count == 0) {
+        resp_nil(r->out);
+    }
+    for (uint32_t at = 0;
+         count > 0 && run_spend(r, d.count < 0 ? RANDOM_WORK_DRAW : RUN_WORK_MEMBER);
+         at++) {
+        struct member *m =
+            list[d.count < 0 || a.count == 2 ? prng_below(&r->prng, all) : at];
+
+        if (d.count >= 0 && a.count > 2 && prng_below(&r->prng, all - at) >= count) {
+            continue; /* Each is taken with the chance of wanted to left. */
+        }
+        draw_answer(r, o, m, d.with_values);
+        count--;
+        if (d.pops) {
+            object_remove(o, m);
+        }
+    }
+    if (o->count < all) {
+        run_object_changed(r, k);
+    }
+}

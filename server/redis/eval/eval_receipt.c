@@ -1,0 +1,200 @@
+/* server/redis/eval/eval_receipt.c - exactly once: a run keeps its answer beside its effects.
+ *
+ * Rows of ROW_RECEIPT, forgotten like the others (server/apply/apply_receipt.h):
+ *
+ *   key    0xff 0xff 'l', u64be lane     the last run of a lane in this group
+ *          u16be slot, 'o', name         KVD ONCE
+ *   value  u8 version (2), u64 until ms, u64 seq or hash of the command, u32 units,
+ *          the answers; none where they were too long to keep
+ */
+#include "common/base/err.h"
+#include "common/base/hash.h"
+#include "server/apply/apply_receipt.h"
+#include "server/apply/fields.h"
+#include "server/redis/eval/eval_internal.h"
+
+enum {
+    RECEIPT_KEY_HEAD_BYTES = 3,
+    RECEIPT_HEAD_BYTES = 1 + 8 + 8 + 4,
+};
+
+struct receipt {
+    uint64_t until_ms;
+    uint64_t number;
+    uint32_t count;
+    struct kv_bytes answers;
+};
+
+/* One whose time is over counts as none: an entry that deletes it may be on its way. */
+static bool receipt_read(const struct run *r, const struct run_key *k,
+                         struct receipt *out)
+{
+    struct fields f = fields_of(k->row.value);
+    uint8_t version = fields_u8(&f);
+
+    out->until_ms = fields_u64(&f);
+    out->number = fields_u64(&f);
+    out->count = fields_u32(&f);
+    out->answers = kv_bytes(f.at, f.left);
+    return !f.bad && version == RECEIPT_VERSION_RUN &&
+           out->until_ms >= r->world->gone_ms;
+}
+
+static void receipt_write(struct run *r, struct run_key *k, struct receipt rec)
+{
+    uint8_t *value, *p;
+
+    rec.answers.len = rec.answers.len > RUN_KEPT_BYTES_MAX ? 0 : rec.answers.len;
+    value = run_alloc(r, RECEIPT_HEAD_BYTES + rec.answers.len);
+    if (value != NULL) {
+        p = fields_put_u64(fields_put_u8(value, RECEIPT_VERSION_RUN), rec.until_ms);
+        p = fields_put_u32(fields_put_u64(p, rec.number), rec.count);
+        p = fields_put_bytes(p, rec.answers);
+        run_key_put(r, k, kv_bytes(value, (size_t)(p - value)));
+    }
+}
+
+static void receipt_answer(struct run *r, const struct receipt *rec)
+{
+    buf_append_bytes(&r->answers, rec->answers);
+    for (uint32_t i = 0; rec->answers.len == 0 && i < rec->count; i++) {
+        run_refuse(r,
+                   "UNKNOWN it was done, but its answer was too long to be kept; read "
+                   "the keys");
+    }
+}
+
+/* ---- lanes ---- */
+
+static struct run_key *lane_row(struct run *r)
+{
+    uint8_t key[RECEIPT_KEY_HEAD_BYTES + 8] = {0xff, 0xff, 'l'};
+
+    kv_put_u64be(key + RECEIPT_KEY_HEAD_BYTES, r->world->lane);
+    return run_row(r, ROW_RECEIPT, kv_bytes(key, sizeof key));
+}
+
+bool run_receipt_repeat(struct run *r, uint32_t *out_count)
+{
+    const struct run_world *w = r->world;
+    const struct run_key *k = w->lane == 0 ? NULL : lane_row(r);
+    struct receipt rec;
+    bool is_there;
+
+    if (k == NULL) {
+        return r->error != 0;
+    }
+    is_there = receipt_read(r, k, &rec) && !KV_BUG(*w, K119);
+    if (is_there && rec.number == w->seq) {
+        receipt_answer(r, &rec);
+        *out_count = rec.count;
+        return true;
+    }
+    if ((is_there && rec.number > w->seq) ||
+        w->stamp_ms > w->now_ms + KV_STAMP_AHEAD_MS_MAX ||
+        w->stamp_ms + w->retention_ms < w->now_ms) {
+        r->error = KV_ESESSION;
+    }
+    return r->error != 0;
+}
+
+void run_receipt_keep(struct run *r, uint32_t count)
+{
+    const struct run_world *w = r->world;
+    struct run_key *k = w->lane == 0 || r->error != 0 ? NULL : lane_row(r);
+    struct receipt rec = {.until_ms = KV_MAX(w->now_ms, w->stamp_ms) + w->retention_ms,
+                          .number = w->seq,
+                          .count = count,
+                          .answers = buf_bytes(&r->answers)};
+    struct receipt old;
+
+    if (k != NULL) {
+        if (receipt_read(r, k, &old)) {
+            /* Copies of that one are refused by this row. */
+            rec.until_ms = KV_MAX(rec.until_ms, old.until_ms);
+        }
+        receipt_write(r, k, rec);
+    }
+}
+
+/* ---- KVD ---- */
+
+static uint64_t hash_of(const struct run *r, struct resp_args a)
+{
+    uint64_t hash = (uint64_t)r->head.db << 1 | r->out.is_3;
+    const struct run_command *c = run_command_find(a.v[0]);
+
+    if (r->world->is_judged) { /* Nobody is told what another was answered. */
+        hash = kv_hash64_seed(r->world->user.data, r->world->user.len, hash);
+    }
+    for (uint32_t i = 0; i < a.count; i++) {
+        struct kv_bytes arg = i == 0 && c != NULL ? kv_bytes_str(c->name) : a.v[i];
+
+        hash = kv_hash64_seed(arg.data, arg.len, hash);
+    }
+    return hash;
+}
+
+/* KVD ONCE name command... */
+static void once(struct run *r, struct kv_bytes name, struct resp_args a)
+{
+    uint8_t key[RECEIPT_KEY_HEAD_BYTES + KV_IDEM_BYTES_MAX] = {
+        (uint8_t)(r->head.slot >> 8), (uint8_t)r->head.slot, RECEIPT_ONCE};
+    struct receipt rec = {.until_ms = r->world->now_ms + KV_IDEM_TTL_MS_MAX,
+                          .number = hash_of(r, a),
+                          .count = 1};
+    size_t mark = buf_mark(&r->answers);
+    uint32_t changes = r->changes;
+    struct receipt old;
+    struct run_key *k;
+
+    if (name.len == 0 || name.len > KV_IDEM_BYTES_MAX || resp_is(a.v[0], "kvd")) {
+        resp_error(r->out, "ERR KVD ONCE takes a name of 1 to %d bytes, and a command",
+                   KV_IDEM_BYTES_MAX);
+        return;
+    }
+    if (r->world->is_judged &&
+        (user_actions_within(r->world->rights, kv_bytes(NULL, 0), kv_bytes(NULL, 0)) &
+         (USER_WRITE | USER_DELETE)) == 0) {
+        run_audit_denied(r, kv_bytes(NULL, 0));
+        run_refuse(r, "NOPERM KVD ONCE stores its answer, and you may write nothing");
+        return;
+    }
+    (void)fields_put_bytes(key + RECEIPT_KEY_HEAD_BYTES, name);
+    k = run_row(r, ROW_RECEIPT, kv_bytes(key, RECEIPT_KEY_HEAD_BYTES + name.len));
+    if (k == NULL) {
+        return;
+    }
+    if (receipt_read(r, k, &old)) {
+        if (old.number == rec.number) {
+            receipt_answer(r, &old);
+            r->audit.is_applied = true;
+        } else {
+            run_refuse(r, "ERR this name was used for another command, or in another "
+                          "protocol; nothing was changed");
+        }
+        return;
+    }
+    run_call(r, a);
+    rec.answers = kv_bytes(r->answers.data + mark, r->answers.len - mark);
+    if (!run_is_over(r) && rec.answers.len > 0 &&
+        (rec.answers.data[0] != '-' || r->changes != changes)) {
+        receipt_write(r, k, rec);
+    }
+}
+
+void run_cmd_kvd(struct run *r, struct resp_args a)
+{
+    const struct run_key *k;
+
+    if (resp_is(a.v[1], "rev") && a.count == 3) {
+        k = run_key(r, a.v[2]);
+        if (k != NULL) {
+            resp_int(r->out, (int64_t)k->row.rev);
+        }
+    } else if (resp_is(a.v[1], "once") && a.count > 3 && r->may_write) {
+        once(r, a.v[2], (struct resp_args){a.v + 3, a.count - 3});
+    } else {
+        run_refuse(r, "ERR here KVD takes REV key, or ONCE name command...");
+    }
+}

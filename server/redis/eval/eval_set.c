@@ -1,0 +1,108 @@
+/* server/redis/eval/eval_set.c - sets. */
+#include "server/redis/eval/eval_internal.h"
+
+/* False: it was there. */
+static bool set_add(struct object *o, struct kv_bytes name)
+{
+    if (object_find(o, name) != NULL) {
+        return false;
+    }
+    object_set(o, NULL, (struct member){.named.name = name});
+    return true;
+}
+
+void run_cmd_sadd(struct run *r, struct resp_args a)
+{
+    struct run_key *k;
+    struct object *o = run_object(r, a.v[1], OBJECT_SET, &k);
+    int64_t added = 0;
+
+    if (o == NULL) {
+        return;
+    }
+    for (uint32_t i = 2; i < a.count; i++) {
+        added += set_add(o, a.v[i]);
+    }
+    if (added > 0) {
+        run_object_changed(r, k);
+    }
+    resp_int(r->out, added);
+}
+
+void run_cmd_smove(struct run *r, struct resp_args a)
+{
+    struct run_key *from_key, *to_key;
+    struct object *from = run_object(r, a.v[1], OBJECT_SET, &from_key), *to;
+    struct member *m;
+
+    if (from == NULL) {
+        return;
+    }
+    if (from->count == 0) {
+        resp_int(r->out, 0);
+        return;
+    }
+    to = run_object(r, a.v[2], OBJECT_SET, &to_key);
+    if (to == NULL) {
+        return;
+    }
+    m = object_find(from, a.v[3]);
+    if (m != NULL && from != to) {
+        object_remove(from, m);
+        run_object_changed(r, from_key);
+        (void)set_add(to, a.v[3]);
+        run_object_changed(r, to_key);
+    }
+    resp_int(r->out, m != NULL);
+}
+
+/* Takes one more set into the result: 'u' unites, 'i' intersects, 'd' takes away. */
+static void combine(struct object *result, struct object *other, char how)
+{
+    struct object *walked = how == 'u' ? other : result;
+    struct member **list = object_list(walked);
+    uint32_t count = walked->count;
+
+    for (uint32_t i = 0; i < count; i++) {
+        if (how == 'u') {
+            (void)set_add(result, list[i]->named.name);
+        } else if ((object_find(other, list[i]->named.name) == NULL) == (how == 'i')) {
+            object_remove(result, list[i]);
+        }
+    }
+}
+
+/* SMEMBERS; SUNION, SINTER, SDIFF, and these with STORE */
+void run_cmd_sets(struct run *r, struct resp_args a)
+{
+    uint32_t first = (run_command_find(a.v[0])->flags & CMD_W) != 0 ? 2 : 1;
+    struct object *result = a.count == 2 ? run_object(r, a.v[1], OBJECT_SET, NULL)
+                                         : run_object_new(r, OBJECT_SET);
+    struct member **list;
+    struct run_key *k;
+
+    for (uint32_t i = first; result != NULL && a.count > 2 && i < a.count; i++) {
+        struct object *other = run_object(r, a.v[i], OBJECT_SET, NULL);
+
+        if (other == NULL || !run_spend(r, 0)) {
+            return;
+        }
+        combine(result, other, (char)(i == first ? 'u' : a.v[0].data[1] | 0x20));
+    }
+    if (result == NULL) {
+        return;
+    }
+    if (first == 2) {
+        resp_int(r->out, result->count);
+        k = run_key_blind(r, a.v[1]);
+        if (k != NULL) {
+            run_object_store(r, k, result);
+        }
+        return;
+    }
+    list = object_list(result);
+    resp_list(r->out, RESP_SET, result->count);
+    for (uint32_t i = 0; i < result->count; i++) {
+        resp_bulk(r->out, list[i]->named.name);
+    }
+}

@@ -1,0 +1,453 @@
+/* server/redis/eval/eval_string.c - strings and numbers. */
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "server/apply/fields.h"
+#include "server/redis/eval/eval_internal.h"
+
+enum {
+    FLOAT_BYTES = 400, /* Any double, written without an exponent. */
+};
+
+static struct kv_bytes string_of(const struct run_key *k)
+{
+    return object_string(k->row.value);
+}
+
+/* Leaves its time as it is. */
+static void string_put(struct run *r, struct run_key *k, struct kv_bytes text)
+{
+    uint8_t *value;
+
+    if (!object_has_magic(text)) {
+        run_key_put(r, k, text);
+        return;
+    }
+    value = run_alloc(r, OBJECT_HEAD_BYTES + text.len);
+    if (value != NULL) {
+        (void)fields_put_bytes(object_head(value, OBJECT_STRING), text);
+        run_key_put(r, k, kv_bytes(value, OBJECT_HEAD_BYTES + text.len));
+    }
+}
+
+static void string_replace(struct run *r, struct run_key *k, struct kv_bytes text)
+{
+    k->row.until_ms = 0;
+    string_put(r, k, text);
+}
+
+static void answer(struct run *r, const struct run_key *k)
+{
+    if (k->exists) {
+        resp_bulk(r->out, string_of(k));
+    } else {
+        resp_nil(r->out);
+    }
+}
+
+/* ---- reading ---- */
+
+void run_cmd_get(struct run *r, struct resp_args a)
+{
+    const struct run_key *k = run_key_of(r, a.v[1], OBJECT_STRING);
+
+    if (k != NULL) {
+        answer(r, k);
+    }
+}
+
+void run_cmd_mget(struct run *r, struct resp_args a)
+{
+    resp_list(r->out, RESP_ARRAY, a.count - 1);
+    for (uint32_t i = 1; i < a.count && r->answers.error == 0 && run_spend(r, 0); i++) {
+        const struct run_key *k = run_key(r, a.v[i]);
+
+        if (k != NULL && run_key_type(r, k) == OBJECT_STRING) {
+            answer(r, k);
+        } else {
+            resp_nil(r->out);
+        }
+    }
+}
+
+void run_cmd_strlen(struct run *r, struct resp_args a)
+{
+    const struct run_key *k = run_key_of(r, a.v[1], OBJECT_STRING);
+
+    if (k != NULL) {
+        resp_int(r->out, (int64_t)string_of(k).len);
+    }
+}
+
+void run_cmd_getrange(struct run *r, struct resp_args a)
+{
+    const struct run_key *k;
+    int64_t first, last, len;
+    bool is_empty;
+
+    if (!run_int(r, a.v[2], &first) || !run_int(r, a.v[3], &last)) {
+        return;
+    }
+    k = run_key_of(r, a.v[1], OBJECT_STRING);
+    if (k == NULL) {
+        return;
+    }
+    len = (int64_t)string_of(k).len;
+    is_empty = first < 0 && last < 0 && first > last;
+    first = KV_MAX(first < 0 ? first + len : first, (int64_t)0);
+    last = KV_MAX(last < 0 ? last + len : last, (int64_t)0);
+    last = KV_MIN(last, len - 1);
+    resp_bulk(r->out, is_empty || first > last ? kv_bytes(NULL, 0)
+                                               : kv_bytes(string_of(k).data + first,
+                                                          (size_t)(last - first + 1)));
+}
+
+/* ---- SET and its kin ---- */
+
+struct set_options {
+    bool nx, xx, get, keep, persist, has_ifeq, has_time;
+    struct kv_bytes ifeq;
+    int64_t until_ms;
+};
+
+static bool time_option(struct kv_bytes word, struct run_time *out)
+{
+    *out = (struct run_time){
+        .unit_ms = resp_is(word, "ex") || resp_is(word, "exat") ? 1000 : 1,
+        .is_absolute = resp_is(word, "exat") || resp_is(word, "pxat")};
+    return out->unit_ms == 1000 || out->is_absolute || resp_is(word, "px");
+}
+
+/* A time that must be above 0. */
+static bool time_read(struct run *r, struct kv_bytes command, struct kv_bytes arg,
+                      struct run_time time, int64_t *out_until_ms)
+{
+    int64_t number;
+
+    return run_int(r, arg, &number) &&
+           run_until(r, command, number > 0 ? number : INT64_MAX, time, out_until_ms);
+}
+
+/* Of SET, from 3 on, or of GETEX, from 2 on. */
+static bool options_read(struct run *r, struct resp_args a, uint32_t first,
+                         struct set_options *o)
+{
+    struct run_time time = {0}, next;
+    struct kv_bytes when = {0};
+    bool is_set = first == 3, ok = true;
+
+    *o = (struct set_options){0};
+    for (uint32_t i = first; ok && i < a.count; i++) {
+        if (time_option(a.v[i], &next) && i + 1 < a.count &&
+            (!o->has_time ||
+             (next.unit_ms == time.unit_ms && next.is_absolute == time.is_absolute))) {
+            o->has_time = true;
+            time = next;
+            when = a.v[++i];
+        } else if (is_set && resp_is(a.v[i], "ifeq") && i + 1 < a.count) {
+            o->has_ifeq = true;
+            o->ifeq = a.v[++i];
+        } else {
+            bool *flag = !is_set ? (resp_is(a.v[i], "persist") ? &o->persist : NULL)
+                         : resp_is(a.v[i], "nx")      ? &o->nx
+                         : resp_is(a.v[i], "xx")      ? &o->xx
+                         : resp_is(a.v[i], "get")     ? &o->get
+                         : resp_is(a.v[i], "keepttl") ? &o->keep
+                                                      : NULL;
+
+            ok = flag != NULL;
+            *(ok ? flag : &o->persist) = true;
+        }
+    }
+    if (!ok || o->nx + o->xx + o->has_ifeq > 1 ||
+        o->has_time + o->keep + o->persist > 1) {
+        run_refuse(r, RUN_SYNTAX_ERROR);
+        return false;
+    }
+    return !o->has_time || time_read(r, a.v[0], when, time, &o->until_ms);
+}
+
+static void set(struct run *r, struct kv_bytes name, struct kv_bytes value,
+                const struct set_options *o)
+{
+    struct run_key *k = o->get || o->has_ifeq       ? run_key_of(r, name, OBJECT_STRING)
+                        : o->nx || o->xx || o->keep ? run_key_for(r, name, USER_WRITE)
+                                                    : run_key_blind(r, name);
+    bool holds;
+
+    if (k == NULL) {
+        return;
+    }
+    holds = o->has_ifeq ? k->exists && kv_bytes_equal(string_of(k), o->ifeq)
+                        : !(o->nx && k->exists) && !(o->xx && !k->exists);
+    if (o->get) {
+        answer(r, k);
+    } else if (holds) {
+        resp_simple(r->out, "OK");
+    } else {
+        resp_nil(r->out);
+    }
+    if (holds) {
+        k->row.until_ms = o->keep ? k->row.until_ms : 0;
+        string_put(r, k, value);
+        if (o->has_time) {
+            run_key_ends(r, k, o->until_ms);
+        }
+    }
+}
+
+void run_cmd_set(struct run *r, struct resp_args a)
+{
+    struct set_options o;
+
+    if (options_read(r, a, 3, &o)) {
+        set(r, a.v[1], a.v[2], &o);
+    }
+}
+
+void run_cmd_setex(struct run *r, struct resp_args a)
+{
+    struct run_time time = {.unit_ms = resp_is(a.v[0], "setex") ? 1000 : 1};
+    struct set_options o = {.has_time = true};
+
+    if (time_read(r, a.v[0], a.v[2], time, &o.until_ms)) {
+        set(r, a.v[1], a.v[3], &o);
+    }
+}
+
+void run_cmd_getset(struct run *r, struct resp_args a)
+{
+    set(r, a.v[1], a.v[2], &(struct set_options){.get = true});
+}
+
+/* MSET, MSETNX, SETNX */
+void run_cmd_mset(struct run *r, struct resp_args a)
+{
+    bool is_nx = !resp_is(a.v[0], "mset");
+    struct run_key *k;
+
+    if (a.count % 2 == 0) {
+        run_command_refuse_arity(a.v[0], r->out);
+        return;
+    }
+    for (uint32_t i = 1; is_nx && i < a.count; i += 2) {
+        k = run_spend(r, 0) ? run_key_for(r, a.v[i], USER_WRITE) : NULL;
+        if (k == NULL || k->exists) {
+            resp_int(r->out, 0);
+            return;
+        }
+    }
+    for (uint32_t i = 1; i < a.count && run_spend(r, 0); i += 2) {
+        k = run_key_blind(r, a.v[i]);
+        if (k != NULL) {
+            string_replace(r, k, a.v[i + 1]);
+        }
+    }
+    buf_append_bytes(&r->answers, kv_bytes_str(is_nx ? ":1\r\n" : "+OK\r\n"));
+}
+
+void run_cmd_getex(struct run *r, struct resp_args a)
+{
+    struct set_options o;
+    struct run_key *k =
+        options_read(r, a, 2, &o) ? run_key_of(r, a.v[1], OBJECT_STRING) : NULL;
+
+    if (k == NULL) {
+        return;
+    }
+    answer(r, k);
+    if (k->exists && o.has_time) {
+        run_key_ends(r, k, o.until_ms);
+    } else if (o.persist && k->row.until_ms != 0) {
+        k->row.until_ms = 0;
+        run_key_changed(r, k);
+    }
+}
+
+void run_cmd_getdel(struct run *r, struct resp_args a)
+{
+    struct run_key *k = run_key_of(r, a.v[1], OBJECT_STRING);
+
+    if (k != NULL) {
+        answer(r, k);
+        if (k->exists) {
+            run_key_del(r, k);
+        }
+    }
+}
+
+/* DELEX key [IFEQ|IFNE value], DELIFEQ key value */
+void run_cmd_delex(struct run *r, struct resp_args a)
+{
+    bool wants_other = a.count == 4 && resp_is(a.v[2], "ifne");
+    struct run_key *k;
+    bool holds;
+
+    if (a.count == 2) {
+        run_cmd_del(r, a);
+        return;
+    }
+    if (resp_is(a.v[0], "delex") && !wants_other &&
+        (a.count != 4 || !resp_is(a.v[2], "ifeq"))) {
+        run_refuse(r, RUN_SYNTAX_ERROR);
+        return;
+    }
+    k = run_key_of(r, a.v[1], OBJECT_STRING);
+    if (k == NULL) {
+        return;
+    }
+    holds = k->exists && kv_bytes_equal(string_of(k), a.v[a.count - 1]) != wants_other;
+    if (holds) {
+        run_key_del(r, k);
+    }
+    resp_int(r->out, holds);
+}
+
+/* ---- parts of a string ---- */
+
+static void overwrite(struct run *r, struct run_key *k, uint64_t at,
+                      struct kv_bytes text)
+{
+    size_t len = string_of(k).len;
+    uint8_t *room;
+
+    if (at + text.len > KV_VALUE_BYTES_MAX) {
+        run_fail_too_large(r);
+        return;
+    }
+    if (len != k->row.value.len) {
+        run_key_put(r, k, string_of(k));
+    }
+    len = KV_MAX(len, at + text.len);
+    room = run_key_room(r, k, len);
+    if (room != NULL) {
+        (void)fields_put_bytes(room + at, text);
+        if (object_has_magic(k->row.value)) {
+            r->work += len;
+            string_put(r, k, k->row.value);
+        }
+        resp_int(r->out, (int64_t)len);
+    }
+}
+
+void run_cmd_append(struct run *r, struct resp_args a)
+{
+    struct run_key *k = run_key_of(r, a.v[1], OBJECT_STRING);
+
+    if (k != NULL) {
+        overwrite(r, k, string_of(k).len, a.v[2]);
+    }
+}
+
+void run_cmd_setrange(struct run *r, struct resp_args a)
+{
+    struct run_key *k;
+    int64_t at;
+
+    if (!run_int(r, a.v[2], &at)) {
+        return;
+    }
+    if (at < 0) {
+        run_refuse(r, "ERR offset is out of range");
+        return;
+    }
+    k = run_key_of(r, a.v[1], OBJECT_STRING);
+    if (k != NULL && a.v[3].len == 0) {
+        resp_int(r->out, (int64_t)string_of(k).len);
+    } else if (k != NULL) {
+        overwrite(r, k, (uint64_t)at, a.v[3]);
+    }
+}
+
+/* ---- numbers ---- */
+
+bool run_add_int(struct run *r, int64_t a, int64_t b, struct kv_bytes *out)
+{
+    char *room = run_alloc(r, RESP_NUMBER_BYTES);
+
+    if (room == NULL) {
+        return false;
+    }
+    if (__builtin_add_overflow(a, b, &a)) {
+        run_refuse(r, "ERR increment or decrement would overflow");
+        return false;
+    }
+    *out = resp_print_int(a, room);
+    return true;
+}
+
+static long double float_of(struct kv_bytes text)
+{
+    char room[FLOAT_BYTES];
+
+    KV_ASSERT(text.len < sizeof room);
+    *fields_put_bytes((uint8_t *)room, text) = '\0';
+    return strtold(room, NULL);
+}
+
+/* Adds with more digits than it prints, so that 0.1 and 0.2 make 0.3. */
+bool run_add_float(struct run *r, struct kv_bytes a, struct kv_bytes b,
+                   struct kv_bytes *out)
+{
+    char *room = run_alloc(r, FLOAT_BYTES);
+    long double sum;
+    double valid;
+    size_t len;
+
+    if (room == NULL) {
+        return false;
+    }
+    if (!resp_parse_double(a, &valid) || !resp_parse_double(b, &valid)) {
+        run_refuse(r, RUN_NOT_A_FLOAT);
+        return false;
+    }
+    sum = float_of(a) + float_of(b);
+    if (!isfinite((double)sum)) {
+        run_refuse(r, "ERR increment would produce NaN or Infinity");
+        return false;
+    }
+    len = (size_t)snprintf(room, FLOAT_BYTES, "%.17Lf", sum);
+    while (room[len - 1] == '0') {
+        len--;
+    }
+    *out = kv_bytes(room, len - (room[len - 1] == '.'));
+    *out = kv_bytes_equal(*out, kv_bytes_str("-0")) ? kv_bytes_str("0") : *out;
+    return true;
+}
+
+/* INCR, INCRBY, DECR, DECRBY */
+void run_cmd_incr(struct run *r, struct resp_args a)
+{
+    bool is_down = (a.v[0].data[0] | 0x20) == 'd';
+    int64_t delta = 1, number = 0;
+    struct kv_bytes sum;
+    struct run_key *k;
+
+    if (a.count == 3 && !run_int(r, a.v[2], &delta)) {
+        return;
+    }
+    if (is_down && delta == INT64_MIN) {
+        run_refuse(r, "ERR decrement would overflow");
+        return;
+    }
+    k = run_key_of(r, a.v[1], OBJECT_STRING);
+    if (k != NULL && (!k->exists || run_int(r, string_of(k), &number)) &&
+        run_add_int(r, number, is_down ? -delta : delta, &sum)) {
+        k->row.until_ms = KV_BUG(*r->world, K118) ? 0 : k->row.until_ms;
+        string_put(r, k, sum);
+        resp_line(r->out, ':', sum);
+    }
+}
+
+void run_cmd_incrbyfloat(struct run *r, struct resp_args a)
+{
+    struct run_key *k = run_key_of(r, a.v[1], OBJECT_STRING);
+    struct kv_bytes sum;
+
+    if (k != NULL &&
+        run_add_float(r, k->exists ? string_of(k) : kv_bytes_str("0"), a.v[2], &sum)) {
+        string_put(r, k, sum);
+        resp_bulk(r->out, sum);
+    }
+}

@@ -1,0 +1,319 @@
+/* server/redis/eval/eval_view.c - rows as a run sees them: the world's, under its own
+ * changes. */
+#include <stdio.h>
+
+#include "common/base/err.h"
+#include "rpc/slot.h"
+#include "common/util/text.h"
+#include "server/apply/fields.h"
+#include "server/redis/eval/eval_internal.h"
+
+struct kv_bytes run_prefix(uint8_t db, char room[RUN_PREFIX_BYTES])
+{
+    size_t len = 3;
+
+    if (db == 0) {
+        return kv_bytes(room, 0);
+    }
+    (void)fields_put_bytes((uint8_t *)room, kv_bytes_str("{db"));
+    if (db >= 10) {
+        room[len++] = '1';
+    }
+    room[len++] = (char)('0' + db % 10);
+    room[len++] = '}';
+    return kv_bytes(room, len);
+}
+
+/* ---- rights ---- */
+
+bool run_may(struct run *r, uint32_t actions, struct kv_bytes key)
+{
+    const struct run_world *w = r->world;
+
+    r->work += w->rights.len / 8;
+    return !w->is_judged || (user_actions_on(w->rights, key) & actions) == actions;
+}
+
+bool run_needs(struct run *r, uint32_t actions, struct kv_bytes key)
+{
+    const struct run_world *w = r->world;
+    char quoted[TEXT_QUOTE_BYTES];
+
+    if (run_may(r, actions, key)) {
+        run_audit_key(r, key);
+        return r->error == 0;
+    }
+    run_audit_denied(r, key);
+    run_fail(r, "NOPERM %.*s may not %s %s; nothing was changed, see kvctl user allow",
+             (int)w->user.len, (const char *)w->user.data,
+             user_action_word(actions & ~user_actions_on(w->rights, key)),
+             text_quote(key, quoted));
+    return false;
+}
+
+/* ---- finding ---- */
+
+static bool row_read(struct run *r, struct run_key *k)
+{
+    const struct run_world *w = r->world;
+    int rc = w->get(w->ctx, k->named.kind, k->named.name, &r->arena, &k->row);
+
+    if (rc != 0 && rc != KV_ENOTFOUND) {
+        r->error = rc;
+        return false;
+    }
+    k->exists = rc == 0 && !run_row_has_ended(w, &k->row);
+    if (!k->exists) {
+        k->row = (struct run_row){0};
+    }
+    /* A key that is gone may or may not be deleted by the time of the entry. */
+    k->has_before =
+        k->exists ? k->named.kind != ROW_RECEIPT : k->named.kind == ROW_BLOOM;
+    k->before = k->row.value;
+    k->until_before_ms = k->row.until_ms;
+    r->work += RUN_WORK_ROW + k->row.value.len / 4;
+    return true;
+}
+
+/* `key` is borrowed for the call. */
+static struct run_key *row_find(struct run *r, uint8_t kind, struct kv_bytes key,
+                                bool is_blind)
+{
+    struct run_key *k = names_find(&r->keys, kind, key);
+
+    if (k != NULL) {
+        return k;
+    }
+    k = run_alloc(r, sizeof *k + key.len);
+    if (k == NULL) {
+        return NULL;
+    }
+    *k = (struct run_key){.named = {.kind = kind, .name = kv_bytes(k + 1, key.len)}};
+    (void)fields_put_bytes((uint8_t *)(k + 1), key);
+    if (!is_blind && !row_read(r, k)) {
+        return NULL;
+    }
+    names_add(&r->keys, &k->named);
+    return k;
+}
+
+struct run_key *run_row(struct run *r, uint8_t kind, struct kv_bytes key)
+{
+    return row_find(r, kind, key, false);
+}
+
+static bool is_in_slot(struct run *r, struct kv_bytes key)
+{
+    uint16_t slot = r->head.db == 0 ? slot_of(key) : r->head.slot;
+
+    if (slot == r->head.slot) {
+        r->head.flags &= (uint8_t)~RUN_LOOSE;
+        return true;
+    }
+    if ((r->head.flags & RUN_LOOSE) != 0) {
+        run_fail(r, RUN_ELSEWHERE "%u", slot);
+        buf_rewind(&r->audit.report, r->audit.unit_mark); /* The unit is sent again. */
+    } else {
+        run_fail(r, "CROSSSLOT Keys in request don't hash to the same slot");
+    }
+    return false;
+}
+
+static struct run_key *key_find(struct run *r, struct kv_bytes name, uint32_t actions,
+                                bool is_blind)
+{
+    uint8_t room[KV_KEY_BYTES_MAX];
+    struct kv_bytes prefix = run_prefix(r->head.db, (char *)room);
+    struct kv_bytes key = kv_bytes(room, prefix.len + name.len);
+
+    if (key.len < KV_KEY_BYTES_MIN || key.len > KV_KEY_BYTES_MAX) {
+        run_fail(r, "ERR the key has %zu bytes; in database %u it may have %d to %zu",
+                 name.len, r->head.db, prefix.len == 0, KV_KEY_BYTES_MAX - prefix.len);
+        return NULL;
+    }
+    (void)fields_put_bytes(room + prefix.len, name);
+    return run_needs(r, actions, key) && is_in_slot(r, key)
+               ? row_find(r, ROW_KV, key, is_blind)
+               : NULL;
+}
+
+struct run_key *run_key(struct run *r, struct kv_bytes name)
+{
+    return key_find(r, name, USER_READ, false);
+}
+
+struct run_key *run_key_for(struct run *r, struct kv_bytes name, uint32_t actions)
+{
+    return key_find(r, name, actions, false);
+}
+
+struct run_key *run_key_blind(struct run *r, struct kv_bytes name)
+{
+    return key_find(r, name, USER_WRITE, true);
+}
+
+enum object_type run_key_type(struct run *r, const struct run_key *k)
+{
+    if (k->object != NULL) {
+        return k->object->type;
+    }
+    r->work += object_has_magic(k->row.value) ? k->row.value.len / 2 : 0;
+    return object_type_of(k->row.value);
+}
+
+struct run_key *run_key_of(struct run *r, struct kv_bytes name, enum object_type type)
+{
+    struct run_key *k = run_key(r, name);
+
+    if (k != NULL && k->exists && run_key_type(r, k) != type) {
+        run_refuse(r,
+                   "WRONGTYPE Operation against a key holding the wrong kind of value");
+        return NULL;
+    }
+    return k;
+}
+
+struct kv_bytes run_key_value(struct run *r, struct run_key *k)
+{
+    r->work += RUN_WORK_MEMBER;
+    return k->exists && k->object != NULL && k->is_changed ? object_pack(k->object)
+                                                           : k->row.value;
+}
+
+/* ---- changing ---- */
+
+void run_key_changed(struct run *r, struct run_key *k)
+{
+    bool has_new_end = k->row.until_ms != 0 && k->row.until_ms != k->until_before_ms;
+
+    KV_ASSERT(r->may_write);
+    r->changes++;
+    if (r->world->is_judged && k->named.kind == ROW_KV) {
+        (void)run_needs(r,
+                        (k->exists ? USER_WRITE : 0) |
+                            (!k->exists || has_new_end ? USER_DELETE : 0),
+                        k->named.name);
+    }
+    k->row.rev = k->exists ? r->world->rev : 0;
+    if (!k->is_changed) {
+        k->is_changed = true;
+        r->rows++;
+        r->work += RUN_WORK_ROW;
+        *r->changed_end = k;
+        r->changed_end = &k->next_changed;
+    }
+}
+
+void run_fail_too_large(struct run *r)
+{
+    r->changes++; /* A key that was to be replaced unseen is not what it seems. */
+    run_fail(r, "ERR string exceeds maximum allowed size (proto-max-bulk-len)");
+}
+
+void run_key_put(struct run *r, struct run_key *k, struct kv_bytes value)
+{
+    if (value.len > KV_VALUE_BYTES_MAX) {
+        run_fail_too_large(r);
+        return;
+    }
+    k->exists = true;
+    k->row.value = value;
+    k->room = NULL;
+    k->object = NULL;
+    run_key_changed(r, k);
+}
+
+uint8_t *run_key_room(struct run *r, struct run_key *k, size_t bytes)
+{
+    struct kv_bytes old = k->row.value;
+    uint8_t *room = k->room;
+
+    KV_ASSERT(bytes >= old.len);
+    if (bytes > KV_VALUE_BYTES_MAX) {
+        run_fail_too_large(r);
+        return NULL;
+    }
+    if (room == NULL || bytes > k->room_bytes) {
+        k->room_bytes = room == NULL ? bytes + 1 : 2 * bytes;
+        room = run_alloc(r, k->room_bytes);
+        if (room == NULL) {
+            return NULL;
+        }
+        (void)fields_put_bytes(room, old);
+        r->work += bytes / 4;
+    }
+    memset(room + old.len, 0, bytes - old.len);
+    run_key_put(r, k, kv_bytes(room, bytes));
+    k->room = room;
+    return room;
+}
+
+void run_key_del(struct run *r, struct run_key *k)
+{
+    k->exists = false;
+    k->row = (struct run_row){0};
+    k->room = NULL;
+    k->object = NULL;
+    run_key_changed(r, k);
+}
+
+/* ---- objects ---- */
+
+struct object *run_object_new(struct run *r, enum object_type type)
+{
+    struct object *o = run_alloc(r, sizeof *o);
+
+    if (o != NULL) {
+        *o = (struct object){.type = type,
+                             .arena = &r->arena,
+                             .index = {.seed = r->keys.seed, .arena = &r->arena},
+                             .bytes = OBJECT_HEAD_BYTES,
+                             .work = &r->work,
+                             .error = &r->error};
+    }
+    return o;
+}
+
+struct object *run_object(struct run *r, struct kv_bytes name, enum object_type type,
+                          struct run_key **out_key)
+{
+    struct run_key *k = run_key_of(r, name, type);
+
+    if (k == NULL) {
+        return NULL;
+    }
+    if (k->object == NULL || k->object->type != type) {
+        k->object = run_object_new(r, type);
+        if (k->object != NULL && k->exists) {
+            object_unpack(k->object, k->row.value);
+        }
+    }
+    if (out_key != NULL) {
+        *out_key = k;
+    }
+    return r->error == 0 ? k->object : NULL;
+}
+
+void run_object_changed(struct run *r, struct run_key *k)
+{
+    if (k->object->count == 0) {
+        run_key_del(r, k);
+        return;
+    }
+    k->exists = true;
+    run_key_changed(r, k);
+    if (k->object->bytes > KV_VALUE_BYTES_MAX) {
+        run_fail(r,
+                 "ERR a hash, set or sorted set holds %d bytes at most; nothing was "
+                 "changed, spread it over several keys",
+                 KV_VALUE_BYTES_MAX);
+    }
+}
+
+void run_object_store(struct run *r, struct run_key *k, struct object *o)
+{
+    k->row = (struct run_row){0};
+    k->room = NULL;
+    k->object = o;
+    run_object_changed(r, k);
+}

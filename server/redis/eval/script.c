@@ -1,0 +1,372 @@
+/* server/redis/eval/script.c - EVAL: a Lua state is made, bounded, used once and closed. */
+#include "server/redis/eval/script.h"
+
+#include <sha1.h>
+
+#include "common/base/err.h"
+
+enum {
+    SCRIPT_HOOK_COUNT = 100, /* Instructions between two looks. */
+    SCRIPT_POLL_COUNT = 32,  /* Allocations, or strings pushed, between two checks. */
+    SCRIPT_WORK_INSTRUCTION = 8,
+    SCRIPT_WORK_STATE = 20 * 1000,
+    SCRIPT_QUOTED_BYTES = 64, /* Of a word that an error repeats. */
+    SCRIPT_READ_BYTES = 256,  /* For the compiler between two looks. */
+    /* One instruction may go through the largest string or table: so many bytes of
+     * that between two looks. */
+    SCRIPT_HOOK_BYTES = 1024 * 1024,
+    SCRIPT_LARGE_BYTES = 4096, /* To take as many is a reason for a look. */
+};
+
+/* ---- bounds ---- */
+
+struct script *script_of(lua_State *lua)
+{
+    void *s;
+
+    (void)lua_getallocf(lua, &s);
+    return s;
+}
+
+/* Raises the run's work to the equivalent of its CPU time, so that all scripts of a
+ * MULTI share one limit, and a slow script ends the turn. Reading the CPU clock is a
+ * system call, so it is read only when the wall clock has advanced. */
+static bool goes_on(struct script *s, uint64_t work)
+{
+    struct run *r = s->run;
+    struct run_clock *clock = &r->clock;
+    const struct run_world *w = r->world;
+    uint64_t now_ms = w->cpu_us == NULL ? 0 : w->wall_ms(w->ctx);
+
+    if (w->cpu_us != NULL && now_ms != clock->wall_ms && clock->wall_ms != 0) {
+        uint64_t cpu_us = w->cpu_us(w->ctx);
+
+        clock->begin_cpu_us = clock->begin_cpu_us == 0 ? cpu_us : clock->begin_cpu_us;
+        r->work =
+            KV_MAX(r->work, clock->begin_work + (cpu_us - clock->begin_cpu_us) *
+                                                    (RUN_WORK_MAX / RUN_CPU_US_MAX));
+    }
+    clock->wall_ms = now_ms;
+    return run_spend(r, work);
+}
+
+static void on_instructions(lua_State *lua, lua_Debug *where)
+{
+    (void)where;
+    script_spend(lua, (uint64_t)lua_gethookcount(lua) * SCRIPT_WORK_INSTRUCTION);
+}
+
+void script_spend(lua_State *lua, uint64_t work)
+{
+    if (!goes_on(script_of(lua), work)) {
+        /* Whoever catches it meets it again at the next instruction. */
+        (void)lua_sethook(lua, on_instructions, LUA_MASKCOUNT, 1);
+        lua_pushnil(lua);
+        (void)lua_error(lua);
+    }
+}
+
+void script_poll(lua_State *lua)
+{
+    if (++script_of(lua)->polls % SCRIPT_POLL_COUNT == 0) {
+        script_spend(lua, 0);
+    }
+}
+
+bool script_memory_check(struct script *s, size_t bytes)
+{
+    if (s->memory + bytes > RUN_SCRIPT_MEMORY_MAX) {
+        run_fail(s->run, "ERR the script needs more than %d MiB; nothing was changed",
+                 RUN_SCRIPT_MEMORY_MAX >> 20);
+        return false;
+    }
+    return true;
+}
+
+/* May it have more memory? This also stops a library in the middle of a long text. */
+static bool may_grow(struct script *s, size_t old_bytes, size_t bytes)
+{
+    size_t count = KV_MAX(SCRIPT_HOOK_BYTES / bytes, (size_t)1);
+    bool ok = script_memory_check(s, bytes - old_bytes);
+
+    if (ok &&
+        (bytes >= SCRIPT_LARGE_BYTES || ++s->allocations % SCRIPT_POLL_COUNT == 0)) {
+        ok = goes_on(s, 0);
+    }
+    count = ok ? count : 1;
+    if (s->lua != NULL && count < (size_t)lua_gethookcount(s->lua)) {
+        (void)lua_sethook(s->lua, on_instructions, LUA_MASKCOUNT, (int)count);
+    }
+    return ok;
+}
+
+static void *script_alloc(void *ctx, void *old, size_t old_bytes, size_t bytes)
+{
+    struct script *s = ctx;
+    void *p = NULL;
+
+    if (bytes > old_bytes && !may_grow(s, old_bytes, bytes)) {
+        return NULL;
+    }
+    if (bytes == 0) {
+        kv_mem_free(old);
+    } else {
+        p = kv_mem_realloc(old, bytes);
+    }
+    if (p == NULL && bytes > old_bytes) {
+        s->run->error = KV_ENOMEM;
+        return NULL;
+    }
+    s->run->work += bytes > old_bytes ? RUN_WORK_MEMBER + bytes / 4 : 0;
+    s->memory += bytes - old_bytes;
+    return p == NULL && bytes > 0 ? old : p; /* Lua counts on shrinking. */
+}
+
+/* ---- running ---- */
+
+struct kv_bytes script_text(lua_State *lua, int index)
+{
+    size_t len = 0;
+    const char *text = lua_tolstring(lua, index, &len);
+
+    return kv_bytes(text, len);
+}
+
+static const char *script_read(lua_State *lua, void *ctx, size_t *out_len)
+{
+    struct script *s = ctx;
+    const uint8_t *at = s->text.data;
+
+    (void)lua;
+    *out_len = KV_MIN(s->text.len, (size_t)SCRIPT_READ_BYTES);
+    *out_len = goes_on(s, *out_len * RUN_WORK_MEMBER) ? *out_len : 0;
+    s->text = kv_bytes(at + *out_len, s->text.len - *out_len);
+    return (const char *)at;
+}
+
+static void list_set(lua_State *lua, const char *name, const struct kv_bytes *v,
+                     uint32_t count)
+{
+    lua_createtable(lua, (int)count, 0);
+    for (uint32_t i = 0; i < count; i++) {
+        lua_pushlstring(lua, (const char *)v[i].data, v[i].len);
+        lua_rawseti(lua, -2, (int)i + 1);
+        script_poll(lua);
+    }
+    lua_setglobal(lua, name);
+}
+
+/* All that may raise an error. */
+static int script_main(lua_State *lua)
+{
+    struct script *s = script_of(lua);
+
+    s->lua = lua;
+    (void)lua_sethook(lua, on_instructions, LUA_MASKCOUNT, SCRIPT_HOOK_COUNT);
+    /* Compiled code is not checked by Lua, and could write anywhere. */
+    if (s->text.len > 0 && s->text.data[0] == (uint8_t)LUA_SIGNATURE[0]) {
+        return luaL_error(lua, "Error compiling script: it is no text");
+    }
+    if (lua_load(lua, script_read, s, "@user_script") != 0) {
+        return luaL_error(lua, "Error compiling script (new function): %s",
+                          lua_tostring(lua, -1));
+    }
+    script_spend(lua, SCRIPT_WORK_STATE);
+    if (s->only_compiles) {
+        return 0;
+    }
+    list_set(lua, "KEYS", s->args.v, s->keys_count);
+    list_set(lua, "ARGV", s->args.v + s->keys_count, s->args.count - s->keys_count);
+    script_open_library(lua);
+    lua_call(lua, 0, 1);
+    script_answer(lua, 0);
+    return 0;
+}
+
+/* Does it begin with a word like ERR or WRONGTYPE? */
+static bool has_code(struct kv_bytes text)
+{
+    size_t len = 0;
+
+    while (len < text.len && text.data[len] >= 'A' && text.data[len] <= 'Z') {
+        len++;
+    }
+    return len > 1 && (len == text.len || text.data[len] == ' ');
+}
+
+/* Its argument is the error. */
+static int script_failed(lua_State *lua)
+{
+    struct kv_bytes text;
+
+    if (lua_istable(lua, 1)) {
+        lua_pushliteral(lua, "err");
+        lua_rawget(lua, 1);
+    }
+    text = lua_isstring(lua, -1) ? script_text(lua, -1)
+                                 : kv_bytes_str("the script failed");
+    run_fail(script_of(lua)->run, "%s%.*s", has_code(text) ? "" : "ERR ", (int)text.len,
+             (const char *)text.data);
+    return 0;
+}
+
+static int script_guarded(lua_State *lua)
+{
+    lua_pushcfunction(lua, script_failed);
+    lua_pushcfunction(lua, script_main);
+    if (lua_pcall(lua, 0, 0, 0) != 0) {
+        lua_call(lua, 1, 0);
+    }
+    return 0;
+}
+
+/* ---- the shebang line ---- */
+
+/* Removes and returns the text before the first of `separators`. Removes that separator
+ * as well. */
+static struct kv_bytes word_take(struct kv_bytes *io, const char *separators)
+{
+    struct kv_bytes word = kv_bytes(io->data, 0);
+    size_t taken;
+
+    while (word.len < io->len &&
+           memchr(separators, io->data[word.len], strlen(separators)) == NULL) {
+        word.len++;
+    }
+    taken = KV_MIN(word.len + 1, io->len);
+    *io = kv_bytes(io->data + taken, io->len - taken);
+    return word;
+}
+
+static void shebang_refuse(struct run *r, const char *error, struct kv_bytes word)
+{
+    run_fail(r, "ERR %s: %.*s", error,
+             (int)KV_MIN(word.len, (size_t)SCRIPT_QUOTED_BYTES),
+             (const char *)word.data);
+}
+
+/* Only no-writes has an effect. The other flags of Redis 7 concern states and modes of
+ * a Redis server that kvd does not have. */
+static void flags_apply(struct run *r, struct kv_bytes flags)
+{
+    static const char *const known[] = {"no-writes", "allow-oom", "allow-stale",
+                                        "no-cluster", "allow-cross-slot-keys"};
+
+    while (flags.len > 0 && !run_is_over(r)) {
+        struct kv_bytes flag = word_take(&flags, ",");
+        size_t i = 0;
+
+        while (i < KV_ARRAY_COUNT(known) &&
+               !kv_bytes_equal(flag, kv_bytes_str(known[i]))) {
+            i++;
+        }
+        if (i == KV_ARRAY_COUNT(known)) {
+            shebang_refuse(r, "Unexpected flag in script shebang", flag);
+        }
+        r->may_write = r->may_write && i != 0;
+    }
+}
+
+/* Applies and removes a first line "#!lua [flags=FLAG,...]". Its line break stays, so
+ * that errors have the right line numbers. */
+static void shebang_apply(struct script *s)
+{
+    static const char blanks[] = " \t\r";
+    struct kv_bytes rest = s->text, line, word;
+
+    if (rest.len < 2 || memcmp(rest.data, "#!", 2) != 0) {
+        return;
+    }
+    line = word_take(&rest, "\n");
+    s->text = kv_bytes(s->text.data + line.len, s->text.len - line.len);
+    (void)run_spend(s->run, line.len * RUN_WORK_MEMBER);
+    word = word_take(&line, blanks);
+    if (!kv_bytes_equal(word, kv_bytes_str("#!lua"))) {
+        shebang_refuse(s->run, "Unexpected engine in script shebang", word);
+    }
+    while (line.len > 0 && !run_is_over(s->run)) {
+        struct kv_bytes value = word = word_take(&line, blanks);
+        struct kv_bytes option = word_take(&value, "=");
+
+        if (option.len < word.len && kv_bytes_equal(option, kv_bytes_str("flags"))) {
+            flags_apply(s->run, value);
+        } else if (word.len > 0) {
+            shebang_refuse(s->run, "Unknown lua shebang option", word);
+        }
+    }
+}
+
+/* ---- commands ---- */
+
+static void script_run(struct script *s)
+{
+    struct run *r = s->run;
+    lua_State *lua;
+
+    if (r->world->disable_scripts) { /* Another node has forwarded the script. */
+        run_fail(r, RUN_SCRIPTS_DISABLED);
+    }
+    shebang_apply(s);
+    if (run_is_over(r)) {
+        return;
+    }
+    lua = lua_newstate(script_alloc, s);
+    r->in_script = true;
+    if (lua == NULL || lua_cpcall(lua, script_guarded, NULL) != 0) {
+        run_fail(r, "ERR the script failed for lack of memory; nothing was changed");
+    }
+    s->lua = NULL;
+    if (lua != NULL) {
+        lua_close(lua);
+    }
+    r->in_script = false;
+}
+
+/* EVAL, EVAL_RO */
+void run_cmd_eval(struct run *r, struct resp_args a)
+{
+    struct script s = {.run = r, .text = a.v[1], .args = {a.v + 3, a.count - 3}};
+    bool may_write = r->may_write;
+    int64_t keys;
+
+    if (!run_int(r, a.v[2], &keys)) {
+        return;
+    }
+    if (keys < 0 || keys > s.args.count) {
+        run_refuse(r, keys < 0
+                          ? "ERR Number of keys can't be negative"
+                          : "ERR Number of keys can't be greater than number of args");
+        return;
+    }
+    s.keys_count = (uint32_t)keys;
+    r->may_write = may_write && resp_is(a.v[0], "eval");
+    script_run(&s);
+    r->audit.is_applied = true; /* Unless the unit fails; a reply does not undo it. */
+    r->may_write = may_write;
+}
+
+/* The door has put the text in place of each name that it knows. */
+void run_cmd_evalsha(struct run *r, struct resp_args a)
+{
+    (void)a;
+    run_refuse(r, "NOSCRIPT No matching script. Please use EVAL.");
+}
+
+bool run_script_check(struct run *r, const struct run_world *w, struct kv_bytes text,
+                      struct resp_out out)
+{
+    struct script s = {.run = r, .text = text, .only_compiles = true};
+
+    r->world = w;
+    run_begin(r);
+    script_run(&s);
+    if (run_is_over(r)) {
+        resp_error(out, "%s", r->error != 0 ? "TRYAGAIN no memory for it" : r->failure);
+    }
+    return !run_is_over(r);
+}
+
+void run_script_name(struct kv_bytes text, char out[41])
+{
+    (void)SHA1Data(text.data, text.len, out);
+}

@@ -1,0 +1,94 @@
+/* server/redis/eval/script.h - one Lua script at work. Private to server/redis/eval/.
+ *
+ * Each script gets a Lua state of its own, so none sees what another has left. It stops
+ * at the first of three bounds: counted work (instructions, bytes, calls), processor
+ * time, and memory. Library functions that could take long without any instruction or
+ * allocation are measured before they are called (script_library.c).
+ *
+ * Lua 5.1 interns every string and hashes at most 32 of its bytes. Creating n strings
+ * that differ only in other bytes takes time proportional to n * n, which the counted
+ * work does not show. C code that pushes strings in a loop must call script_poll().
+ * string.gsub is interrupted only when it allocates, so a call whose captures all exist
+ * already can overrun the CPU limit.
+ *
+ * Security. kvd links the system's Lua 5.1.5 and lua-cjson 2.1.0, which lack most fixes
+ * that Redis made in its copies. These properties take their place; review the CVE
+ * before changing one:
+ *
+ *   CVE-2014-5461   varargs  the system's Lua must carry the fix; Debian's does
+ *   CVE-2025-46817  unpack   replaced by base_unpack()
+ *   CVE-2025-49844  parser   no load or loadstring, and script_read() never calls Lua,
+ *                            so no garbage is collected while the chunk name is set up
+ *   CVE-2025-46819  lexer    a script has at most 1 MiB, far from an int's overflow
+ *   CVE-2022-24834  cjson    the work limit bounds the input of cjson.encode; the
+ *                            library's decoder is not used (script_json.c)
+ *   CVE-2024-46981, CVE-2025-46818
+ *                   state    a new state per script; no newproxy, getfenv, setfenv or
+ *                            collectgarbage
+ *
+ * Bytecode is refused, and bit, struct and cmsgpack are absent. --disable-scripts keeps
+ * all Lua code off a node.
+ *
+ * Threads:  one owner at a time.
+ */
+#ifndef KV_SERVER_REDIS_EVAL_SCRIPT_H
+#define KV_SERVER_REDIS_EVAL_SCRIPT_H
+
+#include <lauxlib.h>
+#include <lua.h>
+
+#include "server/redis/eval/eval_internal.h"
+
+struct script {
+    struct run *run;
+    struct kv_bytes text;  /* What the compiler has not read yet. */
+    struct resp_args args; /* KEYS, then ARGV. */
+    uint32_t keys_count;
+    bool only_compiles;
+    bool is_3;      /* redis.setresp(3) */
+    lua_State *lua; /* NULL while it is made or closed. */
+    size_t memory;
+    size_t json_bytes; /* The part of `memory` that is lua-cjson's buffer. */
+    uint32_t allocations, polls;
+};
+
+/* ---- script.c ---- */
+
+struct script *script_of(lua_State *lua);
+/* Counts work; raises an error that no pcall holds up when the script is over. */
+void script_spend(lua_State *lua, uint64_t work);
+/* For loops in C: checks the limits like script_spend(), but only every few calls. */
+void script_poll(lua_State *lua);
+/* Returns whether `bytes` more fit into the memory limit; if not, the unit fails. */
+bool script_memory_check(struct script *s, size_t bytes);
+struct kv_bytes script_text(lua_State *lua, int index);
+
+/* ---- script_redis.c ---- */
+
+/* Pushes the table `redis`. */
+void script_open_redis(lua_State *lua);
+/* Writes the value on top of the stack as an answer. */
+void script_answer(lua_State *lua, int depth);
+
+/* ---- script_library.c ---- */
+
+/* Fills the globals. */
+void script_open_library(lua_State *lua);
+
+/* ---- script_json.c ---- */
+
+/* Charges the work and memory that lua-cjson needs to encode the value on top of the
+ * stack. Raises an error if they exceed the script's limits. */
+void script_json_reserve(lua_State *lua);
+/* cjson.decode. Its upvalue is cjson.null. */
+int script_json_decode(lua_State *lua);
+
+/* ---- script_pattern.c ---- */
+
+/* Steps that Lua's own matcher takes for the first match at or behind `from`, or with
+ * `each` > 0 for all, and so many more for each one. More than `most` if it would take
+ * more, or nest too deeply. */
+uint64_t script_pattern_steps(struct kv_bytes pattern, struct kv_bytes text,
+                              size_t from, uint32_t each, uint64_t most);
+
+#endif

@@ -1,0 +1,279 @@
+/* server/redis/eval/script_json.c - cjson.encode and cjson.decode within a script's limits.
+ *
+ * lua-cjson allocates its buffers with malloc(), exits if that fails, and cannot be
+ * interrupted. The cost of encoding follows from the value, so encode checks the limits
+ * first and then calls the library.
+ *
+ * The cost of decoding does not follow from the text's size: interning similar strings
+ * takes quadratic time (script.h). Raising an error from Lua's allocator would stop the
+ * library but leak its buffer. The decoder here therefore replaces the library's. It
+ * accepts the same texts, including the numbers of strtod() and any bytes in strings;
+ * tests/server/test_script.c compares the two.
+ */
+#include <ctype.h>
+#include <stdlib.h>
+#include <strings.h>
+
+#include "common/base/err.h"
+#include "server/redis/eval/script.h"
+
+enum {
+    JSON_WORK_NUMBER = 400,
+    JSON_ENCODE_DEPTH_MAX = 100,
+    JSON_DECODE_DEPTH_MAX = 1000, /* The library's default. */
+    JSON_VALUE_BYTES = 32, /* Covers a number, or punctuation and a numeric key. */
+    /* The library reserves six bytes per byte of a string and doubles its buffer. */
+    JSON_BUFFER_FACTOR = 12,
+};
+
+/* ---- encoding ---- */
+
+static size_t escaped_bytes(struct kv_bytes text)
+{
+    size_t bytes = text.len;
+
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t c = text.data[i];
+
+        bytes += c < ' ' || c == 0x7f ? 5 : c == '"' || c == '\\' || c == '/' ? 1 : 0;
+    }
+    return bytes;
+}
+
+/* Charges the work of encoding the value on top of the stack, and returns an upper
+ * bound of its text's size. A table that occurs several times counts each time. */
+/* NOLINTNEXTLINE(misc-no-recursion): JSON_ENCODE_DEPTH_MAX */
+static size_t measure(lua_State *lua, int depth)
+{
+    int type = lua_type(lua, -1);
+    size_t bytes = 2 * (size_t)JSON_VALUE_BYTES;
+
+    script_spend(lua,
+                 10 * RUN_WORK_MEMBER + (type == LUA_TSTRING   ? 6 * lua_objlen(lua, -1)
+                                         : type == LUA_TNUMBER ? JSON_WORK_NUMBER
+                                                               : 0));
+    if (type == LUA_TSTRING) {
+        return JSON_VALUE_BYTES + escaped_bytes(script_text(lua, -1));
+    }
+    if (type != LUA_TTABLE) {
+        return bytes;
+    }
+    if (depth > JSON_ENCODE_DEPTH_MAX || !lua_checkstack(lua, 4)) {
+        (void)luaL_error(lua, "Cannot serialise, excessive nesting (%d)", depth);
+    }
+    for (lua_pushnil(lua); lua_next(lua, -2) != 0;) {
+        bytes += measure(lua, depth + 1);
+        lua_pop(lua, 1);
+        bytes += lua_type(lua, -1) == LUA_TSTRING ? measure(lua, depth + 1) : 0;
+    }
+    return bytes;
+}
+
+void script_json_reserve(lua_State *lua)
+{
+    struct script *s = script_of(lua);
+    size_t bytes = measure(lua, 0);
+    void *trial;
+
+    if (bytes <= s->json_bytes) {
+        return; /* The library keeps its buffer until the Lua state is closed. */
+    }
+    if (script_memory_check(s, bytes - s->json_bytes)) {
+        s->memory += bytes - s->json_bytes;
+        s->json_bytes = bytes;
+        /* If memory is short, fail here rather than in the library. */
+        trial = kv_mem_realloc(NULL, JSON_BUFFER_FACTOR * bytes);
+        s->run->error = trial == NULL ? KV_ENOMEM : s->run->error;
+        kv_mem_free(trial);
+    }
+    script_spend(lua, 0);
+}
+
+/* ---- decoding ---- */
+
+struct decoder {
+    lua_State *lua;
+    const char *text, *at; /* Lua terminates the text with a NUL, which ends it here. */
+};
+
+static void decode_fail(const struct decoder *d, const char *expected)
+{
+    lua_pushfstring(d->lua, "Expected %s at character %d", expected,
+                    (int)(d->at - d->text) + 1);
+    (void)lua_error(d->lua);
+}
+
+/* Skips white space, and then `c` if it comes next. */
+static bool accept_char(struct decoder *d, char c)
+{
+    while (*d->at == ' ' || *d->at == '\t' || *d->at == '\n' || *d->at == '\r') {
+        d->at++;
+    }
+    if (*d->at != c) {
+        return false;
+    }
+    d->at++;
+    return true;
+}
+
+static bool accept_word(struct decoder *d, const char *word)
+{
+    bool matches = strncmp(d->at, word, strlen(word)) == 0;
+
+    d->at += matches ? strlen(word) : 0;
+    return matches;
+}
+
+/* Reads \uXXXX. */
+static uint32_t decode_utf16_unit(struct decoder *d)
+{
+    char digits[5] = "";
+    bool ok = accept_word(d, "\\u");
+
+    for (size_t i = 0; ok && i < 4; i++) {
+        digits[i] = d->at[i];
+        ok = isxdigit((unsigned char)digits[i]) != 0;
+    }
+    if (!ok) {
+        decode_fail(d, "a valid escape sequence");
+    }
+    d->at += 4;
+    return (uint32_t)strtoul(digits, NULL, 16);
+}
+
+/* Reads one \u escape, or a surrogate pair, and appends it as UTF-8. */
+static void decode_unicode(struct decoder *d, luaL_Buffer *out)
+{
+    static const uint8_t leads[] = {0x00, 0xc0, 0xe0, 0xf0};
+    uint32_t code = decode_utf16_unit(d);
+    uint32_t trailing;
+
+    if (code >= 0xd800 && code <= 0xdfff) {
+        uint32_t low = code < 0xdc00 ? decode_utf16_unit(d) : 0;
+
+        if (low < 0xdc00 || low > 0xdfff) {
+            decode_fail(d, "a surrogate pair");
+        }
+        code = 0x10000 + ((code & 0x3ff) << 10 | (low & 0x3ff));
+    }
+    trailing = code < 0x80 ? 0 : code < 0x800 ? 1 : code < 0x10000 ? 2 : 3;
+    luaL_addchar(out, leads[trailing] | code >> (6 * trailing));
+    while (trailing-- > 0) {
+        luaL_addchar(out, 0x80 | (code >> (6 * trailing) & 0x3f));
+    }
+}
+
+/* Pushes the string whose opening quote was read. */
+static void decode_string(struct decoder *d)
+{
+    static const char escapes[] = "\"\\/bfnrt", meanings[] = "\"\\/\b\f\n\r\t";
+    luaL_Buffer out;
+
+    luaL_buffinit(d->lua, &out);
+    while (*d->at != '"') {
+        const char *escape;
+
+        if (*d->at == '\0') {
+            decode_fail(d, "the end of the string");
+        } else if (*d->at != '\\') {
+            luaL_addchar(&out, *d->at++);
+        } else if (d->at[1] != '\0' && (escape = strchr(escapes, d->at[1])) != NULL) {
+            luaL_addchar(&out, meanings[escape - escapes]);
+            d->at += 2;
+        } else {
+            decode_unicode(d, &out);
+        }
+    }
+    d->at++;
+    luaL_pushresult(&out);
+    script_poll(d->lua);
+}
+
+static void decode_number(struct decoder *d)
+{
+    bool may_be_number = isdigit((unsigned char)*d->at) != 0 || *d->at == '-' ||
+                         *d->at == '+' || strncasecmp(d->at, "inf", 3) == 0 ||
+                         strncasecmp(d->at, "nan", 3) == 0;
+    char *end = NULL;
+    double number = may_be_number ? strtod(d->at, &end) : 0;
+
+    if (end == NULL || end == d->at) {
+        decode_fail(d, "a value");
+        return;
+    }
+    d->at = end;
+    lua_pushnumber(d->lua, number);
+    script_poll(d->lua);
+}
+
+static void decode_value(struct decoder *d, int depth);
+
+/* Pushes the array or object whose opening bracket was read. */
+/* NOLINTNEXTLINE(misc-no-recursion): JSON_DECODE_DEPTH_MAX */
+static void decode_table(struct decoder *d, char closing, int depth)
+{
+    int count = 0;
+
+    if (depth > JSON_DECODE_DEPTH_MAX || !lua_checkstack(d->lua, LUA_MINSTACK)) {
+        decode_fail(d, "fewer nested arrays and objects");
+    }
+    lua_newtable(d->lua);
+    if (accept_char(d, closing)) {
+        return;
+    }
+    do {
+        if (closing == ']') {
+            lua_pushinteger(d->lua, ++count);
+        } else if (!accept_char(d, '"')) {
+            decode_fail(d, "an object key");
+        } else {
+            decode_string(d);
+            if (!accept_char(d, ':')) {
+                decode_fail(d, "a colon");
+            }
+        }
+        decode_value(d, depth);
+        lua_rawset(d->lua, -3);
+    } while (accept_char(d, ','));
+    if (!accept_char(d, closing)) {
+        decode_fail(d, "a comma or a closing bracket");
+    }
+}
+
+/* NOLINTNEXTLINE(misc-no-recursion): JSON_DECODE_DEPTH_MAX */
+static void decode_value(struct decoder *d, int depth)
+{
+    if (accept_char(d, '"')) {
+        decode_string(d);
+    } else if (accept_char(d, '[')) {
+        decode_table(d, ']', depth + 1);
+    } else if (accept_char(d, '{')) {
+        decode_table(d, '}', depth + 1);
+    } else if (accept_word(d, "true")) {
+        lua_pushboolean(d->lua, true);
+    } else if (accept_word(d, "false")) {
+        lua_pushboolean(d->lua, false);
+    } else if (accept_word(d, "null")) {
+        lua_pushvalue(d->lua, lua_upvalueindex(1));
+    } else {
+        decode_number(d);
+    }
+}
+
+int script_json_decode(lua_State *lua)
+{
+    size_t len;
+    const char *text = luaL_checklstring(lua, 1, &len);
+    struct decoder d = {.lua = lua, .text = text, .at = text};
+
+    luaL_argcheck(lua, len <= KV_VALUE_BYTES_MAX, 1, "more than 1 MiB");
+    script_spend(lua, 4 * len);
+    if (len >= 2 && text[1] == '\0') {
+        decode_fail(&d, "UTF-8, not UTF-16 or UTF-32,");
+    }
+    decode_value(&d, 0);
+    if (!accept_char(&d, '\0')) {
+        decode_fail(&d, "the end");
+    }
+    return 1;
+}

@@ -1,0 +1,249 @@
+/* server/redis/eval/script_pattern.c - how long a Lua pattern takes, found out by trying it.
+ *
+ * Lua's matcher backtracks in C, where no hook can stop it, and has no bound on its
+ * depth. This one tries the same ways in the same order, but counts and gives up.
+ * A pattern that is malformed matches at that point: Lua raises its error there.
+ *
+ * Source: Lua 5.1 Reference Manual, 5.4.1.
+ */
+#include <ctype.h>
+
+#include "server/redis/eval/script.h"
+
+enum {
+    PATTERN_DEPTH_MAX = 200,
+    PATTERN_CAPTURES_MAX = 32,
+};
+
+#define NO_MATCH SIZE_MAX
+#define UNCLOSED SIZE_MAX
+
+struct trial {
+    struct kv_bytes pattern, text;
+    uint64_t steps, most;
+    uint32_t depth;
+    uint32_t count;
+    struct {
+        size_t begin, end;
+    } captures[PATTERN_CAPTURES_MAX];
+};
+
+/* 0 behind its end. */
+static uint8_t pattern_at(const struct trial *t, size_t p)
+{
+    return p < t->pattern.len ? t->pattern.data[p] : 0;
+}
+
+static bool is_of_class(uint8_t c, uint8_t letter)
+{
+    static const char letters[] = "acdlpsuwx";
+    static int (*const tests[])(int) = {isalpha, iscntrl, isdigit, islower, ispunct,
+                                        isspace, isupper, isalnum, isxdigit};
+    const char *known = memchr(letters, tolower(letter), sizeof letters - 1);
+
+    if (known == NULL && tolower(letter) != 'z') {
+        return c == letter;
+    }
+    return (known == NULL ? c == 0 : tests[known - letters](c) != 0) ==
+           (islower(letter) != 0);
+}
+
+/* Behind the item at `p`: a character, a class, or a set. */
+static size_t item_end(struct trial *t, size_t p)
+{
+    size_t at = p + 1;
+
+    if (pattern_at(t, p) != '[') {
+        return at + (pattern_at(t, p) == '%');
+    }
+    at += pattern_at(t, at) == '^';
+    do {
+        at += pattern_at(t, at) == '%' ? 2 : 1;
+    } while (at < t->pattern.len && pattern_at(t, at) != ']');
+    t->steps += at - p;
+    return at + 1;
+}
+
+static bool item_takes(struct trial *t, size_t p, size_t end, uint8_t c)
+{
+    bool is_not = pattern_at(t, p + 1) == '^';
+
+    t->steps += end - p;
+    if (pattern_at(t, p) != '[') {
+        return pattern_at(t, p) == '%'
+                   ? is_of_class(c, pattern_at(t, p + 1))
+                   : pattern_at(t, p) == '.' || pattern_at(t, p) == c;
+    }
+    for (p += 1 + is_not; p + 1 < end; p++) {
+        bool has = pattern_at(t, p) == c;
+
+        if (pattern_at(t, p) == '%') {
+            has = is_of_class(c, pattern_at(t, ++p));
+        } else if (pattern_at(t, p + 1) == '-' && p + 3 < end) {
+            has = pattern_at(t, p) <= c && c <= pattern_at(t, p + 2);
+            p += 2;
+        }
+        if (has) {
+            return !is_not;
+        }
+    }
+    return is_not;
+}
+
+static bool takes_at(struct trial *t, size_t p, size_t end, size_t at)
+{
+    return at < t->text.len && t->steps <= t->most &&
+           item_takes(t, p, end, t->text.data[at]);
+}
+
+/* %bxy, %f[set] and %1: behind what they take, or NO_MATCH. Steps *io_p over them. */
+static size_t special(struct trial *t, size_t *io_p, size_t at)
+{
+    const uint8_t *text = t->text.data;
+    size_t p = *io_p, len, open = 1;
+    uint32_t number = (uint32_t)(pattern_at(t, p + 1) - '1');
+
+    if (pattern_at(t, p + 1) == 'f') {
+        *io_p = item_end(t, p + 2);
+        return !item_takes(t, p + 2, *io_p, at == 0 ? 0 : text[at - 1]) &&
+                       item_takes(t, p + 2, *io_p, at < t->text.len ? text[at] : 0)
+                   ? at
+                   : NO_MATCH;
+    }
+    if (pattern_at(t, p + 1) == 'b') {
+        *io_p = p + 4;
+        if (at >= t->text.len || text[at] != pattern_at(t, p + 2)) {
+            return NO_MATCH;
+        }
+        for (at++; at < t->text.len && open > 0; at++, t->steps++) {
+            open = text[at] == pattern_at(t, p + 3)
+                       ? open - 1
+                       : open + (text[at] == pattern_at(t, p + 2));
+        }
+        return open == 0 ? at : NO_MATCH;
+    }
+    *io_p = p + 2;
+    if (number >= t->count || t->captures[number].end == UNCLOSED) {
+        *io_p = t->pattern.len;
+        return at;
+    }
+    len = t->captures[number].end - t->captures[number].begin;
+    t->steps += KV_MIN(len, t->text.len) / 8;
+    return t->captures[number].end >= t->captures[number].begin &&
+                   len <= t->text.len - at &&
+                   memcmp(text + t->captures[number].begin, text + at, len) == 0
+               ? at + len
+               : NO_MATCH;
+}
+
+static size_t match(struct trial *t, size_t p, size_t at);
+
+/* NOLINTBEGIN(misc-no-recursion): PATTERN_DEPTH_MAX */
+static size_t deeper(struct trial *t, size_t p, size_t at)
+{
+    t->steps += ++t->depth > PATTERN_DEPTH_MAX ? t->most + 1 : 1;
+    at = match(t, p, at);
+    t->depth--;
+    return at;
+}
+
+static size_t capture(struct trial *t, size_t p, size_t at)
+{
+    bool is_place = pattern_at(t, p + 1) == ')';
+    uint32_t open = t->count;
+    size_t end;
+
+    if (pattern_at(t, p) == '(') {
+        if (t->count == PATTERN_CAPTURES_MAX) {
+            return at;
+        }
+        t->captures[t->count].begin = is_place ? 1 : at; /* A place equals no text. */
+        t->captures[t->count++].end = is_place ? 0 : UNCLOSED;
+        end = deeper(t, p + 1 + is_place, at);
+        t->count -= end == NO_MATCH;
+        return end;
+    }
+    while (open > 0 && t->captures[open - 1].end != UNCLOSED) {
+        open--;
+    }
+    if (open == 0) {
+        return at;
+    }
+    t->captures[open - 1].end = at;
+    end = deeper(t, p + 1, at);
+    t->captures[open - 1].end = end == NO_MATCH ? UNCLOSED : at;
+    return end;
+}
+
+/* An item with * + - or ? behind it. */
+static size_t repeat(struct trial *t, size_t p, size_t end, size_t at)
+{
+    uint8_t how = pattern_at(t, end);
+    size_t taken = 0, found = NO_MATCH;
+
+    if (how == '-') {
+        do {
+            found = deeper(t, end + 1, at);
+        } while (found == NO_MATCH && takes_at(t, p, end, at++));
+        return found;
+    }
+    while ((how != '?' || taken == 0) && takes_at(t, p, end, at + taken)) {
+        taken++;
+    }
+    for (taken++; found == NO_MATCH && taken > (how == '+' ? 1 : 0); taken--) {
+        found = deeper(t, end + 1, at + taken - 1);
+    }
+    return found;
+}
+
+static size_t match(struct trial *t, size_t p, size_t at)
+{
+    while (at != NO_MATCH && p < t->pattern.len && t->steps <= t->most) {
+        uint8_t first = pattern_at(t, p), second = pattern_at(t, p + 1);
+        size_t end;
+
+        if (first == '(' || first == ')') {
+            return capture(t, p, at);
+        }
+        if (first == '$' && second == 0) {
+            return at == t->text.len ? at : NO_MATCH;
+        }
+        if (first == '%' && (second == 'b' || second == 'f' || isdigit(second) != 0)) {
+            t->steps++;
+            at = special(t, &p, at);
+            continue;
+        }
+        end = item_end(t, p);
+        if (pattern_at(t, end) != 0 && strchr("*+-?", pattern_at(t, end)) != NULL) {
+            return repeat(t, p, end, at);
+        }
+        at = takes_at(t, p, end, at) ? at + 1 : NO_MATCH;
+        p = end;
+    }
+    return at;
+}
+/* NOLINTEND(misc-no-recursion) */
+
+uint64_t script_pattern_steps(struct kv_bytes pattern, struct kv_bytes text,
+                              size_t from, uint32_t each, uint64_t most)
+{
+    struct trial t = {
+        .pattern =
+            kv_bytes(pattern.data, strnlen((const char *)pattern.data, pattern.len)),
+        .text = text,
+        .most = most};
+    bool is_anchored = pattern_at(&t, 0) == '^';
+
+    while (from <= text.len && t.steps <= most) {
+        size_t end;
+
+        t.count = 0;
+        end = deeper(&t, is_anchored, from);
+        t.steps += end != NO_MATCH ? each : 0;
+        if (is_anchored || (end != NO_MATCH && each == 0)) {
+            break;
+        }
+        from = end != NO_MATCH && end > from ? end : from + 1;
+    }
+    return t.steps;
+}

@@ -1,0 +1,105 @@
+/* server/request/eval_request.c - bodies of runs, found or made. */
+#include "server/request/eval_request.h"
+
+#include "rpc/feature_level.h"
+#include "rpc/slot.h"
+#include "server/request/reply.h"
+#include "server/request/router.h"
+#include "server/redis/eval/eval.h"
+
+static bool is_of_nodes(enum rpc_method method)
+{
+    return method == RPC_REDIS_READ || method == RPC_REDIS_WRITE;
+}
+
+static int bloom_body(struct request *req)
+{
+    const struct rpc_request *q = &req->rpc;
+    bool reserves = q->method == RPC_BF_RESERVE;
+    bool has_item = q->method == RPC_BF_ADD || q->method == RPC_BF_EXISTS ||
+                    q->method == RPC_BF_DUMP || q->method == RPC_BF_LOAD;
+    char room[RESP_NUMBER_BYTES];
+    struct buf b;
+    struct resp_out out = {.buf = &b};
+    int rc;
+
+    buf_init(&b, 2 * KV_REQUEST_BYTES_MAX);
+    run_head_encode(&b,
+                    &(struct run_head){.flags = RUN_RESP3, .slot = slot_of(q->key)});
+    resp_list(out, RESP_ARRAY, 2 + (reserves ? 2 : has_item ? 1 : q->items_count));
+    resp_str(out, rpc_method_name(q->method));
+    resp_bulk(out, q->key);
+    if (reserves) {
+        resp_bulk(out, resp_print_double(1.0 / (double)q->one_in, room));
+        resp_bulk(out, resp_print_int(q->capacity, room));
+    } else if (has_item) {
+        resp_bulk(out, q->value);
+    }
+    for (uint32_t i = 0; i < q->items_count; i++) {
+        resp_bulk(out, q->items[i]);
+    }
+    rc =
+        b.error != 0 ? b.error : arena_copy(&req->arena, buf_bytes(&b), &req->run.body);
+    buf_close(&b);
+    return rc;
+}
+
+void run_request_refuse_level(const struct node *n, struct request *req)
+{
+    if (req->origin == REQ_FROM_PEER) {
+        reply_error(req, KV_ENOLEADER, "this node has not heard of the new level yet");
+        return;
+    }
+    reply_error(req, KV_EBADREQUEST,
+                "Redis commands and filters need feature level %d, the cluster has %u; "
+                "run: kvctl cluster upgrade",
+                LEVEL_REDIS, n->map.level);
+}
+
+void run_request_submit(struct node *n, struct request *req)
+{
+    const char *name = rpc_method_name(req->rpc.method);
+    struct run_head head;
+
+    req->run.body = req->rpc.value;
+    if (is_of_nodes(req->rpc.method) && req->origin == REQ_FROM_CONN) {
+        reply_error(req, KV_EBADREQUEST, "%s is for nodes; speak RESP to this port",
+                    name);
+    } else if (req->rpc.options.level == RPC_QUORUM ||
+               req->rpc.options.level == RPC_SESSION) {
+        reply_error(req, KV_EBADREQUEST,
+                    "%s is served at the levels linearizable and stale", name);
+    } else if (n->map_known && n->map.level < LEVEL_REDIS) {
+        run_request_refuse_level(n, req);
+    } else if (!is_of_nodes(req->rpc.method) && bloom_body(req) != 0) {
+        reply_error(req, KV_EBUSY, "no memory for the request; try again");
+    } else if (!run_head_decode(req->run.body, &head)) {
+        reply_error(req, KV_EBADREQUEST, "these are no commands");
+    } else {
+        req->slot = head.slot;
+        req->run.frees = (head.flags & RUN_FREES) != 0;
+        router_submit(n, req);
+    }
+}
+
+bool run_request_failed(const struct request *req, struct rpc_error *out)
+{
+    struct kv_bytes rest = req->run.answers;
+    struct resp_item item;
+
+    while (!is_of_nodes(req->rpc.method) && resp_next(&rest, &item)) {
+        if (item.type == '-') {
+            size_t skip =
+                item.text.len > 4 && memcmp(item.text.data, "ERR ", 4) == 0 ? 4 : 0;
+            bool is_first = item.text.data == req->run.answers.data + 1;
+
+            /* A filter that gets full has taken the items before. */
+            (void)rpc_error_set(out, is_first ? KV_EBADREQUEST : KV_EUNKNOWN,
+                                "%s: %.*s", rpc_method_name(req->rpc.method),
+                                (int)(item.text.len - skip),
+                                (const char *)item.text.data + skip);
+            return true;
+        }
+    }
+    return false;
+}

@@ -1,0 +1,299 @@
+/* tests/server/test_eval_golden.c - runs do what tests/scenarios/eval says.
+ *
+ * A step is commands, or "lua TEXT", a script with the keys k1 k2 and the arguments a1
+ * a2. Its output is the answers, the rows that are written, and what is published.
+ * Before that, it is tried with each read and each piece of memory failing in turn.
+ *
+ *   :db N  :resp N  :pass MS  :row KEY VALUE  :user [ACTIONS PREFIX]...  :anybody
+ *   :lane N SEQ  :reads  :writes  :work (shows that alone)  :faults N (so many at most)
+ */
+#include "tests/server/eval_golden.h"
+
+#include "server/redis/eval/eval_internal.h"
+#include "tests/lib/fault_malloc.h"
+#include "tests/server/fake_eval.h"
+
+struct reader {
+    struct fake_run f; /* First. */
+    struct buf rights, rows, published;
+    uint64_t steps, work;
+    uint32_t faults_max;
+    bool shows_work;
+};
+
+static uint32_t mallocs_left, reads_left; /* The last one fails; 0: none. */
+
+static bool malloc_fails(void)
+{
+    return mallocs_left > 0 && --mallocs_left == 0;
+}
+
+static int failing_get(void *ctx, uint8_t kind, struct kv_bytes key,
+                       struct arena *arena, struct run_row *out)
+{
+    return reads_left > 0 && --reads_left == 0
+               ? KV_EDAMAGED
+               : fake_run_get(ctx, kind, key, arena, out);
+}
+
+static int failing_range(void *ctx, struct run_range *io, struct arena *arena)
+{
+    return reads_left > 0 && --reads_left == 0 ? KV_EDAMAGED
+                                               : fake_run_range(ctx, io, arena);
+}
+
+static bool changes_are_equal(const struct run_key *a, const struct run_key *b)
+{
+    while (a != NULL && b != NULL && kv_bytes_equal(a->named.name, b->named.name) &&
+           kv_bytes_equal(a->row.value, b->row.value)) {
+        a = a->next_changed;
+        b = b->next_changed;
+    }
+    return a == NULL && b == NULL;
+}
+
+/* What is not to be had ends the evaluation with its error, or changes nothing. */
+static void faults_try(struct reader *x, uint32_t *left, int error)
+{
+    struct fake_run *f = &x->f;
+    struct run_result want, got;
+    bool has_failed = true;
+
+    if (x->faults_max == 0 ||
+        run_evaluate(f->run, &f->world, buf_bytes(&f->body), &want) != 0) {
+        return;
+    }
+    for (uint32_t nth = 1; has_failed && nth <= x->faults_max; nth++) {
+        struct run *r;
+        int rc;
+
+        assert_int_equal(run_new(&r), 0);
+        arena_init(&r->arena, 64, 0); /* Nearly all is taken by itself. */
+        *left = nth;
+        rc = run_evaluate(r, &f->world, buf_bytes(&f->body), &got);
+        has_failed = *left == 0;
+        *left = 0;
+        if (rc != 0 || (has_failed && error != KV_ENOMEM)) {
+            assert_true(has_failed);
+            assert_int_equal(rc, error);
+        } else if (got.count != want.count ||
+                   !kv_bytes_equal(got.answers, want.answers) ||
+                   !changes_are_equal(got.changed, want.changed) ||
+                   !effects_are_valid(got.effects) ||
+                   !kv_bytes_equal(got.published, want.published)) {
+            fail_msg("with fault %u, step %llu answers %.*s", nth,
+                     (unsigned long long)x->steps, (int)got.answers.len,
+                     (const char *)got.answers.data);
+        }
+        run_free(r);
+    }
+}
+
+static void row_note(struct reader *x, const struct run_key *k)
+{
+    size_t prefix = run_prefix(x->f.head.db, (char[RUN_PREFIX_BYTES]){0}).len;
+    struct kv_bytes key = k->named.name;
+
+    if (x->rows.len > 100) {
+        return;
+    }
+    book_print(&x->rows, " %s", k->exists ? "put:" : "del:");
+    if (k->named.kind == ROW_KV) {
+        book_text(&x->rows, kv_bytes(key.data + prefix, key.len - prefix));
+    } else {
+        book_print(&x->rows, "(%s)",
+                   k->named.kind == ROW_RECEIPT ? "receipt"
+                   : key.data[0] == 'o'         ? "owner"
+                                                : "bits");
+    }
+    if (k->row.until_ms != 0) {
+        book_print(&x->rows, "+%llums",
+                   (unsigned long long)(k->row.until_ms - x->f.world.now_ms));
+    }
+}
+
+/* One unit at a time, so that the size of steps does not show. */
+static void unit_go(struct reader *x, struct buf *out)
+{
+    struct fake_run *f = &x->f;
+    struct kv_bytes rest;
+    int rc;
+
+    faults_try(x, &reads_left, KV_EDAMAGED);
+    faults_try(x, &mallocs_left, KV_ENOMEM);
+    rc = fake_run_body(f, buf_bytes(&f->body));
+    x->work += f->result.work;
+    if (rc != 0) {
+        book_print(out, " (%s)", kv_err_name(rc));
+        return;
+    }
+    rest = f->result.answers;
+    book_answer(out, &rest);
+    for (const struct run_key *k = f->result.changed; k != NULL; k = k->next_changed) {
+        row_note(x, k);
+    }
+    for (rest = f->result.published; rest.len > 0;) {
+        book_answer(&x->published, &rest);
+    }
+}
+
+static void commands_go(struct reader *x, struct kv_bytes rest, struct buf *out)
+{
+    struct fake_run *f = &x->f;
+    size_t mark = buf_mark(out);
+
+    book_print(out, " ");
+    while (rest.len > 0) {
+        struct kv_bytes unit = rest;
+        struct resp_args a;
+
+        assert_int_equal(resp_split(&rest, &f->arena, &a), 0);
+        rest.len = resp_is(a.v[0], "kvd.exec") ? 0 : rest.len;
+        unit.len -= rest.len;
+        buf_reset(&f->body);
+        run_head_encode(&f->body, &f->head);
+        buf_append_bytes(&f->body, unit);
+        unit_go(x, out);
+        buf_append(out, " ;", rest.len > 0 ? 2 : 0);
+    }
+    if (x->shows_work) {
+        uint64_t unit = 1;
+
+        while (x->work / unit >= 1000) {
+            unit *= 10;
+        }
+        buf_rewind(out, mark);
+        book_print(out, "  work %llu", (unsigned long long)(x->work / unit * unit));
+    } else if (x->rows.len > 0) {
+        book_print(out, "  =>");
+        buf_append_bytes(out, buf_bytes(&x->rows));
+    }
+    if (x->published.len > 0 && !x->shows_work) {
+        book_print(out, "  publishes");
+        buf_append_bytes(out, buf_bytes(&x->published));
+    }
+    book_print(out, "\n");
+}
+
+static void user_set(struct reader *x, const struct book_words *w)
+{
+    buf_reset(&x->rights);
+    for (uint32_t i = 1; i < w->count; i += 2) {
+        struct user_right right = {.prefix = kv_bytes_str(w->v[i + 1])};
+
+        right.actions = (uint16_t)((strchr(w->v[i], 'r') != NULL ? USER_READ : 0) |
+                                   (strchr(w->v[i], 'w') != NULL ? USER_WRITE : 0) |
+                                   (strchr(w->v[i], 'd') != NULL ? USER_DELETE : 0));
+        user_right_append(&x->rights, right);
+    }
+    x->f.world.is_judged = book_is(w->v[0], ":user");
+    x->f.world.user = kv_bytes_str("ann");
+    x->f.world.rights = buf_bytes(&x->rights);
+}
+
+static void direct(struct reader *x, const char *line)
+{
+    struct fake_run *f = &x->f;
+    struct book_words w;
+    uint64_t number;
+
+    book_split(line, &w);
+    number = book_number(w.v[1]);
+    if (book_is(w.v[0], ":db")) {
+        f->head.db = (uint8_t)number;
+    } else if (book_is(w.v[0], ":resp")) {
+        f->head.flags = number == 3 ? RUN_RESP3 : 0;
+    } else if (book_is(w.v[0], ":pass")) {
+        fake_run_pass(f, number);
+    } else if (book_is(w.v[0], ":row")) {
+        fake_run_write(f, &(struct effect){.verb = EFFECT_PUT,
+                                           .kind = ROW_KV,
+                                           .key = kv_bytes_str(w.v[1]),
+                                           .value = kv_bytes(w.v[2], w.len[2])});
+    } else if (book_is(w.v[0], ":user") || book_is(w.v[0], ":anybody")) {
+        user_set(x, &w);
+    } else if (book_is(w.v[0], ":lane")) {
+        f->world.lane = number;
+        f->world.seq = book_number(w.v[2]);
+        f->world.stamp_ms = f->world.now_ms + book_number(w.v[3]);
+    } else if (book_is(w.v[0], ":reads") || book_is(w.v[0], ":writes")) {
+        f->world.may_write = book_is(w.v[0], ":writes");
+    } else if (book_is(w.v[0], ":work")) {
+        x->shows_work = true;
+    } else {
+        assert_string_equal(w.v[0], ":faults");
+        x->faults_max = (uint32_t)number;
+    }
+}
+
+static void step(void *ctx, const char *line, struct buf *out)
+{
+    struct reader *x = ctx;
+    struct buf commands;
+
+    x->f.world.rev = 100 * ++x->steps;
+    x->work = 0;
+    buf_reset(&x->rows);
+    buf_reset(&x->published);
+    if (line[0] == ':') {
+        direct(x, line);
+        return;
+    }
+    buf_init(&commands, BOOK_BYTES);
+    if (strncmp(line, "lua ", 4) == 0) {
+        const char *words[] = {"eval", line + 4, "2", "k1", "k2", "a1", "a2"};
+
+        resp_list((struct resp_out){.buf = &commands}, RESP_ARRAY, 7);
+        for (size_t i = 0; i < KV_ARRAY_COUNT(words); i++) {
+            resp_str((struct resp_out){.buf = &commands}, words[i]);
+        }
+    } else {
+        (void)book_commands(&commands, line);
+    }
+    commands_go(x, buf_bytes(&commands), out);
+    buf_close(&commands);
+}
+
+static void chapter(void **state)
+{
+    struct reader x = {.faults_max = 24};
+
+    fake_run_open(&x.f);
+    x.f.world.get = failing_get;
+    x.f.world.range = failing_range;
+    buf_init(&x.rights, BOOK_BYTES);
+    buf_init(&x.rows, BOOK_BYTES);
+    buf_init(&x.published, BOOK_BYTES);
+    book_read(*state, step, &x);
+    buf_close(&x.rights);
+    buf_close(&x.rows);
+    buf_close(&x.published);
+    fake_run_close(&x.f);
+}
+
+#define CHAPTER(name, file)                  \
+    {                                        \
+#name, chapter, NULL, NULL, (char[]) \
+        {                                    \
+            "run/" file                      \
+        }                                    \
+    }
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        CHAPTER(strings_answer_as_in_redis, "strings"),
+        CHAPTER(keys_and_their_times_answer_as_in_redis, "keys"),
+        CHAPTER(hashes_and_sets_answer_as_in_redis, "members"),
+        CHAPTER(sorted_sets_answer_as_in_redis, "sorted"),
+        CHAPTER(filters_grow_and_tell_of_themselves, "filters"),
+        CHAPTER(units_have_rights_receipts_and_bounds, "units"),
+        CHAPTER(scripts_have_their_libraries, "scripts"),
+        CHAPTER(work_is_counted_by_what_is_done, "work"),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/run_book", tests, NULL, NULL);
+}
