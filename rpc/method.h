@@ -35,7 +35,7 @@ enum method_param {
     P_ONE_IN, /* Of a filter. */
     P_CAPACITY,
     P_ITEMS,
-    P_RUN, /* server/redis/eval/eval.h, server/apply/part.h */
+    P_RUN, /* server/redis/eval/eval.h, server/apply/txn_message.h */
     P_USER,
     P_ROW, /* rpc/user.h, or nil. */
 };

@@ -4,8 +4,8 @@
 #include "rpc/feature_level.h"
 #include "server/apply/fields.h"
 #include "server/node_parts.h"
-#include "server/request/ask.h"
-#include "server/waits.h"
+#include "server/request/subrequest.h"
+#include "server/wait_graph.h"
 
 enum {
     DEADLOCK_PAUSE_MS = 300, /* Between two rounds. */

@@ -1,7 +1,7 @@
 /* server/deadlock.h - the leader of meta looks for deadlocks of locks.
  *
  *   a group's leader ──TELL, once a second, while a wait with `under` is old──► meta
- *   meta ──LIST──► the groups that have told; two rounds go to server/waits.h
+ *   meta ──LIST──► the groups that have told; two rounds go to server/wait_graph.h
  *   meta ──END──► the group of each victim, whose leader proposes LOCK_CANCEL
  *
  * All three are `lock.waits`, a linearizable read. Nothing of it is replicated: `under`

@@ -88,7 +88,7 @@ struct node_config {
     bool trust_data;    /* The data folder is the newest, wherever it lies now. */
     uint32_t level_max; /* Feature levels that it speaks; tests play older versions. */
     bool counts_from_one; /* Revisions of new groups: for tests that use them as places,
-                           * not as server/apply/founding.h says. */
+                           * not as server/apply/initial_rev.h says. */
     uint64_t first_rev;   /* Groups that it founds begin there at least; 0. */
 #ifdef KV_MUTANTS
     uint32_t bug; /* Planted: enum kv_bug in common/base/bug.h; 0: none. */
@@ -183,10 +183,10 @@ struct node {
     struct conns *conns;     /* server/request/conn.c */
     struct forming *forming; /* cluster/forming.c: who belongs to the cluster */
     struct cluster_map *cluster_map; /* cluster/cluster_map.c: where `map` comes from */
-    struct folder *folder;           /* server/cluster/folder.c: is the data a copy? */
+    struct folder *folder;           /* server/cluster/rollback_detect.c: is the data a copy? */
     struct balance *balance;         /* server/cluster/balance.c */
     struct agree *agree;             /* cluster/agree.c: do replicas hold the same? */
-    struct members *members;         /* server/cluster/members.c: who votes */
+    struct members *members;         /* server/cluster/reconcile.c: who votes */
     struct moves *moves;             /* cluster/moves.c: replicas on their way */
     struct news *news;               /* cluster/news.c: groups that others lead */
     struct roster *roster;           /* cluster/roster.c: who comes and who goes */
@@ -205,7 +205,7 @@ struct node {
     struct index_reads *index_reads; /* server/request/index_read.c */
     struct lock_views *lock_views;   /* server/request/lock_view.c */
     struct watches *watches;         /* server/watch/watch.c */
-    struct leaders *leaders;         /* server/watch/leaders.c */
+    struct leaders *leaders;         /* server/cluster/leader_cache.c */
     struct timers *timers;           /* common/util/timers.c: deadlines of the groups */
     struct times *times;             /* server/times.c: what time it is in them */
     struct door *door;               /* server/auth/: NULL without --tls */

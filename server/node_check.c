@@ -1,11 +1,11 @@
 /* server/node_check.c - the accounts of a node, owner by owner. */
 #include "server/cluster/balance.h"
-#include "server/cluster/peers.h"
+#include "server/peer/peers.h"
 #include "server/node.h"
 #include "server/auth/auth.h"
 #include "server/redis/redis.h"
 #include "server/request/conn.h"
-#include "server/request/cross.h"
+#include "server/request/coordinator.h"
 #include "server/request/quorum_read.h"
 #include "server/request/range.h"
 #include "server/request/router.h"

@@ -4,13 +4,13 @@
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/balance.h"
-#include "server/cluster/forming.h"
-#include "server/cluster/members.h"
+#include "server/cluster/bootstrap.h"
+#include "server/cluster/reconcile.h"
 #include "server/node_parts.h"
-#include "server/cluster/peers.h"
-#include "server/cluster/unwanted.h"
+#include "server/peer/peers.h"
+#include "server/cluster/replica_gc.h"
 #include "server/request/router.h"
-#include "server/watch/leaders.h"
+#include "server/cluster/leader_cache.h"
 #include "server/watch/watch.h"
 
 enum {

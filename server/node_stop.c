@@ -3,7 +3,7 @@
 #include "server/request/conn.h"
 #include "server/audit/audit.h"
 #include "server/node_parts.h"
-#include "server/cluster/peers.h"
+#include "server/peer/peers.h"
 #include "server/request/router.h"
 #include "server/times.h"
 #include "storage/failpoint.h"

@@ -192,11 +192,11 @@
       "certainly not done, or unknown")                                                \
     X(forward_reply, PLAIN, "peers_forward.c: before its answer goes back",            \
       "unknown to the client, and done")                                               \
-    X(txn_voted, PLAIN, "group_cross.c: a part is locked, its vote not sent",          \
+    X(txn_voted, PLAIN, "group_txn.c: a part is locked, its vote not sent",          \
       "it votes again, or is dropped")                                                 \
-    X(txn_decided, PLAIN, "group_cross.c: decided, no part was told",                  \
+    X(txn_decided, PLAIN, "group_txn.c: decided, no part was told",                  \
       "the next leader tells them")                                                    \
-    X(txn_ended, PLAIN, "group_cross.c: a part has ended, unanswered",                 \
+    X(txn_ended, PLAIN, "group_txn.c: a part has ended, unanswered",                 \
       "it is carried out once")                                                        \
     /* A clean end. */                                                                 \
     X(stop, PLAIN, "node_stop.c: asked to stop", "as kill -9")                         \

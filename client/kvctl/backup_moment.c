@@ -1,7 +1,7 @@
 /* client/kvctl/backup_moment.c - the revisions up to which a backup holds changes.
  *
  * Below LEVEL_CROSS no transaction has two groups, and any revisions will do that are
- * read close together. From there on the nodes find them (server/request/moment.h).
+ * read close together. From there on the nodes find them (server/request/backup_barrier.h).
  */
 #include <stdio.h>
 

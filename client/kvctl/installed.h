@@ -1,6 +1,6 @@
 /* client/kvctl/installed.h - where the node of a kvd.conf takes clients.
  *
- * Reads the few settings that say so, as server/admin/config_file.c does; what is wrong
+ * Reads the few settings that say so, as server/config/config_file.c does; what is wrong
  * with the others is for kvd to say.
  *
  * Threads:  any; pure.

@@ -236,7 +236,7 @@ static void say(struct buf *b, const char *format, ...)
     buf_append(b, text, (size_t)len);
 }
 
-/* As server/cluster/refound.h reads it. */
+/* As server/cluster/rescue.h reads it. */
 static void plan_write(struct buf *b, const struct rescue_plan *p,
                        const struct rescue_report *reports, uint32_t reports_count,
                        const uint32_t *lost, uint32_t lost_count)

@@ -11,7 +11,7 @@
  *  12  u32  CRC32C of header (this field as 0) and body
  *  16  u64  cluster id
  *
- * Flags mean something in HELLO, FORWARD and STATE only: server/cluster/peers_parts.h.
+ * Flags mean something in HELLO, FORWARD and STATE only: server/peer/peers_parts.h.
  *
  * Bodies, by kind:
  *   HELLO              [host, client_port, peer_port, http_port, zone, features],
@@ -226,7 +226,7 @@ void peer_quorum_answer_encode(struct buf *b, const struct peer_quorum_answer *a
 KV_MUST_CHECK int peer_quorum_answer_decode(struct rpc_decoder *d, struct kv_bytes body,
                                             struct peer_quorum_answer *out);
 
-/* What a replica of the sender held behind an entry (server/cluster/agree.h). */
+/* What a replica of the sender held behind an entry (server/cluster/hash_check.h). */
 struct peer_hash {
     uint32_t group;
     raft_index index;

@@ -9,7 +9,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "server/admin/config.h"
+#include "server/config/config.h"
 #include "server/node.h"
 
 /* What a node has to show for itself. */

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "common/util/address.h"
-#include "server/cluster/forming.h"
+#include "server/cluster/bootstrap.h"
 #include "server/node_parts.h"
 
 /* Each of these returns true, and fills in the texts, if its setting is ignored. */

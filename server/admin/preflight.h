@@ -9,7 +9,7 @@
 #define KV_SERVER_ADMIN_PREFLIGHT_H
 
 #include "rpc/admin/diagnostics.h"
-#include "server/admin/config.h"
+#include "server/config/config.h"
 
 struct preflight {
     char dir[CONFIG_PATH_BYTES]; /* The data directory, or where it will be made. */

@@ -5,7 +5,7 @@
 #include "raft/record.h"
 #include "server/apply/apply_parts.h"
 #include "server/apply/apply_receipt.h"
-#include "server/apply/founding.h"
+#include "server/apply/initial_rev.h"
 #include "server/apply/history.h"
 #include "server/apply/number.h"
 

@@ -3,7 +3,7 @@
  *   other groups   PREPARE: locks, votes ──────────────────► END: writes, or drops
  *   first group                        DECIDE: its own part ─────────► FORGET
  *
- * Rows of ROW_TXN; their values are parts (part.h):
+ * Rows of ROW_TXN; their values are parts (txn_message.h):
  *
  *   'p', id, u8 piece   a prepared part, in one piece or two; a->locks is made of these
  *   'd', id             a decision of which some part may not have heard

@@ -38,7 +38,7 @@ KV_MUST_CHECK int apply_end(struct apply *a, const struct command *c,
                             struct arena *keep, struct apply_result *out);
 KV_MUST_CHECK int apply_forget(struct apply *a, const struct command *c);
 
-/* ---- server/apply/apply_run.c ---- */
+/* ---- server/apply/apply_redis.c ---- */
 
 /* Writes the effects of a RUN. Returns as apply_entry(). */
 KV_MUST_CHECK int apply_run(struct apply *a, const struct command *c,

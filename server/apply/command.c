@@ -5,7 +5,7 @@
 #include "rpc/user.h"
 #include "server/apply/effect.h"
 #include "server/apply/fields.h"
-#include "server/apply/part.h"
+#include "server/apply/txn_message.h"
 
 enum {
     COMMAND_HEAD_BYTES = 4,

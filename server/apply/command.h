@@ -40,8 +40,8 @@
  *   LOCK_CANCEL   u8 flags (1: give back what is held), u16 key bytes, u8 owner bytes,
  *                 key, owner
  *   KV_TXN, TXN_WIDE  the body of server/apply/txn.h
- *   TXN_PREPARE, TXN_DECIDE, TXN_END  a part of server/apply/part.h
- *   TXN_FORGET ids of server/apply/part.h, one behind the other
+ *   TXN_PREPARE, TXN_DECIDE, TXN_END  a part of server/apply/txn_message.h
+ *   TXN_FORGET ids of server/apply/txn_message.h, one behind the other
  *   KV_DELRANGE  u16 keys at most, u16 begin bytes, u16 end bytes, begin, end. Its slot
  *              is any one of the group's: there its result is kept
  *   RUN, RUN_FREES  the body of server/apply/effect.h

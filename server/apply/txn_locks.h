@@ -14,7 +14,7 @@
 #define KV_SERVER_APPLY_TXN_LOCKS_H
 
 #include "server/apply/command.h"
-#include "server/apply/part.h"
+#include "server/apply/txn_message.h"
 
 enum {
     /* Of one group; the same on all replicas. */

@@ -1,6 +1,6 @@
 /* server/apply/txn_rule.h - the decisions that carry a transaction over groups.
  *
- * tests/server/test_cross_model.c goes through every state with them, and shows for
+ * tests/server/test_coordinator_model.c goes through every state with them, and shows for
  * each what breaks without it.
  *
  * Threads:  any.
@@ -8,7 +8,7 @@
 #ifndef KV_SERVER_APPLY_TXN_RULE_H
 #define KV_SERVER_APPLY_TXN_RULE_H
 
-#include "server/apply/part.h"
+#include "server/apply/txn_message.h"
 
 /* A PREPARE or DECIDE meets a lock: may it wait? Who holds locks waits only for younger
  * ones, so there is no circle, and the oldest gets through. */

@@ -3,7 +3,7 @@
 
 #include "common/base/hash.h"
 #include "rpc/feature_level.h"
-#include "server/request/ask.h"
+#include "server/request/subrequest.h"
 
 enum {
     AUDIT_WRITE_MS = 100, /* Between two syncs: they share the disk with the log's. */

@@ -4,7 +4,7 @@
 #include "common/base/err.h"
 #include "server/disk.h"
 #include "server/node_parts.h"
-#include "server/cluster/peers.h"
+#include "server/peer/peers.h"
 #include "server/cluster/placement.h"
 
 struct balance {

@@ -7,9 +7,9 @@
 #include "rpc/feature_level.h"
 #include "common/util/text.h"
 #include "server/apply/apply.h"
-#include "server/cluster/change_parts.h"
-#include "server/cluster/news.h"
-#include "server/cluster/peers.h"
+#include "server/cluster/change_internal.h"
+#include "server/cluster/status_broadcast.h"
+#include "server/peer/peers.h"
 #include "server/node_parts.h"
 #include "server/request/reply.h"
 

@@ -1,7 +1,7 @@
 /* server/cluster/change.h - the next cluster map, as an operator wants it.
  *
  *   cluster.replace ──► leader of `meta` ──change_request()──► MAP_SET in its log ──►
- *   applied: answered; each node adopts the map, and members.h does the work
+ *   applied: answered; each node adopts the map, and reconcile.h does the work
  *
  * Where nothing is to be done the answer comes at once: a request can be repeated.
  *

@@ -4,12 +4,12 @@
 #include "common/util/address.h"
 #include "rpc/feature_level.h"
 #include "common/util/text.h"
-#include "server/cluster/change_parts.h"
+#include "server/cluster/change_internal.h"
 #include "server/cluster/moves.h"
-#include "server/cluster/news.h"
-#include "server/cluster/peers.h"
-#include "server/cluster/refound.h"
-#include "server/cluster/wish.h"
+#include "server/cluster/status_broadcast.h"
+#include "server/peer/peers.h"
+#include "server/cluster/rescue.h"
+#include "server/cluster/desired_config.h"
 #include "server/node_parts.h"
 
 static enum answer refuse_stranger(const struct asked *a, uint32_t node)

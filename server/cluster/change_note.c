@@ -5,7 +5,7 @@
  */
 #include "rpc/feature_level.h"
 #include "common/util/text.h"
-#include "server/cluster/change_parts.h"
+#include "server/cluster/change_internal.h"
 #include "server/node_parts.h"
 
 enum {

@@ -1,8 +1,8 @@
 /* server/cluster/heal.c - who is missed, and by enough others. */
 #include "server/cluster/heal.h"
 
-#include "server/cluster/news.h"
-#include "server/cluster/peers.h"
+#include "server/cluster/status_broadcast.h"
+#include "server/peer/peers.h"
 #include "server/node_parts.h"
 
 bool heal_is_possible(const struct map *map, uint32_t node)

@@ -2,7 +2,7 @@
  *
  *   here ──most voters of `meta` have missed it for map.heal_ms──► away ──heard──► here
  *
- * Time only decides when to ask: the answer is a map like any other, and members.h
+ * Time only decides when to ask: the answer is a map like any other, and reconcile.h
  * takes no majority away for it. A node is never just dropped, so no quorum shrinks by
  * itself. Where two nodes are silent, or all of a zone, it is probably the network, and
  * copying would only add to the trouble.

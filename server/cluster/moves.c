@@ -5,9 +5,9 @@
 
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
-#include "server/cluster/members.h"
-#include "server/cluster/news.h"
-#include "server/cluster/peers.h"
+#include "server/cluster/reconcile.h"
+#include "server/cluster/status_broadcast.h"
+#include "server/peer/peers.h"
 #include "server/node_parts.h"
 
 /* Of a group that is led here. */

@@ -4,7 +4,7 @@
  *   waiting ──its turn──► copying ──has caught up──► voting ──► no move any more
  *
  * A move is a group whose voters are not those that the map wants; nothing else is kept
- * of it. Its leader measures it, news.h brings that to all, and any node can tell.
+ * of it. Its leader measures it, status_broadcast.h brings that to all, and any node can tell.
  *
  * Threads:  loop thread.
  */
@@ -13,7 +13,7 @@
 
 #include "rpc/msg.h"
 #include "rpc/peer/peer.h"
-#include "server/cluster/wish.h"
+#include "server/cluster/desired_config.h"
 #include "server/node.h"
 
 enum {

@@ -5,8 +5,8 @@
 
 #include "common/util/address.h"
 #include "rpc/feature_level.h"
-#include "server/cluster/agree.h"
-#include "server/cluster/peers.h"
+#include "server/cluster/hash_check.h"
+#include "server/peer/peers.h"
 #include "server/node_parts.h"
 
 uint32_t node_position(const struct node *n, uint32_t node)

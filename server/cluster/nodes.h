@@ -5,7 +5,7 @@
  *
  * Addresses. Each node advertises its address in HELLO. Once that HELLO is accepted,
  * the receiver reports the address to clients, and the leader of `meta` writes it to
- * the cluster map (roster.h). Until then --initial-cluster counts for an initial node
+ * the cluster map (node_lifecycle.h). Until then --initial-cluster counts for an initial node
  * with its first data directory, and the map for all others. Addresses only decide
  * where to dial: whether a process is accepted as a node depends on its HELLO alone.
  *

@@ -4,7 +4,7 @@
 #include "common/base/step_size.h"
 #include "server/apply/effect.h"
 #include "server/apply/txn.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 
 enum {
     FILL_LOOK_MS = 20, /* The table is walked no more often than that. */

@@ -2,9 +2,9 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "server/cluster/folder.h"
+#include "server/cluster/rollback_detect.h"
 #include "common/base/step_size.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 
 enum {
     GROUP_BATCH_BLOCK_BYTES = 4096,

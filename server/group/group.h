@@ -195,7 +195,7 @@ bool group_state_is_whole(const struct group *g);
 /* Counters for /metrics. */
 raft_term group_term(const struct group *g);
 
-/* group_cross.c: a DECIDE that nobody waits for may be in the log. */
+/* group_txn.c: a DECIDE that nobody waits for may be in the log. */
 void group_cross_doubt(struct group *g);
 /* All parts have heard this decision. */
 struct try_id;

@@ -2,11 +2,11 @@
  * requests. */
 #include "raft/record.h"
 #include "common/base/step_size.h"
-#include "server/cluster/agree.h"
+#include "server/cluster/hash_check.h"
 #include "server/cluster/cluster_map.h"
 #include "server/audit/audit.h"
 #include "server/auth/auth.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "server/redis/redis.h"
 #include "server/watch/watch.h"
 #include "storage/failpoint.h"

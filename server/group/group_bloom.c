@@ -5,10 +5,10 @@
  * one that seems to have lost its key it asks for a run, which looks again and deletes
  * (server/redis/eval/eval_bloom.c). A group without filters is looked at once per term.
  */
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 
 #include "common/base/step_size.h"
-#include "server/request/ask.h"
+#include "server/request/subrequest.h"
 
 enum {
     BLOOM_LOOK_FILTERS = 16,

@@ -1,6 +1,6 @@
 /* server/group/group_check.c - a group's accounts: what is kept by adding and
  * subtracting is counted anew. */
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 
 /* group_expire() comes in time for it. */
 static void deadline_check(const struct group *g, const struct request *req)

@@ -8,11 +8,11 @@
  * answered later, whichever replica leads then. Its fence and its age are checked
  * again.
  */
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "server/apply/effect.h"
 #include "server/apply/txn.h"
 #include "server/warm.h"
-#include "server/request/busy.h"
+#include "server/request/admission.h"
 
 enum {
     COLD_RANGE_SLACK = 264, /* Rows that state_range() may read behind its last one. */

@@ -1,6 +1,6 @@
 /* server/group/group_command.c - the command that a request becomes. */
 #include "server/cluster/change.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 
 /* The prefixes of a request's command; node_request() has seen that they fit. */
 static void prefixes_of(const struct rpc_options *o, struct command *c)

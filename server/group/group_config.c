@@ -7,8 +7,8 @@
  * One change at a time, in order. A change is always an entry, even if W stays what it
  * is: else a leader that was deposed and does not know it could answer "done".
  */
-#include "server/cluster/members.h"
-#include "server/group/group_parts.h"
+#include "server/cluster/reconcile.h"
+#include "server/group/group_internal.h"
 
 const struct raft_config *group_config(const struct group *g)
 {

@@ -11,16 +11,16 @@
  * second try. That state is known by five rules, which tests/server/test_eval_model.c
  * shows to be enough and each to be needed:
  *
- *   1. Effects of this term's runs are looked up first (ahead.h).
+ *   1. Effects of this term's runs are looked up first (write_overlay.h).
  *   2. A run waits for other entries that may change a key that it reads.
  *   3. A new leader first applies what it has inherited.
  *   4. When the core refuses a proposal, `ahead` is forgotten, and runs wait for apply.
  *   5. What has ended by the entry's time counts as gone, deleted yet or not.
  *
  * A run that meets the lock of a transaction, or a PREPARE that is still in the log, is
- * given up and waits (group_park.c): apply writes its effects whatever is locked.
+ * given up and waits (group_txn_wait.c): apply writes its effects whatever is locked.
  */
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 
 #include "common/base/hash.h"
 #include "rpc/slot.h"

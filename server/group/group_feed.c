@@ -1,7 +1,7 @@
 /* server/group/group_feed.c - one event into the core, the duties of its update out. */
 #include "raft/record.h"
 #include "server/disk.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "storage/failpoint.h"
 
 enum {

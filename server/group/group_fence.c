@@ -24,7 +24,7 @@
 #include "common/base/err.h"
 #include "rpc/slot.h"
 #include "server/group/group_fence_outer.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "server/request/lock_view.h"
 
 enum {

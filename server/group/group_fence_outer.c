@@ -5,7 +5,7 @@
 #include "rpc/feature_level.h"
 #include "rpc/trace.h"
 #include "rpc/waits.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 
 bool group_fence_outer_doubted(const struct request *req, struct command_fence *out)
 {

@@ -10,7 +10,7 @@
  * such read, and gives back what waits for it.
  */
 #include "rpc/token.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 
 enum {
     GROUP_BEHIND_MS = 50, /* Longer behind the leader: it may answer by itself. */

@@ -13,7 +13,7 @@
  * moment. A claim that it has proposed to end gets no acknowledgement any more until
  * that is applied. Time in which the loop did not run counts against no lease.
  */
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 
 #include "common/base/step_size.h"
 #include "server/deadlock.h"

@@ -7,7 +7,7 @@
  */
 #include "rpc/peer/peer.h"
 #include "rpc/slot.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 
 static bool can_answer(const struct group *g)
 {

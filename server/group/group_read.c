@@ -6,10 +6,10 @@
  *
  * Source: diss. §6.4. No leases; a tag is never used twice.
  */
-#include "server/group/group_parts.h"
-#include "server/cluster/peers.h"
+#include "server/group/group_internal.h"
+#include "server/peer/peers.h"
 #include "server/request/range.h"
-#include "server/request/busy.h"
+#include "server/request/admission.h"
 #include "storage/failpoint.h"
 
 #include "common/base/err.h"

@@ -6,7 +6,7 @@
  * until the first receipt that it has seen is due. A group without receipts is looked
  * at once per term and then left alone until it gets one.
  */
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 
 #include "common/base/step_size.h"
 

@@ -12,7 +12,7 @@
  * until the leader's snapshot has replaced all of it. The log is as good as before.
  */
 #include "raft/record.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 
 void group_entry_damaged(struct group *g, raft_index index)
 {

@@ -6,9 +6,9 @@
  * checkpoint is under way, then the log is reset, then the mark is cleared.
  */
 #include "raft/record.h"
-#include "server/cluster/agree.h"
+#include "server/cluster/hash_check.h"
 #include "server/cluster/cluster_map.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "server/watch/watch.h"
 
 /* ---- what an update says ---- */

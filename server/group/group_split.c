@@ -11,7 +11,7 @@
  * Reads stay correct, since the frozen delta hides every row that a part changes.
  */
 #include "raft/record.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 
 enum {
     SPLIT_PART_BYTES = 1024 * 1024, /* A part ends when its delta has this size. */

@@ -1,6 +1,6 @@
 /* server/group/group_store.c - checkpoints, compaction, the tail's front, reading the
  * log. */
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "storage/failpoint.h"
 
 /* ---- reading the log ---- */

@@ -3,7 +3,7 @@
  * server/clock.h says how replicas go on with it, server/times.h how processes do. An
  * empty log begins with the latest time of this node's groups, and the first group of a
  * cluster with the wall clock: so a client's stamp serves for each group. */
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "server/times.h"
 
 uint64_t group_time_ms(const struct group *g)

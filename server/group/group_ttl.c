@@ -10,7 +10,7 @@
  * entries, and keys would stay for longer when it leads. Idempotency keys count as such
  * keys, because they also keep the group from catching up (group_time_flush()).
  */
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 
 #include "common/base/step_size.h"
 

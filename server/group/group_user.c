@@ -4,7 +4,7 @@
  * Only the revision and the size of the table are decided at apply. Two changes that
  * cross may leave a like that names nobody, or a role with likes: both give nothing.
  */
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"

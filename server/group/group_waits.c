@@ -1,6 +1,6 @@
 /* server/group/group_waits.c - a group's leader says who waits for its locks, and gives
  * up the victims of deadlocks (server/deadlock.h). */
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 
 #include <stdlib.h>
 

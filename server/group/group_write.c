@@ -6,10 +6,10 @@
  *     └──deadline──► TIMEOUT (nothing was appended);  not leader──► router
  */
 #include "rpc/feature_level.h"
-#include "server/apply/founding.h"
+#include "server/apply/initial_rev.h"
 #include "server/cluster/change.h"
-#include "server/group/group_parts.h"
-#include "server/request/busy.h"
+#include "server/group/group_internal.h"
+#include "server/request/admission.h"
 
 /* ---- admission ---- */
 

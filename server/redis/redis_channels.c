@@ -10,7 +10,7 @@
 #include "server/redis/redis_internal.h"
 
 #include "server/cluster/nodes.h"
-#include "server/cluster/peers.h"
+#include "server/peer/peers.h"
 #include "server/request/conn.h"
 
 enum {

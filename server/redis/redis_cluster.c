@@ -10,9 +10,9 @@
 #include <stdio.h>
 
 #include "rpc/slot.h"
-#include "server/cluster/forming.h"
+#include "server/cluster/bootstrap.h"
 #include "server/cluster/nodes.h"
-#include "server/cluster/peers.h"
+#include "server/peer/peers.h"
 
 enum {
     /* Then a node is left out, and its neighbours have its part. */

@@ -12,7 +12,7 @@
 
 #include "server/admin/metrics.h"
 #include "server/audit/audit.h"
-#include "server/request/ask.h"
+#include "server/request/subrequest.h"
 
 enum {
     LOCK_REQUEST_WAIT_MS_MAX = 5000, /* Of one request of a series. */

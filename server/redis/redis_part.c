@@ -5,7 +5,7 @@
 #include "server/request/conn.h"
 #include "server/times.h"
 #include "server/stages.h"
-#include "server/request/busy.h"
+#include "server/request/admission.h"
 #include "common/base/prefetch.h"
 
 enum {

@@ -10,7 +10,7 @@
 
 #include "server/apply/fields.h"
 #include "server/node_parts.h"
-#include "server/request/ask.h"
+#include "server/request/subrequest.h"
 #include "server/request/quorum_rule.h"
 
 enum {

@@ -20,9 +20,9 @@
 #include "server/auth/principal.h"
 #include "server/redis/redis.h"
 #include "server/request/conn_rpc.h"
-#include "server/watch/leaders.h"
+#include "server/cluster/leader_cache.h"
 #include "server/watch/watch.h"
-#include "server/request/busy.h"
+#include "server/request/admission.h"
 
 enum {
     CONN_MAGIC = 0x434f4e4e,

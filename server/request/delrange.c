@@ -3,9 +3,9 @@
 
 #include "common/base/err.h"
 #include "server/node_parts.h"
-#include "server/request/ask.h"
+#include "server/request/subrequest.h"
 #include "server/request/reply.h"
-#include "server/request/busy.h"
+#include "server/request/admission.h"
 
 /* One group's step. */
 struct delrange_part {

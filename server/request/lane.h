@@ -7,7 +7,7 @@
  * All lanes count against one number, so no room lies idle but the last piece. An
  * urgent request is refused only when urgent ones have filled that. Pure.
  *
- * Used by:  busy.c, and whoever has a queue of requests.
+ * Used by:  admission.c, and whoever has a queue of requests.
  * Threads:  any.
  */
 #ifndef KV_SERVER_REQUEST_LANE_H

@@ -3,7 +3,7 @@
 
 #include "common/base/err.h"
 #include "server/node_parts.h"
-#include "server/request/ask.h"
+#include "server/request/subrequest.h"
 #include "server/request/reply.h"
 
 /* Lives in the request's arena until the last group has answered. */

@@ -4,7 +4,7 @@
 #include "common/base/err.h"
 #include "common/base/hash.h"
 #include "server/node_parts.h"
-#include "server/request/ask.h"
+#include "server/request/subrequest.h"
 #include "server/request/reply.h"
 
 enum {

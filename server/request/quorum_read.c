@@ -4,11 +4,11 @@
 
 #include "common/base/err.h"
 #include "common/util/idmap.h"
-#include "server/cluster/peers.h"
+#include "server/peer/peers.h"
 #include "server/request/quorum_rule.h"
 #include "server/request/reply.h"
 #include "server/warm.h"
-#include "server/request/busy.h"
+#include "server/request/admission.h"
 
 /* A replica of the group, and what it said last. */
 struct quorum_target {

@@ -5,10 +5,10 @@
 #include "common/base/err.h"
 #include "common/base/step_size.h"
 #include "server/node_parts.h"
-#include "server/request/ask.h"
+#include "server/request/subrequest.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
-#include "server/request/busy.h"
+#include "server/request/admission.h"
 
 /* One group's share. `items` from `at` on are not merged yet. */
 struct range_part {

@@ -9,7 +9,7 @@
 #define KV_SERVER_REQUEST_REPLY_H
 
 #include "common/base/check.h"
-#include "server/apply/part.h"
+#include "server/apply/txn_message.h"
 #include "server/request/request.h"
 
 /* Ends it with an error: word of `code` and a text (printf-like, one line). */

@@ -41,7 +41,7 @@ enum request_phase {
 enum request_origin {
     REQ_FROM_CONN,     /* A client's connection of this node. */
     REQ_FROM_PEER,     /* Another node forwarded it. */
-    REQ_FROM_INTERNAL, /* This node itself (server/request/ask.h). */
+    REQ_FROM_INTERNAL, /* This node itself (server/request/subrequest.h). */
     REQ_FROM_DOOR,     /* A Redis client of this node (server/redis/). */
 };
 
@@ -124,7 +124,7 @@ struct request {
     bool is_write;
     bool is_part;     /* Part of a range: `group` is asked, not the key. */
     bool is_wide;     /* A transaction of several slots, */
-    bool is_cross;    /* and of several groups (cross.h). */
+    bool is_cross;    /* and of several groups (coordinator.h). */
     bool is_local;    /* A read that this replica answers without leading. */
     bool may_be_held; /* A write that is sent again: another node may have done it. */
     uint64_t deadline_ms; /* On the node's clock. */
@@ -204,7 +204,7 @@ void request_fetch_rest(const struct request *req);
 uint32_t request_pool_count(const struct request_pool *p);
 /* Bytes of the budget that they hold. */
 size_t request_pool_bytes(const struct request_pool *p);
-/* Requests that were refused for load, by lane; busy.c counts them. */
+/* Requests that were refused for load, by lane; admission.c counts them. */
 uint64_t *request_pool_refusals(struct request_pool *p);
 
 /* Calls `found` for each request in use. */

@@ -8,15 +8,15 @@
 #include "common/base/err.h"
 #include "common/util/address.h"
 #include "rpc/feature_level.h"
-#include "server/admin/gather.h"
+#include "server/admin/diagnostics_collect.h"
 #include "common/util/idmap.h"
 #include "server/request/index_read.h"
 #include "server/node_parts.h"
-#include "server/watch/leaders.h"
-#include "server/cluster/peers.h"
+#include "server/cluster/leader_cache.h"
+#include "server/peer/peers.h"
 #include "server/request/reply.h"
 #include "server/stages.h"
-#include "server/request/busy.h"
+#include "server/request/admission.h"
 
 enum {
     ROUTER_LISTS = KV_GROUPS_MAX + 1, /* The last one: no map yet. */

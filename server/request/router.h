@@ -55,7 +55,7 @@ uint64_t router_deadline_ms(const struct router *r);
 /* ---- work ---- */
 
 /* Sends one node a request of this node's own, once. Returns the number that its answer
- * will carry (server/admin/gather.h hears it); 0: it cannot be sent. */
+ * will carry (server/admin/diagnostics_collect.h hears it); 0: it cannot be sent. */
 uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
                     uint32_t deadline_ms);
 

@@ -26,7 +26,7 @@
 
 #include "common/base/check.h"
 #include "common/util/buf.h"
-#include "server/admin/config.h"
+#include "server/config/config.h"
 
 struct tls;
 struct uv_step;

@@ -22,7 +22,7 @@
 #include "common/base/check.h"
 #include "common/util/buf.h"
 #include "rpc/limits.h"
-#include "server/admin/config.h"
+#include "server/config/config.h"
 #include "server/uv/uv_sock.h"
 
 struct uv_env;

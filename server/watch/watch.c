@@ -1,12 +1,12 @@
 /* server/watch/watch.c - watches come and go; where they stand. */
 #include "common/base/err.h"
 #include "rpc/slot.h"
-#include "server/cluster/forming.h"
+#include "server/cluster/bootstrap.h"
 #include "server/node_parts.h"
-#include "server/cluster/peers.h"
+#include "server/peer/peers.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
-#include "server/watch/leaders.h"
+#include "server/cluster/leader_cache.h"
 #include "server/watch/watch_parts.h"
 
 /* ---- life ---- */

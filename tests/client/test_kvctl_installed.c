@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "client/kvctl/installed.h"
-#include "server/admin/config.h"
+#include "server/config/config.h"
 
 /* What kvd makes of the file. */
 static const struct config *kvd_reads(const char *text)

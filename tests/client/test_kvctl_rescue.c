@@ -6,9 +6,9 @@
 
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
-#include "server/admin/report.h"
-#include "server/cluster/peers.h"
-#include "server/cluster/refound.h"
+#include "server/cluster/rescue_report.h"
+#include "server/peer/peers.h"
+#include "server/cluster/rescue.h"
 #include "tests/lib/node_net.h"
 
 enum {

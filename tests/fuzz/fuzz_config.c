@@ -7,7 +7,7 @@
 
 #include "common/base/err.h"
 #include "rpc/limits.h"
-#include "server/admin/config.h"
+#include "server/config/config.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

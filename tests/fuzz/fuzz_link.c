@@ -7,9 +7,9 @@
  * RAFT messages built from the bytes, so that their fields are reached at once.
  */
 #include "common/base/err.h"
-#include "server/cluster/forming.h"
+#include "server/cluster/bootstrap.h"
 #include "server/node_parts.h"
-#include "server/cluster/peers_parts.h"
+#include "server/peer/peers_parts.h"
 #include "tests/lib/node_net.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);

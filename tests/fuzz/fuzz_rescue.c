@@ -9,7 +9,7 @@
 #include "common/base/err.h"
 #include "common/base/hash.h"
 #include "raft/record.h"
-#include "server/cluster/refound.h"
+#include "server/cluster/rescue.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

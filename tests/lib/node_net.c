@@ -7,7 +7,7 @@
 #include "common/base/arena.h"
 #include "common/base/err.h"
 #include "server/request/router.h"
-#include "server/watch/leaders.h"
+#include "server/cluster/leader_cache.h"
 
 enum net_kind {
     NET_LINK_CONNECT, /* At the dialled node. */

@@ -1,4 +1,4 @@
-/* tests/server/admin_parts.h - the parts of a node that admin.c, facts.c and metrics.c
+/* tests/server/admin_parts.h - the parts of a node that admin.c, diagnostics.c and metrics.c
  * ask, each with answers that a test sets. No two numbers are alike.
  *
  * The linker takes these and not the real ones. To be included by one .c file.
@@ -7,16 +7,16 @@
 #define KV_TESTS_SERVER_ADMIN_PARTS_H
 
 #include "rpc/feature_level.h"
-#include "server/admin/gather.h"
+#include "server/admin/diagnostics_collect.h"
 #include "server/admin/ignored.h"
 #include "server/admin/metrics.h"
-#include "server/cluster/agree.h"
+#include "server/cluster/hash_check.h"
 #include "server/cluster/balance.h"
-#include "server/cluster/folder.h"
-#include "server/cluster/forming.h"
+#include "server/cluster/rollback_detect.h"
+#include "server/cluster/bootstrap.h"
 #include "server/cluster/moves.h"
 #include "server/cluster/nodes.h"
-#include "server/cluster/peers.h"
+#include "server/peer/peers.h"
 #include "server/auth/auth.h"
 #include "server/node_parts.h"
 #include "server/request/conn.h"

@@ -1,6 +1,6 @@
 /* tests/server/cross_model.h - transactions over groups as states and steps.
  *
- * It follows server/request/cross.c, server/group/group_cross.c and
+ * It follows server/request/coordinator.c, server/group/group_txn.c and
  * server/apply/apply_cross.c, and decides by the real txn_locks.c and txn_rule.h.
  *
  * Each group has one key, whose value says who has written it, in order. A message

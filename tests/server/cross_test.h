@@ -13,7 +13,7 @@
 #include <stdlib.h>
 
 #include "common/base/err.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "tests/server/redis_test.h"
 
 #define OPTION(q, name, to) \

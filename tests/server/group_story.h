@@ -50,7 +50,7 @@
 
 #include "common/base/step_size.h"
 #include "rpc/waits.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "server/redis/eval/eval.h"
 #include "tests/server/txn_test.h"
 

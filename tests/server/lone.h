@@ -14,8 +14,8 @@
 
 #include "rpc/feature_level.h"
 #include "server/cluster/cluster_map.h"
-#include "server/cluster/forming.h"
-#include "server/cluster/peers_parts.h"
+#include "server/cluster/bootstrap.h"
+#include "server/peer/peers_parts.h"
 #include "server/node_parts.h"
 #include "tests/lib/mem_store.h"
 #include "tests/server/said.h"

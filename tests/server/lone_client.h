@@ -15,7 +15,7 @@
 #include <stdlib.h>
 
 #include "rpc/pack.h"
-#include "server/apply/part.h"
+#include "server/apply/txn_message.h"
 #include "server/request/conn.h"
 #include "server/request/router.h"
 #include "tests/server/lone.h"

@@ -15,8 +15,8 @@
 
 #include "common/base/err.h"
 #include "raft/quorum.h"
-#include "server/cluster/members.h"
-#include "server/cluster/peers.h"
+#include "server/cluster/reconcile.h"
+#include "server/peer/peers.h"
 #include "server/node_parts.h"
 #include "tests/lib/node_net.h"
 

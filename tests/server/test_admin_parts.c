@@ -11,7 +11,7 @@
 
 #include "common/base/err.h"
 #include "server/admin/admin.h"
-#include "server/admin/facts.h"
+#include "server/admin/diagnostics.h"
 #include "server/admin/page.h"
 #include "storage/failpoint.h"
 #include "tests/server/admin_parts.h"

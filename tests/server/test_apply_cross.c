@@ -1,5 +1,5 @@
 /* tests/server/test_apply_cross.c - the entries of transactions over groups, in one
- * group. test_cross_model.c has the orders in which they may come. */
+ * group. test_coordinator_model.c has the orders in which they may come. */
 #include "tests/server/txn_test.h"
 
 #include <stdio.h>

@@ -12,7 +12,7 @@
 #include "rpc/slot.h"
 #include "server/apply/command.h"
 #include "server/apply/lock.h"
-#include "server/apply/part.h"
+#include "server/apply/txn_message.h"
 
 #define B(text)                                   \
     {                                             \

@@ -2,7 +2,7 @@
  * seal. */
 #include "rpc/admin/audit_check.h"
 #include "server/audit/audit_internal.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "tests/lib/mem_store_parts.h"
 #include "tests/server/auth_test.h"
 

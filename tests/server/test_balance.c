@@ -9,7 +9,7 @@
 #include "common/base/err.h"
 #include "server/cluster/balance.h"
 #include "server/node_parts.h"
-#include "server/cluster/peers.h"
+#include "server/peer/peers.h"
 #include "server/cluster/placement.h"
 #include "tests/lib/node_net.h"
 

@@ -11,8 +11,8 @@
 #include "rpc/feature_level.h"
 #include "server/cluster/change.h"
 #include "server/cluster/cluster_map.h"
-#include "server/cluster/forming.h"
-#include "server/cluster/peers.h"
+#include "server/cluster/bootstrap.h"
+#include "server/peer/peers.h"
 #include "tests/lib/node_net.h"
 
 /* ---- the next map ---- */

@@ -6,7 +6,7 @@
 #include "common/base/err.h"
 #include "common/base/prng.h"
 #include "server/apply/command.h"
-#include "server/apply/part.h"
+#include "server/apply/txn_message.h"
 #include "server/apply/effect.h"
 #include "tests/lib/machine.h"
 

@@ -13,7 +13,7 @@
 #include "common/base/err.h"
 #include "server/apply/command.h"
 #include "server/apply/effect.h"
-#include "server/apply/part.h"
+#include "server/apply/txn_message.h"
 #include "rpc/user.h"
 #include "tests/lib/machine.h"
 

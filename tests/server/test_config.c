@@ -12,8 +12,8 @@
 #include <unistd.h>
 
 #include "common/base/err.h"
-#include "server/admin/config.h"
-#include "server/admin/config_keys.h"
+#include "server/config/config.h"
+#include "server/config/config_keys.h"
 
 #define THREE "1=127.0.0.1:7410:7411,2=127.0.0.1:7420:7421,3=127.0.0.1:7430:7431"
 

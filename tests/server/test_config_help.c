@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-#include "server/admin/config_keys.h"
+#include "server/config/config_keys.h"
 
 #define HEAD " 2026-12-21 \"kvd " KV_VERSION_STRING "\"\n.nh\n.ad l\n.SH NAME\n"
 

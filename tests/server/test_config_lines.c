@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 #include "common/base/err.h"
-#include "server/admin/config_keys.h"
+#include "server/config/config_keys.h"
 
 #define NO_HOST                                 \
     ": is no host that others can connect to; " \

@@ -1,7 +1,7 @@
 /* tests/server/test_fill.c - fill tokens of whole nodes: who gets one, what ends it. */
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "tests/server/redis_test.h"
 
 #define KEY       "{t}k"

@@ -2,7 +2,7 @@
 #include "tests/server/fake_cluster.h"
 
 #include "common/base/step_size.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 
 /* The store's verbs, with a count of the rows that the loop looked at. */
 static struct store_ops counting;

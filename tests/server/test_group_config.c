@@ -1,5 +1,5 @@
 /* tests/server/test_group_config.c - W changes, replicas learn and vote again. */
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "tests/server/fake_cluster.h"
 
 static void propose(struct fake_world *w, struct fake_node *f,

@@ -1,5 +1,5 @@
 /* tests/server/test_group_eval.c - runs at leaders that change, beside other entries. */
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "tests/server/redis_test.h"
 
 static struct group *leading(struct net *net, const char *key)

@@ -9,7 +9,7 @@
 
 #include "common/base/err.h"
 #include "rpc/token.h"
-#include "server/cluster/forming.h"
+#include "server/cluster/bootstrap.h"
 #include "server/node_parts.h"
 #include "tests/lib/node_net.h"
 

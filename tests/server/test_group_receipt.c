@@ -1,5 +1,5 @@
 /* tests/server/test_group_receipt.c - sessions over leaders, restarts and time. */
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "tests/server/fake_cluster.h"
 
 enum {

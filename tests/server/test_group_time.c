@@ -1,5 +1,5 @@
 /* tests/server/test_group_time.c - keys end in their time, whatever wall clocks say. */
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "tests/server/fake_cluster.h"
 
 enum {

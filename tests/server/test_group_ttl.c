@@ -1,5 +1,5 @@
 /* tests/server/test_group_ttl.c - keys end over leaders, restarts and full disks. */
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "common/base/step_size.h"
 #include "tests/server/fake_cluster.h"
 

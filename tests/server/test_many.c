@@ -12,13 +12,13 @@
 #include "rpc/feature_level.h"
 #include "rpc/pack.h"
 #include "server/admin/admin.h"
-#include "server/admin/report.h"
+#include "server/cluster/rescue_report.h"
 #include "server/apply/command.h"
 #include "server/cluster/change.h"
-#include "server/cluster/members.h"
-#include "server/cluster/peers.h"
+#include "server/cluster/reconcile.h"
+#include "server/peer/peers.h"
 #include "server/node_parts.h"
-#include "server/watch/leaders.h"
+#include "server/cluster/leader_cache.h"
 #include "tests/lib/node_net.h"
 
 enum {

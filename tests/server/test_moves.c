@@ -4,7 +4,7 @@
 
 #include "common/base/step_size.h"
 #include "server/cluster/moves.h"
-#include "server/cluster/news.h"
+#include "server/cluster/status_broadcast.h"
 
 struct seen {
     uint32_t count;

@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
-#include "server/cluster/peers.h"
+#include "server/peer/peers.h"
 #include "server/audit/audit.h"
 #include "server/node_parts.h"
 #include "server/times.h"

@@ -5,8 +5,8 @@
 #include "rpc/feature_level.h"
 #include "server/admin/admin.h"
 #include "server/admin/ignored.h"
-#include "server/cluster/forming.h"
-#include "server/cluster/peers_parts.h"
+#include "server/cluster/bootstrap.h"
+#include "server/peer/peers_parts.h"
 
 /* ---- stories ---- */
 

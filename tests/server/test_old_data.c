@@ -13,7 +13,7 @@
 
 #include "raft/record.h"
 #include "server/apply/command.h"
-#include "server/apply/part.h"
+#include "server/apply/txn_message.h"
 #include "storage/lmdb_env.h"
 #include "tests/lib/store_dir.h"
 

@@ -9,9 +9,9 @@
 
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
-#include "server/cluster/forming.h"
+#include "server/cluster/bootstrap.h"
 #include "server/node_parts.h"
-#include "server/cluster/peers_parts.h"
+#include "server/peer/peers_parts.h"
 #include "server/redis/eval/eval.h"
 #include "tests/lib/node_net.h"
 

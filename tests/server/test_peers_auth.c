@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "server/admin/expiry.h"
-#include "server/cluster/peers_parts.h"
+#include "server/peer/peers_parts.h"
 #include "tests/server/auth_test.h"
 
 static struct net *locked(void)

@@ -1,6 +1,6 @@
 /* tests/server/test_peers_link.c - links of one node: when it dials and gives up, whom
  * it lets in, and each frame that it sends for that. */
-#include "server/watch/leaders.h"
+#include "server/cluster/leader_cache.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/server/lone.h"
 

@@ -1,7 +1,7 @@
 /* tests/server/test_peers_raft.c - what crosses links that are up: Raft's messages,
  * entries that are fetched, requests that are passed on; and the room of each. */
 #include "raft/record.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "tests/server/lone.h"
 
 enum {

@@ -12,7 +12,7 @@
 #include "tests/server/eval_golden.h"
 
 #include "rpc/admin/audit.h"
-#include "server/cluster/forming.h"
+#include "server/cluster/bootstrap.h"
 #include "tests/lib/mem_store_parts.h"
 #include "tests/server/auth_test.h"
 

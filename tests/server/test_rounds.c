@@ -1,20 +1,20 @@
 /* tests/server/test_rounds.c - rounds of questions, ms by ms: for deadlocks, for facts.
  *
- * server/deadlock.c and server/admin/gather.c are real; groups, other nodes and the
+ * server/deadlock.c and server/admin/diagnostics_collect.c are real; groups, other nodes and the
  * clock are the test. This is node 2 of 1 to 4.
  */
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
-#include "server/admin/facts.h"
-#include "server/admin/gather.h"
-#include "server/cluster/peers.h"
+#include "server/admin/diagnostics.h"
+#include "server/admin/diagnostics_collect.h"
+#include "server/peer/peers.h"
 #include "server/deadlock.h"
 #include "server/node_parts.h"
-#include "server/request/ask.h"
-#include "server/request/busy.h"
+#include "server/request/subrequest.h"
+#include "server/request/admission.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
-#include "server/waits.h"
+#include "server/wait_graph.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/server/said.h"
 

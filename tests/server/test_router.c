@@ -9,9 +9,9 @@
 
 #include "common/base/err.h"
 #include "server/node_parts.h"
-#include "server/cluster/peers_parts.h"
+#include "server/peer/peers_parts.h"
 #include "server/request/router.h"
-#include "server/watch/leaders.h"
+#include "server/cluster/leader_cache.h"
 #include "tests/lib/node_net.h"
 
 /* Counts frames by kind and sender, and loses sends that hold one of a kind. */

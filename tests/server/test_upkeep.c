@@ -9,7 +9,7 @@
 #include "common/base/err.h"
 #include "rpc/event.h"
 #include "rpc/slot.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "server/node_parts.h"
 #include "server/upkeep.h"
 #include "tests/lib/node_net.h"

@@ -1,7 +1,7 @@
 /* tests/sim/ambush.c - which fault meets a try, and copies of its messages. */
 #include "tests/sim/ambush.h"
 
-#include "server/request/ask.h"
+#include "server/request/subrequest.h"
 
 enum {
     AMBUSH_DOOM_CALLS = 60, /* To the outside: about the rest of a try. */

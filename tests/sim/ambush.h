@@ -11,7 +11,7 @@
 #ifndef KV_TESTS_SIM_AMBUSH_H
 #define KV_TESTS_SIM_AMBUSH_H
 
-#include "server/apply/part.h"
+#include "server/apply/txn_message.h"
 #include "tests/sim/sim.h"
 
 enum {

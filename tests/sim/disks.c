@@ -3,7 +3,7 @@
 
 #include "raft/quorum.h"
 #include "rpc/feature_level.h"
-#include "server/request/ask.h"
+#include "server/request/subrequest.h"
 #include "tests/lib/mem_store.h"
 
 enum {

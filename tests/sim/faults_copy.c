@@ -1,5 +1,5 @@
 /* tests/sim/faults_copy.c - a data folder comes back as it was some time ago. */
-#include "server/cluster/folder.h"
+#include "server/cluster/rollback_detect.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/sim.h"
 

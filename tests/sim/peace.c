@@ -1,6 +1,6 @@
 /* tests/sim/peace.c - a core of nodes, what it must be able to do, whether it did. */
 #include "server/cluster/heal.h"
-#include "server/cluster/members.h"
+#include "server/cluster/reconcile.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/peace.h"
 

@@ -4,8 +4,8 @@
 #include <inttypes.h>
 
 #include "rpc/feature_level.h"
-#include "server/cluster/members.h"
-#include "server/cluster/refound.h"
+#include "server/cluster/reconcile.h"
+#include "server/cluster/rescue.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/disks.h"

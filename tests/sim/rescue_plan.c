@@ -6,8 +6,8 @@
 #include "client/kvctl/rescue.h"
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
-#include "server/admin/report.h"
-#include "server/cluster/refound.h"
+#include "server/cluster/rescue_report.h"
+#include "server/cluster/rescue.h"
 #include "tests/sim/rescue.h"
 
 enum {

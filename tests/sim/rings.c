@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "tests/sim/holders.h"
 
 enum {

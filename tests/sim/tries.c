@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "common/base/arena.h"
-#include "server/group/group_parts.h"
+#include "server/group/group_internal.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/ambush.h"
 #include "tests/sim/kinds.h"

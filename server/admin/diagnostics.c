@@ -1,0 +1,413 @@
+/* server/admin/diagnostics.c - each part of the node is asked for its facts. */
+#include "server/admin/diagnostics.h"
+
+#include "common/base/err.h"
+#include "common/util/address.h"
+#include "rpc/feature_level.h"
+#include "server/admin/ignored.h"
+#include "server/cluster/hash_check.h"
+#include "server/cluster/bootstrap.h"
+#include "server/cluster/moves.h"
+#include "server/peer/peers.h"
+#include "server/node_parts.h"
+#include "server/request/conn.h"
+#include "server/stages.h"
+#include "server/upkeep.h"
+
+_Static_assert((int)FACTS_STAGES == (int)TRACE_STAGES, "stages are copied in order");
+_Static_assert((int)FACTS_SLOW_MAX >= (int)STAGES_SLOWEST, "all of them fit");
+
+/* A report on its way. After memory was missing once, nothing of it is used. */
+struct making {
+    struct node *node;
+    struct arena *arena;
+    bool has_failed;
+};
+
+/* Zeroed; NULL: no memory. */
+static void *take(struct making *m, size_t count, size_t size)
+{
+    void *items = arena_zalloc(m->arena, (count + 1) * size);
+
+    m->has_failed = m->has_failed || items == NULL;
+    return items;
+}
+
+static const char *text_of(struct making *m, struct kv_bytes bytes)
+{
+    char *text = take(m, bytes.len, 1);
+
+    if (text != NULL && bytes.len > 0) {
+        memcpy(text, bytes.data, bytes.len);
+    }
+    return text;
+}
+
+static struct facts_ids ids_of(struct making *m, const uint32_t *from, uint32_t count)
+{
+    uint32_t *ids = count == 0 ? NULL : take(m, count, sizeof *ids);
+
+    if (ids == NULL) {
+        return (struct facts_ids){0};
+    }
+    memcpy(ids, from, count * sizeof *ids);
+    return (struct facts_ids){ids, count};
+}
+
+/* ---- replicas ---- */
+
+static struct facts_ids nodes_of(struct making *m, group_id group,
+                                 const raft_id *replicas, uint32_t count)
+{
+    uint32_t nodes[RAFT_REPLICAS_MAX];
+
+    for (uint32_t i = 0; i < count; i++) {
+        nodes[i] = node_of_replica(m->node, group, replicas[i]);
+    }
+    return ids_of(m, nodes, count);
+}
+
+static struct facts_ids uncounted_of(struct making *m, group_id group,
+                                     const struct raft_status *status)
+{
+    raft_id replicas[RAFT_REPLICAS_MAX];
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < status->peers_count; i++) {
+        const struct raft_peer_status *p = &status->peers[i];
+
+        if (p->amnesiac || p->in_snapshot || (p->active_ms != 0 && !p->has_state)) {
+            replicas[count++] = p->id;
+        }
+    }
+    return nodes_of(m, group, replicas, count);
+}
+
+static void replica_fill(struct making *m, const struct group *g,
+                         struct facts_replica *out)
+{
+    const struct node *n = m->node;
+    const struct raft_config *c = group_config(g);
+    group_id id = group_id_get(g);
+    uint64_t age_ms = group_age_ms(g);
+    struct raft_status status;
+    struct group_stats stats;
+
+    group_raft_status(g, &status);
+    group_stats_get(g, &stats);
+    *out = (struct facts_replica){
+        .group = id,
+        .term = status.term,
+        .leader = group_leader_node(g),
+        .leader_ms = n->now_ms - KV_MAX(stats.leader_since_ms, n->start_ms),
+        .last = status.last.index,
+        .commit = status.commit,
+        .applied = status.applied,
+        .age_ms = age_ms == RPC_AGE_UNKNOWN ? 0 : age_ms,
+        .is_unaged = age_ms == RPC_AGE_UNKNOWN,
+        .is_damaged = status.impaired || stats.state_lost || group_halted(g) != 0,
+        .is_doubtful = status.doubtful,
+        .bytes = group_state_meta(g)->rows_bytes,
+        .voters = nodes_of(m, id, c->voters, c->voters_count),
+        .voters_old = nodes_of(m, id, c->voters_old, c->voters_old_count),
+        .w = c->w,
+        .w_old = c->w_old,
+        .uncounted = uncounted_of(m, id, &status),
+    };
+}
+
+static void replicas_fill(struct making *m, struct facts *f)
+{
+    const struct node *n = m->node;
+    struct facts_replica *replicas = take(m, n->groups_end, sizeof *replicas);
+
+    for (group_id id = 0; replicas != NULL && id < n->groups_end; id++) {
+        if (n->groups[id] != NULL) {
+            replica_fill(m, n->groups[id], &replicas[f->replicas_count++]);
+        }
+    }
+    f->replicas = replicas;
+}
+
+/* ---- the rest of a node ---- */
+
+static void peers_fill(struct making *m, struct facts *f)
+{
+    const struct node *n = m->node;
+    struct facts_peer *peers = take(m, n->map.nodes_count, sizeof *peers);
+
+    for (uint32_t i = 0; peers != NULL && i < n->map.nodes_count; i++) {
+        uint32_t id = n->map.nodes[i].id;
+
+        if (id != n->config.id) {
+            peers[f->peers_count++] =
+                (struct facts_peer){.id = id,
+                                    .is_heard = peers_is_responsive(n, id),
+                                    .silent_ms = peers_silent_ms(n, id),
+                                    .trouble = peers_trouble(n, id)};
+        }
+    }
+    f->peers = peers;
+}
+
+static void membership_fill(struct making *m, struct facts *f)
+{
+    const struct node *n = m->node;
+    struct ignored_setting settings[FACTS_IGNORED_MAX];
+    uint32_t foreign[PEERS_FOREIGN_MAX];
+    uint32_t count = ignored_find(n, settings);
+    struct facts_ignored *ignored = take(m, count, sizeof *ignored);
+
+    for (uint32_t i = 0; ignored != NULL && i < count; i++) {
+        ignored[i] = (struct facts_ignored){
+            settings[i].name, text_of(m, kv_bytes_str(settings[i].what)),
+            text_of(m, kv_bytes_str(settings[i].command))};
+    }
+    f->ignored = ignored;
+    f->ignored_count = count;
+    count = peers_foreign(n, foreign);
+    f->foreign = ids_of(m, foreign, count);
+    for (uint32_t i = 0; i < n->config.nodes_count; i++) {
+        f->listens_on_all |= n->config.nodes[i].id == n->config.id &&
+                             address_is_wildcard(n->config.nodes[i].host);
+    }
+}
+
+static void disk_fill(struct node *n, struct facts *f)
+{
+    struct store_stats store;
+    struct upkeep_stats upkeep;
+
+    n->store->ops->stats(n->store, &store);
+    upkeep_stats_get(n->upkeep, &upkeep);
+    f->log_bytes = store.log_bytes;
+    f->log_quota_bytes = store.log_bytes_max;
+    f->state_bytes = store.state_bytes;
+    f->state_quota_bytes = store.state_bytes_max;
+    f->is_full = disk_no_space(n->disk) || store.state_full;
+    f->scrub_bytes_per_s = n->config.scrub_bytes_per_s;
+    f->scrub_rounds = upkeep.scrub_rounds;
+    f->damages = upkeep.damages;
+    f->differing = agree_disputed(n);
+}
+
+static void door_fill(struct making *m, struct facts *f)
+{
+    struct env *env = m->node->env;
+    struct env_tls tls;
+
+    f->door = m->node->config.door;
+    if (env->ops->tls != NULL && env->ops->tls(env, &tls)) {
+        f->tls_cluster = text_of(m, kv_bytes_str(tls.own.cluster));
+        f->cert_until_at_ms = tls.own.until_ms;
+        f->authority_until_at_ms = tls.authority_until_ms;
+        f->public_until_at_ms = tls.public_until_ms;
+        f->cert_warn_ms = tls.warnings.own_ms;
+        f->authority_warn_ms = tls.warnings.authority_ms;
+        f->public_warn_ms = tls.warnings.public_ms;
+        f->is_intermediate_first = tls.warnings.is_intermediate_first;
+    }
+}
+
+static void slow_fill(struct making *m, struct facts *f)
+{
+    struct stages_slow slowest[STAGES_SLOWEST];
+    uint32_t count = stages_slowest(m->node, slowest);
+    struct facts_slow *slow = take(m, count, sizeof *slow);
+
+    for (uint32_t i = 0; slow != NULL && i < count; i++) {
+        slow[i] =
+            (struct facts_slow){.ago_ms = m->node->now_ms - slowest[i].end_ms,
+                                .method = rpc_method_name(slowest[i].method),
+                                .group = slowest[i].group,
+                                .trace = text_of(m, kv_bytes_str(slowest[i].trace_id))};
+        for (uint32_t stage = 0; stage < TRACE_STAGES; stage++) {
+            slow[i].us[stage] = slowest[i].us[stage];
+        }
+    }
+    f->slow = slow;
+    f->slow_count = count;
+}
+
+static void own_fill(struct making *m, struct facts *f)
+{
+    struct node *n = m->node;
+    struct conns_stats conns;
+
+    conns_stats_get(n->conns, &conns);
+    *f = (struct facts){.id = n->config.id,
+                        .version = KV_VERSION_STRING,
+                        .level = n->map.level,
+                        .level_max = n->config.level_max,
+                        .epoch = n->map.epoch,
+                        .uptime_ms = n->now_ms - n->start_ms,
+                        .is_stopping = n->phase == NODE_STOPPING,
+                        .wants_to_lead = n->config.wants_to_lead,
+                        .wall_at_ms = n->env->ops->wall_ms(n->env),
+                        .connections = conns.open,
+                        .connections_max = n->config.max_connections};
+    if (n->env->ops->machine != NULL) {
+        n->env->ops->machine(n->env, f);
+    }
+    disk_fill(n, f);
+    door_fill(m, f);
+    stages_facts(n, f);
+    slow_fill(m, f);
+    membership_fill(m, f);
+    peers_fill(m, f);
+    replicas_fill(m, f);
+}
+
+/* ---- the map ---- */
+
+/* This node is among them also before it has a map, and after it has left that. */
+static void nodes_fill(struct making *m, uint32_t count, struct facts_report *r)
+{
+    const struct node *n = m->node;
+    const struct node_address *own = node_address_find(n, n->config.id);
+    uint32_t at;
+
+    r->nodes = take(m, count + 1, sizeof *r->nodes);
+    if (r->nodes == NULL) {
+        return;
+    }
+    for (; r->nodes_count < count; r->nodes_count++) {
+        const struct map_node *node = &n->map.nodes[r->nodes_count];
+
+        r->nodes[r->nodes_count] = (struct facts_node){.id = node->id,
+                                                       .host = node->host,
+                                                       .zone = node->zone,
+                                                       .client_port = node->client_port,
+                                                       .http_port = node->http_port,
+                                                       .state = node->state,
+                                                       .is_reader = node->is_reader};
+    }
+    if (facts_node_find(r, n->config.id) != NULL) {
+        return;
+    }
+    for (at = r->nodes_count++; at > 0 && r->nodes[at - 1].id > n->config.id; at--) {
+        r->nodes[at] = r->nodes[at - 1];
+    }
+    r->nodes[at] = (struct facts_node){.id = n->config.id, .zone = n->config.zone};
+    if (own != NULL) {
+        r->nodes[at].host = own->host;
+        r->nodes[at].client_port = own->client_port;
+        r->nodes[at].http_port = own->http_port;
+    }
+}
+
+static void groups_fill(struct making *m, struct facts_report *r)
+{
+    const struct map *map = &m->node->map;
+    struct facts_group *groups = take(m, map->groups_count + 1, sizeof *groups);
+    uint16_t slots[KV_GROUPS_MAX] = {0};
+
+    if (groups == NULL) {
+        return;
+    }
+    for (uint32_t slot = 0; slot < KV_SLOTS; slot++) {
+        if (map->slots[slot] < KV_GROUPS_MAX) {
+            slots[map->slots[slot]]++;
+        }
+    }
+    r->groups = groups;
+    r->groups_count = 1; /* meta */
+    for (uint32_t i = 0; i < map->groups_count; i++) {
+        const struct map_group *g = &map->groups[i];
+        uint32_t nodes[KV_REPLICAS_MAX];
+
+        for (uint32_t k = 0; k < g->replicas_count; k++) {
+            nodes[k] = g->replicas[k].node;
+        }
+        if (g->id != NODE_META_GROUP) {
+            groups[r->groups_count++] =
+                (struct facts_group){.id = g->id,
+                                     .slots = slots[g->id],
+                                     .wanted = ids_of(m, nodes, g->replicas_count)};
+        }
+    }
+}
+
+static void moves_fill(struct making *m, struct facts_report *r)
+{
+    const struct node *n = m->node;
+    struct facts_move *moves = take(m, n->map.groups_count + 1, sizeof *moves);
+    group_id group = 0;
+    struct move move;
+
+    while (moves != NULL && moves_next(n, &group, &move)) {
+        const struct rpc_move *told = &move.told;
+
+        moves[r->moves_count++] =
+            (struct facts_move){.group = told->group,
+                                .state = moves_state_word(move.state),
+                                .why = text_of(m, told->why),
+                                .age_ms = told->age_ms,
+                                .bytes = told->bytes,
+                                .copied = told->copied,
+                                .from = ids_of(m, told->from, told->from_count),
+                                .to = ids_of(m, told->to, told->to_count)};
+    }
+    r->moves = moves;
+}
+
+/* When the first of the groups here began; 0: none says it. */
+static uint64_t founded_at_ms(const struct node *n)
+{
+    uint64_t first_ms = UINT64_MAX;
+    struct group_stats stats;
+
+    for (group_id id = 0; id < n->groups_end; id++) {
+        if (n->groups[id] != NULL) {
+            group_stats_get(n->groups[id], &stats);
+            first_ms =
+                stats.founded_ms == 0 ? first_ms : KV_MIN(first_ms, stats.founded_ms);
+        }
+    }
+    return first_ms == UINT64_MAX ? 0 : first_ms;
+}
+
+static void notes_fill(struct making *m, struct facts_report *out)
+{
+    const struct map *map = &m->node->map;
+    struct facts_note *notes = arena_alloc(m->arena, MAP_NOTES_COUNT * sizeof *notes);
+
+    m->has_failed |= notes == NULL;
+    out->keeps_notes = map->level >= LEVEL_NOTES;
+    out->is_restoring = map->closed != 0;
+    out->notes = notes;
+    for (enum map_note i = 0; notes != NULL && i < MAP_NOTES_COUNT; i++) {
+        if (map->notes_ms[i] != 0) {
+            notes[out->notes_count++] =
+                (struct facts_note){map_note_name(i), map->notes_ms[i]};
+        }
+    }
+}
+
+int facts_own_report(struct node *n, bool is_whole, struct arena *arena,
+                     struct facts_report *out)
+{
+    struct making m = {.node = n, .arena = arena};
+    struct facts_node *own;
+
+    is_whole = is_whole && n->map_known;
+    *out = (struct facts_report){.cluster = forming_cluster_told(n),
+                                 .epoch = n->map.epoch,
+                                 .level = n->map.level,
+                                 .asked = n->config.id,
+                                 .wall_at_ms = n->env->ops->wall_ms(n->env),
+                                 .founded_at_ms = founded_at_ms(n)};
+    nodes_fill(&m, is_whole ? n->map.nodes_count : 0, out);
+    if (m.has_failed) {
+        return KV_ENOMEM;
+    }
+    own = facts_node_find(out, n->config.id);
+    own->answer = FACTS_GIVEN;
+    own_fill(&m, &own->facts);
+    if (is_whole) {
+        groups_fill(&m, out);
+        moves_fill(&m, out);
+        notes_fill(&m, out);
+    }
+    return m.has_failed ? KV_ENOMEM : 0;
+}

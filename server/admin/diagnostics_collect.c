@@ -1,0 +1,347 @@
+/* server/admin/diagnostics_collect.c - rounds of cluster.facts, and the newest report. */
+#include "server/admin/diagnostics_collect.h"
+
+#include "common/base/err.h"
+#include "rpc/feature_level.h"
+#include "server/admin/diagnostics.h"
+#include "server/peer/peers.h"
+#include "server/node_parts.h"
+#include "server/request/reply.h"
+#include "server/request/router.h"
+#include "server/request/admission.h"
+
+enum {
+    GATHER_BLOCK_BYTES = 16 * 1024,
+    GATHER_REPORT_BYTES_MAX = KV_RESPONSE_BYTES_MAX - 1024,
+};
+
+static const struct {
+    uint32_t every_ms, for_ms;
+} lookers[GATHER_LOOKERS] = {
+#define LOOKER_ROW(name, every_ms, for_ms) [name] = {(every_ms), (for_ms)},
+    GATHER_LOOKER_MAP(LOOKER_ROW)
+#undef LOOKER_ROW
+};
+
+/* Another node in a round. */
+struct gather_ask {
+    uint32_t node;
+    uint64_t id; /* Of the question; 0: no answer is awaited. */
+    enum facts_answer answer;
+    int64_t clock_ms;
+    uint64_t trip_ms;
+    const struct facts *facts; /* FACTS_GIVEN */
+};
+
+/* Requests wait only while is_asking. */
+struct gather {
+    bool is_asking;
+    uint64_t begin_ms; /* Of the last round, */
+    uint64_t begin_us;
+    uint64_t wake_ms; /* is_asking: it ends, or a request cannot wait any longer. */
+    struct gather_ask asks[KV_NODES_MAX];
+    uint32_t asks_count;
+    uint32_t awaited;
+    struct arena heard; /* Their facts. */
+    struct request_list waiting;
+
+    uint64_t looks_until_ms[GATHER_LOOKERS];
+    bool has_newest;
+    uint64_t newest_ms;
+    struct facts_report newest;
+    struct arena newest_arena;
+};
+
+/* ---- life ---- */
+
+/* NULL: no memory. */
+static struct gather *gather_get(struct node *n)
+{
+    if (n->gather == NULL) {
+        n->gather = kv_mem_zalloc(sizeof *n->gather);
+        if (n->gather != NULL) {
+            arena_init(&n->gather->heard, GATHER_BLOCK_BYTES, FACTS_ARENA_BYTES);
+            arena_init(&n->gather->newest_arena, GATHER_BLOCK_BYTES, FACTS_ARENA_BYTES);
+        }
+    }
+    return n->gather;
+}
+
+void gather_free(struct node *n)
+{
+    struct gather *g = n->gather;
+
+    if (g == NULL) {
+        return;
+    }
+    while (g->waiting.head != NULL) {
+        reply_error(request_list_pop(&g->waiting), KV_ENOLEADER,
+                    "the node has stopped");
+    }
+    arena_close(&g->heard);
+    arena_close(&g->newest_arena);
+    kv_mem_free(g);
+    n->gather = NULL;
+}
+
+/* When the next round begins for those who look; UINT64_MAX: nobody does. */
+static uint64_t renew_ms(const struct gather *g, uint64_t now_ms)
+{
+    uint64_t first = UINT64_MAX;
+
+    for (uint32_t i = 0; i < GATHER_LOOKERS; i++) {
+        if (now_ms < g->looks_until_ms[i]) {
+            first =
+                KV_MIN(first, g->begin_ms == 0 ? 0 : g->begin_ms + lookers[i].every_ms);
+        }
+    }
+    return first;
+}
+
+/* ---- reports ---- */
+
+/* What this node knows and what `g` (may be NULL) has heard, in a new buffer. */
+static void report_make(struct node *n, const struct gather *g, bool is_whole,
+                        struct buf *out)
+{
+    struct facts_report report;
+    struct arena arena;
+
+    buf_init(out, GATHER_REPORT_BYTES_MAX);
+    arena_init(&arena, GATHER_BLOCK_BYTES, FACTS_ARENA_BYTES);
+    out->error = facts_own_report(n, is_whole, &arena, &report);
+    for (uint32_t i = 0; out->error == 0 && g != NULL && i < g->asks_count; i++) {
+        const struct gather_ask *ask = &g->asks[i];
+        struct facts_node *node = facts_node_find(&report, ask->node);
+
+        if (node != NULL) { /* Else it has left meanwhile. */
+            node->answer = ask->answer;
+            node->clock_ms = ask->clock_ms;
+            node->trip_ms = ask->trip_ms;
+            node->facts = ask->facts != NULL ? *ask->facts : (struct facts){0};
+        }
+    }
+    if (out->error == 0) {
+        facts_encode(out, &report);
+    }
+    arena_close(&arena);
+}
+
+static void report_send(struct request *req, const struct buf *report)
+{
+    struct rpc_at at = {.node = req->node->config.id, .level = RPC_LINEARIZABLE};
+    struct buf b;
+
+    if (report->error != 0 || !reply_has_room(req)) {
+        reply_error(req, KV_EBUSY, "no room for the report; try again");
+        return;
+    }
+    buf_init(&b, KV_RESPONSE_BYTES_MAX);
+    rpc_reply_get(&b, 0, &at, &(struct rpc_item){.value = buf_bytes(report)});
+    node_reply_encoded(req, &b);
+    buf_close(&b);
+}
+
+static void report_send_all(struct request_list *l, const struct buf *report)
+{
+    while (l->head != NULL) {
+        report_send(request_list_pop(l), report);
+    }
+}
+
+/* ---- a round ---- */
+
+/* `n->gather` may be gone afterwards. */
+static void round_end(struct node *n)
+{
+    struct gather *g = n->gather;
+    struct buf report;
+
+    report_make(n, g, true, &report);
+    g->is_asking = false;
+    g->asks_count = 0;
+    arena_close(&g->heard);
+    report_send_all(&g->waiting, &report);
+    if (renew_ms(g, n->now_ms) == UINT64_MAX) {
+        gather_free(n);
+    } else if (report.error == 0) {
+        arena_reset(&g->newest_arena);
+        g->has_newest =
+            facts_decode(buf_bytes(&report), &g->newest_arena, &g->newest) == 0;
+        g->newest_ms = n->now_ms;
+    }
+    buf_close(&report);
+}
+
+static void round_begin(struct node *n)
+{
+    struct gather *g = n->gather;
+    struct rpc_request q;
+    struct buf b;
+
+    rpc_request_init(&q, RPC_CLUSTER_FACTS, 0);
+    buf_init(&b, 256);
+    rpc_request_encode(&b, &q);
+    g->is_asking = true;
+    g->begin_ms = n->now_ms;
+    g->begin_us = node_clock_us(n);
+    g->wake_ms = n->now_ms + GATHER_ROUND_MS;
+    g->awaited = 0;
+    for (uint32_t i = 0; b.error == 0 && i < n->map.nodes_count; i++) {
+        struct gather_ask ask = {.node = n->map.nodes[i].id};
+
+        if (ask.node == n->config.id || !peers_is_up(n, ask.node)) {
+            continue;
+        }
+        if (peers_level(n, ask.node) >= LEVEL_USERS) {
+            ask.id = router_ask(n, ask.node, buf_bytes(&b), GATHER_ROUND_MS);
+        } else if (peers_is_responsive(n, ask.node)) {
+            ask.answer = FACTS_NO_MORE; /* It would only refuse the question. */
+        }
+        g->awaited += ask.id != 0;
+        g->asks[g->asks_count++] = ask;
+    }
+    buf_close(&b);
+}
+
+static void ask_end(struct node *n, struct gather_ask *ask, struct kv_bytes tail)
+{
+    struct gather *g = n->gather;
+    uint64_t wall_ms = n->env->ops->wall_ms(n->env);
+    const struct facts_node *node;
+    struct facts_report report;
+    struct rpc_reply reply;
+
+    if (rpc_reply_decode_tail(&n->decoder, tail, RPC_CLUSTER_FACTS, &reply) != 0) {
+        return;
+    }
+    if (reply.error == KV_EBADREQUEST) {
+        ask->answer = FACTS_NO_MORE;
+    }
+    if (reply.error != 0 || facts_decode(reply.value, &g->heard, &report) != 0) {
+        return;
+    }
+    node = facts_node_find(&report, ask->node);
+    if (node != NULL && node->answer == FACTS_GIVEN) {
+        ask->answer = FACTS_GIVEN;
+        ask->facts = &node->facts;
+        ask->trip_ms = (node_clock_us(n) - g->begin_us + 999) / 1000;
+        ask->clock_ms = (int64_t)(node->facts.wall_at_ms - wall_ms + ask->trip_ms / 2);
+    }
+}
+
+bool gather_heard(struct node *n, uint32_t node, uint64_t id, struct kv_bytes tail)
+{
+    struct gather *g = n->gather;
+
+    for (uint32_t i = 0; g != NULL && id != 0 && i < g->asks_count; i++) {
+        if (g->asks[i].node == node && g->asks[i].id == id) {
+            g->asks[i].id = 0;
+            ask_end(n, &g->asks[i], tail);
+            if (--g->awaited == 0) {
+                round_end(n);
+            }
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- who looks ---- */
+
+void gather_request(struct node *n, struct request *req)
+{
+    struct gather *g;
+    struct buf report;
+
+    if (req->origin == REQ_FROM_PEER || !req->rpc.options.forward) {
+        report_make(n, NULL, req->origin != REQ_FROM_PEER, &report);
+        report_send(req, &report);
+        buf_close(&report);
+        return;
+    }
+    g = gather_get(n);
+    if (g == NULL || g->waiting.count >= GATHER_WAITING_MAX) {
+        busy_reply(req, GATHER_WAITING_MAX,
+                   "too many wait for the nodes' facts; try again");
+        return;
+    }
+    if (!g->is_asking) {
+        round_begin(n);
+    }
+    /* With less time than a round it gets what is there, while its client listens. */
+    req->deadline_ms -= (req->deadline_ms - n->now_ms) / 4;
+    g->wake_ms = KV_MIN(g->wake_ms, req->deadline_ms);
+    request_move(req, REQ_WAITING);
+    request_list_push(&g->waiting, req);
+    if (g->awaited == 0) {
+        round_end(n);
+    }
+}
+
+const struct facts_report *gather_newest(struct node *n, enum gather_looker who,
+                                         uint64_t *out_age_ms)
+{
+    uint64_t now_ms = KV_MAX(n->now_ms, n->env->ops->now_ms(n->env));
+    struct gather *g = gather_get(n);
+
+    *out_age_ms = 0;
+    if (g == NULL) {
+        return NULL;
+    }
+    g->looks_until_ms[who] = now_ms + lookers[who].for_ms;
+    if (!g->has_newest) {
+        return NULL;
+    }
+    *out_age_ms = now_ms - g->newest_ms;
+    return &g->newest;
+}
+
+/* ---- time ---- */
+
+/* Answers those whose deadline comes before the round's end. */
+static void waiting_expire(struct node *n)
+{
+    struct gather *g = n->gather;
+    struct request_list late;
+    struct buf report;
+
+    g->wake_ms = g->begin_ms + GATHER_ROUND_MS;
+    late = request_list_expire(&g->waiting, n->now_ms, &g->wake_ms);
+    report_make(n, g, true, &report);
+    report_send_all(&late, &report);
+    buf_close(&report);
+}
+
+void gather_tick(struct node *n)
+{
+    struct gather *g = n->gather;
+
+    if (g == NULL || n->now_ms < gather_deadline_ms(n)) {
+        return;
+    }
+    if (!g->is_asking && renew_ms(g, n->now_ms) == UINT64_MAX) {
+        gather_free(n);
+        return;
+    }
+    if (!g->is_asking) {
+        round_begin(n);
+    }
+    if (g->awaited == 0 || n->now_ms >= g->begin_ms + GATHER_ROUND_MS) {
+        round_end(n);
+    } else if (n->now_ms >= g->wake_ms) {
+        waiting_expire(n);
+    }
+}
+
+uint64_t gather_deadline_ms(const struct node *n)
+{
+    const struct gather *g = n->gather;
+    uint64_t due_ms;
+
+    if (g == NULL || g->is_asking) {
+        return g == NULL ? UINT64_MAX : g->wake_ms;
+    }
+    due_ms = renew_ms(g, n->now_ms);
+    return due_ms == UINT64_MAX ? n->now_ms : KV_MAX(due_ms, n->now_ms);
+}

@@ -1,0 +1,64 @@
+/* server/apply/apply_redis.c - the effects of a run: written as they are, without a
+ * condition. The leader has evaluated later runs on top of them already. */
+#include "common/base/err.h"
+#include "server/apply/apply_parts.h"
+#include "server/apply/apply_receipt.h"
+#include "server/apply/effect.h"
+#include "server/apply/history.h"
+
+static int value_of(struct apply *a, const struct effect *e, struct kv_bytes *out)
+{
+    struct row old = {0};
+    int rc;
+
+    *out = e->value;
+    if (e->verb == EFFECT_PUT) {
+        return 0;
+    }
+    rc = state_get(a->st, e->kind, e->key, &a->scratch, &old);
+    if (rc != 0 && rc != KV_ENOTFOUND) {
+        return rc;
+    }
+    return effect_patch(e->value, rc == 0 ? old.value : kv_bytes(NULL, 0), &a->scratch,
+                        out);
+}
+
+static int apply_effect(struct apply *a, const struct effect *e, struct row *row,
+                        uint16_t ordinal)
+{
+    struct ttl ttl = {.until_ms = e->until_ms, .rev = row->rev, .ordinal = ordinal};
+    bool existed;
+    int rc;
+
+    if (e->verb == EFFECT_DEL) {
+        return e->kind == ROW_KV ? apply_key_del(a, e->key, &existed)
+                                 : state_del(a->st, e->kind, e->key, &existed);
+    }
+    rc = value_of(a, e, &row->value);
+    if (rc != 0) {
+        return rc;
+    }
+    if (e->kind == ROW_RECEIPT) {
+        apply_receipt_note(a, row);
+    }
+    a->has_blooms |= e->kind == ROW_BLOOM;
+    return e->kind == ROW_KV ? apply_key_put(a, row, &ttl) : state_put(a->st, row);
+}
+
+int apply_run(struct apply *a, const struct command *c, struct apply_result *out)
+{
+    struct kv_bytes rest = c->effects;
+    struct effect e;
+    int rc = 0;
+
+    if (a->history != NULL) {
+        a->history->is_distinct = true;
+    }
+    for (uint16_t ordinal = 0; rc == 0 && effect_next(&rest, &e); ordinal++) {
+        struct row row = {
+            .kind = e.kind, .slot = c->slot, .rev = out->rev, .key = e.key};
+
+        rc = apply_effect(a, &e, &row, ordinal);
+    }
+    return rc;
+}

@@ -1,0 +1,590 @@
+/* server/cluster/bootstrap.c - incarnations, and the cluster id made of them. */
+#include "server/cluster/bootstrap.h"
+
+#include <stdio.h>
+
+#include "common/base/err.h"
+#include "common/base/hash.h"
+#include "rpc/feature_level.h"
+#include "server/cluster/cluster_map.h"
+#include "server/peer/peers.h"
+#include "server/node_parts.h"
+
+enum {
+    FORMING_STORE_MS = 500, /* Between tries to store the identity on a full disk. */
+    FORMING_TELL_MS = 10 * 1000, /* Between lines on what a forming node waits for. */
+    FORMING_NOTE_BYTES = 13,     /* u8 version, u32 replica, u64 epoch. */
+    FORMING_NOTE_VERSION = 1,
+};
+
+static const char note_name[] = "replica";
+/* Exists if node.advertises_listen is true; its value is one byte, 1. */
+static const char listen_note_name[] = "listen";
+
+struct forming {
+    uint64_t cluster;             /* Stored; before that the founding one. */
+    uint64_t founding;            /* forming_founding_id() of this configuration. */
+    uint64_t told;                /* By a node that is formed already; 0: none was. */
+    struct store_identity wanted; /* What is to be stored; identity is what is. */
+    bool wanted_dirty;
+    bool job_running;
+    struct disk_job job;
+    raft_id replica; /* Of `meta`, when it was let in; 0: a founder. */
+    uint64_t epoch;  /* Of the map that let it in. */
+    bool replaces;   /* A lost folder: it waits to be let in. */
+    bool is_taken;   /* A cluster runs that has another folder as this node. */
+    bool is_awaited; /* A map said that this folder is to come. */
+    bool joining;    /* `joins` is to be stored once the note is. */
+    struct store_identity joins;
+    uint8_t note[FORMING_NOTE_BYTES];
+    struct disk_job note_job;
+    struct disk_job listen_job;
+    uint32_t refused_by; /* See forming_refused(); 0: none. */
+    uint64_t removed;    /* Bits, by config.nodes: a map of the cluster lacks them. */
+    uint64_t tell_ms;    /* When to say again what it waits for. */
+    uint64_t store_ms;   /* The disk was full: not before. */
+};
+
+/* ---- life ---- */
+
+/* A formed node without the note is a founder. */
+static int note_load(const struct node *n, struct forming *f)
+{
+    uint8_t note[FORMING_NOTE_BYTES];
+    size_t bytes;
+    int rc;
+
+    if (n->identity.cluster == 0) {
+        return 0;
+    }
+    rc = n->store->ops->note_load(n->store, note_name, note, sizeof note, &bytes);
+    if (rc != 0) {
+        return rc == KV_ENOTFOUND ? 0 : rc;
+    }
+    if (bytes != sizeof note || note[0] != FORMING_NOTE_VERSION) {
+        return KV_EFORMAT;
+    }
+    f->replica = kv_get_u32le(note + 1);
+    f->epoch = kv_get_u64le(note + 5);
+    return 0;
+}
+
+int forming_new(const struct node *n, struct forming **out)
+{
+    struct forming *f = kv_mem_zalloc(sizeof(*f));
+    int rc;
+
+    if (f == NULL) {
+        return KV_ENOMEM;
+    }
+    rc = note_load(n, f);
+    if (rc != 0) {
+        kv_mem_free(f);
+        return rc;
+    }
+    f->wanted = n->identity;
+    /* A bootstrap that has begun, and that the others may have finished, continues. */
+    f->is_taken = n->config.never_bootstraps && n->config.join == 0 &&
+                  n->identity.cluster == 0 && n->identity.peers_count == 0;
+    f->founding = forming_founding_id(&n->config);
+    f->cluster = n->identity.cluster != 0 ? n->identity.cluster : f->founding;
+    *out = f;
+    return 0;
+}
+
+void forming_free(struct forming *f)
+{
+    kv_mem_free(f);
+}
+
+static const struct store_peer *peer_in(const struct store_identity *id, uint32_t node)
+{
+    uint32_t i;
+
+    for (i = 0; i < id->peers_count && i < STORE_NODES_MAX; i++) {
+        if (id->peers[i].node == node) {
+            return &id->peers[i];
+        }
+    }
+    return NULL;
+}
+
+uint64_t forming_cluster(const struct node *n)
+{
+    return n->forming->cluster;
+}
+
+uint64_t forming_founding_id(const struct node_config *c)
+{
+    char text[KV_HOST_BYTES_MAX + 32];
+    uint64_t hash = 0;
+    uint32_t i;
+    int len;
+
+    len = snprintf(text, sizeof(text), "kvd-cluster-1 groups=%u replicas=%u", c->groups,
+                   c->replicas);
+    hash = kv_hash64_seed(text, (size_t)len, hash);
+    for (i = 0; i < c->nodes_count; i++) {
+        const struct node_address *a = &c->nodes[i];
+
+        len = snprintf(text, sizeof(text), "%u=%s:%u:%u", a->id, a->host,
+                       a->client_port, a->peer_port);
+        hash = kv_hash64_seed(text, (size_t)len, hash);
+    }
+    return hash | 1; /* 0 stands for "not formed". */
+}
+
+uint64_t forming_cluster_told(const struct node *n)
+{
+    return n->identity.cluster;
+}
+
+bool forming_is_ours(const struct node *n, uint64_t cluster)
+{
+    const struct forming *f = n->forming;
+
+    /* A node that is not formed yet speaks with the founding id. */
+    return cluster == f->cluster || cluster == f->founding ||
+           (f->told != 0 && cluster == f->told);
+}
+
+/* The id of a cluster of these very directories: each forming makes another one. */
+static uint64_t cluster_own(const struct node *n, const struct store_identity *id)
+{
+    uint64_t hash = n->forming->founding;
+
+    for (uint32_t i = 0; i < n->config.nodes_count; i++) {
+        uint32_t node = n->config.nodes[i].id;
+        const struct store_peer *p = peer_in(id, node);
+        uint64_t facts[2] = {node, p != NULL ? p->incarnation : id->incarnation};
+
+        hash = kv_hash64_seed(facts, sizeof facts, hash);
+    }
+    return hash | 1;
+}
+
+/* ---- who belongs to it ---- */
+
+bool forming_told(struct node *n, uint32_t node, uint64_t incarnation, uint64_t cluster)
+{
+    const struct store_peer *p = peer_in(&n->identity, node);
+
+    if ((p == NULL || p->incarnation != incarnation) && !KV_BUG(n->config, B46)) {
+        return false;
+    }
+    n->forming->told = cluster;
+    return true;
+}
+
+/* Once nodes are replaced the map knows better than what was stored at the forming. */
+static enum forming_verdict map_met(const struct node *n, uint32_t node,
+                                    uint64_t incarnation)
+{
+    const struct map_node *m = map_node_find(&n->map, node);
+
+    if (m == NULL) {
+        return FORMING_STRANGER;
+    }
+    return m->incarnation == incarnation || KV_BUG(n->config, B46) ? FORMING_KNOWN
+                                                                   : FORMING_REPLACED;
+}
+
+enum forming_verdict forming_met(struct node *n, uint32_t node, uint64_t incarnation)
+{
+    struct forming *f = n->forming;
+    const struct store_peer *p = peer_in(&n->identity, node);
+
+    if (n->map_known && n->map.level >= LEVEL_MEMBERS) {
+        return map_met(n, node, incarnation);
+    }
+    if (p != NULL) {
+        return p->incarnation == incarnation || KV_BUG(n->config, B46)
+                   ? FORMING_KNOWN
+                   : FORMING_REPLACED;
+    }
+    p = peer_in(&f->wanted, node);
+    if (p != NULL && p->incarnation != incarnation && f->joining) {
+        return FORMING_STRANGER; /* Not formed yet: another empty folder would halt. */
+    }
+    if (p != NULL) {
+        return p->incarnation == incarnation ? FORMING_STORING : FORMING_REPLACED;
+    }
+    /* A formed node has met all others: one that it does not know came later. */
+    if (node_address_find(n, node) == NULL || node == n->config.id ||
+        n->identity.cluster != 0 || f->wanted.peers_count >= STORE_NODES_MAX) {
+        return FORMING_STRANGER;
+    }
+    if (f->is_taken && !f->joining) {
+        return FORMING_STORING; /* Never done: so the others form no cluster either. */
+    }
+    f->wanted.peers[f->wanted.peers_count++] =
+        (struct store_peer){.node = node, .incarnation = incarnation};
+    f->wanted_dirty = true;
+    return FORMING_STORING;
+}
+
+bool forming_was_met(const struct node *n, uint32_t node, uint64_t incarnation)
+{
+    const struct store_peer *p = peer_in(&n->identity, node);
+
+    /* One that was let in has its list from a map, which may name empty folders. */
+    return p != NULL && n->forming->replica == 0 &&
+           (p->incarnation == incarnation || KV_BUG(n->config, B46));
+}
+
+/* ---- in place of a lost folder ---- */
+
+raft_id forming_replica(const struct node *n)
+{
+    return n->forming->replica;
+}
+
+bool forming_is_blank(const struct node *n)
+{
+    return n->phase == NODE_FORMING && n->forming->replaces && !n->forming->joining;
+}
+
+bool forming_is_awaited(const struct node *n)
+{
+    return n->forming->is_awaited;
+}
+
+uint64_t forming_epoch(const struct node *n)
+{
+    return n->forming->epoch;
+}
+
+void forming_replaces(struct node *n)
+{
+    struct forming *f = n->forming;
+
+    if (!f->replaces) {
+        f->replaces = true;
+        f->tell_ms = n->now_ms;
+    }
+}
+
+void forming_refused(struct node *n, uint32_t by)
+{
+    struct forming *f = n->forming;
+
+    if (f->refused_by == 0) {
+        f->refused_by = by;
+        f->tell_ms = n->now_ms;
+    }
+}
+
+static void note_done(struct node *n, struct disk_job *job)
+{
+    struct forming *f = n->forming;
+
+    f->joining = job->result == 0;
+    if (job->result == 0) {
+        f->wanted = f->joins;
+        f->wanted_dirty = true;
+    } else if (job->result != KV_ENOSPACE) { /* The map comes again. */
+        node_halt(n, job->result, "a note cannot be stored: %s",
+                  kv_err_text(job->result));
+    }
+}
+
+/* The others have formed the cluster with this folder, and may have removed a node that
+ * it still waits for. */
+static void removed_note(struct node *n, const struct map *map)
+{
+    for (uint32_t i = 0; i < n->config.nodes_count; i++) {
+        if (map_node_find(map, n->config.nodes[i].id) == NULL) {
+            n->forming->removed |= (uint64_t)1 << i;
+        }
+    }
+}
+
+bool forming_join(struct node *n, const struct map *map)
+{
+    const struct map_node *self = map_node_find(map, n->config.id);
+    struct forming *f = n->forming;
+
+    if (n->phase == NODE_FORMING && self != NULL && n->config.join != 0) {
+        nodes_adopt(n, map); /* Whoever leads `meta` is to hear of this folder. */
+        f->is_awaited = f->is_awaited || (self->state == MAP_JOINING &&
+                                          self->incarnation == n->config.join);
+    }
+    if (n->phase == NODE_FORMING && n->config.join != 0 &&
+        (self == NULL || self->incarnation != n->identity.incarnation)) {
+        forming_replaces(n);
+    }
+    if (n->phase == NODE_FORMING && self != NULL && self->state != MAP_JOINING &&
+        self->incarnation != n->identity.incarnation) {
+        f->is_taken = true; /* No second one, though those in the flags would agree. */
+        forming_replaces(n);
+    }
+    if (self != NULL && self->incarnation == n->identity.incarnation &&
+        map->cluster == f->told) {
+        removed_note(n, map);
+    }
+    if (n->phase != NODE_FORMING || self == NULL ||
+        self->incarnation != n->identity.incarnation ||
+        (self->meta == self->id && !KV_BUG(n->config, K82))) {
+        return false; /* As a founder it would have forgotten what it promised. */
+    }
+    if (f->joining || f->wanted.cluster != 0) {
+        return false; /* It is being stored: the link stays as it is. */
+    }
+    f->joining = true;
+    f->replica = self->meta;
+    f->epoch = map->epoch;
+    f->joins = n->identity;
+    f->joins.node = n->config.id;
+    f->joins.cluster = map->cluster;
+    f->joins.peers_count = 0;
+    for (uint32_t i = 0; i < map->nodes_count; i++) {
+        if (map->nodes[i].id != n->config.id) {
+            f->joins.peers[f->joins.peers_count++] =
+                (struct store_peer){map->nodes[i].id, map->nodes[i].incarnation};
+        }
+    }
+    /* First the note: with the id alone it would open `meta` as the node before it. */
+    f->note[0] = FORMING_NOTE_VERSION;
+    kv_put_u32le(f->note + 1, f->replica);
+    kv_put_u64le(f->note + 5, f->epoch);
+    f->note_job = (struct disk_job){.kind = DISK_NOTE, .store = n->store};
+    f->note_job.u.note.name = note_name;
+    f->note_job.u.note.value = kv_bytes(f->note, sizeof f->note);
+    f->note_job.u.note.done = note_done;
+    disk_submit(n->disk, &f->note_job);
+    return true;
+}
+
+/* ---- until it is formed ---- */
+
+/* Describes why this node bootstraps no cluster. Returns false if it does. */
+static bool joining_tell(struct node *n)
+{
+    const struct forming *f = n->forming;
+    char *text = n->waiting_for;
+    size_t room = sizeof(n->waiting_for);
+
+    if (f->replaces && (n->config.join == 0 || f->is_taken)) {
+        snprintf(
+            text, room,
+            "this data directory is empty, and the cluster knows node %u with "
+            "another one. Is its disk mounted? If it is lost: kvctl node replace %u",
+            n->config.id, n->config.id);
+    } else if (f->replaces) {
+        snprintf(
+            text, room,
+            "the cluster has not let node %u in yet. If that stays so, this --join "
+            "is of a node that was removed or is there already: kvctl node add",
+            n->config.id);
+    } else if (n->config.join != 0) {
+        snprintf(
+            text, room,
+            "to join the cluster: no node of --join has answered. Are they up, and "
+            "are those their peer ports?");
+    } else if (f->refused_by != 0) {
+        snprintf(text, room,
+                 "node %u runs a cluster without this node. Check --initial-cluster, "
+                 "--groups and --replicas; to join that cluster: kvctl node add",
+                 f->refused_by);
+    } else if (f->is_taken) {
+        snprintf(text, room,
+                 "this data directory is empty, and --initial-cluster-state is "
+                 "existing. Mount the disk, or start the other nodes; to bootstrap, "
+                 "set it to new");
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/* The missing nodes, for people: the first few nodes and what is wrong with them. */
+static void forming_tell(struct node *n)
+{
+    char *text = n->waiting_for;
+    size_t room = sizeof(n->waiting_for);
+    const char *trouble = "";
+    int used = snprintf(text, room, "to form the cluster:");
+    const int head = used;
+    uint32_t i;
+
+    if (joining_tell(n)) {
+        return;
+    }
+    for (i = 0; i < n->config.nodes_count; i++) {
+        const struct node_address *a = &n->config.nodes[i];
+
+        if (a->id == n->config.id ||
+            (peer_in(&n->identity, a->id) != NULL && peers_is_confirmed(n, a->id))) {
+            continue;
+        }
+        trouble = trouble[0] != '\0' ? trouble : peers_trouble(n, a->id);
+        if (used > 0 && (size_t)used < room) {
+            used += snprintf(text + used, room - (size_t)used, " node %u (%s:%u)",
+                             a->id, a->host, a->peer_port);
+        }
+    }
+    if (used > 0 && (size_t)used < room) {
+        if (used == head) {
+            trouble = " storing who belongs to it"; /* Nobody is missing. */
+        } else if (trouble[0] == '\0') {
+            trouble = "start them with the same --initial-cluster";
+        }
+        snprintf(text + used, room - (size_t)used, "%s%s", used == head ? "" : "; ",
+                 trouble);
+    }
+}
+
+static bool forming_complete(const struct node *n)
+{
+    uint32_t i;
+
+    if (n->config.join != 0) {
+        return false; /* It never forms a cluster, but joins one. */
+    }
+    for (i = 0; i < n->config.nodes_count; i++) {
+        uint32_t id = n->config.nodes[i].id;
+
+        if (id != n->config.id && (n->forming->removed >> i & 1) == 0 &&
+            (peer_in(&n->identity, id) == NULL || !peers_is_confirmed(n, id))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void listen_note_done(struct node *n, struct disk_job *job)
+{
+    if (job->result != 0 && job->result != KV_ENOSPACE) { /* Else at the next start. */
+        node_halt(n, job->result, "a note cannot be stored: %s",
+                  kv_err_text(job->result));
+    }
+}
+
+/* Records that the map has the host on which this added node listens. */
+static void listen_note_write(struct node *n)
+{
+    struct disk_job *job = &n->forming->listen_job;
+    const char *mapped = n->routes[node_position(n, n->config.id)].mapped.host;
+
+    for (uint32_t i = 0; i < n->config.nodes_count; i++) {
+        if (n->config.nodes[i].id == n->config.id &&
+            strcmp(n->config.nodes[i].host, mapped) == 0) {
+            n->advertises_listen = true;
+            *job = (struct disk_job){.kind = DISK_NOTE, .store = n->store};
+            job->u.note.name = listen_note_name;
+            job->u.note.value = kv_bytes_str("\1");
+            job->u.note.done = listen_note_done;
+            disk_submit(n->disk, job);
+        }
+    }
+}
+
+void forming_flush(struct node *n)
+{
+    struct forming *f = n->forming;
+
+    if (n->phase == NODE_RUNNING && n->config.join != 0 && !n->advertises_listen) {
+        listen_note_write(n);
+    }
+    if (n->phase != NODE_FORMING) {
+        return;
+    }
+    if (f->wanted.node == 0) {
+        f->wanted.node = n->config.id;
+        f->wanted_dirty = true;
+    }
+    if (f->wanted.cluster == 0 && !f->joining &&
+        ((forming_complete(n) && !f->is_taken) ||
+         (KV_BUG(n->config, K94) && f->replaces))) {
+        /* A kvd that knows the founding id only keeps all others at it. */
+        f->wanted.cluster = f->told != 0            ? f->told
+                            : peers_have_own_ids(n) ? cluster_own(n, &f->wanted)
+                                                    : f->founding;
+        f->wanted_dirty = true;
+    }
+    if (f->wanted_dirty && !f->job_running && n->now_ms >= f->store_ms) {
+        f->wanted_dirty = false;
+        f->job_running = true;
+        f->job = (struct disk_job){.kind = DISK_IDENTITY, .store = n->store};
+        f->job.u.identity = f->wanted;
+        disk_submit(n->disk, &f->job);
+    }
+    if (n->now_ms >= f->tell_ms) {
+        bool first = f->tell_ms == 0;
+
+        f->tell_ms = n->now_ms + FORMING_TELL_MS;
+        forming_tell(n);
+        if (f->replaces || f->is_taken || (!first && !forming_complete(n))) {
+            node_log(n, LOG_INFO, "node=%u waiting=\"%s\"", n->config.id,
+                     n->waiting_for);
+        }
+    }
+}
+
+uint64_t forming_deadline_ms(const struct node *n)
+{
+    const struct forming *f = n->forming;
+
+    if (n->phase != NODE_FORMING) {
+        return UINT64_MAX;
+    }
+    return f->wanted_dirty && !f->job_running ? f->store_ms : f->tell_ms;
+}
+
+static void run(struct node *n)
+{
+    int rc;
+
+    n->phase = NODE_RUNNING;
+    n->forming->cluster = n->identity.cluster;
+    node_log(n, LOG_INFO, "node=%u cluster=%016llx formed=yes nodes=%u", n->config.id,
+             (unsigned long long)n->identity.cluster, n->config.nodes_count);
+    rc = cluster_map_start(n);
+    if (rc != 0) {
+        node_halt(n, rc, "the meta group cannot be opened: %s", kv_err_text(rc));
+    }
+}
+
+void forming_on_job(struct node *n, struct disk_job *job)
+{
+    struct forming *f = n->forming;
+
+    KV_ASSERT(job == &f->job && f->job_running);
+    f->job_running = false;
+    if (job->result == KV_ENOSPACE) {
+        f->wanted_dirty = true;
+        f->store_ms = n->now_ms + FORMING_STORE_MS;
+        return;
+    }
+    if (job->result != 0) {
+        node_halt(n, job->result, "the node's identity cannot be stored: %s",
+                  kv_err_text(job->result));
+        return;
+    }
+    n->identity = job->u.identity;
+    if (n->phase == NODE_FORMING && n->identity.cluster != 0) {
+        run(n);
+        peers_formed(n);
+        return;
+    }
+    peers_identity_stored(n);
+    if (n->phase == NODE_FORMING) {
+        forming_tell(n);
+    }
+}
+
+int forming_start(struct node *n)
+{
+    uint8_t note;
+    size_t bytes;
+
+    if (n->identity.cluster == 0) {
+        forming_tell(n);
+        return 0;
+    }
+    n->advertises_listen = n->config.join != 0 &&
+                           n->store->ops->note_load(n->store, listen_note_name, &note,
+                                                    sizeof note, &bytes) == 0;
+    n->phase = NODE_RUNNING;
+    return cluster_map_start(n);
+}

@@ -1,0 +1,287 @@
+/* server/cluster/change_checks.c - what an operator is told, from the news of all
+ * groups. */
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "common/base/err.h"
+#include "server/cluster/change_internal.h"
+#include "server/cluster/status_broadcast.h"
+#include "server/peer/peers.h"
+#include "server/cluster/desired_config.h"
+#include "server/node_parts.h"
+#include "server/request/reply.h"
+#include "server/cluster/leader_cache.h"
+
+enum answer change_refuse(const struct asked *a, const char *format, ...)
+{
+    char text[KV_ERROR_TEXT_MAX + 1];
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    reply_error(a->req, KV_EBADREQUEST, "%s", text);
+    return REFUSED;
+}
+
+enum answer change_tell(const struct asked *a, enum answer answer, const char *format,
+                        ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(a->out->text, sizeof a->out->text, format, args);
+    va_end(args);
+    a->out->told.told = kv_bytes_str(a->out->text);
+    return answer;
+}
+
+bool change_has_level(const struct asked *a, uint32_t level, const char *what)
+{
+    if (a->m->level < level) {
+        (void)change_refuse(
+            a,
+            "the cluster is at level %u, and %s from %u on. First: kvctl "
+            "cluster upgrade",
+            a->m->level, what, level);
+    }
+    return a->m->level >= level;
+}
+
+uint32_t change_holders(const struct map *m)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < m->nodes_count; i++) {
+        count += map_node_holds(&m->nodes[i]);
+    }
+    return count;
+}
+
+bool change_is_here(const struct node *n, uint32_t node)
+{
+    return node == n->config.id || peers_is_up(n, node);
+}
+
+uint64_t change_down(const struct asked *a)
+{
+    uint64_t down = 0;
+
+    for (uint32_t i = 0; i < a->m->nodes_count; i++) {
+        down |= (uint64_t)!change_is_here(a->n, a->m->nodes[i].id) << i;
+    }
+    return down;
+}
+
+/* ---- lists ---- */
+
+void change_list_add(char *list, const char *between, uint32_t number)
+{
+    size_t used = strlen(list);
+    size_t room = CHANGE_LIST_BYTES - used;
+
+    if (used > 0 && list[used - 1] == '.') {
+        return;
+    }
+    if ((size_t)snprintf(list + used, room, "%s%u", used > 0 ? between : "", number) +
+            4 >=
+        room) {
+        memcpy(list + used, " ...", 5);
+    }
+}
+
+static bool bit_get(const uint64_t *bits, group_id id)
+{
+    return (bits[id / 64] >> (id % 64) & 1) != 0;
+}
+
+/* "meta and groups 1 to 8", "group 3", "groups 1 2 5". Returns how many they are. */
+static uint32_t groups_name(const uint64_t *groups, char *out)
+{
+    char list[CHANGE_LIST_BYTES] = "";
+    bool has_meta = bit_get(groups, NODE_META_GROUP);
+    uint32_t cursor = 1, count = 0;
+    group_id first;
+
+    while (node_bits_next(groups, &cursor, &first)) {
+        while (bit_get(groups, cursor)) {
+            cursor++;
+        }
+        count += cursor - first;
+        change_list_add(list, " ", first);
+        if (cursor - first > 1) {
+            change_list_add(list, cursor - first > 2 ? " to " : " ", cursor - 1);
+        }
+    }
+    (void)snprintf(out, CHANGE_NAMES_BYTES, "%s%s%s",
+                   !has_meta   ? ""
+                   : count > 0 ? "meta and "
+                               : "meta",
+                   count == 0   ? ""
+                   : count == 1 ? "group "
+                                : "groups ",
+                   list);
+    return count + has_meta;
+}
+
+/* The i-th group, `meta` first. Where no leader has told anything, the map has to
+ * do. */
+static void group_at(const struct node *n, uint32_t i, struct peer_news_group *out)
+{
+    const struct map_group *g = i == 0 ? NULL : &n->map.groups[i - 1];
+
+    (void)news_of_group(n, g == NULL ? NODE_META_GROUP : g->id, out);
+    if (out->voters_count == 0 && g != NULL) {
+        for (; out->voters_count < g->replicas_count; out->voters_count++) {
+            out->voters[out->voters_count] = g->replicas[out->voters_count].replica;
+        }
+    }
+}
+
+static bool votes(const struct node *n, const struct peer_news_group *g, uint32_t node)
+{
+    return members_list_has(g->voters, g->voters_count,
+                            node_replica_on(n, NODE_META_GROUP, node));
+}
+
+/* ---- majorities ---- */
+
+/* without 0: a node counts until it has been silent for a while, as links come and
+ * go. */
+static bool is_there(const struct node *n, uint32_t node, uint32_t without)
+{
+    return node != 0 && node != without &&
+           (without != 0 ? change_is_here(n, node)
+                         : peers_silent_ms(n, node) < NEWS_FRESH_MS);
+}
+
+static uint32_t voters_there(const struct node *n, const struct peer_news_group *g,
+                             uint32_t without)
+{
+    uint32_t there = 0;
+
+    for (uint32_t i = 0; i < g->voters_count; i++) {
+        there += is_there(n, node_of_replica(n, g->group, g->voters[i]), without);
+    }
+    return there;
+}
+
+/* Says who is missing in the first of these groups. */
+static void refuse_short(const struct asked *a, const uint64_t *groups,
+                         const struct peer_news_group *g, uint32_t without)
+{
+    const struct node *n = a->n;
+    char names[CHANGE_NAMES_BYTES], down[CHANGE_LIST_BYTES] = "", late[32] = "";
+    uint32_t count = groups_name(groups, names), down_count = 0;
+    int code =
+        without == 0 ? KV_ENOLEADER : KV_EBADREQUEST; /* Another node may see more. */
+    struct members_wish wish;
+
+    (void)wish_of(&n->map, g->group, g->voters, g->voters_count, &wish);
+    for (uint32_t i = 0; i < n->map.nodes_count; i++) {
+        const struct map_node *m = &n->map.nodes[i];
+
+        if (votes(n, g, m->id) && !is_there(n, m->id, without)) {
+            change_list_add(down, " or ", m->id);
+            down_count++;
+        } else if (!votes(n, g, m->id) &&
+                   members_list_has(wish.voters, wish.voters_count, m->meta)) {
+            (void)snprintf(late, sizeof late, ": %u is not copied yet", m->id);
+        }
+    }
+    if (down_count == 0) {
+        reply_error(
+            a->req, code,
+            "%s %s %u of %u voters, and the disks of the others were replaced: kvctl "
+            "rescue",
+            names, count == 1 ? "has" : "have", voters_there(n, g, without),
+            g->voters_count);
+        return;
+    }
+    reply_error(
+        a->req, code,
+        "%s %s %u of %u voters%s. Start %s with its old disk; if %s lost: kvctl rescue",
+        names, count == 1 ? "has" : "have", voters_there(n, g, without),
+        g->voters_count, late, down,
+        down_count == 1   ? "it is"
+        : down_count == 2 ? "both are"
+                          : "all are");
+}
+
+bool change_has_majorities(const struct asked *a, uint32_t without)
+{
+    uint64_t groups[NODE_GROUP_WORDS] = {0};
+    struct peer_news_group g, first = {0};
+
+    for (uint32_t i = 0; i <= a->n->map.groups_count; i++) {
+        group_at(a->n, i, &g);
+        if (g.voters_count > 0 && (without == 0 || votes(a->n, &g, without)) &&
+            voters_there(a->n, &g, without) <= g.voters_count / 2) {
+            groups[g.group / 64] |= (uint64_t)1 << (g.group % 64);
+            first = first.voters_count == 0 ? g : first;
+        }
+    }
+    if (first.voters_count == 0 || (without == 0 && first.group != NODE_META_GROUP)) {
+        return true;
+    }
+    refuse_short(a, groups, &first, without);
+    return false;
+}
+
+uint32_t change_w_by_hand(const struct node *n, uint32_t node, uint32_t *out_voters,
+                          char *out_names)
+{
+    uint64_t groups[NODE_GROUP_WORDS] = {0};
+    struct peer_news_group g;
+    uint32_t w = 0;
+
+    for (uint32_t i = 1; i <= n->map.groups_count; i++) {
+        group_at(n, i, &g);
+        /* In a joint configuration the node may be one of the former voters. */
+        if (g.w > g.voters_count / 2 + 1 &&
+            (node == 0 || (g.flags & PEER_NEWS_JOINT) != 0 ||
+             (votes(n, &g, node) && voters_there(n, &g, node) < g.w))) {
+            groups[g.group / 64] |= (uint64_t)1 << (g.group % 64);
+            *out_voters = w == 0 ? g.voters_count : *out_voters;
+            w = w == 0 ? g.w : w;
+        }
+    }
+    (void)groups_name(groups, out_names);
+    return w;
+}
+
+/* ---- costs ---- */
+
+struct cost change_cost(const struct asked *a)
+{
+    const struct map *m = a->m;
+    struct cost cost = {0};
+    bool gets[KV_NODES_MAX] = {0};
+
+    for (uint32_t i = 0; i < m->groups_count; i++) {
+        const struct map_group *next = &m->groups[i];
+        const struct map_group *now = &a->n->map.groups[i];
+        uint32_t leader = leaders_find(a->n, now->id);
+        struct peer_news_group g;
+
+        (void)news_of_group(a->n, now->id, &g);
+        cost.total += now->replicas_count;
+        cost.leaders += leader != 0 && map_replica_on_node(next, leader) == 0;
+        for (uint32_t r = 0; r < next->replicas_count; r++) {
+            if (map_node_of_replica(now, next->replicas[r].replica) == 0) {
+                gets[map_node_find(m, next->replicas[r].node) - m->nodes] = true;
+                cost.replicas++;
+                cost.bytes += g.bytes;
+            }
+        }
+    }
+    for (uint32_t i = 0; i < m->nodes_count; i++) {
+        if (gets[i]) {
+            change_list_add(cost.nodes, " ", m->nodes[i].id);
+            cost.nodes_count++;
+        }
+    }
+    a->out->told.replicas = cost.replicas;
+    a->out->told.bytes = cost.bytes;
+    return cost;
+}

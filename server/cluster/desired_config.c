@@ -1,0 +1,91 @@
+/* server/cluster/desired_config.c - the map, read for one group. */
+#include "server/cluster/desired_config.h"
+
+#include "server/cluster/rescue.h"
+
+bool members_list_has(const raft_id *ids, uint32_t count, raft_id id)
+{
+    bool has = false;
+
+    for (uint32_t i = 0; i < count; i++) {
+        has = has || ids[i] == id;
+    }
+    return has;
+}
+
+void members_list_add(raft_id *ids, uint32_t *count, raft_id id)
+{
+    uint32_t at = *count;
+
+    KV_ASSERT(*count < RAFT_REPLICAS_MAX);
+    for (; at > 0 && ids[at - 1] > id; at--) {
+        ids[at] = ids[at - 1];
+    }
+    ids[at] = id;
+    ++*count;
+}
+
+/* Of a node whose folder was lost in a rescue nobody waits for a replica. */
+static bool has_folder(const struct map_node *node)
+{
+    return node == NULL || node->incarnation != REFOUND_NO_FOLDER;
+}
+
+static bool is_in(const struct members_wish *wish, const struct map_node *node)
+{
+    return members_list_has(wish->voters, wish->voters_count, node->meta);
+}
+
+/* The first five nodes vote in the group `meta`, others learn. One that is away keeps
+ * its vote unless another takes it: no quorum shrinks by itself. */
+static void wish_of_meta(const struct map *map, const raft_id *voters,
+                         uint32_t voters_count, struct members_wish *out)
+{
+    const struct map_node *end = map->nodes + map->nodes_count;
+
+    for (const struct map_node *n = map->nodes; n < end; n++) {
+        if (n->state == MAP_HERE && !n->is_reader && has_folder(n) &&
+            out->voters_count < WISH_META_VOTERS_MAX) {
+            members_list_add(out->voters, &out->voters_count, n->meta);
+        }
+    }
+    for (const struct map_node *n = map->nodes; n < end; n++) {
+        if (n->state == MAP_AWAY && members_list_has(voters, voters_count, n->meta) &&
+            out->voters_count < WISH_META_VOTERS_MAX) {
+            members_list_add(out->voters, &out->voters_count, n->meta);
+        }
+    }
+    for (const struct map_node *n = map->nodes; n < end; n++) {
+        if (n->state == MAP_HERE && has_folder(n) && !is_in(out, n) &&
+            out->voters_count + out->learners_count < WISH_META_REPLICAS_MAX) {
+            members_list_add(out->learners, &out->learners_count, n->meta);
+        }
+    }
+}
+
+bool wish_of(const struct map *map, uint32_t group, const raft_id *voters,
+             uint32_t voters_count, struct members_wish *out)
+{
+    const struct map_group *g = map_group_find(map, (uint16_t)group);
+
+    *out = (struct members_wish){0};
+    if (group == MAP_GROUP_META) {
+        wish_of_meta(map, voters, voters_count, out);
+        return true;
+    }
+    for (uint32_t i = 0; g != NULL && i < g->replicas_count; i++) {
+        if (has_folder(map_node_find(map, g->replicas[i].node))) {
+            members_list_add(out->voters, &out->voters_count, g->replicas[i].replica);
+        }
+    }
+    for (uint32_t i = 0; i < map->nodes_count; i++) {
+        const struct map_node *n = &map->nodes[i];
+
+        if (n->is_reader && n->state == MAP_HERE && has_folder(n) && !is_in(out, n) &&
+            out->learners_count < KV_READERS_MAX) {
+            members_list_add(out->learners, &out->learners_count, n->meta);
+        }
+    }
+    out->w = out->voters_count == map->copies ? map->w : 0;
+    return g != NULL;
+}

@@ -1,0 +1,228 @@
+/* server/cluster/hash_check.c - hashes of states, compared at equal indexes. */
+#include "server/cluster/hash_check.h"
+
+#include "common/base/step_size.h"
+#include "rpc/feature_level.h"
+#include "server/peer/peers_parts.h"
+#include "server/node_parts.h"
+
+enum {
+    AGREE_TELL_MS = 10 * 1000, /* A note is told for so long. */
+};
+
+/* ---- the decision ---- */
+
+static uint32_t votes_for(const uint64_t *hashes, uint32_t count, uint64_t hash)
+{
+    uint32_t votes = 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        votes += hashes[i] == hash;
+    }
+    return votes;
+}
+
+enum agree_verdict agree_judge(const uint64_t *hashes, uint32_t count)
+{
+    uint32_t ours = votes_for(hashes, count, hashes[0]);
+    enum agree_verdict verdict = AGREE_SAME;
+
+    for (uint32_t i = 1; i < count && hashes[0] != 0; i++) {
+        if (hashes[i] == 0 || hashes[i] == hashes[0]) {
+            continue;
+        }
+        verdict = AGREE_DIFFER;
+        if (votes_for(hashes, count, hashes[i]) > KV_MAX(ours, 1u)) {
+            return AGREE_MISTAKE;
+        }
+    }
+    return verdict;
+}
+
+/* ---- the node's part ---- */
+
+struct agree_note {
+    raft_index index; /* 0: none. */
+    uint64_t hash;
+};
+
+struct agree_group {
+    struct agree_note notes[KV_NODES_MAX][AGREE_KEPT]; /* By position, newest first. */
+    uint64_t noted_ms;                                 /* Our newest one. */
+    bool is_disputed;
+};
+
+struct agree {
+    struct agree_group *groups[KV_GROUPS_MAX]; /* NULL: nothing was noted yet. */
+};
+
+int agree_new(struct agree **out)
+{
+    *out = kv_mem_zalloc(sizeof **out);
+    return *out != NULL ? 0 : KV_ENOMEM;
+}
+
+void agree_free(struct agree *a)
+{
+    for (uint32_t i = 0; a != NULL && i < KV_GROUPS_MAX; i++) {
+        kv_mem_free(a->groups[i]);
+    }
+    kv_mem_free(a);
+}
+
+uint32_t agree_disputed(const struct node *n)
+{
+    uint32_t count = 0;
+
+    for (group_id id = 0; id < n->groups_end; id++) {
+        count += n->agree->groups[id] != NULL && n->agree->groups[id]->is_disputed;
+    }
+    return count;
+}
+
+void agree_forget(struct node *n, group_id group)
+{
+    struct agree_group *a = n->agree->groups[group];
+
+    if (a != NULL) {
+        memset(a->notes[node_position(n, n->config.id)], 0, sizeof a->notes[0]);
+    }
+}
+
+void agree_node_new(struct node *n, uint32_t position)
+{
+    for (group_id id = 0; id < n->groups_end; id++) {
+        struct agree_group *a = n->agree->groups[id];
+
+        if (a != NULL) {
+            memset(a->notes[position], 0, sizeof a->notes[position]);
+        }
+    }
+}
+
+static uint64_t hash_at(const struct agree_group *a, uint32_t position,
+                        raft_index index)
+{
+    for (uint32_t i = 0; i < AGREE_KEPT; i++) {
+        if (a->notes[position][i].index == index) {
+            return a->notes[position][i].hash;
+        }
+    }
+    return 0;
+}
+
+/* Compares what is known at an index. */
+static void look(struct node *n, struct group *g, raft_index index)
+{
+    group_id id = group_id_get(g);
+    struct agree_group *a = n->agree->groups[id];
+    uint32_t own = node_position(n, n->config.id);
+    uint64_t hashes[KV_NODES_MAX] = {0};
+    uint32_t count = n->nodes_end;
+    enum agree_verdict verdict;
+
+    for (uint32_t i = 0; i < count; i++) {
+        hashes[i] = hash_at(a, (own + i) % count, index);
+    }
+    verdict = agree_judge(hashes, count);
+    if (verdict == AGREE_MISTAKE && group_can_show(g)) {
+        struct store_damage damage = {.group = id, .in_state = true, .index = index};
+
+        node_log(n, LOG_ERROR,
+                 "group=%u node=%u state=differs index=%llu text=\"the other replicas "
+                 "agree on another state: this one takes it over\"",
+                 id, n->config.id, (unsigned long long)index);
+        agree_forget(n, id);
+        node_group_touch(n, id);
+        group_on_damage(g, &damage);
+    } else if (verdict == AGREE_DIFFER && !a->is_disputed) {
+        node_log(
+            n, LOG_ERROR,
+            "group=%u node=%u state=differs index=%llu text=\"the replicas of this "
+            "group hold different data, and too few answer to say which is right: "
+            "start the other nodes\"",
+            id, n->config.id, (unsigned long long)index);
+    }
+    a->is_disputed = verdict == AGREE_DIFFER;
+}
+
+/* False: no memory; the next note may have it. */
+static bool note(struct node *n, uint32_t position, group_id group,
+                 struct agree_note fresh)
+{
+    struct agree_group **a = &n->agree->groups[group];
+    struct agree_note *notes;
+
+    *a = *a != NULL ? *a : kv_mem_zalloc(sizeof **a);
+    if (*a == NULL) {
+        return false;
+    }
+    notes = (*a)->notes[position];
+    if (notes[0].index == fresh.index && notes[0].hash == fresh.hash) {
+        return false; /* Told again. */
+    }
+    memmove(&notes[1], &notes[0], (AGREE_KEPT - 1) * sizeof notes[0]);
+    notes[0] = fresh;
+    return true;
+}
+
+void agree_applied(struct node *n, struct group *g, raft_index index)
+{
+    struct agree_note fresh = {index, group_state_meta(g)->changes_hash | 1};
+
+    if (index % portion(AGREE_EVERY) != 0 || n->map.level < LEVEL_MEMBERS ||
+        !note(n, node_position(n, n->config.id), group_id_get(g), fresh)) {
+        return;
+    }
+    n->agree->groups[group_id_get(g)]->noted_ms = n->now_ms;
+    look(n, g, index);
+}
+
+/* ---- frames ---- */
+
+int agree_take(struct node *n, struct peer *p, struct kv_bytes body)
+{
+    struct peer_hash *hashes;
+    uint32_t count;
+    int rc =
+        peer_hashes_decode(&n->peers->decoder, body, &n->peers->arena, &hashes, &count);
+
+    for (uint32_t i = 0; rc == 0 && i < count && n->phase != NODE_HALTED; i++) {
+        struct group *g = node_group(n, hashes[i].group);
+        struct agree_note fresh = {hashes[i].index, hashes[i].hash};
+
+        if (g != NULL && note(n, node_position(n, p->node), hashes[i].group, fresh)) {
+            look(n, g, fresh.index);
+        }
+    }
+    return rc;
+}
+
+void agree_frame(struct node *n, struct peer *p)
+{
+    struct peer_head head = peers_head(n, p->node, PEER_HASHES);
+    uint32_t own = node_position(n, n->config.id);
+    struct peer_hash *hashes;
+    uint32_t count = 0;
+    size_t mark;
+
+    hashes =
+        n->map.level < LEVEL_MEMBERS
+            ? NULL
+            : arena_alloc(&n->peers->arena_out, (n->groups_end + 1) * sizeof *hashes);
+    for (group_id id = 0; hashes != NULL && id < n->groups_end; id++) {
+        const struct agree_group *a = n->agree->groups[id];
+
+        if (a != NULL && a->notes[own][0].index != 0 &&
+            n->now_ms < a->noted_ms + AGREE_TELL_MS) {
+            hashes[count++] =
+                (struct peer_hash){id, a->notes[own][0].index, a->notes[own][0].hash};
+        }
+    }
+    if (count > 0) {
+        mark = peer_frame_begin(&p->out, &head);
+        peer_hashes_encode(&p->out, hashes, count);
+        n->peers->stats.frames_out += peer_frame_end(&p->out, mark) == 0;
+    }
+    arena_reset(&n->peers->arena_out);
+}

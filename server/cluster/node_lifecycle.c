@@ -1,0 +1,189 @@
+/* server/cluster/node_lifecycle.c - the next map, when a node has come or may go. */
+#include "server/cluster/node_lifecycle.h"
+
+#include "common/base/err.h"
+#include "server/apply/command.h"
+#include "server/cluster/change.h"
+#include "server/cluster/heal.h"
+#include "server/cluster/reconcile.h"
+#include "server/cluster/status_broadcast.h"
+#include "server/peer/peers.h"
+#include "server/node_parts.h"
+
+enum {
+    ROSTER_LOOK_MS = 200,
+    ROSTER_AGAIN_MS = 2000, /* Until a map that was proposed is taken for lost. */
+};
+
+struct roster {
+    uint64_t look_ms; /* Not before. */
+};
+
+int roster_new(struct roster **out)
+{
+    *out = kv_mem_zalloc(sizeof **out);
+    return *out != NULL ? 0 : KV_ENOMEM;
+}
+
+void roster_free(struct roster *r)
+{
+    kv_mem_free(r);
+}
+
+/* The node's map already has the advertised addresses (cluster_map.c), so any next map
+ * stores them. */
+static bool has_address_change(const struct node *n)
+{
+    for (uint32_t i = 0; n->map_known && i < n->map.nodes_count; i++) {
+        if (nodes_has_moved(n, n->map.nodes[i].id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Is there a node that may come or go, an address to store or a replication factor to
+ * raise, and this one to see to it? */
+static bool is_waiting(const struct node *n)
+{
+    bool waiting = n->map_known && n->map.heal_ms != 0;
+    uint32_t holders = 0;
+
+    for (uint32_t i = 0; n->map_known && i < n->map.nodes_count; i++) {
+        waiting = waiting || n->map.nodes[i].state != MAP_HERE;
+        holders += map_node_holds(&n->map.nodes[i]);
+    }
+    waiting = waiting || map_copies_for(&n->map, holders) > n->map.copies;
+    return node_leads(n, NODE_META_GROUP) && (waiting || has_address_change(n));
+}
+
+/* Do all groups do without the nodes that are to leave? */
+static bool all_have_followed(const struct node *n)
+{
+    bool all = members_have_followed(n, NODE_META_GROUP);
+
+    for (uint32_t i = 0; i < n->map.groups_count; i++) {
+        all = all && members_have_followed(n, n->map.groups[i].id);
+    }
+    return all;
+}
+
+/* Raises an automatic replication factor in *m to what its nodes allow. It waits while
+ * a node is down, whose new replicas could not be created, and while a group has a W
+ * above the majority, which a new factor would reset. `admitted` is a node that *m lets
+ * in, or 0. Returns true if *m was changed. */
+static bool factor_raise(const struct node *n, struct map *m, uint32_t admitted)
+{
+    uint32_t holders = 0;
+
+    for (const struct map_node *node = m->nodes; node < m->nodes + m->nodes_count;
+         node++) {
+        if (map_node_holds(node) && node->id != admitted &&
+            peers_silent_ms(n, node->id) >= NEWS_FRESH_MS) {
+            return false;
+        }
+        holders += map_node_holds(node);
+    }
+    if (map_copies_for(m, holders) <= m->copies) {
+        return false;
+    }
+    for (uint32_t i = 0; i < m->groups_count; i++) {
+        struct peer_news_group g;
+
+        (void)news_of_group(n, m->groups[i].id, &g);
+        if (g.voters_count == 0 || g.w > g.voters_count / 2 + 1) {
+            return false;
+        }
+    }
+    (void)change_copies(m, map_copies_for(m, holders), 0, 0);
+    return true;
+}
+
+/* Changes *m for the first node that has come or may go. False: there is none. */
+static bool next_make(const struct node *n, struct map *m)
+{
+    bool is_healing = false;
+    uint32_t missed;
+
+    for (uint32_t i = 0; i < n->map.nodes_count; i++) {
+        const struct map_node *node = &n->map.nodes[i];
+        const struct peer_hello *hello =
+            node->state == MAP_JOINING ? peers_joining(n, node->id, node->incarnation)
+                                       : NULL;
+
+        if (hello != NULL && hello->level_max >= n->map.level) {
+            m->nodes[i].client_port = hello->client_port;
+            m->nodes[i].peer_port = hello->peer_port;
+            m->nodes[i].http_port = hello->http_port;
+            memcpy(m->nodes[i].zone, hello->zone, sizeof hello->zone);
+            if (KV_BUG(n->config, K82)) {
+                m->nodes[i].meta = node->id;
+            }
+            (void)change_admit(m, node->id, peers_blank(n, node->id));
+            (void)factor_raise(n, m, node->id);
+            return true;
+        }
+        if (node->state == MAP_LEAVING && all_have_followed(n)) {
+            change_forget(m, node->id);
+            return true;
+        }
+        if (node->state == MAP_AWAY && heal_is_back(n, node->id)) {
+            (void)change_state(m, node->id, MAP_HERE);
+            return true;
+        }
+        is_healing = is_healing || (node->state == MAP_AWAY && !all_have_followed(n));
+    }
+    missed = is_healing ? 0 : heal_next(n); /* One at a time. */
+    if (missed != 0) {
+        (void)change_state(m, missed, MAP_AWAY);
+    }
+    return missed != 0 || factor_raise(n, m, 0);
+}
+
+static void next_propose(struct node *n, const struct map *m)
+{
+    struct command c = {
+        .kind = COMMAND_MAP_SET, .epoch_replaced = n->map.epoch, .epoch = m->epoch};
+    struct buf map;
+    int rc;
+
+    buf_init(&map, COMMAND_MAP_BYTES_MAX);
+    map_encode(&map, m);
+    c.map = buf_bytes(&map);
+    rc = map.error != 0 ? map.error : map_validate(m, NULL);
+    if (rc == 0) {
+        node_group_touch(n, NODE_META_GROUP);
+        rc = group_propose(n->groups[NODE_META_GROUP], &c);
+    }
+    node_log(n, LOG_INFO, "map epoch=%llu nodes=%u proposed=%s",
+             (unsigned long long)m->epoch, m->nodes_count,
+             rc == 0 ? "yes" : kv_err_name(rc));
+    buf_close(&map);
+}
+
+void roster_tick(struct node *n)
+{
+    struct roster *r = n->roster;
+    struct map *m;
+
+    if (n->phase != NODE_RUNNING || n->now_ms < r->look_ms || !is_waiting(n)) {
+        return;
+    }
+    r->look_ms = n->now_ms + ROSTER_LOOK_MS;
+    m = change_is_possible(n) ? kv_mem_zalloc(sizeof *m) : NULL;
+    if (m == NULL) {
+        return;
+    }
+    *m = n->map;
+    if (next_make(n, m) || has_address_change(n)) {
+        change_finish(m, &n->map);
+        next_propose(n, m);
+        r->look_ms = n->now_ms + ROSTER_AGAIN_MS;
+    }
+    kv_mem_free(m);
+}
+
+uint64_t roster_deadline_ms(const struct node *n)
+{
+    return n->phase == NODE_RUNNING && is_waiting(n) ? n->roster->look_ms : UINT64_MAX;
+}

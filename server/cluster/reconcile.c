@@ -1,0 +1,368 @@
+/* server/cluster/reconcile.c - one step from what is to what the map wants. */
+#include "server/cluster/reconcile.h"
+
+#include "raft/raft.h"
+#include "rpc/feature_level.h"
+#include "server/apply/command.h"
+#include "server/cluster/moves.h"
+#include "server/peer/peers.h"
+#include "server/node_parts.h"
+
+/* ---- the decision ---- */
+
+/* Takes an id out, if it is there. */
+static void list_drop(raft_id *ids, uint32_t *count, raft_id id)
+{
+    uint32_t at = 0;
+
+    while (at < *count && ids[at] != id) {
+        at++;
+    }
+    if (at < *count) {
+        --*count;
+        memmove(&ids[at], &ids[at + 1], (*count - at) * sizeof *ids);
+        ids[*count] = 0;
+    }
+}
+
+/* W stays what an operator made it, as far as these voters can have it; for another
+ * number of replicas the map says it. */
+static void w_next(const struct raft_config *now, const struct members_wish *wish,
+                   struct raft_config *c)
+{
+    if (c->voters_count != now->voters_count && c->voters_count == wish->voters_count) {
+        c->w = wish->w;
+    }
+    if (c->w != 0 && c->w < c->voters_count / 2 + 1) {
+        c->w = 0;
+    }
+    c->w = KV_MIN(c->w, c->voters_count);
+}
+
+/* Learners: those of now that the map wants or that are to vote, then what is missing,
+ * first of all future voters, as far as there is room. */
+static void learners_next(const struct raft_config *now,
+                          const struct members_wish *wish, struct raft_config *out)
+{
+    uint32_t room = RAFT_REPLICAS_MAX - now->voters_count;
+
+    out->learners_count = 0;
+    memset(out->learners, 0, sizeof out->learners);
+    for (uint32_t i = 0; i < wish->voters_count; i++) {
+        if (out->learners_count < room &&
+            !members_list_has(now->voters, now->voters_count, wish->voters[i])) {
+            members_list_add(out->learners, &out->learners_count, wish->voters[i]);
+        }
+    }
+    for (uint32_t i = 0; i < wish->learners_count; i++) {
+        if (out->learners_count < room &&
+            !members_list_has(now->voters, now->voters_count, wish->learners[i])) {
+            members_list_add(out->learners, &out->learners_count, wish->learners[i]);
+        }
+    }
+}
+
+/* Voters: each replica that has caught up takes the place of one that is to leave. */
+static void voters_next(const struct raft_config *now, const struct members_wish *wish,
+                        struct raft_config *out)
+{
+    out->voters_count = 0;
+    memset(out->voters, 0, sizeof out->voters);
+    for (uint32_t i = 0; i < wish->voters_count; i++) {
+        bool votes = members_list_has(now->voters, now->voters_count, wish->voters[i]);
+
+        if (votes ||
+            (members_list_has(wish->fit, wish->fit_count, wish->voters[i]) &&
+             members_list_has(now->learners, now->learners_count, wish->voters[i]))) {
+            members_list_add(out->voters, &out->voters_count, wish->voters[i]);
+        }
+    }
+    for (uint32_t i = 0;
+         i < now->voters_count && out->voters_count < wish->voters_count; i++) {
+        if (!members_list_has(wish->voters, wish->voters_count, now->voters[i])) {
+            members_list_add(out->voters, &out->voters_count, now->voters[i]);
+        }
+    }
+}
+
+/* May the group go on with these voters? They must be able to commit something right
+ * now, and not need more votes than before without surviving more. */
+static bool is_safe(const struct raft_config *now, const struct raft_config *next,
+                    const struct members_wish *wish)
+{
+    uint32_t fit = 0;
+
+    for (uint32_t i = 0; i < next->voters_count; i++) {
+        fit += members_list_has(wish->fit, wish->fit_count, next->voters[i]);
+    }
+    return fit >= KV_MAX(next->w, next->voters_count / 2 + 1) &&
+           (next->voters_count == wish->voters_count ||
+            next->voters_count / 2 <= now->voters_count / 2 ||
+            (next->voters_count - 1) / 2 > (now->voters_count - 1) / 2);
+}
+
+static bool same(const raft_id *a, uint32_t a_count, const raft_id *b, uint32_t b_count)
+{
+    return a_count == b_count && memcmp(a, b, a_count * sizeof *a) == 0;
+}
+
+enum members_step members_next(const struct raft_config *now,
+                               const struct members_wish *wish, struct raft_config *out)
+{
+    if (now->voters_old_count > 0) {
+        return MEMBERS_WAIT;
+    }
+    *out = *now;
+    learners_next(now, wish, out);
+    if (!same(out->learners, out->learners_count, now->learners, now->learners_count)) {
+        return MEMBERS_CHANGE;
+    }
+    voters_next(now, wish, out);
+    if (same(out->voters, out->voters_count, now->voters, now->voters_count)) {
+        return same(now->voters, now->voters_count, wish->voters, wish->voters_count)
+                   ? MEMBERS_DONE
+                   : MEMBERS_WAIT;
+    }
+    w_next(now, wish, out);
+    if (!is_safe(now, out, wish)) {
+        return MEMBERS_WAIT;
+    }
+    for (uint32_t i = 0; i < out->voters_count; i++) {
+        list_drop(out->learners, &out->learners_count, out->voters[i]);
+    }
+    return MEMBERS_CHANGE;
+}
+
+/* ---- the node's part ---- */
+
+struct members {
+    uint64_t look[NODE_GROUP_WORDS]; /* Groups that may differ from the map. */
+    uint64_t look_ms;                /* Not before. */
+    /* What a group had committed at the last look, in the same term: who holds it has
+     * caught up. 0: its leader did not know yet what is committed. */
+    raft_index commit[KV_GROUPS_MAX];
+    raft_term term[KV_GROUPS_MAX];
+    /* What was proposed in that term: the epoch, and the one that it replaces. */
+    uint64_t named[KV_GROUPS_MAX];
+    uint64_t named_from[KV_GROUPS_MAX];
+    uint64_t followed[KV_GROUPS_MAX]; /* Newest epoch by which the group was done. */
+};
+
+int members_new(struct members **out)
+{
+    struct members *m = kv_mem_zalloc(sizeof *m);
+
+    *out = m;
+    return m != NULL ? 0 : KV_ENOMEM;
+}
+
+void members_free(struct members *m)
+{
+    kv_mem_free(m);
+}
+
+void members_map_changed(struct node *n)
+{
+    memset(n->members->look, 0xff, sizeof n->members->look);
+}
+
+void members_leading(struct node *n, group_id group)
+{
+    n->members->look[group / 64] |= (uint64_t)1 << (group % 64);
+}
+
+static bool wish_here(const struct node *n, group_id group, struct members_wish *out)
+{
+    const struct raft_config *c = group_config(n->groups[group]);
+
+    return wish_of(&n->map, group, c->voters, c->voters_count, out);
+}
+
+/* Who holds what was committed at the last look, in the same term, can vote at once.
+ * False: this leader does not know yet what is committed. */
+static bool look_at_peers(struct node *n, group_id group, struct members_wish *wish)
+{
+    struct members *m = n->members;
+    struct raft_status status;
+    raft_index commit;
+    bool knows;
+
+    group_raft_status(n->groups[group], &status);
+    commit = m->term[group] == status.term ? m->commit[group] : 0;
+    knows = commit > 0 && status.applied >= commit;
+    if (knows) {
+        members_list_add(wish->fit, &wish->fit_count, status.id);
+    }
+    for (uint32_t p = 0; knows && p < status.peers_count; p++) {
+        const struct raft_peer_status *peer = &status.peers[p];
+
+        if (KV_BUG(n->config, K83) ||
+            (peer->has_state && !peer->in_snapshot && !peer->amnesiac &&
+             peer->match >= commit && peer->active_ms != 0 &&
+             n->now_ms - peer->active_ms < MEMBERS_LIVE_MS)) {
+            members_list_add(wish->fit, &wish->fit_count, peer->id);
+        }
+    }
+    if (m->term[group] != status.term) {
+        m->named[group] = 0;
+    }
+    m->term[group] = status.term;
+    m->commit[group] = status.can_read ? status.commit : 0;
+    return knows;
+}
+
+/* The group's log has to name a map that is as new as the wish, before anything is done
+ * by it. False: not yet. */
+static bool map_is_named(struct node *n, group_id group)
+{
+    struct members *m = n->members;
+    const struct map_group *g = map_group_find(&n->map, (uint16_t)group);
+    uint64_t epoch = group_map_epoch(n->groups[group]);
+    struct command c = {
+        .kind = COMMAND_MAP_SET, .epoch_replaced = epoch, .epoch = n->map.epoch};
+    struct buf map;
+
+    if (group == NODE_META_GROUP) {
+        return epoch == n->map.epoch;
+    }
+    if (epoch >= g->since || KV_BUG(n->config, K84)) {
+        return true;
+    }
+    if (m->named[group] == n->map.epoch && m->named_from[group] == epoch) {
+        return false; /* It is on its way. */
+    }
+    buf_init(&map, COMMAND_MAP_BYTES_MAX);
+    map_encode(&map, &n->map);
+    c.map = buf_bytes(&map);
+    if (map.error == 0 && group_propose(n->groups[group], &c) == 0) {
+        m->named[group] = n->map.epoch;
+        m->named_from[group] = epoch;
+    }
+    buf_close(&map);
+    return false;
+}
+
+bool members_follow(const struct node *n, group_id group)
+{
+    struct raft_config next;
+    struct members_wish wish;
+
+    return n->map.level < LEVEL_MEMBERS || !wish_here(n, group, &wish) ||
+           members_next(group_config(n->groups[group]), &wish, &next) == MEMBERS_DONE;
+}
+
+bool members_are_changing(const struct node *n, group_id group)
+{
+    return n->map_known && !members_follow(n, group);
+}
+
+uint32_t members_moving(const struct node *n)
+{
+    uint32_t count = 0;
+
+    for (group_id id = 0; n->map_known && id < n->groups_end; id++) {
+        count += n->groups[id] != NULL && !members_follow(n, id);
+    }
+    return count;
+}
+
+static bool config_is_committed(const struct group *g)
+{
+    struct raft_status status;
+    raft_index index;
+
+    (void)raft_config_get(group_raft(g), &index);
+    group_raft_status(g, &status);
+    return index <= status.commit;
+}
+
+static void propose(struct node *n, group_id group, const struct raft_config *next,
+                    const struct members_wish *wish)
+{
+    if (group_propose_config(n->groups[group], next) == 0) {
+        node_log(n, LOG_INFO, "group=%u node=%u voters=%u learners=%u members=%s",
+                 group, n->config.id, next->voters_count, next->learners_count,
+                 next->voters_count == wish->voters_count ? "follow_map" : "change");
+    }
+}
+
+/* Writes that need all voters wait for no disk that is gone. */
+static void gone_tell(struct node *n, group_id group)
+{
+    for (uint32_t i = 0; i < n->map.nodes_count; i++) {
+        if (n->map.nodes[i].gone != 0) {
+            group_on_peer_gone(n->groups[group], n->map.nodes[i].gone);
+        }
+    }
+}
+
+/* True when nothing is left to do. */
+static bool group_look(struct node *n, group_id group)
+{
+    struct raft_config next;
+    struct members_wish wish;
+    enum members_step step;
+    bool is_turn;
+
+    if (!node_leads(n, group) || !wish_here(n, group, &wish)) {
+        return true;
+    }
+    node_group_touch(n, group);
+    gone_tell(n, group);
+    is_turn = moves_look(n, group, &wish);
+    if (!look_at_peers(n, group, &wish) || !is_turn) {
+        return false;
+    }
+    step = members_next(group_config(n->groups[group]), &wish, &next);
+    if (step == MEMBERS_WAIT || !map_is_named(n, group)) {
+        return false;
+    }
+    if (step == MEMBERS_CHANGE) {
+        propose(n, group, &next, &wish);
+    } else if (config_is_committed(n->groups[group])) {
+        n->members->followed[group] = n->map.epoch;
+        peers_tell_state(n);
+        return true;
+    }
+    return false;
+}
+
+bool members_have_followed(const struct node *n, group_id group)
+{
+    return n->members->followed[group] == n->map.epoch;
+}
+
+void members_heard(struct node *n, group_id group, uint64_t epoch)
+{
+    n->members->followed[group] = KV_MAX(n->members->followed[group], epoch);
+}
+
+void members_tick(struct node *n)
+{
+    struct members *m = n->members;
+    uint32_t cursor = 0;
+    group_id group;
+
+    if (n->phase != NODE_RUNNING || !n->map_known || n->map.level < LEVEL_MEMBERS ||
+        n->now_ms < m->look_ms) {
+        return;
+    }
+    m->look_ms = n->now_ms + MEMBERS_LOOK_MS;
+    while (node_bits_next(m->look, &cursor, &group)) {
+        if (group_look(n, group)) {
+            m->look[group / 64] &= ~((uint64_t)1 << (group % 64));
+        }
+    }
+}
+
+uint64_t members_deadline_ms(const struct node *n)
+{
+    const struct members *m = n->members;
+    uint32_t cursor = 0;
+    group_id group;
+
+    return n->phase == NODE_RUNNING && n->map_known && n->map.level >= LEVEL_MEMBERS &&
+                   node_bits_next(m->look, &cursor, &group)
+               ? m->look_ms
+               : UINT64_MAX;
+}

@@ -1,0 +1,138 @@
+/* server/cluster/replica_gc.c - closes replicas, and gives their space back. */
+#include "server/cluster/replica_gc.h"
+
+#include "common/base/err.h"
+#include "rpc/feature_level.h"
+#include "server/cluster/reconcile.h"
+#include "server/node_parts.h"
+
+enum {
+    UNWANTED_LOOK_MS = 200,
+};
+
+struct unwanted {
+    bool any; /* There may be one that is open. */
+    uint64_t look_ms;
+    uint64_t
+        pressed[NODE_GROUP_WORDS];    /* Were asked to keep no more log than needed. */
+    uint64_t going[NODE_GROUP_WORDS]; /* Closed; their rows are to go. */
+    bool is_dropping;
+    struct disk_job job;
+};
+
+int unwanted_new(struct unwanted **out)
+{
+    *out = kv_mem_zalloc(sizeof **out);
+    return *out != NULL ? 0 : KV_ENOMEM;
+}
+
+void unwanted_free(struct unwanted *u)
+{
+    kv_mem_free(u);
+}
+
+void unwanted_map_changed(struct node *n)
+{
+    n->unwanted->any = true;
+    n->unwanted->look_ms = n->now_ms;
+}
+
+static bool bit_get(const uint64_t *bits, group_id id)
+{
+    return (bits[id / 64] >> (id % 64) & 1) != 0;
+}
+
+static void bit_set(uint64_t *bits, group_id id, bool on)
+{
+    uint64_t bit = (uint64_t)1 << (id % 64);
+
+    bits[id / 64] = on ? bits[id / 64] | bit : bits[id / 64] & ~bit;
+}
+
+bool unwanted_is_going(const struct node *n, group_id group)
+{
+    return bit_get(n->unwanted->going, group);
+}
+
+/* First its log becomes short, then it is closed. */
+static void let_go(struct node *n, group_id id)
+{
+    struct unwanted *u = n->unwanted;
+
+    if (!bit_get(u->pressed, id)) {
+        bit_set(u->pressed, id, true);
+        node_group_touch(n, id);
+        group_on_no_space(n->groups[id]);
+        return;
+    }
+    if (node_group_leave(n, id)) {
+        bit_set(u->pressed, id, false);
+        bit_set(u->going, id, id != NODE_META_GROUP);
+        node_log(n, LOG_INFO, "group=%u node=%u replica=closed", id, n->config.id);
+    }
+}
+
+static void drop_next(struct node *n)
+{
+    struct unwanted *u = n->unwanted;
+    uint32_t cursor = 0;
+    group_id id;
+
+    if (!u->is_dropping && node_bits_next(u->going, &cursor, &id)) {
+        u->is_dropping = true;
+        u->job = (struct disk_job){.kind = DISK_DROP, .group = id};
+        disk_submit(n->disk, &u->job);
+    }
+}
+
+void unwanted_tick(struct node *n)
+{
+    struct unwanted *u = n->unwanted;
+
+    if (n->phase != NODE_RUNNING || !n->map_known || n->map.level < LEVEL_NODES ||
+        n->now_ms < u->look_ms) {
+        return;
+    }
+    u->look_ms = n->now_ms + UNWANTED_LOOK_MS;
+    for (group_id id = 0; u->any && id < n->groups_end; id++) {
+        if (node_group_is_unwanted(n, id) &&
+            (members_have_followed(n, id) || KV_BUG(n->config, K92))) {
+            let_go(n, id);
+        }
+    }
+    u->any = false;
+    for (group_id id = 0; id < n->groups_end; id++) {
+        u->any = u->any || node_group_is_unwanted(n, id);
+    }
+    drop_next(n);
+}
+
+uint64_t unwanted_deadline_ms(const struct node *n)
+{
+    const struct unwanted *u = n->unwanted;
+    uint32_t cursor = 0;
+    group_id id;
+
+    return n->phase == NODE_RUNNING && n->map_known && n->map.level >= LEVEL_NODES &&
+                   (u->any ||
+                    (!u->is_dropping && node_bits_next(u->going, &cursor, &id)))
+               ? u->look_ms
+               : UINT64_MAX;
+}
+
+void unwanted_on_job(struct node *n, struct disk_job *job)
+{
+    struct unwanted *u = n->unwanted;
+    int rc;
+
+    u->is_dropping = false;
+    u->look_ms = n->now_ms + UNWANTED_LOOK_MS;
+    if (job->result == KV_ENOSPACE) {
+        return; /* Again then. */
+    }
+    bit_set(u->going, job->group, false);
+    rc = node_groups_open(n, false); /* The map may want it again. */
+    if (rc != 0) {
+        node_halt(n, rc, "a group of the map cannot be opened: %s", kv_err_text(rc));
+    }
+}

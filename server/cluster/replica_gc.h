@@ -1,0 +1,29 @@
+/* server/cluster/replica_gc.h - replicas that the map does not want here any more.
+ *
+ *   open ──its group follows the map──► closed ──► its rows are dropped
+ *
+ * Until then it votes, and serves what it is asked. What it promised stays on the disk:
+ * term, vote, and how far its log went. So it can come back under its number, and gets
+ * its rows by a snapshot. A replica of `meta` keeps its one row: an old map.
+ *
+ * Threads:  loop thread.
+ */
+#ifndef KV_SERVER_CLUSTER_REPLICA_GC_H
+#define KV_SERVER_CLUSTER_REPLICA_GC_H
+
+#include "server/node.h"
+
+struct unwanted; /* One per node. */
+
+KV_MUST_CHECK int unwanted_new(struct unwanted **out);
+void unwanted_free(struct unwanted *u);
+
+void unwanted_map_changed(struct node *n);
+void unwanted_tick(struct node *n);
+uint64_t unwanted_deadline_ms(const struct node *n);
+void unwanted_on_job(struct node *n, struct disk_job *job);
+
+/* Its rows are to go first: it must not be opened now. */
+bool unwanted_is_going(const struct node *n, group_id group);
+
+#endif

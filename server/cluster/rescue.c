@@ -1,0 +1,578 @@
+/* server/cluster/rescue.c - a rescue's plan, read and carried out; its map. */
+#include "server/cluster/rescue.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "common/base/err.h"
+#include "common/base/hash.h"
+#include "raft/record.h"
+#include "rpc/feature_level.h"
+#include "common/util/text.h"
+#include "common/util/parse.h"
+#include "server/cluster/rescue_report.h"
+#include "server/apply/command.h"
+#include "server/apply/initial_rev.h"
+#include "server/cluster/change.h"
+#include "server/cluster/cluster_map.h"
+#include "server/cluster/rollback_detect.h"
+#include "server/node_parts.h"
+
+enum {
+    PROPOSE_MS = 100, /* Between tries to propose the map. */
+    ENTRIES = 2,      /* Configuration, REFOUND. */
+    RECORD_BYTES = RAFT_RECORD_HEAD_BYTES + RAFT_CONFIG_BYTES_MAX,
+};
+
+static const char plan_head[] = "kvd-rescue 1\n";
+
+/* ---- reading a plan ---- */
+
+static struct kv_bytes word_take(struct kv_bytes *io_line)
+{
+    const uint8_t *blank = memchr(io_line->data, ' ', io_line->len);
+    struct kv_bytes word = kv_bytes(
+        io_line->data, blank != NULL ? (size_t)(blank - io_line->data) : io_line->len);
+    size_t gone = KV_MIN(word.len + 1, io_line->len);
+
+    *io_line = kv_bytes(io_line->data + gone, io_line->len - gone);
+    return word;
+}
+
+/* The next word as a number, in tens. */
+static uint64_t number_take(struct kv_bytes *io_line, uint64_t most, bool *io_bad)
+{
+    struct kv_bytes word = word_take(io_line);
+    uint64_t number = 0;
+
+    *io_bad = *io_bad || word.len == 0 || word.len > 20;
+    for (size_t i = 0; i < word.len && !*io_bad; i++) {
+        uint64_t digit = word.data[i] - (uint64_t)'0';
+
+        *io_bad = digit > 9 || number > (most - KV_MIN(digit, most)) / 10;
+        number = *io_bad ? 0 : number * 10 + digit;
+    }
+    return number;
+}
+
+static uint64_t id_take(struct kv_bytes *io_line, bool *io_bad)
+{
+    uint64_t id = 0;
+
+    *io_bad = !text_parse_hex64(word_take(io_line), &id) || *io_bad;
+    return id;
+}
+
+static int map_read(struct kv_bytes hex, struct map *out)
+{
+    struct arena arena;
+    uint8_t *bytes;
+    int rc = KV_ENOMEM;
+
+    arena_init(&arena, 64 * 1024, 0);
+    bytes = arena_alloc(&arena, hex.len / 2 + 1);
+    for (size_t i = 0; bytes != NULL && i < hex.len / 2; i++) {
+        char two[3] = {(char)hex.data[2 * i], (char)hex.data[2 * i + 1], '\0'};
+
+        bytes[i] = (uint8_t)strtoul(two, NULL, 16);
+    }
+    if (bytes != NULL) {
+        rc = map_decode(kv_bytes(bytes, hex.len / 2), &arena, out);
+    }
+    arena_close(&arena);
+    return rc;
+}
+
+static void group_read(struct kv_bytes *line, bool is_new, struct refound_group *g,
+                       bool *io_bad)
+{
+    *g = (struct refound_group){.is_new = is_new};
+    g->id = (group_id)number_take(line, KV_GROUPS_MAX - 1, io_bad);
+    g->node = (uint32_t)number_take(line, UINT32_MAX, io_bad);
+    if (is_new) {
+        return;
+    }
+    g->end.index = number_take(line, UINT64_MAX, io_bad);
+    g->end.term = number_take(line, UINT64_MAX, io_bad);
+    g->hash = id_take(line, io_bad);
+    g->term = number_take(line, UINT64_MAX, io_bad);
+    while (line->len > 0 && g->voters_count < RAFT_REPLICAS_MAX) {
+        raft_id id = (raft_id)number_take(line, UINT32_MAX, io_bad);
+
+        *io_bad = *io_bad || id == 0 ||
+                  (g->voters_count > 0 && id <= g->voters[g->voters_count - 1]);
+        g->voters[g->voters_count++] = id;
+    }
+    *io_bad =
+        *io_bad || g->voters_count == 0 || g->end.index == 0 || g->term <= g->end.term;
+}
+
+static int line_read(struct kv_bytes line, struct refound_plan *p)
+{
+    struct kv_bytes word = word_take(&line);
+    bool bad = false;
+
+    if (kv_bytes_equal(word, kv_bytes_str("cluster"))) {
+        p->cluster = id_take(&line, &bad);
+    } else if (kv_bytes_equal(word, kv_bytes_str("map"))) {
+        return map_read(word_take(&line), &p->map);
+    } else if (kv_bytes_equal(word, kv_bytes_str("lost")) &&
+               p->lost_count < KV_NODES_MAX) {
+        p->lost[p->lost_count++] = (uint32_t)number_take(&line, UINT32_MAX, &bad);
+    } else if (kv_bytes_equal(word, kv_bytes_str("left")) &&
+               p->left_count < KV_NODES_MAX) {
+        struct store_peer *left = &p->left[p->left_count++];
+
+        left->node = (uint32_t)number_take(&line, UINT32_MAX, &bad);
+        left->incarnation = id_take(&line, &bad);
+    } else if ((kv_bytes_equal(word, kv_bytes_str("log")) ||
+                kv_bytes_equal(word, kv_bytes_str("new"))) &&
+               p->groups_count < REFOUND_GROUPS_MAX) {
+        group_read(&line, word.data[0] == 'n', &p->groups[p->groups_count++], &bad);
+    } else {
+        bad = true;
+    }
+    return bad || line.len > 0 ? KV_EPROTO : 0;
+}
+
+/* Reads the text exactly as kvctl prints it. */
+static int plan_parse(struct kv_bytes text, struct refound_plan *out)
+{
+    static const size_t check_bytes = sizeof "check 0123456789abcdef\n" - 1;
+    size_t head = sizeof plan_head - 1;
+    char check[sizeof "check 0123456789abcdef\n"];
+    int rc = 0;
+
+    if (text.data == NULL || text.len < head + check_bytes ||
+        memcmp(text.data, plan_head, head) != 0) {
+        return KV_EPROTO;
+    }
+    text.len -= check_bytes;
+    (void)snprintf(check, sizeof check, "check %016" PRIx64 "\n",
+                   kv_hash64(text.data, text.len));
+    if (memcmp(text.data + text.len, check, check_bytes) != 0) {
+        return KV_EPROTO;
+    }
+    *out = (struct refound_plan){0};
+    while (rc == 0 && head < text.len) {
+        const uint8_t *begin = text.data + head;
+        const uint8_t *end = memchr(begin, '\n', text.len - head);
+
+        rc = end == NULL ? KV_EPROTO
+                         : line_read(kv_bytes(begin, (size_t)(end - begin)), out);
+        head += end == NULL ? 0 : (size_t)(end - begin) + 1;
+    }
+    return rc != 0 || out->map.epoch != 0 ? rc : KV_EPROTO;
+}
+
+int refound_plan_read(struct kv_bytes text, struct refound_plan *out)
+{
+    struct buf decoded, plain;
+    int rc;
+
+    buf_init(&decoded, 2 * text.len + 1);
+    buf_init(&plain, 2 * text.len + 2);
+    rc = typed_decode(text, &decoded) ? decoded.error : KV_EPROTO;
+    for (size_t at = 0; rc == 0 && at < decoded.len; at++) {
+        const uint8_t *end = memchr(decoded.data + at, '\n', decoded.len - at);
+        size_t len = end != NULL ? (size_t)(end - decoded.data) - at : decoded.len - at;
+        struct kv_bytes line = typed_trim(kv_bytes(decoded.data + at, len));
+
+        if (line.len > 0) {
+            buf_append_bytes(&plain, line);
+            buf_append(&plain, "\n", 1);
+        }
+        at += len;
+        rc = plain.error;
+    }
+    rc = rc != 0 ? rc : plan_parse(buf_bytes(&plain), out);
+    buf_close(&decoded);
+    buf_close(&plain);
+    return rc;
+}
+
+/* ---- the next map ---- */
+
+uint64_t refound_incarnation(const struct map *m, const struct store_identity *id,
+                             uint32_t node)
+{
+    const struct map_node *mapped = map_node_find(m, node);
+
+    if (m->level >= LEVEL_MEMBERS) {
+        return mapped == NULL ? 0 : mapped->incarnation;
+    }
+    for (uint32_t i = 0; i < id->peers_count; i++) {
+        if (id->peers[i].node == node) {
+            return id->peers[i].incarnation;
+        }
+    }
+    return node == id->node ? id->incarnation : 0;
+}
+
+static bool is_lost(const struct refound_plan *plan, uint32_t node)
+{
+    bool lost = false;
+
+    for (uint32_t i = 0; i < plan->lost_count; i++) {
+        lost = lost || plan->lost[i] == node;
+    }
+    return lost;
+}
+
+/* The node has a replica from now on, in place of a lost one if there is one. It may
+ * have been about to leave. */
+static void replica_place(const struct refound_plan *plan, struct map_node *node,
+                          struct map_group *g)
+{
+    uint32_t at = 0;
+
+    if (map_replica_on_node(g, node->id) != 0) {
+        return;
+    }
+    while (at < g->replicas_count && !is_lost(plan, g->replicas[at].node)) {
+        at++;
+    }
+    if (at == KV_REPLICAS_MAX) {
+        at--;
+    }
+    g->replicas_count = (uint8_t)KV_MAX(g->replicas_count, at + 1);
+    g->replicas[at] = (struct map_replica){node->meta, node->id};
+    node->state = MAP_HERE;
+}
+
+/* This node's log of the group goes on. A new group is one of which nobody has anything
+ * any more: the node founds it again, alone, and the others learn from it. */
+static int group_place(const struct refound_plan *plan, const struct refound_group *r,
+                       struct map *m)
+{
+    struct map_node *node = NULL;
+    struct map_group *g = NULL;
+
+    for (uint32_t i = 0; i < m->nodes_count; i++) {
+        node = m->nodes[i].id == r->node ? &m->nodes[i] : node;
+    }
+    for (uint32_t i = 0; i < m->groups_count; i++) {
+        g = m->groups[i].id == r->id ? &m->groups[i] : g;
+    }
+    if (node == NULL || (g == NULL && (r->id != NODE_META_GROUP || r->is_new))) {
+        return KV_EINVAL;
+    }
+    node->is_reader = false; /* It votes from now on. */
+    if (g != NULL) {
+        replica_place(plan, node, g);
+    }
+    if (r->is_new) {
+        memset(g->founders, 0, sizeof g->founders);
+        g->founders[0] = node->meta;
+        g->founders_count = 1;
+        g->w = 0;
+    }
+    return 0;
+}
+
+int refound_map(const struct refound_plan *plan, const struct store_identity *id,
+                struct map *out)
+{
+    int rc = 0;
+
+    *out = plan->map;
+    /* Only this kvd runs on the nodes that are left, as they carry out its plan. */
+    change_level(out, KV_MAX(out->level, (uint32_t)LEVEL_FOUNDED), id);
+    out->epoch += REFOUND_STEP;
+    out->next += REFOUND_STEP;
+    for (uint32_t i = out->nodes_count; i-- > 0;) {
+        if (out->nodes[i].state == MAP_JOINING) { /* It never came, and has nothing. */
+            change_forget(out, out->nodes[i].id);
+        }
+    }
+    for (uint32_t i = 0; i < plan->lost_count; i++) {
+        if (map_node_find(out, plan->lost[i]) != NULL) {
+            (void)change_replace(out, plan->lost[i], REFOUND_NO_FOLDER);
+        }
+    }
+    for (uint32_t i = 0; i < out->groups_count; i++) {
+        out->groups[i].since = out->epoch;
+    }
+    for (uint32_t i = 0; rc == 0 && i < plan->groups_count; i++) {
+        rc = group_place(plan, &plan->groups[i], out);
+    }
+    return rc != 0 ? rc : map_validate(out, NULL);
+}
+
+/* ---- the note ---- */
+
+int refound_note_read(struct store *s, struct arena *arena, struct kv_bytes *out)
+{
+    uint8_t *value = arena_alloc(arena, STORE_NOTE_BYTES_MAX);
+    size_t bytes = 0;
+    int rc = value == NULL ? KV_ENOMEM
+                           : s->ops->note_load(s, CLUSTER_MAP_NOTE, value,
+                                               STORE_NOTE_BYTES_MAX, &bytes);
+
+    *out = kv_bytes(value, bytes);
+    return rc;
+}
+
+static int note_write(struct store *s, const struct map *m)
+{
+    struct buf b;
+    int rc;
+
+    buf_init(&b, STORE_NOTE_BYTES_MAX);
+    map_encode(&b, m);
+    rc = b.error != 0 ? b.error : s->ops->note_save(s, CLUSTER_MAP_NOTE, buf_bytes(&b));
+    buf_close(&b);
+    return rc;
+}
+
+/* ---- the logs that go on ---- */
+
+/* What a log gets behind its end, and the write that does it. */
+struct refound_write {
+    struct log_write write;
+    struct kv_bytes records[ENTRIES];
+    uint8_t bytes[ENTRIES][RECORD_BYTES];
+    /* Of a group that begins anew where a replica was given away: its empty state. */
+    bool is_emptied;
+    struct state_meta empty;
+};
+
+static void entry_add(struct refound_write *w, struct raft_base *io_end, raft_term term,
+                      uint8_t type, struct kv_bytes payload)
+{
+    uint32_t at = w->write.records_count++;
+    struct raft_entry e = {.pos = {io_end->pos.index + 1, term},
+                           .type = type,
+                           .time_ms = io_end->time_ms,
+                           .payload = payload};
+
+    KV_ASSERT(raft_record_bytes(payload.len) <= RECORD_BYTES);
+    e.hash = raft_entry_hash(io_end->hash, &e);
+    raft_record_encode(&e, w->bytes[at]);
+    w->records[at] = kv_bytes(w->bytes[at], raft_record_bytes(payload.len));
+    *io_end = (struct raft_base){e.pos, e.hash, e.time_ms};
+}
+
+/* As if this replica had led in that term, and won those that are left. A group that
+ * begins anew does so by this clock: its numbers follow from its time. */
+static void log_continue(const struct refound_group *g, const struct report_log *log,
+                         raft_id self, uint64_t wall_ms, struct refound_write *out)
+{
+    struct command refound = {.kind = COMMAND_REFOUND,
+                              .rev_least = founding_rev(wall_ms)};
+    struct raft_config config = {.voters_count = g->voters_count};
+    raft_term term = g->is_new ? log->term + 1 : g->term;
+    struct raft_base end = log->end;
+    struct state_meta empty = {.applied = log->end, .config_index = log->end.pos.index};
+    uint8_t payload[RAFT_CONFIG_BYTES_MAX];
+
+    memcpy(config.voters, g->voters, sizeof config.voters);
+    if (g->is_new) {
+        config.voters[config.voters_count++] = self;
+        end.time_ms = KV_MAX(end.time_ms, wall_ms); /* A log's time never goes back. */
+    }
+    KV_ASSERT(raft_config_valid(&config));
+    empty.config = config;
+    out->is_emptied = log->is_dropped;
+    out->empty = empty;
+    out->write = (struct log_write){.group = g->id,
+                                    .store_hard = true,
+                                    .term = term,
+                                    .vote = self,
+                                    .records = out->records,
+                                    .first_index = end.pos.index + 1,
+                                    .urgent = true};
+    entry_add(out, &end, term, RAFT_ENTRY_CONFIG,
+              kv_bytes(payload, raft_config_encode(&config, payload)));
+    if (g->id != NODE_META_GROUP && !g->is_new) { /* Those gave no revisions. */
+        KV_ASSERT(command_bytes(&refound) <= sizeof payload);
+        command_encode(&refound, payload);
+        entry_add(out, &end, term, RAFT_ENTRY_COMMAND,
+                  kv_bytes(payload, command_bytes(&refound)));
+    }
+}
+
+KV_PRINTF(2, 3)
+static int refuse(char *text, const char *format, ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(text, REFOUND_TEXT_BYTES, format, args);
+    va_end(args);
+    return KV_EINVAL;
+}
+
+/* Was the log continued by this plan? KV_EAGAIN: not yet, and it is as it was reported.
+ * KV_EINVAL: neither. */
+static int log_look(struct store *s, const struct refound_group *g,
+                    struct report_log *out)
+{
+    struct raft_meta next;
+    int rc = report_log_read(s, g->id, out);
+
+    if (rc == 0 && out->end.pos.index == g->end.index &&
+        out->end.pos.term == g->end.term && out->end.hash == g->hash) {
+        return g->is_new || out->term < g->term ? KV_EAGAIN : KV_EINVAL;
+    }
+    if (g->is_new) {
+        return rc == 0 && out->is_dropped ? KV_EAGAIN : rc;
+    }
+    rc = rc != 0 ? rc : s->ops->log_meta(s, g->id, g->end.index + 1, &next);
+    if (rc == KV_ENOTFOUND || (rc == 0 && next.pos.term != g->term)) {
+        return KV_EINVAL;
+    }
+    return rc == KV_ECOMPACTED ? 0 : rc;
+}
+
+/* What this node's logs get, in one commit. */
+struct refound_job {
+    uint32_t count;
+    struct log_write *writes;
+    struct refound_write *parts;
+};
+
+/* Looks at all logs of this node that go on; nothing is written yet. */
+static int job_make(struct store *s, const struct refound_plan *plan,
+                    const struct map *next, uint32_t node, uint64_t wall_ms,
+                    struct refound_job *out, char *text)
+{
+    size_t most = plan->groups_count + 1;
+    int rc;
+
+    out->parts = kv_mem_zalloc(most * sizeof *out->parts);
+    out->writes = kv_mem_zalloc(most * sizeof *out->writes);
+    rc = out->parts == NULL || out->writes == NULL ? KV_ENOMEM : 0;
+    for (uint32_t i = 0; rc == 0 && i < plan->groups_count; i++) {
+        const struct refound_group *g = &plan->groups[i];
+        const struct map_group *mg = map_group_find(next, (uint16_t)g->id);
+        struct report_log log;
+
+        if (g->node != node) {
+            continue;
+        }
+        rc = log_look(s, g, &log);
+        if (rc == KV_EINVAL) {
+            rc = refuse(text,
+                        "group %u has changed since its report. Stop all nodes, and "
+                        "make reports and plan anew",
+                        g->id);
+        } else if (rc == KV_EAGAIN) {
+            rc = 0;
+            log_continue(g, &log,
+                         g->id == NODE_META_GROUP ? map_node_find(next, node)->meta
+                                                  : map_replica_on_node(mg, node),
+                         wall_ms, &out->parts[out->count]);
+            out->writes[out->count] = out->parts[out->count].write;
+            out->count++;
+        }
+    }
+    return rc;
+}
+
+/* ---- carrying it out ---- */
+
+/* Is the plan for this folder, as it is now? */
+static int folder_look(struct store *s, const struct refound_plan *plan,
+                       const struct store_identity *id, char *text)
+{
+    struct map *now = kv_mem_zalloc(sizeof *now);
+    bool is_left = false;
+    int rc = now == NULL ? KV_ENOMEM : report_map_read(s, false, now);
+
+    for (uint32_t i = 0; i < plan->left_count; i++) {
+        is_left = is_left || (plan->left[i].node == id->node &&
+                              plan->left[i].incarnation == id->incarnation);
+    }
+    rc = rc == KV_ENOTFOUND ? 0 : rc; /* It has no place in `meta`. */
+    if (rc == 0 && (plan->cluster != id->cluster || !is_left)) {
+        rc = refuse(text, "the plan was made without this folder's report. Make one "
+                          "with it: kvctl rescue plan");
+    } else if (rc == 0 && now->epoch > plan->map.epoch) {
+        rc = now->epoch >= plan->map.epoch + REFOUND_STEP
+                 ? refuse(text, "this plan, or a later one, was carried out before")
+                 : refuse(text, "the cluster has changed since the reports. Stop all "
+                                "nodes, and make reports and plan anew");
+    }
+    kv_mem_free(now);
+    return rc;
+}
+
+int refound_carry_out(struct store *s, const struct refound_plan *plan,
+                      uint64_t wall_ms, char *text)
+{
+    struct map *next = kv_mem_zalloc(sizeof *next);
+    struct refound_job job = {0};
+    struct store_identity id;
+    int rc = next == NULL ? KV_ENOMEM : s->ops->identity_load(s, &id);
+
+    text[0] = '\0';
+    rc = rc != 0 ? rc : folder_look(s, plan, &id, text);
+    if (rc == 0 && refound_map(plan, &id, next) != 0) {
+        rc = refuse(text, "the plan contradicts itself; make it anew");
+    }
+    rc = rc != 0 ? rc : job_make(s, plan, next, id.node, wall_ms, &job, text);
+    /* The map first: a node that starts between the two refuses the lost disks. */
+    rc = rc != 0 ? rc : note_write(s, next);
+    rc = rc != 0 || job.count == 0 ? rc : s->ops->log_write(s, job.writes, job.count);
+    for (uint32_t i = 0; rc == 0 && i < job.count; i++) {
+        if (job.parts[i].is_emptied) {
+            rc = s->ops->checkpoint(s, job.parts[i].write.group, &job.parts[i].empty,
+                                    NULL, 0);
+        }
+    }
+    if (rc == 0) {
+        (void)snprintf(text, REFOUND_TEXT_BYTES,
+                       "node %u is ready, %u of its logs go on. Start it%s once all "
+                       "nodes that are left have carried out the plan",
+                       id.node, job.count,
+                       folder_would_doubt(s) /* It would wait for the lost ones. */
+                           ? " with --trust-data, as this folder is a copy,"
+                           : "");
+    }
+    kv_mem_free(job.writes);
+    kv_mem_free(job.parts);
+    kv_mem_free(next);
+    return rc;
+}
+
+/* ---- the node's part ---- */
+
+static bool map_is_ahead(const struct node *n)
+{
+    return n->phase == NODE_RUNNING && n->map_known && node_leads(n, NODE_META_GROUP) &&
+           n->map.epoch > group_map_epoch(n->groups[NODE_META_GROUP]);
+}
+
+void refound_tick(struct node *n)
+{
+    struct command c = {.kind = COMMAND_MAP_SET, .epoch = n->map.epoch};
+    struct raft_status status;
+    struct buf map;
+    int rc;
+
+    if (!map_is_ahead(n) || n->now_ms < n->refound_ms) {
+        return;
+    }
+    n->refound_ms = n->now_ms + PROPOSE_MS;
+    group_raft_status(n->groups[NODE_META_GROUP], &status);
+    if (!status.can_read || status.applied < status.commit) {
+        return; /* It may be in the log. */
+    }
+    c.epoch_replaced = group_map_epoch(n->groups[NODE_META_GROUP]);
+    buf_init(&map, COMMAND_MAP_BYTES_MAX);
+    map_encode(&map, &n->map);
+    c.map = buf_bytes(&map);
+    node_group_touch(n, NODE_META_GROUP);
+    rc = map.error != 0 ? map.error : group_propose(n->groups[NODE_META_GROUP], &c);
+    node_log(n, LOG_INFO, "map epoch=%" PRIu64 " rescued=yes proposed=%s", n->map.epoch,
+             rc == 0 ? "yes" : kv_err_name(rc));
+    buf_close(&map);
+}
+
+uint64_t refound_deadline_ms(const struct node *n)
+{
+    return map_is_ahead(n) ? n->refound_ms : UINT64_MAX;
+}

@@ -1,0 +1,257 @@
+/* server/cluster/rescue_report.c - a stopped node's logs and map, read and printed. */
+#include "server/cluster/rescue_report.h"
+
+#include "common/base/err.h"
+#include "raft/record.h"
+#include "rpc/feature_level.h"
+#include "server/admin/print.h"
+#include "server/admin/tojson.h"
+#include "server/apply/apply.h"
+#include "server/apply/command.h"
+#include "server/cluster/rescue.h"
+
+/* ---- reading ---- */
+
+/* Reads an entry; what it has lies in `arena`. */
+static int entry_read(struct store *s, group_id group, raft_index index,
+                      struct arena *arena, struct raft_entry *out)
+{
+    struct kv_bytes *records;
+    uint32_t count = 0;
+    int rc;
+
+    arena_reset(arena);
+    rc = s->ops->log_read(s, group, index, index + 1, 1, arena, &records, &count);
+    if (rc == 0 && count == 0) {
+        rc = KV_ENOTFOUND;
+    }
+    return rc != 0 ? rc : raft_record_decode(records[0], out);
+}
+
+int report_log_read(struct store *s, group_id group, struct report_log *out)
+{
+    struct state_meta state = {0};
+    struct log_state log;
+    struct raft_meta meta;
+    struct raft_entry entry;
+    struct arena arena;
+    int rc = s->ops->log_load(s, group, &log);
+
+    rc = rc != 0 ? rc : s->ops->state_load(s, group, &state);
+    if (rc == KV_EDAMAGED && state.config.voters_count > 0) {
+        *out =
+            (struct report_log){.term = log.term,
+                                .end = {log.last.pos, log.last.hash, log.last.time_ms},
+                                .config = state.config,
+                                .is_damaged = state.rows_count != STATE_ROWS_DROPPED,
+                                .is_dropped = state.rows_count == STATE_ROWS_DROPPED};
+        return 0;
+    }
+    if (rc != 0) {
+        return rc;
+    }
+    *out = (struct report_log){
+        .term = log.term, .end = state.applied, .config = state.config};
+    arena_init(&arena, 64 * 1024, 0);
+    for (raft_index i = state.applied.pos.index + 1; rc == 0 && i <= log.last.pos.index;
+         i++) {
+        rc = s->ops->log_meta(s, group, i, &meta);
+        if (rc == 0 && meta.type == RAFT_ENTRY_CONFIG) {
+            rc = entry_read(s, group, i, &arena, &entry);
+            rc = rc != 0 ? rc : raft_config_decode(entry.payload, &out->config);
+        }
+        if (rc == 0) {
+            out->end = (struct raft_base){meta.pos, meta.hash, meta.time_ms};
+        }
+    }
+    arena_close(&arena);
+    out->is_damaged = rc == KV_EDAMAGED && out->end.pos.index < log.commit_hint;
+    return rc == KV_EDAMAGED ? 0 : rc;
+}
+
+/* Takes a map over if it is newer. */
+static int map_take(struct kv_bytes encoded, struct arena *scratch, struct map *io)
+{
+    struct map *found = kv_mem_zalloc(sizeof *found);
+    int rc = found == NULL ? KV_ENOMEM : map_decode(encoded, scratch, found);
+
+    if (rc == 0 && found->epoch > io->epoch) {
+        *io = *found;
+    }
+    kv_mem_free(found);
+    return rc;
+}
+
+/* The maps that the log has behind the state. */
+static int maps_follow(struct store *s, struct arena *arena, struct map *io)
+{
+    struct state_meta state;
+    struct report_log log;
+    struct raft_entry entry;
+    struct command c;
+    int rc = s->ops->state_load(s, 0, &state);
+
+    rc = rc != 0 ? rc : report_log_read(s, 0, &log);
+    for (raft_index i = state.applied.pos.index + 1; rc == 0 && i <= log.end.pos.index;
+         i++) {
+        rc = entry_read(s, 0, i, arena, &entry);
+        if (rc != 0 || entry.type != RAFT_ENTRY_COMMAND) {
+            continue;
+        }
+        rc = command_decode(entry.payload, &c);
+        if (rc == 0 && c.kind == COMMAND_MAP_SET && c.epoch_replaced == io->epoch) {
+            rc = map_take(c.map, arena, io);
+        }
+    }
+    return rc;
+}
+
+int report_map_read(struct store *s, bool with_note, struct map *out)
+{
+    struct arena arena;
+    struct row row;
+    int rc;
+
+    map_init(out, 0);
+    arena_init(&arena, 64 * 1024, 0);
+    rc = s->ops->state_get(s, 0, ROW_META, kv_bytes_str(APPLY_MAP_KEY), &arena, &row);
+    rc = rc == KV_ENOTFOUND ? 0 : rc != 0 ? rc : map_take(row.value, &arena, out);
+    rc = rc != 0 ? rc : maps_follow(s, &arena, out);
+    if (rc == 0 && with_note) {
+        struct kv_bytes noted;
+
+        rc = refound_note_read(s, &arena, &noted);
+        rc = rc == KV_ENOTFOUND ? 0 : rc != 0 ? rc : map_take(noted, &arena, out);
+    }
+    arena_close(&arena);
+    return rc == 0 && out->epoch == 0 ? KV_ENOTFOUND : rc;
+}
+
+/* ---- printing ---- */
+
+static json_t *replica_json(raft_id replica, uint32_t node)
+{
+    return json_pack("[oo]", tojson_uint(replica), tojson_uint(node));
+}
+
+static json_t *group_json(group_id id, json_t *replicas)
+{
+    return json_pack("{so so}", "id", tojson_uint(id), "replicas", replicas);
+}
+
+/* Omits nodes that never joined: they have no data that a rescue could use. */
+static void map_add(json_t **io_report, const struct map *m,
+                    const struct store_identity *id)
+{
+    json_t *nodes = json_array(), *groups = json_array(), *meta = json_array();
+
+    for (uint32_t i = 0; i < m->nodes_count; i++) {
+        const struct map_node *node = &m->nodes[i];
+        raft_id replica = m->level >= LEVEL_MEMBERS ? node->meta : node->id;
+
+        if (node->state == MAP_JOINING) {
+            continue;
+        }
+        tojson_append(&nodes,
+                      json_pack("[oo]", tojson_uint(node->id),
+                                tojson_hex64(refound_incarnation(m, id, node->id))));
+        tojson_append(&meta, replica_json(replica, node->id));
+    }
+    tojson_append(&groups, group_json(0, meta));
+    for (uint32_t i = 0; i < m->groups_count; i++) {
+        const struct map_group *g = &m->groups[i];
+        json_t *replicas = json_array();
+
+        for (uint32_t r = 0; r < g->replicas_count; r++) {
+            tojson_append(&replicas,
+                          replica_json(g->replicas[r].replica, g->replicas[r].node));
+        }
+        tojson_append(&groups, group_json(g->id, replicas));
+    }
+    tojson_set(io_report, "epoch", tojson_uint(m->epoch));
+    tojson_set(io_report, "nodes", nodes);
+    tojson_set(io_report, "groups", groups);
+}
+
+static json_t *log_json(group_id id, const struct report_log *log)
+{
+    const struct raft_config *c = &log->config;
+    json_t *o = json_object();
+
+    tojson_set(&o, "group", tojson_uint(id));
+    tojson_set(&o, "term", tojson_uint(log->term));
+    tojson_set(&o, "end",
+               json_pack("[ooo]", tojson_uint(log->end.pos.index),
+                         tojson_uint(log->end.pos.term), tojson_hex64(log->end.hash)));
+    tojson_set(&o, "time_ms", tojson_uint(log->end.time_ms));
+    tojson_set(&o, "w", tojson_uint(c->w));
+    tojson_set(&o, "w_old", tojson_uint(c->w_old));
+    tojson_set(&o, "voters", tojson_uint32s(c->voters, c->voters_count));
+    tojson_set(&o, "voters_old", tojson_uint32s(c->voters_old, c->voters_old_count));
+    tojson_set(&o, "damaged", json_boolean(log->is_damaged));
+    tojson_set(&o, "dropped", json_boolean(log->is_dropped));
+    return o;
+}
+
+/* Returns 0 or an error of the store. */
+static int logs_add(json_t **io_report, struct store *s)
+{
+    json_t *logs = json_array();
+    int rc = 0;
+
+    for (group_id id = 0; rc == 0 && id < KV_GROUPS_MAX; id++) {
+        struct report_log log;
+
+        rc = report_log_read(s, id, &log);
+        if (rc == 0 && log.end.pos.index > 0) {
+            tojson_append(&logs, log_json(id, &log));
+        }
+    }
+    tojson_set(io_report, "logs", logs);
+    return rc;
+}
+
+static json_t *map_hex(const struct map *map)
+{
+    struct buf encoded, hex;
+    json_t *string = NULL;
+
+    buf_init(&encoded, REPORT_BYTES_MAX);
+    buf_init(&hex, REPORT_BYTES_MAX);
+    map_encode(&encoded, map);
+    for (size_t i = 0; i < encoded.len; i++) {
+        print_text(&hex, "%02x", encoded.data[i]);
+    }
+    if (encoded.error == 0 && hex.error == 0) {
+        string = json_stringn((const char *)hex.data, hex.len);
+    }
+    buf_close(&hex);
+    buf_close(&encoded);
+    return string;
+}
+
+int report_print(struct store *s, struct buf *out)
+{
+    struct map *map = kv_mem_zalloc(sizeof *map);
+    struct store_identity id;
+    json_t *o = NULL;
+    int rc = map == NULL ? KV_ENOMEM : s->ops->identity_load(s, &id);
+
+    rc = rc != 0 ? rc : report_map_read(s, true, map);
+    if (rc == 0) {
+        o = json_pack("{ss si}", "kvd", "report", "v", 1);
+        tojson_set(&o, "cluster", tojson_hex64(id.cluster));
+        tojson_set(&o, "node", tojson_uint(id.node));
+        tojson_set(&o, "incarnation", tojson_hex64(id.incarnation));
+        map_add(&o, map, &id);
+        rc = logs_add(&o, s);
+    }
+    if (rc == 0) {
+        tojson_set(&o, "map", map_hex(map));
+        tojson_write(json_incref(o), out);
+        rc = out->error;
+    }
+    json_decref(o);
+    kv_mem_free(map);
+    return rc;
+}

@@ -1,0 +1,311 @@
+/* server/cluster/rollback_detect.c - notes where the data folder lies, and ends the doubt about
+ * it. */
+#include "server/cluster/rollback_detect.h"
+
+#include <stdio.h>
+
+#include "common/base/err.h"
+#include "server/node_parts.h"
+#include "server/cluster/bootstrap.h"
+#include "server/peer/peers.h"
+
+enum {
+    FOLDER_LOOK_MS = 100,       /* Between looks at replicas in doubt. */
+    FOLDER_TELL_MS = 10 * 1000, /* Between log lines on what they wait for. */
+    NOTE_VERSION = 1,
+    NOTE_HEAD_BYTES = 12,  /* u8 version, u8 doubtful, u64 place, u16 starts: */
+    NOTE_START_BYTES = 12, /* u32 replica of `meta`, u64 nonce of its newest start. */
+    NOTE_BYTES_MAX = NOTE_HEAD_BYTES + NOTE_START_BYTES * STORE_NODES_MAX,
+    START_SHIFT = 40, /* A nonce: 24 bits of the start's number, 40 of chance. */
+};
+
+static const char note_name[] = "folder";
+
+struct folder {
+    bool doubtful;
+    bool dirty;        /* The note has to be written. */
+    bool saving;       /* It is on its way to the disk. */
+    uint64_t save_ms;  /* The disk was full: not before. */
+    uint64_t tell_ms;  /* When to say again what it waits for. */
+    bool doubt_stored; /* The note on the disk says doubtful. */
+    uint32_t starts_count;
+    struct folder_start {
+        raft_id replica; /* Of `meta`: a new folder of the node has another one. */
+        uint64_t nonce;
+    } starts[STORE_NODES_MAX];
+    uint8_t note[NOTE_BYTES_MAX];
+    struct disk_job job;
+};
+
+/* ---- the note ---- */
+
+static void note_done(struct node *n, struct disk_job *job)
+{
+    struct folder *f = n->folder;
+
+    f->saving = false;
+    f->doubt_stored = job->result == 0 && f->note[1] != 0;
+    if (f->doubt_stored) {
+        peers_doubt_stored(n);
+    }
+    if (job->result == KV_ENOSPACE) {
+        f->dirty = true;
+        f->save_ms = n->now_ms + FOLDER_TELL_MS;
+    } else if (job->result != 0) {
+        node_halt(n, job->result, "a note cannot be stored: %s",
+                  kv_err_text(job->result));
+    }
+}
+
+static void note_write(struct node *n)
+{
+    struct folder *f = n->folder;
+
+    f->dirty = false;
+    f->saving = true;
+    f->note[0] = NOTE_VERSION;
+    f->note[1] = f->doubtful;
+    kv_put_u64le(f->note + 2, n->store->ops->place(n->store));
+    kv_put_u16le(f->note + 10, (uint16_t)f->starts_count);
+    for (uint32_t i = 0; i < f->starts_count; i++) {
+        uint8_t *at = f->note + NOTE_HEAD_BYTES + i * NOTE_START_BYTES;
+
+        kv_put_u32le(at, f->starts[i].replica);
+        kv_put_u64le(at + 4, f->starts[i].nonce);
+    }
+    f->job = (struct disk_job){.kind = DISK_NOTE, .store = n->store};
+    f->job.u.note.name = note_name;
+    f->job.u.note.value =
+        kv_bytes(f->note, NOTE_HEAD_BYTES + f->starts_count * NOTE_START_BYTES);
+    f->job.u.note.done = note_done;
+    disk_submit(n->disk, &f->job);
+}
+
+/* Reads what the note says of this place. A folder without a note is trusted: it is
+ * new, or a kvd wrote it that made no notes. */
+static void note_read(struct store *s, struct folder *f)
+{
+    const struct store_ops *ops = s->ops;
+    size_t bytes = 0;
+    int rc = ops->note_load(s, note_name, f->note, NOTE_BYTES_MAX, &bytes);
+    uint32_t starts =
+        rc == 0 && bytes >= NOTE_HEAD_BYTES ? kv_get_u16le(f->note + 10) : 0;
+    bool is_whole = rc == 0 && f->note[0] == NOTE_VERSION &&
+                    bytes == NOTE_HEAD_BYTES + starts * NOTE_START_BYTES;
+    bool is_same = is_whole && kv_get_u64le(f->note + 2) == ops->place(s);
+
+    for (; is_whole && f->starts_count < starts; f->starts_count++) {
+        const uint8_t *at =
+            f->note + NOTE_HEAD_BYTES + f->starts_count * NOTE_START_BYTES;
+
+        f->starts[f->starts_count] =
+            (struct folder_start){kv_get_u32le(at), kv_get_u64le(at + 4)};
+    }
+    f->doubtful = rc != KV_ENOTFOUND && (!is_same || f->note[1] != 0);
+    f->dirty = !is_same;
+    f->doubt_stored = f->doubtful && is_same;
+}
+
+int folder_new(struct node *n, struct folder **out)
+{
+    struct folder *f = kv_mem_zalloc(sizeof *f);
+
+    if (f == NULL) {
+        return KV_ENOMEM;
+    }
+    note_read(n->store, f);
+    if (f->doubtful && n->config.trust_data) {
+        f->doubtful = false;
+        f->dirty = true;
+        node_log(n, LOG_WARN, "node=%u data=trusted why=\"--trust-data\"",
+                 n->config.id);
+    } else if (f->doubtful) {
+        node_log(
+            n, LOG_WARN,
+            "node=%u data=copied text=\"the data folder was copied, or put back out "
+            "of a backup: this node votes again once it has heard all others\"",
+            n->config.id);
+    }
+    *out = f;
+    return 0;
+}
+
+bool folder_would_doubt(struct store *s)
+{
+    struct folder f = {0};
+
+    note_read(s, &f);
+    return f.doubtful;
+}
+
+void folder_free(struct folder *f)
+{
+    kv_mem_free(f);
+}
+
+/* ---- starts ---- */
+
+uint64_t folder_nonce(const struct node *n, uint64_t chance)
+{
+    return n->identity.boots << START_SHIFT | (chance >> (64 - START_SHIFT)) | 1;
+}
+
+static struct folder_start *start_of(struct node *n, uint32_t node)
+{
+    raft_id replica = node_replica_on(n, NODE_META_GROUP, node);
+    struct folder *f = n->folder;
+
+    for (uint32_t i = 0; i < f->starts_count; i++) {
+        if (f->starts[i].replica == replica) {
+            return &f->starts[i];
+        }
+    }
+    for (uint32_t i = 0; i < f->starts_count && f->starts_count == STORE_NODES_MAX;
+         i++) {
+        if (node_of_replica(n, NODE_META_GROUP, f->starts[i].replica) == 0) {
+            f->starts[i] = f->starts[--f->starts_count]; /* It was replaced. */
+        }
+    }
+    KV_ASSERT(f->starts_count < STORE_NODES_MAX);
+    f->starts[f->starts_count] = (struct folder_start){.replica = replica};
+    return &f->starts[f->starts_count++];
+}
+
+bool folder_start_seen(struct node *n, uint32_t node, uint64_t nonce)
+{
+    struct folder_start *s;
+
+    if ((n->config.join != 0 && !n->map_known) || forming_is_blank(n)) {
+        return true; /* Only the map says which disk that node is. */
+    }
+    s = start_of(n, node);
+    if (nonce == s->nonce) {
+        return true;
+    }
+    if (nonce >> START_SHIFT <= s->nonce >> START_SHIFT) {
+        return false;
+    }
+    s->nonce = nonce;
+    n->folder->dirty = true;
+    return true;
+}
+
+void folder_start_known(struct node *n, uint32_t node, uint64_t nonce)
+{
+    struct folder_start *s = start_of(n, node);
+
+    n->folder->dirty = n->folder->dirty || s->nonce != nonce;
+    s->nonce = nonce;
+}
+
+void folder_is_older(struct node *n)
+{
+    struct folder *f = n->folder;
+
+    if (n->config.trust_data || f->doubt_stored) {
+        peers_doubt_stored(n);
+        return;
+    }
+    if (f->doubtful) {
+        return; /* The note is on its way. */
+    }
+    f->doubtful = true;
+    f->dirty = true;
+    node_log(
+        n, LOG_WARN,
+        "node=%u data=older text=\"the other nodes know a later start of this one: "
+        "its data folder was put back; it votes again once it has heard them all\"",
+        n->config.id);
+    for (group_id id = 0; id < n->groups_end; id++) {
+        if (n->groups[id] != NULL) {
+            node_group_touch(n, id);
+            group_doubt(n->groups[id]);
+        }
+    }
+}
+
+bool folder_doubt_is_stored(const struct node *n)
+{
+    return n->folder->doubt_stored || n->config.trust_data;
+}
+
+/* ---- the end of the doubt ---- */
+
+static uint32_t groups_in_doubt(const struct node *n)
+{
+    uint32_t count = 0;
+
+    for (group_id id = 0; id < n->groups_end; id++) {
+        struct raft_status status;
+
+        if (n->groups[id] != NULL) {
+            group_raft_status(n->groups[id], &status);
+            count += status.doubtful;
+        }
+    }
+    return count;
+}
+
+/* Logs what the doubt waits for: nodes that are down, or groups. */
+static void waiting_tell(struct node *n, uint32_t groups)
+{
+    char down[160] = "";
+    int used = 0;
+
+    for (uint32_t i = 0; i < n->nodes_end; i++) {
+        uint32_t id = n->nodes[i].id;
+
+        if (id != 0 && id != n->config.id && !peers_is_up(n, id) &&
+            (size_t)used < sizeof down) {
+            used += snprintf(down + used, sizeof down - (size_t)used, " %u", id);
+        }
+    }
+    node_log(
+        n, LOG_WARN,
+        "node=%u data=copied groups=%u down=\"%s\" next=\"%s; if one is lost for good: "
+        "docs/recovery.md\"",
+        n->config.id, groups, used == 0 ? "" : down + 1,
+        used == 0 ? "look for halted or damaged groups in the logs of the other nodes"
+                  : "start the nodes that are down");
+}
+
+void folder_tick(struct node *n)
+{
+    struct folder *f = n->folder;
+    uint32_t groups;
+
+    if (f->doubtful && n->map_known) {
+        groups = groups_in_doubt(n);
+        if (groups == 0) {
+            f->doubtful = false;
+            f->dirty = true;
+            node_log(n, LOG_INFO,
+                     "node=%u data=whole text=\"it has caught up with the "
+                     "others\"",
+                     n->config.id);
+        } else if (n->now_ms >= f->tell_ms) {
+            if (f->tell_ms != 0) {
+                waiting_tell(n, groups);
+            }
+            f->tell_ms = n->now_ms + FOLDER_TELL_MS;
+        }
+    }
+    if (f->dirty && !f->saving && n->now_ms >= f->save_ms) {
+        note_write(n);
+    }
+}
+
+bool folder_is_doubtful(const struct node *n)
+{
+    return n->folder->doubtful;
+}
+
+uint64_t folder_deadline_ms(const struct node *n)
+{
+    const struct folder *f = n->folder;
+
+    if (f->doubtful) {
+        return n->now_ms + FOLDER_LOOK_MS;
+    }
+    return f->dirty && !f->saving ? KV_MAX(f->save_ms, n->now_ms) : UINT64_MAX;
+}

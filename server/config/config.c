@@ -1,0 +1,424 @@
+/* server/config/config.c - the command line, defaults, and what must fit together. */
+#include "server/config/config.h"
+
+#include <arpa/inet.h>
+#include <getopt.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "server/config/config_keys.h"
+
+/* ---- the command line ---- */
+
+enum {
+    OPTION_CONFIG = 1000,
+    OPTION_HELP,
+    OPTION_VERSION,
+    OPTION_BACK,
+    OPTION_REPORT,
+    OPTION_RESCUE,
+    OPTION_CHECK,
+    OPTION_MAN,
+    OPTION_MAN_FILE,
+    OPTION_KEY, /* And above: the keys. */
+    OPTIONS_COUNT = CONFIG_KEYS_COUNT + OPTION_KEY - OPTION_CONFIG + 1,
+};
+
+static const struct option others[OPTION_KEY - OPTION_CONFIG] = {
+    {"config", required_argument, NULL, OPTION_CONFIG},
+    {"help", no_argument, NULL, OPTION_HELP},
+    {"version", no_argument, NULL, OPTION_VERSION},
+    {"back-to-0.1", no_argument, NULL, OPTION_BACK},
+    {"report", no_argument, NULL, OPTION_REPORT},
+    {"rescue", required_argument, NULL, OPTION_RESCUE},
+    {"check", no_argument, NULL, OPTION_CHECK},
+    {"man", no_argument, NULL, OPTION_MAN},
+    {"man-conf", no_argument, NULL, OPTION_MAN_FILE},
+};
+
+static void options_fill(struct option options[OPTIONS_COUNT])
+{
+    memset(options, 0, sizeof options[0] * OPTIONS_COUNT);
+    for (size_t i = 0; i < CONFIG_KEYS_COUNT; i++) {
+        options[i] = (struct option){
+            .name = config_keys[i].name,
+            .has_arg = config_keys[i].type == CONFIG_SWITCH ? optional_argument
+                                                            : required_argument,
+            .val = OPTION_KEY + (int)i,
+        };
+    }
+    memcpy(options + CONFIG_KEYS_COUNT, others, sizeof others);
+}
+
+/* One pass over the command line. first: only --config, --help and --version count;
+ * otherwise only the settings, so that they win over the file's. */
+static int flags_read(int argc, char **argv, bool first, struct config *c,
+                      enum config_action *action, char *error, size_t error_bytes)
+{
+    struct option options[OPTIONS_COUNT];
+    int option;
+    int rc = 0;
+
+    options_fill(options);
+    optind = 0; /* Makes glibc start afresh. */
+    opterr = 0;
+    while (rc == 0 &&
+           (option = getopt_long_only(argc, argv, ":hV", options, NULL)) != -1) {
+        if (option == '?' || option == ':') {
+            const char *word = argv[optind - 1];
+            char name[64];
+
+            word += strspn(word, "-");
+            snprintf(name, sizeof name, "%.*s", (int)strcspn(word, "="), word);
+            rc = option == ':'
+                     ? config_fail(error, error_bytes,
+                                   "--%.60s: needs a value; kvd --help shows which",
+                                   name)
+                     : config_key_unknown("--", name, error, error_bytes);
+        } else if (option == OPTION_HELP || option == 'h') {
+            *action = CONFIG_HELP;
+        } else if (option == OPTION_VERSION || option == 'V') {
+            *action = CONFIG_VERSION;
+        } else if (option == OPTION_MAN || option == OPTION_MAN_FILE) {
+            *action = option == OPTION_MAN ? CONFIG_MAN : CONFIG_MAN_FILE;
+        } else if (option == OPTION_CHECK) {
+            c->is_check = true;
+        } else if (option == OPTION_BACK) {
+            *action = CONFIG_BACK;
+        } else if (option == OPTION_REPORT) {
+            *action = CONFIG_REPORT;
+        } else if (option == OPTION_RESCUE) {
+            *action = CONFIG_RESCUE;
+            /* NOLINTNEXTLINE(clang-analyzer-core.NonNullParamChecker): it has one. */
+            if (strlen(optarg) >= CONFIG_PATH_BYTES) {
+                rc = config_fail(error, error_bytes, "--rescue: the path is too long");
+            } else {
+                memcpy(c->plan, optarg, strlen(optarg) + 1);
+            }
+        } else if (option == OPTION_CONFIG) {
+            /* NOLINTNEXTLINE(clang-analyzer-core.NonNullParamChecker): it has one. */
+            if (strlen(optarg) >= CONFIG_PATH_BYTES) {
+                rc = config_fail(error, error_bytes, "--config: the path is too long");
+            } else {
+                memcpy(c->file, optarg, strlen(optarg) + 1);
+                rc = config_path_settle("config", optarg, c->file, sizeof c->file,
+                                        error, error_bytes);
+            }
+        } else if (!first && option >= OPTION_KEY) {
+            rc = config_key_set(c, &config_keys[option - OPTION_KEY],
+                                optarg == NULL ? "true" : optarg, error, error_bytes);
+        }
+    }
+    if (rc == 0 && optind < argc) {
+        rc = config_fail(error, error_bytes,
+                         "%.60s: kvd takes flags only; write --NAME VALUE (kvd --help)",
+                         argv[optind]);
+    }
+    return rc;
+}
+
+/* ---- what must fit together ---- */
+
+static struct node_address *own_address(struct config *c)
+{
+    for (uint32_t i = 0; i < c->node.nodes_count; i++) {
+        if (c->node.nodes[i].id == c->node.id) {
+            return &c->node.nodes[i];
+        }
+    }
+    return NULL;
+}
+
+/* True when a listener on `listen` can be what others reach as `host`: both are
+ * numbers and differ means no. */
+static bool hosts_agree(const char *listen, const char *host)
+{
+    unsigned char a[sizeof(struct in6_addr)];
+    unsigned char b[sizeof(struct in6_addr)];
+
+    if (strcmp(listen, host) == 0 || address_is_wildcard(listen)) {
+        return true;
+    }
+    for (int i = 0; i < 2; i++) {
+        int family = i == 0 ? AF_INET : AF_INET6;
+
+        if (inet_pton(family, listen, a) == 1 && inet_pton(family, host, b) == 1) {
+            return memcmp(a, b, i == 0 ? 4 : 16) == 0;
+        }
+    }
+    return true;
+}
+
+/* Takes an address from the node's own entry, or checks that it agrees with it. */
+static int address_settle(struct config_address *address, const char *flag,
+                          const struct node_address *own, uint16_t port, char *error,
+                          size_t error_bytes)
+{
+    char given[ADDRESS_TEXT_BYTES];
+    char told[ADDRESS_TEXT_BYTES];
+
+    if (!address->given) {
+        memcpy(address->host, own->host, sizeof own->host);
+        address->port = port;
+        return 0;
+    }
+    if (address->port != port || !hosts_agree(address->host, own->host)) {
+        return config_fail(
+            error, error_bytes,
+            "--%s %s: the other nodes look for node %u at %s, as "
+            "--initial-cluster says; make them the same, or leave --%s out",
+            flag, address_print(address->host, address->port, given), own->id,
+            address_print(own->host, port, told), flag);
+    }
+    return 0;
+}
+
+static int loopback_check(struct config *c, char *error, size_t error_bytes)
+{
+    const struct config_address *addresses[] = {&c->listen, &c->peer, &c->http};
+    static const char *const flags[] = {"listen", "peer", "http"};
+    char text[ADDRESS_TEXT_BYTES];
+
+    if (c->insecure || c->tls_dir[0] != '\0') {
+        return 0;
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(addresses); i++) {
+        const char *host = addresses[i]->host;
+
+        if (config_host_is_loopback(host)) {
+            continue;
+        }
+        if (!config_host_is_number(host)) {
+            memcpy(c->doubtful_name, host, strlen(host) + 1);
+        }
+        return config_fail(
+            error, error_bytes,
+            "--%s %s: is no loopback address, so anybody could read and write all "
+            "data. Add --tls DIR (kvctl cert create makes it), or --insecure in a "
+            "network that you trust",
+            flags[i], address_print(host, addresses[i]->port, text));
+    }
+    return 0;
+}
+
+/* The node's own entry, where no list of nodes has one. */
+static int own_settle(struct config *c, char *error, size_t error_bytes)
+{
+    struct node_address own = {.id = c->node.id, .host = "127.0.0.1"};
+    uint32_t port = 7400 + 10 * c->node.id;
+
+    if (!c->listen.given && port > 65533) {
+        return config_fail(error, error_bytes,
+                           "--id %u: has no default port; add --listen HOST:PORT",
+                           c->node.id);
+    }
+    if (c->listen.given) {
+        memcpy(own.host, c->listen.host, sizeof own.host);
+    }
+    own.client_port = c->listen.given ? c->listen.port : (uint16_t)port;
+    own.peer_port = c->peer.given ? c->peer.port : (uint16_t)(own.client_port + 1);
+    return config_node_insert(&c->node, &own) ? 0 : KV_EINVAL;
+}
+
+static int nodes_settle(struct config *c, char *error, size_t error_bytes)
+{
+    if (c->cluster[0] != '\0') {
+        return config_cluster_parse(c->cluster, &c->node, error, error_bytes);
+    }
+    return own_settle(c, error, error_bytes);
+}
+
+static int addresses_settle(struct config *c, char *error, size_t error_bytes)
+{
+    struct node_address *own;
+    int rc = nodes_settle(c, error, error_bytes);
+
+    if (rc != 0) {
+        return rc;
+    }
+    own = own_address(c);
+    if (own == NULL) {
+        return config_fail(
+            error, error_bytes,
+            "--initial-cluster: does not name node %u, which --id says this is; "
+            "to join a running cluster: kvctl node add; for a new one, add "
+            "%u=HOST:CLIENTPORT:PEERPORT to it on every node",
+            c->node.id, c->node.id);
+    }
+    rc =
+        address_settle(&c->listen, "listen", own, own->client_port, error, error_bytes);
+    if (rc == 0) {
+        rc = address_settle(&c->peer, "peer", own, own->peer_port, error, error_bytes);
+    }
+    if (rc != 0) {
+        return rc;
+    }
+    if (!c->http.given) {
+        memcpy(c->http.host, c->peer.host, sizeof c->http.host);
+        c->http.port = (uint16_t)(c->peer.port + 1);
+    }
+    if (c->http.port == 0 || c->http.port == c->peer.port ||
+        c->http.port == c->listen.port || c->peer.port == c->listen.port) {
+        return config_fail(
+            error, error_bytes,
+            "--listen, --peer and --http: ports %u, %u, %u must be three different "
+            "ones; set them with --listen, --peer and --http",
+            c->listen.port, c->peer.port, c->http.port);
+    }
+    own->http_port = c->http.port;
+    memcpy(own->zone, c->node.zone, sizeof own->zone);
+    return loopback_check(c, error, error_bytes);
+}
+
+/* --join stands for --id and --initial-cluster. */
+static int join_settle(struct config *c, char *error, size_t error_bytes)
+{
+    uint32_t id = c->node.id;
+
+    if (c->cluster[0] != '\0') {
+        return config_fail(
+            error, error_bytes,
+            "--join, --initial-cluster: a node joins a cluster or founds "
+            "one; leave one of them out");
+    }
+    if (config_join_parse(c->join, &c->node, error, error_bytes) != 0) {
+        return KV_EINVAL;
+    }
+    if (id != 0 && id != c->node.id) {
+        return config_fail(error, error_bytes,
+                           "--id %u: --join says that this is node %u; leave --id out",
+                           id, c->node.id);
+    }
+    return 0;
+}
+
+static int advertise_settle(struct config *c, char *error, size_t error_bytes)
+{
+    char *host = c->node.advertise;
+    char text[ADDRESS_TEXT_BYTES], parsed[ADDRESS_HOST_BYTES];
+    uint16_t port;
+
+    if (host[0] == '\0') {
+        return 0;
+    }
+    (void)address_print(host, 1, text);
+    if (address_parse(kv_bytes_str(text), parsed, &port) != NULL ||
+        strcmp(parsed, host) != 0 || address_is_wildcard(host) ||
+        (strchr(host, ':') != NULL && !config_host_is_number(host))) {
+        return config_fail(error, error_bytes,
+                           "--advertise %.254s: is no host that others can connect to; "
+                           "write a name or an IP address, without a port",
+                           host);
+    }
+    return 0;
+}
+
+static int cluster_state_settle(struct config *c, char *error, size_t error_bytes)
+{
+    c->node.never_bootstraps = strcmp(c->cluster_state, "existing") == 0;
+    if (c->cluster_state[0] != '\0' && !c->node.never_bootstraps &&
+        strcmp(c->cluster_state, "new") != 0) {
+        return config_fail(error, error_bytes,
+                           "--initial-cluster-state %s: must be new or existing",
+                           c->cluster_state);
+    }
+    return 0;
+}
+
+static void door_settle(struct config *c)
+{
+    c->node.is_insecure = c->insecure;
+    c->node.door = c->tls_dir[0] == '\0' ? RPC_DOOR_OPEN
+                   : c->insecure         ? RPC_DOOR_MOVING
+                                         : RPC_DOOR_LOCKED;
+}
+
+static int config_settle(struct config *c, char *error, size_t error_bytes)
+{
+    int rc = c->join[0] == '\0' ? 0 : join_settle(c, error, error_bytes);
+
+    if (rc != 0) {
+        return rc;
+    }
+    if (c->node.id == 0) {
+        return config_fail(
+            error, error_bytes,
+            "--id is missing; start with kvd --id 1 --data-dir DIR (kvd --help)");
+    }
+    if (c->data_dir[0] == '\0') {
+        return config_fail(
+            error, error_bytes,
+            "--data-dir is missing; start with kvd --id %u --data-dir DIR "
+            "(kvd --help)",
+            c->node.id);
+    }
+    rc = addresses_settle(c, error, error_bytes);
+    rc = rc != 0 ? rc : advertise_settle(c, error, error_bytes);
+    rc = rc != 0 ? rc : cluster_state_settle(c, error, error_bytes);
+    if (rc != 0) {
+        return rc;
+    }
+    door_settle(c);
+    if (c->node.heartbeat_ms * 2 > c->node.election_timeout_ms) {
+        return config_fail(
+            error, error_bytes,
+            "--heartbeat-ms %u: must be at most half of --election-timeout-ms %u, or "
+            "followers lose patience with a healthy leader; set --heartbeat-ms %u",
+            c->node.heartbeat_ms, c->node.election_timeout_ms,
+            c->node.election_timeout_ms / 3);
+    }
+    if (c->node.join == 0 && c->node.replicas > c->node.nodes_count) {
+        if (c->replicas_given) {
+            return config_fail(
+                error, error_bytes,
+                "--replicas %u: --initial-cluster names only %u nodes; set "
+                "--replicas %u or name more nodes",
+                c->node.replicas, c->node.nodes_count, c->node.nodes_count);
+        }
+        c->node.replicas = c->node.nodes_count;
+    }
+    c->node.auto_replicas = !c->replicas_given;
+    return 0;
+}
+
+int config_parse(int argc, char **argv, struct config *out,
+                 enum config_action *out_action, char *error, size_t error_bytes)
+{
+    struct config *c = out;
+    enum config_action action = CONFIG_RUN;
+    int rc;
+
+    memset(c, 0, sizeof *c);
+    node_config_init(&c->node);
+    c->log_level = LOG_INFO;
+    c->slow_ms = 30000;
+    rc = flags_read(argc, argv, true, c, &action, error, error_bytes);
+    if (rc == 0 && (action == CONFIG_HELP || action == CONFIG_VERSION ||
+                    action == CONFIG_MAN || action == CONFIG_MAN_FILE)) {
+        *out_action = action;
+        return 0;
+    }
+    if (rc == 0 && c->file[0] != '\0') {
+        rc = config_file_read(c, error, error_bytes);
+    }
+    if (rc == 0) {
+        rc = flags_read(argc, argv, false, c, &action, error, error_bytes);
+    }
+    if (rc == 0 && action != CONFIG_RUN && c->is_check) {
+        rc = config_fail(error, error_bytes,
+                         "--check: is about a start, and does not go with --report, "
+                         "--rescue or --back-to-0.1; leave one of them out");
+    } else if (rc == 0 && action != CONFIG_RUN && c->data_dir[0] == '\0') {
+        rc = config_fail(error, error_bytes,
+                         "--data-dir is missing; write kvd --data-dir DIR %s",
+                         action == CONFIG_BACK     ? "--back-to-0.1"
+                         : action == CONFIG_REPORT ? "--report"
+                                                   : "--rescue PLAN");
+    } else if (rc == 0 && action == CONFIG_RUN) {
+        rc = config_settle(c, error, error_bytes);
+    }
+    if (rc == 0) {
+        *out_action = c->is_check ? CONFIG_CHECK : action;
+    }
+    return rc;
+}

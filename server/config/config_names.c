@@ -1,0 +1,101 @@
+/* server/config/config_names.c - settings by name, and what other names may have
+ * meant. */
+#include <string.h>
+
+#include "common/base/check.h"
+#include "common/util/suggest.h"
+#include "server/config/config_keys.h"
+
+/* What other stores call our settings. */
+static const struct {
+    const char *names; /* With a blank around each. */
+    const char *ours;
+} others[] = {
+    {" name node node-id node-name server-id myid ", "id"},
+    {" dir data datadir data-path path dbpath db-path storage wal-dir ", "data-dir"},
+    {" port bind host address addr client client-port listen-client-urls "
+     "advertise-client-urls ",
+     "listen"},
+    {" peer-port peer-addr listen-peer-urls initial-advertise-peer-urls ", "peer"},
+    {" http-port http-addr metrics metrics-port health listen-metrics-urls ", "http"},
+    {" peers nodes cluster members retry-join seeds endpoints ", "initial-cluster"},
+    {" ssl certs certs-dir tls-dir cert-file key-file trusted-ca-file "
+     "tls-cert-file tls-key-file tls-ca-cert-file requirepass ",
+     "tls"},
+    {" shards partitions ", "groups"},
+    {" replication replication-factor ", "replicas"},
+    {" rack region datacenter az availability-zone ", "zone"},
+    {" verbose verbosity debug log loglevel ", "log-level"},
+    {" memory maxmemory max-memory memory-limit ", "memory-bytes"},
+    {" maxclients max-clients connections ", "max-connections"},
+    {" quota quota-backend-bytes ", "quota-bytes"},
+    {" heartbeat heartbeat-interval ", "heartbeat-ms"},
+    {" timeout request-timeout ", "request-deadline-ms"},
+    {" conf config-file settings ", "config"},
+};
+
+/* Writes a name as ours are: small letters, hyphens between words, none in front. */
+static void name_tidy(const char *name, char out[CONFIG_NAME_BYTES])
+{
+    size_t len = 0;
+
+    name += strspn(name, "-");
+    for (; *name != '\0' && len < CONFIG_NAME_BYTES - 1; name++) {
+        char byte = strchr("_. ", *name) != NULL ? '-' : *name;
+
+        out[len++] = byte >= 'A' && byte <= 'Z' ? (char)(byte | 0x20) : byte;
+    }
+    out[len] = '\0';
+}
+
+const struct config_key *config_key_find(const char *name)
+{
+    char tidy[CONFIG_NAME_BYTES];
+
+    name_tidy(name, tidy);
+    for (size_t i = 0; i < CONFIG_KEYS_COUNT; i++) {
+        if (strcmp(tidy, config_keys[i].name) == 0) {
+            return &config_keys[i];
+        }
+    }
+    return NULL;
+}
+
+/* The setting that somebody who typed `name` may have meant; NULL if none is near. */
+static const char *key_nearest(const char *name)
+{
+    const char *best = NULL;
+    int best_distance = (int)KV_MIN(strlen(name) / 2 + 1, (size_t)4);
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(others); i++) {
+        if (words_one_of(name, others[i].names)) {
+            return others[i].ours;
+        }
+    }
+    for (size_t i = 0; i < CONFIG_KEYS_COUNT; i++) {
+        int d = words_distance(name, config_keys[i].name);
+
+        if (d < best_distance) {
+            best_distance = d;
+            best = config_keys[i].name;
+        }
+    }
+    return best;
+}
+
+int config_key_unknown(const char *what, const char *name, char *error,
+                       size_t error_bytes)
+{
+    char tidy[CONFIG_NAME_BYTES];
+    const char *near;
+
+    name_tidy(name, tidy);
+    near = key_nearest(tidy);
+    if (near != NULL) {
+        return config_fail(error, error_bytes,
+                           "%s%.60s: no such setting; did you mean %s%s?", what, name,
+                           what, near);
+    }
+    return config_fail(error, error_bytes,
+                       "%s%.60s: no such setting; kvd --help lists all", what, name);
+}

@@ -1,0 +1,146 @@
+/* server/group/group_barrier.c - a leader keeps its keys still for a backup.
+ *
+ *   free ──HOLD──► draining ──applied, no decision──► still
+ *     ▲               └───────END, deadline, not leader──┴──► resting ──┐
+ *     └──────────────────────────────as long as it has held─────────────┘
+ *
+ * server/request/backup_barrier.h says why that is enough.
+ */
+#include "server/group/group_internal.h"
+#include "server/request/admission.h"
+#include "server/request/backup_barrier.h"
+
+static void say(struct group *g, struct request *req, bool yes, uint64_t ticket)
+{
+    reply_result(req, &(struct reply_result){.at = group_at(g, group_rev(g)),
+                                             .found = yes,
+                                             .rev = ticket});
+}
+
+static bool stands(const struct group *g)
+{
+    return g->moment.ticket != 0 && g->moment.term == g->term && group_is_leader(g);
+}
+
+void group_moment_stop(struct group *g)
+{
+    struct group_moment *m = &g->moment;
+    struct request *asker = request_list_pop(&m->asker);
+
+    if (m->ticket == 0) {
+        return;
+    }
+    m->ticket = 0;
+    m->rest_ms = g->now_ms + (KV_MIN(g->now_ms, m->until_ms) - m->since_ms);
+    request_list_join(&m->writes, &g->queued);
+    group_wake(g);
+    if (asker != NULL) {
+        say(g, asker, false, 0);
+    }
+}
+
+/* ---- moment.hold ---- */
+
+static void hold_begin(struct group *g, struct request *req)
+{
+    struct group_moment *m = &g->moment;
+    struct env *env = g->node->env;
+
+    if (m->ticket != 0 || g->now_ms < m->rest_ms || g->now_ms >= req->deadline_ms ||
+        !group_is_leader(g)) {
+        say(g, req, false, 0);
+        return;
+    }
+    m->ticket = env->ops->random(env) >> 1 | 1;
+    m->term = g->term;
+    m->upto = g->last.index;
+    m->since_ms = g->now_ms;
+    m->until_ms = KV_MIN(req->deadline_ms, g->now_ms + KV_MOMENT_HOLD_MS_MAX);
+    request_list_push(&m->asker, req);
+    g->expire_ms = KV_MIN(g->expire_ms, m->until_ms);
+    group_wake(g);
+}
+
+static void hold_end(struct group *g, struct request *req, uint64_t ticket)
+{
+    bool has_stood = stands(g) && g->moment.ticket == ticket;
+
+    if (has_stood) {
+        group_moment_stop(g);
+    }
+    say(g, req, has_stood || KV_BUG(g->node->config, K172), 0);
+}
+
+void group_moment_serve(struct group *g, struct request *req)
+{
+    struct kv_bytes body = req->rpc.value;
+
+    if (body.len != MOMENT_ASK_BYTES || body.data[0] > MOMENT_END ||
+        g->id == NODE_META_GROUP) {
+        reply_error(req, KV_EBADREQUEST, "moment.hold: this is no round of a moment");
+    } else if (body.data[0] == MOMENT_HOLD) {
+        hold_begin(g, req);
+    } else if (body.data[0] == MOMENT_END) {
+        hold_end(g, req, kv_get_u64le(body.data + 1));
+    } else {
+        say(g, req, true, 0);
+    }
+}
+
+/* ---- writes ---- */
+
+bool group_moment_takes(struct group *g, struct request *req)
+{
+    struct request_list *writes = &g->moment.writes;
+    enum rpc_method method = req->rpc.method;
+
+    if (!req->is_write || method == RPC_TXN_END ||
+        rpc_method_kind(method) == RPC_KIND_LOCK ||
+        (KV_BUG(g->node->config, K171) && rpc_method_kind(method) == RPC_KIND_PART)) {
+        return false;
+    }
+    request_list_remove(&g->queued, req);
+    if (writes->count < g->options.limits.queued_max) {
+        request_list_push(writes, req);
+        return true;
+    }
+    g->stats.busy++;
+    busy_reply(req, writes->count,
+               "group %u: too many writes wait for the moment of a backup; try again",
+               g->id);
+    return true;
+}
+
+/* ---- the group's turn ---- */
+
+void group_moment_flush(struct group *g)
+{
+    struct group_moment *m = &g->moment;
+
+    if (!stands(g)) {
+        group_moment_stop(g);
+        return;
+    }
+    if (m->asker.head == NULL) {
+        return;
+    }
+    g->cross.forget_ms = g->now_ms; /* Decisions that all have heard go at once. */
+    if ((group_applied(g) >= m->upto || KV_BUG(g->node->config, K174)) &&
+        (g->apply.decisions_count == 0 || KV_BUG(g->node->config, K170))) {
+        say(g, request_list_pop(&m->asker), true, m->ticket);
+    }
+}
+
+void group_moment_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+{
+    struct group_moment *m = &g->moment;
+    struct request_list late;
+
+    if (m->ticket == 0 || now_ms >= m->until_ms) {
+        group_moment_stop(g);
+        return;
+    }
+    *io_next_ms = KV_MIN(*io_next_ms, m->until_ms);
+    late = request_list_expire(&m->writes, now_ms, io_next_ms);
+    request_list_join(&late, &g->queued); /* They are answered there. */
+}

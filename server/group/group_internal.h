@@ -1,0 +1,731 @@
+/* server/group/group_internal.h - the whole of a group, and the calls between its
+ * files.
+ *
+ *   group.c           life, events, questions
+ *   group_feed.c      the one call of raft_step(), and the duties of its update
+ *   group_write.c     writes in, proposals out
+ *   group_command.c   the command that a request becomes
+ *   group_eval.c       Redis commands, evaluated here
+ *   group_bloom.c     the leader sweeps the rows of filters that are gone
+ *   group_apply.c     committed entries into the state, results to their requests
+ *   group_config.c    the configuration, and changes of W
+ *   group_replica_wait.c      writes that want more replicas than W
+ *   group_time.c      the group's time
+ *   group_receipt.c   the leader forgets receipts whose time has passed
+ *   group_ttl.c       and ends keys whose time to live has
+ *   group_read.c      ReadIndex batches, gets and ranges
+ *   group_local.c     reads of what this replica has (levels session, stale)
+ *   group_quorum.c    what this replica says to a quorum read
+ *   group_cold.c      reads that wait until their rows are in memory
+ *   group_lock.c      leases of locks, and requests that wait for one
+ *   group_lock_list.c the names of held locks
+ *   group_waits.c     who waits for them; victims of deadlocks
+ *   group_fence.c     reads that carry a lock's token
+ *   group_txn_wait.c      requests that wait for the keys of a transaction
+ *   group_txn.c     its share in transactions over groups
+ *   group_barrier.c    the leader keeps its keys still for a backup
+ *   group_store.c     checkpoints, compaction, the tail's front, reading the log
+ *   group_snapshot.c  snapshots out and in
+ *   group_repair.c    damaged entries and rows
+ *   group_check.c     its accounts, counted anew
+ *
+ * Everything that happens later comes as an event of group.h; what has to be done but
+ * must not be done on the stack of raft_step() is noted here and done in group_flush().
+ *
+ * Threads:  loop thread.
+ */
+#ifndef KV_SERVER_GROUP_GROUP_INTERNAL_H
+#define KV_SERVER_GROUP_GROUP_INTERNAL_H
+
+#include "common/base/err.h"
+#include "server/apply/apply.h"
+#include "server/apply/apply_receipt.h"
+#include "server/clock.h"
+#include "server/apply/command.h"
+#include "server/env.h"
+#include "server/group/write_overlay.h"
+#include "server/group/fill.h"
+#include "server/group/group.h"
+#include "server/apply/history.h"
+#include "server/group/lease.h"
+#include "server/node.h"
+#include "server/group/pending.h"
+#include "server/request/coordinator.h"
+#include "server/request/reply.h"
+#include "server/group/log_tail.h"
+#include "server/stages.h"
+
+enum {
+    GROUP_MAGIC = 0x47524f50,
+    GROUP_RING_CAP = 4096,    /* Proposed and not yet applied indexes with requests. */
+    GROUP_READ_BATCHES = 128, /* ReadIndex rounds asked for and not yet served. */
+    GROUP_APPLY_BATCH = 64,   /* Entries between two rounds of replies. */
+    GROUP_APPLY_BYTES = 1024 * 1024,        /* Read for entries applied in one go. */
+    GROUP_HELD_BYTES_MAX = 8 * 1024 * 1024, /* Results that wait for more replicas. */
+    GROUP_LOG_MARKS = 64,           /* Places where the log may be cut by its bytes. */
+    GROUP_BUDGET_MS = 100,          /* Between looks at a full budget for deltas. */
+    GROUP_NO_SPACE_MS = 1000,       /* Until a job is tried again on a full disk. */
+    GROUP_LIVE_MS = 1000,           /* A peer that answered since then is there. */
+    GROUP_GONE_MS = 10 * 60 * 1000, /* The log keeps nothing for it any more. */
+    GROUP_COPY_BYTES = 256 * 1024, /* Of the log, for which a checkpoint is worth it. */
+    GROUP_QUIET_PART = 30, /* Of checkpoint_ms_max without a change: it is due, too. */
+    GROUP_FETCH_MS = 500,  /* Between two tries to get a damaged entry. */
+    GROUP_FETCH_TRIES = 4, /* While a leader is known: then it is compacted there. */
+    GROUP_EXPIRE_MS = 5,   /* Deadlines are looked at no more often than that. */
+    GROUP_SET_W_MAX = 16,  /* Changes of W that wait for each other. */
+    GROUP_REROUTE_MS = 10, /* Pause before a request tries its way again. */
+};
+
+/* How long the log had become when a checkpoint was there. */
+struct group_log_mark {
+    raft_index index; /* Of the checkpoint. */
+    uint64_t bytes;   /* g->log_bytes then. */
+};
+
+/* One RAFT_EV_READ and the requests that wait for it. */
+struct group_read_batch {
+    uint64_t tag;
+    bool confirmed;
+    bool failed;      /* Leadership ended first. */
+    raft_index index; /* confirmed: served once this is applied. */
+    struct request_list requests;
+};
+
+/* A received chunk of a snapshot on its way to the disk. */
+struct group_chunk {
+    struct disk_job job; /* First. */
+    uint8_t data[];
+};
+
+/*  NONE ──► WANTED ──► INSTALLING ──► RESETTING ──► CLEARING ──► NONE
+ *              └────────────┴── failed ──────────────────────────► */
+enum group_install_phase {
+    GROUP_INSTALL_NONE,
+    GROUP_INSTALL_WANTED,     /* A checkpoint has to end first. */
+    GROUP_INSTALL_INSTALLING, /* The state lane writes rows. */
+    GROUP_INSTALL_RESETTING,  /* The log lane resets the log. */
+    GROUP_INSTALL_CLEARING,   /* The state lane clears the mark. */
+};
+
+/* A row of the state is damaged, or an entry that no other replica has any more: only a
+ * snapshot of the leader helps. Not stored: after a restart the damage is met again. */
+struct group_lost {
+    bool is_lost;     /* Until other rows are switched in. */
+    bool told;        /* The core knows, and goes without us until then. */
+    raft_index least; /* The snapshot must not end before; 0: the checkpoint decides. */
+};
+
+/* Damaged entries. index 0: none. Neighbours are often damaged together: they are
+ * repaired from the last one down, because an entry is known by what follows it. */
+struct group_damage {
+    raft_index index;        /* The first one. */
+    raft_index wanted;       /* The one that is being fetched or repaired. */
+    bool told;               /* The core knows that it is impaired. */
+    bool repairing;          /* The repair job is under way. */
+    uint64_t fetch_ms;       /* When peers are asked (again). */
+    uint32_t tries;          /* How often they were asked while there was a leader. */
+    uint64_t overwritten_by; /* Number of the disk write that replaces it; 0: none. */
+    uint8_t *record;         /* repairing: the bytes that the job writes. */
+};
+
+/* The leader's way through the receipts of finished writes. */
+struct group_receipts {
+    raft_term term;      /* It began in; another one: from the start again. */
+    uint64_t look_ms;    /* When the next stretch is looked at; UINT64_MAX: never. */
+    raft_index wait_for; /* A sweep was proposed: not before this is applied; 0. */
+    uint64_t first_ms; /* Earliest time that a receipt seen in this round is kept to. */
+    bool seen;         /* This round has met a receipt. */
+    size_t cursor_len; /* Of the first key not looked at yet; 0: a round begins. */
+    uint8_t cursor[KV_BOUND_BYTES_MAX];
+};
+
+/* When the leader looks for keys whose time to live has passed. */
+struct group_ttl {
+    raft_term term;      /* It plans in; another one: anew. */
+    uint64_t due_ms;     /* What apply.due_ms was when it did. */
+    uint64_t look_ms;    /* Not before. */
+    raft_index wait_for; /* An EXPIRE was proposed: not before this is applied; 0. */
+};
+
+/* Runs that write, while this replica leads; see group_eval.c. */
+struct group_runs {
+    raft_term term;      /* Of `ahead`. */
+    raft_index wait_for; /* None is evaluated before this is applied. */
+    uint64_t count;      /* Evaluated: each has another chance. */
+    struct ahead ahead;
+};
+
+/* The leader's way through the filters. */
+struct group_blooms {
+    raft_index applied; /* When the last round began. */
+    uint64_t look_ms;
+    bool is_asking;    /* A sweep is under way. */
+    size_t cursor_len; /* 0: a round begins. */
+    uint8_t cursor[16];
+};
+
+/* Transactions over groups; see group_txn_wait.c and group_txn.c. */
+struct group_cross {
+    struct txn_locks proposed; /* PREPAREs of this leader that are not applied; each
+                                * has its index as `rev`. */
+    struct request_list parked;
+    bool may_go_on;        /* They are to be looked at. */
+    raft_term term;        /* Of the rest. */
+    raft_index doubt_upto; /* Up to here may lie a DECIDE that nobody waits for. */
+    uint64_t scan_ms;      /* When decisions are looked for; UINT64_MAX: never. */
+    uint64_t forget_ms;
+    uint32_t forget_count;
+    uint8_t *forget; /* Ids of decisions that all have heard. */
+};
+
+/* A hold for the moment of a backup; see group_barrier.c. */
+struct group_moment {
+    uint64_t ticket; /* 0: none. */
+    raft_term term;
+    raft_index upto; /* The end of the log when it began. */
+    uint64_t since_ms, until_ms;
+    uint64_t rest_ms;           /* The next one does not begin before. */
+    struct request_list asker;  /* Its HOLD, until the keys are still. */
+    struct request_list writes; /* In the order in which they came. */
+};
+
+/* A range's bounds as keys. */
+struct range_bounds {
+    struct kv_bytes begin, end;
+    uint8_t begin_room[KV_KEY_BYTES_MAX];
+    uint8_t end_room[KV_KEY_BYTES_MAX];
+};
+
+/* Leases of locks, while this replica leads; see group_lock.c. */
+struct group_locks {
+    raft_term term;           /* Whose no-op began it; 0: not a leader. */
+    struct leases leases;     /* With requests that wait for a lock. */
+    struct request_list held; /* Keepalives of claims whose end is proposed. */
+    bool is_scanning;         /* Rows of locks are still to be read, */
+    size_t scan_len;          /* from here on. */
+    uint8_t scan_from[KV_LOCK_NAME_BYTES_MAX + 1];
+    uint64_t seen_ms;  /* When the loop came by last. */
+    uint64_t quiet_ms; /* No lease ends before: the loop was late. */
+};
+
+/* state's checkpoint <= applied <= commit; checkpoint <= durable <= last.
+ *
+ * What a heartbeat looks at comes first and what is large last: with a thousand idle
+ * groups, lines of the processor's cache are what heartbeats cost. */
+struct group {
+    uint32_t magic;
+    group_id id;
+    raft_id self;
+    int halted;            /* 0, or the KV_E* that stopped this replica. */
+    bool requests_dropped; /* halted: its requests were ended. */
+    struct node *node;
+    struct raft *raft;
+    void *raft_memory;
+    struct state *st;
+
+    /* What the core said last. */
+    bool feeding;
+    bool dirty;   /* group_flush() has something to do. */
+    bool changed; /* node_group_changed() has to be told. */
+    enum raft_role role;
+    raft_id leader;
+    raft_term term;
+    raft_index commit;
+    uint64_t raft_deadline_ms;
+    uint64_t now_ms;    /* Of the last event; never goes back. */
+    struct clock clock; /* The time that entries carry. */
+    bool handing_over;  /* Leader that takes no proposals: a transfer is going on. */
+
+    /* Checkpoints; their job is below, as those that follow. */
+    bool checkpoint_running;
+    bool checkpoint_retry;     /* It met a full disk; again at checkpoint_ms. */
+    struct group_split *split; /* It is written in parts; else NULL. */
+    uint64_t checkpoint_ms;    /* When the next one is due; UINT64_MAX: not by time. */
+    uint64_t quiet_ms;         /* The same, if nothing more changes until then. */
+    uint64_t backlog_bytes;    /* This group's part of node.backlog. */
+    uint64_t budget_ms; /* When to look for room in a node budget again; 0: never. */
+
+    /* Snapshots out. */
+    bool make_running;
+    bool snapshot_wanted;      /* The core wants one, */
+    bool snapshot_lost;        /* The file that was announced is gone. */
+    bool snapshot_made;        /* `snapshot` describes the file made last. */
+    raft_index snapshot_least; /* snapshot_wanted: one that does not end before this. */
+    raft_index make_index;     /* make_running: it ends there, or behind. */
+    uint64_t snapshot_lost_id;
+
+    /* Snapshots in. */
+    enum group_install_phase install_phase;
+    bool chunk_dropped; /* One could not be taken: tell the core. */
+    uint64_t chunk_dropped_id;
+    uint64_t clear_ms; /* CLEARING: the disk was full, again then; 0: it is at it. */
+    uint64_t install_write; /* RESETTING: number of the write that resets the log. */
+    uint32_t chunks_count;  /* On their way to the disk. */
+    struct disk_job *chunks_done; /* Stored; to be freed. */
+
+    /* Damage. */
+    struct group_damage damage;
+    struct group_lost lost;
+
+    /* Writes. */
+    struct request_list queued; /* WAITING, in the order in which they came. */
+    uint32_t proposed_count;
+    bool propose_blocked;  /* The window or ring is full; wait for progress. */
+    struct request **ring; /* PROPOSED: chain of index i at i % GROUP_RING_CAP. */
+    raft_index ring_begin; /* Requests have indexes in [ring_begin, ring_end). */
+    raft_index ring_end;
+    raft_term matched_term;      /* Of the last applied entry. */
+    raft_term slots_term;        /* OWN_SLOTS was proposed in this term; 0 not yet. */
+    struct request_list set_w;   /* cluster.set_w; the first one is carried out. */
+    struct raft_pos set_w_asked; /* Its last entry once proposed; index 0: not yet. */
+    struct request_list held;    /* Applied; too few replicas hold their entries. */
+    size_t held_bytes;           /* Their results. */
+
+    /* Reads. */
+    struct request_list reads_queued;
+    struct request_list reads_local; /* Answered here, once enough is applied. */
+    struct request_list reads_cold;  /* Answered once their rows are in memory. */
+    uint64_t tag_begin;              /* Batches in use: [tag_begin, tag_end). */
+    uint64_t tag_end;
+    uint32_t reads_waiting; /* Requests in batches. */
+    bool local_first;       /* Which reads are served first. */
+    bool reads_blocked;     /* The core takes no more rounds; wait for one to end. */
+
+    /* Requests that certainly did nothing and go back to the router. */
+    struct request_list rerouted;
+    uint64_t expire_ms; /* No deadline of a request here is earlier. */
+
+    /* The log, as handed out. */
+    struct raft_pos last;
+    raft_index durable;  /* Entries up to here are on this node's disk. */
+    raft_term hard_term; /* Newest hard state handed out. */
+    raft_id hard_vote;
+    uint64_t writes_added; /* disk_log_add() calls. */
+    uint64_t writes_done;  /* Of them durable. */
+
+    /* Compaction. */
+    uint64_t
+        log_bytes; /* Of all records that were appended since the group was opened. */
+    uint32_t marks_count;
+    bool is_pressed; /* Space ran out: keep no more log than needed. */
+
+    /* Apply. */
+    struct kv_bytes *ahead; /* [ahead_begin, ahead_begin + ahead_count) */
+    raft_index ahead_begin;
+    uint32_t ahead_count;
+
+    /* Parts. */
+    struct group_ttl ttl;
+    struct raft_pos heard; /* The entry that `clock` goes on from. */
+    raft_term time_term;   /* Newest one in which group_time_flush() was of use. */
+    struct group_locks locks;
+    struct group_receipts receipts;
+    struct group_runs runs;
+    struct group_cross cross;
+    struct group_moment moment;
+    struct fills fills;
+    struct group_blooms blooms;
+    struct apply apply;
+    struct history history;
+    struct log_tail tail;
+    struct pending pending;
+    struct arena records_arena; /* Of this turn: records, rows. */
+    struct arena ahead_arena;   /* Records read from the log. */
+    struct arena batch;         /* Commands of one PROPOSE. */
+
+    struct group_options options;
+    struct group_stats stats;
+    struct group_read_batch batches[GROUP_READ_BATCHES]; /* Tag t at t % count. */
+    struct group_log_mark marks[GROUP_LOG_MARKS]; /* Oldest first; indexes ascend. */
+    struct raft_snapshot snapshot;
+    struct raft_snapshot install;
+    struct disk_job checkpoint_job;
+    struct disk_job make_job;
+    struct disk_job install_job;
+    struct disk_job repair_job;
+};
+
+/* ---- group.c ---- */
+
+/* This replica cannot go on: unknown format, broken log or state. The node goes on. */
+void group_halt(struct group *g, int code, const char *why);
+void group_log(struct group *g, enum log_level level, const char *format, ...)
+    KV_PRINTF(3, 4);
+/* A request waits in this group: group_expire() looks at its deadline. */
+void group_note_deadline(struct group *g, const struct request *req);
+/* group_flush() has something to do. */
+static inline void group_wake(struct group *g)
+{
+    g->dirty = true;
+}
+static inline raft_index group_applied(const struct group *g)
+{
+    return state_meta_get(g->st)->applied.pos.index;
+}
+static inline void group_backlog_set(struct group *g, uint64_t bytes)
+{
+    g->node->backlog.bytes = g->node->backlog.bytes - g->backlog_bytes + bytes;
+    g->backlog_bytes = bytes;
+}
+/* May a put be proposed after `more_bytes` of others? The second half of the limit is
+ * for groups without a backlog, so that one group cannot keep all of it. */
+static inline bool group_backlog_has_room(const struct group *g, uint64_t more_bytes)
+{
+    const struct group_backlog *b = &g->node->backlog;
+    bool is_first = g->backlog_bytes + more_bytes == 0;
+
+    return !b->is_limited || g->id == NODE_META_GROUP ||
+           b->bytes + more_bytes < (is_first ? b->bytes_max : b->bytes_max / 2);
+}
+static inline bool group_leads(const struct group *g)
+{
+    return g->halted == 0 && g->role == RAFT_LEADER;
+}
+/* A data group's leader that has yet to tell the group which slots are its own. */
+static inline bool group_wants_slots(const struct group *g)
+{
+    return group_leads(g) && g->id != NODE_META_GROUP && !g->apply.has_slots;
+}
+
+/* ---- group_read.c ---- */
+
+/* Readers of large values must not keep the node from sending its heartbeats: has
+ * this turn given them enough? The next one begins with the first group without any. */
+bool group_share_is_used(struct group *g);
+
+/* ---- group_feed.c ---- */
+
+/* Gives the core one event and carries out its update. Returns what raft_step()
+ * returned, or g->halted. */
+int group_feed(struct group *g, struct raft_event *ev);
+int group_feed_kind(struct group *g, enum raft_event_kind kind);
+/* Adds a write of this group that is not one of the core's (compaction, reset). */
+void group_log_add(struct group *g, struct log_write *w);
+/* The core's access to the log. */
+struct raft_log_reader group_reader(struct group *g);
+
+/* ---- group_write.c ---- */
+
+void group_write_flush(struct group *g);
+/* Ends what waits for indexes up to `index`, whose terms are not known any more. */
+void group_write_lost(struct group *g, raft_index index);
+/* Requests proposed at `index`, chained by `next`, taken out; NULL when none. */
+struct request *group_write_take(struct group *g, raft_index index);
+/* The writes at (after, upto] wait no more for the disk, or for anybody: they are in
+ * the stage `next`, which is TRACE_PEERS or TRACE_APPLY. */
+void group_write_stage(struct group *g, raft_index after, raft_index upto,
+                       enum trace_stage next);
+/* An entry of `term` is committed at `after`: what was proposed behind it in older
+ * terms never will be, and goes to the leader. */
+void group_write_outdated(struct group *g, raft_index after, raft_term term);
+/* Back to the router at the end of group_flush(). */
+void group_reroute(struct group *g, struct request *req, bool later);
+void group_reroute_list(struct group *g, struct request_list *l, bool later);
+void group_reroute_flush(struct group *g);
+void group_write_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+/* The group was founded: refuses what was first sent before that. */
+void group_write_founded(struct group *g);
+/* Ends all requests: the group is closed or halted. */
+void group_write_end_all(struct group *g, const char *why);
+
+/* ---- group_apply.c ---- */
+
+void group_apply_flush(struct group *g);
+/* Forgets records read ahead: the log changed underneath. */
+void group_apply_forget(struct group *g);
+
+/* ---- group_read.c ---- */
+
+void group_read_flush(struct group *g);
+/* The core answered a read. */
+void group_read_confirmed(struct group *g, const struct raft_read *read);
+void group_read_serve(struct group *g);
+void group_read_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+void group_read_reroute_all(struct group *g);
+struct rpc_at group_at(const struct group *g, uint64_t rev);
+/* Answers a get or a range from the state as it is, at once or when its rows are in
+ * memory; or gives it back. */
+void group_read_answer(struct group *g, struct request *req);
+
+/* False: no key can lie between them. */
+bool group_range_bounds(struct kv_bytes begin, struct kv_bytes end,
+                        struct range_bounds *out);
+
+/* ---- group_eval.c ---- */
+
+/* Has the rows of its keys fetched; req->warm says until when. */
+void group_run_want(struct group *g, struct request *req);
+/* Answers a run that reads, from the state as it is. */
+void group_run_serve(struct group *g, struct request *req, struct reply_result *reply);
+/* Evaluates a queued run as the entry behind `before`; all behind g->last are runs,
+ * too. 0: *out must be proposed now, or group_run_forget() called. KV_EAGAIN: not yet.
+ * Else the request has left the queue. */
+KV_MUST_CHECK int group_run_command(struct group *g, struct request *req,
+                                    raft_index before, struct command *out);
+/* What was evaluated and is not in the log never will be. */
+void group_run_forget(struct group *g);
+void group_run_flush(struct group *g);
+
+/* ---- group_txn_wait.c ---- */
+
+/* Without them nothing has to be asked below, but for a PREPARE. */
+static inline bool group_has_locks(const struct group *g)
+{
+    return g->apply.locks.count + g->cross.proposed.count > 0;
+}
+/* A queued write would be the entry `c` at `index`. True: it has left the queue. */
+bool group_park_write(struct group *g, struct request *req, const struct command *c,
+                      raft_index index);
+/* Behind a proposal: forgets the PREPAREs that are not in the log, or are applied. */
+void group_park_proposed(struct group *g);
+/* A read could be answered. True: it was taken. */
+bool group_park_read(struct group *g, struct request *req);
+/* A run wants one claim. 0; KV_ENOMEM; KV_EBUSY: it is to end, and then to be given to
+ * group_park_run(). */
+KV_MUST_CHECK int group_park_meets(struct group *g, struct request *req,
+                                   const struct claims *one);
+void group_park_run(struct group *g, struct request *req);
+/* When it began to wait; now, if it never did. */
+uint64_t group_parked_since_ms(const struct group *g, const struct request *req);
+void group_park_flush(struct group *g);
+void group_park_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+void group_park_check(const struct group *g);
+
+/* ---- group_txn.c ---- */
+
+/* A method txn.* has come. False: it was answered. */
+bool group_cross_request(struct group *g, struct request *req);
+/* Its entry was applied, with this code. True: it was answered. */
+bool group_cross_applied(struct group *g, struct request *req, int code);
+/* Ends it with a word alone. */
+void group_cross_reply(struct group *g, struct request *req, enum vote_word word);
+/* txn.ask, txn.read, and a kv.txn that only reads. */
+void group_cross_serve(struct group *g, struct request *req,
+                       struct reply_result *reply);
+void group_cross_flush(struct group *g);
+uint64_t group_cross_deadline_ms(const struct group *g);
+
+/* ---- group_barrier.c ---- */
+
+static inline bool group_is_held(const struct group *g)
+{
+    return g->moment.ticket != 0;
+}
+/* moment.hold */
+void group_moment_serve(struct group *g, struct request *req);
+/* A queued write would be proposed while it is held. True: it has left the queue. */
+bool group_moment_takes(struct group *g, struct request *req);
+/* Ends the hold, if there is one: its writes are queued again. */
+void group_moment_stop(struct group *g);
+/* Before group_cross_flush(). */
+void group_moment_flush(struct group *g);
+/* Before group_write_expire(). */
+void group_moment_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+
+/* ---- group_bloom.c ---- */
+
+void group_bloom_flush(struct group *g);
+/* When it is due; UINT64_MAX: it leads nothing, or no filter can have gone. */
+uint64_t group_bloom_deadline_ms(const struct group *g);
+
+/* ---- group_lock_list.c ---- */
+
+/* Fills in the group's part of a lock.list, in the request's arena. Returns 0,
+ * KV_ENOMEM, or the error of reading the state. */
+int group_lock_list(struct group *g, struct request *req, struct reply_result *out);
+
+/* ---- group_local.c ---- */
+
+/* Does its token name a revision from before the group was founded? */
+bool group_token_is_older(const struct group *g, const struct request *req);
+void group_local_serve(struct group *g);
+void group_local_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+
+/* ---- group_cold.c ---- */
+
+/* A command is new in the log: fetches the rows that decide what it does, while it is
+ * made durable. If they come too late, apply reads the disk. */
+void group_command_fetch(struct group *g, const struct command *c);
+
+/* Takes a read that could be answered but for rows that are not in memory: it comes
+ * back to group_read_answer() later, or is refused. False: all is there. */
+bool group_cold_take(struct group *g, struct request *req);
+void group_cold_serve(struct group *g);
+void group_cold_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+
+/* ---- group_command.c ---- */
+
+/* The command of a write, or the mark of a read's fence; views into the message. */
+struct command group_command_of(const struct group *g, const struct request *req);
+
+/* Some slot that the group owns, the same as long as it owns the same ones. */
+uint16_t group_any_slot(const struct group *g);
+
+/* ---- group_config.c ---- */
+
+/* Takes a cluster.set_w, at the leader. */
+void group_config_submit(struct group *g, struct request *req);
+void group_config_flush(struct group *g);
+void group_config_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+void group_config_end_all(struct group *g, const char *why);
+
+/* ---- group_replica_wait.c ---- */
+
+/* The write wants more replicas than the group has voters. */
+bool group_held_refuses(const struct group *g, const struct request *req);
+/* Ends a write that is applied: with option w when enough replicas hold its entry. */
+void group_held_reply(struct group *g, struct request *req,
+                      const struct reply_result *r);
+void group_held_flush(struct group *g);
+void group_held_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+void group_held_end_all(struct group *g);
+
+/* ---- group_receipt.c ---- */
+
+/* Looks at the next stretch of receipts when it is due; proposes to forget some. */
+void group_receipt_flush(struct group *g);
+/* When it is due; UINT64_MAX: it leads nothing, or there are no receipts. */
+uint64_t group_receipt_deadline_ms(const struct group *g);
+
+/* ---- group_time.c ---- */
+
+/* What an entry's time would be, were it proposed now. */
+uint64_t group_time_ms(const struct group *g);
+/* What is known when the log was opened. */
+void group_time_open(struct group *g);
+/* The log may have a newer entry. */
+void group_time_learn(struct group *g);
+/* True while an idempotency key, or a name of KVD ONCE, has not expired. */
+bool group_time_keeps_idem(const struct group *g);
+void group_time_flush(struct group *g);
+
+/* ---- group_ttl.c ---- */
+
+/* Proposes to delete keys whose time to live has passed. */
+void group_ttl_flush(struct group *g);
+/* When it is due; UINT64_MAX: it leads nothing, or no key ends. */
+uint64_t group_ttl_deadline_ms(const struct group *g);
+
+/* ---- group_lock.c ---- */
+
+/* An entry was applied. Takes *io_req, when it is a lock's and its outcome is no error:
+ * it is answered now or later. */
+void group_lock_applied(struct group *g, const struct raft_entry *entry,
+                        struct apply_result *r, struct request **io_req);
+/* Answers a lock's command that changed nothing: KV_EBADREQUEST, KV_EBUSY. */
+void group_lock_refused(struct request *req, int code);
+/* A read of this group was taken: a keepalive counts from here. */
+void group_lock_arrived(struct group *g, const struct request *req);
+/* Ends a request whose lock or token could not be read: `rc` says why. */
+void group_lock_unreadable(struct group *g, struct request *req, int rc);
+/* Answers lock.keepalive and lock.info, with the index applied. */
+void group_lock_serve(struct group *g, struct request *req);
+/* Ends what has run out; begins and ends with the term. */
+void group_lock_flush(struct group *g);
+/* Another replica leads, or none: gives back the requests that wait. */
+void group_lock_stop(struct group *g);
+/* Keepalives that were held back are looked at again. */
+void group_lock_unhold(struct group *g);
+void group_lock_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+uint64_t group_lock_deadline_ms(const struct group *g);
+/* Fills in the command of acquire and release. */
+void group_lock_command(const struct request *req, struct command *out);
+
+/* ---- group_fence.c ---- */
+
+/* Puts the fence of a request into its command: a write's prefix, or a read's mark. */
+void group_fence_command(const struct request *req, struct command *out);
+/* Takes a request whose token may be made up: neither this group's mark nor what this
+ * node knows of the lock covers it. It comes back to group_submit(), or is refused.
+ * False: it may go on, and its fence shuts no holder out. */
+bool group_fence_doubts(struct group *g, struct request *req);
+/* A read whose token is higher than all that was seen: to be proposed. */
+bool group_fence_wants_mark(struct group *g, const struct request *req);
+/* May it be answered? False: it was, or goes another way. */
+bool group_fence_pass(struct group *g, struct request *req);
+/* Ends a request whose token is too old. */
+void group_fence_refused(struct group *g, struct request *req);
+/* Its mark was applied (code 0), or it is fenced. Ends it. */
+void group_fence_marked(struct group *g, struct request *req, int code);
+
+/* ---- group_store.c ---- */
+
+void group_store_flush(struct group *g);
+/* When a checkpoint is due by time; UINT64_MAX while none can begin. */
+uint64_t group_store_deadline_ms(const struct group *g);
+void group_store_job(struct group *g, struct disk_job *job);
+/* Drops what the tail need not hold. */
+void group_tail_trim(struct group *g);
+/* Deletes log entries up to `base`, which the checkpoint covers. */
+void group_compact(struct group *g, const struct raft_base *base);
+/* Notes that something changed that a checkpoint will write. */
+void group_store_touched(struct group *g);
+
+/* ---- group_split.c: a checkpoint that does not fit on the disk, in parts ---- */
+
+/* Plans a smaller part after g->checkpoint_job found no space. Returns false if there
+ * is none, and the same job has to be tried again later. */
+bool group_split_shrink(struct group *g);
+/* Puts the next part into g->checkpoint_job. Returns 0, KV_EAGAIN (call again in the
+ * next turn), or an error of the log or the state. */
+KV_MUST_CHECK int group_split_prepare(struct group *g);
+/* Continues after g->checkpoint_job was written. Returns true if parts remain. */
+bool group_split_next(struct group *g);
+/* Frees g->split, if there is one. */
+void group_split_end(struct group *g);
+/* A record from the tail or the log, in `arena` then. Errors of log_read. */
+KV_MUST_CHECK int group_record(struct group *g, raft_index index, struct arena *arena,
+                               struct kv_bytes *out);
+
+/* ---- group_snapshot.c ---- */
+
+/* Takes over what an update says about snapshots. */
+void group_snapshot_note(struct group *g, const struct raft_update *up);
+void group_snapshot_flush(struct group *g);
+void group_snapshot_job(struct group *g, struct disk_job *job);
+/* Disk writes are done: the log may be reset. */
+void group_snapshot_written(struct group *g);
+void group_chunks_free(struct group *g);
+/* When a job that met a full disk is tried again; UINT64_MAX: none waits. */
+uint64_t group_snapshot_deadline_ms(const struct group *g);
+
+/* ---- group_repair.c ---- */
+
+/* The entry at `index` failed its checksum. Safe on the stack of raft_step(). */
+void group_entry_damaged(struct group *g, raft_index index);
+/* A row failed its checksum. Safe on the stack of raft_step(). */
+void group_state_damaged(struct group *g);
+/* Other rows were switched in. */
+void group_state_replaced(struct group *g);
+/* Disk write number `write` replaces everything from `first` on. */
+void group_repair_overwritten(struct group *g, raft_index first, uint64_t write);
+void group_repair_flush(struct group *g);
+/* When peers are to be asked (again); UINT64_MAX when they are not. */
+uint64_t group_repair_deadline_ms(const struct group *g);
+void group_repair_job(struct group *g, struct disk_job *job);
+/* Looks for the first damaged entry in [from, last]; 0 when there is none. */
+raft_index group_repair_scan(struct group *g, raft_index from, raft_index last);
+
+/* ---- group_waits.c ---- */
+
+/* A leader tells meta of old waits with `under`, when that is due. */
+void group_waits_flush(struct group *g);
+/* lock.waits */
+void group_waits_serve(struct group *g, struct request *req,
+                       struct reply_result *reply);
+
+/* ---- group_user.c ---- */
+
+/* user.set: its whole row becomes rpc.value, and the revision that it replaces option
+ * if_rev. False: it was answered. */
+bool group_user_request(struct group *g, struct request *req);
+/* user.fetch */
+void group_users_serve(struct group *g, struct request *req,
+                       struct reply_result *reply);
+/* audit.seal. False: it was answered. */
+bool group_seal_request(struct group *g, struct request *req);
+/* audit.seals */
+void group_seals_serve(struct group *g, struct request *req,
+                       struct reply_result *reply);
+
+#endif

@@ -1,0 +1,39 @@
+/* server/group/write_overlay.h - rows that this leader's runs have written, until they are
+ * applied.
+ *
+ * The next run is evaluated on top of them, so runs of one key need not wait for each
+ * other. Each row is kept once, as its newest entry has it.
+ *
+ * Threads:  loop thread.
+ */
+#ifndef KV_SERVER_GROUP_WRITE_OVERLAY_H
+#define KV_SERVER_GROUP_WRITE_OVERLAY_H
+
+#include "raft/types.h"
+#include "server/redis/eval/eval.h"
+
+struct ahead_row {
+    struct named named;
+    struct ahead_row *older, *newer;
+    raft_index index; /* Of its entry. */
+    bool exists;
+    struct run_row row;
+};
+
+/* Zeroed, it is empty. Indexes ascend from `oldest` on. */
+struct ahead {
+    struct names rows;
+    struct ahead_row *oldest, *newest;
+    size_t bytes;
+};
+
+/* Copies the rows that a run has changed; their values may lie in `a`, and are not
+ * valid afterwards. 0, or KV_ENOMEM: only some of them. */
+KV_MUST_CHECK int ahead_put(struct ahead *a, const struct run_key *changed,
+                            raft_index index);
+/* Forgets the rows of entries up to `index`. */
+void ahead_drop(struct ahead *a, raft_index index);
+/* Forgets all, and holds no memory. */
+void ahead_close(struct ahead *a);
+
+#endif

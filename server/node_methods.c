@@ -1,0 +1,302 @@
+/* server/node_methods.c - what a node answers by itself: hello, status, map,
+ * sessions. */
+#include "common/base/err.h"
+#include "rpc/msg.h"
+#include "server/admin/diagnostics_collect.h"
+#include "server/cluster/hash_check.h"
+#include "server/cluster/cluster_map.h"
+#include "server/cluster/bootstrap.h"
+#include "server/cluster/reconcile.h"
+#include "server/cluster/moves.h"
+#include "server/cluster/status_broadcast.h"
+#include "server/peer/peers.h"
+#include "server/auth/auth.h"
+#include "server/auth/principal.h"
+#include "server/node_parts.h"
+#include "server/request/backup_barrier.h"
+#include "server/request/reply.h"
+#include "server/request/waiting.h"
+#include "server/request/router.h"
+#include "server/times.h"
+#include "server/cluster/leader_cache.h"
+#include "server/watch/watch.h"
+
+/* What hello can say for all reads of a connection. */
+static const uint64_t read_defaults = RPC_OPT_BIT(RPC_OPT_level) |
+                                      RPC_OPT_BIT(RPC_OPT_r) |
+                                      RPC_OPT_BIT(RPC_OPT_max_age_ms);
+
+/* Sessions are below it: clients whose numbers are doubles keep them exactly. */
+#define NODE_SESSION_MAX ((uint64_t)1 << 53)
+
+void node_reply_encoded(struct request *req, struct buf *b)
+{
+    struct kv_bytes tail;
+    uint32_t msgid;
+
+    if (b->error != 0 || rpc_response_split(buf_bytes(b), &msgid, &tail) != 0) {
+        reply_error(req, KV_EBUSY, "no memory for the reply");
+    } else {
+        reply_tail(req, tail);
+    }
+}
+
+static struct rpc_at node_at(const struct node *n)
+{
+    return (struct rpc_at){.node = n->config.id, .level = RPC_LINEARIZABLE};
+}
+
+/* False: it was answered, or comes again when its password is hashed. */
+static bool hello_login(struct request *req)
+{
+    const struct rpc_options *o = &req->rpc.options;
+    struct rpc_error error;
+    int rc = req->guest == NULL || o->user.len + o->secret.len == 0
+                 ? 0
+                 : guest_login(req->guest, o->user, o->secret, req, &error);
+
+    if (rc != 0 && rc != KV_EAGAIN) {
+        reply_error(req, rc, "%s", error.text);
+    }
+    return rc == 0;
+}
+
+static void request_hello(struct node *n, struct request *req)
+{
+    const struct rpc_options *o = &req->rpc.options;
+    struct rpc_hello hello = {.server = kv_bytes_str("kvd"), .proto = RPC_PROTO};
+    struct rpc_at at = {0};
+    struct buf b;
+
+    if (req->defaults != NULL && (o->has & read_defaults) != 0) {
+        *req->defaults = (struct read_defaults){.has = o->has & read_defaults,
+                                                .level = o->level,
+                                                .r = o->r,
+                                                .max_age_ms = o->max_age_ms};
+    }
+    req->defaults = NULL;
+    if (!hello_login(req)) {
+        return;
+    }
+    if (!guest_is_outside(req->guest)) {
+        at = node_at(n);
+        hello.version = kv_bytes_str(KV_VERSION_STRING);
+        hello.node = n->config.id;
+        hello.cluster = forming_cluster_told(n);
+        hello.time_ms = times_latest_ms(n);
+        hello.clock_ms = n->env->ops->wall_ms(n->env); /* kvjepsen sees wrong ones. */
+        hello.user = guest_name(req->guest);
+        if (o->leaders && req->origin == REQ_FROM_CONN) {
+            leaders_subscribe(n, req->conn);
+        }
+    }
+    buf_init(&b, 64 * 1024);
+    rpc_reply_hello(&b, 0, &at, &hello);
+    node_reply_encoded(req, &b);
+    buf_close(&b);
+}
+
+/* A session is a number: groups hear of it with its first write. */
+static void request_session(struct node *n, struct request *req)
+{
+    struct rpc_at at = node_at(n);
+    struct rpc_session session = {.ttl_ms = n->config.limits.retention_ms,
+                                  .time_ms = times_latest_ms(n)};
+    struct buf b;
+
+    buf_init(&b, 4096);
+    if (req->rpc.method == RPC_SESSION_CLOSE) {
+        rpc_reply_session_closed(&b, 0, &at);
+    } else {
+        if (req->rpc.method == RPC_SESSION_OPEN) {
+            session.session = 1 + n->env->ops->random(n->env) % (NODE_SESSION_MAX - 1);
+        }
+        rpc_reply_session(&b, 0, &at, &session);
+    }
+    node_reply_encoded(req, &b);
+    buf_close(&b);
+}
+
+/* In ascending order, whatever the numbers of their replicas are. */
+static void voter_add(struct rpc_group_status *out, uint32_t node)
+{
+    uint32_t at = out->voters_count++;
+
+    for (; at > 0 && out->voters[at - 1] > node; at--) {
+        out->voters[at] = out->voters[at - 1];
+    }
+    out->voters[at] = node;
+}
+
+static void voters_take(const struct node *n, const raft_id *voters, uint32_t count,
+                        uint32_t w, struct rpc_group_status *out)
+{
+    for (uint32_t i = 0; i < count && i < KV_ARRAY_COUNT(out->voters); i++) {
+        uint32_t node = node_of_replica(n, out->id, voters[i]);
+
+        if (node != 0) { /* Else it was replaced, and is on its way out. */
+            voter_add(out, node);
+        }
+    }
+    out->w = w != 0 ? w : count / 2 + 1;
+}
+
+/* Voters as node ids: from the replica's own log, else from the map or, of `meta`, from
+ * its leader. */
+static void status_voters(const struct node *n, group_id id,
+                          struct rpc_group_status *out)
+{
+    const struct group *g = node_group(n, id);
+    const struct map_group *mg =
+        n->map_known ? map_group_find(&n->map, (uint16_t)id) : NULL;
+    struct peer_news_group told;
+    uint32_t i;
+
+    if (g != NULL) {
+        const struct raft_config *c = group_config(g);
+
+        voters_take(n, c->voters, c->voters_count, c->w, out);
+    } else if (mg != NULL) {
+        for (i = 0; i < mg->replicas_count; i++) {
+            out->voters[out->voters_count++] = mg->replicas[i].node;
+        }
+        out->w = mg->w != 0 ? mg->w : (uint32_t)mg->replicas_count / 2 + 1;
+    } else if (id == NODE_META_GROUP && news_of_group(n, id, &told)) {
+        voters_take(n, told.voters, told.voters_count, told.w, out);
+    }
+}
+
+void node_group_status(const struct node *n, group_id id, struct rpc_group_status *out)
+{
+    const struct group *g = node_group(n, id);
+    struct raft_status status;
+
+    *out = (struct rpc_group_status){.id = id, .leader = leaders_find(n, id)};
+    if (g != NULL) {
+        group_raft_status(g, &status);
+        out->term = status.term;
+        out->commit = status.commit;
+        out->applied = status.applied;
+    }
+    status_voters(n, id, out);
+}
+
+static void request_status(struct node *n, struct request *req)
+{
+    struct rpc_at at = node_at(n);
+    struct rpc_cluster cluster = {.level = n->map.level,
+                                  .level_max = cluster_map_level_max(n),
+                                  .differing = agree_disputed(n),
+                                  .moving = members_moving(n)};
+    struct rpc_group_status *groups;
+    uint32_t count = 0, i;
+    struct buf b;
+
+    groups = arena_alloc(&req->arena, (n->map.groups_count + 1) * sizeof(*groups));
+    if (groups == NULL) {
+        reply_error(req, KV_EBUSY, "no memory for the reply");
+        return;
+    }
+    for (i = 0; i < n->map.groups_count; i++) {
+        node_group_status(n, n->map.groups[i].id, &groups[count++]);
+    }
+    for (i = 0; i < n->map.nodes_count; i++) {
+        uint64_t ms = peers_silent_ms(n, n->map.nodes[i].id);
+
+        if (ms >= NEWS_FRESH_MS) {
+            cluster.silent[cluster.silent_count] = n->map.nodes[i].id;
+            cluster.silent_s[cluster.silent_count++] = (uint32_t)(ms / 1000);
+        }
+    }
+    buf_init(&b, KV_RESPONSE_BYTES_MAX);
+    rpc_reply_status(&b, 0, &at, &n->map, &cluster, groups, count);
+    node_reply_encoded(req, &b);
+    buf_close(&b);
+}
+
+static void request_moves(struct node *n, struct request *req)
+{
+    struct rpc_at at = node_at(n);
+    struct rpc_move *moves =
+        arena_alloc(&req->arena, (n->map.groups_count + 1) * sizeof *moves);
+    bool ok = moves != NULL;
+    uint32_t count = 0;
+    group_id group = 0;
+    struct move move;
+    struct buf b;
+
+    while (ok && moves_next(n, &group, &move)) {
+        moves[count] = move.told;
+        ok = arena_copy(&req->arena, move.told.why, &moves[count++].why) == 0;
+    }
+    if (!ok) {
+        reply_error(req, KV_EBUSY, "no memory for the reply");
+        return;
+    }
+    buf_init(&b, KV_RESPONSE_BYTES_MAX);
+    rpc_reply_moves(&b, 0, &at, moves, count);
+    node_reply_encoded(req, &b);
+    buf_close(&b);
+}
+
+static void request_map(struct node *n, struct request *req)
+{
+    struct rpc_at at = node_at(n);
+    uint32_t *leaders;
+    uint32_t i;
+    struct buf b;
+
+    leaders = arena_alloc(&req->arena, (n->map.groups_count + 1) * sizeof(*leaders));
+    if (leaders == NULL) {
+        reply_error(req, KV_EBUSY, "no memory for the reply");
+        return;
+    }
+    for (i = 0; i < n->map.groups_count; i++) {
+        leaders[i] = leaders_find(n, n->map.groups[i].id);
+    }
+    buf_init(&b, KV_RESPONSE_BYTES_MAX);
+    rpc_reply_map(&b, 0, &at, &n->map, leaders);
+    node_reply_encoded(req, &b);
+    buf_close(&b);
+}
+
+void node_answer(struct node *n, struct request *req)
+{
+    switch (req->rpc.method) {
+    case RPC_HELLO:
+        request_hello(n, req);
+        return;
+    case RPC_CLUSTER_STATUS:
+        request_status(n, req);
+        return;
+    case RPC_CLUSTER_MOVES:
+        request_moves(n, req);
+        return;
+    case RPC_CLUSTER_FACTS:
+        gather_request(n, req);
+        return;
+    case RPC_CLUSTER_WAITS:
+        waiting_list_submit(n, req);
+        return;
+    case RPC_CLUSTER_MOMENT:
+        moment_submit(n, req);
+        return;
+    case RPC_CLUSTER_MAP:
+        request_map(n, req);
+        return;
+    case RPC_SESSION_OPEN:
+    case RPC_SESSION_KEEPALIVE:
+    case RPC_SESSION_CLOSE:
+        request_session(n, req);
+        return;
+    case RPC_USER_LIST:
+    case RPC_CLUSTER_DOOR:
+        door_answer(n, req);
+        return;
+    case RPC_KV_UNWATCH:
+        watch_end_submit(n, req);
+        return;
+    default:
+        KV_UNREACHABLE(); /* Groups answer the others. */
+    }
+}

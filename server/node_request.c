@@ -1,0 +1,336 @@
+/* server/node_request.c - decodes requests and hands them on by their kind. */
+#include "common/base/err.h"
+#include "rpc/feature_level.h"
+#include "rpc/slot.h"
+#include "rpc/token.h"
+#include "server/apply/txn.h"
+#include "server/request/count.h"
+#include "server/request/lock_revoke.h"
+#include "server/request/delrange.h"
+#include "server/cluster/bootstrap.h"
+#include "server/auth/auth.h"
+#include "server/group/fill.h"
+#include "server/node_parts.h"
+#include "server/request/quorum_read.h"
+#include "server/request/range.h"
+#include "server/request/reply.h"
+#include "server/request/router.h"
+#include "server/request/eval_request.h"
+#include "server/request/waiting.h"
+#include "server/request/coordinator.h"
+#include "server/stages.h"
+#include "server/watch/watch.h"
+
+enum {
+    /* Levels of reads that this version serves. */
+    NODE_LEVELS =
+        1u << RPC_LINEARIZABLE | 1u << RPC_QUORUM | 1u << RPC_SESSION | 1u << RPC_STALE,
+};
+
+/* ---- decoding ---- */
+
+/* Writes the message anew, for nodes that do not know what was said by hello. */
+static int request_rewrite(struct request *req)
+{
+    struct buf b;
+    int rc;
+
+    buf_init(&b, KV_REQUEST_BYTES_MAX + 64);
+    rpc_request_encode(&b, &req->rpc);
+    rc = b.error != 0 ? KV_ENOMEM
+                      : arena_copy(&req->arena, buf_bytes(&b), &req->message);
+    buf_close(&b);
+    return rc;
+}
+
+/* Gives a read that names no level the one of its connection. If its method cannot have
+ * that level it stays linearizable: never less than what was asked for. */
+static int request_defaults(struct request *req)
+{
+    const struct read_defaults *d = req->defaults;
+    struct rpc_options *o = &req->rpc.options;
+    enum rpc_method method = req->rpc.method;
+
+    req->defaults = method == RPC_HELLO ? req->defaults : NULL;
+    if (d == NULL || d->has == 0 || !rpc_method_reads_keys(method) ||
+        (o->has & (RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_fence))) != 0 ||
+        (rpc_method_kind(method) == RPC_KIND_RANGE && d->level == RPC_QUORUM) ||
+        request_is_run(req)) {
+        return 0;
+    }
+    o->level = d->level;
+    o->r = (o->has & RPC_OPT_BIT(RPC_OPT_r)) != 0 ? o->r : d->r;
+    o->max_age_ms =
+        (o->has & RPC_OPT_BIT(RPC_OPT_max_age_ms)) != 0 ? o->max_age_ms : d->max_age_ms;
+    o->has |= d->has;
+    return request_rewrite(req);
+}
+
+/* Writes the request anew in the form that every node reads. False: it has that form,
+ * or there is no memory. */
+static bool request_mend(struct request *req)
+{
+    uint8_t *copy = arena_alloc(&req->arena, req->message.len);
+
+    if (copy == NULL) {
+        return false;
+    }
+    memcpy(copy, req->message.data, req->message.len);
+    if (!rpc_request_mend(&req->rpc, copy, req->message.len)) {
+        return false;
+    }
+    req->message = kv_bytes(copy, req->message.len);
+    return true;
+}
+
+/* Are the positions that a request brings of this cluster? */
+static int request_tokens(const struct node *n, const struct request *req,
+                          struct rpc_error *error)
+{
+    const struct rpc_options *o = &req->rpc.options;
+    bool token = token_is_valid(o->token, forming_cluster(n));
+
+    if (token && token_is_valid(o->pos, forming_cluster(n))) {
+        return 0;
+    }
+    if (n->identity.cluster == 0) { /* It cannot tell yet. */
+        return rpc_error_set(error, KV_ENOLEADER,
+                             "the cluster has no map yet; waiting: %s", n->waiting_for);
+    }
+    return rpc_error_set(error, KV_EBADREQUEST,
+                         "option %s is none of this cluster's, or was changed",
+                         token ? "pos" : "token");
+}
+
+/* Reads the message. False: it was answered. */
+static bool request_decode(struct node *n, struct request *req)
+{
+    struct rpc_error error = {0};
+    int rc = rpc_request_decode(&n->decoder, req->message, &req->rpc, &error);
+    struct rpc_options asked;
+
+    while ((rc == KV_EBADREQUEST || rc == KV_EPROTO || req->rpc.options.is_list) &&
+           request_mend(req)) {
+        rc = rpc_request_decode(&n->decoder, req->message, &req->rpc, &error);
+    }
+    if (rc == 0) {
+        rc = request_defaults(req);
+    }
+    asked = req->rpc.options;
+    if (rc == 0) {
+        if (rpc_method_lock(req->rpc.method) != RPC_UNKNOWN || fill_is_asked(req)) {
+            asked.has &= ~RPC_OPT_BIT(RPC_OPT_wait_ms);
+        }
+        rc = rpc_options_refuse(&asked, NODE_LEVELS, &error);
+    }
+    if (rc == 0 && asked.fence_lock.len > 0 && asked.level != RPC_LINEARIZABLE) {
+        rc = rpc_error_set(&error, KV_EBADREQUEST,
+                           "option fence needs the level linearizable");
+    }
+    if (rc == 0 && (asked.has & RPC_OPT_BIT(RPC_OPT_r)) != 0 &&
+        asked.level != RPC_QUORUM) {
+        rc = rpc_error_set(&error, KV_EBADREQUEST, "option r needs the level quorum");
+    }
+    if (rc == 0) {
+        rc = request_tokens(n, req, &error);
+    }
+    if (rc == KV_ENOMEM) {
+        reply_error(req, KV_EBUSY, "no memory to decode the request");
+    } else if (rc != 0) {
+        reply_error(req, rc == KV_EPROTO ? KV_EBADREQUEST : rc, "%s",
+                    error.text[0] != '\0' ? error.text : "not a request");
+    }
+    return rc == 0;
+}
+
+static void request_deadline(struct node *n, struct request *req)
+{
+    uint32_t ms = req->rpc.options.deadline_ms;
+
+    if (ms == 0) {
+        ms = n->config.request_deadline_ms;
+    }
+    ms = KV_MIN(ms, (uint32_t)NODE_DEADLINE_MS_MAX);
+    /* A forwarding node has said how much is left: never more than that. */
+    if (req->deadline_ms == 0 || n->now_ms + ms < req->deadline_ms) {
+        req->deadline_ms = n->now_ms + ms;
+    }
+}
+
+/* ---- routing ---- */
+
+/* Names the feature of the request that needs LEVEL_NUMBERS, or returns NULL. */
+static const char *feature_of_level_numbers(const struct rpc_request *q)
+{
+    if ((q->options.has &
+         (RPC_OPT_BIT(RPC_OPT_long_ttl) | RPC_OPT_BIT(RPC_OPT_long_ttl_ms))) != 0) {
+        return "a TTL above 30 days";
+    }
+    if (q->method == RPC_LOCK_LIST || q->method == RPC_LOCK_REVOKE) {
+        return rpc_method_name(q->method);
+    }
+    return q->method == RPC_KV_TXN && txn_compares_numbers(q) ? "a numeric compare"
+                                                              : NULL;
+}
+
+/* Completes the request with an error, and returns true, if some node of the cluster
+ * might not understand it. A forwarded request was checked by the node that took it. */
+static bool request_refuse_level(const struct node *n, struct request *req)
+{
+    const char *feature;
+
+    if (req->origin == REQ_FROM_PEER ||
+        (n->map_known && n->map.level >= LEVEL_NUMBERS)) {
+        return false;
+    }
+    feature = feature_of_level_numbers(&req->rpc);
+    if (feature == NULL) {
+        return false;
+    }
+    if (n->map_known) {
+        reply_error(req, KV_EBADREQUEST,
+                    "%s needs feature level %d, the cluster has %u; run: kvctl cluster "
+                    "upgrade",
+                    feature, LEVEL_NUMBERS, n->map.level);
+    } else {
+        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
+                    n->waiting_for);
+    }
+    return true;
+}
+
+/* A txn's lists live in the decoder: its command is made here. */
+static void request_txn(struct node *n, struct request *req)
+{
+    if (cross_request(n, req)) {
+        router_submit(n, req);
+    }
+}
+
+static void request_range(struct node *n, struct request *req)
+{
+    if (req->rpc.options.level == RPC_QUORUM) {
+        reply_error(
+            req, KV_EBADREQUEST,
+            "%s is not served at level quorum; linearizable is the same promise",
+            rpc_method_name(req->rpc.method));
+        return;
+    }
+    if (req->is_part) {
+        router_submit(n, req);
+        return;
+    }
+    stages_enter(req, TRACE_PEERS, req->begin_us);
+    if (req->rpc.method == RPC_KV_DELRANGE) {
+        delrange_submit(n, req);
+    } else if (req->rpc.method == RPC_KV_COUNT) {
+        count_submit(n, req);
+    } else {
+        range_submit(n, req);
+    }
+}
+
+static void request_route(struct node *n, struct request *req)
+{
+    if (!group_fence_take_outer(n, req)) {
+        return;
+    }
+    switch (rpc_method_kind(req->rpc.method)) {
+    case RPC_KIND_NODE:
+        node_answer(n, req);
+        return;
+    case RPC_KIND_KEY:
+        req->slot = slot_of(req->rpc.key);
+        if (fill_is_asked(req) && fill_refuses(n, req)) {
+            return;
+        }
+        if (req->rpc.method == RPC_KV_ADD) {
+            request_txn(n, req);
+        } else if (req->rpc.options.level == RPC_QUORUM && !fill_is_asked(req)) {
+            stages_enter(req, TRACE_PEERS, req->begin_us);
+            quorum_submit(n, req);
+        } else {
+            router_submit(n, req);
+        }
+        return;
+    case RPC_KIND_KEYS:
+        request_txn(n, req);
+        return;
+    case RPC_KIND_RANGE:
+        request_range(n, req);
+        return;
+    case RPC_KIND_LOCK:
+        if (req->rpc.method == RPC_LOCK_REVOKE) {
+            lock_revoke_submit(n, req);
+        } else {
+            waiting_lock_submit(n, req);
+        }
+        return;
+    case RPC_KIND_GROUP:
+    case RPC_KIND_PART:
+        router_submit(n, req);
+        return;
+    case RPC_KIND_RUN:
+        run_request_submit(n, req);
+        return;
+    case RPC_KIND_WATCH:
+        watch_submit(n, req);
+        return;
+    }
+    KV_UNREACHABLE();
+}
+
+/* Does a group answer it by a key? Other nodes do that as well. */
+static bool is_of_keys(enum rpc_method method)
+{
+    enum rpc_kind kind = rpc_method_kind(method);
+
+    return kind == RPC_KIND_KEY || kind == RPC_KIND_KEYS || kind == RPC_KIND_RANGE ||
+           kind == RPC_KIND_LOCK || kind == RPC_KIND_RUN;
+}
+
+void node_request(struct node *n, struct request *req)
+{
+    KV_ASSERT(req->phase == REQ_READING);
+    req->begin_us = node_clock_us(n);
+    req->stages.since_us = req->begin_us;
+    if (req->origin != REQ_FROM_DOOR && !request_decode(n, req)) {
+        return;
+    }
+    req->is_write = rpc_method_is_write(req->rpc.method);
+    request_deadline(n, req);
+    if (!rights_check(n, req)) {
+        return;
+    }
+    if (req->rpc.method == RPC_USER_SET && request_rewrite(req) != 0) { /* With `by`. */
+        reply_error(req, KV_EBUSY, "no memory for the request; try again");
+        return;
+    }
+    if (req->is_part && rpc_method_kind(req->rpc.method) != RPC_KIND_RANGE &&
+        !request_is_run(req) && rpc_method_needs(req->rpc.method) != RPC_NEEDS_NODE) {
+        reply_error(req, KV_EBADREQUEST, "%s has no parts",
+                    rpc_method_name(req->rpc.method));
+        return;
+    }
+    if (!req->is_part && rpc_method_kind(req->rpc.method) == RPC_KIND_PART) {
+        reply_error(req, KV_EBADREQUEST, "%s names no group",
+                    rpc_method_name(req->rpc.method));
+        return;
+    }
+    if (n->phase == NODE_STOPPING && req->origin != REQ_FROM_PEER &&
+        is_of_keys(req->rpc.method)) {
+        reply_error(req, KV_ENOLEADER, "node %u is stopping; ask another node",
+                    n->config.id);
+        return;
+    }
+    if (forming_is_blank(n) && req->rpc.method != RPC_HELLO &&
+        req->rpc.method != RPC_CLUSTER_STATUS && req->rpc.method != RPC_CLUSTER_FACTS) {
+        reply_error(req, KV_ENOLEADER, "%s", n->waiting_for); /* Others may answer. */
+        return;
+    }
+    req->stages.counts = is_of_keys(req->rpc.method) && req->rpc.options.wait_ms == 0 &&
+                         (!req->is_part || request_is_run(req));
+    if (!router_refuses_closed(n, req) && !request_refuse_level(n, req)) {
+        request_route(n, req);
+    }
+}

@@ -1,0 +1,501 @@
+/* server/peer/peers.c - the table of other nodes, its timers, and the end of a
+ * turn. */
+#include "server/peer/peers.h"
+
+#include "common/base/err.h"
+#include "server/cluster/hash_check.h"
+#include "server/cluster/bootstrap.h"
+#include "server/cluster/status_broadcast.h"
+#include "server/redis/redis.h"
+#include "server/node_parts.h"
+#include "server/peer/peers_parts.h"
+#include "server/request/router.h"
+
+enum {
+    PEERS_OUT_BYTES_MAX = 64 * 1024 * 1024, /* Of one turn to one node. */
+    PEERS_ARENA_BYTES_MAX = 32 * 1024 * 1024,
+};
+
+/* ---- life ---- */
+
+static void peer_init(const struct node *n, struct peer *p, uint32_t node)
+{
+    *p = (struct peer){.node = node,
+                       .dials = node != 0 && n->config.id > node,
+                       .heard_ms = n->now_ms,
+                       .backoff_ms = PEERS_BACKOFF_MS_MIN};
+    buf_init(&p->msgs, KV_PEER_BODY_BYTES_MAX);
+    buf_init(&p->out, PEERS_OUT_BYTES_MAX);
+}
+
+int peers_new(struct node *n, struct peers **out)
+{
+    struct peers *ps = kv_mem_zalloc(sizeof(*ps));
+    uint32_t i;
+
+    if (ps == NULL) {
+        return KV_ENOMEM;
+    }
+    if (idmap_init(&ps->links, PEERS_LINKS_MAX) != 0) {
+        kv_mem_free(ps);
+        return KV_ENOMEM;
+    }
+    if (rpc_decoder_init(&ps->decoder) != 0) {
+        idmap_close(&ps->links);
+        kv_mem_free(ps);
+        return KV_ENOMEM;
+    }
+    arena_init(&ps->arena, 64 * 1024, PEERS_ARENA_BYTES_MAX);
+    arena_init(&ps->arena_out, 64 * 1024, PEERS_ARENA_BYTES_MAX);
+    for (i = 0; i < n->nodes_end; i++) {
+        if (n->nodes[i].id != n->config.id) {
+            peer_init(n, &ps->peers[ps->count++], n->nodes[i].id);
+        }
+    }
+    ps->has_contacts = n->config.contacts_count > 0;
+    *out = ps;
+    return 0;
+}
+
+void peers_free(struct peers *ps)
+{
+    uint32_t cursor = 0, i;
+    struct link *l;
+
+    if (ps == NULL) {
+        return;
+    }
+    while ((l = idmap_next(&ps->links, &cursor)) != NULL) {
+        buf_close(&l->in);
+        kv_mem_free(l);
+    }
+    idmap_close(&ps->links);
+    for (i = 0; i < ps->count; i++) {
+        buf_close(&ps->peers[i].msgs);
+        buf_close(&ps->peers[i].out);
+    }
+    rpc_decoder_close(&ps->decoder);
+    arena_close(&ps->arena);
+    arena_close(&ps->arena_out);
+    kv_mem_free(ps);
+}
+
+/* ---- the table ---- */
+
+/* 0: a free one. */
+static struct peer *peer_at(struct peers *ps, uint32_t node)
+{
+    for (uint32_t i = 0; i < ps->count; i++) {
+        if (ps->peers[i].node == node) {
+            return &ps->peers[i];
+        }
+    }
+    return NULL;
+}
+
+struct peer *peers_find(struct peers *ps, uint32_t node)
+{
+    return node == 0 ? NULL : peer_at(ps, node);
+}
+
+void peers_node_new(struct node *n, uint32_t node)
+{
+    struct peers *ps = n->peers;
+    struct peer *p = peer_at(ps, 0);
+
+    KV_ASSERT(p != NULL || ps->count < STORE_NODES_MAX);
+    peer_init(n, p != NULL ? p : &ps->peers[ps->count++], node);
+}
+
+void peers_node_gone(struct node *n, uint32_t node)
+{
+    struct peers *ps = n->peers;
+    struct peer *p = peers_find(ps, node);
+    uint32_t cursor = 0;
+    struct link *l;
+
+    p->is_gone = true;
+    while ((l = idmap_next(&ps->links, &cursor)) != NULL) {
+        if (l->peer == p) {
+            link_part(n, l); /* Moves others in the table: begin anew. */
+            cursor = 0;
+        }
+    }
+    peers_cut(n, p);
+    buf_close(&p->msgs);
+    buf_close(&p->out);
+    peer_init(n, p, 0); /* Free. */
+    p->has_own_id = true;
+}
+
+struct peer_head peers_head(const struct node *n, uint32_t to, enum peer_kind kind)
+{
+    return (struct peer_head){
+        .kind = (uint8_t)kind,
+        .cluster = forming_cluster(n),
+        .from = n->config.id,
+        .to = to,
+        .boot_nonce = n->boot_nonce,
+        .incarnation = n->identity.incarnation,
+    };
+}
+
+void peers_tell_down(struct node *n, struct peer *p)
+{
+    uint32_t i;
+
+    p->lost_ms = 0;
+    node_log(n, LOG_INFO, "peer=%u node=%u process=gone", p->node, n->config.id);
+    for (i = 0; i < n->groups_cap; i++) {
+        if (n->groups[i] != NULL && node_replica_on(n, i, p->node) != 0) {
+            node_group_touch(n, i);
+            group_on_peer_down(n->groups[i], p->node);
+        }
+    }
+}
+
+/* ---- time ---- */
+
+static uint64_t heard_ms(const struct peer *p)
+{
+    return p->up_since_ms != 0 && p->link != NULL ? p->link->heard_ms : p->heard_ms;
+}
+
+/* Normally the higher id dials. A node without any link dials all nodes: it may have
+ * been removed while it was down, and then nobody dials it. The same is necessary after
+ * a change of addresses. */
+static void alone_look(struct node *n)
+{
+    struct peers *ps = n->peers;
+    bool is_alone = n->phase == NODE_RUNNING && ps->linked_ms != 0;
+
+    for (uint32_t i = 0; i < ps->count; i++) {
+        is_alone = is_alone && ps->peers[i].up_since_ms == 0;
+    }
+    if (!is_alone) {
+        ps->linked_ms = n->now_ms;
+    }
+    for (uint32_t i = 0; n->phase == NODE_RUNNING && i < ps->count; i++) {
+        struct peer *p = &ps->peers[i];
+
+        if (p->node != 0 && p->node != n->config.id && !p->is_gone && p->link == NULL &&
+            n->now_ms >= p->dial_ms &&
+            (n->now_ms >= ps->linked_ms + PEERS_ALONE_MS ||
+             (peers_silent_ms(n, p->node) >= PEERS_MOVED_MS &&
+              nodes_must_dial(n, p->node)))) {
+            link_dial(n, p, false);
+        }
+    }
+}
+
+void peers_tick(struct node *n)
+{
+    struct peers *ps = n->peers;
+    uint32_t i;
+
+    for (i = 0; i < ps->count; i++) {
+        struct peer *p = &ps->peers[i];
+
+        if (p->dials && p->link == NULL && n->now_ms >= p->dial_ms) {
+            link_dial(n, p, false);
+        }
+    }
+    if (n->now_ms >= ps->look_ms) {
+        ps->look_ms = n->now_ms + PEERS_LOOK_MS;
+        for (i = 0; i < ps->count; i++) {
+            ps->peers[i].heard_ms = heard_ms(&ps->peers[i]);
+        }
+        links_look(n);
+        alone_look(n);
+    }
+    if (n->now_ms >= ps->state_ms) {
+        ps->state_ms = n->now_ms + PEERS_STATE_MS;
+        for (i = 0; i < ps->count; i++) {
+            ps->peers[i].state_due = true;
+        }
+        map_ask(n);
+        link_contact(n);
+    }
+}
+
+void peers_tell_state(struct node *n)
+{
+    n->peers->state_ms = n->now_ms;
+}
+
+uint64_t peers_deadline_ms(const struct peers *ps)
+{
+    uint64_t first = KV_MIN(ps->look_ms, ps->state_ms);
+    uint32_t i;
+
+    if (ps->count == 0 && !ps->has_contacts) {
+        return UINT64_MAX;
+    }
+    for (i = 0; i < ps->count; i++) {
+        const struct peer *p = &ps->peers[i];
+
+        if (p->dials && p->link == NULL) {
+            first = KV_MIN(first, p->dial_ms);
+        }
+    }
+    return first;
+}
+
+/* ---- the end of a turn ---- */
+
+static void peer_reset_out(struct peer *p)
+{
+    p->msgs_count = 0;
+    p->entries_count = 0;
+    p->out_forward_first = 0;
+    p->state_due = false;
+    /* A burst's memory is not kept for ever. */
+    if (p->msgs.cap > KV_SNAPSHOT_CHUNK_BYTES_MAX) {
+        buf_close(&p->msgs);
+    }
+    if (p->out.cap > KV_SNAPSHOT_CHUNK_BYTES_MAX) {
+        buf_close(&p->out);
+    }
+    buf_reset(&p->msgs);
+    buf_reset(&p->out);
+}
+
+static void peer_flush(struct node *n, struct peer *p)
+{
+    struct peers *ps = n->peers;
+    uint64_t unsent = p->out_forward_first;
+    int rc;
+
+    if (p->link == NULL || p->link->state != LINK_UP) {
+        peer_reset_out(p);
+        return;
+    }
+    raft_frame_close(n, p);
+    if (p->state_due || ps->any_changed) {
+        state_frame(n, p, p->state_due);
+    }
+    if (p->state_due) {
+        agree_frame(n, p);
+        news_frame(n, p);
+    }
+    if (p->out.len == 0) {
+        return;
+    }
+    rc = n->env->ops->link_send(n->env, p->link->id, buf_bytes(&p->out));
+    if (rc == 0) {
+        ps->stats.bytes_out += p->out.len;
+    }
+    peer_reset_out(p);
+    if (rc != 0 && unsent != 0) {
+        router_forward_unsent(n, p->node, unsent);
+    }
+}
+
+void peers_cut(struct node *n, struct peer *p)
+{
+    uint64_t unsent = p->out_forward_first;
+
+    peer_reset_out(p);
+    if (unsent != 0) {
+        router_forward_unsent(n, p->node, unsent);
+    }
+    router_link_lost(n, p->node);
+    redis_link_lost(n, p->node);
+}
+
+void peers_flush(struct node *n)
+{
+    struct peers *ps = n->peers;
+    uint32_t i;
+
+    for (i = 0; i < ps->count; i++) {
+        if (KV_BUG(n->config, B50) && ps->peers[i].link == NULL) {
+            break;
+        }
+        peer_flush(n, &ps->peers[i]);
+    }
+    if (ps->any_changed) {
+        memset(ps->changed, 0, sizeof(ps->changed));
+        ps->any_changed = false;
+    }
+}
+
+void peers_state_changed(struct node *n, group_id group)
+{
+    n->peers->changed[group / 64] |= (uint64_t)1 << (group % 64);
+    n->peers->any_changed = true;
+}
+
+/* ---- looking in ---- */
+
+static const struct peer *peer_get(const struct node *n, uint32_t node)
+{
+    return peers_find(n->peers, node);
+}
+
+bool peers_is_up(const struct node *n, uint32_t node)
+{
+    return peers_up_since_ms(n, node) != 0;
+}
+
+bool peers_is_responsive(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peer_get(n, node);
+
+    return p != NULL && p->up_since_ms != 0 &&
+           n->now_ms < p->link->heard_ms + PEERS_QUIET_MS_MAX;
+}
+
+raft_id peers_first_replica(const struct node *n, group_id group)
+{
+    uint32_t count = n->nodes_end;
+    uint32_t own = node_position(n, n->config.id);
+
+    for (uint32_t i = 1; i < count; i++) {
+        uint32_t node = n->nodes[(own + i) % count].id;
+        raft_id replica = node_replica_on(n, group, node);
+
+        if (replica != 0 && peers_is_responsive(n, node)) {
+            return replica;
+        }
+    }
+    return 0;
+}
+
+uint64_t peers_silent_ms(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peer_get(n, node);
+
+    return p == NULL ? 0 : n->now_ms - KV_MAX(heard_ms(p), n->start_ms);
+}
+
+uint64_t peers_up_since_ms(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peer_get(n, node);
+
+    return p == NULL ? 0 : p->up_since_ms;
+}
+
+bool peers_wants_to_lead(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peer_get(n, node);
+
+    return p != NULL && p->up_since_ms != 0 && p->wants_to_lead;
+}
+
+bool peers_was_met(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peer_get(n, node);
+
+    return p != NULL && p->was_met;
+}
+
+bool peers_is_confirmed(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peer_get(n, node);
+
+    return p != NULL && p->is_confirmed;
+}
+
+const struct peer_hello *peers_hello_get(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peer_get(n, node);
+
+    return p != NULL && p->was_met ? &p->hello : NULL;
+}
+
+uint64_t peers_blank(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peer_get(n, node);
+
+    return p != NULL && p->blank != 0 && n->now_ms < p->blank_ms + PEERS_BLANK_MS
+               ? p->blank
+               : 0;
+}
+
+uint32_t peers_level(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peer_get(n, node);
+
+    if (p != NULL && p->up_since_ms != 0) {
+        return p->hello.level_max;
+    }
+    return p != NULL && peers_blank(n, node) != 0 ? p->blank_hello.level_max : 0;
+}
+
+const struct peer_hello *peers_joining(const struct node *n, uint32_t node,
+                                       uint64_t secret)
+{
+    const struct peer *p = peer_get(n, node);
+
+    return peers_blank(n, node) != 0 && p->secret == secret ? &p->blank_hello : NULL;
+}
+
+bool peers_door(const struct node *n, uint32_t node, enum rpc_door_state *out)
+{
+    const struct peer *p = peer_get(n, node);
+
+    *out = p != NULL ? p->door : n->config.door;
+    return p != NULL ? p->has_told_door : node == n->config.id;
+}
+
+const char *peers_trouble(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peer_get(n, node);
+
+    return p == NULL ? "" : hello_refusal_text(p->trouble);
+}
+
+uint32_t peers_foreign(const struct node *n, uint32_t out[PEERS_FOREIGN_MAX])
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < PEERS_FOREIGN_MAX; i++) {
+        if (n->now_ms < n->peers->foreign[i].until_ms) {
+            out[count++] = n->peers->foreign[i].node;
+        }
+    }
+    return count;
+}
+
+void peers_stats_get(const struct node *n, struct peers_stats *out)
+{
+    const struct peers *ps = n->peers;
+    uint32_t i;
+
+    *out = ps->stats;
+    for (i = 0; i < ps->count; i++) {
+        const struct peer *p = &ps->peers[i];
+
+        if (p->up_since_ms != 0) {
+            out->up++;
+            out->queued_bytes += n->env->ops->link_queued(n->env, p->link->id);
+        }
+    }
+}
+
+void peers_check(const struct peers *ps)
+{
+    const struct link *l;
+    uint32_t strangers = 0, cursor = 0;
+
+    while ((l = idmap_next(&ps->links, &cursor)) != NULL) {
+        strangers += l->peer == NULL;
+    }
+    idmap_check(&ps->links);
+    KV_ASSERT(strangers == ps->strangers);
+    KV_ASSERT(ps->arena.used_bytes == 0 && ps->arena_out.used_bytes == 0);
+    for (uint32_t i = 0; i < ps->count; i++) {
+        const struct peer *p = &ps->peers[i];
+
+        KV_ASSERT((p->up_since_ms != 0) ==
+                  (p->link != NULL && p->link->state == LINK_UP));
+        KV_ASSERT_IMPLIES(p->link != NULL,
+                          p->link->peer == p &&
+                              idmap_find(&ps->links, p->link->id) == p->link);
+        KV_ASSERT(KV_MAX(p->msgs.cap, p->out.cap) <= KV_SNAPSHOT_CHUNK_BYTES_MAX);
+        /* All that was queued has gone out. */
+        KV_ASSERT(ps->peers[i].msgs_count == 0 && ps->peers[i].msgs.len == 0);
+        KV_ASSERT(ps->peers[i].entries_count == 0 && ps->peers[i].out.len == 0);
+    }
+}

@@ -1,0 +1,165 @@
+/* server/peer/peers.h - the other nodes: links, hello, and everything that crosses
+ * them.
+ *
+ * One link per pair of nodes; the node with the higher id dials, and one without any
+ * link all others. A link begins with HELLO in both directions; nothing else is
+ * believed before. Raft messages of a turn to one node leave in one frame, all frames
+ * of a turn in one link_send(). What cannot be sent is lost: Raft sends again, a
+ * forward is told to the router.
+ *
+ *   link: DIALING ──► HELLO ──► UP ──► (closed) ──► immediate redial, then backoff
+ *                       ▲ accepted by the lower id
+ *
+ * Threads:  loop thread.
+ */
+#ifndef KV_SERVER_PEER_PEERS_H
+#define KV_SERVER_PEER_PEERS_H
+
+#include "rpc/peer/peer.h"
+#include "server/node.h"
+#include "server/request/lane.h"
+
+#define PEERS_SECRET_MAX UINT32_MAX /* What `node add` gives out. */
+
+enum {
+    /* Unsent bytes of a link above which bulk is dropped: snapshot chunks, then
+     * appends with entries. Heartbeats and votes always go. */
+    PEERS_BULK_QUEUE_BYTES_MAX = 2 * 1024 * 1024,
+    PEERS_APPEND_QUEUE_BYTES_MAX = 16 * 1024 * 1024,
+    PEERS_FOREIGN_MAX = 8, /* Nodes of other clusters that are remembered. */
+};
+
+/* ---- life ---- */
+
+KV_MUST_CHECK int peers_new(struct node *n, struct peers **out);
+void peers_free(struct peers *ps);
+
+/* Another node belongs to the cluster from now on, or no longer (nodes.c). */
+void peers_node_new(struct node *n, uint32_t node);
+void peers_node_gone(struct node *n, uint32_t node);
+
+/* ---- events (server/node.c hands them on) ---- */
+
+void peers_link_open(struct node *n, uint64_t link, bool dialed,
+                     const struct env_from *from);
+/* Closes links whose certificate was cut (server/auth/auth.h). */
+void peers_judge_anew(struct node *n);
+void peers_link_data(struct node *n, uint64_t link, const uint8_t *data, size_t len);
+void peers_link_closed(struct node *n, uint64_t link, bool refused);
+void peers_tick(struct node *n);
+uint64_t peers_deadline_ms(const struct peers *ps);
+/* Turn end: everything that is to be said, one link_send() per node. */
+void peers_flush(struct node *n);
+
+/* This node is formed: the others hear by which id it goes from now on. */
+void peers_formed(struct node *n);
+/* This node has stored that its data folder is an older copy: the others may stop. */
+void peers_doubt_stored(struct node *n);
+/* The cluster has another map: links to folders that were replaced end. */
+void peers_map_changed(struct node *n);
+/* Does every other node know how a new cluster gets an id of its own? */
+bool peers_have_own_ids(const struct node *n);
+/* True if a peer was started with --replicas, or is too old for an automatic
+ * replication factor. Peers that have not connected since this node started do not
+ * count. */
+bool peers_have_fixed_replicas(const struct node *n);
+/* The identity job that holds `incarnation` of `node` is durable (bootstrap.c). */
+void peers_identity_stored(struct node *n);
+
+/* ---- work ---- */
+
+/* Passes a request on. It is sent at the turn's end; router_forward_unsent() follows
+ * when even that fails. 0; KV_ECLOSED (no link), KV_EBUSY (its queue is full): then
+ * nothing was sent and nothing will be. */
+struct peers_forward {
+    uint32_t node;
+    uint64_t id;          /* This node's number for it. */
+    uint32_t deadline_ms; /* Time left. */
+    bool is_part;         /* Part of a range: serve only `group`. */
+    group_id group;
+    enum lane lane;
+    struct kv_bytes request; /* Copied. */
+};
+KV_MUST_CHECK int peers_forward(struct node *n, const struct peers_forward *f);
+
+/* Answers a request FROM_PEER: `tail` is error and result of a response (rpc/msg.h).
+ * The answer is lost if the link or the asking process is gone; the asking node deals
+ * with that. A large answer to a read becomes BUSY if too much is unsent. The answer to
+ * a write goes in any case, since the write was carried out. */
+struct request_asker;
+void peers_forward_reply(struct node *n, const struct request_asker *to,
+                         struct kv_bytes tail, bool is_write);
+
+/* Is there room for such an answer? Not when the asking node is gone. */
+bool peers_forward_has_room(const struct node *n, const struct request_asker *to);
+
+/* The question of a quorum read, and its answer to a node's process. Lost when there is
+ * no link, or too much in it. */
+void peers_quorum_ask(struct node *n, uint32_t node, const struct peer_quorum_ask *ask);
+void peers_quorum_answer(struct node *n, uint32_t node, uint64_t nonce,
+                         const struct peer_quorum_answer *answer);
+
+/* Sends a CHANNELS frame. False: there is no link, or too much in it. */
+bool peers_channels(struct node *n, uint32_t node, struct kv_bytes body);
+
+/* All nodes hear at once what else a STATE says. */
+void peers_tell_state(struct node *n);
+/* This node leads a group now, or no longer: tell all at the turn's end. */
+void peers_state_changed(struct node *n, group_id group);
+
+/* ---- looking in ---- */
+
+/* A link with a valid HELLO is up. */
+bool peers_is_up(const struct node *n, uint32_t node);
+/* And something came through it lately: worth sending a request to. */
+bool peers_is_responsive(const struct node *n, uint32_t node);
+/* The node that a leader asks first, for its reads, whether it still leads. It is the
+ * same node for all groups if it can be, so that the questions share a frame. Returns
+ * that node's replica, 0: no node answers. */
+raft_id peers_first_replica(const struct node *n, group_id group);
+/* For how long nothing has come from it, since this process knows it; 0 for this
+ * node. */
+uint64_t peers_silent_ms(const struct node *n, uint32_t node);
+/* Since when, 0 when it is down. */
+uint64_t peers_up_since_ms(const struct node *n, uint32_t node);
+/* It is up, and has said so (balance.h). */
+bool peers_wants_to_lead(const struct node *n, uint32_t node);
+/* It has exchanged HELLO with us since our start. */
+bool peers_was_met(const struct node *n, uint32_t node);
+/* It confirmed that it has stored our incarnation (since our start). */
+bool peers_is_confirmed(const struct node *n, uint32_t node);
+/* What it said of itself in its last HELLO; NULL before the first. */
+const struct peer_hello *peers_hello_get(const struct node *n, uint32_t node);
+/* The highest feature level that the kvd there speaks, also while its empty data folder
+ * waits to be let in; 0: it is down. */
+uint32_t peers_level(const struct node *n, uint32_t node);
+/* Incarnation of an empty data folder that waits in place of the node's; 0: none. */
+uint64_t peers_blank(const struct node *n, uint32_t node);
+/* What that folder said of itself, if it knows the secret; else NULL. */
+const struct peer_hello *peers_joining(const struct node *n, uint32_t node,
+                                       uint64_t secret);
+/* How its door stood when it spoke last; this node's own, too. False: it has not spoken
+ * since our start. */
+bool peers_door(const struct node *n, uint32_t node, enum rpc_door_state *out);
+/* Why it refuses us or we refuse it, "" when nothing is wrong. Static text. */
+const char *peers_trouble(const struct node *n, uint32_t node);
+/* Writes the ids of nodes of other clusters that have connected to this node recently.
+ * Returns their number. */
+uint32_t peers_foreign(const struct node *n, uint32_t out[PEERS_FOREIGN_MAX]);
+
+struct peers_stats {
+    uint32_t up;
+    uint64_t frames_in, frames_out, bytes_in, bytes_out;
+    uint64_t messages_in, messages_out; /* Raft messages. */
+    uint64_t messages_dropped;          /* Not sent: no link or full queue. */
+    uint64_t messages_strange;          /* Received for groups that are not here. */
+    uint64_t refused;                   /* HELLOs that were refused. */
+    uint64_t closed_protocol;           /* Links closed for broken frames. */
+    uint64_t queued_bytes;
+};
+void peers_stats_get(const struct node *n, struct peers_stats *out);
+
+/* Part of node_check(). */
+void peers_check(const struct peers *ps);
+
+#endif

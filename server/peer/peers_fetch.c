@@ -1,0 +1,87 @@
+/* server/peer/peers_fetch.c - damaged entries, asked for at other nodes. */
+#include "raft/record.h"
+#include "server/peer/peers_parts.h"
+
+void peers_fetch_entry(struct node *n, struct group *g, raft_index index, uint64_t hash)
+{
+    struct peers *ps = n->peers;
+    struct peer_fetch fetch = {.group = group_id_get(g), .index = index, .hash = hash};
+    uint32_t i;
+
+    for (i = 0; i < ps->count; i++) {
+        struct peer *p = &ps->peers[i];
+        struct peer_head head = peers_head(n, p->node, PEER_FETCH_ENTRY);
+        size_t mark;
+
+        if (p->up_since_ms == 0 || node_replica_on(n, fetch.group, p->node) == 0) {
+            continue;
+        }
+        fetch.id = ++ps->fetch_id;
+        mark = peer_frame_begin(&p->out, &head);
+        peer_fetch_encode(&p->out, &fetch);
+        if (peer_frame_end(&p->out, mark) == 0) {
+            ps->stats.frames_out++;
+        }
+    }
+}
+
+/* The entry that is asked for, when this node has exactly that one. */
+static bool fetch_find(struct node *n, const struct peer_fetch *fetch,
+                       struct kv_bytes *out)
+{
+    struct group *g = node_group(n, fetch->group);
+    struct kv_bytes record;
+    struct raft_entry entry;
+
+    if (g == NULL || fetch->index == 0 ||
+        group_records(g, fetch->index - 1, 1, &record) != 1 ||
+        raft_record_decode(record, &entry) != 0 || entry.pos.index != fetch->index ||
+        (fetch->hash != 0 && entry.hash != fetch->hash)) {
+        return false;
+    }
+    *out = record;
+    return true;
+}
+
+int fetch_take(struct node *n, struct peer *p, struct kv_bytes body)
+{
+    struct peer_head head = peers_head(n, p->node, PEER_FETCH_ENTRY_REPLY);
+    struct peer_fetch fetch;
+    size_t mark;
+    int rc = peer_fetch_decode(&n->peers->decoder, body, &fetch);
+
+    if (rc != 0) {
+        return rc;
+    }
+    if (n->phase == NODE_FORMING) {
+        return 0;
+    }
+    if (node_group(n, fetch.group) != NULL) {
+        node_group_touch(n, fetch.group); /* Gives back what it reads. */
+    }
+    fetch.found = fetch_find(n, &fetch, &fetch.record);
+    mark = peer_frame_begin(&p->out, &head);
+    peer_fetch_reply_encode(&p->out, &fetch);
+    if (peer_frame_end(&p->out, mark) == 0) {
+        n->peers->stats.frames_out++;
+    }
+    return 0;
+}
+
+int fetch_reply_take(struct node *n, struct peer *p, struct kv_bytes body)
+{
+    struct peer_fetch fetch;
+    struct group *g;
+    int rc = peer_fetch_reply_decode(&n->peers->decoder, body, &fetch);
+
+    (void)p;
+    if (rc != 0) {
+        return rc;
+    }
+    g = node_group(n, fetch.group);
+    if (g != NULL && fetch.found) {
+        node_group_touch(n, fetch.group);
+        group_on_fetched(g, fetch.index, fetch.record);
+    }
+    return 0;
+}

@@ -1,0 +1,211 @@
+/* server/peer/peers_forward.c - requests passed on, and their answers. */
+#include "common/base/err.h"
+#include "rpc/scan.h"
+#include "server/node_parts.h"
+#include "server/peer/peers_parts.h"
+#include "server/request/router.h"
+#include "server/request/admission.h"
+#include "storage/failpoint.h"
+
+enum {
+    FORWARD_QUEUE_BYTES_MAX = 32 * 1024 * 1024, /* Unsent, above which nothing is passed
+                                                 * on to that node. */
+    /* The same for large answers to reads: entries go the same way, and need room. */
+    FORWARD_VALUES_BYTES_MAX = PEERS_APPEND_QUEUE_BYTES_MAX / 2,
+    FORWARD_SMALL_BYTES = 1024, /* Of an answer that is sent in any case. */
+};
+
+int peers_forward(struct node *n, const struct peers_forward *f)
+{
+    struct peer *p = peers_find(n->peers, f->node);
+    struct peer_head head = peers_head(n, f->node, PEER_FORWARD);
+    struct peer_forward body = {
+        .id = f->id, .deadline_ms = f->deadline_ms, .request = f->request};
+    size_t mark;
+
+    KV_ASSERT(f->id != 0 && f->deadline_ms >= 1);
+    if (p == NULL || p->link == NULL || p->link->state != LINK_UP) {
+        return KV_ECLOSED;
+    }
+    if (n->env->ops->link_queued(n->env, p->link->id) + p->out.len >
+        lane_bound(f->lane, FORWARD_QUEUE_BYTES_MAX)) {
+        return KV_EBUSY;
+    }
+    if (f->is_part) {
+        head.flags = (uint16_t)(PEERS_FLAG_PART | f->group);
+    }
+    mark = peer_frame_begin(&p->out, &head);
+    (void)KV_FAILPOINT(forward);
+    peer_forward_encode(&p->out, &body);
+    if (peer_frame_end(&p->out, mark) != 0) {
+        return KV_EBUSY;
+    }
+    n->peers->stats.frames_out++;
+    if (p->out_forward_first == 0) {
+        p->out_forward_first = f->id;
+    }
+    return 0;
+}
+
+_Static_assert((int)KV_GROUPS_MAX <= (int)PEERS_FLAG_PART,
+               "a group fits beside the flag");
+
+/* Has this forward been seen before? Notes it. One that comes more than 64 ids late
+ * counts as seen: its sender hears nothing, so the outcome of a write is unknown. */
+static bool forward_is_old(struct peer *p, uint64_t id)
+{
+    uint64_t back;
+
+    if (id > p->forward_top) {
+        uint64_t step = id - p->forward_top;
+
+        p->forward_seen = step >= 64 ? 1 : p->forward_seen << step | 1;
+        p->forward_top = id;
+        return false;
+    }
+    back = p->forward_top - id;
+    if (back >= 64 || (p->forward_seen >> back & 1) != 0) {
+        return true;
+    }
+    p->forward_seen |= (uint64_t)1 << back;
+    return false;
+}
+
+/* Answers a forward for which there is no request. */
+static void forward_refuse(struct node *n, struct peer *p, uint64_t id, int code,
+                           const char *text)
+{
+    struct rpc_error e = {0};
+    struct kv_bytes tail;
+    uint32_t msgid;
+    struct buf b;
+
+    (void)rpc_error_set(&e, code, "%s", text);
+    buf_init(&b, 1024);
+    rpc_reply_error(&b, 0, &e);
+    if (b.error == 0 && rpc_response_split(buf_bytes(&b), &msgid, &tail) == 0) {
+        peers_forward_reply(n, &(struct request_asker){p->node, p->nonce, id, false},
+                            tail, true);
+    }
+    buf_close(&b);
+}
+
+int forward_take(struct node *n, struct peer *p, const struct peer_frame *f)
+{
+    struct peer_forward body;
+    struct rpc_error error;
+    struct request *req;
+    int rc = peer_forward_decode(&n->peers->decoder, f->body, &body);
+
+    if (rc != 0) {
+        return rc;
+    }
+    if (forward_is_old(p, body.id) && !KV_BUG(n->config, B49)) {
+        return 0;
+    }
+    if (n->phase != NODE_RUNNING) {
+        forward_refuse(n, p, body.id, KV_ENOLEADER, "the node is starting or stopping");
+        return 0;
+    }
+    if (scan_whole(&scan_limits_request, body.request.data, body.request.len) != 0) {
+        forward_refuse(n, p, body.id, KV_EBADREQUEST, "not a request");
+        return 0;
+    }
+    req = busy_admit(n, body.request, &error);
+    if (req == NULL) {
+        forward_refuse(n, p, body.id, KV_EBUSY, error.text);
+        return 0;
+    }
+    req->origin = REQ_FROM_PEER;
+    req->asker =
+        (struct request_asker){p->node, p->nonce, body.id, req->lane == LANE_URGENT};
+    req->deadline_ms =
+        n->now_ms + KV_MIN(body.deadline_ms, (uint32_t)NODE_DEADLINE_MS_MAX);
+    if ((f->head.flags & PEERS_FLAG_PART) != 0) {
+        req->is_part = true;
+        req->group = f->head.flags & (PEERS_FLAG_PART - 1);
+    }
+    node_request(n, req);
+    return 0;
+}
+
+/* Unsent bytes of a link, above which no request is carried out for that node. */
+static uint64_t answer_bound(const struct request_asker *to)
+{
+    return lane_bound(to->is_urgent ? LANE_URGENT : LANE_ORDINARY,
+                      FORWARD_QUEUE_BYTES_MAX);
+}
+
+bool peers_forward_has_room(const struct node *n, const struct request_asker *to)
+{
+    const struct peer *p = peers_find(n->peers, to->node);
+
+    return p != NULL && p->link != NULL && p->link->state == LINK_UP &&
+           n->env->ops->link_queued(n->env, p->link->id) + p->out.len <
+               answer_bound(to);
+}
+
+void peers_forward_reply(struct node *n, const struct request_asker *to,
+                         struct kv_bytes tail, bool is_write)
+{
+    struct peer *p = peers_find(n->peers, to->node);
+    struct peer_head head = peers_head(n, to->node, PEER_FORWARD_REPLY);
+    struct peer_forward_reply body = {.id = to->id, .tail = tail};
+    size_t mark;
+
+    if (p == NULL || p->link == NULL || p->link->state != LINK_UP ||
+        (p->nonce != to->nonce && !KV_BUG(n->config, B51))) {
+        return;
+    }
+    if (!is_write && tail.len > FORWARD_SMALL_BYTES &&
+        n->env->ops->link_queued(n->env, p->link->id) + p->out.len >
+            (to->is_urgent ? answer_bound(to) : FORWARD_VALUES_BYTES_MAX)) {
+        struct rpc_error error;
+
+        busy_error(n, to->is_urgent ? LANE_URGENT : LANE_ORDINARY,
+                   FORWARD_VALUES_BYTES_MAX / 1024,
+                   "the link to the node that was asked is full; try again", &error);
+        forward_refuse(n, p, to->id, KV_EBUSY, error.text);
+        return;
+    }
+    mark = peer_frame_begin(&p->out, &head);
+    (void)KV_FAILPOINT(forward_reply);
+    peer_forward_reply_encode(&p->out, &body);
+    if (peer_frame_end(&p->out, mark) == 0) {
+        n->peers->stats.frames_out++;
+    } else if (tail.len > FORWARD_SMALL_BYTES) {
+        forward_refuse(n, p, to->id, is_write ? KV_EUNKNOWN : KV_EBUSY,
+                       "no memory for the answer; read the key to see what is there");
+    }
+}
+
+bool peers_channels(struct node *n, uint32_t node, struct kv_bytes body)
+{
+    struct peer *p = peers_find(n->peers, node);
+    struct peer_head head = peers_head(n, node, PEER_CHANNELS);
+    size_t mark;
+
+    if (p == NULL || p->link == NULL || p->link->state != LINK_UP ||
+        n->env->ops->link_queued(n->env, p->link->id) + p->out.len >
+            FORWARD_VALUES_BYTES_MAX) {
+        return false;
+    }
+    mark = peer_frame_begin(&p->out, &head);
+    buf_append_bytes(&p->out, body);
+    if (peer_frame_end(&p->out, mark) != 0) {
+        return false;
+    }
+    n->peers->stats.frames_out++;
+    return true;
+}
+
+int forward_reply_take(struct node *n, struct peer *p, struct kv_bytes body)
+{
+    struct peer_forward_reply reply;
+    int rc = peer_forward_reply_decode(&n->peers->decoder, body, &reply);
+
+    if (rc == 0) {
+        router_forward_done(n, p->node, reply.id, reply.tail);
+    }
+    return rc;
+}

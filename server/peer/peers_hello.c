@@ -1,0 +1,685 @@
+/* server/peer/peers_hello.c - who may join: the first frame of a link, in both
+ * directions.
+ *
+ * The dialler sends HELLO first and names the node that it wants. The other side judges
+ * it and answers with its own HELLO, or with one that is flagged REFUSED and says why.
+ * STORED is only said to an incarnation that was seen, so never in a dialler's first
+ * frame.
+ *
+ * HELLO also says how new the sender's cluster map is. Who has the newer one sends it
+ * on the same link, before anybody is refused by an old one:
+ *
+ *   HELLO (epoch 7) ──►        would refuse it by epoch 6, so it waits
+ *                    ◄── HELLO (epoch 6)
+ *   MAP (epoch 7) ──►          adopts it, closes the link; the next one begins anew
+ *
+ * A node that joins may know addresses only. Its HELLO is to node 0, and is answered
+ * with the map alone; then it knows whom to dial. A member asks in the same way for the
+ * addresses of nodes that it cannot reach.
+ *
+ * The leader of `meta` sends a new map to the nodes that its log does not reach. For
+ * those that miss it, each node says HELLO again to one other node each second, in
+ * turn.
+ */
+#include "common/base/err.h"
+#include "rpc/feature_level.h"
+#include "server/cluster/cluster_map.h"
+#include "server/cluster/rollback_detect.h"
+#include "server/cluster/bootstrap.h"
+#include "server/cluster/reconcile.h"
+#include "server/auth/auth.h"
+#include "server/node_parts.h"
+#include "server/peer/peers_parts.h"
+#include "server/request/router.h"
+#include "storage/failpoint.h"
+
+static const char *const refusal_texts[REFUSALS_COUNT] = {
+#define PEERS_REFUSAL_TEXT(name, text) [name] = text,
+    PEERS_REFUSAL_MAP(PEERS_REFUSAL_TEXT)
+#undef PEERS_REFUSAL_TEXT
+};
+
+const char *hello_refusal_text(enum peers_refusal r)
+{
+    return r < REFUSALS_COUNT ? refusal_texts[r] : "it is refused";
+}
+
+/* ---- out ---- */
+
+void hello_send(struct node *n, struct link *l, uint32_t to, uint16_t flags)
+{
+    const struct node_address *self = node_address_find(n, n->config.id);
+    struct peer_head head = peers_head(n, to, PEER_HELLO);
+    bool joins = n->config.join != 0 && n->identity.cluster == 0;
+    struct peer_hello hello = {0};
+    struct buf b;
+    size_t mark;
+
+    memcpy(hello.host, self->host, sizeof(hello.host));
+    memcpy(hello.zone, n->config.zone, sizeof(hello.zone));
+    hello.client_port = self->client_port;
+    hello.peer_port = self->peer_port;
+    hello.http_port = self->http_port;
+    hello.level_min = LEVEL_FIRST;
+    hello.level_max = (uint8_t)n->config.level_max;
+    hello.epoch = joins ? n->config.join : cluster_map_epoch(n);
+    head.flags = (uint16_t)(flags | PEERS_FLAG_OWN_ID | (joins ? PEERS_FLAG_JOIN : 0) |
+                            (n->identity.cluster != 0 ? PEERS_FLAG_FORMED : 0) |
+                            (folder_doubt_is_stored(n) ? PEERS_FLAG_DOUBT : 0));
+    if (n->config.auto_replicas && n->config.level_max >= LEVEL_AUTO_REPLICAS &&
+        (flags & PEERS_FLAG_REFUSED) == 0) {
+        head.flags |= PEERS_FLAG_AUTO_REPLICAS;
+    }
+    buf_init(&b, PEERS_HELLO_BYTES_MAX);
+    mark = peer_frame_begin(&b, &head);
+    peer_hello_encode(&b, &hello);
+    (void)KV_FAILPOINT(hello_send);
+    if (peer_frame_end(&b, mark) == 0 &&
+        n->env->ops->link_send(n->env, l->id, buf_bytes(&b)) == 0) {
+        n->peers->stats.frames_out++;
+        n->peers->stats.bytes_out += b.len;
+        l->told_stored = l->told_stored || (flags & PEERS_FLAG_STORED) != 0;
+    }
+    buf_close(&b);
+}
+
+_Static_assert(sizeof(((struct peer_hello *)0)->host) ==
+                   sizeof(((struct node_address *)0)->host),
+               "a host is copied whole");
+_Static_assert(sizeof(((struct peer_hello *)0)->zone) ==
+                   sizeof(((struct node_config *)0)->zone),
+               "a zone is copied whole");
+
+void peers_identity_stored(struct node *n)
+{
+    struct peers *ps = n->peers;
+    uint32_t i;
+
+    for (i = 0; i < ps->count; i++) {
+        struct peer *p = &ps->peers[i];
+
+        if (p->up_since_ms != 0 && !p->link->told_stored &&
+            forming_met(n, p->node, p->incarnation) == FORMING_KNOWN) {
+            hello_send(n, p->link, p->node, PEERS_FLAG_STORED);
+        }
+    }
+}
+
+void peers_formed(struct node *n)
+{
+    struct peers *ps = n->peers;
+
+    for (uint32_t i = 0; i < ps->count; i++) {
+        if (ps->peers[i].up_since_ms != 0) {
+            hello_send(n, ps->peers[i].link, ps->peers[i].node, PEERS_FLAG_STORED);
+        }
+    }
+}
+
+void peers_doubt_stored(struct node *n)
+{
+    struct peers *ps = n->peers;
+
+    for (uint32_t i = 0; i < ps->count; i++) {
+        struct peer *p = &ps->peers[i];
+
+        if (p->up_since_ms != 0) {
+            hello_send(n, p->link, p->node,
+                       p->link->told_stored ? PEERS_FLAG_STORED : 0);
+        }
+    }
+}
+
+bool peers_have_own_ids(const struct node *n)
+{
+    const struct peers *ps = n->peers;
+    bool all = true;
+
+    for (uint32_t i = 0; i < ps->count; i++) {
+        all = all && ps->peers[i].has_own_id;
+    }
+    return all;
+}
+
+bool peers_have_fixed_replicas(const struct node *n)
+{
+    const struct peers *ps = n->peers;
+    bool any = false;
+
+    for (uint32_t i = 0; i < ps->count; i++) {
+        any = any || ps->peers[i].has_fixed_replicas;
+    }
+    return any;
+}
+
+/* ---- maps ---- */
+
+/* Whoever has an older map, and can read this one, gets it. */
+static void map_offer(struct node *n, const struct link *l, uint32_t to,
+                      const struct peer_hello *hello)
+{
+    struct peer_head head = peers_head(n, to, PEER_MAP);
+    struct buf map, b;
+    size_t mark;
+
+    if (hello->epoch >= cluster_map_epoch(n) || hello->level_max < n->map.level) {
+        return;
+    }
+    buf_init(&map, PEERS_MAP_BYTES_MAX);
+    buf_init(&b, PEER_FRAME_BYTES_MAX);
+    map_encode(&map, &n->map);
+    mark = peer_frame_begin(&b, &head);
+    peer_map_encode(&b, buf_bytes(&map));
+    if (map.error == 0 && peer_frame_end(&b, mark) == 0 &&
+        n->env->ops->link_send(n->env, l->id, buf_bytes(&b)) == 0) {
+        n->peers->stats.frames_out++;
+        n->peers->stats.bytes_out += b.len;
+    }
+    buf_close(&b);
+    buf_close(&map);
+}
+
+/* Does this node lead `meta`, and the other one has no replica there? */
+static bool is_beyond_meta(const struct node *n, uint32_t node)
+{
+    raft_id replica = node_replica_on(n, NODE_META_GROUP, node);
+    const struct raft_config *c;
+
+    if (!node_leads(n, NODE_META_GROUP)) {
+        return false;
+    }
+    c = group_config(n->groups[NODE_META_GROUP]);
+    return !members_list_has(c->voters, c->voters_count, replica) &&
+           !members_list_has(c->learners, c->learners_count, replica);
+}
+
+void peers_map_changed(struct node *n)
+{
+    struct peers *ps = n->peers;
+
+    for (uint32_t i = 0; i < ps->count && n->phase != NODE_HALTED; i++) {
+        struct peer *p = &ps->peers[i];
+
+        if (p->up_since_ms != 0 &&
+            forming_met(n, p->node, p->incarnation) == FORMING_REPLACED) {
+            link_drop(n, p->link);
+        } else if (p->up_since_ms != 0 && is_beyond_meta(n, p->node)) {
+            map_offer(n, p->link, p->node, &p->hello);
+        }
+        p->trouble = REFUSAL_NONE;
+    }
+}
+
+void map_ask(struct node *n)
+{
+    struct peers *ps = n->peers;
+
+    if (n->phase != NODE_RUNNING ||
+        (n->map.level < LEVEL_NODES && n->groups[NODE_META_GROUP] != NULL)) {
+        return;
+    }
+    for (uint32_t i = 0; i < ps->count; i++) {
+        struct peer *p = &ps->peers[++ps->asked % ps->count];
+
+        if (peers_is_responsive(n, p->node)) {
+            hello_send(n, p->link, p->node,
+                       p->link->told_stored ? PEERS_FLAG_STORED : 0);
+            return;
+        }
+    }
+}
+
+void link_part(struct node *n, struct link *l)
+{
+    struct peer *p = l->peer;
+
+    if (l->state != LINK_UP) {
+        link_drop(n, l);
+        return;
+    }
+    map_offer(n, l, p->node, &p->hello);
+    p->link = NULL;
+    p->up_since_ms = 0;
+    l->peer = NULL;
+    l->state = LINK_REFUSED;
+    l->begin_ms = n->now_ms;
+    n->peers->strangers++;
+}
+
+/* A formed node adopts a newer map of its cluster; an empty folder looks whether it is
+ * let in. False: the map changes nothing here. */
+static bool map_look(struct node *n, struct kv_bytes encoded, const struct map *map)
+{
+    if (n->identity.cluster == 0) {
+        return forming_join(n, map);
+    }
+    if (map->cluster != n->identity.cluster || map->epoch <= cluster_map_epoch(n)) {
+        return false;
+    }
+    cluster_map_told(n, encoded);
+    return true;
+}
+
+bool map_take(struct node *n, struct link *l, const struct peer_frame *f)
+{
+    struct map *map = kv_mem_zalloc(sizeof *map);
+    struct kv_bytes encoded;
+    struct arena scratch;
+    bool is_news = false;
+    int rc;
+
+    arena_init(&scratch, 64 * 1024, 0);
+    rc = map == NULL ? KV_ENOMEM
+                     : peer_map_decode(&n->peers->decoder, f->body, &encoded);
+    rc = rc != 0 ? rc : map_decode(encoded, &scratch, map);
+    arena_close(&scratch);
+    if (rc == 0) {
+        is_news = map_look(n, encoded, map);
+    }
+    if (rc == 0 && l->dialed && l->peer == NULL &&
+        map->cluster == n->identity.cluster) {
+        nodes_hint(n, map, f->head.from, &l->address);
+    }
+    kv_mem_free(map);
+    if (rc != 0 && rc != KV_ENOMEM) {
+        link_broken(n, l, rc, "not a map");
+        return false;
+    }
+    if (!is_news || l->state == LINK_UP) {
+        return true;
+    }
+    link_drop(n, l); /* It begins anew, by the new map. */
+    return false;
+}
+
+/* ---- refusing and being refused ---- */
+
+/* Notes what is wrong with a node and says so once per change. */
+static void peer_trouble(struct node *n, struct peer *p, enum peers_refusal r,
+                         bool by_it)
+{
+    if (p->trouble == r) {
+        return;
+    }
+    p->trouble = r;
+    if (r == REFUSAL_NONE) {
+        return;
+    }
+    node_log(n, LOG_WARN, "peer=%u node=%u %s why=\"%s\"", p->node, n->config.id,
+             by_it ? "refuses_us=yes" : "refused=yes",
+             by_it && r == REFUSAL_STRANGER
+                 ? "this node is no member of its cluster; see: kvctl node add"
+                 : hello_refusal_text(r));
+}
+
+/* It has said its secret: nothing is wrong, the next map lets it in. */
+static bool is_awaited(const struct node *n, uint32_t node)
+{
+    const struct map_node *m = map_node_find(&n->map, node);
+
+    return m != NULL && m->state == MAP_JOINING &&
+           peers_joining(n, node, m->incarnation) != NULL;
+}
+
+/* Records that a node of another, formed cluster has connected. */
+static void foreign_note(struct node *n, uint32_t node)
+{
+    struct peers_foreign_node *all = n->peers->foreign, *entry = all;
+
+    for (uint32_t i = 1; i < PEERS_FOREIGN_MAX && entry->node != node; i++) {
+        if (all[i].node == node || all[i].until_ms < entry->until_ms) {
+            entry = &all[i];
+        }
+    }
+    *entry = (struct peers_foreign_node){node, n->now_ms + PEERS_FOREIGN_MS};
+}
+
+static void hello_refuse(struct node *n, struct link *l, uint32_t from,
+                         enum peers_refusal r)
+{
+    struct peers *ps = n->peers;
+    struct peer *p = l->peer != NULL ? l->peer : peers_find(ps, from);
+
+    ps->stats.refused++;
+    hello_send(n, l, from, (uint16_t)(PEERS_FLAG_REFUSED | (unsigned)r << 8));
+    if (p != NULL) {
+        peer_trouble(n, p, is_awaited(n, from) ? REFUSAL_NONE : r, false);
+    } else {
+        node_log(n, LOG_WARN, "link=%llu node=%u peer=%u refused=yes why=\"%s\"",
+                 (unsigned long long)l->id, n->config.id, from, hello_refusal_text(r));
+    }
+    l->state = LINK_REFUSED;
+    l->begin_ms = n->now_ms;
+}
+
+bool hello_prove(struct node *n, struct link *l, const struct env_from *from)
+{
+    if (from == NULL || !from->is_tls) {
+        /* The edge lets plain links through only while the door is open. */
+        return true;
+    }
+    KV_ASSERT(from->name.kind == TLS_NODE);
+    l->proven = from->name;
+    if (l->peer != NULL && l->peer->node != l->proven.node) {
+        hello_refuse(n, l, l->proven.node, REFUSAL_WRONG_NODE);
+    } else if (door_is_cut(n, &l->proven) && !KV_BUG(n->config, K137)) {
+        hello_refuse(n, l, l->proven.node, REFUSAL_CUT);
+    }
+    return l->state != LINK_REFUSED;
+}
+
+void hello_disprove(struct node *n, struct link *l)
+{
+    hello_refuse(n, l, l->proven.node, REFUSAL_CERTIFICATE);
+}
+
+/* A formed node of a cluster that this one does not belong to, or not yet: it knows. */
+static bool is_news(const struct node *n, const struct peer_head *h)
+{
+    return n->identity.cluster == 0 && (h->flags & PEERS_FLAG_FORMED) != 0 &&
+           !forming_is_ours(n, h->cluster);
+}
+
+/* `by` knows more of this node than its folder does. */
+static void folder_lost(struct node *n, uint32_t by)
+{
+    node_halt(
+        n, KV_ELOST,
+        "node %u knows this node with another data directory: that of node %u "
+        "was lost or replaced, and with it votes and acknowledged writes. Bring "
+        "it back in place of this one, which is new; if it is gone, the others go "
+        "on without this node: kvctl export from them, and kvctl import into a "
+        "new cluster (docs/recovery.md)",
+        by, n->config.id);
+}
+
+/* The other end refuses this node. Returns false: the link is gone. */
+static bool hello_refused(struct node *n, struct link *l, const struct peer_head *h)
+{
+    struct peer *p = l->peer != NULL ? l->peer : peers_find(n->peers, h->from);
+    enum peers_refusal r = (enum peers_refusal)(h->flags >> 8);
+    bool is_ours = forming_is_ours(n, h->cluster) || is_news(n, h);
+
+    if (p == NULL) {
+        link_drop(n, l);
+        return false;
+    }
+
+    /* This halts the node, so it counts only from the expected node of its cluster. */
+    if (r == REFUSAL_INCARNATION && h->from == p->node && is_ours) {
+        if (n->identity.cluster == 0 && (h->flags & PEERS_FLAG_FORMED) != 0) {
+            forming_replaces(n);
+        } else if (forming_replica(n) == 0) {
+            folder_lost(n, p->node);
+            return false;
+        } /* Else by an old map: a newer one says so itself. */
+    }
+    if ((r == REFUSAL_STRANGER || r == REFUSAL_CLUSTER) &&
+        (h->flags & PEERS_FLAG_FORMED) != 0) {
+        forming_refused(n, p->node);
+    }
+    if (r != REFUSAL_INCARNATION || !forming_is_awaited(n)) {
+        peer_trouble(n, p, r == REFUSAL_NONE ? REFUSAL_STRANGER : r, true);
+    }
+    p->backoff_ms = PEERS_BACKOFF_MS_MAX;
+    link_drop(n, l);
+    return false;
+}
+
+/* ---- in ---- */
+
+bool hello_matches(const struct node *n, const struct link *l,
+                   const struct peer_head *h)
+{
+    const struct peer *p = l->peer;
+
+    return h->from == p->node && h->boot_nonce == p->nonce &&
+           h->incarnation == p->incarnation &&
+           ((h->to == n->config.id && forming_is_ours(n, h->cluster)) ||
+            KV_BUG(n->config, B47));
+}
+
+/* An empty folder with a founder's flags speaks with the founding id, which a node that
+ * came later may not know: it goes by the address. */
+static bool is_founders_blank(const struct node *n, const struct peer_head *h,
+                              const struct peer_hello *hello)
+{
+    const struct node_address *a = node_address_find(n, h->from);
+
+    return (h->flags & PEERS_FLAG_FORMED) == 0 && n->identity.cluster != 0 &&
+           forming_replica(n) != 0 && a != NULL && a->peer_port == hello->peer_port &&
+           strcmp(a->host, hello->host) == 0;
+}
+
+static enum peers_refusal hello_judge(struct node *n, const struct link *l,
+                                      const struct peer_head *h,
+                                      const struct peer_hello *hello)
+{
+    const struct peer *p = peers_find(n->peers, h->from);
+    enum forming_verdict verdict;
+
+    if ((h->flags & PEERS_FLAG_JOIN) != 0
+            ? n->identity.cluster == 0
+            : !forming_is_ours(n, h->cluster) && !is_founders_blank(n, h, hello)) {
+        return REFUSAL_CLUSTER;
+    }
+    if (h->to != n->config.id || (l->peer != NULL && l->peer->node != h->from)) {
+        return REFUSAL_WRONG_NODE;
+    }
+    if (p == NULL) {
+        return REFUSAL_STRANGER;
+    }
+    if (p->up_since_ms != 0 && p->link != l && p->nonce != h->boot_nonce &&
+        (p->incarnation == h->incarnation || (h->flags & PEERS_FLAG_FORMED) == 0) &&
+        n->now_ms < p->link->heard_ms + PEERS_TWIN_MS_MAX) {
+        return REFUSAL_TWIN;
+    }
+    verdict = forming_met(n, h->from, h->incarnation);
+    if (verdict == FORMING_REPLACED) {
+        return REFUSAL_INCARNATION;
+    }
+    if (hello->level_max < n->map.level || hello->level_min > n->config.level_max) {
+        return REFUSAL_LEVEL;
+    }
+    return verdict == FORMING_STRANGER ? REFUSAL_STRANGER : REFUSAL_NONE;
+}
+
+/* Notes an empty data folder that asks in place of a node's, or wants to join. */
+static void blank_note(struct node *n, const struct peer_head *h,
+                       const struct peer_hello *hello, uint64_t secret)
+{
+    struct peer *p = peers_find(n->peers, h->from);
+
+    if (p != NULL && (h->flags & PEERS_FLAG_FORMED) == 0) {
+        p->blank = h->incarnation;
+        p->blank_ms = n->now_ms;
+        p->blank_hello = *hello;
+        p->secret = secret;
+    }
+}
+
+/* The link speaks for the peer from now on. */
+static void hello_accept(struct node *n, struct link *l, const struct peer_head *h)
+{
+    struct peers *ps = n->peers;
+    struct peer *p = peers_find(ps, h->from);
+    struct link *old = p->link;
+    bool restarted = p->nonce != 0 && p->nonce != h->boot_nonce;
+
+    (void)KV_FAILPOINT(hello_accept);
+    if (l->peer == NULL) {
+        l->peer = p;
+        ps->strangers--;
+    }
+    if (old != l) {
+        p->link = l; /* First: so that losing the old one does not dial. */
+        if (old != NULL) {
+            bool was_up = old->state == LINK_UP;
+
+            link_drop(n, old);
+            if (was_up) {
+                peers_cut(n, p);
+            }
+        }
+    }
+    if (restarted) {
+        p->forward_top = 0;
+        p->forward_seen = 0;
+        p->is_confirmed = false;
+        peers_tell_down(n, p);
+    }
+    p->nonce = h->boot_nonce;
+    p->incarnation = h->incarnation;
+    p->lost_ms = 0;
+    p->blank = 0; /* Its disk is there, whatever asked in its place before. */
+    p->was_met = true;
+    p->has_fixed_replicas = (h->flags & PEERS_FLAG_AUTO_REPLICAS) == 0;
+    p->up_since_ms = n->now_ms;
+    p->backoff_ms = PEERS_BACKOFF_MS_MIN;
+    p->failures = 0;
+    p->state_due = true;
+    l->state = LINK_UP;
+    l->begin_ms = n->now_ms;
+    peer_trouble(n, p, REFUSAL_NONE, false);
+    node_log(n, LOG_INFO, "peer=%u node=%u link=up host=%s port=%u", p->node,
+             n->config.id, p->hello.host, p->hello.peer_port);
+    router_wake_all(n);
+}
+
+/* Lets a link up, refuses it, or waits for the newer map of the other end. */
+static bool hello_decide(struct node *n, struct link *l, const struct peer_frame *f,
+                         struct peer_hello *hello)
+{
+    uint64_t secret = (f->head.flags & PEERS_FLAG_JOIN) != 0 ? hello->epoch : 0;
+
+    enum peers_refusal r = hello_judge(n, l, &f->head, hello);
+
+    hello->epoch = secret != 0 ? 0 : hello->epoch; /* It has no map. */
+    if (r == REFUSAL_NONE) {
+        peers_find(n->peers, f->head.from)->hello = *hello;
+        hello_accept(n, l, &f->head);
+        nodes_met(n, f->head.from, f->head.incarnation, hello,
+                  l->dialed ? &l->address : NULL);
+        cluster_map_met(n, f->head.from);
+        map_offer(n, l, f->head.from, hello);
+        return true;
+    }
+    if (hello->epoch > cluster_map_epoch(n) && forming_is_ours(n, f->head.cluster) &&
+        n->config.level_max >= LEVEL_MEMBERS) {
+        if (!l->awaits_map) {
+            l->awaits_map = true;
+            hello_send(n, l, f->head.from, 0);
+        }
+        return false;
+    }
+    if (r == REFUSAL_INCARNATION) {
+        blank_note(n, &f->head, hello, secret);
+    }
+    if (r == REFUSAL_INCARNATION || r == REFUSAL_STRANGER) {
+        map_offer(n, l, f->head.from, hello); /* It says why. */
+    }
+    hello_refuse(n, l, f->head.from, r);
+    return false;
+}
+
+/* Answers a HELLO to node 0. The link is good for nothing else. */
+static void contact_answer(struct node *n, struct link *l, const struct peer_head *h,
+                           struct peer_hello *hello)
+{
+    bool joins = (h->flags & PEERS_FLAG_JOIN) != 0;
+
+    hello->epoch = 0; /* It has no map. */
+    if (joins || forming_is_ours(n, h->cluster)) {
+        map_offer(n, l, h->from, hello);
+    }
+    l->state = LINK_REFUSED;
+    l->begin_ms = n->now_ms;
+}
+
+/* Is it the node's newest start, and is this one's? Before any vote on this link. */
+static void start_look(struct node *n, struct link *l, const struct peer_head *h)
+{
+    struct peer *p = l->peer;
+
+    p->has_own_id = (h->flags & PEERS_FLAG_OWN_ID) != 0;
+    if (p->has_own_id && (h->flags & PEERS_FLAG_DOUBT) != 0) {
+        folder_start_known(n, p->node, p->nonce);
+    } else if (p->has_own_id && !folder_start_seen(n, p->node, p->nonce)) {
+        hello_send(
+            n, l, p->node,
+            (uint16_t)(PEERS_FLAG_OLDER | (l->told_stored ? PEERS_FLAG_STORED : 0)));
+    }
+    if ((h->flags & PEERS_FLAG_OLDER) != 0) {
+        folder_is_older(n);
+    }
+}
+
+bool hello_take(struct node *n, struct link *l, const struct peer_frame *f)
+{
+    struct peers *ps = n->peers;
+    struct peer_hello hello;
+    uint16_t flags = 0;
+    bool is_new = l->state != LINK_UP;
+
+    if ((f->head.flags & PEERS_FLAG_REFUSED) != 0) {
+        if (f->head.to != n->config.id) {
+            link_drop(n, l);
+            return false;
+        }
+        return hello_refused(n, l, &f->head);
+    }
+    if (peer_hello_decode(&ps->decoder, f->body, &hello) != 0) {
+        ps->stats.closed_protocol++;
+        link_drop(n, l);
+        return false;
+    }
+    if (!l->dialed && n->identity.cluster != 0 &&
+        (f->head.flags & PEERS_FLAG_FORMED) != 0 &&
+        !forming_is_ours(n, f->head.cluster)) {
+        foreign_note(n, f->head.from);
+    }
+    if (f->head.to == 0 && l->peer == NULL) {
+        contact_answer(n, l, &f->head, &hello);
+        return true;
+    }
+    if (n->identity.cluster == 0 && (f->head.flags & PEERS_FLAG_FORMED) != 0 &&
+        !forming_told(n, f->head.from, f->head.incarnation, f->head.cluster) &&
+        is_news(n, &f->head) && is_new) {
+        if ((f->head.flags & PEERS_FLAG_STORED) != 0 && f->head.to == n->config.id &&
+            !forming_is_awaited(n)) {
+            /* That node has stored this one's incarnation, so the two have met. This
+             * folder does not know of it: it is a copy from before that. */
+            folder_lost(n, f->head.from);
+            return false;
+        }
+        /* It has to say whether this directory was lost, or is let in, or is of another
+         * cluster. */
+        l->awaits_map = true;
+        hello_send(n, l, f->head.from, 0);
+        return true;
+    }
+    if (is_new && !hello_decide(n, l, f, &hello)) {
+        return true;
+    }
+    if (!is_new && !hello_matches(n, l, &f->head)) {
+        link_drop(n, l);
+        return false;
+    }
+    if (!is_new) {
+        map_offer(n, l, f->head.from, &hello); /* Now it can take it. */
+    }
+    if ((f->head.flags & PEERS_FLAG_STORED) != 0) {
+        l->peer->is_confirmed = true;
+    }
+    start_look(n, l, &f->head);
+    /* To a folder that is only let in it would mean that it forgot the forming. */
+    if (forming_met(n, l->peer->node, l->peer->incarnation) == FORMING_KNOWN &&
+        ((f->head.flags & PEERS_FLAG_FORMED) != 0 ||
+         forming_was_met(n, l->peer->node, l->peer->incarnation))) {
+        flags = PEERS_FLAG_STORED;
+    }
+    if ((f->head.flags & PEERS_FLAG_ASK) != 0 || (is_new && flags != 0)) {
+        hello_send(n, l, l->peer->node, flags);
+    }
+    return n->phase != NODE_HALTED;
+}

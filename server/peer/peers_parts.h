@@ -1,0 +1,243 @@
+/* server/peer/peers_parts.h - what the files of peers share: links and peers.
+ *
+ * Threads:  loop thread.
+ */
+#ifndef KV_SERVER_PEER_PEERS_PARTS_H
+#define KV_SERVER_PEER_PEERS_PARTS_H
+
+#include "common/util/idmap.h"
+#include "server/peer/peers.h"
+
+enum {
+    PEERS_MAGIC_LINK = 0x4c494e4b,
+    PEERS_LINKS_MAX = 256,        /* Strangers included. */
+    PEERS_STRANGERS_MAX = 64,     /* Links that have not said who they are. */
+    PEERS_HELLO_BYTES_MAX = 2048, /* Of a frame of a stranger. */
+    PEERS_MAP_BYTES_MAX =
+        PEERS_HELLO_BYTES_MAX + 1024 * 1024, /* Where a map may come. */
+    PEERS_HELLO_MS_MAX = 2000,               /* For HELLO. */
+    PEERS_DIAL_MS_MIN = 500,                 /* For a dial, or two election timeouts. */
+    PEERS_SILENT_MS_MAX = 5000, /* A link without a byte for so long is dead. */
+    PEERS_QUIET_MS_MAX = 1500,  /* STATE comes each second: no request goes to one
+                                  * that missed it. */
+    PEERS_TWIN_MS_MAX = 3000,   /* A link heard of within this is alive. */
+    PEERS_REFUSED_MS = 1000,    /* Time for a refusal to be read. */
+    PEERS_BLANK_MS = 5000,      /* An empty folder that was heard within this waits. */
+    PEERS_STATE_MS = 1000,      /* Between STATE frames. */
+    PEERS_LOOK_MS = 100,        /* Between looks at silent links. */
+    PEERS_BACKOFF_MS_MIN = 20,
+    PEERS_BACKOFF_MS_MAX = 250,
+    PEERS_ALONE_MS = 2000, /* Without any link: then higher ids are dialled, too. */
+    PEERS_MOVED_MS =
+        500, /* Without a link to a node after an address change: the same. */
+    PEERS_FOREIGN_MS = 10000,  /* How long a node of another cluster is reported. */
+    PEERS_RECONNECT_MS = 2000, /* A dial refused so soon after a loss: it died. */
+};
+
+/* Flags of frames, by kind. HELLO: */
+enum {
+    PEERS_FLAG_STORED = 0x0001,  /* The receiver's incarnation is stored here. */
+    PEERS_FLAG_REFUSED = 0x0002, /* The receiver is refused; why: bits 8 to 15. */
+    PEERS_FLAG_ASK = 0x0004,     /* Answer with a HELLO that says whether STORED. */
+    /* The sender was added and wants to join: instead of an epoch it says its secret.
+     * */
+    PEERS_FLAG_JOIN = 0x0008,
+    PEERS_FLAG_FORMED = 0x0010, /* The sender's cluster id is stored, for ever. */
+    /* It can give a new cluster an id of its own, and its nonce begins with the number
+     * of its start (folder_nonce()). */
+    PEERS_FLAG_OWN_ID = 0x0020,
+    PEERS_FLAG_OLDER = 0x0040, /* The receiver's data folder was further before. */
+    PEERS_FLAG_DOUBT = 0x0080, /* The sender knows that, and has stored it. */
+    /* The sender has no --replicas and supports LEVEL_AUTO_REPLICAS. Never set with
+     * PEERS_FLAG_REFUSED, whose reason uses the same bit. */
+    PEERS_FLAG_AUTO_REPLICAS = 0x0100,
+    /* STATE: */
+    PEERS_FLAG_PREV = 0x0001,   /* A watch there wants values before. */
+    PEERS_FLAG_TLS = 0x0002,    /* The sender runs with --tls, */
+    PEERS_FLAG_LOCKED = 0x0004, /* and without --insecure. */
+    /* STATE: its last item is of no group; `applied` is the revision of the users. */
+    PEERS_FLAG_USERS = 0x0008,
+    PEERS_FLAG_LEAD = 0x0010, /* STATE: balance_wants_to_lead(). */
+    /* FORWARD: */
+    PEERS_FLAG_PART = 0x8000, /* Part of a range; the group: the other bits. */
+};
+
+/* X(name, what the refused one is told) */
+#define PEERS_REFUSAL_MAP(X)                                                        \
+    X(REFUSAL_NONE, "")                                                             \
+    X(REFUSAL_CLUSTER, "it belongs to another cluster: compare --initial-cluster, " \
+                       "--groups and --replicas")                                   \
+    X(REFUSAL_WRONG_NODE, "another node answers at its address: compare "           \
+                          "--initial-cluster and --id")                             \
+    X(REFUSAL_STRANGER, "it is no node of this cluster")                            \
+    X(REFUSAL_INCARNATION, "its data directory was lost or replaced")               \
+    X(REFUSAL_TWIN, "two processes run with the same id")                           \
+    X(REFUSAL_LEVEL, "its kvd is too old for this cluster: start a newer one")      \
+    X(REFUSAL_CERTIFICATE, "its certificate is that of another node")               \
+    X(REFUSAL_CUT, "its certificate was cut: make a new one with kvctl cert node")
+
+enum peers_refusal {
+#define PEERS_REFUSAL_ENUM(name, text) name,
+    PEERS_REFUSAL_MAP(PEERS_REFUSAL_ENUM)
+#undef PEERS_REFUSAL_ENUM
+    REFUSALS_COUNT,
+};
+
+enum link_state {
+    LINK_DIALING, /* link_dial() was called. */
+    LINK_HELLO,   /* Connected; waits for the other's HELLO. */
+    LINK_UP,      /* HELLO was right. */
+    LINK_REFUSED, /* It was told why; closed soon. */
+    LINK_PROBE,   /* Only to see whether somebody listens there. */
+};
+
+struct peer;
+
+struct link {
+    uint32_t magic;
+    enum link_state state;
+    uint64_t id;
+    struct peer *peer; /* NULL: a stranger. */
+    bool dialed;
+    struct node_address address; /* That was dialed; id 0: a contact of --join. */
+    bool told_stored;            /* A HELLO with STORED went out. */
+    bool awaits_map; /* The other end has a newer map, and sends it before all else. */
+    bool is_cut; /* Since it was opened: nothing of it counts, and it is closed soon. */
+    struct tls_name proven; /* By its certificate; TLS_NOBODY: a plain link. */
+    uint64_t begin_ms;      /* Of its state. */
+    uint64_t heard_ms;      /* Last byte. */
+    struct buf in;          /* A frame that did not arrive whole. */
+};
+
+struct peer {
+    uint32_t node;
+    bool dials;        /* We dial it; else it dials us. */
+    struct link *link; /* DIALING, HELLO or UP; NULL: none. */
+    uint64_t dial_ms;  /* Without a link: when to dial. */
+    uint32_t backoff_ms;
+    uint32_t failures; /* Of dials, since its last link. */
+    uint64_t lost_ms;  /* When its link was lost; 0 since then nothing is to be told. */
+    uint64_t up_since_ms; /* 0: down. */
+    uint64_t heard_ms;    /* Over a link that was up, at the last look. */
+    bool was_met;
+    bool is_gone;            /* It leaves this table. */
+    bool is_confirmed;       /* It has stored our incarnation. */
+    bool has_own_id;         /* PEERS_FLAG_OWN_ID */
+    bool has_fixed_replicas; /* Its last HELLO lacked PEERS_FLAG_AUTO_REPLICAS. */
+    uint64_t nonce;          /* Of its process, as last seen; 0 never. */
+    uint64_t incarnation;
+    struct peer_hello hello;
+    enum peers_refusal trouble;
+    bool has_told_door; /* Since our start. */
+    enum rpc_door_state door;
+    bool wants_to_lead; /* PEERS_FLAG_LEAD */
+
+    /* An empty data folder in place of this node's, as it was heard of last. */
+    uint64_t blank;    /* Its incarnation; 0: none. */
+    uint64_t blank_ms; /* When. */
+    uint64_t secret;   /* That it said; 0: none. */
+    struct peer_hello blank_hello;
+
+    /* Out, this turn. */
+    struct buf msgs; /* Raft messages without their array's head. */
+    uint32_t msgs_count, entries_count;
+    struct buf out;             /* Whole frames. */
+    uint64_t out_forward_first; /* Lowest id of a forward in `out`; 0 none. */
+    bool state_due;             /* It needs a whole STATE. */
+
+    /* Forwards in: none is carried out twice, whatever the network does. */
+    uint64_t forward_top;  /* Highest id seen of this process of the peer. */
+    uint64_t forward_seen; /* Bit i: id forward_top - i was seen. */
+};
+
+struct peers {
+    struct peer peers[STORE_NODES_MAX];
+    uint32_t count;
+    struct idmap links;
+    uint32_t strangers;
+    struct rpc_decoder decoder;
+    struct arena arena;     /* Of the frame at hand. */
+    struct arena arena_out; /* Of the frame being written. */
+    uint64_t fetch_id;      /* Of the last FETCH_ENTRY. */
+    uint64_t state_ms;      /* When the next STATE is due. */
+    uint64_t look_ms;       /* When links are looked at. */
+    uint64_t linked_ms;     /* When a link was up, or this node began. */
+    uint32_t asked;     /* Counts through the nodes that are asked for a newer map. */
+    uint32_t contacted; /* The same through the addresses of --join. */
+    uint64_t changed[NODE_GROUP_WORDS]; /* Groups to tell about. */
+    bool any_changed;
+    bool has_contacts; /* There is somebody to dial, though no node is known. */
+    struct peers_foreign_node {
+        uint32_t node;
+        uint64_t until_ms;
+    } foreign[PEERS_FOREIGN_MAX]; /* See peers_foreign(). */
+    struct peers_stats stats;
+};
+
+/* ---- peers.c ---- */
+
+struct peer *peers_find(struct peers *ps, uint32_t node);
+/* The head of a frame to this node. */
+struct peer_head peers_head(const struct node *n, uint32_t to, enum peer_kind kind);
+/* Its process has died: a hint for every group that it has a replica of. */
+void peers_tell_down(struct node *n, struct peer *p);
+/* Its UP link is lost: so is what was to be sent, and what was under way. */
+void peers_cut(struct node *n, struct peer *p);
+
+/* ---- peers_link.c ---- */
+
+void link_dial(struct node *n, struct peer *p, bool probe);
+/* Dials the next address of --join that has no id, to ask for the map, if this node has
+ * none or cannot reach one of its nodes. */
+void link_contact(struct node *n);
+/* Closes it from our side and forgets it. */
+void link_drop(struct node *n, struct link *l);
+/* The same for what no node sends, with a word in the log. */
+void link_broken(struct node *n, struct link *l, int code, const char *why);
+/* Dials, timeouts, silence. */
+void links_look(struct node *n);
+
+/* ---- peers_hello.c ---- */
+
+void hello_send(struct node *n, struct link *l, uint32_t to, uint16_t flags);
+/* A link is open: notes its certificate. False: it is refused for that. */
+bool hello_prove(struct node *n, struct link *l, const struct env_from *from);
+/* A frame names another sender than the link's certificate does: it is refused. */
+void hello_disprove(struct node *n, struct link *l);
+/* A HELLO arrived. False: the link is gone. */
+bool hello_take(struct node *n, struct link *l, const struct peer_frame *f);
+/* The node at the other end has left the cluster: it gets the map that says so, and the
+ * time to read it. The link belongs to nobody from then on, or is gone. */
+void link_part(struct node *n, struct link *l);
+/* Is the frame for this node, and from the process that said HELLO on this link? */
+bool hello_matches(const struct node *n, const struct link *l,
+                   const struct peer_head *h);
+const char *hello_refusal_text(enum peers_refusal r);
+/* Tells the next node which map this one has: if it has a newer one, it sends that. */
+void map_ask(struct node *n);
+/* Another node's cluster map. False: the link is gone. */
+bool map_take(struct node *n, struct link *l, const struct peer_frame *f);
+
+/* Appends the raft messages of this turn to p->out as one frame (peers_raft.c). */
+void raft_frame_close(struct node *n, struct peer *p);
+/* Appends a STATE frame: all groups led here, or those that changed (peers_state.c). */
+void state_frame(struct node *n, struct peer *p, bool whole);
+
+/* ---- frames of an UP link, each in the file of its name ---- */
+
+/* 0; KV_EPROTO and others: close the link. */
+KV_MUST_CHECK int raft_take(struct node *n, struct peer *p, struct kv_bytes body);
+KV_MUST_CHECK int forward_take(struct node *n, struct peer *p,
+                               const struct peer_frame *f);
+KV_MUST_CHECK int forward_reply_take(struct node *n, struct peer *p,
+                                     struct kv_bytes body);
+KV_MUST_CHECK int fetch_take(struct node *n, struct peer *p, struct kv_bytes body);
+KV_MUST_CHECK int fetch_reply_take(struct node *n, struct peer *p,
+                                   struct kv_bytes body);
+KV_MUST_CHECK int quorum_ask_take(struct node *n, struct peer *p, struct kv_bytes body);
+KV_MUST_CHECK int quorum_answer_take(struct node *n, struct peer *p,
+                                     struct kv_bytes body);
+KV_MUST_CHECK int state_take(struct node *n, struct peer *p,
+                             const struct peer_frame *f);
+
+#endif

@@ -1,0 +1,84 @@
+/* server/peer/peers_state.c - who leads what, told to each other. */
+#include "common/base/err.h"
+#include "server/cluster/balance.h"
+#include "server/peer/peers_parts.h"
+#include "server/auth/auth.h"
+#include "server/node_parts.h"
+#include "server/cluster/leader_cache.h"
+#include "server/watch/watch.h"
+
+void state_frame(struct node *n, struct peer *p, bool whole)
+{
+    struct peers *ps = n->peers;
+    struct peer_head head = peers_head(n, p->node, PEER_STATE);
+    struct peer_state *states;
+    struct door_stats door;
+    uint32_t count = 0, i;
+    size_t mark;
+
+    states = arena_alloc(&ps->arena_out, (n->groups_end + 1) * sizeof(*states));
+    if (states == NULL) {
+        return;
+    }
+    for (i = 0; i < n->groups_end; i++) {
+        bool changed = (ps->changed[i / 64] >> (i % 64) & 1) != 0;
+        struct raft_status status;
+
+        if (n->groups[i] == NULL || (!changed && !(whole && node_leads(n, i)))) {
+            continue;
+        }
+        group_raft_status(n->groups[i], &status);
+        states[count++] = (struct peer_state){.group = i,
+                                              .leader = group_leader_node(n->groups[i]),
+                                              .term = status.term,
+                                              .applied = status.applied};
+    }
+    head.flags =
+        (uint16_t)((watches_want_prev(n) ? PEERS_FLAG_PREV : 0) |
+                   (balance_wants_to_lead(n) ? PEERS_FLAG_LEAD : 0) |
+                   (n->config.door != RPC_DOOR_OPEN ? PEERS_FLAG_TLS : 0) |
+                   (n->config.door == RPC_DOOR_LOCKED ? PEERS_FLAG_LOCKED : 0));
+    door_stats_get(n, &door);
+    if (door.users_rev != 0 && !door.is_behind && count < KV_GROUPS_MAX) {
+        head.flags |= PEERS_FLAG_USERS;
+        states[count++] = (struct peer_state){.applied = door.users_rev};
+    }
+    mark = peer_frame_begin(&p->out, &head);
+    peer_state_encode(&p->out, states, count);
+    if (peer_frame_end(&p->out, mark) == 0) {
+        ps->stats.frames_out++;
+    }
+    arena_reset(&ps->arena_out);
+}
+
+int state_take(struct node *n, struct peer *p, const struct peer_frame *f)
+{
+    struct peers *ps = n->peers;
+    struct peer_state *states;
+    uint32_t count, i;
+    int rc = peer_state_decode(&ps->decoder, f->body, &ps->arena, &states, &count);
+
+    if (rc != 0) {
+        return rc;
+    }
+    p->wants_to_lead = (f->head.flags & PEERS_FLAG_LEAD) != 0;
+    p->has_told_door = true;
+    p->door = (f->head.flags & PEERS_FLAG_LOCKED) != 0 ? RPC_DOOR_LOCKED
+              : (f->head.flags & PEERS_FLAG_TLS) != 0  ? RPC_DOOR_MOVING
+                                                       : RPC_DOOR_OPEN;
+    if ((f->head.flags & PEERS_FLAG_PREV) != 0) {
+        watches_prev_wanted(n);
+    }
+    if ((f->head.flags & PEERS_FLAG_USERS) != 0 && count > 0) {
+        door_heard(n, states[--count].applied);
+    }
+    for (i = 0; i < count; i++) {
+        const struct peer_state *s = &states[i];
+
+        if (s->group >= KV_GROUPS_MAX) {
+            return KV_EPROTO;
+        }
+        leaders_heard(n, p->node, s->group, s->leader, s->term);
+    }
+    return 0;
+}

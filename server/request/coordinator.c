@@ -1,0 +1,804 @@
+/* server/request/coordinator.c - the steps of a transaction over groups.
+ *
+ * Each step asks some groups. Answers are only noted; when the last one has come, the
+ * next step is taken at the turn's end.
+ */
+#include <stdio.h>
+
+#include "common/base/err.h"
+#include "common/base/hash.h"
+#include "server/apply/txn_rule.h"
+#include "server/node.h"
+#include "server/request/subrequest.h"
+#include "server/request/coordinator_internal.h"
+#include "server/request/reply.h"
+#include "server/stages.h"
+
+enum {
+    CROSS_LOOKS_MAX = 3,
+    CROSS_PAUSE_MS = 10,          /* After a refusal that came at once. */
+    CROSS_PATIENCE_MS_MAX = 1600, /* It doubles: rounds may be slow. */
+    CROSS_END_DEADLINE_MS = 1000, /* Where no client waits. */
+    CROSS_AGE_SHIFT = 20,
+};
+
+struct crosses {
+    struct cross *all;
+    struct cross *ready, **ready_end;
+    uint64_t number;   /* Of the last try. */
+    uint64_t pause_ms; /* No pause ends before. */
+    raft_term terms[KV_GROUPS_MAX];
+};
+
+/* Options that DECIDE takes over. */
+static const uint64_t cross_once_options =
+    RPC_OPT_BIT(RPC_OPT_session) | RPC_OPT_BIT(RPC_OPT_seq) | RPC_OPT_BIT(RPC_OPT_ack) |
+    RPC_OPT_BIT(RPC_OPT_idem) | RPC_OPT_BIT(RPC_OPT_idem_ttl_ms) |
+    RPC_OPT_BIT(RPC_OPT_stamp) | RPC_OPT_BIT(RPC_OPT_fence) |
+    RPC_OPT_BIT(RPC_OPT_under);
+
+/* ---- life ---- */
+
+static struct crosses *crosses_of(struct node *n)
+{
+    if (n->crosses == NULL &&
+        (n->crosses = kv_mem_zalloc(sizeof *n->crosses)) != NULL) {
+        n->crosses->ready_end = &n->crosses->ready;
+        n->crosses->number = n->boot_nonce; /* A rescued group may meet a term again. */
+        n->crosses->pause_ms = UINT64_MAX;
+    }
+    return n->crosses;
+}
+
+static void make_ready(struct cross *x)
+{
+    struct crosses *xs = x->node->crosses;
+
+    x->next_ready = NULL;
+    *xs->ready_end = x;
+    xs->ready_end = &x->next_ready;
+}
+
+/* None behind the deadline: the answer is due. */
+static void make_pause(struct cross *x)
+{
+    if (x->req != NULL && x->node->now_ms >= x->req->deadline_ms) {
+        make_ready(x);
+        return;
+    }
+    x->pause_ms = x->node->now_ms + CROSS_PAUSE_MS;
+    x->node->crosses->pause_ms = KV_MIN(x->node->crosses->pause_ms, x->pause_ms);
+}
+
+static void cross_add(struct node *n, struct cross *x)
+{
+    x->node = n;
+    x->next = n->crosses->all;
+    if (x->next != NULL) {
+        x->next->prev = x;
+    }
+    n->crosses->all = x;
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        x->shares[i].cross = x;
+    }
+    make_ready(x);
+}
+
+static void cross_end(struct cross *x)
+{
+    KV_ASSERT(x->req == NULL && x->asked == 0);
+    *(x->prev == NULL ? &x->node->crosses->all : &x->prev->next) = x->next;
+    if (x->next != NULL) {
+        x->next->prev = x->prev;
+    }
+    kv_mem_free(x);
+}
+
+/* The first group's replica here, to be changed; NULL: there is none. */
+static struct group *group_of(const struct cross *x)
+{
+    struct group *g = node_group(x->node, x->id.group);
+
+    if (g != NULL) {
+        node_group_touch(x->node, x->id.group);
+    }
+    return g;
+}
+
+/* ---- asking ---- */
+
+/* Does another try, or a later END, help? */
+static bool is_passing(int code)
+{
+    return code == KV_ETIMEOUT || code == KV_ENOLEADER ||
+           kv_err_outcome(code) == KV_OUTCOME_UNKNOWN;
+}
+
+static void error_note(struct share *s, int code, struct kv_bytes text)
+{
+    struct cross *x = s->cross;
+
+    s->error = code;
+    if (x->failed == NULL || (is_passing(x->failed->error) && !is_passing(code))) {
+        x->failed = s;
+        (void)snprintf(x->text, sizeof x->text, "%.*s", (int)text.len,
+                       text.len > 0 ? (const char *)text.data : "");
+    }
+}
+
+static void end_take(struct share *s, const struct rpc_reply *reply)
+{
+    struct cross *x = s->cross;
+
+    s->is_told = true;
+    s->at = reply->at;
+    if (x->req != NULL) {
+        cross_results_take(s, reply);
+    }
+}
+
+static void answer_take(struct share *s, const struct rpc_reply *reply)
+{
+    struct cross *x = s->cross;
+
+    if (x->phase == CROSS_TELL) {
+        end_take(s, reply);
+        return;
+    }
+    if (x->phase == CROSS_COUNT) {
+        x->replicas = KV_MIN(x->replicas, reply->replicas);
+        return;
+    }
+    s->at = reply->at;
+    s->holds = reply->succeeded;
+    if (x->phase == CROSS_PREPARE) {
+        s->has_vote = s->vote.word == VOTE_DONE || s->vote.word == VOTE_FENCED;
+        s->is_sent = s->vote.word != VOTE_LOCKED;
+        s->member.rev = reply->rev;
+    } else if (x->phase == CROSS_DECIDE) {
+        x->succeeded = reply->succeeded;
+        x->is_repeated = reply->repeated;
+        x->rev = reply->rev;
+    } else if (x->phase == CROSS_READ) { /* What is too much is not kept. */
+        txn_sum_add(&x->sum, &s->vote.sums[0]);
+    }
+    if ((x->phase == CROSS_DECIDE || x->phase == CROSS_READ) && !x->is_repeated &&
+        s->vote.word == VOTE_DONE && x->sum.code == 0) {
+        cross_results_take(s, reply);
+    }
+}
+
+static void asked_one_less(struct cross *x)
+{
+    KV_ASSERT(x->asked > 0);
+    if (--x->asked == 0) {
+        make_ready(x);
+    }
+}
+
+static void share_done(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    struct share *s = owner;
+
+    (void)n;
+    if (reply->error != 0) {
+        error_note(s, reply->error, reply->error_detail);
+    } else if (!vote_decode(reply->value, &s->vote)) {
+        error_note(s, KV_EUNKNOWN, kv_bytes_str("a group's answer cannot be read"));
+    } else {
+        answer_take(s, reply);
+    }
+    asked_one_less(s->cross);
+}
+
+/* options: those of the request that go along. */
+static void share_ask(struct share *s, enum rpc_method method, const struct part *p,
+                      uint64_t options, uint64_t deadline_ms)
+{
+    struct cross *x = s->cross;
+    uint8_t *bytes = kv_mem_zalloc(part_bytes(p));
+    struct rpc_request q;
+
+    s->error = 0;
+    s->vote = (struct vote){0};
+    if (bytes == NULL) {
+        error_note(s, KV_EBUSY,
+                   kv_bytes_str("no memory for the transaction; try again"));
+        return;
+    }
+    rpc_request_init(&q, method, 0);
+    q.value = part_encode(p, bytes);
+    if (x->req != NULL) {
+        q.options = x->req->rpc.options;
+        q.options.has &= options;
+    }
+    x->asked++;
+    ask_group(x->node, s->member.group, &q, deadline_ms, share_done, s);
+    kv_mem_free(bytes);
+}
+
+/* Between these two, groups are asked. */
+static void step_begin(struct cross *x, enum cross_phase phase)
+{
+    x->phase = phase;
+    x->failed = NULL;
+    x->asked++;
+}
+
+static void step_end(struct cross *x)
+{
+    asked_one_less(x);
+}
+
+static void nobody_hears(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    (void)n;
+    (void)owner;
+    (void)reply;
+}
+
+/* Nobody waits for it: a part that does not hear it asks. */
+static void share_drop(struct share *s)
+{
+    struct node *n = s->cross->node;
+    struct part p = {.id = s->cross->id, .rev = s->member.rev};
+    uint8_t bytes[PART_HEAD_BYTES];
+    struct rpc_request q;
+
+    if (s->is_sent) {
+        s->is_sent = false;
+        rpc_request_init(&q, RPC_TXN_END, 0);
+        q.value = part_encode(&p, bytes);
+        ask_group(n, s->member.group, &q, n->now_ms + CROSS_PATIENCE_MS, nobody_hears,
+                  NULL);
+    }
+}
+
+static void shares_drop(struct cross *x)
+{
+    for (uint32_t i = 1; i < x->shares_count; i++) {
+        share_drop(&x->shares[i]);
+    }
+}
+
+/* ---- the ends of a request ---- */
+
+static struct request *request_take(struct cross *x)
+{
+    struct request *req = x->req;
+
+    x->req = NULL;
+    return req;
+}
+
+/* It certainly was not done; x is gone. */
+static void refuse(struct cross *x)
+{
+    const struct share *s = x->failed;
+    struct request *req = request_take(x);
+
+    if (s == NULL) {
+        reply_error(req, KV_ETIMEOUT,
+                    "group %u: the deadline passed while others used the transaction's "
+                    "keys; nothing was changed, try again",
+                    req->group);
+    } else if (kv_err_outcome(s->error) == KV_OUTCOME_UNKNOWN) {
+        reply_error(
+            req, KV_ETIMEOUT,
+            "group %u did not answer for its keys in time; nothing was changed, "
+            "see kvctl status",
+            s->member.group);
+    } else {
+        reply_error(req, is_passing(s->error) ? KV_ETIMEOUT : s->error, "%s", x->text);
+    }
+    cross_end(x);
+}
+
+/* ---- the steps ---- */
+
+static void ask_reads(struct cross *x, enum cross_phase phase, uint32_t count)
+{
+    step_begin(x, phase);
+    for (uint32_t i = 0; i < count; i++) {
+        struct share *s = &x->shares[i];
+        struct part p = {.txn = s->txn};
+
+        if (phase == CROSS_READ) {
+            p.list = x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE;
+            p.rev = s->at.rev;
+        }
+        share_ask(s, RPC_TXN_READ, &p, 0, x->req->deadline_ms);
+    }
+    step_end(x);
+}
+
+/* Asks `alone`, or else all that have not voted. */
+static void ask_votes(struct cross *x, const struct share *alone)
+{
+    uint64_t deadline_ms = x->req->deadline_ms;
+
+    if (alone == NULL) {
+        deadline_ms = KV_MIN(deadline_ms, x->node->now_ms + x->patience_ms);
+    }
+    step_begin(x, CROSS_PREPARE);
+    for (uint32_t i = 1; i < x->shares_count; i++) {
+        struct share *s = &x->shares[i];
+        struct part p = {.id = x->id,
+                         .age = x->age,
+                         .flags = s == alone ? PART_ALONE : 0,
+                         .txn = s->txn};
+
+        if (alone == NULL ? !s->has_vote : s == alone) {
+            s->is_sent = true;
+            share_ask(s, RPC_TXN_PREPARE, &p,
+                      RPC_OPT_BIT(RPC_OPT_fence) | RPC_OPT_BIT(RPC_OPT_under),
+                      deadline_ms);
+        }
+    }
+    step_end(x);
+}
+
+static void try_begin(struct cross *x)
+{
+    struct node *n = x->node;
+    struct group *g = group_of(x);
+    struct share *first = x->first;
+
+    if (n->now_ms >= x->req->deadline_ms) {
+        refuse(x);
+        return;
+    }
+    if (g == NULL || !group_is_leader(g)) {
+        router_submit(n, request_take(x));
+        cross_end(x);
+        return;
+    }
+    x->first = NULL;
+    if (first == x->shares) {
+        ask_reads(x, CROSS_WAIT, 1);
+        return;
+    }
+    x->id.term = group_term(g);
+    x->id.number = ++n->crosses->number;
+    x->waited_ms = (uint32_t)(n->now_ms - x->begin_ms);
+    x->is_lost = false;
+    x->sum = (struct txn_sum){0};
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        x->shares[i].has_vote = false;
+        x->shares[i].vote.word = VOTE_DONE;
+        x->shares[i].member.rev = 0;
+    }
+    if (x->tries++ < CROSS_LOOKS_MAX && !x->req->is_write) {
+        ask_reads(x, CROSS_LOOK, x->shares_count);
+    } else {
+        ask_votes(x, x->shares_count == 2 ? &x->shares[1] : first);
+    }
+}
+
+/* The try has failed at `s`: all is given back, and the next one begins there. */
+static void try_again(struct cross *x, struct share *s)
+{
+    shares_drop(x);
+    if (x->failed != NULL && !is_passing(x->failed->error)) {
+        refuse(x);
+        return;
+    }
+    x->first = s;
+    x->phase = CROSS_BEGIN;
+    if (s != NULL && s->error == 0 && s->vote.word == VOTE_LOCKED) {
+        make_ready(x);
+    } else {
+        make_pause(x);
+    }
+}
+
+static void looks_came(struct cross *x)
+{
+    x->succeeded = true;
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        x->succeeded = x->succeeded && x->shares[i].holds;
+    }
+    ask_reads(x, CROSS_READ, x->shares_count);
+}
+
+static void reads_came(struct cross *x)
+{
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        if (x->shares[i].vote.word != VOTE_DONE) {
+            try_begin(x);
+            return;
+        }
+    }
+    x->rev = x->shares[0].at.rev;
+    if (x->sum.code != 0) {
+        cross_refuse_too_large(request_take(x));
+    } else {
+        cross_answer(x);
+    }
+    cross_end(x);
+}
+
+/* Also when a compare has failed or a sum overflows: without a receipt a late copy
+ * could succeed, after the client was told that it did not. */
+static void ask_decision(struct cross *x)
+{
+    uint8_t members[PART_MEMBERS_MAX * PART_MEMBER_BYTES], *end = members;
+    struct kv_bytes whole = x->req->txn;
+    struct part p = {.id = x->id,
+                     .hash = kv_hash64(whole.data, whole.len),
+                     .age = x->age,
+                     .txn = x->shares[0].txn};
+
+    for (uint32_t i = 1; i < x->shares_count; i++) {
+        const struct share *s = &x->shares[i];
+
+        p.flags |= s->vote.word == VOTE_FENCED ? PART_FENCED
+                   : s->holds                  ? 0
+                                               : PART_FAILS;
+        txn_sum_add(&p.sums[0], &s->vote.sums[0]);
+        txn_sum_add(&p.sums[1], &s->vote.sums[1]);
+        end = part_member_put(end, &s->member);
+    }
+    p.members = kv_bytes(members, (size_t)(end - members));
+    step_begin(x, CROSS_DECIDE);
+    share_ask(x->shares, RPC_TXN_DECIDE, &p, x->req->is_write ? cross_once_options : 0,
+              x->req->deadline_ms);
+    step_end(x);
+}
+
+static void votes_came(struct cross *x)
+{
+    struct share *refused = x->failed;
+    bool are_all = true;
+
+    if (refused != NULL) {
+        x->patience_ms = KV_MIN(2 * x->patience_ms, (uint32_t)CROSS_PATIENCE_MS_MAX);
+    }
+    for (uint32_t i = 1; i < x->shares_count; i++) {
+        struct share *s = &x->shares[i];
+
+        are_all = are_all && s->has_vote;
+        if (refused == NULL && !s->has_vote && s->vote.word != VOTE_DONE) {
+            refused = s;
+        }
+    }
+    if (refused != NULL) {
+        try_again(x, refused);
+    } else if (!are_all) {
+        ask_votes(x, NULL);
+    } else {
+        ask_decision(x);
+    }
+}
+
+/* Option w: an END that finds nothing, in each group. An entry that w replicas hold has
+ * all before it there. It comes last, so that no lock and no decision waits for it. */
+static void ask_replicas(struct cross *x)
+{
+    x->replicas = UINT32_MAX;
+    step_begin(x, CROSS_COUNT);
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        share_ask(&x->shares[i], RPC_TXN_END, &(struct part){.id = x->id},
+                  RPC_OPT_BIT(RPC_OPT_w), x->req->deadline_ms);
+    }
+    step_end(x);
+}
+
+static void replicas_came(struct cross *x)
+{
+    x->replicas =
+        x->failed == NULL ? x->replicas : 1; /* No more is known of a group. */
+    cross_answer(x);
+    cross_end(x);
+}
+
+static void tell_finish(struct cross *x)
+{
+    struct group *g = group_of(x);
+    bool has_row = false;
+
+    for (uint32_t i = 1; i < x->shares_count; i++) {
+        has_row = has_row || txn_rule_has_work(&x->shares[i].member, x->list);
+    }
+    if (has_row && g != NULL) {
+        group_cross_told(g, &x->id);
+    }
+    if (x->req != NULL && x->req->rpc.options.w > 0) {
+        ask_replicas(x);
+        return;
+    }
+    if (x->req != NULL) {
+        cross_answer(x);
+    }
+    cross_end(x);
+}
+
+static struct share *share_untold(struct cross *x)
+{
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        if (!x->shares[i].is_told) {
+            return &x->shares[i];
+        }
+    }
+    return NULL;
+}
+
+/* Asks those that have not heard it. */
+static void tell(struct cross *x)
+{
+    const struct share *untold = share_untold(x);
+    struct node *n = x->node;
+    struct group *g = node_group(n, x->id.group);
+
+    if (untold == NULL) {
+        tell_finish(x);
+        return;
+    }
+    if (x->failed != NULL) {
+        x->failed = NULL;
+        make_pause(x);
+        return;
+    }
+    if (x->req != NULL && n->now_ms >= x->req->deadline_ms) {
+        struct request *req = request_take(x);
+
+        reply_error(req, req->is_write ? KV_EUNKNOWN : KV_ETIMEOUT,
+                    "the transaction is decided, and group %u has not carried out its "
+                    "part yet; it will, see kvctl status",
+                    untold->member.group);
+    }
+    if (x->req == NULL && (g == NULL || group_leader_node(g) != n->config.id)) {
+        cross_end(x); /* The next leader finds the decision. */
+        return;
+    }
+    step_begin(x, CROSS_TELL);
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        struct share *s = &x->shares[i];
+        struct part p = {.id = x->id, .rev = s->member.rev, .list = x->list};
+
+        if (!s->is_told) {
+            share_ask(s, RPC_TXN_END, &p, 0,
+                      x->req != NULL ? x->req->deadline_ms
+                                     : n->now_ms + CROSS_END_DEADLINE_MS);
+        }
+    }
+    step_end(x);
+}
+
+/* Its DECIDE may be in the log: the group finds out, and no part is told by us. */
+static void decision_unknown(struct cross *x)
+{
+    struct group *g = group_of(x);
+
+    if (g != NULL) {
+        group_cross_doubt(g);
+    }
+    if (!x->req->is_write) {
+        refuse(x);
+        return;
+    }
+    reply_error(request_take(x), KV_EUNKNOWN, "%s", x->text);
+    cross_end(x);
+}
+
+static void decision_came(struct cross *x)
+{
+    struct share *own = x->shares;
+
+    if (own->error != 0 && kv_err_outcome(own->error) == KV_OUTCOME_UNKNOWN) {
+        decision_unknown(x);
+        return;
+    }
+    if (own->error != 0 || own->vote.word != VOTE_DONE) {
+        try_again(x, own);
+        return;
+    }
+    x->list = x->is_repeated ? RPC_TXN_COMPARES
+              : x->succeeded ? RPC_TXN_THEN
+                             : RPC_TXN_ELSE;
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        struct share *s = &x->shares[i];
+
+        s->is_told = s == own || !txn_rule_has_work(&s->member, x->list);
+        if (s->is_told) {
+            share_drop(s);
+        }
+    }
+    x->phase = CROSS_TELL;
+    if (KV_BUG(x->node->config, K106) && group_of(x) != NULL) {
+        group_cross_told(group_of(x), &x->id);
+    }
+    tell(x);
+}
+
+static void step(struct cross *x)
+{
+    if (x->failed != NULL && x->phase >= CROSS_LOOK && x->phase <= CROSS_WAIT) {
+        try_again(x, NULL);
+        return;
+    }
+    switch (x->phase) {
+    case CROSS_BEGIN:
+    case CROSS_WAIT:
+        try_begin(x);
+        return;
+    case CROSS_LOOK:
+        looks_came(x);
+        return;
+    case CROSS_READ:
+        reads_came(x);
+        return;
+    case CROSS_PREPARE:
+        votes_came(x);
+        return;
+    case CROSS_DECIDE:
+        decision_came(x);
+        return;
+    case CROSS_TELL:
+        tell(x);
+        return;
+    case CROSS_COUNT:
+        replicas_came(x);
+        return;
+    }
+}
+
+/* ---- for requests and groups ---- */
+
+void cross_submit(struct node *n, struct request *req)
+{
+    struct cross *x = crosses_of(n) == NULL ? NULL : cross_split(n, req);
+    uint64_t chance = n->env->ops->random(n->env);
+
+    if (x == NULL) {
+        reply_error(req, KV_EBUSY, "no memory for the transaction; try again");
+        return;
+    }
+    stages_enter(req, TRACE_PEERS, node_recent_us(n));
+    x->id.group = x->shares[0].member.group;
+    x->age = n->env->ops->wall_ms(n->env) << CROSS_AGE_SHIFT |
+             chance >> (64 - CROSS_AGE_SHIFT);
+    x->begin_ms = n->now_ms;
+    x->patience_ms = CROSS_PATIENCE_MS;
+    cross_add(n, x);
+}
+
+static const struct cross *cross_find(const struct node *n, const struct try_id *id)
+{
+    const struct cross *x = n->crosses == NULL ? NULL : n->crosses->all;
+
+    /* One that counts replicas does nothing for its decision any more. */
+    while (x != NULL && (!try_id_equal(&x->id, id) || x->phase == CROSS_COUNT)) {
+        x = x->next;
+    }
+    return x;
+}
+
+bool cross_is_open(const struct node *n, const struct try_id *id)
+{
+    const struct cross *x = cross_find(n, id);
+
+    return x != NULL && (x->phase == CROSS_PREPARE || x->phase == CROSS_DECIDE);
+}
+
+int cross_resume(struct node *n, const struct part *decision)
+{
+    const struct cross *known = cross_find(n, &decision->id);
+    struct kv_bytes members = decision->members;
+    uint32_t count = 1 + (uint32_t)(members.len / PART_MEMBER_BYTES);
+    struct cross *x;
+
+    if (known != NULL) {
+        return 0;
+    }
+    x = crosses_of(n) == NULL ? NULL
+                              : kv_mem_zalloc(sizeof *x + count * sizeof(struct share));
+    if (x == NULL) {
+        return KV_ENOMEM;
+    }
+    x->id = decision->id;
+    x->phase = CROSS_TELL;
+    x->list = decision->list;
+    x->shares_count = count;
+    x->shares[0].is_told = true;
+    for (struct share *s = x->shares + 1;
+         s < x->shares + count && part_member_next(&members, &s->member); s++) {
+        s->is_told = !txn_rule_has_work(&s->member, x->list);
+    }
+    cross_add(n, x);
+    return 0;
+}
+
+void cross_term_heard(struct node *n, group_id group, raft_term term)
+{
+    if (crosses_of(n) != NULL) {
+        n->crosses->terms[group] = KV_MAX(n->crosses->terms[group], term);
+    }
+}
+
+bool cross_is_outdated(const struct node *n, const struct try_id *id)
+{
+    return n->crosses != NULL && id->term < n->crosses->terms[id->group];
+}
+
+/* ---- the node's turn ---- */
+
+bool cross_flush(struct node *n)
+{
+    struct cross *x = n->crosses == NULL ? NULL : n->crosses->ready;
+    struct cross *next;
+
+    if (x == NULL) {
+        return false;
+    }
+    n->crosses->ready = NULL;
+    n->crosses->ready_end = &n->crosses->ready;
+    for (; x != NULL; x = next) {
+        next = x->next_ready;
+        step(x);
+    }
+    return true;
+}
+
+void cross_tick(struct node *n)
+{
+    struct crosses *xs = n->crosses;
+
+    if (xs == NULL || n->now_ms < xs->pause_ms) {
+        return;
+    }
+    xs->pause_ms = UINT64_MAX;
+    for (struct cross *x = xs->all; x != NULL; x = x->next) {
+        if (x->pause_ms > n->now_ms) {
+            xs->pause_ms = KV_MIN(xs->pause_ms, x->pause_ms);
+        } else if (x->pause_ms != 0) {
+            x->pause_ms = 0;
+            make_ready(x);
+        }
+    }
+}
+
+uint64_t cross_deadline_ms(const struct node *n)
+{
+    return n->crosses == NULL          ? UINT64_MAX
+           : n->crosses->ready != NULL ? n->now_ms
+                                       : n->crosses->pause_ms;
+}
+
+void cross_free(struct node *n)
+{
+    struct cross *next;
+
+    for (struct cross *x = n->crosses == NULL ? NULL : n->crosses->all; x != NULL;
+         x = next) {
+        bool may_be_done =
+            x->phase >= CROSS_DECIDE && x->req != NULL && x->req->is_write;
+
+        next = x->next;
+        if (x->req != NULL) {
+            reply_error(request_take(x), may_be_done ? KV_EUNKNOWN : KV_ENOLEADER,
+                        "the node has stopped");
+        }
+        cross_end(x);
+    }
+    kv_mem_free(n->crosses);
+    n->crosses = NULL;
+}
+
+void cross_check(const struct node *n)
+{
+    uint32_t idle = 0;
+
+    if (n->crosses == NULL) {
+        return;
+    }
+    for (const struct cross *x = n->crosses->all; x != NULL; x = x->next) {
+        KV_ASSERT(x->req != NULL || x->phase == CROSS_TELL);
+        KV_ASSERT(x->pause_ms == 0 || x->pause_ms >= n->crosses->pause_ms);
+        idle += x->asked == 0 && x->pause_ms == 0;
+    }
+    for (const struct cross *x = n->crosses->ready; x != NULL; x = x->next_ready) {
+        idle--;
+    }
+    KV_ASSERT(idle == 0); /* Each waits for something. */
+}

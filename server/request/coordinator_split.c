@@ -1,0 +1,291 @@
+/* server/request/coordinator_split.c - a transaction falls into the shares of its groups, and
+ * their results make one answer. */
+#include "common/base/err.h"
+#include "rpc/feature_level.h"
+#include "rpc/slot.h"
+#include "common/util/text.h"
+#include "server/apply/apply.h"
+#include "server/node.h"
+#include "server/request/coordinator_internal.h"
+#include "server/request/reply.h"
+
+/* ---- which way a transaction goes ---- */
+
+/* What it needs waits for a feature level. True: it was answered. */
+static bool level_is_unknown(const struct node *n, struct request *req)
+{
+    if (!n->map_known) {
+        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
+                    n->waiting_for);
+    } else if (req->origin == REQ_FROM_PEER) {
+        reply_error(req, KV_ENOLEADER,
+                    "this node has not heard of the cluster's feature level yet");
+    } else {
+        return false;
+    }
+    return true;
+}
+
+static bool has_level(const struct node *n, uint32_t level)
+{
+    return n->map_known && n->map.level >= level;
+}
+
+static void refuse_slots(struct request *req, const struct txn_shape *s,
+                         const char *why)
+{
+    char one[TEXT_QUOTE_BYTES], two[TEXT_QUOTE_BYTES];
+
+    reply_error(req, KV_ECROSSSLOT,
+                "kv.txn: %s (slot %u) and %s (slot %u); all keys must share one slot, "
+                "give them the same {tag}%s",
+                text_quote(s->key, one), s->slot, text_quote(s->other, two),
+                slot_of(s->other), why);
+}
+
+/* The groups of a body's items, each once and in their order. Returns how many. */
+static uint32_t groups_of(const struct node *n, struct kv_bytes body,
+                          uint16_t out[PART_MEMBERS_MAX], uint32_t most)
+{
+    struct txn_reader r;
+    uint32_t count = 0;
+
+    txn_reader_init(&r, body);
+    for (enum rpc_txn_list list = 0; list < RPC_TXN_LISTS_COUNT; list++) {
+        for (uint32_t i = 0; i < r.counts[list] && count < most; i++) {
+            uint32_t at = 0;
+            uint16_t slot;
+
+            (void)txn_next_item(&r, list, &slot);
+            while (at < count && out[at] != n->map.slots[slot]) {
+                at++;
+            }
+            out[at] = n->map.slots[slot];
+            count += at == count;
+        }
+    }
+    return count;
+}
+
+/* Keys of several slots. False: it was answered. */
+static bool wide_request(const struct node *n, struct request *req,
+                         const struct txn_shape *s)
+{
+    uint16_t groups[PART_MEMBERS_MAX];
+    char quoted[TEXT_QUOTE_BYTES];
+
+    if (req->rpc.options.one_slot) {
+        refuse_slots(req, s, "");
+    } else if (!has_level(n, LEVEL_CROSS)) {
+        if (!level_is_unknown(n, req)) {
+            refuse_slots(req, s, ", or run: kvctl cluster upgrade");
+        }
+    } else if (s->far_lock.len > 0) {
+        reply_error(
+            req, KV_EBADREQUEST,
+            "kv.txn: the lock %s must have the slot of the first compare; put it "
+            "first. Nothing was changed",
+            text_quote(s->far_lock, quoted));
+    } else if (req->txn.len > PART_TXN_BYTES_MAX) {
+        reply_error(req, KV_ETOOLARGE,
+                    "kv.txn: %zu bytes, %d are allowed over several slots; use several",
+                    req->txn.len, PART_TXN_BYTES_MAX);
+    } else {
+        req->is_wide = true;
+        req->is_cross = groups_of(n, req->txn, groups, 2) > 1;
+        return true;
+    }
+    return false;
+}
+
+/* Does it go without an entry? Only an entry keeps a key of idem, notes a token, is
+ * held by w replicas, or sees a lock at the moment of other groups' keys. */
+static bool only_reads(const struct node *n, const struct request *req,
+                       const struct txn_shape *s)
+{
+    const struct rpc_options *o = &req->rpc.options;
+
+    return !s->writes && has_level(n, LEVEL_CROSS) && o->idem.len == 0 &&
+           o->fence_lock.len == 0 && o->w == 0 && !(req->is_cross && s->has_lock);
+}
+
+bool cross_request(struct node *n, struct request *req)
+{
+    struct rpc_error error = {0};
+    struct txn_shape shape;
+    int rc = txn_encode(&req->rpc, &req->arena, &req->txn, &shape, &error);
+
+    if (rc != 0) {
+        reply_error(req, rc == KV_ENOMEM ? KV_EBUSY : rc, "%s", error.text);
+        return false;
+    }
+    req->slot = shape.slot;
+    if (shape.other.len > 0 && !wide_request(n, req, &shape)) {
+        return false;
+    }
+    if (!has_level(n, LEVEL_PATTERNS) && txn_adds(&req->rpc)) {
+        if (!level_is_unknown(n, req)) {
+            reply_error(req, KV_EBADREQUEST,
+                        "numbered keys need feature level %d, the cluster has %u; run: "
+                        "kvctl cluster upgrade",
+                        LEVEL_PATTERNS, n->map.level);
+        }
+        return false;
+    }
+    req->is_write = !only_reads(n, req, &shape);
+    return true;
+}
+
+void cross_refuse_too_large(struct request *req)
+{
+    reply_error(req, KV_ETOOLARGE,
+                "the transaction reads more than %d bytes or %d items, or replaces "
+                "more than %d bytes; nothing was changed",
+                TXN_RESULT_BYTES_MAX, KV_RANGE_ITEMS_MAX, APPLY_TXN_REPLACED_BYTES_MAX);
+}
+
+/* ---- shares ---- */
+
+/* Writes a share's body to `p`, which has room. Returns its end. */
+static uint8_t *share_write(struct share *s, const struct node *n,
+                            struct kv_bytes whole, uint8_t *p)
+{
+    uint8_t *counts = p;
+    struct txn_reader r;
+
+    memset(counts, 0, TXN_HEAD_BYTES);
+    p += TXN_HEAD_BYTES;
+    txn_reader_init(&r, whole);
+    for (enum rpc_txn_list list = 0; list < RPC_TXN_LISTS_COUNT; list++) {
+        for (uint32_t i = 0; i < r.counts[list]; i++) {
+            uint16_t slot;
+            struct kv_bytes item = txn_next_item(&r, list, &slot);
+
+            if (n->map.slots[slot] == s->member.group) {
+                p = fields_put_bytes(p, item);
+                counts[list]++;
+                s->member.lists |= (uint8_t)(1u << list);
+            }
+        }
+    }
+    s->txn = kv_bytes(counts, (size_t)(p - counts));
+    return p;
+}
+
+struct cross *cross_split(struct node *n, struct request *req)
+{
+    uint16_t groups[PART_MEMBERS_MAX];
+    uint32_t count = groups_of(n, req->txn, groups, PART_MEMBERS_MAX);
+    uint32_t results = KV_MAX(req->txn.data[RPC_TXN_THEN], req->txn.data[RPC_TXN_ELSE]);
+    uint8_t *p =
+        arena_alloc(&req->arena, req->txn.len + (size_t)count * TXN_HEAD_BYTES);
+    struct rpc_txn_result *room =
+        arena_alloc(&req->arena, (results + 1) * sizeof *room);
+    struct cross *x = p == NULL || room == NULL
+                          ? NULL
+                          : kv_mem_zalloc(sizeof *x + count * sizeof(struct share));
+
+    if (x == NULL) {
+        return NULL;
+    }
+    x->req = req;
+    x->results = room;
+    x->shares_count = count;
+    for (uint32_t i = 0; i < count; i++) {
+        x->shares[i].member.group = groups[i];
+        p = share_write(&x->shares[i], n, req->txn, p);
+    }
+    return x;
+}
+
+/* ---- results ---- */
+
+static struct kv_bytes bytes_keep(struct cross *x, struct kv_bytes bytes)
+{
+    struct kv_bytes out = {0};
+
+    x->is_lost = arena_copy(&x->req->arena, bytes, &out) != 0 || x->is_lost;
+    return out;
+}
+
+static void result_keep(struct cross *x, enum rpc_txn_verb verb,
+                        const struct rpc_reply_op *op, struct rpc_txn_result *out)
+{
+    struct rpc_item *items = NULL;
+
+    *out = (struct rpc_txn_result){.verb = verb,
+                                   .found = op->found,
+                                   .deleted = op->deleted,
+                                   .more = op->more,
+                                   .value = bytes_keep(x, op->value),
+                                   .next = bytes_keep(x, op->next),
+                                   .number = op->number,
+                                   .rev = op->rev};
+    if (op->items.count > 0) {
+        items = arena_alloc(&x->req->arena, op->items.count * sizeof *items);
+        x->is_lost = x->is_lost || items == NULL;
+    }
+    for (uint32_t i = 0; items != NULL && i < op->items.count; i++) {
+        rpc_reply_list_item_get(&op->items, i, &items[i]);
+        items[i].key = bytes_keep(x, items[i].key);
+        items[i].value = bytes_keep(x, items[i].value);
+        out->items = items;
+        out->items_count++;
+    }
+}
+
+void cross_results_take(struct share *s, const struct rpc_reply *reply)
+{
+    struct cross *x = s->cross;
+    struct rpc_reply_op result;
+    struct rpc_txn_op op;
+    struct txn_reader r;
+    uint32_t count =
+        txn_reader_at(&r, x->req->txn, x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE);
+    uint32_t taken = 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        txn_next_op(&r, &op);
+        if (x->node->map.slots[slot_of(op.key)] != s->member.group) {
+            continue;
+        }
+        if (taken == reply->results.count) {
+            x->is_lost = true;
+            return;
+        }
+        rpc_reply_result_get(reply, taken++, &result);
+        result_keep(x, op.verb, &result, &x->results[i]);
+    }
+}
+
+void cross_answer(struct cross *x)
+{
+    struct request *req = x->req;
+    struct rpc_at *ats = arena_alloc(&req->arena, x->shares_count * sizeof *ats);
+    struct rpc_txn_more more = {ats, x->shares_count, x->tries, x->waited_ms, {0}};
+    struct reply_result reply = {
+        .at = x->shares[0].at,
+        .succeeded = x->succeeded,
+        .rev = x->rev,
+        .results = x->results,
+        .results_count =
+            x->is_repeated ? 0
+                           : req->txn.data[x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE],
+        .txn_more = &more};
+
+    x->req = NULL;
+    if (ats == NULL || x->is_lost) {
+        reply_error(req, req->is_write ? KV_EUNKNOWN : KV_EBUSY,
+                    req->is_write
+                        ? "the transaction was carried out, but what it read is "
+                          "lost; read the keys"
+                        : "what the transaction read is lost; try again");
+        return;
+    }
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        ats[i] = x->shares[i].at;
+    }
+    reply.at.repeated = x->is_repeated;
+    reply.at.replicas = x->replicas;
+    reply_result(req, &reply);
+}

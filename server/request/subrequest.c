@@ -1,0 +1,105 @@
+/* server/request/subrequest.c - makes the request and hands it to the router. */
+#include "server/request/subrequest.h"
+
+#include "common/base/err.h"
+#include "rpc/slot.h"
+#include "server/group/group.h"
+#include "server/node.h"
+#include "server/request/reply.h"
+#include "server/request/router.h"
+#include "server/request/eval_request.h"
+#include "server/request/admission.h"
+
+/* A request with a copy of `q`, not decoded yet. NULL: *out_error says why not. */
+static struct request *ask_new(struct node *n, const struct rpc_request *q,
+                               struct rpc_error *out_error)
+{
+    struct request *req = NULL;
+    struct rpc_request plain = *q;
+    struct buf b;
+
+    plain.options.has &= ~RPC_OPT_BIT(RPC_OPT_trace); /* It is of the whole. */
+    buf_init(&b, KV_REQUEST_BYTES_MAX);
+    rpc_request_encode(&b, &plain);
+    if (b.error == 0) {
+        req = busy_admit(n, buf_bytes(&b), out_error);
+    } else {
+        (void)rpc_error_set(out_error, KV_EBUSY,
+                            "no memory for the request; try again");
+    }
+    buf_close(&b);
+    return req;
+}
+
+/* The same for a request whose reply goes to `done`. NULL: `done` has been called. */
+static struct request *ask_begin(struct node *n, const struct rpc_request *q,
+                                 request_done *done, void *owner)
+{
+    struct rpc_error error;
+    struct request *req = ask_new(n, q, &error);
+
+    if (req == NULL) {
+        const struct rpc_reply busy = {.error = KV_EBUSY,
+                                       .error_detail = kv_bytes(error.text, error.len)};
+
+        done(n, owner, &busy);
+        return NULL;
+    }
+    req->origin = REQ_FROM_INTERNAL;
+    req->owner = owner;
+    req->on_done = done;
+    return req;
+}
+
+/* group NULL: that of the key. */
+static void ask(struct node *n, const group_id *group, const struct rpc_request *q,
+                uint64_t deadline_ms, request_done *done, void *owner)
+{
+    struct request *req = ask_begin(n, q, done, owner);
+    struct rpc_error error;
+    int rc;
+
+    if (req == NULL) {
+        return;
+    }
+    rc = rpc_request_decode(&n->decoder, req->message, &req->rpc, &error);
+    KV_ASSERT(rc == 0 || rc == KV_ENOMEM);
+    req->is_write = rpc_method_is_write(q->method);
+    req->is_part = group != NULL;
+    if (req->is_part) {
+        req->group = *group;
+    } else {
+        req->slot = slot_of(q->key);
+    }
+    req->deadline_ms = deadline_ms;
+    if (rc != 0) {
+        reply_error(req, KV_EBUSY, "no memory to decode the request");
+    } else if (request_is_run(req)) {
+        run_request_submit(n, req);
+    } else if (group_fence_take_outer(n, req)) {
+        router_submit(n, req);
+    }
+}
+
+void ask_group(struct node *n, group_id group, const struct rpc_request *q,
+               uint64_t deadline_ms, request_done *done, void *owner)
+{
+    ask(n, &group, q, deadline_ms, done, owner);
+}
+
+void ask_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
+             request_done *done, void *owner)
+{
+    ask(n, NULL, q, deadline_ms, done, owner);
+}
+
+void ask_as_user(struct node *n, struct guest *guest, const struct rpc_request *q,
+                 request_done *done, void *owner)
+{
+    struct request *req = ask_begin(n, q, done, owner);
+
+    if (req != NULL) {
+        req->guest = guest;
+        node_request(n, req);
+    }
+}

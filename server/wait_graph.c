@@ -1,0 +1,382 @@
+/* server/wait_graph.c - the graph of locks, its reduction, its knots. */
+#include "server/wait_graph.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "common/base/bug.h"
+#include "common/base/err.h"
+
+enum {
+    PASSES_MAX = 8,   /* Victims that one knot can have in a round. */
+    SHOWN_BYTES = 84, /* Of a name in a text, with quotes, dots and NUL. */
+};
+
+/* A holder or a waiter. */
+struct claim {
+    struct kv_bytes name;
+    struct rpc_wait says;
+    struct vertex *lock;
+    struct edge *edges; /* A waiter's: the tokens that it keeps. */
+    uint32_t kept;      /* A holder's: by so many waits that have not ended. */
+    bool has_ended;     /* A waiter's: it will, by now. */
+    struct claim *next; /* Of its lock's waiters. */
+};
+
+/* `holder` does not come back before `waiter` has its lock. */
+struct edge {
+    struct claim *holder, *waiter;
+    struct edge *of_waiter,
+        *of_lock; /* The next of the waiter; of the holder's lock. */
+};
+
+struct vertex {
+    uint32_t permits;
+    uint32_t kept; /* Holders that are. */
+    struct claim *waiters;
+    struct edge *edges; /* Of its holders. */
+    bool moves;
+    struct vertex
+        *root;        /* Of this pass: the first one that it was found to wait for. */
+    struct edge *way; /* The first step towards it. */
+    uint32_t seen;    /* By which search. */
+    struct vertex *next; /* In a queue. */
+};
+
+struct round {
+    struct claim *claims; /* By name and id. */
+    uint32_t claims_count;
+    struct vertex *locks;
+    uint32_t locks_count;
+};
+
+struct judge {
+    const struct waits_rounds *rounds;
+    struct round before, now;
+    uint32_t searches;
+    struct waits_victim *victims;
+    uint32_t victims_count;
+};
+
+/* ---- the graph ---- */
+
+static int claim_compare(const void *left, const void *right)
+{
+    const struct claim *a = left, *b = right;
+
+    return a->says.id != b->says.id ? (a->says.id < b->says.id ? -1 : 1)
+                                    : kv_bytes_compare(a->name, b->name);
+}
+
+static struct claim *claim_find(const struct round *r, struct kv_bytes name,
+                                uint64_t id)
+{
+    const struct claim key = {.name = name, .says.id = id};
+
+    return bsearch(&key, r->claims, r->claims_count, sizeof key, claim_compare);
+}
+
+static int round_read(struct kv_bytes list, struct arena *arena, struct round *out)
+{
+    struct kv_bytes rest = list, name = {0};
+    struct rpc_wait w;
+    size_t count = 1;
+
+    while (rpc_wait_next(&rest, &w)) {
+        count++;
+    }
+    out->claims = arena_zalloc(arena, count * sizeof *out->claims);
+    out->locks = arena_zalloc(arena, count * sizeof *out->locks);
+    if (out->claims == NULL || out->locks == NULL) {
+        return KV_ENOMEM;
+    }
+    while (rpc_wait_next(&list, &w)) {
+        if (w.kind == RPC_WAIT_LOCK) {
+            name = w.text;
+            out->locks[out->locks_count++].permits = w.number;
+        } else if (name.len > 0 &&
+                   (w.kind == RPC_WAIT_HOLDER || w.kind == RPC_WAIT_WAITER)) {
+            out->claims[out->claims_count++] = (struct claim){
+                .name = name, .says = w, .lock = &out->locks[out->locks_count - 1]};
+        }
+    }
+    qsort(out->claims, out->claims_count, sizeof *out->claims, claim_compare);
+    return 0;
+}
+
+/* Do both rounds have it, and as the same? */
+static bool stands(const struct judge *j, const struct claim *c,
+                   enum rpc_wait_kind kind)
+{
+    const struct claim *old =
+        KV_BUG(*j->rounds, K113) ? c : claim_find(&j->before, c->name, c->says.id);
+
+    return old != NULL && c->says.kind == kind && old->says.kind == kind &&
+           kv_bytes_equal(old->says.under, c->says.under);
+}
+
+static int waiter_link(struct judge *j, struct claim *waiter, struct arena *arena)
+{
+    struct kv_bytes rest = waiter->says.under;
+    struct rpc_under one;
+
+    waiter->next = waiter->lock->waiters;
+    waiter->lock->waiters = waiter;
+    while (rpc_under_next(&rest, &one)) {
+        struct claim *holder = claim_find(&j->now, one.lock, one.token);
+        struct edge *e;
+
+        if (holder == NULL || !stands(j, holder, RPC_WAIT_HOLDER)) {
+            continue; /* Nobody waits for it, or it has ended. */
+        }
+        e = arena_alloc(arena, sizeof *e);
+        if (e == NULL) {
+            return KV_ENOMEM;
+        }
+        *e = (struct edge){holder, waiter, waiter->edges, holder->lock->edges};
+        waiter->edges = holder->lock->edges = e;
+        holder->lock->kept += holder->kept++ == 0;
+    }
+    return 0;
+}
+
+/* ---- reduction ---- */
+
+/* The queue of this lock moves. It joins *io_todo, unless that was known. */
+static void lock_move(struct vertex *v, struct vertex **io_todo)
+{
+    if (!v->moves) {
+        v->moves = true;
+        v->next = *io_todo;
+        *io_todo = v;
+    }
+}
+
+static void waiter_end(struct claim *waiter, struct vertex **io_todo)
+{
+    for (struct edge *e = waiter->edges; e != NULL && !waiter->has_ended;
+         e = e->of_waiter) {
+        if (--e->holder->kept == 0) {
+            lock_move(e->holder->lock, io_todo);
+        }
+    }
+    waiter->has_ended = true;
+}
+
+static void reduce(struct vertex *todo)
+{
+    while (todo != NULL) {
+        struct vertex *v = todo;
+
+        todo = v->next;
+        for (struct claim *c = v->waiters; c != NULL; c = c->next) {
+            waiter_end(c, &todo);
+        }
+    }
+}
+
+/* ---- knots ---- */
+
+/* Marks the locks that wait for `root`, over others or not, each with its shortest way.
+ * is_known: those that were marked with it; else all that are not marked yet. */
+static void mark_back(struct judge *j, struct vertex *from, struct vertex *root,
+                      bool is_known)
+{
+    struct vertex *last = from;
+
+    from->root = root;
+    from->seen = ++j->searches;
+    from->next = NULL;
+    for (struct vertex *v = from; v != NULL; v = v->next) {
+        for (struct claim *c = v->waiters; c != NULL; c = c->next) {
+            for (struct edge *e = c->edges; e != NULL && !c->has_ended;
+                 e = e->of_waiter) {
+                struct vertex *to = e->holder->lock;
+
+                if (!to->moves && to->seen != j->searches &&
+                    to->root == (is_known ? root : NULL)) {
+                    to->root = root;
+                    to->way = e;
+                    to->seen = j->searches;
+                    to->next = NULL;
+                    last = last->next = to;
+                }
+            }
+        }
+    }
+}
+
+static bool is_younger(const struct edge *e, const struct edge *than)
+{
+    return e->waiter->says.is_asked &&
+           (than == NULL || e->waiter->says.age_ms < than->waiter->says.age_ms);
+}
+
+/* If all that `root` waits for wait for it, they are a knot: its youngest wait. Else,
+ * or if none can be told, NULL. */
+static struct edge *knot_youngest(struct judge *j, struct vertex *root)
+{
+    struct vertex *last = root;
+    struct edge *youngest = NULL;
+
+    root->seen = ++j->searches;
+    root->next = NULL;
+    for (struct vertex *v = root; v != NULL; v = v->next) {
+        for (struct edge *e = v->edges; e != NULL; e = e->of_lock) {
+            struct vertex *to = e->waiter->lock;
+
+            if (e->waiter->has_ended) {
+                continue;
+            }
+            if (to->root != root) {
+                return NULL;
+            }
+            youngest = is_younger(e, youngest) ? e : youngest;
+            if (to->seen != j->searches) {
+                to->seen = j->searches;
+                to->next = NULL;
+                last = last->next = to;
+            }
+        }
+    }
+    return youngest;
+}
+
+/* ---- words ---- */
+
+/* Others' bytes: what is not printable ASCII is '?'. */
+static const char *shown(struct kv_bytes text, bool is_quoted, char out[SHOWN_BYTES])
+{
+    size_t len = KV_MIN(text.len, (size_t)SHOWN_BYTES - 6);
+    char plain[SHOWN_BYTES - 5];
+
+    for (size_t i = 0; i < len; i++) {
+        uint8_t c = text.data[i];
+
+        plain[i] = (char)(c < ' ' || c > '~' || c == '"' ? '?' : c);
+        is_quoted = is_quoted || c == ' ';
+    }
+    plain[len] = '\0';
+    (void)snprintf(out, SHOWN_BYTES, is_quoted ? "\"%s%s\"" : "%s%s", plain,
+                   len < text.len ? "..." : "");
+    return out;
+}
+
+/* The ring of a victim; the ways lead to the lock of its token. */
+static void ring_tell(const struct judge *j, const struct edge *victim, char *out)
+{
+    const size_t end_bytes = SHOWN_BYTES + 64;
+    const struct vertex *own = victim->holder->lock, *v = victim->waiter->lock;
+    char name[SHOWN_BYTES], who[SHOWN_BYTES], over[48] = "";
+    uint32_t hidden = 0;
+    size_t len = (size_t)snprintf(out, WAITS_TEXT_BYTES, "%s is held by ",
+                                  shown(victim->waiter->name, false, name));
+
+    if (v == own) {
+        (void)snprintf(out + len, WAITS_TEXT_BYTES - len, "you");
+        return;
+    }
+    len += (size_t)snprintf(out + len, WAITS_TEXT_BYTES - len, "%s, who waits",
+                            shown(v->way->holder->says.text, true, who));
+    for (v = v->way->waiter->lock; v != own; v = v->way->waiter->lock) {
+        char step[2 * SHOWN_BYTES + 48];
+        size_t step_len =
+            (size_t)snprintf(step, sizeof step, " for %s, held by %s, who waits",
+                             shown(v->way->holder->name, false, name),
+                             shown(v->way->holder->says.text, true, who));
+
+        if (j->rounds->names_all && hidden == 0 &&
+            len + step_len + end_bytes < WAITS_TEXT_BYTES) {
+            memcpy(out + len, step, step_len);
+            len += step_len;
+        } else {
+            (void)snprintf(over, sizeof over, ", over %u more lock%s,", hidden + 1,
+                           hidden == 0 ? "" : "s");
+            hidden++;
+        }
+    }
+    (void)snprintf(out + len, WAITS_TEXT_BYTES - len, "%s for %s, which you hold", over,
+                   shown(victim->holder->name, false, name));
+}
+
+/* ---- the whole ---- */
+
+static void victim_add(struct judge *j, struct edge *e)
+{
+    struct waits_victim *victim = &j->victims[j->victims_count++];
+    struct vertex *root = e->holder->lock->root, *todo = NULL;
+    const struct claim *c = e->waiter;
+
+    mark_back(j, e->holder->lock, root, true);
+    ring_tell(j, e, victim->why);
+    if (KV_BUG(*j->rounds, K157)) {
+        c = c->lock->waiters;
+    }
+    victim->lock = c->name;
+    victim->id = c->says.id;
+    waiter_end(e->waiter, &todo);
+    reduce(todo);
+}
+
+/* One victim of each knot. Only a lock of its own can mark a knot: so each has a root.
+ * False: there was none. */
+static bool pass(struct judge *j)
+{
+    struct vertex *locks = j->now.locks;
+    uint32_t count = j->victims_count;
+
+    for (uint32_t i = 0; i < j->now.locks_count; i++) {
+        locks[i].root = NULL;
+    }
+    for (uint32_t i = 0; i < j->now.locks_count; i++) {
+        if (!locks[i].moves && locks[i].root == NULL) {
+            mark_back(j, &locks[i], &locks[i], false);
+        }
+    }
+    for (uint32_t i = 0; i < j->now.locks_count && j->victims_count < WAITS_VICTIMS_MAX;
+         i++) {
+        struct edge *e = locks[i].root == &locks[i] && !locks[i].moves
+                             ? knot_youngest(j, &locks[i])
+                             : NULL;
+
+        if (e != NULL) {
+            victim_add(j, e);
+        }
+    }
+    return j->victims_count > count;
+}
+
+int waits_judge(const struct waits_rounds *rounds, struct arena *arena,
+                struct waits_victim **out, uint32_t *out_count)
+{
+    struct judge j = {.rounds = rounds};
+    struct vertex *todo = NULL;
+    int rc = round_read(rounds->before, arena, &j.before);
+
+    rc = rc != 0 ? rc : round_read(rounds->now, arena, &j.now);
+    for (uint32_t i = 0; rc == 0 && i < j.now.claims_count; i++) {
+        if (stands(&j, &j.now.claims[i], RPC_WAIT_WAITER)) {
+            rc = waiter_link(&j, &j.now.claims[i], arena);
+        }
+    }
+    j.victims =
+        arena_alloc(arena, KV_MIN(j.now.claims_count + 1, (uint32_t)WAITS_VICTIMS_MAX) *
+                               sizeof *j.victims);
+    if (rc != 0 || j.victims == NULL) {
+        return KV_ENOMEM;
+    }
+    for (uint32_t i = 0; i < j.now.locks_count; i++) {
+        struct vertex *v = &j.now.locks[i];
+
+        if (v->kept == 0 || (v->kept < v->permits && !KV_BUG(*rounds, K156))) {
+            lock_move(v, &todo);
+        }
+    }
+    reduce(todo);
+    for (uint32_t i = 0; i < PASSES_MAX && pass(&j); i++) {
+        /* A knot may have held more than one ring. */
+    }
+    *out = j.victims;
+    *out_count = j.victims_count;
+    return 0;
+}

@@ -1,0 +1,531 @@
+/* tests/server/test_bootstrap_steps.c - one node forms a cluster or joins one, notes its
+ * map and doubts its folder: all that it stores and says, in order. */
+#include "server/cluster/rollback_detect.h"
+#include "tests/server/lone.h"
+
+static void say_waiting(void)
+{
+    say("waits: %s\n", self->waiting_for);
+}
+
+/* An empty folder, whose dials take their time. */
+static void empty(void)
+{
+    lone.config.election_timeout_ms = 50000;
+    assert_int_equal(start(), 0);
+}
+
+/* ---- founders ---- */
+
+static void all_are_stored_and_confirm_before_it_is_formed(void **state)
+{
+    (void)state;
+    empty();
+    say_waiting();
+    said("0 ms, link 101 dials h1:101\n"
+         "0 ms, notes folder\n"
+         "0 ms, stores node=2 formed=0\n"
+         "waits: to form the cluster: node 1 (h1:101) node 3 (h3:301); start them "
+         "with the same --initial-cluster\n");
+    hello(answered(), .from = 1, .flags = FLAG(OWN_ID));
+    said("link 101 to 1: HELLO epoch=0 ask\n"
+         "info: peer=1 node=2 link=up host=h1 port=101\n"
+         "stores node=2 formed=0 1:d1\n"
+         "link 101 to 1: HELLO epoch=0 stored\n");
+    hello(101, .from = 1, .flags = FLAG(OWN_ID) | FLAG(STORED));
+    hello(incoming(), .from = 3, .flags = FLAG(OWN_ID) | FLAG(ASK));
+    say_waiting();
+    said("info: peer=3 node=2 link=up host=h3 port=301\n"
+         "link 1 to 3: HELLO epoch=0\n"
+         "stores node=2 formed=0 1:d1 3:d3\n"
+         "link 1 to 3: HELLO epoch=0 stored\n"
+         "waits: to form the cluster: node 3 (h3:301); start them with the same "
+         "--initial-cluster\n");
+    assert_int_equal(forming_cluster_told(self), 0);
+    hello(1, .from = 3, .flags = FLAG(OWN_ID) | FLAG(STORED));
+    say_waiting();
+    said("stores node=2 formed=1 1:d1 3:d3\n"
+         "info: node=2 cluster=9b3daa10d8344e9f formed=yes nodes=3\n"
+         "link 101 to 1: HELLO epoch=0 stored formed\n"
+         "link 1 to 3: HELLO epoch=0 stored formed\n"
+         "waits: the first cluster map: a majority of the nodes must be up\n");
+    assert_int_not_equal(forming_cluster_told(self), forming_founding_id(&lone.config));
+    assert_int_equal(start(), 0); /* Without a warning. */
+    said("0 ms, link 102 dials h1:101\n");
+}
+
+static void it_says_every_ten_seconds_who_is_missing(void **state)
+{
+    (void)state;
+    empty();
+    hello(incoming(), .from = 3, .cluster = 5);
+    from_now();
+    pass(20000);
+    said("1000 ms, link 1 closed\n"
+         "10000 ms, info: node=2 waiting=\"to form the cluster: node 1 (h1:101) "
+         "node 3 (h3:301); it belongs to another cluster: compare "
+         "--initial-cluster, --groups and --replicas\"\n"
+         "20000 ms, info: node=2 waiting=\"to form the cluster: node 1 (h1:101) "
+         "node 3 (h3:301); it belongs to another cluster: compare "
+         "--initial-cluster, --groups and --replicas\"\n");
+    hello(incoming(), .from = 3, .flags = FLAG(JOIN), .epoch = 77);
+    hello(incoming(), .from = 9);
+    said(
+        "link 2 to 3: HELLO epoch=0 refused why=1\n"
+        "refused +1\n"
+        "link 3 to 9: HELLO epoch=0 refused why=3\n"
+        "warn: link=3 node=2 peer=9 refused=yes why=\"it is no node of this cluster\"\n"
+        "refused +1\n");
+}
+
+static void nothing_is_taken_before_it_is_formed(void **state)
+{
+    (void)state;
+    empty();
+    hello(incoming(), .from = 3);
+    from_now();
+    buf_append(&lone.body, "\xc1", 1);
+    frame(1, PEER_RAFT, 0);
+    peer_fetch_encode(&lone.body,
+                      &(struct peer_fetch){.id = 4, .group = 1, .index = 1});
+    frame(1, PEER_FETCH_ENTRY, 0);
+    peer_quorum_ask_encode(&lone.body,
+                           &(struct peer_quorum_ask){4, 1, kv_bytes_str("k"), 0});
+    frame(1, PEER_QUORUM_ASK, 0);
+    said("");
+    lone.is_disk_held = true;
+    assert_int_equal(forming_met(self, 1, 0xd1), FORMING_STORING);
+    assert_int_equal(forming_met(self, 1, 0xd1), FORMING_STORING);
+    assert_int_equal(forming_met(self, 1, 0xe1), FORMING_REPLACED);
+    assert_int_equal(forming_met(self, 3, 0xd3), FORMING_KNOWN);
+    assert_int_equal(forming_met(self, 3, 0xe3), FORMING_REPLACED);
+    assert_int_equal(forming_met(self, SELF, 0xd2), FORMING_STRANGER);
+    assert_int_equal(forming_met(self, 9, 0xd9), FORMING_STRANGER);
+    assert_true(forming_was_met(self, 3, 0xd3));
+    assert_false(forming_was_met(self, 3, 0xe3) || forming_was_met(self, 1, 0xd1));
+    assert_false(forming_told(self, 3, 0xe3, 5) || forming_told(self, 1, 0xd1, 5));
+    assert_false(forming_is_ours(self, 5) || forming_is_ours(self, 0));
+    assert_true(forming_told(self, 3, 0xd3, 5) && forming_is_ours(self, 5));
+}
+
+static void a_full_disk_is_tried_again_and_a_broken_one_ends_it(void **state)
+{
+    (void)state;
+    empty();
+    from_now();
+    lone.store_error = KV_ENOSPACE;
+    hello(incoming(), .from = 3, .flags = FLAG(STORED));
+    pass(1000);
+    said("info: peer=3 node=2 link=up host=h3 port=301\n"
+         "stores node=2 formed=0 3:d3\n"
+         "500 ms, stores node=2 formed=0 3:d3\n"
+         "1000 ms, stores node=2 formed=0 3:d3\n");
+    lone.store_error = KV_EIO;
+    pass(500);
+    said("1500 ms, stores node=2 formed=0 3:d3\n"
+         "halt KV_EIO: disk job identity failed: an operating system call failed on "
+         "disk or socket\n");
+}
+
+static void who_is_late_forms_without_a_node_that_was_removed(void **state)
+{
+    (void)state;
+    empty();
+    hello(answered(), .from = 1, .flags = FLAG(OWN_ID));
+    hello(101, .from = 1, .flags = USUAL, .cluster = CLUSTER);
+    from_now();
+    lone.map.nodes_count = 2;
+    lone.map.groups_count = 1;
+    lone.map.groups[0].replicas_count = 2;
+    map_comes(101);
+    said("stores node=2 formed=1 1:d1\n"
+         "info: node=2 cluster=00000000000000c1 formed=yes nodes=3\n"
+         "link 101 to 1: HELLO epoch=0 stored formed\n");
+}
+
+/* ---- empty folders of a cluster that runs ---- */
+
+static void an_empty_folder_waits_until_a_map_lets_it_in(void **state)
+{
+    (void)state;
+    empty();
+    from_now();
+    hello(answered(), .from = 1, .cluster = CLUSTER,
+          .flags = FLAG(FORMED) | FLAG(REFUSED) | REFUSAL_INCARNATION << 8);
+    said("link 101 to 1: HELLO epoch=0 ask\n"
+         "warn: peer=1 node=2 refuses_us=yes why=\"its data directory was lost or "
+         "replaced\"\n"
+         "link 101 closed\n"
+         "info: node=2 waiting=\"this data directory is empty, and the cluster "
+         "knows node 2 with another one. Is its disk mounted? If it is lost: kvctl "
+         "node replace 2\"\n");
+    assert_true(forming_is_blank(self));
+    hello(incoming(), .from = 3, .cluster = CLUSTER, .flags = FLAG(FORMED) | FLAG(ASK));
+    lone.map.nodes[1].incarnation = 0xaa;
+    map_comes(1);
+    said("link 1 to 3: HELLO epoch=0\n");
+    lone.map.nodes[1].incarnation = 0xd2;
+    lone.map.nodes[1].meta = lone.map.groups[0].replicas[1].replica = 24;
+    lone.map.groups_count = 2;
+    lone.store_error = KV_ENOSPACE;
+    map_comes(1);
+    said("link 1 closed\n"
+         "notes replica\n");
+    assert_true(forming_is_blank(self));
+    lone.store_error = 0;
+    hello(incoming(), .from = 3, .cluster = CLUSTER, .flags = FLAG(FORMED) | FLAG(ASK));
+    map_comes(2);
+    said("link 2 to 3: HELLO epoch=0\n"
+         "link 2 closed\n"
+         "notes replica\n"
+         "stores node=2 formed=1 1:d1 3:d3\n"
+         "info: node=2 cluster=00000000000000c1 formed=yes nodes=3\n");
+    assert_int_equal(start(), 0);
+    assert_int_equal(forming_replica(self), 24);
+    assert_int_equal(forming_epoch(self), EPOCH);
+    assert_false(forming_was_met(self, 3, 0xd3));
+    hello(incoming(), .from = 3, .flags = USUAL);
+    lone.map.epoch--; /* It is not in that one. */
+    map_comes(3);
+    from_now();
+    pass(PEERS_LOOK_MS); /* It asks until it has a map. */
+    said("0 ms, notes folder\n"
+         "100 ms, link 3 to 3: HELLO epoch=0 ask formed\n");
+    assert_false(self->map_known);
+    hello(incoming(), .from = 1, .cluster = 5, .disk = 0xe1); /* A founder's flags. */
+    hello(incoming(), .from = 1, .cluster = 5, .disk = 0xe1, .host = "other");
+    said("link 4 to 1: HELLO epoch=0 refused formed why=4\n"
+         "warn: peer=1 node=2 refused=yes why=\"its data directory was lost or "
+         "replaced\"\n"
+         "refused +1\n"
+         "link 5 to 1: HELLO epoch=0 refused formed why=1\n"
+         "warn: peer=1 node=2 refused=yes why=\"it belongs to another cluster: "
+         "compare --initial-cluster, --groups and --replicas\"\n"
+         "refused +1\n");
+}
+
+static void a_copy_from_before_the_forming_ends(void **state)
+{
+    (void)state;
+    empty();
+    from_now();
+    hello(incoming(), .from = 3, .cluster = CLUSTER, .flags = USUAL);
+    said("halt KV_ELOST: node 3 knows this node with another data directory: that "
+         "of node 2 was lost or replaced, and with it votes and acknowledged "
+         "writes. Bring it back in place of this one, which is new; if it is gone, "
+         "the others go on without this node: kvctl export from them, and kvctl "
+         "import into a new cluster (docs/recovery.md)\n");
+}
+
+static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
+{
+    struct node_config *c = &lone.config;
+
+    (void)state;
+    c->join = 77;
+    c->contacts_count = 2;
+    c->contacts[0] = c->nodes[0];
+    c->contacts[1] = c->nodes[2];
+    c->nodes[0] = c->nodes[1];
+    c->nodes_count = 1;
+    empty();
+    pass(2000);
+    say_waiting();
+    said("0 ms, link 101 dials h1:101\n"
+         "0 ms, notes folder\n"
+         "0 ms, stores node=2 formed=0\n"
+         "1000 ms, link 102 dials h3:301\n"
+         "2000 ms, link 103 dials h1:101\n"
+         "waits: to join the cluster: no node of --join has answered. Are they up, "
+         "and are those their peer ports?\n");
+    lone.map.nodes[1].state = MAP_JOINING;
+    lone.map.nodes[1].incarnation = 77;
+    lone.map.nodes[1].meta = 24;
+    lone.map.groups[0] = lone.map.groups[1];
+    lone.map.groups_count = 1;
+    assert_false(forming_is_awaited(self));
+    map_comes(answered());
+    pass(0);
+    said("link 103 to 0: HELLO epoch=77 ask join\n"
+         "info: node=2 peer=1 is=new host=h1 port=101\n"
+         "info: node=2 peer=3 is=new host=h3 port=301\n"
+         "info: node=2 waiting=\"the cluster has not let node 2 in yet. If that "
+         "stays so, this --join is of a node that was removed or is there already: "
+         "kvctl node add\"\n"
+         "2000 ms, link 104 dials h1:101\n");
+    assert_true(forming_is_awaited(self));
+    hello(answered(), .from = 1, .cluster = CLUSTER,
+          .flags = FLAG(FORMED) | FLAG(REFUSED) | REFUSAL_INCARNATION << 8);
+    said("link 104 to 1: HELLO epoch=77 ask join\n"
+         "link 104 closed\n");
+    lone.map.nodes[1].state = MAP_HERE;
+    lone.map.nodes[1].incarnation = 0xd2;
+    hello(incoming(), .from = 3, .cluster = CLUSTER, .flags = USUAL);
+    lone.store_error = KV_EIO;
+    map_comes(1);
+    said("link 1 to 3: HELLO epoch=77 join\n"
+         "link 1 closed\n"
+         "notes replica\n"
+         "halt KV_EIO: disk job note failed: an operating system call failed on "
+         "disk or socket\n");
+}
+
+static void a_note_of_another_form_is_not_guessed_at(void **state)
+{
+    uint8_t note[13] = {2, 24};
+
+    (void)state;
+    disk_is_formed(false);
+    note_is("replica", kv_bytes(note, sizeof note));
+    assert_int_equal(start(), KV_EFORMAT);
+    note[0] = 1;
+    note_is("replica", kv_bytes(note, sizeof note - 1));
+    assert_int_equal(start(), KV_EFORMAT);
+    note_is("replica", kv_bytes(note, sizeof note));
+    assert_int_equal(start(), 0);
+    assert_int_equal(forming_replica(self), 24);
+}
+
+/* ---- the map ---- */
+
+static void a_formed_node_starts_with_its_noted_map(void **state)
+{
+    (void)state;
+    lone.map.nodes[0].client_port = 900; /* The flags know better. */
+    lone.map.nodes[0].http_port = 905;
+    lone.map.nodes[1].http_port = 906;
+    disk_is_formed(true);
+    assert_int_equal(start(), 0);
+    say_waiting();
+    for (const struct map_node *m = self->map.nodes; m < self->map.nodes + 3; m++) {
+        say("%s:%u,%u,%u\n", m->host, m->client_port, m->peer_port, m->http_port);
+    }
+    said("info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
+         "0 ms, link 101 dials h1:101\n"
+         "0 ms, notes folder\n"
+         "waits: \n"
+         "h1:100,101,905\n"
+         "h2:200,201,205\n"
+         "h3:300,301,305\n");
+    assert_int_equal(cluster_map_level_max(self), 0);
+    assert_int_equal(forming_met(self, 9, 0xd9), FORMING_STRANGER);
+}
+
+static void the_map_of_a_closed_cluster_is_noted(void **state)
+{
+    (void)state;
+    linked();
+    lone.shown = 0;
+    lone.map.epoch++;
+    lone.map.closed = 5;
+    lone.store_error = KV_ENOSPACE;
+    map_comes(1);
+    pass(2000);
+    lone.store_error = 0;
+    pass(2500);
+    said("info: map epoch=21 nodes=3 groups=3 adopted=yes\n"
+         "0 ms, notes map\n"
+         "2000 ms, notes map\n"
+         "4000 ms, notes map\n");
+    lone.map.epoch++;
+    lone.map.closed = 0; /* So is the one that opens it. */
+    map_comes(1);
+    pass(0);
+    lone.map.epoch++;
+    map_comes(1);
+    pass(0);
+    said("info: map epoch=22 nodes=3 groups=3 adopted=yes\n"
+         "4500 ms, notes map\n"
+         "info: map epoch=23 nodes=3 groups=3 adopted=yes\n");
+    lone.map.epoch++;
+    lone.map.closed = 6;
+    lone.store_error = KV_EIO;
+    map_comes(1);
+    pass(0);
+    said("info: map epoch=24 nodes=3 groups=3 adopted=yes\n"
+         "4500 ms, notes map\n"
+         "halt KV_EIO: disk job note failed: an operating system call failed on "
+         "disk or socket\n");
+}
+
+static void a_node_that_a_map_lacks_ends(void **state)
+{
+    (void)state;
+    linked();
+    lone.map.epoch++;
+    lone.map.nodes[1] = lone.map.nodes[2];
+    lone.map.nodes_count = 2;
+    lone.map.groups[0] = lone.map.groups[1];
+    lone.map.groups_count = 1;
+    map_comes(1);
+    said("info: map epoch=21 nodes=2 groups=1 adopted=yes\n"
+         "halt KV_ECLOSED: node 2 was removed: the cluster does without it, and its "
+         "data directory may be deleted\n");
+}
+
+/* ---- the folder ---- */
+
+static void starts_of_others_are_known_after_a_restart(void **state)
+{
+    (void)state;
+    linked();
+    assert_int_equal(start(), 0);
+    from_now();
+    assert_false(folder_start_seen(self, 1, (uint64_t)5 << 40 | 9));
+    assert_true(folder_start_seen(self, 1, (uint64_t)5 << 40 | 1));
+    hello(incoming(), .from = 3, .flags = USUAL, .start = 4);
+    pass(0);
+    said("info: peer=3 node=2 link=up host=h3 port=301\n"
+         "link 2 to 3: HELLO epoch=20 formed older\n"
+         "link 2 to 3: HELLO epoch=20 stored formed\n");
+    hello(2, .from = 3, .flags = USUAL | FLAG(DOUBT), .start = 4);
+    pass(0);
+    said("0 ms, notes folder\n");
+    hello(2, .from = 3, .flags = USUAL | FLAG(DOUBT), .start = 4);
+    hello(2, .from = 3, .flags = USUAL, .start = 4);
+    pass(0);
+    said("");
+    assert_int_equal(folder_nonce(self, (uint64_t)0xabcdef0122 << 24), 0x2abcdef0123);
+}
+
+/* Whatever goes through all groups of a node ends with that one. */
+static void the_group_with_the_greatest_id_is_one_like_any(void **state)
+{
+    static const char *const paths[] = {"/metrics", "/readyz", "/livez"};
+    const group_id last = KV_GROUPS_MAX - 1;
+    struct raft_status status;
+
+    (void)state;
+    lone.config.election_timeout_ms = 50000;
+    lone.map.groups[2] = lone.map.groups[0];
+    lone.map.groups[2].id = (uint16_t)last;
+    lone.shown = 0;
+    formed();
+    hello(incoming(), .from = 3, .flags = USUAL);
+    pass(0);
+    hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
+    group_raft_status(node_group(self, last), &status);
+    assert_true(status.doubtful);
+    pass(100);
+    from_now();
+    for (int i = 0; i < 5; i++) {
+        state_comes(1, 2, 0, 0);
+        pass(2100);
+    }
+    said("10000 ms, warn: node=2 data=copied groups=3 down=\"1\" next=\"start the "
+         "nodes that are down; if one is lost for good: docs/recovery.md\"\n");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(paths); i++) {
+        const char *type;
+
+        assert_int_not_equal(admin_get(self, paths[i], "", &lone.body, &type), 404);
+        assert_true(lone.body.len > 0);
+        buf_reset(&lone.body);
+    }
+    node_check(self, false);
+}
+
+static void a_folder_that_is_told_to_be_older_doubts(void **state)
+{
+    (void)state;
+    lone.config.election_timeout_ms = 50000;
+    formed();
+    hello(incoming(), .from = 3, .flags = USUAL);
+    pass(0);
+    from_now();
+    assert_int_equal(folder_deadline_ms(self), UINT64_MAX);
+    hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
+    hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
+    assert_int_equal(folder_deadline_ms(self), lone.now_ms + 100);
+    pass(100);
+    said("warn: node=2 data=older text=\"the other nodes know a later start of this "
+         "one: its data folder was put back; it votes again once it has heard them "
+         "all\"\n"
+         "100 ms, notes folder\n"
+         "100 ms, link 1 to 3: HELLO epoch=20 stored formed doubt\n");
+    hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
+    said("link 1 to 3: HELLO epoch=20 stored formed doubt\n");
+    lone.shown = 0;
+    for (int i = 0; i < 5; i++) {
+        state_comes(1, 2, 0, 0);
+        pass(2100);
+    }
+    said("10100 ms, warn: node=2 data=copied groups=2 down=\"1\" next=\"start the "
+         "nodes that are down; if one is lost for good: docs/recovery.md\"\n");
+    assert_true(folder_would_doubt(mem_store_base(lone.store)));
+    assert_int_equal(start(), 0);
+    said("warn: node=2 data=copied text=\"the data folder was copied, or put back "
+         "out of a backup: this node votes again once it has heard all others\"\n"
+         "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
+         "0 ms, link 102 dials h1:101\n");
+    assert_true(folder_is_doubtful(self) && folder_doubt_is_stored(self));
+    lone.config.trust_data = true;
+    assert_int_equal(start(), 0);
+    said("warn: node=2 data=trusted why=\"--trust-data\"\n"
+         "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
+         "0 ms, link 103 dials h1:101\n"
+         "0 ms, notes folder\n");
+    assert_false(folder_is_doubtful(self) ||
+                 folder_would_doubt(mem_store_base(lone.store)));
+}
+
+static void the_note_of_the_folder_waits_for_space(void **state)
+{
+    (void)state;
+    lone.config.election_timeout_ms = 50000;
+    lone.config.nodes_count = 2;
+    lone.store_error = KV_ENOSPACE;
+    disk_is_formed(false);
+    assert_int_equal(start(), 0);
+    from_now();
+    pass(10000);
+    lone.store_error = KV_EIO;
+    pass(10000);
+    said("10000 ms, notes folder\n"
+         "20000 ms, notes folder\n"
+         "halt KV_EIO: disk job note failed: an operating system call failed on "
+         "disk or socket\n");
+    note_is("folder", kv_bytes_str("\1"));
+    assert_true(folder_would_doubt(mem_store_base(lone.store)));
+}
+
+static void starts_of_replaced_disks_make_room(void **state)
+{
+    const uint64_t first = (uint64_t)5 << 40;
+
+    (void)state;
+    linked();
+    for (raft_id replica = 100; replica < 100 + 2 * STORE_NODES_MAX; replica++) {
+        self->map.nodes[2].meta = replica;
+        assert_true(folder_start_seen(self, 3, first));
+        assert_false(folder_start_seen(self, 3, first + 1));
+        assert_false(folder_start_seen(self, 1, first));
+    }
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        STORY(all_are_stored_and_confirm_before_it_is_formed),
+        STORY(it_says_every_ten_seconds_who_is_missing),
+        STORY(nothing_is_taken_before_it_is_formed),
+        STORY(a_full_disk_is_tried_again_and_a_broken_one_ends_it),
+        STORY(who_is_late_forms_without_a_node_that_was_removed),
+        STORY(an_empty_folder_waits_until_a_map_lets_it_in),
+        STORY(a_copy_from_before_the_forming_ends),
+        STORY(a_node_that_joins_asks_its_contacts_in_turn),
+        STORY(a_note_of_another_form_is_not_guessed_at),
+        STORY(a_formed_node_starts_with_its_noted_map),
+        STORY(the_map_of_a_closed_cluster_is_noted),
+        STORY(a_node_that_a_map_lacks_ends),
+        STORY(starts_of_others_are_known_after_a_restart),
+        STORY(the_group_with_the_greatest_id_is_one_like_any),
+        STORY(a_folder_that_is_told_to_be_older_doubts),
+        STORY(the_note_of_the_folder_waits_for_space),
+        STORY(starts_of_replaced_disks_make_room),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/forming_steps", tests, NULL, NULL);
+}

@@ -1,0 +1,590 @@
+/* tests/server/test_coordinator_steps.c - a transaction over groups at its first group's
+ * leader; the other groups are the test. Each question to them, and when. */
+#include "server/request/coordinator.h"
+#include "tests/lib/fault_malloc.h"
+#include "tests/server/lone_client.h"
+
+#define WRITE_TWO   "kv.txn [nil [[put @70 a] [get @2]] nil"
+#define WRITE_THREE "kv.txn [nil [[put @70 a] [get @1] [get @2]] nil"
+#define READ_TWO \
+    "kv.txn [[[exists @70 = false] [exists @2 = true]] [[get @2]] [[get @70]]"
+
+struct voice {
+    enum vote_word word;
+    bool is_false;      /* Its compares. */
+    const char *value;  /* Of its one get. */
+    struct txn_sum sum; /* Of `then`. */
+    uint32_t replicas;
+};
+
+static void votes_so(group_id group, struct voice v)
+{
+    struct rpc_at at = at_of(group);
+    struct rpc_txn_result got = {.verb = RPC_TXN_GET,
+                                 .found = true,
+                                 .rev = 33,
+                                 .value = kv_bytes_str(v.value != NULL ? v.value : "")};
+    uint8_t room[PART_VOTE_BYTES];
+    struct rpc_txn_more more = {.vote =
+                                    vote_encode(&(struct vote){v.word, {v.sum}}, room)};
+
+    at.replicas = v.replicas;
+    rpc_reply_txn_more(&clients.reply, 0, &at, !v.is_false, at.rev + 1, &got,
+                       v.value != NULL, &more);
+    replied(clients.last[group]);
+    later(0);
+}
+
+#define votes(group, ...) votes_so(group, (struct voice){.word = __VA_ARGS__})
+
+/* Groups 1 and 2 are elsewhere. */
+static void begin(void)
+{
+    lone.map.groups[0] = lone.map.groups[1];
+    lone.map.groups[0].id = 1;
+    led();
+}
+
+/* The node's own group takes its steps. */
+static void goes_on(void)
+{
+    lone.zero_ms = lone.now_ms;
+    later(2);
+}
+
+static bool is_open(uint64_t number)
+{
+    return cross_is_open(self, &(struct try_id){FAR, 1, self->boot_nonce + number});
+}
+
+static void all_vote_and_then_all_are_told(void **state)
+{
+    (void)state;
+    begin();
+    ask(WRITE_THREE " {w 1}]");
+    said("link 101 to 1: FORWARD 1 flags=8001 left=75 txn.prepare flags=0 list=0 "
+         "rev=0 try=70.1.1 items=0,1,0\n"
+         "link 101 to 1: FORWARD 2 flags=8002 left=75 txn.prepare flags=0 list=0 "
+         "rev=0 try=70.1.1 items=0,1,0\n");
+    assert_true(is_open(1) && !is_open(2));
+    votes(2, VOTE_DONE);
+    said("");
+    votes(1, VOTE_DONE);
+    goes_on();
+    said("link 101 to 1: FORWARD 3 flags=8001 left=4950 txn.end flags=0 list=1 "
+         "rev=112 try=70.1.1\n"
+         "link 101 to 1: FORWARD 4 flags=8002 left=4950 txn.end flags=0 list=1 "
+         "rev=212 try=70.1.1\n");
+    assert_false(is_open(1));
+    votes(2, VOTE_DONE, .value = "two");
+    votes(1, VOTE_DONE, .value = "one");
+    goes_on();
+    said("link 101 to 1: FORWARD 5 flags=8001 left=4948 txn.end flags=0 list=0 "
+         "rev=0 try=70.1.1 {w 1}\n"
+         "link 101 to 1: FORWARD 6 flags=8002 left=4948 txn.end flags=0 list=0 "
+         "rev=0 try=70.1.1 {w 1}\n");
+    votes(1, VOTE_GONE, .replicas = 3);
+    votes(2, VOTE_GONE, .replicas = 2);
+    goes_on();
+    said("#1 {at [70 3 1 2 linearizable 0], replicas 1, ats [[70 3 1 2 linearizable "
+         "0] [1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0]], tries 1, "
+         "waited_ms 0, succeeded true, rev 3, results [{rev 3} {found true, rev 33, "
+         "value one} {found true, rev 33, value two}]}\n");
+}
+
+static void names_of_one_byte_count_like_any(void **state)
+{
+    (void)state;
+    begin();
+    ask("kv.txn [[[exists @70 = false] [lock l = 5]] [[del @70]] nil]");
+    ask("kv.txn [[[lock k = 4] [lock l = 5]] nil nil]");
+    ask("kv.txn [nil [[put a x] [put b x]] nil {one_slot true}]");
+    ask("kv.txn [[[exists a = true]] nil [[get b]] {one_slot true}]");
+    said("#1 BAD_REQUEST kv.txn: the lock \"l\" must have the slot of the first "
+         "compare; put it first. Nothing was changed\n"
+         "#2 BAD_REQUEST kv.txn: the lock \"l\" must have the slot of the first "
+         "compare; put it first. Nothing was changed\n"
+         "#3 CROSS_SLOT kv.txn: \"a\" (slot 15495) and \"b\" (slot 3300); all "
+         "keys must share one slot, give them the same {tag}\n"
+         "#4 CROSS_SLOT kv.txn: \"a\" (slot 15495) and \"b\" (slot 3300); all "
+         "keys must share one slot, give them the same {tag}\n");
+}
+
+static void a_lock_makes_it_step_back_and_begin_there(void **state)
+{
+    (void)state;
+    begin();
+    ask(WRITE_THREE "]");
+    from_now();
+    later(7);
+    votes(1, VOTE_DONE);
+    votes(2, VOTE_LOCKED);
+    said("link 101 to 1: FORWARD 3 flags=8001 left=75 txn.end flags=0 list=0 "
+         "rev=112 try=70.1.1\n"
+         "link 101 to 1: FORWARD 4 flags=8002 left=4943 txn.prepare flags=1 list=0 "
+         "rev=0 try=70.1.2 items=0,1,0\n");
+    votes(2, VOTE_DONE);
+    said("link 101 to 1: FORWARD 5 flags=8001 left=75 txn.prepare flags=0 list=0 "
+         "rev=0 try=70.1.2 items=0,1,0\n");
+    votes(1, VOTE_VOID);
+    later(10);
+    said("link 101 to 1: FORWARD 6 flags=8001 left=75 txn.end flags=0 list=0 "
+         "rev=112 try=70.1.2\n"
+         "link 101 to 1: FORWARD 7 flags=8002 left=75 txn.end flags=0 list=0 "
+         "rev=212 try=70.1.2\n"
+         "17 ms, link 101 to 1: FORWARD 8 flags=8001 left=4933 txn.prepare flags=1 "
+         "list=0 rev=0 try=70.1.3 items=0,1,0\n");
+    votes(1, VOTE_DONE);
+    votes(2, VOTE_DONE);
+    goes_on();
+    votes(1, VOTE_DONE, .value = "one");
+    votes(2, VOTE_DONE, .value = "two");
+    said("link 101 to 1: FORWARD 9 flags=8002 left=75 txn.prepare flags=0 list=0 "
+         "rev=0 try=70.1.3 items=0,1,0\n"
+         "link 101 to 1: FORWARD 10 flags=8001 left=4933 txn.end flags=0 list=1 "
+         "rev=112 try=70.1.3\n"
+         "link 101 to 1: FORWARD 11 flags=8002 left=4933 txn.end flags=0 list=1 "
+         "rev=212 try=70.1.3\n"
+         "#1 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] [1 111 7 "
+         "1 linearizable 0] [2 211 7 1 linearizable 0]], tries 3, waited_ms 17, "
+         "succeeded true, rev 3, results [{rev 3} {found true, rev 33, value one} "
+         "{found true, rev 33, value two}]}\n");
+}
+
+static void patience_doubles_up_to_a_bound(void **state)
+{
+    begin();
+    ask(WRITE_THREE " {deadline_ms 9000}]");
+    votes(1, VOTE_DONE);
+    for (int i = 0; i < 6; i++) {
+        group_id slow = i % 2 == 0 ? 2 : 1;
+        const char *last;
+
+        (void)state;
+        fails(slow, KV_ETIMEOUT, "slow");
+        later(10);
+        said_forget();
+        votes(slow, VOTE_DONE);
+        last = strstr(said_text, "left=");
+        assert_non_null(last);
+        assert_int_equal(strtoul(last + 5, NULL, 10), KV_MIN(200 << i, 1600) - 50);
+    }
+}
+
+static void a_refusal_ends_it_and_drops_all_parts(void **state)
+{
+    (void)state;
+    begin();
+    ask(WRITE_THREE "]");
+    from_now();
+    fails(1, KV_ETIMEOUT, "slow");
+    fails(2, KV_EBUSY, "full");
+    said("link 101 to 1: FORWARD 3 flags=8001 left=75 txn.end flags=0 list=0 rev=0 "
+         "try=70.1.1\n"
+         "link 101 to 1: FORWARD 4 flags=8002 left=75 txn.end flags=0 list=0 rev=0 "
+         "try=70.1.1\n"
+         "#1 BUSY full\n");
+    ask(WRITE_TWO " {deadline_ms 30}]");
+    from_now();
+    later(25);
+    fails(2, KV_ETIMEOUT, "slow");
+    later(10);
+    said("link 101 to 1: FORWARD 6 flags=8002 left=75 txn.end flags=0 list=0 rev=0 "
+         "try=70.1.2\n"
+         "35 ms, #2 TIMEOUT slow\n");
+    ask(WRITE_TWO " {deadline_ms 30}]");
+    from_now();
+    later(100);
+    said("65 ms, link 101 to 1: FORWARD 8 flags=8002 left=75 txn.end flags=0 list=0 "
+         "rev=0 try=70.1.3\n"
+         "65 ms, #3 TIMEOUT group 2 did not answer for its keys in time; nothing "
+         "was changed, see kvctl status\n");
+    ask(WRITE_TWO " {deadline_ms 30}]");
+    from_now();
+    lone.now_ms += 30;
+    votes(2, VOTE_LOCKED);
+    pass(0);
+    assert_non_null(strstr(
+        said_text, "#4 TIMEOUT group 70: the deadline passed while others used the "
+                   "transaction's keys; nothing was changed, try again\n"));
+}
+
+static void what_other_groups_found_decides(void **state)
+{
+    (void)state;
+    begin();
+    ask("kv.txn [[[exists @70 = false] [exists @2 = true]] [[put @2 a]] [[get @70]]]");
+    votes(2, VOTE_DONE, .is_false = true);
+    goes_on();
+    said("link 101 to 1: FORWARD 1 flags=8002 left=4950 txn.prepare flags=1 list=0 "
+         "rev=0 try=70.1.1 items=1,1,0\n"
+         "link 101 to 1: FORWARD 2 flags=8002 left=75 txn.end flags=0 list=0 "
+         "rev=212 try=70.1.1\n"
+         "#1 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] [2 211 7 "
+         "1 linearizable 0]], tries 1, waited_ms 0, succeeded false, rev 3, results "
+         "[{found false, rev 0, value nil}]}\n");
+    ask(WRITE_TWO " {fence [@70 5]}]");
+    votes(2, VOTE_FENCED);
+    goes_on();
+    said("link 101 to 1: FORWARD 3 flags=8002 left=4950 txn.prepare flags=1 list=0 "
+         "rev=0 try=70.1.2 items=0,1,0 {fence [k1 5]}\n"
+         "link 101 to 1: FORWARD 4 flags=8002 left=75 txn.end flags=0 list=0 "
+         "rev=212 try=70.1.2\n"
+         "#2 FENCED group 70: token 5 of the lock is not the newest that was seen "
+         "or is not held any more; take the lock again\n");
+    ask(WRITE_TWO "]");
+    votes(2, VOTE_DONE, .sum = {.code = KV_EOVERFLOW});
+    goes_on();
+    said("link 101 to 1: FORWARD 5 flags=8002 left=4950 txn.prepare flags=1 list=0 "
+         "rev=0 try=70.1.3 items=0,1,0\n"
+         "link 101 to 1: FORWARD 6 flags=8002 left=75 txn.end flags=0 list=0 "
+         "rev=212 try=70.1.3\n"
+         "#3 OVERFLOW the sum does not fit into 64 bits; nothing was changed\n");
+}
+
+static void a_decision_is_told_until_it_is_heard(void **state)
+{
+    (void)state;
+    begin();
+    ask(WRITE_TWO " {deadline_ms 30}]");
+    votes(2, VOTE_DONE);
+    goes_on();
+    from_now();
+    fails(2, KV_EBUSY, "later");
+    later(25);
+    fails(2, KV_EBUSY, "later");
+    later(15);
+    said("10 ms, link 101 to 1: FORWARD 3 flags=8002 left=14 txn.end flags=0 list=1 "
+         "rev=212 try=70.1.1\n"
+         "35 ms, link 101 to 1: FORWARD 4 flags=8002 left=950 txn.end flags=0 "
+         "list=1 rev=212 try=70.1.1\n"
+         "35 ms, #1 UNKNOWN the transaction is decided, and group 2 has not carried "
+         "out its part yet; it will, see kvctl status\n");
+    rpc_reply_txn(&clients.reply, 0, &(struct rpc_at){.group = 2, .node = 1}, true, 5,
+                  NULL, 0);
+    replied(clients.last[2]); /* Without a vote. */
+    later(10);
+    said("50 ms, link 101 to 1: FORWARD 5 flags=8002 left=950 txn.end flags=0 "
+         "list=1 rev=212 try=70.1.1\n");
+    votes(2, VOTE_DONE);
+    later(2000);
+    said("");
+}
+
+static void results_that_do_not_come_are_called_lost(void **state)
+{
+    (void)state;
+    begin();
+    ask(READ_TWO "]");
+    goes_on();
+    votes(2, VOTE_DONE);
+    goes_on();
+    from_now();
+    votes(2, VOTE_DONE);
+    said("#1 BUSY what the transaction read is lost; try again\n");
+    ask(WRITE_TWO "]");
+    votes(2, VOTE_DONE);
+    goes_on();
+    from_now();
+    votes(2, VOTE_GONE);
+    said("#2 UNKNOWN the transaction was carried out, but what it read is lost; "
+         "read the keys\n");
+}
+
+static void a_read_looks_twice_and_takes_locks_at_last(void **state)
+{
+    (void)state;
+    begin();
+    ask(READ_TWO "]");
+    goes_on();
+    votes(2, VOTE_DONE);
+    goes_on();
+    votes(2, VOTE_DONE, .value = "two");
+    said("link 101 to 1: FORWARD 1 flags=8002 left=4950 txn.read flags=0 list=0 "
+         "rev=0 items=1,1,0\n"
+         "link 101 to 1: FORWARD 2 flags=8002 left=4948 txn.read flags=0 list=1 "
+         "rev=211 items=1,1,0\n"
+         "#1 {at [70 2 1 2 linearizable 0], ats [[70 2 1 2 linearizable 0] [2 211 7 "
+         "1 linearizable 0]], tries 1, waited_ms 0, succeeded true, rev 2, results "
+         "[{found true, rev 33, value two}]}\n");
+    ask(READ_TWO "]");
+    for (int i = 0; i < 3; i++) {
+        goes_on();
+        votes(2, VOTE_DONE, .is_false = true);
+        goes_on();
+        votes(2, VOTE_CHANGED);
+    }
+    said("link 101 to 1: FORWARD 3 flags=8002 left=4950 txn.read flags=0 list=0 "
+         "rev=0 items=1,1,0\n"
+         "link 101 to 1: FORWARD 4 flags=8002 left=4948 txn.read flags=0 list=2 "
+         "rev=211 items=1,1,0\n"
+         "link 101 to 1: FORWARD 5 flags=8002 left=4946 txn.read flags=0 list=0 "
+         "rev=0 items=1,1,0\n"
+         "link 101 to 1: FORWARD 6 flags=8002 left=4944 txn.read flags=0 list=2 "
+         "rev=211 items=1,1,0\n"
+         "link 101 to 1: FORWARD 7 flags=8002 left=4942 txn.read flags=0 list=0 "
+         "rev=0 items=1,1,0\n"
+         "link 101 to 1: FORWARD 8 flags=8002 left=4940 txn.read flags=0 list=2 "
+         "rev=211 items=1,1,0\n"
+         "link 101 to 1: FORWARD 9 flags=8002 left=4938 txn.prepare flags=1 list=0 "
+         "rev=0 try=70.1.5 items=1,1,0\n");
+    votes(2, VOTE_DONE);
+    goes_on();
+    votes(2, VOTE_DONE, .value = "two");
+    said("link 101 to 1: FORWARD 10 flags=8002 left=4938 txn.end flags=0 list=1 "
+         "rev=212 try=70.1.5\n"
+         "#2 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] [2 211 7 "
+         "1 linearizable 0]], tries 4, waited_ms 12, succeeded true, rev 3, results "
+         "[{found true, rev 33, value two}]}\n");
+    ask(READ_TWO "]");
+    goes_on();
+    votes(2, VOTE_DONE);
+    goes_on();
+    from_now();
+    votes(2, VOTE_DONE, .sum = {.code = KV_ETOOLARGE});
+    said("#3 TOO_LARGE the transaction reads more than 2097152 bytes or 10000 "
+         "items, or replaces more than 16777216 bytes; nothing was changed\n");
+}
+
+static void a_decision_that_was_found_is_told_to_who_has_work(void **state)
+{
+    uint8_t members[2 * PART_MEMBER_BYTES];
+    struct part decision = {.list = RPC_TXN_ELSE,
+                            .members = kv_bytes(members, sizeof members)};
+
+    (void)state;
+    begin();
+    decision.id = (struct try_id){FAR, 1, self->boot_nonce + 9};
+    (void)part_member_put(
+        part_member_put(members, &(struct part_member){1, 41, 1 << RPC_TXN_THEN}),
+        &(struct part_member){2, 42, 1 << RPC_TXN_ELSE});
+    assert_int_equal(cross_resume(self, &decision), 0);
+    assert_int_equal(cross_resume(self, &decision), 0);
+    assert_int_equal(cross_deadline_ms(self), self->now_ms);
+    turn();
+    said("link 101 to 1: FORWARD 1 flags=8002 left=950 txn.end flags=0 list=2 "
+         "rev=42 try=70.1.9\n");
+    fails(2, KV_EBUSY, "later");
+    later(4);
+    decision.id.number++;
+    assert_int_equal(cross_resume(self, &decision), 0);
+    turn();
+    fails(2, KV_EBUSY, "later");
+    later(10); /* Each has its own pause. */
+    said("link 101 to 1: FORWARD 2 flags=8002 left=950 txn.end flags=0 list=2 "
+         "rev=42 try=70.1.10\n"
+         "10 ms, link 101 to 1: FORWARD 3 flags=8002 left=950 txn.end flags=0 "
+         "list=2 rev=42 try=70.1.9\n"
+         "14 ms, link 101 to 1: FORWARD 4 flags=8002 left=950 txn.end flags=0 "
+         "list=2 rev=42 try=70.1.10\n");
+    decision.id.group = 2; /* Its next leader will find it. */
+    assert_int_equal(cross_resume(self, &decision), 0);
+    turn();
+    said("");
+}
+
+static void tries_of_older_terms_are_known(void **state)
+{
+    (void)state;
+    begin();
+    assert_false(cross_is_outdated(self, &(struct try_id){2, 1, 1}));
+    cross_term_heard(self, 2, 5);
+    cross_term_heard(self, 2, 3);
+    assert_true(cross_is_outdated(self, &(struct try_id){2, 4, 1}));
+    assert_false(cross_is_outdated(self, &(struct try_id){2, 5, 1}));
+    assert_false(cross_is_outdated(self, &(struct try_id){1, 4, 1}));
+}
+
+static void only_a_plain_read_goes_without_an_entry(void **state)
+{
+    static const char *const options[] = {
+        "{}", "{w 1}", "{idem i, stamp 1700000101000}", "{fence [@70 1]}"};
+    char text[160];
+
+    (void)state;
+    begin();
+    for (size_t i = 0; i < KV_ARRAY_COUNT(options); i++) {
+        (void)snprintf(text, sizeof text, READ_TWO " %s]", options[i]);
+        ask(text);
+        assert_non_null(strstr(said_text, i == 0 ? " txn.read " : " txn.prepare "));
+        said_forget();
+    }
+}
+
+static void a_repeated_transaction_drops_its_parts(void **state)
+{
+    (void)state;
+    begin();
+    for (int i = 0; i < 2; i++) {
+        from_now();
+        ask(WRITE_TWO " {idem i, stamp 1700000101000}]");
+        votes(2, VOTE_DONE);
+        goes_on();
+        votes(2, VOTE_DONE, .value = "two");
+    }
+    assert_non_null(strstr(said_text, "txn.end flags=0 list=0 rev=212 try=70.1.2\n"));
+    assert_null(strstr(said_text, "list=1"));
+    assert_non_null(strstr(said_text, ", repeated true, "));
+    assert_non_null(strstr(said_text, "succeeded true, rev 3, results []}\n"));
+}
+
+static void a_group_that_does_not_count_its_replicas_has_one(void **state)
+{
+    (void)state;
+    begin();
+    ask(WRITE_TWO " {w 1}]");
+    votes(2, VOTE_DONE);
+    goes_on();
+    votes(2, VOTE_DONE, .value = "two");
+    goes_on();
+    from_now();
+    fails(2, KV_EBUSY, "later");
+    said("#1 {at [70 3 1 2 linearizable 0], replicas 1, ats [[70 3 1 2 linearizable "
+         "0] [2 211 7 1 linearizable 0]], tries 1, waited_ms 0, succeeded true, rev "
+         "3, results [{rev 3} {found true, rev 33, value two}]}\n");
+}
+
+static uint32_t fails_in; /* Allocations while a frame is taken. */
+
+static bool malloc_fails(void)
+{
+    return lone.is_reading && fails_in > 0 && --fails_in == 0;
+}
+
+/* Group 2 has carried out a del, an incr and a get of `bytes` bytes. */
+static void has_results(size_t bytes)
+{
+    static char value[4096];
+    struct rpc_at at = at_of(2);
+    struct rpc_txn_result got[] = {
+        {.verb = RPC_TXN_DEL, .deleted = true, .rev = 31},
+        {.verb = RPC_TXN_INCR, .number = -8, .rev = 32},
+        {.verb = RPC_TXN_GET,
+         .found = true,
+         .rev = 33,
+         .value = kv_bytes(memset(value, 'v', sizeof value), bytes)}};
+    uint8_t room[PART_VOTE_BYTES];
+    struct rpc_txn_more more = {.vote = vote_encode(&(struct vote){0}, room)};
+
+    rpc_reply_txn_more(&clients.reply, 0, &at, true, at.rev, got, 3, &more);
+    replied(clients.last[2]);
+}
+
+static void results_of_another_group_are_whole_or_called_lost(void **state)
+{
+    static const char txn[] =
+        "kv.txn [nil [[get @70] [del @2] [get @70] [incr @2 3] [get @2]] nil]";
+    bool has_failed = true;
+    uint32_t lost = 0;
+
+    (void)state;
+    begin();
+    for (uint32_t nth = 0; has_failed; nth++) {
+        ask(txn);
+        votes(2, VOTE_DONE);
+        goes_on();
+        from_now();
+        fails_in = nth;
+        has_results(nth == 0 ? 2 : 4096);
+        has_failed = fails_in == 0;
+        fails_in = 0;
+        if (nth == 0) {
+            said("#1 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] "
+                 "[2 211 7 1 linearizable 0]], tries 1, waited_ms 0, succeeded "
+                 "true, rev 3, results [{found false, rev 0, value nil} {deleted "
+                 "true, rev 31} {found false, rev 0, value nil} {value -8, rev 32} "
+                 "{found true, rev 33, value vv}]}\n");
+            continue;
+        }
+        later(10);
+        if (strstr(said_text, "txn.end") != NULL) { /* It was not heard. */
+            has_results(4096);
+        }
+        if (strstr(said_text, "value <4096 bytes>}]}\n") == NULL) {
+            assert_non_null(strstr(said_text, " UNKNOWN the transaction was carried "
+                                              "out, but what it read is lost"));
+            lost++;
+        }
+    }
+    assert_true(lost > 0);
+}
+
+static void say_outcome(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    (void)n;
+    say("%s: %s %.*s\n", (const char *)owner, kv_err_name(reply->error),
+        TEXT(reply->error_detail));
+}
+
+static void own_request(char *name, const char *text)
+{
+    struct request *req;
+
+    request_pack(&lone.body, text);
+    assert_int_equal(request_new(self->requests, buf_bytes(&lone.body), &req), 0);
+    buf_reset(&lone.body);
+    req->origin = REQ_FROM_INTERNAL;
+    req->on_done = say_outcome;
+    req->owner = name;
+    node_request(self, req);
+    turn();
+}
+
+static void at_the_nodes_end_only_a_decided_write_is_unknown(void **state)
+{
+    static char names[][16] = {"decided", "voting", "reading"};
+
+    (void)state;
+    begin();
+    own_request(names[0], WRITE_TWO "]");
+    votes(2, VOTE_DONE);
+    goes_on();
+    own_request(names[1], WRITE_TWO "]");
+    own_request(names[2], READ_TWO "]");
+    from_now();
+    stop();
+    said("reading: KV_ENOLEADER the node has stopped\n"
+         "voting: KV_ENOLEADER the node has stopped\n"
+         "decided: KV_EUNKNOWN the node has stopped\n");
+}
+
+static void numbered_keys_wait_for_their_level(void **state)
+{
+    (void)state;
+    lone.map.level = LEVEL_PATTERNS - 1;
+    led();
+    ask("kv.add [% v]");
+    passed_on(0, 100, "kv.add [% v]");
+    said("#1 BAD_REQUEST numbered keys need feature level 8, the cluster has 7; "
+         "run: kvctl cluster upgrade\n"
+         "link 1 to 3: REPLY 2 KV_ENOLEADER this node has not heard of the "
+         "cluster's feature level yet\n");
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        STORY(all_vote_and_then_all_are_told),
+        STORY(names_of_one_byte_count_like_any),
+        STORY(a_lock_makes_it_step_back_and_begin_there),
+        STORY(patience_doubles_up_to_a_bound),
+        STORY(a_refusal_ends_it_and_drops_all_parts),
+        STORY(what_other_groups_found_decides),
+        STORY(a_decision_is_told_until_it_is_heard),
+        STORY(results_that_do_not_come_are_called_lost),
+        STORY(a_read_looks_twice_and_takes_locks_at_last),
+        STORY(a_decision_that_was_found_is_told_to_who_has_work),
+        STORY(tries_of_older_terms_are_known),
+        STORY(only_a_plain_read_goes_without_an_entry),
+        STORY(a_repeated_transaction_drops_its_parts),
+        STORY(a_group_that_does_not_count_its_replicas_has_one),
+        STORY(results_of_another_group_are_whole_or_called_lost),
+        STORY(at_the_nodes_end_only_a_decided_write_is_unknown),
+        STORY(numbered_keys_wait_for_their_level),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/cross_steps", tests, NULL, NULL);
+}

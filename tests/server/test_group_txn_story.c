@@ -1,0 +1,411 @@
+/* tests/server/test_group_txn_story.c - one group's share in transactions over
+ * groups: each answer, and when its leader asks, tells and forgets. */
+#include "tests/server/group_story.h"
+
+static struct request *question(struct try_id id)
+{
+    return part(RPC_TXN_ASK, (struct part){.id = id, .members = members()}, NULL);
+}
+
+static struct request *look(enum rpc_txn_list list, uint64_t rev, const char *words)
+{
+    return part(RPC_TXN_READ, (struct part){.list = list, .rev = rev}, words);
+}
+
+static void told(uint64_t number)
+{
+    struct try_id id = own_try(number);
+
+    fake_turn_begin(me);
+    group_cross_told(me->group, &id);
+    settle();
+}
+
+static void doubt(void)
+{
+    fake_turn_begin(me);
+    group_cross_doubt(me->group);
+    settle();
+}
+
+static void what_is_no_part_is_refused(void **state)
+{
+    (void)state;
+    ask(request_of(RPC_TXN_PREPARE, "", "nonsense"));
+    ask(part(RPC_TXN_PREPARE, (struct part){.members = members()}, "pa1"));
+    ask(prepare(1, 0, NULL));
+    ask(decide(1, NULL));
+    ask(part(RPC_TXN_END, (struct part){0}, "pa1"));
+    ask(part(RPC_TXN_ASK, (struct part){0}, "ga."));
+    ask(look(RPC_TXN_THEN, 1003, NULL));
+    ask(look(RPC_TXN_THEN, 1003, "pa1 gb."));
+    ask(look(RPC_TXN_ELSE, 1003, "ga. els gb. ic."));
+    expect("#1 BAD_REQUEST txn.prepare: this is no part of a transaction\n"
+           "#2 BAD_REQUEST txn.prepare: this is no part of a transaction\n"
+           "#3 BAD_REQUEST txn.prepare: this is no part of a transaction\n"
+           "#4 BAD_REQUEST txn.decide: this is no part of a transaction\n"
+           "#5 BAD_REQUEST txn.end: this is no part of a transaction\n"
+           "#6 BAD_REQUEST txn.ask: this is no part of a transaction\n"
+           "#7 BAD_REQUEST txn.read: this is no part of a transaction\n"
+           "#8 BAD_REQUEST txn.read: this is no part of a transaction\n"
+           "#9 BAD_REQUEST txn.read: this is no part of a transaction");
+    me->node->map.level = LEVEL_CROSS - 1;
+    ask(prepare(1, 0, "pa1"));
+    expect("#10 NO_LEADER this node has not heard of the cluster's feature level yet");
+}
+
+static void a_part_is_read_in_two_rounds(void **state)
+{
+    (void)state;
+    ask(put("a", "1"));
+    ask(put("b", "22"));
+    forget();
+    ask(look(RPC_TXN_COMPARES, 0, "?a1 pb3"));
+    ask(look(RPC_TXN_COMPARES, 0, "?a2 gb."));
+    ask(look(RPC_TXN_THEN, 1005, "?a2 gb. els pa3"));
+    ask(look(RPC_TXN_ELSE, 1005, "?a1 pb3 els ga. gc."));
+    expect("#3 at 1005 done succeeded\n"
+           "#4 at 1005 done\n"
+           "#5 at 1005 done then_bytes=2 [1005 22]\n"
+           "#6 at 1005 done then_bytes=1 [1004 1] [0]\n"
+           "= reads+4 served+3");
+    ask(look(RPC_TXN_THEN, 1004, "gb."));
+    ask(look(RPC_TXN_THEN, 1004, "ga."));
+    ask(look(RPC_TXN_THEN, 1005, "ga. gF."));
+    ask(look(RPC_TXN_THEN, 1005, "gF. ga."));
+    expect("#7 at 1005 changed\n"
+           "#8 at 1005 done then_bytes=1 [1004 1]\n"
+           "#9 back in 10\n"
+           "#10 back in 10\n"
+           "= reads+4 served+1");
+    ask(txn("?a1 gb. els ga."));
+    ask(txn("?a2 gb. els ga."));
+    expect("#11 at 1005 succeeded [1005 22]\n"
+           "#12 at 1005 [1004 1]\n"
+           "= reads+2 served+3");
+}
+
+static void what_cannot_be_read_is_told(void **state)
+{
+    (void)state;
+    ask(starved(txn("ga.")));
+    around.rows_code = KV_ENOMEM;
+    ask(txn("?a1 gb."));
+    ask(txn("gb."));
+    ask(question(own_try(1)));
+    expect("#1 BUSY no memory for what the transaction reads; try again\n"
+           "#2 BUSY no memory for what the transaction reads; try again\n"
+           "#3 BUSY no memory for what the transaction reads; try again\n"
+           "#4 BUSY no memory for what the transaction reads; try again\n"
+           "= reads+4");
+    around.rows_code = KV_EDAMAGED;
+    around.state_waits = true;
+    ask(txn("gb."));
+    expect("#5 DAMAGED group 1: node 3 cannot read its copy of a key; another "
+           "replica will take over, try again\n"
+           "error group=1 is=state_lost why=\"a row of the state failed its "
+           "checksum: this replica serves again when it has a snapshot\"\n"
+           "= reads+1 state_lost");
+}
+
+static void a_read_of_too_much_is_refused(void **state)
+{
+    static const uint8_t large[KV_VALUE_BYTES_MAX];
+    struct request *req = put("a", NULL);
+
+    (void)state;
+    me->group->options.limits.serve_bytes_max = SIZE_MAX;
+    req->rpc.value = kv_bytes(large, sizeof large);
+    ask(req);
+    forget();
+    ask(txn("ga. ga. ga. ga."));
+    ask(look(RPC_TXN_THEN, 1004, "ga. ga. ga. ga."));
+    me->node->served_bytes = 0;
+    expect("#2 TOO_LARGE the transaction is too large\n"
+           "#3 at 1004 done then_bytes=2097152 KV_ETOOLARGE\n"
+           "= reads+2");
+}
+
+static void a_try_is_void_unless_it_is_open_or_decided(void **state)
+{
+    (void)state;
+    ask(decide(1, "pa1"));
+    ask(question(own_try(1)));
+    ask(question(own_try(2)));
+    expect("1004 TXN_DECIDE\n"
+           "#1 at 1004 done succeeded [1004]\n"
+           "#2 at 1004 done\n"
+           "#3 at 1004 void\n"
+           "= proposals+1 reads+2 txn_decisions:1");
+    around.is_open = true;
+    ask(question(own_try(2)));
+    ask(question((struct try_id){FAKE_GROUP, 1, 2})); /* Not of this term. */
+    expect("#4 at 1004 done\n"
+           "#5 at 1004 void\n"
+           "= reads+2 txn_decisions:1");
+}
+
+static void no_try_is_void_while_a_decision_is_in_doubt(void **state)
+{
+    (void)state;
+    around.net_waits = true;
+    ask(question(own_try(2)));
+    ask(decide(1, "pa1"));
+    doubt();
+    expect("= proposals+1 waiting:2");
+    net_goes_on();
+    ask(question(own_try(2)));
+    expect("#1 at 1003 done\n"
+           "1004 TXN_DECIDE\n"
+           "#2 at 1004 done succeeded [1004]\n"
+           "tells decision 1\n"
+           "#3 at 1004 void\n"
+           "= reads+2 txn_decisions:1");
+}
+
+static void a_part_that_stays_asks_until_it_is_void(void **state)
+{
+    (void)state;
+    ask(prepare(4, 0, "?a1 pb2 els ga."));
+    pass(500);
+    expect("1004 TXN_PREPARE\n"
+           "#1 at 1004 done\n"
+           "+100 asks group 7 txn.ask within 1000: try 4, part 1/1004\n"
+           "= proposals+1 txn_asked+1 txn_open:1");
+    answer(VOTE_DONE);
+    pass(100);
+    answer_none();
+    pass(100);
+    expect("group 7 is in term 6\n"
+           "+100 asks group 7 txn.ask within 1000: try 4, part 1/1004\n"
+           "+200 asks group 7 txn.ask within 1000: try 4, part 1/1004\n"
+           "= txn_asked+2 txn_open:1");
+    answer(VOTE_VOID);
+    pass(2000);
+    expect("group 7 is in term 6\n"
+           "1005 TXN_END");
+}
+
+static void each_part_asks_in_its_own_time(void **state)
+{
+    (void)state;
+    ask(prepare(4, 0, "pa1"));
+    pass(30);
+    ask(prepare(5, 0, "pb1"));
+    pass(200);
+    expect("1004 TXN_PREPARE\n"
+           "#1 at 1004 done succeeded\n"
+           "+30 1005 TXN_PREPARE\n"
+           "+30 #2 at 1005 done succeeded\n"
+           "+100 asks group 7 txn.ask within 1000: try 4, part 1/1004\n"
+           "+130 asks group 7 txn.ask within 1000: try 5, part 1/1005\n"
+           "= proposals+2 txn_asked+2 txn_open:2");
+    /* The answer is about a part that has gone, though its try has another one. */
+    ask(end(4, 0));
+    ask(prepare(4, 0, "pa1"));
+    answer(VOTE_VOID);
+    ask(end(5, 1005));
+    answer(VOTE_VOID);
+    pass(100);
+    expect("1006 TXN_END\n"
+           "#3 at 1006 done\n"
+           "1007 TXN_PREPARE\n"
+           "#4 at 1007 done succeeded\n"
+           "group 7 is in term 6\n"
+           "1008 TXN_END\n"
+           "#5 at 1008 done [1008]\n"
+           "group 7 is in term 6\n"
+           "+100 asks group 7 txn.ask within 1000: try 4, part 1/1007\n"
+           "= proposals+3 txn_asked+1 txn_open:1");
+}
+
+static void an_end_that_is_not_heard_is_proposed_again(void **state)
+{
+    (void)state;
+    ask(prepare(4, 0, "pa1"));
+    pass(100);
+    forget();
+    around.net_waits = true;
+    answer(VOTE_VOID);
+    pass(199);
+    net_goes_on();
+    expect("group 7 is in term 6\n"
+           "+199 1005 TXN_END\n"
+           "+199 1006 TXN_END");
+}
+
+static void a_part_that_has_waited_asks_sooner(void **state)
+{
+    (void)state;
+    ask(prepare(4, 0, "pa1"));
+    ask(prepare(5, PART_ALONE, "pa2"));
+    pass(60);
+    forget();
+    ask(end(4, 0));
+    pass(50);
+    expect("1005 TXN_END\n"
+           "#3 at 1005 done\n"
+           "1006 TXN_PREPARE\n"
+           "#2 at 1006 done succeeded\n"
+           "+40 asks group 7 txn.ask within 1000: try 5, part 1/1006\n"
+           "= proposals+2 txn_asked+1 txn_open:1");
+}
+
+static void only_a_leader_asks_and_a_new_one_at_once(void **state)
+{
+    (void)state;
+    ask(prepare(4, 0, "pa1"));
+    ask(decide(9, "pb1"));
+    look_at(2);
+    pass(1000);
+    expect("= txn_open:1 txn_decisions:1");
+    hand_over(2);
+    expect("asks group 7 txn.ask within 1000: try 4, part 1/1004\n"
+           "tells decision 9\n"
+           "= elections_won+1 elections_asked+1 txn_asked+1 txn_open:1 "
+           "txn_decisions:1");
+}
+
+static void a_stale_token_gets_no_vote(void **state)
+{
+    (void)state;
+    ask(fenced(FOREIGN, 50, put("a", "1")));
+    forget();
+    ask(fenced(FOREIGN, 49, prepare(4, 0, "pa2")));
+    ask(fenced(FOREIGN, 49, decide(5, "pa2")));
+    ask(end(4, 0));
+    expect("1005 TXN_PREPARE\n"
+           "#2 at 1005 fenced\n"
+           "1006 TXN_DECIDE\n"
+           "#3 FENCED group 1: token 49 of the lock is not the newest that was seen "
+           "or is not held any more; take the lock again\n"
+           "1007 TXN_END\n"
+           "#4 at 1007 gone\n"
+           "= proposals+3");
+}
+
+static void a_group_prepares_only_so_many_parts(void **state)
+{
+    (void)state;
+    usual_steps();
+    for (uint64_t i = 1; i <= TXN_LOCKS_PARTS_MAX; i++) {
+        queue(prepare(i, 0, "ga."));
+    }
+    settle();
+    forget();
+    ask(prepare(5000, 0, "ga."));
+    expect("2028 TXN_PREPARE\n"
+           "#1025 BUSY group 1: too many transactions over groups are under way; "
+           "nothing was changed, try again\n"
+           "= proposals+1 busy+1 txn_open:1024");
+}
+
+static void decisions_are_told_when_in_doubt_and_until_that_works(void **state)
+{
+    (void)state;
+    ask(decide(1, "pa1"));
+    ask(decide(2, "pb1"));
+    ask(decide(3, "pc1"));
+    forget();
+    pass(3000);
+    expect("= txn_decisions:3");
+    doubt();
+    pass(3000);
+    expect("tells decision 1\n"
+           "tells decision 2\n"
+           "tells decision 3\n"
+           "= txn_decisions:3");
+    around.resume_code = KV_ENOMEM;
+    doubt();
+    pass(1500);
+    around.resume_code = 0;
+    pass(3000);
+    expect("tells decision 1\n"
+           "+1000 tells decision 1\n"
+           "+2000 tells decision 1\n"
+           "+2000 tells decision 2\n"
+           "+2000 tells decision 3\n"
+           "= txn_decisions:3");
+    around.rows_code = KV_EDAMAGED;
+    around.state_waits = true;
+    doubt();
+    expect("error group=1 is=state_lost why=\"a row of the state failed its "
+           "checksum: this replica serves again when it has a snapshot\"\n"
+           "= txn_decisions:3 state_lost");
+}
+
+static void decisions_are_forgotten_a_second_after_the_first_was_heard(void **state)
+{
+    (void)state;
+    usual_steps();
+    for (uint64_t i = 1; i <= 4; i++) {
+        ask(decide(i, "pa1"));
+    }
+    forget();
+    told(1);
+    pass(400);
+    told(2);
+    pass(1000);
+    expect("+1000 1008 TXN_FORGET\n"
+           "= txn_decisions:2");
+    told(3);
+    pass(3000);
+    expect("+600 1009 TXN_FORGET\n"
+           "= txn_decisions:1");
+    /* What it has heard in an older term counts no more. */
+    told(4);
+    hand_over(2);
+    told(4);
+    hand_over(3);
+    pass(3000);
+    expect("tells decision 4\n"
+           "= elections_won+1 elections_asked+1 txn_decisions:1");
+}
+
+static void a_full_list_of_decisions_is_forgotten_at_once(void **state)
+{
+    uint32_t most = portion(PART_FORGET_MAX);
+    struct group_stats stats;
+
+    (void)state;
+    for (uint64_t i = 1; i <= most + 1; i++) {
+        queue(decide(i, "pa1"));
+    }
+    settle();
+    for (uint64_t i = 1; i <= most; i++) {
+        told(i);
+        group_stats_get(me->group, &stats);
+        assert_int_equal(stats.txn_decisions, i < most ? most + 1 : 1);
+    }
+}
+
+static void what_could_not_be_forgotten_is_told_again(void **state)
+{
+    (void)state;
+    usual_steps();
+    ask(decide(1, "pa1"));
+    told(1);
+    forget();
+    around.net_waits = true;
+    assert_int_equal(group_transfer(me->group, 2), 0);
+    pass(3000);
+    expect("+2000 tells decision 1\n"
+           "= txn_decisions:1");
+}
+
+STORIES_MAIN("server/group_cross_story", STORY(what_is_no_part_is_refused),
+             STORY(a_part_is_read_in_two_rounds), STORY(what_cannot_be_read_is_told),
+             STORY(a_read_of_too_much_is_refused),
+             STORY(a_try_is_void_unless_it_is_open_or_decided),
+             STORY(no_try_is_void_while_a_decision_is_in_doubt),
+             STORY(a_part_that_stays_asks_until_it_is_void),
+             STORY(each_part_asks_in_its_own_time),
+             STORY(an_end_that_is_not_heard_is_proposed_again),
+             STORY(a_part_that_has_waited_asks_sooner),
+             STORY(only_a_leader_asks_and_a_new_one_at_once),
+             STORY(a_stale_token_gets_no_vote),
+             STORY(a_group_prepares_only_so_many_parts),
+             STORY(decisions_are_told_when_in_doubt_and_until_that_works),
+             STORY(decisions_are_forgotten_a_second_after_the_first_was_heard),
+             STORY(a_full_list_of_decisions_is_forgotten_at_once),
+             STORY(what_could_not_be_forgotten_is_told_again))

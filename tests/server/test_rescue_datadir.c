@@ -1,0 +1,374 @@
+/* tests/server/test_rescue_datadir.c - a rescue's plan is carried out on a folder: what
+ * its logs get, entry by entry, and each refusal. */
+#include "raft/record.h"
+#include "server/cluster/rescue_report.h"
+#include "server/apply/command.h"
+#include "server/apply/initial_rev.h"
+#include "server/cluster/rescue.h"
+#include "tests/lib/fault_malloc.h"
+#include "tests/server/lone.h"
+
+#undef STORY
+#define STORY(name) cmocka_unit_test_setup_teardown(name, begin, end)
+
+static const uint64_t wall_ms = 1800000000000;
+
+static struct refound_plan *plan;
+static struct store *store;
+static uint32_t fails_in;
+
+static bool malloc_fails(void)
+{
+    return fails_in > 0 && --fails_in == 0;
+}
+
+/* The log gets an entry of term 3; the replica has heard of term 5. */
+static void log_gets(group_id group, uint8_t type, struct kv_bytes payload)
+{
+    static uint8_t bytes[4096];
+    struct kv_bytes record = kv_bytes(bytes, raft_record_bytes(payload.len));
+    struct raft_entry e = {.type = type, .time_ms = 900, .payload = payload};
+    struct log_write write = {group, true, 5, 1, &record, 1, .urgent = false};
+    struct log_state log;
+
+    assert_true(record.len <= sizeof bytes);
+    assert_int_equal(store->ops->log_load(store, group, &log), 0);
+    write.first_index = log.last.pos.index + 1;
+    e.pos = (struct raft_pos){.index = write.first_index, .term = 3};
+    e.hash = raft_entry_hash(log.last.hash, &e);
+    raft_record_encode(&e, bytes);
+    assert_int_equal(store->ops->log_write(store, &write, 1), 0);
+}
+
+static void log_begins(group_id group)
+{
+    struct raft_config config = {.voters_count = 3, .voters = {1, 2, 3}};
+    uint8_t bytes[RAFT_CONFIG_BYTES_MAX];
+
+    log_gets(group, RAFT_ENTRY_CONFIG,
+             kv_bytes(bytes, raft_config_encode(&config, bytes)));
+}
+
+static void meta_gets_map(uint64_t replaced, uint64_t epoch)
+{
+    static uint8_t bytes[2048];
+    struct command c = {
+        .kind = COMMAND_MAP_SET, .epoch = epoch, .epoch_replaced = replaced};
+
+    lone.map.epoch = epoch;
+    map_encode(&lone.body, &lone.map);
+    c.map = buf_bytes(&lone.body);
+    assert_true(command_bytes(&c) <= sizeof bytes);
+    command_encode(&c, bytes);
+    log_gets(NODE_META_GROUP, RAFT_ENTRY_COMMAND, kv_bytes(bytes, command_bytes(&c)));
+    buf_reset(&lone.body);
+}
+
+/* The plan lets the log go on as it is now, in term 6. */
+static struct refound_group *goes_on(group_id group, uint32_t node)
+{
+    struct refound_group *g = &plan->groups[plan->groups_count++];
+    struct report_log log;
+
+    assert_int_equal(report_log_read(store, group, &log), 0);
+    *g = (struct refound_group){group,        node, false, log.end.pos,
+                                log.end.hash, 6,    2,     {2, 3}};
+    return g;
+}
+
+static void begins_anew(group_id group)
+{
+    plan->groups[plan->groups_count++] =
+        (struct refound_group){.id = group, .node = SELF, .is_new = true};
+}
+
+/* Node 1 is lost. Here are logs of `meta` and group 1. */
+static int begin(void **state)
+{
+    int rc = lone_begin(state);
+
+    store = mem_store_base(lone.store);
+    disk_is_formed(false);
+    log_begins(NODE_META_GROUP);
+    log_begins(1);
+    meta_gets_map(0, EPOCH);
+    plan = kv_mem_zalloc(sizeof *plan);
+    assert_non_null(plan);
+    plan->cluster = CLUSTER;
+    plan->map = lone.map;
+    plan->lost[plan->lost_count++] = 1;
+    plan->left[plan->left_count++] = (struct store_peer){SELF, 0xd2};
+    plan->left[plan->left_count++] = (struct store_peer){3, 0xd3};
+    return rc;
+}
+
+static int end(void **state)
+{
+    kv_mem_free(plan);
+    return lone_end(state);
+}
+
+static void say_entry(struct kv_bytes record, uint64_t *io_hash)
+{
+    struct raft_config config;
+    struct raft_entry e;
+    struct command c;
+
+    assert_int_equal(raft_record_decode(record, &e), 0);
+    assert_int_equal(e.hash, raft_entry_hash(*io_hash, &e));
+    *io_hash = e.hash;
+    if (e.pos.term == 3) {
+        return;
+    }
+    say("  %llu of term %llu at %llu:", LLU(e.pos.index), LLU(e.pos.term),
+        LLU(e.time_ms));
+    if (e.type == RAFT_ENTRY_CONFIG) {
+        assert_int_equal(raft_config_decode(e.payload, &config), 0);
+        say_list("voters", config.voters, config.voters_count);
+    } else {
+        assert_int_equal(command_decode(e.payload, &c), 0);
+        assert_int_equal(c.kind, COMMAND_REFOUND);
+        assert_int_equal(c.rev_least, founding_rev(wall_ms));
+        say(" REFOUND");
+    }
+    say("\n");
+}
+
+/* What it has beyond the entries of log_gets(). */
+static void say_raft_log(group_id group)
+{
+    struct log_state log;
+    uint64_t hash = 0;
+
+    assert_int_equal(store->ops->log_load(store, group, &log), 0);
+    say("group %u term=%llu vote=%u\n", group, LLU(log.term), log.vote);
+    for (raft_index i = 1; i <= log.last.pos.index; i++) {
+        struct kv_bytes *records;
+        uint32_t count;
+
+        assert_int_equal(store->ops->log_read(store, group, i, i + 1, 4096, &lone.arena,
+                                              &records, &count),
+                         0);
+        say_entry(records[0], &hash);
+    }
+}
+
+static void carry_out(void)
+{
+    char text[REFOUND_TEXT_BYTES] = "untouched";
+    int rc = refound_carry_out(store, plan, wall_ms, text);
+
+    say("%s: %s\n", rc == 0 ? "done" : kv_err_name(rc), text);
+}
+
+static uint64_t noted_epoch(void)
+{
+    struct kv_bytes note;
+    int rc = refound_note_read(store, &lone.arena, &note);
+
+    if (rc == KV_ENOTFOUND) {
+        return 0;
+    }
+    assert_int_equal(rc, 0);
+    assert_int_equal(map_decode(note, &lone.arena, &lone.told), 0);
+    return lone.told.epoch;
+}
+
+#define READY(count)                                                                \
+    "done: node 2 is ready, " #count " of its logs go on. Start it once all nodes " \
+    "that are left have carried out the plan\n"
+
+static void plan_has_each_kind(void)
+{
+    (void)goes_on(NODE_META_GROUP, SELF);
+    (void)goes_on(2, 3);
+    (void)goes_on(1, SELF);
+    begins_anew(FAR);
+}
+
+static void each_kind_is_continued(void)
+{
+    said_forget();
+    say_raft_log(NODE_META_GROUP);
+    say_raft_log(1);
+    say_raft_log(2);
+    say_raft_log(FAR);
+    said("group 0 term=6 vote=2\n"
+         "  3 of term 6 at 900: voters=[2 3]\n"
+         "group 1 term=6 vote=2\n"
+         "  2 of term 6 at 900: voters=[2 3]\n"
+         "  3 of term 6 at 900: REFOUND\n"
+         "group 2 term=0 vote=0\n"
+         "group 70 term=1 vote=2\n"
+         "  1 of term 1 at 1800000000000: voters=[2]\n");
+    assert_int_equal(noted_epoch(), EPOCH + REFOUND_STEP);
+    assert_int_equal(lone.told.next, 30 + REFOUND_STEP + 1);
+}
+
+static void logs_go_on_once_even_on_a_full_disk(void **state)
+{
+    (void)state;
+    plan_has_each_kind();
+    mem_store_full(lone.store, true);
+    carry_out();
+    carry_out();
+    said(READY(3) READY(0));
+    each_kind_is_continued();
+}
+
+static void a_write_that_fails_is_made_up_for(void **state)
+{
+    (void)state;
+    plan_has_each_kind();
+    for (uint32_t nth = 1; nth <= 2; nth++) {
+        mem_store_fail(lone.store, nth, KV_EIO, false);
+        carry_out();
+    }
+    assert_int_equal(noted_epoch(), EPOCH + REFOUND_STEP); /* The map comes first. */
+    carry_out();
+    said("KV_EIO: \n"
+         "KV_EIO: \n"
+         "done: node 2 is ready, 3 of its logs go on. Start it once all nodes that "
+         "are left have carried out the plan\n");
+    each_kind_is_continued();
+}
+
+static void without_memory_no_log_is_touched(void **state)
+{
+    char text[REFOUND_TEXT_BYTES];
+
+    (void)state;
+    (void)goes_on(1, SELF);
+    for (uint32_t nth = 1; nth <= 8; nth++) { /* Later ones are the disk's. */
+        int rc;
+
+        fails_in = nth;
+        rc = refound_carry_out(store, plan, wall_ms, text);
+        assert_int_equal(fails_in, 0);
+        assert_int_equal(rc, KV_ENOMEM);
+        assert_string_equal(text, "");
+        say_raft_log(1);
+        said("group 1 term=5 vote=1\n");
+    }
+}
+
+static void a_replica_that_was_given_away_begins_anew_behind_its_log(void **state)
+{
+    struct state_meta meta = {.config = {.voters_count = 3, .voters = {1, 2, 3}},
+                              .config_index = 1};
+    struct report_log log;
+
+    (void)state;
+    log_begins(1);
+    assert_int_equal(report_log_read(store, 1, &log), 0);
+    meta.applied = log.end;
+    assert_int_equal(store->ops->checkpoint(store, 1, &meta, NULL, 0), 0);
+    assert_int_equal(store->ops->state_drop(store, 1), 0);
+    begins_anew(1);
+    carry_out();
+    say_raft_log(1);
+    assert_int_equal(store->ops->state_load(store, 1, &meta), 0);
+    say("state at %llu, configuration at %llu", LLU(meta.applied.pos.index),
+        LLU(meta.config_index));
+    say_list("voters", meta.config.voters, meta.config.voters_count);
+    said(READY(1) "group 1 term=6 vote=2\n"
+                  "  3 of term 6 at 1800000000000: voters=[2]\n"
+                  "state at 2, configuration at 2 voters=[2]");
+}
+
+static void is_refused_with(const char *why)
+{
+    char text[REFOUND_TEXT_BYTES];
+
+    assert_int_equal(refound_carry_out(store, plan, wall_ms, text), KV_EINVAL);
+    assert_string_equal(text, why);
+    assert_int_equal(noted_epoch(), 0);
+    say_raft_log(NODE_META_GROUP);
+    said("group 0 term=5 vote=1\n");
+}
+
+static void a_log_that_is_not_as_reported_is_refused(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 5; i++) {
+        struct refound_group *g;
+
+        plan->groups_count = 0;
+        (void)goes_on(NODE_META_GROUP, SELF);
+        g = goes_on(1, SELF);
+        g->end.index += i == 0;
+        g->end.term += i == 1;
+        g->hash += i == 2;
+        g->term -= i == 3; /* It has heard of that term meanwhile. */
+        if (i == 4) {
+            log_begins(1);
+        }
+        is_refused_with("group 1 has changed since its report. Stop all nodes, and "
+                        "make reports and plan anew");
+    }
+}
+
+static void a_plan_for_another_folder_or_time_is_refused(void **state)
+{
+    static const char other[] = "the plan was made without this folder's report. Make "
+                                "one with it: kvctl rescue plan";
+    static const char changed[] = "the cluster has changed since the reports. Stop all "
+                                  "nodes, and make reports and plan anew";
+
+    (void)state;
+    plan->cluster++;
+    is_refused_with(other);
+    plan->cluster--;
+    plan->left[0] = (struct store_peer){SELF, 0xd3};
+    is_refused_with(other);
+    plan->left[0] = (struct store_peer){3, 0xd2};
+    is_refused_with(other);
+    plan->left[1] = (struct store_peer){SELF, 0xd2};
+    begins_anew(9);
+    is_refused_with("the plan contradicts itself; make it anew");
+    meta_gets_map(EPOCH, EPOCH + 1);
+    is_refused_with(changed);
+    meta_gets_map(EPOCH + 1, EPOCH + REFOUND_STEP - 1);
+    is_refused_with(changed);
+    meta_gets_map(EPOCH + REFOUND_STEP - 1, EPOCH + REFOUND_STEP);
+    is_refused_with("this plan, or a later one, was carried out before");
+}
+
+static void a_folder_without_meta_takes_the_map_too(void **state)
+{
+    (void)state;
+    mem_store_wipe(lone.store, 0xd2);
+    disk_is_formed(false);
+    carry_out();
+    said(READY(0));
+    assert_int_equal(noted_epoch(), EPOCH + REFOUND_STEP);
+}
+
+static void a_copied_folder_is_told_how_to_start(void **state)
+{
+    (void)state;
+    note_is("folder", kv_bytes_str("of another place"));
+    carry_out();
+    said("done: node 2 is ready, 0 of its logs go on. Start it with --trust-data, as "
+         "this folder is a copy, once all nodes that are left have carried out the "
+         "plan\n");
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        STORY(logs_go_on_once_even_on_a_full_disk),
+        STORY(a_write_that_fails_is_made_up_for),
+        STORY(without_memory_no_log_is_touched),
+        STORY(a_replica_that_was_given_away_begins_anew_behind_its_log),
+        STORY(a_log_that_is_not_as_reported_is_refused),
+        STORY(a_plan_for_another_folder_or_time_is_refused),
+        STORY(a_folder_without_meta_takes_the_map_too),
+        STORY(a_copied_folder_is_told_how_to_start),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/refound_folder", tests, NULL, NULL);
+}

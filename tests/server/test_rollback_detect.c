@@ -1,0 +1,296 @@
+/* tests/server/test_rollback_detect.c - folders that were copied or put back. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+#include <stdio.h>
+
+#include "common/base/err.h"
+#include "server/cluster/rollback_detect.h"
+#include "tests/lib/node_net.h"
+
+enum {
+    KEYS = 10
+};
+
+static void put_all(struct net *net, uint32_t node, const char *value)
+{
+    for (uint32_t i = 0; i < KEYS; i++) {
+        char key[16];
+
+        snprintf(key, sizeof key, "key%u", i);
+        assert_int_equal(net_put(net, node, key, value), 0);
+    }
+}
+
+static void expect_all(struct net *net, uint32_t node, const char *value)
+{
+    for (uint32_t i = 0; i < KEYS; i++) {
+        char key[16], got[64];
+        bool found;
+
+        snprintf(key, sizeof key, "key%u", i);
+        assert_int_equal(net_get(net, node, key, &found, got), 0);
+        assert_true(found);
+        assert_string_equal(got, value);
+    }
+}
+
+static bool nobody_doubts(struct net *net, void *ctx)
+{
+    (void)ctx;
+    for (uint32_t id = 1; id <= net->nodes_count; id++) {
+        if (!net->nodes[id].up || folder_is_doubtful(net->nodes[id].node)) {
+            return false;
+        }
+    }
+    return net_is_ready(net, NULL);
+}
+
+/* Nodes 1 and 3 acknowledged "new"; then node 3 gets its older folder back, and node 1,
+ * the only one that has it all, is down. */
+static struct net *only_one_knows(bool in_place)
+{
+    struct net *net = net_ready(3, 4);
+    struct mem_image *image;
+
+    put_all(net, 1, "old");
+    net_run_ms(net, 3000); /* The map is in a checkpoint. */
+    net_kill(net, 3);
+    image = mem_store_image(net->nodes[3].store);
+    assert_int_equal(net_start(net, 3), 0);
+    assert_true(net_run_until(net, net_is_ready, NULL, 10000));
+    net_kill(net, 2);
+    assert_true(net_run_until(net, net_is_ready, NULL, 10000));
+    put_all(net, 1, "new");
+    net_kill(net, 3);
+    net_kill(net, 1);
+    mem_store_put_back(net->nodes[3].store, image, in_place);
+    mem_image_free(image);
+    return net;
+}
+
+static void an_older_copy_waits_for_who_knows_more(void **state)
+{
+    struct net *net = only_one_knows(false);
+    char value[64];
+    bool found;
+
+    (void)state;
+    assert_int_equal(net_start(net, 3), 0);
+    assert_int_equal(net_start(net, 2), 0);
+    net_run_ms(net, 3000);
+    assert_int_not_equal(net_get(net, 2, "key0", &found, value), 0);
+    assert_true(folder_is_doubtful(net->nodes[3].node));
+    net_run_ms(net, 70 * 1000); /* It says every 10 s what it waits for. */
+    assert_int_equal(net_lines(net, "node=3 data=copied groups=5 down=\"1\" "
+                                    "next=\"start the nodes that are down"),
+                     7);
+
+    assert_int_equal(net_start(net, 1), 0);
+    assert_true(net_run_until(net, nobody_doubts, NULL, 20000));
+    assert_int_equal(net_lines(net, "node=3 data=whole"), 1);
+    expect_all(net, 3, "new");
+    net_free(net);
+}
+
+/* Only node 2 can tell: it knows a later start. */
+static void a_snapshot_of_the_machine_is_an_older_copy(void **state)
+{
+    struct net *net = only_one_knows(true);
+    char value[64];
+    bool found;
+
+    (void)state;
+    assert_int_equal(net_start(net, 3), 0);
+    assert_false(folder_is_doubtful(net->nodes[3].node));
+    assert_int_equal(net_start(net, 2), 0);
+    net_run_ms(net, 3000);
+    assert_true(folder_is_doubtful(net->nodes[3].node));
+    assert_int_not_equal(net_get(net, 2, "key0", &found, value), 0);
+
+    assert_int_equal(net_start(net, 1), 0);
+    assert_true(net_run_until(net, nobody_doubts, NULL, 20000));
+    expect_all(net, 3, "new");
+    net_run_ms(net, 3000);
+    assert_true(nobody_doubts(net, NULL)); /* It is said once. */
+    net_free(net);
+}
+
+static void doubt_outlives_the_process(void **state)
+{
+    struct net *net = only_one_knows(false);
+
+    (void)state;
+    assert_int_equal(net_start(net, 3), 0);
+    net_run_ms(net, 1000);
+    net_kill(net, 3);
+    assert_int_equal(net_start(net, 3), 0);
+    assert_true(folder_is_doubtful(net->nodes[3].node));
+    net_free(net);
+}
+
+static void an_operator_can_end_the_doubt(void **state)
+{
+    struct net *net = only_one_knows(false);
+
+    (void)state;
+    net->nodes[3].config.trust_data = true;
+    assert_int_equal(net_start(net, 3), 0);
+    assert_int_equal(net_start(net, 2), 0);
+    assert_true(net_run_until(net, net_is_ready, NULL, 10000));
+    expect_all(net, 2, "old"); /* Which is why it is never done by itself. */
+    net_free(net);
+}
+
+static void a_cluster_that_was_copied_as_a_whole_goes_on(void **state)
+{
+    struct net *net = net_ready(3, 4);
+
+    (void)state;
+    put_all(net, 1, "all");
+    for (uint32_t id = 1; id <= 3; id++) {
+        struct mem_image *image;
+
+        net_kill(net, id);
+        image = mem_store_image(net->nodes[id].store);
+        mem_store_put_back(net->nodes[id].store, image, false);
+        mem_image_free(image);
+    }
+    net_start_all(net);
+    assert_true(net_run_until(net, nobody_doubts, NULL, 20000));
+    expect_all(net, 1, "all");
+    net_free(net);
+}
+
+/* What ended the doubt lies in memory yet, and is lost: so the doubt must not be. */
+static void the_doubt_ends_when_the_disk_has_it_all(void **state)
+{
+    struct net *net = only_one_knows(false);
+
+    (void)state;
+    assert_int_equal(net_start(net, 1), 0);
+    assert_int_equal(net_start(net, 2), 0);
+    assert_true(net_run_until(net, net_is_ready, NULL, 10000));
+    assert_int_equal(net_start(net, 3), 0);
+    net_hang(net, 3, true);
+    net_run_ms(net, 3000);
+    net_kill(net, 1);
+    net_kill(net, 3);
+    net_hang(net, 3, false);
+    assert_int_equal(net_start(net, 3), 0);
+    net_run_ms(net, 3000);
+    assert_true(folder_is_doubtful(net->nodes[3].node));
+    assert_int_equal(net_start(net, 1), 0);
+    assert_true(net_run_until(net, nobody_doubts, NULL, 20000));
+    expect_all(net, 3, "new");
+    net_free(net);
+}
+
+/* Node 3 was put back in place, out of an image that is `starts` starts old. */
+static void put_back(struct net *net, uint32_t starts)
+{
+    struct mem_image *image;
+
+    net_kill(net, 3);
+    image = mem_store_image(net->nodes[3].store);
+    for (uint32_t i = 0; i < starts; i++) {
+        assert_int_equal(net_start(net, 3), 0);
+        net_run_ms(net, 3000);
+        net_kill(net, 3);
+    }
+    mem_store_put_back(net->nodes[3].store, image, true);
+    mem_image_free(image);
+}
+
+/* Node 2 was cut off meanwhile. What it knows is told once, not with each link. */
+static void a_doubt_that_has_ended_does_not_come_back(void **state)
+{
+    struct net *net = net_ready(3, 4);
+
+    (void)state;
+    put_back(net, 4);
+    net_isolate(net, 2, true);
+    assert_int_equal(net_start(net, 3), 0);
+    net_run_ms(net, 1000);
+    assert_true(folder_is_doubtful(net->nodes[3].node));
+    net_kill(net, 3);
+    assert_int_equal(net_start(net, 3), 0);
+    net_run_ms(net, 1000);
+    net_isolate(net, 2, false);
+    assert_true(net_run_until(net, nobody_doubts, NULL, 20000));
+
+    put_all(net, 1, "all");
+    net_isolate(net, 2, true);
+    net_run_ms(net, 8000);
+    net_isolate(net, 2, false);
+    for (uint32_t i = 0; i < 300; i++) {
+        net_run_ms(net, 10);
+        assert_false(folder_is_doubtful(net->nodes[3].node));
+    }
+    net_free(net);
+}
+
+/* Only node 2 knows, which is heard later than the leaders, and no client writes. */
+static void the_doubt_ends_in_an_idle_cluster(void **state)
+{
+    struct net *net = net_ready(3, 4);
+
+    (void)state;
+    put_all(net, 1, "all");
+    net_run_ms(net, 3000);
+    net_cut(net, 1, 3, true);
+    put_back(net, 2);
+    net_cut(net, 1, 3, false);
+    net_cut(net, 2, 3, true);
+    assert_int_equal(net_start(net, 3), 0);
+    net_run_ms(net, 3000);
+    assert_false(folder_is_doubtful(net->nodes[3].node));
+    net_cut(net, 2, 3, false);
+    net_run_ms(net, 1000);
+    assert_int_equal(net_lines(net, "data=older"), 1);
+    assert_true(net_run_until(net, nobody_doubts, NULL, 20000));
+    net_free(net);
+}
+
+/* Node 2 is to note that node 3 was started anew. */
+static void a_full_disk_is_not_asked_again_at_once(void **state)
+{
+    struct net *net = net_ready(3, 1);
+    struct mem_store *m = net->nodes[2].store;
+    uint64_t refused;
+
+    (void)state;
+    net_run_ms(net, 5000); /* Nothing else is to be written. */
+    net_kill(net, 3);
+    net_run_ms(net, 1000);
+    mem_store_full_to_the_brim(m);
+    assert_int_equal(net_start(net, 3), 0);
+    net_run_ms(net, 1000);
+    refused = mem_store_faults_met(m);
+    net_run_ms(net, 20000);
+    /* Others ask now and then, the note every 10 s. */
+    assert_in_range(mem_store_faults_met(m) - refused, 1, 400);
+    net_free(net);
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_doubt_that_has_ended_does_not_come_back),
+        cmocka_unit_test(the_doubt_ends_in_an_idle_cluster),
+        cmocka_unit_test(the_doubt_ends_when_the_disk_has_it_all),
+        cmocka_unit_test(an_older_copy_waits_for_who_knows_more),
+        cmocka_unit_test(a_snapshot_of_the_machine_is_an_older_copy),
+        cmocka_unit_test(a_full_disk_is_not_asked_again_at_once),
+        cmocka_unit_test(doubt_outlives_the_process),
+        cmocka_unit_test(an_operator_can_end_the_doubt),
+        cmocka_unit_test(a_cluster_that_was_copied_as_a_whole_goes_on),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/folder", tests, NULL, NULL);
+}
