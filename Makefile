@@ -170,7 +170,7 @@ JEPSEN_SRC  := $(filter-out jepsen/main.c jepsen/layer/%,$(wildcard jepsen/*.c j
 LAYER_SRC   := $(wildcard jepsen/layer/*.c)
 TESTLIB_SRC := $(filter-out tests/lib/held.c tests/lib/probe.c,$(wildcard tests/lib/*.c))
 SIM_SRC     := $(filter-out tests/sim/%main.c tests/sim/test_%,$(wildcard tests/sim/*.c)) \
-  client/kvctl/rescue_decide.c $(wildcard client/kvctl/backup_merge.c) \
+  client/kvctl/cluster/rescue_decide.c $(wildcard client/kvctl/backup/backup_merge.c) \
   $(wildcard jepsen/verdict.c $(patsubst %,jepsen/checker/%.c,append cycles keys pairs))
 LOAD_SRC    := $(wildcard tests/bench/load*.c)
 PRESS_SRC   := $(wildcard tests/bench/press*.c)
@@ -510,7 +510,7 @@ endif
 
 BENCH_SRC := $(wildcard tests/bench/bench_*.c)
 define bench_rule
-$(O)/$(1:.c=): $(O)/$(1:.c=.o) $(call obj,client/kvctl/hist.c) $(LIBTEST) $(LIBJEPSEN) $(HOUSE)
+$(O)/$(1:.c=): $(O)/$(1:.c=.o) $(call obj,client/kvctl/bench/hist.c) $(LIBTEST) $(LIBJEPSEN) $(HOUSE)
 	$$(call link,$(HOUSE_LIBS) -lm)
 endef
 $(foreach b,$(BENCH_SRC),$(eval $(call bench_rule,$(b))))
@@ -557,7 +557,7 @@ bench: all $(patsubst %.c,$(O)/%,$(BENCH_SRC)) ## measure failover and throughpu
 # Load on etcd and redis; the only program that needs nghttp2, so `make all` leaves it out.
 RIVAL_SRC := $(wildcard tests/bench/rival*.c)
 $(call obj,$(RIVAL_SRC)): | need-nghttp2
-$(O)/kvrival: $(call obj,$(RIVAL_SRC) client/kvctl/hist.c) $(LIBNET) $(LIBRPC) $(LIBBASE)
+$(O)/kvrival: $(call obj,$(RIVAL_SRC) client/kvctl/bench/hist.c) $(LIBNET) $(LIBRPC) $(LIBBASE)
 	$(call link,$(LIBS_nghttp2) $(LIBS_uring))
 
 .PHONY: bench-limits bench-versus bench-redis bench-profile bench-failover bench-hour bench-stalls bench-growth bench-replace bench-door bench-storm bench-backup
@@ -570,7 +570,7 @@ bench-versus: deps-bench all $(O)/kvrival ## kvd, etcd and redis in turn, same w
 bench-redis: deps-bench all $(O)/kvrival ## kvd by RESP, kvd by MessagePack and redis in turn (ROUNDS=41 SECONDS_EACH=0.25)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/redis.sh
 
-$(O)/kvstorm: $(call obj,tests/bench/storm.c client/kvctl/hist.c) $(LIBCLIENT)
+$(O)/kvstorm: $(call obj,tests/bench/storm.c client/kvctl/bench/hist.c) $(LIBCLIENT)
 	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls))
 
 bench-door: all $(O)/kvstorm ## TLS and users on and off in turn; memory per idle connection (ROUNDS=15 SECONDS_EACH=1)
@@ -579,7 +579,7 @@ bench-door: all $(O)/kvstorm ## TLS and users on and off in turn; memory per idl
 bench-storm: all $(O)/kvstorm ## 4,096 clients log in at once while 64 write (ROUNDS=5 CLIENTS=4096)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/storm.sh
 
-$(O)/kvcross: $(call obj,tests/bench/cross.c client/kvctl/hist.c) $(LIBCLIENT)
+$(O)/kvcross: $(call obj,tests/bench/cross.c client/kvctl/bench/hist.c) $(LIBCLIENT)
 	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls))
 
 .PHONY: bench-cross

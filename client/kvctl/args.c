@@ -1,6 +1,6 @@
 /* client/kvctl/args.c - the command line: commands, options before or behind them,
  * and "did you mean". */
-#include "client/kvctl/ctl.h"
+#include "client/kvctl/core/ctl.h"
 
 #include <errno.h>
 #include <limits.h>

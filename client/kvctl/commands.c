@@ -1,8 +1,8 @@
 /* client/kvctl/commands.c - each command with its words, options and help. */
-#include "client/kvctl/audit.h"
-#include "client/kvctl/ctl.h"
-#include "client/kvctl/locks.h"
-#include "client/kvctl/service.h"
+#include "client/kvctl/auth/audit.h"
+#include "client/kvctl/core/ctl.h"
+#include "client/kvctl/coord/locks.h"
+#include "client/kvctl/coord/service.h"
 
 #define OPTIONS_WRITE                                                  \
     (CTL_BIT(W) | CTL_BIT(TOKEN) | CTL_BIT(IDEM) | CTL_BIT(IDEM_TTL) | \

@@ -5,7 +5,7 @@
 #ifndef KV_CLIENT_KVCTL_HELP_H
 #define KV_CLIENT_KVCTL_HELP_H
 
-#include "client/kvctl/ctl.h"
+#include "client/kvctl/core/ctl.h"
 #include "common/base/bytes.h"
 
 /* Those that each command has. */

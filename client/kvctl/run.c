@@ -1,12 +1,12 @@
 /* client/kvctl/run.c - one run of kvctl: arguments in, one command, an exit status. */
-#include "client/kvctl/ctl.h"
+#include "client/kvctl/core/ctl.h"
 
 #include <fcntl.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "client/kvctl/terminal.h"
+#include "client/kvctl/core/terminal.h"
 #include "common/util/parse.h"
 
 /* Closed standard streams: their numbers must not go to sockets. What is opened in

@@ -28,7 +28,7 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include "client/kvctl/hist.h"
+#include "client/kvctl/bench/hist.h"
 #include "common/base/arena.h"
 #include "common/base/bytes.h"
 #include "common/base/check.h"

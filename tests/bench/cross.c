@@ -20,7 +20,7 @@
 #include <uv.h>
 
 #include "client/kv.h"
-#include "client/kvctl/hist.h"
+#include "client/kvctl/bench/hist.h"
 #include "common/base/check.h"
 #include "common/base/prng.h"
 

@@ -14,7 +14,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "client/kvctl/hist.h"
+#include "client/kvctl/bench/hist.h"
 #include "common/base/prng.h"
 
 enum {

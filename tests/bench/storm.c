@@ -23,7 +23,7 @@
 #include <uv.h>
 
 #include "client/kv.h"
-#include "client/kvctl/hist.h"
+#include "client/kvctl/bench/hist.h"
 #include "client/url.h"
 #include "common/util/address.h"
 

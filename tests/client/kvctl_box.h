@@ -19,7 +19,7 @@
 
 #include <jansson.h>
 
-#include "client/kvctl/ctl.h"
+#include "client/kvctl/core/ctl.h"
 #include "common/base/arena.h"
 #include "tests/client/probe.h"
 

@@ -12,7 +12,7 @@
 #include <inttypes.h>
 #include <pthread.h>
 
-#include "client/kvctl/rights.h"
+#include "client/kvctl/auth/permissions.h"
 #include "rpc/admin/audit.h"
 #include "rpc/event.h"
 #include "rpc/feature_level.h"

@@ -13,7 +13,7 @@
 
 #include <netinet/in.h>
 
-#include "client/kvctl/local.h"
+#include "client/kvctl/core/local.h"
 
 #define KVD_SLEEPS \
     "echo \"$* [$NOTIFY_SOCKET$JOURNAL_STREAM$KVD_FAILPOINTS]\"; exec sleep 300"

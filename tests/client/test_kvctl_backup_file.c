@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "client/kvctl/backup_file.h"
+#include "client/kvctl/backup/backup_file.h"
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
 

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "client/kvctl/backup_merge.h"
+#include "client/kvctl/backup/backup_merge.h"
 
 static struct backup_merge m;
 static char kept[256];

@@ -1,6 +1,6 @@
 /* tests/client/test_kvctl_care.c - runs the files of tests/scenarios/kvctl_care.
  *
- * As test_kvctl_book.c, for the commands that need a cluster which remembers, files and
+ * As test_kvctl_golden.c, for the commands that need a cluster which remembers, files and
  * a clock: backup, restore, user, audit. README.md there says how they are written.
  * KV_REWRITE=1 writes what happened into the files instead of comparing.
  */
@@ -10,7 +10,7 @@
 #include <glob.h>
 #include <sys/file.h>
 
-#include "client/kvctl/backup_file.h"
+#include "client/kvctl/backup/backup_file.h"
 #include "common/base/step_size.h"
 #include "common/tls/make.h"
 #include "common/tls/secret.h"

@@ -1,4 +1,4 @@
-/* tests/client/test_kvctl_child.c - the guarantees of client/kvctl/child.h. */
+/* tests/client/test_kvctl_child.c - the guarantees of client/kvctl/core/child.h. */
 #include <fcntl.h>
 #include <setjmp.h>
 #include <signal.h>
@@ -12,7 +12,7 @@
 #include <cmocka.h>
 #include <uv.h>
 
-#include "client/kvctl/child.h"
+#include "client/kvctl/core/child.h"
 
 enum {
     HANG_SECONDS = 120,

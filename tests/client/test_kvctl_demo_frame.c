@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "client/kvctl/demo_frame.h"
+#include "client/kvctl/demo/demo_frame.h"
 
 static const struct demo_view sample = {
     .folder = "/tmp/kvd-demo.x81f",

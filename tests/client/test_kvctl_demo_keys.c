@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "client/kvctl/demo_keys.h"
+#include "client/kvctl/demo/demo_keys.h"
 
 static void words_are_steps(void **state)
 {

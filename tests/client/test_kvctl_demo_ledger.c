@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "client/kvctl/demo_ledger.h"
+#include "client/kvctl/demo/demo_ledger.h"
 
 static struct ledger l;
 

@@ -2,7 +2,7 @@
  * what it makes of their answers. */
 #include "tests/client/kvctl_stage.h"
 
-#include "client/kvctl/demo_load.h"
+#include "client/kvctl/demo/demo_load.h"
 #include "rpc/reply.h"
 
 enum answer {

@@ -2,7 +2,7 @@
  * shown of them. */
 #include "tests/client/kvctl_nodes.h"
 
-#include "client/kvctl/demo_nodes.h"
+#include "client/kvctl/demo/demo_nodes.h"
 
 static struct ctl ctl;
 static struct local local;

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "client/kvctl/hist.h"
+#include "client/kvctl/bench/hist.h"
 #include "common/base/check.h"
 #include "common/base/prng.h"
 

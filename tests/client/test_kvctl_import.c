@@ -1,5 +1,5 @@
 /* tests/client/test_kvctl_import.c - files as people and programs write them, and what
- * `import` reads in them: client/kvctl/utf.c, objects.c, record.c. */
+ * `import` reads in them: client/kvctl/backup/import_encoding.c, import_json.c, record.c. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "client/kvctl/import.h"
+#include "client/kvctl/backup/import.h"
 #include "common/util/parse.h"
 
 enum {

@@ -10,7 +10,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "client/kvctl/installed.h"
+#include "client/kvctl/core/installed.h"
 #include "server/config/config.h"
 
 /* What kvd makes of the file. */

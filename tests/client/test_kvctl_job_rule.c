@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "client/kvctl/job_rule.h"
+#include "client/kvctl/coord/job_rule.h"
 
 static void the_longest_names_make_a_key(void **state)
 {

@@ -6,7 +6,7 @@
 
 #include <stdatomic.h>
 
-#include "client/kvctl/job.h"
+#include "client/kvctl/coord/job.h"
 #include "rpc/pack.h"
 
 enum {

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "client/kvctl/keys.h"
+#include "client/kvctl/bench/keys.h"
 #include "common/base/check.h"
 
 enum {

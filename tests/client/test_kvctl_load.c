@@ -10,7 +10,7 @@
 #include <cmocka.h>
 #include <uv.h>
 
-#include "client/kvctl/load.h"
+#include "client/kvctl/bench/load.h"
 #include "tests/lib/fake_server.h"
 
 enum {

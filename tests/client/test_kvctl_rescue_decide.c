@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "client/kvctl/rescue.h"
+#include "client/kvctl/cluster/rescue.h"
 
 enum {
     NODES_MAX = 8,

@@ -2,7 +2,7 @@
  * which holds something else is noticed: client/kvctl/restore_*.c, import_backup.c. */
 #include "tests/client/kvctl_box.h"
 
-#include "client/kvctl/restore.h"
+#include "client/kvctl/backup/restore.h"
 #include "rpc/reply.h"
 
 enum {

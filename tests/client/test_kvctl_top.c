@@ -1,7 +1,7 @@
 /* tests/client/test_kvctl_top.c - a row of `kvctl top` out of two reports. */
 #include "tests/rpc/diagnostics_sample.h"
 
-#include "client/kvctl/top.h"
+#include "client/kvctl/cluster/top.h"
 
 static struct facts_node was;
 static const struct facts_report before = {.nodes = &was, .nodes_count = 1};

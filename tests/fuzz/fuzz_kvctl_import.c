@@ -6,8 +6,8 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include "client/kvctl/backup_file.h"
-#include "client/kvctl/import.h"
+#include "client/kvctl/backup/backup_file.h"
+#include "client/kvctl/backup/import.h"
 #include "common/base/hash.h"
 #include "rpc/limits.h"
 #include "common/util/parse.h"

@@ -11,7 +11,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "client/kvctl/backup_merge.h"
+#include "client/kvctl/backup/backup_merge.h"
 #include "common/base/arena.h"
 #include "common/base/bug.h"
 #include "rpc/event.h"

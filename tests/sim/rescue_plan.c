@@ -3,7 +3,7 @@
  * What reads, decides and writes is the product's own; only the files between them are
  * left out.
  */
-#include "client/kvctl/rescue.h"
+#include "client/kvctl/cluster/rescue.h"
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/rescue_report.h"

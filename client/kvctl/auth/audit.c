@@ -1,0 +1,230 @@
+/* client/kvctl/auth/audit.c - reads a node's audit files, and asks the cluster for its
+ * seals.
+ *
+ * The seals are fetched before the lines are read: what a running node has sealed by
+ * then is in its files.
+ */
+#include "client/kvctl/auth/audit.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <stdio.h>
+#include <sys/stat.h>
+
+#include "rpc/admin/audit_check.h"
+#include "common/tls/secret.h"
+
+enum {
+    READ_BYTES = 64 * 1024,
+};
+
+struct folder {
+    struct ctl *ctl;
+    const char *path;
+    uint64_t newest[AUDIT_CHAINS];
+    struct audit_opening whose;
+    struct buf file;
+    int status; /* Of a file that is there, and cannot be read. */
+};
+
+static bool file_read(void *ctx, const char *name, struct kv_bytes *out)
+{
+    struct folder *f = ctx;
+    const char *path = ctl_text(f->ctl, "%s/%s", f->path, name);
+    FILE *in = fopen(path, "re");
+    int code = in == NULL ? errno : 0;
+    uint8_t piece[READ_BYTES];
+
+    buf_reset(&f->file);
+    for (size_t len = 1; in != NULL && len > 0 && code == 0;) {
+        len = fread(piece, 1, sizeof piece, in);
+        buf_append(&f->file, piece, len);
+        code = ferror(in) != 0 ? errno : f->file.error != 0 ? EFBIG : 0;
+    }
+    if (in != NULL) {
+        (void)fclose(in);
+    }
+    if (code != 0 && code != ENOENT && f->status == CTL_OK) {
+        f->status = ctl_fail(CTL_DATA, "cannot read %s: %s%s", path, strerror(code),
+                             code == EACCES ? "; run this as the user of kvd" : "");
+    }
+    *out = buf_bytes(&f->file);
+    return code == 0;
+}
+
+static int folder_list(struct folder *f, const char *given)
+{
+    const char *inner = ctl_text(f->ctl, "%s/" AUDIT_FOLDER, given);
+    const struct dirent *entry;
+    struct stat st;
+    DIR *dir;
+
+    f->path = stat(inner, &st) == 0 ? inner : given;
+    dir = opendir(f->path);
+    if (dir == NULL) {
+        return ctl_fail(errno == ENOENT || errno == ENOTDIR ? CTL_USAGE : CTL_DATA,
+                        "cannot read %s: %s; name the --data-dir of a node, as the "
+                        "user of kvd",
+                        f->path, strerror(errno));
+    }
+    while ((entry = readdir(dir)) != NULL) {
+        for (int i = 0; i < AUDIT_CHAINS; i++) {
+            uint64_t number = audit_file_number((enum audit_chain)i, entry->d_name);
+
+            f->newest[i] = KV_MAX(f->newest[i], number);
+        }
+    }
+    (void)closedir(dir);
+    if (f->newest[AUDIT_USE] + f->newest[AUDIT_ADMIN] == 0) {
+        return ctl_fail(CTL_NO,
+                        "%s has no audit files: they were removed, or it is no data "
+                        "folder of a node that has run with --tls",
+                        f->path);
+    }
+    return CTL_OK;
+}
+
+/* By the newest first line that is as it was written. */
+static int whose_find(struct folder *f)
+{
+    for (int i = 0; i < AUDIT_CHAINS; i++) {
+        enum audit_chain chain = (enum audit_chain)i;
+        uint64_t count = KV_MIN(f->newest[i], (uint64_t)audit_files_max(chain));
+
+        for (uint64_t back = 0; back < count && f->status == CTL_OK; back++) {
+            char name[AUDIT_NAME_BYTES];
+            struct kv_bytes line;
+            const uint8_t *end =
+                file_read(f, audit_file_name(chain, f->newest[i] - back, name),
+                          &line) &&
+                        line.len > 0
+                    ? memchr(line.data, '\n', line.len)
+                    : NULL;
+
+            line.len = end == NULL ? 0 : (size_t)(end - line.data);
+            if (audit_opening_parse(line, &f->whose) &&
+                audit_line_follows(line, &f->whose.before, secret_hash)) {
+                return CTL_OK;
+            }
+        }
+    }
+    return f->status != CTL_OK
+               ? f->status
+               : ctl_fail(CTL_NO,
+                          "line 1 of each file in %s was changed or removed: none says "
+                          "which node has written it",
+                          f->path);
+}
+
+static void verdict_print(const struct folder *f, enum audit_chain chain,
+                          const struct audit_verdict *v)
+{
+    const char *files = ctl_text(f->ctl, "%sN" AUDIT_ENDING, audit_stem(chain));
+
+    if (f->ctl->format == CTL_JSON) {
+        json_t *out = json_object();
+
+        ctl_json_set(out, "node", json_integer(f->whose.node));
+        ctl_json_set(out, "files", json_string(files));
+        ctl_json_set(out, "ok", json_boolean(v->finding[0] == '\0'));
+        ctl_json_set(out, "first", json_integer((json_int_t)v->first_n));
+        ctl_json_set(out, "last", json_integer((json_int_t)v->last_n));
+        ctl_json_set(out, "sealed", json_integer((json_int_t)v->sealed_n));
+        ctl_json_set(out, "finding", json_string(v->finding));
+        ctl_json_print(out);
+    } else if (v->finding[0] != '\0') {
+        printf("%s/%s\n", f->path, v->finding);
+    } else if (v->last_n == 0) {
+        printf("node %u, %s: no lines\n", f->whose.node, files);
+    } else {
+        printf("node %u, %s: n=%llu to n=%llu are right; %s%s\n", f->whose.node, files,
+               (unsigned long long)v->first_n, (unsigned long long)v->last_n,
+               v->sealed_n < v->first_n ? "none is sealed yet"
+                                        : ctl_text(f->ctl, "sealed up to n=%llu",
+                                                   (unsigned long long)v->sealed_n),
+               v->is_torn ? "; half a line follows" : "");
+    }
+}
+
+/* Else who writes all files anew could pass them off as those of another folder. */
+static int folder_judge(const struct folder *f, struct kv_bytes seals)
+{
+    struct audit_seal seal;
+    bool has_others = false;
+
+    while (audit_seal_next(&seals, &seal)) {
+        if (seal.folder == f->whose.folder) {
+            return CTL_OK;
+        }
+        has_others = true;
+    }
+    return !has_others
+               ? CTL_OK
+               : ctl_fail(
+                     CTL_NO,
+                     "all seals of node %u are of another data folder: %s is "
+                     "forged or of another cluster; or the node was replaced, then "
+                     "check again in 10 minutes",
+                     f->whose.node, f->path);
+}
+
+static int chains_check(struct folder *f, struct kv_bytes seals)
+{
+    int status = CTL_OK;
+
+    for (int i = 0; i < AUDIT_CHAINS; i++) {
+        struct audit_verdict v;
+
+        audit_check(&(struct audit_check){.chain = (enum audit_chain)i,
+                                          .node = f->whose.node,
+                                          .folder = f->whose.folder,
+                                          .seals = seals,
+                                          .newest = f->newest[i],
+                                          .sha256 = secret_hash,
+                                          .read = file_read,
+                                          .ctx = f},
+                    &v);
+        if (f->status != CTL_OK) {
+            return f->status;
+        }
+        verdict_print(f, (enum audit_chain)i, &v);
+        status = v.finding[0] != '\0' ? CTL_NO : status;
+    }
+    return status != CTL_OK ? status : folder_judge(f, seals);
+}
+
+static struct kv_request seals_request(uint32_t node)
+{
+    struct kv_request request = kv_request_make(KV_OP_AUDIT_SEALS, kv_nil());
+
+    request.node = node;
+    return request;
+}
+
+static int check(struct ctl *ctl)
+{
+    struct folder f = {.ctl = ctl};
+    const struct kv_result *r = NULL;
+    int status = folder_list(&f, ctl->words[1]);
+
+    buf_init(&f.file, 4 * (size_t)AUDIT_FILE_BYTES);
+    status = status != CTL_OK ? status : whose_find(&f);
+    status = status != CTL_OK ? status : ctl_open(ctl);
+    status = status != CTL_OK ? status : ctl_call(ctl, seals_request(f.whose.node), &r);
+    if (status == CTL_OK) {
+        status = folder_list(&f, ctl->words[1]); /* A file may have begun meanwhile. */
+        status = status != CTL_OK
+                     ? status
+                     : chains_check(&f, kv_bytes(r->value.data, r->value.len));
+        kv_result_free(r);
+    }
+    buf_close(&f.file);
+    return status;
+}
+
+int ctl_audit(struct ctl *ctl)
+{
+    static const struct ctl_word words[] = {{"check", "check DIR", 2, 2, 0, check}};
+
+    return ctl_word_run(ctl, words, KV_ARRAY_COUNT(words));
+}

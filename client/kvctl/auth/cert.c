@@ -1,0 +1,333 @@
+/* client/kvctl/auth/cert.c - the folder of an authority: read, written, told. */
+#include "client/kvctl/auth/cert.h"
+
+#include <errno.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "rpc/user.h"
+
+enum {
+    LINE_BYTES = 32 * 1024,
+};
+
+void cert_say(struct cert *c, const char *format, ...)
+{
+    char line[LINE_BYTES];
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(line, sizeof line, format, args);
+    va_end(args);
+    (void)json_array_append_new(c->lines, json_string(line));
+    if (c->ctl->format != CTL_JSON) {
+        printf("%s\n", line);
+    }
+}
+
+int cert_status(int rc, const char *why)
+{
+    return rc == 0 ? CTL_OK : ctl_fail(CTL_DATA, "%s", why);
+}
+
+const char *cert_path(const struct cert *c, const char *name)
+{
+    return ctl_text(c->ctl, "%s/%s", c->dir, name);
+}
+
+bool cert_word_is_valid(const char *word)
+{
+    return user_name_is_valid(kv_bytes_str(word)) || strcmp(word, USER_ROOT) == 0;
+}
+
+void cert_init(struct ctl *ctl, struct cert *out)
+{
+    const char *dir = file_path(ctl, ctl->words[1]);
+    size_t len = strlen(dir);
+    const char *name;
+
+    while (len > 1 && dir[len - 1] == '/') {
+        len--;
+    }
+    *out = (struct cert){.ctl = ctl, .folders = json_array(), .lines = json_array()};
+    out->dir = ctl_text(ctl, "%.*s", (int)len, dir);
+    out->typed = ctl_quoted(ctl, out->dir);
+    name = strrchr(out->dir, '/') != NULL ? strrchr(out->dir, '/') + 1 : out->dir;
+    if (cert_word_is_valid(name) && name[0] != '.') {
+        (void)snprintf(out->cluster, sizeof out->cluster, "%s", name);
+    }
+}
+
+int cert_keyless(const struct cert *c)
+{
+    return ctl_fail(
+        CTL_DATA,
+        "there is no %s/ca.key. Put your copy there; if it is gone for good: "
+        "kvctl cert rotate %s --new",
+        c->dir, c->typed);
+}
+
+int cert_begin(struct ctl *ctl, const char *key_file, struct cert *out)
+{
+    char why[TLS_WHY_BYTES];
+    int status;
+
+    cert_init(ctl, out);
+    if (access(cert_path(out, "ca.crt"), F_OK) != 0 && errno != EACCES) {
+        if (strcmp(ctl->words[0], "rotate") == 0) {
+            return ctl_fail(
+                CTL_USAGE,
+                "there is no %s/ca.crt. If the directory is lost, create it, copy a "
+                "node's ca.crt into it, and run: kvctl cert rotate %s --new",
+                out->dir, out->typed);
+        }
+        return ctl_fail(
+            CTL_USAGE,
+            "there is no %s/ca.crt. Name the folder that kvctl cert create has "
+            "made, or make one: kvctl cert create %s HOST...",
+            out->dir, out->typed);
+    }
+    if (key_file != NULL && access(cert_path(out, key_file), F_OK) != 0 &&
+        errno == ENOENT) {
+        return cert_keyless(out);
+    }
+    status = cert_status(tls_signers_read(out->dir, key_file, &out->signers, why), why);
+    if (out->signers.cluster[0] != '\0') {
+        memcpy(out->cluster, out->signers.cluster, sizeof out->cluster);
+    }
+    return status != CTL_OK || out->cluster[0] != '\0'
+               ? status
+               : ctl_fail(CTL_USAGE, "%s: name the folder as the cluster, " NAME_RULE,
+                          out->dir);
+}
+
+int cert_end(struct cert *c, int status)
+{
+    json_t *out = json_object();
+
+    ctl_json_set(out, "cluster", json_string(c->cluster));
+    ctl_json_set(out, "folders", c->folders);
+    ctl_json_set(out, "lines", c->lines);
+    if (status == CTL_OK && c->ctl->format == CTL_JSON) {
+        ctl_json_print(out);
+    } else {
+        json_decref(out);
+    }
+    return status;
+}
+
+const char *const *cert_folders(const struct cert *c)
+{
+    const char *const *names = file_names(c->ctl, c->dir);
+    const char **kept = (const char **)(uintptr_t)names;
+    size_t count = 0;
+
+    for (size_t i = 0; names[i] != NULL; i++) {
+        if (file_exists(c->ctl, cert_path(c, names[i]), "tls.crt")) {
+            kept[count++] = names[i];
+        }
+    }
+    if (names[0] != NULL) {
+        kept[count] = NULL;
+    }
+    return names;
+}
+
+/* Says what is in a folder that was written; those of people get the nodes' URL. */
+int cert_folder_done(struct cert *c, const char *name)
+{
+    struct ctl *ctl = c->ctl;
+    const char *path = cert_path(c, name);
+    char why[TLS_WHY_BYTES], uri[TLS_URI_BYTES];
+    const char *whom, *until;
+    struct tls_order o;
+    json_t *one;
+
+    if (tls_order_read(path, &o, why) != 0) {
+        return ctl_fail(CTL_DATA, "%s", why);
+    }
+    until = ctl_date(ctl, o.name.until_ms);
+    whom = o.name.kind == TLS_NODE  ? (o.hosts[0] != '\0' ? o.hosts : "this machine")
+           : o.name.user[0] != '\0' ? o.name.user
+                                    : "you";
+    if (o.name.kind == TLS_ROOT) {
+        cert_say(
+            c, "%s/%-9s for %s: every right, until %s; again with: kvctl cert root %s",
+            c->dir, ctl_text(ctl, "%s/", name), whom, until, c->typed);
+    } else {
+        cert_say(c, "%s/%-9s for %s, until %s", c->dir, ctl_text(ctl, "%s/", name),
+                 whom, until);
+    }
+    tls_name_print(&o.name, uri);
+    one = json_object();
+    ctl_json_bytes(one, "path", kv_str(path));
+    ctl_json_set(one, "uri", json_string(uri));
+    ctl_json_set(one, "until_ms", json_integer((json_int_t)o.name.until_ms));
+    (void)json_array_append_new(c->folders, one);
+    return o.name.kind != TLS_NODE && file_exists(ctl, c->dir, "url") &&
+                   !file_exists(ctl, path, "url")
+               ? file_copy(ctl, c->dir, path, "url")
+               : CTL_OK;
+}
+
+/* A folder in old/ that is new. */
+static int old_make(const struct cert *c, const char *name, const char **out)
+{
+    (void)mkdir(cert_path(c, "old"), 0700);
+    for (uint32_t n = 1;; n++) {
+        *out = cert_path(c, ctl_text(c->ctl, "old/%s.%u", name, n));
+        if (mkdir(*out, 0700) == 0) {
+            return CTL_OK;
+        }
+        if (errno != EEXIST) {
+            return ctl_fail(CTL_DATA, "cannot make the folder %s: %s", *out,
+                            strerror(errno));
+        }
+    }
+}
+
+int cert_key_retire(const struct cert *c, const char *name)
+{
+    const char *old;
+    int status;
+
+    if (!file_exists(c->ctl, c->dir, name)) {
+        return CTL_OK;
+    }
+    status = old_make(c, "ca", &old);
+    if (status == CTL_OK &&
+        rename(cert_path(c, name), ctl_text(c->ctl, "%s/ca.key", old)) != 0) {
+        return ctl_fail(CTL_DATA, "cannot move %s to %s: %s", cert_path(c, name), old,
+                        strerror(errno));
+    }
+    return status;
+}
+
+/* Always with a new key: whoever has stolen the old one could use a new certificate for
+ * it, which a node shows to everybody. */
+int cert_folder_make(struct cert *c, const char *name, struct tls_order *order)
+{
+    const char *path = cert_path(c, name);
+    char why[TLS_WHY_BYTES];
+    int status = CTL_OK;
+    const char *old;
+
+    order->wants_new_key = true;
+    if (file_exists(c->ctl, path, "tls.key")) {
+        status = old_make(c, name, &old);
+        status = status != CTL_OK ? status : file_copy(c->ctl, path, old, "tls.key");
+        if (status == CTL_OK && file_exists(c->ctl, path, "tls.crt")) {
+            status = file_copy(c->ctl, path, old, "tls.crt");
+        }
+    }
+    status = status != CTL_OK
+                 ? status
+                 : cert_status(tls_make_folder(c->dir, order, path, why), why);
+    return status != CTL_OK ? status : cert_folder_done(c, name);
+}
+
+int cert_again(struct cert *c, const char *name)
+{
+    char why[TLS_WHY_BYTES];
+    struct tls_order o;
+    uint64_t span_ms;
+
+    if (tls_order_read(cert_path(c, name), &o, why) != 0) {
+        return ctl_fail(CTL_DATA, "%s", why);
+    }
+    span_ms = o.name.until_ms - KV_MIN(o.name.from_ms, o.name.until_ms);
+    o.name.from_ms = ctl_clock_ms();
+    /* One that was made for a short time does not become one for years. */
+    o.name.until_ms = o.name.kind == TLS_NODE ? 0 : o.name.from_ms + span_ms;
+    return cert_folder_make(c, name, &o);
+}
+
+static bool signers_meet(const struct tls_signers *a, const struct tls_signers *b)
+{
+    bool meet = false;
+
+    for (uint32_t i = 0; i < a->count; i++) {
+        for (uint32_t k = 0; k < b->count; k++) {
+            meet = meet || memcmp(a->all[i].hash, b->all[k].hash, TLS_HASH_BYTES) == 0;
+        }
+    }
+    return meet;
+}
+
+static int context_refresh(struct cert *c, const char *folder)
+{
+    char why[TLS_WHY_BYTES];
+    struct tls_signers theirs;
+    struct tls_order o;
+    const char *from;
+    int status;
+
+    if (tls_signers_read(folder, NULL, &theirs, why) != 0 ||
+        !signers_meet(&theirs, &c->signers)) {
+        return CTL_OK;
+    }
+    status = file_copy(c->ctl, c->dir, folder, "ca.crt");
+    if (status != CTL_OK || tls_order_read(folder, &o, why) != 0) {
+        return status;
+    }
+    from = cert_path(c, o.name.kind == TLS_ROOT
+                            ? USER_ROOT
+                            : ctl_text(c->ctl, "user-%s", o.name.user));
+    if (!file_exists(c->ctl, from, "tls.key")) {
+        return CTL_OK;
+    }
+    status = file_copy(c->ctl, from, folder, "tls.key");
+    return status != CTL_OK ? status : file_copy(c->ctl, from, folder, "tls.crt");
+}
+
+int cert_contexts_refresh(struct cert *c)
+{
+    const char *home = context_home(c->ctl);
+    int status = CTL_OK;
+
+    for (const char *const *name = file_names(c->ctl, home);
+         status == CTL_OK && *name != NULL; name++) {
+        status = context_refresh(c, ctl_text(c->ctl, "%s/%s", home, *name));
+    }
+    return status;
+}
+
+bool cert_host_is_near(const char *host)
+{
+    return host[0] == '\0' || strncmp(host, "127.", 4) == 0 ||
+           strcmp(host, "localhost") == 0 || strcmp(host, "::1") == 0;
+}
+
+const char *cert_host_text(struct ctl *ctl, const char *host)
+{
+    return strchr(host, ':') != NULL ? ctl_text(ctl, "[%s]", host) : host;
+}
+
+/* Of the node in one folder, if it is one. */
+void cert_copy_say(struct cert *c, const char *name, const char *files)
+{
+    char why[TLS_WHY_BYTES];
+    struct tls_order o;
+
+    if (tls_order_read(cert_path(c, name), &o, why) != 0 || o.name.kind != TLS_NODE) {
+        return;
+    }
+    o.hosts[strcspn(o.hosts, "+")] = '\0';
+    if (cert_host_is_near(o.hosts)) {
+        cert_say(c, "  cp -p %s/%s/%s DIR/    unless it runs with --tls %s/%s",
+                 c->typed, name, files, c->typed, name);
+    } else {
+        cert_say(c, "  scp -p %s/%s/%s %s:/etc/kvd/tls/", c->typed, name, files,
+                 cert_host_text(c->ctl, o.hosts));
+    }
+}
+
+void cert_copies_say(struct cert *c, const char *files)
+{
+    cert_say(c, "Next, for each node (kvd takes it after 10 s, or at SIGHUP):");
+    for (const char *const *name = cert_folders(c); *name != NULL; name++) {
+        cert_copy_say(c, *name, files);
+    }
+}

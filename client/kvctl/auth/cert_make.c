@@ -1,0 +1,404 @@
+/* client/kvctl/auth/cert_make.c - `cert create`, `node`, `user`, `root` and `renew`. */
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "client/kvctl/auth/cert.h"
+#include "common/util/parse.h"
+
+enum {
+    NODES_MAX = 64,
+    CLIENT_PORT = 7410,
+    PORT_STEP = 10, /* From one node to the next on one host. */
+};
+
+/* A node as the command line gives it: 10.0.0.1:7410:7411+db1.example */
+struct place {
+    const char *hosts; /* Without ports. */
+    const char *first;
+    uint64_t client_port, peer_port; /* 0: not given. */
+};
+
+/* ---- hosts ---- */
+
+/* Cuts "[::1]:7410:7411" in two. An address of IPv6 without brackets has no ports. */
+static const char *ports_cut(struct ctl *ctl, const char **io_host)
+{
+    const char *text = *io_host;
+    const char *end = text[0] == '[' ? strchr(text, ']') : strchr(text, ':');
+    int bracket = text[0] == '[';
+
+    if (end == NULL || tls_host_is_valid(text)) {
+        return "";
+    }
+    *io_host = ctl_text(ctl, "%.*s", (int)(end - text) - bracket, text + bracket);
+    return end + bracket;
+}
+
+static bool ports_parse(struct ctl *ctl, const char *ports, struct place *p)
+{
+    size_t len = ports[0] == ':' ? strcspn(ports + 1, ":") : 0;
+
+    return ports[0] == '\0' ||
+           (ctl_number_parse(ctl_text(ctl, "%.*s", (int)len, ports + 1), UINT16_MAX - 1,
+                             &p->client_port) &&
+            p->client_port != 0 &&
+            (ports[1 + len] == '\0' ||
+             (ctl_number_parse(ports + 2 + len, UINT16_MAX, &p->peer_port) &&
+              p->peer_port != 0)));
+}
+
+static int place_parse(struct ctl *ctl, const char *word, struct place *out)
+{
+    *out = (struct place){.hosts = "", .first = ""};
+    for (const char *rest = word; rest != NULL;) {
+        size_t len = strcspn(rest, "+");
+        const char *host = ctl_text(ctl, "%.*s", (int)len, rest);
+        const char *ports = ports_cut(ctl, &host);
+
+        if (!tls_host_is_valid(host) || !ports_parse(ctl, ports, out)) {
+            return ctl_fail(
+                CTL_USAGE,
+                "\"%s\" is no host; write one word per node, like 10.0.0.1, "
+                "10.0.0.1+db1.example or 10.0.0.1:7410:7411",
+                word);
+        }
+        out->hosts =
+            ctl_text(ctl, "%s%s%s", out->hosts, out->first[0] != '\0' ? "+" : "", host);
+        out->first = out->first[0] != '\0' ? out->first : host;
+        rest = rest[len] == '+' ? rest + len + 1 : NULL;
+    }
+    return strlen(out->hosts) < TLS_HOSTS_BYTES
+               ? CTL_OK
+               : ctl_fail(CTL_USAGE, "the names of %s have more than %d bytes",
+                          out->first, TLS_HOSTS_BYTES - 1);
+}
+
+static int places_parse(struct ctl *ctl, struct place *out, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        struct place *p = &out[i];
+        uint64_t port = CLIENT_PORT;
+        int status = place_parse(ctl, ctl->words[2 + i], p);
+
+        if (status != CTL_OK) {
+            return status;
+        }
+        for (uint32_t k = 0; k < i; k++) {
+            port += strcmp(out[k].first, p->first) == 0 ? PORT_STEP : 0;
+        }
+        p->client_port = p->client_port != 0 ? p->client_port : port;
+        p->peer_port = p->peer_port != 0 ? p->peer_port : p->client_port + 1;
+    }
+    return CTL_OK;
+}
+
+/* ---- create ---- */
+
+static void starts_say(struct cert *c, const struct place *places, uint32_t count)
+{
+    struct ctl *ctl = c->ctl;
+    const char *members = "";
+
+    for (uint32_t i = 0; i < count; i++) {
+        members =
+            ctl_text(ctl, "%s%s%u=%s:%u:%u", members, i > 0 ? "," : "", i + 1,
+                     cert_host_text(ctl, places[i].first),
+                     (unsigned)places[i].client_port, (unsigned)places[i].peer_port);
+    }
+    members = ctl_quoted(ctl, members);
+    cert_say(c, "Next, for each node:");
+    for (uint32_t id = 1; id <= count; id++) {
+        if (cert_host_is_near(places[id - 1].first)) {
+            cert_say(
+                c,
+                "  kvd --id %u --data-dir data%u --tls %s/node%u --initial-cluster %s",
+                id, id, c->typed, id, members);
+            continue;
+        }
+        cert_say(c, "  scp -rp %s/node%u %s:/etc/kvd/tls", c->typed, id,
+                 cert_host_text(ctl, places[id - 1].first));
+        cert_say(c,
+                 "  kvd --id %u --data-dir /var/lib/kvd --tls /etc/kvd/tls "
+                 "--initial-cluster %s",
+                 id, members);
+    }
+}
+
+/* The context that root gets; *out_folder stays NULL if none is wanted. */
+static int context_choose(struct cert *c, const char **out_name,
+                          const char **out_folder)
+{
+    struct ctl *ctl = c->ctl;
+    const char *given = ctl->values[CTL_OPT_CONTEXT];
+    int status;
+
+    if (given != NULL && strcmp(given, CONTEXT_NONE) == 0) {
+        return CTL_OK;
+    }
+    *out_name = given != NULL ? given : context_free_name(ctl, c->cluster);
+    status = context_folder(ctl, *out_name, out_folder);
+    if (status == CTL_OK && access(*out_folder, F_OK) == 0) {
+        return ctl_fail(CTL_USAGE,
+                        "the context %s exists; name another, or: kvctl context del %s",
+                        *out_name, ctl_quoted(ctl, *out_name));
+    }
+    return status != CTL_OK ? status : context_home_make(ctl);
+}
+
+static int context_write(struct cert *c, const char *name, const char *folder)
+{
+    static const char *const files[] = {"ca.crt", "tls.key", "tls.crt", "url"};
+    int status = CTL_OK;
+
+    for (size_t i = 0; status == CTL_OK && i < KV_ARRAY_COUNT(files); i++) {
+        status = file_copy(c->ctl, cert_path(c, USER_ROOT), folder, files[i]);
+    }
+    status = status != CTL_OK ? status : context_use(c->ctl, name);
+    if (status == CTL_OK) {
+        cert_say(c, "kvctl uses the context \"%s\" from now on, as root", name);
+        context_warn(c->ctl);
+    }
+    return status;
+}
+
+static int create_check(const struct cert *c, uint32_t count)
+{
+    if (c->cluster[0] == '\0') {
+        return ctl_fail(CTL_USAGE,
+                        "\"%s\": the folder's name is the cluster's, " NAME_RULE
+                        "; for example: kvctl cert create prod HOST...",
+                        c->dir);
+    }
+    if (file_exists(c->ctl, c->dir, "ca.crt") ||
+        file_exists(c->ctl, c->dir, TLS_CA_KEY)) {
+        return ctl_fail(
+            CTL_USAGE,
+            "%s/ has an authority, and no key is written over another. One more "
+            "node: kvctl cert node %s NODE HOST. Another cluster: another folder",
+            c->dir, c->typed);
+    }
+    if (file_names(c->ctl, c->dir)[0] != NULL) {
+        return ctl_fail(CTL_USAGE,
+                        "%s/ has other files; name a folder that is new or empty",
+                        c->dir);
+    }
+    if (strspn(c->dir, "0123456789.") == strlen(c->dir) && tls_host_is_valid(c->dir)) {
+        return ctl_fail(CTL_USAGE,
+                        "the cluster's name comes first: kvctl cert create prod %s ...",
+                        c->dir);
+    }
+    return count <= NODES_MAX
+               ? CTL_OK
+               : ctl_fail(CTL_USAGE, "a cluster has %d nodes at most", NODES_MAX);
+}
+
+static int create_write(struct cert *c, const struct place *places, uint32_t count)
+{
+    struct ctl *ctl = c->ctl;
+    const char *hosts[NODES_MAX];
+    const char *url = "kvds://";
+    char why[TLS_WHY_BYTES];
+    int status;
+
+    for (uint32_t i = 0; i < count; i++) {
+        hosts[i] = places[i].hosts;
+        url = i >= CTL_ENDPOINTS_MAX ? url
+                                     : ctl_text(ctl, "%s%s%s:%u", url, i > 0 ? "," : "",
+                                                cert_host_text(ctl, places[i].first),
+                                                (unsigned)places[i].client_port);
+    }
+    (void)chmod(cert_path(c, "."), 0700); /* If it was there, empty, and is a folder. */
+    status = cert_status(
+        tls_make_cluster(c->dir, c->cluster, hosts, count, ctl_clock_ms(), why), why);
+    status = status != CTL_OK ? status : file_put(ctl, c->dir, "url", url);
+    if (status == CTL_OK) {
+        cert_say(
+            c, "%s/ca.key    signs everything: keep it off the nodes, and keep a copy",
+            c->dir);
+    }
+    for (const char *const *name = cert_folders(c); status == CTL_OK && *name != NULL;
+         name++) {
+        status = cert_folder_done(c, *name);
+    }
+    return status;
+}
+
+static int create(struct ctl *ctl)
+{
+    uint32_t count = (uint32_t)ctl->words_count - 2;
+    const char *context = NULL, *folder = NULL;
+    struct place places[NODES_MAX];
+    struct cert c;
+    int status;
+
+    cert_init(ctl, &c);
+    status = create_check(&c, count);
+    status = status != CTL_OK ? status : places_parse(ctl, places, count);
+    status = status != CTL_OK ? status : context_choose(&c, &context, &folder);
+    status = status != CTL_OK ? status : create_write(&c, places, count);
+    if (status == CTL_OK) {
+        starts_say(&c, places, count);
+        status = folder != NULL ? context_write(&c, context, folder) : CTL_OK;
+    }
+    return cert_end(&c, status);
+}
+
+/* ---- node, user, root, renew ---- */
+
+static int issue(struct cert *c, const char *name, struct tls_order *o)
+{
+    const char *ttl = c->ctl->values[CTL_OPT_TTL];
+    uint64_t days = o->name.kind == TLS_ROOT ? TLS_ROOT_DAYS_MAX : TLS_AUTHORITY_DAYS;
+    uint64_t ms = 0;
+    int status;
+
+    if (ttl != NULL &&
+        (!typed_time(ttl, 1000, &ms) || ms < 1000 || ms > days * TLS_DAY_MS)) {
+        return ctl_fail(CTL_USAGE,
+                        "\"%s\" is not a time from 1s to %ud; write it like: --ttl 24h",
+                        ttl, (unsigned)days);
+    }
+    memcpy(o->name.cluster, c->cluster, sizeof c->cluster);
+    o->name.from_ms = ctl_clock_ms();
+    o->name.until_ms = ms != 0 ? o->name.from_ms + ms : 0;
+    status = cert_folder_make(c, name, o);
+    return status != CTL_OK ? status : cert_contexts_refresh(c);
+}
+
+static int node_issue(struct cert *c)
+{
+    struct ctl *ctl = c->ctl;
+    struct tls_order o = {0};
+    struct place place = {0};
+    char why[TLS_WHY_BYTES];
+    const char *name;
+    uint64_t id = 0;
+    bool is_known;
+    int status;
+
+    if (!ctl_number_parse(ctl->words[2], UINT32_MAX, &id) || id == 0) {
+        return ctl_fail(
+            CTL_USAGE,
+            "\"%s\" is not the number of a node; write it like: kvctl cert node "
+            "%s 4 10.0.0.4",
+            ctl->words[2], c->typed);
+    }
+    name = ctl_text(ctl, "node%u", (unsigned)id);
+    is_known = tls_order_read(cert_path(c, name), &o, why) == 0;
+    if (ctl->words_count < 4 && !is_known) {
+        return ctl_fail(CTL_USAGE, "where is node %u? kvctl cert node %s %u HOST",
+                        (unsigned)id, c->typed, (unsigned)id);
+    }
+    status = ctl->words_count < 4 ? CTL_OK : place_parse(ctl, ctl->words[3], &place);
+    if (status == CTL_OK && place.hosts != NULL) {
+        (void)snprintf(o.hosts, sizeof o.hosts, "%s", place.hosts);
+    }
+    o.name = (struct tls_name){.kind = TLS_NODE, .node = (uint32_t)id};
+    status = status != CTL_OK ? status : issue(c, name, &o);
+    if (status == CTL_OK && is_known) {
+        cert_say(c, "Next (kvd takes it after 10 s, or at SIGHUP):");
+        cert_copy_say(c, name, "*");
+    } else if (status == CTL_OK && !cert_host_is_near(place.first)) {
+        cert_say(c, "Next:");
+        cert_say(c, "  scp -rp %s/%s %s:/etc/kvd/tls", c->typed, name,
+                 cert_host_text(ctl, place.first));
+    }
+    return status;
+}
+
+static int user_issue(struct cert *c)
+{
+    const char *user = c->ctl->words[2];
+    const char *name = ctl_text(c->ctl, "user-%s", user);
+    struct tls_order o = {.name = {.kind = TLS_USER}};
+    int status;
+
+    if (strcmp(user, USER_ROOT) == 0) {
+        return ctl_fail(CTL_USAGE, "root's is made by: kvctl cert root %s", c->typed);
+    }
+    if (!user_name_is_valid(kv_bytes_str(user))) {
+        return ctl_fail(CTL_USAGE, "\"%s\" is no name of a user: " NAME_RULE, user);
+    }
+    (void)snprintf(o.name.user, sizeof o.name.user, "%s", user);
+    status = issue(c, name, &o);
+    if (status == CTL_OK) {
+        cert_say(c,
+                 "It counts if kvctl user add %s came before it. Try: kvctl --context "
+                 "%s/%s status",
+                 user, c->typed, name);
+    }
+    return status;
+}
+
+static int root_issue(struct cert *c)
+{
+    const char *person = c->ctl->values[CTL_OPT_FOR];
+    struct tls_order o = {.name = {.kind = TLS_ROOT}};
+    int status;
+
+    if (person != NULL && !cert_word_is_valid(person)) {
+        return ctl_fail(CTL_USAGE, "--for \"%s\" is no name of a person: " NAME_RULE,
+                        person);
+    }
+    (void)snprintf(o.name.user, sizeof o.name.user, "%s", person != NULL ? person : "");
+    status = issue(c, USER_ROOT, &o);
+    if (status == CTL_OK && context_current(c->ctl) == NULL) {
+        cert_say(c,
+                 "Use it with --context %s/root, or make it the default: kvctl context "
+                 "%s/root",
+                 c->typed, c->typed);
+    }
+    return status;
+}
+
+static int renew_all(struct cert *c)
+{
+    struct ctl *ctl = c->ctl;
+    const char *const *names = ctl->words_count > 2 ? ctl->words + 2 : cert_folders(c);
+    bool has_nodes = false;
+    int status = CTL_OK;
+
+    for (const char *const *name = names; status == CTL_OK && *name != NULL; name++) {
+        has_nodes = has_nodes || strncmp(*name, "node", 4) == 0;
+        status = cert_again(c, *name);
+    }
+    status = status != CTL_OK ? status : cert_contexts_refresh(c);
+    if (status == CTL_OK && has_nodes && ctl->words_count == 2) {
+        cert_copies_say(c, "*");
+    } else if (status == CTL_OK && has_nodes) {
+        cert_say(c, "Next (kvd takes it after 10 s, or at SIGHUP):");
+        for (const char *const *name = names; *name != NULL; name++) {
+            cert_copy_say(c, *name, "*");
+        }
+    }
+    return status;
+}
+
+static int signing(struct ctl *ctl)
+{
+    const char *word = ctl->words[0];
+    struct cert c;
+    int status = cert_begin(ctl, TLS_CA_KEY, &c);
+
+    return cert_end(&c, status != CTL_OK            ? status
+                        : strcmp(word, "node") == 0 ? node_issue(&c)
+                        : strcmp(word, "user") == 0 ? user_issue(&c)
+                        : strcmp(word, "root") == 0 ? root_issue(&c)
+                                                    : renew_all(&c));
+}
+
+int ctl_cert(struct ctl *ctl)
+{
+    static const struct ctl_word words[] = {
+        {"create", "create DIR HOST...", 3, CTL_WORDS_MAX, 0, create},
+        {"node", "node DIR NODE [HOST[+HOST...]]", 3, 4, CTL_BIT(TTL), signing},
+        {"user", "user DIR USER", 3, 3, CTL_BIT(TTL), signing},
+        {"root", "root DIR [--for PERSON]", 2, 2, CTL_BIT(TTL) | CTL_BIT(FOR), signing},
+        {"renew", "renew DIR [FOLDER...]", 2, CTL_WORDS_MAX, 0, signing},
+        {"rotate", "rotate DIR", 2, 2, CTL_BIT(NOW) | CTL_BIT(NEW) | CTL_BIT(YES),
+         cert_rotate},
+    };
+
+    return ctl_word_run(ctl, words, KV_ARRAY_COUNT(words));
+}

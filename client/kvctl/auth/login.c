@@ -1,0 +1,366 @@
+/* client/kvctl/auth/login.c - secrets from terminal and files; `login` and `context`. */
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <termios.h>
+#include <unistd.h>
+
+#include "client/kvctl/core/context.h"
+#include "client/kvctl/core/cluster_view.h"
+#include "common/util/address.h"
+#include "common/util/parse.h"
+#include "common/tls/make.h"
+#include "common/tls/secret.h"
+
+enum {
+    USUAL_PORT = 7410,
+};
+
+/* ---- secrets ---- */
+
+static int argument_refuse(void)
+{
+    return ctl_fail(CTL_USAGE,
+                    "a secret on the command line can be read by everybody on "
+                    "this machine; use kvctl login, or KVCTL_ENDPOINTS");
+}
+
+/* By its looks, so that it holds for a URL that is wrong in other ways, too. */
+int ctl_secret_refuse(const char *word)
+{
+    const char *scheme = word == NULL ? NULL : strstr(word, "://");
+    const char *rest = scheme != NULL ? scheme + 3 : word;
+    const char *colon = rest == NULL ? NULL : strchr(rest, ':');
+    const char *query = rest == NULL ? NULL : strstr(rest, "?ca=");
+    const char *at = colon == NULL ? NULL : strchr(colon, '@');
+
+    return at != NULL && (query == NULL || at < query) ? argument_refuse() : CTL_OK;
+}
+
+/* Blanks may be part of a password; around a secret that was made they come from the
+ * mouse. Wipes `text`. */
+static int secret_keep(char *text, const char *from, char *out)
+{
+    struct kv_bytes bare = typed_bare(kv_bytes_str(text));
+    struct kv_bytes secret = secret_is_made(bare) ? bare : kv_bytes_str(text);
+    const char *wrong = secret.len == 0                      ? "is empty"
+                        : secret.len > USER_SECRET_BYTES_MAX ? "has more than 256 bytes"
+                        : memchr(secret.data, '\n', secret.len)
+                            ? "has more than one line"
+                            : NULL;
+
+    if (wrong == NULL) {
+        memcpy(out, secret.data, secret.len);
+        out[secret.len] = '\0';
+    }
+    secret_wipe(text, strlen(text));
+    return wrong == NULL
+               ? CTL_OK
+               : ctl_fail(CTL_USAGE, "%s %s; it must be the secret alone", from, wrong);
+}
+
+int ctl_secret_read(struct ctl *ctl, const char *path, char *out)
+{
+    char *text = file_text(ctl, path);
+    const char *from = strcmp(path, "-") == 0 ? "stdin" : path;
+
+    if (text == NULL) {
+        return secret_is_made(kv_bytes_str(path)) &&
+                       strlen(path) == SECRET_TEXT_BYTES - 1
+                   ? argument_refuse()
+                   : ctl_fail(CTL_USAGE, "cannot read the secret from %s: %s", from,
+                              strerror(errno));
+    }
+    return secret_keep(text, from, out);
+}
+
+/* Ctrl-C ends the line like Enter, so that the terminal gets its echo back. */
+int ctl_secret_ask(const char *prompt, char *out)
+{
+    char line[4096] = "";
+    struct termios before, quiet;
+    ssize_t len;
+
+    if (tcgetattr(STDIN_FILENO, &before) != 0) {
+        return ctl_fail(CTL_DATA, "cannot ask at the terminal: %s", strerror(errno));
+    }
+    quiet = before;
+    quiet.c_lflag = (quiet.c_lflag | ICANON) & ~(tcflag_t)(ECHO | ISIG);
+    quiet.c_cc[VEOL] = before.c_cc[VINTR];
+    (void)tcsetattr(STDIN_FILENO, TCSANOW, &quiet);
+    (void)fputs(prompt, stderr);
+    len = read(STDIN_FILENO, line, sizeof line - 1);
+    (void)tcsetattr(STDIN_FILENO, TCSANOW, &before);
+    (void)fputc('\n', stderr);
+    if (len > 0 && (cc_t)line[len - 1] == before.c_cc[VINTR]) {
+        (void)raise(SIGINT);
+        secret_wipe(line, sizeof line);
+    }
+    line[strcspn(line, "\r\n")] = '\0';
+    return secret_keep(line, "what was typed", out);
+}
+
+/* ---- login ---- */
+
+/* "shop@10.0.0.1" */
+static const char *name_of(struct ctl *ctl)
+{
+    struct kv_bytes list = kv_bytes_str(ctl->endpoints), first = {0};
+    char host[ADDRESS_HOST_BYTES] = "";
+    uint16_t port = USUAL_PORT;
+
+    if (ctl_has(ctl, CTL_OPT_CONTEXT)) {
+        return ctl->values[CTL_OPT_CONTEXT];
+    }
+    if (!address_next(&list, &first) || address_parse(first, host, &port) != NULL) {
+        return ctl->url.user;
+    }
+    return ctl_text(ctl, "%s@%.100s%s", ctl->url.user, host,
+                    port == USUAL_PORT ? "" : ctl_text(ctl, ":%u", port));
+}
+
+/* With the other nodes, if the cluster's own addresses are those that work here. */
+static const char *hosts_of(struct ctl *ctl, const struct kv_cluster *map)
+{
+    const char *hosts = ctl->endpoints;
+    bool is_node = false;
+    size_t count = 1;
+
+    for (size_t i = 0; i < map->nodes_count; i++) {
+        const char *address = look_address(ctl, &map->nodes[i]);
+
+        if (strcmp(address, ctl->endpoints) == 0) {
+            is_node = true;
+        } else if (count++ < CTL_ENDPOINTS_MAX) {
+            hosts = ctl_text(ctl, "%s,%s", hosts, address);
+        }
+    }
+    return is_node ? hosts : ctl->endpoints;
+}
+
+static int authority_keep(struct ctl *ctl, const char *folder)
+{
+    const char *pem = ctl->url.ca_file[0] != '\0' ? file_text(ctl, ctl->url.ca_file)
+                      : ctl->url.has_ca_hash      ? kv_authority_pem(ctl->client)
+                                                  : "";
+
+    if (pem == NULL || (pem[0] == '\0' && ctl->url.has_ca_hash)) {
+        return ctl_fail(CTL_DATA, "the authority's certificate is gone; try it again");
+    }
+    ctl->url.ca_file[0] = '\0';
+    ctl->url.has_ca_hash = false;
+    if (pem[0] == '\0') {
+        (void)unlink(ctl_text(ctl, "%s/ca.crt", folder));
+        return CTL_OK;
+    }
+    return file_put(ctl, folder, "ca.crt", pem);
+}
+
+static int login_keep(struct ctl *ctl, const char *name, const char *folder,
+                      const char *hosts)
+{
+    int status = context_home_make(ctl);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    /* Between the files, no secret stands beside the URL of another cluster. */
+    (void)unlink(ctl_text(ctl, "%s/secret", folder));
+    status = authority_keep(ctl, folder);
+    status = status != CTL_OK
+                 ? status
+                 : file_put(ctl, folder, "url", ctl_url(ctl, hosts, false));
+    status =
+        status != CTL_OK ? status : file_put(ctl, folder, "secret", ctl->url.secret);
+    return status != CTL_OK ? status : context_use(ctl, name);
+}
+
+static void current_say(struct ctl *ctl, const char *name, const char *user)
+{
+    if (ctl->format == CTL_JSON) {
+        json_t *out = json_object();
+
+        ctl_json_bytes(out, "context", name != NULL ? kv_str(name) : kv_nil());
+        ctl_json_set(out, "user", json_string(user));
+        ctl_json_print(out);
+    } else if (name == NULL) {
+        printf("kvctl uses no context from now on\n");
+    } else {
+        printf("kvctl uses the context \"%s\" from now on%s%s\n",
+               ctl_escape(ctl, kv_str(name)), user[0] != '\0' ? ", as " : "", user);
+    }
+    if (name != NULL) {
+        context_warn(ctl);
+    }
+}
+
+int ctl_login(struct ctl *ctl)
+{
+    const char *url = ctl->words[0];
+    const char *name, *folder = NULL;
+    const struct kv_result *r = NULL;
+    int status = ctl_secret_refuse(url);
+
+    if (status == CTL_OK && strchr(url, '@') == NULL) {
+        return ctl_fail(CTL_USAGE,
+                        "who logs in? kvctl login kvds://USER@HOST:PORT. With a "
+                        "certificate: kvctl context FOLDER/");
+    }
+    url = strstr(url, "://") != NULL ? url : ctl_text(ctl, "kvds://%s", url);
+    status = status != CTL_OK ? status : ctl_endpoints_typed(ctl, url, "login");
+    if (status != CTL_OK) {
+        return status;
+    }
+    name = name_of(ctl);
+    status = context_folder(ctl, name, &folder);
+    if (status == CTL_OK && file_exists(ctl, folder, "tls.key")) {
+        return ctl_fail(CTL_USAGE,
+                        "the context %s has a key; name another: --context NAME", name);
+    }
+    status = status != CTL_OK ? status : ctl_call(ctl, kv_map(), &r);
+    status = status != CTL_OK
+                 ? status
+                 : login_keep(ctl, name, folder, hosts_of(ctl, r->cluster));
+    if (status == CTL_OK) {
+        current_say(ctl, name, ctl->url.user);
+    }
+    kv_result_free(r);
+    return status;
+}
+
+/* ---- context ---- */
+
+/* As whom and where a context goes. False: the folder is none. */
+static bool context_read(struct ctl *ctl, const char *folder, const char **out_user,
+                         const char **out_hosts)
+{
+    const char *text = file_text(ctl, ctl_text(ctl, "%s/url", folder));
+    char why[TLS_WHY_BYTES];
+    struct tls_order o;
+    struct url url;
+
+    if (text == NULL || url_parse(kv_bytes_str(text), &url) != NULL) {
+        return false;
+    }
+    *out_hosts = ctl_escape(ctl, kv_mem(url.hosts.data, url.hosts.len));
+    *out_user = ctl_text(ctl, "%s", url.user);
+    if (url.user[0] == '\0' && tls_order_read(folder, &o, why) == 0) {
+        *out_user =
+            o.name.kind == TLS_ROOT ? USER_ROOT : ctl_text(ctl, "%s", o.name.user);
+    }
+    url_wipe(&url);
+    return true;
+}
+
+static void context_row(struct ctl_table *t, const char *name, const char *folder)
+{
+    struct ctl *ctl = t->ctl;
+    const char *current = context_current(ctl);
+    bool is_current = current != NULL && strcmp(current, name) == 0;
+    const char *user = "", *hosts = "(its file url cannot be read)";
+    json_t *out;
+
+    (void)context_read(ctl, folder, &user, &hosts);
+    if (ctl->format != CTL_JSON) {
+        ctl_table_row(t, (const char *[]){is_current ? "*" : "",
+                                          ctl_escape(ctl, kv_str(name)), user, hosts});
+        return;
+    }
+    out = json_object();
+    ctl_json_bytes(out, "context", kv_str(name));
+    ctl_json_set(out, "user", json_string(user));
+    ctl_json_set(out, "endpoints", json_string(hosts));
+    ctl_json_set(out, "current", json_boolean(is_current));
+    ctl_json_print(out);
+}
+
+static int context_list(struct ctl *ctl)
+{
+    static const char *const heads[] = {"", "CONTEXT", "USER", "NODES"};
+    const char *home = context_home(ctl), *current = context_current(ctl);
+    const char *const *names = file_names(ctl, home);
+    struct ctl_table t;
+    uint32_t count = 0;
+
+    while (names[count] != NULL) {
+        count++;
+    }
+    if (count == 0 && current == NULL) {
+        return ctl_fail(
+            CTL_OK, "there is no context; kvctl login or kvctl cert create makes one");
+    }
+    ctl_table_begin(&t, ctl, count + 1, heads, 4);
+    for (uint32_t i = 0; i < count; i++) {
+        context_row(&t, names[i], ctl_text(ctl, "%s/%s", home, names[i]));
+    }
+    if (current != NULL && strchr(current, '/') != NULL) {
+        context_row(&t, current, current);
+    }
+    if (ctl->format != CTL_JSON) {
+        ctl_table_print(&t);
+    }
+    if (current != NULL) {
+        context_warn(ctl);
+    }
+    return CTL_OK;
+}
+
+static int context_delete(struct ctl *ctl, const char *name)
+{
+    static const char *const files[] = {"secret", "tls.key", "tls.crt", "ca.crt",
+                                        "url"};
+    const char *current = context_current(ctl);
+    const char *folder = NULL;
+    int status = strchr(name, '/') == NULL
+                     ? context_folder(ctl, name, &folder)
+                     : ctl_fail(CTL_USAGE,
+                                "%s is a folder of yours; to stop using it: kvctl "
+                                "context none",
+                                name);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(files); i++) {
+        (void)unlink(ctl_text(ctl, "%s/%s", folder, files[i]));
+    }
+    if (rmdir(folder) != 0) {
+        return errno == ENOENT
+                   ? ctl_fail(CTL_NO, "there is no context %s; see: kvctl context",
+                              name)
+                   : ctl_fail(CTL_DATA, "cannot delete %s: %s", folder,
+                              strerror(errno));
+    }
+    return current != NULL && strcmp(current, name) == 0
+               ? context_use(ctl, CONTEXT_NONE)
+               : CTL_OK;
+}
+
+int ctl_context(struct ctl *ctl)
+{
+    const char *name = ctl->words[0];
+    const char *folder = NULL, *user = "", *hosts;
+    bool is_none = name != NULL && strcmp(name, CONTEXT_NONE) == 0;
+    int status;
+
+    if (name == NULL) {
+        return context_list(ctl);
+    }
+    if (ctl->words_count == 2) {
+        return strcmp(name, "del") == 0
+                   ? context_delete(ctl, ctl->words[1])
+                   : ctl_fail(CTL_USAGE, "too many arguments; usage: kvctl context %s",
+                              ctl->command->words);
+    }
+    status = ctl_secret_refuse(name);
+    status = status != CTL_OK || is_none ? status : context_folder(ctl, name, &folder);
+    if (status == CTL_OK && !is_none && !context_read(ctl, folder, &user, &hosts)) {
+        return ctl_fail(CTL_NO, "there is no context %s (%s/url); see: kvctl context",
+                        name, folder);
+    }
+    status = status != CTL_OK ? status : context_use(ctl, name);
+    if (status == CTL_OK) {
+        current_say(ctl, is_none ? NULL : name, user);
+    }
+    return status;
+}

@@ -1,0 +1,249 @@
+/* client/kvctl/auth/permissions.c - words to rights, and back. */
+#include "client/kvctl/auth/permissions.h"
+
+#include <strings.h>
+
+#include "rpc/limits.h"
+
+/* ---- reading ---- */
+
+uint32_t rights_actions_parse(const char *text, size_t len)
+{
+    uint32_t actions = 0;
+
+    for (size_t at = 0; at <= len;) {
+        size_t part = KV_MIN(strcspn(text + at, ",+"), len - at);
+        uint32_t found =
+            part == 3 && strncasecmp(text + at, "all", 3) == 0 ? USER_ALL : 0;
+
+        for (uint32_t bit = 1; bit < USER_ACTIONS; bit <<= 1) {
+            const char *word = user_action_word(bit);
+
+            found |= strlen(word) == part && strncasecmp(text + at, word, part) == 0
+                         ? bit
+                         : 0;
+        }
+        if (found == 0) {
+            return 0;
+        }
+        actions |= found;
+        at += part + 1;
+    }
+    return actions;
+}
+
+static int word_wrong(struct ctl *ctl, const char *word)
+{
+    if (ctl_has(ctl, CTL_OPT_PASSWORD)) { /* It may be the password. */
+        return ctl_fail(CTL_USAGE,
+                        "a word is no right; --password takes no value: it asks, "
+                        "or reads stdin. See: kvctl help user");
+    }
+    return ctl_fail(
+        CTL_USAGE,
+        "\"%s\" is no right; write ACTIONS:PREFIX with read, write, delete, lock, "
+        "watch, all or audit (read,watch:pay/), or admin, or like:USER",
+        word);
+}
+
+int rights_parse(struct ctl *ctl, const char *word, struct user_right *out)
+{
+    size_t head = strcspn(word, ":");
+    const char *prefix = word + head + (word[head] == ':');
+    size_t len = strlen(prefix);
+    uint8_t *bytes = arena_alloc(&ctl->arena, len + 1);
+
+    *out = (struct user_right){(uint16_t)rights_actions_parse(word, head),
+                               kv_bytes_str(prefix)};
+    if (strncmp(word, "like:", 5) == 0 && user_name_is_valid(out->prefix)) {
+        return CTL_OK;
+    }
+    if (out->actions == 0 || (word[head] != ':' && out->actions != USER_ADMIN)) {
+        return word_wrong(ctl, word);
+    }
+    if ((out->actions & USER_ADMIN) != 0 && len > 0) {
+        return ctl_fail(CTL_USAGE,
+                        "\"%s\": admin has no prefix; write it as a word of its own",
+                        word);
+    }
+    if (len > 0 && prefix[len - 1] == '*') {
+        return ctl_fail(
+            CTL_USAGE,
+            "\"%s\": a prefix is no pattern, and covers all that begins with it; "
+            "write %.*s (a * itself is \\x2a)",
+            word, (int)strlen(word) - 1, word);
+    }
+    if (bytes == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    out->prefix = kv_bytes(bytes, ctl_unescape(prefix, bytes, len));
+    return out->prefix.len <= KV_KEY_BYTES_MAX
+               ? CTL_OK
+               : ctl_fail(CTL_USAGE, "a prefix has %zu bytes, and a key %d at most",
+                          out->prefix.len, (int)KV_KEY_BYTES_MAX);
+}
+
+/* ---- changing ---- */
+
+static uint32_t like_find(const struct user *u, struct kv_bytes name)
+{
+    uint32_t i = 0;
+
+    while (i < u->likes_count && !kv_bytes_equal(u->likes[i], name)) {
+        i++;
+    }
+    return i;
+}
+
+/* *out_before: the actions that stood at the prefix. */
+static int prefix_change(struct ctl *ctl, struct user *u, struct user_right change,
+                         bool gives, uint32_t *out_before)
+{
+    struct kv_bytes rest = u->rights;
+    struct user_right right;
+    uint32_t count = 0;
+    bool is_given = !gives;
+    struct buf b;
+    int rc;
+
+    *out_before = 0;
+    buf_init(&b, (size_t)2 * USER_ROW_BYTES_MAX);
+    while (user_right_next(&rest, &right)) {
+        if (kv_bytes_equal(right.prefix, change.prefix)) {
+            *out_before |= right.actions;
+            right.actions = (uint16_t)(gives ? right.actions | change.actions
+                                             : right.actions & ~change.actions);
+            is_given = true;
+        }
+        if (right.actions != 0) {
+            user_right_append(&b, right);
+            count++;
+        }
+    }
+    if (!is_given) {
+        user_right_append(&b, change);
+        count++;
+    }
+    u->rights = kv_bytes("", 0);
+    rc = b.error != 0 || b.len == 0
+             ? b.error
+             : arena_copy(&ctl->arena, buf_bytes(&b), &u->rights);
+    buf_close(&b);
+    if (count > USER_RIGHTS_MAX || u->rights.len > USER_ROW_BYTES_MAX) {
+        return ctl_fail(
+            CTL_USAGE,
+            "a user has %d prefixes and %d bytes at most; put some into a role: "
+            "kvctl user add ROLE --no-login",
+            USER_RIGHTS_MAX, USER_ROW_BYTES_MAX);
+    }
+    return rc == 0 ? CTL_OK : ctl_fail(CTL_DATA, "out of memory");
+}
+
+int rights_allow(struct ctl *ctl, struct user *u, struct user_right right)
+{
+    uint32_t before;
+
+    if (right.actions != 0) {
+        return prefix_change(ctl, u, right, true, &before);
+    }
+    if (like_find(u, right.prefix) < u->likes_count) {
+        return CTL_OK;
+    }
+    if (u->likes_count == USER_LIKES_MAX) {
+        return ctl_fail(CTL_USAGE, "a user is like %d others at most", USER_LIKES_MAX);
+    }
+    u->likes[u->likes_count++] = right.prefix;
+    return CTL_OK;
+}
+
+int rights_revoke(struct ctl *ctl, struct user *u, struct user_right right,
+                  bool *out_had)
+{
+    uint32_t before, at;
+    int status;
+
+    if (right.actions != 0) {
+        status = prefix_change(ctl, u, right, false, &before);
+        *out_had = (before & right.actions) != 0;
+        return status;
+    }
+    at = like_find(u, right.prefix);
+    *out_had = at < u->likes_count;
+    if (*out_had) {
+        u->likes_count--;
+        memmove(u->likes + at, u->likes + at + 1,
+                (u->likes_count - at) * sizeof *u->likes);
+    }
+    return CTL_OK;
+}
+
+/* ---- writing ---- */
+
+static const char *bytes_text(struct ctl *ctl, struct kv_bytes bytes)
+{
+    return ctl_escape(ctl, kv_mem(bytes.data, bytes.len));
+}
+
+const char *rights_one_text(struct ctl *ctl, struct user_right right)
+{
+    uint32_t on_keys = right.actions & ~(uint32_t)USER_ADMIN;
+    const char *text = on_keys == right.actions ? ""
+                       : on_keys != 0           ? "admin; "
+                                                : "admin";
+
+    if (right.actions == 0) {
+        return ctl_text(ctl, "like %s", bytes_text(ctl, right.prefix));
+    }
+    for (uint32_t rest = on_keys; rest != 0; rest &= rest - 1) {
+        text = ctl_text(ctl, "%s%s ", text, user_action_word(rest));
+    }
+    return on_keys == 0
+               ? text
+               : ctl_text(ctl, "%s%s", text,
+                          right.prefix.len == 0
+                              ? "(all keys)"
+                              : ctl_quoted(ctl, bytes_text(ctl, right.prefix)));
+}
+
+const char *rights_text(struct ctl *ctl, const struct user *u)
+{
+    struct kv_bytes rest = u->rights;
+    struct user_right right;
+    const char *text;
+    struct buf b;
+
+    buf_init(&b, (size_t)16 * USER_ROW_BYTES_MAX);
+    for (uint32_t i = 0; i < u->likes_count || user_right_next(&rest, &right); i++) {
+        right = i < u->likes_count ? (struct user_right){0, u->likes[i]} : right;
+        buf_append(&b, "; ", i > 0 ? 2 : 0);
+        buf_append_bytes(&b, kv_bytes_str(rights_one_text(ctl, right)));
+    }
+    text = b.len == 0 ? "no rights"
+                      : ctl_text(ctl, "%.*s", (int)b.len, (const char *)b.data);
+    buf_close(&b);
+    return text;
+}
+
+void rights_json_add(const struct user *u, json_t *out)
+{
+    json_t *likes = json_array(), *rights = json_array();
+    struct kv_bytes rest = u->rights;
+    struct user_right right;
+
+    for (uint32_t i = 0; i < u->likes_count; i++) {
+        (void)json_array_append_new(
+            likes, json_stringn((const char *)u->likes[i].data, u->likes[i].len));
+    }
+    while (user_right_next(&rest, &right)) {
+        json_t *one = json_object(), *actions = json_array();
+
+        for (uint32_t bits = right.actions; bits != 0; bits &= bits - 1) {
+            (void)json_array_append_new(actions, json_string(user_action_word(bits)));
+        }
+        ctl_json_set(one, "actions", actions);
+        ctl_json_bytes(one, "prefix", kv_mem(right.prefix.data, right.prefix.len));
+        (void)json_array_append_new(rights, one);
+    }
+    ctl_json_set(out, "like", likes);
+    ctl_json_set(out, "rights", rights);
+}

@@ -1,0 +1,344 @@
+/* client/kvctl/auth/rotate.c - `cert rotate`: a new authority, while everything goes on.
+ *
+ *   step   ca.crt      signs       is done when
+ *   1      old, new    old         ca-next.key is there; with --new: ca.key
+ *   2      old, new    new         each folder is signed by the new one
+ *   3      new         new
+ *
+ * The files alone say which step is next, so a run that broke off is run again.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <strings.h>
+#include <unistd.h>
+
+#include "client/kvctl/auth/cert.h"
+#include "client/kvctl/core/cluster_view.h"
+#include "common/util/parse.h"
+
+#define NEXT_KEY "ca-next.key"
+
+/* Of the new authority, at a node; each has those before it. */
+enum need {
+    NEED_KNOWN,
+    NEED_SIGNED,
+    NEED_NOBODY_OLD,
+};
+
+/* ---- the files ---- */
+
+static int key_promote(struct cert *c)
+{
+    int status;
+
+    if (!file_exists(c->ctl, c->dir, NEXT_KEY)) {
+        return CTL_OK;
+    }
+    status = cert_key_retire(c, TLS_CA_KEY);
+    return status != CTL_OK ||
+                   rename(cert_path(c, NEXT_KEY), cert_path(c, TLS_CA_KEY)) == 0
+               ? status
+               : ctl_fail(CTL_DATA, "cannot rename %s: %s", cert_path(c, NEXT_KEY),
+                          strerror(errno));
+}
+
+static int authority_add(struct cert *c)
+{
+    char why[TLS_WHY_BYTES];
+    int status = cert_key_retire(c, NEXT_KEY);
+
+    return status != CTL_OK
+               ? status
+               : cert_status(tls_make_authority(c->dir, NEXT_KEY, c->cluster,
+                                                ctl_clock_ms(), why),
+                             why);
+}
+
+/* The hash of the authority that signs at the end. */
+static int newest_read(struct cert *c, uint8_t out[TLS_HASH_BYTES])
+{
+    const char *key = file_exists(c->ctl, c->dir, NEXT_KEY) ? NEXT_KEY : TLS_CA_KEY;
+    char why[TLS_WHY_BYTES];
+    struct tls_signers signers;
+    int status = cert_status(tls_signers_read(c->dir, key, &signers, why), why);
+
+    for (uint32_t i = 0; i < signers.count; i++) {
+        if (signers.all[i].signs_own) {
+            memcpy(out, signers.all[i].hash, TLS_HASH_BYTES);
+        }
+    }
+    return status;
+}
+
+static bool is_signed(struct cert *c, const char *name, const uint8_t *hash)
+{
+    char why[TLS_WHY_BYTES];
+    struct tls_order o;
+
+    return tls_order_read(cert_path(c, name), &o, why) == 0 &&
+           memcmp(o.signer, hash, TLS_HASH_BYTES) == 0;
+}
+
+/* Each folder and context gets ca.crt; with a hash, a certificate from that
+ * authority. */
+static int folders_refresh(struct cert *c, const uint8_t *hash)
+{
+    int status = CTL_OK;
+
+    for (const char *const *name = cert_folders(c); status == CTL_OK && *name != NULL;
+         name++) {
+        status = hash != NULL && !is_signed(c, *name, hash)
+                     ? cert_again(c, *name)
+                     : file_copy(c->ctl, c->dir, cert_path(c, *name), "ca.crt");
+    }
+    return status != CTL_OK ? status : cert_contexts_refresh(c);
+}
+
+/* ---- the nodes ---- */
+
+/* What keeps a step from being safe at a node; NULL: nothing. */
+static const char *obstacle(struct cert *c, const struct node_view *v,
+                            const uint8_t *hash, enum need need)
+{
+    uint32_t id = v->node->id, by_old = 0;
+    bool knows = false, is_signed_by = false;
+
+    if (!v->has_door) {
+        return ctl_text(c->ctl, "node %u does not tell its authorities (%s)", id,
+                        v->error != NULL ? v->error : kv_strerror(v->code));
+    }
+    for (size_t i = 0; i < v->door.authorities_count; i++) {
+        const struct kv_authority *a = &v->door.authorities[i];
+        bool is_new = memcmp(a->hash, hash, TLS_HASH_BYTES) == 0;
+
+        knows = knows || is_new;
+        is_signed_by = is_signed_by || (is_new && a->signs_node);
+        by_old += is_new ? 0 : a->connections;
+    }
+    if (!knows) {
+        return ctl_text(c->ctl,
+                        "node %u does not know the new authority; copy %s/ca.crt to it",
+                        id, c->dir);
+    }
+    if (need >= NEED_SIGNED && !is_signed_by) {
+        return file_exists(c->ctl, c->dir, ctl_text(c->ctl, "node%u", id))
+                   ? ctl_text(c->ctl,
+                              "node %u has its old certificate; copy %s/node%u/* to it",
+                              id, c->dir, id)
+                   : ctl_text(
+                         c->ctl,
+                         "node %u has its old certificate: kvctl cert node %s %u %s",
+                         id, c->typed, id, v->node->host);
+    }
+    return need == NEED_NOBODY_OLD && by_old > 0
+               ? ctl_text(
+                     c->ctl,
+                     "at node %u the old authority vouches for %u connections; start "
+                     "those programs with their new certificates",
+                     id, by_old)
+               : NULL;
+}
+
+static int nodes_check(struct cert *c, const uint8_t *hash, int step)
+{
+    struct ctl *ctl = c->ctl;
+    const struct kv_result *map;
+    const char *found = NULL;
+    struct status s;
+    int status = ctl_has(ctl, CTL_OPT_CONTEXT)
+                     ? ctl_endpoints(ctl)
+                     : ctl_endpoints_as(ctl, cert_path(c, USER_ROOT));
+
+    status = status != CTL_OK ? status : look_doors(ctl, &s, &map);
+    if (status != CTL_OK) {
+        return status;
+    }
+    /* A node that lacks files is the cause of what the others see. */
+    for (enum need need = NEED_KNOWN;
+         need <= (step == 2 ? NEED_KNOWN : NEED_NOBODY_OLD); need++) {
+        for (size_t i = 0; found == NULL && i < s.map->nodes_count; i++) {
+            found = obstacle(c, &s.views[i], hash, need);
+        }
+    }
+    kv_result_free(map);
+    return found == NULL ? CTL_OK
+                         : ctl_fail(CTL_REFUSED,
+                                    "not step %d yet: %s. Then: kvctl cert rotate %s",
+                                    step, found, c->typed);
+}
+
+/* No node can tell which authorities a client believes. */
+static int clients_ask(struct cert *c)
+{
+    char line[32] = "";
+    struct kv_bytes answer;
+
+    if (ctl_has(c->ctl, CTL_OPT_YES)) {
+        return CTL_OK;
+    }
+    if (isatty(STDIN_FILENO)) {
+        (void)fprintf(stderr,
+                      "All nodes know the new authority. Have all clients been started "
+                      "with the new ca.crt? Type yes: ");
+    }
+    answer =
+        typed_trim(kv_bytes_str(fgets(line, sizeof line, stdin) != NULL ? line : ""));
+    return answer.len == 3 && strncasecmp((const char *)answer.data, "yes", 3) == 0
+               ? CTL_OK
+               : ctl_fail(
+                     CTL_REFUSED,
+                     "not step 2 yet: clients without the new %s/ca.crt would be cut "
+                     "off. When all have it: kvctl cert rotate %s --yes",
+                     c->dir, c->typed);
+}
+
+/* ---- the steps ---- */
+
+/* After the whole directory was lost, there is nothing to renew from. */
+static void rebuild_say(struct cert *c)
+{
+    cert_say(c,
+             "Next, copy %s/ca.crt into each node's --tls directory, and run:", c->dir);
+    cert_say(c, "  echo kvds://HOST:PORT,... > %s/url", c->typed);
+    cert_say(c, "  kvctl cert root %s", c->typed);
+    cert_say(
+        c,
+        "Once all clients have ca.crt, issue and copy a certificate for each node and "
+        "user:");
+    cert_say(c, "  kvctl cert node %s NODE HOST", c->typed);
+    cert_say(c, "  kvctl cert user %s USER", c->typed);
+}
+
+static int step_trust(struct cert *c)
+{
+    bool is_new = ctl_has(c->ctl, CTL_OPT_NEW);
+    int status = authority_add(c);
+
+    if (status == CTL_OK) {
+        cert_say(c, "step 1 of 3: %s/ca.crt has the old authority and a new one",
+                 c->dir);
+    }
+    /* Root's certificate may have ended, and the next step needs it. */
+    if (status == CTL_OK && is_new) {
+        status = key_promote(c);
+        status = status != CTL_OK || !file_exists(c->ctl, c->dir, USER_ROOT)
+                     ? status
+                     : cert_again(c, USER_ROOT);
+    }
+    status = status != CTL_OK ? status : folders_refresh(c, NULL);
+    if (status == CTL_OK) {
+        if (cert_folders(c)[0] == NULL) {
+            rebuild_say(c);
+        } else {
+            cert_copies_say(c, "ca.crt");
+        }
+        cert_say(
+            c,
+            "Give %s/ca.crt to each client, too: as its ?ca=FILE, or into its context.",
+            c->dir);
+        cert_say(c, "One whose URL has ?ca=HASH needs ?ca=FILE from now on.");
+        cert_say(c, "%s: kvctl cert rotate %s",
+                 is_new ? "Root comes in again once the nodes have it. Then" : "Then",
+                 c->typed);
+    }
+    return status;
+}
+
+static int step_sign(struct cert *c, const uint8_t *hash)
+{
+    int status = nodes_check(c, hash, 2);
+
+    status = status != CTL_OK ? status : clients_ask(c);
+    status = status != CTL_OK ? status : key_promote(c);
+    if (status == CTL_OK) {
+        cert_say(c, "step 2 of 3: %s/ca.key is new, and signs; keep a copy of it",
+                 c->dir);
+        status = folders_refresh(c, hash);
+    }
+    if (status == CTL_OK) {
+        cert_copies_say(c, "*");
+        cert_say(c, "Give each user who has a certificate his new folder.");
+        cert_say(c, "Then: kvctl cert rotate %s", c->typed);
+    }
+    return status;
+}
+
+static int step_drop(struct cert *c, const uint8_t *hash)
+{
+    char why[TLS_WHY_BYTES];
+    int status = nodes_check(c, hash, 3);
+
+    status = status != CTL_OK ? status : cert_status(tls_make_sole(c->dir, why), why);
+    status = status != CTL_OK ? status : folders_refresh(c, NULL);
+    if (status == CTL_OK) {
+        cert_say(c, "step 3 of 3: %s/ca.crt has only the new authority", c->dir);
+        cert_copies_say(c, "ca.crt");
+        cert_say(c, "Give it to each client, too. Then the rotation is done.");
+    }
+    return status;
+}
+
+static int all_at_once(struct cert *c)
+{
+    uint8_t hash[TLS_HASH_BYTES] = {0};
+    char why[TLS_WHY_BYTES];
+    int status = authority_add(c);
+
+    status = status != CTL_OK ? status : key_promote(c);
+    status = status != CTL_OK ? status : cert_status(tls_make_sole(c->dir, why), why);
+    status = status != CTL_OK ? status : newest_read(c, hash);
+    if (status == CTL_OK) {
+        cert_say(c, "%s/ca.key is new, and the only authority; keep a copy of it",
+                 c->dir);
+        status = folders_refresh(c, hash);
+    }
+    if (status == CTL_OK) {
+        cert_copies_say(c, "*");
+        cert_say(
+            c,
+            "A node with the new files talks to none with the old. Each client needs "
+            "%s/ca.crt. Then look at: kvctl user list",
+            c->dir);
+    }
+    return status;
+}
+
+static int step_next(struct cert *c)
+{
+    struct ctl *ctl = c->ctl;
+    uint8_t hash[TLS_HASH_BYTES] = {0};
+    bool are_signed = !file_exists(ctl, c->dir, NEXT_KEY);
+    bool has_key = !are_signed || file_exists(ctl, c->dir, TLS_CA_KEY);
+    int status;
+
+    if (ctl_has(ctl, CTL_OPT_NOW)) {
+        return all_at_once(c);
+    }
+    if (ctl_has(ctl, CTL_OPT_NEW) && file_exists(ctl, c->dir, TLS_CA_KEY)) {
+        return ctl_fail(CTL_USAGE,
+                        "--new is for a ca.key that is gone, and %s/ca.key is "
+                        "there. Go on with: kvctl cert rotate %s",
+                        c->dir, c->typed);
+    }
+    if (ctl_has(ctl, CTL_OPT_NEW)) {
+        return step_trust(c);
+    }
+    status = has_key ? newest_read(c, hash) : cert_keyless(c);
+    if (status != CTL_OK) {
+        return status;
+    }
+    for (const char *const *name = cert_folders(c); *name != NULL; name++) {
+        are_signed = are_signed && is_signed(c, *name, hash);
+    }
+    return c->signers.count == 1 ? step_trust(c)
+           : are_signed          ? step_drop(c, hash)
+                                 : step_sign(c, hash);
+}
+
+int cert_rotate(struct ctl *ctl)
+{
+    struct cert c;
+    int status = cert_begin(ctl, NULL, &c);
+
+    return cert_end(&c, status != CTL_OK ? status : step_next(&c));
+}

@@ -1,0 +1,444 @@
+/* client/kvctl/auth/user.c - `user`: what changes a row. */
+#include "client/kvctl/auth/user.h"
+
+#include <stdio.h>
+#include <strings.h>
+#include <unistd.h>
+#include <uv.h>
+
+#include "common/util/parse.h"
+#include "common/tls/make.h"
+#include "common/tls/secret.h"
+
+enum {
+    SECRET_DAYS_MAX = 100 * 365,
+    NS_PER_MS = 1000 * 1000,
+};
+
+/* ---- the command line ---- */
+
+static int limit_take(struct ctl *ctl, enum ctl_option option, uint32_t *out)
+{
+    const char *given = ctl->values[option];
+    size_t len = given == NULL ? 0 : strlen(given);
+    bool has_unit =
+        option == CTL_OPT_LIMIT && len > 2 && strcasecmp(given + len - 2, "/s") == 0;
+    uint64_t number = 0;
+
+    if (given != NULL && strcmp(given, "off") != 0 &&
+        !ctl_number_parse(ctl_text(ctl, "%.*s", (int)len - 2 * has_unit, given),
+                          UINT32_MAX, &number)) {
+        return ctl_fail(
+            CTL_USAGE,
+            "\"%s\" is no limit; write it like: --limit 1000/s --connections 50, "
+            "or 0 for none",
+            given);
+    }
+    *out = (uint32_t)number;
+    return CTL_OK;
+}
+
+static int arguments_take(struct change *c, bool also_reserved)
+{
+    struct ctl *ctl = c->ctl;
+    const char *span = ctl->values[CTL_OPT_FOR];
+    int status = user_name_check(c->name, also_reserved);
+
+    for (int i = 2; status == CTL_OK && i < ctl->words_count; i++) {
+        status = rights_parse(ctl, ctl->words[i], &c->rights[c->rights_count++]);
+    }
+    if (status == CTL_OK && span != NULL &&
+        (!typed_time(span, 1000, &c->for_ms) || c->for_ms == 0 ||
+         c->for_ms > SECRET_DAYS_MAX * TLS_DAY_MS)) {
+        return ctl_fail(CTL_USAGE, "\"%s\" is not a time; write it like: --for 24h",
+                        span);
+    }
+    status = status != CTL_OK ? status : limit_take(ctl, CTL_OPT_LIMIT, &c->per_s_max);
+    return status != CTL_OK ? status
+                            : limit_take(ctl, CTL_OPT_CONNECTIONS, &c->connections_max);
+}
+
+static int password_check(const char *password)
+{
+    size_t chars = 0;
+
+    for (const char *at = password; *at != '\0'; at++) {
+        chars += ((uint8_t)*at & 0xc0) != 0x80;
+    }
+    if (secret_is_made(kv_bytes_str(password))) {
+        return ctl_fail(CTL_USAGE, "a password may not begin with " SECRET_PREFIX
+                                   ", as secrets do that kvctl makes; choose another");
+    }
+    return chars >= USER_PASSWORD_CHARS_MIN
+               ? CTL_OK
+               : ctl_fail(
+                     CTL_USAGE,
+                     "a password has %d characters at least; choose a longer one, or "
+                     "leave --password out and get a secret",
+                     USER_PASSWORD_CHARS_MIN);
+}
+
+static int password_take(struct change *c)
+{
+    char first[USER_SECRET_BYTES_MAX + 1] = "", again[USER_SECRET_BYTES_MAX + 1] = "";
+    bool is_typed = isatty(STDIN_FILENO);
+    int status =
+        is_typed
+            ? ctl_secret_ask(ctl_text(c->ctl, "new password of %s: ", c->name), first)
+            : ctl_secret_read(c->ctl, "-", first);
+
+    status = status != CTL_OK ? status : password_check(first);
+    status =
+        status != CTL_OK || !is_typed ? status : ctl_secret_ask("once more: ", again);
+    if (status == CTL_OK && is_typed && strcmp(first, again) != 0) {
+        status = ctl_fail(CTL_USAGE, "the two passwords differ; nothing was done");
+    }
+    if (status == CTL_OK &&
+        !secret_hash_password(c->secret.salt, kv_bytes_str(first), c->secret.hash)) {
+        status = ctl_fail(CTL_DATA, "out of memory");
+    }
+    secret_wipe(first, sizeof first);
+    secret_wipe(again, sizeof again);
+    return status;
+}
+
+static int secret_new(struct change *c)
+{
+    bool is_password = ctl_has(c->ctl, CTL_OPT_PASSWORD);
+    int status = CTL_OK;
+
+    if (!secret_random(c->secret.salt, sizeof c->secret.salt) ||
+        (!is_password && !secret_make(c->text))) {
+        return ctl_fail(CTL_DATA, "the system gives no random numbers");
+    }
+    if (is_password) {
+        status = password_take(c);
+    } else {
+        secret_hash(kv_bytes(c->secret.salt, sizeof c->secret.salt),
+                    kv_bytes_str(c->text), c->secret.hash);
+    }
+    c->secret.kind = is_password ? USER_SECRET_PASSWORD : USER_SECRET_MADE;
+    c->secret.until_ms = c->for_ms == 0 ? 0 : ctl_clock_ms() + c->for_ms;
+    return status;
+}
+
+/* ---- edits ---- */
+
+static int edit_allow(struct change *c)
+{
+    int status = CTL_OK;
+
+    for (int i = 0; status == CTL_OK && i < c->rights_count; i++) {
+        status = rights_allow(c->ctl, &c->found.user, c->rights[i]);
+    }
+    return status;
+}
+
+static int edit_limit(struct change *c)
+{
+    if (ctl_has(c->ctl, CTL_OPT_LIMIT)) {
+        c->found.user.per_s_max = c->per_s_max;
+    }
+    if (ctl_has(c->ctl, CTL_OPT_CONNECTIONS)) {
+        c->found.user.connections_max = c->connections_max;
+    }
+    return CTL_OK;
+}
+
+static int edit_add(struct change *c)
+{
+    struct user *u = &c->found.user;
+
+    if (c->found.rev != 0) {
+        return ctl_fail(
+            CTL_NO,
+            "the user %s exists; nothing was done. More rights: kvctl user allow "
+            "%s RIGHT. A new secret: kvctl user secret %s",
+            c->name, c->name, c->name);
+    }
+    /* Certificates of one who had this name before do not count. */
+    u->certificates_from_ms =
+        c->secret.kind == 0 ? USER_NEVER : ctl_clock_ms() / 1000 * 1000;
+    u->secrets[0] = c->secret;
+    u->secrets_count = c->secret.kind != 0;
+    (void)edit_limit(c);
+    return edit_allow(c);
+}
+
+static int edit_revoke(struct change *c)
+{
+    struct user before = c->found.user;
+
+    for (int i = 0; i < c->rights_count; i++) {
+        struct user copy = before;
+        bool had = false, still = false;
+        int status = rights_revoke(c->ctl, &copy, c->rights[i], &had);
+
+        if (status == CTL_OK && !had && !c->is_unknown) {
+            return ctl_fail(
+                CTL_NO, "%s has no right written as %s; nothing was done. He has: %s",
+                c->name, c->ctl->words[2 + i], rights_text(c->ctl, &before));
+        }
+        status = status != CTL_OK
+                     ? status
+                     : rights_revoke(c->ctl, &c->found.user, c->rights[i], &still);
+        if (status != CTL_OK) {
+            return status;
+        }
+    }
+    return CTL_OK;
+}
+
+static int edit_secret(struct change *c)
+{
+    struct user *u = &c->found.user;
+    uint64_t now_ms = ctl_clock_ms(), end_ms = now_ms + TLS_DAY_MS;
+    uint32_t kept = 0;
+
+    if (u->certificates_from_ms == USER_NEVER && u->secrets_count == 0) {
+        return ctl_fail(CTL_NO,
+                        "%s is a role, and does not log in. One who does: kvctl user "
+                        "add NAME like:%s",
+                        c->name, c->name);
+    }
+    for (uint32_t i = 0; i < u->secrets_count && !ctl_has(c->ctl, CTL_OPT_NOW); i++) {
+        struct user_secret old = u->secrets[i];
+
+        old.until_ms = old.until_ms == 0 ? end_ms : KV_MIN(old.until_ms, end_ms);
+        if (old.until_ms > now_ms &&
+            memcmp(old.salt, c->secret.salt, sizeof old.salt) != 0) {
+            u->secrets[kept++] = old;
+        }
+    }
+    if (kept == USER_SECRETS_MAX) {
+        return ctl_fail(
+            CTL_NO,
+            "%s has %d secrets that still count, and no room for more. Wait, or "
+            "end them: kvctl user secret %s --now",
+            c->name, USER_SECRETS_MAX, c->name);
+    }
+    u->secrets[kept] = c->secret;
+    u->secrets_count = kept + 1;
+    return CTL_OK;
+}
+
+/* Certificates tell only the second in which they were made. */
+static int edit_cut(struct change *c)
+{
+    struct user *u = &c->found.user;
+
+    u->certificates_from_ms =
+        KV_MAX(u->certificates_from_ms, (ctl_clock_ms() / 1000 + 1) * 1000);
+    u->secrets_count = 0;
+    return CTL_OK;
+}
+
+static int edit_del(struct change *c)
+{
+    c->deletes = true;
+    return CTL_OK;
+}
+
+/* ---- afterwards ---- */
+
+/* With the authority's hash, unless this run has believed those of the system. */
+static int login_find(struct change *c)
+{
+    struct ctl *ctl = c->ctl;
+    bool has_ca = ctl->url.has_ca_hash || ctl->url.ca_file[0] != '\0' ||
+                  (ctl->tls_dir != NULL &&
+                   access(ctl_text(ctl, "%s/ca.crt", ctl->tls_dir), F_OK) == 0);
+    const struct kv_result *r;
+    const char *ca = "";
+    int status = ctl_call(ctl, kv_door(), &r);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    for (size_t i = 0; has_ca && i < r->door->authorities_count; i++) {
+        const struct kv_authority *a = &r->door->authorities[i];
+
+        ca = a->signs_node
+                 ? ctl_text(ctl, "/?ca=%s", ctl_hex(ctl, a->hash, sizeof a->hash))
+                 : ca;
+    }
+    c->login = ctl_text(ctl, "kvds://%s@%s%s", c->name, r->endpoint, ca);
+    kv_result_free(r);
+    return CTL_OK;
+}
+
+static const char *cut_text(const struct change *c)
+{
+    const char *name = c->name;
+
+    return strcmp(name, USER_ROOT) == 0
+               ? "all its certificates have ended, yours too. Next: "
+                 "kvctl cert root DIR, then look at: kvctl user list"
+           : user_name_is_reserved(kv_bytes_str(name))
+               ? ctl_text(
+                     c->ctl,
+                     "it is out until it has a new certificate: kvctl cert node DIR "
+                     "%s. "
+                     "Clients believe the old one until: kvctl cert rotate DIR",
+                     name + strlen(USER_NODE_PREFIX))
+               : ctl_text(c->ctl,
+                          "his secrets, certificates and connections have ended. Next: "
+                          "kvctl "
+                          "user secret %s",
+                          name);
+}
+
+static void change_print(const struct change *c)
+{
+    struct ctl *ctl = c->ctl;
+    struct user u = {0};
+    json_t *out;
+
+    (void)user_decode(c->tried, &u);
+    if (ctl->format == CTL_JSON) {
+        out = user_json(c->name, &u, c->rev);
+        ctl_json_set(out, "deleted", c->deletes ? json_true() : NULL);
+        ctl_json_set(out, "secret", c->text[0] != '\0' ? json_string(c->text) : NULL);
+        ctl_json_set(out, "login", json_string(c->login));
+        ctl_json_print(out);
+    } else if (c->deletes || c->edit == edit_cut) {
+        printf("%s: %s\n", c->name, c->deletes ? "deleted" : cut_text(c));
+    } else {
+        printf("%s\n", user_text(ctl, c->name, &u));
+    }
+    if (ctl->format != CTL_JSON && c->login != NULL) {
+        printf("%s%s%sOn %s's machine: kvctl login '%s'\n",
+               c->text[0] != '\0' ? "secret, shown only now: " : "", c->text,
+               c->text[0] != '\0' ? "    " : "", c->name, c->login);
+        if (u.secrets_count > 1) {
+            printf("the one before ends %s\n",
+                   ctl_date(ctl, u.secrets[u.secrets_count - 2].until_ms));
+        }
+    }
+    (void)fflush(stdout);
+}
+
+/* What was taken may still come from a shorter prefix, or from a role. */
+static int remains_say(const struct change *c)
+{
+    struct user u = {0};
+    int status = CTL_OK;
+
+    (void)user_decode(c->tried, &u);
+    c->ctl->deadline_at = uv_hrtime() / NS_PER_MS + c->ctl->timeout_ms;
+    for (int i = 0; status == CTL_OK && i < c->rights_count; i++) {
+        const char *reason = NULL;
+
+        status = user_reason(c->ctl, &u, c->rights[i], &reason);
+        if (reason != NULL) {
+            ctl_say("%s still has %s, by: %s", c->name, c->ctl->words[2 + i], reason);
+        }
+    }
+    return status;
+}
+
+static int change_run(struct change *c)
+{
+    const struct kv_result *map = NULL;
+    struct status s = {0};
+    struct user u = {0};
+    /* First: afterwards this login may count no more. */
+    int status = ctl_call(c->ctl, kv_map(), &map);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    s.map = map->cluster;
+    s.views = arena_zalloc(&c->ctl->arena, (s.map->nodes_count + 1) * sizeof *s.views);
+    c->is_own = strcmp(kv_user(c->ctl->client), c->name) == 0;
+    status = s.views == NULL       ? ctl_fail(CTL_DATA, "out of memory")
+             : c->secret.kind != 0 ? login_find(c)
+                                   : CTL_OK;
+    status = status != CTL_OK ? status : change_make(c);
+    if (status == CTL_OK) {
+        change_print(c);
+        status = change_wait(c, &s);
+    }
+    /* So that the next certificate counts. */
+    while (c->edit == edit_cut && user_decode(c->tried, &u) &&
+           u.certificates_from_ms > ctl_clock_ms() &&
+           u.certificates_from_ms <= ctl_clock_ms() + 2 * (uint64_t)CHANGE_SPREAD_MS) {
+        uv_sleep(CHANGE_LOOK_MS);
+    }
+    /* So that none of his counts for the next user of this name. */
+    if (status == CTL_OK && c->edit == edit_del) {
+        uv_sleep((unsigned)(1000 - ctl_clock_ms() % 1000));
+    }
+    kv_result_free(map);
+    return status == CTL_OK && c->edit == edit_revoke && !c->is_own ? remains_say(c)
+                                                                    : status;
+}
+
+static int change(struct ctl *ctl, int (*edit)(struct change *c))
+{
+    struct change c = {
+        .ctl = ctl, .name = ctl->words[1], .edit = edit, .adds = edit == edit_add};
+    bool has_secret =
+        edit == edit_secret || (edit == edit_add && !ctl_has(ctl, CTL_OPT_NO_LOGIN));
+    int status = arguments_take(&c, edit == edit_cut);
+
+    status = status != CTL_OK ? status : ctl_endpoints(ctl);
+    status = status != CTL_OK || !has_secret ? status : secret_new(&c);
+    status = status != CTL_OK ? status : change_run(&c);
+    secret_wipe(c.text, sizeof c.text);
+    return status;
+}
+
+/* ---- the words ---- */
+
+static int add(struct ctl *ctl)
+{
+    return ctl_has(ctl, CTL_OPT_NO_LOGIN) &&
+                   (ctl_has(ctl, CTL_OPT_PASSWORD) || ctl_has(ctl, CTL_OPT_FOR))
+               ? ctl_fail(CTL_USAGE,
+                          "--no-login makes a role, which has no secret; leave "
+                          "--password and --for out")
+               : change(ctl, edit_add);
+}
+
+static int limit(struct ctl *ctl)
+{
+    return ctl_has(ctl, CTL_OPT_LIMIT) || ctl_has(ctl, CTL_OPT_CONNECTIONS)
+               ? change(ctl, edit_limit)
+               : ctl_fail(CTL_USAGE,
+                          "which limit? kvctl user limit %s --limit 1000/s "
+                          "--connections 50",
+                          ctl->words[1]);
+}
+
+static int other(struct ctl *ctl)
+{
+    const char *word = ctl->words[0];
+
+    return change(ctl, strcmp(word, "allow") == 0    ? edit_allow
+                       : strcmp(word, "revoke") == 0 ? edit_revoke
+                       : strcmp(word, "secret") == 0 ? edit_secret
+                       : strcmp(word, "cut") == 0    ? edit_cut
+                                                     : edit_del);
+}
+
+#define OPTIONS_SECRET (CTL_BIT(FOR) | CTL_BIT(PASSWORD))
+#define OPTIONS_LIMIT  (CTL_BIT(LIMIT) | CTL_BIT(CONNECTIONS))
+
+int ctl_user(struct ctl *ctl)
+{
+    static const struct ctl_word words[] = {
+        {"add", "add USER [RIGHT...]", 2, CTL_WORDS_MAX,
+         OPTIONS_SECRET | OPTIONS_LIMIT | CTL_BIT(NO_LOGIN), add},
+        {"del", "del USER", 2, 2, 0, other},
+        {"list", "list [USER]", 1, 2, 0, user_list},
+        {"allow", "allow USER RIGHT...", 3, CTL_WORDS_MAX, 0, other},
+        {"revoke", "revoke USER RIGHT...", 3, CTL_WORDS_MAX, 0, other},
+        {"can", "can USER [ACTION KEY]", 2, 4, 0, user_can},
+        {"secret", "secret USER", 2, 2, OPTIONS_SECRET | CTL_BIT(NOW), other},
+        {"cut", "cut USER|root|node/N", 2, 2, 0, other},
+        {"limit", "limit USER --limit N/s --connections N", 2, 2, OPTIONS_LIMIT, limit},
+    };
+
+    return ctl_word_run(ctl, words, KV_ARRAY_COUNT(words));
+}

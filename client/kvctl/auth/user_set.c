@@ -1,0 +1,174 @@
+/* client/kvctl/auth/user_set.c - how a changed row gets to all nodes.
+ *
+ *   read the row ──► edit it ──► set it, if it is still that ──► wait for all nodes
+ *        ▲                          │ it is not, or that is unknown
+ *        └──────────────────────────┘
+ */
+#include <uv.h>
+
+#include "client/kvctl/auth/user.h"
+
+enum {
+    NS_PER_MS = 1000 * 1000,
+};
+
+/* ---- trying ---- */
+
+static int row_encode(struct ctl *ctl, const struct user *u, struct kv_bytes *out)
+{
+    struct buf b;
+    int rc;
+
+    buf_init(&b, USER_ROW_BYTES_MAX);
+    user_encode(&b, u);
+    rc = b.error != 0 ? b.error : arena_copy(&ctl->arena, buf_bytes(&b), out);
+    buf_close(&b);
+    return rc == 0
+               ? CTL_OK
+               : ctl_fail(CTL_USAGE,
+                          "a user has %d bytes at most; put some rights into a role: "
+                          "kvctl user add ROLE --no-login",
+                          USER_ROW_BYTES_MAX);
+}
+
+static const struct kv_result *ask(struct ctl *ctl, struct kv_request request)
+{
+    request.deadline_ms = KV_MAX(ctl_left_ms(ctl), 1);
+    return kv_wait(ctl->client, request);
+}
+
+static int unknown_fail(const struct change *c)
+{
+    return ctl_fail(
+        CTL_UNKNOWN,
+        "it is not known whether %s was changed. Look: kvctl user list %s%s", c->name,
+        c->name,
+        c->secret.kind != 0 ? "; if so, make a new secret: kvctl user secret" : "");
+}
+
+/* *out_is_done: a try whose outcome was unknown has had its effect. */
+static int row_read(struct change *c, bool *out_is_done)
+{
+    const struct kv_result *r = ask(c->ctl, kv_user_list(kv_str(c->name)));
+    int status;
+
+    if (r->error == 0) {
+        status = user_take(c->ctl, r, c->name, &c->found);
+        *out_is_done =
+            c->is_unknown &&
+            (c->deletes ? c->found.rev == 0 : kv_bytes_equal(c->found.row, c->tried));
+        c->rev = c->found.table_rev;
+    } else if (c->is_unknown) {
+        *out_is_done = c->is_own && r->error == KV_ERR_DENIED;
+        status = *out_is_done ? CTL_OK : unknown_fail(c);
+        c->rev = 0;
+    } else {
+        status = ctl_result_fail(c->ctl, r);
+    }
+    kv_result_free(r);
+    return status;
+}
+
+static int row_write(struct change *c, bool *out_is_done)
+{
+    struct user shown = c->found.user;
+    struct kv_bytes row = {0};
+    struct kv_request request;
+    const struct kv_result *r;
+    int status = row_encode(c->ctl, &shown, &row);
+
+    for (uint32_t i = 0; i < shown.secrets_count; i++) {
+        memset(shown.secrets[i].hash, 0, USER_HASH_BYTES);
+    }
+    status = status != CTL_OK ? status : row_encode(c->ctl, &shown, &c->tried);
+    if (status != CTL_OK) {
+        return status;
+    }
+    request =
+        kv_user_set(kv_str(c->name), c->deletes ? kv_nil() : kv_mem(row.data, row.len));
+    request.has_if_rev = true;
+    request.if_rev = c->found.rev;
+    r = ask(c->ctl, request);
+    c->is_unknown = c->is_unknown || (r->error != 0 && r->outcome == KV_UNKNOWN);
+    *out_is_done = r->error == 0 && r->swapped;
+    c->rev = r->rev;
+    status = r->error == 0 || c->is_unknown ? CTL_OK : ctl_result_fail(c->ctl, r);
+    kv_result_free(r);
+    return status;
+}
+
+int change_make(struct change *c)
+{
+    bool may_lack = c->adds || user_name_is_reserved(kv_bytes_str(c->name));
+
+    for (;;) {
+        bool is_done = false;
+        int status = row_read(c, &is_done);
+
+        if (status == CTL_OK && !is_done) {
+            status =
+                c->found.rev == 0 && !may_lack ? user_missing(c->name) : c->edit(c);
+            status = status != CTL_OK ? status : row_write(c, &is_done);
+        }
+        if (status != CTL_OK || is_done) {
+            return status;
+        }
+        if (ctl_left_ms(c->ctl) <= CHANGE_LOOK_MS) {
+            return c->is_unknown
+                       ? unknown_fail(c)
+                       : ctl_fail(CTL_REFUSED,
+                                  "others change %s at the same time, or the node "
+                                  "that is asked is behind. Try it again",
+                                  c->name);
+        }
+        uv_sleep(CHANGE_LOOK_MS);
+    }
+}
+
+/* ---- waiting ---- */
+
+/* "2, 3": those that answer, and judge by an older table. */
+static const char *nodes_behind(const struct change *c, const struct status *s)
+{
+    const char *list = "";
+
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        const struct node_view *v = &s->views[i];
+        bool is_down = v->code == KV_ERR_CONNECT || (!v->is_up && v->code == 0);
+        bool is_cut =
+            strcmp(c->name, ctl_text(c->ctl, USER_NODE_PREFIX "%u", v->node->id)) == 0;
+        bool has_it = v->has_door ? c->rev != 0 && v->door.users_rev >= c->rev
+                                  : c->is_own && v->code == KV_ERR_DENIED;
+
+        if (!is_down && !is_cut && !has_it) {
+            list = ctl_text(c->ctl, "%s%s%u", list, list[0] != '\0' ? ", " : "",
+                            v->node->id);
+        }
+    }
+    return list;
+}
+
+int change_wait(const struct change *c, struct status *s)
+{
+    uint64_t until_ms = uv_hrtime() / NS_PER_MS + CHANGE_SPREAD_MS;
+
+    for (;;) {
+        uint64_t now_ms = uv_hrtime() / NS_PER_MS;
+        const char *behind;
+        int status;
+
+        c->ctl->deadline_at = now_ms + CHANGE_SPREAD_MS;
+        status = look_doors_again(c->ctl, s);
+        behind = nodes_behind(c, s);
+        if (status != CTL_OK || behind[0] == '\0') {
+            return status;
+        }
+        if (now_ms >= until_ms) {
+            return ctl_fail(
+                CTL_UNKNOWN,
+                "done, but after 5 s these nodes do not have it: %s. See: kvctl status",
+                behind);
+        }
+        uv_sleep(CHANGE_LOOK_MS);
+    }
+}

@@ -1,0 +1,318 @@
+/* client/kvctl/auth/user_show.c - `user list`, `user can`, and a user as text and JSON. */
+#include <stdio.h>
+
+#include "client/kvctl/auth/user.h"
+
+/* ---- reading ---- */
+
+int user_missing(const char *name)
+{
+    return ctl_fail(CTL_NO, "there is no user %s; see: kvctl user list", name);
+}
+
+int user_name_check(const char *name, bool also_reserved)
+{
+    if (user_name_is_reserved(kv_bytes_str(name))) {
+        return also_reserved
+                   ? CTL_OK
+                   : ctl_fail(CTL_USAGE,
+                              "%s is no user: it has every right, by a certificate "
+                              "(kvctl help cert), and can only be cut",
+                              name);
+    }
+    return user_name_is_valid(kv_bytes_str(name))
+               ? CTL_OK
+               : ctl_fail(CTL_USAGE,
+                          "\"%s\" is no name of a user: 1 to 64 of a-z 0-9 . _ @ -",
+                          name);
+}
+
+/* Takes the next user off a table. */
+static int item_take(struct ctl *ctl, struct kv_bytes *io_table, struct user_found *out)
+{
+    struct user_item item;
+
+    if (!user_item_next(io_table, &item) ||
+        arena_copy(&ctl->arena, item.row, &out->row) != 0 ||
+        !user_decode(out->row, &out->user)) {
+        return ctl_fail(CTL_DATA,
+                        "the table of users cannot be read; is kvd newer than kvctl?");
+    }
+    out->name = ctl_escape(ctl, kv_mem(item.name.data, item.name.len));
+    out->rev = item.rev;
+    return CTL_OK;
+}
+
+int user_take(struct ctl *ctl, const struct kv_result *r, const char *name,
+              struct user_found *out)
+{
+    struct kv_bytes table = kv_bytes(r->value.data, r->value.len);
+
+    *out = (struct user_found){.name = name, .table_rev = r->rev};
+    return table.len == 0 ? CTL_OK : item_take(ctl, &table, out);
+}
+
+static int user_read(struct ctl *ctl, const char *name, struct user_found *out)
+{
+    const struct kv_result *r;
+    int status = ctl_call(ctl, kv_user_list(kv_str(name)), &r);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = user_take(ctl, r, name, out);
+    kv_result_free(r);
+    return status;
+}
+
+static int like_read(struct ctl *ctl, struct kv_bytes name, struct user_found *out)
+{
+    return user_read(ctl, ctl_escape(ctl, kv_mem(name.data, name.len)), out);
+}
+
+static const char *own_reason(struct ctl *ctl, struct kv_bytes rights,
+                              struct user_right wanted)
+{
+    struct user_right right;
+
+    while (user_right_next(&rights, &right)) {
+        right.actions &= wanted.actions;
+        if (right.actions != 0 && right.prefix.len <= wanted.prefix.len &&
+            kv_bytes_equal(right.prefix,
+                           kv_bytes(wanted.prefix.data, right.prefix.len))) {
+            return rights_one_text(ctl, right);
+        }
+    }
+    return NULL;
+}
+
+int user_reason(struct ctl *ctl, const struct user *u, struct user_right wanted,
+                const char **out)
+{
+    *out = own_reason(ctl, u->rights, wanted);
+    for (uint32_t i = 0; *out == NULL && i < u->likes_count; i++) {
+        struct user_found like;
+        int status = like_read(ctl, u->likes[i], &like);
+
+        if (status != CTL_OK) {
+            return status;
+        }
+        *out = own_reason(ctl, like.user.rights, wanted);
+        *out = *out == NULL ? NULL : ctl_text(ctl, "%s, like %s", *out, like.name);
+    }
+    return CTL_OK;
+}
+
+/* ---- showing ---- */
+
+static const char *joined(struct ctl *ctl, const char *a, const char *between,
+                          const char *b)
+{
+    return ctl_text(ctl, "%s%s%s", a, a[0] != '\0' && b[0] != '\0' ? between : "", b);
+}
+
+static const char *limits_text(struct ctl *ctl, const struct user *u)
+{
+    return joined(
+        ctl, u->per_s_max == 0 ? "" : ctl_text(ctl, "%u requests/s", u->per_s_max),
+        ", ",
+        u->connections_max == 0 ? ""
+                                : ctl_text(ctl, "%u connections", u->connections_max));
+}
+
+static const char *logins_text(struct ctl *ctl, const struct user *u)
+{
+    const char *text = "";
+
+    for (uint32_t i = 0; i < u->secrets_count; i++) {
+        const struct user_secret *s = &u->secrets[i];
+        const char *kind = s->kind == USER_SECRET_PASSWORD ? "password" : "secret";
+
+        text = joined(ctl, text, ", ",
+                      s->until_ms == 0
+                          ? kind
+                          : ctl_text(ctl, "%s %s %s", kind,
+                                     s->until_ms > ctl_clock_ms() ? "until" : "ended",
+                                     ctl_date(ctl, s->until_ms)));
+    }
+    return text[0] != '\0' ? text
+           : u->certificates_from_ms == USER_NEVER
+               ? "none: a role"
+               : ctl_text(ctl, "certificates since %s",
+                          ctl_date(ctl, u->certificates_from_ms));
+}
+
+const char *user_text(struct ctl *ctl, const char *name, const struct user *u)
+{
+    return ctl_text(
+        ctl, "%s: %s", name,
+        joined(ctl, rights_text(ctl, u), "; at each node ", limits_text(ctl, u)));
+}
+
+json_t *user_json(const char *name, const struct user *u, uint64_t rev)
+{
+    json_t *out = json_object(), *secrets = json_array();
+
+    for (uint32_t i = 0; i < u->secrets_count; i++) {
+        const struct user_secret *s = &u->secrets[i];
+        json_t *one = json_object();
+
+        ctl_json_set(
+            one, "kind",
+            json_string(s->kind == USER_SECRET_PASSWORD ? "password" : "secret"));
+        ctl_json_set(one, "until_ms",
+                     s->until_ms == 0 ? json_null()
+                                      : json_integer((json_int_t)s->until_ms));
+        (void)json_array_append_new(secrets, one);
+    }
+    ctl_json_set(out, "user", json_string(name));
+    ctl_json_set(out, "rev", json_integer((json_int_t)rev));
+    rights_json_add(u, out);
+    ctl_json_set(out, "secrets", secrets);
+    ctl_json_set(out, "certificates_from_ms",
+                 u->certificates_from_ms == USER_NEVER
+                     ? json_null()
+                     : json_integer((json_int_t)u->certificates_from_ms));
+    ctl_json_set(out, "limit_per_s", json_integer(u->per_s_max));
+    ctl_json_set(out, "connections", json_integer(u->connections_max));
+    return out;
+}
+
+/* ---- list, can ---- */
+
+static int table_print(struct ctl *ctl, struct kv_bytes table)
+{
+    static const char *const heads[] = {"USER", "LOGIN", "LIMITS", "RIGHTS"};
+    struct ctl_table t;
+
+    ctl_table_begin(&t, ctl, USERS_MAX, heads, 4);
+    while (table.len > 0) {
+        struct user_found f;
+        const char *limits;
+        int status = item_take(ctl, &table, &f);
+
+        if (status != CTL_OK) {
+            return status;
+        }
+        if (ctl->format == CTL_JSON) {
+            ctl_json_print(user_json(f.name, &f.user, f.rev));
+            continue;
+        }
+        limits = limits_text(ctl, &f.user);
+        ctl_table_row(&t, (const char *[]){f.name, logins_text(ctl, &f.user),
+                                           limits[0] != '\0' ? limits : "-",
+                                           user_name_is_reserved(kv_bytes_str(f.name))
+                                               ? "every right"
+                                               : rights_text(ctl, &f.user)});
+    }
+    if (ctl->format != CTL_JSON) {
+        ctl_table_print(&t);
+    }
+    return CTL_OK;
+}
+
+int user_list(struct ctl *ctl)
+{
+    const char *name = ctl->words_count > 1 ? ctl->words[1] : "";
+    int status = ctl->words_count > 1 ? user_name_check(name, true) : CTL_OK;
+    const struct kv_result *r;
+
+    status = status != CTL_OK ? status : ctl_call(ctl, kv_user_list(kv_str(name)), &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = r->value.len > 0 ? table_print(ctl, kv_bytes(r->value.data, r->value.len))
+             : name[0] != '\0'
+                 ? user_missing(name)
+                 : ctl_fail(CTL_OK, "there is no user yet: kvctl user add NAME "
+                                    "all:PREFIX");
+    kv_result_free(r);
+    return status;
+}
+
+/* He, then those whom he is like. */
+static int can_all(struct ctl *ctl, const struct user_found *found)
+{
+    struct user_found f = *found;
+    int status = CTL_OK;
+
+    for (uint32_t i = 0; status == CTL_OK; i++) {
+        if (ctl->format == CTL_JSON) {
+            ctl_json_print(user_json(f.name, &f.user, f.rev));
+        } else {
+            printf("%s: %s\n", f.name, rights_text(ctl, &f.user));
+        }
+        if (i == found->user.likes_count) {
+            break;
+        }
+        status = like_read(ctl, found->user.likes[i], &f);
+    }
+    return status;
+}
+
+static int can_one(struct ctl *ctl, const struct user_found *f,
+                   struct user_right wanted)
+{
+    const char *reasons = "", *reason = "";
+    uint32_t rest = wanted.actions;
+    json_t *out;
+
+    for (; rest != 0; rest &= rest - 1) {
+        int status;
+
+        wanted.actions = (uint16_t)(rest & -rest);
+        status = user_reason(ctl, &f->user, wanted, &reason);
+        if (status != CTL_OK) {
+            return status;
+        }
+        if (reason == NULL) {
+            break;
+        }
+        reasons = joined(ctl, reasons, "; ", reason);
+    }
+    if (ctl->format == CTL_JSON) {
+        out = json_object();
+        ctl_json_set(out, "user", json_string(f->name));
+        ctl_json_set(out, "can", json_boolean(rest == 0));
+        ctl_json_set(out, rest == 0 ? "by" : "lacks",
+                     json_string(rest == 0 ? reasons : user_action_word(rest)));
+        ctl_json_print(out);
+    } else if (rest == 0) {
+        printf("yes: %s\n", reasons);
+    } else {
+        printf("no, not %s. %s: %s\n", user_action_word(rest), f->name,
+               rights_text(ctl, &f->user));
+    }
+    return rest == 0 ? CTL_OK : CTL_NO;
+}
+
+int user_can(struct ctl *ctl)
+{
+    const char *action = ctl->words[2];
+    struct user_right wanted = {0};
+    struct user_found f;
+    int status = user_name_check(ctl->words[1], false);
+
+    if (action != NULL) {
+        wanted.actions = (uint16_t)rights_actions_parse(action, strlen(action));
+        wanted.prefix = kv_bytes_str(ctl->words_count == 4 ? ctl->words[3] : "");
+    }
+    if (status == CTL_OK && action != NULL &&
+        (wanted.actions == 0 ||
+         (ctl->words_count == 3 && wanted.actions != USER_ADMIN))) {
+        return ctl_fail(
+            CTL_USAGE,
+            "write it like: kvctl user can %s write pay/7, with read, write, "
+            "delete, lock, watch or all; or: kvctl user can %s admin",
+            ctl->words[1], ctl->words[1]);
+    }
+    /* A watch shows values. */
+    wanted.actions |= (wanted.actions & USER_WATCH) != 0 ? USER_READ : 0;
+    status = status != CTL_OK ? status : user_read(ctl, ctl->words[1], &f);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return f.rev == 0       ? user_missing(f.name)
+           : action == NULL ? can_all(ctl, &f)
+                            : can_one(ctl, &f, wanted);
+}

@@ -1,0 +1,243 @@
+/* client/kvctl/backup/backup.c - `backup` and `backup verify`: words, and what they print. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <unistd.h>
+#include <uv.h>
+
+#include "client/kvctl/backup/backup_take.h"
+#include "client/kvctl/backup/notes.h"
+
+enum {
+    KEEP_MAX = 1000 * 1000,
+    VERIFY_ASK_MS = 1000, /* A file is verified without a cluster, too. */
+    NS_PER_MS = 1000 * 1000,
+};
+
+/* What is said of a whole backup. */
+struct summary {
+    const struct backup_head *head;
+    const struct backup_end *end;
+    const struct backup_tally *tally;
+    const char *file; /* NULL: a pipe. */
+};
+
+/* ---- printing ---- */
+
+/* ", 3 users"; nothing for none. */
+static const char *some(struct ctl *ctl, uint64_t count, const char *what,
+                        const char *rest)
+{
+    return count == 0 ? ""
+                      : ctl_text(ctl, ", %llu %s%s%s", (unsigned long long)count, what,
+                                 count == 1 ? "" : "s", rest);
+}
+
+/* `took`: what stands behind its size. */
+static const char *summary_text(struct ctl *ctl, const struct summary *s,
+                                const char *took)
+{
+    const struct backup_counts *c = &s->tally->counts;
+    double bytes = (double)s->tally->bytes;
+    char moment[BACKUP_TIME_BYTES];
+
+    backup_time_text(s->end->moment_ms, moment);
+    return ctl_text(
+        ctl, "%llu key%s%s%s, %.1f %s%s, as of %.10s %.12s UTC, within %.1f ms",
+        (unsigned long long)c->keys, c->keys == 1 ? "" : "s",
+        some(ctl, c->changes, "change", " meanwhile"), some(ctl, c->users, "user", ""),
+        bytes / (bytes < 1e6 ? 1e3 : 1e6), bytes < 1e6 ? "kB" : "MB", took, moment,
+        moment + 11, (double)s->end->took_us / 1000);
+}
+
+static json_t *summary_json(struct ctl *ctl, const struct summary *s)
+{
+    const struct backup_counts *c = &s->tally->counts;
+    char moment[BACKUP_TIME_BYTES];
+    json_t *out = json_object();
+
+    backup_time_text(s->end->moment_ms, moment);
+    if (s->file != NULL) {
+        ctl_json_bytes(out, "file", kv_str(s->file));
+    }
+    ctl_json_set(out, "keys", json_integer((json_int_t)c->keys));
+    ctl_json_set(out, "changes", json_integer((json_int_t)c->changes));
+    ctl_json_set(out, "users", json_integer((json_int_t)c->users));
+    ctl_json_set(out, "bytes", json_integer((json_int_t)s->tally->bytes));
+    ctl_json_set(out, "moment", json_string(moment));
+    ctl_json_set(out, "took_us", json_integer((json_int_t)s->end->took_us));
+    ctl_json_set(
+        out, "cluster",
+        json_string(ctl_text(ctl, "%016llx", (unsigned long long)s->head->cluster)));
+    return out;
+}
+
+/* The backup is whole, whatever comes of this. */
+static void note(struct ctl *ctl, const struct backup_end *end)
+{
+    ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
+    (void)ctl_note(ctl, "backup", end->moment_ms, NULL);
+}
+
+/* ---- backup FILE ---- */
+
+static void made_print(struct backup *b, uint32_t deleted)
+{
+    struct ctl *ctl = b->ctl;
+    const struct summary s = {&b->head, &b->end, &b->writer.tally,
+                              b->out.is_file ? b->out.path : NULL};
+    uint64_t took_ms = ctl_clock_ms() - KV_MIN(ctl_clock_ms(), b->head.began_ms);
+    const char *text =
+        summary_text(ctl, &s, ctl_text(ctl, " in %.1f s", (double)took_ms / 1000));
+    json_t *json;
+
+    if (!b->out.is_file) { /* stdout may be the backup. */
+        (void)fprintf(stderr, "%s\n", text);
+    } else if (ctl->format == CTL_JSON) {
+        json = summary_json(ctl, &s);
+        ctl_json_set(json, "deleted", json_integer(deleted));
+        ctl_json_print(json);
+    } else if (b->out.folder != NULL) {
+        printf("%s: %s%s\n", ctl_escape(ctl, kv_str(s.file)), text,
+               some(ctl, deleted, "older one", " deleted"));
+    } else {
+        printf("%s\n", text);
+    }
+}
+
+static int make(struct backup *b, const char *where, uint32_t keep)
+{
+    uint32_t deleted = 0;
+    int status = backup_out_open(&b->out, b->ctl, where, b->head.cluster);
+
+    if (status == CTL_OK) {
+        status = backup_take(b);
+        ctl_progress_end(&b->progress);
+    }
+    status = status == CTL_OK ? backup_out_end(&b->out, b->end.moment_ms) : status;
+    if (status == CTL_OK) {
+        status = keep > 0 ? backup_out_thin(&b->out, keep, &deleted) : CTL_OK;
+        made_print(b, deleted);
+        if (b->out.is_file) { /* Nobody knows where a pipe's bytes have got to. */
+            (void)fflush(stdout);
+            note(b->ctl, &b->end);
+        }
+    }
+    backup_out_close(&b->out);
+    return status;
+}
+
+static int make_run(struct ctl *ctl, const char *where)
+{
+    struct backup *b = arena_zalloc(&ctl->arena, sizeof *b);
+    uint64_t keep = 0;
+    int status;
+
+    if (where[0] == '\0') {
+        return ctl_fail(CTL_USAGE, "the file's name is empty; is a variable not set?");
+    }
+    if (ctl_has(ctl, CTL_OPT_KEEP) &&
+        (!ctl_number_parse(ctl->values[CTL_OPT_KEEP], KEEP_MAX, &keep) || keep == 0 ||
+         !backup_out_is_folder(where))) {
+        return ctl_fail(CTL_USAGE, "--keep is how many backups stay in a folder, 1 at "
+                                   "least: kvctl backup backups/ --keep 7");
+    }
+    if (b == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    b->ctl = ctl;
+    b->progress.what = "keys";
+    status = ctl_loop_open(ctl);
+    status = status == CTL_OK ? ctl_open(ctl) : status;
+    status = status == CTL_OK ? backup_prepare(b) : status;
+    return status == CTL_OK ? make(b, where, (uint32_t)keep) : status;
+}
+
+/* ---- backup verify FILE ---- */
+
+/* Says nothing of a cluster that is not there, or is another one. */
+static void verified_note(struct ctl *ctl, const struct backup_reader *r)
+{
+    struct kv_request request = kv_status();
+    const struct kv_result *result;
+
+    if (ctl_open(ctl) != CTL_OK) {
+        return;
+    }
+    request.deadline_ms = KV_MIN(ctl->timeout_ms, (uint32_t)VERIFY_ASK_MS);
+    result = kv_wait(ctl->client, request);
+    if (result->error == 0 && result->cluster->id == r->head.cluster) {
+        note(ctl, &r->end);
+    }
+    kv_result_free(result);
+}
+
+static int verify(struct ctl *ctl, int fd, const char *file)
+{
+    struct ctl_progress progress = {.what = "lines read"};
+    struct backup_line line = {.kind = BACKUP_HEAD};
+    struct backup_reader r;
+    const struct summary s = {&r.head, &r.end, &r.tally, file};
+    bool is_good = backup_reader_open(&r, fd, kv_nil());
+
+    while (is_good && line.kind != BACKUP_END) {
+        is_good = backup_read(&r, &line);
+        if (r.tally.lines % 65536 == 0 && is_good) {
+            ctl_progress_show(&progress, r.tally.lines);
+        }
+    }
+    progress.count = r.tally.lines;
+    ctl_progress_end(&progress);
+    backup_reader_close(&r);
+    if (!is_good) {
+        return ctl_fail(CTL_DATA, "%s: %s", file != NULL ? file : "stdin", r.why);
+    }
+    if (ctl->format == CTL_JSON) {
+        ctl_json_print(summary_json(ctl, &s));
+    } else {
+        printf("whole: %s\n", summary_text(ctl, &s, ""));
+    }
+    (void)fflush(stdout);
+    verified_note(ctl, &r);
+    return CTL_OK;
+}
+
+static int verify_run(struct ctl *ctl, const char *file)
+{
+    int status;
+    int fd;
+
+    if (strcmp(file, "-") == 0) {
+        return verify(ctl, STDIN_FILENO, NULL);
+    }
+    fd = open(file, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return ctl_fail(CTL_DATA, "cannot read %s: %s", file, strerror(errno));
+    }
+    status = verify(ctl, fd, file);
+    (void)close(fd);
+    return status;
+}
+
+int ctl_backup(struct ctl *ctl)
+{
+    const char *first = ctl->words[0];
+    bool is_verify = strcmp(first, "verify") == 0;
+
+    if (!is_verify && strcmp(first, "drill") != 0) {
+        return ctl->words_count == 1
+                   ? make_run(ctl, first)
+                   : ctl_fail(CTL_USAGE,
+                              "backup takes one file, or verify FILE, or drill FILE; "
+                              "not \"%s\" and another word",
+                              first);
+    }
+    if (ctl->words_count != 2 || ctl_has(ctl, CTL_OPT_FAST) ||
+        ctl_has(ctl, CTL_OPT_KEEP)) {
+        return ctl_fail(CTL_USAGE,
+                        "backup %s takes a file or -, and neither --fast nor --keep: "
+                        "kvctl backup %s kvd.jsonl",
+                        first, first);
+    }
+    return is_verify ? verify_run(ctl, ctl->words[1]) : ctl_drill(ctl);
+}

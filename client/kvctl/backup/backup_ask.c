@@ -1,0 +1,196 @@
+/* client/kvctl/backup/backup_ask.c - a backup asks, pauses and waits, and listens
+ * meanwhile. */
+#include <uv.h>
+
+#include "client/kvctl/backup/backup_take.h"
+
+enum {
+    ASK_PAUSE_PAGES = 6, /* A pause lasts as long as so many pages. */
+    ASK_PAUSE_US_MAX = 1000 * 1000,
+    ASK_TIMEOUTS = 3, /* For a request, once the backup is under way. */
+    ASK_RETRY_US = 100 * 1000,
+    ASK_STATUS_MS = 2000,
+    ASK_WATCH_MS = 20000, /* A watch leaves a node that is cut off within that. */
+    ASK_WAITING_BYTES = 1024 * 1024, /* With more no page is asked for. */
+    ASK_TURN_MS = 100,
+    ASK_PIPE_MS = 5,
+};
+
+uint64_t backup_now_us(void)
+{
+    return uv_hrtime() / 1000;
+}
+
+int backup_denied(const struct backup *b, const char *what)
+{
+    const char *name = kv_user(b->ctl->client);
+
+    return name[0] == '\0'
+               ? ctl_fail(CTL_AUTH,
+                          "DENIED a backup needs %s, and so a login. See: "
+                          "kvctl help login",
+                          what)
+               : ctl_fail(CTL_AUTH,
+                          "DENIED a backup needs %s, and %s may not have that. An "
+                          "administrator can allow it: kvctl user allow %s read,watch: "
+                          "admin",
+                          what, name, name);
+}
+
+int backup_trouble(struct backup *b)
+{
+    const struct kv_result said = {.op = KV_OP_RANGE,
+                                   .error = b->watch_error,
+                                   .outcome = KV_NOT_DONE,
+                                   .text = b->watch_why,
+                                   .sendings = 1,
+                                   .endpoint = ""};
+
+    b->ctl->ended_by = ctl_loop_signal(b->ctl);
+    if (b->ctl->ended_by != 0) {
+        return CTL_UNKNOWN;
+    }
+    if (b->is_starved || b->merge.held.error != 0) {
+        return ctl_fail(CTL_DATA, "no memory for what changed while the cluster was "
+                                  "asked; the backup is not whole");
+    }
+    if (b->watch_error == KV_ERR_BAD_REQUEST) {
+        return ctl_fail(CTL_REFUSED,
+                        "a node refuses the watch that a backup needs; does it run an "
+                        "older kvd? (%s) See: kvctl status",
+                        b->watch_why);
+    }
+    if (b->watch_error == KV_ERR_DENIED) {
+        return backup_denied(b, "a watch of all keys");
+    }
+    return b->watch_error == 0                  ? CTL_OK
+           : b->watch_error == KV_ERR_COMPACTED ? BACKUP_ANEW
+                                                : ctl_result_fail(b->ctl, &said);
+}
+
+/* Writes, and listens to the watch; `ms` at most. */
+static int turn(struct backup *b, uint64_t ms)
+{
+    int status = backup_out_write(&b->out, (int)KV_MIN(ms, (uint64_t)ASK_PIPE_MS));
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    ctl_loop_turn(b->ctl, backup_out_waiting(&b->out) > 0 ? 0 : ms);
+    return backup_trouble(b);
+}
+
+int backup_rest(struct backup *b, uint64_t *io_us)
+{
+    uint64_t until_us = backup_now_us() + *io_us;
+    int status = CTL_OK;
+
+    while (status == CTL_OK && *io_us >= 1000) {
+        status = turn(b, *io_us / 1000);
+        *io_us = until_us - KV_MIN(until_us, backup_now_us());
+    }
+    return status;
+}
+
+int backup_drain(struct backup *b, size_t to_bytes)
+{
+    int status = backup_out_write(&b->out, 0);
+
+    while (status == CTL_OK && backup_out_waiting(&b->out) > to_bytes) {
+        status = turn(b, ASK_PIPE_MS);
+    }
+    return status;
+}
+
+int backup_pace(struct backup *b, uint64_t began_us)
+{
+    int status;
+
+    if (!ctl_has(b->ctl, CTL_OPT_FAST)) {
+        b->pause_us += KV_MIN(ASK_PAUSE_PAGES * (backup_now_us() - began_us),
+                              (uint64_t)ASK_PAUSE_US_MAX);
+    }
+    status = backup_rest(b, &b->pause_us);
+    return status == CTL_OK ? backup_drain(b, ASK_WAITING_BYTES) : status;
+}
+
+static bool may_pass(int error)
+{
+    return error == KV_ERR_TIMEOUT || error == KV_ERR_NO_LEADER ||
+           error == KV_ERR_NOT_LEADER || error == KV_ERR_BUSY ||
+           error == KV_ERR_CLOSED || error == KV_ERR_CONNECT;
+}
+
+/* A deadline that passes says little: has a group no leader? */
+static int fail(struct backup *b, const struct kv_result *failed)
+{
+    const struct kv_result *r = NULL;
+    struct kv_request request = kv_status();
+    uint32_t group = 0;
+
+    request.deadline_ms = KV_MIN(b->ctl->timeout_ms, (uint32_t)ASK_STATUS_MS);
+    if (failed->error == KV_ERR_TIMEOUT && failed->op != KV_OP_STATUS) {
+        int status = ctl_loop_call(b->ctl, request, &r);
+
+        if (status != CTL_OK) {
+            return status;
+        }
+        for (size_t i = 0; r->error == 0 && i < r->cluster->groups_count; i++) {
+            const struct kv_group *g = &r->cluster->groups[i];
+
+            group = group == 0 && g->leader == 0 ? g->id : group;
+        }
+        kv_result_free(r);
+    }
+    return group == 0 ? ctl_result_fail(b->ctl, failed)
+                      : ctl_fail(CTL_REFUSED,
+                                 "group %u has no leader, and a backup needs all "
+                                 "groups. Are most of its nodes up? See: kvctl status",
+                                 group);
+}
+
+int backup_ask(struct backup *b, struct kv_request request, int expected,
+               const struct kv_result **out)
+{
+    uint64_t until_us =
+        backup_now_us() + (uint64_t)b->ctl->timeout_ms * 1000 * ASK_TIMEOUTS;
+    int status = CTL_OK;
+
+    request.deadline_ms =
+        KV_MIN(request.deadline_ms + b->ctl->timeout_ms, (uint32_t)KV_OPTION_MS_MAX);
+    while (status == CTL_OK) {
+        uint64_t pause_us = ASK_RETRY_US;
+
+        status = ctl_loop_call(b->ctl, request, out);
+        if (status != CTL_OK || (*out)->error == 0 || (*out)->error == expected) {
+            return status;
+        }
+        status =
+            b->is_under_way && may_pass((*out)->error) && backup_now_us() < until_us
+                ? backup_rest(b, &pause_us)
+                : fail(b, *out);
+        kv_result_free(*out);
+    }
+    return status;
+}
+
+int backup_watch_wait(struct backup *b, enum backup_phase phase)
+{
+    uint64_t most_us = ((uint64_t)b->ctl->timeout_ms + ASK_WATCH_MS) * 1000;
+    uint64_t until_us = backup_now_us() + most_us;
+    int status = CTL_OK;
+
+    while (status == CTL_OK && b->merge.phase == phase) {
+        uint64_t lines = b->writer.tally.lines;
+
+        if (backup_now_us() > until_us) {
+            return ctl_fail(CTL_REFUSED,
+                            "no node tells what has changed%s%s. The backup is not "
+                            "whole; see: kvctl status",
+                            b->watch_why[0] != '\0' ? ": " : "", b->watch_why);
+        }
+        status = turn(b, ASK_TURN_MS);
+        until_us = b->writer.tally.lines > lines ? backup_now_us() + most_us : until_us;
+    }
+    return status;
+}

@@ -1,0 +1,162 @@
+/* client/kvctl/backup/backup_barrier.c - the revisions up to which a backup holds changes.
+ *
+ * Below LEVEL_CROSS no transaction has two groups, and any revisions will do that are
+ * read close together. From there on the nodes find them (server/request/backup_barrier.h).
+ */
+#include <stdio.h>
+
+#include "client/kvctl/backup/backup_take.h"
+#include "rpc/feature_level.h"
+
+enum {
+    MOMENT_READS = 20,
+    MOMENT_READ_GOOD_US = 2000,
+    MOMENT_READS_US = 1000 * 1000,
+    MOMENT_HOLDS = 12,
+    MOMENT_HOLD_MS_MIN = 100, /* It doubles with each try. */
+    MOMENT_PAUSE_US_MIN = 20 * 1000,
+};
+
+/* ---- below the level ---- */
+
+/* Of several reads, the one that was the shortest. */
+static int revs_read(struct backup *b, uint64_t *revs)
+{
+    /* It goes to all groups, and finds no key: there is none between these two. */
+    struct kv_request request = kv_range(kv_str(""), kv_mem("\0", 1));
+    uint64_t until_us = backup_now_us() + MOMENT_READS_US;
+
+    request.limit = 1;
+    request.level = KV_LEVEL_LINEARIZABLE;
+    b->end.took_us = UINT64_MAX;
+    for (int i = 0; i < MOMENT_READS && b->end.took_us > MOMENT_READ_GOOD_US &&
+                    (i == 0 || backup_now_us() < until_us);
+         i++) {
+        uint64_t moment_ms = ctl_clock_ms();
+        uint64_t began_us = backup_now_us();
+        const struct kv_result *r;
+        int status = backup_ask(b, request, 0, &r);
+        uint64_t took_us = backup_now_us() - began_us;
+
+        if (status != CTL_OK) {
+            return status;
+        }
+        if (took_us < b->end.took_us) {
+            b->end.took_us = took_us;
+            b->end.moment_ms = moment_ms;
+            for (size_t at = 0; at < r->ats_count; at++) {
+                revs[r->ats[at].group % KV_GROUPS_MAX] = r->ats[at].rev;
+            }
+        }
+        kv_result_free(r);
+    }
+    return CTL_OK;
+}
+
+static int level_ask(struct backup *b, uint32_t *out)
+{
+    const struct kv_result *r;
+    int status = backup_ask(b, kv_status(), 0, &r);
+
+    if (status == CTL_OK) {
+        *out = r->cluster->level;
+        kv_result_free(r);
+    }
+    return status;
+}
+
+/* ---- from the level on ---- */
+
+/* BACKUP_ANEW: *out_group did not stand still for it. */
+static int hold_try(struct backup *b, uint32_t hold_ms, uint64_t *revs,
+                    uint32_t *out_group)
+{
+    struct kv_request request = kv_request_make(KV_OP_MOMENT, kv_nil());
+    uint64_t began_us = backup_now_us();
+    const struct kv_result *r;
+    struct kv_bytes token;
+    int status;
+
+    request.delta = hold_ms;
+    request.deadline_ms = hold_ms;
+    b->end.moment_ms = ctl_clock_ms();
+    status = backup_ask(b, request, KV_ERR_DENIED, &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    b->end.took_us = backup_now_us() - began_us;
+    token = kv_bytes(r->value.data, r->value.len);
+    if (r->error != 0) {
+        status = backup_denied(b, "the right admin for its moment");
+    } else if (!r->found) {
+        *out_group = r->ats_count > 0 ? r->ats[0].group : 0;
+        status = BACKUP_ANEW;
+    } else if (token.len == 0 || !token_is_valid(token, b->head.cluster)) {
+        status = ctl_fail(CTL_REFUSED, "the endpoints are nodes of different clusters");
+    } else {
+        (void)token_raise(token, revs);
+    }
+    kv_result_free(r);
+    return status;
+}
+
+static int revs_hold(struct backup *b, uint64_t *revs)
+{
+    uint32_t hold_ms = MOMENT_HOLD_MS_MIN, group = 0;
+    int status = hold_try(b, hold_ms, revs, &group);
+
+    for (int tries = 1; status == BACKUP_ANEW; tries++) {
+        /* Groups rest as long as they have held; two backups must not keep in step. */
+        uint64_t pause_us = KV_MIN(b->end.took_us, (uint64_t)hold_ms * 1000) +
+                            ((uint64_t)MOMENT_PAUSE_US_MIN << KV_MIN(tries / 2, 4));
+
+        if (tries == MOMENT_HOLDS) {
+            return ctl_fail(CTL_REFUSED,
+                            "%d times the groups did not stand still for the backup's "
+                            "moment, at last group %u within %u ms. The backup is not "
+                            "whole; is a node or a disk slow? See: kvctl check",
+                            tries, group, hold_ms);
+        }
+        pause_us += (b->head.id >> 4 * tries) % pause_us;
+        hold_ms = KV_MIN(2 * hold_ms, (uint32_t)KV_MOMENT_HOLD_MS_MAX);
+        status = backup_rest(b, &pause_us);
+        if (status != CTL_OK) {
+            return status;
+        }
+        status = hold_try(b, hold_ms, revs, &group);
+    }
+    return status;
+}
+
+/* ---- either ---- */
+
+int backup_moment_take(struct backup *b)
+{
+    uint64_t revs[KV_GROUPS_MAX] = {0};
+    struct token_at ats[KV_GROUPS_MAX];
+    uint32_t level = b->head.level, count = 0;
+    int status = CTL_OK;
+
+    if (level < LEVEL_CROSS) { /* It may have been raised since. */
+        status = revs_read(b, revs);
+        status = status == CTL_OK ? level_ask(b, &level) : status;
+    }
+    if (status == CTL_OK && level >= LEVEL_CROSS) {
+        status = revs_hold(b, revs);
+    }
+    if (status != CTL_OK) {
+        return status;
+    }
+    b->end.rev = 0;
+    for (uint32_t group = 0; group < KV_GROUPS_MAX; group++) {
+        if (revs[group] != 0) {
+            ats[count++] = (struct token_at){group, revs[group]};
+            b->end.rev = KV_MAX(b->end.rev, revs[group]);
+        }
+    }
+    if (count == 0 || !backup_merge_moment(&b->merge, ats, count)) {
+        (void)snprintf(b->watch_why, sizeof b->watch_why, "the groups have changed");
+        return BACKUP_ANEW;
+    }
+    return CTL_OK;
+}

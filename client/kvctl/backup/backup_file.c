@@ -1,0 +1,596 @@
+/* client/kvctl/backup/backup_file.c - the lines of a backup, written and read. */
+#include "client/kvctl/backup/backup_file.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <poll.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "common/base/arena.h"
+#include "common/base/hash.h"
+#include "rpc/feature_level.h"
+#include "common/base/step_size.h"
+#include "rpc/feature_level.h"
+#include "common/util/parse.h"
+#include "common/tls/base64.h"
+
+#define FIRST_BYTES "{\"kvd\":\"backup\""
+#define BOM         "\xef\xbb\xbf"
+
+enum {
+    CHECK_EVERY_BYTES = 1024 * 1024,
+    END_CHECK_BYTES = sizeof ",\"check\":\"0123456789abcdef\"}" - 1,
+    READ_BYTES = 256 * 1024,
+    TEXT_BYTES = BACKUP_LINE_BYTES_MAX + READ_BYTES,
+    KEY_ROOM = KV_KEY_BYTES_MAX + 3,
+    VALUE_ROOM = KV_VALUE_BYTES_MAX + 3,
+};
+
+/* Counts a line, and says whether it `is_later`. */
+static bool tally_line(struct backup_tally *t, const struct backup_line *line)
+{
+    bool is_later;
+
+    if (line->kind == BACKUP_AGAIN) {
+        t->counts = (struct backup_counts){0};
+        t->highest_len = 0;
+    }
+    t->counts.users += line->kind == BACKUP_USER;
+    t->counts.parts += line->kind == BACKUP_FILTER;
+    if (line->kind != BACKUP_KEY && line->kind != BACKUP_GONE) {
+        return false;
+    }
+    KV_ASSERT(line->key.len <= sizeof t->highest);
+    is_later = kv_bytes_compare(kv_bytes(line->key.data, line->key.len),
+                                kv_bytes(t->highest, t->highest_len)) <= 0;
+    if (!is_later) {
+        t->highest_len = line->key.len;
+        memcpy(t->highest, line->key.data, line->key.len);
+    }
+    if (is_later || line->kind == BACKUP_GONE) {
+        t->counts.changes++;
+    } else {
+        t->counts.keys++;
+    }
+    return is_later;
+}
+
+bool backup_ttl_is_capped(const struct backup_head *head,
+                          const struct backup_line *line)
+{
+    return head->level < LEVEL_NUMBERS && line->until_ms >= head->began_ms + UINT32_MAX;
+}
+
+void backup_time_text(uint64_t ms, char out[BACKUP_TIME_BYTES])
+{
+    time_t s = (time_t)(ms / 1000);
+    struct tm t = {0};
+    size_t len;
+
+    (void)gmtime_r(&s, &t);
+    len = strftime(out, BACKUP_TIME_BYTES, "%Y-%m-%dT%H:%M:%S", &t);
+    (void)snprintf(out + len, BACKUP_TIME_BYTES - len, ".%03uZ", (unsigned)(ms % 1000));
+}
+
+/* ---- writing ---- */
+
+static void put(struct buf *b, const char *text)
+{
+    buf_append(b, text, strlen(text));
+}
+
+static void put_format(struct buf *b, const char *format, ...) KV_PRINTF(2, 3);
+static void put_format(struct buf *b, const char *format, ...)
+{
+    char text[256];
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    put(b, text);
+}
+
+/* UTF-8 without other control characters than tabs and ends of lines. */
+static bool is_text(struct kv_view bytes)
+{
+    const uint8_t *p = bytes.data;
+
+    for (size_t i = 0, len; i < bytes.len; i += len) {
+        len = p[i] < 0x80 ? 1 : typed_char_len(p + i, bytes.len - i);
+        if (len == 0 || (p[i] < ' ' && p[i] != '\t' && p[i] != '\n' && p[i] != '\r')) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void put_text(struct buf *b, struct kv_view bytes)
+{
+    const char *p = bytes.data;
+    size_t from = 0;
+
+    for (size_t i = 0; i < bytes.len; i++) {
+        if (p[i] == '"' || p[i] == '\\' || (uint8_t)p[i] < ' ') {
+            buf_append(b, p + from, i - from);
+            put(b, p[i] == '"'    ? "\\\""
+                   : p[i] == '\\' ? "\\\\"
+                   : p[i] == '\t' ? "\\t"
+                   : p[i] == '\n' ? "\\n"
+                                  : "\\r");
+            from = i + 1;
+        }
+    }
+    if (from < bytes.len) {
+        buf_append(b, p + from, bytes.len - from);
+    }
+}
+
+static void put_base64(struct buf *b, struct kv_view bytes)
+{
+    uint8_t *out = buf_reserve(b, BASE64_LEN(bytes.len) + 1);
+
+    if (out != NULL) {
+        base64_encode(kv_bytes(bytes.data, bytes.len), (char *)out);
+        buf_rewind(b, b->len - 1); /* Drops the NUL. */
+    }
+}
+
+/* `name` begins with what stands before it, and the quote. */
+static void put_field(struct buf *b, const char *name, struct kv_view bytes,
+                      bool may_be_text)
+{
+    put(b, name);
+    if (may_be_text && is_text(bytes)) {
+        put(b, "\":\"");
+        put_text(b, bytes);
+    } else {
+        put(b, "_b64\":\"");
+        put_base64(b, bytes);
+    }
+    put(b, "\"");
+}
+
+/* Takes what stands in the buffer from `mark` on into the chain. */
+static void line_hash(struct backup_writer *w, size_t mark)
+{
+    if (w->out->error == 0) {
+        w->tally.hash =
+            kv_hash64_seed(w->out->data + mark, w->out->len - mark, w->tally.hash);
+    }
+}
+
+static void line_close(struct backup_writer *w, size_t mark)
+{
+    line_hash(w, mark);
+    put(w->out, "\n");
+    w->tally.lines++;
+    w->tally.bytes += w->out->len - mark;
+}
+
+void backup_write_head(struct backup_writer *w, struct buf *out,
+                       const struct backup_head *head)
+{
+    size_t mark = out->len;
+    char began[BACKUP_TIME_BYTES];
+
+    *w = (struct backup_writer){.out = out};
+    backup_time_text(head->began_ms, began);
+    put_format(out,
+               FIRST_BYTES ",\"v\":%d,\"level\":%u,\"id\":\"%016" PRIx64
+                           "\",\"cluster\":\"%016" PRIx64 "\",\"began\":\"%s\"}",
+               BACKUP_VERSION, head->level, head->id, head->cluster, began);
+    line_close(w, mark);
+}
+
+void backup_write_line(struct backup_writer *w, const struct backup_line *line)
+{
+    struct buf *b = w->out;
+    size_t mark = b->len;
+
+    if (line->kind == BACKUP_KEY) {
+        put_field(b, "{\"key", line->key, true);
+        put_field(b, ",\"value", line->value, true);
+        put_format(b, ",\"rev\":%" PRIu64, line->rev);
+        if (line->until_ms > 0) {
+            put_format(b, ",\"until\":%" PRIu64, line->until_ms);
+        }
+    } else if (line->kind == BACKUP_GONE) {
+        put_field(b, "{\"key", line->key, true);
+        put_format(b, ",\"gone\":true,\"rev\":%" PRIu64, line->rev);
+    } else if (line->kind == BACKUP_FILTER) {
+        put_field(b, "{\"filter", line->key, true);
+        put_format(b, ",\"part\":%" PRIu64, line->part);
+        put_field(b, ",\"value", line->value, false);
+    } else if (line->kind == BACKUP_USER) {
+        put_field(b, "{\"user", line->key, true);
+        put_field(b, ",\"row", line->value, false);
+    } else {
+        KV_ASSERT(line->kind == BACKUP_AGAIN);
+        put_field(b, "{\"again", line->key, true);
+    }
+    put(b, "}");
+    line_close(w, mark);
+    (void)tally_line(&w->tally, line);
+    if (w->tally.bytes - w->checked_bytes >= portion(CHECK_EVERY_BYTES)) {
+        mark = b->len;
+        put_format(b, "{\"check\":\"%016" PRIx64 "\",\"lines\":%" PRIu64 "}",
+                   w->tally.hash, w->tally.lines);
+        line_close(w, mark);
+        w->checked_bytes = w->tally.bytes;
+    }
+}
+
+void backup_write_end(struct backup_writer *w, const struct backup_end *end)
+{
+    size_t mark = w->out->len;
+    char moment[BACKUP_TIME_BYTES];
+
+    backup_time_text(end->moment_ms, moment);
+    put_format(w->out,
+               "{\"end\":true,\"moment\":\"%s\",\"took_us\":%" PRIu64
+               ",\"rev\":%" PRIu64,
+               moment, end->took_us, end->rev);
+    put_field(w->out, ",\"w", kv_str(end->w), true);
+    line_hash(w, mark);
+    put_format(w->out, ",\"check\":\"%016" PRIx64 "\"}\n", w->tally.hash);
+    w->tally.lines++;
+    w->tally.bytes += w->out->len - mark;
+}
+
+/* ---- reading: the text ---- */
+
+static bool fail(struct backup_reader *r, const char *format, ...) KV_PRINTF(2, 3);
+static bool fail(struct backup_reader *r, const char *format, ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(r->why, sizeof r->why, format, args);
+    va_end(args);
+    return false;
+}
+
+static bool begins(struct kv_view text, const char *with)
+{
+    return text.len >= strlen(with) && memcmp(text.data, with, strlen(with)) == 0;
+}
+
+static struct kv_view without_bom(struct kv_view text)
+{
+    return begins(text, BOM) ? kv_mem((const char *)text.data + 3, text.len - 3) : text;
+}
+
+bool backup_is_one(struct kv_view first)
+{
+    return begins(without_bom(first), FIRST_BYTES);
+}
+
+bool backup_reader_open(struct backup_reader *r, int fd, struct kv_view first)
+{
+    KV_ASSERT(first.len <= TEXT_BYTES);
+    *r = (struct backup_reader){.fd = fd, .len = first.len};
+    r->text = kv_mem_realloc(NULL, TEXT_BYTES);
+    r->bytes = kv_mem_realloc(NULL, KEY_ROOM + VALUE_ROOM);
+    if (r->text == NULL || r->bytes == NULL) {
+        return fail(r, "out of memory");
+    }
+    if (first.len > 0) {
+        memcpy(r->text, first.data, first.len);
+    }
+    return true;
+}
+
+void backup_reader_close(struct backup_reader *r)
+{
+    json_decref(r->json);
+    kv_mem_free(r->text);
+    kv_mem_free(r->bytes);
+    r->json = NULL;
+    r->text = r->bytes = NULL;
+}
+
+static bool text_fill(struct backup_reader *r)
+{
+    ssize_t got;
+
+    if (r->at > 0) {
+        memmove(r->text, r->text + r->at, r->len - r->at);
+        r->len -= r->at;
+        r->at = 0;
+    }
+    got = read(r->fd, r->text + r->len, READ_BYTES);
+    if (got < 0 && errno == EAGAIN) {
+        (void)poll(&(struct pollfd){.fd = r->fd, .events = POLLIN}, 1, -1);
+    } else if (got < 0 && errno != EINTR) {
+        return fail(r, "cannot be read: %s", strerror(errno));
+    }
+    r->len += got > 0 ? (size_t)got : 0;
+    r->is_drained = got == 0;
+    return true;
+}
+
+/* The next line that is not empty, without its end; of one that is too long the
+ * beginning. Empty: there is none. */
+static bool text_next(struct backup_reader *r, struct kv_view *out, bool *out_has_end)
+{
+    size_t looked = 0;
+
+    for (;;) {
+        const uint8_t *p = r->text + r->at;
+        size_t len = r->len - r->at;
+        const uint8_t *end = memchr(p + looked, '\n', len - looked);
+
+        if (end == NULL && !r->is_drained && len <= BACKUP_LINE_BYTES_MAX) {
+            looked = len;
+            if (!text_fill(r)) {
+                return false;
+            }
+            continue;
+        }
+        len = end != NULL ? (size_t)(end - p) : len;
+        r->at += len + (end != NULL);
+        r->tally.bytes += len + (end != NULL);
+        r->tally.lines += len > 0 || end != NULL;
+        len -= len > 0 && p[len - 1] == '\r';
+        if (len > 0 || end == NULL) {
+            *out = kv_mem(p, len);
+            *out_has_end = end != NULL || !r->is_drained;
+            return true;
+        }
+        looked = 0;
+    }
+}
+
+/* ---- reading: fields ---- */
+
+static struct kv_view string_of(const struct backup_reader *r, const char *name)
+{
+    const json_t *s = json_object_get(r->json, name);
+
+    return (struct kv_view){json_string_value(s), json_string_length(s)};
+}
+
+static bool bytes_get(const struct backup_reader *r, const char *name,
+                      const char *coded, bool is_key, struct kv_view *out)
+{
+    size_t most = is_key ? KV_KEY_BYTES_MAX : KV_VALUE_BYTES_MAX;
+
+    *out = string_of(r, name);
+    if (out->data == NULL) {
+        struct kv_view text = string_of(r, coded);
+        uint8_t *room = r->bytes + (is_key ? 0 : KEY_ROOM);
+
+        if (text.data == NULL ||
+            !base64_decode(kv_bytes(text.data, text.len), room, most, &out->len)) {
+            return false;
+        }
+        out->data = room;
+    }
+    return out->len <= most && (out->len > 0 || !is_key);
+}
+
+static bool number_get(const struct backup_reader *r, const char *name, uint64_t *out)
+{
+    const json_t *n = json_object_get(r->json, name);
+
+    *out = (uint64_t)json_integer_value(n);
+    return json_is_integer(n) && json_integer_value(n) >= 0;
+}
+
+static bool hex_get(const struct backup_reader *r, const char *name, uint64_t *out)
+{
+    struct kv_view text = string_of(r, name);
+
+    if (text.len != 16 || strspn(text.data, "0123456789abcdef") != 16) {
+        return false;
+    }
+    *out = strtoull(text.data, NULL, 16);
+    return true;
+}
+
+static bool time_get(const struct backup_reader *r, const char *name, uint64_t *out)
+{
+    struct kv_view text = string_of(r, name);
+    struct tm t = {0};
+    const char *rest =
+        text.len == 0 ? NULL : strptime(text.data, "%Y-%m-%dT%H:%M:%S.", &t);
+
+    if (rest == NULL || strspn(rest, "0123456789") != 3 || t.tm_year < 70) {
+        return false;
+    }
+    *out = (uint64_t)timegm(&t) * 1000 + strtoull(rest, NULL, 10);
+    return true;
+}
+
+static bool has(const struct backup_reader *r, const char *name)
+{
+    return json_object_get(r->json, name) != NULL;
+}
+
+/* ---- reading: lines ---- */
+
+static bool damaged(struct backup_reader *r)
+{
+    return fail(r, "damaged: line %" PRIu64 " is none of a backup", r->tally.lines);
+}
+
+/* What a file is that does not begin as a backup does. */
+static bool stranger(struct backup_reader *r, struct kv_view text)
+{
+    static const char *const kinds[][2] = {
+        {"\x28\xb5\x2f\xfd", "it is packed; give it through: zstd -dc"},
+        {"\x1f\x8b", "it is packed; give it through: gzip -dc"},
+        {"\xfd\x37zXZ", "it is packed; give it through: xz -dc"},
+        {"age-encryption", "it is encrypted; give it through: age -d"},
+        {"\xff\xfe",
+         "it was saved as UTF-16; give it through: iconv -f UTF-16 -t UTF-8"},
+        {"\xfe\xff",
+         "it was saved as UTF-16; give it through: iconv -f UTF-16 -t UTF-8"},
+        {"{\"key",
+         "it lacks the first line of one. An export is read by: kvctl import"},
+    };
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(kinds); i++) {
+        if (begins(text, kinds[i][0])) {
+            return fail(r, "no backup as it is: %s", kinds[i][1]);
+        }
+    }
+    return fail(r, "no backup: it does not begin with " FIRST_BYTES);
+}
+
+static bool head_read(struct backup_reader *r)
+{
+    uint64_t version;
+    uint64_t level;
+
+    if (!number_get(r, "v", &version) || !number_get(r, "level", &level)) {
+        return damaged(r);
+    }
+    if (version != BACKUP_VERSION || level > LEVEL_NEWEST) {
+        return fail(r,
+                    "of a newer kvd (version %" PRIu64 " of the file, level %" PRIu64
+                    "; this kvctl reads %d and %d): use a newer kvctl",
+                    version, level, BACKUP_VERSION, LEVEL_NEWEST);
+    }
+    r->head.level = (uint32_t)level;
+    r->has_head = true;
+    return (hex_get(r, "id", &r->head.id) && r->head.id > 0 &&
+            hex_get(r, "cluster", &r->head.cluster) &&
+            time_get(r, "began", &r->head.began_ms)) ||
+           damaged(r);
+}
+
+static bool check_read(struct backup_reader *r, uint64_t hash)
+{
+    uint64_t said;
+
+    if (!hex_get(r, "check", &said) || said != hash) {
+        return fail(
+            r, "damaged: lines %" PRIu64 " to %" PRIu64 " are not as they were written",
+            r->checked_lines + 1, r->tally.lines);
+    }
+    r->checked_lines = r->tally.lines - 1;
+    return true;
+}
+
+static bool end_read(struct backup_reader *r, struct kv_view text)
+{
+    struct kv_view w = string_of(r, "w");
+    uint64_t lines = r->tally.lines;
+    bool has_end;
+
+    if (text.len < END_CHECK_BYTES || w.data == NULL || w.len >= sizeof r->end.w ||
+        !time_get(r, "moment", &r->end.moment_ms) ||
+        !number_get(r, "took_us", &r->end.took_us) ||
+        !number_get(r, "rev", &r->end.rev)) {
+        return damaged(r);
+    }
+    for (size_t i = 0; i < w.len; i++) {
+        char c = ((const char *)w.data)[i];
+
+        r->end.w[i] = (char)(c >= ' ' && c <= '~' ? c : '?');
+    }
+    if (!check_read(
+            r, kv_hash64_seed(text.data, text.len - END_CHECK_BYTES, r->tally.hash)) ||
+        !text_next(r, &text, &has_end)) {
+        return false;
+    }
+    return text.len == 0 || fail(r,
+                                 "damaged: more follows behind its end, line %" PRIu64
+                                 "; were two files joined?",
+                                 lines);
+}
+
+static bool row_read(struct backup_reader *r, struct backup_line *out)
+{
+    if (has(r, "key") || has(r, "key_b64")) {
+        out->kind = has(r, "gone") ? BACKUP_GONE : BACKUP_KEY;
+        return bytes_get(r, "key", "key_b64", true, &out->key) &&
+               number_get(r, "rev", &out->rev) &&
+               (!has(r, "until") || number_get(r, "until", &out->until_ms)) &&
+               (out->kind == BACKUP_GONE ||
+                bytes_get(r, "value", "value_b64", false, &out->value));
+    }
+    if (has(r, "part")) {
+        out->kind = BACKUP_FILTER;
+        return bytes_get(r, "filter", "filter_b64", true, &out->key) &&
+               number_get(r, "part", &out->part) &&
+               bytes_get(r, "value", "value_b64", false, &out->value);
+    }
+    if (has(r, "again")) {
+        out->kind = BACKUP_AGAIN;
+        return bytes_get(r, "again", "again_b64", true, &out->key);
+    }
+    out->kind = BACKUP_USER;
+    return bytes_get(r, "user", "user_b64", true, &out->key) &&
+           bytes_get(r, "row", "row_b64", false, &out->value);
+}
+
+/* The next line as r->json. */
+static bool json_next(struct backup_reader *r, struct kv_view *out)
+{
+    json_error_t error;
+    bool has_end;
+
+    if (!text_next(r, out, &has_end)) {
+        return false;
+    }
+    if (!r->has_head) {
+        *out = without_bom(*out);
+        if (out->len == 0) {
+            return fail(r, "not whole: it is empty");
+        }
+        if (memcmp(out->data, FIRST_BYTES, KV_MIN(out->len, strlen(FIRST_BYTES))) !=
+                0 ||
+            (has_end && out->len < strlen(FIRST_BYTES))) {
+            return stranger(r, *out);
+        }
+    }
+    if (out->len == 0) {
+        return fail(r, "not whole: it stops behind line %" PRIu64, r->tally.lines);
+    }
+    json_decref(r->json);
+    r->json = json_loadb(out->data, out->len, 0, &error);
+    if (r->json == NULL && json_error_code(&error) == json_error_out_of_memory) {
+        return fail(r, "out of memory");
+    }
+    if (r->json == NULL && !has_end) {
+        return fail(r, "not whole: it stops in line %" PRIu64, r->tally.lines);
+    }
+    return r->json != NULL || damaged(r);
+}
+
+bool backup_read(struct backup_reader *r, struct backup_line *out)
+{
+    struct kv_view text;
+
+    *out = (struct backup_line){.kind = BACKUP_HEAD};
+    while (json_next(r, &text)) {
+        uint64_t before = r->tally.hash;
+
+        if (r->has_head && begins(text, "{\"end\"")) {
+            out->kind = BACKUP_END;
+            return end_read(r, text);
+        }
+        r->tally.hash = kv_hash64_seed(text.data, text.len, before);
+        if (!r->has_head) {
+            return head_read(r);
+        }
+        if (!begins(text, "{\"check\"")) {
+            if (!row_read(r, out)) {
+                return damaged(r);
+            }
+            out->is_later = tally_line(&r->tally, out);
+            return true;
+        }
+        if (!check_read(r, before)) {
+            return false;
+        }
+    }
+    return false;
+}

@@ -1,0 +1,127 @@
+/* client/kvctl/backup/backup_filter.c - the bits of Bloom filters, behind all keys. */
+#include "client/kvctl/backup/backup_take.h"
+#include "rpc/feature_level.h"
+
+/* How the value of a Bloom filter begins (server/redis/eval/object.h). */
+#define FILTER_HEAD           \
+    "\xff\xfekvd\x00\x01\xfd" \
+    "b"
+
+enum {
+    FILTER_ROW_BYTES = 4096,
+};
+
+void backup_filter_note(struct backup *b, const struct backup_line *line)
+{
+    const size_t head_len = sizeof FILTER_HEAD - 1;
+
+    if (line->kind == BACKUP_KEY && line->value.len > head_len &&
+        memcmp(line->value.data, FILTER_HEAD, head_len) == 0) {
+        b->is_starved |=
+            json_object_setn_new_nocheck(
+                b->filters, line->key.data, line->key.len,
+                json_stringn_nocheck(line->value.data, line->value.len)) != 0;
+    } else if (json_object_size(b->filters) > 0) {
+        (void)json_object_deln(b->filters, line->key.data, line->key.len);
+    }
+}
+
+/* Its bits are not there. Unless it is a head that never had any, it was deleted since
+ * the moment: a filter that has lost items would lie, so it is gone here, too. */
+static int filter_miss(struct backup *b, struct kv_view key, struct kv_bytes head)
+{
+    struct kv_request request = kv_get(key);
+    const struct kv_result *r;
+    int status;
+
+    request.level = KV_LEVEL_LINEARIZABLE;
+    status = backup_ask(b, request, 0, &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (!r->found || !kv_bytes_equal(head, kv_bytes(r->value.data, r->value.len))) {
+        b->filters_lost++;
+        backup_write_line(
+            &b->writer,
+            &(struct backup_line){.kind = BACKUP_GONE, .key = key, .rev = b->end.rev});
+    }
+    kv_result_free(r);
+    return CTL_OK;
+}
+
+/* Writes what bf.dump has answered; returns the number of the part behind them. */
+static uint32_t parts_write(struct backup *b, struct kv_view key, struct kv_view parts)
+{
+    const uint8_t *p = parts.data;
+    uint32_t part = 0;
+
+    for (size_t at = 0; at + 4 + FILTER_ROW_BYTES <= parts.len;
+         at += 4 + FILTER_ROW_BYTES) {
+        part = kv_get_u32be(p + at);
+        backup_write_line(
+            &b->writer,
+            &(struct backup_line){.kind = BACKUP_FILTER,
+                                  .key = key,
+                                  .part = part,
+                                  .value = kv_mem(p + at + 4, FILTER_ROW_BYTES)});
+    }
+    return part + 1;
+}
+
+/* Bits are only ever set: read behind the moment, they hold all its items. */
+static int filter_take(struct backup *b, struct kv_view key, struct kv_bytes head)
+{
+    struct kv_request request = kv_request_make(KV_OP_FILTER_DUMP, key);
+    uint8_t *asked = kv_mem_zalloc(4 + head.len);
+    int status = asked == NULL ? ctl_fail(CTL_DATA, "out of memory") : CTL_OK;
+    bool more = true;
+
+    if (asked != NULL) {
+        memcpy(asked + 4, head.data, head.len);
+    }
+    request.value = kv_mem(asked, 4 + head.len);
+    while (status == CTL_OK && more) {
+        uint64_t began_us = backup_now_us();
+        const struct kv_result *r;
+        uint32_t next;
+
+        status = backup_ask(b, request, 0, &r);
+        if (status != CTL_OK) {
+            break;
+        }
+        next = parts_write(b, key, r->value);
+        more = r->value.len > 0 && next > kv_get_u32be(asked);
+        kv_put_u32be(asked, next);
+        status = r->value.data == NULL ? filter_miss(b, key, head) : CTL_OK;
+        kv_result_free(r);
+        status = status == CTL_OK ? backup_pace(b, began_us) : status;
+    }
+    kv_mem_free(asked);
+    return status;
+}
+
+int backup_filters_take(struct backup *b)
+{
+    void *at = json_object_iter(b->filters);
+    int status = CTL_OK;
+
+    if (at != NULL && b->head.level < LEVEL_NOTES) {
+        return ctl_fail(
+            CTL_REFUSED,
+            "the cluster has Bloom filters, and at its feature level cannot "
+            "hand out their bits. Raise it: kvctl cluster upgrade");
+    }
+    for (; at != NULL && status == CTL_OK; at = json_object_iter_next(b->filters, at)) {
+        const json_t *head = json_object_iter_value(at);
+
+        status = filter_take(
+            b, kv_mem(json_object_iter_key(at), json_object_iter_key_len(at)),
+            kv_bytes(json_string_value(head), json_string_length(head)));
+    }
+    if (status == CTL_OK && b->filters_lost > 0) {
+        ctl_say(
+            "Bloom filters left out, as they were deleted before they were read: %u",
+            b->filters_lost);
+    }
+    return status;
+}

@@ -1,0 +1,148 @@
+/* client/kvctl/backup/backup_merge.c - which changes are written, held back, or dropped. */
+#include "client/kvctl/backup/backup_merge.h"
+
+#include "common/base/bug.h"
+
+void backup_merge_init(struct backup_merge *m, size_t held_bytes_max,
+                       backup_keep_fn keep, void *ctx)
+{
+    memset(m, 0, sizeof *m);
+    m->keep = keep;
+    m->ctx = ctx;
+    buf_init(&m->held, held_bytes_max);
+}
+
+void backup_merge_close(struct backup_merge *m)
+{
+    buf_close(&m->held);
+}
+
+/* ---- changes ---- */
+
+static bool is_passed(const struct backup_merge *m, struct kv_bytes key)
+{
+    return kv_bytes_compare(key, kv_bytes(m->cursor, m->cursor_len)) < 0;
+}
+
+static void hold(struct backup_merge *m, const struct backup_change *change)
+{
+    buf_append(&m->held, change, sizeof *change);
+    buf_append_bytes(&m->held, change->key);
+    buf_append_bytes(&m->held, change->value);
+}
+
+void backup_merge_change(struct backup_merge *m, const struct backup_change *change)
+{
+    KV_ASSERT(change->group < KV_GROUPS_MAX);
+    switch (m->phase) {
+    case BACKUP_BETWEEN:
+    case BACKUP_PAGE:
+        if (is_passed(m, change->key)) {
+            m->keep(m->ctx, change);
+        } else if (m->phase == BACKUP_PAGE && !KV_BUG(*m, K141)) {
+            hold(m, change);
+        }
+        break;
+    case BACKUP_MOMENT:
+        hold(m, change);
+        break;
+    case BACKUP_LAST:
+        if (change->rev <= m->goal[change->group] || KV_BUG(*m, K143)) {
+            m->keep(m->ctx, change);
+        }
+        break;
+    case BACKUP_UNPLACED: /* The first page will have it. */
+    case BACKUP_DONE:
+        break;
+    }
+}
+
+/* Judges what was held back as the phase now does, which must hold nothing. */
+static void release(struct backup_merge *m)
+{
+    if (m->held.error != 0) {
+        return;
+    }
+    for (size_t at = 0; at < m->held.len;) {
+        struct backup_change change;
+
+        memcpy(&change, m->held.data + at, sizeof change);
+        change.key.data = m->held.data + at + sizeof change;
+        change.value.data = change.key.data + change.key.len;
+        at += sizeof change + change.key.len + change.value.len;
+        backup_merge_change(m, &change);
+    }
+    buf_reset(&m->held);
+}
+
+static void done_look(struct backup_merge *m)
+{
+    for (uint32_t g = 0; g < m->groups_end && !KV_BUG(*m, K142); g++) {
+        if (m->told[g] < m->goal[g]) {
+            return;
+        }
+    }
+    if (m->held.error == 0) {
+        m->phase = BACKUP_DONE;
+    }
+}
+
+void backup_merge_told(struct backup_merge *m, struct kv_bytes pos)
+{
+    uint32_t end;
+
+    if (pos.len == 0) {
+        return;
+    }
+    end = token_raise(pos, m->told);
+    m->groups_end = KV_MAX(m->groups_end, end);
+    m->cluster = token_cluster(pos);
+    if (m->phase == BACKUP_UNPLACED) {
+        m->phase = BACKUP_BETWEEN;
+    } else if (m->phase == BACKUP_LAST) {
+        done_look(m);
+    }
+}
+
+/* ---- pages, and the moment ---- */
+
+struct kv_bytes backup_merge_page_begin(struct backup_merge *m,
+                                        struct kv_bytes *out_token)
+{
+    uint32_t end = KV_BUG(*m, K140) ? 0 : m->groups_end;
+
+    KV_ASSERT(m->phase == BACKUP_BETWEEN || m->phase == BACKUP_PAGE);
+    m->phase = BACKUP_PAGE;
+    *out_token = kv_bytes(m->token, token_pack(m->cluster, m->told, end, m->token));
+    return kv_bytes(m->cursor, m->cursor_len);
+}
+
+void backup_merge_page_end(struct backup_merge *m, bool more, struct kv_bytes next)
+{
+    KV_ASSERT(m->phase == BACKUP_PAGE);
+    if (!more) {
+        m->phase = BACKUP_MOMENT; /* What is held waits for that. */
+        return;
+    }
+    KV_ASSERT(next.len > 0 && next.len <= sizeof m->cursor);
+    memcpy(m->cursor, next.data, next.len);
+    m->cursor_len = next.len;
+    m->phase = BACKUP_BETWEEN;
+    release(m);
+}
+
+bool backup_merge_moment(struct backup_merge *m, const struct token_at *ats,
+                         uint32_t count)
+{
+    KV_ASSERT(m->phase == BACKUP_MOMENT);
+    for (uint32_t i = 0; i < count; i++) {
+        if (ats[i].group >= KV_GROUPS_MAX || m->told[ats[i].group] == 0) {
+            return false;
+        }
+        m->goal[ats[i].group] = ats[i].rev;
+    }
+    m->phase = BACKUP_LAST;
+    release(m);
+    done_look(m);
+    return true;
+}

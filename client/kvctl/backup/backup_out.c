@@ -1,0 +1,318 @@
+/* client/kvctl/backup/backup_out.c - FILE.part, names in a folder, pipes that stand still. */
+#include "client/kvctl/backup/backup_out.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <fnmatch.h>
+#include <limits.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+enum {
+    THIN_FILES_MAX = 1024 * 1024,
+    OUT_SYNC_BYTES = 8 * 1024 * 1024, /* A node may share the disk: no great heap. */
+    OUT_LOCK_TRIES = 8,
+};
+
+static int cannot(const struct backup_out *o, const char *what, const char *path)
+{
+    int error = errno;
+
+    return ctl_fail(CTL_DATA, "cannot %s %s: %s%s", what, path, strerror(error),
+                    o->is_file ? ". No backup was made; older ones are as they were"
+                               : ". The backup is not whole");
+}
+
+static const char *shown(const struct backup_out *o)
+{
+    return o->part != NULL ? o->part : o->path;
+}
+
+/* ---- opening ---- */
+
+bool backup_out_is_folder(const char *where)
+{
+    struct stat st;
+
+    return (where[0] != '\0' && where[strlen(where) - 1] == '/') ||
+           (strcmp(where, "-") != 0 && stat(where, &st) == 0 && S_ISDIR(st.st_mode));
+}
+
+/* Sets o->part only when the file is ours: new, so that nobody else has it open. */
+static int part_open(struct backup_out *o, const char *part)
+{
+    const int flags = O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC;
+    struct stat st;
+    struct stat named;
+
+    o->is_file = true;
+    for (int i = 0; i < OUT_LOCK_TRIES; i++) {
+        bool is_new;
+
+        o->fd = open(part, flags | O_CREAT | O_EXCL, 0600);
+        is_new = o->fd >= 0;
+        if (!is_new && errno == EEXIST) {
+            o->fd = open(part, flags | O_CREAT, 0600);
+        }
+        if (o->fd < 0 || fstat(o->fd, &st) != 0) {
+            return cannot(o, "make", part);
+        }
+        if (flock(o->fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
+            break;
+        }
+        /* Else who had the lock has just given it its name. */
+        if (lstat(part, &named) == 0 && named.st_ino == st.st_ino) {
+            if (is_new) {
+                o->part = part;
+                return CTL_OK;
+            }
+            if (unlink(part) != 0) { /* It was left over. */
+                return cannot(o, "remove", part);
+            }
+        }
+        (void)close(o->fd);
+        o->fd = -1;
+    }
+    return ctl_fail(CTL_REFUSED, "another backup is writing %s; wait for its end",
+                    part);
+}
+
+static int stream_open(struct backup_out *o, const char *where)
+{
+    bool is_stdout = strcmp(where, "-") == 0;
+    struct stat st;
+
+    o->path = is_stdout ? "to stdout" : where;
+    o->fd = is_stdout ? fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0)
+                      : open(where, O_WRONLY | O_NOCTTY | O_CLOEXEC);
+    if (o->fd < 0 || fstat(o->fd, &st) != 0) {
+        return cannot(o, "write", o->path);
+    }
+    if (isatty(o->fd)) {
+        return ctl_fail(CTL_USAGE,
+                        "a backup is not written to a terminal. Name a file: "
+                        "kvctl backup kvd.jsonl");
+    }
+    o->may_block = !S_ISREG(st.st_mode);
+    return CTL_OK;
+}
+
+int backup_out_open(struct backup_out *o, struct ctl *ctl, const char *where,
+                    uint64_t cluster)
+{
+    static const struct sigaction ignore = {.sa_handler = SIG_IGN};
+    char real[PATH_MAX];
+    struct stat st;
+
+    *o = (struct backup_out){.ctl = ctl, .fd = -1, .path = where, .cluster = cluster};
+    buf_init(&o->text, BACKUP_WAITING_BYTES_MAX);
+    (void)sigaction(SIGXFSZ, &ignore, NULL); /* An error like a full disk. */
+    if (backup_out_is_folder(where)) {
+        o->is_file = true;
+        o->folder =
+            where[strlen(where) - 1] == '/' ? where : ctl_text(ctl, "%s/", where);
+        if (mkdir(where, 0700) != 0 && errno != EEXIST) {
+            return cannot(o, "make the folder", where);
+        }
+        return part_open(o, ctl_text(ctl, "%skvd-%016llx.part", o->folder,
+                                     (unsigned long long)cluster));
+    }
+    if (strcmp(where, "-") == 0 || (stat(where, &st) == 0 && !S_ISREG(st.st_mode))) {
+        return stream_open(o, where);
+    }
+    if (lstat(where, &st) == 0 && S_ISLNK(st.st_mode)) { /* The link stays one. */
+        if (realpath(where, real) == NULL) {
+            o->is_file = true;
+            return cannot(o, "follow the link", where);
+        }
+        o->path = ctl_text(ctl, "%s", real);
+    }
+    return part_open(o, ctl_text(ctl, "%s.part", o->path));
+}
+
+void backup_out_close(struct backup_out *o)
+{
+    if (o->part != NULL) {
+        (void)unlink(o->part);
+    }
+    if (o->fd >= 0) {
+        (void)close(o->fd);
+    }
+    o->part = NULL;
+    o->fd = -1;
+    buf_close(&o->text);
+}
+
+/* ---- writing ---- */
+
+static int overflow(const struct backup_out *o)
+{
+    return o->text.is_starved
+               ? ctl_fail(CTL_DATA, "out of memory; the backup is not whole")
+               : ctl_fail(CTL_DATA,
+                          "the output takes less than the cluster changes, and %d MiB "
+                          "wait for it. The backup is not whole; write to a file first",
+                          BACKUP_WAITING_BYTES_MAX >> 20);
+}
+
+int backup_out_write(struct backup_out *o, int wait_ms)
+{
+    if (o->text.error != 0) {
+        return overflow(o);
+    }
+    while (backup_out_waiting(o) > 0) {
+        struct pollfd room = {.fd = o->fd, .events = POLLOUT};
+        size_t len = backup_out_waiting(o);
+        ssize_t wrote;
+
+        /* Others share its flags. A pipe that has room takes PIPE_BUF at once. */
+        if (o->may_block && poll(&room, 1, wait_ms) <= 0) {
+            break;
+        }
+        wait_ms = 0;
+        wrote = write(o->fd, o->text.data + o->sent,
+                      o->may_block ? KV_MIN(len, (size_t)PIPE_BUF) : len);
+        if (wrote < 0 && (errno == EINTR || errno == EAGAIN)) {
+            break;
+        }
+        if (wrote < 0) {
+            return cannot(o, "write", shown(o));
+        }
+        o->sent += (size_t)wrote;
+        o->unsynced += (size_t)wrote;
+    }
+    if (o->sent > 0 && o->sent >= backup_out_waiting(o)) {
+        memmove(o->text.data, o->text.data + o->sent, backup_out_waiting(o));
+        buf_rewind(&o->text, backup_out_waiting(o));
+        o->sent = 0;
+    }
+    if (!o->may_block && o->unsynced >= OUT_SYNC_BYTES) {
+        (void)sync_file_range(o->fd, 0, 0, SYNC_FILE_RANGE_WRITE);
+        o->unsynced = 0;
+    }
+    return CTL_OK;
+}
+
+int backup_out_rewind(struct backup_out *o)
+{
+    KV_ASSERT(o->part != NULL);
+    buf_reset(&o->text);
+    o->sent = 0;
+    return ftruncate(o->fd, 0) == 0 && lseek(o->fd, 0, SEEK_SET) == 0
+               ? CTL_OK
+               : cannot(o, "empty", o->part);
+}
+
+/* ---- the end ---- */
+
+static int folder_sync(const struct backup_out *o)
+{
+    const char *slash = strrchr(o->path, '/');
+    const char *folder =
+        slash == NULL ? "."
+                      : ctl_text(o->ctl, "%.*s", (int)(slash - o->path) + 1, o->path);
+    int fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    /* A folder that we may write and not read is synced with all its file system. */
+    int error = (fd >= 0 ? fsync(fd) : syncfs(o->fd)) == 0 ? 0 : errno;
+
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return error == 0 || error == EINVAL
+               ? CTL_OK
+               : ctl_fail(CTL_DATA, "%s is whole, but its folder cannot be synced: %s",
+                          o->path, strerror(error));
+}
+
+int backup_out_end(struct backup_out *o, uint64_t moment_ms)
+{
+    time_t s = (time_t)(moment_ms / 1000);
+    struct tm t = {0};
+    char time_text[32];
+
+    KV_ASSERT(backup_out_waiting(o) == 0);
+    if (!o->may_block && fsync(o->fd) != 0 && errno != EINVAL) {
+        return cannot(o, "sync", shown(o));
+    }
+    if (!o->is_file) {
+        return CTL_OK;
+    }
+    if (o->folder != NULL) {
+        (void)gmtime_r(&s, &t);
+        (void)strftime(time_text, sizeof time_text, "%Y%m%dT%H%M%S", &t);
+        o->path =
+            ctl_text(o->ctl, "%skvd-%s.%03uZ-%016llx.jsonl", o->folder, time_text,
+                     (unsigned)(moment_ms % 1000), (unsigned long long)o->cluster);
+    }
+    if (rename(o->part, o->path) != 0) {
+        return cannot(o, "make", o->path);
+    }
+    o->part = NULL;
+    return folder_sync(o);
+}
+
+static int newest_first(const void *a, const void *b)
+{
+    return strcmp(*(const char *const *)b, *(const char *const *)a);
+}
+
+/* Pointers to the paths of the other backups. Only this cluster's: the first backups of
+ * a wiped one must not push out the last good ones. False: see errno. */
+static bool others_list(const struct backup_out *o, struct buf *out)
+{
+    const char *ours = ctl_text(o->ctl, "kvd-[0-9]???????T??????.???Z-%016llx.jsonl",
+                                (unsigned long long)o->cluster);
+    DIR *folder = opendir(o->folder);
+
+    if (folder == NULL) {
+        return false;
+    }
+    for (const struct dirent *e; (e = readdir(folder)) != NULL;) {
+        if (fnmatch(ours, e->d_name, 0) == 0 &&
+            strcmp(e->d_name, o->path + strlen(o->folder)) != 0) {
+            const char *path = ctl_text(o->ctl, "%s%s", o->folder, e->d_name);
+
+            buf_append(out, (const void *)&path, sizeof path);
+        }
+    }
+    (void)closedir(folder);
+    errno = ENOMEM;
+    return out->error == 0;
+}
+
+int backup_out_thin(struct backup_out *o, uint32_t keep, uint32_t *out_deleted)
+{
+    const char **paths;
+    struct buf list;
+    int status = CTL_OK;
+    size_t count;
+
+    *out_deleted = 0;
+    buf_init(&list, THIN_FILES_MAX * sizeof *paths);
+    if (!others_list(o, &list)) {
+        status = ctl_fail(CTL_DATA, "%s is whole, but its folder cannot be read: %s",
+                          o->path, strerror(errno));
+    }
+    paths = (const char **)(void *)list.data;
+    count = status == CTL_OK ? list.len / sizeof *paths : 0;
+    if (count > 0) {
+        qsort((void *)paths, count, sizeof *paths, newest_first);
+    }
+    for (size_t i = KV_MAX(keep, 1u) - 1; i < count; i++) {
+        if (unlink(paths[i]) == 0) {
+            ++*out_deleted;
+        } else if (errno != ENOENT && status == CTL_OK) {
+            status = ctl_fail(CTL_DATA, "%s is whole, but %s cannot be deleted: %s",
+                              o->path, paths[i], strerror(errno));
+        }
+    }
+    buf_close(&list);
+    return status;
+}

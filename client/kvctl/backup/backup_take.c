@@ -1,0 +1,333 @@
+/* client/kvctl/backup/backup_take.c - the watch, the pages, the users. */
+#include "client/kvctl/backup/backup_take.h"
+
+#include <stdio.h>
+#include <uv.h>
+
+#include "client/kvctl/core/ttl.h"
+#include "common/base/step_size.h"
+#include "rpc/feature_level.h"
+#include "rpc/user.h"
+
+enum {
+    TAKE_TRIES = 3,
+    TAKE_PAGE = 1000,
+    TAKE_HELD_BYTES = 256 * 1024 * 1024,
+};
+
+/* ---- keys ---- */
+
+/* Returns the expiry time for a line; 0 if the key has no TTL. */
+static uint64_t until_of(uint64_t now_ms, uint64_t ttl_ms)
+{
+    return ttl_ms == 0 ? 0 : now_ms + KV_MIN(ttl_ms, KV_LONG_TTL_MS_MAX - now_ms);
+}
+
+static void key_write(struct backup *b, const struct backup_line *line)
+{
+    backup_write_line(&b->writer, line);
+    backup_filter_note(b, line);
+    b->has_capped_ttl |= backup_ttl_is_capped(&b->head, line);
+}
+
+static void on_keep(void *ctx, const struct backup_change *c)
+{
+    key_write(ctx, &(struct backup_line){.kind = c->is_gone ? BACKUP_GONE : BACKUP_KEY,
+                                         .key = kv_mem(c->key.data, c->key.len),
+                                         .value = kv_mem(c->value.data, c->value.len),
+                                         .rev = c->rev,
+                                         .until_ms = c->until_ms});
+}
+
+static void on_batch(struct kv_client *client, struct kv_watch *watch,
+                     const struct kv_watch_batch *batch, void *ctx)
+{
+    struct backup *b = ctx;
+    struct kv_bytes pos = kv_bytes(batch->pos.data, batch->pos.len);
+    uint64_t now_ms = ctl_clock_ms();
+
+    (void)client;
+    (void)watch;
+    (void)snprintf(b->watch_why, sizeof b->watch_why, "%s", batch->text);
+    if (batch->error != 0) {
+        b->watch_error = batch->error;
+        b->watch = NULL;
+        return;
+    }
+    for (size_t i = 0; i < batch->events_count; i++) {
+        const struct kv_event *e = &batch->events[i];
+        uint64_t ttl_ms = batch->ttl_ms == NULL ? 0 : batch->ttl_ms[i];
+
+        backup_merge_change(&b->merge,
+                            &(struct backup_change){
+                                .key = kv_bytes(e->key.data, e->key.len),
+                                .value = kv_bytes(e->value.data, e->value.len),
+                                .rev = e->rev,
+                                .until_ms = until_of(now_ms, ttl_ms),
+                                .group = b->slots[kv_slot(e->key)],
+                                .is_gone = e->type != KV_EVENT_PUT,
+                            });
+    }
+    b->is_starved |= batch->events_count > 0 && pos.len == 0;
+    /* A joint watch that waits before its beginning may know only some groups. */
+    if (batch->text[0] == '\0' && token_is_valid(pos, 0)) {
+        backup_merge_told(&b->merge, pos);
+    }
+}
+
+static int watch_begin(struct backup *b)
+{
+    struct kv_watch_options options;
+
+    kv_watch_options_init(&options);
+    options.what = KV_WATCH_PREFIX;
+    options.key = kv_str("");
+    options.ttl = true;
+    options.long_ttl = b->head.level >= LEVEL_NUMBERS;
+    options.callback = on_batch;
+    options.ctx = b;
+    if (kv_watch_start(b->ctl->client, &options, &b->watch) != 0) {
+        return ctl_fail(CTL_DATA, "%s", kv_last_error(b->ctl->client));
+    }
+    return backup_watch_wait(b, BACKUP_UNPLACED);
+}
+
+static int page_take(struct backup *b)
+{
+    struct kv_bytes token;
+    struct kv_bytes from = backup_merge_page_begin(&b->merge, &token);
+    struct kv_request request = kv_range(kv_mem(from.data, from.len), kv_str(""));
+    const struct kv_result *r;
+    uint64_t now_ms;
+    int status;
+
+    request.limit = portion(TAKE_PAGE);
+    request.with_ttl = true;
+    request.change = b->head.level >= LEVEL_NUMBERS ? KV_CHANGE_LONG_TTL : 0;
+    request.level = KV_LEVEL_SESSION;
+    if (kv_token_add(b->ctl->client, kv_mem(token.data, token.len)) != 0) {
+        return ctl_fail(CTL_REFUSED, "the endpoints are nodes of different clusters");
+    }
+    status = backup_ask(b, request, 0, &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    now_ms = ctl_clock_ms();
+    for (size_t i = 0; i < r->items_count; i++) {
+        const struct kv_item *item = &r->items[i];
+
+        key_write(b, &(struct backup_line){.kind = BACKUP_KEY,
+                                           .key = item->key,
+                                           .value = item->value,
+                                           .rev = item->rev,
+                                           .until_ms =
+                                               until_of(now_ms, kv_item_ttl_ms(item))});
+    }
+    if (r->more && (r->next.len == 0 || r->next.len > KV_BOUND_BYTES_MAX)) {
+        status = ctl_fail(CTL_DATA, "%s sent a page that leads nowhere", r->endpoint);
+    } else {
+        backup_merge_page_end(&b->merge, r->more, kv_bytes(r->next.data, r->next.len));
+    }
+    kv_result_free(r);
+    ctl_progress_show(&b->progress, b->writer.tally.counts.keys);
+    return status == CTL_OK ? backup_trouble(b) : status;
+}
+
+static int scan(struct backup *b)
+{
+    int status = CTL_OK;
+
+    while (status == CTL_OK && b->merge.phase != BACKUP_MOMENT) {
+        uint64_t began_us = backup_now_us();
+
+        status = page_take(b);
+        if (status == CTL_OK && b->merge.phase != BACKUP_MOMENT) {
+            status = backup_pace(b, began_us);
+        }
+    }
+    return status;
+}
+
+/* ---- what is no key ---- */
+
+/* Of the group that asks the most of its replicas. */
+static void w_describe(const struct kv_cluster *c, char out[BACKUP_W_BYTES])
+{
+    size_t most = 0;
+
+    for (size_t i = 0; i < c->groups_count; i++) {
+        const struct kv_group *g = &c->groups[i];
+        size_t w = g->w != 0 ? g->w : g->nodes_count / 2 + 1;
+
+        if (g->id != 0 && w > most) {
+            most = w;
+            (void)snprintf(out, BACKUP_W_BYTES, "%zu of %zu", w, g->nodes_count);
+        }
+    }
+}
+
+static int map_take(struct backup *b)
+{
+    const struct kv_result *r;
+    int status = backup_ask(b, kv_map(), 0, &r);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    for (uint32_t i = 0; i < KV_SLOTS_COUNT && status == CTL_OK; i++) {
+        b->slots[i] = r->cluster->slots == NULL ? UINT16_MAX : r->cluster->slots[i];
+        if (b->slots[i] >= KV_GROUPS_MAX) {
+            status = ctl_fail(CTL_REFUSED, "the cluster is not formed yet. See: kvctl "
+                                           "status");
+        }
+    }
+    kv_result_free(r);
+    return status;
+}
+
+/* Without `writes` it only finds out whether we may. */
+static int users_take(struct backup *b, bool writes)
+{
+    struct kv_request request = kv_user_list(kv_str(""));
+    const struct kv_result *r;
+    struct user_item item;
+    struct kv_bytes table;
+    int status = backup_ask(b, kv_door(), KV_ERR_BAD_REQUEST, &r);
+    bool has_users, is_whole = true;
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    has_users = r->error == 0 && r->door->users_rev > 0;
+    kv_result_free(r);
+    request.with_hashes = true;
+    status = has_users ? backup_ask(b, request, KV_ERR_DENIED, &r) : CTL_OK;
+    if (status != CTL_OK || !has_users) {
+        return status;
+    }
+    table = kv_bytes(r->value.data, r->value.len);
+    while (writes && table.len > 0 && (is_whole = user_item_next(&table, &item))) {
+        backup_write_line(
+            &b->writer,
+            &(struct backup_line){.kind = BACKUP_USER,
+                                  .key = kv_mem(item.name.data, item.name.len),
+                                  .value = kv_mem(item.row.data, item.row.len)});
+    }
+    if (r->error != 0) {
+        status = backup_denied(b, "the users");
+    } else if (!is_whole) {
+        status = ctl_fail(
+            CTL_DATA, "the table of users cannot be read; is kvd newer than kvctl?");
+    }
+    kv_result_free(r);
+    return status;
+}
+
+/* ---- all of it ---- */
+
+int backup_prepare(struct backup *b)
+{
+    struct kv_request all = kv_range(kv_str(""), kv_str(""));
+    const struct kv_result *r;
+    int status = backup_ask(b, kv_status(), 0, &r);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    b->head.cluster = r->cluster->id;
+    b->head.level = KV_MAX(r->cluster->level, (uint32_t)LEVEL_FIRST);
+    w_describe(r->cluster, b->end.w);
+    kv_result_free(r);
+    if (b->head.level > LEVEL_NEWEST) {
+        return ctl_fail(CTL_REFUSED,
+                        "the cluster has level %u, and this kvctl knows %d: it might "
+                        "miss data. Use a newer kvctl",
+                        b->head.level, LEVEL_NEWEST);
+    }
+    if (b->head.cluster == 0) {
+        return ctl_fail(CTL_REFUSED,
+                        "the cluster is not formed yet. See: kvctl status");
+    }
+    all.limit = 1;
+    all.level = KV_LEVEL_LINEARIZABLE;
+    status = backup_ask(b, all, KV_ERR_DENIED, &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = r->error != 0 ? backup_denied(b, "all keys") : CTL_OK;
+    kv_result_free(r);
+    b->head.began_ms = ctl_clock_ms();
+    if (uv_random(NULL, NULL, &b->head.id, sizeof b->head.id, 0, NULL) != 0) {
+        b->head.id = uv_hrtime() ^ b->head.began_ms << 20;
+    }
+    b->head.id = b->head.id >> 1 | 1;
+    return status == CTL_OK ? users_take(b, false) : status;
+}
+
+static int try_once(struct backup *b)
+{
+    int status;
+
+    backup_merge_init(&b->merge, TAKE_HELD_BYTES, on_keep, b);
+    b->filters = json_object();
+    b->is_starved = b->filters == NULL;
+    status = map_take(b);
+    status = status == CTL_OK ? watch_begin(b) : status;
+    status = status == CTL_OK ? scan(b) : status;
+    status = status == CTL_OK ? backup_moment_take(b) : status;
+    status = status == CTL_OK ? users_take(b, true) : status;
+    status = status == CTL_OK ? backup_watch_wait(b, BACKUP_LAST) : status;
+    kv_watch_stop(b->watch);
+    b->watch = NULL;
+    b->watch_error = 0;
+    status = status == CTL_OK ? backup_trouble(b) : status;
+    status = status == CTL_OK ? backup_filters_take(b) : status;
+    backup_merge_close(&b->merge);
+    json_decref(b->filters);
+    return status;
+}
+
+/* All that was written is void. */
+static int begin_anew(struct backup *b)
+{
+    int status = CTL_OK;
+
+    ctl_say("the backup begins anew: %s", b->watch_why);
+    if (b->out.is_file) {
+        status = backup_out_rewind(&b->out);
+        backup_write_head(&b->writer, &b->out.text, &b->head);
+    } else {
+        backup_write_line(
+            &b->writer,
+            &(struct backup_line){.kind = BACKUP_AGAIN, .key = kv_str("COMPACTED")});
+    }
+    return status == CTL_OK ? backup_drain(b, 0) : status;
+}
+
+int backup_take(struct backup *b)
+{
+    int status;
+
+    b->is_under_way = true;
+    backup_write_head(&b->writer, &b->out.text, &b->head);
+    status = try_once(b);
+    for (int tries = 1; status == BACKUP_ANEW && tries < TAKE_TRIES; tries++) {
+        status = begin_anew(b);
+        status = status == CTL_OK ? try_once(b) : status;
+    }
+    if (status == BACKUP_ANEW) {
+        return ctl_fail(
+            CTL_REFUSED,
+            "%d times the nodes had forgotten changes before kvctl heard of "
+            "them. Make the backup nearer to a node, or with --fast",
+            TAKE_TRIES);
+    }
+    if (status == CTL_OK && b->has_capped_ttl) {
+        ctl_say_ttls_capped();
+    }
+    if (status == CTL_OK) {
+        backup_write_end(&b->writer, &b->end);
+        status = backup_drain(b, 0);
+    }
+    return status;
+}

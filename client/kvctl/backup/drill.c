@@ -1,0 +1,156 @@
+/* client/kvctl/backup/drill.c - `backup drill`: a restore for practice, into a node here.
+ *
+ * It needs no cluster, and touches none but for the note. The node runs without TLS, so
+ * the rows of users are checked, and not put.
+ */
+#include <stdio.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+#include <uv.h>
+
+#include "client/kvctl/core/local.h"
+#include "client/kvctl/backup/notes.h"
+#include "client/kvctl/backup/restore.h"
+
+enum {
+    DRILL_TIMEOUT_MS = 60 * 1000, /* Of each call to that node. */
+    DRILL_ASK_MS = 2000,          /* For the user's cluster. */
+    DRILL_ROOM = 3,               /* Times the backup: log, state, and what is free. */
+    MB = 1000 * 1000,
+    NS_PER_MS = 1000 * 1000,
+};
+
+struct drill {
+    struct ctl *ctl;
+    struct ctl own; /* For the user's cluster; ctl goes to the node. */
+    struct source source;
+    struct putter putter;
+    struct local local;
+    uint64_t keys;
+};
+
+static int room_check(const struct drill *d)
+{
+    uint64_t wanted = DRILL_ROOM * d->source.bytes;
+    struct statvfs about;
+    uint64_t has;
+
+    if (statvfs(d->local.folder, &about) != 0) {
+        return CTL_OK; /* The node will tell. */
+    }
+    has = (uint64_t)about.f_bavail * about.f_frsize;
+    return has >= wanted
+               ? CTL_OK
+               : ctl_fail(
+                     CTL_REFUSED,
+                     "a drill of %s needs %llu MB in %s, which has %llu. Set TMPDIR "
+                     "to a folder with more room",
+                     d->source.name, (unsigned long long)wanted / MB + 1,
+                     source_folder(), (unsigned long long)has / MB);
+}
+
+static int node_fill(struct drill *d)
+{
+    struct ctl *ctl = d->ctl;
+    int status = room_check(d);
+
+    status = status != CTL_OK ? status : local_run(&d->local);
+    if (status != CTL_OK) {
+        return status;
+    }
+    local_point(&d->local, ctl);
+    if (!ctl_has(ctl, CTL_OPT_TIMEOUT)) {
+        ctl->timeout_ms = DRILL_TIMEOUT_MS;
+    }
+    status = ctl_open(ctl);
+    return status != CTL_OK ? status
+                            : restore_fill(&d->putter, &d->source, false, &d->keys);
+}
+
+/* Only the cluster that the backup is of, and without a word if there is none. */
+static bool note_leave(struct drill *d)
+{
+    struct kv_request request = kv_status();
+    const struct kv_result *r;
+    bool is_its, is_noted = false;
+
+    if (d->own.endpoints == NULL || ctl_open(&d->own) != CTL_OK) {
+        return false;
+    }
+    request.deadline_ms = DRILL_ASK_MS;
+    r = kv_wait(d->own.client, request);
+    is_its = r->error == 0 && r->cluster->id == d->source.head.cluster;
+    kv_result_free(r);
+    d->own.deadline_at = uv_hrtime() / NS_PER_MS + d->own.timeout_ms;
+    return is_its && ctl_note(&d->own, "drill", ctl_clock_ms(), &is_noted) == CTL_OK &&
+           is_noted;
+}
+
+static void report(struct drill *d, const char *folder, uint64_t took_ms, bool is_gone)
+{
+    bool is_noted = note_leave(d);
+
+    putter_tell(&d->putter);
+    if (d->ctl->format == CTL_JSON) {
+        ctl_json_print(json_pack("{sI sI si sb sb}", "keys", (json_int_t)d->keys,
+                                 "took_ms", (json_int_t)took_ms, "users",
+                                 (int)restore_users_count(&d->source), "equal", true,
+                                 "noted", is_noted));
+        return;
+    }
+    printf("restored into a node in %s: %s in %llu s, read back, equal.%s\n",
+           ctl_escape(d->ctl, kv_str(folder)), restore_count(d->ctl, d->keys, "key"),
+           (unsigned long long)(took_ms + 500) / 1000, is_gone ? " Deleted" : "");
+}
+
+static int drill_run(struct drill *d)
+{
+    const struct local_options options = {
+        .name = "drill", .parent = source_folder(), .nodes = 1};
+    uint64_t began_ms = uv_hrtime() / NS_PER_MS;
+    int status = local_open(&d->local, d->ctl, &options);
+    const char *folder = d->local.folder;
+    uint64_t took_ms;
+    bool is_gone;
+
+    status = status != CTL_OK ? status : node_fill(d);
+    took_ms = uv_hrtime() / NS_PER_MS - began_ms;
+    kv_free(d->ctl->client);
+    d->ctl->client = NULL;
+    is_gone = local_close(&d->local);
+    if (status == CTL_OK) {
+        report(d, folder, took_ms, is_gone);
+    }
+    return status == CTL_OK && !is_gone ? CTL_DATA : status;
+}
+
+int ctl_drill(struct ctl *ctl)
+{
+    struct drill *d = arena_zalloc(&ctl->arena, sizeof *d);
+    int fd = -1;
+    int status;
+
+    if (d == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    status = source_file(ctl, ctl->words[1], &fd);
+    if (status != CTL_OK) {
+        return status;
+    }
+    d->ctl = ctl;
+    d->own = *ctl;
+    arena_init(&d->own.arena, ctl->arena.block_bytes, 0);
+    if (ctl_endpoints(&d->own) != CTL_OK) { /* That was said; a drill needs none. */
+        d->own.endpoints = NULL;
+    }
+    status = source_open(&d->source, ctl, ctl->words[1], fd, kv_nil());
+    (void)close(fd);
+    status = status != CTL_OK ? status : putter_init(&d->putter, ctl, &d->source);
+    status = status != CTL_OK ? status : ctl_loop_open(ctl);
+    status = status != CTL_OK ? status : drill_run(d);
+    source_close(&d->source);
+    kv_free(d->own.client);
+    url_wipe(&d->own.url);
+    arena_close(&d->own.arena);
+    return status;
+}

@@ -1,0 +1,552 @@
+/* client/kvctl/backup/import.c - `import`: puts keys and values from a file.
+ *
+ * Keeps puts under way and counts the lines before the first one that is not done:
+ * after a failure it goes on from there (--skip). Puts of one key never overlap: the
+ * last one wins. A backup is known by its first bytes, and goes to import_backup.c.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include <uv.h>
+
+#include "client/kvctl/backup/import.h"
+#include "client/kvctl/backup/restore.h"
+#include "common/util/parse.h"
+
+enum {
+    IO_OBJECT_MAX = 8 * 1024 * 1024, /* A value of 1 MiB, each byte as \u00XX. */
+    IO_SHOW_LINES = 16,              /* How often progress is thought of. */
+    IO_BUFFER_BYTES = 64 * 1024,
+    IO_FLIGHT = 64, /* Puts under way. */
+    IO_FLIGHT_MAX = 1024,
+};
+
+/* ---- puts under way ---- */
+
+struct import;
+
+struct import_slot {
+    struct import *im;
+    uint64_t line;   /* Where its object begins; 0: free. */
+    uint64_t resume; /* From which line on it can be read again. */
+    uint64_t hash;   /* Of its key. */
+};
+
+struct import {
+    struct ctl *ctl;
+    struct kv_client *client;
+    uv_loop_t *loop;
+    struct kv_request put; /* What all of them have, as a fence. */
+    const char *name;      /* Of the file. */
+    int file;
+    uint64_t file_bytes; /* 0: unknown. */
+    uint8_t *raw;        /* What was read and is not decoded, */
+    size_t raw_len;
+    int high;   /* typed_utf16_high() of the file. */
+    char *text; /* and what is decoded and not looked at. */
+    size_t text_at;
+    size_t text_end;
+    uint64_t bytes_read;
+    struct objects objects;
+    struct record record;
+    uint64_t hand; /* From where on the object can be read that is not under way yet;
+                    * 0: there is none. */
+    struct kv_bytes prefix;
+    uint64_t imported;
+    struct {
+        uint64_t elsewhere; /* Without the prefix. */
+        uint64_t there, leased, too_long;
+    } left;
+    bool is_foreign; /* A dump of another store, */
+    bool is_partial; /* which says that it is not all. */
+    bool is_backup;
+    uint32_t flight;
+    uint32_t flight_max;
+    bool is_ended;   /* No more objects. */
+    bool is_dropped; /* Nor is what is under way waited for. */
+    bool is_refused; /* The file as a whole. */
+    int status;      /* The first failure. */
+    struct ctl_progress progress;
+    struct import_lost {
+        uint64_t count;
+        uint64_t line; /* The first one. */
+    } lost[RECORD_LOSSES];
+    struct import_slot slots[IO_FLIGHT_MAX];
+};
+
+/* Lines of which it is certain that they are done, counted from the first one. */
+static uint64_t lines_done(const struct import *im)
+{
+    uint64_t least = im->hand != 0 ? im->hand : objects_lines(&im->objects) + 1;
+
+    for (uint32_t i = 0; i < im->flight_max; i++) {
+        if (im->slots[i].line != 0 && im->slots[i].resume < least) {
+            least = im->slots[i].resume;
+        }
+    }
+    return least - 1;
+}
+
+/* Nothing is read behind the first failure. */
+static void line_wrong(struct import *im, int status, uint64_t line, const char *why)
+{
+    im->is_ended = true;
+    if (im->status == CTL_OK) {
+        ctl_progress_end(&im->progress);
+        im->status = ctl_fail(status, "%s: line %llu: %s", im->name,
+                              (unsigned long long)line, why);
+    }
+}
+
+static void on_put(struct kv_client *client, const struct kv_result *r, void *ctx)
+{
+    struct import_slot *slot = ctx;
+    struct import *im = slot->im;
+
+    (void)client;
+    im->flight--;
+    uv_stop(im->loop); /* The waiting loop looks again. */
+    if (r->error == 0) {
+        slot->line = 0;
+        im->imported += !im->put.has_if_rev || r->swapped;
+        im->left.there += im->put.has_if_rev && !r->swapped;
+        return;
+    }
+    /* Its slot stays: that line is not done. */
+    line_wrong(im,
+               r->outcome == KV_UNKNOWN         ? CTL_UNKNOWN
+               : r->error == KV_ERR_CONNECT     ? CTL_CONNECT
+               : r->error == KV_ERR_DENIED      ? CTL_AUTH
+               : r->error == KV_ERR_BAD_REQUEST ? CTL_USAGE
+                                                : CTL_REFUSED,
+               slot->line, r->text);
+}
+
+static uint64_t hash_of(struct kv_view key)
+{
+    const uint8_t *p = key.data;
+    uint64_t hash = 14695981039346656037u;
+
+    for (size_t i = 0; i < key.len; i++) {
+        hash = (hash ^ p[i]) * 1099511628211u;
+    }
+    return hash;
+}
+
+/* A signal ends it: no more objects, and those under way are waited for. */
+static void import_look(struct import *im)
+{
+    int signal = ctl_loop_signal(im->ctl);
+
+    if (signal != 0) {
+        im->is_dropped = im->ctl->ended_by != 0; /* The second one. */
+        im->ctl->ended_by = signal;
+        im->is_ended = true;
+        im->status = im->status != CTL_OK ? im->status : CTL_UNKNOWN;
+    }
+}
+
+/* Waits until there is a place, and no put of this key under way. NULL: one has failed
+ * meanwhile. */
+static struct import_slot *slot_take(struct import *im, uint64_t hash)
+{
+    while (!im->is_ended) {
+        struct import_slot *found = NULL;
+        bool clashes = false;
+
+        for (uint32_t i = 0; i < im->flight_max; i++) {
+            struct import_slot *slot = &im->slots[i];
+
+            clashes = clashes || (slot->line != 0 && slot->hash == hash);
+            found = slot->line == 0 ? slot : found;
+        }
+        if (found != NULL && !clashes) {
+            return found;
+        }
+        (void)uv_run(im->loop, UV_RUN_ONCE);
+        import_look(im);
+    }
+    return NULL;
+}
+
+static void lost_count(struct import *im)
+{
+    for (uint32_t i = 0; i < RECORD_LOSSES; i++) {
+        if ((im->record.lost & 1u << i) != 0 && im->lost[i].count++ == 0) {
+            im->lost[i].line = im->objects.begin;
+        }
+    }
+}
+
+static void record_put(struct import *im)
+{
+    struct kv_request request = kv_with_ttl(im->put, im->record.ttl_ms);
+    uint64_t hash = hash_of(im->record.key);
+    struct import_slot *slot = slot_take(im, hash);
+    int rc;
+
+    if (slot == NULL) {
+        return;
+    }
+    request.key = im->record.key;
+    request.value = im->record.value;
+    rc = kv_start(im->client, request, on_put, slot);
+    while (rc == KV_ERR_BUSY && im->flight > 0 && !im->is_ended) {
+        (void)uv_run(im->loop, UV_RUN_ONCE); /* 64 MiB are on their way to a node. */
+        import_look(im);
+        rc = im->is_ended ? rc : kv_start(im->client, request, on_put, slot);
+    }
+    if (rc != 0) { /* If it has ended meanwhile, that was told. */
+        line_wrong(im, CTL_DATA, im->objects.begin, kv_last_error(im->client));
+        return;
+    }
+    *slot = (struct import_slot){
+        .im = im, .line = im->objects.begin, .resume = im->hand, .hash = hash};
+    im->hand = 0;
+    im->flight++;
+    lost_count(im);
+}
+
+/* Counts a record that is not to be put. */
+static bool record_is_left(struct import *im)
+{
+    const struct record *r = &im->record;
+    bool has_key = r->key.len > 0;
+
+    if (has_key && (r->key.len < im->prefix.len ||
+                    memcmp(r->key.data, im->prefix.data, im->prefix.len) != 0)) {
+        im->left.elsewhere++;
+    } else if ((r->lost & RECORD_LOSS(LEASE)) != 0 &&
+               !ctl_has(im->ctl, CTL_OPT_LEASED)) {
+        im->left.leased++;
+    } else if (r->is_long) {
+        im->left.too_long++;
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/* ---- input ---- */
+
+/* Waits for input, which may take its time; calls go on meanwhile. False: a line has
+ * failed, or a signal came. */
+static bool input_wait(struct import *im)
+{
+    struct pollfd fds[] = {{.fd = im->file, .events = POLLIN},
+                           {.fd = uv_backend_fd(im->loop), .events = POLLIN}};
+
+    while (fds[0].revents == 0 && !im->is_ended) {
+        (void)poll(fds, 2, uv_backend_timeout(im->loop));
+        (void)uv_run(im->loop, UV_RUN_NOWAIT);
+        import_look(im);
+    }
+    return !im->is_ended;
+}
+
+/* Reads more behind what is there. False: there is no more. */
+static bool raw_read(struct import *im)
+{
+    ssize_t len = -1;
+
+    if (!input_wait(im)) {
+        return false;
+    }
+    do {
+        len = read(im->file, im->raw + im->raw_len, IO_BUFFER_BYTES - im->raw_len);
+    } while (len < 0 && errno == EINTR);
+    if (len < 0) {
+        im->is_ended = true;
+        im->status =
+            ctl_fail(CTL_DATA, "cannot read %s: %s", im->name, strerror(errno));
+        return false;
+    }
+    im->raw_len += (size_t)len;
+    im->bytes_read += (size_t)len;
+    return len > 0;
+}
+
+/* What is the file? False after a message: nothing to import. */
+static bool input_begin(struct import *im)
+{
+    const char *what;
+
+    while (im->raw_len < UTF_HEAD && raw_read(im)) {
+    }
+    if (!im->is_ended && backup_is_one(kv_mem(im->raw, im->raw_len))) {
+        im->is_backup = true;
+        im->is_ended = true;
+        return false;
+    }
+    what = utf_detect(im->ctl, kv_bytes(im->raw, im->raw_len), "import");
+    im->high = typed_utf16_high(kv_bytes(im->raw, im->raw_len));
+    if (what != NULL && im->status == CTL_OK) {
+        im->is_refused = true;
+        im->is_ended = true;
+        im->status = ctl_fail(CTL_DATA, "%s is %s", im->name, what);
+    }
+    return !im->is_ended;
+}
+
+/* Fills the text, of which all was looked at. False: there is no more. */
+static bool input_read(struct import *im)
+{
+    bool is_first = im->bytes_read == 0;
+    size_t took = 0;
+
+    im->text_at = 0;
+    im->text_end = 0;
+    if (is_first ? !input_begin(im) : !raw_read(im)) {
+        return false;
+    }
+    took =
+        utf_decode(im->high, kv_bytes(im->raw, im->raw_len), im->text, &im->text_end);
+    memmove(im->raw, im->raw + took, im->raw_len - took);
+    im->raw_len -= took;
+    if (is_first && memchr(im->text, '\n', im->text_end) == NULL &&
+        memchr(im->text, '\r', im->text_end) != NULL) {
+        im->objects.newline = '\r';
+    }
+    return im->bytes_read > 0;
+}
+
+static enum objects_found object_find(struct import *im)
+{
+    enum objects_found found = OBJECTS_NONE;
+
+    while (found == OBJECTS_NONE) {
+        if (im->text_at == im->text_end && !input_read(im)) {
+            return im->is_ended ? OBJECTS_NONE : objects_end(&im->objects);
+        }
+        im->text_at += objects_take(&im->objects, im->text + im->text_at,
+                                    im->text_end - im->text_at, &found);
+    }
+    return found;
+}
+
+/* Reads the next object and starts its put. */
+static void object_next(struct import *im)
+{
+    enum objects_found found = object_find(im);
+    const char *why = NULL;
+    json_t *object;
+
+    if (found == OBJECTS_NONE) {
+        im->is_ended = true;
+        return;
+    }
+    im->hand = im->objects.resume;
+    object = record_parse(im->ctl, &im->objects, found, &why);
+    if (object != NULL) {
+        why = record_read(im->ctl, object, im->objects.list, &im->record);
+    }
+    im->is_foreign = im->is_foreign || im->record.is_foreign;
+    im->is_partial = im->is_partial || im->record.is_partial;
+    if (why != NULL) {
+        line_wrong(im, CTL_DATA, im->objects.begin, why);
+    } else if (im->record.is_frame || record_is_left(im)) {
+        im->hand = 0;
+    } else {
+        record_put(im);
+    }
+    json_decref(object);
+}
+
+/* ---- all of it ---- */
+
+static void import_progress(struct import *im)
+{
+    uint64_t at = im->bytes_read - (im->text_end - im->text_at);
+
+    im->progress.percent = im->file_bytes == 0 ? 0 : (int)(at * 100 / im->file_bytes);
+    ctl_progress_show(&im->progress, lines_done(im));
+}
+
+static void import_run(struct import *im)
+{
+    for (uint64_t count = 1; !im->is_ended; count++) {
+        object_next(im);
+        (void)uv_run(im->loop, UV_RUN_NOWAIT);
+        import_look(im);
+        if (count % IO_SHOW_LINES == 0) {
+            import_progress(im);
+        }
+    }
+    while (im->flight > 0 && !im->is_dropped) {
+        (void)uv_run(im->loop, UV_RUN_ONCE);
+        import_look(im);
+    }
+    if (!im->is_backup && (im->status == CTL_OK || im->ctl->ended_by != 0)) {
+        import_progress(im);
+        ctl_progress_end(&im->progress);
+    }
+}
+
+/* The client, on a loop of ours. CTL_OK or an exit status after a message. */
+static int import_open(struct import *im)
+{
+    struct ctl *ctl = im->ctl;
+    struct kv_options options;
+    int rc = ctl_endpoints(ctl);
+
+    if (rc != CTL_OK) {
+        return rc;
+    }
+    im->loop = ctl_loop_uv(ctl);
+    ctl_options(ctl, ctl->endpoints, &options);
+    options.deadline_ms = ctl->timeout_ms;
+    options.connect_rounds = 1;
+    options.loop = im->loop;
+    rc = kv_new(&options, &im->client);
+    return rc == 0                ? CTL_OK
+           : rc == KV_ERR_INVALID ? ctl_endpoints_wrong(ctl)
+                                  : ctl_fail(CTL_DATA, "%s", kv_strerror(rc));
+}
+
+/* Opens the file, or stdin. CTL_OK, or a status after a message. */
+static int input_open(struct import *im)
+{
+    const char *path = im->ctl->words[0];
+    int status = source_file(im->ctl, path, &im->file);
+    struct stat about;
+
+    im->name = strcmp(path, "-") == 0 ? "stdin" : ctl_escape(im->ctl, kv_str(path));
+    if (status == CTL_OK && fstat(im->file, &about) == 0 && S_ISREG(about.st_mode)) {
+        im->file_bytes = (uint64_t)about.st_size;
+    }
+    return status;
+}
+
+static void left_print(const struct import *im, uint64_t count, const char *why)
+{
+    if (count > 0) {
+        fprintf(stderr, "; %s %s", restore_count(im->ctl, count, NULL), why);
+    }
+}
+
+static void import_report(const struct import *im, uint64_t skip)
+{
+    static const char *const texts[] = {
+#define LOSS_TEXT(name, text) text,
+        RECORD_LOSS_MAP(LOSS_TEXT)
+#undef LOSS_TEXT
+    };
+
+    if (im->is_refused) {
+        return;
+    }
+    for (int i = 0; i < RECORD_LOSSES; i++) {
+        if (im->lost[i].count > 0) {
+            fprintf(stderr, "kvctl: keys that had %s: %llu, from line %llu on\n",
+                    texts[i], (unsigned long long)im->lost[i].count,
+                    (unsigned long long)im->lost[i].line);
+        }
+    }
+    if (im->is_partial) {
+        ctl_say(
+            "%s says that there are more keys than it has: was it made with --limit?",
+            im->name);
+    }
+    if (im->is_foreign) { /* All its keys may stand in one line. */
+        fprintf(stderr, "kvctl: %s imported",
+                restore_count(im->ctl, im->imported, "key"));
+    } else {
+        fprintf(stderr, "kvctl: %llu lines imported", (unsigned long long)im->imported);
+    }
+    left_print(im, im->left.there, "there already");
+    left_print(im, im->left.elsewhere, "without the prefix");
+    left_print(im, im->left.leased,
+               "left out: they had a lease in etcd and would never end here (--leased "
+               "takes them)");
+    left_print(im, im->left.too_long,
+               "left out: a key has at most 480 bytes here, a value 1 MiB");
+    if (im->status != CTL_OK) {
+        fprintf(stderr, "; go on with: --skip %llu", (unsigned long long)skip);
+    } else if (im->bytes_read == 0) {
+        fprintf(stderr, ": %s is empty", im->name);
+    }
+    (void)fputc('\n', stderr);
+}
+
+static int import_all(struct import *im)
+{
+    struct ctl *ctl = im->ctl;
+    int status = input_open(im);
+    uint64_t skip;
+
+    if (status == CTL_OK) {
+        status = import_open(im);
+    }
+    if (status != CTL_OK) {
+        return status;
+    }
+    ctl_loop_hold(ctl, true);
+    import_run(im);
+    ctl_loop_hold(ctl, false);
+    skip = lines_done(im);
+    if (im->is_dropped) {
+        kv_free(im->client);
+    } else {
+        kv_close(im->client, NULL, NULL);
+    }
+    (void)uv_run(im->loop, UV_RUN_DEFAULT);
+    if (im->is_backup) {
+        ctl_loop_close(ctl); /* While that is checked, a signal simply ends kvctl. */
+        return import_backup(ctl, im->file, kv_mem(im->raw, im->raw_len));
+    }
+    import_report(im, skip);
+    return im->status;
+}
+
+int ctl_import(struct ctl *ctl)
+{
+    struct import *im = arena_zalloc(&ctl->arena, sizeof *im);
+    uint64_t flight = IO_FLIGHT;
+    uint64_t skip = 0;
+    char *object;
+    int status;
+
+    if (ctl_has(ctl, CTL_OPT_SKIP) &&
+        !ctl_number_parse(ctl->values[CTL_OPT_SKIP], INT64_MAX, &skip)) {
+        return ctl_fail(CTL_USAGE, "\"%s\" is not a number of lines",
+                        ctl->values[CTL_OPT_SKIP]);
+    }
+    if (ctl_has(ctl, CTL_OPT_FLIGHT) &&
+        (!ctl_number_parse(ctl->values[CTL_OPT_FLIGHT], IO_FLIGHT_MAX, &flight) ||
+         flight == 0)) {
+        return ctl_fail(CTL_USAGE, "--flight is a number from 1 to %d", IO_FLIGHT_MAX);
+    }
+    object = arena_alloc(&ctl->arena, IO_OBJECT_MAX);
+    if (im != NULL) {
+        im->raw = arena_alloc(&ctl->arena, IO_BUFFER_BYTES);
+        im->text = arena_alloc(&ctl->arena, (size_t)IO_BUFFER_BYTES * 3 / 2);
+        im->record.bytes = arena_alloc(&ctl->arena, RECORD_BYTES);
+    }
+    if (im == NULL || object == NULL || im->raw == NULL || im->text == NULL ||
+        im->record.bytes == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    objects_init(&im->objects, object, IO_OBJECT_MAX, skip);
+    im->put = kv_put(kv_nil(), kv_nil());
+    im->put.has_if_rev = ctl_has(ctl, CTL_OPT_MISSING);
+    im->prefix = kv_bytes_str(ctl->words_count > 1 ? ctl->words[1] : "");
+    im->file = -1;
+    status = ctl_fence(ctl, &im->put);
+    if (status == CTL_OK) {
+        status = ctl_loop_open(ctl);
+    }
+    if (status != CTL_OK) {
+        return status;
+    }
+    im->ctl = ctl;
+    im->flight_max = (uint32_t)flight;
+    im->progress.what = "lines done"; /* With what --skip left out. */
+    status = import_all(im);
+    if (im->file >= 0) {
+        (void)close(im->file);
+    }
+    return status;
+}

@@ -1,0 +1,75 @@
+/* client/kvctl/backup/import_backup.c - `import` of a backup, into a cluster that lives.
+ *
+ * Each key is put as it was at the backup's moment. Nothing is deleted, and users stay
+ * as they are.
+ */
+#include "client/kvctl/backup/restore.h"
+
+struct mending {
+    struct source source;
+    struct putter putter;
+    struct kv_bytes prefix;
+    uint64_t chosen; /* Keys with the prefix. */
+};
+
+static int line_put(void *ctx, const struct backup_line *l)
+{
+    struct mending *m = ctx;
+
+    if (l->key.len < m->prefix.len ||
+        memcmp(l->key.data, m->prefix.data, m->prefix.len) != 0) {
+        return putter_turn(&m->putter);
+    }
+    m->chosen += l->kind == BACKUP_KEY;
+    return putter_put(&m->putter, l);
+}
+
+static void report(struct ctl *ctl, const struct mending *m, int status)
+{
+    const struct putter *p = &m->putter;
+    uint32_t users = restore_users_count(&m->source);
+    const char *text = ctl_text(ctl, "%s imported", restore_count(ctl, p->done, "key"));
+
+    putter_tell(p);
+    if (p->there > 0) {
+        text = ctl_text(ctl, "%s; %s there already", text,
+                        restore_count(ctl, p->there, NULL));
+    }
+    if (status != CTL_OK) {
+        text = ctl_text(ctl, "%s; the same command does it again", text);
+    } else if (m->prefix.len > 0 && m->chosen == 0) {
+        text = ctl_text(ctl, "%s: none in the backup begins with \"%s\"", text,
+                        ctl_escape(ctl, kv_mem(m->prefix.data, m->prefix.len)));
+    } else if (m->prefix.len == 0 && users > 0) {
+        text = ctl_text(ctl, "%s; %s left out: only kvctl restore puts users", text,
+                        restore_count(ctl, users, "user"));
+    }
+    ctl_say("%s", text);
+}
+
+int import_backup(struct ctl *ctl, int fd, struct kv_view first)
+{
+    struct mending *m = arena_zalloc(&ctl->arena, sizeof *m);
+    int status;
+
+    if (ctl_has(ctl, CTL_OPT_SKIP)) {
+        return ctl_fail(CTL_USAGE, "a backup is read whole, so there is no --skip; to "
+                                   "leave alone what is there: --missing");
+    }
+    if (m == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    m->prefix = kv_bytes_str(ctl->words_count > 1 ? ctl->words[1] : "");
+    status = source_open(&m->source, ctl, ctl->words[0], fd, first);
+    status = status != CTL_OK ? status : putter_init(&m->putter, ctl, &m->source);
+    status = status != CTL_OK ? status : ctl_fence(ctl, &m->putter.put);
+    status = status != CTL_OK ? status : ctl_loop_open(ctl);
+    status = status != CTL_OK ? status : ctl_open(ctl);
+    if (status == CTL_OK) {
+        m->putter.put.has_if_rev = ctl_has(ctl, CTL_OPT_MISSING);
+        status = putter_end(&m->putter, source_walk(&m->source, line_put, m));
+        report(ctl, m, status);
+    }
+    source_close(&m->source);
+    return status;
+}

@@ -1,0 +1,82 @@
+/* client/kvctl/backup/import_encoding.c - a file's bytes as UTF-8, or what else it is. */
+#include "client/kvctl/backup/import.h"
+#include "common/util/parse.h"
+
+#define CONSUL_HOW                                                                \
+    "start `consul agent -dev`, then: consul snapshot restore FILE && consul kv " \
+    "export | kvctl import -"
+#define REDIS_HOW                                                                  \
+    "start redis-server --port 6390 in a folder with a copy of it, then: python3 " \
+    "/usr/share/kvd/from-redis.py 127.0.0.1:6390 | kvctl import -"
+
+/* The first one that fits counts. */
+static const struct magic_row {
+    size_t at;
+    const char *bytes;
+    size_t len;
+    const char *what;
+    const char *filter; /* What unpacks it; NULL: `what` says all. */
+} magic_rows[] = {
+    {0, "\x1f\x8b", 2, "compressed by gzip", "zcat"},
+    {0, "\x28\xb5\x2f\xfd", 4, "compressed by zstd", "zstdcat"},
+    {0, "\xfd\x37zXZ", 5, "compressed by xz", "xzcat"},
+    {0, "BZh", 3, "compressed by bzip2", "bzcat"},
+    {0, "\x04\x22\x4d\x18", 4, "compressed by lz4", "lz4cat"},
+    {0, "age-encryption.org/", 19, "encrypted by age", "age -d -i KEY"},
+    {0, "-----BEGIN AGE ", 15, "encrypted by age", "age -d -i KEY"},
+    {0, "-----BEGIN PGP MESS", 19, "encrypted by gpg", "gpg -d"},
+    {0, "PK\x03\x04", 4, "a ZIP archive or a spreadsheet; import takes JSON lines",
+     NULL},
+    {0, "\xff\xfe\0\0", 4, "encoded as UTF-32; save it as UTF-8", NULL},
+    {0, "\0\0\xfe\xff", 4, "encoded as UTF-32; save it as UTF-8", NULL},
+    /* It is a tar, and comes out of the zcat that the first row names. */
+    {0, "meta.json\0", 10, "a snapshot of Consul, which only Consul reads: " CONSUL_HOW,
+     NULL},
+    {16, "\xed\xda\x0c\xed", 4,
+     "a snapshot of etcd, which only etcd reads: etcdctl snapshot restore FILE "
+     "--data-dir old; start etcd --data-dir old; then: etcdctl get '' --prefix -w json "
+     "| kvctl import -",
+     NULL},
+    {0, "REDIS0", 6, "a dump.rdb, which only Redis reads: " REDIS_HOW, NULL},
+    {0, "VALKEY0", 7, "a dump.rdb, which only Valkey reads: " REDIS_HOW, NULL},
+    {16, "\xde\xc0\xef\xbe", 4,
+     "a file of LMDB, as in a node's data folder: start kvd on a copy of that folder, "
+     "then: kvctl export --level stale",
+     NULL},
+};
+
+const char *utf_detect(struct ctl *ctl, struct kv_bytes head, const char *command)
+{
+    for (size_t i = 0; i < KV_ARRAY_COUNT(magic_rows); i++) {
+        const struct magic_row *row = &magic_rows[i];
+
+        if (head.len >= row->at + row->len &&
+            memcmp(head.data + row->at, row->bytes, row->len) == 0) {
+            return row->filter == NULL ? row->what
+                                       : ctl_text(ctl, "%s; try: %s FILE | kvctl %s -",
+                                                  row->what, row->filter, command);
+        }
+    }
+    return NULL;
+}
+
+size_t utf_decode(int high, struct kv_bytes in, char *out, size_t *out_len)
+{
+    size_t used = 0;
+    size_t at = 0;
+    uint32_t code;
+    size_t len;
+
+    if (high < 0) {
+        memcpy(out, in.data, in.len);
+        *out_len = in.len;
+        return in.len;
+    }
+    while ((len = typed_utf16_next(kv_bytes(in.data + at, in.len - at), high, &code)) >
+           0) {
+        at += len;
+        used += typed_utf8_write(code, (uint8_t *)out + used);
+    }
+    *out_len = used;
+    return at;
+}

@@ -1,0 +1,199 @@
+/* client/kvctl/backup/import_json.c - JSON objects one behind the other, in whatever layout.
+ *
+ * It finds where an object begins and ends, and stops where none can go on: so a line
+ * that lacks its brace does not swallow those behind it. What is in an object is read
+ * by jansson, which says what is wrong with it.
+ */
+#include "client/kvctl/backup/import.h"
+
+enum {
+    TEXT_MAX = 60,  /* So much of a line that is no object is shown. */
+    DOS_END = 0x1a, /* `copy a+b c` writes it behind the last line. */
+};
+
+void objects_init(struct objects *o, char *text, size_t room, uint64_t skip)
+{
+    *o = (struct objects){
+        .text = text, .room = room, .newline = '\n', .skip = skip, .line = 1};
+}
+
+static bool is_blank(char c)
+{
+    return c == ' ' || c == '\t' || c == '\r' || c == '\n';
+}
+
+static void object_begin(struct objects *o, char c)
+{
+    o->begin = o->line;
+    /* Behind the end of another one on the same line it cannot be found again. */
+    if (o->frame_len == 0 && o->line != o->end) {
+        o->resume = o->line;
+    }
+    o->len = o->frame_len;
+    o->text[o->len++] = c;
+    o->before = c;
+}
+
+/* The list ends: the object that it stands in goes on. */
+static void list_end(struct objects *o)
+{
+    if (o->frame_len > 0) {
+        memcpy(o->text + o->frame_len, "null", 4);
+        o->len = o->frame_len + 4;
+        o->frame_len = 0;
+        o->depth = 1;
+        o->before = 'l';
+    }
+    o->list = OBJECTS_LINES;
+}
+
+/* Between objects. */
+static void between(struct objects *o, char c)
+{
+    static const char mark[] = "\xef\xbb\xbf";
+
+    if (c == mark[o->mark]) {
+        o->mark = (o->mark + 1) % 3;
+    } else if (c == '[' && o->list == OBJECTS_LINES) {
+        o->list = OBJECTS_ARRAY;
+        o->listing = o->line;
+    } else if (c == ']' && (o->list != OBJECTS_LINES || o->skip > 0)) {
+        list_end(o); /* With lines skipped, the list may have begun in them. */
+    } else if (c == '{') {
+        object_begin(o, c);
+        o->depth = 1;
+    } else if (!is_blank(c) && c != ',' && c != DOS_END) {
+        object_begin(o, c);
+        o->in_text = true;
+    }
+}
+
+/* Is the string before a colon the name of a list of keys? */
+static enum objects_list list_of(const struct objects *o)
+{
+    const char *name = o->text + o->name;
+    size_t left = o->len - o->name;
+
+    return left > 5 && memcmp(name, "\"kvs\"", 5) == 0     ? OBJECTS_KVS
+           : left > 7 && memcmp(name, "\"items\"", 7) == 0 ? OBJECTS_ITEMS
+                                                           : OBJECTS_LINES;
+}
+
+static enum objects_found in_string(struct objects *o, char c)
+{
+    if (o->in_escape) {
+        o->in_escape = false;
+    } else if (c == '\\') {
+        o->in_escape = true;
+    } else if (c == '"') {
+        o->in_string = false;
+    } else if ((uint8_t)c < ' ') {
+        return OBJECTS_ONE;
+    }
+    return OBJECTS_NONE;
+}
+
+static enum objects_found in_object(struct objects *o, char c)
+{
+    bool is_open = c == '{' || c == '[';
+    char before = o->before;
+
+    o->text[o->len++] = c;
+    if (o->in_string) {
+        return in_string(o, c);
+    }
+    if (is_blank(c)) {
+        return OBJECTS_NONE;
+    }
+    o->before = c;
+    if (c == '"' || is_open) {
+        if (before == '\0' || strchr(c == '"' ? ":,[{" : ":,[", before) == NULL) {
+            return OBJECTS_ONE;
+        }
+        o->in_string = c == '"';
+    }
+    if (c == '"' && o->depth == 1) {
+        o->name = o->len - 1;
+    }
+    if (c == '[' && o->depth == 1 && before == ':' && o->list == OBJECTS_LINES) {
+        o->list = list_of(o);
+        if (o->list != OBJECTS_LINES) {
+            o->frame_len = o->len - 1;
+            o->listing = o->line;
+            o->depth = 0;
+            return OBJECTS_NONE;
+        }
+    }
+    o->depth += is_open;
+    o->depth -= c == '}' || c == ']';
+    return o->depth == 0 ? OBJECTS_ONE : OBJECTS_NONE;
+}
+
+static enum objects_found step(struct objects *o, char c)
+{
+    if (o->in_text) {
+        if (c == o->newline || o->len == o->frame_len + TEXT_MAX || o->len == o->room) {
+            return OBJECTS_TEXT;
+        }
+        o->text[o->len++] = c;
+        return OBJECTS_NONE;
+    }
+    if (o->depth == 0) {
+        between(o, c);
+        return OBJECTS_NONE;
+    }
+    /* A frame leaves room for "null", and for an object's first character. */
+    return o->len + 8 >= o->room ? OBJECTS_LONG : in_object(o, c);
+}
+
+size_t objects_take(struct objects *o, const char *in, size_t len,
+                    enum objects_found *out)
+{
+    size_t at = 0;
+
+    *out = OBJECTS_NONE;
+    while (at < len && *out == OBJECTS_NONE) {
+        char c = in[at++];
+
+        *out = o->line <= o->skip ? OBJECTS_NONE : step(o, c);
+        o->line += c == o->newline;
+    }
+    if (*out == OBJECTS_ONE) {
+        o->end = o->line;
+        o->depth = 0;
+        o->in_string = false;
+        /* So the line is known to be read where that is all of it. */
+        while (at < len && in[at] != o->newline &&
+               (is_blank(in[at]) || in[at] == ',')) {
+            at++;
+        }
+        if (at < len && in[at] == o->newline) {
+            at++;
+            o->line++;
+        }
+    }
+    return at;
+}
+
+enum objects_found objects_end(struct objects *o)
+{
+    if (o->in_text) {
+        return OBJECTS_TEXT;
+    }
+    if (o->depth > 0) {
+        return OBJECTS_ONE;
+    }
+    if (o->list == OBJECTS_LINES) {
+        return OBJECTS_NONE;
+    }
+    o->begin = o->listing;
+    o->resume = o->frame_len > 0 ? o->resume : o->line;
+    return OBJECTS_CUT;
+}
+
+uint64_t objects_lines(const struct objects *o)
+{
+    return o->depth > 0 || o->in_text || o->frame_len > 0 || o->line == o->end
+               ? o->resume - 1
+               : o->line - 1;
+}

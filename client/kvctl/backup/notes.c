@@ -1,0 +1,154 @@
+/* client/kvctl/backup/notes.c - cluster.note, cluster.close, cluster.open. */
+#include "client/kvctl/backup/notes.h"
+
+#include <stdlib.h>
+#include <uv.h>
+
+#include "client/kvctl/core/cluster_view.h"
+
+enum {
+    LOOK_AGAIN_MS = 20,
+    NO_BACKUP_ID = 2, /* Those of backups are odd. */
+};
+
+/* Each has the whole timeout, however long the command has run. */
+static void deadline_renew(struct ctl *ctl)
+{
+    ctl->deadline_at = uv_hrtime() / 1000000 + ctl->timeout_ms;
+}
+
+/* All three may be sent twice. The result is the caller's to free. */
+static int ask(struct ctl *ctl, struct kv_request request, const struct kv_result **out)
+{
+    deadline_renew(ctl);
+    for (;;) {
+        request.deadline_ms = KV_MAX(ctl_left_ms(ctl), 1u);
+        if (ctl->loop == NULL) {
+            *out = kv_wait(ctl->client, request);
+        } else {
+            int status = ctl_loop_call(ctl, request, out);
+
+            if (status != CTL_OK) {
+                return status;
+            }
+        }
+        if ((*out)->outcome != KV_UNKNOWN || ctl_left_ms(ctl) == 0) {
+            return CTL_OK;
+        }
+        kv_result_free(*out);
+    }
+}
+
+int ctl_note(struct ctl *ctl, const char *name, uint64_t at_ms, bool *out_is_noted)
+{
+    struct kv_request request = kv_request_make(KV_OP_NOTE, kv_nil());
+    const struct kv_result *r;
+    int status;
+
+    request.value = kv_str(name);
+    request.lock_token = at_ms;
+    status = ask(ctl, request, &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (out_is_noted != NULL) {
+        *out_is_noted = r->error == 0;
+    }
+    if (r->error != 0) {
+        ctl_say(
+            "the cluster has not noted this %s, so kvctl check does not know of it: %s",
+            name, r->text);
+    }
+    kv_result_free(r);
+    return CTL_OK;
+}
+
+/* Waits until each node that answers has the map of this epoch. */
+static int epoch_wait(struct ctl *ctl, uint64_t epoch, const char *state)
+{
+    deadline_renew(ctl);
+    for (;;) {
+        const struct kv_result *r;
+        uint32_t behind = 0;
+        struct status s;
+        int status = look_all(ctl, &s, &r);
+
+        if (status != CTL_OK) {
+            return status;
+        }
+        for (size_t i = 0; i < s.map->nodes_count; i++) {
+            if (s.views[i].is_up && !s.views[i].is_empty && s.views[i].epoch < epoch) {
+                behind = s.views[i].id;
+            }
+        }
+        kv_result_free(r);
+        if (behind == 0) {
+            return CTL_OK;
+        }
+        if (ctl_left_ms(ctl) <= 4 * LOOK_AGAIN_MS) {
+            return ctl_fail(CTL_UNKNOWN,
+                            "node %u has not heard that the cluster is %s; mend its "
+                            "network or stop it, then the same command again",
+                            behind, state);
+        }
+        uv_sleep(LOOK_AGAIN_MS);
+    }
+}
+
+/* Returns the epoch, and whether it was so before. */
+static int closed_set(struct ctl *ctl, enum kv_op op, uint64_t id, uint64_t *out_epoch,
+                      bool *out_was)
+{
+    struct kv_request request = kv_request_make(op, kv_nil());
+    const struct kv_result *r;
+    int status;
+
+    request.lock_token = id;
+    status = ask(ctl, request, &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = r->error != 0 ? ctl_result_fail(ctl, r) : CTL_OK;
+    *out_epoch = r->epoch;
+    *out_was =
+        r->told.len > 0 && memmem(r->told.data, r->told.len, "already", 7) != NULL;
+    kv_result_free(r);
+    return status;
+}
+
+int ctl_restore_close(struct ctl *ctl, uint64_t id, bool *out_again)
+{
+    uint64_t epoch = 0;
+    int status = closed_set(ctl, KV_OP_CLOSE, id, &epoch, out_again);
+
+    return status == CTL_OK ? epoch_wait(ctl, epoch, "closed") : status;
+}
+
+int ctl_restore_open(struct ctl *ctl, uint64_t id)
+{
+    uint64_t epoch = 0;
+    bool was;
+    int status = closed_set(ctl, KV_OP_OPEN, id, &epoch, &was);
+
+    return status == CTL_OK ? epoch_wait(ctl, epoch, "open") : status;
+}
+
+/* The refusal of a wrong id names the right one. */
+int ctl_restore_which(struct ctl *ctl, uint64_t *out_id)
+{
+    struct kv_request request = kv_request_make(KV_OP_OPEN, kv_nil());
+    const struct kv_result *r;
+    const char *id;
+    int status;
+
+    request.lock_token = NO_BACKUP_ID;
+    status = ask(ctl, request, &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    id = r->error == KV_ERR_BAD_REQUEST ? strstr(r->text, "(id ") : NULL;
+    *out_id = id == NULL ? 0 : strtoull(id + strlen("(id "), NULL, 16);
+    status = r->error != 0 && *out_id == 0 ? ctl_result_fail(ctl, r) : CTL_OK;
+    kv_result_free(r);
+    return status;
+}

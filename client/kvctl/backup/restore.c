@@ -1,0 +1,382 @@
+/* client/kvctl/backup/restore.c - `restore`: an empty cluster becomes what a backup holds.
+ *
+ *   check the file ─► look ─► close ─► look again ─► keys ─► compare ─► users ─► open
+ *
+ * The first look spares a living cluster the closing. Whatever fails behind the second
+ * one leaves the cluster closed, so that nobody meets half a restore; the same command
+ * goes on, and only `--abandon` with the backup's id opens it as it is.
+ */
+#include <stdio.h>
+#include <unistd.h>
+#include <uv.h>
+
+#include "client/kvctl/backup/notes.h"
+#include "client/kvctl/backup/restore.h"
+#include "rpc/feature_level.h"
+
+enum {
+    RESTORE_TIMEOUT_MS = 30 * 1000, /* Of each call: an election must not end it. */
+    RESTORE_GLANCE_MS = 300,
+    RESTORE_NAMES_SHOWN = 50,
+    RESTORE_REV_SHIFT = 20, /* Founding numbers are multiples of 2^20. */
+    NS_PER_MS = 1000 * 1000,
+};
+
+struct restore {
+    struct ctl *ctl;
+    struct source source;
+    struct putter putter;
+    uint64_t began_ms; /* Of uv_hrtime(). */
+    uint64_t cluster;
+    uint64_t keys;
+    bool goes_on;
+    json_t *users, *kept; /* Names. */
+};
+
+static int refuse(const char *why)
+{
+    (void)fprintf(stderr, "refused: %s\n", why);
+    return CTL_REFUSED;
+}
+
+/* ---- may it be restored here? ---- */
+
+static struct kv_request first_key(void)
+{
+    struct kv_request request = kv_range(kv_str(""), kv_str(""));
+
+    request.level = KV_LEVEL_LINEARIZABLE;
+    request.limit = 1;
+    return request;
+}
+
+/* Judges the answer to first_key(). */
+static int empty_check(const struct restore *re, const struct kv_result *r)
+{
+    const struct source *s = &re->source;
+    struct ctl *ctl = re->ctl;
+
+    if (r->items_count > 0 || r->more) {
+        return refuse(ctl_text(
+            ctl,
+            "this cluster has keys, the first is \"%s\". Restore into an empty one. To "
+            "add to this one: kvctl import %s",
+            ctl_escape(ctl, r->items_count > 0 ? r->items[0].key : r->next), s->word));
+    }
+    /* Within one cluster, revisions go on by themselves. */
+    for (size_t i = 0; i < r->ats_count && re->cluster != s->head.cluster; i++) {
+        if (r->ats[i].rev < s->end.rev) {
+            return refuse(ctl_text(
+                ctl,
+                "the backup has revisions up to %llu, group %u here is at %llu: this "
+                "cluster is older than that one, or a clock was wrong, and old tokens "
+                "would count. Found it anew, with the setting first-rev = %llu",
+                (unsigned long long)s->end.rev, r->ats[i].group,
+                (unsigned long long)r->ats[i].rev,
+                ((unsigned long long)(s->end.rev >> RESTORE_REV_SHIFT) + 1)
+                    << RESTORE_REV_SHIFT));
+        }
+    }
+    return CTL_OK;
+}
+
+static bool says_closed(const struct kv_result *r)
+{
+    return r->error != 0 && strstr(r->text, "being restored") != NULL;
+}
+
+/* Passes a cluster that is empty, or closed. A closed one lets a read wait until its
+ * deadline, so that is short at first. */
+static int open_look(const struct restore *re)
+{
+    struct kv_request request = first_key();
+    const struct kv_result *r = NULL;
+    int status;
+
+    request.deadline_ms = RESTORE_GLANCE_MS;
+    status = ctl_loop_call(re->ctl, request, &r);
+    if (status == CTL_OK && r->error != 0 && !says_closed(r)) {
+        kv_result_free(r);
+        request.deadline_ms = re->ctl->timeout_ms;
+        status = ctl_loop_call(re->ctl, request, &r);
+    }
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (!says_closed(r)) {
+        status = r->error != 0 ? ctl_result_fail(re->ctl, r) : empty_check(re, r);
+    }
+    kv_result_free(r);
+    return status;
+}
+
+static int cluster_look(struct restore *re)
+{
+    const struct kv_result *r;
+    int status = open_look(re);
+
+    status = status != CTL_OK ? status : restore_call(re->ctl, kv_status(), &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (r->cluster->level < re->source.head.level) {
+        status = refuse(ctl_text(re->ctl,
+                                 "the backup is of feature level %u, this cluster has "
+                                 "%u. First: kvctl cluster upgrade",
+                                 re->source.head.level, r->cluster->level));
+    } else if (r->cluster->level < LEVEL_NUMBERS &&
+               re->source.until_ms_max > re->source.end.moment_ms + KV_TTL_MS_MAX) {
+        status = refuse(
+            ctl_text(re->ctl,
+                     "the backup has TTLs above 30 days, which need feature "
+                     "level %d; this cluster has %u. Run kvd 0.3.0 or later on all "
+                     "nodes, then: kvctl cluster upgrade",
+                     LEVEL_NUMBERS, r->cluster->level));
+    }
+    kv_result_free(r);
+    return status != CTL_OK ? status : restore_users_check(re->ctl, &re->source);
+}
+
+struct first {
+    const struct kv_item *item;
+    bool is_known;
+};
+
+static int first_find(void *ctx, const struct backup_line *l)
+{
+    struct first *f = ctx;
+    struct sum there = {0}, wanted = {0};
+
+    if (l->kind == BACKUP_KEY &&
+        kv_bytes_equal(kv_bytes(l->key.data, l->key.len),
+                       kv_bytes(f->item->key.data, f->item->key.len))) {
+        sum_add(&there, f->item->key, f->item->value);
+        sum_add(&wanted, l->key, l->value);
+        f->is_known = there.hash == wanted.hash;
+    }
+    return CTL_OK;
+}
+
+/* A run that ended before its second look may have locked in somebody's keys. It has
+ * put none then, so the first key tells. */
+static int strangers_check(struct restore *re, const struct kv_result *r)
+{
+    struct first first = {.item = r->items};
+    int status;
+
+    if (r->items_count == 0) {
+        return CTL_OK;
+    }
+    status = source_walk(&re->source, first_find, &first);
+    if (status != CTL_OK || first.is_known) {
+        return status;
+    }
+    return refuse(ctl_text(re->ctl,
+                           "\"%s\" was written before the cluster was closed, and is "
+                           "not the backup's. To open the cluster as it is: kvctl "
+                           "restore --abandon %016llx",
+                           ctl_escape(re->ctl, first.item->key),
+                           (unsigned long long)re->source.head.id));
+}
+
+/* A key may have come since the first look. *out_may_go_on: it is closed, as far as is
+ * known, and another run may get further. */
+static int cluster_close(struct restore *re, bool *out_may_go_on)
+{
+    uint64_t id = re->source.head.id;
+    const struct kv_result *r = NULL;
+    int status = ctl_restore_close(re->ctl, id, &re->goes_on);
+
+    *out_may_go_on = status == CTL_OK;
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = restore_call(re->ctl, first_key(), &r);
+    if (status == CTL_OK && re->goes_on) {
+        status = strangers_check(re, r);
+        *out_may_go_on = status != CTL_REFUSED; /* That has said what to do. */
+    } else if (status == CTL_OK) {
+        status = empty_check(re, r);
+    }
+    kv_result_free(r);
+    if (status != CTL_OK && !re->goes_on) {
+        *out_may_go_on = ctl_restore_open(re->ctl, id) != CTL_OK;
+    }
+    return status;
+}
+
+/* ---- what came of it ---- */
+
+static void names_print(const char *before, const json_t *names, const char *behind)
+{
+    size_t count = json_array_size(names);
+
+    if (count == 0) {
+        return;
+    }
+    printf("%s", before);
+    for (size_t i = 0; i < KV_MIN(count, (size_t)RESTORE_NAMES_SHOWN); i++) {
+        printf("%s %s", i == 0 ? "" : ",", json_string_value(json_array_get(names, i)));
+    }
+    if (count > RESTORE_NAMES_SHOWN) {
+        printf(" and %zu more", count - RESTORE_NAMES_SHOWN);
+    }
+    printf("%s\n", behind);
+}
+
+static void report(const struct restore *re)
+{
+    const struct backup_end *end = &re->source.end;
+    uint64_t took_ms = uv_hrtime() / NS_PER_MS - re->began_ms;
+    char moment[BACKUP_TIME_BYTES];
+
+    backup_time_text(end->moment_ms, moment);
+    putter_tell(&re->putter);
+    if (re->ctl->format == CTL_JSON) {
+        ctl_json_print(json_pack("{sI ss sI sb sO sO ss}", "keys", (json_int_t)re->keys,
+                                 "moment", moment, "took_ms", (json_int_t)took_ms,
+                                 "went_on", re->goes_on, "users", re->users,
+                                 "users_kept", re->kept, "w", end->w));
+        return;
+    }
+    printf("restored %s in %llu s, as of %.10s %.12s UTC; read back, equal\n",
+           restore_count(re->ctl, re->keys, "key"),
+           (unsigned long long)(took_ms + 500) / 1000, moment, moment + 11);
+    names_print("users, as they were then:", re->users,
+                ". Was one removed or cut since? kvctl user list");
+    names_print("users who stay as this cluster has them:", re->kept, "");
+    printf("W was %s; here it is not changed: kvctl cluster set-w\n", end->w);
+    printf("The cluster is open. Restart the programs that used the old one.\n");
+}
+
+/* ---- all of it ---- */
+
+static int restore_run(struct restore *re)
+{
+    struct ctl *ctl = re->ctl;
+    bool may_go_on = false;
+    int status = cluster_look(re);
+
+    status = status != CTL_OK ? status : cluster_close(re, &may_go_on);
+    if (status == CTL_OK && re->goes_on) {
+        ctl_say("this backup is being restored here: going on");
+    }
+    if (status == CTL_OK) {
+        status = restore_fill(&re->putter, &re->source, re->goes_on, &re->keys);
+    }
+    if (status == CTL_OK) {
+        status = restore_users_put(ctl, &re->source, re->users, re->kept);
+    }
+    if (status != CTL_OK) {
+        if (may_go_on) {
+            ctl_say("the cluster stays closed; go on with: kvctl restore %s",
+                    re->source.word);
+            ctl_say("or give it up: kvctl restore --abandon");
+        }
+        return status;
+    }
+    status = ctl_restore_open(ctl, re->source.head.id);
+    if (status != CTL_OK) {
+        return ctl_fail(status,
+                        "all is restored and equal, but the cluster may still be "
+                        "closed; if kvctl check says so: kvctl restore %s",
+                        re->source.word);
+    }
+    report(re);
+    return ctl_note(ctl, "restore", ctl_clock_ms(), NULL);
+}
+
+/* Who is there, before a long file is read for nobody. */
+static int cluster_find(struct restore *re)
+{
+    const struct kv_result *r;
+    int status = ctl_call(re->ctl, kv_status(), &r);
+
+    if (status == CTL_OK) {
+        re->cluster = r->cluster->id;
+        kv_result_free(r);
+    }
+    kv_free(re->ctl->client); /* The puts need one that is on a loop. */
+    re->ctl->client = NULL;
+    return status;
+}
+
+/* Without the id it only tells: nobody opens half a restore by a slip, nor a later one
+ * than he meant. */
+static int abandon(struct ctl *ctl)
+{
+    const char *id_text;
+    uint64_t id = 0;
+    int status = ctl_open(ctl);
+
+    status = status != CTL_OK ? status : ctl_restore_which(ctl, &id);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (id == 0) {
+        printf("The cluster is open: no restore is under way.\n");
+        return CTL_OK;
+    }
+    id_text = ctl_text(ctl, "%016llx", (unsigned long long)id);
+    if (ctl->words_count == 0 || strcmp(ctl->words[0], id_text) != 0) {
+        return refuse(
+            ctl_text(ctl,
+                     "the backup with the id %s is being restored. If that is "
+                     "given up, programs meet only a part of its keys and "
+                     "users. End kvctl restore if it still runs; then: kvctl "
+                     "restore --abandon %s",
+                     id_text, id_text));
+    }
+    status = ctl_restore_open(ctl, id);
+    if (status == CTL_OK) {
+        printf("The cluster is open, as it is; nothing was deleted. For the backup's "
+               "other keys: kvctl import FILE --missing\n");
+    }
+    return status;
+}
+
+static int restore(struct ctl *ctl)
+{
+    struct restore *re = arena_zalloc(&ctl->arena, sizeof *re);
+    int fd = -1;
+    int status;
+
+    if (re == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    *re = (struct restore){
+        .ctl = ctl, .source = {.fd = -1}, .began_ms = uv_hrtime() / NS_PER_MS};
+    status = putter_init(&re->putter, ctl, &re->source);
+    status = status != CTL_OK ? status : source_file(ctl, ctl->words[0], &fd);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = cluster_find(re);
+    if (status == CTL_OK) {
+        status = source_open(&re->source, ctl, ctl->words[0], fd, kv_nil());
+    }
+    (void)close(fd);
+    if (!ctl_has(ctl, CTL_OPT_TIMEOUT)) {
+        ctl->timeout_ms = RESTORE_TIMEOUT_MS;
+    }
+    re->users = json_array();
+    re->kept = json_array();
+    status = status != CTL_OK ? status : ctl_loop_open(ctl);
+    status = status != CTL_OK ? status : ctl_open(ctl);
+    status = status != CTL_OK ? status : restore_run(re);
+    json_decref(re->users);
+    json_decref(re->kept);
+    source_close(&re->source);
+    return status;
+}
+
+int ctl_restore(struct ctl *ctl)
+{
+    if (ctl_has(ctl, CTL_OPT_ABANDON)) {
+        return abandon(ctl);
+    }
+    return ctl->words_count > 0
+               ? restore(ctl)
+               : ctl_fail(CTL_USAGE, "an argument is missing; usage: kvctl restore %s",
+                          ctl->command->words);
+}

@@ -1,0 +1,143 @@
+/* client/kvctl/backup/restore_fill.c - all keys of a backup into a cluster, and the proof.
+ *
+ *   keys that stay ──► all are read back: number and sum ──► keys that end
+ *
+ * Those that end come last, so that the restore takes little of their time; each is
+ * read back by itself, as a sum of them would not hold still.
+ */
+#include "client/kvctl/backup/restore.h"
+
+struct fill {
+    struct putter *putter;
+    struct sum staying;
+    uint64_t ending;
+    /* Behind a run that broke off: a page of what is there, and the place in it. */
+    bool goes_on;
+    const struct kv_result *page;
+    size_t at;
+};
+
+static int compare(struct kv_view a, struct kv_view b)
+{
+    return kv_bytes_compare(kv_bytes(a.data, a.len), kv_bytes(b.data, b.len));
+}
+
+/* Puts the page from `begin` on, which may lie in the old one, in that one's place. */
+static int page_read(struct ctl *ctl, struct kv_view begin,
+                     const struct kv_result **io_page)
+{
+    struct kv_request request = kv_range(begin, kv_str(""));
+    const struct kv_result *r = NULL;
+    int status;
+
+    request.level = KV_LEVEL_LINEARIZABLE;
+    request.with_ttl = true;
+    status = restore_call(ctl, request, &r);
+    kv_result_free(*io_page);
+    *io_page = r;
+    return status;
+}
+
+/* Has an earlier run put this key? Most keys of a backup ascend, and are found by going
+ * through the cluster once; the others are sent again. */
+static int is_there(struct fill *f, struct kv_view key, bool *out)
+{
+    if (f->page == NULL || (f->page->more && compare(key, f->page->next) >= 0)) {
+        int status = page_read(f->putter->ctl, key, &f->page);
+
+        f->at = 0;
+        if (status != CTL_OK) {
+            return status;
+        }
+    }
+    while (f->at < f->page->items_count &&
+           compare(f->page->items[f->at].key, key) < 0) {
+        f->at++;
+    }
+    *out = f->at < f->page->items_count && compare(f->page->items[f->at].key, key) == 0;
+    return CTL_OK;
+}
+
+static int staying_put(void *ctx, const struct backup_line *l)
+{
+    struct fill *f = ctx;
+    bool is_done = false;
+    int status = CTL_OK;
+
+    if (l->kind != BACKUP_KEY) {
+        return putter_put(f->putter, l);
+    }
+    if (l->until_ms != 0) {
+        return putter_turn(f->putter);
+    }
+    sum_add(&f->staying, l->key, l->value);
+    if (f->goes_on && !filter_is_head(l->value)) { /* It may lack bits. */
+        status = is_there(f, l->key, &is_done);
+    }
+    return status != CTL_OK ? status
+           : is_done        ? putter_turn(f->putter)
+                            : putter_put(f->putter, l);
+}
+
+static int ending_put(void *ctx, const struct backup_line *l)
+{
+    struct fill *f = ctx;
+
+    if (l->kind == BACKUP_KEY && l->until_ms == 0) {
+        return putter_turn(f->putter);
+    }
+    f->ending += l->kind == BACKUP_KEY;
+    return putter_put(f->putter, l);
+}
+
+static int staying_compare(struct ctl *ctl, struct sum wanted)
+{
+    struct ctl_progress progress = {.what = "keys read back"};
+    const struct kv_result *page = NULL;
+    struct sum got = {0};
+    int status = page_read(ctl, kv_str(""), &page);
+
+    while (status == CTL_OK) {
+        for (size_t i = 0; i < page->items_count; i++) {
+            if (page->items[i].ttl_ms == 0) {
+                sum_add(&got, page->items[i].key, page->items[i].value);
+            }
+        }
+        ctl_progress_show(&progress, got.count);
+        if (!page->more) {
+            break;
+        }
+        status = page_read(ctl, page->next, &page);
+    }
+    kv_result_free(page);
+    ctl_progress_end(&progress);
+    if (status == CTL_OK && (got.count != wanted.count || got.hash != wanted.hash)) {
+        return ctl_fail(
+            CTL_DATA,
+            "not equal: the backup has %s without an end (sum %016llx), "
+            "the cluster %s (sum %016llx)",
+            restore_count(ctl, wanted.count, "key"), (unsigned long long)wanted.hash,
+            restore_count(ctl, got.count, "key"), (unsigned long long)got.hash);
+    }
+    return status;
+}
+
+int restore_fill(struct putter *p, struct source *s, bool goes_on, uint64_t *out_keys)
+{
+    struct fill f = {.putter = p, .goes_on = goes_on};
+    int status;
+
+    p->put.has_if_rev = true; /* Whatever is there, it is not written over. */
+    status = putter_end(p, source_walk(s, staying_put, &f));
+    kv_result_free(f.page);
+    if (status == CTL_OK) {
+        status = staying_compare(p->ctl, f.staying);
+    }
+    if (status == CTL_OK && s->until_ms_max > 0) {
+        p->put.has_if_rev = false; /* Those of an earlier run get their time anew. */
+        p->reads_back = true;
+        status = putter_end(p, source_walk(s, ending_put, &f));
+    }
+    *out_keys = f.staying.count + f.ending;
+    return status;
+}

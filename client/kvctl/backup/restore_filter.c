@@ -1,0 +1,157 @@
+/* client/kvctl/backup/restore_filter.c - the bits of Bloom filters, behind their keys.
+ *
+ * A filter's key holds only its head (server/redis/eval/eval_bloom.c). Loading sets bits and
+ * never clears one, so it may be done twice; the first load gives the head another id.
+ * Bits go only where the backup's head stands: a filter that lives on is left alone.
+ */
+#include "client/kvctl/backup/restore.h"
+#include "common/base/hash.h"
+
+#define FILTER_MAGIC          \
+    "\xff\xfekvd\x00\x01\xfd" \
+    "b"
+
+enum {
+    FILTER_ID_AT = sizeof FILTER_MAGIC - 1,
+    FILTER_ID_END = FILTER_ID_AT + 10,
+    FILTER_ITEMS_AT = FILTER_ID_END + 8 + 4 + 8, /* Of its first layer. */
+    FILTER_PARTS_BYTES = 32 * (4 + 4096),        /* Of one call. */
+    FILTER_TRIES = 5,
+};
+
+bool filter_is_head(struct kv_view value)
+{
+    return value.len >= FILTER_ITEMS_AT + 8 &&
+           memcmp(value.data, FILTER_MAGIC, FILTER_ID_AT) == 0;
+}
+
+uint64_t filter_hash(struct kv_view value, uint64_t seed)
+{
+    return kv_hash64_seed((const uint8_t *)value.data + FILTER_ID_END,
+                          value.len - FILTER_ID_END, ~seed);
+}
+
+int filters_note(struct filters *f, const struct backup_line *l)
+{
+    const uint8_t *head = l->value.data;
+
+    if (!filter_is_head(l->value)) {
+        return CTL_OK;
+    }
+    if (f->heads == NULL) {
+        f->heads = json_object();
+    }
+    return json_object_setn_new_nocheck(
+               f->heads, l->key.data, l->key.len,
+               json_pack("[Ib]", (json_int_t)(filter_hash(l->value, 0) >> 1),
+                         kv_get_u64le(head + FILTER_ITEMS_AT) == 0)) == 0
+               ? CTL_OK
+               : ctl_fail(CTL_DATA, "out of memory");
+}
+
+/* Makes it the filter that rows go to, if its head was noted and stands at the key. */
+static int filter_begin(struct filters *f, struct ctl *ctl, struct kv_view key)
+{
+    const json_t *noted = json_object_getn(f->heads, key.data, key.len);
+    struct kv_request get = kv_get(key);
+    const struct kv_result *r = NULL;
+    int status = CTL_OK;
+
+    KV_ASSERT(key.len <= sizeof f->key);
+    memcpy(f->key, key.data, key.len);
+    f->key_len = key.len;
+    get.level = KV_LEVEL_LINEARIZABLE;
+    if (noted != NULL) {
+        status = restore_call(ctl, get, &r);
+    }
+    f->is_wanted = r != NULL && filter_is_head(r->value) &&
+                   (json_int_t)(filter_hash(r->value, 0) >> 1) ==
+                       json_integer_value(json_array_get(noted, 0));
+    kv_result_free(r);
+    (void)json_object_deln(f->heads, (const char *)f->key, f->key_len);
+    return status;
+}
+
+static int parts_load(struct filters *f, struct ctl *ctl)
+{
+    struct kv_request load =
+        kv_request_make(KV_OP_FILTER_LOAD, kv_mem(f->key, f->key_len));
+    const struct kv_result *r = NULL;
+    int status = CTL_OK;
+
+    load.value = kv_mem(f->parts.data, f->parts.len);
+    load.deadline_ms = ctl->timeout_ms;
+    for (int i = 0; i < FILTER_TRIES && status == CTL_OK; i++) {
+        kv_result_free(r);
+        r = NULL;
+        status = ctl_loop_call(ctl, load, &r);
+        if (status == CTL_OK && r->outcome != KV_UNKNOWN) {
+            break;
+        }
+    }
+    /* A key that has ended meanwhile takes no bits. */
+    if (status == CTL_OK && r->error == KV_ERR_BAD_REQUEST) {
+        const struct kv_result *there = NULL;
+
+        status = restore_call(ctl, kv_get(load.key), &there);
+        f->is_wanted = status != CTL_OK || there->found;
+        kv_result_free(there);
+    }
+    if (status == CTL_OK && r->error != 0 && f->is_wanted) {
+        status = ctl_result_fail(ctl, r);
+    }
+    kv_result_free(r);
+    buf_reset(&f->parts);
+    return status;
+}
+
+int filters_put(struct filters *f, struct ctl *ctl, const struct backup_line *l)
+{
+    bool is_next = !kv_bytes_equal(kv_bytes(f->key, f->key_len),
+                                   kv_bytes(l->key.data, l->key.len));
+    uint8_t number[4];
+    int status = CTL_OK;
+
+    if (f->parts.len > 0 && (is_next || f->parts.len >= FILTER_PARTS_BYTES)) {
+        status = parts_load(f, ctl);
+    }
+    if (status == CTL_OK && is_next) {
+        status = filter_begin(f, ctl, l->key);
+    }
+    if (status != CTL_OK || !f->is_wanted) {
+        return status;
+    }
+    if (f->parts.max == 0) {
+        buf_init(&f->parts, FILTER_PARTS_BYTES + BACKUP_LINE_BYTES_MAX);
+    }
+    kv_put_u32be(number, (uint32_t)KV_MIN(l->part, (uint64_t)UINT32_MAX));
+    buf_append(&f->parts, number, sizeof number);
+    buf_append(&f->parts, l->value.data, l->value.len);
+    return f->parts.error == 0 ? CTL_OK : ctl_fail(CTL_DATA, "out of memory");
+}
+
+int filters_end(struct filters *f, struct ctl *ctl, int status)
+{
+    void *at;
+
+    if (status == CTL_OK && f->parts.len > 0) {
+        status = parts_load(f, ctl);
+    }
+    /* Those without rows. One that counts items had lost its bits before the backup,
+     * and stays a mere head: it would lie. */
+    while (status == CTL_OK && (at = json_object_iter(f->heads)) != NULL) {
+        bool is_empty = json_is_true(json_array_get(json_object_iter_value(at), 1));
+
+        status = filter_begin(
+            f, ctl, kv_mem(json_object_iter_key(at), json_object_iter_key_len(at)));
+        if (status == CTL_OK && f->is_wanted && is_empty) {
+            status = parts_load(f, ctl);
+        }
+    }
+    json_decref(f->heads);
+    if (f->parts.max > 0) {
+        buf_close(&f->parts);
+    }
+    *f = (struct filters){0};
+    return status;
+}

@@ -1,0 +1,308 @@
+/* client/kvctl/backup/restore_put.c - the puts of a backup's keys, many under way.
+ *
+ * Each key comes once, so their order does not matter. Nothing begins behind the first
+ * failure.
+ */
+#include <stdio.h>
+#include <uv.h>
+
+#include "client/kvctl/backup/restore.h"
+#include "common/base/hash.h"
+
+enum {
+    PUTTER_FLIGHT = 256,
+    PUTTER_FLIGHT_MAX = 1024,
+    PUTTER_BYTES = 8 * 1024 * 1024, /* Under way; more would only wait at the nodes. */
+    PUTTER_TURN_LINES = 32,
+    PUTTER_DRIFT_MS = 1000, /* By which a leader may count a time faster than we do. */
+    PUTTER_DRIFT_DIVISOR = 1000 * 1000,
+    NS_PER_MS = 1000 * 1000,
+};
+
+struct putter_slot {
+    struct putter *putter;
+    struct putter_slot *next; /* Free one. */
+    size_t bytes;
+    /* For reading back: */
+    struct sum sum;   /* Empty: it is not. */
+    uint64_t ttl_ms;  /* That was put. */
+    uint64_t sent_at; /* Of the put; ms of uv_hrtime(). */
+    size_t key_len;
+    uint8_t key[KV_KEY_BYTES_MAX];
+};
+
+/* ---- what the commands share ---- */
+
+void sum_add(struct sum *s, struct kv_view key, struct kv_view value)
+{
+    uint64_t seed = kv_hash64(key.data, key.len);
+
+    s->count++;
+    s->hash += filter_is_head(value) ? filter_hash(value, seed)
+                                     : kv_hash64_seed(value.data, value.len, seed);
+}
+
+const char *restore_count(struct ctl *ctl, uint64_t count, const char *one)
+{
+    const char *rest =
+        one == NULL ? "" : ctl_text(ctl, " %s%s", one, count == 1 ? "" : "s");
+
+    for (; count >= 1000; count /= 1000) {
+        rest = ctl_text(ctl, ",%03u%s", (unsigned)(count % 1000), rest);
+    }
+    return ctl_text(ctl, "%u%s", (unsigned)count, rest);
+}
+
+int restore_call(struct ctl *ctl, struct kv_request request,
+                 const struct kv_result **out)
+{
+    int status;
+
+    uv_update_time(ctl_loop_uv(ctl));
+    request.deadline_ms = ctl->timeout_ms;
+    status = ctl_loop_call(ctl, request, out);
+    if (status == CTL_OK && (*out)->error != 0) {
+        status = ctl_result_fail(ctl, *out);
+        kv_result_free(*out);
+        *out = NULL;
+    }
+    return status;
+}
+
+/* ---- answers ---- */
+
+/* Is this the first failure? Then its message may follow. */
+static bool fails_first(struct putter *p)
+{
+    if (p->status == CTL_OK) {
+        ctl_progress_end(&p->progress);
+        p->progress.shown_ms = 0;
+    }
+    return p->status == CTL_OK;
+}
+
+static void slot_end(struct putter_slot *slot, const struct kv_result *r)
+{
+    struct putter *p = slot->putter;
+
+    if (r->error != 0 && fails_first(p)) {
+        /* ctl_result_fail() would take our first word for the key. */
+        p->status = r->outcome == KV_UNKNOWN ? ctl_fail(CTL_UNKNOWN, "%s", r->text)
+                                             : ctl_result_fail(p->ctl, r);
+    }
+    p->flight--;
+    p->flight_bytes -= slot->bytes;
+    slot->next = p->free;
+    p->free = slot;
+}
+
+/* Compares a key that was read back with the slot's put. Returns NULL, or how the key
+ * differs. */
+static const char *read_back_compare(const struct putter_slot *slot,
+                                     const struct kv_result *r)
+{
+    /* The relative part covers a TTL that the server cut at the latest expiry time. */
+    uint64_t drift_ms = PUTTER_DRIFT_MS + slot->ttl_ms / PUTTER_DRIFT_DIVISOR;
+    uint64_t passed_ms = uv_hrtime() / NS_PER_MS - slot->sent_at + drift_ms;
+    uint64_t left_ms = kv_result_ttl_ms(r);
+    struct sum sum = {0};
+
+    if (!r->found) {
+        return passed_ms >= slot->ttl_ms ? NULL : "as missing";
+    }
+    sum_add(&sum, kv_mem(slot->key, slot->key_len), r->value);
+    if (sum.hash != slot->sum.hash) {
+        return "with another value";
+    }
+    if (left_ms == 0) {
+        return "without its TTL";
+    }
+    if (left_ms > slot->ttl_ms + drift_ms ||
+        slot->ttl_ms - KV_MIN(left_ms, slot->ttl_ms) > passed_ms) {
+        return "with another TTL";
+    }
+    return NULL;
+}
+
+static void on_get(struct kv_client *client, const struct kv_result *r, void *ctx)
+{
+    struct putter_slot *slot = ctx;
+    struct putter *p = slot->putter;
+    const char *difference = r->error == 0 ? read_back_compare(slot, r) : NULL;
+
+    (void)client;
+    if (difference != NULL && fails_first(p)) {
+        p->status =
+            ctl_fail(CTL_DATA, "not equal: \"%s\" was put, and is read back %s",
+                     ctl_escape(p->ctl, kv_mem(slot->key, slot->key_len)), difference);
+    }
+    slot_end(slot, r);
+}
+
+static void start_fail(struct putter *p)
+{
+    if (fails_first(p)) {
+        p->status = ctl_fail(CTL_DATA, "%s", kv_last_error(p->ctl->client));
+    }
+}
+
+static void on_put(struct kv_client *client, const struct kv_result *r, void *ctx)
+{
+    struct putter_slot *slot = ctx;
+    struct putter *p = slot->putter;
+    struct kv_request get = kv_get(kv_mem(slot->key, slot->key_len));
+
+    if (r->error == 0 && p->put.has_if_rev && !r->swapped) {
+        p->there++;
+    } else if (r->error == 0) {
+        p->done++;
+    }
+    if (r->error == 0 && slot->sum.count > 0 && p->status == CTL_OK) {
+        get.level = KV_LEVEL_LINEARIZABLE;
+        get.change = slot->ttl_ms > KV_TTL_MS_MAX ? KV_CHANGE_LONG_TTL : 0;
+        get.deadline_ms = p->ctl->timeout_ms;
+        if (kv_start(client, get, on_get, slot) == 0) {
+            return;
+        }
+        start_fail(p);
+    }
+    slot_end(slot, r);
+}
+
+/* ---- putting ---- */
+
+int putter_init(struct putter *p, struct ctl *ctl, const struct source *source)
+{
+    uint64_t flight = PUTTER_FLIGHT;
+    struct putter_slot *slots;
+
+    if (ctl_has(ctl, CTL_OPT_FLIGHT) &&
+        (!ctl_number_parse(ctl->values[CTL_OPT_FLIGHT], PUTTER_FLIGHT_MAX, &flight) ||
+         flight == 0)) {
+        return ctl_fail(CTL_USAGE, "--flight is a number from 1 to %d",
+                        PUTTER_FLIGHT_MAX);
+    }
+    slots = arena_zalloc(&ctl->arena, flight * sizeof *slots);
+    if (slots == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    *p = (struct putter){.ctl = ctl,
+                         .source = source,
+                         .put = kv_put(kv_nil(), kv_nil()),
+                         .progress = {.what = "keys put"}};
+    for (uint64_t i = 0; i < flight; i++) {
+        slots[i].putter = p;
+        slots[i].next = p->free;
+        p->free = &slots[i];
+    }
+    return CTL_OK;
+}
+
+static void loop_run(struct putter *p, uv_run_mode mode)
+{
+    int signal;
+
+    (void)uv_run(ctl_loop_uv(p->ctl), mode);
+    signal = ctl_loop_signal(p->ctl);
+    if (signal != 0) {
+        p->ctl->ended_by = signal;
+        p->status = fails_first(p) ? CTL_UNKNOWN : p->status;
+    }
+    if (p->status == CTL_OK) {
+        p->progress.percent = (int)(p->source->at * 100 / p->source->bytes);
+        ctl_progress_show(&p->progress, p->done);
+    }
+}
+
+int putter_turn(struct putter *p)
+{
+    if (++p->turns % PUTTER_TURN_LINES == 0) {
+        loop_run(p, UV_RUN_NOWAIT);
+    }
+    return p->status;
+}
+
+/* What the key had left at the moment; 0: it does not end. */
+static uint64_t ttl_of(const struct putter *p, const struct backup_line *l)
+{
+    uint64_t moment_ms = p->source->end.moment_ms;
+    uint64_t left_ms = l->until_ms > moment_ms ? l->until_ms - moment_ms : 1;
+
+    return l->until_ms == 0 ? 0 : left_ms;
+}
+
+static void flight_wait(struct putter *p)
+{
+    while (p->flight > 0 && p->ctl->ended_by == 0) {
+        loop_run(p, UV_RUN_ONCE);
+    }
+}
+
+static int key_put(struct putter *p, const struct backup_line *l)
+{
+    uint64_t ttl_ms = ttl_of(p, l);
+    struct kv_request request = kv_with_ttl(p->put, ttl_ms);
+    struct putter_slot *slot;
+
+    while (p->status == CTL_OK && (p->free == NULL || p->flight_bytes > PUTTER_BYTES)) {
+        loop_run(p, UV_RUN_ONCE);
+    }
+    if (p->status != CTL_OK) {
+        return p->status;
+    }
+    request.key = l->key;
+    request.value = l->value;
+    p->capped += backup_ttl_is_capped(&p->source->head, l);
+    request.deadline_ms = p->ctl->timeout_ms;
+    slot = p->free;
+    slot->bytes = l->key.len + l->value.len;
+    slot->sum = (struct sum){0};
+    if (p->reads_back && ttl_ms != 0) {
+        KV_ASSERT(l->key.len <= sizeof slot->key);
+        sum_add(&slot->sum, l->key, l->value);
+        slot->ttl_ms = ttl_ms;
+        slot->sent_at = uv_hrtime() / NS_PER_MS;
+        slot->key_len = l->key.len;
+        memcpy(slot->key, l->key.data, l->key.len);
+    }
+    uv_update_time(ctl_loop_uv(p->ctl)); /* The deadline counts from it. */
+    if (kv_start(p->ctl->client, request, on_put, slot) != 0) {
+        start_fail(p);
+        return p->status;
+    }
+    p->free = slot->next;
+    p->flight++;
+    p->flight_bytes += slot->bytes;
+    return putter_turn(p);
+}
+
+int putter_put(struct putter *p, const struct backup_line *l)
+{
+    int status;
+
+    if (l->kind == BACKUP_KEY) {
+        status = filters_note(&p->filters, l);
+        return status != CTL_OK ? status : key_put(p, l);
+    }
+    flight_wait(p);
+    return p->status != CTL_OK ? p->status : filters_put(&p->filters, p->ctl, l);
+}
+
+int putter_end(struct putter *p, int status)
+{
+    p->status = status != CTL_OK ? status : p->status;
+    flight_wait(p);
+    p->status = filters_end(&p->filters, p->ctl, p->status);
+    ctl_progress_end(&p->progress);
+    p->progress.shown_ms = 0;
+    return p->status;
+}
+
+void putter_tell(const struct putter *p)
+{
+    if (p->capped > 0) {
+        ctl_say("the TTL of %s may be too short: a backup of feature level %u records "
+                "at most 49 days; set longer TTLs again with EXPIRE",
+                restore_count(p->ctl, p->capped, "key"), p->source->head.level);
+    }
+}

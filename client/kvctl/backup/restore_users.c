@@ -1,0 +1,128 @@
+/* client/kvctl/backup/restore_users.c - the users of a backup, into the new cluster.
+ *
+ * A user who is there stays as he is: he may be the one who restores. The rows of nodes
+ * are those of other machines, and stay behind. Root's comes last: a certificate that
+ * was cut must not count again, even if it is that of this run.
+ */
+#include "client/kvctl/backup/restore.h"
+#include "rpc/user.h"
+
+/* In this order: whom a user is like has to be there before him. */
+enum turn {
+    TURN_PLAIN,
+    TURN_LIKE,
+    TURN_ROOT,
+    TURN_NEVER,
+};
+
+static enum turn turn_of(const struct user_item *item)
+{
+    struct user user;
+
+    if (user_name_is_reserved(item->name)) {
+        return kv_bytes_equal(item->name, kv_bytes_str(USER_ROOT)) ? TURN_ROOT
+                                                                   : TURN_NEVER;
+    }
+    return user_decode(item->row, &user) && user.likes_count > 0 ? TURN_LIKE
+                                                                 : TURN_PLAIN;
+}
+
+uint32_t restore_users_count(const struct source *s)
+{
+    struct kv_bytes table = buf_bytes(&s->users);
+    struct user_item item;
+    uint32_t count = 0;
+
+    while (user_item_next(&table, &item)) {
+        count += turn_of(&item) < TURN_ROOT;
+    }
+    return count;
+}
+
+int restore_users_check(struct ctl *ctl, const struct source *s)
+{
+    uint32_t count = restore_users_count(s);
+
+    if (count == 0 || kv_user(ctl->client)[0] != '\0') {
+        return CTL_OK;
+    }
+    return ctl_fail(CTL_REFUSED,
+                    "the backup has %s, which only an administrator can put who is "
+                    "logged in over TLS: see kvctl help cert. For the keys alone: "
+                    "kvctl import %s",
+                    restore_count(ctl, count, "user"), s->word);
+}
+
+/* Is `shown`, as user.list has it, that row? Its hashes are zeroes; salts tell. */
+static bool is_same(struct kv_bytes row, struct kv_bytes shown)
+{
+    struct user user;
+    struct buf b;
+    bool is;
+
+    if (!user_decode(row, &user)) {
+        return false;
+    }
+    for (uint32_t i = 0; i < user.secrets_count; i++) {
+        memset(user.secrets[i].hash, 0, USER_HASH_BYTES);
+    }
+    buf_init(&b, USER_ROW_BYTES_MAX);
+    user_encode(&b, &user);
+    is = b.error == 0 && kv_bytes_equal(buf_bytes(&b), shown);
+    buf_close(&b);
+    return is;
+}
+
+/* *out_is_put: by this run, or one before it. */
+static int user_put(struct ctl *ctl, const struct user_item *item, bool *out_is_put)
+{
+    struct kv_view name = kv_mem(item->name.data, item->name.len);
+    struct kv_request request =
+        kv_user_set(name, kv_mem(item->row.data, item->row.len));
+    const struct kv_result *r = NULL;
+    int status;
+
+    request.has_if_rev = true;
+    status = restore_call(ctl, request, &r);
+    *out_is_put = status == CTL_OK && r->swapped;
+    kv_result_free(r);
+    if (status != CTL_OK || *out_is_put) {
+        return status;
+    }
+    status = restore_call(ctl, kv_user_list(name), &r);
+    if (status == CTL_OK) {
+        struct kv_bytes table = kv_bytes(r->value.data, r->value.len);
+        struct user_item there;
+
+        *out_is_put = user_item_next(&table, &there) && is_same(item->row, there.row);
+        kv_result_free(r);
+    }
+    return status;
+}
+
+int restore_users_put(struct ctl *ctl, const struct source *s, json_t *put,
+                      json_t *kept)
+{
+    bool is_root = strcmp(kv_user(ctl->client), USER_ROOT) == 0;
+    int status = CTL_OK;
+
+    for (enum turn turn = TURN_PLAIN; turn < TURN_NEVER; turn++) {
+        struct kv_bytes table = buf_bytes(&s->users);
+        struct user_item item;
+
+        while (status == CTL_OK && user_item_next(&table, &item)) {
+            bool is_put = false;
+
+            if (turn_of(&item) != turn) {
+                continue;
+            }
+            if (turn != TURN_ROOT || is_root) { /* Only root changes root. */
+                status = user_put(ctl, &item, &is_put);
+            }
+            (void)json_array_append_new(
+                is_put ? put : kept,
+                json_stringn((const char *)item.name.data, item.name.len));
+        }
+    }
+    return status;
+}

@@ -1,0 +1,264 @@
+/* client/kvctl/cluster/check.c - `kvctl check`: what needs doing, and how. */
+#include "client/kvctl/cluster/check.h"
+
+#include <stdio.h>
+
+#include "common/util/text.h"
+
+enum {
+    LINE_COLUMNS = 128, /* A finding and its command share a line up to this. */
+    OK_SHOWN = 3,
+};
+
+/* ---- what only kvctl knows ---- */
+
+/* Of a node that the others take for down. */
+static void finding_refine(struct ctl *ctl, const struct status *s,
+                           struct advice_finding *f)
+{
+    const struct node_view *v = look_node(s, f->node);
+
+    if (v != NULL && v->is_empty && strcmp(f->id, "node-down") == 0) {
+        f->what = ctl_text(ctl, "node %u runs with an empty data folder", f->node);
+        f->command = ctl_text(
+            ctl, "mount its disk; if that is lost: kvctl node replace %u", f->node);
+    }
+}
+
+/* Nodes that are too old for facts still say who leads. */
+static uint32_t leaderless_of(const struct status *s)
+{
+    uint32_t count = 0;
+
+    for (size_t i = 0; i < s->groups_count; i++) {
+        count += s->groups[i].leader == 0;
+    }
+    return count;
+}
+
+static int advice_refine(struct ctl *ctl, const struct status *s, struct advice *a)
+{
+    struct advice_finding *all = arena_alloc(&ctl->arena, (a->count + 1) * sizeof *all);
+    uint32_t count = 0;
+
+    if (all == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    if (!a->spare.is_known && a->leaderless == 0 && leaderless_of(s) > 0) {
+        all[count++] = (struct advice_finding){
+            ADVICE_BAD, "no-leader", 0,
+            ctl_text(ctl, "%u of %zu groups have no leader, and cannot be written",
+                     leaderless_of(s), s->groups_count),
+            "kvctl status"};
+        a->worst = ADVICE_BAD;
+    }
+    for (uint32_t i = 0; i < a->count; i++) {
+        all[count] = a->findings[i];
+        finding_refine(ctl, s, &all[count++]);
+    }
+    a->findings = all;
+    a->count = count;
+    return CTL_OK;
+}
+
+/* ---- output ---- */
+
+static void json_print(const struct facts_report *r, const struct advice *a, bool all)
+{
+    json_t *out = json_object();
+    json_t *findings = json_array();
+    char id[TEXT_HEX64_BYTES];
+
+    for (uint32_t i = 0; i < a->count; i++) {
+        const struct advice_finding *f = &a->findings[i];
+        json_t *one;
+
+        if (f->severity == ADVICE_OK && !all) {
+            continue;
+        }
+        one = json_object();
+        ctl_json_set(one, "id", json_string(f->id));
+        ctl_json_set(one, "severity", json_string(advice_severity_word(f->severity)));
+        ctl_json_set(one, "node", json_integer(f->node));
+        ctl_json_set(one, "what", json_string(f->what));
+        ctl_json_set(one, "command", json_string(f->command));
+        (void)json_array_append_new(findings, one);
+    }
+    ctl_json_set(out, "cluster", json_string(text_hex64(r->cluster, id)));
+    ctl_json_set(out, "ok", json_boolean(a->worst < ADVICE_WARN));
+    ctl_json_set(out, "worst", json_string(advice_severity_word(a->worst)));
+    ctl_json_set(out, "verdict", json_string(a->verdict));
+    ctl_json_set(out, "spare", check_json_spare(&a->spare));
+    ctl_json_set(out, "findings", findings);
+    ctl_json_print(out);
+}
+
+static bool shares_line(const struct advice_finding *f, size_t width)
+{
+    return KV_MAX(width, strlen(f->what)) + strlen(f->command) + 6 <= LINE_COLUMNS;
+}
+
+static void findings_print(const struct advice *a, bool all)
+{
+    static const char *const marks[] = {[ADVICE_OK] = "ok",
+                                        [ADVICE_NOTE] = "- ",
+                                        [ADVICE_WARN] = "! ",
+                                        [ADVICE_BAD] = "!!"};
+    size_t width = 0;
+
+    for (uint32_t i = 0; i < a->count; i++) {
+        const struct advice_finding *f = &a->findings[i];
+
+        if (f->command[0] != '\0' && shares_line(f, 0)) {
+            width = KV_MAX(width, strlen(f->what));
+        }
+    }
+    for (uint32_t i = 0; i < a->count; i++) {
+        const struct advice_finding *f = &a->findings[i];
+
+        if (f->severity == ADVICE_OK && !all) {
+            continue;
+        }
+        if (f->command[0] == '\0') {
+            printf("%s %s\n", marks[f->severity], f->what);
+        } else if (shares_line(f, 0)) {
+            printf("%s %-*s   %s\n", marks[f->severity],
+                   shares_line(f, width) ? (int)width : 0, f->what, f->command);
+        } else {
+            printf("%s %s\n      %s\n", marks[f->severity], f->what, f->command);
+        }
+    }
+}
+
+/* Those that have a number to tell are named. */
+static void rest_print(struct ctl *ctl, const struct advice *a)
+{
+    static const char *const telling[] = {"clocks", "disk-full", "certificate",
+                                          "backup"};
+    const char *some = "";
+    uint32_t count = 0, shown = 0;
+
+    for (uint32_t i = 0; i < a->count; i++) {
+        count += a->findings[i].severity == ADVICE_OK;
+        for (size_t k = 0; k < KV_ARRAY_COUNT(telling) && shown < OK_SHOWN; k++) {
+            if (a->findings[i].severity == ADVICE_OK &&
+                strcmp(a->findings[i].id, telling[k]) == 0) {
+                some = ctl_text(ctl, "%s%s, ", some, a->findings[i].what);
+                shown++;
+            }
+        }
+    }
+    if (count > 0) {
+        printf("ok %u%s: %s...   (all: kvctl check --all)\n", count,
+               count < a->count ? " more" : " checks", some);
+    }
+}
+
+static void table_print(struct ctl *ctl, const struct advice *a, bool all)
+{
+    static const char *const heads[] = {"SEVERITY", "ID", "WHAT", "DO"};
+    struct ctl_table t;
+
+    ctl_table_begin(&t, ctl, a->count, heads, 4);
+    for (uint32_t i = 0; i < a->count; i++) {
+        const struct advice_finding *f = &a->findings[i];
+
+        if (f->severity != ADVICE_OK || all) {
+            ctl_table_row(&t, (const char *[]){advice_severity_word(f->severity), f->id,
+                                               f->what, f->command});
+        }
+    }
+    ctl_table_print(&t);
+}
+
+static void advice_print(struct ctl *ctl, const struct facts_report *r,
+                         const struct advice *a)
+{
+    bool all = ctl_has(ctl, CTL_OPT_ALL);
+
+    if (ctl->format == CTL_JSON) {
+        json_print(r, a, all);
+        return;
+    }
+    if (ctl->format == CTL_TABLE) {
+        table_print(ctl, a, all);
+    } else {
+        findings_print(a, all);
+    }
+    if (!all) {
+        rest_print(ctl, a);
+    }
+    if (a->verdict[0] != '\0') {
+        printf("%s\n", a->verdict);
+    }
+}
+
+/* ---- the command ---- */
+
+static int report_get(struct ctl *ctl, const struct status *s, struct facts_report *out)
+{
+    const struct kv_result *failure = check_ask(ctl, s, out);
+    int status = CTL_OK;
+
+    if (out->asked != 0 || (failure != NULL && check_is_too_old(failure))) {
+        status = CTL_OK;
+    } else if (failure != NULL && failure->error != 0) {
+        status = ctl_result_fail(ctl, failure);
+    } else if (failure != NULL) {
+        status =
+            ctl_fail(CTL_DATA, "the report of %s cannot be read. Try: kvctl status",
+                     failure->endpoint);
+    } else {
+        status = ctl_fail(CTL_NO, "no node of the cluster answers. Try: kvctl status");
+    }
+    kv_result_free(failure);
+    return status;
+}
+
+static int judge(struct ctl *ctl, const struct status *s, uint32_t without)
+{
+    struct facts_report report;
+    struct advice advice;
+    int status = report_get(ctl, s, &report);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (without != 0 && facts_node_find(&report, without) == NULL) {
+        return ctl_fail(CTL_USAGE, "this cluster has no node %u. See: kvctl status",
+                        without);
+    }
+    if ((without != 0 ? advice_without(&report, without, &ctl->arena, &advice)
+                      : advice_give(&report, &ctl->arena, &advice)) != 0) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    status = advice_refine(ctl, s, &advice);
+    if (status != CTL_OK) {
+        return status;
+    }
+    advice_print(ctl, &report, &advice);
+    return advice.worst >= ADVICE_WARN ? CTL_NO : CTL_OK;
+}
+
+int ctl_check(struct ctl *ctl)
+{
+    const char *node = ctl->values[CTL_OPT_WITHOUT];
+    const struct kv_result *map;
+    uint64_t without = 0;
+    struct status s;
+    int status;
+
+    if (ctl_has(ctl, CTL_OPT_WITHOUT) &&
+        (!ctl_number_parse(node, UINT32_MAX, &without) || without == 0)) {
+        return ctl_fail(CTL_USAGE,
+                        "--without %s: that is no number of a node. See: kvctl status",
+                        ctl_escape(ctl, kv_str(node)));
+    }
+    status = look_all(ctl, &s, &map);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = judge(ctl, &s, (uint32_t)without);
+    kv_result_free(map);
+    return status;
+}

@@ -1,0 +1,176 @@
+/* client/kvctl/cluster/check_ask.c - one report out of what several nodes say.
+ *
+ * The asked node may be cut off, or another one slow. kvctl may still reach them: else
+ * a broken link would look like a node that is down.
+ */
+#include <uv.h>
+
+#include "client/kvctl/cluster/check.h"
+
+enum {
+    ASK_MS = 2000,     /* For one node, */
+    ASK_ALL_MS = 5000, /* and then no other is asked. */
+    NS_PER_MS = 1000000,
+};
+
+/* The result is the caller's to free; NULL: there is no memory. */
+static const struct kv_result *ask(const struct node_view *v, bool is_alone)
+{
+    struct kv_request request = kv_facts();
+    const struct kv_result *r;
+    struct kv_options options;
+    struct kv_client *client;
+
+    ctl_options(v->ctl, v->reached_at, &options);
+    options.deadline_ms = ASK_MS;
+    options.connect_rounds = 1;
+    options.routing = KV_ROUTE_ENDPOINTS;
+    if (kv_new(&options, &client) != 0) {
+        return NULL;
+    }
+    request.no_forward = is_alone;
+    r = kv_wait(client, request);
+    kv_free(client);
+    return r;
+}
+
+/* Any node of the cluster may have answered: the address may be a load balancer's. */
+static bool report_take(const struct node_view *v, const struct kv_result *r,
+                        struct facts_report *out)
+{
+    return r != NULL && r->error == 0 &&
+           facts_decode(kv_bytes(r->value.data, r->value.len), &v->ctl->arena, out) ==
+               0 &&
+           out->asked != 0 && out->cluster == v->cluster;
+}
+
+/* Of the nodes that are up and were not tried, one with the newest map. */
+static const struct node_view *next_to_ask(const struct status *s, uint64_t *io_tried)
+{
+    size_t count = KV_MIN(s->map->nodes_count, (size_t)KV_NODES_MAX), best = count;
+
+    for (size_t i = 0; i < count; i++) {
+        const struct node_view *v = &s->views[i];
+
+        if (v->is_up && (*io_tried >> i & 1) == 0 &&
+            (best == count || v->epoch > s->views[best].epoch ||
+             (v->epoch == s->views[best].epoch &&
+              v->silent_count < s->views[best].silent_count))) {
+            best = i;
+        }
+    }
+    if (best == count) {
+        return NULL;
+    }
+    *io_tried |= UINT64_C(1) << best;
+    return &s->views[best];
+}
+
+static void report_of_map(struct ctl *ctl, const struct status *s,
+                          struct facts_report *out)
+{
+    size_t count = KV_MIN(s->map->nodes_count, (size_t)KV_NODES_MAX);
+
+    *out = (struct facts_report){.cluster = s->map->id, .epoch = s->map->epoch};
+    out->nodes = arena_zalloc(&ctl->arena, (count + 1) * sizeof *out->nodes);
+    for (size_t i = 0; out->nodes != NULL && i < count; i++) {
+        out->nodes[out->nodes_count++] = (struct facts_node){
+            .id = s->map->nodes[i].id,
+            .host = s->map->nodes[i].host,
+            .zone = s->map->nodes[i].zone,
+            .answer = s->views[i].is_up ? FACTS_NO_MORE : FACTS_NONE,
+        };
+    }
+}
+
+/* The asked node's clock was read between `began` and `came`, in ms of ours. */
+struct moment {
+    uint64_t began, came;
+};
+
+static uint64_t now_ms(void)
+{
+    return uv_hrtime() / NS_PER_MS;
+}
+
+/* Returns false if another node has answered. */
+static bool node_ask(const struct node_view *v, struct facts_report *report,
+                     struct moment first, struct facts_node *n)
+{
+    struct moment now = {.began = now_ms()};
+    const struct kv_result *r = ask(v, true);
+    const struct facts_node *own;
+    struct facts_report one;
+    bool has_report;
+
+    now.came = now_ms();
+    has_report = report_take(v, r, &one);
+    own = has_report && one.asked == n->id ? facts_node_find(&one, n->id) : NULL;
+    if (own != NULL) {
+        uint64_t between = (now.began + now.came - first.began - first.came) / 2;
+
+        n->answer = own->answer;
+        n->facts = own->facts;
+        n->clock_ms = (int64_t)(one.wall_at_ms - report->wall_at_ms - between);
+        n->trip_ms = now.came - now.began + first.came - first.began + 2;
+    } else if (r != NULL && check_is_too_old(r)) {
+        n->answer = FACTS_NO_MORE;
+    }
+    kv_result_free(r);
+    return own != NULL || !has_report;
+}
+
+const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
+                                  struct facts_report *out)
+{
+    const uint64_t until = now_ms() + ASK_ALL_MS;
+    const struct kv_result *failure = NULL;
+    struct moment first = {0};
+    bool has_report = false;
+    uint64_t tried = 0;
+
+    while (!has_report && now_ms() < until) {
+        const struct node_view *v = next_to_ask(s, &tried);
+
+        if (v == NULL) {
+            break;
+        }
+        kv_result_free(failure);
+        first.began = now_ms();
+        failure = ask(v, false);
+        first.came = now_ms();
+        has_report = report_take(v, failure, out);
+    }
+    if (!has_report) {
+        report_of_map(ctl, s, out);
+        return failure;
+    }
+    kv_result_free(failure);
+    for (uint32_t i = 0; i < out->nodes_count && now_ms() < until; i++) {
+        const struct node_view *v = look_node(s, (uint32_t)out->nodes[i].id);
+        bool is_done = out->nodes[i].answer != FACTS_NONE || v == NULL || !v->is_up;
+
+        for (uint32_t k = 0; !is_done && k < out->nodes_count && now_ms() < until;
+             k++) {
+            is_done = node_ask(v, out, first, &out->nodes[i]);
+        }
+    }
+    return NULL;
+}
+
+json_t *check_json_spare(const struct spare *s)
+{
+    json_t *out;
+
+    if (!s->is_known) {
+        return json_null();
+    }
+    out = json_object();
+    ctl_json_set(out, "nodes", json_integer(s->nodes));
+    ctl_json_set(out, "nodes_whole", json_integer(s->nodes_whole));
+    ctl_json_set(out, "group", json_integer(s->group));
+    if (s->has_zones) {
+        ctl_json_set(out, "zones", json_integer(s->zones));
+    }
+    return out;
+}

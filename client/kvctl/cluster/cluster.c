@@ -1,0 +1,560 @@
+/* client/kvctl/cluster/cluster.c - the commands on the cluster: status and ring. */
+#include <stdio.h>
+
+#include "client/kvctl/cluster/check.h"
+#include "common/util/text.h"
+
+/* Groups that the node leads, and groups of which it is a voter. */
+static void count_groups(const struct status *s, uint32_t node, uint32_t *out_leads,
+                         uint32_t *out_votes)
+{
+    *out_leads = 0;
+    *out_votes = 0;
+    for (size_t i = 0; i < s->groups_count; i++) {
+        *out_leads += s->groups[i].leader == node;
+        for (size_t k = 0; k < s->groups[i].nodes_count; k++) {
+            if (s->groups[i].nodes[k] == node) {
+                (*out_votes)++;
+                break;
+            }
+        }
+    }
+}
+
+/* The write quorum as a number: 0 stands for the majority. */
+static uint32_t quorum_of(const struct kv_group *g)
+{
+    return g->w != 0 ? g->w : (uint32_t)g->nodes_count / 2 + 1;
+}
+
+static const char *group_name(struct ctl *ctl, uint32_t id)
+{
+    return id == 0 ? "meta" : ctl_text(ctl, "%u", id);
+}
+
+static const char *node_name(struct ctl *ctl, uint32_t node)
+{
+    return node == 0 ? "none" : ctl_text(ctl, "%u", node);
+}
+
+static uint32_t level_of(const struct status *s)
+{
+    uint32_t level = 0;
+
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        level = KV_MAX(level, s->views[i].level);
+    }
+    return level;
+}
+
+/* The highest that all nodes speak; 0: one is down. */
+static uint32_t level_max_of(const struct status *s)
+{
+    uint32_t level = s->map->nodes_count == 0 ? 0 : UINT32_MAX;
+
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        level = KV_MIN(level, s->views[i].level_max);
+    }
+    return level;
+}
+
+/* "(98 %)" of a group that is being copied, else "". */
+static const char *percent_text(struct ctl *ctl, const struct status *s, uint32_t group)
+{
+    for (size_t i = 0; i < s->moves_count; i++) {
+        const struct kv_move *m = &s->moves[i];
+
+        if (m->group == group && m->copied > 0 && m->copied <= m->bytes) {
+            return ctl_text(ctl, "(%u %%)",
+                            (unsigned)(100 * (double)m->copied / (double)m->bytes));
+        }
+    }
+    return "";
+}
+
+/* "1 2 3"; with "+3" that one is copied to, and votes soon. */
+static const char *nodes_text(struct ctl *ctl, const struct status *s,
+                              const struct kv_group *g)
+{
+    const struct kv_group *wanted =
+        look_group(s->map->groups, s->map->groups_count, g->id);
+    const char *text = "";
+
+    for (size_t i = 0; i < g->nodes_count; i++) {
+        text = ctl_text(ctl, "%s%s%u", text, i > 0 ? " " : "", g->nodes[i]);
+    }
+    for (size_t i = 0; wanted != NULL && i < wanted->nodes_count; i++) {
+        if (!look_has(g, wanted->nodes[i])) {
+            text = ctl_text(ctl, "%s +%u%s", text, wanted->nodes[i],
+                            percent_text(ctl, s, g->id));
+        }
+    }
+    return text;
+}
+
+static const char *number(struct ctl *ctl, uint64_t n)
+{
+    return ctl_text(ctl, "%llu", (unsigned long long)n);
+}
+
+static bool is_in(const uint32_t *nodes, size_t count, uint32_t node)
+{
+    size_t i = 0;
+
+    while (i < count && nodes[i] != node) {
+        i++;
+    }
+    return i < count;
+}
+
+/* ---- status ---- */
+
+/* Replicas that the map wants on the node, that of `meta` too, and how many of them it
+ * has. */
+static void count_wanted(const struct status *s, uint32_t node, uint32_t *out_has,
+                         uint32_t *out_wanted)
+{
+    uint32_t coming = 0;
+
+    *out_wanted = 1;
+    for (size_t i = 0; i < s->map->groups_count; i++) {
+        *out_wanted += s->map->groups[i].id != 0 && look_has(&s->map->groups[i], node);
+    }
+    for (size_t i = 0; i < s->moves_count; i++) {
+        coming += is_in(s->moves[i].to, s->moves[i].to_count, node);
+    }
+    *out_has = *out_wanted - KV_MIN(coming, *out_wanted);
+}
+
+/* A node that leads groups, as others say, is not down: only not reached from here. */
+static const char *down_text(struct ctl *ctl, const struct node_view *newest,
+                             const struct node_view *v, uint32_t leads)
+{
+    char span[TEXT_AMOUNT_BYTES], left[TEXT_AMOUNT_BYTES], heal[TEXT_AMOUNT_BYTES];
+    uint32_t id = v->node->id;
+    uint64_t silent_ms = 0;
+
+    for (size_t i = 0; i < newest->silent_count; i++) {
+        silent_ms =
+            newest->silent[i] == id ? 1000 * (uint64_t)newest->silent_s[i] : silent_ms;
+    }
+    if (is_in(newest->joining, newest->joining_count, id)) {
+        return "not there yet";
+    }
+    if (v->is_empty) {
+        return v->error;
+    }
+    if (is_in(newest->away, newest->away_count, id)) {
+        return ctl_text(
+            ctl, "away: others hold its replicas. If for good: kvctl node remove %u",
+            id);
+    }
+    if (silent_ms == 0 || newest->heal_ms == 0 ||
+        is_in(newest->readers, newest->readers_count, id)) {
+        return ctl_text(ctl, "%s (%s)", leads > 0 ? "not reached" : "down", v->error);
+    }
+    (void)text_span(silent_ms, span);
+    (void)text_span(newest->heal_ms, heal);
+    return silent_ms < newest->heal_ms
+               ? ctl_text(ctl, "down for %s, heals in %s (set-heal %s)", span,
+                          text_span(newest->heal_ms - silent_ms, left), heal)
+               : ctl_text(ctl, "down for %s, not healed yet: kvctl help cluster", span);
+}
+
+static const char *state_text(struct ctl *ctl, const struct status *s,
+                              const struct node_view *v, uint32_t leads)
+{
+    const struct node_view *newest = look_newest(s);
+    uint32_t has, wanted;
+
+    count_wanted(s, v->node->id, &has, &wanted);
+    return v->is_relayed ? "up, seen through another node"
+           : !v->is_up   ? down_text(ctl, newest, v, leads)
+           : is_in(newest->leaving, newest->leaving_count, v->node->id) ? "up, leaving"
+           : is_in(newest->readers, newest->readers_count, v->node->id) ? "up, reader"
+           : has < wanted ? ctl_text(ctl, "joining, %u of %u replicas", has, wanted)
+                          : "up";
+}
+
+static void status_tables(struct ctl *ctl, const struct status *s)
+{
+    static const char *const node_heads[] = {"NODE", "ADDRESS", "STATE", "LEADS",
+                                             "EPOCH"};
+    static const char *const group_heads[] = {"GROUP",   "LEADER", "TERM",  "COMMIT",
+                                              "APPLIED", "W",      "VOTERS"};
+    const struct node_view *newest = look_newest(s);
+    struct ctl_table t;
+    uint32_t leads;
+    uint32_t votes;
+
+    ctl_table_begin(&t, ctl, (uint32_t)(s->map->nodes_count + newest->joining_count),
+                    node_heads, 5);
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        const struct node_view *v = &s->views[i];
+
+        count_groups(s, v->node->id, &leads, &votes);
+        ctl_table_row(&t, (const char *[]){number(ctl, v->node->id), v->address,
+                                           state_text(ctl, s, v, leads),
+                                           ctl_text(ctl, "%u of %u", leads, votes),
+                                           v->is_up ? number(ctl, v->epoch) : "-"});
+    }
+    for (size_t i = 0; i < newest->joining_count; i++) {
+        if (look_node(s, newest->joining[i]) != NULL) {
+            continue; /* It comes from another machine, and has its row. */
+        }
+        ctl_table_row(&t, (const char *[]){number(ctl, newest->joining[i]), "-",
+                                           "added, not there yet", "-", "-"});
+    }
+    ctl_table_print(&t);
+    printf("\n");
+    ctl_table_begin(&t, ctl, (uint32_t)s->groups_count, group_heads, 7);
+    for (size_t i = 0; i < s->groups_count; i++) {
+        const struct kv_group *g = &s->groups[i];
+
+        ctl_table_row(&t, (const char *[]){
+                              group_name(ctl, g->id), node_name(ctl, g->leader),
+                              number(ctl, g->term), number(ctl, g->commit),
+                              number(ctl, g->applied),
+                              ctl_text(ctl, "%u of %zu", quorum_of(g), g->nodes_count),
+                              nodes_text(ctl, s, g)});
+    }
+    ctl_table_print(&t);
+    if (level_of(s) != 0 && level_max_of(s) > level_of(s)) {
+        printf("\nlevel %u; %u is possible: kvctl cluster upgrade\n", level_of(s),
+               level_max_of(s));
+    }
+}
+
+/* Nodes that do not vote yet. */
+static json_t *json_joining(const struct kv_cluster *map, const struct kv_group *g)
+{
+    const struct kv_group *wanted = look_group(map->groups, map->groups_count, g->id);
+    json_t *out = json_array();
+
+    for (size_t i = 0; wanted != NULL && i < wanted->nodes_count; i++) {
+        if (!look_has(g, wanted->nodes[i])) {
+            (void)json_array_append_new(out, json_integer(wanted->nodes[i]));
+        }
+    }
+    return out;
+}
+
+static json_t *json_node_view(const struct status *s, const struct node_view *v)
+{
+    json_t *out = json_object();
+    uint32_t leads;
+    uint32_t votes;
+
+    count_groups(s, v->node->id, &leads, &votes);
+    ctl_json_set(out, "id", json_integer(v->node->id));
+    ctl_json_set(out, "address", json_string(v->address));
+    ctl_json_set(out, "reachable", json_boolean(v->is_up));
+    if (!v->is_up) {
+        ctl_json_set(out, "error", json_string(v->error));
+    }
+    ctl_json_set(out, "leads", json_integer(leads));
+    ctl_json_set(out, "votes", json_integer(votes));
+    ctl_json_set(out, "epoch", json_integer((json_int_t)v->epoch));
+    ctl_json_set(out, "zone", json_string(v->node->zone));
+    door_json_node_add(v, out);
+    return out;
+}
+
+static json_t *json_group_view(const struct kv_cluster *map, const struct kv_group *g)
+{
+    json_t *out = json_object();
+
+    ctl_json_set(out, "id", json_integer(g->id));
+    ctl_json_set(out, "leader", json_integer(g->leader));
+    ctl_json_set(out, "term", json_integer((json_int_t)g->term));
+    ctl_json_set(out, "commit", json_integer((json_int_t)g->commit));
+    ctl_json_set(out, "applied", json_integer((json_int_t)g->applied));
+    ctl_json_set(out, "w", json_integer(quorum_of(g)));
+    ctl_json_set(out, "voters", ctl_json_ids(g->nodes, g->nodes_count));
+    ctl_json_set(out, "joining", json_joining(map, g));
+    return out;
+}
+
+static void status_json(struct ctl *ctl, const struct status *s,
+                        const struct spare *spare)
+{
+    json_t *out = json_object();
+    json_t *nodes = json_array();
+    json_t *groups = json_array();
+    const struct node_view *newest = look_newest(s);
+    char id[20];
+
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        (void)json_array_append_new(nodes, json_node_view(s, &s->views[i]));
+    }
+    for (size_t i = 0; i < s->groups_count; i++) {
+        (void)json_array_append_new(groups, json_group_view(s->map, &s->groups[i]));
+    }
+    (void)snprintf(id, sizeof id, "%016llx", (unsigned long long)s->map->id);
+    ctl_json_set(out, "cluster", json_string(id));
+    ctl_json_set(out, "epoch", json_integer((json_int_t)s->map->epoch));
+    ctl_json_set(out, "level", json_integer(level_of(s)));
+    ctl_json_set(out, "level_max", json_integer(level_max_of(s)));
+    ctl_json_set(out, "nodes", nodes);
+    ctl_json_set(out, "joining", ctl_json_ids(newest->joining, newest->joining_count));
+    ctl_json_set(out, "leaving", ctl_json_ids(newest->leaving, newest->leaving_count));
+    ctl_json_set(out, "away", ctl_json_ids(newest->away, newest->away_count));
+    ctl_json_set(out, "readers", ctl_json_ids(newest->readers, newest->readers_count));
+    ctl_json_set(out, "heal_ms", json_integer(newest->heal_ms));
+    ctl_json_set(out, "groups", groups);
+    door_json_add(ctl, out);
+    if (spare->is_known) {
+        ctl_json_set(out, "spare", check_json_spare(spare));
+    }
+    ctl_json_print(out);
+}
+
+/* One line on stderr about what is wrong, if anything is. */
+static int status_judge(struct ctl *ctl, const struct status *s)
+{
+    uint32_t down = 0;
+    uint32_t leaderless = 0;
+    uint32_t differing = 0;
+
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        down += !s->views[i].is_up && !s->views[i].is_relayed;
+        differing = KV_MAX(differing, s->views[i].differing);
+    }
+    for (size_t i = 0; i < s->groups_count; i++) {
+        leaderless += s->groups[i].leader == 0;
+    }
+    for (size_t i = 0; i < s->moves_count; i++) {
+        if (look_is_stuck(&s->moves[i])) {
+            return ctl_fail(CTL_NO, "move r%u is %s", s->moves[i].group,
+                            look_stuck_text(ctl, &s->moves[i]));
+        }
+    }
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        if (!s->views[i].is_up && !s->views[i].is_relayed &&
+            s->views[i].code == KV_ERR_DENIED) {
+            return ctl_fail(CTL_NO, "node %u runs, but kvctl does not get in: %s",
+                            s->views[i].node->id, s->views[i].error);
+        }
+    }
+    if (down > 0) {
+        return ctl_fail(CTL_NO, "%u of %zu nodes do not answer. %s", down,
+                        s->map->nodes_count, ctl_advice_up(ctl));
+    }
+    if (leaderless > 0) {
+        return ctl_fail(CTL_NO,
+                        "%u of %zu groups have no leader. Try again: kvctl status",
+                        leaderless, s->groups_count);
+    }
+    if (differing > 0) {
+        return ctl_fail(CTL_NO,
+                        "%u groups have replicas that hold different data; the nodes' "
+                        "logs name them: state=differs",
+                        differing);
+    }
+    return CTL_OK;
+}
+
+/* Prints the nodes' ignored settings to stderr. Returns `status`, or CTL_NO if that was
+ * CTL_OK and a setting needs action. */
+static int ignored_print(const struct facts_report *r, int status)
+{
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        const struct facts *f = &r->nodes[i].facts;
+
+        for (uint32_t k = 0; k < f->ignored_count; k++) {
+            (void)ctl_fail(CTL_NO, "node %u: %s. Next: %s", (uint32_t)r->nodes[i].id,
+                           f->ignored[k].what, f->ignored[k].command);
+            if (status == CTL_OK && advice_of_ignored(&f->ignored[k]) >= ADVICE_WARN) {
+                status = CTL_NO;
+            }
+        }
+    }
+    return status;
+}
+
+int ctl_status(struct ctl *ctl)
+{
+    const struct kv_result *r, *moves;
+    char verdict[ADVICE_VERDICT_BYTES];
+    struct facts_report report;
+    struct spare spare;
+    struct status s;
+    int status = look_doors(ctl, &s, &r);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    moves = look_moves(&s);
+    kv_result_free(check_ask(ctl, &s, &report));
+    for (size_t i = 0; s.is_indirect && i < s.map->nodes_count; i++) {
+        const struct facts_node *n = facts_node_find(&report, s.views[i].node->id);
+
+        s.views[i].is_relayed =
+            !s.views[i].is_up && n != NULL && n->answer == FACTS_GIVEN;
+    }
+    spare = spare_find(&report, 0);
+    if (ctl->format == CTL_JSON) {
+        status_json(ctl, &s, &spare);
+    } else {
+        door_head_print(ctl);
+        status_tables(ctl, &s);
+        door_lines_print(ctl, &s);
+        if (spare.is_known) {
+            printf("\n%s\n", advice_verdict(&spare, verdict));
+        }
+    }
+    status = ignored_print(&report, status_judge(ctl, &s));
+    kv_result_free(moves);
+    kv_result_free(r);
+    return status;
+}
+
+/* ---- ring ---- */
+
+static const char *address_of_id(struct ctl *ctl, const struct kv_cluster *map,
+                                 uint32_t node)
+{
+    for (size_t i = 0; i < map->nodes_count; i++) {
+        if (map->nodes[i].id == node) {
+            return look_address(ctl, &map->nodes[i]);
+        }
+    }
+    return "?";
+}
+
+static const char *role_of(const struct kv_group *g, uint32_t node)
+{
+    return g->leader == 0 ? "replica" : g->leader == node ? "leader" : "follower";
+}
+
+static void ring_key_json(struct ctl *ctl, const struct kv_cluster *map,
+                          const struct kv_group *g, uint32_t slot)
+{
+    json_t *out = json_object();
+    json_t *replicas = json_array();
+
+    for (size_t i = 0; i < g->nodes_count; i++) {
+        json_t *one = json_object();
+
+        ctl_json_set(one, "node", json_integer(g->nodes[i]));
+        ctl_json_set(one, "address", json_string(address_of_id(ctl, map, g->nodes[i])));
+        ctl_json_set(one, "leader", json_boolean(g->leader == g->nodes[i]));
+        (void)json_array_append_new(replicas, one);
+    }
+    ctl_json_bytes(out, "key", kv_str(ctl->words[0]));
+    ctl_json_set(out, "slot", json_integer(slot));
+    ctl_json_set(out, "group", json_integer(g->id));
+    ctl_json_set(out, "leader", json_integer(g->leader));
+    ctl_json_set(out, "replicas", replicas);
+    ctl_json_set(out, "epoch", json_integer((json_int_t)map->epoch));
+    ctl_json_print(out);
+}
+
+static int ring_key(struct ctl *ctl, const struct kv_cluster *map)
+{
+    static const char *const heads[] = {"NODE", "ADDRESS", "ROLE"};
+    uint32_t slot = kv_slot(kv_str(ctl->words[0]));
+    const struct kv_group *g = NULL;
+    struct ctl_table t;
+
+    for (size_t i = 0; i < map->groups_count; i++) {
+        if (map->groups[i].id == map->slots[slot]) {
+            g = &map->groups[i];
+        }
+    }
+    if (g == NULL) {
+        return ctl_fail(CTL_NO, "slot %u belongs to no group yet. Try: kvctl status",
+                        slot);
+    }
+    if (ctl->format == CTL_JSON) {
+        ring_key_json(ctl, map, g, slot);
+        return CTL_OK;
+    }
+    printf("key %s: slot %u, group %u\n", ctl_escape(ctl, kv_str(ctl->words[0])), slot,
+           g->id);
+    ctl_table_begin(&t, ctl, (uint32_t)g->nodes_count, heads, 3);
+    for (size_t i = 0; i < g->nodes_count; i++) {
+        ctl_table_row(&t, (const char *[]){number(ctl, g->nodes[i]),
+                                           address_of_id(ctl, map, g->nodes[i]),
+                                           role_of(g, g->nodes[i])});
+    }
+    ctl_table_print(&t);
+    return CTL_OK;
+}
+
+static double share_of(const struct kv_group *g)
+{
+    return (double)g->slots_count / (double)KV_SLOTS_COUNT;
+}
+
+static void ring_all_json(const struct kv_cluster *map)
+{
+    json_t *out = json_object();
+    json_t *groups = json_array();
+
+    for (size_t i = 0; i < map->groups_count; i++) {
+        const struct kv_group *g = &map->groups[i];
+        json_t *one = json_object();
+
+        if (g->id == 0) {
+            json_decref(one);
+            continue;
+        }
+        ctl_json_set(one, "id", json_integer(g->id));
+        ctl_json_set(one, "slots", json_integer(g->slots_count));
+        ctl_json_set(one, "share", json_real(share_of(g)));
+        ctl_json_set(one, "leader", json_integer(g->leader));
+        ctl_json_set(one, "replicas", ctl_json_ids(g->nodes, g->nodes_count));
+        (void)json_array_append_new(groups, one);
+    }
+    ctl_json_set(out, "epoch", json_integer((json_int_t)map->epoch));
+    ctl_json_set(out, "slots", json_integer(KV_SLOTS_COUNT));
+    ctl_json_set(out, "groups", groups);
+    ctl_json_print(out);
+}
+
+static void ring_all(struct ctl *ctl, const struct kv_cluster *map)
+{
+    static const char *const heads[] = {"GROUP", "SLOTS", "SHARE", "LEADER",
+                                        "REPLICAS"};
+    struct ctl_table t;
+
+    if (ctl->format == CTL_JSON) {
+        ring_all_json(map);
+        return;
+    }
+    ctl_table_begin(&t, ctl, (uint32_t)map->groups_count, heads, 5);
+    for (size_t i = 0; i < map->groups_count; i++) {
+        const struct kv_group *g = &map->groups[i];
+
+        if (g->id != 0) { /* `meta` owns no slots. */
+            ctl_table_row(
+                &t, (const char *[]){number(ctl, g->id), number(ctl, g->slots_count),
+                                     ctl_text(ctl, "%.1f %%", 100 * share_of(g)),
+                                     node_name(ctl, g->leader),
+                                     nodes_text(ctl, &(struct status){.map = map}, g)});
+        }
+    }
+    ctl_table_print(&t);
+}
+
+int ctl_ring(struct ctl *ctl)
+{
+    const struct kv_result *r;
+    int status;
+
+    if (ctl->words_count == 1 && ctl->words[0][0] == '\0') {
+        return ctl_fail(CTL_USAGE, "the key is empty");
+    }
+    status = ctl_call(ctl, kv_map(), &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (ctl->words_count == 1) {
+        status = ring_key(ctl, r->cluster);
+    } else {
+        ring_all(ctl, r->cluster);
+    }
+    kv_result_free(r);
+    return status;
+}

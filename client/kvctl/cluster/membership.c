@@ -1,0 +1,474 @@
+/* client/kvctl/cluster/membership.c - `cluster ...`, `node ...`: what an operator changes. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+#include <uv.h>
+
+#include "client/kvctl/core/cluster_view.h"
+#include "common/util/address.h"
+#include "rpc/admin/health.h"
+#include "rpc/limits.h"
+#include "common/tls/make.h"
+
+enum {
+    LOOK_MS = 200, /* Between looks while it waits. */
+    NS_PER_MS = 1000 * 1000,
+};
+
+static int node_take(const char *word, uint32_t *out)
+{
+    uint64_t number;
+
+    if (!ctl_number_parse(word, UINT32_MAX, &number) || number == 0) {
+        return ctl_fail(CTL_USAGE,
+                        "\"%s\" is not the number of a node; see: kvctl status", word);
+    }
+    *out = (uint32_t)number;
+    return CTL_OK;
+}
+
+static void change_print(struct ctl *ctl, const struct kv_result *r)
+{
+    if (ctl->format == CTL_JSON) {
+        json_t *out = json_object();
+
+        ctl_json_set(out, "level", json_integer(r->level));
+        ctl_json_set(out, "epoch", json_integer((json_int_t)r->epoch));
+        ctl_json_set(out, "replicas", json_integer(r->replicas));
+        ctl_json_set(out, "bytes", json_integer((json_int_t)r->bytes));
+        ctl_json_set(out, "at", ctl_json_at(&r->at));
+        ctl_json_print(out);
+    } else {
+        printf("%s\n", ctl_escape(ctl, r->told));
+    }
+}
+
+/* ---- waiting ---- */
+
+/* --wait: how long, 0: not at all. CTL_OK, or CTL_USAGE after a message. */
+static int wait_take(const struct ctl *ctl, uint32_t *out_ms)
+{
+    const char *wait = ctl->values[CTL_OPT_WAIT]; /* NULL: not given. */
+
+    *out_ms = wait == NULL ? 0 : ctl_time_parse(wait);
+    if (wait != NULL && *out_ms == 0 && strcmp(wait, "0") != 0) {
+        return ctl_fail(CTL_USAGE, "\"%s\" is not a time; write it like: --wait 10m",
+                        wait);
+    }
+    return CTL_OK;
+}
+
+/* Waits until the cluster is as the map of this epoch wants it. */
+static int wait_for_map(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch,
+                        uint32_t awaited)
+{
+    uint64_t now_ms = uv_hrtime() / NS_PER_MS;
+    uint64_t until_ms = now_ms + wait_ms;
+    const char *left = "";
+
+    ctl->retry_until = until_ms;
+    for (;;) {
+        int status;
+
+        ctl->deadline_at = now_ms + ctl->timeout_ms; /* For each look. */
+        status = look_pending(ctl, epoch, awaited, &left);
+        if (status != CTL_OK) {
+            return status;
+        }
+        if (left[0] == '\0') {
+            if (ctl->format != CTL_JSON) {
+                printf("done\n");
+            }
+            return CTL_OK;
+        }
+        if (now_ms >= until_ms) {
+            return ctl_fail(CTL_UNKNOWN, "%s; the work goes on. Look: kvctl moves",
+                            left);
+        }
+        uv_sleep(LOOK_MS);
+        now_ms = uv_hrtime() / NS_PER_MS;
+    }
+}
+
+/* Asks for a change. CTL_OK: it was made, or would be, and the result is the caller's
+ * to free; else a status after a message. */
+static int change_ask(struct ctl *ctl, struct kv_request request, uint32_t *out_wait_ms,
+                      const struct kv_result **out)
+{
+    int status = wait_take(ctl, out_wait_ms);
+
+    request.dry_run = ctl_has(ctl, CTL_OPT_DRY_RUN);
+    *out_wait_ms = request.dry_run ? 0 : *out_wait_ms;
+    return status != CTL_OK ? status : ctl_call(ctl, request, out);
+}
+
+/* Asks, says what the cluster has told, and waits if that is wanted. */
+static int change(struct ctl *ctl, struct kv_request request)
+{
+    const struct kv_result *r;
+    uint32_t wait_ms;
+    uint64_t epoch;
+    int status = change_ask(ctl, request, &wait_ms, &r);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    epoch = r->epoch;
+    change_print(ctl, r);
+    kv_result_free(r);
+    (void)fflush(stdout);
+    return wait_ms > 0 ? wait_for_map(ctl, wait_ms, epoch, 0) : CTL_OK;
+}
+
+int ctl_moves_wait(struct ctl *ctl)
+{
+    uint32_t wait_ms;
+    int status = wait_take(ctl, &wait_ms);
+
+    return status != CTL_OK ? status : wait_for_map(ctl, wait_ms, 0, LOOK_ALL);
+}
+
+int ctl_move_cancel(struct ctl *ctl)
+{
+    const char *job = ctl->words[1];
+    uint64_t group;
+
+    if (job[0] != 'r' || !ctl_number_parse(job + 1, KV_GROUPS_MAX - 1, &group)) {
+        return ctl_fail(CTL_USAGE, "\"%s\" is not a job like r4; see: kvctl moves",
+                        job);
+    }
+    return change(ctl, kv_move_cancel((uint32_t)group));
+}
+
+/* ---- cluster upgrade, set-replicas, set-heal ---- */
+
+static int upgrade(struct ctl *ctl)
+{
+    struct kv_request request = kv_upgrade(0);
+    int status = CTL_OK;
+
+    if (ctl_has(ctl, CTL_OPT_WITHOUT)) {
+        status = node_take(ctl->values[CTL_OPT_WITHOUT], &request.node);
+    }
+    return status != CTL_OK ? status : change(ctl, request);
+}
+
+static int set_replicas(struct ctl *ctl)
+{
+    const char *said = ctl->values[CTL_OPT_W];
+    struct kv_request request;
+    uint64_t count, w = 0;
+
+    if (!ctl_number_parse(ctl->words[1], KV_REPLICAS_MAX, &count) || count == 0) {
+        return ctl_fail(CTL_USAGE, "\"%s\" is not a number of replicas from 1 to %d",
+                        ctl->words[1], KV_REPLICAS_MAX);
+    }
+    if (said != NULL && strcmp(said, "majority") == 0) {
+        w = count / 2 + 1;
+    } else if (said != NULL &&
+               (!ctl_number_parse(said, KV_REPLICAS_MAX, &w) || w == 0)) {
+        return ctl_fail(CTL_USAGE,
+                        "\"%s\" is not a number of replicas, or the word majority",
+                        said);
+    }
+    request = kv_set_replicas((uint32_t)count);
+    request.w = (uint32_t)w;
+    return change(ctl, request);
+}
+
+static int set_heal(struct ctl *ctl)
+{
+    const char *word = ctl->words[1];
+    uint32_t ms = ctl_time_parse(word);
+
+    if (ms == 0 && strcmp(word, "off") != 0 && strcmp(word, "0") != 0) {
+        return ctl_fail(
+            CTL_USAGE,
+            "\"%s\" is not a time of up to 30 days like 30m, or the word off", word);
+    }
+    return change(ctl, kv_set_heal(ms));
+}
+
+/* The words behind `cluster`, with the options that they have. */
+static const struct ctl_word cluster_words[] = {
+    {"set-w", "set-w W", 2, 2, CTL_BIT(GROUP), ctl_set_w},
+    {"set-replicas", "set-replicas N", 2, 2,
+     CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(W), set_replicas},
+    {"set-heal", "set-heal TIME|off", 2, 2, CTL_BIT(DRY_RUN) | CTL_BIT(WAIT), set_heal},
+    {"upgrade", "upgrade", 1, 1, CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(WITHOUT),
+     upgrade},
+};
+
+int ctl_cluster(struct ctl *ctl)
+{
+    return ctl_word_run(ctl, cluster_words, KV_ARRAY_COUNT(cluster_words));
+}
+
+/* ---- nodes that are to come ---- */
+
+static bool is_loopback(const char *address)
+{
+    char host[ADDRESS_HOST_BYTES];
+    uint16_t port;
+
+    return address_parse(kv_bytes_str(address), host, &port) == NULL &&
+           advice_is_loopback(host);
+}
+
+/* The nodes that a newcomer asks: all but one. *out_local is one of them that
+ * advertises a loopback address, or 0. */
+static int members_list(struct ctl *ctl, uint32_t but, const char **out,
+                        uint32_t *out_local)
+{
+    const struct kv_result *r;
+    int status = ctl_call(ctl, kv_map(), &r);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    *out = "";
+    for (size_t i = 0; i < r->cluster->nodes_count; i++) {
+        const struct kv_node *n = &r->cluster->nodes[i];
+        const char *host = address_without_wildcard(n->host); /* From an older kvd. */
+        char address[ADDRESS_TEXT_BYTES];
+
+        if (n->id != but) {
+            *out = ctl_text(ctl, "%s%s%s", *out, (*out)[0] != '\0' ? "," : "",
+                            address_print(host, n->peer_port, address));
+            *out_local =
+                *out_local == 0 && advice_is_loopback(host) ? n->id : *out_local;
+        }
+    }
+    kv_result_free(r);
+    return CTL_OK;
+}
+
+static int ticket_make(uint32_t *out)
+{
+    do {
+        int rc = uv_random(NULL, NULL, out, sizeof *out, 0, NULL);
+
+        if (rc != 0) {
+            return ctl_fail(CTL_DATA, "no random numbers: %s", uv_strerror(rc));
+        }
+    } while (*out == 0);
+    return CTL_OK;
+}
+
+/* What starts the new node. kvd listens on other than loopback addresses only when it
+ * is told that this is meant. */
+static const char *start_line(struct ctl *ctl, const char *listen, const char *ticket,
+                              const char *members)
+{
+    const char *zone = ctl->values[CTL_OPT_ZONE];
+    bool is_near = is_loopback(listen);
+
+    return ctl_text(ctl, "kvd --data-dir DIR --listen %s%s%s%s --join %s@%s", listen,
+                    zone != NULL ? " --zone " : "", zone != NULL ? zone : "",
+                    ctl->url.scheme == URL_TLS ? " --tls /etc/kvd/tls"
+                    : is_near                  ? ""
+                                               : " --insecure",
+                    ticket, members);
+}
+
+/* What makes the node's certificate; "" in an open cluster. */
+static const char *certificate_line(struct ctl *ctl, unsigned long node,
+                                    const char *listen)
+{
+    char host[ADDRESS_HOST_BYTES], why[TLS_WHY_BYTES];
+    struct tls_signers signers = {0};
+    uint16_t port;
+
+    if (ctl->url.scheme != URL_TLS ||
+        address_parse(kv_bytes_str(listen), host, &port) != NULL) {
+        return "";
+    }
+    if (ctl->tls_dir == NULL ||
+        tls_signers_read(ctl->tls_dir, NULL, &signers, why) != 0) {
+        signers.cluster[0] = '\0';
+    }
+    return ctl_text(ctl, "kvctl cert node %s %lu %s",
+                    signers.cluster[0] != '\0' ? signers.cluster : "DIR", node, host);
+}
+
+/* The answer is NODE.SECRET, or NODE alone if that node has joined already. */
+static bool has_secret(const char *ticket)
+{
+    return strchr(ticket, '.') != NULL;
+}
+
+static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
+                           const char *listen, const char *members)
+{
+    const char *ticket = ctl_escape(ctl, r->told); /* NODE.SECRET */
+    bool has_come = !has_secret(ticket);
+    const char *line = has_come ? "" : start_line(ctl, listen, ticket, members);
+    unsigned long node = strtoul(ticket, NULL, 10);
+    const char *certificate = has_come ? "" : certificate_line(ctl, node, listen);
+    const char *note = r->value.len == 0 ? "" : ctl_escape(ctl, r->value);
+    const char *stop = note[0] == '\0' ? "" : ". ";
+    const char *first =
+        certificate[0] == '\0' ? "" : ctl_text(ctl, "first here:   %s\n", certificate);
+
+    if (ctl->format == CTL_JSON) {
+        json_t *out = json_object();
+
+        ctl_json_set(out, "node", json_integer((json_int_t)node));
+        ctl_json_set(out, "start", json_string(line));
+        if (certificate[0] != '\0') {
+            ctl_json_set(out, "certificate", json_string(certificate));
+        }
+        if (note[0] != '\0') {
+            ctl_json_set(out, "note", json_string(note));
+        }
+        ctl_json_set(out, "epoch", json_integer((json_int_t)r->epoch));
+        ctl_json_print(out);
+    } else if (has_come) {
+        printf("node %lu is there already\n", node);
+    } else if (ctl_has(ctl, CTL_OPT_DRY_RUN)) {
+        printf("node %lu could %s%s%s\n", node,
+               r->op == KV_OP_NODE_ADD ? "be added" : "run there", stop, note);
+    } else if (r->op == KV_OP_NODE_ADD) {
+        printf("node %lu: added; replicas move to it once it is there%s%s\n"
+               "%sstart there:  %s\n",
+               node, stop, note, first, line);
+    } else {
+        printf("%sstart there:  %s\n", first, line);
+    }
+    (void)fflush(stdout); /* Somebody may read it while we wait. */
+}
+
+/* Lets a machine come that has to say a secret; as a new node if the request names
+ * none. */
+static int newcomer(struct ctl *ctl, struct kv_request request, const char *listen)
+{
+    const char *members = "";
+    const struct kv_result *r;
+    uint32_t secret = 0, local = 0, wait_ms;
+    int status = members_list(ctl, request.node, &members, &local);
+
+    status = status != CTL_OK ? status : ticket_make(&secret);
+    request.lock_token = secret;
+    request.value = kv_str(listen);
+    status = status != CTL_OK ? status : change_ask(ctl, request, &wait_ms, &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    newcomer_print(ctl, r, listen, members);
+    if (local != 0 && !is_loopback(listen) && has_secret(ctl_escape(ctl, r->told))) {
+        (void)ctl_fail(CTL_OK,
+                       "node %u advertises a loopback address, which other machines "
+                       "cannot reach. Restart it with --listen or --advertise set to "
+                       "its host, then repeat this command",
+                       local);
+    }
+    status = wait_ms > 0
+                 ? wait_for_map(ctl, wait_ms, r->epoch,
+                                (uint32_t)strtoul(ctl_escape(ctl, r->told), NULL, 10))
+                 : CTL_OK;
+    kv_result_free(r);
+    return status;
+}
+
+/* ---- node add, replace, remove ---- */
+
+static int add(struct ctl *ctl)
+{
+    struct kv_request request = kv_node_add(0, 0, kv_nil());
+    int status =
+        ctl->words_count > 1 ? node_take(ctl->words[1], &request.node) : CTL_OK;
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (!ctl_has(ctl, CTL_OPT_LISTEN)) {
+        return ctl_fail(CTL_USAGE, "where will clients reach the node? kvctl node add "
+                                   "--listen HOST:PORT");
+    }
+    request.change = ctl_has(ctl, CTL_OPT_READER) ? KV_CHANGE_READER : 0;
+    return newcomer(ctl, request, ctl->values[CTL_OPT_LISTEN]);
+}
+
+/* Nobody can check what the operator vouches for. */
+static int gone_confirm(uint32_t node)
+{
+    char line[32] = "";
+    uint64_t typed = 0;
+
+    (void)fprintf(
+        stderr,
+        "Writes will not wait for the old disk of node %u. If a kvd still runs on it, "
+        "it may answer "
+        "quorum reads with old values. Type the node's number again: ",
+        node);
+    if (fgets(line, sizeof line, stdin) != NULL) {
+        line[strcspn(line, "\r\n")] = '\0';
+    }
+    if (!isatty(STDIN_FILENO)) {
+        (void)fputc('\n', stderr);
+    }
+    return ctl_number_parse(line, UINT32_MAX, &typed) && typed == node
+               ? CTL_OK
+               : ctl_fail(CTL_USAGE, "that is not %u; nothing was done", node);
+}
+
+static int gone_take(const struct ctl *ctl, struct kv_request *request)
+{
+    if (!ctl_has(ctl, CTL_OPT_DISK_IS_GONE)) {
+        return CTL_OK;
+    }
+    request->change = KV_CHANGE_DISK_IS_GONE;
+    return ctl_has(ctl, CTL_OPT_DRY_RUN) ? CTL_OK : gone_confirm(request->node);
+}
+
+static int replace(struct ctl *ctl)
+{
+    const char *with = ctl->values[CTL_OPT_WITH];
+    struct kv_request request =
+        with != NULL ? kv_replace_with(0, 0, kv_nil()) : kv_replace(0);
+    int status = node_take(ctl->words[1], &request.node);
+
+    status = status != CTL_OK ? status : gone_take(ctl, &request);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return with != NULL ? newcomer(ctl, request, with) : change(ctl, request);
+}
+
+static int remove_nodes(struct ctl *ctl)
+{
+    struct kv_request request = kv_node_remove(0);
+    const char *others = "";
+    int status = node_take(ctl->words[1], &request.node);
+
+    for (int i = 2; status == CTL_OK && i < ctl->words_count; i++) {
+        uint32_t node = 0;
+
+        status = node_take(ctl->words[i], &node);
+        others = ctl_text(ctl, "%s%s%u", others, i > 2 ? "," : "", node);
+    }
+    request.value = kv_str(others);
+    if (status == CTL_OK && ctl_has(ctl, CTL_OPT_DISK_IS_GONE) && others[0] != '\0') {
+        return ctl_fail(CTL_USAGE, "--disk-is-gone is for one node at a time");
+    }
+    status = status != CTL_OK ? status : gone_take(ctl, &request);
+    return status != CTL_OK ? status : change(ctl, request);
+}
+
+static const struct ctl_word node_words[] = {
+    {"add", "add [NODE] --listen HOST:PORT", 1, 2,
+     CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(LISTEN) | CTL_BIT(ZONE) |
+         CTL_BIT(READER),
+     add},
+    {"remove", "remove NODE...", 2, CTL_WORDS_MAX,
+     CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(DISK_IS_GONE), remove_nodes},
+    {"replace", "replace NODE", 2, 2,
+     CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(WITH) | CTL_BIT(ZONE) |
+         CTL_BIT(DISK_IS_GONE),
+     replace},
+};
+
+int ctl_node(struct ctl *ctl)
+{
+    return ctl_word_run(ctl, node_words, KV_ARRAY_COUNT(node_words));
+}

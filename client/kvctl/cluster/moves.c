@@ -1,0 +1,130 @@
+/* client/kvctl/cluster/moves.c - `moves`: replicas on their way. */
+#include <stdio.h>
+
+#include "client/kvctl/core/cluster_view.h"
+#include "common/util/text.h"
+
+static bool is(const struct kv_move *m, const char *state)
+{
+    return kv_bytes_equal(kv_bytes(m->state.data, m->state.len), kv_bytes_str(state));
+}
+
+bool look_is_stuck(const struct kv_move *m)
+{
+    return is(m, "stuck");
+}
+
+const char *look_stuck_text(struct ctl *ctl, const struct kv_move *m)
+{
+    char span[TEXT_AMOUNT_BYTES];
+    const char *text = ctl_text(ctl, "STUCK for %s: %s", text_span(m->still_ms, span),
+                                ctl_escape(ctl, m->why));
+
+    /* `meta` follows the nodes, and no lost disk comes back. */
+    return m->group == 0 || m->from_count == 0
+               ? text
+               : ctl_text(ctl, "%s, or: kvctl moves cancel r%u", text, m->group);
+}
+
+/* "n3 n4", or "-". */
+static const char *nodes_text(struct ctl *ctl, const uint32_t *nodes, uint32_t count)
+{
+    const char *text = count == 0 ? "-" : "";
+
+    for (uint32_t i = 0; i < count; i++) {
+        text = ctl_text(ctl, "%s%sn%u", text, i > 0 ? " " : "", nodes[i]);
+    }
+    return text;
+}
+
+static void row_add(struct ctl_table *t, const struct kv_move *m)
+{
+    struct ctl *ctl = t->ctl;
+    char a[TEXT_AMOUNT_BYTES], b[TEXT_AMOUNT_BYTES];
+    const char *done = "-", *left = "-", *state = ctl_escape(ctl, m->state);
+
+    if (is(m, "copying")) {
+        done =
+            ctl_text(ctl, "%s of %s", text_size(m->copied, a), text_size(m->bytes, b));
+    }
+    if (is(m, "copying") && m->copied > 0 && m->copied < m->bytes && m->age_ms > 0) {
+        double per_ms = (double)m->copied / m->age_ms;
+
+        left =
+            ctl_text(ctl, "%s",
+                     text_span((uint64_t)((double)(m->bytes - m->copied) / per_ms), a));
+        state =
+            ctl_text(ctl, "copying at %s/s", text_size((uint64_t)(per_ms * 1000), b));
+    }
+    ctl_table_row(t, (const char *[]){
+                         ctl_text(ctl, "r%u", m->group),
+                         m->group == 0 ? "replica of meta"
+                                       : ctl_text(ctl, "replica of group %u", m->group),
+                         nodes_text(ctl, m->from, m->from_count),
+                         nodes_text(ctl, m->to, m->to_count), done, left,
+                         look_is_stuck(m) ? look_stuck_text(ctl, m) : state});
+}
+
+static void moves_json(const struct kv_result *r)
+{
+    json_t *out = json_object();
+    json_t *list = json_array();
+
+    for (size_t i = 0; i < r->moves_count; i++) {
+        const struct kv_move *m = &r->moves[i];
+        json_t *one = json_object();
+
+        ctl_json_set(one, "group", json_integer(m->group));
+        ctl_json_set(one, "from", ctl_json_ids(m->from, m->from_count));
+        ctl_json_set(one, "to", ctl_json_ids(m->to, m->to_count));
+        ctl_json_set(one, "bytes", json_integer((json_int_t)m->bytes));
+        ctl_json_set(one, "copied", json_integer((json_int_t)m->copied));
+        ctl_json_set(one, "age_ms", json_integer(m->age_ms));
+        ctl_json_set(one, "still_ms", json_integer(m->still_ms));
+        ctl_json_bytes(one, "state", m->state);
+        ctl_json_bytes(one, "why", m->why);
+        (void)json_array_append_new(list, one);
+    }
+    ctl_json_set(out, "moves", list);
+    ctl_json_print(out);
+}
+
+static int moves_show(struct ctl *ctl)
+{
+    static const char *const heads[] = {"JOB",  "WHAT", "FROM", "TO",
+                                        "DONE", "LEFT", "STATE"};
+    const struct kv_result *r;
+    struct ctl_table t;
+    int status = ctl_call(ctl, kv_moves(), &r);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    ctl_table_begin(&t, ctl, (uint32_t)r->moves_count, heads, KV_ARRAY_COUNT(heads));
+    for (size_t i = 0; i < r->moves_count; i++) {
+        row_add(&t, &r->moves[i]);
+        status = look_is_stuck(&r->moves[i]) ? CTL_NO : status;
+    }
+    if (ctl->format == CTL_JSON) {
+        moves_json(r);
+    } else if (r->moves_count == 0) {
+        printf("nothing moves\n");
+    } else {
+        ctl_table_print(&t);
+    }
+    kv_result_free(r);
+    return status;
+}
+
+int ctl_moves(struct ctl *ctl)
+{
+    if (ctl->words_count == 2 && strcmp(ctl->words[0], "cancel") == 0) {
+        return ctl_move_cancel(ctl);
+    }
+    if (ctl->words_count > 0 || ctl_has(ctl, CTL_OPT_DRY_RUN)) {
+        return ctl_fail(
+            CTL_USAGE,
+            "usage: kvctl moves [--wait 10m]   or: kvctl moves cancel JOB [--dry-run]");
+    }
+    return ctl_has(ctl, CTL_OPT_WAIT) ? ctl_moves_wait(ctl) : moves_show(ctl);
+}

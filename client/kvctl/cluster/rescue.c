@@ -1,0 +1,393 @@
+/* client/kvctl/cluster/rescue.c - `rescue plan`: reports in, a plan for `kvd --rescue` out. */
+#include "client/kvctl/cluster/rescue.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <time.h>
+
+#include "client/kvctl/core/ctl.h"
+#include "common/base/hash.h"
+#include "common/util/buf.h"
+#include "rpc/limits.h"
+#include "common/util/text.h"
+#include "common/util/parse.h"
+
+enum {
+    REPORT_FILE_BYTES_MAX = 64 * 1024 * 1024,
+    PLAN_BYTES_MAX = 8 * 1024 * 1024,
+    LINE_BYTES_MAX = 512,
+};
+
+/* ---- reading reports ---- */
+
+static bool id_read(const json_t *text, uint64_t *out)
+{
+    return json_is_string(text) &&
+           text_parse_hex64(kv_bytes_str(json_string_value(text)), out);
+}
+
+static bool number_read(const json_t *number, uint64_t most, uint64_t *out)
+{
+    *out = json_is_integer(number) ? (uint64_t)json_integer_value(number) : UINT64_MAX;
+    return *out <= most;
+}
+
+static bool node_read(const json_t *id, const json_t *incarnation,
+                      struct rescue_node *out)
+{
+    uint64_t number = 0;
+    bool ok =
+        number_read(id, UINT32_MAX, &number) && id_read(incarnation, &out->incarnation);
+
+    out->id = (uint32_t)number;
+    return ok;
+}
+
+static bool voters_read(const json_t *ids, struct rescue_voters *out)
+{
+    bool ok = json_is_array(ids) && json_array_size(ids) <= RESCUE_VOTERS_MAX;
+
+    for (size_t i = 0; ok && i < json_array_size(ids); i++) {
+        uint64_t id = 0;
+
+        ok = number_read(json_array_get(ids, i), UINT32_MAX, &id);
+        out->ids[out->count++] = (uint32_t)id;
+    }
+    return ok;
+}
+
+static bool log_read(const json_t *o, struct rescue_log *out)
+{
+    const json_t *end = json_object_get(o, "end");
+    uint64_t group = 0, w = 0, w_old = 0;
+    bool ok = number_read(json_object_get(o, "group"), KV_GROUPS_MAX, &group) &&
+              number_read(json_object_get(o, "w"), RESCUE_VOTERS_MAX, &w) &&
+              number_read(json_object_get(o, "w_old"), RESCUE_VOTERS_MAX, &w_old) &&
+              number_read(json_object_get(o, "term"), INT64_MAX, &out->term) &&
+              number_read(json_array_get(end, 0), INT64_MAX, &out->end_index) &&
+              number_read(json_array_get(end, 1), INT64_MAX, &out->end_term) &&
+              id_read(json_array_get(end, 2), &out->hash) &&
+              number_read(json_object_get(o, "time_ms"), INT64_MAX, &out->time_ms) &&
+              voters_read(json_object_get(o, "voters"), &out->voters) &&
+              voters_read(json_object_get(o, "voters_old"), &out->voters_old);
+
+    out->is_damaged = json_is_true(json_object_get(o, "damaged"));
+    out->is_dropped = json_is_true(json_object_get(o, "dropped"));
+    out->group = (uint32_t)group;
+    out->w = (uint32_t)w;
+    out->w_old = (uint32_t)w_old;
+    return ok;
+}
+
+/* The replicas of one group, behind those of the groups before it. */
+static bool group_read(const json_t *o, struct rescue_replica *out, uint32_t *io_count)
+{
+    const json_t *replicas = json_object_get(o, "replicas");
+    uint64_t group = 0;
+    bool ok = number_read(json_object_get(o, "id"), KV_GROUPS_MAX, &group) &&
+              json_array_size(replicas) <= KV_NODES_MAX; /* `meta` names all nodes. */
+
+    for (size_t i = 0; ok && i < json_array_size(replicas); i++) {
+        const json_t *pair = json_array_get(replicas, i);
+        uint64_t replica = 0, node = 0;
+
+        ok = number_read(json_array_get(pair, 0), UINT32_MAX, &replica) &&
+             number_read(json_array_get(pair, 1), UINT32_MAX, &node);
+        out[(*io_count)++] =
+            (struct rescue_replica){(uint32_t)group, (uint32_t)replica, (uint32_t)node};
+    }
+    return ok;
+}
+
+/* What the lists of a report hold. */
+static bool lists_read(struct ctl *ctl, const json_t *o, struct rescue_report *out)
+{
+    const json_t *nodes = json_object_get(o, "nodes");
+    const json_t *groups = json_object_get(o, "groups");
+    const json_t *logs = json_object_get(o, "logs");
+    struct rescue_node *n =
+        arena_zalloc(&ctl->arena, (json_array_size(nodes) + 1) * sizeof *n);
+    struct rescue_replica *r = arena_zalloc(
+        &ctl->arena, (json_array_size(groups) * KV_NODES_MAX + 1) * sizeof *r);
+    struct rescue_log *l =
+        arena_zalloc(&ctl->arena, (json_array_size(logs) + 1) * sizeof *l);
+    bool ok = n != NULL && r != NULL && l != NULL;
+
+    for (size_t i = 0; ok && i < json_array_size(nodes); i++) {
+        const json_t *pair = json_array_get(nodes, i);
+
+        ok = node_read(json_array_get(pair, 0), json_array_get(pair, 1),
+                       &n[out->nodes_count++]);
+    }
+    for (size_t i = 0; ok && i < json_array_size(groups); i++) {
+        ok = group_read(json_array_get(groups, i), r, &out->replicas_count);
+    }
+    for (size_t i = 0; ok && i < json_array_size(logs); i++) {
+        ok = log_read(json_array_get(logs, i), &l[out->logs_count++]);
+    }
+    out->nodes = n;
+    out->replicas = r;
+    out->logs = l;
+    return ok && out->nodes_count > 0 && out->replicas_count > 0;
+}
+
+/* Reads a JSON file in any encoding that typed_decode() accepts. Returns NULL and sets
+ * error->text on failure. */
+static json_t *report_load(const char *name, json_error_t *error)
+{
+    FILE *file = fopen(name, "rb");
+    struct buf bytes, text;
+    uint8_t block[4096];
+    json_t *o = NULL;
+    size_t len;
+
+    if (file == NULL) {
+        (void)snprintf(error->text, sizeof error->text, "%s", strerror(errno));
+        return NULL;
+    }
+    buf_init(&bytes, REPORT_FILE_BYTES_MAX);
+    buf_init(&text, REPORT_FILE_BYTES_MAX);
+    while (bytes.error == 0 && (len = fread(block, 1, sizeof block, file)) > 0) {
+        buf_append(&bytes, block, len);
+    }
+    (void)fclose(file);
+    if (bytes.error == 0 && typed_decode(buf_bytes(&bytes), &text) && text.error == 0 &&
+        text.len > 0) {
+        o = json_loadb((const char *)text.data, text.len, JSON_REJECT_DUPLICATES,
+                       error);
+    } else {
+        (void)snprintf(error->text, sizeof error->text,
+                       "is no report; make one with: kvd --data-dir DIR --report");
+    }
+    buf_close(&bytes);
+    buf_close(&text);
+    return o;
+}
+
+/* CTL_OK, or a status after a message. */
+static int report_read(struct ctl *ctl, const char *name, struct rescue_report *out)
+{
+    json_error_t error;
+    json_t *o = report_load(name, &error);
+    const char *kind = json_string_value(json_object_get(o, "kvd"));
+    const char *map = json_string_value(json_object_get(o, "map"));
+    uint64_t version = 0;
+    bool ok;
+
+    *out = (struct rescue_report){.name = name};
+    if (o == NULL) {
+        return ctl_fail(CTL_USAGE, "%s: %s", name, error.text);
+    }
+    ok = kind != NULL && strcmp(kind, "report") == 0 && map != NULL &&
+         number_read(json_object_get(o, "v"), 1, &version) && version == 1 &&
+         id_read(json_object_get(o, "cluster"), &out->cluster) &&
+         node_read(json_object_get(o, "node"), json_object_get(o, "incarnation"),
+                   &out->self) &&
+         number_read(json_object_get(o, "epoch"), INT64_MAX, &out->epoch) &&
+         lists_read(ctl, o, out);
+    out->map = ok ? ctl_text(ctl, "%s", map) : "";
+    json_decref(o);
+    return ok ? CTL_OK
+              : ctl_fail(CTL_USAGE,
+                         "%s is no report of a node; make one there: kvd --data-dir "
+                         "DIR --report > %s",
+                         name, name);
+}
+
+/* "2,3" */
+static int lost_read(struct ctl *ctl, uint32_t *out, uint32_t *out_count)
+{
+    const char *rest = ctl_has(ctl, CTL_OPT_LOST) ? ctl->values[CTL_OPT_LOST] : "";
+
+    *out_count = 0;
+    while (rest[0] != '\0') {
+        size_t len = strcspn(rest, ",");
+        uint64_t node = 0;
+
+        if (*out_count == KV_NODES_MAX ||
+            !ctl_number_parse(ctl_text(ctl, "%.*s", (int)len, rest), UINT32_MAX,
+                              &node)) {
+            return ctl_fail(CTL_USAGE,
+                            "\"%s\" is no list of nodes; write it like: --lost 2,3",
+                            ctl->values[CTL_OPT_LOST]);
+        }
+        out[(*out_count)++] = (uint32_t)node;
+        rest += len + (rest[len] == ',');
+    }
+    return *out_count > 0 ? CTL_OK
+                          : ctl_fail(CTL_USAGE, "name the nodes whose disks are gone "
+                                                "for good: --lost 2,3");
+}
+
+/* ---- the plan ---- */
+
+KV_PRINTF(2, 3)
+static void say(struct buf *b, const char *format, ...)
+{
+    char text[LINE_BYTES_MAX];
+    va_list args;
+    int len;
+
+    va_start(args, format);
+    len = vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    KV_ASSERT(len >= 0 && (size_t)len < sizeof text);
+    buf_append(b, text, (size_t)len);
+}
+
+/* As server/cluster/rescue.h reads it. */
+static void plan_write(struct buf *b, const struct rescue_plan *p,
+                       const struct rescue_report *reports, uint32_t reports_count,
+                       const uint32_t *lost, uint32_t lost_count)
+{
+    say(b, "kvd-rescue 1\ncluster %016" PRIx64 "\nmap ", p->newest->cluster);
+    buf_append_bytes(b, kv_bytes_str(p->newest->map));
+    say(b, "\n");
+    for (uint32_t i = 0; i < lost_count; i++) {
+        say(b, "lost %u\n", lost[i]);
+    }
+    for (uint32_t i = 0; i < reports_count; i++) {
+        say(b, "left %u %016" PRIx64 "\n", reports[i].self.id,
+            reports[i].self.incarnation);
+    }
+    for (uint32_t i = 0; i < p->groups_count; i++) {
+        const struct rescue_group *g = &p->groups[i];
+
+        if (g->way == RESCUE_BEGIN) {
+            say(b, "new %u %u\n", g->id, g->node);
+        } else if (g->way == RESCUE_GO_ON) {
+            say(b, "log %u %u %" PRIu64 " %" PRIu64 " %016" PRIx64 " %" PRIu64, g->id,
+                g->node, g->log->end_index, g->log->end_term, g->log->hash, g->term);
+            for (uint32_t v = 0; v < g->voters.count; v++) {
+                say(b, " %u", g->voters.ids[v]);
+            }
+            say(b, "\n");
+        }
+    }
+    say(b, "check %016" PRIx64 "\n", kv_hash64(b->data, b->len));
+}
+
+/* ---- what people are told ---- */
+
+/* Names the groups that are as `like`. Returns how many, and when the newest entry of
+ * them was written. */
+static uint32_t groups_list(const struct rescue_plan *p,
+                            const struct rescue_group *like, uint64_t *out_ms)
+{
+    uint32_t count = 0;
+
+    *out_ms = 0;
+    for (uint32_t i = 0; i < p->groups_count; i++) {
+        const struct rescue_group *g = &p->groups[i];
+
+        if (g->way != like->way || g->is_whole != like->is_whole ||
+            (!g->is_whole && g->node != like->node) ||
+            (i + 1 < p->groups_count && g[1].id == g->id)) { /* Not its best log. */
+            continue;
+        }
+        fprintf(stderr, count == 0 ? "groups " : " ");
+        fprintf(stderr, g->id == 0 ? "meta" : "%u", g->id);
+        *out_ms = g->log != NULL ? KV_MAX(*out_ms, g->log->time_ms) : 0;
+        count++;
+    }
+    return count;
+}
+
+static void groups_tell(const struct rescue_plan *p, uint32_t node)
+{
+    struct rescue_group like = {.way = RESCUE_GO_ON, .node = node};
+    char date[32] = "";
+    uint64_t time_ms;
+
+    if (groups_list(p, &like, &time_ms) > 0) {
+        time_t s = (time_t)(time_ms / 1000);
+        struct tm tm;
+
+        if (gmtime_r(&s, &tm) != NULL) {
+            (void)strftime(date, sizeof date, "%Y-%m-%d %H:%M:%S", &tm);
+        }
+        fprintf(stderr,
+                ": go on with what node %u has, up to %s UTC. Acknowledged writes that "
+                "only lost nodes had are gone\n",
+                node, date);
+    }
+    like.way = RESCUE_BEGIN;
+    if (groups_list(p, &like, &time_ms) > 0) {
+        fprintf(stderr, ": all their keys are gone; they begin empty, at node %u\n",
+                node);
+    }
+}
+
+static void plan_tell(const struct rescue_plan *p, const struct rescue_report *reports,
+                      uint32_t count)
+{
+    static const struct rescue_group whole[] = {
+        {.way = RESCUE_GO_ON, .is_whole = true},
+        {.way = RESCUE_LEAVE, .is_whole = true},
+    };
+    uint64_t time_ms;
+
+    for (uint32_t i = 0; i < count; i++) {
+        groups_tell(p, reports[i].self.id);
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(whole); i++) {
+        if (groups_list(p, &whole[i], &time_ms) > 0) {
+            fprintf(stderr, ": nothing that was acknowledged is missing\n");
+        }
+    }
+    fprintf(stderr, "next, for node%s", count > 1 ? "s" : "");
+    for (uint32_t i = 0; i < count; i++) {
+        fprintf(stderr, " %u", reports[i].self.id);
+    }
+    fprintf(stderr,
+            ": kvd --data-dir DIR --rescue PLAN; then start %s. The lost machines stay "
+            "off\n",
+            count > 1 ? "them all" : "it");
+}
+
+int ctl_rescue(struct ctl *ctl)
+{
+    uint32_t count = (uint32_t)ctl->words_count - 1;
+    struct rescue_report *reports = arena_zalloc(&ctl->arena, count * sizeof *reports);
+    struct rescue_plan plan = {0};
+    uint32_t rows = 0;
+    uint32_t lost[KV_NODES_MAX];
+    uint32_t lost_count = 0;
+    char why[RESCUE_WHY_BYTES];
+    struct buf b;
+    int status;
+
+    if (strcmp(ctl->words[0], "plan") != 0) {
+        return ctl_fail(CTL_USAGE,
+                        "rescue has no command \"%s\"; it has: kvctl rescue "
+                        "plan --lost NODES REPORT...",
+                        ctl->words[0]);
+    }
+    status = reports == NULL ? ctl_fail(CTL_DATA, "out of memory")
+                             : lost_read(ctl, lost, &lost_count);
+    for (uint32_t i = 0; status == CTL_OK && i < count; i++) {
+        status = report_read(ctl, ctl->words[i + 1], &reports[i]);
+        rows = KV_MAX(rows, reports[i].replicas_count);
+    }
+    if (status != CTL_OK) {
+        return status;
+    }
+    plan.groups = arena_zalloc(&ctl->arena, rows * sizeof *plan.groups);
+    if (plan.groups == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    if (!rescue_decide(reports, count, lost, lost_count, &plan, why)) {
+        fprintf(stderr, "refused: %s\n", why);
+        return CTL_REFUSED;
+    }
+    buf_init(&b, PLAN_BYTES_MAX);
+    plan_write(&b, &plan, reports, count, lost, lost_count);
+    if (b.error == 0) {
+        (void)fwrite(b.data, 1, b.len, stdout);
+        plan_tell(&plan, reports, count);
+    }
+    status = b.error == 0 ? CTL_OK : ctl_fail(CTL_DATA, "out of memory");
+    buf_close(&b);
+    return status;
+}

@@ -1,0 +1,385 @@
+/* client/kvctl/cluster/rescue_decide.c - which log goes on, and who is left to vote. */
+#include "client/kvctl/cluster/rescue.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "rpc/limits.h"
+
+/* What is asked all the time. */
+struct decision {
+    const struct rescue_report *reports;
+    uint32_t count;
+    const struct rescue_report *newest;
+    const uint32_t *lost;
+    uint32_t lost_count;
+};
+
+KV_PRINTF(2, 3)
+static bool refuse(char *why, const char *format, ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(why, RESCUE_WHY_BYTES, format, args);
+    va_end(args);
+    return false;
+}
+
+static const struct rescue_node *node_find(const struct rescue_report *r, uint32_t node)
+{
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        if (r->nodes[i].id == node) {
+            return &r->nodes[i];
+        }
+    }
+    return NULL;
+}
+
+static const struct rescue_report *report_of(const struct decision *d, uint32_t node)
+{
+    for (uint32_t i = 0; i < d->count; i++) {
+        if (d->reports[i].self.id == node) {
+            return &d->reports[i];
+        }
+    }
+    return NULL;
+}
+
+static bool is_lost(const struct decision *d, uint32_t node)
+{
+    bool lost = false;
+
+    for (uint32_t i = 0; i < d->lost_count; i++) {
+        lost = lost || d->lost[i] == node;
+    }
+    return lost;
+}
+
+/* ---- do the reports fit together? ---- */
+
+static bool reports_fit(struct decision *d, char *why)
+{
+    d->newest = &d->reports[0];
+    for (uint32_t i = 0; i < d->count; i++) {
+        const struct rescue_report *r = &d->reports[i];
+        const struct rescue_report *other = report_of(d, r->self.id);
+
+        if (r->cluster != d->reports[0].cluster) {
+            return refuse(why, "%s and %s are of two clusters", d->reports[0].name,
+                          r->name);
+        }
+        if (other != r) {
+            return refuse(why, "%s and %s are both of node %u: leave one out",
+                          other->name, r->name, r->self.id);
+        }
+        d->newest = r->epoch > d->newest->epoch ? r : d->newest;
+    }
+    for (uint32_t i = 0; i < d->count; i++) {
+        const struct rescue_report *r = &d->reports[i];
+        const struct rescue_node *now = node_find(d->newest, r->self.id);
+
+        if (now == NULL || now->incarnation != r->self.incarnation) {
+            return refuse(why,
+                          "%s: the cluster goes on without this folder of node %u, "
+                          "which was replaced. Leave the report out",
+                          r->name, r->self.id);
+        }
+    }
+    return true;
+}
+
+static bool nodes_fit(const struct decision *d, char *why)
+{
+    for (uint32_t i = 0; i < d->lost_count; i++) {
+        const struct rescue_report *r = report_of(d, d->lost[i]);
+
+        if (node_find(d->newest, d->lost[i]) == NULL) {
+            return refuse(why, "there is no node %u to be lost", d->lost[i]);
+        }
+        if (r != NULL) {
+            return refuse(why, "node %u is not lost: %s is its report", d->lost[i],
+                          r->name);
+        }
+    }
+    for (uint32_t i = 0; i < d->newest->nodes_count; i++) {
+        uint32_t node = d->newest->nodes[i].id;
+
+        if (!is_lost(d, node) && report_of(d, node) == NULL) {
+            return refuse(why,
+                          "node %u has no report. Stop it, and there: kvd --data-dir "
+                          "DIR --report > n%u.json; or name it in --lost, if its disk "
+                          "is gone for good",
+                          node, node);
+        }
+    }
+    return true;
+}
+
+/* ---- groups ---- */
+
+static uint32_t replica_on(const struct rescue_report *map, uint32_t group,
+                           uint32_t node)
+{
+    for (uint32_t i = 0; i < map->replicas_count; i++) {
+        const struct rescue_replica *r = &map->replicas[i];
+
+        if (r->group == group && r->node == node) {
+            return r->replica;
+        }
+    }
+    return 0;
+}
+
+static const struct rescue_log *log_of(const struct rescue_report *r, uint32_t group)
+{
+    for (uint32_t i = 0; i < r->logs_count; i++) {
+        if (r->logs[i].group == group) {
+            return &r->logs[i];
+        }
+    }
+    return NULL;
+}
+
+/* The node's log, if it is of the disk that the newest map has there: a node's replicas
+ * have one number, which is that of `meta`. The map says where replicas shall be, not
+ * where they are, so a log counts wherever it is. */
+static const struct rescue_log *log_that_counts(const struct decision *d,
+                                                const struct rescue_report *r,
+                                                uint32_t group, uint32_t *out_replica)
+{
+    const struct rescue_log *log = log_of(r, group);
+
+    *out_replica = replica_on(d->newest, 0, r->self.id);
+    return *out_replica != 0 && *out_replica == replica_on(r, 0, r->self.id) &&
+                   log != NULL && !log->is_dropped
+               ? log
+               : NULL;
+}
+
+static bool has(const struct rescue_voters *v, uint32_t id)
+{
+    bool found = false;
+
+    for (uint32_t i = 0; i < v->count; i++) {
+        found = found || v->ids[i] == id;
+    }
+    return found;
+}
+
+/* Ascending, each once. */
+static void voter_add(struct rescue_voters *v, uint32_t id)
+{
+    uint32_t at = v->count;
+
+    if (has(v, id) || v->count == RESCUE_VOTERS_MAX) {
+        return;
+    }
+    for (; at > 0 && v->ids[at - 1] > id; at--) {
+        v->ids[at] = v->ids[at - 1];
+    }
+    v->ids[at] = id;
+    v->count++;
+}
+
+static uint32_t count_left(const struct rescue_voters *all,
+                           const struct rescue_voters *left)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < all->count; i++) {
+        count += has(left, all->ids[i]);
+    }
+    return count;
+}
+
+/* Can those that are left write, as far as these voters count? */
+static bool can_write(const struct rescue_voters *all, uint32_t w,
+                      const struct rescue_voters *left)
+{
+    uint32_t count = count_left(all, left);
+
+    return all->count == 0 || (count > all->count / 2 && count >= w);
+}
+
+/* Is one of those that are left in each majority of these voters? */
+static bool meets_all(const struct rescue_voters *all, const struct rescue_voters *left)
+{
+    return all->count - count_left(all, left) <= all->count / 2;
+}
+
+static bool ends_before(const struct rescue_log *a, const struct rescue_log *b)
+{
+    return a->end_term != b->end_term ? a->end_term < b->end_term
+                                      : a->end_index < b->end_index;
+}
+
+/* A replica that was given away keeps its log, and takes none that contradicts it. The
+ * node with the furthest such log; 0: there is none. */
+static uint32_t node_that_dropped(const struct decision *d, uint32_t group)
+{
+    const struct rescue_log *furthest = NULL;
+    uint32_t node = 0;
+
+    for (uint32_t i = 0; i < d->count; i++) {
+        const struct rescue_log *log = log_of(&d->reports[i], group);
+
+        if (log != NULL && log->is_dropped &&
+            (furthest == NULL || ends_before(furthest, log))) {
+            furthest = log;
+            node = d->reports[i].self.id;
+        }
+    }
+    return node;
+}
+
+/* Nothing is left of the group: where it begins anew. Behind a log that was given away,
+ * else at a node that shall have a replica of it, else at the one with the fewest logs;
+ * never at one with an old log. */
+static uint32_t node_for_new(const struct decision *d, uint32_t group)
+{
+    const struct rescue_report *best = NULL;
+    uint32_t dropped = node_that_dropped(d, group);
+
+    if (dropped != 0) {
+        return dropped;
+    }
+    for (uint32_t i = 0; i < d->count; i++) {
+        const struct rescue_report *r = &d->reports[i];
+
+        if (log_of(r, group) != NULL) {
+            continue;
+        }
+        if (replica_on(d->newest, group, r->self.id) != 0) {
+            return r->self.id;
+        }
+        best = best == NULL || r->logs_count < best->logs_count ? r : best;
+    }
+    return best == NULL ? 0 : best->self.id;
+}
+
+/* A log that counts, and whose it is. */
+struct candidate {
+    const struct rescue_log *log;
+    uint32_t node, replica;
+};
+
+/* The order of logs; equal ones have that of their nodes. */
+static bool is_behind(const struct candidate *a, const struct candidate *b)
+{
+    if (a->log->is_damaged != b->log->is_damaged) {
+        return a->log->is_damaged;
+    }
+    if (a->log->end_term != b->log->end_term) {
+        return a->log->end_term < b->log->end_term;
+    }
+    return a->log->end_index != b->log->end_index
+               ? a->log->end_index < b->log->end_index
+               : a->node > b->node;
+}
+
+/* Logs that count, the furthest one last. */
+static uint32_t candidates_find(const struct decision *d, uint32_t group,
+                                struct candidate *out)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < d->count && count < KV_NODES_MAX; i++) {
+        const struct rescue_report *r = &d->reports[i];
+        struct candidate c = {.node = r->self.id};
+        uint32_t at = count;
+
+        c.log = log_that_counts(d, r, group, &c.replica);
+        if (c.log == NULL) {
+            continue;
+        }
+        for (; at > 0 && is_behind(&c, &out[at - 1]); at--) {
+            out[at] = out[at - 1];
+        }
+        out[at] = c;
+        count++;
+    }
+    return count;
+}
+
+/* Decides on a group; adds a row, or one for each log that goes on. */
+static void group_decide(const struct decision *d, uint32_t id, struct rescue_plan *io)
+{
+    struct rescue_group g = {.id = id, .way = RESCUE_BEGIN};
+    struct candidate all[KV_NODES_MAX];
+    uint32_t count = candidates_find(d, id, all);
+    const struct rescue_log *best = count == 0 ? NULL : all[count - 1].log;
+    uint32_t voters = 0; /* Of those that the best log knows. */
+    bool all_go_on;
+
+    if (best == NULL) {
+        g.node = node_for_new(d, id);
+        io->groups[io->groups_count++] = g;
+        return;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        g.term = all[i].log->term > g.term ? all[i].log->term : g.term;
+        if (i == count - 1 || has(&best->voters, all[i].replica) ||
+            has(&best->voters_old, all[i].replica)) {
+            voter_add(&g.voters, all[i].replica); /* Perhaps the best only learned. */
+        }
+    }
+    voters = count_left(&best->voters, &g.voters);
+    g.way = can_write(&best->voters, best->w, &g.voters) &&
+                    can_write(&best->voters_old, best->w_old, &g.voters)
+                ? RESCUE_LEAVE
+                : RESCUE_GO_ON;
+    if (g.way == RESCUE_GO_ON && best->is_damaged) { /* Nothing can go on. */
+        io->groups[io->groups_count++] = (struct rescue_group){id, .way = RESCUE_BEGIN};
+        return;
+    }
+    g.is_whole =
+        meets_all(&best->voters, &g.voters) && meets_all(&best->voters_old, &g.voters);
+    /* More than a majority could elect a leader without the best log. */
+    all_go_on = g.way == RESCUE_GO_ON && voters > best->voters.count / 2 + 1;
+    for (uint32_t i = all_go_on ? 0 : count - 1; i < count; i++) {
+        g.node = all[i].node;
+        g.log = all[i].log;
+        g.term++;
+        if (!g.log->is_damaged || g.way == RESCUE_LEAVE) {
+            io->groups[io->groups_count++] = g;
+        }
+    }
+}
+
+bool rescue_decide(const struct rescue_report *reports, uint32_t count,
+                   const uint32_t *lost, uint32_t lost_count, struct rescue_plan *io,
+                   char *why)
+{
+    struct decision d = {reports, count, NULL, lost, lost_count};
+    uint32_t rescued = 0;
+
+    if (!reports_fit(&d, why) || !nodes_fit(&d, why)) {
+        return false;
+    }
+    io->newest = d.newest;
+    io->groups_count = 0;
+    for (uint32_t i = 0; i < d.newest->replicas_count; i++) {
+        uint32_t id = d.newest->replicas[i].group;
+        const struct rescue_group *g = &io->groups[io->groups_count];
+
+        if (i > 0 && id == d.newest->replicas[i - 1].group) {
+            continue;
+        }
+        group_decide(&d, id, io);
+        if (g->way == RESCUE_BEGIN && (id == 0 || g->node == 0)) {
+            return refuse(
+                why,
+                "no node that is left has a whole copy of group %u. Save what "
+                "there is: kvctl export --level stale, and import it into a "
+                "new cluster",
+                id);
+        }
+        rescued += g->way != RESCUE_LEAVE;
+    }
+    return rescued > 0 ||
+           refuse(why, "each group can write, so nothing is to be rescued. Start "
+                       "the nodes that are left, then an empty one in place of each "
+                       "lost one, and: kvctl node replace NODE");
+}

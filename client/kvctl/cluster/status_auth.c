@@ -1,0 +1,171 @@
+/* client/kvctl/cluster/status_auth.c - what `status` says of the context, doors and certificates. */
+#include <stdio.h>
+
+#include "client/kvctl/core/context.h"
+#include "client/kvctl/core/cluster_view.h"
+#include "common/tls/make.h"
+
+enum {
+    WARNING_DAYS = 60, /* For older nodes, which report no period. */
+};
+
+/* The context's certificate, with the earliest expiry of its intermediate CAs; all
+ * zeroes if it has none. */
+static struct tls_name own_certificate(const struct ctl *ctl)
+{
+    struct tls_name name = {0};
+    char why[TLS_WHY_BYTES];
+    struct tls_context *c;
+
+    if (ctl->tls_dir != NULL &&
+        tls_context_new(&(struct tls_source){.dir = ctl->tls_dir}, &c, why) == 0) {
+        name = tls_context_facts(c)->own;
+        tls_context_free(c);
+    }
+    return name;
+}
+
+void door_head_print(struct ctl *ctl)
+{
+    const char *user = ctl_escape(ctl, kv_str(kv_user(ctl->client)));
+    uint64_t until_ms = own_certificate(ctl).until_ms;
+
+    if (ctl->context != NULL) {
+        printf("context %s%s", ctl_escape(ctl, kv_str(ctl->context)),
+               user[0] != '\0' ? ", " : "\n\n");
+    }
+    if (user[0] != '\0') {
+        printf("as %s%s%s\n\n", user, until_ms != 0 ? " until " : "",
+               until_ms != 0 ? ctl_date(ctl, until_ms) : "");
+    }
+}
+
+/* "" if the expiry is more than warn_ms away. verb NULL: kvctl cannot renew it. */
+static const char *end_line(struct ctl *ctl, const char *what, uint64_t until_ms,
+                            uint64_t warn_ms, const char *verb)
+{
+    uint64_t now_ms = ctl_clock_ms();
+    struct tls_name own;
+
+    warn_ms = warn_ms != 0 ? warn_ms : WARNING_DAYS * TLS_DAY_MS;
+    if (until_ms == 0 || until_ms > now_ms + warn_ms) {
+        return "";
+    }
+    own = own_certificate(ctl);
+    return ctl_text(ctl, "%s %s %s: %s\n", what,
+                    until_ms < now_ms ? "has ended," : "ends", ctl_date(ctl, until_ms),
+                    verb == NULL
+                        ? "put its renewal into tls.crt"
+                        : ctl_text(ctl, "kvctl cert %s %s", verb,
+                                   own.cluster[0] != '\0' ? own.cluster : "DIR"));
+}
+
+static const char *node_lines(struct ctl *ctl, const struct node_view *v)
+{
+    uint32_t id = v->node->id;
+    bool is_ca = v->door.is_intermediate_first;
+    const char *what = ctl_text(ctl, "%s certificate of node %u",
+                                is_ca ? "an intermediate CA" : "the", id);
+    const char *open = "";
+
+    if (v->door.state != KV_DOOR_LOCKED) {
+        open = ctl_text(ctl, "door open at node %u%s%s\n", id,
+                        v->door.state == KV_DOOR_OPEN  ? ": it runs without --tls"
+                        : v->door.strangers[0] != '\0' ? "; without a login come: "
+                                                       : "; all that come log in",
+                        v->door.strangers);
+    }
+    return ctl_text(
+        ctl, "%s%s", open,
+        end_line(ctl, what, v->door.until_ms, v->door.warn_ms, is_ca ? NULL : "renew"));
+}
+
+/* It answers, and most of the others do not hear it. */
+static const char *outcast_line(struct ctl *ctl, const struct status *s, uint32_t id)
+{
+    size_t deaf = 0;
+
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        for (size_t k = 0; k < s->views[i].silent_count; k++) {
+            deaf += s->views[i].silent[k] == id;
+        }
+    }
+    return 2 * deaf < s->map->nodes_count
+               ? ""
+               : ctl_text(ctl,
+                          "the others do not hear node %u: its certificate may be cut "
+                          "or of another authority; see their logs\n",
+                          id);
+}
+
+void door_lines_print(struct ctl *ctl, const struct status *s)
+{
+    uint64_t authority_ms = UINT64_MAX, warn_ms = 0;
+    const char *lines = "";
+    bool has_tls = false;
+
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        const struct node_view *v = &s->views[i];
+
+        if (!v->has_door) {
+            continue;
+        }
+        has_tls = has_tls || v->door.state != KV_DOOR_OPEN;
+        lines = ctl_text(ctl, "%s%s%s", lines, node_lines(ctl, v),
+                         outcast_line(ctl, s, v->node->id));
+        for (size_t k = 0; k < v->door.authorities_count; k++) {
+            if (v->door.authorities[k].signs_node &&
+                v->door.authorities[k].until_ms < authority_ms) {
+                authority_ms = v->door.authorities[k].until_ms;
+                warn_ms = v->door.authority_warn_ms;
+            }
+        }
+    }
+    lines = ctl_text(ctl, "%s%s", lines,
+                     end_line(ctl, "the authority", authority_ms, warn_ms, "rotate"));
+    if (has_tls && lines[0] != '\0') {
+        printf("\n%s", lines);
+    }
+}
+
+void door_json_add(struct ctl *ctl, json_t *out)
+{
+    if (ctl->context != NULL) {
+        ctl_json_bytes(out, "context", kv_str(ctl->context));
+    }
+    if (kv_user(ctl->client)[0] != '\0') {
+        ctl_json_bytes(out, "user", kv_str(kv_user(ctl->client)));
+    }
+}
+
+void door_json_node_add(const struct node_view *v, json_t *out)
+{
+    json_t *authorities;
+
+    if (!v->has_door) {
+        return;
+    }
+    ctl_json_set(out, "door",
+                 json_string(v->door.state == KV_DOOR_OPEN     ? "open"
+                             : v->door.state == KV_DOOR_MOVING ? "moving"
+                                                               : "locked"));
+    if (v->door.state == KV_DOOR_OPEN) {
+        return;
+    }
+    authorities = json_array();
+    for (size_t i = 0; i < v->door.authorities_count; i++) {
+        const struct kv_authority *a = &v->door.authorities[i];
+        json_t *one = json_object();
+
+        ctl_json_set(one, "hash",
+                     json_string(ctl_hex(v->ctl, a->hash, sizeof a->hash)));
+        ctl_json_set(one, "until_ms", json_integer((json_int_t)a->until_ms));
+        ctl_json_set(one, "connections", json_integer(a->connections));
+        ctl_json_set(one, "signs_node", json_boolean(a->signs_node));
+        (void)json_array_append_new(authorities, one);
+    }
+    ctl_json_set(out, "strangers", json_string(v->door.strangers));
+    ctl_json_set(out, "certificate_until_ms",
+                 json_integer((json_int_t)v->door.until_ms));
+    ctl_json_set(out, "authorities", authorities);
+}

@@ -1,0 +1,357 @@
+/* client/kvctl/cluster/top.c - `kvctl top`: a report each second, from whichever node answers.
+ *
+ * It keeps one connection, since a login costs more than a report. On a terminal it has
+ * a screen of its own, and goes on while nobody answers.
+ */
+#include "client/kvctl/cluster/top.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/ioctl.h>
+#include <termios.h>
+#include <unistd.h>
+#include <uv.h>
+
+#include "client/kvctl/cluster/check.h"
+#include "client/kvctl/core/terminal.h"
+#include "common/util/address.h"
+
+enum {
+    EVERY_MS = 1000,
+    ASK_MS = 2000,
+    KEYS_MS = 100, /* Between looks at the keyboard. */
+    PLACES_MAX = CTL_ENDPOINTS_MAX + KV_NODES_MAX,
+    OTHER_LINES = 9, /* Of the screen, besides those of nodes. */
+    ARENA_BLOCK_BYTES = 64 * 1024,
+};
+
+struct sample {
+    struct arena arena;
+    struct facts_report report;
+};
+
+struct top {
+    struct ctl *ctl;
+    struct ctl *frame;              /* For texts that last one picture. */
+    const char *places[PLACES_MAX]; /* URLs: the endpoints, then the map's nodes. */
+    struct kv_options options;
+    uint32_t places_count, place;
+    struct kv_client *client;       /* Of that place; NULL: none yet. */
+    const struct kv_result *result; /* Of the last question; NULL: none has come. */
+    bool is_asking;
+    bool met_other_cluster;   /* In the last round of questions. */
+    uint64_t epoch;           /* Of the map that `places` has the nodes of. */
+    struct sample samples[2]; /* The newest, and the one before it. */
+    bool has_screen, has_keys, quits;
+    struct termios keys; /* As they were. */
+};
+
+static uint64_t now_ms(void)
+{
+    return uv_hrtime() / 1000000;
+}
+
+/* ---- the terminal ---- */
+
+static void screen_open(struct top *t)
+{
+    struct termios raw;
+
+    t->has_screen = true;
+    (void)setvbuf(stdout, NULL, _IOFBF, 0); /* A picture comes in one piece. */
+    t->has_keys =
+        tcgetpgrp(STDIN_FILENO) == getpgrp() && tcgetattr(STDIN_FILENO, &t->keys) == 0;
+    if (t->has_keys) {
+        raw = t->keys;
+        raw.c_lflag &= ~(tcflag_t)(ICANON | ECHO);
+        raw.c_cc[VMIN] = raw.c_cc[VTIME] = 0;
+        raw.c_cc[VSUSP] = raw.c_cc[VQUIT] =
+            _POSIX_VDISABLE; /* They would leave it so. */
+        (void)tcsetattr(STDIN_FILENO, TCSANOW, &raw);
+    }
+    /* No wrapping, no cursor. Echo is off by now, so no key appears on the screen. */
+    terminal_control(STDOUT_FILENO, "\033[?1049h\033[?7l\033[?25l");
+}
+
+static void screen_close(struct top *t)
+{
+    if (t->has_keys) {
+        (void)tcsetattr(STDIN_FILENO, TCSANOW, &t->keys);
+    }
+    if (t->has_screen) {
+        terminal_control(STDOUT_FILENO, "\033[?25h\033[?7h\033[?1049l");
+    }
+    t->has_keys = t->has_screen = false;
+}
+
+static uint32_t screen_rows(void)
+{
+    struct winsize size;
+
+    if (ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) != 0 || size.ws_row == 0) {
+        return KV_NODES_MAX;
+    }
+    return size.ws_row > OTHER_LINES ? (uint32_t)size.ws_row - OTHER_LINES : 1;
+}
+
+/* One turn of the loop, which a signal or the key q may make the last. */
+static void turn(struct top *t, uint64_t ms)
+{
+    char key;
+
+    ctl_loop_turn(t->ctl, KV_MIN(ms, KEYS_MS));
+    t->ctl->ended_by = ctl_loop_signal(t->ctl);
+    t->quits = t->ctl->ended_by != 0;
+    while (t->has_keys && read(STDIN_FILENO, &key, 1) == 1) {
+        t->quits = t->quits || key == 'q' || key == 'Q';
+    }
+}
+
+/* ---- asking ---- */
+
+/* Adds a place unless it is there already. */
+static void place_add(struct top *t, const char *address)
+{
+    ctl_options(t->ctl, address, &t->options);
+    for (uint32_t i = 0; i < t->places_count; i++) {
+        if (strcmp(t->places[i], t->options.endpoints) == 0) {
+            return;
+        }
+    }
+    if (t->places_count < PLACES_MAX) {
+        t->places[t->places_count++] = t->options.endpoints;
+    }
+}
+
+static void places_take(struct top *t, const struct kv_cluster *map)
+{
+    struct kv_bytes list = kv_bytes_str(t->ctl->endpoints), item;
+
+    while (t->places_count < CTL_ENDPOINTS_MAX && address_next(&list, &item)) {
+        place_add(t, ctl_text(t->ctl, "%.*s", (int)item.len, (const char *)item.data));
+    }
+    for (size_t i = 0; i < map->nodes_count; i++) {
+        place_add(t, look_address(t->ctl, &map->nodes[i]));
+    }
+    t->epoch = map->epoch;
+}
+
+/* Adds nodes that have joined, so that top outlives the nodes that it began with. */
+static void places_update(struct top *t, const struct facts_report *r)
+{
+    for (uint32_t i = 0; r->epoch > t->epoch && i < r->nodes_count; i++) {
+        const struct kv_node node = {.host = r->nodes[i].host,
+                                     .client_port = (uint16_t)r->nodes[i].client_port};
+
+        place_add(t, look_address(t->ctl, &node));
+    }
+    t->epoch = KV_MAX(t->epoch, r->epoch);
+}
+
+static void place_leave(struct top *t)
+{
+    kv_free(t->client);
+    t->client = NULL;
+    t->place = (t->place + 1) % t->places_count;
+}
+
+static void on_facts(struct kv_client *client, const struct kv_result *r, void *ctx)
+{
+    struct top *t = ctx;
+
+    (void)client;
+    if (t->is_asking) {
+        t->is_asking = false;
+        t->result = kv_result_copy(r);
+        uv_stop(ctl_loop_uv(t->ctl));
+    }
+}
+
+static void ask(struct top *t)
+{
+    kv_result_free(t->result);
+    t->result = NULL;
+    if (t->client == NULL) {
+        struct kv_options options = t->options;
+
+        options.endpoints = t->places[t->place];
+        options.loop = ctl_loop_uv(t->ctl);
+        options.deadline_ms = ASK_MS;
+        options.connect_rounds = 1;
+        options.routing = KV_ROUTE_ENDPOINTS;
+        if (kv_new(&options, &t->client) != 0) {
+            t->client = NULL;
+            return;
+        }
+    }
+    t->is_asking = kv_start(t->client, kv_facts(), on_facts, t) == 0;
+    while (t->is_asking && !t->quits) {
+        turn(t, KEYS_MS);
+    }
+    t->is_asking = false;
+}
+
+/* One that hears only a minority has little to tell. */
+static bool is_cut_off(const struct facts_report *r)
+{
+    uint32_t answers = 0;
+
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        answers += r->nodes[i].answer != FACTS_NONE;
+    }
+    return 2 * answers <= r->nodes_count;
+}
+
+/* Tries each place once at most. False: no report has come. */
+static bool sample_take(struct top *t, uint64_t cluster)
+{
+    struct sample next;
+
+    arena_init(&next.arena, ARENA_BLOCK_BYTES, FACTS_ARENA_BYTES);
+    t->met_other_cluster = false;
+    for (uint32_t i = 0; i < t->places_count && !t->quits; i++) {
+        bool has_report;
+
+        ask(t);
+        has_report = t->result != NULL && t->result->error == 0 &&
+                     facts_decode(kv_bytes(t->result->value.data, t->result->value.len),
+                                  &next.arena, &next.report) == 0;
+        if (has_report && next.report.cluster != cluster && next.report.cluster != 0) {
+            t->met_other_cluster = true;
+        } else if (has_report && next.report.cluster == cluster) {
+            places_update(t, &next.report);
+            arena_close(&t->samples[1].arena);
+            t->samples[1] = t->samples[0];
+            t->samples[0] = next;
+            if (is_cut_off(&next.report)) {
+                place_leave(t);
+            }
+            return true;
+        }
+        arena_reset(&next.arena);
+        place_leave(t);
+        if (t->result != NULL && t->result->error == KV_ERR_DENIED) {
+            break;
+        }
+    }
+    arena_close(&next.arena);
+    return false;
+}
+
+static int sample_fail(struct top *t)
+{
+    if (t->met_other_cluster) {
+        return ctl_other_cluster_fail();
+    }
+    if (t->result != NULL && check_is_too_old(t->result)) {
+        return ctl_fail(CTL_REFUSED,
+                        "kvd at %s is too old to say what it does. Try: kvctl status",
+                        t->result->endpoint);
+    }
+    if (t->result != NULL && t->result->error != 0) {
+        return ctl_result_fail(t->ctl, t->result);
+    }
+    return ctl_fail(CTL_DATA,
+                    "no node gives a report that can be read. Try: kvctl status");
+}
+
+/* ---- showing ---- */
+
+static void screen_draw(struct top *t, bool is_fresh)
+{
+    const struct facts_report *r = &t->samples[0].report;
+    struct advice advice;
+
+    terminal_control(STDOUT_FILENO, "\033[H\033[J");
+    printf("cluster %016" PRIx64 ", asked node %" PRIu64 "      q quits\n\n",
+           r->cluster, r->asked);
+    if (!is_fresh) {
+        printf("!! no node answers; kvctl keeps asking\n");
+        return;
+    }
+    top_show(t->frame, r, &t->samples[1].report, screen_rows());
+    if (advice_give(r, &t->frame->arena, &advice) != 0) {
+        return;
+    }
+    printf("\n%s", advice.verdict);
+    if (advice.worst >= ADVICE_WARN) {
+        printf("\n!  %s   (all: kvctl check)", advice.findings[0].what);
+    }
+}
+
+/* count: pictures; 0: on a screen, until somebody ends it. */
+static int run(struct top *t, uint64_t cluster, uint64_t count)
+{
+    uint64_t due = now_ms() + EVERY_MS;
+    bool is_fresh = sample_take(t, cluster);
+
+    if (!is_fresh) {
+        return t->quits ? CTL_OK : sample_fail(t);
+    }
+    if (count == 0) {
+        screen_open(t);
+        screen_draw(t, true);
+    }
+    for (uint64_t shown = 0; (count == 0 || shown < count) && fflush(stdout) == 0;
+         shown++) {
+        due = KV_MAX(due, now_ms() + EVERY_MS / 2);
+        for (uint64_t now = now_ms(); now < due && !t->quits; now = now_ms()) {
+            turn(t, due - now);
+        }
+        due += EVERY_MS;
+        is_fresh = sample_take(t, cluster);
+        if (t->quits) {
+            break;
+        }
+        arena_reset(&t->frame->arena);
+        if (count == 0 && !is_fresh && t->met_other_cluster) {
+            screen_close(t);
+            return sample_fail(t);
+        }
+        if (count == 0) {
+            screen_draw(t, is_fresh);
+        } else if (is_fresh) {
+            (void)fputs(shown > 0 && t->ctl->format != CTL_JSON ? "\n" : "", stdout);
+            top_show(t->frame, &t->samples[0].report, &t->samples[1].report,
+                     KV_NODES_MAX);
+        } else {
+            return sample_fail(t);
+        }
+    }
+    return CTL_OK;
+}
+
+int ctl_top(struct ctl *ctl)
+{
+    struct ctl frame = {.format = ctl->format};
+    struct top t = {.ctl = ctl, .frame = &frame};
+    uint64_t count = isatty(STDOUT_FILENO) && ctl->format != CTL_JSON ? 0 : 1;
+    const struct kv_result *map;
+    uint64_t cluster;
+    int status;
+
+    if (ctl_has(ctl, CTL_OPT_COUNT) &&
+        (!ctl_number_parse(ctl->values[CTL_OPT_COUNT], INT64_MAX, &count) ||
+         count == 0)) {
+        return ctl_fail(CTL_USAGE,
+                        "--count is how many tables, from 1 on; write it like: "
+                        "kvctl top --count 10");
+    }
+    status = ctl_loop_open(ctl);
+    status = status != CTL_OK ? status : ctl_call(ctl, kv_map(), &map);
+    if (status != CTL_OK) {
+        return status;
+    }
+    cluster = map->cluster->id;
+    places_take(&t, map->cluster);
+    kv_result_free(map);
+    arena_init(&frame.arena, ARENA_BLOCK_BYTES, FACTS_ARENA_BYTES);
+    status = run(&t, cluster, count);
+    screen_close(&t);
+    kv_free(t.client);
+    kv_result_free(t.result);
+    arena_close(&t.samples[0].arena);
+    arena_close(&t.samples[1].arena);
+    arena_close(&frame.arena);
+    return status;
+}

@@ -1,0 +1,202 @@
+/* client/kvctl/cluster/top_show.c - rates and times out of two reports, as a table or JSON. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "client/kvctl/cluster/check.h"
+#include "client/kvctl/cluster/top.h"
+#include "common/util/text.h"
+
+enum {
+    /* Nodes are not asked in the same moment: a replica whose state is younger than
+     * this only seems to be behind. */
+    FRESH_MS = 1000,
+};
+
+static uint64_t less(uint64_t a, uint64_t b)
+{
+    return a - KV_MIN(a, b);
+}
+
+static uint64_t rate(uint64_t now, uint64_t before, uint64_t ms)
+{
+    return (uint64_t)KV_MIN((double)less(now, before) * 1000 / (double)ms + 0.5, 1e18);
+}
+
+static uint64_t free_of(const struct facts *f)
+{
+    uint64_t bytes = f->disk_bytes > 0 ? f->disk_free_bytes : UINT64_MAX;
+
+    if (f->log_quota_bytes > 0) {
+        bytes = KV_MIN(bytes, less(f->log_quota_bytes, f->log_bytes));
+    }
+    if (f->state_quota_bytes > 0) {
+        bytes = KV_MIN(bytes, less(f->state_quota_bytes, f->state_bytes));
+    }
+    return bytes == UINT64_MAX || f->is_full ? 0 : bytes;
+}
+
+struct top_row top_row_of(const struct facts_report *now,
+                          const struct facts_report *before, const struct facts_node *n)
+{
+    static const struct facts at_start;
+    const struct facts_node *was = facts_node_find(before, n->id);
+    const struct facts *f = &n->facts;
+    const struct facts *old = was != NULL ? &was->facts : &at_start;
+    struct top_row row = {.free_bytes = free_of(f)};
+
+    for (uint32_t i = 0; i < f->replicas_count; i++) {
+        const struct facts_replica *x = &f->replicas[i];
+        const struct facts_replica *view = spare_view(now, x->group);
+
+        row.leads += x->leader == n->id;
+        if (view != NULL && spare_lags(view, x, FRESH_MS)) {
+            row.behind = KV_MAX(row.behind, spare_behind(view, x));
+        }
+    }
+    row.has_rates =
+        n->answer == FACTS_GIVEN && was != NULL && was->answer == FACTS_GIVEN;
+    old = f->uptime_ms < old->uptime_ms ? &at_start : old;
+    if (row.has_rates) {
+        uint64_t ms = KV_MAX(f->uptime_ms - old->uptime_ms, 1);
+
+        row.reads_per_s = rate(f->reads, old->reads, ms);
+        row.writes_per_s = rate(f->writes, old->writes, ms);
+        row.sync_us = facts_quantile_us(&f->syncs, &old->syncs, 500);
+        for (int i = 0; i < 2; i++) {
+            row.get_us[i] = facts_quantile_us(&f->gets, &old->gets, i == 0 ? 500 : 990);
+            row.put_us[i] = facts_quantile_us(&f->puts, &old->puts, i == 0 ? 500 : 990);
+        }
+    }
+    return row;
+}
+
+static const char *state_of(const struct facts_node *n)
+{
+    return n->answer == FACTS_GIVEN     ? "up"
+           : n->answer == FACTS_NO_MORE ? "says no more"
+                                        : "no answer";
+}
+
+/* ---- JSON ---- */
+
+static void number_set(json_t *object, const char *name, uint64_t number)
+{
+    ctl_json_set(object, name, json_integer((json_int_t)KV_MIN(number, INT64_MAX)));
+}
+
+static json_t *json_node(const struct facts_node *n, const struct top_row *row)
+{
+    json_t *out = json_object();
+
+    number_set(out, "id", n->id);
+    ctl_json_set(out, "state", json_string(state_of(n)));
+    if (row->has_rates) {
+        number_set(out, "reads_per_s", row->reads_per_s);
+        number_set(out, "writes_per_s", row->writes_per_s);
+        number_set(out, "get_p50_us", row->get_us[0]);
+        number_set(out, "get_p99_us", row->get_us[1]);
+        number_set(out, "put_p50_us", row->put_us[0]);
+        number_set(out, "put_p99_us", row->put_us[1]);
+        number_set(out, "sync_p50_us", row->sync_us);
+    }
+    if (n->answer == FACTS_GIVEN) {
+        number_set(out, "leads", row->leads);
+        number_set(out, "behind", row->behind);
+        number_set(out, "free_bytes", row->free_bytes);
+    }
+    return out;
+}
+
+static void json_show(const struct facts_report *now, const struct facts_report *before)
+{
+    struct spare spare = spare_find(now, 0);
+    json_t *out = json_object();
+    json_t *nodes = json_array();
+    char id[TEXT_HEX64_BYTES];
+
+    for (uint32_t i = 0; i < now->nodes_count; i++) {
+        struct top_row row = top_row_of(now, before, &now->nodes[i]);
+
+        (void)json_array_append_new(nodes, json_node(&now->nodes[i], &row));
+    }
+    ctl_json_set(out, "cluster", json_string(text_hex64(now->cluster, id)));
+    number_set(out, "at_ms", now->wall_at_ms);
+    number_set(out, "asked", now->asked);
+    ctl_json_set(out, "nodes", nodes);
+    ctl_json_set(out, "spare", check_json_spare(&spare));
+    ctl_json_print(out);
+}
+
+/* ---- the table ---- */
+
+/* "4,210" */
+static const char *count_text(struct ctl *ctl, uint64_t n)
+{
+    const char *tail = "";
+
+    for (; n >= 1000; n /= 1000) {
+        tail = ctl_text(ctl, ",%03u%s", (unsigned)(n % 1000), tail);
+    }
+    return ctl_text(ctl, "%u%s", (unsigned)n, tail);
+}
+
+/* "0.14", "4.1", "84" */
+static const char *ms_text(struct ctl *ctl, uint64_t us)
+{
+    return ctl_text(ctl, "%.*f", us < 995 ? 2 : us < 9950 ? 1 : 0, (double)us / 1000);
+}
+
+static const char *pair_text(struct ctl *ctl, const uint64_t us[2])
+{
+    return us[0] == 0
+               ? "-"
+               : ctl_text(ctl, "%s/%s ms", ms_text(ctl, us[0]), ms_text(ctl, us[1]));
+}
+
+static void row_add(struct ctl_table *t, const struct facts_node *n,
+                    const struct top_row *row)
+{
+    struct ctl *ctl = t->ctl;
+    const char *id = ctl_text(ctl, "%" PRIu64, n->id);
+    char size[TEXT_AMOUNT_BYTES];
+
+    if (n->answer != FACTS_GIVEN) {
+        ctl_table_row(
+            t, (const char *[]){id, "-", "-", state_of(n), "-", "-", "-", "-", "-"});
+        return;
+    }
+    ctl_table_row(t, (const char *[]){
+                         id, row->has_rates ? count_text(ctl, row->reads_per_s) : "-",
+                         row->has_rates ? count_text(ctl, row->writes_per_s) : "-",
+                         pair_text(ctl, row->get_us), pair_text(ctl, row->put_us),
+                         row->sync_us == 0
+                             ? "-"
+                             : ctl_text(ctl, "%s ms", ms_text(ctl, row->sync_us)),
+                         count_text(ctl, row->leads), count_text(ctl, row->behind),
+                         ctl_text(ctl, "%s", text_size(row->free_bytes, size))});
+}
+
+void top_show(struct ctl *ctl, const struct facts_report *now,
+              const struct facts_report *before, uint32_t rows_max)
+{
+    static const char *const heads[] = {"NODE",        "READS/s",     "WRITES/s",
+                                        "GET p50/p99", "PUT p50/p99", "DISK SYNC",
+                                        "LEADS",       "BEHIND",      "FREE"};
+    uint32_t count = KV_MIN(now->nodes_count, rows_max);
+    struct ctl_table t;
+
+    if (ctl->format == CTL_JSON) {
+        json_show(now, before);
+        return;
+    }
+    ctl_table_begin(&t, ctl, count, heads, KV_ARRAY_COUNT(heads));
+    for (uint32_t i = 0; i < count; i++) {
+        struct top_row row = top_row_of(now, before, &now->nodes[i]);
+
+        row_add(&t, &now->nodes[i], &row);
+    }
+    ctl_table_print(&t);
+    if (count < now->nodes_count) {
+        printf("and %u more: kvctl top --count 1\n", now->nodes_count - count);
+    }
+}

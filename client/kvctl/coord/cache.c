@@ -1,0 +1,299 @@
+/* client/kvctl/coord/cache.c - kvctl cache: of all who want a command's output, one runs it.
+ *
+ * The token is short and renewed while the command runs: so the command may take any
+ * time, and a kvctl that was killed is replaced soon. A stale value is refreshed by a
+ * process of its own, which holds none of the caller's streams.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <stdio.h>
+#include <unistd.h>
+#include <uv.h>
+
+#include "client/kvctl/core/child.h"
+#include "rpc/limits.h"
+#include "common/util/parse.h"
+
+enum {
+    CACHE_FILL_MS = 5000,
+    CACHE_KEEP_MS = 1000,
+    CACHE_RETRY_MS = 200,
+    CACHE_WAIT_PART =
+        4, /* Of --timeout: libkv leaves a node that is silent for long. */
+    CACHE_ROOM = KV_VALUE_BYTES_MAX + 1,
+    CACHE_LOOK_MS = 10, /* For a command that has closed its stdout. */
+};
+
+struct cache {
+    struct ctl *ctl;
+    struct kv_view key;
+    uint32_t ttl_ms, stale_ms;
+    uint64_t wait_until;
+    uint64_t token;   /* 0: none stands. */
+    uint64_t keep_at; /* When it is renewed. */
+    uint8_t *output;  /* CACHE_ROOM */
+    size_t len;
+    bool is_too_long;      /* Output is passed on as it comes. */
+    struct kv_request put; /* With the fences of enclosing locks. */
+};
+
+static uint64_t now_ms(void)
+{
+    return uv_hrtime() / 1000000;
+}
+
+/* ---- arguments ---- */
+
+static int time_take(const struct ctl *ctl, enum ctl_option option, uint32_t *out)
+{
+    uint64_t ms = 0;
+
+    if (ctl_has(ctl, option) &&
+        (!typed_time(ctl->values[option], 1000, &ms) || ms > KV_TTL_MS_MAX)) {
+        return ctl_fail(CTL_USAGE,
+                        "\"%s\" is not a time up to 30d; write it like: --%s 5m",
+                        ctl->values[option], ctl_option_name(option));
+    }
+    *out = (uint32_t)ms;
+    return CTL_OK;
+}
+
+static int arguments_take(struct ctl *ctl, struct cache *c)
+{
+    uint32_t wait_ms;
+
+    if (ctl->words_ended != 1 || ctl->words_count < 2) {
+        return ctl_fail(CTL_USAGE, "the command stands behind --; usage: kvctl cache "
+                                   "KEY --ttl 5m -- COMMAND...");
+    }
+    if (time_take(ctl, CTL_OPT_TTL, &c->ttl_ms) != CTL_OK ||
+        time_take(ctl, CTL_OPT_STALE, &c->stale_ms) != CTL_OK ||
+        time_take(ctl, CTL_OPT_WAIT, &wait_ms) != CTL_OK) {
+        return CTL_USAGE;
+    }
+    if (c->ttl_ms == 0) {
+        return ctl_fail(CTL_USAGE, "say how long the output is good, like: --ttl 5m");
+    }
+    if ((uint64_t)c->ttl_ms + c->stale_ms > KV_TTL_MS_MAX) {
+        return ctl_fail(CTL_USAGE, "--ttl and --stale together are more than 30d");
+    }
+    c->key = kv_str(ctl->words[0]);
+    c->wait_until = ctl_has(ctl, CTL_OPT_WAIT) ? now_ms() + wait_ms : UINT64_MAX;
+    c->put = kv_put_fill(c->key, kv_nil(), 0);
+    return ctl_fence(ctl, &c->put);
+}
+
+/* ---- running the command ---- */
+
+/* An error leaves the token as it is: it may still stand. */
+static void token_keep(struct cache *c, uint32_t fill_ms)
+{
+    struct kv_request q = kv_keep_fill(c->key, c->token, fill_ms);
+    const struct kv_result *r;
+
+    if (c->token != 0) {
+        q.deadline_ms = KV_MIN(c->ctl->timeout_ms, (uint32_t)CACHE_FILL_MS / 2);
+        r = kv_wait(c->ctl->client, q);
+        c->token = r->error == 0 ? r->token : c->token;
+        kv_result_free(r);
+    }
+    c->keep_at = now_ms() + CACHE_KEEP_MS;
+}
+
+/* False: the output has ended. */
+static bool output_read(struct cache *c, int fd)
+{
+    ssize_t count = read(fd, c->output + c->len, CACHE_ROOM - c->len);
+
+    if (count <= 0) {
+        return count < 0 && errno == EINTR;
+    }
+    c->len += (size_t)count;
+    if (c->len == CACHE_ROOM) {
+        c->is_too_long = true;
+        token_keep(c, 0);
+        c->token = 0;
+        c->len = 0;
+        return fwrite(c->output, 1, CACHE_ROOM, stdout) == CACHE_ROOM;
+    }
+    return true;
+}
+
+/* Starts it with a pipe as its stdout. */
+static int command_start(struct cache *c, struct ctl_child *child, int *out_fd)
+{
+    int ours = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0);
+    int fds[2], status;
+
+    if (ours < 0 || pipe2(fds, O_CLOEXEC) != 0) {
+        return ctl_fail(CTL_DATA, "cannot make a pipe: %s", strerror(errno));
+    }
+    (void)dup2(fds[1], STDOUT_FILENO);
+    status = ctl_child_start(child, &c->ctl->arena);
+    (void)dup2(ours, STDOUT_FILENO);
+    (void)close(ours);
+    (void)close(fds[1]);
+    *out_fd = fds[0];
+    return status;
+}
+
+/* Returns its status, with its output in `c`. */
+static int command_run(struct cache *c)
+{
+    struct pollfd p = {.fd = -1, .events = POLLIN};
+    const char *variables[3] = {NULL};
+    struct ctl_child child = {
+        .words = c->ctl->words + 1, .variables = variables, .input = -1};
+    int status;
+
+    ctl_variables(c->ctl, variables);
+    c->output = arena_alloc(&c->ctl->arena, CACHE_ROOM);
+    status = c->output == NULL ? ctl_fail(CTL_DATA, "out of memory")
+                               : command_start(c, &child, &p.fd);
+    if (status != CTL_OK) {
+        return status;
+    }
+    c->keep_at = now_ms() + CACHE_KEEP_MS;
+    while (p.fd >= 0 || !ctl_child_poll(&child, false)) {
+        uint64_t now = now_ms();
+
+        if (now >= c->keep_at) {
+            token_keep(c, CACHE_FILL_MS);
+        } else if (poll(&p, 1, p.fd < 0 ? CACHE_LOOK_MS : (int)(c->keep_at - now)) >
+                       0 &&
+                   !output_read(c, p.fd)) {
+            (void)close(p.fd);
+            p.fd = -1;
+        }
+    }
+    return child.status;
+}
+
+static void output_store(struct cache *c)
+{
+    struct kv_request q = c->put;
+    const struct kv_result *r;
+
+    q.value = kv_mem(c->output, c->len);
+    q.lock_token = c->token;
+    q.ttl_ms = c->ttl_ms + c->stale_ms;
+    q.deadline_ms = c->ctl->timeout_ms;
+    r = kv_wait(c->ctl->client, q);
+    if (r->error != 0) {
+        ctl_say("the output may not be kept: %s", r->text);
+        token_keep(c, 0);
+    }
+    kv_result_free(r);
+}
+
+/* Others go on before anything is printed: our reader may be slow. */
+static int fill(struct cache *c)
+{
+    int status = command_run(c);
+
+    if (status == 0 && c->token != 0) {
+        output_store(c);
+    } else {
+        token_keep(c, 0);
+    }
+    if (c->len > 0) {
+        (void)fwrite(c->output, 1, c->len, stdout);
+    }
+    if (c->is_too_long) {
+        ctl_say("the output has more than 1 MiB and is not kept; compress it");
+    }
+    return status;
+}
+
+/* Goes on in a new process. Its client is its own: the caller's has ended. */
+static int refresh(struct cache *c)
+{
+    struct ctl *ctl = c->ctl;
+    struct kv_options options;
+    int nothing = open("/dev/null", O_RDWR | O_CLOEXEC);
+    pid_t pid;
+
+    kv_free(ctl->client);
+    ctl->client = NULL;
+    pid = nothing < 0 ? -1 : fork();
+    if (pid < 0) {
+        ctl_say("cannot start a process to refresh the value: %s", strerror(errno));
+    }
+    if (pid != 0) {
+        (void)close(nothing);
+        return CTL_OK;
+    }
+    (void)setsid();
+    for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {
+        (void)dup2(nothing, fd);
+    }
+    ctl_close_from(STDERR_FILENO + 1);
+    ctl_options(ctl, ctl->endpoints, &options);
+    _exit(kv_new(&options, &ctl->client) == 0 ? fill(c) : CTL_DATA);
+}
+
+/* ---- asking ---- */
+
+/* One get. CTL_NO: somebody else runs the command. */
+static int ask(struct cache *c, const struct kv_result **out)
+{
+    struct kv_request q = kv_get_fill(c->key, CACHE_FILL_MS, c->stale_ms);
+    uint64_t left_ms = c->wait_until - KV_MIN(c->wait_until, now_ms());
+    const struct kv_result *r;
+    int status = CTL_NO;
+
+    q.deadline_ms = c->ctl->timeout_ms;
+    q.wait_ms = (uint32_t)KV_MIN(left_ms, (uint64_t)q.deadline_ms / CACHE_WAIT_PART);
+    r = kv_wait(c->ctl->client, q);
+    if (r->error == 0 && (r->found || r->token != 0)) {
+        *out = r;
+        return CTL_OK;
+    }
+    if (r->error == 0) {
+        c->ctl->has_answer = true;
+    } else if (c->ctl->has_answer && !ctl_error_is_final(r->error) &&
+               now_ms() + CACHE_RETRY_MS < c->wait_until) {
+        uv_sleep(CACHE_RETRY_MS);
+    } else {
+        status = ctl_result_fail(c->ctl, r);
+    }
+    kv_result_free(r);
+    return status;
+}
+
+int ctl_cache(struct ctl *ctl)
+{
+    struct cache c = {.ctl = ctl};
+    const struct kv_result *r = NULL;
+    int status = arguments_take(ctl, &c);
+    bool found;
+
+    ctl->is_long_running = true;
+    status = status == CTL_OK ? ctl_open(ctl) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    do {
+        status = ask(&c, &r);
+    } while (status == CTL_NO && now_ms() < c.wait_until);
+    if (status == CTL_NO) {
+        return ctl_fail(CTL_NO,
+                        "cache %s: somebody else still runs the command. Try a longer "
+                        "--wait",
+                        ctl_escape(ctl, c.key));
+    }
+    if (r == NULL) {
+        return status;
+    }
+    c.token = r->token;
+    found = r->found;
+    if (found && c.token != 0) {
+        status = refresh(&c);
+    }
+    if (found) {
+        (void)fwrite(r->value.data, 1, r->value.len, stdout);
+    }
+    kv_result_free(r);
+    return found ? status : fill(&c);
+}

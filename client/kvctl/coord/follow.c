@@ -1,0 +1,249 @@
+/* client/kvctl/coord/follow.c - the command follow: all numbered keys of a feed, in order.
+ *
+ * Of the followers of a group one has its lease; the others wait for that to end. It
+ * reads ranges behind the group's offset, and moves the offset behind each command, in
+ * one transaction with what the command has noted. A watch only wakes it.
+ */
+#include "client/kvctl/coord/job.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+enum {
+    FOLLOW_PAGE = 64,
+    FOLLOW_PAUSE_MS = 200, /* Behind a run that did not count. */
+};
+
+struct follow {
+    struct jobs *j;
+    const char *group; /* NULL: no offset is kept. */
+    char offset_key[JOB_KEY_BYTES];
+    char from[JOB_ID_BYTES];   /* Behind the offset. */
+    char offset[JOB_ID_BYTES]; /* As the cluster has it; "": there is none. */
+    bool is_stale;             /* It has to be read. */
+    struct job_page page;
+};
+
+/* ---- the group ---- */
+
+static int group_take(struct follow *f)
+{
+    struct jobs *j = f->j;
+    const struct kv_compare is_free = {.what = KV_WHAT_EXISTS,
+                                       .key = kv_str(j->lease.key)};
+    const struct kv_result *r = NULL;
+    struct kv_txn_op put;
+    uint32_t chance;
+    bool is_taken;
+    int status = job_call(j, kv_get(is_free.key), &r); /* Waiting writes nothing. */
+
+    if (status == CTL_OK && !r->found) {
+        status = job_proof_draw(j, (uint64_t)getpid(), &chance);
+        put = job_renewal(j);
+        if (status == CTL_OK) {
+            status = job_take(j,
+                              &(struct kv_txn){.compares = &is_free,
+                                               .compares_count = 1,
+                                               .then = &put,
+                                               .then_count = 1},
+                              &is_taken);
+        }
+    }
+    kv_result_free(r);
+    f->is_stale = true;
+    return status == CTL_OK && j->lease.is_lost ? job_wait(j, 'l', JOB_LOOK_MS)
+                                                : status;
+}
+
+static int group_leave(struct follow *f)
+{
+    const struct kv_txn_op del = {.op = KV_OP_DEL, .key = kv_str(f->j->lease.key)};
+    bool was_ours;
+
+    f->j->at_end = (struct kv_txn){0};
+    return job_end(f->j, &(struct kv_txn){.then = &del, .then_count = 1}, &was_ours);
+}
+
+static int offset_read(struct follow *f)
+{
+    const struct kv_result *r = NULL;
+    int status = job_call(f->j, kv_get(kv_str(f->offset_key)), &r);
+
+    f->offset[0] = '\0';
+    f->from[0] = '\0';
+    if (status == CTL_OK && r->found && job_id_read(r->value, 0, f->offset)) {
+        job_id_behind(f->offset, f->from);
+    } else if (status == CTL_OK && r->found) {
+        status = ctl_fail(CTL_DATA,
+                          "%s holds no ID of 18 hex digits; put one there, or "
+                          "delete it to begin anew",
+                          f->offset_key);
+    }
+    f->is_stale = false;
+    kv_result_free(r);
+    return status;
+}
+
+static int follow_fail(const struct follow *f, const struct job *job, int status,
+                       const char *why)
+{
+    return ctl_fail(status, "%s: job %s: %s; group %s goes on with it next time",
+                    f->j->name, job->id, why, f->group);
+}
+
+/* Moves the offset to this job. If somebody has taken the lease or set the offset, both
+ * are looked at anew; if what the command has noted cannot be done, the run ends. */
+static int offset_move(struct follow *f, const struct job *job)
+{
+    struct jobs *j = f->j;
+    const struct kv_compare same = {.what = f->offset[0] != '\0' ? KV_WHAT_VALUE
+                                                                 : KV_WHAT_EXISTS,
+                                    .key = kv_str(f->offset_key),
+                                    .value = kv_str(f->offset)};
+    const struct kv_txn_op ops[] = {
+        {.op = KV_OP_PUT, .key = same.key, .value = kv_str(job->id)}, job_renewal(j)};
+    const struct kv_txn own = {
+        .compares = &same, .compares_count = 1, .then = ops, .then_count = 2};
+    bool is_done, is_unsure, is_ours = false;
+    int status = job_end(j, &own, &is_done);
+
+    if (is_done) {
+        memcpy(f->offset, job->id, sizeof f->offset);
+        j->lease.asked_at = j->asked_at;
+        return CTL_OK;
+    }
+    if (status != CTL_OK) {
+        return j->is_refused
+                   ? follow_fail(f, job, status, "its txn --at-end was refused")
+                   : status;
+    }
+    is_unsure = j->is_unsure;
+    status =
+        job_end(j, &(struct kv_txn){.compares = &same, .compares_count = 1}, &is_ours);
+    if (status != CTL_OK || is_ours) {
+        return is_ours ? follow_fail(f, job, CTL_NO,
+                                     "a compare of its txn --at-end was false")
+                       : status;
+    }
+    if (!is_unsure) {
+        ctl_say("%s: job %s does not count: the lease is lost, or the offset was set",
+                j->name, job->id);
+    }
+    j->lease.is_lost = true;
+    status = group_leave(f);
+    job_pause(j, FOLLOW_PAUSE_MS);
+    return status;
+}
+
+/* ---- the feed ---- */
+
+static int follow_one(struct follow *f, const struct job *job)
+{
+    struct jobs *j = f->j;
+    int ended = 0;
+    int status;
+
+    j->runs_left--;
+    if (j->command != NULL) {
+        status = job_run(j, job, 0, &ended);
+    } else {
+        job_print(j->ctl, job);
+        status = ctl_flush(CTL_OK);
+    }
+    if (status != CTL_OK || (ended != 0 && (j->lease.is_lost || j->signal != 0))) {
+        return status;
+    }
+    if (ended != 0) {
+        return follow_fail(f, job, ended, ctl_text(j->ctl, "status %d", ended));
+    }
+    job_id_behind(job->id, f->from);
+    return f->group != NULL ? offset_move(f, job) : CTL_OK;
+}
+
+static bool goes_on(const struct jobs *j, int status)
+{
+    return status == CTL_OK && j->signal == 0 && j->runs_left > 0;
+}
+
+static int follow_loop(struct follow *f)
+{
+    struct jobs *j = f->j;
+    int status = CTL_OK;
+
+    while (goes_on(j, status)) {
+        uint64_t ms = f->group != NULL ? job_keep(j) : JOB_LOOK_MS;
+
+        if (j->lease.is_lost) {
+            status = group_take(f);
+            continue;
+        }
+        status = f->is_stale ? offset_read(f) : CTL_OK;
+        if (status == CTL_OK) {
+            status = job_page_read(j, 'q', f->from, FOLLOW_PAGE, &f->page);
+        }
+        for (uint32_t i = 0;
+             i < f->page.count && goes_on(j, status) && !j->lease.is_lost; i++) {
+            status = follow_one(f, &f->page.jobs[i]);
+        }
+        if (status == CTL_OK && f->page.count == 0) {
+            if (ctl_has(j->ctl, CTL_OPT_DRAIN)) {
+                break;
+            }
+            f->is_stale = f->group != NULL; /* Somebody may set it meanwhile. */
+            status = job_wait(j, f->group != NULL ? 'l' : 0, ms);
+        }
+    }
+    return status;
+}
+
+static int options_read(const struct ctl *ctl, struct follow *f)
+{
+    f->group = ctl->values[CTL_OPT_GROUP];
+    if (ctl->words_ended == ctl->words_count) { /* It would move the offset. */
+        return ctl_fail(CTL_USAGE,
+                        "no command stands behind --; see: kvctl help follow");
+    }
+    if (f->group == NULL && (ctl->words_count > 1 || ctl_has(ctl, CTL_OPT_LEASE))) {
+        return ctl_fail(CTL_USAGE,
+                        "a command needs a group, which keeps its offset: kvctl "
+                        "follow NAME --group G -- COMMAND");
+    }
+    if (ctl_has(ctl, CTL_OPT_FROM)) {
+        if (f->group != NULL ||
+            !job_id_read(kv_str(ctl->values[CTL_OPT_FROM]), 0, f->from)) {
+            return ctl_fail(CTL_USAGE,
+                            "--from takes an ID of 18 hex digits; a group goes "
+                            "on behind its offset, the key {NAME}o/GROUP");
+        }
+        job_id_behind(f->from, f->from);
+    }
+    return f->group != NULL ? job_name_check(f->group) : CTL_OK;
+}
+
+int ctl_follow(struct ctl *ctl)
+{
+    struct follow *f = arena_zalloc(&ctl->arena, sizeof *f);
+    int status = f == NULL ? ctl_fail(CTL_DATA, "out of memory") : options_read(ctl, f);
+    struct jobs *j = NULL;
+
+    ctl->is_long_running = true;
+    status = status == CTL_OK ? job_open(ctl, ctl->words[0], 1, &j) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    f->j = j;
+    if (f->group != NULL) {
+        (void)job_key(j->name, 'o', f->group, f->offset_key);
+        (void)job_key(j->name, 'l', f->group, j->lease.key);
+        (void)job_key(j->name, 'l', f->group, j->lease.proof_key);
+        j->lease.value = j->lease.proof;
+        j->lease.is_lost = true;
+    }
+    status = follow_loop(f);
+    if (f->group != NULL && !j->lease.is_lost) {
+        j->is_brief = true;
+        (void)group_leave(f); /* Else its lease ends by itself. */
+    }
+    job_page_close(&f->page);
+    return job_close(j, status);
+}

@@ -1,0 +1,364 @@
+/* client/kvctl/coord/job.c - a run on a queue: its calls, pages and watches. */
+#include "client/kvctl/coord/job.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include <uv.h>
+
+enum {
+    JOB_LEASE_MS_DEFAULT = 30 * 1000,
+    JOB_LEASE_MS_MIN = 1000,
+    JOB_PAUSE_MS = 200,      /* Behind an answer that did not help, */
+    JOB_PAUSE_MS_MAX = 2000, /* and behind many. */
+    NS_PER_MS = 1000 * 1000,
+};
+
+uint64_t job_now_ms(void)
+{
+    return uv_hrtime() / NS_PER_MS;
+}
+
+/* ---- life ---- */
+
+int job_time_option(const struct ctl *ctl, enum ctl_option option, uint32_t least_ms,
+                    uint32_t *io)
+{
+    if (ctl_has(ctl, option)) {
+        *io = ctl_time_parse(ctl->values[option]);
+        if (*io < least_ms) {
+            return ctl_fail(
+                CTL_USAGE,
+                "\"%s\" is not a time from %ums to 30d; write it like: --%s "
+                "10s",
+                ctl->values[option], least_ms, ctl_option_name(option));
+        }
+    }
+    return CTL_OK;
+}
+
+int job_name_check(const char *name)
+{
+    return job_name_is_valid(name)
+               ? CTL_OK
+               : ctl_fail(CTL_USAGE,
+                          "\"%s\" is no name: it has 1 to %d bytes, and no { or }",
+                          name, JOB_NAME_BYTES_MAX);
+}
+
+static bool is_program(const char *file)
+{
+    struct stat st;
+
+    return stat(file, &st) == 0 && S_ISREG(st.st_mode) && access(file, X_OK) == 0;
+}
+
+/* Else a slip of the pen would use up the tries of all jobs. */
+static bool command_is_there(const char *word)
+{
+    const char *path = getenv("PATH");
+    char file[PATH_MAX];
+
+    if (strchr(word, '/') != NULL) {
+        return is_program(word);
+    }
+    while (path != NULL) {
+        size_t len = strcspn(path, ":");
+
+        (void)snprintf(file, sizeof file, "%.*s%s%s", (int)len, path,
+                       len > 0 ? "/" : "", word);
+        if (is_program(file)) {
+            return true;
+        }
+        if (path[len] == '\0') {
+            return false;
+        }
+        path += len + 1;
+    }
+    return true; /* execvp() has a path of its own. */
+}
+
+static int options_read(struct jobs *j, int words)
+{
+    const struct ctl *ctl = j->ctl;
+
+    j->runs_left = UINT64_MAX;
+    j->lease.ms = JOB_LEASE_MS_DEFAULT;
+    j->command = ctl->words_count > words ? ctl->words + words : NULL;
+    if (j->command != NULL && ctl->words_ended != words) {
+        return ctl_fail(CTL_USAGE,
+                        "a command stands behind the name and --; see: kvctl help %s",
+                        ctl->command->name);
+    }
+    if (j->command != NULL && !command_is_there(j->command[0])) {
+        return ctl_fail(CTL_USAGE, "cannot run \"%s\": it is not there, or no program",
+                        j->command[0]);
+    }
+    if (ctl_has(ctl, CTL_OPT_COUNT) &&
+        (!ctl_number_parse(ctl->values[CTL_OPT_COUNT], INT64_MAX, &j->runs_left) ||
+         j->runs_left == 0)) {
+        return ctl_fail(CTL_USAGE, "--count takes a number of jobs, from 1");
+    }
+    return job_time_option(ctl, CTL_OPT_LEASE, JOB_LEASE_MS_MIN, &j->lease.ms);
+}
+
+int job_open(struct ctl *ctl, const char *name, int words, struct jobs **out)
+{
+    struct jobs *j = arena_zalloc(&ctl->arena, sizeof *j);
+    int status = job_name_check(name);
+
+    if (j == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    j->ctl = ctl;
+    j->name = name;
+    status = status == CTL_OK ? options_read(j, words) : status;
+    status = status == CTL_OK ? ctl_loop_open(ctl) : status;
+    status = status == CTL_OK ? ctl_open(ctl) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    ctl_variables(ctl, j->variables);
+    arena_init(&j->scratch, 16 * 1024, 0);
+    *out = j;
+    return CTL_OK;
+}
+
+int job_close(struct jobs *j, int status)
+{
+    for (size_t i = 0; i < JOB_WATCHES; i++) {
+        if (j->watches[i].watch != NULL) {
+            kv_watch_stop(j->watches[i].watch);
+        }
+    }
+    arena_close(&j->scratch);
+    j->ctl->ended_by = j->signal;
+    return status;
+}
+
+void job_turn(struct jobs *j, uint64_t ms)
+{
+    int signal;
+
+    ctl_loop_turn(j->ctl, ms);
+    signal = ctl_loop_signal(j->ctl);
+    if (signal != 0) {
+        j->signal = signal;
+        j->signals_count++;
+    }
+}
+
+void job_pause(struct jobs *j, uint64_t ms)
+{
+    uint64_t until = job_now_ms() + ms;
+
+    while (j->signal == 0 && job_now_ms() < until) {
+        job_turn(j, until - KV_MIN(until, job_now_ms()));
+    }
+}
+
+/* ---- calls ---- */
+
+static void on_result(struct kv_client *client, const struct kv_result *result,
+                      void *ctx)
+{
+    struct jobs *j = ctx;
+
+    (void)client;
+    j->result = kv_result_copy(result);
+    uv_stop(ctl_loop_uv(j->ctl));
+}
+
+/* Once. A signal does not end it: what was begun for a job is finished. */
+static int call_once(struct jobs *j, struct kv_request request)
+{
+    j->result = NULL;
+    j->asked_at = job_now_ms();
+    if (kv_start(j->ctl->client, request, on_result, j) != 0) {
+        j->is_refused = true;
+        return ctl_fail(CTL_USAGE, "%s", kv_last_error(j->ctl->client));
+    }
+    while (j->result == NULL) {
+        job_turn(j, JOB_LOOK_MS);
+    }
+    return CTL_OK;
+}
+
+int job_call(struct jobs *j, struct kv_request request, const struct kv_result **out)
+{
+    uint64_t pause_ms = JOB_PAUSE_MS;
+    int status;
+
+    j->is_unsure = false;
+    j->is_refused = false;
+    request.deadline_ms = j->ctl->timeout_ms;
+    if (request.op != KV_OP_TXN) {
+        request.level = KV_LEVEL_LINEARIZABLE; /* Whatever KVCTL_LEVEL says. */
+    } else if (request.txn->then_count > 0 && ctl_fence(j->ctl, &request) != CTL_OK) {
+        return CTL_USAGE;
+    }
+    for (status = call_once(j, request); status == CTL_OK && j->result->error != 0;) {
+        /* These errors concern the whole run, not this request. */
+        bool ends_run = j->result->error == KV_ERR_OTHER_CLUSTER ||
+                        (j->result->error == KV_ERR_FENCED && request.fence_token != 0);
+
+        j->is_unsure = j->is_unsure || j->result->outcome == KV_UNKNOWN;
+        j->is_refused = !ends_run && ctl_error_is_final(j->result->error);
+        if (ends_run || j->is_refused || j->signal != 0 || j->is_brief ||
+            !j->has_answer) {
+            status = ctl_result_fail(j->ctl, j->result);
+        } else if (pause_ms == JOB_PAUSE_MS) {
+            ctl_say("%s: trying again: %s", j->name, j->result->text);
+        }
+        kv_result_free(j->result);
+        job_pause(j, status == CTL_OK ? pause_ms : 0);
+        pause_ms = KV_MIN(2 * pause_ms, (uint64_t)JOB_PAUSE_MS_MAX);
+        status = status == CTL_OK ? call_once(j, request) : status;
+    }
+    if (status == CTL_OK) {
+        j->has_answer = true;
+        *out = j->result;
+    }
+    return status;
+}
+
+int job_transact(struct jobs *j, const struct kv_txn *txn, bool *out_succeeded)
+{
+    const struct kv_result *r = NULL;
+    int status = job_call(j, kv_transact(txn), &r);
+
+    *out_succeeded = status == CTL_OK && r->succeeded;
+    kv_result_free(r);
+    return status;
+}
+
+/* ---- pages ---- */
+
+void job_page_close(struct job_page *page)
+{
+    kv_result_free(page->result);
+    page->result = NULL;
+    page->count = 0;
+}
+
+int job_page_read(struct jobs *j, char kind, const char *from, uint32_t limit,
+                  struct job_page *io)
+{
+    char begin[JOB_KEY_BYTES], end[JOB_KEY_BYTES];
+    struct kv_request request =
+        kv_range(job_key(j->name, kind, from, begin), job_key(j->name, kind, "g", end));
+    size_t skip = request.value.len - 1;
+
+    KV_ASSERT(limit > 0 && limit <= JOB_PAGE_MAX);
+    request.limit = limit;
+    do {
+        const struct kv_result *r = NULL;
+        int status = job_call(j, request, &r);
+
+        job_page_close(io);
+        if (status != CTL_OK) {
+            return status;
+        }
+        io->result = r;
+        for (size_t i = 0; i < KV_MIN(r->items_count, (size_t)limit); i++) {
+            struct job *job = &io->jobs[io->count];
+
+            job->value = r->items[i].value;
+            job->rev = r->items[i].rev;
+            io->count += job_id_read(r->items[i].key, skip, job->id);
+        }
+        request.key = r->next;
+    } while (io->count == 0 && io->result->more);
+    return CTL_OK;
+}
+
+void job_print(const struct ctl *ctl, const struct job *job)
+{
+    if (ctl->format == CTL_JSON) {
+        json_t *out = json_object();
+
+        ctl_json_set(out, "job", json_string(job->id));
+        ctl_json_bytes(out, "value", job->value);
+        ctl_json_print(out);
+    } else {
+        printf("%s\t", job->id);
+        ctl_print_escaped(job->value);
+        (void)fputc('\n', stdout);
+    }
+}
+
+/* ---- waiting ---- */
+
+static void on_batch(struct kv_client *client, struct kv_watch *watch,
+                     const struct kv_watch_batch *batch, void *ctx)
+{
+    struct job_watch *w = ctx;
+    struct jobs *j = w->jobs;
+    char id[JOB_ID_BYTES];
+
+    (void)client;
+    (void)watch;
+    if (batch->error != 0) {
+        w->watch = NULL;
+        j->is_woken = true;
+        if (batch->error != KV_ERR_COMPACTED && j->watch_status == CTL_OK) {
+            j->watch_status =
+                batch->error == KV_ERR_OTHER_CLUSTER
+                    ? ctl_other_cluster_fail()
+                    : ctl_fail(batch->error == KV_ERR_DENIED ? CTL_AUTH : CTL_REFUSED,
+                               "%s: watch: %s", j->name, batch->text);
+        }
+    } else if (!w->has_begun && batch->text[0] == '\0') {
+        w->has_begun = true; /* It knows nothing of what was before. */
+        j->is_woken = true;
+        j->from[0] = '\0';
+    }
+    for (size_t i = 0; i < batch->events_count; i++) {
+        j->is_woken = true;
+        if (job_id_read(batch->events[i].key, strlen(j->name) + 4, id) &&
+            strcmp(id, j->from) < 0) {
+            memcpy(j->from, id, sizeof id);
+        }
+    }
+    if (j->is_woken) {
+        uv_stop(ctl_loop_uv(j->ctl));
+    }
+}
+
+static int watch_start(struct jobs *j, struct job_watch *w, char kind)
+{
+    struct kv_watch_options o;
+    char prefix[JOB_KEY_BYTES];
+
+    if (kind == 0 || w->watch != NULL || j->watch_status != CTL_OK) {
+        return j->watch_status;
+    }
+    *w = (struct job_watch){.jobs = j};
+    kv_watch_options_init(&o);
+    o.what = KV_WATCH_PREFIX;
+    o.key = job_key(j->name, kind, "", prefix);
+    o.only = kind == 'q' ? KV_WATCH_PUTS : KV_WATCH_DELETES;
+    o.callback = on_batch;
+    o.ctx = w;
+    return kv_watch_start(j->ctl->client, &o, &w->watch) == 0
+               ? CTL_OK
+               : ctl_fail(CTL_DATA, "watch: %s", kv_last_error(j->ctl->client));
+}
+
+int job_wait(struct jobs *j, char kind, uint64_t ms)
+{
+    uint64_t until = job_now_ms() + ms;
+    int status = watch_start(j, &j->watches[0], 'q');
+
+    status = status == CTL_OK ? watch_start(j, &j->watches[1], kind) : status;
+    while (status == CTL_OK && !j->is_woken && j->signal == 0 && job_now_ms() < until) {
+        job_turn(j, until - KV_MIN(until, job_now_ms()));
+    }
+    if (!j->is_woken && ms > 0) {
+        j->from[0] = '\0';
+    }
+    j->is_woken = false;
+    return status == CTL_OK ? j->watch_status : status;
+}

@@ -1,0 +1,318 @@
+/* client/kvctl/coord/job_run.c - a job's lease, its command, and what that notes for the end.
+ *
+ * `kvctl txn --at-end` appends its words, each with a NUL, to a file in the memory of
+ * the kvctl that runs the command. KVCTL_AT_END names it as PID:DESCRIPTOR:INODE, so
+ * that what is left over of an earlier command cannot write into a later one's.
+ */
+#include "client/kvctl/coord/job.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/random.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "client/kvctl/core/child.h"
+#include "rpc/limits.h"
+
+enum {
+    JOB_RENEW_PAUSE_MS = 200,
+    JOB_VARIABLE_BYTES = 96,
+};
+
+/* ---- the lease ---- */
+
+int job_proof_draw(struct jobs *j, uint64_t number, uint32_t *out_chance)
+{
+    unsigned long long drawn[3];
+
+    if (getrandom(drawn, sizeof drawn, 0) != (ssize_t)sizeof drawn) {
+        return ctl_fail(CTL_DATA, "no random bytes: %s", strerror(errno));
+    }
+    (void)snprintf(j->lease.proof, sizeof j->lease.proof, "%llu %016llx%016llx",
+                   (unsigned long long)number, drawn[0], drawn[1]);
+    *out_chance = (uint32_t)drawn[2];
+    return CTL_OK;
+}
+
+struct kv_compare job_proof(const struct jobs *j)
+{
+    return (struct kv_compare){.what = KV_WHAT_VALUE,
+                               .key = kv_str(j->lease.proof_key),
+                               .value = kv_str(j->lease.proof)};
+}
+
+struct kv_txn_op job_renewal(const struct jobs *j)
+{
+    return (struct kv_txn_op){.op = KV_OP_PUT,
+                              .key = kv_str(j->lease.key),
+                              .value = kv_str(j->lease.value),
+                              .ttl_ms = j->lease.ms};
+}
+
+int job_take(struct jobs *j, const struct kv_txn *txn, bool *out_taken)
+{
+    const struct kv_compare proof = job_proof(j);
+    const struct kv_txn_op put = job_renewal(j);
+    const struct kv_txn renew = {
+        .compares = &proof, .compares_count = 1, .then = &put, .then_count = 1};
+    int status;
+
+    while (j->lease.is_asking) { /* About the lease before. */
+        job_turn(j, JOB_LOOK_MS);
+    }
+    status = job_transact(j, txn, out_taken);
+    /* A grant that was slow may be over; a refusal may be due to our first sending. */
+    if (status == CTL_OK &&
+        (*out_taken ? job_now_ms() > j->asked_at + j->lease.ms / 3 : j->is_unsure)) {
+        status = job_transact(j, &renew, out_taken);
+    }
+    j->lease.asked_at = j->asked_at;
+    j->lease.is_lost = !*out_taken;
+    return status;
+}
+
+static void on_renewed(struct kv_client *client, const struct kv_result *r, void *ctx)
+{
+    struct jobs *j = ctx;
+
+    (void)client;
+    j->lease.is_asking = false;
+    if (r->error == 0 && r->succeeded) {
+        j->lease.asked_at = KV_MAX(j->lease.asked_at, j->lease.sent_at);
+    } else if (r->error == 0 || r->error == KV_ERR_FENCED ||
+               r->error == KV_ERR_OTHER_CLUSTER) {
+        j->lease.is_lost = true;
+    }
+}
+
+uint64_t job_keep(struct jobs *j)
+{
+    struct job_lease *l = &j->lease;
+    uint64_t now = job_now_ms();
+    uint64_t due = KV_MAX(l->asked_at + l->ms / 3, l->sent_at + JOB_RENEW_PAUSE_MS);
+    const struct kv_compare proof = job_proof(j);
+    const struct kv_txn_op put = job_renewal(j);
+    const struct kv_txn renew = {
+        .compares = &proof, .compares_count = 1, .then = &put, .then_count = 1};
+    struct kv_request request = kv_transact(&renew);
+
+    l->is_lost = l->is_lost || now >= l->asked_at + l->ms;
+    if (l->is_lost) {
+        return 0;
+    }
+    if (!l->is_asking && now >= due) {
+        request.deadline_ms = KV_MIN(l->ms / 3, j->ctl->timeout_ms);
+        l->sent_at = now;
+        l->is_asking = ctl_fence(j->ctl, &request) == CTL_OK &&
+                       kv_start(j->ctl->client, request, on_renewed, j) == 0;
+    }
+    return due > now ? due - now : JOB_RENEW_PAUSE_MS;
+}
+
+/* ---- what is noted for the end ---- */
+
+static bool write_all(int file, struct kv_view bytes)
+{
+    size_t written = 0;
+
+    while (written < bytes.len) {
+        ssize_t len =
+            write(file, (const char *)bytes.data + written, bytes.len - written);
+
+        if (len <= 0) {
+            return false;
+        }
+        written += (size_t)len;
+    }
+    return true;
+}
+
+/* The file that KVCTL_AT_END names; -1: there is none. */
+static int notes_open(void)
+{
+    const char *text = getenv("KVCTL_AT_END");
+    unsigned long long parts[3] = {0};
+    char path[JOB_VARIABLE_BYTES];
+    struct stat st;
+
+    for (size_t i = 0; text != NULL && i < KV_ARRAY_COUNT(parts); i++) {
+        char *end = NULL;
+
+        parts[i] = strtoull(text, &end, 10);
+        text = *end == ':' ? end + 1 : NULL;
+    }
+    (void)snprintf(path, sizeof path, "/proc/%llu/fd/%llu", parts[0], parts[1]);
+    return stat(path, &st) == 0 && st.st_ino == parts[2] && S_ISREG(st.st_mode) &&
+                   st.st_nlink == 0
+               ? open(path, O_WRONLY | O_APPEND | O_CLOEXEC)
+               : -1;
+}
+
+int job_at_end_note(struct ctl *ctl)
+{
+    size_t len = 0;
+    char *bytes;
+    bool is_written;
+    int file;
+
+    for (int i = 0; i < ctl->words_count; i++) {
+        len += strlen(ctl->words[i]) + 1;
+    }
+    bytes = arena_alloc(&ctl->arena, len);
+    if (bytes == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    for (size_t i = 0, at = 0; at < len; at += strlen(ctl->words[i++]) + 1) {
+        memcpy(bytes + at, ctl->words[i], strlen(ctl->words[i]) + 1);
+    }
+    file = notes_open();
+    if (file < 0) {
+        return ctl_fail(CTL_USAGE, "--at-end is for a command that kvctl queue work or "
+                                   "kvctl follow is running; see: kvctl help queue");
+    }
+    is_written = write_all(file, kv_mem(bytes, len));
+    (void)close(file);
+    return is_written ? CTL_OK : ctl_fail(CTL_DATA, "no room to note the transaction");
+}
+
+/* Makes j->at_end of the file. */
+static int notes_read(struct jobs *j, int file)
+{
+    off_t size = lseek(file, 0, SEEK_END);
+    const char **words;
+    char *bytes;
+    int count = 0;
+
+    if (size == 0) {
+        return CTL_OK;
+    }
+    if (size < 0 || size > KV_REQUEST_BYTES_MAX) {
+        return ctl_fail(CTL_USAGE, "txn --at-end: more than 1.5 MiB were noted");
+    }
+    bytes = arena_zalloc(&j->scratch, (size_t)size + 1);
+    words = arena_alloc(&j->scratch, (size_t)size * sizeof *words);
+    if (bytes == NULL || words == NULL || pread(file, bytes, (size_t)size, 0) != size) {
+        return ctl_fail(CTL_DATA, "cannot read what txn --at-end has noted");
+    }
+    for (const char *at = bytes; at < bytes + size; at += strlen(at) + 1) {
+        words[count++] = at;
+    }
+    return ctl_txn_parse(&j->scratch, words, count, &j->at_end);
+}
+
+int job_end(struct jobs *j, const struct kv_txn *own, bool *out_succeeded)
+{
+    struct kv_compare compares[KV_TXN_OPS_MAX + JOB_OWN_OPS_MAX];
+    struct kv_txn_op ops[KV_TXN_OPS_MAX + JOB_OWN_OPS_MAX];
+    const struct kv_txn *parts[] = {&j->at_end, own};
+    struct kv_txn txn = {.compares = compares, .then = ops, .compares_count = 1};
+
+    KV_ASSERT(own->compares_count < JOB_OWN_OPS_MAX &&
+              own->then_count <= JOB_OWN_OPS_MAX);
+    compares[0] = job_proof(j);
+    for (size_t p = 0; p < KV_ARRAY_COUNT(parts); p++) {
+        for (size_t i = 0; i < parts[p]->compares_count; i++) {
+            compares[txn.compares_count++] = parts[p]->compares[i];
+        }
+        for (size_t i = 0; i < parts[p]->then_count; i++) {
+            ops[txn.then_count++] = parts[p]->then[i];
+        }
+    }
+    j->at_end = (struct kv_txn){0};
+    return job_transact(j, &txn, out_succeeded);
+}
+
+/* ---- the command ---- */
+
+/* Returns the ms until a command must be told to stop, so that it is gone when the
+ * lease ends. At 0 the lease counts as lost. */
+static uint64_t lease_left_ms(struct jobs *j)
+{
+    uint64_t stop_at =
+        j->lease.asked_at + j->lease.ms - ctl_child_grace_ms(j->lease.ms);
+    uint64_t now = job_now_ms();
+
+    j->lease.is_lost = j->lease.is_lost || now >= stop_at;
+    return j->lease.is_lost ? 0 : stop_at - now;
+}
+
+/* Keeps the lease until the command has ended. A first signal lets the command finish;
+ * a second signal or a lost lease stops it. */
+static void command_wait(struct jobs *j, const struct job *job, struct ctl_child *child)
+{
+    bool is_stopping = false, has_told = false;
+
+    do {
+        uint64_t left_ms = lease_left_ms(j);
+        uint64_t renew_ms = job_keep(j);
+
+        if (!is_stopping && (j->lease.is_lost || j->signals_count > 1)) {
+            ctl_say("%s: job %s: %s; its command is ended", j->name, job->id,
+                    j->lease.is_lost ? "the lease is lost" : "a second signal");
+            ctl_child_stop(child, j->lease.asked_at + j->lease.ms);
+            is_stopping = true;
+        } else if (!is_stopping && j->signal != 0 && !has_told) {
+            ctl_say("%s: ending behind job %s; another signal ends it now", j->name,
+                    job->id);
+            has_told = true;
+        }
+        job_turn(j, j->lease.is_lost ? JOB_LOOK_MS : KV_MIN(left_ms, renew_ms));
+    } while (!ctl_child_poll(child, false));
+}
+
+static int command_run(struct jobs *j, const struct job *job, uint64_t try_number,
+                       const int files[2], int *out_status)
+{
+    char texts[3][JOB_VARIABLE_BYTES] = {"", "", "KVCTL_TRY"};
+    const char *const variables[] = {texts[0],        texts[1],        texts[2],
+                                     j->variables[0], j->variables[1], NULL};
+    struct ctl_child c = {.words = j->command,
+                          .variables = variables,
+                          .input = files[0],
+                          .lease_ms = j->lease.ms};
+    struct stat st;
+    int status;
+
+    if (files[0] < 0 || files[1] < 0 || fstat(files[1], &st) != 0) {
+        return ctl_fail(CTL_DATA, "no room for a job's value: %s", strerror(errno));
+    }
+    (void)snprintf(texts[0], sizeof texts[0], "KVCTL_JOB=%s", job->id);
+    (void)snprintf(texts[1], sizeof texts[1], "KVCTL_AT_END=%d:%d:%llu", (int)getpid(),
+                   files[1], (unsigned long long)st.st_ino);
+    if (try_number > 0) {
+        (void)snprintf(texts[2], sizeof texts[2], "KVCTL_TRY=%llu",
+                       (unsigned long long)try_number);
+    }
+    if (lease_left_ms(j) == 0) { /* Reading the job took too long. */
+        *out_status = CTL_CHILD_SIGNALED + SIGTERM;
+        return CTL_OK;
+    }
+    status = ctl_child_start(&c, &j->scratch);
+    if (status == CTL_OK) {
+        command_wait(j, job, &c);
+        *out_status = c.status == 0 ? notes_read(j, files[1]) : c.status;
+    }
+    return status;
+}
+
+int job_run(struct jobs *j, const struct job *job, uint64_t try_number, int *out_status)
+{
+    const int files[2] = {ctl_child_input(job->value),
+                          memfd_create("kvctl at end", MFD_CLOEXEC)};
+    int status;
+
+    arena_reset(&j->scratch);
+    j->at_end = (struct kv_txn){0};
+    status = command_run(j, job, try_number, files, out_status);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(files); i++) {
+        if (files[i] >= 0) {
+            (void)close(files[i]);
+        }
+    }
+    return status;
+}

@@ -1,0 +1,292 @@
+/* client/kvctl/coord/locks.c - `kvctl locks` and `kvctl locks release`.
+ *
+ * The list is read in pages: lock.list gives the names, and one lock.info per name, all
+ * in flight together, gives the holders. It is therefore not a snapshot. */
+#include "client/kvctl/coord/locks.h"
+
+#include <stdio.h>
+#include <uv.h>
+
+#include "common/base/step_size.h"
+#include "rpc/limits.h"
+#include "common/util/text.h"
+
+enum {
+    LOCKS_PAGE = 256,
+    NS_PER_MS = 1000 * 1000,
+};
+
+/* `kvctl lock` shows HOST:PID in the value; other clients may set only the owner. */
+static const char *holder_text(struct ctl *ctl, const struct kv_item *holder)
+{
+    return ctl_escape(ctl, holder->value.len > 0 ? holder->value : holder->key);
+}
+
+static json_t *holder_json(const struct kv_item *holder)
+{
+    json_t *out = json_object();
+
+    ctl_json_set(out, "token", json_integer((json_int_t)holder->rev));
+    ctl_json_bytes(out, "owner", holder->key);
+    ctl_json_bytes(out, "value", holder->value);
+    ctl_json_set(out, "left_ms", json_integer(holder->ttl_ms));
+    return out;
+}
+
+/* ---- listing ---- */
+
+struct page {
+    const struct kv_result *names;
+    const struct kv_result *infos[LOCKS_PAGE]; /* By name; NULL until answered. */
+};
+
+static void on_info(struct kv_client *client, const struct kv_result *r, void *ctx)
+{
+    const struct kv_result **out_info = ctx;
+
+    (void)client;
+    *out_info = kv_result_copy(r);
+}
+
+/* Fills in page->infos. No call is in flight when it returns. */
+static int infos_read(struct ctl *ctl, struct page *page)
+{
+    size_t started = 0;
+    int status = CTL_OK;
+
+    while (status == CTL_OK && started < page->names->items_count) {
+        struct kv_request info = kv_lock_info(page->names->items[started].key);
+
+        info.deadline_ms = ctl->timeout_ms;
+        if (kv_start(ctl->client, info, on_info, &page->infos[started]) == 0) {
+            started++;
+        } else {
+            status = ctl_fail(CTL_DATA, "%s", kv_last_error(ctl->client));
+        }
+    }
+    for (size_t i = 0; i < started; i++) {
+        while (page->infos[i] == NULL) {
+            (void)uv_run(ctl_loop_uv(ctl), UV_RUN_ONCE);
+        }
+        if (status == CTL_OK && page->infos[i]->error != 0) {
+            status = ctl_result_fail(ctl, page->infos[i]);
+        }
+    }
+    return status;
+}
+
+static void lock_print_json(struct kv_view name, const struct kv_result *info)
+{
+    json_t *out = json_object(), *holders = json_array();
+
+    for (size_t i = 0; i < info->items_count; i++) {
+        (void)json_array_append_new(holders, holder_json(&info->items[i]));
+    }
+    ctl_json_bytes(out, "name", name);
+    ctl_json_set(out, "permits", json_integer(info->permits));
+    ctl_json_set(out, "waiting", json_integer(info->waiting));
+    ctl_json_set(out, "holders", holders);
+    ctl_json_print(out);
+}
+
+static void lock_add_rows(struct ctl_table *t, struct kv_view name,
+                          const struct kv_result *info)
+{
+    struct ctl *ctl = t->ctl;
+    char span[TEXT_AMOUNT_BYTES];
+
+    for (size_t i = 0; i < info->items_count; i++) {
+        const struct kv_item *holder = &info->items[i];
+
+        ctl_table_row(t, (const char *const[]){
+                             ctl_escape(ctl, name), holder_text(ctl, holder),
+                             ctl_text(ctl, "%llu", (unsigned long long)holder->rev),
+                             ctl_text(ctl, "%s", text_span(holder->ttl_ms, span)),
+                             ctl_text(ctl, "%zu/%u", info->items_count, info->permits),
+                             ctl_text(ctl, "%u", info->waiting)});
+    }
+}
+
+/* Prints the page's locks that are still held. Returns the number of their holders. */
+static size_t page_print(struct ctl *ctl, const struct page *page)
+{
+    static const char *const heads[] = {"NAME",  "HOLDER",  "TOKEN",
+                                        "LEASE", "PERMITS", "WAITING"};
+    const struct kv_item *names = page->names->items;
+    size_t holders = 0;
+    struct ctl_table t;
+
+    for (size_t i = 0; i < page->names->items_count; i++) {
+        holders += page->infos[i]->items_count;
+        if (ctl->format == CTL_JSON && page->infos[i]->items_count > 0) {
+            lock_print_json(names[i].key, page->infos[i]);
+        }
+    }
+    if (ctl->format != CTL_JSON && holders > 0) {
+        ctl_table_begin(&t, ctl, (uint32_t)holders, heads, (int)KV_ARRAY_COUNT(heads));
+        for (size_t i = 0; i < page->names->items_count; i++) {
+            lock_add_rows(&t, names[i].key, page->infos[i]);
+        }
+        ctl_table_print(&t);
+    }
+    return holders;
+}
+
+/* Reads the holders of the locks in `names`, and prints them. */
+static int page_show(struct ctl *ctl, const struct kv_result *names, size_t *io_holders)
+{
+    struct page page = {.names = names};
+    int status;
+
+    if (names->items_count > LOCKS_PAGE || names->next.len > KV_BOUND_BYTES_MAX) {
+        return ctl_fail(CTL_DATA, "%s sent an invalid page of locks", names->endpoint);
+    }
+    status = infos_read(ctl, &page);
+    if (status == CTL_OK) {
+        *io_holders += page_print(ctl, &page);
+    }
+    for (size_t i = 0; i < names->items_count; i++) {
+        kv_result_free(page.infos[i]);
+    }
+    return ctl_flush(status);
+}
+
+static int locks_list(struct ctl *ctl, const char *prefix)
+{
+    uint8_t next[KV_BOUND_BYTES_MAX], end[KV_LOCK_NAME_BYTES_MAX];
+    struct kv_request list;
+    size_t holders = 0;
+    bool more = true;
+    int status;
+
+    if (strlen(prefix) > sizeof end) {
+        return ctl_fail(CTL_USAGE,
+                        "the prefix is longer than a lock's name, 256 bytes");
+    }
+    list = kv_lock_list(kv_str(prefix), kv_mem(end, ctl_prefix_end(prefix, end)));
+    list.limit = portion(LOCKS_PAGE);
+    list.level = KV_LEVEL_LINEARIZABLE;
+    status = ctl_loop_open(ctl);
+    while (status == CTL_OK && more) {
+        const struct kv_result *names;
+
+        uv_update_time(ctl_loop_uv(ctl)); /* A pager may have blocked the output. */
+        ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
+        status = ctl_call(ctl, list, &names);
+        if (status != CTL_OK) {
+            break;
+        }
+        status = page_show(ctl, names, &holders);
+        more = names->more;
+        if (status == CTL_OK && more) {
+            memcpy(next, names->next.data, names->next.len);
+            list.key = kv_mem(next, names->next.len);
+        }
+        kv_result_free(names);
+    }
+    if (status == CTL_OK && holders == 0 && ctl->format != CTL_JSON) {
+        ctl_say("no lock is held%s", prefix[0] != '\0' ? " with this prefix" : "");
+    }
+    return status;
+}
+
+/* ---- releasing ---- */
+
+static const struct kv_item *holder_find(const struct kv_result *info, uint64_t token)
+{
+    for (size_t i = 0; i < info->items_count; i++) {
+        if (token == 0 || info->items[i].rev == token) {
+            return &info->items[i];
+        }
+    }
+    return NULL;
+}
+
+/* Revokes the token. `holder` is NULL if nobody held it; the revocation still raises
+ * the fences, which completes an earlier run that was interrupted. */
+static int token_revoke(struct ctl *ctl, const char *name, uint64_t token,
+                        const struct kv_item *holder)
+{
+    const char *shown = ctl_escape(ctl, kv_str(name));
+    const struct kv_result *r;
+    int status = ctl_call(ctl, kv_lock_revoke(kv_str(name), token), &r);
+
+    if (status == CTL_UNKNOWN) {
+        ctl_say("to finish the release, run: kvctl locks release %s %llu",
+                ctl_quoted(ctl, name), (unsigned long long)token);
+    }
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = r->released ? CTL_OK : CTL_NO;
+    if (ctl->format == CTL_JSON) {
+        json_t *out = json_object();
+
+        ctl_json_bytes(out, "name", kv_str(name));
+        ctl_json_set(out, "token", json_integer((json_int_t)token));
+        ctl_json_set(out, "released", json_boolean(r->released));
+        ctl_json_print(out);
+    } else if (r->released) {
+        printf("released %s: token %llu%s%s\n", shown, (unsigned long long)token,
+               holder != NULL ? " of " : "",
+               holder != NULL ? holder_text(ctl, holder) : "");
+    } else {
+        ctl_say("%s is not held with token %llu; nothing was released. See: kvctl "
+                "locks %s",
+                shown, (unsigned long long)token, ctl_quoted(ctl, name));
+    }
+    kv_result_free(r);
+    return status;
+}
+
+static int locks_release(struct ctl *ctl)
+{
+    const char *name = ctl->words[1];
+    const struct kv_item *holder;
+    const struct kv_result *info;
+    uint64_t token = 0;
+    int status;
+
+    if (ctl->words_count == 3 &&
+        (!ctl_number_parse(ctl->words[2], INT64_MAX, &token) || token == 0)) {
+        return ctl_fail(CTL_USAGE,
+                        "\"%s\" is not a fencing token; kvctl locks shows it",
+                        ctl->words[2]);
+    }
+    status = ctl_call(ctl, kv_lock_info(kv_str(name)), &info);
+    if (status != CTL_OK) {
+        return status;
+    }
+    holder = holder_find(info, token);
+    if (token != 0) {
+        status = token_revoke(ctl, name, token, holder);
+    } else if (holder == NULL) {
+        status = ctl_fail(CTL_NO, "%s is not held; nothing was released",
+                          ctl_escape(ctl, kv_str(name)));
+    } else if (info->items_count > 1) {
+        status = ctl_fail(
+            CTL_USAGE,
+            "the semaphore %s has %zu holders; add the TOKEN of one, from: "
+            "kvctl locks %s",
+            ctl_escape(ctl, kv_str(name)), info->items_count, ctl_quoted(ctl, name));
+    } else {
+        status = token_revoke(ctl, name, holder->rev, holder);
+    }
+    kv_result_free(info);
+    return status;
+}
+
+int ctl_locks(struct ctl *ctl)
+{
+    /* After "--" the word "release" is a prefix like any other. */
+    bool is_release = ctl->words_count > 0 && ctl->words_ended != 0 &&
+                      strcmp(ctl->words[0], "release") == 0;
+
+    if (is_release != (ctl->words_count > 1)) {
+        return ctl_fail(CTL_USAGE, "%s; usage: kvctl locks %s",
+                        is_release ? "an argument is missing" : "too many arguments",
+                        ctl->command->words);
+    }
+    return is_release ? locks_release(ctl)
+                      : locks_list(ctl, ctl->words_count > 0 ? ctl->words[0] : "");
+}

@@ -1,0 +1,293 @@
+/* client/kvctl/coord/queue_work.c - `queue work`: takes one job after the other.
+ *
+ *   ready ──take──► at work ──status 0──► gone
+ *     ▲              │  └────it fails───► later, or behind its last try: dead
+ *     └─ w/ID ends ──┴────────────────────┘
+ *
+ * Each arrow is one transaction. Taking counts the try, since a job may kill its
+ * worker.
+ */
+#include "client/kvctl/coord/job.h"
+
+#include <stdio.h>
+
+enum {
+    WORK_TRIES_DEFAULT = 5,
+    WORK_TRIES_MAX = 1000 * 1000,
+    WORK_BACKOFF_MS_DEFAULT = 1000,
+    WORK_PAGE = 16, /* Jobs of the first look. */
+};
+
+struct work {
+    struct jobs *j;
+    uint64_t tries_max;
+    uint32_t backoff_ms;
+    uint32_t chance;   /* Drawn with each try. */
+    bool is_contended; /* Another worker was faster last time. */
+    struct job_page page, waits;
+};
+
+/* The keys of the job in hand that the lease does not name. */
+struct work_keys {
+    char job[JOB_KEY_BYTES], since[JOB_KEY_BYTES], dead[JOB_KEY_BYTES];
+};
+
+static struct kv_txn_op op_of(enum kv_op op, const char *key, struct kv_view value)
+{
+    return (struct kv_txn_op){.op = op, .key = kv_str(key), .value = value};
+}
+
+/* ---- ends of a try ---- */
+
+/* Deletes the job, or moves it among the dead. */
+static int work_remove(struct work *w, const struct work_keys *k,
+                       const struct job *dead, bool *out_done)
+{
+    const struct kv_txn_op ops[] = {
+        op_of(KV_OP_DEL, k->job, kv_nil()),
+        op_of(KV_OP_DEL, k->since, kv_nil()),
+        op_of(KV_OP_DEL, w->j->lease.proof_key, kv_nil()),
+        op_of(KV_OP_DEL, w->j->lease.key, kv_nil()),
+        op_of(KV_OP_PUT, k->dead, dead != NULL ? dead->value : kv_nil()),
+    };
+
+    return job_end(w->j,
+                   &(struct kv_txn){.then = ops, .then_count = dead != NULL ? 5 : 4},
+                   out_done);
+}
+
+/* Lets go of it with so many tries used; it is ready again after `ms`. */
+static int work_leave(struct work *w, uint64_t tries, uint32_t ms, bool *out_done)
+{
+    char text[JOB_PROOF_BYTES];
+    struct kv_txn_op ops[2];
+
+    (void)snprintf(text, sizeof text, "%llu", (unsigned long long)tries);
+    ops[0] = op_of(KV_OP_PUT, w->j->lease.proof_key, kv_str(text));
+    ops[1] = op_of(ms > 0 ? KV_OP_PUT : KV_OP_DEL, w->j->lease.key, kv_str("later"));
+    ops[1].ttl_ms = ms;
+    return job_end(w->j, &(struct kv_txn){.then = ops, .then_count = 2}, out_done);
+}
+
+static int work_fail(struct work *w, const struct work_keys *k, const struct job *job,
+                     uint64_t tries, const char *why)
+{
+    uint32_t ms = job_backoff_ms(w->backoff_ms, tries, w->chance);
+    bool is_unsure = w->j->is_unsure;
+    bool is_dead = tries >= w->tries_max;
+    bool is_ours;
+    int status =
+        is_dead ? work_remove(w, k, job, &is_ours) : work_leave(w, tries, ms, &is_ours);
+
+    if (status == CTL_OK && is_ours && is_dead) {
+        ctl_say("%s: job %s, try %llu: %s; it is dead. See: kvctl queue dead %s",
+                w->j->name, job->id, (unsigned long long)tries, why, w->j->name);
+    } else if (status == CTL_OK && is_ours) {
+        ctl_say("%s: job %s, try %llu: %s; again in %.1fs", w->j->name, job->id,
+                (unsigned long long)tries, why, ms / 1e3);
+    } else if (status == CTL_OK && !is_unsure && !w->j->is_unsure) {
+        ctl_say("%s: job %s, try %llu: another worker has taken it since", w->j->name,
+                job->id, (unsigned long long)tries);
+    }
+    return status;
+}
+
+static int work_run(struct work *w, const struct work_keys *k, const struct job *job,
+                    uint64_t tries)
+{
+    struct jobs *j = w->j;
+    char why[JOB_PROOF_BYTES];
+    bool is_done = false;
+    int ended = 0;
+    int status;
+
+    if (tries > w->tries_max) {
+        return work_fail(w, k, job, tries - 1, "it came to no end");
+    }
+    if (j->signal != 0) {
+        return work_leave(w, tries - 1, 0, &is_done);
+    }
+    j->runs_left--;
+    status = job_run(j, job, tries, &ended);
+    if (status != CTL_OK || (ended != 0 && j->signal != 0)) { /* Not the job's fault. */
+        int left = work_leave(w, tries - 1, 0, &is_done);
+
+        return status != CTL_OK ? status : left;
+    }
+    if (ended != 0) {
+        (void)snprintf(why, sizeof why, "status %d", ended);
+        return work_fail(w, k, job, tries, why);
+    }
+    status = work_remove(w, k, NULL, &is_done);
+    if (is_done || (status != CTL_OK && !j->is_refused)) {
+        return status;
+    }
+    return work_fail(w, k, job, tries,
+                     status != CTL_OK ? "its txn --at-end was refused"
+                                      : "a compare of its txn --at-end was false");
+}
+
+/* ---- taking one ---- */
+
+static int work_take(struct work *w, const struct work_keys *k, const struct job *job,
+                     uint64_t tries_rev, bool *out_taken)
+{
+    const struct job_lease *l = &w->j->lease;
+    const struct kv_compare compares[] = {
+        {.what = KV_WHAT_REV, .key = kv_str(k->job), .rev = job->rev},
+        {.what = KV_WHAT_REV, .key = kv_str(l->proof_key), .rev = tries_rev},
+        {.what = KV_WHAT_EXISTS, .key = kv_str(l->key), .exists = false},
+    };
+    const struct kv_txn_op ops[] = {op_of(KV_OP_PUT, l->proof_key, kv_str(l->proof)),
+                                    job_renewal(w->j)};
+    const struct kv_txn txn = {
+        .compares = compares, .compares_count = 3, .then = ops, .then_count = 2};
+
+    return job_take(w->j, &txn, out_taken);
+}
+
+static int work_try(struct work *w, const struct job *job)
+{
+    struct jobs *j = w->j;
+    const struct kv_result *r = NULL;
+    char since[JOB_ID_BYTES];
+    struct work_keys k;
+    bool is_taken = false;
+    uint64_t tries, rev;
+    int status;
+
+    job_id_next(job->id, since);
+    (void)job_key(j->name, 'q', job->id, k.job);
+    (void)job_key(j->name, 's', since, k.since);
+    (void)job_key(j->name, 'd', job->id, k.dead);
+    (void)job_key(j->name, 'w', job->id, j->lease.key);
+    status =
+        job_call(j, kv_get(job_key(j->name, 't', job->id, j->lease.proof_key)), &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    tries = job_number_read(r->value) + 1;
+    rev = r->rev;
+    kv_result_free(r);
+    status = job_proof_draw(j, tries, &w->chance);
+    status = status == CTL_OK ? work_take(w, &k, job, rev, &is_taken) : status;
+    w->is_contended = !is_taken;
+    return status == CTL_OK && is_taken ? work_run(w, &k, job, tries) : status;
+}
+
+/* Keeps those of the page that are neither at work nor for later, as far as the page of
+ * waits tells. `next` is where to go on if there is none. */
+static void page_sift(struct work *w, char next[JOB_ID_BYTES])
+{
+    const struct job_page *waits = &w->waits;
+    uint32_t ready = 0, at = 0;
+
+    for (uint32_t i = 0; i < w->page.count; i++) {
+        const struct job job = w->page.jobs[i];
+
+        while (at < waits->count && strcmp(waits->jobs[at].id, job.id) < 0) {
+            at++;
+        }
+        if (at == waits->count && waits->result->more) {
+            memcpy(next, job.id, JOB_ID_BYTES);
+            break;
+        }
+        if (at == waits->count || strcmp(waits->jobs[at].id, job.id) != 0) {
+            w->page.jobs[ready++] = job;
+        }
+        job_id_behind(job.id, next);
+    }
+    w->page.count = ready;
+}
+
+/* Leaves ready jobs in the page; none if there are none. Nothing before j->from is
+ * ready, and the watches lower that when something may have become so. */
+static int work_find(struct work *w)
+{
+    struct jobs *j = w->j;
+    char from[JOB_ID_BYTES];
+    uint32_t limit = WORK_PAGE;
+    bool has_more = true;
+    int status = CTL_OK;
+
+    memcpy(from, j->from, sizeof from);
+    (void)snprintf(j->from, sizeof j->from, "g"); /* Behind all: takes the events. */
+    job_page_close(&w->page);
+    while (status == CTL_OK && w->page.count == 0 && has_more && j->signal == 0) {
+        status = job_page_read(j, 'q', from, limit, &w->page);
+        has_more = w->page.count > 0 && w->page.result->more;
+        if (w->page.count > 0) {
+            status = job_page_read(j, 'w', w->page.jobs[0].id, limit, &w->waits);
+        }
+        if (status == CTL_OK && w->page.count > 0) {
+            page_sift(w, from);
+            has_more = has_more || w->waits.result->more;
+        }
+        limit = KV_MIN(4 * limit, (uint32_t)JOB_PAGE_MAX);
+    }
+    if (w->page.count > 0) {
+        memcpy(from, w->page.jobs[0].id, sizeof from);
+    }
+    if (strcmp(from, j->from) < 0) {
+        memcpy(j->from, from, sizeof from);
+    }
+    return status;
+}
+
+static int work_loop(struct work *w)
+{
+    struct jobs *j = w->j;
+    int status = CTL_OK;
+
+    while (status == CTL_OK && j->signal == 0 && j->runs_left > 0) {
+        status = job_wait(j, 'w', 0); /* Busy workers hear of ended leases, too. */
+        status = status == CTL_OK ? work_find(w) : status;
+        if (status != CTL_OK || j->signal != 0) {
+            break;
+        }
+        if (w->page.count > 0) {
+            uint32_t place = w->is_contended ? w->chance % w->page.count : 0;
+
+            status = work_try(w, &w->page.jobs[place]);
+            continue;
+        }
+        w->is_contended = false;
+        if (ctl_has(j->ctl, CTL_OPT_DRAIN)) {
+            status = job_page_read(j, 'q', "", 1, &w->page);
+            if (w->page.count == 0) {
+                break;
+            }
+        }
+        status = job_wait(j, 'w', JOB_LOOK_MS);
+    }
+    return status;
+}
+
+int queue_work(struct ctl *ctl)
+{
+    struct work *w = arena_zalloc(&ctl->arena, sizeof *w);
+    int status;
+
+    if (w == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    w->tries_max = WORK_TRIES_DEFAULT;
+    w->backoff_ms = WORK_BACKOFF_MS_DEFAULT;
+    if (ctl_has(ctl, CTL_OPT_TRIES) &&
+        (!ctl_number_parse(ctl->values[CTL_OPT_TRIES], WORK_TRIES_MAX, &w->tries_max) ||
+         w->tries_max == 0)) {
+        return ctl_fail(CTL_USAGE, "--tries takes a number from 1 to %d",
+                        WORK_TRIES_MAX);
+    }
+    ctl->is_long_running = true;
+    status = job_time_option(ctl, CTL_OPT_BACKOFF, 1, &w->backoff_ms);
+    status = status == CTL_OK ? job_open(ctl, ctl->words[1], 2, &w->j) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    w->j->lease.value = "work";
+    status = work_loop(w);
+    job_page_close(&w->page);
+    job_page_close(&w->waits);
+    return job_close(w->j, status);
+}

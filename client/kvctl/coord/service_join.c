@@ -1,0 +1,292 @@
+/* client/kvctl/coord/service_join.c - `service join`: a key that lives while an instance
+ * does.
+ *
+ * Three times per time to live the check is begun, and the key is touched; a key that
+ * has gone is put again. All behind the first put names the key's revision: so an
+ * instance that ends does not take away the one that has followed it at the same
+ * address.
+ */
+#include <fcntl.h>
+#include <signal.h>
+#include <spawn.h>
+#include <stdio.h>
+#include <sys/wait.h>
+#include <unistd.h>
+#include <uv.h>
+
+#include "client/kvctl/core/child.h"
+#include "client/kvctl/coord/service.h"
+#include "common/util/text.h"
+
+enum {
+    JOIN_TTL_MS = 15 * 1000,
+    JOIN_TTL_MS_MIN = 300,
+    JOIN_ADDRESS_BYTES_MAX = 300,
+    JOIN_FAILURES = 3,   /* Of the check, in a row. */
+    JOIN_PAUSE_MS = 100, /* After a call that failed. */
+};
+
+struct join {
+    struct ctl *ctl;
+    const char *key;
+    char since[24];
+    uint32_t ttl_ms;
+    uint64_t rev; /* Of our key; 0: there is none, as far as we know. */
+    bool is_gone; /* It was there: another instance may have the address now. */
+    bool is_asking, has_complained;
+    uint64_t ask_at;
+    const char *check; /* NULL: none. */
+    pid_t checker;     /* 0: none runs. */
+    uint64_t check_at;
+    uint32_t failures;
+    uint32_t first_failures; /* Before any success, until they were told of. */
+    struct ctl_child child;
+    bool is_ending; /* Its key is to go, whatever the check says. */
+    int status;
+};
+
+static uint64_t now_ms(void)
+{
+    return uv_hrtime() / 1000000;
+}
+
+static bool is_wanted(const struct join *j)
+{
+    return !j->is_ending && j->failures < JOIN_FAILURES;
+}
+
+/* ---- the key ---- */
+
+static void on_answer(struct kv_client *client, const struct kv_result *r, void *ctx)
+{
+    struct join *j = ctx;
+    bool is_first = r->op == KV_OP_PUT && !j->is_gone;
+
+    (void)client;
+    j->is_asking = false;
+    if (ctl_error_is_final(r->error) || r->error == KV_ERR_FENCED) {
+        j->status = j->is_ending ? j->status : ctl_result_fail(j->ctl, r);
+        j->is_ending = true;
+    } else if (r->error != 0) {
+        if (!j->has_complained && r->error != KV_ERR_CLOSED) {
+            ctl_say("%s may be missing; trying again: %s", j->key, r->text);
+        }
+        j->is_gone = j->is_gone && r->outcome != KV_UNKNOWN; /* It may be our own. */
+        j->ask_at = now_ms() + JOIN_PAUSE_MS;
+    } else if (r->op != KV_OP_DEL && (r->swapped || is_first)) {
+        j->rev = r->rev;
+    } else {
+        j->ask_at = r->op == KV_OP_PUT ? j->ask_at : 0;
+        j->rev = 0;
+        j->is_gone = true;
+    }
+    j->has_complained = r->error != 0;
+}
+
+static void key_ask(struct join *j)
+{
+    struct kv_view key = kv_str(j->key);
+    struct kv_request q = !is_wanted(j) ? kv_del(key)
+                          : j->rev != 0 ? kv_touch(key, j->ttl_ms)
+                                        : kv_put(key, kv_str(j->since));
+
+    q.ttl_ms = q.op == KV_OP_PUT ? j->ttl_ms : 0;
+    q.has_if_rev = j->rev != 0 || j->is_gone;
+    q.if_rev = j->rev;
+    q.deadline_ms = KV_MIN(j->ttl_ms / 3, j->ctl->timeout_ms);
+    j->ask_at = now_ms() + j->ttl_ms / 3;
+    j->is_asking = ctl_fence(j->ctl, &q) == CTL_OK &&
+                   kv_start(j->ctl->client, q, on_answer, j) == 0;
+}
+
+/* ---- the check ---- */
+
+static void check_judge(struct join *j, bool is_well)
+{
+    bool was_wanted = is_wanted(j);
+
+    if (!is_well && j->first_failures < JOIN_FAILURES &&
+        ++j->first_failures == JOIN_FAILURES) {
+        ctl_say("%s is not listed yet: its check has failed three times", j->key);
+    }
+    j->first_failures = is_well ? JOIN_FAILURES : j->first_failures;
+    j->failures = is_well ? 0 : KV_MIN(j->failures + 1, (uint32_t)JOIN_FAILURES);
+    if (was_wanted != is_wanted(j)) {
+        ctl_say(was_wanted ? "%s leaves: its check has failed three times"
+                           : "%s joins: its check succeeds",
+                j->key);
+        (void)snprintf(j->since, sizeof j->since, "%llu",
+                       (unsigned long long)ctl_clock_ms());
+        j->ask_at = 0;
+    }
+}
+
+/* It has a process group of its own, so that all of it can be ended, and nothing
+ * else. */
+static void check_end(struct join *j)
+{
+    if (j->checker != 0) {
+        (void)kill(-j->checker, SIGKILL);
+        (void)waitpid(j->checker, NULL, 0);
+        j->checker = 0;
+    }
+}
+
+static void check_begin(struct join *j)
+{
+    const char *const words[] = {"sh", "-c", j->check, NULL};
+    posix_spawn_file_actions_t files;
+    posix_spawnattr_t how;
+    sigset_t usual;
+
+    if (j->checker != 0) { /* The last one has had its time. */
+        check_end(j);
+        check_judge(j, false);
+    }
+    j->check_at = now_ms() + j->ttl_ms / 3;
+    (void)sigemptyset(&usual);
+    (void)sigaddset(&usual, SIGPIPE);
+    (void)posix_spawnattr_init(&how);
+    (void)posix_spawnattr_setsigdefault(&how, &usual);
+    (void)posix_spawnattr_setflags(&how, POSIX_SPAWN_SETPGROUP | POSIX_SPAWN_SETSIGDEF);
+    (void)posix_spawn_file_actions_init(&files);
+    (void)posix_spawn_file_actions_addopen(&files, STDIN_FILENO, "/dev/null", O_RDONLY,
+                                           0);
+    (void)posix_spawn_file_actions_addopen(&files, STDOUT_FILENO, "/dev/null", O_WRONLY,
+                                           0);
+    if (posix_spawn(&j->checker, "/bin/sh", &files, &how,
+                    (char *const *)(uintptr_t)words, environ) != 0) {
+        j->checker = 0;
+        check_judge(j, false);
+    }
+    (void)posix_spawn_file_actions_destroy(&files);
+    (void)posix_spawnattr_destroy(&how);
+}
+
+/* ---- the run ---- */
+
+static void children_look(struct join *j)
+{
+    int status = 0;
+
+    for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;) {
+        if (pid == j->checker) {
+            j->checker = 0;
+            check_judge(j, status == 0);
+        } else if (pid == j->child.supervisor) {
+            ctl_child_reaped(&j->child);
+            j->is_ending = true;
+            j->status = j->status != CTL_OK ? j->status : j->child.status;
+        }
+    }
+}
+
+/* Until a signal comes, the command ends, or the cluster refuses. Returns the
+ * signal. */
+static int stay(struct join *j)
+{
+    int signal = 0;
+
+    while (!j->is_ending && (signal = ctl_loop_signal(j->ctl)) == 0) {
+        bool has_work;
+        uint64_t next;
+
+        if (j->check != NULL && now_ms() >= j->check_at) {
+            check_begin(j);
+        }
+        has_work = !j->is_asking && (is_wanted(j) || j->rev != 0);
+        if (has_work && now_ms() >= j->ask_at) {
+            key_ask(j);
+        }
+        next = KV_MIN(has_work ? j->ask_at : UINT64_MAX,
+                      j->check != NULL ? j->check_at : UINT64_MAX);
+        ctl_loop_turn(j->ctl,
+                      KV_MIN(next - KV_MIN(next, now_ms()), (uint64_t)j->ttl_ms / 3));
+        children_look(j);
+    }
+    j->is_ending = true;
+    return signal;
+}
+
+/* First the key goes, so that nobody is sent to what is ending. One try: its time does
+ * the rest. */
+static void leave(struct join *j, int signal)
+{
+    bool has_asked = false;
+
+    check_end(j);
+    while (j->is_asking || (j->rev != 0 && !has_asked)) {
+        if (!j->is_asking) {
+            key_ask(j);
+            has_asked = true;
+        }
+        (void)ctl_loop_signal(j->ctl);
+        ctl_loop_turn(j->ctl, JOIN_PAUSE_MS);
+    }
+    j->ctl->ended_by = j->child.supervisor == 0 ? signal : 0;
+    if (signal == 0) {
+        ctl_child_stop(&j->child, UINT64_MAX);
+    }
+    for (int next = signal; j->child.supervisor != 0; next = ctl_loop_signal(j->ctl)) {
+        if (next != 0) {
+            ctl_child_signal(&j->child, next);
+        }
+        ctl_loop_turn(j->ctl, JOIN_PAUSE_MS);
+        children_look(j);
+    }
+    if (signal != 0 && j->status == CTL_CHILD_SIGNALED + signal) {
+        j->ctl->ended_by = signal;
+    }
+}
+
+static int words_read(struct join *j, const char *const **out_command)
+{
+    struct ctl *ctl = j->ctl;
+    struct kv_bytes address = kv_bytes_str(ctl->words[2]);
+    const char *prefix = "";
+    int status = service_words(ctl, 3, &prefix, out_command);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (address.len == 0 || !text_is_name(address, JOIN_ADDRESS_BYTES_MAX)) {
+        return ctl_fail(
+            CTL_USAGE,
+            "\"%s\" is no address: 1 to %d printable ASCII characters without a "
+            "blank, like 10.0.0.7:80",
+            ctl_escape(ctl, kv_str(ctl->words[2])), JOIN_ADDRESS_BYTES_MAX);
+    }
+    j->ttl_ms = ctl_has(ctl, CTL_OPT_TTL) ? ctl_time_parse(ctl->values[CTL_OPT_TTL])
+                                          : JOIN_TTL_MS;
+    if (j->ttl_ms < JOIN_TTL_MS_MIN) {
+        return ctl_fail(CTL_USAGE,
+                        "--ttl is a time from 300ms to 30d; write it like: --ttl 15s");
+    }
+    j->key = ctl_text(ctl, "%s%s", prefix, ctl->words[2]);
+    j->check = ctl_has(ctl, CTL_OPT_CHECK) ? ctl->values[CTL_OPT_CHECK] : NULL;
+    j->failures = j->check != NULL ? JOIN_FAILURES : 0; /* It has to succeed first. */
+    (void)snprintf(j->since, sizeof j->since, "%llu",
+                   (unsigned long long)ctl_clock_ms());
+    return CTL_OK;
+}
+
+int service_join(struct ctl *ctl)
+{
+    const char *variables[3] = {0};
+    struct join j = {.ctl = ctl, .child = {.variables = variables, .input = -1}};
+    struct kv_request put = kv_put(kv_nil(), kv_nil());
+    int status = words_read(&j, &j.child.words);
+
+    ctl->is_long_running = true;
+    status = status != CTL_OK ? status : ctl_fence(ctl, &put); /* Checks the syntax. */
+    status = status != CTL_OK ? status : service_open(ctl);
+    if (status == CTL_OK && j.child.words != NULL) {
+        ctl_variables(ctl, variables);
+        status = ctl_child_start(&j.child, &ctl->arena);
+    }
+    if (status != CTL_OK) {
+        return status;
+    }
+    leave(&j, stay(&j));
+    return j.status;
+}

@@ -1,0 +1,416 @@
+/* client/kvctl/core/call.c - the client, calls, errors as one line. */
+#include "client/kvctl/core/ctl.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <uv.h>
+
+#include "client/kvctl/core/fence.h"
+#include "common/util/address.h"
+#include "common/util/parse.h"
+
+enum {
+    RENEW_MS = 250, /* Between the new key and the new certificate of a context. */
+    MESSAGE_BYTES = 8192,
+    CONNECT_MS = 1000,
+    RETRY_PAUSE_MS = 200,
+    NS_PER_MS = 1000 * 1000,
+};
+
+void ctl_say(const char *format, ...)
+{
+    char text[MESSAGE_BYTES];
+    char shown[MESSAGE_BYTES];
+    va_list args;
+
+    (void)fflush(stdout);
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    typed_escape(text, shown, sizeof shown);
+    (void)fprintf(stderr, "kvctl: %s\n", shown);
+}
+
+/* ---- the client ---- */
+
+/* Collects "h:p (cause)" of each endpoint that could not be reached. */
+static void on_log(void *ctx, enum kv_log_level level, const char *line)
+{
+    struct ctl *ctl = ctx;
+    size_t used = strlen(ctl->failures);
+    const char *colon = strstr(line, ": ");
+    char name[ADDRESS_TEXT_BYTES + 2];
+
+    if (level != KV_LOG_WARN || colon == NULL) {
+        return;
+    }
+    /* Whole, so that h:741 is not h:7410. */
+    (void)snprintf(name, sizeof name, "%.*s (", (int)(colon - line), line);
+    for (const char *at = ctl->failures; (at = strstr(at, name)) != NULL; at++) {
+        if (at == ctl->failures || at[-1] == ' ') {
+            return;
+        }
+    }
+    (void)snprintf(ctl->failures + used, sizeof ctl->failures - used, "%s%s%s)",
+                   used > 0 ? ", " : "", name, colon + 2);
+}
+
+int ctl_open(struct ctl *ctl)
+{
+    bool is_long_running = ctl->is_long_running || ctl_has(ctl, CTL_OPT_WAIT);
+    struct kv_options options;
+    int rc = ctl_endpoints(ctl);
+
+    if (rc != CTL_OK) {
+        return rc;
+    }
+    ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
+    ctl_options(ctl, ctl->endpoints, &options);
+    /* A node that stands still takes connections and says nothing: on to the next. */
+    options.connect_ms = KV_MIN((ctl->timeout_ms + 2) / 3, CONNECT_MS);
+    options.connect_rounds = 1;
+    options.routing = is_long_running ? KV_ROUTE_LEADER : KV_ROUTE_ENDPOINTS;
+    options.log = on_log;
+    options.log_ctx = ctl;
+    rc = ctl_level_default(&options);
+    if (rc != CTL_OK) {
+        return rc;
+    }
+    options.loop = ctl->loop == NULL ? NULL : ctl_loop_uv(ctl);
+    rc = kv_new(&options, &ctl->client);
+    if (rc == KV_ERR_INVALID && ctl->tls_dir != NULL) {
+        uv_sleep(RENEW_MS);
+        rc = kv_new(&options, &ctl->client);
+    }
+    if (rc == KV_ERR_INVALID) {
+        return ctl_endpoints_wrong(ctl);
+    }
+    if (rc != 0) {
+        return ctl_fail(CTL_DATA, "%s", kv_strerror(rc));
+    }
+    if (is_long_running) {
+        kv_report_other_cluster(ctl->client);
+    }
+    return ctl_token_load(ctl);
+}
+
+/* ---- calls ---- */
+
+bool ctl_error_is_final(int error)
+{
+    return error == KV_ERR_BAD_REQUEST || error == KV_ERR_INVALID ||
+           error == KV_ERR_TOO_LARGE || error == KV_ERR_DENIED ||
+           error == KV_ERR_CROSS_SLOT || error == KV_ERR_OVERFLOW ||
+           error == KV_ERR_OTHER_CLUSTER;
+}
+
+int ctl_other_cluster_fail(void)
+{
+    return ctl_fail(CTL_CONNECT,
+                    "the endpoints now belong to another cluster, as after a restore; "
+                    "start this command again to use that cluster");
+}
+
+/* Which exit status an error is. */
+static int status_of(const struct kv_result *result)
+{
+    /* A lock that may be held is given back, or its lease ends: no command ran. */
+    if (result->outcome == KV_UNKNOWN && result->op != KV_OP_LOCK) {
+        return CTL_UNKNOWN;
+    }
+    switch (result->error) {
+    case KV_ERR_CONNECT:
+        return result->sendings == 0 ? CTL_CONNECT : CTL_REFUSED;
+    case KV_ERR_INVALID:
+        return CTL_USAGE;
+    case KV_ERR_DENIED:
+        return CTL_AUTH;
+    case KV_ERR_DAMAGED:
+    case KV_ERR_IO:
+    case KV_ERR_PROTOCOL:
+    case KV_ERR_NO_MEMORY:
+        return CTL_DATA;
+    default:
+        return result->sendings == 0 && result->error == KV_ERR_TOO_LARGE ? CTL_USAGE
+                                                                          : CTL_REFUSED;
+    }
+}
+
+/* The command that shows more, for an error; with the key where `*out_key` is set. */
+static const char *next_of(const struct kv_result *result, int status, bool *out_key)
+{
+    bool is_write = result->op == KV_OP_PUT || result->op == KV_OP_DEL ||
+                    result->op == KV_OP_CAS || result->op == KV_OP_INCR;
+    bool is_mistake = result->error == KV_ERR_BAD_REQUEST ||
+                      result->error == KV_ERR_OVERFLOW ||
+                      result->error == KV_ERR_TOO_LARGE;
+
+    *out_key = false;
+    if ((status == CTL_UNKNOWN && !is_write) || result->error == KV_ERR_FENCED ||
+        result->error == KV_ERR_CROSS_SLOT) {
+        return ""; /* Or the text says what to do. */
+    }
+    if (status == CTL_UNKNOWN ||
+        (status == CTL_REFUSED && is_mistake && result->op == KV_OP_INCR)) {
+        *out_key = true; /* What is there decides what to do. */
+        return ". Try: kvctl get ";
+    }
+    if (status == CTL_REFUSED && !is_mistake) {
+        return ". Try: kvctl status";
+    }
+    return status == CTL_REFUSED || status == CTL_USAGE ? ". See: kvctl help" : "";
+}
+
+/* Did a server refuse to change the cluster? Then it said why, and what to do next. */
+static bool is_refusal(const struct kv_result *result, int status)
+{
+    return result->op >= KV_OP_UPGRADE && status == CTL_REFUSED &&
+           result->sendings > 0 && result->error != KV_ERR_CONNECT &&
+           result->error != KV_ERR_CLOSED;
+}
+
+/* What the server said, out of "METHOD: CODE: what it said (HOST:PORT)...". */
+static const char *said_of(struct ctl *ctl, const char *text, const char *endpoint)
+{
+    const char *end = ctl_text(ctl, " (%s)", endpoint);
+    size_t len;
+
+    for (int i = 0; i < 2; i++) {
+        const char *colon = strstr(text, ": ");
+
+        text = colon != NULL ? colon + 2 : text;
+    }
+    len = strlen(text);
+    for (const char *at = text; (at = strstr(at, end)) != NULL; at++) {
+        len = (size_t)(at - text);
+    }
+    return ctl_text(ctl, "%.*s", (int)len, text);
+}
+
+static void refusal_print(struct ctl *ctl, const struct kv_result *result)
+{
+    char shown[MESSAGE_BYTES];
+
+    typed_escape(said_of(ctl, result->text, result->endpoint), shown, sizeof shown);
+    (void)fflush(stdout);
+    (void)fprintf(stderr, "refused: %s\n", shown);
+}
+
+static int denial_print(struct ctl *ctl, const struct kv_result *result)
+{
+    const char *said = said_of(ctl, result->text, result->endpoint);
+    /* It has not come to a request, or to a login. */
+    bool is_early = strncmp(said, "the certificate of ", 19) == 0 ||
+                    strstr(said, " wants TLS; write ") != NULL;
+    /* Nothing stands behind a command that is to be copied. */
+    bool names = ctl->context != NULL && strstr(said, "kvctl ") == NULL;
+
+    return ctl_fail(CTL_AUTH, "%s%s%s", is_early ? "" : "DENIED ", said,
+                    names ? ctl_text(ctl, " (context %s)", ctl->context) : "");
+}
+
+int ctl_result_fail(struct ctl *ctl, const struct kv_result *result)
+{
+    int status = status_of(result);
+    bool with_key = false;
+    const char *next;
+    size_t len;
+
+    if (result->error == KV_ERR_OTHER_CLUSTER) {
+        return ctl_other_cluster_fail();
+    }
+    if (status == CTL_CONNECT) {
+        return ctl_fail(status, "cannot reach any endpoint%s%s: %s. %s",
+                        ctl->context != NULL ? " of the context " : "",
+                        ctl->context != NULL ? ctl->context : "",
+                        ctl->failures[0] != '\0' ? ctl->failures : ctl->endpoints,
+                        ctl_advice_up(ctl));
+    }
+    if (status == CTL_AUTH) {
+        return denial_print(ctl, result);
+    }
+    if (is_refusal(result, status)) {
+        refusal_print(ctl, result);
+        return status;
+    }
+    next = next_of(result, status, &with_key);
+    len = strlen(result->text);
+    if (next[0] == '.' && len > 0 && result->text[len - 1] == '?') {
+        next++; /* One mark ends a sentence. */
+    }
+    return ctl_fail(status, "%s%s%s", result->text, next,
+                    with_key ? ctl->words[0] : "");
+}
+
+uint32_t ctl_left_ms(const struct ctl *ctl)
+{
+    uint64_t now = uv_hrtime() / NS_PER_MS;
+
+    return now < ctl->deadline_at ? (uint32_t)(ctl->deadline_at - now) : 0;
+}
+
+/* --idem and --idem-ttl, which only commands have that write. */
+static int idem_take(const struct ctl *ctl, struct kv_request *out)
+{
+    if (ctl_has(ctl, CTL_OPT_IDEM)) {
+        out->idem = kv_str(ctl->values[CTL_OPT_IDEM]);
+        if (out->idem.len == 0) {
+            return ctl_fail(CTL_USAGE, "--idem is empty; it names the write");
+        }
+    }
+    if (ctl_has(ctl, CTL_OPT_IDEM_TTL)) {
+        out->idem_ttl_ms = ctl_time_parse(ctl->values[CTL_OPT_IDEM_TTL]);
+        if (out->idem_ttl_ms == 0 || out->idem.len == 0) {
+            return ctl_fail(CTL_USAGE, "--idem-ttl is a time, and needs --idem; write "
+                                       "it like: --idem order-1 --idem-ttl 10m");
+        }
+    }
+    return CTL_OK;
+}
+
+/* All that reads or writes keys. */
+static bool takes_fence(enum kv_op op)
+{
+    return op == KV_OP_ADD || op == KV_OP_TOUCH ||
+           (op != KV_OP_STATUS && op != KV_OP_MAP && op != KV_OP_SET_W &&
+            op < KV_OP_UPGRADE && (op < KV_OP_LOCK || op > KV_OP_LOCK_INFO));
+}
+
+/* Carries out a request. *out_result may be an error. */
+static int call_wait(struct ctl *ctl, struct kv_request request,
+                     const struct kv_result **out_result)
+{
+    request.deadline_ms = ctl_left_ms(ctl);
+    if (request.deadline_ms == 0) {
+        return ctl_fail(CTL_REFUSED, "not done within %u ms. Try a longer --timeout",
+                        ctl->timeout_ms);
+    }
+    if (ctl->loop != NULL) {
+        return ctl_loop_call(ctl, request, out_result);
+    }
+    *out_result = kv_wait(ctl->client, request);
+    return CTL_OK;
+}
+
+static bool may_retry(const struct ctl *ctl, const struct kv_result *r)
+{
+    return ctl->has_answer && r->outcome == KV_NOT_DONE &&
+           !ctl_error_is_final(r->error) && uv_hrtime() / NS_PER_MS < ctl->retry_until;
+}
+
+/* The same, but an error is said. */
+static int call_done(struct ctl *ctl, struct kv_request request,
+                     const struct kv_result **out_result)
+{
+    int status = call_wait(ctl, request, out_result);
+
+    while (status == CTL_OK && may_retry(ctl, *out_result)) {
+        kv_result_free(*out_result);
+        uv_sleep(RETRY_PAUSE_MS);
+        ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
+        status = call_wait(ctl, request, out_result);
+    }
+    if (status == CTL_OK && (*out_result)->error != 0) {
+        status = ctl_result_fail(ctl, *out_result);
+        kv_result_free(*out_result);
+    }
+    ctl->has_answer = ctl->has_answer || status == CTL_OK;
+    return status;
+}
+
+/* A read carries one fence, so it is first made under each outer fence. The groups that
+ * it touches then refuse former holders of every lock, before any value is shown. */
+static int outer_fences_read(struct ctl *ctl, struct kv_request request)
+{
+    const struct kv_held *outer = NULL;
+    size_t count = ctl_outer_fences_for_read(ctl, &request, &outer);
+    int status = CTL_OK;
+
+    request.fence_oldest = 0;
+    request.limit = request.op == KV_OP_RANGE ? 1 : 0;
+    for (size_t i = 0; i < count && status == CTL_OK; i++) {
+        const struct kv_result *result = NULL;
+
+        request.fence_lock = outer[i].name;
+        request.fence_token = outer[i].token;
+        status = call_done(ctl, request, &result);
+        if (status == CTL_OK) {
+            kv_result_free(result);
+        }
+    }
+    return status;
+}
+
+/* --trace: connects and logs in first, since that is no part of a request's time. */
+static int trace_prepare(struct ctl *ctl)
+{
+    const char *parent = getenv("TRACEPARENT");
+    const struct kv_result *result;
+    int status;
+
+    if (parent != NULL && parent[0] != '\0' &&
+        kv_trace_parent(ctl->client, parent) != 0) {
+        ctl_say("TRACEPARENT is left out: it is not 00-(32 hex digits)-(16)-(2)");
+    }
+    status = call_done(ctl, kv_status(), &result);
+    if (status == CTL_OK) {
+        kv_result_free(result);
+    }
+    return status;
+}
+
+static void trace_print(const struct kv_trace *t, uint64_t total_ns)
+{
+    (void)fprintf(stderr,
+                  "node %u asked, %.1f ms in all; node %u: queue %.2f  disk %.2f  "
+                  "peers %.2f  apply %.2f  answer %.2f ms\n",
+                  t->asked, (double)total_ns / (double)NS_PER_MS, t->node,
+                  t->queue_us / 1e3, t->disk_us / 1e3, t->peers_us / 1e3,
+                  t->apply_us / 1e3, t->answer_us / 1e3);
+}
+
+int ctl_call(struct ctl *ctl, struct kv_request request,
+             const struct kv_result **out_result)
+{
+    const struct kv_result *result = NULL;
+    int status = ctl->client == NULL ? ctl_open(ctl) : CTL_OK;
+    uint64_t begin_ns;
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (takes_fence(request.op)) {
+        status = ctl_fence(ctl, &request);
+        status = status == CTL_OK ? outer_fences_read(ctl, request) : status;
+        if (status != CTL_OK) {
+            return status;
+        }
+    }
+    request.has_if_rev = ctl_has(ctl, CTL_OPT_IF_REV); /* So does --if-rev. */
+    request.if_rev = ctl->if_rev;
+    request.w = ctl->w != 0 ? ctl->w : request.w; /* Only writes have --w. */
+    request.trace = ctl_has(ctl, CTL_OPT_TRACE);
+    status = idem_take(ctl, &request);
+    if (status == CTL_OK && request.trace) {
+        status = trace_prepare(ctl);
+    }
+    begin_ns = uv_hrtime();
+    status = status == CTL_OK ? call_done(ctl, request, &result) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (result->trace != NULL) {
+        trace_print(result->trace, uv_hrtime() - begin_ns);
+    }
+    ctl_explain(ctl, result);
+    if (ctl->w != 0 && result->replicas < ctl->w) {
+        ctl->is_short = true;
+        (void)ctl_fail(CTL_UNKNOWN,
+                       "done, but of the %u replicas asked for only %u are known to "
+                       "hold it. See: kvctl status",
+                       ctl->w, result->replicas);
+    }
+    *out_result = result;
+    return CTL_OK;
+}

@@ -1,0 +1,553 @@
+/* client/kvctl/core/cluster_view.c - asks all nodes at once, and takes the best view of each group.
+ * */
+#include "client/kvctl/core/cluster_view.h"
+
+#include <stdio.h>
+#include <uv.h>
+
+#include "common/util/address.h"
+
+enum {
+    NODE_MS_MAX = 2000,  /* What a node gets for its status, of what is left. */
+    IDLE_ROUNDS_MAX = 3, /* Of connections to a load balancer that reach no new node. */
+};
+
+/* The cause alone: what the log says is longer than a table's cell. */
+static void on_node_log(void *ctx, enum kv_log_level level, const char *line)
+{
+    struct node_view *view = ctx;
+    const char *colon = strstr(line, ": ");
+
+    if (level == KV_LOG_WARN && colon != NULL) {
+        view->error = ctl_text(view->ctl, "%s", colon + 2);
+    }
+}
+
+static const uint32_t *ids_copy(struct node_view *view, const uint32_t *ids,
+                                size_t *io_count)
+{
+    struct kv_bytes copy = {0};
+
+    if (*io_count > 0 &&
+        arena_copy(&view->ctl->arena, kv_bytes(ids, *io_count * sizeof *ids), &copy) !=
+            0) {
+        *io_count = 0;
+    }
+    return (const uint32_t *)(const void *)copy.data;
+}
+
+static void on_node_door(struct kv_client *client, const struct kv_result *r, void *ctx)
+{
+    struct node_view *view = ctx;
+    struct kv_bytes copy = {0};
+
+    view->code = r->error;
+    view->has_door =
+        r->door != NULL &&
+        (r->door->authorities_count == 0 ||
+         arena_copy(&view->ctl->arena,
+                    kv_bytes(r->door->authorities,
+                             r->door->authorities_count * sizeof *r->door->authorities),
+                    &copy) == 0);
+    if (view->has_door) {
+        view->door = *r->door;
+        view->door.authorities = (const struct kv_authority *)(const void *)copy.data;
+        view->door.strangers = ctl_escape(view->ctl, kv_str(r->door->strangers));
+    }
+    kv_close(client, NULL, NULL);
+}
+
+static void on_node_status(struct kv_client *client, const struct kv_result *r,
+                           void *ctx)
+{
+    struct node_view *view = ctx;
+    struct arena *arena = &view->ctl->arena;
+    size_t count;
+
+    view->code = r->error;
+    if (r->error != 0) {
+        if (view->error == NULL) {
+            view->error = ctl_text(view->ctl, "%s", kv_strerror(r->error));
+        }
+        kv_close(client, NULL, NULL);
+        return;
+    }
+    count = r->cluster->groups_count;
+    view->groups = arena_zalloc(arena, (count + 1) * sizeof *view->groups);
+    for (size_t i = 0; view->groups != NULL && i < count; i++) {
+        const struct kv_group *from = &r->cluster->groups[i];
+        struct kv_bytes nodes = {0};
+
+        view->groups[i] = *from;
+        view->groups[i].nodes = NULL;
+        view->groups[i].nodes_count = 0;
+        if (from->nodes_count > 0 &&
+            arena_copy(arena,
+                       kv_bytes(from->nodes, from->nodes_count * sizeof(uint32_t)),
+                       &nodes) == 0) {
+            view->groups[i].nodes = (const uint32_t *)(const void *)nodes.data;
+            view->groups[i].nodes_count = from->nodes_count;
+        }
+        view->groups_count = i + 1;
+    }
+    view->is_up = true;
+    view->id = r->cluster->node;
+    view->cluster = r->cluster->id;
+    view->epoch = r->cluster->epoch;
+    view->level = r->cluster->level;
+    view->level_max = r->cluster->level_max;
+    view->differing = r->cluster->differing;
+    view->moving = r->cluster->moving;
+    view->joining_count = r->cluster->joining_count;
+    view->joining = ids_copy(view, r->cluster->joining, &view->joining_count);
+    view->leaving_count = r->cluster->leaving_count;
+    view->leaving = ids_copy(view, r->cluster->leaving, &view->leaving_count);
+    view->away_count = r->cluster->away_count;
+    view->away = ids_copy(view, r->cluster->away, &view->away_count);
+    view->readers_count = r->cluster->readers_count;
+    view->readers = ids_copy(view, r->cluster->readers, &view->readers_count);
+    view->silent_count = r->cluster->silent_count;
+    view->silent = ids_copy(view, r->cluster->silent, &view->silent_count);
+    view->silent_s = ids_copy(view, r->cluster->silent_s, &view->silent_count);
+    view->heal_ms = r->cluster->heal_ms;
+    if (!view->wants_door) {
+        kv_close(client, NULL, NULL);
+    }
+}
+
+const char *look_address(struct ctl *ctl, const struct kv_node *node)
+{
+    char address[ADDRESS_TEXT_BYTES];
+
+    return ctl_text(ctl, "%s", address_print(node->host, node->client_port, address));
+}
+
+/* Asks which node is at the view's address. */
+static void view_ask(struct node_view *view, uv_loop_t *loop)
+{
+    struct kv_options options;
+    int rc;
+
+    view->reached_at = view->address;
+    ctl_options(view->ctl, view->address, &options);
+    options.loop = loop;
+    options.deadline_ms = KV_MAX(KV_MIN(ctl_left_ms(view->ctl), NODE_MS_MAX), 1);
+    options.connect_ms = options.deadline_ms;
+    options.connect_rounds = 1;
+    options.routing = KV_ROUTE_ENDPOINTS;
+    options.log = on_node_log;
+    options.log_ctx = view;
+    rc = kv_new(&options, &view->client);
+    if (rc == 0) {
+        rc = kv_start(view->client, kv_status(), on_node_status, view);
+    }
+    if (rc != 0) {
+        view->code = rc;
+        view->error = kv_strerror(rc);
+        kv_free(view->client);
+    }
+}
+
+static bool views_wait(const struct node_view *views, size_t count)
+{
+    bool waits = false;
+
+    for (size_t i = 0; i < count; i++) {
+        waits = waits || (!views[i].is_up && views[i].code == 0);
+    }
+    return waits;
+}
+
+static void doors_ask(struct node_view *views, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        struct node_view *v = &views[i];
+
+        if (v->is_up && kv_start(v->client, kv_door(), on_node_door, v) != 0) {
+            kv_close(v->client, NULL, NULL);
+        }
+    }
+}
+
+/* Marks the view as down if another node than the map's has answered. */
+static void view_verify(struct node_view *view, uint64_t cluster)
+{
+    if (view->is_up && (view->id != view->node->id || view->cluster != cluster)) {
+        view->is_up = view->has_door = false;
+        view->groups_count = 0;
+        view->is_empty = view->id == view->node->id && view->epoch == 0;
+        view->error =
+            view->is_empty
+                ? ctl_text(view->ctl, "empty disk (mounted?): kvctl node replace %u",
+                           view->id)
+                : "another node answers there";
+    }
+}
+
+/* The cluster's own addresses may lead nowhere from here, or to another cluster: what a
+ * node says at an endpoint comes first. Returns true if the node had not answered
+ * before. */
+static bool endpoint_view_take(struct status *s, const struct node_view *end)
+{
+    for (size_t i = 0; end->is_up && i < s->map->nodes_count; i++) {
+        struct node_view *view = &s->views[i], before = *view;
+
+        if (end->id == view->node->id && end->cluster == s->map->id) {
+            *view = *end;
+            view->node = before.node;
+            view->address = before.address;
+            return !before.is_up;
+        }
+    }
+    return false;
+}
+
+/* Asks at the addresses of both lists of views, all at once. */
+static int views_ask(struct node_view *views, size_t count, struct node_view *ends,
+                     size_t ends_count, bool wants_door)
+{
+    uv_loop_t loop;
+    int rc = uv_loop_init(&loop);
+
+    if (rc != 0) {
+        return ctl_fail(CTL_DATA, "cannot make a loop: %s", uv_strerror(rc));
+    }
+    for (size_t i = 0; i < count + ends_count; i++) {
+        struct node_view *view = i < count ? &views[i] : &ends[i - count];
+
+        view->wants_door = wants_door;
+        view_ask(view, &loop);
+    }
+    if (wants_door) { /* Last, so that they are as new as they can be. */
+        while (views_wait(views, count) || views_wait(ends, ends_count)) {
+            (void)uv_run(&loop, UV_RUN_ONCE);
+        }
+        doors_ask(views, count);
+        doors_ask(ends, ends_count);
+    }
+    (void)uv_run(&loop, UV_RUN_DEFAULT);
+    (void)uv_loop_close(&loop);
+    return CTL_OK;
+}
+
+/* Returns true if the node answers, or if kvctl reaches the cluster only through its
+ * endpoints and the other nodes have heard from the node recently. */
+static bool is_running(const struct status *s, uint32_t node)
+{
+    const struct node_view *v = look_node(s, node), *newest = look_newest(s);
+    bool is_heard = v != NULL && s->is_indirect && !v->is_empty;
+
+    for (size_t i = 0; i < newest->silent_count; i++) {
+        is_heard = is_heard && newest->silent[i] != node;
+    }
+    return is_heard || (v != NULL && v->is_up);
+}
+
+static bool misses_a_node(const struct status *s)
+{
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        if (!s->views[i].is_up && is_running(s, s->views[i].node->id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Connects again and again to an endpoint that may be a load balancer. */
+static int balancer_ask(struct ctl *ctl, struct status *s, const char *endpoint,
+                        bool wants_door)
+{
+    size_t count = KV_MIN(s->map->nodes_count, (size_t)CTL_ENDPOINTS_MAX);
+    struct node_view ends[CTL_ENDPOINTS_MAX];
+    int status = CTL_OK;
+
+    for (uint32_t idle = 0; status == CTL_OK && idle < IDLE_ROUNDS_MAX &&
+                            misses_a_node(s) && ctl_left_ms(ctl) > 1;) {
+        for (size_t i = 0; i < count; i++) {
+            ends[i] = (struct node_view){.ctl = ctl, .address = endpoint};
+        }
+        status = views_ask(NULL, 0, ends, count, wants_door);
+        idle++;
+        for (size_t i = 0; i < count; i++) {
+            idle = endpoint_view_take(s, &ends[i]) ? 0 : idle;
+        }
+    }
+    return status;
+}
+
+/* Asks each node of the map by itself, and each endpoint, all at once. */
+static int ask_nodes(struct ctl *ctl, struct status *s, bool wants_door)
+{
+    struct kv_bytes list = kv_bytes_str(ctl->endpoints);
+    struct node_view ends[CTL_ENDPOINTS_MAX];
+    bool is_indirect[CTL_ENDPOINTS_MAX];
+    struct kv_bytes item;
+    size_t ends_count = 0;
+    int status;
+
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        s->views[i] =
+            (struct node_view){.ctl = ctl,
+                               .node = &s->map->nodes[i],
+                               .address = look_address(ctl, &s->map->nodes[i])};
+    }
+    while (ends_count < CTL_ENDPOINTS_MAX && address_next(&list, &item)) {
+        ends[ends_count++] = (struct node_view){
+            .ctl = ctl,
+            .address = ctl_text(ctl, "%.*s", (int)item.len, (const char *)item.data)};
+    }
+    status = views_ask(s->views, s->map->nodes_count, ends, ends_count, wants_door);
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        view_verify(&s->views[i], s->map->id);
+    }
+    s->is_indirect = false;
+    for (size_t i = 0; i < ends_count; i++) {
+        is_indirect[i] = endpoint_view_take(s, &ends[i]);
+        s->is_indirect = s->is_indirect || is_indirect[i];
+    }
+    for (size_t i = 0; status == CTL_OK && i < ends_count; i++) {
+        if (is_indirect[i]) {
+            status = balancer_ask(ctl, s, ends[i].address, wants_door);
+        }
+    }
+    return status;
+}
+
+/* ---- putting it together ---- */
+
+/* Whether the view of one node on a group is better than what is there: a leader's own
+ * before others', then the higher term. */
+static bool is_better(const struct kv_group *view, uint32_t node,
+                      const struct kv_group *have, bool have_is_leaders)
+{
+    bool is_leaders = view->leader == node && node != 0;
+
+    if (view->term != have->term) {
+        return view->term > have->term;
+    }
+    return is_leaders && !have_is_leaders;
+}
+
+static void merge_group(struct status *s, bool *is_leaders, const struct kv_group *view,
+                        uint32_t node)
+{
+    size_t i = 0;
+
+    while (i < s->groups_count && s->groups[i].id != view->id) {
+        i++;
+    }
+    if (i == s->groups_count) {
+        if (i == s->groups_max) {
+            return;
+        }
+        s->groups_count++;
+        s->groups[i] = *view;
+        is_leaders[i] = view->leader == node;
+    } else if (is_better(view, node, &s->groups[i], is_leaders[i])) {
+        s->groups[i] = *view;
+        is_leaders[i] = view->leader == node;
+    }
+}
+
+static int by_id(const void *a, const void *b)
+{
+    const struct kv_group *x = a;
+    const struct kv_group *y = b;
+
+    return (x->id > y->id) - (x->id < y->id);
+}
+
+/* Fills s->groups with the best view of each group. */
+static int merge(struct ctl *ctl, struct status *s)
+{
+    bool *is_leaders;
+
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        s->groups_max += s->views[i].groups_count;
+    }
+    s->groups = arena_zalloc(&ctl->arena, (s->groups_max + 1) * sizeof *s->groups);
+    is_leaders = arena_zalloc(&ctl->arena, s->groups_max + 1);
+    if (s->groups == NULL || is_leaders == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        for (size_t k = 0; k < s->views[i].groups_count; k++) {
+            merge_group(s, is_leaders, &s->views[i].groups[k], s->views[i].node->id);
+        }
+    }
+    qsort(s->groups, s->groups_count, sizeof *s->groups, by_id);
+    return CTL_OK;
+}
+
+bool look_has(const struct kv_group *g, uint32_t node)
+{
+    bool has = false;
+
+    for (size_t i = 0; i < g->nodes_count; i++) {
+        has = has || g->nodes[i] == node;
+    }
+    return has;
+}
+
+const struct kv_group *look_group(const struct kv_group *groups, size_t count,
+                                  uint32_t id)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (groups[i].id == id) {
+            return &groups[i];
+        }
+    }
+    return NULL;
+}
+
+static int look(struct ctl *ctl, struct status *s, bool wants_door,
+                const struct kv_result **out)
+{
+    int status = ctl_call(ctl, kv_map(), out);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    *s = (struct status){.map = (*out)->cluster};
+    s->views = arena_zalloc(&ctl->arena, (s->map->nodes_count + 1) * sizeof *s->views);
+    status = s->views == NULL ? ctl_fail(CTL_DATA, "out of memory")
+                              : ask_nodes(ctl, s, wants_door);
+    status = status != CTL_OK ? status : merge(ctl, s);
+    if (status != CTL_OK) {
+        kv_result_free(*out);
+    }
+    return status;
+}
+
+int look_all(struct ctl *ctl, struct status *s, const struct kv_result **out)
+{
+    return look(ctl, s, false, out);
+}
+
+int look_doors(struct ctl *ctl, struct status *s, const struct kv_result **out)
+{
+    return look(ctl, s, true, out);
+}
+
+int look_doors_again(struct ctl *ctl, struct status *s)
+{
+    return ask_nodes(ctl, s, true);
+}
+
+const struct kv_result *look_moves(struct status *s)
+{
+    const struct node_view *asked = NULL;
+    const struct kv_result *r;
+    struct kv_options options;
+    struct kv_client *client;
+
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        asked = s->views[i].is_up && s->views[i].moving > 0 &&
+                        (asked == NULL || s->views[i].epoch > asked->epoch)
+                    ? &s->views[i]
+                    : asked;
+    }
+    if (asked == NULL) {
+        return NULL;
+    }
+    ctl_options(asked->ctl, asked->reached_at, &options);
+    options.deadline_ms = NODE_MS_MAX;
+    options.connect_rounds = 1;
+    options.routing = KV_ROUTE_ENDPOINTS;
+    if (kv_new(&options, &client) != 0) {
+        return NULL;
+    }
+    r = kv_wait(client, kv_moves());
+    kv_free(client);
+    s->moves = r->moves;
+    s->moves_count = r->moves_count;
+    return r;
+}
+
+const struct node_view *look_newest(const struct status *s)
+{
+    const struct node_view *newest = &s->views[0]; /* There is always one. */
+
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        if (s->views[i].is_up &&
+            (!newest->is_up || s->views[i].epoch > newest->epoch)) {
+            newest = &s->views[i];
+        }
+    }
+    return newest;
+}
+
+/* A replaced node keeps its number, so that a node with an older map takes the voter
+ * that is lost for the new one. */
+static const char *pending_epoch(struct ctl *ctl, const struct status *s,
+                                 uint64_t epoch)
+{
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        if (s->views[i].is_up && s->views[i].epoch < epoch) {
+            return ctl_text(ctl, "node %u has an older map", s->views[i].node->id);
+        }
+    }
+    return s->map->epoch < epoch ? "the new map is not known everywhere" : "";
+}
+
+const struct node_view *look_node(const struct status *s, uint32_t node)
+{
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        if (s->views[i].node->id == node) {
+            return &s->views[i];
+        }
+    }
+    return NULL;
+}
+
+/* A node that is down may be lost, as after a rescue: `moving` says what is
+ * expected. */
+static const char *pending_group(struct ctl *ctl, const struct status *s,
+                                 const struct kv_group *wanted)
+{
+    const struct kv_group *g = look_group(s->groups, s->groups_count, wanted->id);
+
+    if (g == NULL) {
+        return ctl_text(ctl, "nobody knows group %u", wanted->id);
+    }
+    for (size_t i = 0; i < wanted->nodes_count; i++) {
+        if (!look_has(g, wanted->nodes[i]) && is_running(s, wanted->nodes[i])) {
+            return ctl_text(ctl, "group %u is copied to node %u", wanted->id,
+                            wanted->nodes[i]);
+        }
+    }
+    return "";
+}
+
+int look_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char **out)
+{
+    const struct kv_result *r;
+    const struct node_view *newest;
+    struct status s;
+    int status = look_all(ctl, &s, &r);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    *out = pending_epoch(ctl, &s, epoch);
+    newest = look_newest(&s);
+    for (size_t i = 0; (*out)[0] == '\0' && i < newest->joining_count; i++) {
+        if (awaited == LOOK_ALL || awaited == newest->joining[i]) {
+            *out = ctl_text(ctl, "node %u has not come yet", newest->joining[i]);
+        }
+    }
+    for (size_t i = 0; (*out)[0] == '\0' && i < s.map->groups_count; i++) {
+        *out = pending_group(ctl, &s, &s.map->groups[i]);
+    }
+    for (size_t i = 0; (*out)[0] == '\0' && i < s.map->nodes_count; i++) {
+        if (s.views[i].moving > 0) { /* They know of `meta`, too. */
+            *out = ctl_text(ctl, "%u groups of node %u still change their voters",
+                            s.views[i].moving, s.views[i].node->id);
+        }
+    }
+    if ((*out)[0] == '\0' && newest->leaving_count > 0) {
+        *out = ctl_text(ctl, "node %u still leaves", newest->leaving[0]);
+    }
+    kv_result_free(r);
+    return CTL_OK;
+}

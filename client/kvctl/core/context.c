@@ -1,0 +1,263 @@
+/* client/kvctl/core/context.c - contexts, and the files in them. */
+#include "client/kvctl/core/context.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/util/parse.h"
+#include "common/tls/make.h"
+#include "common/tls/secret.h"
+
+enum {
+    FILE_BYTES_MAX = 64 * 1024,
+    NAME_BYTES_MAX = 200,
+};
+
+/* ---- files ---- */
+
+bool file_exists(struct ctl *ctl, const char *dir, const char *name)
+{
+    return access(ctl_text(ctl, "%s/%s", dir, name), F_OK) == 0;
+}
+
+/* Returns how many bytes the file has, or -1 and errno. */
+static ssize_t file_bytes(const char *path, uint8_t out[FILE_BYTES_MAX])
+{
+    int fd =
+        strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
+    size_t len = 0;
+    ssize_t got = 1;
+    int cause;
+
+    if (fd < 0) {
+        return -1;
+    }
+    while (got > 0 && len < FILE_BYTES_MAX) {
+        got = read(fd, out + len, FILE_BYTES_MAX - len);
+        len += got > 0 ? (size_t)got : 0;
+    }
+    cause = got > 0 ? EFBIG : errno;
+    (void)close(fd);
+    errno = cause;
+    return got == 0 ? (ssize_t)len : -1;
+}
+
+char *file_text(struct ctl *ctl, const char *path)
+{
+    uint8_t bytes[FILE_BYTES_MAX];
+    ssize_t len = file_bytes(path, bytes);
+    char *out = NULL;
+    struct buf text;
+
+    if (len < 0) {
+        return NULL;
+    }
+    buf_init(&text, 2 * sizeof bytes);
+    if (buf_grow(&text, 2 * (size_t)len + 1) == 0 &&
+        typed_decode(kv_bytes(bytes, (size_t)len), &text) && text.error == 0) {
+        while (text.len > 0 && text.data[text.len - 1] == '\n') {
+            text.len--;
+        }
+        out = arena_zalloc(&ctl->arena, text.len + 1);
+    }
+    if (out != NULL) {
+        memcpy(out, text.data, text.len);
+    }
+    secret_wipe(bytes, (size_t)len);
+    secret_wipe(text.data, text.cap);
+    buf_close(&text);
+    errno = EILSEQ;
+    return out;
+}
+
+static int bytes_write(const char *dir, const char *name, struct kv_bytes bytes)
+{
+    bool is_secret = strcmp(name, "secret") == 0 || strcmp(name, "tls.key") == 0;
+    char why[TLS_WHY_BYTES];
+
+    return tls_make_file(dir, name, bytes, is_secret, why) == 0
+               ? CTL_OK
+               : ctl_fail(CTL_DATA, "%s", why);
+}
+
+int file_put(struct ctl *ctl, const char *dir, const char *name, const char *line)
+{
+    size_t len = strlen(line);
+    char *text = arena_alloc(&ctl->arena, len + 1);
+    int status;
+
+    if (text == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    memcpy(text, line, len + 1);
+    text[len] = '\n';
+    status = bytes_write(dir, name, kv_bytes(text, len + 1));
+    secret_wipe(text, len);
+    return status;
+}
+
+int file_copy(struct ctl *ctl, const char *from, const char *to, const char *name)
+{
+    uint8_t bytes[FILE_BYTES_MAX];
+    ssize_t len = file_bytes(ctl_text(ctl, "%s/%s", from, name), bytes);
+    int status = len < 0 ? ctl_fail(CTL_DATA, "cannot read %s/%s: %s", from, name,
+                                    strerror(errno))
+                         : bytes_write(to, name, kv_bytes(bytes, (size_t)len));
+
+    secret_wipe(bytes, sizeof bytes);
+    return status;
+}
+
+static int by_name(const void *a, const void *b)
+{
+    return strverscmp(*(const char *const *)a, *(const char *const *)b);
+}
+
+const char *const *file_names(struct ctl *ctl, const char *dir)
+{
+    static const char *const none[] = {NULL};
+    DIR *folder = dir == NULL ? NULL : opendir(dir);
+    const struct dirent *e;
+    const char **names;
+    size_t room = 0, count = 0;
+
+    if (folder == NULL) {
+        return none;
+    }
+    while (readdir(folder) != NULL) {
+        room++;
+    }
+    rewinddir(folder);
+    names = arena_zalloc(&ctl->arena, (room + 1) * sizeof *names);
+    while (names != NULL && count < room && (e = readdir(folder)) != NULL) {
+        if (e->d_name[0] != '.') {
+            names[count++] = ctl_text(ctl, "%s", e->d_name);
+        }
+    }
+    (void)closedir(folder);
+    if (names == NULL) {
+        return none;
+    }
+    qsort(names, count, sizeof *names, by_name);
+    return names;
+}
+
+const char *file_path(struct ctl *ctl, const char *typed)
+{
+    char path[PATH_MAX];
+
+    return access(typed, F_OK) != 0 &&
+                   typed_home(typed, getenv("HOME"), path, sizeof path)
+               ? ctl_text(ctl, "%s", path)
+               : typed;
+}
+
+/* ---- contexts ---- */
+
+const char *context_home(struct ctl *ctl)
+{
+    const char *config = getenv("XDG_CONFIG_HOME");
+    const char *home = getenv("HOME");
+
+    return config != NULL && config[0] == '/' ? ctl_text(ctl, "%s/kvctl", config)
+           : home != NULL && home[0] != '\0'  ? ctl_text(ctl, "%s/.config/kvctl", home)
+                                              : NULL;
+}
+
+static int homeless(void)
+{
+    return ctl_fail(CTL_DATA,
+                    "there is no folder for contexts; set HOME or XDG_CONFIG_HOME");
+}
+
+int context_folder(struct ctl *ctl, const char *name, const char **out)
+{
+    const char *home = context_home(ctl);
+
+    if (strchr(name, '/') != NULL) {
+        *out = file_path(ctl, name);
+        return CTL_OK;
+    }
+    if (name[0] == '\0' || name[0] == '.' || strlen(name) > NAME_BYTES_MAX ||
+        strchr(name, '\n') != NULL || strcmp(name, CONTEXT_NONE) == 0) {
+        return ctl_fail(CTL_USAGE,
+                        "\"%s\" cannot be the name of a context; see: kvctl context",
+                        name);
+    }
+    *out = ctl_text(ctl, "%s/%s", home != NULL ? home : "", name);
+    return home != NULL ? CTL_OK : homeless();
+}
+
+const char *context_current(struct ctl *ctl)
+{
+    const char *home = context_home(ctl);
+    const char *name =
+        home == NULL ? NULL : file_text(ctl, ctl_text(ctl, "%s/.current", home));
+
+    return name != NULL && name[0] != '\0' && strcmp(name, CONTEXT_NONE) != 0 ? name
+                                                                              : NULL;
+}
+
+int context_home_make(struct ctl *ctl)
+{
+    const char *home = context_home(ctl);
+
+    if (home == NULL) {
+        return homeless();
+    }
+    for (size_t len = 1; len <= strlen(home); len++) {
+        const char *part = home[len] == '/' || home[len] == '\0'
+                               ? ctl_text(ctl, "%.*s", (int)len, home)
+                               : NULL;
+
+        if (part != NULL && access(part, F_OK) != 0 && mkdir(part, 0700) != 0 &&
+            errno != EEXIST) {
+            return ctl_fail(
+                CTL_DATA,
+                "cannot make the folder %s: %s. XDG_CONFIG_HOME names another "
+                "place for contexts",
+                part, strerror(errno));
+        }
+    }
+    return CTL_OK;
+}
+
+int context_use(struct ctl *ctl, const char *name)
+{
+    char path[PATH_MAX];
+    int status = context_home_make(ctl);
+
+    if (strchr(name, '/') != NULL && realpath(file_path(ctl, name), path) != NULL) {
+        name = path;
+    }
+    return status != CTL_OK ? status
+                            : file_put(ctl, context_home(ctl), ".current", name);
+}
+
+void context_warn(struct ctl *ctl)
+{
+    const char *first = ctl_endpoints_first(ctl);
+
+    if (first != NULL) {
+        ctl_say("here %s goes before the current context", first);
+    }
+}
+
+const char *context_free_name(struct ctl *ctl, const char *wanted)
+{
+    const char *home = context_home(ctl);
+    const char *name = wanted;
+
+    for (uint32_t n = 2; strcmp(name, CONTEXT_NONE) == 0 ||
+                         (home != NULL && file_exists(ctl, home, name));
+         n++) {
+        name = ctl_text(ctl, "%s-%u", wanted, n);
+    }
+    return name;
+}

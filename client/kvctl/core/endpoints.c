@@ -1,0 +1,531 @@
+/* client/kvctl/core/endpoints.c - which nodes to ask, as whom, and what to do when they are
+ * down. */
+#include "client/kvctl/core/ctl.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "client/kvctl/core/context.h"
+#include "client/kvctl/core/installed.h"
+#include "common/util/address.h"
+#include "common/util/parse.h"
+#include "common/util/suggest.h"
+#include "common/tls/make.h"
+#include "common/tls/secret.h"
+
+enum {
+    ENDPOINTS_FILE_MAX = 8192,
+    URL_BYTES_MAX = 256 * 1024,
+};
+
+static const char endpoints_path[] = "cluster/endpoints";
+static const char local_context[] = "cluster/tls/root"; /* Of make up SECURE=1. */
+static const char installed_conf[] = "/etc/kvd/kvd.conf";
+
+/* ---- beside the program, or here ---- */
+
+/* The folder above that of this program; "" when the system does not say. */
+static const char *own_folder(struct ctl *ctl)
+{
+    char path[PATH_MAX];
+    ssize_t len = readlink("/proc/self/exe", path, sizeof path - 1);
+    char *slash;
+
+    path[len > 0 ? len : 0] = '\0';
+    for (int i = 0; i < 2; i++) {
+        slash = strrchr(path, '/');
+        if (slash == NULL) {
+            return "";
+        }
+        *slash = '\0';
+    }
+    return ctl_text(ctl, "%s", path);
+}
+
+/* Reads a file of endpoints; NULL when it is not there or empty. */
+static const char *endpoints_read(struct ctl *ctl, const char *folder)
+{
+    const char *path = ctl_text(ctl, "%s/%s", folder, endpoints_path);
+    FILE *file = fopen(path, "re");
+    char bytes[ENDPOINTS_FILE_MAX];
+    struct buf text;
+    const char *found = NULL;
+    size_t len;
+
+    if (file == NULL) {
+        if (errno != ENOENT && errno != ENOTDIR) {
+            ctl->endpoints_from = ctl_text(ctl, "%s: %s", path, strerror(errno));
+        }
+        return NULL;
+    }
+    len = fread(bytes, 1, sizeof bytes, file);
+    (void)fclose(file);
+    buf_init(&text, sizeof bytes * 2);
+    if (typed_decode(kv_bytes(bytes, len), &text) && text.error == 0) {
+        struct kv_bytes bare = typed_trim(kv_bytes(text.data, text.len));
+
+        found = bare.len == 0
+                    ? NULL
+                    : ctl_text(ctl, "%.*s", (int)bare.len, (const char *)bare.data);
+    }
+    buf_close(&text);
+    if (found != NULL) {
+        ctl->endpoints_from = path;
+        ctl->cluster_folder = folder;
+    }
+    return found;
+}
+
+/* How `make up` is typed here, if the folder has what it needs; else NULL. */
+static const char *make_up(struct ctl *ctl, const char *folder)
+{
+    struct stat there;
+    struct stat here;
+
+    if (folder == NULL ||
+        access(ctl_text(ctl, "%s/scripts/cluster.sh", folder), X_OK) != 0 ||
+        stat(folder, &there) != 0 || stat(".", &here) != 0) {
+        return NULL;
+    }
+    return there.st_ino == here.st_ino && there.st_dev == here.st_dev
+               ? "make up"
+               : ctl_text(ctl, "make -C '%s' up", folder);
+}
+
+const char *ctl_advice_up(struct ctl *ctl)
+{
+    const char *command = make_up(ctl, ctl->cluster_folder);
+
+    if (ctl->endpoints_from == installed_conf) {
+        return "Does the node of this machine run? See: systemctl status kvd";
+    }
+    return command == NULL ? "Start kvd there, or name nodes that run: --endpoints "
+                             "HOST:PORT,..."
+                           : ctl_text(ctl, "Is the cluster up? Try: %s", command);
+}
+
+/* A variable that is set and named nearly as one that kvctl reads; or NULL. */
+static const char *variable_mistyped(struct ctl *ctl)
+{
+    for (char **at = environ; *at != NULL; at++) {
+        int len = (int)strcspn(*at, "=");
+        const char *name = ctl_text(ctl, "%.*s", KV_MIN(len, 32), *at);
+
+        if (strncmp(name, "KVCTL_", 6) == 0 &&
+            words_distance(name, "KVCTL_ENDPOINTS") == 1) {
+            return name;
+        }
+    }
+    return NULL;
+}
+
+/* ---- URLs and contexts ---- */
+
+static const char *variable(const char *name)
+{
+    const char *value = getenv(name);
+
+    return value != NULL && value[0] != '\0' ? value : NULL;
+}
+
+static int url_take(struct ctl *ctl, const char *text, const char *from)
+{
+    const char *wrong = url_parse(kv_bytes_str(text), &ctl->url);
+
+    if (wrong != NULL) {
+        return ctl_fail(CTL_USAGE, "%s: the URL %s", from, wrong);
+    }
+    if (ctl->url.ca_file[0] != '\0') {
+        const char *path = file_path(ctl, ctl_text(ctl, "%s", ctl->url.ca_file));
+
+        (void)snprintf(ctl->url.ca_file, sizeof ctl->url.ca_file, "%s", path);
+    }
+    ctl->endpoints = ctl_text(ctl, "%.*s", (int)ctl->url.hosts.len,
+                              (const char *)ctl->url.hosts.data);
+    ctl->endpoints_from = from;
+    return CTL_OK;
+}
+
+static int context_take(struct ctl *ctl, const char *name)
+{
+    const char *folder = NULL, *path, *text;
+    int status = context_folder(ctl, name, &folder);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    path = ctl_text(ctl, "%s/url", folder);
+    text = file_text(ctl, path);
+    if (text == NULL) {
+        int cause = errno;
+
+        if (cause == ENOENT && (file_exists(ctl, folder, "tls.crt") ||
+                                file_exists(ctl, folder, "ca.crt"))) {
+            return ctl_fail(
+                CTL_USAGE,
+                "the context %s names no nodes; add them with: echo kvds://HOST:PORT "
+                "> %s",
+                name, ctl_quoted(ctl, path));
+        }
+        return cause == ENOENT
+                   ? ctl_fail(CTL_USAGE,
+                              "there is no context %s (%s); see: kvctl context", name,
+                              path)
+                   : ctl_fail(CTL_DATA, "cannot read %s: %s", path, strerror(cause));
+    }
+    status = url_take(ctl, text, path);
+    ctl->context = name;
+    ctl->tls_dir = ctl->url.scheme == URL_TLS ? folder : NULL;
+    return status;
+}
+
+static bool list_has(const char *list, struct kv_bytes wanted)
+{
+    struct kv_bytes rest = kv_bytes_str(list), item;
+    bool has = false;
+
+    while (address_next(&rest, &item)) {
+        has = has || kv_bytes_equal(item, wanted);
+    }
+    return has;
+}
+
+/* Endpoints go before a context. One that is named, too, gives its login only if all of
+ * them are its own. */
+static int both_take(struct ctl *ctl, const char *context)
+{
+    const char *hosts = ctl->endpoints, *from = ctl->endpoints_from;
+    struct kv_bytes rest = kv_bytes_str(hosts), item;
+    bool is_own = ctl->url.scheme == URL_BARE;
+    int status = is_own ? context_take(ctl, context) : CTL_OK;
+
+    while (status == CTL_OK && is_own && address_next(&rest, &item)) {
+        is_own = list_has(ctl->endpoints, item);
+    }
+    if (!is_own && ctl->context != NULL) {
+        url_wipe(&ctl->url);
+        ctl->context = ctl->tls_dir = NULL;
+    }
+    if (status == CTL_OK && !is_own && ctl_has(ctl, CTL_OPT_CONTEXT)) {
+        ctl_say("--context %s is not used: %s goes before it", context, from);
+    }
+    ctl->endpoints = hosts;
+    ctl->endpoints_from = from;
+    return status;
+}
+
+/* A node could only say that it has refused the certificate. */
+static int certificate_check(struct ctl *ctl)
+{
+    const char *up = make_up(ctl, ctl->cluster_folder);
+    char why[TLS_WHY_BYTES];
+    struct tls_order o;
+
+    if (ctl->tls_dir == NULL || !file_exists(ctl, ctl->tls_dir, "tls.crt") ||
+        tls_order_read(ctl->tls_dir, &o, why) != 0 ||
+        o.name.until_ms >= ctl_clock_ms()) {
+        return CTL_OK;
+    }
+    return ctl_fail(
+        CTL_AUTH, "the certificate of the context %s has ended, %s. A new one: %s",
+        ctl->context, ctl_date(ctl, o.name.until_ms),
+        up != NULL ? up
+        : o.name.kind == TLS_ROOT
+            ? ctl_text(ctl, "kvctl cert root %s", o.name.cluster)
+            : ctl_text(ctl, "kvctl cert user %s %s", o.name.cluster, o.name.user));
+}
+
+static int secret_take(struct ctl *ctl)
+{
+    const char *file = ctl->values[CTL_OPT_SECRET_FILE];
+    struct url *url = &ctl->url;
+
+    if (url->user[0] == '\0') {
+        return file == NULL
+                   ? certificate_check(ctl)
+                   : ctl_fail(CTL_USAGE, "--secret-file: whose secret is it? Name "
+                                         "him: --endpoints kvds://USER@HOST:PORT");
+    }
+    if (file == NULL && url->secret[0] != '\0') {
+        return CTL_OK;
+    }
+    if (file == NULL && ctl->tls_dir != NULL &&
+        file_exists(ctl, ctl->tls_dir, "secret")) {
+        return ctl_secret_read(ctl, ctl_text(ctl, "%s/secret", ctl->tls_dir),
+                               url->secret);
+    }
+    ctl->is_secret_typed = true;
+    if (file != NULL) {
+        return ctl_secret_read(ctl, file_path(ctl, file), url->secret);
+    }
+    return isatty(STDIN_FILENO)
+               ? ctl_secret_ask(ctl_text(ctl, "secret of %s: ", url->user), url->secret)
+               : ctl_fail(
+                     CTL_USAGE,
+                     "there is no terminal to ask for the secret of %s; name a file "
+                     "that has it: --secret-file FILE (- is stdin)",
+                     url->user);
+}
+
+static const char *local_read(struct ctl *ctl)
+{
+    const char *text = endpoints_read(ctl, own_folder(ctl));
+
+    return text != NULL ? text : endpoints_read(ctl, ".");
+}
+
+static int nothing_found(struct ctl *ctl)
+{
+    const char *command;
+
+    if (ctl->endpoints_from != NULL) {
+        return ctl_fail(CTL_CONNECT,
+                        "cannot read which nodes to ask from %s. Name them with: "
+                        "--endpoints HOST:PORT,...",
+                        ctl->endpoints_from);
+    }
+    command = make_up(ctl, own_folder(ctl));
+    command = command == NULL ? make_up(ctl, ".") : command;
+    return ctl_fail(
+        CTL_CONNECT,
+        "it is not known which nodes to ask. %s%s%s with: --endpoints "
+        "HOST:PORT,... (or KVCTL_ENDPOINTS)",
+        command == NULL ? "" : "Start a cluster with: ", command == NULL ? "" : command,
+        command == NULL ? "Name them" : ", or name them");
+}
+
+/* The settings of this machine's node; NULL: none count. Only an installed kvctl
+ * looks for them: one in a build folder is not to write into a real cluster. */
+static const char *installed_path(void)
+{
+    char path[PATH_MAX] = "";
+
+    if (variable("KVD_CONF") != NULL) {
+        return variable("KVD_CONF");
+    }
+    return readlink("/proc/self/exe", path, sizeof path - 1) > 0 &&
+                   strstr(path, "/bin/kvctl") != NULL &&
+                   access(installed_conf, F_OK) == 0
+               ? installed_conf
+               : NULL;
+}
+
+/* The node of this machine; with TLS, by the context beside its settings. */
+static int installed_take(struct ctl *ctl, const char *path)
+{
+    const char *text = file_text(ctl, path);
+    const char *slash = strrchr(path, '/');
+    const char *login = slash == NULL
+                            ? "./login"
+                            : ctl_text(ctl, "%.*s/login", (int)(slash - path), path);
+    struct installed node;
+
+    if (text == NULL || !installed_parse(kv_bytes_str(text), &node)) {
+        ctl->endpoints_from = ctl_text(
+            ctl, "%s: %s", path, text == NULL ? strerror(errno) : "it names no node");
+        return nothing_found(ctl);
+    }
+    if (node.has_tls && access(ctl_text(ctl, "%s/url", login), R_OK) == 0) {
+        return context_take(ctl, login);
+    }
+    if (node.has_tls && !node.is_insecure) {
+        return ctl_fail(
+            CTL_AUTH,
+            "the node of %s demands a login, and this user can read none in %s/. "
+            "Log in: kvctl login 'kvds://USER@%s/?ca=FILE'",
+            path, login, node.address);
+    }
+    return url_take(ctl, ctl_text(ctl, "%s", node.address), path);
+}
+
+/* Where neither option nor variable says anything. */
+static int default_take(struct ctl *ctl, bool takes_current)
+{
+    const char *text = variable_mistyped(ctl);
+    const char *local;
+
+    if (text != NULL) {
+        return ctl_fail(CTL_USAGE, "%s is not read; did you mean KVCTL_ENDPOINTS?",
+                        text);
+    }
+    text = local_read(ctl);
+    if (text != NULL) {
+        local = ctl_text(ctl, "%s/%s", ctl->cluster_folder, local_context);
+        return file_exists(ctl, local, "url")
+                   ? context_take(ctl, local)
+                   : url_take(ctl, text, ctl->endpoints_from);
+    }
+    /* A local cluster that cannot be read is no reason to write into another one. */
+    if (ctl->endpoints_from != NULL) {
+        return nothing_found(ctl);
+    }
+    text = takes_current ? context_current(ctl) : NULL;
+    if (text != NULL) {
+        return context_take(ctl, text);
+    }
+    text = installed_path();
+    return text != NULL ? installed_take(ctl, text) : nothing_found(ctl);
+}
+
+/* ---- what the others call ---- */
+
+int ctl_endpoints(struct ctl *ctl)
+{
+    const char *given = ctl->values[CTL_OPT_ENDPOINTS];
+    const char *text = given != NULL ? given : variable("KVCTL_ENDPOINTS");
+    const char *context = ctl_has(ctl, CTL_OPT_CONTEXT) ? ctl->values[CTL_OPT_CONTEXT]
+                                                        : variable("KVCTL_CONTEXT");
+    bool is_named = context != NULL && strcmp(context, CONTEXT_NONE) != 0;
+    int status;
+
+    if (ctl->endpoints != NULL) {
+        return CTL_OK;
+    }
+    if (text != NULL) {
+        status = url_take(ctl, text, given != NULL ? "--endpoints" : "KVCTL_ENDPOINTS");
+        status = status == CTL_OK && is_named ? both_take(ctl, context) : status;
+    } else {
+        status =
+            is_named ? context_take(ctl, context) : default_take(ctl, context == NULL);
+    }
+    return status != CTL_OK ? status : secret_take(ctl);
+}
+
+int ctl_endpoints_typed(struct ctl *ctl, const char *url, const char *from)
+{
+    int status = url_take(ctl, url, from);
+
+    return status != CTL_OK ? status : secret_take(ctl);
+}
+
+int ctl_endpoints_as(struct ctl *ctl, const char *context)
+{
+    int status;
+
+    if (ctl_has(ctl, CTL_OPT_ENDPOINTS)) {
+        status = url_take(ctl, ctl->values[CTL_OPT_ENDPOINTS], "--endpoints");
+        ctl->context = ctl->tls_dir = context;
+    } else {
+        status = context_take(ctl, context);
+    }
+    return status != CTL_OK ? status : secret_take(ctl);
+}
+
+const char *ctl_endpoints_first(struct ctl *ctl)
+{
+    return variable("KVCTL_ENDPOINTS") != NULL ? "KVCTL_ENDPOINTS"
+           : variable("KVCTL_CONTEXT") != NULL ? "KVCTL_CONTEXT"
+           : local_read(ctl) != NULL           ? ctl->endpoints_from
+                                               : NULL;
+}
+
+const char *ctl_url(struct ctl *ctl, const char *hosts, bool with_secret)
+{
+    struct buf text;
+    const char *out;
+
+    ctl->url.hosts = kv_bytes_str(hosts);
+    buf_init(&text, URL_BYTES_MAX);
+    (with_secret ? url_print_whole : url_print)(&ctl->url, &text);
+    out = ctl_text(ctl, "%s", text.error == 0 ? (const char *)text.data : "");
+    secret_wipe(text.data, text.len);
+    buf_close(&text);
+    return out;
+}
+
+void ctl_options(struct ctl *ctl, const char *hosts, struct kv_options *out)
+{
+    kv_options_init(out);
+    out->endpoints = ctl_url(ctl, hosts, false);
+    out->secret = ctl->url.secret;
+    out->tls_dir = ctl->tls_dir;
+}
+
+/* A command may change its folder. */
+static const char *path_whole(struct ctl *ctl, const char *path)
+{
+    char whole[PATH_MAX];
+
+    return realpath(path, whole) != NULL ? ctl_text(ctl, "%s", whole) : path;
+}
+
+void ctl_variables(struct ctl *ctl, const char *out[2])
+{
+    const char *context = ctl->context;
+    const char *ca = ctl->tls_dir != NULL && file_exists(ctl, ctl->tls_dir, "ca.crt")
+                         ? ctl_text(ctl, "%s/ca.crt", ctl->tls_dir)
+                         : ctl_text(ctl, "%s", ctl->url.ca_file);
+
+    if (context != NULL && !ctl->is_secret_typed) {
+        out[0] = ctl_text(ctl, "KVCTL_CONTEXT=%s",
+                          strchr(context, '/') != NULL
+                              ? path_whole(ctl, file_path(ctl, context))
+                              : context);
+        out[1] = "KVCTL_ENDPOINTS";
+        return;
+    }
+    if (ca[0] != '\0') {
+        (void)snprintf(ctl->url.ca_file, sizeof ctl->url.ca_file, "%s",
+                       path_whole(ctl, ca));
+    }
+    out[0] = "KVCTL_CONTEXT";
+    out[1] = ctl_text(ctl, "KVCTL_ENDPOINTS=%s", ctl_url(ctl, ctl->endpoints, true));
+}
+
+static void on_log(void *ctx, enum kv_log_level level, const char *line)
+{
+    struct ctl *ctl = ctx;
+
+    (void)level;
+    (void)snprintf(ctl->failures, sizeof ctl->failures, "%s", line);
+}
+
+/* With TLS the files may be wrong, and libkv says how. */
+static int certificates_wrong(struct ctl *ctl)
+{
+    struct kv_client *client = NULL;
+    struct kv_options options;
+
+    ctl_options(ctl, ctl->endpoints, &options);
+    options.log = on_log;
+    options.log_ctx = ctl;
+    if (kv_new(&options, &client) == 0) {
+        kv_free(client);
+        return ctl_fail(CTL_USAGE, "the certificates have just changed; try again");
+    }
+    return ctl_fail(CTL_USAGE, "%s", ctl->failures);
+}
+
+int ctl_endpoints_wrong(struct ctl *ctl)
+{
+    struct kv_bytes list = kv_bytes_str(ctl->endpoints);
+    struct kv_bytes item;
+    char host[ADDRESS_HOST_BYTES];
+    uint16_t port;
+
+    while (address_next(&list, &item)) {
+        const char *wrong = address_parse(item, host, &port);
+
+        if (wrong != NULL && ctl->url.scheme == URL_TLS) {
+            /* It may be a secret, of a URL that lacks its @HOST. */
+            return ctl_fail(CTL_USAGE, "%s: a host of the URL %s", ctl->endpoints_from,
+                            wrong);
+        }
+        if (wrong != NULL) {
+            return ctl_fail(CTL_USAGE, "%s: \"%.*s\" %s", ctl->endpoints_from,
+                            (int)KV_MIN(item.len, 300u), (const char *)item.data,
+                            wrong);
+        }
+    }
+    if (ctl->url.scheme == URL_TLS || ctl->tls_dir != NULL) {
+        return certificates_wrong(ctl);
+    }
+    return ctl_fail(CTL_USAGE,
+                    "%s names no endpoint, or too many; write it like: --endpoints "
+                    "127.0.0.1:7410,127.0.0.1:7420",
+                    ctl->endpoints_from);
+}

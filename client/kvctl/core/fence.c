@@ -1,0 +1,152 @@
+/* client/kvctl/core/fence.c - reads --fence and the variables of fence.h into requests. */
+#include "client/kvctl/core/fence.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+struct fence {
+    struct kv_held held;
+    uint64_t oldest; /* Of a semaphore; 0: the token. */
+};
+
+struct ctl_fences {
+    struct fence innermost;
+    struct kv_held outer[RPC_UNDER_MAX];
+    size_t outer_count;
+};
+
+bool ctl_held_parse(struct ctl *ctl, const char *text,
+                    struct kv_held held[RPC_UNDER_MAX], size_t *io_count)
+{
+    while (text != NULL && *text != '\0') {
+        char *colon = NULL;
+        uint64_t token = strtoull(text, &colon, 10);
+        size_t digits = *colon == ':' ? strcspn(colon + 1, ",") : 0;
+        uint8_t *name = arena_alloc(&ctl->arena, KV_LOCK_NAME_BYTES_MAX);
+
+        if (*text < '1' || *text > '9' || *io_count == RPC_UNDER_MAX || name == NULL ||
+            digits == 0 || digits / 2 > KV_LOCK_NAME_BYTES_MAX ||
+            ctl_hex_read(kv_mem(colon + 1, digits), name) == 0) {
+            return false;
+        }
+        held[(*io_count)++] = (struct kv_held){kv_mem(name, digits / 2), token};
+        text = colon[1 + digits] == ',' ? colon + digits + 2 : NULL;
+    }
+    return true;
+}
+
+const char *ctl_held_format(struct ctl *ctl, struct kv_held held)
+{
+    return ctl_text(ctl, "%llu:%s", (unsigned long long)held.token,
+                    ctl_hex(ctl, held.name.data, held.name.len));
+}
+
+/* Parses NAME:TOKEN, or NAME:TOKEN,OLDEST of a semaphore. The name points into
+ * `text`. */
+static bool fence_parse(const char *text, struct fence *out)
+{
+    const char *colon = strrchr(text, ':');
+    struct fence fence = {0};
+    char *end = NULL;
+
+    if (colon == NULL || colon == text || colon[1] < '1' || colon[1] > '9') {
+        return false;
+    }
+    errno = 0;
+    fence.held.name = kv_mem(text, (size_t)(colon - text));
+    fence.held.token = strtoull(colon + 1, &end, 10);
+    if (*end == ',' && end[1] >= '1' && end[1] <= '9') {
+        fence.oldest = strtoull(end + 1, &end, 10);
+    }
+    if (*end != '\0' || errno != 0 || fence.oldest > fence.held.token) {
+        return false;
+    }
+    *out = fence;
+    return true;
+}
+
+const char *ctl_outer_fences_variable(struct ctl *ctl)
+{
+    const char *text = getenv("KVCTL_FENCE");
+    const char *outer = getenv("KVCTL_OUTER_FENCES");
+    struct fence fence;
+
+    if (text == NULL || !fence_parse(text, &fence)) {
+        return "KVCTL_OUTER_FENCES";
+    }
+    outer = outer == NULL ? "" : outer;
+    return ctl_text(ctl, "KVCTL_OUTER_FENCES=%s%s%s", ctl_held_format(ctl, fence.held),
+                    outer[0] != '\0' ? "," : "", outer);
+}
+
+/* Sets ctl->fences. `text` is --fence or else KVCTL_FENCE. */
+static int fences_load(struct ctl *ctl, const char *text)
+{
+    struct ctl_fences *f = arena_zalloc(&ctl->arena, sizeof *f);
+    const char *inherited = getenv("KVCTL_FENCE");
+    struct fence enclosing;
+
+    if (f == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    if (!fence_parse(text, &f->innermost)) {
+        return ctl_fail(CTL_USAGE, "\"%s\" is not a fence; write it like: NAME:TOKEN",
+                        text);
+    }
+    if (inherited != NULL && fence_parse(inherited, &enclosing)) {
+        if (strcmp(inherited, text) != 0) { /* --fence adds to the enclosing locks. */
+            f->outer[f->outer_count++] = enclosing.held;
+        }
+        if (!ctl_held_parse(ctl, getenv("KVCTL_OUTER_FENCES"), f->outer,
+                            &f->outer_count)) {
+            return ctl_fail(CTL_USAGE,
+                            "KVCTL_OUTER_FENCES is malformed or has too many locks; "
+                            "nest at most %d locks",
+                            RPC_UNDER_MAX + 1);
+        }
+    }
+    ctl->fences = f;
+    return CTL_OK;
+}
+
+static bool is_read(enum kv_op op)
+{
+    return op == KV_OP_GET || op == KV_OP_RANGE || op == KV_OP_COUNT;
+}
+
+int ctl_fence(struct ctl *ctl, struct kv_request *request)
+{
+    const char *text = ctl_has(ctl, CTL_OPT_FENCE) ? ctl->values[CTL_OPT_FENCE]
+                                                   : getenv("KVCTL_FENCE");
+    const struct ctl_fences *f;
+    int status;
+
+    /* An empty variable means no fence. An empty --fence is refused as malformed: it
+     * comes from a lock that was not acquired. */
+    if (text == NULL || (text[0] == '\0' && !ctl_has(ctl, CTL_OPT_FENCE))) {
+        return CTL_OK;
+    }
+    status = ctl->fences == NULL ? fences_load(ctl, text) : CTL_OK;
+    f = ctl->fences;
+    if (f == NULL) {
+        return status;
+    }
+    request->fence_lock = f->innermost.held.name;
+    request->fence_token = f->innermost.held.token;
+    request->fence_oldest = f->innermost.oldest;
+    if (f->outer_count > 0 && !is_read(request->op)) {
+        *request = kv_outer_fences(*request, f->outer, f->outer_count);
+    }
+    return CTL_OK;
+}
+
+size_t ctl_outer_fences_for_read(const struct ctl *ctl,
+                                 const struct kv_request *request,
+                                 const struct kv_held **out_fences)
+{
+    if (request->fence_token == 0 || !is_read(request->op)) {
+        return 0;
+    }
+    *out_fences = ctl->fences->outer;
+    return ctl->fences->outer_count;
+}

@@ -1,0 +1,119 @@
+/* client/kvctl/core/installed.c - id, join, listen, initial-cluster, tls and insecure. */
+#include "client/kvctl/core/installed.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "common/util/parse.h"
+#include "common/util/suggest.h"
+
+enum {
+    NAME_BYTES = 32,
+    ID_DIGITS_MAX = 9,
+};
+
+/* The number that a text begins with; 0: none. */
+static uint32_t id_read(struct kv_bytes text)
+{
+    uint32_t id = 0;
+
+    for (size_t i = 0; i < KV_MIN(text.len, (size_t)ID_DIGITS_MAX) &&
+                       text.data[i] >= '0' && text.data[i] <= '9';
+         i++) {
+        id = id * 10 + (uint32_t)(text.data[i] - '0');
+    }
+    return id;
+}
+
+/* Takes the next "name = value" off the text. The name gets small letters, and hyphens
+ * between its words only. False: none is left. */
+static bool setting_next(struct kv_bytes *text, char name[NAME_BYTES],
+                         struct kv_bytes *value)
+{
+    while (text->len > 0) {
+        const uint8_t *newline = memchr(text->data, '\n', text->len);
+        size_t len = newline == NULL ? text->len : (size_t)(newline - text->data) + 1;
+        struct kv_bytes line = typed_trim(kv_bytes(text->data, len)), bare;
+        size_t mark = 0, end, at = 0;
+
+        *text = kv_bytes(text->data + len, text->len - len);
+        while (mark < line.len && strchr("=:#;", line.data[mark]) == NULL) {
+            mark++;
+        }
+        if (mark == line.len || (line.data[mark] != '=' && line.data[mark] != ':')) {
+            continue;
+        }
+        for (end = mark + 1; end < line.len; end++) {
+            if (strchr("#;", line.data[end]) != NULL &&
+                strchr(" \t", line.data[end - 1]) != NULL) {
+                break;
+            }
+        }
+        *value = typed_bare(kv_bytes(line.data + mark + 1, end - mark - 1));
+        bare = typed_bare(kv_bytes(line.data, mark));
+        for (size_t i = 0; i < bare.len && at < NAME_BYTES - 1; i++) {
+            if (at > 0 || bare.data[i] != '-') {
+                name[at++] =
+                    (char)(strchr("_. ", bare.data[i]) != NULL ? '-'
+                                                               : bare.data[i] | 0x20);
+            }
+        }
+        name[at] = '\0';
+        return true;
+    }
+    return false;
+}
+
+/* "HOST:CLIENTPORT" of node `id` in a list; `first`: the id of an item without one. */
+static void entry_find(struct kv_bytes list, uint32_t first, uint32_t id,
+                       struct kv_bytes *out)
+{
+    struct kv_bytes item;
+
+    while (address_next(&list, &item)) {
+        const uint8_t *equal = memchr(item.data, '=', item.len);
+        const uint8_t *host = equal == NULL ? item.data : equal + 1;
+        const uint8_t *peer = memrchr(item.data, ':', item.len);
+
+        if ((equal == NULL ? first : id_read(item)) == id && peer != NULL &&
+            peer > host) {
+            *out = kv_bytes(host, (size_t)(peer - host));
+        }
+    }
+}
+
+bool installed_parse(struct kv_bytes text, struct installed *out)
+{
+    struct kv_bytes rest = text, value, listen = {0}, entry = {0};
+    char name[NAME_BYTES], word[NAME_BYTES], host[ADDRESS_HOST_BYTES] = "127.0.0.1";
+    uint16_t port = 0;
+    uint32_t id = 0;
+    bool has_list = false;
+
+    *out = (struct installed){.has_tls = false};
+    while (setting_next(&rest, name, &value)) {
+        (void)snprintf(word, sizeof word, "%.*s", (int)KV_MIN(value.len, sizeof word),
+                       (const char *)value.data);
+        id = words_one_of(name, " id join ") ? id_read(value) : id;
+        listen = strcmp(name, "listen") == 0 ? value : listen;
+        out->has_tls |= strcmp(name, "tls") == 0;
+        out->is_insecure |= strcmp(name, "insecure") == 0 &&
+                            words_one_of(word, " true yes on 1 y enabled ");
+    }
+    while (id != 0 && setting_next(&text, name, &value)) {
+        uint32_t first = id_read(kv_bytes_str(name));
+
+        if (first != 0 || strcmp(name, "initial-cluster") == 0) {
+            has_list = true;
+            entry_find(value, first, id, &entry);
+        }
+    }
+    value = listen.len > 0 ? listen : entry;
+    if (value.len == 0 && !has_list && id != 0 && id <= (UINT16_MAX - 7400) / 10) {
+        port = (uint16_t)(7400 + 10 * id);
+    } else if (value.len == 0 || address_parse(value, host, &port) != NULL) {
+        return false;
+    }
+    (void)address_print(address_without_wildcard(host), port, out->address);
+    return true;
+}

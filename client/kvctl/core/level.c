@@ -1,0 +1,112 @@
+/* client/kvctl/core/level.c - levels of reads: of one, of all runs; what answers say. */
+#include "client/kvctl/core/ctl.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <strings.h>
+
+enum {
+    READ_QUORUM_MAX = 16,
+};
+
+static const char *const level_names[] = {
+    [KV_LEVEL_DEFAULT] = "",      [KV_LEVEL_LINEARIZABLE] = "linearizable",
+    [KV_LEVEL_QUORUM] = "quorum", [KV_LEVEL_SESSION] = "session",
+    [KV_LEVEL_STALE] = "stale",
+};
+
+const char *ctl_level_name(enum kv_level level)
+{
+    return (size_t)level < KV_ARRAY_COUNT(level_names) ? level_names[level] : "";
+}
+
+/* Both: CTL_OK, or CTL_USAGE after a message that says where the text is `from`. */
+static int level_parse(const char *text, const char *from, enum kv_level *out)
+{
+    for (size_t i = KV_LEVEL_LINEARIZABLE; i < KV_ARRAY_COUNT(level_names); i++) {
+        if (strcasecmp(text, level_names[i]) == 0) {
+            *out = (enum kv_level)i;
+            return CTL_OK;
+        }
+    }
+    return ctl_fail(CTL_USAGE,
+                    "%s \"%s\" is no level; it is linearizable, quorum, session or "
+                    "stale",
+                    from, text);
+}
+
+static int age_parse(const char *text, const char *from, uint32_t *out_ms)
+{
+    *out_ms = ctl_time_parse(text);
+    return *out_ms != 0 ? CTL_OK
+                        : ctl_fail(CTL_USAGE,
+                                   "%s \"%s\" is not a time; write it like: --max-age "
+                                   "500ms",
+                                   from, text);
+}
+
+/* The age for all runs; *out_ms stays as it was if there is none. */
+static int age_default(uint32_t *out_ms)
+{
+    const char *age = getenv("KVCTL_MAX_AGE");
+
+    return age != NULL && age[0] != '\0' ? age_parse(age, "KVCTL_MAX_AGE", out_ms)
+                                         : CTL_OK;
+}
+
+int ctl_level_default(struct kv_options *out)
+{
+    const char *level = getenv("KVCTL_LEVEL");
+    int status = CTL_OK;
+
+    if (level != NULL && level[0] != '\0') {
+        status = level_parse(level, "KVCTL_LEVEL", &out->level);
+    }
+    return status == CTL_OK ? age_default(&out->max_age_ms) : status;
+}
+
+int ctl_level_take(const struct ctl *ctl, struct kv_request *out)
+{
+    uint64_t number = 0;
+    int status = CTL_OK;
+
+    if (ctl_has(ctl, CTL_OPT_LEVEL)) {
+        status = level_parse(ctl->values[CTL_OPT_LEVEL], "--level", &out->level);
+    }
+    /* libkv takes it only if it takes the level as well. */
+    if (status == CTL_OK &&
+        (out->level == KV_LEVEL_STALE || out->level == KV_LEVEL_SESSION)) {
+        status = age_default(&out->max_age_ms);
+    }
+    if (status == CTL_OK && ctl_has(ctl, CTL_OPT_MAX_AGE)) {
+        status = age_parse(ctl->values[CTL_OPT_MAX_AGE], "--max-age", &out->max_age_ms);
+    }
+    if (status == CTL_OK && ctl_has(ctl, CTL_OPT_R)) {
+        if (!ctl_number_parse(ctl->values[CTL_OPT_R], READ_QUORUM_MAX, &number) ||
+            number == 0) {
+            return ctl_fail(CTL_USAGE,
+                            "--r \"%s\" is not a number of replicas; write it like: "
+                            "--level quorum --r 2",
+                            ctl->values[CTL_OPT_R]);
+        }
+        out->r = (uint32_t)number;
+    }
+    return status;
+}
+
+void ctl_explain(const struct ctl *ctl, const struct kv_result *r)
+{
+    if (r->op == KV_OP_TXN && r->ats_count > 1) {
+        return; /* txn.c says it in one line, behind the results. */
+    }
+    for (size_t i = 0; i < r->ats_count && ctl_has(ctl, CTL_OPT_EXPLAIN); i++) {
+        const struct kv_at *at = &r->ats[i];
+
+        fprintf(stderr,
+                "level=%s group=%u rev=%llu term=%llu node=%u age_ms=%llu asked=%s "
+                "sendings=%u\n",
+                ctl_level_name(at->level), at->group, (unsigned long long)at->rev,
+                (unsigned long long)at->term, at->node, (unsigned long long)at->age_ms,
+                r->endpoint, r->sendings);
+    }
+}

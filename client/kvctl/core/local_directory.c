@@ -1,0 +1,182 @@
+/* client/kvctl/core/local_directory.c - the folder of local nodes, and leftovers of others.
+ *
+ * A folder is a leftover if it is this user's, nobody locks it, and its file `mark` has
+ * its own name and inode: so a copy is none, nor one that was renamed or is kept. The
+ * mark is written behind the lock, and deleted last.
+ */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <ftw.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "client/kvctl/core/context.h"
+#include "client/kvctl/core/local.h"
+
+enum {
+    MARK_BYTES = 512,
+    WALK_FILES = 16,
+    FOLDER_FLAGS = O_RDONLY | O_DIRECTORY | O_CLOEXEC,
+};
+
+static const char mark_name[] = "mark";
+
+/* Returns its length; 0: the folder is not this user's. */
+static size_t mark_make(const char *folder, int fd, char out[MARK_BYTES])
+{
+    struct stat st;
+
+    if (fstat(fd, &st) != 0 || st.st_uid != geteuid()) {
+        return 0;
+    }
+    (void)snprintf(out, MARK_BYTES, "kvctl deletes %s (%llu) once nobody locks it\n",
+                   strrchr(folder, '/') + 1, (unsigned long long)st.st_ino);
+    return strlen(out);
+}
+
+static bool is_marked(const char *folder, int fd)
+{
+    char wanted[MARK_BYTES], found[MARK_BYTES];
+    size_t len = mark_make(folder, fd, wanted);
+    int mark = len == 0 ? -1
+                        : openat(fd, mark_name,
+                                 O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    bool is;
+
+    if (mark < 0) {
+        return false;
+    }
+    is = read(mark, found, sizeof found) == (ssize_t)len &&
+         memcmp(found, wanted, len) == 0;
+    (void)close(mark);
+    return is;
+}
+
+static bool mark_write(const char *folder, int fd)
+{
+    char text[MARK_BYTES];
+    size_t len = mark_make(folder, fd, text);
+    int mark = openat(fd, mark_name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    bool is_done = mark >= 0 && write(mark, text, len) == (ssize_t)len;
+
+    if (mark >= 0) {
+        (void)close(mark);
+    }
+    return is_done;
+}
+
+static int on_entry(const char *path, const struct stat *st, int kind, struct FTW *at)
+{
+    (void)st;
+    (void)kind;
+    if (at->level == 0 || (at->level == 1 && strcmp(path + at->base, mark_name) == 0)) {
+        return 0;
+    }
+    return remove(path) == 0 || errno == ENOENT ? 0 : -1;
+}
+
+int local_folder_delete(const char *folder, int lock)
+{
+    /* Neither through links nor into what is mounted there. */
+    if (nftw(folder, on_entry, WALK_FILES, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) != 0) {
+        return errno == ENOENT ? 0 : errno;
+    }
+    (void)unlinkat(lock, mark_name, 0);
+    return rmdir(folder) == 0 ? 0 : errno;
+}
+
+static void sweep(struct ctl *ctl, const char *parent, const char *prefix)
+{
+    DIR *dir = opendir(parent);
+    const struct dirent *e;
+
+    while (dir != NULL && (e = readdir(dir)) != NULL) {
+        const char *folder;
+        int fd;
+
+        if (strncmp(e->d_name, prefix, strlen(prefix)) != 0) {
+            continue;
+        }
+        folder = ctl_text(ctl, "%s/%s", parent, e->d_name);
+        fd = open(folder, FOLDER_FLAGS | O_NOFOLLOW);
+        if (fd < 0) {
+            continue;
+        }
+        if (is_marked(folder, fd) && flock(fd, LOCK_EX | LOCK_NB) == 0) {
+            (void)local_folder_delete(folder, fd); /* Else the next one tries. */
+        }
+        (void)close(fd);
+    }
+    if (dir != NULL) {
+        (void)closedir(dir);
+    }
+}
+
+static int temporary_take(struct local *l)
+{
+    const char *set = getenv("TMPDIR");
+    const char *parent = set != NULL && set[0] != '\0' ? set : l->options.parent;
+    const char *prefix = ctl_text(l->ctl, "kvd-%s.", l->options.name);
+    char path[PATH_MAX];
+
+    sweep(l->ctl, parent, prefix);
+    (void)snprintf(path, sizeof path, "%s%s%sXXXXXX", parent,
+                   parent[strlen(parent) - 1] == '/' ? "" : "/", prefix);
+    if (mkdtemp(path) != NULL) {
+        l->folder = ctl_text(l->ctl, "%s", path);
+        l->lock = open(path, FOLDER_FLAGS | O_NOFOLLOW);
+    }
+    if (l->lock < 0 || flock(l->lock, LOCK_EX | LOCK_NB) != 0 ||
+        !mark_write(path, l->lock)) {
+        return ctl_fail(
+            CTL_DATA, "cannot make a folder in %s: %s. Name another place: TMPDIR=DIR",
+            parent, strerror(errno));
+    }
+    return CTL_OK;
+}
+
+static bool is_empty(const char *folder)
+{
+    DIR *dir = opendir(folder);
+    const struct dirent *e;
+    bool is = dir != NULL;
+
+    while (is && (e = readdir(dir)) != NULL) {
+        is = strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0;
+    }
+    if (dir != NULL) {
+        (void)closedir(dir);
+    }
+    return is;
+}
+
+static int kept_take(struct local *l)
+{
+    const char *folder = file_path(l->ctl, l->options.keep);
+
+    if (mkdir(folder, 0700) == 0 || errno == EEXIST) {
+        l->lock = open(folder, FOLDER_FLAGS);
+    }
+    if (l->lock < 0) {
+        return ctl_fail(CTL_USAGE, "--keep %s: %s. Name a new or empty folder", folder,
+                        strerror(errno));
+    }
+    if (flock(l->lock, LOCK_EX | LOCK_NB) != 0 || !is_empty(folder)) {
+        return ctl_fail(CTL_USAGE,
+                        "--keep %s: it is in use, or not empty. Name a new or empty "
+                        "folder",
+                        folder);
+    }
+    l->folder = folder;
+    return CTL_OK;
+}
+
+int local_folder_take(struct local *l)
+{
+    return l->options.keep != NULL ? kept_take(l) : temporary_take(l);
+}

@@ -1,0 +1,451 @@
+/* client/kvctl/demo/demo.c - `kvctl demo`: nodes to kill, pause and cut off, under
+ * writes. */
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+
+#include "client/kvctl/demo/demo_keys.h"
+#include "client/kvctl/demo/demo_load.h"
+#include "client/kvctl/demo/demo_nodes.h"
+#include "client/kvctl/demo/demo_term.h"
+
+enum {
+    PORT_BASE = 21000,
+    TURN_MS = 20,
+    DRAW_MS = 100,
+    ASK_MS = 250,
+    MENDING_MS = 5000, /* For so long behind b or a, errors are no news. */
+    READ_BACK_MS = 90 * 1000,
+    TYPED_BYTES = 64,
+};
+
+/* Times are those of now(). */
+struct demo {
+    struct ctl *ctl;
+    uint32_t nodes_count;
+    uint32_t chosen;
+    struct local local;
+    struct demo_nodes nodes;
+    struct demo_load load;
+    bool has_screen;
+    struct term term;
+    enum demo_typing typing;
+    const char *script; /* What is left of it. */
+    uv_timer_t turn;
+    uv_signal_t suspend, quit;
+    int signal; /* One of these two that came; 0: none. */
+    uint64_t began_at, script_at, ask_at, draw_at, mended_at;
+    uint64_t end_at; /* When reading back is given up. */
+    bool is_over;
+    int status; /* Not CTL_OK: it broke off, and has said why. */
+};
+
+static uint64_t now(const struct demo *d)
+{
+    return demo_load_now(&d->load);
+}
+
+static struct demo_view view_of(const struct demo *d)
+{
+    struct demo_view v = {
+        .folder = d->local.folder, .nodes_count = d->nodes_count, .chosen = d->chosen};
+
+    demo_nodes_view(&d->nodes, &v);
+    demo_load_view(&d->load, &v);
+    if (now(d) - d->mended_at < MENDING_MS) {
+        v.trouble = NULL;
+    }
+    return v;
+}
+
+/* ---- keys ---- */
+
+static void break_off(struct demo *d, const char *what, const char *why)
+{
+    term_leave(&d->term);
+    d->status = ctl_fail(CTL_DATA, "%s: %s", what, why);
+    d->is_over = true;
+}
+
+static void press(struct demo *d, struct demo_step step)
+{
+    bool is_for_all = step.key == 'a' || step.key == 'q';
+    int rc;
+
+    if (d->load.ledger.is_closing || d->is_over) {
+        return;
+    }
+    d->chosen = step.node != 0 ? step.node : d->chosen;
+    d->chosen -= step.key == DEMO_UP && d->chosen > 1;
+    d->chosen += step.key == DEMO_DOWN && d->chosen < d->nodes_count;
+    d->draw_at = 0;
+    if (step.key == 'k' || step.key == 'p' || step.key == 'c') {
+        demo_nodes_break(&d->nodes, d->chosen,
+                         step.key == 'k'   ? DEMO_KILLED
+                         : step.key == 'p' ? DEMO_PAUSED
+                                           : DEMO_CUT);
+    }
+    for (uint32_t id = 1; id <= d->nodes_count && !d->is_over; id++) {
+        if (is_for_all || (step.key == 'b' && id == d->chosen)) {
+            rc = demo_nodes_mend(&d->nodes, id);
+            if (rc != 0) {
+                break_off(d, "cannot start a node again", strerror(rc));
+            }
+            d->mended_at = now(d);
+        }
+    }
+    if (step.key == 'q') {
+        d->end_at = now(d) + READ_BACK_MS;
+        rc = demo_load_close_begin(&d->load);
+        if (rc != 0) {
+            break_off(d, "cannot read back", kv_strerror(rc));
+        }
+    }
+}
+
+/* Without a screen: a line for each key. */
+static void press_tell(const struct demo *d, char key)
+{
+    struct demo_view v = view_of(d);
+    char all[DEMO_NUMBER_BYTES], lost[DEMO_NUMBER_BYTES], who[DEMO_NUMBER_BYTES];
+
+    (void)snprintf(who, sizeof who, "node %u", d->chosen);
+    (void)fprintf(stderr, "%6.1f s  %s %s; %s acknowledged, %s lost%s\n",
+                  (double)(now(d) - d->began_at) / 1000, key == 'a' ? "all" : who,
+                  key == 'a' || key == 'b'                  ? "back"
+                  : v.nodes[d->chosen].state == DEMO_PAUSED ? "paused"
+                  : v.nodes[d->chosen].state == DEMO_CUT    ? "cut off"
+                                                            : "killed",
+                  demo_number(v.acknowledged, all), demo_number(v.lost, lost),
+                  2 * demo_together(&v) <= d->nodes_count
+                      ? ". No majority: reads and writes wait"
+                      : "");
+}
+
+static void script_play(struct demo *d)
+{
+    struct demo_step step;
+    struct kv_bytes word;
+
+    while (now(d) >= d->script_at && !d->load.ledger.is_closing && !d->is_over) {
+        if (!demo_script_next(&d->script, &word)) {
+            if (!d->has_screen) {
+                press(d, (struct demo_step){.key = 'q'}); /* Nobody else could. */
+            }
+            return;
+        }
+        (void)demo_step_parse(word, d->nodes_count, &step);
+        press(d, step);
+        d->script_at = now(d) + step.wait_ms;
+        if (!d->has_screen && step.key != 0 && step.key != 'q') {
+            press_tell(d, step.key);
+        }
+    }
+}
+
+static void keys_read(struct demo *d)
+{
+    uint8_t typed[TYPED_BYTES];
+    int count = term_read(&d->term, typed, sizeof typed);
+
+    if (count < 0) {
+        d->ctl->ended_by = SIGHUP;
+        d->is_over = true;
+    }
+    for (int i = 0; i < count; i++) {
+        press(d, demo_typed(&d->typing, typed[i], d->nodes_count));
+    }
+}
+
+/* ---- signals ---- */
+
+static void on_signal(uv_signal_t *handle, int number)
+{
+    ((struct demo *)handle->data)->signal = number;
+}
+
+static void signal_watch(struct demo *d, uv_signal_t *handle, int number)
+{
+    struct sigaction before;
+
+    handle->data = d;
+    if (sigaction(number, NULL, &before) == 0 && before.sa_handler != SIG_IGN) {
+        (void)uv_signal_start(handle, on_signal, number);
+    }
+}
+
+/* Ctrl-Z. The nodes stand still as well, and that time does not count. */
+static void suspend(struct demo *d)
+{
+    uint64_t from = now(d);
+
+    term_leave(&d->term);
+    demo_nodes_hold(&d->nodes, true);
+    (void)uv_signal_stop(&d->suspend);
+    (void)raise(SIGTSTP);
+    signal_watch(d, &d->suspend, SIGTSTP);
+    demo_nodes_hold(&d->nodes, false);
+    d->load.asleep_ms += now(d) - from;
+}
+
+/* SIGINT and SIGTERM are a q; behind that they end it at once, as the others do. */
+static void signal_take(struct demo *d, int number)
+{
+    if (number == SIGTSTP) {
+        suspend(d);
+    } else if (number != 0) {
+        d->ctl->ended_by = number;
+        d->is_over |=
+            d->load.ledger.is_closing || number == SIGHUP || number == SIGQUIT;
+        press(d, (struct demo_step){.key = 'q'});
+    }
+}
+
+/* ---- from start to end ---- */
+
+static void demo_turn(struct demo *d)
+{
+    int own = d->signal;
+
+    d->signal = 0;
+    signal_take(d, own);
+    signal_take(d, ctl_loop_signal(d->ctl));
+    if (d->has_screen) {
+        keys_read(d);
+    }
+    script_play(d);
+    if (d->load.ledger.is_closing) {
+        d->is_over |= d->load.ledger.unread == 0 || now(d) >= d->end_at;
+    }
+    if (d->is_over) {
+        return;
+    }
+    demo_load_turn(&d->load);
+    if (now(d) >= d->ask_at) {
+        d->ask_at = now(d) + ASK_MS;
+        demo_nodes_ask(&d->nodes);
+    }
+    if (d->has_screen && now(d) >= d->draw_at) {
+        struct demo_view v = view_of(d);
+
+        d->draw_at = now(d) + DRAW_MS;
+        term_draw(&d->term, &v);
+    }
+}
+
+static void on_turn(uv_timer_t *timer)
+{
+    struct demo *d = timer->data;
+
+    if (!d->is_over) {
+        demo_turn(d);
+    }
+    if (d->is_over) {
+        uv_stop(timer->loop);
+    }
+}
+
+static void demo_play(struct demo *d)
+{
+    uv_loop_t *loop = ctl_loop_uv(d->ctl);
+
+    d->began_at = now(d);
+    (void)uv_signal_init(loop, &d->suspend);
+    (void)uv_signal_init(loop, &d->quit);
+    (void)uv_timer_init(loop, &d->turn);
+    signal_watch(d, &d->suspend, SIGTSTP);
+    signal_watch(d, &d->quit, SIGQUIT);
+    d->turn.data = d;
+    (void)uv_timer_start(&d->turn, on_turn, 0, TURN_MS);
+    while (!d->is_over) {
+        (void)uv_run(loop, UV_RUN_DEFAULT);
+    }
+    term_leave(&d->term);
+    uv_close((uv_handle_t *)&d->turn, NULL);
+    uv_close((uv_handle_t *)&d->suspend, NULL);
+    uv_close((uv_handle_t *)&d->quit, NULL);
+}
+
+/* The nodes of a folder that is kept can be started again by hand. */
+static int flags_write(const struct local *l)
+{
+    const char *path = ctl_text(l->ctl, "%s/flags", l->folder);
+    FILE *file = fopen(path, "wxe");
+
+    if (file != NULL) {
+        (void)fprintf(file, "--initial-cluster %s", l->cluster);
+        for (const char *const *flag = l->options.flags; *flag != NULL; flag++) {
+            (void)fprintf(file, " %s", *flag);
+        }
+        (void)fputc('\n', file);
+    }
+    return file != NULL && fclose(file) == 0
+               ? CTL_OK
+               : ctl_fail(CTL_DATA, "cannot write %s: %s", path, strerror(errno));
+}
+
+static int demo_start(struct demo *d)
+{
+    struct local *l = &d->local;
+    int status = l->options.keep != NULL ? flags_write(l) : CTL_OK;
+    int rc;
+
+    status = status == CTL_OK ? demo_nodes_open(&d->nodes, l, &d->load) : status;
+    if (status == CTL_OK) {
+        (void)fprintf(stderr, "kvd demo: %u nodes in %s\n", d->nodes_count,
+                      ctl_escape(d->ctl, kv_str(l->folder)));
+        status = local_run(l);
+    }
+    if (status != CTL_OK) {
+        return status;
+    }
+    rc = demo_load_open(&d->load, d->ctl, l->endpoints);
+    if (rc == 0 && !d->has_screen) {
+        (void)fprintf(stderr,
+                      "other terminals: kvctl --endpoints %s status\n"
+                      "page: http://" LOCAL_HOST ":%u\n",
+                      l->endpoints, local_port(l, 1, LOCAL_HTTP));
+    }
+    return rc == 0 ? CTL_OK : ctl_fail(CTL_DATA, "%s", kv_strerror(rc));
+}
+
+static void result_print(struct demo *d, bool is_deleted)
+{
+    const struct ledger *l = &d->load.ledger;
+    char back[DEMO_NUMBER_BYTES], all[DEMO_NUMBER_BYTES], lost[DEMO_NUMBER_BYTES];
+    json_t *out;
+
+    if (d->ctl->format != CTL_JSON) {
+        printf("q: read back %s%s%s acknowledged writes, %s lost. %s %s\n",
+               demo_number(l->acknowledged - l->unread, back),
+               l->unread > 0 ? " of " : "",
+               l->unread > 0 ? demo_number(l->acknowledged, all) : "",
+               demo_number(l->lost, lost), is_deleted ? "Deleted" : "Kept",
+               ctl_escape(d->ctl, kv_str(d->local.folder)));
+        return;
+    }
+    out = json_object();
+    ctl_json_set(out, "acknowledged", json_integer((json_int_t)l->acknowledged));
+    ctl_json_set(out, "lost", json_integer((json_int_t)l->lost));
+    ctl_json_set(out, "unread", json_integer(l->unread));
+    ctl_json_set(out, "longest_wait_ms", json_integer((json_int_t)d->load.gap_ms));
+    ctl_json_bytes(out, "folder", kv_str(d->local.folder));
+    ctl_json_set(out, "kept", json_boolean(!is_deleted));
+    ctl_json_print(out);
+}
+
+/* Says what came of it, and returns the exit status. */
+static int demo_judge(struct demo *d, bool is_deleted)
+{
+    struct ledger *l = &d->load.ledger;
+    struct ledger_texts texts;
+
+    if (!l->is_closing) {
+        ledger_close_begin(l); /* To count what was not read. */
+    }
+    result_print(d, is_deleted);
+    if (l->lost > 0) {
+        d->ctl->ended_by = 0; /* This status matters more. */
+        return ctl_fail(
+            CTL_NO, "the first lost write: the key %s %s. Did another program %s it?",
+            ledger_name(l->first_lost, &texts),
+            l->is_first_gone ? "was gone" : "held another value",
+            l->is_first_gone ? "delete" : "change");
+    }
+    if (l->unread > 0 && d->status == CTL_OK && d->ctl->ended_by == 0) {
+        return ctl_fail(
+            CTL_UNKNOWN,
+            "not all was read back within %d s: %s. To see the nodes' logs: "
+            "kvctl demo --keep DIR",
+            READ_BACK_MS / 1000,
+            d->load.trouble[0] != '\0' ? d->load.trouble : "too slow");
+    }
+    return d->status;
+}
+
+static int options_take(struct demo *d)
+{
+    const struct ctl *ctl = d->ctl;
+    const char *nodes = ctl_has(ctl, CTL_OPT_NODES) ? ctl->values[CTL_OPT_NODES] : "5";
+    struct kv_bytes word;
+    const char *wrong;
+
+    if (strcmp(nodes, "3") != 0 && strcmp(nodes, "5") != 0) {
+        return ctl_fail(CTL_USAGE, "--nodes %s: a demo has 5 nodes, or 3", nodes);
+    }
+    if (ctl_has(ctl, CTL_OPT_ENDPOINTS) || ctl_has(ctl, CTL_OPT_CONTEXT)) {
+        return ctl_fail(CTL_USAGE,
+                        "demo starts nodes of its own, and touches no others; "
+                        "leave out --endpoints and --context");
+    }
+    d->nodes_count = (uint32_t)(nodes[0] - '0');
+    d->chosen = 1;
+    d->script = ctl_has(ctl, CTL_OPT_SCRIPT) ? ctl->values[CTL_OPT_SCRIPT] : "";
+    wrong = demo_script_check(d->script, d->nodes_count, &word);
+    if (wrong != NULL) {
+        return ctl_fail(
+            CTL_USAGE,
+            "--script: \"%.*s\" %s; write it like: 'k2 3s b2 p1 500ms c3 a q'",
+            (int)KV_MIN(word.len, (size_t)TYPED_BYTES), (const char *)word.data, wrong);
+    }
+    d->has_screen = term_is_there();
+    if (!d->has_screen && !ctl_has(ctl, CTL_OPT_SCRIPT)) {
+        return ctl_fail(CTL_USAGE,
+                        "demo needs a terminal for its screen and keys; "
+                        "without one: kvctl demo --script 'k2 3s b2 p1 3s a q'");
+    }
+    return CTL_OK;
+}
+
+static int demo_run(struct demo *d)
+{
+    /* Each node has all keys, so any majority goes on. Small files are enough. */
+    const char *replicas = ctl_text(d->ctl, "%u", d->nodes_count);
+    const char *const flags[] = {"--replicas",
+                                 replicas,
+                                 "--journal-bytes",
+                                 "16M",
+                                 "--reserve-bytes",
+                                 "8M",
+                                 "--log-window",
+                                 "8192",
+                                 "--quota-bytes",
+                                 "1G",
+                                 NULL};
+    const struct local_options options = {.name = "demo",
+                                          .parent = "/tmp",
+                                          .keep = d->ctl->values[CTL_OPT_KEEP],
+                                          .nodes = d->nodes_count,
+                                          .port_base = PORT_BASE,
+                                          .is_behind = true,
+                                          .flags = flags};
+    int status = local_open(&d->local, d->ctl, &options);
+    bool is_clean;
+
+    status = status == CTL_OK ? demo_start(d) : status;
+    if (status == CTL_OK) {
+        demo_play(d);
+    }
+    demo_load_close(&d->load);
+    demo_nodes_close(&d->nodes);
+    is_clean = local_close(&d->local);
+    if (status == CTL_OK) {
+        status = demo_judge(d, is_clean && options.keep == NULL);
+    }
+    return status == CTL_OK && !is_clean ? CTL_DATA : status;
+}
+
+int ctl_demo(struct ctl *ctl)
+{
+    /* In the arena: its handles close behind this function. */
+    struct demo *d = arena_zalloc(&ctl->arena, sizeof *d);
+    int status;
+
+    if (d == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    d->ctl = ctl;
+    status = options_take(d);
+    status = status == CTL_OK ? ctl_loop_open(ctl) : status;
+    return status == CTL_OK ? demo_run(d) : status;
+}

@@ -1,0 +1,335 @@
+/* client/kvctl/demo/demo_frame.c - the demo's screen as text. */
+#include "client/kvctl/demo/demo_frame.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "common/util/parse.h"
+
+enum {
+    LINES_MAX = 40,
+    LINE_BYTES = 1024,
+    TEXT_BYTES = 512,
+    COLUMNS_MAX = 160,
+    RIGHT_AT = 32,     /* Where the numbers stand beside the nodes, */
+    WIDE_COLUMNS = 79, /* on a screen that has so many. */
+    BESIDE_BARS = 25,
+    LEVELS = 8,
+    NUMBERS_ROWS = 5,
+};
+
+/* On a low screen the last of these go first. */
+enum rank {
+    RANK_LOST,
+    RANK_NODES,
+    RANK_KEYS,
+    RANK_NOTICE,
+    RANK_NUMBERS,
+    RANK_HEAD,
+    RANK_BLANK,
+};
+
+#define PLAIN ""
+#define BOLD  "\033[1m"
+#define BAD   "\033[1;31m"
+#define GOOD  "\033[1;32m"
+#define ODD   "\033[33m"
+
+struct line {
+    char bytes[LINE_BYTES];
+    size_t len;
+    uint32_t width;
+    enum rank rank;
+};
+
+struct page {
+    const struct demo_screen *screen;
+    uint32_t columns;
+    uint32_t count;
+    struct line lines[LINES_MAX];
+};
+
+/* ---- lines ---- */
+
+static bool begins_character(char byte)
+{
+    return ((uint8_t)byte & 0xc0) != 0x80;
+}
+
+static void line_new(struct page *p, enum rank rank)
+{
+    p->count = KV_MIN(p->count + 1, (uint32_t)LINES_MAX);
+    p->lines[p->count - 1] = (struct line){.rank = rank};
+}
+
+static void bytes_add(struct line *l, const char *bytes, size_t len)
+{
+    if (len <= sizeof l->bytes - l->len) {
+        memcpy(l->bytes + l->len, bytes, len);
+        l->len += len;
+    }
+}
+
+/* Adds to the last line what it has room for. */
+static void add(struct page *p, const char *style, const char *format, ...)
+    KV_PRINTF(3, 4);
+static void add(struct page *p, const char *style, const char *format, ...)
+{
+    struct line *l = &p->lines[p->count - 1];
+    bool is_styled = p->screen->has_colour && style[0] != '\0';
+    char text[TEXT_BYTES];
+    size_t len = 0;
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    while (text[len] != '\0' &&
+           (l->width < p->columns || !begins_character(text[len]))) {
+        l->width += begins_character(text[len++]);
+    }
+    bytes_add(l, style, is_styled ? strlen(style) : 0);
+    bytes_add(l, text, len);
+    bytes_add(l, "\033[m", is_styled ? 3 : 0);
+}
+
+/* Adds a piece `gap` blanks behind the last, or on a new line if it does not fit. */
+static void flow(struct page *p, const char *style, int gap, const char *piece,
+                 size_t len)
+{
+    const struct line *l = &p->lines[p->count - 1];
+
+    if (l->width > 0 && l->width + (size_t)gap + len > p->columns) {
+        line_new(p, l->rank);
+    } else if (l->width > 0) {
+        add(p, PLAIN, "%*s", gap, "");
+    }
+    add(p, style, "%.*s", (int)len, piece);
+}
+
+/* The pieces of a text between its `marks`. */
+static void flow_all(struct page *p, const char *style, int gap, const char *marks,
+                     const char *text)
+{
+    while (*text != '\0') {
+        size_t len = strcspn(text, marks);
+
+        flow(p, style, gap, text, len);
+        text += len + (text[len] != '\0');
+    }
+}
+
+static void page_print(struct page *p, struct buf *out)
+{
+    while (p->count > p->screen->rows) {
+        uint32_t least = 0;
+
+        for (uint32_t i = 0; i < p->count; i++) {
+            least = p->lines[i].rank >= p->lines[least].rank ? i : least;
+        }
+        p->count--;
+        memmove(&p->lines[least], &p->lines[least + 1],
+                (p->count - least) * sizeof p->lines[0]);
+    }
+    for (uint32_t i = 0; i < p->count; i++) {
+        buf_append(out, "\n", i > 0);
+        buf_append(out, p->lines[i].bytes, p->lines[i].len);
+    }
+}
+
+/* ---- what they say ---- */
+
+const char *demo_number(uint64_t number, char out[DEMO_NUMBER_BYTES])
+{
+    char *at = out + DEMO_NUMBER_BYTES - 1;
+
+    *at = '\0';
+    for (int digits = 0; digits == 0 || number > 0; digits++, number /= 10) {
+        if (digits > 0 && digits % 3 == 0) {
+            *--at = ',';
+        }
+        *--at = (char)('0' + number % 10);
+    }
+    return at;
+}
+
+uint32_t demo_together(const struct demo_view *v)
+{
+    uint32_t count = 0;
+
+    for (uint32_t id = 1; id <= v->nodes_count; id++) {
+        count += v->nodes[id].state < DEMO_CUT;
+    }
+    return count;
+}
+
+/* Its addresses are those of the node that is best off, so that they work. */
+static void head_draw(struct page *p, const struct demo_view *v)
+{
+    const struct demo_node_view *n = &v->nodes[1];
+    char folder[TEXT_BYTES / 2], text[TEXT_BYTES];
+
+    for (uint32_t id = 2; id <= v->nodes_count; id++) {
+        n = v->nodes[id].state < n->state ? &v->nodes[id] : n;
+    }
+    typed_escape(v->folder, folder, sizeof folder);
+    line_new(p, RANK_HEAD);
+    add(p, BOLD, "kvd demo:");
+    add(p, PLAIN, " %u nodes in %s", v->nodes_count, folder);
+    (void)snprintf(text, sizeof text,
+                   "other terminals: kvctl --endpoints " LOCAL_HOST ":%u status",
+                   n->client_port);
+    if (strlen(text) <= p->columns) {
+        flow(p, PLAIN, 6, text, strlen(text));
+    } else {
+        line_new(p, RANK_HEAD);
+        flow_all(p, PLAIN, 1, " ", text);
+    }
+    (void)snprintf(text, sizeof text, "page: http://" LOCAL_HOST ":%u", n->http_port);
+    flow(p, PLAIN, 6, text, strlen(text));
+}
+
+static void node_draw(struct page *p, const struct demo_view *v, uint32_t id)
+{
+    static const char *const words[] = {[DEMO_STARTS] = "starts",
+                                        [DEMO_SILENT] = "no answer",
+                                        [DEMO_CUT] = "cut off",
+                                        [DEMO_PAUSED] = "paused",
+                                        [DEMO_KILLED] = "killed"};
+    const struct demo_node_view *n = &v->nodes[id];
+    unsigned long long s = n->since_ms / 1000;
+
+    add(p, id == v->chosen ? BOLD : PLAIN, " %c node %u   ",
+        id == v->chosen ? '>' : ' ', id);
+    if (n->state == DEMO_SERVES) {
+        add(p, PLAIN, "leads %u", n->leads);
+    } else if (n->state == DEMO_ENDED) {
+        add(p, BAD, "ended, status %d", n->ended);
+    } else {
+        add(p, n->state < DEMO_CUT ? ODD : BAD, "%s, %llu %s", words[n->state],
+            s < 120    ? s
+            : s < 7200 ? s / 60
+                       : s / 3600,
+            s < 120    ? "s"
+            : s < 7200 ? "min"
+                       : "h");
+    }
+}
+
+/* The lowest bar is for no write at all. */
+static void bars_draw(struct page *p, const struct demo_view *v)
+{
+    static const char *const blocks[LEVELS] = {"▁", "▂", "▃", "▄", "▅", "▆", "▇", "▇"};
+    static const char *const signs[LEVELS] = {"_", ".", ":", "-", "=", "+", "#", "#"};
+    uint32_t room =
+        p->columns - KV_MIN(p->columns, p->lines[p->count - 1].width + BESIDE_BARS);
+    uint64_t rate = (v->bars[DEMO_BARS - 1] + v->bars[DEMO_BARS - 2]) * 1000ull /
+                    (2ull * DEMO_BAR_MS);
+    char number[DEMO_NUMBER_BYTES];
+    uint64_t most = 1;
+
+    for (uint32_t i = 0; i < DEMO_BARS; i++) {
+        most = KV_MAX(most, (uint64_t)v->bars[i]);
+    }
+    add(p, PLAIN, "writes  ");
+    for (uint32_t i = DEMO_BARS - KV_MIN(room, (uint32_t)DEMO_BARS); i < DEMO_BARS;
+         i++) {
+        uint64_t level = (v->bars[i] * (uint64_t)(LEVELS - 1) + most - 1) / most;
+
+        add(p, PLAIN, "%s", (p->screen->has_utf8 ? blocks : signs)[level]);
+    }
+    add(p, PLAIN, " %7s a second", demo_number(rate, number));
+}
+
+static void numbers_draw(struct page *p, const struct demo_view *v, uint32_t row)
+{
+    char all[DEMO_NUMBER_BYTES], lost[DEMO_NUMBER_BYTES];
+    const char *acknowledged = demo_number(v->acknowledged, all);
+
+    if (row == 1) {
+        bars_draw(p, v);
+    } else if (row == 2) {
+        add(p, PLAIN, "%s: %.2f s",
+            p->columns < 42 ? "longest wait" : "longest time without a write",
+            (double)v->gap_ms / 1000);
+    } else if (row == 4) {
+        add(p, PLAIN, "%s acknowledged", acknowledged);
+    } else if (row == NUMBERS_ROWS) {
+        add(p, v->lost == 0 ? GOOD : BAD, "%*s lost", (int)strlen(acknowledged),
+            demo_number(v->lost, lost));
+        p->lines[p->count - 1].rank = RANK_LOST;
+    }
+}
+
+static void body_draw(struct page *p, const struct demo_view *v)
+{
+    bool is_wide = p->columns >= WIDE_COLUMNS;
+
+    for (uint32_t row = 1; row <= (is_wide ? NUMBERS_ROWS : v->nodes_count); row++) {
+        line_new(p, row <= v->nodes_count ? RANK_NODES : RANK_NUMBERS);
+        if (row <= v->nodes_count) {
+            node_draw(p, v, row);
+        }
+        if (is_wide && row != 3) {
+            add(p, PLAIN, "%*s", RIGHT_AT - (int)p->lines[p->count - 1].width, "");
+            numbers_draw(p, v, row);
+        }
+    }
+    if (!is_wide) {
+        line_new(p, RANK_BLANK);
+    }
+    for (uint32_t row = 1; !is_wide && row <= NUMBERS_ROWS; row++) {
+        if (row != 3) {
+            line_new(p, RANK_NUMBERS);
+            add(p, PLAIN, " ");
+            numbers_draw(p, v, row);
+        }
+    }
+}
+
+static void foot_draw(struct page *p, const struct demo_view *v)
+{
+    char text[TEXT_BYTES], number[DEMO_NUMBER_BYTES];
+
+    line_new(p, RANK_KEYS);
+    if (v->is_closing) {
+        (void)snprintf(
+            text, sizeof text,
+            "All nodes are brought back. Keys still to read: %s. Ctrl-C ends "
+            "at once.",
+            demo_number(v->unread, number));
+        flow_all(p, PLAIN, 1, " ", text);
+        return;
+    }
+    add(p, PLAIN, " 1-%u choose", v->nodes_count);
+    flow_all(p, PLAIN, 3, "|",
+             "k kill|p pause|c cut off|b bring back|a all back|q quit");
+    if (2 * demo_together(v) <= v->nodes_count) {
+        (void)snprintf(
+            text, sizeof text,
+            "No majority: %u of %u nodes are out. Reads and writes wait until "
+            "%u work together again.",
+            v->nodes_count - demo_together(v), v->nodes_count, v->nodes_count / 2 + 1);
+    } else if (v->trouble != NULL) {
+        typed_escape(v->trouble, text, sizeof text);
+    } else {
+        return;
+    }
+    line_new(p, RANK_BLANK);
+    line_new(p, RANK_NOTICE);
+    flow_all(p, ODD, 1, " ", text);
+}
+
+void demo_frame(const struct demo_view *v, const struct demo_screen *screen,
+                struct buf *out)
+{
+    struct page p = {.screen = screen,
+                     .columns = KV_MIN(screen->columns, (uint32_t)COLUMNS_MAX)};
+
+    head_draw(&p, v);
+    line_new(&p, RANK_BLANK);
+    body_draw(&p, v);
+    line_new(&p, RANK_BLANK);
+    foot_draw(&p, v);
+    page_print(&p, out);
+}

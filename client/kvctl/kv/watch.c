@@ -1,0 +1,331 @@
+/* client/kvctl/kv/watch.c - the command watch: changes as lines, or runs of a command. */
+#include "client/kvctl/core/child.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+#include <uv.h>
+
+#include "common/util/parse.h"
+
+enum {
+    WATCH_VARIABLE_BYTES = 64 * 1024, /* The system takes 128 KiB. */
+};
+
+static const char *const type_names[] = {
+    [KV_EVENT_PUT] = "put",
+    [KV_EVENT_DEL] = "del",
+    [KV_EVENT_EXPIRE] = "expire",
+    [KV_EVENT_DELRANGE] = "delrange",
+};
+
+/* One run. */
+struct run {
+    struct ctl *ctl;
+    const char *variables[2]; /* ctl_variables() */
+    struct kv_client *client;
+    struct kv_watch *watch;
+    const char *const *command; /* NULL: lines. */
+    uint64_t count_max;         /* 0: until it is ended. */
+    uint64_t count;
+    int status;
+    bool is_done;
+    struct arena scratch; /* Texts of one batch. */
+    const char *pos;      /* All before it was told in full; hex, in `kept`. */
+    struct arena kept;
+};
+
+/* ---- positions ---- */
+
+static const char *hex_of(struct arena *a, struct kv_view bytes)
+{
+    static const char digits[] = "0123456789abcdef";
+    const uint8_t *from = bytes.data;
+    char *text = arena_alloc(a, 2 * bytes.len + 1);
+
+    if (text == NULL) {
+        return "";
+    }
+    for (size_t i = 0; i < bytes.len; i++) {
+        text[2 * i] = digits[from[i] >> 4];
+        text[2 * i + 1] = digits[from[i] & 15];
+    }
+    text[2 * bytes.len] = '\0';
+    return text;
+}
+
+/* --from. False: it is none. */
+static bool position_read(struct ctl *ctl, struct kv_view *out)
+{
+    struct kv_bytes text = typed_bare(kv_bytes_str(ctl->values[CTL_OPT_FROM]));
+    uint8_t *bytes = arena_alloc(&ctl->arena, text.len / 2 + 1);
+    size_t len = bytes == NULL ? 0 : ctl_hex_read(kv_mem(text.data, text.len), bytes);
+
+    *out = kv_mem(bytes, len);
+    return len > 0;
+}
+
+/* ---- one event ---- */
+
+static void print_event(const struct run *r, const struct kv_event *e)
+{
+    json_t *o;
+
+    if (r->ctl->format == CTL_JSON) {
+        o = json_object();
+        ctl_json_set(o, "type", json_string(type_names[e->type]));
+        ctl_json_bytes(o, "key", e->key);
+        if (e->value.data != NULL) {
+            ctl_json_bytes(o, "value", e->value);
+        }
+        if (e->prev.data != NULL) {
+            ctl_json_bytes(o, "prev", e->prev);
+        }
+        ctl_json_set(o, "rev", json_integer((json_int_t)e->rev));
+        ctl_json_print(o);
+        return;
+    }
+    (void)printf("%s ", type_names[e->type]);
+    ctl_print_escaped(e->key);
+    if (e->value.data != NULL) {
+        (void)putchar(' ');
+        ctl_print_escaped(e->value);
+    }
+    if (e->prev.data != NULL) {
+        (void)printf(" (was ");
+        ctl_print_escaped(e->prev);
+        (void)putchar(')');
+    }
+    (void)printf(" rev=%llu\n", (unsigned long long)e->rev);
+}
+
+/* "NAME=bytes" for an environment; "NAME", which takes it away, if there are none, or
+ * too many, or a NUL among them. */
+static const char *variable(struct arena *a, const char *name, struct kv_view value)
+{
+    size_t len = strlen(name);
+    char *text;
+
+    if (value.data == NULL || value.len >= WATCH_VARIABLE_BYTES ||
+        (value.len > 0 && memchr(value.data, 0, value.len) != NULL)) {
+        return name;
+    }
+    text = arena_alloc(a, len + value.len + 2);
+    if (text == NULL) {
+        return name;
+    }
+    memcpy(text, name, len);
+    text[len] = '=';
+    if (value.len > 0) {
+        memcpy(text + len + 1, value.data, value.len);
+    }
+    text[len + 1 + value.len] = '\0';
+    return text;
+}
+
+/* Runs the command and waits for it. Returns its status; CTL_DATA after a message. */
+static int run_command(struct run *r, const struct kv_event *e, const char *pos)
+{
+    struct arena *a = &r->scratch;
+    char rev[24];
+    int rev_len = snprintf(rev, sizeof rev, "%llu", (unsigned long long)e->rev);
+    const char *const variables[] = {
+        variable(a, "KVCTL_EVENT", kv_str(type_names[e->type])),
+        variable(a, "KVCTL_REV", kv_mem(rev, (size_t)rev_len)),
+        variable(a, "KVCTL_POS", kv_str(pos)),
+        variable(a, "KVCTL_KEY", e->key),
+        variable(a, "KVCTL_VALUE", e->value),
+        variable(a, "KVCTL_PREV", e->prev),
+        r->variables[0],
+        r->variables[1],
+        NULL};
+    struct ctl_child c = {.words = r->command,
+                          .variables = variables,
+                          .input = ctl_child_input(e->value)};
+    int status;
+
+    if (c.input < 0) {
+        return ctl_fail(CTL_DATA, "no room for a value: %s", strerror(errno));
+    }
+    status = ctl_child_start(&c, a);
+    (void)close(c.input);
+    return status == CTL_OK && ctl_child_poll(&c, true) ? c.status : status;
+}
+
+/* ---- the watch ---- */
+
+static void finish(struct run *r, int status)
+{
+    r->status = status;
+    r->is_done = true;
+    kv_free(r->client);
+    r->client = NULL;
+}
+
+static int status_of(int error)
+{
+    return error == KV_ERR_BAD_REQUEST || error == KV_ERR_INVALID ? CTL_USAGE
+           : error == KV_ERR_DENIED                               ? CTL_AUTH
+                                                                  : CTL_REFUSED;
+}
+
+/* Tells what a batch holds, as far as --count goes and commands succeed. The position
+ * moves on only behind all of it: a watch that begins there may hear changes of one
+ * revision again, but misses none. */
+static int tell(struct run *r, const struct kv_watch_batch *batch, const char *next)
+{
+    size_t told = 0;
+    int status = CTL_OK;
+
+    while (told < batch->events_count && status == CTL_OK &&
+           (r->count_max == 0 || r->count < r->count_max)) {
+        const struct kv_event *e = &batch->events[told];
+
+        told++;
+        r->count++;
+        if (r->command != NULL) {
+            status = run_command(r, e, told == batch->events_count ? next : r->pos);
+        } else {
+            print_event(r, e);
+        }
+    }
+    if (told == batch->events_count && status == CTL_OK) {
+        arena_reset(&r->kept);
+        r->pos = hex_of(&r->kept, batch->pos);
+    }
+    return status;
+}
+
+static void on_batch(struct kv_client *client, struct kv_watch *watch,
+                     const struct kv_watch_batch *batch, void *ctx)
+{
+    struct run *r = ctx;
+    int status;
+
+    (void)client;
+    (void)watch;
+    if (batch->error != 0) {
+        if (!r->is_done) {
+            finish(r,
+                   batch->error == KV_ERR_OTHER_CLUSTER
+                       ? ctl_other_cluster_fail()
+                       : ctl_fail(status_of(batch->error), "watch: %s", batch->text));
+        }
+        return;
+    }
+    if (batch->text[0] != '\0') {
+        (void)ctl_fail(CTL_OK, "watch: %s", batch->text);
+        return;
+    }
+    arena_reset(&r->scratch);
+    status = tell(r, batch, hex_of(&r->scratch, batch->pos));
+    status = ctl_flush(status);
+    if (ctl_has(r->ctl, CTL_OPT_POS) && ferror(stdout) == 0) {
+        (void)fprintf(stderr, "pos %s\n", r->pos);
+    }
+    if (status != CTL_OK || (r->count_max != 0 && r->count == r->count_max)) {
+        finish(r, status);
+    }
+}
+
+static int options_read(struct run *r, struct kv_watch_options *o)
+{
+    struct ctl *ctl = r->ctl;
+    int words = ctl->words_ended >= 0 ? ctl->words_ended : ctl->words_count;
+    bool is_range = ctl_has(ctl, CTL_OPT_RANGE);
+    bool is_prefix = ctl_has(ctl, CTL_OPT_PREFIX);
+
+    kv_watch_options_init(o);
+    if ((is_prefix && is_range) || words != (is_prefix ? 0 : is_range ? 2 : 1)) {
+        return ctl_fail(CTL_USAGE, "watch takes KEY, --prefix P, or --range KEY END");
+    }
+    o->what = is_range ? KV_WATCH_RANGE : is_prefix ? KV_WATCH_PREFIX : KV_WATCH_KEY;
+    o->key = kv_str(is_prefix ? ctl->values[CTL_OPT_PREFIX] : ctl->words[0]);
+    o->end = kv_str(is_range ? ctl->words[1] : "");
+    o->prev = ctl_has(ctl, CTL_OPT_PREV);
+    if (ctl->words_ended >= 0) {
+        if (ctl->words_count == words) {
+            return ctl_fail(CTL_USAGE, "watch: a command is missing behind --");
+        }
+        r->command = &ctl->words[words];
+    }
+    if (ctl_has(ctl, CTL_OPT_FROM) && !position_read(ctl, &o->pos)) {
+        return ctl_fail(CTL_USAGE, "--from takes a position as --pos prints it");
+    }
+    if (ctl_has(ctl, CTL_OPT_ONLY)) {
+        const char *only = ctl->values[CTL_OPT_ONLY];
+
+        o->only = strcmp(only, "put") == 0   ? KV_WATCH_PUTS
+                  : strcmp(only, "del") == 0 ? KV_WATCH_DELETES
+                                             : KV_WATCH_ALL;
+        if (o->only == KV_WATCH_ALL) {
+            return ctl_fail(CTL_USAGE, "--only takes put or del");
+        }
+    }
+    if (ctl_has(ctl, CTL_OPT_COUNT)) {
+        if (!ctl_number_parse(ctl->values[CTL_OPT_COUNT], INT64_MAX, &r->count_max) ||
+            r->count_max == 0) {
+            return ctl_fail(CTL_USAGE, "--count takes a number of changes");
+        }
+    }
+    o->callback = on_batch;
+    o->ctx = r;
+    return CTL_OK;
+}
+
+static int watch_run(struct run *r, const struct kv_watch_options *o)
+{
+    struct kv_options options;
+    uv_loop_t loop;
+    int rc;
+
+    ctl_options(r->ctl, r->ctl->endpoints, &options);
+    ctl_variables(r->ctl, r->variables);
+    options.loop = &loop;
+    if (uv_loop_init(&loop) != 0) {
+        return ctl_fail(CTL_DATA, "no event loop");
+    }
+    rc = kv_new(&options, &r->client);
+    if (rc == 0) {
+        kv_report_other_cluster(r->client);
+        rc = kv_watch_start(r->client, o, &r->watch);
+    }
+    if (rc == 0) {
+        (void)uv_run(&loop, UV_RUN_DEFAULT);
+    } else {
+        r->status =
+            ctl_fail(CTL_USAGE, "watch: %s",
+                     r->client != NULL ? kv_last_error(r->client) : kv_strerror(rc));
+    }
+    kv_free(r->client);
+    (void)uv_run(&loop, UV_RUN_DEFAULT);
+    (void)uv_loop_close(&loop);
+    return r->status;
+}
+
+int ctl_watch(struct ctl *ctl)
+{
+    const struct kv_result *result = NULL;
+    struct run r = {.ctl = ctl, .pos = ""};
+    struct kv_watch_options o;
+    int status = options_read(&r, &o);
+
+    if (status == CTL_OK) {
+        status = ctl_open(ctl);
+    }
+    if (status == CTL_OK) {
+        /* If no node is reached at the beginning, we say so; later we wait. */
+        status = ctl_call(ctl, kv_status(), &result);
+        kv_result_free(result);
+    }
+    if (status != CTL_OK) {
+        return status;
+    }
+    arena_init(&r.scratch, 16 * 1024, 0);
+    arena_init(&r.kept, 1024, 0);
+    status = watch_run(&r, &o);
+    arena_close(&r.scratch);
+    arena_close(&r.kept);
+    return status;
+}

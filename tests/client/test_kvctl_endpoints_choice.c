@@ -1,0 +1,384 @@
+/* tests/client/test_kvctl_endpoints_choice.c - which nodes kvctl would ask, as whom, and
+ * what it hands on to commands. Nothing is asked. */
+#include "tests/client/kvctl_desk.h"
+
+static int choice_print(struct ctl *ctl, int status)
+{
+    const char *variables[2];
+    struct kv_options o;
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    ctl_options(ctl, ctl->endpoints, &o);
+    printf("%s from %s\n", o.endpoints, ctl->endpoints_from);
+    if (ctl->context != NULL || o.tls_dir != NULL || o.secret[0] != '\0') {
+        printf("context %s, folder %s, secret '%s'\n",
+               ctl->context != NULL ? ctl->context : "-",
+               o.tls_dir != NULL ? o.tls_dir : "-", o.secret);
+    }
+    ctl_variables(ctl, variables);
+    printf("%s %s\n", variables[0], variables[1]);
+    return ctl_endpoints(ctl); /* It has chosen. */
+}
+
+static int chosen(struct ctl *ctl)
+{
+    return choice_print(ctl, ctl_endpoints(ctl));
+}
+
+static int chosen_as(struct ctl *ctl)
+{
+    return choice_print(ctl, ctl_endpoints_as(ctl, "shop"));
+}
+
+static int first(struct ctl *ctl)
+{
+    context_warn(ctl);
+    return CTL_OK;
+}
+
+static int wrong(struct ctl *ctl)
+{
+    int status = ctl_endpoints(ctl);
+
+    return status != CTL_OK ? status : ctl_endpoints_wrong(ctl);
+}
+
+static void contexts_make(void)
+{
+    file_write("config/kvctl/shop/url", "kvds://shop@a:1,b:2\n");
+    file_write("config/kvctl/shop/secret", "kept\n");
+    file_write("config/kvctl/shop/ca.crt", "");
+    file_write("config/kvctl/plain/url", "p:3\n");
+}
+
+static void each_source_goes_before_those_that_follow(void **state)
+{
+    struct box *box = *state;
+
+    contexts_make();
+    part_says(
+        box, chosen, "status",
+        "! kvctl: it is not known which nodes to ask. Name them with: --endpoints "
+        "HOST:PORT,... (or KVCTL_ENDPOINTS)\n"
+        "= 3\n");
+    file_write("kvd.conf", "id = 3\n");
+    variable_set("KVD_CONF", "kvd.conf");
+    part_says(box, chosen, "status",
+              "| 127.0.0.1:7430 from kvd.conf\n"
+              "| KVCTL_CONTEXT KVCTL_ENDPOINTS=127.0.0.1:7430\n");
+    file_write("config/kvctl/.current", "shop\n");
+    part_says(box, chosen, "status",
+              "| kvds://shop@a:1,b:2 from BOX/config/kvctl/shop/url\n"
+              "| context shop, folder BOX/config/kvctl/shop, secret 'kept'\n"
+              "| KVCTL_CONTEXT=shop KVCTL_ENDPOINTS\n");
+    part_says(box, chosen, "status --context none",
+              "| 127.0.0.1:7430 from kvd.conf\n"
+              "| KVCTL_CONTEXT KVCTL_ENDPOINTS=127.0.0.1:7430\n");
+    part_says(box, first, "status", "");
+    file_write("cluster/endpoints", " l:4\n");
+    part_says(box, chosen, "status",
+              "| l:4 from ./cluster/endpoints\n"
+              "| KVCTL_CONTEXT KVCTL_ENDPOINTS=l:4\n");
+    part_says(box, first, "status",
+              "! kvctl: here ./cluster/endpoints goes before the current context\n");
+    file_write("cluster/tls/root/url", "kvds://l:5\n");
+    part_says(box, chosen, "status",
+              "| kvds://l:5 from ./cluster/tls/root/url\n"
+              "| context ./cluster/tls/root, folder ./cluster/tls/root, secret ''\n"
+              "| KVCTL_CONTEXT=BOX/cluster/tls/root KVCTL_ENDPOINTS\n");
+    variable_set("KVCTL_CONTEXT", "plain");
+    part_says(box, chosen, "status",
+              "| p:3 from BOX/config/kvctl/plain/url\n"
+              "| context plain, folder -, secret ''\n"
+              "| KVCTL_CONTEXT=plain KVCTL_ENDPOINTS\n");
+    part_says(box, first, "status",
+              "! kvctl: here KVCTL_CONTEXT goes before the current context\n");
+    part_says(box, chosen, "status --context shop",
+              "| kvds://shop@a:1,b:2 from BOX/config/kvctl/shop/url\n"
+              "| context shop, folder BOX/config/kvctl/shop, secret 'kept'\n"
+              "| KVCTL_CONTEXT=shop KVCTL_ENDPOINTS\n");
+    variable_set("KVCTL_ENDPOINTS", "v:6");
+    part_says(box, chosen, "status",
+              "| v:6 from KVCTL_ENDPOINTS\n"
+              "| KVCTL_CONTEXT KVCTL_ENDPOINTS=v:6\n");
+    part_says(box, first, "status",
+              "! kvctl: here KVCTL_ENDPOINTS goes before the current context\n");
+    part_says(box, chosen, "status --endpoints o:7",
+              "| o:7 from --endpoints\n"
+              "| KVCTL_CONTEXT KVCTL_ENDPOINTS=o:7\n");
+    variable_set("KVCTL_ENDPOINTS", "");
+    variable_set("KVCTL_CONTEXT", "");
+    part_says(box, first, "status",
+              "! kvctl: here ./cluster/endpoints goes before the current context\n");
+}
+
+static void a_context_gives_its_login_to_its_own_nodes_only(void **state)
+{
+    struct box *box = *state;
+
+    contexts_make();
+    part_says(box, chosen, "status --context shop --endpoints b:2",
+              "| kvds://shop@b:2 from --endpoints\n"
+              "| context shop, folder BOX/config/kvctl/shop, secret 'kept'\n"
+              "| KVCTL_CONTEXT=shop KVCTL_ENDPOINTS\n");
+    part_says(box, chosen, "status --context shop --endpoints b:2,a:1",
+              "| kvds://shop@b:2,a:1 from --endpoints\n"
+              "| context shop, folder BOX/config/kvctl/shop, secret 'kept'\n"
+              "| KVCTL_CONTEXT=shop KVCTL_ENDPOINTS\n");
+    part_says(box, chosen, "status --context shop --endpoints c:3,a:1",
+              "| c:3,a:1 from --endpoints\n"
+              "| KVCTL_CONTEXT KVCTL_ENDPOINTS=c:3,a:1\n"
+              "! kvctl: --context shop is not used: --endpoints goes before it\n");
+    part_says(box, chosen, "status --context shop --endpoints a:1,c:3",
+              "| a:1,c:3 from --endpoints\n"
+              "| KVCTL_CONTEXT KVCTL_ENDPOINTS=a:1,c:3\n"
+              "! kvctl: --context shop is not used: --endpoints goes before it\n");
+    part_says(box, chosen, "status --context shop --endpoints kvds://a:1",
+              "| kvds://a:1 from --endpoints\n"
+              "| KVCTL_CONTEXT KVCTL_ENDPOINTS=kvds://a:1\n"
+              "! kvctl: --context shop is not used: --endpoints goes before it\n");
+    part_says(box, chosen, "status --context none --endpoints a:1",
+              "| a:1 from --endpoints\n"
+              "| KVCTL_CONTEXT KVCTL_ENDPOINTS=a:1\n");
+    part_says(
+        box, chosen, "status --context missing --endpoints a:1",
+        "! kvctl: there is no context missing (BOX/config/kvctl/missing/url); see: "
+        "kvctl context\n"
+        "= 2\n");
+    part_says(
+        box, chosen, "status --context shop --endpoints kvd://who@a:1",
+        "! kvctl: --endpoints: the URL has a user but no TLS, and a secret goes out "
+        "over TLS only; write kvds://USER@HOST:PORT\n"
+        "= 2\n");
+    part_says(box, chosen_as, "status",
+              "| kvds://shop@a:1,b:2 from BOX/config/kvctl/shop/url\n"
+              "| context shop, folder BOX/config/kvctl/shop, secret 'kept'\n"
+              "| KVCTL_CONTEXT=shop KVCTL_ENDPOINTS\n");
+    part_says(box, chosen_as, "status --endpoints kvds://c:3",
+              "| kvds://c:3 from --endpoints\n"
+              "| context shop, folder shop, secret ''\n"
+              "| KVCTL_CONTEXT=shop KVCTL_ENDPOINTS\n");
+    part_says(
+        box, chosen_as, "status --endpoints kvd://who@c:3",
+        "! kvctl: --endpoints: the URL has a user but no TLS, and a secret goes out "
+        "over TLS only; write kvds://USER@HOST:PORT\n"
+        "= 2\n");
+}
+
+static void a_secret_comes_from_the_option_the_url_or_the_context(void **state)
+{
+    struct box *box = *state;
+
+    contexts_make();
+    file_write("home/word", "typed\n");
+    file_write("home/ca.pem", "");
+    part_says(box, chosen, "status --context shop --secret-file ~/word",
+              "| kvds://shop@a:1,b:2 from BOX/config/kvctl/shop/url\n"
+              "| context shop, folder BOX/config/kvctl/shop, secret 'typed'\n"
+              "| KVCTL_CONTEXT KVCTL_ENDPOINTS=kvds://shop:typed@a:1,"
+              "b:2/?ca=BOX/config/kvctl/shop/ca.crt\n");
+    part_says(
+        box, chosen,
+        "status --endpoints kvds://ann@c:3/?ca=home/ca.pem --secret-file home/word",
+        "| kvds://ann@c:3/?ca=home/ca.pem from --endpoints\n"
+        "| context -, folder -, secret 'typed'\n"
+        "| KVCTL_CONTEXT KVCTL_ENDPOINTS=kvds://ann:typed@c:3/?ca=BOX/home/ca.pem\n");
+    variable_set("KVCTL_ENDPOINTS", "kvds://ann:inside@c:3/?ca=~/ca.pem");
+    part_says(
+        box, chosen, "status",
+        "| kvds://ann@c:3/?ca=BOX/home/ca.pem from KVCTL_ENDPOINTS\n"
+        "| context -, folder -, secret 'inside'\n"
+        "| KVCTL_CONTEXT KVCTL_ENDPOINTS=kvds://ann:inside@c:3/?ca=BOX/home/ca.pem\n");
+    part_says(
+        box, chosen, "status --secret-file home/word",
+        "| kvds://ann@c:3/?ca=BOX/home/ca.pem from KVCTL_ENDPOINTS\n"
+        "| context -, folder -, secret 'typed'\n"
+        "| KVCTL_CONTEXT KVCTL_ENDPOINTS=kvds://ann:typed@c:3/?ca=BOX/home/ca.pem\n");
+    variable_set("KVCTL_ENDPOINTS", "kvds://c:3/?ca=missing.pem");
+    part_says(box, chosen, "status",
+              "| kvds://c:3/?ca=missing.pem from KVCTL_ENDPOINTS\n"
+              "| KVCTL_CONTEXT KVCTL_ENDPOINTS=kvds://c:3/?ca=missing.pem\n");
+    variable_set("KVCTL_ENDPOINTS", NULL);
+    tree_remove("config/kvctl/shop/secret");
+    part_says(
+        box, chosen, "status --context shop",
+        "! kvctl: there is no terminal to ask for the secret of shop; name a file that "
+        "has it: --secret-file FILE (- is stdin)\n"
+        "= 2\n");
+    file_write("home/mine/url", "m:8");
+    part_says(box, chosen, "status --context ~/mine",
+              "| m:8 from BOX/home/mine/url\n"
+              "| context ~/mine, folder -, secret ''\n"
+              "| KVCTL_CONTEXT=BOX/home/mine KVCTL_ENDPOINTS\n");
+    file_write("config/kvctl/odd/url/a", "");
+    part_says(box, chosen, "status --context odd",
+              "! kvctl: cannot read BOX/config/kvctl/odd/url: Is a directory\n"
+              "= 7\n");
+    part_says(box, chosen, "status --context .odd",
+              "! kvctl: \".odd\" cannot be the name of a context; see: kvctl context\n"
+              "= 2\n");
+}
+
+static void the_node_of_this_machine_is_reached_as_its_settings_say(void **state)
+{
+    struct box *box = *state;
+
+    variable_set("KVD_CONF", "etc/kvd.conf");
+    part_says(
+        box, chosen, "status",
+        "! kvctl: cannot read which nodes to ask from etc/kvd.conf: No such file or "
+        "directory. Name them with: --endpoints HOST:PORT,...\n"
+        "= 3\n");
+    file_write("etc/kvd.conf", "# id = 1\n");
+    part_says(
+        box, chosen, "status",
+        "! kvctl: cannot read which nodes to ask from etc/kvd.conf: it names no node. "
+        "Name them with: --endpoints HOST:PORT,...\n"
+        "= 3\n");
+    file_write("etc/kvd.conf", "id = 2\ntls = t\n");
+    part_says(
+        box, chosen, "status",
+        "! kvctl: the node of etc/kvd.conf demands a login, and this user can read "
+        "none in etc/login/. Log in: kvctl login "
+        "'kvds://USER@127.0.0.1:7420/?ca=FILE'\n"
+        "= 6\n");
+    file_write("etc/kvd.conf", "id = 2\ntls = t\ninsecure = yes\n");
+    part_says(box, chosen, "status",
+              "| 127.0.0.1:7420 from etc/kvd.conf\n"
+              "| KVCTL_CONTEXT KVCTL_ENDPOINTS=127.0.0.1:7420\n");
+    file_write("etc/login/url", "kvds://n:9");
+    part_says(box, chosen, "status",
+              "| kvds://n:9 from etc/login/url\n"
+              "| context etc/login, folder etc/login, secret ''\n"
+              "| KVCTL_CONTEXT=BOX/etc/login KVCTL_ENDPOINTS\n");
+    file_write("etc/kvd.conf", "id = 2\n");
+    part_says(box, chosen, "status",
+              "| 127.0.0.1:7420 from etc/kvd.conf\n"
+              "| KVCTL_CONTEXT KVCTL_ENDPOINTS=127.0.0.1:7420\n");
+    file_write("kvd.conf", "id = 2\ntls = t\n");
+    variable_set("KVD_CONF", "kvd.conf");
+    part_says(
+        box, chosen, "status",
+        "! kvctl: the node of kvd.conf demands a login, and this user can read none in "
+        "./login/. Log in: kvctl login 'kvds://USER@127.0.0.1:7420/?ca=FILE'\n"
+        "= 6\n");
+    assert_int_equal(mkdir("cluster", 0700) + symlink("endpoints", "cluster/endpoints"),
+                     0);
+    part_says(
+        box, chosen, "status",
+        "! kvctl: cannot read which nodes to ask from ./cluster/endpoints: Too many "
+        "levels of symbolic links. Name them with: --endpoints HOST:PORT,...\n"
+        "= 3\n");
+    tree_remove("cluster");
+    file_write("cluster", "a file");
+    variable_set("KVD_CONF", "");
+    assert_int_equal(
+        mkdir("scripts", 0700) + symlink("/bin/true", "scripts/cluster.sh"), 0);
+    part_says(
+        box, chosen, "status",
+        "! kvctl: it is not known which nodes to ask. Start a cluster with: make up, "
+        "or name them with: --endpoints HOST:PORT,... (or KVCTL_ENDPOINTS)\n"
+        "= 3\n");
+}
+
+static void only_a_variable_that_is_one_letter_off_is_taken_for_a_mistake(void **state)
+{
+    struct box *box = *state;
+
+    variable_set("KVCTL_ENDPOIN", "a:1");
+    variable_set("KVCTLXENDPOINTS", "a:1");
+    part_says(
+        box, chosen, "status",
+        "! kvctl: it is not known which nodes to ask. Name them with: --endpoints "
+        "HOST:PORT,... (or KVCTL_ENDPOINTS)\n"
+        "= 3\n");
+    variable_set("KVCTL_XNDPOINTS", "a:1");
+    part_says(box, chosen, "status",
+              "! kvctl: KVCTL_XNDPOINTS is not read; did you mean KVCTL_ENDPOINTS?\n"
+              "= 2\n");
+    variable_set("KVCTL_XNDPOINTS", NULL);
+    variable_set("KVCTLXENDPOINTS", NULL);
+    variable_set("KVCTL_ENDPOIN", NULL);
+}
+
+static void a_certificate_counts_until_its_last_moment(void **state)
+{
+    struct box *box = *state;
+
+    does(box, "cert create prod a --context none");
+    does(box, "cert user prod shop --ttl 1h");
+    desk_now_ms += 3600 * 1000;
+    part_says(box, chosen, "status --context prod/user-shop",
+              "| kvds://a:7410 from prod/user-shop/url\n"
+              "| context prod/user-shop, folder prod/user-shop, secret ''\n"
+              "| KVCTL_CONTEXT=BOX/prod/user-shop KVCTL_ENDPOINTS\n");
+    desk_now_ms += 1;
+    part_says(
+        box, chosen, "status --context prod/user-shop",
+        "! kvctl: the certificate of the context prod/user-shop has ended, 2030-03-17 "
+        "18:46 UTC. A new one: kvctl cert user prod shop\n"
+        "= 6\n");
+    desk_now_ms += 30 * TLS_DAY_MS;
+    part_says(
+        box, chosen, "status --context prod/root",
+        "! kvctl: the certificate of the context prod/root has ended, 2030-03-24. A "
+        "new one: kvctl cert root prod\n"
+        "= 6\n");
+    file_write("cluster/endpoints", "a:1");
+    assert_int_equal(rename("prod", "cluster/tls"), 0);
+    assert_int_equal(
+        mkdir("scripts", 0700) + symlink("/bin/true", "scripts/cluster.sh"), 0);
+    part_says(box, chosen, "status",
+              "! kvctl: the certificate of the context ./cluster/tls/root has ended, "
+              "2030-03-24. A new one: make up\n"
+              "= 6\n");
+}
+
+static void it_says_what_is_wrong_with_endpoints(void **state)
+{
+    struct box *box = *state;
+
+    does(box, "cert create prod a --context none");
+    part_says(
+        box, wrong, "status --endpoints a:1,b:x,c:y",
+        "! kvctl: --endpoints: \"b:x\" has no port from 1 to 65535 behind the colon\n"
+        "= 2\n");
+    part_says(
+        box, wrong, "status --endpoints kvds://a:1,shop:word",
+        "! kvctl: --endpoints: a host of the URL has no port from 1 to 65535 behind "
+        "the colon\n"
+        "= 2\n");
+    part_says(box, wrong, "status --endpoints ,",
+              "! kvctl: --endpoints names no endpoint, or too many; write it like: "
+              "--endpoints 127.0.0.1:7410,127.0.0.1:7420\n"
+              "= 2\n");
+    part_says(box, wrong, "status --endpoints kvds://a:1/?ca=missing.pem",
+              "! kvctl: missing.pem cannot be read: No such file or directory\n"
+              "= 2\n");
+    part_says(box, wrong, "status --context prod/root",
+              "! kvctl: the certificates have just changed; try again\n"
+              "= 2\n");
+    file_write("prod/root/tls.key", "no key");
+    part_says(box, wrong, "status --context prod/root",
+              "! kvctl: tls.key holds no complete key in PEM format; "
+              "copy it again\n"
+              "= 2\n");
+    assert_int_equal(
+        desk_part_run(box, textf("status --endpoints %s", repeated('h', 301)), wrong),
+        CTL_USAGE);
+    assert_message(box, textf("--endpoints: \"%s\" ", repeated('h', 300)));
+}
+
+static const struct CMUnitTest tests[] = {
+    AT_DESK(each_source_goes_before_those_that_follow),
+    AT_DESK(a_context_gives_its_login_to_its_own_nodes_only),
+    AT_DESK(a_secret_comes_from_the_option_the_url_or_the_context),
+    AT_DESK(the_node_of_this_machine_is_reached_as_its_settings_say),
+    AT_DESK(only_a_variable_that_is_one_letter_off_is_taken_for_a_mistake),
+    AT_DESK(a_certificate_counts_until_its_last_moment),
+    AT_DESK(it_says_what_is_wrong_with_endpoints),
+};
+
+BOX_MAIN("client/kvctl_ends_choice", tests)

@@ -1,0 +1,988 @@
+/* tests/client/test_kvctl_golden.c - runs the files of tests/scenarios/kvctl.
+ *
+ * A file is a series of blocks: what a fake server is to do, a command line of kvctl,
+ * and all that came of it: the requests that arrived, what kvctl wrote, its status.
+ * README.md there says how they are written. KV_REWRITE=1 (make rewrite) writes what
+ * happened into the files instead of comparing; commit a rewritten file only when you
+ * can explain each changed line.
+ */
+#include "tests/client/kvctl_box.h"
+
+#include <ctype.h>
+#include <glob.h>
+#include <limits.h>
+
+#include "common/base/arena.h"
+#include "rpc/pack.h"
+#include "common/util/parse.h"
+#include "tests/client/kvctl_clock.h"
+#include "tests/client/kvctl_lists.h"
+#include "tests/client/kvctl_vague.h"
+
+enum {
+    FILES_MAX = 128,
+    NODES_MAX = 3,
+    TAILS_MAX = 256,
+    DEADLINE_MS = 5000, /* Without --timeout. */
+    LINE_BYTES = 4096,
+    TEXT_BYTES = 1024 * 1024,
+};
+
+struct book {
+    struct box *box;
+    const char *path;
+    unsigned line_number;
+    struct fake_server *servers[NODES_MAX]; /* The first one is the box's. */
+    uint16_t ports[NODES_MAX];              /* Theirs, also when they are stopped. */
+    struct buf seen;                        /* Requests, as they came. */
+    struct buf tails[TAILS_MAX];            /* Answers; the servers read them. */
+    size_t tails_count;
+    struct buf got;         /* The file as it is now. */
+    struct fake_server *on; /* Whose requests the next steps are for. */
+    bool is_special;        /* The next command needs a process of its own. */
+    bool is_blurred;        /* Numbers of the next output do not matter, nor how often
+                             * it asks the same. */
+    bool is_repeated;       /* Nor what it asks. */
+    size_t time_places;     /* Of numbers of the next output that are times; 0: none. */
+    bool has_secret;        /* The next command draws one for a newcomer. */
+    bool has_jobs;          /* Watches get no answer, and proofs have names. */
+    bool shows_watches;     /* Those of the next command, behind all else. */
+};
+
+static void say(struct buf *out, const char *format, ...) KV_PRINTF(2, 3);
+static void say(struct buf *out, const char *format, ...)
+{
+    char text[LINE_BYTES];
+    va_list args;
+    int len;
+
+    va_start(args, format);
+    len = vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    assert_in_range(len, 0, sizeof text - 1);
+    buf_append(out, text, (size_t)len);
+}
+
+/* ---- bytes ---- */
+
+/* Printable characters as they are, others as C writes them. */
+static void say_bytes(struct buf *out, const void *bytes, size_t len)
+{
+    const uint8_t *p = bytes;
+    size_t used;
+
+    for (size_t i = 0; i < len; i += used) {
+        used = typed_char_len(p + i, len - i);
+        used = used == 2 && p[i] == 0xc2 ? 0 : used; /* Some cannot be seen. */
+        if (p[i] == '\t') {
+            say(out, "\\t");
+        } else if (p[i] == '\\') {
+            say(out, "\\\\");
+        } else if (used == 0 || p[i] < ' ' || p[i] == 0x7f) {
+            say(out, "\\x%02x", p[i]);
+            used = 1;
+        } else {
+            buf_append(out, p + i, used);
+        }
+    }
+}
+
+/* The other way round, in place; also \n and \r. Returns the length. */
+static size_t unescape(char *text)
+{
+    size_t len = 0;
+
+    for (const char *p = text; *p != '\0'; p++) {
+        unsigned byte = 0;
+
+        if (*p != '\\') {
+            text[len++] = *p;
+        } else if (*++p == 'x') {
+            assert_int_equal(sscanf(p + 1, "%2x", &byte), 1);
+            text[len++] = (char)byte;
+            p += 2;
+        } else {
+            text[len++] = *p == 'n' ? '\n' : *p == 'r' ? '\r' : *p == 't' ? '\t' : *p;
+        }
+    }
+    text[len] = '\0';
+    return len;
+}
+
+/* ---- requests ---- */
+
+static enum rpc_method method_of(const char *name)
+{
+    for (int i = 1; i < RPC_METHODS_COUNT; i++) {
+        if (strcmp(name, rpc_method_name((enum rpc_method)i)) == 0) {
+            return (enum rpc_method)i;
+        }
+    }
+    fail_msg("no method %s", name);
+    return RPC_UNKNOWN;
+}
+
+static void say_object(struct buf *out, const msgpack_object *o)
+{
+    bool is_map = o->type == MSGPACK_OBJECT_MAP;
+
+    switch (o->type) {
+    case MSGPACK_OBJECT_NIL:
+        say(out, "nil");
+        return;
+    case MSGPACK_OBJECT_BOOLEAN:
+        say(out, o->via.boolean ? "true" : "false");
+        return;
+    case MSGPACK_OBJECT_POSITIVE_INTEGER:
+        say(out, "%llu", (unsigned long long)o->via.u64);
+        return;
+    case MSGPACK_OBJECT_NEGATIVE_INTEGER:
+        say(out, "%lld", (long long)o->via.i64);
+        return;
+    case MSGPACK_OBJECT_STR:
+    case MSGPACK_OBJECT_BIN: /* Both have the same members. */
+        say(out, "'");
+        say_bytes(out, o->via.bin.ptr, o->via.bin.size);
+        say(out, "'");
+        return;
+    case MSGPACK_OBJECT_ARRAY:
+        say(out, "[");
+        for (uint32_t i = 0; i < o->via.array.size; i++) {
+            say(out, i > 0 ? " " : "");
+            say_object(out, &o->via.array.ptr[i]);
+        }
+        say(out, "]");
+        return;
+    default:
+        assert_true(is_map);
+        fail_msg("a map where none is expected");
+    }
+}
+
+/* Deadlines go down while the program runs: the next of 1, 2, 5, 10, 20 ... s. */
+static uint64_t round_up(uint64_t ms)
+{
+    static const uint64_t steps[] = {2, 5, 10};
+    uint64_t unit = 1;
+
+    if (ms == 0) {
+        return 0;
+    }
+    while (ms > 10 * unit) {
+        unit *= 10;
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(steps); i++) {
+        if (ms <= steps[i] * unit) {
+            return steps[i] * unit;
+        }
+    }
+    return ms;
+}
+
+/* "HOST:PID", which a lock shows of its holder. */
+static bool is_own_name(const msgpack_object *o)
+{
+    char host[66] = "";
+    size_t len;
+
+    (void)gethostname(host, sizeof host - 2);
+    len = strlen(host);
+    host[len++] = ':';
+    return o->type == MSGPACK_OBJECT_BIN && o->via.bin.size > len &&
+           memcmp(o->via.bin.ptr, host, len) == 0;
+}
+
+/* Options as NAME=VALUE. What is drawn by chance is not shown, nor what is usual: the
+ * deadline, and the session of a write. */
+static void say_options(struct buf *out, const msgpack_object *map, bool is_write)
+{
+    static const char *const left_out[] = {"session", "seq", "ack", "stamp", "leaders"};
+    bool has_session = false;
+    uint64_t ms = 0;
+
+    for (uint32_t i = 0; i < map->via.map.size; i++) {
+        const msgpack_object_kv *pair = &map->via.map.ptr[i];
+        struct kv_bytes name = kv_bytes(pair->key.via.str.ptr, pair->key.via.str.size);
+        bool is_shown = true;
+
+        for (size_t k = 0; k < KV_ARRAY_COUNT(left_out); k++) {
+            is_shown = is_shown && !kv_bytes_equal(name, kv_bytes_str(left_out[k]));
+        }
+        if (kv_bytes_equal(name, kv_bytes_str("deadline_ms"))) {
+            ms = round_up(pair->val.via.u64);
+            continue;
+        }
+        has_session = has_session || kv_bytes_equal(name, kv_bytes_str("session"));
+        if (!is_shown || is_own_name(&pair->val)) {
+            continue;
+        }
+        say(out, " %.*s=", (int)name.len, (const char *)name.data);
+        if (kv_bytes_equal(name, kv_bytes_str("wait_ms"))) {
+            say(out, "%llu", (unsigned long long)round_up(pair->val.via.u64));
+        } else if (kv_bytes_equal(name, kv_bytes_str("owner"))) {
+            say(out, "%u bytes", pair->val.via.bin.size);
+        } else {
+            say_object(out, &pair->val);
+        }
+    }
+    if (is_write && !has_session) {
+        say(out, " without session");
+    }
+    if (ms != DEADLINE_MS) {
+        say(out, " deadline_ms=%llu", (unsigned long long)ms);
+    }
+}
+
+/* [0, msgid, method, [params..., options]] */
+static void say_request(struct buf *out, const msgpack_object *message)
+{
+    const msgpack_object *parts = message->via.array.ptr;
+    const msgpack_object *params = &parts[3];
+    char method[64];
+
+    (void)snprintf(method, sizeof method, "%.*s", (int)parts[2].via.str.size,
+                   parts[2].via.str.ptr);
+    if (strcmp(method, "hello") == 0 || strcmp(method, "cluster.map") == 0) {
+        return; /* libkv's own. */
+    }
+    say(out, "> %s", method);
+    for (uint32_t i = 0; i < params->via.array.size; i++) {
+        const msgpack_object *o = &params->via.array.ptr[i];
+
+        if (o->type == MSGPACK_OBJECT_MAP) {
+            say_options(out, o, rpc_method_is_once(method_of(method)));
+        } else {
+            say(out, " ");
+            say_object(out, o);
+        }
+    }
+    say(out, "\n");
+}
+
+/* Of those from `begin` on: when watches begin is a matter of chance, as are proofs,
+ * the end of a back-off, and whether `cache` has to renew its token. */
+static void job_requests_tidy(struct book *book, size_t begin, bool has_pid)
+{
+    struct nonces nonces = {0};
+    char *text = kv_mem_zalloc(book->got.len - begin + 1);
+    const char *watches[2] = {NULL}; /* The least, and the greatest. */
+    char *save = NULL;
+
+    assert_non_null(text);
+    memcpy(text, book->got.data + begin, book->got.len - begin);
+    buf_rewind(&book->got, begin);
+    vague_proofs(text, &nonces, has_pid);
+    for (char *line = strtok_r(text, "\n", &save); line != NULL;
+         line = strtok_r(NULL, "\n", &save)) {
+        char *later = strstr(line, "'later' ");
+        char *end = NULL;
+        uint64_t ms = later == NULL ? 0 : strtoull(later + 8, &end, 10);
+
+        if (ms > 10) {
+            say(&book->got, "%.*s~%llu%s\n", (int)(later + 8 - line), line,
+                (unsigned long long)round_up(ms), end);
+        } else if (strncmp(line, "> kv.watch", 10) == 0) {
+            bool is_first = watches[0] == NULL;
+
+            watches[0] = is_first || strcmp(line, watches[0]) < 0 ? line : watches[0];
+            watches[1] = is_first || strcmp(line, watches[1]) > 0 ? line : watches[1];
+        } else if (strncmp(line, "> kv.unwatch", 12) != 0 &&
+                   !(strstr(line, " fill=") != NULL &&
+                     strstr(line, "fill_ms=5") != NULL)) {
+            say(&book->got, "%s\n", line);
+        }
+    }
+    for (size_t i = 0; book->shows_watches && i < 2 && watches[i] != NULL; i++) {
+        if (i == 0 || strcmp(watches[0], watches[1]) != 0) {
+            say(&book->got, "%s\n", watches[i]);
+        }
+    }
+    kv_mem_free(text);
+}
+
+static void say_requests(struct book *book)
+{
+    msgpack_unpacked one;
+    size_t at = 0;
+    size_t last = 0; /* Where the newest line begins, and how long it is. */
+    size_t last_len = 0;
+
+    while (fake_server_open(book->box->server) > 0) {
+        (void)usleep(200); /* It has not read all yet. */
+    }
+    if (book->is_repeated) {
+        buf_reset(&book->seen);
+    }
+    msgpack_unpacked_init(&one);
+    while (at < book->seen.len) {
+        size_t begin, len;
+
+        assert_int_equal(msgpack_unpack_next(&one, (const char *)book->seen.data,
+                                             book->seen.len, &at),
+                         MSGPACK_UNPACK_SUCCESS);
+        begin = book->got.len;
+        say_request(&book->got, &one.data);
+        len = book->got.len - begin;
+        if (book->is_blurred && len == last_len &&
+            memcmp(book->got.data + last, book->got.data + begin, len) == 0) {
+            buf_rewind(&book->got, begin);
+        } else if (len > 0) {
+            last = begin;
+            last_len = len;
+        }
+    }
+    msgpack_unpacked_destroy(&one);
+    buf_reset(&book->seen);
+}
+
+/* ---- answers ---- */
+
+static void pack_json(struct buf *b, json_t *json)
+{
+    const char *name;
+    json_t *value;
+    size_t i;
+
+    switch (json_typeof(json)) {
+    case JSON_OBJECT:
+        pack_map(b, (uint32_t)json_object_size(json));
+        json_object_foreach(json, name, value)
+        {
+            pack_str(b, name);
+            pack_json(b, value);
+        }
+        return;
+    case JSON_ARRAY:
+        pack_array(b, (uint32_t)json_array_size(json));
+        json_array_foreach(json, i, value)
+        {
+            pack_json(b, value);
+        }
+        return;
+    case JSON_STRING:
+        pack_str_bytes(b, kv_bytes(json_string_value(json), json_string_length(json)));
+        return;
+    case JSON_INTEGER:
+        pack_int(b, json_integer_value(json));
+        return;
+    case JSON_REAL:
+        fail_msg("no real numbers");
+        return;
+    case JSON_TRUE:
+    case JSON_FALSE:
+        pack_bool(b, json_is_true(json));
+        return;
+    case JSON_NULL:
+        pack_nil(b);
+        return;
+    }
+}
+
+/* A result, with an `at` if it has none, and messages behind it. */
+static struct kv_bytes tail_make(struct book *book, const char *text)
+{
+    struct buf *b = &book->tails[book->tails_count++];
+    json_error_t error;
+
+    assert_true(book->tails_count < TAILS_MAX);
+    buf_init(b, TEXT_BYTES);
+    pack_nil(b);
+    while (*text != '\0') {
+        json_t *json =
+            json_loads(text, JSON_DISABLE_EOF_CHECK | JSON_ALLOW_NUL, &error);
+
+        if (json == NULL) {
+            fail_msg("%s:%u: %s in %s", book->path, book->line_number, error.text,
+                     text);
+        }
+        if (json_is_object(json) && json_object_get(json, "at") == NULL) {
+            (void)json_object_set_new(
+                json, "at", json_pack("[i,i,i,i,s,i]", 1, 70, 3, 1, "linearizable", 0));
+        }
+        pack_json(b, json);
+        json_decref(json);
+        text += error.position;
+        text += strspn(text, " ");
+    }
+    return buf_bytes(b);
+}
+
+/* ---- what stands in a file ---- */
+
+/* Cuts the first word off; returns what is behind it. */
+static char *cut(char *text)
+{
+    char *end = text + strcspn(text, " ");
+
+    if (*end != '\0') {
+        *end++ = '\0';
+    }
+    return end;
+}
+
+/* The groups have these leaders; there are as many nodes as the greatest one. */
+static void cluster_make(struct book *book, char *text)
+{
+    uint32_t leaders[16] = {0};
+    uint32_t nodes = (uint32_t)strtoul(text, &text, 10);
+    uint32_t groups = 0;
+    struct map *map;
+
+    for (; *text != '\0'; groups++) {
+        leaders[groups] = (uint32_t)strtoul(text, &text, 10);
+    }
+    for (uint32_t i = 1; i < nodes; i++) {
+        book->servers[i] = fake_server_start(i + 1, 0);
+        book->ports[i] = fake_server_port(book->servers[i]);
+    }
+    map = fake_server_map(book->servers, nodes, groups, 6);
+    for (uint32_t i = 0; i < nodes; i++) {
+        fake_server_set_map(book->servers[i], map, leaders);
+    }
+    kv_mem_free(map);
+}
+
+/* Those that a file of commands wrote into the box's folder. */
+static void files_remove(void)
+{
+    glob_t found = {0};
+
+    if (glob("*", 0, NULL, &found) == 0) {
+        for (size_t i = 0; i < found.gl_pathc; i++) {
+            (void)unlink(found.gl_pathv[i]);
+        }
+    }
+    globfree(&found);
+}
+
+static void file_put(char *text)
+{
+    char *bytes = cut(text);
+    FILE *file = fopen(text, "we");
+    size_t len = unescape(bytes);
+
+    assert_non_null(file);
+    assert_int_equal(fwrite(bytes, 1, len, file), len);
+    assert_int_equal(fclose(file), 0);
+}
+
+static int signal_of(const char *name)
+{
+    static const struct {
+        const char *name;
+        int number;
+    } rows[] = {{"INT", SIGINT}, {"TERM", SIGTERM}, {"HUP", SIGHUP}};
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        if (strcmp(name, rows[i].name) == 0) {
+            return rows[i].number;
+        }
+    }
+    fail_msg("no signal %s", name);
+    return 0;
+}
+
+/* How the next command is run. False: the line is none of these. */
+static bool prepare_run(struct box *box, const char *line, char *rest)
+{
+    if (strcmp(line, "stdin") == 0) {
+        box->in_len = unescape(rest);
+        memcpy(box->in, rest, box->in_len);
+    } else if (strcmp(line, "stdout") == 0) {
+        box->stdout_path = strcmp(rest, "full") == 0 ? "/dev/full" : NULL;
+        box->on_broken_pipe = strcmp(rest, "broken") == 0;
+    } else if (strcmp(line, "room") == 0) {
+        box->file_bytes_max = strtoul(rest, NULL, 10);
+    } else if (strcmp(line, "close") == 0) {
+        box->closed = (int)strtol(rest, NULL, 10) + 1;
+    } else if (strcmp(line, "terminal") == 0) {
+        box->on_terminal = true;
+    } else if (strcmp(line, "ignore") == 0) {
+        signal_set(signal_of(rest), SIG_IGN); /* Programs inherit that. */
+    } else if (strcmp(line, "signal") == 0 || strcmp(line, "signals") == 0) {
+        char *method = cut(rest);
+        char *after = cut(method);
+
+        box->signal_after = after[0] == '\0' ? 1 : (uint32_t)strtoul(after, NULL, 10);
+        box->signal_at = method_of(method);
+        box->signal = signal_of(rest);
+        box->signals_again = line[6] == 's';
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/* The next one is run as usual. */
+static void unprepare(struct box *box)
+{
+    static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(signals); i++) {
+        signal_set(signals[i], SIG_DFL);
+    }
+    box->in_len = 0;
+    box->stdout_path = NULL;
+    box->closed = 0;
+    box->file_bytes_max = 0;
+    box->on_terminal = false;
+    box->on_broken_pipe = false;
+    box->signal = 0;
+    box->signals_again = false;
+}
+
+/* The next such request gets these bytes as its value. */
+static void bytes_answer(struct book *book, enum rpc_method method, struct buf *bytes)
+{
+    struct buf *b = &book->tails[book->tails_count];
+
+    (void)tail_make(book, "");
+    pack_map(b, 4);
+    pack_str(b, "at");
+    pack_array(b, 6);
+    for (int i = 0; i < 4; i++) {
+        pack_uint(b, 1);
+    }
+    pack_str(b, "linearizable");
+    pack_uint(b, 0);
+    pack_str(b, "found");
+    pack_bool(b, true);
+    pack_str(b, "rev");
+    pack_uint(b, 0);
+    pack_str(b, "value");
+    pack_bin(b, buf_bytes(bytes));
+    fake_server_script(book->on, (struct fake_step){.method = method,
+                                                    .action = FAKE_TAIL,
+                                                    .tail = buf_bytes(b)});
+}
+
+/* Jobs, reports and waits. False: the line is none of these. */
+static bool prepare_more(struct book *book, const char *line, char *rest)
+{
+    char text[LINE_BYTES] = "";
+    struct buf bytes;
+    bool is_known = true;
+
+    buf_init(&bytes, TEXT_BYTES);
+    if (strcmp(line, "jobs") == 0) {
+        assert_true(readlink("/proc/self/exe", text, sizeof text - 1) > 0);
+        assert_int_equal(setenv("SELF", text, 1), 0);
+        book->has_jobs = true;
+    } else if (strcmp(line, "watches") == 0) {
+        book->shows_watches = true;
+    } else if (strcmp(line, "txn") == 0) {
+        for (const char *word; (word = word_next(&rest)) != NULL;) {
+            (void)snprintf(text, sizeof text,
+                           "{\"succeeded\":%s,\"rev\":300,\"results\":[]}", word);
+            fake_server_script(book->on,
+                               (struct fake_step){.method = RPC_KV_TXN,
+                                                  .action = FAKE_TAIL,
+                                                  .tail = tail_make(book, text)});
+        }
+    } else if (strcmp(line, "secrets") == 0) {
+        book->has_secret = true;
+    } else if (strcmp(line, "times") == 0) {
+        book->time_places = number_next(&rest);
+    } else if (strcmp(line, "endpoints") == 0) {
+        while (*rest != '\0') {
+            say(&bytes, "127.0.0.1:%u,", book->ports[number_next(&rest) - 1]);
+        }
+        bytes.data[bytes.len - 1] = '\0';
+        assert_int_equal(setenv("KVCTL_ENDPOINTS", (const char *)bytes.data, 1), 0);
+        book->box->without_endpoints = true;
+    } else if (strcmp(line, "world") == 0) {
+        uint32_t nodes = (uint32_t)number_next(&rest);
+        uint32_t groups = (uint32_t)number_next(&rest);
+
+        world_make(nodes, groups, (uint32_t)number_next(&rest));
+    } else if (strcmp(line, "facts") == 0) {
+        facts_change(rest);
+    } else if (strcmp(line, "report") == 0) {
+        world.r.asked = number_next(&rest);
+        facts_encode(&bytes, &world.r);
+        bytes_answer(book, RPC_CLUSTER_FACTS, &bytes);
+    } else if (strcmp(line, "waits") == 0) {
+        (void)unescape(rest);
+        waits_append(&bytes, rest);
+        bytes_answer(book, RPC_CLUSTER_WAITS, &bytes);
+    } else {
+        is_known = false;
+    }
+    buf_close(&bytes);
+    return is_known;
+}
+
+/* Carries out what stands before a command line. */
+static void prepare(struct book *book, char *line)
+{
+    struct fake_server *server = book->on;
+    char *rest = cut(line);
+
+    if (strcmp(line, "put") == 0) {
+        char *value = cut(rest);
+
+        (void)unescape(value);
+        fake_server_put(server, rest, value);
+    } else if (strcmp(line, "answer") == 0 || strcmp(line, "answers") == 0) {
+        char *result = cut(rest);
+
+        fake_server_script(
+            server, (struct fake_step){.method = method_of(rest),
+                                       .action = FAKE_TAIL,
+                                       .tail = tail_make(book, result),
+                                       .times = line[6] == 's' ? FAKE_FOREVER : 1});
+    } else if (strcmp(line, "error") == 0 || strcmp(line, "errors") == 0) {
+        char *text = cut(rest);
+        struct buf *b = &book->tails[book->tails_count++];
+
+        buf_init(b, TEXT_BYTES);
+        pack_str(b, text);
+        pack_nil(b);
+        fake_server_script(
+            server, (struct fake_step){.method = method_of(rest),
+                                       .action = FAKE_TAIL,
+                                       .tail = buf_bytes(b),
+                                       .times = line[5] == 's' ? FAKE_FOREVER : 1});
+        book->is_repeated = line[5] == 's';
+    } else if (strcmp(line, "silent") == 0) {
+        fake_server_script(server, (struct fake_step){.method = method_of(rest),
+                                                      .action = FAKE_SILENT});
+    } else if (strcmp(line, "ok") == 0) {
+        fake_server_script(
+            server, (struct fake_step){.method = method_of(rest), .action = FAKE_OK});
+    } else if (strcmp(line, "node") == 0) {
+        book->on = book->servers[strtoul(rest, NULL, 10) - 1];
+    } else if (strcmp(line, "blur") == 0) {
+        book->is_blurred = true;
+    } else if (strcmp(line, "term") == 0) {
+        fake_server_term(server, strtoul(rest, NULL, 10));
+    } else if (strcmp(line, "page") == 0) {
+        fake_server_limit(server, (uint32_t)strtoul(rest, NULL, 10));
+    } else if (strcmp(line, "cluster") == 0) {
+        cluster_make(book, rest);
+    } else if (strcmp(line, "stop") == 0) {
+        struct fake_server **one = &book->servers[strtoul(rest, NULL, 10) - 1];
+
+        fake_server_stop(*one);
+        *one = NULL;
+    } else if (strcmp(line, "env") == 0) {
+        char *value = strchr(rest, '=');
+
+        if (value != NULL) {
+            *value++ = '\0';
+        }
+        assert_int_equal(value == NULL ? unsetenv(rest) : setenv(rest, value, 1), 0);
+    } else if (strcmp(line, "late") == 0) {
+        char *ms = cut(rest);
+
+        fake_server_script(server,
+                           (struct fake_step){.method = method_of(rest),
+                                              .action = FAKE_OK_LATE,
+                                              .ms = (uint32_t)strtoul(ms, NULL, 10)});
+    } else if (strcmp(line, "file") == 0) {
+        file_put(rest);
+    } else if (prepare_run(book->box, line, rest)) {
+        book->is_special = book->is_special || strcmp(line, "stdin") != 0;
+    } else if (!prepare_more(book, line, rest)) {
+        fail_msg("%s:%u: what is \"%s\"?", book->path, book->line_number, line);
+    }
+}
+
+/* ---- what came of it ---- */
+
+/* Each number as N, so many blanks or dashes as one. Returns the new length. */
+static size_t blur(char *text, size_t len)
+{
+    size_t to = 0;
+
+    for (size_t i = 0; i < len; i++) {
+        char c = isdigit((unsigned char)text[i]) ? 'N' : text[i];
+        bool is_again = to > 0 && c == text[to - 1] && strchr("N -", c) != NULL;
+
+        if (!is_again) {
+            text[to++] = c;
+        }
+    }
+    text[to] = '\0';
+    return to;
+}
+
+/* Each line with a mark before it. Ports are shown as those of their nodes. */
+static void say_output(struct book *book, char mark, char *text, size_t len)
+{
+    char port[8];
+
+    for (int i = 0; i < NODES_MAX; i++) {
+        (void)snprintf(port, sizeof port, ":%u", book->ports[i]);
+        for (char *at = text; book->ports[i] != 0 && (at = strstr(at, port)) != NULL;) {
+            (void)memcpy(at, ":PORT1", strlen(port));
+            at[strlen(port) - 1] = (char)('1' + i);
+        }
+    }
+    while (len > 0) {
+        const char *end = memchr(text, '\n', len);
+        size_t line = end == NULL ? len : (size_t)(end - text);
+
+        say(&book->got, line > 0 ? "%c " : "%c", mark);
+        say_bytes(&book->got, text, line);
+        say(&book->got, end == NULL ? "\\\n" : "\n"); /* \: no newline there. */
+        line += end != NULL;
+        text += line;
+        len -= line;
+    }
+}
+
+/* Unlike FAKE_SILENT, which would begin the watch. */
+static void say_nothing(struct buf *b, const struct rpc_request *q)
+{
+    static const uint8_t note[] = {0x93, 0x02, 0xa1, '-', 0x90};
+
+    (void)q;
+    buf_append(b, note, sizeof note);
+}
+
+static void run_line(struct book *book, const char *words)
+{
+    struct box *box = book->box;
+    size_t begin = book->got.len;
+    int status;
+
+    if (book->has_jobs) {
+        fake_server_script(box->server, (struct fake_step){.method = RPC_KV_WATCH,
+                                                           .action = FAKE_SAYS,
+                                                           .says = say_nothing,
+                                                           .times = FAKE_FOREVER});
+    }
+    /* Commands that run others wait for all children. */
+    box->runs_here = !book->is_special && strstr(words, " -- ") == NULL;
+    status = run(box, words);
+
+    fake_server_forget_script(box->server);
+    for (int i = 1; i < NODES_MAX; i++) {
+        if (book->servers[i] != NULL) {
+            fake_server_forget_script(book->servers[i]);
+        }
+    }
+    if (book->is_blurred) {
+        box->out_len = blur(box->out, box->out_len);
+    }
+    if (book->time_places > 0) {
+        vague_times(box->out, book->time_places);
+        vague_times(box->err, book->time_places);
+        box->out_len = strlen(box->out);
+    }
+    say_requests(book);
+    if (book->has_secret) {
+        vague_secret(&book->got, begin);
+    }
+    if (book->has_jobs) {
+        job_requests_tidy(book, begin, strstr(words, "follow") != NULL);
+    }
+    say_output(book, '|', box->out, box->out_len);
+    say_output(book, '!', box->err, strlen(box->err));
+    if (status != 0) {
+        say(&book->got, "= %d\n", status);
+    }
+    unprepare(box);
+    (void)unlink("ahead");
+    book->is_special = false;
+    book->is_blurred = false;
+    book->is_repeated = false;
+    book->shows_watches = false;
+    book->has_secret = false;
+    book->time_places = 0;
+    book->on = box->server;
+}
+
+static bool is_outcome(const char *line)
+{
+    return line[0] != '\0' && strchr(">|!=", line[0]) != NULL;
+}
+
+/* Does what the text says; what comes of it goes to book->got with all other lines. */
+static void run_text(struct book *book, char *text)
+{
+    char *save = NULL;
+
+    for (char *next = text; next != NULL && *next != '\0'; next = save) {
+        char line[LINE_BYTES];
+
+        save = strchr(next, '\n');
+        if (save != NULL) {
+            *save++ = '\0';
+        }
+        book->line_number++;
+        if (is_outcome(next)) {
+            continue; /* As it was. */
+        }
+        say(&book->got, "%s\n", next);
+        (void)snprintf(line, sizeof line, "%s", next);
+        if (strncmp(line, "kvctl", 5) == 0) {
+            run_line(book, line + 5);
+        } else if (line[0] != '#' && line[0] != '\0') {
+            prepare(book, line);
+        }
+    }
+}
+
+/* Shows the first line that is another one. */
+static void compare(const struct book *book, const char *wanted)
+{
+    const char *got = (const char *)book->got.data;
+    size_t at = 0;
+    size_t begin = 0;
+    unsigned line = 1;
+
+    while (wanted[at] != '\0' && wanted[at] == got[at]) {
+        if (wanted[at++] == '\n') {
+            begin = at;
+            line++;
+        }
+    }
+    if (wanted[at] != got[at]) {
+        fail_msg("%s:%u\nwanted: %.*s\ngot:    %.*s\n(make rewrite)", book->path, line,
+                 (int)strcspn(wanted + begin, "\n"), wanted + begin,
+                 (int)strcspn(got + begin, "\n"), got + begin);
+    }
+}
+
+static char *file_read(const char *path)
+{
+    char *text = kv_mem_zalloc(TEXT_BYTES);
+    FILE *file = fopen(path, "re");
+
+    assert_non_null(file);
+    assert_non_null(text);
+    assert_in_range(fread(text, 1, TEXT_BYTES - 1, file), 1, TEXT_BYTES - 2);
+    (void)fclose(file);
+    return text;
+}
+
+static void run_file(void **state)
+{
+    const char *rewrite = getenv("KV_REWRITE");
+    struct book *book = kv_mem_zalloc(sizeof *book);
+    char *text = file_read(*state);
+    char *wanted = file_read(*state);
+    void *box = NULL;
+
+    assert_non_null(book);
+    book->path = *state;
+    assert_int_equal(setup(&box), 0);
+    book->box = box;
+    book->servers[0] = book->box->server;
+    book->on = book->box->server;
+    book->ports[0] = fake_server_port(book->box->server);
+    buf_init(&book->seen, TEXT_BYTES);
+    buf_init(&book->got, TEXT_BYTES);
+    fake_server_record(book->box->server, &book->seen);
+    run_text(book, text);
+    buf_append(&book->got, "", 1);
+    if (rewrite == NULL || rewrite[0] != '1') {
+        compare(book, wanted);
+    } else {
+        FILE *out = fopen(book->path, "we");
+
+        assert_non_null(out);
+        (void)fputs((const char *)book->got.data, out);
+        assert_int_equal(fclose(out), 0);
+    }
+    for (int i = 1; i < NODES_MAX; i++) {
+        fake_server_stop(book->servers[i]);
+    }
+    files_remove();
+    assert_int_equal(teardown(&box), 0);
+    for (size_t i = 0; i < book->tails_count; i++) {
+        buf_close(&book->tails[i]);
+    }
+    buf_close(&book->seen);
+    buf_close(&book->got);
+    kv_mem_free(text);
+    kv_mem_free(wanted);
+    kv_mem_free(book);
+}
+
+/* ---- all files ---- */
+
+/* Most of them wait for most of their time: each has a process of its own. */
+struct apart {
+    char path[PATH_MAX]; /* Whole: each box has its own folder. */
+    pid_t pid;           /* 0: it has not begun. */
+    FILE *log;
+};
+
+static struct apart files[FILES_MAX];
+static size_t files_count;
+static size_t files_at_once = 4;
+
+static void apart_start(struct apart *a)
+{
+    char own[PATH_MAX] = "";
+    char *argv[] = {own, (char *)"book", a->path, NULL};
+    posix_spawn_file_actions_t actions;
+
+    a->log = tmpfile();
+    assert_non_null(a->log);
+    assert_true(readlink("/proc/self/exe", own, sizeof own - 1) > 0);
+    (void)posix_spawn_file_actions_init(&actions);
+    (void)posix_spawn_file_actions_adddup2(&actions, fileno(a->log), 1);
+    (void)posix_spawn_file_actions_adddup2(&actions, fileno(a->log), 2);
+    assert_int_equal(posix_spawn(&a->pid, own, &actions, NULL, argv, environ), 0);
+    (void)posix_spawn_file_actions_destroy(&actions);
+}
+
+/* Waits for a file, and has the next ones begin. */
+static void run_apart(void **state)
+{
+    struct apart *a = *state;
+    char line[LINE_BYTES];
+    int status = -1;
+
+    for (size_t i = 0; i < files_at_once && a + i < files + files_count; i++) {
+        if (a[i].pid == 0) {
+            apart_start(&a[i]);
+        }
+    }
+    assert_int_equal(waitpid(a->pid, &status, 0), a->pid);
+    rewind(a->log);
+    while (status != 0 && fgets(line, sizeof line, a->log) != NULL) {
+        print_message("%s", line);
+    }
+    (void)fclose(a->log);
+    assert_int_equal(status, 0);
+}
+
+int main(int argc, char **argv)
+{
+    static struct CMUnitTest tests[FILES_MAX];
+    glob_t found = {0};
+
+    if (argc > 1 && strcmp(argv[1], "kvctl") == 0) {
+        return kvctl_main(argc - 1, argv + 1);
+    }
+    if (argc > 2 && strcmp(argv[1], "book") == 0) {
+        tests[0] = (struct CMUnitTest){
+            .name = "file", .test_func = run_file, .initial_state = argv[2]};
+        return _cmocka_run_group_tests("file", tests, 1, NULL, NULL);
+    }
+    (void)unsetenv("KV_PORTION"); /* The files have requests for pages of usual size. */
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+        files_at_once = 1;
+    }
+    if (glob("tests/scenarios/kvctl/*.txt", 0, NULL, &found) != 0) {
+        (void)fprintf(stderr, "run it from the repository's root\n");
+        return 1;
+    }
+    files_count = KV_MIN(found.gl_pathc, (size_t)FILES_MAX);
+    for (size_t i = 0; i < files_count; i++) {
+        if (realpath(found.gl_pathv[i], files[i].path) == NULL) {
+            return 1;
+        }
+        tests[i] = (struct CMUnitTest){.name = strrchr(files[i].path, '/') + 1,
+                                       .test_func = run_apart,
+                                       .initial_state = &files[i]};
+    }
+    globfree(&found);
+    return _cmocka_run_group_tests("client/kvctl_book", tests, files_count, NULL, NULL);
+}

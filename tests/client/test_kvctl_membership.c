@@ -1,0 +1,98 @@
+/* tests/client/test_kvctl_membership.c - what kvctl says when the cluster is not changed.
+ *
+ * tests/scenarios/kvctl/045_members.txt has the commands themselves. */
+#include "tests/client/kvctl_box.h"
+
+#include "common/base/err.h"
+
+enum {
+    TIMEOUT_MS = 50,
+    TIMEOUT_MS_MAX = 20000,
+};
+
+/* Runs the words against a server that always answers with this error. What may pass is
+ * tried until the deadline; if that comes before an answer, then once more with twice
+ * the time, as the machine may do other work. */
+static int run_refused(struct box *box, int error, const char *words)
+{
+    int status = CTL_UNKNOWN;
+    bool is_late = true;
+
+    fake_server_script(box->server, (struct fake_step){.action = FAKE_ERROR,
+                                                       .code = error,
+                                                       .text = "not (now): why",
+                                                       .times = FAKE_FOREVER});
+    for (int ms = TIMEOUT_MS; ms < TIMEOUT_MS_MAX && is_late; ms *= 2) {
+        char line[80];
+
+        snprintf(line, sizeof line, "%s --timeout %dms", words, ms);
+        status = run(box, line);
+        is_late = status == CTL_CONNECT ||
+                  strstr(box->err, "within the deadline") != NULL ||
+                  (status == CTL_UNKNOWN && error != KV_EUNKNOWN);
+    }
+    fake_server_forget_script(box->server);
+    return status;
+}
+
+/* Whatever the word before it: what a server says is the whole message. */
+static void a_refusal_is_what_the_server_said(void **state)
+{
+    static const int errors[] = {
+#define ERROR(name, number, word, outcome, text) name,
+        KV_ERR_WIRE_MAP(ERROR)
+#undef ERROR
+    };
+    static const char *const words[] = {"node replace 3", "cluster upgrade"};
+    struct box *box = *state;
+
+    box->runs_here = true;
+    for (size_t i = 0; i < 2 * KV_ARRAY_COUNT(errors); i++) {
+        int error = errors[i / 2];
+        int status = run_refused(box, error, words[i % 2]);
+
+        if (error == KV_EUNKNOWN) {
+            assert_int_equal(status, CTL_UNKNOWN);
+            assert_message(box, "try again, that does no harm");
+        } else if (error == KV_EDENIED || error == KV_EDAMAGED) {
+            assert_int_equal(status, error == KV_EDENIED ? CTL_AUTH : CTL_DATA);
+            assert_message(box, kv_err_word(error));
+        } else {
+            assert_int_equal(status, CTL_REFUSED);
+            assert_string_equal(box->err, "refused: not (now): why\n");
+        }
+        assert_int_equal(box->out_len, 0);
+    }
+}
+
+/* Others say as ever what they asked, and of whom. */
+static void only_these_commands_are_refused_so(void **state)
+{
+    struct box *box = *state;
+
+    box->runs_here = true;
+    assert_int_equal(run_refused(box, KV_EBADREQUEST, "cluster set-w 1"), CTL_REFUSED);
+    assert_message(box, "cluster.status: BAD_REQUEST: not (now): why (127.0.0.1:");
+}
+
+/* Nobody has refused what was never asked. */
+static void without_a_server_nothing_is_refused(void **state)
+{
+    struct box *box = *state;
+
+    box->runs_here = true;
+    assert_int_equal(run(box, "node replace 3 --endpoints 127.0.0.1:1"), CTL_CONNECT);
+    assert_message(box, "cannot reach any endpoint");
+    fake_server_script(box->server, (struct fake_step){.method = RPC_CLUSTER_REPLACE,
+                                                       .action = FAKE_DROP});
+    assert_int_equal(run(box, "node replace 3"), CTL_UNKNOWN);
+    assert_message(box, "try again, that does no harm");
+}
+
+static const struct CMUnitTest tests[] = {
+    WITH_BOX(a_refusal_is_what_the_server_said),
+    WITH_BOX(only_these_commands_are_refused_so),
+    WITH_BOX(without_a_server_nothing_is_refused),
+};
+
+BOX_MAIN("client/kvctl_change", tests)

@@ -1,0 +1,128 @@
+/* tests/client/test_kvctl_permissions.c - words become rights, and rights a text. */
+#include "tests/client/kvctl_box.h"
+
+#include <ctype.h>
+
+#include "client/kvctl/auth/permissions.h"
+
+static struct ctl ctl;
+static struct user user;
+
+static int begin(void **state)
+{
+    (void)state;
+    user = (struct user){0};
+    arena_init(&ctl.arena, 16 * 1024, 0);
+    return 0;
+}
+
+static int end(void **state)
+{
+    (void)state;
+    arena_close(&ctl.arena);
+    return 0;
+}
+
+static int give(const char *word)
+{
+    struct user_right right;
+    int status = rights_parse(&ctl, word, &right);
+
+    return status != CTL_OK ? status : rights_allow(&ctl, &user, right);
+}
+
+static bool take(const char *word)
+{
+    struct user_right right;
+    bool had = false;
+
+    assert_int_equal(rights_parse(&ctl, word, &right), CTL_OK);
+    assert_int_equal(rights_revoke(&ctl, &user, right, &had), CTL_OK);
+    return had;
+}
+
+static void a_prefix_stands_once_and_goes_with_its_last_action(void **state)
+{
+    (void)state;
+    assert_int_equal(give("read:a/") | give("like:web") | give("Write+watch:a/") |
+                         give("like:web") | give("admin") | give("audit:"),
+                     CTL_OK);
+    assert_string_equal(rights_text(&ctl, &user),
+                        "like web; read write watch a/; admin; audit (all keys)");
+    assert_false(take("read:a") || take("lock:a/") || take("like:we") || take("all:"));
+    assert_true(take("write,lock:a/") && take("like:web") && take("audit:"));
+    assert_string_equal(rights_text(&ctl, &user), "read watch a/; admin");
+    assert_true(take("all:a/") && take("admin"));
+    assert_string_equal(rights_text(&ctl, &user), "no rights");
+}
+
+static void a_prefix_may_have_any_bytes(void **state)
+{
+    (void)state;
+    assert_int_equal(give("read:a:b, \xc3\xa4\\x00\\x2a"), CTL_OK);
+    assert_int_equal(user_actions_on(user.rights, kv_bytes("a:b, \xc3\xa4\0*", 9)),
+                     USER_READ);
+    assert_string_equal(rights_text(&ctl, &user), "read 'a:b, \xc3\xa4\\x00*'");
+}
+
+static void words_are_quoted_as_a_shell_reads_them(void **state)
+{
+    static const char *const rows[][2] = {
+        {"", "''"},
+        {"a b", "'a b'"},
+        {"it's", "'it'\\''s'"},
+        {"'", "''\\'''"},
+        {"'ab''c d'", "''\\''ab'\\'''\\''c d'\\'''"},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        assert_string_equal(ctl_quoted(&ctl, rows[i][0]), rows[i][1]);
+    }
+    for (int c = 1; c < 256; c++) {
+        const char word[] = {'a', (char)c, '\0'};
+        bool is_plain = (c < 128 && isalnum(c)) || strchr("._-/:@+,=%", c) != NULL;
+        const char *quoted = c == '\'' ? "'a'\\'''" : ctl_text(&ctl, "'%s'", word);
+
+        assert_string_equal(ctl_quoted(&ctl, word), is_plain ? word : quoted);
+    }
+    assert_int_equal(give("read:o'clock/"), CTL_OK);
+    assert_string_equal(rights_text(&ctl, &user), "read 'o'\\''clock/'");
+}
+
+static void wrong_words_give_nothing(void **state)
+{
+    const char *const wrong[] = {"",       "read",    "all",     ":a",    "read,:a",
+                                 "raed:a", "admin:a", "read:a*", "like:", "like:root"};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(wrong); i++) {
+        assert_int_equal(give(wrong[i]), CTL_USAGE);
+    }
+    assert_string_equal(rights_text(&ctl, &user), "no rights");
+}
+
+static void a_row_has_bounds(void **state)
+{
+    (void)state;
+    for (int i = 0; i <= USER_LIKES_MAX; i++) {
+        assert_int_equal(give(ctl_text(&ctl, "like:r%d", i)),
+                         i < USER_LIKES_MAX ? CTL_OK : CTL_USAGE);
+    }
+    for (int i = 0; i <= USER_RIGHTS_MAX; i++) {
+        assert_int_equal(give(ctl_text(&ctl, "read:%d", i)),
+                         i < USER_RIGHTS_MAX ? CTL_OK : CTL_USAGE);
+    }
+}
+
+#define CASE(test) cmocka_unit_test_setup_teardown(test, begin, end)
+
+static const struct CMUnitTest tests[] = {
+    CASE(a_prefix_stands_once_and_goes_with_its_last_action),
+    CASE(a_prefix_may_have_any_bytes),
+    CASE(words_are_quoted_as_a_shell_reads_them),
+    CASE(wrong_words_give_nothing),
+    CASE(a_row_has_bounds),
+};
+
+BOX_MAIN("client/kvctl_rights", tests)
