@@ -51,6 +51,9 @@ enum {
     {                            \
         FIELD(type, field, kind) \
     }
+/* A field whose name on the wire differs from the name of its member. */
+#define NAMED(type, field, its_kind, wire_name) \
+    .name = (wire_name), .at = offsetof(struct type, field), .kind = KIND_##its_kind
 #define NUMBERS(type, field, count)                  \
     {                                                \
         FIELD(type, field, NUMBERS), .most = (count) \
@@ -99,7 +102,7 @@ SHAPE(replica_shape, facts_replica, true,
       PLAIN(facts_replica, age_ms, NUMBER),
       PLAIN(facts_replica, is_unaged, FLAG),
       PLAIN(facts_replica, is_damaged, FLAG),
-      PLAIN(facts_replica, is_doubtful, FLAG),
+      {NAMED(facts_replica, is_doubtful, FLAG, "is_doubtful")},
       PLAIN(facts_replica, bytes, NUMBER),
       PLAIN(facts_replica, voters, IDS),
       PLAIN(facts_replica, voters_old, IDS),
@@ -149,7 +152,7 @@ SHAPE(facts_shape, facts, false,
       PLAIN(facts, connections_max, NUMBER),
       PLAIN(facts, memory_bytes, NUMBER),
       PLAIN(facts, swap_bytes, NUMBER),
-      PLAIN(facts, door, NUMBER),
+      {NAMED(facts, door, NUMBER, "door")},
       PLAIN(facts, tls_cluster, TEXT),
       PLAIN(facts, cert_until_at_ms, NUMBER),
       PLAIN(facts, authority_until_at_ms, NUMBER),
@@ -182,7 +185,7 @@ SHAPE(node_shape, facts_node, true,
       PLAIN(facts_node, answer, NUMBER),
       PLAIN(facts_node, clock_ms, SIGNED),
       PLAIN(facts_node, trip_ms, NUMBER),
-      STRUCT(facts_node, facts, facts_shape));
+      {NAMED(facts_node, facts, STRUCT, "facts"), .shape = &facts_shape});
 
 SHAPE(group_shape, facts_group, true,
       PLAIN(facts_group, id, NUMBER),
@@ -209,7 +212,7 @@ SHAPE(report_shape, facts_report, false,
       PLAIN(facts_report, level, NUMBER),
       PLAIN(facts_report, asked, NUMBER),
       PLAIN(facts_report, wall_at_ms, NUMBER),
-      PLAIN(facts_report, founded_at_ms, NUMBER),
+      {NAMED(facts_report, founded_at_ms, NUMBER, "founded_at_ms")},
       PLAIN(facts_report, keeps_notes, FLAG),
       PLAIN(facts_report, is_restoring, FLAG),
       LIST(facts_report, nodes, node_shape, KV_NODES_MAX),
