@@ -90,9 +90,9 @@ static int trust_load(const struct kv_client *c, struct kv_trust *trust)
     return 0;
 }
 
-struct tls_context *kv_door_context(struct kv_client *c)
+struct tls_context *kv_auth_context(struct kv_client *c)
 {
-    struct kv_trust *trust = c->door.trust;
+    struct kv_trust *trust = c->auth.trust;
 
     if (files_mark(&trust->source) != trust->files && trust_load(c, trust) == 0) {
         kv_client_log(c, KV_LOG_INFO, "certificates were read anew");
@@ -114,13 +114,13 @@ static int trust_take(struct kv_client *c, const struct url *url, const char *di
     (void)snprintf(source->ca_file, sizeof source->ca_file, "%s", url->ca_file);
     memcpy(source->ca_hash, url->ca_hash, sizeof source->ca_hash);
     source->has_ca_hash = url->has_ca_hash;
-    if (beside != NULL && beside->door.trust != NULL &&
-        memcmp(&beside->door.trust->source, source, sizeof *source) == 0) {
+    if (beside != NULL && beside->auth.trust != NULL &&
+        memcmp(&beside->auth.trust->source, source, sizeof *source) == 0) {
         kv_mem_free(trust);
-        trust = beside->door.trust;
+        trust = beside->auth.trust;
     }
     trust->clients_count++;
-    c->door.trust = trust;
+    c->auth.trust = trust;
     return trust->context != NULL ? 0 : trust_load(c, trust);
 }
 
@@ -157,7 +157,7 @@ static const char *login_check(const char *user, const char *secret, const char 
                                                   : NULL;
 }
 
-int kv_door_init(struct kv_client *c, const struct url *url)
+int kv_auth_init(struct kv_client *c, const struct url *url)
 {
     const char *user = given(c->options.user, url->user);
     const char *secret = given(c->options.secret, url->secret);
@@ -165,26 +165,26 @@ int kv_door_init(struct kv_client *c, const struct url *url)
     bool is_tls = url->scheme == URL_TLS || (url->scheme == URL_BARE && dir[0] != '\0');
     const char *wrong = login_check(user, secret, dir, is_tls);
 
-    buf_init(&c->door.pem, PEM_BYTES_MAX);
+    buf_init(&c->auth.pem, PEM_BYTES_MAX);
     if (wrong != NULL) {
         kv_client_log(c, KV_LOG_WARN, "%s", wrong);
         return KV_EINVAL;
     }
-    (void)snprintf(c->door.user, sizeof c->door.user, "%s", user);
-    memcpy(c->door.secret, secret, strlen(secret) + 1);
-    c->door.wants_pem = url->has_ca_hash;
+    (void)snprintf(c->auth.user, sizeof c->auth.user, "%s", user);
+    memcpy(c->auth.secret, secret, strlen(secret) + 1);
+    c->auth.wants_pem = url->has_ca_hash;
     return is_tls ? trust_take(c, url, dir) : 0;
 }
 
-void kv_door_close(struct kv_client *c)
+void kv_auth_close(struct kv_client *c)
 {
-    struct kv_trust *trust = c->door.trust;
+    struct kv_trust *trust = c->auth.trust;
 
-    secret_wipe(c->door.secret, sizeof c->door.secret);
+    secret_wipe(c->auth.secret, sizeof c->auth.secret);
     if (trust == NULL) {
         return;
     }
-    buf_close(&c->door.pem);
+    buf_close(&c->auth.pem);
     if (--trust->clients_count > 0) {
         return;
     }
@@ -199,15 +199,15 @@ void kv_door_close(struct kv_client *c)
 /* A locked node has answered hello, and knows nobody. */
 static void nobody_say(const struct kv_conn *conn, char *why)
 {
-    const struct kv_door *door = &conn->client->door;
-    const struct tls_name *own = &tls_context_facts(door->trust->context)->own;
+    const struct kv_door *auth = &conn->client->auth;
+    const struct tls_name *own = &tls_context_facts(auth->trust->context)->own;
     char uri[TLS_URI_BYTES];
 
     if (own->kind == TLS_NOBODY) {
         (void)snprintf(why, CLIENT_CAUSE_MAX,
                        "log in first%s: kvctl login kvds://%s@%.160s",
-                       door->user[0] != '\0' ? ", with a secret" : "",
-                       given(door->user, "USER"), conn->name);
+                       auth->user[0] != '\0' ? ", with a secret" : "",
+                       given(auth->user, "USER"), conn->name);
         return;
     }
     if (own->kind == TLS_USER) {
@@ -226,9 +226,9 @@ static void nobody_say(const struct kv_conn *conn, char *why)
                               : "it was cut. Make a new one: kvctl cert root");
 }
 
-int kv_door_greeted(struct kv_conn *conn, const struct rpc_reply *hello, char *why)
+int kv_auth_greeted(struct kv_conn *conn, const struct rpc_reply *hello, char *why)
 {
-    struct kv_door *door = &conn->client->door;
+    struct kv_door *auth = &conn->client->auth;
     int error = hello->error;
 
     /* Without TLS nothing depends on hello, and other errors show that a kvd lives. */
@@ -246,7 +246,7 @@ int kv_door_greeted(struct kv_conn *conn, const struct rpc_reply *hello, char *w
         nobody_say(conn, why);
         return KV_EDENIED;
     }
-    (void)snprintf(door->known_as, sizeof door->known_as, "%.*s", (int)hello->user.len,
+    (void)snprintf(auth->known_as, sizeof auth->known_as, "%.*s", (int)hello->user.len,
                    hello->user.len > 0 ? (const char *)hello->user.data : "");
     return 0;
 }
@@ -276,7 +276,7 @@ static uint32_t refusers_count(const struct kv_client *c, struct kv_conn **out_l
     return count;
 }
 
-struct kv_conn *kv_door_refuser(const struct kv_client *c)
+struct kv_conn *kv_auth_refuser(const struct kv_client *c)
 {
     struct kv_conn *last;
 
@@ -284,7 +284,7 @@ struct kv_conn *kv_door_refuser(const struct kv_client *c)
     return last;
 }
 
-bool kv_door_is_shut(const struct kv_client *c)
+bool kv_auth_is_denied(const struct kv_client *c)
 {
     struct kv_conn *last;
 
@@ -295,12 +295,12 @@ bool kv_door_is_shut(const struct kv_client *c)
 
 const char *kv_user(const struct kv_client *c)
 {
-    return c->door.known_as;
+    return c->auth.known_as;
 }
 
 const char *kv_authority_pem(struct kv_client *c)
 {
-    struct buf *pem = &c->door.pem;
+    struct buf *pem = &c->auth.pem;
 
     for (uint32_t i = 0; i < c->conns_count; i++) {
         if (c->conns[i]->state == CONN_OPEN && c->conns[i]->tls != NULL) {

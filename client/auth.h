@@ -14,23 +14,23 @@
 /* ---- auth.c ---- */
 
 /* Takes what URL and options say. 0; KV_EINVAL (the log says why), KV_ENOMEM. */
-KV_MUST_CHECK int kv_door_init(struct kv_client *c, const struct url *url);
-void kv_door_close(struct kv_client *c);
+KV_MUST_CHECK int kv_auth_init(struct kv_client *c, const struct url *url);
+void kv_auth_close(struct kv_client *c);
 
 /* For a new connection: made anew if its files have changed and are in order. */
-struct tls_context *kv_door_context(struct kv_client *c);
+struct tls_context *kv_auth_context(struct kv_client *c);
 
 /* What an answer to hello means. 0: calls may go there. Else KV_EDENIED, or an error
  * that may pass, and why[CLIENT_CAUSE_MAX]. */
-KV_MUST_CHECK int kv_door_greeted(struct kv_conn *conn, const struct rpc_reply *hello,
+KV_MUST_CHECK int kv_auth_greeted(struct kv_conn *conn, const struct rpc_reply *hello,
                                   char *why);
 
 /* The connection that has refused the client last, if that was a short while ago and no
  * other one is open; else NULL. Its `cause` says why. */
-struct kv_conn *kv_door_refuser(const struct kv_client *c);
+struct kv_conn *kv_auth_refuser(const struct kv_client *c);
 
 /* A second node has refused as well, or there is none: calls end. */
-bool kv_door_is_shut(const struct kv_client *c);
+bool kv_auth_is_denied(const struct kv_client *c);
 
 /* ---- conn_tls.c: what is to be sent gathers in conn->sealed ---- */
 

@@ -186,7 +186,7 @@ static enum kv_outcome silence_outcome(const struct kv_call *call)
  * that was not reached. Returns the error to end with. */
 static int refusal_take(struct kv_call *call, int error)
 {
-    struct kv_conn *refuser = kv_door_refuser(call->client);
+    struct kv_conn *refuser = kv_auth_refuser(call->client);
 
     if (refuser == NULL) {
         return error;
@@ -291,7 +291,7 @@ static void call_dispatch(struct kv_call *call)
         return;
     }
     wake_next(call);
-    if (conn == NULL && kv_door_is_shut(c)) {
+    if (conn == NULL && kv_auth_is_denied(c)) {
         call->last_error = refusal_take(call, KV_ECONNECT);
         call_end_error(call, call->last_error, KV_OUTCOME_NOT_DONE);
         return;
@@ -627,7 +627,7 @@ int kv_call_begin(struct kv_client *c, const struct kv_call_spec *spec,
     if (!kv_session_admit(call)) {
         timer_arm(c);
     } else if (conn == NULL) {
-        wake_set(call, kv_client_now(c) + (kv_door_is_shut(c) ? 0 : wait_ms));
+        wake_set(call, kv_client_now(c) + (kv_auth_is_denied(c) ? 0 : wait_ms));
     } else {
         timer_arm(c);
         kv_conn_take(conn, call);

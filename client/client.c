@@ -81,7 +81,7 @@ static int url_take(struct kv_client *c)
     }
     rc = endpoints_parse(c, &url);
     if (rc == 0) {
-        rc = kv_door_init(c, &url);
+        rc = kv_auth_init(c, &url);
     }
     url_wipe(&url);
     /* The caller's texts need not live on. */
@@ -105,7 +105,7 @@ static void client_destroy(struct kv_client *c)
         kv_conn_free(c->conns[i]);
     }
     kv_route_unhold(c->route.held);
-    kv_door_close(c);
+    kv_auth_close(c);
     arena_close(&c->results);
     kv_mem_free(c->heap);
     kv_mem_free(c->fills);

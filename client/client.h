@@ -373,7 +373,7 @@ struct kv_client {
     struct kv_route route;
     struct kv_session session;
     struct kv_seen seen;
-    struct kv_door door;
+    struct kv_door auth;
     struct kv_fills *fills; /* fill.c; NULL until the first kv_fill(). */
     struct kv_watch *watches;
     uv_timer_t watch_timer; /* When one of them is due; live with has_watch_timer. */

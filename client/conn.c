@@ -217,7 +217,7 @@ void kv_conn_empty(struct kv_conn *conn)
 static int unsent_error(const struct kv_conn *conn, int error)
 {
     if (error == KV_EDENIED) {
-        return kv_door_is_shut(conn->client) ? KV_EDENIED : KV_ECONNECT;
+        return kv_auth_is_denied(conn->client) ? KV_EDENIED : KV_ECONNECT;
     }
     return error == KV_EBUSY || error == KV_ENOLEADER ? error : KV_ECONNECT;
 }
@@ -301,7 +301,7 @@ static void on_connect(uv_connect_t *request, int status)
         kv_conn_break(conn, KV_ECONNECT, uv_strerror(rc));
         return;
     }
-    if (conn->client->door.trust == NULL) {
+    if (conn->client->auth.trust == NULL) {
         kv_conn_greet(conn);
         return;
     }
@@ -565,7 +565,7 @@ void kv_conn_flush(struct kv_conn *conn)
 /* The handshake is done, so a node is there: the login has a time of its own. */
 static void conn_log_in(struct kv_conn *conn, struct rpc_request *hello)
 {
-    struct kv_bytes secret = kv_bytes_str(conn->client->door.secret);
+    struct kv_bytes secret = kv_bytes_str(conn->client->auth.secret);
 
     if (secret.len > 0 && !secret_is_made(secret)) {
         conn->waits_ms = KV_MAX(conn->waits_ms, PASSWORD_MS);

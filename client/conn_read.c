@@ -36,7 +36,7 @@ static bool conn_greeted(struct kv_conn *conn, const struct rpc_reply *reply)
 {
     struct kv_client *c = conn->client;
     char why[CLIENT_CAUSE_MAX];
-    int rc = kv_door_greeted(conn, reply, why);
+    int rc = kv_auth_greeted(conn, reply, why);
 
     if (rc != 0) {
         kv_conn_break(conn, rc, why);

@@ -21,7 +21,7 @@ int kv_conn_tls_begin(struct kv_conn *conn)
 
     KV_ASSERT(conn->tls == NULL);
     buf_reset(&conn->sealed);
-    rc = tls_new(kv_door_context(conn->client), TLS_IS_CLIENT, conn->host, &conn->tls);
+    rc = tls_new(kv_auth_context(conn->client), TLS_IS_CLIENT, conn->host, &conn->tls);
     if (rc != 0) {
         return rc;
     }
@@ -42,7 +42,7 @@ void kv_conn_tls_end(struct kv_conn *conn)
 
 void kv_conn_tls_note_authority(struct kv_conn *conn)
 {
-    struct buf *pem = &conn->client->door.pem;
+    struct buf *pem = &conn->client->auth.pem;
     bool is_known;
 
     buf_reset(pem);
@@ -57,11 +57,11 @@ void kv_conn_tls_note_authority(struct kv_conn *conn)
 
 int kv_conn_tls_shake(struct kv_conn *conn, struct kv_bytes *io_in)
 {
-    const struct kv_door *door = &conn->client->door;
+    const struct kv_door *auth = &conn->client->auth;
     int rc = tls_shake(conn->tls, io_in, &conn->sealed);
 
     conn->is_shaking = rc != 0;
-    if (rc == 0 && door->wants_pem && door->pem.len == 0) {
+    if (rc == 0 && auth->wants_pem && auth->pem.len == 0) {
         kv_conn_tls_note_authority(conn);
     }
     return rc;
@@ -71,13 +71,13 @@ int kv_conn_tls_shake(struct kv_conn *conn, struct kv_bytes *io_in)
 
 int kv_conn_tls_hello(struct kv_conn *conn, struct rpc_request *hello)
 {
-    const struct kv_door *door = &conn->client->door;
+    const struct kv_door *auth = &conn->client->auth;
     struct buf plain;
     int rc;
 
-    if (door->secret[0] != '\0') {
-        hello->options.user = kv_bytes_str(door->user);
-        hello->options.secret = kv_bytes_str(door->secret);
+    if (auth->secret[0] != '\0') {
+        hello->options.user = kv_bytes_str(auth->user);
+        hello->options.secret = kv_bytes_str(auth->secret);
         hello->options.has |= RPC_OPT_BIT(RPC_OPT_user) | RPC_OPT_BIT(RPC_OPT_secret);
     }
     buf_init(&plain, HELLO_BYTES_MAX);

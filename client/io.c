@@ -128,7 +128,7 @@ void kv_io_connect(struct kv_conn *conn)
 {
     struct kv_io *io = conn->client->io;
 
-    if (conn->client->door.trust == NULL || io->clients_count == 1) {
+    if (conn->client->auth.trust == NULL || io->clients_count == 1) {
         kv_conn_start(conn);
         return;
     }

@@ -189,19 +189,19 @@ static int build_moves(struct kv_client *c, const struct rpc_reply *reply,
     return 0;
 }
 
-static int build_door(struct kv_client *c, const struct rpc_reply *reply,
+static int build_auth(struct kv_client *c, const struct rpc_reply *reply,
                       struct kv_result *out)
 {
     struct {
         struct kv_door_info info;
-        struct kv_authority authorities[RPC_DOOR_AUTHORITIES_MAX];
-        struct rpc_door from;
+        struct kv_authority authorities[RPC_AUTH_AUTHORITIES_MAX];
+        struct rpc_auth from;
     } *all = arena_zalloc(&c->results, sizeof *all);
 
     if (all == NULL) {
         return KV_ENOMEM;
     }
-    rpc_reply_door_get(reply, &all->from);
+    rpc_reply_auth_get(reply, &all->from);
     for (uint32_t i = 0; i < all->from.authorities_count; i++) {
         const struct rpc_authority *from = &all->from.authorities[i];
 
@@ -220,7 +220,7 @@ static int build_door(struct kv_client *c, const struct rpc_reply *reply,
                               .authorities = all->authorities,
                               .authorities_count = all->from.authorities_count,
                               .strangers = all->from.strangers};
-    out->door = &all->info;
+    out->auth = &all->info;
     return 0;
 }
 
@@ -422,7 +422,7 @@ int kv_result_build(struct kv_client *c, const struct kv_call *call,
     case KV_OP_MOVES:
         return build_moves(c, reply, out);
     case KV_OP_DOOR:
-        return build_door(c, reply, out);
+        return build_auth(c, reply, out);
     case KV_OP_MAP:
         return build_map(c, reply, out);
     default:
@@ -511,7 +511,7 @@ static const struct kv_move *copy_moves(struct arena *a, const struct kv_result 
     return moves;
 }
 
-static const struct kv_door_info *copy_door(struct arena *a,
+static const struct kv_door_info *copy_auth(struct arena *a,
                                             const struct kv_door_info *from,
                                             bool *out_failed)
 {
@@ -594,8 +594,8 @@ const struct kv_result *kv_result_copy(const struct kv_result *from)
     if (from->cluster != NULL) {
         to->cluster = copy_cluster(&box->arena, from->cluster, &failed);
     }
-    if (from->door != NULL) {
-        to->door = copy_door(&box->arena, from->door, &failed);
+    if (from->auth != NULL) {
+        to->auth = copy_auth(&box->arena, from->auth, &failed);
     }
     if (from->trace != NULL) {
         to->trace = copy_bytes(&box->arena, from->trace, sizeof *from->trace, &failed);

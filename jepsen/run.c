@@ -460,7 +460,7 @@ static int cluster_begin(struct run_loop *l)
     }
     if (cluster_start(l->cluster, CLUSTER_ALL(r->o->nodes)) != 0 ||
         cluster_wait_ready(l->cluster, CLUSTER_ALL(r->o->nodes), RUN_READY_MS) != 0 ||
-        (co.secure && !door_admit(l->cluster, RUN_READY_MS))) {
+        (co.secure && !auth_admit(l->cluster, RUN_READY_MS))) {
         snprintf(r->error, sizeof r->error, "the cluster does not start: %s",
                  cluster_error(l->cluster));
         return KV_EIO;

@@ -523,7 +523,7 @@ static int worker_open(struct workers *all, uint32_t number)
     w->node = workload_node(&all->o.setup, number);
     kv_options_init(&options);
     if (all->o.cluster != NULL) {
-        door_options(all->o.cluster, door_worker(all->o.cluster), &options);
+        auth_options(all->o.cluster, auth_worker(all->o.cluster), &options);
     }
     if (all->o.workload->speaks_redis) {
         const struct redis_client_options redis = {

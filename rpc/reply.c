@@ -651,27 +651,27 @@ void rpc_reply_set_w(struct buf *b, uint32_t msgid, const struct rpc_at *at, uin
     pack_bool(b, true);
 }
 
-void rpc_reply_door(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                    const struct rpc_door *door)
+void rpc_reply_auth(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                    const struct rpc_auth *auth)
 {
     reply_begin_at(b, msgid, 9, at);
     pack_str(b, "door");
-    pack_uint(b, door->state);
-    reply_pack_rev(b, door->users_rev);
+    pack_uint(b, auth->state);
+    reply_pack_rev(b, auth->users_rev);
     pack_str(b, "until");
-    pack_uint(b, door->until_ms);
+    pack_uint(b, auth->until_ms);
     pack_str(b, "intermediate");
-    pack_bool(b, door->is_intermediate_first);
+    pack_bool(b, auth->is_intermediate_first);
     pack_str(b, "warn_ms");
-    pack_uint(b, door->warn_ms);
+    pack_uint(b, auth->warn_ms);
     pack_str(b, "ca_warn_ms");
-    pack_uint(b, door->authority_warn_ms);
+    pack_uint(b, auth->authority_warn_ms);
     pack_str(b, "strangers");
-    pack_str(b, door->strangers);
+    pack_str(b, auth->strangers);
     pack_str(b, "authorities");
-    pack_array(b, door->authorities_count);
-    for (uint32_t i = 0; i < door->authorities_count; i++) {
-        const struct rpc_authority *a = &door->authorities[i];
+    pack_array(b, auth->authorities_count);
+    for (uint32_t i = 0; i < auth->authorities_count; i++) {
+        const struct rpc_authority *a = &auth->authorities[i];
 
         pack_map(b, 4);
         pack_str(b, "hash");

@@ -277,8 +277,8 @@ void rpc_reply_change(struct buf *b, uint32_t msgid, const struct rpc_at *at,
 /* cluster.door. user.list and user.fetch are answered as a get: `value` is the table,
  * `rev` its revision; user.set as a cas. cluster.facts as a get: `value` is the report
  * (rpc/admin/diagnostics.h). */
-void rpc_reply_door(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                    const struct rpc_door *door);
+void rpc_reply_auth(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                    const struct rpc_auth *auth);
 
 /* The group's W is `w` now, durably. */
 void rpc_reply_set_w(struct buf *b, uint32_t msgid, const struct rpc_at *at,
@@ -363,7 +363,7 @@ struct rpc_reply {
     struct rpc_list groups;    /* status (rpc_reply_group_get()) */
     struct rpc_list leaders;   /* map (rpc_reply_node_get()) */
     struct kv_bytes user;      /* hello: who is logged in */
-    uint32_t door;             /* door: all of these by rpc_reply_door_get() */
+    uint32_t auth;             /* door: all of these by rpc_reply_auth_get() */
     uint64_t until_ms, warn_ms, authority_warn_ms;
     bool intermediate;
     struct rpc_list authorities;
@@ -392,7 +392,7 @@ void rpc_reply_item_get(const struct rpc_reply *r, uint32_t i, struct rpc_item *
 void rpc_reply_group_get(const struct rpc_reply *r, uint32_t i,
                          struct rpc_group_status *out);
 void rpc_reply_move_get(const struct rpc_reply *r, uint32_t i, struct rpc_move *out);
-void rpc_reply_door_get(const struct rpc_reply *r, struct rpc_door *out);
+void rpc_reply_auth_get(const struct rpc_reply *r, struct rpc_auth *out);
 /* One operation's result in a reply to kv.txn. */
 struct rpc_reply_op {
     bool found, deleted, more;

@@ -91,7 +91,7 @@ enum field_kind {
     X(moves, FIELD_MOVES, moves)                   \
     X(bytes, FIELD_U64, bytes)                     \
     X(user, FIELD_BYTES, user)                     \
-    X(door, FIELD_U32, door)                       \
+    X(door, FIELD_U32, auth)                       \
     X(until, FIELD_U64, until_ms)                  \
     X(authorities, FIELD_AUTHORITIES, authorities) \
     X(strangers, FIELD_BYTES, strangers)           \
@@ -524,17 +524,17 @@ void rpc_reply_move_get(const struct rpc_reply *r, uint32_t i, struct rpc_move *
     KV_ASSERT(ok);
 }
 
-void rpc_reply_door_get(const struct rpc_reply *r, struct rpc_door *out)
+void rpc_reply_auth_get(const struct rpc_reply *r, struct rpc_auth *out)
 {
-    *out = (struct rpc_door){
-        .state = (enum rpc_door_state)KV_MIN(r->door, (uint32_t)RPC_DOOR_LOCKED),
+    *out = (struct rpc_auth){
+        .state = (enum rpc_auth_state)KV_MIN(r->auth, (uint32_t)RPC_AUTH_REQUIRED),
         .users_rev = r->rev,
         .until_ms = r->until_ms,
         .warn_ms = r->warn_ms,
         .authority_warn_ms = r->authority_warn_ms,
         .is_intermediate_first = r->intermediate,
         .authorities_count =
-            KV_MIN(r->authorities.count, (uint32_t)RPC_DOOR_AUTHORITIES_MAX)};
+            KV_MIN(r->authorities.count, (uint32_t)RPC_AUTH_AUTHORITIES_MAX)};
     for (uint32_t i = 0; i < out->authorities_count; i++) {
         bool ok =
             decode_authority(list_object(&r->authorities, i), &out->authorities[i]);

@@ -137,15 +137,15 @@ bool user_stretch(struct kv_bytes rights, uint32_t action, struct kv_bytes from,
 
 /* ---- cluster.door ---- */
 
-enum rpc_door_state {
-    RPC_DOOR_OPEN,   /* Without --tls. */
-    RPC_DOOR_MOVING, /* --tls and --insecure */
-    RPC_DOOR_LOCKED,
+enum rpc_auth_state {
+    RPC_AUTH_OFF,   /* Without --tls. */
+    RPC_AUTH_OPTIONAL, /* --tls and --insecure */
+    RPC_AUTH_REQUIRED,
 };
 
 enum {
-    RPC_DOOR_AUTHORITIES_MAX = 4,
-    RPC_DOOR_STRANGERS_BYTES = 512,
+    RPC_AUTH_AUTHORITIES_MAX = 4,
+    RPC_AUTH_STRANGERS_BYTES = 512,
 };
 
 struct rpc_authority {
@@ -155,15 +155,15 @@ struct rpc_authority {
     bool signs_node;      /* It vouches for this node. */
 };
 
-struct rpc_door {
-    enum rpc_door_state state;
+struct rpc_auth {
+    enum rpc_auth_state state;
     uint64_t users_rev; /* Of the table that this node judges by. */
     uint64_t until_ms;  /* Of the node's certificate. */
     uint32_t authorities_count;
-    struct rpc_authority authorities[RPC_DOOR_AUTHORITIES_MAX];
-    /* RPC_DOOR_MOVING: addresses that are served without a login, with commas; behind
+    struct rpc_authority authorities[RPC_AUTH_AUTHORITIES_MAX];
+    /* RPC_AUTH_OPTIONAL: addresses that are served without a login, with commas; behind
      * one that has gone: " 95 s ago". */
-    char strangers[RPC_DOOR_STRANGERS_BYTES];
+    char strangers[RPC_AUTH_STRANGERS_BYTES];
     /* As in struct tls_warnings; 0 from an older node. */
     uint64_t warn_ms;
     uint64_t authority_warn_ms;

@@ -129,7 +129,7 @@ static void round_judge(struct node *n, struct deadlock *d)
     /* Behind a door, names of locks are for those who have a right to them. */
     struct waits_rounds rounds = {.before = buf_bytes(&d->before),
                                   .now = buf_bytes(&d->now),
-                                  .names_all = n->door == NULL};
+                                  .names_all = n->auth == NULL};
     struct waits_victim *victims = NULL;
     struct arena arena;
     uint32_t count = 0;

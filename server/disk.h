@@ -28,7 +28,7 @@ enum disk_lane {
     DISK_LANE_LOG,
     DISK_LANE_STATE,
     DISK_LANE_READ,
-    DISK_LANE_DOOR,
+    DISK_LANE_AUTH,
     DISK_LANES_COUNT
 };
 
@@ -47,8 +47,8 @@ enum disk_lane {
     X(DISK_NOTE, DISK_LANE_STATE, "note")                   \
     X(DISK_DROP, DISK_LANE_STATE, "drop")                   \
     X(DISK_WARM, DISK_LANE_READ, "warm")                    \
-    X(DISK_HASH, DISK_LANE_DOOR, "hash")                    \
-    X(DISK_AUDIT, DISK_LANE_DOOR, "audit")
+    X(DISK_HASH, DISK_LANE_AUTH, "hash")                    \
+    X(DISK_AUDIT, DISK_LANE_AUTH, "audit")
 
 enum disk_kind {
 #define DISK_KIND_ENUM(name, lane, text) name,

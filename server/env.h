@@ -30,7 +30,7 @@ struct node;
 struct raft_entry;
 struct raft_event;
 struct raft_update;
-struct rpc_door;
+struct rpc_auth;
 
 enum log_level {
     LOG_ERROR, /* A person must act. */
@@ -112,7 +112,7 @@ struct env_ops {
     void (*conn_read)(struct env *e, uint64_t conn, bool on);
 
     /* Fills in what `out` says of certificates. May be NULL. */
-    void (*certificates)(struct env *e, struct rpc_door *out);
+    void (*certificates)(struct env *e, struct rpc_auth *out);
     /* False: without --tls. May be NULL. */
     bool (*tls)(struct env *e, struct env_tls *out);
     /* Fills in what only the machine can tell (rpc/admin/diagnostics.h): file system, free space,

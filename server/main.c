@@ -419,11 +419,11 @@ static int kvd_tls_open(struct kvd *k)
     /* Until the loop runs, and for good without TLS: `systemctl reload` sends SIGHUP,
      * and systemd does not restart a service that dies of it. */
     sigaction(SIGHUP, &ignore, NULL);
-    if (c->node.door == RPC_DOOR_OPEN) {
+    if (c->node.auth == RPC_AUTH_OFF) {
         return 0;
     }
     (void)prctl(PR_SET_DUMPABLE, 0); /* A core file would hold the key. */
-    if (uv_tls_start(&k->env, c->tls_dir, c->node.id, c->node.door, why) != 0) {
+    if (uv_tls_start(&k->env, c->tls_dir, c->node.id, c->node.auth, why) != 0) {
         snprintf(line, sizeof line, "--tls %s: %s", c->tls_dir, why);
         typed_escape(line, error, sizeof error);
         complain(error);
@@ -468,7 +468,7 @@ static int kvd_handles_start(struct kvd *k)
     k->interrupt.data = k;
     k->hangup.data = k;
     k->status.data = k;
-    if (k->config.node.door != RPC_DOOR_OPEN) {
+    if (k->config.node.auth != RPC_AUTH_OFF) {
         rc |= uv_signal_start(&k->hangup, on_hangup, SIGHUP);
     }
     return rc | uv_signal_start(&k->terminate, on_terminate, SIGTERM) |

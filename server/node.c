@@ -147,7 +147,7 @@ static int parts_new(struct node *n)
     rc = rc != 0 ? rc : disk_new(n, n->env, n->store, &n->disk);
     rc = rc != 0 ? rc : warm_new(n, &n->warm);
     rc = rc != 0 ? rc : conns_new(n, n->config.max_connections, memory / 4, &n->conns);
-    rc = rc != 0 ? rc : door_new(n, &n->door);
+    rc = rc != 0 ? rc : auth_new(n, &n->auth);
     rc = rc != 0 ? rc : peers_new(n, &n->peers);
     rc = rc != 0 ? rc : router_new(n, n->config.requests_max, &n->router);
     rc = rc != 0 ? rc : ranges_new(n, memory / 8, &n->ranges);
@@ -227,7 +227,7 @@ int node_new(const struct node_config *c, struct env *env, struct store *store,
                  kv_err_text(rc));
     }
     if (rc == 0) {
-        rc = door_start(n);
+        rc = auth_start(n);
         snprintf(
             error_text, error_bytes, "%s",
             "has users, and without --tls everybody passes them by. Add --tls DIR, or "
@@ -277,7 +277,7 @@ void node_free(struct node *n)
     conns_free(n->conns);
     redis_free(n->redis);
     run_free(n->run);
-    door_free(n->door);
+    auth_free(n->auth);
     watches_free(n->watches);
     leaders_free(n->leaders);
     warm_free(n->warm);
@@ -362,7 +362,7 @@ static void node_on_job(struct node *n, struct disk_job *job)
     } else if (job->kind == DISK_DROP) {
         unwanted_on_job(n, job);
     } else if (job->kind == DISK_HASH) {
-        door_on_job(n, job);
+        auth_on_job(n, job);
     } else if (job->kind == DISK_AUDIT) {
         audit_on_job(n);
     }
@@ -404,7 +404,7 @@ void node_tick(struct node *n)
     quorum_tick(n);
     watches_tick(n);
     conns_tick(n);
-    door_tick(n);
+    auth_tick(n);
     cluster_map_tick(n);
     folder_tick(n);
     if (readiness_tick(n)) {
@@ -440,7 +440,7 @@ uint64_t node_deadline_ms(const struct node *n)
     first = KV_MIN(first, leaders_deadline_ms(n));
     first = KV_MIN(first, conns_deadline_ms(n->conns));
     first = KV_MIN(first, redis_deadline_ms(n));
-    first = KV_MIN(first, door_deadline_ms(n));
+    first = KV_MIN(first, auth_deadline_ms(n));
     first = KV_MIN(first, disk_deadline_ms(n->disk));
     first = KV_MIN(first, forming_deadline_ms(n));
     first = KV_MIN(first, cluster_map_deadline_ms(n));

@@ -79,7 +79,7 @@ struct node_config {
      * and for the addresses of nodes that cannot be reached. */
     struct node_address contacts[STORE_NODES_MAX];
     uint32_t contacts_count;
-    enum rpc_door_state door;  /* By --tls and --insecure. */
+    enum rpc_auth_state auth;  /* By --tls and --insecure. */
     bool is_insecure;          /* --insecure was said. */
     uint32_t audit_file_bytes; /* Of one file of the audit log; 16 MiB. */
     uint32_t audit_seal_ms;    /* Between two of its seals; 10 minutes. */
@@ -134,7 +134,7 @@ struct unwanted;
 struct agree;
 struct crosses;
 struct deadlock;
-struct door;
+struct auth;
 struct redis;
 struct run;
 struct stages;
@@ -208,7 +208,7 @@ struct node {
     struct leaders *leaders;         /* server/cluster/leader_cache.c */
     struct timers *timers;           /* common/util/timers.c: deadlines of the groups */
     struct times *times;             /* server/times.c: what time it is in them */
-    struct door *door;               /* server/auth/: NULL without --tls */
+    struct auth *auth;               /* server/auth/: NULL without --tls */
     struct redis *redis; /* server/redis/: NULL until somebody speaks RESP */
     struct run *run;     /* server/redis/eval/: NULL until a run is evaluated here */
     struct request_pool *requests;

@@ -291,7 +291,7 @@ void node_answer(struct node *n, struct request *req)
         return;
     case RPC_USER_LIST:
     case RPC_CLUSTER_DOOR:
-        door_answer(n, req);
+        auth_answer(n, req);
         return;
     case RPC_KV_UNWATCH:
         watch_end_submit(n, req);

@@ -294,7 +294,7 @@ void node_request(struct node *n, struct request *req)
     KV_ASSERT(req->phase == REQ_READING);
     req->begin_us = node_clock_us(n);
     req->stages.since_us = req->begin_us;
-    if (req->origin != REQ_FROM_DOOR && !request_decode(n, req)) {
+    if (req->origin != REQ_FROM_REDIS && !request_decode(n, req)) {
         return;
     }
     req->is_write = rpc_method_is_write(req->rpc.method);

@@ -10,13 +10,13 @@
 #include "rpc/user.h"
 #include "common/tls/make.h"
 
-#define DOOR_CLUSTER  "jepsen"
-#define DOOR_NEXT_KEY "next.key"
+#define AUTH_CLUSTER  "jepsen"
+#define AUTH_NEXT_KEY "next.key"
 
 enum {
-    DOOR_ASK_MS = 1000,
-    DOOR_STEP_MS = 20,
-    DOOR_PATH_BYTES = CLUSTER_PATH_BYTES + 32,
+    AUTH_ASK_MS = 1000,
+    AUTH_STEP_MS = 20,
+    AUTH_PATH_BYTES = CLUSTER_PATH_BYTES + 32,
 };
 
 static bool failed(struct cluster *c, const char *why)
@@ -42,28 +42,28 @@ static uint64_t begin_ms(void)
 
 /* ---- clients ---- */
 
-bool door_is_locked(const struct cluster *c)
+bool auth_is_required(const struct cluster *c)
 {
-    return c->door.is_locked;
+    return c->auth.is_locked;
 }
 
-const struct door_user *door_worker(const struct cluster *c)
+const struct auth_user *auth_worker(const struct cluster *c)
 {
-    return &c->door.worker;
+    return &c->auth.worker;
 }
 
-void door_options(const struct cluster *c, const struct door_user *user,
+void auth_options(const struct cluster *c, const struct auth_user *user,
                   struct kv_options *options)
 {
-    if (c->door.is_locked) {
-        options->tls_dir = user != NULL ? c->door.dir : c->door.root_dir;
+    if (c->auth.is_locked) {
+        options->tls_dir = user != NULL ? c->auth.dir : c->auth.root_dir;
         options->user = user != NULL ? user->name : NULL;
         options->secret = user != NULL ? user->secret : NULL;
     }
 }
 
-struct kv_client *door_client(struct cluster *c, uint32_t node,
-                              const struct door_user *user, uint32_t deadline_ms)
+struct kv_client *auth_client(struct cluster *c, uint32_t node,
+                              const struct auth_user *user, uint32_t deadline_ms)
 {
     struct cluster_node_info info;
     struct kv_options options;
@@ -75,7 +75,7 @@ struct kv_client *door_client(struct cluster *c, uint32_t node,
     options.routing = KV_ROUTE_ENDPOINTS;
     options.deadline_ms = deadline_ms;
     options.retries = 0;
-    door_options(c, user, &options);
+    auth_options(c, user, &options);
     return kv_new(&options, &client) == 0 ? client : NULL;
 }
 
@@ -83,7 +83,7 @@ struct kv_client *door_client(struct cluster *c, uint32_t node,
 static const struct kv_result *ask(struct cluster *c, uint32_t node,
                                    struct kv_request request)
 {
-    struct kv_client *client = door_client(c, node, NULL, DOOR_ASK_MS);
+    struct kv_client *client = auth_client(c, node, NULL, AUTH_ASK_MS);
     const struct kv_result *r;
 
     if (client == NULL) {
@@ -102,7 +102,7 @@ static const struct kv_result *ask(struct cluster *c, uint32_t node,
 
 /* Those of the mask whose users have this revision at least, and with `fresh` whose
  * certificate is the last one. Each is asked once at least. */
-static uint32_t doors_wait(struct cluster *c, uint32_t mask, uint64_t rev, bool fresh,
+static uint32_t auth_sim_wait(struct cluster *c, uint32_t mask, uint64_t rev, bool fresh,
                            uint32_t timeout_ms)
 {
     uint64_t end_ms = now_ms() + timeout_ms;
@@ -113,8 +113,8 @@ static uint32_t doors_wait(struct cluster *c, uint32_t mask, uint64_t rev, bool 
             const struct kv_result *r =
                 (mask & ~done & CLUSTER_BIT(i)) != 0 ? ask(c, i, kv_door()) : NULL;
 
-            if (r != NULL && r->door->users_rev >= rev &&
-                (!fresh || r->door->until_ms == c->door.until_ms[i])) {
+            if (r != NULL && r->auth->users_rev >= rev &&
+                (!fresh || r->auth->until_ms == c->auth.until_ms[i])) {
                 done |= CLUSTER_BIT(i);
             }
             kv_result_free(r);
@@ -122,13 +122,13 @@ static uint32_t doors_wait(struct cluster *c, uint32_t mask, uint64_t rev, bool 
         if (done == mask || now_ms() >= end_ms) {
             return done;
         }
-        cluster_sleep_ms(DOOR_STEP_MS);
+        cluster_sleep_ms(AUTH_STEP_MS);
     }
 }
 
 /* ---- users ---- */
 
-static void row_make(const struct door_user *user, const char *const *prefixes,
+static void row_make(const struct auth_user *user, const char *const *prefixes,
                      struct buf *out)
 {
     struct user row = {.certificates_from_ms = USER_NEVER, .secrets_count = 1};
@@ -151,7 +151,7 @@ static void row_make(const struct door_user *user, const char *const *prefixes,
     buf_close(&rights);
 }
 
-uint64_t door_user_set(struct cluster *c, const struct door_user *user,
+uint64_t auth_user_set(struct cluster *c, const struct auth_user *user,
                        const char *const *prefixes, const uint64_t *if_rev)
 {
     struct kv_request request = kv_user_set(kv_str(user->name), kv_nil());
@@ -182,33 +182,33 @@ uint64_t door_user_set(struct cluster *c, const struct door_user *user,
     return rev;
 }
 
-uint32_t door_users_wait(struct cluster *c, uint32_t mask, uint64_t rev,
+uint32_t auth_users_wait(struct cluster *c, uint32_t mask, uint64_t rev,
                          uint32_t timeout_ms)
 {
-    return doors_wait(c, mask, rev, false, timeout_ms);
+    return auth_sim_wait(c, mask, rev, false, timeout_ms);
 }
 
-bool door_admit(struct cluster *c, uint32_t timeout_ms)
+bool auth_admit(struct cluster *c, uint32_t timeout_ms)
 {
     static const char *const all_keys[] = {"", NULL};
     uint64_t end_ms = now_ms() + timeout_ms;
     uint32_t all = CLUSTER_ALL(c->nodes);
-    uint64_t rev = door_user_set(c, &c->door.worker, all_keys, NULL);
+    uint64_t rev = auth_user_set(c, &c->auth.worker, all_keys, NULL);
 
     while (rev == 0 && now_ms() < end_ms) {
-        cluster_sleep_ms(DOOR_STEP_MS);
-        rev = door_user_set(c, &c->door.worker, all_keys, NULL);
+        cluster_sleep_ms(AUTH_STEP_MS);
+        rev = auth_user_set(c, &c->auth.worker, all_keys, NULL);
     }
-    return rev != 0 && (door_users_wait(c, all, rev, timeout_ms) == all ||
+    return rev != 0 && (auth_users_wait(c, all, rev, timeout_ms) == all ||
                         failed(c, "not all nodes have heard of the clients' user"));
 }
 
 /* ---- certificates ---- */
 
 static const char *node_dir(const struct cluster *c, uint32_t node,
-                            char out[DOOR_PATH_BYTES])
+                            char out[AUTH_PATH_BYTES])
 {
-    snprintf(out, DOOR_PATH_BYTES, "%s/node%u", c->door.dir, node);
+    snprintf(out, AUTH_PATH_BYTES, "%s/node%u", c->auth.dir, node);
     return out;
 }
 
@@ -218,16 +218,16 @@ static bool node_make(struct cluster *c, uint32_t node)
     struct tls_order order = {
         .name = {.kind = TLS_NODE, .node = node, .from_ms = begin_ms()},
         .wants_new_key = true};
-    char path[DOOR_PATH_BYTES];
+    char path[AUTH_PATH_BYTES];
     char why[TLS_WHY_BYTES];
 
-    order.name.until_ms = KV_MAX(c->door.until_ms[node] + 1000,
+    order.name.until_ms = KV_MAX(c->auth.until_ms[node] + 1000,
                                  order.name.from_ms + TLS_NODE_DAYS * TLS_DAY_MS);
     snprintf(order.hosts, sizeof order.hosts, "%s", c->host_seen[node]);
-    if (tls_make_folder(c->door.dir, &order, node_dir(c, node, path), why) != 0) {
+    if (tls_make_folder(c->auth.dir, &order, node_dir(c, node, path), why) != 0) {
         return failed(c, why);
     }
-    c->door.until_ms[node] = order.name.until_ms;
+    c->auth.until_ms[node] = order.name.until_ms;
     return true;
 }
 
@@ -236,11 +236,11 @@ static bool root_make(struct cluster *c)
     const struct tls_order order = {.name = {.kind = TLS_ROOT, .from_ms = begin_ms()}};
     char why[TLS_WHY_BYTES];
 
-    return tls_make_folder(c->door.dir, &order, c->door.root_dir, why) == 0 ||
+    return tls_make_folder(c->auth.dir, &order, c->auth.root_dir, why) == 0 ||
            failed(c, why);
 }
 
-bool door_renew(struct cluster *c, uint32_t mask)
+bool auth_renew(struct cluster *c, uint32_t mask)
 {
     for (uint32_t i = 1; i <= c->nodes; i++) {
         if ((mask & CLUSTER_BIT(i)) != 0 && !node_make(c, i)) {
@@ -251,55 +251,55 @@ bool door_renew(struct cluster *c, uint32_t mask)
     return true;
 }
 
-bool cluster_door_open(struct cluster *c)
+bool cluster_auth_open(struct cluster *c)
 {
-    struct cluster_door *door = &c->door;
+    struct cluster_auth *auth = &c->auth;
     char why[TLS_WHY_BYTES];
 
-    snprintf(door->dir, sizeof door->dir, "%.460s/tls", c->dir);
-    snprintf(door->root_dir, sizeof door->root_dir, "%.460s/tls/root", c->dir);
-    snprintf(door->worker.name, sizeof door->worker.name, "worker");
-    if (!secret_make(door->worker.secret)) {
+    snprintf(auth->dir, sizeof auth->dir, "%.460s/tls", c->dir);
+    snprintf(auth->root_dir, sizeof auth->root_dir, "%.460s/tls/root", c->dir);
+    snprintf(auth->worker.name, sizeof auth->worker.name, "worker");
+    if (!secret_make(auth->worker.secret)) {
         return failed(c, "no random bytes for a secret");
     }
-    if (tls_make_authority(door->dir, TLS_CA_KEY, DOOR_CLUSTER, begin_ms(), why) != 0) {
+    if (tls_make_authority(auth->dir, TLS_CA_KEY, AUTH_CLUSTER, begin_ms(), why) != 0) {
         return failed(c, why);
     }
-    return root_make(c) && door_renew(c, CLUSTER_ALL(c->nodes));
+    return root_make(c) && auth_renew(c, CLUSTER_ALL(c->nodes));
 }
 
-uint32_t door_certificates_wait(struct cluster *c, uint32_t mask, uint32_t timeout_ms)
+uint32_t auth_certificates_wait(struct cluster *c, uint32_t mask, uint32_t timeout_ms)
 {
-    return doors_wait(c, mask, 0, true, timeout_ms);
+    return auth_sim_wait(c, mask, 0, true, timeout_ms);
 }
 
-enum door_rotation door_rotation(const struct cluster *c)
+enum auth_rotation auth_rotation(const struct cluster *c)
 {
-    return c->door.rotation;
+    return c->auth.rotation;
 }
 
-bool door_rotate(struct cluster *c)
+bool auth_rotate(struct cluster *c)
 {
-    struct cluster_door *door = &c->door;
-    char from[DOOR_PATH_BYTES];
-    char to[DOOR_PATH_BYTES];
+    struct cluster_auth *auth = &c->auth;
+    char from[AUTH_PATH_BYTES];
+    char to[AUTH_PATH_BYTES];
     char why[TLS_WHY_BYTES];
     int rc;
 
-    if (door->rotation == DOOR_SOLE) {
+    if (auth->rotation == AUTH_SOLE) {
         rc =
-            tls_make_authority(door->dir, DOOR_NEXT_KEY, DOOR_CLUSTER, begin_ms(), why);
-    } else if (door->rotation == DOOR_KNOWN) {
-        snprintf(from, sizeof from, "%s/%s", door->dir, DOOR_NEXT_KEY);
-        snprintf(to, sizeof to, "%s/%s", door->dir, TLS_CA_KEY);
+            tls_make_authority(auth->dir, AUTH_NEXT_KEY, AUTH_CLUSTER, begin_ms(), why);
+    } else if (auth->rotation == AUTH_KNOWN) {
+        snprintf(from, sizeof from, "%s/%s", auth->dir, AUTH_NEXT_KEY);
+        snprintf(to, sizeof to, "%s/%s", auth->dir, TLS_CA_KEY);
         rc = rename(from, to);
         snprintf(why, sizeof why, "%.200s: %s", from, strerror(errno));
     } else {
-        rc = tls_make_sole(door->dir, why);
+        rc = tls_make_sole(auth->dir, why);
     }
     if (rc != 0) {
         return failed(c, why);
     }
-    door->rotation = door->rotation == DOOR_SIGNS ? DOOR_SOLE : door->rotation + 1;
-    return root_make(c) && door_renew(c, CLUSTER_ALL(c->nodes));
+    auth->rotation = auth->rotation == AUTH_SIGNS ? AUTH_SOLE : auth->rotation + 1;
+    return root_make(c) && auth_renew(c, CLUSTER_ALL(c->nodes));
 }

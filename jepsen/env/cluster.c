@@ -370,7 +370,7 @@ int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *
     c->seed = o->seed;
     snprintf(c->kvd, sizeof c->kvd, "%s", k.kvd);
     c->has_old = k.kvd_old != NULL;
-    c->door.is_locked = o->secure;
+    c->auth.is_locked = o->secure;
     c->control = -1;
     c->home_ns = -1;
     pthread_mutex_init(&c->lock, NULL);
@@ -391,7 +391,7 @@ int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *
             "out --bare-disk");
         rc = KV_EINVAL;
     }
-    if (rc == 0 && o->secure && !cluster_door_open(c)) {
+    if (rc == 0 && o->secure && !cluster_auth_open(c)) {
         memcpy(error, c->error, sizeof c->error);
         rc = KV_EIO;
     }

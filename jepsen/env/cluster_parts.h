@@ -11,12 +11,12 @@
 #include "jepsen/env/keeper.h"
 #include "jepsen/layer/layer.h"
 
-struct cluster_door {
+struct cluster_auth {
     bool is_locked;
     char dir[CLUSTER_PATH_BYTES];
     char root_dir[CLUSTER_PATH_BYTES];
-    struct door_user worker;
-    enum door_rotation rotation;
+    struct auth_user worker;
+    enum auth_rotation rotation;
     uint64_t until_ms[CLUSTER_NODES_MAX + 1]; /* [node]: of its last certificate. */
 };
 
@@ -35,7 +35,7 @@ struct cluster {
     char host_seen[FAULT_ENDS_MAX][CLUSTER_ADDRESS_BYTES];
     char host_own[FAULT_ENDS_MAX][CLUSTER_ADDRESS_BYTES];
     struct layer_control *layers[CLUSTER_NODES_MAX + 1]; /* [node]; NULL: bare disk. */
-    struct cluster_door door;
+    struct cluster_auth auth;
     char error[CLUSTER_ERROR_BYTES];
 };
 
@@ -53,7 +53,7 @@ int cluster_socket(struct cluster *c, uint32_t node);
 void cluster_hang_up(struct cluster *c, uint32_t mask);
 
 /* auth.c: makes all certificates. */
-KV_MUST_CHECK bool cluster_door_open(struct cluster *c);
+KV_MUST_CHECK bool cluster_auth_open(struct cluster *c);
 
 void cluster_sleep_ms(uint32_t ms);
 

@@ -45,9 +45,9 @@ static int read_all(int fd, char *out, size_t room, uint64_t end_ns)
 
 static int http_connect(struct cluster *c, uint32_t node, uint64_t end_ns, int *out_fd)
 {
-    const char *host = keeper_http_host(c->door.is_locked, c->host_own[node]);
+    const char *host = keeper_http_host(c->auth.is_locked, c->host_own[node]);
 
-    return c->door.is_locked ? socket_connect_by(cluster_socket(c, node), host,
+    return c->auth.is_locked ? socket_connect_by(cluster_socket(c, node), host,
                                                  NET_PORT_HTTP, end_ns, out_fd)
                              : socket_connect(host, NET_PORT_HTTP, end_ns, out_fd);
 }

@@ -6,14 +6,14 @@
 #include "common/base/err.h"
 
 enum {
-    DOOR_ANSWER_MS = 300,
-    DOOR_TAKE_MS = 2000, /* Until a node has a new certificate, or a new row. */
-    DOOR_GET_MS = 1000,
+    AUTH_ANSWER_MS = 300,
+    AUTH_TAKE_MS = 2000, /* Until a node has a new certificate, or a new row. */
+    AUTH_GET_MS = 1000,
 };
 
 static const char *locked_open(struct nemesis *n)
 {
-    return door_is_locked(n->c) ? NULL : "--secure";
+    return auth_is_required(n->c) ? NULL : "--secure";
 }
 
 /* A node that is just starting reads its files at any moment, and would end at
@@ -25,7 +25,7 @@ static uint32_t answering(struct nemesis *n, uint32_t mask)
     for (uint32_t i = 1; i <= n->nodes; i++) {
         if ((mask & CLUSTER_BIT(i)) != 0 &&
             (cluster_is_stopped(n->c, i) ||
-             cluster_http(n->c, i, "/livez", text, sizeof text, DOOR_ANSWER_MS) <= 0)) {
+             cluster_http(n->c, i, "/livez", text, sizeof text, AUTH_ANSWER_MS) <= 0)) {
             mask &= ~CLUSTER_BIT(i);
         }
     }
@@ -37,7 +37,7 @@ static uint32_t answering(struct nemesis *n, uint32_t mask)
 static bool certificates_look(struct nemesis *n, uint32_t mask,
                               struct nemesis_outcome *out)
 {
-    uint32_t left = mask & ~door_certificates_wait(n->c, mask, DOOR_TAKE_MS);
+    uint32_t left = mask & ~auth_certificates_wait(n->c, mask, AUTH_TAKE_MS);
     char set[64];
 
     return left == 0 || nemesis_blame(out, "nodes %s do not show their new certificate",
@@ -46,20 +46,20 @@ static bool certificates_look(struct nemesis *n, uint32_t mask,
 
 /* A step waits until each node that is up has the one before; else the rotation stays
  * where it is, and the next fault goes on with it. */
-static bool rotate_to(struct nemesis *n, enum door_rotation goal,
+static bool rotate_to(struct nemesis *n, enum auth_rotation goal,
                       struct nemesis_outcome *out)
 {
     uint32_t up = cluster_up(n->c);
 
-    nemesis_say(out, goal == DOOR_SIGNS ? ":new-authority" : ":old-authority-gone");
+    nemesis_say(out, goal == AUTH_SIGNS ? ":new-authority" : ":old-authority-gone");
     if (up == 0 || answering(n, up) != up) {
         return nemesis_blame(out, "not all nodes that are up answer");
     }
     while (certificates_look(n, up, out)) {
-        if (door_rotation(n->c) == goal) {
+        if (auth_rotation(n->c) == goal) {
             return true;
         }
-        if (!door_rotate(n->c)) {
+        if (!auth_rotate(n->c)) {
             return nemesis_blame(out, "%s", cluster_error(n->c));
         }
     }
@@ -72,21 +72,21 @@ static bool certs_begin(struct nemesis *n, struct nemesis_fault *f,
     char set[64];
 
     if (strcmp(f->word, "authority") == 0) {
-        return rotate_to(n, DOOR_SIGNS, out);
+        return rotate_to(n, AUTH_SIGNS, out);
     }
     f->mask = answering(n, nemesis_targets(n, f));
     nemesis_say(out, "%s", nemesis_set(f->mask, set));
     if (f->mask == 0) {
         return nemesis_blame(out, "no node that is %s answers", f->word);
     }
-    return door_renew(n->c, f->mask) ? certificates_look(n, f->mask, out)
+    return auth_renew(n->c, f->mask) ? certificates_look(n, f->mask, out)
                                      : nemesis_blame(out, "%s", cluster_error(n->c));
 }
 
 static bool certs_end(struct nemesis *n, struct nemesis_fault *f,
                       struct nemesis_outcome *out)
 {
-    return strcmp(f->word, "authority") != 0 || rotate_to(n, DOOR_SOLE, out);
+    return strcmp(f->word, "authority") != 0 || rotate_to(n, AUTH_SOLE, out);
 }
 
 const struct nemesis_action nemesis_certs = {
@@ -138,7 +138,7 @@ static bool guest_visits(struct nemesis *n, const struct nemesis_fault *f,
         if ((mask & CLUSTER_BIT(i)) == 0) {
             continue;
         }
-        out_clients[i] = door_client(n->c, i, &f->guest, DOOR_GET_MS);
+        out_clients[i] = auth_client(n->c, i, &f->guest, AUTH_GET_MS);
         error = get_error(out_clients[i], "guest/key");
         if (error == KV_ERR_DENIED) {
             return blame_node(out, i, "refuses him");
@@ -160,7 +160,7 @@ static void clients_free(struct kv_client **clients)
 
 static uint32_t judging(struct nemesis *n, uint64_t rev)
 {
-    return door_users_wait(n->c, answering(n, cluster_up(n->c)), rev, DOOR_TAKE_MS);
+    return auth_users_wait(n->c, answering(n, cluster_up(n->c)), rev, AUTH_TAKE_MS);
 }
 
 /* Each fault has a guest of its own, so a change that comes late confuses no other. The
@@ -179,8 +179,8 @@ static bool users_begin(struct nemesis *n, struct nemesis_fault *f,
     if (!secret_make(f->guest.secret)) {
         return nemesis_blame(out, "no random bytes for a secret");
     }
-    if (door_user_set(n->c, door_worker(n->c), more, NULL) != 0) {
-        f->guest_rev = door_user_set(n->c, &f->guest, rights, NULL);
+    if (auth_user_set(n->c, auth_worker(n->c), more, NULL) != 0) {
+        f->guest_rev = auth_user_set(n->c, &f->guest, rights, NULL);
     }
     if (f->guest_rev == 0) {
         return nemesis_blame(out, "%s", cluster_error(n->c));
@@ -195,13 +195,13 @@ static uint64_t guest_cut(struct nemesis *n, const struct nemesis_fault *f)
 {
     static const char *const same[] = {"guest/", NULL};
     static const char *const other[] = {"other/", NULL};
-    struct door_user guest = f->guest;
+    struct auth_user guest = f->guest;
 
     if (strcmp(f->word, "secret") == 0) {
         guest.secret[sizeof SECRET_PREFIX] = '-';
-        return door_user_set(n->c, &guest, same, &f->guest_rev);
+        return auth_user_set(n->c, &guest, same, &f->guest_rev);
     }
-    return door_user_set(n->c, &guest, strcmp(f->word, "rights") == 0 ? other : NULL,
+    return auth_user_set(n->c, &guest, strcmp(f->word, "rights") == 0 ? other : NULL,
                          &f->guest_rev);
 }
 
@@ -220,7 +220,7 @@ static bool guest_leaves(struct nemesis *n, const struct nemesis_fault *f,
             return blame_node(out, i, "still serves his connection");
         }
         kv_free(clients[i]);
-        clients[i] = door_client(n->c, i, &f->guest, DOOR_GET_MS);
+        clients[i] = auth_client(n->c, i, &f->guest, AUTH_GET_MS);
         if (get_error(clients[i], "guest/key") == 0) {
             return blame_node(out, i, "still lets him in");
         }

@@ -24,7 +24,7 @@ struct nemesis_fault {
     uint64_t at_ms;         /* When it was to begin. */
     uint32_t mask;          /* Nodes that it concerns. */
     bool begun;             /* And not ended. */
-    struct door_user guest; /* users */
+    struct auth_user guest; /* users */
     uint64_t guest_rev;     /* Of his row; 0: none is known to be written. */
 };
 

@@ -146,7 +146,7 @@ const struct kv_result *task_ask(struct nemesis *n, struct task *t, uint32_t nod
         (void)task_wait(t, "node %u does not run", node);
         return NULL;
     }
-    client = door_client(n->c, node, NULL, TASK_ASK_MS);
+    client = auth_client(n->c, node, NULL, TASK_ASK_MS);
     if (client == NULL) {
         (void)task_wait(t, "no client for node %u", node);
         return NULL;

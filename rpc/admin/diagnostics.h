@@ -135,7 +135,7 @@ struct facts {
     uint64_t connections, connections_max;
     uint64_t memory_bytes, swap_bytes; /* VmRSS, VmSwap */
 
-    uint64_t door;           /* enum rpc_door_state */
+    uint64_t auth;           /* enum rpc_auth_state */
     const char *tls_cluster; /* The name in its certificate. */
     uint64_t cert_until_at_ms, authority_until_at_ms, public_until_at_ms;
     uint64_t cert_warn_ms, authority_warn_ms, public_warn_ms; /* struct tls_warnings */

@@ -354,22 +354,22 @@ static void of_certificates(struct judge *j)
 
 static bool has_tls(const struct facts *f)
 {
-    return f->door != RPC_DOOR_OPEN;
+    return f->auth != RPC_AUTH_OFF;
 }
 
 static bool lacks_tls(const struct facts *f)
 {
-    return f->door == RPC_DOOR_OPEN;
+    return f->auth == RPC_AUTH_OFF;
 }
 
 static bool admits_strangers(const struct facts *f)
 {
-    return f->door == RPC_DOOR_MOVING;
+    return f->auth == RPC_AUTH_OPTIONAL;
 }
 
 /* Nodes believe each other, so one open door is everybody's. Where no node has --tls,
  * the operator has said --insecure, and knows. */
-static void of_doors(struct judge *j)
+static void of_auth(struct judge *j)
 {
     struct topic t = {ADVICE_WARN, "door-open", 0};
     bool is_local = true;
@@ -413,7 +413,7 @@ void advice_of_machines(struct judge *j)
     of_clocks(j);
     advice_ok(j, "disk-full", "disks %u %% full", full);
     of_certificates(j);
-    of_doors(j);
+    of_auth(j);
     advice_ok(j, "disk-slow", "no disk is slow");
     of_file_systems(j);
     say_of(j, (struct topic){ADVICE_BAD, "differing", 0}, sees_differences,

@@ -122,18 +122,18 @@ static bool expiry_get(const struct node *n, struct expiry *out)
 
 /* Nodes believe each other, so one open door is everybody's. Where no node has --tls,
  * that is no news. */
-static void doors_tell(const struct node *n, struct buf *out)
+static void auth_sim_tell(const struct node *n, struct buf *out)
 {
-    enum rpc_door_state door;
+    enum rpc_auth_state auth;
     bool has_tls = false;
 
     for (uint32_t i = 0; i < n->map.nodes_count; i++) {
-        has_tls |= peers_door(n, n->map.nodes[i].id, &door) && door != RPC_DOOR_OPEN;
+        has_tls |= peers_auth(n, n->map.nodes[i].id, &auth) && auth != RPC_AUTH_OFF;
     }
     for (uint32_t i = 0; has_tls && i < n->map.nodes_count; i++) {
-        if (peers_door(n, n->map.nodes[i].id, &door) && door != RPC_DOOR_LOCKED) {
+        if (peers_auth(n, n->map.nodes[i].id, &auth) && auth != RPC_AUTH_REQUIRED) {
             print_text(out, "[-]door open at node %u: %s\n", n->map.nodes[i].id,
-                       door == RPC_DOOR_OPEN
+                       auth == RPC_AUTH_OFF
                            ? "start it with --tls DIR --insecure"
                            : "once all have --tls and everybody logs in, start it "
                              "without --insecure");
@@ -168,7 +168,7 @@ static int get_readyz(struct node *n, const char *query, struct buf *out)
     }
     /* They are the cluster's trouble, and no reason to send clients elsewhere. */
     if (verbose) {
-        doors_tell(n, out);
+        auth_sim_tell(n, out);
     }
     while (verbose && moves_next(n, &group, &move)) {
         if (move.state == MOVE_STUCK) {

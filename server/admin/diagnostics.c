@@ -191,12 +191,12 @@ static void disk_fill(struct node *n, struct facts *f)
     f->differing = agree_disputed(n);
 }
 
-static void door_fill(struct making *m, struct facts *f)
+static void auth_fill(struct making *m, struct facts *f)
 {
     struct env *env = m->node->env;
     struct env_tls tls;
 
-    f->door = m->node->config.door;
+    f->auth = m->node->config.auth;
     if (env->ops->tls != NULL && env->ops->tls(env, &tls)) {
         f->tls_cluster = text_of(m, kv_bytes_str(tls.own.cluster));
         f->cert_until_at_ms = tls.own.until_ms;
@@ -250,7 +250,7 @@ static void own_fill(struct making *m, struct facts *f)
         n->env->ops->machine(n->env, f);
     }
     disk_fill(n, f);
-    door_fill(m, f);
+    auth_fill(m, f);
     stages_facts(n, f);
     slow_fill(m, f);
     membership_fill(m, f);

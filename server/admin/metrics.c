@@ -512,14 +512,14 @@ static void write_tls(struct node *n, struct buf *b)
             "New sets of certificates refused; the old one stayed.");
 }
 
-static void write_door(struct node *n, struct buf *b)
+static void write_auth(struct node *n, struct buf *b)
 {
-    struct door_stats d;
+    struct auth_stats d;
 
-    if (n->door == NULL) {
+    if (n->auth == NULL) {
         return;
     }
-    door_stats_get(n, &d);
+    auth_stats_get(n, &d);
     gauge(b, "users", d.users, "Users, roles and cuts in this node's table.");
     gauge(b, "users_behind", d.is_behind,
           "1: it serves no user; its table may be old.");
@@ -648,7 +648,7 @@ void metrics_write(struct node *n, struct buf *b)
     write_disk(n, b);
     write_network(n, b);
     write_tls(n, b);
-    write_door(n, b);
+    write_auth(n, b);
     write_watches(n, b);
     write_stages(n, b);
     write_report(n, b);

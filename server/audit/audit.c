@@ -101,7 +101,7 @@ void audit_put_outcome(struct buf *b, int code)
 void audit_lose_lines(struct audit *a, enum audit_chain chain, uint64_t count)
 {
     a->dropped[chain] += count;
-    a->node->door->stats.audit_lost += count;
+    a->node->auth->stats.audit_lost += count;
 }
 
 void audit_lose(struct audit *a, enum audit_chain chain)
@@ -114,7 +114,7 @@ void audit_queue(struct audit *a, enum audit_chain chain, struct audit_record re
     struct buf *queue = &a->queues[chain];
     size_t mark = buf_mark(queue);
 
-    record.wall_ms = door_wall_ms(a->node->door);
+    record.wall_ms = auth_wall_ms(a->node->auth);
     record.bytes = (uint32_t)a->line.len;
     buf_append(queue, &record, sizeof record);
     buf_append_bytes(queue, buf_bytes(&a->line));
@@ -230,7 +230,7 @@ static void write_begin(struct audit *a)
         pen->untold += a->dropped[chain];
         a->dropped[chain] = 0;
     }
-    a->writer.wall_ms = door_wall_ms(a->node->door);
+    a->writer.wall_ms = auth_wall_ms(a->node->auth);
     a->is_writing = a->has_written = true;
     a->write_ms = a->node->now_ms + AUDIT_WRITE_MS;
     a->job = (struct disk_job){.kind = DISK_AUDIT, .u.audit = &a->writer};
@@ -239,12 +239,12 @@ static void write_begin(struct audit *a)
 
 void audit_on_job(struct node *n)
 {
-    struct audit *a = n->door->audit;
+    struct audit *a = n->auth->audit;
     const struct audit_writer *w = &a->writer;
 
     a->is_writing = false;
-    n->door->stats.audit_lines += w->written;
-    n->door->stats.audit_lost += w->lost;
+    n->auth->stats.audit_lines += w->written;
+    n->auth->stats.audit_lost += w->lost;
     for (int chain = 0; chain < AUDIT_CHAINS; chain++) {
         const struct audit_end *end = &w->pens[chain].end;
 
@@ -262,7 +262,7 @@ void audit_on_job(struct node *n)
                  kv_err_name(w->error));
     } else if (w->error == 0 && a->error != 0) {
         node_log(n, LOG_INFO, "audit lines=written lost=%llu",
-                 (unsigned long long)n->door->stats.audit_lost);
+                 (unsigned long long)n->auth->stats.audit_lost);
     }
     a->error = w->error;
 }
@@ -345,7 +345,7 @@ uint64_t audit_deadline_ms(const struct audit *a)
 
 bool audit_is_through(const struct node *n)
 {
-    const struct audit *a = n->door != NULL ? n->door->audit : NULL;
+    const struct audit *a = n->auth != NULL ? n->auth->audit : NULL;
 
     return a == NULL ||
            (a->stop_ms != 0 && n->now_ms >= a->stop_ms + AUDIT_STOP_MS_MAX) ||
@@ -354,7 +354,7 @@ bool audit_is_through(const struct node *n)
 
 /* ---- guests ---- */
 
-void audit_login(struct door *d, const struct env_from *from, struct kv_bytes user,
+void audit_login(struct auth *d, const struct env_from *from, struct kv_bytes user,
                  const char *how, int code)
 {
     struct audit_who who = {.from = kv_bytes_str(from->address)};
@@ -376,6 +376,6 @@ void audit_thrown_out(const struct guest *g)
 {
     struct audit_who who = audit_who_of(g);
 
-    audit_put_outcome(audit_begin(g->door->audit, &who, "thrown_out"), KV_EDENIED);
-    audit_count(g->door->audit, TALLY_LOGINS);
+    audit_put_outcome(audit_begin(g->auth->audit, &who, "thrown_out"), KV_EDENIED);
+    audit_count(g->auth->audit, TALLY_LOGINS);
 }

@@ -35,7 +35,7 @@ bool audit_is_through(const struct node *n);
 /* ---- what happens ---- */
 
 /* `user` is what was said, and may be anything; `how`: "secret", "certificate". */
-void audit_login(struct door *d, const struct env_from *from, struct kv_bytes user,
+void audit_login(struct auth *d, const struct env_from *from, struct kv_bytes user,
                  const char *how, int code);
 /* What he came with counts no more. */
 void audit_thrown_out(const struct guest *g);

@@ -40,7 +40,7 @@ struct noting {
 
 static struct audit *audit_of(const struct request *req)
 {
-    return req->node->door->audit;
+    return req->node->auth->audit;
 }
 
 static bool is_audited(struct kv_bytes rights, struct kv_bytes key)
@@ -192,7 +192,7 @@ static void admin_describe(const struct request *req, char out[WHAT_BYTES])
 
     out[0] = '\0';
     if (q->method == RPC_USER_SET || q->method == RPC_USER_LIST) {
-        if (users_find(&req->node->door->users, q->key) != NULL) {
+        if (users_find(&req->node->auth->users, q->key) != NULL) {
             (void)snprintf(out, WHAT_BYTES, "%.*s%s", (int)q->key.len,
                            (const char *)q->key.data,
                            q->options.hashes ? " with hashes" : "");
@@ -252,7 +252,7 @@ void audit_request(struct request *req, int code)
             admin_describe(req, what);
         }
         item_add(&x, (struct audit_item){.did = did, .what = what});
-    } else if (req->origin == REQ_FROM_DOOR) {
+    } else if (req->origin == REQ_FROM_REDIS) {
         if (q->options.by.len > 0) { /* It has rights, and may be refused by them. */
             (void)note_make(&x);
         }
@@ -462,7 +462,7 @@ void audit_walk(const struct guest *g, const struct run_command *command, uint8_
 
     if (g != NULL && run_command_walks(command) && guest_rights(g, &u.rights)) {
         who = audit_who_of(g);
-        u.audit = g->door->audit;
+        u.audit = g->auth->audit;
         walk_note(&u, command->name);
     }
 }
@@ -475,7 +475,7 @@ void audit_command_refused(const struct guest *g, struct resp_args a, uint8_t db
 
     if (g != NULL && guest_rights(g, &u.rights)) {
         who = audit_who_of(g);
-        u.audit = g->door->audit;
+        u.audit = g->auth->audit;
         command_note(&u, a);
     }
 }
@@ -493,13 +493,13 @@ void audit_command(const struct guest *g, const struct run_command *command,
     }
     who = audit_who_of(g);
     if (code != 0) {
-        refusal_count(g->door->audit, &who, did, name, code);
+        refusal_count(g->auth->audit, &who, did, name, code);
     } else if (action == USER_ADMIN ||
                (guest_rights(g, &rights) && is_audited(rights, name))) {
-        b = audit_begin(g->door->audit, &who, did);
+        b = audit_begin(g->auth->audit, &who, did);
         audit_put_string(b, action == USER_ADMIN ? "what" : "key", name);
         audit_put_outcome(b, 0);
-        audit_queue(g->door->audit, action == USER_ADMIN ? admin_chain(g) : AUDIT_USE,
+        audit_queue(g->auth->audit, action == USER_ADMIN ? admin_chain(g) : AUDIT_USE,
                     (struct audit_record){0});
     }
 }
@@ -547,7 +547,7 @@ void audit_answered(const struct request *req, const struct rpc_reply *reply)
     if (req->node->phase == NODE_HALTED) {
         return;
     }
-    if (req->origin == REQ_FROM_DOOR) {
+    if (req->origin == REQ_FROM_REDIS) {
         run_answered(req, reply);
     }
     for (const struct audit_item *i = req->note->items; i != NULL; i = i->next) {

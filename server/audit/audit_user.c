@@ -195,7 +195,7 @@ static void change_say(struct telling *t, const struct apply_user *u)
 
 void audit_user_changed(struct node *n, raft_index index, const struct apply_result *r)
 {
-    struct audit *a = n->door != NULL ? n->door->audit : NULL;
+    struct audit *a = n->auth != NULL ? n->auth->audit : NULL;
     struct telling t;
 
     if (a == NULL) {

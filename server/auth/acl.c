@@ -271,18 +271,18 @@ static int refuse_nameless(const struct node *n, struct rpc_error *error)
 {
     return rpc_error_set(
         error, KV_EDENIED, "%s",
-        n->door == NULL ? "users need TLS, and this node runs without: see kvctl "
+        n->auth == NULL ? "users need TLS, and this node runs without: see kvctl "
                           "cert create, and kvd --tls"
                         : "only an administrator who is logged in may see or change "
                           "users: kvctl cert root makes one");
 }
 
 /* While this node is behind, root may see what it has, and nothing is passed on. */
-static int root_check(struct door *d, struct request *req, struct rpc_error *error)
+static int root_check(struct auth *d, struct request *req, struct rpc_error *error)
 {
     const struct rpc_request *q = &req->rpc;
 
-    if (!door_is_behind(d) || rpc_method_kind(q->method) == RPC_KIND_NODE ||
+    if (!auth_is_behind(d) || rpc_method_kind(q->method) == RPC_KIND_NODE ||
         (rpc_method_reads_keys(q->method) && q->options.level == RPC_STALE)) {
         return 0;
     }
@@ -309,7 +309,7 @@ static int guest_check(struct node *n, struct request *req, struct rpc_error *er
     rc = lane_is_of_lease(q->method)
              ? guest_admit_lease(g, error)
              : guest_admit(g, req->origin == REQ_FROM_CONN, error);
-    rc = rc == 0 && guest_is_root(g) ? root_check(n->door, req, error) : rc;
+    rc = rc == 0 && guest_is_root(g) ? root_check(n->auth, req, error) : rc;
     if (rc != 0 || !guest_rights(g, &a.rights)) {
         return rc == 0 && q->method == RPC_USER_SET && a.name.len > 0
                    ? sign(req, &a, kv_bytes(NULL, 0))
@@ -326,7 +326,7 @@ static int guest_check(struct node *n, struct request *req, struct rpc_error *er
         rc = sign(req, &a, a.rights);
     }
     if (rc == 0 && (q->method == RPC_USER_SET ||
-                    (req->origin == REQ_FROM_DOOR && !req->run.is_own))) {
+                    (req->origin == REQ_FROM_REDIS && !req->run.is_own))) {
         rc = sign(req, &a, request_is_run(req) ? a.rights : kv_bytes(NULL, 0));
     }
     return rc;
@@ -345,7 +345,7 @@ bool rights_check(struct node *n, struct request *req)
         rc = rpc_error_set(&error, KV_EDENIED, "%s is for nodes",
                            req->rpc.options.by.len > 0 ? "option by"
                                                        : rpc_method_name(method));
-    } else if (n->door != NULL && !(KV_BUG(n->config, K131) && req->guest == NULL)) {
+    } else if (n->auth != NULL && !(KV_BUG(n->config, K131) && req->guest == NULL)) {
         rc = guest_check(n, req, &error);
     }
     if (rc == 0 && is_of_users(method) && guest_name(req->guest).len == 0 &&
@@ -357,8 +357,8 @@ bool rights_check(struct node *n, struct request *req)
     }
     req->guest = method == RPC_HELLO && rc == 0 ? req->guest : NULL;
     if (rc != 0) {
-        if (n->door != NULL) {
-            n->door->stats.denied += rc == KV_EDENIED;
+        if (n->auth != NULL) {
+            n->auth->stats.denied += rc == KV_EDENIED;
         }
         req->defaults = NULL;
         reply_error(req, rc, "%s", error.text);

@@ -16,10 +16,10 @@
 #include "common/tls/secret.h"
 
 enum {
-    DOOR_FETCH_MS = 1000,
-    DOOR_AGAIN_MS = 50,
-    DOOR_BEHIND_MS = 5000, /* So long it may lack a table that it has heard of. */
-    DOOR_LOOK_MS = 50,
+    AUTH_FETCH_MS = 1000,
+    AUTH_AGAIN_MS = 50,
+    AUTH_BEHIND_MS = 5000, /* So long it may lack a table that it has heard of. */
+    AUTH_LOOK_MS = 50,
 };
 
 _Static_assert((int)SECRET_SALT_BYTES == (int)USER_SALT_BYTES &&
@@ -28,9 +28,9 @@ _Static_assert((int)SECRET_SALT_BYTES == (int)USER_SALT_BYTES &&
 
 /* ---- life ---- */
 
-int door_new(struct node *n, struct door **out)
+int auth_new(struct node *n, struct auth **out)
 {
-    if (n->config.door == RPC_DOOR_OPEN) {
+    if (n->config.auth == RPC_AUTH_OFF) {
         return 0;
     }
     *out = kv_mem_zalloc(sizeof **out);
@@ -43,7 +43,7 @@ int door_new(struct node *n, struct door **out)
                                              : passwords_new(n, &(*out)->passwords);
 }
 
-void door_free(struct door *d)
+void auth_free(struct auth *d)
 {
     if (d != NULL) {
         KV_ASSERT(d->guests[GUESTS_OUTSIDE].count + d->guests[GUESTS_INSIDE].count ==
@@ -57,7 +57,7 @@ void door_free(struct door *d)
 
 /* ---- the table ---- */
 
-static int table_take(struct door *d, struct kv_bytes table, uint64_t rev)
+static int table_take(struct auth *d, struct kv_bytes table, uint64_t rev)
 {
     struct users before = d->users;
     int rc = users_init(&d->users, table, rev, &before);
@@ -70,7 +70,7 @@ static int table_take(struct door *d, struct kv_bytes table, uint64_t rev)
     return rc;
 }
 
-int door_start(struct node *n)
+int auth_start(struct node *n)
 {
     struct group *meta = node_group(n, NODE_META_GROUP);
     struct kv_bytes table = {0};
@@ -82,8 +82,8 @@ int door_start(struct node *n)
     /* What cannot be read is mended by its group, and asked of a leader meanwhile. */
     if (meta != NULL && group_users_read(meta, 0, &arena, &table, &rev) == 0 &&
         table.len > 0) {
-        if (n->door != NULL) {
-            (void)table_take(n->door, table, rev);
+        if (n->auth != NULL) {
+            (void)table_take(n->auth, table, rev);
         } else if (!n->config.is_insecure) {
             rc = KV_EDENIED;
         }
@@ -94,18 +94,18 @@ int door_start(struct node *n)
 
 static void fetch_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
-    struct door *d = owner;
+    struct auth *d = owner;
     bool has_none = reply->error == KV_EBADREQUEST && n->map.level < LEVEL_USERS;
     bool had_heard = d->has_heard;
     uint64_t rev = d->users.rev;
 
     d->is_fetching = false;
-    d->fetch_ms = n->now_ms + DOOR_AGAIN_MS;
+    d->fetch_ms = n->now_ms + AUTH_AGAIN_MS;
     if (n->phase == NODE_HALTED || (reply->error != 0 && !has_none)) {
         return;
     }
     if (!has_none && reply->found && table_take(d, reply->value, reply->rev) != 0) {
-        door_heard(n, KV_MAX(reply->rev, rev + 1));
+        auth_heard(n, KV_MAX(reply->rev, rev + 1));
         return;
     }
     d->has_heard = true;
@@ -115,7 +115,7 @@ static void fetch_done(struct node *n, void *owner, const struct rpc_reply *repl
     } else {
         d->wanted_ms = n->now_ms;
     }
-    d->fetch_ms = n->now_ms + (d->wanted_rev == 0 ? DOOR_FETCH_MS : 0);
+    d->fetch_ms = n->now_ms + (d->wanted_rev == 0 ? AUTH_FETCH_MS : 0);
     if (!had_heard) {
         guests_judge_anew(d);
     }
@@ -124,7 +124,7 @@ static void fetch_done(struct node *n, void *owner, const struct rpc_reply *repl
     }
 }
 
-static void fetch(struct door *d)
+static void fetch(struct auth *d)
 {
     struct rpc_request q;
 
@@ -133,13 +133,13 @@ static void fetch(struct door *d)
     q.options.has = RPC_OPT_BIT(RPC_OPT_if_rev);
     d->is_fetching = true;
     d->asked_rev = d->wanted_rev;
-    ask_group(d->node, NODE_META_GROUP, &q, d->node->now_ms + 2 * DOOR_FETCH_MS,
+    ask_group(d->node, NODE_META_GROUP, &q, d->node->now_ms + 2 * AUTH_FETCH_MS,
               fetch_done, d);
 }
 
-void door_heard(struct node *n, uint64_t users_rev)
+void auth_heard(struct node *n, uint64_t users_rev)
 {
-    struct door *d = n->door;
+    struct auth *d = n->auth;
 
     if (d != NULL && users_rev > KV_MAX(d->users.rev, d->wanted_rev)) {
         d->wanted_ms = d->wanted_rev == 0 ? n->now_ms : d->wanted_ms;
@@ -148,13 +148,13 @@ void door_heard(struct node *n, uint64_t users_rev)
     }
 }
 
-bool door_is_behind(const struct door *d)
+bool auth_is_behind(const struct auth *d)
 {
     return (!d->has_heard && !KV_BUG(d->node->config, K133)) ||
-           (d->wanted_rev != 0 && d->node->now_ms >= d->wanted_ms + DOOR_BEHIND_MS);
+           (d->wanted_rev != 0 && d->node->now_ms >= d->wanted_ms + AUTH_BEHIND_MS);
 }
 
-int door_refuse_behind(const struct door *d, struct rpc_error *out_error)
+int auth_refuse_behind(const struct auth *d, struct rpc_error *out_error)
 {
     return rpc_error_set(out_error, KV_ENOLEADER,
                          "node %u has not heard who the users are now; ask another "
@@ -164,14 +164,14 @@ int door_refuse_behind(const struct door *d, struct rpc_error *out_error)
 
 /* ---- time ---- */
 
-static bool may_fetch(const struct door *d)
+static bool may_fetch(const struct auth *d)
 {
     return !d->is_fetching && d->node->phase == NODE_RUNNING && d->node->map_known;
 }
 
-void door_tick(struct node *n)
+void auth_tick(struct node *n)
 {
-    struct door *d = n->door;
+    struct auth *d = n->auth;
 
     if (d == NULL) {
         return;
@@ -182,24 +182,24 @@ void door_tick(struct node *n)
     guests_tick(d);
     if (n->now_ms >= d->look_ms) {
         guests_wake(d, true);
-        if (door_wall_ms(d) >= d->ends_ms) {
+        if (auth_wall_ms(d) >= d->ends_ms) {
             guests_judge_anew(d);
         }
-        d->look_ms = n->now_ms + DOOR_LOOK_MS;
+        d->look_ms = n->now_ms + AUTH_LOOK_MS;
     }
     audit_tick(d->audit);
 }
 
-uint64_t door_deadline_ms(const struct node *n)
+uint64_t auth_deadline_ms(const struct node *n)
 {
-    const struct door *d = n->door;
+    const struct auth *d = n->auth;
     const struct guest *oldest;
     uint64_t first;
 
     if (d == NULL) {
         return UINT64_MAX;
     }
-    first = d->look_ms + (d->waiting_count > 0 ? 0 : DOOR_FETCH_MS);
+    first = d->look_ms + (d->waiting_count > 0 ? 0 : AUTH_FETCH_MS);
     first = may_fetch(d) ? KV_MIN(first, d->fetch_ms) : first;
     first = KV_MIN(first, audit_deadline_ms(d->audit));
     oldest = d->guests[GUESTS_OUTSIDE].head;
@@ -207,11 +207,11 @@ uint64_t door_deadline_ms(const struct node *n)
                           : first;
 }
 
-void door_on_job(struct node *n, struct disk_job *job)
+void auth_on_job(struct node *n, struct disk_job *job)
 {
-    n->door->stats.hashes++;
-    passwords_on_job(n->door->passwords, job);
-    guests_wake(n->door, false);
+    n->auth->stats.hashes++;
+    passwords_on_job(n->auth->passwords, job);
+    guests_wake(n->auth, false);
 }
 
 /* ---- secrets and certificates ---- */
@@ -234,7 +234,7 @@ static enum password_verdict made_check(const struct user *row, struct kv_bytes 
     return verdict;
 }
 
-int door_login(struct door *d, const struct env_from *from, struct kv_bytes user,
+int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user,
                struct kv_bytes secret, struct user_secret *out_secret,
                struct rpc_error *out_error)
 {
@@ -245,8 +245,8 @@ int door_login(struct door *d, const struct env_from *from, struct kv_bytes user
     enum password_verdict verdict = PASSWORD_WRONG;
     uint32_t place = 0;
 
-    if (door_is_behind(d)) {
-        return door_refuse_behind(d, out_error);
+    if (auth_is_behind(d)) {
+        return auth_refuse_behind(d, out_error);
     }
     if (secret.len > 0 && secret.len <= USER_SECRET_BYTES_MAX) {
         verdict = secret_is_made(secret)
@@ -262,7 +262,7 @@ int door_login(struct door *d, const struct env_from *from, struct kv_bytes user
                              "too many passwords wait to be checked; try again");
     }
     if (verdict == PASSWORD_RIGHT &&
-        (out_secret->until_ms == 0 || out_secret->until_ms > door_wall_ms(d))) {
+        (out_secret->until_ms == 0 || out_secret->until_ms > auth_wall_ms(d))) {
         return 0;
     }
     d->stats.logins_refused++;
@@ -273,12 +273,12 @@ int door_login(struct door *d, const struct env_from *from, struct kv_bytes user
                              : "wrong user or secret");
 }
 
-bool door_is_cut(const struct node *n, const struct tls_name *name)
+bool auth_is_cut(const struct node *n, const struct tls_name *name)
 {
     char row[TLS_WORD_BYTES_MAX + 1];
     const struct account *a;
 
-    if (n->door == NULL || name->kind == TLS_NOBODY) {
+    if (n->auth == NULL || name->kind == TLS_NOBODY) {
         return false;
     }
     if (name->kind == TLS_NODE) {
@@ -287,45 +287,45 @@ bool door_is_cut(const struct node *n, const struct tls_name *name)
         (void)snprintf(row, sizeof row, "%s",
                        name->kind == TLS_ROOT ? USER_ROOT : name->user);
     }
-    a = users_find(&n->door->users, kv_bytes_str(row));
+    a = users_find(&n->auth->users, kv_bytes_str(row));
     return a != NULL && name->from_ms < users_row(a).certificates_from_ms;
 }
 
-bool door_takes_certificate(const struct door *d, const struct tls_name *name)
+bool auth_takes_certificate(const struct auth *d, const struct tls_name *name)
 {
     struct kv_bytes user = kv_bytes_str(name->user);
 
     return (name->kind == TLS_ROOT ||
             (name->kind == TLS_USER && user_name_is_valid(user) &&
              users_find(&d->users, user) != NULL)) &&
-           name->until_ms > door_wall_ms(d) && !door_is_cut(d->node, name);
+           name->until_ms > auth_wall_ms(d) && !auth_is_cut(d->node, name);
 }
 
-int door_http(struct node *n, const struct env_from *from, struct kv_bytes user,
+int auth_http(struct node *n, const struct env_from *from, struct kv_bytes user,
               struct kv_bytes secret)
 {
     struct user_secret which;
     struct rpc_error error;
-    struct door *d = n->door;
+    struct auth *d = n->auth;
 
     if (d == NULL || !from->is_tls) {
-        return n->config.door != RPC_DOOR_LOCKED || from->is_loopback ? 0 : KV_EDENIED;
+        return n->config.auth != RPC_AUTH_REQUIRED || from->is_loopback ? 0 : KV_EDENIED;
     }
     if (user.len > 0) {
-        int rc = door_login(d, from, user, secret, &which, &error);
+        int rc = auth_login(d, from, user, secret, &which, &error);
 
         if (rc != KV_EAGAIN) {
             audit_login(d, from, user, "http", rc);
         }
         return rc;
     }
-    if (n->config.door == RPC_DOOR_MOVING) {
+    if (n->config.auth == RPC_AUTH_OPTIONAL) {
         return 0;
     }
-    if (from->name.kind == TLS_USER && door_is_behind(d)) {
+    if (from->name.kind == TLS_USER && auth_is_behind(d)) {
         return KV_ENOLEADER;
     }
-    return door_takes_certificate(d, &from->name) ? 0 : KV_EDENIED;
+    return auth_takes_certificate(d, &from->name) ? 0 : KV_EDENIED;
 }
 
 /* ---- user.list, cluster.door ---- */
@@ -367,24 +367,24 @@ static void list_encode(const struct users *u, const struct rpc_at *at,
 }
 
 /* `list` begins with a comma, and each item ends with one. */
-static void stranger_add(char list[RPC_DOOR_STRANGERS_BYTES], const char *address,
+static void stranger_add(char list[RPC_AUTH_STRANGERS_BYTES], const char *address,
                          const char *when)
 {
-    char item[RPC_DOOR_STRANGERS_BYTES];
+    char item[RPC_AUTH_STRANGERS_BYTES];
     size_t len = strlen(list);
 
     (void)snprintf(item, sizeof item, ",%s,", address);
     if (strstr(list, item) == NULL &&
-        len + strlen(address) + strlen(when) + 1 < RPC_DOOR_STRANGERS_BYTES) {
-        (void)snprintf(list + len, RPC_DOOR_STRANGERS_BYTES - len, "%s%s,", address,
+        len + strlen(address) + strlen(when) + 1 < RPC_AUTH_STRANGERS_BYTES) {
+        (void)snprintf(list + len, RPC_AUTH_STRANGERS_BYTES - len, "%s%s,", address,
                        when);
     }
 }
 
 /* Each address once, as many as fit: those that are there, then those that were. */
-static void strangers_tell(const struct door *d, char out[RPC_DOOR_STRANGERS_BYTES])
+static void strangers_tell(const struct auth *d, char out[RPC_AUTH_STRANGERS_BYTES])
 {
-    char list[RPC_DOOR_STRANGERS_BYTES] = ",";
+    char list[RPC_AUTH_STRANGERS_BYTES] = ",";
 
     for (const struct guest *g = d->guests[GUESTS_INSIDE].head; g != NULL;
          g = g->next) {
@@ -393,7 +393,7 @@ static void strangers_tell(const struct door *d, char out[RPC_DOOR_STRANGERS_BYT
         }
     }
     for (const struct passer_by *p = d->passers_by;
-         p < d->passers_by + DOOR_PASSERS_BY && p->address[0] != '\0'; p++) {
+         p < d->passers_by + AUTH_PASSERS_BY && p->address[0] != '\0'; p++) {
         char when[32];
 
         (void)snprintf(when, sizeof when, " %llu s ago",
@@ -401,51 +401,51 @@ static void strangers_tell(const struct door *d, char out[RPC_DOOR_STRANGERS_BYT
         stranger_add(list, p->address, when);
     }
     list[strlen(list) - 1] = '\0';
-    (void)snprintf(out, RPC_DOOR_STRANGERS_BYTES, "%s", list + (list[0] != '\0'));
+    (void)snprintf(out, RPC_AUTH_STRANGERS_BYTES, "%s", list + (list[0] != '\0'));
 }
 
-void door_answer(struct node *n, struct request *req)
+void auth_answer(struct node *n, struct request *req)
 {
     struct rpc_at at = {.node = n->config.id, .level = RPC_STALE};
-    struct rpc_door door = {0};
+    struct rpc_auth auth = {0};
     struct buf b;
 
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
     if (req->rpc.method == RPC_USER_LIST) {
-        list_encode(&n->door->users, &at, &req->rpc, &b);
+        list_encode(&n->auth->users, &at, &req->rpc, &b);
     } else {
-        if (n->door != NULL && n->env->ops->certificates != NULL) {
-            n->env->ops->certificates(n->env, &door);
+        if (n->auth != NULL && n->env->ops->certificates != NULL) {
+            n->env->ops->certificates(n->env, &auth);
         }
-        if (n->door != NULL) {
-            door.users_rev = n->door->users.rev;
-            strangers_tell(n->door, door.strangers);
+        if (n->auth != NULL) {
+            auth.users_rev = n->auth->users.rev;
+            strangers_tell(n->auth, auth.strangers);
         }
-        door.state = n->config.door;
-        rpc_reply_door(&b, 0, &at, &door);
+        auth.state = n->config.auth;
+        rpc_reply_auth(&b, 0, &at, &auth);
     }
     node_reply_encoded(req, &b);
     buf_close(&b);
 }
 
-bool door_user_at(const struct node *n, uint32_t at, struct user_item *out)
+bool auth_user_at(const struct node *n, uint32_t at, struct user_item *out)
 {
-    if (at < n->door->users.count) {
-        *out = n->door->users.accounts[at].item;
+    if (at < n->auth->users.count) {
+        *out = n->auth->users.accounts[at].item;
     }
-    return at < n->door->users.count;
+    return at < n->auth->users.count;
 }
 
-void door_stats_get(const struct node *n, struct door_stats *out)
+void auth_stats_get(const struct node *n, struct auth_stats *out)
 {
-    const struct door *d = n->door;
+    const struct auth *d = n->auth;
 
-    *out = d != NULL ? d->stats : (struct door_stats){0};
+    *out = d != NULL ? d->stats : (struct auth_stats){0};
     if (d != NULL) {
         out->users_rev = d->users.rev;
         out->users = d->users.count;
         out->strangers = d->guests[GUESTS_OUTSIDE].count;
         out->guests = out->strangers + d->guests[GUESTS_INSIDE].count;
-        out->is_behind = door_is_behind(d);
+        out->is_behind = auth_is_behind(d);
     }
 }

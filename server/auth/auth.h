@@ -16,47 +16,47 @@
 /* ---- life ---- */
 
 /* Leaves *out NULL for an open door. 0 or KV_ENOMEM. */
-KV_MUST_CHECK int door_new(struct node *n, struct door **out);
+KV_MUST_CHECK int auth_new(struct node *n, struct auth **out);
 /* After all guests have gone. */
-void door_free(struct door *d);
+void auth_free(struct auth *d);
 /* The groups are open: takes the users of this node's own replica of meta, until a
  * leader has been heard. 0; KV_EDENIED: it has some, and neither --tls nor --insecure
  * was said. */
-KV_MUST_CHECK int door_start(struct node *n);
+KV_MUST_CHECK int auth_start(struct node *n);
 
 /* ---- events ---- */
 
 /* There is a table of this revision somewhere. */
-void door_heard(struct node *n, uint64_t users_rev);
+void auth_heard(struct node *n, uint64_t users_rev);
 /* A password is hashed. */
-void door_on_job(struct node *n, struct disk_job *job);
-void door_tick(struct node *n);
-uint64_t door_deadline_ms(const struct node *n);
+void auth_on_job(struct node *n, struct disk_job *job);
+void auth_tick(struct node *n);
+uint64_t auth_deadline_ms(const struct node *n);
 
 /* ---- requests ---- */
 
 /* The one place that decides. False: the request was answered. */
 bool rights_check(struct node *n, struct request *req);
 /* user.list, cluster.door */
-void door_answer(struct node *n, struct request *req);
+void auth_answer(struct node *n, struct request *req);
 
 /* ---- for the edge and the links ---- */
 
 /* May this caller of the HTTP port see more than /livez and /readyz? `user` and
  * `secret` are those of Basic, or empty. 0; KV_EDENIED; KV_EBUSY or KV_ENOLEADER: not
  * now; KV_EAGAIN: a password is being hashed, ask again in a later turn. */
-int door_http(struct node *n, const struct env_from *from, struct kv_bytes user,
+int auth_http(struct node *n, const struct env_from *from, struct kv_bytes user,
               struct kv_bytes secret);
 
 /* Has an administrator said that this certificate counts no more? */
-bool door_is_cut(const struct node *n, const struct tls_name *name);
+bool auth_is_cut(const struct node *n, const struct tls_name *name);
 
 /* ---- looking in ---- */
 
 /* The users by their names. False: behind the last. Only where n->door is. */
-bool door_user_at(const struct node *n, uint32_t at, struct user_item *out);
+bool auth_user_at(const struct node *n, uint32_t at, struct user_item *out);
 
-struct door_stats {
+struct auth_stats {
     uint64_t users_rev;
     uint32_t users;
     uint32_t guests, strangers; /* Connections; of them without a login. */
@@ -67,8 +67,8 @@ struct door_stats {
     bool is_behind;                   /* It serves nobody but root. */
 };
 /* All zero for an open door. */
-void door_stats_get(const struct node *n, struct door_stats *out);
+void auth_stats_get(const struct node *n, struct auth_stats *out);
 /* Part of node_check(). */
-void door_check(const struct node *n, bool is_quiet);
+void auth_check(const struct node *n, bool is_quiet);
 
 #endif

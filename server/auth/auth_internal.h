@@ -13,7 +13,7 @@
 #include "server/auth/users.h"
 
 enum {
-    DOOR_PASSERS_BY = 8,
+    AUTH_PASSERS_BY = 8,
 };
 
 enum guest_state {
@@ -36,7 +36,7 @@ enum guest_place {
 
 /* Each request needs what stands before from.name. */
 struct guest {
-    struct door *door;
+    struct auth *auth;
     struct account *account; /* USER */
     enum guest_state state;
     enum guest_place place;
@@ -60,14 +60,14 @@ struct passer_by {
     uint64_t gone_ms;
 };
 
-struct door {
+struct auth {
     struct node *node;
     struct users users;
     struct passwords *passwords;
     struct audit *audit;
     struct guest_list guests[GUESTS_COUNT];
     uint32_t waiting_count;
-    struct passer_by passers_by[DOOR_PASSERS_BY]; /* The latest first. */
+    struct passer_by passers_by[AUTH_PASSERS_BY]; /* The latest first. */
     uint64_t ends_ms; /* On the wall: nobody's secret or certificate ends before. */
 
     bool has_heard; /* A leader of meta, since the start. */
@@ -78,11 +78,11 @@ struct door {
     uint64_t asked_rev; /* wanted_rev when the fetch began. */
     uint64_t look_ms;
 
-    struct door_stats stats;
+    struct auth_stats stats;
     uint8_t rights[USER_BY_BYTES_MAX]; /* Of guest_rights(). */
 };
 
-static inline uint64_t door_wall_ms(const struct door *d)
+static inline uint64_t auth_wall_ms(const struct auth *d)
 {
     return d->node->env->ops->wall_ms(d->node->env);
 }
@@ -90,24 +90,24 @@ static inline uint64_t door_wall_ms(const struct door *d)
 /* ---- auth.c ---- */
 
 /* Its table may be an old one, so it does not judge. */
-bool door_is_behind(const struct door *d);
-int door_refuse_behind(const struct door *d, struct rpc_error *out_error);
+bool auth_is_behind(const struct auth *d);
+int auth_refuse_behind(const struct auth *d, struct rpc_error *out_error);
 /* Whose this secret is. 0, and the secret of that user that it is; KV_EAGAIN; or an
  * error. */
-int door_login(struct door *d, const struct env_from *from, struct kv_bytes user,
+int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user,
                struct kv_bytes secret, struct user_secret *out_secret,
                struct rpc_error *out_error);
 /* Does the certificate of a user or of root let him in? */
-bool door_takes_certificate(const struct door *d, const struct tls_name *name);
+bool auth_takes_certificate(const struct auth *d, const struct tls_name *name);
 
 /* ---- principal.c ---- */
 
 /* The table is another one, or time has passed. Accounts of the table before are still
  * there. */
-void guests_judge_anew(struct door *d);
+void guests_judge_anew(struct auth *d);
 /* Those who wait for a hash ask again, or are told that it takes too long. */
-void guests_wake(struct door *d, bool only_late);
+void guests_wake(struct auth *d, bool only_late);
 /* Closes strangers whose time is up. */
-void guests_tick(struct door *d);
+void guests_tick(struct auth *d);
 
 #endif

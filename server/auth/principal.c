@@ -16,7 +16,7 @@ enum {
 
 static void list_leave(struct guest *g)
 {
-    struct guest_list *l = &g->door->guests[g->place];
+    struct guest_list *l = &g->auth->guests[g->place];
 
     *(g->prev != NULL ? &g->prev->next : &l->head) = g->next;
     *(g->next != NULL ? &g->next->prev : &l->tail) = g->prev;
@@ -25,7 +25,7 @@ static void list_leave(struct guest *g)
 
 static void list_join(struct guest *g, enum guest_place place)
 {
-    struct guest_list *l = &g->door->guests[place];
+    struct guest_list *l = &g->auth->guests[place];
 
     g->place = place;
     g->prev = l->tail;
@@ -33,7 +33,7 @@ static void list_join(struct guest *g, enum guest_place place)
     *(l->tail != NULL ? &l->tail->next : &l->head) = g;
     l->tail = g;
     l->count++;
-    g->outside_ms = g->door->node->now_ms;
+    g->outside_ms = g->auth->node->now_ms;
 }
 
 /* Who has gone waits for nothing, and takes nobody's room. */
@@ -69,7 +69,7 @@ static void refuse(struct guest *g, int code)
 
 static void show_out(struct guest *g)
 {
-    struct node *n = g->door->node;
+    struct node *n = g->auth->node;
     uint64_t conn = g->conn;
 
     refuse(g, KV_EDENIED);
@@ -81,7 +81,7 @@ static void show_out(struct guest *g)
 
 /* ---- coming in ---- */
 
-static uint32_t outside_max(const struct door *d)
+static uint32_t outside_max(const struct auth *d)
 {
     return KV_MAX(d->node->config.max_connections / GUEST_OUTSIDE_SHARE, 1u);
 }
@@ -89,7 +89,7 @@ static uint32_t outside_max(const struct door *d)
 static int room_check(const struct guest *g, const struct account *a,
                       struct rpc_error *out_error)
 {
-    struct door *d = g->door;
+    struct auth *d = g->auth;
     uint32_t others = d->guests[GUESTS_INSIDE].count - (g->place == GUESTS_INSIDE);
     struct kv_bytes rights = users_rights(&d->users, a, d->rights);
 
@@ -100,7 +100,7 @@ static int room_check(const struct guest *g, const struct account *a,
                              (int)a->item.name.len, (const char *)a->item.name.data,
                              a->connections_max);
     }
-    if (d->node->config.door == RPC_DOOR_LOCKED &&
+    if (d->node->config.auth == RPC_AUTH_REQUIRED &&
         others + outside_max(d) >= KV_MAX(d->node->config.max_connections, 2u) &&
         (user_actions_on(rights, kv_bytes(NULL, 0)) & USER_ADMIN) == 0) {
         return rpc_error_set(out_error, KV_EBUSY,
@@ -111,7 +111,7 @@ static int room_check(const struct guest *g, const struct account *a,
     return 0;
 }
 
-static void ends_note(struct door *d, uint64_t until_ms)
+static void ends_note(struct auth *d, uint64_t until_ms)
 {
     d->ends_ms = until_ms != 0 ? KV_MIN(d->ends_ms, until_ms) : d->ends_ms;
 }
@@ -119,11 +119,11 @@ static void ends_note(struct door *d, uint64_t until_ms)
 static void certificate_try(struct guest *g)
 {
     const struct tls_name *name = &g->from.name;
-    struct door *d = g->door;
+    struct auth *d = g->auth;
     struct account *a = users_find(&d->users, kv_bytes_str(name->user));
     struct rpc_error error;
 
-    if (!door_takes_certificate(d, name)) {
+    if (!auth_takes_certificate(d, name)) {
         return;
     }
     g->has_secret = false;
@@ -142,18 +142,18 @@ static void certificate_try(struct guest *g)
 struct guest *guest_new(struct node *n, uint64_t conn, const struct env_from *from)
 {
     static const struct env_from plain = {.address = "127.0.0.1", .is_loopback = true};
-    struct guest_list *outside = &n->door->guests[GUESTS_OUTSIDE];
+    struct guest_list *outside = &n->auth->guests[GUESTS_OUTSIDE];
     struct guest *g = kv_mem_zalloc(sizeof *g);
 
     if (g == NULL) {
         return NULL;
     }
     *g = (struct guest){
-        .door = n->door, .holders = 1, .conn = conn, .from = from ? *from : plain};
+        .auth = n->auth, .holders = 1, .conn = conn, .from = from ? *from : plain};
     list_join(g, GUESTS_INSIDE);
     place_find(g);
     certificate_try(g);
-    if (outside->count > outside_max(n->door)) {
+    if (outside->count > outside_max(n->auth)) {
         show_out(outside->head);
     }
     return g;
@@ -164,7 +164,7 @@ static struct request *wait_end(struct guest *g)
 {
     struct request *hello = g->hello;
 
-    g->door->waiting_count -= g->is_waiting;
+    g->auth->waiting_count -= g->is_waiting;
     g->is_waiting = false;
     g->hello = NULL;
     return hello;
@@ -173,15 +173,15 @@ static struct request *wait_end(struct guest *g)
 /* A job that comes once an hour must be known before the door is closed. */
 static void passer_by_note(const struct guest *g)
 {
-    struct passer_by *all = g->door->passers_by;
+    struct passer_by *all = g->auth->passers_by;
     size_t at = 0;
 
-    while (at < DOOR_PASSERS_BY - 1 && strcmp(all[at].address, g->from.address) != 0) {
+    while (at < AUTH_PASSERS_BY - 1 && strcmp(all[at].address, g->from.address) != 0) {
         at++;
     }
     memmove(all + 1, all, at * sizeof *all);
     memcpy(all->address, g->from.address, sizeof all->address);
-    all->gone_ms = g->door->node->now_ms;
+    all->gone_ms = g->auth->node->now_ms;
 }
 
 void guest_closed(struct guest *g)
@@ -200,7 +200,7 @@ void guest_closed(struct guest *g)
     }
     g->conn = 0;
     place_find(g);
-    if (hello != NULL && g->door->node->phase != NODE_HALTED) {
+    if (hello != NULL && g->auth->node->phase != NODE_HALTED) {
         reply_error(hello, KV_EBUSY, "the login has taken too long; try again");
     }
 }
@@ -238,11 +238,11 @@ bool guest_takes(struct guest *g, size_t bytes, bool is_whole)
 int guest_login(struct guest *g, struct kv_bytes user, struct kv_bytes secret,
                 struct request *hello, struct rpc_error *out_error)
 {
-    struct door *d = g->door;
+    struct auth *d = g->auth;
     struct account *a = users_find(&d->users, user);
     struct user_secret which = {0};
     int rc = g->from.is_tls
-                 ? door_login(d, &g->from, user, secret, &which, out_error)
+                 ? auth_login(d, &g->from, user, secret, &which, out_error)
                  : rpc_error_set(out_error, KV_EDENIED,
                                  "a login needs TLS; what you sent could be read on "
                                  "the way, so change this secret");
@@ -285,15 +285,15 @@ static bool still_counts(struct guest *g, const struct account *a)
     struct user row = a != NULL ? users_row(a) : (struct user){0};
 
     if (!g->has_secret) {
-        ends_note(g->door, g->from.name.until_ms);
-        return door_takes_certificate(g->door, &g->from.name);
+        ends_note(g->auth, g->from.name.until_ms);
+        return auth_takes_certificate(g->auth, &g->from.name);
     }
     for (uint32_t i = 0; i < row.secrets_count; i++) {
         const struct user_secret *s = &row.secrets[i];
 
         if (memcmp(s->salt, g->salt, sizeof g->salt) == 0) {
-            ends_note(g->door, s->until_ms);
-            return s->until_ms == 0 || s->until_ms > door_wall_ms(g->door);
+            ends_note(g->auth, s->until_ms);
+            return s->until_ms == 0 || s->until_ms > auth_wall_ms(g->auth);
         }
     }
     return false;
@@ -302,21 +302,21 @@ static bool still_counts(struct guest *g, const struct account *a)
 static void judge_anew(struct guest *g)
 {
     struct account *a =
-        g->account == NULL ? NULL : users_find(&g->door->users, g->account->item.name);
+        g->account == NULL ? NULL : users_find(&g->auth->users, g->account->item.name);
 
     if (g->state == GUEST_STRANGER) {
         certificate_try(g);
     } else if (g->state != GUEST_REFUSED && still_counts(g, a)) {
         become(g, g->state, a);
     } else if (g->state != GUEST_REFUSED) {
-        g->door->stats.thrown_out++;
+        g->auth->stats.thrown_out++;
         audit_thrown_out(g);
         show_out(g);
     }
-    conn_judge_anew(g->door->node, g->conn);
+    conn_judge_anew(g->auth->node, g->conn);
 }
 
-void guests_judge_anew(struct door *d)
+void guests_judge_anew(struct auth *d)
 {
     d->ends_ms = UINT64_MAX;
     /* Who changes his list comes to its end, and may be judged twice. */
@@ -334,7 +334,7 @@ void guests_judge_anew(struct door *d)
 
 static void wake(struct guest *g, bool only_late)
 {
-    struct node *n = g->door->node;
+    struct node *n = g->auth->node;
     bool is_late = g->hello != NULL && n->now_ms >= g->hello->deadline_ms;
     struct request *hello;
 
@@ -352,7 +352,7 @@ static void wake(struct guest *g, bool only_late)
     conn_judge_anew(n, g->conn);
 }
 
-void guests_wake(struct door *d, bool only_late)
+void guests_wake(struct auth *d, bool only_late)
 {
     for (int place = GUESTS_COUNT - 1; place >= 0 && d->waiting_count > 0; place--) {
         struct guest *g = d->guests[place].head;
@@ -368,7 +368,7 @@ void guests_wake(struct door *d, bool only_late)
     }
 }
 
-void guests_tick(struct door *d)
+void guests_tick(struct auth *d)
 {
     struct guest *g;
 
@@ -383,15 +383,15 @@ void guests_tick(struct door *d)
 bool guest_is_plain(const struct guest *g)
 {
     return g != NULL && !g->from.is_tls &&
-           g->door->node->config.door == RPC_DOOR_LOCKED;
+           g->auth->node->config.auth == RPC_AUTH_REQUIRED;
 }
 
 bool guest_is_outside(const struct guest *g)
 {
     return g != NULL &&
-           ((g->state == GUEST_REFUSED && !KV_BUG(g->door->node->config, K138)) ||
+           ((g->state == GUEST_REFUSED && !KV_BUG(g->auth->node->config, K138)) ||
             (g->state == GUEST_STRANGER &&
-             g->door->node->config.door == RPC_DOOR_LOCKED));
+             g->auth->node->config.auth == RPC_AUTH_REQUIRED));
 }
 
 void guest_fetch(const struct guest *g)
@@ -418,7 +418,7 @@ bool guest_is_root(const struct guest *g)
 
 static int refuse_outside(const struct guest *g, struct rpc_error *out_error)
 {
-    const struct node *n = g->door->node;
+    const struct node *n = g->auth->node;
     const struct tls_name *name = &g->from.name;
     char address[ADDRESS_TEXT_BYTES] = "HOST:PORT";
 
@@ -440,8 +440,8 @@ static int refuse_outside(const struct guest *g, struct rpc_error *out_error)
                              n->config.id);
     }
     if (g->state == GUEST_STRANGER && name->kind == TLS_USER &&
-        door_is_behind(g->door)) {
-        return door_refuse_behind(g->door, out_error);
+        auth_is_behind(g->auth)) {
+        return auth_refuse_behind(g->auth, out_error);
     }
     if (g->state == GUEST_STRANGER && name->kind == TLS_ROOT) {
         return rpc_error_set(
@@ -471,11 +471,11 @@ static int admit(struct guest *g, bool (*spend)(struct account *a, uint64_t now_
     if (g == NULL || g->account == NULL) {
         return 0;
     }
-    if (door_is_behind(g->door)) {
-        return door_refuse_behind(g->door, out_error);
+    if (auth_is_behind(g->auth)) {
+        return auth_refuse_behind(g->auth, out_error);
     }
-    if (spend != NULL && !spend(g->account, g->door->node->now_ms)) {
-        g->door->stats.limited++;
+    if (spend != NULL && !spend(g->account, g->auth->node->now_ms)) {
+        g->auth->stats.limited++;
         return rpc_error_set(out_error, KV_EBUSY,
                              "%.*s has had his %u requests of this second at this node",
                              (int)g->account->item.name.len,
@@ -501,7 +501,7 @@ bool guest_rights(const struct guest *g, struct kv_bytes *out_rights)
         *out_rights = kv_bytes(NULL, 0);
         return guest_is_outside(g);
     }
-    *out_rights = users_rights(&g->door->users, g->account, g->door->rights);
+    *out_rights = users_rights(&g->auth->users, g->account, g->auth->rights);
     return true;
 }
 
@@ -515,9 +515,9 @@ bool guest_may(const struct guest *g, uint32_t actions, struct kv_bytes key)
 
 /* ---- accounts ---- */
 
-void door_check(const struct node *n, bool is_quiet)
+void auth_check(const struct node *n, bool is_quiet)
 {
-    const struct door *d = n->door;
+    const struct auth *d = n->auth;
     uint32_t waiting = 0, connections = 0;
 
     for (int place = 0; d != NULL && place < GUESTS_COUNT; place++) {

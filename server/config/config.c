@@ -325,12 +325,12 @@ static int cluster_state_settle(struct config *c, char *error, size_t error_byte
     return 0;
 }
 
-static void door_settle(struct config *c)
+static void auth_settle(struct config *c)
 {
     c->node.is_insecure = c->insecure;
-    c->node.door = c->tls_dir[0] == '\0' ? RPC_DOOR_OPEN
-                   : c->insecure         ? RPC_DOOR_MOVING
-                                         : RPC_DOOR_LOCKED;
+    c->node.auth = c->tls_dir[0] == '\0' ? RPC_AUTH_OFF
+                   : c->insecure         ? RPC_AUTH_OPTIONAL
+                                         : RPC_AUTH_REQUIRED;
 }
 
 static int config_settle(struct config *c, char *error, size_t error_bytes)
@@ -358,7 +358,7 @@ static int config_settle(struct config *c, char *error, size_t error_bytes)
     if (rc != 0) {
         return rc;
     }
-    door_settle(c);
+    auth_settle(c);
     if (c->node.heartbeat_ms * 2 > c->node.election_timeout_ms) {
         return config_fail(
             error, error_bytes,

@@ -388,7 +388,7 @@ static bool apply_one(struct group *g, raft_index index, struct done *out,
     g->cross.may_go_on |= out->result.is_unlocked;
     group_lock_applied(g, &entry, &out->result, &out->req);
     if (out->result.is_users) {
-        door_heard(g->node, out->result.rev);
+        auth_heard(g->node, out->result.rev);
         audit_user_changed(g->node, index, &out->result);
     }
     if (out->result.is_map) {

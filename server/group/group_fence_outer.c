@@ -36,7 +36,7 @@ static bool under_drop(struct request *req)
 
     req->rpc.options.under = kv_bytes(NULL, 0);
     req->rpc.options.has &= ~RPC_OPT_BIT(RPC_OPT_under);
-    if (req->origin == REQ_FROM_DOOR) {
+    if (req->origin == REQ_FROM_REDIS) {
         return true; /* It is encoded only when it is forwarded. */
     }
     buf_init(&b, req->message.len);

@@ -431,12 +431,12 @@ const struct peer_hello *peers_joining(const struct node *n, uint32_t node,
     return peers_blank(n, node) != 0 && p->secret == secret ? &p->blank_hello : NULL;
 }
 
-bool peers_door(const struct node *n, uint32_t node, enum rpc_door_state *out)
+bool peers_auth(const struct node *n, uint32_t node, enum rpc_auth_state *out)
 {
     const struct peer *p = peer_get(n, node);
 
-    *out = p != NULL ? p->door : n->config.door;
-    return p != NULL ? p->has_told_door : node == n->config.id;
+    *out = p != NULL ? p->auth : n->config.auth;
+    return p != NULL ? p->has_told_auth : node == n->config.id;
 }
 
 const char *peers_trouble(const struct node *n, uint32_t node)

@@ -140,7 +140,7 @@ const struct peer_hello *peers_joining(const struct node *n, uint32_t node,
                                        uint64_t secret);
 /* How its door stood when it spoke last; this node's own, too. False: it has not spoken
  * since our start. */
-bool peers_door(const struct node *n, uint32_t node, enum rpc_door_state *out);
+bool peers_auth(const struct node *n, uint32_t node, enum rpc_auth_state *out);
 /* Why it refuses us or we refuse it, "" when nothing is wrong. Static text. */
 const char *peers_trouble(const struct node *n, uint32_t node);
 /* Writes the ids of nodes of other clusters that have connected to this node recently.

@@ -362,7 +362,7 @@ bool hello_prove(struct node *n, struct link *l, const struct env_from *from)
     l->proven = from->name;
     if (l->peer != NULL && l->peer->node != l->proven.node) {
         hello_refuse(n, l, l->proven.node, REFUSAL_WRONG_NODE);
-    } else if (door_is_cut(n, &l->proven) && !KV_BUG(n->config, K137)) {
+    } else if (auth_is_cut(n, &l->proven) && !KV_BUG(n->config, K137)) {
         hello_refuse(n, l, l->proven.node, REFUSAL_CUT);
     }
     return l->state != LINK_REFUSED;

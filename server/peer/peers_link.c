@@ -177,7 +177,7 @@ void peers_judge_anew(struct node *n)
 
     while ((l = idmap_next(&ps->links, &cursor)) != NULL) {
         if (l->proven.kind == TLS_NODE && l->state != LINK_REFUSED &&
-            door_is_cut(n, &l->proven)) {
+            auth_is_cut(n, &l->proven)) {
             l->is_cut = true;
             ps->look_ms = n->now_ms;
         }

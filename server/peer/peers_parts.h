@@ -128,8 +128,8 @@ struct peer {
     uint64_t incarnation;
     struct peer_hello hello;
     enum peers_refusal trouble;
-    bool has_told_door; /* Since our start. */
-    enum rpc_door_state door;
+    bool has_told_auth; /* Since our start. */
+    enum rpc_auth_state auth;
     bool wants_to_lead; /* PEERS_FLAG_LEAD */
 
     /* An empty data folder in place of this node's, as it was heard of last. */

@@ -12,7 +12,7 @@ void state_frame(struct node *n, struct peer *p, bool whole)
     struct peers *ps = n->peers;
     struct peer_head head = peers_head(n, p->node, PEER_STATE);
     struct peer_state *states;
-    struct door_stats door;
+    struct auth_stats auth;
     uint32_t count = 0, i;
     size_t mark;
 
@@ -36,12 +36,12 @@ void state_frame(struct node *n, struct peer *p, bool whole)
     head.flags =
         (uint16_t)((watches_want_prev(n) ? PEERS_FLAG_PREV : 0) |
                    (balance_wants_to_lead(n) ? PEERS_FLAG_LEAD : 0) |
-                   (n->config.door != RPC_DOOR_OPEN ? PEERS_FLAG_TLS : 0) |
-                   (n->config.door == RPC_DOOR_LOCKED ? PEERS_FLAG_LOCKED : 0));
-    door_stats_get(n, &door);
-    if (door.users_rev != 0 && !door.is_behind && count < KV_GROUPS_MAX) {
+                   (n->config.auth != RPC_AUTH_OFF ? PEERS_FLAG_TLS : 0) |
+                   (n->config.auth == RPC_AUTH_REQUIRED ? PEERS_FLAG_LOCKED : 0));
+    auth_stats_get(n, &auth);
+    if (auth.users_rev != 0 && !auth.is_behind && count < KV_GROUPS_MAX) {
         head.flags |= PEERS_FLAG_USERS;
-        states[count++] = (struct peer_state){.applied = door.users_rev};
+        states[count++] = (struct peer_state){.applied = auth.users_rev};
     }
     mark = peer_frame_begin(&p->out, &head);
     peer_state_encode(&p->out, states, count);
@@ -62,15 +62,15 @@ int state_take(struct node *n, struct peer *p, const struct peer_frame *f)
         return rc;
     }
     p->wants_to_lead = (f->head.flags & PEERS_FLAG_LEAD) != 0;
-    p->has_told_door = true;
-    p->door = (f->head.flags & PEERS_FLAG_LOCKED) != 0 ? RPC_DOOR_LOCKED
-              : (f->head.flags & PEERS_FLAG_TLS) != 0  ? RPC_DOOR_MOVING
-                                                       : RPC_DOOR_OPEN;
+    p->has_told_auth = true;
+    p->auth = (f->head.flags & PEERS_FLAG_LOCKED) != 0 ? RPC_AUTH_REQUIRED
+              : (f->head.flags & PEERS_FLAG_TLS) != 0  ? RPC_AUTH_OPTIONAL
+                                                       : RPC_AUTH_OFF;
     if ((f->head.flags & PEERS_FLAG_PREV) != 0) {
         watches_prev_wanted(n);
     }
     if ((f->head.flags & PEERS_FLAG_USERS) != 0 && count > 0) {
-        door_heard(n, states[--count].applied);
+        auth_heard(n, states[--count].applied);
     }
     for (i = 0; i < count; i++) {
         const struct peer_state *s = &states[i];

@@ -22,61 +22,61 @@ enum record {
     RECORD_LAST,  /* The same, and then the connection is closed. */
 };
 
-static void (*const door_commands[])(struct redis_call *c) = {
-#define DOOR_ROW(name, arity, flags, first, last, step, family, in_run, at_door) \
-    redis_cmd_##at_door,
-    RUN_COMMANDS(DOOR_ROW)
-#undef DOOR_ROW
+static void (*const frontend_commands[])(struct redis_call *c) = {
+#define AUTH_ROW(name, arity, flags, first, last, step, family, in_run, in_frontend) \
+    redis_cmd_##in_frontend,
+    RUN_COMMANDS(AUTH_ROW)
+#undef AUTH_ROW
 };
 
 /* ---- life ---- */
 
-struct redis *redis_door(struct node *n)
+struct redis *redis_frontend(struct node *n)
 {
-    struct redis *door = n->redis;
+    struct redis *auth = n->redis;
     char room[RUN_PREFIX_BYTES];
 
-    if (door != NULL) {
-        return door;
+    if (auth != NULL) {
+        return auth;
     }
-    door = kv_mem_zalloc(sizeof *door);
-    if (door == NULL) {
+    auth = kv_mem_zalloc(sizeof *auth);
+    if (auth == NULL) {
         return NULL;
     }
-    door->node = n;
-    door->ready_end = &door->ready;
-    door->bytes_max = n->config.memory_bytes_max / 8;
-    door->seed = n->env->ops->random(n->env);
-    door->scripts.seed = door->channels.seed = door->patterns.seed = door->seed;
+    auth->node = n;
+    auth->ready_end = &auth->ready;
+    auth->bytes_max = n->config.memory_bytes_max / 8;
+    auth->seed = n->env->ops->random(n->env);
+    auth->scripts.seed = auth->channels.seed = auth->patterns.seed = auth->seed;
     for (uint32_t db = 1; db < RUN_DATABASES; db++) {
-        door->slots[db] = slot_of(run_prefix((uint8_t)db, room));
+        auth->slots[db] = slot_of(run_prefix((uint8_t)db, room));
     }
-    door->slots[RUN_DATABASES] = slot_of(kv_bytes_str(REDIS_OWN_PREFIX));
-    arena_init(&door->scratch, REDIS_SCRATCH_BLOCK_BYTES, 0);
-    buf_init(&door->text, REDIS_ANSWER_BYTES_MAX);
+    auth->slots[RUN_DATABASES] = slot_of(kv_bytes_str(REDIS_OWN_PREFIX));
+    arena_init(&auth->scratch, REDIS_SCRATCH_BLOCK_BYTES, 0);
+    buf_init(&auth->text, REDIS_ANSWER_BYTES_MAX);
     for (group_id group = 0; group < KV_GROUPS_MAX; group++) {
-        buf_init(&door->lanes[group].idle, SIZE_MAX / 2);
+        buf_init(&auth->lanes[group].idle, SIZE_MAX / 2);
     }
-    buf_init(&door->news, KV_PEER_BODY_BYTES_MAX);
-    buf_init(&door->note, KV_RESPONSE_BYTES_MAX);
-    n->redis = door;
-    return door;
+    buf_init(&auth->news, KV_PEER_BODY_BYTES_MAX);
+    buf_init(&auth->note, KV_RESPONSE_BYTES_MAX);
+    n->redis = auth;
+    return auth;
 }
 
 int redis_open(struct node *n, uint64_t conn, struct guest *guest,
                struct redis_session **out)
 {
-    struct redis *door = redis_door(n);
-    struct redis_session *s = door == NULL ? NULL : kv_mem_zalloc(sizeof *s);
+    struct redis *auth = redis_frontend(n);
+    struct redis_session *s = auth == NULL ? NULL : kv_mem_zalloc(sizeof *s);
 
     if (s == NULL) {
         return KV_ENOMEM;
     }
-    s->door = door;
+    s->auth = auth;
     s->conn = conn;
     s->guest = guest_keep(guest);
     s->begin_ms = s->last_ms = n->now_ms;
-    s->subscriptions.seed = door->seed;
+    s->subscriptions.seed = auth->seed;
     buf_init(&s->in, 3 * (size_t)REDIS_INPUT_BYTES_MAX);
     buf_init(&s->joined, REDIS_ANSWER_BYTES_MAX);
     buf_init(&s->joined_error, REDIS_SPARE_BYTES_MAX);
@@ -84,12 +84,12 @@ int redis_open(struct node *n, uint64_t conn, struct guest *guest,
     buf_init(&s->multi, KV_RESP_COMMAND_BYTES_MAX);
     buf_init(&s->watched, KV_RESP_COMMAND_BYTES_MAX);
     buf_init(&s->fence_lock, KV_LOCK_NAME_BYTES_MAX);
-    s->next = door->sessions;
+    s->next = auth->sessions;
     if (s->next != NULL) {
         s->next->prev = s;
     }
-    door->sessions = s;
-    door->sessions_count++;
+    auth->sessions = s;
+    auth->sessions_count++;
     *out = s;
     return 0;
 }
@@ -101,7 +101,7 @@ static size_t waiting_bytes(const struct redis_session *s)
 
 static void session_free(struct redis_session *s)
 {
-    struct redis *door = s->door;
+    struct redis *auth = s->auth;
     struct buf *all[] = {&s->in,    &s->joined,  &s->joined_error, &s->fetched,
                          &s->multi, &s->watched, &s->fence_lock};
 
@@ -110,49 +110,49 @@ static void session_free(struct redis_session *s)
     redis_walk_free(s->walk);
     kv_mem_free(s->lock_call);
     guest_release(s->guest);
-    redis_gathered(door, &s->joined);
+    redis_gathered(auth, &s->joined);
     while (s->head != NULL) { /* Only when the node ends. */
         struct redis_part *p = s->head;
 
         s->head = p->next;
-        p->next = door->spare;
-        door->spare = p;
+        p->next = auth->spare;
+        auth->spare = p;
     }
-    door->in_bytes -= waiting_bytes(s);
+    auth->in_bytes -= waiting_bytes(s);
     for (size_t i = 0; i < KV_ARRAY_COUNT(all); i++) {
         buf_close(all[i]);
     }
-    *(s->prev != NULL ? &s->prev->next : &door->sessions) = s->next;
+    *(s->prev != NULL ? &s->prev->next : &auth->sessions) = s->next;
     if (s->next != NULL) {
         s->next->prev = s->prev;
     }
     kv_mem_free(s);
 }
 
-void redis_free(struct redis *door)
+void redis_free(struct redis *auth)
 {
-    if (door == NULL) {
+    if (auth == NULL) {
         return;
     }
-    for (struct redis_session *s = door->sessions, *next; s != NULL; s = next) {
+    for (struct redis_session *s = auth->sessions, *next; s != NULL; s = next) {
         next = s->next;
         session_free(s);
     }
-    while (door->inputs_count > 0) {
-        buf_close(&door->inputs[--door->inputs_count]);
+    while (auth->inputs_count > 0) {
+        buf_close(&auth->inputs[--auth->inputs_count]);
     }
-    redis_parts_free(door);
-    redis_scripts_free(door);
-    redis_places_free(door);
-    redis_channels_free(door);
-    arena_close(&door->scratch);
-    buf_close(&door->text);
+    redis_parts_free(auth);
+    redis_scripts_free(auth);
+    redis_places_free(auth);
+    redis_channels_free(auth);
+    arena_close(&auth->scratch);
+    buf_close(&auth->text);
     for (group_id group = 0; group < KV_GROUPS_MAX; group++) {
-        buf_close(&door->lanes[group].idle);
+        buf_close(&auth->lanes[group].idle);
     }
-    buf_close(&door->news);
-    buf_close(&door->note);
-    kv_mem_free(door);
+    buf_close(&auth->news);
+    buf_close(&auth->note);
+    kv_mem_free(auth);
 }
 
 void redis_wake(struct redis_session *s)
@@ -161,22 +161,22 @@ void redis_wake(struct redis_session *s)
     if (!s->is_ready) {
         s->is_ready = true;
         s->next_ready = NULL;
-        *s->door->ready_end = s;
-        s->door->ready_end = &s->next_ready;
+        *s->auth->ready_end = s;
+        s->auth->ready_end = &s->next_ready;
     }
 }
 
 void redis_closed(struct redis_session *s)
 {
     s->is_gone = s->is_freed = true;
-    s->door->sessions_count--;
+    s->auth->sessions_count--;
     redis_wake(s);
 }
 
 void redis_finish(struct redis_session *s, bool is_slow)
 {
     if (!s->is_gone) {
-        conn_finish(s->door->node, s->conn, is_slow);
+        conn_finish(s->auth->node, s->conn, is_slow);
     }
     s->is_gone = s->is_deaf = true;
 }
@@ -195,11 +195,11 @@ void redis_rest(struct buf *b)
  * processor's cache. */
 static void input_give(struct redis_session *s)
 {
-    struct redis *door = s->door;
+    struct redis *auth = s->auth;
 
     redis_rest(&s->in);
-    if (s->in.cap > 0 && door->inputs_count < REDIS_SPARE_INPUTS) {
-        door->inputs[door->inputs_count++] = s->in;
+    if (s->in.cap > 0 && auth->inputs_count < REDIS_SPARE_INPUTS) {
+        auth->inputs[auth->inputs_count++] = s->in;
         buf_init(&s->in, s->in.max);
     }
 }
@@ -213,8 +213,8 @@ static void record_add(struct redis_session *s, enum record kind, struct kv_byte
         buf_rewind(&s->in, waiting_bytes(s));
         s->in_at = 0;
     }
-    if (s->in.cap == 0 && s->door->inputs_count > 0) {
-        s->in = s->door->inputs[--s->door->inputs_count];
+    if (s->in.cap == 0 && s->auth->inputs_count > 0) {
+        s->in = s->auth->inputs[--s->auth->inputs_count];
     }
     p = buf_reserve(&s->in, RECORD_HEAD_BYTES + bytes.len);
     if (p == NULL) {
@@ -224,13 +224,13 @@ static void record_add(struct redis_session *s, enum record kind, struct kv_byte
     kv_put_u32le(p, (uint32_t)bytes.len);
     p[4] = (uint8_t)kind;
     memcpy(p + RECORD_HEAD_BYTES, bytes.data, bytes.len);
-    s->door->in_bytes += RECORD_HEAD_BYTES + bytes.len;
+    s->auth->in_bytes += RECORD_HEAD_BYTES + bytes.len;
     redis_wake(s);
 }
 
 static void record_last(struct redis_session *s, const char *why)
 {
-    struct buf *text = &s->door->text;
+    struct buf *text = &s->auth->text;
 
     resp_error((struct resp_out){.buf = text}, "ERR Protocol error: %s", why);
     record_add(s, RECORD_LAST,
@@ -258,7 +258,7 @@ int redis_feed(struct redis_session *s, const uint8_t *data, size_t len,
 
 bool redis_command(struct redis_session *s, struct kv_bytes command)
 {
-    struct buf *text = &s->door->text;
+    struct buf *text = &s->auth->text;
 
     if (!s->scan.is_inline) {
         record_add(s, RECORD_COMMAND, command);
@@ -292,20 +292,20 @@ void redis_dropped(struct redis_session *s)
 }
 
 /* What comes behind a stranger's command may be a user's, with other bounds. */
-static bool is_at_the_door(const struct redis_session *s)
+static bool is_in_frontend(const struct redis_session *s)
 {
     return s->guest != NULL && waiting_bytes(s) > 0 && guest_is_outside(s->guest);
 }
 
 bool redis_is_full(const struct redis_session *s)
 {
-    return waiting_bytes(s) >= REDIS_INPUT_BYTES_MAX || is_at_the_door(s) ||
-           (!redis_has_room(s) && s->door->in_bytes >= s->door->bytes_max);
+    return waiting_bytes(s) >= REDIS_INPUT_BYTES_MAX || is_in_frontend(s) ||
+           (!redis_has_room(s) && s->auth->in_bytes >= s->auth->bytes_max);
 }
 
 bool redis_has_room(const struct redis_session *s)
 {
-    return waiting_bytes(s) < REDIS_INPUT_BYTES_LEAST && !is_at_the_door(s);
+    return waiting_bytes(s) < REDIS_INPUT_BYTES_LEAST && !is_in_frontend(s);
 }
 
 void redis_drained(struct redis_session *s)
@@ -336,7 +336,7 @@ void redis_refuse_subcommand(struct redis_call *c)
 
 static bool is_keyed(const struct run_command *command)
 {
-    return door_commands[command - run_commands] == redis_cmd_keyed;
+    return frontend_commands[command - run_commands] == redis_cmd_keyed;
 }
 
 /* Takes `count` words off the front: the real command is behind them. */
@@ -384,7 +384,7 @@ static void call(struct redis_call *c)
     struct redis_session *s = c->s;
 
     c->command =
-        run_command_check(run_command_again(&s->door->last, c->a.v[0]), c->a, c->out);
+        run_command_check(run_command_again(&s->auth->last, c->a.v[0]), c->a, c->out);
     if (s->guest != NULL && !redis_admits(c)) {
         s->is_spoiled |= s->is_multi && !c->stays;
         if (!c->stays && c->command != NULL && strcmp(c->command->name, "exec") == 0) {
@@ -428,18 +428,18 @@ static void call(struct redis_call *c)
         if (s->guest != NULL && !s->has_fetched) {
             audit_walk(s->guest, c->command, s->db);
         }
-        door_commands[c->command - run_commands](c);
+        frontend_commands[c->command - run_commands](c);
     }
 }
 
 /* Begins the first command that waits. False: it cannot now. */
 static bool step(struct redis_session *s)
 {
-    struct redis *door = s->door;
+    struct redis *auth = s->auth;
     const uint8_t *record = s->in.data + s->in_at;
     struct kv_bytes bytes = kv_bytes(record + RECORD_HEAD_BYTES, kv_get_u32le(record));
     struct redis_call c = {
-        .n = door->node, .s = s, .raw = bytes, .out = {&door->text, s->is_3}};
+        .n = auth->node, .s = s, .raw = bytes, .out = {&auth->text, s->is_3}};
     bool has_failed = s->has_fetched && s->fetched.len > 0 && s->fetched.data[0] == '-';
     struct kv_bytes rest = has_failed ? buf_bytes(&s->fetched) : bytes;
 
@@ -447,22 +447,22 @@ static bool step(struct redis_session *s)
         const uint8_t *begin = rest.data;
 
         c.stays = record[4] == RECORD_LAST && s->head != NULL;
-        buf_append(&door->text, begin,
+        buf_append(&auth->text, begin,
                    !c.stays && resp_skip(&rest) ? (size_t)(rest.data - begin) : 0);
         s->is_spoiled = s->is_multi;
-    } else if (resp_split(&rest, &door->scratch, &c.a) != 0) {
-        door->text.error = KV_ENOMEM;
+    } else if (resp_split(&rest, &auth->scratch, &c.a) != 0) {
+        auth->text.error = KV_ENOMEM;
         s->is_spoiled = s->is_multi;
     } else if (c.a.count > 0) {
         c.all = c.a;
         call(&c);
     }
-    redis_say(s, door->text.error == 0
-                     ? buf_bytes(&door->text)
+    redis_say(s, auth->text.error == 0
+                     ? buf_bytes(&auth->text)
                      : kv_bytes_str("-ERR no memory for the answer\r\n"));
-    door->turn_work += REDIS_WORK_COMMAND + door->text.len + bytes.len / 4;
-    redis_rest(&door->text);
-    arena_reset(&door->scratch);
+    auth->turn_work += REDIS_WORK_COMMAND + auth->text.len + bytes.len / 4;
+    redis_rest(&auth->text);
+    arena_reset(&auth->scratch);
     s->is_begun = c.stays;
     if (c.stays) {
         return false;
@@ -470,8 +470,8 @@ static bool step(struct redis_session *s)
     if (record[4] == RECORD_LAST || c.is_last) {
         redis_finish(s, false);
     }
-    door->commands++;
-    door->in_bytes -= RECORD_HEAD_BYTES + bytes.len;
+    auth->commands++;
+    auth->in_bytes -= RECORD_HEAD_BYTES + bytes.len;
     s->in_at += RECORD_HEAD_BYTES + bytes.len;
     s->has_fetched = false;
     redis_rest(&s->fetched);
@@ -485,14 +485,14 @@ static void session_flush(struct redis_session *s)
     uint32_t left = portion(REDIS_TURN_COMMANDS);
     bool is_over;
 
-    s->last_ms = s->door->node->now_ms;
+    s->last_ms = s->auth->node->now_ms;
     if (s->is_gone) {
         redis_lock_cancel(s);
     }
     redis_parts_send(s, true);
     while (waiting_bytes(s) > 0 && !s->is_waiting && !(s->is_gone && s->is_deaf) &&
            s->parts < REDIS_PARTS_MAX && redis_may_answer(s) && step(s)) {
-        if (--left == 0 || s->door->turn_work > REDIS_TURN_WORK_MAX) {
+        if (--left == 0 || s->auth->turn_work > REDIS_TURN_WORK_MAX) {
             redis_wake(s);
             break;
         }
@@ -500,12 +500,12 @@ static void session_flush(struct redis_session *s)
     redis_parts_send(s, false);
     is_over = waiting_bytes(s) == 0 || (s->is_gone && s->is_deaf);
     if (is_over) {
-        s->door->in_bytes -= waiting_bytes(s);
+        s->auth->in_bytes -= waiting_bytes(s);
         s->in_at = 0;
         input_give(s);
     }
     if (!s->is_freed) {
-        conn_resp_go_on(s->door->node, s->conn);
+        conn_resp_go_on(s->auth->node, s->conn);
     } else if (is_over && s->head == NULL && !s->is_waiting && !s->is_ready) {
         session_free(s);
     }
@@ -513,17 +513,17 @@ static void session_flush(struct redis_session *s)
 
 void redis_flush(struct node *n)
 {
-    struct redis *door = n->redis;
-    struct redis_session **end = door == NULL ? NULL : door->ready_end;
-    bool is_last = door == NULL;
+    struct redis *auth = n->redis;
+    struct redis_session **end = auth == NULL ? NULL : auth->ready_end;
+    bool is_last = auth == NULL;
 
     /* Who is woken meanwhile comes in the next pass. */
-    while (!is_last && door->ready != NULL && door->turn_work <= REDIS_TURN_WORK_MAX) {
-        struct redis_session *s = door->ready;
+    while (!is_last && auth->ready != NULL && auth->turn_work <= REDIS_TURN_WORK_MAX) {
+        struct redis_session *s = auth->ready;
 
         is_last = end == &s->next_ready;
-        door->ready = s->next_ready;
-        door->ready_end = door->ready == NULL ? &door->ready : door->ready_end;
+        auth->ready = s->next_ready;
+        auth->ready_end = auth->ready == NULL ? &auth->ready : auth->ready_end;
         s->is_ready = false;
         session_flush(s);
     }
@@ -562,27 +562,27 @@ static void parts_check(const struct redis_session *s, uint32_t *io_lanes)
 
 void redis_check(const struct node *n, bool is_quiet)
 {
-    const struct redis *door = n->redis;
+    const struct redis *auth = n->redis;
     uint32_t open = 0, lanes = 0, subscriptions = 0;
     size_t in = 0, held = 0, taken = 0;
 
-    if (door == NULL) {
+    if (auth == NULL) {
         return;
     }
-    for (const struct redis_session *s = door->sessions; s != NULL; s = s->next) {
+    for (const struct redis_session *s = auth->sessions; s != NULL; s = s->next) {
         parts_check(s, &lanes);
         open += !s->is_freed;
         in += waiting_bytes(s) + s->multi.len + s->watched.len;
         held += s->held_bytes;
         subscriptions += s->subscriptions.count;
     }
-    KV_ASSERT(open == door->sessions_count && subscriptions == door->subscriptions);
-    KV_ASSERT(in == door->in_bytes && held == door->held_bytes);
+    KV_ASSERT(open == auth->sessions_count && subscriptions == auth->subscriptions);
+    KV_ASSERT(in == auth->in_bytes && held == auth->held_bytes);
     for (group_id group = 0; group < KV_GROUPS_MAX; group++) {
         taken +=
-            door->lanes[group].count - door->lanes[group].idle.len / sizeof(uint32_t);
+            auth->lanes[group].count - auth->lanes[group].idle.len / sizeof(uint32_t);
     }
     KV_ASSERT(lanes <= taken); /* One for which there was no memory stays taken. */
-    KV_ASSERT_IMPLIES(door->sessions == NULL, door->gathered_bytes == 0);
-    KV_ASSERT_IMPLIES(is_quiet, door->sessions == NULL || door->ready != NULL);
+    KV_ASSERT_IMPLIES(auth->sessions == NULL, auth->gathered_bytes == 0);
+    KV_ASSERT_IMPLIES(is_quiet, auth->sessions == NULL || auth->ready != NULL);
 }

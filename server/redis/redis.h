@@ -18,7 +18,7 @@
 struct redis_session;
 
 /* After all requests have ended and all conns are closed. */
-void redis_free(struct redis *door);
+void redis_free(struct redis *auth);
 
 /* ---- a connection (server/request/conn.c) ---- */
 

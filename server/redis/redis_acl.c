@@ -184,7 +184,7 @@ static void users_tell(struct redis_call *c)
     if (!redis_may(c, USER_ADMIN, kv_bytes(NULL, 0))) {
         return;
     }
-    for (uint32_t i = 0; door_user_at(c->n, i, &item); i++) {
+    for (uint32_t i = 0; auth_user_at(c->n, i, &item); i++) {
         if (!user_name_is_reserved(item.name) &&
             (c->a.count == 2 || kv_bytes_equal(item.name, c->a.v[2]))) {
             user_tell(c, &item);

@@ -44,15 +44,15 @@ static enum channel_kind kind_of(const char *name)
 
 /* ---- channels ---- */
 
-static struct names *table_of(struct redis *door, enum channel_kind kind)
+static struct names *table_of(struct redis *auth, enum channel_kind kind)
 {
-    return kind == CHANNEL_PATTERN ? &door->patterns : &door->channels;
+    return kind == CHANNEL_PATTERN ? &auth->patterns : &auth->channels;
 }
 
-static struct channel *channel_get(struct redis *door, enum channel_kind kind,
+static struct channel *channel_get(struct redis *auth, enum channel_kind kind,
                                    struct kv_bytes name)
 {
-    struct channel *ch = names_find(table_of(door, kind), (uint8_t)kind, name);
+    struct channel *ch = names_find(table_of(auth, kind), (uint8_t)kind, name);
 
     if (ch == NULL) {
         ch = kv_mem_zalloc(sizeof *ch + name.len);
@@ -60,18 +60,18 @@ static struct channel *channel_get(struct redis *door, enum channel_kind kind,
             memcpy(ch + 1, name.data, name.len);
             ch->named = (struct named){.kind = (uint8_t)kind,
                                        .name = kv_bytes(ch + 1, name.len)};
-            names_add(table_of(door, kind), &ch->named);
-            door->patterns_bytes += kind == CHANNEL_PATTERN ? name.len : 0;
+            names_add(table_of(auth, kind), &ch->named);
+            auth->patterns_bytes += kind == CHANNEL_PATTERN ? name.len : 0;
         }
     }
     return ch;
 }
 
-static void channel_release(struct redis *door, struct channel *ch)
+static void channel_release(struct redis *auth, struct channel *ch)
 {
     if (ch->all == 0) {
-        names_remove(table_of(door, (enum channel_kind)ch->named.kind), &ch->named);
-        door->patterns_bytes -=
+        names_remove(table_of(auth, (enum channel_kind)ch->named.kind), &ch->named);
+        auth->patterns_bytes -=
             ch->named.kind == CHANNEL_PATTERN ? ch->named.name.len : 0;
         kv_mem_free(ch->there);
         kv_mem_free(ch);
@@ -79,9 +79,9 @@ static void channel_release(struct redis *door, struct channel *ch)
 }
 
 /* Forgets the subscribers of one node, or with UINT32_MAX of all. */
-static void node_forget(struct redis *door, uint32_t position)
+static void node_forget(struct redis *auth, uint32_t position)
 {
-    struct names *tables[] = {&door->channels, &door->patterns};
+    struct names *tables[] = {&auth->channels, &auth->patterns};
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(tables); i++) {
         for (struct channel *ch = names_next(tables[i], NULL), *next; ch != NULL;
@@ -93,16 +93,16 @@ static void node_forget(struct redis *door, uint32_t position)
                 ch->all -= ch->there[position];
                 ch->there[position] = 0;
             }
-            channel_release(door, ch);
+            channel_release(auth, ch);
         }
     }
 }
 
-void redis_channels_free(struct redis *door)
+void redis_channels_free(struct redis *auth)
 {
-    node_forget(door, UINT32_MAX);
-    names_close(&door->channels);
-    names_close(&door->patterns);
+    node_forget(auth, UINT32_MAX);
+    names_close(&auth->channels);
+    names_close(&auth->patterns);
 }
 
 /* ---- other nodes ---- */
@@ -113,18 +113,18 @@ static bool is_told(const struct node *n, uint32_t position)
            n->map.level >= LEVEL_REDIS && n->phase != NODE_HALTED;
 }
 
-static void news_send(struct redis *door)
+static void news_send(struct redis *auth)
 {
-    struct node *n = door->node;
+    struct node *n = auth->node;
 
-    for (uint32_t i = 0; i < n->nodes_end && door->news.len > 0; i++) {
+    for (uint32_t i = 0; i < n->nodes_end && auth->news.len > 0; i++) {
         if (is_told(n, i) &&
-            (door->news.error != 0 ||
-             !peers_channels(n, n->nodes[i].id, buf_bytes(&door->news)))) {
-            door->told &= ~((uint64_t)1 << i);
+            (auth->news.error != 0 ||
+             !peers_channels(n, n->nodes[i].id, buf_bytes(&auth->news)))) {
+            auth->told &= ~((uint64_t)1 << i);
         }
     }
-    redis_rest(&door->news);
+    redis_rest(&auth->news);
 }
 
 static void record_begin(struct buf *b, uint8_t kind, struct kv_bytes name)
@@ -139,18 +139,18 @@ static void count_write(struct buf *b, const struct channel *ch)
     resp_int((struct resp_out){.buf = b}, ch->here);
 }
 
-static void news_added(struct redis *door)
+static void news_added(struct redis *auth)
 {
-    if (door->news.len >= NEWS_BYTES_ENOUGH || door->news.error != 0) {
-        news_send(door);
+    if (auth->news.len >= NEWS_BYTES_ENOUGH || auth->news.error != 0) {
+        news_send(auth);
     }
 }
 
 /* All counts, behind a record of no kind, which voids the earlier ones. */
-static bool counts_send(struct redis *door, uint32_t node)
+static bool counts_send(struct redis *auth, uint32_t node)
 {
-    struct names *tables[] = {&door->channels, &door->patterns};
-    struct buf *b = &door->news;
+    struct names *tables[] = {&auth->channels, &auth->patterns};
+    struct buf *b = &auth->news;
     bool ok = true;
 
     record_begin(b, CHANNEL_KINDS, kv_bytes(NULL, 0));
@@ -162,37 +162,37 @@ static bool counts_send(struct redis *door, uint32_t node)
                 count_write(b, ch);
             }
             if (b->len >= NEWS_BYTES_ENOUGH) {
-                ok = b->error == 0 && peers_channels(door->node, node, buf_bytes(b));
+                ok = b->error == 0 && peers_channels(auth->node, node, buf_bytes(b));
                 buf_reset(b);
             }
         }
     }
-    ok = ok && b->error == 0 && peers_channels(door->node, node, buf_bytes(b));
+    ok = ok && b->error == 0 && peers_channels(auth->node, node, buf_bytes(b));
     redis_rest(b);
     return ok;
 }
 
 void redis_tell_peers(struct node *n)
 {
-    struct redis *door = n->redis;
+    struct redis *auth = n->redis;
 
-    if (door == NULL) {
+    if (auth == NULL) {
         return;
     }
-    door->turn_work = door->turn_messages = 0;
-    if (door->news.len > 0) {
-        news_send(door);
+    auth->turn_work = auth->turn_messages = 0;
+    if (auth->news.len > 0) {
+        news_send(auth);
     }
     for (uint32_t i = 0;
-         door->has_listened && n->now_ms >= door->tell_ms && i < n->nodes_end; i++) {
-        if ((door->told >> i & 1) != 0 || !is_told(n, i) ||
+         auth->has_listened && n->now_ms >= auth->tell_ms && i < n->nodes_end; i++) {
+        if ((auth->told >> i & 1) != 0 || !is_told(n, i) ||
             !peers_is_up(n, n->nodes[i].id)) {
             continue;
         }
-        if (counts_send(door, n->nodes[i].id)) {
-            door->told |= (uint64_t)1 << i;
+        if (counts_send(auth, n->nodes[i].id)) {
+            auth->told |= (uint64_t)1 << i;
         } else {
-            door->tell_ms =
+            auth->tell_ms =
                 n->now_ms + n->config.election_timeout_ms; /* Its link is full. */
         }
     }
@@ -211,7 +211,7 @@ void redis_link_lost(struct node *n, uint32_t node)
 /* ---- messages ---- */
 
 /* To those who may watch `watched`. */
-static void channel_deliver(struct redis *door, const struct channel *ch,
+static void channel_deliver(struct redis *auth, const struct channel *ch,
                             struct kv_bytes watched, struct kv_bytes name,
                             struct kv_bytes message)
 {
@@ -220,7 +220,7 @@ static void channel_deliver(struct redis *door, const struct channel *ch,
 
     for (const struct subscription *sub = ch->first; sub != NULL; sub = sub->next) {
         struct redis_session *s = sub->session;
-        struct resp_out out = {&door->note, s->is_3};
+        struct resp_out out = {&auth->note, s->is_3};
         bool is_tight = false;
 
         if (s->is_gone || !guest_may(s->guest, USER_WATCH, watched)) {
@@ -233,77 +233,77 @@ static void channel_deliver(struct redis *door, const struct channel *ch,
         }
         resp_bulk(out, name);
         resp_bulk(out, message);
-        door->turn_work += door->note.len;
-        door->turn_messages += door->note.len;
-        if (door->note.error != 0 ||
-            door->turn_messages > FAN_OUT_TIMES * door->bytes_max ||
-            conn_resp_unread(door->node, s->conn, &is_tight) + s->held_bytes >
+        auth->turn_work += auth->note.len;
+        auth->turn_messages += auth->note.len;
+        if (auth->note.error != 0 ||
+            auth->turn_messages > FAN_OUT_TIMES * auth->bytes_max ||
+            conn_resp_unread(auth->node, s->conn, &is_tight) + s->held_bytes >
                 2 * REDIS_UNREAD_BYTES_MAX) {
             redis_finish(s, true); /* It must not miss one and not know. */
         }
-        redis_say(s, buf_bytes(&door->note));
-        buf_reset(&door->note);
+        redis_say(s, buf_bytes(&auth->note));
+        buf_reset(&auth->note);
     }
-    redis_rest(&door->note);
+    redis_rest(&auth->note);
 }
 
 /* At worst, to hold a name against all patterns. */
-static size_t patterns_work(const struct redis *door, struct kv_bytes name)
+static size_t patterns_work(const struct redis *auth, struct kv_bytes name)
 {
-    return (size_t)door->patterns.count * PATTERN_WORK +
-           door->patterns_bytes * name.len / 4;
+    return (size_t)auth->patterns.count * PATTERN_WORK +
+           auth->patterns_bytes * name.len / 4;
 }
 
 /* Gives it to this node's subscribers, if there is a message. Returns those of all
  * nodes. */
-static uint32_t deliver(struct redis *door, enum channel_kind kind,
+static uint32_t deliver(struct redis *auth, enum channel_kind kind,
                         struct kv_bytes name, const struct kv_bytes *message)
 {
-    const struct channel *ch = names_find(&door->channels, (uint8_t)kind, name);
+    const struct channel *ch = names_find(&auth->channels, (uint8_t)kind, name);
     uint32_t count = ch == NULL ? 0 : ch->all;
 
     if (ch != NULL && message != NULL) {
-        channel_deliver(door, ch, name, name, *message);
+        channel_deliver(auth, ch, name, name, *message);
     }
     if (kind != CHANNEL_PLAIN) {
         return count;
     }
-    door->turn_work += patterns_work(door, name);
-    for (ch = names_next(&door->patterns, NULL); ch != NULL;
-         ch = names_next(&door->patterns, &ch->named)) {
+    auth->turn_work += patterns_work(auth, name);
+    for (ch = names_next(&auth->patterns, NULL); ch != NULL;
+         ch = names_next(&auth->patterns, &ch->named)) {
         if (!run_glob(ch->named.name, name)) {
             continue;
         }
         count += ch->all;
         if (message != NULL) {
-            channel_deliver(door, ch, name, name, *message);
+            channel_deliver(auth, ch, name, name, *message);
         }
     }
     return count;
 }
 
-void redis_deliver_of_keys(struct redis *door, struct kv_bytes key,
+void redis_deliver_of_keys(struct redis *auth, struct kv_bytes key,
                            struct kv_bytes name, struct kv_bytes message)
 {
-    const struct channel *ch = names_find(&door->channels, CHANNEL_PLAIN, name);
+    const struct channel *ch = names_find(&auth->channels, CHANNEL_PLAIN, name);
 
     if (ch != NULL) {
-        channel_deliver(door, ch, key, name, message);
+        channel_deliver(auth, ch, key, name, message);
     }
-    for (uint32_t i = 0; i < door->key_patterns_count; i++) {
-        if (run_glob(door->key_patterns[i]->named.name, name)) {
-            channel_deliver(door, door->key_patterns[i], key, name, message);
+    for (uint32_t i = 0; i < auth->key_patterns_count; i++) {
+        if (run_glob(auth->key_patterns[i]->named.name, name)) {
+            channel_deliver(auth, auth->key_patterns[i], key, name, message);
         }
     }
 }
 
-static uint32_t publish(struct redis *door, enum channel_kind kind,
+static uint32_t publish(struct redis *auth, enum channel_kind kind,
                         struct kv_bytes name, struct kv_bytes message)
 {
-    record_begin(&door->news, (uint8_t)kind, name);
-    resp_bulk((struct resp_out){.buf = &door->news}, message);
-    news_added(door);
-    return deliver(door, kind, name, &message);
+    record_begin(&auth->news, (uint8_t)kind, name);
+    resp_bulk((struct resp_out){.buf = &auth->news}, message);
+    news_added(auth);
+    return deliver(auth, kind, name, &message);
 }
 
 uint32_t redis_listeners(struct node *n, struct kv_bytes channel, uint64_t *io_work)
@@ -320,15 +320,15 @@ void redis_publish_all(struct node *n, struct kv_bytes published)
     struct resp_item name, message;
 
     while (published.len > 0 && resp_next(&published, &name) &&
-           resp_next(&published, &message) && redis_door(n) != NULL) {
+           resp_next(&published, &message) && redis_frontend(n) != NULL) {
         (void)publish(n->redis, CHANNEL_PLAIN, name.text, message.text);
     }
 }
 
-static int count_take(struct redis *door, uint32_t position, enum channel_kind kind,
+static int count_take(struct redis *auth, uint32_t position, enum channel_kind kind,
                       struct kv_bytes name, uint32_t count)
 {
-    struct channel *ch = channel_get(door, kind, name);
+    struct channel *ch = channel_get(auth, kind, name);
 
     if (ch == NULL) {
         return KV_ENOMEM;
@@ -336,20 +336,20 @@ static int count_take(struct redis *door, uint32_t position, enum channel_kind k
     ch->there = ch->there != NULL ? ch->there
                                   : kv_mem_zalloc(STORE_NODES_MAX * sizeof *ch->there);
     if (ch->there == NULL) {
-        channel_release(door, ch);
+        channel_release(auth, ch);
         return KV_ENOMEM;
     }
     ch->all += count - ch->there[position];
     ch->there[position] = count;
-    channel_release(door, ch);
+    channel_release(auth, ch);
     return 0;
 }
 
 int redis_channels_take(struct node *n, uint32_t from, struct kv_bytes body)
 {
-    struct redis *door = redis_door(n);
+    struct redis *auth = redis_frontend(n);
     uint32_t position = node_position(n, from);
-    int rc = door == NULL ? KV_ENOMEM : 0;
+    int rc = auth == NULL ? KV_ENOMEM : 0;
 
     while (rc == 0 && body.len > 0 && position != UINT32_MAX) {
         struct resp_item kind, name, what;
@@ -362,11 +362,11 @@ int redis_channels_take(struct node *n, uint32_t from, struct kv_bytes body)
                 (what.type == '$' ? KV_VALUE_BYTES_MAX : REDIS_CHANNELS_MAX)) {
             rc = KV_EPROTO;
         } else if (kind.number == CHANNEL_KINDS) {
-            node_forget(door, position);
+            node_forget(auth, position);
         } else if (what.type == '$') {
-            (void)deliver(door, (enum channel_kind)kind.number, name.text, &what.text);
+            (void)deliver(auth, (enum channel_kind)kind.number, name.text, &what.text);
         } else {
-            rc = count_take(door, position, (enum channel_kind)kind.number, name.text,
+            rc = count_take(auth, position, (enum channel_kind)kind.number, name.text,
                             (uint32_t)what.number);
         }
     }
@@ -381,49 +381,49 @@ static bool is_key_pattern(uint8_t kind, struct kv_bytes name)
 }
 
 /* It has got its first subscriber here, or lost its last. */
-static void key_pattern_note(struct redis *door, const struct channel *ch)
+static void key_pattern_note(struct redis *auth, const struct channel *ch)
 {
     uint32_t at = 0;
 
     if (ch->here > 0) {
-        KV_ASSERT(door->key_patterns_count < REDIS_KEY_PATTERNS_MAX);
-        door->key_patterns[door->key_patterns_count++] = ch;
+        KV_ASSERT(auth->key_patterns_count < REDIS_KEY_PATTERNS_MAX);
+        auth->key_patterns[auth->key_patterns_count++] = ch;
         return;
     }
-    while (door->key_patterns[at] != ch) {
+    while (auth->key_patterns[at] != ch) {
         at++;
     }
-    door->key_patterns[at] = door->key_patterns[--door->key_patterns_count];
+    auth->key_patterns[at] = auth->key_patterns[--auth->key_patterns_count];
 }
 
 /* `change` is 1 or -1. */
 static void subscription_count(struct subscription *sub, uint32_t change)
 {
-    struct redis *door = sub->session->door;
+    struct redis *auth = sub->session->auth;
 
     sub->channel->here += change;
     sub->channel->all += change;
     sub->session->subscribed[sub->named.kind] += change;
-    door->subscriptions += change;
-    door->key_subscriptions += redis_is_of_keys(sub->named.name) ? change : 0;
-    door->has_listened = true;
+    auth->subscriptions += change;
+    auth->key_subscriptions += redis_is_of_keys(sub->named.name) ? change : 0;
+    auth->has_listened = true;
     if (is_key_pattern(sub->named.kind, sub->named.name) &&
         sub->channel->here == (change == 1 ? 1 : 0)) {
-        key_pattern_note(door, sub->channel);
+        key_pattern_note(auth, sub->channel);
     }
-    count_write(&door->news, sub->channel);
-    news_added(door);
+    count_write(&auth->news, sub->channel);
+    news_added(auth);
 }
 
 static bool subscribe(struct redis_session *s, enum channel_kind kind,
                       struct kv_bytes name)
 {
-    struct channel *ch = channel_get(s->door, kind, name);
+    struct channel *ch = channel_get(s->auth, kind, name);
     struct subscription *sub = ch == NULL ? NULL : kv_mem_zalloc(sizeof *sub);
 
     if (sub == NULL) {
         if (ch != NULL) {
-            channel_release(s->door, ch);
+            channel_release(s->auth, ch);
         }
         return false;
     }
@@ -446,7 +446,7 @@ static void unsubscribe(struct subscription *sub)
     }
     names_remove(&sub->session->subscriptions, &sub->named);
     subscription_count(sub, UINT32_MAX);
-    channel_release(sub->session->door, sub->channel);
+    channel_release(sub->session->auth, sub->channel);
     kv_mem_free(sub);
 }
 
@@ -522,16 +522,16 @@ static bool name_fits(struct redis_call *c, struct kv_bytes name)
     return name.len <= RUN_CHANNEL_BYTES_MAX;
 }
 
-static bool has_place(struct redis *door, enum channel_kind kind, struct kv_bytes name)
+static bool has_place(struct redis *auth, enum channel_kind kind, struct kv_bytes name)
 {
-    const struct channel *ch = names_find(table_of(door, kind), (uint8_t)kind, name);
+    const struct channel *ch = names_find(table_of(auth, kind), (uint8_t)kind, name);
 
-    return door->subscriptions < REDIS_CHANNELS_MAX &&
+    return auth->subscriptions < REDIS_CHANNELS_MAX &&
            (kind != CHANNEL_PATTERN || ch != NULL ||
-            (door->patterns.count < REDIS_PATTERNS_MAX &&
-             door->patterns_bytes + name.len <= REDIS_PATTERNS_BYTES_MAX)) &&
+            (auth->patterns.count < REDIS_PATTERNS_MAX &&
+             auth->patterns_bytes + name.len <= REDIS_PATTERNS_BYTES_MAX)) &&
            (!is_key_pattern((uint8_t)kind, name) || (ch != NULL && ch->here > 0) ||
-            door->key_patterns_count < REDIS_KEY_PATTERNS_MAX);
+            auth->key_patterns_count < REDIS_KEY_PATTERNS_MAX);
 }
 
 void redis_cmd_subscribe(struct redis_call *c)
@@ -546,7 +546,7 @@ void redis_cmd_subscribe(struct redis_call *c)
             redis_refuse(c, USER_WATCH);
             return;
         }
-        if (is_new && !has_place(c->s->door, kind, c->a.v[i])) {
+        if (is_new && !has_place(c->s->auth, kind, c->a.v[i])) {
             resp_error(
                 c->out,
                 "ERR a node has %d subscriptions at most, and %d patterns of keys; a "
@@ -597,13 +597,13 @@ void redis_cmd_publish(struct redis_call *c)
                    LEVEL_REDIS);
     } else if (name_fits(c, c->a.v[1]) && redis_may(c, USER_WRITE, c->a.v[1])) {
         resp_int(c->out,
-                 publish(c->s->door, kind_of(c->command->name), c->a.v[1], c->a.v[2]));
+                 publish(c->s->auth, kind_of(c->command->name), c->a.v[1], c->a.v[2]));
     }
 }
 
 static void names_list(struct redis_call *c, enum channel_kind kind)
 {
-    const struct names *all = &c->s->door->channels;
+    const struct names *all = &c->s->auth->channels;
     size_t count = 0, work = 0;
 
     if (c->a.count > 2 && !name_fits(c, c->a.v[2])) {
@@ -623,7 +623,7 @@ static void names_list(struct redis_call *c, enum channel_kind kind)
             count++;
         }
     }
-    c->s->door->turn_work += (size_t)all->count * 64;
+    c->s->auth->turn_work += (size_t)all->count * 64;
     resp_list_before(c->out, 0, RESP_ARRAY, count);
 }
 
@@ -637,12 +637,12 @@ void redis_cmd_pubsub(struct redis_call *c)
         c->a.count <= 3) {
         names_list(c, kind);
     } else if (redis_sub_is(c, "numpat", 2)) {
-        resp_int(c->out, c->s->door->patterns.count);
+        resp_int(c->out, c->s->auth->patterns.count);
     } else if (redis_sub_is(c, is_shard ? "shardnumsub" : "numsub", -2)) {
         resp_list(c->out, RESP_ARRAY, 2 * (size_t)(c->a.count - 2));
         for (uint32_t i = 2; i < c->a.count; i++) {
             const struct channel *ch =
-                names_find(&c->s->door->channels, (uint8_t)kind, c->a.v[i]);
+                names_find(&c->s->auth->channels, (uint8_t)kind, c->a.v[i]);
 
             resp_bulk(c->out, c->a.v[i]);
             resp_int(c->out, ch != NULL && guest_may(c->s->guest, USER_WATCH, c->a.v[i])

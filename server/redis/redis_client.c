@@ -200,7 +200,7 @@ void redis_cmd_client(struct redis_call *c)
         bool sees_all = resp_is(c->a.v[1], "list") &&
                         guest_may(s->guest, USER_ADMIN, kv_bytes(NULL, 0));
 
-        for (const struct redis_session *at = s->door->sessions; at != NULL;
+        for (const struct redis_session *at = s->auth->sessions; at != NULL;
              at = at->next) {
             if (at == s || (!at->is_gone && sees_all)) {
                 client_line(c, at);

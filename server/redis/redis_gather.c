@@ -22,7 +22,7 @@ static struct redis_part *in_the_way(const struct redis_session *s,
         }
         if ((p->head.slot == head.slot ||
              ((p->head.flags | head.flags) & RUN_LOOSE) != 0) &&
-            !KV_BUG(s->door->node->config, K117)) {
+            !KV_BUG(s->auth->node->config, K117)) {
             return p;
         }
         runs += p->is_write && p->tells;
@@ -122,7 +122,7 @@ bool redis_slot_of(const struct redis_call *c, uint16_t *out)
     if (c->s->db == 0 && keys.first == keys.end) {
         return false;
     }
-    *out = c->s->db == 0 ? slot_of(c->a.v[keys.first]) : c->s->door->slots[c->s->db];
+    *out = c->s->db == 0 ? slot_of(c->a.v[keys.first]) : c->s->auth->slots[c->s->db];
     return true;
 }
 
@@ -145,7 +145,7 @@ static void spread(struct redis_call *c, struct run_head head)
 {
     struct redis_session *s = c->s;
 
-    s->door->turn_work += (size_t)c->a.count * 16;
+    s->auth->turn_work += (size_t)c->a.count * 16;
     /* A key that is refused must not find others deleted already. */
     for (uint32_t i = 1; c->is_write && s->spread_at == 0 && i < c->a.count; i++) {
         if (!guest_may(s->guest, USER_DELETE, c->a.v[i])) {

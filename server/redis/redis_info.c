@@ -27,7 +27,7 @@ void redis_answer_text(struct redis_call *c)
     struct kv_bytes text;
 
     if (c->out.buf->error != 0 ||
-        arena_copy(&c->s->door->scratch, buf_bytes(c->out.buf), &text) != 0) {
+        arena_copy(&c->s->auth->scratch, buf_bytes(c->out.buf), &text) != 0) {
         c->out.buf->error = KV_ENOMEM;
         return;
     }
@@ -80,7 +80,7 @@ static void info_node(struct redis_call *c)
     if (section(c, "clients", "Clients")) {
         redis_print(c->out.buf,
                     "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:0\r\n",
-                    c->s->door->sessions_count, n->config.max_connections);
+                    c->s->auth->sessions_count, n->config.max_connections);
     }
     if (section(c, "stats", "Stats")) {
         redis_print(
@@ -90,10 +90,10 @@ static void info_node(struct redis_call *c)
             "rejected_connections:%llu\r\nevicted_keys:0\r\npubsub_channels:%u\r\n"
             "pubsub_patterns:%u\r\n",
             (unsigned long long)conns.accepted,
-            (unsigned long long)c->s->door->commands,
+            (unsigned long long)c->s->auth->commands,
             (unsigned long long)conns.bytes_in, (unsigned long long)conns.bytes_out,
-            (unsigned long long)conns.refused, c->s->door->channels.count,
-            c->s->door->patterns.count);
+            (unsigned long long)conns.refused, c->s->auth->channels.count,
+            c->s->auth->patterns.count);
     }
 }
 
@@ -113,7 +113,7 @@ static uint64_t rows_bytes(const struct node *n)
  * for the keys to be counted. */
 void redis_cmd_info(struct redis_call *c)
 {
-    const uint64_t *keys = c->s->door->keys;
+    const uint64_t *keys = c->s->auth->keys;
 
     if (c->a.count == 1 || is_named(c, "keyspace") || is_named(c, "all")) {
         c->stays = is_named(c, "keyspace") && c->s->head != NULL;

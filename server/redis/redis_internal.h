@@ -101,7 +101,7 @@ struct redis_place;
 struct redis_script;
 
 struct redis_session {
-    struct redis *door;
+    struct redis *auth;
     struct redis_session *prev, *next; /* Of all. */
     struct redis_session *next_ready;
     uint64_t conn;
@@ -228,7 +228,7 @@ struct redis_call {
 /* ---- redis.c ---- */
 
 /* NULL: no memory. */
-struct redis *redis_door(struct node *n);
+struct redis *redis_frontend(struct node *n);
 void redis_wake(struct redis_session *s);
 /* Empties a buffer, and gives large memory back. */
 void redis_rest(struct buf *b);
@@ -259,14 +259,14 @@ void redis_say(struct redis_session *s, struct kv_bytes answer);
 bool redis_may_answer(struct redis_session *s);
 /* Adds to an answer that is put together from many. Where all clients have too much of
  * that or unread, the buffer is starved instead. redis_gathered() gives it back. */
-void redis_gather(struct redis *door, struct buf *b, struct kv_bytes bytes);
-void redis_gathered(struct redis *door, struct buf *b);
+void redis_gather(struct redis *auth, struct buf *b, struct kv_bytes bytes);
+void redis_gathered(struct redis *auth, struct buf *b);
 /* A new place behind all others; NULL: no memory, and the session is over. */
 struct redis_part *redis_part_push(struct redis_session *s,
                                    enum redis_part_state state);
 /* Sends what is open; with `parked` what may go again, and answers that had no room. */
 void redis_parts_send(struct redis_session *s, bool parked);
-void redis_parts_free(struct redis *door);
+void redis_parts_free(struct redis *auth);
 /* One of kvd's errors in the words that Redis clients act on. */
 void redis_error(struct resp_out out, const struct rpc_reply *reply);
 
@@ -302,7 +302,7 @@ void redis_multi_end(struct redis_session *s);
 
 /* EVAL notes its script; EVALSHA becomes an EVAL if the script is known. */
 void redis_script_find(struct redis_call *c);
-void redis_scripts_free(struct redis *door);
+void redis_scripts_free(struct redis *auth);
 
 /* ---- redis_walk.c ---- */
 
@@ -310,15 +310,15 @@ void redis_scripts_free(struct redis *door);
  * call. */
 void redis_census(struct redis_call *c, bool waits);
 void redis_walk_free(struct redis_walk *w);
-void redis_places_free(struct redis *door);
+void redis_places_free(struct redis *auth);
 
 /* ---- redis_channels.c ---- */
 
 void redis_unsubscribe_all(struct redis_session *s);
-void redis_channels_free(struct redis *door);
+void redis_channels_free(struct redis *auth);
 /* To this node's subscribers of the name, and of patterns of keys that match it, who
  * may watch `key`. */
-void redis_deliver_of_keys(struct redis *door, struct kv_bytes key,
+void redis_deliver_of_keys(struct redis *auth, struct kv_bytes key,
                            struct kv_bytes name, struct kv_bytes message);
 
 /* ---- redis_notify.c ---- */
@@ -342,8 +342,8 @@ void redis_answer_text(struct redis_call *c);
 
 /* ---- the commands of server/redis/eval/eval_table.h ---- */
 
-#define REDIS_DECLARE(name, arity, flags, first, last, step, family, in_run, at_door) \
-    void redis_cmd_##at_door(struct redis_call *c);
+#define REDIS_DECLARE(name, arity, flags, first, last, step, family, in_run, in_frontend) \
+    void redis_cmd_##in_frontend(struct redis_call *c);
 RUN_COMMANDS(REDIS_DECLARE) /* NOLINT(readability-redundant-declaration) */
 #undef REDIS_DECLARE
 

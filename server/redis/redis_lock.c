@@ -347,7 +347,7 @@ static void cancel_on_done(struct node *n, void *owner, const struct rpc_reply *
 void redis_lock_cancel(struct redis_session *s)
 {
     struct redis_lock_call *call = s->lock_call;
-    struct node *n = s->door->node;
+    struct node *n = s->auth->node;
     struct rpc_request request;
 
     if (call == NULL || call->wait_end_ms == 0 || call->is_cancelled) {

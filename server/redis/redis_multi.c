@@ -10,7 +10,7 @@
 
 static void unwatch(struct redis_session *s)
 {
-    s->door->in_bytes -= s->watched.len;
+    s->auth->in_bytes -= s->watched.len;
     redis_rest(&s->watched);
     s->watched_count = 0;
     s->has_slot = false;
@@ -18,7 +18,7 @@ static void unwatch(struct redis_session *s)
 
 void redis_multi_end(struct redis_session *s)
 {
-    s->door->in_bytes -= s->multi.len;
+    s->auth->in_bytes -= s->multi.len;
     redis_rest(&s->multi);
     s->multi_count = 0;
     s->is_multi = s->is_spoiled = s->multi_writes = false;
@@ -58,7 +58,7 @@ static bool keeps(struct redis_call *c, struct buf *b, size_t mark)
 
     if (is_large || b->error != 0 ||
         (b->len > REDIS_INPUT_BYTES_LEAST &&
-         s->door->in_bytes > 2 * s->door->bytes_max)) {
+         s->auth->in_bytes > 2 * s->auth->bytes_max)) {
         buf_rewind(b, mark);
         resp_error(c->out, "%s",
                    is_large ? "ERR a transaction has 1.5 MiB at most. For bulk loads: "
@@ -66,7 +66,7 @@ static bool keeps(struct redis_call *c, struct buf *b, size_t mark)
                             : "TRYAGAIN the node's memory for input is used up");
         return false;
     }
-    s->door->in_bytes += b->len - mark;
+    s->auth->in_bytes += b->len - mark;
     return true;
 }
 
@@ -115,7 +115,7 @@ void redis_cmd_exec(struct redis_call *c)
 {
     struct redis_session *s = c->s;
     struct run_head head = {
-        .db = s->db, .slot = s->has_slot ? s->multi_slot : s->door->slots[s->db]};
+        .db = s->db, .slot = s->has_slot ? s->multi_slot : s->auth->slots[s->db]};
     char room[RESP_NUMBER_BYTES];
     struct redis_part *p;
     struct resp_out body;
@@ -152,7 +152,7 @@ void redis_cmd_exec(struct redis_call *c)
 /* Argument `i` as its row's key, in the scratch arena; empty: no memory. */
 static struct kv_bytes row_key(struct redis_call *c, uint32_t i)
 {
-    char *key = arena_alloc(&c->s->door->scratch, RUN_PREFIX_BYTES + c->a.v[i].len);
+    char *key = arena_alloc(&c->s->auth->scratch, RUN_PREFIX_BYTES + c->a.v[i].len);
     size_t prefix;
 
     if (key == NULL) {

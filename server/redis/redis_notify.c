@@ -30,7 +30,7 @@ bool redis_is_of_keys(struct kv_bytes name)
     return begins_with(name, kv_bytes_str("__key"));
 }
 
-static void change_tell(struct redis *door, const struct history_change *change)
+static void change_tell(struct redis *auth, const struct history_change *change)
 {
     struct kv_bytes event = kv_bytes_str(event_of(change)), key;
     char name[RESP_NUMBER_BYTES + KV_KEY_BYTES_MAX];
@@ -44,10 +44,10 @@ static void change_tell(struct redis *door, const struct history_change *change)
     key = kv_bytes(change->key.data + len, change->key.len - len);
     len = (size_t)snprintf(name, sizeof name, "__keyspace@%u__:", db);
     memcpy(name + len, key.data, key.len);
-    redis_deliver_of_keys(door, change->key, kv_bytes(name, len + key.len), event);
+    redis_deliver_of_keys(auth, change->key, kv_bytes(name, len + key.len), event);
     (void)snprintf(name, sizeof name, "__keyevent@%u__:%s", db,
                    (const char *)event.data);
-    redis_deliver_of_keys(door, change->key, kv_bytes_str(name), key);
+    redis_deliver_of_keys(auth, change->key, kv_bytes_str(name), key);
 }
 
 void redis_on_batch(struct node *n, const struct history *h)

@@ -38,13 +38,13 @@ void redis_error(struct resp_out out, const struct rpc_reply *reply)
 
 struct redis_part *redis_part_push(struct redis_session *s, enum redis_part_state state)
 {
-    struct redis *door = s->door;
-    struct redis_part *p = door->spare;
+    struct redis *auth = s->auth;
+    struct redis_part *p = auth->spare;
 
     if (p != NULL) {
-        door->spare = p->next;
-        door->spare_count--;
-        kv_fetch(door->spare, sizeof *p);
+        auth->spare = p->next;
+        auth->spare_count--;
+        kv_fetch(auth->spare, sizeof *p);
         kv_fetch(p->body.data, FETCH_LINE_BYTES);
     } else {
         p = kv_mem_zalloc(sizeof *p);
@@ -81,23 +81,23 @@ static void part_pop(struct redis_session *s)
 
     s->head = p->next;
     s->parts--;
-    if (s->door->spare_count >= PARTS_SPARE_MAX) {
+    if (s->auth->spare_count >= PARTS_SPARE_MAX) {
         part_free(p);
         return;
     }
     buf_reset(&p->lock);
     redis_rest(&p->body);
-    p->next = s->door->spare;
-    s->door->spare = p;
-    s->door->spare_count++;
+    p->next = s->auth->spare;
+    s->auth->spare = p;
+    s->auth->spare_count++;
 }
 
-void redis_parts_free(struct redis *door)
+void redis_parts_free(struct redis *auth)
 {
-    while (door->spare != NULL) {
-        struct redis_part *p = door->spare;
+    while (auth->spare != NULL) {
+        struct redis_part *p = auth->spare;
 
-        door->spare = p->next;
+        auth->spare = p->next;
         part_free(p);
     }
 }
@@ -107,7 +107,7 @@ void redis_parts_free(struct redis *door)
 static void write_out(struct redis_session *s, struct kv_bytes answer)
 {
     if (!s->is_gone && answer.len > 0) {
-        buf_append_bytes(conn_resp_out(s->door->node, s->conn), answer);
+        buf_append_bytes(conn_resp_out(s->auth->node, s->conn), answer);
     }
 }
 
@@ -117,7 +117,7 @@ static void hold(struct redis_part *p, struct kv_bytes answer)
 
     buf_append_bytes(&p->answer, answer);
     p->session->held_bytes += p->answer.len - before;
-    p->session->door->held_bytes += p->answer.len - before;
+    p->session->auth->held_bytes += p->answer.len - before;
     if (p->answer.error != 0) {
         /* Later answers would be taken for this one. */
         redis_finish(p->session, false);
@@ -129,11 +129,11 @@ static bool has_room(struct redis_session *s, bool is_first)
 {
     bool is_tight = false;
     size_t unread =
-        s->is_gone ? 0 : conn_resp_unread(s->door->node, s->conn, &is_tight);
+        s->is_gone ? 0 : conn_resp_unread(s->auth->node, s->conn, &is_tight);
 
     if (!is_first) {
         unread += s->held_bytes;
-        is_tight |= s->door->held_bytes > s->door->bytes_max;
+        is_tight |= s->auth->held_bytes > s->auth->bytes_max;
     }
     s->is_stalled |= is_tight || unread >= REDIS_UNREAD_BYTES_MAX;
     return !is_tight && unread < REDIS_UNREAD_BYTES_MAX;
@@ -144,31 +144,31 @@ bool redis_may_answer(struct redis_session *s)
     return has_room(s, s->head == NULL);
 }
 
-void redis_gather(struct redis *door, struct buf *b, struct kv_bytes bytes)
+void redis_gather(struct redis *auth, struct buf *b, struct kv_bytes bytes)
 {
     size_t before = b->len;
     struct conns_stats conns;
 
     if (b->error == 0 && b->len + bytes.len > PART_LARGE_BYTES) {
-        conns_stats_get(door->node->conns, &conns);
+        conns_stats_get(auth->node->conns, &conns);
         b->is_starved =
-            door->gathered_bytes + conns.output_bytes > 2 * door->bytes_max + b->len;
+            auth->gathered_bytes + conns.output_bytes > 2 * auth->bytes_max + b->len;
         b->error = b->is_starved ? KV_ENOMEM : 0;
     }
     buf_append_bytes(b, bytes);
-    door->gathered_bytes += b->len - before;
+    auth->gathered_bytes += b->len - before;
 }
 
-void redis_gathered(struct redis *door, struct buf *b)
+void redis_gathered(struct redis *auth, struct buf *b)
 {
-    door->gathered_bytes -= b->len;
+    auth->gathered_bytes -= b->len;
     redis_rest(b);
 }
 
 /* What all keys have said, as one answer. */
 static void joined_answer(struct redis_session *s, const struct redis_part *last)
 {
-    struct resp_out out = {.buf = conn_resp_out(s->door->node, s->conn)};
+    struct resp_out out = {.buf = conn_resp_out(s->auth->node, s->conn)};
 
     if (s->joined_error.len > 0 && !(last->is_write && s->joined_count > 0)) {
         buf_append_bytes(out.buf, buf_bytes(&s->joined_error));
@@ -201,7 +201,7 @@ static void join(struct redis_session *s, const struct redis_part *p)
         }
     } else {
         s->joined_count += item.number;
-        redis_gather(s->door, &s->joined, rest);
+        redis_gather(s->auth, &s->joined, rest);
     }
     if (!p->is_last) {
         return;
@@ -210,7 +210,7 @@ static void join(struct redis_session *s, const struct redis_part *p)
         joined_answer(s, p);
     }
     s->joined_count = 0;
-    redis_gathered(s->door, &s->joined);
+    redis_gathered(s->auth, &s->joined);
     redis_rest(&s->joined_error);
 }
 
@@ -239,7 +239,7 @@ static void drain(struct redis_session *s)
             }
         }
         s->held_bytes -= p->answer.len;
-        s->door->held_bytes -= p->answer.len;
+        s->auth->held_bytes -= p->answer.len;
         redis_rest(&p->answer);
         if (p->state != PART_DONE) {
             return;
@@ -291,7 +291,7 @@ static void hand_out(struct redis_part *p, struct kv_bytes answers, uint32_t cou
         mine.len = is_one ? 0 : own < count ? mine.len - answers.len : mine.len;
         if (p->join == JOIN_NONE && p->answer.len == 0 &&
             (mine.len <= PART_SMALL_BYTES || has_room(s, true)) &&
-            (p == s->head || KV_BUG(s->door->node->config, K125))) {
+            (p == s->head || KV_BUG(s->auth->node->config, K125))) {
             write_out(s, mine);
         } else {
             hold(p, mine);
@@ -375,7 +375,7 @@ static bool part_corrects(struct node *n, struct redis_part *p,
     }
     if (reply->error == KV_ESESSION &&
         number_behind(reply->error_detail, "", &number)) {
-        s->door->lanes[p->group].skew_ms = (uint64_t)number - n->now_ms;
+        s->auth->lanes[p->group].skew_ms = (uint64_t)number - n->now_ms;
         return true;
     }
     if ((p->head.flags & RUN_LOOSE) != 0 && reply->error == 0 &&
@@ -403,7 +403,7 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
                   reply->error, now_us - KV_MIN(now_us, p->begin_us));
     stages_commands(n, p->is_write, count, now_us - KV_MIN(now_us, p->begin_us));
     if (p->is_write) {
-        struct buf *idle = &s->door->lanes[p->group].idle;
+        struct buf *idle = &s->auth->lanes[p->group].idle;
 
         buf_append(idle, &p->lane, sizeof p->lane);
         buf_rewind(idle, idle->len);
@@ -418,7 +418,7 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
     if (reply->error != 0) {
         part_refuse(p, p->count, reply->error, reply->error_detail);
     } else if (reply->value.len > PART_SMALL_BYTES && p != s->head &&
-               s->door->held_bytes > 2 * s->door->bytes_max) {
+               s->auth->held_bytes > 2 * s->auth->bytes_max) {
         part_refuse(p, count, KV_EUNKNOWN,
                     kv_bytes_str("it was done, but there is no room for its answer"));
     } else {
@@ -437,11 +437,11 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
 /* ---- sending ---- */
 
 /* Numbers a write, so that the router may send it again. */
-static void part_number(struct redis *door, struct redis_part *p, struct rpc_options *o)
+static void part_number(struct redis *auth, struct redis_part *p, struct rpc_options *o)
 {
-    struct node *n = door->node;
+    struct node *n = auth->node;
     group_id group = n->map.slots[p->head.slot] % KV_GROUPS_MAX;
-    struct redis_lanes *lanes = &door->lanes[group];
+    struct redis_lanes *lanes = &auth->lanes[group];
 
     p->group = group;
     if (lanes->idle.len > 0) {
@@ -450,13 +450,13 @@ static void part_number(struct redis *door, struct redis_part *p, struct rpc_opt
     } else {
         p->lane = lanes->count++;
     }
-    if (door->latest_at_ms != n->now_ms || door->latest_ms == 0) {
-        door->latest_at_ms = n->now_ms;
-        door->latest_ms = times_latest_ms(n);
+    if (auth->latest_at_ms != n->now_ms || auth->latest_ms == 0) {
+        auth->latest_at_ms = n->now_ms;
+        auth->latest_ms = times_latest_ms(n);
     }
-    o->session = (door->seed >> 1) + 1 + ((uint64_t)group << 32 | p->lane);
-    o->seq = ++door->seq;
-    o->stamp = lanes->skew_ms != 0 ? n->now_ms + lanes->skew_ms : door->latest_ms;
+    o->session = (auth->seed >> 1) + 1 + ((uint64_t)group << 32 | p->lane);
+    o->seq = ++auth->seq;
+    o->stamp = lanes->skew_ms != 0 ? n->now_ms + lanes->skew_ms : auth->latest_ms;
     o->has |= RPC_OPT_BIT(RPC_OPT_session) | RPC_OPT_BIT(RPC_OPT_seq) |
               RPC_OPT_BIT(RPC_OPT_stamp);
     p->session->written[group / 64] |= (uint64_t)1 << (group % 64);
@@ -465,7 +465,7 @@ static void part_number(struct redis *door, struct redis_part *p, struct rpc_opt
 static void part_send(struct redis_part *p)
 {
     struct redis_session *s = p->session;
-    struct node *n = s->door->node;
+    struct node *n = s->auth->node;
     struct request *req = NULL;
     struct rpc_options *o;
     size_t len = p->body.len;
@@ -489,7 +489,7 @@ static void part_send(struct redis_part *p)
     o->deadline_ms = n->config.redis_deadline_ms;
     o->has = RPC_OPT_BIT(RPC_OPT_deadline_ms);
     if (p->is_write) {
-        part_number(s->door, p, o);
+        part_number(s->auth, p, o);
     } else if (p->max_age_ms > 0) {
         o->level = RPC_STALE;
         o->max_age_ms = p->max_age_ms;
@@ -500,7 +500,7 @@ static void part_send(struct redis_part *p)
         o->fence_token = p->token;
         o->has |= RPC_OPT_BIT(RPC_OPT_fence);
     }
-    req->origin = REQ_FROM_DOOR;
+    req->origin = REQ_FROM_REDIS;
     req->guest = KV_BUG(n->config, K131) ? NULL : s->guest;
     req->run.is_own = p->is_own;
     req->owner = p;

@@ -26,35 +26,35 @@ struct redis_script {
 
 /* ---- the cache ---- */
 
-static void oldest_forget(struct redis *door)
+static void oldest_forget(struct redis *auth)
 {
-    struct redis_script *s = door->scripts_oldest;
+    struct redis_script *s = auth->scripts_oldest;
 
-    door->scripts_oldest = s->newer;
-    door->scripts_bytes -= s->text.len;
-    names_remove(&door->scripts, &s->named);
+    auth->scripts_oldest = s->newer;
+    auth->scripts_bytes -= s->text.len;
+    names_remove(&auth->scripts, &s->named);
     kv_mem_free(s);
 }
 
-void redis_scripts_free(struct redis *door)
+void redis_scripts_free(struct redis *auth)
 {
-    while (door->scripts_oldest != NULL) {
-        oldest_forget(door);
+    while (auth->scripts_oldest != NULL) {
+        oldest_forget(auth);
     }
-    names_close(&door->scripts);
+    names_close(&auth->scripts);
 }
 
-static void cache_put(struct redis *door, struct kv_bytes key, struct kv_bytes text)
+static void cache_put(struct redis *auth, struct kv_bytes key, struct kv_bytes text)
 {
     struct redis_script *s;
     uint8_t *behind;
 
-    if (names_find(&door->scripts, 0, key) != NULL) {
+    if (names_find(&auth->scripts, 0, key) != NULL) {
         return;
     }
-    while (door->scripts.count >= REDIS_SCRIPTS_MAX ||
-           door->scripts_bytes + text.len > REDIS_SCRIPTS_BYTES_MAX) {
-        oldest_forget(door);
+    while (auth->scripts.count >= REDIS_SCRIPTS_MAX ||
+           auth->scripts_bytes + text.len > REDIS_SCRIPTS_BYTES_MAX) {
+        oldest_forget(auth);
     }
     s = kv_mem_zalloc(sizeof *s + key.len + text.len);
     if (s == NULL) {
@@ -64,11 +64,11 @@ static void cache_put(struct redis *door, struct kv_bytes key, struct kv_bytes t
     (void)fields_put_bytes(behind, text);
     s->named.name = kv_bytes(s + 1, key.len);
     s->text = kv_bytes(behind, text.len);
-    *(door->scripts_oldest == NULL ? &door->scripts_oldest
-                                   : &door->scripts_newest->newer) = s;
-    door->scripts_newest = s;
-    door->scripts_bytes += text.len;
-    names_add(&door->scripts, &s->named);
+    *(auth->scripts_oldest == NULL ? &auth->scripts_oldest
+                                   : &auth->scripts_newest->newer) = s;
+    auth->scripts_newest = s;
+    auth->scripts_bytes += text.len;
+    names_add(&auth->scripts, &s->named);
 }
 
 /* The key of a script's name; what is no name gets one that no script has. */
@@ -84,18 +84,18 @@ static struct kv_bytes key_of_name(struct kv_bytes name,
     return kv_bytes(room, SCRIPT_PREFIX_BYTES + len);
 }
 
-static struct kv_bytes key_of_text(struct redis *door, struct kv_bytes text,
+static struct kv_bytes key_of_text(struct redis *auth, struct kv_bytes text,
                                    char room[SCRIPT_KEY_BYTES + 1])
 {
     memcpy(room, SCRIPT_PREFIX, SCRIPT_PREFIX_BYTES);
     run_script_name(text, room + SCRIPT_PREFIX_BYTES);
-    door->turn_work += 2 * text.len;
+    auth->turn_work += 2 * text.len;
     return kv_bytes(room, SCRIPT_KEY_BYTES);
 }
 
 static struct redis_part *fetch(struct redis_call *c)
 {
-    struct redis_part *p = redis_fetch(c, c->s->door->slots[RUN_DATABASES]);
+    struct redis_part *p = redis_fetch(c, c->s->auth->slots[RUN_DATABASES]);
 
     if (p != NULL) {
         p->is_own = true;
@@ -123,7 +123,7 @@ static void text_put_in(struct redis_call *c, struct kv_bytes text)
 
 void redis_script_find(struct redis_call *c)
 {
-    struct redis *door = c->s->door;
+    struct redis *auth = c->s->auth;
     char room[SCRIPT_KEY_BYTES + 1];
     struct kv_bytes words[] = {kv_bytes_str("get"), key_of_name(c->a.v[1], room)};
     struct kv_bytes rest = buf_bytes(&c->s->fetched);
@@ -132,10 +132,10 @@ void redis_script_find(struct redis_call *c)
     struct resp_item item;
 
     if (strstr(c->command->name, "sha") == NULL) {
-        cache_put(door, key_of_text(door, c->a.v[1], room), c->a.v[1]);
+        cache_put(auth, key_of_text(auth, c->a.v[1], room), c->a.v[1]);
         return;
     }
-    known = names_find(&door->scripts, 0, words[1]);
+    known = names_find(&auth->scripts, 0, words[1]);
     if (known != NULL) {
         text_put_in(c, known->text);
     } else if (!c->s->has_fetched) {
@@ -145,7 +145,7 @@ void redis_script_find(struct redis_call *c)
             redis_part_add(p, (struct resp_args){words, 2}, false);
         }
     } else if (resp_next(&rest, &item) && item.type == '$') {
-        cache_put(door, words[1], item.text);
+        cache_put(auth, words[1], item.text);
         text_put_in(c, item.text);
     }
 }
@@ -170,7 +170,7 @@ static bool compiles(struct redis_call *c, struct kv_bytes text)
                           .cpu_us =
                               c->n->env->ops->cpu_us != NULL ? check_cpu_us : NULL};
 
-    c->s->door->turn_work += 64 * text.len;
+    c->s->auth->turn_work += 64 * text.len;
     if (c->n->run == NULL && run_new(&c->n->run) != 0) {
         resp_error(c->out, "TRYAGAIN no memory for the script");
         return false;
@@ -182,11 +182,11 @@ static void script_load(struct redis_call *c)
 {
     char room[SCRIPT_KEY_BYTES + 1];
     struct kv_bytes words[] = {kv_bytes_str("setnx"),
-                               key_of_text(c->s->door, c->a.v[2], room), c->a.v[2]};
+                               key_of_text(c->s->auth, c->a.v[2], room), c->a.v[2]};
     struct redis_part *p;
 
     if (c->s->has_fetched) {
-        cache_put(c->s->door, words[1], words[2]);
+        cache_put(c->s->auth, words[1], words[2]);
         resp_str(c->out, room + SCRIPT_PREFIX_BYTES);
     } else if (compiles(c, words[2])) {
         p = fetch(c);
@@ -214,7 +214,7 @@ static void script_exists(struct redis_call *c)
             redis_part_add(p, (struct resp_args){words, 2}, false);
         } else if (c->s->has_fetched) {
             resp_int(c->out, (resp_next(&rest, &stored) && stored.number == 1) ||
-                                 names_find(&c->s->door->scripts, 0, words[1]) != NULL);
+                                 names_find(&c->s->auth->scripts, 0, words[1]) != NULL);
         }
     }
 }
@@ -227,7 +227,7 @@ void redis_cmd_script(struct redis_call *c)
         script_exists(c);
     } else if (redis_sub_is(c, "flush", -2)) {
         if (c->s->has_fetched || redis_may(c, USER_ADMIN, kv_bytes(NULL, 0))) {
-            redis_scripts_free(c->s->door);
+            redis_scripts_free(c->s->auth);
             redis_cmd_flush(c);
         }
     } else if (redis_sub_is(c, "kill", 2)) {

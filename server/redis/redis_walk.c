@@ -44,7 +44,7 @@ struct redis_place {
 };
 
 struct redis_walk {
-    struct redis *door;
+    struct redis *auth;
     struct redis_session *session; /* NULL: a census that nobody waits for. */
     enum walk_kind kind;
     uint32_t databases;     /* A bit for each. */
@@ -98,7 +98,7 @@ static void bound_lower(struct bound *end, struct kv_bytes to)
 /* Sets `db` and `to` for the stretch that begins at `from`. */
 static void stretch_at(struct redis_walk *w, group_id group)
 {
-    const struct node *n = w->door->node;
+    const struct node *n = w->auth->node;
     char room[RUN_PREFIX_BYTES];
     struct bound behind;
 
@@ -108,7 +108,7 @@ static void stretch_at(struct redis_walk *w, group_id group)
         struct kv_bytes prefix = db == WALK_OWN ? kv_bytes_str(REDIS_OWN_PREFIX)
                                                 : run_prefix((uint8_t)db, room);
 
-        if (n->map.slots[w->door->slots[db]] != group) {
+        if (n->map.slots[w->auth->slots[db]] != group) {
             continue;
         }
         bound_set(&behind, prefix);
@@ -160,7 +160,7 @@ static uint32_t w_of(const struct map_group *g)
 static bool is_wanted(struct redis_walk *w, const struct map_group *g)
 {
     if (g->id == NODE_META_GROUP ||
-        (w->only_led && !node_leads(w->door->node, g->id))) {
+        (w->only_led && !node_leads(w->auth->node, g->id))) {
         return false;
     }
     if (w->kind != WALK_WAIT) {
@@ -179,7 +179,7 @@ static bool is_wanted(struct redis_walk *w, const struct map_group *g)
 /* The next stretch of the walk's databases; NULL: it is through. */
 static const struct map_group *stretch_next(struct redis_walk *w)
 {
-    const struct map *m = &w->door->node->map;
+    const struct map *m = &w->auth->node->map;
 
     while (w->group_at < m->groups_count) {
         const struct map_group *g = &m->groups[w->group_at];
@@ -205,7 +205,7 @@ void redis_walk_free(struct redis_walk *w)
 {
     if (w != NULL) {
         buf_close(&w->filter);
-        redis_gathered(w->door, &w->found);
+        redis_gathered(w->auth, &w->found);
         buf_close(&w->found);
         kv_mem_free(w);
     }
@@ -213,12 +213,12 @@ void redis_walk_free(struct redis_walk *w)
 
 static void census_note(struct redis_walk *w)
 {
-    uint64_t now_ms = w->door->node->now_ms;
+    uint64_t now_ms = w->auth->node->now_ms;
 
     if (w->is_through) {
-        memcpy(w->door->keys, w->counts, sizeof w->door->keys);
+        memcpy(w->auth->keys, w->counts, sizeof w->auth->keys);
     }
-    w->door->census_next_ms =
+    w->auth->census_next_ms =
         now_ms +
         KV_MAX((uint64_t)CENSUS_PAUSE_MS, CENSUS_PAUSE_TIMES * (now_ms - w->begin_ms));
 }
@@ -230,7 +230,7 @@ static void walk_end(struct redis_walk *w, const struct rpc_reply *failed)
 
     if (s == NULL) {
         census_note(w);
-        w->door->census = NULL;
+        w->auth->census = NULL;
         redis_walk_free(w);
         return;
     }
@@ -275,7 +275,7 @@ static void step(struct redis_walk *w)
                                               [WALK_COUNT] = RPC_KV_COUNT,
                                               [WALK_DELETE] = RPC_KV_DELRANGE,
                                               [WALK_WAIT] = RPC_REDIS_WRITE};
-    struct node *n = w->door->node;
+    struct node *n = w->auth->node;
     const struct map_group *g = stretch_next(w);
     uint64_t deadline_ms = n->now_ms + n->config.redis_deadline_ms;
     struct kv_bytes ping = kv_bytes_str("ping");
@@ -320,7 +320,7 @@ static struct kv_bytes keys_take(struct redis_walk *w, struct kv_bytes answer)
 
     for (; resp_next(&answer, &item) && item.type != ':'; begin = answer.data) {
         if (item.type == '$') {
-            redis_gather(w->door, &w->found,
+            redis_gather(w->auth, &w->found,
                          kv_bytes(begin, (size_t)(answer.data - begin)));
             w->counts[0]++;
         }
@@ -374,7 +374,7 @@ static struct redis_walk *walk_new(struct redis_call *c, enum walk_kind kind,
                                    : "CLUSTERDOWN the cluster has no map yet");
         return NULL;
     }
-    *w = (struct redis_walk){.door = c->s->door,
+    *w = (struct redis_walk){.auth = c->s->auth,
                              .session = c->s,
                              .kind = kind,
                              .databases = databases,
@@ -476,34 +476,34 @@ void redis_cmd_randomkey(struct redis_call *c)
     walk_forget(c->s);
 }
 
-void redis_places_free(struct redis *door)
+void redis_places_free(struct redis *auth)
 {
-    for (uint32_t i = 0; door->places != NULL && i < REDIS_SCANS_MAX; i++) {
-        kv_mem_free(door->places[i]);
+    for (uint32_t i = 0; auth->places != NULL && i < REDIS_SCANS_MAX; i++) {
+        kv_mem_free(auth->places[i]);
     }
-    kv_mem_free(door->places);
+    kv_mem_free(auth->places);
 }
 
-static struct redis_place **place_find(struct redis *door, uint64_t cursor)
+static struct redis_place **place_find(struct redis *auth, uint64_t cursor)
 {
     struct redis_place **at =
-        door->places == NULL ? NULL : &door->places[cursor % REDIS_SCANS_MAX];
+        auth->places == NULL ? NULL : &auth->places[cursor % REDIS_SCANS_MAX];
 
     return at != NULL && *at != NULL && (*at)->cursor == cursor ? at : NULL;
 }
 
 /* The cursor for where the walk is. A scan keeps its one place, so that a fast one does
  * not push slow ones out. 0: no memory. */
-static uint64_t place_keep(struct redis *door, struct redis_place **at,
+static uint64_t place_keep(struct redis *auth, struct redis_place **at,
                            const struct redis_walk *w)
 {
-    struct env *env = door->node->env;
+    struct env *env = auth->node->env;
 
-    if (door->places == NULL) {
-        door->places = kv_mem_zalloc(REDIS_SCANS_MAX * sizeof(struct redis_place *));
+    if (auth->places == NULL) {
+        auth->places = kv_mem_zalloc(REDIS_SCANS_MAX * sizeof(struct redis_place *));
     }
-    if (at == NULL && door->places != NULL) {
-        at = &door->places[door->place_next++ % REDIS_SCANS_MAX];
+    if (at == NULL && auth->places != NULL) {
+        at = &auth->places[auth->place_next++ % REDIS_SCANS_MAX];
         *at = *at != NULL ? *at : kv_mem_zalloc(sizeof **at);
     }
     if (at == NULL || *at == NULL) {
@@ -512,7 +512,7 @@ static uint64_t place_keep(struct redis *door, struct redis_place **at,
     **at = (struct redis_place){
         .cursor = (1 + (env->ops->random(env) >> (64 - WALK_TICKET_BITS)))
                       << WALK_PLACE_BITS |
-                  (uint64_t)(at - door->places),
+                  (uint64_t)(at - auth->places),
         .group_at = w->group_at,
         .from = w->from};
     return (*at)->cursor;
@@ -521,7 +521,7 @@ static uint64_t place_keep(struct redis *door, struct redis_place **at,
 static void scan_answer(struct redis_call *c, struct redis_place **at)
 {
     const struct redis_walk *w = c->s->walk;
-    uint64_t cursor = w->is_through ? 0 : place_keep(c->s->door, at, w);
+    uint64_t cursor = w->is_through ? 0 : place_keep(c->s->auth, at, w);
     char room[RESP_NUMBER_BYTES];
 
     if (w->is_through && at != NULL) {
@@ -545,7 +545,7 @@ void redis_cmd_scan(struct redis_call *c)
         resp_error(c->out, "ERR invalid cursor");
         return;
     }
-    at = place_find(c->s->door, (uint64_t)cursor);
+    at = place_find(c->s->auth, (uint64_t)cursor);
     if (c->s->has_fetched) {
         scan_answer(c, at);
         return;
@@ -583,7 +583,7 @@ void redis_cmd_dbsize(struct redis_call *c)
 
 void redis_census(struct redis_call *c, bool waits)
 {
-    struct redis *door = c->s->door;
+    struct redis *auth = c->s->auth;
     struct redis_walk *w;
 
     if (c->s->has_fetched) {
@@ -592,7 +592,7 @@ void redis_census(struct redis_call *c, bool waits)
         return;
     }
     if (!c->n->map_known ||
-        (!waits && (door->census != NULL || c->n->now_ms < door->census_next_ms))) {
+        (!waits && (auth->census != NULL || c->n->now_ms < auth->census_next_ms))) {
         return;
     }
     w = walk_new(c, WALK_COUNT, (1u << RUN_DATABASES) - 1);
@@ -604,7 +604,7 @@ void redis_census(struct redis_call *c, bool waits)
         c->s->walk = NULL;
         c->s->is_waiting = c->stays = false;
         w->session = NULL;
-        door->census = w;
+        auth->census = w;
     }
     step(w);
 }

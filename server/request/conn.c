@@ -588,7 +588,7 @@ bool conn_open(struct node *n, uint64_t id, const struct env_from *from)
     if (cs->table.count < cs->table.max) {
         c = kv_mem_zalloc(sizeof(*c));
     }
-    if (c != NULL && n->door != NULL && (c->guest = guest_new(n, id, from)) == NULL) {
+    if (c != NULL && n->auth != NULL && (c->guest = guest_new(n, id, from)) == NULL) {
         kv_mem_free(c);
         c = NULL;
     }

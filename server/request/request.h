@@ -42,7 +42,7 @@ enum request_origin {
     REQ_FROM_CONN,     /* A client's connection of this node. */
     REQ_FROM_PEER,     /* Another node forwarded it. */
     REQ_FROM_INTERNAL, /* This node itself (server/request/subrequest.h). */
-    REQ_FROM_DOOR,     /* A Redis client of this node (server/redis/). */
+    REQ_FROM_REDIS,     /* A Redis client of this node (server/redis/). */
 };
 
 enum {

@@ -241,7 +241,7 @@ static struct kv_bytes forward_message(struct node *n, const struct request *req
     struct buf *b = &n->router->message;
 
     buf_reset(b);
-    if (req->origin == REQ_FROM_DOOR) {
+    if (req->origin == REQ_FROM_REDIS) {
         rpc_request_encode(b, &req->rpc);
     } else if ((req->rpc.options.has & RPC_OPT_BIT(RPC_OPT_trace)) != 0 &&
                !knows_trace(n, node)) {
@@ -553,7 +553,7 @@ static bool may_repeat(const struct request *req)
 {
     return !req->is_write || rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE ||
            req->rpc.method == RPC_TXN_PREPARE || req->rpc.method == RPC_TXN_END ||
-           (req->origin == REQ_FROM_DOOR && req->rpc.options.session != 0);
+           (req->origin == REQ_FROM_REDIS && req->rpc.options.session != 0);
 }
 
 void router_new_leader(struct node *n, group_id group, uint32_t leader)

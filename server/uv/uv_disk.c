@@ -42,7 +42,7 @@ static void lane_main(void *arg)
 {
     struct uv_disk_lane *lane = arg;
 
-    if (lane == &lane->disk->lanes[DISK_LANE_DOOR]) {
+    if (lane == &lane->disk->lanes[DISK_LANE_AUTH]) {
         (void)setpriority(PRIO_PROCESS, 0, 10); /* On Linux: of this thread. */
     }
     for (;;) {

@@ -239,9 +239,9 @@ static void op_conn_read(struct env *env, uint64_t conn, bool on)
     uv_sock_read(&env_of(env)->net, conn, on);
 }
 
-static void op_certificates(struct env *env, struct rpc_door *out)
+static void op_certificates(struct env *env, struct rpc_auth *out)
 {
-    uv_tls_door(&env_of(env)->tls, out);
+    uv_tls_auth(&env_of(env)->tls, out);
 }
 
 static bool op_tls(struct env *env, struct env_tls *out)

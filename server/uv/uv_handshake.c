@@ -78,7 +78,7 @@ static void give_up(struct uv_sock *s)
 
     /* Plain clients may be silent for long, as those in a pool are. */
     if (s->phase == UV_SOCK_LISTENING && s->kind == UV_SOCK_CLIENT &&
-        e->tls.door == RPC_DOOR_MOVING && e->node != NULL && !e->halted) {
+        e->tls.auth == RPC_AUTH_OPTIONAL && e->node != NULL && !e->halted) {
         admit(s);
         return;
     }
@@ -339,7 +339,7 @@ void uv_shake_begin(struct uv_sock *s)
     s->is_wary = true;
     uv_sock_deadline(s, uv_env_now_ms(e) + UV_SHAKE_MS);
     if (s->kind == UV_SOCK_LINK_OUT) {
-        s->may_redial = e->tls.door == RPC_DOOR_MOVING;
+        s->may_redial = e->tls.auth == RPC_AUTH_OPTIONAL;
         handshake_begin(s, kv_bytes(NULL, 0));
     } else {
         uv_sock_read_begin(s);
@@ -350,7 +350,7 @@ static void first_bytes(struct uv_sock *s, struct kv_bytes bytes)
 {
     if (bytes.data[0] == TLS_FIRST_BYTE) {
         handshake_begin(s, bytes);
-    } else if (s->kind == UV_SOCK_CLIENT || s->net->e->tls.door == RPC_DOOR_MOVING) {
+    } else if (s->kind == UV_SOCK_CLIENT || s->net->e->tls.auth == RPC_AUTH_OPTIONAL) {
         admit(s); /* What a plain client may do, the node says. */
         uv_sock_deliver(s, bytes);
     } else {

@@ -274,7 +274,7 @@ static bool host_is_right(const struct uv_http_conn *c)
     return c->hosts <= 1 && !c->host_wrong && (c->hosts == 1 || is_old);
 }
 
-static void door_refuse(struct uv_http_conn *c, int rc)
+static void auth_refuse(struct uv_http_conn *c, int rc)
 {
     if (rc == KV_EPROTO) {
         refuse(
@@ -324,7 +324,7 @@ static void request_serve(struct uv_http_conn *c)
     }
     secret_wipe(c->login, sizeof c->login);
     if (rc != 0) {
-        door_refuse(c, rc);
+        auth_refuse(c, rc);
         return;
     }
     c->is_admitted = true;

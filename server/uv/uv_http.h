@@ -9,7 +9,7 @@
  * a GET, because that is HAProxy's default check.
  *
  * With --tls the health routes stay open to all. The other routes need TLS and a login
- * (door_http()), unless the request is local: it comes from a loopback address, its
+ * (auth_http()), unless the request is local: it comes from a loopback address, its
  * Host names this machine, and it has no header that a proxy adds. The check of Host
  * prevents DNS rebinding.
  *
@@ -168,7 +168,7 @@ struct buf uv_http_conn_resume(struct uv_http_conn *c);
 void uv_http_received(struct uv_http_conn *c, struct kv_bytes bytes);
 void uv_http_put(struct uv_http_conn *c, struct kv_bytes bytes);
 bool uv_http_is_health_route(const char *path);
-/* As door_http(); or KV_EPROTO: the request needs TLS; or KV_EINVAL: it comes from a
+/* As auth_http(); or KV_EPROTO: the request needs TLS; or KV_EINVAL: it comes from a
  * loopback address but is not local. A stranger's query may be replaced. */
 int uv_http_judge(struct uv_http_conn *c, const char *path, const char **io_query);
 

@@ -158,7 +158,7 @@ static size_t basic_decode(const struct uv_http_conn *c,
     return len;
 }
 
-static int door_ask(struct uv_http_conn *c, const struct env_from *from)
+static int auth_ask(struct uv_http_conn *c, const struct env_from *from)
 {
     uint8_t text[UV_HTTP_LOGIN_BYTES];
     size_t len = basic_decode(c, text);
@@ -172,7 +172,7 @@ static int door_ask(struct uv_http_conn *c, const struct env_from *from)
     }
     if (colon != NULL || c->login_bytes == 0) {
         uv_env_touch(c->http->e);
-        rc = door_http(c->http->e->node, from, user, secret);
+        rc = auth_http(c->http->e->node, from, user, secret);
     }
     secret_wipe(text, sizeof text);
     return rc;
@@ -223,12 +223,12 @@ bool uv_http_is_health_route(const char *path)
 
 int uv_http_judge(struct uv_http_conn *c, const char *path, const char **io_query)
 {
-    enum rpc_door_state door = c->http->e->tls.door;
+    enum rpc_auth_state auth = c->http->e->tls.auth;
     struct env_from from;
     bool is_local;
 
-    if (door == RPC_DOOR_OPEN || strcmp(path, "/livez") == 0 ||
-        (door == RPC_DOOR_MOVING && c->tls == NULL)) {
+    if (auth == RPC_AUTH_OFF || strcmp(path, "/livez") == 0 ||
+        (auth == RPC_AUTH_OPTIONAL && c->tls == NULL)) {
         return 0;
     }
     uv_tls_from(conn_fd(c), c->tls, &from);
@@ -243,5 +243,5 @@ int uv_http_judge(struct uv_http_conn *c, const char *path, const char **io_quer
     if (c->tls == NULL) {
         return from.is_loopback ? KV_EINVAL : KV_EPROTO;
     }
-    return door_ask(c, &from);
+    return auth_ask(c, &from);
 }

@@ -15,7 +15,7 @@ enum {
     WARN_MS = 24 * 3600 * 1000,
 };
 
-_Static_assert((int)TLS_AUTHORITIES_MAX == (int)RPC_DOOR_AUTHORITIES_MAX,
+_Static_assert((int)TLS_AUTHORITIES_MAX == (int)RPC_AUTH_AUTHORITIES_MAX,
                "all are told");
 
 /* ---- who is there ---- */
@@ -99,7 +99,7 @@ void uv_tls_refused(struct uv_tls *t, const char *port, int fd, const char *why)
     }
 }
 
-void uv_tls_door(const struct uv_tls *t, struct rpc_door *out)
+void uv_tls_auth(const struct uv_tls *t, struct rpc_auth *out)
 {
     const struct tls_facts *facts;
     const struct uv_net *net;
@@ -294,13 +294,13 @@ void uv_tls_sweep(struct uv_tls *t, uint64_t now_ms)
 /* ---- life ---- */
 
 int uv_tls_start(struct uv_env *e, const char *dir, uint32_t node,
-                 enum rpc_door_state door, char why[TLS_WHY_BYTES])
+                 enum rpc_auth_state auth, char why[TLS_WHY_BYTES])
 {
     struct uv_tls *t = &e->tls;
 
-    KV_ASSERT(door != RPC_DOOR_OPEN && t->context == NULL);
+    KV_ASSERT(auth != RPC_AUTH_OFF && t->context == NULL);
     *t = (struct uv_tls){.e = e,
-                         .door = door,
+                         .auth = auth,
                          .source = {.dir = dir, .node = node},
                          .rest_ms = UV_TLS_REST_MS,
                          .plain = kv_mem_zalloc(UV_TLS_PLAIN_BYTES)};

@@ -28,7 +28,7 @@ enum {
 
 struct uv_tls {
     struct uv_env *e;
-    enum rpc_door_state door;
+    enum rpc_auth_state auth;
     struct tls_context *context; /* NULL: without --tls, and all else here is 0. */
     struct tls_source source;
     uint8_t *plain; /* UV_TLS_PLAIN_BYTES: records of all sockets are opened into it. */
@@ -48,7 +48,7 @@ struct uv_tls {
 /* Reads the folder [borrowed until uv_tls_close]. To be called before anything listens.
  * 0, KV_ENOMEM or KV_EINVAL, with one line. */
 KV_MUST_CHECK int uv_tls_start(struct uv_env *e, const char *dir, uint32_t node,
-                               enum rpc_door_state door, char why[TLS_WHY_BYTES]);
+                               enum rpc_auth_state auth, char why[TLS_WHY_BYTES]);
 void uv_tls_close(struct uv_tls *t);
 
 /* ---- work ---- */
@@ -66,7 +66,7 @@ void uv_tls_refused(struct uv_tls *t, const char *port, int fd, const char *why)
 /* Who is at the other end; channel may be NULL. */
 void uv_tls_from(int fd, const struct tls *channel, struct env_from *out);
 /* As env_ops.certificates and env_ops.tls. */
-void uv_tls_door(const struct uv_tls *t, struct rpc_door *out);
+void uv_tls_auth(const struct uv_tls *t, struct rpc_auth *out);
 bool uv_tls_state(const struct uv_tls *t, struct env_tls *out);
 
 #endif

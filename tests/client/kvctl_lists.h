@@ -37,7 +37,7 @@ static inline uint64_t *fact_number(struct facts *f, const char *name, char **re
     } rows[] = {FACT(reads),           FACT(writes),      FACT(uptime_ms),
                 FACT(disk_bytes),      FACT(log_bytes),   FACT(log_quota_bytes),
                 FACT(disk_free_bytes), FACT(state_bytes), FACT(state_quota_bytes),
-                FACT(swap_bytes),      FACT(door),        FACT(damages)};
+                FACT(swap_bytes),      FACT(auth),        FACT(damages)};
 #undef FACT
     struct facts_times *times = strcmp(name, "gets") == 0    ? &f->gets
                                 : strcmp(name, "puts") == 0  ? &f->puts

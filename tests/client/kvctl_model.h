@@ -475,16 +475,16 @@ static inline void answer_status(struct buf *b, const struct rpc_request *q,
     model.map->cluster = cluster;
 }
 
-static inline void answer_door(struct buf *b, const struct rpc_request *q,
+static inline void answer_auth(struct buf *b, const struct rpc_request *q,
                                const struct rpc_at *at, uint64_t users_rev)
 {
-    struct rpc_door door = {.users_rev = users_rev, .authorities_count = 3};
+    struct rpc_auth auth = {.users_rev = users_rev, .authorities_count = 3};
 
-    for (uint32_t i = 0; i < door.authorities_count; i++) {
-        memset(door.authorities[i].hash, 0xa0 + (int)i, 32);
-        door.authorities[i].signs_node = i == 1;
+    for (uint32_t i = 0; i < auth.authorities_count; i++) {
+        memset(auth.authorities[i].hash, 0xa0 + (int)i, 32);
+        auth.authorities[i].signs_node = i == 1;
     }
-    rpc_reply_door(b, q->msgid, at, &door);
+    rpc_reply_auth(b, q->msgid, at, &auth);
 }
 
 static inline void answer_error(struct buf *b, const struct rpc_request *q,
@@ -562,7 +562,7 @@ static inline void model_answer(struct buf *b, const struct rpc_request *q)
         answer_status(b, q, &at);
         break;
     case RPC_CLUSTER_DOOR:
-        answer_door(b, q, &at, model.users_rev);
+        answer_auth(b, q, &at, model.users_rev);
         break;
     case RPC_CLUSTER_NOTE:
         rpc_reply_change(b, q->msgid, &at,
@@ -770,7 +770,7 @@ static inline void model_second_says(struct buf *b, const struct rpc_request *q)
 
     (void)pthread_mutex_lock(&model_lock);
     if (q->method == RPC_CLUSTER_DOOR) {
-        answer_door(b, q, &at, model.users_rev - (model.lag > 0));
+        answer_auth(b, q, &at, model.users_rev - (model.lag > 0));
         model.lag -= model.lag > 0;
     } else {
         answer_status(b, q, &at);

@@ -195,7 +195,7 @@ static inline void stage_deliver(uint32_t node, struct kv_bytes bytes, int error
 /* Sends what stands in stage.b. */
 static inline void stage_send(uint32_t node)
 {
-    struct tls *tls = stage.nodes[node].door.tls;
+    struct tls *tls = stage.nodes[node].auth.tls;
     struct buf sealed;
 
     buf_init(&sealed, STAGE_BYTES_MAX);
@@ -306,12 +306,12 @@ static inline bool stage_node_open(uint32_t node)
     bool goes_on, has_answer;
     struct buf out;
 
-    if (n->door.tls == NULL || n->in.len == n->in_plain) {
+    if (n->auth.tls == NULL || n->in.len == n->in_plain) {
         return false;
     }
     buf_init(&out, STAGE_BYTES_MAX);
     stage.is_busy++;
-    goes_on = fake_door_take(&n->door, &n->in, n->in_plain, &out);
+    goes_on = fake_auth_take(&n->auth, &n->in, n->in_plain, &out);
     stage.is_busy--;
     n->in_plain = n->in.len;
     has_answer = out.len > 0 || !goes_on;
@@ -348,8 +348,8 @@ static bool stage_node_read(uint32_t node)
     if (!is_greeting || stage.shows_sockets) {
         show_request(node, &q);
     }
-    if (is_greeting && n->door.tls != NULL) {
-        fake_door_hello(&n->door, &q, hello, &stage.b);
+    if (is_greeting && n->auth.tls != NULL) {
+        fake_auth_hello(&n->auth, &q, hello, &stage.b);
     } else if (is_greeting) {
         rpc_reply_hello(&stage.b, q.msgid, &at, &hello);
     } else {

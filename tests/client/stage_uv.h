@@ -47,7 +47,7 @@ struct stage_node {
     struct kv_bytes unwritten;
     struct buf in;
     size_t in_plain; /* Bytes of it that are not sealed. */
-    struct fake_door door;
+    struct fake_auth auth;
     uint32_t asked[STAGE_ASKED]; /* What it has not answered, the oldest first. */
     uint32_t asked_count;
 };
@@ -256,7 +256,7 @@ int uv_tcp_connect(uv_connect_t *request, uv_tcp_t *tcp, const struct sockaddr *
     n->connect = request;
     n->on_connect = callback;
     stage.is_busy++;
-    fake_door_open(&n->door, &n->lock, node);
+    fake_auth_open(&n->auth, &n->lock, node);
     stage.is_busy--;
     return 0;
 }
@@ -462,7 +462,7 @@ static void stage_close_one(void)
     n->asked_count = 0;
     n->in_plain = 0;
     buf_close(&n->in);
-    fake_door_close(&n->door);
+    fake_auth_close(&n->auth);
     stage.handles--;
     callback(handle);
 }

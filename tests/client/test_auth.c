@@ -348,17 +348,17 @@ static void a_client_beside_another_one_keeps_its_own_authority(void **state)
 
 /* ---- users and the door ---- */
 
-static void says_door(struct buf *b, const struct rpc_request *q)
+static void says_auth(struct buf *b, const struct rpc_request *q)
 {
     const struct rpc_at at = {.node = 1};
-    const struct rpc_door door = {
-        RPC_DOOR_MOVING, 7, 8, 2,    {{.until_ms = 1}, {{9}, 10, 11, true}},
+    const struct rpc_auth auth = {
+        RPC_AUTH_OPTIONAL, 7, 8, 2,    {{.until_ms = 1}, {{9}, 10, 11, true}},
         "10.0.0.7",      0, 0, false};
 
-    rpc_reply_door(b, q->msgid, &at, &door);
+    rpc_reply_auth(b, q->msgid, &at, &auth);
 }
 
-static void the_door_of_a_node_outlives_the_client(void **state)
+static void the_auth_of_a_node_outlives_the_client(void **state)
 {
     struct locked *l = *state;
     struct kv_options options = locked_options(l, SHOP, 1, NULL);
@@ -366,22 +366,22 @@ static void the_door_of_a_node_outlives_the_client(void **state)
     struct kv_client *c;
 
     fake_server_script(l->servers[0], (struct fake_step){RPC_CLUSTER_DOOR, FAKE_SAYS,
-                                                         .says = says_door});
+                                                         .says = says_auth});
     options.loop = NULL;
     assert_int_equal(kv_new(&options, &c), 0);
     r = kv_wait(c, kv_door());
     kv_free(c);
 
     assert_int_equal(r->error, 0);
-    assert_int_equal(r->door->state, KV_DOOR_MOVING);
-    assert_int_equal(r->door->users_rev, 7);
-    assert_int_equal(r->door->until_ms, 8);
-    assert_int_equal(r->door->authorities_count, 2);
-    assert_int_equal(r->door->authorities[1].hash[0], 9);
-    assert_int_equal(r->door->authorities[1].until_ms, 10);
-    assert_int_equal(r->door->authorities[1].connections, 11);
-    assert_true(r->door->authorities[1].signs_node);
-    assert_string_equal(r->door->strangers, "10.0.0.7");
+    assert_int_equal(r->auth->state, KV_DOOR_MOVING);
+    assert_int_equal(r->auth->users_rev, 7);
+    assert_int_equal(r->auth->until_ms, 8);
+    assert_int_equal(r->auth->authorities_count, 2);
+    assert_int_equal(r->auth->authorities[1].hash[0], 9);
+    assert_int_equal(r->auth->authorities[1].until_ms, 10);
+    assert_int_equal(r->auth->authorities[1].connections, 11);
+    assert_true(r->auth->authorities[1].signs_node);
+    assert_string_equal(r->auth->strangers, "10.0.0.7");
     kv_result_free(r);
 }
 
@@ -427,7 +427,7 @@ int main(int argc, char **argv)
         LOCKED(a_hash_names_the_authority_and_brings_its_certificate),
         LOCKED(changed_certificates_count_from_the_next_connection_on),
         LOCKED(a_client_beside_another_one_keeps_its_own_authority),
-        LOCKED(the_door_of_a_node_outlives_the_client),
+        LOCKED(the_auth_of_a_node_outlives_the_client),
         LOCKED(a_row_is_sent_once_with_its_revision),
     };
 

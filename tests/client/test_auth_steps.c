@@ -311,12 +311,12 @@ static void greet(uint32_t id, bool is_refused)
     stage_forget();
 }
 
-static void expect_door(const char *refuser, bool is_shut)
+static void expect_auth(const char *refuser, bool is_shut)
 {
-    const struct kv_conn *conn = kv_door_refuser(stage.client);
+    const struct kv_conn *conn = kv_auth_refuser(stage.client);
 
     assert_string_equal(conn != NULL ? conn->name : "", refuser);
-    assert_int_equal(kv_door_is_shut(stage.client), is_shut);
+    assert_int_equal(kv_auth_is_denied(stage.client), is_shut);
 }
 
 static void refusals_count_for_ten_seconds_while_nothing_is_open(void **state)
@@ -326,28 +326,28 @@ static void refusals_count_for_ten_seconds_while_nothing_is_open(void **state)
     (void)state;
     client_make(SHOP, NODE1 "," NODE2 "," NODE3, NULL);
     third = stage.client->conns[2];
-    expect_door("", false);
+    expect_auth("", false);
     greet(2, true);
-    expect_door(NODE2, false);
+    expect_auth(NODE2, false);
     stage_pass(100);
     greet(1, true);
-    expect_door(NODE1, true);
+    expect_auth(NODE1, true);
     stage_pass(900);
     greet(2, true);
-    expect_door(NODE2, true);
+    expect_auth(NODE2, true);
     greet(3, false);
-    expect_door("", false);
+    expect_auth("", false);
     third->is_suspect = true;
-    expect_door(NODE2, true);
+    expect_auth(NODE2, true);
     third->is_suspect = false;
     third->is_retired = true;
-    expect_door(NODE2, true);
+    expect_auth(NODE2, true);
     stage_pass(9100);
-    expect_door(NODE2, true);
+    expect_auth(NODE2, true);
     stage_pass(1);
-    expect_door(NODE2, false);
+    expect_auth(NODE2, false);
     stage_pass(900);
-    expect_door("", false);
+    expect_auth("", false);
 }
 
 /* ---- certificates ---- */
@@ -390,12 +390,12 @@ static void each_file_is_read_anew_once_when_it_has_changed(void **state)
 
         options.log = stage_on_log;
         stage_client(&options);
-        assert_non_null(kv_door_context(stage.client));
+        assert_non_null(kv_auth_context(stage.client));
         EXPECT("");
         file_change(rows[i].file);
-        assert_non_null(kv_door_context(stage.client));
+        assert_non_null(kv_auth_context(stage.client));
         EXPECT(rows[i].lines);
-        assert_non_null(kv_door_context(stage.client));
+        assert_non_null(kv_auth_context(stage.client));
         EXPECT("");
     }
 }
@@ -414,12 +414,12 @@ static void neighbours_with_the_same_files_read_them_once(void **state)
     options.endpoints = NODE1;
     options.tls_dir = NULL;
     assert_int_equal(kv_new(&options, &plain), 0);
-    assert_ptr_equal(kv_door_context(same), kv_door_context(stage.client));
-    assert_ptr_not_equal(kv_door_context(other), kv_door_context(stage.client));
+    assert_ptr_equal(kv_auth_context(same), kv_auth_context(stage.client));
+    assert_ptr_not_equal(kv_auth_context(other), kv_auth_context(stage.client));
     stage_free();
     kv_free(other);
     stage_forget();
-    assert_int_equal(tls_context_facts(kv_door_context(same))->own.kind, TLS_ROOT);
+    assert_int_equal(tls_context_facts(kv_auth_context(same))->own.kind, TLS_ROOT);
     kv_free(same);
     kv_free(plain);
 }
@@ -470,7 +470,7 @@ static void sealed_bytes_may_go_out_and_come_in_pieces(void **state)
     EXPECT("1< kv.get k\n");
     buf_init(&sealed, 4096);
     rpc_reply_get(&stage.b, stage_asked(1), &at, NULL);
-    assert_int_equal(tls_seal(node->door.tls, buf_bytes(&stage.b), &sealed), 0);
+    assert_int_equal(tls_seal(node->auth.tls, buf_bytes(&stage.b), &sealed), 0);
     buf_reset(&stage.b);
     for (size_t i = 0; i < sealed.len; i++) {
         EXPECT("");
@@ -493,7 +493,7 @@ static void an_answer_counts_that_came_before_a_spoilt_record(void **state)
     buf_init(&sealed, 4096);
     for (int i = 0; i < 2; i++) {
         rpc_reply_get(&stage.b, stage_asked(1), &at, NULL);
-        assert_int_equal(tls_seal(node->door.tls, buf_bytes(&stage.b), &sealed), 0);
+        assert_int_equal(tls_seal(node->auth.tls, buf_bytes(&stage.b), &sealed), 0);
         buf_reset(&stage.b);
     }
     stage_forget();

@@ -506,7 +506,7 @@ static void a_new_name_has_no_past(void **state)
     assert_string_equal(endpoint.name, NODE1);
     assert_int_equal(endpoint.state, KV_ENDPOINT_UNTRIED);
     assert_int_equal(endpoint.since_ms, 3);
-    assert_null(kv_door_refuser(stage.client));
+    assert_null(kv_auth_refuser(stage.client));
     get();
     EXPECT(DIALLED GREETED "1< kv.get k\n");
 }

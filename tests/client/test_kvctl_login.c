@@ -2,14 +2,14 @@
  * and keep; secrets from files; where contexts are. */
 #include "tests/client/kvctl_desk.h"
 
-static char door_dir[300];
+static char auth_dir[300];
 
-static void door_lock(struct box *box)
+static void auth_lock(struct box *box)
 {
     does(box, textf("cert create prod %s --context none",
                     fake_server_endpoint(box->server)));
-    (void)snprintf(door_dir, sizeof door_dir, "%s/prod/node1", box->folder);
-    fake_server_lock(box->server, (struct fake_lock){door_dir, "shop", "open sesame"});
+    (void)snprintf(auth_dir, sizeof auth_dir, "%s/prod/node1", box->folder);
+    fake_server_lock(box->server, (struct fake_lock){auth_dir, "shop", "open sesame"});
     file_write("word", "open sesame\n");
 }
 
@@ -23,7 +23,7 @@ static void a_login_that_works_is_kept_as_a_context(void **state)
 {
     struct box *box = *state;
 
-    door_lock(box);
+    auth_lock(box);
     assert_string_equal(
         told(box, login(box, "prod/ca.crt", ""), NULL)->bytes,
         "| kvctl uses the context \"shop@127.0.0.1:PORT1\" from now on, as shop\n"
@@ -76,7 +76,7 @@ static void an_authority_that_is_named_by_its_hash_is_kept_whole(void **state)
     char why[TLS_WHY_BYTES], hex[2 * TLS_HASH_BYTES + 1];
     struct tls_signers signers;
 
-    door_lock(box);
+    auth_lock(box);
     assert_int_equal(tls_signers_read("prod", NULL, &signers, why), 0);
     for (size_t i = 0; i < TLS_HASH_BYTES; i++) {
         (void)snprintf(hex + 2 * i, 3, "%02x", signers.all[0].hash[i]);
@@ -107,7 +107,7 @@ static void no_secret_stays_beside_a_url_that_could_not_be_written(void **state)
 {
     struct box *box = *state;
 
-    door_lock(box);
+    auth_lock(box);
     file_write("config/kvctl/shop/secret", "of another cluster");
     file_write("config/kvctl/shop/url/in-the-way", "");
     assert_string_equal(
@@ -133,7 +133,7 @@ static void the_other_nodes_are_kept_if_the_one_that_was_named_is_in_the_map(
     const char *first = fake_server_endpoint(nodes[0]);
     static char url[OUT_MAX];
 
-    door_lock(box);
+    auth_lock(box);
     fake_server_set_map(box->server, map, (const uint32_t[]){1});
     does(box, login(box, "prod/ca.crt", "--context shop"));
     (void)slurp("config/kvctl/shop/url", url);
@@ -255,7 +255,7 @@ static void a_secret_is_asked_for_at_a_terminal_only(void **state)
     part_says(box, secret_ask, "status",
               "! kvctl: cannot ask at the terminal: Inappropriate ioctl for device\n"
               "= 7\n");
-    door_lock(box);
+    auth_lock(box);
     box->runs_here = false;
     box->stdin_path = name;
     assert_int_equal(write(master, "\n", 1), 1);

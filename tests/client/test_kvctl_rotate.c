@@ -4,7 +4,7 @@
 
 #include "rpc/reply.h"
 
-static char door_dir[300];
+static char auth_dir[300];
 
 /* A cluster whose one node is the box's server, which keeps its first certificate. */
 static void cluster_make(struct box *box)
@@ -17,11 +17,11 @@ static void cluster_make(struct box *box)
         (void)slurp(textf("prod/node1/%s", files[i]), text);
         file_write(textf("door/%s", files[i]), text);
     }
-    (void)snprintf(door_dir, sizeof door_dir, "%s/door", box->folder);
-    fake_server_lock(box->server, (struct fake_lock){.dir = door_dir});
+    (void)snprintf(auth_dir, sizeof auth_dir, "%s/door", box->folder);
+    fake_server_lock(box->server, (struct fake_lock){.dir = auth_dir});
 }
 
-static void door_trusts_all(void)
+static void auth_trusts_all(void)
 {
     static char text[OUT_MAX];
 
@@ -35,7 +35,7 @@ static void node_tells(struct fake_server *node, uint32_t count, uint32_t signer
                        uint32_t by_old)
 {
     const struct rpc_at at = {.node = 1};
-    struct rpc_door door = {.state = RPC_DOOR_LOCKED, .authorities_count = count};
+    struct rpc_auth auth = {.state = RPC_AUTH_REQUIRED, .authorities_count = count};
     char why[TLS_WHY_BYTES];
     struct tls_signers signers;
     struct kv_bytes tail;
@@ -44,12 +44,12 @@ static void node_tells(struct fake_server *node, uint32_t count, uint32_t signer
 
     assert_int_equal(tls_signers_read("prod", NULL, &signers, why), 0);
     for (uint32_t i = 0; i < count; i++) {
-        memcpy(door.authorities[i].hash, signers.all[i].hash, TLS_HASH_BYTES);
-        door.authorities[i].signs_node = i + 1 == signer;
-        door.authorities[i].connections = i == 0 ? by_old : 40;
+        memcpy(auth.authorities[i].hash, signers.all[i].hash, TLS_HASH_BYTES);
+        auth.authorities[i].signs_node = i + 1 == signer;
+        auth.authorities[i].connections = i == 0 ? by_old : 40;
     }
     buf_init(&b, OUT_MAX);
-    rpc_reply_door(&b, 0, &at, &door);
+    rpc_reply_auth(&b, 0, &at, &auth);
     assert_int_equal(rpc_response_split(buf_bytes(&b), &msgid, &tail), 0);
     fake_server_forget_script(node);
     fake_server_script(node, (struct fake_step){.method = RPC_CLUSTER_DOOR,
@@ -78,7 +78,7 @@ static void three_steps_bring_a_new_authority(void **state)
          "+ prod/ca.crt 644 authority 1 2\n"
          "+ prod/node1/ca.crt 644 authority 1 2\n"
          "+ prod/root/ca.crt 644 authority 1 2\n");
-    door_trusts_all();
+    auth_trusts_all();
     says(
         box, "cert rotate prod --yes",
         "! kvctl: not step 2 yet: node 1 does not tell its authorities (the request is "
@@ -165,7 +165,7 @@ static void a_second_step_that_broke_off_is_run_again(void **state)
 
     cluster_make(box);
     does(box, "cert rotate prod");
-    door_trusts_all();
+    auth_trusts_all();
     node_tells(box->server, 2, 1, 3);
     assert_int_equal(rename("prod/ca-next.key", "prod/ca.key"), 0);
     does(box, "cert root prod");
@@ -203,7 +203,7 @@ static void the_node_that_lacks_files_is_named_first(void **state)
     assert_int_equal(tls_make_folder("prod", &o, dir, why), 0);
     fake_server_lock(nodes[1], (struct fake_lock){.dir = dir});
     does(box, "cert rotate prod");
-    door_trusts_all();
+    auth_trusts_all();
     assert_int_equal(unlink("door2/ca.crt") + link("door/ca.crt", "door2/ca.crt"), 0);
     for (size_t i = 0; i < 2; i++) {
         fake_server_set_map(nodes[i], map, (const uint32_t[]){1});

@@ -9,15 +9,15 @@
 
 static const struct kv_node nodes[] = {{.id = 3}, {.id = 5}, {.id = 8}, {.id = 9}};
 static struct node_view views[KV_ARRAY_COUNT(nodes)];
-static char door_dir[300];
+static char auth_dir[300];
 
 static void views_reset(void)
 {
     for (size_t i = 0; i < KV_ARRAY_COUNT(views); i++) {
         views[i] =
             (struct node_view){.node = &nodes[i],
-                               .has_door = true,
-                               .door = {.state = KV_DOOR_LOCKED, .strangers = ""}};
+                               .has_auth = true,
+                               .auth = {.state = KV_DOOR_LOCKED, .strangers = ""}};
     }
 }
 
@@ -27,7 +27,7 @@ static int lines(struct ctl *ctl)
                                    .nodes_count = KV_ARRAY_COUNT(nodes)};
 
     ctl->tls_dir = ctl->values[CTL_OPT_CONTEXT];
-    door_lines_print(ctl, &(struct status){.map = &map, .views = views});
+    auth_lines_print(ctl, &(struct status){.map = &map, .views = views});
     return CTL_OK;
 }
 
@@ -37,13 +37,13 @@ static int objects(struct ctl *ctl)
         json_t *out = json_object();
 
         views[i].ctl = ctl;
-        door_json_node_add(&views[i], out);
+        auth_json_node_add(&views[i], out);
         ctl_json_print(out);
     }
     return CTL_OK;
 }
 
-static void open_doors_are_told_if_any_node_has_tls(void **state)
+static void open_auth_sim_are_told_if_any_node_has_tls(void **state)
 {
     struct box *box = *state;
     static const struct kv_authority two[] = {{{0xab, [31] = 1}, 700, 12, false},
@@ -52,19 +52,19 @@ static void open_doors_are_told_if_any_node_has_tls(void **state)
     views_reset();
     part_says(box, lines, "status", "");
     for (size_t i = 0; i < KV_ARRAY_COUNT(views); i++) {
-        views[i].door.state = KV_DOOR_OPEN;
+        views[i].auth.state = KV_DOOR_OPEN;
     }
     part_says(box, lines, "status", "");
-    views[0].has_door = false;
-    views[1].door = (struct kv_door_info){
+    views[0].has_auth = false;
+    views[1].auth = (struct kv_door_info){
         KV_DOOR_MOVING, 5, DAYS(800), two, 2, .strangers = "10.0.0.7,10.0.0.8"};
-    views[2].door.state = KV_DOOR_MOVING;
+    views[2].auth.state = KV_DOOR_MOVING;
     part_says(box, lines, "status",
               "|\n"
               "| door open at node 5; without a login come: 10.0.0.7,10.0.0.8\n"
               "| door open at node 8; all that come log in\n"
               "| door open at node 9: it runs without --tls\n");
-    views[2].door.state = KV_DOOR_LOCKED;
+    views[2].auth.state = KV_DOOR_LOCKED;
     part_says(
         box, objects, "status",
         "| {}\n"
@@ -88,16 +88,16 @@ static void ends_are_told_from_60_days_before(void **state)
     static const struct kv_authority third[] = {{{4}, DAYS(40), 0, true}};
 
     views_reset();
-    views[0].door = (struct kv_door_info){KV_DOOR_LOCKED, 5, DAYS(60) + 1,
+    views[0].auth = (struct kv_door_info){KV_DOOR_LOCKED, 5, DAYS(60) + 1,
                                           first,          2, .strangers = ""};
     part_says(box, lines, "status",
               "|\n"
               "| the authority ends 2030-05-06: kvctl cert rotate DIR\n");
-    views[1].door =
+    views[1].auth =
         (struct kv_door_info){KV_DOOR_LOCKED, 5, DAYS(60), second, 1, .strangers = ""};
-    views[2].door =
+    views[2].auth =
         (struct kv_door_info){KV_DOOR_LOCKED, 5, DAYS(0), third, 1, .strangers = ""};
-    views[3].door.until_ms = DAYS(0) - 1;
+    views[3].auth.until_ms = DAYS(0) - 1;
     does(box, "cert create prod a --context none");
     part_says(
         box, lines, "status --context prod/root",
@@ -109,10 +109,10 @@ static void ends_are_told_from_60_days_before(void **state)
         "| the authority ends 2030-04-16: kvctl cert rotate prod\n");
 
     for (size_t i = 0; i < 4; i++) { /* Nodes that report their warning periods. */
-        views[i].door.warn_ms = views[i].door.authority_warn_ms = 1000;
+        views[i].auth.warn_ms = views[i].auth.authority_warn_ms = 1000;
     }
-    views[2].door.until_ms = DAYS(1);
-    views[3].door.is_intermediate_first = true;
+    views[2].auth.until_ms = DAYS(1);
+    views[3].auth.is_intermediate_first = true;
     part_says(
         box, lines, "status",
         "|\n"
@@ -146,8 +146,8 @@ static int head(struct ctl *ctl)
 
     kv_result_free(r);
     if (status == CTL_OK) {
-        door_head_print(ctl);
-        door_json_add(ctl, out);
+        auth_head_print(ctl);
+        auth_json_add(ctl, out);
     }
     ctl_json_print(out);
     return status;
@@ -165,8 +165,8 @@ static void the_head_names_the_context_and_the_user(void **state)
               "|\n"
               "| {\"context\":\"plain\"}\n");
     does(box, textf("cert create prod %s", node));
-    (void)snprintf(door_dir, sizeof door_dir, "%s/prod/node1", box->folder);
-    fake_server_lock(box->server, (struct fake_lock){door_dir, "shop", "word"});
+    (void)snprintf(auth_dir, sizeof auth_dir, "%s/prod/node1", box->folder);
+    fake_server_lock(box->server, (struct fake_lock){auth_dir, "shop", "word"});
     part_says(box, head, "status",
               "| context prod, as root until 2030-03-24\n"
               "|\n"
@@ -255,7 +255,7 @@ static int lists_sweep(struct ctl *ctl)
         const struct node_view *v = &s.views[0];
 
         arena_init(&ctl->arena, 64, room);
-        (void)look_doors_again(ctl, &s);
+        (void)look_auth_again(ctl, &s);
         marks = list_mark(v->joining, v->joining_count, 100) +
                 list_mark(v->leaving, v->leaving_count, 200) +
                 list_mark(v->away, v->away_count, 300) +
@@ -282,7 +282,7 @@ static void without_memory_a_list_of_nodes_is_whole_or_empty(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    AT_DESK(open_doors_are_told_if_any_node_has_tls),
+    AT_DESK(open_auth_sim_are_told_if_any_node_has_tls),
     AT_DESK(ends_are_told_from_60_days_before),
     AT_DESK(a_node_that_half_of_all_do_not_hear_is_named),
     AT_DESK(the_head_names_the_context_and_the_user),

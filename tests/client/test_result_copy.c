@@ -63,8 +63,8 @@ static void check_moves(const struct kv_result *r)
     assert_view(r->moves[1].state, "voting");
 }
 
-static const struct rpc_door door = {
-    RPC_DOOR_MOVING,
+static const struct rpc_auth auth = {
+    RPC_AUTH_OPTIONAL,
     12,
     13,
     2,
@@ -74,22 +74,22 @@ static const struct rpc_door door = {
     0,
     false};
 
-static void say_door(uint32_t msgid, const struct rpc_at *at)
+static void say_auth(uint32_t msgid, const struct rpc_at *at)
 {
-    rpc_reply_door(&stage.b, msgid, at, &door);
+    rpc_reply_auth(&stage.b, msgid, at, &auth);
 }
 
-static void check_door(const struct kv_result *r)
+static void check_auth(const struct kv_result *r)
 {
-    assert_true(r->door->state == KV_DOOR_MOVING && r->door->users_rev == 12);
-    assert_true(r->door->until_ms == 13 && r->door->authorities_count == 2);
-    assert_string_equal(r->door->strangers, "a,b");
+    assert_true(r->auth->state == KV_DOOR_MOVING && r->auth->users_rev == 12);
+    assert_true(r->auth->until_ms == 13 && r->auth->authorities_count == 2);
+    assert_string_equal(r->auth->strangers, "a,b");
     for (size_t i = 0; i < 2; i++) {
-        const struct kv_authority *a = &r->door->authorities[i];
+        const struct kv_authority *a = &r->auth->authorities[i];
 
-        assert_memory_equal(a->hash, door.authorities[i].hash, sizeof a->hash);
-        assert_int_equal(a->until_ms, door.authorities[i].until_ms);
-        assert_int_equal(a->connections, door.authorities[i].connections);
+        assert_memory_equal(a->hash, auth.authorities[i].hash, sizeof a->hash);
+        assert_int_equal(a->until_ms, auth.authorities[i].until_ms);
+        assert_int_equal(a->connections, auth.authorities[i].connections);
         assert_int_equal(a->signs_node, i == 1);
     }
 }
@@ -138,7 +138,7 @@ static void check_change(const struct kv_result *r)
 {
     assert_true(r->epoch == 2 && r->level == 3 && r->replicas == 4 && r->bytes == 5);
     assert_view(r->told, "so it is");
-    assert_true(r->trace == NULL && r->door == NULL && r->cluster == NULL);
+    assert_true(r->trace == NULL && r->auth == NULL && r->cluster == NULL);
 }
 
 static void each_answer_outlives_its_client_whole(void **state)
@@ -148,7 +148,7 @@ static void each_answer_outlives_its_client_whole(void **state)
         void (*say)(uint32_t msgid, const struct rpc_at *at);
         void (*check)(const struct kv_result *r);
     } rows[] = {{kv_moves(), say_moves, check_moves},
-                {kv_door(), say_door, check_door},
+                {kv_door(), say_auth, check_auth},
                 {kv_status(), say_status, check_status},
                 {kv_replace(2), say_change, check_change}};
     struct kv_options options = stage_options(NODE1);
@@ -194,7 +194,7 @@ struct whole {
     struct kv_group groups[2];
     struct kv_authority authorities[2];
     struct kv_cluster cluster;
-    struct kv_door_info door;
+    struct kv_door_info auth;
     struct kv_trace trace;
 };
 
@@ -228,7 +228,7 @@ static void whole_make(struct whole *w)
                                      .silent = w->ids,
                                      .silent_s = w->ids,
                                      .silent_count = 2};
-    w->door = (struct kv_door_info){
+    w->auth = (struct kv_door_info){
         .authorities = w->authorities, .authorities_count = 2, .strangers = w->text};
     w->r = (struct kv_result){.text = w->text,
                               .endpoint = w->text,
@@ -244,7 +244,7 @@ static void whole_make(struct whole *w)
                               .ats = w->ats,
                               .ats_count = 2,
                               .cluster = &w->cluster,
-                              .door = &w->door,
+                              .auth = &w->auth,
                               .trace = &w->trace};
 }
 
@@ -263,7 +263,7 @@ static void whole_check(const struct kv_result *r, const struct whole *w)
                                      r->value.data,
                                      r->next.data,
                                      r->told.data,
-                                     r->door->strangers,
+                                     r->auth->strangers,
                                      r->items[i].key.data,
                                      r->items[i].value.data,
                                      r->moves[i].state.data,
@@ -283,7 +283,7 @@ static void whole_check(const struct kv_result *r, const struct whole *w)
     }
     SAME(c->slots, slots);
     SAME(r->ats, ats);
-    SAME(r->door->authorities, authorities);
+    SAME(r->auth->authorities, authorities);
     SAME(r->trace, trace);
 }
 

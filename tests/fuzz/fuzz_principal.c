@@ -56,7 +56,7 @@ static struct net *net_make(uint64_t *out_rev)
 {
     struct net *net = net_new(&(struct net_options){1, 2, 1, {0}});
 
-    net->nodes[1].config.door = RPC_DOOR_LOCKED;
+    net->nodes[1].config.auth = RPC_AUTH_REQUIRED;
     net_start_all(net);
     KV_ASSERT(net_run_until(net, net_is_ready, NULL, 5000));
     net_run_ms(net, 500);

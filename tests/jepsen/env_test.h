@@ -85,7 +85,7 @@ static inline void env_open_as(struct env_test *t, enum cluster_env env, uint32_
     }
     assert_int_equal(cluster_start(t->c, CLUSTER_ALL(n)), 0);
     if (cluster_wait_ready(t->c, CLUSTER_ALL(n), ENV_READY_MS) != 0 ||
-        (secure && !door_admit(t->c, ENV_READY_MS))) {
+        (secure && !auth_admit(t->c, ENV_READY_MS))) {
         fail_msg("%s", cluster_error(t->c));
     }
 }
@@ -121,7 +121,7 @@ static inline struct kv_client *env_client(struct env_test *t)
     if (t->kv == NULL) {
         kv_options_init(&options);
         options.endpoints = list;
-        door_options(t->c, door_worker(t->c), &options);
+        auth_options(t->c, auth_worker(t->c), &options);
         assert_int_equal(kv_new(&options, &t->kv), 0);
     }
     return t->kv;

@@ -32,7 +32,7 @@ struct fake_conn {
     size_t scanned;
     struct scan scan;
     struct fake_watches watches;
-    struct fake_door door;
+    struct fake_auth auth;
     bool is_open;
 };
 
@@ -75,7 +75,7 @@ struct fake_server {
     uint32_t leaders[KV_GROUPS_MAX];
     struct buf *record; /* Of the messages that came; NULL: none. */
     struct fake_store store;
-    struct fake_lock door;
+    struct fake_lock auth;
 
     /* The thread's own. */
     struct fake_conn *conns;
@@ -136,12 +136,12 @@ static void write_due(struct fake_write *w)
     struct fake_conn *conn = w->conn;
     struct buf sealed;
 
-    if (conn->door.tls == NULL || !conn->is_open) {
+    if (conn->auth.tls == NULL || !conn->is_open) {
         write_now(w);
         return;
     }
     buf_init(&sealed, 2 * KV_RESPONSE_BYTES_MAX);
-    if (tls_seal(conn->door.tls, kv_bytes(w->bytes, w->len), &sealed) == 0) {
+    if (tls_seal(conn->auth.tls, kv_bytes(w->bytes, w->len), &sealed) == 0) {
         write_now(write_new(conn, sealed.data, sealed.len));
     }
     buf_close(&sealed);
@@ -209,8 +209,8 @@ static void answer(struct fake_conn *conn, const struct rpc_request *q, struct b
     }
     if (q->method == RPC_CLUSTER_MAP) {
         rpc_reply_map(b, q->msgid, &at, s->map, s->leaders);
-    } else if (q->method == RPC_HELLO && conn->door.tls != NULL) {
-        fake_door_hello(&conn->door, q,
+    } else if (q->method == RPC_HELLO && conn->auth.tls != NULL) {
+        fake_auth_hello(&conn->auth, q,
                         (struct rpc_hello){.server = kv_bytes_str("kvd"),
                                            .version = kv_bytes_str("0.1.0"),
                                            .proto = RPC_PROTO,
@@ -430,7 +430,7 @@ static void on_conn_closed(uv_handle_t *handle)
 
     buf_close(&conn->in);
     fake_watches_close(&conn->watches);
-    fake_door_close(&conn->door);
+    fake_auth_close(&conn->auth);
 }
 
 static void conn_close(struct fake_conn *conn)
@@ -462,7 +462,7 @@ static void conn_open_bytes(struct fake_conn *conn, size_t count)
     bool goes_on;
 
     buf_init(&out, FAKE_READ_BYTES);
-    goes_on = fake_door_take(&conn->door, &conn->in, conn->in.len - count, &out);
+    goes_on = fake_auth_take(&conn->auth, &conn->in, conn->in.len - count, &out);
     if (out.len > 0) {
         write_now(write_new(conn, out.data, out.len));
     }
@@ -487,7 +487,7 @@ static void on_read(uv_stream_t *stream, ssize_t count, const uv_buf_t *unused)
     conn->server->reads += count > 0;
     uv_mutex_unlock(&conn->server->lock);
     conn->in.len += (size_t)count;
-    if (conn->door.tls != NULL) {
+    if (conn->auth.tls != NULL) {
         conn_open_bytes(conn, (size_t)count);
     }
     while (conn->is_open && conn->in.len > conn->scanned) {
@@ -525,7 +525,7 @@ static void on_connection(uv_stream_t *listener, int status)
     (void)uv_tcp_nodelay(&conn->tcp, 1);
     conn->is_open = true;
     uv_mutex_lock(&s->lock);
-    fake_door_open(&conn->door, &s->door, s->node);
+    fake_auth_open(&conn->auth, &s->auth, s->node);
     s->connections++;
     s->open++;
     uv_mutex_unlock(&s->lock);
@@ -711,7 +711,7 @@ void fake_server_script(struct fake_server *s, struct fake_step step)
 void fake_server_lock(struct fake_server *s, struct fake_lock lock)
 {
     uv_mutex_lock(&s->lock);
-    s->door = lock;
+    s->auth = lock;
     uv_mutex_unlock(&s->lock);
 }
 

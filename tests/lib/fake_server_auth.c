@@ -3,14 +3,14 @@
 
 #include "common/base/err.h"
 
-void fake_door_open(struct fake_door *d, const struct fake_lock *lock, uint32_t node)
+void fake_auth_open(struct fake_auth *d, const struct fake_lock *lock, uint32_t node)
 {
     const struct tls_source source = {.dir = lock->dir, .node = node};
     struct tls_context *context = NULL;
     char why[TLS_WHY_BYTES];
     int rc;
 
-    *d = (struct fake_door){.lock = *lock};
+    *d = (struct fake_auth){.lock = *lock};
     if (lock->dir == NULL) {
         return;
     }
@@ -21,7 +21,7 @@ void fake_door_open(struct fake_door *d, const struct fake_lock *lock, uint32_t 
     tls_context_free(context);
 }
 
-void fake_door_close(struct fake_door *d)
+void fake_auth_close(struct fake_auth *d)
 {
     if (d->tls != NULL) {
         tls_free(d->tls);
@@ -29,7 +29,7 @@ void fake_door_close(struct fake_door *d)
     d->tls = NULL;
 }
 
-bool fake_door_take(struct fake_door *d, struct buf *in, size_t from, struct buf *out)
+bool fake_auth_take(struct fake_auth *d, struct buf *in, size_t from, struct buf *out)
 {
     uint8_t plain[4096];
     struct kv_bytes rest;
@@ -59,7 +59,7 @@ static bool is_text(struct kv_bytes bytes, const char *text)
            memcmp(bytes.data, text, bytes.len) == 0;
 }
 
-void fake_door_hello(const struct fake_door *d, const struct rpc_request *q,
+void fake_auth_hello(const struct fake_auth *d, const struct rpc_request *q,
                      struct rpc_hello hello, struct buf *out)
 {
     const struct tls_name *peer = tls_peer(d->tls);

@@ -69,7 +69,7 @@ static inline void world_node_make(uint32_t id, uint32_t nodes)
                   .files_max = 5000,
                   .connections_max = 4000,
                   .memory_bytes = WORLD_GB,
-                  .door = RPC_DOOR_LOCKED,
+                  .auth = RPC_AUTH_REQUIRED,
                   .tls_cluster = "prod",
                   .cert_until_at_ms = WORLD_NOW_MS + 341 * WORLD_DAY_MS,
                   .authority_until_at_ms = WORLD_NOW_MS + 3000 * WORLD_DAY_MS,

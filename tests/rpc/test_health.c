@@ -100,7 +100,7 @@ static void a_trial_on_one_machine_has_only_notes(void **state)
         world.nodes[id - 1].host = "127.0.0.1";
         f->machine = 7;
         f->fs = "overlay";
-        f->door = RPC_DOOR_OPEN;
+        f->auth = RPC_AUTH_OFF;
         f->is_clock_unsynced = f->is_uring_off = true;
         f->disk_free_bytes = 5 * WORLD_GB;
     }
@@ -404,14 +404,14 @@ static void each_certificate_has_its_warning_period(void **state)
     FINDS("warn certificate, warn certificate, warn certificate");
 }
 
-static void a_door_is_open(void **state)
+static void auth_is_off_somewhere(void **state)
 {
     (void)state;
-    world_facts(1)->door = RPC_DOOR_MOVING;
+    world_facts(1)->auth = RPC_AUTH_OPTIONAL;
     FINDS("warn door-open");
-    world_facts(1)->door = world_facts(2)->door = RPC_DOOR_OPEN;
+    world_facts(1)->auth = world_facts(2)->auth = RPC_AUTH_OFF;
     FINDS("warn door-open");
-    world_facts(3)->door = RPC_DOOR_OPEN;
+    world_facts(3)->auth = RPC_AUTH_OFF;
     FINDS("note door-open");
 }
 
@@ -524,7 +524,7 @@ static const struct CMUnitTest tests[] = {
     CASE(the_system_is_tight),
     CASE(a_certificate_ends),
     CASE(each_certificate_has_its_warning_period),
-    CASE(a_door_is_open),
+    CASE(auth_is_off_somewhere),
     CASE(data_are_damaged),
     CASE(the_scrubber_does_not_finish),
     CASE(work_is_under_way),

@@ -559,17 +559,17 @@ static void the_certificate_that_ends_first_counts(void **state)
     FINDS("certificate", "");
 }
 
-static void open_doors_are_named(void **state)
+static void names_nodes_without_auth(void **state)
 {
     (void)state;
-    world_facts(1)->door = world_facts(3)->door = RPC_DOOR_OPEN;
-    world_facts(2)->door = RPC_DOOR_MOVING;
+    world_facts(1)->auth = world_facts(3)->auth = RPC_AUTH_OFF;
+    world_facts(2)->auth = RPC_AUTH_OPTIONAL;
     FINDS("door-open",
           "warn 0 nodes 1 3: the door is open, there is no --tls -> start it with "
           "--tls DIR --insecure\n"
           "warn 2 node 2: the door is open, there is --insecure -> once all have --tls "
           "and everybody logs in, start it without\n");
-    world_facts(2)->door = RPC_DOOR_OPEN;
+    world_facts(2)->auth = RPC_AUTH_OFF;
     all_on_loopback();
     FINDS("door-open", "");
     world.nodes[0].host = "db1.example";
@@ -799,7 +799,7 @@ static const struct CMUnitTest tests[] = {
     CASE(limits_are_told_with_their_numbers),
     CASE(clocks_are_compared_without_their_trips),
     CASE(the_certificate_that_ends_first_counts),
-    CASE(open_doors_are_named),
+    CASE(names_nodes_without_auth),
     CASE(loopback_is_an_address_or_localhost),
     CASE(a_backup_is_due_by_the_age_of_the_cluster),
     CASE(the_pair_that_has_differed_longest_is_named),

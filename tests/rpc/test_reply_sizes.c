@@ -26,7 +26,7 @@ struct said {
     struct rpc_txn_result results[KV_TXN_OPS_MAX];
     struct rpc_move moves[KV_GROUPS_MAX];
     struct rpc_cluster cluster; /* Who is silent. */
-    struct rpc_door door;
+    struct rpc_auth auth;
     uint32_t moves_count;
     uint32_t each_count; /* Of a filter: items that were asked for, less one, */
     uint32_t fact;       /* and the last of its five numbers. */
@@ -105,17 +105,17 @@ static void greatest_lists(struct fixture *f, struct said *s)
     s->moves_count = KV_GROUPS_MAX;
     s->each_count = KV_BLOOM_ITEMS_MAX - 1;
     s->fact = UINT32_MAX;
-    s->door = (struct rpc_door){RPC_DOOR_LOCKED,
+    s->auth = (struct rpc_auth){RPC_AUTH_REQUIRED,
                                 UINT64_MAX,
                                 UINT64_MAX - 1,
-                                RPC_DOOR_AUTHORITIES_MAX,
+                                RPC_AUTH_AUTHORITIES_MAX,
                                 .strangers = "",
                                 .warn_ms = UINT64_MAX - 2,
                                 .authority_warn_ms = UINT64_MAX - 3,
                                 .is_intermediate_first = true};
-    memset(s->door.strangers, 'x', sizeof s->door.strangers - 1);
-    for (uint8_t i = 0; i < (uint8_t)RPC_DOOR_AUTHORITIES_MAX; i++) {
-        s->door.authorities[i] =
+    memset(s->auth.strangers, 'x', sizeof s->auth.strangers - 1);
+    for (uint8_t i = 0; i < (uint8_t)RPC_AUTH_AUTHORITIES_MAX; i++) {
+        s->auth.authorities[i] =
             (struct rpc_authority){{[31] = i}, UINT64_MAX, UINT32_MAX, i == 1};
     }
     memset(&s->cluster, 0xff, sizeof s->cluster);
@@ -494,7 +494,7 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
         rpc_reply_session_closed(b, 1, &r->at);
         return;
     case RPC_CLUSTER_DOOR:
-        rpc_reply_door(b, 1, &r->at, &s->door);
+        rpc_reply_auth(b, 1, &r->at, &s->auth);
         return;
     case RPC_CLUSTER_SET_W:
         rpc_reply_set_w(b, 1, &r->at, r->w);
@@ -545,7 +545,7 @@ static void lists_read(struct said *s, const struct said *sent)
     static struct rpc_item items[KV_TXN_OPS_MAX][10];
     const struct rpc_reply *r = &s->r;
 
-    rpc_reply_door_get(r, &s->door);
+    rpc_reply_auth_get(r, &s->auth);
     s->ats_count = r->ats.count;
     s->items_count = r->items.count;
     s->holders_count = r->holders.count;

@@ -47,7 +47,7 @@ static struct {
     struct env_tls tls;
     bool has_tls, has_no_space, is_doubtful, has_address;
     uint64_t wall_ms;
-    int doors[10]; /* By node: 1 more than its state; 0: not known. */
+    int auth_sim[10]; /* By node: 1 more than its state; 0: not known. */
     struct move moves[3];
     uint32_t moves_count;
     const struct facts_report *gathered;
@@ -97,9 +97,9 @@ SAYS(bool, peers_is_responsive(const struct node *n, uint32_t node), node == 2)
 SAYS(uint64_t, peers_silent_ms(const struct node *n, uint32_t node), 1000 + node)
 SAYS(const char *, peers_trouble(const struct node *n, uint32_t node),
      node == 2 ? "" : "odd")
-SAYS(bool, peers_door(const struct node *n, uint32_t node, enum rpc_door_state *out),
-     (*out = (enum rpc_door_state)(KV_MAX(parts.doors[node], 1) - 1),
-      parts.doors[node] != 0))
+SAYS(bool, peers_auth(const struct node *n, uint32_t node, enum rpc_auth_state *out),
+     (*out = (enum rpc_auth_state)(KV_MAX(parts.auth_sim[node], 1) - 1),
+      parts.auth_sim[node] != 0))
 SAYS(uint32_t, peers_foreign(const struct node *n, uint32_t out[PEERS_FOREIGN_MAX]), 0)
 SAYS(uint32_t, ignored_find(const struct node *n,
                             struct ignored_setting out[FACTS_IGNORED_MAX]), 0)
@@ -163,7 +163,7 @@ FILLS(conns_stats_get(const struct conns *cs, struct conns_stats *out), conns_st
 FILLS(router_stats_get(const struct router *r, struct router_stats *out), router_stats,
       .waiting = 441, .forwarded = 442, .forwards = 443, .retries = 444,
       .forwards_unknown = 445)
-FILLS(door_stats_get(const struct node *n, struct door_stats *out), door_stats,
+FILLS(auth_stats_get(const struct node *n, struct auth_stats *out), auth_stats,
       .users = 501, .is_behind = true, .strangers = 502, .logins = 503,
       .logins_refused = 504, .hashes = 505, .denied = 506, .limited = 507,
       .thrown_out = 508, .audit_lines = 509, .audit_lost = 510)
@@ -257,7 +257,7 @@ static inline void parts_open(void)
                                      .max_connections = 801,
                                      .scrub_bytes_per_s = 802,
                                      .memory_bytes_max = 803,
-                                     .door = RPC_DOOR_LOCKED};
+                                     .auth = RPC_AUTH_REQUIRED};
     n->start_ms = 10000;
     n->now_ms = 22345;
     n->map_known = true;

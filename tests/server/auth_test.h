@@ -19,22 +19,22 @@ static inline bool all_judge(struct net *net, void *ctx)
     const uint64_t *rev = ctx;
 
     for (uint32_t id = 1; id <= net->nodes_count; id++) {
-        const struct door *d = net->nodes[id].up ? net->nodes[id].node->door : NULL;
+        const struct auth *d = net->nodes[id].up ? net->nodes[id].node->auth : NULL;
 
-        if (d != NULL && (door_is_behind(d) || (rev != NULL && d->users.rev < *rev))) {
+        if (d != NULL && (auth_is_behind(d) || (rev != NULL && d->users.rev < *rev))) {
             return false;
         }
     }
     return true;
 }
 
-static inline struct net *door_net(struct net_options options, enum rpc_door_state door)
+static inline struct net *auth_net(struct net_options options, enum rpc_auth_state auth)
 {
     struct net *net = net_new(&options);
 
     for (uint32_t id = 1; id <= options.nodes; id++) {
-        net->nodes[id].config.door = door;
-        net->nodes[id].config.is_insecure = door == RPC_DOOR_MOVING;
+        net->nodes[id].config.auth = auth;
+        net->nodes[id].config.is_insecure = auth == RPC_AUTH_OPTIONAL;
         net->nodes[id].config.max_connections = 400;
     }
     net_start_all(net);
@@ -46,13 +46,13 @@ static inline struct net *door_net(struct net_options options, enum rpc_door_sta
 
 static inline int setup_locked(void **state)
 {
-    *state = door_net((struct net_options){NODES, GROUPS, 3, {0}}, RPC_DOOR_LOCKED);
+    *state = auth_net((struct net_options){NODES, GROUPS, 3, {0}}, RPC_AUTH_REQUIRED);
     return 0;
 }
 
 static inline int setup_moving(void **state)
 {
-    *state = door_net((struct net_options){NODES, GROUPS, 3, {0}}, RPC_DOOR_MOVING);
+    *state = auth_net((struct net_options){NODES, GROUPS, 3, {0}}, RPC_AUTH_OPTIONAL);
     return 0;
 }
 

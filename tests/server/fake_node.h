@@ -147,7 +147,7 @@ void audit_user_changed(struct node *n, raft_index index, const struct apply_res
     (void)r;
 }
 
-void door_heard(struct node *n, uint64_t users_rev)
+void auth_heard(struct node *n, uint64_t users_rev)
 {
     (void)n;
     (void)users_rev;

@@ -266,7 +266,7 @@ static void a_request_without_a_guest_may_do_nothing(void **state)
 
     assert_int_equal(request_new(n->requests, kv_bytes(NULL, 0), &req), 0);
     net_request_of(&req->rpc, RPC_KV_GET);
-    req->origin = REQ_FROM_DOOR;
+    req->origin = REQ_FROM_REDIS;
     req->on_done = note_error;
     req->owner = &error;
     node_request(n, req);

@@ -167,12 +167,12 @@ static void certificates_are_judged_to_the_day(void **state)
     }
 }
 
-static void open_doors_and_stuck_moves_are_told_to_who_asks(void **state)
+static void open_auth_sim_and_stuck_moves_are_told_to_who_asks(void **state)
 {
     (void)state;
-    parts.doors[2] = parts.doors[9] = 1 + RPC_DOOR_OPEN;
+    parts.auth_sim[2] = parts.auth_sim[9] = 1 + RPC_AUTH_OFF;
     assert_string_equal(get("/readyz", "verbose", 200), ALL_OK "readyz check passed\n");
-    parts.doors[2] = 1 + RPC_DOOR_MOVING;
+    parts.auth_sim[2] = 1 + RPC_AUTH_OPTIONAL;
     parts.moves_count = 3;
     for (int i = 0; i < 2; i++) {
         assert_string_equal(
@@ -182,7 +182,7 @@ static void open_doors_and_stuck_moves_are_told_to_who_asks(void **state)
                    "[-]door open at node 9: start it with --tls DIR --insecure\n"
                    "[-]move r3 is stuck: no way\nreadyz check passed\n");
         assert_string_equal(get("/readyz", NULL, 200), "ok\n");
-        parts.doors[5] = 1 + RPC_DOOR_LOCKED;
+        parts.auth_sim[5] = 1 + RPC_AUTH_REQUIRED;
     }
 }
 
@@ -370,11 +370,11 @@ static void each_figure_is_that_of_its_part(void **state)
     assert_string_equal(lines("kvd_users"), "");
 }
 
-static void a_node_with_a_door_has_more_figures(void **state)
+static void a_node_with_a_auth_has_more_figures(void **state)
 {
     (void)state;
     parts.has_tls = true;
-    n->door = (struct door *)&parts;
+    n->auth = (struct auth *)&parts;
     (void)get("/metrics", NULL, 200);
     samples_are("",
                 "users 501 users_behind 1 connections_outside 502 logins_total 503 "
@@ -506,7 +506,7 @@ static void a_node_says_what_its_parts_say(void **state)
         f->state_bytes, f->state_quota_bytes, f->is_full, f->scrub_bytes_per_s,
         f->scrub_rounds, f->damages, f->differing, f->reads);
     assert_int_equal(f->level, LEVEL_NOTES);
-    assert_int_equal(f->door, RPC_DOOR_LOCKED);
+    assert_int_equal(f->auth, RPC_AUTH_REQUIRED);
     assert_null(f->tls_cluster);
     ARE("2 611 3 2 3 4 5 6 612", f->slow_count, f->slow[0].ago_ms, f->slow[0].group,
         f->slow[0].us[0], f->slow[0].us[1], f->slow[0].us[2], f->slow[0].us[3],
@@ -666,12 +666,12 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         T(each_check_fails_by_itself),
         T(certificates_are_judged_to_the_day),
-        T(open_doors_and_stuck_moves_are_told_to_who_asks),
+        T(open_auth_sim_and_stuck_moves_are_told_to_who_asks),
         T(the_status_has_each_thing_in_its_place),
         T(slots_and_the_cluster_are_shown_by_a_node_that_is_in_it),
         T(other_answers_are_these),
         T(each_figure_is_that_of_its_part),
-        T(a_node_with_a_door_has_more_figures),
+        T(a_node_with_a_auth_has_more_figures),
         T(requests_count_by_outcome_and_in_the_bucket_of_their_time),
         T(figures_of_the_cluster_come_from_its_report),
         T(a_node_says_what_its_parts_say),

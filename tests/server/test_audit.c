@@ -17,7 +17,7 @@ static int setup_small(void **state)
     struct net *net = net_new(&(struct net_options){NODES, GROUPS, 3, {0}});
 
     for (uint32_t id = 1; id <= NODES; id++) {
-        net->nodes[id].config.door = RPC_DOOR_LOCKED;
+        net->nodes[id].config.auth = RPC_AUTH_REQUIRED;
         net->nodes[id].config.audit_file_bytes = FILE_BYTES;
         net->nodes[id].config.audit_seal_ms = SEAL_MS;
     }
@@ -147,11 +147,11 @@ static void restart(struct net *net)
     net_run_ms(net, 500);
 }
 
-static struct door_stats stats_of(struct net *net)
+static struct auth_stats stats_of(struct net *net)
 {
-    struct door_stats stats;
+    struct auth_stats stats;
 
-    door_stats_get(net->nodes[1].node, &stats);
+    auth_stats_get(net->nodes[1].node, &stats);
     return stats;
 }
 
@@ -571,7 +571,7 @@ static void a_flood_of_lines_takes_only_its_own_oldest_files(void **state)
     net_run_ms(net, 2 * SEAL_MS);
     reads_make(net, 20 * FILE_BYTES / 150);
     assert_true(checked(net, AUDIT_USE).sealed_n > checked(net, AUDIT_USE).first_n);
-    net->nodes[1].node->door->audit->seal_ms = 0;
+    net->nodes[1].node->auth->audit->seal_ms = 0;
     net->nodes[1].node->config.audit_seal_ms = SEAL_MS;
     net_run_ms(net, 2 * SEAL_MS);
 
@@ -640,7 +640,7 @@ static void a_full_disk_loses_lines_and_stops_nothing(void **state)
 static void a_disk_that_lags_loses_what_the_queue_cannot_hold(void **state)
 {
     struct net *net = *state;
-    struct audit *a = net->nodes[1].node->door->audit;
+    struct audit *a = net->nodes[1].node->auth->audit;
     uint32_t count = 0;
 
     for (; stats_of(net).audit_lost < 3; count++) {

@@ -118,7 +118,7 @@ static void the_largest_table_reaches_all_nodes(void **state)
     assert_in_range(count, USERS_BYTES_MAX / USER_ROW_BYTES_MAX, 200);
     user_store(net, "u0", (struct user){0}, NULL);
     user_store(net, name, (struct user){0}, words);
-    assert_int_equal(net->nodes[3].node->door->users.count, count - 1);
+    assert_int_equal(net->nodes[3].node->auth->users.count, count - 1);
     assert_true(on_key(net, root, RPC_USER_LIST, "").reply.value.len >
                 USERS_BYTES_MAX - USER_ROW_BYTES_MAX);
 }
@@ -186,7 +186,7 @@ static void without_a_leader_all_go_on_until_they_hear_of_more(void **state)
 
 static void a_node_without_a_place_in_meta_has_the_users(void **state)
 {
-    struct net *net = door_net((struct net_options){20, 2, 3, {0}}, RPC_DOOR_LOCKED);
+    struct net *net = auth_net((struct net_options){20, 2, 3, {0}}, RPC_AUTH_REQUIRED);
     uint32_t node = 1;
 
     (void)state;
@@ -198,14 +198,14 @@ static void a_node_without_a_place_in_meta_has_the_users(void **state)
     net_free(net);
 }
 
-static void a_folder_with_users_wants_its_door(void **state)
+static void a_folder_with_users_wants_its_auth(void **state)
 {
     struct net *net = *state;
 
     user_put(net, "ann", "r:");
     net_run_ms(net, 40 * 1000);
     net_kill(net, 1);
-    net->nodes[1].config.door = RPC_DOOR_OPEN;
+    net->nodes[1].config.auth = RPC_AUTH_OFF;
     assert_int_equal(net_start(net, 1), KV_EDENIED);
     assert_has(net->nodes[1].error_text, "has users, and without --tls");
     net->nodes[1].config.is_insecure = true;
@@ -219,7 +219,7 @@ static void users_wait_for_their_level(void **state)
 
     (void)state;
     for (uint32_t id = 1; id <= NODES; id++) {
-        net->nodes[id].config.door = RPC_DOOR_LOCKED;
+        net->nodes[id].config.auth = RPC_AUTH_REQUIRED;
         net->nodes[id].config.level_max = LEVEL_USERS - 1;
     }
     net_start_all(net);
@@ -232,12 +232,12 @@ static void users_wait_for_their_level(void **state)
     net_free(net);
 }
 
-static void an_open_cluster_has_no_door_and_no_users(void **state)
+static void an_open_cluster_has_no_auth_and_no_users(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
 
-    assert_null(net->nodes[1].node->door);
+    assert_null(net->nodes[1].node->auth);
     assert_string_equal(login(net, c, "ann", SECRET).text, "");
     assert_has(user_ask(net, c, "ann", (struct user){0}, "").text, "users need TLS");
     assert_has(on_key(net, c, RPC_USER_FETCH, "a").text, "user.fetch is for nodes");
@@ -250,6 +250,6 @@ REDIS_TESTS_MAIN(LOCKED_TEST(a_change_that_makes_no_sense_is_refused),
                  LOCKED_TEST(a_node_that_may_be_behind_does_not_judge),
                  LOCKED_TEST(without_a_leader_all_go_on_until_they_hear_of_more),
                  cmocka_unit_test(a_node_without_a_place_in_meta_has_the_users),
-                 LOCKED_TEST(a_folder_with_users_wants_its_door),
+                 LOCKED_TEST(a_folder_with_users_wants_its_auth),
                  cmocka_unit_test(users_wait_for_their_level),
-                 REDIS_TEST(an_open_cluster_has_no_door_and_no_users))
+                 REDIS_TEST(an_open_cluster_has_no_auth_and_no_users))

@@ -22,7 +22,7 @@ static bool malloc_fails(void)
 
 static int setup_alone(void **state)
 {
-    *state = door_net((struct net_options){1, 1, 1, {0}}, RPC_DOOR_LOCKED);
+    *state = auth_net((struct net_options){1, 1, 1, {0}}, RPC_AUTH_REQUIRED);
     return 0;
 }
 
@@ -33,11 +33,11 @@ static struct node *node_of(struct net *net)
     return net->nodes[1].node;
 }
 
-static struct door_stats stats_of(struct net *net)
+static struct auth_stats stats_of(struct net *net)
 {
-    struct door_stats stats;
+    struct auth_stats stats;
 
-    door_stats_get(node_of(net), &stats);
+    auth_stats_get(node_of(net), &stats);
     return stats;
 }
 
@@ -176,7 +176,7 @@ static void a_table_that_was_heard_of_is_missed_for_5_s(void **state)
     struct node *n = net->nodes[id].node;
     struct env_from holder = from_of(net, "ann");
     struct kv_bytes none = {0};
-    struct door_stats stats;
+    struct auth_stats stats;
     struct net_client *c;
 
     user_put(net, "ann", "r:");
@@ -185,25 +185,25 @@ static void a_table_that_was_heard_of_is_missed_for_5_s(void **state)
         uint64_t begin_ms;
 
         net_isolate(net, id, true);
-        door_heard(n, n->door->users.rev);
+        auth_heard(n, n->auth->users.rev);
         net_run_ms(net, 1000);
         assert_int_equal(on_key(net, c, RPC_CLUSTER_MAP, "a").error, 0);
         begin_ms = n->now_ms;
-        door_heard(n, n->door->users.rev + 1);
+        auth_heard(n, n->auth->users.rev + 1);
         net_run_ms(net, 1000);
-        door_heard(n, n->door->users.rev + 2);
+        auth_heard(n, n->auth->users.rev + 2);
         run_to(net, begin_ms + BEHIND_MS - 2);
         assert_int_equal(on_key(net, c, RPC_CLUSTER_MAP, "a").error, 0);
         run_to(net, begin_ms + BEHIND_MS);
         assert_has(on_key(net, c, RPC_CLUSTER_MAP, "a").text,
                    " has not heard who the users are now; ask another node, or see "
                    "kvctl status as root");
-        assert_int_equal(door_http(n, &holder, none, none), KV_ENOLEADER);
+        assert_int_equal(auth_http(n, &holder, none, none), KV_ENOLEADER);
         assert_int_equal(on_key(net, come(net, id, "root"), RPC_CLUSTER_MAP, "a").error,
                          0);
         assert_has(ask(net, come(net, id, NULL), "auth ann " SECRET),
                    "-CLUSTERDOWN node");
-        door_stats_get(n, &stats);
+        auth_stats_get(n, &stats);
         assert_true(stats.is_behind && stats.users == 1);
 
         /* A leader that has none of these knows better. */
@@ -231,7 +231,7 @@ static bool is_fetching_as(struct net *net, void *ctx)
 {
     uint32_t id = *(const uint32_t *)ctx;
 
-    return net->nodes[id / 2].node->door->is_fetching == (id % 2 == 1);
+    return net->nodes[id / 2].node->auth->is_fetching == (id % 2 == 1);
 }
 
 /* Runs until the node begins, or ends, to ask for the table; returns the ms it took. */
@@ -264,7 +264,7 @@ static void the_table_is_asked_for_each_second_and_sooner_without_an_answer(
     }
 }
 
-static void a_door_that_finds_no_memory_leaves_nothing(void **state)
+static void a_auth_that_finds_no_memory_leaves_nothing(void **state)
 {
     struct net *net = *state;
     struct node *n = node_of(net);
@@ -273,13 +273,13 @@ static void a_door_that_finds_no_memory_leaves_nothing(void **state)
 
     starved = NULL;
     for (uint32_t nth = 1; rc != 0; nth++) {
-        struct door *d = NULL;
+        struct auth *d = NULL;
 
         mallocs_left = nth;
-        rc = door_new(n, &d);
+        rc = auth_new(n, &d);
         assert_int_equal(rc, mallocs_left == 0 ? KV_ENOMEM : 0);
         mallocs_left = 0;
-        door_free(d);
+        auth_free(d);
     }
     mallocs_left = 1;
     assert_null(guest_new(n, 1, &from));
@@ -341,8 +341,8 @@ static void secrets_and_certificates_end_at_their_time(void **state)
     u.secrets[u.secrets_count++] = secret_of("x", 4);
     user_store(net, "ann", u, "");
     from = from_of(net, "ann");
-    assert_int_equal(door_http(n, &from, ann, kv_bytes_str(longest)), KV_EDENIED);
-    assert_int_equal(door_http(n, &from, ann, kv_bytes(longest, USER_SECRET_BYTES_MAX)),
+    assert_int_equal(auth_http(n, &from, ann, kv_bytes_str(longest)), KV_EDENIED);
+    assert_int_equal(auth_http(n, &from, ann, kv_bytes(longest, USER_SECRET_BYTES_MAX)),
                      0);
     assert_int_equal(login(net, come(net, 1, NULL), "ann", "x").error, 0);
     for (uint64_t late = 0; late <= 1; late++) {
@@ -350,13 +350,13 @@ static void secrets_and_certificates_end_at_their_time(void **state)
 
         from = from_of(net, "ann");
         from.name.from_ms = u.certificates_from_ms - late;
-        assert_int_equal(door_http(n, &from, none, none), want);
+        assert_int_equal(auth_http(n, &from, none, none), want);
         from = from_of(net, "ann");
         from.name.until_ms = wall_of(net) + 1 - late;
-        assert_int_equal(door_http(n, &from, none, none), want);
+        assert_int_equal(auth_http(n, &from, none, none), want);
         net->nodes[1].wall_off_ms =
             (int64_t)(u.secrets[0].until_ms - 1 + late - wall_of(net));
-        assert_int_equal(door_http(n, &from, ann, kv_bytes_str(SECRET)), want);
+        assert_int_equal(auth_http(n, &from, ann, kv_bytes_str(SECRET)), want);
         net->nodes[1].wall_off_ms = 0;
     }
 }
@@ -420,7 +420,7 @@ static void a_full_node_says_whom_it_keeps_room_for(void **state)
 
 static const char *strangers_of(struct net *net, struct net_client *root)
 {
-    static struct rpc_door door;
+    static struct rpc_auth auth;
     struct rpc_decoder d;
     struct rpc_request q;
     struct rpc_reply reply;
@@ -428,9 +428,9 @@ static const char *strangers_of(struct net *net, struct net_client *root)
     net_request_of(&q, RPC_CLUSTER_DOOR);
     assert_int_equal(rpc_decoder_init(&d), 0);
     assert_int_equal(net_call(net, root, &q, &d, &reply), 0);
-    rpc_reply_door_get(&reply, &door);
+    rpc_reply_auth_get(&reply, &auth);
     rpc_decoder_close(&d);
-    return door.strangers;
+    return auth.strangers;
 }
 
 static void the_last_passers_by_are_named_as_far_as_they_fit(void **state)
@@ -499,7 +499,7 @@ static int http_try(struct net *net, uint32_t address, const char *password)
     struct env_from from = from_at(net, "10.0.1.", address);
     int rc;
 
-    while ((rc = door_http(node_of(net), &from, kv_bytes_str("ann"),
+    while ((rc = auth_http(node_of(net), &from, kv_bytes_str("ann"),
                            kv_bytes_str(password))) == KV_EAGAIN) {
         net_run_ms(net, 1);
     }
@@ -636,7 +636,7 @@ static void logins_beyond_the_tally_are_counted_each_minute(void **state)
         for (uint32_t i = 0; i < AUDIT_TALLY_MAX + 3; i++) {
             struct env_from from = from_at(net, "::", i);
 
-            audit_login(n->door, &from, kv_bytes_str("ann"), "secret", 0);
+            audit_login(n->auth, &from, kv_bytes_str("ann"), "secret", 0);
             net_run_ms(net, i == 0 ? 2000 : 0);
         }
         run_to(net, begin_ms + AUDIT_TALLY_MS - 2);
@@ -670,7 +670,7 @@ static void a_blank_in_a_prefix_does_not_read_as_its_end(void **state)
 
 static bool is_sealed(struct net *net, void *ctx)
 {
-    const struct audit *a = node_of(net)->door->audit;
+    const struct audit *a = node_of(net)->auth->audit;
 
     (void)ctx;
     return a->sealed.heads[AUDIT_USE].n == a->durable.heads[AUDIT_USE].n;
@@ -725,14 +725,14 @@ static void the_log_says_when_it_is_due_and_holds_a_stop_for_2_s(void **state)
     struct env_from from = from_of(net, NULL);
     uint64_t begin_ms = n->now_ms;
 
-    audit_login(n->door, &from, kv_bytes_str("ann"), "secret", 0);
-    assert_int_equal(audit_deadline_ms(n->door->audit), begin_ms);
-    assert_int_equal(door_deadline_ms(n), begin_ms);
+    audit_login(n->auth, &from, kv_bytes_str("ann"), "secret", 0);
+    assert_int_equal(audit_deadline_ms(n->auth->audit), begin_ms);
+    assert_int_equal(auth_deadline_ms(n), begin_ms);
     net_run_ms(net, 1000);
-    assert_int_equal(audit_deadline_ms(n->door->audit), begin_ms + AUDIT_TALLY_MS);
+    assert_int_equal(audit_deadline_ms(n->auth->audit), begin_ms + AUDIT_TALLY_MS);
 
     net->disk_us = 10 * 1000 * 1000;
-    audit_login(n->door, &from, kv_bytes_str("ann"), "secret", 0);
+    audit_login(n->auth, &from, kv_bytes_str("ann"), "secret", 0);
     node_stop(n);
     begin_ms = net->now_us / 1000;
     run_to(net, begin_ms + 1990);
@@ -764,7 +764,7 @@ static void without_memory_a_line_is_written_or_counted_as_lost(void **state)
 
         for (uint32_t nth = 1; has_failed; nth++) {
             struct net_client *c = come(net, 1, "ann");
-            struct door_stats before, after;
+            struct auth_stats before, after;
             struct rpc_request q;
 
             net_run_ms(net, 2 * WRITE_MS);
@@ -796,7 +796,7 @@ REDIS_TESTS_MAIN(
     LOCKED_TEST(a_table_that_was_heard_of_is_missed_for_5_s),
     LOCKED_TEST(a_change_reaches_all_nodes_at_once),
     LOCKED_TEST(the_table_is_asked_for_each_second_and_sooner_without_an_answer),
-    ALONE_TEST(a_door_that_finds_no_memory_leaves_nothing),
+    ALONE_TEST(a_auth_that_finds_no_memory_leaves_nothing),
     ALONE_TEST(the_log_says_when_it_is_due_and_holds_a_stop_for_2_s),
     ALONE_TEST(hashes_are_listed_only_when_asked_for),
     ALONE_TEST(secrets_and_certificates_end_at_their_time),

@@ -600,10 +600,10 @@ static void other_addresses_than_loopback_need_insecure(void **state)
     assert_int_equal(
         PARSE("--id", "1", "--data-dir", "d", "--listen", "0.0.0.0:7410", "--tls", "t"),
         0);
-    assert_true(config.node.door == RPC_DOOR_LOCKED && !config.node.is_insecure);
+    assert_true(config.node.auth == RPC_AUTH_REQUIRED && !config.node.is_insecure);
     assert_int_equal(PARSE("--id", "1", "--data-dir", "d", "--tls", "t", "--insecure"),
                      0);
-    assert_true(config.node.door == RPC_DOOR_MOVING && config.node.is_insecure);
+    assert_true(config.node.auth == RPC_AUTH_OPTIONAL && config.node.is_insecure);
     FAILS("--insecure", "--id", "1", "--data-dir", "d", "--initial-cluster",
           "1=10.1.2.3:1:2");
     FAILS("--http", "--id", "1", "--data-dir", "d", "--http", "192.168.0.1:80");

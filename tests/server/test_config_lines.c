@@ -132,27 +132,27 @@ static void each_mistake_has_its_line(void **state)
     }
 }
 
-static void flags_choose_the_action_and_the_door(void **state)
+static void flags_choose_the_action_and_the_auth(void **state)
 {
     static const struct {
         const char *line;
         enum config_action action;
-        enum rpc_door_state door;
+        enum rpc_auth_state auth;
     } rows[] = {
-        {"--man", CONFIG_MAN, RPC_DOOR_OPEN},
-        {"--man-conf", CONFIG_MAN_FILE, RPC_DOOR_OPEN},
-        {"-h", CONFIG_HELP, RPC_DOOR_OPEN},
-        {"-V", CONFIG_VERSION, RPC_DOOR_OPEN},
-        {ONE "--insecure", CONFIG_RUN, RPC_DOOR_OPEN},
-        {ONE "--tls t --check", CONFIG_CHECK, RPC_DOOR_LOCKED},
-        {ONE "--tls t --insecure --zone z", CONFIG_RUN, RPC_DOOR_MOVING},
+        {"--man", CONFIG_MAN, RPC_AUTH_OFF},
+        {"--man-conf", CONFIG_MAN_FILE, RPC_AUTH_OFF},
+        {"-h", CONFIG_HELP, RPC_AUTH_OFF},
+        {"-V", CONFIG_VERSION, RPC_AUTH_OFF},
+        {ONE "--insecure", CONFIG_RUN, RPC_AUTH_OFF},
+        {ONE "--tls t --check", CONFIG_CHECK, RPC_AUTH_REQUIRED},
+        {ONE "--tls t --insecure --zone z", CONFIG_RUN, RPC_AUTH_OPTIONAL},
     };
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         assert_string_equal(parse(rows[i].line), "");
         assert_int_equal(action, rows[i].action);
-        assert_int_equal(config.node.door, rows[i].door);
+        assert_int_equal(config.node.auth, rows[i].auth);
         assert_int_equal(config.node.is_insecure,
                          strstr(rows[i].line, "insec") != NULL);
     }
@@ -263,7 +263,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_mistake_has_its_line),
-        cmocka_unit_test(flags_choose_the_action_and_the_door),
+        cmocka_unit_test(flags_choose_the_action_and_the_auth),
         cmocka_unit_test(a_path_may_be_so_long_and_no_longer),
         cmocka_unit_test(a_name_that_does_not_resolve_is_the_better_explanation),
         cmocka_unit_test(a_file_has_64_kib_at_most),

@@ -28,7 +28,7 @@ static const struct env_from by_tls = {.address = "127.0.0.1", .is_tls = true};
 
 static void locked(void)
 {
-    lone.config.door = RPC_DOOR_LOCKED;
+    lone.config.auth = RPC_AUTH_REQUIRED;
     lone.config.election_timeout_ms = 500000;
     formed();
     assert_true(node_conn_open(self, 1, &by_tls));
@@ -124,7 +124,7 @@ static void nodes_tell_each_other_of_a_newer_table(void **state)
     struct peer_state states[] = {{2, 3, 8, 5}, {.applied = 44}};
 
     (void)state;
-    lone.config.door = RPC_DOOR_MOVING;
+    lone.config.auth = RPC_AUTH_OPTIONAL;
     lone.config.election_timeout_ms = 500000;
     lone.map.groups_count = 2;
     serving();

@@ -183,7 +183,7 @@ static void a_write_that_may_be_done_is_never_told_as_not_done(void **state)
     assert_has(ask(net, c, "incr n"), "-CLUSTERDOWN");
 }
 
-static void a_door_with_a_wrong_time_learns_the_groups(void **state)
+static void a_auth_with_a_wrong_time_learns_the_groups(void **state)
 {
     struct net *net = *state;
     uint32_t node = follower_of(net, "n");
@@ -305,7 +305,7 @@ REDIS_TESTS_MAIN(
     REDIS_TEST(a_run_waits_for_a_put_of_its_key_and_for_no_other),
     REDIS_TEST(a_leaders_death_leaves_no_doubt),
     REDIS_TEST(a_write_that_may_be_done_is_never_told_as_not_done),
-    REDIS_TEST(a_door_with_a_wrong_time_learns_the_groups),
+    REDIS_TEST(a_auth_with_a_wrong_time_learns_the_groups),
     REDIS_TEST(times_are_kept_moved_and_end),
     REDIS_TEST(receipts_of_lanes_are_few_and_forgotten),
     REDIS_TEST(rows_of_filters_go_when_their_key_has),

@@ -3,7 +3,7 @@
 
 static uint64_t hashes(const struct net *net)
 {
-    return net->nodes[1].node->door->stats.hashes;
+    return net->nodes[1].node->auth->stats.hashes;
 }
 
 static struct net_client *come_from(struct net *net, const char *address)
@@ -142,18 +142,18 @@ static void http_takes_what_the_other_ports_take(void **state)
     struct kv_bytes ann = kv_bytes_str("ann"), none = {0};
     struct env_from tls = from_of(net, NULL), holder = from_of(net, "ann");
 
-    assert_int_equal(door_http(n, &holder, none, none), KV_EDENIED);
+    assert_int_equal(auth_http(n, &holder, none, none), KV_EDENIED);
     user_store(net, "ann", with_secret(PASSWORD), "");
-    assert_int_equal(door_http(n, &holder, none, none), 0);
-    assert_int_equal(door_http(n, &tls, none, none), KV_EDENIED);
-    assert_int_equal(door_http(n, &tls, ann, none), KV_EDENIED);
-    assert_int_equal(door_http(n, &tls, ann, kv_bytes_str(PASSWORD)), KV_EAGAIN);
+    assert_int_equal(auth_http(n, &holder, none, none), 0);
+    assert_int_equal(auth_http(n, &tls, none, none), KV_EDENIED);
+    assert_int_equal(auth_http(n, &tls, ann, none), KV_EDENIED);
+    assert_int_equal(auth_http(n, &tls, ann, kv_bytes_str(PASSWORD)), KV_EAGAIN);
     net_run_ms(net, 100);
-    assert_int_equal(door_http(n, &tls, ann, kv_bytes_str(PASSWORD)), 0);
+    assert_int_equal(auth_http(n, &tls, ann, kv_bytes_str(PASSWORD)), 0);
     tls.is_tls = false;
-    assert_int_equal(door_http(n, &tls, ann, kv_bytes_str(PASSWORD)), KV_EDENIED);
+    assert_int_equal(auth_http(n, &tls, ann, kv_bytes_str(PASSWORD)), KV_EDENIED);
     tls.is_loopback = true;
-    assert_int_equal(door_http(n, &tls, none, none), 0);
+    assert_int_equal(auth_http(n, &tls, none, none), 0);
 }
 
 REDIS_TESTS_MAIN(LOCKED_TEST(all_with_one_password_wait_for_one_hash),

@@ -12,8 +12,8 @@
 
 static struct net *locked(void)
 {
-    return door_net((struct net_options){.nodes = 3, .groups = 2, .replicas = 3},
-                    RPC_DOOR_LOCKED);
+    return auth_net((struct net_options){.nodes = 3, .groups = 2, .replicas = 3},
+                    RPC_AUTH_REQUIRED);
 }
 
 static struct env_from node_from(uint32_t node, uint64_t from_ms)
@@ -109,13 +109,13 @@ static bool readyz_has(struct net *net, const char *words)
     return has;
 }
 
-static void each_node_knows_whose_door_is_open(void **state)
+static void each_node_knows_whose_auth_is_open(void **state)
 {
     struct net *net = locked();
 
     (void)state;
     assert_false(readyz_has(net, "door"));
-    net->nodes[2].node->config.door = RPC_DOOR_MOVING;
+    net->nodes[2].node->config.auth = RPC_AUTH_OPTIONAL;
     net_run_ms(net, 2 * PEERS_STATE_MS);
     assert_true(readyz_has(net, "[-]door open at node 2: "));
     assert_false(readyz_has(net, "door open at node 3"));
@@ -157,7 +157,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_hello_must_be_of_the_certificates_node),
         cmocka_unit_test(the_dialled_node_must_be_the_certificates),
         cmocka_unit_test(a_cut_certificate_loses_its_link_and_gets_no_other),
-        cmocka_unit_test(each_node_knows_whose_door_is_open),
+        cmocka_unit_test(each_node_knows_whose_auth_is_open),
         cmocka_unit_test(expiry_is_reported_in_the_warning_period),
     };
 

@@ -144,12 +144,12 @@ static void a_refused_dial_soon_after_a_loss_is_a_death(void **state)
 
 static void a_hello_is_answered_if_there_is_something_to_say(void **state)
 {
-    enum rpc_door_state door;
+    enum rpc_auth_state auth;
     uint64_t link;
 
     (void)state;
     formed();
-    assert_false(peers_was_met(self, 3) || peers_door(self, 3, &door));
+    assert_false(peers_was_met(self, 3) || peers_auth(self, 3, &auth));
     assert_null(peers_hello_get(self, 3));
     assert_int_equal(peers_level(self, 3), 0);
     link = incoming();
@@ -451,10 +451,10 @@ static void each_second_all_hear_the_state_and_one_is_asked(void **state)
          "601 ms, link 1 to 3: STATE flags=0 r70:leader=2,term=1\n"
          "601 ms, link 1 to 3: NEWS\n");
     lone.shown = KIND(STATE);
-    self->config.door = RPC_DOOR_MOVING;
+    self->config.auth = RPC_AUTH_OPTIONAL;
     peers_state_changed(self, 1);
     turn();
-    self->config.door = RPC_DOOR_LOCKED;
+    self->config.auth = RPC_AUTH_REQUIRED;
     peers_state_changed(self, FAR);
     turn();
     turn();
@@ -469,26 +469,26 @@ static void each_second_all_hear_the_state_and_one_is_asked(void **state)
          "1011 ms, link 1 to 3: STATE flags=6 r70:leader=2,term=1\n");
 }
 
-static void a_state_tells_leaders_and_the_door(void **state)
+static void a_state_tells_leaders_and_the_auth(void **state)
 {
-    static const uint16_t flags[] = {[RPC_DOOR_OPEN] = 0,
-                                     [RPC_DOOR_MOVING] = FLAG(TLS),
-                                     [RPC_DOOR_LOCKED] = FLAG(TLS) | FLAG(LOCKED)};
+    static const uint16_t flags[] = {[RPC_AUTH_OFF] = 0,
+                                     [RPC_AUTH_OPTIONAL] = FLAG(TLS),
+                                     [RPC_AUTH_REQUIRED] = FLAG(TLS) | FLAG(LOCKED)};
     const struct peer_state states[] = {{5, 1, 7, 0}, {2, 3, 7, 0}, {6, 3, 7, 9}};
-    enum rpc_door_state door;
+    enum rpc_auth_state auth;
 
     (void)state;
     linked();
     for (size_t i = 0; i < KV_ARRAY_COUNT(flags); i++) {
         peer_state_encode(&lone.body, states, 3);
         frame(1, PEER_STATE, flags[i] | FLAG(USERS));
-        assert_true(peers_door(self, 3, &door));
-        assert_int_equal(door, i);
+        assert_true(peers_auth(self, 3, &auth));
+        assert_int_equal(auth, i);
     }
     assert_int_equal(leaders_find(self, 5), 1);
     assert_int_equal(leaders_find(self, 2), 3);
     assert_int_equal(leaders_find(self, 6), 0); /* That item is of no group. */
-    assert_true(peers_door(self, SELF, &door) && !peers_door(self, 9, &door));
+    assert_true(peers_auth(self, SELF, &auth) && !peers_auth(self, 9, &auth));
     state_comes(1, KV_GROUPS_MAX - 1, 3, 7);
     said("");
     state_comes(1, KV_GROUPS_MAX, 3, 7);
@@ -633,7 +633,7 @@ int main(int argc, char **argv)
         STORY(a_newer_map_is_waited_for_and_then_all_begins_anew),
         STORY(a_map_ends_links_to_who_is_gone),
         STORY(each_second_all_hear_the_state_and_one_is_asked),
-        STORY(a_state_tells_leaders_and_the_door),
+        STORY(a_state_tells_leaders_and_the_auth),
         STORY(frames_are_counted_in_whatever_pieces),
         STORY(one_stranger_too_many_is_closed),
         STORY(a_link_without_memory_is_closed),

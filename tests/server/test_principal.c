@@ -240,11 +240,11 @@ static void a_watch_ends_with_its_right_and_goes_on_without_a_gap(void **state)
     buf_close(&pos);
 }
 
-static void a_moving_door_serves_strangers_but_not_behind_a_wrong_login(void **state)
+static void a_moving_auth_serves_strangers_but_not_behind_a_wrong_login(void **state)
 {
     struct net *net = *state;
     struct net_client *plain = net_connect(net, 1), *c = come(net, 1, NULL);
-    struct rpc_door door;
+    struct rpc_auth auth;
 
     user_put(net, "ann", "r:");
     net_run_ms(net, 2 * (uint64_t)GUEST_PATIENCE_MS);
@@ -255,9 +255,9 @@ static void a_moving_door_serves_strangers_but_not_behind_a_wrong_login(void **s
     for (int round = 0; round < 2; round++) {
         struct said said = on_key(net, c, RPC_CLUSTER_DOOR, "a");
 
-        rpc_reply_door_get(&said.reply, &door);
-        assert_int_equal(door.state, RPC_DOOR_MOVING);
-        assert_string_equal(door.strangers, round == 0 ? "127.0.0.1,10.0.0.7"
+        rpc_reply_auth_get(&said.reply, &auth);
+        assert_int_equal(auth.state, RPC_AUTH_OPTIONAL);
+        assert_string_equal(auth.strangers, round == 0 ? "127.0.0.1,10.0.0.7"
                                                        : "10.0.0.7,127.0.0.1 3 s ago");
         net_disconnect(net, plain);
         net_run_ms(net, 3100);
@@ -279,4 +279,4 @@ REDIS_TESTS_MAIN(
     LOCKED_TEST(a_connection_ends_with_what_it_came_by),
     LOCKED_TEST(roots_certificate_ends_and_is_cut),
     LOCKED_TEST(a_watch_ends_with_its_right_and_goes_on_without_a_gap),
-    MOVING_TEST(a_moving_door_serves_strangers_but_not_behind_a_wrong_login))
+    MOVING_TEST(a_moving_auth_serves_strangers_but_not_behind_a_wrong_login))

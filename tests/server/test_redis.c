@@ -10,7 +10,7 @@ static uint64_t runs_of(struct net *net, uint32_t node, enum rpc_method method)
     return metrics_requests(net->nodes[node].node->metrics, method, 0);
 }
 
-static void nodes_that_nobody_asks_by_resp_have_no_door(void **state)
+static void nodes_that_nobody_asks_by_resp_have_no_auth(void **state)
 {
     struct net *net = *state;
     uint32_t leader = leader_of(net, "k"), other = follower_of(net, "k");
@@ -203,18 +203,18 @@ static void answers_that_are_put_together_have_a_bound_together(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
-    struct redis *door;
+    struct redis *auth;
 
     say_large(net, c, "set", "a", KV_VALUE_BYTES_MAX);
     (void)hear(net, c, 1);
-    door = net->nodes[1].node->redis;
-    door->gathered_bytes += 2 * door->bytes_max + 1; /* Of others. */
+    auth = net->nodes[1].node->redis;
+    auth->gathered_bytes += 2 * auth->bytes_max + 1; /* Of others. */
     assert_has(ask(net, c, "mget b a c\nmget b c"), "for answers is used up *2 _ _");
-    door->gathered_bytes -= 2 * door->bytes_max + 1;
+    auth->gathered_bytes -= 2 * auth->bytes_max + 1;
     say(net, c, "mget b a c\nmget b a a a a a a a a a a a a a a a a\n");
     assert_true(hear_raw(net, c).len > KV_VALUE_BYTES_MAX);
     assert_has(hear(net, c, 1), "-ERR the answer has more than 16 MiB");
-    assert_int_equal(door->gathered_bytes, 0);
+    assert_int_equal(auth->gathered_bytes, 0);
 }
 
 static void input_is_read_on_up_to_its_bound(void **state)
@@ -561,7 +561,7 @@ static void the_manual_lists_the_table(void **state)
     buf_close(&table);
 }
 
-REDIS_TESTS_MAIN(REDIS_TEST(nodes_that_nobody_asks_by_resp_have_no_door),
+REDIS_TESTS_MAIN(REDIS_TEST(nodes_that_nobody_asks_by_resp_have_no_auth),
                  REDIS_TEST(any_node_answers_any_key_in_the_order_asked),
                  REDIS_TEST(hello_and_select_count_from_their_place),
                  REDIS_TEST(neighbours_of_one_slot_travel_together),

@@ -10,7 +10,7 @@ enum {
     LARGE = 100 * 1000,
 };
 
-static struct redis *door_of(struct net *net)
+static struct redis *auth_of(struct net *net)
 {
     return net->nodes[1].node->redis;
 }
@@ -118,7 +118,7 @@ static void input_add(struct net *net, const char *step, uint32_t times)
     book_expand(&expanded, step);
     (void)book_commands(&b, (const char *)expanded.data);
     while (times-- > 0) {
-        assert_true(redis_command(door_of(net)->sessions, buf_bytes(&b)));
+        assert_true(redis_command(auth_of(net)->sessions, buf_bytes(&b)));
     }
     buf_close(&expanded);
     buf_close(&b);
@@ -129,21 +129,21 @@ static void reading_stops_and_goes_on_at_the_bounds_of_input(void **state)
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
     const struct redis_session *s;
-    struct redis *door;
+    struct redis *auth;
 
     /* With its frames and its record each of these takes 64 KiB, or a byte less. */
     for (int less = 1; less >= 0; less--) {
         hear_well(net, c, tell(net, c, "ping"));
-        door = door_of(net);
-        s = door->sessions;
+        auth = auth_of(net);
+        s = auth->sessions;
         input_add(net, less ? "select <65504*x>" : "select <65505*x>", 1);
-        assert_int_equal(door->in_bytes, REDIS_INPUT_BYTES_LEAST - less);
+        assert_int_equal(auth->in_bytes, REDIS_INPUT_BYTES_LEAST - less);
         assert_int_equal(redis_has_room(s), less);
-        door->bytes_max = door->in_bytes + 1;
+        auth->bytes_max = auth->in_bytes + 1;
         assert_false(redis_is_full(s));
-        door->bytes_max--;
+        auth->bytes_max--;
         assert_int_equal(redis_is_full(s), !less);
-        door->bytes_max = 2 * (size_t)REDIS_INPUT_BYTES_MAX;
+        auth->bytes_max = 2 * (size_t)REDIS_INPUT_BYTES_MAX;
         input_add(net, "select <65505*x>", 255);
         assert_int_equal(redis_is_full(s), !less);
         for (int i = 0; i < 256; i++) {
@@ -154,10 +154,10 @@ static void reading_stops_and_goes_on_at_the_bounds_of_input(void **state)
 
 static uint64_t commands_of_a_pass(struct net *net)
 {
-    uint64_t before = door_of(net)->commands;
+    uint64_t before = auth_of(net)->commands;
 
     redis_flush(net->nodes[1].node);
-    return door_of(net)->commands - before;
+    return auth_of(net)->commands - before;
 }
 
 static void a_pass_takes_so_many_commands_and_a_turn_so_much_work(void **state)
@@ -187,7 +187,7 @@ static void a_pass_takes_so_many_commands_and_a_turn_so_much_work(void **state)
     input_add(net, "script load --<30000*x>", 1);
     input_add(net, "ping", 1);
     assert_int_equal(commands_of_a_pass(net), 0);
-    assert_in_range(door_of(net)->turn_work, 66 * 30000, 67 * 30000);
+    assert_in_range(auth_of(net)->turn_work, 66 * 30000, 67 * 30000);
     hear_well(net, c, 2);
     portion_set(0);
 }
@@ -200,10 +200,10 @@ static void a_transaction_waits_for_memory_only_when_all_have_too_much(void **st
     for (size_t less = 0; less <= 1; less++) {
         hear_well(net, c, tell(net, c, "multi ; echo <70000*x>"));
         /* What is queued, and the next command with its record. */
-        door_of(net)->bytes_max = (70024 + 5 + 21) / 2 - less;
+        auth_of(net)->bytes_max = (70024 + 5 + 21) / 2 - less;
         assert_int_equal(hear(net, c, tell(net, c, "ping x"))[0], less ? '-' : '+');
         assert_asks(c, "discard", "+OK");
-        door_of(net)->bytes_max = REDIS_INPUT_BYTES_MAX;
+        auth_of(net)->bytes_max = REDIS_INPUT_BYTES_MAX;
     }
 }
 
@@ -220,12 +220,12 @@ static void without_room_reads_go_again_and_writes_say_that_they_were_done(void 
         say(net, c, "setrange k%d %d x\n", i, LARGE - 1);
     }
     hear_well(net, c, 6);
-    door_of(net)->bytes_max = LARGE / 4;
+    auth_of(net)->bytes_max = LARGE / 4;
     for (int round = 0; round < 2; round++) {
         net_hang(net, 1, true);
         (void)tell(net, c, "incr n ; <6*get k# ; >echo last");
         net_run_ms(net, 50);
-        assert_in_range(door_of(net)->held_bytes, 0, LARGE + 100);
+        assert_in_range(auth_of(net)->held_bytes, 0, LARGE + 100);
         net_hang(net, 1, false);
         assert_is(hear(net, c, 1), ":%d", round + 1);
         for (int i = 0; i < 6; i++) {
@@ -241,7 +241,7 @@ static void without_room_reads_go_again_and_writes_say_that_they_were_done(void 
     net_run_ms(net, 5);
     (void)tell(net, c, "<6*getset k# small ; >ping");
     net_run_ms(net, 50);
-    assert_in_range(door_of(net)->held_bytes, LARGE, 3 * LARGE);
+    assert_in_range(auth_of(net)->held_bytes, LARGE, 3 * LARGE);
     net_stall(c, false);
     net_run_ms(net, 2000);
     while (has_answer(net, c)) {
@@ -260,15 +260,15 @@ static void keys_that_find_no_room_say_why(void **state)
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
     char step[500];
-    struct redis *door;
+    struct redis *auth;
 
     (void)snprintf(step, sizeof step, "select 1 ; mset <200*#%0400d v >", 0);
     hear_well(net, c, tell(net, c, step));
-    door = door_of(net);
+    auth = auth_of(net);
     for (size_t more = 0; more <= 1; more++) {
-        size_t others = 2 * door->bytes_max - 100 * 1000 + more * 100001;
+        size_t others = 2 * auth->bytes_max - 100 * 1000 + more * 100001;
 
-        door->gathered_bytes += others;
+        auth->gathered_bytes += others;
         say(net, c, "keys 1?0*\nscan 0 count 1000\n");
         assert_int_equal(hear_raw(net, c).data[0], '*');
         if (more) {
@@ -277,10 +277,10 @@ static void keys_that_find_no_room_say_why(void **state)
         } else {
             assert_int_equal(hear_raw(net, c).data[0], '*');
         }
-        door->gathered_bytes -= others;
+        auth->gathered_bytes -= others;
         net_run_ms(net, 10);
     }
-    assert_int_equal(door->gathered_bytes, 0);
+    assert_int_equal(auth->gathered_bytes, 0);
 }
 
 static void messages_of_a_turn_have_a_bound_together(void **state)
@@ -295,7 +295,7 @@ static void messages_of_a_turn_have_a_bound_together(void **state)
         subs[i] = net_connect(net, 1);
         (void)ask(net, subs[i], "subscribe c");
     }
-    door_of(net)->bytes_max = note; /* Four times as much may go. */
+    auth_of(net)->bytes_max = note; /* Four times as much may go. */
     assert_asks(c, "publish c m", ":5");
     net_run_ms(net, 10);
     assert_asks(c, "publish c m", ":4");

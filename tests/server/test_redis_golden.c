@@ -28,7 +28,7 @@ struct reader {
     struct net_client *clients[CLIENTS];
     bool is_redis[CLIENTS];
     size_t noted[AUDIT_CHAINS]; /* Bytes that were shown. */
-    struct door_stats stats;
+    struct auth_stats stats;
 };
 
 /* ---- output ---- */
@@ -132,10 +132,10 @@ static void count_show(struct buf *out, const char *name, uint64_t old, uint64_t
 
 static void counts_show(struct reader *x, struct buf *out)
 {
-    struct door_stats old = x->stats, *now = &x->stats;
+    struct auth_stats old = x->stats, *now = &x->stats;
     size_t mark = buf_mark(out);
 
-    door_stats_get(x->net->nodes[1].node, now);
+    auth_stats_get(x->net->nodes[1].node, now);
     book_print(out, "  counts");
     count_show(out, "users", old.users, now->users);
     count_show(out, "guests", old.guests, now->guests);
@@ -284,7 +284,7 @@ static void request_send(struct reader *x, struct net_client *c, const char *lin
     int method = RPC_UNKNOWN + 1;
     struct book_words w;
     struct rpc_request q;
-    struct rpc_door door;
+    struct rpc_auth auth;
     struct said said;
     struct buf packed;
 
@@ -311,9 +311,9 @@ static void request_send(struct reader *x, struct net_client *c, const char *lin
         book_text(out, kv_bytes_str(said.text));
     }
     if (said.error == 0 && method == RPC_CLUSTER_DOOR) {
-        rpc_reply_door_get(&said.reply, &door);
-        assert_int_equal(door.users_rev, x->stats.users_rev);
-        book_print(out, " state=%d strangers=%s", (int)door.state, door.strangers);
+        rpc_reply_auth_get(&said.reply, &auth);
+        assert_int_equal(auth.users_rev, x->stats.users_rev);
+        book_print(out, " state=%d strangers=%s", (int)auth.state, auth.strangers);
     }
     book_print(out, "\n");
 }
@@ -396,7 +396,7 @@ static void direct(struct reader *x, const char *line, struct buf *out)
 
         assert_string_equal(w.v[0], ":http");
         from = from_named(net, w.v[1], "");
-        rc = door_http(net->nodes[1].node, &from, kv_bytes_str(w.v[2]),
+        rc = auth_http(net->nodes[1].node, &from, kv_bytes_str(w.v[2]),
                        kv_bytes_str(w.v[3]));
         book_print(out, "  %s\n", rc == 0 ? "ok" : kv_err_name(rc));
     }
@@ -405,7 +405,7 @@ static void direct(struct reader *x, const char *line, struct buf *out)
 static void step(void *ctx, const char *line, struct buf *out)
 {
     struct reader *x = ctx;
-    bool has_door = x->net->nodes[1].node->door != NULL;
+    bool has_auth = x->net->nodes[1].node->auth != NULL;
 
     if (line[0] == ':') {
         direct(x, line, out);
@@ -420,9 +420,9 @@ static void step(void *ctx, const char *line, struct buf *out)
             request_send(x, c, line + 3, out);
         }
     }
-    net_run_ms(x->net, has_door ? NOTED_MS : SETTLED_MS);
+    net_run_ms(x->net, has_auth ? NOTED_MS : SETTLED_MS);
     heard_show(x, out);
-    if (has_door) {
+    if (has_auth) {
         audit_show(x, out);
         counts_show(x, out);
     }
@@ -460,4 +460,4 @@ REDIS_TESTS_MAIN(CHAPTER(a_client_tells_of_itself, "redis/client"),
                  CHAPTER(refusals_say_what_is_lacking, "door/rights"),
                  CHAPTER(redis_clients_are_judged_and_noted, "door/redis"),
                  CHAPTER(requests_and_changes_of_users_are_noted, "door/audit"),
-                 CHAPTER(a_moving_door_names_its_strangers, "door/moving"))
+                 CHAPTER(a_moving_auth_names_its_strangers, "door/moving"))

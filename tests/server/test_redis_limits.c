@@ -424,7 +424,7 @@ static void a_transaction_has_its_bound_with_what_it_watches(void **state)
     struct net_client *c = net_connect(net, 1);
     /* Less WATCH's key and revision, and the frames of two commands. */
     const size_t last = KV_RESP_COMMAND_BYTES_MAX - 1000000 - 14 - 32 - 31;
-    struct redis *door;
+    struct redis *auth;
     char step[128];
 
     for (size_t more = 0; more <= 1; more++) {
@@ -436,14 +436,14 @@ static void a_transaction_has_its_bound_with_what_it_watches(void **state)
                             : "-ERR a transaction has 1.5 MiB at most. For bulk loads: "
                               "pipeline(transaction=False)");
     }
-    door = net->nodes[1].node->redis;
-    door->bytes_max = 10000;
+    auth = net->nodes[1].node->redis;
+    auth->bytes_max = 10000;
     assert_string_equal(
         hear(net, c,
              tell(net, c, "multi ; set k <60000*x> ; set k <6000*x> ; ping ; exec")),
         "+OK +QUEUED -TRYAGAIN the node's memory for input is used up +QUEUED "
         "-EXECABORT Transaction discarded because of previous errors.");
-    assert_int_equal(door->in_bytes, 0);
+    assert_int_equal(auth->in_bytes, 0);
 }
 
 static void a_node_has_so_many_patterns_and_subscriptions(void **state)
@@ -538,7 +538,7 @@ static void memory_goes_back_behind_large_commands(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1), *sub = net_connect(net, 1);
-    const struct redis *door;
+    const struct redis *auth;
 
     (void)ask(net, sub, "subscribe c");
     hear_well(net, c,
@@ -546,14 +546,14 @@ static void memory_goes_back_behind_large_commands(void **state)
                    "set a <90000*x> ; mget a b ; publish c <90000*x> ; watch a ; "
                    "multi ; set a <90000*x> ; exec ; script load --<90000*x> ; "
                    "echo <90000*x>"));
-    door = net->nodes[1].node->redis;
-    assert_true(door->text.cap + door->note.cap + door->news.cap <=
+    auth = net->nodes[1].node->redis;
+    assert_true(auth->text.cap + auth->note.cap + auth->news.cap <=
                 3 * (size_t)REDIS_SPARE_BYTES_MAX);
-    for (const struct redis_session *s = door->sessions; s != NULL; s = s->next) {
+    for (const struct redis_session *s = auth->sessions; s != NULL; s = s->next) {
         assert_true(s->in.cap + s->joined.cap + s->multi.cap + s->fetched.cap <=
                     4 * (size_t)REDIS_SPARE_BYTES_MAX);
     }
-    for (const struct redis_part *p = door->spare; p != NULL; p = p->next) {
+    for (const struct redis_part *p = auth->spare; p != NULL; p = p->next) {
         assert_true(p->body.cap + p->answer.cap <= 2 * (size_t)REDIS_SPARE_BYTES_MAX);
     }
 }

@@ -350,8 +350,8 @@ static void meta_is_told_where_the_cluster_knows_of_waits(void **state)
 static void a_ring_that_two_rounds_show_loses_its_youngest_wait(void **state)
 {
     (void)state;
-    for (int has_door = 0; has_door <= 1; has_door++) {
-        self->door = has_door ? (struct door *)(void *)&world : NULL;
+    for (int has_auth = 0; has_auth <= 1; has_auth++) {
+        self->auth = has_auth ? (struct auth *)(void *)&world : NULL;
         deadlock_told(self, FAR);
         deadlock_told(self, 1);
         for (uint64_t round = 0; round < 2; round++) {
@@ -362,7 +362,7 @@ static void a_ring_that_two_rounds_show_loses_its_youngest_wait(void **state)
             group_lists(1, 0, "ac");
             due_in(0);
         }
-        said(has_door ? "deadlocks=1: the youngest wait of each is given up\n"
+        said(has_auth ? "deadlocks=1: the youngest wait of each is given up\n"
                         "group 70: e<9><8><0><0><0><0><0><0><1><0>bb is held by \"b\", "
                         "who waits, over 1 more lock, for c, which you hold\n"
                       : "deadlocks=1: the youngest wait of each is given up\n"

@@ -30,7 +30,7 @@ static int setup(void **state)
     made_folder("root", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
     root = made_context((struct tls_source){.dir = "root"});
     edge_open(&edge, 1000, 30000, -1);
-    return uv_tls_start(&edge.e, "n", 1, RPC_DOOR_LOCKED, why);
+    return uv_tls_start(&edge.e, "n", 1, RPC_AUTH_REQUIRED, why);
 }
 
 static int teardown(void **state)
@@ -77,7 +77,7 @@ static void plain_clients_are_handed_on_and_plain_links_only_while_moving(void *
     EDGE_UNTIL(&edge, stub.bytes == 4 && is_ended(link));
     assert_false(stub.from.is_tls);
     assert_int_equal(stub.links_open, 0);
-    edge.e.tls.door = RPC_DOOR_MOVING;
+    edge.e.tls.auth = RPC_AUTH_OPTIONAL;
     later = dial(edge.peer_port);
     assert_int_equal(write(later, "KVP1", 4), 4);
     EDGE_UNTIL(&edge, stub.link_bytes == 4);
@@ -97,7 +97,7 @@ static void the_silent_end_but_not_while_moving(void **state)
     assert_int_equal(stub.conns_open + stub.conns_closed, 0);
     close(fd);
 
-    edge.e.tls.door = RPC_DOOR_MOVING;
+    edge.e.tls.auth = RPC_AUTH_OPTIONAL;
     fd = dial(edge.client_port);
     EDGE_UNTIL(&edge, edge.e.shakes.counts[UV_SOCK_CLIENT] == 1);
     uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + UV_SHAKE_MS);
@@ -267,7 +267,7 @@ static void who_moves_dials_again_without_tls(void **state)
     for (int moves = 0; moves < 2; moves++) {
         uint8_t first = 0;
 
-        edge.e.tls.door = moves ? RPC_DOOR_MOVING : RPC_DOOR_LOCKED;
+        edge.e.tls.auth = moves ? RPC_AUTH_OPTIONAL : RPC_AUTH_REQUIRED;
         link = stub.env->ops->link_dial(stub.env, "127.0.0.1", ntohs(at.sin_port));
         fd = -1;
         EDGE_UNTIL(&edge, fd >= 0 || (fd = accept(listener, NULL, NULL)) >= 0);
@@ -284,7 +284,7 @@ static void who_moves_dials_again_without_tls(void **state)
 static void a_removed_authority_ends_only_its_connections(void **state)
 {
     struct tls_context *old;
-    struct rpc_door door = {0};
+    struct rpc_auth auth = {0};
     struct guest stays, goes, late;
 
     (void)state;
@@ -298,9 +298,9 @@ static void a_removed_authority_ends_only_its_connections(void **state)
     guest_send(&stays);
     guest_send(&goes);
     EDGE_UNTIL(&edge, stub.conns_open == 2);
-    stub.env->ops->certificates(stub.env, &door);
-    assert_int_equal(door.authorities_count, 2);
-    assert_true(door.authorities[0].signs_node && door.authorities[1].connections == 1);
+    stub.env->ops->certificates(stub.env, &auth);
+    assert_int_equal(auth.authorities_count, 2);
+    assert_true(auth.authorities[0].signs_node && auth.authorities[1].connections == 1);
     guest_shake(&late, old, edge.client_port);
 
     made_write_cert("n", "ca.crt", "w", ca);
@@ -341,25 +341,25 @@ static void links_begin_anew_only_below_another_authority(void **state)
     tls_context_free(node);
 }
 
-static void http_waits_for_the_door_and_keeps_the_order(void **state)
+static void http_waits_for_the_auth_and_keeps_the_order(void **state)
 {
     struct guest g;
 
     (void)state;
-    stub.door_rc = KV_EAGAIN;
+    stub.auth_rc = KV_EAGAIN;
     guest_shake(&g, root, edge.http_port);
     guest_say(&g, "GET /livez HTTP/1.1\r\nHost: a\r\n\r\n"
                   "GET /metrics?x HTTP/1.1\r\nHost: a\r\n"
                   "authorization: basic YW5uOmE6Yg==\r\n\r\n"
                   "GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n");
-    EDGE_UNTIL(&edge, guest_has(&g, "path=/livez") && stub.door_asks >= 3);
+    EDGE_UNTIL(&edge, guest_has(&g, "path=/livez") && stub.auth_asks >= 3);
     assert_string_equal(stub.login, "ann/a:b");
     assert_false(guest_has(&g, "path=/metrics") || guest_has(&g, "path=/readyz"));
-    stub.door_rc = 0;
+    stub.auth_rc = 0;
     EDGE_UNTIL(&edge,
                guest_has(&g, "path=/metrics query=x") && guest_has(&g, "path=/readyz"));
 
-    stub.door_rc = KV_EDENIED;
+    stub.auth_rc = KV_EDENIED;
     guest_say(&g, "GET /readyz?verbose HTTP/1.1\r\nHost: a\r\n\r\n");
     EDGE_UNTIL(&edge, guest_has(&g, "WWW-Authenticate: Basic"));
     assert_string_equal(stub.login, "/");
@@ -384,7 +384,7 @@ int main(int argc, char **argv)
         T(who_moves_dials_again_without_tls),
         T(a_removed_authority_ends_only_its_connections),
         T(links_begin_anew_only_below_another_authority),
-        T(http_waits_for_the_door_and_keeps_the_order),
+        T(http_waits_for_the_auth_and_keeps_the_order),
     };
 
     if (argc > 1) {

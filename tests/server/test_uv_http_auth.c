@@ -58,7 +58,7 @@ static void secure(void)
     made_folder("root", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
     made_free(ca);
     root = made_context((struct tls_source){.dir = "root"});
-    assert_int_equal(uv_tls_start(&edge.e, "n", 1, RPC_DOOR_LOCKED, why), 0);
+    assert_int_equal(uv_tls_start(&edge.e, "n", 1, RPC_AUTH_REQUIRED, why), 0);
 }
 
 static const char *body(void)
@@ -391,50 +391,50 @@ static void who_speaks_tls_to_a_plain_port_is_told_so(void **state)
     close(fd);
 }
 
-static void pages_are_shown_by_door_address_and_tls(void **state)
+static void pages_are_shown_by_auth_address_and_tls(void **state)
 {
     static const struct {
-        enum rpc_door_state door;
+        enum rpc_auth_state auth;
         bool with_tls;
         const char *other, *target, *body;
     } rows[] = {
-        {RPC_DOOR_OPEN, false, FAR, "/metrics?a", "path=/metrics query=a\n"},
-        {RPC_DOOR_MOVING, false, FAR, "/metrics", "path=/metrics query=\n"},
-        {RPC_DOOR_MOVING, false, FAR, "/readyz", "path=/readyz query=\n"},
-        {RPC_DOOR_MOVING, true, FAR, "/metrics", LOG_IN},
-        {RPC_DOOR_LOCKED, false, NULL, "/metrics", "path=/metrics query=\n"},
-        {RPC_DOOR_LOCKED, false, NULL, "/readyz?verbose",
+        {RPC_AUTH_OFF, false, FAR, "/metrics?a", "path=/metrics query=a\n"},
+        {RPC_AUTH_OPTIONAL, false, FAR, "/metrics", "path=/metrics query=\n"},
+        {RPC_AUTH_OPTIONAL, false, FAR, "/readyz", "path=/readyz query=\n"},
+        {RPC_AUTH_OPTIONAL, true, FAR, "/metrics", LOG_IN},
+        {RPC_AUTH_REQUIRED, false, NULL, "/metrics", "path=/metrics query=\n"},
+        {RPC_AUTH_REQUIRED, false, NULL, "/readyz?verbose",
          "path=/readyz query=verbose\n"},
-        {RPC_DOOR_LOCKED, false, FAR, "/livez?a", "path=/livez query=a\n"},
-        {RPC_DOOR_LOCKED, false, FAR, "/readyz?a", "path=/readyz query=brief\n"},
-        {RPC_DOOR_LOCKED, false, FAR, "/health", "path=/health query=brief\n"},
-        {RPC_DOOR_LOCKED, false, FAR, "/health?a&verbose", WANTS_TLS},
-        {RPC_DOOR_LOCKED, false, FAR, "/metrics", WANTS_TLS},
-        {RPC_DOOR_LOCKED, true, FAR, "/livez", "path=/livez query=\n"},
-        {RPC_DOOR_LOCKED, true, FAR, "/readyz", "path=/readyz query=brief\n"},
-        {RPC_DOOR_LOCKED, true, NULL, "/readyz?a", "path=/readyz query=a\n"},
-        {RPC_DOOR_LOCKED, true, NULL, "/readyz?verbose", LOG_IN},
-        {RPC_DOOR_LOCKED, true, NULL, "/metrics", LOG_IN},
+        {RPC_AUTH_REQUIRED, false, FAR, "/livez?a", "path=/livez query=a\n"},
+        {RPC_AUTH_REQUIRED, false, FAR, "/readyz?a", "path=/readyz query=brief\n"},
+        {RPC_AUTH_REQUIRED, false, FAR, "/health", "path=/health query=brief\n"},
+        {RPC_AUTH_REQUIRED, false, FAR, "/health?a&verbose", WANTS_TLS},
+        {RPC_AUTH_REQUIRED, false, FAR, "/metrics", WANTS_TLS},
+        {RPC_AUTH_REQUIRED, true, FAR, "/livez", "path=/livez query=\n"},
+        {RPC_AUTH_REQUIRED, true, FAR, "/readyz", "path=/readyz query=brief\n"},
+        {RPC_AUTH_REQUIRED, true, NULL, "/readyz?a", "path=/readyz query=a\n"},
+        {RPC_AUTH_REQUIRED, true, NULL, "/readyz?verbose", LOG_IN},
+        {RPC_AUTH_REQUIRED, true, NULL, "/metrics", LOG_IN},
     };
 
     (void)state;
     secure();
-    stub.door_rc = KV_EDENIED;
+    stub.auth_rc = KV_EDENIED;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         char request[128];
 
-        edge.e.tls.door = rows[i].door;
+        edge.e.tls.auth = rows[i].auth;
         rig.other = rows[i].other;
-        stub.door_asks = 0;
+        stub.auth_asks = 0;
         snprintf(request, sizeof request, "GET %s" HOST LAST, rows[i].target);
         assert_string_equal(ask(rows[i].with_tls, request), rows[i].body);
-        assert_int_equal(stub.door_asks, strcmp(rows[i].body, LOG_IN) == 0);
+        assert_int_equal(stub.auth_asks, strcmp(rows[i].body, LOG_IN) == 0);
         if (rows[i].body[0] != 'p') {
             is_refusal(rows[i].body);
         }
     }
     assert_int_equal(stub.from.name.kind, TLS_ROOT);
-    stub.door_rc = KV_EBUSY;
+    stub.auth_rc = KV_EBUSY;
     (void)ask(true, "GET /metrics" HOST "\r\n");
     is_refusal("503 Service Unavailable: logins cannot be judged now; try again, or "
                "another node\n");
@@ -488,7 +488,7 @@ static void every_route_and_method_for_every_caller(void **state)
 
     (void)state;
     secure();
-    stub.door_rc = KV_EDENIED;
+    stub.auth_rc = KV_EDENIED;
     for (size_t c = 0; c < KV_ARRAY_COUNT(callers); c++) {
         for (size_t p = 0; p < KV_ARRAY_COUNT(paths); p++) {
             for (size_t m = 0; m < KV_ARRAY_COUNT(methods); m++) {
@@ -513,11 +513,11 @@ static void local_check(const char *head, bool is_local)
     if (strcmp(ask(false, request), is_local ? "path=/x query=\n" : NOT_LOCAL) != 0) {
         fail_msg("%s gave %s", request, got);
     }
-    stub.door_rc = 0;
+    stub.auth_rc = 0;
     assert_string_equal(ask(true, request), "path=/x query=\n");
-    edge.e.tls.door = RPC_DOOR_OPEN;
+    edge.e.tls.auth = RPC_AUTH_OFF;
     assert_string_equal(ask(false, request), "path=/x query=\n");
-    edge.e.tls.door = RPC_DOOR_LOCKED;
+    edge.e.tls.auth = RPC_AUTH_REQUIRED;
 }
 
 static void loopback_needs_a_login_for_other_hosts_and_through_proxies(void **state)
@@ -575,11 +575,11 @@ static void logs_in(const char *value, const char *login)
 {
     char request[1024];
 
-    stub.door_asks = 0;
+    stub.auth_asks = 0;
     snprintf(request, sizeof request, "GET /x" HOST "Authorization: %s\r\n" LAST,
              value);
     assert_string_equal(ask(true, request), login != NULL ? "path=/x query=\n" : WRONG);
-    assert_int_equal(stub.door_asks, login != NULL);
+    assert_int_equal(stub.auth_asks, login != NULL);
     if (login != NULL) {
         assert_string_equal(stub.login, login);
     }
@@ -629,10 +629,10 @@ static void a_login_counts_for_one_request_and_is_judged_once(void **state)
     guest_say(&g, "GET /later" HOST "Authorization: Basic YT");
     guest_say(&g, "pi\r\n\r\n");
     EDGE_UNTIL(&edge, guest_has(&g, "path=/later"));
-    assert_int_equal(stub.door_asks, 1);
+    assert_int_equal(stub.auth_asks, 1);
     assert_string_equal(stub.login, "a/b");
     assert_null(memmem(http->conns[0].login, UV_HTTP_LOGIN_BYTES, "YTpi", 4));
-    stub.door_rc = KV_EDENIED;
+    stub.auth_rc = KV_EDENIED;
     guest_say(&g, "GET /x" HOST "\r\n");
     EDGE_UNTIL(&edge, guest_has(&g, LOG_IN));
     assert_string_equal(stub.login, "/");
@@ -697,7 +697,7 @@ int main(int argc, char **argv)
         T(those_who_linger_make_room_when_no_place_is_free),
         T(one_more_than_may_be_ends_the_one_that_was_of_least_use),
         T(who_speaks_tls_to_a_plain_port_is_told_so),
-        T(pages_are_shown_by_door_address_and_tls),
+        T(pages_are_shown_by_auth_address_and_tls),
         T(every_route_and_method_for_every_caller),
         T(loopback_needs_a_login_for_other_hosts_and_through_proxies),
         T(a_login_is_read_as_the_rfc_says),

@@ -41,7 +41,7 @@ static int setup(void **state)
     node_folder(ca);
     made_folder("root", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
     root = made_context((struct tls_source){.dir = "root"});
-    return uv_tls_start(&edge.e, "n", 1, RPC_DOOR_LOCKED, why);
+    return uv_tls_start(&edge.e, "n", 1, RPC_AUTH_REQUIRED, why);
 }
 
 static int teardown(void **state)
@@ -185,7 +185,7 @@ static void the_end_of_a_certificate_is_told_once_a_day(void **state)
 static void authorities_are_told_with_their_ends_and_connections(void **state)
 {
     struct tls_context *old;
-    struct rpc_door door = {0};
+    struct rpc_auth auth = {0};
     struct guest g[6];
 
     (void)state;
@@ -200,18 +200,18 @@ static void authorities_are_told_with_their_ends_and_connections(void **state)
         enter(&g[i], i % 2 == 0 ? old : root,
               i < 3 ? edge.client_port : edge.http_port);
     }
-    stub.env->ops->certificates(stub.env, &door);
-    assert_int_equal(door.until_ms, begin_ms + 99 * DAY_MS);
-    assert_int_equal(door.warn_ms, 99 * DAY_MS / 4);
-    assert_int_equal(door.authority_warn_ms, 60 * DAY_MS);
+    stub.env->ops->certificates(stub.env, &auth);
+    assert_int_equal(auth.until_ms, begin_ms + 99 * DAY_MS);
+    assert_int_equal(auth.warn_ms, 99 * DAY_MS / 4);
+    assert_int_equal(auth.authority_warn_ms, 60 * DAY_MS);
     assert_int_equal(told().authority_until_ms, begin_ms + 900 * DAY_MS);
-    assert_int_equal(door.authorities_count, 2);
+    assert_int_equal(auth.authorities_count, 2);
     for (uint32_t i = 0; i < 2; i++) {
-        assert_int_equal(door.authorities[i].until_ms,
+        assert_int_equal(auth.authorities[i].until_ms,
                          begin_ms + (800 + 100 * i) * DAY_MS);
-        assert_int_equal(door.authorities[i].signs_node, i);
-        assert_int_equal(door.authorities[i].connections, 2 - i);
-        assert_memory_equal(door.authorities[i].hash,
+        assert_int_equal(auth.authorities[i].signs_node, i);
+        assert_int_equal(auth.authorities[i].connections, 2 - i);
+        assert_memory_equal(auth.authorities[i].hash,
                             tls_context_facts(tls->context)->authorities[i].hash,
                             TLS_HASH_BYTES);
     }
@@ -241,7 +241,7 @@ static void a_start_without_memory_says_so(void **state)
         rig_close();
         rig_open(3);
         rig_fail("calloc", skips, 0);
-        assert_int_equal(uv_tls_start(&edge.e, "n", 1, RPC_DOOR_LOCKED, why),
+        assert_int_equal(uv_tls_start(&edge.e, "n", 1, RPC_AUTH_REQUIRED, why),
                          KV_ENOMEM);
         assert_string_equal(why, "out of memory");
     }
@@ -346,7 +346,7 @@ static void who_says_nothing_is_no_refusal(void **state)
     int fds[] = {dial(edge.client_port), dial(edge.peer_port)};
 
     (void)state;
-    tls->door = RPC_DOOR_MOVING;
+    tls->auth = RPC_AUTH_OPTIONAL;
     EDGE_UNTIL(&edge, uv_net_count(&edge.e.net) == 2);
     sweep_after(UV_SHAKE_MS - 1);
     assert_int_equal(shakes->counts[UV_SOCK_CLIENT] + shakes->counts[UV_SOCK_LINK_IN],
@@ -431,7 +431,7 @@ static void a_link_that_was_dialled_has_tls_and_is_not_dialled_again(void **stat
     uint64_t link;
 
     (void)state;
-    tls->door = RPC_DOOR_MOVING;
+    tls->auth = RPC_AUTH_OPTIONAL;
     link = ops->link_dial(stub.env, "127.0.0.1", edge.peer_port);
     EDGE_UNTIL(&edge, stub.links_open == 2);
     assert_int_equal(stub.last_link, link);
@@ -445,7 +445,7 @@ static void a_link_that_was_dialled_has_tls_and_is_not_dialled_again(void **stat
     counts_are(2, 0, 0, 0);
 }
 
-static void a_node_without_tls_is_news_only_behind_a_locked_door(void **state)
+static void a_node_without_tls_is_news_only_behind_a_locked_auth(void **state)
 {
     struct sockaddr_in at = {.sin_family = AF_INET,
                              .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
@@ -461,7 +461,7 @@ static void a_node_without_tls_is_news_only_behind_a_locked_door(void **state)
         uint64_t link;
         int fd = -1, again = -1;
 
-        tls->door = moves ? RPC_DOOR_MOVING : RPC_DOOR_LOCKED;
+        tls->auth = moves ? RPC_AUTH_OPTIONAL : RPC_AUTH_REQUIRED;
         link = stub.env->ops->link_dial(stub.env, "127.0.0.1", ntohs(at.sin_port));
         EDGE_UNTIL(&edge, fd >= 0 || (fd = accept(listener, NULL, NULL)) >= 0);
         assert_true(write(fd, tls_refusal().data, tls_refusal().len) > 0);
@@ -508,7 +508,7 @@ int main(int argc, char **argv)
         T(a_peer_dawdles_sooner_than_a_client),
         T(each_who_gets_through_earns_patience_up_to_a_bound),
         T(a_link_that_was_dialled_has_tls_and_is_not_dialled_again),
-        T(a_node_without_tls_is_news_only_behind_a_locked_door),
+        T(a_node_without_tls_is_news_only_behind_a_locked_auth),
     };
 
     if (argc > 1) {

@@ -35,9 +35,9 @@ struct stub {
     uint64_t conns_open, conns_closed, links_open, links_closed;
     uint64_t last_conn, last_link, last_link_in;
     bool last_refused;
-    struct env_from from; /* Of the last conn or link, or of door_http(). */
-    int door_rc;          /* door_http()'s answer. */
-    uint64_t door_asks;
+    struct env_from from; /* Of the last conn or link, or of auth_http(). */
+    int auth_rc;          /* auth_http()'s answer. */
+    uint64_t auth_asks;
     uint32_t laters;                     /* So often /later is put off. */
     char login[UV_HTTP_LOGIN_BYTES + 1]; /* What it was given: "user/secret". */
     uint64_t bytes;                      /* From clients. */
@@ -176,17 +176,17 @@ bool node_stopped(const struct node *n)
     return stub.stopped && stub.stop_at_once;
 }
 
-int door_http(struct node *n, const struct env_from *from, struct kv_bytes user,
+int auth_http(struct node *n, const struct env_from *from, struct kv_bytes user,
               struct kv_bytes secret)
 {
     (void)n;
     stub_event();
     stub.from = *from;
-    stub.door_asks++;
+    stub.auth_asks++;
     snprintf(stub.login, sizeof stub.login, "%.*s/%.*s", (int)user.len,
              user.len > 0 ? (const char *)user.data : "", (int)secret.len,
              secret.len > 0 ? (const char *)secret.data : "");
-    return stub.door_rc;
+    return stub.auth_rc;
 }
 
 int admin_get(struct node *n, const char *path, const char *query, struct buf *out,

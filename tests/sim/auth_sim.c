@@ -7,34 +7,34 @@
 #include "common/tls/secret.h"
 
 enum {
-    DOORS_RENEW_MS = 3000, /* So long a node that is cut may keep its certificate. */
-    DOORS_AUDIT_BYTES = 16 * 1024,
-    DOORS_SEAL_MS = 4000,
+    AUTH_SIM_RENEW_MS = 3000, /* So long a node that is cut may keep its certificate. */
+    AUTH_SIM_AUDIT_BYTES = 16 * 1024,
+    AUTH_SIM_SEAL_MS = 4000,
 };
 
-void doors_init(struct sim *s)
+void auth_sim_init(struct sim *s)
 {
     static const uint32_t locked[] = {0, 2, 4, 4};
 
     if ((s->swarm.kinds & 1u << KINDS_guests) != 0) {
-        s->locked_of_4 = locked[prng_below(&s->door_prng, KV_ARRAY_COUNT(locked))];
+        s->locked_of_4 = locked[prng_below(&s->auth_prng, KV_ARRAY_COUNT(locked))];
         tables_init(s);
     }
 }
 
-void doors_config(struct sim *s, struct node_config *c)
+void auth_sim_config(struct sim *s, struct node_config *c)
 {
     if (s->tables != NULL) {
-        c->is_insecure = prng_below(&s->door_prng, 4) >= s->locked_of_4;
-        c->door = c->is_insecure ? RPC_DOOR_MOVING : RPC_DOOR_LOCKED;
-        c->audit_file_bytes = DOORS_AUDIT_BYTES;
-        c->audit_seal_ms = DOORS_SEAL_MS;
+        c->is_insecure = prng_below(&s->auth_prng, 4) >= s->locked_of_4;
+        c->auth = c->is_insecure ? RPC_AUTH_OPTIONAL : RPC_AUTH_REQUIRED;
+        c->audit_file_bytes = AUTH_SIM_AUDIT_BYTES;
+        c->audit_seal_ms = AUTH_SIM_SEAL_MS;
     }
 }
 
 /* ---- who connects ---- */
 
-struct env_from doors_certificate(uint32_t name, uint64_t made)
+struct env_from auth_sim_certificate(uint32_t name, uint64_t made)
 {
     struct env_from from = {
         .address = "10.0.0.1",
@@ -51,18 +51,18 @@ struct env_from doors_certificate(uint32_t name, uint64_t made)
     return from;
 }
 
-struct env_from doors_ordinary(struct sim *s, uint32_t node)
+struct env_from auth_sim_ordinary(struct sim *s, uint32_t node)
 {
     const struct node *n = s->nodes[node].node;
 
-    if (n != NULL && n->config.door == RPC_DOOR_MOVING &&
-        prng_below(&s->door_prng, 2) == 0) {
+    if (n != NULL && n->config.auth == RPC_AUTH_OPTIONAL &&
+        prng_below(&s->auth_prng, 2) == 0) {
         return (struct env_from){.address = "10.0.0.2"};
     }
-    return doors_certificate(TABLES_ROOT, DOORS_NEVER_CUT);
+    return auth_sim_certificate(TABLES_ROOT, AUTH_SIM_NEVER_CUT);
 }
 
-const struct env_from *doors_link(struct sim *s, struct sim_link *l,
+const struct env_from *auth_sim_link(struct sim *s, struct sim_link *l,
                                   struct env_from *room)
 {
     struct sim_node *peer = &s->nodes[l->peer_node];
@@ -74,21 +74,21 @@ const struct env_from *doors_link(struct sim *s, struct sim_link *l,
         peer->certificate = peer->cut;
     }
     l->certificate = peer->certificate;
-    *room = doors_certificate(TABLES_ROOT + l->peer_node, l->certificate);
+    *room = auth_sim_certificate(TABLES_ROOT + l->peer_node, l->certificate);
     return room;
 }
 
 /* ---- nodes that are cut ---- */
 
-void doors_cut(struct sim *s, uint32_t node, uint64_t moment)
+void auth_sim_cut(struct sim *s, uint32_t node, uint64_t moment)
 {
     s->nodes[node].cut = moment;
     s->nodes[node].renews_us =
-        s->now_us + 1000 * prng_below(&s->door_prng, DOORS_RENEW_MS);
+        s->now_us + 1000 * prng_below(&s->auth_prng, AUTH_SIM_RENEW_MS);
     s->counts.users_nodes_cut++;
 }
 
-void doors_frames(struct sim *s, const struct sim_link *l, struct kv_bytes frames)
+void auth_sim_frames(struct sim *s, const struct sim_link *l, struct kv_bytes frames)
 {
     uint64_t rev;
 
@@ -108,7 +108,7 @@ void doors_frames(struct sim *s, const struct sim_link *l, struct kv_bytes frame
 
 /* ---- passwords ---- */
 
-void doors_hash(struct disk_job *job)
+void auth_sim_hash(struct disk_job *job)
 {
     struct disk_hash *h = job->u.hash;
 

@@ -137,7 +137,7 @@ static uint8_t *client_from(struct sim *s, struct sim_client *c)
     if (c->asking->come != NULL) {
         c->asking->come(s, c, from);
     } else {
-        *from = doors_ordinary(s, c->node);
+        *from = auth_sim_ordinary(s, c->node);
     }
     return (uint8_t *)from;
 }

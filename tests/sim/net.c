@@ -96,7 +96,7 @@ static void net_connect(struct sim *s, struct sim_event *ev)
     s->counts.reconnects++;
     memory_enter(&s->nodes[to].memory_in);
     node_link_open(s->nodes[to].node, accepted, false,
-                   doors_link(s, link_at(s, accepted), &room));
+                   auth_sim_link(s, link_at(s, accepted), &room));
     memory_leave();
     world_turn_end(s, to);
     heap_push(s, (struct sim_event){.at_us = s->now_us + net_delay_us(s),
@@ -199,7 +199,7 @@ int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes f
     }
     s->counts.frames++;
     watch_frames(s, from, frames);
-    doors_frames(s, l, frames);
+    auth_sim_frames(s, l, frames);
     other = link_at(s, l->other);
     if (!other->open) {
         return 0; /* The close is on its way here. */
@@ -308,7 +308,7 @@ void net_event(struct sim *s, struct sim_event *ev)
     memory_enter(&s->nodes[ev->node].memory_in);
     switch (ev->kind) {
     case EV_LINK_OPEN:
-        node_link_open(s->nodes[ev->node].node, ev->id, true, doors_link(s, l, &room));
+        node_link_open(s->nodes[ev->node].node, ev->id, true, auth_sim_link(s, l, &room));
         break;
     case EV_LINK_DATA:
         node_link_data(s->nodes[ev->node].node, ev->id, ev->data, ev->len);

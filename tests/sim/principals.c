@@ -29,16 +29,16 @@ static void guest_come(struct sim *s, struct sim_client *c, struct env_from *out
     uint32_t dice = guests_is_admin(c) ? 0 : guests_draw(c, 100);
 
     *who = (struct tables_who){.is_tls = dice < 95,
-                               .is_locked = s->nodes[c->node].node->config.door ==
-                                            RPC_DOOR_LOCKED};
+                               .is_locked = s->nodes[c->node].node->config.auth ==
+                                            RPC_AUTH_REQUIRED};
     *out = (struct env_from){.is_tls = who->is_tls};
     if (dice < 40) {
         who->way = TABLES_CERTIFICATE;
         who->name = dice < 5 ? TABLES_ROOT : guests_draw(c, TABLES_USERS);
-        who->made = guests_is_admin(c) ? DOORS_NEVER_CUT
+        who->made = guests_is_admin(c) ? AUTH_SIM_NEVER_CUT
                     : ask_chance(c, 4) ? prng_below(&c->prng, s->moment + 1)
                                        : s->moment;
-        *out = doors_certificate(who->name, who->made);
+        *out = auth_sim_certificate(who->name, who->made);
     }
     snprintf(out->address, sizeof out->address, "10.%u.%u.%u", 1 + c->number,
              g->guesses / GUESTS_GUESSES / 256, g->guesses / GUESTS_GUESSES % 256);

@@ -194,7 +194,7 @@ void guests_ask_change(struct sim *s, struct sim_client *c, struct buf *b)
 
         d = (struct tables_draft){.name = TABLES_ROOT + node, .cut = ++s->moment};
         if (node != 0) {
-            doors_cut(s, node, d.cut);
+            auth_sim_cut(s, node, d.cut);
         }
     } else {
         user_draw(s, c, &d);

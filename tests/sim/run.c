@@ -202,7 +202,7 @@ static bool is_quiet(const struct sim *s)
 }
 
 /* A door that finds no leader of meta asks for the users again and again. */
-static void run_to_pause_of_door(struct sim *s, const struct sim_node *n)
+static void run_to_pause_of_auth(struct sim *s, const struct sim_node *n)
 {
     uint64_t until_us = s->now_us + (uint64_t)RUN_QUIET_MS * 1000;
 
@@ -234,7 +234,7 @@ static void run_to_quiet(struct sim *s, const struct peace *p)
                         tries_can_all_end(s, p);
 
         if (may_rest) {
-            run_to_pause_of_door(s, &s->nodes[i]);
+            run_to_pause_of_auth(s, &s->nodes[i]);
         }
         if (s->nodes[i].node != NULL && !sim_failed(s)) {
             node_check(s->nodes[i].node, may_rest);
@@ -355,7 +355,7 @@ static void chances_init(struct sim *s)
     for (uint32_t i = 0; i < SIM_CLIENTS_MAX; i++) {
         prng_init(&s->clients[i].prng, at++);
     }
-    prng_init(&s->door_prng, at++);
+    prng_init(&s->auth_prng, at++);
     KV_ASSERT(at <= (s->seed + 1) << 8);
 }
 
@@ -401,7 +401,7 @@ bool sim_run(struct sim *s, uint64_t seed, const struct sim_options *o,
     options_apply(o, &s->swarm);
     arena_init(&s->peek, 4096, 0);
     watch_init(s);
-    doors_init(s);
+    auth_sim_init(s);
     cross_open(s);
     tries_open(s);
     world_make(s);

@@ -447,7 +447,7 @@ struct sim {
     struct crossers *crossers; /* NULL: no transaction is over groups, */
     struct tries *tries;       /* and then this is. */
     struct tables *tables;     /* Of users; NULL: the nodes have no doors. */
-    struct prng door_prng;     /* Seeds without doors draw nothing for them. */
+    struct prng auth_prng;     /* Seeds without doors draw nothing for them. */
     uint32_t locked_of_4;      /* Starts of a node; else its door is moving. */
     uint64_t moment;           /* Of the last cut. */
     struct arena peek;         /* kinds.c: a value of the state. */

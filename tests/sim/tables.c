@@ -117,7 +117,7 @@ const struct tables_draft *tables_newest(const struct sim *s, uint32_t name)
     return row_of(s->tables, &s->tables->all[s->tables->count - 1], name);
 }
 
-/* Passwords have the hash of made secrets here: see doors_hash(). */
+/* Passwords have the hash of made secrets here: see auth_sim_hash(). */
 static struct user_secret secret_stored(struct tables_secret secret, bool is_kept)
 {
     struct user_secret out = {.kind = secret.is_password ? USER_SECRET_PASSWORD
@@ -245,7 +245,7 @@ static void table_read(struct sim *s, uint32_t node, struct table *out)
 {
     struct user_item item;
 
-    for (uint32_t i = 0; door_user_at(s->nodes[node].node, i, &item); i++) {
+    for (uint32_t i = 0; auth_user_at(s->nodes[node].node, i, &item); i++) {
         uint32_t number = draft_find(s, &item);
 
         if (number == 0) {
@@ -309,14 +309,14 @@ void tables_start(struct sim *s, uint32_t node)
 void tables_look(struct sim *s, uint32_t node)
 {
     struct tables *t = s->tables;
-    struct door_stats stats;
+    struct auth_stats stats;
     char line[64];
 
     /* A rescue may lose changes. */
     if (t == NULL || s->nodes[node].node == NULL || s->is_rescued) {
         return;
     }
-    door_stats_get(s->nodes[node].node, &stats);
+    auth_stats_get(s->nodes[node].node, &stats);
     if (stats.users_rev < t->nodes[node].had) {
         judge_fail(&s->judge, JUDGE_TABLES,
                    "node %u goes back from table %" PRIu64 " to %" PRIu64, node,

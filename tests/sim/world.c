@@ -77,7 +77,7 @@ static void disk_start(struct sim_node *n, enum disk_lane lane)
         s->counts.log_jobs++;
     } else if (lane == DISK_LANE_READ) {
         s->counts.read_jobs++;
-    } else if (lane != DISK_LANE_DOOR) {
+    } else if (lane != DISK_LANE_AUTH) {
         s->counts.state_jobs++;
         s->counts.checkpoints += job->kind == DISK_CHECKPOINT;
         s->counts.snapshots += job->kind == DISK_INSTALL;
@@ -136,7 +136,7 @@ void world_disk_event(struct sim *s, uint32_t id, enum disk_lane lane)
         return;
     }
     if (job->kind == DISK_HASH) {
-        doors_hash(job);
+        auth_sim_hash(job);
     } else {
         store_run(n, job);
     }
@@ -353,7 +353,7 @@ void world_start_node(struct sim *s, uint32_t id)
     n->tick_at_us = 0;
     s->counts.restarts++;
     world_config(s, id, &c);
-    doors_config(s, &c);
+    auth_sim_config(s, &c);
     tables_start(s, id);
     rc = store_start(n, text, sizeof text);
     if (rc == 0) {
@@ -401,9 +401,9 @@ void world_crash_node(struct sim *s, uint32_t id)
         return;
     }
     sim_note(s, id, "crashed");
-    if (n->running[DISK_LANE_DOOR] != NULL &&
-        n->running[DISK_LANE_DOOR]->kind == DISK_HASH) {
-        n->running[DISK_LANE_DOOR] = NULL; /* It leaves nothing on the disk. */
+    if (n->running[DISK_LANE_AUTH] != NULL &&
+        n->running[DISK_LANE_AUTH]->kind == DISK_HASH) {
+        n->running[DISK_LANE_AUTH] = NULL; /* It leaves nothing on the disk. */
     }
     store_crash_begin(n);
     world_drop_jobs(n);

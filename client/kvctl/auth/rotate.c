@@ -103,12 +103,12 @@ static const char *obstacle(struct cert *c, const struct node_view *v,
     uint32_t id = v->node->id, by_old = 0;
     bool knows = false, is_signed_by = false;
 
-    if (!v->has_door) {
+    if (!v->has_auth) {
         return ctl_text(c->ctl, "node %u does not tell its authorities (%s)", id,
                         v->error != NULL ? v->error : kv_strerror(v->code));
     }
-    for (size_t i = 0; i < v->door.authorities_count; i++) {
-        const struct kv_authority *a = &v->door.authorities[i];
+    for (size_t i = 0; i < v->auth.authorities_count; i++) {
+        const struct kv_authority *a = &v->auth.authorities[i];
         bool is_new = memcmp(a->hash, hash, TLS_HASH_BYTES) == 0;
 
         knows = knows || is_new;
@@ -149,7 +149,7 @@ static int nodes_check(struct cert *c, const uint8_t *hash, int step)
                      ? ctl_endpoints(ctl)
                      : ctl_endpoints_as(ctl, cert_path(c, USER_ROOT));
 
-    status = status != CTL_OK ? status : look_doors(ctl, &s, &map);
+    status = status != CTL_OK ? status : look_auth(ctl, &s, &map);
     if (status != CTL_OK) {
         return status;
     }

@@ -137,7 +137,7 @@ static const char *nodes_behind(const struct change *c, const struct status *s)
         bool is_down = v->code == KV_ERR_CONNECT || (!v->is_up && v->code == 0);
         bool is_cut =
             strcmp(c->name, ctl_text(c->ctl, USER_NODE_PREFIX "%u", v->node->id)) == 0;
-        bool has_it = v->has_door ? c->rev != 0 && v->door.users_rev >= c->rev
+        bool has_it = v->has_auth ? c->rev != 0 && v->auth.users_rev >= c->rev
                                   : c->is_own && v->code == KV_ERR_DENIED;
 
         if (!is_down && !is_cut && !has_it) {
@@ -158,7 +158,7 @@ int change_wait(const struct change *c, struct status *s)
         int status;
 
         c->ctl->deadline_at = now_ms + CHANGE_SPREAD_MS;
-        status = look_doors_again(c->ctl, s);
+        status = look_auth_again(c->ctl, s);
         behind = nodes_behind(c, s);
         if (status != CTL_OK || behind[0] == '\0') {
             return status;

@@ -256,7 +256,7 @@ static json_t *json_node_view(const struct status *s, const struct node_view *v)
     ctl_json_set(out, "votes", json_integer(votes));
     ctl_json_set(out, "epoch", json_integer((json_int_t)v->epoch));
     ctl_json_set(out, "zone", json_string(v->node->zone));
-    door_json_node_add(v, out);
+    auth_json_node_add(v, out);
     return out;
 }
 
@@ -302,7 +302,7 @@ static void status_json(struct ctl *ctl, const struct status *s,
     ctl_json_set(out, "readers", ctl_json_ids(newest->readers, newest->readers_count));
     ctl_json_set(out, "heal_ms", json_integer(newest->heal_ms));
     ctl_json_set(out, "groups", groups);
-    door_json_add(ctl, out);
+    auth_json_add(ctl, out);
     if (spare->is_known) {
         ctl_json_set(out, "spare", check_json_spare(spare));
     }
@@ -379,7 +379,7 @@ int ctl_status(struct ctl *ctl)
     struct facts_report report;
     struct spare spare;
     struct status s;
-    int status = look_doors(ctl, &s, &r);
+    int status = look_auth(ctl, &s, &r);
 
     if (status != CTL_OK) {
         return status;
@@ -396,9 +396,9 @@ int ctl_status(struct ctl *ctl)
     if (ctl->format == CTL_JSON) {
         status_json(ctl, &s, &spare);
     } else {
-        door_head_print(ctl);
+        auth_head_print(ctl);
         status_tables(ctl, &s);
-        door_lines_print(ctl, &s);
+        auth_lines_print(ctl, &s);
         if (spare.is_known) {
             printf("\n%s\n", advice_verdict(&spare, verdict));
         }

@@ -25,7 +25,7 @@ static struct tls_name own_certificate(const struct ctl *ctl)
     return name;
 }
 
-void door_head_print(struct ctl *ctl)
+void auth_head_print(struct ctl *ctl)
 {
     const char *user = ctl_escape(ctl, kv_str(kv_user(ctl->client)));
     uint64_t until_ms = own_certificate(ctl).until_ms;
@@ -63,21 +63,21 @@ static const char *end_line(struct ctl *ctl, const char *what, uint64_t until_ms
 static const char *node_lines(struct ctl *ctl, const struct node_view *v)
 {
     uint32_t id = v->node->id;
-    bool is_ca = v->door.is_intermediate_first;
+    bool is_ca = v->auth.is_intermediate_first;
     const char *what = ctl_text(ctl, "%s certificate of node %u",
                                 is_ca ? "an intermediate CA" : "the", id);
     const char *open = "";
 
-    if (v->door.state != KV_DOOR_LOCKED) {
+    if (v->auth.state != KV_DOOR_LOCKED) {
         open = ctl_text(ctl, "door open at node %u%s%s\n", id,
-                        v->door.state == KV_DOOR_OPEN  ? ": it runs without --tls"
-                        : v->door.strangers[0] != '\0' ? "; without a login come: "
+                        v->auth.state == KV_DOOR_OPEN  ? ": it runs without --tls"
+                        : v->auth.strangers[0] != '\0' ? "; without a login come: "
                                                        : "; all that come log in",
-                        v->door.strangers);
+                        v->auth.strangers);
     }
     return ctl_text(
         ctl, "%s%s", open,
-        end_line(ctl, what, v->door.until_ms, v->door.warn_ms, is_ca ? NULL : "renew"));
+        end_line(ctl, what, v->auth.until_ms, v->auth.warn_ms, is_ca ? NULL : "renew"));
 }
 
 /* It answers, and most of the others do not hear it. */
@@ -98,7 +98,7 @@ static const char *outcast_line(struct ctl *ctl, const struct status *s, uint32_
                           id);
 }
 
-void door_lines_print(struct ctl *ctl, const struct status *s)
+void auth_lines_print(struct ctl *ctl, const struct status *s)
 {
     uint64_t authority_ms = UINT64_MAX, warn_ms = 0;
     const char *lines = "";
@@ -107,17 +107,17 @@ void door_lines_print(struct ctl *ctl, const struct status *s)
     for (size_t i = 0; i < s->map->nodes_count; i++) {
         const struct node_view *v = &s->views[i];
 
-        if (!v->has_door) {
+        if (!v->has_auth) {
             continue;
         }
-        has_tls = has_tls || v->door.state != KV_DOOR_OPEN;
+        has_tls = has_tls || v->auth.state != KV_DOOR_OPEN;
         lines = ctl_text(ctl, "%s%s%s", lines, node_lines(ctl, v),
                          outcast_line(ctl, s, v->node->id));
-        for (size_t k = 0; k < v->door.authorities_count; k++) {
-            if (v->door.authorities[k].signs_node &&
-                v->door.authorities[k].until_ms < authority_ms) {
-                authority_ms = v->door.authorities[k].until_ms;
-                warn_ms = v->door.authority_warn_ms;
+        for (size_t k = 0; k < v->auth.authorities_count; k++) {
+            if (v->auth.authorities[k].signs_node &&
+                v->auth.authorities[k].until_ms < authority_ms) {
+                authority_ms = v->auth.authorities[k].until_ms;
+                warn_ms = v->auth.authority_warn_ms;
             }
         }
     }
@@ -128,7 +128,7 @@ void door_lines_print(struct ctl *ctl, const struct status *s)
     }
 }
 
-void door_json_add(struct ctl *ctl, json_t *out)
+void auth_json_add(struct ctl *ctl, json_t *out)
 {
     if (ctl->context != NULL) {
         ctl_json_bytes(out, "context", kv_str(ctl->context));
@@ -138,23 +138,23 @@ void door_json_add(struct ctl *ctl, json_t *out)
     }
 }
 
-void door_json_node_add(const struct node_view *v, json_t *out)
+void auth_json_node_add(const struct node_view *v, json_t *out)
 {
     json_t *authorities;
 
-    if (!v->has_door) {
+    if (!v->has_auth) {
         return;
     }
     ctl_json_set(out, "door",
-                 json_string(v->door.state == KV_DOOR_OPEN     ? "open"
-                             : v->door.state == KV_DOOR_MOVING ? "moving"
+                 json_string(v->auth.state == KV_DOOR_OPEN     ? "open"
+                             : v->auth.state == KV_DOOR_MOVING ? "moving"
                                                                : "locked"));
-    if (v->door.state == KV_DOOR_OPEN) {
+    if (v->auth.state == KV_DOOR_OPEN) {
         return;
     }
     authorities = json_array();
-    for (size_t i = 0; i < v->door.authorities_count; i++) {
-        const struct kv_authority *a = &v->door.authorities[i];
+    for (size_t i = 0; i < v->auth.authorities_count; i++) {
+        const struct kv_authority *a = &v->auth.authorities[i];
         json_t *one = json_object();
 
         ctl_json_set(one, "hash",
@@ -164,8 +164,8 @@ void door_json_node_add(const struct node_view *v, json_t *out)
         ctl_json_set(one, "signs_node", json_boolean(a->signs_node));
         (void)json_array_append_new(authorities, one);
     }
-    ctl_json_set(out, "strangers", json_string(v->door.strangers));
+    ctl_json_set(out, "strangers", json_string(v->auth.strangers));
     ctl_json_set(out, "certificate_until_ms",
-                 json_integer((json_int_t)v->door.until_ms));
+                 json_integer((json_int_t)v->auth.until_ms));
     ctl_json_set(out, "authorities", authorities);
 }

@@ -36,23 +36,23 @@ static const uint32_t *ids_copy(struct node_view *view, const uint32_t *ids,
     return (const uint32_t *)(const void *)copy.data;
 }
 
-static void on_node_door(struct kv_client *client, const struct kv_result *r, void *ctx)
+static void on_node_auth(struct kv_client *client, const struct kv_result *r, void *ctx)
 {
     struct node_view *view = ctx;
     struct kv_bytes copy = {0};
 
     view->code = r->error;
-    view->has_door =
-        r->door != NULL &&
-        (r->door->authorities_count == 0 ||
+    view->has_auth =
+        r->auth != NULL &&
+        (r->auth->authorities_count == 0 ||
          arena_copy(&view->ctl->arena,
-                    kv_bytes(r->door->authorities,
-                             r->door->authorities_count * sizeof *r->door->authorities),
+                    kv_bytes(r->auth->authorities,
+                             r->auth->authorities_count * sizeof *r->auth->authorities),
                     &copy) == 0);
-    if (view->has_door) {
-        view->door = *r->door;
-        view->door.authorities = (const struct kv_authority *)(const void *)copy.data;
-        view->door.strangers = ctl_escape(view->ctl, kv_str(r->door->strangers));
+    if (view->has_auth) {
+        view->auth = *r->auth;
+        view->auth.authorities = (const struct kv_authority *)(const void *)copy.data;
+        view->auth.strangers = ctl_escape(view->ctl, kv_str(r->auth->strangers));
     }
     kv_close(client, NULL, NULL);
 }
@@ -110,7 +110,7 @@ static void on_node_status(struct kv_client *client, const struct kv_result *r,
     view->silent = ids_copy(view, r->cluster->silent, &view->silent_count);
     view->silent_s = ids_copy(view, r->cluster->silent_s, &view->silent_count);
     view->heal_ms = r->cluster->heal_ms;
-    if (!view->wants_door) {
+    if (!view->wants_auth) {
         kv_close(client, NULL, NULL);
     }
 }
@@ -158,12 +158,12 @@ static bool views_wait(const struct node_view *views, size_t count)
     return waits;
 }
 
-static void doors_ask(struct node_view *views, size_t count)
+static void auth_sim_ask(struct node_view *views, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         struct node_view *v = &views[i];
 
-        if (v->is_up && kv_start(v->client, kv_door(), on_node_door, v) != 0) {
+        if (v->is_up && kv_start(v->client, kv_door(), on_node_auth, v) != 0) {
             kv_close(v->client, NULL, NULL);
         }
     }
@@ -173,7 +173,7 @@ static void doors_ask(struct node_view *views, size_t count)
 static void view_verify(struct node_view *view, uint64_t cluster)
 {
     if (view->is_up && (view->id != view->node->id || view->cluster != cluster)) {
-        view->is_up = view->has_door = false;
+        view->is_up = view->has_auth = false;
         view->groups_count = 0;
         view->is_empty = view->id == view->node->id && view->epoch == 0;
         view->error =
@@ -204,7 +204,7 @@ static bool endpoint_view_take(struct status *s, const struct node_view *end)
 
 /* Asks at the addresses of both lists of views, all at once. */
 static int views_ask(struct node_view *views, size_t count, struct node_view *ends,
-                     size_t ends_count, bool wants_door)
+                     size_t ends_count, bool wants_auth)
 {
     uv_loop_t loop;
     int rc = uv_loop_init(&loop);
@@ -215,15 +215,15 @@ static int views_ask(struct node_view *views, size_t count, struct node_view *en
     for (size_t i = 0; i < count + ends_count; i++) {
         struct node_view *view = i < count ? &views[i] : &ends[i - count];
 
-        view->wants_door = wants_door;
+        view->wants_auth = wants_auth;
         view_ask(view, &loop);
     }
-    if (wants_door) { /* Last, so that they are as new as they can be. */
+    if (wants_auth) { /* Last, so that they are as new as they can be. */
         while (views_wait(views, count) || views_wait(ends, ends_count)) {
             (void)uv_run(&loop, UV_RUN_ONCE);
         }
-        doors_ask(views, count);
-        doors_ask(ends, ends_count);
+        auth_sim_ask(views, count);
+        auth_sim_ask(ends, ends_count);
     }
     (void)uv_run(&loop, UV_RUN_DEFAULT);
     (void)uv_loop_close(&loop);
@@ -255,7 +255,7 @@ static bool misses_a_node(const struct status *s)
 
 /* Connects again and again to an endpoint that may be a load balancer. */
 static int balancer_ask(struct ctl *ctl, struct status *s, const char *endpoint,
-                        bool wants_door)
+                        bool wants_auth)
 {
     size_t count = KV_MIN(s->map->nodes_count, (size_t)CTL_ENDPOINTS_MAX);
     struct node_view ends[CTL_ENDPOINTS_MAX];
@@ -266,7 +266,7 @@ static int balancer_ask(struct ctl *ctl, struct status *s, const char *endpoint,
         for (size_t i = 0; i < count; i++) {
             ends[i] = (struct node_view){.ctl = ctl, .address = endpoint};
         }
-        status = views_ask(NULL, 0, ends, count, wants_door);
+        status = views_ask(NULL, 0, ends, count, wants_auth);
         idle++;
         for (size_t i = 0; i < count; i++) {
             idle = endpoint_view_take(s, &ends[i]) ? 0 : idle;
@@ -276,7 +276,7 @@ static int balancer_ask(struct ctl *ctl, struct status *s, const char *endpoint,
 }
 
 /* Asks each node of the map by itself, and each endpoint, all at once. */
-static int ask_nodes(struct ctl *ctl, struct status *s, bool wants_door)
+static int ask_nodes(struct ctl *ctl, struct status *s, bool wants_auth)
 {
     struct kv_bytes list = kv_bytes_str(ctl->endpoints);
     struct node_view ends[CTL_ENDPOINTS_MAX];
@@ -296,7 +296,7 @@ static int ask_nodes(struct ctl *ctl, struct status *s, bool wants_door)
             .ctl = ctl,
             .address = ctl_text(ctl, "%.*s", (int)item.len, (const char *)item.data)};
     }
-    status = views_ask(s->views, s->map->nodes_count, ends, ends_count, wants_door);
+    status = views_ask(s->views, s->map->nodes_count, ends, ends_count, wants_auth);
     for (size_t i = 0; i < s->map->nodes_count; i++) {
         view_verify(&s->views[i], s->map->id);
     }
@@ -307,7 +307,7 @@ static int ask_nodes(struct ctl *ctl, struct status *s, bool wants_door)
     }
     for (size_t i = 0; status == CTL_OK && i < ends_count; i++) {
         if (is_indirect[i]) {
-            status = balancer_ask(ctl, s, ends[i].address, wants_door);
+            status = balancer_ask(ctl, s, ends[i].address, wants_auth);
         }
     }
     return status;
@@ -400,7 +400,7 @@ const struct kv_group *look_group(const struct kv_group *groups, size_t count,
     return NULL;
 }
 
-static int look(struct ctl *ctl, struct status *s, bool wants_door,
+static int look(struct ctl *ctl, struct status *s, bool wants_auth,
                 const struct kv_result **out)
 {
     int status = ctl_call(ctl, kv_map(), out);
@@ -411,7 +411,7 @@ static int look(struct ctl *ctl, struct status *s, bool wants_door,
     *s = (struct status){.map = (*out)->cluster};
     s->views = arena_zalloc(&ctl->arena, (s->map->nodes_count + 1) * sizeof *s->views);
     status = s->views == NULL ? ctl_fail(CTL_DATA, "out of memory")
-                              : ask_nodes(ctl, s, wants_door);
+                              : ask_nodes(ctl, s, wants_auth);
     status = status != CTL_OK ? status : merge(ctl, s);
     if (status != CTL_OK) {
         kv_result_free(*out);
@@ -424,12 +424,12 @@ int look_all(struct ctl *ctl, struct status *s, const struct kv_result **out)
     return look(ctl, s, false, out);
 }
 
-int look_doors(struct ctl *ctl, struct status *s, const struct kv_result **out)
+int look_auth(struct ctl *ctl, struct status *s, const struct kv_result **out)
 {
     return look(ctl, s, true, out);
 }
 
-int look_doors_again(struct ctl *ctl, struct status *s)
+int look_auth_again(struct ctl *ctl, struct status *s)
 {
     return ask_nodes(ctl, s, true);
 }

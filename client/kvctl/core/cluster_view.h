@@ -44,9 +44,9 @@ struct node_view {
     size_t groups_count;
     struct kv_client *client;
     int code; /* Of the call that has failed; 0: none has. */
-    bool wants_door;
-    bool has_door; /* An older kvd has none. */
-    struct kv_door_info door;
+    bool wants_auth;
+    bool has_auth; /* An older kvd has none. */
+    struct kv_door_info auth;
 };
 
 /* The cluster as all nodes together see it. */
@@ -66,14 +66,14 @@ struct status {
 int look_all(struct ctl *ctl, struct status *s, const struct kv_result **out);
 
 /* The same with each node's door; and once more by the same map. */
-int look_doors(struct ctl *ctl, struct status *s, const struct kv_result **out);
-int look_doors_again(struct ctl *ctl, struct status *s);
+int look_auth(struct ctl *ctl, struct status *s, const struct kv_result **out);
+int look_auth_again(struct ctl *ctl, struct status *s);
 
 /* status_auth.c. What `status` says of contexts, doors and certificates. */
-void door_head_print(struct ctl *ctl);
-void door_lines_print(struct ctl *ctl, const struct status *s);
-void door_json_add(struct ctl *ctl, json_t *out);
-void door_json_node_add(const struct node_view *v, json_t *out);
+void auth_head_print(struct ctl *ctl);
+void auth_lines_print(struct ctl *ctl, const struct status *s);
+void auth_json_add(struct ctl *ctl, json_t *out);
+void auth_json_node_add(const struct node_view *v, json_t *out);
 
 /* Adds the moves, if a node has said that there are any and tells them in time. The
  * result, or NULL, is the caller's to free. */

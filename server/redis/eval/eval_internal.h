@@ -193,7 +193,7 @@ void run_bloom_renamed(struct run *r, const struct run_key *from,
 
 /* ---- the commands of eval_table.h ---- */
 
-#define RUN_DECLARE(name, arity, flags, first, last, step, family, in_run, at_door) \
+#define RUN_DECLARE(name, arity, flags, first, last, step, family, in_run, in_frontend) \
     void run_cmd_##in_run(struct run *r, struct resp_args a);
 RUN_COMMANDS(RUN_DECLARE) /* NOLINT(readability-redundant-declaration) */
 #undef RUN_DECLARE

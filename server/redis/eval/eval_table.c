@@ -13,7 +13,7 @@ enum {
 #define run_cmd_none NULL
 
 const struct run_command run_commands[] = {
-#define COMMAND_ROW(name, arity, flags, first, last, step, family, in_run, at_door) \
+#define COMMAND_ROW(name, arity, flags, first, last, step, family, in_run, in_frontend) \
     {name, family, arity, first, last, step, flags, run_cmd_##in_run},
     RUN_COMMANDS(COMMAND_ROW)
 #undef COMMAND_ROW
