@@ -71,13 +71,13 @@ bool user_name_is_reserved(struct kv_bytes name)
     return at == name.len;
 }
 
-struct kv_bytes user_by_name(struct kv_bytes by, struct kv_bytes *out_rights)
+struct kv_bytes user_by_name(struct kv_bytes by, struct kv_bytes *out_permissions)
 {
     struct kv_bytes name;
     bool is_whole = take_name(&by, &name);
 
-    if (out_rights != NULL) {
-        *out_rights = is_whole ? by : kv_bytes(NULL, 0);
+    if (out_permissions != NULL) {
+        *out_permissions = is_whole ? by : kv_bytes(NULL, 0);
     }
     return is_whole ? name : kv_bytes(NULL, 0);
 }
@@ -95,16 +95,16 @@ const char *user_action_word(uint32_t actions)
 
 /* ---- rows ---- */
 
-bool user_right_next(struct kv_bytes *io_rights, struct user_right *out)
+bool user_right_next(struct kv_bytes *io_permissions, struct user_right *out)
 {
-    const uint8_t *head = take(io_rights, 4);
+    const uint8_t *head = take(io_permissions, 4);
 
     if (head == NULL) {
         return false;
     }
     out->actions = kv_get_u16le(head);
     out->prefix.len = kv_get_u16le(head + 2);
-    out->prefix.data = take(io_rights, out->prefix.len);
+    out->prefix.data = take(io_permissions, out->prefix.len);
     return out->prefix.data != NULL && out->prefix.len <= KV_KEY_BYTES_MAX;
 }
 
@@ -116,12 +116,12 @@ void user_right_append(struct buf *b, struct user_right right)
     buf_append_bytes(b, right.prefix);
 }
 
-static bool rights_are_valid(struct kv_bytes rights)
+static bool permissions_are_valid(struct kv_bytes permissions)
 {
     struct user_right right;
 
-    for (uint32_t count = 0; rights.len > 0; count++) {
-        if (count == USER_RIGHTS_MAX || !user_right_next(&rights, &right) ||
+    for (uint32_t count = 0; permissions.len > 0; count++) {
+        if (count == USER_PERMISSIONS_MAX || !user_right_next(&permissions, &right) ||
             right.actions == 0 || right.actions > USER_ACTIONS ||
             ((right.actions & USER_ADMIN) != 0 && right.prefix.len > 0)) {
             return false;
@@ -171,8 +171,8 @@ bool user_decode(struct kv_bytes row, struct user *out)
             return false;
         }
     }
-    out->rights = row;
-    return rights_are_valid(row);
+    out->permissions = row;
+    return permissions_are_valid(row);
 }
 
 void user_encode(struct buf *b, const struct user *u)
@@ -195,7 +195,7 @@ void user_encode(struct buf *b, const struct user *u)
         append_number(b, u->likes[i].len, 1);
         buf_append_bytes(b, u->likes[i]);
     }
-    buf_append_bytes(b, u->rights);
+    buf_append_bytes(b, u->permissions);
 }
 
 bool user_item_next(struct kv_bytes *io_table, struct user_item *out)
@@ -223,25 +223,25 @@ void user_item_append(struct buf *b, const struct user_item *item)
 
 /* ---- who may what ---- */
 
-uint32_t user_actions_on(struct kv_bytes rights, struct kv_bytes key)
+uint32_t user_actions_on(struct kv_bytes permissions, struct kv_bytes key)
 {
     struct user_right right;
     uint32_t actions = 0;
 
-    while (user_right_next(&rights, &right)) {
+    while (user_right_next(&permissions, &right)) {
         actions |= begins_with(key, right.prefix) ? right.actions : 0;
     }
     return actions;
 }
 
-bool user_stretch(struct kv_bytes rights, uint32_t action, struct kv_bytes from,
+bool user_stretch(struct kv_bytes permissions, uint32_t action, struct kv_bytes from,
                   uint8_t room[KV_KEY_BYTES_MAX], struct kv_bytes *out_until)
 {
     struct kv_bytes next = {0};
     struct user_right right;
     size_t len = SIZE_MAX;
 
-    while (user_right_next(&rights, &right)) {
+    while (user_right_next(&permissions, &right)) {
         if ((right.actions & action) == 0) {
             continue;
         }
@@ -267,12 +267,12 @@ bool user_stretch(struct kv_bytes rights, uint32_t action, struct kv_bytes from,
     return true;
 }
 
-static bool covers(struct kv_bytes rights, struct kv_bytes at, struct kv_bytes end,
+static bool covers(struct kv_bytes permissions, struct kv_bytes at, struct kv_bytes end,
                    uint32_t action)
 {
     uint8_t room[KV_KEY_BYTES_MAX];
 
-    while (user_stretch(rights, action, at, room, &at)) {
+    while (user_stretch(permissions, action, at, room, &at)) {
         if (at.len == 0 || (end.len > 0 && kv_bytes_compare(at, end) >= 0)) {
             return true;
         }
@@ -280,26 +280,26 @@ static bool covers(struct kv_bytes rights, struct kv_bytes at, struct kv_bytes e
     return false;
 }
 
-uint32_t user_actions_over(struct kv_bytes rights, struct kv_bytes begin,
+uint32_t user_actions_over(struct kv_bytes permissions, struct kv_bytes begin,
                            struct kv_bytes end)
 {
-    uint32_t actions = user_actions_on(rights, begin);
+    uint32_t actions = user_actions_on(permissions, begin);
 
     for (uint32_t action = 1; action <= actions; action <<= 1) {
-        if ((actions & action) != 0 && !covers(rights, begin, end, action)) {
+        if ((actions & action) != 0 && !covers(permissions, begin, end, action)) {
             actions &= ~action;
         }
     }
     return actions;
 }
 
-uint32_t user_actions_within(struct kv_bytes rights, struct kv_bytes begin,
+uint32_t user_actions_within(struct kv_bytes permissions, struct kv_bytes begin,
                              struct kv_bytes end)
 {
     struct user_right right;
     uint32_t actions = 0;
 
-    while (user_right_next(&rights, &right)) {
+    while (user_right_next(&permissions, &right)) {
         if (begins_with(begin, right.prefix) ||
             (kv_bytes_compare(begin, right.prefix) < 0 &&
              (end.len == 0 || kv_bytes_compare(right.prefix, end) < 0))) {

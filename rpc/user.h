@@ -30,7 +30,7 @@ enum {
     USER_PASSWORD_CHARS_MIN = 12,
     USER_SECRETS_MAX = 4,
     USER_LIKES_MAX = 8,
-    USER_RIGHTS_MAX = 256,
+    USER_PERMISSIONS_MAX = 256,
     USER_ROW_BYTES_MAX = 16 * 1024,
     USER_SALT_BYTES = 16,
     USER_HASH_BYTES = 32,
@@ -82,7 +82,7 @@ struct user {
     struct user_secret secrets[USER_SECRETS_MAX];
     struct kv_bytes
         likes[USER_LIKES_MAX]; /* Their own rights count, not their likes. */
-    struct kv_bytes rights;
+    struct kv_bytes permissions;
 };
 
 struct user_right {
@@ -108,13 +108,13 @@ bool user_decode(struct kv_bytes row, struct user *out);
 void user_encode(struct buf *b, const struct user *u);
 
 /* Take the first one off the front. False: there is none, or it is not whole. */
-bool user_right_next(struct kv_bytes *io_rights, struct user_right *out);
+bool user_right_next(struct kv_bytes *io_permissions, struct user_right *out);
 bool user_item_next(struct kv_bytes *io_table, struct user_item *out);
 void user_right_append(struct buf *b, struct user_right right);
 void user_item_append(struct buf *b, const struct user_item *item);
 
 /* The name in option `by`, and the rights behind it (may be NULL). */
-struct kv_bytes user_by_name(struct kv_bytes by, struct kv_bytes *out_rights);
+struct kv_bytes user_by_name(struct kv_bytes by, struct kv_bytes *out_permissions);
 
 /* Of the lowest bit: "read". */
 const char *user_action_word(uint32_t actions);
@@ -122,17 +122,17 @@ const char *user_action_word(uint32_t actions);
 /* ---- who may what; rights of several users are put one behind the other ---- */
 
 /* The actions that are allowed on a key. */
-uint32_t user_actions_on(struct kv_bytes rights, struct kv_bytes key);
+uint32_t user_actions_on(struct kv_bytes permissions, struct kv_bytes key);
 /* Those allowed on every key from `begin` to below `end`; an empty end is none. */
-uint32_t user_actions_over(struct kv_bytes rights, struct kv_bytes begin,
+uint32_t user_actions_over(struct kv_bytes permissions, struct kv_bytes begin,
                            struct kv_bytes end);
 /* Those allowed on some key of it. */
-uint32_t user_actions_within(struct kv_bytes rights, struct kv_bytes begin,
+uint32_t user_actions_within(struct kv_bytes permissions, struct kv_bytes begin,
                              struct kv_bytes end);
 /* Does `from` lie under a prefix that allows `action`? Then *out_until is the first key
  * behind the widest such; else where the next such prefix begins. It lies in `room` or
  * in the rights; empty: there is no such key. */
-bool user_stretch(struct kv_bytes rights, uint32_t action, struct kv_bytes from,
+bool user_stretch(struct kv_bytes permissions, uint32_t action, struct kv_bytes from,
                   uint8_t room[KV_KEY_BYTES_MAX], struct kv_bytes *out_until);
 
 /* ---- cluster.door ---- */
@@ -145,7 +145,7 @@ enum rpc_auth_state {
 
 enum {
     RPC_AUTH_AUTHORITIES_MAX = 4,
-    RPC_AUTH_STRANGERS_BYTES = 512,
+    RPC_AUTH_ANONYMOUS_BYTES = 512,
 };
 
 struct rpc_authority {
@@ -163,7 +163,7 @@ struct rpc_auth {
     struct rpc_authority authorities[RPC_AUTH_AUTHORITIES_MAX];
     /* RPC_AUTH_OPTIONAL: addresses that are served without a login, with commas; behind
      * one that has gone: " 95 s ago". */
-    char strangers[RPC_AUTH_STRANGERS_BYTES];
+    char strangers[RPC_AUTH_ANONYMOUS_BYTES];
     /* As in struct tls_warnings; 0 from an older node. */
     uint64_t warn_ms;
     uint64_t authority_warn_ms;

@@ -51,9 +51,9 @@ static bool hello_login(struct request *req)
 {
     const struct rpc_options *o = &req->rpc.options;
     struct rpc_error error;
-    int rc = req->guest == NULL || o->user.len + o->secret.len == 0
+    int rc = req->principal == NULL || o->user.len + o->secret.len == 0
                  ? 0
-                 : guest_login(req->guest, o->user, o->secret, req, &error);
+                 : principal_login(req->principal, o->user, o->secret, req, &error);
 
     if (rc != 0 && rc != KV_EAGAIN) {
         reply_error(req, rc, "%s", error.text);
@@ -78,14 +78,14 @@ static void request_hello(struct node *n, struct request *req)
     if (!hello_login(req)) {
         return;
     }
-    if (!guest_is_outside(req->guest)) {
+    if (!principal_is_outside(req->principal)) {
         at = node_at(n);
         hello.version = kv_bytes_str(KV_VERSION_STRING);
         hello.node = n->config.id;
         hello.cluster = forming_cluster_told(n);
         hello.time_ms = times_latest_ms(n);
         hello.clock_ms = n->env->ops->wall_ms(n->env); /* kvjepsen sees wrong ones. */
-        hello.user = guest_name(req->guest);
+        hello.user = principal_name(req->principal);
         if (o->leaders && req->origin == REQ_FROM_CONN) {
             leaders_subscribe(n, req->conn);
         }

@@ -299,7 +299,7 @@ void node_request(struct node *n, struct request *req)
     }
     req->is_write = rpc_method_is_write(req->rpc.method);
     request_deadline(n, req);
-    if (!rights_check(n, req)) {
+    if (!permissions_check(n, req)) {
         return;
     }
     if (req->rpc.method == RPC_USER_SET && request_rewrite(req) != 0) { /* With `by`. */

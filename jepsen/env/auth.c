@@ -133,7 +133,7 @@ static void row_make(const struct auth_user *user, const char *const *prefixes,
 {
     struct user row = {.certificates_from_ms = USER_NEVER, .secrets_count = 1};
     struct user_secret *secret = &row.secrets[0];
-    struct buf rights;
+    struct buf permissions;
 
     /* The same secret has the same salt, so that its connections stay. */
     secret->kind = USER_SECRET_MADE;
@@ -141,14 +141,14 @@ static void row_make(const struct auth_user *user, const char *const *prefixes,
     memcpy(secret->salt, secret->hash, sizeof secret->salt);
     secret_hash(kv_bytes(secret->salt, sizeof secret->salt), kv_bytes_str(user->secret),
                 secret->hash);
-    buf_init(&rights, USER_ROW_BYTES_MAX);
+    buf_init(&permissions, USER_ROW_BYTES_MAX);
     for (; *prefixes != NULL; prefixes++) {
-        user_right_append(&rights,
+        user_right_append(&permissions,
                           (struct user_right){USER_ALL, kv_bytes_str(*prefixes)});
     }
-    row.rights = buf_bytes(&rights);
+    row.permissions = buf_bytes(&permissions);
     user_encode(out, &row);
-    buf_close(&rights);
+    buf_close(&permissions);
 }
 
 uint64_t auth_user_set(struct cluster *c, const struct auth_user *user,

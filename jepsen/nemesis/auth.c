@@ -126,7 +126,7 @@ static bool blame_node(struct nemesis_outcome *out, uint32_t node, const char *w
 }
 
 /* Each of these nodes judges by the guest's row. True: one has let him in. */
-static bool guest_visits(struct nemesis *n, const struct nemesis_fault *f,
+static bool principal_visits(struct nemesis *n, const struct nemesis_fault *f,
                          uint32_t mask, struct kv_client **out_clients,
                          struct nemesis_outcome *out)
 {
@@ -138,7 +138,7 @@ static bool guest_visits(struct nemesis *n, const struct nemesis_fault *f,
         if ((mask & CLUSTER_BIT(i)) == 0) {
             continue;
         }
-        out_clients[i] = auth_client(n->c, i, &f->guest, AUTH_GET_MS);
+        out_clients[i] = auth_client(n->c, i, &f->principal, AUTH_GET_MS);
         error = get_error(out_clients[i], "guest/key");
         if (error == KV_ERR_DENIED) {
             return blame_node(out, i, "refuses him");
@@ -168,48 +168,48 @@ static uint32_t judging(struct nemesis *n, uint64_t rev)
 static bool users_begin(struct nemesis *n, struct nemesis_fault *f,
                         struct nemesis_outcome *out)
 {
-    static const char *const rights[] = {"guest/", NULL};
-    const char *const more[] = {"", f->guest.name, NULL};
+    static const char *const permissions[] = {"guest/", NULL};
+    const char *const more[] = {"", f->principal.name, NULL};
     struct kv_client *clients[CLUSTER_NODES_MAX + 1] = {0};
     bool is_in;
 
-    snprintf(f->guest.name, sizeof f->guest.name, "guest%u-%04x", f->number,
+    snprintf(f->principal.name, sizeof f->principal.name, "guest%u-%04x", f->number,
              (unsigned)prng_below(&f->prng, 0x10000));
-    nemesis_say(out, "\"%s\"", f->guest.name);
-    if (!secret_make(f->guest.secret)) {
+    nemesis_say(out, "\"%s\"", f->principal.name);
+    if (!secret_make(f->principal.secret)) {
         return nemesis_blame(out, "no random bytes for a secret");
     }
     if (auth_user_set(n->c, auth_worker(n->c), more, NULL) != 0) {
-        f->guest_rev = auth_user_set(n->c, &f->guest, rights, NULL);
+        f->principal_rev = auth_user_set(n->c, &f->principal, permissions, NULL);
     }
-    if (f->guest_rev == 0) {
+    if (f->principal_rev == 0) {
         return nemesis_blame(out, "%s", cluster_error(n->c));
     }
-    is_in = guest_visits(n, f, judging(n, f->guest_rev), clients, out);
+    is_in = principal_visits(n, f, judging(n, f->principal_rev), clients, out);
     clients_free(clients);
     return is_in;
 }
 
 /* Takes from the guest what the fault's word says. The row's revision, or 0. */
-static uint64_t guest_cut(struct nemesis *n, const struct nemesis_fault *f)
+static uint64_t principal_cut(struct nemesis *n, const struct nemesis_fault *f)
 {
     static const char *const same[] = {"guest/", NULL};
     static const char *const other[] = {"other/", NULL};
-    struct auth_user guest = f->guest;
+    struct auth_user principal = f->principal;
 
     if (strcmp(f->word, "secret") == 0) {
-        guest.secret[sizeof SECRET_PREFIX] = '-';
-        return auth_user_set(n->c, &guest, same, &f->guest_rev);
+        principal.secret[sizeof SECRET_PREFIX] = '-';
+        return auth_user_set(n->c, &principal, same, &f->principal_rev);
     }
-    return auth_user_set(n->c, &guest, strcmp(f->word, "rights") == 0 ? other : NULL,
-                         &f->guest_rev);
+    return auth_user_set(n->c, &principal, strcmp(f->word, "rights") == 0 ? other : NULL,
+                         &f->principal_rev);
 }
 
 /* He is connected when it goes. Neither that connection nor a new one may read. */
-static bool guest_leaves(struct nemesis *n, const struct nemesis_fault *f,
+static bool principal_leaves(struct nemesis *n, const struct nemesis_fault *f,
                          struct kv_client **clients, struct nemesis_outcome *out)
 {
-    uint64_t rev = guest_cut(n, f);
+    uint64_t rev = principal_cut(n, f);
     uint32_t mask = rev != 0 ? judging(n, rev) : 0;
 
     for (uint32_t i = 1; i <= n->nodes; i++) {
@@ -220,7 +220,7 @@ static bool guest_leaves(struct nemesis *n, const struct nemesis_fault *f,
             return blame_node(out, i, "still serves his connection");
         }
         kv_free(clients[i]);
-        clients[i] = auth_client(n->c, i, &f->guest, AUTH_GET_MS);
+        clients[i] = auth_client(n->c, i, &f->principal, AUTH_GET_MS);
         if (get_error(clients[i], "guest/key") == 0) {
             return blame_node(out, i, "still lets him in");
         }
@@ -234,12 +234,12 @@ static bool users_end(struct nemesis *n, struct nemesis_fault *f,
     struct kv_client *clients[CLUSTER_NODES_MAX + 1] = {0};
     bool is_out;
 
-    nemesis_say(out, "\"%s\"", f->guest.name);
-    if (f->guest_rev == 0) {
+    nemesis_say(out, "\"%s\"", f->principal.name);
+    if (f->principal_rev == 0) {
         return true;
     }
-    is_out = guest_visits(n, f, judging(n, f->guest_rev), clients, out) &&
-             guest_leaves(n, f, clients, out);
+    is_out = principal_visits(n, f, judging(n, f->principal_rev), clients, out) &&
+             principal_leaves(n, f, clients, out);
     clients_free(clients);
     return is_out;
 }

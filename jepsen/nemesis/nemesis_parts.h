@@ -24,8 +24,8 @@ struct nemesis_fault {
     uint64_t at_ms;         /* When it was to begin. */
     uint32_t mask;          /* Nodes that it concerns. */
     bool begun;             /* And not ended. */
-    struct auth_user guest; /* users */
-    uint64_t guest_rev;     /* Of his row; 0: none is known to be written. */
+    struct auth_user principal; /* users */
+    uint64_t principal_rev;     /* Of his row; 0: none is known to be written. */
 };
 
 /* What a kind does. Both set out->value, and where they fail out->why; true: the

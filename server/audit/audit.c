@@ -66,10 +66,10 @@ void audit_free(struct audit *a)
 
 /* ---- the line at hand ---- */
 
-struct audit_who audit_who_of(const struct guest *g)
+struct audit_who audit_who_of(const struct principal *g)
 {
-    return (struct audit_who){guest_name(g),
-                              kv_bytes_str(guest_is_root(g) ? g->from.name.user : ""),
+    return (struct audit_who){principal_name(g),
+                              kv_bytes_str(principal_is_root(g) ? g->from.name.user : ""),
                               kv_bytes_str(g->from.address)};
 }
 
@@ -372,7 +372,7 @@ void audit_login(struct auth *d, const struct env_from *from, struct kv_bytes us
     audit_count(d->audit, code == 0 ? TALLY_LOGINS : TALLY_REFUSALS);
 }
 
-void audit_thrown_out(const struct guest *g)
+void audit_thrown_out(const struct principal *g)
 {
     struct audit_who who = audit_who_of(g);
 

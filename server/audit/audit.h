@@ -17,7 +17,7 @@
 
 struct apply_result;
 struct audit;
-struct guest;
+struct principal;
 struct run_command;
 
 /* ---- life ---- */
@@ -38,9 +38,9 @@ bool audit_is_through(const struct node *n);
 void audit_login(struct auth *d, const struct env_from *from, struct kv_bytes user,
                  const char *how, int code);
 /* What he came with counts no more. */
-void audit_thrown_out(const struct guest *g);
+void audit_thrown_out(const struct principal *g);
 
-/* rights_check() has come to `code`. Sets req->note if its end is of interest. */
+/* permissions_check() has come to `code`. Sets req->note if its end is of interest. */
 void audit_request(struct request *req, int code);
 /* The end of a request with a note; or the same as the tail of a response. */
 void audit_answered(const struct request *req, const struct rpc_reply *reply);
@@ -48,14 +48,14 @@ void audit_answered_tail(const struct request *req, struct kv_bytes tail);
 
 /* A Redis command that no group sees was judged: it needs `action` on `name`. These two
  * take the NULL of an open door; `command` is NULL for one that is not known. */
-void audit_command(const struct guest *g, const struct run_command *command,
+void audit_command(const struct principal *g, const struct run_command *command,
                    uint32_t action, struct kv_bytes name, int code);
 /* Logs the audited keys of the Redis command `a`, which was refused with `code` before
  * it was sent to a group. `g` is NULL on a node without authentication. */
-void audit_command_refused(const struct guest *g, struct resp_args a, uint8_t db,
+void audit_command_refused(const struct principal *g, struct resp_args a, uint8_t db,
                            int code);
 /* A Redis command begins. Noted if it walks over keys that it does not name. */
-void audit_walk(const struct guest *g, const struct run_command *command, uint8_t db);
+void audit_walk(const struct principal *g, const struct run_command *command, uint8_t db);
 
 /* The entry at `index` of meta has changed a user. Also without a door. */
 void audit_user_changed(struct node *n, raft_index index, const struct apply_result *r);

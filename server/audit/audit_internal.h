@@ -67,7 +67,7 @@ struct audit_who {
 
 /* ---- audit.c ---- */
 
-struct audit_who audit_who_of(const struct guest *g);
+struct audit_who audit_who_of(const struct principal *g);
 /* Begins the line at hand. */
 struct buf *audit_begin(struct audit *a, const struct audit_who *who, const char *did);
 /* "ok", and the word of an error. */

@@ -34,7 +34,7 @@ struct audit_note {
 
 struct noting {
     struct request *req;
-    struct kv_bytes rights;
+    struct kv_bytes permissions;
     bool is_lost;
 };
 
@@ -43,17 +43,17 @@ static struct audit *audit_of(const struct request *req)
     return req->node->auth->audit;
 }
 
-static bool is_audited(struct kv_bytes rights, struct kv_bytes key)
+static bool is_audited(struct kv_bytes permissions, struct kv_bytes key)
 {
-    return (user_actions_on(rights, key) & USER_AUDIT) != 0;
+    return (user_actions_on(permissions, key) & USER_AUDIT) != 0;
 }
 
 /* Is any key audited that begins so? */
-static bool has_audited(struct kv_bytes rights, struct kv_bytes prefix)
+static bool has_audited(struct kv_bytes permissions, struct kv_bytes prefix)
 {
     struct user_right right;
 
-    while (user_right_next(&rights, &right)) {
+    while (user_right_next(&permissions, &right)) {
         size_t len = KV_MIN(prefix.len, right.prefix.len);
 
         if ((right.actions & USER_AUDIT) != 0 &&
@@ -89,7 +89,7 @@ static bool note_make(struct noting *x)
     if (req->note != NULL) {
         return true;
     }
-    who = audit_who_of(req->guest);
+    who = audit_who_of(req->principal);
     note = arena_alloc(&req->arena, sizeof *note);
     if (note != NULL) {
         *note = (struct audit_note){.chain = AUDIT_USE, .items_end = &note->items};
@@ -122,8 +122,8 @@ static void item_consider(struct noting *x, struct audit_item item)
 {
     item.has_key = true;
     if (item.has_end
-            ? (user_actions_within(x->rights, item.key, item.end) & USER_AUDIT) != 0
-            : is_audited(x->rights, item.key)) {
+            ? (user_actions_within(x->permissions, item.key, item.end) & USER_AUDIT) != 0
+            : is_audited(x->permissions, item.key)) {
         item_add(x, item);
     }
 }
@@ -174,7 +174,7 @@ static void keys_consider(struct noting *x)
     } else if (kind == RPC_KIND_WATCH && q->options.prefix) {
         item.what = "prefix";
         item.has_key = true;
-        if (has_audited(x->rights, q->key)) {
+        if (has_audited(x->permissions, q->key)) {
             item_add(x, item);
         }
     } else if (kind != RPC_KIND_NODE && kind != RPC_KIND_GROUP) {
@@ -225,9 +225,9 @@ static void admin_describe(const struct request *req, char out[WHAT_BYTES])
 }
 
 /* At a door that is moving anybody may ask this, and could flood the files. */
-static enum audit_chain admin_chain(const struct guest *g)
+static enum audit_chain admin_chain(const struct principal *g)
 {
-    return guest_name(g).len > 0 ? AUDIT_ADMIN : AUDIT_USE;
+    return principal_name(g).len > 0 ? AUDIT_ADMIN : AUDIT_USE;
 }
 
 void audit_request(struct request *req, int code)
@@ -238,7 +238,7 @@ void audit_request(struct request *req, int code)
     struct noting x = {.req = req};
 
     if (code != 0) {
-        struct audit_who who = audit_who_of(req->guest);
+        struct audit_who who = audit_who_of(req->principal);
         bool names_user = q->method == RPC_USER_SET || q->method == RPC_USER_LIST;
         struct kv_bytes key = q->key.len > 0 ? q->key : q->begin;
 
@@ -247,7 +247,7 @@ void audit_request(struct request *req, int code)
     } else if (rpc_method_needs(q->method) == RPC_NEEDS_ADMIN) {
         char *what = arena_alloc(&req->arena, WHAT_BYTES);
 
-        chain = admin_chain(req->guest);
+        chain = admin_chain(req->principal);
         if (what != NULL) {
             admin_describe(req, what);
         }
@@ -256,8 +256,8 @@ void audit_request(struct request *req, int code)
         if (q->options.by.len > 0) { /* It has rights, and may be refused by them. */
             (void)note_make(&x);
         }
-    } else if (guest_rights(req->guest, &x.rights) &&
-               has_audited(x.rights, kv_bytes(NULL, 0))) {
+    } else if (principal_permissions(req->principal, &x.permissions) &&
+               has_audited(x.permissions, kv_bytes(NULL, 0))) {
         keys_consider(&x);
     }
     if (req->note != NULL) {
@@ -274,7 +274,7 @@ void audit_request(struct request *req, int code)
 struct unit {
     struct audit *audit;
     const struct audit_who *who;
-    struct kv_bytes rights;
+    struct kv_bytes permissions;
     uint8_t db;
     int code;
     uint64_t rev;
@@ -294,7 +294,7 @@ static void walk_note(const struct unit *u, const char *command)
     char room[RUN_PREFIX_BYTES];
     bool is_of_all = strcmp(command, "flushall") == 0;
 
-    if (has_audited(u->rights, run_prefix(is_of_all ? 0 : u->db, room))) {
+    if (has_audited(u->permissions, run_prefix(is_of_all ? 0 : u->db, room))) {
         struct buf *b = audit_begin(u->audit, u->who, command);
 
         audit_put_number(b, "db", u->db);
@@ -372,7 +372,7 @@ static void command_note(const struct unit *u, struct resp_args a)
     for (uint32_t i = keys.first; i < keys.end; i = run_keys_next(keys, i)) {
         struct kv_bytes key = key_of(u, a.v[i], room);
 
-        if (is_audited(u->rights, key)) {
+        if (is_audited(u->permissions, key)) {
             key_note(u, c->name, key);
         }
     }
@@ -444,7 +444,7 @@ static void run_answered(const struct request *req, const struct rpc_reply *repl
     if (!run_head_decode(body, &head)) {
         return;
     }
-    (void)user_by_name(req->rpc.options.by, &u.rights);
+    (void)user_by_name(req->rpc.options.by, &u.permissions);
     u.db = head.db;
     u.rev = reply->error == 0 ? reply->at.rev : 0;
     if (reply->error == 0 && reply->at.audit.len > 0) {
@@ -455,36 +455,36 @@ static void run_answered(const struct request *req, const struct rpc_reply *repl
     }
 }
 
-void audit_walk(const struct guest *g, const struct run_command *command, uint8_t db)
+void audit_walk(const struct principal *g, const struct run_command *command, uint8_t db)
 {
     struct audit_who who;
     struct unit u = {.who = &who, .db = db};
 
-    if (g != NULL && run_command_walks(command) && guest_rights(g, &u.rights)) {
+    if (g != NULL && run_command_walks(command) && principal_permissions(g, &u.permissions)) {
         who = audit_who_of(g);
         u.audit = g->auth->audit;
         walk_note(&u, command->name);
     }
 }
 
-void audit_command_refused(const struct guest *g, struct resp_args a, uint8_t db,
+void audit_command_refused(const struct principal *g, struct resp_args a, uint8_t db,
                            int code)
 {
     struct audit_who who;
     struct unit u = {.who = &who, .db = db, .code = code};
 
-    if (g != NULL && guest_rights(g, &u.rights)) {
+    if (g != NULL && principal_permissions(g, &u.permissions)) {
         who = audit_who_of(g);
         u.audit = g->auth->audit;
         command_note(&u, a);
     }
 }
 
-void audit_command(const struct guest *g, const struct run_command *command,
+void audit_command(const struct principal *g, const struct run_command *command,
                    uint32_t action, struct kv_bytes name, int code)
 {
     const char *did = command != NULL ? command->name : "?";
-    struct kv_bytes rights;
+    struct kv_bytes permissions;
     struct audit_who who;
     struct buf *b;
 
@@ -495,7 +495,7 @@ void audit_command(const struct guest *g, const struct run_command *command,
     if (code != 0) {
         refusal_count(g->auth->audit, &who, did, name, code);
     } else if (action == USER_ADMIN ||
-               (guest_rights(g, &rights) && is_audited(rights, name))) {
+               (principal_permissions(g, &permissions) && is_audited(permissions, name))) {
         b = audit_begin(g->auth->audit, &who, did);
         audit_put_string(b, action == USER_ADMIN ? "what" : "key", name);
         audit_put_outcome(b, 0);

@@ -69,12 +69,12 @@ static void right_say(struct telling *t, uint32_t actions, struct kv_bytes prefi
     prefix_say(t, prefix);
 }
 
-static uint32_t actions_at(struct kv_bytes rights, struct kv_bytes prefix)
+static uint32_t actions_at(struct kv_bytes permissions, struct kv_bytes prefix)
 {
     struct user_right right;
     uint32_t actions = 0;
 
-    while (user_right_next(&rights, &right)) {
+    while (user_right_next(&permissions, &right)) {
         actions |= kv_bytes_equal(right.prefix, prefix) ? right.actions : 0;
     }
     return actions;
@@ -94,11 +94,11 @@ static bool is_like(const struct user *u, struct kv_bytes name)
 static void surplus_say(struct telling *t, const struct user *one,
                         const struct user *other)
 {
-    struct kv_bytes rest = one->rights;
+    struct kv_bytes rest = one->permissions;
     struct user_right right;
 
     while (user_right_next(&rest, &right)) {
-        uint32_t actions = right.actions & ~actions_at(other->rights, right.prefix);
+        uint32_t actions = right.actions & ~actions_at(other->permissions, right.prefix);
 
         if (actions != 0) {
             right_say(t, actions, right.prefix);

@@ -14,12 +14,12 @@
 #include "server/request/reply.h"
 
 enum {
-    RIGHTS_LIST_BYTES = 64,         /* Of the prefixes that a refusal names. */
-    RIGHTS_RUN_BESIDE_BYTES = 1024, /* What else a forwarded run has. */
+    PERMISSIONS_LIST_BYTES = 64,         /* Of the prefixes that a refusal names. */
+    PERMISSIONS_RUN_BESIDE_BYTES = 1024, /* What else a forwarded run has. */
 };
 
 struct asking {
-    struct kv_bytes name, rights;
+    struct kv_bytes name, permissions;
     struct rpc_error *error;
     const struct node *node;
 };
@@ -61,7 +61,7 @@ static int refuse_key(const struct asking *a, uint32_t lacking, struct kv_bytes 
 
 static int need_key(const struct asking *a, uint32_t actions, struct kv_bytes key)
 {
-    uint32_t lacking = actions & ~user_actions_on(a->rights, key);
+    uint32_t lacking = actions & ~user_actions_on(a->permissions, key);
 
     return lacking == 0 ? 0 : refuse_key(a, lacking, key);
 }
@@ -71,7 +71,7 @@ static int need_key(const struct asking *a, uint32_t actions, struct kv_bytes ke
 static bool part_next(const struct asking *a, uint32_t action, struct kv_bytes begin,
                       struct kv_bytes end, struct kv_bytes *io_last)
 {
-    struct kv_bytes rest = a->rights, least = {0};
+    struct kv_bytes rest = a->permissions, least = {0};
     struct user_right right;
 
     for (struct kv_bytes one = rest; user_right_next(&rest, &right); one = rest) {
@@ -94,11 +94,11 @@ static int refuse_part(const struct asking *a, uint32_t action, struct kv_bytes 
     const char *command = action == USER_READ     ? "range"
                           : action == USER_DELETE ? "del"
                                                   : "watch";
-    char list[RIGHTS_LIST_BYTES + USER_NAME_BYTES_MAX + 2] = "";
+    char list[PERMISSIONS_LIST_BYTES + USER_NAME_BYTES_MAX + 2] = "";
     struct kv_bytes last = {0};
     size_t len = 0;
 
-    while (len < RIGHTS_LIST_BYTES && part_next(a, action, begin, end, &last)) {
+    while (len < PERMISSIONS_LIST_BYTES && part_next(a, action, begin, end, &last)) {
         len += (size_t)snprintf(list + len, sizeof list - len, " %.*s", (int)last.len,
                                 (const char *)last.data);
     }
@@ -114,13 +114,13 @@ static int refuse_part(const struct asking *a, uint32_t action, struct kv_bytes 
 static int need_range(const struct asking *a, uint32_t actions, struct kv_bytes begin,
                       struct kv_bytes end)
 {
-    uint32_t lacking = actions & ~user_actions_over(a->rights, begin, end);
+    uint32_t lacking = actions & ~user_actions_over(a->permissions, begin, end);
     uint32_t action = lacking & -lacking;
 
     if (lacking == 0 || (KV_BUG(a->node->config, K127) && end.len == 0)) {
         return 0;
     }
-    return (user_actions_within(a->rights, begin, end) & action) != 0
+    return (user_actions_within(a->permissions, begin, end) & action) != 0
                ? refuse_part(a, action, begin, end)
                : refuse_key(a, action, begin);
 }
@@ -196,7 +196,7 @@ static int need_method(const struct asking *a, const struct rpc_request *q)
     uint32_t actions = rpc_method_needs(q->method);
 
     if (actions == RPC_NEEDS_ADMIN) {
-        return (user_actions_on(a->rights, kv_bytes(NULL, 0)) & USER_ADMIN) != 0
+        return (user_actions_on(a->permissions, kv_bytes(NULL, 0)) & USER_ADMIN) != 0
                    ? 0
                    : rpc_error_set(a->error, KV_EDENIED,
                                    "%.*s is no administrator. One can make him one: "
@@ -236,24 +236,24 @@ static int need_method(const struct asking *a, const struct rpc_request *q)
 /* ---- for whom it is done ---- */
 
 /* Gives the request option `by`. */
-static int sign(struct request *req, const struct asking *a, struct kv_bytes rights)
+static int sign(struct request *req, const struct asking *a, struct kv_bytes permissions)
 {
-    size_t len = 1 + a->name.len + rights.len;
+    size_t len = 1 + a->name.len + permissions.len;
     uint8_t *by = arena_alloc(&req->arena, len);
 
-    if (req->message.len + len + RIGHTS_RUN_BESIDE_BYTES > KV_REQUEST_BYTES_MAX) {
+    if (req->message.len + len + PERMISSIONS_RUN_BESIDE_BYTES > KV_REQUEST_BYTES_MAX) {
         return rpc_error_set(a->error, KV_ETOOLARGE,
                              "together with the %zu bytes of your rights it has more "
                              "than %d; send less at a time",
-                             rights.len,
-                             KV_REQUEST_BYTES_MAX - RIGHTS_RUN_BESIDE_BYTES);
+                             permissions.len,
+                             KV_REQUEST_BYTES_MAX - PERMISSIONS_RUN_BESIDE_BYTES);
     }
     if (by == NULL) {
         return rpc_error_set(a->error, KV_EBUSY,
                              "no memory for the request; try again");
     }
     (void)fields_put_bytes(fields_put_bytes(fields_put_u8(by, a->name.len), a->name),
-                           rights);
+                           permissions);
     req->rpc.options.by = kv_bytes(by, len);
     req->rpc.options.has |= RPC_OPT_BIT(RPC_OPT_by);
     return 0;
@@ -292,25 +292,25 @@ static int root_check(struct auth *d, struct request *req, struct rpc_error *err
                          d->node->config.id);
 }
 
-static int guest_check(struct node *n, struct request *req, struct rpc_error *error)
+static int principal_check(struct node *n, struct request *req, struct rpc_error *error)
 {
     const struct rpc_request *q = &req->rpc;
-    struct guest *g = req->guest;
-    struct asking a = {.name = guest_name(g), .error = error, .node = n};
+    struct principal *g = req->principal;
+    struct asking a = {.name = principal_name(g), .error = error, .node = n};
     int rc;
 
     if (g == NULL) {
         return rpc_error_set(error, KV_EDENIED, "nobody has asked for this");
     }
-    if (rpc_method_needs(q->method) == RPC_NEEDS_NOTHING && !guest_is_plain(g)) {
+    if (rpc_method_needs(q->method) == RPC_NEEDS_NOTHING && !principal_is_plain(g)) {
         return 0;
     }
     /* A Redis client's commands were counted one by one. */
     rc = lane_is_of_lease(q->method)
-             ? guest_admit_lease(g, error)
-             : guest_admit(g, req->origin == REQ_FROM_CONN, error);
-    rc = rc == 0 && guest_is_root(g) ? root_check(n->auth, req, error) : rc;
-    if (rc != 0 || !guest_rights(g, &a.rights)) {
+             ? principal_admit_lease(g, error)
+             : principal_admit(g, req->origin == REQ_FROM_CONN, error);
+    rc = rc == 0 && principal_is_root(g) ? root_check(n->auth, req, error) : rc;
+    if (rc != 0 || !principal_permissions(g, &a.permissions)) {
         return rc == 0 && q->method == RPC_USER_SET && a.name.len > 0
                    ? sign(req, &a, kv_bytes(NULL, 0))
                    : rc;
@@ -323,16 +323,16 @@ static int guest_check(struct node *n, struct request *req, struct rpc_error *er
         rc = need_lock(&a, q, q->options.fence_lock);
     }
     if (rc == 0 && (q->method == RPC_CLUSTER_WAITS || q->method == RPC_LOCK_LIST)) {
-        rc = sign(req, &a, a.rights);
+        rc = sign(req, &a, a.permissions);
     }
     if (rc == 0 && (q->method == RPC_USER_SET ||
                     (req->origin == REQ_FROM_REDIS && !req->run.is_own))) {
-        rc = sign(req, &a, request_is_run(req) ? a.rights : kv_bytes(NULL, 0));
+        rc = sign(req, &a, request_is_run(req) ? a.permissions : kv_bytes(NULL, 0));
     }
     return rc;
 }
 
-bool rights_check(struct node *n, struct request *req)
+bool permissions_check(struct node *n, struct request *req)
 {
     enum rpc_method method = req->rpc.method;
     struct rpc_error error;
@@ -345,17 +345,17 @@ bool rights_check(struct node *n, struct request *req)
         rc = rpc_error_set(&error, KV_EDENIED, "%s is for nodes",
                            req->rpc.options.by.len > 0 ? "option by"
                                                        : rpc_method_name(method));
-    } else if (n->auth != NULL && !(KV_BUG(n->config, K131) && req->guest == NULL)) {
-        rc = guest_check(n, req, &error);
+    } else if (n->auth != NULL && !(KV_BUG(n->config, K131) && req->principal == NULL)) {
+        rc = principal_check(n, req, &error);
     }
-    if (rc == 0 && is_of_users(method) && guest_name(req->guest).len == 0 &&
+    if (rc == 0 && is_of_users(method) && principal_name(req->principal).len == 0 &&
         !KV_BUG(n->config, K136)) {
         rc = refuse_nameless(n, &error);
     }
-    if (req->guest != NULL) {
+    if (req->principal != NULL) {
         audit_request(req, rc);
     }
-    req->guest = method == RPC_HELLO && rc == 0 ? req->guest : NULL;
+    req->principal = method == RPC_HELLO && rc == 0 ? req->principal : NULL;
     if (rc != 0) {
         if (n->auth != NULL) {
             n->auth->stats.denied += rc == KV_EDENIED;

@@ -46,7 +46,7 @@ int auth_new(struct node *n, struct auth **out)
 void auth_free(struct auth *d)
 {
     if (d != NULL) {
-        KV_ASSERT(d->guests[GUESTS_OUTSIDE].count + d->guests[GUESTS_INSIDE].count ==
+        KV_ASSERT(d->principals[PRINCIPALS_OUTSIDE].count + d->principals[PRINCIPALS_INSIDE].count ==
                   0);
         passwords_free(d->passwords);
         audit_free(d->audit);
@@ -63,7 +63,7 @@ static int table_take(struct auth *d, struct kv_bytes table, uint64_t rev)
     int rc = users_init(&d->users, table, rev, &before);
 
     if (rc == 0) {
-        guests_judge_anew(d);
+        principals_judge_anew(d);
         users_close(&before);
         peers_judge_anew(d->node);
     }
@@ -117,7 +117,7 @@ static void fetch_done(struct node *n, void *owner, const struct rpc_reply *repl
     }
     d->fetch_ms = n->now_ms + (d->wanted_rev == 0 ? AUTH_FETCH_MS : 0);
     if (!had_heard) {
-        guests_judge_anew(d);
+        principals_judge_anew(d);
     }
     if (!had_heard || d->users.rev != rev) {
         peers_tell_state(n);
@@ -179,11 +179,11 @@ void auth_tick(struct node *n)
     if (may_fetch(d) && n->now_ms >= d->fetch_ms) {
         fetch(d);
     }
-    guests_tick(d);
+    principals_tick(d);
     if (n->now_ms >= d->look_ms) {
-        guests_wake(d, true);
+        principals_wake(d, true);
         if (auth_wall_ms(d) >= d->ends_ms) {
-            guests_judge_anew(d);
+            principals_judge_anew(d);
         }
         d->look_ms = n->now_ms + AUTH_LOOK_MS;
     }
@@ -193,7 +193,7 @@ void auth_tick(struct node *n)
 uint64_t auth_deadline_ms(const struct node *n)
 {
     const struct auth *d = n->auth;
-    const struct guest *oldest;
+    const struct principal *oldest;
     uint64_t first;
 
     if (d == NULL) {
@@ -202,8 +202,8 @@ uint64_t auth_deadline_ms(const struct node *n)
     first = d->look_ms + (d->waiting_count > 0 ? 0 : AUTH_FETCH_MS);
     first = may_fetch(d) ? KV_MIN(first, d->fetch_ms) : first;
     first = KV_MIN(first, audit_deadline_ms(d->audit));
-    oldest = d->guests[GUESTS_OUTSIDE].head;
-    return oldest != NULL ? KV_MIN(first, oldest->outside_ms + GUEST_PATIENCE_MS)
+    oldest = d->principals[PRINCIPALS_OUTSIDE].head;
+    return oldest != NULL ? KV_MIN(first, oldest->outside_ms + PRINCIPAL_LOGIN_TIMEOUT_MS)
                           : first;
 }
 
@@ -211,7 +211,7 @@ void auth_on_job(struct node *n, struct disk_job *job)
 {
     n->auth->stats.hashes++;
     passwords_on_job(n->auth->passwords, job);
-    guests_wake(n->auth, false);
+    principals_wake(n->auth, false);
 }
 
 /* ---- secrets and certificates ---- */
@@ -367,28 +367,28 @@ static void list_encode(const struct users *u, const struct rpc_at *at,
 }
 
 /* `list` begins with a comma, and each item ends with one. */
-static void stranger_add(char list[RPC_AUTH_STRANGERS_BYTES], const char *address,
+static void stranger_add(char list[RPC_AUTH_ANONYMOUS_BYTES], const char *address,
                          const char *when)
 {
-    char item[RPC_AUTH_STRANGERS_BYTES];
+    char item[RPC_AUTH_ANONYMOUS_BYTES];
     size_t len = strlen(list);
 
     (void)snprintf(item, sizeof item, ",%s,", address);
     if (strstr(list, item) == NULL &&
-        len + strlen(address) + strlen(when) + 1 < RPC_AUTH_STRANGERS_BYTES) {
-        (void)snprintf(list + len, RPC_AUTH_STRANGERS_BYTES - len, "%s%s,", address,
+        len + strlen(address) + strlen(when) + 1 < RPC_AUTH_ANONYMOUS_BYTES) {
+        (void)snprintf(list + len, RPC_AUTH_ANONYMOUS_BYTES - len, "%s%s,", address,
                        when);
     }
 }
 
 /* Each address once, as many as fit: those that are there, then those that were. */
-static void strangers_tell(const struct auth *d, char out[RPC_AUTH_STRANGERS_BYTES])
+static void strangers_tell(const struct auth *d, char out[RPC_AUTH_ANONYMOUS_BYTES])
 {
-    char list[RPC_AUTH_STRANGERS_BYTES] = ",";
+    char list[RPC_AUTH_ANONYMOUS_BYTES] = ",";
 
-    for (const struct guest *g = d->guests[GUESTS_INSIDE].head; g != NULL;
+    for (const struct principal *g = d->principals[PRINCIPALS_INSIDE].head; g != NULL;
          g = g->next) {
-        if (g->state == GUEST_STRANGER && g->messages > 0 && g->conn != 0) {
+        if (g->state == PRINCIPAL_ANONYMOUS && g->messages > 0 && g->conn != 0) {
             stranger_add(list, g->from.address, "");
         }
     }
@@ -401,7 +401,7 @@ static void strangers_tell(const struct auth *d, char out[RPC_AUTH_STRANGERS_BYT
         stranger_add(list, p->address, when);
     }
     list[strlen(list) - 1] = '\0';
-    (void)snprintf(out, RPC_AUTH_STRANGERS_BYTES, "%s", list + (list[0] != '\0'));
+    (void)snprintf(out, RPC_AUTH_ANONYMOUS_BYTES, "%s", list + (list[0] != '\0'));
 }
 
 void auth_answer(struct node *n, struct request *req)
@@ -444,8 +444,8 @@ void auth_stats_get(const struct node *n, struct auth_stats *out)
     if (d != NULL) {
         out->users_rev = d->users.rev;
         out->users = d->users.count;
-        out->strangers = d->guests[GUESTS_OUTSIDE].count;
-        out->guests = out->strangers + d->guests[GUESTS_INSIDE].count;
+        out->strangers = d->principals[PRINCIPALS_OUTSIDE].count;
+        out->principals = out->strangers + d->principals[PRINCIPALS_INSIDE].count;
         out->is_behind = auth_is_behind(d);
     }
 }

@@ -1,6 +1,6 @@
 /* server/auth/auth.h - who may come in, and what he may do.
  *
- *   leader of meta ──user.fetch──► this node's table ──► guests ──► rights_check()
+ *   leader of meta ──user.fetch──► this node's table ──► guests ──► permissions_check()
  *
  * Rights are looked at by the node that a client is connected to, and by its table.
  * Logs and state machines of the data know nothing of them. A node without --tls has no
@@ -36,7 +36,7 @@ uint64_t auth_deadline_ms(const struct node *n);
 /* ---- requests ---- */
 
 /* The one place that decides. False: the request was answered. */
-bool rights_check(struct node *n, struct request *req);
+bool permissions_check(struct node *n, struct request *req);
 /* user.list, cluster.door */
 void auth_answer(struct node *n, struct request *req);
 
@@ -59,7 +59,7 @@ bool auth_user_at(const struct node *n, uint32_t at, struct user_item *out);
 struct auth_stats {
     uint64_t users_rev;
     uint32_t users;
-    uint32_t guests, strangers; /* Connections; of them without a login. */
+    uint32_t principals, strangers; /* Connections; of them without a login. */
     uint64_t logins, logins_refused, hashes;
     uint64_t denied, limited; /* Requests. */
     uint64_t thrown_out;

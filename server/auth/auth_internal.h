@@ -16,36 +16,36 @@ enum {
     AUTH_PASSERS_BY = 8,
 };
 
-enum guest_state {
-    GUEST_STRANGER,
-    GUEST_REFUSED, /* What he has sent behind that login must not be done for nobody. */
-    GUEST_USER,
-    GUEST_ROOT,
+enum principal_state {
+    PRINCIPAL_ANONYMOUS,
+    PRINCIPAL_REFUSED, /* What he has sent behind that login must not be done for nobody. */
+    PRINCIPAL_USER,
+    PRINCIPAL_ROOT,
 };
 
-struct guest_list {
-    struct guest *head, *tail;
+struct principal_list {
+    struct principal *head, *tail;
     uint32_t count;
 };
 
-enum guest_place {
-    GUESTS_OUTSIDE, /* Oldest first. */
-    GUESTS_INSIDE,  /* And strangers at a door that is moving. */
-    GUESTS_COUNT,
+enum principal_place {
+    PRINCIPALS_OUTSIDE, /* Oldest first. */
+    PRINCIPALS_INSIDE,  /* And strangers at a door that is moving. */
+    PRINCIPALS_COUNT,
 };
 
 /* Each request needs what stands before from.name. */
-struct guest {
+struct principal {
     struct auth *auth;
     struct account *account; /* USER */
-    enum guest_state state;
-    enum guest_place place;
+    enum principal_state state;
+    enum principal_place place;
     uint32_t holders;
     uint32_t bytes, messages;
     bool is_waiting;
     struct env_from from;
 
-    struct guest *prev, *next;
+    struct principal *prev, *next;
     uint64_t conn;   /* 0: it has ended. */
     int refusal;     /* REFUSED: the code of that login. */
     bool has_secret; /* USER: he came with the one of this salt. */
@@ -65,7 +65,7 @@ struct auth {
     struct users users;
     struct passwords *passwords;
     struct audit *audit;
-    struct guest_list guests[GUESTS_COUNT];
+    struct principal_list principals[PRINCIPALS_COUNT];
     uint32_t waiting_count;
     struct passer_by passers_by[AUTH_PASSERS_BY]; /* The latest first. */
     uint64_t ends_ms; /* On the wall: nobody's secret or certificate ends before. */
@@ -79,7 +79,7 @@ struct auth {
     uint64_t look_ms;
 
     struct auth_stats stats;
-    uint8_t rights[USER_BY_BYTES_MAX]; /* Of guest_rights(). */
+    uint8_t permissions[USER_BY_BYTES_MAX]; /* Of principal_permissions(). */
 };
 
 static inline uint64_t auth_wall_ms(const struct auth *d)
@@ -104,10 +104,10 @@ bool auth_takes_certificate(const struct auth *d, const struct tls_name *name);
 
 /* The table is another one, or time has passed. Accounts of the table before are still
  * there. */
-void guests_judge_anew(struct auth *d);
+void principals_judge_anew(struct auth *d);
 /* Those who wait for a hash ask again, or are told that it takes too long. */
-void guests_wake(struct auth *d, bool only_late);
+void principals_wake(struct auth *d, bool only_late);
 /* Closes strangers whose time is up. */
-void guests_tick(struct auth *d);
+void principals_tick(struct auth *d);
 
 #endif

@@ -8,24 +8,24 @@
 #include "common/base/prefetch.h"
 
 enum {
-    GUEST_OUTSIDE_SHARE =
+    PRINCIPAL_OUTSIDE_SHARE =
         4, /* One in so many connections is for strangers and admins. */
 };
 
 /* ---- lists ---- */
 
-static void list_leave(struct guest *g)
+static void list_leave(struct principal *g)
 {
-    struct guest_list *l = &g->auth->guests[g->place];
+    struct principal_list *l = &g->auth->principals[g->place];
 
     *(g->prev != NULL ? &g->prev->next : &l->head) = g->next;
     *(g->next != NULL ? &g->next->prev : &l->tail) = g->prev;
     l->count--;
 }
 
-static void list_join(struct guest *g, enum guest_place place)
+static void list_join(struct principal *g, enum principal_place place)
 {
-    struct guest_list *l = &g->auth->guests[place];
+    struct principal_list *l = &g->auth->principals[place];
 
     g->place = place;
     g->prev = l->tail;
@@ -37,10 +37,10 @@ static void list_join(struct guest *g, enum guest_place place)
 }
 
 /* Who has gone waits for nothing, and takes nobody's room. */
-static void place_find(struct guest *g)
+static void place_find(struct principal *g)
 {
-    enum guest_place place =
-        guest_is_outside(g) && g->conn != 0 ? GUESTS_OUTSIDE : GUESTS_INSIDE;
+    enum principal_place place =
+        principal_is_outside(g) && g->conn != 0 ? PRINCIPALS_OUTSIDE : PRINCIPALS_INSIDE;
 
     if (place != g->place) {
         list_leave(g);
@@ -48,7 +48,7 @@ static void place_find(struct guest *g)
     }
 }
 
-static void become(struct guest *g, enum guest_state state, struct account *a)
+static void become(struct principal *g, enum principal_state state, struct account *a)
 {
     if (g->account != NULL) {
         g->account->connections -= g->conn != 0;
@@ -61,19 +61,19 @@ static void become(struct guest *g, enum guest_state state, struct account *a)
     place_find(g);
 }
 
-static void refuse(struct guest *g, int code)
+static void refuse(struct principal *g, int code)
 {
     g->refusal = code;
-    become(g, GUEST_REFUSED, NULL);
+    become(g, PRINCIPAL_REFUSED, NULL);
 }
 
-static void show_out(struct guest *g)
+static void show_out(struct principal *g)
 {
     struct node *n = g->auth->node;
     uint64_t conn = g->conn;
 
     refuse(g, KV_EDENIED);
-    guest_closed(g);
+    principal_closed(g);
     if (conn != 0) {
         conn_finish(n, conn, false);
     }
@@ -83,15 +83,15 @@ static void show_out(struct guest *g)
 
 static uint32_t outside_max(const struct auth *d)
 {
-    return KV_MAX(d->node->config.max_connections / GUEST_OUTSIDE_SHARE, 1u);
+    return KV_MAX(d->node->config.max_connections / PRINCIPAL_OUTSIDE_SHARE, 1u);
 }
 
-static int room_check(const struct guest *g, const struct account *a,
+static int room_check(const struct principal *g, const struct account *a,
                       struct rpc_error *out_error)
 {
     struct auth *d = g->auth;
-    uint32_t others = d->guests[GUESTS_INSIDE].count - (g->place == GUESTS_INSIDE);
-    struct kv_bytes rights = users_rights(&d->users, a, d->rights);
+    uint32_t others = d->principals[PRINCIPALS_INSIDE].count - (g->place == PRINCIPALS_INSIDE);
+    struct kv_bytes permissions = users_permissions(&d->users, a, d->permissions);
 
     if (a->connections_max != 0 &&
         a->connections - (g->account == a && g->conn != 0) >= a->connections_max) {
@@ -102,7 +102,7 @@ static int room_check(const struct guest *g, const struct account *a,
     }
     if (d->node->config.auth == RPC_AUTH_REQUIRED &&
         others + outside_max(d) >= KV_MAX(d->node->config.max_connections, 2u) &&
-        (user_actions_on(rights, kv_bytes(NULL, 0)) & USER_ADMIN) == 0) {
+        (user_actions_on(permissions, kv_bytes(NULL, 0)) & USER_ADMIN) == 0) {
         return rpc_error_set(out_error, KV_EBUSY,
                              "node %u has %u clients, and keeps the rest of "
                              "--max-connections for logins and administrators",
@@ -116,7 +116,7 @@ static void ends_note(struct auth *d, uint64_t until_ms)
     d->ends_ms = until_ms != 0 ? KV_MIN(d->ends_ms, until_ms) : d->ends_ms;
 }
 
-static void certificate_try(struct guest *g)
+static void certificate_try(struct principal *g)
 {
     const struct tls_name *name = &g->from.name;
     struct auth *d = g->auth;
@@ -129,28 +129,28 @@ static void certificate_try(struct guest *g)
     g->has_secret = false;
     ends_note(d, name->until_ms);
     if (name->kind == TLS_ROOT) {
-        become(g, GUEST_ROOT, NULL);
+        become(g, PRINCIPAL_ROOT, NULL);
     } else if (room_check(g, a, &error) != 0) {
         refuse(g, KV_EBUSY);
     } else {
-        become(g, GUEST_USER, a);
+        become(g, PRINCIPAL_USER, a);
     }
-    audit_login(d, &g->from, kv_bytes_str(guest_is_root(g) ? USER_ROOT : name->user),
-                "certificate", g->state == GUEST_REFUSED ? KV_EBUSY : 0);
+    audit_login(d, &g->from, kv_bytes_str(principal_is_root(g) ? USER_ROOT : name->user),
+                "certificate", g->state == PRINCIPAL_REFUSED ? KV_EBUSY : 0);
 }
 
-struct guest *guest_new(struct node *n, uint64_t conn, const struct env_from *from)
+struct principal *principal_new(struct node *n, uint64_t conn, const struct env_from *from)
 {
     static const struct env_from plain = {.address = "127.0.0.1", .is_loopback = true};
-    struct guest_list *outside = &n->auth->guests[GUESTS_OUTSIDE];
-    struct guest *g = kv_mem_zalloc(sizeof *g);
+    struct principal_list *outside = &n->auth->principals[PRINCIPALS_OUTSIDE];
+    struct principal *g = kv_mem_zalloc(sizeof *g);
 
     if (g == NULL) {
         return NULL;
     }
-    *g = (struct guest){
+    *g = (struct principal){
         .auth = n->auth, .holders = 1, .conn = conn, .from = from ? *from : plain};
-    list_join(g, GUESTS_INSIDE);
+    list_join(g, PRINCIPALS_INSIDE);
     place_find(g);
     certificate_try(g);
     if (outside->count > outside_max(n->auth)) {
@@ -160,7 +160,7 @@ struct guest *guest_new(struct node *n, uint64_t conn, const struct env_from *fr
 }
 
 /* Ends his waiting. Returns the hello that he holds, or NULL. */
-static struct request *wait_end(struct guest *g)
+static struct request *wait_end(struct principal *g)
 {
     struct request *hello = g->hello;
 
@@ -171,7 +171,7 @@ static struct request *wait_end(struct guest *g)
 }
 
 /* A job that comes once an hour must be known before the door is closed. */
-static void passer_by_note(const struct guest *g)
+static void passer_by_note(const struct principal *g)
 {
     struct passer_by *all = g->auth->passers_by;
     size_t at = 0;
@@ -184,7 +184,7 @@ static void passer_by_note(const struct guest *g)
     all->gone_ms = g->auth->node->now_ms;
 }
 
-void guest_closed(struct guest *g)
+void principal_closed(struct principal *g)
 {
     struct request *hello;
 
@@ -192,7 +192,7 @@ void guest_closed(struct guest *g)
         return;
     }
     hello = g->hello != NULL ? wait_end(g) : NULL;
-    if (g->state == GUEST_STRANGER && !guest_is_outside(g) && g->messages > 0) {
+    if (g->state == PRINCIPAL_ANONYMOUS && !principal_is_outside(g) && g->messages > 0) {
         passer_by_note(g);
     }
     if (g->account != NULL) {
@@ -205,7 +205,7 @@ void guest_closed(struct guest *g)
     }
 }
 
-struct guest *guest_keep(struct guest *g)
+struct principal *principal_keep(struct principal *g)
 {
     if (g != NULL) {
         g->holders++;
@@ -213,7 +213,7 @@ struct guest *guest_keep(struct guest *g)
     return g;
 }
 
-void guest_release(struct guest *g)
+void principal_release(struct principal *g)
 {
     if (g != NULL && --g->holders == 0) {
         KV_ASSERT(g->conn == 0);
@@ -223,19 +223,19 @@ void guest_release(struct guest *g)
     }
 }
 
-bool guest_takes(struct guest *g, size_t bytes, bool is_whole)
+bool principal_takes(struct principal *g, size_t bytes, bool is_whole)
 {
-    if (g->place == GUESTS_INSIDE) {
+    if (g->place == PRINCIPALS_INSIDE) {
         g->messages = is_whole ? 1 : g->messages;
         g->bytes = 0;
         return true;
     }
     g->messages += is_whole;
-    g->bytes += (uint32_t)KV_MIN(bytes, (size_t)GUEST_INPUT_BYTES_MAX + 1);
-    return g->bytes <= GUEST_INPUT_BYTES_MAX && g->messages <= GUEST_MESSAGES_MAX;
+    g->bytes += (uint32_t)KV_MIN(bytes, (size_t)PRINCIPAL_INPUT_BYTES_MAX + 1);
+    return g->bytes <= PRINCIPAL_INPUT_BYTES_MAX && g->messages <= PRINCIPAL_MESSAGES_MAX;
 }
 
-int guest_login(struct guest *g, struct kv_bytes user, struct kv_bytes secret,
+int principal_login(struct principal *g, struct kv_bytes user, struct kv_bytes secret,
                 struct request *hello, struct rpc_error *out_error)
 {
     struct auth *d = g->auth;
@@ -259,7 +259,7 @@ int guest_login(struct guest *g, struct kv_bytes user, struct kv_bytes secret,
     if (rc != 0) {
         refuse(g, rc);
     } else {
-        become(g, GUEST_USER, a);
+        become(g, PRINCIPAL_USER, a);
         g->has_secret = true;
         memcpy(g->salt, which.salt, sizeof g->salt);
         ends_note(d, which.until_ms);
@@ -269,10 +269,10 @@ int guest_login(struct guest *g, struct kv_bytes user, struct kv_bytes secret,
     return rc;
 }
 
-void guest_logout(struct guest *g)
+void principal_logout(struct principal *g)
 {
-    if (g != NULL && (g->state != GUEST_REFUSED || g->conn != 0)) {
-        become(g, GUEST_STRANGER, NULL);
+    if (g != NULL && (g->state != PRINCIPAL_REFUSED || g->conn != 0)) {
+        become(g, PRINCIPAL_ANONYMOUS, NULL);
         certificate_try(g);
     }
 }
@@ -280,7 +280,7 @@ void guest_logout(struct guest *g)
 /* ---- being judged anew ---- */
 
 /* Does what he came with still count? `a` is his account now, or NULL. */
-static bool still_counts(struct guest *g, const struct account *a)
+static bool still_counts(struct principal *g, const struct account *a)
 {
     struct user row = a != NULL ? users_row(a) : (struct user){0};
 
@@ -299,16 +299,16 @@ static bool still_counts(struct guest *g, const struct account *a)
     return false;
 }
 
-static void judge_anew(struct guest *g)
+static void judge_anew(struct principal *g)
 {
     struct account *a =
         g->account == NULL ? NULL : users_find(&g->auth->users, g->account->item.name);
 
-    if (g->state == GUEST_STRANGER) {
+    if (g->state == PRINCIPAL_ANONYMOUS) {
         certificate_try(g);
-    } else if (g->state != GUEST_REFUSED && still_counts(g, a)) {
+    } else if (g->state != PRINCIPAL_REFUSED && still_counts(g, a)) {
         become(g, g->state, a);
-    } else if (g->state != GUEST_REFUSED) {
+    } else if (g->state != PRINCIPAL_REFUSED) {
         g->auth->stats.thrown_out++;
         audit_thrown_out(g);
         show_out(g);
@@ -316,15 +316,15 @@ static void judge_anew(struct guest *g)
     conn_judge_anew(g->auth->node, g->conn);
 }
 
-void guests_judge_anew(struct auth *d)
+void principals_judge_anew(struct auth *d)
 {
     d->ends_ms = UINT64_MAX;
     /* Who changes his list comes to its end, and may be judged twice. */
-    for (int place = GUESTS_COUNT - 1; place >= 0; place--) {
-        struct guest *g = d->guests[place].head;
+    for (int place = PRINCIPALS_COUNT - 1; place >= 0; place--) {
+        struct principal *g = d->principals[place].head;
 
-        for (uint32_t left = d->guests[place].count; left > 0; left--) {
-            struct guest *next = g->next;
+        for (uint32_t left = d->principals[place].count; left > 0; left--) {
+            struct principal *next = g->next;
 
             judge_anew(g);
             g = next;
@@ -332,7 +332,7 @@ void guests_judge_anew(struct auth *d)
     }
 }
 
-static void wake(struct guest *g, bool only_late)
+static void wake(struct principal *g, bool only_late)
 {
     struct node *n = g->auth->node;
     bool is_late = g->hello != NULL && n->now_ms >= g->hello->deadline_ms;
@@ -352,13 +352,13 @@ static void wake(struct guest *g, bool only_late)
     conn_judge_anew(n, g->conn);
 }
 
-void guests_wake(struct auth *d, bool only_late)
+void principals_wake(struct auth *d, bool only_late)
 {
-    for (int place = GUESTS_COUNT - 1; place >= 0 && d->waiting_count > 0; place--) {
-        struct guest *g = d->guests[place].head;
+    for (int place = PRINCIPALS_COUNT - 1; place >= 0 && d->waiting_count > 0; place--) {
+        struct principal *g = d->principals[place].head;
 
-        for (uint32_t left = d->guests[place].count; left > 0; left--) {
-            struct guest *next = g->next;
+        for (uint32_t left = d->principals[place].count; left > 0; left--) {
+            struct principal *next = g->next;
 
             if (g->is_waiting) {
                 wake(g, only_late);
@@ -368,55 +368,55 @@ void guests_wake(struct auth *d, bool only_late)
     }
 }
 
-void guests_tick(struct auth *d)
+void principals_tick(struct auth *d)
 {
-    struct guest *g;
+    struct principal *g;
 
-    while ((g = d->guests[GUESTS_OUTSIDE].head) != NULL &&
-           d->node->now_ms >= g->outside_ms + GUEST_PATIENCE_MS) {
+    while ((g = d->principals[PRINCIPALS_OUTSIDE].head) != NULL &&
+           d->node->now_ms >= g->outside_ms + PRINCIPAL_LOGIN_TIMEOUT_MS) {
         show_out(g);
     }
 }
 
 /* ---- asking ---- */
 
-bool guest_is_plain(const struct guest *g)
+bool principal_is_plain(const struct principal *g)
 {
     return g != NULL && !g->from.is_tls &&
            g->auth->node->config.auth == RPC_AUTH_REQUIRED;
 }
 
-bool guest_is_outside(const struct guest *g)
+bool principal_is_outside(const struct principal *g)
 {
     return g != NULL &&
-           ((g->state == GUEST_REFUSED && !KV_BUG(g->auth->node->config, K138)) ||
-            (g->state == GUEST_STRANGER &&
+           ((g->state == PRINCIPAL_REFUSED && !KV_BUG(g->auth->node->config, K138)) ||
+            (g->state == PRINCIPAL_ANONYMOUS &&
              g->auth->node->config.auth == RPC_AUTH_REQUIRED));
 }
 
-void guest_fetch(const struct guest *g)
+void principal_fetch(const struct principal *g)
 {
-    kv_fetch(g, offsetof(struct guest, from.name));
+    kv_fetch(g, offsetof(struct principal, from.name));
 }
 
-bool guest_waits(const struct guest *g)
+bool principal_waits(const struct principal *g)
 {
     return g != NULL && g->is_waiting;
 }
 
-struct kv_bytes guest_name(const struct guest *g)
+struct kv_bytes principal_name(const struct principal *g)
 {
-    return guest_is_root(g)                  ? kv_bytes_str(USER_ROOT)
+    return principal_is_root(g)                  ? kv_bytes_str(USER_ROOT)
            : g != NULL && g->account != NULL ? g->account->item.name
                                              : kv_bytes(NULL, 0);
 }
 
-bool guest_is_root(const struct guest *g)
+bool principal_is_root(const struct principal *g)
 {
-    return g != NULL && g->state == GUEST_ROOT;
+    return g != NULL && g->state == PRINCIPAL_ROOT;
 }
 
-static int refuse_outside(const struct guest *g, struct rpc_error *out_error)
+static int refuse_outside(const struct principal *g, struct rpc_error *out_error)
 {
     const struct node *n = g->auth->node;
     const struct tls_name *name = &g->from.name;
@@ -427,30 +427,30 @@ static int refuse_outside(const struct guest *g, struct rpc_error *out_error)
             (void)address_print(n->nodes[i].host, n->nodes[i].client_port, address);
         }
     }
-    if (guest_is_plain(g)) {
+    if (principal_is_plain(g)) {
         return rpc_error_set(out_error, KV_EDENIED,
                              "%s wants TLS; write kvds://%s. What you sent could be "
                              "read on the way",
                              address, address);
     }
-    if (g->state == GUEST_REFUSED && g->refusal != KV_EDENIED) {
+    if (g->state == PRINCIPAL_REFUSED && g->refusal != KV_EDENIED) {
         return rpc_error_set(out_error, g->refusal,
                              "node %u could not take your login just then, or has no "
                              "room for one more connection of yours; connect anew",
                              n->config.id);
     }
-    if (g->state == GUEST_STRANGER && name->kind == TLS_USER &&
+    if (g->state == PRINCIPAL_ANONYMOUS && name->kind == TLS_USER &&
         auth_is_behind(g->auth)) {
         return auth_refuse_behind(g->auth, out_error);
     }
-    if (g->state == GUEST_STRANGER && name->kind == TLS_ROOT) {
+    if (g->state == PRINCIPAL_ANONYMOUS && name->kind == TLS_ROOT) {
         return rpc_error_set(
             out_error, KV_EDENIED,
             "the certificate of root was cut; kvctl cert root makes a new one");
     }
     /* One text for all causes: a revoked certificate must not reveal whether its user
      * exists. */
-    if (g->state == GUEST_STRANGER && name->kind == TLS_USER) {
+    if (g->state == PRINCIPAL_ANONYMOUS && name->kind == TLS_USER) {
         return rpc_error_set(
             out_error, KV_EDENIED,
             "the certificate of %s is older than kvctl user add or user cut, "
@@ -462,10 +462,10 @@ static int refuse_outside(const struct guest *g, struct rpc_error *out_error)
 }
 
 /* spend NULL: it is not counted. */
-static int admit(struct guest *g, bool (*spend)(struct account *a, uint64_t now_ms),
+static int admit(struct principal *g, bool (*spend)(struct account *a, uint64_t now_ms),
                  struct rpc_error *out_error)
 {
-    if (guest_is_outside(g)) {
+    if (principal_is_outside(g)) {
         return refuse_outside(g, out_error);
     }
     if (g == NULL || g->account == NULL) {
@@ -485,32 +485,32 @@ static int admit(struct guest *g, bool (*spend)(struct account *a, uint64_t now_
     return 0;
 }
 
-int guest_admit(struct guest *g, bool is_counted, struct rpc_error *out_error)
+int principal_admit(struct principal *g, bool is_counted, struct rpc_error *out_error)
 {
     return admit(g, is_counted ? users_spend : NULL, out_error);
 }
 
-int guest_admit_lease(struct guest *g, struct rpc_error *out_error)
+int principal_admit_lease(struct principal *g, struct rpc_error *out_error)
 {
     return admit(g, users_spend_lease, out_error);
 }
 
-bool guest_rights(const struct guest *g, struct kv_bytes *out_rights)
+bool principal_permissions(const struct principal *g, struct kv_bytes *out_permissions)
 {
     if (g == NULL || g->account == NULL) {
-        *out_rights = kv_bytes(NULL, 0);
-        return guest_is_outside(g);
+        *out_permissions = kv_bytes(NULL, 0);
+        return principal_is_outside(g);
     }
-    *out_rights = users_rights(&g->auth->users, g->account, g->auth->rights);
+    *out_permissions = users_permissions(&g->auth->users, g->account, g->auth->permissions);
     return true;
 }
 
-bool guest_may(const struct guest *g, uint32_t actions, struct kv_bytes key)
+bool principal_may(const struct principal *g, uint32_t actions, struct kv_bytes key)
 {
-    struct kv_bytes rights;
+    struct kv_bytes permissions;
 
-    return !guest_rights(g, &rights) ||
-           (user_actions_on(rights, key) & actions) == actions;
+    return !principal_permissions(g, &permissions) ||
+           (user_actions_on(permissions, key) & actions) == actions;
 }
 
 /* ---- accounts ---- */
@@ -520,13 +520,13 @@ void auth_check(const struct node *n, bool is_quiet)
     const struct auth *d = n->auth;
     uint32_t waiting = 0, connections = 0;
 
-    for (int place = 0; d != NULL && place < GUESTS_COUNT; place++) {
+    for (int place = 0; d != NULL && place < PRINCIPALS_COUNT; place++) {
         uint32_t count = 0;
 
-        for (const struct guest *g = d->guests[place].head; g != NULL; g = g->next) {
-            KV_ASSERT((place == GUESTS_OUTSIDE) ==
-                      (guest_is_outside(g) && g->conn != 0));
-            KV_ASSERT((g->account != NULL) == (g->state == GUEST_USER));
+        for (const struct principal *g = d->principals[place].head; g != NULL; g = g->next) {
+            KV_ASSERT((place == PRINCIPALS_OUTSIDE) ==
+                      (principal_is_outside(g) && g->conn != 0));
+            KV_ASSERT((g->account != NULL) == (g->state == PRINCIPAL_USER));
             KV_ASSERT(g->account == NULL ||
                       g->account == users_find(&d->users, g->account->item.name));
             KV_ASSERT_IMPLIES(is_quiet, g->conn == 0);
@@ -534,7 +534,7 @@ void auth_check(const struct node *n, bool is_quiet)
             waiting += g->is_waiting;
             connections += g->account != NULL && g->conn != 0;
         }
-        KV_ASSERT(count == d->guests[place].count);
+        KV_ASSERT(count == d->principals[place].count);
     }
     for (uint32_t i = 0; d != NULL && i < d->users.count; i++) {
         connections -= d->users.accounts[i].connections;

@@ -17,59 +17,59 @@
 
 enum {
     /* Before a login at a locked door. So few messages have few bytes of answers. */
-    GUEST_INPUT_BYTES_MAX = 16 * 1024,
-    GUEST_MESSAGES_MAX = 32,
-    GUEST_PATIENCE_MS = 10 * 1000,
+    PRINCIPAL_INPUT_BYTES_MAX = 16 * 1024,
+    PRINCIPAL_MESSAGES_MAX = 32,
+    PRINCIPAL_LOGIN_TIMEOUT_MS = 10 * 1000,
 };
 
-struct guest;
+struct principal;
 
 /* ---- life ---- */
 
 /* Only where n->door is. Closes the oldest stranger if there are too many. NULL: no
  * memory. */
-struct guest *guest_new(struct node *n, uint64_t conn, const struct env_from *from);
+struct principal *principal_new(struct node *n, uint64_t conn, const struct env_from *from);
 /* His conn has ended; it still has to release him. */
-void guest_closed(struct guest *g);
+void principal_closed(struct principal *g);
 /* A Redis session outlives its conn. */
-struct guest *guest_keep(struct guest *g);
-void guest_release(struct guest *g);
+struct principal *principal_keep(struct principal *g);
+void principal_release(struct principal *g);
 
 /* ---- coming in ---- */
 
 /* Counts input, and with `is_whole` a message. False: a stranger has sent too much. */
-bool guest_takes(struct guest *g, size_t bytes, bool is_whole);
+bool principal_takes(struct principal *g, size_t bytes, bool is_whole);
 
 /* 0; an error for the client; KV_EAGAIN: a password is being hashed. Then `hello` is
  * held and comes to node_answer() again; without one the Redis session is woken. */
-KV_MUST_CHECK int guest_login(struct guest *g, struct kv_bytes user,
+KV_MUST_CHECK int principal_login(struct principal *g, struct kv_bytes user,
                               struct kv_bytes secret, struct request *hello,
                               struct rpc_error *out_error);
 /* He is what he was when he connected. */
-void guest_logout(struct guest *g);
+void principal_logout(struct principal *g);
 
 /* ---- asking ---- */
 
 /* 0: he is served. Else why not. `is_counted`: as one request of his limit. */
-KV_MUST_CHECK int guest_admit(struct guest *g, bool is_counted,
+KV_MUST_CHECK int principal_admit(struct principal *g, bool is_counted,
                               struct rpc_error *out_error);
 /* The same for a keepalive or release, which are counted apart. */
-KV_MUST_CHECK int guest_admit_lease(struct guest *g, struct rpc_error *out_error);
+KV_MUST_CHECK int principal_admit_lease(struct principal *g, struct rpc_error *out_error);
 /* Is he behind a locked door without TLS? Then he gets one answer. */
-bool guest_is_plain(const struct guest *g);
+bool principal_is_plain(const struct principal *g);
 /* Has he to log in before he is served? */
-bool guest_is_outside(const struct guest *g);
+bool principal_is_outside(const struct principal *g);
 /* Nothing more of him may begin until his password is hashed. */
-bool guest_waits(const struct guest *g);
+bool principal_waits(const struct principal *g);
 /* Its bytes have come (common/base/prefetch.h). NULL is fine. */
-void guest_fetch(const struct guest *g);
+void principal_fetch(const struct principal *g);
 /* Empty: he has not logged in. */
-struct kv_bytes guest_name(const struct guest *g);
-bool guest_is_root(const struct guest *g);
-/* False: he may everything. Else *out_rights is what he may (rpc/user.h), valid until
+struct kv_bytes principal_name(const struct principal *g);
+bool principal_is_root(const struct principal *g);
+/* False: he may everything. Else *out_permissions is what he may (rpc/user.h), valid until
  * the next call. */
-bool guest_rights(const struct guest *g, struct kv_bytes *out_rights);
+bool principal_permissions(const struct principal *g, struct kv_bytes *out_permissions);
 /* Has he all these actions on a key, or on the name of a lock or channel? */
-bool guest_may(const struct guest *g, uint32_t actions, struct kv_bytes key);
+bool principal_may(const struct principal *g, uint32_t actions, struct kv_bytes key);
 
 #endif

@@ -30,7 +30,7 @@ static void account_fill(const struct users *u, struct account *a,
     const struct account *old = users_find(before, a->item.name);
     struct user row = users_row(a);
 
-    a->rights = row.rights;
+    a->permissions = row.permissions;
     a->connections_max = row.connections_max;
     a->per_s_max = row.per_s_max;
     for (uint32_t i = 0; i < row.likes_count; i++) {
@@ -103,17 +103,17 @@ struct user users_row(const struct account *a)
     return row;
 }
 
-struct kv_bytes users_rights(const struct users *u, const struct account *a,
+struct kv_bytes users_permissions(const struct users *u, const struct account *a,
                              uint8_t room[USER_BY_BYTES_MAX])
 {
-    size_t len = a->rights.len;
+    size_t len = a->permissions.len;
 
     if (a->likes_count == 0) {
-        return a->rights;
+        return a->permissions;
     }
-    memcpy(room, a->rights.data, len);
+    memcpy(room, a->permissions.data, len);
     for (uint32_t i = 0; i < a->likes_count; i++) {
-        struct kv_bytes more = u->accounts[a->likes[i]].rights;
+        struct kv_bytes more = u->accounts[a->likes[i]].permissions;
 
         memcpy(room + len, more.data, more.len);
         len += more.len;

@@ -183,7 +183,7 @@ static enum forming_verdict map_met(const struct node *n, uint32_t node,
     const struct map_node *m = map_node_find(&n->map, node);
 
     if (m == NULL) {
-        return FORMING_STRANGER;
+        return FORMING_FOREIGN;
     }
     return m->incarnation == incarnation || KV_BUG(n->config, B46) ? FORMING_KNOWN
                                                                    : FORMING_REPLACED;
@@ -204,7 +204,7 @@ enum forming_verdict forming_met(struct node *n, uint32_t node, uint64_t incarna
     }
     p = peer_in(&f->wanted, node);
     if (p != NULL && p->incarnation != incarnation && f->joining) {
-        return FORMING_STRANGER; /* Not formed yet: another empty folder would halt. */
+        return FORMING_FOREIGN; /* Not formed yet: another empty folder would halt. */
     }
     if (p != NULL) {
         return p->incarnation == incarnation ? FORMING_STORING : FORMING_REPLACED;
@@ -212,7 +212,7 @@ enum forming_verdict forming_met(struct node *n, uint32_t node, uint64_t incarna
     /* A formed node has met all others: one that it does not know came later. */
     if (node_address_find(n, node) == NULL || node == n->config.id ||
         n->identity.cluster != 0 || f->wanted.peers_count >= STORE_NODES_MAX) {
-        return FORMING_STRANGER;
+        return FORMING_FOREIGN;
     }
     if (f->is_taken && !f->joining) {
         return FORMING_STORING; /* Never done: so the others form no cluster either. */

@@ -46,7 +46,7 @@ enum forming_verdict {
     FORMING_KNOWN,    /* This incarnation of the node is stored durably. */
     FORMING_STORING,  /* It will be: peers_identity_stored() follows. */
     FORMING_REPLACED, /* Another incarnation of that node is known: refuse it. */
-    FORMING_STRANGER, /* No node of this cluster. */
+    FORMING_FOREIGN, /* No node of this cluster. */
 };
 
 /* A map came that has this empty data folder in it: the cluster lets it in, in place of

@@ -178,7 +178,7 @@ static int evaluate(struct group *g, struct request *req, struct run_world *w,
     w->is_judged = req->rpc.options.by.len > 0 &&
                    !(KV_BUG(n->config, K135) && req->origin == REQ_FROM_PEER);
     if (w->is_judged) {
-        w->user = user_by_name(req->rpc.options.by, &w->rights);
+        w->user = user_by_name(req->rpc.options.by, &w->permissions);
     }
     rc = run_evaluate(n->run, w, req->run.body, out);
     for (const struct run_key *k = rc == 0 ? out->changed : NULL; k != NULL && rc == 0;

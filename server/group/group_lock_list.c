@@ -35,7 +35,7 @@ static int page_append(struct group *g, struct request *req, struct kv_bytes beg
 
 /* Appends the locks in [begin, end) that `rights` permit, until the page is full. */
 static int page_append_permitted(struct group *g, struct request *req,
-                                 struct kv_bytes rights, struct kv_bytes begin,
+                                 struct kv_bytes permissions, struct kv_bytes begin,
                                  struct kv_bytes end, struct lock_page *page)
 {
     uint8_t rooms[2][KV_KEY_BYTES_MAX]; /* `begin` may point into the previous one. */
@@ -45,7 +45,7 @@ static int page_append_permitted(struct group *g, struct request *req,
     for (uint32_t i = 0; rc == 0 && !is_last && !page->more; i++) {
         struct kv_bytes until;
         bool is_permitted =
-            user_stretch(rights, USER_LOCK, begin, rooms[i % 2], &until);
+            user_stretch(permissions, USER_LOCK, begin, rooms[i % 2], &until);
 
         is_last = until.len == 0 || (end.len > 0 && kv_bytes_compare(until, end) >= 0);
         if (is_permitted &&
@@ -65,7 +65,7 @@ int group_lock_list(struct group *g, struct request *req, struct reply_result *o
     struct lock_page page = {.limit =
                                  o->limit == 0 ? KV_RANGE_ITEMS_DEFAULT : o->limit};
     struct range_bounds bounds;
-    struct kv_bytes rights;
+    struct kv_bytes permissions;
     int rc;
 
     if (!group_range_bounds(req->rpc.begin, req->rpc.end, &bounds)) {
@@ -78,8 +78,8 @@ int group_lock_list(struct group *g, struct request *req, struct reply_result *o
     if (o->by.len == 0) {
         rc = page_append(g, req, bounds.begin, bounds.end, &page);
     } else {
-        (void)user_by_name(o->by, &rights);
-        rc = page_append_permitted(g, req, rights, bounds.begin, bounds.end, &page);
+        (void)user_by_name(o->by, &permissions);
+        rc = page_append_permitted(g, req, permissions, bounds.begin, bounds.end, &page);
     }
     g->node->served_bytes += page.bytes;
     out->rows = page.rows;

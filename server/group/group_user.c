@@ -181,10 +181,10 @@ static int request_check(struct setting *s)
         return rpc_error_set(&s->error, KV_EBADREQUEST,
                              "user.set: this is no row of a user, or it has more than "
                              "%d secrets, %d likes or %d rights",
-                             USER_SECRETS_MAX, USER_LIKES_MAX, USER_RIGHTS_MAX);
+                             USER_SECRETS_MAX, USER_LIKES_MAX, USER_PERMISSIONS_MAX);
     }
     if (is_reserved &&
-        (s->row.secrets_count + s->row.likes_count + s->row.rights.len > 0 ||
+        (s->row.secrets_count + s->row.likes_count + s->row.permissions.len > 0 ||
          s->row.certificates_from_ms == USER_NEVER)) {
         return rpc_error_set(
             &s->error, KV_EBADREQUEST,

@@ -481,7 +481,7 @@ static enum peers_refusal hello_judge(struct node *n, const struct link *l,
     if (hello->level_max < n->map.level || hello->level_min > n->config.level_max) {
         return REFUSAL_LEVEL;
     }
-    return verdict == FORMING_STRANGER ? REFUSAL_STRANGER : REFUSAL_NONE;
+    return verdict == FORMING_FOREIGN ? REFUSAL_STRANGER : REFUSAL_NONE;
 }
 
 /* Notes an empty data folder that asks in place of a node's, or wants to join. */

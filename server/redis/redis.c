@@ -63,7 +63,7 @@ struct redis *redis_frontend(struct node *n)
     return auth;
 }
 
-int redis_open(struct node *n, uint64_t conn, struct guest *guest,
+int redis_open(struct node *n, uint64_t conn, struct principal *principal,
                struct redis_session **out)
 {
     struct redis *auth = redis_frontend(n);
@@ -74,7 +74,7 @@ int redis_open(struct node *n, uint64_t conn, struct guest *guest,
     }
     s->auth = auth;
     s->conn = conn;
-    s->guest = guest_keep(guest);
+    s->principal = principal_keep(principal);
     s->begin_ms = s->last_ms = n->now_ms;
     s->subscriptions.seed = auth->seed;
     buf_init(&s->in, 3 * (size_t)REDIS_INPUT_BYTES_MAX);
@@ -109,7 +109,7 @@ static void session_free(struct redis_session *s)
     redis_unsubscribe_all(s);
     redis_walk_free(s->walk);
     kv_mem_free(s->lock_call);
-    guest_release(s->guest);
+    principal_release(s->principal);
     redis_gathered(auth, &s->joined);
     while (s->head != NULL) { /* Only when the node ends. */
         struct redis_part *p = s->head;
@@ -294,7 +294,7 @@ void redis_dropped(struct redis_session *s)
 /* What comes behind a stranger's command may be a user's, with other bounds. */
 static bool is_in_frontend(const struct redis_session *s)
 {
-    return s->guest != NULL && waiting_bytes(s) > 0 && guest_is_outside(s->guest);
+    return s->principal != NULL && waiting_bytes(s) > 0 && principal_is_outside(s->principal);
 }
 
 bool redis_is_full(const struct redis_session *s)
@@ -385,7 +385,7 @@ static void call(struct redis_call *c)
 
     c->command =
         run_command_check(run_command_again(&s->auth->last, c->a.v[0]), c->a, c->out);
-    if (s->guest != NULL && !redis_admits(c)) {
+    if (s->principal != NULL && !redis_admits(c)) {
         s->is_spoiled |= s->is_multi && !c->stays;
         if (!c->stays && c->command != NULL && strcmp(c->command->name, "exec") == 0) {
             redis_multi_end(s);
@@ -425,8 +425,8 @@ static void call(struct redis_call *c)
     } else if ((c->command->flags & CMD_WAITS) != 0 && s->head != NULL) {
         c->stays = true;
     } else {
-        if (s->guest != NULL && !s->has_fetched) {
-            audit_walk(s->guest, c->command, s->db);
+        if (s->principal != NULL && !s->has_fetched) {
+            audit_walk(s->principal, c->command, s->db);
         }
         frontend_commands[c->command - run_commands](c);
     }
@@ -557,7 +557,7 @@ static void parts_check(const struct redis_session *s, uint32_t *io_lanes)
     /* Something will wake whoever has work left. */
     KV_ASSERT_IMPLIES(waiting_bytes(s) > 0 || parts > 0,
                       s->is_ready || s->is_stalled || s->is_waiting || sent > 0 ||
-                          s->is_gone || guest_waits(s->guest));
+                          s->is_gone || principal_waits(s->principal));
 }
 
 void redis_check(const struct node *n, bool is_quiet)

@@ -23,7 +23,7 @@ void redis_free(struct redis *auth);
 /* ---- a connection (server/request/conn.c) ---- */
 
 /* 0 or KV_ENOMEM. */
-KV_MUST_CHECK int redis_open(struct node *n, uint64_t conn, struct guest *guest,
+KV_MUST_CHECK int redis_open(struct node *n, uint64_t conn, struct principal *principal,
                              struct redis_session **out);
 /* The client has gone. What it has sent is carried out, up to the first failure. */
 void redis_closed(struct redis_session *s);

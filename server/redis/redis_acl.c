@@ -16,9 +16,9 @@ static void refuse(struct redis_call *c, const struct rpc_error *error)
 
 bool redis_admits(struct redis_call *c)
 {
-    struct guest *g = c->s->guest;
+    struct principal *g = c->s->principal;
     bool logs_in = c->command != NULL && (c->command->flags & CMD_LOGS_IN) != 0;
-    /* As for native clients, rights_check() counts these apart from other requests. */
+    /* As for native clients, permissions_check() counts these apart from other requests. */
     bool is_counted = c->s->is_multi || !lane_is_of_lease(redis_lock_method(c->a));
     struct rpc_error error;
 
@@ -26,13 +26,13 @@ bool redis_admits(struct redis_call *c)
         c->stays = true;
         return false;
     }
-    if ((logs_in && !guest_is_plain(g)) || c->s->is_begun ||
-        guest_admit(g, is_counted, &error) == 0) {
+    if ((logs_in && !principal_is_plain(g)) || c->s->is_begun ||
+        principal_admit(g, is_counted, &error) == 0) {
         return true;
     }
     audit_command(g, c->command, 0, kv_bytes(NULL, 0), error.code);
     buf_reset(c->out.buf);
-    if (guest_is_plain(g)) {
+    if (principal_is_plain(g)) {
         resp_error(c->out, "DENIED this port wants TLS: redis-cli --tls, or rediss://. "
                            "What you sent could be read on the way");
         c->is_last = true;
@@ -48,7 +48,7 @@ void redis_refuse(struct redis_call *c, uint32_t action)
 {
     struct kv_bytes user = redis_user(c->s);
 
-    audit_command(c->s->guest, c->command, action,
+    audit_command(c->s->principal, c->command, action,
                   action == USER_WRITE ? c->a.v[1] : kv_bytes(NULL, 0), KV_EDENIED);
     resp_error(c->out, "NOPERM %.*s may not %s%s; see kvctl user allow", (int)user.len,
                (const char *)user.data,
@@ -60,12 +60,12 @@ void redis_refuse(struct redis_call *c, uint32_t action)
 
 bool redis_may(struct redis_call *c, uint32_t action, struct kv_bytes name)
 {
-    bool may = guest_may(c->s->guest, action, name);
+    bool may = principal_may(c->s->principal, action, name);
 
     if (!may) {
         redis_refuse(c, action);
     } else if (!c->s->is_begun) {
-        audit_command(c->s->guest, c->command, action,
+        audit_command(c->s->principal, c->command, action,
                       action == USER_ADMIN ? c->a.v[1] : name, 0);
     }
     return may;
@@ -76,14 +76,14 @@ bool redis_login(struct redis_call *c, struct kv_bytes user, struct kv_bytes sec
     struct rpc_error error;
     int rc;
 
-    if (c->s->guest == NULL) { /* There is one user, and any password is his. */
+    if (c->s->principal == NULL) { /* There is one user, and any password is his. */
         if (!kv_bytes_equal(user, kv_bytes_str("default"))) {
             resp_error(c->out, WRONGPASS);
         }
         return c->out.buf->len == 0;
     }
     rc = c->s->is_gone ? rpc_error_set(&error, KV_EDENIED, "gone")
-                       : guest_login(c->s->guest, user, secret, NULL, &error);
+                       : principal_login(c->s->principal, user, secret, NULL, &error);
     c->is_last = c->s->is_gone; /* What follows is not done for somebody else. */
     if (rc == KV_EAGAIN) {
         c->stays = true;
@@ -101,7 +101,7 @@ void redis_cmd_auth(struct redis_call *c)
 {
     struct kv_bytes user = c->a.count == 3 ? c->a.v[1] : kv_bytes_str("default");
 
-    if (c->a.count == 2 && c->s->guest == NULL) {
+    if (c->a.count == 2 && c->s->principal == NULL) {
         resp_error(c->out,
                    "ERR AUTH <password> called without any password configured for "
                    "the default user. Are you sure your configuration is correct?");
@@ -114,16 +114,16 @@ void redis_cmd_auth(struct redis_call *c)
 
 struct kv_bytes redis_user(const struct redis_session *s)
 {
-    return guest_name(s->guest).len > 0 ? guest_name(s->guest)
+    return principal_name(s->principal).len > 0 ? principal_name(s->principal)
                                         : kv_bytes_str("default");
 }
 
 /* ---- ACL ---- */
 
 /* As kvctl user takes them: "like:web read,write:shop/". */
-static void rights_print(struct buf *b, const struct user *row)
+static void permissions_print(struct buf *b, const struct user *row)
 {
-    struct kv_bytes rest = row->rights;
+    struct kv_bytes rest = row->permissions;
     struct user_right right;
 
     for (uint32_t i = 0; i < row->likes_count; i++) {
@@ -162,7 +162,7 @@ static void user_tell(struct redis_call *c, const struct user_item *item)
         buf_append_bytes(&line, item->name);
     }
     if (!resp_is(c->a.v[1], "users")) {
-        rights_print(&line, &row);
+        permissions_print(&line, &row);
     }
     resp_bulk(c->out, buf_bytes(&line));
     c->out.buf->error = line.error != 0 ? line.error : c->out.buf->error;
@@ -175,7 +175,7 @@ static void users_tell(struct redis_call *c)
     struct user_item item;
     size_t count = 0;
 
-    if (guest_name(c->s->guest).len == 0) {
+    if (principal_name(c->s->principal).len == 0) {
         resp_error(c->out,
                    "NOPERM users are shown to administrators who are logged in, "
                    "over TLS; see docs/security.md of kvd");

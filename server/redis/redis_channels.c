@@ -223,7 +223,7 @@ static void channel_deliver(struct redis *auth, const struct channel *ch,
         struct resp_out out = {&auth->note, s->is_3};
         bool is_tight = false;
 
-        if (s->is_gone || !guest_may(s->guest, USER_WATCH, watched)) {
+        if (s->is_gone || !principal_may(s->principal, USER_WATCH, watched)) {
             continue;
         }
         resp_list(out, RESP_PUSH, is_pattern ? 4 : 3);
@@ -464,17 +464,17 @@ void redis_unsubscribe_all(struct redis_session *s)
 static bool may_subscribe(const struct redis_session *s, uint8_t kind,
                           struct kv_bytes name)
 {
-    struct kv_bytes rights, head = run_glob_head(name, name.len);
+    struct kv_bytes permissions, head = run_glob_head(name, name.len);
     struct user_right right;
 
-    if (!guest_rights(s->guest, &rights)) {
+    if (!principal_permissions(s->principal, &permissions)) {
         return true;
     }
     if (kind != CHANNEL_PATTERN && !redis_is_of_keys(name)) {
-        return (user_actions_on(rights, name) & USER_WATCH) != 0;
+        return (user_actions_on(permissions, name) & USER_WATCH) != 0;
     }
     head.len = redis_is_of_keys(name) ? 0 : head.len;
-    while (user_right_next(&rights, &right)) {
+    while (user_right_next(&permissions, &right)) {
         if ((right.actions & USER_WATCH) != 0 &&
             memcmp(right.prefix.data, head.data, KV_MIN(right.prefix.len, head.len)) ==
                 0) {
@@ -618,7 +618,7 @@ static void names_list(struct redis_call *c, enum channel_kind kind)
             return;
         }
         if (ch->kind == kind && (c->a.count == 2 || run_glob(c->a.v[2], ch->name)) &&
-            guest_may(c->s->guest, USER_WATCH, ch->name)) {
+            principal_may(c->s->principal, USER_WATCH, ch->name)) {
             resp_bulk(c->out, ch->name);
             count++;
         }
@@ -645,7 +645,7 @@ void redis_cmd_pubsub(struct redis_call *c)
                 names_find(&c->s->auth->channels, (uint8_t)kind, c->a.v[i]);
 
             resp_bulk(c->out, c->a.v[i]);
-            resp_int(c->out, ch != NULL && guest_may(c->s->guest, USER_WATCH, c->a.v[i])
+            resp_int(c->out, ch != NULL && principal_may(c->s->principal, USER_WATCH, c->a.v[i])
                                  ? ch->all
                                  : 0);
         }

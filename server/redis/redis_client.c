@@ -48,7 +48,7 @@ void redis_cmd_reset(struct redis_call *c)
 
     redis_multi_end(s);
     redis_unsubscribe_all(s);
-    guest_logout(s->guest);
+    principal_logout(s->principal);
     s->is_3 = false;
     s->db = 0;
     s->max_age_ms = 0;
@@ -123,7 +123,7 @@ static bool hello_read(struct redis_call *c)
         }
         i += is_auth;
     }
-    if (guest_is_outside(c->s->guest)) {
+    if (principal_is_outside(c->s->principal)) {
         resp_error(c->out, "NOAUTH HELLO must be called with the client already "
                            "authenticated, or with its option AUTH user secret");
         return false;
@@ -198,7 +198,7 @@ void redis_cmd_client(struct redis_call *c)
         resp_int(c->out, (int64_t)s->conn);
     } else if (redis_sub_is(c, "info", 2) || redis_sub_is(c, "list", 2)) {
         bool sees_all = resp_is(c->a.v[1], "list") &&
-                        guest_may(s->guest, USER_ADMIN, kv_bytes(NULL, 0));
+                        principal_may(s->principal, USER_ADMIN, kv_bytes(NULL, 0));
 
         for (const struct redis_session *at = s->auth->sessions; at != NULL;
              at = at->next) {

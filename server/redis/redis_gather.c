@@ -148,7 +148,7 @@ static void spread(struct redis_call *c, struct run_head head)
     s->auth->turn_work += (size_t)c->a.count * 16;
     /* A key that is refused must not find others deleted already. */
     for (uint32_t i = 1; c->is_write && s->spread_at == 0 && i < c->a.count; i++) {
-        if (!guest_may(s->guest, USER_DELETE, c->a.v[i])) {
+        if (!principal_may(s->principal, USER_DELETE, c->a.v[i])) {
             redis_refuse(c, USER_DELETE);
             return;
         }

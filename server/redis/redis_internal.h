@@ -105,7 +105,7 @@ struct redis_session {
     struct redis_session *prev, *next; /* Of all. */
     struct redis_session *next_ready;
     uint64_t conn;
-    struct guest *guest; /* NULL: the node has no door. */
+    struct principal *principal; /* NULL: the node has no door. */
     uint64_t begin_ms, last_ms;
     bool is_gone;  /* The client has, or is being closed. */
     bool is_freed; /* Its conn is. */

@@ -104,7 +104,7 @@ static void request_send(struct redis_call *c)
     if (call->request.method == RPC_LOCK_INFO) {
         ask_key(c->n, &call->request, call->deadline_ms, request_on_done, c->s);
     } else {
-        ask_as_user(c->n, c->s->guest, &call->request, request_on_done, c->s);
+        ask_as_user(c->n, c->s->principal, &call->request, request_on_done, c->s);
     }
 }
 
@@ -159,10 +159,10 @@ bool redis_fence_check(struct redis_call *c)
     bool is_held;
 
     if (call == NULL) {
-        /* Without the permission, rights_check() refuses the command itself. */
+        /* Without the permission, permissions_check() refuses the command itself. */
         if ((c->token == s->fence_token &&
              kv_bytes_equal(c->lock, buf_bytes(&s->fence_lock))) ||
-            !guest_may(s->guest, USER_LOCK, c->lock)) {
+            !principal_may(s->principal, USER_LOCK, c->lock)) {
             return true;
         }
         if (call_begin(c, RPC_LOCK_INFO, c->lock, c->token) != NULL) {
@@ -187,7 +187,7 @@ bool redis_fence_check(struct redis_call *c)
         call->error.code = KV_EBUSY; /* The fenced command was not sent. */
     }
     if (!is_held) {
-        audit_command_refused(s->guest, c->all, s->db, call->error.code);
+        audit_command_refused(s->principal, c->all, s->db, call->error.code);
         error_write(c, &call->error);
         s->is_deaf |= s->is_gone;
     }

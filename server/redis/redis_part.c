@@ -501,7 +501,7 @@ static void part_send(struct redis_part *p)
         o->has |= RPC_OPT_BIT(RPC_OPT_fence);
     }
     req->origin = REQ_FROM_REDIS;
-    req->guest = KV_BUG(n->config, K131) ? NULL : s->guest;
+    req->principal = KV_BUG(n->config, K131) ? NULL : s->principal;
     req->run.is_own = p->is_own;
     req->owner = p;
     req->on_done = part_done;

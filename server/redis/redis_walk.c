@@ -126,13 +126,13 @@ static void stretch_at(struct redis_walk *w, group_id group)
 static bool stretch_is_his(struct redis_walk *w)
 {
     uint8_t room[KV_KEY_BYTES_MAX];
-    struct kv_bytes rights, until;
+    struct kv_bytes permissions, until;
     bool is_his;
 
-    if (w->needs == 0 || !guest_rights(w->session->guest, &rights)) {
+    if (w->needs == 0 || !principal_permissions(w->session->principal, &permissions)) {
         return true;
     }
-    is_his = user_stretch(rights, w->needs, bytes_of(&w->from), room, &until);
+    is_his = user_stretch(permissions, w->needs, bytes_of(&w->from), room, &until);
     bound_lower(&w->to, until);
     return is_his;
 }

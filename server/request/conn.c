@@ -43,7 +43,7 @@ struct conn {
     struct conn *prev_slow, *next_slow;       /* Unread output. */
     struct conn_rpc rpc;
     struct redis_session *resp; /* NULL: it speaks MessagePack. */
-    struct guest *guest;        /* NULL: the node has no door. */
+    struct principal *principal;        /* NULL: the node has no door. */
     bool has_spoken;
     struct buf in;  /* Not paused: the message at hand, scanned. Paused: unscanned. */
     struct buf out; /* Replies of this turn. */
@@ -99,7 +99,7 @@ static void conn_release(struct conns *cs, struct conn *c)
     if (c->resp != NULL) {
         redis_closed(c->resp);
     }
-    guest_release(c->guest);
+    principal_release(c->principal);
     cs->stats.input_bytes -= c->in.cap;
     buf_close(&c->in);
     buf_close(&c->out);
@@ -116,7 +116,7 @@ void conns_free(struct conns *cs)
         return;
     }
     while ((c = idmap_next(&cs->table, &cursor)) != NULL) {
-        guest_closed(c->guest);
+        principal_closed(c->principal);
         conn_release(cs, c);
     }
     idmap_close(&cs->table);
@@ -206,7 +206,7 @@ static void conn_forget(struct conns *cs, struct conn *c)
 {
     struct conn **at = &cs->dirty;
 
-    guest_closed(c->guest);
+    principal_closed(c->principal);
     if (c->is_dirty) {
         while (*at != c) {
             at = &(*at)->next_dirty;
@@ -231,7 +231,7 @@ static bool conn_has_room(const struct conn *c)
         return redis_has_room(c->resp);
     }
     return c->inflight < KV_INFLIGHT_PER_CONN_MAX &&
-           c->queued <= CONN_OUTPUT_PAUSE_BYTES / 2 && !guest_waits(c->guest);
+           c->queued <= CONN_OUTPUT_PAUSE_BYTES / 2 && !principal_waits(c->principal);
 }
 
 static bool conn_is_full(const struct conn *c)
@@ -240,7 +240,7 @@ static bool conn_is_full(const struct conn *c)
         return redis_is_full(c->resp);
     }
     return c->inflight >= lane_bound(LANE_URGENT, KV_INFLIGHT_PER_CONN_MAX) ||
-           c->queued + c->out.len > CONN_OUTPUT_PAUSE_BYTES || guest_waits(c->guest);
+           c->queued + c->out.len > CONN_OUTPUT_PAUSE_BYTES || principal_waits(c->principal);
 }
 
 /* Must the message that begins here wait? With all its requests open a conn is still
@@ -367,7 +367,7 @@ void conn_judge_anew(struct node *n, uint64_t conn)
     if (c->resp != NULL) {
         redis_judge_anew(c->resp);
     }
-    watches_judge_anew(n, conn, c->guest);
+    watches_judge_anew(n, conn, c->principal);
     conn_resp_go_on(n, conn);
 }
 
@@ -462,10 +462,10 @@ static void conn_message(struct node *n, struct conn *c, struct kv_bytes message
     req->origin = REQ_FROM_CONN;
     req->conn = c->id;
     req->defaults = &c->reads;
-    req->guest = c->guest;
+    req->principal = c->principal;
     c->inflight++;
     node_request(n, req);
-    if (c->guest != NULL && guest_is_plain(c->guest)) {
+    if (c->principal != NULL && principal_is_plain(c->principal)) {
         conn_finish(n, c->id, false);
     }
 }
@@ -548,7 +548,7 @@ static void conn_feed(struct node *n, struct conn *c, const uint8_t *data, size_
         }
         rc = c->resp != NULL ? redis_feed(c->resp, data, len, &part, &c->is_dropping)
                              : conn_rpc_feed(&c->rpc, data, len, &part);
-        if (c->guest != NULL && !guest_takes(c->guest, rc == 0 ? part : len, rc == 0)) {
+        if (c->principal != NULL && !principal_takes(c->principal, rc == 0 ? part : len, rc == 0)) {
             conn_break(n, c, "too much input before a login");
             return;
         }
@@ -588,7 +588,7 @@ bool conn_open(struct node *n, uint64_t id, const struct env_from *from)
     if (cs->table.count < cs->table.max) {
         c = kv_mem_zalloc(sizeof(*c));
     }
-    if (c != NULL && n->auth != NULL && (c->guest = guest_new(n, id, from)) == NULL) {
+    if (c != NULL && n->auth != NULL && (c->principal = principal_new(n, id, from)) == NULL) {
         kv_mem_free(c);
         c = NULL;
     }
@@ -619,12 +619,12 @@ void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len)
         return;
     }
     KV_ASSERT(c->magic == CONN_MAGIC);
-    guest_fetch(c->guest);
+    principal_fetch(c->principal);
     redis_session_fetch(c->resp);
     cs->stats.bytes_in += len;
     if (!c->has_spoken && len > 0 && resp_begins(data[0])) {
         conn_rpc_keep_head(&c->rpc, kv_bytes(data, len));
-        if (redis_open(n, id, c->guest, &c->resp) != 0) {
+        if (redis_open(n, id, c->principal, &c->resp) != 0) {
             conn_finish(n, id, false);
             return;
         }

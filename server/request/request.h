@@ -24,7 +24,7 @@ struct audit_note;
 struct node;
 struct reply_result;
 struct change;
-struct guest;
+struct principal;
 struct parked;
 struct rpc_reply;
 
@@ -101,7 +101,7 @@ struct request {
     /* FROM_CONN, READING: those of its connection; NULL otherwise. */
     struct read_defaults *defaults;
     /* FROM_CONN, FROM_DOOR, READING: who asks, at a node that has a door. */
-    struct guest *guest;
+    struct principal *principal;
     struct audit_note *note;    /* For the audit log, in `arena`; or NULL. */
     struct request_asker asker; /* FROM_PEER */
     void *owner;                /* FROM_INTERNAL, FROM_DOOR */

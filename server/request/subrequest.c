@@ -93,13 +93,13 @@ void ask_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
     ask(n, NULL, q, deadline_ms, done, owner);
 }
 
-void ask_as_user(struct node *n, struct guest *guest, const struct rpc_request *q,
+void ask_as_user(struct node *n, struct principal *principal, const struct rpc_request *q,
                  request_done *done, void *owner)
 {
     struct request *req = ask_begin(n, q, done, owner);
 
     if (req != NULL) {
-        req->guest = guest;
+        req->principal = principal;
         node_request(n, req);
     }
 }

@@ -26,7 +26,7 @@ void ask_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
 /* As ask_key(), but validates, authorizes and audits the request as one that `guest`
  * has sent. `guest` is NULL on a node without authentication. The deadline is the
  * request's option deadline_ms. */
-void ask_as_user(struct node *n, struct guest *guest, const struct rpc_request *q,
+void ask_as_user(struct node *n, struct principal *principal, const struct rpc_request *q,
                  request_done *done, void *owner);
 
 #endif

@@ -60,13 +60,13 @@ void waiting_lock_submit(struct node *n, struct request *req)
 
 static bool may_see(const struct request *req, struct kv_bytes lock)
 {
-    struct kv_bytes rights;
+    struct kv_bytes permissions;
 
     if (req->rpc.options.by.len == 0) {
         return true;
     }
-    (void)user_by_name(req->rpc.options.by, &rights);
-    return (user_actions_on(rights, lock) & USER_LOCK) != 0;
+    (void)user_by_name(req->rpc.options.by, &permissions);
+    return (user_actions_on(permissions, lock) & USER_LOCK) != 0;
 }
 
 static void list_take(struct waiting *w, struct kv_bytes list)

@@ -135,17 +135,17 @@ void watches_on_reset(struct node *n, struct group *g)
     }
 }
 
-void watches_judge_anew(struct node *n, uint64_t conn, const struct guest *guest)
+void watches_judge_anew(struct node *n, uint64_t conn, const struct principal *principal)
 {
     struct watch *w = idmap_find(&n->watches->by_conn, conn);
     uint32_t needs = rpc_method_needs(RPC_KV_WATCH);
-    struct kv_bytes rights;
+    struct kv_bytes permissions;
 
-    for (w = w != NULL && guest_rights(guest, &rights) ? w : NULL; w != NULL;
+    for (w = w != NULL && principal_permissions(principal, &permissions) ? w : NULL; w != NULL;
          w = w->next_of_conn) {
         uint32_t has = w->node.is_key
-                           ? user_actions_on(rights, w->node.begin)
-                           : user_actions_over(rights, w->node.begin, w->node.end);
+                           ? user_actions_on(permissions, w->node.begin)
+                           : user_actions_over(permissions, w->node.begin, w->node.end);
 
         if ((has & needs) != needs && w->end_code == 0 && !KV_BUG(n->config, K130)) {
             watch_over(n->watches, w, KV_EDENIED, 0);

@@ -212,7 +212,7 @@ static inline void say_row(struct buf *out, struct kv_bytes row)
         say_value(out, row);
         return;
     }
-    say(out, " {%s;", rights_text(&model.ctl, &u));
+    say(out, " {%s;", permissions_text(&model.ctl, &u));
     say(out, u.certificates_from_ms == USER_NEVER ? " role" : " certs:%" PRId64,
         (int64_t)(u.certificates_from_ms - STILL_DATE_MS));
     for (uint32_t i = 0; i < u.secrets_count; i++) {
@@ -402,9 +402,9 @@ static inline struct kv_bytes row_parse(char *rest)
             u.connections_max = (uint32_t)number;
         } else {
             int status =
-                rights_parse(&model.ctl, (const char *)bytes_of(w).data, &right);
+                permissions_parse(&model.ctl, (const char *)bytes_of(w).data, &right);
 
-            status = status != CTL_OK ? status : rights_allow(&model.ctl, &u, right);
+            status = status != CTL_OK ? status : permissions_allow(&model.ctl, &u, right);
             KV_ASSERT(status == CTL_OK);
         }
     }

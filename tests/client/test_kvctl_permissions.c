@@ -26,9 +26,9 @@ static int end(void **state)
 static int give(const char *word)
 {
     struct user_right right;
-    int status = rights_parse(&ctl, word, &right);
+    int status = permissions_parse(&ctl, word, &right);
 
-    return status != CTL_OK ? status : rights_allow(&ctl, &user, right);
+    return status != CTL_OK ? status : permissions_allow(&ctl, &user, right);
 }
 
 static bool take(const char *word)
@@ -36,8 +36,8 @@ static bool take(const char *word)
     struct user_right right;
     bool had = false;
 
-    assert_int_equal(rights_parse(&ctl, word, &right), CTL_OK);
-    assert_int_equal(rights_revoke(&ctl, &user, right, &had), CTL_OK);
+    assert_int_equal(permissions_parse(&ctl, word, &right), CTL_OK);
+    assert_int_equal(permissions_revoke(&ctl, &user, right, &had), CTL_OK);
     return had;
 }
 
@@ -47,22 +47,22 @@ static void a_prefix_stands_once_and_goes_with_its_last_action(void **state)
     assert_int_equal(give("read:a/") | give("like:web") | give("Write+watch:a/") |
                          give("like:web") | give("admin") | give("audit:"),
                      CTL_OK);
-    assert_string_equal(rights_text(&ctl, &user),
+    assert_string_equal(permissions_text(&ctl, &user),
                         "like web; read write watch a/; admin; audit (all keys)");
     assert_false(take("read:a") || take("lock:a/") || take("like:we") || take("all:"));
     assert_true(take("write,lock:a/") && take("like:web") && take("audit:"));
-    assert_string_equal(rights_text(&ctl, &user), "read watch a/; admin");
+    assert_string_equal(permissions_text(&ctl, &user), "read watch a/; admin");
     assert_true(take("all:a/") && take("admin"));
-    assert_string_equal(rights_text(&ctl, &user), "no rights");
+    assert_string_equal(permissions_text(&ctl, &user), "no rights");
 }
 
 static void a_prefix_may_have_any_bytes(void **state)
 {
     (void)state;
     assert_int_equal(give("read:a:b, \xc3\xa4\\x00\\x2a"), CTL_OK);
-    assert_int_equal(user_actions_on(user.rights, kv_bytes("a:b, \xc3\xa4\0*", 9)),
+    assert_int_equal(user_actions_on(user.permissions, kv_bytes("a:b, \xc3\xa4\0*", 9)),
                      USER_READ);
-    assert_string_equal(rights_text(&ctl, &user), "read 'a:b, \xc3\xa4\\x00*'");
+    assert_string_equal(permissions_text(&ctl, &user), "read 'a:b, \xc3\xa4\\x00*'");
 }
 
 static void words_are_quoted_as_a_shell_reads_them(void **state)
@@ -87,7 +87,7 @@ static void words_are_quoted_as_a_shell_reads_them(void **state)
         assert_string_equal(ctl_quoted(&ctl, word), is_plain ? word : quoted);
     }
     assert_int_equal(give("read:o'clock/"), CTL_OK);
-    assert_string_equal(rights_text(&ctl, &user), "read 'o'\\''clock/'");
+    assert_string_equal(permissions_text(&ctl, &user), "read 'o'\\''clock/'");
 }
 
 static void wrong_words_give_nothing(void **state)
@@ -99,7 +99,7 @@ static void wrong_words_give_nothing(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(wrong); i++) {
         assert_int_equal(give(wrong[i]), CTL_USAGE);
     }
-    assert_string_equal(rights_text(&ctl, &user), "no rights");
+    assert_string_equal(permissions_text(&ctl, &user), "no rights");
 }
 
 static void a_row_has_bounds(void **state)
@@ -109,9 +109,9 @@ static void a_row_has_bounds(void **state)
         assert_int_equal(give(ctl_text(&ctl, "like:r%d", i)),
                          i < USER_LIKES_MAX ? CTL_OK : CTL_USAGE);
     }
-    for (int i = 0; i <= USER_RIGHTS_MAX; i++) {
+    for (int i = 0; i <= USER_PERMISSIONS_MAX; i++) {
         assert_int_equal(give(ctl_text(&ctl, "read:%d", i)),
-                         i < USER_RIGHTS_MAX ? CTL_OK : CTL_USAGE);
+                         i < USER_PERMISSIONS_MAX ? CTL_OK : CTL_USAGE);
     }
 }
 

@@ -26,7 +26,7 @@ static void certificates_and_their_authority_are_replaced(void **state)
                                                    "certs:all", "kill:all", NULL});
 }
 
-static void a_guest_loses_secret_rights_and_row(void **state)
+static void a_principal_loses_secret_permissions_and_row(void **state)
 {
     (void)state;
     secure_run(CLUSTER_PROXY, (const char *const[]){"users:secret", "users:rights",
@@ -58,7 +58,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(certificates_and_their_authority_are_replaced),
-        cmocka_unit_test(a_guest_loses_secret_rights_and_row),
+        cmocka_unit_test(a_principal_loses_secret_permissions_and_row),
         cmocka_unit_test(both_need_a_secure_cluster),
     };
 

@@ -84,9 +84,9 @@ static bool maps_are_left(void)
     bool found = false;
 
     while (maps != NULL && !found && fgets(line, sizeof line, maps) != NULL) {
-        const char *rights = strchr(line, ' '); /* "begin-end rw-s ..." */
+        const char *permissions = strchr(line, ' '); /* "begin-end rw-s ..." */
 
-        found = rights != NULL && strlen(rights) > 4 && rights[4] == 's';
+        found = permissions != NULL && strlen(permissions) > 4 && permissions[4] == 's';
     }
     if (maps != NULL) {
         (void)fclose(maps);

@@ -29,7 +29,7 @@ static struct kv_bytes word(uint64_t number, uint8_t room[WORD_BYTES])
     return kv_bytes(room, len);
 }
 
-static void assert_range(struct kv_bytes rights, struct kv_bytes begin,
+static void assert_range(struct kv_bytes permissions, struct kv_bytes begin,
                          struct kv_bytes end)
 {
     uint32_t all = USER_ALL, some = 0;
@@ -43,39 +43,39 @@ static void assert_range(struct kv_bytes rights, struct kv_bytes begin,
         }
         if (kv_bytes_compare(begin, key) <= 0 &&
             (end.len == 0 || kv_bytes_compare(key, end) < 0)) {
-            all &= user_actions_on(rights, key);
-            some |= user_actions_on(rights, key);
+            all &= user_actions_on(permissions, key);
+            some |= user_actions_on(permissions, key);
         }
     }
-    assert_int_equal(user_actions_over(rights, begin, end), all);
-    assert_int_equal(user_actions_within(rights, begin, end), some);
+    assert_int_equal(user_actions_over(permissions, begin, end), all);
+    assert_int_equal(user_actions_within(permissions, begin, end), some);
 }
 
 static void a_range_has_what_each_of_its_keys_has(void **state)
 {
     uint8_t rooms[2][WORD_BYTES];
     struct prng prng;
-    struct buf rights;
+    struct buf permissions;
 
     (void)state;
     prng_init(&prng, 20);
-    buf_init(&rights, USER_ROW_BYTES_MAX);
+    buf_init(&permissions, USER_ROW_BYTES_MAX);
     for (int round = 0; round < 4000; round++) {
         struct kv_bytes begin, end;
 
-        buf_reset(&rights);
+        buf_reset(&permissions);
         for (uint64_t left = prng_below(&prng, 12); left > 0; left--) {
             user_right_append(
-                &rights, (struct user_right){(uint16_t)(1 + prng_below(&prng, 7)),
+                &permissions, (struct user_right){(uint16_t)(1 + prng_below(&prng, 7)),
                                              word(prng_below(&prng, 21), rooms[0])});
         }
         begin = word(prng_below(&prng, 85), rooms[0]);
         end = word(round % 4 == 0 ? 0 : prng_below(&prng, 85), rooms[1]);
         if (end.len == 0 || kv_bytes_compare(begin, end) < 0) {
-            assert_range(buf_bytes(&rights), begin, end);
+            assert_range(buf_bytes(&permissions), begin, end);
         }
     }
-    buf_close(&rights);
+    buf_close(&permissions);
 }
 
 static void a_row_comes_back_and_is_read_only_whole(void **state)
@@ -99,7 +99,7 @@ static void a_row_comes_back_and_is_read_only_whole(void **state)
     buf_init(&again, USER_ROW_BYTES_MAX);
     user_encode(&row, &u);
     head = row.len;
-    for (int i = 0; i < USER_RIGHTS_MAX; i++) {
+    for (int i = 0; i < USER_PERMISSIONS_MAX; i++) {
         user_right_append(&row, (struct user_right){USER_AUDIT, kv_bytes_str("p")});
     }
     for (size_t len = 0; len <= row.len; len++) {
@@ -170,9 +170,9 @@ static void a_row_has_the_form_that_the_header_shows(void **state)
     assert_int_equal(u.likes_count, 2);
     assert_bytes(u.likes[0], LITERAL("x"));
     assert_bytes(u.likes[1], LITERAL("yz"));
-    assert_int_equal(user_actions_on(u.rights, LITERAL("p/")), USER_READ | USER_WRITE);
-    assert_int_equal(user_actions_on(u.rights, LITERAL("p.")), 0);
-    assert_int_equal(user_actions_on(u.rights, kv_bytes("p/", 1)), 0);
+    assert_int_equal(user_actions_on(u.permissions, LITERAL("p/")), USER_READ | USER_WRITE);
+    assert_int_equal(user_actions_on(u.permissions, LITERAL("p.")), 0);
+    assert_int_equal(user_actions_on(u.permissions, kv_bytes("p/", 1)), 0);
     buf_init(&b, 1024);
     user_encode(&b, &u);
     assert_bytes(buf_bytes(&b), row);
@@ -264,15 +264,15 @@ static void a_table_is_read_item_by_item_and_only_whole(void **state)
     buf_close(&b);
 }
 
-static void option_by_has_a_name_and_then_rights(void **state)
+static void option_by_has_a_name_and_then_permissions(void **state)
 {
-    struct kv_bytes rights;
+    struct kv_bytes permissions;
 
     (void)state;
-    assert_bytes(user_by_name(LITERAL("\3annrest"), &rights), LITERAL("ann"));
-    assert_bytes(rights, LITERAL("rest"));
-    assert_int_equal(user_by_name(LITERAL("\4ann"), &rights).len, 0);
-    assert_int_equal(rights.len, 0);
+    assert_bytes(user_by_name(LITERAL("\3annrest"), &permissions), LITERAL("ann"));
+    assert_bytes(permissions, LITERAL("rest"));
+    assert_int_equal(user_by_name(LITERAL("\4ann"), &permissions).len, 0);
+    assert_int_equal(permissions.len, 0);
     assert_bytes(user_by_name(LITERAL("\3ann"), NULL), LITERAL("ann"));
     assert_int_equal(user_by_name(kv_bytes(NULL, 0), NULL).len, 0);
     assert_string_equal(user_action_word(USER_LOCK | USER_AUDIT), "lock");
@@ -339,7 +339,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_row_that_breaks_a_rule_is_none),
         cmocka_unit_test(rows_and_prefixes_have_a_greatest_length),
         cmocka_unit_test(a_table_is_read_item_by_item_and_only_whole),
-        cmocka_unit_test(option_by_has_a_name_and_then_rights),
+        cmocka_unit_test(option_by_has_a_name_and_then_permissions),
         cmocka_unit_test(each_byte_is_judged_in_names_of_users_and_nodes),
         cmocka_unit_test(a_stretch_ends_behind_its_widest_prefix_or_at_the_next),
     };

@@ -173,9 +173,9 @@ static inline struct user_secret secret_of(const char *text, uint8_t salt)
 static inline void row_encode(struct buf *out, struct user u, const char *words)
 {
     static const char letters[] = "rwdlnAU";
-    struct buf rights;
+    struct buf permissions;
 
-    buf_init(&rights, USER_ROW_BYTES_MAX);
+    buf_init(&permissions, USER_ROW_BYTES_MAX);
     for (size_t len; *words != '\0'; words += len + (words[len] == ' ')) {
         size_t head = strcspn(words, ": ");
         struct user_right right = {0};
@@ -192,11 +192,11 @@ static inline void row_encode(struct buf *out, struct user u, const char *words)
                                ? USER_ALL
                                : 1 << (strchr(letters, words[i]) - letters));
         }
-        user_right_append(&rights, right);
+        user_right_append(&permissions, right);
     }
-    u.rights = buf_bytes(&rights);
+    u.permissions = buf_bytes(&permissions);
     user_encode(out, &u);
-    buf_close(&rights);
+    buf_close(&permissions);
 }
 
 /* `words` NULL deletes him. Does not wait for the nodes to have it. */

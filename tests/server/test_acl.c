@@ -65,7 +65,7 @@ static void assert_needs(struct net *net, struct rpc_request *q, const char *nee
     net_disconnect(net, c);
 }
 
-static void each_method_needs_its_rights_and_no_more(void **state)
+static void each_method_needs_its_permissions_and_no_more(void **state)
 {
     struct net *net = *state;
 
@@ -258,7 +258,7 @@ static void note_error(struct node *n, void *owner, const struct rpc_reply *repl
     *(int *)owner = reply->error;
 }
 
-static void a_request_without_a_guest_may_do_nothing(void **state)
+static void a_request_without_a_principal_may_do_nothing(void **state)
 {
     struct node *n = ((struct net *)*state)->nodes[1].node;
     struct request *req;
@@ -273,11 +273,11 @@ static void a_request_without_a_guest_may_do_nothing(void **state)
     assert_int_equal(error, KV_EDENIED);
 }
 
-REDIS_TESTS_MAIN(LOCKED_TEST(each_method_needs_its_rights_and_no_more),
+REDIS_TESTS_MAIN(LOCKED_TEST(each_method_needs_its_permissions_and_no_more),
                  LOCKED_TEST(options_need_more),
                  LOCKED_TEST(each_item_of_a_transaction_needs_what_its_method_does),
                  LOCKED_TEST(a_range_is_his_whole_or_refused),
                  LOCKED_TEST(refusals_say_what_to_do),
                  LOCKED_TEST(a_lock_that_is_named_as_held_needs_its_right_too),
                  LOCKED_TEST(nobody_signs_for_another),
-                 LOCKED_TEST(a_request_without_a_guest_may_do_nothing))
+                 LOCKED_TEST(a_request_without_a_principal_may_do_nothing))

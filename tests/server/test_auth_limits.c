@@ -138,7 +138,7 @@ static void shares_last_a_second_and_over_a_new_table(void **state)
 {
     static uint8_t room[USER_BY_BYTES_MAX];
     struct users first, second;
-    struct kv_bytes rights;
+    struct kv_bytes permissions;
     struct account *a;
     struct buf table;
 
@@ -150,11 +150,11 @@ static void shares_last_a_second_and_over_a_new_table(void **state)
     table_add(&table, "c", (struct user){0}, "d:ccc");
     assert_int_equal(users_init(&first, buf_bytes(&table), 7, &(struct users){0}), 0);
     a = users_find(&first, kv_bytes_str("b"));
-    rights = users_rights(&first, a, room);
-    assert_int_equal(rights.len, 3 * 4 + 6);
-    assert_int_equal(user_actions_on(rights, kv_bytes_str("aa")), USER_READ);
-    assert_int_equal(user_actions_on(rights, kv_bytes_str("b")), USER_WRITE);
-    assert_int_equal(user_actions_on(rights, kv_bytes_str("ccc")), USER_DELETE);
+    permissions = users_permissions(&first, a, room);
+    assert_int_equal(permissions.len, 3 * 4 + 6);
+    assert_int_equal(user_actions_on(permissions, kv_bytes_str("aa")), USER_READ);
+    assert_int_equal(user_actions_on(permissions, kv_bytes_str("b")), USER_WRITE);
+    assert_int_equal(user_actions_on(permissions, kv_bytes_str("ccc")), USER_DELETE);
     assert_true(users_spend(a, 5000) && users_spend_lease(a, 5500));
 
     assert_int_equal(users_init(&second, buf_bytes(&table), 8, &first), 0);
@@ -282,7 +282,7 @@ static void a_auth_that_finds_no_memory_leaves_nothing(void **state)
         auth_free(d);
     }
     mallocs_left = 1;
-    assert_null(guest_new(n, 1, &from));
+    assert_null(principal_new(n, 1, &from));
 }
 
 static void hashes_are_listed_only_when_asked_for(void **state)
@@ -392,7 +392,7 @@ static void a_stranger_has_his_10_s_from_when_he_became_one(void **state)
     net_run_ms(net, 3333);
     assert_asks(come(net, 1, "ann"), "ping", "+PONG");
     assert_int_equal(login(net, c, "ann", "kvd_wrong").error, KV_EDENIED);
-    net_run_ms(net, GUEST_PATIENCE_MS - 3);
+    net_run_ms(net, PRINCIPAL_LOGIN_TIMEOUT_MS - 3);
     assert_true(c->open);
     net_run_ms(net, 5);
     assert_false(c->open);
@@ -464,7 +464,7 @@ static void the_last_passers_by_are_named_as_far_as_they_fit(void **state)
     assert_string_equal(strangers_of(net, root) + 12 * 42 - 7, "888821,::123");
 }
 
-static void a_run_has_room_for_the_rights_that_go_with_it(void **state)
+static void a_run_has_room_for_the_permissions_that_go_with_it(void **state)
 {
     struct net *net = *state;
     char words[30 * 400] = "rw:";
@@ -652,19 +652,19 @@ static void a_blank_in_a_prefix_does_not_read_as_its_end(void **state)
 {
     struct net *net = *state;
     struct rpc_request q;
-    struct buf rights, row;
+    struct buf permissions, row;
 
-    buf_init(&rights, 100);
+    buf_init(&permissions, 100);
     buf_init(&row, 200);
-    user_right_append(&rights, (struct user_right){USER_READ, kv_bytes_str("a b\"")});
-    user_encode(&row, &(struct user){.rights = buf_bytes(&rights)});
+    user_right_append(&permissions, (struct user_right){USER_READ, kv_bytes_str("a b\"")});
+    user_encode(&row, &(struct user){.permissions = buf_bytes(&permissions)});
     net_request_of(&q, RPC_USER_SET);
     q.key = kv_bytes_str("ann");
     q.replacement = buf_bytes(&row);
     assert_true(call(net, come(net, 1, "root"), &q).reply.swapped);
     net_run_ms(net, 2 * WRITE_MS);
     assert_int_equal(noted(net, "\"what\":\"ann add read:a\\\\x20b\\\"\","), 1);
-    buf_close(&rights);
+    buf_close(&permissions);
     buf_close(&row);
 }
 
@@ -804,7 +804,7 @@ REDIS_TESTS_MAIN(
     ALONE_TEST(a_stranger_has_his_10_s_from_when_he_became_one),
     ALONE_TEST(a_full_node_says_whom_it_keeps_room_for),
     MOVING_TEST(the_last_passers_by_are_named_as_far_as_they_fit),
-    ALONE_TEST(a_run_has_room_for_the_rights_that_go_with_it),
+    ALONE_TEST(a_run_has_room_for_the_permissions_that_go_with_it),
     ALONE_TEST(a_minute_begins_with_the_first_wrong_password),
     ALONE_TEST(passwords_in_a_queue_get_each_its_own_verdict),
     ALONE_TEST(a_login_that_waits_too_long_is_refused),

@@ -99,8 +99,8 @@ static void nothing_is_taken_before_it_is_formed(void **state)
     assert_int_equal(forming_met(self, 1, 0xe1), FORMING_REPLACED);
     assert_int_equal(forming_met(self, 3, 0xd3), FORMING_KNOWN);
     assert_int_equal(forming_met(self, 3, 0xe3), FORMING_REPLACED);
-    assert_int_equal(forming_met(self, SELF, 0xd2), FORMING_STRANGER);
-    assert_int_equal(forming_met(self, 9, 0xd9), FORMING_STRANGER);
+    assert_int_equal(forming_met(self, SELF, 0xd2), FORMING_FOREIGN);
+    assert_int_equal(forming_met(self, 9, 0xd9), FORMING_FOREIGN);
     assert_true(forming_was_met(self, 3, 0xd3));
     assert_false(forming_was_met(self, 3, 0xe3) || forming_was_met(self, 1, 0xd1));
     assert_false(forming_told(self, 3, 0xe3, 5) || forming_told(self, 1, 0xd1, 5));
@@ -308,7 +308,7 @@ static void a_formed_node_starts_with_its_noted_map(void **state)
          "h2:200,201,205\n"
          "h3:300,301,305\n");
     assert_int_equal(cluster_map_level_max(self), 0);
-    assert_int_equal(forming_met(self, 9, 0xd9), FORMING_STRANGER);
+    assert_int_equal(forming_met(self, 9, 0xd9), FORMING_FOREIGN);
 }
 
 static void the_map_of_a_closed_cluster_is_noted(void **state)

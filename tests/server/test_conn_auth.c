@@ -74,9 +74,9 @@ static void a_stranger_may_send_only_so_much(void **state)
     locked();
     assert_true(node_conn_open(self, 2, &by_tls));
     sends(2, head, sizeof head - 1);
-    sends(2, filler, GUEST_INPUT_BYTES_MAX - (sizeof head - 1));
+    sends(2, filler, PRINCIPAL_INPUT_BYTES_MAX - (sizeof head - 1));
     clients.is_quiet = true;
-    for (uint32_t i = 0; i < GUEST_MESSAGES_MAX; i++) {
+    for (uint32_t i = 0; i < PRINCIPAL_MESSAGES_MAX; i++) {
         ask("hello []");
     }
     clients.is_quiet = false;

@@ -229,15 +229,15 @@ static void a_closed_cluster_takes_those_of_its_restore(void **state)
     assert_string_equal(run(3, q), "then 102 52");
 }
 
-static void rights_count_for_each_key_and_parts_are_for_nodes(void **state)
+static void permissions_count_for_each_key_and_parts_are_for_nodes(void **state)
 {
     struct net *net = *state;
-    char rights[100];
+    char permissions[100];
 
     tags_find(net);
-    (void)snprintf(rights, sizeof rights, "rw:%s rw:%s r:%s", key("A"), key("B"),
+    (void)snprintf(permissions, sizeof permissions, "rw:%s rw:%s r:%s", key("A"), key("B"),
                    key("C"));
-    user_put(net, "ann", rights);
+    user_put(net, "ann", permissions);
     assert_ends(begin_on(come_as(net, 3, "ann"), txn("incr A1 1 incr B1 2 get C1")),
                 "then 1 2 -");
     assert_has(end(begin_on(come_as(net, 3, "ann"), txn("incr A1 1 else put C1 x"))),
@@ -263,4 +263,4 @@ REDIS_TESTS_MAIN(
     CROSS_TEST(numbered_keys_have_the_order_of_their_transactions),
     CROSS_TEST(a_token_covers_all_parts),
     CROSS_TEST(a_closed_cluster_takes_those_of_its_restore),
-    LOCKED_TEST(rights_count_for_each_key_and_parts_are_for_nodes))
+    LOCKED_TEST(permissions_count_for_each_key_and_parts_are_for_nodes))

@@ -278,19 +278,19 @@ static void every_command_reports_the_keys_that_it_accesses(void **state)
     static const char *const wrappers[] = {"", "multi",
                                            "eval 'return redis.call(unpack(ARGV))' 0"};
     struct fake_run *f = *state;
-    struct buf rights;
+    struct buf permissions;
 
-    buf_init(&rights, 64);
-    user_right_append(&rights, (struct user_right){.actions = USER_ALL | USER_AUDIT,
+    buf_init(&permissions, 64);
+    user_right_append(&permissions, (struct user_right){.actions = USER_ALL | USER_AUDIT,
                                                    .prefix = kv_bytes_str("{db")});
-    user_right_append(&rights, (struct user_right){.actions = USER_WRITE,
+    user_right_append(&permissions, (struct user_right){.actions = USER_WRITE,
                                                    .prefix = kv_bytes_str("abc")});
     for (size_t w = 0; w < KV_ARRAY_COUNT(wrappers); w++) {
         fake_run_close(f);
         fake_run_open(f);
         f->world.get = recording_get;
         f->world.is_judged = true;
-        f->world.rights = buf_bytes(&rights);
+        f->world.permissions = buf_bytes(&permissions);
         for (size_t i = 0; i < KV_ARRAY_COUNT(transcripts); i++) {
             f->head.db = (uint8_t)(1 + i);
             for (const char *const *line = transcripts[i]; *line != NULL; line++) {
@@ -306,7 +306,7 @@ static void every_command_reports_the_keys_that_it_accesses(void **state)
             }
         }
     }
-    buf_close(&rights);
+    buf_close(&permissions);
 }
 
 static void the_table_is_ascending_and_each_name_is_found(void **state)

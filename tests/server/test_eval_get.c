@@ -111,7 +111,7 @@ static void keys_of_each_length(void **state)
     }
 }
 
-static void rights_fences_and_errors_count(void **state)
+static void permissions_fences_and_errors_count(void **state)
 {
     struct fake_run *f = *state;
     struct kv_bytes key = kv_bytes_str("a");
@@ -152,7 +152,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         WORLD_TEST(each_kind_of_row_in_each_protocol_and_database),
         WORLD_TEST(keys_of_each_length),
-        WORLD_TEST(rights_fences_and_errors_count),
+        WORLD_TEST(permissions_fences_and_errors_count),
         WORLD_TEST(any_byte_of_the_command_may_be_another),
     };
 

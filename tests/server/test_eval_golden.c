@@ -15,7 +15,7 @@
 
 struct reader {
     struct fake_run f; /* First. */
-    struct buf rights, rows, published;
+    struct buf permissions, rows, published;
     uint64_t steps, work;
     uint32_t faults_max;
     bool shows_work;
@@ -177,18 +177,18 @@ static void commands_go(struct reader *x, struct kv_bytes rest, struct buf *out)
 
 static void user_set(struct reader *x, const struct book_words *w)
 {
-    buf_reset(&x->rights);
+    buf_reset(&x->permissions);
     for (uint32_t i = 1; i < w->count; i += 2) {
         struct user_right right = {.prefix = kv_bytes_str(w->v[i + 1])};
 
         right.actions = (uint16_t)((strchr(w->v[i], 'r') != NULL ? USER_READ : 0) |
                                    (strchr(w->v[i], 'w') != NULL ? USER_WRITE : 0) |
                                    (strchr(w->v[i], 'd') != NULL ? USER_DELETE : 0));
-        user_right_append(&x->rights, right);
+        user_right_append(&x->permissions, right);
     }
     x->f.world.is_judged = book_is(w->v[0], ":user");
     x->f.world.user = kv_bytes_str("ann");
-    x->f.world.rights = buf_bytes(&x->rights);
+    x->f.world.permissions = buf_bytes(&x->permissions);
 }
 
 static void direct(struct reader *x, const char *line)
@@ -261,11 +261,11 @@ static void chapter(void **state)
     fake_run_open(&x.f);
     x.f.world.get = failing_get;
     x.f.world.range = failing_range;
-    buf_init(&x.rights, BOOK_BYTES);
+    buf_init(&x.permissions, BOOK_BYTES);
     buf_init(&x.rows, BOOK_BYTES);
     buf_init(&x.published, BOOK_BYTES);
     book_read(*state, step, &x);
-    buf_close(&x.rights);
+    buf_close(&x.permissions);
     buf_close(&x.rows);
     buf_close(&x.published);
     fake_run_close(&x.f);
@@ -287,7 +287,7 @@ int main(int argc, char **argv)
         CHAPTER(hashes_and_sets_answer_as_in_redis, "members"),
         CHAPTER(sorted_sets_answer_as_in_redis, "sorted"),
         CHAPTER(filters_grow_and_tell_of_themselves, "filters"),
-        CHAPTER(units_have_rights_receipts_and_bounds, "units"),
+        CHAPTER(units_have_permissions_receipts_and_bounds, "units"),
         CHAPTER(scripts_have_their_libraries, "scripts"),
         CHAPTER(work_is_counted_by_what_is_done, "work"),
     };

@@ -109,7 +109,7 @@ static void lists_the_permitted_locks_in_pages_of_any_size(void **state)
     static const char *const held[] = {"a1", "a2",    "a3",    "b1",    "c1",
                                        "c2", "{t}a1", "{t}a2", "{t}b1", "{t}c1"};
     static const struct {
-        const char *rights, *begin, *end, *names;
+        const char *permissions, *begin, *end, *names;
     } rows[] = {
         {"l:", "", "", "a1 a2 a3 b1 c1 c2 {t}a1 {t}a2 {t}b1 {t}c1 "},
         {"l:", "a2", "c2", "a2 a3 b1 c1 "},
@@ -132,7 +132,7 @@ static void lists_the_permitted_locks_in_pages_of_any_size(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct net_client *ann;
 
-        user_put(net, "ann", rows[i].rights);
+        user_put(net, "ann", rows[i].permissions);
         ann = come_as(net, 1 + (uint32_t)i % NODES, "ann");
         for (uint32_t limit = 1; limit <= 4; limit++) {
             assert_string_equal(names_list(net, ann, rows[i].begin, rows[i].end, limit),

@@ -45,19 +45,19 @@ static void a_plain_client_hears_one_sentence(void **state)
 
 static void a_stranger_has_bounds(void **state)
 {
-    static const uint8_t begun[GUEST_INPUT_BYTES_MAX + 1] = {0x94, 0, 1, 0xc6, 0, 1};
+    static const uint8_t begun[PRINCIPAL_INPUT_BYTES_MAX + 1] = {0x94, 0, 1, 0xc6, 0, 1};
     struct net *net = *state;
     struct net_client *slow = come(net, 1, NULL), *large = come(net, 1, NULL);
     struct net_client *chatty = come(net, 1, NULL), *root = come(net, 1, "root");
 
     net_send(net, large, begun, sizeof begun - 1);
-    for (int i = 0; i < GUEST_MESSAGES_MAX; i++) {
+    for (int i = 0; i < PRINCIPAL_MESSAGES_MAX; i++) {
         assert_asks(chatty, "ping", "-NOAUTH Authentication required.");
     }
     assert_true(large->open && chatty->open);
     net_send(net, large, begun, 1);
     say(net, chatty, "ping\n");
-    net_run_ms(net, GUEST_PATIENCE_MS - 1000);
+    net_run_ms(net, PRINCIPAL_LOGIN_TIMEOUT_MS - 1000);
     assert_true(slow->open && !large->open && !chatty->open);
     net_run_ms(net, 1000);
     assert_true(!slow->open && root->open);
@@ -76,7 +76,7 @@ static void room_is_kept_for_logins_and_administrators(void **state)
     }
     net_run_ms(net, 100);
     assert_true(!oldest->open && second->open);
-    net_run_ms(net, GUEST_PATIENCE_MS);
+    net_run_ms(net, PRINCIPAL_LOGIN_TIMEOUT_MS);
     for (uint32_t i = 0; i < all - all / 4; i++) {
         (void)come_as(net, 1, "ann");
     }
@@ -247,7 +247,7 @@ static void a_moving_auth_serves_strangers_but_not_behind_a_wrong_login(void **s
     struct rpc_auth auth;
 
     user_put(net, "ann", "r:");
-    net_run_ms(net, 2 * (uint64_t)GUEST_PATIENCE_MS);
+    net_run_ms(net, 2 * (uint64_t)PRINCIPAL_LOGIN_TIMEOUT_MS);
     assert_int_equal(on_key(net, plain, RPC_KV_PUT, "a").error, 0);
     assert_int_equal(on_key(net, c, RPC_KV_PUT, "a").error, 0);
     assert_int_equal(user_ask(net, c, "eve", (struct user){0}, "A").error, KV_EDENIED);

@@ -138,7 +138,7 @@ static void counts_show(struct reader *x, struct buf *out)
     auth_stats_get(x->net->nodes[1].node, now);
     book_print(out, "  counts");
     count_show(out, "users", old.users, now->users);
-    count_show(out, "guests", old.guests, now->guests);
+    count_show(out, "guests", old.principals, now->principals);
     count_show(out, "strangers", old.strangers, now->strangers);
     count_show(out, "logins", old.logins, now->logins);
     count_show(out, "refused", old.logins_refused, now->logins_refused);
@@ -456,7 +456,7 @@ REDIS_TESTS_MAIN(CHAPTER(a_client_tells_of_itself, "redis/client"),
                  CHAPTER(transactions_and_scripts_keep_to_a_slot, "redis/units"),
                  CHAPTER(subscribers_hear_what_they_have_named, "redis/channels"),
                  CHAPTER(walks_keep_to_their_keys, "redis/walks"),
-                 CHAPTER(guests_come_and_are_shown_out, "door/guests"),
+                 CHAPTER(principals_come_and_are_shown_out, "door/guests"),
                  CHAPTER(refusals_say_what_is_lacking, "door/rights"),
                  CHAPTER(redis_clients_are_judged_and_noted, "door/redis"),
                  CHAPTER(requests_and_changes_of_users_are_noted, "door/audit"),

@@ -47,16 +47,16 @@ static int teardown(void **state)
 static void the_node_hears_who_it_is_and_then_plain_bytes(void **state)
 {
     static uint8_t big[3000000];
-    struct guest g;
+    struct principal g;
 
     (void)state;
     for (size_t i = 0; i < sizeof big; i++) {
         big[i] = (uint8_t)(i % 251);
     }
-    guest_shake(&g, root, edge.client_port);
+    principal_shake(&g, root, edge.client_port);
     assert_int_equal(stub.conns_open, 0);
     assert_int_equal(tls_seal(g.end.tls, kv_bytes(big, sizeof big), &g.end.out), 0);
-    EDGE_UNTIL(&edge, guest_pump(&g)->plain.len == sizeof big);
+    EDGE_UNTIL(&edge, principal_pump(&g)->plain.len == sizeof big);
     assert_memory_equal(g.plain.data, big, sizeof big);
     assert_true(stub.from.is_tls && stub.from.is_loopback);
     assert_string_equal(stub.from.address, "127.0.0.1");
@@ -64,8 +64,8 @@ static void the_node_hears_who_it_is_and_then_plain_bytes(void **state)
 
     uv_env_touch(&edge.e);
     stub.env->ops->conn_close(stub.env, stub.last_conn, false);
-    EDGE_UNTIL(&edge, guest_pump(&g)->end.rc == KV_ECLOSED);
-    guest_close(&g);
+    EDGE_UNTIL(&edge, principal_pump(&g)->end.rc == KV_ECLOSED);
+    principal_close(&g);
 }
 
 static void plain_clients_are_handed_on_and_plain_links_only_while_moving(void **state)
@@ -109,13 +109,13 @@ static void the_newest_is_first_and_ports_take_turns(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
     struct uv_shakes *all = &edge.e.shakes;
-    struct guest g[4];
+    struct principal g[4];
     uint64_t ids[4];
 
     (void)state;
     all->steps.is_open = false; /* Nobody is woken. */
     for (uint32_t i = 0; i < 4; i++) {
-        guest_init(&g[i], i == 0 ? node : root,
+        principal_init(&g[i], i == 0 ? node : root,
                    i == 0 ? edge.peer_port : edge.client_port);
         EDGE_UNTIL(&edge, all->tickets == i + 1);
         ids[i] =
@@ -130,7 +130,7 @@ static void the_newest_is_first_and_ports_take_turns(void **state)
 
         assert_int_equal(s->id, ids[(4 - i) % 4]);
         assert_null(s->tls);
-        guest_close(&g[i]);
+        principal_close(&g[i]);
     }
     tls_context_free(node);
 }
@@ -138,44 +138,44 @@ static void the_newest_is_first_and_ports_take_turns(void **state)
 static void who_is_closed_during_his_step_hears_nothing(void **state)
 {
     struct uv_shake *place = edge.e.shakes.places;
-    struct guest g, next;
+    struct principal g, next;
 
     (void)state;
-    guest_init(&g, root, edge.client_port);
+    principal_init(&g, root, edge.client_port);
     EDGE_UNTIL(&edge, place->is_stepping);
     uv_sock_close(place->sock);
-    guest_shake(&next, root, edge.client_port); /* In the same place. */
-    guest_send(&next);
+    principal_shake(&next, root, edge.client_port); /* In the same place. */
+    principal_send(&next);
     EDGE_UNTIL(&edge, stub.conns_open == 1 && is_ended(g.fd));
     assert_int_equal(edge.e.tls.handshakes, 1);
-    guest_close(&g);
-    guest_close(&next);
+    principal_close(&g);
+    principal_close(&next);
 }
 
 static void a_link_in_its_step_ends_when_the_authority_changes(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
     struct uv_shake *place = &edge.e.shakes.places[UV_SOCK_LINK_IN * UV_SHAKE_PLACES];
-    struct guest g;
+    struct principal g;
 
     (void)state;
     made_folder("n", foreign, foreign, (struct wish){.names = NODE_1});
     made_write_cert("n", "ca.crt", "a", ca);
-    guest_init(&g, node, edge.peer_port);
+    principal_init(&g, node, edge.peer_port);
     EDGE_UNTIL(&edge, place->is_stepping);
     uv_tls_reload(&edge.e.tls);
     assert_null(place->sock);
-    guest_close(&g);
+    principal_close(&g);
     tls_context_free(node);
 }
 
 static void only_the_time_that_we_wait_counts(void **state)
 {
     struct uv_shake *place = edge.e.shakes.places;
-    struct guest g;
+    struct principal g;
 
     (void)state;
-    guest_init(&g, root, edge.client_port);
+    principal_init(&g, root, edge.client_port);
     EDGE_UNTIL(&edge, place->ticket != 0);
     uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + UV_SHAKE_MS);
     assert_non_null(place->sock);
@@ -189,21 +189,21 @@ static void only_the_time_that_we_wait_counts(void **state)
     }
     uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + 8ull * UV_SHAKE_MS);
     assert_null(place->sock);
-    guest_close(&g);
+    principal_close(&g);
 }
 
 static void in_a_flood_the_oldest_makes_room(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
     int fds[UV_SHAKE_PEER_PLACES + 20];
-    struct guest g;
+    struct principal g;
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
         fds[i] = dial(edge.peer_port);
     }
-    guest_shake(&g, node, edge.peer_port);
-    EDGE_UNTIL(&edge, guest_pump(&g) != NULL && stub.links_open == 1);
+    principal_shake(&g, node, edge.peer_port);
+    EDGE_UNTIL(&edge, principal_pump(&g) != NULL && stub.links_open == 1);
     assert_int_equal(stub.from.name.node, 1);
     assert_true(is_ended(fds[0]));
     assert_true(edge.e.shakes.counts[UV_SOCK_LINK_IN] < UV_SHAKE_PEER_PLACES);
@@ -211,7 +211,7 @@ static void in_a_flood_the_oldest_makes_room(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
         close(fds[i]);
     }
-    guest_close(&g);
+    principal_close(&g);
     tls_context_free(node);
 }
 
@@ -221,14 +221,14 @@ static void a_crowd_that_gets_through_is_no_flood(void **state)
     struct uv_shake *places = &all->places[(size_t)UV_SOCK_CLIENT * UV_SHAKE_PLACES];
     int fds[UV_SHAKE_PLACES];
     uv_os_fd_t listener;
-    struct guest g;
+    struct principal g;
 
     (void)state;
-    guest_shake(&g, root, edge.client_port);
+    principal_shake(&g, root, edge.client_port);
     assert_true(all->patient_ms >=
                 UV_SHAKE_PATIENT_MS); /* The first one has earned it, */
     all->patient_ms = 0;
-    EDGE_UNTIL(&edge, guest_pump(&g) != NULL && stub.conns_open == 1);
+    EDGE_UNTIL(&edge, principal_pump(&g) != NULL && stub.conns_open == 1);
     assert_true(all->patient_ms > 0); /* and each who is through. */
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
@@ -249,7 +249,7 @@ static void a_crowd_that_gets_through_is_no_flood(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
         close(fds[i]);
     }
-    guest_close(&g);
+    principal_close(&g);
 }
 
 static void who_moves_dials_again_without_tls(void **state)
@@ -285,7 +285,7 @@ static void a_removed_authority_ends_only_its_connections(void **state)
 {
     struct tls_context *old;
     struct rpc_auth auth = {0};
-    struct guest stays, goes, late;
+    struct principal stays, goes, late;
 
     (void)state;
     made_folder("old", ca, foreign, (struct wish){.names = "URI:kvd://prod/user/a"});
@@ -293,78 +293,78 @@ static void a_removed_authority_ends_only_its_connections(void **state)
     made_write_cert("n", "ca.crt", "a", foreign);
     edge.e.tls.rest_ms = 0;
     EDGE_UNTIL(&edge, edge.e.tls.reloads == 1);
-    guest_shake(&stays, root, edge.client_port);
-    guest_shake(&goes, old, edge.client_port);
-    guest_send(&stays);
-    guest_send(&goes);
+    principal_shake(&stays, root, edge.client_port);
+    principal_shake(&goes, old, edge.client_port);
+    principal_send(&stays);
+    principal_send(&goes);
     EDGE_UNTIL(&edge, stub.conns_open == 2);
     stub.env->ops->certificates(stub.env, &auth);
     assert_int_equal(auth.authorities_count, 2);
     assert_true(auth.authorities[0].signs_node && auth.authorities[1].connections == 1);
-    guest_shake(&late, old, edge.client_port);
+    principal_shake(&late, old, edge.client_port);
 
     made_write_cert("n", "ca.crt", "w", ca);
     uv_tls_reload(&edge.e.tls);
-    EDGE_UNTIL(&edge, guest_pump(&goes)->has_ended && guest_pump(&late)->has_ended);
-    guest_say(&stays, "still here");
-    EDGE_UNTIL(&edge, guest_has(&stays, "still here"));
+    EDGE_UNTIL(&edge, principal_pump(&goes)->has_ended && principal_pump(&late)->has_ended);
+    principal_say(&stays, "still here");
+    EDGE_UNTIL(&edge, principal_has(&stays, "still here"));
     assert_true(stub.conns_open == 2 && stub.conns_closed == 1);
 
     made_folder("n", ca, ca, (struct wish){.names = "URI:kvd://test/node/1"});
     uv_tls_reload(&edge.e.tls);
     assert_int_equal(edge.e.tls.reloads_failed, 1);
-    guest_close(&stays);
-    guest_close(&goes);
-    guest_close(&late);
+    principal_close(&stays);
+    principal_close(&goes);
+    principal_close(&late);
     tls_context_free(old);
 }
 
 static void links_begin_anew_only_below_another_authority(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
-    struct guest g;
+    struct principal g;
 
     (void)state;
-    guest_shake(&g, node, edge.peer_port);
-    guest_send(&g);
+    principal_shake(&g, node, edge.peer_port);
+    principal_send(&g);
     EDGE_UNTIL(&edge, stub.links_open == 1);
     made_folder("n", ca, ca, (struct wish){.names = NODE_1});
     uv_tls_reload(&edge.e.tls);
-    guest_say(&g, "ping");
-    EDGE_UNTIL(&edge, guest_pump(&g) != NULL && stub.link_bytes == 4);
+    principal_say(&g, "ping");
+    EDGE_UNTIL(&edge, principal_pump(&g) != NULL && stub.link_bytes == 4);
 
     made_folder("n", foreign, foreign, (struct wish){.names = NODE_1});
     made_write_cert("n", "ca.crt", "a", ca);
     uv_tls_reload(&edge.e.tls);
     EDGE_UNTIL(&edge, stub.links_closed == 1);
-    guest_close(&g);
+    principal_close(&g);
     tls_context_free(node);
 }
 
 static void http_waits_for_the_auth_and_keeps_the_order(void **state)
 {
-    struct guest g;
+    struct principal g;
 
     (void)state;
     stub.auth_rc = KV_EAGAIN;
-    guest_shake(&g, root, edge.http_port);
-    guest_say(&g, "GET /livez HTTP/1.1\r\nHost: a\r\n\r\n"
+    principal_shake(&g, root, edge.http_port);
+    principal_say(&g, "GET /livez HTTP/1.1\r\nHost: a\r\n\r\n"
                   "GET /metrics?x HTTP/1.1\r\nHost: a\r\n"
                   "authorization: basic YW5uOmE6Yg==\r\n\r\n"
                   "GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n");
-    EDGE_UNTIL(&edge, guest_has(&g, "path=/livez") && stub.auth_asks >= 3);
+    EDGE_UNTIL(&edge, principal_has(&g, "path=/livez") && stub.auth_asks >= 3);
     assert_string_equal(stub.login, "ann/a:b");
-    assert_false(guest_has(&g, "path=/metrics") || guest_has(&g, "path=/readyz"));
+    assert_false(principal_has(&g, "path=/metrics") || principal_has(&g, "path=/readyz"));
     stub.auth_rc = 0;
     EDGE_UNTIL(&edge,
-               guest_has(&g, "path=/metrics query=x") && guest_has(&g, "path=/readyz"));
+               principal_has(&g, "path=/metrics query=x") && principal_has(&g, "path=/readyz"));
 
     stub.auth_rc = KV_EDENIED;
-    guest_say(&g, "GET /readyz?verbose HTTP/1.1\r\nHost: a\r\n\r\n");
-    EDGE_UNTIL(&edge, guest_has(&g, "WWW-Authenticate: Basic"));
+    principal_say(&g, "GET /readyz?verbose HTTP/1.1\r\nHost: a\r\n\r\n");
+    EDGE_UNTIL(&edge, principal_has(&g, "WWW-Authenticate: Basic"));
     assert_string_equal(stub.login, "/");
-    assert_false(guest_has(&g, "query=verbose"));
-    guest_close(&g);
+    assert_false(principal_has(&g, "query=verbose"));
+    principal_close(&g);
 }
 
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)

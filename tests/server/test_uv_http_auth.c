@@ -70,16 +70,16 @@ static const char *body(void)
 /* Asks on a connection that the node ends. Returns the body. */
 static const char *ask(bool with_tls, const char *request)
 {
-    struct guest g;
+    struct principal g;
 
     got[0] = '\0';
     if (with_tls) {
-        guest_shake(&g, root, edge.http_port);
-        guest_say(&g, request);
+        principal_shake(&g, root, edge.http_port);
+        principal_say(&g, request);
         EDGE_UNTIL(&edge,
-                   g.end.rc == KV_ECLOSED || guest_pump(&g)->end.rc == KV_ECLOSED);
+                   g.end.rc == KV_ECLOSED || principal_pump(&g)->end.rc == KV_ECLOSED);
         snprintf(got, sizeof got, "%.*s", (int)g.plain.len, (const char *)g.plain.data);
-        guest_close(&g);
+        principal_close(&g);
     } else {
         g.fd = dial(edge.http_port);
         say(g.fd, request);
@@ -620,47 +620,47 @@ static void a_login_is_read_as_the_rfc_says(void **state)
 
 static void a_login_counts_for_one_request_and_is_judged_once(void **state)
 {
-    struct guest g;
+    struct principal g;
 
     (void)state;
     secure();
-    guest_shake(&g, root, edge.http_port);
+    principal_shake(&g, root, edge.http_port);
     stub.laters = 5;
-    guest_say(&g, "GET /later" HOST "Authorization: Basic YT");
-    guest_say(&g, "pi\r\n\r\n");
-    EDGE_UNTIL(&edge, guest_has(&g, "path=/later"));
+    principal_say(&g, "GET /later" HOST "Authorization: Basic YT");
+    principal_say(&g, "pi\r\n\r\n");
+    EDGE_UNTIL(&edge, principal_has(&g, "path=/later"));
     assert_int_equal(stub.auth_asks, 1);
     assert_string_equal(stub.login, "a/b");
     assert_null(memmem(http->conns[0].login, UV_HTTP_LOGIN_BYTES, "YTpi", 4));
     stub.auth_rc = KV_EDENIED;
-    guest_say(&g, "GET /x" HOST "\r\n");
-    EDGE_UNTIL(&edge, guest_has(&g, LOG_IN));
+    principal_say(&g, "GET /x" HOST "\r\n");
+    EDGE_UNTIL(&edge, principal_has(&g, LOG_IN));
     assert_string_equal(stub.login, "/");
     assert_int_equal(edge.e.tls.handshakes, 1);
-    guest_close(&g);
+    principal_close(&g);
 }
 
 static void a_handshake_has_its_time_and_the_request_its_own(void **state)
 {
-    struct guest g;
+    struct principal g;
 
     (void)state;
     secure();
-    guest_shake(&g, root, edge.http_port);
+    principal_shake(&g, root, edge.http_port);
     ends_after(UV_SHAKE_MS);
-    guest_close(&g);
-    guest_shake(&g, root, edge.http_port);
+    principal_close(&g);
+    principal_shake(&g, root, edge.http_port);
     sweep_after(UV_SHAKE_MS - 1);
-    guest_send(&g);
+    principal_send(&g);
     EDGE_UNTIL(&edge, edge.e.tls.handshakes == 1);
     ends_after(UV_HTTP_HEAD_MS);
-    guest_close(&g);
+    principal_close(&g);
 }
 
 static void what_is_no_tls_ends_the_connection(void **state)
 {
     static const char line[] = "<4>tls=refused port=http other=127.0.0.1 why=\"";
-    struct guest g;
+    struct principal g;
     int fd = dial(edge.http_port);
 
     (void)state;
@@ -674,12 +674,12 @@ static void what_is_no_tls_ends_the_connection(void **state)
     close(fd);
     EDGE_UNTIL(&edge, http->count == 0);
 
-    guest_shake(&g, root, edge.http_port);
-    guest_say(&g, "GET /livez" HOST "\r\n");
+    principal_shake(&g, root, edge.http_port);
+    principal_say(&g, "GET /livez" HOST "\r\n");
     g.end.out.data[g.end.out.len - 1] ^= 1;
-    EDGE_UNTIL(&edge, guest_pump(&g)->has_ended);
+    EDGE_UNTIL(&edge, principal_pump(&g)->has_ended);
     assert_int_equal(g.plain.len + http->requests, 0);
-    guest_close(&g);
+    principal_close(&g);
 }
 
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)

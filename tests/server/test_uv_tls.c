@@ -72,12 +72,12 @@ static void counts_are(uint64_t handshakes, uint64_t refusals, uint64_t reloads,
     assert_int_equal(told().reloads_failed, failed);
 }
 
-static void enter(struct guest *g, struct tls_context *c, uint16_t port)
+static void enter(struct principal *g, struct tls_context *c, uint16_t port)
 {
     uint64_t before = tls->handshakes;
 
-    guest_shake(g, c, port);
-    guest_send(g);
+    principal_shake(g, c, port);
+    principal_send(g);
     EDGE_UNTIL(&edge, tls->handshakes == before + 1);
 }
 
@@ -125,7 +125,7 @@ static void each_file_of_the_folder_is_watched(void **state)
 static void files_that_are_refused_leave_the_old_ones_in_force(void **state)
 {
     static const char head[] = "<3>tls=not_reloaded old=stays dir=n why=\"";
-    struct guest g;
+    struct principal g;
 
     (void)state;
     made_folder("n", ca, ca, (struct wish){.names = "URI:kvd://test/node/1"});
@@ -149,7 +149,7 @@ static void files_that_are_refused_leave_the_old_ones_in_force(void **state)
         "600 n/*.key\"\n<6>tls=reloaded authorities=1 connections_ended=0\n");
     assert_false(told().is_stale);
     counts_are(1, 0, 1, 2);
-    guest_close(&g);
+    principal_close(&g);
 }
 
 static void the_end_of_a_certificate_is_told_once_a_day(void **state)
@@ -186,7 +186,7 @@ static void authorities_are_told_with_their_ends_and_connections(void **state)
 {
     struct tls_context *old;
     struct rpc_auth auth = {0};
-    struct guest g[6];
+    struct principal g[6];
 
     (void)state;
     made_folder("old", ca, foreign, (struct wish){.names = "URI:kvd://prod/user/a"});
@@ -215,18 +215,18 @@ static void authorities_are_told_with_their_ends_and_connections(void **state)
                             tls_context_facts(tls->context)->authorities[i].hash,
                             TLS_HASH_BYTES);
     }
-    guest_shake(&g[5], old, edge.http_port);
+    principal_shake(&g[5], old, edge.http_port);
     made_write_cert("n", "ca.crt", "w", ca);
     uv_tls_reload(tls);
     assert_string_equal(logged(),
                         "<6>tls=reloaded authorities=1 connections_ended=3\n");
-    EDGE_UNTIL(&edge, guest_pump(&g[5])->has_ended);
+    EDGE_UNTIL(&edge, principal_pump(&g[5])->has_ended);
     for (int i = 0; i < 5; i++) {
-        EDGE_UNTIL(&edge, guest_pump(&g[i])->has_ended == (i % 2 == 0));
+        EDGE_UNTIL(&edge, principal_pump(&g[i])->has_ended == (i % 2 == 0));
     }
     counts_are(5, 1, 2, 0);
     for (int i = 0; i < 6; i++) {
-        guest_close(&g[i]);
+        principal_close(&g[i]);
     }
     tls_context_free(old);
 }
@@ -277,14 +277,14 @@ static void a_stranger_gets_an_alert_and_the_node_hears_nothing(void **state)
 {
     static const char line[] = "<4>tls=refused port=client other=127.0.0.1 why=\"";
     struct tls_context *stranger;
-    struct guest g;
+    struct principal g;
     const char *text;
 
     (void)state;
     made_folder("s", ca, foreign, (struct wish){.names = "URI:kvd://prod/root"});
     stranger = made_context((struct tls_source){.dir = "s"});
-    guest_shake(&g, stranger, edge.client_port);
-    EDGE_UNTIL(&edge, guest_pump(&g)->has_ended);
+    principal_shake(&g, stranger, edge.client_port);
+    EDGE_UNTIL(&edge, principal_pump(&g)->has_ended);
     assert_int_equal(g.end.rc, KV_EDENIED);
     text = logged();
     assert_memory_equal(text, line, strlen(line));
@@ -293,7 +293,7 @@ static void a_stranger_gets_an_alert_and_the_node_hears_nothing(void **state)
     assert_int_equal(shakes->counts[UV_SOCK_CLIENT], 1);
     assert_false(uv_shakes_make_room(shakes, UV_SOCK_CLIENT, 1));
     assert_int_equal(shakes->counts[UV_SOCK_CLIENT], 0);
-    guest_close(&g);
+    principal_close(&g);
     rounds();
     counts_are(0, 1, 0, 0);
     assert_int_equal(stub.conns_open + stub.conns_closed, 0);
@@ -302,16 +302,16 @@ static void a_stranger_gets_an_alert_and_the_node_hears_nothing(void **state)
 
 static void a_record_that_was_changed_ends_the_connection(void **state)
 {
-    struct guest g;
+    struct principal g;
 
     (void)state;
     enter(&g, root, edge.client_port);
-    guest_say(&g, "one");
-    guest_say(&g, "three");
+    principal_say(&g, "one");
+    principal_say(&g, "three");
     g.end.out.data[g.end.out.len - 1] ^= 1;
-    EDGE_UNTIL(&edge, guest_pump(&g)->has_ended && stub.conns_closed == 1);
+    EDGE_UNTIL(&edge, principal_pump(&g)->has_ended && stub.conns_closed == 1);
     assert_true(stub.bytes <= 3);
-    guest_close(&g);
+    principal_close(&g);
 }
 
 static void the_waits_of_a_handshake_add_up(void **state)
@@ -408,21 +408,21 @@ static void a_peer_dawdles_sooner_than_a_client(void **state)
 
 static void each_who_gets_through_earns_patience_up_to_a_bound(void **state)
 {
-    struct guest g[2];
+    struct principal g[2];
 
     (void)state;
     enter(&g[0], root, edge.client_port);
     assert_int_equal(shakes->patient_ms, rig.now_ms + UV_SHAKE_PATIENT_MS);
-    guest_shake(&g[1], root, edge.client_port);
+    principal_shake(&g[1], root, edge.client_port);
     rounds();
     rig.now_ms += UV_SHAKE_PATIENT_MS + 500;
-    guest_send(&g[1]);
+    principal_send(&g[1]);
     EDGE_UNTIL(&edge, stub.conns_open == 2);
     assert_int_equal(shakes->patient_ms, rig.now_ms + UV_SHAKE_DAWDLE_MS);
     rounds();
     assert_null(shakes->steps.given);
-    guest_close(&g[0]);
-    guest_close(&g[1]);
+    principal_close(&g[0]);
+    principal_close(&g[1]);
 }
 
 static void a_link_that_was_dialled_has_tls_and_is_not_dialled_again(void **state)

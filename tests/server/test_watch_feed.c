@@ -45,7 +45,7 @@ static struct world {
     struct rpc_decoder decoder;
     uint32_t leader, room; /* room: so often a connection takes more. */
     uint32_t notes;
-    bool is_brief, is_mute, has_rights;
+    bool is_brief, is_mute, has_permissions;
 } world;
 
 static struct node *const self = &world.node;
@@ -128,11 +128,11 @@ void redis_on_gap(struct node *n)
     say("gap\n");
 }
 
-bool guest_rights(const struct guest *g, struct kv_bytes *out_rights)
+bool principal_permissions(const struct principal *g, struct kv_bytes *out_permissions)
 {
     (void)g;
-    *out_rights = kv_bytes_str("");
-    return world.has_rights;
+    *out_permissions = kv_bytes_str("");
+    return world.has_permissions;
 }
 
 struct buf *conn_notify_begin(struct node *n, uint64_t conn)
@@ -712,7 +712,7 @@ static void a_snapshot_ends_those_who_would_miss_something(void **state)
     stats_are(1, 0, 1, 0);
 }
 
-static void who_has_lost_his_rights_loses_all_his_watches(void **state)
+static void who_has_lost_his_permissions_loses_all_his_watches(void **state)
 {
 #define DENIED                                                                      \
     "end =DENIED you may not watch these keys any more; once you may again, go on " \
@@ -724,7 +724,7 @@ static void who_has_lost_his_rights_loses_all_his_watches(void **state)
     said_forget();
     watches_judge_anew(self, 1, NULL);
     stats_are(3, 0, 0, 0);
-    world.has_rights = true;
+    world.has_permissions = true;
     watches_judge_anew(self, 3, NULL);
     watches_judge_anew(self, 1, NULL);
     put(1, "a");
@@ -861,7 +861,7 @@ int main(int argc, char **argv)
         T(what_found_no_room_is_told_whole_at_the_next_look),
         T(the_end_of_a_slow_watch_waits_for_room_too),
         T(a_snapshot_ends_those_who_would_miss_something),
-        T(who_has_lost_his_rights_loses_all_his_watches),
+        T(who_has_lost_his_permissions_loses_all_his_watches),
         T(a_replica_without_news_ends_its_watches),
         T(a_position_that_found_no_room_is_told_with_the_next_round),
         T(a_round_of_positions_takes_turns_and_is_not_begun_anew),

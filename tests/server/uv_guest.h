@@ -16,7 +16,7 @@
 static struct edge edge;
 
 /* The far end of a socket. */
-struct guest {
+struct principal {
     int fd;
     struct end end, wire; /* wire.out: received, and not yet opened. */
     struct buf plain;
@@ -42,7 +42,7 @@ static inline bool is_ended(int fd)
     return got == 0 || (got < 0 && errno != EAGAIN);
 }
 
-static inline void guest_send(struct guest *g)
+static inline void principal_send(struct principal *g)
 {
     ssize_t sent = g->end.out.len == 0 ? 0
                                        : send(g->fd, g->end.out.data, g->end.out.len,
@@ -52,12 +52,12 @@ static inline void guest_send(struct guest *g)
 }
 
 /* Sends what it has made before, then takes what came. */
-static inline struct guest *guest_pump(struct guest *g)
+static inline struct principal *principal_pump(struct principal *g)
 {
     uint8_t block[65536];
     ssize_t got;
 
-    guest_send(g);
+    principal_send(g);
     while ((got = recv(g->fd, block, sizeof block, MSG_DONTWAIT)) > 0) {
         buf_append(&g->wire.out, block, (size_t)got);
     }
@@ -69,39 +69,39 @@ static inline struct guest *guest_pump(struct guest *g)
     return g;
 }
 
-static inline void guest_init(struct guest *g, struct tls_context *c, uint16_t port)
+static inline void principal_init(struct principal *g, struct tls_context *c, uint16_t port)
 {
     bool is_node = port == edge.peer_port;
 
-    *g = (struct guest){.fd = dial(port)};
+    *g = (struct principal){.fd = dial(port)};
     end_init(&g->end, c, is_node ? TLS_DIALS_NODE : TLS_IS_CLIENT,
              is_node ? NULL : "localhost");
     assert_int_equal(SSL_set_alpn_protos(g->end.tls->ssl, NULL, 0), 0);
     buf_init(&g->wire.out, 64u << 20);
     buf_init(&g->plain, 64u << 20);
-    guest_send(guest_pump(g));
+    principal_send(principal_pump(g));
 }
 
 /* Its last message of the handshake is not sent yet. */
-static inline void guest_shake(struct guest *g, struct tls_context *c, uint16_t port)
+static inline void principal_shake(struct principal *g, struct tls_context *c, uint16_t port)
 {
-    guest_init(g, c, port);
-    EDGE_UNTIL(&edge, g->end.rc == 0 || guest_pump(g)->end.rc == 0);
+    principal_init(g, c, port);
+    EDGE_UNTIL(&edge, g->end.rc == 0 || principal_pump(g)->end.rc == 0);
 }
 
-static inline void guest_say(struct guest *g, const char *text)
+static inline void principal_say(struct principal *g, const char *text)
 {
     assert_int_equal(tls_seal(g->end.tls, kv_bytes_str(text), &g->end.out), 0);
 }
 
-static inline bool guest_has(struct guest *g, const char *text)
+static inline bool principal_has(struct principal *g, const char *text)
 {
-    guest_pump(g);
+    principal_pump(g);
     return g->plain.len > 0 &&
            memmem(g->plain.data, g->plain.len, text, strlen(text)) != NULL;
 }
 
-static inline void guest_close(struct guest *g)
+static inline void principal_close(struct principal *g)
 {
     close(g->fd);
     end_close(&g->end);

@@ -16,7 +16,7 @@ void auth_sim_init(struct sim *s)
 {
     static const uint32_t locked[] = {0, 2, 4, 4};
 
-    if ((s->swarm.kinds & 1u << KINDS_guests) != 0) {
+    if ((s->swarm.kinds & 1u << KINDS_principals) != 0) {
         s->locked_of_4 = locked[prng_below(&s->auth_prng, KV_ARRAY_COUNT(locked))];
         tables_init(s);
     }

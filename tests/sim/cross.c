@@ -74,7 +74,7 @@ void cross_swarm(struct sim *s, const struct sim_swarm *fixed)
     }
     /* More than a crash: guests cut certificates of nodes, backups hold writes. */
     if (faults_draw_between(s, 1, CROSS_SINGLE_ONE_IN) != 1 ||
-        (w->kinds & (1u << KINDS_guests | 1u << KINDS_backup)) != 0) {
+        (w->kinds & (1u << KINDS_principals | 1u << KINDS_backup)) != 0) {
         w->f.ambush_ms = faults_coin(s) ? faults_draw_between(s, 300, 2000) : 0;
         return;
     }

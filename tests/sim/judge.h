@@ -49,7 +49,7 @@ enum {
     X(24, JUDGE_REMOVED, "a replica's number belongs to one disk")            \
     X(25, JUDGE_MEMBERS, "no change of members takes a majority away")        \
     X(27, JUDGE_LEVEL, "nothing is written above the level")                  \
-    X(28, JUDGE_RIGHTS, "everybody gets what his rights allow, and no more")  \
+    X(28, JUDGE_PERMISSIONS, "everybody gets what his rights allow, and no more")  \
     X(29, JUDGE_TABLES, "nodes have the users that were made")                \
     X(30, JUDGE_CUT, "a node that is cut is out")                             \
     X(31, JUDGE_BACKUP, "a backup is the keys of its moment")                 \

@@ -10,7 +10,7 @@
 
 enum {
     KINDS_REDIS_ONE_IN = 5, /* Of the seeds. */
-    KINDS_GUESTS_ONE_IN = 6,
+    KINDS_PRINCIPALS_ONE_IN = 6,
     KINDS_BACKUP_ONE_IN = 6,
     KINDS_FLOOD_ONE_IN = 12,
     KINDS_FILL_ONE_IN = 8,
@@ -55,7 +55,7 @@ uint32_t kinds_draw(struct sim *s)
     mask |= prng_below(&own, KINDS_CROSS_ONE_IN) == 0 ? 1u << KINDS_cross : 0;
     prng_init(&own, ~s->seed);
     mask |= prng_below(&own, KINDS_REDIS_ONE_IN) == 0 ? 1u << KINDS_redis : 0;
-    mask |= prng_below(&own, KINDS_GUESTS_ONE_IN) == 0 ? 1u << KINDS_guests : 0;
+    mask |= prng_below(&own, KINDS_PRINCIPALS_ONE_IN) == 0 ? 1u << KINDS_principals : 0;
     return mask | (prng_below(&own, KINDS_BACKUP_ONE_IN) == 0 ? 1u << KINDS_backup : 0);
 }
 
@@ -64,16 +64,16 @@ static const struct client_kind *kind_among(struct sim_client *c, uint32_t clien
                                             uint32_t drawn)
 {
     uint32_t all = drawn & ~(1u << KINDS_backup);
-    uint32_t rest = all & ~(1u << KINDS_guests);
+    uint32_t rest = all & ~(1u << KINDS_principals);
     uint32_t mask = rest & ~(1u << KINDS_redis);
     uint32_t others = mask & ~(1u << KINDS_plain), pick = KINDS_plain;
 
     if (all != drawn && c->number + KINDS_SAVERS >= clients &&
-        c->number >= (rest != all ? KINDS_GUESTS_MIN : 1)) {
+        c->number >= (rest != all ? KINDS_PRINCIPALS_MIN : 1)) {
         return kinds[KINDS_backup].kind;
     }
-    if (rest != all && (rest == 0 || c->number < KINDS_GUESTS_MIN)) {
-        return c->number % 4 == 3 ? &kind_guests_redis : kinds[KINDS_guests].kind;
+    if (rest != all && (rest == 0 || c->number < KINDS_PRINCIPALS_MIN)) {
+        return c->number % 4 == 3 ? &kind_principals_redis : kinds[KINDS_principals].kind;
     }
     if (mask != rest && (mask == 0 || ask_chance(c, 2))) {
         return kinds[KINDS_redis].kind;

@@ -15,7 +15,7 @@
 
 enum {
     KINDS_OVER_MS = 3500,
-    KINDS_GUESTS_MIN = 4, /* The first clients of a seed with guests. */
+    KINDS_PRINCIPALS_MIN = 4, /* The first clients of a seed with guests. */
     KINDS_SAVERS = 2,     /* The last ones of a seed with backups. */
     KINDS_FLOODERS = 4,   /* Behind those, in a seed with a flood: every other locks. */
     KINDS_FILLERS = 3,    /* Behind those, in a seed with fill tokens. */
@@ -58,7 +58,7 @@ struct client_kind {
     X(lock, kind_lock)     \
     X(ends, kind_ends)     \
     X(redis, kind_redis)   \
-    X(guests, kind_guests) \
+    X(principals, kind_principals) \
     X(backup, kind_backup) \
     X(flood, kind_flood)   \
     X(fill, kind_fill)     \
@@ -75,7 +75,7 @@ enum kinds_number {
 KINDS_MAP(KINDS_DECLARE)
 #undef KINDS_DECLARE
 /* Those of the guests who speak RESP. */
-extern const struct client_kind kind_guests_redis;
+extern const struct client_kind kind_principals_redis;
 
 /* "once"; NULL behind the last. */
 const char *kinds_name(uint32_t number);

@@ -17,16 +17,16 @@
 
 enum {
     /* Then he has another address: so no right password is refused for wrong ones. */
-    GUESTS_GUESSES = PASSWORD_WRONG_OF_USER_MAX - 2,
+    PRINCIPALS_GUESSES = PASSWORD_WRONG_OF_USER_MAX - 2,
 };
 
 /* ---- coming in ---- */
 
-static void guest_come(struct sim *s, struct sim_client *c, struct env_from *out)
+static void principal_come(struct sim *s, struct sim_client *c, struct env_from *out)
 {
-    struct sim_guest *g = c->own;
+    struct sim_principal *g = c->own;
     struct tables_who *who = &g->who;
-    uint32_t dice = guests_is_admin(c) ? 0 : guests_draw(c, 100);
+    uint32_t dice = principals_is_admin(c) ? 0 : principals_draw(c, 100);
 
     *who = (struct tables_who){.is_tls = dice < 95,
                                .is_locked = s->nodes[c->node].node->config.auth ==
@@ -34,14 +34,14 @@ static void guest_come(struct sim *s, struct sim_client *c, struct env_from *out
     *out = (struct env_from){.is_tls = who->is_tls};
     if (dice < 40) {
         who->way = TABLES_CERTIFICATE;
-        who->name = dice < 5 ? TABLES_ROOT : guests_draw(c, TABLES_USERS);
-        who->made = guests_is_admin(c) ? AUTH_SIM_NEVER_CUT
+        who->name = dice < 5 ? TABLES_ROOT : principals_draw(c, TABLES_USERS);
+        who->made = principals_is_admin(c) ? AUTH_SIM_NEVER_CUT
                     : ask_chance(c, 4) ? prng_below(&c->prng, s->moment + 1)
                                        : s->moment;
         *out = auth_sim_certificate(who->name, who->made);
     }
     snprintf(out->address, sizeof out->address, "10.%u.%u.%u", 1 + c->number,
-             g->guesses / GUESTS_GUESSES / 256, g->guesses / GUESTS_GUESSES % 256);
+             g->guesses / PRINCIPALS_GUESSES / 256, g->guesses / PRINCIPALS_GUESSES % 256);
     g->logs_in = dice >= 40 && !ask_chance(c, 6);
     g->moves_on = g->is_watching = false;
 }
@@ -49,10 +49,10 @@ static void guest_come(struct sim *s, struct sim_client *c, struct env_from *out
 /* A secret of now, one that was good before, another user's, or none that there is. */
 static void login_draw(struct sim *s, struct sim_client *c)
 {
-    struct sim_guest *g = c->own;
-    const struct tables_draft *row = tables_newest(s, guests_draw(c, TABLES_USERS));
+    struct sim_principal *g = c->own;
+    const struct tables_draft *row = tables_newest(s, principals_draw(c, TABLES_USERS));
     struct tables_who *login = &g->login;
-    const struct tables_who *old = &g->good[guests_draw(c, GUESTS_GOOD)];
+    const struct tables_who *old = &g->good[principals_draw(c, PRINCIPALS_GOOD)];
     /* Nodes remember passwords, so one that has gone is tried more often. */
     bool has_gone = old->secret.is_password &&
                     !tables_has(tables_newest(s, old->name), old->secret.number);
@@ -63,22 +63,22 @@ static void login_draw(struct sim *s, struct sim_client *c)
         login->name = old->name;
         login->secret = old->secret;
     } else {
-        uint32_t place = guests_draw(c, TABLES_SECRETS);
+        uint32_t place = principals_draw(c, TABLES_SECRETS);
 
-        login->name = ask_chance(c, 12) ? guests_draw(c, TABLES_USERS) : row->name;
+        login->name = ask_chance(c, 12) ? principals_draw(c, TABLES_USERS) : row->name;
         login->secret = row->secrets[row->secrets[place].number != 0 ? place : 0];
     }
     if (login->secret.number == 0) {
         login->secret.number = UINT32_MAX;
     }
     g->guesses += login->secret.is_password;
-    g->moves_on = login->secret.is_password && g->guesses % GUESTS_GUESSES == 0;
+    g->moves_on = login->secret.is_password && g->guesses % PRINCIPALS_GUESSES == 0;
     g->has_changed = true;
 }
 
-static bool guest_choose(struct sim *s, struct sim_client *c, struct buf *b)
+static bool principal_choose(struct sim *s, struct sim_client *c, struct buf *b)
 {
-    struct sim_guest *g = c->own;
+    struct sim_principal *g = c->own;
 
     /* A cluster that formed without one of its nodes has the first level. */
     if (g->is_too_early && s->swarm.f.upgrade_every_ms == 0) {
@@ -96,17 +96,17 @@ static bool guest_choose(struct sim *s, struct sim_client *c, struct buf *b)
     g->floor = tables_floor(s, c->node, s->now_us + 1);
     g->draft = 0;
     g->value = 0;
-    g->is_login = !guests_is_admin(c) && (g->logs_in || ask_chance(c, 25));
+    g->is_login = !principals_is_admin(c) && (g->logs_in || ask_chance(c, 25));
     g->logs_in = false;
     if (g->is_login) {
         login_draw(s, c);
-        guests_ask_login(s, c, b);
-    } else if (c->kind == &kind_guests_redis) {
-        guests_ask_redis(s, c, b);
-    } else if (guests_is_admin(c) || ask_chance(c, 25)) {
-        guests_ask_change(s, c, b);
+        principals_ask_login(s, c, b);
+    } else if (c->kind == &kind_principals_redis) {
+        principals_ask_redis(s, c, b);
+    } else if (principals_is_admin(c) || ask_chance(c, 25)) {
+        principals_ask_change(s, c, b);
     } else {
-        guests_ask_packed(s, c, b);
+        principals_ask_packed(s, c, b);
     }
     return true;
 }
@@ -128,11 +128,11 @@ static void value_check(struct sim *s, struct kv_bytes text)
     }
     for (uint32_t i = 0; i < s->swarm.clients; i++) {
         const struct sim_client *c = &s->clients[i];
-        const struct sim_guest *g = c->kind->come == guest_come ? c->own : NULL;
+        const struct sim_principal *g = c->kind->come == principal_come ? c->own : NULL;
 
-        for (uint32_t k = 0; g != NULL && k < GUESTS_REFUSED; k++) {
+        for (uint32_t k = 0; g != NULL && k < PRINCIPALS_REFUSED; k++) {
             if (g->refused[k] == (uint64_t)value) {
-                judge_fail(&s->judge, JUDGE_RIGHTS,
+                judge_fail(&s->judge, JUDGE_PERMISSIONS,
                            "%" PRId64 " is stored, which client %u was denied to write",
                            value, i);
             }
@@ -140,15 +140,15 @@ static void value_check(struct sim *s, struct kv_bytes text)
     }
 }
 
-static void login_end(struct sim *s, struct sim_guest *g, int error)
+static void login_end(struct sim *s, struct sim_principal *g, int error)
 {
     if (error == 0) {
-        g->who = g->good[g->login.secret.number % GUESTS_GOOD] = g->login;
-        s->counts.guests_logins++;
-        s->counts.guests_passwords += g->login.secret.is_password;
+        g->who = g->good[g->login.secret.number % PRINCIPALS_GOOD] = g->login;
+        s->counts.principals_logins++;
+        s->counts.principals_passwords += g->login.secret.is_password;
     } else if (error == KV_EDENIED) {
         g->who.way = TABLES_REFUSED;
-        s->counts.guests_refused++;
+        s->counts.principals_refused++;
     } else {
         g->moves_on = true;
     }
@@ -157,7 +157,7 @@ static void login_end(struct sim *s, struct sim_guest *g, int error)
 /* Other errors than these may come from in front of the door or from behind it. */
 static void request_end(struct sim *s, struct sim_client *c, int error)
 {
-    struct sim_guest *g = c->own;
+    struct sim_principal *g = c->own;
     bool is_let_in = error == 0 || error == KV_EFENCED;
 
     if (is_let_in || error == KV_EDENIED) {
@@ -167,18 +167,18 @@ static void request_end(struct sim *s, struct sim_client *c, int error)
     if (g->is_login) {
         login_end(s, g, error);
     } else if (error == KV_EDENIED) {
-        g->refused[g->refused_count++ % GUESTS_REFUSED] = g->value;
-        s->counts.guests_denied++;
+        g->refused[g->refused_count++ % PRINCIPALS_REFUSED] = g->value;
+        s->counts.principals_denied++;
     } else {
-        s->counts.guests_let_in += is_let_in;
+        s->counts.principals_let_in += is_let_in;
     }
     g->is_login = false;
     ask_finish(s, c, error == 0 ? LINEAR_OK : ask_outcome(error), error);
 }
 
-static void guest_answer(struct sim *s, struct sim_client *c, const struct rpc_reply *r)
+static void principal_answer(struct sim *s, struct sim_client *c, const struct rpc_reply *r)
 {
-    struct sim_guest *g = c->own;
+    struct sim_principal *g = c->own;
 
     g->is_too_early = has_text(r->error_detail, "feature level");
     /* A change may not fit the table any more, and a watch may lack replicas. */
@@ -209,9 +209,9 @@ static void guest_answer(struct sim *s, struct sim_client *c, const struct rpc_r
 }
 
 /* What it tells is judged by the table that its node had when it was sent. */
-static void guest_notice(struct sim *s, struct sim_client *c, struct kv_bytes message)
+static void principal_notice(struct sim *s, struct sim_client *c, struct kv_bytes message)
 {
-    struct sim_guest *g = c->own;
+    struct sim_principal *g = c->own;
     uint64_t sent_us = s->now_us - s->swarm.delay_us_min - 1;
     struct rpc_events events;
     struct rpc_event first;
@@ -226,14 +226,14 @@ static void guest_notice(struct sim *s, struct sim_client *c, struct kv_bytes me
     if (first.type == RPC_EVENT_END) {
         g->is_watching = false;
         if (has_text(first.value, "DENIED") && !g->has_changed) {
-            s->counts.guests_watch_ends++;
+            s->counts.principals_watch_ends++;
             tables_judge(s, c, &g->who, &g->watched, g->watch_floor, false,
                          "the rest of a watch");
         }
     } else if (!g->is_login && !g->moves_on) {
         struct tables_floor floor = tables_floor(s, c->node, sent_us);
 
-        s->counts.guests_events++;
+        s->counts.principals_events++;
         tables_judge(s, c, &g->who, &g->watched,
                      floor.life == g->watch_floor.life ? floor : g->watch_floor, true,
                      "an event");
@@ -252,7 +252,7 @@ static int redis_error_of(struct sim *s, struct sim_client *c, struct kv_bytes t
         {"TRYAGAIN ", KV_EBUSY},           {"OOM ", KV_ENOSPACE},
         {"feature level", KV_EBADREQUEST},
     };
-    struct sim_guest *g = c->own;
+    struct sim_principal *g = c->own;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(words); i++) {
         if (has_text(text, words[i].part)) {
@@ -267,9 +267,9 @@ static int redis_error_of(struct sim *s, struct sim_client *c, struct kv_bytes t
     return KV_EUNKNOWN;
 }
 
-static bool guest_hear(struct sim *s, struct sim_client *c, struct kv_bytes *io)
+static bool principal_hear(struct sim *s, struct sim_client *c, struct kv_bytes *io)
 {
-    struct sim_guest *g = c->own;
+    struct sim_principal *g = c->own;
     struct kv_bytes rest = *io;
     struct resp_item item;
 
@@ -295,18 +295,18 @@ static bool guest_hear(struct sim *s, struct sim_client *c, struct kv_bytes *io)
 
 /* ---- life ---- */
 
-static void guest_open(struct sim *s, struct sim_client *c)
+static void principal_open(struct sim *s, struct sim_client *c)
 {
     (void)s;
-    c->own = kv_mem_zalloc(sizeof(struct sim_guest));
+    c->own = kv_mem_zalloc(sizeof(struct sim_principal));
     KV_ASSERT(c->own != NULL);
 }
 
-const struct client_kind kind_guests = {.open = guest_open,
-                                        .come = guest_come,
-                                        .choose = guest_choose,
-                                        .answer = guest_answer,
-                                        .notice = guest_notice};
+const struct client_kind kind_principals = {.open = principal_open,
+                                        .come = principal_come,
+                                        .choose = principal_choose,
+                                        .answer = principal_answer,
+                                        .notice = principal_notice};
 
-const struct client_kind kind_guests_redis = {
-    .open = guest_open, .come = guest_come, .choose = guest_choose, .hear = guest_hear};
+const struct client_kind kind_principals_redis = {
+    .open = principal_open, .come = principal_come, .choose = principal_choose, .hear = principal_hear};

@@ -12,17 +12,17 @@
 #include "tests/sim/auth_sim.h"
 
 enum {
-    GUESTS_REFUSED = 16, /* Values that are remembered. */
-    GUESTS_GOOD = 3,     /* Logins that are. */
+    PRINCIPALS_REFUSED = 16, /* Values that are remembered. */
+    PRINCIPALS_GOOD = 3,     /* Logins that are. */
 };
 
-struct sim_guest {
+struct sim_principal {
     struct tables_who who;
     bool logs_in;      /* Next. */
     bool moves_on;     /* Nobody knows who he is on this connection. */
     bool is_too_early; /* He was told that the cluster's level is too low. */
     uint32_t guesses;  /* Passwords that may have counted as wrong. */
-    struct tables_who login, good[GUESTS_GOOD];
+    struct tables_who login, good[PRINCIPALS_GOOD];
     uint64_t token; /* The last that a lock gave him. */
 
     /* The request under way. */
@@ -33,7 +33,7 @@ struct sim_guest {
     uint32_t draft; /* 0: none. */
     uint64_t value; /* That it writes; 0: none. */
 
-    uint64_t refused[GUESTS_REFUSED]; /* Values of writes that were denied. */
+    uint64_t refused[PRINCIPALS_REFUSED]; /* Values of writes that were denied. */
     uint32_t refused_count;
 
     bool is_watching; /* On the connection of now. */
@@ -45,18 +45,18 @@ struct sim_guest {
 
 /* ---- principals_ask.c: each notes what it needs, and encodes it ---- */
 
-void guests_ask_login(struct sim *s, struct sim_client *c, struct buf *b);
+void principals_ask_login(struct sim *s, struct sim_client *c, struct buf *b);
 /* Changes a user or a role; the administrator also cuts root and nodes. */
-void guests_ask_change(struct sim *s, struct sim_client *c, struct buf *b);
-void guests_ask_packed(struct sim *s, struct sim_client *c, struct buf *b);
-void guests_ask_redis(struct sim *s, struct sim_client *c, struct buf *b);
+void principals_ask_change(struct sim *s, struct sim_client *c, struct buf *b);
+void principals_ask_packed(struct sim *s, struct sim_client *c, struct buf *b);
+void principals_ask_redis(struct sim *s, struct sim_client *c, struct buf *b);
 
-static inline uint32_t guests_draw(struct sim_client *c, uint32_t count)
+static inline uint32_t principals_draw(struct sim_client *c, uint32_t count)
 {
     return (uint32_t)prng_below(&c->prng, count);
 }
 
-static inline bool guests_is_admin(const struct sim_client *c)
+static inline bool principals_is_admin(const struct sim_client *c)
 {
     return c->number == 0;
 }

@@ -7,22 +7,22 @@
 #include "tests/sim/kinds.h"
 
 enum {
-    GUESTS_TTL_MS = 50,
-    GUESTS_TAG_PLACES = 3,
-    GUESTS_CHANGE = USER_READ | USER_WRITE,
+    PRINCIPALS_TTL_MS = 50,
+    PRINCIPALS_TAG_PLACES = 3,
+    PRINCIPALS_CHANGE = USER_READ | USER_WRITE,
 };
 
-#define GUESTS_SCRIPT \
+#define PRINCIPALS_SCRIPT \
     "redis.call('SET', KEYS[2], ARGV[1]) return redis.call('GET', KEYS[1])"
 
 /* The places that have keys, by their {tag}. */
-static const uint8_t tagged[2][GUESTS_TAG_PLACES] = {{3, 4, 5}, {7, 8, 9}};
+static const uint8_t tagged[2][PRINCIPALS_TAG_PLACES] = {{3, 4, 5}, {7, 8, 9}};
 
 /* What a request is made of, until it is encoded. */
 struct wish {
     struct sim *s;
     struct sim_client *c;
-    struct sim_guest *g;
+    struct sim_principal *g;
     struct rpc_request q;
     uint32_t tag;
     char texts[8][TABLES_TEXT_BYTES];
@@ -31,7 +31,7 @@ struct wish {
 
 static struct wish wish_new(struct sim *s, struct sim_client *c)
 {
-    return (struct wish){.s = s, .c = c, .g = c->own, .tag = guests_draw(c, 2)};
+    return (struct wish){.s = s, .c = c, .g = c->own, .tag = principals_draw(c, 2)};
 }
 
 static void begin(struct wish *w, enum rpc_method method)
@@ -51,7 +51,7 @@ static char *text_new(struct wish *w)
  * number, l for a lock. */
 static struct kv_bytes key_new(struct wish *w, uint32_t actions, char ending)
 {
-    uint32_t place = tagged[w->tag][guests_draw(w->c, GUESTS_TAG_PLACES)];
+    uint32_t place = tagged[w->tag][principals_draw(w->c, PRINCIPALS_TAG_PLACES)];
     char *text = text_new(w);
 
     w->g->need.actions[place] |= (uint8_t)actions;
@@ -82,8 +82,8 @@ static void range_need(struct wish *w, uint32_t actions, uint32_t from, uint32_t
 static void range_new(struct wish *w, uint32_t actions)
 {
     uint32_t first = actions == USER_DELETE;
-    uint32_t from = first + guests_draw(w->c, TABLES_PLACES - first);
-    uint32_t to = ask_chance(w->c, 3) ? TABLES_PLACES : from + 1 + guests_draw(w->c, 4);
+    uint32_t from = first + principals_draw(w->c, TABLES_PLACES - first);
+    uint32_t to = ask_chance(w->c, 3) ? TABLES_PLACES : from + 1 + principals_draw(w->c, 4);
 
     range_need(w, actions, from, KV_MIN(to, (uint32_t)TABLES_PLACES), &w->q.begin,
                &w->q.end);
@@ -103,7 +103,7 @@ static void say(struct wish *w, struct buf *b, struct kv_bytes *words, uint32_t 
 
 /* ---- logins ---- */
 
-void guests_ask_login(struct sim *s, struct sim_client *c, struct buf *b)
+void principals_ask_login(struct sim *s, struct sim_client *c, struct buf *b)
 {
     struct wish w = wish_new(s, c);
     struct kv_bytes words[] = {kv_bytes_str("AUTH"),
@@ -112,7 +112,7 @@ void guests_ask_login(struct sim *s, struct sim_client *c, struct buf *b)
 
     begin(&w, RPC_HELLO);
     w.g->what = "a login";
-    if (c->kind == &kind_guests_redis) {
+    if (c->kind == &kind_principals_redis) {
         say(&w, b, words, KV_ARRAY_COUNT(words));
         return;
     }
@@ -125,16 +125,16 @@ void guests_ask_login(struct sim *s, struct sim_client *c, struct buf *b)
 
 /* ---- changes of users ---- */
 
-static void rights_draw(struct sim_client *c, struct tables_draft *d)
+static void permissions_draw(struct sim_client *c, struct tables_draft *d)
 {
-    uint32_t prefix = guests_draw(c, TABLES_PREFIXES);
+    uint32_t prefix = principals_draw(c, TABLES_PREFIXES);
 
     /* Wide rights are rare, or nothing would be refused. */
     if (ask_chance(c, 3) || (prefix < 2 && !ask_chance(c, 3))) {
         d->actions[prefix] = 0;
     } else {
         d->actions[prefix] =
-            (uint8_t)(ask_chance(c, 3) ? USER_ALL : guests_draw(c, USER_ALL + 1));
+            (uint8_t)(ask_chance(c, 3) ? USER_ALL : principals_draw(c, USER_ALL + 1));
         d->actions[prefix] |= ask_chance(c, 4) ? USER_AUDIT : 0;
     }
 }
@@ -149,21 +149,21 @@ static void secret_draw(struct sim *s, struct sim_client *c, struct tables_secre
 static void user_draw(struct sim *s, struct sim_client *c, struct tables_draft *d)
 {
     const struct tables_draft *old = tables_newest(s, d->name);
-    uint32_t dice = guests_draw(c, 100);
+    uint32_t dice = principals_draw(c, 100);
 
     if (old == NULL) {
         secret_draw(s, c, &d->secrets[0]);
         for (uint32_t i = 0; i < TABLES_PREFIXES; i++) {
-            rights_draw(c, d);
+            permissions_draw(c, d);
         }
         return;
     }
     *d = *old;
     if (dice < 45) {
-        rights_draw(c, d);
-        rights_draw(c, d);
+        permissions_draw(c, d);
+        permissions_draw(c, d);
     } else if (dice < 55) { /* One action goes everywhere. */
-        uint32_t action = 1u << guests_draw(c, 5);
+        uint32_t action = 1u << principals_draw(c, 5);
 
         for (uint32_t i = 0; i < TABLES_PREFIXES; i++) {
             d->actions[i] &= (uint8_t)~action;
@@ -171,9 +171,9 @@ static void user_draw(struct sim *s, struct sim_client *c, struct tables_draft *
     } else if (dice < 72) {
         secret_draw(s, c, &d->secrets[ask_chance(c, 4)]);
     } else if (dice < 75) {
-        d->secrets[guests_draw(c, TABLES_SECRETS)].number = 0;
+        d->secrets[principals_draw(c, TABLES_SECRETS)].number = 0;
     } else if (dice < 85) {
-        d->like = ask_chance(c, 3) ? guests_draw(c, TABLES_USERS) : TABLES_USERS;
+        d->like = ask_chance(c, 3) ? principals_draw(c, TABLES_USERS) : TABLES_USERS;
     } else if (dice < 90) {
         d->is_admin = !d->is_admin;
     } else if (dice < 95) {
@@ -183,14 +183,14 @@ static void user_draw(struct sim *s, struct sim_client *c, struct tables_draft *
     }
 }
 
-void guests_ask_change(struct sim *s, struct sim_client *c, struct buf *b)
+void principals_ask_change(struct sim *s, struct sim_client *c, struct buf *b)
 {
     struct wish w = wish_new(s, c);
-    struct tables_draft d = {.name = guests_draw(c, TABLES_USERS)};
+    struct tables_draft d = {.name = principals_draw(c, TABLES_USERS)};
     struct buf row;
 
-    if (guests_is_admin(c) && ask_chance(c, 30)) {
-        uint32_t node = guests_draw(c, s->swarm.nodes + 1);
+    if (principals_is_admin(c) && ask_chance(c, 30)) {
+        uint32_t node = principals_draw(c, s->swarm.nodes + 1);
 
         d = (struct tables_draft){.name = TABLES_ROOT + node, .cut = ++s->moment};
         if (node != 0) {
@@ -221,25 +221,25 @@ static void wish_key(struct wish *w)
     } rows[] = {
         {RPC_KV_GET, USER_READ},        {RPC_KV_PUT, USER_WRITE},
         {RPC_KV_PUT, USER_WRITE},       {RPC_KV_DEL, USER_DELETE},
-        {RPC_KV_GETSET, GUESTS_CHANGE}, {RPC_KV_INCR, GUESTS_CHANGE},
-        {RPC_KV_CAS, GUESTS_CHANGE},    {RPC_KV_CAS, USER_READ | USER_DELETE},
+        {RPC_KV_GETSET, PRINCIPALS_CHANGE}, {RPC_KV_INCR, PRINCIPALS_CHANGE},
+        {RPC_KV_CAS, PRINCIPALS_CHANGE},    {RPC_KV_CAS, USER_READ | USER_DELETE},
     };
-    uint32_t pick = guests_draw(w->c, KV_ARRAY_COUNT(rows));
+    uint32_t pick = principals_draw(w->c, KV_ARRAY_COUNT(rows));
     enum rpc_method method = rows[pick].method;
     uint32_t actions = rows[pick].actions;
 
     begin(w, method);
     if ((method == RPC_KV_PUT || method == RPC_KV_GETSET) && ask_chance(w->c, 4)) {
-        w->q.options.ttl_ms = GUESTS_TTL_MS;
+        w->q.options.ttl_ms = PRINCIPALS_TTL_MS;
         option(w, RPC_OPT_ttl_ms);
         actions |= USER_DELETE;
     }
     w->q.key = key_new(w, actions, method == RPC_KV_INCR ? 'n' : 'v');
     w->q.value = w->q.replacement = value_new(w);
-    w->q.has_replacement = method == RPC_KV_CAS && actions == GUESTS_CHANGE;
+    w->q.has_replacement = method == RPC_KV_CAS && actions == PRINCIPALS_CHANGE;
     w->q.delta = 1;
     if (ask_chance(w->c, 4)) {
-        w->tag = guests_draw(w->c, 2);
+        w->tag = principals_draw(w->c, 2);
         w->q.options.fence_lock = key_new(w, USER_LOCK, 'l');
         w->q.options.fence_token = KV_MAX(w->g->token, (uint64_t)1);
         option(w, RPC_OPT_fence);
@@ -251,20 +251,20 @@ static void wish_key(struct wish *w)
 
 static struct rpc_txn_op op_new(struct wish *w)
 {
-    struct rpc_txn_op op = {.verb = guests_draw(w->c, RPC_TXN_ADD), .delta = 1};
+    struct rpc_txn_op op = {.verb = principals_draw(w->c, RPC_TXN_ADD), .delta = 1};
 
     if (op.verb == RPC_TXN_RANGE) {
-        uint32_t from = guests_draw(w->c, GUESTS_TAG_PLACES - 1);
-        uint32_t to = from + 1 + guests_draw(w->c, GUESTS_TAG_PLACES - 1 - from);
+        uint32_t from = principals_draw(w->c, PRINCIPALS_TAG_PLACES - 1);
+        uint32_t to = from + 1 + principals_draw(w->c, PRINCIPALS_TAG_PLACES - 1 - from);
 
         range_need(w, USER_READ, tagged[w->tag][from], tagged[w->tag][to], &op.key,
                    &op.value);
     } else if (op.verb == RPC_TXN_PUT) {
-        op.ttl_ms = ask_chance(w->c, 3) ? GUESTS_TTL_MS : 0;
+        op.ttl_ms = ask_chance(w->c, 3) ? PRINCIPALS_TTL_MS : 0;
         op.key = key_new(w, USER_WRITE | (op.ttl_ms != 0 ? USER_DELETE : 0), 'v');
         op.value = value_new(w);
     } else if (op.verb == RPC_TXN_INCR) {
-        op.key = key_new(w, GUESTS_CHANGE, 'n');
+        op.key = key_new(w, PRINCIPALS_CHANGE, 'n');
     } else {
         op.key = key_new(w, op.verb == RPC_TXN_GET ? USER_READ : USER_DELETE, 'v');
     }
@@ -273,7 +273,7 @@ static struct rpc_txn_op op_new(struct wish *w)
 
 static void wish_txn(struct wish *w, struct buf *packed)
 {
-    struct rpc_txn_compare compare = {.what = guests_draw(w->c, RPC_TXN_WHATS_COUNT),
+    struct rpc_txn_compare compare = {.what = principals_draw(w->c, RPC_TXN_WHATS_COUNT),
                                       .rev = 1};
     struct rpc_txn_op ops[2];
     struct rpc_txn txn = {.compares = &compare, .ops = {&ops[0], &ops[1]}};
@@ -297,14 +297,14 @@ static void wish_range(struct wish *w)
     static const enum rpc_method methods[] = {RPC_KV_RANGE, RPC_KV_RANGE, RPC_KV_COUNT,
                                               RPC_KV_DELRANGE};
 
-    begin(w, methods[guests_draw(w->c, KV_ARRAY_COUNT(methods))]);
+    begin(w, methods[principals_draw(w->c, KV_ARRAY_COUNT(methods))]);
     range_new(w, w->q.method == RPC_KV_DELRANGE ? USER_DELETE : USER_READ);
 }
 
 static void wish_watch(struct wish *w)
 {
     const uint32_t actions = USER_READ | USER_WATCH;
-    uint32_t dice = guests_draw(w->c, 3);
+    uint32_t dice = principals_draw(w->c, 3);
 
     begin(w, RPC_KV_WATCH);
     if (dice == 0) {
@@ -332,10 +332,10 @@ static void wish_lock(struct wish *w)
     }
 }
 
-void guests_ask_packed(struct sim *s, struct sim_client *c, struct buf *b)
+void principals_ask_packed(struct sim *s, struct sim_client *c, struct buf *b)
 {
     struct wish w = wish_new(s, c);
-    uint32_t dice = guests_draw(c, 100);
+    uint32_t dice = principals_draw(c, 100);
     struct buf packed;
 
     buf_init(&packed, 4096);
@@ -363,7 +363,7 @@ void guests_ask_packed(struct sim *s, struct sim_client *c, struct buf *b)
 
 /* ---- RESP ---- */
 
-void guests_ask_redis(struct sim *s, struct sim_client *c, struct buf *b)
+void principals_ask_redis(struct sim *s, struct sim_client *c, struct buf *b)
 {
     /* K is a key or channel with the row's actions, N a counter, R a key that is read,
      * V a value, S the script. */
@@ -375,15 +375,15 @@ void guests_ask_redis(struct sim *s, struct sim_client *c, struct buf *b)
         {"SET K V", USER_WRITE},
         {"SET K V PX 50", USER_WRITE | USER_DELETE},
         {"DEL K", USER_DELETE},
-        {"GETSET K V", GUESTS_CHANGE},
+        {"GETSET K V", PRINCIPALS_CHANGE},
         {"GETDEL K", USER_READ | USER_DELETE},
-        {"INCR N", GUESTS_CHANGE},
+        {"INCR N", PRINCIPALS_CHANGE},
         {"PUBLISH K V", USER_WRITE},
         {"EVAL S 2 R K V", USER_WRITE},
         {"EVAL S 2 R K V", USER_WRITE},
     };
     struct wish w = wish_new(s, c);
-    uint32_t pick = guests_draw(c, KV_ARRAY_COUNT(rows)), count = 0;
+    uint32_t pick = principals_draw(c, KV_ARRAY_COUNT(rows)), count = 0;
     struct kv_bytes words[6];
 
     begin(&w, rows[pick].actions == USER_READ ? RPC_REDIS_READ : RPC_REDIS_WRITE);
@@ -396,7 +396,7 @@ void guests_ask_redis(struct sim *s, struct sim_client *c, struct buf *b)
                          : letter == 'N' ? key_new(&w, rows[pick].actions, 'n')
                          : letter == 'R' ? key_new(&w, USER_READ, 'v')
                          : letter == 'V' ? value_new(&w)
-                         : letter == 'S' ? kv_bytes_str(GUESTS_SCRIPT)
+                         : letter == 'S' ? kv_bytes_str(PRINCIPALS_SCRIPT)
                                          : kv_bytes(at, len);
         at += len + (at[len] == ' ');
     }

@@ -140,13 +140,13 @@ struct sim_swarm {
     X(users_changes)     \
     X(users_tables)      \
     X(users_nodes_cut)   \
-    X(guests_logins)     \
-    X(guests_passwords)  \
-    X(guests_refused)    \
-    X(guests_let_in)     \
-    X(guests_denied)     \
-    X(guests_events)     \
-    X(guests_watch_ends) \
+    X(principals_logins)     \
+    X(principals_passwords)  \
+    X(principals_refused)    \
+    X(principals_let_in)     \
+    X(principals_denied)     \
+    X(principals_events)     \
+    X(principals_watch_ends) \
     X(backups)           \
     X(backups_by_group)  \
     X(backup_keys)       \

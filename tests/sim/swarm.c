@@ -129,8 +129,8 @@ static void take_fixed(struct sim_swarm *w, const struct sim_swarm *fixed)
     if (fixed->ops_per_s != 0) {
         w->ops_per_s = fixed->ops_per_s;
     }
-    if ((w->kinds & 1u << KINDS_guests) != 0 && fixed->clients == 0) {
-        w->clients += KINDS_GUESTS_MIN; /* They take no other client's place. */
+    if ((w->kinds & 1u << KINDS_principals) != 0 && fixed->clients == 0) {
+        w->clients += KINDS_PRINCIPALS_MIN; /* They take no other client's place. */
     }
     if ((w->kinds & 1u << KINDS_backup) != 0 && fixed->clients == 0) {
         w->clients += KINDS_SAVERS;

@@ -139,7 +139,7 @@ void tables_draft_encode(const struct sim *s, uint32_t number, bool keeps,
     const struct tables_draft *d = &s->tables->drafts[number];
     struct user u = {.certificates_from_ms = d->cut,
                      .per_s_max = TABLES_PER_S + number};
-    struct buf rights;
+    struct buf permissions;
 
     for (uint32_t i = 0; i < TABLES_SECRETS; i++) {
         if (d->secrets[i].number != 0) {
@@ -151,20 +151,20 @@ void tables_draft_encode(const struct sim *s, uint32_t number, bool keeps,
     if (d->like != 0) {
         u.likes[u.likes_count++] = kv_bytes_str(tables_name(d->like - 1));
     }
-    buf_init(&rights, USER_ROW_BYTES_MAX);
+    buf_init(&permissions, USER_ROW_BYTES_MAX);
     for (uint32_t i = 0; i < TABLES_PREFIXES; i++) {
         if (d->actions[i] != 0) {
             user_right_append(
-                &rights, (struct user_right){d->actions[i], kv_bytes_str(prefixes[i])});
+                &permissions, (struct user_right){d->actions[i], kv_bytes_str(prefixes[i])});
         }
     }
     if (d->is_admin) {
-        user_right_append(&rights, (struct user_right){.actions = USER_ADMIN});
+        user_right_append(&permissions, (struct user_right){.actions = USER_ADMIN});
     }
-    u.rights = buf_bytes(&rights);
+    u.permissions = buf_bytes(&permissions);
     user_encode(out, &u);
-    KV_ASSERT(rights.error == 0 && out->error == 0);
-    buf_close(&rights);
+    KV_ASSERT(permissions.error == 0 && out->error == 0);
+    buf_close(&permissions);
 }
 
 /* May a deletion lie between this draft and the table? */
@@ -431,7 +431,7 @@ void tables_judge(struct sim *s, const struct sim_client *c,
     uint64_t from = must_wait(who) ? KV_MAX(floor.had, floor.start) : floor.had;
 
     if (must_wait(who) && now->life == floor.life && now->had < floor.start) {
-        judge_fail(&s->judge, JUDGE_RIGHTS,
+        judge_fail(&s->judge, JUDGE_PERMISSIONS,
                    "node %u judges %s of client %u by table %" PRIu64 "; %" PRIu64
                    " was committed before its start",
                    c->node, what, c->number, now->had, floor.start);
@@ -442,7 +442,7 @@ void tables_judge(struct sim *s, const struct sim_client *c,
             return;
         }
     }
-    judge_fail(&s->judge, JUDGE_RIGHTS,
+    judge_fail(&s->judge, JUDGE_PERMISSIONS,
                "node %u %s %s to client %u (%s), which %s table from %" PRIu64
                " on allows",
                c->node, is_let_in ? "grants" : "denies", what, c->number,

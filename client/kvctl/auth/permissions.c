@@ -7,7 +7,7 @@
 
 /* ---- reading ---- */
 
-uint32_t rights_actions_parse(const char *text, size_t len)
+uint32_t permissions_actions_parse(const char *text, size_t len)
 {
     uint32_t actions = 0;
 
@@ -46,14 +46,14 @@ static int word_wrong(struct ctl *ctl, const char *word)
         word);
 }
 
-int rights_parse(struct ctl *ctl, const char *word, struct user_right *out)
+int permissions_parse(struct ctl *ctl, const char *word, struct user_right *out)
 {
     size_t head = strcspn(word, ":");
     const char *prefix = word + head + (word[head] == ':');
     size_t len = strlen(prefix);
     uint8_t *bytes = arena_alloc(&ctl->arena, len + 1);
 
-    *out = (struct user_right){(uint16_t)rights_actions_parse(word, head),
+    *out = (struct user_right){(uint16_t)permissions_actions_parse(word, head),
                                kv_bytes_str(prefix)};
     if (strncmp(word, "like:", 5) == 0 && user_name_is_valid(out->prefix)) {
         return CTL_OK;
@@ -99,7 +99,7 @@ static uint32_t like_find(const struct user *u, struct kv_bytes name)
 static int prefix_change(struct ctl *ctl, struct user *u, struct user_right change,
                          bool gives, uint32_t *out_before)
 {
-    struct kv_bytes rest = u->rights;
+    struct kv_bytes rest = u->permissions;
     struct user_right right;
     uint32_t count = 0;
     bool is_given = !gives;
@@ -124,22 +124,22 @@ static int prefix_change(struct ctl *ctl, struct user *u, struct user_right chan
         user_right_append(&b, change);
         count++;
     }
-    u->rights = kv_bytes("", 0);
+    u->permissions = kv_bytes("", 0);
     rc = b.error != 0 || b.len == 0
              ? b.error
-             : arena_copy(&ctl->arena, buf_bytes(&b), &u->rights);
+             : arena_copy(&ctl->arena, buf_bytes(&b), &u->permissions);
     buf_close(&b);
-    if (count > USER_RIGHTS_MAX || u->rights.len > USER_ROW_BYTES_MAX) {
+    if (count > USER_PERMISSIONS_MAX || u->permissions.len > USER_ROW_BYTES_MAX) {
         return ctl_fail(
             CTL_USAGE,
             "a user has %d prefixes and %d bytes at most; put some into a role: "
             "kvctl user add ROLE --no-login",
-            USER_RIGHTS_MAX, USER_ROW_BYTES_MAX);
+            USER_PERMISSIONS_MAX, USER_ROW_BYTES_MAX);
     }
     return rc == 0 ? CTL_OK : ctl_fail(CTL_DATA, "out of memory");
 }
 
-int rights_allow(struct ctl *ctl, struct user *u, struct user_right right)
+int permissions_allow(struct ctl *ctl, struct user *u, struct user_right right)
 {
     uint32_t before;
 
@@ -156,7 +156,7 @@ int rights_allow(struct ctl *ctl, struct user *u, struct user_right right)
     return CTL_OK;
 }
 
-int rights_revoke(struct ctl *ctl, struct user *u, struct user_right right,
+int permissions_revoke(struct ctl *ctl, struct user *u, struct user_right right,
                   bool *out_had)
 {
     uint32_t before, at;
@@ -184,7 +184,7 @@ static const char *bytes_text(struct ctl *ctl, struct kv_bytes bytes)
     return ctl_escape(ctl, kv_mem(bytes.data, bytes.len));
 }
 
-const char *rights_one_text(struct ctl *ctl, struct user_right right)
+const char *permissions_one_text(struct ctl *ctl, struct user_right right)
 {
     uint32_t on_keys = right.actions & ~(uint32_t)USER_ADMIN;
     const char *text = on_keys == right.actions ? ""
@@ -205,9 +205,9 @@ const char *rights_one_text(struct ctl *ctl, struct user_right right)
                               : ctl_quoted(ctl, bytes_text(ctl, right.prefix)));
 }
 
-const char *rights_text(struct ctl *ctl, const struct user *u)
+const char *permissions_text(struct ctl *ctl, const struct user *u)
 {
-    struct kv_bytes rest = u->rights;
+    struct kv_bytes rest = u->permissions;
     struct user_right right;
     const char *text;
     struct buf b;
@@ -216,7 +216,7 @@ const char *rights_text(struct ctl *ctl, const struct user *u)
     for (uint32_t i = 0; i < u->likes_count || user_right_next(&rest, &right); i++) {
         right = i < u->likes_count ? (struct user_right){0, u->likes[i]} : right;
         buf_append(&b, "; ", i > 0 ? 2 : 0);
-        buf_append_bytes(&b, kv_bytes_str(rights_one_text(ctl, right)));
+        buf_append_bytes(&b, kv_bytes_str(permissions_one_text(ctl, right)));
     }
     text = b.len == 0 ? "no rights"
                       : ctl_text(ctl, "%.*s", (int)b.len, (const char *)b.data);
@@ -224,10 +224,10 @@ const char *rights_text(struct ctl *ctl, const struct user *u)
     return text;
 }
 
-void rights_json_add(const struct user *u, json_t *out)
+void permissions_json_add(const struct user *u, json_t *out)
 {
-    json_t *likes = json_array(), *rights = json_array();
-    struct kv_bytes rest = u->rights;
+    json_t *likes = json_array(), *permissions = json_array();
+    struct kv_bytes rest = u->permissions;
     struct user_right right;
 
     for (uint32_t i = 0; i < u->likes_count; i++) {
@@ -242,8 +242,8 @@ void rights_json_add(const struct user *u, json_t *out)
         }
         ctl_json_set(one, "actions", actions);
         ctl_json_bytes(one, "prefix", kv_mem(right.prefix.data, right.prefix.len));
-        (void)json_array_append_new(rights, one);
+        (void)json_array_append_new(permissions, one);
     }
     ctl_json_set(out, "like", likes);
-    ctl_json_set(out, "rights", rights);
+    ctl_json_set(out, "rights", permissions);
 }

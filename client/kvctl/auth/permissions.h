@@ -14,21 +14,21 @@
 #include "rpc/user.h"
 
 /* One word. Without actions the prefix is the name behind like:. */
-int rights_parse(struct ctl *ctl, const char *word, struct user_right *out);
+int permissions_parse(struct ctl *ctl, const char *word, struct user_right *out);
 /* "read,watch"; 0: a word of it is none. */
-uint32_t rights_actions_parse(const char *text, size_t len);
+uint32_t permissions_actions_parse(const char *text, size_t len);
 
 /* Gives or takes what a word says. A prefix stands once in a row. */
-int rights_allow(struct ctl *ctl, struct user *u, struct user_right right);
+int permissions_allow(struct ctl *ctl, struct user *u, struct user_right right);
 /* *out_had: some of it stood there, with just this prefix. */
-int rights_revoke(struct ctl *ctl, struct user *u, struct user_right right,
+int permissions_revoke(struct ctl *ctl, struct user *u, struct user_right right,
                   bool *out_had);
 
 /* "read write pay/" */
-const char *rights_one_text(struct ctl *ctl, struct user_right right);
+const char *permissions_one_text(struct ctl *ctl, struct user_right right);
 /* "like web; admin; read write pay/", or "no rights". */
-const char *rights_text(struct ctl *ctl, const struct user *u);
+const char *permissions_text(struct ctl *ctl, const struct user *u);
 /* Adds "like" and "rights". */
-void rights_json_add(const struct user *u, json_t *out);
+void permissions_json_add(const struct user *u, json_t *out);
 
 #endif

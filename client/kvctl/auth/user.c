@@ -45,7 +45,7 @@ static int arguments_take(struct change *c, bool also_reserved)
     int status = user_name_check(c->name, also_reserved);
 
     for (int i = 2; status == CTL_OK && i < ctl->words_count; i++) {
-        status = rights_parse(ctl, ctl->words[i], &c->rights[c->rights_count++]);
+        status = permissions_parse(ctl, ctl->words[i], &c->permissions[c->permissions_count++]);
     }
     if (status == CTL_OK && span != NULL &&
         (!typed_time(span, 1000, &c->for_ms) || c->for_ms == 0 ||
@@ -128,8 +128,8 @@ static int edit_allow(struct change *c)
 {
     int status = CTL_OK;
 
-    for (int i = 0; status == CTL_OK && i < c->rights_count; i++) {
-        status = rights_allow(c->ctl, &c->found.user, c->rights[i]);
+    for (int i = 0; status == CTL_OK && i < c->permissions_count; i++) {
+        status = permissions_allow(c->ctl, &c->found.user, c->permissions[i]);
     }
     return status;
 }
@@ -169,19 +169,19 @@ static int edit_revoke(struct change *c)
 {
     struct user before = c->found.user;
 
-    for (int i = 0; i < c->rights_count; i++) {
+    for (int i = 0; i < c->permissions_count; i++) {
         struct user copy = before;
         bool had = false, still = false;
-        int status = rights_revoke(c->ctl, &copy, c->rights[i], &had);
+        int status = permissions_revoke(c->ctl, &copy, c->permissions[i], &had);
 
         if (status == CTL_OK && !had && !c->is_unknown) {
             return ctl_fail(
                 CTL_NO, "%s has no right written as %s; nothing was done. He has: %s",
-                c->name, c->ctl->words[2 + i], rights_text(c->ctl, &before));
+                c->name, c->ctl->words[2 + i], permissions_text(c->ctl, &before));
         }
         status = status != CTL_OK
                      ? status
-                     : rights_revoke(c->ctl, &c->found.user, c->rights[i], &still);
+                     : permissions_revoke(c->ctl, &c->found.user, c->permissions[i], &still);
         if (status != CTL_OK) {
             return status;
         }
@@ -326,10 +326,10 @@ static int remains_say(const struct change *c)
 
     (void)user_decode(c->tried, &u);
     c->ctl->deadline_at = uv_hrtime() / NS_PER_MS + c->ctl->timeout_ms;
-    for (int i = 0; status == CTL_OK && i < c->rights_count; i++) {
+    for (int i = 0; status == CTL_OK && i < c->permissions_count; i++) {
         const char *reason = NULL;
 
-        status = user_reason(c->ctl, &u, c->rights[i], &reason);
+        status = user_reason(c->ctl, &u, c->permissions[i], &reason);
         if (reason != NULL) {
             ctl_say("%s still has %s, by: %s", c->name, c->ctl->words[2 + i], reason);
         }

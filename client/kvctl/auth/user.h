@@ -33,8 +33,8 @@ struct change {
     int (*edit)(struct change *c);
     bool adds, deletes;
     /* From the command line: */
-    struct user_right rights[CTL_WORDS_MAX];
-    int rights_count;
+    struct user_right permissions[CTL_WORDS_MAX];
+    int permissions_count;
     uint32_t per_s_max, connections_max;
     uint64_t for_ms;              /* 0: the secret does not end. */
     struct user_secret secret;    /* kind 0: there is no new one. */

@@ -70,17 +70,17 @@ static int like_read(struct ctl *ctl, struct kv_bytes name, struct user_found *o
     return user_read(ctl, ctl_escape(ctl, kv_mem(name.data, name.len)), out);
 }
 
-static const char *own_reason(struct ctl *ctl, struct kv_bytes rights,
+static const char *own_reason(struct ctl *ctl, struct kv_bytes permissions,
                               struct user_right wanted)
 {
     struct user_right right;
 
-    while (user_right_next(&rights, &right)) {
+    while (user_right_next(&permissions, &right)) {
         right.actions &= wanted.actions;
         if (right.actions != 0 && right.prefix.len <= wanted.prefix.len &&
             kv_bytes_equal(right.prefix,
                            kv_bytes(wanted.prefix.data, right.prefix.len))) {
-            return rights_one_text(ctl, right);
+            return permissions_one_text(ctl, right);
         }
     }
     return NULL;
@@ -89,7 +89,7 @@ static const char *own_reason(struct ctl *ctl, struct kv_bytes rights,
 int user_reason(struct ctl *ctl, const struct user *u, struct user_right wanted,
                 const char **out)
 {
-    *out = own_reason(ctl, u->rights, wanted);
+    *out = own_reason(ctl, u->permissions, wanted);
     for (uint32_t i = 0; *out == NULL && i < u->likes_count; i++) {
         struct user_found like;
         int status = like_read(ctl, u->likes[i], &like);
@@ -97,7 +97,7 @@ int user_reason(struct ctl *ctl, const struct user *u, struct user_right wanted,
         if (status != CTL_OK) {
             return status;
         }
-        *out = own_reason(ctl, like.user.rights, wanted);
+        *out = own_reason(ctl, like.user.permissions, wanted);
         *out = *out == NULL ? NULL : ctl_text(ctl, "%s, like %s", *out, like.name);
     }
     return CTL_OK;
@@ -146,7 +146,7 @@ const char *user_text(struct ctl *ctl, const char *name, const struct user *u)
 {
     return ctl_text(
         ctl, "%s: %s", name,
-        joined(ctl, rights_text(ctl, u), "; at each node ", limits_text(ctl, u)));
+        joined(ctl, permissions_text(ctl, u), "; at each node ", limits_text(ctl, u)));
 }
 
 json_t *user_json(const char *name, const struct user *u, uint64_t rev)
@@ -167,7 +167,7 @@ json_t *user_json(const char *name, const struct user *u, uint64_t rev)
     }
     ctl_json_set(out, "user", json_string(name));
     ctl_json_set(out, "rev", json_integer((json_int_t)rev));
-    rights_json_add(u, out);
+    permissions_json_add(u, out);
     ctl_json_set(out, "secrets", secrets);
     ctl_json_set(out, "certificates_from_ms",
                  u->certificates_from_ms == USER_NEVER
@@ -203,7 +203,7 @@ static int table_print(struct ctl *ctl, struct kv_bytes table)
                                            limits[0] != '\0' ? limits : "-",
                                            user_name_is_reserved(kv_bytes_str(f.name))
                                                ? "every right"
-                                               : rights_text(ctl, &f.user)});
+                                               : permissions_text(ctl, &f.user)});
     }
     if (ctl->format != CTL_JSON) {
         ctl_table_print(&t);
@@ -240,7 +240,7 @@ static int can_all(struct ctl *ctl, const struct user_found *found)
         if (ctl->format == CTL_JSON) {
             ctl_json_print(user_json(f.name, &f.user, f.rev));
         } else {
-            printf("%s: %s\n", f.name, rights_text(ctl, &f.user));
+            printf("%s: %s\n", f.name, permissions_text(ctl, &f.user));
         }
         if (i == found->user.likes_count) {
             break;
@@ -281,7 +281,7 @@ static int can_one(struct ctl *ctl, const struct user_found *f,
         printf("yes: %s\n", reasons);
     } else {
         printf("no, not %s. %s: %s\n", user_action_word(rest), f->name,
-               rights_text(ctl, &f->user));
+               permissions_text(ctl, &f->user));
     }
     return rest == 0 ? CTL_OK : CTL_NO;
 }
@@ -294,7 +294,7 @@ int user_can(struct ctl *ctl)
     int status = user_name_check(ctl->words[1], false);
 
     if (action != NULL) {
-        wanted.actions = (uint16_t)rights_actions_parse(action, strlen(action));
+        wanted.actions = (uint16_t)permissions_actions_parse(action, strlen(action));
         wanted.prefix = kv_bytes_str(ctl->words_count == 4 ? ctl->words[3] : "");
     }
     if (status == CTL_OK && action != NULL &&

@@ -94,7 +94,7 @@ struct run_world {
 
     /* Whose run it is, and what he may (rpc/user.h); else it may everything. */
     bool is_judged;
-    struct kv_bytes user, rights;
+    struct kv_bytes user, permissions;
 
     /* A run that may come twice. Each lane has one under way at a time, so one receipt
      * per lane and group is enough. */

@@ -66,7 +66,7 @@ void run_audit_begin(struct run *r)
     r->audit.command = NULL;
     r->audit.unit_mark = 0;
     r->audit.has_audited_keys =
-        w->is_judged && (user_actions_within(w->rights, all, all) & USER_AUDIT) != 0;
+        w->is_judged && (user_actions_within(w->permissions, all, all) & USER_AUDIT) != 0;
     if (!w->is_judged) {
         return;
     }
@@ -125,7 +125,7 @@ static bool is_recording(const struct run *r)
 
 void run_audit_key(struct run *r, struct kv_bytes key)
 {
-    if (is_recording(r) && (user_actions_on(r->world->rights, key) & USER_AUDIT) != 0) {
+    if (is_recording(r) && (user_actions_on(r->world->permissions, key) & USER_AUDIT) != 0) {
         record_append_once(
             r, (struct run_audit_record){.command = kv_bytes_str(r->audit.command),
                                          .key = key});

@@ -154,7 +154,7 @@ static void once(struct run *r, struct kv_bytes name, struct resp_args a)
         return;
     }
     if (r->world->is_judged &&
-        (user_actions_within(r->world->rights, kv_bytes(NULL, 0), kv_bytes(NULL, 0)) &
+        (user_actions_within(r->world->permissions, kv_bytes(NULL, 0), kv_bytes(NULL, 0)) &
          (USER_WRITE | USER_DELETE)) == 0) {
         run_audit_denied(r, kv_bytes(NULL, 0));
         run_refuse(r, "NOPERM KVD ONCE stores its answer, and you may write nothing");

@@ -30,8 +30,8 @@ bool run_may(struct run *r, uint32_t actions, struct kv_bytes key)
 {
     const struct run_world *w = r->world;
 
-    r->work += w->rights.len / 8;
-    return !w->is_judged || (user_actions_on(w->rights, key) & actions) == actions;
+    r->work += w->permissions.len / 8;
+    return !w->is_judged || (user_actions_on(w->permissions, key) & actions) == actions;
 }
 
 bool run_needs(struct run *r, uint32_t actions, struct kv_bytes key)
@@ -46,7 +46,7 @@ bool run_needs(struct run *r, uint32_t actions, struct kv_bytes key)
     run_audit_denied(r, key);
     run_fail(r, "NOPERM %.*s may not %s %s; nothing was changed, see kvctl user allow",
              (int)w->user.len, (const char *)w->user.data,
-             user_action_word(actions & ~user_actions_on(w->rights, key)),
+             user_action_word(actions & ~user_actions_on(w->permissions, key)),
              text_quote(key, quoted));
     return false;
 }
