@@ -164,7 +164,7 @@ static int parts_new(struct node *n)
     rc = rc != 0 ? rc : unwanted_new(&n->unwanted);
     rc = rc != 0 ? rc : agree_new(&n->agree);
     rc = rc != 0 ? rc : upkeep_new(n, &n->upkeep);
-    rc = rc != 0 ? rc : folder_new(n, &n->folder);
+    rc = rc != 0 ? rc : rollback_detect_new(n, &n->directory);
     rc = rc != 0 ? rc : times_new(n, &n->times);
     rc = rc != 0 ? rc : forming_new(n, &n->forming);
     rc = rc != 0 ? rc : cluster_map_new(n, forming_cluster(n), &n->cluster_map);
@@ -216,7 +216,7 @@ int node_new(const struct node_config *c, struct env *env, struct store *store,
     n->now_ms = env->ops->now_ms(env);
     n->start_ms = n->now_ms;
     rc = identity_take(n, error_text, error_bytes);
-    n->boot_nonce = folder_nonce(n, env->ops->random(env));
+    n->boot_nonce = rollback_detect_nonce(n, env->ops->random(env));
     if (rc == 0) {
         snprintf(error_text, error_bytes, "out of memory");
         rc = parts_new(n);
@@ -263,7 +263,7 @@ void node_free(struct node *n)
     ranges_free(n->ranges);
     cluster_map_free(n->cluster_map);
     forming_free(n->forming);
-    folder_free(n->folder);
+    rollback_detect_free(n->directory);
     upkeep_free(n->upkeep);
     times_free(n->times);
     balance_free(n->balance);
@@ -406,7 +406,7 @@ void node_tick(struct node *n)
     conns_tick(n);
     auth_tick(n);
     cluster_map_tick(n);
-    folder_tick(n);
+    rollback_detect_tick(n);
     if (readiness_tick(n)) {
         ignored_log(n); /* Before, the map may have been out of date. */
     }
@@ -444,7 +444,7 @@ uint64_t node_deadline_ms(const struct node *n)
     first = KV_MIN(first, disk_deadline_ms(n->disk));
     first = KV_MIN(first, forming_deadline_ms(n));
     first = KV_MIN(first, cluster_map_deadline_ms(n));
-    first = KV_MIN(first, folder_deadline_ms(n));
+    first = KV_MIN(first, rollback_detect_deadline_ms(n));
     first = KV_MIN(first, balance_deadline_ms(n));
     first = KV_MIN(first, members_deadline_ms(n));
     first = KV_MIN(first, roster_deadline_ms(n));

@@ -125,7 +125,7 @@ struct upkeep;
 struct watches;
 struct leaders;
 struct warm;
-struct folder;
+struct rollback_detect;
 struct members;
 struct moves;
 struct news;
@@ -183,7 +183,7 @@ struct node {
     struct conns *conns;     /* server/request/conn.c */
     struct forming *forming; /* cluster/forming.c: who belongs to the cluster */
     struct cluster_map *cluster_map; /* cluster/cluster_map.c: where `map` comes from */
-    struct folder *folder;           /* server/cluster/rollback_detect.c: is the data a copy? */
+    struct rollback_detect *directory;           /* server/cluster/rollback_detect.c: is the data a copy? */
     struct balance *balance;         /* server/cluster/balance.c */
     struct agree *agree;             /* cluster/agree.c: do replicas hold the same? */
     struct members *members;         /* server/cluster/reconcile.c: who votes */

@@ -21,11 +21,11 @@
 #include "storage/meta.h"
 
 enum {
-    FOLDER_HEAD_BYTES = 512,             /* Looked at to tell whose a file is. */
-    FOLDER_FULL_BYTES = 8 * 1024 * 1024, /* With less to have, a disk is full. */
-    FOLDER_LOCK_BYTES = 24,              /* LOCK has a number and a line's end. */
+    DIR_HEAD_BYTES = 512,             /* Looked at to tell whose a file is. */
+    DIR_FULL_BYTES = 8 * 1024 * 1024, /* With less to have, a disk is full. */
+    DIR_LOCK_BYTES = 24,              /* LOCK has a number and a line's end. */
     /* A state without an identity is no longer. */
-    FOLDER_BARE_PAGES = 16,
+    DIR_BARE_PAGES = 16,
 };
 
 /* ---- file systems ---- */
@@ -141,7 +141,7 @@ static void say_full(const struct opening *op)
                           "%s: disk full; free space there (on %s, snapshots also hold "
                           "space), then start again",
                           dir, type->name);
-    } else if ((uint64_t)fs.f_bavail * fs.f_frsize < FOLDER_FULL_BYTES) {
+    } else if ((uint64_t)fs.f_bavail * fs.f_frsize < DIR_FULL_BYTES) {
         (void)open_failed(op, 0, "%s: disk full; free space there, then start again",
                           dir);
     } else {
@@ -152,7 +152,7 @@ static void say_full(const struct opening *op)
     }
 }
 
-int folder_explain(const struct opening *op, int code, int os_error)
+int datadir_explain(const struct opening *op, int code, int os_error)
 {
     size_t len = op->text_bytes > 0 ? strlen(op->text) : 0;
 
@@ -188,7 +188,7 @@ static bool is_lock(const uint8_t *head, size_t len)
             return false;
         }
     }
-    return len < FOLDER_LOCK_BYTES;
+    return len < DIR_LOCK_BYTES;
 }
 
 /* The reserve is never written to. */
@@ -254,7 +254,7 @@ static int access_check(const struct opening *op, const char *name, bool is_fold
 static int part_check(const struct opening *op, const struct part *p)
 {
     int dir = op->ls->dir_fd;
-    uint8_t head[FOLDER_HEAD_BYTES];
+    uint8_t head[DIR_HEAD_BYTES];
     ssize_t len = 0;
     struct stat st;
     int rc;
@@ -363,7 +363,7 @@ static int mark(const struct opening *op)
     return 0;
 }
 
-int folder_clear(const struct opening *op)
+int datadir_clear(const struct opening *op)
 {
     static const char *const files[] = {"state/data.mdb", "state/lock.mdb"};
     uint8_t record[META_IDENTITY_BYTES_MAX];
@@ -377,7 +377,7 @@ int folder_clear(const struct opening *op)
         return 0;
     }
     if (bytes == 0
-            ? st.st_size > FOLDER_BARE_PAGES * (off_t)op->ls->log.rows.env.pages.bytes
+            ? st.st_size > DIR_BARE_PAGES * (off_t)op->ls->log.rows.env.pages.bytes
             : meta_identity_decode(kv_bytes(record, bytes), &id) != 0 || id.boots > 0) {
         return 0; /* A store that was in use. */
     }
@@ -390,7 +390,7 @@ int folder_clear(const struct opening *op)
     return 0;
 }
 
-int folder_finish(const struct opening *op)
+int datadir_finish(const struct opening *op)
 {
     int dir = op->ls->dir_fd;
     bool is_other;
@@ -441,7 +441,7 @@ static int dir_open(const struct opening *op)
 
 static int in_use(const struct opening *op, const char *where)
 {
-    char pid[FOLDER_LOCK_BYTES] = "";
+    char pid[DIR_LOCK_BYTES] = "";
     int fd = openat(op->ls->dir_fd, "LOCK", O_RDONLY | O_CLOEXEC);
     ssize_t len = fd < 0 ? 0 : file_read(fd, pid, sizeof pid - 1, 0);
 
@@ -462,7 +462,7 @@ static int lock_take(const struct opening *op)
 {
     struct flock all = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
     struct lmdb_store *ls = op->ls;
-    char pid[FOLDER_LOCK_BYTES];
+    char pid[DIR_LOCK_BYTES];
 
     ls->lock_fd = openat(ls->dir_fd, "LOCK", O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (ls->lock_fd < 0) {
@@ -523,7 +523,7 @@ static void in_place_set(int dir, const char *name)
 }
 
 /* Marks a new folder, and readies it. */
-static int folder_begin(const struct opening *op, bool *out_is_new)
+static int dir_begin(const struct opening *op, bool *out_is_new)
 {
     int dir = op->ls->dir_fd;
     const struct filesystem *fs = filesystem_of(dir);
@@ -567,12 +567,12 @@ int folder_open(const struct opening *op, bool *out_is_new)
     if (rc == 0) {
         rc = lock_take(op);
     }
-    return rc == 0 ? folder_begin(op, out_is_new) : rc;
+    return rc == 0 ? dir_begin(op, out_is_new) : rc;
 }
 
 /* ---- warnings ---- */
 
-void folder_warn(const struct opening *op)
+void datadir_warn(const struct opening *op)
 {
     int dir = op->ls->dir_fd;
     const struct filesystem *fs = filesystem_of(dir);

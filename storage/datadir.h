@@ -26,7 +26,7 @@ int open_failed(const struct opening *op, int code, const char *format, ...);
 /* Completes the line of an open that failed with `code` and the errno `os_error`: says
  * which kind of space has run out, or adds the system's error. Returns `code`, or
  * KV_ENOSPACE if a write failed for lack of space. */
-int folder_explain(const struct opening *op, int code, int os_error);
+int datadir_explain(const struct opening *op, int code, int os_error);
 
 /* Makes the folder if it is missing, takes its lock, and looks at what lies in it.
  * *out_is_new: nothing of a store was there, or one that was never finished.
@@ -35,12 +35,12 @@ KV_MUST_CHECK int folder_open(const struct opening *op, bool *out_is_new);
 
 /* Behind the log, before the state of a new folder: deletes the state's files if the
  * log proves that they were never finished. 0, KV_EIO. */
-KV_MUST_CHECK int folder_clear(const struct opening *op);
+KV_MUST_CHECK int datadir_clear(const struct opening *op);
 
 /* The new folder is whole. 0, KV_EIO. */
-KV_MUST_CHECK int folder_finish(const struct opening *op);
+KV_MUST_CHECK int datadir_finish(const struct opening *op);
 
 /* Writes what an operator should know of an open store's folder, a line each. */
-void folder_warn(const struct opening *op);
+void datadir_warn(const struct opening *op);
 
 #endif

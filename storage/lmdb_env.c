@@ -833,10 +833,10 @@ static int folder_make(const struct lmdb_env_options *o)
  * on a full disk is SIGBUS if the file has a hole. */
 static int readers_reserve(const struct lmdb_env_options *o)
 {
-    int folder = openat(o->dir_fd, o->name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int fd = folder < 0
+    int directory = openat(o->dir_fd, o->name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = directory < 0
                  ? -1
-                 : openat(folder, "lock.mdb", O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+                 : openat(directory, "lock.mdb", O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     const uint64_t bytes = LMDB_READERS_MAX * ENV_READER_BYTES;
     int rc = fd < 0 ? errno : 0;
 
@@ -847,8 +847,8 @@ static int readers_reserve(const struct lmdb_env_options *o)
         rc = file_error(rc) == KV_ENOSPACE ? rc : 0; /* Others: not known there. */
         (void)close(fd);
     }
-    if (folder >= 0) {
-        (void)close(folder);
+    if (directory >= 0) {
+        (void)close(directory);
     }
     return rc;
 }

@@ -320,7 +320,7 @@ static int open_parts(const struct opening *op)
         rc = log_open(op);
     }
     if (rc == 0) {
-        rc = folder_clear(op);
+        rc = datadir_clear(op);
     }
     if (rc == 0) {
         rc = state_env_open(op);
@@ -338,7 +338,7 @@ static int open_parts(const struct opening *op)
         }
     }
     if (rc == 0 && is_new) {
-        rc = folder_finish(op);
+        rc = datadir_finish(op);
     }
     if (rc == 0) {
         note_place_make(op->ls);
@@ -396,11 +396,11 @@ int store_open(const struct store_options *o, struct store **out, char *error_te
         if (error_bytes > 0 && error_text[0] == 0) {
             (void)open_failed(&op, rc, "%s: %s", o->dir, kv_err_text(rc));
         }
-        rc = folder_explain(&op, rc, os_error);
+        rc = datadir_explain(&op, rc, os_error);
         store_free(op.ls);
         return rc;
     }
-    folder_warn(&op);
+    datadir_warn(&op);
     (void)KV_FAILPOINT(open_done);
     *out = &op.ls->base;
     return 0;

@@ -540,7 +540,7 @@ static int hosts_check(const char *hosts, char *why)
     return 0;
 }
 
-int tls_make_folder(const char *authority_dir, const struct tls_order *order,
+int tls_make_dir(const char *authority_dir, const struct tls_order *order,
                     const char *dir, char why[TLS_WHY_BYTES])
 {
     bool keeps_key = !order->wants_new_key && exists(dir, "tls.key");
@@ -590,10 +590,10 @@ int tls_make_cluster(const char *dir, const char *cluster, const char *const *ho
         (void)snprintf(order.hosts, sizeof order.hosts, "%s",
                        hosts != NULL ? hosts[i] : "");
         (void)snprintf(name, sizeof name, "node%u", i + 1);
-        rc = tls_make_folder(dir, &order, path_of(dir, name, path), why);
+        rc = tls_make_dir(dir, &order, path_of(dir, name, path), why);
     }
     order = (struct tls_order){.name = {.kind = TLS_ROOT, .from_ms = now_ms}};
-    return rc != 0 ? rc : tls_make_folder(dir, &order, path_of(dir, "root", path), why);
+    return rc != 0 ? rc : tls_make_dir(dir, &order, path_of(dir, "root", path), why);
 }
 
 int tls_make_sole(const char *dir, char why[TLS_WHY_BYTES])

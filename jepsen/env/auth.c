@@ -224,7 +224,7 @@ static bool node_make(struct cluster *c, uint32_t node)
     order.name.until_ms = KV_MAX(c->auth.until_ms[node] + 1000,
                                  order.name.from_ms + TLS_NODE_DAYS * TLS_DAY_MS);
     snprintf(order.hosts, sizeof order.hosts, "%s", c->host_seen[node]);
-    if (tls_make_folder(c->auth.dir, &order, node_dir(c, node, path), why) != 0) {
+    if (tls_make_dir(c->auth.dir, &order, node_dir(c, node, path), why) != 0) {
         return failed(c, why);
     }
     c->auth.until_ms[node] = order.name.until_ms;
@@ -236,7 +236,7 @@ static bool root_make(struct cluster *c)
     const struct tls_order order = {.name = {.kind = TLS_ROOT, .from_ms = begin_ms()}};
     char why[TLS_WHY_BYTES];
 
-    return tls_make_folder(c->auth.dir, &order, c->auth.root_dir, why) == 0 ||
+    return tls_make_dir(c->auth.dir, &order, c->auth.root_dir, why) == 0 ||
            failed(c, why);
 }
 

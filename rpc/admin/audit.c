@@ -179,11 +179,11 @@ void audit_put_time(struct buf *b, const char *name, uint64_t ms)
 
 void audit_put_opening(struct buf *b, const struct audit_opening *o)
 {
-    char folder[TEXT_HEX64_BYTES], before[HEX_BYTES];
+    char directory[TEXT_HEX64_BYTES], before[HEX_BYTES];
 
     audit_put_string(b, "did", kv_bytes_str("audit.file"));
     audit_put_number(b, "node", o->node);
-    audit_put_string(b, "folder", kv_bytes_str(text_hex64(o->folder, folder)));
+    audit_put_string(b, "folder", kv_bytes_str(text_hex64(o->directory, directory)));
     audit_put_string(b, "before", hash_print(o->before.hash, before));
 }
 
@@ -259,19 +259,19 @@ bool audit_line_number(struct kv_bytes line, const char *name, uint64_t *out)
 
 bool audit_opening_parse(struct kv_bytes line, struct audit_opening *out)
 {
-    struct kv_bytes folder = field_find(line, "folder");
+    struct kv_bytes directory = field_find(line, "folder");
     struct kv_bytes before = field_find(line, "before");
     uint64_t node;
 
     if (!audit_line_parse(line, &out->before) ||
         !audit_line_number(line, "node", &node) || node > UINT32_MAX ||
-        folder.len < TEXT_HEX64_BYTES || before.len <= HEX_BYTES) {
+        directory.len < TEXT_HEX64_BYTES || before.len <= HEX_BYTES) {
         return false;
     }
     out->node = (uint32_t)node;
     out->before.n--;
-    return text_parse_hex64(kv_bytes(folder.data + 1, TEXT_HEX64_BYTES - 1),
-                            &out->folder) &&
+    return text_parse_hex64(kv_bytes(directory.data + 1, TEXT_HEX64_BYTES - 1),
+                            &out->directory) &&
            hash_parse(before.data + 1, out->before.hash);
 }
 
@@ -280,7 +280,7 @@ bool audit_opening_parse(struct kv_bytes line, struct audit_opening *out)
 void audit_seal_encode(const struct audit_seal *seal, uint8_t out[AUDIT_SEAL_BYTES])
 {
     kv_put_u32le(out, seal->node);
-    kv_put_u64le(out + 4, seal->folder);
+    kv_put_u64le(out + 4, seal->directory);
     for (size_t i = 0; i < AUDIT_CHAINS; i++) {
         uint8_t *at = out + 12 + i * (8 + AUDIT_HASH_BYTES);
 
@@ -295,7 +295,7 @@ bool audit_seal_next(struct kv_bytes *io_seals, struct audit_seal *out)
         return false;
     }
     out->node = kv_get_u32le(io_seals->data);
-    out->folder = kv_get_u64le(io_seals->data + 4);
+    out->directory = kv_get_u64le(io_seals->data + 4);
     for (size_t i = 0; i < AUDIT_CHAINS; i++) {
         const uint8_t *at = io_seals->data + 12 + i * (8 + AUDIT_HASH_BYTES);
 

@@ -22,7 +22,7 @@
 
 #include "common/util/buf.h"
 
-#define AUDIT_FOLDER "audit"
+#define AUDIT_DIR "audit"
 #define AUDIT_ENDING ".jsonl"
 
 enum audit_chain {
@@ -52,14 +52,14 @@ struct audit_head {
 
 struct audit_seal {
     uint32_t node;
-    uint64_t folder;
+    uint64_t directory;
     struct audit_head heads[AUDIT_CHAINS];
 };
 
 /* What the first line of a file says. */
 struct audit_opening {
     uint32_t node;
-    uint64_t folder;
+    uint64_t directory;
     struct audit_head before;
 };
 

@@ -50,10 +50,10 @@ static bool seals_agree(struct walk *w)
     while (audit_seal_next(&rest, &seal)) {
         const struct audit_head *h = &seal.heads[w->c->chain];
 
-        w->has_seal |= seal.folder == w->c->folder && h->n > 0;
-        if (seal.folder == w->c->folder && h->n > w->head.n) {
+        w->has_seal |= seal.directory == w->c->directory && h->n > 0;
+        if (seal.directory == w->c->directory && h->n > w->head.n) {
             w->seal_n = KV_MIN(w->seal_n, h->n);
-        } else if (seal.folder == w->c->folder && h->n == w->head.n) {
+        } else if (seal.directory == w->c->directory && h->n == w->head.n) {
             is_named = true;
             differs |= memcmp(h->hash, w->head.hash, sizeof h->hash) != 0;
         }
@@ -117,7 +117,7 @@ static bool is_ours(struct walk *w, struct kv_bytes line)
     struct audit_opening o;
 
     return (audit_opening_parse(line, &o) && o.node == w->c->node &&
-            o.folder == w->c->folder) ||
+            o.directory == w->c->directory) ||
            found(w, "%s: is no file of this folder of node %u", w->name, w->c->node);
 }
 

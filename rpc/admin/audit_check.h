@@ -18,7 +18,7 @@ enum {
 struct audit_check {
     enum audit_chain chain;
     uint32_t node;
-    uint64_t folder;
+    uint64_t directory;
     struct kv_bytes seals; /* All of that node. */
     uint64_t newest;       /* The highest number of a file; 0: there is none. */
     audit_sha256 *sha256;

@@ -88,7 +88,7 @@ bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS])
     check_set(&out[4], "running", n->phase == NODE_RUNNING || n->phase == NODE_FORMING,
               "the node is stopping");
     check_set(
-        &out[5], "data", !folder_is_doubtful(n),
+        &out[5], "data", !rollback_detect_is_suspected(n),
         "the data folder was copied or put back: this node votes again once it has "
         "heard all others");
     check_set(&out[6], "catchup", readiness_behind(n) == 0,

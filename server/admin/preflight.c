@@ -146,7 +146,7 @@ static void disk_print(const struct preflight *p, FILE *to)
     }
 }
 
-static bool folder_print(const struct config *c, const struct preflight *p, FILE *to)
+static bool dir_print(const struct config *c, const struct preflight *p, FILE *to)
 {
     const char *fs = p->machine.fs != NULL ? p->machine.fs : "other";
     bool is_remote = words_one_of(fs, " nfs cifs ceph ");
@@ -188,7 +188,7 @@ bool preflight_print(const struct config *c, const struct preflight *p, FILE *to
         c->insecure ? "insecure: who can connect may read and write all data"
         : c->tls_dir[0] != '\0' ? "its certificates can be read"
                                 : "on loopback only");
-    is_fit = folder_print(c, p, to);
+    is_fit = dir_print(c, p, to);
     say(to, p->is_deaf ? "NO" : "ok", "ports: %s %s %s%s",
         address_print(c->listen.host, c->listen.port, listen),
         address_print(c->peer.host, c->peer.port, peer),

@@ -36,7 +36,7 @@ int audit_new(struct node *n, struct audit **out)
         buf_init(&a->writer.pens[chain].batch, AUDIT_QUEUE_BYTES_MAX);
     }
     a->writer.node = a->durable.node = n->config.id;
-    a->writer.folder = a->durable.folder = n->identity.incarnation;
+    a->writer.directory = a->durable.directory = n->identity.incarnation;
     a->writer.file_bytes = n->config.audit_file_bytes;
     a->seal_ms = n->now_ms + n->config.audit_seal_ms;
     a->has_decoder = rpc_decoder_init(&a->decoder) == 0;

@@ -37,7 +37,7 @@ struct audit_pen {
 
 struct audit_writer {
     uint32_t node;
-    uint64_t folder;
+    uint64_t directory;
     uint64_t file_bytes; /* A file that has so many gets no more. */
     uint64_t wall_ms;
     struct audit_pen pens[AUDIT_CHAINS];

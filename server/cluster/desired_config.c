@@ -26,9 +26,9 @@ void members_list_add(raft_id *ids, uint32_t *count, raft_id id)
 }
 
 /* Of a node whose folder was lost in a rescue nobody waits for a replica. */
-static bool has_folder(const struct map_node *node)
+static bool has_dir(const struct map_node *node)
 {
-    return node == NULL || node->incarnation != REFOUND_NO_FOLDER;
+    return node == NULL || node->incarnation != REFOUND_NO_DIR;
 }
 
 static bool is_in(const struct members_wish *wish, const struct map_node *node)
@@ -44,7 +44,7 @@ static void wish_of_meta(const struct map *map, const raft_id *voters,
     const struct map_node *end = map->nodes + map->nodes_count;
 
     for (const struct map_node *n = map->nodes; n < end; n++) {
-        if (n->state == MAP_HERE && !n->is_reader && has_folder(n) &&
+        if (n->state == MAP_HERE && !n->is_reader && has_dir(n) &&
             out->voters_count < WISH_META_VOTERS_MAX) {
             members_list_add(out->voters, &out->voters_count, n->meta);
         }
@@ -56,7 +56,7 @@ static void wish_of_meta(const struct map *map, const raft_id *voters,
         }
     }
     for (const struct map_node *n = map->nodes; n < end; n++) {
-        if (n->state == MAP_HERE && has_folder(n) && !is_in(out, n) &&
+        if (n->state == MAP_HERE && has_dir(n) && !is_in(out, n) &&
             out->voters_count + out->learners_count < WISH_META_REPLICAS_MAX) {
             members_list_add(out->learners, &out->learners_count, n->meta);
         }
@@ -74,14 +74,14 @@ bool wish_of(const struct map *map, uint32_t group, const raft_id *voters,
         return true;
     }
     for (uint32_t i = 0; g != NULL && i < g->replicas_count; i++) {
-        if (has_folder(map_node_find(map, g->replicas[i].node))) {
+        if (has_dir(map_node_find(map, g->replicas[i].node))) {
             members_list_add(out->voters, &out->voters_count, g->replicas[i].replica);
         }
     }
     for (uint32_t i = 0; i < map->nodes_count; i++) {
         const struct map_node *n = &map->nodes[i];
 
-        if (n->is_reader && n->state == MAP_HERE && has_folder(n) && !is_in(out, n) &&
+        if (n->is_reader && n->state == MAP_HERE && has_dir(n) && !is_in(out, n) &&
             out->learners_count < KV_READERS_MAX) {
             members_list_add(out->learners, &out->learners_count, n->meta);
         }

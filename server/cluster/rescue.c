@@ -289,7 +289,7 @@ int refound_map(const struct refound_plan *plan, const struct store_identity *id
     }
     for (uint32_t i = 0; i < plan->lost_count; i++) {
         if (map_node_find(out, plan->lost[i]) != NULL) {
-            (void)change_replace(out, plan->lost[i], REFOUND_NO_FOLDER);
+            (void)change_replace(out, plan->lost[i], REFOUND_NO_DIR);
         }
     }
     for (uint32_t i = 0; i < out->groups_count; i++) {
@@ -475,7 +475,7 @@ static int job_make(struct store *s, const struct refound_plan *plan,
 /* ---- carrying it out ---- */
 
 /* Is the plan for this folder, as it is now? */
-static int folder_look(struct store *s, const struct refound_plan *plan,
+static int dir_look(struct store *s, const struct refound_plan *plan,
                        const struct store_identity *id, char *text)
 {
     struct map *now = kv_mem_zalloc(sizeof *now);
@@ -509,7 +509,7 @@ int refound_carry_out(struct store *s, const struct refound_plan *plan,
     int rc = next == NULL ? KV_ENOMEM : s->ops->identity_load(s, &id);
 
     text[0] = '\0';
-    rc = rc != 0 ? rc : folder_look(s, plan, &id, text);
+    rc = rc != 0 ? rc : dir_look(s, plan, &id, text);
     if (rc == 0 && refound_map(plan, &id, next) != 0) {
         rc = refuse(text, "the plan contradicts itself; make it anew");
     }
@@ -528,7 +528,7 @@ int refound_carry_out(struct store *s, const struct refound_plan *plan,
                        "node %u is ready, %u of its logs go on. Start it%s once all "
                        "nodes that are left have carried out the plan",
                        id.node, job.count,
-                       folder_would_doubt(s) /* It would wait for the lost ones. */
+                       rollback_detect_would_suspect(s) /* It would wait for the lost ones. */
                            ? " with --trust-data, as this folder is a copy,"
                            : "");
     }

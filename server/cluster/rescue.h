@@ -38,7 +38,7 @@ enum {
 };
 
 /* No folder has this incarnation: the node's is lost. */
-#define REFOUND_NO_FOLDER UINT64_MAX
+#define REFOUND_NO_DIR UINT64_MAX
 
 struct refound_group {
     group_id id;

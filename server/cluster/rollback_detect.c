@@ -10,8 +10,8 @@
 #include "server/peer/peers.h"
 
 enum {
-    FOLDER_LOOK_MS = 100,       /* Between looks at replicas in doubt. */
-    FOLDER_TELL_MS = 10 * 1000, /* Between log lines on what they wait for. */
+    DIR_LOOK_MS = 100,       /* Between looks at replicas in doubt. */
+    DIR_TELL_MS = 10 * 1000, /* Between log lines on what they wait for. */
     NOTE_VERSION = 1,
     NOTE_HEAD_BYTES = 12,  /* u8 version, u8 doubtful, u64 place, u16 starts: */
     NOTE_START_BYTES = 12, /* u32 replica of `meta`, u64 nonce of its newest start. */
@@ -21,7 +21,7 @@ enum {
 
 static const char note_name[] = "folder";
 
-struct folder {
+struct rollback_detect {
     bool doubtful;
     bool dirty;        /* The note has to be written. */
     bool saving;       /* It is on its way to the disk. */
@@ -29,7 +29,7 @@ struct folder {
     uint64_t tell_ms;  /* When to say again what it waits for. */
     bool doubt_stored; /* The note on the disk says doubtful. */
     uint32_t starts_count;
-    struct folder_start {
+    struct dir_start {
         raft_id replica; /* Of `meta`: a new folder of the node has another one. */
         uint64_t nonce;
     } starts[STORE_NODES_MAX];
@@ -41,7 +41,7 @@ struct folder {
 
 static void note_done(struct node *n, struct disk_job *job)
 {
-    struct folder *f = n->folder;
+    struct rollback_detect *f = n->directory;
 
     f->saving = false;
     f->doubt_stored = job->result == 0 && f->note[1] != 0;
@@ -50,7 +50,7 @@ static void note_done(struct node *n, struct disk_job *job)
     }
     if (job->result == KV_ENOSPACE) {
         f->dirty = true;
-        f->save_ms = n->now_ms + FOLDER_TELL_MS;
+        f->save_ms = n->now_ms + DIR_TELL_MS;
     } else if (job->result != 0) {
         node_halt(n, job->result, "a note cannot be stored: %s",
                   kv_err_text(job->result));
@@ -59,7 +59,7 @@ static void note_done(struct node *n, struct disk_job *job)
 
 static void note_write(struct node *n)
 {
-    struct folder *f = n->folder;
+    struct rollback_detect *f = n->directory;
 
     f->dirty = false;
     f->saving = true;
@@ -83,7 +83,7 @@ static void note_write(struct node *n)
 
 /* Reads what the note says of this place. A folder without a note is trusted: it is
  * new, or a kvd wrote it that made no notes. */
-static void note_read(struct store *s, struct folder *f)
+static void note_read(struct store *s, struct rollback_detect *f)
 {
     const struct store_ops *ops = s->ops;
     size_t bytes = 0;
@@ -99,16 +99,16 @@ static void note_read(struct store *s, struct folder *f)
             f->note + NOTE_HEAD_BYTES + f->starts_count * NOTE_START_BYTES;
 
         f->starts[f->starts_count] =
-            (struct folder_start){kv_get_u32le(at), kv_get_u64le(at + 4)};
+            (struct dir_start){kv_get_u32le(at), kv_get_u64le(at + 4)};
     }
     f->doubtful = rc != KV_ENOTFOUND && (!is_same || f->note[1] != 0);
     f->dirty = !is_same;
     f->doubt_stored = f->doubtful && is_same;
 }
 
-int folder_new(struct node *n, struct folder **out)
+int rollback_detect_new(struct node *n, struct rollback_detect **out)
 {
-    struct folder *f = kv_mem_zalloc(sizeof *f);
+    struct rollback_detect *f = kv_mem_zalloc(sizeof *f);
 
     if (f == NULL) {
         return KV_ENOMEM;
@@ -130,30 +130,30 @@ int folder_new(struct node *n, struct folder **out)
     return 0;
 }
 
-bool folder_would_doubt(struct store *s)
+bool rollback_detect_would_suspect(struct store *s)
 {
-    struct folder f = {0};
+    struct rollback_detect f = {0};
 
     note_read(s, &f);
     return f.doubtful;
 }
 
-void folder_free(struct folder *f)
+void rollback_detect_free(struct rollback_detect *f)
 {
     kv_mem_free(f);
 }
 
 /* ---- starts ---- */
 
-uint64_t folder_nonce(const struct node *n, uint64_t chance)
+uint64_t rollback_detect_nonce(const struct node *n, uint64_t chance)
 {
     return n->identity.boots << START_SHIFT | (chance >> (64 - START_SHIFT)) | 1;
 }
 
-static struct folder_start *start_of(struct node *n, uint32_t node)
+static struct dir_start *start_of(struct node *n, uint32_t node)
 {
     raft_id replica = node_replica_on(n, NODE_META_GROUP, node);
-    struct folder *f = n->folder;
+    struct rollback_detect *f = n->directory;
 
     for (uint32_t i = 0; i < f->starts_count; i++) {
         if (f->starts[i].replica == replica) {
@@ -167,13 +167,13 @@ static struct folder_start *start_of(struct node *n, uint32_t node)
         }
     }
     KV_ASSERT(f->starts_count < STORE_NODES_MAX);
-    f->starts[f->starts_count] = (struct folder_start){.replica = replica};
+    f->starts[f->starts_count] = (struct dir_start){.replica = replica};
     return &f->starts[f->starts_count++];
 }
 
-bool folder_start_seen(struct node *n, uint32_t node, uint64_t nonce)
+bool rollback_detect_start_seen(struct node *n, uint32_t node, uint64_t nonce)
 {
-    struct folder_start *s;
+    struct dir_start *s;
 
     if ((n->config.join != 0 && !n->map_known) || forming_is_blank(n)) {
         return true; /* Only the map says which disk that node is. */
@@ -186,21 +186,21 @@ bool folder_start_seen(struct node *n, uint32_t node, uint64_t nonce)
         return false;
     }
     s->nonce = nonce;
-    n->folder->dirty = true;
+    n->directory->dirty = true;
     return true;
 }
 
-void folder_start_known(struct node *n, uint32_t node, uint64_t nonce)
+void rollback_detect_start_known(struct node *n, uint32_t node, uint64_t nonce)
 {
-    struct folder_start *s = start_of(n, node);
+    struct dir_start *s = start_of(n, node);
 
-    n->folder->dirty = n->folder->dirty || s->nonce != nonce;
+    n->directory->dirty = n->directory->dirty || s->nonce != nonce;
     s->nonce = nonce;
 }
 
-void folder_is_older(struct node *n)
+void rollback_detect_is_older(struct node *n)
 {
-    struct folder *f = n->folder;
+    struct rollback_detect *f = n->directory;
 
     if (n->config.trust_data || f->doubt_stored) {
         peers_doubt_stored(n);
@@ -224,9 +224,9 @@ void folder_is_older(struct node *n)
     }
 }
 
-bool folder_doubt_is_stored(const struct node *n)
+bool rollback_detect_is_stored(const struct node *n)
 {
-    return n->folder->doubt_stored || n->config.trust_data;
+    return n->directory->doubt_stored || n->config.trust_data;
 }
 
 /* ---- the end of the doubt ---- */
@@ -269,9 +269,9 @@ static void waiting_tell(struct node *n, uint32_t groups)
                   : "start the nodes that are down");
 }
 
-void folder_tick(struct node *n)
+void rollback_detect_tick(struct node *n)
 {
-    struct folder *f = n->folder;
+    struct rollback_detect *f = n->directory;
     uint32_t groups;
 
     if (f->doubtful && n->map_known) {
@@ -287,7 +287,7 @@ void folder_tick(struct node *n)
             if (f->tell_ms != 0) {
                 waiting_tell(n, groups);
             }
-            f->tell_ms = n->now_ms + FOLDER_TELL_MS;
+            f->tell_ms = n->now_ms + DIR_TELL_MS;
         }
     }
     if (f->dirty && !f->saving && n->now_ms >= f->save_ms) {
@@ -295,17 +295,17 @@ void folder_tick(struct node *n)
     }
 }
 
-bool folder_is_doubtful(const struct node *n)
+bool rollback_detect_is_suspected(const struct node *n)
 {
-    return n->folder->doubtful;
+    return n->directory->doubtful;
 }
 
-uint64_t folder_deadline_ms(const struct node *n)
+uint64_t rollback_detect_deadline_ms(const struct node *n)
 {
-    const struct folder *f = n->folder;
+    const struct rollback_detect *f = n->directory;
 
     if (f->doubtful) {
-        return n->now_ms + FOLDER_LOOK_MS;
+        return n->now_ms + DIR_LOOK_MS;
     }
     return f->dirty && !f->saving ? KV_MAX(f->save_ms, n->now_ms) : UINT64_MAX;
 }

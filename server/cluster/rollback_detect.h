@@ -20,31 +20,31 @@
 
 #include "server/node.h"
 
-struct folder; /* One per node. */
+struct rollback_detect; /* One per node. */
 
 /* Reads the note: before any group is opened. 0, KV_ENOMEM. */
-KV_MUST_CHECK int folder_new(struct node *n, struct folder **out);
-void folder_free(struct folder *f);
+KV_MUST_CHECK int rollback_detect_new(struct node *n, struct rollback_detect **out);
+void rollback_detect_free(struct rollback_detect *f);
 /* The same of a stopped node's folder: would it be in doubt? */
-bool folder_would_doubt(struct store *s);
+bool rollback_detect_would_suspect(struct store *s);
 
 /* A nonce for this process: the number of its start, and chance behind that. */
-uint64_t folder_nonce(const struct node *n, uint64_t chance);
+uint64_t rollback_detect_nonce(const struct node *n, uint64_t chance);
 /* Another node has started, with this nonce. False: its folder had come further before,
  * so it is an older copy. */
-bool folder_start_seen(struct node *n, uint32_t node, uint64_t nonce);
+bool rollback_detect_start_seen(struct node *n, uint32_t node, uint64_t nonce);
 /* That node has noted it: from now on this start counts. */
-void folder_start_known(struct node *n, uint32_t node, uint64_t nonce);
+void rollback_detect_start_known(struct node *n, uint32_t node, uint64_t nonce);
 /* Another node says the same of this one. */
-void folder_is_older(struct node *n);
+void rollback_detect_is_older(struct node *n);
 
 /* The doubt is on the disk, or the operator trusts the data: no other node needs to
  * tell this one that its folder is an older copy. */
-bool folder_doubt_is_stored(const struct node *n);
+bool rollback_detect_is_stored(const struct node *n);
 
 /* May promises of this node be missing in its folder? */
-bool folder_is_doubtful(const struct node *n);
-void folder_tick(struct node *n);
-uint64_t folder_deadline_ms(const struct node *n);
+bool rollback_detect_is_suspected(const struct node *n);
+void rollback_detect_tick(struct node *n);
+uint64_t rollback_detect_deadline_ms(const struct node *n);
 
 #endif

@@ -94,7 +94,7 @@ static int restore_of(struct group *g, const struct log_state *log,
                                  .commit_hint = log->commit_hint,
                                  .config = m->config,
                                  .config_index = m->config_index,
-                                 .doubtful = folder_is_doubtful(g->node)};
+                                 .doubtful = rollback_detect_is_suspected(g->node)};
     if (out->applied > out->last || out->applied < out->base.pos.index || m->mark) {
         return KV_ELOST; /* Parts of the directory do not belong together. */
     }

@@ -65,7 +65,7 @@ void hello_send(struct node *n, struct link *l, uint32_t to, uint16_t flags)
     hello.epoch = joins ? n->config.join : cluster_map_epoch(n);
     head.flags = (uint16_t)(flags | PEERS_FLAG_OWN_ID | (joins ? PEERS_FLAG_JOIN : 0) |
                             (n->identity.cluster != 0 ? PEERS_FLAG_FORMED : 0) |
-                            (folder_doubt_is_stored(n) ? PEERS_FLAG_DOUBT : 0));
+                            (rollback_detect_is_stored(n) ? PEERS_FLAG_DOUBT : 0));
     if (n->config.auto_replicas && n->config.level_max >= LEVEL_AUTO_REPLICAS &&
         (flags & PEERS_FLAG_REFUSED) == 0) {
         head.flags |= PEERS_FLAG_AUTO_REPLICAS;
@@ -381,7 +381,7 @@ static bool is_news(const struct node *n, const struct peer_head *h)
 }
 
 /* `by` knows more of this node than its folder does. */
-static void folder_lost(struct node *n, uint32_t by)
+static void dir_lost(struct node *n, uint32_t by)
 {
     node_halt(
         n, KV_ELOST,
@@ -410,7 +410,7 @@ static bool hello_refused(struct node *n, struct link *l, const struct peer_head
         if (n->identity.cluster == 0 && (h->flags & PEERS_FLAG_FORMED) != 0) {
             forming_replaces(n);
         } else if (forming_replica(n) == 0) {
-            folder_lost(n, p->node);
+            dir_lost(n, p->node);
             return false;
         } /* Else by an old map: a newer one says so itself. */
     }
@@ -603,14 +603,14 @@ static void start_look(struct node *n, struct link *l, const struct peer_head *h
 
     p->has_own_id = (h->flags & PEERS_FLAG_OWN_ID) != 0;
     if (p->has_own_id && (h->flags & PEERS_FLAG_DOUBT) != 0) {
-        folder_start_known(n, p->node, p->nonce);
-    } else if (p->has_own_id && !folder_start_seen(n, p->node, p->nonce)) {
+        rollback_detect_start_known(n, p->node, p->nonce);
+    } else if (p->has_own_id && !rollback_detect_start_seen(n, p->node, p->nonce)) {
         hello_send(
             n, l, p->node,
             (uint16_t)(PEERS_FLAG_OLDER | (l->told_stored ? PEERS_FLAG_STORED : 0)));
     }
     if ((h->flags & PEERS_FLAG_OLDER) != 0) {
-        folder_is_older(n);
+        rollback_detect_is_older(n);
     }
 }
 
@@ -649,7 +649,7 @@ bool hello_take(struct node *n, struct link *l, const struct peer_frame *f)
             !forming_is_awaited(n)) {
             /* That node has stored this one's incarnation, so the two have met. This
              * folder does not know of it: it is a copy from before that. */
-            folder_lost(n, f->head.from);
+            dir_lost(n, f->head.from);
             return false;
         }
         /* It has to say whether this directory was lost, or is let in, or is of another

@@ -44,7 +44,7 @@ enum {
     PEERS_FLAG_JOIN = 0x0008,
     PEERS_FLAG_FORMED = 0x0010, /* The sender's cluster id is stored, for ever. */
     /* It can give a new cluster an id of its own, and its nonce begins with the number
-     * of its start (folder_nonce()). */
+     * of its start (rollback_detect_nonce()). */
     PEERS_FLAG_OWN_ID = 0x0020,
     PEERS_FLAG_OLDER = 0x0040, /* The receiver's data folder was further before. */
     PEERS_FLAG_DOUBT = 0x0080, /* The sender knows that, and has stored it. */

@@ -35,7 +35,7 @@ enum {
 /* A server, a folder of its own, and what the last run said. */
 struct box {
     struct fake_server *server;
-    char folder[256];
+    char directory[256];
     char config[300]; /* Below it, instead of ~/.config. */
     char in[OUT_MAX];
     size_t in_len;
@@ -304,11 +304,11 @@ static inline int setup(void **state)
     const char *tmp = getenv("TMPDIR");
 
     memset(box, 0, sizeof *box);
-    (void)snprintf(box->folder, sizeof box->folder, "%s/kvctl-test-XXXXXX",
+    (void)snprintf(box->directory, sizeof box->directory, "%s/kvctl-test-XXXXXX",
                    tmp == NULL ? "/tmp" : tmp);
-    assert_non_null(mkdtemp(box->folder));
-    assert_int_equal(chdir(box->folder), 0);
-    (void)snprintf(box->config, sizeof box->config, "%s/config", box->folder);
+    assert_non_null(mkdtemp(box->directory));
+    assert_int_equal(chdir(box->directory), 0);
+    (void)snprintf(box->config, sizeof box->config, "%s/config", box->directory);
     assert_int_equal(setenv("XDG_CONFIG_HOME", box->config, 1), 0);
     (void)unsetenv("KVCTL_CONTEXT");
     (void)unsetenv("KVCTL_ENDPOINTS");
@@ -335,7 +335,7 @@ static inline int teardown(void **state)
     (void)unlink("cluster/endpoints");
     (void)rmdir("cluster");
     assert_int_equal(chdir("/"), 0);
-    assert_int_equal(rmdir(box->folder), 0);
+    assert_int_equal(rmdir(box->directory), 0);
     return 0;
 }
 

@@ -363,7 +363,7 @@ static inline struct text *told(struct box *box, const char *words, desk_part *p
     } else if (status != 0) {
         text_add(&t, "= %d\n", status);
     }
-    text_replace(&t, box->folder, "BOX");
+    text_replace(&t, box->directory, "BOX");
     text_replace(&t, textf(":%u", fake_server_port(box->server)), ":PORT1");
     return &t;
 }
@@ -396,7 +396,7 @@ static inline int desk_setup(void **state)
 
     (void)setup(state);
     box = *state;
-    assert_non_null(getcwd(box->folder, sizeof box->folder)); /* Without links. */
+    assert_non_null(getcwd(box->directory, sizeof box->directory)); /* Without links. */
     box->without_endpoints = true;
     box->runs_here = true;
     desk_seen.count = desk_seen.keys = 0;
@@ -404,8 +404,8 @@ static inline int desk_setup(void **state)
     desk_now_ms = DESK_BEGIN_MS;
     desk_shows_files = true;
     (void)umask(022);
-    variable_set("XDG_CONFIG_HOME", textf("%s/config", box->folder));
-    variable_set("HOME", textf("%s/home", box->folder));
+    variable_set("XDG_CONFIG_HOME", textf("%s/config", box->directory));
+    variable_set("HOME", textf("%s/home", box->directory));
     variable_set("KVD_CONF", NULL);
     variable_set("KVCTL_FENCE", NULL);
     return 0;

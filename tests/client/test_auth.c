@@ -41,7 +41,7 @@ static void options_go_before_the_url_and_are_copied(void **state)
     assert_put_works(l);
 }
 
-static void a_folder_logs_in_and_needs_no_scheme(void **state)
+static void a_dir_logs_in_and_needs_no_scheme(void **state)
 {
     struct locked *l = *state;
     struct kv_options options = locked_options(l, "", 1, NULL);
@@ -410,7 +410,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         LOCKED(the_url_logs_in),
         LOCKED(options_go_before_the_url_and_are_copied),
-        LOCKED(a_folder_logs_in_and_needs_no_scheme),
+        LOCKED(a_dir_logs_in_and_needs_no_scheme),
         LOCKED(wrong_options_are_named_without_the_secret),
         LOCKED(the_only_node_is_asked_once_for_many_calls),
         LOCKED(a_login_is_refused_when_a_second_node_says_so),

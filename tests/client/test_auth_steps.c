@@ -41,7 +41,7 @@ static int certificates_make(void **state)
     order.name.from_ms = (uint64_t)now.tv_sec * 1000;
     assert_int_equal(tls_make_cluster(dir, "prod", NULL, 3, order.name.from_ms, why),
                      0);
-    assert_int_equal(tls_make_folder(dir, &order, path_of("ann"), why), 0);
+    assert_int_equal(tls_make_dir(dir, &order, path_of("ann"), why), 0);
     for (uint32_t i = 0; i < 3; i++) {
         (void)snprintf(node_dirs[i], PATH_BYTES, "%s/node%u", dir, i + 1);
     }
@@ -65,13 +65,13 @@ static int certificates_remove(void **state)
 
 /* Each call has one try. folder: below `dir`, or NULL. */
 static struct kv_options options_of(const char *login, const char *hosts,
-                                    const char *folder)
+                                    const char *directory)
 {
     static char url[1024];
     struct kv_options options = stage_options(url);
 
     (void)snprintf(url, sizeof url, "kvds://%s%s/?ca=%s/ca.crt", login, hosts, dir);
-    options.tls_dir = folder != NULL ? path_of(folder) : NULL;
+    options.tls_dir = directory != NULL ? path_of(directory) : NULL;
     options.retries = 0;
     for (uint32_t i = 0; i < 3; i++) {
         stage.nodes[i + 1].lock = (struct fake_lock){node_dirs[i], "shop", "kvd_hush"};
@@ -79,9 +79,9 @@ static struct kv_options options_of(const char *login, const char *hosts,
     return options;
 }
 
-static void client_make(const char *login, const char *hosts, const char *folder)
+static void client_make(const char *login, const char *hosts, const char *directory)
 {
-    const struct kv_options options = options_of(login, hosts, folder);
+    const struct kv_options options = options_of(login, hosts, directory);
 
     stage_client(&options);
 }
@@ -254,7 +254,7 @@ static void say_who(uint32_t id, const char *user)
 static void nobody_is_told_what_to_do(void **state)
 {
     static const struct {
-        const char *login, *folder, *lines;
+        const char *login, *directory, *lines;
     } rows[] = {
         {"", NULL, FAILED("DENIED", "log in first: kvctl login kvds://USER@" NODE1)},
         {"s@", NULL,
@@ -276,7 +276,7 @@ static void nobody_is_told_what_to_do(void **state)
     (void)state;
     node->is_mute = true;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        client_make(rows[i].login, NODE1, rows[i].folder);
+        client_make(rows[i].login, NODE1, rows[i].directory);
         get();
         say_who(0, "");
         EXPECT(rows[i].lines);
@@ -377,7 +377,7 @@ static void file_change(const char *name)
 static void each_file_is_read_anew_once_when_it_has_changed(void **state)
 {
     static const struct {
-        const char *folder, *file, *lines;
+        const char *directory, *file, *lines;
     } rows[] = {
         {"root", "root/ca.crt", ANEW},  {"root", "root/tls.crt", ANEW},
         {"root", "root/tls.key", ANEW}, {"root", "ann/tls.key", ""},
@@ -386,7 +386,7 @@ static void each_file_is_read_anew_once_when_it_has_changed(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        struct kv_options options = options_of("", NODE1, rows[i].folder);
+        struct kv_options options = options_of("", NODE1, rows[i].directory);
 
         options.log = stage_on_log;
         stage_client(&options);

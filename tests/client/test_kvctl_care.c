@@ -128,7 +128,7 @@ static void backup_make(const char *path, char *rest)
 }
 
 /* Files FIRST to LAST of a chain, with three lines each. */
-static void audit_make(struct story *s, const char *folder, char *rest)
+static void audit_make(struct story *s, const char *directory, char *rest)
 {
     enum audit_chain chain =
         is_word(word_next(&rest), "admin") ? AUDIT_ADMIN : AUDIT_USE;
@@ -152,7 +152,7 @@ static void audit_make(struct story *s, const char *folder, char *rest)
             s->heads[chain][head.n] = head;
         }
         if (number >= first) {
-            file_set(ctl_text(&model.ctl, "%s/%s", folder,
+            file_set(ctl_text(&model.ctl, "%s/%s", directory,
                               audit_file_name(chain, number, name)),
                      "we", buf_bytes(&b));
         }
@@ -166,7 +166,7 @@ static void seal_make(const struct story *s, const char *use, char *rest)
 
     seal.heads[AUDIT_USE] = s->heads[AUDIT_USE][number_of(use)];
     seal.heads[AUDIT_ADMIN] = s->heads[AUDIT_ADMIN][number_of(word_next(&rest))];
-    seal.folder = AUDIT_OF + is_word(word_next(&rest), "other");
+    seal.directory = AUDIT_OF + is_word(word_next(&rest), "other");
     audit_seal_encode(&seal, buf_reserve(&model.seals, AUDIT_SEAL_BYTES));
 }
 
@@ -231,7 +231,7 @@ static bool files_change(struct story *s, const char *verb, const char *path,
 static void say_line(struct story *s, char mark, struct kv_bytes line)
 {
     const char *const names[][2] = {
-        {s->box->folder, "."},
+        {s->box->directory, "."},
         {fake_server_endpoint(s->box->server), "NODE"},
         {s->secret, "SECRET"},
     };
@@ -279,7 +279,7 @@ static void say_lines(struct story *s, char mark, struct kv_bytes text)
     }
 }
 
-static void say_folder(struct story *s, const char *pattern)
+static void say_dir(struct story *s, const char *pattern)
 {
     glob_t found = {0};
 
@@ -320,7 +320,7 @@ static bool looks(struct story *s, const char *verb, const char *first,
     if (is_word(verb, "show")) {
         say_lines(s, '|', file_get(first));
     } else if (is_word(verb, "ls")) {
-        say_folder(s, first);
+        say_dir(s, first);
     } else if (is_word(verb, "login")) {
         say_login(s, first, rest);
     } else {
@@ -605,8 +605,8 @@ static void run_file(void **state)
     assert_int_equal(setup(&box), 0);
     s = (struct story){.box = box, .third = -1, .held = -1};
     s.box->runs_here = true;
-    assert_non_null(getcwd(s.box->folder, sizeof s.box->folder));
-    assert_int_equal(setenv("TMPDIR", s.box->folder, 1), 0);
+    assert_non_null(getcwd(s.box->directory, sizeof s.box->directory));
+    assert_int_equal(setenv("TMPDIR", s.box->directory, 1), 0);
     assert_true(readlink("/proc/self/exe", own, sizeof own - 1) > 0);
     assert_true(mkdir("bin", 0700) == 0 && symlink(own, "bin/kvd") == 0);
     assert_int_equal(setenv("PATH", "bin", 1), 0);

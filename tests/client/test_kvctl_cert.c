@@ -2,7 +2,7 @@
  * and each file that it writes. No host that is named here is ever asked. */
 #include "tests/client/kvctl_desk.h"
 
-static void create_writes_an_authority_its_folders_and_a_context(void **state)
+static void create_writes_an_authority_its_dirs_and_a_context(void **state)
 {
     struct box *box = *state;
 
@@ -209,7 +209,7 @@ static void a_cluster_has_64_nodes_and_its_url_names_32(void **state)
     assert_int_equal(access("prod/node64/tls.crt", F_OK), 0);
 }
 
-static void create_wants_a_folder_that_is_new_or_empty(void **state)
+static void create_wants_a_dir_that_is_new_or_empty(void **state)
 {
     struct box *box = *state;
     struct stat st;
@@ -258,7 +258,7 @@ static void create_wants_a_folder_that_is_new_or_empty(void **state)
         "|   scp -rp BOX/home/root/node1 a:/etc/kvd/tls\n"
         "|   kvd --id 1 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster "
         "1=a:7410:7411\n");
-    variable_set("XDG_CONFIG_HOME", textf("%s/file/below", box->folder));
+    variable_set("XDG_CONFIG_HOME", textf("%s/file/below", box->directory));
     says(box, "cert create prod a",
          "! kvctl: cannot make the folder BOX/file/below: Not a directory. "
          "XDG_CONFIG_HOME names another place for contexts\n"
@@ -266,7 +266,7 @@ static void create_wants_a_folder_that_is_new_or_empty(void **state)
     assert_int_equal(access("prod", F_OK), -1);
 }
 
-static void a_node_gets_a_folder_or_other_names(void **state)
+static void a_node_gets_a_dir_or_other_names(void **state)
 {
     struct box *box = *state;
 
@@ -337,7 +337,7 @@ static void a_node_gets_a_folder_or_other_names(void **state)
          "= 2\n");
 }
 
-static void users_and_root_get_folders_with_the_url(void **state)
+static void users_and_root_get_dirs_with_the_url(void **state)
 {
     struct box *box = *state;
 
@@ -464,7 +464,7 @@ static void names_and_times_that_cannot_be_are_refused(void **state)
          "= 7\n");
 }
 
-static void the_authority_names_the_cluster_and_not_its_folder(void **state)
+static void the_authority_names_the_cluster_and_not_its_dir(void **state)
 {
     struct box *box = *state;
 
@@ -583,15 +583,15 @@ static void only_contexts_of_that_authority_get_new_certificates(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    AT_DESK(create_writes_an_authority_its_folders_and_a_context),
+    AT_DESK(create_writes_an_authority_its_dirs_and_a_context),
     AT_DESK(hosts_get_the_ports_that_are_named_or_the_next_free_ones),
     AT_DESK(what_is_no_host_is_refused),
     AT_DESK(a_cluster_has_64_nodes_and_its_url_names_32),
-    AT_DESK(create_wants_a_folder_that_is_new_or_empty),
-    AT_DESK(a_node_gets_a_folder_or_other_names),
-    AT_DESK(users_and_root_get_folders_with_the_url),
+    AT_DESK(create_wants_a_dir_that_is_new_or_empty),
+    AT_DESK(a_node_gets_a_dir_or_other_names),
+    AT_DESK(users_and_root_get_dirs_with_the_url),
     AT_DESK(names_and_times_that_cannot_be_are_refused),
-    AT_DESK(the_authority_names_the_cluster_and_not_its_folder),
+    AT_DESK(the_authority_names_the_cluster_and_not_its_dir),
     AT_DESK(renew_keeps_the_span_of_people_and_not_that_of_nodes),
     AT_DESK(only_contexts_of_that_authority_get_new_certificates),
 };

@@ -109,7 +109,7 @@ static void a_certificate_that_has_ended_is_named(void **state)
     struct box *box = *state;
     char why[TLS_WHY_BYTES];
 
-    assert_int_equal(tls_make_folder("prod", &o, "config/kvctl/prod", why), 0);
+    assert_int_equal(tls_make_dir("prod", &o, "config/kvctl/prod", why), 0);
     assert_int_equal(run(box, "status"), CTL_AUTH);
     assert_message(
         box, "context prod has ended, 1970-01-08. A new one: kvctl cert root prod");

@@ -201,7 +201,7 @@ static void a_script_is_told_key_by_key(void **state)
         "8M --log-window 8192 --quota-bytes 1G []\n");
 }
 
-static void five_nodes_are_usual_and_their_folder_is_deleted(void **state)
+static void five_nodes_are_usual_and_their_dir_is_deleted(void **state)
 {
     struct box *box = *state;
     char before[OWN_MAX];
@@ -375,7 +375,7 @@ static void ctrl_z_suspends_it_each_time(void **state)
         "! page: http://127.0.0.1:21012\n");
 }
 
-static void folder_spoil(void)
+static void dir_spoil(void)
 {
     tree_remove("kept/n2");
     file_write("kept/n2", "");
@@ -386,7 +386,7 @@ static void what_cannot_be_started_ends_it(void **state)
     struct box *box = *state;
 
     assert_string_equal(
-        played(box, SCENES({.turns = 1, .ms = 1, .deed = folder_spoil}), staged,
+        played(box, SCENES({.turns = 1, .ms = 1, .deed = dir_spoil}), staged,
                "--nodes 3 --keep kept --script 'k2 1ms q'"),
         "| q: read back 0 acknowledged writes, 0 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
@@ -525,7 +525,7 @@ static void it_ends_when_its_terminal_is_gone(void **state)
 
 static const struct CMUnitTest tests[] = {
     WITH_NODES(a_script_is_told_key_by_key),
-    WITH_NODES(five_nodes_are_usual_and_their_folder_is_deleted),
+    WITH_NODES(five_nodes_are_usual_and_their_dir_is_deleted),
     WITH_NODES(a_lost_write_is_named),
     WITH_NODES(reading_back_is_given_up_after_90_seconds),
     WITH_NODES(a_signal_is_a_q_or_ends_it_at_once),

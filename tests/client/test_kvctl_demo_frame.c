@@ -11,7 +11,7 @@
 #include "client/kvctl/demo/demo_frame.h"
 
 static const struct demo_view sample = {
-    .folder = "/tmp/kvd-demo.x81f",
+    .directory = "/tmp/kvd-demo.x81f",
     .nodes_count = 5,
     .nodes = {[1] = {.state = DEMO_KILLED, .since_ms = 4200},
               [2] = {.leads = 3, .client_port = 21020, .http_port = 21022},
@@ -108,7 +108,7 @@ static void names_do_not_steer_the_terminal(void **state)
     struct demo_view v = sample;
 
     (void)state;
-    v.folder = "/tmp/\033[2J\n%s";
+    v.directory = "/tmp/\033[2J\n%s";
     v.trouble = "\033[2J";
     assert_null(strchr(usual(&v), '\033'));
     assert_non_null(strstr(usual(&v), "/tmp/\\x1b[2J"));
@@ -300,13 +300,13 @@ static void a_low_screen_keeps_what_matters_most(void **state)
 static void a_line_is_cut_between_characters_and_at_160_columns(void **state)
 {
     struct demo_view v = sample;
-    char folder[200] = "";
+    char directory[200] = "";
 
     (void)state;
-    v.folder = "/äöü";
+    v.directory = "/äöü";
     assert_memory_equal(drawn(&v, (struct demo_screen){24, 50, true, false}),
                         "kvd demo: 5 nodes in /äö\n", 27);
-    v.folder = memset(folder, 'f', sizeof folder - 1);
+    v.directory = memset(directory, 'f', sizeof directory - 1);
     assert_int_equal(
         strcspn(drawn(&v, (struct demo_screen){200, 24, true, false}), "\n"), 160);
 }

@@ -11,8 +11,8 @@
 #define LEAVE "\033[m\033[?7h\033[?25h\033[?1049l"
 
 /* Its folder fills a line, however wide. */
-static struct demo_view view = {.folder = "f", .nodes_count = 3, .chosen = 1};
-static char folder[200];
+static struct demo_view view = {.directory = "f", .nodes_count = 3, .chosen = 1};
+static char directory[200];
 static struct term term;
 static int master, saved[2];
 static pid_t foreground; /* -1: the terminal is not the controlling one. */
@@ -51,7 +51,7 @@ static int begin(void **state)
         variable_set(names[i], NULL);
     }
     variable_set("NO_COLOR", "1");
-    view.folder = memset(folder, 'f', sizeof folder - 1);
+    view.directory = memset(directory, 'f', sizeof directory - 1);
     term = (struct term){0};
     foreground = -1;
     room = SIZE_MAX;

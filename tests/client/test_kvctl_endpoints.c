@@ -105,9 +105,9 @@ static void endpoints_write(const char *path, const char *text)
 }
 
 /* A program knows the cluster that its own repository has started, wherever it runs. */
-static void finds_the_endpoints_beside_its_build_folder(void **state)
+static void finds_the_endpoints_beside_its_build_dir(void **state)
 {
-    static const char *const folders[] = {"top", "top/build", "top/cluster",
+    static const char *const directories[] = {"top", "top/build", "top/cluster",
                                           "top/scripts", "cluster"};
     struct box *box = *state;
     char program[512];
@@ -115,11 +115,11 @@ static void finds_the_endpoints_beside_its_build_folder(void **state)
     char command[OWN_MAX * 2];
     char own[OWN_MAX] = "";
 
-    for (size_t i = 0; i < KV_ARRAY_COUNT(folders); i++) {
-        assert_int_equal(mkdir(folders[i], 0700), 0);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(directories); i++) {
+        assert_int_equal(mkdir(directories[i], 0700), 0);
     }
     assert_true(readlink("/proc/self/exe", own, sizeof own - 1) > 0);
-    (void)snprintf(program, sizeof program, "%s/top/build/kvctl", box->folder);
+    (void)snprintf(program, sizeof program, "%s/top/build/kvctl", box->directory);
     (void)snprintf(command, sizeof command, "cp '%s' '%s'", own, program);
     assert_int_equal(system(command), 0);
     box->program = program;
@@ -131,7 +131,7 @@ static void finds_the_endpoints_beside_its_build_folder(void **state)
     endpoints_write("top/cluster/endpoints", "127.0.0.1:1");
     assert_int_equal(symlink("/bin/true", "top/scripts/cluster.sh"), 0);
     assert_int_equal(run(box, "get greeting"), 3);
-    (void)snprintf(advice, sizeof advice, "Try: make -C '%s/top' up\n", box->folder);
+    (void)snprintf(advice, sizeof advice, "Try: make -C '%s/top' up\n", box->directory);
     assert_message(box, advice);
 
     assert_int_equal(unlink("top/cluster/endpoints"), 0);
@@ -143,13 +143,13 @@ static void finds_the_endpoints_beside_its_build_folder(void **state)
                    "it is not known which nodes to ask. Start a cluster with: make -C "
                    "'%s/top' up, or name them with: --endpoints HOST:PORT,... (or "
                    "KVCTL_ENDPOINTS)\n",
-                   box->folder);
+                   box->directory);
     assert_message(box, advice);
 
     (void)unlink("top/scripts/cluster.sh");
     (void)unlink("top/build/kvctl");
-    for (size_t i = KV_ARRAY_COUNT(folders); i > 0; i--) {
-        assert_int_equal(rmdir(folders[i - 1]), 0);
+    for (size_t i = KV_ARRAY_COUNT(directories); i > 0; i--) {
+        assert_int_equal(rmdir(directories[i - 1]), 0);
     }
 }
 
@@ -171,7 +171,7 @@ static void endpoints_that_cannot_be_read_are_named(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    WITH_BOX(finds_the_endpoints_beside_its_build_folder),
+    WITH_BOX(finds_the_endpoints_beside_its_build_dir),
     WITH_BOX(endpoints_that_cannot_be_read_are_named),
     WITH_BOX(nobody_to_connect_to_exits_3),
     WITH_BOX(quotes_and_line_ends_around_variables_mean_nothing),

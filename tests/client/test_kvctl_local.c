@@ -37,7 +37,7 @@ static int opens(struct ctl *ctl)
     int status = local_open(&local, ctl, &options);
 
     if (status == CTL_OK) {
-        printf("%s in %s\n%s\n%s\nbound%s\n", local.kvd, local.folder, local.endpoints,
+        printf("%s in %s\n%s\n%s\nbound%s\n", local.kvd, local.directory, local.endpoints,
                local.cluster, ports.bound.bytes);
     }
     return closed(status);
@@ -274,7 +274,7 @@ static int obstructed(struct ctl *ctl)
     return closed(status);
 }
 
-static void a_node_without_a_folder_is_not_started(void **state)
+static void a_node_without_a_dir_is_not_started(void **state)
 {
     struct box *box = *state;
 
@@ -342,7 +342,7 @@ static int points(struct ctl *ctl)
     for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
         variable_set(names[i], "x");
     }
-    ctl->cluster_folder = ctl->tls_dir = ctl->context = "x";
+    ctl->cluster_dir = ctl->tls_dir = ctl->context = "x";
     ctl->is_secret_typed = true;
     ctl->failures[0] = ctl->url.secret[0] = 'x';
     ctl->given |= CTL_BIT(CONTEXT) | CTL_BIT(SECRET_FILE) | CTL_BIT(TOKEN);
@@ -355,7 +355,7 @@ static int points(struct ctl *ctl)
     assert_true(ctl->values[CTL_OPT_ENDPOINTS] == NULL &&
                 ctl->values[CTL_OPT_FENCE] == NULL);
     assert_true(ctl->client == NULL && ctl->context == NULL && ctl->tls_dir == NULL);
-    assert_true(ctl->cluster_folder == NULL && !ctl->is_secret_typed);
+    assert_true(ctl->cluster_dir == NULL && !ctl->is_secret_typed);
     printf("%s from %s%s%s\n", ctl->endpoints, ctl->endpoints_from, ctl->failures,
            ctl->url.secret);
     return closed(CTL_OK);
@@ -378,15 +378,15 @@ static int temporary(struct ctl *ctl)
     int status = local_open(&local, ctl, &options);
 
     if (status == CTL_OK) {
-        printf("%.*s\n", (int)strlen(local.folder) - 6, local.folder);
-        file_write(textf("%s/n1/mark", local.folder), "");
+        printf("%.*s\n", (int)strlen(local.directory) - 6, local.directory);
+        file_write(textf("%s/n1/mark", local.directory), "");
     }
     status = closed(status);
-    assert_true(local.folder == NULL || access(local.folder, F_OK) != 0);
+    assert_true(local.directory == NULL || access(local.directory, F_OK) != 0);
     return status;
 }
 
-static void a_folder_that_is_not_kept_is_in_tmpdir_and_goes(void **state)
+static void a_dir_that_is_not_kept_is_in_tmpdir_and_goes(void **state)
 {
     struct box *box = *state;
     char before[OWN_MAX];
@@ -428,10 +428,10 @@ static const struct CMUnitTest tests[] = {
     WITH_NODES(each_node_gets_its_words_and_is_asked_until_it_serves),
     WITH_NODES(a_node_that_ends_is_told_with_its_last_words),
     WITH_NODES(waiting_ends_after_two_minutes_or_at_a_signal),
-    WITH_NODES(a_node_without_a_folder_is_not_started),
+    WITH_NODES(a_node_without_a_dir_is_not_started),
     WITH_NODES(a_node_is_paused_killed_and_started_again),
     WITH_NODES(pointing_at_the_nodes_forgets_all_else),
-    WITH_NODES(a_folder_that_is_not_kept_is_in_tmpdir_and_goes),
+    WITH_NODES(a_dir_that_is_not_kept_is_in_tmpdir_and_goes),
 };
 
 BOX_MAIN("client/kvctl_local", tests)

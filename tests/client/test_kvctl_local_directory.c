@@ -31,12 +31,12 @@ static int end(void **state)
 {
     (void)state;
     arena_close(&ctl.arena);
-    return local_folder_delete(parent, -1);
+    return local_dir_delete(parent, -1);
 }
 
-static const char *in(const char *folder, const char *name)
+static const char *in(const char *directory, const char *name)
 {
-    return ctl_text(&ctl, "%s/%s", folder, name);
+    return ctl_text(&ctl, "%s/%s", directory, name);
 }
 
 static bool exists(const char *path)
@@ -52,28 +52,28 @@ static const char *take(const char *keep, int *out_lock)
     struct local l = {.ctl = &ctl,
                       .lock = -1,
                       .options = {.name = "t", .parent = parent, .keep = keep}};
-    int status = local_folder_take(&l);
+    int status = local_dir_take(&l);
 
     if (out_lock != NULL) {
         *out_lock = l.lock;
     } else if (l.lock >= 0) {
         (void)close(l.lock);
     }
-    return status == CTL_OK ? l.folder : NULL;
+    return status == CTL_OK ? l.directory : NULL;
 }
 
-static void a_folder_is_swept_once_it_is_not_locked(void **state)
+static void a_dir_is_swept_once_it_is_not_locked(void **state)
 {
     int lock = -1;
-    const char *folder = take(NULL, &lock);
+    const char *directory = take(NULL, &lock);
 
     (void)state;
-    assert_int_equal(mkdir(in(folder, "n1"), 0700), 0);
+    assert_int_equal(mkdir(in(directory, "n1"), 0700), 0);
     (void)take(NULL, NULL);
-    assert_true(exists(in(folder, "n1")));
+    assert_true(exists(in(directory, "n1")));
     (void)close(lock);
     (void)take(NULL, NULL);
-    assert_false(exists(folder));
+    assert_false(exists(directory));
 }
 
 static void what_only_looks_like_one_stays(void **state)
@@ -94,18 +94,18 @@ static void what_only_looks_like_one_stays(void **state)
 static void links_are_not_followed(void **state)
 {
     const char *mine = in(parent, "mine");
-    const char *folder = take(NULL, NULL);
+    const char *directory = take(NULL, NULL);
 
     (void)state;
     assert_int_equal(mkdir(mine, 0700), 0);
     assert_int_equal(mkdir(in(mine, "data"), 0700), 0);
-    assert_int_equal(symlink(mine, in(folder, "n1")), 0);
+    assert_int_equal(symlink(mine, in(directory, "n1")), 0);
     (void)take(NULL, NULL);
-    assert_false(exists(folder));
+    assert_false(exists(directory));
     assert_true(exists(in(mine, "data")));
 }
 
-static void a_kept_folder_is_new_or_empty(void **state)
+static void a_kept_dir_is_new_or_empty(void **state)
 {
     const char *path = in(parent, "kept");
     int lock = -1;
@@ -123,11 +123,11 @@ static void a_kept_folder_is_new_or_empty(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_folder_is_swept_once_it_is_not_locked, begin,
+        cmocka_unit_test_setup_teardown(a_dir_is_swept_once_it_is_not_locked, begin,
                                         end),
         cmocka_unit_test_setup_teardown(what_only_looks_like_one_stays, begin, end),
         cmocka_unit_test_setup_teardown(links_are_not_followed, begin, end),
-        cmocka_unit_test_setup_teardown(a_kept_folder_is_new_or_empty, begin, end),
+        cmocka_unit_test_setup_teardown(a_kept_dir_is_new_or_empty, begin, end),
     };
 
     if (argc > 1) {

@@ -8,7 +8,7 @@ static void auth_lock(struct box *box)
 {
     does(box, textf("cert create prod %s --context none",
                     fake_server_endpoint(box->server)));
-    (void)snprintf(auth_dir, sizeof auth_dir, "%s/prod/node1", box->folder);
+    (void)snprintf(auth_dir, sizeof auth_dir, "%s/prod/node1", box->directory);
     fake_server_lock(box->server, (struct fake_lock){auth_dir, "shop", "open sesame"});
     file_write("word", "open sesame\n");
 }
@@ -116,7 +116,7 @@ static void no_secret_stays_beside_a_url_that_could_not_be_written(void **state)
         "+ config/kvctl/shop/ca.crt 644 authority 1\n"
         "- config/kvctl/shop/secret\n"
         "= 7\n");
-    variable_set("XDG_CONFIG_HOME", textf("%s/word/below", box->folder));
+    variable_set("XDG_CONFIG_HOME", textf("%s/word/below", box->directory));
     assert_string_equal(
         told(box, login(box, "prod/ca.crt", "--context shop"), NULL)->bytes,
         "! kvctl: cannot make the folder BOX/word/below: Not a directory. "
@@ -384,7 +384,7 @@ static void contexts_are_listed_chosen_and_deleted(void **state)
     says(box, "context none", "| kvctl uses no context from now on\n");
 }
 
-static void a_folder_that_is_the_only_context_is_listed(void **state)
+static void a_dir_that_is_the_only_context_is_listed(void **state)
 {
     struct box *box = *state;
 
@@ -402,13 +402,13 @@ static void a_folder_that_is_the_only_context_is_listed(void **state)
          "! kvctl: there is no context; kvctl login or kvctl cert create makes one\n");
 }
 
-static int folder_print(struct ctl *ctl)
+static int dir_print(struct ctl *ctl)
 {
-    const char *folder = NULL;
-    int status = context_folder(ctl, ctl->words[0], &folder);
+    const char *directory = NULL;
+    int status = context_dir(ctl, ctl->words[0], &directory);
 
     if (status == CTL_OK) {
-        printf("%s, free: %s\n", folder, context_free_name(ctl, ctl->words[0]));
+        printf("%s, free: %s\n", directory, context_free_name(ctl, ctl->words[0]));
     }
     return status;
 }
@@ -424,30 +424,30 @@ static void contexts_are_below_xdg_config_home_or_home(void **state)
 
     file_write("config/kvctl/a/url", "");
     file_write("config/kvctl/a-2/url", "");
-    part_says(box, folder_print, "get a", "| BOX/config/kvctl/a, free: a-3\n");
+    part_says(box, dir_print, "get a", "| BOX/config/kvctl/a, free: a-3\n");
     part_says(box, name_print, "get none", "| none-2\n");
-    part_says(box, folder_print, "get none",
+    part_says(box, dir_print, "get none",
               "! kvctl: \"none\" cannot be the name of a context; see: kvctl context\n"
               "= 2\n");
-    part_says(box, folder_print, "get ''",
+    part_says(box, dir_print, "get ''",
               "! kvctl: \"\" cannot be the name of a context; see: kvctl context\n"
               "= 2\n");
-    part_says(box, folder_print, "get .a",
+    part_says(box, dir_print, "get .a",
               "! kvctl: \".a\" cannot be the name of a context; see: kvctl context\n"
               "= 2\n");
-    part_says(box, folder_print, "get 'a\nb'",
+    part_says(box, dir_print, "get 'a\nb'",
               "! kvctl: \"a\\nb\" cannot be the name of a context; see: kvctl context\n"
               "= 2\n");
     assert_int_equal(
-        desk_part_run(box, textf("get %s", repeated('n', 200)), folder_print), CTL_OK);
+        desk_part_run(box, textf("get %s", repeated('n', 200)), dir_print), CTL_OK);
     assert_int_equal(
-        desk_part_run(box, textf("get %s", repeated('n', 201)), folder_print),
+        desk_part_run(box, textf("get %s", repeated('n', 201)), dir_print),
         CTL_USAGE);
-    part_says(box, folder_print, "get ~/a", "| BOX/home/a, free: ~/a\n");
+    part_says(box, dir_print, "get ~/a", "| BOX/home/a, free: ~/a\n");
     file_write("~/a", "");
-    part_says(box, folder_print, "get ~/a", "| ~/a, free: ~/a\n");
+    part_says(box, dir_print, "get ~/a", "| ~/a, free: ~/a\n");
     variable_set("XDG_CONFIG_HOME", "relative");
-    part_says(box, folder_print, "get a", "| BOX/home/.config/kvctl/a, free: a\n");
+    part_says(box, dir_print, "get a", "| BOX/home/.config/kvctl/a, free: a\n");
     says(box, "context none",
          "| kvctl uses no context from now on\n"
          "+ home 700 /\n"
@@ -455,7 +455,7 @@ static void contexts_are_below_xdg_config_home_or_home(void **state)
          "+ home/.config/kvctl 700 /\n"
          "+ home/.config/kvctl/.current 644 none\\n\n");
     variable_set("HOME", "");
-    part_says(box, folder_print, "get a",
+    part_says(box, dir_print, "get a",
               "! kvctl: there is no folder for contexts; set HOME or XDG_CONFIG_HOME\n"
               "= 7\n");
     part_says(box, name_print, "get a", "| a\n");
@@ -506,7 +506,7 @@ static const struct CMUnitTest tests[] = {
     AT_DESK(a_url_with_a_secret_is_known_by_its_looks),
     AT_DESK(a_secret_is_asked_for_at_a_terminal_only),
     AT_DESK(contexts_are_listed_chosen_and_deleted),
-    AT_DESK(a_folder_that_is_the_only_context_is_listed),
+    AT_DESK(a_dir_that_is_the_only_context_is_listed),
     AT_DESK(contexts_are_below_xdg_config_home_or_home),
     AT_DESK(a_file_has_less_than_64_kib),
 };

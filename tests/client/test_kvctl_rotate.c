@@ -17,7 +17,7 @@ static void cluster_make(struct box *box)
         (void)slurp(textf("prod/node1/%s", files[i]), text);
         file_write(textf("door/%s", files[i]), text);
     }
-    (void)snprintf(auth_dir, sizeof auth_dir, "%s/door", box->folder);
+    (void)snprintf(auth_dir, sizeof auth_dir, "%s/door", box->directory);
     fake_server_lock(box->server, (struct fake_lock){.dir = auth_dir});
 }
 
@@ -199,8 +199,8 @@ static void the_node_that_lacks_files_is_named_first(void **state)
         .name = {.kind = TLS_NODE, .node = 2, .from_ms = DESK_BEGIN_MS}};
 
     cluster_make(box);
-    (void)snprintf(dir, sizeof dir, "%s/door2", box->folder);
-    assert_int_equal(tls_make_folder("prod", &o, dir, why), 0);
+    (void)snprintf(dir, sizeof dir, "%s/door2", box->directory);
+    assert_int_equal(tls_make_dir("prod", &o, dir, why), 0);
     fake_server_lock(nodes[1], (struct fake_lock){.dir = dir});
     does(box, "cert rotate prod");
     auth_trusts_all();

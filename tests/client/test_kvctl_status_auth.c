@@ -165,7 +165,7 @@ static void the_head_names_the_context_and_the_user(void **state)
               "|\n"
               "| {\"context\":\"plain\"}\n");
     does(box, textf("cert create prod %s", node));
-    (void)snprintf(auth_dir, sizeof auth_dir, "%s/prod/node1", box->folder);
+    (void)snprintf(auth_dir, sizeof auth_dir, "%s/prod/node1", box->directory);
     fake_server_lock(box->server, (struct fake_lock){auth_dir, "shop", "word"});
     part_says(box, head, "status",
               "| context prod, as root until 2030-03-24\n"

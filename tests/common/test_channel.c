@@ -25,7 +25,7 @@ static int setup(void **state)
     made_enter();
     ca = made_authority();
     foreign = made_authority();
-    made_folder("n", ca, ca, (struct wish){.names = NODE_1});
+    made_dir("n", ca, ca, (struct wish){.names = NODE_1});
     node = made_context((struct tls_source){.dir = "n", .node = 1});
     client = server = (struct end){0};
     return 0;
@@ -288,9 +288,9 @@ static void between_nodes_the_uri_counts_and_time_does_not(void **state)
         come(ca, (struct wish){.names = "URI:kvd://prod/root"}, TLS_SERVES_NODES));
     says(&server, "not a node's");
 
-    made_folder("n", ca, ca,
+    made_dir("n", ca, ca,
                 (struct wish){.names = NODE_1, .from_s = -900, .until_s = -60});
-    made_folder("m", ca, ca,
+    made_dir("m", ca, ca,
                 (struct wish){.names = "URI:kvd://prod/node/2", .from_s = DAY_S});
     node_read_again();
     assert_true(dial((struct tls_source){.dir = "m", .node = 2}, NULL));
@@ -326,13 +326,13 @@ static void a_ca_file_selects_the_certificate_that_it_can_verify(void **state)
     const struct tls_source file = {.ca_file = "c/ca.crt"}, login = {.dir = "c"};
 
     (void)state;
-    made_folder("n", ca, mid, (struct wish){.names = NODE_1});
+    made_dir("n", ca, mid, (struct wish){.names = NODE_1});
     made_write_cert("n", "tls.crt", "a", mid);
     made_write_cert("n", "public.crt", "w", face);
     made_write_key("n", "public.key", face);
     node_read_again();
 
-    made_folder("c", company, ca, (struct wish){.names = "URI:kvd://prod/root"});
+    made_dir("c", company, ca, (struct wish){.names = "URI:kvd://prod/root"});
     assert_true(dial(file, "localhost"));
     assert_int_equal(tls_peer(client.tls)->kind, TLS_NOBODY);
     assert_true(dial(login, "localhost"));
@@ -364,7 +364,7 @@ static void a_login_expires_with_its_intermediate_ca(void **state)
                                         .from_s = -9 * DAY_S,
                                         .until_s = has_expired ? -DAY_S : DAY_S});
 
-        made_folder("c", ca, mid, (struct wish){.names = "URI:kvd://prod/root"});
+        made_dir("c", ca, mid, (struct wish){.names = "URI:kvd://prod/root"});
         made_write_cert("c", "tls.crt", "a", mid);
         assert_int_equal(dial((struct tls_source){.dir = "c"}, "localhost"),
                          !has_expired);
@@ -400,8 +400,8 @@ static void uses_the_renewal_of_a_ca_certificate(void **state)
         struct made old_mid = made_redated(mid, ca, -9 * DAY_S, until_s);
         const struct tls_authority *authority;
 
-        made_folder("n", ca, mid, (struct wish){.names = NODE_1});
-        made_folder("c", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
+        made_dir("n", ca, mid, (struct wish){.names = NODE_1});
+        made_dir("c", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
         cert_pair_write("n", "tls.crt", "a", old_mid, mid, i % 2 == 0);
         cert_pair_write("n", "ca.crt", "w", old, ca, i % 2 == 0);
         cert_pair_write("c", "ca.crt", "w", old, ca, i % 2 == 0);
@@ -434,7 +434,7 @@ static void refuses_an_expired_ca_certificate_without_a_renewal(void **state)
     struct made old = made_redated(ca, ca, -9 * DAY_S, -DAY_S);
 
     (void)state;
-    made_folder("c", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
+    made_dir("c", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
     made_write_cert("n", "ca.crt", "w", old);
     node_read_again();
     assert_false(dial(with_file, "localhost"));

@@ -24,7 +24,7 @@ static int setup(void **state)
     made_enter();
     ca = made_authority();
     foreign = made_authority();
-    made_folder("n", ca, ca, (struct wish){.names = NODE_1});
+    made_dir("n", ca, ca, (struct wish){.names = NODE_1});
     return 0;
 }
 
@@ -112,17 +112,17 @@ static void parts_that_do_not_fit_are_named(void **state)
     refused("tls.key is not the key of tls.crt");
     assert_int_equal(unlink("n/tls.key"), 0);
     refused("tls.key is missing");
-    made_folder("n", ca, foreign, (struct wish){.names = NODE_1});
+    made_dir("n", ca, foreign, (struct wish){.names = NODE_1});
     refused("tls.crt needs the certificate of its issuer, /CN=authority.");
-    made_folder("n", ca, ca, (struct wish){.names = "URI:kvd://prod/node/2"});
+    made_dir("n", ca, ca, (struct wish){.names = "URI:kvd://prod/node/2"});
     refused("tls.crt is that of node 2, and --id says 1; copy the folder of node 1");
-    made_folder("n", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
+    made_dir("n", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
     refused("is that of kvd://prod/root, not a node's");
-    made_folder("n", ca, ca, (struct wish){.names = "DNS:db1"});
+    made_dir("n", ca, ca, (struct wish){.names = "DNS:db1"});
     refused("tls.crt has no URI");
-    made_folder("n", ca, ca, (struct wish){.names = NODE_1, .usage = "serverAuth"});
+    made_dir("n", ca, ca, (struct wish){.names = NODE_1, .usage = "serverAuth"});
     refused("both server and client use");
-    made_folder("n", ca, ca, (struct wish){.names = NODE_1});
+    made_dir("n", ca, ca, (struct wish){.names = NODE_1});
     made_write_cert("n", "public.crt", "w", foreign);
     refused("only one of public.crt and public.key");
     assert_int_equal(rename("n/tls.crt", "n/ca.crt"), 0);
@@ -147,7 +147,7 @@ static void a_node_starts_below_a_company_and_after_its_end(void **state)
         made_new(&ca, (struct wish){.is_authority = true, .common_name = "below"});
 
     (void)state;
-    made_folder("n", below, below,
+    made_dir("n", below, below,
                 (struct wish){.names = NODE_1, .from_s = -9, .until_s = -5});
     assert_true(facts_read().authorities[0].signs_own);
     made_free(below);
@@ -159,7 +159,7 @@ static void names_a_missing_intermediate(void **state)
         made_new(&ca, (struct wish){.is_authority = true, .common_name = "mid"});
 
     (void)state;
-    made_folder("n", ca, mid, (struct wish){.names = NODE_1});
+    made_dir("n", ca, mid, (struct wish){.names = NODE_1});
     refused("issuer, /CN=mid. If that is an intermediate CA, append it");
     made_write_cert("n", "tls.crt", "a", mid);
     assert_true(facts_read().authorities[0].signs_own);

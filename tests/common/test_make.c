@@ -13,7 +13,7 @@
 #include "common/base/err.h"
 #include "common/tls/make.h"
 
-static char why[TLS_WHY_BYTES], folder[256];
+static char why[TLS_WHY_BYTES], directory[256];
 static uint64_t now_ms;
 
 static int setup(void **state)
@@ -23,8 +23,8 @@ static int setup(void **state)
     struct timespec now;
 
     (void)state;
-    (void)snprintf(folder, sizeof folder, "%s/make-XXXXXX", tmp == NULL ? "/tmp" : tmp);
-    assert_true(mkdtemp(folder) != NULL && chdir(folder) == 0);
+    (void)snprintf(directory, sizeof directory, "%s/make-XXXXXX", tmp == NULL ? "/tmp" : tmp);
+    assert_true(mkdtemp(directory) != NULL && chdir(directory) == 0);
     assert_int_equal(clock_gettime(CLOCK_REALTIME, &now), 0);
     now_ms = (uint64_t)now.tv_sec * 1000;
     return tls_make_cluster("dir", "prod", hosts, 2, now_ms + 999, why);
@@ -39,7 +39,7 @@ static int one_remove(const char *path, const struct stat *s, int kind, struct F
 static int teardown(void **state)
 {
     (void)state;
-    return chdir("/") != 0 ? -1 : nftw(folder, one_remove, 8, FTW_DEPTH | FTW_PHYS);
+    return chdir("/") != 0 ? -1 : nftw(directory, one_remove, 8, FTW_DEPTH | FTW_PHYS);
 }
 
 static struct stat stat_of(const char *path)
@@ -95,7 +95,7 @@ static void an_order_is_read_back(void **state)
     struct tls_order o = {.name = {.kind = TLS_ROOT, .user = "ann", .from_ms = now_ms}};
 
     (void)state;
-    assert_int_equal(tls_make_folder("dir", &o, "ann", why), 0);
+    assert_int_equal(tls_make_dir("dir", &o, "ann", why), 0);
     assert_string_equal(facts_of("ann", 0).own.user, "ann");
     assert_int_equal(tls_order_read("ann", &o, why), 0);
     assert_string_equal(o.name.user, "ann");
@@ -111,11 +111,11 @@ static void a_key_stays_unless_a_new_one_is_wanted(void **state)
 
     (void)state;
     refused(tls_make_cluster("dir", "prod", NULL, 1, now_ms, why), "ca.key exists");
-    assert_int_equal(tls_make_folder("dir", &o, "dir/node1", why), 0);
+    assert_int_equal(tls_make_dir("dir", &o, "dir/node1", why), 0);
     assert_int_equal(stat_of("dir/node1/tls.key").st_ino, before);
     o.wants_new_key = true;
     assert_int_equal(link("dir/node1/tls.key", "kept"), 0);
-    assert_int_equal(tls_make_folder("dir", &o, "dir/node1", why), 0);
+    assert_int_equal(tls_make_dir("dir", &o, "dir/node1", why), 0);
     assert_int_not_equal(stat_of("dir/node1/tls.key").st_ino, before);
     (void)facts_of("dir/node1", 1);
 }
@@ -132,7 +132,7 @@ static void a_second_authority_comes_and_the_first_goes(void **state)
     assert_true(both.count == 2 && !both.all[0].signs_own && both.all[1].signs_own);
     assert_int_equal(tls_order_read("dir/node1", &o, why), 0);
     assert_memory_equal(o.signer, both.all[0].hash, TLS_HASH_BYTES);
-    assert_int_equal(tls_make_folder("dir", &o, "dir/node1", why), 0);
+    assert_int_equal(tls_make_dir("dir", &o, "dir/node1", why), 0);
     assert_true(facts_of("dir/node1", 1).authorities[1].signs_own);
     assert_int_equal(tls_make_sole("dir", why), 0);
     assert_int_equal(tls_signers_read("dir", NULL, &sole, why), 0);
@@ -153,12 +153,12 @@ static void wrong_files_and_hosts_are_named(void **state)
     refused(tls_make_cluster("new", "prod", wrong + 1, 1, now_ms, why),
             "\"a b\" is no");
     assert_int_equal(access("new", F_OK), -1);
-    refused(tls_make_folder("dir", &o, "no/such", why),
+    refused(tls_make_dir("dir", &o, "no/such", why),
             "cannot make the folder no/such");
     assert_int_equal(rename("dir/root/tls.key", "dir/ca.key"), 0);
-    refused(tls_make_folder("dir", &o, "shop", why), "key of no certificate");
+    refused(tls_make_dir("dir", &o, "shop", why), "key of no certificate");
     assert_int_equal(truncate("dir/ca.key", 100), 0);
-    refused(tls_make_folder("dir", &o, "shop", why),
+    refused(tls_make_dir("dir", &o, "shop", why),
             "dir/ca.key holds no complete key");
     assert_int_equal(
         truncate("dir/node1/tls.crt", stat_of("dir/node1/tls.crt").st_size - 99), 0);

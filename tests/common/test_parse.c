@@ -331,7 +331,7 @@ static void times_have_the_units_that_people_write(void **state)
     }
 }
 
-static void a_tilde_is_the_home_folder(void **state)
+static void a_tilde_is_the_home_dir(void **state)
 {
     char out[12];
 
@@ -360,7 +360,7 @@ static const struct CMUnitTest tests[] = {
     cmocka_unit_test(each_name_of_a_unit_is_known),
     cmocka_unit_test(sizes_have_the_units_that_people_write),
     cmocka_unit_test(times_have_the_units_that_people_write),
-    cmocka_unit_test(a_tilde_is_the_home_folder),
+    cmocka_unit_test(a_tilde_is_the_home_dir),
 };
 
 TEST_MAIN("rpc/typed", tests)

@@ -30,7 +30,7 @@ static int setup(void **state)
     (void)state;
     made_enter();
     ca = made_authority();
-    made_folder("n", ca, ca, (struct wish){.names = "URI:kvd://prod/node/1,DNS:db"});
+    made_dir("n", ca, ca, (struct wish){.names = "URI:kvd://prod/node/1,DNS:db"});
     node = made_context((struct tls_source){.dir = "n", .node = 1});
     caller = made_context((struct tls_source){.ca_file = "n/ca.crt"});
     made_free(ca);

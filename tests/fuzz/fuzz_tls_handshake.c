@@ -16,7 +16,7 @@ static struct tls_context *node_make(void)
 
     KV_ASSERT(getcwd(home, sizeof home) != NULL);
     made_enter();
-    made_folder("n", ca, ca, (struct wish){.names = "URI:kvd://prod/node/1"});
+    made_dir("n", ca, ca, (struct wish){.names = "URI:kvd://prod/node/1"});
     made_write_cert("n", "public.crt", "w", face);
     made_write_key("n", "public.key", face);
     c = made_context((struct tls_source){.dir = "n", .node = 1});

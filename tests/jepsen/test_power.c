@@ -164,7 +164,7 @@ static void script_names_synced(void)
 }
 
 /* A file leaves its folder, another one is deleted with it. */
-static void script_folder(void)
+static void script_dir(void)
 {
     int a, b;
 
@@ -286,7 +286,7 @@ static int writer_main(const char *script, const char *seed)
         {"content", script_content},
         {"names", script_names},
         {"names_synced", script_names_synced},
-        {"folder", script_folder},
+        {"folder", script_dir},
         {"first", script_first},
         {"second", script_second},
         {"full", script_full},
@@ -408,7 +408,7 @@ static void names_with_a_synced_folder_hold(void **state)
     teardown(&t);
 }
 
-static void a_removed_folder_stays_away(void **state)
+static void a_removed_dir_stays_away(void **state)
 {
     struct power_test t;
     uint8_t byte;
@@ -564,7 +564,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_kill_alone_takes_nothing),
         cmocka_unit_test(names_need_a_sync_of_their_folder),
         cmocka_unit_test(names_with_a_synced_folder_hold),
-        cmocka_unit_test(a_removed_folder_stays_away),
+        cmocka_unit_test(a_removed_dir_stays_away),
         cmocka_unit_test(a_restart_syncs_nothing),
         cmocka_unit_test(chance_keeps_whole_sectors),
         cmocka_unit_test(random_writes_come_back_as_synced),

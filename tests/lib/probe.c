@@ -35,7 +35,7 @@ enum {
 extern char probe_reached[PROBE_BYTES];
 char probe_reached[PROBE_BYTES] __attribute__((aligned(1 << 16)));
 
-static char folder[512];
+static char directory[512];
 static char wanted[8 * CASES_MAX];
 static CMFixtureFunction setups[CASES_MAX];
 static size_t group_first; /* Cases of earlier groups. */
@@ -70,9 +70,9 @@ static void note_in(const char *path)
 
 static void note_case(size_t number)
 {
-    char path[sizeof folder + 32];
+    char path[sizeof directory + 32];
 
-    (void)snprintf(path, sizeof path, "%s/%zu", folder, number);
+    (void)snprintf(path, sizeof path, "%s/%zu", directory, number);
     (void)setenv("PROBE_FILE", path, 1);
     note_in(path);
 }
@@ -92,7 +92,7 @@ __attribute__((constructor)) static void probe_begin(void)
     if (file != NULL) {
         note_in(file);
     } else if (dir != NULL) {
-        (void)snprintf(folder, sizeof folder, "%s", dir);
+        (void)snprintf(directory, sizeof directory, "%s", dir);
         note_case(0);
     }
     if (cases != NULL) {
@@ -137,10 +137,10 @@ int __wrap__cmocka_run_group_tests(const char *name, const struct CMUnitTest *te
         if (wanted[0] == 0 || strstr(wanted, word) != NULL) {
             chosen[n] = tests[i];
             setups[n] = tests[i].setup_func;
-            chosen[n++].setup_func = folder[0] != 0 ? case_begin : tests[i].setup_func;
+            chosen[n++].setup_func = directory[0] != 0 ? case_begin : tests[i].setup_func;
         }
     }
-    if (folder[0] != 0) {
+    if (directory[0] != 0) {
         note_case(group_first);
     }
     group_next = 0;

@@ -217,20 +217,20 @@ static bool is_undeleted(DIR *d, const char *name)
 
 const char *store_dir_stray(const char *path)
 {
-    static const char *const folders[] = {"", "log/", "state/", "snap/", "audit/"};
+    static const char *const directories[] = {"", "log/", "state/", "snap/", "audit/"};
     static char name[STORE_DIR_BYTES + 16];
     uint32_t journals = 0;
     bool found = false;
 
-    for (size_t i = 0; i < KV_ARRAY_COUNT(folders) && !found; i++) {
+    for (size_t i = 0; i < KV_ARRAY_COUNT(directories) && !found; i++) {
         char dir[2 * STORE_DIR_BYTES];
         struct dirent *entry;
         DIR *d;
 
-        snprintf(dir, sizeof dir, "%.250s/%s", path, folders[i]);
+        snprintf(dir, sizeof dir, "%.250s/%s", path, directories[i]);
         d = opendir(dir);
         while (d != NULL && !found && (entry = readdir(d)) != NULL) {
-            snprintf(name, sizeof name, "%s%s", folders[i], entry->d_name);
+            snprintf(name, sizeof name, "%s%s", directories[i], entry->d_name);
             journals += strstr(name, ".journal") != NULL;
             found = (entry->d_type != DT_DIR && !is_allowed(name) &&
                      !is_undeleted(d, entry->d_name)) ||

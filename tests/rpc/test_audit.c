@@ -56,9 +56,9 @@ static void log_write(struct log *l, uint64_t forged)
     }
 }
 
-static void seal(struct log *l, uint64_t n, uint64_t folder)
+static void seal(struct log *l, uint64_t n, uint64_t directory)
 {
-    struct audit_seal s = {NODE, folder, {[AUDIT_ADMIN] = l->heads[n]}};
+    struct audit_seal s = {NODE, directory, {[AUDIT_ADMIN] = l->heads[n]}};
 
     audit_seal_encode(&s, buf_reserve(&l->seals, AUDIT_SEAL_BYTES));
 }
@@ -203,7 +203,7 @@ static void no_part_of_a_line_is_one(void **state)
         assert_false(audit_opening_parse(kv_bytes(b->data + i + 1, len - i - 1), &o));
     }
     assert_true(audit_opening_parse(kv_bytes(b->data, len), &o));
-    assert_true(o.node == NODE && o.folder == FOLDER && o.before.n == LINES);
+    assert_true(o.node == NODE && o.directory == FOLDER && o.before.n == LINES);
 }
 
 /* ---- the check ---- */
@@ -426,7 +426,7 @@ static void a_seal_has_the_form_that_the_header_shows(void **state)
     rest = kv_bytes(bytes, sizeof bytes);
     assert_true(audit_seal_next(&rest, &s));
     assert_int_equal(rest.len, 1);
-    assert_true(s.node == 0x65646f6e && s.folder == 0x6563616c70737469);
+    assert_true(s.node == 0x65646f6e && s.directory == 0x6563616c70737469);
     assert_int_equal(s.heads[AUDIT_USE].n, 0x2e3120746e756f63);
     assert_int_equal(s.heads[AUDIT_ADMIN].n, 0x2e3220746e756f63);
     assert_memory_equal(s.heads[AUDIT_ADMIN].hash, "ABCDEFGHIJKLMNOP", 16);
@@ -481,7 +481,7 @@ static void files_of_others_and_torn_files_are_named(void **state)
     assert_string_equal(l->verdict.finding,
                         "admin-3.jsonl: is no file of this folder of node 4");
     c.node = NODE;
-    c.folder = FOLDER + 1;
+    c.directory = FOLDER + 1;
     audit_check(&c, &l->verdict);
     assert_string_equal(l->verdict.finding,
                         "admin-3.jsonl: is no file of this folder of node 3");

@@ -105,7 +105,7 @@ SAYS(uint32_t, ignored_find(const struct node *n,
                             struct ignored_setting out[FACTS_IGNORED_MAX]), 0)
 SAYS(uint64_t, forming_cluster(const struct node *n), 0xc1)
 SAYS(uint64_t, forming_cluster_told(const struct node *n), 0xc2)
-SAYS(bool, folder_is_doubtful(const struct node *n), parts.is_doubtful)
+SAYS(bool, rollback_detect_is_suspected(const struct node *n), parts.is_doubtful)
 SAYS(uint32_t, agree_disputed(const struct node *n), 201)
 SAYS(uint32_t, balance_leading(const struct node *n), 202)
 SAYS(uint64_t, balance_transfers(const struct node *n), 203)

@@ -161,7 +161,7 @@ bool change_request(struct node *n, struct request *req)
     return false;
 }
 
-bool folder_is_doubtful(const struct node *n)
+bool rollback_detect_is_suspected(const struct node *n)
 {
     (void)n;
     return false;

@@ -117,7 +117,7 @@ static struct audit_verdict checked(struct net *net, enum audit_chain chain)
 {
     struct audit_check c = {.chain = chain,
                             .node = 1,
-                            .folder = net->nodes[1].store->identity.incarnation,
+                            .directory = net->nodes[1].store->identity.incarnation,
                             .seals = seals_of(net, 1),
                             .sha256 = secret_hash,
                             .read = file_read,

@@ -24,7 +24,7 @@ static bool malloc_fails(void)
 static void writer_begin(struct desk *d, uint64_t file_bytes)
 {
     d->w = (struct audit_writer){
-        .node = 7, .folder = 0xabc, .file_bytes = file_bytes, .wall_ms = 9000};
+        .node = 7, .directory = 0xabc, .file_bytes = file_bytes, .wall_ms = 9000};
     for (int chain = 0; chain < AUDIT_CHAINS; chain++) {
         buf_init(&d->w.pens[chain].batch, BOOK_BYTES);
     }

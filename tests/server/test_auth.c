@@ -198,7 +198,7 @@ static void a_node_without_a_place_in_meta_has_the_users(void **state)
     net_free(net);
 }
 
-static void a_folder_with_users_wants_its_auth(void **state)
+static void a_dir_with_users_wants_its_auth(void **state)
 {
     struct net *net = *state;
 
@@ -250,6 +250,6 @@ REDIS_TESTS_MAIN(LOCKED_TEST(a_change_that_makes_no_sense_is_refused),
                  LOCKED_TEST(a_node_that_may_be_behind_does_not_judge),
                  LOCKED_TEST(without_a_leader_all_go_on_until_they_hear_of_more),
                  cmocka_unit_test(a_node_without_a_place_in_meta_has_the_users),
-                 LOCKED_TEST(a_folder_with_users_wants_its_auth),
+                 LOCKED_TEST(a_dir_with_users_wants_its_auth),
                  cmocka_unit_test(users_wait_for_their_level),
                  REDIS_TEST(an_open_cluster_has_no_auth_and_no_users))

@@ -145,7 +145,7 @@ static void who_is_late_forms_without_a_node_that_was_removed(void **state)
 
 /* ---- empty folders of a cluster that runs ---- */
 
-static void an_empty_folder_waits_until_a_map_lets_it_in(void **state)
+static void an_empty_dir_waits_until_a_map_lets_it_in(void **state)
 {
     (void)state;
     empty();
@@ -371,8 +371,8 @@ static void starts_of_others_are_known_after_a_restart(void **state)
     linked();
     assert_int_equal(start(), 0);
     from_now();
-    assert_false(folder_start_seen(self, 1, (uint64_t)5 << 40 | 9));
-    assert_true(folder_start_seen(self, 1, (uint64_t)5 << 40 | 1));
+    assert_false(rollback_detect_start_seen(self, 1, (uint64_t)5 << 40 | 9));
+    assert_true(rollback_detect_start_seen(self, 1, (uint64_t)5 << 40 | 1));
     hello(incoming(), .from = 3, .flags = USUAL, .start = 4);
     pass(0);
     said("info: peer=3 node=2 link=up host=h3 port=301\n"
@@ -385,7 +385,7 @@ static void starts_of_others_are_known_after_a_restart(void **state)
     hello(2, .from = 3, .flags = USUAL, .start = 4);
     pass(0);
     said("");
-    assert_int_equal(folder_nonce(self, (uint64_t)0xabcdef0122 << 24), 0x2abcdef0123);
+    assert_int_equal(rollback_detect_nonce(self, (uint64_t)0xabcdef0122 << 24), 0x2abcdef0123);
 }
 
 /* Whatever goes through all groups of a node ends with that one. */
@@ -424,7 +424,7 @@ static void the_group_with_the_greatest_id_is_one_like_any(void **state)
     node_check(self, false);
 }
 
-static void a_folder_that_is_told_to_be_older_doubts(void **state)
+static void a_dir_that_is_told_to_be_older_doubts(void **state)
 {
     (void)state;
     lone.config.election_timeout_ms = 50000;
@@ -432,10 +432,10 @@ static void a_folder_that_is_told_to_be_older_doubts(void **state)
     hello(incoming(), .from = 3, .flags = USUAL);
     pass(0);
     from_now();
-    assert_int_equal(folder_deadline_ms(self), UINT64_MAX);
+    assert_int_equal(rollback_detect_deadline_ms(self), UINT64_MAX);
     hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
     hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
-    assert_int_equal(folder_deadline_ms(self), lone.now_ms + 100);
+    assert_int_equal(rollback_detect_deadline_ms(self), lone.now_ms + 100);
     pass(100);
     said("warn: node=2 data=older text=\"the other nodes know a later start of this "
          "one: its data folder was put back; it votes again once it has heard them "
@@ -451,24 +451,24 @@ static void a_folder_that_is_told_to_be_older_doubts(void **state)
     }
     said("10100 ms, warn: node=2 data=copied groups=2 down=\"1\" next=\"start the "
          "nodes that are down; if one is lost for good: docs/recovery.md\"\n");
-    assert_true(folder_would_doubt(mem_store_base(lone.store)));
+    assert_true(rollback_detect_would_suspect(mem_store_base(lone.store)));
     assert_int_equal(start(), 0);
     said("warn: node=2 data=copied text=\"the data folder was copied, or put back "
          "out of a backup: this node votes again once it has heard all others\"\n"
          "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
          "0 ms, link 102 dials h1:101\n");
-    assert_true(folder_is_doubtful(self) && folder_doubt_is_stored(self));
+    assert_true(rollback_detect_is_suspected(self) && rollback_detect_is_stored(self));
     lone.config.trust_data = true;
     assert_int_equal(start(), 0);
     said("warn: node=2 data=trusted why=\"--trust-data\"\n"
          "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
          "0 ms, link 103 dials h1:101\n"
          "0 ms, notes folder\n");
-    assert_false(folder_is_doubtful(self) ||
-                 folder_would_doubt(mem_store_base(lone.store)));
+    assert_false(rollback_detect_is_suspected(self) ||
+                 rollback_detect_would_suspect(mem_store_base(lone.store)));
 }
 
-static void the_note_of_the_folder_waits_for_space(void **state)
+static void the_note_of_the_dir_waits_for_space(void **state)
 {
     (void)state;
     lone.config.election_timeout_ms = 50000;
@@ -485,7 +485,7 @@ static void the_note_of_the_folder_waits_for_space(void **state)
          "halt KV_EIO: disk job note failed: an operating system call failed on "
          "disk or socket\n");
     note_is("folder", kv_bytes_str("\1"));
-    assert_true(folder_would_doubt(mem_store_base(lone.store)));
+    assert_true(rollback_detect_would_suspect(mem_store_base(lone.store)));
 }
 
 static void starts_of_replaced_disks_make_room(void **state)
@@ -496,9 +496,9 @@ static void starts_of_replaced_disks_make_room(void **state)
     linked();
     for (raft_id replica = 100; replica < 100 + 2 * STORE_NODES_MAX; replica++) {
         self->map.nodes[2].meta = replica;
-        assert_true(folder_start_seen(self, 3, first));
-        assert_false(folder_start_seen(self, 3, first + 1));
-        assert_false(folder_start_seen(self, 1, first));
+        assert_true(rollback_detect_start_seen(self, 3, first));
+        assert_false(rollback_detect_start_seen(self, 3, first + 1));
+        assert_false(rollback_detect_start_seen(self, 1, first));
     }
 }
 
@@ -510,7 +510,7 @@ int main(int argc, char **argv)
         STORY(nothing_is_taken_before_it_is_formed),
         STORY(a_full_disk_is_tried_again_and_a_broken_one_ends_it),
         STORY(who_is_late_forms_without_a_node_that_was_removed),
-        STORY(an_empty_folder_waits_until_a_map_lets_it_in),
+        STORY(an_empty_dir_waits_until_a_map_lets_it_in),
         STORY(a_copy_from_before_the_forming_ends),
         STORY(a_node_that_joins_asks_its_contacts_in_turn),
         STORY(a_note_of_another_form_is_not_guessed_at),
@@ -519,8 +519,8 @@ int main(int argc, char **argv)
         STORY(a_node_that_a_map_lacks_ends),
         STORY(starts_of_others_are_known_after_a_restart),
         STORY(the_group_with_the_greatest_id_is_one_like_any),
-        STORY(a_folder_that_is_told_to_be_older_doubts),
-        STORY(the_note_of_the_folder_waits_for_space),
+        STORY(a_dir_that_is_told_to_be_older_doubts),
+        STORY(the_note_of_the_dir_waits_for_space),
         STORY(starts_of_replaced_disks_make_room),
     };
 

@@ -245,7 +245,7 @@ static void a_file_means_the_same_in_all_its_forms(void **state)
 }
 
 /* It may hold the data of a node that was started with the same text. */
-static void a_folder_that_is_there_is_meant_to_the_letter(void **state)
+static void a_dir_that_is_there_is_meant_to_the_letter(void **state)
 {
     const char *path = ini_file("id = 1\ndata-dir = /tmp/kvd-config-test # a\n");
 
@@ -259,7 +259,7 @@ static void a_folder_that_is_there_is_meant_to_the_letter(void **state)
     assert_string_equal(config.data_dir, "/tmp/kvd-config-test # a");
 }
 
-static void a_tilde_is_the_home_folder(void **state)
+static void a_tilde_is_the_home_dir(void **state)
 {
     char home[CONFIG_PATH_BYTES];
 
@@ -767,8 +767,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_flag_replaces_the_list_of_the_file),
         cmocka_unit_test(mistakes_in_a_file_name_the_line),
         cmocka_unit_test(a_file_means_the_same_in_all_its_forms),
-        cmocka_unit_test(a_folder_that_is_there_is_meant_to_the_letter),
-        cmocka_unit_test(a_tilde_is_the_home_folder),
+        cmocka_unit_test(a_dir_that_is_there_is_meant_to_the_letter),
+        cmocka_unit_test(a_tilde_is_the_home_dir),
         cmocka_unit_test(a_long_line_is_read_whole),
         cmocka_unit_test(wrong_numbers_say_the_range),
         cmocka_unit_test(wrong_numbers_say_their_units),

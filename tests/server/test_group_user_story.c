@@ -64,7 +64,7 @@ static struct request *seal(uint32_t node, size_t len)
     struct request *req = request_of(RPC_AUDIT_SEAL, "", NULL);
     uint8_t *room = room_in(req, AUDIT_SEAL_BYTES + 1);
 
-    audit_seal_encode(&(struct audit_seal){.node = node, .folder = req->conn}, room);
+    audit_seal_encode(&(struct audit_seal){.node = node, .directory = req->conn}, room);
     req->rpc.value = kv_bytes(room, len);
     return req;
 }

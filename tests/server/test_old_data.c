@@ -178,7 +178,7 @@ static uint64_t lmdb_entries_count(const char *data_dir)
     return stat.ms_entries;
 }
 
-static void folders_read(struct found *f, const char *version)
+static void dirs_read(struct found *f, const char *version)
 {
     char dir[STORE_DIR_BYTES], text[2 * STORE_DIR_BYTES];
 
@@ -210,7 +210,7 @@ static int read_0_1_0(void **state)
 {
     static struct found found = {.level = LEVEL_FIRST};
 
-    folders_read(&found, "0.1.0");
+    dirs_read(&found, "0.1.0");
     *state = &found;
     return 0;
 }
@@ -219,7 +219,7 @@ static int read_0_2_0(void **state)
 {
     static struct found found = {.level = LEVEL_CROSS};
 
-    folders_read(&found, "0.2.0");
+    dirs_read(&found, "0.2.0");
     *state = &found;
     return 0;
 }

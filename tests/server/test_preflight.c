@@ -203,13 +203,13 @@ int access(const char *path, int mode)
     return faccessat(AT_FDCWD, path, mode, 0);
 }
 
-static char folder[64];
+static char directory[64];
 
 static const char *inside(const char *name)
 {
     static char path[128];
 
-    snprintf(path, sizeof path, "%s%s", folder, name);
+    snprintf(path, sizeof path, "%s%s", directory, name);
     return path;
 }
 
@@ -228,11 +228,11 @@ static struct preflight look(const char *name)
 static void folder_make(void)
 {
     memset(&disk, 0, sizeof disk);
-    snprintf(folder, sizeof folder, "/tmp/kvd-preflight.XXXXXX");
-    assert_non_null(mkdtemp(folder));
+    snprintf(directory, sizeof directory, "/tmp/kvd-preflight.XXXXXX");
+    assert_non_null(mkdtemp(directory));
 }
 
-static void a_folder_is_tried_where_it_is_or_will_be(void **state)
+static void a_dir_is_tried_where_it_is_or_will_be(void **state)
 {
     static const char *const parts[] = {"/log", "/state", "/LOCK"};
     struct preflight p;
@@ -242,7 +242,7 @@ static void a_folder_is_tried_where_it_is_or_will_be(void **state)
     for (int is_missing = 0; is_missing < 2; is_missing++) {
         disk.has_no_tmpfile = is_missing;
         p = look(is_missing ? "/new" : "");
-        assert_string_equal(p.dir, folder);
+        assert_string_equal(p.dir, directory);
         assert_string_equal(p.failed, is_missing ? "make" : "write to");
         assert_true(p.is_new && !p.is_in_use && p.error == 0 && disk.syncs == 4);
     }
@@ -258,7 +258,7 @@ static void a_folder_is_tried_where_it_is_or_will_be(void **state)
         disk.forbidden = NULL;
         assert_int_equal(rmdir(inside(parts[i])), 0);
     }
-    assert_int_equal(rmdir(folder), 0); /* Nothing was left in it. */
+    assert_int_equal(rmdir(directory), 0); /* Nothing was left in it. */
 }
 
 static void the_lock_of_a_node_is_seen(void **state)
@@ -275,7 +275,7 @@ static void the_lock_of_a_node_is_seen(void **state)
     assert_int_equal(look("/LOCK").error, ENOTDIR);
     assert_string_equal(look("/LOCK/below").failed, "write to");
     assert_int_equal(close(fd) | unlink(inside("/LOCK")), 0);
-    assert_int_equal(rmdir(folder), 0);
+    assert_int_equal(rmdir(directory), 0);
 }
 
 static void the_slowest_sync_counts_but_not_the_first(void **state)
@@ -298,7 +298,7 @@ static void the_slowest_sync_counts_but_not_the_first(void **state)
     assert_int_equal(disk.syncs, 2);
     disk.is_short = true;
     assert_int_equal(look("").error, ENOSPC);
-    assert_int_equal(rmdir(folder), 0);
+    assert_int_equal(rmdir(directory), 0);
 }
 
 int main(int argc, char **argv)
@@ -307,7 +307,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(what_is_odd_is_said_and_keeps_no_node_down),
         cmocka_unit_test(a_node_with_data_starts_where_a_new_one_does_not),
         cmocka_unit_test(each_thing_has_its_line),
-        cmocka_unit_test(a_folder_is_tried_where_it_is_or_will_be),
+        cmocka_unit_test(a_dir_is_tried_where_it_is_or_will_be),
         cmocka_unit_test(the_lock_of_a_node_is_seen),
         cmocka_unit_test(the_slowest_sync_counts_but_not_the_first),
     };

@@ -538,7 +538,7 @@ static void the_map_says_who_votes_and_who_learns(void **state)
     nodes_are(9);
     mapped(1)->state = mapped(3)->state = mapped(4)->state = MAP_AWAY;
     mapped(5)->state = MAP_LEAVING;
-    mapped(6)->incarnation = REFOUND_NO_FOLDER;
+    mapped(6)->incarnation = REFOUND_NO_DIR;
     mapped(7)->is_reader = true;
     say_wish(NODE_META_GROUP, "2345");
     say_wish(NODE_META_GROUP, "134");
@@ -607,7 +607,7 @@ static void w_is_kept_as_far_as_the_voters_can_have_it(void **state)
 }
 
 /* rescue.c names it; the real one would bring the real peers with it. */
-bool folder_would_doubt(struct store *s)
+bool rollback_detect_would_suspect(struct store *s)
 {
     (void)s;
     return false;

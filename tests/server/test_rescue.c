@@ -180,7 +180,7 @@ static void the_next_map_has_no_lost_disk(void **state)
     assert_int_equal(m->nodes[0].incarnation, 101);
     assert_int_equal(m->nodes[0].meta, 1);
     for (uint32_t i = 1; i < 3; i++) {
-        assert_true(m->nodes[i].incarnation == REFOUND_NO_FOLDER);
+        assert_true(m->nodes[i].incarnation == REFOUND_NO_DIR);
         assert_true(m->nodes[i].meta >= REFOUND_STEP);
         assert_int_equal(map_replica_on_node(&m->groups[0], i + 1), m->nodes[i].meta);
     }

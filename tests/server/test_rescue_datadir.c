@@ -308,7 +308,7 @@ static void a_log_that_is_not_as_reported_is_refused(void **state)
     }
 }
 
-static void a_plan_for_another_folder_or_time_is_refused(void **state)
+static void a_plan_for_another_dir_or_time_is_refused(void **state)
 {
     static const char other[] = "the plan was made without this folder's report. Make "
                                 "one with it: kvctl rescue plan";
@@ -334,7 +334,7 @@ static void a_plan_for_another_folder_or_time_is_refused(void **state)
     is_refused_with("this plan, or a later one, was carried out before");
 }
 
-static void a_folder_without_meta_takes_the_map_too(void **state)
+static void a_dir_without_meta_takes_the_map_too(void **state)
 {
     (void)state;
     mem_store_wipe(lone.store, 0xd2);
@@ -344,7 +344,7 @@ static void a_folder_without_meta_takes_the_map_too(void **state)
     assert_int_equal(noted_epoch(), EPOCH + REFOUND_STEP);
 }
 
-static void a_copied_folder_is_told_how_to_start(void **state)
+static void a_copied_dir_is_told_how_to_start(void **state)
 {
     (void)state;
     note_is("folder", kv_bytes_str("of another place"));
@@ -362,9 +362,9 @@ int main(int argc, char **argv)
         STORY(without_memory_no_log_is_touched),
         STORY(a_replica_that_was_given_away_begins_anew_behind_its_log),
         STORY(a_log_that_is_not_as_reported_is_refused),
-        STORY(a_plan_for_another_folder_or_time_is_refused),
-        STORY(a_folder_without_meta_takes_the_map_too),
-        STORY(a_copied_folder_is_told_how_to_start),
+        STORY(a_plan_for_another_dir_or_time_is_refused),
+        STORY(a_dir_without_meta_takes_the_map_too),
+        STORY(a_copied_dir_is_told_how_to_start),
     };
 
     if (argc > 1) {

@@ -117,7 +117,7 @@ static int print(size_t bytes_max)
     return rc;
 }
 
-static void it_names_the_folder_and_its_map(void **state)
+static void it_names_the_dir_and_its_map(void **state)
 {
     struct store_identity id;
     struct buf encoded;
@@ -292,7 +292,7 @@ static void what_cannot_be_read_at_all_is_an_error(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        T(it_names_the_folder_and_its_map),
+        T(it_names_the_dir_and_its_map),
         T(a_map_of_each_level_is_told_by_what_that_level_knows),
         T(a_log_is_told_as_far_as_it_can_be_read),
         T(what_cannot_be_read_at_all_is_an_error),

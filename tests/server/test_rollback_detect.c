@@ -41,7 +41,7 @@ static bool nobody_doubts(struct net *net, void *ctx)
 {
     (void)ctx;
     for (uint32_t id = 1; id <= net->nodes_count; id++) {
-        if (!net->nodes[id].up || folder_is_doubtful(net->nodes[id].node)) {
+        if (!net->nodes[id].up || rollback_detect_is_suspected(net->nodes[id].node)) {
             return false;
         }
     }
@@ -82,7 +82,7 @@ static void an_older_copy_waits_for_who_knows_more(void **state)
     assert_int_equal(net_start(net, 2), 0);
     net_run_ms(net, 3000);
     assert_int_not_equal(net_get(net, 2, "key0", &found, value), 0);
-    assert_true(folder_is_doubtful(net->nodes[3].node));
+    assert_true(rollback_detect_is_suspected(net->nodes[3].node));
     net_run_ms(net, 70 * 1000); /* It says every 10 s what it waits for. */
     assert_int_equal(net_lines(net, "node=3 data=copied groups=5 down=\"1\" "
                                     "next=\"start the nodes that are down"),
@@ -104,10 +104,10 @@ static void a_snapshot_of_the_machine_is_an_older_copy(void **state)
 
     (void)state;
     assert_int_equal(net_start(net, 3), 0);
-    assert_false(folder_is_doubtful(net->nodes[3].node));
+    assert_false(rollback_detect_is_suspected(net->nodes[3].node));
     assert_int_equal(net_start(net, 2), 0);
     net_run_ms(net, 3000);
-    assert_true(folder_is_doubtful(net->nodes[3].node));
+    assert_true(rollback_detect_is_suspected(net->nodes[3].node));
     assert_int_not_equal(net_get(net, 2, "key0", &found, value), 0);
 
     assert_int_equal(net_start(net, 1), 0);
@@ -127,7 +127,7 @@ static void doubt_outlives_the_process(void **state)
     net_run_ms(net, 1000);
     net_kill(net, 3);
     assert_int_equal(net_start(net, 3), 0);
-    assert_true(folder_is_doubtful(net->nodes[3].node));
+    assert_true(rollback_detect_is_suspected(net->nodes[3].node));
     net_free(net);
 }
 
@@ -181,7 +181,7 @@ static void the_doubt_ends_when_the_disk_has_it_all(void **state)
     net_hang(net, 3, false);
     assert_int_equal(net_start(net, 3), 0);
     net_run_ms(net, 3000);
-    assert_true(folder_is_doubtful(net->nodes[3].node));
+    assert_true(rollback_detect_is_suspected(net->nodes[3].node));
     assert_int_equal(net_start(net, 1), 0);
     assert_true(net_run_until(net, nobody_doubts, NULL, 20000));
     expect_all(net, 3, "new");
@@ -214,7 +214,7 @@ static void a_doubt_that_has_ended_does_not_come_back(void **state)
     net_isolate(net, 2, true);
     assert_int_equal(net_start(net, 3), 0);
     net_run_ms(net, 1000);
-    assert_true(folder_is_doubtful(net->nodes[3].node));
+    assert_true(rollback_detect_is_suspected(net->nodes[3].node));
     net_kill(net, 3);
     assert_int_equal(net_start(net, 3), 0);
     net_run_ms(net, 1000);
@@ -227,7 +227,7 @@ static void a_doubt_that_has_ended_does_not_come_back(void **state)
     net_isolate(net, 2, false);
     for (uint32_t i = 0; i < 300; i++) {
         net_run_ms(net, 10);
-        assert_false(folder_is_doubtful(net->nodes[3].node));
+        assert_false(rollback_detect_is_suspected(net->nodes[3].node));
     }
     net_free(net);
 }
@@ -246,7 +246,7 @@ static void the_doubt_ends_in_an_idle_cluster(void **state)
     net_cut(net, 2, 3, true);
     assert_int_equal(net_start(net, 3), 0);
     net_run_ms(net, 3000);
-    assert_false(folder_is_doubtful(net->nodes[3].node));
+    assert_false(rollback_detect_is_suspected(net->nodes[3].node));
     net_cut(net, 2, 3, false);
     net_run_ms(net, 1000);
     assert_int_equal(net_lines(net, "data=older"), 1);

@@ -26,8 +26,8 @@ static int setup(void **state)
     made_enter();
     ca = made_authority();
     foreign = made_authority();
-    made_folder("n", ca, ca, (struct wish){.names = NODE_1});
-    made_folder("root", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
+    made_dir("n", ca, ca, (struct wish){.names = NODE_1});
+    made_dir("root", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
     root = made_context((struct tls_source){.dir = "root"});
     edge_open(&edge, 1000, 30000, -1);
     return uv_tls_start(&edge.e, "n", 1, RPC_AUTH_REQUIRED, why);
@@ -159,7 +159,7 @@ static void a_link_in_its_step_ends_when_the_authority_changes(void **state)
     struct principal g;
 
     (void)state;
-    made_folder("n", foreign, foreign, (struct wish){.names = NODE_1});
+    made_dir("n", foreign, foreign, (struct wish){.names = NODE_1});
     made_write_cert("n", "ca.crt", "a", ca);
     principal_init(&g, node, edge.peer_port);
     EDGE_UNTIL(&edge, place->is_stepping);
@@ -288,7 +288,7 @@ static void a_removed_authority_ends_only_its_connections(void **state)
     struct principal stays, goes, late;
 
     (void)state;
-    made_folder("old", ca, foreign, (struct wish){.names = "URI:kvd://prod/user/a"});
+    made_dir("old", ca, foreign, (struct wish){.names = "URI:kvd://prod/user/a"});
     old = made_context((struct tls_source){.dir = "old"});
     made_write_cert("n", "ca.crt", "a", foreign);
     edge.e.tls.rest_ms = 0;
@@ -310,7 +310,7 @@ static void a_removed_authority_ends_only_its_connections(void **state)
     EDGE_UNTIL(&edge, principal_has(&stays, "still here"));
     assert_true(stub.conns_open == 2 && stub.conns_closed == 1);
 
-    made_folder("n", ca, ca, (struct wish){.names = "URI:kvd://test/node/1"});
+    made_dir("n", ca, ca, (struct wish){.names = "URI:kvd://test/node/1"});
     uv_tls_reload(&edge.e.tls);
     assert_int_equal(edge.e.tls.reloads_failed, 1);
     principal_close(&stays);
@@ -328,12 +328,12 @@ static void links_begin_anew_only_below_another_authority(void **state)
     principal_shake(&g, node, edge.peer_port);
     principal_send(&g);
     EDGE_UNTIL(&edge, stub.links_open == 1);
-    made_folder("n", ca, ca, (struct wish){.names = NODE_1});
+    made_dir("n", ca, ca, (struct wish){.names = NODE_1});
     uv_tls_reload(&edge.e.tls);
     principal_say(&g, "ping");
     EDGE_UNTIL(&edge, principal_pump(&g) != NULL && stub.link_bytes == 4);
 
-    made_folder("n", foreign, foreign, (struct wish){.names = NODE_1});
+    made_dir("n", foreign, foreign, (struct wish){.names = NODE_1});
     made_write_cert("n", "ca.crt", "a", ca);
     uv_tls_reload(&edge.e.tls);
     EDGE_UNTIL(&edge, stub.links_closed == 1);

@@ -52,10 +52,10 @@ static void secure(void)
     char why[TLS_WHY_BYTES];
 
     made_enter();
-    made_folder("n", ca, ca,
+    made_dir("n", ca, ca,
                 (struct wish){.names = "URI:kvd://prod/node/1,DNS:localhost",
                               .until_s = 99 * DAY_S});
-    made_folder("root", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
+    made_dir("root", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
     made_free(ca);
     root = made_context((struct tls_source){.dir = "root"});
     assert_int_equal(uv_tls_start(&edge.e, "n", 1, RPC_AUTH_REQUIRED, why), 0);

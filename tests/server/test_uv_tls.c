@@ -19,9 +19,9 @@ static struct made ca, foreign;
 static struct tls_context *root;
 static uint64_t begin_ms; /* On the wall clock, when the certificates were made. */
 
-static void node_folder(struct made by)
+static void node_dir(struct made by)
 {
-    made_folder("n", by, by, (struct wish){.names = NODE_1, .until_s = 99 * DAY_S});
+    made_dir("n", by, by, (struct wish){.names = NODE_1, .until_s = 99 * DAY_S});
 }
 
 static int setup(void **state)
@@ -38,8 +38,8 @@ static int setup(void **state)
     foreign = made_new(NULL, (struct wish){.is_authority = true,
                                            .until_s = 800 * DAY_S,
                                            .common_name = "other"});
-    node_folder(ca);
-    made_folder("root", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
+    node_dir(ca);
+    made_dir("root", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
     root = made_context((struct tls_source){.dir = "root"});
     return uv_tls_start(&edge.e, "n", 1, RPC_AUTH_REQUIRED, why);
 }
@@ -89,7 +89,7 @@ static void changed_files_are_read_when_they_have_rested(void **state)
     sweep_after(UV_TLS_REST_MS);
     sweep_after(UV_TLS_REST_MS);
     for (uint64_t i = 0; i < 2; i++) {
-        node_folder(ca);
+        node_dir(ca);
         made_write_cert("n", "ca.crt", "a", foreign);
         sweep_after(UV_TLS_LOOK_MS); /* Seen, */
         made_write_cert("n", "ca.crt", "w", ca);
@@ -106,7 +106,7 @@ static void changed_files_are_read_when_they_have_rested(void **state)
     }
 }
 
-static void each_file_of_the_folder_is_watched(void **state)
+static void each_file_of_the_dir_is_watched(void **state)
 {
     static const char *const names[] = {"ca.crt",     "tls.crt",    "tls.key",
                                         "public.crt", "public.key", "other"};
@@ -128,7 +128,7 @@ static void files_that_are_refused_leave_the_old_ones_in_force(void **state)
     struct principal g;
 
     (void)state;
-    made_folder("n", ca, ca, (struct wish){.names = "URI:kvd://test/node/1"});
+    made_dir("n", ca, ca, (struct wish){.names = "URI:kvd://test/node/1"});
     uv_tls_reload(tls);
     assert_string_equal(
         logged(),
@@ -140,7 +140,7 @@ static void files_that_are_refused_leave_the_old_ones_in_force(void **state)
     assert_true(told().is_stale);
     assert_string_equal(told().own.cluster, "prod");
     enter(&g, root, edge.client_port);
-    node_folder(ca);
+    node_dir(ca);
     assert_int_equal(chmod("n/tls.key", 0644), 0);
     uv_tls_reload(tls);
     assert_string_equal(
@@ -172,7 +172,7 @@ static void the_end_of_a_certificate_is_told_once_a_day(void **state)
         "<3>certificates=ended why=\"node has ended: kvctl cert renew prod\"\n");
     /* New files are judged at once. */
     rig.wall_ms = begin_ms;
-    made_folder("n", ca, ca,
+    made_dir("n", ca, ca,
                 (struct wish){.names = NODE_1, .from_s = -9 * DAY_S, .until_s = DAY_S});
     uv_tls_reload(tls);
     (void)logged();
@@ -189,7 +189,7 @@ static void authorities_are_told_with_their_ends_and_connections(void **state)
     struct principal g[6];
 
     (void)state;
-    made_folder("old", ca, foreign, (struct wish){.names = "URI:kvd://prod/user/a"});
+    made_dir("old", ca, foreign, (struct wish){.names = "URI:kvd://prod/user/a"});
     old = made_context((struct tls_source){.dir = "old"});
     made_write_cert("n", "ca.crt", "w", foreign);
     made_write_cert("n", "ca.crt", "a", ca);
@@ -281,7 +281,7 @@ static void a_stranger_gets_an_alert_and_the_node_hears_nothing(void **state)
     const char *text;
 
     (void)state;
-    made_folder("s", ca, foreign, (struct wish){.names = "URI:kvd://prod/root"});
+    made_dir("s", ca, foreign, (struct wish){.names = "URI:kvd://prod/root"});
     stranger = made_context((struct tls_source){.dir = "s"});
     principal_shake(&g, stranger, edge.client_port);
     EDGE_UNTIL(&edge, principal_pump(&g)->has_ended);
@@ -494,7 +494,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         T(changed_files_are_read_when_they_have_rested),
-        T(each_file_of_the_folder_is_watched),
+        T(each_file_of_the_dir_is_watched),
         T(files_that_are_refused_leave_the_old_ones_in_force),
         T(the_end_of_a_certificate_is_told_once_a_day),
         T(authorities_are_told_with_their_ends_and_connections),

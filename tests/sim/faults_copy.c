@@ -7,7 +7,7 @@ bool faults_is_old(struct sim *s, uint32_t node)
 {
     struct sim_node *n = &s->nodes[node];
 
-    if (n->is_old && n->node != NULL && !folder_is_doubtful(n->node)) {
+    if (n->is_old && n->node != NULL && !rollback_detect_is_suspected(n->node)) {
         n->is_old = false;
     }
     return n->is_old;

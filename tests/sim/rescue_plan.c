@@ -15,7 +15,7 @@ enum {
 };
 
 /* What the lists of a report point to. */
-struct folder_facts {
+struct dir_facts {
     struct map map;
     struct rescue_node nodes[SIM_NODES_MAX];
     struct rescue_replica replicas[PLAN_REPLICAS_MAX];
@@ -23,7 +23,7 @@ struct folder_facts {
 };
 
 struct desk {
-    struct folder_facts facts[SIM_NODES_MAX + 1]; /* By node. */
+    struct dir_facts facts[SIM_NODES_MAX + 1]; /* By node. */
     struct rescue_report reports[SIM_NODES_MAX];
     uint32_t count;
     struct rescue_group groups[PLAN_REPLICAS_MAX];
@@ -40,7 +40,7 @@ static struct rescue_voters voters_of(const raft_id *ids, uint32_t count)
     return v;
 }
 
-static int logs_read(struct sim *s, struct store *store, struct folder_facts *f,
+static int logs_read(struct sim *s, struct store *store, struct dir_facts *f,
                      struct rescue_report *r)
 {
     for (group_id id = 0; id <= s->swarm.groups; id++) {
@@ -70,7 +70,7 @@ static int logs_read(struct sim *s, struct store *store, struct folder_facts *f,
     return 0;
 }
 
-static void map_list(const struct store_identity *id, struct folder_facts *f,
+static void map_list(const struct store_identity *id, struct dir_facts *f,
                      struct rescue_report *r)
 {
     const struct map *m = &f->map;
@@ -97,7 +97,7 @@ static void map_list(const struct store_identity *id, struct folder_facts *f,
 }
 
 /* False: the folder has no map, so it has nothing to report. */
-static bool report_read(struct sim *s, uint32_t node, struct folder_facts *f,
+static bool report_read(struct sim *s, uint32_t node, struct dir_facts *f,
                         struct rescue_report *out)
 {
     struct store_identity id;

@@ -200,7 +200,7 @@ static void file_put(const struct fixture *f, const char *name, const void *data
 /* ---- cases ---- */
 
 /* The nth listing fails, for every n: nothing is taken for lost or new. */
-static void a_folder_that_cannot_be_listed_is_left_alone(void **state)
+static void a_dir_that_cannot_be_listed_is_left_alone(void **state)
 {
     struct fixture *f = *state;
     int failed = 0;
@@ -253,7 +253,7 @@ static void a_file_called_new_excuses_no_loss(void **state)
     assert_int_equal(access(path_of(f, "state/data.mdb"), F_OK), 0);
 }
 
-static void a_folder_that_was_never_finished_is_made(void **state)
+static void a_dir_that_was_never_finished_is_made(void **state)
 {
     static const uint8_t zeros[8192];
     struct fixture *f = *state;
@@ -308,7 +308,7 @@ static void a_first_start_may_end_anywhere(void **state)
 static void what_others_made_is_named_and_left_alone(void **state)
 {
     static const struct {
-        const char *folder; /* Made before; "": none. */
+        const char *directory; /* Made before; "": none. */
         const char *name;
     } cases[] = {
         {"", "LOCK"},        {"", "ballast"},       {"", "log"},  {"", "state"},
@@ -321,8 +321,8 @@ static void what_others_made_is_named_and_left_alone(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(cases); i++) {
         store_dir_remove(f->dir);
         assert_int_equal(mkdir(f->dir, 0700), 0);
-        if (cases[i].folder[0] != 0) {
-            assert_int_equal(mkdir(path_of(f, cases[i].folder), 0700), 0);
+        if (cases[i].directory[0] != 0) {
+            assert_int_equal(mkdir(path_of(f, cases[i].directory), 0700), 0);
         }
         file_put(f, cases[i].name, "a letter to somebody\n", 21);
         assert_int_equal(open_it(f, false), KV_EINVAL);
@@ -431,7 +431,7 @@ static void each_disk_is_warned_of_in_a_line(void **state)
 }
 
 /* NFS carries the lock of a file to other hosts, and not that of a folder. */
-static void another_host_keeps_its_folder(void **state)
+static void another_host_keeps_its_dir(void **state)
 {
     struct flock all = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
     struct fixture *f = *state;
@@ -506,13 +506,13 @@ static void another_library_is_named(void **state)
     holds(f, 0);
 }
 
-static size_t files_of(const struct fixture *f, const char *folder)
+static size_t files_of(const struct fixture *f, const char *directory)
 {
     char pattern[PATH_BYTES];
     glob_t found = {0};
     size_t count;
 
-    snprintf(pattern, sizeof pattern, "%s/%s/*", f->dir, folder);
+    snprintf(pattern, sizeof pattern, "%s/%s/*", f->dir, directory);
     assert_int_equal(glob(pattern, 0, NULL, &found), 0);
     count = found.gl_pathc;
     globfree(&found);
@@ -655,10 +655,10 @@ int main(int argc, char **argv)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        CASE(a_folder_that_cannot_be_listed_is_left_alone),
+        CASE(a_dir_that_cannot_be_listed_is_left_alone),
         CASE(a_file_called_new_deletes_nothing),
         CASE(a_file_called_new_excuses_no_loss),
-        CASE(a_folder_that_was_never_finished_is_made),
+        CASE(a_dir_that_was_never_finished_is_made),
 #ifdef KV_FAILPOINTS
         CASE(a_first_start_may_end_anywhere),
 #endif
@@ -667,7 +667,7 @@ int main(int argc, char **argv)
         CASE(files_of_another_owner_are_named),
         CASE(a_network_disk_is_refused_unless_told),
         CASE(each_disk_is_warned_of_in_a_line),
-        CASE(another_host_keeps_its_folder),
+        CASE(another_host_keeps_its_dir),
         CASE(btrfs_gets_nocow_and_a_warning_in_any_case),
         CASE(no_file_is_mapped_for_writing_unless_a_warning_says_so),
         CASE(changes_to_the_files_of_an_open_store_are_detected),

@@ -165,7 +165,7 @@ static void each_call_that_fails_has_its_line(void **state)
 }
 
 /* Whatever a first start writes or makes is synced later on, and so is its folder. */
-static void a_new_folder_is_durable(void **state)
+static void a_new_dir_is_durable(void **state)
 {
     struct lab *l = *state;
     struct fault_recording r;
@@ -227,7 +227,7 @@ static void a_full_disk_is_told_from_a_quota(void **state)
     }
 }
 
-static void a_path_that_is_no_folder_is_named(void **state)
+static void a_path_that_is_no_dir_is_named(void **state)
 {
     struct lab *l = *state;
     char small[8];
@@ -661,9 +661,9 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         ON_LAB(each_call_that_fails_has_its_line),
-        ON_LAB(a_new_folder_is_durable),
+        ON_LAB(a_new_dir_is_durable),
         ON_LAB(a_full_disk_is_told_from_a_quota),
-        ON_LAB(a_path_that_is_no_folder_is_named),
+        ON_LAB(a_path_that_is_no_dir_is_named),
         ON_LAB(what_cannot_be_written_to_is_named),
         ON_LAB(a_place_is_told_by_inodes_and_their_birth),
         ON_LAB(a_journal_is_made_once_and_changed_where_there_is_room),

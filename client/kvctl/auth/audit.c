@@ -18,7 +18,7 @@ enum {
     READ_BYTES = 64 * 1024,
 };
 
-struct folder {
+struct directory {
     struct ctl *ctl;
     const char *path;
     uint64_t newest[AUDIT_CHAINS];
@@ -29,7 +29,7 @@ struct folder {
 
 static bool file_read(void *ctx, const char *name, struct kv_bytes *out)
 {
-    struct folder *f = ctx;
+    struct directory *f = ctx;
     const char *path = ctl_text(f->ctl, "%s/%s", f->path, name);
     FILE *in = fopen(path, "re");
     int code = in == NULL ? errno : 0;
@@ -52,9 +52,9 @@ static bool file_read(void *ctx, const char *name, struct kv_bytes *out)
     return code == 0;
 }
 
-static int folder_list(struct folder *f, const char *given)
+static int dir_list(struct directory *f, const char *given)
 {
-    const char *inner = ctl_text(f->ctl, "%s/" AUDIT_FOLDER, given);
+    const char *inner = ctl_text(f->ctl, "%s/" AUDIT_DIR, given);
     const struct dirent *entry;
     struct stat st;
     DIR *dir;
@@ -85,7 +85,7 @@ static int folder_list(struct folder *f, const char *given)
 }
 
 /* By the newest first line that is as it was written. */
-static int whose_find(struct folder *f)
+static int whose_find(struct directory *f)
 {
     for (int i = 0; i < AUDIT_CHAINS; i++) {
         enum audit_chain chain = (enum audit_chain)i;
@@ -116,7 +116,7 @@ static int whose_find(struct folder *f)
                           f->path);
 }
 
-static void verdict_print(const struct folder *f, enum audit_chain chain,
+static void verdict_print(const struct directory *f, enum audit_chain chain,
                           const struct audit_verdict *v)
 {
     const char *files = ctl_text(f->ctl, "%sN" AUDIT_ENDING, audit_stem(chain));
@@ -147,13 +147,13 @@ static void verdict_print(const struct folder *f, enum audit_chain chain,
 }
 
 /* Else who writes all files anew could pass them off as those of another folder. */
-static int folder_judge(const struct folder *f, struct kv_bytes seals)
+static int dir_judge(const struct directory *f, struct kv_bytes seals)
 {
     struct audit_seal seal;
     bool has_others = false;
 
     while (audit_seal_next(&seals, &seal)) {
-        if (seal.folder == f->whose.folder) {
+        if (seal.directory == f->whose.directory) {
             return CTL_OK;
         }
         has_others = true;
@@ -168,7 +168,7 @@ static int folder_judge(const struct folder *f, struct kv_bytes seals)
                      f->whose.node, f->path);
 }
 
-static int chains_check(struct folder *f, struct kv_bytes seals)
+static int chains_check(struct directory *f, struct kv_bytes seals)
 {
     int status = CTL_OK;
 
@@ -177,7 +177,7 @@ static int chains_check(struct folder *f, struct kv_bytes seals)
 
         audit_check(&(struct audit_check){.chain = (enum audit_chain)i,
                                           .node = f->whose.node,
-                                          .folder = f->whose.folder,
+                                          .directory = f->whose.directory,
                                           .seals = seals,
                                           .newest = f->newest[i],
                                           .sha256 = secret_hash,
@@ -190,7 +190,7 @@ static int chains_check(struct folder *f, struct kv_bytes seals)
         verdict_print(f, (enum audit_chain)i, &v);
         status = v.finding[0] != '\0' ? CTL_NO : status;
     }
-    return status != CTL_OK ? status : folder_judge(f, seals);
+    return status != CTL_OK ? status : dir_judge(f, seals);
 }
 
 static struct kv_request seals_request(uint32_t node)
@@ -203,16 +203,16 @@ static struct kv_request seals_request(uint32_t node)
 
 static int check(struct ctl *ctl)
 {
-    struct folder f = {.ctl = ctl};
+    struct directory f = {.ctl = ctl};
     const struct kv_result *r = NULL;
-    int status = folder_list(&f, ctl->words[1]);
+    int status = dir_list(&f, ctl->words[1]);
 
     buf_init(&f.file, 4 * (size_t)AUDIT_FILE_BYTES);
     status = status != CTL_OK ? status : whose_find(&f);
     status = status != CTL_OK ? status : ctl_open(ctl);
     status = status != CTL_OK ? status : ctl_call(ctl, seals_request(f.whose.node), &r);
     if (status == CTL_OK) {
-        status = folder_list(&f, ctl->words[1]); /* A file may have begun meanwhile. */
+        status = dir_list(&f, ctl->words[1]); /* A file may have begun meanwhile. */
         status = status != CTL_OK
                      ? status
                      : chains_check(&f, kv_bytes(r->value.data, r->value.len));

@@ -51,7 +51,7 @@ void cert_init(struct ctl *ctl, struct cert *out)
     while (len > 1 && dir[len - 1] == '/') {
         len--;
     }
-    *out = (struct cert){.ctl = ctl, .folders = json_array(), .lines = json_array()};
+    *out = (struct cert){.ctl = ctl, .directories = json_array(), .lines = json_array()};
     out->dir = ctl_text(ctl, "%.*s", (int)len, dir);
     out->typed = ctl_quoted(ctl, out->dir);
     name = strrchr(out->dir, '/') != NULL ? strrchr(out->dir, '/') + 1 : out->dir;
@@ -108,7 +108,7 @@ int cert_end(struct cert *c, int status)
     json_t *out = json_object();
 
     ctl_json_set(out, "cluster", json_string(c->cluster));
-    ctl_json_set(out, "folders", c->folders);
+    ctl_json_set(out, "folders", c->directories);
     ctl_json_set(out, "lines", c->lines);
     if (status == CTL_OK && c->ctl->format == CTL_JSON) {
         ctl_json_print(out);
@@ -118,7 +118,7 @@ int cert_end(struct cert *c, int status)
     return status;
 }
 
-const char *const *cert_folders(const struct cert *c)
+const char *const *cert_dirs(const struct cert *c)
 {
     const char *const *names = file_names(c->ctl, c->dir);
     const char **kept = (const char **)(uintptr_t)names;
@@ -136,7 +136,7 @@ const char *const *cert_folders(const struct cert *c)
 }
 
 /* Says what is in a folder that was written; those of people get the nodes' URL. */
-int cert_folder_done(struct cert *c, const char *name)
+int cert_dir_done(struct cert *c, const char *name)
 {
     struct ctl *ctl = c->ctl;
     const char *path = cert_path(c, name);
@@ -165,7 +165,7 @@ int cert_folder_done(struct cert *c, const char *name)
     ctl_json_bytes(one, "path", kv_str(path));
     ctl_json_set(one, "uri", json_string(uri));
     ctl_json_set(one, "until_ms", json_integer((json_int_t)o.name.until_ms));
-    (void)json_array_append_new(c->folders, one);
+    (void)json_array_append_new(c->directories, one);
     return o.name.kind != TLS_NODE && file_exists(ctl, c->dir, "url") &&
                    !file_exists(ctl, path, "url")
                ? file_copy(ctl, c->dir, path, "url")
@@ -207,7 +207,7 @@ int cert_key_retire(const struct cert *c, const char *name)
 
 /* Always with a new key: whoever has stolen the old one could use a new certificate for
  * it, which a node shows to everybody. */
-int cert_folder_make(struct cert *c, const char *name, struct tls_order *order)
+int cert_dir_make(struct cert *c, const char *name, struct tls_order *order)
 {
     const char *path = cert_path(c, name);
     char why[TLS_WHY_BYTES];
@@ -224,8 +224,8 @@ int cert_folder_make(struct cert *c, const char *name, struct tls_order *order)
     }
     status = status != CTL_OK
                  ? status
-                 : cert_status(tls_make_folder(c->dir, order, path, why), why);
-    return status != CTL_OK ? status : cert_folder_done(c, name);
+                 : cert_status(tls_make_dir(c->dir, order, path, why), why);
+    return status != CTL_OK ? status : cert_dir_done(c, name);
 }
 
 int cert_again(struct cert *c, const char *name)
@@ -241,7 +241,7 @@ int cert_again(struct cert *c, const char *name)
     o.name.from_ms = ctl_clock_ms();
     /* One that was made for a short time does not become one for years. */
     o.name.until_ms = o.name.kind == TLS_NODE ? 0 : o.name.from_ms + span_ms;
-    return cert_folder_make(c, name, &o);
+    return cert_dir_make(c, name, &o);
 }
 
 static bool signers_meet(const struct tls_signers *a, const struct tls_signers *b)
@@ -256,7 +256,7 @@ static bool signers_meet(const struct tls_signers *a, const struct tls_signers *
     return meet;
 }
 
-static int context_refresh(struct cert *c, const char *folder)
+static int context_refresh(struct cert *c, const char *directory)
 {
     char why[TLS_WHY_BYTES];
     struct tls_signers theirs;
@@ -264,12 +264,12 @@ static int context_refresh(struct cert *c, const char *folder)
     const char *from;
     int status;
 
-    if (tls_signers_read(folder, NULL, &theirs, why) != 0 ||
+    if (tls_signers_read(directory, NULL, &theirs, why) != 0 ||
         !signers_meet(&theirs, &c->signers)) {
         return CTL_OK;
     }
-    status = file_copy(c->ctl, c->dir, folder, "ca.crt");
-    if (status != CTL_OK || tls_order_read(folder, &o, why) != 0) {
+    status = file_copy(c->ctl, c->dir, directory, "ca.crt");
+    if (status != CTL_OK || tls_order_read(directory, &o, why) != 0) {
         return status;
     }
     from = cert_path(c, o.name.kind == TLS_ROOT
@@ -278,8 +278,8 @@ static int context_refresh(struct cert *c, const char *folder)
     if (!file_exists(c->ctl, from, "tls.key")) {
         return CTL_OK;
     }
-    status = file_copy(c->ctl, from, folder, "tls.key");
-    return status != CTL_OK ? status : file_copy(c->ctl, from, folder, "tls.crt");
+    status = file_copy(c->ctl, from, directory, "tls.key");
+    return status != CTL_OK ? status : file_copy(c->ctl, from, directory, "tls.crt");
 }
 
 int cert_contexts_refresh(struct cert *c)
@@ -327,7 +327,7 @@ void cert_copy_say(struct cert *c, const char *name, const char *files)
 void cert_copies_say(struct cert *c, const char *files)
 {
     cert_say(c, "Next, for each node (kvd takes it after 10 s, or at SIGHUP):");
-    for (const char *const *name = cert_folders(c); *name != NULL; name++) {
+    for (const char *const *name = cert_dirs(c); *name != NULL; name++) {
         cert_copy_say(c, *name, files);
     }
 }

@@ -22,7 +22,7 @@ struct cert {
     const char *typed; /* `dir` for a shell. */
     char cluster[TLS_WORD_BYTES_MAX + 1];
     struct tls_signers signers; /* As ca.crt was at the beginning. */
-    json_t *folders, *lines;    /* For -o json: what was made, and said. */
+    json_t *directories, *lines;    /* For -o json: what was made, and said. */
 };
 
 /* Of the command line's second word. key_file: as for tls_signers_read(). cert_end() is
@@ -39,11 +39,11 @@ void cert_say(struct cert *c, const char *format, ...) KV_PRINTF(2, 3);
 int cert_status(int rc, const char *why);
 const char *cert_path(const struct cert *c, const char *name);
 /* The folders with a certificate; a NULL ends them. */
-const char *const *cert_folders(const struct cert *c);
+const char *const *cert_dirs(const struct cert *c);
 
 /* Writes one of them; says what is in one that was written. */
-int cert_folder_make(struct cert *c, const char *name, struct tls_order *order);
-int cert_folder_done(struct cert *c, const char *name);
+int cert_dir_make(struct cert *c, const char *name, struct tls_order *order);
+int cert_dir_done(struct cert *c, const char *name);
 /* Gives one of them a new key and certificate. */
 int cert_again(struct cert *c, const char *name);
 /* Moves the key in dir/name, if there is one, to old/. */

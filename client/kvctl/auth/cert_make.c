@@ -125,9 +125,9 @@ static void starts_say(struct cert *c, const struct place *places, uint32_t coun
     }
 }
 
-/* The context that root gets; *out_folder stays NULL if none is wanted. */
+/* The context that root gets; *out_dir stays NULL if none is wanted. */
 static int context_choose(struct cert *c, const char **out_name,
-                          const char **out_folder)
+                          const char **out_dir)
 {
     struct ctl *ctl = c->ctl;
     const char *given = ctl->values[CTL_OPT_CONTEXT];
@@ -137,8 +137,8 @@ static int context_choose(struct cert *c, const char **out_name,
         return CTL_OK;
     }
     *out_name = given != NULL ? given : context_free_name(ctl, c->cluster);
-    status = context_folder(ctl, *out_name, out_folder);
-    if (status == CTL_OK && access(*out_folder, F_OK) == 0) {
+    status = context_dir(ctl, *out_name, out_dir);
+    if (status == CTL_OK && access(*out_dir, F_OK) == 0) {
         return ctl_fail(CTL_USAGE,
                         "the context %s exists; name another, or: kvctl context del %s",
                         *out_name, ctl_quoted(ctl, *out_name));
@@ -146,13 +146,13 @@ static int context_choose(struct cert *c, const char **out_name,
     return status != CTL_OK ? status : context_home_make(ctl);
 }
 
-static int context_write(struct cert *c, const char *name, const char *folder)
+static int context_write(struct cert *c, const char *name, const char *directory)
 {
     static const char *const files[] = {"ca.crt", "tls.key", "tls.crt", "url"};
     int status = CTL_OK;
 
     for (size_t i = 0; status == CTL_OK && i < KV_ARRAY_COUNT(files); i++) {
-        status = file_copy(c->ctl, cert_path(c, USER_ROOT), folder, files[i]);
+        status = file_copy(c->ctl, cert_path(c, USER_ROOT), directory, files[i]);
     }
     status = status != CTL_OK ? status : context_use(c->ctl, name);
     if (status == CTL_OK) {
@@ -217,9 +217,9 @@ static int create_write(struct cert *c, const struct place *places, uint32_t cou
             c, "%s/ca.key    signs everything: keep it off the nodes, and keep a copy",
             c->dir);
     }
-    for (const char *const *name = cert_folders(c); status == CTL_OK && *name != NULL;
+    for (const char *const *name = cert_dirs(c); status == CTL_OK && *name != NULL;
          name++) {
-        status = cert_folder_done(c, *name);
+        status = cert_dir_done(c, *name);
     }
     return status;
 }
@@ -227,7 +227,7 @@ static int create_write(struct cert *c, const struct place *places, uint32_t cou
 static int create(struct ctl *ctl)
 {
     uint32_t count = (uint32_t)ctl->words_count - 2;
-    const char *context = NULL, *folder = NULL;
+    const char *context = NULL, *directory = NULL;
     struct place places[NODES_MAX];
     struct cert c;
     int status;
@@ -235,11 +235,11 @@ static int create(struct ctl *ctl)
     cert_init(ctl, &c);
     status = create_check(&c, count);
     status = status != CTL_OK ? status : places_parse(ctl, places, count);
-    status = status != CTL_OK ? status : context_choose(&c, &context, &folder);
+    status = status != CTL_OK ? status : context_choose(&c, &context, &directory);
     status = status != CTL_OK ? status : create_write(&c, places, count);
     if (status == CTL_OK) {
         starts_say(&c, places, count);
-        status = folder != NULL ? context_write(&c, context, folder) : CTL_OK;
+        status = directory != NULL ? context_write(&c, context, directory) : CTL_OK;
     }
     return cert_end(&c, status);
 }
@@ -262,7 +262,7 @@ static int issue(struct cert *c, const char *name, struct tls_order *o)
     memcpy(o->name.cluster, c->cluster, sizeof c->cluster);
     o->name.from_ms = ctl_clock_ms();
     o->name.until_ms = ms != 0 ? o->name.from_ms + ms : 0;
-    status = cert_folder_make(c, name, o);
+    status = cert_dir_make(c, name, o);
     return status != CTL_OK ? status : cert_contexts_refresh(c);
 }
 
@@ -355,7 +355,7 @@ static int root_issue(struct cert *c)
 static int renew_all(struct cert *c)
 {
     struct ctl *ctl = c->ctl;
-    const char *const *names = ctl->words_count > 2 ? ctl->words + 2 : cert_folders(c);
+    const char *const *names = ctl->words_count > 2 ? ctl->words + 2 : cert_dirs(c);
     bool has_nodes = false;
     int status = CTL_OK;
 

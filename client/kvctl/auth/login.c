@@ -138,7 +138,7 @@ static const char *hosts_of(struct ctl *ctl, const struct kv_cluster *map)
     return is_node ? hosts : ctl->endpoints;
 }
 
-static int authority_keep(struct ctl *ctl, const char *folder)
+static int authority_keep(struct ctl *ctl, const char *directory)
 {
     const char *pem = ctl->url.ca_file[0] != '\0' ? file_text(ctl, ctl->url.ca_file)
                       : ctl->url.has_ca_hash      ? kv_authority_pem(ctl->client)
@@ -150,13 +150,13 @@ static int authority_keep(struct ctl *ctl, const char *folder)
     ctl->url.ca_file[0] = '\0';
     ctl->url.has_ca_hash = false;
     if (pem[0] == '\0') {
-        (void)unlink(ctl_text(ctl, "%s/ca.crt", folder));
+        (void)unlink(ctl_text(ctl, "%s/ca.crt", directory));
         return CTL_OK;
     }
-    return file_put(ctl, folder, "ca.crt", pem);
+    return file_put(ctl, directory, "ca.crt", pem);
 }
 
-static int login_keep(struct ctl *ctl, const char *name, const char *folder,
+static int login_keep(struct ctl *ctl, const char *name, const char *directory,
                       const char *hosts)
 {
     int status = context_home_make(ctl);
@@ -165,13 +165,13 @@ static int login_keep(struct ctl *ctl, const char *name, const char *folder,
         return status;
     }
     /* Between the files, no secret stands beside the URL of another cluster. */
-    (void)unlink(ctl_text(ctl, "%s/secret", folder));
-    status = authority_keep(ctl, folder);
+    (void)unlink(ctl_text(ctl, "%s/secret", directory));
+    status = authority_keep(ctl, directory);
     status = status != CTL_OK
                  ? status
-                 : file_put(ctl, folder, "url", ctl_url(ctl, hosts, false));
+                 : file_put(ctl, directory, "url", ctl_url(ctl, hosts, false));
     status =
-        status != CTL_OK ? status : file_put(ctl, folder, "secret", ctl->url.secret);
+        status != CTL_OK ? status : file_put(ctl, directory, "secret", ctl->url.secret);
     return status != CTL_OK ? status : context_use(ctl, name);
 }
 
@@ -197,7 +197,7 @@ static void current_say(struct ctl *ctl, const char *name, const char *user)
 int ctl_login(struct ctl *ctl)
 {
     const char *url = ctl->words[0];
-    const char *name, *folder = NULL;
+    const char *name, *directory = NULL;
     const struct kv_result *r = NULL;
     int status = ctl_secret_refuse(url);
 
@@ -212,15 +212,15 @@ int ctl_login(struct ctl *ctl)
         return status;
     }
     name = name_of(ctl);
-    status = context_folder(ctl, name, &folder);
-    if (status == CTL_OK && file_exists(ctl, folder, "tls.key")) {
+    status = context_dir(ctl, name, &directory);
+    if (status == CTL_OK && file_exists(ctl, directory, "tls.key")) {
         return ctl_fail(CTL_USAGE,
                         "the context %s has a key; name another: --context NAME", name);
     }
     status = status != CTL_OK ? status : ctl_call(ctl, kv_map(), &r);
     status = status != CTL_OK
                  ? status
-                 : login_keep(ctl, name, folder, hosts_of(ctl, r->cluster));
+                 : login_keep(ctl, name, directory, hosts_of(ctl, r->cluster));
     if (status == CTL_OK) {
         current_say(ctl, name, ctl->url.user);
     }
@@ -231,10 +231,10 @@ int ctl_login(struct ctl *ctl)
 /* ---- context ---- */
 
 /* As whom and where a context goes. False: the folder is none. */
-static bool context_read(struct ctl *ctl, const char *folder, const char **out_user,
+static bool context_read(struct ctl *ctl, const char *directory, const char **out_user,
                          const char **out_hosts)
 {
-    const char *text = file_text(ctl, ctl_text(ctl, "%s/url", folder));
+    const char *text = file_text(ctl, ctl_text(ctl, "%s/url", directory));
     char why[TLS_WHY_BYTES];
     struct tls_order o;
     struct url url;
@@ -244,7 +244,7 @@ static bool context_read(struct ctl *ctl, const char *folder, const char **out_u
     }
     *out_hosts = ctl_escape(ctl, kv_mem(url.hosts.data, url.hosts.len));
     *out_user = ctl_text(ctl, "%s", url.user);
-    if (url.user[0] == '\0' && tls_order_read(folder, &o, why) == 0) {
+    if (url.user[0] == '\0' && tls_order_read(directory, &o, why) == 0) {
         *out_user =
             o.name.kind == TLS_ROOT ? USER_ROOT : ctl_text(ctl, "%s", o.name.user);
     }
@@ -252,7 +252,7 @@ static bool context_read(struct ctl *ctl, const char *folder, const char **out_u
     return true;
 }
 
-static void context_row(struct ctl_table *t, const char *name, const char *folder)
+static void context_row(struct ctl_table *t, const char *name, const char *directory)
 {
     struct ctl *ctl = t->ctl;
     const char *current = context_current(ctl);
@@ -260,7 +260,7 @@ static void context_row(struct ctl_table *t, const char *name, const char *folde
     const char *user = "", *hosts = "(its file url cannot be read)";
     json_t *out;
 
-    (void)context_read(ctl, folder, &user, &hosts);
+    (void)context_read(ctl, directory, &user, &hosts);
     if (ctl->format != CTL_JSON) {
         ctl_table_row(t, (const char *[]){is_current ? "*" : "",
                                           ctl_escape(ctl, kv_str(name)), user, hosts});
@@ -310,9 +310,9 @@ static int context_delete(struct ctl *ctl, const char *name)
     static const char *const files[] = {"secret", "tls.key", "tls.crt", "ca.crt",
                                         "url"};
     const char *current = context_current(ctl);
-    const char *folder = NULL;
+    const char *directory = NULL;
     int status = strchr(name, '/') == NULL
-                     ? context_folder(ctl, name, &folder)
+                     ? context_dir(ctl, name, &directory)
                      : ctl_fail(CTL_USAGE,
                                 "%s is a folder of yours; to stop using it: kvctl "
                                 "context none",
@@ -322,13 +322,13 @@ static int context_delete(struct ctl *ctl, const char *name)
         return status;
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(files); i++) {
-        (void)unlink(ctl_text(ctl, "%s/%s", folder, files[i]));
+        (void)unlink(ctl_text(ctl, "%s/%s", directory, files[i]));
     }
-    if (rmdir(folder) != 0) {
+    if (rmdir(directory) != 0) {
         return errno == ENOENT
                    ? ctl_fail(CTL_NO, "there is no context %s; see: kvctl context",
                               name)
-                   : ctl_fail(CTL_DATA, "cannot delete %s: %s", folder,
+                   : ctl_fail(CTL_DATA, "cannot delete %s: %s", directory,
                               strerror(errno));
     }
     return current != NULL && strcmp(current, name) == 0
@@ -339,7 +339,7 @@ static int context_delete(struct ctl *ctl, const char *name)
 int ctl_context(struct ctl *ctl)
 {
     const char *name = ctl->words[0];
-    const char *folder = NULL, *user = "", *hosts;
+    const char *directory = NULL, *user = "", *hosts;
     bool is_none = name != NULL && strcmp(name, CONTEXT_NONE) == 0;
     int status;
 
@@ -353,10 +353,10 @@ int ctl_context(struct ctl *ctl)
                               ctl->command->words);
     }
     status = ctl_secret_refuse(name);
-    status = status != CTL_OK || is_none ? status : context_folder(ctl, name, &folder);
-    if (status == CTL_OK && !is_none && !context_read(ctl, folder, &user, &hosts)) {
+    status = status != CTL_OK || is_none ? status : context_dir(ctl, name, &directory);
+    if (status == CTL_OK && !is_none && !context_read(ctl, directory, &user, &hosts)) {
         return ctl_fail(CTL_NO, "there is no context %s (%s/url); see: kvctl context",
-                        name, folder);
+                        name, directory);
     }
     status = status != CTL_OK ? status : context_use(ctl, name);
     if (status == CTL_OK) {

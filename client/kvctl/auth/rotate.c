@@ -81,11 +81,11 @@ static bool is_signed(struct cert *c, const char *name, const uint8_t *hash)
 
 /* Each folder and context gets ca.crt; with a hash, a certificate from that
  * authority. */
-static int folders_refresh(struct cert *c, const uint8_t *hash)
+static int dirs_refresh(struct cert *c, const uint8_t *hash)
 {
     int status = CTL_OK;
 
-    for (const char *const *name = cert_folders(c); status == CTL_OK && *name != NULL;
+    for (const char *const *name = cert_dirs(c); status == CTL_OK && *name != NULL;
          name++) {
         status = hash != NULL && !is_signed(c, *name, hash)
                      ? cert_again(c, *name)
@@ -225,9 +225,9 @@ static int step_trust(struct cert *c)
                      ? status
                      : cert_again(c, USER_ROOT);
     }
-    status = status != CTL_OK ? status : folders_refresh(c, NULL);
+    status = status != CTL_OK ? status : dirs_refresh(c, NULL);
     if (status == CTL_OK) {
-        if (cert_folders(c)[0] == NULL) {
+        if (cert_dirs(c)[0] == NULL) {
             rebuild_say(c);
         } else {
             cert_copies_say(c, "ca.crt");
@@ -253,7 +253,7 @@ static int step_sign(struct cert *c, const uint8_t *hash)
     if (status == CTL_OK) {
         cert_say(c, "step 2 of 3: %s/ca.key is new, and signs; keep a copy of it",
                  c->dir);
-        status = folders_refresh(c, hash);
+        status = dirs_refresh(c, hash);
     }
     if (status == CTL_OK) {
         cert_copies_say(c, "*");
@@ -269,7 +269,7 @@ static int step_drop(struct cert *c, const uint8_t *hash)
     int status = nodes_check(c, hash, 3);
 
     status = status != CTL_OK ? status : cert_status(tls_make_sole(c->dir, why), why);
-    status = status != CTL_OK ? status : folders_refresh(c, NULL);
+    status = status != CTL_OK ? status : dirs_refresh(c, NULL);
     if (status == CTL_OK) {
         cert_say(c, "step 3 of 3: %s/ca.crt has only the new authority", c->dir);
         cert_copies_say(c, "ca.crt");
@@ -290,7 +290,7 @@ static int all_at_once(struct cert *c)
     if (status == CTL_OK) {
         cert_say(c, "%s/ca.key is new, and the only authority; keep a copy of it",
                  c->dir);
-        status = folders_refresh(c, hash);
+        status = dirs_refresh(c, hash);
     }
     if (status == CTL_OK) {
         cert_copies_say(c, "*");
@@ -327,7 +327,7 @@ static int step_next(struct cert *c)
     if (status != CTL_OK) {
         return status;
     }
-    for (const char *const *name = cert_folders(c); *name != NULL; name++) {
+    for (const char *const *name = cert_dirs(c); *name != NULL; name++) {
         are_signed = are_signed && is_signed(c, *name, hash);
     }
     return c->signers.count == 1 ? step_trust(c)

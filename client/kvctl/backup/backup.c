@@ -97,7 +97,7 @@ static void made_print(struct backup *b, uint32_t deleted)
         json = summary_json(ctl, &s);
         ctl_json_set(json, "deleted", json_integer(deleted));
         ctl_json_print(json);
-    } else if (b->out.folder != NULL) {
+    } else if (b->out.directory != NULL) {
         printf("%s: %s%s\n", ctl_escape(ctl, kv_str(s.file)), text,
                some(ctl, deleted, "older one", " deleted"));
     } else {
@@ -138,7 +138,7 @@ static int make_run(struct ctl *ctl, const char *where)
     }
     if (ctl_has(ctl, CTL_OPT_KEEP) &&
         (!ctl_number_parse(ctl->values[CTL_OPT_KEEP], KEEP_MAX, &keep) || keep == 0 ||
-         !backup_out_is_folder(where))) {
+         !backup_out_is_dir(where))) {
         return ctl_fail(CTL_USAGE, "--keep is how many backups stay in a folder, 1 at "
                                    "least: kvctl backup backups/ --keep 7");
     }

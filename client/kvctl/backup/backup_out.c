@@ -37,7 +37,7 @@ static const char *shown(const struct backup_out *o)
 
 /* ---- opening ---- */
 
-bool backup_out_is_folder(const char *where)
+bool backup_out_is_dir(const char *where)
 {
     struct stat st;
 
@@ -114,14 +114,14 @@ int backup_out_open(struct backup_out *o, struct ctl *ctl, const char *where,
     *o = (struct backup_out){.ctl = ctl, .fd = -1, .path = where, .cluster = cluster};
     buf_init(&o->text, BACKUP_WAITING_BYTES_MAX);
     (void)sigaction(SIGXFSZ, &ignore, NULL); /* An error like a full disk. */
-    if (backup_out_is_folder(where)) {
+    if (backup_out_is_dir(where)) {
         o->is_file = true;
-        o->folder =
+        o->directory =
             where[strlen(where) - 1] == '/' ? where : ctl_text(ctl, "%s/", where);
         if (mkdir(where, 0700) != 0 && errno != EEXIST) {
             return cannot(o, "make the folder", where);
         }
-        return part_open(o, ctl_text(ctl, "%skvd-%016llx.part", o->folder,
+        return part_open(o, ctl_text(ctl, "%skvd-%016llx.part", o->directory,
                                      (unsigned long long)cluster));
     }
     if (strcmp(where, "-") == 0 || (stat(where, &st) == 0 && !S_ISREG(st.st_mode))) {
@@ -215,10 +215,10 @@ int backup_out_rewind(struct backup_out *o)
 static int folder_sync(const struct backup_out *o)
 {
     const char *slash = strrchr(o->path, '/');
-    const char *folder =
+    const char *directory =
         slash == NULL ? "."
                       : ctl_text(o->ctl, "%.*s", (int)(slash - o->path) + 1, o->path);
-    int fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     /* A folder that we may write and not read is synced with all its file system. */
     int error = (fd >= 0 ? fsync(fd) : syncfs(o->fd)) == 0 ? 0 : errno;
 
@@ -244,11 +244,11 @@ int backup_out_end(struct backup_out *o, uint64_t moment_ms)
     if (!o->is_file) {
         return CTL_OK;
     }
-    if (o->folder != NULL) {
+    if (o->directory != NULL) {
         (void)gmtime_r(&s, &t);
         (void)strftime(time_text, sizeof time_text, "%Y%m%dT%H%M%S", &t);
         o->path =
-            ctl_text(o->ctl, "%skvd-%s.%03uZ-%016llx.jsonl", o->folder, time_text,
+            ctl_text(o->ctl, "%skvd-%s.%03uZ-%016llx.jsonl", o->directory, time_text,
                      (unsigned)(moment_ms % 1000), (unsigned long long)o->cluster);
     }
     if (rename(o->part, o->path) != 0) {
@@ -269,20 +269,20 @@ static bool others_list(const struct backup_out *o, struct buf *out)
 {
     const char *ours = ctl_text(o->ctl, "kvd-[0-9]???????T??????.???Z-%016llx.jsonl",
                                 (unsigned long long)o->cluster);
-    DIR *folder = opendir(o->folder);
+    DIR *directory = opendir(o->directory);
 
-    if (folder == NULL) {
+    if (directory == NULL) {
         return false;
     }
-    for (const struct dirent *e; (e = readdir(folder)) != NULL;) {
+    for (const struct dirent *e; (e = readdir(directory)) != NULL;) {
         if (fnmatch(ours, e->d_name, 0) == 0 &&
-            strcmp(e->d_name, o->path + strlen(o->folder)) != 0) {
-            const char *path = ctl_text(o->ctl, "%s%s", o->folder, e->d_name);
+            strcmp(e->d_name, o->path + strlen(o->directory)) != 0) {
+            const char *path = ctl_text(o->ctl, "%s%s", o->directory, e->d_name);
 
             buf_append(out, (const void *)&path, sizeof path);
         }
     }
-    (void)closedir(folder);
+    (void)closedir(directory);
     errno = ENOMEM;
     return out->error == 0;
 }

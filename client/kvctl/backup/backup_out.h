@@ -28,12 +28,12 @@ struct backup_out {
     bool is_file;       /* With a name of its own, once it is whole. */
     const char *path;   /* That name; in a folder from backup_out_end() on. */
     const char *part;   /* The file that is written; NULL: there is none, or no more. */
-    const char *folder; /* If the name is ours to choose; ends with a slash. */
+    const char *directory; /* If the name is ours to choose; ends with a slash. */
     uint64_t cluster;
 };
 
 /* Is `where` a folder, or to become one? */
-bool backup_out_is_folder(const char *where);
+bool backup_out_is_dir(const char *where);
 
 /* where: FILE, DIR/ or "-". Close it in any case. */
 int backup_out_open(struct backup_out *o, struct ctl *ctl, const char *where,

@@ -35,7 +35,7 @@ static int room_check(const struct drill *d)
     struct statvfs about;
     uint64_t has;
 
-    if (statvfs(d->local.folder, &about) != 0) {
+    if (statvfs(d->local.directory, &about) != 0) {
         return CTL_OK; /* The node will tell. */
     }
     has = (uint64_t)about.f_bavail * about.f_frsize;
@@ -46,7 +46,7 @@ static int room_check(const struct drill *d)
                      "a drill of %s needs %llu MB in %s, which has %llu. Set TMPDIR "
                      "to a folder with more room",
                      d->source.name, (unsigned long long)wanted / MB + 1,
-                     source_folder(), (unsigned long long)has / MB);
+                     source_dir(), (unsigned long long)has / MB);
 }
 
 static int node_fill(struct drill *d)
@@ -86,7 +86,7 @@ static bool note_leave(struct drill *d)
            is_noted;
 }
 
-static void report(struct drill *d, const char *folder, uint64_t took_ms, bool is_gone)
+static void report(struct drill *d, const char *directory, uint64_t took_ms, bool is_gone)
 {
     bool is_noted = note_leave(d);
 
@@ -99,17 +99,17 @@ static void report(struct drill *d, const char *folder, uint64_t took_ms, bool i
         return;
     }
     printf("restored into a node in %s: %s in %llu s, read back, equal.%s\n",
-           ctl_escape(d->ctl, kv_str(folder)), restore_count(d->ctl, d->keys, "key"),
+           ctl_escape(d->ctl, kv_str(directory)), restore_count(d->ctl, d->keys, "key"),
            (unsigned long long)(took_ms + 500) / 1000, is_gone ? " Deleted" : "");
 }
 
 static int drill_run(struct drill *d)
 {
     const struct local_options options = {
-        .name = "drill", .parent = source_folder(), .nodes = 1};
+        .name = "drill", .parent = source_dir(), .nodes = 1};
     uint64_t began_ms = uv_hrtime() / NS_PER_MS;
     int status = local_open(&d->local, d->ctl, &options);
-    const char *folder = d->local.folder;
+    const char *directory = d->local.directory;
     uint64_t took_ms;
     bool is_gone;
 
@@ -119,7 +119,7 @@ static int drill_run(struct drill *d)
     d->ctl->client = NULL;
     is_gone = local_close(&d->local);
     if (status == CTL_OK) {
-        report(d, folder, took_ms, is_gone);
+        report(d, directory, took_ms, is_gone);
     }
     return status == CTL_OK && !is_gone ? CTL_DATA : status;
 }

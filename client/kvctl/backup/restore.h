@@ -67,7 +67,7 @@ int source_walk(struct source *s, int (*take)(void *ctx, const struct backup_lin
                 void *ctx);
 
 /* $TMPDIR, or where large files may lie for a while. */
-const char *source_folder(void);
+const char *source_dir(void);
 
 /* ---- restore_filter.c ---- */
 

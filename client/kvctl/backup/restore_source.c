@@ -44,11 +44,11 @@ int source_file(struct ctl *ctl, const char *path, int *out_fd)
     return CTL_OK;
 }
 
-const char *source_folder(void)
+const char *source_dir(void)
 {
-    const char *folder = getenv("TMPDIR");
+    const char *directory = getenv("TMPDIR");
 
-    return folder != NULL && folder[0] != '\0' ? folder : "/var/tmp";
+    return directory != NULL && directory[0] != '\0' ? directory : "/var/tmp";
 }
 
 /* *out_len is 0 at the end. */
@@ -70,7 +70,7 @@ static int copy_fail(const struct source *s)
     return ctl_fail(CTL_DATA,
                     "%s is read twice, and its copy cannot be kept in %s: %s. Set "
                     "TMPDIR, or save it to a file first",
-                    s->name, source_folder(), strerror(errno));
+                    s->name, source_dir(), strerror(errno));
 }
 
 static int copy_write(const struct source *s, struct kv_view bytes)
@@ -97,7 +97,7 @@ static int copy_make(struct source *s, int fd, struct kv_view first)
     if (buffer == NULL) {
         return ctl_fail(CTL_DATA, "out of memory");
     }
-    (void)snprintf(path, sizeof path, "%s/kvd-restore.XXXXXX", source_folder());
+    (void)snprintf(path, sizeof path, "%s/kvd-restore.XXXXXX", source_dir());
     s->fd = mkstemp(path);
     if (s->fd < 0) {
         return copy_fail(s);

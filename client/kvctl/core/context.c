@@ -122,25 +122,25 @@ static int by_name(const void *a, const void *b)
 const char *const *file_names(struct ctl *ctl, const char *dir)
 {
     static const char *const none[] = {NULL};
-    DIR *folder = dir == NULL ? NULL : opendir(dir);
+    DIR *directory = dir == NULL ? NULL : opendir(dir);
     const struct dirent *e;
     const char **names;
     size_t room = 0, count = 0;
 
-    if (folder == NULL) {
+    if (directory == NULL) {
         return none;
     }
-    while (readdir(folder) != NULL) {
+    while (readdir(directory) != NULL) {
         room++;
     }
-    rewinddir(folder);
+    rewinddir(directory);
     names = arena_zalloc(&ctl->arena, (room + 1) * sizeof *names);
-    while (names != NULL && count < room && (e = readdir(folder)) != NULL) {
+    while (names != NULL && count < room && (e = readdir(directory)) != NULL) {
         if (e->d_name[0] != '.') {
             names[count++] = ctl_text(ctl, "%s", e->d_name);
         }
     }
-    (void)closedir(folder);
+    (void)closedir(directory);
     if (names == NULL) {
         return none;
     }
@@ -176,7 +176,7 @@ static int homeless(void)
                     "there is no folder for contexts; set HOME or XDG_CONFIG_HOME");
 }
 
-int context_folder(struct ctl *ctl, const char *name, const char **out)
+int context_dir(struct ctl *ctl, const char *name, const char **out)
 {
     const char *home = context_home(ctl);
 

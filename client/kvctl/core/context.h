@@ -33,7 +33,7 @@ const char *file_path(struct ctl *ctl, const char *typed);
 /* ~/.config/kvctl; NULL: there is no home. */
 const char *context_home(struct ctl *ctl);
 /* Where the context is, or would be. */
-int context_folder(struct ctl *ctl, const char *name, const char **out);
+int context_dir(struct ctl *ctl, const char *name, const char **out);
 /* NULL: there is none. */
 const char *context_current(struct ctl *ctl);
 /* Makes the folders above a context. */

@@ -29,7 +29,7 @@ static const char installed_conf[] = "/etc/kvd/kvd.conf";
 /* ---- beside the program, or here ---- */
 
 /* The folder above that of this program; "" when the system does not say. */
-static const char *own_folder(struct ctl *ctl)
+static const char *own_dir(struct ctl *ctl)
 {
     char path[PATH_MAX];
     ssize_t len = readlink("/proc/self/exe", path, sizeof path - 1);
@@ -47,9 +47,9 @@ static const char *own_folder(struct ctl *ctl)
 }
 
 /* Reads a file of endpoints; NULL when it is not there or empty. */
-static const char *endpoints_read(struct ctl *ctl, const char *folder)
+static const char *endpoints_read(struct ctl *ctl, const char *directory)
 {
-    const char *path = ctl_text(ctl, "%s/%s", folder, endpoints_path);
+    const char *path = ctl_text(ctl, "%s/%s", directory, endpoints_path);
     FILE *file = fopen(path, "re");
     char bytes[ENDPOINTS_FILE_MAX];
     struct buf text;
@@ -75,30 +75,30 @@ static const char *endpoints_read(struct ctl *ctl, const char *folder)
     buf_close(&text);
     if (found != NULL) {
         ctl->endpoints_from = path;
-        ctl->cluster_folder = folder;
+        ctl->cluster_dir = directory;
     }
     return found;
 }
 
 /* How `make up` is typed here, if the folder has what it needs; else NULL. */
-static const char *make_up(struct ctl *ctl, const char *folder)
+static const char *make_up(struct ctl *ctl, const char *directory)
 {
     struct stat there;
     struct stat here;
 
-    if (folder == NULL ||
-        access(ctl_text(ctl, "%s/scripts/cluster.sh", folder), X_OK) != 0 ||
-        stat(folder, &there) != 0 || stat(".", &here) != 0) {
+    if (directory == NULL ||
+        access(ctl_text(ctl, "%s/scripts/cluster.sh", directory), X_OK) != 0 ||
+        stat(directory, &there) != 0 || stat(".", &here) != 0) {
         return NULL;
     }
     return there.st_ino == here.st_ino && there.st_dev == here.st_dev
                ? "make up"
-               : ctl_text(ctl, "make -C '%s' up", folder);
+               : ctl_text(ctl, "make -C '%s' up", directory);
 }
 
 const char *ctl_advice_up(struct ctl *ctl)
 {
-    const char *command = make_up(ctl, ctl->cluster_folder);
+    const char *command = make_up(ctl, ctl->cluster_dir);
 
     if (ctl->endpoints_from == installed_conf) {
         return "Does the node of this machine run? See: systemctl status kvd";
@@ -152,19 +152,19 @@ static int url_take(struct ctl *ctl, const char *text, const char *from)
 
 static int context_take(struct ctl *ctl, const char *name)
 {
-    const char *folder = NULL, *path, *text;
-    int status = context_folder(ctl, name, &folder);
+    const char *directory = NULL, *path, *text;
+    int status = context_dir(ctl, name, &directory);
 
     if (status != CTL_OK) {
         return status;
     }
-    path = ctl_text(ctl, "%s/url", folder);
+    path = ctl_text(ctl, "%s/url", directory);
     text = file_text(ctl, path);
     if (text == NULL) {
         int cause = errno;
 
-        if (cause == ENOENT && (file_exists(ctl, folder, "tls.crt") ||
-                                file_exists(ctl, folder, "ca.crt"))) {
+        if (cause == ENOENT && (file_exists(ctl, directory, "tls.crt") ||
+                                file_exists(ctl, directory, "ca.crt"))) {
             return ctl_fail(
                 CTL_USAGE,
                 "the context %s names no nodes; add them with: echo kvds://HOST:PORT "
@@ -179,7 +179,7 @@ static int context_take(struct ctl *ctl, const char *name)
     }
     status = url_take(ctl, text, path);
     ctl->context = name;
-    ctl->tls_dir = ctl->url.scheme == URL_TLS ? folder : NULL;
+    ctl->tls_dir = ctl->url.scheme == URL_TLS ? directory : NULL;
     return status;
 }
 
@@ -221,7 +221,7 @@ static int both_take(struct ctl *ctl, const char *context)
 /* A node could only say that it has refused the certificate. */
 static int certificate_check(struct ctl *ctl)
 {
-    const char *up = make_up(ctl, ctl->cluster_folder);
+    const char *up = make_up(ctl, ctl->cluster_dir);
     char why[TLS_WHY_BYTES];
     struct tls_order o;
 
@@ -273,7 +273,7 @@ static int secret_take(struct ctl *ctl)
 
 static const char *local_read(struct ctl *ctl)
 {
-    const char *text = endpoints_read(ctl, own_folder(ctl));
+    const char *text = endpoints_read(ctl, own_dir(ctl));
 
     return text != NULL ? text : endpoints_read(ctl, ".");
 }
@@ -288,7 +288,7 @@ static int nothing_found(struct ctl *ctl)
                         "--endpoints HOST:PORT,...",
                         ctl->endpoints_from);
     }
-    command = make_up(ctl, own_folder(ctl));
+    command = make_up(ctl, own_dir(ctl));
     command = command == NULL ? make_up(ctl, ".") : command;
     return ctl_fail(
         CTL_CONNECT,
@@ -354,7 +354,7 @@ static int default_take(struct ctl *ctl, bool takes_current)
     }
     text = local_read(ctl);
     if (text != NULL) {
-        local = ctl_text(ctl, "%s/%s", ctl->cluster_folder, local_context);
+        local = ctl_text(ctl, "%s/%s", ctl->cluster_dir, local_context);
         return file_exists(ctl, local, "url")
                    ? context_take(ctl, local)
                    : url_take(ctl, text, ctl->endpoints_from);

@@ -158,7 +158,7 @@ static int ports_take(struct local *l)
 static void path_of(const struct local *l, uint32_t id, const char *name,
                     char out[PATH_MAX])
 {
-    (void)snprintf(out, PATH_MAX, "%s/n%u%s", l->folder, id, name);
+    (void)snprintf(out, PATH_MAX, "%s/n%u%s", l->directory, id, name);
 }
 
 /* In the new process. A session of its own keeps the terminal's signals from it. */
@@ -369,7 +369,7 @@ int local_run(struct local *l)
         int error = local_start(l, id);
 
         if (error != 0) {
-            return ctl_fail(CTL_DATA, "cannot start node %u in %s: %s", id, l->folder,
+            return ctl_fail(CTL_DATA, "cannot start node %u in %s: %s", id, l->directory,
                             strerror(error));
         }
     }
@@ -418,7 +418,7 @@ int local_open(struct local *l, struct ctl *ctl, const struct local_options *opt
                         "Install the package kvd, or build it: make");
     }
     status = ports_take(l);
-    return status == CTL_OK ? local_folder_take(l) : status;
+    return status == CTL_OK ? local_dir_take(l) : status;
 }
 
 void local_point(const struct local *l, struct ctl *ctl)
@@ -439,11 +439,11 @@ void local_point(const struct local *l, struct ctl *ctl)
     kv_free(ctl->client);
     ctl->client = NULL;
     url_wipe(&ctl->url);
-    ctl->context = ctl->tls_dir = ctl->cluster_folder = NULL;
+    ctl->context = ctl->tls_dir = ctl->cluster_dir = NULL;
     ctl->is_secret_typed = false;
     ctl->failures[0] = '\0';
     ctl->endpoints = l->endpoints;
-    ctl->endpoints_from = l->folder;
+    ctl->endpoints_from = l->directory;
 }
 
 bool local_close(struct local *l)
@@ -454,15 +454,15 @@ bool local_close(struct local *l)
         local_kill(l, id);
     }
     ports_drop(l);
-    if (l->folder != NULL && l->options.keep == NULL) {
-        error = local_folder_delete(l->folder, l->lock);
+    if (l->directory != NULL && l->options.keep == NULL) {
+        error = local_dir_delete(l->directory, l->lock);
     }
     if (l->lock >= 0) {
         (void)close(l->lock);
     }
     l->lock = -1;
     if (error != 0) {
-        ctl_say("cannot delete %s: %s", l->folder, strerror(error));
+        ctl_say("cannot delete %s: %s", l->directory, strerror(error));
     }
     return error == 0;
 }

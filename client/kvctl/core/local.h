@@ -57,7 +57,7 @@ struct local {
     struct ctl *ctl;
     struct local_options options;
     const char *kvd;       /* The program. */
-    const char *folder;    /* Has nI/data and nI/log; NULL: there is none yet. */
+    const char *directory;    /* Has nI/data and nI/log; NULL: there is none yet. */
     const char *endpoints; /* Of all nodes. */
     const char *cluster;   /* Their --initial-cluster. */
     int lock;              /* The folder; -1: none. */
@@ -110,8 +110,8 @@ static inline uint16_t local_port(const struct local *l, uint32_t id,
 /* ---- local_directory.c ---- */
 
 /* Sets `folder` and `lock`. CTL_OK, or a status after a message. */
-int local_folder_take(struct local *l);
+int local_dir_take(struct local *l);
 /* Deletes the folder that `lock` is open on. Returns 0 or an errno. */
-int local_folder_delete(const char *folder, int lock);
+int local_dir_delete(const char *directory, int lock);
 
 #endif

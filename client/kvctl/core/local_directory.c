@@ -21,13 +21,13 @@
 enum {
     MARK_BYTES = 512,
     WALK_FILES = 16,
-    FOLDER_FLAGS = O_RDONLY | O_DIRECTORY | O_CLOEXEC,
+    DIR_FLAGS = O_RDONLY | O_DIRECTORY | O_CLOEXEC,
 };
 
 static const char mark_name[] = "mark";
 
 /* Returns its length; 0: the folder is not this user's. */
-static size_t mark_make(const char *folder, int fd, char out[MARK_BYTES])
+static size_t mark_make(const char *directory, int fd, char out[MARK_BYTES])
 {
     struct stat st;
 
@@ -35,14 +35,14 @@ static size_t mark_make(const char *folder, int fd, char out[MARK_BYTES])
         return 0;
     }
     (void)snprintf(out, MARK_BYTES, "kvctl deletes %s (%llu) once nobody locks it\n",
-                   strrchr(folder, '/') + 1, (unsigned long long)st.st_ino);
+                   strrchr(directory, '/') + 1, (unsigned long long)st.st_ino);
     return strlen(out);
 }
 
-static bool is_marked(const char *folder, int fd)
+static bool is_marked(const char *directory, int fd)
 {
     char wanted[MARK_BYTES], found[MARK_BYTES];
-    size_t len = mark_make(folder, fd, wanted);
+    size_t len = mark_make(directory, fd, wanted);
     int mark = len == 0 ? -1
                         : openat(fd, mark_name,
                                  O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
@@ -57,10 +57,10 @@ static bool is_marked(const char *folder, int fd)
     return is;
 }
 
-static bool mark_write(const char *folder, int fd)
+static bool mark_write(const char *directory, int fd)
 {
     char text[MARK_BYTES];
-    size_t len = mark_make(folder, fd, text);
+    size_t len = mark_make(directory, fd, text);
     int mark = openat(fd, mark_name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     bool is_done = mark >= 0 && write(mark, text, len) == (ssize_t)len;
 
@@ -80,14 +80,14 @@ static int on_entry(const char *path, const struct stat *st, int kind, struct FT
     return remove(path) == 0 || errno == ENOENT ? 0 : -1;
 }
 
-int local_folder_delete(const char *folder, int lock)
+int local_dir_delete(const char *directory, int lock)
 {
     /* Neither through links nor into what is mounted there. */
-    if (nftw(folder, on_entry, WALK_FILES, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) != 0) {
+    if (nftw(directory, on_entry, WALK_FILES, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) != 0) {
         return errno == ENOENT ? 0 : errno;
     }
     (void)unlinkat(lock, mark_name, 0);
-    return rmdir(folder) == 0 ? 0 : errno;
+    return rmdir(directory) == 0 ? 0 : errno;
 }
 
 static void sweep(struct ctl *ctl, const char *parent, const char *prefix)
@@ -96,19 +96,19 @@ static void sweep(struct ctl *ctl, const char *parent, const char *prefix)
     const struct dirent *e;
 
     while (dir != NULL && (e = readdir(dir)) != NULL) {
-        const char *folder;
+        const char *directory;
         int fd;
 
         if (strncmp(e->d_name, prefix, strlen(prefix)) != 0) {
             continue;
         }
-        folder = ctl_text(ctl, "%s/%s", parent, e->d_name);
-        fd = open(folder, FOLDER_FLAGS | O_NOFOLLOW);
+        directory = ctl_text(ctl, "%s/%s", parent, e->d_name);
+        fd = open(directory, DIR_FLAGS | O_NOFOLLOW);
         if (fd < 0) {
             continue;
         }
-        if (is_marked(folder, fd) && flock(fd, LOCK_EX | LOCK_NB) == 0) {
-            (void)local_folder_delete(folder, fd); /* Else the next one tries. */
+        if (is_marked(directory, fd) && flock(fd, LOCK_EX | LOCK_NB) == 0) {
+            (void)local_dir_delete(directory, fd); /* Else the next one tries. */
         }
         (void)close(fd);
     }
@@ -128,8 +128,8 @@ static int temporary_take(struct local *l)
     (void)snprintf(path, sizeof path, "%s%s%sXXXXXX", parent,
                    parent[strlen(parent) - 1] == '/' ? "" : "/", prefix);
     if (mkdtemp(path) != NULL) {
-        l->folder = ctl_text(l->ctl, "%s", path);
-        l->lock = open(path, FOLDER_FLAGS | O_NOFOLLOW);
+        l->directory = ctl_text(l->ctl, "%s", path);
+        l->lock = open(path, DIR_FLAGS | O_NOFOLLOW);
     }
     if (l->lock < 0 || flock(l->lock, LOCK_EX | LOCK_NB) != 0 ||
         !mark_write(path, l->lock)) {
@@ -140,9 +140,9 @@ static int temporary_take(struct local *l)
     return CTL_OK;
 }
 
-static bool is_empty(const char *folder)
+static bool is_empty(const char *directory)
 {
-    DIR *dir = opendir(folder);
+    DIR *dir = opendir(directory);
     const struct dirent *e;
     bool is = dir != NULL;
 
@@ -157,26 +157,26 @@ static bool is_empty(const char *folder)
 
 static int kept_take(struct local *l)
 {
-    const char *folder = file_path(l->ctl, l->options.keep);
+    const char *directory = file_path(l->ctl, l->options.keep);
 
-    if (mkdir(folder, 0700) == 0 || errno == EEXIST) {
-        l->lock = open(folder, FOLDER_FLAGS);
+    if (mkdir(directory, 0700) == 0 || errno == EEXIST) {
+        l->lock = open(directory, DIR_FLAGS);
     }
     if (l->lock < 0) {
-        return ctl_fail(CTL_USAGE, "--keep %s: %s. Name a new or empty folder", folder,
+        return ctl_fail(CTL_USAGE, "--keep %s: %s. Name a new or empty folder", directory,
                         strerror(errno));
     }
-    if (flock(l->lock, LOCK_EX | LOCK_NB) != 0 || !is_empty(folder)) {
+    if (flock(l->lock, LOCK_EX | LOCK_NB) != 0 || !is_empty(directory)) {
         return ctl_fail(CTL_USAGE,
                         "--keep %s: it is in use, or not empty. Name a new or empty "
                         "folder",
-                        folder);
+                        directory);
     }
-    l->folder = folder;
+    l->directory = directory;
     return CTL_OK;
 }
 
-int local_folder_take(struct local *l)
+int local_dir_take(struct local *l)
 {
     return l->options.keep != NULL ? kept_take(l) : temporary_take(l);
 }

@@ -48,7 +48,7 @@ static uint64_t now(const struct demo *d)
 static struct demo_view view_of(const struct demo *d)
 {
     struct demo_view v = {
-        .folder = d->local.folder, .nodes_count = d->nodes_count, .chosen = d->chosen};
+        .directory = d->local.directory, .nodes_count = d->nodes_count, .chosen = d->chosen};
 
     demo_nodes_view(&d->nodes, &v);
     demo_load_view(&d->load, &v);
@@ -269,7 +269,7 @@ static void demo_play(struct demo *d)
 /* The nodes of a folder that is kept can be started again by hand. */
 static int flags_write(const struct local *l)
 {
-    const char *path = ctl_text(l->ctl, "%s/flags", l->folder);
+    const char *path = ctl_text(l->ctl, "%s/flags", l->directory);
     FILE *file = fopen(path, "wxe");
 
     if (file != NULL) {
@@ -293,7 +293,7 @@ static int demo_start(struct demo *d)
     status = status == CTL_OK ? demo_nodes_open(&d->nodes, l, &d->load) : status;
     if (status == CTL_OK) {
         (void)fprintf(stderr, "kvd demo: %u nodes in %s\n", d->nodes_count,
-                      ctl_escape(d->ctl, kv_str(l->folder)));
+                      ctl_escape(d->ctl, kv_str(l->directory)));
         status = local_run(l);
     }
     if (status != CTL_OK) {
@@ -321,7 +321,7 @@ static void result_print(struct demo *d, bool is_deleted)
                l->unread > 0 ? " of " : "",
                l->unread > 0 ? demo_number(l->acknowledged, all) : "",
                demo_number(l->lost, lost), is_deleted ? "Deleted" : "Kept",
-               ctl_escape(d->ctl, kv_str(d->local.folder)));
+               ctl_escape(d->ctl, kv_str(d->local.directory)));
         return;
     }
     out = json_object();
@@ -329,7 +329,7 @@ static void result_print(struct demo *d, bool is_deleted)
     ctl_json_set(out, "lost", json_integer((json_int_t)l->lost));
     ctl_json_set(out, "unread", json_integer(l->unread));
     ctl_json_set(out, "longest_wait_ms", json_integer((json_int_t)d->load.gap_ms));
-    ctl_json_bytes(out, "folder", kv_str(d->local.folder));
+    ctl_json_bytes(out, "folder", kv_str(d->local.directory));
     ctl_json_set(out, "kept", json_boolean(!is_deleted));
     ctl_json_print(out);
 }

@@ -167,15 +167,15 @@ uint32_t demo_together(const struct demo_view *v)
 static void head_draw(struct page *p, const struct demo_view *v)
 {
     const struct demo_node_view *n = &v->nodes[1];
-    char folder[TEXT_BYTES / 2], text[TEXT_BYTES];
+    char directory[TEXT_BYTES / 2], text[TEXT_BYTES];
 
     for (uint32_t id = 2; id <= v->nodes_count; id++) {
         n = v->nodes[id].state < n->state ? &v->nodes[id] : n;
     }
-    typed_escape(v->folder, folder, sizeof folder);
+    typed_escape(v->directory, directory, sizeof directory);
     line_new(p, RANK_HEAD);
     add(p, BOLD, "kvd demo:");
-    add(p, PLAIN, " %u nodes in %s", v->nodes_count, folder);
+    add(p, PLAIN, " %u nodes in %s", v->nodes_count, directory);
     (void)snprintf(text, sizeof text,
                    "other terminals: kvctl --endpoints " LOCAL_HOST ":%u status",
                    n->client_port);

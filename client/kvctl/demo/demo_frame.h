@@ -36,7 +36,7 @@ struct demo_node_view {
 };
 
 struct demo_view {
-    const char *folder;
+    const char *directory;
     uint32_t nodes_count;
     struct demo_node_view nodes[DEMO_NODES_MAX + 1]; /* By id. */
     uint32_t chosen;
