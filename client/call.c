@@ -362,7 +362,7 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
     kv_health_reply(call, reply);
     if (reply->error != 0) {
         if (reply->error == KV_ENOTLEADER) {
-            kv_route_doubt(c, call->last);
+            kv_route_suspect(c, call->last);
             call->hint = kv_route_hint(c, reply->error_detail);
         }
         if (reply->error == KV_ENOLEADER || reply->error == KV_ETIMEOUT) {
@@ -481,7 +481,7 @@ static void call_expire(struct kv_call *call)
     if (was_sent && conn->heard_at <= call->sent_at) {
         conn->is_suspect = true; /* Not a byte since: maybe nobody is there. */
         kv_health_silence(call);
-        kv_route_doubt(call->client, conn);
+        kv_route_suspect(call->client, conn);
     }
     if (conn != NULL) {
         kv_conn_settle(conn);
@@ -534,7 +534,7 @@ static void call_try_elsewhere(struct kv_call *call)
     if (is_silent) {
         conn->is_suspect = true;
     }
-    kv_route_doubt(call->client, conn);
+    kv_route_suspect(call->client, conn);
     kv_conn_settle(conn);
     kv_call_failed(call, KV_ECLOSED, silence_outcome(call), "no answer in time");
     if (is_silent) {

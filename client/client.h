@@ -638,7 +638,7 @@ struct kv_conn *kv_route_hint(struct kv_client *c, struct kv_bytes detail);
 KV_MUST_CHECK int kv_route_leaders(struct kv_client *c, struct kv_bytes message);
 
 /* A leader is gone or not the leader: forget it, fetch the map. */
-void kv_route_doubt(struct kv_client *c, const struct kv_conn *conn);
+void kv_route_suspect(struct kv_client *c, const struct kv_conn *conn);
 
 /* It could not do what was asked: without a leader's name the call begins elsewhere. */
 void kv_route_turn(struct kv_client *c, const struct kv_conn *conn);

@@ -254,7 +254,7 @@ void kv_conn_break(struct kv_conn *conn, int error, const char *cause)
     kv_health_changed(conn);
     ring_move(&conn->queued, &queued);
     ring_move(&conn->sent, &sent);
-    kv_route_doubt(c, conn);
+    kv_route_suspect(c, conn);
     /* Those that were never handed to the system are certainly not done. */
     calls_fail(&sent, error, KV_OUTCOME_UNKNOWN, conn->cause);
     calls_fail(&queued, was_open ? KV_ECLOSED : unsent_error(conn, error),

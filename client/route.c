@@ -575,7 +575,7 @@ void kv_route_turn(struct kv_client *c, const struct kv_conn *conn)
     }
 }
 
-void kv_route_doubt(struct kv_client *c, const struct kv_conn *conn)
+void kv_route_suspect(struct kv_client *c, const struct kv_conn *conn)
 {
     struct kv_route *r = &c->route;
 

@@ -57,7 +57,7 @@ static void ask(struct raft *r, enum raft_msg_type type, raft_id id)
         return; /* Asked again after the next timeout. */
     }
     m->last = r->log.last;
-    m->hash = raft_doubt_voters(r);
+    m->hash = raft_rollback_voters(r);
     m->hint = r->hint;
     if (type == RAFT_MSG_PRE_VOTE) {
         m->term = r->term + 1;
@@ -86,9 +86,9 @@ void raft_election_ask(struct raft *r)
 {
     ask_voters(r, RAFT_MSG_PRE_VOTE);
     /* Who has asked us takes us for a voter, and may wait to hear of our log. */
-    for (uint32_t i = 0; i < r->doubt.told_count; i++) {
-        if (!raft_quorum_votes(&r->configs.now, r->doubt.told[i])) {
-            ask(r, RAFT_MSG_PRE_VOTE, r->doubt.told[i]);
+    for (uint32_t i = 0; i < r->rollback.told_count; i++) {
+        if (!raft_quorum_votes(&r->configs.now, r->rollback.told[i])) {
+            ask(r, RAFT_MSG_PRE_VOTE, r->rollback.told[i]);
         }
     }
 }
@@ -129,7 +129,7 @@ bool raft_election_may_campaign(const struct raft *r)
     bool votes = raft_quorum_votes(&c->now, r->o.id) ||
                  (c->now_index > r->commit && raft_quorum_votes(&c->before, r->o.id));
 
-    return (votes || KV_BUG(r->o, B25)) && !raft_impaired(r) && !r->doubt.on &&
+    return (votes || KV_BUG(r->o, B25)) && !raft_impaired(r) && !r->rollback.on &&
            (!raft_installing(r) || KV_BUG(r->o, B31));
 }
 
@@ -318,9 +318,9 @@ void raft_election_state_lost(struct raft *r, raft_index least)
     step_back(r);
 }
 
-void raft_election_doubted(struct raft *r)
+void raft_election_rollback_suspected(struct raft *r)
 {
-    raft_doubt_begin(r);
+    raft_rollback_begin(r);
     r->owed.votes_count = 0;
     step_back(r);
 }

@@ -49,8 +49,8 @@ void raft_election_state_lost(struct raft *r, raft_index least);
 KV_MUST_CHECK int raft_election_impaired(struct raft *r,
                                          const struct raft_impaired *how);
 
-/* RAFT_EV_DOUBTED. */
-void raft_election_doubted(struct raft *r);
+/* RAFT_EV_ROLLBACK_SUSPECTED. */
+void raft_election_rollback_suspected(struct raft *r);
 
 /* In doubt: asks every other voter, and whoever has asked us, for a pre-vote. Each says
  * its term, and hears of our log. */

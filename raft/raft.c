@@ -121,7 +121,7 @@ int raft_init(void *mem, const struct raft_options *o, const struct raft_restore
         r->configs.now.voters_old_count = 0;
     }
     if (found->doubtful) {
-        raft_doubt_begin(r);
+        raft_rollback_begin(r);
     }
     r->told_role = RAFT_FOLLOWER;
     r->told_term = r->term;
@@ -191,8 +191,8 @@ static int step_event(struct raft *r, const struct raft_event *ev)
         KV_ASSERT(ev->u.index <= r->commit);
         raft_election_state_lost(r, ev->u.index);
         return 0;
-    case RAFT_EV_DOUBTED:
-        raft_election_doubted(r);
+    case RAFT_EV_ROLLBACK_SUSPECTED:
+        raft_election_rollback_suspected(r);
         return 0;
     case RAFT_EV_IMPAIRED:
         return raft_election_impaired(r, &ev->u.impaired);
@@ -204,7 +204,7 @@ static int step_event(struct raft *r, const struct raft_event *ev)
 /* What follows from any event: timers, commit, and everything that may be sent. */
 static void step_settle(struct raft *r, bool persisted)
 {
-    raft_doubt_settle(r);
+    raft_rollback_settle(r);
     if (raft_leads(r)) {
         raft_replication_tick(r);
     } else {
@@ -272,7 +272,7 @@ void raft_status_get(const struct raft *r, struct raft_status *out)
         .by_transfer = r->campaign_transfer &&
                        (r->role == RAFT_CANDIDATE || r->role == RAFT_LEADER),
         .impaired = raft_impaired(r),
-        .doubtful = r->doubt.on,
+        .doubtful = r->rollback.on,
         .peers_count = r->peers_count,
     };
     for (uint32_t i = 0; i < r->peers_count; i++) {

@@ -63,7 +63,7 @@ enum raft_event_kind {
      * log, which are whole. */
     RAFT_EV_STATE_LOST,
     /* The disk turned out to be an older copy: as raft_restore.doubtful. */
-    RAFT_EV_DOUBTED,
+    RAFT_EV_ROLLBACK_SUSPECTED,
 };
 
 /* What is durable after a disk job: pass back what the update named. */

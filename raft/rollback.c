@@ -7,9 +7,9 @@
 #include "raft/reply.h"
 #include "raft/state.h"
 
-void raft_doubt_begin(struct raft *r)
+void raft_rollback_begin(struct raft *r)
 {
-    r->doubt = (struct raft_doubt){.on = !KV_BUG(r->o, K56)};
+    r->rollback = (struct raft_rollback){.on = !KV_BUG(r->o, K56)};
 }
 
 static void note(raft_id *ids, uint32_t *count, raft_id id)
@@ -19,10 +19,10 @@ static void note(raft_id *ids, uint32_t *count, raft_id id)
     }
 }
 
-void raft_doubt_heard(struct raft *r, raft_id from)
+void raft_rollback_heard(struct raft *r, raft_id from)
 {
-    if (r->doubt.on) {
-        note(r->doubt.heard, &r->doubt.heard_count, from);
+    if (r->rollback.on) {
+        note(r->rollback.heard, &r->rollback.heard_count, from);
     }
 }
 
@@ -31,9 +31,9 @@ static bool is_newer(struct raft_pos a, struct raft_pos b)
     return a.term != b.term ? a.term > b.term : a.index > b.index;
 }
 
-void raft_doubt_told(struct raft *r, const struct raft_msg *m)
+void raft_rollback_told(struct raft *r, const struct raft_msg *m)
 {
-    struct raft_doubt *d = &r->doubt;
+    struct raft_rollback *d = &r->rollback;
     /* A pre-vote request names the term that would be next. */
     raft_term term = m->term - (m->type == RAFT_MSG_PRE_VOTE);
 
@@ -43,7 +43,7 @@ void raft_doubt_told(struct raft *r, const struct raft_msg *m)
     if (term > r->term) {
         raft_election_follow(r, term, 0);
     }
-    raft_doubt_heard(r, m->from);
+    raft_rollback_heard(r, m->from);
     note(d->told, &d->told_count, m->from);
     if (is_newer(m->last, d->newest)) {
         d->newest = m->last;
@@ -51,9 +51,9 @@ void raft_doubt_told(struct raft *r, const struct raft_msg *m)
     }
 }
 
-void raft_doubt_follows(struct raft *r, const struct raft_msg *m)
+void raft_rollback_follows(struct raft *r, const struct raft_msg *m)
 {
-    struct raft_doubt *d = &r->doubt;
+    struct raft_rollback *d = &r->rollback;
 
     if (d->on) {
         d->commit =
@@ -67,7 +67,7 @@ static raft_id voter_at(const struct raft_config *c, uint32_t i)
     return i < c->voters_count ? c->voters[i] : c->voters_old[i - c->voters_count];
 }
 
-uint64_t raft_doubt_voters(const struct raft *r)
+uint64_t raft_rollback_voters(const struct raft *r)
 {
     const struct raft_config *c = &r->configs.now;
     uint64_t sum = 0;
@@ -96,7 +96,7 @@ static bool all_in(const struct raft *r, const raft_id *ids, uint32_t count)
  * do we know all that any leader before it had committed (§5.4.2). */
 static bool commit_counts(const struct raft *r)
 {
-    const struct raft_doubt *d = &r->doubt;
+    const struct raft_rollback *d = &r->rollback;
     struct raft_meta last;
 
     return d->commit_term == r->term && d->commit > 0 &&
@@ -106,27 +106,27 @@ static bool commit_counts(const struct raft *r)
 /* Do we hold all that our leader has committed? */
 static bool has_caught_up(const struct raft *r)
 {
-    return r->leader != 0 && raft_reply_match(r) >= r->doubt.commit && !r->impaired &&
+    return r->leader != 0 && raft_reply_match(r) >= r->rollback.commit && !r->impaired &&
            commit_counts(r);
 }
 
-bool raft_doubt_asks(const struct raft *r)
+bool raft_rollback_asks(const struct raft *r)
 {
-    return r->doubt.on && r->doubt.commit <= r->log.last.index && !commit_counts(r);
+    return r->rollback.on && r->rollback.commit <= r->log.last.index && !commit_counts(r);
 }
 
 /* Is no voter's log newer than ours? */
 static bool has_newest(const struct raft *r)
 {
-    const struct raft_doubt *d = &r->doubt;
+    const struct raft_rollback *d = &r->rollback;
 
     return all_in(r, d->told, d->told_count) && !is_newer(d->newest, r->log.last) &&
            r->log.last_durable == r->log.last.index && !r->impaired;
 }
 
-void raft_doubt_settle(struct raft *r)
+void raft_rollback_settle(struct raft *r)
 {
-    struct raft_doubt *d = &r->doubt;
+    struct raft_rollback *d = &r->rollback;
 
     if (!d->on) {
         return;
@@ -153,9 +153,9 @@ void raft_doubt_settle(struct raft *r)
     }
 }
 
-bool raft_doubt_silent(const struct raft *r)
+bool raft_rollback_silent(const struct raft *r)
 {
-    const struct raft_doubt *d = &r->doubt;
+    const struct raft_rollback *d = &r->rollback;
 
     /* The event at hand may have brought other voters. */
     return d->on && !(d->terms_known && all_in(r, d->heard, d->heard_count));
@@ -164,15 +164,15 @@ bool raft_doubt_silent(const struct raft *r)
 /* Does a newer log than ours name other voters? */
 static bool voters_changed(const struct raft *r)
 {
-    const struct raft_doubt *d = &r->doubt;
+    const struct raft_rollback *d = &r->rollback;
 
     return is_newer(d->newest, r->log.last) && d->newest_voters != 0 &&
-           d->newest_voters != raft_doubt_voters(r);
+           d->newest_voters != raft_rollback_voters(r);
 }
 
-bool raft_doubt_votes(const struct raft *r, struct raft_pos last)
+bool raft_rollback_votes(const struct raft *r, struct raft_pos last)
 {
-    const struct raft_doubt *d = &r->doubt;
+    const struct raft_rollback *d = &r->rollback;
 
     return !d->on || (d->terms_known && all_in(r, d->told, d->told_count) &&
                       !is_newer(d->newest, last) && !voters_changed(r));

@@ -26,40 +26,40 @@
 
 struct raft;
 
-struct raft_doubt {
+struct raft_rollback {
     bool on;
     bool terms_known; /* No forgotten promise is newer than our term. */
     uint32_t heard_count, told_count;
     raft_id heard[RAFT_REPLICAS_MAX]; /* Our term is at least the one they have. */
     raft_id told[RAFT_REPLICAS_MAX];  /* They said how long their log is: */
     struct raft_pos newest;           /* The newest of those, */
-    uint64_t newest_voters;           /* and its raft_doubt_voters(); 0: not said. */
+    uint64_t newest_voters;           /* and its raft_rollback_voters(); 0: not said. */
     raft_term commit_term;            /* The leader of this term */
     raft_index commit;                /* has committed so much. */
     uint64_t ask_ms;                  /* Not before. */
 };
 
 /* Everything promised so far may be forgotten. */
-void raft_doubt_begin(struct raft *r);
+void raft_rollback_begin(struct raft *r);
 
 /* Our term is not older than the one that `from` has now. */
-void raft_doubt_heard(struct raft *r, raft_id from);
+void raft_rollback_heard(struct raft *r, raft_id from);
 /* `from` wants votes for this log. */
-void raft_doubt_told(struct raft *r, const struct raft_msg *m);
+void raft_rollback_told(struct raft *r, const struct raft_msg *m);
 /* Our log agrees with a leader's at the place that its message continues. */
-void raft_doubt_follows(struct raft *r, const struct raft_msg *m);
+void raft_rollback_follows(struct raft *r, const struct raft_msg *m);
 /* Asks the replicas that were not heard, and draws the conclusions. */
-void raft_doubt_settle(struct raft *r);
+void raft_rollback_settle(struct raft *r);
 
 /* Our leader has to say how much it has committed: an idle one sends no entries. */
-bool raft_doubt_asks(const struct raft *r);
+bool raft_rollback_asks(const struct raft *r);
 
 /* A fingerprint of the voters that our log names, for requests for votes. */
-uint64_t raft_doubt_voters(const struct raft *r);
+uint64_t raft_rollback_voters(const struct raft *r);
 
 /* Neither votes, nor acks what is not committed. */
-bool raft_doubt_silent(const struct raft *r);
+bool raft_rollback_silent(const struct raft *r);
 /* May a candidate with this log have our vote? */
-bool raft_doubt_votes(const struct raft *r, struct raft_pos last);
+bool raft_rollback_votes(const struct raft *r, struct raft_pos last);
 
 #endif

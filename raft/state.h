@@ -140,7 +140,7 @@ struct raft {
     uint64_t heard_ms;       /* When the leader was heard last. */
 
     /* A disk that may be older than what was promised (rollback.c). */
-    struct raft_doubt doubt;
+    struct raft_rollback rollback;
 
     /* Candidates (election.c). */
     struct raft_tally tally;

@@ -88,7 +88,7 @@ struct facts_replica {
     uint64_t age_ms;  /* How old its state can be at most: raft_age_get(). */
     bool is_unaged;   /* That is not known. */
     bool is_damaged;  /* Impaired, or without its state. */
-    bool is_doubtful; /* It does not vote for now. */
+    bool is_rollback_suspected; /* It does not vote for now. */
     uint64_t bytes;   /* Of keys and values. */
     /* The configuration in force here. The second half only while it is joint. */
     struct facts_ids voters, voters_old;

@@ -127,7 +127,7 @@ static bool is_well(const struct facts_node *n, const struct facts_replica *view
     const struct facts_replica *x = replica_on(n, view->group);
 
     return x != NULL && !n->facts.is_full && !n->facts.is_stopping && !x->is_damaged &&
-           !x->is_doubtful && !spare_lags(view, x, SPARE_BEHIND_MS) &&
+           !x->is_rollback_suspected && !spare_lags(view, x, SPARE_BEHIND_MS) &&
            (leader == NULL || !facts_ids_have(leader->uncounted, n->id));
 }
 

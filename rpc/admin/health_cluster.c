@@ -238,7 +238,7 @@ static bool is_behind(const struct judge *j, const struct facts_node *n, uint32_
 static void of_replicas(struct judge *j, const struct facts_node *n)
 {
     struct advice_list behind = {0}, damaged = {0};
-    bool is_doubtful = false;
+    bool is_rollback_suspected = false;
     uint64_t most = 0;
 
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
@@ -246,7 +246,7 @@ static void of_replicas(struct judge *j, const struct facts_node *n)
         const struct facts_replica *x =
             facts_replica_find(&n->facts, j->r->groups[i].id);
 
-        is_doubtful = is_doubtful || (x != NULL && x->is_doubtful);
+        is_rollback_suspected = is_rollback_suspected || (x != NULL && x->is_rollback_suspected);
         if (x != NULL && x->is_damaged) {
             advice_list_add(&damaged, x->group);
         } else if (view != NULL && j->leaders[i] != 0 &&
@@ -268,7 +268,7 @@ static void of_replicas(struct judge *j, const struct facts_node *n)
                    "node %" PRIu64 " has damaged data in %s", n->id,
                    advice_groups(j, &damaged));
     }
-    if (is_doubtful) {
+    if (is_rollback_suspected) {
         advice_add(j, (struct topic){ADVICE_WARN, "doubtful", n->id},
                    "start all other nodes",
                    "node %" PRIu64 ": its data folder was copied or put back; it votes "

@@ -236,22 +236,22 @@ static void of_clocks(struct judge *j)
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         const struct facts_node *n = &j->r->nodes[i];
-        double ms = (double)n->clock_ms, doubt = (double)n->trip_ms / 2;
+        double ms = (double)n->clock_ms, rollback = (double)n->trip_ms / 2;
 
         if (n->answer != FACTS_GIVEN) {
             continue;
         }
-        low = first == NULL || ms - doubt < low ? ms - doubt : low;
-        high = first == NULL || ms + doubt > high ? ms + doubt : high;
+        low = first == NULL || ms - rollback < low ? ms - rollback : low;
+        high = first == NULL || ms + rollback > high ? ms + rollback : high;
         first = first == NULL ? n : first;
         is_one_machine = is_one_machine && advice_share_machine(first, n);
-        if (ahead == NULL || ms - doubt > ahead_ms) {
+        if (ahead == NULL || ms - rollback > ahead_ms) {
             ahead = n;
-            ahead_ms = ms - doubt;
+            ahead_ms = ms - rollback;
         }
-        if (late == NULL || ms + doubt < late_ms) {
+        if (late == NULL || ms + rollback < late_ms) {
             late = n;
-            late_ms = ms + doubt;
+            late_ms = ms + rollback;
         }
     }
     if (ahead != NULL && late != NULL && ahead_ms - late_ms > (double)CLOCKS_MS) {

@@ -27,7 +27,7 @@ struct rollback_detect {
     bool saving;       /* It is on its way to the disk. */
     uint64_t save_ms;  /* The disk was full: not before. */
     uint64_t tell_ms;  /* When to say again what it waits for. */
-    bool doubt_stored; /* The note on the disk says doubtful. */
+    bool rollback_stored; /* The note on the disk says doubtful. */
     uint32_t starts_count;
     struct dir_start {
         raft_id replica; /* Of `meta`: a new folder of the node has another one. */
@@ -44,9 +44,9 @@ static void note_done(struct node *n, struct disk_job *job)
     struct rollback_detect *f = n->directory;
 
     f->saving = false;
-    f->doubt_stored = job->result == 0 && f->note[1] != 0;
-    if (f->doubt_stored) {
-        peers_doubt_stored(n);
+    f->rollback_stored = job->result == 0 && f->note[1] != 0;
+    if (f->rollback_stored) {
+        peers_rollback_stored(n);
     }
     if (job->result == KV_ENOSPACE) {
         f->dirty = true;
@@ -103,7 +103,7 @@ static void note_read(struct store *s, struct rollback_detect *f)
     }
     f->doubtful = rc != KV_ENOTFOUND && (!is_same || f->note[1] != 0);
     f->dirty = !is_same;
-    f->doubt_stored = f->doubtful && is_same;
+    f->rollback_stored = f->doubtful && is_same;
 }
 
 int rollback_detect_new(struct node *n, struct rollback_detect **out)
@@ -202,8 +202,8 @@ void rollback_detect_is_older(struct node *n)
 {
     struct rollback_detect *f = n->directory;
 
-    if (n->config.trust_data || f->doubt_stored) {
-        peers_doubt_stored(n);
+    if (n->config.trust_data || f->rollback_stored) {
+        peers_rollback_stored(n);
         return;
     }
     if (f->doubtful) {
@@ -219,14 +219,14 @@ void rollback_detect_is_older(struct node *n)
     for (group_id id = 0; id < n->groups_end; id++) {
         if (n->groups[id] != NULL) {
             node_group_touch(n, id);
-            group_doubt(n->groups[id]);
+            group_rollback(n->groups[id]);
         }
     }
 }
 
 bool rollback_detect_is_stored(const struct node *n)
 {
-    return n->directory->doubt_stored || n->config.trust_data;
+    return n->directory->rollback_stored || n->config.trust_data;
 }
 
 /* ---- the end of the doubt ---- */

@@ -375,9 +375,9 @@ void group_on_peer_down(struct group *g, uint32_t node)
     }
 }
 
-void group_doubt(struct group *g)
+void group_rollback(struct group *g)
 {
-    (void)group_feed_kind(g, RAFT_EV_DOUBTED);
+    (void)group_feed_kind(g, RAFT_EV_ROLLBACK_SUSPECTED);
 }
 
 int group_transfer(struct group *g, uint32_t node)

@@ -94,7 +94,7 @@ struct lock_view;
 void group_fence_heard(struct node *n, struct request *req,
                        const struct lock_view *view);
 /* The lock of the first fence of a request whose token is not validated yet. */
-struct kv_bytes group_fence_doubted_lock(const struct request *req);
+struct kv_bytes group_fence_unverified_lock(const struct request *req);
 /* Sets req->outer_fences from option `under` of a write that was just decoded. Returns
  * false after it has completed the request with an error. */
 KV_MUST_CHECK bool group_fence_take_outer(struct node *n, struct request *req);
@@ -155,7 +155,7 @@ bool group_is_leader(const struct group *g);
 /* Node that leads, 0 when unknown. */
 uint32_t group_leader_node(const struct group *g);
 /* The disk turned out to be an older copy: no promise before all voters were heard. */
-void group_doubt(struct group *g);
+void group_rollback(struct group *g);
 void group_raft_status(const struct group *g, struct raft_status *out);
 const struct raft_config *group_config(const struct group *g);
 /* Its core, to look into with the questions of raft/raft.h. */
@@ -196,7 +196,7 @@ bool group_state_is_whole(const struct group *g);
 raft_term group_term(const struct group *g);
 
 /* group_txn.c: a DECIDE that nobody waits for may be in the log. */
-void group_cross_doubt(struct group *g);
+void group_cross_in_doubt(struct group *g);
 /* All parts have heard this decision. */
 struct try_id;
 void group_cross_told(struct group *g, const struct try_id *id);

@@ -41,11 +41,11 @@ static struct command_fence fence_of(const struct request *req)
                                   .outer = req->outer_fences};
 }
 
-static struct command_fence fence_doubted(const struct request *req)
+static struct command_fence fence_unverified(const struct request *req)
 {
     struct command_fence outer;
 
-    return group_fence_outer_doubted(req, &outer) ? outer : fence_of(req);
+    return group_fence_outer_unverified(req, &outer) ? outer : fence_of(req);
 }
 
 void group_fence_refused(struct group *g, struct request *req)
@@ -140,7 +140,7 @@ static bool outer_validate(struct group *g, struct request *req)
 {
     struct command_fence outer;
 
-    while (group_fence_outer_doubted(req, &outer)) {
+    while (group_fence_outer_unverified(req, &outer)) {
         uint8_t *at = (uint8_t *)(uintptr_t)req->outer_fences.data +
                       req->outer_fences_valid_bytes;
 
@@ -153,7 +153,7 @@ static bool outer_validate(struct group *g, struct request *req)
     return true;
 }
 
-bool group_fence_doubts(struct group *g, struct request *req)
+bool group_fence_is_unverified(struct group *g, struct request *req)
 {
     struct command_fence fence = fence_of(req);
     struct node *n = g->node;
@@ -173,7 +173,7 @@ bool group_fence_doubts(struct group *g, struct request *req)
 void group_fence_heard(struct node *n, struct request *req,
                        const struct lock_view *view)
 {
-    struct command_fence doubted = fence_doubted(req);
+    struct command_fence doubted = fence_unverified(req);
     uint64_t token = doubted.token;
     group_id home = home_of(n, doubted.lock);
     struct group *g = node_group(n, req->group);

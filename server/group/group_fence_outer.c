@@ -7,7 +7,7 @@
 #include "rpc/waits.h"
 #include "server/group/group_internal.h"
 
-bool group_fence_outer_doubted(const struct request *req, struct command_fence *out)
+bool group_fence_outer_unverified(const struct request *req, struct command_fence *out)
 {
     size_t valid = req->outer_fences_valid_bytes;
     struct kv_bytes rest;
@@ -19,11 +19,11 @@ bool group_fence_outer_doubted(const struct request *req, struct command_fence *
     return command_outer_fence_next(&rest, out);
 }
 
-struct kv_bytes group_fence_doubted_lock(const struct request *req)
+struct kv_bytes group_fence_unverified_lock(const struct request *req)
 {
     struct command_fence outer;
 
-    return group_fence_outer_doubted(req, &outer) ? outer.lock
+    return group_fence_outer_unverified(req, &outer) ? outer.lock
                                                   : req->rpc.options.fence_lock;
 }
 

@@ -9,6 +9,6 @@
 #include "server/request/request.h"
 
 /* Finds the first outer fence that is not validated yet. Returns false if all are. */
-bool group_fence_outer_doubted(const struct request *req, struct command_fence *out);
+bool group_fence_outer_unverified(const struct request *req, struct command_fence *out);
 
 #endif

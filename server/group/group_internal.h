@@ -171,7 +171,7 @@ struct group_cross {
     struct request_list parked;
     bool may_go_on;        /* They are to be looked at. */
     raft_term term;        /* Of the rest. */
-    raft_index doubt_upto; /* Up to here may lie a DECIDE that nobody waits for. */
+    raft_index rollback_upto; /* Up to here may lie a DECIDE that nobody waits for. */
     uint64_t scan_ms;      /* When decisions are looked for; UINT64_MAX: never. */
     uint64_t forget_ms;
     uint32_t forget_count;
@@ -638,7 +638,7 @@ void group_fence_command(const struct request *req, struct command *out);
 /* Takes a request whose token may be made up: neither this group's mark nor what this
  * node knows of the lock covers it. It comes back to group_submit(), or is refused.
  * False: it may go on, and its fence shuts no holder out. */
-bool group_fence_doubts(struct group *g, struct request *req);
+bool group_fence_is_unverified(struct group *g, struct request *req);
 /* A read whose token is higher than all that was seen: to be proposed. */
 bool group_fence_wants_mark(struct group *g, const struct request *req);
 /* May it be answered? False: it was, or goes another way. */

@@ -51,7 +51,7 @@ static void unreadable(struct group *g, struct request *req, int rc)
 static bool is_settled(const struct group *g)
 {
     return state_meta_get(g->st)->applied.pos.term == g->term &&
-           (g->cross.term != g->term || group_applied(g) >= g->cross.doubt_upto);
+           (g->cross.term != g->term || group_applied(g) >= g->cross.rollback_upto);
 }
 
 static void serve_ask(struct group *g, struct request *req)
@@ -340,16 +340,16 @@ static void term_begin(struct group *g)
 
     if (c->term != g->term) {
         c->term = g->term;
-        c->doubt_upto = 0;
+        c->rollback_upto = 0;
         c->forget_count = 0;
         c->scan_ms = 0;
     }
 }
 
-void group_cross_doubt(struct group *g)
+void group_cross_in_doubt(struct group *g)
 {
     term_begin(g);
-    g->cross.doubt_upto = g->last.index;
+    g->cross.rollback_upto = g->last.index;
     g->cross.scan_ms = 0;
     group_wake(g);
 }

@@ -155,7 +155,7 @@ void group_submit(struct group *g, struct request *req)
         }
         return;
     }
-    if (group_fence_doubts(g, req)) {
+    if (group_fence_is_unverified(g, req)) {
         return;
     }
     if (!req->is_write && !group_fence_wants_mark(g, req)) {

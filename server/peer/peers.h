@@ -54,7 +54,7 @@ void peers_flush(struct node *n);
 /* This node is formed: the others hear by which id it goes from now on. */
 void peers_formed(struct node *n);
 /* This node has stored that its data folder is an older copy: the others may stop. */
-void peers_doubt_stored(struct node *n);
+void peers_rollback_stored(struct node *n);
 /* The cluster has another map: links to folders that were replaced end. */
 void peers_map_changed(struct node *n);
 /* Does every other node know how a new cluster gets an id of its own? */

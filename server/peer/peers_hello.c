@@ -65,7 +65,7 @@ void hello_send(struct node *n, struct link *l, uint32_t to, uint16_t flags)
     hello.epoch = joins ? n->config.join : cluster_map_epoch(n);
     head.flags = (uint16_t)(flags | PEERS_FLAG_OWN_ID | (joins ? PEERS_FLAG_JOIN : 0) |
                             (n->identity.cluster != 0 ? PEERS_FLAG_FORMED : 0) |
-                            (rollback_detect_is_stored(n) ? PEERS_FLAG_DOUBT : 0));
+                            (rollback_detect_is_stored(n) ? PEERS_FLAG_ROLLBACK : 0));
     if (n->config.auto_replicas && n->config.level_max >= LEVEL_AUTO_REPLICAS &&
         (flags & PEERS_FLAG_REFUSED) == 0) {
         head.flags |= PEERS_FLAG_AUTO_REPLICAS;
@@ -116,7 +116,7 @@ void peers_formed(struct node *n)
     }
 }
 
-void peers_doubt_stored(struct node *n)
+void peers_rollback_stored(struct node *n)
 {
     struct peers *ps = n->peers;
 
@@ -602,7 +602,7 @@ static void start_look(struct node *n, struct link *l, const struct peer_head *h
     struct peer *p = l->peer;
 
     p->has_own_id = (h->flags & PEERS_FLAG_OWN_ID) != 0;
-    if (p->has_own_id && (h->flags & PEERS_FLAG_DOUBT) != 0) {
+    if (p->has_own_id && (h->flags & PEERS_FLAG_ROLLBACK) != 0) {
         rollback_detect_start_known(n, p->node, p->nonce);
     } else if (p->has_own_id && !rollback_detect_start_seen(n, p->node, p->nonce)) {
         hello_send(

@@ -571,7 +571,7 @@ static void decision_unknown(struct cross *x)
     struct group *g = group_of(x);
 
     if (g != NULL) {
-        group_cross_doubt(g);
+        group_cross_in_doubt(g);
     }
     if (!x->req->is_write) {
         refuse(x);

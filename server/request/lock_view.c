@@ -63,12 +63,12 @@ void lock_view_note(struct node *n, struct kv_bytes name, const struct lock_view
 
 static struct kv_bytes name_of(const struct lock_question *q)
 {
-    return group_fence_doubted_lock(q->waiting.head);
+    return group_fence_unverified_lock(q->waiting.head);
 }
 
 void lock_view_ask(struct node *n, struct request *req)
 {
-    struct kv_bytes name = group_fence_doubted_lock(req);
+    struct kv_bytes name = group_fence_unverified_lock(req);
     struct lock_place *p = place_of(n, name);
     struct lock_question *q = p->open;
     uint64_t left = req->deadline_ms - KV_MIN(req->deadline_ms, n->now_ms);

@@ -295,7 +295,7 @@ static void a_map_that_does_not_come_is_asked_for_less_and_less(void **state)
 
         if (tops[i] == 100) {
             say_map(1, 1, "1");
-            kv_route_doubt(stage.client, stage.client->conns[0]);
+            kv_route_suspect(stage.client, stage.client->conns[0]);
         } else {
             say_error(1, KV_EDENIED, "no");
         }

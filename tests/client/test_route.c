@@ -298,7 +298,7 @@ static void a_write_goes_to_the_leader_it_is_told_of(void **state)
 }
 
 /* It answers others, but not writes: perhaps it leads none of its groups any more. */
-static void a_write_that_hangs_casts_doubt_on_all_that_its_node_leads(void **state)
+static void a_write_that_hangs_casts_rollback_on_all_that_its_node_leads(void **state)
 {
     struct cluster *c = *state;
     struct kv_options options = cluster_options(c);
@@ -725,7 +725,7 @@ int main(int argc, char **argv)
         WITH_CLUSTER(survives_hints_that_are_no_address),
         WITH_CLUSTER(goes_to_another_node_when_the_leader_is_gone),
         WITH_CLUSTER(a_write_goes_to_the_leader_it_is_told_of),
-        WITH_CLUSTER(a_write_that_hangs_casts_doubt_on_all_that_its_node_leads),
+        WITH_CLUSTER(a_write_that_hangs_casts_rollback_on_all_that_its_node_leads),
         WITH_CLUSTER(finds_the_leader_after_any_two_moves),
         WITH_CLUSTER(old_news_are_passed_over),
         WITH_CLUSTER(begins_at_an_endpoint_that_answers),

@@ -111,10 +111,10 @@ static void a_lease_lasts_one_timeout(void **state)
     SAID(PRE_VOTE_REPLY, "9 t4 yes");
 }
 
-static void damage_and_doubt_take_back_a_vote_not_yet_sent(void **state)
+static void damage_and_rollback_take_back_a_vote_not_yet_sent(void **state)
 {
     const struct raft_event events[] = {
-        {.kind = RAFT_EV_DOUBTED},
+        {.kind = RAFT_EV_ROLLBACK_SUSPECTED},
         {.kind = RAFT_EV_IMPAIRED, .u.impaired.is_impaired = true}};
 
     (void)state;
@@ -190,11 +190,11 @@ static void only_the_leader_hands_over(void **state)
 
 /* ---- doubt ---- */
 
-static void in_doubt_all_voters_and_askers_are_asked_each_heartbeat(void **state)
+static void in_rollback_all_voters_and_askers_are_asked_each_heartbeat(void **state)
 {
     (void)state;
     start_with(&joint, 77);
-    FEED(RAFT_EV_DOUBTED);
+    FEED(RAFT_EV_ROLLBACK_SUSPECTED);
     SAID(PRE_VOTE, ASKED(4) ", 4 t4 10/3, 8 t4 10/3");
     HEAR(RAFT_MSG_PRE_VOTE, .from = 12, .term = 4);
     HEAR(RAFT_MSG_PRE_VOTE, .from = 12, .term = 4);
@@ -239,7 +239,7 @@ static void requests_name_the_voters_of_both_halves(void **state)
                      fingerprint((raft_id[]){5, 7, 9, 4, 7, 8}, 6));
 }
 
-static void in_doubt_only_the_newest_log_gets_a_vote(void **state)
+static void in_rollback_only_the_newest_log_gets_a_vote(void **state)
 {
     const uint64_t ours = fingerprint(solo_three.voters, 3);
     const struct {
@@ -260,7 +260,7 @@ static void in_doubt_only_the_newest_log_gets_a_vote(void **state)
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         start();
-        FEED(RAFT_EV_DOUBTED);
+        FEED(RAFT_EV_ROLLBACK_SUSPECTED);
         HEAR(RAFT_MSG_PRE_VOTE, .from = 7, .term = 6, .last = rows[i].of_7,
              .hash = rows[i].voters);
         assert_int_equal(solo.up.term, 5);
@@ -275,7 +275,7 @@ static void in_doubt_only_the_newest_log_gets_a_vote(void **state)
     }
 }
 
-static void doubt_ends_with_a_commit_of_the_leaders_term(void **state)
+static void rollback_ends_with_a_commit_of_the_leaders_term(void **state)
 {
     static const struct {
         raft_index prev, commit, then;
@@ -289,7 +289,7 @@ static void doubt_ends_with_a_commit_of_the_leaders_term(void **state)
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         start();
-        FEED(RAFT_EV_DOUBTED);
+        FEED(RAFT_EV_ROLLBACK_SUSPECTED);
         for (int k = 0; k < 2; k++) {
             HEAR(RAFT_MSG_APPEND, .from = 7, .term = 3, .prev = {rows[i].prev, 3},
                  .prev_hash = 1000 + rows[i].prev,
@@ -312,14 +312,14 @@ int main(int argc, char **argv)
         cmocka_unit_test(each_campaign_asks_and_waits_as_its_disk_did),
         cmocka_unit_test(a_hint_hurries_until_there_is_a_leader),
         cmocka_unit_test(a_lease_lasts_one_timeout),
-        cmocka_unit_test(damage_and_doubt_take_back_a_vote_not_yet_sent),
+        cmocka_unit_test(damage_and_rollback_take_back_a_vote_not_yet_sent),
         cmocka_unit_test(a_repair_that_fails_changes_nothing),
         cmocka_unit_test(a_new_term_forgets_proofs_and_rounds),
         cmocka_unit_test(only_the_leader_hands_over),
-        cmocka_unit_test(in_doubt_all_voters_and_askers_are_asked_each_heartbeat),
+        cmocka_unit_test(in_rollback_all_voters_and_askers_are_asked_each_heartbeat),
         cmocka_unit_test(requests_name_the_voters_of_both_halves),
-        cmocka_unit_test(in_doubt_only_the_newest_log_gets_a_vote),
-        cmocka_unit_test(doubt_ends_with_a_commit_of_the_leaders_term),
+        cmocka_unit_test(in_rollback_only_the_newest_log_gets_a_vote),
+        cmocka_unit_test(rollback_ends_with_a_commit_of_the_leaders_term),
     };
 
     if (argc > 1) {

@@ -1,9 +1,9 @@
 /* tests/raft/test_rollback.c - a disk that is an older copy: the doubt ends by itself. */
 #include "tests/raft/raft_test.h"
 
-static void doubt(struct raft_cluster *c, raft_id id)
+static void rollback(struct raft_cluster *c, raft_id id)
 {
-    struct raft_event ev = {.kind = RAFT_EV_DOUBTED};
+    struct raft_event ev = {.kind = RAFT_EV_ROLLBACK_SUSPECTED};
 
     assert_int_equal(raft_cluster_step(c, id, &ev), 0);
     c->nodes[id].doubtful = true;
@@ -25,7 +25,7 @@ static void ends_in_a_follower_without_writes(void **state)
     (void)state;
     elect(c, 1);
     idle(c, 500);
-    doubt(c, 3);
+    rollback(c, 3);
     assert_true(status_of(c, 3).doubtful);
     idle(c, 5000);
     assert_false(status_of(c, 3).doubtful);
@@ -39,7 +39,7 @@ static void ends_in_a_leader_without_writes(void **state)
     (void)state;
     elect(c, 1);
     idle(c, 500);
-    doubt(c, 1);
+    rollback(c, 1);
     idle(c, 5000);
     assert_false(status_of(c, 1).doubtful);
     assert_int_not_equal(raft_cluster_leader(c), 0);
@@ -54,7 +54,7 @@ static void ends_in_all_at_once(void **state)
     elect(c, 1);
     idle(c, 500);
     for (raft_id id = 1; id <= 3; id++) {
-        doubt(c, id);
+        rollback(c, id);
     }
     idle(c, 5000);
     for (raft_id id = 1; id <= 3; id++) {
@@ -74,7 +74,7 @@ static void ends_in_a_learner_and_with_all_for_w(void **state)
     config.w = 3;
     assert_int_equal(raft_cluster_propose_config(c, 1, &config), 0);
     idle(c, 500);
-    doubt(c, 3);
+    rollback(c, 3);
     idle(c, 5000);
     assert_false(status_of(c, 3).doubtful);
     config = voters_upto(2);
@@ -82,7 +82,7 @@ static void ends_in_a_learner_and_with_all_for_w(void **state)
     config.learners[0] = 3;
     assert_int_equal(raft_cluster_propose_config(c, 1, &config), 0);
     idle(c, 500);
-    doubt(c, 3);
+    rollback(c, 3);
     idle(c, 5000);
     assert_false(status_of(c, 3).doubtful);
     raft_cluster_free(c);
@@ -188,7 +188,7 @@ static void a_copy_without_voters_promises_nothing(void **state)
 
 /* It cannot ask voters that it does not know, and one of them waits to hear of its
  * log. */
-static void a_copy_without_voters_lets_another_end_its_doubt(void **state)
+static void a_copy_without_voters_lets_another_end_its_rollback(void **state)
 {
     struct raft_cluster *c = cluster_joining(3, 2);
     struct raft_config config = voters_upto(3);
@@ -200,7 +200,7 @@ static void a_copy_without_voters_lets_another_end_its_doubt(void **state)
     idle(c, 1000);
     raft_cluster_crash(c, 3, 0);
     raft_cluster_roll_back(c, 3);
-    doubt(c, 1);
+    rollback(c, 1);
     raft_cluster_start(c, 3);
     idle(c, 10000);
     assert_false(status_of(c, 1).doubtful);
@@ -249,7 +249,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(ends_when_it_is_durable),
         cmocka_unit_test(ends_though_a_voter_of_the_copy_is_gone),
         cmocka_unit_test(a_copy_without_voters_promises_nothing),
-        cmocka_unit_test(a_copy_without_voters_lets_another_end_its_doubt),
+        cmocka_unit_test(a_copy_without_voters_lets_another_end_its_rollback),
         cmocka_unit_test(the_voters_of_the_copy_do_not_speak_for_new_ones),
     };
 

@@ -723,7 +723,7 @@ static void an_ack_waits_for_the_disk(void **state)
     }
 }
 
-static void in_doubt_only_what_is_committed_is_acked(void **state)
+static void in_rollback_only_what_is_committed_is_acked(void **state)
 {
     (void)state;
     for (int i = 0; i < 4; i++) {
@@ -855,7 +855,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(what_is_compacted_is_passed_over),
         cmocka_unit_test(an_empty_append_is_acked_unless_it_was),
         cmocka_unit_test(an_ack_waits_for_the_disk),
-        cmocka_unit_test(in_doubt_only_what_is_committed_is_acked),
+        cmocka_unit_test(in_rollback_only_what_is_committed_is_acked),
         cmocka_unit_test(an_answer_that_cannot_be_made_stays_owed),
         cmocka_unit_test(a_rejection_names_where_the_logs_may_agree),
         cmocka_unit_test(each_candidate_is_owed_its_last_answer),

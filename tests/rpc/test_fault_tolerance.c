@@ -50,7 +50,7 @@ static void a_replica_that_is_not_well_does_not_count(void **state)
         world_facts(2)->is_full = how == 0;
         world_facts(2)->is_stopping = how == 1;
         x->is_damaged = how == 2;
-        x->is_doubtful = how == 3;
+        x->is_rollback_suspected = how == 3;
         x->is_unaged = how == 4;
         x->applied -= how == 6 || how == 10 ? SPARE_BEHIND_ENTRIES : 1;
         x->age_ms = how == 5 ? SPARE_BEHIND_MS + 1 : how == 6 ? 1001 : 1000;

@@ -421,7 +421,7 @@ static void data_are_damaged(void **state)
     world_facts(1)->damages = 1;
     FINDS("warn damage-found");
     world_replica(1, 2)->is_damaged = true;
-    world_replica(1, 3)->is_doubtful = true;
+    world_replica(1, 3)->is_rollback_suspected = true;
     world_facts(2)->differing = 1;
     FINDS(
         "bad damaged, bad differing, warn doubtful, warn no-spare, warn damage-found");

@@ -240,7 +240,7 @@ static void replicas_that_are_not_well_are_listed_by_node(void **state)
     FINDS("behind",
           "warn 3 node 3 is behind in groups 1 4, by up to 70 entries" CATCH_UP);
     x->is_damaged = world_replica(3, 0)->is_damaged = true;
-    x->is_doubtful = true;
+    x->is_rollback_suspected = true;
     FINDS("behind", "warn 3 node 3 is behind in group 4, by up to 8 entries" CATCH_UP);
     FINDS("damaged",
           "bad 3 node 3 has damaged data in groups meta 1 -> others mend it, "

@@ -45,7 +45,7 @@ static struct {
     struct group groups[4], *open[4];
     struct store_stats sizes;
     struct env_tls tls;
-    bool has_tls, has_no_space, is_doubtful, has_address;
+    bool has_tls, has_no_space, is_rollback_suspected, has_address;
     uint64_t wall_ms;
     int auth_sim[10]; /* By node: 1 more than its state; 0: not known. */
     struct move moves[3];
@@ -105,7 +105,7 @@ SAYS(uint32_t, ignored_find(const struct node *n,
                             struct ignored_setting out[FACTS_IGNORED_MAX]), 0)
 SAYS(uint64_t, forming_cluster(const struct node *n), 0xc1)
 SAYS(uint64_t, forming_cluster_told(const struct node *n), 0xc2)
-SAYS(bool, rollback_detect_is_suspected(const struct node *n), parts.is_doubtful)
+SAYS(bool, rollback_detect_is_suspected(const struct node *n), parts.is_rollback_suspected)
 SAYS(uint32_t, agree_disputed(const struct node *n), 201)
 SAYS(uint32_t, balance_leading(const struct node *n), 202)
 SAYS(uint64_t, balance_transfers(const struct node *n), 203)

@@ -385,7 +385,7 @@ static bool give_up(const struct at *a)
 }
 
 /* Its DECIDE is in a log, or on its way to another leader. */
-static bool doubt(const struct at *a)
+static bool rollback(const struct at *a)
 {
     struct group *first = first_of(a);
     const struct try *x = try_of(a);
@@ -810,7 +810,7 @@ static const struct step {
     {"PREPARE, unheard", prepare_unheard, OF_BOTH, false},
     {"END, unheard", end_unheard, OF_BOTH, false},
     {"gives up", give_up, OF_BOTH, false},
-    {"gives up in doubt", doubt, OF_TRY, false},
+    {"gives up in doubt", rollback, OF_TRY, false},
     {"election (try: entries lost)", elect, OF_BOTH, false},
     {"begins at the deposed leader", begin_deposed, OF_TRY, false},
     {"asks the deposed leader: void", ask_deposed, OF_BOTH, false},

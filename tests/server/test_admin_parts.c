@@ -98,12 +98,12 @@ static void each_check_fails_by_itself(void **state)
         "disk failed: no space: writes are refused, reads and deletes work; free or "
         "add space\n");
     parts.has_no_space = false;
-    parts.is_doubtful = true;
+    parts.is_rollback_suspected = true;
     fails_with(
         503,
         "data failed: the data folder was copied or put back: this node votes again "
         "once it has heard all others\n");
-    parts.is_doubtful = false;
+    parts.is_rollback_suspected = false;
     parts.groups[3].leader = 0;
     fails_with(503, "groups failed: 1 groups without a known leader, the first is 3\n");
     parts.groups[0].leader = 0;
@@ -554,7 +554,7 @@ static void a_replica_says_what_its_group_says(void **state)
     one = &own(false)->replicas[1];
     ARE("3 103 7 345 104 106 107 102 110 3 2 0 0 0", one->group, one->term, one->leader,
         one->leader_ms, one->last, one->commit, one->applied, one->age_ms, one->bytes,
-        one->w, one->w_old, one->is_unaged, one->is_damaged, one->is_doubtful);
+        one->w, one->w_old, one->is_unaged, one->is_damaged, one->is_rollback_suspected);
     ids_are(one->voters, "5 7 9");
     ids_are(one->voters_old, "2 5");
     ids_are(one->uncounted, "1 3 6");
@@ -565,7 +565,7 @@ static void a_replica_says_what_its_group_says(void **state)
         g->stats.state_lost = i == 1;
         g->halted = i == 2 ? KV_EIO : 0;
         one = &own(false)->replicas[1];
-        ARE("0 1 1 1", one->age_ms, one->is_unaged, one->is_damaged, one->is_doubtful);
+        ARE("0 1 1 1", one->age_ms, one->is_unaged, one->is_damaged, one->is_rollback_suspected);
     }
 }
 

@@ -147,7 +147,7 @@ static void a_run_waits_for_a_put_of_its_key_and_for_no_other(void **state)
 }
 
 /* The leader dies at each moment between the sending and the answer. */
-static void a_leaders_death_leaves_no_doubt(void **state)
+static void a_leaders_death_leaves_no_rollback(void **state)
 {
     struct net *net = *state;
     char want[32];
@@ -303,7 +303,7 @@ REDIS_TESTS_MAIN(
     REDIS_TEST(runs_of_one_key_do_not_wait_for_each_other),
     REDIS_TEST(runs_say_the_same_whether_those_before_are_applied_or_not),
     REDIS_TEST(a_run_waits_for_a_put_of_its_key_and_for_no_other),
-    REDIS_TEST(a_leaders_death_leaves_no_doubt),
+    REDIS_TEST(a_leaders_death_leaves_no_rollback),
     REDIS_TEST(a_write_that_may_be_done_is_never_told_as_not_done),
     REDIS_TEST(a_auth_with_a_wrong_time_learns_the_groups),
     REDIS_TEST(times_are_kept_moved_and_end),

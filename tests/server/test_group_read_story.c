@@ -474,7 +474,7 @@ static void an_older_copy_says_nothing_to_a_quorum_read(void **state)
 {
     (void)state;
     around.net_waits = true;
-    group_doubt(me->group);
+    group_rollback(me->group);
     assert_false(says("a").ok);
 }
 

@@ -139,7 +139,7 @@ static void a_leader_falls_silent_in_each_phase(void **state)
 }
 
 /* Its client has given up, and the DECIDE is still in the log. */
-static void a_decision_in_doubt_is_waited_for(void **state)
+static void a_decision_in_rollback_is_waited_for(void **state)
 {
     struct net *net = *state;
     struct net_client *c = stop_at(hold_votes, within(50, txn(PAIR)));
@@ -365,7 +365,7 @@ REDIS_TESTS_MAIN(
     CROSS_TEST(the_first_leader_dies_behind_its_decision),
     CROSS_TEST(each_node_dies_at_each_moment),
     CROSS_TEST(a_leader_falls_silent_in_each_phase),
-    CROSS_TEST(a_decision_in_doubt_is_waited_for),
+    CROSS_TEST(a_decision_in_rollback_is_waited_for),
     CROSS_TEST(a_group_holds_only_so_much),
     CROSS_TEST(a_leader_of_a_part_dies_behind_its_vote),
     CROSS_TEST(a_leader_of_a_part_dies_before_its_end),

@@ -21,10 +21,10 @@ static void told(uint64_t number)
     settle();
 }
 
-static void doubt(void)
+static void rollback(void)
 {
     fake_turn_begin(me);
-    group_cross_doubt(me->group);
+    group_cross_in_doubt(me->group);
     settle();
 }
 
@@ -145,13 +145,13 @@ static void a_try_is_void_unless_it_is_open_or_decided(void **state)
            "= reads+2 txn_decisions:1");
 }
 
-static void no_try_is_void_while_a_decision_is_in_doubt(void **state)
+static void no_try_is_void_while_a_decision_is_in_rollback(void **state)
 {
     (void)state;
     around.net_waits = true;
     ask(question(own_try(2)));
     ask(decide(1, "pa1"));
-    doubt();
+    rollback();
     expect("= proposals+1 waiting:2");
     net_goes_on();
     ask(question(own_try(2)));
@@ -300,7 +300,7 @@ static void a_group_prepares_only_so_many_parts(void **state)
            "= proposals+1 busy+1 txn_open:1024");
 }
 
-static void decisions_are_told_when_in_doubt_and_until_that_works(void **state)
+static void decisions_are_told_when_in_rollback_and_until_that_works(void **state)
 {
     (void)state;
     ask(decide(1, "pa1"));
@@ -309,14 +309,14 @@ static void decisions_are_told_when_in_doubt_and_until_that_works(void **state)
     forget();
     pass(3000);
     expect("= txn_decisions:3");
-    doubt();
+    rollback();
     pass(3000);
     expect("tells decision 1\n"
            "tells decision 2\n"
            "tells decision 3\n"
            "= txn_decisions:3");
     around.resume_code = KV_ENOMEM;
-    doubt();
+    rollback();
     pass(1500);
     around.resume_code = 0;
     pass(3000);
@@ -328,7 +328,7 @@ static void decisions_are_told_when_in_doubt_and_until_that_works(void **state)
            "= txn_decisions:3");
     around.rows_code = KV_EDAMAGED;
     around.state_waits = true;
-    doubt();
+    rollback();
     expect("error group=1 is=state_lost why=\"a row of the state failed its "
            "checksum: this replica serves again when it has a snapshot\"\n"
            "= txn_decisions:3 state_lost");
@@ -397,7 +397,7 @@ STORIES_MAIN("server/group_cross_story", STORY(what_is_no_part_is_refused),
              STORY(a_part_is_read_in_two_rounds), STORY(what_cannot_be_read_is_told),
              STORY(a_read_of_too_much_is_refused),
              STORY(a_try_is_void_unless_it_is_open_or_decided),
-             STORY(no_try_is_void_while_a_decision_is_in_doubt),
+             STORY(no_try_is_void_while_a_decision_is_in_rollback),
              STORY(a_part_that_stays_asks_until_it_is_void),
              STORY(each_part_asks_in_its_own_time),
              STORY(an_end_that_is_not_heard_is_proposed_again),
@@ -405,7 +405,7 @@ STORIES_MAIN("server/group_cross_story", STORY(what_is_no_part_is_refused),
              STORY(only_a_leader_asks_and_a_new_one_at_once),
              STORY(a_stale_token_gets_no_vote),
              STORY(a_group_prepares_only_so_many_parts),
-             STORY(decisions_are_told_when_in_doubt_and_until_that_works),
+             STORY(decisions_are_told_when_in_rollback_and_until_that_works),
              STORY(decisions_are_forgotten_a_second_after_the_first_was_heard),
              STORY(a_full_list_of_decisions_is_forgotten_at_once),
              STORY(what_could_not_be_forgotten_is_told_again))

@@ -37,7 +37,7 @@ static void expect_all(struct net *net, uint32_t node, const char *value)
     }
 }
 
-static bool nobody_doubts(struct net *net, void *ctx)
+static bool no_rollback_suspected(struct net *net, void *ctx)
 {
     (void)ctx;
     for (uint32_t id = 1; id <= net->nodes_count; id++) {
@@ -89,7 +89,7 @@ static void an_older_copy_waits_for_who_knows_more(void **state)
                      7);
 
     assert_int_equal(net_start(net, 1), 0);
-    assert_true(net_run_until(net, nobody_doubts, NULL, 20000));
+    assert_true(net_run_until(net, no_rollback_suspected, NULL, 20000));
     assert_int_equal(net_lines(net, "node=3 data=whole"), 1);
     expect_all(net, 3, "new");
     net_free(net);
@@ -111,14 +111,14 @@ static void a_snapshot_of_the_machine_is_an_older_copy(void **state)
     assert_int_not_equal(net_get(net, 2, "key0", &found, value), 0);
 
     assert_int_equal(net_start(net, 1), 0);
-    assert_true(net_run_until(net, nobody_doubts, NULL, 20000));
+    assert_true(net_run_until(net, no_rollback_suspected, NULL, 20000));
     expect_all(net, 3, "new");
     net_run_ms(net, 3000);
-    assert_true(nobody_doubts(net, NULL)); /* It is said once. */
+    assert_true(no_rollback_suspected(net, NULL)); /* It is said once. */
     net_free(net);
 }
 
-static void doubt_outlives_the_process(void **state)
+static void rollback_outlives_the_process(void **state)
 {
     struct net *net = only_one_knows(false);
 
@@ -131,7 +131,7 @@ static void doubt_outlives_the_process(void **state)
     net_free(net);
 }
 
-static void an_operator_can_end_the_doubt(void **state)
+static void an_operator_can_end_the_rollback(void **state)
 {
     struct net *net = only_one_knows(false);
 
@@ -159,13 +159,13 @@ static void a_cluster_that_was_copied_as_a_whole_goes_on(void **state)
         mem_image_free(image);
     }
     net_start_all(net);
-    assert_true(net_run_until(net, nobody_doubts, NULL, 20000));
+    assert_true(net_run_until(net, no_rollback_suspected, NULL, 20000));
     expect_all(net, 1, "all");
     net_free(net);
 }
 
 /* What ended the doubt lies in memory yet, and is lost: so the doubt must not be. */
-static void the_doubt_ends_when_the_disk_has_it_all(void **state)
+static void the_rollback_ends_when_the_disk_has_it_all(void **state)
 {
     struct net *net = only_one_knows(false);
 
@@ -183,7 +183,7 @@ static void the_doubt_ends_when_the_disk_has_it_all(void **state)
     net_run_ms(net, 3000);
     assert_true(rollback_detect_is_suspected(net->nodes[3].node));
     assert_int_equal(net_start(net, 1), 0);
-    assert_true(net_run_until(net, nobody_doubts, NULL, 20000));
+    assert_true(net_run_until(net, no_rollback_suspected, NULL, 20000));
     expect_all(net, 3, "new");
     net_free(net);
 }
@@ -205,7 +205,7 @@ static void put_back(struct net *net, uint32_t starts)
 }
 
 /* Node 2 was cut off meanwhile. What it knows is told once, not with each link. */
-static void a_doubt_that_has_ended_does_not_come_back(void **state)
+static void a_rollback_that_has_ended_does_not_come_back(void **state)
 {
     struct net *net = net_ready(3, 4);
 
@@ -219,7 +219,7 @@ static void a_doubt_that_has_ended_does_not_come_back(void **state)
     assert_int_equal(net_start(net, 3), 0);
     net_run_ms(net, 1000);
     net_isolate(net, 2, false);
-    assert_true(net_run_until(net, nobody_doubts, NULL, 20000));
+    assert_true(net_run_until(net, no_rollback_suspected, NULL, 20000));
 
     put_all(net, 1, "all");
     net_isolate(net, 2, true);
@@ -233,7 +233,7 @@ static void a_doubt_that_has_ended_does_not_come_back(void **state)
 }
 
 /* Only node 2 knows, which is heard later than the leaders, and no client writes. */
-static void the_doubt_ends_in_an_idle_cluster(void **state)
+static void the_rollback_ends_in_an_idle_cluster(void **state)
 {
     struct net *net = net_ready(3, 4);
 
@@ -250,7 +250,7 @@ static void the_doubt_ends_in_an_idle_cluster(void **state)
     net_cut(net, 2, 3, false);
     net_run_ms(net, 1000);
     assert_int_equal(net_lines(net, "data=older"), 1);
-    assert_true(net_run_until(net, nobody_doubts, NULL, 20000));
+    assert_true(net_run_until(net, no_rollback_suspected, NULL, 20000));
     net_free(net);
 }
 
@@ -278,14 +278,14 @@ static void a_full_disk_is_not_asked_again_at_once(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_doubt_that_has_ended_does_not_come_back),
-        cmocka_unit_test(the_doubt_ends_in_an_idle_cluster),
-        cmocka_unit_test(the_doubt_ends_when_the_disk_has_it_all),
+        cmocka_unit_test(a_rollback_that_has_ended_does_not_come_back),
+        cmocka_unit_test(the_rollback_ends_in_an_idle_cluster),
+        cmocka_unit_test(the_rollback_ends_when_the_disk_has_it_all),
         cmocka_unit_test(an_older_copy_waits_for_who_knows_more),
         cmocka_unit_test(a_snapshot_of_the_machine_is_an_older_copy),
         cmocka_unit_test(a_full_disk_is_not_asked_again_at_once),
-        cmocka_unit_test(doubt_outlives_the_process),
-        cmocka_unit_test(an_operator_can_end_the_doubt),
+        cmocka_unit_test(rollback_outlives_the_process),
+        cmocka_unit_test(an_operator_can_end_the_rollback),
         cmocka_unit_test(a_cluster_that_was_copied_as_a_whole_goes_on),
     };
 

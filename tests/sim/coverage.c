@@ -109,7 +109,7 @@ static const char *event_name(uint32_t event)
         [RAFT_EV_PEER_GONE] = "peer_gone",
         [RAFT_EV_IMPAIRED] = "impaired",
         [RAFT_EV_STATE_LOST] = "state_lost",
-        [RAFT_EV_DOUBTED] = "doubted",
+        [RAFT_EV_ROLLBACK_SUSPECTED] = "doubted",
     };
 
     return names[event] == NULL ? "?" : names[event];

@@ -23,7 +23,7 @@ struct ledger_key {
     uint64_t rev;     /* As last seen; 0: it is not there. */
     uint32_t count;   /* It holds "write COUNT", if it is promised. */
     bool is_promised; /* A write was acknowledged, and not found lost since. */
-    bool is_doubtful; /* Write count + 1 was sent, and may be done. */
+    bool is_rollback_suspected; /* Write count + 1 was sent, and may be done. */
     bool is_taken;
 };
 
