@@ -37,15 +37,15 @@ struct kv_trust {
 static uint64_t file_mark(const char *path, uint64_t before)
 {
     struct stat st = {0};
-    uint64_t facts[] = {before, 0, 0, 0, 0};
+    uint64_t diag[] = {before, 0, 0, 0, 0};
 
     if (stat(path, &st) == 0) {
-        facts[1] = (uint64_t)st.st_ino;
-        facts[2] = (uint64_t)st.st_size;
-        facts[3] = (uint64_t)st.st_ctim.tv_sec;
-        facts[4] = (uint64_t)st.st_ctim.tv_nsec;
+        diag[1] = (uint64_t)st.st_ino;
+        diag[2] = (uint64_t)st.st_size;
+        diag[3] = (uint64_t)st.st_ctim.tv_sec;
+        diag[4] = (uint64_t)st.st_ctim.tv_nsec;
     }
-    return kv_hash64(facts, sizeof facts);
+    return kv_hash64(diag, sizeof diag);
 }
 
 /* A number that changes when one of the files does. */
@@ -200,7 +200,7 @@ void kv_auth_close(struct kv_client *c)
 static void nobody_say(const struct kv_conn *conn, char *why)
 {
     const struct kv_door *auth = &conn->client->auth;
-    const struct tls_name *own = &tls_context_facts(auth->trust->context)->own;
+    const struct tls_name *own = &tls_context_info(auth->trust->context)->own;
     char uri[TLS_URI_BYTES];
 
     if (own->kind == TLS_NOBODY) {

@@ -60,7 +60,7 @@ enum {
 /* ---- the table ---- */
 
 const struct method_row method_rows[RPC_METHODS_COUNT] = {
-    [RPC_UNKNOWN] = {.name = "?", .facts = WRITE, .needs = RPC_NEEDS_NODE},
+    [RPC_UNKNOWN] = {.name = "?", .diag = WRITE, .needs = RPC_NEEDS_NODE},
 #define METHOD_ROW(id, wire, of, is, takes, asks, ...) \
     [id] = {                                           \
         .name = (wire),                                \
@@ -68,7 +68,7 @@ const struct method_row method_rows[RPC_METHODS_COUNT] = {
         .name_len = sizeof(wire) - 1,                  \
         .kind = RPC_KIND_##of,                         \
         .needs = RPC_NEEDS_##asks,                     \
-        .facts = (is),                                 \
+        .diag = (is),                                 \
         .params = {__VA_ARGS__},                       \
     },
     RPC_METHOD_MAP(METHOD_ROW)
@@ -99,10 +99,10 @@ enum rpc_needs rpc_method_needs(enum rpc_method method)
     return (enum rpc_needs)method_rows[method].needs;
 }
 
-static bool method_is(enum rpc_method method, uint8_t facts)
+static bool method_is(enum rpc_method method, uint8_t diag)
 {
     KV_ASSERT(method < RPC_METHODS_COUNT);
-    return (method_rows[method].facts & facts) == facts;
+    return (method_rows[method].diag & diag) == diag;
 }
 
 bool rpc_method_is_write(enum rpc_method method)

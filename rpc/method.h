@@ -50,7 +50,7 @@ struct method_row {
     uint16_t needs;   /* enum rpc_needs */
     uint8_t name_len;
     uint8_t kind; /* enum rpc_kind */
-    uint8_t facts;
+    uint8_t diag;
     uint8_t params[METHOD_PARAMS_MAX]; /* enum method_param; behind them P_NONE. */
 };
 

@@ -112,14 +112,14 @@ void rpc_reply_run(struct buf *b, uint32_t msgid, const struct rpc_at *at,
 void rpc_reply_bloom(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                      enum rpc_method method, struct kv_bytes answer)
 {
-    static const char *const facts[] = {"capacity", "bytes", "layers", "count",
+    static const char *const diag[] = {"capacity", "bytes", "layers", "count",
                                         "expansion"};
     bool is_info = method == RPC_BF_INFO;
     bool is_bare = method == RPC_BF_RESERVE || method == RPC_BF_LOAD;
     struct resp_item item;
     size_t fact = 0;
 
-    reply_begin_at(b, msgid, is_info ? 1 + KV_ARRAY_COUNT(facts) : is_bare ? 1 : 2, at);
+    reply_begin_at(b, msgid, is_info ? 1 + KV_ARRAY_COUNT(diag) : is_bare ? 1 : 2, at);
     if (method == RPC_BF_DUMP) {
         bool has = resp_next(&answer, &item) && item.type == '$';
 
@@ -136,8 +136,8 @@ void rpc_reply_bloom(struct buf *b, uint32_t msgid, const struct rpc_at *at,
         } else if (item.type == '#') {
             pack_bool(b, item.number == 1);
         } else if ((item.type == ':' || item.type == '_') &&
-                   fact < KV_ARRAY_COUNT(facts)) {
-            pack_str(b, facts[fact++]);
+                   fact < KV_ARRAY_COUNT(diag)) {
+            pack_str(b, diag[fact++]);
             pack_uint(b, (uint64_t)item.number);
         }
     }

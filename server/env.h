@@ -24,7 +24,7 @@
 struct apply_result;
 struct disk_job;
 struct env;
-struct facts;
+struct diag;
 struct group;
 struct node;
 struct raft_entry;
@@ -118,7 +118,7 @@ struct env_ops {
     /* Fills in what only the machine can tell (rpc/admin/diagnostics.h): file system, free space,
      * the clock's state, files, memory, io_uring. Texts live as long as `e`. May be
      * NULL. */
-    void (*machine)(struct env *e, struct facts *out);
+    void (*machine)(struct env *e, struct diag *out);
 
     /* ---- speaking ---- */
 

@@ -576,7 +576,7 @@ static int kvd_check(struct kvd *k)
         return status;
     }
     preflight_look(&k->config, &p);
-    uv_machine_facts(p.dir, &p.machine);
+    uv_machine_diag(p.dir, &p.machine);
     p.files_short = k->files_short;
     status = p.is_in_use ? 0 : kvd_listen(k);
     p.is_deaf = status != 0;

@@ -12,7 +12,7 @@ const uint64_t stages_bucket_us[STAGES_BUCKETS] = {
 
 /* Commits to the log. Each STAGES_SYNCS_MS `all` becomes `newer`, and that `older`. */
 struct syncs {
-    struct facts_times all, newer, older;
+    struct diag_times all, newer, older;
     uint64_t newer_ms;
     uint64_t slow_ms; /* Since when they have been slow; 0: they are not. */
 };
@@ -20,7 +20,7 @@ struct syncs {
 struct stages {
     struct stages_histogram histograms[STAGES_KINDS][TRACE_STAGES];
     uint64_t asked[STAGES_KINDS];                 /* By this node's own clients, */
-    struct facts_times asked_times[STAGES_KINDS]; /* and without ranges their times. */
+    struct diag_times asked_times[STAGES_KINDS]; /* and without ranges their times. */
     struct syncs syncs;
     struct stages_slow slowest[STAGES_SLOWEST]; /* In no order; total_us 0: free. */
     uint64_t least_us;                          /* The quickest of them, */
@@ -40,11 +40,11 @@ void stages_free(struct stages *s)
     kv_mem_free(s);
 }
 
-static void times_add(struct facts_times *times, uint64_t us, uint32_t count)
+static void times_add(struct diag_times *times, uint64_t us, uint32_t count)
 {
     uint32_t i = 0;
 
-    while (us > facts_bucket_us[i]) {
+    while (us > diag_bucket_us[i]) {
         i++;
     }
     times->buckets[i] += count;
@@ -54,7 +54,7 @@ static void times_add(struct facts_times *times, uint64_t us, uint32_t count)
 
 static uint64_t syncs_p99_us(const struct syncs *s)
 {
-    return facts_quantile_us(&s->all, &s->older, 990);
+    return diag_quantile_us(&s->all, &s->older, 990);
 }
 
 static void syncs_age(struct syncs *s, uint64_t now_ms)
@@ -65,7 +65,7 @@ static void syncs_age(struct syncs *s, uint64_t now_ms)
     s->older = now_ms < s->newer_ms + 2 * (uint64_t)STAGES_SYNCS_MS ? s->newer : s->all;
     s->newer = s->all;
     s->newer_ms = now_ms;
-    if (syncs_p99_us(s) <= FACTS_SYNC_SLOW_US) {
+    if (syncs_p99_us(s) <= DIAG_SYNC_SLOW_US) {
         s->slow_ms = 0;
     } else if (s->slow_ms == 0) {
         s->slow_ms = now_ms;
@@ -247,9 +247,9 @@ const struct stages_histogram *stages_histogram(const struct node *n,
     return &n->stages->histograms[kind][stage];
 }
 
-static struct facts_stages sums_of(const struct stages_histogram *histograms)
+static struct diag_stages sums_of(const struct stages_histogram *histograms)
 {
-    struct facts_stages sums = {0};
+    struct diag_stages sums = {0};
 
     for (uint32_t i = 0; i < STAGES_BUCKETS; i++) {
         sums.count += histograms[TRACE_QUEUE].buckets[i];
@@ -260,7 +260,7 @@ static struct facts_stages sums_of(const struct stages_histogram *histograms)
     return sums;
 }
 
-void stages_facts(struct node *n, struct facts *out)
+void stages_diag(struct node *n, struct diag *out)
 {
     struct stages *s = n->stages;
 
@@ -273,7 +273,7 @@ void stages_facts(struct node *n, struct facts *out)
     syncs_age(&s->syncs, n->now_ms);
     out->syncs = s->syncs.all;
     out->sync_p99_us = syncs_p99_us(&s->syncs);
-    if (s->syncs.slow_ms != 0 && out->sync_p99_us > FACTS_SYNC_SLOW_US) {
+    if (s->syncs.slow_ms != 0 && out->sync_p99_us > DIAG_SYNC_SLOW_US) {
         out->sync_slow_ms = n->now_ms - s->syncs.slow_ms;
     }
 }

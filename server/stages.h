@@ -97,7 +97,7 @@ const struct stages_histogram *stages_histogram(const struct node *n,
                                                 enum trace_stage stage);
 
 /* Fills in the counts and times of requests, of their stages, and of syncs. */
-void stages_facts(struct node *n, struct facts *out);
+void stages_diag(struct node *n, struct diag *out);
 
 /* The slowest of the last STAGES_SLOWEST_MS, the slowest first. Returns how many. */
 uint32_t stages_slowest(const struct node *n, struct stages_slow out[STAGES_SLOWEST]);

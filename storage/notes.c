@@ -118,16 +118,16 @@ static void place_file_make(struct lmdb_store *ls)
 static uint64_t place_hash(int dir, const char *path, uint64_t seed)
 {
     struct statx about;
-    uint64_t facts[3];
+    uint64_t diag[3];
 
     if (statx(dir, path, 0, STATX_INO | STATX_BTIME, &about) != 0) {
         return seed;
     }
-    facts[0] = about.stx_ino;
-    facts[1] =
+    diag[0] = about.stx_ino;
+    diag[1] =
         (about.stx_mask & STATX_BTIME) != 0 ? (uint64_t)about.stx_btime.tv_sec : 0;
-    facts[2] = (about.stx_mask & STATX_BTIME) != 0 ? about.stx_btime.tv_nsec : 0;
-    return kv_hash64_seed(facts, sizeof facts, seed);
+    diag[2] = (about.stx_mask & STATX_BTIME) != 0 ? about.stx_btime.tv_nsec : 0;
+    return kv_hash64_seed(diag, sizeof diag, seed);
 }
 
 static uint64_t files_hash(int dir, const char *state_file)

@@ -287,7 +287,7 @@ int tls_new(struct tls_context *c, enum tls_role role, const char *host,
     BIO *bio;
 
     KV_ASSERT((role == TLS_IS_CLIENT) == (host != NULL));
-    KV_ASSERT(role == TLS_IS_CLIENT || c->facts.own.kind == TLS_NODE);
+    KV_ASSERT(role == TLS_IS_CLIENT || c->diag.own.kind == TLS_NODE);
     if (t == NULL) {
         return KV_ENOMEM;
     }

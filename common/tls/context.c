@@ -72,7 +72,7 @@ static int key_read(struct load *l, const char *name, EVP_PKEY **out)
     struct stat st;
 
     if (stat(path_of(l->source->dir, name, path), &st) == 0) {
-        l->context->facts.is_key_readable |= (st.st_mode & S_IROTH) != 0;
+        l->context->diag.is_key_readable |= (st.st_mode & S_IROTH) != 0;
     }
     return read_result(l, name, pem_key_read(path, name, out, l->why));
 }
@@ -146,13 +146,13 @@ static void face_expiry(const struct tls_face *face, const X509 *anchor,
 
 static void own_expiry(struct load *l)
 {
-    struct tls_facts *facts = &l->context->facts;
+    struct tls_info *diag = &l->context->diag;
 
-    face_expiry(&l->own, l->anchor, &facts->own.until_ms, &facts->warnings.own_ms);
-    facts->warnings.is_intermediate_first =
-        facts->own.until_ms < cert_until_ms(l->own.cert);
+    face_expiry(&l->own, l->anchor, &diag->own.until_ms, &diag->warnings.own_ms);
+    diag->warnings.is_intermediate_first =
+        diag->own.until_ms < cert_until_ms(l->own.cert);
     if (l->anchor != NULL) {
-        facts->warnings.authority_ms = warn_ms_of(l->anchor, l->own.cert);
+        diag->warnings.authority_ms = warn_ms_of(l->anchor, l->own.cert);
     }
 }
 
@@ -160,7 +160,7 @@ static void own_expiry(struct load *l)
 
 static int authority_add(struct load *l, const char *name, X509 *cert)
 {
-    struct tls_facts *facts = &l->context->facts;
+    struct tls_info *diag = &l->context->diag;
     struct tls_authority one = {.until_ms = cert_until_ms(cert)};
 
     if (l->source->node != 0 && X509_check_ca(cert) != 1) {
@@ -171,15 +171,15 @@ static int authority_add(struct load *l, const char *name, X509 *cert)
         X509_STORE_add_cert(SSL_CTX_get_cert_store(l->context->ssl), cert) != 1) {
         return KV_ENOMEM;
     }
-    for (uint32_t i = 0; i < facts->authorities_count; i++) {
-        if (memcmp(facts->authorities[i].hash, one.hash, sizeof one.hash) == 0) {
-            facts->authorities[i].until_ms =
-                KV_MAX(facts->authorities[i].until_ms, one.until_ms);
+    for (uint32_t i = 0; i < diag->authorities_count; i++) {
+        if (memcmp(diag->authorities[i].hash, one.hash, sizeof one.hash) == 0) {
+            diag->authorities[i].until_ms =
+                KV_MAX(diag->authorities[i].until_ms, one.until_ms);
             return 0;
         }
     }
-    if (facts->authorities_count < TLS_AUTHORITIES_MAX) {
-        facts->authorities[facts->authorities_count++] = one;
+    if (diag->authorities_count < TLS_AUTHORITIES_MAX) {
+        diag->authorities[diag->authorities_count++] = one;
     } else if (l->source->node != 0) {
         return wrong(l,
                      "%s holds more than %d authorities, and each could make itself "
@@ -247,7 +247,7 @@ static int authorities_load(struct load *l)
 /* Notes who signs our certificate, and makes that chain the one to be shown. */
 static int chain_adopt(struct load *l, X509_STORE_CTX *store)
 {
-    struct tls_facts *facts = &l->context->facts;
+    struct tls_info *diag = &l->context->diag;
     STACK_OF(X509) *chain = X509_STORE_CTX_get1_chain(store);
     uint8_t hash[TLS_HASH_BYTES];
 
@@ -256,11 +256,11 @@ static int chain_adopt(struct load *l, X509_STORE_CTX *store)
         sk_X509_pop_free(chain, X509_free);
         return KV_ENOMEM;
     }
-    for (uint32_t i = 0; i < facts->authorities_count; i++) {
-        facts->authorities[i].signs_own =
-            memcmp(facts->authorities[i].hash, hash, sizeof hash) == 0;
-        if (facts->authorities[i].signs_own) {
-            facts->authorities[i].until_ms =
+    for (uint32_t i = 0; i < diag->authorities_count; i++) {
+        diag->authorities[i].signs_own =
+            memcmp(diag->authorities[i].hash, hash, sizeof hash) == 0;
+        if (diag->authorities[i].signs_own) {
+            diag->authorities[i].until_ms =
                 cert_chain_until_ms(chain, sk_X509_num(chain) - 1);
         }
     }
@@ -373,7 +373,7 @@ static int chain_check(struct load *l, int purpose)
 
 static int name_check(struct load *l)
 {
-    struct tls_name *own = &l->context->facts.own;
+    struct tls_name *own = &l->context->diag.own;
     const char *what = cert_name(l->own.cert, own);
     uint32_t node = l->source->node;
     char uri[TLS_URI_BYTES];
@@ -453,8 +453,8 @@ static int faces_load(struct load *l)
     if (is_there(s->dir, "public.crt")) {
         rc = face_read(l, "public.crt", "public.key", &c->public_face);
         if (rc == 0) {
-            face_expiry(&c->public_face, NULL, &c->facts.public_until_ms,
-                        &c->facts.warnings.public_ms);
+            face_expiry(&c->public_face, NULL, &c->diag.public_until_ms,
+                        &c->diag.warnings.public_ms);
         }
     }
     return rc;
@@ -574,7 +574,7 @@ void tls_context_free(struct tls_context *c)
     kv_mem_free(c);
 }
 
-const struct tls_facts *tls_context_facts(const struct tls_context *c)
+const struct tls_info *tls_context_info(const struct tls_context *c)
 {
-    return &c->facts;
+    return &c->diag;
 }

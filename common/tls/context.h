@@ -39,7 +39,7 @@ struct tls_authority {
     bool signs_own; /* It vouches for tls.crt. */
 };
 
-struct tls_facts {
+struct tls_info {
     /* own.until_ms and public_until_ms are the earliest expiry of the certificate and
      * its intermediate CAs. */
     struct tls_name own;
@@ -54,6 +54,6 @@ struct tls_facts {
 KV_MUST_CHECK int tls_context_new(const struct tls_source *source,
                                   struct tls_context **out, char why[TLS_WHY_BYTES]);
 void tls_context_free(struct tls_context *c);
-const struct tls_facts *tls_context_facts(const struct tls_context *c);
+const struct tls_info *tls_context_info(const struct tls_context *c);
 
 #endif

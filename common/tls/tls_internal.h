@@ -39,7 +39,7 @@ struct tls_context {
     uint8_t ca_hash[TLS_HASH_BYTES]; /* TLS_TRUSTS_HASH */
     X509 *root; /* Ends our chain and signs itself: it is shown only on demand. */
     struct tls_face public_face;
-    struct tls_facts facts;
+    struct tls_info diag;
 };
 
 struct tls {

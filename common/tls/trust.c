@@ -133,7 +133,7 @@ static int judge_times(struct tls *t, STACK_OF(X509) * chain)
 
 static int judge_name(struct tls *t, const X509 *cert, struct tls_name *out)
 {
-    const struct tls_name *own = &t->context->facts.own;
+    const struct tls_name *own = &t->context->diag.own;
     const char *wrong = cert_name(cert, out);
     char uri[TLS_URI_BYTES];
 
@@ -224,7 +224,7 @@ int tls_trust_judge(X509_STORE_CTX *store, void *unused)
 
 static void explain_ended(struct tls *t, const char *who)
 {
-    const struct tls_name *own = &t->context->facts.own;
+    const struct tls_name *own = &t->context->diag.own;
     char day[CERT_DAY_BYTES];
 
     cert_day(own->until_ms, day);
@@ -235,7 +235,7 @@ static void explain_ended(struct tls *t, const char *who)
                        who, day);
         return;
     }
-    if (t->context->facts.warnings.is_intermediate_first) {
+    if (t->context->diag.warnings.is_intermediate_first) {
         (void)snprintf(t->why, sizeof t->why,
                        "%.80s refuses our certificate: an intermediate CA in tls.crt "
                        "expired on %s; replace it with the renewed one",

@@ -7,7 +7,7 @@
 #include "rpc/scan.h"
 #include "rpc/unpack.h"
 
-const uint64_t facts_bucket_us[FACTS_BUCKETS] = {
+const uint64_t diag_bucket_us[DIAG_BUCKETS] = {
     100,   250,   500,    1000,   2500,    5000,     10000,
     25000, 50000, 100000, 250000, 1000000, 10000000, UINT64_MAX,
 };
@@ -74,151 +74,151 @@ enum {
                                       KV_ARRAY_COUNT(name##_fields), is_sorted}
 
 /* clang-format off */
-SHAPE(stages_shape, facts_stages, false,
-      PLAIN(facts_stages, count, NUMBER),
-      NUMBERS(facts_stages, us, FACTS_STAGES));
+SHAPE(stages_shape, diag_stages, false,
+      PLAIN(diag_stages, count, NUMBER),
+      NUMBERS(diag_stages, us, DIAG_STAGES));
 
-SHAPE(slow_shape, facts_slow, false,
-      PLAIN(facts_slow, ago_ms, NUMBER),
-      PLAIN(facts_slow, method, TEXT),
-      PLAIN(facts_slow, group, NUMBER),
-      NUMBERS(facts_slow, us, FACTS_STAGES),
-      PLAIN(facts_slow, trace, TEXT));
+SHAPE(slow_shape, diag_slow, false,
+      PLAIN(diag_slow, ago_ms, NUMBER),
+      PLAIN(diag_slow, method, TEXT),
+      PLAIN(diag_slow, group, NUMBER),
+      NUMBERS(diag_slow, us, DIAG_STAGES),
+      PLAIN(diag_slow, trace, TEXT));
 
-SHAPE(peer_shape, facts_peer, false,
-      PLAIN(facts_peer, id, NUMBER),
-      PLAIN(facts_peer, is_heard, FLAG),
-      PLAIN(facts_peer, silent_ms, NUMBER),
-      PLAIN(facts_peer, trouble, TEXT));
+SHAPE(peer_shape, diag_peer, false,
+      PLAIN(diag_peer, id, NUMBER),
+      PLAIN(diag_peer, is_heard, FLAG),
+      PLAIN(diag_peer, silent_ms, NUMBER),
+      PLAIN(diag_peer, trouble, TEXT));
 
-SHAPE(replica_shape, facts_replica, true,
-      PLAIN(facts_replica, group, NUMBER),
-      PLAIN(facts_replica, term, NUMBER),
-      PLAIN(facts_replica, leader, NUMBER),
-      PLAIN(facts_replica, leader_ms, NUMBER),
-      PLAIN(facts_replica, last, NUMBER),
-      PLAIN(facts_replica, commit, NUMBER),
-      PLAIN(facts_replica, applied, NUMBER),
-      PLAIN(facts_replica, age_ms, NUMBER),
-      PLAIN(facts_replica, is_unaged, FLAG),
-      PLAIN(facts_replica, is_damaged, FLAG),
-      {NAMED(facts_replica, is_rollback_suspected, FLAG, "is_doubtful")},
-      PLAIN(facts_replica, bytes, NUMBER),
-      PLAIN(facts_replica, voters, IDS),
-      PLAIN(facts_replica, voters_old, IDS),
-      PLAIN(facts_replica, w, NUMBER),
-      PLAIN(facts_replica, w_old, NUMBER),
-      PLAIN(facts_replica, uncounted, IDS));
+SHAPE(replica_shape, diag_replica, true,
+      PLAIN(diag_replica, group, NUMBER),
+      PLAIN(diag_replica, term, NUMBER),
+      PLAIN(diag_replica, leader, NUMBER),
+      PLAIN(diag_replica, leader_ms, NUMBER),
+      PLAIN(diag_replica, last, NUMBER),
+      PLAIN(diag_replica, commit, NUMBER),
+      PLAIN(diag_replica, applied, NUMBER),
+      PLAIN(diag_replica, age_ms, NUMBER),
+      PLAIN(diag_replica, is_unaged, FLAG),
+      PLAIN(diag_replica, is_damaged, FLAG),
+      {NAMED(diag_replica, is_rollback_suspected, FLAG, "is_doubtful")},
+      PLAIN(diag_replica, bytes, NUMBER),
+      PLAIN(diag_replica, voters, IDS),
+      PLAIN(diag_replica, voters_old, IDS),
+      PLAIN(diag_replica, w, NUMBER),
+      PLAIN(diag_replica, w_old, NUMBER),
+      PLAIN(diag_replica, uncounted, IDS));
 
-SHAPE(ignored_shape, facts_ignored, false,
-      PLAIN(facts_ignored, name, TEXT),
-      PLAIN(facts_ignored, what, TEXT),
-      PLAIN(facts_ignored, command, TEXT));
+SHAPE(ignored_shape, diag_ignored, false,
+      PLAIN(diag_ignored, name, TEXT),
+      PLAIN(diag_ignored, what, TEXT),
+      PLAIN(diag_ignored, command, TEXT));
 
-SHAPE(facts_shape, facts, false,
-      PLAIN(facts, id, NUMBER),
-      PLAIN(facts, version, TEXT),
-      PLAIN(facts, level, NUMBER),
-      PLAIN(facts, level_max, NUMBER),
-      PLAIN(facts, epoch, NUMBER),
-      PLAIN(facts, uptime_ms, NUMBER),
-      PLAIN(facts, is_stopping, FLAG),
-      PLAIN(facts, wants_to_lead, FLAG),
-      PLAIN(facts, wall_at_ms, NUMBER),
-      PLAIN(facts, is_clock_unsynced, FLAG),
-      PLAIN(facts, machine, NUMBER),
-      PLAIN(facts, data_dir, TEXT),
-      PLAIN(facts, fs, TEXT),
-      PLAIN(facts, is_cow, FLAG),
-      PLAIN(facts, disk_bytes, NUMBER),
-      PLAIN(facts, disk_free_bytes, NUMBER),
-      PLAIN(facts, log_bytes, NUMBER),
-      PLAIN(facts, log_quota_bytes, NUMBER),
-      PLAIN(facts, state_bytes, NUMBER),
-      PLAIN(facts, state_quota_bytes, NUMBER),
-      PLAIN(facts, is_full, FLAG),
-      PLAIN(facts, is_reserve_gone, FLAG),
-      NUMBERS(facts, syncs, FACTS_BUCKETS),
-      PLAIN(facts, sync_p99_us, NUMBER),
-      PLAIN(facts, sync_slow_ms, NUMBER),
-      PLAIN(facts, is_uring_off, FLAG),
-      PLAIN(facts, scrub_bytes_per_s, NUMBER),
-      PLAIN(facts, scrub_rounds, NUMBER),
-      PLAIN(facts, damages, NUMBER),
-      PLAIN(facts, differing, NUMBER),
-      PLAIN(facts, files_open, NUMBER),
-      PLAIN(facts, files_max, NUMBER),
-      PLAIN(facts, connections, NUMBER),
-      PLAIN(facts, connections_max, NUMBER),
-      PLAIN(facts, memory_bytes, NUMBER),
-      PLAIN(facts, swap_bytes, NUMBER),
-      {NAMED(facts, auth, NUMBER, "door")},
-      PLAIN(facts, tls_cluster, TEXT),
-      PLAIN(facts, cert_until_at_ms, NUMBER),
-      PLAIN(facts, authority_until_at_ms, NUMBER),
-      PLAIN(facts, public_until_at_ms, NUMBER),
-      PLAIN(facts, cert_warn_ms, NUMBER),
-      PLAIN(facts, authority_warn_ms, NUMBER),
-      PLAIN(facts, public_warn_ms, NUMBER),
-      PLAIN(facts, is_intermediate_first, FLAG),
-      PLAIN(facts, reads, NUMBER),
-      PLAIN(facts, writes, NUMBER),
-      NUMBERS(facts, gets, FACTS_BUCKETS),
-      NUMBERS(facts, puts, FACTS_BUCKETS),
-      STRUCT(facts, read_stages, stages_shape),
-      STRUCT(facts, write_stages, stages_shape),
-      PLAIN(facts, listens_on_all, FLAG),
-      PLAIN(facts, foreign, IDS),
-      LIST(facts, ignored, ignored_shape, FACTS_IGNORED_MAX),
-      LIST(facts, peers, peer_shape, KV_NODES_MAX),
-      LIST(facts, replicas, replica_shape, KV_GROUPS_MAX),
-      LIST(facts, slow, slow_shape, FACTS_SLOW_MAX));
+SHAPE(diag_shape, diag, false,
+      PLAIN(diag, id, NUMBER),
+      PLAIN(diag, version, TEXT),
+      PLAIN(diag, level, NUMBER),
+      PLAIN(diag, level_max, NUMBER),
+      PLAIN(diag, epoch, NUMBER),
+      PLAIN(diag, uptime_ms, NUMBER),
+      PLAIN(diag, is_stopping, FLAG),
+      PLAIN(diag, wants_to_lead, FLAG),
+      PLAIN(diag, wall_at_ms, NUMBER),
+      PLAIN(diag, is_clock_unsynced, FLAG),
+      PLAIN(diag, machine, NUMBER),
+      PLAIN(diag, data_dir, TEXT),
+      PLAIN(diag, fs, TEXT),
+      PLAIN(diag, is_cow, FLAG),
+      PLAIN(diag, disk_bytes, NUMBER),
+      PLAIN(diag, disk_free_bytes, NUMBER),
+      PLAIN(diag, log_bytes, NUMBER),
+      PLAIN(diag, log_quota_bytes, NUMBER),
+      PLAIN(diag, state_bytes, NUMBER),
+      PLAIN(diag, state_quota_bytes, NUMBER),
+      PLAIN(diag, is_full, FLAG),
+      PLAIN(diag, is_reserve_gone, FLAG),
+      NUMBERS(diag, syncs, DIAG_BUCKETS),
+      PLAIN(diag, sync_p99_us, NUMBER),
+      PLAIN(diag, sync_slow_ms, NUMBER),
+      PLAIN(diag, is_uring_off, FLAG),
+      PLAIN(diag, scrub_bytes_per_s, NUMBER),
+      PLAIN(diag, scrub_rounds, NUMBER),
+      PLAIN(diag, damages, NUMBER),
+      PLAIN(diag, differing, NUMBER),
+      PLAIN(diag, files_open, NUMBER),
+      PLAIN(diag, files_max, NUMBER),
+      PLAIN(diag, connections, NUMBER),
+      PLAIN(diag, connections_max, NUMBER),
+      PLAIN(diag, memory_bytes, NUMBER),
+      PLAIN(diag, swap_bytes, NUMBER),
+      {NAMED(diag, auth, NUMBER, "door")},
+      PLAIN(diag, tls_cluster, TEXT),
+      PLAIN(diag, cert_until_at_ms, NUMBER),
+      PLAIN(diag, authority_until_at_ms, NUMBER),
+      PLAIN(diag, public_until_at_ms, NUMBER),
+      PLAIN(diag, cert_warn_ms, NUMBER),
+      PLAIN(diag, authority_warn_ms, NUMBER),
+      PLAIN(diag, public_warn_ms, NUMBER),
+      PLAIN(diag, is_intermediate_first, FLAG),
+      PLAIN(diag, reads, NUMBER),
+      PLAIN(diag, writes, NUMBER),
+      NUMBERS(diag, gets, DIAG_BUCKETS),
+      NUMBERS(diag, puts, DIAG_BUCKETS),
+      STRUCT(diag, read_stages, stages_shape),
+      STRUCT(diag, write_stages, stages_shape),
+      PLAIN(diag, listens_on_all, FLAG),
+      PLAIN(diag, foreign, IDS),
+      LIST(diag, ignored, ignored_shape, DIAG_IGNORED_MAX),
+      LIST(diag, peers, peer_shape, KV_NODES_MAX),
+      LIST(diag, replicas, replica_shape, KV_GROUPS_MAX),
+      LIST(diag, slow, slow_shape, DIAG_SLOW_MAX));
 
-SHAPE(node_shape, facts_node, true,
-      PLAIN(facts_node, id, NUMBER),
-      PLAIN(facts_node, host, TEXT),
-      PLAIN(facts_node, zone, TEXT),
-      PLAIN(facts_node, client_port, NUMBER),
-      PLAIN(facts_node, http_port, NUMBER),
-      PLAIN(facts_node, state, NUMBER),
-      PLAIN(facts_node, is_reader, FLAG),
-      PLAIN(facts_node, answer, NUMBER),
-      PLAIN(facts_node, clock_ms, SIGNED),
-      PLAIN(facts_node, trip_ms, NUMBER),
-      {NAMED(facts_node, facts, STRUCT, "facts"), .shape = &facts_shape});
+SHAPE(node_shape, diag_node, true,
+      PLAIN(diag_node, id, NUMBER),
+      PLAIN(diag_node, host, TEXT),
+      PLAIN(diag_node, zone, TEXT),
+      PLAIN(diag_node, client_port, NUMBER),
+      PLAIN(diag_node, http_port, NUMBER),
+      PLAIN(diag_node, state, NUMBER),
+      PLAIN(diag_node, is_reader, FLAG),
+      PLAIN(diag_node, answer, NUMBER),
+      PLAIN(diag_node, clock_ms, SIGNED),
+      PLAIN(diag_node, trip_ms, NUMBER),
+      {NAMED(diag_node, diag, STRUCT, "facts"), .shape = &diag_shape});
 
-SHAPE(group_shape, facts_group, true,
-      PLAIN(facts_group, id, NUMBER),
-      PLAIN(facts_group, slots, NUMBER),
-      PLAIN(facts_group, wanted, IDS));
+SHAPE(group_shape, diag_group, true,
+      PLAIN(diag_group, id, NUMBER),
+      PLAIN(diag_group, slots, NUMBER),
+      PLAIN(diag_group, wanted, IDS));
 
-SHAPE(move_shape, facts_move, false,
-      PLAIN(facts_move, group, NUMBER),
-      PLAIN(facts_move, state, TEXT),
-      PLAIN(facts_move, why, TEXT),
-      PLAIN(facts_move, age_ms, NUMBER),
-      PLAIN(facts_move, bytes, NUMBER),
-      PLAIN(facts_move, copied, NUMBER),
-      PLAIN(facts_move, from, IDS),
-      PLAIN(facts_move, to, IDS));
+SHAPE(move_shape, diag_move, false,
+      PLAIN(diag_move, group, NUMBER),
+      PLAIN(diag_move, state, TEXT),
+      PLAIN(diag_move, why, TEXT),
+      PLAIN(diag_move, age_ms, NUMBER),
+      PLAIN(diag_move, bytes, NUMBER),
+      PLAIN(diag_move, copied, NUMBER),
+      PLAIN(diag_move, from, IDS),
+      PLAIN(diag_move, to, IDS));
 
-SHAPE(note_shape, facts_note, false,
-      PLAIN(facts_note, name, TEXT),
-      PLAIN(facts_note, at_ms, NUMBER));
+SHAPE(note_shape, diag_note, false,
+      PLAIN(diag_note, name, TEXT),
+      PLAIN(diag_note, at_ms, NUMBER));
 
-SHAPE(report_shape, facts_report, false,
-      PLAIN(facts_report, cluster, NUMBER),
-      PLAIN(facts_report, epoch, NUMBER),
-      PLAIN(facts_report, level, NUMBER),
-      PLAIN(facts_report, asked, NUMBER),
-      PLAIN(facts_report, wall_at_ms, NUMBER),
-      {NAMED(facts_report, founded_at_ms, NUMBER, "founded_at_ms")},
-      PLAIN(facts_report, keeps_notes, FLAG),
-      PLAIN(facts_report, is_restoring, FLAG),
-      LIST(facts_report, nodes, node_shape, KV_NODES_MAX),
-      LIST(facts_report, groups, group_shape, KV_GROUPS_MAX),
-      LIST(facts_report, moves, move_shape, KV_GROUPS_MAX),
-      LIST(facts_report, notes, note_shape, FACTS_NOTES_MAX));
+SHAPE(report_shape, diag_report, false,
+      PLAIN(diag_report, cluster, NUMBER),
+      PLAIN(diag_report, epoch, NUMBER),
+      PLAIN(diag_report, level, NUMBER),
+      PLAIN(diag_report, asked, NUMBER),
+      PLAIN(diag_report, wall_at_ms, NUMBER),
+      {NAMED(diag_report, founded_at_ms, NUMBER, "founded_at_ms")},
+      PLAIN(diag_report, keeps_notes, FLAG),
+      PLAIN(diag_report, is_restoring, FLAG),
+      LIST(diag_report, nodes, node_shape, KV_NODES_MAX),
+      LIST(diag_report, groups, group_shape, KV_GROUPS_MAX),
+      LIST(diag_report, moves, move_shape, KV_GROUPS_MAX),
+      LIST(diag_report, notes, note_shape, DIAG_NOTES_MAX));
 /* clang-format on */
 
 /* ---- writing ---- */
@@ -248,7 +248,7 @@ static bool is_empty(const struct field *f, const void *base)
     case KIND_TEXT:
         return text_of(at)[0] == '\0';
     case KIND_IDS:
-        return ((const struct facts_ids *)at)->count == 0;
+        return ((const struct diag_ids *)at)->count == 0;
     case KIND_LIST:
         return *(const uint32_t *)part_of(base, f->count_at) == 0;
     case KIND_NUMBERS:
@@ -284,7 +284,7 @@ static void list_write(struct buf *b, const struct field *f, const void *base)
 static void value_write(struct buf *b, const struct field *f, const void *base)
 {
     const void *at = part_of(base, f->at);
-    const struct facts_ids *ids = at;
+    const struct diag_ids *ids = at;
 
     switch (f->kind) {
     case KIND_NUMBER:
@@ -297,7 +297,7 @@ static void value_write(struct buf *b, const struct field *f, const void *base)
         pack_bool(b, *(const bool *)at);
         break;
     case KIND_TEXT:
-        pack_str_bytes(b, kv_bytes(text_of(at), strnlen(text_of(at), FACTS_TEXT_MAX)));
+        pack_str_bytes(b, kv_bytes(text_of(at), strnlen(text_of(at), DIAG_TEXT_MAX)));
         break;
     case KIND_IDS:
         pack_array(b, ids->count);
@@ -336,7 +336,7 @@ static void struct_write(struct buf *b, const struct shape *s, const void *base)
     }
 }
 
-void facts_encode(struct buf *b, const struct facts_report *r)
+void diag_encode(struct buf *b, const struct diag_report *r)
 {
     struct_write(b, &report_shape, r);
 }
@@ -395,7 +395,7 @@ static int text_read(const msgpack_object *o, struct arena *arena, const char **
     if (text.len == 0) {
         return 0;
     }
-    text.len = KV_MIN(text.len, FACTS_TEXT_MAX);
+    text.len = KV_MIN(text.len, DIAG_TEXT_MAX);
     copy = arena_zalloc(arena, text.len + 1);
     if (copy == NULL) {
         return KV_ENOMEM;
@@ -408,7 +408,7 @@ static int text_read(const msgpack_object *o, struct arena *arena, const char **
     return 0;
 }
 
-static int ids_read(const msgpack_object *o, struct arena *arena, struct facts_ids *out)
+static int ids_read(const msgpack_object *o, struct arena *arena, struct diag_ids *out)
 {
     uint32_t *ids;
 
@@ -427,7 +427,7 @@ static int ids_read(const msgpack_object *o, struct arena *arena, struct facts_i
             return KV_EPROTO;
         }
     }
-    *out = (struct facts_ids){ids, o->via.array.size};
+    *out = (struct diag_ids){ids, o->via.array.size};
     return 0;
 }
 
@@ -551,7 +551,7 @@ static int struct_read(const struct shape *s, const msgpack_object *o,
     return rc;
 }
 
-int facts_decode(struct kv_bytes bytes, struct arena *arena, struct facts_report *out)
+int diag_decode(struct kv_bytes bytes, struct arena *arena, struct diag_report *out)
 {
     static const struct scan_limits limits = {.bytes_max = KV_RESPONSE_BYTES_MAX,
                                               .nodes_max = ITEMS_MAX,
@@ -560,7 +560,7 @@ int facts_decode(struct kv_bytes bytes, struct arena *arena, struct facts_report
     msgpack_object top;
     int rc;
 
-    *out = (struct facts_report){0};
+    *out = (struct diag_report){0};
     if (scan_whole(&limits, bytes.data, bytes.len) != 0) {
         return KV_EPROTO;
     }
@@ -574,7 +574,7 @@ int facts_decode(struct kv_bytes bytes, struct arena *arena, struct facts_report
     }
     rpc_decoder_close(&decoder);
     if (rc != 0) {
-        *out = (struct facts_report){0};
+        *out = (struct diag_report){0};
     }
     return rc;
 }

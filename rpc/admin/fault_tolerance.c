@@ -10,7 +10,7 @@ enum {
 
 /* The voters of a group. Sets of them are bits, by their place in `nodes`. */
 struct seats {
-    const struct facts_node *nodes[SEATS_MAX]; /* NULL: no node has that disk. */
+    const struct diag_node *nodes[SEATS_MAX]; /* NULL: no node has that disk. */
     uint32_t count;
     uint32_t half[2], need[2];
     uint32_t well;             /* Those that count. */
@@ -25,20 +25,20 @@ struct units {
 
 /* ---- one group, as all nodes see it ---- */
 
-static const struct facts_replica *replica_on(const struct facts_node *n,
+static const struct diag_replica *replica_on(const struct diag_node *n,
                                               uint64_t group)
 {
-    return n != NULL && n->answer == FACTS_GIVEN ? facts_replica_find(&n->facts, group)
+    return n != NULL && n->answer == DIAG_GIVEN ? diag_replica_find(&n->diag, group)
                                                  : NULL;
 }
 
-const struct facts_replica *spare_view(const struct facts_report *r, uint64_t group)
+const struct diag_replica *spare_view(const struct diag_report *r, uint64_t group)
 {
-    const struct facts_replica *best = NULL;
+    const struct diag_replica *best = NULL;
     bool best_leads = false;
 
     for (uint32_t i = 0; i < r->nodes_count; i++) {
-        const struct facts_replica *x = replica_on(&r->nodes[i], group);
+        const struct diag_replica *x = replica_on(&r->nodes[i], group);
         bool leads = x != NULL && x->leader == r->nodes[i].id;
 
         if (x == NULL || x->voters.count == 0) { /* A new one knows nothing yet. */
@@ -54,27 +54,27 @@ const struct facts_replica *spare_view(const struct facts_report *r, uint64_t gr
     return best;
 }
 
-static bool says_it_hears(const struct facts_node *n, uint64_t other)
+static bool says_it_hears(const struct diag_node *n, uint64_t other)
 {
-    const struct facts_peer *p = facts_peer_find(&n->facts, other);
+    const struct diag_peer *p = diag_peer_find(&n->diag, other);
 
     return p != NULL && p->is_heard;
 }
 
-uint64_t spare_leader(const struct facts_report *r, uint64_t group)
+uint64_t spare_leader(const struct diag_report *r, uint64_t group)
 {
     uint64_t leader = 0, term = 0;
 
     for (uint32_t i = 0; i < r->nodes_count; i++) {
-        const struct facts_node *n = &r->nodes[i];
-        const struct facts_replica *x = replica_on(n, group);
-        const struct facts_node *named;
+        const struct diag_node *n = &r->nodes[i];
+        const struct diag_replica *x = replica_on(n, group);
+        const struct diag_node *named;
 
         if (x == NULL || x->leader == 0 || x->term < term) {
             continue;
         }
-        named = facts_node_find(r, x->leader);
-        if (named == n || (named != NULL && named->answer != FACTS_GIVEN &&
+        named = diag_node_find(r, x->leader);
+        if (named == n || (named != NULL && named->answer != DIAG_GIVEN &&
                            says_it_hears(n, x->leader))) {
             leader = x->leader;
             term = x->term;
@@ -83,12 +83,12 @@ uint64_t spare_leader(const struct facts_report *r, uint64_t group)
     return leader;
 }
 
-uint64_t spare_behind(const struct facts_replica *view, const struct facts_replica *of)
+uint64_t spare_behind(const struct diag_replica *view, const struct diag_replica *of)
 {
     return view->commit - KV_MIN(of->applied, view->commit);
 }
 
-bool spare_lags(const struct facts_replica *view, const struct facts_replica *of,
+bool spare_lags(const struct diag_replica *view, const struct diag_replica *of,
                 uint64_t ms)
 {
     uint64_t behind = spare_behind(view, of);
@@ -102,11 +102,11 @@ bool spare_lags(const struct facts_replica *view, const struct facts_replica *of
 
 /* ---- its seats ---- */
 
-static void half_add(struct seats *s, const struct facts_report *r, uint32_t half,
-                     struct facts_ids voters, uint64_t w)
+static void half_add(struct seats *s, const struct diag_report *r, uint32_t half,
+                     struct diag_ids voters, uint64_t w)
 {
     for (uint32_t i = 0; i < voters.count; i++) {
-        const struct facts_node *n = facts_node_find(r, voters.ids[i]);
+        const struct diag_node *n = diag_node_find(r, voters.ids[i]);
         uint32_t seat = 0;
 
         while (seat < s->count && (n == NULL || s->nodes[seat] != n)) {
@@ -121,21 +121,21 @@ static void half_add(struct seats *s, const struct facts_report *r, uint32_t hal
     s->need[half] = (uint32_t)KV_MAX(KV_MIN(w, voters.count), voters.count / 2 + 1);
 }
 
-static bool is_well(const struct facts_node *n, const struct facts_replica *view,
-                    const struct facts_replica *leader)
+static bool is_well(const struct diag_node *n, const struct diag_replica *view,
+                    const struct diag_replica *leader)
 {
-    const struct facts_replica *x = replica_on(n, view->group);
+    const struct diag_replica *x = replica_on(n, view->group);
 
-    return x != NULL && !n->facts.is_full && !n->facts.is_stopping && !x->is_damaged &&
+    return x != NULL && !n->diag.is_full && !n->diag.is_stopping && !x->is_damaged &&
            !x->is_rollback_suspected && !spare_lags(view, x, SPARE_BEHIND_MS) &&
-           (leader == NULL || !facts_ids_have(leader->uncounted, n->id));
+           (leader == NULL || !diag_ids_have(leader->uncounted, n->id));
 }
 
-static void seats_fill(struct seats *s, const struct facts_report *r,
-                       const struct facts_replica *view, uint64_t without)
+static void seats_fill(struct seats *s, const struct diag_report *r,
+                       const struct diag_replica *view, uint64_t without)
 {
-    const struct facts_replica *leader =
-        replica_on(facts_node_find(r, spare_leader(r, view->group)), view->group);
+    const struct diag_replica *leader =
+        replica_on(diag_node_find(r, spare_leader(r, view->group)), view->group);
 
     *s = (struct seats){0};
     half_add(s, r, 0, view->voters, view->w);
@@ -143,7 +143,7 @@ static void seats_fill(struct seats *s, const struct facts_report *r,
         half_add(s, r, 1, view->voters_old, view->w_old);
     }
     for (uint32_t i = 0; i < s->count; i++) {
-        const struct facts_node *n = s->nodes[i];
+        const struct diag_node *n = s->nodes[i];
 
         if (n == NULL || n->id == without || !is_well(n, view, leader)) {
             continue;
@@ -160,12 +160,12 @@ static void seats_fill(struct seats *s, const struct facts_report *r,
     }
 }
 
-static bool has_zone(const struct facts_node *n)
+static bool has_zone(const struct diag_node *n)
 {
     return n != NULL && n->zone != NULL && n->zone[0] != '\0';
 }
 
-static bool share_zone(const struct facts_node *a, const struct facts_node *b)
+static bool share_zone(const struct diag_node *a, const struct diag_node *b)
 {
     return has_zone(a) && has_zone(b) && strcmp(a->zone, b->zone) == 0;
 }
@@ -237,17 +237,17 @@ static bool lowers(const struct seats *s, bool by_zone, int32_t *io_spare)
     return false;
 }
 
-static int32_t whole_of(struct facts_ids voters, uint64_t w)
+static int32_t whole_of(struct diag_ids voters, uint64_t w)
 {
     uint64_t need = KV_MAX(KV_MIN(w, voters.count), voters.count / 2 + 1);
 
     return voters.count == 0 ? SPARE_NODES_MAX : (int32_t)(voters.count - need);
 }
 
-static bool is_too_old(const struct facts_report *r, const struct facts_replica *view)
+static bool is_too_old(const struct diag_report *r, const struct diag_replica *view)
 {
     for (uint32_t i = 0; i < r->nodes_count; i++) {
-        if (r->nodes[i].answer == FACTS_NO_MORE &&
+        if (r->nodes[i].answer == DIAG_NO_MORE &&
             (view->voters.count == 0 || spare_votes(view, r->nodes[i].id))) {
             return true;
         }
@@ -255,12 +255,12 @@ static bool is_too_old(const struct facts_report *r, const struct facts_replica 
     return false;
 }
 
-static bool has_zones(const struct facts_report *r)
+static bool has_zones(const struct diag_report *r)
 {
-    const struct facts_node *first = NULL;
+    const struct diag_node *first = NULL;
 
     for (uint32_t i = 0; i < r->nodes_count; i++) {
-        const struct facts_node *n = &r->nodes[i];
+        const struct diag_node *n = &r->nodes[i];
 
         if (first != NULL && has_zone(n) && !share_zone(first, n)) {
             return true;
@@ -270,7 +270,7 @@ static bool has_zones(const struct facts_report *r)
     return false;
 }
 
-struct spare spare_find(const struct facts_report *r, uint64_t without)
+struct spare spare_find(const struct diag_report *r, uint64_t without)
 {
     struct spare out = {.is_known = true,
                         .nodes = SPARE_NODES_MAX,
@@ -279,9 +279,9 @@ struct spare spare_find(const struct facts_report *r, uint64_t without)
                         .zones = SPARE_NODES_MAX};
 
     for (uint32_t i = 0; i < r->groups_count; i++) {
-        const struct facts_group *g = &r->groups[i];
-        const struct facts_replica unseen = {.group = g->id, .voters = g->wanted};
-        const struct facts_replica *view = spare_view(r, g->id);
+        const struct diag_group *g = &r->groups[i];
+        const struct diag_replica unseen = {.group = g->id, .voters = g->wanted};
+        const struct diag_replica *view = spare_view(r, g->id);
         struct seats s;
 
         view = view != NULL ? view : &unseen;

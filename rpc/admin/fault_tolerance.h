@@ -30,27 +30,27 @@ struct spare {
 };
 
 /* without: a node that is taken to be down; 0: none. */
-struct spare spare_find(const struct facts_report *r, uint64_t without);
+struct spare spare_find(const struct diag_report *r, uint64_t without);
 
 /* The replica that knows most of a group: the highest commit, then its leader, then the
  * highest term. NULL: no node that gave facts has one. */
-const struct facts_replica *spare_view(const struct facts_report *r, uint64_t group);
+const struct diag_replica *spare_view(const struct diag_report *r, uint64_t group);
 
 /* The node that says itself that it leads the group in the highest term, or that has
  * given no facts and is followed by one that hears it; 0: none. */
-uint64_t spare_leader(const struct facts_report *r, uint64_t group);
+uint64_t spare_leader(const struct diag_report *r, uint64_t group);
 
 /* Entries that are committed in `view` and that the replica has not applied. */
-uint64_t spare_behind(const struct facts_replica *view, const struct facts_replica *of);
+uint64_t spare_behind(const struct diag_replica *view, const struct diag_replica *of);
 
 /* Is it SPARE_BEHIND_ENTRIES behind, or behind at all with a state older than `ms`? */
-bool spare_lags(const struct facts_replica *view, const struct facts_replica *of,
+bool spare_lags(const struct diag_replica *view, const struct diag_replica *of,
                 uint64_t ms);
 
 /* Does the node vote in one of the halves? */
-static inline bool spare_votes(const struct facts_replica *view, uint64_t node)
+static inline bool spare_votes(const struct diag_replica *view, uint64_t node)
 {
-    return facts_ids_have(view->voters, node) || facts_ids_have(view->voters_old, node);
+    return diag_ids_have(view->voters, node) || diag_ids_have(view->voters_old, node);
 }
 
 #endif

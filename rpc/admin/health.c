@@ -164,7 +164,7 @@ static void finding_show(struct judge *j, uint32_t at, struct advice_finding *sh
 
 /* ---- from beginning to end ---- */
 
-static int judge_begin(struct judge *j, const struct facts_report *r,
+static int judge_begin(struct judge *j, const struct diag_report *r,
                        struct arena *arena, struct advice *out)
 {
     *out = (struct advice){.verdict = ""};
@@ -209,7 +209,7 @@ static int judge_end(struct judge *j, enum advice_severity least)
     return j->is_starved ? KV_ENOMEM : 0;
 }
 
-int advice_give(const struct facts_report *r, struct arena *arena, struct advice *out)
+int advice_give(const struct diag_report *r, struct arena *arena, struct advice *out)
 {
     char verdict[ADVICE_VERDICT_BYTES];
     struct judge j;
@@ -227,7 +227,7 @@ int advice_give(const struct facts_report *r, struct arena *arena, struct advice
     return judge_end(&j, ADVICE_OK);
 }
 
-int advice_without(const struct facts_report *r, uint32_t node, struct arena *arena,
+int advice_without(const struct diag_report *r, uint32_t node, struct arena *arena,
                    struct advice *out)
 {
     struct judge j;

@@ -44,13 +44,13 @@ struct advice {
 
 /* Judges a report, decoded or made by hand; the result lives in the arena.
  * Returns 0 or KV_ENOMEM. */
-KV_MUST_CHECK int advice_give(const struct facts_report *r, struct arena *arena,
+KV_MUST_CHECK int advice_give(const struct diag_report *r, struct arena *arena,
                               struct advice *out);
 
 /* May the node be stopped for a while? Only if the cluster is whole, and all groups go
  * on without it: then there is no finding. What is no reason to wait, as an old backup,
  * is left out. `spare` and `verdict` are those without the node. */
-KV_MUST_CHECK int advice_without(const struct facts_report *r, uint32_t node,
+KV_MUST_CHECK int advice_without(const struct diag_report *r, uint32_t node,
                                  struct arena *arena, struct advice *out);
 
 /* "This cluster can lose 1 more node."; "": it is not known. Returns out. */
@@ -58,7 +58,7 @@ const char *advice_verdict(const struct spare *s, char out[ADVICE_VERDICT_BYTES]
 
 /* An ignored --initial-cluster is ADVICE_WARN, because the cluster lacks nodes that its
  * operator counts on. Other ignored settings are ADVICE_NOTE. */
-enum advice_severity advice_of_ignored(const struct facts_ignored *setting);
+enum advice_severity advice_of_ignored(const struct diag_ignored *setting);
 
 /* Returns true for 127.0.0.0/8, ::1 and localhost. */
 bool advice_is_loopback(const char *host);

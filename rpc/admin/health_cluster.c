@@ -23,14 +23,14 @@ struct hearsay {
     const char *trouble;
 };
 
-static struct hearsay hearsay_of(const struct facts_report *r, uint64_t id)
+static struct hearsay hearsay_of(const struct diag_report *r, uint64_t id)
 {
     struct hearsay h = {.trouble = ""};
     uint64_t exact_ms = UINT64_MAX;
 
     for (uint32_t i = 0; i < r->nodes_count; i++) {
-        const struct facts *f = &r->nodes[i].facts;
-        const struct facts_peer *p = facts_peer_find(f, id);
+        const struct diag *f = &r->nodes[i].diag;
+        const struct diag_peer *p = diag_peer_find(f, id);
 
         if (p == NULL) {
             continue;
@@ -48,7 +48,7 @@ static struct hearsay hearsay_of(const struct facts_report *r, uint64_t id)
     return h;
 }
 
-static void of_silent_node(struct judge *j, const struct facts_node *n)
+static void of_silent_node(struct judge *j, const struct diag_node *n)
 {
     struct hearsay h = hearsay_of(j->r, n->id);
     /* It may be restarted just now; that is not waited for if it was the last spare. */
@@ -83,14 +83,14 @@ static void of_nodes(struct judge *j)
     uint32_t answers = 0;
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
-        const struct facts_node *n = &j->r->nodes[i];
+        const struct diag_node *n = &j->r->nodes[i];
 
-        if (n->answer != FACTS_GIVEN && n->answer != FACTS_NO_MORE) {
+        if (n->answer != DIAG_GIVEN && n->answer != DIAG_NO_MORE) {
             of_silent_node(j, n);
             continue;
         }
         answers++;
-        if (n->facts.is_stopping) {
+        if (n->diag.is_stopping) {
             advice_add(j, (struct topic){passing(j), "stopping", n->id}, "",
                        "node %" PRIu64 " is stopping", n->id);
         }
@@ -101,11 +101,11 @@ static void of_nodes(struct judge *j)
 /* ---- links ---- */
 
 /* NULL: `a` hears `b`, or it is too early to say. */
-static const struct facts_peer *missed(const struct judge *j,
-                                       const struct facts_node *a,
-                                       const struct facts_node *b)
+static const struct diag_peer *missed(const struct judge *j,
+                                       const struct diag_node *a,
+                                       const struct diag_node *b)
 {
-    const struct facts_peer *p = facts_peer_find(&a->facts, b->id);
+    const struct diag_peer *p = diag_peer_find(&a->diag, b->id);
 
     return p != NULL && !p->is_heard &&
                    (j->is_strict || p->silent_ms >= ADVICE_SILENT_MS)
@@ -115,22 +115,22 @@ static const struct facts_peer *missed(const struct judge *j,
 
 static void of_links(struct judge *j)
 {
-    const struct facts_report *r = j->r;
+    const struct diag_report *r = j->r;
     bool runs[KV_NODES_MAX];
     uint32_t count = KV_MIN(r->nodes_count, (uint32_t)KV_NODES_MAX), asked = 0;
 
     for (uint32_t i = 0; i < count; i++) {
         runs[i] =
-            r->nodes[i].answer != FACTS_NONE || hearsay_of(r, r->nodes[i].id).is_heard;
-        asked += r->nodes[i].facts.peers_count > 0;
+            r->nodes[i].answer != DIAG_NONE || hearsay_of(r, r->nodes[i].id).is_heard;
+        asked += r->nodes[i].diag.peers_count > 0;
     }
     for (uint32_t i = 0; i < count; i++) {
-        const struct facts_node *a = &r->nodes[i];
+        const struct diag_node *a = &r->nodes[i];
         struct advice_list others = {0};
         const char *trouble = "";
 
         for (uint32_t k = 0; k < count; k++) {
-            const struct facts_peer *p = missed(j, a, &r->nodes[k]);
+            const struct diag_peer *p = missed(j, a, &r->nodes[k]);
 
             /* A link is named once, by the first of its ends that misses it. */
             if (p != NULL && runs[k] && (k > i || missed(j, &r->nodes[k], a) == NULL)) {
@@ -157,13 +157,13 @@ static void of_links(struct judge *j)
 /* ---- groups ---- */
 
 /* Might a node that is too old to say so hold the group? */
-static bool is_hidden(const struct judge *j, const struct facts_group *g)
+static bool is_hidden(const struct judge *j, const struct diag_group *g)
 {
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
-        const struct facts_node *n = &j->r->nodes[i];
+        const struct diag_node *n = &j->r->nodes[i];
 
-        if (n->answer == FACTS_NO_MORE &&
-            (g->wanted.count == 0 || facts_ids_have(g->wanted, n->id))) {
+        if (n->answer == DIAG_NO_MORE &&
+            (g->wanted.count == 0 || diag_ids_have(g->wanted, n->id))) {
             return true;
         }
     }
@@ -174,14 +174,14 @@ static bool is_hidden(const struct judge *j, const struct facts_group *g)
 static bool all_have_majorities(const struct judge *j)
 {
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
-        struct facts_ids voters =
+        struct diag_ids voters =
             j->views[i] != NULL ? j->views[i]->voters : j->r->groups[i].wanted;
         uint32_t up = 0;
 
         for (uint32_t k = 0; k < voters.count; k++) {
-            const struct facts_node *n = facts_node_find(j->r, voters.ids[k]);
+            const struct diag_node *n = diag_node_find(j->r, voters.ids[k]);
 
-            up += n != NULL && n->answer != FACTS_NONE;
+            up += n != NULL && n->answer != DIAG_NONE;
         }
         if (up <= voters.count / 2) {
             return false;
@@ -198,7 +198,7 @@ static void of_leaders(struct judge *j)
     uint32_t led = 0;
 
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
-        const struct facts_group *g = &j->r->groups[i];
+        const struct diag_group *g = &j->r->groups[i];
 
         led += j->leaders[i] != 0;
         if (j->leaders[i] == 0 && (j->views[i] != NULL || !is_hidden(j, g))) {
@@ -218,33 +218,33 @@ static void of_leaders(struct judge *j)
     }
 }
 
-static bool is_behind(const struct judge *j, const struct facts_node *n, uint32_t at)
+static bool is_behind(const struct judge *j, const struct diag_node *n, uint32_t at)
 {
-    const struct facts_replica *view = j->views[at];
-    const struct facts_replica *x = facts_replica_find(&n->facts, view->group);
-    const struct facts_node *leader = facts_node_find(j->r, j->leaders[at]);
-    const struct facts_replica *leading =
-        leader != NULL ? facts_replica_find(&leader->facts, view->group) : NULL;
+    const struct diag_replica *view = j->views[at];
+    const struct diag_replica *x = diag_replica_find(&n->diag, view->group);
+    const struct diag_node *leader = diag_node_find(j->r, j->leaders[at]);
+    const struct diag_replica *leading =
+        leader != NULL ? diag_replica_find(&leader->diag, view->group) : NULL;
 
     if (j->is_strict) {
         return x == NULL || x->leader == 0 || spare_lags(view, x, SPARE_BEHIND_MS) ||
-               (leading != NULL && facts_ids_have(leading->uncounted, n->id));
+               (leading != NULL && diag_ids_have(leading->uncounted, n->id));
     }
     return x != NULL && spare_lags(view, x, BEHIND_MS) &&
-           (!x->is_unaged || n->facts.uptime_ms > BEHIND_MS ||
+           (!x->is_unaged || n->diag.uptime_ms > BEHIND_MS ||
             spare_behind(view, x) >= SPARE_BEHIND_ENTRIES);
 }
 
-static void of_replicas(struct judge *j, const struct facts_node *n)
+static void of_replicas(struct judge *j, const struct diag_node *n)
 {
     struct advice_list behind = {0}, damaged = {0};
     bool is_rollback_suspected = false;
     uint64_t most = 0;
 
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
-        const struct facts_replica *view = j->views[i];
-        const struct facts_replica *x =
-            facts_replica_find(&n->facts, j->r->groups[i].id);
+        const struct diag_replica *view = j->views[i];
+        const struct diag_replica *x =
+            diag_replica_find(&n->diag, j->r->groups[i].id);
 
         is_rollback_suspected = is_rollback_suspected || (x != NULL && x->is_rollback_suspected);
         if (x != NULL && x->is_damaged) {
@@ -284,7 +284,7 @@ static void of_work(struct judge *j)
     struct advice_list moving = {0};
 
     for (uint32_t i = 0; i < j->r->moves_count; i++) {
-        const struct facts_move *m = &j->r->moves[i];
+        const struct diag_move *m = &j->r->moves[i];
 
         if (strcmp(advice_or_empty(m->state), "stuck") != 0) {
             advice_list_add(&moving, m->group);
@@ -311,7 +311,7 @@ void advice_of_whole(struct judge *j)
     of_links(j);
     of_leaders(j);
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
-        if (j->r->nodes[i].answer == FACTS_GIVEN) {
+        if (j->r->nodes[i].answer == DIAG_GIVEN) {
             of_replicas(j, &j->r->nodes[i]);
         }
     }

@@ -20,10 +20,10 @@ enum {
 };
 
 struct judge {
-    const struct facts_report *r;
+    const struct diag_report *r;
     struct arena *arena;
     struct advice *out;
-    const struct facts_replica **views; /* spare_view() of each of r->groups, */
+    const struct diag_replica **views; /* spare_view() of each of r->groups, */
     uint64_t *leaders;                  /* and spare_leader(). */
     /* Several nodes, all on loopback: somebody tries kvd out. What would endanger data
      * that matter is only a note there. */
@@ -95,7 +95,7 @@ void advice_of_machines(struct judge *j);
 
 void advice_of_care(struct judge *j);
 /* Returns true if only its own machine can reach the node. */
-bool advice_is_local(const struct facts_node *n);
-bool advice_share_machine(const struct facts_node *a, const struct facts_node *b);
+bool advice_is_local(const struct diag_node *n);
+bool advice_share_machine(const struct diag_node *a, const struct diag_node *b);
 
 #endif

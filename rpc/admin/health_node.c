@@ -14,12 +14,12 @@ enum {
 
 /* The nodes that gave facts, and of which something is true. */
 static struct advice_list nodes_that(const struct judge *j,
-                                     bool (*is_so)(const struct facts *f))
+                                     bool (*is_so)(const struct diag *f))
 {
     struct advice_list l = {0};
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
-        if (j->r->nodes[i].answer == FACTS_GIVEN && is_so(&j->r->nodes[i].facts)) {
+        if (j->r->nodes[i].answer == DIAG_GIVEN && is_so(&j->r->nodes[i].diag)) {
             advice_list_add(&l, j->r->nodes[i].id);
         }
     }
@@ -27,7 +27,7 @@ static struct advice_list nodes_that(const struct judge *j,
 }
 
 /* One finding for all of them, if there are any. */
-static void say_of(struct judge *j, struct topic t, bool (*is_so)(const struct facts *),
+static void say_of(struct judge *j, struct topic t, bool (*is_so)(const struct diag *),
                    const char *what, const char *command)
 {
     struct advice_list l = nodes_that(j, is_so);
@@ -52,9 +52,9 @@ static uint32_t percent(uint64_t part, uint64_t whole)
 /* ---- disks ---- */
 
 /* Returns how full it is. */
-static uint32_t of_room(struct judge *j, const struct facts_node *n)
+static uint32_t of_room(struct judge *j, const struct diag_node *n)
 {
-    const struct facts *f = &n->facts;
+    const struct diag *f = &n->diag;
     uint32_t disk = percent(f->disk_bytes - KV_MIN(f->disk_free_bytes, f->disk_bytes),
                             f->disk_bytes);
     uint32_t quota = KV_MAX(percent(f->log_bytes, f->log_quota_bytes),
@@ -83,11 +83,11 @@ static uint32_t of_room(struct judge *j, const struct facts_node *n)
     return KV_MAX(disk, quota);
 }
 
-static void of_syncs(struct judge *j, const struct facts_node *n)
+static void of_syncs(struct judge *j, const struct diag_node *n)
 {
     struct advice_list led = {0};
 
-    if (n->facts.sync_p99_us <= FACTS_SYNC_SLOW_US) {
+    if (n->diag.sync_p99_us <= DIAG_SYNC_SLOW_US) {
         return;
     }
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
@@ -97,38 +97,38 @@ static void of_syncs(struct judge *j, const struct facts_node *n)
     }
     advice_add(
         j,
-        (struct topic){n->facts.sync_slow_ms >= 10 * ADVICE_MINUTE_MS ? ADVICE_WARN
+        (struct topic){n->diag.sync_slow_ms >= 10 * ADVICE_MINUTE_MS ? ADVICE_WARN
                                                                       : ADVICE_NOTE,
                        "disk-slow", n->id},
         "iostat -x 1; move it to another disk",
         "node %" PRIu64 ": a sync of its disk takes %" PRIu64 " ms (p99)%s", n->id,
-        n->facts.sync_p99_us / 1000,
+        n->diag.sync_p99_us / 1000,
         led.count > 0
             ? advice_text(j, "; writes to %s wait for it", advice_groups(j, &led))
             : "");
 }
 
-static bool is_on(const struct facts *f, const char *fs)
+static bool is_on(const struct diag *f, const char *fs)
 {
     return strcmp(advice_or_empty(f->fs), fs) == 0;
 }
 
-static bool is_on_network(const struct facts *f)
+static bool is_on_network(const struct diag *f)
 {
     return is_on(f, "nfs") || is_on(f, "cifs") || is_on(f, "ceph") || is_on(f, "9p");
 }
 
-static bool is_in_memory(const struct facts *f)
+static bool is_in_memory(const struct diag *f)
 {
     return is_on(f, "tmpfs") || is_on(f, "ramfs");
 }
 
-static bool is_on_overlay(const struct facts *f)
+static bool is_on_overlay(const struct diag *f)
 {
     return is_on(f, "overlay");
 }
 
-static bool is_cow(const struct facts *f)
+static bool is_cow(const struct diag *f)
 {
     return f->is_cow;
 }
@@ -152,9 +152,9 @@ static void of_file_systems(struct judge *j)
     advice_ok(j, "file-system", "file systems are fit");
 }
 
-static void of_damage(struct judge *j, const struct facts_node *n)
+static void of_damage(struct judge *j, const struct diag_node *n)
 {
-    const struct facts *f = &n->facts;
+    const struct diag *f = &n->diag;
     double round_ms = 1000 * ((double)f->log_bytes + (double)f->state_bytes) /
                       (double)KV_MAX(f->scrub_bytes_per_s, 1);
 
@@ -175,21 +175,21 @@ static void of_damage(struct judge *j, const struct facts_node *n)
     }
 }
 
-static bool sees_differences(const struct facts *f)
+static bool sees_differences(const struct diag *f)
 {
     return f->differing > 0;
 }
 
-static bool never_scrubs(const struct facts *f)
+static bool never_scrubs(const struct diag *f)
 {
     return f->scrub_bytes_per_s == 0;
 }
 
 /* ---- limits ---- */
 
-static void of_limits(struct judge *j, const struct facts_node *n)
+static void of_limits(struct judge *j, const struct diag_node *n)
 {
-    const struct facts *f = &n->facts;
+    const struct diag *f = &n->diag;
     const char *raise = "raise its limit: LimitNOFILE, or ulimit -n";
 
     if (percent(f->files_open, f->files_max) > FULL_PERCENT) {
@@ -215,14 +215,14 @@ static void of_limits(struct judge *j, const struct facts_node *n)
     }
 }
 
-static bool lacks_uring(const struct facts *f)
+static bool lacks_uring(const struct diag *f)
 {
     return f->is_uring_off;
 }
 
 /* ---- clocks ---- */
 
-static bool is_unsynced(const struct facts *f)
+static bool is_unsynced(const struct diag *f)
 {
     return f->is_clock_unsynced;
 }
@@ -230,15 +230,15 @@ static bool is_unsynced(const struct facts *f)
 /* Only what the trips cannot explain counts. */
 static void of_clocks(struct judge *j)
 {
-    const struct facts_node *ahead = NULL, *late = NULL, *first = NULL;
+    const struct diag_node *ahead = NULL, *late = NULL, *first = NULL;
     double ahead_ms = 0, late_ms = 0, low = 0, high = 0;
     bool is_one_machine = true;
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
-        const struct facts_node *n = &j->r->nodes[i];
+        const struct diag_node *n = &j->r->nodes[i];
         double ms = (double)n->clock_ms, rollback = (double)n->trip_ms / 2;
 
-        if (n->answer != FACTS_GIVEN) {
+        if (n->answer != DIAG_GIVEN) {
             continue;
         }
         low = first == NULL || ms - rollback < low ? ms - rollback : low;
@@ -303,7 +303,7 @@ static uint64_t of_certificate(struct judge *j, struct certificate c)
 }
 
 /* It stands in a command, so it must be nothing but a word. */
-static const char *folder_of(const struct facts *f)
+static const char *folder_of(const struct diag *f)
 {
     const char *name = advice_or_empty(f->tls_cluster);
     size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
@@ -318,7 +318,7 @@ static void of_certificates(struct judge *j)
     uint64_t least = UINT64_MAX, left;
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
-        const struct facts *f = &j->r->nodes[i].facts;
+        const struct diag *f = &j->r->nodes[i].diag;
         uint64_t id = j->r->nodes[i].id;
         struct certificate own = {
             advice_text(j, "the certificate of node %" PRIu64, id),
@@ -352,17 +352,17 @@ static void of_certificates(struct judge *j)
     }
 }
 
-static bool has_tls(const struct facts *f)
+static bool has_tls(const struct diag *f)
 {
     return f->auth != RPC_AUTH_OFF;
 }
 
-static bool lacks_tls(const struct facts *f)
+static bool lacks_tls(const struct diag *f)
 {
     return f->auth == RPC_AUTH_OFF;
 }
 
-static bool admits_strangers(const struct facts *f)
+static bool admits_strangers(const struct diag *f)
 {
     return f->auth == RPC_AUTH_OPTIONAL;
 }
@@ -395,9 +395,9 @@ void advice_of_machines(struct judge *j)
     uint32_t full = 0, given = 0;
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
-        const struct facts_node *n = &j->r->nodes[i];
+        const struct diag_node *n = &j->r->nodes[i];
 
-        if (n->answer == FACTS_GIVEN) {
+        if (n->answer == DIAG_GIVEN) {
             uint32_t room = of_room(j, n);
 
             given++;

@@ -15,15 +15,15 @@ bool advice_is_loopback(const char *host)
            strcmp(host, "::1") == 0 || strcmp(host, "localhost") == 0;
 }
 
-bool advice_is_local(const struct facts_node *n)
+bool advice_is_local(const struct diag_node *n)
 {
-    return advice_is_loopback(n->host) && !n->facts.listens_on_all;
+    return advice_is_loopback(n->host) && !n->diag.listens_on_all;
 }
 
-bool advice_share_machine(const struct facts_node *a, const struct facts_node *b)
+bool advice_share_machine(const struct diag_node *a, const struct diag_node *b)
 {
-    if (a->facts.machine != 0 && b->facts.machine != 0) {
-        return a->facts.machine == b->facts.machine;
+    if (a->diag.machine != 0 && b->diag.machine != 0) {
+        return a->diag.machine == b->diag.machine;
     }
     return strcmp(advice_or_empty(a->host), advice_or_empty(b->host)) == 0 ||
            (advice_is_loopback(a->host) && advice_is_loopback(b->host));
@@ -31,18 +31,18 @@ bool advice_share_machine(const struct facts_node *a, const struct facts_node *b
 
 /* ---- backups ---- */
 
-static uint64_t since(const struct facts_report *r, uint64_t at_ms)
+static uint64_t since(const struct diag_report *r, uint64_t at_ms)
 {
     return r->wall_at_ms - KV_MIN(at_ms, r->wall_at_ms);
 }
 
 /* How old the cluster is at least. */
-static uint64_t cluster_age_ms(const struct facts_report *r)
+static uint64_t cluster_age_ms(const struct diag_report *r)
 {
     uint64_t ms = 0;
 
     for (uint32_t i = 0; i < r->nodes_count; i++) {
-        ms = KV_MAX(ms, r->nodes[i].facts.uptime_ms);
+        ms = KV_MAX(ms, r->nodes[i].diag.uptime_ms);
     }
     return r->founded_at_ms != 0 ? since(r, r->founded_at_ms) : ms;
 }
@@ -50,7 +50,7 @@ static uint64_t cluster_age_ms(const struct facts_report *r)
 static void of_note(struct judge *j, const char *name, uint64_t days,
                     const char *command)
 {
-    uint64_t at_ms = facts_note_at_ms(j->r, name);
+    uint64_t at_ms = diag_note_at_ms(j->r, name);
     uint64_t age_ms = at_ms != 0 ? since(j->r, at_ms) : cluster_age_ms(j->r);
     bool is_due = age_ms > days * ADVICE_DAY_MS;
 
@@ -67,36 +67,36 @@ static void of_note(struct judge *j, const char *name, uint64_t days,
 
 /* ---- versions ---- */
 
-static const char *version_of(const struct facts_node *n)
+static const char *version_of(const struct diag_node *n)
 {
-    return n->answer == FACTS_NO_MORE ? "an older kvd"
-                                      : advice_or_empty(n->facts.version);
+    return n->answer == DIAG_NO_MORE ? "an older kvd"
+                                      : advice_or_empty(n->diag.version);
 }
 
-static uint64_t uptime_of(const struct facts_node *n)
+static uint64_t uptime_of(const struct diag_node *n)
 {
-    return n->answer == FACTS_NO_MORE ? UINT64_MAX : n->facts.uptime_ms;
+    return n->answer == DIAG_NO_MORE ? UINT64_MAX : n->diag.uptime_ms;
 }
 
 /* Two versions have run side by side for as long as the younger of two such nodes. */
 static void of_versions(struct judge *j)
 {
-    const struct facts_node *a = NULL, *b = NULL, *any = NULL;
+    const struct diag_node *a = NULL, *b = NULL, *any = NULL;
     struct advice_list old = {0};
     uint64_t longest = 0;
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
-        const struct facts_node *x = &j->r->nodes[i];
+        const struct diag_node *x = &j->r->nodes[i];
 
-        any = x->answer == FACTS_GIVEN ? x : any;
-        if (x->answer == FACTS_NO_MORE) {
+        any = x->answer == DIAG_GIVEN ? x : any;
+        if (x->answer == DIAG_NO_MORE) {
             advice_list_add(&old, x->id);
         }
-        for (uint32_t k = 0; k < i && x->answer != FACTS_NONE; k++) {
-            const struct facts_node *y = &j->r->nodes[k];
+        for (uint32_t k = 0; k < i && x->answer != DIAG_NONE; k++) {
+            const struct diag_node *y = &j->r->nodes[k];
             uint64_t ms = KV_MIN(uptime_of(x), uptime_of(y));
 
-            if (y->answer != FACTS_NONE && strcmp(version_of(x), version_of(y)) != 0 &&
+            if (y->answer != DIAG_NONE && strcmp(version_of(x), version_of(y)) != 0 &&
                 (a == NULL || ms > longest)) {
                 a = y;
                 b = x;
@@ -128,8 +128,8 @@ static void of_level(struct judge *j)
     uint64_t most = UINT64_MAX, ms = UINT64_MAX;
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) { /* Without facts: 0. */
-        most = KV_MIN(most, j->r->nodes[i].facts.level_max);
-        ms = KV_MIN(ms, j->r->nodes[i].facts.uptime_ms);
+        most = KV_MIN(most, j->r->nodes[i].diag.level_max);
+        ms = KV_MIN(ms, j->r->nodes[i].diag.uptime_ms);
     }
     if (j->r->nodes_count == 0 || j->r->level == 0) {
         return;
@@ -154,35 +154,35 @@ static void of_balance(struct judge *j)
     bool is_wished = false;
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
-        const struct facts_node *n = &j->r->nodes[i];
+        const struct diag_node *n = &j->r->nodes[i];
 
         is_wished |=
-            n->facts.wants_to_lead && !n->is_reader && n->facts.replicas_count > 0;
-        voters += n->answer != FACTS_NONE && !n->is_reader &&
-                  (n->answer == FACTS_NO_MORE || n->facts.replicas_count > 0);
+            n->diag.wants_to_lead && !n->is_reader && n->diag.replicas_count > 0;
+        voters += n->answer != DIAG_NONE && !n->is_reader &&
+                  (n->answer == DIAG_NO_MORE || n->diag.replicas_count > 0);
     }
     if (voters < 2 || j->r->groups_count == 0) {
         return;
     }
     mean = (j->r->groups_count + voters - 1) / voters;
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
-        const struct facts_node *n = &j->r->nodes[i];
+        const struct diag_node *n = &j->r->nodes[i];
         uint32_t leads = 0;
 
-        for (uint32_t k = 0; k < n->facts.replicas_count; k++) {
-            leads += n->facts.replicas[k].leader == n->id &&
-                     n->facts.replicas[k].leader_ms >= 10 * ADVICE_MINUTE_MS;
+        for (uint32_t k = 0; k < n->diag.replicas_count; k++) {
+            leads += n->diag.replicas[k].leader == n->id &&
+                     n->diag.replicas[k].leader_ms >= 10 * ADVICE_MINUTE_MS;
         }
         /* Nobody takes groups over who has only just come. */
         for (uint32_t k = 0; k < j->r->nodes_count; k++) {
-            const struct facts_node *other = &j->r->nodes[k];
+            const struct diag_node *other = &j->r->nodes[k];
 
-            if (other->answer == FACTS_GIVEN &&
+            if (other->answer == DIAG_GIVEN &&
                 uptime_of(other) < 10 * ADVICE_MINUTE_MS) {
                 leads = 0;
             }
         }
-        if (leads > 2 * mean && !n->facts.wants_to_lead) {
+        if (leads > 2 * mean && !n->diag.wants_to_lead) {
             advice_add(j, (struct topic){ADVICE_WARN, "leaders-uneven", n->id},
                        "kvctl top: the others may be too slow to take over",
                        "node %" PRIu64 " leads %u of %u groups", n->id, leads,
@@ -193,13 +193,13 @@ static void of_balance(struct judge *j)
               is_wished ? "leaders follow --lead" : "leaders are spread");
 }
 
-static bool share_zone(const struct facts_node *a, const struct facts_node *b)
+static bool share_zone(const struct diag_node *a, const struct diag_node *b)
 {
     return advice_or_empty(a->zone)[0] != '\0' &&
            strcmp(a->zone, advice_or_empty(b->zone)) == 0;
 }
 
-typedef bool share_fn(const struct facts_node *a, const struct facts_node *b);
+typedef bool share_fn(const struct diag_node *a, const struct diag_node *b);
 
 /* Groups of several voters that all share it. */
 static struct advice_list groups_that(const struct judge *j, share_fn *share)
@@ -207,13 +207,13 @@ static struct advice_list groups_that(const struct judge *j, share_fn *share)
     struct advice_list l = {0};
 
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
-        struct facts_ids voters =
+        struct diag_ids voters =
             j->views[i] != NULL ? j->views[i]->voters : j->r->groups[i].wanted;
-        const struct facts_node *first =
-            voters.count > 1 ? facts_node_find(j->r, voters.ids[0]) : NULL;
+        const struct diag_node *first =
+            voters.count > 1 ? diag_node_find(j->r, voters.ids[0]) : NULL;
 
         for (uint32_t k = 1; k < voters.count && first != NULL; k++) {
-            const struct facts_node *n = facts_node_find(j->r, voters.ids[k]);
+            const struct diag_node *n = diag_node_find(j->r, voters.ids[k]);
 
             first = n != NULL && share(first, n) ? first : NULL;
         }
@@ -270,23 +270,23 @@ static void of_replication_factor(struct judge *j)
 
 /* ---- settings ---- */
 
-enum advice_severity advice_of_ignored(const struct facts_ignored *setting)
+enum advice_severity advice_of_ignored(const struct diag_ignored *setting)
 {
     return strcmp(setting->name, "initial-cluster") == 0 ? ADVICE_WARN : ADVICE_NOTE;
 }
 
-static void of_settings(struct judge *j, const struct facts_node *n)
+static void of_settings(struct judge *j, const struct diag_node *n)
 {
     struct advice_list foreign = {0};
 
-    for (uint32_t i = 0; i < n->facts.ignored_count; i++) {
-        const struct facts_ignored *s = &n->facts.ignored[i];
+    for (uint32_t i = 0; i < n->diag.ignored_count; i++) {
+        const struct diag_ignored *s = &n->diag.ignored[i];
 
         advice_add(j, (struct topic){advice_of_ignored(s), "setting-ignored", n->id},
                    s->command, "node %" PRIu64 ": %s", n->id, s->what);
     }
-    for (uint32_t i = 0; i < n->facts.foreign.count; i++) {
-        advice_list_add(&foreign, n->facts.foreign.ids[i]);
+    for (uint32_t i = 0; i < n->diag.foreign.count; i++) {
+        advice_list_add(&foreign, n->diag.foreign.ids[i]);
     }
     if (foreign.count > 0) {
         advice_add(j, (struct topic){ADVICE_WARN, "other-cluster", n->id},
@@ -305,7 +305,7 @@ void advice_of_care(struct judge *j)
     if (j->r->keeps_notes) {
         of_note(j, "backup", BACKUP_DAYS, "kvctl backup FILE");
     }
-    if (j->r->keeps_notes && facts_note_at_ms(j->r, "backup") != 0) {
+    if (j->r->keeps_notes && diag_note_at_ms(j->r, "backup") != 0) {
         of_note(j, "drill", DRILL_DAYS, "kvctl backup drill FILE");
     }
     of_versions(j);

@@ -277,7 +277,7 @@ static bool is_in_cluster(const struct node *n, struct buf *b)
 
 static int get_cluster(struct node *n, struct buf *b, const char **out_type)
 {
-    const struct facts_report *report;
+    const struct diag_report *report;
     struct advice advice;
     struct arena arena;
     uint64_t age_ms = 0;
@@ -289,7 +289,7 @@ static int get_cluster(struct node *n, struct buf *b, const char **out_type)
     if (report == NULL || age_ms > REPORT_FRESH_MS) {
         return ADMIN_LATER;
     }
-    arena_init(&arena, ADVICE_BLOCK_BYTES, FACTS_ARENA_BYTES);
+    arena_init(&arena, ADVICE_BLOCK_BYTES, DIAG_ARENA_BYTES);
     if (advice_give(report, &arena, &advice) == 0) {
         overview_write(report, &advice, b);
     } else {

@@ -14,8 +14,8 @@
 #include "server/stages.h"
 #include "server/upkeep.h"
 
-_Static_assert((int)FACTS_STAGES == (int)TRACE_STAGES, "stages are copied in order");
-_Static_assert((int)FACTS_SLOW_MAX >= (int)STAGES_SLOWEST, "all of them fit");
+_Static_assert((int)DIAG_STAGES == (int)TRACE_STAGES, "stages are copied in order");
+_Static_assert((int)DIAG_SLOW_MAX >= (int)STAGES_SLOWEST, "all of them fit");
 
 /* A report on its way. After memory was missing once, nothing of it is used. */
 struct making {
@@ -43,20 +43,20 @@ static const char *text_of(struct making *m, struct kv_bytes bytes)
     return text;
 }
 
-static struct facts_ids ids_of(struct making *m, const uint32_t *from, uint32_t count)
+static struct diag_ids ids_of(struct making *m, const uint32_t *from, uint32_t count)
 {
     uint32_t *ids = count == 0 ? NULL : take(m, count, sizeof *ids);
 
     if (ids == NULL) {
-        return (struct facts_ids){0};
+        return (struct diag_ids){0};
     }
     memcpy(ids, from, count * sizeof *ids);
-    return (struct facts_ids){ids, count};
+    return (struct diag_ids){ids, count};
 }
 
 /* ---- replicas ---- */
 
-static struct facts_ids nodes_of(struct making *m, group_id group,
+static struct diag_ids nodes_of(struct making *m, group_id group,
                                  const raft_id *replicas, uint32_t count)
 {
     uint32_t nodes[RAFT_REPLICAS_MAX];
@@ -67,7 +67,7 @@ static struct facts_ids nodes_of(struct making *m, group_id group,
     return ids_of(m, nodes, count);
 }
 
-static struct facts_ids uncounted_of(struct making *m, group_id group,
+static struct diag_ids uncounted_of(struct making *m, group_id group,
                                      const struct raft_status *status)
 {
     raft_id replicas[RAFT_REPLICAS_MAX];
@@ -84,7 +84,7 @@ static struct facts_ids uncounted_of(struct making *m, group_id group,
 }
 
 static void replica_fill(struct making *m, const struct group *g,
-                         struct facts_replica *out)
+                         struct diag_replica *out)
 {
     const struct node *n = m->node;
     const struct raft_config *c = group_config(g);
@@ -95,7 +95,7 @@ static void replica_fill(struct making *m, const struct group *g,
 
     group_raft_status(g, &status);
     group_stats_get(g, &stats);
-    *out = (struct facts_replica){
+    *out = (struct diag_replica){
         .group = id,
         .term = status.term,
         .leader = group_leader_node(g),
@@ -116,10 +116,10 @@ static void replica_fill(struct making *m, const struct group *g,
     };
 }
 
-static void replicas_fill(struct making *m, struct facts *f)
+static void replicas_fill(struct making *m, struct diag *f)
 {
     const struct node *n = m->node;
-    struct facts_replica *replicas = take(m, n->groups_end, sizeof *replicas);
+    struct diag_replica *replicas = take(m, n->groups_end, sizeof *replicas);
 
     for (group_id id = 0; replicas != NULL && id < n->groups_end; id++) {
         if (n->groups[id] != NULL) {
@@ -131,17 +131,17 @@ static void replicas_fill(struct making *m, struct facts *f)
 
 /* ---- the rest of a node ---- */
 
-static void peers_fill(struct making *m, struct facts *f)
+static void peers_fill(struct making *m, struct diag *f)
 {
     const struct node *n = m->node;
-    struct facts_peer *peers = take(m, n->map.nodes_count, sizeof *peers);
+    struct diag_peer *peers = take(m, n->map.nodes_count, sizeof *peers);
 
     for (uint32_t i = 0; peers != NULL && i < n->map.nodes_count; i++) {
         uint32_t id = n->map.nodes[i].id;
 
         if (id != n->config.id) {
             peers[f->peers_count++] =
-                (struct facts_peer){.id = id,
+                (struct diag_peer){.id = id,
                                     .is_heard = peers_is_responsive(n, id),
                                     .silent_ms = peers_silent_ms(n, id),
                                     .trouble = peers_trouble(n, id)};
@@ -150,16 +150,16 @@ static void peers_fill(struct making *m, struct facts *f)
     f->peers = peers;
 }
 
-static void membership_fill(struct making *m, struct facts *f)
+static void membership_fill(struct making *m, struct diag *f)
 {
     const struct node *n = m->node;
-    struct ignored_setting settings[FACTS_IGNORED_MAX];
+    struct ignored_setting settings[DIAG_IGNORED_MAX];
     uint32_t foreign[PEERS_FOREIGN_MAX];
     uint32_t count = ignored_find(n, settings);
-    struct facts_ignored *ignored = take(m, count, sizeof *ignored);
+    struct diag_ignored *ignored = take(m, count, sizeof *ignored);
 
     for (uint32_t i = 0; ignored != NULL && i < count; i++) {
-        ignored[i] = (struct facts_ignored){
+        ignored[i] = (struct diag_ignored){
             settings[i].name, text_of(m, kv_bytes_str(settings[i].what)),
             text_of(m, kv_bytes_str(settings[i].command))};
     }
@@ -173,7 +173,7 @@ static void membership_fill(struct making *m, struct facts *f)
     }
 }
 
-static void disk_fill(struct node *n, struct facts *f)
+static void disk_fill(struct node *n, struct diag *f)
 {
     struct store_stats store;
     struct upkeep_stats upkeep;
@@ -191,7 +191,7 @@ static void disk_fill(struct node *n, struct facts *f)
     f->differing = agree_disputed(n);
 }
 
-static void auth_fill(struct making *m, struct facts *f)
+static void auth_fill(struct making *m, struct diag *f)
 {
     struct env *env = m->node->env;
     struct env_tls tls;
@@ -209,15 +209,15 @@ static void auth_fill(struct making *m, struct facts *f)
     }
 }
 
-static void slow_fill(struct making *m, struct facts *f)
+static void slow_fill(struct making *m, struct diag *f)
 {
     struct stages_slow slowest[STAGES_SLOWEST];
     uint32_t count = stages_slowest(m->node, slowest);
-    struct facts_slow *slow = take(m, count, sizeof *slow);
+    struct diag_slow *slow = take(m, count, sizeof *slow);
 
     for (uint32_t i = 0; slow != NULL && i < count; i++) {
         slow[i] =
-            (struct facts_slow){.ago_ms = m->node->now_ms - slowest[i].end_ms,
+            (struct diag_slow){.ago_ms = m->node->now_ms - slowest[i].end_ms,
                                 .method = rpc_method_name(slowest[i].method),
                                 .group = slowest[i].group,
                                 .trace = text_of(m, kv_bytes_str(slowest[i].trace_id))};
@@ -229,13 +229,13 @@ static void slow_fill(struct making *m, struct facts *f)
     f->slow_count = count;
 }
 
-static void own_fill(struct making *m, struct facts *f)
+static void own_fill(struct making *m, struct diag *f)
 {
     struct node *n = m->node;
     struct conns_stats conns;
 
     conns_stats_get(n->conns, &conns);
-    *f = (struct facts){.id = n->config.id,
+    *f = (struct diag){.id = n->config.id,
                         .version = KV_VERSION_STRING,
                         .level = n->map.level,
                         .level_max = n->config.level_max,
@@ -251,7 +251,7 @@ static void own_fill(struct making *m, struct facts *f)
     }
     disk_fill(n, f);
     auth_fill(m, f);
-    stages_facts(n, f);
+    stages_diag(n, f);
     slow_fill(m, f);
     membership_fill(m, f);
     peers_fill(m, f);
@@ -261,7 +261,7 @@ static void own_fill(struct making *m, struct facts *f)
 /* ---- the map ---- */
 
 /* This node is among them also before it has a map, and after it has left that. */
-static void nodes_fill(struct making *m, uint32_t count, struct facts_report *r)
+static void nodes_fill(struct making *m, uint32_t count, struct diag_report *r)
 {
     const struct node *n = m->node;
     const struct node_address *own = node_address_find(n, n->config.id);
@@ -274,7 +274,7 @@ static void nodes_fill(struct making *m, uint32_t count, struct facts_report *r)
     for (; r->nodes_count < count; r->nodes_count++) {
         const struct map_node *node = &n->map.nodes[r->nodes_count];
 
-        r->nodes[r->nodes_count] = (struct facts_node){.id = node->id,
+        r->nodes[r->nodes_count] = (struct diag_node){.id = node->id,
                                                        .host = node->host,
                                                        .zone = node->zone,
                                                        .client_port = node->client_port,
@@ -282,13 +282,13 @@ static void nodes_fill(struct making *m, uint32_t count, struct facts_report *r)
                                                        .state = node->state,
                                                        .is_reader = node->is_reader};
     }
-    if (facts_node_find(r, n->config.id) != NULL) {
+    if (diag_node_find(r, n->config.id) != NULL) {
         return;
     }
     for (at = r->nodes_count++; at > 0 && r->nodes[at - 1].id > n->config.id; at--) {
         r->nodes[at] = r->nodes[at - 1];
     }
-    r->nodes[at] = (struct facts_node){.id = n->config.id, .zone = n->config.zone};
+    r->nodes[at] = (struct diag_node){.id = n->config.id, .zone = n->config.zone};
     if (own != NULL) {
         r->nodes[at].host = own->host;
         r->nodes[at].client_port = own->client_port;
@@ -296,10 +296,10 @@ static void nodes_fill(struct making *m, uint32_t count, struct facts_report *r)
     }
 }
 
-static void groups_fill(struct making *m, struct facts_report *r)
+static void groups_fill(struct making *m, struct diag_report *r)
 {
     const struct map *map = &m->node->map;
-    struct facts_group *groups = take(m, map->groups_count + 1, sizeof *groups);
+    struct diag_group *groups = take(m, map->groups_count + 1, sizeof *groups);
     uint16_t slots[KV_GROUPS_MAX] = {0};
 
     if (groups == NULL) {
@@ -321,17 +321,17 @@ static void groups_fill(struct making *m, struct facts_report *r)
         }
         if (g->id != NODE_META_GROUP) {
             groups[r->groups_count++] =
-                (struct facts_group){.id = g->id,
+                (struct diag_group){.id = g->id,
                                      .slots = slots[g->id],
                                      .wanted = ids_of(m, nodes, g->replicas_count)};
         }
     }
 }
 
-static void moves_fill(struct making *m, struct facts_report *r)
+static void moves_fill(struct making *m, struct diag_report *r)
 {
     const struct node *n = m->node;
-    struct facts_move *moves = take(m, n->map.groups_count + 1, sizeof *moves);
+    struct diag_move *moves = take(m, n->map.groups_count + 1, sizeof *moves);
     group_id group = 0;
     struct move move;
 
@@ -339,7 +339,7 @@ static void moves_fill(struct making *m, struct facts_report *r)
         const struct rpc_move *told = &move.told;
 
         moves[r->moves_count++] =
-            (struct facts_move){.group = told->group,
+            (struct diag_move){.group = told->group,
                                 .state = moves_state_word(move.state),
                                 .why = text_of(m, told->why),
                                 .age_ms = told->age_ms,
@@ -367,10 +367,10 @@ static uint64_t founded_at_ms(const struct node *n)
     return first_ms == UINT64_MAX ? 0 : first_ms;
 }
 
-static void notes_fill(struct making *m, struct facts_report *out)
+static void notes_fill(struct making *m, struct diag_report *out)
 {
     const struct map *map = &m->node->map;
-    struct facts_note *notes = arena_alloc(m->arena, MAP_NOTES_COUNT * sizeof *notes);
+    struct diag_note *notes = arena_alloc(m->arena, MAP_NOTES_COUNT * sizeof *notes);
 
     m->has_failed |= notes == NULL;
     out->keeps_notes = map->level >= LEVEL_NOTES;
@@ -379,19 +379,19 @@ static void notes_fill(struct making *m, struct facts_report *out)
     for (enum map_note i = 0; notes != NULL && i < MAP_NOTES_COUNT; i++) {
         if (map->notes_ms[i] != 0) {
             notes[out->notes_count++] =
-                (struct facts_note){map_note_name(i), map->notes_ms[i]};
+                (struct diag_note){map_note_name(i), map->notes_ms[i]};
         }
     }
 }
 
-int facts_own_report(struct node *n, bool is_whole, struct arena *arena,
-                     struct facts_report *out)
+int diag_own_report(struct node *n, bool is_whole, struct arena *arena,
+                     struct diag_report *out)
 {
     struct making m = {.node = n, .arena = arena};
-    struct facts_node *own;
+    struct diag_node *own;
 
     is_whole = is_whole && n->map_known;
-    *out = (struct facts_report){.cluster = forming_cluster_told(n),
+    *out = (struct diag_report){.cluster = forming_cluster_told(n),
                                  .epoch = n->map.epoch,
                                  .level = n->map.level,
                                  .asked = n->config.id,
@@ -401,9 +401,9 @@ int facts_own_report(struct node *n, bool is_whole, struct arena *arena,
     if (m.has_failed) {
         return KV_ENOMEM;
     }
-    own = facts_node_find(out, n->config.id);
-    own->answer = FACTS_GIVEN;
-    own_fill(&m, &own->facts);
+    own = diag_node_find(out, n->config.id);
+    own->answer = DIAG_GIVEN;
+    own_fill(&m, &own->diag);
     if (is_whole) {
         groups_fill(&m, out);
         moves_fill(&m, out);

@@ -27,10 +27,10 @@ static const struct {
 struct gather_ask {
     uint32_t node;
     uint64_t id; /* Of the question; 0: no answer is awaited. */
-    enum facts_answer answer;
+    enum diag_answer answer;
     int64_t clock_ms;
     uint64_t trip_ms;
-    const struct facts *facts; /* FACTS_GIVEN */
+    const struct diag *diag; /* DIAG_GIVEN */
 };
 
 /* Requests wait only while is_asking. */
@@ -48,7 +48,7 @@ struct gather {
     uint64_t looks_until_ms[GATHER_LOOKERS];
     bool has_newest;
     uint64_t newest_ms;
-    struct facts_report newest;
+    struct diag_report newest;
     struct arena newest_arena;
 };
 
@@ -60,8 +60,8 @@ static struct gather *gather_get(struct node *n)
     if (n->gather == NULL) {
         n->gather = kv_mem_zalloc(sizeof *n->gather);
         if (n->gather != NULL) {
-            arena_init(&n->gather->heard, GATHER_BLOCK_BYTES, FACTS_ARENA_BYTES);
-            arena_init(&n->gather->newest_arena, GATHER_BLOCK_BYTES, FACTS_ARENA_BYTES);
+            arena_init(&n->gather->heard, GATHER_BLOCK_BYTES, DIAG_ARENA_BYTES);
+            arena_init(&n->gather->newest_arena, GATHER_BLOCK_BYTES, DIAG_ARENA_BYTES);
         }
     }
     return n->gather;
@@ -104,25 +104,25 @@ static uint64_t renew_ms(const struct gather *g, uint64_t now_ms)
 static void report_make(struct node *n, const struct gather *g, bool is_whole,
                         struct buf *out)
 {
-    struct facts_report report;
+    struct diag_report report;
     struct arena arena;
 
     buf_init(out, GATHER_REPORT_BYTES_MAX);
-    arena_init(&arena, GATHER_BLOCK_BYTES, FACTS_ARENA_BYTES);
-    out->error = facts_own_report(n, is_whole, &arena, &report);
+    arena_init(&arena, GATHER_BLOCK_BYTES, DIAG_ARENA_BYTES);
+    out->error = diag_own_report(n, is_whole, &arena, &report);
     for (uint32_t i = 0; out->error == 0 && g != NULL && i < g->asks_count; i++) {
         const struct gather_ask *ask = &g->asks[i];
-        struct facts_node *node = facts_node_find(&report, ask->node);
+        struct diag_node *node = diag_node_find(&report, ask->node);
 
         if (node != NULL) { /* Else it has left meanwhile. */
             node->answer = ask->answer;
             node->clock_ms = ask->clock_ms;
             node->trip_ms = ask->trip_ms;
-            node->facts = ask->facts != NULL ? *ask->facts : (struct facts){0};
+            node->diag = ask->diag != NULL ? *ask->diag : (struct diag){0};
         }
     }
     if (out->error == 0) {
-        facts_encode(out, &report);
+        diag_encode(out, &report);
     }
     arena_close(&arena);
 }
@@ -167,7 +167,7 @@ static void round_end(struct node *n)
     } else if (report.error == 0) {
         arena_reset(&g->newest_arena);
         g->has_newest =
-            facts_decode(buf_bytes(&report), &g->newest_arena, &g->newest) == 0;
+            diag_decode(buf_bytes(&report), &g->newest_arena, &g->newest) == 0;
         g->newest_ms = n->now_ms;
     }
     buf_close(&report);
@@ -196,7 +196,7 @@ static void round_begin(struct node *n)
         if (peers_level(n, ask.node) >= LEVEL_USERS) {
             ask.id = router_ask(n, ask.node, buf_bytes(&b), GATHER_ROUND_MS);
         } else if (peers_is_responsive(n, ask.node)) {
-            ask.answer = FACTS_NO_MORE; /* It would only refuse the question. */
+            ask.answer = DIAG_NO_MORE; /* It would only refuse the question. */
         }
         g->awaited += ask.id != 0;
         g->asks[g->asks_count++] = ask;
@@ -208,25 +208,25 @@ static void ask_end(struct node *n, struct gather_ask *ask, struct kv_bytes tail
 {
     struct gather *g = n->gather;
     uint64_t wall_ms = n->env->ops->wall_ms(n->env);
-    const struct facts_node *node;
-    struct facts_report report;
+    const struct diag_node *node;
+    struct diag_report report;
     struct rpc_reply reply;
 
     if (rpc_reply_decode_tail(&n->decoder, tail, RPC_CLUSTER_FACTS, &reply) != 0) {
         return;
     }
     if (reply.error == KV_EBADREQUEST) {
-        ask->answer = FACTS_NO_MORE;
+        ask->answer = DIAG_NO_MORE;
     }
-    if (reply.error != 0 || facts_decode(reply.value, &g->heard, &report) != 0) {
+    if (reply.error != 0 || diag_decode(reply.value, &g->heard, &report) != 0) {
         return;
     }
-    node = facts_node_find(&report, ask->node);
-    if (node != NULL && node->answer == FACTS_GIVEN) {
-        ask->answer = FACTS_GIVEN;
-        ask->facts = &node->facts;
+    node = diag_node_find(&report, ask->node);
+    if (node != NULL && node->answer == DIAG_GIVEN) {
+        ask->answer = DIAG_GIVEN;
+        ask->diag = &node->diag;
         ask->trip_ms = (node_clock_us(n) - g->begin_us + 999) / 1000;
-        ask->clock_ms = (int64_t)(node->facts.wall_at_ms - wall_ms + ask->trip_ms / 2);
+        ask->clock_ms = (int64_t)(node->diag.wall_at_ms - wall_ms + ask->trip_ms / 2);
     }
 }
 
@@ -279,7 +279,7 @@ void gather_request(struct node *n, struct request *req)
     }
 }
 
-const struct facts_report *gather_newest(struct node *n, enum gather_looker who,
+const struct diag_report *gather_newest(struct node *n, enum gather_looker who,
                                          uint64_t *out_age_ms)
 {
     uint64_t now_ms = KV_MAX(n->now_ms, n->env->ops->now_ms(n->env));

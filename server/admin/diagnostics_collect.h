@@ -35,7 +35,7 @@ enum gather_looker {
  * renewed at the pace of `who` from the node's next tick on, which may be due at once.
  * Valid until the node's next event. NULL: nobody has looked of late; there is one
  * within GATHER_ROUND_MS of that tick. */
-const struct facts_report *gather_newest(struct node *n, enum gather_looker who,
+const struct diag_report *gather_newest(struct node *n, enum gather_looker who,
                                          uint64_t *out_age_ms);
 
 /* Answers cluster.facts, now or when the round ends. */

@@ -125,7 +125,7 @@ static bool check_listen(const struct node *n, struct ignored_setting *out)
 }
 
 uint32_t ignored_find(const struct node *n,
-                      struct ignored_setting out[FACTS_IGNORED_MAX])
+                      struct ignored_setting out[DIAG_IGNORED_MAX])
 {
     static const struct {
         const char *name;
@@ -140,7 +140,7 @@ uint32_t ignored_find(const struct node *n,
     };
     uint32_t count = 0;
 
-    _Static_assert(KV_ARRAY_COUNT(settings) <= FACTS_IGNORED_MAX, "all of them fit");
+    _Static_assert(KV_ARRAY_COUNT(settings) <= DIAG_IGNORED_MAX, "all of them fit");
     if (!n->map_known || map_node_find(&n->map, n->config.id) == NULL) {
         return 0;
     }
@@ -153,7 +153,7 @@ uint32_t ignored_find(const struct node *n,
 
 void ignored_log(struct node *n)
 {
-    struct ignored_setting ignored[FACTS_IGNORED_MAX];
+    struct ignored_setting ignored[DIAG_IGNORED_MAX];
     uint32_t count = ignored_find(n, ignored);
 
     for (uint32_t i = 0; i < count; i++) {

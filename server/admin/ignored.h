@@ -14,13 +14,13 @@
 
 struct ignored_setting {
     const char *name; /* Static; without the dashes. */
-    char what[FACTS_TEXT_MAX + 1];
-    char command[FACTS_TEXT_MAX + 1];
+    char what[DIAG_TEXT_MAX + 1];
+    char command[DIAG_TEXT_MAX + 1];
 };
 
 /* Writes the ignored settings and returns their number, 0 until the map is known. */
 uint32_t ignored_find(const struct node *n,
-                      struct ignored_setting out[FACTS_IGNORED_MAX]);
+                      struct ignored_setting out[DIAG_IGNORED_MAX]);
 
 /* Logs a warning for each of them. */
 void ignored_log(struct node *n);

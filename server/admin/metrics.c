@@ -265,16 +265,16 @@ struct group_facts {
 
 static void write_groups(struct node *n, struct buf *b)
 {
-    struct group_facts *facts = kv_mem_zalloc(n->groups_cap * sizeof(*facts));
+    struct group_facts *diag = kv_mem_zalloc(n->groups_cap * sizeof(*diag));
     uint32_t count = 0, i;
 
-    if (facts == NULL) {
+    if (diag == NULL) {
         b->error = KV_ENOMEM;
         return;
     }
     for (i = 0; i < n->groups_cap; i++) {
         if (n->groups[i] != NULL) {
-            struct group_facts *f = &facts[count++];
+            struct group_facts *f = &diag[count++];
 
             f->g = n->groups[i];
             f->id = i;
@@ -286,18 +286,18 @@ static void write_groups(struct node *n, struct buf *b)
 #define METRICS_GROUP_FAMILY(name, type, help, value)               \
     family(b, name, type, help);                                    \
     for (i = 0; i < count; i++) {                                   \
-        const struct group *g = facts[i].g;                         \
-        const struct raft_status st = facts[i].st;                  \
-        const struct group_stats gs = facts[i].gs;                  \
-        const struct state_meta *meta = facts[i].meta;              \
+        const struct group *g = diag[i].g;                         \
+        const struct raft_status st = diag[i].st;                  \
+        const struct group_stats gs = diag[i].gs;                  \
+        const struct state_meta *meta = diag[i].meta;              \
                                                                     \
         (void)g, (void)st, (void)gs, (void)meta;                    \
-        line(b, "kvd_%s{group=\"%u\"} %" PRIu64, name, facts[i].id, \
+        line(b, "kvd_%s{group=\"%u\"} %" PRIu64, name, diag[i].id, \
              (uint64_t)(value));                                    \
     }
     METRICS_GROUP_MAP(METRICS_GROUP_FAMILY)
 #undef METRICS_GROUP_FAMILY
-    kv_mem_free(facts);
+    kv_mem_free(diag);
 }
 
 static void write_cluster(struct node *n, struct buf *b)
@@ -540,7 +540,7 @@ static void write_auth(struct node *n, struct buf *b)
 #define CLUSTER "cluster=\"%016" PRIx64 "\""
 
 /* is_gathered: the other nodes were asked. Else nothing is said of them. */
-static void write_spare(struct buf *b, const struct facts_report *r, bool is_gathered)
+static void write_spare(struct buf *b, const struct diag_report *r, bool is_gathered)
 {
     struct spare spare = is_gathered ? spare_find(r, 0) : (struct spare){0};
 
@@ -555,24 +555,24 @@ static void write_spare(struct buf *b, const struct facts_report *r, bool is_gat
     }
     family(b, "clock_offset_seconds", "gauge", "A node's clock less that of this one.");
     for (uint32_t i = 0; is_gathered && i < r->nodes_count; i++) {
-        if (r->nodes[i].answer == FACTS_GIVEN) {
+        if (r->nodes[i].answer == DIAG_GIVEN) {
             line(b, "kvd_clock_offset_seconds{" CLUSTER ",node=\"%" PRIu64 "\"} %.3f",
                  r->cluster, r->nodes[i].id, (double)r->nodes[i].clock_ms / 1e3);
         }
     }
 }
 
-static uint64_t free_bytes(const struct facts *f, uint64_t used, uint64_t quota)
+static uint64_t free_bytes(const struct diag *f, uint64_t used, uint64_t quota)
 {
     uint64_t left = quota - KV_MIN(used, quota);
 
     return f->disk_bytes != 0 ? KV_MIN(left, f->disk_free_bytes) : left;
 }
 
-static void write_own(struct buf *b, const struct facts_report *r)
+static void write_own(struct buf *b, const struct diag_report *r)
 {
     static const char *const notes[] = {"backup", "drill"};
-    const struct facts *f = &facts_node_find(r, r->asked)->facts;
+    const struct diag *f = &diag_node_find(r, r->asked)->diag;
 
     family(b, "hears", "gauge", "1 when this node hears that other one.");
     for (uint32_t i = 0; i < f->peers_count; i++) {
@@ -589,7 +589,7 @@ static void write_own(struct buf *b, const struct facts_report *r)
         b, "note_timestamp_seconds", "gauge",
         "Time of the last backup, or drill; without one, of the cluster's founding.");
     for (size_t i = 0; r->keeps_notes && i < KV_ARRAY_COUNT(notes); i++) {
-        uint64_t at_ms = facts_note_at_ms(r, notes[i]);
+        uint64_t at_ms = diag_note_at_ms(r, notes[i]);
 
         line(b, "kvd_note_timestamp_seconds{" CLUSTER ",note=\"%s\"} %" PRIu64,
              r->cluster, notes[i], (at_ms != 0 ? at_ms : r->founded_at_ms) / 1000);
@@ -599,8 +599,8 @@ static void write_own(struct buf *b, const struct facts_report *r)
 /* A scrape never waits for other nodes: the first one only has them asked. */
 static void write_report(struct node *n, struct buf *b)
 {
-    const struct facts_report *gathered;
-    struct facts_report own;
+    const struct diag_report *gathered;
+    struct diag_report own;
     struct arena arena;
     uint64_t age_ms;
 
@@ -608,10 +608,10 @@ static void write_report(struct node *n, struct buf *b)
         return;
     }
     gathered = gather_newest(n, GATHER_METRICS, &age_ms);
-    arena_init(&arena, METRICS_BLOCK_BYTES, FACTS_ARENA_BYTES);
-    if (facts_own_report(n, true, &arena, &own) != 0) {
+    arena_init(&arena, METRICS_BLOCK_BYTES, DIAG_ARENA_BYTES);
+    if (diag_own_report(n, true, &arena, &own) != 0) {
         b->error = KV_ENOMEM;
-    } else if (facts_node_find(&own, own.asked) != NULL) { /* Not if it was removed. */
+    } else if (diag_node_find(&own, own.asked) != NULL) { /* Not if it was removed. */
         write_own(b, &own);
         write_spare(b, gathered != NULL ? gathered : &own, gathered != NULL);
     }

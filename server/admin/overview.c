@@ -6,25 +6,25 @@
 
 /* ---- nodes ---- */
 
-static json_t *stages_json(const struct facts_stages *s)
+static json_t *stages_json(const struct diag_stages *s)
 {
     return json_pack("{so so}", "count", tojson_uint(s->count), "us",
-                     tojson_uint64s(s->us, FACTS_STAGES));
+                     tojson_uint64s(s->us, DIAG_STAGES));
 }
 
-static json_t *slow_json(const struct facts_slow *s)
+static json_t *slow_json(const struct diag_slow *s)
 {
     json_t *o = json_object();
 
     tojson_set(&o, "ago_ms", tojson_uint(s->ago_ms));
     tojson_set(&o, "method", tojson_text(s->method));
     tojson_set(&o, "group", tojson_uint(s->group));
-    tojson_set(&o, "us", tojson_uint64s(s->us, FACTS_STAGES));
+    tojson_set(&o, "us", tojson_uint64s(s->us, DIAG_STAGES));
     tojson_set(&o, "trace", tojson_text(s->trace));
     return o;
 }
 
-static json_t *facts_json(const struct facts *f)
+static json_t *diag_json(const struct diag *f)
 {
     json_t *o = json_object(), *hears = json_array(), *slow = json_array();
 
@@ -50,8 +50,8 @@ static json_t *facts_json(const struct facts *f)
     tojson_set(&o, "connections", tojson_uint(f->connections));
     tojson_set(&o, "reads", tojson_uint(f->reads));
     tojson_set(&o, "writes", tojson_uint(f->writes));
-    tojson_set(&o, "gets", tojson_uint64s(f->gets.buckets, FACTS_BUCKETS));
-    tojson_set(&o, "puts", tojson_uint64s(f->puts.buckets, FACTS_BUCKETS));
+    tojson_set(&o, "gets", tojson_uint64s(f->gets.buckets, DIAG_BUCKETS));
+    tojson_set(&o, "puts", tojson_uint64s(f->puts.buckets, DIAG_BUCKETS));
     tojson_set(&o, "stages",
                json_pack("{so so}", "read", stages_json(&f->read_stages), "write",
                          stages_json(&f->write_stages)));
@@ -59,10 +59,10 @@ static json_t *facts_json(const struct facts *f)
     return o;
 }
 
-static bool is_heard(const struct facts_report *r, uint64_t id)
+static bool is_heard(const struct diag_report *r, uint64_t id)
 {
     for (uint32_t i = 0; i < r->nodes_count; i++) {
-        const struct facts_peer *p = facts_peer_find(&r->nodes[i].facts, id);
+        const struct diag_peer *p = diag_peer_find(&r->nodes[i].diag, id);
 
         if (p != NULL && p->is_heard) {
             return true;
@@ -71,7 +71,7 @@ static bool is_heard(const struct facts_report *r, uint64_t id)
     return false;
 }
 
-static json_t *node_json(const struct facts_report *r, const struct facts_node *n)
+static json_t *node_json(const struct diag_report *r, const struct diag_node *n)
 {
     static const char *const states[MAP_STATES_COUNT] = {
         [MAP_HERE] = "here",
@@ -80,8 +80,8 @@ static json_t *node_json(const struct facts_report *r, const struct facts_node *
         [MAP_AWAY] = "away",
     };
     const char *state = n->state < MAP_STATES_COUNT ? states[n->state] : "";
-    const char *answer = n->answer == FACTS_GIVEN     ? "given"
-                         : n->answer == FACTS_NO_MORE ? "old"
+    const char *answer = n->answer == DIAG_GIVEN     ? "given"
+                         : n->answer == DIAG_NO_MORE ? "old"
                                                       : "none";
     json_t *o = json_object();
 
@@ -94,23 +94,23 @@ static json_t *node_json(const struct facts_report *r, const struct facts_node *
     tojson_set(&o, "reader", json_boolean(n->is_reader));
     tojson_set(&o, "heard", json_boolean(is_heard(r, n->id)));
     tojson_set(&o, "answer", tojson_text(answer));
-    if (n->answer == FACTS_GIVEN) {
+    if (n->answer == DIAG_GIVEN) {
         tojson_set(&o, "clock_ms", json_integer(n->clock_ms));
-        tojson_set(&o, "facts", facts_json(&n->facts));
+        tojson_set(&o, "facts", diag_json(&n->diag));
     }
     return o;
 }
 
 /* ---- groups ---- */
 
-static json_t *group_json(const struct facts_report *r, const struct facts_group *g)
+static json_t *group_json(const struct diag_report *r, const struct diag_group *g)
 {
-    const struct facts_replica *view = spare_view(r, g->id);
-    struct facts_ids voters = view != NULL ? view->voters : g->wanted;
+    const struct diag_replica *view = spare_view(r, g->id);
+    struct diag_ids voters = view != NULL ? view->voters : g->wanted;
     json_t *o = json_object(), *replicas = json_array();
 
     for (uint32_t i = 0; view != NULL && i < r->nodes_count; i++) {
-        const struct facts_replica *one = facts_replica_find(&r->nodes[i].facts, g->id);
+        const struct diag_replica *one = diag_replica_find(&r->nodes[i].diag, g->id);
 
         if (one != NULL) {
             tojson_append(&replicas,
@@ -129,7 +129,7 @@ static json_t *group_json(const struct facts_report *r, const struct facts_group
     return o;
 }
 
-static json_t *move_json(const struct facts_move *m)
+static json_t *move_json(const struct diag_move *m)
 {
     json_t *o = json_object();
 
@@ -175,7 +175,7 @@ static json_t *finding_json(const struct advice_finding *f)
     return o;
 }
 
-void overview_write(const struct facts_report *r, const struct advice *advice,
+void overview_write(const struct diag_report *r, const struct advice *advice,
                     struct buf *b)
 {
     json_t *o = json_object(), *findings = json_array(), *nodes = json_array();
@@ -210,7 +210,7 @@ void overview_write(const struct facts_report *r, const struct advice *advice,
     tojson_set(&o, "leaderless", tojson_uint(advice->leaderless));
     tojson_set(&o, "spare", spare_json(advice));
     tojson_set(&o, "findings", findings);
-    tojson_set(&o, "buckets_us", tojson_uint64s(facts_bucket_us, FACTS_BUCKETS - 1));
+    tojson_set(&o, "buckets_us", tojson_uint64s(diag_bucket_us, DIAG_BUCKETS - 1));
     tojson_set(&o, "nodes", nodes);
     tojson_set(&o, "groups", groups);
     tojson_set(&o, "moves", moves);

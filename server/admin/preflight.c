@@ -132,7 +132,7 @@ static void say(FILE *to, const char *mark, const char *format, ...)
 
 static void disk_print(const struct preflight *p, FILE *to)
 {
-    const struct facts *m = &p->machine;
+    const struct diag *m = &p->machine;
     bool is_full = m->disk_free_bytes < m->disk_bytes / 100 * (100 - DISK_FULL_PERCENT);
     bool is_slow = p->sync_us > SYNC_SLOW_US;
 

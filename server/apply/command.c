@@ -34,15 +34,15 @@ enum {
     COMMAND_LOCK_GIVE_BACK = 1,
 };
 
-const struct command_facts *command_facts(enum command_kind kind)
+const struct command_traits *command_traits(enum command_kind kind)
 {
-    static const struct command_facts facts[UINT8_MAX + 1] = {
+    static const struct command_traits diag[UINT8_MAX + 1] = {
 #define COMMAND_ROW(name, number, since, keys, flags) [number] = {since, flags, keys},
         COMMAND_KINDS(COMMAND_ROW)
 #undef COMMAND_ROW
     };
 
-    return &facts[(uint8_t)kind];
+    return &diag[(uint8_t)kind];
 }
 
 /* The prefixes that `c` has; 0: it is written as version 1. */

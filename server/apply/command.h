@@ -159,7 +159,7 @@ enum command_kind {
 };
 
 /* A row of COMMAND_KINDS. */
-struct command_facts {
+struct command_traits {
     uint8_t since;
     uint8_t flags;
     enum command_keys keys;
@@ -252,18 +252,18 @@ void command_encode(const struct command *c, uint8_t *out);
  * (lengths or values that no encoder writes). */
 KV_MUST_CHECK int command_decode(struct kv_bytes payload, struct command *out);
 
-const struct command_facts *command_facts(enum command_kind kind);
+const struct command_traits *command_traits(enum command_kind kind);
 
 static inline bool command_is(enum command_kind kind, unsigned flag)
 {
-    return (command_facts(kind)->flags & flag) != 0;
+    return (command_traits(kind)->flags & flag) != 0;
 }
 
 /* May it be proposed in a cluster of this feature level? A replica that does not know a
  * kind halts when it is to apply one. */
 static inline bool command_may_propose(enum command_kind kind, uint32_t level)
 {
-    return command_facts(kind)->since <= level;
+    return command_traits(kind)->since <= level;
 }
 
 /* Is `slot` set in a bitmap of COMMAND_SLOTS_BYTES bytes? */

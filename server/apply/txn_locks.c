@@ -82,7 +82,7 @@ int claims_of_txn(struct kv_bytes body, struct arena *arena, struct claims *out)
 
 int claims_of_command(const struct command *c, struct arena *arena, struct claims *out)
 {
-    bool is_one = command_facts(c->kind)->keys == COMMAND_KEYS_ONE;
+    bool is_one = command_traits(c->kind)->keys == COMMAND_KEYS_ONE;
     struct claim *room;
 
     *out = (struct claims){0};

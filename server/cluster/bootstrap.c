@@ -156,9 +156,9 @@ static uint64_t cluster_own(const struct node *n, const struct store_identity *i
     for (uint32_t i = 0; i < n->config.nodes_count; i++) {
         uint32_t node = n->config.nodes[i].id;
         const struct store_peer *p = peer_in(id, node);
-        uint64_t facts[2] = {node, p != NULL ? p->incarnation : id->incarnation};
+        uint64_t diag[2] = {node, p != NULL ? p->incarnation : id->incarnation};
 
-        hash = kv_hash64_seed(facts, sizeof facts, hash);
+        hash = kv_hash64_seed(diag, sizeof diag, hash);
     }
     return hash | 1;
 }

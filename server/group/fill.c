@@ -346,7 +346,7 @@ void fill_end_command(struct group *g, const struct command *c, raft_index index
     struct kv_bytes rest = c->effects;
     struct effect effect;
 
-    switch (command_facts(c->kind)->keys) {
+    switch (command_traits(c->kind)->keys) {
     case COMMAND_KEYS_NONE:
         return;
     case COMMAND_KEYS_ONE:

@@ -131,7 +131,7 @@ static void effects_fetch(struct group *g, struct kv_bytes body)
 
 void group_command_fetch(struct group *g, const struct command *c)
 {
-    enum command_keys keys = command_facts(c->kind)->keys;
+    enum command_keys keys = command_traits(c->kind)->keys;
 
     if (!warm_is_needed(g->node) || warm_is_busy(g->node)) {
         return;

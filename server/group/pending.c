@@ -47,7 +47,7 @@ static uint64_t hash_of(const struct pending *p, const struct raft_entry *e,
     if (c == NULL) {
         return PENDING_ALL_KEYS;
     }
-    switch (command_facts(c->kind)->keys) {
+    switch (command_traits(c->kind)->keys) {
     case COMMAND_KEYS_ONE:
         return hash_of_key(c->key);
     case COMMAND_KEYS_TXN:
@@ -97,7 +97,7 @@ void pending_put(struct pending *p, const struct raft_entry *entry,
         p->begin = index;
     }
     p->end = index;
-    if (c == NULL || (command_facts(c->kind)->keys != COMMAND_KEYS_RUN &&
+    if (c == NULL || (command_traits(c->kind)->keys != COMMAND_KEYS_RUN &&
                       c->kind != COMMAND_EXPIRE)) {
         p->other = index;
     }

@@ -249,13 +249,13 @@ static bool op_tls(struct env *env, struct env_tls *out)
     return uv_tls_state(&env_of(env)->tls, out);
 }
 
-static void op_machine(struct env *env, struct facts *out)
+static void op_machine(struct env *env, struct diag *out)
 {
     const struct uv_env *e = env_of(env);
 
-    uv_machine_facts(e->monitor == NULL ? e->data_dir : NULL, out);
+    uv_machine_diag(e->monitor == NULL ? e->data_dir : NULL, out);
     if (e->monitor != NULL) {
-        uv_monitor_disk_facts(e->monitor, out);
+        uv_monitor_disk_diag(e->monitor, out);
     }
     out->is_uring_off = e->net.streams.batch.ring == NULL;
 }

@@ -59,7 +59,7 @@ static uint64_t files_open(uint64_t files_max)
     return entries - KV_MIN(entries, (uint64_t)3); /* ".", ".." and `dir` */
 }
 
-static void process_fill(struct facts *out)
+static void process_fill(struct diag *out)
 {
     struct rlimit files;
     char text[4096];
@@ -112,7 +112,7 @@ static bool is_copied_on_write(int dir, const char *name)
     return is;
 }
 
-static void disk_fill(int dir, struct facts *out)
+static void disk_fill(int dir, struct diag *out)
 {
     struct statfs fs;
     struct stat ballast; /* storage/ballast.h */
@@ -129,7 +129,7 @@ static void disk_fill(int dir, struct facts *out)
         fstatat(dir, "ballast", &ballast, 0) == 0 && ballast.st_size == 0;
 }
 
-void uv_machine_disk_facts(const char *data_dir, struct facts *out)
+void uv_machine_disk_diag(const char *data_dir, struct diag *out)
 {
     int dir = data_dir == NULL ? -1 : open(data_dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
 
@@ -140,11 +140,11 @@ void uv_machine_disk_facts(const char *data_dir, struct facts *out)
     }
 }
 
-void uv_machine_facts(const char *data_dir, struct facts *out)
+void uv_machine_diag(const char *data_dir, struct diag *out)
 {
     struct timex clock = {0}; /* No modes: it only reads. */
 
-    uv_machine_disk_facts(data_dir, out);
+    uv_machine_disk_diag(data_dir, out);
     out->is_clock_unsynced = adjtimex(&clock) == TIME_ERROR;
     process_fill(out);
 }

@@ -22,7 +22,7 @@ struct uv_monitor {
     bool stop;
     int result;            /* Of store_check_files(). KV_ELOST is final. */
     char text[TEXT_BYTES]; /* Constant once `result` is KV_ELOST. */
-    struct facts disk;
+    struct diag disk;
 };
 
 static void monitor_main(void *arg)
@@ -31,7 +31,7 @@ static void monitor_main(void *arg)
     bool is_last = false;
 
     while (!is_last) {
-        struct facts disk = {0};
+        struct diag disk = {0};
         int result;
 
         uv_mutex_lock(&m->mutex);
@@ -42,7 +42,7 @@ static void monitor_main(void *arg)
         uv_mutex_unlock(&m->mutex);
 
         result = store_check_files(m->store, m->env->data_dir, m->text, sizeof m->text);
-        uv_machine_disk_facts(m->env->data_dir, &disk);
+        uv_machine_disk_diag(m->env->data_dir, &disk);
 
         uv_mutex_lock(&m->mutex);
         if (result != m->result) {
@@ -107,7 +107,7 @@ int uv_monitor_start(struct uv_env *e, struct store *store)
     m->async.data = m;
     m->env = e;
     m->store = store;
-    uv_machine_disk_facts(e->data_dir, &m->disk);
+    uv_machine_disk_diag(e->data_dir, &m->disk);
     if (uv_thread_create(&m->thread, monitor_main, m) != 0) {
         uv_close((uv_handle_t *)&m->async, on_closed);
         return KV_ENOMEM;
@@ -140,7 +140,7 @@ void uv_monitor_stop(struct uv_env *e)
     uv_close((uv_handle_t *)&m->async, on_closed);
 }
 
-void uv_monitor_disk_facts(struct uv_monitor *m, struct facts *out)
+void uv_monitor_disk_diag(struct uv_monitor *m, struct diag *out)
 {
     uv_mutex_lock(&m->mutex);
     out->data_dir = m->disk.data_dir;

@@ -11,7 +11,7 @@
 
 #include "common/base/check.h"
 
-struct facts;
+struct diag;
 struct store;
 struct uv_env;
 struct uv_monitor;
@@ -25,6 +25,6 @@ KV_MUST_CHECK int uv_monitor_start(struct uv_env *e, struct store *store);
 void uv_monitor_stop(struct uv_env *e);
 
 /* Copies the figures of the data's file system, as of the last check, into `out`. */
-void uv_monitor_disk_facts(struct uv_monitor *m, struct facts *out);
+void uv_monitor_disk_diag(struct uv_monitor *m, struct diag *out);
 
 #endif

@@ -48,10 +48,10 @@ void uv_tls_from(int fd, const struct tls *channel, struct env_from *out)
 /* Its place among the authorities; TLS_AUTHORITIES_MAX: it has none there. */
 static uint32_t authority_find(const struct uv_tls *t, const uint8_t *hash)
 {
-    const struct tls_facts *facts = tls_context_facts(t->context);
+    const struct tls_info *diag = tls_context_info(t->context);
 
-    for (uint32_t i = 0; hash != NULL && i < facts->authorities_count; i++) {
-        if (memcmp(facts->authorities[i].hash, hash, TLS_HASH_BYTES) == 0) {
+    for (uint32_t i = 0; hash != NULL && i < diag->authorities_count; i++) {
+        if (memcmp(diag->authorities[i].hash, hash, TLS_HASH_BYTES) == 0) {
             return i;
         }
     }
@@ -60,7 +60,7 @@ static uint32_t authority_find(const struct uv_tls *t, const uint8_t *hash)
 
 static const struct tls_authority *authority_own(const struct tls_context *c)
 {
-    const struct tls_authority *one = tls_context_facts(c)->authorities;
+    const struct tls_authority *one = tls_context_info(c)->authorities;
 
     while (!one->signs_own) {
         one++;
@@ -101,24 +101,24 @@ void uv_tls_refused(struct uv_tls *t, const char *port, int fd, const char *why)
 
 void uv_tls_auth(const struct uv_tls *t, struct rpc_auth *out)
 {
-    const struct tls_facts *facts;
+    const struct tls_info *diag;
     const struct uv_net *net;
 
     if (t->context == NULL) {
         return;
     }
-    facts = tls_context_facts(t->context);
+    diag = tls_context_info(t->context);
     net = &t->e->net;
-    out->until_ms = facts->own.until_ms;
-    out->warn_ms = facts->warnings.own_ms;
-    out->authority_warn_ms = facts->warnings.authority_ms;
-    out->is_intermediate_first = facts->warnings.is_intermediate_first;
-    out->authorities_count = facts->authorities_count;
-    for (uint32_t i = 0; i < facts->authorities_count; i++) {
+    out->until_ms = diag->own.until_ms;
+    out->warn_ms = diag->warnings.own_ms;
+    out->authority_warn_ms = diag->warnings.authority_ms;
+    out->is_intermediate_first = diag->warnings.is_intermediate_first;
+    out->authorities_count = diag->authorities_count;
+    for (uint32_t i = 0; i < diag->authorities_count; i++) {
         out->authorities[i] =
-            (struct rpc_authority){.until_ms = facts->authorities[i].until_ms,
-                                   .signs_node = facts->authorities[i].signs_own};
-        memcpy(out->authorities[i].hash, facts->authorities[i].hash, TLS_HASH_BYTES);
+            (struct rpc_authority){.until_ms = diag->authorities[i].until_ms,
+                                   .signs_node = diag->authorities[i].signs_own};
+        memcpy(out->authorities[i].hash, diag->authorities[i].hash, TLS_HASH_BYTES);
     }
     for (uint32_t i = 0; i < net->slots_cap; i++) {
         const struct uv_sock *s = net->slots[i];
@@ -138,10 +138,10 @@ bool uv_tls_state(const struct uv_tls *t, struct env_tls *out)
         return false;
     }
     *out = (struct env_tls){
-        .own = tls_context_facts(t->context)->own,
+        .own = tls_context_info(t->context)->own,
         .authority_until_ms = authority_own(t->context)->until_ms,
-        .public_until_ms = tls_context_facts(t->context)->public_until_ms,
-        .warnings = tls_context_facts(t->context)->warnings,
+        .public_until_ms = tls_context_info(t->context)->public_until_ms,
+        .warnings = tls_context_info(t->context)->warnings,
         .handshakes = t->handshakes,
         .refusals = t->refusals,
         .reloads = t->reloads,
@@ -159,7 +159,7 @@ static uint64_t stamp_take(const char *dir)
 {
     static const char *const names[] = {"ca.crt", "tls.crt", "tls.key", "public.crt",
                                         "public.key"};
-    uint64_t facts[KV_ARRAY_COUNT(names)][4] = {{0}};
+    uint64_t diag[KV_ARRAY_COUNT(names)][4] = {{0}};
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
         char path[PATH_MAX];
@@ -167,13 +167,13 @@ static uint64_t stamp_take(const char *dir)
 
         (void)snprintf(path, sizeof path, "%s/%s", dir, names[i]);
         if (stat(path, &st) == 0) {
-            facts[i][0] = st.st_ino;
-            facts[i][1] = (uint64_t)st.st_size;
-            facts[i][2] = (uint64_t)st.st_ctim.tv_sec;
-            facts[i][3] = (uint64_t)st.st_ctim.tv_nsec;
+            diag[i][0] = st.st_ino;
+            diag[i][1] = (uint64_t)st.st_size;
+            diag[i][2] = (uint64_t)st.st_ctim.tv_sec;
+            diag[i][3] = (uint64_t)st.st_ctim.tv_nsec;
         }
     }
-    return kv_hash64(facts, sizeof facts);
+    return kv_hash64(diag, sizeof diag);
 }
 
 static int context_read(struct uv_tls *t, struct tls_context **out,
@@ -184,7 +184,7 @@ static int context_read(struct uv_tls *t, struct tls_context **out,
     t->stamp = stamp_take(t->source.dir); /* First: what changes later is seen. */
     t->changed_ms = 0;
     rc = tls_context_new(&t->source, out, why);
-    if (rc == 0 && tls_context_facts(*out)->is_key_readable) {
+    if (rc == 0 && tls_context_info(*out)->is_key_readable) {
         uv_env_log(t->e, LOG_WARN,
                    "tls=odd why=\"everybody on this machine can read a key\" "
                    "next=\"chmod 600 %s/*.key\"",
@@ -222,17 +222,17 @@ static uint32_t connections_judge(struct uv_tls *t, bool with_links)
 
 void uv_tls_reload(struct uv_tls *t)
 {
-    const char *cluster = tls_context_facts(t->context)->own.cluster;
+    const char *cluster = tls_context_info(t->context)->own.cluster;
     struct tls_context *next = NULL;
     char why[TLS_WHY_BYTES];
     bool has_moved;
     int rc = context_read(t, &next, why);
 
-    if (rc == 0 && strcmp(tls_context_facts(next)->own.cluster, cluster) != 0) {
+    if (rc == 0 && strcmp(tls_context_info(next)->own.cluster, cluster) != 0) {
         (void)snprintf(why, sizeof why,
                        "tls.crt is of the cluster %s, and this is %s; copy the right "
                        "folder",
-                       tls_context_facts(next)->own.cluster, cluster);
+                       tls_context_info(next)->own.cluster, cluster);
         rc = KV_EINVAL;
     }
     t->is_stale = rc != 0;
@@ -250,7 +250,7 @@ void uv_tls_reload(struct uv_tls *t)
     t->reloads++;
     t->warn_ms = 0;
     uv_env_log(t->e, LOG_INFO, "tls=reloaded authorities=%u connections_ended=%u",
-               tls_context_facts(next)->authorities_count,
+               tls_context_info(next)->authorities_count,
                connections_judge(t, has_moved));
 }
 

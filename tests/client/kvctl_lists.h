@@ -25,7 +25,7 @@ static inline uint64_t number_next(char **rest)
 /* ---- reports ---- */
 
 /* NULL: facts have no such number. */
-static inline uint64_t *fact_number(struct facts *f, const char *name, char **rest)
+static inline uint64_t *fact_number(struct diag *f, const char *name, char **rest)
 {
 #define FACT(member)        \
     {                       \
@@ -39,7 +39,7 @@ static inline uint64_t *fact_number(struct facts *f, const char *name, char **re
                 FACT(disk_free_bytes), FACT(state_bytes), FACT(state_quota_bytes),
                 FACT(swap_bytes),      FACT(auth),        FACT(damages)};
 #undef FACT
-    struct facts_times *times = strcmp(name, "gets") == 0    ? &f->gets
+    struct diag_times *times = strcmp(name, "gets") == 0    ? &f->gets
                                 : strcmp(name, "puts") == 0  ? &f->puts
                                 : strcmp(name, "syncs") == 0 ? &f->syncs
                                                              : NULL;
@@ -49,26 +49,26 @@ static inline uint64_t *fact_number(struct facts *f, const char *name, char **re
             return rows[i].number;
         }
     }
-    return times == NULL ? NULL : &times->buckets[number_next(rest) % FACTS_BUCKETS];
+    return times == NULL ? NULL : &times->buckets[number_next(rest) % DIAG_BUCKETS];
 }
 
 /* "NODE WHAT..." */
-static inline void facts_change(char *rest)
+static inline void diag_change(char *rest)
 {
     static const char *const zones[] = {"north", "east", "south"};
     uint32_t node = (uint32_t)number_next(&rest);
 
     for (const char *name; (name = word_next(&rest)) != NULL;) {
-        uint64_t *number = fact_number(world_facts(node), name, &rest);
+        uint64_t *number = fact_number(world_diag(node), name, &rest);
 
         if (number != NULL) {
             *number = number_next(&rest);
         } else if (strcmp(name, "down") == 0) {
             world_kill(node, 120000);
         } else if (strcmp(name, "unheard") == 0) {
-            world_mute(node, FACTS_NONE);
+            world_mute(node, DIAG_NONE);
         } else if (strcmp(name, "old") == 0) {
-            world_mute(node, FACTS_NO_MORE);
+            world_mute(node, DIAG_NO_MORE);
         } else if (strcmp(name, "zone") == 0) {
             world.nodes[node - 1].zone = zones[number_next(&rest) % 3];
         } else if (strcmp(name, "clock") == 0) {
@@ -76,7 +76,7 @@ static inline void facts_change(char *rest)
         } else if (strcmp(name, "cluster") == 0) {
             world.r.cluster = number_next(&rest);
         } else if (strcmp(name, "behind") == 0) {
-            struct facts_replica *x = world_replica(node, (uint32_t)number_next(&rest));
+            struct diag_replica *x = world_replica(node, (uint32_t)number_next(&rest));
 
             x->applied = WORLD_INDEX - number_next(&rest);
             x->age_ms = number_next(&rest);

@@ -419,7 +419,7 @@ static void neighbours_with_the_same_files_read_them_once(void **state)
     stage_free();
     kv_free(other);
     stage_forget();
-    assert_int_equal(tls_context_facts(kv_auth_context(same))->own.kind, TLS_ROOT);
+    assert_int_equal(tls_context_info(kv_auth_context(same))->own.kind, TLS_ROOT);
     kv_free(same);
     kv_free(plain);
 }

@@ -596,10 +596,10 @@ static bool prepare_more(struct book *book, const char *line, char *rest)
 
         world_make(nodes, groups, (uint32_t)number_next(&rest));
     } else if (strcmp(line, "facts") == 0) {
-        facts_change(rest);
+        diag_change(rest);
     } else if (strcmp(line, "report") == 0) {
         world.r.asked = number_next(&rest);
-        facts_encode(&bytes, &world.r);
+        diag_encode(&bytes, &world.r);
         bytes_answer(book, RPC_CLUSTER_FACTS, &bytes);
     } else if (strcmp(line, "waits") == 0) {
         (void)unescape(rest);

@@ -3,15 +3,15 @@
 
 #include "client/kvctl/cluster/top.h"
 
-static struct facts_node was;
-static const struct facts_report before = {.nodes = &was, .nodes_count = 1};
+static struct diag_node was;
+static const struct diag_report before = {.nodes = &was, .nodes_count = 1};
 
 static int set_up(void **state)
 {
     (void)state;
     world_make(3, 9, 3);
-    world_facts(2)->reads = 5000;
-    world_facts(2)->gets.buckets[9] = 5000;
+    world_diag(2)->reads = 5000;
+    world_diag(2)->gets.buckets[9] = 5000;
     was = world.nodes[1];
     return 0;
 }
@@ -23,7 +23,7 @@ static struct top_row row_now(void)
 
 static void counts_what_came_since_by_the_nodes_own_time(void **state)
 {
-    struct facts *f = world_facts(2);
+    struct diag *f = world_diag(2);
     struct top_row row;
 
     (void)state;
@@ -44,15 +44,15 @@ static void counts_what_came_since_by_the_nodes_own_time(void **state)
 static void counts_from_zero_after_a_restart(void **state)
 {
     (void)state;
-    world_facts(2)->uptime_ms = 500;
-    world_facts(2)->reads = 10;
+    world_diag(2)->uptime_ms = 500;
+    world_diag(2)->reads = 10;
     assert_int_equal(row_now().reads_per_s, 20);
 }
 
 static void has_no_rates_without_a_report_before(void **state)
 {
     (void)state;
-    was.answer = FACTS_NONE;
+    was.answer = DIAG_NONE;
     assert_false(row_now().has_rates);
     was.id = 9;
     assert_false(row_now().has_rates);
@@ -71,11 +71,11 @@ static void a_fresh_replica_is_not_behind(void **state)
 static void free_is_what_ends_first(void **state)
 {
     (void)state;
-    world_facts(2)->state_bytes = 30 * WORLD_GB;
+    world_diag(2)->state_bytes = 30 * WORLD_GB;
     assert_int_equal(row_now().free_bytes, 10 * WORLD_GB);
-    world_facts(2)->disk_free_bytes = WORLD_GB;
+    world_diag(2)->disk_free_bytes = WORLD_GB;
     assert_int_equal(row_now().free_bytes, WORLD_GB);
-    world_facts(2)->is_full = true;
+    world_diag(2)->is_full = true;
     assert_int_equal(row_now().free_bytes, 0);
 }
 
@@ -85,7 +85,7 @@ static void only_a_size_of_0_is_no_limit(void **state)
         uint64_t disk, log, state, free;
     } rows[] = {{0, 0, 0, 0}, {1, 0, 0, 1}, {0, 1, 0, 1}, {0, 0, 1, 1}, {0, 7, 0, 7},
                 {0, 0, 9, 9}, {5, 7, 9, 5}, {8, 7, 9, 7}, {8, 7, 6, 6}};
-    struct facts *f = world_facts(2);
+    struct diag *f = world_diag(2);
 
     (void)state;
     f->log_bytes = f->state_bytes = 0;

@@ -29,7 +29,7 @@ static void says_report(struct buf *b, const struct rpc_request *q)
     struct buf report;
 
     buf_init(&report, 1024 * 1024);
-    facts_encode(&report, &world.r);
+    diag_encode(&report, &world.r);
     rpc_reply_get(b, q->msgid, &at, &(struct rpc_item){.value = buf_bytes(&report)});
     buf_close(&report);
 }
@@ -139,7 +139,7 @@ static void it_names_the_worst_and_goes_on_while_nobody_answers(void **state)
 
     signal_set(SIGINT, SIG_DFL);
     world_make(3, 3, 3);
-    world_facts(2)->damages = 2;
+    world_diag(2)->damages = 2;
     s = screen_begin(*state, 24);
     screen_begins_with(&s, OPEN);
     assert_int_equal(write(s.master, "x", 1), 1);

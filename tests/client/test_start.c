@@ -138,7 +138,7 @@ static void each_operation_needs_what_it_has_to_know(void **state)
     const struct kv_view k = kv_str("k");
     const struct {
         struct kv_request q;
-        int facts;
+        int diag;
     } rows[] = {
         {kv_get(k), NEEDS_KEY},
         {kv_put(k, k), NEEDS_KEY | NEEDS_VALUE | HAS_IDEM},
@@ -164,15 +164,15 @@ static void each_operation_needs_what_it_has_to_know(void **state)
 
         expect_start(rig, q, 0, "");
         q.idem = k;
-        expect_start(rig, q, (rows[i].facts & HAS_IDEM) != 0 ? 0 : KV_ERR_INVALID,
+        expect_start(rig, q, (rows[i].diag & HAS_IDEM) != 0 ? 0 : KV_ERR_INVALID,
                      "idem is for writes of keys");
         q = rows[i].q;
         q.key = kv_str("");
-        expect_start(rig, q, (rows[i].facts & NEEDS_KEY) != 0 ? KV_ERR_INVALID : 0,
+        expect_start(rig, q, (rows[i].diag & NEEDS_KEY) != 0 ? KV_ERR_INVALID : 0,
                      "the key is empty");
         q = rows[i].q;
         q.value = kv_nil();
-        expect_start(rig, q, (rows[i].facts & NEEDS_VALUE) != 0 ? KV_ERR_INVALID : 0,
+        expect_start(rig, q, (rows[i].diag & NEEDS_VALUE) != 0 ? KV_ERR_INVALID : 0,
                      "the value is nil");
     }
 }

@@ -223,7 +223,7 @@ static void a_hash_names_the_authority(void **state)
     struct buf pem;
 
     (void)state;
-    memcpy(hash, tls_context_facts(node)->authorities[0].hash, sizeof hash);
+    memcpy(hash, tls_context_info(node)->authorities[0].hash, sizeof hash);
     assert_true(dial((struct tls_source){.ca_hash = hash}, "localhost"));
     assert_memory_equal(tls_peer_authority(client.tls), hash, sizeof hash);
     buf_init(&pem, 4096);
@@ -406,7 +406,7 @@ static void uses_the_renewal_of_a_ca_certificate(void **state)
         cert_pair_write("n", "ca.crt", "w", old, ca, i % 2 == 0);
         cert_pair_write("c", "ca.crt", "w", old, ca, i % 2 == 0);
         node_read_again();
-        authority = tls_context_facts(node)->authorities;
+        authority = tls_context_info(node)->authorities;
         assert_int_equal(authority->until_ms, cert_until_ms(ca.cert));
         assert_true(dial((struct tls_source){.dir = "c"}, "localhost"));
         assert_true(dial(with_file, "localhost"));
@@ -456,7 +456,7 @@ static int shown_to(struct tls_source source, const char *host)
 
 static void the_root_is_shown_only_to_who_lacks_it(void **state)
 {
-    const uint8_t *hash = tls_context_facts(node)->authorities[0].hash;
+    const uint8_t *hash = tls_context_info(node)->authorities[0].hash;
 
     (void)state;
     for (int i = 0; i < 2; i++) { /* Showing it once changes nothing for the next. */

@@ -49,13 +49,13 @@ static void refused(const char *words)
     }
 }
 
-static struct tls_facts facts_read(void)
+static struct tls_info diag_read(void)
 {
     struct tls_context *c = made_context(node_1);
-    struct tls_facts facts = *tls_context_facts(c);
+    struct tls_info diag = *tls_context_info(c);
 
     tls_context_free(c);
-    return facts;
+    return diag;
 }
 
 static off_t size_of(const char *path)
@@ -66,23 +66,23 @@ static off_t size_of(const char *path)
     return st.st_size;
 }
 
-static void facts_name_the_node_and_who_signs_it(void **state)
+static void diag_name_the_node_and_who_signs_it(void **state)
 {
-    struct tls_facts facts;
+    struct tls_info diag;
 
     (void)state;
     made_write_cert("n", "ca.crt", "w", foreign);
     made_write_cert("n", "ca.crt", "a", ca);
     made_write_cert("n", "ca.crt", "a", ca);
-    facts = facts_read();
-    assert_string_equal(facts.own.cluster, "prod");
-    assert_int_equal(facts.own.until_ms - facts.own.from_ms, 7000ull * DAY_S);
-    assert_int_equal(facts.authorities_count, 2);
-    assert_false(facts.authorities[0].signs_own);
-    assert_true(facts.authorities[1].signs_own);
-    assert_false(facts.is_key_readable);
+    diag = diag_read();
+    assert_string_equal(diag.own.cluster, "prod");
+    assert_int_equal(diag.own.until_ms - diag.own.from_ms, 7000ull * DAY_S);
+    assert_int_equal(diag.authorities_count, 2);
+    assert_false(diag.authorities[0].signs_own);
+    assert_true(diag.authorities[1].signs_own);
+    assert_false(diag.is_key_readable);
     assert_int_equal(chmod("n/tls.key", 0644), 0);
-    assert_true(facts_read().is_key_readable);
+    assert_true(diag_read().is_key_readable);
 }
 
 /* Only the last newline may be missing. */
@@ -149,7 +149,7 @@ static void a_node_starts_below_a_company_and_after_its_end(void **state)
     (void)state;
     made_dir("n", below, below,
                 (struct wish){.names = NODE_1, .from_s = -9, .until_s = -5});
-    assert_true(facts_read().authorities[0].signs_own);
+    assert_true(diag_read().authorities[0].signs_own);
     made_free(below);
 }
 
@@ -162,7 +162,7 @@ static void names_a_missing_intermediate(void **state)
     made_dir("n", ca, mid, (struct wish){.names = NODE_1});
     refused("issuer, /CN=mid. If that is an intermediate CA, append it");
     made_write_cert("n", "tls.crt", "a", mid);
-    assert_true(facts_read().authorities[0].signs_own);
+    assert_true(diag_read().authorities[0].signs_own);
     made_free(mid);
 }
 
@@ -193,14 +193,14 @@ static void expiry_covers_intermediates_and_follows_the_lifetime(void **state)
                                          .until_s = rows[i].leaf_until * DAY_S});
         long until_s = now_s + rows[i].until * DAY_S;
         long warn_at_s = now_s + rows[i].warn_at * DAY_S;
-        struct tls_facts f;
+        struct tls_info f;
 
         for (int k = 0; k < 2; k++) {
             made_write_cert("n", k == 0 ? "tls.crt" : "public.crt", "w", leaf);
             made_write_cert("n", k == 0 ? "tls.crt" : "public.crt", "a", mid);
             made_write_key("n", k == 0 ? "tls.key" : "public.key", leaf);
         }
-        f = facts_read();
+        f = diag_read();
         assert_in_range(f.own.until_ms / 1000, until_s, until_s + 3600);
         assert_in_range((f.own.until_ms - f.warnings.own_ms) / 1000, warn_at_s,
                         warn_at_s + 3600);
@@ -352,7 +352,7 @@ static void names_the_format_of_each_file_and_its_conversion(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        T(facts_name_the_node_and_who_signs_it),
+        T(diag_name_the_node_and_who_signs_it),
         T(a_file_that_is_cut_at_any_byte_is_refused),
         T(parts_that_do_not_fit_are_named),
         T(a_bundle_of_authorities_is_refused),

@@ -50,18 +50,18 @@ static struct stat stat_of(const char *path)
     return s;
 }
 
-static struct tls_facts facts_of(const char *dir, uint32_t node)
+static struct tls_info diag_of(const char *dir, uint32_t node)
 {
     const struct tls_source source = {.dir = dir, .node = node};
     struct tls_context *c = NULL;
-    struct tls_facts facts;
+    struct tls_info diag;
 
     if (tls_context_new(&source, &c, why) != 0) {
         fail_msg("%s", why);
     }
-    facts = *tls_context_facts(c);
+    diag = *tls_context_info(c);
     tls_context_free(c);
-    return facts;
+    return diag;
 }
 
 static void refused(int rc, const char *part)
@@ -73,7 +73,7 @@ static void refused(int rc, const char *part)
 
 static void a_cluster_is_whole_and_not_backdated(void **state)
 {
-    struct tls_facts node = facts_of("dir/node2", 2), root = facts_of("dir/root", 0);
+    struct tls_info node = diag_of("dir/node2", 2), root = diag_of("dir/root", 0);
     struct tls_signers signers;
 
     (void)state;
@@ -96,7 +96,7 @@ static void an_order_is_read_back(void **state)
 
     (void)state;
     assert_int_equal(tls_make_dir("dir", &o, "ann", why), 0);
-    assert_string_equal(facts_of("ann", 0).own.user, "ann");
+    assert_string_equal(diag_of("ann", 0).own.user, "ann");
     assert_int_equal(tls_order_read("ann", &o, why), 0);
     assert_string_equal(o.name.user, "ann");
     assert_int_equal(tls_order_read("dir/node1", &o, why), 0);
@@ -117,7 +117,7 @@ static void a_key_stays_unless_a_new_one_is_wanted(void **state)
     assert_int_equal(link("dir/node1/tls.key", "kept"), 0);
     assert_int_equal(tls_make_dir("dir", &o, "dir/node1", why), 0);
     assert_int_not_equal(stat_of("dir/node1/tls.key").st_ino, before);
-    (void)facts_of("dir/node1", 1);
+    (void)diag_of("dir/node1", 1);
 }
 
 static void a_second_authority_comes_and_the_first_goes(void **state)
@@ -133,7 +133,7 @@ static void a_second_authority_comes_and_the_first_goes(void **state)
     assert_int_equal(tls_order_read("dir/node1", &o, why), 0);
     assert_memory_equal(o.signer, both.all[0].hash, TLS_HASH_BYTES);
     assert_int_equal(tls_make_dir("dir", &o, "dir/node1", why), 0);
-    assert_true(facts_of("dir/node1", 1).authorities[1].signs_own);
+    assert_true(diag_of("dir/node1", 1).authorities[1].signs_own);
     assert_int_equal(tls_make_sole("dir", why), 0);
     assert_int_equal(tls_signers_read("dir", NULL, &sole, why), 0);
     assert_int_equal(sole.count, 1);

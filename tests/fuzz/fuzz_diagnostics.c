@@ -9,7 +9,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
-static void judge(const struct facts_report *r, struct arena *arena)
+static void judge(const struct diag_report *r, struct arena *arena)
 {
     struct advice advice;
     int rc = advice_give(r, arena, &advice);
@@ -26,7 +26,7 @@ static void judge(const struct facts_report *r, struct arena *arena)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
-    struct facts_report r;
+    struct diag_report r;
     struct arena arena;
     struct buf first, second;
     int rc;
@@ -34,16 +34,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     arena_init(&arena, 64 * 1024, 0);
     buf_init(&first, KV_RESPONSE_BYTES_MAX);
     buf_init(&second, KV_RESPONSE_BYTES_MAX);
-    rc = facts_decode(kv_bytes(data, len), &arena, &r);
+    rc = diag_decode(kv_bytes(data, len), &arena, &r);
     KV_ASSERT(rc == 0 || rc == KV_EPROTO);
     if (rc == 0) {
         judge(&r, &arena);
-        facts_encode(&first, &r);
+        diag_encode(&first, &r);
     }
     if (rc == 0 && first.error == 0) {
-        rc = facts_decode(buf_bytes(&first), &arena, &r);
+        rc = diag_decode(buf_bytes(&first), &arena, &r);
         KV_ASSERT(rc == 0);
-        facts_encode(&second, &r);
+        diag_encode(&second, &r);
         KV_ASSERT(first.len == second.len);
         KV_ASSERT(memcmp(first.data, second.data, first.len) == 0);
     }

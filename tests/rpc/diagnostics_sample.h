@@ -19,24 +19,24 @@
 #define WORLD_INDEX  UINT64_C(32000000000000)
 
 static struct {
-    struct facts_report r;
-    struct facts_node nodes[KV_NODES_MAX];
-    struct facts_group groups[KV_GROUPS_MAX];
-    struct facts_peer peers[KV_NODES_MAX][KV_NODES_MAX];
-    struct facts_replica replicas[KV_NODES_MAX][KV_GROUPS_MAX];
+    struct diag_report r;
+    struct diag_node nodes[KV_NODES_MAX];
+    struct diag_group groups[KV_GROUPS_MAX];
+    struct diag_peer peers[KV_NODES_MAX][KV_NODES_MAX];
+    struct diag_replica replicas[KV_NODES_MAX][KV_GROUPS_MAX];
     uint32_t voters[KV_GROUPS_MAX][2 * KV_REPLICAS_MAX];
     char hosts[KV_NODES_MAX][24];
-    struct facts_note notes[2];
+    struct diag_note notes[2];
 } world;
 
-static inline struct facts *world_facts(uint32_t node)
+static inline struct diag *world_diag(uint32_t node)
 {
-    return &world.nodes[node - 1].facts;
+    return &world.nodes[node - 1].diag;
 }
 
-static inline struct facts_replica *world_replica(uint32_t node, uint32_t group)
+static inline struct diag_replica *world_replica(uint32_t node, uint32_t group)
 {
-    for (uint32_t i = 0; i < world_facts(node)->replicas_count; i++) {
+    for (uint32_t i = 0; i < world_diag(node)->replicas_count; i++) {
         if (world.replicas[node - 1][i].group == group) {
             return &world.replicas[node - 1][i];
         }
@@ -47,12 +47,12 @@ static inline struct facts_replica *world_replica(uint32_t node, uint32_t group)
 static inline void world_node_make(uint32_t id, uint32_t nodes)
 {
     (void)snprintf(world.hosts[id - 1], sizeof world.hosts[0], "db%u.example", id);
-    world.nodes[id - 1] = (struct facts_node){
+    world.nodes[id - 1] = (struct diag_node){
         .id = id,
         .host = world.hosts[id - 1],
-        .answer = FACTS_GIVEN,
+        .answer = DIAG_GIVEN,
         .trip_ms = 2,
-        .facts = {.id = id,
+        .diag = {.id = id,
                   .version = "0.2.0",
                   .level = 7,
                   .level_max = 7,
@@ -77,8 +77,8 @@ static inline void world_node_make(uint32_t id, uint32_t nodes)
                   .replicas = world.replicas[id - 1]}};
     for (uint32_t other = 1; other <= nodes; other++) {
         if (other != id) {
-            world.peers[id - 1][world_facts(id)->peers_count++] =
-                (struct facts_peer){.id = other, .is_heard = true};
+            world.peers[id - 1][world_diag(id)->peers_count++] =
+                (struct diag_peer){.id = other, .is_heard = true};
         }
     }
 }
@@ -88,9 +88,9 @@ static inline void world_node_make(uint32_t id, uint32_t nodes)
 static inline void world_make_joint(uint32_t nodes, uint32_t groups, uint32_t copies,
                                     uint32_t shift)
 {
-    world.notes[0] = (struct facts_note){"backup", WORLD_NOW_MS - WORLD_DAY_MS};
-    world.notes[1] = (struct facts_note){"drill", WORLD_NOW_MS - 9 * WORLD_DAY_MS};
-    world.r = (struct facts_report){.cluster = 0xc1,
+    world.notes[0] = (struct diag_note){"backup", WORLD_NOW_MS - WORLD_DAY_MS};
+    world.notes[1] = (struct diag_note){"drill", WORLD_NOW_MS - 9 * WORLD_DAY_MS};
+    world.r = (struct diag_report){.cluster = 0xc1,
                                     .level = 7,
                                     .asked = 1,
                                     .wall_at_ms = WORLD_NOW_MS,
@@ -109,12 +109,12 @@ static inline void world_make_joint(uint32_t nodes, uint32_t groups, uint32_t co
     for (uint32_t g = 0; g < groups; g++) {
         uint32_t *voters = world.voters[g];
 
-        world.groups[g] = (struct facts_group){g, 0, {voters, g > 0 ? copies : 0}};
+        world.groups[g] = (struct diag_group){g, 0, {voters, g > 0 ? copies : 0}};
         for (uint32_t i = 0; i < copies + shift; i++) {
             uint32_t id = voters[i] = (g + i) % nodes + 1;
 
-            world.replicas[id - 1][world_facts(id)->replicas_count++] =
-                (struct facts_replica){
+            world.replicas[id - 1][world_diag(id)->replicas_count++] =
+                (struct diag_replica){
                     .group = g,
                     .term = 3,
                     .leader = voters[0],
@@ -135,34 +135,34 @@ static inline void world_make(uint32_t nodes, uint32_t groups, uint32_t copies)
 }
 
 /* One way only. */
-static inline struct facts_peer *world_deafen(uint32_t node, uint32_t to, uint64_t ms)
+static inline struct diag_peer *world_deafen(uint32_t node, uint32_t to, uint64_t ms)
 {
-    struct facts_peer *p = &world.peers[node - 1][to - (to > node ? 2 : 1)];
+    struct diag_peer *p = &world.peers[node - 1][to - (to > node ? 2 : 1)];
 
-    *p = (struct facts_peer){.id = to, .silent_ms = ms};
+    *p = (struct diag_peer){.id = to, .silent_ms = ms};
     return p;
 }
 
-static inline void world_mute(uint32_t node, enum facts_answer answer)
+static inline void world_mute(uint32_t node, enum diag_answer answer)
 {
     world.nodes[node - 1].answer = answer;
-    *world_facts(node) = (struct facts){0};
+    *world_diag(node) = (struct diag){0};
 }
 
 /* The next voter that is up leads what it led. */
 static inline void world_kill(uint32_t node, uint64_t ms)
 {
-    world_mute(node, FACTS_NONE);
+    world_mute(node, DIAG_NONE);
     for (uint32_t id = 1; id <= world.r.nodes_count; id++) {
         if (id != node) {
             (void)world_deafen(id, node, ms);
         }
-        for (uint32_t i = 0; i < world_facts(id)->replicas_count; i++) {
-            struct facts_replica *x = &world.replicas[id - 1][i];
+        for (uint32_t i = 0; i < world_diag(id)->replicas_count; i++) {
+            struct diag_replica *x = &world.replicas[id - 1][i];
 
             for (uint32_t k = 0; x->leader == node && k < x->voters.count; k++) {
                 if (x->voters.ids[k] != 0 &&
-                    world.nodes[x->voters.ids[k] - 1].answer == FACTS_GIVEN) {
+                    world.nodes[x->voters.ids[k] - 1].answer == DIAG_GIVEN) {
                     x->leader = x->voters.ids[k];
                 }
             }

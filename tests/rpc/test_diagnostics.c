@@ -10,12 +10,12 @@
 
 static struct arena arena;
 static struct buf bytes;
-static struct facts_report got;
+static struct diag_report got;
 
 static int set_up(void **state)
 {
     (void)state;
-    arena_init(&arena, 64 * 1024, FACTS_ARENA_BYTES);
+    arena_init(&arena, 64 * 1024, DIAG_ARENA_BYTES);
     buf_init(&bytes, KV_RESPONSE_BYTES_MAX - 1024);
     return 0;
 }
@@ -31,16 +31,16 @@ static int tear_down(void **state)
 static void there_and_back(void)
 {
     buf_reset(&bytes);
-    facts_encode(&bytes, &world.r);
+    diag_encode(&bytes, &world.r);
     assert_int_equal(bytes.error, 0);
-    assert_int_equal(facts_decode(buf_bytes(&bytes), &arena, &got), 0);
+    assert_int_equal(diag_decode(buf_bytes(&bytes), &arena, &got), 0);
 }
 
 /* Every number and flag is 1 in each byte, so one that the table lacks comes back 0. */
 static void no_field_of_a_node_is_lost(void **state)
 {
-    struct facts *f = world_facts(1);
-    struct facts back;
+    struct diag *f = world_diag(1);
+    struct diag back;
 
     (void)state;
     world_make(1, 0, 1);
@@ -49,12 +49,12 @@ static void no_field_of_a_node_is_lost(void **state)
     f->peers_count = f->replicas_count = f->slow_count = 0;
     f->foreign.count = f->ignored_count = 0;
     there_and_back();
-    back = got.nodes[0].facts;
+    back = got.nodes[0].diag;
     assert_string_equal(back.version, "text");
     assert_string_equal(back.data_dir, "text");
     assert_string_equal(back.fs, "text");
     assert_string_equal(back.tls_cluster, "text");
-    for (size_t at = 0; at < offsetof(struct facts, peers); at += sizeof(uint64_t)) {
+    for (size_t at = 0; at < offsetof(struct diag, peers); at += sizeof(uint64_t)) {
         uint64_t word;
 
         memcpy(&word, (const char *)&back + at, sizeof word);
@@ -65,35 +65,35 @@ static void no_field_of_a_node_is_lost(void **state)
 
 static void lists_come_back(void **state)
 {
-    static const struct facts_slow slow = {7, "kv.put", 2, {1, 2, 3, 4, 5}, NULL};
+    static const struct diag_slow slow = {7, "kv.put", 2, {1, 2, 3, 4, 5}, NULL};
     static const uint32_t to[] = {3};
-    static const struct facts_move move = {.group = 1, .state = "stuck", .to = {to, 1}};
-    const struct facts *f;
+    static const struct diag_move move = {.group = 1, .state = "stuck", .to = {to, 1}};
+    const struct diag *f;
 
     (void)state;
     world_make_joint(4, 3, 3, 1);
     world.nodes[1].clock_ms = -700;
     world.nodes[1].zone = "a\033[2J\xc3\xa4";
-    world_facts(2)->slow = &slow;
-    world_facts(2)->slow_count = 1;
+    world_diag(2)->slow = &slow;
+    world_diag(2)->slow_count = 1;
     world_deafen(2, 4, 6000)->trouble = "another cluster";
     world.r.moves = &move;
     world.r.moves_count = 1;
     there_and_back();
-    f = &facts_node_find(&got, 2)->facts;
+    f = &diag_node_find(&got, 2)->diag;
     assert_true(got.nodes[1].clock_ms == -700);
     assert_string_equal(got.nodes[1].zone, "a?[2J??");
     assert_string_equal(got.nodes[0].zone, "");
-    assert_int_equal(f->slow[0].us[FACTS_ANSWER], 5);
+    assert_int_equal(f->slow[0].us[DIAG_ANSWER], 5);
     assert_string_equal(f->slow[0].trace, "");
-    assert_string_equal(facts_peer_find(f, 4)->trouble, "another cluster");
-    assert_true(facts_ids_have(facts_replica_find(f, 2)->voters_old, 2));
-    assert_false(facts_ids_have(facts_replica_find(f, 2)->voters, 2));
-    assert_true(facts_ids_have(got.moves[0].to, 3));
-    assert_int_equal(facts_note_at_ms(&got, "drill"), world.notes[1].at_ms);
-    assert_int_equal(facts_note_at_ms(&got, "restore"), 0);
-    assert_null(facts_replica_find(f, 3));
-    assert_null(facts_node_find(&got, 5));
+    assert_string_equal(diag_peer_find(f, 4)->trouble, "another cluster");
+    assert_true(diag_ids_have(diag_replica_find(f, 2)->voters_old, 2));
+    assert_false(diag_ids_have(diag_replica_find(f, 2)->voters, 2));
+    assert_true(diag_ids_have(got.moves[0].to, 3));
+    assert_int_equal(diag_note_at_ms(&got, "drill"), world.notes[1].at_ms);
+    assert_int_equal(diag_note_at_ms(&got, "restore"), 0);
+    assert_null(diag_replica_find(f, 3));
+    assert_null(diag_node_find(&got, 5));
 }
 
 static void the_largest_report_fits_into_an_answer(void **state)
@@ -113,14 +113,14 @@ static void passes_over_later_names_and_misses_none(void **state)
 {
     (void)state;
     assert_int_equal(
-        facts_decode(LITERAL("\x83\xa3new\x91\x80\xa5"
+        diag_decode(LITERAL("\x83\xa3new\x91\x80\xa5"
                              "asked\x02\xa5nodes\x92\x92\xa1x\xa2id\x92\xc0\x07"),
                      &arena, &got),
         0);
     assert_int_equal(got.asked, 2);
     assert_int_equal(got.nodes_count, 1);
     assert_int_equal(got.nodes[0].id, 7);
-    assert_string_equal(got.nodes[0].facts.version, "");
+    assert_string_equal(got.nodes[0].diag.version, "");
 }
 
 static void refuses_what_is_no_report(void **state)
@@ -139,13 +139,13 @@ static void refuses_what_is_no_report(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(wrong); i++) {
-        assert_int_equal(facts_decode(wrong[i], &arena, &got), KV_EPROTO);
+        assert_int_equal(diag_decode(wrong[i], &arena, &got), KV_EPROTO);
         assert_int_equal(got.nodes_count, 0);
     }
     world_make(2, 2, 2);
     there_and_back();
     for (size_t len = 0; len < bytes.len; len++) {
-        assert_int_equal(facts_decode(kv_bytes(bytes.data, len), &arena, &got),
+        assert_int_equal(diag_decode(kv_bytes(bytes.data, len), &arena, &got),
                          KV_EPROTO);
     }
 }
@@ -166,7 +166,7 @@ static void what_is_decoded_can_be_judged(void **state)
 
         arena_reset(&arena);
         bytes.data[at] = (uint8_t)(prng_next(&p) >> (56 + prng_below(&p, 8)));
-        if (facts_decode(buf_bytes(&bytes), &arena, &got) == 0) {
+        if (diag_decode(buf_bytes(&bytes), &arena, &got) == 0) {
             assert_int_equal(advice_give(&got, &arena, &advice), 0);
             assert_int_equal(advice_without(&got, 2, &arena, &advice), 0);
             judged++;
@@ -192,7 +192,7 @@ static void says_when_memory_is_missing(void **state)
         struct arena small;
 
         arena_init(&small, 64, most);
-        rc = facts_decode(buf_bytes(&bytes), &small, &got);
+        rc = diag_decode(buf_bytes(&bytes), &small, &got);
         rc = rc != 0 ? rc : advice_give(&got, &small, &advice);
         if (rc == 0) {
             assert_string_equal(advice.verdict, "This cluster can lose 1 more node.");
@@ -204,16 +204,16 @@ static void says_when_memory_is_missing(void **state)
 
 static void finds_quantiles_of_what_came_since(void **state)
 {
-    const struct facts_times before = {{1000}}, now = {{1000, 98, 0, 2}};
-    const struct facts_times endless = {.buckets[FACTS_BUCKETS - 1] = 1};
+    const struct diag_times before = {{1000}}, now = {{1000, 98, 0, 2}};
+    const struct diag_times endless = {.buckets[DIAG_BUCKETS - 1] = 1};
 
     (void)state;
-    assert_int_equal(facts_quantile_us(&now, &before, 490), 175);
-    assert_int_equal(facts_quantile_us(&now, &before, 990), 750);
-    assert_int_equal(facts_quantile_us(&now, NULL, 500), 55);
-    assert_int_equal(facts_quantile_us(&now, &now, 500), 0);
-    assert_int_equal(facts_quantile_us(&before, &now, 500), 0);
-    assert_int_equal(facts_quantile_us(&endless, NULL, 500), 10000000);
+    assert_int_equal(diag_quantile_us(&now, &before, 490), 175);
+    assert_int_equal(diag_quantile_us(&now, &before, 990), 750);
+    assert_int_equal(diag_quantile_us(&now, NULL, 500), 55);
+    assert_int_equal(diag_quantile_us(&now, &now, 500), 0);
+    assert_int_equal(diag_quantile_us(&before, &now, 500), 0);
+    assert_int_equal(diag_quantile_us(&endless, NULL, 500), 10000000);
 }
 
 /* With KV_WRITE_SEEDS=1 it is written anew. */
@@ -236,7 +236,7 @@ static void the_seed_of_the_fuzzer_is_a_report(void **state)
     file = fopen(path, "rb");
     assert_non_null(file);
     assert_int_equal(
-        facts_decode(kv_bytes(seed, fread(seed, 1, sizeof seed, file)), &arena, &got),
+        diag_decode(kv_bytes(seed, fread(seed, 1, sizeof seed, file)), &arena, &got),
         0);
     (void)fclose(file);
     assert_int_equal(spare_find(&got, 0).nodes_whole, 1);
@@ -247,7 +247,7 @@ static void the_seed_of_the_fuzzer_is_a_report(void **state)
 static int decoded(void)
 {
     assert_int_equal(bytes.error, 0);
-    return facts_decode(buf_bytes(&bytes), &arena, &got);
+    return diag_decode(buf_bytes(&bytes), &arena, &got);
 }
 
 /* Begins a report that has one list of `rows` rows with one column. */
@@ -264,19 +264,19 @@ static void list_begin(const char *list, const char *column, uint32_t rows)
 static void what_is_empty_is_left_out_of_maps_but_not_of_rows(void **state)
 {
     static const uint32_t wanted[] = {6, UINT32_MAX};
-    static const struct facts_group groups[] = {{0}, {4, 5, {wanted, 2}}};
-    static const struct facts_note note = {NULL, 7};
-    const struct facts_report r = {.epoch = 1,
+    static const struct diag_group groups[] = {{0}, {4, 5, {wanted, 2}}};
+    static const struct diag_note note = {NULL, 7};
+    const struct diag_report r = {.epoch = 1,
                                    .asked = 3,
                                    .is_restoring = true,
                                    .groups = groups,
                                    .groups_count = 2,
                                    .notes = &note,
                                    .notes_count = 1};
-    struct facts_node node = {.facts = {.version = "", .fs = "x"}};
+    struct diag_node node = {.diag = {.version = "", .fs = "x"}};
 
     (void)state;
-    facts_encode(&bytes, &r);
+    diag_encode(&bytes, &r);
     assert_string_equal(test_print(&bytes),
                         "{\"epoch\"=>1, \"asked\"=>3, \"is_restoring\"=>true, "
                         "\"groups\"=>[[\"id\", \"slots\", \"wanted\"], [0, 0, []], "
@@ -286,30 +286,30 @@ static void what_is_empty_is_left_out_of_maps_but_not_of_rows(void **state)
     assert_memory_equal(got.groups[1].wanted.ids, wanted, sizeof wanted);
     assert_true(got.groups[0].wanted.count == 0 && got.groups[1].wanted.count == 2);
     buf_reset(&bytes);
-    facts_encode(&bytes, &(struct facts_report){.nodes = &node, .nodes_count = 1});
+    diag_encode(&bytes, &(struct diag_report){.nodes = &node, .nodes_count = 1});
     assert_non_null(strstr(test_print(&bytes),
                            "[0, \"\", \"\", 0, 0, 0, false, 0, 0, 0, {\"fs\"=>\"x\", "
                            "\"syncs\"=>[0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0], "));
-    assert_int_equal(facts_decode(LITERAL("\x80"), &arena, &got), 0);
+    assert_int_equal(diag_decode(LITERAL("\x80"), &arena, &got), 0);
     assert_true(got.epoch == 0 && got.nodes == NULL);
 }
 
 static void each_value_must_have_its_type(void **state)
 {
-    static const struct facts_slow slow = {7, "kv.put", 2, {1, 2, 3, 4, 5}, "t"};
+    static const struct diag_slow slow = {7, "kv.put", 2, {1, 2, 3, 4, 5}, "t"};
     char field[SPOIL_FIELD_BYTES];
     struct buf spoiled;
     uint32_t n = 0;
 
     (void)state;
     world_make_joint(2, 1, 1, 1);
-    world_facts(2)->slow = &slow;
-    world_facts(2)->slow_count = 1;
+    world_diag(2)->slow = &slow;
+    world_diag(2)->slow_count = 1;
     there_and_back();
     buf_init(&spoiled, KV_RESPONSE_BYTES_MAX);
     for (; spoil(buf_bytes(&bytes), n, &spoiled, field); n++) {
         arena_reset(&arena);
-        assert_int_equal(facts_decode(buf_bytes(&spoiled), &arena, &got), KV_EPROTO);
+        assert_int_equal(diag_decode(buf_bytes(&spoiled), &arena, &got), KV_EPROTO);
         assert_true(got.nodes == NULL && got.asked == 0);
     }
     assert_true(n > 200);
@@ -325,7 +325,7 @@ static void lists_have_a_greatest_length_and_some_ascend(void **state)
     } rows[] = {{"nodes", "id", KV_NODES_MAX, true},
                 {"groups", "id", KV_GROUPS_MAX, true},
                 {"moves", "group", KV_GROUPS_MAX, false},
-                {"notes", "at_ms", FACTS_NOTES_MAX, false}};
+                {"notes", "at_ms", DIAG_NOTES_MAX, false}};
     static const struct {
         uint64_t first, second;
         bool is_in_order;
@@ -361,23 +361,23 @@ static void lists_have_a_greatest_length_and_some_ascend(void **state)
 
 static void of_the_lists_of_a_node_only_replicas_ascend(void **state)
 {
-    static const struct facts_peer peers[] = {{.id = 3}, {.id = 2}};
-    static const struct facts_replica replicas[] = {{.group = 3}, {.group = 2}};
-    static const struct facts_slow slow[FACTS_SLOW_MAX + 1];
-    struct facts_node node = {.facts = {.peers = peers,
+    static const struct diag_peer peers[] = {{.id = 3}, {.id = 2}};
+    static const struct diag_replica replicas[] = {{.group = 3}, {.group = 2}};
+    static const struct diag_slow slow[DIAG_SLOW_MAX + 1];
+    struct diag_node node = {.diag = {.peers = peers,
                                         .peers_count = 2,
                                         .slow = slow,
-                                        .slow_count = FACTS_SLOW_MAX + 1,
+                                        .slow_count = DIAG_SLOW_MAX + 1,
                                         .replicas = replicas}};
-    const struct facts_report r = {.nodes = &node, .nodes_count = 1};
+    const struct diag_report r = {.nodes = &node, .nodes_count = 1};
 
     (void)state;
-    facts_encode(&bytes, &r);
+    diag_encode(&bytes, &r);
     assert_int_equal(decoded(), 0);
-    assert_int_equal(got.nodes[0].facts.slow_count, FACTS_SLOW_MAX);
-    node.facts.replicas_count = 2;
+    assert_int_equal(got.nodes[0].diag.slow_count, DIAG_SLOW_MAX);
+    node.diag.replicas_count = 2;
     buf_reset(&bytes);
-    facts_encode(&bytes, &r);
+    diag_encode(&bytes, &r);
     assert_int_equal(decoded(), KV_EPROTO);
 }
 
@@ -402,7 +402,7 @@ static void ids_columns_and_buckets_have_a_greatest_number(void **state)
         assert_int_equal(decoded(), more ? KV_EPROTO : 0);
     }
     /* A later version may have more buckets, or fewer. */
-    for (uint32_t count = FACTS_BUCKETS - 1; count <= FACTS_BUCKETS + 1; count++) {
+    for (uint32_t count = DIAG_BUCKETS - 1; count <= DIAG_BUCKETS + 1; count++) {
         list_begin("nodes", "facts", 1);
         buf_append_bytes(&bytes, LITERAL("\x91\x81\xa5syncs"));
         pack_array(&bytes, count);
@@ -410,22 +410,22 @@ static void ids_columns_and_buckets_have_a_greatest_number(void **state)
             pack_uint(&bytes, 10 + i);
         }
         assert_int_equal(decoded(), 0);
-        for (uint32_t i = 0; i < FACTS_BUCKETS; i++) {
-            assert_int_equal(got.nodes[0].facts.syncs.buckets[i],
+        for (uint32_t i = 0; i < DIAG_BUCKETS; i++) {
+            assert_int_equal(got.nodes[0].diag.syncs.buckets[i],
                              i < count ? 10 + i : 0);
         }
-        assert_int_equal(got.nodes[0].facts.sync_p99_us, 0);
+        assert_int_equal(got.nodes[0].diag.sync_p99_us, 0);
     }
     assert_int_equal(
-        facts_decode(LITERAL("\x81\xa5nodes\x92\x92\xa2id\xa2id\x92\x01\x01"), &arena,
+        diag_decode(LITERAL("\x81\xa5nodes\x92\x92\xa2id\xa2id\x92\x01\x01"), &arena,
                      &got),
         KV_EPROTO);
 }
 
 static void texts_are_cut_and_made_printable(void **state)
 {
-    char text[FACTS_TEXT_MAX + 2] = {0};
-    struct facts_note note = {text, 1};
+    char text[DIAG_TEXT_MAX + 2] = {0};
+    struct diag_note note = {text, 1};
     size_t len;
 
     (void)state;
@@ -438,27 +438,27 @@ static void texts_are_cut_and_made_printable(void **state)
         text[0] = (char)(c >= 0x20 && c < 0x7f ? c : '?');
         assert_string_equal(got.notes[0].name, text);
     }
-    memset(text, 'x', FACTS_TEXT_MAX + 1);
+    memset(text, 'x', DIAG_TEXT_MAX + 1);
     list_begin("notes", "name", 1);
     pack_array(&bytes, 1);
     pack_str(&bytes, text);
     assert_int_equal(decoded(), 0);
     assert_string_equal(got.notes[0].name, text + 1);
     buf_reset(&bytes);
-    facts_encode(&bytes, &(struct facts_report){.notes = &note, .notes_count = 1});
+    diag_encode(&bytes, &(struct diag_report){.notes = &note, .notes_count = 1});
     len = bytes.len;
     note.name = text + 1;
-    facts_encode(&bytes, &(struct facts_report){.notes = &note, .notes_count = 1});
+    diag_encode(&bytes, &(struct diag_report){.notes = &note, .notes_count = 1});
     assert_int_equal(bytes.len, 2 * len);
 }
 
 /* What stands behind the end of a list is not found. */
 static void finds_each_item_of_a_list_and_no_other(void **state)
 {
-    struct facts_replica replicas[9];
-    struct facts_peer peers[9];
-    struct facts_node nodes[9];
-    struct facts_note notes[] = {{NULL, 4}, {"b", 5}, {"a", 6}};
+    struct diag_replica replicas[9];
+    struct diag_peer peers[9];
+    struct diag_node nodes[9];
+    struct diag_note notes[] = {{NULL, 4}, {"b", 5}, {"a", 6}};
     uint32_t ids[9];
 
     (void)state;
@@ -466,26 +466,26 @@ static void finds_each_item_of_a_list_and_no_other(void **state)
         replicas[i].group = peers[i].id = nodes[i].id = ids[i] = 2 * i + 1;
     }
     for (uint32_t count = 0; count < 9; count++) {
-        const struct facts f = {.peers = peers,
+        const struct diag f = {.peers = peers,
                                 .peers_count = count,
                                 .replicas = replicas,
                                 .replicas_count = count};
-        const struct facts_report r = {.nodes = nodes, .nodes_count = count};
+        const struct diag_report r = {.nodes = nodes, .nodes_count = count};
 
         for (uint64_t id = 0; id < 19; id++) {
             bool is = id % 2 == 1 && id / 2 < count;
 
-            assert_ptr_equal(facts_replica_find(&f, id), is ? &replicas[id / 2] : NULL);
-            assert_ptr_equal(facts_peer_find(&f, id), is ? &peers[id / 2] : NULL);
-            assert_ptr_equal(facts_node_find(&r, id), is ? &nodes[id / 2] : NULL);
-            assert_int_equal(facts_ids_have((struct facts_ids){ids, count}, id), is);
+            assert_ptr_equal(diag_replica_find(&f, id), is ? &replicas[id / 2] : NULL);
+            assert_ptr_equal(diag_peer_find(&f, id), is ? &peers[id / 2] : NULL);
+            assert_ptr_equal(diag_node_find(&r, id), is ? &nodes[id / 2] : NULL);
+            assert_int_equal(diag_ids_have((struct diag_ids){ids, count}, id), is);
         }
     }
-    got = (struct facts_report){.notes = notes, .notes_count = 2};
-    assert_int_equal(facts_note_at_ms(&got, "b"), 5);
-    assert_int_equal(facts_note_at_ms(&got, "a"), 0);
+    got = (struct diag_report){.notes = notes, .notes_count = 2};
+    assert_int_equal(diag_note_at_ms(&got, "b"), 5);
+    assert_int_equal(diag_note_at_ms(&got, "a"), 0);
     got.notes++;
-    assert_int_equal(facts_note_at_ms(&got, "b"), 5);
+    assert_int_equal(diag_note_at_ms(&got, "b"), 5);
 }
 
 static void a_quantile_lies_between_the_bounds_of_its_bucket(void **state)
@@ -493,20 +493,20 @@ static void a_quantile_lies_between_the_bounds_of_its_bucket(void **state)
     static const uint64_t bounds[] = {0,      100,    250,     500,     1000,
                                       2500,   5000,   10000,   25000,   50000,
                                       100000, 250000, 1000000, 10000000};
-    const struct facts_times two = {{1, 0, 0, 1}};
+    const struct diag_times two = {{1, 0, 0, 1}};
 
     (void)state;
-    for (uint32_t i = 0; i + 1 < FACTS_BUCKETS; i++) {
-        struct facts_times times = {0};
+    for (uint32_t i = 0; i + 1 < DIAG_BUCKETS; i++) {
+        struct diag_times times = {0};
 
         times.buckets[i] = 1;
-        assert_int_equal(facts_quantile_us(&times, NULL, 0), KV_MAX(bounds[i], 1));
-        assert_int_equal(facts_quantile_us(&times, NULL, 500),
+        assert_int_equal(diag_quantile_us(&times, NULL, 0), KV_MAX(bounds[i], 1));
+        assert_int_equal(diag_quantile_us(&times, NULL, 500),
                          (bounds[i] + bounds[i + 1]) / 2);
-        assert_int_equal(facts_quantile_us(&times, NULL, 1000), bounds[i + 1]);
+        assert_int_equal(diag_quantile_us(&times, NULL, 1000), bounds[i + 1]);
     }
-    assert_int_equal(facts_quantile_us(&two, NULL, 500), 100);
-    assert_int_equal(facts_quantile_us(&two, NULL, 750), 750);
+    assert_int_equal(diag_quantile_us(&two, NULL, 500), 100);
+    assert_int_equal(diag_quantile_us(&two, NULL, 750), 750);
 }
 
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)

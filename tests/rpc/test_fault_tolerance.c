@@ -43,20 +43,20 @@ static void a_replica_that_is_not_well_does_not_count(void **state)
 
     (void)state;
     for (int how = 0; how <= 10; how++) {
-        struct facts_replica *x;
+        struct diag_replica *x;
 
         world_make(3, 1, 3);
         x = world_replica(2, 0);
-        world_facts(2)->is_full = how == 0;
-        world_facts(2)->is_stopping = how == 1;
+        world_diag(2)->is_full = how == 0;
+        world_diag(2)->is_stopping = how == 1;
         x->is_damaged = how == 2;
         x->is_rollback_suspected = how == 3;
         x->is_unaged = how == 4;
         x->applied -= how == 6 || how == 10 ? SPARE_BEHIND_ENTRIES : 1;
         x->age_ms = how == 5 ? SPARE_BEHIND_MS + 1 : how == 6 ? 1001 : 1000;
-        world_replica(1, 0)->uncounted = (struct facts_ids){second, how == 7};
+        world_replica(1, 0)->uncounted = (struct diag_ids){second, how == 7};
         world.voters[0][1] = how == 8 ? 0 : 2; /* It has another disk now. */
-        world_facts(2)->replicas_count = how != 9;
+        world_diag(2)->replicas_count = how != 9;
         assert_int_equal(spare_now(), how == 10 ? 1 : 0);
     }
 }
@@ -65,11 +65,11 @@ static void is_not_known_while_a_voter_is_too_old(void **state)
 {
     (void)state;
     world_make(4, 1, 3);
-    world_mute(4, FACTS_NO_MORE);
+    world_mute(4, DIAG_NO_MORE);
     assert_int_equal(spare_now(), 1);
-    world_mute(3, FACTS_NO_MORE);
+    world_mute(3, DIAG_NO_MORE);
     assert_false(spare_find(&world.r, 0).is_known);
-    assert_false(spare_find(&(struct facts_report){0}, 0).is_known);
+    assert_false(spare_find(&(struct diag_report){0}, 0).is_known);
 }
 
 static void a_group_that_nobody_tells_of_is_lost(void **state)
@@ -93,7 +93,7 @@ static void believes_the_replica_that_knows_most(void **state)
     assert_ptr_equal(spare_view(&world.r, 0), world_replica(2, 0));
     world_replica(1, 0)->leader = 0; /* Node 2 has not noticed yet. */
     assert_int_equal(spare_leader(&world.r, 0), 0);
-    world_mute(1, FACTS_NONE);
+    world_mute(1, DIAG_NONE);
     assert_int_equal(spare_leader(&world.r, 0), 1);
     (void)world_deafen(2, 1, 2000);
     assert_int_equal(spare_leader(&world.r, 0), 0);

@@ -10,7 +10,7 @@ static struct advice advice;
 static int set_up(void **state)
 {
     (void)state;
-    arena_init(&arena, 64 * 1024, FACTS_ARENA_BYTES);
+    arena_init(&arena, 64 * 1024, DIAG_ARENA_BYTES);
     world_make(3, 9, 3);
     return 0;
 }
@@ -62,8 +62,8 @@ static const char *found_without(uint32_t node)
 static void ignored_settings_and_other_clusters_are_found(void **state)
 {
     static const uint32_t foreign[] = {4, 5};
-    struct facts_ignored setting = {"zone", "it is ignored", "set it back"};
-    struct facts *f = &world.r.nodes[0].facts;
+    struct diag_ignored setting = {"zone", "it is ignored", "set it back"};
+    struct diag *f = &world.r.nodes[0].diag;
 
     (void)state;
     f->ignored = &setting;
@@ -73,7 +73,7 @@ static void ignored_settings_and_other_clusters_are_found(void **state)
     FINDS("warn setting-ignored");
     assert_string_equal(found_without(2), "");
     f->ignored_count = 0;
-    f->foreign = (struct facts_ids){foreign, 2};
+    f->foreign = (struct diag_ids){foreign, 2};
     FINDS("warn other-cluster");
     SAYS("node 1 refuses connections from nodes 4 5 of another cluster");
 }
@@ -95,7 +95,7 @@ static void a_trial_on_one_machine_has_only_notes(void **state)
     world.r.notes_count = 0;
     world.r.founded_at_ms = WORLD_NOW_MS - 5000;
     for (uint32_t id = 1; id <= 3; id++) {
-        struct facts *f = world_facts(id);
+        struct diag *f = world_diag(id);
 
         world.nodes[id - 1].host = "127.0.0.1";
         f->machine = 7;
@@ -106,7 +106,7 @@ static void a_trial_on_one_machine_has_only_notes(void **state)
     }
     (void)found();
     assert_int_equal(advice.worst, ADVICE_NOTE);
-    world_facts(1)->disk_free_bytes = WORLD_GB / 2;
+    world_diag(1)->disk_free_bytes = WORLD_GB / 2;
     (void)found();
     assert_int_equal(advice.worst, ADVICE_WARN);
 }
@@ -115,12 +115,12 @@ static void a_node_is_down(void **state)
 {
     (void)state;
     world_make(5, 5, 5);
-    world_mute(2, FACTS_NONE);
+    world_mute(2, DIAG_NONE);
     FINDS("note no-answer");
     world_kill(2, 4999);
     FINDS("note node-down");
     world_kill(2, 65000);
-    world_facts(3)->uptime_ms =
+    world_diag(3)->uptime_ms =
         world_deafen(3, 2, 2000)->silent_ms; /* Started since. */
     FINDS("warn node-down");
     SAYS("node 2 is down for 1 min");
@@ -157,7 +157,7 @@ static void no_other_node_may_fail(void **state)
     assert_string_equal(advice.findings[1].what,
                         "no other node may fail: group meta would stop");
     assert_string_equal(advice.verdict, "This cluster cannot lose another node.");
-    world_facts(2)->is_stopping = true;
+    world_diag(2)->is_stopping = true;
     FINDS("bad no-spare, warn node-down, note stopping");
     assert_string_equal(advice.verdict, "This cluster has too few healthy nodes.");
     world_make(1, 9, 1);
@@ -180,7 +180,7 @@ static void groups_have_no_leader(void **state)
 
 static void a_replica_is_behind(void **state)
 {
-    struct facts_replica *x;
+    struct diag_replica *x;
 
     (void)state;
     world_make(5, 5, 5);
@@ -208,25 +208,25 @@ static void leaders_are_uneven(void **state)
     FINDS("");
     world_replica(1, 1)->leader_ms++;
     FINDS("warn leaders-uneven");
-    world_facts(1)->wants_to_lead = true;
+    world_diag(1)->wants_to_lead = true;
     FINDS("");
-    world_facts(1)->wants_to_lead = false;
-    world_facts(3)->wants_to_lead = true;
+    world_diag(1)->wants_to_lead = false;
+    world_diag(3)->wants_to_lead = true;
     FINDS("warn leaders-uneven");
-    world_facts(2)->uptime_ms = 60000;
+    world_diag(2)->uptime_ms = 60000;
     FINDS("");
 }
 
 static void versions_differ(void **state)
 {
     (void)state;
-    world_facts(2)->version = "0.3.0";
-    world_facts(2)->uptime_ms = WORLD_DAY_MS;
+    world_diag(2)->version = "0.3.0";
+    world_diag(2)->uptime_ms = WORLD_DAY_MS;
     FINDS("note versions");
-    world_facts(2)->uptime_ms++;
+    world_diag(2)->uptime_ms++;
     FINDS("warn versions");
     SAYS("several versions for 24 h: node 1 runs 0.2.0, node 2 0.3.0");
-    world_mute(2, FACTS_NO_MORE);
+    world_mute(2, DIAG_NO_MORE);
     FINDS("warn versions, note says-no-more");
     assert_string_equal(advice.verdict, "");
 }
@@ -234,11 +234,11 @@ static void versions_differ(void **state)
 static void a_higher_level_is_possible(void **state)
 {
     (void)state;
-    world_facts(1)->level_max = world_facts(2)->level_max = 8;
+    world_diag(1)->level_max = world_diag(2)->level_max = 8;
     FINDS("");
-    world_facts(3)->level_max = 8;
+    world_diag(3)->level_max = 8;
     FINDS("warn level");
-    world_facts(3)->uptime_ms = WORLD_DAY_MS;
+    world_diag(3)->uptime_ms = WORLD_DAY_MS;
     FINDS("note level");
 }
 
@@ -246,12 +246,12 @@ static void all_replicas_are_in_one_place(void **state)
 {
     (void)state;
     world_make(4, 4, 3);
-    world_facts(2)->machine = world_facts(3)->machine = 9;
+    world_diag(2)->machine = world_diag(3)->machine = 9;
     FINDS("");
-    world_facts(4)->machine = 9;
+    world_diag(4)->machine = 9;
     FINDS("warn one-machine");
     SAYS("all replicas of group 1 are on one machine");
-    world_facts(1)->machine = 9;
+    world_diag(1)->machine = 9;
     FINDS("note one-machine");
     world_make(4, 4, 3);
     for (uint32_t i = 0; i < 4; i++) {
@@ -292,14 +292,14 @@ static void clocks_differ(void **state)
     FINDS("warn clocks");
     world.nodes[2].trip_ms = 4;
     FINDS("");
-    world_facts(1)->is_clock_unsynced = world_facts(3)->is_clock_unsynced = true;
+    world_diag(1)->is_clock_unsynced = world_diag(3)->is_clock_unsynced = true;
     FINDS("warn clock-unsynced");
     SAYS("nodes 1 3: the clock is not synchronised");
 }
 
 static void a_disk_fills_up(void **state)
 {
-    struct facts *f = world_facts(2);
+    struct diag *f = world_diag(2);
 
     (void)state;
     f->disk_free_bytes = 20 * WORLD_GB;
@@ -321,12 +321,12 @@ static void a_disk_fills_up(void **state)
 static void a_disk_is_slow(void **state)
 {
     (void)state;
-    world_facts(2)->sync_p99_us = FACTS_SYNC_SLOW_US;
+    world_diag(2)->sync_p99_us = DIAG_SYNC_SLOW_US;
     FINDS("");
-    world_facts(2)->sync_p99_us = 84000;
-    world_facts(2)->sync_slow_ms = 599999;
+    world_diag(2)->sync_p99_us = 84000;
+    world_diag(2)->sync_slow_ms = 599999;
     FINDS("note disk-slow");
-    world_facts(2)->sync_slow_ms++;
+    world_diag(2)->sync_slow_ms++;
     FINDS("warn disk-slow");
     SAYS("node 2: a sync of its disk takes 84 ms (p99); writes to groups 1 4 7 wait "
          "for it");
@@ -338,18 +338,18 @@ static void a_file_system_is_unfit(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(unfit); i++) {
-        world_facts(1)->fs = unfit[i];
+        world_diag(1)->fs = unfit[i];
         FINDS("warn file-system");
     }
-    world_facts(1)->fs = "btrfs";
+    world_diag(1)->fs = "btrfs";
     FINDS("");
-    world_facts(1)->is_cow = true;
+    world_diag(1)->is_cow = true;
     FINDS("warn file-system");
 }
 
 static void the_system_is_tight(void **state)
 {
-    struct facts *f = world_facts(3);
+    struct diag *f = world_diag(3);
 
     (void)state;
     f->files_open = 4000;
@@ -370,7 +370,7 @@ static void the_system_is_tight(void **state)
 
 static void a_certificate_ends(void **state)
 {
-    struct facts *f = world_facts(2);
+    struct diag *f = world_diag(2);
 
     (void)state;
     f->cert_until_at_ms = WORLD_NOW_MS + 60 * WORLD_DAY_MS + 1;
@@ -388,7 +388,7 @@ static void a_certificate_ends(void **state)
 
 static void each_certificate_has_its_warning_period(void **state)
 {
-    struct facts *f = world_facts(2);
+    struct diag *f = world_diag(2);
 
     (void)state;
     f->cert_until_at_ms = f->authority_until_at_ms = f->public_until_at_ms =
@@ -407,29 +407,29 @@ static void each_certificate_has_its_warning_period(void **state)
 static void auth_is_off_somewhere(void **state)
 {
     (void)state;
-    world_facts(1)->auth = RPC_AUTH_OPTIONAL;
+    world_diag(1)->auth = RPC_AUTH_OPTIONAL;
     FINDS("warn door-open");
-    world_facts(1)->auth = world_facts(2)->auth = RPC_AUTH_OFF;
+    world_diag(1)->auth = world_diag(2)->auth = RPC_AUTH_OFF;
     FINDS("warn door-open");
-    world_facts(3)->auth = RPC_AUTH_OFF;
+    world_diag(3)->auth = RPC_AUTH_OFF;
     FINDS("note door-open");
 }
 
 static void data_are_damaged(void **state)
 {
     (void)state;
-    world_facts(1)->damages = 1;
+    world_diag(1)->damages = 1;
     FINDS("warn damage-found");
     world_replica(1, 2)->is_damaged = true;
     world_replica(1, 3)->is_rollback_suspected = true;
-    world_facts(2)->differing = 1;
+    world_diag(2)->differing = 1;
     FINDS(
         "bad damaged, bad differing, warn doubtful, warn no-spare, warn damage-found");
 }
 
 static void the_scrubber_does_not_finish(void **state)
 {
-    struct facts *f = world_facts(1);
+    struct diag *f = world_diag(1);
 
     (void)state;
     f->scrub_rounds = 0;
@@ -446,7 +446,7 @@ static void the_scrubber_does_not_finish(void **state)
 
 static void work_is_under_way(void **state)
 {
-    static struct facts_move move = {.group = 4, .why = "node 4 is full"};
+    static struct diag_move move = {.group = 4, .why = "node 4 is full"};
 
     (void)state;
     world.r.moves = &move;
@@ -465,7 +465,7 @@ static void many_of_one_kind_are_counted(void **state)
     (void)state;
     world_make(20, 20, 5);
     for (uint32_t id = 1; id <= 20; id++) {
-        world_facts(id)->damages = 1;
+        world_diag(id)->damages = 1;
     }
     (void)found();
     assert_string_equal(advice.findings[ADVICE_EACH_MAX].what,
@@ -495,9 +495,9 @@ static void a_node_may_stop_only_in_a_whole_cluster(void **state)
     world_replica(4, 1)->is_unaged = true;
     world_replica(4, 1)->applied--;
     assert_string_equal(found_without(2), "warn behind");
-    world_mute(4, FACTS_NONE);
+    world_mute(4, DIAG_NONE);
     assert_string_equal(found_without(2), "warn no-answer");
-    world_mute(4, FACTS_NO_MORE);
+    world_mute(4, DIAG_NO_MORE);
     assert_string_equal(found_without(2), "warn needed");
 }
 

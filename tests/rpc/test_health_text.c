@@ -48,7 +48,7 @@ static const char *found_without(uint32_t node)
 static int set_up(void **state)
 {
     (void)state;
-    arena_init(&arena, 64 * 1024, FACTS_ARENA_BYTES);
+    arena_init(&arena, 64 * 1024, DIAG_ARENA_BYTES);
     world_make(3, 9, 3);
     return 0;
 }
@@ -70,7 +70,7 @@ static void all_on_loopback(void)
 static void all_that_is_in_order_is_named(void **state)
 {
     (void)state;
-    world_facts(2)->disk_free_bytes = 58 * WORLD_GB;
+    world_diag(2)->disk_free_bytes = 58 * WORLD_GB;
     FINDS(NULL, "node-down: ok 0 3 nodes up\n"
                 "link-down: ok 0 nodes that run hear each other\n"
                 "no-leader: ok 0 9 groups have a leader\n"
@@ -107,9 +107,9 @@ static void what_cannot_be_known_is_not_called_in_order(void **state)
     FINDS("link-down", "ok 0 nodes that run hear each other\n");
     FINDS("clocks", "ok 0 clocks within 2 ms\n");
     FINDS("leaders-uneven", "ok 0 leaders are spread\n");
-    world_mute(2, FACTS_NO_MORE);
+    world_mute(2, DIAG_NO_MORE);
     FINDS("link-down", "");
-    world_mute(1, FACTS_NO_MORE);
+    world_mute(1, DIAG_NO_MORE);
     world.r.keeps_notes = false;
     world.r.level = 0;
     FINDS(NULL, "says-no-more: note 0 nodes 1 2: up, but kvd there is too old to say "
@@ -117,7 +117,7 @@ static void what_cannot_be_known_is_not_called_in_order(void **state)
                 "node-down: ok 0 2 nodes up\n"
                 "behind: ok 0 no replica is behind\n"
                 "leaders-uneven: ok 0 leaders are spread\n");
-    world.r = (struct facts_report){.level = 7};
+    world.r = (struct diag_report){.level = 7};
     FINDS(NULL, "node-down: ok 0 0 nodes up\n");
 }
 
@@ -130,7 +130,7 @@ static void a_silent_node_is_told_as_the_others_know_it(void **state)
 {
     (void)state;
     world_make(5, 5, 5);
-    world_mute(2, FACTS_NONE);
+    world_mute(2, DIAG_NONE);
     FINDS("no-answer",
           "note 2 node 2 is heard, but has not answered in time -> kvctl check\n");
     world_kill(2, 4999);
@@ -152,19 +152,19 @@ static void a_silent_node_is_told_as_the_others_know_it(void **state)
     assert_int_equal(advice.down, 0);
     world.nodes[1].state = MAP_HERE;
     (void)world_deafen(3, 2, 9000);
-    world_facts(3)->uptime_ms = 10000; /* It has never heard it. */
+    world_diag(3)->uptime_ms = 10000; /* It has never heard it. */
     FINDS("node-down", "warn 2 node 2 is down for 50 s" LOST("replace"));
-    world_facts(3)->uptime_ms++;
+    world_diag(3)->uptime_ms++;
     FINDS("node-down", "warn 2 node 2 is down for 9 s" LOST("replace"));
     for (uint32_t id = 1; id <= 5; id++) {
-        world_facts(id)->uptime_ms = 700; /* None of them has. */
+        world_diag(id)->uptime_ms = 700; /* None of them has. */
     }
     FINDS("node-down", "warn 2 node 2 is down for 50 s" LOST("replace"));
     for (uint32_t id = 1; id <= 5; id++) {
-        world_facts(id)->peers_count = 0;
+        world_diag(id)->peers_count = 0;
     }
     FINDS("node-down", "warn 2 node 2 is down" LOST("replace"));
-    world_facts(4)->is_stopping = true;
+    world_diag(4)->is_stopping = true;
     FINDS("stopping", "note 4 node 4 is stopping\n");
 }
 
@@ -182,7 +182,7 @@ static void each_broken_link_is_named_once(void **state)
                        "warn 5 node 5 does not hear node 4, which runs" NETWORK);
     world_deafen(2, 1, 5000)->trouble = "first";
     world_deafen(2, 4, 5000)->trouble = "second";
-    world_mute(4, FACTS_NONE); /* Others hear it. */
+    world_mute(4, DIAG_NONE); /* Others hear it. */
     FINDS("link-down",
           "warn 2 node 2 does not hear nodes 1 4, which run: first -> see the logs of "
           "both\nwarn 5 node 5 does not hear node 4, which runs" NETWORK);
@@ -208,12 +208,12 @@ static void a_group_without_a_leader_may_be_with_an_older_node(void **state)
     FINDS("no-leader", "bad 0 group 1 has no leader, and cannot be written -> start "
                        "the nodes that are down; if most are lost for good: kvctl help "
                        "rescue\n");
-    world_mute(3, FACTS_NO_MORE);
-    world_mute(1, FACTS_NONE); /* `meta` may be anywhere. */
+    world_mute(3, DIAG_NO_MORE);
+    world_mute(1, DIAG_NONE); /* `meta` may be anywhere. */
     FINDS("no-leader", "bad 0 group 1 has no leader, and cannot be written -> start "
                        "the nodes that are down; if most are lost for good: kvctl help "
                        "rescue\n");
-    world_mute(2, FACTS_NO_MORE);
+    world_mute(2, DIAG_NO_MORE);
     FINDS("no-leader", "");
 }
 
@@ -221,20 +221,20 @@ static void a_group_without_a_leader_may_be_with_an_older_node(void **state)
 
 static void replicas_that_are_not_well_are_listed_by_node(void **state)
 {
-    struct facts_replica *x;
+    struct diag_replica *x;
 
     (void)state;
     world_make(5, 5, 5);
     x = world_replica(3, 1);
     x->is_unaged = true;
     x->applied -= 9999;
-    world_facts(3)->uptime_ms = 30000;
+    world_diag(3)->uptime_ms = 30000;
     FINDS("behind", "ok 0 no replica is behind\n");
     x->applied--;
     FINDS("behind",
           "warn 3 node 3 is behind in group 1, by up to 10000 entries" CATCH_UP);
     x->applied = WORLD_INDEX - 70;
-    world_facts(3)->uptime_ms++;
+    world_diag(3)->uptime_ms++;
     world_replica(3, 4)->is_unaged = true;
     world_replica(3, 4)->applied -= 8;
     FINDS("behind",
@@ -274,12 +274,12 @@ static void a_stop_waits_for_each_replica(void **state)
                         "to 2 entries" CATCH_UP);
     assert_int_equal(advice.worst, ADVICE_WARN);
     world_make(5, 5, 5);
-    world_replica(2, 1)->uncounted = (struct facts_ids){four, 1};
+    world_replica(2, 1)->uncounted = (struct diag_ids){four, 1};
     assert_string_equal(found_without(3),
                         "behind: warn 4 node 4 is behind in group 1, by up "
                         "to 0 entries" CATCH_UP);
     world_make(5, 5, 5);
-    world_facts(4)->replicas_count--;
+    world_diag(4)->replicas_count--;
     assert_string_equal(found_without(3),
                         "behind: warn 4 node 4 is behind in group 4, by up "
                         "to 32000000000000 entries" CATCH_UP);
@@ -288,7 +288,7 @@ static void a_stop_waits_for_each_replica(void **state)
         found_without(3),
         "needed: warn 3 group 2 would stop without node 3 -> kvctl status\n");
     world_make(3, 3, 3);
-    world_mute(1, FACTS_NO_MORE);
+    world_mute(1, DIAG_NO_MORE);
     assert_string_equal(found_without(3),
                         "needed: warn 3 the nodes cannot say whether all "
                         "groups go on without node 3 -> kvctl status\n");
@@ -301,7 +301,7 @@ static void a_stop_waits_for_each_replica(void **state)
 
 static void work_under_way_has_its_commands(void **state)
 {
-    static const struct facts_move moves[] = {
+    static const struct diag_move moves[] = {
         {.group = 2},
         {.group = 4, .state = "stuck", .why = "no room"},
         {.group = 5, .state = "voting"}};
@@ -325,7 +325,7 @@ static void what_may_still_fail_is_counted(void **state)
     world_kill(3, 100);
     FINDS("no-spare", "warn 0 no other node may fail: group meta would stop -> stop no "
                       "node until the others are back: kvctl status\n");
-    world_facts(2)->is_stopping = true;
+    world_diag(2)->is_stopping = true;
     FINDS("no-spare", "bad 0 group meta has too few healthy voters (down, cut off, "
                       "behind, damaged or full) -> kvctl status\n");
     world_make(2, 2, 2);
@@ -355,7 +355,7 @@ static void what_may_still_fail_is_counted(void **state)
 
 static void disk_or_quota_whichever_is_fuller(void **state)
 {
-    struct facts *f = world_facts(2);
+    struct diag *f = world_diag(2);
 
     (void)state;
     f->log_quota_bytes = 100;
@@ -387,8 +387,8 @@ static void a_slow_disk_names_the_groups_that_wait(void **state)
 {
     (void)state;
     world_make(3, 2, 3);
-    world_facts(1)->sync_p99_us = 50001; /* It leads `meta`, which has no writes. */
-    world_facts(2)->sync_p99_us = 7000999;
+    world_diag(1)->sync_p99_us = 50001; /* It leads `meta`, which has no writes. */
+    world_diag(2)->sync_p99_us = 7000999;
     FINDS("disk-slow", "note 1 node 1: a sync of its disk takes 50 ms (p99)" IOSTAT
                        "note 2 node 2: a sync of its disk takes 7000 ms (p99); writes "
                        "to group 1 wait for it" IOSTAT);
@@ -402,9 +402,9 @@ static void each_unfit_file_system_has_its_words(void **state)
     (void)state;
     world_make(9, 9, 3);
     for (uint32_t id = 1; id <= 9; id++) {
-        world_facts(id)->fs = all[id - 1];
+        world_diag(id)->fs = all[id - 1];
     }
-    world_facts(8)->is_cow = true;
+    world_diag(8)->is_cow = true;
     FINDS(
         "file-system",
         "warn 0 nodes 1 2 3 4: the data folder is on a network file system, where a "
@@ -418,7 +418,7 @@ static void each_unfit_file_system_has_its_words(void **state)
     for (uint32_t nodes = 1; nodes <= 2; nodes++) { /* One alone is no trial. */
         world_make(nodes, 2, 1);
         all_on_loopback();
-        world_facts(1)->fs = "tmpfs";
+        world_diag(1)->fs = "tmpfs";
         assert_memory_equal(found("file-system"), nodes == 1 ? "warn" : "note", 4);
     }
 }
@@ -427,11 +427,11 @@ static void each_unfit_file_system_has_its_words(void **state)
 
 static void damage_and_the_scrubber(void **state)
 {
-    struct facts *f = world_facts(2);
+    struct diag *f = world_diag(2);
 
     (void)state;
     f->damages = 1;
-    world_facts(3)->damages = 5;
+    world_diag(3)->damages = 5;
     FINDS("damage-found", "warn 2 node 2 has found 1 damaged record" TEST_IT
                           "warn 3 node 3 has found 5 damaged records" TEST_IT);
     f->differing = 1;
@@ -458,7 +458,7 @@ static void damage_and_the_scrubber(void **state)
 
 static void limits_are_told_with_their_numbers(void **state)
 {
-    struct facts *f = world_facts(3);
+    struct diag *f = world_diag(3);
 
     (void)state;
     f->files_max = 4096;
@@ -515,13 +515,13 @@ static void clocks_are_compared_without_their_trips(void **state)
         }
         FINDS("clocks", rows[i].lines);
     }
-    world_mute(1, FACTS_NONE);
+    world_mute(1, DIAG_NONE);
     world.nodes[1].clock_ms = 1030;
     FINDS("clocks", "ok 0 clocks within 30 ms\n");
-    world_facts(3)->is_clock_unsynced = true;
+    world_diag(3)->is_clock_unsynced = true;
     FINDS("clock-unsynced",
           "warn 3 node 3: the clock is not synchronised -> timedatectl set-ntp true\n");
-    world_facts(3)->machine = 2;
+    world_diag(3)->machine = 2;
     FINDS("clock-unsynced",
           "note 3 node 3: the clock is not synchronised -> timedatectl set-ntp true\n");
 }
@@ -531,17 +531,17 @@ static void the_certificate_that_ends_first_counts(void **state)
     static const char *const no_words[] = {NULL, "", "-rf", "a b", "a/b"};
 
     (void)state;
-    world_facts(2)->public_until_at_ms = WORLD_NOW_MS + 200 * WORLD_DAY_MS;
+    world_diag(2)->public_until_at_ms = WORLD_NOW_MS + 200 * WORLD_DAY_MS;
     FINDS("certificate", "ok 0 certificates 200 days\n");
-    world_facts(2)->authority_until_at_ms = WORLD_NOW_MS + 100 * WORLD_DAY_MS;
-    world_facts(3)->authority_until_at_ms = 0;
+    world_diag(2)->authority_until_at_ms = WORLD_NOW_MS + 100 * WORLD_DAY_MS;
+    world_diag(3)->authority_until_at_ms = 0;
     FINDS("certificate", "ok 0 certificates 100 days\n");
-    world_facts(1)->cert_until_at_ms = WORLD_NOW_MS;
-    world_facts(1)->tls_cluster = "x";
-    world_facts(3)->public_until_at_ms = WORLD_NOW_MS + 2 * WORLD_DAY_MS - 1;
-    world_facts(2)->authority_until_at_ms = WORLD_NOW_MS + 2 * WORLD_DAY_MS;
-    world_facts(3)->authority_until_at_ms = WORLD_NOW_MS + 2 * WORLD_DAY_MS;
-    world_facts(2)->tls_cluster = "Az09._-";
+    world_diag(1)->cert_until_at_ms = WORLD_NOW_MS;
+    world_diag(1)->tls_cluster = "x";
+    world_diag(3)->public_until_at_ms = WORLD_NOW_MS + 2 * WORLD_DAY_MS - 1;
+    world_diag(2)->authority_until_at_ms = WORLD_NOW_MS + 2 * WORLD_DAY_MS;
+    world_diag(3)->authority_until_at_ms = WORLD_NOW_MS + 2 * WORLD_DAY_MS;
+    world_diag(2)->tls_cluster = "Az09._-";
     FINDS("certificate",
           "bad 1 the certificate of node 1 has ended -> kvctl cert renew x\n"
           "warn 3 public.crt of node 3 ends in 47 h -> replace public.crt and "
@@ -549,27 +549,27 @@ static void the_certificate_that_ends_first_counts(void **state)
           "warn 0 the authority's certificate ends in 2 days -> kvctl cert rotate "
           "Az09._-\n");
     world_make(1, 1, 1);
-    world_facts(1)->cert_until_at_ms = 1;
+    world_diag(1)->cert_until_at_ms = 1;
     for (size_t i = 0; i < KV_ARRAY_COUNT(no_words); i++) {
-        world_facts(1)->tls_cluster = no_words[i];
+        world_diag(1)->tls_cluster = no_words[i];
         FINDS("certificate",
               "bad 1 the certificate of node 1 has ended -> kvctl cert renew DIR\n");
     }
-    world_facts(1)->cert_until_at_ms = world_facts(1)->authority_until_at_ms = 0;
+    world_diag(1)->cert_until_at_ms = world_diag(1)->authority_until_at_ms = 0;
     FINDS("certificate", "");
 }
 
 static void names_nodes_without_auth(void **state)
 {
     (void)state;
-    world_facts(1)->auth = world_facts(3)->auth = RPC_AUTH_OFF;
-    world_facts(2)->auth = RPC_AUTH_OPTIONAL;
+    world_diag(1)->auth = world_diag(3)->auth = RPC_AUTH_OFF;
+    world_diag(2)->auth = RPC_AUTH_OPTIONAL;
     FINDS("door-open",
           "warn 0 nodes 1 3: the door is open, there is no --tls -> start it with "
           "--tls DIR --insecure\n"
           "warn 2 node 2: the door is open, there is --insecure -> once all have --tls "
           "and everybody logs in, start it without\n");
-    world_facts(2)->auth = RPC_AUTH_OFF;
+    world_diag(2)->auth = RPC_AUTH_OFF;
     all_on_loopback();
     FINDS("door-open", "");
     world.nodes[0].host = "db1.example";
@@ -584,7 +584,7 @@ static void loopback_is_an_address_or_localhost(void **state)
     static const char *const yes[] = {"127.0.0.1", "127.9.8.7", "::1", "localhost"};
     static const char *const no[] = {NULL,   "",          "127.example", "1270.0.1",
                                      "::11", "128.0.0.1", "localhost2"};
-    struct facts_node a = {.host = "localhost"}, b = {.host = "::1"};
+    struct diag_node a = {.host = "localhost"}, b = {.host = "::1"};
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(yes); i++) {
@@ -593,13 +593,13 @@ static void loopback_is_an_address_or_localhost(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(no); i++) {
         assert_false(advice_is_loopback(no[i]));
     }
-    a.facts.machine = 4;
+    a.diag.machine = 4;
     assert_true(advice_share_machine(&a, &b) && advice_share_machine(&b, &a));
     b.host = "db";
     assert_false(advice_share_machine(&a, &b) || advice_share_machine(&b, &a));
     a.host = "db";
     assert_true(advice_share_machine(&a, &b));
-    b.facts.machine = 5;
+    b.diag.machine = 5;
     assert_false(advice_share_machine(&a, &b));
 }
 
@@ -613,10 +613,10 @@ static void a_backup_is_due_by_the_age_of_the_cluster(void **state)
     world.r.notes_count = 0;
     world.r.founded_at_ms = 0;
     for (uint32_t id = 1; id <= 3; id++) {
-        world_facts(id)->uptime_ms = 8 * WORLD_DAY_MS;
+        world_diag(id)->uptime_ms = 8 * WORLD_DAY_MS;
     }
     FINDS("backup", "note 0 there has been no backup yet -> kvctl backup FILE\n");
-    world_facts(2)->uptime_ms++;
+    world_diag(2)->uptime_ms++;
     FINDS("backup", "warn 0 there has been no backup yet -> kvctl backup FILE\n");
 }
 
@@ -626,24 +626,24 @@ static void the_pair_that_has_differed_longest_is_named(void **state)
 {
     (void)state;
     world_make(4, 4, 3);
-    world_facts(1)->uptime_ms = 5000;
-    world_facts(2)->version = world_facts(4)->version = "0.3.0";
-    world_facts(2)->uptime_ms = world_facts(4)->uptime_ms = 7000;
+    world_diag(1)->uptime_ms = 5000;
+    world_diag(2)->version = world_diag(4)->version = "0.3.0";
+    world_diag(2)->uptime_ms = world_diag(4)->uptime_ms = 7000;
     FINDS("versions",
           "note 0 several versions for 7 s: node 2 runs 0.3.0, node 3 0.2.0" RESTART);
-    world_mute(3, FACTS_NONE);
+    world_mute(3, DIAG_NONE);
     FINDS("versions",
           "note 0 several versions for 5 s: node 1 runs 0.2.0, node 2 0.3.0" RESTART);
-    world_mute(1, FACTS_NONE);
+    world_mute(1, DIAG_NONE);
     FINDS("versions", "ok 0 version 0.3.0\n");
-    world_mute(3, FACTS_NO_MORE);
+    world_mute(3, DIAG_NO_MORE);
     FINDS("versions", "note 0 several versions for 7 s: node 2 runs 0.3.0, node 3 an "
                       "older kvd" RESTART);
     FINDS("says-no-more",
           "note 3 node 3: up, but kvd there is too old to say more -> kvctl status\n");
     world_make(1, 1, 1);
-    world_facts(1)->level_max = 9;
-    world_facts(1)->uptime_ms = WORLD_DAY_MS + 1;
+    world_diag(1)->level_max = 9;
+    world_diag(1)->uptime_ms = WORLD_DAY_MS + 1;
     FINDS("level",
           "warn 0 the cluster has level 7; 9 is possible -> kvctl cluster upgrade\n");
 }
@@ -661,24 +661,24 @@ static void only_nodes_that_could_lead_make_the_mean(void **state)
         world_replica(2, g)->leader = 2;
     }
     world_replica(2, 7)->leader = 1;
-    world_facts(3)->uptime_ms = 600000;
+    world_diag(3)->uptime_ms = 600000;
     FINDS("leaders-uneven", uneven);
-    world_facts(2)->wants_to_lead = true;
+    world_diag(2)->wants_to_lead = true;
     FINDS("leaders-uneven", "ok 0 leaders follow --lead\n");
-    world_facts(2)->wants_to_lead = false;
-    world_facts(3)->uptime_ms--;
+    world_diag(2)->wants_to_lead = false;
+    world_diag(3)->uptime_ms--;
     FINDS("leaders-uneven", SPREAD);
-    world_facts(3)->uptime_ms++;
+    world_diag(3)->uptime_ms++;
     world.nodes[2].is_reader = true;
     FINDS("leaders-uneven", SPREAD);
     world.nodes[2].is_reader = false;
-    world_facts(3)->replicas_count = 1;
+    world_diag(3)->replicas_count = 1;
     FINDS("leaders-uneven", uneven);
-    world_facts(3)->replicas_count = 0;
+    world_diag(3)->replicas_count = 0;
     FINDS("leaders-uneven", SPREAD);
-    world_mute(3, FACTS_NO_MORE);
+    world_mute(3, DIAG_NO_MORE);
     FINDS("leaders-uneven", uneven);
-    world_mute(3, FACTS_NONE);
+    world_mute(3, DIAG_NONE);
     FINDS("leaders-uneven", SPREAD);
 }
 
@@ -711,12 +711,12 @@ static void replicas_in_one_place_are_named_by_group(void **state)
     world_make(3, 3, 2);
     world.nodes[1].zone = world.nodes[2].zone = "b";
     FINDS("one-zone", "warn 0 all replicas of group 1 are in one zone" ZONES);
-    world_mute(2, FACTS_NONE); /* Then the map says where they are. */
-    world_mute(3, FACTS_NONE);
+    world_mute(2, DIAG_NONE); /* Then the map says where they are. */
+    world_mute(3, DIAG_NONE);
     FINDS("one-zone", "warn 0 all replicas of group 1 are in one zone" ZONES);
     world_make(3, 3, 2);
     world.nodes[0].zone = world.nodes[2].zone = "a";
-    world_facts(2)->machine = 1;
+    world_diag(2)->machine = 1;
     FINDS("one-zone", "warn 0 all replicas of group 2 are in one zone" ZONES);
     FINDS("one-machine", "warn 0 all replicas of group meta are on one machine" ZONES);
     world.nodes[2].is_reader = true;
@@ -730,26 +730,26 @@ static void one_more_than_eight_is_shown_itself(void **state)
     (void)state;
     world_make(12, 12, 3);
     for (uint32_t id = 1; id <= 9; id++) {
-        world_facts(id)->is_stopping = true;
+        world_diag(id)->is_stopping = true;
     }
     assert_string_equal(strstr(found("stopping"), "note 8"),
                         "note 8 node 8 is stopping\nnote 9 node 9 is stopping\n");
-    world_facts(10)->is_stopping = true;
+    world_diag(10)->is_stopping = true;
     assert_string_equal(strstr(found("stopping"), "note 8"),
                         "note 8 node 8 is stopping\nnote 0 and 2 more of this kind\n");
 }
 
 static void the_worst_counts_when_there_is_no_room_for_it(void **state)
 {
-    static struct facts_move moves[ADVICE_FINDINGS_MAX];
+    static struct diag_move moves[ADVICE_FINDINGS_MAX];
 
     (void)state;
     for (uint32_t i = 0; i < ADVICE_FINDINGS_MAX; i++) {
-        moves[i] = (struct facts_move){.group = i, .state = "stuck"};
+        moves[i] = (struct diag_move){.group = i, .state = "stuck"};
     }
     world.r.moves = moves;
     world.r.moves_count = ADVICE_FINDINGS_MAX;
-    world_facts(1)->differing = 1;
+    world_diag(1)->differing = 1;
     assert_non_null(strstr(found("move-stuck"), "warn 0 and 372 more of this kind\n"));
     assert_int_equal(advice.worst, ADVICE_BAD);
 }

@@ -50,7 +50,7 @@ static struct {
     int auth_sim[10]; /* By node: 1 more than its state; 0: not known. */
     struct move moves[3];
     uint32_t moves_count;
-    const struct facts_report *gathered;
+    const struct diag_report *gathered;
     uint64_t gathered_age_ms, disk_bytes, disk_free_bytes;
     enum gather_looker looker;
 } parts;
@@ -102,7 +102,7 @@ SAYS(bool, peers_auth(const struct node *n, uint32_t node, enum rpc_auth_state *
       parts.auth_sim[node] != 0))
 SAYS(uint32_t, peers_foreign(const struct node *n, uint32_t out[PEERS_FOREIGN_MAX]), 0)
 SAYS(uint32_t, ignored_find(const struct node *n,
-                            struct ignored_setting out[FACTS_IGNORED_MAX]), 0)
+                            struct ignored_setting out[DIAG_IGNORED_MAX]), 0)
 SAYS(uint64_t, forming_cluster(const struct node *n), 0xc1)
 SAYS(uint64_t, forming_cluster_told(const struct node *n), 0xc2)
 SAYS(bool, rollback_detect_is_suspected(const struct node *n), parts.is_rollback_suspected)
@@ -114,7 +114,7 @@ SAYS(uint32_t, moves_replicas_missing(const struct node *n), 205)
 #define PARTS_WORD(name, word) state == (name) ? (word) :
 SAYS(const char *, moves_state_word(enum move_state state),
      MOVE_STATE_MAP(PARTS_WORD) "")
-SAYS(const struct facts_report *,
+SAYS(const struct diag_report *,
      gather_newest(struct node *n, enum gather_looker who, uint64_t *out_age_ms),
      (parts.looker = who, *out_age_ms = parts.gathered_age_ms, parts.gathered))
 
@@ -185,7 +185,7 @@ const struct stages_histogram *stages_histogram(const struct node *n,
     return &h;
 }
 
-void stages_facts(struct node *n, struct facts *out)
+void stages_diag(struct node *n, struct diag *out)
 {
     out->reads = 601;
 }
@@ -204,7 +204,7 @@ SAYS(static uint64_t, parts_wall_ms(struct env *e), parts.wall_ms)
 SAYS(static bool, parts_tls(struct env *e, struct env_tls *out),
      (*out = parts.tls, parts.has_tls))
 
-static void parts_machine(struct env *e, struct facts *out)
+static void parts_machine(struct env *e, struct diag *out)
 {
     out->disk_bytes = parts.disk_bytes;
     out->disk_free_bytes = parts.disk_free_bytes;

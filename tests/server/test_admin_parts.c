@@ -24,7 +24,7 @@
 
 static const int64_t DAY_MS = 24ll * 3600 * 1000;
 static struct node *const n = &parts.node;
-static struct facts_report r;
+static struct diag_report r;
 static struct arena arena;
 static char body[1 << 18];
 static const char *type;
@@ -231,7 +231,7 @@ static void slots_and_the_cluster_are_shown_by_a_node_that_is_in_it(void **state
     for (size_t i = 0; i < KV_ARRAY_COUNT(wrong); i++) {
         (void)get("/v1/slot", wrong[i], 400);
     }
-    assert_int_equal(facts_own_report(n, true, &arena, &r), 0);
+    assert_int_equal(diag_own_report(n, true, &arena, &r), 0);
     parts.gathered = &r;
     parts.looker = GATHER_METRICS;
     parts.gathered_age_ms = 2000;
@@ -396,9 +396,9 @@ static void a_node_with_a_auth_has_more_figures(void **state)
 static void requests_count_by_outcome_and_in_the_bucket_of_their_time(void **state)
 {
     (void)state;
-    for (size_t i = 0; i < FACTS_BUCKETS - 1; i++) {
-        metrics_count(n->metrics, RPC_KV_GET, 0, facts_bucket_us[i]);
-        metrics_count(n->metrics, RPC_KV_GET, KV_EBUSY, facts_bucket_us[i] + 1);
+    for (size_t i = 0; i < DIAG_BUCKETS - 1; i++) {
+        metrics_count(n->metrics, RPC_KV_GET, 0, diag_bucket_us[i]);
+        metrics_count(n->metrics, RPC_KV_GET, KV_EBUSY, diag_bucket_us[i] + 1);
     }
     metrics_count(n->metrics, RPC_UNKNOWN, KV_EBADREQUEST, 1);
     for (int code = KV_ERR_FIRST; code <= KV_ERR_LAST; code++) {
@@ -433,8 +433,8 @@ static void figures_of_the_cluster_come_from_its_report(void **state)
     assert_string_equal(lines("kvd_note_timestamp_seconds{" OURS ",note="),
                         "\"backup\"} 1600000000\n\"drill\"} 1650000000\n");
     assert_string_equal(lines("kvd_clock_offset"), "");
-    assert_int_equal(facts_own_report(n, true, &arena, &r), 0);
-    r.nodes[0].answer = FACTS_GIVEN;
+    assert_int_equal(diag_own_report(n, true, &arena, &r), 0);
+    r.nodes[0].answer = DIAG_GIVEN;
     r.nodes[0].clock_ms = -1234;
     parts.gathered = &r;
     parts.disk_bytes = 9000;
@@ -478,7 +478,7 @@ static void numbers_are(const uint64_t *values, size_t count, const char *want)
 #define ARE(want, ...) \
     numbers_are((uint64_t[]){__VA_ARGS__}, sizeof((uint64_t[]){__VA_ARGS__}) / 8, want)
 
-static void ids_are(struct facts_ids ids, const char *want)
+static void ids_are(struct diag_ids ids, const char *want)
 {
     uint64_t values[KV_NODES_MAX] = {0};
 
@@ -488,15 +488,15 @@ static void ids_are(struct facts_ids ids, const char *want)
     numbers_are(values, ids.count, want);
 }
 
-static const struct facts *own(bool is_whole)
+static const struct diag *own(bool is_whole)
 {
-    assert_int_equal(facts_own_report(n, is_whole, &arena, &r), 0);
-    return &facts_node_find(&r, n->config.id)->facts;
+    assert_int_equal(diag_own_report(n, is_whole, &arena, &r), 0);
+    return &diag_node_find(&r, n->config.id)->diag;
 }
 
 static void a_node_says_what_its_parts_say(void **state)
 {
-    const struct facts *f = own(false);
+    const struct diag *f = own(false);
 
     (void)state;
     ARE("5 99 811 12345 0 1700000000000 421 801", f->id, f->level_max, f->epoch,
@@ -536,7 +536,7 @@ static void a_node_says_what_its_parts_say(void **state)
 static void a_replica_says_what_its_group_says(void **state)
 {
     struct group *g = &parts.groups[3];
-    const struct facts_replica *one;
+    const struct diag_replica *one;
 
     (void)state;
     g->status.peers_count = 6;
@@ -591,7 +591,7 @@ static void the_whole_report_has_the_map_with_moves_and_notes(void **state)
             r.moves[1].state, r.moves[1].why);
     ids_are(r.moves[1].from, "2");
     ids_are(r.moves[1].to, "7 9");
-    ARE("1 52", facts_note_at_ms(&r, "backup"), facts_note_at_ms(&r, "restore"));
+    ARE("1 52", diag_note_at_ms(&r, "backup"), diag_note_at_ms(&r, "restore"));
     n->map.closed = 1;
     n->map.groups[0].id = NODE_META_GROUP;
     parts.groups[0].stats.founded_ms = 1;
@@ -610,7 +610,7 @@ static void a_node_that_the_map_lacks_has_its_place_in_the_report(void **state)
         const char *ids;
     } rows[] = {
         {1, "1 2 5 7 9"}, {3, "2 3 5 7 9"}, {8, "2 5 7 8 9"}, {10, "2 5 7 9 10"}};
-    const struct facts_node *self;
+    const struct diag_node *self;
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
@@ -619,7 +619,7 @@ static void a_node_that_the_map_lacks_has_its_place_in_the_report(void **state)
         assert_int_equal(r.nodes_count, 5);
         ARE(rows[i].ids, r.nodes[0].id, r.nodes[1].id, r.nodes[2].id, r.nodes[3].id,
             r.nodes[4].id);
-        assert_null(facts_node_find(&r, rows[i].id)->host);
+        assert_null(diag_node_find(&r, rows[i].id)->host);
     }
     parts.has_address = true;
     n->map_known = false;
@@ -642,15 +642,15 @@ static void a_report_is_whole_or_there_is_none(void **state)
     (void)own(true);
     buf_init(&whole, 1 << 20);
     buf_init(&got, 1 << 20);
-    facts_encode(&whole, &r);
+    diag_encode(&whole, &r);
     for (size_t bytes = 64; rc != 0; bytes += 8) {
         struct arena small;
 
         arena_init(&small, 64, bytes);
-        rc = facts_own_report(n, true, &small, &r);
+        rc = diag_own_report(n, true, &small, &r);
         assert_true(rc == 0 || rc == KV_ENOMEM);
         if (rc == 0) {
-            facts_encode(&got, &r);
+            diag_encode(&got, &r);
         }
         arena_close(&small);
     }

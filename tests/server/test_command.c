@@ -485,7 +485,7 @@ static void every_kind_is_encoded_decoded_and_applied(void **state)
 {
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(kinds); i++) {
-        enum command_keys keys = command_facts(kinds[i].kind)->keys;
+        enum command_keys keys = command_traits(kinds[i].kind)->keys;
         struct machine *m = machine_new();
         uint8_t bytes[2][4096];
         struct apply_result r = {0};
@@ -519,7 +519,7 @@ static void a_kind_may_be_proposed_from_its_level_on(void **state)
 {
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(kinds); i++) {
-        uint8_t since = command_facts(kinds[i].kind)->since;
+        uint8_t since = command_traits(kinds[i].kind)->since;
 
         assert_true(command_may_propose(kinds[i].kind, since));
         assert_true(since == 0 || !command_may_propose(kinds[i].kind, since - 1u));

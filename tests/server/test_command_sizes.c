@@ -67,7 +67,7 @@ struct fixture {
 
 static bool is_lock(enum command_kind kind)
 {
-    return command_facts(kind)->keys == COMMAND_KEYS_NONE &&
+    return command_traits(kind)->keys == COMMAND_KEYS_NONE &&
            kind != COMMAND_RECEIPT_SWEEP && kind != COMMAND_TXN_PREPARE &&
            kind != COMMAND_TXN_FORGET;
 }

@@ -12,7 +12,7 @@
 struct fixture {
     struct net *net;
     struct arena arena;
-    struct facts_report r; /* The last one. */
+    struct diag_report r; /* The last one. */
 };
 
 static int setup(void **state)
@@ -34,31 +34,31 @@ static int teardown(void **state)
     return 0;
 }
 
-static const struct facts *facts_of(struct fixture *f, uint32_t node)
+static const struct diag *diag_of(struct fixture *f, uint32_t node)
 {
-    assert_int_equal(facts_own_report(f->net->nodes[node].node, true, &f->arena, &f->r),
+    assert_int_equal(diag_own_report(f->net->nodes[node].node, true, &f->arena, &f->r),
                      0);
-    return &facts_node_find(&f->r, node)->facts;
+    return &diag_node_find(&f->r, node)->diag;
 }
 
 static void the_report_has_the_map_and_each_replica(void **state)
 {
     struct fixture *f = *state;
-    const struct facts *own = facts_of(f, 2);
+    const struct diag *own = diag_of(f, 2);
     uint64_t slots = 0;
 
     assert_int_equal(f->r.nodes_count, 3);
     assert_int_equal(f->r.groups_count, 5);
     assert_int_equal(own->replicas_count, 5);
     for (uint32_t i = 0; i < 5; i++) {
-        const struct facts_replica *replica = &own->replicas[i];
+        const struct diag_replica *replica = &own->replicas[i];
 
         slots += f->r.groups[i].slots;
         assert_int_equal(f->r.groups[i].wanted.count, i == 0 ? 0 : 3);
         assert_int_equal(replica->group, i);
         assert_int_equal(replica->leader, net_leader(f->net, i));
         assert_true(replica->applied > 0 && replica->applied == replica->last);
-        assert_true(facts_ids_have(replica->voters, 3));
+        assert_true(diag_ids_have(replica->voters, 3));
         assert_int_equal(replica->uncounted.count, 0);
         assert_false(replica->is_damaged || replica->is_rollback_suspected || replica->is_unaged);
     }
@@ -70,32 +70,32 @@ static void it_says_whom_it_hears_and_since_when_one_leads(void **state)
 {
     struct fixture *f = *state;
     uint32_t leader, other;
-    const struct facts *own;
+    const struct diag *own;
 
     net_run_ms(f->net, 20000);
     leader = net_leader(f->net, 1);
     other = leader % 3 + 1;
-    assert_true(facts_peer_find(facts_of(f, other), leader)->is_heard);
-    assert_true(facts_replica_find(facts_of(f, other), 1)->leader_ms > 5000);
+    assert_true(diag_peer_find(diag_of(f, other), leader)->is_heard);
+    assert_true(diag_replica_find(diag_of(f, other), 1)->leader_ms > 5000);
 
     net_isolate(f->net, leader, true);
     net_run_ms(f->net, 3000);
-    own = facts_of(f, other);
-    assert_false(facts_peer_find(own, leader)->is_heard);
-    assert_in_range(facts_peer_find(own, leader)->silent_ms, 2900, 3200);
-    assert_in_range(facts_replica_find(own, 1)->leader_ms, 1, 3000);
-    assert_int_equal(facts_replica_find(facts_of(f, leader), 1)->leader, 0);
+    own = diag_of(f, other);
+    assert_false(diag_peer_find(own, leader)->is_heard);
+    assert_in_range(diag_peer_find(own, leader)->silent_ms, 2900, 3200);
+    assert_in_range(diag_replica_find(own, 1)->leader_ms, 1, 3000);
+    assert_int_equal(diag_replica_find(diag_of(f, leader), 1)->leader, 0);
 }
 
 static void a_slow_request_is_in_it(void **state)
 {
     struct fixture *f = *state;
-    const struct facts *own;
+    const struct diag *own;
 
     f->net->disk_us = 20000;
     assert_int_equal(net_put(f->net, 1, "k", "v"), 0);
     net_run_ms(f->net, 1000);
-    own = facts_of(f, 1);
+    own = diag_of(f, 1);
 
     assert_int_equal(own->writes, 1);
     assert_int_equal(own->slow_count, 1);
@@ -112,7 +112,7 @@ static void without_memory_there_is_no_report(void **state)
         struct arena small;
 
         arena_init(&small, 64, bytes);
-        rc = facts_own_report(f->net->nodes[1].node, true, &small, &f->r);
+        rc = diag_own_report(f->net->nodes[1].node, true, &small, &f->r);
         if (rc == 0) {
             assert_true(bytes > 1024);
             assert_int_equal(f->r.groups[4].wanted.count, 3);

@@ -16,7 +16,7 @@ struct fixture {
     struct net *net;
     struct rpc_decoder decoder;
     struct arena arena;
-    struct facts_report r; /* The last one, */
+    struct diag_report r; /* The last one, */
     uint64_t took_ms;      /* which came after so long. */
 };
 
@@ -53,7 +53,7 @@ static void ask_with(struct fixture *f, uint32_t node, struct rpc_options option
     assert_int_equal(net_call(f->net, c, &q, &f->decoder, &reply), 0);
     f->took_ms = (f->net->now_us - begin_us) / 1000;
     assert_int_equal(reply.error, 0);
-    assert_int_equal(facts_decode(reply.value, &f->arena, &f->r), 0);
+    assert_int_equal(diag_decode(reply.value, &f->arena, &f->r), 0);
     net_disconnect(f->net, c);
 }
 
@@ -63,7 +63,7 @@ static void ask(struct fixture *f, uint32_t node)
 }
 
 /* A letter for each node: Given, no More, or - */
-static const char *answers(const struct facts_report *r)
+static const char *answers(const struct diag_report *r)
 {
     static char text[KV_NODES_MAX + 1];
 
@@ -105,9 +105,9 @@ static void each_node_speaks_of_itself(void **state)
     assert_true(f->took_ms < 10);
     assert_int_equal(f->r.asked, 2);
     for (uint32_t i = 0; i < 3; i++) {
-        assert_int_equal(f->r.nodes[i].facts.id, i + 1);
+        assert_int_equal(f->r.nodes[i].diag.id, i + 1);
         assert_int_equal(f->r.nodes[i].client_port, NET_CLIENT_PORT + i + 1);
-        assert_int_equal(f->r.nodes[i].facts.replicas_count, 5);
+        assert_int_equal(f->r.nodes[i].diag.replicas_count, 5);
     }
     assert_in_range(f->r.nodes[0].clock_ms + 1, 0, 2);
     assert_in_range(f->r.nodes[2].clock_ms + 701, 0, 2);
@@ -221,7 +221,7 @@ static void before_there_is_a_cluster_a_node_speaks_of_itself(void **state)
 
 /* ---- the newest report ---- */
 
-static const struct facts_report *look(struct net *net, enum gather_looker who,
+static const struct diag_report *look(struct net *net, enum gather_looker who,
                                        uint64_t *out_age_ms)
 {
     return gather_newest(net->nodes[1].node, who, out_age_ms);

@@ -424,7 +424,7 @@ static void a_node_advertises_a_host_that_others_can_use(void **state)
         {2, "0.0.0.0", "0.0.0.0", "public", "public", 0},
         {2, "behind-nat", "behind-nat", "", "node2", 1},
     };
-    struct ignored_setting ignored[FACTS_IGNORED_MAX];
+    struct ignored_setting ignored[DIAG_IGNORED_MAX];
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
@@ -515,7 +515,7 @@ static void a_cold_start_of_a_majority_becomes_ready(void **state)
 static void assert_ignored(struct net *net, uint32_t id, const char *name,
                            const char *command)
 {
-    struct ignored_setting ignored[FACTS_IGNORED_MAX];
+    struct ignored_setting ignored[DIAG_IGNORED_MAX];
     uint32_t lines = net_lines(net, "ignored="), count = name[0] != '\0';
 
     restart(net, id);

@@ -14,7 +14,7 @@
 
 #define NASTY "\"},<b>\\\n\x7f"
 
-static json_t *written(const struct facts_report *r, const struct advice *a)
+static json_t *written(const struct diag_report *r, const struct advice *a)
 {
     struct buf b;
     json_t *json;
@@ -48,7 +48,7 @@ static json_t *item(const json_t *json, const char *list, size_t i)
 
 static void nothing_known_is_still_json(void **state)
 {
-    json_t *json = written(&(struct facts_report){0}, &(struct advice){0});
+    json_t *json = written(&(struct diag_report){0}, &(struct advice){0});
 
     (void)state;
     assert_json(json_object_get(json, "spare"), "null");
@@ -58,16 +58,16 @@ static void nothing_known_is_still_json(void **state)
 
 static void texts_come_back_as_they_were(void **state)
 {
-    struct facts_slow slow = {.method = NASTY, .trace = NASTY};
-    struct facts_node node = {
+    struct diag_slow slow = {.method = NASTY, .trace = NASTY};
+    struct diag_node node = {
         .id = 1,
         .host = NASTY,
         .zone = NASTY,
-        .answer = FACTS_GIVEN,
-        .facts = {.version = NASTY, .fs = NASTY, .slow = &slow, .slow_count = 1}};
-    struct facts_move move = {.state = NASTY, .why = NASTY};
-    struct facts_note note = {.name = NASTY};
-    struct facts_report r = {.nodes = &node,
+        .answer = DIAG_GIVEN,
+        .diag = {.version = NASTY, .fs = NASTY, .slow = &slow, .slow_count = 1}};
+    struct diag_move move = {.state = NASTY, .why = NASTY};
+    struct diag_note note = {.name = NASTY};
+    struct diag_report r = {.nodes = &node,
                              .nodes_count = 1,
                              .moves = &move,
                              .moves_count = 1,
@@ -110,7 +110,7 @@ static void text_that_is_not_utf8_keeps_its_bytes_as_code_points(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        json_t *json = written(&(struct facts_report){0},
+        json_t *json = written(&(struct diag_report){0},
                                &(struct advice){.verdict = rows[i].text});
 
         assert_string_equal(json_string_value(json_object_get(json, "verdict")),
@@ -121,7 +121,7 @@ static void text_that_is_not_utf8_keeps_its_bytes_as_code_points(void **state)
 
 static void large_numbers_do_not_become_negative(void **state)
 {
-    json_t *json = written(&(struct facts_report){.cluster = UINT64_MAX,
+    json_t *json = written(&(struct diag_report){.cluster = UINT64_MAX,
                                                   .epoch = INT64_MAX,
                                                   .wall_at_ms = UINT64_MAX},
                            &(struct advice){0});
@@ -143,10 +143,10 @@ static void *allocate_or_fail(size_t bytes)
 /* The counters of kv_mem_held() reveal values that are not freed. */
 static void a_failed_allocation_gives_an_error_or_the_whole_document(void **state)
 {
-    struct facts_slow slow = {0};
-    struct facts_node node = {.answer = FACTS_GIVEN,
-                              .facts = {.slow = &slow, .slow_count = 1}};
-    struct facts_report r = {.nodes = &node, .nodes_count = 1};
+    struct diag_slow slow = {0};
+    struct diag_node node = {.answer = DIAG_GIVEN,
+                              .diag = {.slow = &slow, .slow_count = 1}};
+    struct diag_report r = {.nodes = &node, .nodes_count = 1};
     struct buf whole, b;
     unsigned count;
 
@@ -173,7 +173,7 @@ static void a_failed_allocation_gives_an_error_or_the_whole_document(void **stat
 static void a_group_is_shown_as_its_leader_sees_it(void **state)
 {
     static const uint32_t all[] = {1, 2, 3, 4};
-    const struct facts_replica replicas[] = {
+    const struct diag_replica replicas[] = {
         {.group = 7,
          .term = 2,
          .leader = 2,
@@ -190,25 +190,25 @@ static void a_group_is_shown_as_its_leader_sees_it(void **state)
          .bytes = 900,
          .voters = {all, 4}},
     };
-    const struct facts_peer peers[] = {{.id = 3, .is_heard = true}, {.id = 4}};
-    struct facts_node nodes[] = {
+    const struct diag_peer peers[] = {{.id = 3, .is_heard = true}, {.id = 4}};
+    struct diag_node nodes[] = {
         {.id = 1,
-         .answer = FACTS_GIVEN,
-         .facts = {.id = 1, .replicas = replicas, .replicas_count = 1}},
+         .answer = DIAG_GIVEN,
+         .diag = {.id = 1, .replicas = replicas, .replicas_count = 1}},
         {.id = 2,
-         .answer = FACTS_GIVEN,
+         .answer = DIAG_GIVEN,
          .clock_ms = -3,
-         .facts = {.id = 2,
+         .diag = {.id = 2,
                    .replicas = replicas + 1,
                    .replicas_count = 1,
                    .peers = peers,
                    .peers_count = 2}},
-        {.id = 3, .answer = FACTS_NO_MORE},
+        {.id = 3, .answer = DIAG_NO_MORE},
         {.id = 4, .host = "d", .client_port = 7410, .state = MAP_AWAY},
     };
-    const struct facts_group groups[] = {{.id = 7, .slots = 5},
+    const struct diag_group groups[] = {{.id = 7, .slots = 5},
                                          {.id = 8, .wanted = {all + 3, 1}}};
-    struct facts_report r = {
+    struct diag_report r = {
         .nodes = nodes, .nodes_count = 4, .groups = groups, .groups_count = 2};
     json_t *json = written(
         &r,
@@ -237,20 +237,20 @@ static void a_group_is_shown_as_its_leader_sees_it(void **state)
 static void each_fact_has_its_name_and_place(void **state)
 {
     static const uint32_t ids[] = {4, 6, 8};
-    const struct facts_peer peers[] = {
+    const struct diag_peer peers[] = {
         {.id = 4, .is_heard = true}, {.id = 6}, {.id = 8, .is_heard = true}};
-    const struct facts_slow slow[] = {{31, "get", 32, {33, 34, 35, 36, 37}, "t"},
+    const struct diag_slow slow[] = {{31, "get", 32, {33, 34, 35, 36, 37}, "t"},
                                       {.ago_ms = 38}};
-    struct facts_node node = {.id = 4,
+    struct diag_node node = {.id = 4,
                               .host = "h",
                               .zone = "z",
                               .client_port = 11,
                               .http_port = 12,
                               .state = MAP_LEAVING,
                               .is_reader = true,
-                              .answer = FACTS_GIVEN,
+                              .answer = DIAG_GIVEN,
                               .clock_ms = 13,
-                              .facts = {.version = "v",
+                              .diag = {.version = "v",
                                         .uptime_ms = 14,
                                         .peers = peers,
                                         .peers_count = 3,
@@ -271,10 +271,10 @@ static void each_fact_has_its_name_and_place(void **state)
                                         .write_stages = {28, {7}},
                                         .slow = slow,
                                         .slow_count = 2}};
-    const struct facts_move moves[] = {
+    const struct diag_move moves[] = {
         {41, "s", "w", 42, 43, 44, {ids, 1}, {ids + 1, 2}}};
-    const struct facts_note notes[] = {{"a", 51}, {"b", 52}};
-    const struct facts_report r = {.cluster = 0xab,
+    const struct diag_note notes[] = {{"a", 51}, {"b", 52}};
+    const struct diag_report r = {.cluster = 0xab,
                                    .epoch = 61,
                                    .level = 62,
                                    .asked = 63,

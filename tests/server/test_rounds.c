@@ -148,25 +148,25 @@ uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
 }
 
 /* Not whole: of this node alone. */
-int facts_own_report(struct node *n, bool is_whole, struct arena *arena,
-                     struct facts_report *out)
+int diag_own_report(struct node *n, bool is_whole, struct arena *arena,
+                     struct diag_report *out)
 {
-    *out = (struct facts_report){.nodes_count = is_whole ? n->map.nodes_count : 1};
+    *out = (struct diag_report){.nodes_count = is_whole ? n->map.nodes_count : 1};
     out->nodes = arena_zalloc(arena, NODES * sizeof *out->nodes);
     assert_non_null(out->nodes);
     for (uint32_t i = 0; i < out->nodes_count; i++) {
         out->nodes[i] =
-            (struct facts_node){.id = is_whole ? i + 1 : 2, .host = "h", .zone = ""};
+            (struct diag_node){.id = is_whole ? i + 1 : 2, .host = "h", .zone = ""};
     }
     return world.report_error;
 }
 
-static void say_report(const struct facts_report *r)
+static void say_report(const struct diag_report *r)
 {
-    for (const struct facts_node *n = r->nodes; n < r->nodes + r->nodes_count; n++) {
-        say(" %llu%s", LLU(n->id), n->answer == FACTS_NO_MORE ? "(old)" : "");
-        if (n->answer == FACTS_GIVEN) {
-            say("(reads=%llu trip=%llu clock=%lld)", LLU(n->facts.reads),
+    for (const struct diag_node *n = r->nodes; n < r->nodes + r->nodes_count; n++) {
+        say(" %llu%s", LLU(n->id), n->answer == DIAG_NO_MORE ? "(old)" : "");
+        if (n->answer == DIAG_GIVEN) {
+            say("(reads=%llu trip=%llu clock=%lld)", LLU(n->diag.reads),
                 LLU(n->trip_ms), (long long)n->clock_ms);
         }
     }
@@ -175,7 +175,7 @@ static void say_report(const struct facts_report *r)
 
 void node_reply_encoded(struct request *req, struct buf *b)
 {
-    struct facts_report report;
+    struct diag_report report;
     struct rpc_reply reply;
     struct arena arena;
 
@@ -183,7 +183,7 @@ void node_reply_encoded(struct request *req, struct buf *b)
     assert_int_equal(
         rpc_reply_decode(&self->decoder, buf_bytes(b), RPC_CLUSTER_FACTS, &reply), 0);
     assert_true(reply.at.node == 2 && reply.at.level == RPC_LINEARIZABLE);
-    assert_int_equal(facts_decode(reply.value, &arena, &report), 0);
+    assert_int_equal(diag_decode(reply.value, &arena, &report), 0);
     say("%d:", (int)(req - world.requests));
     say_report(&report);
     arena_close(&arena);
@@ -434,26 +434,26 @@ static void client_asks(uint32_t number, uint64_t left_ms)
 /* With facts of node `of`, whose clock is 1000 ms behind; or with an error. */
 static bool node_answers(uint32_t node, uint64_t id, uint32_t of, int error)
 {
-    struct facts_node one = {.id = of, .host = "h", .zone = "", .answer = FACTS_GIVEN};
-    struct buf facts, b;
+    struct diag_node one = {.id = of, .host = "h", .zone = "", .answer = DIAG_GIVEN};
+    struct buf diag, b;
     struct kv_bytes tail;
     uint32_t msgid;
     bool is_heard;
 
-    one.facts.reads = 11 * (uint64_t)of;
-    one.facts.wall_at_ms = WALL_MS - 1000;
-    buf_init(&facts, 65536);
+    one.diag.reads = 11 * (uint64_t)of;
+    one.diag.wall_at_ms = WALL_MS - 1000;
+    buf_init(&diag, 65536);
     buf_init(&b, 65536);
-    facts_encode(&facts, &(struct facts_report){.nodes = &one, .nodes_count = 1});
+    diag_encode(&diag, &(struct diag_report){.nodes = &one, .nodes_count = 1});
     if (error != 0) {
         rpc_reply_error(&b, 0, &(struct rpc_error){error, 1, "x"});
     } else {
         rpc_reply_get(&b, 0, &(struct rpc_at){.node = node, .level = RPC_LINEARIZABLE},
-                      &(struct rpc_item){.value = buf_bytes(&facts)});
+                      &(struct rpc_item){.value = buf_bytes(&diag)});
     }
     assert_int_equal(rpc_response_split(buf_bytes(&b), &msgid, &tail), 0);
     is_heard = gather_heard(self, node, id, tail);
-    buf_close(&facts);
+    buf_close(&diag);
     buf_close(&b);
     return is_heard;
 }

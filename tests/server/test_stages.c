@@ -84,12 +84,12 @@ static const char *stages_of(const struct fixture *f)
     return text;
 }
 
-static struct facts facts_of(const struct fixture *f, uint32_t node)
+static struct diag diag_of(const struct fixture *f, uint32_t node)
 {
-    struct facts facts = {0};
+    struct diag diag = {0};
 
-    stages_facts(f->net->nodes[node].node, &facts);
-    return facts;
+    stages_diag(f->net->nodes[node].node, &diag);
+    return diag;
 }
 
 /* ---- the option ---- */
@@ -160,10 +160,10 @@ static void what_is_passed_on_has_the_leaders_stages_and_counts_there(void **sta
     assert_string_equal(stages_of(f), "0 300 400 0 0");
     assert_int_equal(f->reply.trace.node, f->leader);
     assert_int_equal(f->reply.trace.asked, f->other);
-    assert_int_equal(facts_of(f, f->other).writes, 1);
-    assert_int_equal(facts_of(f, f->other).write_stages.count, 0);
-    assert_int_equal(facts_of(f, f->leader).writes, 0);
-    assert_int_equal(facts_of(f, f->leader).write_stages.count, 1);
+    assert_int_equal(diag_of(f, f->other).writes, 1);
+    assert_int_equal(diag_of(f, f->other).write_stages.count, 0);
+    assert_int_equal(diag_of(f, f->leader).writes, 0);
+    assert_int_equal(diag_of(f, f->leader).write_stages.count, 1);
     assert_int_equal(
         stages_histogram(f->net->nodes[f->leader].node, STAGES_WRITE, TRACE_DISK)
             ->sum_us,
@@ -388,12 +388,12 @@ static void a_slow_disk_shows_while_it_is_slow(void **state)
     struct fixture *f = *state;
 
     write_for(f, 120, 80);
-    assert_in_range(facts_of(f, f->leader).sync_p99_us, 80000, 100000);
-    assert_in_range(facts_of(f, f->leader).sync_slow_ms, 85000, 120000);
+    assert_in_range(diag_of(f, f->leader).sync_p99_us, 80000, 100000);
+    assert_in_range(diag_of(f, f->leader).sync_slow_ms, 85000, 120000);
 
     write_for(f, 65, 1);
-    assert_in_range(facts_of(f, f->leader).sync_p99_us, 500, 1000);
-    assert_int_equal(facts_of(f, f->leader).sync_slow_ms, 0);
+    assert_in_range(diag_of(f, f->leader).sync_p99_us, 500, 1000);
+    assert_int_equal(diag_of(f, f->leader).sync_slow_ms, 0);
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)

@@ -332,7 +332,7 @@ static void options_reach_their_parts(void **state)
                                      .files_short = true,
                                      .clients_out_max = 6666,
                                      .data_dir = "."};
-    struct facts facts = {0};
+    struct diag diag = {0};
     struct env_tls tls;
 
     (void)state;
@@ -344,12 +344,12 @@ static void options_reach_their_parts(void **state)
     assert_true(e.net.files_short);
     assert_int_equal(uv_timer_get_repeat(&e.sweep), UV_ENV_SWEEP_MS);
     assert_false(ops->tls(&e.env, &tls));
-    ops->machine(&e.env, &facts);
-    assert_string_equal(facts.data_dir, ".");
-    assert_int_equal(facts.is_uring_off, e.net.streams.pieces == NULL);
+    ops->machine(&e.env, &diag);
+    assert_string_equal(diag.data_dir, ".");
+    assert_int_equal(diag.is_uring_off, e.net.streams.pieces == NULL);
     batch_close(&e.net.streams.batch);
-    ops->machine(&e.env, &facts);
-    assert_true(facts.is_uring_off);
+    ops->machine(&e.env, &diag);
+    assert_true(diag.is_uring_off);
     uv_env_close(&e);
     assert_int_equal(ops->link_dial(&e.env, "127.0.0.1", edge.peer_port), UINT64_MAX);
 }

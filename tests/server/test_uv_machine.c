@@ -22,23 +22,23 @@
 #include "common/base/hash.h"
 #include "server/uv/uv_machine.h"
 
-static struct facts facts_of(const char *dir)
+static struct diag diag_of(const char *dir)
 {
-    struct facts f = {0};
+    struct diag f = {0};
 
-    uv_machine_facts(dir, &f);
+    uv_machine_diag(dir, &f);
     return f;
 }
 
 static void counts_open_files_and_leaves_none_open(void **state)
 {
-    struct facts before = facts_of(".");
+    struct diag before = diag_of(".");
     int fd = open(".", O_RDONLY | O_CLOEXEC);
 
     (void)state;
-    assert_int_equal(facts_of(".").files_open, before.files_open + 1);
+    assert_int_equal(diag_of(".").files_open, before.files_open + 1);
     assert_int_equal(close(fd), 0);
-    assert_int_equal(facts_of(".").files_open, before.files_open);
+    assert_int_equal(diag_of(".").files_open, before.files_open);
     assert_int_equal(before.files_max, sysconf(_SC_OPEN_MAX));
     assert_true(before.memory_bytes > 100000);
 }
@@ -52,17 +52,17 @@ static void tells_the_file_system_and_an_empty_reserve(void **state)
     (void)state;
     assert_non_null(mkdtemp(dir));
     assert_int_equal(statvfs(dir, &fs), 0);
-    assert_int_equal(facts_of(dir).disk_bytes, fs.f_blocks * fs.f_frsize);
-    assert_non_null(facts_of(dir).fs);
+    assert_int_equal(diag_of(dir).disk_bytes, fs.f_blocks * fs.f_frsize);
+    assert_non_null(diag_of(dir).fs);
     (void)snprintf(path, sizeof path, "%s/ballast", dir);
     fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
-    assert_true(facts_of(dir).is_reserve_gone);
+    assert_true(diag_of(dir).is_reserve_gone);
     assert_int_equal(write(fd, "x", 1), 1);
-    assert_false(facts_of(dir).is_reserve_gone);
+    assert_false(diag_of(dir).is_reserve_gone);
     assert_int_equal(close(fd) | unlink(path) | rmdir(dir), 0);
 
-    assert_null(facts_of(dir).fs);
-    assert_int_equal(facts_of(NULL).disk_bytes, 0);
+    assert_null(diag_of(dir).fs);
+    assert_int_equal(diag_of(NULL).disk_bytes, 0);
 }
 
 /* ---- a machine that is made up ---- */
@@ -138,14 +138,14 @@ int stat(const char *restrict path, struct stat *restrict out)
 
 static void tells_memory_boot_clock_and_sizes_as_linux_does(void **state)
 {
-    uint64_t files = facts_of(NULL).files_open;
-    struct facts f;
+    uint64_t files = diag_of(NULL).files_open;
+    struct diag f;
 
     (void)state;
     made_up.fs = 1;
     made_up.clock = TIME_ERROR;
     made_up.status = "Name:\tVmRSS: 9\nVmRSS:\t  1234 kB\nVmSwap:\t56 kB\n";
-    f = facts_of(".");
+    f = diag_of(".");
     assert_int_equal(f.memory_bytes, 1234 * 1024);
     assert_int_equal(f.swap_bytes, 56 * 1024);
     assert_int_equal(f.machine, kv_hash64("b", 1));
@@ -156,7 +156,7 @@ static void tells_memory_boot_clock_and_sizes_as_linux_does(void **state)
     assert_true(f.is_clock_unsynced);
     made_up.clock = TIME_OK;
     made_up.status = NULL;
-    f = facts_of(".");
+    f = diag_of(".");
     assert_int_equal(f.memory_bytes | f.swap_bytes | f.machine | f.is_clock_unsynced,
                      0);
     made_up.fs = 0;
@@ -181,19 +181,19 @@ static void file_systems_have_their_names_and_btrfs_may_copy_on_write(void **sta
     (void)state;
     assert_non_null(mkdtemp(dir));
     made_up.fs = 0x9123683e;
-    assert_false(facts_of(dir).is_cow || facts_of(dir).is_reserve_gone);
+    assert_false(diag_of(dir).is_cow || diag_of(dir).is_reserve_gone);
     at = open(dir, O_RDONLY | O_CLOEXEC);
     assert_int_equal(mkdirat(at, "log", 0700) | mkdirat(at, "state", 0700), 0);
     assert_int_equal(mknodat(at, "state/data.mdb", S_IFREG | 0600, 0), 0);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         made_up.fs = rows[i].type;
-        assert_string_equal(facts_of(dir).fs, rows[i].name);
-        assert_int_equal(facts_of(dir).is_cow, i == KV_ARRAY_COUNT(rows) - 1);
+        assert_string_equal(diag_of(dir).fs, rows[i].name);
+        assert_int_equal(diag_of(dir).is_cow, i == KV_ARRAY_COUNT(rows) - 1);
     }
     for (int i = 1; i < 4; i++) {
         made_up.dir_flags = (i & 1) != 0 ? FS_NOCOW_FL : FS_SYNC_FL;
         made_up.file_flags = (i & 2) != 0 ? FS_NOCOW_FL : FS_SYNC_FL;
-        assert_int_equal(facts_of(dir).is_cow, i < 3);
+        assert_int_equal(diag_of(dir).is_cow, i < 3);
     }
     memset(&made_up, 0, sizeof made_up);
     assert_int_equal(unlinkat(at, "state/data.mdb", 0), 0);

@@ -212,7 +212,7 @@ static void authorities_are_told_with_their_ends_and_connections(void **state)
         assert_int_equal(auth.authorities[i].signs_node, i);
         assert_int_equal(auth.authorities[i].connections, 2 - i);
         assert_memory_equal(auth.authorities[i].hash,
-                            tls_context_facts(tls->context)->authorities[i].hash,
+                            tls_context_info(tls->context)->authorities[i].hash,
                             TLS_HASH_BYTES);
     }
     principal_shake(&g[5], old, edge.http_port);

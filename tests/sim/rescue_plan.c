@@ -15,7 +15,7 @@ enum {
 };
 
 /* What the lists of a report point to. */
-struct dir_facts {
+struct dir_diag {
     struct map map;
     struct rescue_node nodes[SIM_NODES_MAX];
     struct rescue_replica replicas[PLAN_REPLICAS_MAX];
@@ -23,7 +23,7 @@ struct dir_facts {
 };
 
 struct desk {
-    struct dir_facts facts[SIM_NODES_MAX + 1]; /* By node. */
+    struct dir_diag diag[SIM_NODES_MAX + 1]; /* By node. */
     struct rescue_report reports[SIM_NODES_MAX];
     uint32_t count;
     struct rescue_group groups[PLAN_REPLICAS_MAX];
@@ -40,7 +40,7 @@ static struct rescue_voters voters_of(const raft_id *ids, uint32_t count)
     return v;
 }
 
-static int logs_read(struct sim *s, struct store *store, struct dir_facts *f,
+static int logs_read(struct sim *s, struct store *store, struct dir_diag *f,
                      struct rescue_report *r)
 {
     for (group_id id = 0; id <= s->swarm.groups; id++) {
@@ -70,7 +70,7 @@ static int logs_read(struct sim *s, struct store *store, struct dir_facts *f,
     return 0;
 }
 
-static void map_list(const struct store_identity *id, struct dir_facts *f,
+static void map_list(const struct store_identity *id, struct dir_diag *f,
                      struct rescue_report *r)
 {
     const struct map *m = &f->map;
@@ -97,7 +97,7 @@ static void map_list(const struct store_identity *id, struct dir_facts *f,
 }
 
 /* False: the folder has no map, so it has nothing to report. */
-static bool report_read(struct sim *s, uint32_t node, struct dir_facts *f,
+static bool report_read(struct sim *s, uint32_t node, struct dir_diag *f,
                         struct rescue_report *out)
 {
     struct store_identity id;
@@ -152,7 +152,7 @@ static void reports_read(struct sim *s, struct desk *d, bool *io_left)
 
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
         io_left[i] =
-            io_left[i] && report_read(s, i, &d->facts[i], &d->reports[d->count]);
+            io_left[i] && report_read(s, i, &d->diag[i], &d->reports[d->count]);
         d->count += io_left[i];
     }
     while (at < d->count) {
@@ -218,7 +218,7 @@ static bool plan_make(struct sim *s, struct desk *d, const bool *left, bool *out
         return false;
     }
     p->cluster = decided.newest->cluster;
-    p->map = d->facts[decided.newest->self.id].map;
+    p->map = d->diag[decided.newest->self.id].map;
     for (uint32_t i = 0; i < d->count; i++) {
         p->left[p->left_count++] =
             (struct store_peer){d->reports[i].self.id, d->reports[i].self.incarnation};

@@ -63,7 +63,7 @@ static int advice_refine(struct ctl *ctl, const struct status *s, struct advice 
 
 /* ---- output ---- */
 
-static void json_print(const struct facts_report *r, const struct advice *a, bool all)
+static void json_print(const struct diag_report *r, const struct advice *a, bool all)
 {
     json_t *out = json_object();
     json_t *findings = json_array();
@@ -171,7 +171,7 @@ static void table_print(struct ctl *ctl, const struct advice *a, bool all)
     ctl_table_print(&t);
 }
 
-static void advice_print(struct ctl *ctl, const struct facts_report *r,
+static void advice_print(struct ctl *ctl, const struct diag_report *r,
                          const struct advice *a)
 {
     bool all = ctl_has(ctl, CTL_OPT_ALL);
@@ -195,7 +195,7 @@ static void advice_print(struct ctl *ctl, const struct facts_report *r,
 
 /* ---- the command ---- */
 
-static int report_get(struct ctl *ctl, const struct status *s, struct facts_report *out)
+static int report_get(struct ctl *ctl, const struct status *s, struct diag_report *out)
 {
     const struct kv_result *failure = check_ask(ctl, s, out);
     int status = CTL_OK;
@@ -217,14 +217,14 @@ static int report_get(struct ctl *ctl, const struct status *s, struct facts_repo
 
 static int judge(struct ctl *ctl, const struct status *s, uint32_t without)
 {
-    struct facts_report report;
+    struct diag_report report;
     struct advice advice;
     int status = report_get(ctl, s, &report);
 
     if (status != CTL_OK) {
         return status;
     }
-    if (without != 0 && facts_node_find(&report, without) == NULL) {
+    if (without != 0 && diag_node_find(&report, without) == NULL) {
         return ctl_fail(CTL_USAGE, "this cluster has no node %u. See: kvctl status",
                         without);
     }

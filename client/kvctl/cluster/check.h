@@ -13,7 +13,7 @@
  * Returns NULL, or the failure of the last node if none gave a report; that is the
  * caller's to free. Without any report out->asked is 0, and it only says who is up. */
 const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
-                                  struct facts_report *out);
+                                  struct diag_report *out);
 
 /* Is that how a kvd answers that does not know the question? */
 static inline bool check_is_too_old(const struct kv_result *r)

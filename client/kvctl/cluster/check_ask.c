@@ -36,10 +36,10 @@ static const struct kv_result *ask(const struct node_view *v, bool is_alone)
 
 /* Any node of the cluster may have answered: the address may be a load balancer's. */
 static bool report_take(const struct node_view *v, const struct kv_result *r,
-                        struct facts_report *out)
+                        struct diag_report *out)
 {
     return r != NULL && r->error == 0 &&
-           facts_decode(kv_bytes(r->value.data, r->value.len), &v->ctl->arena, out) ==
+           diag_decode(kv_bytes(r->value.data, r->value.len), &v->ctl->arena, out) ==
                0 &&
            out->asked != 0 && out->cluster == v->cluster;
 }
@@ -67,18 +67,18 @@ static const struct node_view *next_to_ask(const struct status *s, uint64_t *io_
 }
 
 static void report_of_map(struct ctl *ctl, const struct status *s,
-                          struct facts_report *out)
+                          struct diag_report *out)
 {
     size_t count = KV_MIN(s->map->nodes_count, (size_t)KV_NODES_MAX);
 
-    *out = (struct facts_report){.cluster = s->map->id, .epoch = s->map->epoch};
+    *out = (struct diag_report){.cluster = s->map->id, .epoch = s->map->epoch};
     out->nodes = arena_zalloc(&ctl->arena, (count + 1) * sizeof *out->nodes);
     for (size_t i = 0; out->nodes != NULL && i < count; i++) {
-        out->nodes[out->nodes_count++] = (struct facts_node){
+        out->nodes[out->nodes_count++] = (struct diag_node){
             .id = s->map->nodes[i].id,
             .host = s->map->nodes[i].host,
             .zone = s->map->nodes[i].zone,
-            .answer = s->views[i].is_up ? FACTS_NO_MORE : FACTS_NONE,
+            .answer = s->views[i].is_up ? DIAG_NO_MORE : DIAG_NONE,
         };
     }
 }
@@ -94,34 +94,34 @@ static uint64_t now_ms(void)
 }
 
 /* Returns false if another node has answered. */
-static bool node_ask(const struct node_view *v, struct facts_report *report,
-                     struct moment first, struct facts_node *n)
+static bool node_ask(const struct node_view *v, struct diag_report *report,
+                     struct moment first, struct diag_node *n)
 {
     struct moment now = {.began = now_ms()};
     const struct kv_result *r = ask(v, true);
-    const struct facts_node *own;
-    struct facts_report one;
+    const struct diag_node *own;
+    struct diag_report one;
     bool has_report;
 
     now.came = now_ms();
     has_report = report_take(v, r, &one);
-    own = has_report && one.asked == n->id ? facts_node_find(&one, n->id) : NULL;
+    own = has_report && one.asked == n->id ? diag_node_find(&one, n->id) : NULL;
     if (own != NULL) {
         uint64_t between = (now.began + now.came - first.began - first.came) / 2;
 
         n->answer = own->answer;
-        n->facts = own->facts;
+        n->diag = own->diag;
         n->clock_ms = (int64_t)(one.wall_at_ms - report->wall_at_ms - between);
         n->trip_ms = now.came - now.began + first.came - first.began + 2;
     } else if (r != NULL && check_is_too_old(r)) {
-        n->answer = FACTS_NO_MORE;
+        n->answer = DIAG_NO_MORE;
     }
     kv_result_free(r);
     return own != NULL || !has_report;
 }
 
 const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
-                                  struct facts_report *out)
+                                  struct diag_report *out)
 {
     const uint64_t until = now_ms() + ASK_ALL_MS;
     const struct kv_result *failure = NULL;
@@ -148,7 +148,7 @@ const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
     kv_result_free(failure);
     for (uint32_t i = 0; i < out->nodes_count && now_ms() < until; i++) {
         const struct node_view *v = look_node(s, (uint32_t)out->nodes[i].id);
-        bool is_done = out->nodes[i].answer != FACTS_NONE || v == NULL || !v->is_up;
+        bool is_done = out->nodes[i].answer != DIAG_NONE || v == NULL || !v->is_up;
 
         for (uint32_t k = 0; !is_done && k < out->nodes_count && now_ms() < until;
              k++) {

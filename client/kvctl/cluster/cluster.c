@@ -356,10 +356,10 @@ static int status_judge(struct ctl *ctl, const struct status *s)
 
 /* Prints the nodes' ignored settings to stderr. Returns `status`, or CTL_NO if that was
  * CTL_OK and a setting needs action. */
-static int ignored_print(const struct facts_report *r, int status)
+static int ignored_print(const struct diag_report *r, int status)
 {
     for (uint32_t i = 0; i < r->nodes_count; i++) {
-        const struct facts *f = &r->nodes[i].facts;
+        const struct diag *f = &r->nodes[i].diag;
 
         for (uint32_t k = 0; k < f->ignored_count; k++) {
             (void)ctl_fail(CTL_NO, "node %u: %s. Next: %s", (uint32_t)r->nodes[i].id,
@@ -376,7 +376,7 @@ int ctl_status(struct ctl *ctl)
 {
     const struct kv_result *r, *moves;
     char verdict[ADVICE_VERDICT_BYTES];
-    struct facts_report report;
+    struct diag_report report;
     struct spare spare;
     struct status s;
     int status = look_auth(ctl, &s, &r);
@@ -387,10 +387,10 @@ int ctl_status(struct ctl *ctl)
     moves = look_moves(&s);
     kv_result_free(check_ask(ctl, &s, &report));
     for (size_t i = 0; s.is_indirect && i < s.map->nodes_count; i++) {
-        const struct facts_node *n = facts_node_find(&report, s.views[i].node->id);
+        const struct diag_node *n = diag_node_find(&report, s.views[i].node->id);
 
         s.views[i].is_relayed =
-            !s.views[i].is_up && n != NULL && n->answer == FACTS_GIVEN;
+            !s.views[i].is_up && n != NULL && n->answer == DIAG_GIVEN;
     }
     spare = spare_find(&report, 0);
     if (ctl->format == CTL_JSON) {

@@ -19,7 +19,7 @@ static struct tls_name own_certificate(const struct ctl *ctl)
 
     if (ctl->tls_dir != NULL &&
         tls_context_new(&(struct tls_source){.dir = ctl->tls_dir}, &c, why) == 0) {
-        name = tls_context_facts(c)->own;
+        name = tls_context_info(c)->own;
         tls_context_free(c);
     }
     return name;

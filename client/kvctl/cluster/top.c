@@ -27,7 +27,7 @@ enum {
 
 struct sample {
     struct arena arena;
-    struct facts_report report;
+    struct diag_report report;
 };
 
 struct top {
@@ -137,7 +137,7 @@ static void places_take(struct top *t, const struct kv_cluster *map)
 }
 
 /* Adds nodes that have joined, so that top outlives the nodes that it began with. */
-static void places_update(struct top *t, const struct facts_report *r)
+static void places_update(struct top *t, const struct diag_report *r)
 {
     for (uint32_t i = 0; r->epoch > t->epoch && i < r->nodes_count; i++) {
         const struct kv_node node = {.host = r->nodes[i].host,
@@ -155,7 +155,7 @@ static void place_leave(struct top *t)
     t->place = (t->place + 1) % t->places_count;
 }
 
-static void on_facts(struct kv_client *client, const struct kv_result *r, void *ctx)
+static void on_diag(struct kv_client *client, const struct kv_result *r, void *ctx)
 {
     struct top *t = ctx;
 
@@ -184,7 +184,7 @@ static void ask(struct top *t)
             return;
         }
     }
-    t->is_asking = kv_start(t->client, kv_facts(), on_facts, t) == 0;
+    t->is_asking = kv_start(t->client, kv_facts(), on_diag, t) == 0;
     while (t->is_asking && !t->quits) {
         turn(t, KEYS_MS);
     }
@@ -192,12 +192,12 @@ static void ask(struct top *t)
 }
 
 /* One that hears only a minority has little to tell. */
-static bool is_cut_off(const struct facts_report *r)
+static bool is_cut_off(const struct diag_report *r)
 {
     uint32_t answers = 0;
 
     for (uint32_t i = 0; i < r->nodes_count; i++) {
-        answers += r->nodes[i].answer != FACTS_NONE;
+        answers += r->nodes[i].answer != DIAG_NONE;
     }
     return 2 * answers <= r->nodes_count;
 }
@@ -207,14 +207,14 @@ static bool sample_take(struct top *t, uint64_t cluster)
 {
     struct sample next;
 
-    arena_init(&next.arena, ARENA_BLOCK_BYTES, FACTS_ARENA_BYTES);
+    arena_init(&next.arena, ARENA_BLOCK_BYTES, DIAG_ARENA_BYTES);
     t->met_other_cluster = false;
     for (uint32_t i = 0; i < t->places_count && !t->quits; i++) {
         bool has_report;
 
         ask(t);
         has_report = t->result != NULL && t->result->error == 0 &&
-                     facts_decode(kv_bytes(t->result->value.data, t->result->value.len),
+                     diag_decode(kv_bytes(t->result->value.data, t->result->value.len),
                                   &next.arena, &next.report) == 0;
         if (has_report && next.report.cluster != cluster && next.report.cluster != 0) {
             t->met_other_cluster = true;
@@ -259,7 +259,7 @@ static int sample_fail(struct top *t)
 
 static void screen_draw(struct top *t, bool is_fresh)
 {
-    const struct facts_report *r = &t->samples[0].report;
+    const struct diag_report *r = &t->samples[0].report;
     struct advice advice;
 
     terminal_control(STDOUT_FILENO, "\033[H\033[J");
@@ -345,7 +345,7 @@ int ctl_top(struct ctl *ctl)
     cluster = map->cluster->id;
     places_take(&t, map->cluster);
     kv_result_free(map);
-    arena_init(&frame.arena, ARENA_BLOCK_BYTES, FACTS_ARENA_BYTES);
+    arena_init(&frame.arena, ARENA_BLOCK_BYTES, DIAG_ARENA_BYTES);
     status = run(&t, cluster, count);
     screen_close(&t);
     kv_free(t.client);

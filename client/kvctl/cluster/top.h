@@ -19,12 +19,12 @@ struct top_row {
     uint64_t free_bytes; /* Until its disk or a quota is full. */
 };
 
-struct top_row top_row_of(const struct facts_report *now,
-                          const struct facts_report *before,
-                          const struct facts_node *n);
+struct top_row top_row_of(const struct diag_report *now,
+                          const struct diag_report *before,
+                          const struct diag_node *n);
 
 /* Prints in ctl's format, with at most rows_max nodes in a table; uses its arena. */
-void top_show(struct ctl *ctl, const struct facts_report *now,
-              const struct facts_report *before, uint32_t rows_max);
+void top_show(struct ctl *ctl, const struct diag_report *now,
+              const struct diag_report *before, uint32_t rows_max);
 
 #endif

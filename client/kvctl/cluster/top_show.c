@@ -22,7 +22,7 @@ static uint64_t rate(uint64_t now, uint64_t before, uint64_t ms)
     return (uint64_t)KV_MIN((double)less(now, before) * 1000 / (double)ms + 0.5, 1e18);
 }
 
-static uint64_t free_of(const struct facts *f)
+static uint64_t free_of(const struct diag *f)
 {
     uint64_t bytes = f->disk_bytes > 0 ? f->disk_free_bytes : UINT64_MAX;
 
@@ -35,18 +35,18 @@ static uint64_t free_of(const struct facts *f)
     return bytes == UINT64_MAX || f->is_full ? 0 : bytes;
 }
 
-struct top_row top_row_of(const struct facts_report *now,
-                          const struct facts_report *before, const struct facts_node *n)
+struct top_row top_row_of(const struct diag_report *now,
+                          const struct diag_report *before, const struct diag_node *n)
 {
-    static const struct facts at_start;
-    const struct facts_node *was = facts_node_find(before, n->id);
-    const struct facts *f = &n->facts;
-    const struct facts *old = was != NULL ? &was->facts : &at_start;
+    static const struct diag at_start;
+    const struct diag_node *was = diag_node_find(before, n->id);
+    const struct diag *f = &n->diag;
+    const struct diag *old = was != NULL ? &was->diag : &at_start;
     struct top_row row = {.free_bytes = free_of(f)};
 
     for (uint32_t i = 0; i < f->replicas_count; i++) {
-        const struct facts_replica *x = &f->replicas[i];
-        const struct facts_replica *view = spare_view(now, x->group);
+        const struct diag_replica *x = &f->replicas[i];
+        const struct diag_replica *view = spare_view(now, x->group);
 
         row.leads += x->leader == n->id;
         if (view != NULL && spare_lags(view, x, FRESH_MS)) {
@@ -54,26 +54,26 @@ struct top_row top_row_of(const struct facts_report *now,
         }
     }
     row.has_rates =
-        n->answer == FACTS_GIVEN && was != NULL && was->answer == FACTS_GIVEN;
+        n->answer == DIAG_GIVEN && was != NULL && was->answer == DIAG_GIVEN;
     old = f->uptime_ms < old->uptime_ms ? &at_start : old;
     if (row.has_rates) {
         uint64_t ms = KV_MAX(f->uptime_ms - old->uptime_ms, 1);
 
         row.reads_per_s = rate(f->reads, old->reads, ms);
         row.writes_per_s = rate(f->writes, old->writes, ms);
-        row.sync_us = facts_quantile_us(&f->syncs, &old->syncs, 500);
+        row.sync_us = diag_quantile_us(&f->syncs, &old->syncs, 500);
         for (int i = 0; i < 2; i++) {
-            row.get_us[i] = facts_quantile_us(&f->gets, &old->gets, i == 0 ? 500 : 990);
-            row.put_us[i] = facts_quantile_us(&f->puts, &old->puts, i == 0 ? 500 : 990);
+            row.get_us[i] = diag_quantile_us(&f->gets, &old->gets, i == 0 ? 500 : 990);
+            row.put_us[i] = diag_quantile_us(&f->puts, &old->puts, i == 0 ? 500 : 990);
         }
     }
     return row;
 }
 
-static const char *state_of(const struct facts_node *n)
+static const char *state_of(const struct diag_node *n)
 {
-    return n->answer == FACTS_GIVEN     ? "up"
-           : n->answer == FACTS_NO_MORE ? "says no more"
+    return n->answer == DIAG_GIVEN     ? "up"
+           : n->answer == DIAG_NO_MORE ? "says no more"
                                         : "no answer";
 }
 
@@ -84,7 +84,7 @@ static void number_set(json_t *object, const char *name, uint64_t number)
     ctl_json_set(object, name, json_integer((json_int_t)KV_MIN(number, INT64_MAX)));
 }
 
-static json_t *json_node(const struct facts_node *n, const struct top_row *row)
+static json_t *json_node(const struct diag_node *n, const struct top_row *row)
 {
     json_t *out = json_object();
 
@@ -99,7 +99,7 @@ static json_t *json_node(const struct facts_node *n, const struct top_row *row)
         number_set(out, "put_p99_us", row->put_us[1]);
         number_set(out, "sync_p50_us", row->sync_us);
     }
-    if (n->answer == FACTS_GIVEN) {
+    if (n->answer == DIAG_GIVEN) {
         number_set(out, "leads", row->leads);
         number_set(out, "behind", row->behind);
         number_set(out, "free_bytes", row->free_bytes);
@@ -107,7 +107,7 @@ static json_t *json_node(const struct facts_node *n, const struct top_row *row)
     return out;
 }
 
-static void json_show(const struct facts_report *now, const struct facts_report *before)
+static void json_show(const struct diag_report *now, const struct diag_report *before)
 {
     struct spare spare = spare_find(now, 0);
     json_t *out = json_object();
@@ -153,14 +153,14 @@ static const char *pair_text(struct ctl *ctl, const uint64_t us[2])
                : ctl_text(ctl, "%s/%s ms", ms_text(ctl, us[0]), ms_text(ctl, us[1]));
 }
 
-static void row_add(struct ctl_table *t, const struct facts_node *n,
+static void row_add(struct ctl_table *t, const struct diag_node *n,
                     const struct top_row *row)
 {
     struct ctl *ctl = t->ctl;
     const char *id = ctl_text(ctl, "%" PRIu64, n->id);
     char size[TEXT_AMOUNT_BYTES];
 
-    if (n->answer != FACTS_GIVEN) {
+    if (n->answer != DIAG_GIVEN) {
         ctl_table_row(
             t, (const char *[]){id, "-", "-", state_of(n), "-", "-", "-", "-", "-"});
         return;
@@ -176,8 +176,8 @@ static void row_add(struct ctl_table *t, const struct facts_node *n,
                          ctl_text(ctl, "%s", text_size(row->free_bytes, size))});
 }
 
-void top_show(struct ctl *ctl, const struct facts_report *now,
-              const struct facts_report *before, uint32_t rows_max)
+void top_show(struct ctl *ctl, const struct diag_report *now,
+              const struct diag_report *before, uint32_t rows_max)
 {
     static const char *const heads[] = {"NODE",        "READS/s",     "WRITES/s",
                                         "GET p50/p99", "PUT p50/p99", "DISK SYNC",
