@@ -32,7 +32,7 @@ static const struct diag_replica *replica_on(const struct diag_node *n,
                                                  : NULL;
 }
 
-const struct diag_replica *spare_view(const struct diag_report *r, uint64_t group)
+const struct diag_replica *fault_tolerance_view(const struct diag_report *r, uint64_t group)
 {
     const struct diag_replica *best = NULL;
     bool best_leads = false;
@@ -61,7 +61,7 @@ static bool says_it_hears(const struct diag_node *n, uint64_t other)
     return p != NULL && p->is_heard;
 }
 
-uint64_t spare_leader(const struct diag_report *r, uint64_t group)
+uint64_t fault_tolerance_leader(const struct diag_report *r, uint64_t group)
 {
     uint64_t leader = 0, term = 0;
 
@@ -83,20 +83,20 @@ uint64_t spare_leader(const struct diag_report *r, uint64_t group)
     return leader;
 }
 
-uint64_t spare_behind(const struct diag_replica *view, const struct diag_replica *of)
+uint64_t fault_tolerance_behind(const struct diag_replica *view, const struct diag_replica *of)
 {
     return view->commit - KV_MIN(of->applied, view->commit);
 }
 
-bool spare_lags(const struct diag_replica *view, const struct diag_replica *of,
+bool fault_tolerance_lags(const struct diag_replica *view, const struct diag_replica *of,
                 uint64_t ms)
 {
-    uint64_t behind = spare_behind(view, of);
+    uint64_t behind = fault_tolerance_behind(view, of);
 
     if (of->is_unaged) {
         return behind > 0;
     }
-    return (behind >= SPARE_BEHIND_ENTRIES && of->age_ms > FRESH_MS) ||
+    return (behind >= FAULT_TOLERANCE_BEHIND_ENTRIES && of->age_ms > FRESH_MS) ||
            (behind > 0 && of->age_ms > ms);
 }
 
@@ -127,7 +127,7 @@ static bool is_well(const struct diag_node *n, const struct diag_replica *view,
     const struct diag_replica *x = replica_on(n, view->group);
 
     return x != NULL && !n->diag.is_full && !n->diag.is_stopping && !x->is_damaged &&
-           !x->is_rollback_suspected && !spare_lags(view, x, SPARE_BEHIND_MS) &&
+           !x->is_rollback_suspected && !fault_tolerance_lags(view, x, FAULT_TOLERANCE_BEHIND_MS) &&
            (leader == NULL || !diag_ids_have(leader->uncounted, n->id));
 }
 
@@ -135,7 +135,7 @@ static void seats_fill(struct seats *s, const struct diag_report *r,
                        const struct diag_replica *view, uint64_t without)
 {
     const struct diag_replica *leader =
-        replica_on(diag_node_find(r, spare_leader(r, view->group)), view->group);
+        replica_on(diag_node_find(r, fault_tolerance_leader(r, view->group)), view->group);
 
     *s = (struct seats){0};
     half_add(s, r, 0, view->voters, view->w);
@@ -241,14 +241,14 @@ static int32_t whole_of(struct diag_ids voters, uint64_t w)
 {
     uint64_t need = KV_MAX(KV_MIN(w, voters.count), voters.count / 2 + 1);
 
-    return voters.count == 0 ? SPARE_NODES_MAX : (int32_t)(voters.count - need);
+    return voters.count == 0 ? FAULT_TOLERANCE_NODES_MAX : (int32_t)(voters.count - need);
 }
 
 static bool is_too_old(const struct diag_report *r, const struct diag_replica *view)
 {
     for (uint32_t i = 0; i < r->nodes_count; i++) {
         if (r->nodes[i].answer == DIAG_NO_MORE &&
-            (view->voters.count == 0 || spare_votes(view, r->nodes[i].id))) {
+            (view->voters.count == 0 || fault_tolerance_votes(view, r->nodes[i].id))) {
             return true;
         }
     }
@@ -270,23 +270,23 @@ static bool has_zones(const struct diag_report *r)
     return false;
 }
 
-struct spare spare_find(const struct diag_report *r, uint64_t without)
+struct fault_tolerance fault_tolerance_find(const struct diag_report *r, uint64_t without)
 {
-    struct spare out = {.is_known = true,
-                        .nodes = SPARE_NODES_MAX,
-                        .nodes_whole = SPARE_NODES_MAX,
+    struct fault_tolerance out = {.is_known = true,
+                        .nodes = FAULT_TOLERANCE_NODES_MAX,
+                        .nodes_whole = FAULT_TOLERANCE_NODES_MAX,
                         .has_zones = has_zones(r),
-                        .zones = SPARE_NODES_MAX};
+                        .zones = FAULT_TOLERANCE_NODES_MAX};
 
     for (uint32_t i = 0; i < r->groups_count; i++) {
         const struct diag_group *g = &r->groups[i];
         const struct diag_replica unseen = {.group = g->id, .voters = g->wanted};
-        const struct diag_replica *view = spare_view(r, g->id);
+        const struct diag_replica *view = fault_tolerance_view(r, g->id);
         struct seats s;
 
         view = view != NULL ? view : &unseen;
         if (is_too_old(r, view)) {
-            return (struct spare){0};
+            return (struct fault_tolerance){0};
         }
         seats_fill(&s, r, view, without);
         s.well = view != &unseen ? s.well : 0;
@@ -301,5 +301,5 @@ struct spare spare_find(const struct diag_report *r, uint64_t without)
             KV_MIN(out.nodes_whole, whole_of(view->voters_old, view->w_old));
     }
     out.zones = out.has_zones ? out.zones : 0;
-    return r->groups_count > 0 ? out : (struct spare){0};
+    return r->groups_count > 0 ? out : (struct fault_tolerance){0};
 }

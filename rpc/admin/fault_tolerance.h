@@ -13,13 +13,13 @@
 #include "rpc/admin/diagnostics.h"
 
 enum {
-    SPARE_BEHIND_ENTRIES = 10000,
-    SPARE_BEHIND_MS = 5000,
-    SPARE_NODES_MAX = 4, /* More is not tried: seven voters can lose three. */
+    FAULT_TOLERANCE_BEHIND_ENTRIES = 10000,
+    FAULT_TOLERANCE_BEHIND_MS = 5000,
+    FAULT_TOLERANCE_NODES_MAX = 4, /* More is not tried: seven voters can lose three. */
 };
 
 /* -1: a group lacks voters already. */
-struct spare {
+struct fault_tolerance {
     bool is_known;       /* False: a voter's kvd is too old to say. The rest is 0. */
     int32_t nodes;       /* Any so many may fail, and all groups go on. */
     uint32_t group;      /* The first that allows no more; 0: `meta`. */
@@ -30,25 +30,25 @@ struct spare {
 };
 
 /* without: a node that is taken to be down; 0: none. */
-struct spare spare_find(const struct diag_report *r, uint64_t without);
+struct fault_tolerance fault_tolerance_find(const struct diag_report *r, uint64_t without);
 
 /* The replica that knows most of a group: the highest commit, then its leader, then the
  * highest term. NULL: no node that gave facts has one. */
-const struct diag_replica *spare_view(const struct diag_report *r, uint64_t group);
+const struct diag_replica *fault_tolerance_view(const struct diag_report *r, uint64_t group);
 
 /* The node that says itself that it leads the group in the highest term, or that has
  * given no facts and is followed by one that hears it; 0: none. */
-uint64_t spare_leader(const struct diag_report *r, uint64_t group);
+uint64_t fault_tolerance_leader(const struct diag_report *r, uint64_t group);
 
 /* Entries that are committed in `view` and that the replica has not applied. */
-uint64_t spare_behind(const struct diag_replica *view, const struct diag_replica *of);
+uint64_t fault_tolerance_behind(const struct diag_replica *view, const struct diag_replica *of);
 
-/* Is it SPARE_BEHIND_ENTRIES behind, or behind at all with a state older than `ms`? */
-bool spare_lags(const struct diag_replica *view, const struct diag_replica *of,
+/* Is it FAULT_TOLERANCE_BEHIND_ENTRIES behind, or behind at all with a state older than `ms`? */
+bool fault_tolerance_lags(const struct diag_replica *view, const struct diag_replica *of,
                 uint64_t ms);
 
 /* Does the node vote in one of the halves? */
-static inline bool spare_votes(const struct diag_replica *view, uint64_t node)
+static inline bool fault_tolerance_votes(const struct diag_replica *view, uint64_t node)
 {
     return diag_ids_have(view->voters, node) || diag_ids_have(view->voters_old, node);
 }

@@ -10,7 +10,7 @@ enum {
     SENTENCE_BYTES = 1024,
 };
 
-const char *advice_severity_word(enum advice_severity severity)
+const char *health_severity_word(enum health_severity severity)
 {
     static const char *const words[] = {"ok", "note", "warn", "bad"};
 
@@ -38,7 +38,7 @@ static const char *text_make(struct judge *j, const char *format, va_list args)
     return (const char *)copy.data;
 }
 
-const char *advice_text(struct judge *j, const char *format, ...)
+const char *health_text(struct judge *j, const char *format, ...)
 {
     const char *text;
     va_list args;
@@ -49,56 +49,56 @@ const char *advice_text(struct judge *j, const char *format, ...)
     return text;
 }
 
-static const char *list_text(struct judge *j, const struct advice_list *l,
+static const char *list_text(struct judge *j, const struct health_list *l,
                              const char *noun)
 {
     const uint32_t shown = KV_MIN(l->count, (uint32_t)KV_ARRAY_COUNT(l->first));
-    const char *text = advice_text(j, "%s%s", noun, l->count == 1 ? "" : "s");
+    const char *text = health_text(j, "%s%s", noun, l->count == 1 ? "" : "s");
 
     for (uint32_t i = 0; i < shown; i++) {
-        text = l->first[i] == 0 ? advice_text(j, "%s meta", text)
-                                : advice_text(j, "%s %" PRIu64, text, l->first[i]);
+        text = l->first[i] == 0 ? health_text(j, "%s meta", text)
+                                : health_text(j, "%s %" PRIu64, text, l->first[i]);
     }
-    return shown < l->count ? advice_text(j, "%s and %u more", text, l->count - shown)
+    return shown < l->count ? health_text(j, "%s and %u more", text, l->count - shown)
                             : text;
 }
 
-const char *advice_nodes(struct judge *j, const struct advice_list *l)
+const char *health_nodes(struct judge *j, const struct health_list *l)
 {
     return list_text(j, l, "node");
 }
 
-const char *advice_groups(struct judge *j, const struct advice_list *l)
+const char *health_groups(struct judge *j, const struct health_list *l)
 {
     return list_text(j, l, "group");
 }
 
-const char *advice_span(struct judge *j, uint64_t ms)
+const char *health_span(struct judge *j, uint64_t ms)
 {
     char text[TEXT_AMOUNT_BYTES];
 
-    return ms >= 2 * ADVICE_DAY_MS
-               ? advice_text(j, "%" PRIu64 " days", ms / ADVICE_DAY_MS)
-               : advice_text(j, "%s", text_span(ms, text));
+    return ms >= 2 * HEALTH_DAY_MS
+               ? health_text(j, "%" PRIu64 " days", ms / HEALTH_DAY_MS)
+               : health_text(j, "%s", text_span(ms, text));
 }
 
-const char *advice_size(struct judge *j, uint64_t bytes)
+const char *health_size(struct judge *j, uint64_t bytes)
 {
     char text[TEXT_AMOUNT_BYTES];
 
-    return advice_text(j, "%s", text_size(bytes, text));
+    return health_text(j, "%s", text_size(bytes, text));
 }
 
-const char *advice_verdict(const struct spare *s, char out[ADVICE_VERDICT_BYTES])
+const char *health_verdict(const struct fault_tolerance *s, char out[HEALTH_VERDICT_BYTES])
 {
     if (!s->is_known) {
         out[0] = '\0';
     } else if (s->nodes > 0) {
-        (void)snprintf(out, ADVICE_VERDICT_BYTES,
+        (void)snprintf(out, HEALTH_VERDICT_BYTES,
                        "This cluster can lose %d more node%s.", s->nodes,
                        s->nodes == 1 ? "" : "s");
     } else {
-        (void)snprintf(out, ADVICE_VERDICT_BYTES, "%s",
+        (void)snprintf(out, HEALTH_VERDICT_BYTES, "%s",
                        s->nodes == 0 ? "This cluster cannot lose another node."
                                      : "This cluster has too few healthy nodes.");
     }
@@ -107,22 +107,22 @@ const char *advice_verdict(const struct spare *s, char out[ADVICE_VERDICT_BYTES]
 
 /* ---- findings ---- */
 
-void advice_add(struct judge *j, struct topic t, const char *command,
+void health_add(struct judge *j, struct topic t, const char *command,
                 const char *format, ...)
 {
     va_list args;
 
     j->out->worst = KV_MAX(j->out->worst, t.severity);
-    if (j->count == ADVICE_FINDINGS_MAX) {
+    if (j->count == HEALTH_FINDINGS_MAX) {
         return;
     }
     va_start(args, format);
-    j->findings[j->count++] = (struct advice_finding){
+    j->findings[j->count++] = (struct health_finding){
         t.severity, t.id, (uint32_t)t.node, text_make(j, format, args), command};
     va_end(args);
 }
 
-void advice_ok(struct judge *j, const char *id, const char *format, ...)
+void health_ok(struct judge *j, const char *id, const char *format, ...)
 {
     va_list args;
 
@@ -132,32 +132,32 @@ void advice_ok(struct judge *j, const char *id, const char *format, ...)
         }
     }
     va_start(args, format);
-    advice_add(j, (struct topic){ADVICE_OK, id, 0}, "", "%s",
+    health_add(j, (struct topic){HEALTH_OK, id, 0}, "", "%s",
                text_make(j, format, args));
     va_end(args);
 }
 
-static bool is_alike(const struct advice_finding *a, const struct advice_finding *b)
+static bool is_alike(const struct health_finding *a, const struct health_finding *b)
 {
     return a->severity == b->severity && strcmp(a->id, b->id) == 0;
 }
 
 /* Appends the finding, or how many like it are left out, or nothing. */
-static void finding_show(struct judge *j, uint32_t at, struct advice_finding *shown)
+static void finding_show(struct judge *j, uint32_t at, struct health_finding *shown)
 {
-    struct advice_finding f = j->findings[at];
+    struct health_finding f = j->findings[at];
     uint32_t before = 0, all = 0;
 
     for (uint32_t i = 0; i < j->count; i++) {
         all += is_alike(&j->findings[i], &f);
         before = i < at ? all : before;
     }
-    if (before == ADVICE_EACH_MAX && all > before + 1) {
+    if (before == HEALTH_EACH_MAX && all > before + 1) {
         f.node = 0;
-        f.what = advice_text(j, "and %u more of this kind", all - before);
+        f.what = health_text(j, "and %u more of this kind", all - before);
         f.command = "";
     }
-    if (before <= ADVICE_EACH_MAX) {
+    if (before <= HEALTH_EACH_MAX) {
         shown[j->out->count++] = f;
     }
 }
@@ -165,9 +165,9 @@ static void finding_show(struct judge *j, uint32_t at, struct advice_finding *sh
 /* ---- from beginning to end ---- */
 
 static int judge_begin(struct judge *j, const struct diag_report *r,
-                       struct arena *arena, struct advice *out)
+                       struct arena *arena, struct health *out)
 {
-    *out = (struct advice){.verdict = ""};
+    *out = (struct health){.verdict = ""};
     *j = (struct judge){
         .r = r,
         .arena = arena,
@@ -175,30 +175,30 @@ static int judge_begin(struct judge *j, const struct diag_report *r,
         .views = arena_alloc(arena, (r->groups_count + 1) * sizeof(void *)),
         .leaders = arena_alloc(arena, (r->groups_count + 1) * sizeof *j->leaders),
         .is_trial = r->nodes_count > 1,
-        .findings = arena_alloc(arena, ADVICE_FINDINGS_MAX * sizeof *j->findings),
+        .findings = arena_alloc(arena, HEALTH_FINDINGS_MAX * sizeof *j->findings),
     };
     if (j->views == NULL || j->leaders == NULL || j->findings == NULL) {
         return KV_ENOMEM;
     }
     for (uint32_t i = 0; i < r->groups_count; i++) {
-        j->views[i] = spare_view(r, r->groups[i].id);
-        j->leaders[i] = spare_leader(r, r->groups[i].id);
+        j->views[i] = fault_tolerance_view(r, r->groups[i].id);
+        j->leaders[i] = fault_tolerance_leader(r, r->groups[i].id);
     }
     for (uint32_t i = 0; i < r->nodes_count; i++) {
-        j->is_trial = j->is_trial && advice_is_local(&r->nodes[i]);
+        j->is_trial = j->is_trial && health_is_local(&r->nodes[i]);
     }
     return 0;
 }
 
-static int judge_end(struct judge *j, enum advice_severity least)
+static int judge_end(struct judge *j, enum health_severity least)
 {
-    struct advice_finding *shown =
+    struct health_finding *shown =
         arena_alloc(j->arena, (j->count + 1) * sizeof *shown);
 
     if (shown == NULL) {
         return KV_ENOMEM;
     }
-    for (int severity = ADVICE_BAD; severity >= (int)least; severity--) {
+    for (int severity = HEALTH_BAD; severity >= (int)least; severity--) {
         for (uint32_t i = 0; i < j->count; i++) {
             if ((int)j->findings[i].severity == severity) {
                 finding_show(j, i, shown);
@@ -209,26 +209,26 @@ static int judge_end(struct judge *j, enum advice_severity least)
     return j->is_starved ? KV_ENOMEM : 0;
 }
 
-int advice_give(const struct diag_report *r, struct arena *arena, struct advice *out)
+int health_check(const struct diag_report *r, struct arena *arena, struct health *out)
 {
-    char verdict[ADVICE_VERDICT_BYTES];
+    char verdict[HEALTH_VERDICT_BYTES];
     struct judge j;
     int rc = judge_begin(&j, r, arena, out);
 
     if (rc != 0) {
         return rc;
     }
-    out->spare = spare_find(r, 0);
-    out->verdict = advice_text(&j, "%s", advice_verdict(&out->spare, verdict));
-    advice_of_whole(&j);
-    advice_of_spare(&j);
-    advice_of_machines(&j);
-    advice_of_care(&j);
-    return judge_end(&j, ADVICE_OK);
+    out->spare = fault_tolerance_find(r, 0);
+    out->verdict = health_text(&j, "%s", health_verdict(&out->spare, verdict));
+    health_of_cluster(&j);
+    health_of_spare(&j);
+    health_of_machines(&j);
+    health_of_operations(&j);
+    return judge_end(&j, HEALTH_OK);
 }
 
-int advice_without(const struct diag_report *r, uint32_t node, struct arena *arena,
-                   struct advice *out)
+int health_without(const struct diag_report *r, uint32_t node, struct arena *arena,
+                   struct health *out)
 {
     struct judge j;
     int rc = judge_begin(&j, r, arena, out);
@@ -237,23 +237,23 @@ int advice_without(const struct diag_report *r, uint32_t node, struct arena *are
         return rc;
     }
     j.is_strict = true;
-    out->spare = spare_find(r, node);
-    advice_of_whole(&j);
+    out->spare = fault_tolerance_find(r, node);
+    health_of_cluster(&j);
     if (!out->spare.is_known) {
-        advice_add(&j, (struct topic){ADVICE_WARN, "needed", node}, "kvctl status",
+        health_add(&j, (struct topic){HEALTH_WARN, "needed", node}, "kvctl status",
                    "the nodes cannot say whether all groups go on without node %u",
                    node);
     } else if (out->spare.nodes < 0) {
-        advice_add(&j, (struct topic){ADVICE_WARN, "needed", node}, "kvctl status",
+        health_add(&j, (struct topic){HEALTH_WARN, "needed", node}, "kvctl status",
                    "%s would stop without node %u",
-                   advice_groups(&j, &(struct advice_list){{out->spare.group}, 1}),
+                   health_groups(&j, &(struct health_list){{out->spare.group}, 1}),
                    node);
     }
     out->verdict =
-        out->worst < ADVICE_WARN
-            ? advice_text(&j, "The cluster is whole, and goes on without node %u.",
+        out->worst < HEALTH_WARN
+            ? health_text(&j, "The cluster is whole, and goes on without node %u.",
                           node)
-            : advice_text(&j, "Do not stop node %u now.", node);
-    out->worst = out->worst < ADVICE_WARN ? ADVICE_OK : out->worst;
-    return judge_end(&j, ADVICE_WARN);
+            : health_text(&j, "Do not stop node %u now.", node);
+    out->worst = out->worst < HEALTH_WARN ? HEALTH_OK : out->worst;
+    return judge_end(&j, HEALTH_WARN);
 }

@@ -8,9 +8,9 @@ enum {
 };
 
 /* Of what passes by itself, as a rule. */
-static enum advice_severity passing(const struct judge *j)
+static enum health_severity passing(const struct judge *j)
 {
-    return j->is_strict ? ADVICE_WARN : ADVICE_NOTE;
+    return j->is_strict ? HEALTH_WARN : HEALTH_NOTE;
 }
 
 /* ---- nodes ---- */
@@ -38,7 +38,7 @@ static struct hearsay hearsay_of(const struct diag_report *r, uint64_t id)
         h.is_told = true;
         h.is_heard = h.is_heard || p->is_heard;
         h.silent_ms = KV_MAX(h.silent_ms, p->silent_ms);
-        h.trouble = h.trouble[0] != '\0' ? h.trouble : advice_or_empty(p->trouble);
+        h.trouble = h.trouble[0] != '\0' ? h.trouble : hint_or_empty(p->trouble);
         /* One that has started since only knows how long it has waited. */
         if (f->uptime_ms > START_MS && p->silent_ms < f->uptime_ms - START_MS) {
             exact_ms = KV_MIN(exact_ms, p->silent_ms);
@@ -52,28 +52,28 @@ static void of_silent_node(struct judge *j, const struct diag_node *n)
 {
     struct hearsay h = hearsay_of(j->r, n->id);
     /* It may be restarted just now; that is not waited for if it was the last spare. */
-    bool is_new = h.is_told && h.silent_ms < ADVICE_SILENT_MS &&
+    bool is_new = h.is_told && h.silent_ms < HEALTH_SILENT_MS &&
                   (!j->out->spare.is_known || j->out->spare.nodes > 0);
 
     if (h.is_heard) {
-        advice_add(j, (struct topic){passing(j), "no-answer", n->id}, "kvctl check",
+        health_add(j, (struct topic){passing(j), "no-answer", n->id}, "kvctl check",
                    "node %" PRIu64 " is heard, but has not answered in time", n->id);
         return;
     }
     if (n->state == MAP_JOINING) {
-        advice_add(j, (struct topic){ADVICE_NOTE, "node-awaited", n->id},
-                   advice_text(j, "start it, or: kvctl node remove %" PRIu64, n->id),
+        health_add(j, (struct topic){HEALTH_NOTE, "node-awaited", n->id},
+                   health_text(j, "start it, or: kvctl node remove %" PRIu64, n->id),
                    "node %" PRIu64 " was added, and has not come yet", n->id);
         return;
     }
     j->out->down++;
-    advice_add(j, (struct topic){is_new ? passing(j) : ADVICE_WARN, "node-down", n->id},
-               advice_text(j, "start kvd on %s; if it is lost: kvctl node %s %" PRIu64,
-                           advice_or_empty(n->host),
+    health_add(j, (struct topic){is_new ? passing(j) : HEALTH_WARN, "node-down", n->id},
+               health_text(j, "start kvd on %s; if it is lost: kvctl node %s %" PRIu64,
+                           hint_or_empty(n->host),
                            n->state == MAP_HERE && !n->is_reader ? "replace" : "remove",
                            n->id),
                "node %" PRIu64 " is down%s%s%s%s%s", n->id, h.is_told ? " for " : "",
-               h.is_told ? advice_span(j, h.silent_ms) : "",
+               h.is_told ? health_span(j, h.silent_ms) : "",
                n->state == MAP_AWAY ? "; others hold its replicas" : "",
                h.trouble[0] != '\0' ? ": " : "", h.trouble);
 }
@@ -91,11 +91,11 @@ static void of_nodes(struct judge *j)
         }
         answers++;
         if (n->diag.is_stopping) {
-            advice_add(j, (struct topic){passing(j), "stopping", n->id}, "",
+            health_add(j, (struct topic){passing(j), "stopping", n->id}, "",
                        "node %" PRIu64 " is stopping", n->id);
         }
     }
-    advice_ok(j, "node-down", "%u node%s up", answers, answers == 1 ? "" : "s");
+    health_ok(j, "node-down", "%u node%s up", answers, answers == 1 ? "" : "s");
 }
 
 /* ---- links ---- */
@@ -108,7 +108,7 @@ static const struct diag_peer *missed(const struct judge *j,
     const struct diag_peer *p = diag_peer_find(&a->diag, b->id);
 
     return p != NULL && !p->is_heard &&
-                   (j->is_strict || p->silent_ms >= ADVICE_SILENT_MS)
+                   (j->is_strict || p->silent_ms >= HEALTH_SILENT_MS)
                ? p
                : NULL;
 }
@@ -126,7 +126,7 @@ static void of_links(struct judge *j)
     }
     for (uint32_t i = 0; i < count; i++) {
         const struct diag_node *a = &r->nodes[i];
-        struct advice_list others = {0};
+        struct health_list others = {0};
         const char *trouble = "";
 
         for (uint32_t k = 0; k < count; k++) {
@@ -134,23 +134,23 @@ static void of_links(struct judge *j)
 
             /* A link is named once, by the first of its ends that misses it. */
             if (p != NULL && runs[k] && (k > i || missed(j, &r->nodes[k], a) == NULL)) {
-                advice_list_add(&others, p->id);
-                trouble = trouble[0] != '\0' ? trouble : advice_or_empty(p->trouble);
+                health_list_add(&others, p->id);
+                trouble = trouble[0] != '\0' ? trouble : hint_or_empty(p->trouble);
             }
         }
         if (others.count > 0) {
-            advice_add(
-                j, (struct topic){ADVICE_WARN, "link-down", a->id},
+            health_add(
+                j, (struct topic){HEALTH_WARN, "link-down", a->id},
                 trouble[0] != '\0'
                     ? "see the logs of both"
                     : "look at the network and firewalls between their peer ports",
                 "node %" PRIu64 " does not hear %s, which run%s%s%s", a->id,
-                advice_nodes(j, &others), others.count == 1 ? "s" : "",
+                health_nodes(j, &others), others.count == 1 ? "s" : "",
                 trouble[0] != '\0' ? ": " : "", trouble);
         }
     }
     if (asked > 1) {
-        advice_ok(j, "link-down", "nodes that run hear each other");
+        health_ok(j, "link-down", "nodes that run hear each other");
     }
 }
 
@@ -192,7 +192,7 @@ static bool all_have_majorities(const struct judge *j)
 
 static void of_leaders(struct judge *j)
 {
-    struct advice_list without = {0};
+    struct health_list without = {0};
     /* While all groups have a majority, an election is under way. */
     bool lacks_majority = j->out->down > 0 && !all_have_majorities(j);
     uint32_t led = 0;
@@ -202,19 +202,19 @@ static void of_leaders(struct judge *j)
 
         led += j->leaders[i] != 0;
         if (j->leaders[i] == 0 && (j->views[i] != NULL || !is_hidden(j, g))) {
-            advice_list_add(&without, g->id);
+            health_list_add(&without, g->id);
         }
     }
     j->out->leaderless = without.count;
     if (without.count > 0) {
-        advice_add(j, (struct topic){ADVICE_BAD, "no-leader", 0},
+        health_add(j, (struct topic){HEALTH_BAD, "no-leader", 0},
                    lacks_majority ? "start the nodes that are down; if most are lost "
                                     "for good: kvctl help rescue"
                                   : "kvctl status",
-                   "%s %s no leader, and cannot be written", advice_groups(j, &without),
+                   "%s %s no leader, and cannot be written", health_groups(j, &without),
                    without.count == 1 ? "has" : "have");
     } else if (led > 0) {
-        advice_ok(j, "no-leader", "%u groups have a leader", led);
+        health_ok(j, "no-leader", "%u groups have a leader", led);
     }
 }
 
@@ -227,17 +227,17 @@ static bool is_behind(const struct judge *j, const struct diag_node *n, uint32_t
         leader != NULL ? diag_replica_find(&leader->diag, view->group) : NULL;
 
     if (j->is_strict) {
-        return x == NULL || x->leader == 0 || spare_lags(view, x, SPARE_BEHIND_MS) ||
+        return x == NULL || x->leader == 0 || fault_tolerance_lags(view, x, FAULT_TOLERANCE_BEHIND_MS) ||
                (leading != NULL && diag_ids_have(leading->uncounted, n->id));
     }
-    return x != NULL && spare_lags(view, x, BEHIND_MS) &&
+    return x != NULL && fault_tolerance_lags(view, x, BEHIND_MS) &&
            (!x->is_unaged || n->diag.uptime_ms > BEHIND_MS ||
-            spare_behind(view, x) >= SPARE_BEHIND_ENTRIES);
+            fault_tolerance_behind(view, x) >= FAULT_TOLERANCE_BEHIND_ENTRIES);
 }
 
 static void of_replicas(struct judge *j, const struct diag_node *n)
 {
-    struct advice_list behind = {0}, damaged = {0};
+    struct health_list behind = {0}, damaged = {0};
     bool is_rollback_suspected = false;
     uint64_t most = 0;
 
@@ -248,28 +248,28 @@ static void of_replicas(struct judge *j, const struct diag_node *n)
 
         is_rollback_suspected = is_rollback_suspected || (x != NULL && x->is_rollback_suspected);
         if (x != NULL && x->is_damaged) {
-            advice_list_add(&damaged, x->group);
+            health_list_add(&damaged, x->group);
         } else if (view != NULL && j->leaders[i] != 0 &&
-                   (spare_votes(view, n->id) || (n->is_reader && x != NULL)) &&
+                   (fault_tolerance_votes(view, n->id) || (n->is_reader && x != NULL)) &&
                    is_behind(j, n, i)) {
-            advice_list_add(&behind, view->group);
-            most = KV_MAX(most, x != NULL ? spare_behind(view, x) : view->commit);
+            health_list_add(&behind, view->group);
+            most = KV_MAX(most, x != NULL ? fault_tolerance_behind(view, x) : view->commit);
         }
     }
     if (behind.count > 0) {
-        advice_add(j, (struct topic){ADVICE_WARN, "behind", n->id},
+        health_add(j, (struct topic){HEALTH_WARN, "behind", n->id},
                    "kvctl top; if it does not catch up, see its disk and its log",
                    "node %" PRIu64 " is behind in %s, by up to %" PRIu64 " entries",
-                   n->id, advice_groups(j, &behind), most);
+                   n->id, health_groups(j, &behind), most);
     }
     if (damaged.count > 0) {
-        advice_add(j, (struct topic){ADVICE_BAD, "damaged", n->id},
+        health_add(j, (struct topic){HEALTH_BAD, "damaged", n->id},
                    "others mend it, if they run; see its log, and test its disk",
                    "node %" PRIu64 " has damaged data in %s", n->id,
-                   advice_groups(j, &damaged));
+                   health_groups(j, &damaged));
     }
     if (is_rollback_suspected) {
-        advice_add(j, (struct topic){ADVICE_WARN, "doubtful", n->id},
+        health_add(j, (struct topic){HEALTH_WARN, "doubtful", n->id},
                    "start all other nodes",
                    "node %" PRIu64 ": its data folder was copied or put back; it votes "
                    "again once it has heard all others",
@@ -281,31 +281,31 @@ static void of_replicas(struct judge *j, const struct diag_node *n)
 
 static void of_work(struct judge *j)
 {
-    struct advice_list moving = {0};
+    struct health_list moving = {0};
 
     for (uint32_t i = 0; i < j->r->moves_count; i++) {
         const struct diag_move *m = &j->r->moves[i];
 
-        if (strcmp(advice_or_empty(m->state), "stuck") != 0) {
-            advice_list_add(&moving, m->group);
+        if (strcmp(hint_or_empty(m->state), "stuck") != 0) {
+            health_list_add(&moving, m->group);
         } else {
-            advice_add(j, (struct topic){ADVICE_WARN, "move-stuck", 0}, "kvctl moves",
+            health_add(j, (struct topic){HEALTH_WARN, "move-stuck", 0}, "kvctl moves",
                        "move r%" PRIu64 " is stuck: %s", m->group,
-                       advice_or_empty(m->why));
+                       hint_or_empty(m->why));
         }
     }
     if (moving.count > 0) {
-        advice_add(j, (struct topic){passing(j), "moving", 0}, "kvctl moves",
-                   "replicas of %s are moving", advice_groups(j, &moving));
+        health_add(j, (struct topic){passing(j), "moving", 0}, "kvctl moves",
+                   "replicas of %s are moving", health_groups(j, &moving));
     }
     if (j->r->is_restoring) {
-        advice_add(j, (struct topic){ADVICE_WARN, "restoring", 0},
+        health_add(j, (struct topic){HEALTH_WARN, "restoring", 0},
                    "if none runs, go on with it: kvctl restore FILE",
                    "the cluster is closed until its restore has ended");
     }
 }
 
-void advice_of_whole(struct judge *j)
+void health_of_cluster(struct judge *j)
 {
     of_nodes(j);
     of_links(j);
@@ -316,42 +316,42 @@ void advice_of_whole(struct judge *j)
         }
     }
     if (j->r->groups_count > 0) {
-        advice_ok(j, "behind", "no replica is behind");
+        health_ok(j, "behind", "no replica is behind");
     }
     of_work(j);
 }
 
 /* ---- what may still fail ---- */
 
-void advice_of_spare(struct judge *j)
+void health_of_spare(struct judge *j)
 {
-    const struct spare *s = &j->out->spare;
-    const char *group = advice_groups(j, &(struct advice_list){{s->group}, 1});
+    const struct fault_tolerance *s = &j->out->spare;
+    const char *group = health_groups(j, &(struct health_list){{s->group}, 1});
 
     if (!s->is_known) {
         return;
     }
     if (s->nodes < 0) {
-        advice_add(
-            j, (struct topic){ADVICE_BAD, "no-spare", 0}, "kvctl status",
+        health_add(
+            j, (struct topic){HEALTH_BAD, "no-spare", 0}, "kvctl status",
             "%s has too few healthy voters (down, cut off, behind, damaged or full)",
             group);
     } else if (s->nodes == 0 && s->nodes_whole > 0) {
-        advice_add(j, (struct topic){ADVICE_WARN, "no-spare", 0},
+        health_add(j, (struct topic){HEALTH_WARN, "no-spare", 0},
                    "stop no node until the others are back: kvctl status",
                    "no other node may fail: %s would stop", group);
     } else if (s->nodes == 0) {
-        advice_add(
-            j, (struct topic){ADVICE_NOTE, "no-spare", 0},
+        health_add(
+            j, (struct topic){HEALTH_NOTE, "no-spare", 0},
             j->r->nodes_count < 3 ? "kvctl help node" : "kvctl help cluster",
             "no node may fail: that takes 3 replicas, and a W below their number");
     }
     if (s->has_zones && s->zones == 0 && s->nodes > 0) {
-        advice_add(j, (struct topic){ADVICE_NOTE, "no-spare-zone", 0}, "kvctl ring",
+        health_add(j, (struct topic){HEALTH_NOTE, "no-spare-zone", 0}, "kvctl ring",
                    "no zone may fail: %s would stop",
-                   advice_groups(j, &(struct advice_list){{s->zones_group}, 1}));
+                   health_groups(j, &(struct health_list){{s->zones_group}, 1}));
     } else if (s->has_zones && s->zones > 0) {
-        advice_ok(j, "no-spare-zone", "%d zone%s may fail", s->zones,
+        health_ok(j, "no-spare-zone", "%d zone%s may fail", s->zones,
                   s->zones == 1 ? "" : "s");
     }
 }

@@ -13,14 +13,14 @@ enum {
 };
 
 /* The nodes that gave facts, and of which something is true. */
-static struct advice_list nodes_that(const struct judge *j,
+static struct health_list nodes_that(const struct judge *j,
                                      bool (*is_so)(const struct diag *f))
 {
-    struct advice_list l = {0};
+    struct health_list l = {0};
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         if (j->r->nodes[i].answer == DIAG_GIVEN && is_so(&j->r->nodes[i].diag)) {
-            advice_list_add(&l, j->r->nodes[i].id);
+            health_list_add(&l, j->r->nodes[i].id);
         }
     }
     return l;
@@ -30,17 +30,17 @@ static struct advice_list nodes_that(const struct judge *j,
 static void say_of(struct judge *j, struct topic t, bool (*is_so)(const struct diag *),
                    const char *what, const char *command)
 {
-    struct advice_list l = nodes_that(j, is_so);
+    struct health_list l = nodes_that(j, is_so);
 
-    t.node = advice_list_one(&l);
+    t.node = health_list_one(&l);
     if (l.count > 0) {
-        advice_add(j, t, command, "%s: %s", advice_nodes(j, &l), what);
+        health_add(j, t, command, "%s: %s", health_nodes(j, &l), what);
     }
 }
 
-static enum advice_severity unless_trial(const struct judge *j)
+static enum health_severity unless_trial(const struct judge *j)
 {
-    return j->is_trial ? ADVICE_NOTE : ADVICE_WARN;
+    return j->is_trial ? HEALTH_NOTE : HEALTH_WARN;
 }
 
 static uint32_t percent(uint64_t part, uint64_t whole)
@@ -64,53 +64,53 @@ static uint32_t of_room(struct judge *j, const struct diag_node *n)
                            : "free or add space there, or delete keys";
 
     if (f->is_full || f->is_reserve_gone) {
-        advice_add(j, (struct topic){ADVICE_BAD, "disk-full", n->id}, help,
+        health_add(j, (struct topic){HEALTH_BAD, "disk-full", n->id}, help,
                    "node %" PRIu64 " is full%s%s", n->id,
                    f->is_full ? ", and refuses writes" : "",
                    f->is_reserve_gone ? "; no reserve is left for deletes" : "");
     } else if (quota > FULL_PERCENT && quota > disk) {
-        advice_add(j, (struct topic){ADVICE_WARN, "disk-full", n->id}, help,
+        health_add(j, (struct topic){HEALTH_WARN, "disk-full", n->id}, help,
                    "node %" PRIu64 " has used %u %% of its quota", n->id, quota);
     } else if (disk > FULL_PERCENT) {
-        advice_add(j,
+        health_add(j,
                    (struct topic){f->disk_free_bytes < TRIAL_FREE_BYTES
-                                      ? ADVICE_WARN
+                                      ? HEALTH_WARN
                                       : unless_trial(j),
                                   "disk-full", n->id},
                    help, "node %" PRIu64 ": its disk is %u %% full, %s are free", n->id,
-                   disk, advice_size(j, f->disk_free_bytes));
+                   disk, health_size(j, f->disk_free_bytes));
     }
     return KV_MAX(disk, quota);
 }
 
 static void of_syncs(struct judge *j, const struct diag_node *n)
 {
-    struct advice_list led = {0};
+    struct health_list led = {0};
 
     if (n->diag.sync_p99_us <= DIAG_SYNC_SLOW_US) {
         return;
     }
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
         if (j->leaders[i] == n->id && j->r->groups[i].id != 0) {
-            advice_list_add(&led, j->r->groups[i].id);
+            health_list_add(&led, j->r->groups[i].id);
         }
     }
-    advice_add(
+    health_add(
         j,
-        (struct topic){n->diag.sync_slow_ms >= 10 * ADVICE_MINUTE_MS ? ADVICE_WARN
-                                                                      : ADVICE_NOTE,
+        (struct topic){n->diag.sync_slow_ms >= 10 * HEALTH_MINUTE_MS ? HEALTH_WARN
+                                                                      : HEALTH_NOTE,
                        "disk-slow", n->id},
         "iostat -x 1; move it to another disk",
         "node %" PRIu64 ": a sync of its disk takes %" PRIu64 " ms (p99)%s", n->id,
         n->diag.sync_p99_us / 1000,
         led.count > 0
-            ? advice_text(j, "; writes to %s wait for it", advice_groups(j, &led))
+            ? health_text(j, "; writes to %s wait for it", health_groups(j, &led))
             : "");
 }
 
 static bool is_on(const struct diag *f, const char *fs)
 {
-    return strcmp(advice_or_empty(f->fs), fs) == 0;
+    return strcmp(hint_or_empty(f->fs), fs) == 0;
 }
 
 static bool is_on_network(const struct diag *f)
@@ -149,7 +149,7 @@ static void of_file_systems(struct judge *j)
            "move it to a volume");
     say_of(j, t, is_cow, "the data folder is on btrfs without NOCOW, which slows syncs",
            "stop the node, and copy its files into an empty folder with: chattr +C");
-    advice_ok(j, "file-system", "file systems are fit");
+    health_ok(j, "file-system", "file systems are fit");
 }
 
 static void of_damage(struct judge *j, const struct diag_node *n)
@@ -159,19 +159,19 @@ static void of_damage(struct judge *j, const struct diag_node *n)
                       (double)KV_MAX(f->scrub_bytes_per_s, 1);
 
     if (f->damages > 0) {
-        advice_add(j, (struct topic){ADVICE_WARN, "damage-found", n->id},
+        health_add(j, (struct topic){HEALTH_WARN, "damage-found", n->id},
                    "see its log, and test its disk and memory",
                    "node %" PRIu64 " has found %" PRIu64
                    " damaged record%s since its start",
                    n->id, f->damages, f->damages == 1 ? "" : "s");
     }
     if (f->scrub_bytes_per_s > 0 && f->scrub_rounds == 0 &&
-        f->uptime_ms > ADVICE_DAY_MS &&
+        f->uptime_ms > HEALTH_DAY_MS &&
         (double)f->uptime_ms > (double)SCRUB_TIMES * round_ms) {
-        advice_add(j, (struct topic){ADVICE_WARN, "scrubber", n->id},
+        health_add(j, (struct topic){HEALTH_WARN, "scrubber", n->id},
                    "see its log; raise --scrub-bytes-per-s",
                    "node %" PRIu64 ": the scrubber has not read everything once in %s",
-                   n->id, advice_span(j, f->uptime_ms));
+                   n->id, health_span(j, f->uptime_ms));
     }
 }
 
@@ -193,25 +193,25 @@ static void of_limits(struct judge *j, const struct diag_node *n)
     const char *raise = "raise its limit: LimitNOFILE, or ulimit -n";
 
     if (percent(f->files_open, f->files_max) > FULL_PERCENT) {
-        advice_add(j, (struct topic){ADVICE_WARN, "open-files", n->id}, raise,
+        health_add(j, (struct topic){HEALTH_WARN, "open-files", n->id}, raise,
                    "node %" PRIu64 " has %" PRIu64 " of %" PRIu64 " files open", n->id,
                    f->files_open, f->files_max);
     } else if (percent(f->connections, f->connections_max) > FULL_PERCENT) {
-        advice_add(j, (struct topic){ADVICE_WARN, "open-files", n->id},
+        health_add(j, (struct topic){HEALTH_WARN, "open-files", n->id},
                    "raise --max-connections, and its limit of open files",
                    "node %" PRIu64 " has %" PRIu64 " of %" PRIu64 " connections", n->id,
                    f->connections, f->connections_max);
     } else if (f->files_max > 0 && f->files_max < FILES_LEAST) {
-        advice_add(j, (struct topic){ADVICE_NOTE, "open-files", n->id}, raise,
+        health_add(j, (struct topic){HEALTH_NOTE, "open-files", n->id}, raise,
                    "node %" PRIu64 " may open only %" PRIu64 " files", n->id,
                    f->files_max);
     }
     /* A few pages that are never used again may lie there. */
     if (f->swap_bytes > SWAP_BYTES && f->swap_bytes > f->memory_bytes / 10) {
-        advice_add(j, (struct topic){unless_trial(j), "swap", n->id},
+        health_add(j, (struct topic){unless_trial(j), "swap", n->id},
                    "add memory, or forbid it: MemorySwapMax=0",
                    "node %" PRIu64 " has %s in swap, and stalls when it needs them",
-                   n->id, advice_size(j, f->swap_bytes));
+                   n->id, health_size(j, f->swap_bytes));
     }
 }
 
@@ -244,7 +244,7 @@ static void of_clocks(struct judge *j)
         low = first == NULL || ms - rollback < low ? ms - rollback : low;
         high = first == NULL || ms + rollback > high ? ms + rollback : high;
         first = first == NULL ? n : first;
-        is_one_machine = is_one_machine && advice_share_machine(first, n);
+        is_one_machine = is_one_machine && health_share_machine(first, n);
         if (ahead == NULL || ms - rollback > ahead_ms) {
             ahead = n;
             ahead_ms = ms - rollback;
@@ -255,19 +255,19 @@ static void of_clocks(struct judge *j)
         }
     }
     if (ahead != NULL && late != NULL && ahead_ms - late_ms > (double)CLOCKS_MS) {
-        advice_add(j, (struct topic){ADVICE_WARN, "clocks", 0},
+        health_add(j, (struct topic){HEALTH_WARN, "clocks", 0},
                    "timedatectl, on both machines",
                    "the clock of node %" PRIu64 " is %s ahead of that of node %" PRIu64
                    ": keys and locks may end early",
                    ahead->id,
-                   advice_span(j, (uint64_t)KV_MIN(ahead_ms - late_ms, 1e18)),
+                   health_span(j, (uint64_t)KV_MIN(ahead_ms - late_ms, 1e18)),
                    late->id);
     } else if (j->r->nodes_count > 1) {
-        advice_ok(j, "clocks", "clocks within %.0f ms", KV_MAX(high - low, 1));
+        health_ok(j, "clocks", "clocks within %.0f ms", KV_MAX(high - low, 1));
     }
     say_of(
         j,
-        (struct topic){is_one_machine ? ADVICE_NOTE : ADVICE_WARN, "clock-unsynced", 0},
+        (struct topic){is_one_machine ? HEALTH_NOTE : HEALTH_WARN, "clock-unsynced", 0},
         is_unsynced, "the clock is not synchronised", "timedatectl set-ntp true");
 }
 
@@ -290,14 +290,14 @@ static uint64_t of_certificate(struct judge *j, struct certificate c)
         return UINT64_MAX;
     }
     if (c.until_at_ms <= now_ms) {
-        advice_add(j, (struct topic){ADVICE_BAD, "certificate", c.node}, c.command,
+        health_add(j, (struct topic){HEALTH_BAD, "certificate", c.node}, c.command,
                    "%s has ended", c.name);
         return 0;
     }
     if (c.until_at_ms - now_ms <=
-        (c.warn_ms != 0 ? c.warn_ms : CERTIFICATE_DAYS * ADVICE_DAY_MS)) {
-        advice_add(j, (struct topic){ADVICE_WARN, "certificate", c.node}, c.command,
-                   "%s ends in %s", c.name, advice_span(j, c.until_at_ms - now_ms));
+        (c.warn_ms != 0 ? c.warn_ms : CERTIFICATE_DAYS * HEALTH_DAY_MS)) {
+        health_add(j, (struct topic){HEALTH_WARN, "certificate", c.node}, c.command,
+                   "%s ends in %s", c.name, health_span(j, c.until_at_ms - now_ms));
     }
     return c.until_at_ms - now_ms;
 }
@@ -305,7 +305,7 @@ static uint64_t of_certificate(struct judge *j, struct certificate c)
 /* It stands in a command, so it must be nothing but a word. */
 static const char *folder_of(const struct diag *f)
 {
-    const char *name = advice_or_empty(f->tls_cluster);
+    const char *name = hint_or_empty(f->tls_cluster);
     size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
                               "0123456789._-");
 
@@ -321,19 +321,19 @@ static void of_certificates(struct judge *j)
         const struct diag *f = &j->r->nodes[i].diag;
         uint64_t id = j->r->nodes[i].id;
         struct certificate own = {
-            advice_text(j, "the certificate of node %" PRIu64, id),
-            advice_text(j, "kvctl cert renew %s", folder_of(f)), f->cert_until_at_ms,
+            health_text(j, "the certificate of node %" PRIu64, id),
+            health_text(j, "kvctl cert renew %s", folder_of(f)), f->cert_until_at_ms,
             id, f->cert_warn_ms};
 
         if (f->is_intermediate_first) {
             own.name =
-                advice_text(j, "an intermediate CA certificate of node %" PRIu64, id);
+                health_text(j, "an intermediate CA certificate of node %" PRIu64, id);
             own.command = "put its renewal into tls.crt";
         }
         left = of_certificate(j, own);
         least = KV_MIN(least, left);
         left = of_certificate(
-            j, (struct certificate){advice_text(j, "public.crt of node %" PRIu64, id),
+            j, (struct certificate){health_text(j, "public.crt of node %" PRIu64, id),
                                     "replace public.crt and public.key",
                                     f->public_until_at_ms, id, f->public_warn_ms});
         least = KV_MIN(least, left);
@@ -342,13 +342,13 @@ static void of_certificates(struct judge *j)
              f->authority_until_at_ms < authority.until_at_ms)) {
             authority.until_at_ms = f->authority_until_at_ms;
             authority.warn_ms = f->authority_warn_ms;
-            authority.command = advice_text(j, "kvctl cert rotate %s", folder_of(f));
+            authority.command = health_text(j, "kvctl cert rotate %s", folder_of(f));
         }
     }
     left = of_certificate(j, authority);
     if (KV_MIN(least, left) != UINT64_MAX) {
-        advice_ok(j, "certificate", "certificates %s",
-                  advice_span(j, KV_MIN(least, left)));
+        health_ok(j, "certificate", "certificates %s",
+                  health_span(j, KV_MIN(least, left)));
     }
 }
 
@@ -371,26 +371,26 @@ static bool admits_strangers(const struct diag *f)
  * the operator has said --insecure, and knows. */
 static void of_auth(struct judge *j)
 {
-    struct topic t = {ADVICE_WARN, "door-open", 0};
+    struct topic t = {HEALTH_WARN, "door-open", 0};
     bool is_local = true;
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
-        is_local = is_local && advice_is_local(&j->r->nodes[i]);
+        is_local = is_local && health_is_local(&j->r->nodes[i]);
     }
     if (nodes_that(j, has_tls).count > 0) {
         say_of(j, t, lacks_tls, "the door is open, there is no --tls",
                "start it with --tls DIR --insecure");
         say_of(j, t, admits_strangers, "the door is open, there is --insecure",
                "once all have --tls and everybody logs in, start it without");
-        advice_ok(j, t.id, "doors are locked");
+        health_ok(j, t.id, "doors are locked");
     } else if (!is_local) {
-        advice_add(
-            j, (struct topic){ADVICE_NOTE, t.id, 0}, "kvctl help cert",
+        health_add(
+            j, (struct topic){HEALTH_NOTE, t.id, 0}, "kvctl help cert",
             "the door is open: whoever reaches a node reads and writes all keys");
     }
 }
 
-void advice_of_machines(struct judge *j)
+void health_of_machines(struct judge *j)
 {
     uint32_t full = 0, given = 0;
 
@@ -411,19 +411,19 @@ void advice_of_machines(struct judge *j)
         return;
     }
     of_clocks(j);
-    advice_ok(j, "disk-full", "disks %u %% full", full);
+    health_ok(j, "disk-full", "disks %u %% full", full);
     of_certificates(j);
     of_auth(j);
-    advice_ok(j, "disk-slow", "no disk is slow");
+    health_ok(j, "disk-slow", "no disk is slow");
     of_file_systems(j);
-    say_of(j, (struct topic){ADVICE_BAD, "differing", 0}, sees_differences,
+    say_of(j, (struct topic){HEALTH_BAD, "differing", 0}, sees_differences,
            "replicas of a group hold different data",
            "the logs name them: state=differs");
-    say_of(j, (struct topic){ADVICE_NOTE, "scrubber", 0}, never_scrubs,
+    say_of(j, (struct topic){HEALTH_NOTE, "scrubber", 0}, never_scrubs,
            "the scrubber is off, so damage is found late", "set --scrub-bytes-per-s");
-    say_of(j, (struct topic){ADVICE_NOTE, "io-uring", 0}, lacks_uring,
+    say_of(j, (struct topic){HEALTH_NOTE, "io-uring", 0}, lacks_uring,
            "io_uring is off, so writes take a little longer", "");
-    advice_ok(j, "damage-found", "no damage found");
-    advice_ok(j, "open-files", "enough open files");
-    advice_ok(j, "swap", "no node swaps");
+    health_ok(j, "damage-found", "no damage found");
+    health_ok(j, "open-files", "enough open files");
+    health_ok(j, "swap", "no node swaps");
 }

@@ -7,26 +7,26 @@ enum {
     DRILL_DAYS = 90,
 };
 
-bool advice_is_loopback(const char *host)
+bool health_is_loopback(const char *host)
 {
-    host = advice_or_empty(host);
+    host = hint_or_empty(host);
     return (strncmp(host, "127.", 4) == 0 &&
             host[strspn(host, "0123456789.")] == '\0') ||
            strcmp(host, "::1") == 0 || strcmp(host, "localhost") == 0;
 }
 
-bool advice_is_local(const struct diag_node *n)
+bool health_is_local(const struct diag_node *n)
 {
-    return advice_is_loopback(n->host) && !n->diag.listens_on_all;
+    return health_is_loopback(n->host) && !n->diag.listens_on_all;
 }
 
-bool advice_share_machine(const struct diag_node *a, const struct diag_node *b)
+bool health_share_machine(const struct diag_node *a, const struct diag_node *b)
 {
     if (a->diag.machine != 0 && b->diag.machine != 0) {
         return a->diag.machine == b->diag.machine;
     }
-    return strcmp(advice_or_empty(a->host), advice_or_empty(b->host)) == 0 ||
-           (advice_is_loopback(a->host) && advice_is_loopback(b->host));
+    return strcmp(hint_or_empty(a->host), hint_or_empty(b->host)) == 0 ||
+           (health_is_loopback(a->host) && health_is_loopback(b->host));
 }
 
 /* ---- backups ---- */
@@ -52,16 +52,16 @@ static void of_note(struct judge *j, const char *name, uint64_t days,
 {
     uint64_t at_ms = diag_note_at_ms(j->r, name);
     uint64_t age_ms = at_ms != 0 ? since(j->r, at_ms) : cluster_age_ms(j->r);
-    bool is_due = age_ms > days * ADVICE_DAY_MS;
+    bool is_due = age_ms > days * HEALTH_DAY_MS;
 
     if (at_ms == 0) {
-        advice_add(j, (struct topic){is_due ? ADVICE_WARN : ADVICE_NOTE, name, 0},
+        health_add(j, (struct topic){is_due ? HEALTH_WARN : HEALTH_NOTE, name, 0},
                    command, "there has been no %s yet", name);
     } else if (is_due) {
-        advice_add(j, (struct topic){ADVICE_WARN, name, 0}, command,
-                   "the last %s is %s old", name, advice_span(j, age_ms));
+        health_add(j, (struct topic){HEALTH_WARN, name, 0}, command,
+                   "the last %s is %s old", name, health_span(j, age_ms));
     } else {
-        advice_ok(j, name, "the last %s is %s old", name, advice_span(j, age_ms));
+        health_ok(j, name, "the last %s is %s old", name, health_span(j, age_ms));
     }
 }
 
@@ -70,7 +70,7 @@ static void of_note(struct judge *j, const char *name, uint64_t days,
 static const char *version_of(const struct diag_node *n)
 {
     return n->answer == DIAG_NO_MORE ? "an older kvd"
-                                      : advice_or_empty(n->diag.version);
+                                      : hint_or_empty(n->diag.version);
 }
 
 static uint64_t uptime_of(const struct diag_node *n)
@@ -82,7 +82,7 @@ static uint64_t uptime_of(const struct diag_node *n)
 static void of_versions(struct judge *j)
 {
     const struct diag_node *a = NULL, *b = NULL, *any = NULL;
-    struct advice_list old = {0};
+    struct health_list old = {0};
     uint64_t longest = 0;
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
@@ -90,7 +90,7 @@ static void of_versions(struct judge *j)
 
         any = x->answer == DIAG_GIVEN ? x : any;
         if (x->answer == DIAG_NO_MORE) {
-            advice_list_add(&old, x->id);
+            health_list_add(&old, x->id);
         }
         for (uint32_t k = 0; k < i && x->answer != DIAG_NONE; k++) {
             const struct diag_node *y = &j->r->nodes[k];
@@ -105,21 +105,21 @@ static void of_versions(struct judge *j)
         }
     }
     if (old.count > 0) {
-        advice_add(j,
-                   (struct topic){ADVICE_NOTE, "says-no-more", advice_list_one(&old)},
+        health_add(j,
+                   (struct topic){HEALTH_NOTE, "says-no-more", health_list_one(&old)},
                    "kvctl status", "%s: up, but kvd there is too old to say more",
-                   advice_nodes(j, &old));
+                   health_nodes(j, &old));
     }
     if (a != NULL && b != NULL) {
-        advice_add(j,
-                   (struct topic){longest > ADVICE_DAY_MS ? ADVICE_WARN : ADVICE_NOTE,
+        health_add(j,
+                   (struct topic){longest > HEALTH_DAY_MS ? HEALTH_WARN : HEALTH_NOTE,
                                   "versions", 0},
                    "restart the older nodes with the new kvd, one at a time",
                    "several versions for %s: node %" PRIu64 " runs %s, node %" PRIu64
                    " %s",
-                   advice_span(j, longest), a->id, version_of(a), b->id, version_of(b));
+                   health_span(j, longest), a->id, version_of(a), b->id, version_of(b));
     } else if (any != NULL) {
-        advice_ok(j, "versions", "version %s", version_of(any));
+        health_ok(j, "versions", "version %s", version_of(any));
     }
 }
 
@@ -135,14 +135,14 @@ static void of_level(struct judge *j)
         return;
     }
     if (most > j->r->level) {
-        advice_add(
+        health_add(
             j,
-            (struct topic){ms > ADVICE_DAY_MS ? ADVICE_WARN : ADVICE_NOTE, "level", 0},
+            (struct topic){ms > HEALTH_DAY_MS ? HEALTH_WARN : HEALTH_NOTE, "level", 0},
             "kvctl cluster upgrade",
             "the cluster has level %" PRIu64 "; %" PRIu64 " is possible", j->r->level,
             most);
     }
-    advice_ok(j, "level", "level %" PRIu64, j->r->level);
+    health_ok(j, "level", "level %" PRIu64, j->r->level);
 }
 
 /* ---- who has what ---- */
@@ -171,40 +171,40 @@ static void of_balance(struct judge *j)
 
         for (uint32_t k = 0; k < n->diag.replicas_count; k++) {
             leads += n->diag.replicas[k].leader == n->id &&
-                     n->diag.replicas[k].leader_ms >= 10 * ADVICE_MINUTE_MS;
+                     n->diag.replicas[k].leader_ms >= 10 * HEALTH_MINUTE_MS;
         }
         /* Nobody takes groups over who has only just come. */
         for (uint32_t k = 0; k < j->r->nodes_count; k++) {
             const struct diag_node *other = &j->r->nodes[k];
 
             if (other->answer == DIAG_GIVEN &&
-                uptime_of(other) < 10 * ADVICE_MINUTE_MS) {
+                uptime_of(other) < 10 * HEALTH_MINUTE_MS) {
                 leads = 0;
             }
         }
         if (leads > 2 * mean && !n->diag.wants_to_lead) {
-            advice_add(j, (struct topic){ADVICE_WARN, "leaders-uneven", n->id},
+            health_add(j, (struct topic){HEALTH_WARN, "leaders-uneven", n->id},
                        "kvctl top: the others may be too slow to take over",
                        "node %" PRIu64 " leads %u of %u groups", n->id, leads,
                        j->r->groups_count);
         }
     }
-    advice_ok(j, "leaders-uneven",
+    health_ok(j, "leaders-uneven",
               is_wished ? "leaders follow --lead" : "leaders are spread");
 }
 
 static bool share_zone(const struct diag_node *a, const struct diag_node *b)
 {
-    return advice_or_empty(a->zone)[0] != '\0' &&
-           strcmp(a->zone, advice_or_empty(b->zone)) == 0;
+    return hint_or_empty(a->zone)[0] != '\0' &&
+           strcmp(a->zone, hint_or_empty(b->zone)) == 0;
 }
 
 typedef bool share_fn(const struct diag_node *a, const struct diag_node *b);
 
 /* Groups of several voters that all share it. */
-static struct advice_list groups_that(const struct judge *j, share_fn *share)
+static struct health_list groups_that(const struct judge *j, share_fn *share)
 {
-    struct advice_list l = {0};
+    struct health_list l = {0};
 
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
         struct diag_ids voters =
@@ -218,7 +218,7 @@ static struct advice_list groups_that(const struct judge *j, share_fn *share)
             first = n != NULL && share(first, n) ? first : NULL;
         }
         if (first != NULL) {
-            advice_list_add(&l, j->r->groups[i].id);
+            health_list_add(&l, j->r->groups[i].id);
         }
     }
     return l;
@@ -228,7 +228,7 @@ static struct advice_list groups_that(const struct judge *j, share_fn *share)
 static void of_place(struct judge *j, const char *id, share_fn *share,
                      const char *place)
 {
-    struct advice_list l = groups_that(j, share);
+    struct health_list l = groups_that(j, share);
     bool is_all = true;
 
     for (uint32_t i = 1; i < j->r->nodes_count; i++) {
@@ -236,12 +236,12 @@ static void of_place(struct judge *j, const char *id, share_fn *share,
                  (j->r->nodes[i].is_reader || share(&j->r->nodes[0], &j->r->nodes[i]));
     }
     if (l.count > 0 && is_all) {
-        advice_add(j, (struct topic){ADVICE_NOTE, id, 0}, "",
+        health_add(j, (struct topic){HEALTH_NOTE, id, 0}, "",
                    "all nodes are %s, and fail with it", place);
     } else if (l.count > 0) {
-        advice_add(j, (struct topic){ADVICE_WARN, id, 0},
+        health_add(j, (struct topic){HEALTH_WARN, id, 0},
                    "give each machine or site its own --zone; see: kvctl ring",
-                   "all replicas of %s are %s", advice_groups(j, &l), place);
+                   "all replicas of %s are %s", health_groups(j, &l), place);
     }
 }
 
@@ -260,9 +260,9 @@ static void of_replication_factor(struct judge *j)
         copies = KV_MAX(copies, j->r->groups[i].wanted.count);
     }
     if (copies > 0 && copies < map_copies_default(nodes) && j->out->down == 0) {
-        advice_add(
-            j, (struct topic){ADVICE_NOTE, "few-replicas", 0},
-            advice_text(j, "kvctl cluster set-replicas %u", map_copies_default(nodes)),
+        health_add(
+            j, (struct topic){HEALTH_NOTE, "few-replicas", 0},
+            health_text(j, "kvctl cluster set-replicas %u", map_copies_default(nodes)),
             "the replication factor is %u, and %u nodes allow %u", copies, nodes,
             map_copies_default(nodes));
     }
@@ -270,34 +270,34 @@ static void of_replication_factor(struct judge *j)
 
 /* ---- settings ---- */
 
-enum advice_severity advice_of_ignored(const struct diag_ignored *setting)
+enum health_severity health_of_ignored(const struct diag_ignored *setting)
 {
-    return strcmp(setting->name, "initial-cluster") == 0 ? ADVICE_WARN : ADVICE_NOTE;
+    return strcmp(setting->name, "initial-cluster") == 0 ? HEALTH_WARN : HEALTH_NOTE;
 }
 
 static void of_settings(struct judge *j, const struct diag_node *n)
 {
-    struct advice_list foreign = {0};
+    struct health_list foreign = {0};
 
     for (uint32_t i = 0; i < n->diag.ignored_count; i++) {
         const struct diag_ignored *s = &n->diag.ignored[i];
 
-        advice_add(j, (struct topic){advice_of_ignored(s), "setting-ignored", n->id},
+        health_add(j, (struct topic){health_of_ignored(s), "setting-ignored", n->id},
                    s->command, "node %" PRIu64 ": %s", n->id, s->what);
     }
     for (uint32_t i = 0; i < n->diag.foreign.count; i++) {
-        advice_list_add(&foreign, n->diag.foreign.ids[i]);
+        health_list_add(&foreign, n->diag.foreign.ids[i]);
     }
     if (foreign.count > 0) {
-        advice_add(j, (struct topic){ADVICE_WARN, "other-cluster", n->id},
+        health_add(j, (struct topic){HEALTH_WARN, "other-cluster", n->id},
                    "if this cluster was started without its disks, stop it and mount "
                    "them; otherwise stop those nodes",
                    "node %" PRIu64 " refuses connections from %s of another cluster",
-                   n->id, advice_nodes(j, &foreign));
+                   n->id, health_nodes(j, &foreign));
     }
 }
 
-void advice_of_care(struct judge *j)
+void health_of_operations(struct judge *j)
 {
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         of_settings(j, &j->r->nodes[i]);
@@ -312,6 +312,6 @@ void advice_of_care(struct judge *j)
     of_level(j);
     of_balance(j);
     of_replication_factor(j);
-    of_place(j, "one-machine", advice_share_machine, "on one machine");
+    of_place(j, "one-machine", health_share_machine, "on one machine");
     of_place(j, "one-zone", share_zone, "in one zone");
 }

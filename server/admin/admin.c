@@ -33,7 +33,7 @@ enum {
     HTTP_UNAVAILABLE = 503,
     CHECK_DISK = 3,
     REPORT_FRESH_MS = 2000, /* An older one is not shown: the next is waited for. */
-    ADVICE_BLOCK_BYTES = 16 * 1024,
+    HEALTH_BLOCK_BYTES = 16 * 1024,
 };
 
 /* ---- readiness ---- */
@@ -278,7 +278,7 @@ static bool is_in_cluster(const struct node *n, struct buf *b)
 static int get_cluster(struct node *n, struct buf *b, const char **out_type)
 {
     const struct diag_report *report;
-    struct advice advice;
+    struct health advice;
     struct arena arena;
     uint64_t age_ms = 0;
 
@@ -289,8 +289,8 @@ static int get_cluster(struct node *n, struct buf *b, const char **out_type)
     if (report == NULL || age_ms > REPORT_FRESH_MS) {
         return ADMIN_LATER;
     }
-    arena_init(&arena, ADVICE_BLOCK_BYTES, DIAG_ARENA_BYTES);
-    if (advice_give(report, &arena, &advice) == 0) {
+    arena_init(&arena, HEALTH_BLOCK_BYTES, DIAG_ARENA_BYTES);
+    if (health_check(report, &arena, &advice) == 0) {
         overview_write(report, &advice, b);
     } else {
         b->error = KV_ENOMEM;

@@ -542,7 +542,7 @@ static void write_auth(struct node *n, struct buf *b)
 /* is_gathered: the other nodes were asked. Else nothing is said of them. */
 static void write_spare(struct buf *b, const struct diag_report *r, bool is_gathered)
 {
-    struct spare spare = is_gathered ? spare_find(r, 0) : (struct spare){0};
+    struct fault_tolerance spare = is_gathered ? fault_tolerance_find(r, 0) : (struct fault_tolerance){0};
 
     family(b, "spare_nodes", "gauge",
            "Nodes that the cluster can still lose; -1: a group has too few already.");

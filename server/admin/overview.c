@@ -105,7 +105,7 @@ static json_t *node_json(const struct diag_report *r, const struct diag_node *n)
 
 static json_t *group_json(const struct diag_report *r, const struct diag_group *g)
 {
-    const struct diag_replica *view = spare_view(r, g->id);
+    const struct diag_replica *view = fault_tolerance_view(r, g->id);
     struct diag_ids voters = view != NULL ? view->voters : g->wanted;
     json_t *o = json_object(), *replicas = json_array();
 
@@ -115,13 +115,13 @@ static json_t *group_json(const struct diag_report *r, const struct diag_group *
         if (one != NULL) {
             tojson_append(&replicas,
                           json_pack("{so so sb}", "node", tojson_uint(r->nodes[i].id),
-                                    "behind", tojson_uint(spare_behind(view, one)),
+                                    "behind", tojson_uint(fault_tolerance_behind(view, one)),
                                     "damaged", one->is_damaged));
         }
     }
     tojson_set(&o, "id", tojson_uint(g->id));
     tojson_set(&o, "slots", tojson_uint(g->slots));
-    tojson_set(&o, "leader", tojson_uint(spare_leader(r, g->id)));
+    tojson_set(&o, "leader", tojson_uint(fault_tolerance_leader(r, g->id)));
     tojson_set(&o, "term", tojson_uint(view != NULL ? view->term : 0));
     tojson_set(&o, "bytes", tojson_uint(view != NULL ? view->bytes : 0));
     tojson_set(&o, "voters", tojson_uint32s(voters.ids, voters.count));
@@ -146,7 +146,7 @@ static json_t *move_json(const struct diag_move *m)
 
 /* ---- the whole ---- */
 
-static json_t *spare_json(const struct advice *a)
+static json_t *spare_json(const struct health *a)
 {
     json_t *o;
 
@@ -163,11 +163,11 @@ static json_t *spare_json(const struct advice *a)
     return o;
 }
 
-static json_t *finding_json(const struct advice_finding *f)
+static json_t *finding_json(const struct health_finding *f)
 {
     json_t *o = json_object();
 
-    tojson_set(&o, "severity", tojson_text(advice_severity_word(f->severity)));
+    tojson_set(&o, "severity", tojson_text(health_severity_word(f->severity)));
     tojson_set(&o, "id", tojson_text(f->id));
     tojson_set(&o, "node", tojson_uint(f->node));
     tojson_set(&o, "what", tojson_text(f->what));
@@ -175,7 +175,7 @@ static json_t *finding_json(const struct advice_finding *f)
     return o;
 }
 
-void overview_write(const struct diag_report *r, const struct advice *advice,
+void overview_write(const struct diag_report *r, const struct health *advice,
                     struct buf *b)
 {
     json_t *o = json_object(), *findings = json_array(), *nodes = json_array();
@@ -204,7 +204,7 @@ void overview_write(const struct diag_report *r, const struct advice *advice,
     tojson_set(&o, "epoch", tojson_uint(r->epoch));
     tojson_set(&o, "level", tojson_uint(r->level));
     tojson_set(&o, "restoring", json_boolean(r->is_restoring));
-    tojson_set(&o, "worst", tojson_text(advice_severity_word(advice->worst)));
+    tojson_set(&o, "worst", tojson_text(health_severity_word(advice->worst)));
     tojson_set(&o, "verdict", tojson_text(advice->verdict));
     tojson_set(&o, "down", tojson_uint(advice->down));
     tojson_set(&o, "leaderless", tojson_uint(advice->leaderless));

@@ -11,7 +11,7 @@
 #include "rpc/admin/health.h"
 
 /* Appends one line; the buffer's error tells whether it fitted. */
-void overview_write(const struct diag_report *r, const struct advice *advice,
+void overview_write(const struct diag_report *r, const struct health *advice,
                     struct buf *b);
 
 #endif

@@ -242,7 +242,7 @@ static int address_lookup(uv_loop_t *loop, const char *host, uint16_t port,
     return rc;
 }
 
-static const char *bind_advice(int rc)
+static const char *bind_hint(int rc)
 {
     switch (rc) {
     case UV_EADDRINUSE:
@@ -280,7 +280,7 @@ int uv_net_bind(struct uv_env *e, uv_tcp_t *tcp, const char *flag,
     if (rc != 0) {
         snprintf(error, error_bytes, "--%s %s: cannot listen there: %s; %s", flag,
                  address_print(at->host, at->port, text), uv_strerror(rc),
-                 bind_advice(rc));
+                 bind_hint(rc));
         uv_close((uv_handle_t *)tcp, NULL);
         return KV_ECONNECT;
     }

@@ -11,8 +11,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
 static void judge(const struct diag_report *r, struct arena *arena)
 {
-    struct advice advice;
-    int rc = advice_give(r, arena, &advice);
+    struct health advice;
+    int rc = health_check(r, arena, &advice);
 
     KV_ASSERT(rc == 0);
     KV_ASSERT(advice.spare.nodes <= advice.spare.nodes_whole);
@@ -20,7 +20,7 @@ static void judge(const struct diag_report *r, struct arena *arena)
         KV_ASSERT(advice.findings[i].what[0] != '\0');
         KV_ASSERT(advice.findings[i].severity <= advice.worst);
     }
-    rc = advice_without(r, 1, arena, &advice);
+    rc = health_without(r, 1, arena, &advice);
     KV_ASSERT(rc == 0);
 }
 

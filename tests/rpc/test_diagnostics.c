@@ -98,14 +98,14 @@ static void lists_come_back(void **state)
 
 static void the_largest_report_fits_into_an_answer(void **state)
 {
-    struct advice advice;
+    struct health advice;
 
     (void)state;
     world_make_joint(KV_NODES_MAX, KV_GROUPS_MAX, KV_REPLICAS_MAX, KV_REPLICAS_MAX);
     there_and_back();
     print_message("%zu bytes\n", bytes.len);
     assert_true(bytes.len < KV_RESPONSE_BYTES_MAX / 2); /* Ids may be longer. */
-    assert_int_equal(advice_give(&got, &arena, &advice), 0);
+    assert_int_equal(health_check(&got, &arena, &advice), 0);
     assert_int_equal(advice.spare.nodes, 3);
 }
 
@@ -153,7 +153,7 @@ static void refuses_what_is_no_report(void **state)
 static void what_is_decoded_can_be_judged(void **state)
 {
     uint32_t judged = 0;
-    struct advice advice;
+    struct health advice;
     struct prng p;
 
     (void)state;
@@ -167,8 +167,8 @@ static void what_is_decoded_can_be_judged(void **state)
         arena_reset(&arena);
         bytes.data[at] = (uint8_t)(prng_next(&p) >> (56 + prng_below(&p, 8)));
         if (diag_decode(buf_bytes(&bytes), &arena, &got) == 0) {
-            assert_int_equal(advice_give(&got, &arena, &advice), 0);
-            assert_int_equal(advice_without(&got, 2, &arena, &advice), 0);
+            assert_int_equal(health_check(&got, &arena, &advice), 0);
+            assert_int_equal(health_without(&got, 2, &arena, &advice), 0);
             judged++;
         } else {
             bytes.data[at] = was;
@@ -182,7 +182,7 @@ static void what_is_decoded_can_be_judged(void **state)
 
 static void says_when_memory_is_missing(void **state)
 {
-    struct advice advice;
+    struct health advice;
     int rc = KV_ENOMEM;
 
     (void)state;
@@ -193,7 +193,7 @@ static void says_when_memory_is_missing(void **state)
 
         arena_init(&small, 64, most);
         rc = diag_decode(buf_bytes(&bytes), &small, &got);
-        rc = rc != 0 ? rc : advice_give(&got, &small, &advice);
+        rc = rc != 0 ? rc : health_check(&got, &small, &advice);
         if (rc == 0) {
             assert_string_equal(advice.verdict, "This cluster can lose 1 more node.");
         }
@@ -239,7 +239,7 @@ static void the_seed_of_the_fuzzer_is_a_report(void **state)
         diag_decode(kv_bytes(seed, fread(seed, 1, sizeof seed, file)), &arena, &got),
         0);
     (void)fclose(file);
-    assert_int_equal(spare_find(&got, 0).nodes_whole, 1);
+    assert_int_equal(fault_tolerance_find(&got, 0).nodes_whole, 1);
 }
 
 /* ---- the form, and its limits ---- */

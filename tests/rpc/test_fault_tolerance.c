@@ -5,7 +5,7 @@
 
 static int32_t spare_now(void)
 {
-    struct spare s = spare_find(&world.r, 0);
+    struct fault_tolerance s = fault_tolerance_find(&world.r, 0);
 
     assert_true(s.is_known);
     return s.nodes;
@@ -19,19 +19,19 @@ static void a_whole_cluster_can_lose_a_minority_of_each_group(void **state)
     for (uint32_t copies = 1; copies <= KV_REPLICAS_MAX; copies++) {
         world_make(9, 12, copies);
         assert_int_equal(spare_now(), spare_of[copies]);
-        assert_int_equal(spare_find(&world.r, 0).nodes_whole, spare_of[copies]);
-        assert_int_equal(spare_find(&world.r, 4).nodes, spare_of[copies] - 1);
+        assert_int_equal(fault_tolerance_find(&world.r, 0).nodes_whole, spare_of[copies]);
+        assert_int_equal(fault_tolerance_find(&world.r, 4).nodes, spare_of[copies] - 1);
     }
 }
 
 static void names_the_first_group_that_allows_no_more(void **state)
 {
-    struct spare s;
+    struct fault_tolerance s;
 
     (void)state;
     world_make(6, 6, 3);
     world_kill(5, 9000);
-    s = spare_find(&world.r, 0);
+    s = fault_tolerance_find(&world.r, 0);
     assert_int_equal(s.nodes, 0);
     assert_int_equal(s.group, 2);
     assert_int_equal(s.nodes_whole, 1);
@@ -52,8 +52,8 @@ static void a_replica_that_is_not_well_does_not_count(void **state)
         x->is_damaged = how == 2;
         x->is_rollback_suspected = how == 3;
         x->is_unaged = how == 4;
-        x->applied -= how == 6 || how == 10 ? SPARE_BEHIND_ENTRIES : 1;
-        x->age_ms = how == 5 ? SPARE_BEHIND_MS + 1 : how == 6 ? 1001 : 1000;
+        x->applied -= how == 6 || how == 10 ? FAULT_TOLERANCE_BEHIND_ENTRIES : 1;
+        x->age_ms = how == 5 ? FAULT_TOLERANCE_BEHIND_MS + 1 : how == 6 ? 1001 : 1000;
         world_replica(1, 0)->uncounted = (struct diag_ids){second, how == 7};
         world.voters[0][1] = how == 8 ? 0 : 2; /* It has another disk now. */
         world_diag(2)->replicas_count = how != 9;
@@ -68,8 +68,8 @@ static void is_not_known_while_a_voter_is_too_old(void **state)
     world_mute(4, DIAG_NO_MORE);
     assert_int_equal(spare_now(), 1);
     world_mute(3, DIAG_NO_MORE);
-    assert_false(spare_find(&world.r, 0).is_known);
-    assert_false(spare_find(&(struct diag_report){0}, 0).is_known);
+    assert_false(fault_tolerance_find(&world.r, 0).is_known);
+    assert_false(fault_tolerance_find(&(struct diag_report){0}, 0).is_known);
 }
 
 static void a_group_that_nobody_tells_of_is_lost(void **state)
@@ -78,7 +78,7 @@ static void a_group_that_nobody_tells_of_is_lost(void **state)
     world_make(3, 3, 1);
     world_kill(2, 9000);
     assert_int_equal(spare_now(), -1);
-    assert_int_equal(spare_find(&world.r, 0).group, 1);
+    assert_int_equal(fault_tolerance_find(&world.r, 0).group, 1);
 }
 
 static void believes_the_replica_that_knows_most(void **state)
@@ -87,16 +87,16 @@ static void believes_the_replica_that_knows_most(void **state)
     world_make(3, 1, 3);
     world_replica(3, 0)->term = 9; /* Cut off, and campaigning. */
     world_replica(3, 0)->leader = 0;
-    assert_ptr_equal(spare_view(&world.r, 0), world_replica(1, 0));
-    assert_int_equal(spare_leader(&world.r, 0), 1);
+    assert_ptr_equal(fault_tolerance_view(&world.r, 0), world_replica(1, 0));
+    assert_int_equal(fault_tolerance_leader(&world.r, 0), 1);
     world_replica(2, 0)->commit++;
-    assert_ptr_equal(spare_view(&world.r, 0), world_replica(2, 0));
+    assert_ptr_equal(fault_tolerance_view(&world.r, 0), world_replica(2, 0));
     world_replica(1, 0)->leader = 0; /* Node 2 has not noticed yet. */
-    assert_int_equal(spare_leader(&world.r, 0), 0);
+    assert_int_equal(fault_tolerance_leader(&world.r, 0), 0);
     world_mute(1, DIAG_NONE);
-    assert_int_equal(spare_leader(&world.r, 0), 1);
+    assert_int_equal(fault_tolerance_leader(&world.r, 0), 1);
     (void)world_deafen(2, 1, 2000);
-    assert_int_equal(spare_leader(&world.r, 0), 0);
+    assert_int_equal(fault_tolerance_leader(&world.r, 0), 0);
 }
 
 /* ---- against every set of nodes ---- */
@@ -200,10 +200,10 @@ static void says_what_brute_force_finds(void **state)
     for (int round = 0; round < 3000; round++) {
         struct truth t = truth_draw(&p);
         uint32_t without = 1 + (uint32_t)prng_below(&p, t.nodes);
-        struct spare s = spare_find(&world.r, 0);
+        struct fault_tolerance s = fault_tolerance_find(&world.r, 0);
 
         assert_int_equal(s.nodes, brute_spare(&t, 0, false));
-        assert_int_equal(spare_find(&world.r, without).nodes,
+        assert_int_equal(fault_tolerance_find(&world.r, without).nodes,
                          brute_spare(&t, 1u << without, false));
         if (s.has_zones) {
             assert_int_equal(s.zones, brute_spare(&t, 0, true));

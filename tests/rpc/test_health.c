@@ -5,7 +5,7 @@
 #include "rpc/map.h"
 
 static struct arena arena;
-static struct advice advice;
+static struct health advice;
 
 static int set_up(void **state)
 {
@@ -30,29 +30,29 @@ static const char *listed(void)
 
     text[0] = '\0';
     for (uint32_t i = 0; i < advice.count; i++) {
-        const struct advice_finding *f = &advice.findings[i];
+        const struct health_finding *f = &advice.findings[i];
 
-        if (f->severity != ADVICE_OK) {
+        if (f->severity != HEALTH_OK) {
             assert_true(f->severity <= advice.worst);
             len += (size_t)snprintf(text + len, sizeof text - len, "%s%s %s",
                                     len > 0 ? ", " : "",
-                                    advice_severity_word(f->severity), f->id);
+                                    health_severity_word(f->severity), f->id);
             assert_true(len < sizeof text);
         }
     }
-    assert_true((len == 0) == (advice.worst == ADVICE_OK));
+    assert_true((len == 0) == (advice.worst == HEALTH_OK));
     return text;
 }
 
 static const char *found(void)
 {
-    assert_int_equal(advice_give(&world.r, &arena, &advice), 0);
+    assert_int_equal(health_check(&world.r, &arena, &advice), 0);
     return listed();
 }
 
 static const char *found_without(uint32_t node)
 {
-    assert_int_equal(advice_without(&world.r, node, &arena, &advice), 0);
+    assert_int_equal(health_without(&world.r, node, &arena, &advice), 0);
     return listed();
 }
 
@@ -105,10 +105,10 @@ static void a_trial_on_one_machine_has_only_notes(void **state)
         f->disk_free_bytes = 5 * WORLD_GB;
     }
     (void)found();
-    assert_int_equal(advice.worst, ADVICE_NOTE);
+    assert_int_equal(advice.worst, HEALTH_NOTE);
     world_diag(1)->disk_free_bytes = WORLD_GB / 2;
     (void)found();
-    assert_int_equal(advice.worst, ADVICE_WARN);
+    assert_int_equal(advice.worst, HEALTH_WARN);
 }
 
 static void a_node_is_down(void **state)
@@ -468,9 +468,9 @@ static void many_of_one_kind_are_counted(void **state)
         world_diag(id)->damages = 1;
     }
     (void)found();
-    assert_string_equal(advice.findings[ADVICE_EACH_MAX].what,
+    assert_string_equal(advice.findings[HEALTH_EACH_MAX].what,
                         "and 12 more of this kind");
-    assert_int_equal(advice.findings[ADVICE_EACH_MAX + 1].severity, ADVICE_OK);
+    assert_int_equal(advice.findings[HEALTH_EACH_MAX + 1].severity, HEALTH_OK);
 }
 
 static void a_node_may_stop_only_in_a_whole_cluster(void **state)

@@ -6,7 +6,7 @@
 #include "rpc/map.h"
 
 static struct arena arena;
-static struct advice advice;
+static struct health advice;
 static char text[8192];
 
 /* The findings with this id (NULL: all), a line each: "warn 2 what -> command". */
@@ -16,12 +16,12 @@ static const char *listed(const char *id)
 
     text[0] = '\0';
     for (uint32_t i = 0; i < advice.count; i++) {
-        const struct advice_finding *f = &advice.findings[i];
+        const struct health_finding *f = &advice.findings[i];
 
         if (id == NULL || strcmp(f->id, id) == 0) {
             len += (size_t)snprintf(text + len, sizeof text - len, "%s%s%s %u %s%s%s\n",
                                     id == NULL ? f->id : "", id == NULL ? ": " : "",
-                                    advice_severity_word(f->severity), f->node, f->what,
+                                    health_severity_word(f->severity), f->node, f->what,
                                     f->command[0] != '\0' ? " -> " : "", f->command);
             assert_true(len < sizeof text);
         }
@@ -32,14 +32,14 @@ static const char *listed(const char *id)
 static const char *found(const char *id)
 {
     arena_reset(&arena);
-    assert_int_equal(advice_give(&world.r, &arena, &advice), 0);
+    assert_int_equal(health_check(&world.r, &arena, &advice), 0);
     return listed(id);
 }
 
 static const char *found_without(uint32_t node)
 {
     arena_reset(&arena);
-    assert_int_equal(advice_without(&world.r, node, &arena, &advice), 0);
+    assert_int_equal(health_without(&world.r, node, &arena, &advice), 0);
     return listed(NULL);
 }
 
@@ -267,12 +267,12 @@ static void a_stop_waits_for_each_replica(void **state)
     world_replica(4, 1)->applied -= 2;
     world_replica(4, 1)->age_ms = 5000;
     assert_string_equal(found_without(2), "");
-    assert_int_equal(advice.worst, ADVICE_OK);
+    assert_int_equal(advice.worst, HEALTH_OK);
     world_replica(4, 1)->age_ms++;
     assert_string_equal(found_without(2),
                         "behind: warn 4 node 4 is behind in group 1, by up "
                         "to 2 entries" CATCH_UP);
-    assert_int_equal(advice.worst, ADVICE_WARN);
+    assert_int_equal(advice.worst, HEALTH_WARN);
     world_make(5, 5, 5);
     world_replica(2, 1)->uncounted = (struct diag_ids){four, 1};
     assert_string_equal(found_without(3),
@@ -296,7 +296,7 @@ static void a_stop_waits_for_each_replica(void **state)
     world_kill(4, 9000);
     world.nodes[3].state = MAP_JOINING; /* A note is no reason to wait. */
     assert_string_equal(found_without(3), "");
-    assert_int_equal(advice.worst, ADVICE_OK);
+    assert_int_equal(advice.worst, HEALTH_OK);
 }
 
 static void work_under_way_has_its_commands(void **state)
@@ -588,19 +588,19 @@ static void loopback_is_an_address_or_localhost(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(yes); i++) {
-        assert_true(advice_is_loopback(yes[i]));
+        assert_true(health_is_loopback(yes[i]));
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(no); i++) {
-        assert_false(advice_is_loopback(no[i]));
+        assert_false(health_is_loopback(no[i]));
     }
     a.diag.machine = 4;
-    assert_true(advice_share_machine(&a, &b) && advice_share_machine(&b, &a));
+    assert_true(health_share_machine(&a, &b) && health_share_machine(&b, &a));
     b.host = "db";
-    assert_false(advice_share_machine(&a, &b) || advice_share_machine(&b, &a));
+    assert_false(health_share_machine(&a, &b) || health_share_machine(&b, &a));
     a.host = "db";
-    assert_true(advice_share_machine(&a, &b));
+    assert_true(health_share_machine(&a, &b));
     b.diag.machine = 5;
-    assert_false(advice_share_machine(&a, &b));
+    assert_false(health_share_machine(&a, &b));
 }
 
 static void a_backup_is_due_by_the_age_of_the_cluster(void **state)
@@ -741,20 +741,20 @@ static void one_more_than_eight_is_shown_itself(void **state)
 
 static void the_worst_counts_when_there_is_no_room_for_it(void **state)
 {
-    static struct diag_move moves[ADVICE_FINDINGS_MAX];
+    static struct diag_move moves[HEALTH_FINDINGS_MAX];
 
     (void)state;
-    for (uint32_t i = 0; i < ADVICE_FINDINGS_MAX; i++) {
+    for (uint32_t i = 0; i < HEALTH_FINDINGS_MAX; i++) {
         moves[i] = (struct diag_move){.group = i, .state = "stuck"};
     }
     world.r.moves = moves;
-    world.r.moves_count = ADVICE_FINDINGS_MAX;
+    world.r.moves_count = HEALTH_FINDINGS_MAX;
     world_diag(1)->differing = 1;
     assert_non_null(strstr(found("move-stuck"), "warn 0 and 372 more of this kind\n"));
-    assert_int_equal(advice.worst, ADVICE_BAD);
+    assert_int_equal(advice.worst, HEALTH_BAD);
 }
 
-static void advice_is_whole_or_says_that_memory_was_missing(void **state)
+static void health_is_whole_or_says_that_memory_was_missing(void **state)
 {
     static char whole[sizeof text];
 
@@ -770,8 +770,8 @@ static void advice_is_whole_or_says_that_memory_was_missing(void **state)
 
             assert_int_equal(rc, KV_ENOMEM);
             arena_init(&small, 64, most);
-            rc = node == 0 ? advice_give(&world.r, &small, &advice)
-                           : advice_without(&world.r, node, &small, &advice);
+            rc = node == 0 ? health_check(&world.r, &small, &advice)
+                           : health_without(&world.r, node, &small, &advice);
             if (rc == 0) {
                 assert_string_equal(listed(NULL), whole);
             }
@@ -808,7 +808,7 @@ static const struct CMUnitTest tests[] = {
     CASE(replicas_in_one_place_are_named_by_group),
     CASE(one_more_than_eight_is_shown_itself),
     CASE(the_worst_counts_when_there_is_no_room_for_it),
-    CASE(advice_is_whole_or_says_that_memory_was_missing),
+    CASE(health_is_whole_or_says_that_memory_was_missing),
 };
 
 TEST_MAIN("rpc/advice_words", tests)

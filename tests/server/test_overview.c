@@ -14,7 +14,7 @@
 
 #define NASTY "\"},<b>\\\n\x7f"
 
-static json_t *written(const struct diag_report *r, const struct advice *a)
+static json_t *written(const struct diag_report *r, const struct health *a)
 {
     struct buf b;
     json_t *json;
@@ -48,7 +48,7 @@ static json_t *item(const json_t *json, const char *list, size_t i)
 
 static void nothing_known_is_still_json(void **state)
 {
-    json_t *json = written(&(struct diag_report){0}, &(struct advice){0});
+    json_t *json = written(&(struct diag_report){0}, &(struct health){0});
 
     (void)state;
     assert_json(json_object_get(json, "spare"), "null");
@@ -73,9 +73,9 @@ static void texts_come_back_as_they_were(void **state)
                              .moves_count = 1,
                              .notes = &note,
                              .notes_count = 1};
-    struct advice_finding finding = {.id = NASTY, .what = NASTY, .command = NASTY};
+    struct health_finding finding = {.id = NASTY, .what = NASTY, .command = NASTY};
     json_t *json = written(
-        &r, &(struct advice){.findings = &finding, .count = 1, .verdict = NASTY});
+        &r, &(struct health){.findings = &finding, .count = 1, .verdict = NASTY});
     const char *got[13];
 
     (void)state;
@@ -111,7 +111,7 @@ static void text_that_is_not_utf8_keeps_its_bytes_as_code_points(void **state)
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         json_t *json = written(&(struct diag_report){0},
-                               &(struct advice){.verdict = rows[i].text});
+                               &(struct health){.verdict = rows[i].text});
 
         assert_string_equal(json_string_value(json_object_get(json, "verdict")),
                             rows[i].want);
@@ -124,7 +124,7 @@ static void large_numbers_do_not_become_negative(void **state)
     json_t *json = written(&(struct diag_report){.cluster = UINT64_MAX,
                                                   .epoch = INT64_MAX,
                                                   .wall_at_ms = UINT64_MAX},
-                           &(struct advice){0});
+                           &(struct health){0});
 
     (void)state;
     assert_json(json_object_get(json, "cluster"), "'ffffffffffffffff'");
@@ -153,7 +153,7 @@ static void a_failed_allocation_gives_an_error_or_the_whole_document(void **stat
     (void)state;
     json_set_alloc_funcs(allocate_or_fail, kv_mem_free);
     buf_init(&whole, 1 << 20);
-    overview_write(&r, &(struct advice){0}, &whole);
+    overview_write(&r, &(struct health){0}, &whole);
     count = allocations;
     assert_true(count > 100);
     for (failing_allocation = 1; failing_allocation <= count; failing_allocation++) {
@@ -161,7 +161,7 @@ static void a_failed_allocation_gives_an_error_or_the_whole_document(void **stat
 
         allocations = 0;
         buf_init(&b, 1 << 20);
-        overview_write(&r, &(struct advice){0}, &b);
+        overview_write(&r, &(struct health){0}, &b);
         assert_true(b.error != 0 || kv_bytes_equal(buf_bytes(&b), buf_bytes(&whole)));
         buf_close(&b);
         assert_int_equal(kv_mem_held().objects, held);
@@ -212,7 +212,7 @@ static void a_group_is_shown_as_its_leader_sees_it(void **state)
         .nodes = nodes, .nodes_count = 4, .groups = groups, .groups_count = 2};
     json_t *json = written(
         &r,
-        &(struct advice){
+        &(struct health){
             .spare = {.is_known = true, .nodes = -1, .nodes_whole = 1, .group = 8}});
 
     (void)state;
@@ -286,11 +286,11 @@ static void each_fact_has_its_name_and_place(void **state)
                                    .moves_count = 1,
                                    .notes = notes,
                                    .notes_count = 2};
-    const struct advice_finding findings[] = {{ADVICE_WARN, "i", 71, "x", "c"},
-                                              {ADVICE_NOTE, "j", 72, "y", ""}};
-    const struct advice advice = {.findings = findings,
+    const struct health_finding findings[] = {{HEALTH_WARN, "i", 71, "x", "c"},
+                                              {HEALTH_NOTE, "j", 72, "y", ""}};
+    const struct health advice = {.findings = findings,
                                   .count = 2,
-                                  .worst = ADVICE_BAD,
+                                  .worst = HEALTH_BAD,
                                   .verdict = "so",
                                   .down = 73,
                                   .leaderless = 74,

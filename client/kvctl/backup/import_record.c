@@ -90,7 +90,7 @@ static const char *words_of(struct ctl *ctl, struct kv_view text)
 }
 
 /* How Miller makes lines of a table that begins with this line; "": it is none. */
-static const char *table_advice(struct ctl *ctl, struct kv_view text)
+static const char *table_hint(struct ctl *ctl, struct kv_view text)
 {
     const char *format = memchr(text.data, '\t', text.len) != NULL  ? "--itsv"
                          : memchr(text.data, ';', text.len) != NULL ? "--icsv --ifs ';'"
@@ -146,7 +146,7 @@ json_t *record_parse(struct ctl *ctl, const struct objects *o, enum objects_foun
     if (found == OBJECTS_TEXT && memchr(text.data, '\0', text.len) == NULL) {
         *out_why = ctl_text(
             ctl, "\"%s\" is no JSON object; is it text or CSV? " LINE_LOOKS "%s",
-            words_of(ctl, text), o->end == 0 ? table_advice(ctl, text) : "");
+            words_of(ctl, text), o->end == 0 ? table_hint(ctl, text) : "");
         return NULL;
     }
     /* Whole numbers as others write them are greater than jansson's. */
@@ -186,7 +186,7 @@ static bool says_nothing(const json_t *value)
 }
 
 /* An object without a key is of another shape: how jq makes lines of it. */
-static const char *shape_advice(struct ctl *ctl, const json_t *object,
+static const char *shape_hint(struct ctl *ctl, const json_t *object,
                                 enum objects_list list, const char *name)
 {
     const json_t *value = json_object_get(object, name);
@@ -233,7 +233,7 @@ static const char *field_unknown(struct ctl *ctl, const json_t *object,
         }
     }
     return ctl_text(ctl, "there is no field \"%s\". " LINE_LOOKS "%s", shown,
-                    shape_advice(ctl, object, list, name));
+                    shape_hint(ctl, object, list, name));
 }
 
 /* NULL, or which field is none of this form's. */

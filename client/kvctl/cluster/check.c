@@ -14,7 +14,7 @@ enum {
 
 /* Of a node that the others take for down. */
 static void finding_refine(struct ctl *ctl, const struct status *s,
-                           struct advice_finding *f)
+                           struct health_finding *f)
 {
     const struct node_view *v = look_node(s, f->node);
 
@@ -36,21 +36,21 @@ static uint32_t leaderless_of(const struct status *s)
     return count;
 }
 
-static int advice_refine(struct ctl *ctl, const struct status *s, struct advice *a)
+static int health_refine(struct ctl *ctl, const struct status *s, struct health *a)
 {
-    struct advice_finding *all = arena_alloc(&ctl->arena, (a->count + 1) * sizeof *all);
+    struct health_finding *all = arena_alloc(&ctl->arena, (a->count + 1) * sizeof *all);
     uint32_t count = 0;
 
     if (all == NULL) {
         return ctl_fail(CTL_DATA, "out of memory");
     }
     if (!a->spare.is_known && a->leaderless == 0 && leaderless_of(s) > 0) {
-        all[count++] = (struct advice_finding){
-            ADVICE_BAD, "no-leader", 0,
+        all[count++] = (struct health_finding){
+            HEALTH_BAD, "no-leader", 0,
             ctl_text(ctl, "%u of %zu groups have no leader, and cannot be written",
                      leaderless_of(s), s->groups_count),
             "kvctl status"};
-        a->worst = ADVICE_BAD;
+        a->worst = HEALTH_BAD;
     }
     for (uint32_t i = 0; i < a->count; i++) {
         all[count] = a->findings[i];
@@ -63,60 +63,60 @@ static int advice_refine(struct ctl *ctl, const struct status *s, struct advice 
 
 /* ---- output ---- */
 
-static void json_print(const struct diag_report *r, const struct advice *a, bool all)
+static void json_print(const struct diag_report *r, const struct health *a, bool all)
 {
     json_t *out = json_object();
     json_t *findings = json_array();
     char id[TEXT_HEX64_BYTES];
 
     for (uint32_t i = 0; i < a->count; i++) {
-        const struct advice_finding *f = &a->findings[i];
+        const struct health_finding *f = &a->findings[i];
         json_t *one;
 
-        if (f->severity == ADVICE_OK && !all) {
+        if (f->severity == HEALTH_OK && !all) {
             continue;
         }
         one = json_object();
         ctl_json_set(one, "id", json_string(f->id));
-        ctl_json_set(one, "severity", json_string(advice_severity_word(f->severity)));
+        ctl_json_set(one, "severity", json_string(health_severity_word(f->severity)));
         ctl_json_set(one, "node", json_integer(f->node));
         ctl_json_set(one, "what", json_string(f->what));
         ctl_json_set(one, "command", json_string(f->command));
         (void)json_array_append_new(findings, one);
     }
     ctl_json_set(out, "cluster", json_string(text_hex64(r->cluster, id)));
-    ctl_json_set(out, "ok", json_boolean(a->worst < ADVICE_WARN));
-    ctl_json_set(out, "worst", json_string(advice_severity_word(a->worst)));
+    ctl_json_set(out, "ok", json_boolean(a->worst < HEALTH_WARN));
+    ctl_json_set(out, "worst", json_string(health_severity_word(a->worst)));
     ctl_json_set(out, "verdict", json_string(a->verdict));
     ctl_json_set(out, "spare", check_json_spare(&a->spare));
     ctl_json_set(out, "findings", findings);
     ctl_json_print(out);
 }
 
-static bool shares_line(const struct advice_finding *f, size_t width)
+static bool shares_line(const struct health_finding *f, size_t width)
 {
     return KV_MAX(width, strlen(f->what)) + strlen(f->command) + 6 <= LINE_COLUMNS;
 }
 
-static void findings_print(const struct advice *a, bool all)
+static void findings_print(const struct health *a, bool all)
 {
-    static const char *const marks[] = {[ADVICE_OK] = "ok",
-                                        [ADVICE_NOTE] = "- ",
-                                        [ADVICE_WARN] = "! ",
-                                        [ADVICE_BAD] = "!!"};
+    static const char *const marks[] = {[HEALTH_OK] = "ok",
+                                        [HEALTH_NOTE] = "- ",
+                                        [HEALTH_WARN] = "! ",
+                                        [HEALTH_BAD] = "!!"};
     size_t width = 0;
 
     for (uint32_t i = 0; i < a->count; i++) {
-        const struct advice_finding *f = &a->findings[i];
+        const struct health_finding *f = &a->findings[i];
 
         if (f->command[0] != '\0' && shares_line(f, 0)) {
             width = KV_MAX(width, strlen(f->what));
         }
     }
     for (uint32_t i = 0; i < a->count; i++) {
-        const struct advice_finding *f = &a->findings[i];
+        const struct health_finding *f = &a->findings[i];
 
-        if (f->severity == ADVICE_OK && !all) {
+        if (f->severity == HEALTH_OK && !all) {
             continue;
         }
         if (f->command[0] == '\0') {
@@ -131,7 +131,7 @@ static void findings_print(const struct advice *a, bool all)
 }
 
 /* Those that have a number to tell are named. */
-static void rest_print(struct ctl *ctl, const struct advice *a)
+static void rest_print(struct ctl *ctl, const struct health *a)
 {
     static const char *const telling[] = {"clocks", "disk-full", "certificate",
                                           "backup"};
@@ -139,9 +139,9 @@ static void rest_print(struct ctl *ctl, const struct advice *a)
     uint32_t count = 0, shown = 0;
 
     for (uint32_t i = 0; i < a->count; i++) {
-        count += a->findings[i].severity == ADVICE_OK;
+        count += a->findings[i].severity == HEALTH_OK;
         for (size_t k = 0; k < KV_ARRAY_COUNT(telling) && shown < OK_SHOWN; k++) {
-            if (a->findings[i].severity == ADVICE_OK &&
+            if (a->findings[i].severity == HEALTH_OK &&
                 strcmp(a->findings[i].id, telling[k]) == 0) {
                 some = ctl_text(ctl, "%s%s, ", some, a->findings[i].what);
                 shown++;
@@ -154,25 +154,25 @@ static void rest_print(struct ctl *ctl, const struct advice *a)
     }
 }
 
-static void table_print(struct ctl *ctl, const struct advice *a, bool all)
+static void table_print(struct ctl *ctl, const struct health *a, bool all)
 {
     static const char *const heads[] = {"SEVERITY", "ID", "WHAT", "DO"};
     struct ctl_table t;
 
     ctl_table_begin(&t, ctl, a->count, heads, 4);
     for (uint32_t i = 0; i < a->count; i++) {
-        const struct advice_finding *f = &a->findings[i];
+        const struct health_finding *f = &a->findings[i];
 
-        if (f->severity != ADVICE_OK || all) {
-            ctl_table_row(&t, (const char *[]){advice_severity_word(f->severity), f->id,
+        if (f->severity != HEALTH_OK || all) {
+            ctl_table_row(&t, (const char *[]){health_severity_word(f->severity), f->id,
                                                f->what, f->command});
         }
     }
     ctl_table_print(&t);
 }
 
-static void advice_print(struct ctl *ctl, const struct diag_report *r,
-                         const struct advice *a)
+static void health_print(struct ctl *ctl, const struct diag_report *r,
+                         const struct health *a)
 {
     bool all = ctl_has(ctl, CTL_OPT_ALL);
 
@@ -218,7 +218,7 @@ static int report_get(struct ctl *ctl, const struct status *s, struct diag_repor
 static int judge(struct ctl *ctl, const struct status *s, uint32_t without)
 {
     struct diag_report report;
-    struct advice advice;
+    struct health advice;
     int status = report_get(ctl, s, &report);
 
     if (status != CTL_OK) {
@@ -228,16 +228,16 @@ static int judge(struct ctl *ctl, const struct status *s, uint32_t without)
         return ctl_fail(CTL_USAGE, "this cluster has no node %u. See: kvctl status",
                         without);
     }
-    if ((without != 0 ? advice_without(&report, without, &ctl->arena, &advice)
-                      : advice_give(&report, &ctl->arena, &advice)) != 0) {
+    if ((without != 0 ? health_without(&report, without, &ctl->arena, &advice)
+                      : health_check(&report, &ctl->arena, &advice)) != 0) {
         return ctl_fail(CTL_DATA, "out of memory");
     }
-    status = advice_refine(ctl, s, &advice);
+    status = health_refine(ctl, s, &advice);
     if (status != CTL_OK) {
         return status;
     }
-    advice_print(ctl, &report, &advice);
-    return advice.worst >= ADVICE_WARN ? CTL_NO : CTL_OK;
+    health_print(ctl, &report, &advice);
+    return advice.worst >= HEALTH_WARN ? CTL_NO : CTL_OK;
 }
 
 int ctl_check(struct ctl *ctl)

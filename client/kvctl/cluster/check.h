@@ -22,6 +22,6 @@ static inline bool check_is_too_old(const struct kv_result *r)
 }
 
 /* {"nodes", "nodes_whole", "group"} and, with zones, {"zones"}; null: not known. */
-json_t *check_json_spare(const struct spare *s);
+json_t *check_json_spare(const struct fault_tolerance *s);
 
 #endif

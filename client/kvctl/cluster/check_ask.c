@@ -158,7 +158,7 @@ const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
     return NULL;
 }
 
-json_t *check_json_spare(const struct spare *s)
+json_t *check_json_spare(const struct fault_tolerance *s)
 {
     json_t *out;
 

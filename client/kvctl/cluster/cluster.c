@@ -276,7 +276,7 @@ static json_t *json_group_view(const struct kv_cluster *map, const struct kv_gro
 }
 
 static void status_json(struct ctl *ctl, const struct status *s,
-                        const struct spare *spare)
+                        const struct fault_tolerance *spare)
 {
     json_t *out = json_object();
     json_t *nodes = json_array();
@@ -338,7 +338,7 @@ static int status_judge(struct ctl *ctl, const struct status *s)
     }
     if (down > 0) {
         return ctl_fail(CTL_NO, "%u of %zu nodes do not answer. %s", down,
-                        s->map->nodes_count, ctl_advice_up(ctl));
+                        s->map->nodes_count, ctl_hint_up(ctl));
     }
     if (leaderless > 0) {
         return ctl_fail(CTL_NO,
@@ -364,7 +364,7 @@ static int ignored_print(const struct diag_report *r, int status)
         for (uint32_t k = 0; k < f->ignored_count; k++) {
             (void)ctl_fail(CTL_NO, "node %u: %s. Next: %s", (uint32_t)r->nodes[i].id,
                            f->ignored[k].what, f->ignored[k].command);
-            if (status == CTL_OK && advice_of_ignored(&f->ignored[k]) >= ADVICE_WARN) {
+            if (status == CTL_OK && health_of_ignored(&f->ignored[k]) >= HEALTH_WARN) {
                 status = CTL_NO;
             }
         }
@@ -375,9 +375,9 @@ static int ignored_print(const struct diag_report *r, int status)
 int ctl_status(struct ctl *ctl)
 {
     const struct kv_result *r, *moves;
-    char verdict[ADVICE_VERDICT_BYTES];
+    char verdict[HEALTH_VERDICT_BYTES];
     struct diag_report report;
-    struct spare spare;
+    struct fault_tolerance spare;
     struct status s;
     int status = look_auth(ctl, &s, &r);
 
@@ -392,7 +392,7 @@ int ctl_status(struct ctl *ctl)
         s.views[i].is_relayed =
             !s.views[i].is_up && n != NULL && n->answer == DIAG_GIVEN;
     }
-    spare = spare_find(&report, 0);
+    spare = fault_tolerance_find(&report, 0);
     if (ctl->format == CTL_JSON) {
         status_json(ctl, &s, &spare);
     } else {
@@ -400,7 +400,7 @@ int ctl_status(struct ctl *ctl)
         status_tables(ctl, &s);
         auth_lines_print(ctl, &s);
         if (spare.is_known) {
-            printf("\n%s\n", advice_verdict(&spare, verdict));
+            printf("\n%s\n", health_verdict(&spare, verdict));
         }
     }
     status = ignored_print(&report, status_judge(ctl, &s));

@@ -212,7 +212,7 @@ static bool is_loopback(const char *address)
     uint16_t port;
 
     return address_parse(kv_bytes_str(address), host, &port) == NULL &&
-           advice_is_loopback(host);
+           health_is_loopback(host);
 }
 
 /* The nodes that a newcomer asks: all but one. *out_local is one of them that
@@ -236,7 +236,7 @@ static int members_list(struct ctl *ctl, uint32_t but, const char **out,
             *out = ctl_text(ctl, "%s%s%s", *out, (*out)[0] != '\0' ? "," : "",
                             address_print(host, n->peer_port, address));
             *out_local =
-                *out_local == 0 && advice_is_loopback(host) ? n->id : *out_local;
+                *out_local == 0 && health_is_loopback(host) ? n->id : *out_local;
         }
     }
     kv_result_free(r);

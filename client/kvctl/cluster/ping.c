@@ -166,7 +166,7 @@ static int verdict(const struct ping *ping)
     }
     if (down == ping->count) {
         return ctl_fail(CTL_CONNECT, "cannot reach any endpoint. %s",
-                        ctl_advice_up(ping->ctl));
+                        ctl_hint_up(ping->ctl));
     }
     return bad == 0 ? CTL_OK
                     : ctl_fail(CTL_REFUSED,

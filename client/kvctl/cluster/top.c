@@ -260,7 +260,7 @@ static int sample_fail(struct top *t)
 static void screen_draw(struct top *t, bool is_fresh)
 {
     const struct diag_report *r = &t->samples[0].report;
-    struct advice advice;
+    struct health advice;
 
     terminal_control(STDOUT_FILENO, "\033[H\033[J");
     printf("cluster %016" PRIx64 ", asked node %" PRIu64 "      q quits\n\n",
@@ -270,11 +270,11 @@ static void screen_draw(struct top *t, bool is_fresh)
         return;
     }
     top_show(t->frame, r, &t->samples[1].report, screen_rows());
-    if (advice_give(r, &t->frame->arena, &advice) != 0) {
+    if (health_check(r, &t->frame->arena, &advice) != 0) {
         return;
     }
     printf("\n%s", advice.verdict);
-    if (advice.worst >= ADVICE_WARN) {
+    if (advice.worst >= HEALTH_WARN) {
         printf("\n!  %s   (all: kvctl check)", advice.findings[0].what);
     }
 }

@@ -46,11 +46,11 @@ struct top_row top_row_of(const struct diag_report *now,
 
     for (uint32_t i = 0; i < f->replicas_count; i++) {
         const struct diag_replica *x = &f->replicas[i];
-        const struct diag_replica *view = spare_view(now, x->group);
+        const struct diag_replica *view = fault_tolerance_view(now, x->group);
 
         row.leads += x->leader == n->id;
-        if (view != NULL && spare_lags(view, x, FRESH_MS)) {
-            row.behind = KV_MAX(row.behind, spare_behind(view, x));
+        if (view != NULL && fault_tolerance_lags(view, x, FRESH_MS)) {
+            row.behind = KV_MAX(row.behind, fault_tolerance_behind(view, x));
         }
     }
     row.has_rates =
@@ -109,7 +109,7 @@ static json_t *json_node(const struct diag_node *n, const struct top_row *row)
 
 static void json_show(const struct diag_report *now, const struct diag_report *before)
 {
-    struct spare spare = spare_find(now, 0);
+    struct fault_tolerance spare = fault_tolerance_find(now, 0);
     json_t *out = json_object();
     json_t *nodes = json_array();
     char id[TEXT_HEX64_BYTES];

@@ -225,7 +225,7 @@ int ctl_result_fail(struct ctl *ctl, const struct kv_result *result)
                         ctl->context != NULL ? " of the context " : "",
                         ctl->context != NULL ? ctl->context : "",
                         ctl->failures[0] != '\0' ? ctl->failures : ctl->endpoints,
-                        ctl_advice_up(ctl));
+                        ctl_hint_up(ctl));
     }
     if (status == CTL_AUTH) {
         return denial_print(ctl, result);

@@ -306,7 +306,7 @@ void ctl_variables(struct ctl *ctl, const char *out[2]);
 int ctl_endpoints_wrong(struct ctl *ctl);
 
 /* What to do about nodes that do not answer: a sentence whose command works here. */
-const char *ctl_advice_up(struct ctl *ctl);
+const char *ctl_hint_up(struct ctl *ctl);
 
 /* ---- login.c ---- */
 

@@ -96,7 +96,7 @@ static const char *make_up(struct ctl *ctl, const char *directory)
                : ctl_text(ctl, "make -C '%s' up", directory);
 }
 
-const char *ctl_advice_up(struct ctl *ctl)
+const char *ctl_hint_up(struct ctl *ctl)
 {
     const char *command = make_up(ctl, ctl->cluster_dir);
 
