@@ -157,7 +157,7 @@ static int parts_new(struct node *n)
     rc = rc != 0 ? rc : watches_new(n, memory / 8, &n->watches);
     rc = rc != 0 ? rc : leaders_new(n, n->config.max_connections, &n->leaders);
     rc = rc != 0 ? rc : balance_new(&n->balance);
-    rc = rc != 0 ? rc : members_new(&n->members);
+    rc = rc != 0 ? rc : reconcile_new(&n->members);
     rc = rc != 0 ? rc : moves_new(&n->moves);
     rc = rc != 0 ? rc : news_new(&n->news);
     rc = rc != 0 ? rc : roster_new(&n->roster);
@@ -267,7 +267,7 @@ void node_free(struct node *n)
     upkeep_free(n->upkeep);
     times_free(n->times);
     balance_free(n->balance);
-    members_free(n->members);
+    reconcile_free(n->members);
     moves_free(n->moves);
     news_free(n->news);
     roster_free(n->roster);
@@ -411,7 +411,7 @@ void node_tick(struct node *n)
         ignored_log(n); /* Before, the map may have been out of date. */
     }
     balance_tick(n);
-    members_tick(n);
+    reconcile_tick(n);
     roster_tick(n);
     unwanted_tick(n);
     refound_tick(n);
@@ -446,7 +446,7 @@ uint64_t node_deadline_ms(const struct node *n)
     first = KV_MIN(first, cluster_map_deadline_ms(n));
     first = KV_MIN(first, rollback_detect_deadline_ms(n));
     first = KV_MIN(first, balance_deadline_ms(n));
-    first = KV_MIN(first, members_deadline_ms(n));
+    first = KV_MIN(first, reconcile_deadline_ms(n));
     first = KV_MIN(first, roster_deadline_ms(n));
     first = KV_MIN(first, unwanted_deadline_ms(n));
     first = KV_MIN(first, refound_deadline_ms(n));

@@ -101,9 +101,9 @@ raft_id node_own_replica(const struct node *n, group_id group)
 bool node_is_in_meta(const struct node *n, uint32_t node)
 {
     raft_id replica = node_replica_on(n, NODE_META_GROUP, node);
-    struct members_wish wish;
+    struct reconcile_wish wish;
 
-    return !meta_is_mapped(n) || !wish_of(&n->map, NODE_META_GROUP, NULL, 0, &wish) ||
+    return !meta_is_mapped(n) || !desired_config_of(&n->map, NODE_META_GROUP, NULL, 0, &wish) ||
            members_list_has(wish.voters, wish.voters_count, replica) ||
            members_list_has(wish.learners, wish.learners_count, replica);
 }
@@ -130,12 +130,12 @@ static void config_of_meta(const struct node *n, struct raft_config *out)
 {
     uint32_t count = n->config.nodes_count <= RAFT_REPLICAS_MAX
                          ? n->config.nodes_count
-                         : (uint32_t)WISH_META_REPLICAS_MAX;
+                         : (uint32_t)DESIRED_CONFIG_META_REPLICAS_MAX;
     uint32_t i;
 
     *out = (struct raft_config){0};
     for (i = 0; i < count && forming_replica(n) == 0; i++) {
-        if (i < WISH_META_VOTERS_MAX) {
+        if (i < DESIRED_CONFIG_META_VOTERS_MAX) {
             out->voters[out->voters_count++] = n->config.nodes[i].id;
         } else {
             out->learners[out->learners_count++] = n->config.nodes[i].id;
@@ -240,7 +240,7 @@ static bool may_be_needed(const struct node *n, const struct map_group *g)
     struct log_state log;
     struct state_meta state;
 
-    return n->map.level >= LEVEL_NODES && !members_have_followed(n, g->id) &&
+    return n->map.level >= LEVEL_NODES && !reconcile_have_followed(n, g->id) &&
            n->store->ops->log_load(n->store, g->id, &log) == 0 &&
            (log.last.pos.index > 0 || members_list_has(g->founders, g->founders_count,
                                                        node_own_replica(n, g->id))) &&
@@ -330,7 +330,7 @@ void node_group_changed(struct node *n, struct group *g)
     leaders_seen(n, id, leader, status.term);
     balance_note(n, id, leads);
     if (leads) {
-        members_leading(n, id);
+        reconcile_leading(n, id);
     }
     peers_state_changed(n, id);
     router_wake(n, id);

@@ -149,7 +149,7 @@ static void status_voters(const struct node *n, group_id id,
     const struct group *g = node_group(n, id);
     const struct map_group *mg =
         n->map_known ? map_group_find(&n->map, (uint16_t)id) : NULL;
-    struct peer_news_group told;
+    struct peer_status_group told;
     uint32_t i;
 
     if (g != NULL) {
@@ -161,7 +161,7 @@ static void status_voters(const struct node *n, group_id id,
             out->voters[out->voters_count++] = mg->replicas[i].node;
         }
         out->w = mg->w != 0 ? mg->w : (uint32_t)mg->replicas_count / 2 + 1;
-    } else if (id == NODE_META_GROUP && news_of_group(n, id, &told)) {
+    } else if (id == NODE_META_GROUP && status_broadcast_of_group(n, id, &told)) {
         voters_take(n, told.voters, told.voters_count, told.w, out);
     }
 }
@@ -187,7 +187,7 @@ static void request_status(struct node *n, struct request *req)
     struct rpc_cluster cluster = {.level = n->map.level,
                                   .level_max = cluster_map_level_max(n),
                                   .differing = agree_disputed(n),
-                                  .moving = members_moving(n)};
+                                  .moving = reconcile_moving(n)};
     struct rpc_group_status *groups;
     uint32_t count = 0, i;
     struct buf b;
@@ -203,7 +203,7 @@ static void request_status(struct node *n, struct request *req)
     for (i = 0; i < n->map.nodes_count; i++) {
         uint64_t ms = peers_silent_ms(n, n->map.nodes[i].id);
 
-        if (ms >= NEWS_FRESH_MS) {
+        if (ms >= STATUS_BROADCAST_FRESH_MS) {
             cluster.silent[cluster.silent_count] = n->map.nodes[i].id;
             cluster.silent_s[cluster.silent_count++] = (uint32_t)(ms / 1000);
         }

@@ -72,7 +72,7 @@ enum peer_kind {
     PEER_QUORUM_ANSWER,
     PEER_MAP,
     PEER_HASHES,
-    PEER_NEWS,
+    PEER_STATUS,
     PEER_CHANNELS,
     PEER_KINDS_END,
 };
@@ -238,14 +238,14 @@ KV_MUST_CHECK int peer_hashes_decode(struct rpc_decoder *d, struct kv_bytes body
                                      uint32_t *out_count);
 
 enum {
-    PEER_NEWS_FOLLOWS = 1, /* The group is as the map of the frame's epoch wants it. */
-    PEER_NEWS_JOINT = 2,   /* Its former voters still count. */
-    PEER_NEWS_COPYING = 4, /* A replica that is to vote learns. */
-    PEER_NEWS_WAITING = 8, /* It lets other groups be copied first. */
+    PEER_STATUS_FOLLOWS = 1, /* The group is as the map of the frame's epoch wants it. */
+    PEER_STATUS_JOINT = 2,   /* Its former voters still count. */
+    PEER_STATUS_COPYING = 4, /* A replica that is to vote learns. */
+    PEER_STATUS_WAITING = 8, /* It lets other groups be copied first. */
 };
 
 /* A group that the sender leads. */
-struct peer_news_group {
+struct peer_status_group {
     uint32_t group;
     uint32_t flags;
     uint32_t w;      /* 0: the majority. */
@@ -257,18 +257,18 @@ struct peer_news_group {
     raft_id voters[RAFT_REPLICAS_MAX];
 };
 
-struct peer_news {
+struct peer_status {
     uint64_t epoch;  /* Of the sender's map. */
     uint32_t missed; /* The node that it would do without; 0: none. */
     bool is_full;    /* Its disk is. */
     uint32_t groups_count;
-    struct peer_news_group *groups;
+    struct peer_status_group *groups;
 };
 
-void peer_news_encode(struct buf *b, const struct peer_news *news);
+void peer_status_encode(struct buf *b, const struct peer_status *news);
 /* The groups lie in `arena`. */
-KV_MUST_CHECK int peer_news_decode(struct rpc_decoder *d, struct kv_bytes body,
-                                   struct arena *arena, struct peer_news *out);
+KV_MUST_CHECK int peer_status_decode(struct rpc_decoder *d, struct kv_bytes body,
+                                   struct arena *arena, struct peer_status *out);
 
 /* An encoded map of up to KV_VALUE_BYTES_MAX, as it is one row; not looked into. */
 void peer_map_encode(struct buf *b, struct kv_bytes map);

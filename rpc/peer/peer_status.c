@@ -14,7 +14,7 @@ _Static_assert((1 + GROUP_ITEMS + RAFT_REPLICAS_MAX) * KV_GROUPS_MAX + 1 + NEWS_
                    KV_PEER_NODES_MAX,
                "one node may lead all groups");
 
-void peer_news_encode(struct buf *b, const struct peer_news *news)
+void peer_status_encode(struct buf *b, const struct peer_status *news)
 {
     KV_ASSERT(news->groups_count <= KV_GROUPS_MAX);
     pack_array(b, NEWS_ITEMS);
@@ -23,7 +23,7 @@ void peer_news_encode(struct buf *b, const struct peer_news *news)
     pack_bool(b, news->is_full);
     pack_array(b, news->groups_count);
     for (uint32_t i = 0; i < news->groups_count; i++) {
-        const struct peer_news_group *g = &news->groups[i];
+        const struct peer_status_group *g = &news->groups[i];
 
         pack_array(b, GROUP_ITEMS);
         pack_uint(b, g->group);
@@ -45,7 +45,7 @@ static bool is_list(const msgpack_object *o, uint32_t most)
     return o->type == MSGPACK_OBJECT_ARRAY && o->via.array.size <= most;
 }
 
-static bool group_decode(const msgpack_object *o, struct peer_news_group *g)
+static bool group_decode(const msgpack_object *o, struct peer_status_group *g)
 {
     const msgpack_object *items = o->via.array.ptr;
     bool ok = unpack_is_array(o, GROUP_ITEMS) &&
@@ -65,8 +65,8 @@ static bool group_decode(const msgpack_object *o, struct peer_news_group *g)
     return ok;
 }
 
-int peer_news_decode(struct rpc_decoder *d, struct kv_bytes body, struct arena *arena,
-                     struct peer_news *out)
+int peer_status_decode(struct rpc_decoder *d, struct kv_bytes body, struct arena *arena,
+                     struct peer_status *out)
 {
     msgpack_object_array list;
     int rc = peer_unpack_list(d, body, NEWS_ITEMS, &list);

@@ -176,7 +176,7 @@ static enum answer cancel(const struct asked *a)
     group_id id = a->req->rpc.group;
     const struct map_group *wanted = map_group_find(a->m, (uint16_t)id);
     char nodes[CHANGE_LIST_BYTES] = "", rest[96] = "";
-    struct peer_news_group g;
+    struct peer_status_group g;
     bool is_same;
 
     if (!change_has_level(a, LEVEL_NODES, "moves are called off")) {
@@ -190,7 +190,7 @@ static enum answer cancel(const struct asked *a)
                 : "there is no group %u; see: kvctl moves",
             id);
     }
-    if (!news_of_group(a->n, id, &g) || g.voters_count > KV_REPLICAS_MAX) {
+    if (!status_broadcast_of_group(a->n, id, &g) || g.voters_count > KV_REPLICAS_MAX) {
         return change_refuse(
             a,
             "group %u has no leader to say who votes. Start the nodes that are down, "

@@ -126,11 +126,11 @@ static uint32_t groups_name(const uint64_t *groups, char *out)
 
 /* The i-th group, `meta` first. Where no leader has told anything, the map has to
  * do. */
-static void group_at(const struct node *n, uint32_t i, struct peer_news_group *out)
+static void group_at(const struct node *n, uint32_t i, struct peer_status_group *out)
 {
     const struct map_group *g = i == 0 ? NULL : &n->map.groups[i - 1];
 
-    (void)news_of_group(n, g == NULL ? NODE_META_GROUP : g->id, out);
+    (void)status_broadcast_of_group(n, g == NULL ? NODE_META_GROUP : g->id, out);
     if (out->voters_count == 0 && g != NULL) {
         for (; out->voters_count < g->replicas_count; out->voters_count++) {
             out->voters[out->voters_count] = g->replicas[out->voters_count].replica;
@@ -138,7 +138,7 @@ static void group_at(const struct node *n, uint32_t i, struct peer_news_group *o
     }
 }
 
-static bool votes(const struct node *n, const struct peer_news_group *g, uint32_t node)
+static bool votes(const struct node *n, const struct peer_status_group *g, uint32_t node)
 {
     return members_list_has(g->voters, g->voters_count,
                             node_replica_on(n, NODE_META_GROUP, node));
@@ -152,10 +152,10 @@ static bool is_there(const struct node *n, uint32_t node, uint32_t without)
 {
     return node != 0 && node != without &&
            (without != 0 ? change_is_here(n, node)
-                         : peers_silent_ms(n, node) < NEWS_FRESH_MS);
+                         : peers_silent_ms(n, node) < STATUS_BROADCAST_FRESH_MS);
 }
 
-static uint32_t voters_there(const struct node *n, const struct peer_news_group *g,
+static uint32_t voters_there(const struct node *n, const struct peer_status_group *g,
                              uint32_t without)
 {
     uint32_t there = 0;
@@ -168,16 +168,16 @@ static uint32_t voters_there(const struct node *n, const struct peer_news_group 
 
 /* Says who is missing in the first of these groups. */
 static void refuse_short(const struct asked *a, const uint64_t *groups,
-                         const struct peer_news_group *g, uint32_t without)
+                         const struct peer_status_group *g, uint32_t without)
 {
     const struct node *n = a->n;
     char names[CHANGE_NAMES_BYTES], down[CHANGE_LIST_BYTES] = "", late[32] = "";
     uint32_t count = groups_name(groups, names), down_count = 0;
     int code =
         without == 0 ? KV_ENOLEADER : KV_EBADREQUEST; /* Another node may see more. */
-    struct members_wish wish;
+    struct reconcile_wish wish;
 
-    (void)wish_of(&n->map, g->group, g->voters, g->voters_count, &wish);
+    (void)desired_config_of(&n->map, g->group, g->voters, g->voters_count, &wish);
     for (uint32_t i = 0; i < n->map.nodes_count; i++) {
         const struct map_node *m = &n->map.nodes[i];
 
@@ -211,7 +211,7 @@ static void refuse_short(const struct asked *a, const uint64_t *groups,
 bool change_has_majorities(const struct asked *a, uint32_t without)
 {
     uint64_t groups[NODE_GROUP_WORDS] = {0};
-    struct peer_news_group g, first = {0};
+    struct peer_status_group g, first = {0};
 
     for (uint32_t i = 0; i <= a->n->map.groups_count; i++) {
         group_at(a->n, i, &g);
@@ -232,14 +232,14 @@ uint32_t change_w_by_hand(const struct node *n, uint32_t node, uint32_t *out_vot
                           char *out_names)
 {
     uint64_t groups[NODE_GROUP_WORDS] = {0};
-    struct peer_news_group g;
+    struct peer_status_group g;
     uint32_t w = 0;
 
     for (uint32_t i = 1; i <= n->map.groups_count; i++) {
         group_at(n, i, &g);
         /* In a joint configuration the node may be one of the former voters. */
         if (g.w > g.voters_count / 2 + 1 &&
-            (node == 0 || (g.flags & PEER_NEWS_JOINT) != 0 ||
+            (node == 0 || (g.flags & PEER_STATUS_JOINT) != 0 ||
              (votes(n, &g, node) && voters_there(n, &g, node) < g.w))) {
             groups[g.group / 64] |= (uint64_t)1 << (g.group % 64);
             *out_voters = w == 0 ? g.voters_count : *out_voters;
@@ -262,9 +262,9 @@ struct cost change_cost(const struct asked *a)
         const struct map_group *next = &m->groups[i];
         const struct map_group *now = &a->n->map.groups[i];
         uint32_t leader = leaders_find(a->n, now->id);
-        struct peer_news_group g;
+        struct peer_status_group g;
 
-        (void)news_of_group(a->n, now->id, &g);
+        (void)status_broadcast_of_group(a->n, now->id, &g);
         cost.total += now->replicas_count;
         cost.leaders += leader != 0 && map_replica_on_node(next, leader) == 0;
         for (uint32_t r = 0; r < next->replicas_count; r++) {

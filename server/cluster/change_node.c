@@ -44,10 +44,10 @@ static bool can_go_on(const struct asked *a, uint32_t node)
 static bool may_still_vote(const struct node *n, raft_id replica)
 {
     for (uint32_t i = 0; i <= n->map.groups_count; i++) {
-        struct peer_news_group g;
+        struct peer_status_group g;
 
-        if (!news_of_group(n, i == 0 ? NODE_META_GROUP : n->map.groups[i - 1].id, &g) ||
-            (g.flags & PEER_NEWS_JOINT) != 0 ||
+        if (!status_broadcast_of_group(n, i == 0 ? NODE_META_GROUP : n->map.groups[i - 1].id, &g) ||
+            (g.flags & PEER_STATUS_JOINT) != 0 ||
             members_list_has(g.voters, g.voters_count, replica)) {
             return true;
         }

@@ -303,7 +303,7 @@ bool cluster_map_flush(struct node *n)
         return true;
     }
     if (n->map.epoch != epoch) {
-        members_map_changed(n);
+        reconcile_map_changed(n);
         unwanted_map_changed(n);
         peers_map_changed(n);
     }
@@ -374,7 +374,7 @@ int cluster_map_start(struct node *n)
         return rc;
     }
     n->waiting_for[0] = '\0';
-    members_map_changed(n);
+    reconcile_map_changed(n);
     unwanted_map_changed(n);
     return node_groups_open(n, true);
 }

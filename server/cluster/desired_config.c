@@ -31,7 +31,7 @@ static bool has_dir(const struct map_node *node)
     return node == NULL || node->incarnation != REFOUND_NO_DIR;
 }
 
-static bool is_in(const struct members_wish *wish, const struct map_node *node)
+static bool is_in(const struct reconcile_wish *wish, const struct map_node *node)
 {
     return members_list_has(wish->voters, wish->voters_count, node->meta);
 }
@@ -39,36 +39,36 @@ static bool is_in(const struct members_wish *wish, const struct map_node *node)
 /* The first five nodes vote in the group `meta`, others learn. One that is away keeps
  * its vote unless another takes it: no quorum shrinks by itself. */
 static void wish_of_meta(const struct map *map, const raft_id *voters,
-                         uint32_t voters_count, struct members_wish *out)
+                         uint32_t voters_count, struct reconcile_wish *out)
 {
     const struct map_node *end = map->nodes + map->nodes_count;
 
     for (const struct map_node *n = map->nodes; n < end; n++) {
         if (n->state == MAP_HERE && !n->is_reader && has_dir(n) &&
-            out->voters_count < WISH_META_VOTERS_MAX) {
+            out->voters_count < DESIRED_CONFIG_META_VOTERS_MAX) {
             members_list_add(out->voters, &out->voters_count, n->meta);
         }
     }
     for (const struct map_node *n = map->nodes; n < end; n++) {
         if (n->state == MAP_AWAY && members_list_has(voters, voters_count, n->meta) &&
-            out->voters_count < WISH_META_VOTERS_MAX) {
+            out->voters_count < DESIRED_CONFIG_META_VOTERS_MAX) {
             members_list_add(out->voters, &out->voters_count, n->meta);
         }
     }
     for (const struct map_node *n = map->nodes; n < end; n++) {
         if (n->state == MAP_HERE && has_dir(n) && !is_in(out, n) &&
-            out->voters_count + out->learners_count < WISH_META_REPLICAS_MAX) {
+            out->voters_count + out->learners_count < DESIRED_CONFIG_META_REPLICAS_MAX) {
             members_list_add(out->learners, &out->learners_count, n->meta);
         }
     }
 }
 
-bool wish_of(const struct map *map, uint32_t group, const raft_id *voters,
-             uint32_t voters_count, struct members_wish *out)
+bool desired_config_of(const struct map *map, uint32_t group, const raft_id *voters,
+             uint32_t voters_count, struct reconcile_wish *out)
 {
     const struct map_group *g = map_group_find(map, (uint16_t)group);
 
-    *out = (struct members_wish){0};
+    *out = (struct reconcile_wish){0};
     if (group == MAP_GROUP_META) {
         wish_of_meta(map, voters, voters_count, out);
         return true;

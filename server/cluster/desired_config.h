@@ -9,12 +9,12 @@
 #include "rpc/map.h"
 
 enum {
-    WISH_META_VOTERS_MAX = 5,
+    DESIRED_CONFIG_META_VOTERS_MAX = 5,
     /* One more has to fit while one is replaced. Other nodes are sent the map. */
-    WISH_META_REPLICAS_MAX = RAFT_REPLICAS_MAX - 1,
+    DESIRED_CONFIG_META_REPLICAS_MAX = RAFT_REPLICAS_MAX - 1,
 };
 
-struct members_wish {
+struct reconcile_wish {
     uint32_t voters_count;
     uint32_t learners_count;
     raft_id voters[RAFT_REPLICAS_MAX];   /* Ascending. */
@@ -27,8 +27,8 @@ struct members_wish {
 
 /* Fills in all but who is fit; `voters` are those of now. False: there is no such
  * group. */
-bool wish_of(const struct map *map, uint32_t group, const raft_id *voters,
-             uint32_t voters_count, struct members_wish *out);
+bool desired_config_of(const struct map *map, uint32_t group, const raft_id *voters,
+             uint32_t voters_count, struct reconcile_wish *out);
 
 bool members_list_has(const raft_id *ids, uint32_t count, raft_id id);
 /* Puts an id into an ascending list. */

@@ -35,7 +35,7 @@ uint32_t heal_missed(const struct node *n)
         uint64_t silent_ms = peers_silent_ms(n, m->id);
 
         if (m->is_reader || m->state == MAP_JOINING || m->state == MAP_AWAY ||
-            silent_ms < NEWS_FRESH_MS) {
+            silent_ms < STATUS_BROADCAST_FRESH_MS) {
             continue;
         }
         if (missed != 0 || silent_ms < n->map.heal_ms) {
@@ -52,10 +52,10 @@ static bool is_needed(const struct node *n, uint32_t node)
     bool needed = false;
 
     for (uint32_t i = 0; !needed && i < n->map.groups_count; i++) {
-        struct peer_news_group g;
+        struct peer_status_group g;
 
         needed = map_replica_on_node(&n->map.groups[i], node) != 0 &&
-                 (!news_of_group(n, n->map.groups[i].id, &g) || g.w == g.voters_count);
+                 (!status_broadcast_of_group(n, n->map.groups[i].id, &g) || g.w == g.voters_count);
     }
     return needed;
 }
@@ -67,7 +67,7 @@ uint32_t heal_next(const struct node *n)
     uint32_t agree = 0;
 
     for (uint32_t i = 0; node != 0 && i < c->voters_count; i++) {
-        agree += news_missed(n, map_node_of_meta(&n->map, c->voters[i])) == node;
+        agree += status_broadcast_missed(n, map_node_of_meta(&n->map, c->voters[i])) == node;
     }
     return agree > c->voters_count / 2 && heal_is_possible(&n->map, node) &&
                    !is_needed(n, node)

@@ -17,7 +17,7 @@ struct progress {
     uint64_t moved_ms;
     uint64_t mark; /* Changes whenever it gets on. */
     uint64_t copied;
-    uint32_t flags; /* PEER_NEWS_COPYING, PEER_NEWS_WAITING */
+    uint32_t flags; /* PEER_STATUS_COPYING, PEER_STATUS_WAITING */
 };
 
 struct moves {
@@ -56,11 +56,11 @@ static uint32_t nodes_without(const struct map *map, const raft_id *ids, uint32_
 }
 
 /* From where to where. False: the group does not move, as far as these news tell. */
-static bool way_of(const struct map *map, const struct peer_news_group *g,
-                   struct members_wish *wish, struct rpc_move *out)
+static bool way_of(const struct map *map, const struct peer_status_group *g,
+                   struct reconcile_wish *wish, struct rpc_move *out)
 {
     if (g->voters_count == 0 ||
-        !wish_of(map, g->group, g->voters, g->voters_count, wish)) {
+        !desired_config_of(map, g->group, g->voters, g->voters_count, wish)) {
         return false;
     }
     *out = (struct rpc_move){.group = g->group,
@@ -73,12 +73,12 @@ static bool way_of(const struct map *map, const struct peer_news_group *g,
     out->to_count = nodes_without(map, wish->voters, wish->voters_count, g->voters,
                                   g->voters_count, out->to);
     return out->to_count > 0 || g->voters_count != wish->voters_count ||
-           (g->flags & PEER_NEWS_JOINT) != 0;
+           (g->flags & PEER_STATUS_JOINT) != 0;
 }
 
 /* ---- turns ---- */
 
-static bool is_large(const struct peer_news_group *g)
+static bool is_large(const struct peer_status_group *g)
 {
     return g->group != NODE_META_GROUP && g->bytes > portion(MOVES_SMALL_BYTES);
 }
@@ -93,18 +93,18 @@ static uint32_t ahead_of(const struct node *n, group_id group, uint32_t node)
     for (uint32_t i = 0; i < n->map.groups_count && count < MOVES_AT_A_TIME; i++) {
         const struct map_group *other = &n->map.groups[i];
         raft_id replica = map_replica_on_node(other, node);
-        struct peer_news_group g;
+        struct peer_status_group g;
 
         count += other->id != group && replica != 0 &&
-                 news_of_group(n, other->id, &g) && is_large(&g) &&
+                 status_broadcast_of_group(n, other->id, &g) && is_large(&g) &&
                  !members_list_has(g.voters, g.voters_count, replica) &&
                  g.still_ms < MOVES_STUCK_MS &&
-                 ((g.flags & PEER_NEWS_COPYING) != 0 || other->id < group);
+                 ((g.flags & PEER_STATUS_COPYING) != 0 || other->id < group);
     }
     return count;
 }
 
-static bool must_wait(const struct node *n, const struct peer_news_group *g,
+static bool must_wait(const struct node *n, const struct peer_status_group *g,
                       const struct rpc_move *way)
 {
     bool waits = false;
@@ -130,8 +130,8 @@ static uint64_t copied_to(const struct raft_status *s, const struct raft_peer_st
 }
 
 /* Returns the mark; fills in what is copied, and whether anything is. */
-static uint64_t learners_look(const struct node *n, const struct peer_news_group *g,
-                              const struct members_wish *wish,
+static uint64_t learners_look(const struct node *n, const struct peer_status_group *g,
+                              const struct reconcile_wish *wish,
                               const struct raft_status *s, struct progress *out)
 {
     uint64_t copied = g->bytes;
@@ -146,7 +146,7 @@ static uint64_t learners_look(const struct node *n, const struct peer_news_group
             !members_list_has(g->voters, g->voters_count, p->id)) {
             uint64_t has = copied_to(s, p, g->bytes);
 
-            out->flags = PEER_NEWS_COPYING;
+            out->flags = PEER_STATUS_COPYING;
             copied = KV_MIN(copied, has);
             /* One that merely keeps up does not get on. */
             mark += out->copied > 0 && has >= g->bytes - g->bytes / 100
@@ -161,17 +161,17 @@ static uint64_t learners_look(const struct node *n, const struct peer_news_group
     return mark;
 }
 
-bool moves_look(struct node *n, group_id group, const struct members_wish *wish)
+bool moves_look(struct node *n, group_id group, const struct reconcile_wish *wish)
 {
     struct progress *p = &n->moves->groups[group];
     uint32_t flags = p->flags;
-    struct peer_news_group g;
-    struct members_wish same;
+    struct peer_status_group g;
+    struct reconcile_wish same;
     struct raft_status status;
     struct rpc_move way;
     uint64_t mark;
 
-    (void)news_of_group(n, group, &g);
+    (void)status_broadcast_of_group(n, group, &g);
     group_raft_status(n->groups[group], &status);
     if (!way_of(&n->map, &g, &same, &way)) {
         *p = (struct progress){0};
@@ -182,7 +182,7 @@ bool moves_look(struct node *n, group_id group, const struct members_wish *wish)
     }
     mark = learners_look(n, &g, wish, &status, p);
     if (p->flags == 0 && must_wait(n, &g, &way)) {
-        p->flags = PEER_NEWS_WAITING;
+        p->flags = PEER_STATUS_WAITING;
         p->began_ms = n->now_ms;
     }
     if (mark != p->mark || p->began_ms == n->now_ms) {
@@ -192,10 +192,10 @@ bool moves_look(struct node *n, group_id group, const struct members_wish *wish)
     if (p->flags != flags) {
         peers_tell_state(n);
     }
-    return p->flags != PEER_NEWS_WAITING;
+    return p->flags != PEER_STATUS_WAITING;
 }
 
-void moves_tell(const struct node *n, group_id group, struct peer_news_group *out)
+void moves_tell(const struct node *n, group_id group, struct peer_status_group *out)
 {
     const struct progress *p = &n->moves->groups[group];
 
@@ -222,13 +222,13 @@ static const char *trouble_of(const struct node *n, uint32_t node)
     return m != NULL && m->state == MAP_JOINING ? "has not come yet. Start it"
            : peers_blank(n, node) != 0 && !peers_is_up(n, node)
                ? "has an empty disk. Replace it"
-           : peers_silent_ms(n, node) >= NEWS_FRESH_MS ? "is down. Start it"
-           : news_is_full(n, node)                     ? "is full. Free space"
+           : peers_silent_ms(n, node) >= STATUS_BROADCAST_FRESH_MS ? "is down. Start it"
+           : status_broadcast_is_full(n, node)                     ? "is full. Free space"
                                                        : NULL;
 }
 
 /* False: none is known. */
-static bool cause_of(const struct node *n, const struct members_wish *wish,
+static bool cause_of(const struct node *n, const struct reconcile_wish *wish,
                      struct move *out)
 {
     uint32_t nodes[2 * KV_REPLICAS_MAX];
@@ -248,13 +248,13 @@ static bool cause_of(const struct node *n, const struct members_wish *wish,
     return false;
 }
 
-static enum move_state state_of(const struct node *n, const struct peer_news_group *g,
-                                bool is_led, const struct members_wish *wish,
+static enum move_state state_of(const struct node *n, const struct peer_status_group *g,
+                                bool is_led, const struct reconcile_wish *wish,
                                 struct move *out)
 {
     if (!is_led) {
         out->told.still_ms =
-            (uint32_t)KV_MIN(news_age_ms(n, g->group), (uint64_t)UINT32_MAX);
+            (uint32_t)KV_MIN(status_broadcast_age_ms(n, g->group), (uint64_t)UINT32_MAX);
     }
     if (out->told.still_ms >= MOVES_STUCK_MS && !is_led) {
         (void)snprintf(out->why, sizeof out->why,
@@ -270,7 +270,7 @@ static enum move_state state_of(const struct node *n, const struct peer_news_gro
         return MOVE_STUCK;
     }
     return out->told.to_count == 0               ? MOVE_VOTING
-           : (g->flags & PEER_NEWS_COPYING) != 0 ? MOVE_COPYING
+           : (g->flags & PEER_STATUS_COPYING) != 0 ? MOVE_COPYING
                                                  : MOVE_WAITING;
 }
 
@@ -280,13 +280,13 @@ bool moves_next(const struct node *n, group_id *io_group, struct move *out)
 
     while (n->map_known && map->level >= LEVEL_MEMBERS && map->groups_count > 0 &&
            *io_group <= map->groups[map->groups_count - 1].id) {
-        struct peer_news_group g;
-        struct members_wish wish;
-        bool is_led = news_of_group(n, (*io_group)++, &g);
+        struct peer_status_group g;
+        struct reconcile_wish wish;
+        bool is_led = status_broadcast_of_group(n, (*io_group)++, &g);
 
         /* The replica here may be further than the news. */
         if (way_of(map, &g, &wish, &out->told) &&
-            (node_group(n, g.group) == NULL || !members_follow(n, g.group))) {
+            (node_group(n, g.group) == NULL || !reconcile_follow(n, g.group))) {
             out->why[0] = '\0';
             out->state =
                 state_of(n, &g, is_led || map->level < LEVEL_NODES, &wish, out);
@@ -305,9 +305,9 @@ uint32_t moves_replicas_missing(const struct node *n)
     for (uint32_t i = 0; n->map_known && i < n->map.groups_count; i++) {
         const struct map_group *wanted = &n->map.groups[i];
         uint32_t lacks = KV_MAX(n->map.copies, (uint32_t)wanted->replicas_count);
-        struct peer_news_group g;
+        struct peer_status_group g;
 
-        (void)news_of_group(n, wanted->id, &g);
+        (void)status_broadcast_of_group(n, wanted->id, &g);
         for (uint32_t r = 0; r < wanted->replicas_count; r++) {
             lacks -=
                 members_list_has(g.voters, g.voters_count, wanted->replicas[r].replica);

@@ -60,10 +60,10 @@ static bool is_waiting(const struct node *n)
 /* Do all groups do without the nodes that are to leave? */
 static bool all_have_followed(const struct node *n)
 {
-    bool all = members_have_followed(n, NODE_META_GROUP);
+    bool all = reconcile_have_followed(n, NODE_META_GROUP);
 
     for (uint32_t i = 0; i < n->map.groups_count; i++) {
-        all = all && members_have_followed(n, n->map.groups[i].id);
+        all = all && reconcile_have_followed(n, n->map.groups[i].id);
     }
     return all;
 }
@@ -79,7 +79,7 @@ static bool factor_raise(const struct node *n, struct map *m, uint32_t admitted)
     for (const struct map_node *node = m->nodes; node < m->nodes + m->nodes_count;
          node++) {
         if (map_node_holds(node) && node->id != admitted &&
-            peers_silent_ms(n, node->id) >= NEWS_FRESH_MS) {
+            peers_silent_ms(n, node->id) >= STATUS_BROADCAST_FRESH_MS) {
             return false;
         }
         holders += map_node_holds(node);
@@ -88,9 +88,9 @@ static bool factor_raise(const struct node *n, struct map *m, uint32_t admitted)
         return false;
     }
     for (uint32_t i = 0; i < m->groups_count; i++) {
-        struct peer_news_group g;
+        struct peer_status_group g;
 
-        (void)news_of_group(n, m->groups[i].id, &g);
+        (void)status_broadcast_of_group(n, m->groups[i].id, &g);
         if (g.voters_count == 0 || g.w > g.voters_count / 2 + 1) {
             return false;
         }

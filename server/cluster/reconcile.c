@@ -27,7 +27,7 @@ static void list_drop(raft_id *ids, uint32_t *count, raft_id id)
 
 /* W stays what an operator made it, as far as these voters can have it; for another
  * number of replicas the map says it. */
-static void w_next(const struct raft_config *now, const struct members_wish *wish,
+static void w_next(const struct raft_config *now, const struct reconcile_wish *wish,
                    struct raft_config *c)
 {
     if (c->voters_count != now->voters_count && c->voters_count == wish->voters_count) {
@@ -42,7 +42,7 @@ static void w_next(const struct raft_config *now, const struct members_wish *wis
 /* Learners: those of now that the map wants or that are to vote, then what is missing,
  * first of all future voters, as far as there is room. */
 static void learners_next(const struct raft_config *now,
-                          const struct members_wish *wish, struct raft_config *out)
+                          const struct reconcile_wish *wish, struct raft_config *out)
 {
     uint32_t room = RAFT_REPLICAS_MAX - now->voters_count;
 
@@ -63,7 +63,7 @@ static void learners_next(const struct raft_config *now,
 }
 
 /* Voters: each replica that has caught up takes the place of one that is to leave. */
-static void voters_next(const struct raft_config *now, const struct members_wish *wish,
+static void voters_next(const struct raft_config *now, const struct reconcile_wish *wish,
                         struct raft_config *out)
 {
     out->voters_count = 0;
@@ -88,7 +88,7 @@ static void voters_next(const struct raft_config *now, const struct members_wish
 /* May the group go on with these voters? They must be able to commit something right
  * now, and not need more votes than before without surviving more. */
 static bool is_safe(const struct raft_config *now, const struct raft_config *next,
-                    const struct members_wish *wish)
+                    const struct reconcile_wish *wish)
 {
     uint32_t fit = 0;
 
@@ -106,31 +106,31 @@ static bool same(const raft_id *a, uint32_t a_count, const raft_id *b, uint32_t 
     return a_count == b_count && memcmp(a, b, a_count * sizeof *a) == 0;
 }
 
-enum members_step members_next(const struct raft_config *now,
-                               const struct members_wish *wish, struct raft_config *out)
+enum reconcile_step reconcile_next(const struct raft_config *now,
+                               const struct reconcile_wish *wish, struct raft_config *out)
 {
     if (now->voters_old_count > 0) {
-        return MEMBERS_WAIT;
+        return RECONCILE_WAIT;
     }
     *out = *now;
     learners_next(now, wish, out);
     if (!same(out->learners, out->learners_count, now->learners, now->learners_count)) {
-        return MEMBERS_CHANGE;
+        return RECONCILE_CHANGE;
     }
     voters_next(now, wish, out);
     if (same(out->voters, out->voters_count, now->voters, now->voters_count)) {
         return same(now->voters, now->voters_count, wish->voters, wish->voters_count)
-                   ? MEMBERS_DONE
-                   : MEMBERS_WAIT;
+                   ? RECONCILE_DONE
+                   : RECONCILE_WAIT;
     }
     w_next(now, wish, out);
     if (!is_safe(now, out, wish)) {
-        return MEMBERS_WAIT;
+        return RECONCILE_WAIT;
     }
     for (uint32_t i = 0; i < out->voters_count; i++) {
         list_drop(out->learners, &out->learners_count, out->voters[i]);
     }
-    return MEMBERS_CHANGE;
+    return RECONCILE_CHANGE;
 }
 
 /* ---- the node's part ---- */
@@ -148,7 +148,7 @@ struct members {
     uint64_t followed[KV_GROUPS_MAX]; /* Newest epoch by which the group was done. */
 };
 
-int members_new(struct members **out)
+int reconcile_new(struct members **out)
 {
     struct members *m = kv_mem_zalloc(sizeof *m);
 
@@ -156,31 +156,31 @@ int members_new(struct members **out)
     return m != NULL ? 0 : KV_ENOMEM;
 }
 
-void members_free(struct members *m)
+void reconcile_free(struct members *m)
 {
     kv_mem_free(m);
 }
 
-void members_map_changed(struct node *n)
+void reconcile_map_changed(struct node *n)
 {
     memset(n->members->look, 0xff, sizeof n->members->look);
 }
 
-void members_leading(struct node *n, group_id group)
+void reconcile_leading(struct node *n, group_id group)
 {
     n->members->look[group / 64] |= (uint64_t)1 << (group % 64);
 }
 
-static bool wish_here(const struct node *n, group_id group, struct members_wish *out)
+static bool wish_here(const struct node *n, group_id group, struct reconcile_wish *out)
 {
     const struct raft_config *c = group_config(n->groups[group]);
 
-    return wish_of(&n->map, group, c->voters, c->voters_count, out);
+    return desired_config_of(&n->map, group, c->voters, c->voters_count, out);
 }
 
 /* Who holds what was committed at the last look, in the same term, can vote at once.
  * False: this leader does not know yet what is committed. */
-static bool look_at_peers(struct node *n, group_id group, struct members_wish *wish)
+static bool look_at_peers(struct node *n, group_id group, struct reconcile_wish *wish)
 {
     struct members *m = n->members;
     struct raft_status status;
@@ -199,7 +199,7 @@ static bool look_at_peers(struct node *n, group_id group, struct members_wish *w
         if (KV_BUG(n->config, K83) ||
             (peer->has_state && !peer->in_snapshot && !peer->amnesiac &&
              peer->match >= commit && peer->active_ms != 0 &&
-             n->now_ms - peer->active_ms < MEMBERS_LIVE_MS)) {
+             n->now_ms - peer->active_ms < RECONCILE_LIVE_MS)) {
             members_list_add(wish->fit, &wish->fit_count, peer->id);
         }
     }
@@ -242,26 +242,26 @@ static bool map_is_named(struct node *n, group_id group)
     return false;
 }
 
-bool members_follow(const struct node *n, group_id group)
+bool reconcile_follow(const struct node *n, group_id group)
 {
     struct raft_config next;
-    struct members_wish wish;
+    struct reconcile_wish wish;
 
     return n->map.level < LEVEL_MEMBERS || !wish_here(n, group, &wish) ||
-           members_next(group_config(n->groups[group]), &wish, &next) == MEMBERS_DONE;
+           reconcile_next(group_config(n->groups[group]), &wish, &next) == RECONCILE_DONE;
 }
 
-bool members_are_changing(const struct node *n, group_id group)
+bool reconcile_are_changing(const struct node *n, group_id group)
 {
-    return n->map_known && !members_follow(n, group);
+    return n->map_known && !reconcile_follow(n, group);
 }
 
-uint32_t members_moving(const struct node *n)
+uint32_t reconcile_moving(const struct node *n)
 {
     uint32_t count = 0;
 
     for (group_id id = 0; n->map_known && id < n->groups_end; id++) {
-        count += n->groups[id] != NULL && !members_follow(n, id);
+        count += n->groups[id] != NULL && !reconcile_follow(n, id);
     }
     return count;
 }
@@ -277,7 +277,7 @@ static bool config_is_committed(const struct group *g)
 }
 
 static void propose(struct node *n, group_id group, const struct raft_config *next,
-                    const struct members_wish *wish)
+                    const struct reconcile_wish *wish)
 {
     if (group_propose_config(n->groups[group], next) == 0) {
         node_log(n, LOG_INFO, "group=%u node=%u voters=%u learners=%u members=%s",
@@ -300,8 +300,8 @@ static void gone_tell(struct node *n, group_id group)
 static bool group_look(struct node *n, group_id group)
 {
     struct raft_config next;
-    struct members_wish wish;
-    enum members_step step;
+    struct reconcile_wish wish;
+    enum reconcile_step step;
     bool is_turn;
 
     if (!node_leads(n, group) || !wish_here(n, group, &wish)) {
@@ -313,11 +313,11 @@ static bool group_look(struct node *n, group_id group)
     if (!look_at_peers(n, group, &wish) || !is_turn) {
         return false;
     }
-    step = members_next(group_config(n->groups[group]), &wish, &next);
-    if (step == MEMBERS_WAIT || !map_is_named(n, group)) {
+    step = reconcile_next(group_config(n->groups[group]), &wish, &next);
+    if (step == RECONCILE_WAIT || !map_is_named(n, group)) {
         return false;
     }
-    if (step == MEMBERS_CHANGE) {
+    if (step == RECONCILE_CHANGE) {
         propose(n, group, &next, &wish);
     } else if (config_is_committed(n->groups[group])) {
         n->members->followed[group] = n->map.epoch;
@@ -327,17 +327,17 @@ static bool group_look(struct node *n, group_id group)
     return false;
 }
 
-bool members_have_followed(const struct node *n, group_id group)
+bool reconcile_have_followed(const struct node *n, group_id group)
 {
     return n->members->followed[group] == n->map.epoch;
 }
 
-void members_heard(struct node *n, group_id group, uint64_t epoch)
+void reconcile_heard(struct node *n, group_id group, uint64_t epoch)
 {
     n->members->followed[group] = KV_MAX(n->members->followed[group], epoch);
 }
 
-void members_tick(struct node *n)
+void reconcile_tick(struct node *n)
 {
     struct members *m = n->members;
     uint32_t cursor = 0;
@@ -347,7 +347,7 @@ void members_tick(struct node *n)
         n->now_ms < m->look_ms) {
         return;
     }
-    m->look_ms = n->now_ms + MEMBERS_LOOK_MS;
+    m->look_ms = n->now_ms + RECONCILE_LOOK_MS;
     while (node_bits_next(m->look, &cursor, &group)) {
         if (group_look(n, group)) {
             m->look[group / 64] &= ~((uint64_t)1 << (group % 64));
@@ -355,7 +355,7 @@ void members_tick(struct node *n)
     }
 }
 
-uint64_t members_deadline_ms(const struct node *n)
+uint64_t reconcile_deadline_ms(const struct node *n)
 {
     const struct members *m = n->members;
     uint32_t cursor = 0;

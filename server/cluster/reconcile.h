@@ -14,7 +14,7 @@
  * All nodes hear which groups are as the map wants them: then replicas and nodes may go
  * (replica_gc.h, node_lifecycle.h).
  *
- * Threads:  loop thread; members_next() any.
+ * Threads:  loop thread; reconcile_next() any.
  */
 #ifndef KV_SERVER_CLUSTER_RECONCILE_H
 #define KV_SERVER_CLUSTER_RECONCILE_H
@@ -23,41 +23,41 @@
 #include "server/node.h"
 
 enum {
-    MEMBERS_LOOK_MS = 200,  /* Between looks at groups that differ from the map. */
-    MEMBERS_LIVE_MS = 1000, /* A peer that answered since then is there. */
+    RECONCILE_LOOK_MS = 200,  /* Between looks at groups that differ from the map. */
+    RECONCILE_LIVE_MS = 1000, /* A peer that answered since then is there. */
 };
 
 /* ---- the decision ---- */
 
-enum members_step {
-    MEMBERS_DONE,   /* The group is as the map wants it. */
-    MEMBERS_WAIT,   /* For a change under way, or a replica to catch up. */
-    MEMBERS_CHANGE, /* Propose *out. */
+enum reconcile_step {
+    RECONCILE_DONE,   /* The group is as the map wants it. */
+    RECONCILE_WAIT,   /* For a change under way, or a replica to catch up. */
+    RECONCILE_CHANGE, /* Propose *out. */
 };
 
-enum members_step members_next(const struct raft_config *now,
-                               const struct members_wish *wish,
+enum reconcile_step reconcile_next(const struct raft_config *now,
+                               const struct reconcile_wish *wish,
                                struct raft_config *out);
 
 /* ---- the node's part ---- */
 
-KV_MUST_CHECK int members_new(struct members **out);
-void members_free(struct members *m);
+KV_MUST_CHECK int reconcile_new(struct members **out);
+void reconcile_free(struct members *m);
 
 /* Has this group, as the node's replica knows it, the members that the map wants? */
-bool members_follow(const struct node *n, group_id group);
+bool reconcile_follow(const struct node *n, group_id group);
 /* Is there something to do for it? */
-bool members_are_changing(const struct node *n, group_id group);
+bool reconcile_are_changing(const struct node *n, group_id group);
 /* Groups of this node that do not. */
-uint32_t members_moving(const struct node *n);
+uint32_t reconcile_moving(const struct node *n);
 /* The map is another one, or this node began to lead the group: to be looked at. */
-void members_map_changed(struct node *n);
-void members_leading(struct node *n, group_id group);
-void members_tick(struct node *n);
+void reconcile_map_changed(struct node *n);
+void reconcile_leading(struct node *n, group_id group);
+void reconcile_tick(struct node *n);
 /* Is the group as the newest map that this node knows wants it? */
-bool members_have_followed(const struct node *n, group_id group);
+bool reconcile_have_followed(const struct node *n, group_id group);
 /* Its leader says that it is as the map of this epoch wants it. */
-void members_heard(struct node *n, group_id group, uint64_t epoch);
-uint64_t members_deadline_ms(const struct node *n);
+void reconcile_heard(struct node *n, group_id group, uint64_t epoch);
+uint64_t reconcile_deadline_ms(const struct node *n);
 
 #endif

@@ -96,7 +96,7 @@ void unwanted_tick(struct node *n)
     u->look_ms = n->now_ms + UNWANTED_LOOK_MS;
     for (group_id id = 0; u->any && id < n->groups_end; id++) {
         if (node_group_is_unwanted(n, id) &&
-            (members_have_followed(n, id) || KV_BUG(n->config, K92))) {
+            (reconcile_have_followed(n, id) || KV_BUG(n->config, K92))) {
             let_go(n, id);
         }
     }

@@ -16,7 +16,7 @@ struct news_node {
 };
 
 struct news {
-    struct peer_news_group groups[KV_GROUPS_MAX];
+    struct peer_status_group groups[KV_GROUPS_MAX];
     uint64_t heard_ms[KV_GROUPS_MAX];     /* 0: never. */
     struct news_node nodes[KV_NODES_MAX]; /* By place (nodes.h). */
 };
@@ -35,35 +35,35 @@ void news_free(struct news *s)
 /* ---- groups ---- */
 
 static void of_replica(const struct node *n, group_id group,
-                       struct peer_news_group *out)
+                       struct peer_status_group *out)
 {
     const struct raft_config *c = group_config(n->groups[group]);
 
-    *out = (struct peer_news_group){
+    *out = (struct peer_status_group){
         .group = group,
-        .flags = c->voters_old_count > 0 ? PEER_NEWS_JOINT : 0,
+        .flags = c->voters_old_count > 0 ? PEER_STATUS_JOINT : 0,
         .w = c->w,
         .bytes = group_state_meta(n->groups[group])->rows_bytes,
         .voters_count = c->voters_count};
     memcpy(out->voters, c->voters, sizeof out->voters);
 }
 
-uint64_t news_age_ms(const struct node *n, group_id group)
+uint64_t status_broadcast_age_ms(const struct node *n, group_id group)
 {
     return node_leads(n, group)
                ? 0
                : n->now_ms - KV_MAX(n->news->heard_ms[group], n->start_ms);
 }
 
-bool news_of_group(const struct node *n, group_id group, struct peer_news_group *out)
+bool status_broadcast_of_group(const struct node *n, group_id group, struct peer_status_group *out)
 {
     const struct group *here = node_group(n, group);
     bool is_fresh =
-        n->news->heard_ms[group] != 0 && news_age_ms(n, group) < NEWS_FRESH_MS;
+        n->news->heard_ms[group] != 0 && status_broadcast_age_ms(n, group) < STATUS_BROADCAST_FRESH_MS;
 
     if (node_leads(n, group)) {
         of_replica(n, group, out);
-        out->flags |= members_have_followed(n, group) ? PEER_NEWS_FOLLOWS : 0;
+        out->flags |= reconcile_have_followed(n, group) ? PEER_STATUS_FOLLOWS : 0;
         moves_tell(n, group, out);
         return true;
     }
@@ -83,28 +83,28 @@ static struct news_node of_node(const struct node *n, uint32_t node)
     uint32_t at = node_position(n, node);
 
     if (at != UINT32_MAX && n->news->nodes[at].id == node &&
-        n->now_ms < n->news->nodes[at].heard_ms + NEWS_FRESH_MS) {
+        n->now_ms < n->news->nodes[at].heard_ms + STATUS_BROADCAST_FRESH_MS) {
         return n->news->nodes[at];
     }
     return (struct news_node){0};
 }
 
-bool news_is_full(const struct node *n, uint32_t node)
+bool status_broadcast_is_full(const struct node *n, uint32_t node)
 {
     return node == n->config.id ? disk_no_space(n->disk) : of_node(n, node).is_full;
 }
 
-uint32_t news_missed(const struct node *n, uint32_t node)
+uint32_t status_broadcast_missed(const struct node *n, uint32_t node)
 {
     return node == n->config.id ? heal_missed(n) : of_node(n, node).missed;
 }
 
 /* ---- frames ---- */
 
-void news_frame(struct node *n, struct peer *p)
+void status_broadcast_frame(struct node *n, struct peer *p)
 {
-    struct peer_head head = peers_head(n, p->node, PEER_NEWS);
-    struct peer_news news = {.epoch = n->map.epoch, .is_full = disk_no_space(n->disk)};
+    struct peer_head head = peers_head(n, p->node, PEER_STATUS);
+    struct peer_status news = {.epoch = n->map.epoch, .is_full = disk_no_space(n->disk)};
     size_t mark;
 
     if (n->map.level < LEVEL_NODES) {
@@ -115,21 +115,21 @@ void news_frame(struct node *n, struct peer *p)
         arena_alloc(&n->peers->arena_out, (n->groups_end + 1) * sizeof *news.groups);
     for (group_id id = 0; news.groups != NULL && id < n->groups_end; id++) {
         if (node_leads(n, id)) {
-            (void)news_of_group(n, id, &news.groups[news.groups_count++]);
+            (void)status_broadcast_of_group(n, id, &news.groups[news.groups_count++]);
             n->news->groups[id] = news.groups[news.groups_count - 1];
             n->news->heard_ms[id] = n->now_ms;
         }
     }
     mark = peer_frame_begin(&p->out, &head);
-    peer_news_encode(&p->out, &news);
+    peer_status_encode(&p->out, &news);
     n->peers->stats.frames_out += peer_frame_end(&p->out, mark) == 0;
     arena_reset(&n->peers->arena_out);
 }
 
-int news_take(struct node *n, uint32_t from, struct kv_bytes body)
+int status_broadcast_take(struct node *n, uint32_t from, struct kv_bytes body)
 {
-    struct peer_news news;
-    int rc = peer_news_decode(&n->peers->decoder, body, &n->peers->arena, &news);
+    struct peer_status news;
+    int rc = peer_status_decode(&n->peers->decoder, body, &n->peers->arena, &news);
 
     if (rc != 0) {
         return rc;
@@ -137,12 +137,12 @@ int news_take(struct node *n, uint32_t from, struct kv_bytes body)
     n->news->nodes[node_position(n, from)] =
         (struct news_node){from, news.missed, news.is_full, n->now_ms};
     for (uint32_t i = 0; i < news.groups_count; i++) {
-        const struct peer_news_group *g = &news.groups[i];
+        const struct peer_status_group *g = &news.groups[i];
 
         n->news->groups[g->group] = *g;
         n->news->heard_ms[g->group] = n->now_ms;
-        if ((g->flags & PEER_NEWS_FOLLOWS) != 0) {
-            members_heard(n, g->group, news.epoch);
+        if ((g->flags & PEER_STATUS_FOLLOWS) != 0) {
+            reconcile_heard(n, g->group, news.epoch);
         }
     }
     return 0;

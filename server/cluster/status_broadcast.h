@@ -16,7 +16,7 @@
 #include "server/node.h"
 
 enum {
-    NEWS_FRESH_MS = 3000, /* What is older counts as not said. */
+    STATUS_BROADCAST_FRESH_MS = 3000, /* What is older counts as not said. */
 };
 
 struct news; /* One per node. */
@@ -26,17 +26,17 @@ void news_free(struct news *s);
 
 /* Appends this node's news for a peer; takes those of one. */
 struct peer;
-void news_frame(struct node *n, struct peer *p);
-KV_MUST_CHECK int news_take(struct node *n, uint32_t from, struct kv_bytes body);
+void status_broadcast_frame(struct node *n, struct peer *p);
+KV_MUST_CHECK int status_broadcast_take(struct node *n, uint32_t from, struct kv_bytes body);
 
 /* How a group is. True: its leader says so. False: as the replica here knows it, else
  * as it was told last; without voters if it never was. */
-bool news_of_group(const struct node *n, group_id group, struct peer_news_group *out);
+bool status_broadcast_of_group(const struct node *n, group_id group, struct peer_status_group *out);
 /* For how long no leader of the group has been heard. */
-uint64_t news_age_ms(const struct node *n, group_id group);
+uint64_t status_broadcast_age_ms(const struct node *n, group_id group);
 
 /* What a node, this one too, has said lately. */
-bool news_is_full(const struct node *n, uint32_t node);
-uint32_t news_missed(const struct node *n, uint32_t node);
+bool status_broadcast_is_full(const struct node *n, uint32_t node);
+uint32_t status_broadcast_missed(const struct node *n, uint32_t node);
 
 #endif

@@ -276,7 +276,7 @@ static void peer_flush(struct node *n, struct peer *p)
     }
     if (p->state_due) {
         agree_frame(n, p);
-        news_frame(n, p);
+        status_broadcast_frame(n, p);
     }
     if (p->out.len == 0) {
         return;

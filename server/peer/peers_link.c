@@ -250,8 +250,8 @@ static int frame_take(struct node *n, struct peer *p, const struct peer_frame *f
         return quorum_answer_take(n, p, f->body);
     case PEER_HASHES:
         return agree_take(n, p, f->body);
-    case PEER_NEWS:
-        return news_take(n, p->node, f->body);
+    case PEER_STATUS:
+        return status_broadcast_take(n, p->node, f->body);
     case PEER_CHANNELS:
         return redis_channels_take(n, p->node, f->body);
     case PEER_HELLO:

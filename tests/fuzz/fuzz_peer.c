@@ -68,7 +68,7 @@ static void try_body(struct rpc_decoder *d, struct arena *arena,
     struct peer_quorum_ask ask;
     struct peer_quorum_answer answer;
     struct kv_bytes map;
-    struct peer_news news;
+    struct peer_status news;
     uint32_t count;
 
     switch ((enum peer_kind)frame->head.kind) {
@@ -104,8 +104,8 @@ static void try_body(struct rpc_decoder *d, struct arena *arena,
     case PEER_QUORUM_ANSWER:
         (void)!peer_quorum_answer_decode(d, frame->body, &answer);
         break;
-    case PEER_NEWS:
-        (void)!peer_news_decode(d, frame->body, arena, &news);
+    case PEER_STATUS:
+        (void)!peer_status_decode(d, frame->body, arena, &news);
         break;
     case PEER_MAP:
         (void)!peer_map_decode(d, frame->body, &map);

@@ -322,7 +322,7 @@ struct body {
 static int news_of(struct body *b, uint32_t more)
 {
     struct buf *out = &b->f->b;
-    struct peer_news news;
+    struct peer_status news;
     int rc;
 
     pack_array(out, 4);
@@ -346,9 +346,9 @@ static int news_of(struct body *b, uint32_t more)
             pack_uint(out, UINT32_MAX - k);
         }
     }
-    rc = peer_news_decode(&b->f->decoder, buf_bytes(out), &b->f->arena, &news);
+    rc = peer_status_decode(&b->f->decoder, buf_bytes(out), &b->f->arena, &news);
     if (rc == 0) {
-        peer_news_encode(&b->again, &news);
+        peer_status_encode(&b->again, &news);
     }
     return rc;
 }
@@ -460,7 +460,7 @@ static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
             peer_hashes_encode(&b->again, hashes, count);
         }
         return rc;
-    case PEER_NEWS:
+    case PEER_STATUS:
         return news_of(b, more);
     case PEER_MAP:
         peer_map_encode(out, map);
@@ -658,7 +658,7 @@ static int decode_as(struct fixture *f, enum peer_kind kind)
     struct peer_state *states;
     struct peer_hash *hashes;
     struct kv_bytes map;
-    struct peer_news news;
+    struct peer_status news;
     uint32_t count;
 
     switch (kind) {
@@ -680,8 +680,8 @@ static int decode_as(struct fixture *f, enum peer_kind kind)
         return peer_quorum_answer_decode(d, body, &answer);
     case PEER_HASHES:
         return peer_hashes_decode(d, body, &f->arena, &hashes, &count);
-    case PEER_NEWS:
-        return peer_news_decode(d, body, &f->arena, &news);
+    case PEER_STATUS:
+        return peer_status_decode(d, body, &f->arena, &news);
     case PEER_MAP:
         return peer_map_decode(d, body, &map);
     case PEER_RAFT: /* test_peer_raft.c */

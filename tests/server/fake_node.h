@@ -302,7 +302,7 @@ void peers_fetch_entry(struct node *n, struct group *g, raft_index index, uint64
     fake_of(n)->fetch_hash = hash;
 }
 
-bool members_are_changing(const struct node *n, group_id group)
+bool reconcile_are_changing(const struct node *n, group_id group)
 {
     (void)n;
     (void)group;

@@ -176,7 +176,7 @@ static inline bool is_settled(struct net *net, void *ctx)
                 return false; /* Its log does not name what it goes by. */
             }
             if (leader == 0 || (node_group(n, g) != NULL) != wanted ||
-                !members_follow(net->nodes[leader].node, g) ||
+                !reconcile_follow(net->nodes[leader].node, g) ||
                 group_config(node_group(net->nodes[leader].node, g))->voters_old_count >
                     0) {
                 return false;
@@ -201,7 +201,7 @@ static inline void assert_followed(struct net *net)
         uint32_t leader = net_leader(net, g);
 
         assert_int_not_equal(leader, 0);
-        assert_true(members_follow(net->nodes[leader].node, g));
+        assert_true(reconcile_follow(net->nodes[leader].node, g));
     }
 }
 

@@ -492,22 +492,22 @@ static inline struct group *leads(group_id id, const char *voters, const char *l
     return g;
 }
 
-static inline void hears(uint32_t from, struct peer_news news)
+static inline void hears(uint32_t from, struct peer_status news)
 {
     struct buf b;
 
     buf_init(&b, 4096);
-    peer_news_encode(&b, &news);
-    assert_int_equal(news_take(self, from, buf_bytes(&b)), 0);
+    peer_status_encode(&b, &news);
+    assert_int_equal(status_broadcast_take(self, from, buf_bytes(&b)), 0);
     arena_reset(&self->peers->arena);
     buf_close(&b);
 }
 
 /* Node 1 tells of a group with these voters. */
-static inline void hears_of(const char *voters, struct peer_news_group g)
+static inline void hears_of(const char *voters, struct peer_status_group g)
 {
     g.voters_count = replicas_of(voters, g.voters);
-    hears(1, (struct peer_news){
+    hears(1, (struct peer_status){
                  .epoch = self->map.epoch, .groups_count = 1, .groups = &g});
 }
 
@@ -588,7 +588,7 @@ static inline int scene_begin(void **state)
     arena_init(&scene.links.arena, 4096, 0);
     arena_init(&scene.links.arena_out, 4096, 0);
     return rpc_decoder_init(&scene.links.decoder) | agree_new(&self->agree) |
-           balance_new(&self->balance) | members_new(&self->members) |
+           balance_new(&self->balance) | reconcile_new(&self->members) |
            moves_new(&self->moves) | news_new(&self->news) | roster_new(&self->roster) |
            unwanted_new(&self->unwanted);
 }
@@ -601,7 +601,7 @@ static inline int scene_end(void **state)
     arena_close(&scene.links.arena_out);
     agree_free(self->agree);
     balance_free(self->balance);
-    members_free(self->members);
+    reconcile_free(self->members);
     moves_free(self->moves);
     news_free(self->news);
     roster_free(self->roster);

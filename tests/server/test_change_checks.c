@@ -58,7 +58,7 @@ static void ask_with(enum rpc_method method, struct words w)
 static void group_is(group_id id, const char *voters, uint32_t w)
 {
     hears_of(voters,
-             (struct peer_news_group){.group = id, .w = w, .bytes = 7000000ULL * id});
+             (struct peer_status_group){.group = id, .w = w, .bytes = 7000000ULL * id});
 }
 
 /* Four groups, each without one of the four nodes. */
@@ -317,7 +317,7 @@ static void a_move_is_called_off_where_it_stands(void **state)
          "map 21 r2=34\n");
     group_is(2, "349", 0);
     ask(CANCEL, .node = 2);
-    self->now_ms += NEWS_FRESH_MS;
+    self->now_ms += STATUS_BROADCAST_FRESH_MS;
     ask(CANCEL, .node = 3);
     said("KV_EBADREQUEST r2 replaces a disk that is refused for good. To copy it to "
          "another node: kvctl node remove NODE\n"
@@ -586,11 +586,11 @@ static void a_change_is_hopeless_when_meta_has_no_majority(void **state)
     (void)state;
     (void)holds(NODE_META_GROUP, "123");
     wants(1, "234");
-    is_down(3, NEWS_FRESH_MS);
-    is_down(4, NEWS_FRESH_MS);
-    is_down(1, NEWS_FRESH_MS - 1);
+    is_down(3, STATUS_BROADCAST_FRESH_MS);
+    is_down(4, STATUS_BROADCAST_FRESH_MS);
+    is_down(1, STATUS_BROADCAST_FRESH_MS - 1);
     is_hopeless(false);
-    is_down(1, NEWS_FRESH_MS);
+    is_down(1, STATUS_BROADCAST_FRESH_MS);
     is_hopeless(true);
     said("KV_ENOLEADER meta and group 1 have 1 of 3 voters: 4 is not copied yet. "
          "Start 1 or 3 with its old disk; if both are lost: kvctl rescue\n");

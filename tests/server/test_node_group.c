@@ -172,7 +172,7 @@ void balance_note(struct node *n, group_id group, bool leads)
     say("balance %u leads=%d, ", group, leads);
 }
 
-void members_leading(struct node *n, group_id group)
+void reconcile_leading(struct node *n, group_id group)
 {
     (void)n;
     say("members %u, ", group);
@@ -190,7 +190,7 @@ void router_wake(struct node *n, group_id group)
     say("router %u\n", group);
 }
 
-bool members_have_followed(const struct node *n, group_id group)
+bool reconcile_have_followed(const struct node *n, group_id group)
 {
     (void)n;
     return groups[group].has_followed;

@@ -9,7 +9,7 @@ enum {
 
 static void has_followed(group_id id)
 {
-    hears_of("123", (struct peer_news_group){.group = id, .flags = PEER_NEWS_FOLLOWS});
+    hears_of("123", (struct peer_status_group){.group = id, .flags = PEER_STATUS_FOLLOWS});
 }
 
 /* ---- who comes and who goes ---- */
@@ -81,7 +81,7 @@ static void a_node_is_forgotten_when_all_groups_do_without_it(void **state)
         said("");
     }
     has_followed(FAR);
-    members_heard(self, FAR, EPOCH); /* Late news take nothing back. */
+    reconcile_heard(self, FAR, EPOCH); /* Late news take nothing back. */
     after(LOOK_MS, roster_tick);
     said("group 0 proposes for 23: map 24 nodes=3\n"
          "info: map epoch=24 nodes=3 proposed=yes\n"
@@ -90,7 +90,7 @@ static void a_node_is_forgotten_when_all_groups_do_without_it(void **state)
 
 static void misses(uint32_t from, uint32_t node)
 {
-    hears(from, (struct peer_news){.epoch = EPOCH, .missed = node});
+    hears(from, (struct peer_status){.epoch = EPOCH, .missed = node});
 }
 
 static void one_silent_node_is_missed(void **state)
@@ -101,9 +101,9 @@ static void one_silent_node_is_missed(void **state)
     self->map.heal_ms = 8001;
     assert_int_equal(heal_missed(self), 0);
     self->map.heal_ms = 8000;
-    is_down(4, NEWS_FRESH_MS - 1);
+    is_down(4, STATUS_BROADCAST_FRESH_MS - 1);
     assert_int_equal(heal_missed(self), 1);
-    is_down(4, NEWS_FRESH_MS);
+    is_down(4, STATUS_BROADCAST_FRESH_MS);
     assert_int_equal(heal_missed(self), 0);
     is_down(4, 8000);
     for (uint8_t s = MAP_HERE; s < (uint8_t)MAP_STATES_COUNT; s++) {
@@ -124,15 +124,15 @@ static void a_node_is_away_when_most_miss_it_and_none_needs_it(void **state)
     wants(2, "123");
     self->map.heal_ms = 8000;
     is_down(4, 8000);
-    hears_of("124", (struct peer_news_group){.group = 1, .w = 3});
+    hears_of("124", (struct peer_status_group){.group = 1, .w = 3});
     misses(1, 4);
     misses(3, 4);
     assert_int_equal(heal_next(self), 0);
-    self->now_ms += NEWS_FRESH_MS; /* Nothing is known of the group. */
+    self->now_ms += STATUS_BROADCAST_FRESH_MS; /* Nothing is known of the group. */
     misses(1, 4);
     misses(3, 4);
     assert_int_equal(heal_next(self), 0);
-    hears_of("124", (struct peer_news_group){.group = 1, .w = 2});
+    hears_of("124", (struct peer_status_group){.group = 1, .w = 2});
     misses(5, 4); /* It has no vote. */
     assert_int_equal(heal_next(self), 0);
     misses(1, 4);

@@ -42,9 +42,9 @@ static void add(raft_id *ids, uint32_t *count, raft_id id)
     ids[at] = id;
 }
 
-static struct members_wish wish_in(const struct story *s, uint32_t fit)
+static struct reconcile_wish wish_in(const struct story *s, uint32_t fit)
 {
-    struct members_wish w = {0};
+    struct reconcile_wish w = {0};
 
     for (uint32_t i = 0; i < s->nodes; i++) {
         if (i < s->voters) {
@@ -112,15 +112,15 @@ static void walk(struct story *s, const struct raft_config *now)
     assert_true(s->seen_count < SEEN_MAX);
     s->seen[s->seen_count++] = *now;
     for (uint32_t fit = 0; fit < 1u << s->nodes; fit++) {
-        struct members_wish wish = wish_in(s, fit);
+        struct reconcile_wish wish = wish_in(s, fit);
         struct raft_config next;
-        enum members_step step;
+        enum reconcile_step step;
 
         if ((fit & ~s->replaced) != 0) {
             continue;
         }
-        step = members_next(now, &wish, &next);
-        if (step == MEMBERS_CHANGE) {
+        step = reconcile_next(now, &wish, &next);
+        if (step == RECONCILE_CHANGE) {
             assert_true(core_takes(now, &next));
             assert_memory_not_equal(&next, now, sizeof next);
             assert_int_equal(next.voters_count, now->voters_count);
@@ -133,7 +133,7 @@ static void walk(struct story *s, const struct raft_config *now)
             /* No step takes a majority away. */
             assert_true(alive(s, &next, fit) >= alive(s, now, fit));
             walk(s, &next);
-        } else if (step == MEMBERS_DONE) {
+        } else if (step == RECONCILE_DONE) {
             s->ends++;
             assert_memory_equal(now->voters, wish.voters, sizeof wish.voters);
             assert_memory_equal(now->learners, wish.learners, sizeof wish.learners);
@@ -165,17 +165,17 @@ static void each_way_ends_where_the_map_wants_it(void **state)
 static void a_full_group_has_room_for_a_new_disk(void **state)
 {
     struct story s = {.nodes = RAFT_REPLICAS_MAX, .voters = 5, .replaced = 1 << 2};
-    struct members_wish wish = wish_in(&s, s.replaced);
+    struct reconcile_wish wish = wish_in(&s, s.replaced);
     struct raft_config now = founding(&s), next;
-    enum members_step step = MEMBERS_CHANGE;
+    enum reconcile_step step = RECONCILE_CHANGE;
 
     (void)state;
-    for (int steps = 0; step != MEMBERS_DONE; steps++) {
+    for (int steps = 0; step != RECONCILE_DONE; steps++) {
         assert_true(steps < 6);
-        step = members_next(&now, &wish, &next);
-        assert_int_not_equal(step, MEMBERS_WAIT);
-        assert_true(step == MEMBERS_DONE || core_takes(&now, &next));
-        now = step == MEMBERS_CHANGE ? next : now;
+        step = reconcile_next(&now, &wish, &next);
+        assert_int_not_equal(step, RECONCILE_WAIT);
+        assert_true(step == RECONCILE_DONE || core_takes(&now, &next));
+        now = step == RECONCILE_CHANGE ? next : now;
     }
     assert_memory_equal(now.voters, wish.voters, sizeof wish.voters);
     assert_memory_equal(now.learners, wish.learners, sizeof wish.learners);
@@ -200,23 +200,23 @@ static void groups_grow_and_shrink_safely(void **state)
     for (uint32_t from = 1; from <= all; from++) {
         for (uint32_t to = 1; to <= all; to++) {
             struct raft_config now = {0}, next;
-            enum members_step step = MEMBERS_CHANGE;
+            enum reconcile_step step = RECONCILE_CHANGE;
             uint32_t fit = from;
 
             set_of(from, now.voters, &now.voters_count);
-            for (int steps = 0; step != MEMBERS_DONE; steps++) {
-                struct members_wish wish = {0};
+            for (int steps = 0; step != RECONCILE_DONE; steps++) {
+                struct reconcile_wish wish = {0};
                 uint32_t able = 0;
 
                 assert_true(steps < 20);
                 set_of(to, wish.voters, &wish.voters_count);
                 set_of(fit, wish.fit, &wish.fit_count);
-                step = members_next(&now, &wish, &next);
-                if (step == MEMBERS_WAIT) {
+                step = reconcile_next(&now, &wish, &next);
+                if (step == RECONCILE_WAIT) {
                     assert_int_not_equal(fit, all);
                     fit |= (fit + 1) & all; /* One more. */
                 }
-                if (step != MEMBERS_CHANGE) {
+                if (step != RECONCILE_CHANGE) {
                     continue;
                 }
                 assert_true(core_takes(&now, &next));
@@ -239,13 +239,13 @@ static void groups_grow_and_shrink_safely(void **state)
 static void waits_while_a_change_is_under_way(void **state)
 {
     struct story s = {.nodes = 3, .voters = 3, .replaced = 1};
-    struct members_wish wish = wish_in(&s, 1);
+    struct reconcile_wish wish = wish_in(&s, 1);
     struct raft_config now = founding(&s), next;
 
     (void)state;
     now.voters_old_count = 1;
     now.voters_old[0] = 1;
-    assert_int_equal(members_next(&now, &wish, &next), MEMBERS_WAIT);
+    assert_int_equal(reconcile_next(&now, &wish, &next), RECONCILE_WAIT);
 }
 
 int main(int argc, char **argv)

@@ -7,7 +7,7 @@ enum {
     LARGE = 100000000,
 };
 
-static void say_news(const struct peer_news_group *g)
+static void say_news(const struct peer_status_group *g)
 {
     say("group %u flags=%u w=%u bytes=%llu copied=%llu age=%u still=%u", g->group,
         g->flags, g->w, LLU(g->bytes), LLU(g->copied), g->age_ms, g->still_ms);
@@ -17,9 +17,9 @@ static void say_news(const struct peer_news_group *g)
 
 static void news_are(group_id id, bool is_fresh)
 {
-    struct peer_news_group g;
+    struct peer_status_group g;
 
-    assert_int_equal(news_of_group(self, id, &g), is_fresh);
+    assert_int_equal(status_broadcast_of_group(self, id, &g), is_fresh);
     say_news(&g);
 }
 
@@ -40,7 +40,7 @@ static void say_moves(void)
 
 static void look(void)
 {
-    after(MEMBERS_LOOK_MS, members_tick);
+    after(RECONCILE_LOOK_MS, reconcile_tick);
 }
 
 /* The group is to go from node 1 to node 4; its leader has had its first look. */
@@ -50,7 +50,7 @@ static struct group *moving(const char *learners)
 
     wants(FAR, "234");
     g->meta.rows_bytes = LARGE;
-    members_leading(self, FAR);
+    reconcile_leading(self, FAR);
     look();
     said_forget();
     return g;
@@ -63,14 +63,14 @@ static void a_group_follows_the_map_in_steps(void **state)
     (void)state;
     wants(FAR, "234")->since = 18;
     g->map_epoch = 17;
-    assert_int_equal(members_deadline_ms(self), UINT64_MAX);
-    members_map_changed(self);
+    assert_int_equal(reconcile_deadline_ms(self), UINT64_MAX);
+    reconcile_map_changed(self);
     look(); /* It learns what is committed. */
     said("touched 70\n");
-    assert_int_equal(members_deadline_ms(self), self->now_ms + MEMBERS_LOOK_MS);
-    after(MEMBERS_LOOK_MS - 1, members_tick);
+    assert_int_equal(reconcile_deadline_ms(self), self->now_ms + RECONCILE_LOOK_MS);
+    after(RECONCILE_LOOK_MS - 1, reconcile_tick);
     said("");
-    after(1, members_tick);
+    after(1, reconcile_tick);
     said("group 70 proposes for 17: map 20\n"
          "touched 70\n");
     look(); /* That is on its way. */
@@ -81,8 +81,8 @@ static void a_group_follows_the_map_in_steps(void **state)
          "info: group=70 node=2 voters=3 learners=1 members=follow_map\n"
          "touched 70\n");
     (void)leads(FAR, "123", "4");
-    assert_true(members_are_changing(self, FAR));
-    assert_int_equal(members_moving(self), 1);
+    assert_true(reconcile_are_changing(self, FAR));
+    assert_int_equal(reconcile_moving(self), 1);
     look();
     said("tell all\n"
          "group 70 proposes w=0 voters=[12 13 14] learners=[]\n"
@@ -92,15 +92,15 @@ static void a_group_follows_the_map_in_steps(void **state)
     g->config_index = 101;
     look();
     said("touched 70\n");
-    assert_false(members_have_followed(self, FAR));
+    assert_false(reconcile_have_followed(self, FAR));
     g->config_index = 100;
     look();
     said("tell all\n"
          "touched 70\n");
-    assert_true(members_have_followed(self, FAR));
-    assert_false(members_are_changing(self, FAR));
-    assert_int_equal(members_moving(self), 0);
-    assert_int_equal(members_deadline_ms(self), UINT64_MAX);
+    assert_true(reconcile_have_followed(self, FAR));
+    assert_false(reconcile_are_changing(self, FAR));
+    assert_int_equal(reconcile_moving(self), 0);
+    assert_int_equal(reconcile_deadline_ms(self), UINT64_MAX);
     news_are(FAR, true);
     said("group 70 flags=1 w=0 bytes=0 copied=0 age=0 still=0 voters=[12 13 14]\n");
 }
@@ -145,7 +145,7 @@ static void meta_waits_for_the_very_map(void **state)
     mapped(1)->gone = 5;
     mapped(4)->gone = 1;
     g->map_epoch = EPOCH - 1;
-    members_leading(self, NODE_META_GROUP);
+    reconcile_leading(self, NODE_META_GROUP);
     look();
     said_forget();
     look();
@@ -173,7 +173,7 @@ static bool gets_vote(struct raft_peer_status peer, uint64_t quiet_ms)
 
     peer.id = 14;
     peer.active_ms =
-        quiet_ms == UINT64_MAX ? 0 : self->now_ms + MEMBERS_LOOK_MS - quiet_ms;
+        quiet_ms == UINT64_MAX ? 0 : self->now_ms + RECONCILE_LOOK_MS - quiet_ms;
     g->status.peers[2] = peer;
     look();
     gets = strstr(said_text, "voters=[12 13 14] learners=[]") != NULL;
@@ -188,8 +188,8 @@ static void only_a_replica_that_has_caught_up_gets_a_vote(void **state)
         uint64_t quiet_ms;
         bool gets;
     } rows[] = {
-        {{.match = 100, .has_state = true}, MEMBERS_LIVE_MS - 1, true},
-        {{.match = 100, .has_state = true}, MEMBERS_LIVE_MS, false},
+        {{.match = 100, .has_state = true}, RECONCILE_LIVE_MS - 1, true},
+        {{.match = 100, .has_state = true}, RECONCILE_LIVE_MS, false},
         {{.match = 100, .has_state = true}, UINT64_MAX, false},
         {{.match = 99, .has_state = true}, 0, false},
         {{.match = 100}, 0, false},
@@ -227,14 +227,14 @@ static void nothing_is_done_before_there_is_a_map_of_members(void **state)
         self->map_known = i != 1;
         self->map.level = i == 2 ? LEVEL_FIRST : LEVEL_MEMBERS;
         look();
-        assert_int_equal(members_deadline_ms(self), UINT64_MAX);
-        assert_int_equal(members_moving(self), i == 0);
-        assert_int_equal(members_are_changing(self, FAR), i == 0);
+        assert_int_equal(reconcile_deadline_ms(self), UINT64_MAX);
+        assert_int_equal(reconcile_moving(self), i == 0);
+        assert_int_equal(reconcile_are_changing(self, FAR), i == 0);
     }
     said("");
     self->map.level = LEVEL_MEMBERS;
-    assert_true(members_deadline_ms(self) <= self->now_ms);
-    assert_int_equal(members_moving(self), 1);
+    assert_true(reconcile_deadline_ms(self) <= self->now_ms);
+    assert_int_equal(reconcile_moving(self), 1);
     look();
     said("group 70 proposes w=0 voters=[11 12 13] learners=[14]\n"
          "info: group=70 node=2 voters=3 learners=1 members=follow_map\n"
@@ -250,7 +250,7 @@ static void a_leader_measures_how_far_the_copy_is(void **state)
     wants(FAR, "234");
     g->meta.rows_bytes = LARGE;
     *p = (struct raft_peer_status){.id = 14, .in_snapshot = true};
-    members_leading(self, FAR);
+    reconcile_leading(self, FAR);
     look();
     look();
     say_moves();
@@ -298,13 +298,13 @@ static void a_leader_measures_how_far_the_copy_is(void **state)
 }
 
 /* Does FAR wait, if this is told of another group that is to go to node 4? */
-static bool waits_for(const char *voters, struct peer_news_group other)
+static bool waits_for(const char *voters, struct peer_status_group other)
 {
-    struct members_wish wish;
+    struct reconcile_wish wish;
     bool is_turn;
 
     hears_of(voters, other);
-    assert_true(wish_of(&self->map, FAR, NULL, 0, &wish));
+    assert_true(desired_config_of(&self->map, FAR, NULL, 0, &wish));
     is_turn = moves_look(self, FAR, &wish);
     said_forget();
     return !is_turn;
@@ -312,7 +312,7 @@ static bool waits_for(const char *voters, struct peer_news_group other)
 
 static void two_large_groups_at_a_time_are_copied(void **state)
 {
-    typedef struct peer_news_group told;
+    typedef struct peer_status_group told;
     const uint64_t small = portion(MOVES_SMALL_BYTES);
     struct group *g;
 
@@ -333,7 +333,7 @@ static void two_large_groups_at_a_time_are_copied(void **state)
     assert_false(waits_for("234", (told){.group = 2, .bytes = LARGE}));
     assert_false(waits_for("123", (told){.group = 99, .bytes = LARGE}));
     assert_true(waits_for(
-        "123", (told){.group = 99, .bytes = LARGE, .flags = PEER_NEWS_COPYING}));
+        "123", (told){.group = 99, .bytes = LARGE, .flags = PEER_STATUS_COPYING}));
     look();
     news_are(FAR, true);
     said("touched 70\n"
@@ -344,14 +344,14 @@ static void two_large_groups_at_a_time_are_copied(void **state)
     (void)moving("4"); /* One that is being copied goes on. */
     assert_false(waits_for("123", (told){.group = 1, .bytes = LARGE}));
     (void)moving("");
-    self->now_ms += NEWS_FRESH_MS;
+    self->now_ms += STATUS_BROADCAST_FRESH_MS;
     assert_false(waits_for("123", (told){.group = 1, .bytes = LARGE}));
 }
 
 static void stands_for(uint32_t still_ms)
 {
-    hears_of("123", (struct peer_news_group){.group = FAR,
-                                             .flags = PEER_NEWS_COPYING,
+    hears_of("123", (struct peer_status_group){.group = FAR,
+                                             .flags = PEER_STATUS_COPYING,
                                              .bytes = 900,
                                              .copied = 300,
                                              .age_ms = 77777,
@@ -375,12 +375,12 @@ static void a_move_that_stands_says_why(void **state)
          "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 2 is full. "
          "Free space\n");
     scene.peers[4].blank = 0xe4;
-    scene.peers[4].silent_ms = NEWS_FRESH_MS - 1;
-    hears(4, (struct peer_news){.epoch = EPOCH, .is_full = true});
+    scene.peers[4].silent_ms = STATUS_BROADCAST_FRESH_MS - 1;
+    hears(4, (struct peer_status){.epoch = EPOCH, .is_full = true});
     stands_for(MOVES_STUCK_MS);
     scene.peers[4].silent_ms++;
     stands_for(MOVES_STUCK_MS);
-    is_down(4, NEWS_FRESH_MS);
+    is_down(4, STATUS_BROADCAST_FRESH_MS);
     stands_for(MOVES_STUCK_MS);
     mapped(4)->state = MAP_JOINING;
     stands_for(MOVES_STUCK_MS);
@@ -409,7 +409,7 @@ static void a_move_that_stands_says_why(void **state)
 
 static void each_group_that_differs_from_the_map_is_a_move(void **state)
 {
-    typedef struct peer_news_group told;
+    typedef struct peer_status_group told;
 
     (void)state;
     for (group_id id = 1; id <= 8; id++) {
@@ -418,7 +418,7 @@ static void each_group_that_differs_from_the_map_is_a_move(void **state)
     hears_of("123", (told){.group = NODE_META_GROUP});
     hears_of("123", (told){.group = 1});
     hears_of("1234", (told){.group = 2});
-    hears_of("123", (told){.group = 3, .flags = PEER_NEWS_JOINT});
+    hears_of("123", (told){.group = 3, .flags = PEER_STATUS_JOINT});
     hears_of("349", (told){.group = 4});
     hears_of("124", (told){.group = 5});
     (void)holds(5, "123"); /* It is further than the news. */
@@ -444,43 +444,43 @@ static void news_are_fresh_for_a_while(void **state)
 
     (void)state;
     wants(FAR, "123");
-    assert_int_equal(news_age_ms(self, FAR), BEGIN_MS - self->start_ms);
+    assert_int_equal(status_broadcast_age_ms(self, FAR), BEGIN_MS - self->start_ms);
     news_are(FAR, false);
-    hears_of("134", (struct peer_news_group){.group = FAR, .w = 3, .bytes = 50});
-    hears(3, (struct peer_news){.epoch = EPOCH, .missed = 4, .is_full = true});
+    hears_of("134", (struct peer_status_group){.group = FAR, .w = 3, .bytes = 50});
+    hears(3, (struct peer_status){.epoch = EPOCH, .missed = 4, .is_full = true});
     g = holds(FAR, "123");
     g->config.voters_old_count = 3;
     g->config.w = 2;
     g->meta.rows_bytes = 60;
-    self->now_ms += NEWS_FRESH_MS - 1;
+    self->now_ms += STATUS_BROADCAST_FRESH_MS - 1;
     news_are(FAR, true);
-    assert_int_equal(news_missed(self, 3), 4);
-    assert_true(news_is_full(self, 3));
-    assert_false(news_is_full(self, 1) || news_is_full(self, SELF) ||
-                 news_is_full(self, 9));
+    assert_int_equal(status_broadcast_missed(self, 3), 4);
+    assert_true(status_broadcast_is_full(self, 3));
+    assert_false(status_broadcast_is_full(self, 1) || status_broadcast_is_full(self, SELF) ||
+                 status_broadcast_is_full(self, 9));
     self->nodes[2].id = 9; /* Another node has its place. */
-    assert_false(news_is_full(self, 9));
+    assert_false(status_broadcast_is_full(self, 9));
     self->nodes[2].id = 3;
     self->now_ms++;
     news_are(FAR, false);
-    assert_int_equal(news_missed(self, 3), 0);
+    assert_int_equal(status_broadcast_missed(self, 3), 0);
     g->config.voters_count = 0;
     news_are(FAR, false);
     said("group 70 flags=0 w=0 bytes=0 copied=0 age=0 still=0 voters=[]\n"
          "group 70 flags=0 w=3 bytes=50 copied=0 age=0 still=0 voters=[11 13 14]\n"
          "group 70 flags=2 w=2 bytes=60 copied=0 age=0 still=0 voters=[11 12 13]\n"
          "group 70 flags=0 w=3 bytes=50 copied=0 age=0 still=0 voters=[11 13 14]\n");
-    assert_int_equal(news_age_ms(self, FAR), NEWS_FRESH_MS);
+    assert_int_equal(status_broadcast_age_ms(self, FAR), STATUS_BROADCAST_FRESH_MS);
     g->leads = true;
-    assert_int_equal(news_age_ms(self, FAR), 0);
-    assert_int_equal(news_take(self, 1, kv_bytes_str("x")), KV_EPROTO);
+    assert_int_equal(status_broadcast_age_ms(self, FAR), 0);
+    assert_int_equal(status_broadcast_take(self, 1, kv_bytes_str("x")), KV_EPROTO);
 }
 
 static void a_node_tells_of_the_groups_that_it_leads(void **state)
 {
     struct peer to = {.node = 3};
     struct peer_frame f;
-    struct peer_news news;
+    struct peer_status news;
     size_t need;
 
     (void)state;
@@ -492,16 +492,16 @@ static void a_node_tells_of_the_groups_that_it_leads(void **state)
     is_down(4, 5000);
     scene.is_full = true;
     self->map.level = LEVEL_MEMBERS;
-    news_frame(self, &to);
+    status_broadcast_frame(self, &to);
     assert_int_equal(to.out.len, 0);
     self->map.level = LEVEL_NODES;
-    news_frame(self, &to);
+    status_broadcast_frame(self, &to);
     assert_int_equal(scene.links.stats.frames_out, 1);
     assert_int_equal(scene.links.arena_out.used_bytes, 0);
     assert_int_equal(peer_frame_decode(to.out.data, to.out.len, &f, &need), 0);
-    assert_int_equal(f.head.kind, PEER_NEWS);
+    assert_int_equal(f.head.kind, PEER_STATUS);
     assert_int_equal(
-        peer_news_decode(&scene.links.decoder, f.body, &scene.links.arena, &news), 0);
+        peer_status_decode(&scene.links.decoder, f.body, &scene.links.arena, &news), 0);
     say("epoch=%llu missed=%u full=%d\n", LLU(news.epoch), news.missed, news.is_full);
     for (uint32_t i = 0; i < news.groups_count; i++) {
         say_news(&news.groups[i]);
@@ -517,11 +517,11 @@ static void a_node_tells_of_the_groups_that_it_leads(void **state)
 
 static void say_wish(group_id id, const char *voters)
 {
-    struct members_wish wish;
+    struct reconcile_wish wish;
     raft_id now[RAFT_REPLICAS_MAX];
     uint32_t count = replicas_of(voters, now);
 
-    assert_true(wish_of(&self->map, id, now, count, &wish));
+    assert_true(desired_config_of(&self->map, id, now, count, &wish));
     say("w=%u", wish.w);
     say_list("voters", wish.voters, wish.voters_count);
     say_list("learners", wish.learners, wish.learners_count);
@@ -530,7 +530,7 @@ static void say_wish(group_id id, const char *voters)
 
 static void the_map_says_who_votes_and_who_learns(void **state)
 {
-    struct members_wish wish;
+    struct reconcile_wish wish;
 
     (void)state;
     nodes_are(20);
@@ -553,7 +553,7 @@ static void the_map_says_who_votes_and_who_learns(void **state)
     say_wish(2, "");
     said("w=3 voters=[12 18 19] learners=[17]\n"
          "w=0 voters=[12 18] learners=[17 19]\n");
-    assert_false(wish_of(&self->map, 3, NULL, 0, &wish));
+    assert_false(desired_config_of(&self->map, 3, NULL, 0, &wish));
 }
 
 static void w_is_kept_as_far_as_the_voters_can_have_it(void **state)
@@ -573,17 +573,17 @@ static void w_is_kept_as_far_as_the_voters_can_have_it(void **state)
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct raft_config now = {.w = rows[i].w}, next;
-        struct members_wish wish = {.w = rows[i].wish_w};
+        struct reconcile_wish wish = {.w = rows[i].wish_w};
 
         now.voters_count = replicas_of(rows[i].now, now.voters);
         wish.voters_count = replicas_of(rows[i].wish, wish.voters);
         wish.fit_count = replicas_of(rows[i].fit, wish.fit);
-        if (members_next(&now, &wish, &next) == MEMBERS_CHANGE &&
+        if (reconcile_next(&now, &wish, &next) == RECONCILE_CHANGE &&
             next.learners_count > 0) {
             now = next;
         }
         say("%s to %s:", rows[i].now, rows[i].wish);
-        if (members_next(&now, &wish, &next) == MEMBERS_CHANGE) {
+        if (reconcile_next(&now, &wish, &next) == RECONCILE_CHANGE) {
             say(" w=%u", next.w);
             say_list("voters", next.voters, next.voters_count);
             say_list("learners", next.learners, next.learners_count);

@@ -458,8 +458,8 @@ static void reads_get_the_level_of_their_connection(void **state)
 
 static void the_status_is_what_this_node_knows(void **state)
 {
-    struct peer_news_group g = {.group = 2,
-                                .flags = PEER_NEWS_COPYING,
+    struct peer_status_group g = {.group = 2,
+                                .flags = PEER_STATUS_COPYING,
                                 .bytes = 900,
                                 .copied = 300,
                                 .age_ms = 70000,
@@ -472,10 +472,10 @@ static void the_status_is_what_this_node_knows(void **state)
     lone.config.election_timeout_ms = 50000;
     lone.map.groups_count = 2;
     led();
-    pass(NEWS_FRESH_MS - 1);
-    peer_news_encode(&lone.body, &(struct peer_news){
+    pass(STATUS_BROADCAST_FRESH_MS - 1);
+    peer_status_encode(&lone.body, &(struct peer_status){
                                      .epoch = EPOCH, .groups_count = 1, .groups = &g});
-    frame(101, PEER_NEWS, 0);
+    frame(101, PEER_STATUS, 0);
     pass(1);
     ask("cluster.status []");
     said("#1 {at [0 0 0 2 linearizable 0], node 2, cluster 00000000000000c1, epoch "
@@ -508,7 +508,7 @@ static void the_status_is_what_this_node_knows(void **state)
 
 static void voters_are_told_as_nodes_in_their_order(void **state)
 {
-    struct peer_news_group g = {.w = 3, .voters_count = 4, .voters = {2, 3, 9, 21}};
+    struct peer_status_group g = {.w = 3, .voters_count = 4, .voters = {2, 3, 9, 21}};
     struct rpc_group_status s;
     struct group *meta;
 
@@ -519,10 +519,10 @@ static void voters_are_told_as_nodes_in_their_order(void **state)
     meta = self->groups[NODE_META_GROUP];
     self->groups[NODE_META_GROUP] = NULL; /* As at a node that has no place there. */
     for (; g.w <= 4; g.w++) {
-        peer_news_encode(
+        peer_status_encode(
             &lone.body,
-            &(struct peer_news){.epoch = EPOCH, .groups_count = 1, .groups = &g});
-        frame_comes(101, PEER_NEWS, 0);
+            &(struct peer_status){.epoch = EPOCH, .groups_count = 1, .groups = &g});
+        frame_comes(101, PEER_STATUS, 0);
         node_group_status(self, NODE_META_GROUP, &s);
         say("w=%u", s.w);
         say_list("voters", s.voters, s.voters_count);

@@ -129,7 +129,7 @@ static const char *frame_name(uint32_t kind)
         [PEER_QUORUM_ANSWER] = "quorum_answer",
         [PEER_MAP] = "map",
         [PEER_HASHES] = "hashes",
-        [PEER_NEWS] = "news",
+        [PEER_STATUS] = "news",
         [PEER_CHANNELS] = "channels",
     };
 

@@ -388,7 +388,7 @@ static bool members_are_right(const struct sim *s, struct peace *p, uint32_t gro
             return true;
         }
     }
-    if (leader == 0 || members_follow(s->nodes[leader].node, group)) {
+    if (leader == 0 || reconcile_follow(s->nodes[leader].node, group)) {
         return true;
     }
     snprintf(p->why, sizeof p->why, "group %u has not the members of the map", group);
