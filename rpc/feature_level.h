@@ -19,7 +19,7 @@
     X(LEVEL_FIRST, 1, "all that kvd 0.1.0 reads")                                     \
     X(LEVEL_MEMBERS, 2, "nodes are replaced: map with \"v\": 2, the frame MAP")       \
     X(LEVEL_NODES, 3, "nodes come and go: map with \"v\": 3, the frame NEWS")         \
-    X(LEVEL_FOUNDED, 4, "groups begin at founding numbers; the entry REFOUND")        \
+    X(LEVEL_INITIAL_REV, 4, "groups begin at founding numbers; the entry REFOUND")        \
     X(LEVEL_REDIS, 5, "Redis clients, filters: the entries RUN, the frame CHANNELS")  \
     X(LEVEL_USERS, 6, "users: entries USER_SET, AUDIT_SEAL; user.fetch; option by")   \
     X(LEVEL_NOTES, 7, "backups: map with \"v\": 4; option restore; bf.dump, bf.load") \

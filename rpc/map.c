@@ -67,17 +67,17 @@ static const char *map_check_nodes(const struct map *m)
     return NULL;
 }
 
-static const char *map_check_founders(const struct map *m, const struct map_group *g)
+static const char *map_check_bootstrap_nodes(const struct map *m, const struct map_group *g)
 {
-    if (g->founders_count < 1 || g->founders_count > KV_REPLICAS_MAX) {
+    if (g->bootstrap_nodes_count < 1 || g->bootstrap_nodes_count > KV_REPLICAS_MAX) {
         return "a group needs 1 to 7 founders";
     }
-    for (uint32_t i = 0; i < g->founders_count; i++) {
-        if (g->founders[i] == 0 || g->founders[i] >= m->next) {
+    for (uint32_t i = 0; i < g->bootstrap_nodes_count; i++) {
+        if (g->bootstrap_nodes[i] == 0 || g->bootstrap_nodes[i] >= m->next) {
             return "a founder's number must be >= 1 and below next";
         }
         for (uint32_t j = 0; j < i; j++) {
-            if (g->founders[j] == g->founders[i]) {
+            if (g->bootstrap_nodes[j] == g->bootstrap_nodes[i]) {
                 return "a group names a founder twice";
             }
         }
@@ -108,7 +108,7 @@ static const char *map_check_replicas(const struct map *m, const struct map_grou
             }
         }
     }
-    return m->level >= LEVEL_MEMBERS ? map_check_founders(m, g) : NULL;
+    return m->level >= LEVEL_MEMBERS ? map_check_bootstrap_nodes(m, g) : NULL;
 }
 
 static const char *map_check(const struct map *m)
@@ -258,9 +258,9 @@ static void encode_group(struct buf *b, const struct map_group *g, uint32_t form
     }
     if (format >= MAP_FORMAT_MEMBERS) {
         pack_str(b, "founders");
-        pack_array(b, g->founders_count);
-        for (uint32_t f = 0; f < g->founders_count; f++) {
-            pack_uint(b, g->founders[f]);
+        pack_array(b, g->bootstrap_nodes_count);
+        for (uint32_t f = 0; f < g->bootstrap_nodes_count; f++) {
+            pack_uint(b, g->bootstrap_nodes[f]);
         }
     }
     if (format >= MAP_FORMAT_NODES) {

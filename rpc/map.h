@@ -89,13 +89,13 @@ struct map_group {
     uint16_t id;
     uint8_t w; /* Write quorum; 0: the majority. */
     uint8_t replicas_count;
-    uint8_t founders_count;
+    uint8_t bootstrap_nodes_count;
     uint64_t
         since; /* Epoch of the map that wanted `replicas` first; 0: below level 3. */
     struct map_replica replicas[KV_REPLICAS_MAX]; /* Where they shall be. */
     /* The voters that the group began with. Only they may start without being told who
      * votes: what `replicas` says today was not so when the log began. */
-    raft_id founders[KV_REPLICAS_MAX];
+    raft_id bootstrap_nodes[KV_REPLICAS_MAX];
 };
 
 /* About 120 KiB: lives in its owner's memory (kv_mem_zalloc), not on the stack. */

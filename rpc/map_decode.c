@@ -90,14 +90,14 @@ static bool decode_node(const msgpack_object *o, uint32_t format, struct map_nod
     return ok && seen == (1u << count) - 1;
 }
 
-static bool decode_founders(const msgpack_object *o, struct map_group *g)
+static bool decode_bootstrap_nodes(const msgpack_object *o, struct map_group *g)
 {
     if (o->type != MSGPACK_OBJECT_ARRAY || o->via.array.size > KV_REPLICAS_MAX) {
         return false;
     }
-    g->founders_count = (uint8_t)o->via.array.size;
-    for (uint32_t i = 0; i < g->founders_count; i++) {
-        if (!unpack_u32(&o->via.array.ptr[i], UINT32_MAX, &g->founders[i])) {
+    g->bootstrap_nodes_count = (uint8_t)o->via.array.size;
+    for (uint32_t i = 0; i < g->bootstrap_nodes_count; i++) {
+        if (!unpack_u32(&o->via.array.ptr[i], UINT32_MAX, &g->bootstrap_nodes[i])) {
             return false;
         }
     }
@@ -145,7 +145,7 @@ static bool decode_group(const msgpack_object *o, uint32_t format, struct map_gr
             ok = decode_replicas(value, g);
             break;
         case 3:
-            ok = decode_founders(value, g);
+            ok = decode_bootstrap_nodes(value, g);
             break;
         case 4:
             ok = unpack_uint(value, UINT64_MAX, &g->since);

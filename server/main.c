@@ -355,7 +355,7 @@ static int kvd_report(struct kvd *k)
 }
 
 /* Reads a plan's file. False: it was said why not. */
-static bool plan_read(const char *path, struct refound_plan *out)
+static bool plan_read(const char *path, struct rescue_order *out)
 {
     FILE *file = fopen(path, "re");
     uint8_t block[4096];
@@ -372,7 +372,7 @@ static bool plan_read(const char *path, struct refound_plan *out)
         buf_append(&b, block, len);
     }
     (void)fclose(file);
-    rc = b.error != 0 ? b.error : refound_plan_read(buf_bytes(&b), out);
+    rc = b.error != 0 ? b.error : rescue_order_read(buf_bytes(&b), out);
     buf_close(&b);
     if (rc != 0) {
         fprintf(stderr,
@@ -385,8 +385,8 @@ static bool plan_read(const char *path, struct refound_plan *out)
 /* Carries out a plan on the data directory. 0 or an exit status. */
 static int kvd_rescue(struct kvd *k)
 {
-    struct refound_plan *plan = kv_mem_zalloc(sizeof *plan);
-    char text[REFOUND_TEXT_BYTES];
+    struct rescue_order *plan = kv_mem_zalloc(sizeof *plan);
+    char text[RESCUE_TEXT_BYTES];
     int status = UV_ENV_EXIT_DATA;
     int rc;
 
@@ -398,7 +398,7 @@ static int kvd_rescue(struct kvd *k)
         status = kvd_store_open_old(k);
     }
     if (status == 0) {
-        rc = refound_carry_out(k->store, plan, k->env.env.ops->wall_ms(&k->env.env),
+        rc = rescue_carry_out(k->store, plan, k->env.env.ops->wall_ms(&k->env.env),
                                text);
         fprintf(stderr, "kvd: %s%s\n", rc == KV_EINVAL ? "refused: " : "",
                 rc == 0 || rc == KV_EINVAL ? text : kv_err_text(rc));

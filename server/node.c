@@ -160,14 +160,14 @@ static int parts_new(struct node *n)
     rc = rc != 0 ? rc : reconcile_new(&n->members);
     rc = rc != 0 ? rc : moves_new(&n->moves);
     rc = rc != 0 ? rc : news_new(&n->news);
-    rc = rc != 0 ? rc : roster_new(&n->roster);
-    rc = rc != 0 ? rc : unwanted_new(&n->unwanted);
-    rc = rc != 0 ? rc : agree_new(&n->agree);
+    rc = rc != 0 ? rc : node_lifecycle_new(&n->node_lifecycle);
+    rc = rc != 0 ? rc : replica_gc_new(&n->unwanted);
+    rc = rc != 0 ? rc : hash_check_new(&n->agree);
     rc = rc != 0 ? rc : upkeep_new(n, &n->upkeep);
     rc = rc != 0 ? rc : rollback_detect_new(n, &n->directory);
     rc = rc != 0 ? rc : times_new(n, &n->times);
-    rc = rc != 0 ? rc : forming_new(n, &n->forming);
-    rc = rc != 0 ? rc : cluster_map_new(n, forming_cluster(n), &n->cluster_map);
+    rc = rc != 0 ? rc : bootstrap_new(n, &n->bootstrap);
+    rc = rc != 0 ? rc : cluster_map_new(n, bootstrap_cluster(n), &n->cluster_map);
     return rc;
 }
 
@@ -222,7 +222,7 @@ int node_new(const struct node_config *c, struct env *env, struct store *store,
         rc = parts_new(n);
     }
     if (rc == 0) {
-        rc = forming_start(n);
+        rc = bootstrap_start(n);
         snprintf(error_text, error_bytes, "the stored groups cannot be opened: %s",
                  kv_err_text(rc));
     }
@@ -262,7 +262,7 @@ void node_free(struct node *n)
     quorums_free(n->quorums);
     ranges_free(n->ranges);
     cluster_map_free(n->cluster_map);
-    forming_free(n->forming);
+    bootstrap_free(n->bootstrap);
     rollback_detect_free(n->directory);
     upkeep_free(n->upkeep);
     times_free(n->times);
@@ -270,9 +270,9 @@ void node_free(struct node *n)
     reconcile_free(n->members);
     moves_free(n->moves);
     news_free(n->news);
-    roster_free(n->roster);
-    unwanted_free(n->unwanted);
-    agree_free(n->agree);
+    node_lifecycle_free(n->node_lifecycle);
+    replica_gc_free(n->unwanted);
+    hash_check_free(n->agree);
     peers_free(n->peers);
     conns_free(n->conns);
     redis_free(n->redis);
@@ -352,7 +352,7 @@ void node_conn_closed(struct node *n, uint64_t conn)
 static void node_on_job(struct node *n, struct disk_job *job)
 {
     if (job->kind == DISK_IDENTITY) {
-        forming_on_job(n, job);
+        bootstrap_on_job(n, job);
     } else if (job->kind == DISK_SWEEP || job->kind == DISK_SCRUB) {
         upkeep_on_job(n, job);
     } else if (job->kind == DISK_NOTE) {
@@ -360,7 +360,7 @@ static void node_on_job(struct node *n, struct disk_job *job)
     } else if (job->kind == DISK_WARM) {
         warm_on_job(n, job);
     } else if (job->kind == DISK_DROP) {
-        unwanted_on_job(n, job);
+        replica_gc_on_job(n, job);
     } else if (job->kind == DISK_HASH) {
         auth_on_job(n, job);
     } else if (job->kind == DISK_AUDIT) {
@@ -412,9 +412,9 @@ void node_tick(struct node *n)
     }
     balance_tick(n);
     reconcile_tick(n);
-    roster_tick(n);
-    unwanted_tick(n);
-    refound_tick(n);
+    node_lifecycle_tick(n);
+    replica_gc_tick(n);
+    rescue_tick(n);
     upkeep_tick(n);
     if (n->phase == NODE_STOPPING) {
         node_stop_tick(n);
@@ -442,14 +442,14 @@ uint64_t node_deadline_ms(const struct node *n)
     first = KV_MIN(first, redis_deadline_ms(n));
     first = KV_MIN(first, auth_deadline_ms(n));
     first = KV_MIN(first, disk_deadline_ms(n->disk));
-    first = KV_MIN(first, forming_deadline_ms(n));
+    first = KV_MIN(first, bootstrap_deadline_ms(n));
     first = KV_MIN(first, cluster_map_deadline_ms(n));
     first = KV_MIN(first, rollback_detect_deadline_ms(n));
     first = KV_MIN(first, balance_deadline_ms(n));
     first = KV_MIN(first, reconcile_deadline_ms(n));
-    first = KV_MIN(first, roster_deadline_ms(n));
-    first = KV_MIN(first, unwanted_deadline_ms(n));
-    first = KV_MIN(first, refound_deadline_ms(n));
+    first = KV_MIN(first, node_lifecycle_deadline_ms(n));
+    first = KV_MIN(first, replica_gc_deadline_ms(n));
+    first = KV_MIN(first, rescue_deadline_ms(n));
     first = KV_MIN(first, upkeep_deadline_ms(n->upkeep));
     first = KV_MIN(first, times_deadline_ms(n));
     for (i = 0; i < NODE_GROUP_WORDS; i++) {
@@ -479,7 +479,7 @@ static void turn_settle(struct node *n)
         busy = node_groups_flush(n) || busy;
         if (n->phase != NODE_HALTED) {
             busy = cross_flush(n) || busy;
-            forming_flush(n);
+            bootstrap_flush(n);
             busy = cluster_map_flush(n) || busy;
         }
     }

@@ -111,7 +111,7 @@ enum node_phase {
 struct peers;
 struct router;
 struct conns;
-struct forming;
+struct bootstrap;
 struct cluster_map;
 struct balance;
 struct metrics;
@@ -129,9 +129,9 @@ struct rollback_detect;
 struct members;
 struct moves;
 struct news;
-struct roster;
-struct unwanted;
-struct agree;
+struct node_lifecycle;
+struct replica_gc;
+struct hash_check;
 struct crosses;
 struct deadlock;
 struct auth;
@@ -181,16 +181,16 @@ struct node {
     struct peers *peers;     /* cluster/peers.c: links, hello, coalescing, forwards */
     struct router *router;   /* request/router.c: waiting and forwarded requests */
     struct conns *conns;     /* server/request/conn.c */
-    struct forming *forming; /* cluster/forming.c: who belongs to the cluster */
+    struct bootstrap *bootstrap; /* cluster/forming.c: who belongs to the cluster */
     struct cluster_map *cluster_map; /* cluster/cluster_map.c: where `map` comes from */
     struct rollback_detect *directory;           /* server/cluster/rollback_detect.c: is the data a copy? */
     struct balance *balance;         /* server/cluster/balance.c */
-    struct agree *agree;             /* cluster/agree.c: do replicas hold the same? */
+    struct hash_check *agree;             /* cluster/agree.c: do replicas hold the same? */
     struct members *members;         /* server/cluster/reconcile.c: who votes */
     struct moves *moves;             /* cluster/moves.c: replicas on their way */
     struct news *news;               /* cluster/news.c: groups that others lead */
-    struct roster *roster;           /* cluster/roster.c: who comes and who goes */
-    struct unwanted *unwanted;       /* cluster/unwanted.c: replicas that go */
+    struct node_lifecycle *node_lifecycle;           /* cluster/roster.c: who comes and who goes */
+    struct replica_gc *unwanted;       /* cluster/unwanted.c: replicas that go */
     struct metrics *metrics;         /* server/admin/metrics.c */
     struct gather *gather;           /* admin/gather.c: NULL until somebody looks */
     struct deadlock *deadlock;    /* server/deadlock.c: NULL while none is looked for */
@@ -220,7 +220,7 @@ struct node {
     uint64_t expire_next_ms;            /* When their deadlines are looked at. */
     uint64_t start_ms;                  /* Of this process, for its age. */
     uint64_t stop_next_ms;              /* STOPPING: when to hand over again. */
-    uint64_t refound_ms; /* When to propose a rescue's map again (cluster/refound.c). */
+    uint64_t rescue_ms; /* When to propose a rescue's map again (cluster/refound.c). */
     size_t served_bytes; /* Values given to readers in this turn. */
     group_id served_last; /* By this group the last of them. */
     group_id unserved;    /* The first group whose readers got nothing; 0: none. */

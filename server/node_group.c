@@ -79,9 +79,9 @@ raft_id node_replica_on(const struct node *n, group_id group, uint32_t node)
 
         return m == NULL ? 0 : m->meta;
     }
-    if (group == NODE_META_GROUP && node == n->config.id && forming_replica(n) != 0 &&
+    if (group == NODE_META_GROUP && node == n->config.id && bootstrap_replica(n) != 0 &&
         !KV_BUG(n->config, K93)) {
-        return forming_replica(n);
+        return bootstrap_replica(n);
     }
     if (group == NODE_META_GROUP) {
         return node_position(n, node) == UINT32_MAX ? 0 : node;
@@ -134,7 +134,7 @@ static void config_of_meta(const struct node *n, struct raft_config *out)
     uint32_t i;
 
     *out = (struct raft_config){0};
-    for (i = 0; i < count && forming_replica(n) == 0; i++) {
+    for (i = 0; i < count && bootstrap_replica(n) == 0; i++) {
         if (i < DESIRED_CONFIG_META_VOTERS_MAX) {
             out->voters[out->voters_count++] = n->config.nodes[i].id;
         } else {
@@ -148,11 +148,11 @@ static void config_of_map_group(const struct node *n, const struct map_group *g,
                                 struct raft_config *out)
 {
     bool mapped = n->map.level >= LEVEL_MEMBERS && !KV_BUG(n->config, K81);
-    uint32_t count = mapped ? g->founders_count : g->replicas_count;
+    uint32_t count = mapped ? g->bootstrap_nodes_count : g->replicas_count;
 
     *out = (struct raft_config){.w = g->w};
     for (uint32_t i = 0; i < count; i++) {
-        raft_id id = mapped ? g->founders[i] : g->replicas[i].replica;
+        raft_id id = mapped ? g->bootstrap_nodes[i] : g->replicas[i].replica;
         uint32_t at = out->voters_count++;
 
         for (; at > 0 && out->voters[at - 1] > id; at--) {
@@ -242,7 +242,7 @@ static bool may_be_needed(const struct node *n, const struct map_group *g)
 
     return n->map.level >= LEVEL_NODES && !reconcile_have_followed(n, g->id) &&
            n->store->ops->log_load(n->store, g->id, &log) == 0 &&
-           (log.last.pos.index > 0 || members_list_has(g->founders, g->founders_count,
+           (log.last.pos.index > 0 || members_list_has(g->bootstrap_nodes, g->bootstrap_nodes_count,
                                                        node_own_replica(n, g->id))) &&
            n->store->ops->state_load(n->store, g->id, &state) == 0;
 }
@@ -259,7 +259,7 @@ int node_groups_open(struct node *n, bool is_start)
         const struct map_group *g = &n->map.groups[i];
 
         if (g->id != NODE_META_GROUP && n->groups[g->id] == NULL &&
-            !unwanted_is_going(n, g->id) &&
+            !replica_gc_is_going(n, g->id) &&
             (map_replica_wanted(&n->map, g, n->config.id) != 0 ||
              may_be_needed(n, g))) {
             rc = node_group_open(n, g->id);

@@ -82,7 +82,7 @@ static void request_hello(struct node *n, struct request *req)
         at = node_at(n);
         hello.version = kv_bytes_str(KV_VERSION_STRING);
         hello.node = n->config.id;
-        hello.cluster = forming_cluster_told(n);
+        hello.cluster = bootstrap_cluster_told(n);
         hello.time_ms = times_latest_ms(n);
         hello.clock_ms = n->env->ops->wall_ms(n->env); /* kvjepsen sees wrong ones. */
         hello.user = principal_name(req->principal);
@@ -186,7 +186,7 @@ static void request_status(struct node *n, struct request *req)
     struct rpc_at at = node_at(n);
     struct rpc_cluster cluster = {.level = n->map.level,
                                   .level_max = cluster_map_level_max(n),
-                                  .differing = agree_disputed(n),
+                                  .differing = hash_check_disputed(n),
                                   .moving = reconcile_moving(n)};
     struct rpc_group_status *groups;
     uint32_t count = 0, i;

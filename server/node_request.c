@@ -88,9 +88,9 @@ static int request_tokens(const struct node *n, const struct request *req,
                           struct rpc_error *error)
 {
     const struct rpc_options *o = &req->rpc.options;
-    bool token = token_is_valid(o->token, forming_cluster(n));
+    bool token = token_is_valid(o->token, bootstrap_cluster(n));
 
-    if (token && token_is_valid(o->pos, forming_cluster(n))) {
+    if (token && token_is_valid(o->pos, bootstrap_cluster(n))) {
         return 0;
     }
     if (n->identity.cluster == 0) { /* It cannot tell yet. */
@@ -323,7 +323,7 @@ void node_request(struct node *n, struct request *req)
                     n->config.id);
         return;
     }
-    if (forming_is_blank(n) && req->rpc.method != RPC_HELLO &&
+    if (bootstrap_is_blank(n) && req->rpc.method != RPC_HELLO &&
         req->rpc.method != RPC_CLUSTER_STATUS && req->rpc.method != RPC_CLUSTER_FACTS) {
         reply_error(req, KV_ENOLEADER, "%s", n->waiting_for); /* Others may answer. */
         return;

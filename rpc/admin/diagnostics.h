@@ -201,7 +201,7 @@ struct diag_report {
     uint64_t cluster, epoch, level;
     uint64_t asked;           /* The node that made the report, */
     uint64_t wall_at_ms;      /* and its clock. */
-    uint64_t founded_at_ms;   /* 0: before there were founding numbers. */
+    uint64_t created_at_ms;   /* 0: before there were founding numbers. */
     bool keeps_notes;         /* The cluster's level has them. */
     bool is_restoring;        /* It is closed until a restore has ended. */
     struct diag_node *nodes; /* Ascending ids. */

@@ -44,7 +44,7 @@ static uint64_t cluster_age_ms(const struct diag_report *r)
     for (uint32_t i = 0; i < r->nodes_count; i++) {
         ms = KV_MAX(ms, r->nodes[i].diag.uptime_ms);
     }
-    return r->founded_at_ms != 0 ? since(r, r->founded_at_ms) : ms;
+    return r->created_at_ms != 0 ? since(r, r->created_at_ms) : ms;
 }
 
 static void of_note(struct judge *j, const char *name, uint64_t days,

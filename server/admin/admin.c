@@ -245,7 +245,7 @@ static int get_status(struct node *n, struct buf *b)
         tojson_append(&groups, status_group(n, n->map.groups[i].id));
     }
     tojson_set(&o, "node", tojson_uint(n->config.id));
-    tojson_set(&o, "cluster", tojson_hex64(forming_cluster(n)));
+    tojson_set(&o, "cluster", tojson_hex64(bootstrap_cluster(n)));
     tojson_set(&o, "version", tojson_text(KV_VERSION_STRING));
     tojson_set(&o, "phase", tojson_text(phase_text(n->phase)));
     tojson_set(&o, "uptime_ms", tojson_uint(n->now_ms - n->start_ms));

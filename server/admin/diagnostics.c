@@ -188,7 +188,7 @@ static void disk_fill(struct node *n, struct diag *f)
     f->scrub_bytes_per_s = n->config.scrub_bytes_per_s;
     f->scrub_rounds = upkeep.scrub_rounds;
     f->damages = upkeep.damages;
-    f->differing = agree_disputed(n);
+    f->differing = hash_check_disputed(n);
 }
 
 static void auth_fill(struct making *m, struct diag *f)
@@ -352,7 +352,7 @@ static void moves_fill(struct making *m, struct diag_report *r)
 }
 
 /* When the first of the groups here began; 0: none says it. */
-static uint64_t founded_at_ms(const struct node *n)
+static uint64_t created_at_ms(const struct node *n)
 {
     uint64_t first_ms = UINT64_MAX;
     struct group_stats stats;
@@ -361,7 +361,7 @@ static uint64_t founded_at_ms(const struct node *n)
         if (n->groups[id] != NULL) {
             group_stats_get(n->groups[id], &stats);
             first_ms =
-                stats.founded_ms == 0 ? first_ms : KV_MIN(first_ms, stats.founded_ms);
+                stats.created_ms == 0 ? first_ms : KV_MIN(first_ms, stats.created_ms);
         }
     }
     return first_ms == UINT64_MAX ? 0 : first_ms;
@@ -391,12 +391,12 @@ int diag_own_report(struct node *n, bool is_whole, struct arena *arena,
     struct diag_node *own;
 
     is_whole = is_whole && n->map_known;
-    *out = (struct diag_report){.cluster = forming_cluster_told(n),
+    *out = (struct diag_report){.cluster = bootstrap_cluster_told(n),
                                  .epoch = n->map.epoch,
                                  .level = n->map.level,
                                  .asked = n->config.id,
                                  .wall_at_ms = n->env->ops->wall_ms(n->env),
-                                 .founded_at_ms = founded_at_ms(n)};
+                                 .created_at_ms = created_at_ms(n)};
     nodes_fill(&m, is_whole ? n->map.nodes_count : 0, out);
     if (m.has_failed) {
         return KV_ENOMEM;

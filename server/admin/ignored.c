@@ -25,7 +25,7 @@ static bool was_member(const struct node *n, uint32_t node)
         last_initial = KV_MAX(last_initial, n->identity.peers[i].node);
     }
     /* A node that was admitted later does not know the initial nodes. */
-    return node <= n->map.last_node && (node > last_initial || forming_replica(n) != 0);
+    return node <= n->map.last_node && (node > last_initial || bootstrap_replica(n) != 0);
 }
 
 static bool check_initial_cluster(const struct node *n, struct ignored_setting *out)
@@ -66,7 +66,7 @@ static bool check_replicas(const struct node *n, struct ignored_setting *out)
     uint32_t initial = 0, now = 0;
 
     for (uint32_t i = 0; i < n->map.groups_count; i++) {
-        initial = KV_MAX(initial, n->map.groups[i].founders_count);
+        initial = KV_MAX(initial, n->map.groups[i].bootstrap_nodes_count);
         now = KV_MAX(now, n->map.groups[i].replicas_count);
     }
     SET(out->what, "--replicas %u is ignored: the replication factor is %u",

@@ -319,7 +319,7 @@ static void write_cluster(struct node *n, struct buf *b)
     gauge(b, "replicas_missing", moves_replicas_missing(n),
           "Replicas that the map wants and that do not vote yet.");
     gauge(b, "level", n->map.level, "Feature level of the cluster.");
-    gauge(b, "groups_differing", agree_disputed(n),
+    gauge(b, "groups_differing", hash_check_disputed(n),
           "Groups whose replicas hold different data.");
 }
 
@@ -447,7 +447,7 @@ static void write_node(struct node *n, struct buf *b)
     line(b, "kvd_build_info{version=\"%s\"} 1", KV_VERSION_STRING);
     family(b, "node_info", "gauge", "Which node of which cluster this is.");
     line(b, "kvd_node_info{node=\"%u\",cluster=\"%016" PRIx64 "\"} 1", n->config.id,
-         forming_cluster(n));
+         bootstrap_cluster(n));
     family(b, "uptime_seconds", "gauge", "Time since the process began.");
     line(b, "kvd_uptime_seconds %.3f", (double)(n->now_ms - n->start_ms) / 1e3);
     gauge(b, "map_epoch", n->map.epoch, "Epoch of the cluster map; 0: none yet.");
@@ -592,7 +592,7 @@ static void write_own(struct buf *b, const struct diag_report *r)
         uint64_t at_ms = diag_note_at_ms(r, notes[i]);
 
         line(b, "kvd_note_timestamp_seconds{" CLUSTER ",note=\"%s\"} %" PRIu64,
-             r->cluster, notes[i], (at_ms != 0 ? at_ms : r->founded_at_ms) / 1000);
+             r->cluster, notes[i], (at_ms != 0 ? at_ms : r->created_at_ms) / 1000);
     }
 }
 
@@ -629,7 +629,7 @@ static void write_stages(const struct node *n, struct buf *b)
             const struct stages_histogram *h = stages_histogram(n, kind, stage);
 
             (void)snprintf(s.labels, sizeof s.labels,
-                           CLUSTER ",kind=\"%s\",stage=\"%s\"", forming_cluster(n),
+                           CLUSTER ",kind=\"%s\",stage=\"%s\"", bootstrap_cluster(n),
                            stages_kind_word(kind), rpc_trace_stage_word(stage));
             s.buckets = h->buckets;
             s.sum_us = h->sum_us;

@@ -25,7 +25,7 @@ static void founded_set(struct apply *a, uint64_t offset, uint64_t rev)
 {
     a->rev_offset = offset;
     a->founded = offset == 0 ? 0 : KV_MAX(offset, rev);
-    a->founded_ms = offset == 0 || rev > offset ? 0 : founding_ms(offset);
+    a->created_ms = offset == 0 || rev > offset ? 0 : initial_rev_ms(offset);
 }
 
 static int load_slots(struct apply *a)
@@ -267,11 +267,11 @@ static int do_own_slots(struct apply *a, const struct command *c,
 
 /* The replicas that are lost may have given revisions that nobody here knows of: those
  * that come are above them by the time, or by a step where a clock is behind. */
-static int do_refound(struct apply *a, const struct command *c,
+static int do_rescue(struct apply *a, const struct command *c,
                       struct apply_result *out)
 {
     uint64_t index = out->rev - a->rev_offset;
-    uint64_t rev = KV_MAX(c->rev_least, out->rev + ((uint64_t)1 << FOUNDING_SHIFT));
+    uint64_t rev = KV_MAX(c->rev_least, out->rev + ((uint64_t)1 << INITIAL_REV_SHIFT));
     int rc;
 
     if (!a->has_slots || KV_BUG(*a, K87)) {
@@ -376,8 +376,8 @@ static int do_kind(struct apply *a, const struct command *c, struct arena *keep,
         return do_map_set(a, c, out);
     case COMMAND_OWN_SLOTS:
         return do_own_slots(a, c, out);
-    case COMMAND_REFOUND:
-        return do_refound(a, c, out);
+    case COMMAND_RESCUE:
+        return do_rescue(a, c, out);
     case COMMAND_USER_SET:
         return apply_user_set(a, c, out);
     case COMMAND_AUDIT_SEAL:

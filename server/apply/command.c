@@ -147,7 +147,7 @@ static size_t body_bytes(const struct command *c)
         return 8 + 8 + 4 + c->map.len;
     case COMMAND_OWN_SLOTS:
         return 8 + COMMAND_SLOTS_BYTES;
-    case COMMAND_REFOUND:
+    case COMMAND_RESCUE:
         return 8;
     case COMMAND_AUDIT_SEAL:
         return AUDIT_SEAL_BYTES;
@@ -291,7 +291,7 @@ static uint8_t *write_body(uint8_t *p, const struct command *c)
         KV_ASSERT(c->slots.len == COMMAND_SLOTS_BYTES);
         p = fields_put_u64(p, c->rev_offset);
         return fields_put_bytes(p, c->slots);
-    case COMMAND_REFOUND:
+    case COMMAND_RESCUE:
         return fields_put_u64(p, c->rev_least);
     case COMMAND_USER_SET:
         return write_user(p, c);
@@ -577,7 +577,7 @@ static int read_body(struct fields *r, struct command *c)
         c->slots = fields_bytes(r, COMMAND_SLOTS_BYTES, COMMAND_SLOTS_BYTES,
                                 COMMAND_SLOTS_BYTES);
         return 0;
-    case COMMAND_REFOUND:
+    case COMMAND_RESCUE:
         c->rev_least = fields_u64(r);
         return 0;
     case COMMAND_USER_SET:

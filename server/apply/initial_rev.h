@@ -16,29 +16,29 @@
 #include "common/base/check.h"
 
 enum {
-    FOUNDING_SHIFT = 20,
-    FOUNDING_DAY_S = 354 * 24 * 3600, /* 2026-12-21: no kvd with this rule is older. */
-    FOUNDING_YEARS_S = 20 * 365 * 24 * 3600,
+    INITIAL_REV_SHIFT = 20,
+    INITIAL_REV_DAY_S = 354 * 24 * 3600, /* 2026-12-21: no kvd with this rule is older. */
+    INITIAL_REV_YEARS_S = 20 * 365 * 24 * 3600,
 };
 
 static const uint64_t founding_begin_ms = 1767225600000; /* 2026-01-01, UTC */
 
 /* The number that a group founded at this time begins with. A clock before that day, or
  * 20 years past it, is wrong, and counts as that day. */
-static inline uint64_t founding_rev(uint64_t time_ms)
+static inline uint64_t initial_rev_at(uint64_t time_ms)
 {
     uint64_t s = (KV_MAX(time_ms, founding_begin_ms) - founding_begin_ms) / 1000;
 
-    return (s >= FOUNDING_DAY_S && s - FOUNDING_DAY_S < FOUNDING_YEARS_S
+    return (s >= INITIAL_REV_DAY_S && s - INITIAL_REV_DAY_S < INITIAL_REV_YEARS_S
                 ? s
-                : (uint64_t)FOUNDING_DAY_S)
-           << FOUNDING_SHIFT;
+                : (uint64_t)INITIAL_REV_DAY_S)
+           << INITIAL_REV_SHIFT;
 }
 
 /* When that was, to the second. */
-static inline uint64_t founding_ms(uint64_t rev)
+static inline uint64_t initial_rev_ms(uint64_t rev)
 {
-    return founding_begin_ms + (rev >> FOUNDING_SHIFT) * 1000;
+    return founding_begin_ms + (rev >> INITIAL_REV_SHIFT) * 1000;
 }
 
 #endif

@@ -11,19 +11,19 @@
 #include "server/node_parts.h"
 
 enum {
-    FORMING_STORE_MS = 500, /* Between tries to store the identity on a full disk. */
-    FORMING_TELL_MS = 10 * 1000, /* Between lines on what a forming node waits for. */
-    FORMING_NOTE_BYTES = 13,     /* u8 version, u32 replica, u64 epoch. */
-    FORMING_NOTE_VERSION = 1,
+    BOOTSTRAP_STORE_MS = 500, /* Between tries to store the identity on a full disk. */
+    BOOTSTRAP_TELL_MS = 10 * 1000, /* Between lines on what a forming node waits for. */
+    BOOTSTRAP_NOTE_BYTES = 13,     /* u8 version, u32 replica, u64 epoch. */
+    BOOTSTRAP_NOTE_VERSION = 1,
 };
 
 static const char note_name[] = "replica";
 /* Exists if node.advertises_listen is true; its value is one byte, 1. */
 static const char listen_note_name[] = "listen";
 
-struct forming {
+struct bootstrap {
     uint64_t cluster;             /* Stored; before that the founding one. */
-    uint64_t founding;            /* forming_founding_id() of this configuration. */
+    uint64_t founding;            /* bootstrap_initial_id() of this configuration. */
     uint64_t told;                /* By a node that is formed already; 0: none was. */
     struct store_identity wanted; /* What is to be stored; identity is what is. */
     bool wanted_dirty;
@@ -36,10 +36,10 @@ struct forming {
     bool is_awaited; /* A map said that this folder is to come. */
     bool joining;    /* `joins` is to be stored once the note is. */
     struct store_identity joins;
-    uint8_t note[FORMING_NOTE_BYTES];
+    uint8_t note[BOOTSTRAP_NOTE_BYTES];
     struct disk_job note_job;
     struct disk_job listen_job;
-    uint32_t refused_by; /* See forming_refused(); 0: none. */
+    uint32_t refused_by; /* See bootstrap_refused(); 0: none. */
     uint64_t removed;    /* Bits, by config.nodes: a map of the cluster lacks them. */
     uint64_t tell_ms;    /* When to say again what it waits for. */
     uint64_t store_ms;   /* The disk was full: not before. */
@@ -48,9 +48,9 @@ struct forming {
 /* ---- life ---- */
 
 /* A formed node without the note is a founder. */
-static int note_load(const struct node *n, struct forming *f)
+static int note_load(const struct node *n, struct bootstrap *f)
 {
-    uint8_t note[FORMING_NOTE_BYTES];
+    uint8_t note[BOOTSTRAP_NOTE_BYTES];
     size_t bytes;
     int rc;
 
@@ -61,7 +61,7 @@ static int note_load(const struct node *n, struct forming *f)
     if (rc != 0) {
         return rc == KV_ENOTFOUND ? 0 : rc;
     }
-    if (bytes != sizeof note || note[0] != FORMING_NOTE_VERSION) {
+    if (bytes != sizeof note || note[0] != BOOTSTRAP_NOTE_VERSION) {
         return KV_EFORMAT;
     }
     f->replica = kv_get_u32le(note + 1);
@@ -69,9 +69,9 @@ static int note_load(const struct node *n, struct forming *f)
     return 0;
 }
 
-int forming_new(const struct node *n, struct forming **out)
+int bootstrap_new(const struct node *n, struct bootstrap **out)
 {
-    struct forming *f = kv_mem_zalloc(sizeof(*f));
+    struct bootstrap *f = kv_mem_zalloc(sizeof(*f));
     int rc;
 
     if (f == NULL) {
@@ -86,13 +86,13 @@ int forming_new(const struct node *n, struct forming **out)
     /* A bootstrap that has begun, and that the others may have finished, continues. */
     f->is_taken = n->config.never_bootstraps && n->config.join == 0 &&
                   n->identity.cluster == 0 && n->identity.peers_count == 0;
-    f->founding = forming_founding_id(&n->config);
+    f->founding = bootstrap_initial_id(&n->config);
     f->cluster = n->identity.cluster != 0 ? n->identity.cluster : f->founding;
     *out = f;
     return 0;
 }
 
-void forming_free(struct forming *f)
+void bootstrap_free(struct bootstrap *f)
 {
     kv_mem_free(f);
 }
@@ -109,12 +109,12 @@ static const struct store_peer *peer_in(const struct store_identity *id, uint32_
     return NULL;
 }
 
-uint64_t forming_cluster(const struct node *n)
+uint64_t bootstrap_cluster(const struct node *n)
 {
-    return n->forming->cluster;
+    return n->bootstrap->cluster;
 }
 
-uint64_t forming_founding_id(const struct node_config *c)
+uint64_t bootstrap_initial_id(const struct node_config *c)
 {
     char text[KV_HOST_BYTES_MAX + 32];
     uint64_t hash = 0;
@@ -134,14 +134,14 @@ uint64_t forming_founding_id(const struct node_config *c)
     return hash | 1; /* 0 stands for "not formed". */
 }
 
-uint64_t forming_cluster_told(const struct node *n)
+uint64_t bootstrap_cluster_told(const struct node *n)
 {
     return n->identity.cluster;
 }
 
-bool forming_is_ours(const struct node *n, uint64_t cluster)
+bool bootstrap_is_ours(const struct node *n, uint64_t cluster)
 {
-    const struct forming *f = n->forming;
+    const struct bootstrap *f = n->bootstrap;
 
     /* A node that is not formed yet speaks with the founding id. */
     return cluster == f->cluster || cluster == f->founding ||
@@ -151,7 +151,7 @@ bool forming_is_ours(const struct node *n, uint64_t cluster)
 /* The id of a cluster of these very directories: each forming makes another one. */
 static uint64_t cluster_own(const struct node *n, const struct store_identity *id)
 {
-    uint64_t hash = n->forming->founding;
+    uint64_t hash = n->bootstrap->founding;
 
     for (uint32_t i = 0; i < n->config.nodes_count; i++) {
         uint32_t node = n->config.nodes[i].id;
@@ -165,33 +165,33 @@ static uint64_t cluster_own(const struct node *n, const struct store_identity *i
 
 /* ---- who belongs to it ---- */
 
-bool forming_told(struct node *n, uint32_t node, uint64_t incarnation, uint64_t cluster)
+bool bootstrap_told(struct node *n, uint32_t node, uint64_t incarnation, uint64_t cluster)
 {
     const struct store_peer *p = peer_in(&n->identity, node);
 
     if ((p == NULL || p->incarnation != incarnation) && !KV_BUG(n->config, B46)) {
         return false;
     }
-    n->forming->told = cluster;
+    n->bootstrap->told = cluster;
     return true;
 }
 
 /* Once nodes are replaced the map knows better than what was stored at the forming. */
-static enum forming_verdict map_met(const struct node *n, uint32_t node,
+static enum bootstrap_verdict map_met(const struct node *n, uint32_t node,
                                     uint64_t incarnation)
 {
     const struct map_node *m = map_node_find(&n->map, node);
 
     if (m == NULL) {
-        return FORMING_FOREIGN;
+        return BOOTSTRAP_FOREIGN;
     }
-    return m->incarnation == incarnation || KV_BUG(n->config, B46) ? FORMING_KNOWN
-                                                                   : FORMING_REPLACED;
+    return m->incarnation == incarnation || KV_BUG(n->config, B46) ? BOOTSTRAP_KNOWN
+                                                                   : BOOTSTRAP_REPLACED;
 }
 
-enum forming_verdict forming_met(struct node *n, uint32_t node, uint64_t incarnation)
+enum bootstrap_verdict bootstrap_met(struct node *n, uint32_t node, uint64_t incarnation)
 {
-    struct forming *f = n->forming;
+    struct bootstrap *f = n->bootstrap;
     const struct store_peer *p = peer_in(&n->identity, node);
 
     if (n->map_known && n->map.level >= LEVEL_MEMBERS) {
@@ -199,64 +199,64 @@ enum forming_verdict forming_met(struct node *n, uint32_t node, uint64_t incarna
     }
     if (p != NULL) {
         return p->incarnation == incarnation || KV_BUG(n->config, B46)
-                   ? FORMING_KNOWN
-                   : FORMING_REPLACED;
+                   ? BOOTSTRAP_KNOWN
+                   : BOOTSTRAP_REPLACED;
     }
     p = peer_in(&f->wanted, node);
     if (p != NULL && p->incarnation != incarnation && f->joining) {
-        return FORMING_FOREIGN; /* Not formed yet: another empty folder would halt. */
+        return BOOTSTRAP_FOREIGN; /* Not formed yet: another empty folder would halt. */
     }
     if (p != NULL) {
-        return p->incarnation == incarnation ? FORMING_STORING : FORMING_REPLACED;
+        return p->incarnation == incarnation ? BOOTSTRAP_STORING : BOOTSTRAP_REPLACED;
     }
     /* A formed node has met all others: one that it does not know came later. */
     if (node_address_find(n, node) == NULL || node == n->config.id ||
         n->identity.cluster != 0 || f->wanted.peers_count >= STORE_NODES_MAX) {
-        return FORMING_FOREIGN;
+        return BOOTSTRAP_FOREIGN;
     }
     if (f->is_taken && !f->joining) {
-        return FORMING_STORING; /* Never done: so the others form no cluster either. */
+        return BOOTSTRAP_STORING; /* Never done: so the others form no cluster either. */
     }
     f->wanted.peers[f->wanted.peers_count++] =
         (struct store_peer){.node = node, .incarnation = incarnation};
     f->wanted_dirty = true;
-    return FORMING_STORING;
+    return BOOTSTRAP_STORING;
 }
 
-bool forming_was_met(const struct node *n, uint32_t node, uint64_t incarnation)
+bool bootstrap_was_met(const struct node *n, uint32_t node, uint64_t incarnation)
 {
     const struct store_peer *p = peer_in(&n->identity, node);
 
     /* One that was let in has its list from a map, which may name empty folders. */
-    return p != NULL && n->forming->replica == 0 &&
+    return p != NULL && n->bootstrap->replica == 0 &&
            (p->incarnation == incarnation || KV_BUG(n->config, B46));
 }
 
 /* ---- in place of a lost folder ---- */
 
-raft_id forming_replica(const struct node *n)
+raft_id bootstrap_replica(const struct node *n)
 {
-    return n->forming->replica;
+    return n->bootstrap->replica;
 }
 
-bool forming_is_blank(const struct node *n)
+bool bootstrap_is_blank(const struct node *n)
 {
-    return n->phase == NODE_FORMING && n->forming->replaces && !n->forming->joining;
+    return n->phase == NODE_FORMING && n->bootstrap->replaces && !n->bootstrap->joining;
 }
 
-bool forming_is_awaited(const struct node *n)
+bool bootstrap_is_awaited(const struct node *n)
 {
-    return n->forming->is_awaited;
+    return n->bootstrap->is_awaited;
 }
 
-uint64_t forming_epoch(const struct node *n)
+uint64_t bootstrap_epoch(const struct node *n)
 {
-    return n->forming->epoch;
+    return n->bootstrap->epoch;
 }
 
-void forming_replaces(struct node *n)
+void bootstrap_replaces(struct node *n)
 {
-    struct forming *f = n->forming;
+    struct bootstrap *f = n->bootstrap;
 
     if (!f->replaces) {
         f->replaces = true;
@@ -264,9 +264,9 @@ void forming_replaces(struct node *n)
     }
 }
 
-void forming_refused(struct node *n, uint32_t by)
+void bootstrap_refused(struct node *n, uint32_t by)
 {
-    struct forming *f = n->forming;
+    struct bootstrap *f = n->bootstrap;
 
     if (f->refused_by == 0) {
         f->refused_by = by;
@@ -276,7 +276,7 @@ void forming_refused(struct node *n, uint32_t by)
 
 static void note_done(struct node *n, struct disk_job *job)
 {
-    struct forming *f = n->forming;
+    struct bootstrap *f = n->bootstrap;
 
     f->joining = job->result == 0;
     if (job->result == 0) {
@@ -294,15 +294,15 @@ static void removed_note(struct node *n, const struct map *map)
 {
     for (uint32_t i = 0; i < n->config.nodes_count; i++) {
         if (map_node_find(map, n->config.nodes[i].id) == NULL) {
-            n->forming->removed |= (uint64_t)1 << i;
+            n->bootstrap->removed |= (uint64_t)1 << i;
         }
     }
 }
 
-bool forming_join(struct node *n, const struct map *map)
+bool bootstrap_join(struct node *n, const struct map *map)
 {
     const struct map_node *self = map_node_find(map, n->config.id);
-    struct forming *f = n->forming;
+    struct bootstrap *f = n->bootstrap;
 
     if (n->phase == NODE_FORMING && self != NULL && n->config.join != 0) {
         nodes_adopt(n, map); /* Whoever leads `meta` is to hear of this folder. */
@@ -311,12 +311,12 @@ bool forming_join(struct node *n, const struct map *map)
     }
     if (n->phase == NODE_FORMING && n->config.join != 0 &&
         (self == NULL || self->incarnation != n->identity.incarnation)) {
-        forming_replaces(n);
+        bootstrap_replaces(n);
     }
     if (n->phase == NODE_FORMING && self != NULL && self->state != MAP_JOINING &&
         self->incarnation != n->identity.incarnation) {
         f->is_taken = true; /* No second one, though those in the flags would agree. */
-        forming_replaces(n);
+        bootstrap_replaces(n);
     }
     if (self != NULL && self->incarnation == n->identity.incarnation &&
         map->cluster == f->told) {
@@ -344,7 +344,7 @@ bool forming_join(struct node *n, const struct map *map)
         }
     }
     /* First the note: with the id alone it would open `meta` as the node before it. */
-    f->note[0] = FORMING_NOTE_VERSION;
+    f->note[0] = BOOTSTRAP_NOTE_VERSION;
     kv_put_u32le(f->note + 1, f->replica);
     kv_put_u64le(f->note + 5, f->epoch);
     f->note_job = (struct disk_job){.kind = DISK_NOTE, .store = n->store};
@@ -360,7 +360,7 @@ bool forming_join(struct node *n, const struct map *map)
 /* Describes why this node bootstraps no cluster. Returns false if it does. */
 static bool joining_tell(struct node *n)
 {
-    const struct forming *f = n->forming;
+    const struct bootstrap *f = n->bootstrap;
     char *text = n->waiting_for;
     size_t room = sizeof(n->waiting_for);
 
@@ -444,7 +444,7 @@ static bool forming_complete(const struct node *n)
     for (i = 0; i < n->config.nodes_count; i++) {
         uint32_t id = n->config.nodes[i].id;
 
-        if (id != n->config.id && (n->forming->removed >> i & 1) == 0 &&
+        if (id != n->config.id && (n->bootstrap->removed >> i & 1) == 0 &&
             (peer_in(&n->identity, id) == NULL || !peers_is_confirmed(n, id))) {
             return false;
         }
@@ -463,7 +463,7 @@ static void listen_note_done(struct node *n, struct disk_job *job)
 /* Records that the map has the host on which this added node listens. */
 static void listen_note_write(struct node *n)
 {
-    struct disk_job *job = &n->forming->listen_job;
+    struct disk_job *job = &n->bootstrap->listen_job;
     const char *mapped = n->routes[node_position(n, n->config.id)].mapped.host;
 
     for (uint32_t i = 0; i < n->config.nodes_count; i++) {
@@ -479,9 +479,9 @@ static void listen_note_write(struct node *n)
     }
 }
 
-void forming_flush(struct node *n)
+void bootstrap_flush(struct node *n)
 {
-    struct forming *f = n->forming;
+    struct bootstrap *f = n->bootstrap;
 
     if (n->phase == NODE_RUNNING && n->config.join != 0 && !n->advertises_listen) {
         listen_note_write(n);
@@ -512,7 +512,7 @@ void forming_flush(struct node *n)
     if (n->now_ms >= f->tell_ms) {
         bool first = f->tell_ms == 0;
 
-        f->tell_ms = n->now_ms + FORMING_TELL_MS;
+        f->tell_ms = n->now_ms + BOOTSTRAP_TELL_MS;
         forming_tell(n);
         if (f->replaces || f->is_taken || (!first && !forming_complete(n))) {
             node_log(n, LOG_INFO, "node=%u waiting=\"%s\"", n->config.id,
@@ -521,9 +521,9 @@ void forming_flush(struct node *n)
     }
 }
 
-uint64_t forming_deadline_ms(const struct node *n)
+uint64_t bootstrap_deadline_ms(const struct node *n)
 {
-    const struct forming *f = n->forming;
+    const struct bootstrap *f = n->bootstrap;
 
     if (n->phase != NODE_FORMING) {
         return UINT64_MAX;
@@ -536,7 +536,7 @@ static void run(struct node *n)
     int rc;
 
     n->phase = NODE_RUNNING;
-    n->forming->cluster = n->identity.cluster;
+    n->bootstrap->cluster = n->identity.cluster;
     node_log(n, LOG_INFO, "node=%u cluster=%016llx formed=yes nodes=%u", n->config.id,
              (unsigned long long)n->identity.cluster, n->config.nodes_count);
     rc = cluster_map_start(n);
@@ -545,15 +545,15 @@ static void run(struct node *n)
     }
 }
 
-void forming_on_job(struct node *n, struct disk_job *job)
+void bootstrap_on_job(struct node *n, struct disk_job *job)
 {
-    struct forming *f = n->forming;
+    struct bootstrap *f = n->bootstrap;
 
     KV_ASSERT(job == &f->job && f->job_running);
     f->job_running = false;
     if (job->result == KV_ENOSPACE) {
         f->wanted_dirty = true;
-        f->store_ms = n->now_ms + FORMING_STORE_MS;
+        f->store_ms = n->now_ms + BOOTSTRAP_STORE_MS;
         return;
     }
     if (job->result != 0) {
@@ -573,7 +573,7 @@ void forming_on_job(struct node *n, struct disk_job *job)
     }
 }
 
-int forming_start(struct node *n)
+int bootstrap_start(struct node *n)
 {
     uint8_t note;
     size_t bytes;

@@ -24,9 +24,9 @@ static void number_replicas(struct map *m, const struct store_identity *id)
     for (uint32_t i = 0; i < m->groups_count; i++) {
         struct map_group *g = &m->groups[i];
 
-        g->founders_count = g->replicas_count;
+        g->bootstrap_nodes_count = g->replicas_count;
         for (uint32_t r = 0; r < g->replicas_count; r++) {
-            g->founders[r] = g->replicas[r].replica;
+            g->bootstrap_nodes[r] = g->replicas[r].replica;
         }
     }
 }
@@ -57,7 +57,7 @@ static struct map_node *node_in(struct map *m, uint32_t node)
 }
 
 /* A number that no replica had. That of the node's id is a founder's
- * (forming_join()). */
+ * (bootstrap_join()). */
 static raft_id number_next(struct map *m, uint32_t node)
 {
     m->next += m->next == node;

@@ -63,7 +63,7 @@ static bool lost_replica_add(const struct asked *a, const struct map_node *old)
     uint32_t own = (uint32_t)(map_node_find(a->m, old->id) - a->m->nodes);
     struct map_node *entry = NULL;
 
-    if (old->state == MAP_JOINING || old->incarnation == REFOUND_NO_DIR) {
+    if (old->state == MAP_JOINING || old->incarnation == RESCUE_NO_DIR) {
         return true; /* The replica has never run, so it has never voted. */
     }
     for (uint32_t i = 0; i < a->m->nodes_count; i++) {
@@ -181,7 +181,7 @@ static enum answer refuse_whole(const struct asked *a, uint32_t node)
  * lost if the request says so. Returns false if the request was refused. */
 static bool old_disk_give_up(const struct asked *a, const struct map_node *old)
 {
-    return (old->incarnation == REFOUND_NO_DIR || can_go_on(a, old->id)) &&
+    return (old->incarnation == RESCUE_NO_DIR || can_go_on(a, old->id)) &&
            (!a->req->rpc.options.disk_is_gone || lost_replica_add(a, old));
 }
 
@@ -490,7 +490,7 @@ enum answer change_ask_remove(const struct asked *a)
         /* The disk of a leaving node can be lost before its replicas have moved. */
         staying +=
             node->state != MAP_LEAVING || (a->req->rpc.options.disk_is_gone &&
-                                           node->incarnation != REFOUND_NO_DIR);
+                                           node->incarnation != RESCUE_NO_DIR);
         going += map_node_holds(node) || map_node_has_replicas(a->m, node->id);
         here += !map_node_holds(node) && map_node_has_replicas(a->m, node->id);
     }
@@ -522,7 +522,7 @@ enum answer change_ask_remove(const struct asked *a)
             return REFUSED;
         }
         (void)change_replace(a->m, nodes[i],
-                             REFOUND_NO_DIR); /* It must not come back. */
+                             RESCUE_NO_DIR); /* It must not come back. */
     }
     /* Where groups shrink, they drop the replicas of nodes that are down first. */
     (void)change_remove(a->m, nodes, left,

@@ -183,7 +183,7 @@ static int map_adopt(struct node *n, struct kv_bytes encoded)
     arena_init(&scratch, 64 * 1024, 0);
     rc = map_decode(encoded, &scratch, fresh);
     arena_close(&scratch);
-    if (rc == 0 && (fresh->epoch >= forming_epoch(n) || KV_BUG(n->config, K96)) &&
+    if (rc == 0 && (fresh->epoch >= bootstrap_epoch(n) || KV_BUG(n->config, K96)) &&
         (!n->map_known || fresh->epoch > n->map.epoch)) {
         /* What a group has to do may wait for a level. */
         for (group_id id = 0; fresh->level != n->map.level && id < n->groups_end;
@@ -304,7 +304,7 @@ bool cluster_map_flush(struct node *n)
     }
     if (n->map.epoch != epoch) {
         reconcile_map_changed(n);
-        unwanted_map_changed(n);
+        replica_gc_map_changed(n);
         peers_map_changed(n);
     }
     n->waiting_for[0] = '\0';
@@ -346,7 +346,7 @@ static int note_load(struct node *n)
     int rc;
 
     arena_init(&arena, 64 * 1024, 0);
-    rc = refound_note_read(n->store, &arena, &noted);
+    rc = rescue_note_read(n->store, &arena, &noted);
     if (rc == 0) {
         rc = map_adopt(n, noted);
         n->cluster_map->is_note_due = false;
@@ -375,7 +375,7 @@ int cluster_map_start(struct node *n)
     }
     n->waiting_for[0] = '\0';
     reconcile_map_changed(n);
-    unwanted_map_changed(n);
+    replica_gc_map_changed(n);
     return node_groups_open(n, true);
 }
 

@@ -28,7 +28,7 @@ void members_list_add(raft_id *ids, uint32_t *count, raft_id id)
 /* Of a node whose folder was lost in a rescue nobody waits for a replica. */
 static bool has_dir(const struct map_node *node)
 {
-    return node == NULL || node->incarnation != REFOUND_NO_DIR;
+    return node == NULL || node->incarnation != RESCUE_NO_DIR;
 }
 
 static bool is_in(const struct reconcile_wish *wish, const struct map_node *node)

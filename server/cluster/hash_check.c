@@ -22,18 +22,18 @@ static uint32_t votes_for(const uint64_t *hashes, uint32_t count, uint64_t hash)
     return votes;
 }
 
-enum agree_verdict agree_judge(const uint64_t *hashes, uint32_t count)
+enum hash_check_verdict hash_check_judge(const uint64_t *hashes, uint32_t count)
 {
     uint32_t ours = votes_for(hashes, count, hashes[0]);
-    enum agree_verdict verdict = AGREE_SAME;
+    enum hash_check_verdict verdict = HASH_CHECK_SAME;
 
     for (uint32_t i = 1; i < count && hashes[0] != 0; i++) {
         if (hashes[i] == 0 || hashes[i] == hashes[0]) {
             continue;
         }
-        verdict = AGREE_DIFFER;
+        verdict = HASH_CHECK_DIFFER;
         if (votes_for(hashes, count, hashes[i]) > KV_MAX(ours, 1u)) {
-            return AGREE_MISTAKE;
+            return HASH_CHECK_MISTAKE;
         }
     }
     return verdict;
@@ -47,22 +47,22 @@ struct agree_note {
 };
 
 struct agree_group {
-    struct agree_note notes[KV_NODES_MAX][AGREE_KEPT]; /* By position, newest first. */
+    struct agree_note notes[KV_NODES_MAX][HASH_CHECK_KEPT]; /* By position, newest first. */
     uint64_t noted_ms;                                 /* Our newest one. */
     bool is_disputed;
 };
 
-struct agree {
+struct hash_check {
     struct agree_group *groups[KV_GROUPS_MAX]; /* NULL: nothing was noted yet. */
 };
 
-int agree_new(struct agree **out)
+int hash_check_new(struct hash_check **out)
 {
     *out = kv_mem_zalloc(sizeof **out);
     return *out != NULL ? 0 : KV_ENOMEM;
 }
 
-void agree_free(struct agree *a)
+void hash_check_free(struct hash_check *a)
 {
     for (uint32_t i = 0; a != NULL && i < KV_GROUPS_MAX; i++) {
         kv_mem_free(a->groups[i]);
@@ -70,7 +70,7 @@ void agree_free(struct agree *a)
     kv_mem_free(a);
 }
 
-uint32_t agree_disputed(const struct node *n)
+uint32_t hash_check_disputed(const struct node *n)
 {
     uint32_t count = 0;
 
@@ -80,7 +80,7 @@ uint32_t agree_disputed(const struct node *n)
     return count;
 }
 
-void agree_forget(struct node *n, group_id group)
+void hash_check_forget(struct node *n, group_id group)
 {
     struct agree_group *a = n->agree->groups[group];
 
@@ -89,7 +89,7 @@ void agree_forget(struct node *n, group_id group)
     }
 }
 
-void agree_node_new(struct node *n, uint32_t position)
+void hash_check_node_new(struct node *n, uint32_t position)
 {
     for (group_id id = 0; id < n->groups_end; id++) {
         struct agree_group *a = n->agree->groups[id];
@@ -103,7 +103,7 @@ void agree_node_new(struct node *n, uint32_t position)
 static uint64_t hash_at(const struct agree_group *a, uint32_t position,
                         raft_index index)
 {
-    for (uint32_t i = 0; i < AGREE_KEPT; i++) {
+    for (uint32_t i = 0; i < HASH_CHECK_KEPT; i++) {
         if (a->notes[position][i].index == index) {
             return a->notes[position][i].hash;
         }
@@ -119,23 +119,23 @@ static void look(struct node *n, struct group *g, raft_index index)
     uint32_t own = node_position(n, n->config.id);
     uint64_t hashes[KV_NODES_MAX] = {0};
     uint32_t count = n->nodes_end;
-    enum agree_verdict verdict;
+    enum hash_check_verdict verdict;
 
     for (uint32_t i = 0; i < count; i++) {
         hashes[i] = hash_at(a, (own + i) % count, index);
     }
-    verdict = agree_judge(hashes, count);
-    if (verdict == AGREE_MISTAKE && group_can_show(g)) {
+    verdict = hash_check_judge(hashes, count);
+    if (verdict == HASH_CHECK_MISTAKE && group_can_show(g)) {
         struct store_damage damage = {.group = id, .in_state = true, .index = index};
 
         node_log(n, LOG_ERROR,
                  "group=%u node=%u state=differs index=%llu text=\"the other replicas "
                  "agree on another state: this one takes it over\"",
                  id, n->config.id, (unsigned long long)index);
-        agree_forget(n, id);
+        hash_check_forget(n, id);
         node_group_touch(n, id);
         group_on_damage(g, &damage);
-    } else if (verdict == AGREE_DIFFER && !a->is_disputed) {
+    } else if (verdict == HASH_CHECK_DIFFER && !a->is_disputed) {
         node_log(
             n, LOG_ERROR,
             "group=%u node=%u state=differs index=%llu text=\"the replicas of this "
@@ -143,7 +143,7 @@ static void look(struct node *n, struct group *g, raft_index index)
             "start the other nodes\"",
             id, n->config.id, (unsigned long long)index);
     }
-    a->is_disputed = verdict == AGREE_DIFFER;
+    a->is_disputed = verdict == HASH_CHECK_DIFFER;
 }
 
 /* False: no memory; the next note may have it. */
@@ -161,16 +161,16 @@ static bool note(struct node *n, uint32_t position, group_id group,
     if (notes[0].index == fresh.index && notes[0].hash == fresh.hash) {
         return false; /* Told again. */
     }
-    memmove(&notes[1], &notes[0], (AGREE_KEPT - 1) * sizeof notes[0]);
+    memmove(&notes[1], &notes[0], (HASH_CHECK_KEPT - 1) * sizeof notes[0]);
     notes[0] = fresh;
     return true;
 }
 
-void agree_applied(struct node *n, struct group *g, raft_index index)
+void hash_check_applied(struct node *n, struct group *g, raft_index index)
 {
     struct agree_note fresh = {index, group_state_meta(g)->changes_hash | 1};
 
-    if (index % portion(AGREE_EVERY) != 0 || n->map.level < LEVEL_MEMBERS ||
+    if (index % portion(HASH_CHECK_EVERY) != 0 || n->map.level < LEVEL_MEMBERS ||
         !note(n, node_position(n, n->config.id), group_id_get(g), fresh)) {
         return;
     }
@@ -180,7 +180,7 @@ void agree_applied(struct node *n, struct group *g, raft_index index)
 
 /* ---- frames ---- */
 
-int agree_take(struct node *n, struct peer *p, struct kv_bytes body)
+int hash_check_take(struct node *n, struct peer *p, struct kv_bytes body)
 {
     struct peer_hash *hashes;
     uint32_t count;
@@ -198,7 +198,7 @@ int agree_take(struct node *n, struct peer *p, struct kv_bytes body)
     return rc;
 }
 
-void agree_frame(struct node *n, struct peer *p)
+void hash_check_frame(struct node *n, struct peer *p)
 {
     struct peer_head head = peers_head(n, p->node, PEER_HASHES);
     uint32_t own = node_position(n, n->config.id);

@@ -8,7 +8,7 @@
  *   two differ, and nobody else knows ──► an error in the log, and a gauge, until they
  *   agree again
  *
- * Threads:  loop thread; agree_judge() any.
+ * Threads:  loop thread; hash_check_judge() any.
  */
 #ifndef KV_SERVER_CLUSTER_HASH_CHECK_H
 #define KV_SERVER_CLUSTER_HASH_CHECK_H
@@ -16,39 +16,39 @@
 #include "server/node.h"
 
 enum {
-    AGREE_EVERY = 4096, /* Entries between two notes; the same on all nodes. */
-    AGREE_KEPT = 8,     /* Notes of each replica: a slow one is that far behind. */
+    HASH_CHECK_EVERY = 4096, /* Entries between two notes; the same on all nodes. */
+    HASH_CHECK_KEPT = 8,     /* Notes of each replica: a slow one is that far behind. */
 };
 
 /* ---- the decision ---- */
 
-enum agree_verdict {
-    AGREE_SAME,    /* As far as is known. */
-    AGREE_DIFFER,  /* Some do, and it is not clear who is right. */
-    AGREE_MISTAKE, /* Ours differs from what more of the others hold. */
+enum hash_check_verdict {
+    HASH_CHECK_SAME,    /* As far as is known. */
+    HASH_CHECK_DIFFER,  /* Some do, and it is not clear who is right. */
+    HASH_CHECK_MISTAKE, /* Ours differs from what more of the others hold. */
 };
 
 /* What the replicas hold behind one index; hashes[0] is ours, 0: not known. */
-enum agree_verdict agree_judge(const uint64_t *hashes, uint32_t count);
+enum hash_check_verdict hash_check_judge(const uint64_t *hashes, uint32_t count);
 
 /* ---- the node's part ---- */
 
-KV_MUST_CHECK int agree_new(struct agree **out);
-void agree_free(struct agree *a);
+KV_MUST_CHECK int hash_check_new(struct hash_check **out);
+void hash_check_free(struct hash_check *a);
 
 /* A replica of this node has applied the entry at `index`. */
-void agree_applied(struct node *n, struct group *g, raft_index index);
+void hash_check_applied(struct node *n, struct group *g, raft_index index);
 /* Its state was replaced: what was noted of the old one is void. */
-void agree_forget(struct node *n, group_id group);
+void hash_check_forget(struct node *n, group_id group);
 /* Another node has this place from now on (nodes.h). */
-void agree_node_new(struct node *n, uint32_t position);
+void hash_check_node_new(struct node *n, uint32_t position);
 /* What other nodes noted: a frame HASHES. 0; KV_EPROTO and others: close the link. */
 struct peer;
-KV_MUST_CHECK int agree_take(struct node *n, struct peer *p, struct kv_bytes body);
+KV_MUST_CHECK int hash_check_take(struct node *n, struct peer *p, struct kv_bytes body);
 /* Appends what this node noted lately to p->out. */
-void agree_frame(struct node *n, struct peer *p);
+void hash_check_frame(struct node *n, struct peer *p);
 
 /* Groups whose replicas differ, without a majority that says which one is right. */
-uint32_t agree_disputed(const struct node *n);
+uint32_t hash_check_disputed(const struct node *n);
 
 #endif

@@ -11,21 +11,21 @@
 #include "server/node_parts.h"
 
 enum {
-    ROSTER_LOOK_MS = 200,
-    ROSTER_AGAIN_MS = 2000, /* Until a map that was proposed is taken for lost. */
+    NODE_LIFECYCLE_LOOK_MS = 200,
+    NODE_LIFECYCLE_AGAIN_MS = 2000, /* Until a map that was proposed is taken for lost. */
 };
 
-struct roster {
+struct node_lifecycle {
     uint64_t look_ms; /* Not before. */
 };
 
-int roster_new(struct roster **out)
+int node_lifecycle_new(struct node_lifecycle **out)
 {
     *out = kv_mem_zalloc(sizeof **out);
     return *out != NULL ? 0 : KV_ENOMEM;
 }
 
-void roster_free(struct roster *r)
+void node_lifecycle_free(struct node_lifecycle *r)
 {
     kv_mem_free(r);
 }
@@ -161,15 +161,15 @@ static void next_propose(struct node *n, const struct map *m)
     buf_close(&map);
 }
 
-void roster_tick(struct node *n)
+void node_lifecycle_tick(struct node *n)
 {
-    struct roster *r = n->roster;
+    struct node_lifecycle *r = n->node_lifecycle;
     struct map *m;
 
     if (n->phase != NODE_RUNNING || n->now_ms < r->look_ms || !is_waiting(n)) {
         return;
     }
-    r->look_ms = n->now_ms + ROSTER_LOOK_MS;
+    r->look_ms = n->now_ms + NODE_LIFECYCLE_LOOK_MS;
     m = change_is_possible(n) ? kv_mem_zalloc(sizeof *m) : NULL;
     if (m == NULL) {
         return;
@@ -178,12 +178,12 @@ void roster_tick(struct node *n)
     if (next_make(n, m) || has_address_change(n)) {
         change_finish(m, &n->map);
         next_propose(n, m);
-        r->look_ms = n->now_ms + ROSTER_AGAIN_MS;
+        r->look_ms = n->now_ms + NODE_LIFECYCLE_AGAIN_MS;
     }
     kv_mem_free(m);
 }
 
-uint64_t roster_deadline_ms(const struct node *n)
+uint64_t node_lifecycle_deadline_ms(const struct node *n)
 {
-    return n->phase == NODE_RUNNING && is_waiting(n) ? n->roster->look_ms : UINT64_MAX;
+    return n->phase == NODE_RUNNING && is_waiting(n) ? n->node_lifecycle->look_ms : UINT64_MAX;
 }

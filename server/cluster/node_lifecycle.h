@@ -13,12 +13,12 @@
 
 #include "server/node.h"
 
-struct roster; /* One per node. */
+struct node_lifecycle; /* One per node. */
 
-KV_MUST_CHECK int roster_new(struct roster **out);
-void roster_free(struct roster *r);
+KV_MUST_CHECK int node_lifecycle_new(struct node_lifecycle **out);
+void node_lifecycle_free(struct node_lifecycle *r);
 
-void roster_tick(struct node *n);
-uint64_t roster_deadline_ms(const struct node *n);
+void node_lifecycle_tick(struct node *n);
+uint64_t node_lifecycle_deadline_ms(const struct node *n);
 
 #endif

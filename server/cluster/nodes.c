@@ -114,7 +114,7 @@ static void node_add(struct node *n, const struct map_node *m)
     n->nodes_end = KV_MAX(n->nodes_end, at + 1);
     n->nodes[at] = address_of(m);
     n->routes[at] = (struct node_route){.mapped = n->nodes[at]};
-    agree_node_new(n, at);
+    hash_check_node_new(n, at);
     peers_node_new(n, m->id);
     node_log(n, LOG_INFO, "node=%u peer=%u is=new host=%s port=%u", n->config.id, m->id,
              m->host, m->peer_port);

@@ -10,7 +10,7 @@ enum {
     UNWANTED_LOOK_MS = 200,
 };
 
-struct unwanted {
+struct replica_gc {
     bool any; /* There may be one that is open. */
     uint64_t look_ms;
     uint64_t
@@ -20,18 +20,18 @@ struct unwanted {
     struct disk_job job;
 };
 
-int unwanted_new(struct unwanted **out)
+int replica_gc_new(struct replica_gc **out)
 {
     *out = kv_mem_zalloc(sizeof **out);
     return *out != NULL ? 0 : KV_ENOMEM;
 }
 
-void unwanted_free(struct unwanted *u)
+void replica_gc_free(struct replica_gc *u)
 {
     kv_mem_free(u);
 }
 
-void unwanted_map_changed(struct node *n)
+void replica_gc_map_changed(struct node *n)
 {
     n->unwanted->any = true;
     n->unwanted->look_ms = n->now_ms;
@@ -49,7 +49,7 @@ static void bit_set(uint64_t *bits, group_id id, bool on)
     bits[id / 64] = on ? bits[id / 64] | bit : bits[id / 64] & ~bit;
 }
 
-bool unwanted_is_going(const struct node *n, group_id group)
+bool replica_gc_is_going(const struct node *n, group_id group)
 {
     return bit_get(n->unwanted->going, group);
 }
@@ -57,7 +57,7 @@ bool unwanted_is_going(const struct node *n, group_id group)
 /* First its log becomes short, then it is closed. */
 static void let_go(struct node *n, group_id id)
 {
-    struct unwanted *u = n->unwanted;
+    struct replica_gc *u = n->unwanted;
 
     if (!bit_get(u->pressed, id)) {
         bit_set(u->pressed, id, true);
@@ -74,7 +74,7 @@ static void let_go(struct node *n, group_id id)
 
 static void drop_next(struct node *n)
 {
-    struct unwanted *u = n->unwanted;
+    struct replica_gc *u = n->unwanted;
     uint32_t cursor = 0;
     group_id id;
 
@@ -85,9 +85,9 @@ static void drop_next(struct node *n)
     }
 }
 
-void unwanted_tick(struct node *n)
+void replica_gc_tick(struct node *n)
 {
-    struct unwanted *u = n->unwanted;
+    struct replica_gc *u = n->unwanted;
 
     if (n->phase != NODE_RUNNING || !n->map_known || n->map.level < LEVEL_NODES ||
         n->now_ms < u->look_ms) {
@@ -107,9 +107,9 @@ void unwanted_tick(struct node *n)
     drop_next(n);
 }
 
-uint64_t unwanted_deadline_ms(const struct node *n)
+uint64_t replica_gc_deadline_ms(const struct node *n)
 {
-    const struct unwanted *u = n->unwanted;
+    const struct replica_gc *u = n->unwanted;
     uint32_t cursor = 0;
     group_id id;
 
@@ -120,9 +120,9 @@ uint64_t unwanted_deadline_ms(const struct node *n)
                : UINT64_MAX;
 }
 
-void unwanted_on_job(struct node *n, struct disk_job *job)
+void replica_gc_on_job(struct node *n, struct disk_job *job)
 {
-    struct unwanted *u = n->unwanted;
+    struct replica_gc *u = n->unwanted;
     int rc;
 
     u->is_dropping = false;

@@ -13,17 +13,17 @@
 
 #include "server/node.h"
 
-struct unwanted; /* One per node. */
+struct replica_gc; /* One per node. */
 
-KV_MUST_CHECK int unwanted_new(struct unwanted **out);
-void unwanted_free(struct unwanted *u);
+KV_MUST_CHECK int replica_gc_new(struct replica_gc **out);
+void replica_gc_free(struct replica_gc *u);
 
-void unwanted_map_changed(struct node *n);
-void unwanted_tick(struct node *n);
-uint64_t unwanted_deadline_ms(const struct node *n);
-void unwanted_on_job(struct node *n, struct disk_job *job);
+void replica_gc_map_changed(struct node *n);
+void replica_gc_tick(struct node *n);
+uint64_t replica_gc_deadline_ms(const struct node *n);
+void replica_gc_on_job(struct node *n, struct disk_job *job);
 
 /* Its rows are to go first: it must not be opened now. */
-bool unwanted_is_going(const struct node *n, group_id group);
+bool replica_gc_is_going(const struct node *n, group_id group);
 
 #endif

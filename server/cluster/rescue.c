@@ -85,10 +85,10 @@ static int map_read(struct kv_bytes hex, struct map *out)
     return rc;
 }
 
-static void group_read(struct kv_bytes *line, bool is_new, struct refound_group *g,
+static void group_read(struct kv_bytes *line, bool is_new, struct rescue_order_group *g,
                        bool *io_bad)
 {
-    *g = (struct refound_group){.is_new = is_new};
+    *g = (struct rescue_order_group){.is_new = is_new};
     g->id = (group_id)number_take(line, KV_GROUPS_MAX - 1, io_bad);
     g->node = (uint32_t)number_take(line, UINT32_MAX, io_bad);
     if (is_new) {
@@ -109,7 +109,7 @@ static void group_read(struct kv_bytes *line, bool is_new, struct refound_group 
         *io_bad || g->voters_count == 0 || g->end.index == 0 || g->term <= g->end.term;
 }
 
-static int line_read(struct kv_bytes line, struct refound_plan *p)
+static int line_read(struct kv_bytes line, struct rescue_order *p)
 {
     struct kv_bytes word = word_take(&line);
     bool bad = false;
@@ -129,7 +129,7 @@ static int line_read(struct kv_bytes line, struct refound_plan *p)
         left->incarnation = id_take(&line, &bad);
     } else if ((kv_bytes_equal(word, kv_bytes_str("log")) ||
                 kv_bytes_equal(word, kv_bytes_str("new"))) &&
-               p->groups_count < REFOUND_GROUPS_MAX) {
+               p->groups_count < RESCUE_GROUPS_MAX) {
         group_read(&line, word.data[0] == 'n', &p->groups[p->groups_count++], &bad);
     } else {
         bad = true;
@@ -138,7 +138,7 @@ static int line_read(struct kv_bytes line, struct refound_plan *p)
 }
 
 /* Reads the text exactly as kvctl prints it. */
-static int plan_parse(struct kv_bytes text, struct refound_plan *out)
+static int plan_parse(struct kv_bytes text, struct rescue_order *out)
 {
     static const size_t check_bytes = sizeof "check 0123456789abcdef\n" - 1;
     size_t head = sizeof plan_head - 1;
@@ -155,7 +155,7 @@ static int plan_parse(struct kv_bytes text, struct refound_plan *out)
     if (memcmp(text.data + text.len, check, check_bytes) != 0) {
         return KV_EPROTO;
     }
-    *out = (struct refound_plan){0};
+    *out = (struct rescue_order){0};
     while (rc == 0 && head < text.len) {
         const uint8_t *begin = text.data + head;
         const uint8_t *end = memchr(begin, '\n', text.len - head);
@@ -167,7 +167,7 @@ static int plan_parse(struct kv_bytes text, struct refound_plan *out)
     return rc != 0 || out->map.epoch != 0 ? rc : KV_EPROTO;
 }
 
-int refound_plan_read(struct kv_bytes text, struct refound_plan *out)
+int rescue_order_read(struct kv_bytes text, struct rescue_order *out)
 {
     struct buf decoded, plain;
     int rc;
@@ -195,7 +195,7 @@ int refound_plan_read(struct kv_bytes text, struct refound_plan *out)
 
 /* ---- the next map ---- */
 
-uint64_t refound_incarnation(const struct map *m, const struct store_identity *id,
+uint64_t rescue_incarnation(const struct map *m, const struct store_identity *id,
                              uint32_t node)
 {
     const struct map_node *mapped = map_node_find(m, node);
@@ -211,7 +211,7 @@ uint64_t refound_incarnation(const struct map *m, const struct store_identity *i
     return node == id->node ? id->incarnation : 0;
 }
 
-static bool is_lost(const struct refound_plan *plan, uint32_t node)
+static bool is_lost(const struct rescue_order *plan, uint32_t node)
 {
     bool lost = false;
 
@@ -223,7 +223,7 @@ static bool is_lost(const struct refound_plan *plan, uint32_t node)
 
 /* The node has a replica from now on, in place of a lost one if there is one. It may
  * have been about to leave. */
-static void replica_place(const struct refound_plan *plan, struct map_node *node,
+static void replica_place(const struct rescue_order *plan, struct map_node *node,
                           struct map_group *g)
 {
     uint32_t at = 0;
@@ -244,7 +244,7 @@ static void replica_place(const struct refound_plan *plan, struct map_node *node
 
 /* This node's log of the group goes on. A new group is one of which nobody has anything
  * any more: the node founds it again, alone, and the others learn from it. */
-static int group_place(const struct refound_plan *plan, const struct refound_group *r,
+static int group_place(const struct rescue_order *plan, const struct rescue_order_group *r,
                        struct map *m)
 {
     struct map_node *node = NULL;
@@ -264,24 +264,24 @@ static int group_place(const struct refound_plan *plan, const struct refound_gro
         replica_place(plan, node, g);
     }
     if (r->is_new) {
-        memset(g->founders, 0, sizeof g->founders);
-        g->founders[0] = node->meta;
-        g->founders_count = 1;
+        memset(g->bootstrap_nodes, 0, sizeof g->bootstrap_nodes);
+        g->bootstrap_nodes[0] = node->meta;
+        g->bootstrap_nodes_count = 1;
         g->w = 0;
     }
     return 0;
 }
 
-int refound_map(const struct refound_plan *plan, const struct store_identity *id,
+int rescue_map(const struct rescue_order *plan, const struct store_identity *id,
                 struct map *out)
 {
     int rc = 0;
 
     *out = plan->map;
     /* Only this kvd runs on the nodes that are left, as they carry out its plan. */
-    change_level(out, KV_MAX(out->level, (uint32_t)LEVEL_FOUNDED), id);
-    out->epoch += REFOUND_STEP;
-    out->next += REFOUND_STEP;
+    change_level(out, KV_MAX(out->level, (uint32_t)LEVEL_INITIAL_REV), id);
+    out->epoch += RESCUE_STEP;
+    out->next += RESCUE_STEP;
     for (uint32_t i = out->nodes_count; i-- > 0;) {
         if (out->nodes[i].state == MAP_JOINING) { /* It never came, and has nothing. */
             change_forget(out, out->nodes[i].id);
@@ -289,7 +289,7 @@ int refound_map(const struct refound_plan *plan, const struct store_identity *id
     }
     for (uint32_t i = 0; i < plan->lost_count; i++) {
         if (map_node_find(out, plan->lost[i]) != NULL) {
-            (void)change_replace(out, plan->lost[i], REFOUND_NO_DIR);
+            (void)change_replace(out, plan->lost[i], RESCUE_NO_DIR);
         }
     }
     for (uint32_t i = 0; i < out->groups_count; i++) {
@@ -303,7 +303,7 @@ int refound_map(const struct refound_plan *plan, const struct store_identity *id
 
 /* ---- the note ---- */
 
-int refound_note_read(struct store *s, struct arena *arena, struct kv_bytes *out)
+int rescue_note_read(struct store *s, struct arena *arena, struct kv_bytes *out)
 {
     uint8_t *value = arena_alloc(arena, STORE_NOTE_BYTES_MAX);
     size_t bytes = 0;
@@ -330,7 +330,7 @@ static int note_write(struct store *s, const struct map *m)
 /* ---- the logs that go on ---- */
 
 /* What a log gets behind its end, and the write that does it. */
-struct refound_write {
+struct rescue_write {
     struct log_write write;
     struct kv_bytes records[ENTRIES];
     uint8_t bytes[ENTRIES][RECORD_BYTES];
@@ -339,7 +339,7 @@ struct refound_write {
     struct state_meta empty;
 };
 
-static void entry_add(struct refound_write *w, struct raft_base *io_end, raft_term term,
+static void entry_add(struct rescue_write *w, struct raft_base *io_end, raft_term term,
                       uint8_t type, struct kv_bytes payload)
 {
     uint32_t at = w->write.records_count++;
@@ -357,11 +357,11 @@ static void entry_add(struct refound_write *w, struct raft_base *io_end, raft_te
 
 /* As if this replica had led in that term, and won those that are left. A group that
  * begins anew does so by this clock: its numbers follow from its time. */
-static void log_continue(const struct refound_group *g, const struct report_log *log,
-                         raft_id self, uint64_t wall_ms, struct refound_write *out)
+static void log_continue(const struct rescue_order_group *g, const struct report_log *log,
+                         raft_id self, uint64_t wall_ms, struct rescue_write *out)
 {
-    struct command refound = {.kind = COMMAND_REFOUND,
-                              .rev_least = founding_rev(wall_ms)};
+    struct command rescue = {.kind = COMMAND_RESCUE,
+                              .rev_least = initial_rev_at(wall_ms)};
     struct raft_config config = {.voters_count = g->voters_count};
     raft_term term = g->is_new ? log->term + 1 : g->term;
     struct raft_base end = log->end;
@@ -387,10 +387,10 @@ static void log_continue(const struct refound_group *g, const struct report_log 
     entry_add(out, &end, term, RAFT_ENTRY_CONFIG,
               kv_bytes(payload, raft_config_encode(&config, payload)));
     if (g->id != NODE_META_GROUP && !g->is_new) { /* Those gave no revisions. */
-        KV_ASSERT(command_bytes(&refound) <= sizeof payload);
-        command_encode(&refound, payload);
+        KV_ASSERT(command_bytes(&rescue) <= sizeof payload);
+        command_encode(&rescue, payload);
         entry_add(out, &end, term, RAFT_ENTRY_COMMAND,
-                  kv_bytes(payload, command_bytes(&refound)));
+                  kv_bytes(payload, command_bytes(&rescue)));
     }
 }
 
@@ -400,14 +400,14 @@ static int refuse(char *text, const char *format, ...)
     va_list args;
 
     va_start(args, format);
-    (void)vsnprintf(text, REFOUND_TEXT_BYTES, format, args);
+    (void)vsnprintf(text, RESCUE_TEXT_BYTES, format, args);
     va_end(args);
     return KV_EINVAL;
 }
 
 /* Was the log continued by this plan? KV_EAGAIN: not yet, and it is as it was reported.
  * KV_EINVAL: neither. */
-static int log_look(struct store *s, const struct refound_group *g,
+static int log_look(struct store *s, const struct rescue_order_group *g,
                     struct report_log *out)
 {
     struct raft_meta next;
@@ -428,16 +428,16 @@ static int log_look(struct store *s, const struct refound_group *g,
 }
 
 /* What this node's logs get, in one commit. */
-struct refound_job {
+struct rescue_job {
     uint32_t count;
     struct log_write *writes;
-    struct refound_write *parts;
+    struct rescue_write *parts;
 };
 
 /* Looks at all logs of this node that go on; nothing is written yet. */
-static int job_make(struct store *s, const struct refound_plan *plan,
+static int job_make(struct store *s, const struct rescue_order *plan,
                     const struct map *next, uint32_t node, uint64_t wall_ms,
-                    struct refound_job *out, char *text)
+                    struct rescue_job *out, char *text)
 {
     size_t most = plan->groups_count + 1;
     int rc;
@@ -446,7 +446,7 @@ static int job_make(struct store *s, const struct refound_plan *plan,
     out->writes = kv_mem_zalloc(most * sizeof *out->writes);
     rc = out->parts == NULL || out->writes == NULL ? KV_ENOMEM : 0;
     for (uint32_t i = 0; rc == 0 && i < plan->groups_count; i++) {
-        const struct refound_group *g = &plan->groups[i];
+        const struct rescue_order_group *g = &plan->groups[i];
         const struct map_group *mg = map_group_find(next, (uint16_t)g->id);
         struct report_log log;
 
@@ -475,7 +475,7 @@ static int job_make(struct store *s, const struct refound_plan *plan,
 /* ---- carrying it out ---- */
 
 /* Is the plan for this folder, as it is now? */
-static int dir_look(struct store *s, const struct refound_plan *plan,
+static int dir_look(struct store *s, const struct rescue_order *plan,
                        const struct store_identity *id, char *text)
 {
     struct map *now = kv_mem_zalloc(sizeof *now);
@@ -491,7 +491,7 @@ static int dir_look(struct store *s, const struct refound_plan *plan,
         rc = refuse(text, "the plan was made without this folder's report. Make one "
                           "with it: kvctl rescue plan");
     } else if (rc == 0 && now->epoch > plan->map.epoch) {
-        rc = now->epoch >= plan->map.epoch + REFOUND_STEP
+        rc = now->epoch >= plan->map.epoch + RESCUE_STEP
                  ? refuse(text, "this plan, or a later one, was carried out before")
                  : refuse(text, "the cluster has changed since the reports. Stop all "
                                 "nodes, and make reports and plan anew");
@@ -500,17 +500,17 @@ static int dir_look(struct store *s, const struct refound_plan *plan,
     return rc;
 }
 
-int refound_carry_out(struct store *s, const struct refound_plan *plan,
+int rescue_carry_out(struct store *s, const struct rescue_order *plan,
                       uint64_t wall_ms, char *text)
 {
     struct map *next = kv_mem_zalloc(sizeof *next);
-    struct refound_job job = {0};
+    struct rescue_job job = {0};
     struct store_identity id;
     int rc = next == NULL ? KV_ENOMEM : s->ops->identity_load(s, &id);
 
     text[0] = '\0';
     rc = rc != 0 ? rc : dir_look(s, plan, &id, text);
-    if (rc == 0 && refound_map(plan, &id, next) != 0) {
+    if (rc == 0 && rescue_map(plan, &id, next) != 0) {
         rc = refuse(text, "the plan contradicts itself; make it anew");
     }
     rc = rc != 0 ? rc : job_make(s, plan, next, id.node, wall_ms, &job, text);
@@ -524,7 +524,7 @@ int refound_carry_out(struct store *s, const struct refound_plan *plan,
         }
     }
     if (rc == 0) {
-        (void)snprintf(text, REFOUND_TEXT_BYTES,
+        (void)snprintf(text, RESCUE_TEXT_BYTES,
                        "node %u is ready, %u of its logs go on. Start it%s once all "
                        "nodes that are left have carried out the plan",
                        id.node, job.count,
@@ -546,17 +546,17 @@ static bool map_is_ahead(const struct node *n)
            n->map.epoch > group_map_epoch(n->groups[NODE_META_GROUP]);
 }
 
-void refound_tick(struct node *n)
+void rescue_tick(struct node *n)
 {
     struct command c = {.kind = COMMAND_MAP_SET, .epoch = n->map.epoch};
     struct raft_status status;
     struct buf map;
     int rc;
 
-    if (!map_is_ahead(n) || n->now_ms < n->refound_ms) {
+    if (!map_is_ahead(n) || n->now_ms < n->rescue_ms) {
         return;
     }
-    n->refound_ms = n->now_ms + PROPOSE_MS;
+    n->rescue_ms = n->now_ms + PROPOSE_MS;
     group_raft_status(n->groups[NODE_META_GROUP], &status);
     if (!status.can_read || status.applied < status.commit) {
         return; /* It may be in the log. */
@@ -572,7 +572,7 @@ void refound_tick(struct node *n)
     buf_close(&map);
 }
 
-uint64_t refound_deadline_ms(const struct node *n)
+uint64_t rescue_deadline_ms(const struct node *n)
 {
-    return map_is_ahead(n) ? n->refound_ms : UINT64_MAX;
+    return map_is_ahead(n) ? n->rescue_ms : UINT64_MAX;
 }

@@ -31,16 +31,16 @@
 #include "storage/store.h"
 
 enum {
-    REFOUND_STEP = 1 << 20, /* Epochs and numbers of replicas that the lost may have
+    RESCUE_STEP = 1 << 20, /* Epochs and numbers of replicas that the lost may have
                              * used without a word to the others. */
-    REFOUND_TEXT_BYTES = 256,
-    REFOUND_GROUPS_MAX = KV_GROUPS_MAX * KV_REPLICAS_MAX, /* Lines for groups. */
+    RESCUE_TEXT_BYTES = 256,
+    RESCUE_GROUPS_MAX = KV_GROUPS_MAX * KV_REPLICAS_MAX, /* Lines for groups. */
 };
 
 /* No folder has this incarnation: the node's is lost. */
-#define REFOUND_NO_DIR UINT64_MAX
+#define RESCUE_NO_DIR UINT64_MAX
 
-struct refound_group {
+struct rescue_order_group {
     group_id id;
     uint32_t node; /* It has the log that goes on, or begins a new one. */
     bool is_new;
@@ -52,7 +52,7 @@ struct refound_group {
 };
 
 /* About 1 MiB: kv_mem_zalloc(). */
-struct refound_plan {
+struct rescue_order {
     uint64_t cluster;
     struct map map;
     uint32_t lost_count;
@@ -60,40 +60,40 @@ struct refound_plan {
     uint32_t groups_count;
     uint32_t lost[KV_NODES_MAX];
     struct store_peer left[KV_NODES_MAX];
-    struct refound_group groups[REFOUND_GROUPS_MAX];
+    struct rescue_order_group groups[RESCUE_GROUPS_MAX];
 };
 
 /* ---- while the node is stopped ---- */
 
 /* Reads a plan. 0; KV_EPROTO: it is none, or not whole; KV_ENOMEM; KV_EFORMAT: its map
  * is of a newer kvd. */
-KV_MUST_CHECK int refound_plan_read(struct kv_bytes text, struct refound_plan *out);
+KV_MUST_CHECK int rescue_order_read(struct kv_bytes text, struct rescue_order *out);
 
 /* The map that the plan leads to; `id` knows all incarnations of a cluster at level 1.
  * 0 or KV_EINVAL: the plan contradicts its own map. */
-KV_MUST_CHECK int refound_map(const struct refound_plan *plan,
+KV_MUST_CHECK int rescue_map(const struct rescue_order *plan,
                               const struct store_identity *id, struct map *out);
 
 /* Carries out this folder's part of the plan, at this wall clock. May be repeated after
  * a crash at any point.
- * text  at least REFOUND_TEXT_BYTES: what was done, or why not.
+ * text  at least RESCUE_TEXT_BYTES: what was done, or why not.
  * 0; KV_EINVAL: refused, nothing was changed; errors of the store. */
-KV_MUST_CHECK int refound_carry_out(struct store *s, const struct refound_plan *plan,
+KV_MUST_CHECK int rescue_carry_out(struct store *s, const struct rescue_order *plan,
                                     uint64_t wall_ms, char *text);
 
 /* The noted map, in `arena`. 0, KV_ENOTFOUND, others. */
-KV_MUST_CHECK int refound_note_read(struct store *s, struct arena *arena,
+KV_MUST_CHECK int rescue_note_read(struct store *s, struct arena *arena,
                                     struct kv_bytes *out);
 
 /* The node's incarnation, as the map or, at level 1, a member's identity has it. */
-uint64_t refound_incarnation(const struct map *m, const struct store_identity *id,
+uint64_t rescue_incarnation(const struct map *m, const struct store_identity *id,
                              uint32_t node);
 
 /* ---- the node's part ---- */
 
 /* The leader of `meta` proposes the map that it knows if its log has an older one: only
  * a rescue leads to that. */
-void refound_tick(struct node *n);
-uint64_t refound_deadline_ms(const struct node *n);
+void rescue_tick(struct node *n);
+uint64_t rescue_deadline_ms(const struct node *n);
 
 #endif

@@ -120,7 +120,7 @@ int report_map_read(struct store *s, bool with_note, struct map *out)
     if (rc == 0 && with_note) {
         struct kv_bytes noted;
 
-        rc = refound_note_read(s, &arena, &noted);
+        rc = rescue_note_read(s, &arena, &noted);
         rc = rc == KV_ENOTFOUND ? 0 : rc != 0 ? rc : map_take(noted, &arena, out);
     }
     arena_close(&arena);
@@ -154,7 +154,7 @@ static void map_add(json_t **io_report, const struct map *m,
         }
         tojson_append(&nodes,
                       json_pack("[oo]", tojson_uint(node->id),
-                                tojson_hex64(refound_incarnation(m, id, node->id))));
+                                tojson_hex64(rescue_incarnation(m, id, node->id))));
         tojson_append(&meta, replica_json(replica, node->id));
     }
     tojson_append(&groups, group_json(0, meta));

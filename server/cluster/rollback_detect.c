@@ -175,7 +175,7 @@ bool rollback_detect_start_seen(struct node *n, uint32_t node, uint64_t nonce)
 {
     struct dir_start *s;
 
-    if ((n->config.join != 0 && !n->map_known) || forming_is_blank(n)) {
+    if ((n->config.join != 0 && !n->map_known) || bootstrap_is_blank(n)) {
         return true; /* Only the map says which disk that node is. */
     }
     s = start_of(n, node);

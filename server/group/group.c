@@ -618,7 +618,7 @@ bool group_state_is_whole(const struct group *g)
 void group_stats_get(const struct group *g, struct group_stats *out)
 {
     *out = g->stats;
-    out->founded_ms = g->apply.founded_ms;
+    out->created_ms = g->apply.created_ms;
     out->txn_open = g->apply.locks.count;
     out->txn_decisions = g->apply.decisions_count;
     out->tail_bytes = g->tail.bytes;

@@ -394,7 +394,7 @@ static bool apply_one(struct group *g, raft_index index, struct done *out,
     if (out->result.is_map) {
         cluster_map_applied(g->node, out->result.map, g->apply.map_epoch);
     }
-    agree_applied(g->node, g, index);
+    hash_check_applied(g->node, g, index);
     return true;
 }
 

@@ -276,7 +276,7 @@ static void install_done(struct group *g, const struct disk_job *job)
     if (rc == 0) {
         rc = apply_reload(&g->apply);
     }
-    agree_forget(g->node, g->id);
+    hash_check_forget(g->node, g->id);
     damaged = rc == KV_EDAMAGED; /* Since it was verified: it needs another one. */
     if (rc != 0 && !damaged) {
         node_halt(g->node, rc, "group=%u cannot read the installed state: %s", g->id,

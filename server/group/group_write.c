@@ -74,8 +74,8 @@ static bool is_from_before(const struct group *g, const struct request *req)
 {
     const struct rpc_options *o = &req->rpc.options;
 
-    return (o->session != 0 || o->idem.len > 0) && o->stamp < g->apply.founded_ms &&
-           group_time_ms(g) >= g->apply.founded_ms;
+    return (o->session != 0 || o->idem.len > 0) && o->stamp < g->apply.created_ms &&
+           group_time_ms(g) >= g->apply.created_ms;
 }
 
 static void refuse_from_before(struct group *g, struct request *req)
@@ -591,8 +591,8 @@ static void propose_slots(struct group *g)
             command_slot_set(slots, (uint16_t)slot);
         }
     }
-    if (n->map.level >= LEVEL_FOUNDED && !n->config.counts_from_one) {
-        c.rev_offset = KV_MAX(founding_rev(group_time_ms(g)), n->config.first_rev);
+    if (n->map.level >= LEVEL_INITIAL_REV && !n->config.counts_from_one) {
+        c.rev_offset = KV_MAX(initial_rev_at(group_time_ms(g)), n->config.first_rev);
     }
     if (group_propose(g, &c) == 0) {
         g->slots_term = g->term;

@@ -132,7 +132,7 @@ struct peer_head peers_head(const struct node *n, uint32_t to, enum peer_kind ki
 {
     return (struct peer_head){
         .kind = (uint8_t)kind,
-        .cluster = forming_cluster(n),
+        .cluster = bootstrap_cluster(n),
         .from = n->config.id,
         .to = to,
         .boot_nonce = n->boot_nonce,
@@ -275,7 +275,7 @@ static void peer_flush(struct node *n, struct peer *p)
         state_frame(n, p, p->state_due);
     }
     if (p->state_due) {
-        agree_frame(n, p);
+        hash_check_frame(n, p);
         status_broadcast_frame(n, p);
     }
     if (p->out.len == 0) {

@@ -99,7 +99,7 @@ void peers_identity_stored(struct node *n)
         struct peer *p = &ps->peers[i];
 
         if (p->up_since_ms != 0 && !p->link->told_stored &&
-            forming_met(n, p->node, p->incarnation) == FORMING_KNOWN) {
+            bootstrap_met(n, p->node, p->incarnation) == BOOTSTRAP_KNOWN) {
             hello_send(n, p->link, p->node, PEERS_FLAG_STORED);
         }
     }
@@ -201,7 +201,7 @@ void peers_map_changed(struct node *n)
         struct peer *p = &ps->peers[i];
 
         if (p->up_since_ms != 0 &&
-            forming_met(n, p->node, p->incarnation) == FORMING_REPLACED) {
+            bootstrap_met(n, p->node, p->incarnation) == BOOTSTRAP_REPLACED) {
             link_drop(n, p->link);
         } else if (p->up_since_ms != 0 && is_beyond_meta(n, p->node)) {
             map_offer(n, p->link, p->node, &p->hello);
@@ -251,7 +251,7 @@ void link_part(struct node *n, struct link *l)
 static bool map_look(struct node *n, struct kv_bytes encoded, const struct map *map)
 {
     if (n->identity.cluster == 0) {
-        return forming_join(n, map);
+        return bootstrap_join(n, map);
     }
     if (map->cluster != n->identity.cluster || map->epoch <= cluster_map_epoch(n)) {
         return false;
@@ -377,7 +377,7 @@ void hello_disprove(struct node *n, struct link *l)
 static bool is_news(const struct node *n, const struct peer_head *h)
 {
     return n->identity.cluster == 0 && (h->flags & PEERS_FLAG_FORMED) != 0 &&
-           !forming_is_ours(n, h->cluster);
+           !bootstrap_is_ours(n, h->cluster);
 }
 
 /* `by` knows more of this node than its folder does. */
@@ -398,7 +398,7 @@ static bool hello_refused(struct node *n, struct link *l, const struct peer_head
 {
     struct peer *p = l->peer != NULL ? l->peer : peers_find(n->peers, h->from);
     enum peers_refusal r = (enum peers_refusal)(h->flags >> 8);
-    bool is_ours = forming_is_ours(n, h->cluster) || is_news(n, h);
+    bool is_ours = bootstrap_is_ours(n, h->cluster) || is_news(n, h);
 
     if (p == NULL) {
         link_drop(n, l);
@@ -408,17 +408,17 @@ static bool hello_refused(struct node *n, struct link *l, const struct peer_head
     /* This halts the node, so it counts only from the expected node of its cluster. */
     if (r == REFUSAL_INCARNATION && h->from == p->node && is_ours) {
         if (n->identity.cluster == 0 && (h->flags & PEERS_FLAG_FORMED) != 0) {
-            forming_replaces(n);
-        } else if (forming_replica(n) == 0) {
+            bootstrap_replaces(n);
+        } else if (bootstrap_replica(n) == 0) {
             dir_lost(n, p->node);
             return false;
         } /* Else by an old map: a newer one says so itself. */
     }
     if ((r == REFUSAL_STRANGER || r == REFUSAL_CLUSTER) &&
         (h->flags & PEERS_FLAG_FORMED) != 0) {
-        forming_refused(n, p->node);
+        bootstrap_refused(n, p->node);
     }
-    if (r != REFUSAL_INCARNATION || !forming_is_awaited(n)) {
+    if (r != REFUSAL_INCARNATION || !bootstrap_is_awaited(n)) {
         peer_trouble(n, p, r == REFUSAL_NONE ? REFUSAL_STRANGER : r, true);
     }
     p->backoff_ms = PEERS_BACKOFF_MS_MAX;
@@ -435,19 +435,19 @@ bool hello_matches(const struct node *n, const struct link *l,
 
     return h->from == p->node && h->boot_nonce == p->nonce &&
            h->incarnation == p->incarnation &&
-           ((h->to == n->config.id && forming_is_ours(n, h->cluster)) ||
+           ((h->to == n->config.id && bootstrap_is_ours(n, h->cluster)) ||
             KV_BUG(n->config, B47));
 }
 
 /* An empty folder with a founder's flags speaks with the founding id, which a node that
  * came later may not know: it goes by the address. */
-static bool is_founders_blank(const struct node *n, const struct peer_head *h,
+static bool is_bootstrap_nodes_blank(const struct node *n, const struct peer_head *h,
                               const struct peer_hello *hello)
 {
     const struct node_address *a = node_address_find(n, h->from);
 
     return (h->flags & PEERS_FLAG_FORMED) == 0 && n->identity.cluster != 0 &&
-           forming_replica(n) != 0 && a != NULL && a->peer_port == hello->peer_port &&
+           bootstrap_replica(n) != 0 && a != NULL && a->peer_port == hello->peer_port &&
            strcmp(a->host, hello->host) == 0;
 }
 
@@ -456,11 +456,11 @@ static enum peers_refusal hello_judge(struct node *n, const struct link *l,
                                       const struct peer_hello *hello)
 {
     const struct peer *p = peers_find(n->peers, h->from);
-    enum forming_verdict verdict;
+    enum bootstrap_verdict verdict;
 
     if ((h->flags & PEERS_FLAG_JOIN) != 0
             ? n->identity.cluster == 0
-            : !forming_is_ours(n, h->cluster) && !is_founders_blank(n, h, hello)) {
+            : !bootstrap_is_ours(n, h->cluster) && !is_bootstrap_nodes_blank(n, h, hello)) {
         return REFUSAL_CLUSTER;
     }
     if (h->to != n->config.id || (l->peer != NULL && l->peer->node != h->from)) {
@@ -474,14 +474,14 @@ static enum peers_refusal hello_judge(struct node *n, const struct link *l,
         n->now_ms < p->link->heard_ms + PEERS_TWIN_MS_MAX) {
         return REFUSAL_TWIN;
     }
-    verdict = forming_met(n, h->from, h->incarnation);
-    if (verdict == FORMING_REPLACED) {
+    verdict = bootstrap_met(n, h->from, h->incarnation);
+    if (verdict == BOOTSTRAP_REPLACED) {
         return REFUSAL_INCARNATION;
     }
     if (hello->level_max < n->map.level || hello->level_min > n->config.level_max) {
         return REFUSAL_LEVEL;
     }
-    return verdict == FORMING_FOREIGN ? REFUSAL_STRANGER : REFUSAL_NONE;
+    return verdict == BOOTSTRAP_FOREIGN ? REFUSAL_STRANGER : REFUSAL_NONE;
 }
 
 /* Notes an empty data folder that asks in place of a node's, or wants to join. */
@@ -564,7 +564,7 @@ static bool hello_decide(struct node *n, struct link *l, const struct peer_frame
         map_offer(n, l, f->head.from, hello);
         return true;
     }
-    if (hello->epoch > cluster_map_epoch(n) && forming_is_ours(n, f->head.cluster) &&
+    if (hello->epoch > cluster_map_epoch(n) && bootstrap_is_ours(n, f->head.cluster) &&
         n->config.level_max >= LEVEL_MEMBERS) {
         if (!l->awaits_map) {
             l->awaits_map = true;
@@ -589,7 +589,7 @@ static void contact_answer(struct node *n, struct link *l, const struct peer_hea
     bool joins = (h->flags & PEERS_FLAG_JOIN) != 0;
 
     hello->epoch = 0; /* It has no map. */
-    if (joins || forming_is_ours(n, h->cluster)) {
+    if (joins || bootstrap_is_ours(n, h->cluster)) {
         map_offer(n, l, h->from, hello);
     }
     l->state = LINK_REFUSED;
@@ -635,7 +635,7 @@ bool hello_take(struct node *n, struct link *l, const struct peer_frame *f)
     }
     if (!l->dialed && n->identity.cluster != 0 &&
         (f->head.flags & PEERS_FLAG_FORMED) != 0 &&
-        !forming_is_ours(n, f->head.cluster)) {
+        !bootstrap_is_ours(n, f->head.cluster)) {
         foreign_note(n, f->head.from);
     }
     if (f->head.to == 0 && l->peer == NULL) {
@@ -643,10 +643,10 @@ bool hello_take(struct node *n, struct link *l, const struct peer_frame *f)
         return true;
     }
     if (n->identity.cluster == 0 && (f->head.flags & PEERS_FLAG_FORMED) != 0 &&
-        !forming_told(n, f->head.from, f->head.incarnation, f->head.cluster) &&
+        !bootstrap_told(n, f->head.from, f->head.incarnation, f->head.cluster) &&
         is_news(n, &f->head) && is_new) {
         if ((f->head.flags & PEERS_FLAG_STORED) != 0 && f->head.to == n->config.id &&
-            !forming_is_awaited(n)) {
+            !bootstrap_is_awaited(n)) {
             /* That node has stored this one's incarnation, so the two have met. This
              * folder does not know of it: it is a copy from before that. */
             dir_lost(n, f->head.from);
@@ -673,9 +673,9 @@ bool hello_take(struct node *n, struct link *l, const struct peer_frame *f)
     }
     start_look(n, l, &f->head);
     /* To a folder that is only let in it would mean that it forgot the forming. */
-    if (forming_met(n, l->peer->node, l->peer->incarnation) == FORMING_KNOWN &&
+    if (bootstrap_met(n, l->peer->node, l->peer->incarnation) == BOOTSTRAP_KNOWN &&
         ((f->head.flags & PEERS_FLAG_FORMED) != 0 ||
-         forming_was_met(n, l->peer->node, l->peer->incarnation))) {
+         bootstrap_was_met(n, l->peer->node, l->peer->incarnation))) {
         flags = PEERS_FLAG_STORED;
     }
     if ((f->head.flags & PEERS_FLAG_ASK) != 0 || (is_new && flags != 0)) {

@@ -249,7 +249,7 @@ static int frame_take(struct node *n, struct peer *p, const struct peer_frame *f
     case PEER_QUORUM_ANSWER:
         return quorum_answer_take(n, p, f->body);
     case PEER_HASHES:
-        return agree_take(n, p, f->body);
+        return hash_check_take(n, p, f->body);
     case PEER_STATUS:
         return status_broadcast_take(n, p->node, f->body);
     case PEER_CHANNELS:
@@ -437,7 +437,7 @@ void links_look(struct node *n)
         /* While forming, an answer may have been lost: ask again. So may the map,
          * without which a disk that was let in knows no leader's number. */
         if (p->up_since_ms != 0 &&
-            (!p->is_confirmed || (!n->map_known && forming_replica(n) != 0))) {
+            (!p->is_confirmed || (!n->map_known && bootstrap_replica(n) != 0))) {
             hello_send(n, p->link, p->node, PEERS_FLAG_ASK);
         }
     }

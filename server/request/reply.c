@@ -432,7 +432,7 @@ bool reply_token(struct request *req, const struct rpc_at *ats, uint32_t count,
         return true;
     }
     for (uint32_t i = 0; i < count; i++) {
-        if (!token_add(&req->arena, forming_cluster(req->node), ats[i].group,
+        if (!token_add(&req->arena, bootstrap_cluster(req->node), ats[i].group,
                        ats[i].rev, out)) {
             return false;
         }

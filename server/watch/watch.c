@@ -203,7 +203,7 @@ struct kv_bytes watch_token(struct watches *ws, const struct watch *w)
 
         ws->ats[i] = (struct token_at){part->group, watch_position(ws->node, part)};
     }
-    return kv_bytes(ws->token, token_build(forming_cluster(ws->node), ws->ats,
+    return kv_bytes(ws->token, token_build(bootstrap_cluster(ws->node), ws->ats,
                                            w->parts_count, ws->token));
 }
 
@@ -324,7 +324,7 @@ static bool part_begin(struct node *n, struct request *req, struct watch_part *p
     if (part->after >= floor) {
         return true;
     }
-    len = token_make(forming_cluster(n), part->group, floor, token);
+    len = token_make(bootstrap_cluster(n), part->group, floor, token);
     for (size_t i = 0; i < len; i++) {
         static const char digits[] = "0123456789abcdef";
 

@@ -40,9 +40,9 @@ static void report(struct net *net, uint32_t node)
 }
 
 /* kvctl rescue plan WORDS > plan */
-static struct refound_plan *plan_of(struct box *box, const char *words)
+static struct rescue_order *plan_of(struct box *box, const char *words)
 {
-    struct refound_plan *plan = kv_mem_zalloc(sizeof *plan);
+    struct rescue_order *plan = kv_mem_zalloc(sizeof *plan);
     char line[256];
 
     box->runs_here = true;
@@ -51,22 +51,22 @@ static struct refound_plan *plan_of(struct box *box, const char *words)
         fail_msg("%s", box->err);
     }
     assert_non_null(plan);
-    assert_int_equal(refound_plan_read(kv_bytes(box->out, box->out_len), plan), 0);
+    assert_int_equal(rescue_order_read(kv_bytes(box->out, box->out_len), plan), 0);
     return plan;
 }
 
 /* kvd --rescue plan */
-static int carry_out(struct net *net, uint32_t node, const struct refound_plan *plan,
+static int carry_out(struct net *net, uint32_t node, const struct rescue_order *plan,
                      char *text)
 {
     assert_int_equal(mem_store_reopen(net->nodes[node].store), 0);
-    return refound_carry_out(mem_store_base(net->nodes[node].store), plan, wall_ms,
+    return rescue_carry_out(mem_store_base(net->nodes[node].store), plan, wall_ms,
                              text);
 }
 
-static void rescued(struct net *net, uint32_t node, const struct refound_plan *plan)
+static void rescued(struct net *net, uint32_t node, const struct rescue_order *plan)
 {
-    char text[REFOUND_TEXT_BYTES];
+    char text[RESCUE_TEXT_BYTES];
 
     if (carry_out(net, node, plan, text) != 0) {
         fail_msg("node %u: %s", node, text);
@@ -215,7 +215,7 @@ static void one_node_of_three_is_enough(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(levels); i++) {
         struct net_options o = {.nodes = 3, .groups = GROUPS, .replicas = 3};
         struct net *net = net_new(&o);
-        struct refound_plan *plan;
+        struct rescue_order *plan;
         struct numbers before, after;
 
         for (uint32_t node = 1; node <= 3; node++) {
@@ -265,7 +265,7 @@ static void lost_disks_stay_out(void **state)
 {
     struct net *net = net_ready(3, GROUPS);
     struct box *box = *state;
-    struct refound_plan *plan;
+    struct rescue_order *plan;
 
     keys_put(net, 1, "old");
     net_run_ms(net, 1000);
@@ -298,8 +298,8 @@ static void a_rescue_can_be_done_again(void **state)
     for (uint32_t lose = 0; lose < 5; lose++) {
         struct net *net = net_ready(3, GROUPS);
         struct mem_store *disk = net->nodes[1].store;
-        char text[REFOUND_TEXT_BYTES];
-        struct refound_plan *plan;
+        char text[RESCUE_TEXT_BYTES];
+        struct rescue_order *plan;
 
         keys_put(net, 1, "old");
         net_run_ms(net, 1000);
@@ -310,13 +310,13 @@ static void a_rescue_can_be_done_again(void **state)
         mem_store_hold(disk, true);
         if (lose < 3) { /* Nothing; the logs' commit; and that of the map. */
             assert_int_equal(
-                refound_carry_out(mem_store_base(disk), plan, wall_ms, text), 0);
+                rescue_carry_out(mem_store_base(disk), plan, wall_ms, text), 0);
             assert_int_equal(mem_store_pending(disk, MEM_STATE), 1);
             mem_store_crash(disk, lose >= 1, lose >= 2);
         } else {
             mem_store_fail(disk, lose - 2, KV_EIO, false);
             assert_int_equal(
-                refound_carry_out(mem_store_base(disk), plan, wall_ms, text), KV_EIO);
+                rescue_carry_out(mem_store_base(disk), plan, wall_ms, text), KV_EIO);
         }
         mem_store_hold(disk, false);
         if (lose == 1) { /* Even started in between it only waits. */
@@ -349,8 +349,8 @@ static void a_plan_fits_what_was_reported_only(void **state)
     struct net *net = net_ready(3, GROUPS);
     struct map *map = kv_mem_zalloc(sizeof *map);
     struct box *box = *state;
-    struct refound_plan *plan;
-    char text[REFOUND_TEXT_BYTES];
+    struct rescue_order *plan;
+    char text[RESCUE_TEXT_BYTES];
 
     keys_put(net, 1, "old");
     report(net, 1);
@@ -386,7 +386,7 @@ static void a_damaged_entry_ends_a_log_or_the_rescue(void **state)
         struct net *net = net_ready(3, 1);
         struct mem_store *disk = net->nodes[1].store;
         struct store *s = mem_store_base(disk);
-        struct refound_plan *plan;
+        struct rescue_order *plan;
         struct log_state log;
         raft_index index;
 
@@ -424,7 +424,7 @@ static void groups_with_a_majority_go_on_as_they_are(void **state)
     const struct map_group *g = &net->nodes[1].node->map.groups[0];
     uint32_t lost[2] = {g->replicas[0].node, g->replicas[1].node};
     struct box *box = *state;
-    struct refound_plan *plan;
+    struct rescue_order *plan;
     char words[128];
     int used;
 
@@ -454,7 +454,7 @@ static void groups_with_a_majority_go_on_as_they_are(void **state)
         if (net->nodes[node].up) {
             const struct node *n = net->nodes[node].node;
 
-            assert_true(n->map.epoch > REFOUND_STEP);
+            assert_true(n->map.epoch > RESCUE_STEP);
             assert_true(group_map_epoch(n->groups[NODE_META_GROUP]) == n->map.epoch);
             keys_are(net, node, "old");
         }
@@ -472,7 +472,7 @@ static void writes_that_needed_a_lost_disk_go_on(void **state)
     for (uint32_t nodes = 3; nodes <= 5; nodes += 2) {
         struct net_options o = {.nodes = nodes, .groups = GROUPS, .replicas = nodes};
         struct net *net = net_new(&o);
-        struct refound_plan *plan;
+        struct rescue_order *plan;
         char words[128];
         int used = snprintf(words, sizeof words, "--lost %u", nodes);
         struct rpc_request q;
@@ -522,7 +522,7 @@ static void copied_disks_go_on(void **state)
     struct net_options o = {.nodes = 5, .groups = GROUPS, .replicas = 5};
     struct net *net = net_new(&o);
     struct box *box = *state;
-    struct refound_plan *plan;
+    struct rescue_order *plan;
 
     net_start_all(net);
     assert_true(net_run_until(net, net_is_ready, NULL, 20000));
@@ -542,7 +542,7 @@ static void copied_disks_go_on(void **state)
     }
     plan = plan_of(box, "--lost 3,4,5 n1.json n2.json");
     for (uint32_t node = 1; node <= 2; node++) {
-        char text[REFOUND_TEXT_BYTES];
+        char text[RESCUE_TEXT_BYTES];
 
         assert_int_equal(carry_out(net, node, plan, text), 0);
         assert_non_null(strstr(text, "Start it with --trust-data"));
@@ -576,7 +576,7 @@ static void replicas_that_were_given_away_are_no_copies(void **state)
     struct box *box = *state;
     struct rpc_request q;
     struct net_answer a;
-    struct refound_plan *plan;
+    struct rescue_order *plan;
     uint32_t lost;
 
     keys_put(net, 1, "old");
@@ -620,7 +620,7 @@ static void a_group_of_which_nothing_is_left_begins_empty(void **state)
     struct net *net = net_ready(5, GROUPS);
     const struct map_group g = net->nodes[1].node->map.groups[0];
     struct box *box = *state;
-    struct refound_plan *plan;
+    struct rescue_order *plan;
     struct numbers before, after;
     char words[128];
     int used;
@@ -664,14 +664,14 @@ static bool has_meta(struct net *net, void *ctx)
 {
     const struct group *g = node_group(ctx, NODE_META_GROUP);
 
-    return g != NULL && group_map_epoch(g) > REFOUND_STEP && is_led(net, NULL);
+    return g != NULL && group_map_epoch(g) > RESCUE_STEP && is_led(net, NULL);
 }
 
 /* Three voters of `meta` are lost; some nodes have only a note of the map. */
 static void nodes_without_a_place_in_meta_are_rescued_too(void **state)
 {
     struct net *net = net_ready(18, GROUPS);
-    struct refound_plan *plan;
+    struct rescue_order *plan;
     char words[200] = "--lost 1,2,3";
 
     keys_put(net, 18, "old");

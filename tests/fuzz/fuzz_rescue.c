@@ -17,10 +17,10 @@ enum {
     TEXT_MAX = 16 * 1024,
 };
 
-static void check_groups(const struct refound_plan *p)
+static void check_groups(const struct rescue_order *p)
 {
     for (uint32_t i = 0; i < p->groups_count; i++) {
-        const struct refound_group *g = &p->groups[i];
+        const struct rescue_order_group *g = &p->groups[i];
         struct raft_config c = {.voters_count = g->voters_count};
 
         memcpy(c.voters, g->voters, sizeof c.voters);
@@ -33,7 +33,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     static const char head[] = "kvd-rescue 1\n";
     static const struct store_identity id = {.node = 1, .incarnation = 1};
     static char text[TEXT_MAX + 64];
-    struct refound_plan *p = kv_mem_zalloc(sizeof *p);
+    struct rescue_order *p = kv_mem_zalloc(sizeof *p);
     struct map *m = kv_mem_zalloc(sizeof *m);
     size_t used = sizeof head - 1;
     int rc;
@@ -45,11 +45,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         used += len;
         used += (size_t)snprintf(text + used, 32, "check %016llx\n",
                                  (unsigned long long)kv_hash64(text, used));
-        rc = refound_plan_read(kv_bytes(text, used), p);
+        rc = rescue_order_read(kv_bytes(text, used), p);
         KV_ASSERT(rc == 0 || rc == KV_EPROTO || rc == KV_EFORMAT);
         if (rc == 0) {
             check_groups(p);
-            rc = refound_map(p, &id, m);
+            rc = rescue_map(p, &id, m);
             KV_ASSERT(rc == KV_EINVAL || (rc == 0 && map_validate(m, NULL) == 0));
         }
     }

@@ -94,7 +94,7 @@ static inline void world_make_joint(uint32_t nodes, uint32_t groups, uint32_t co
                                     .level = 7,
                                     .asked = 1,
                                     .wall_at_ms = WORLD_NOW_MS,
-                                    .founded_at_ms = WORLD_NOW_MS - 200 * WORLD_DAY_MS,
+                                    .created_at_ms = WORLD_NOW_MS - 200 * WORLD_DAY_MS,
                                     .keeps_notes = true,
                                     .nodes = world.nodes,
                                     .nodes_count = nodes,

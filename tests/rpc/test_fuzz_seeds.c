@@ -212,9 +212,9 @@ static void fill_members(struct map *m)
     m->nodes[1].meta = 2;
     for (uint32_t g = 0; g < m->groups_count; g++) {
         m->groups[g].replicas[0].replica = 3;
-        m->groups[g].founders_count = 2;
-        m->groups[g].founders[0] = 1;
-        m->groups[g].founders[1] = 2;
+        m->groups[g].bootstrap_nodes_count = 2;
+        m->groups[g].bootstrap_nodes[0] = 1;
+        m->groups[g].bootstrap_nodes[1] = 2;
     }
     assert_int_equal(map_validate(m, NULL), 0);
 }

@@ -93,7 +93,7 @@ static void a_trial_on_one_machine_has_only_notes(void **state)
 {
     (void)state;
     world.r.notes_count = 0;
-    world.r.founded_at_ms = WORLD_NOW_MS - 5000;
+    world.r.created_at_ms = WORLD_NOW_MS - 5000;
     for (uint32_t id = 1; id <= 3; id++) {
         struct diag *f = world_diag(id);
 
@@ -276,7 +276,7 @@ static void backup_and_drill_are_old(void **state)
     assert_string_equal(advice.findings[0].command, "kvctl backup FILE");
     world.r.notes_count = 0;
     FINDS("warn backup");
-    world.r.founded_at_ms = WORLD_NOW_MS;
+    world.r.created_at_ms = WORLD_NOW_MS;
     FINDS("note backup");
     world.r.keeps_notes = false;
     FINDS("");

@@ -611,7 +611,7 @@ static void a_backup_is_due_by_the_age_of_the_cluster(void **state)
     FINDS("backup", "ok 0 the last backup is 0.0 s old\n");
     FINDS("drill", "warn 0 there has been no drill yet -> kvctl backup drill FILE\n");
     world.r.notes_count = 0;
-    world.r.founded_at_ms = 0;
+    world.r.created_at_ms = 0;
     for (uint32_t id = 1; id <= 3; id++) {
         world_diag(id)->uptime_ms = 8 * WORLD_DAY_MS;
     }

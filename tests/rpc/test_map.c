@@ -55,9 +55,9 @@ static void fill_members(struct map *m)
     for (uint32_t g = 0; g < m->groups_count; g++) {
         struct map_group *group = &m->groups[g];
 
-        group->founders_count = 3;
+        group->bootstrap_nodes_count = 3;
         for (uint32_t r = 0; r < 3; r++) {
-            group->founders[r] = group->replicas[r].replica;
+            group->bootstrap_nodes[r] = group->replicas[r].replica;
             if (group->replicas[r].node == 2) {
                 group->replicas[r].replica = 20;
             }
@@ -136,8 +136,8 @@ static void clients_are_told_the_same_at_any_level(void **state)
     for (uint32_t i = 0; i < f->m.nodes_count; i++) {
         f->m.nodes[i].incarnation = f->m.nodes[i].meta = i + 1;
     }
-    f->m.groups[0].founders_count = 1;
-    f->m.groups[0].founders[0] = 1;
+    f->m.groups[0].bootstrap_nodes_count = 1;
+    f->m.groups[0].bootstrap_nodes[0] = 1;
     pack_map(&f->b, MAP_FIELDS_COUNT);
     map_encode_fields(&f->b, &f->m);
     test_assert_bytes(buf_bytes(&f->b), buf_bytes(&first));
@@ -180,9 +180,9 @@ static void the_largest_map_fits(void **state)
         m->groups[g].id = (uint16_t)(RING_NO_GROUP - KV_GROUPS_MAX + g);
         m->groups[g].w = KV_REPLICAS_MAX;
         m->groups[g].since = UINT64_MAX;
-        m->groups[g].replicas_count = m->groups[g].founders_count = KV_REPLICAS_MAX;
+        m->groups[g].replicas_count = m->groups[g].bootstrap_nodes_count = KV_REPLICAS_MAX;
         for (uint32_t r = 0; r < KV_REPLICAS_MAX; r++) {
-            m->groups[g].founders[r] = UINT32_MAX - 1 - r;
+            m->groups[g].bootstrap_nodes[r] = UINT32_MAX - 1 - r;
             m->groups[g].replicas[r] =
                 (struct map_replica){.replica = UINT32_MAX - 1 - r,
                                      .node = m->nodes[(g + r) % KV_NODES_MAX].id};
@@ -376,21 +376,21 @@ static void break_next_none(struct map *m)
 {
     m->next = 0;
 }
-static void break_founders_none(struct map *m)
+static void break_bootstrap_nodes_none(struct map *m)
 {
-    m->groups[8].founders_count = 0;
+    m->groups[8].bootstrap_nodes_count = 0;
 }
-static void break_founder_zero(struct map *m)
+static void break_bootstrap_node_zero(struct map *m)
 {
-    m->groups[8].founders[1] = 0;
+    m->groups[8].bootstrap_nodes[1] = 0;
 }
-static void break_founder_twice(struct map *m)
+static void break_bootstrap_node_twice(struct map *m)
 {
-    m->groups[8].founders[2] = m->groups[8].founders[0];
+    m->groups[8].bootstrap_nodes[2] = m->groups[8].bootstrap_nodes[0];
 }
-static void break_founder_at_next(struct map *m)
+static void break_bootstrap_node_at_next(struct map *m)
 {
-    m->groups[8].founders[2] = m->next;
+    m->groups[8].bootstrap_nodes[2] = m->next;
 }
 
 static void a_map_with_one_wrong_type_is_refused(void **state)
@@ -479,8 +479,8 @@ static void refuses_maps_of_level_2_that_cannot_be(void **state)
     static void (*const breaks[])(struct map *) = {
         break_incarnation_none, break_meta_none,       break_meta_twice,
         break_meta_at_next,     break_replica_at_next, break_next_none,
-        break_founders_none,    break_founder_zero,    break_founder_twice,
-        break_founder_at_next,
+        break_bootstrap_nodes_none,    break_bootstrap_node_zero,    break_bootstrap_node_twice,
+        break_bootstrap_node_at_next,
     };
     struct fixture *f = *state;
 

@@ -243,8 +243,8 @@ static void fill(struct map *m, uint32_t level)
         m->next = 3;
         m->nodes[0].incarnation = 4;
         m->nodes[0].meta = 2;
-        m->groups[0].founders_count = 1;
-        m->groups[0].founders[0] = 1;
+        m->groups[0].bootstrap_nodes_count = 1;
+        m->groups[0].bootstrap_nodes[0] = 1;
         m->copies = level >= LEVEL_NODES;
     }
 }

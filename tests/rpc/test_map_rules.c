@@ -33,10 +33,10 @@ static void fill(void)
     for (uint32_t g = 0; g < KV_GROUPS_MAX; g++) {
         m.groups[g] = (struct map_group){.id = (uint16_t)(2 * g),
                                          .replicas_count = KV_REPLICAS_MAX,
-                                         .founders_count = KV_REPLICAS_MAX};
+                                         .bootstrap_nodes_count = KV_REPLICAS_MAX};
         for (uint32_t i = 0; i < KV_REPLICAS_MAX; i++) {
             m.groups[g].replicas[i] = (struct map_replica){20 + i, 12 + 2 * i};
-            m.groups[g].founders[i] = 30 + i;
+            m.groups[g].bootstrap_nodes[i] = 30 + i;
         }
     }
 }
@@ -74,8 +74,8 @@ static const char ids[] = "node ids must be >= 1 and ascend",
                   meta[] =
                       "a node needs an incarnation, and a replica of meta below next",
                   gone[] = "a number that is gone must be below next, and no node's",
-                  founders[] = "a group needs 1 to 7 founders",
-                  founder[] = "a founder's number must be >= 1 and below next",
+                  bootstrap_nodes[] = "a group needs 1 to 7 founders",
+                  bootstrap_node[] = "a founder's number must be >= 1 and below next",
                   group_w[] =
                       "a group's w must be 0 or from the majority to the number "
                       "of replicas",
@@ -125,12 +125,12 @@ static const struct {
      "a replica's number must be below next"},
     {F(LAST.replicas[6].replica), 19, 20, twice},
     {F(LAST.replicas[6].node), 10, 22, twice},
-    {F(LAST.founders_count), 1, 0, founders},
-    {F(LAST.founders_count), KV_REPLICAS_MAX, KV_REPLICAS_MAX + 1, founders},
-    {F(LAST.founders[0]), 1, 0, founder},
-    {F(LAST.founders[6]), NEXT - 1, NEXT, founder},
-    {F(LAST.founders[6]), 29, 30, "a group names a founder twice"},
-    {F(LAST.founders[1]), 29, 30, "a group names a founder twice"},
+    {F(LAST.bootstrap_nodes_count), 1, 0, bootstrap_nodes},
+    {F(LAST.bootstrap_nodes_count), KV_REPLICAS_MAX, KV_REPLICAS_MAX + 1, bootstrap_nodes},
+    {F(LAST.bootstrap_nodes[0]), 1, 0, bootstrap_node},
+    {F(LAST.bootstrap_nodes[6]), NEXT - 1, NEXT, bootstrap_node},
+    {F(LAST.bootstrap_nodes[6]), 29, 30, "a group names a founder twice"},
+    {F(LAST.bootstrap_nodes[1]), 29, 30, "a group names a founder twice"},
 };
 
 static void each_number_has_its_bounds(void **state)
@@ -174,7 +174,7 @@ static void numbers_of_members_count_from_their_level_on(void **state)
         {F(nodes[1].meta), 100},
         {F(nodes[0].incarnation), 0},
         {F(groups[1].replicas[0].replica), NEXT},
-        {F(groups[1].founders_count), 0},
+        {F(groups[1].bootstrap_nodes_count), 0},
     };
 
     (void)state;

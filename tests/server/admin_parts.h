@@ -103,10 +103,10 @@ SAYS(bool, peers_auth(const struct node *n, uint32_t node, enum rpc_auth_state *
 SAYS(uint32_t, peers_foreign(const struct node *n, uint32_t out[PEERS_FOREIGN_MAX]), 0)
 SAYS(uint32_t, ignored_find(const struct node *n,
                             struct ignored_setting out[DIAG_IGNORED_MAX]), 0)
-SAYS(uint64_t, forming_cluster(const struct node *n), 0xc1)
-SAYS(uint64_t, forming_cluster_told(const struct node *n), 0xc2)
+SAYS(uint64_t, bootstrap_cluster(const struct node *n), 0xc1)
+SAYS(uint64_t, bootstrap_cluster_told(const struct node *n), 0xc2)
 SAYS(bool, rollback_detect_is_suspected(const struct node *n), parts.is_rollback_suspected)
-SAYS(uint32_t, agree_disputed(const struct node *n), 201)
+SAYS(uint32_t, hash_check_disputed(const struct node *n), 201)
 SAYS(uint32_t, balance_leading(const struct node *n), 202)
 SAYS(uint64_t, balance_transfers(const struct node *n), 203)
 SAYS(uint64_t, moves_bytes_copied(const struct node *n), 204)
@@ -324,7 +324,7 @@ static inline void parts_open(void)
                                                .txn_steps_back = 131,
                                                .txn_asked = 132,
                                                .leader_since_ms = 22000,
-                                               .founded_ms = 1600000000999},
+                                               .created_ms = 1600000000999},
                                      .config = {.voters = {35, 37, 39},
                                                 .voters_count = 3,
                                                 .voters_old = {32, 35},

@@ -54,14 +54,14 @@ void cluster_map_applied(struct node *n, struct kv_bytes encoded, uint64_t epoch
     fake_of(n)->maps_applied++;
 }
 
-void agree_applied(struct node *n, struct group *g, raft_index index)
+void hash_check_applied(struct node *n, struct group *g, raft_index index)
 {
     (void)n;
     (void)g;
     (void)index;
 }
 
-void agree_forget(struct node *n, group_id group)
+void hash_check_forget(struct node *n, group_id group)
 {
     (void)n;
     (void)group;
@@ -309,7 +309,7 @@ bool reconcile_are_changing(const struct node *n, group_id group)
     return false;
 }
 
-uint64_t forming_cluster(const struct node *n)
+uint64_t bootstrap_cluster(const struct node *n)
 {
     (void)n;
     return 1;

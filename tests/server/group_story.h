@@ -21,7 +21,7 @@
 #define KV_TESTS_SERVER_GROUP_STORY_H
 
 /* These of fake_node.h say nothing; others take their places below. */
-#define agree_forget        plain_agree_forget
+#define hash_check_forget        plain_agree_forget
 #define conn_reply_end      plain_conn_reply_end
 #define conn_reply_has_room plain_conn_reply_has_room
 #define cross_is_open       plain_cross_is_open
@@ -35,7 +35,7 @@
 #define watches_on_reset    plain_watches_on_reset
 #include "server/request/router.h"
 #include "tests/server/fake_env.h"
-#undef agree_forget
+#undef hash_check_forget
 #undef conn_reply_end
 #undef conn_reply_has_room
 #undef cross_is_open
@@ -204,7 +204,7 @@ static inline void expect_at(const char *file, int at, const char *want)
 
 /* ---- what the group calls ---- */
 
-void agree_forget(struct node *n, group_id group);
+void hash_check_forget(struct node *n, group_id group);
 void conn_reply_end(struct node *n, const struct request *req, int code);
 bool conn_reply_has_room(const struct node *n, const struct request *req);
 bool cross_is_open(const struct node *n, const struct try_id *id);
@@ -430,7 +430,7 @@ void deadlock_tell(struct node *n, group_id group)
     }
 }
 
-void agree_forget(struct node *n, group_id group)
+void hash_check_forget(struct node *n, group_id group)
 {
     if (line(n)) {
         add("forgets hashes of group %u", group);

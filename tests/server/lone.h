@@ -210,7 +210,7 @@ static inline int lone_link_send(struct env *e, uint64_t link, struct kv_bytes f
         assert_int_equal(peer_frame_decode(frames.data, frames.len, &f, &need), 0);
         assert_true(f.head.from == SELF && f.head.incarnation == 0xd2);
         assert_true(f.head.boot_nonce == self->boot_nonce &&
-                    f.head.cluster == forming_cluster(self));
+                    f.head.cluster == bootstrap_cluster(self));
         lone.seen.frames_out++;
         if ((lone.shown >> f.head.kind & 1) != 0) {
             say_when();
@@ -461,7 +461,7 @@ static inline void hello_of(uint64_t link, struct who w)
     (void)snprintf(h.host, sizeof h.host, "%s%u", w.host != NULL ? w.host : "h",
                    w.from);
     lone.heads[link] = (struct peer_head){
-        .cluster = w.cluster != 0 ? w.cluster : forming_cluster(self),
+        .cluster = w.cluster != 0 ? w.cluster : bootstrap_cluster(self),
         .from = w.from,
         .to = w.to != 0 || w.to_nobody ? w.to : SELF,
         .boot_nonce = (w.start != 0 ? w.start : 5) << 40 | w.from,

@@ -29,15 +29,15 @@ enum {
 /* ---- a cluster of some of the net's nodes ---- */
 
 /* `founders` nodes that run, of `nodes` that there can be. */
-static inline struct net *make(uint32_t nodes, uint32_t founders, uint32_t replicas)
+static inline struct net *make(uint32_t nodes, uint32_t bootstrap_nodes, uint32_t replicas)
 {
     struct net_options o = {.nodes = nodes, .groups = GROUPS, .replicas = replicas};
     struct net *net = net_new(&o);
 
     for (uint32_t id = 1; id <= nodes; id++) {
-        net->nodes[id].config.nodes_count = founders;
+        net->nodes[id].config.nodes_count = bootstrap_nodes;
     }
-    for (uint32_t id = 1; id <= founders; id++) {
+    for (uint32_t id = 1; id <= bootstrap_nodes; id++) {
         assert_int_equal(net_start(net, id), 0);
     }
     assert_true(net_run_until(net, net_is_ready, NULL, 20000));
@@ -45,7 +45,7 @@ static inline struct net *make(uint32_t nodes, uint32_t founders, uint32_t repli
         char key[16];
 
         snprintf(key, sizeof key, "k%u", i);
-        assert_int_equal(net_put(net, 1 + i % founders, key, key), 0);
+        assert_int_equal(net_put(net, 1 + i % bootstrap_nodes, key, key), 0);
     }
     return net;
 }

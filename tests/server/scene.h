@@ -448,7 +448,7 @@ static inline struct map_group *wants(group_id id, const char *nodes)
     raft_id ids[RAFT_REPLICAS_MAX];
 
     *g = (struct map_group){
-        .id = (uint16_t)id, .since = 5, .founders_count = 1, .founders = {11}};
+        .id = (uint16_t)id, .since = 5, .bootstrap_nodes_count = 1, .bootstrap_nodes = {11}};
     g->replicas_count = (uint8_t)replicas_of(nodes, ids);
     for (uint32_t i = 0; i < g->replicas_count; i++) {
         g->replicas[i] = (struct map_replica){ids[i], ids[i] - 10};
@@ -587,10 +587,10 @@ static inline int scene_begin(void **state)
     nodes_are(4);
     arena_init(&scene.links.arena, 4096, 0);
     arena_init(&scene.links.arena_out, 4096, 0);
-    return rpc_decoder_init(&scene.links.decoder) | agree_new(&self->agree) |
+    return rpc_decoder_init(&scene.links.decoder) | hash_check_new(&self->agree) |
            balance_new(&self->balance) | reconcile_new(&self->members) |
-           moves_new(&self->moves) | news_new(&self->news) | roster_new(&self->roster) |
-           unwanted_new(&self->unwanted);
+           moves_new(&self->moves) | news_new(&self->news) | node_lifecycle_new(&self->node_lifecycle) |
+           replica_gc_new(&self->unwanted);
 }
 
 static inline int scene_end(void **state)
@@ -599,13 +599,13 @@ static inline int scene_end(void **state)
     rpc_decoder_close(&scene.links.decoder);
     arena_close(&scene.links.arena);
     arena_close(&scene.links.arena_out);
-    agree_free(self->agree);
+    hash_check_free(self->agree);
     balance_free(self->balance);
     reconcile_free(self->members);
     moves_free(self->moves);
     news_free(self->news);
-    roster_free(self->roster);
-    unwanted_free(self->unwanted);
+    node_lifecycle_free(self->node_lifecycle);
+    replica_gc_free(self->unwanted);
     said("");
     return 0;
 }

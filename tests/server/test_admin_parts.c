@@ -577,7 +577,7 @@ static void the_whole_report_has_the_map_with_moves_and_notes(void **state)
     n->map.notes_ms[MAP_NOTE_RESTORE] = 52;
     (void)own(true);
     ARE("194 811 5 1700000000000 1600000000999 1 0", r.cluster, r.epoch, r.asked,
-        r.wall_at_ms, r.founded_at_ms, r.keeps_notes, r.is_restoring);
+        r.wall_at_ms, r.created_at_ms, r.keeps_notes, r.is_restoring);
     ARE("4 3 2 2", r.nodes_count, r.groups_count, r.moves_count, r.notes_count);
     ARE("7 12 32 2 1 0", r.nodes[2].id, r.nodes[2].client_port, r.nodes[2].http_port,
         r.nodes[2].state, r.nodes[2].is_reader, r.nodes[2].answer);
@@ -594,12 +594,12 @@ static void the_whole_report_has_the_map_with_moves_and_notes(void **state)
     ARE("1 52", diag_note_at_ms(&r, "backup"), diag_note_at_ms(&r, "restore"));
     n->map.closed = 1;
     n->map.groups[0].id = NODE_META_GROUP;
-    parts.groups[0].stats.founded_ms = 1;
+    parts.groups[0].stats.created_ms = 1;
     (void)own(true);
-    ARE("1 1 2", r.is_restoring, r.founded_at_ms, r.groups_count);
-    parts.groups[0].stats.founded_ms = parts.groups[3].stats.founded_ms = 0;
+    ARE("1 1 2", r.is_restoring, r.created_at_ms, r.groups_count);
+    parts.groups[0].stats.created_ms = parts.groups[3].stats.created_ms = 0;
     (void)own(false);
-    ARE("0 1 0 0 0", r.founded_at_ms, r.nodes_count, r.groups_count, r.moves_count,
+    ARE("0 1 0 0 0", r.created_at_ms, r.nodes_count, r.groups_count, r.moves_count,
         r.notes_count);
 }
 

@@ -74,7 +74,7 @@ static const struct command others[] = {
     {.kind = COMMAND_EXPIRE, .rows_max = 9},
     {.kind = COMMAND_RECEIPT_SWEEP, .key = TEXT("\0"), .rows_max = 9},
     {.kind = COMMAND_MAP_SET, .epoch_replaced = 3, .epoch = 4, .map = TEXT("new")},
-    {.kind = COMMAND_REFOUND, .rev_least = 5},
+    {.kind = COMMAND_RESCUE, .rev_least = 5},
     {.kind = COMMAND_USER_SET,
      .key = TEXT("ann"),
      .owner = TEXT("root"),
@@ -379,7 +379,7 @@ static void nothing_of_a_state_outlives_the_next_one(void **state)
     assert_int_equal(apply_reload(a), 0);
     assert_false(a->has_slots || a->has_ttls);
     assert_true(a->has_receipts && a->has_blooms); /* Nobody has looked yet. */
-    assert_int_equal(a->rev_offset | a->founded | a->founded_ms | a->map_epoch, 0);
+    assert_int_equal(a->rev_offset | a->founded | a->created_ms | a->map_epoch, 0);
     assert_int_equal(a->marks_count | a->locks.count | a->decisions_count, 0);
     assert_int_equal(a->due_ms, UINT64_MAX);
     assert_int_equal(a->changed[slot_of(kv_bytes_str("a")) % APPLY_CHANGED_CELLS], 0);

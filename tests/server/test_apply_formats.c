@@ -123,7 +123,7 @@ static const struct {
      {COMMAND_TXN_FORGET, .value = B("an-id-of-18-bytes.")}},
     {"b1 b32 h0 q6 q7 w3 'map",
      {COMMAND_MAP_SET, .epoch_replaced = 6, .epoch = 7, .map = B("map")}},
-    {"b1 b44 h0 q77", {COMMAND_REFOUND, .rev_least = 77}},
+    {"b1 b44 h0 q77", {COMMAND_RESCUE, .rev_least = 77}},
     {"b1 b48 h0 q77 b4 b3 w0 'root 'ann",
      {COMMAND_USER_SET, .key = B("ann"), .owner = B("root"), .rev_replaced = 77}},
     {"b2 b2 h9 b1 q1 q7 q7 q8 h1 'k",

@@ -8,14 +8,14 @@ enum {
 };
 
 /* Configures the founders as config_parse() does without --replicas. Starts no node. */
-static struct net *configure(uint32_t founders)
+static struct net *configure(uint32_t bootstrap_nodes)
 {
     struct net_options o = {
-        .nodes = NODES + 1, .groups = GROUPS, .replicas = KV_MIN(founders, 3u)};
+        .nodes = NODES + 1, .groups = GROUPS, .replicas = KV_MIN(bootstrap_nodes, 3u)};
     struct net *net = net_new(&o);
 
     for (uint32_t id = 1; id <= o.nodes; id++) {
-        net->nodes[id].config.nodes_count = founders;
+        net->nodes[id].config.nodes_count = bootstrap_nodes;
         net->nodes[id].config.auto_replicas = true;
     }
     return net;
@@ -32,11 +32,11 @@ static void put_keys(struct net *net)
     }
 }
 
-static struct net *bootstrap(uint32_t founders)
+static struct net *bootstrap(uint32_t bootstrap_nodes)
 {
-    struct net *net = configure(founders);
+    struct net *net = configure(bootstrap_nodes);
 
-    for (uint32_t id = 1; id <= founders; id++) {
+    for (uint32_t id = 1; id <= bootstrap_nodes; id++) {
         assert_int_equal(net_start(net, id), 0);
     }
     put_keys(net);
@@ -93,7 +93,7 @@ static void new_cluster_gets_the_default_for_its_size(void **state)
 }
 
 /* Each founder is new, old, or has --replicas 3; each of them starts last in turn. */
-static void every_mix_of_founders_forms_one_cluster_with_one_map(void **state)
+static void every_mix_of_bootstrap_nodes_forms_one_cluster_with_one_map(void **state)
 {
     (void)state;
     for (uint32_t mix = 0; mix < 3 * 3 * 3 * 3 * 3; mix++) {
@@ -214,7 +214,7 @@ static void set_replicas_fixes_the_factor_across_restarts(void **state)
     net_free(net);
 }
 
-static void factor_does_not_drop_below_three_founders(void **state)
+static void factor_does_not_drop_below_three_bootstrap_nodes(void **state)
 {
     struct net *net = bootstrap(3);
 
@@ -293,12 +293,12 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(new_cluster_gets_the_default_for_its_size),
-        cmocka_unit_test(every_mix_of_founders_forms_one_cluster_with_one_map),
+        cmocka_unit_test(every_mix_of_bootstrap_nodes_forms_one_cluster_with_one_map),
         cmocka_unit_test(old_cluster_keeps_its_factor_and_id),
         cmocka_unit_test(factor_follows_nodes_up_and_down),
         cmocka_unit_test(absent_nodes_and_readers_do_not_count),
         cmocka_unit_test(set_replicas_fixes_the_factor_across_restarts),
-        cmocka_unit_test(factor_does_not_drop_below_three_founders),
+        cmocka_unit_test(factor_does_not_drop_below_three_bootstrap_nodes),
         cmocka_unit_test(two_dead_nodes_of_five_are_removed),
         cmocka_unit_test(shrinking_avoids_a_dead_node_after_one_that_never_started),
         cmocka_unit_test(factor_rises_only_when_all_nodes_are_up),

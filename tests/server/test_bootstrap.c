@@ -200,37 +200,37 @@ static void the_founding_id_is_the_same_in_all_versions(void **state)
         (struct node_address){.id = 1, .host = "a", .client_port = 11, .peer_port = 12};
     c.nodes[1] = (struct node_address){
         .id = 7, .host = "b.example", .client_port = 21, .peer_port = 22};
-    assert_true(forming_founding_id(&c) == UINT64_C(0x97160e7a63616d7d));
+    assert_true(bootstrap_initial_id(&c) == UINT64_C(0x97160e7a63616d7d));
 }
 
 static void the_founding_id_follows_from_the_configuration(void **state)
 {
     struct net *net = make(3);
     struct node_config c = net->nodes[1].config;
-    uint64_t id = forming_founding_id(&c);
+    uint64_t id = bootstrap_initial_id(&c);
 
     (void)state;
-    assert_true(id == forming_founding_id(&net->nodes[2].config));
+    assert_true(id == bootstrap_initial_id(&net->nodes[2].config));
     c.replicas = 1;
-    assert_true(id != forming_founding_id(&c));
+    assert_true(id != bootstrap_initial_id(&c));
     c = net->nodes[1].config;
     c.groups++;
-    assert_true(id != forming_founding_id(&c));
+    assert_true(id != bootstrap_initial_id(&c));
     c = net->nodes[1].config;
     c.nodes[2].peer_port++;
-    assert_true(id != forming_founding_id(&c));
+    assert_true(id != bootstrap_initial_id(&c));
     c = net->nodes[1].config;
     c.nodes_count--;
-    assert_true(id != forming_founding_id(&c));
+    assert_true(id != bootstrap_initial_id(&c));
     net_free(net);
 }
 
 static uint64_t id_of(struct net *net)
 {
-    uint64_t id = forming_cluster(net->nodes[1].node);
+    uint64_t id = bootstrap_cluster(net->nodes[1].node);
 
     for (uint32_t i = 2; i <= 3; i++) {
-        assert_true(forming_cluster(net->nodes[i].node) == id);
+        assert_true(bootstrap_cluster(net->nodes[i].node) == id);
     }
     return id;
 }
@@ -302,7 +302,7 @@ static void who_was_late_takes_the_founding_id_too(void **state)
            net->nodes[2].node->identity.cluster == 0) {
         net_run_ms(net, 1);
     }
-    founding = forming_founding_id(&net->nodes[1].config);
+    founding = bootstrap_initial_id(&net->nodes[1].config);
     for (uint32_t id = 1; id <= 3; id++) {
         net_kill(net, id);
         cluster_store(net, id, id < 3 ? founding : 0);
@@ -314,7 +314,7 @@ static void who_was_late_takes_the_founding_id_too(void **state)
 }
 
 /* Whoever dials whom: the copy hears of it, or gets the cluster's map. */
-static void a_copy_from_before_the_forming_is_refused(void **state)
+static void a_copy_from_before_the_bootstrap_is_refused(void **state)
 {
     (void)state;
     for (uint32_t id = 1; id <= 3; id++) {
@@ -338,7 +338,7 @@ static void a_copy_from_before_the_forming_is_refused(void **state)
 }
 
 /* A lost frame may leave it with nothing but the map. */
-static void a_map_does_not_let_a_founder_in(void **state)
+static void a_map_does_not_let_a_bootstrap_node_in(void **state)
 {
     struct net *net = make(3);
     struct map map = {.nodes_count = 1, .next = 5};
@@ -349,9 +349,9 @@ static void a_map_does_not_let_a_founder_in(void **state)
     n = net->nodes[3].node;
     map.nodes[0] =
         (struct map_node){.id = 3, .incarnation = n->identity.incarnation, .meta = 3};
-    assert_false(forming_join(n, &map));
+    assert_false(bootstrap_join(n, &map));
     map.nodes[0].meta = 4;
-    assert_true(forming_join(n, &map));
+    assert_true(bootstrap_join(n, &map));
     net_free(net);
 }
 
@@ -359,8 +359,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(who_was_late_takes_the_founding_id_too),
-        cmocka_unit_test(a_copy_from_before_the_forming_is_refused),
-        cmocka_unit_test(a_map_does_not_let_a_founder_in),
+        cmocka_unit_test(a_copy_from_before_the_bootstrap_is_refused),
+        cmocka_unit_test(a_map_does_not_let_a_bootstrap_node_in),
         cmocka_unit_test(waits_for_every_initial_node),
         cmocka_unit_test(a_formed_node_does_not_wait_again),
         cmocka_unit_test(a_node_that_lost_its_directory_waits),

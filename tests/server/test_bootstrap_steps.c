@@ -41,7 +41,7 @@ static void all_are_stored_and_confirm_before_it_is_formed(void **state)
          "link 1 to 3: HELLO epoch=0 stored\n"
          "waits: to form the cluster: node 3 (h3:301); start them with the same "
          "--initial-cluster\n");
-    assert_int_equal(forming_cluster_told(self), 0);
+    assert_int_equal(bootstrap_cluster_told(self), 0);
     hello(1, .from = 3, .flags = FLAG(OWN_ID) | FLAG(STORED));
     say_waiting();
     said("stores node=2 formed=1 1:d1 3:d3\n"
@@ -49,7 +49,7 @@ static void all_are_stored_and_confirm_before_it_is_formed(void **state)
          "link 101 to 1: HELLO epoch=0 stored formed\n"
          "link 1 to 3: HELLO epoch=0 stored formed\n"
          "waits: the first cluster map: a majority of the nodes must be up\n");
-    assert_int_not_equal(forming_cluster_told(self), forming_founding_id(&lone.config));
+    assert_int_not_equal(bootstrap_cluster_told(self), bootstrap_initial_id(&lone.config));
     assert_int_equal(start(), 0); /* Without a warning. */
     said("0 ms, link 102 dials h1:101\n");
 }
@@ -94,18 +94,18 @@ static void nothing_is_taken_before_it_is_formed(void **state)
     frame(1, PEER_QUORUM_ASK, 0);
     said("");
     lone.is_disk_held = true;
-    assert_int_equal(forming_met(self, 1, 0xd1), FORMING_STORING);
-    assert_int_equal(forming_met(self, 1, 0xd1), FORMING_STORING);
-    assert_int_equal(forming_met(self, 1, 0xe1), FORMING_REPLACED);
-    assert_int_equal(forming_met(self, 3, 0xd3), FORMING_KNOWN);
-    assert_int_equal(forming_met(self, 3, 0xe3), FORMING_REPLACED);
-    assert_int_equal(forming_met(self, SELF, 0xd2), FORMING_FOREIGN);
-    assert_int_equal(forming_met(self, 9, 0xd9), FORMING_FOREIGN);
-    assert_true(forming_was_met(self, 3, 0xd3));
-    assert_false(forming_was_met(self, 3, 0xe3) || forming_was_met(self, 1, 0xd1));
-    assert_false(forming_told(self, 3, 0xe3, 5) || forming_told(self, 1, 0xd1, 5));
-    assert_false(forming_is_ours(self, 5) || forming_is_ours(self, 0));
-    assert_true(forming_told(self, 3, 0xd3, 5) && forming_is_ours(self, 5));
+    assert_int_equal(bootstrap_met(self, 1, 0xd1), BOOTSTRAP_STORING);
+    assert_int_equal(bootstrap_met(self, 1, 0xd1), BOOTSTRAP_STORING);
+    assert_int_equal(bootstrap_met(self, 1, 0xe1), BOOTSTRAP_REPLACED);
+    assert_int_equal(bootstrap_met(self, 3, 0xd3), BOOTSTRAP_KNOWN);
+    assert_int_equal(bootstrap_met(self, 3, 0xe3), BOOTSTRAP_REPLACED);
+    assert_int_equal(bootstrap_met(self, SELF, 0xd2), BOOTSTRAP_FOREIGN);
+    assert_int_equal(bootstrap_met(self, 9, 0xd9), BOOTSTRAP_FOREIGN);
+    assert_true(bootstrap_was_met(self, 3, 0xd3));
+    assert_false(bootstrap_was_met(self, 3, 0xe3) || bootstrap_was_met(self, 1, 0xd1));
+    assert_false(bootstrap_told(self, 3, 0xe3, 5) || bootstrap_told(self, 1, 0xd1, 5));
+    assert_false(bootstrap_is_ours(self, 5) || bootstrap_is_ours(self, 0));
+    assert_true(bootstrap_told(self, 3, 0xd3, 5) && bootstrap_is_ours(self, 5));
 }
 
 static void a_full_disk_is_tried_again_and_a_broken_one_ends_it(void **state)
@@ -159,7 +159,7 @@ static void an_empty_dir_waits_until_a_map_lets_it_in(void **state)
          "info: node=2 waiting=\"this data directory is empty, and the cluster "
          "knows node 2 with another one. Is its disk mounted? If it is lost: kvctl "
          "node replace 2\"\n");
-    assert_true(forming_is_blank(self));
+    assert_true(bootstrap_is_blank(self));
     hello(incoming(), .from = 3, .cluster = CLUSTER, .flags = FLAG(FORMED) | FLAG(ASK));
     lone.map.nodes[1].incarnation = 0xaa;
     map_comes(1);
@@ -171,7 +171,7 @@ static void an_empty_dir_waits_until_a_map_lets_it_in(void **state)
     map_comes(1);
     said("link 1 closed\n"
          "notes replica\n");
-    assert_true(forming_is_blank(self));
+    assert_true(bootstrap_is_blank(self));
     lone.store_error = 0;
     hello(incoming(), .from = 3, .cluster = CLUSTER, .flags = FLAG(FORMED) | FLAG(ASK));
     map_comes(2);
@@ -181,9 +181,9 @@ static void an_empty_dir_waits_until_a_map_lets_it_in(void **state)
          "stores node=2 formed=1 1:d1 3:d3\n"
          "info: node=2 cluster=00000000000000c1 formed=yes nodes=3\n");
     assert_int_equal(start(), 0);
-    assert_int_equal(forming_replica(self), 24);
-    assert_int_equal(forming_epoch(self), EPOCH);
-    assert_false(forming_was_met(self, 3, 0xd3));
+    assert_int_equal(bootstrap_replica(self), 24);
+    assert_int_equal(bootstrap_epoch(self), EPOCH);
+    assert_false(bootstrap_was_met(self, 3, 0xd3));
     hello(incoming(), .from = 3, .flags = USUAL);
     lone.map.epoch--; /* It is not in that one. */
     map_comes(3);
@@ -204,7 +204,7 @@ static void an_empty_dir_waits_until_a_map_lets_it_in(void **state)
          "refused +1\n");
 }
 
-static void a_copy_from_before_the_forming_ends(void **state)
+static void a_copy_from_before_the_bootstrap_ends(void **state)
 {
     (void)state;
     empty();
@@ -243,7 +243,7 @@ static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
     lone.map.nodes[1].meta = 24;
     lone.map.groups[0] = lone.map.groups[1];
     lone.map.groups_count = 1;
-    assert_false(forming_is_awaited(self));
+    assert_false(bootstrap_is_awaited(self));
     map_comes(answered());
     pass(0);
     said("link 103 to 0: HELLO epoch=77 ask join\n"
@@ -253,7 +253,7 @@ static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
          "stays so, this --join is of a node that was removed or is there already: "
          "kvctl node add\"\n"
          "2000 ms, link 104 dials h1:101\n");
-    assert_true(forming_is_awaited(self));
+    assert_true(bootstrap_is_awaited(self));
     hello(answered(), .from = 1, .cluster = CLUSTER,
           .flags = FLAG(FORMED) | FLAG(REFUSED) | REFUSAL_INCARNATION << 8);
     said("link 104 to 1: HELLO epoch=77 ask join\n"
@@ -283,7 +283,7 @@ static void a_note_of_another_form_is_not_guessed_at(void **state)
     assert_int_equal(start(), KV_EFORMAT);
     note_is("replica", kv_bytes(note, sizeof note));
     assert_int_equal(start(), 0);
-    assert_int_equal(forming_replica(self), 24);
+    assert_int_equal(bootstrap_replica(self), 24);
 }
 
 /* ---- the map ---- */
@@ -308,7 +308,7 @@ static void a_formed_node_starts_with_its_noted_map(void **state)
          "h2:200,201,205\n"
          "h3:300,301,305\n");
     assert_int_equal(cluster_map_level_max(self), 0);
-    assert_int_equal(forming_met(self, 9, 0xd9), FORMING_FOREIGN);
+    assert_int_equal(bootstrap_met(self, 9, 0xd9), BOOTSTRAP_FOREIGN);
 }
 
 static void the_map_of_a_closed_cluster_is_noted(void **state)
@@ -511,7 +511,7 @@ int main(int argc, char **argv)
         STORY(a_full_disk_is_tried_again_and_a_broken_one_ends_it),
         STORY(who_is_late_forms_without_a_node_that_was_removed),
         STORY(an_empty_dir_waits_until_a_map_lets_it_in),
-        STORY(a_copy_from_before_the_forming_ends),
+        STORY(a_copy_from_before_the_bootstrap_ends),
         STORY(a_node_that_joins_asks_its_contacts_in_turn),
         STORY(a_note_of_another_form_is_not_guessed_at),
         STORY(a_formed_node_starts_with_its_noted_map),

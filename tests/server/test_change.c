@@ -58,8 +58,8 @@ static void the_second_level_knows_every_disk(void **state)
         assert_int_equal(m->nodes[i].incarnation, 11 + i);
         assert_int_equal(m->nodes[i].meta, i + 1);
     }
-    assert_int_equal(m->groups[1].founders_count, 2);
-    assert_int_equal(m->groups[1].founders[1], 3);
+    assert_int_equal(m->groups[1].bootstrap_nodes_count, 2);
+    assert_int_equal(m->groups[1].bootstrap_nodes[1], 3);
     kv_mem_free(m);
 }
 
@@ -76,7 +76,7 @@ static void a_new_disk_has_a_number_that_was_never_given(void **state)
     assert_int_equal(m->nodes[1].meta, 4);
     assert_int_equal(map_replica_on_node(&m->groups[0], 2), 4);
     assert_int_equal(map_replica_on_node(&m->groups[0], 1), 1);
-    assert_int_equal(m->groups[0].founders[0],
+    assert_int_equal(m->groups[0].bootstrap_nodes[0],
                      2); /* The beginning stays what it was. */
     assert_int_equal(change_replace(m, 3, 98), 2);
     assert_int_equal(map_replica_on_node(&m->groups[1], 3), 5);

@@ -500,7 +500,7 @@ static void a_disk_is_replaced_once_an_empty_one_waits(void **state)
          "moves\n"
          "map 21 next=25 r2=234 r3=341 r70=412\n"
          "  node 4 here h:400,401,405 zone= disk=e4 replica=24 gone=14\n");
-    mapped(4)->incarnation = REFOUND_NO_DIR; /* A rescue has given it up. */
+    mapped(4)->incarnation = RESCUE_NO_DIR; /* A rescue has given it up. */
     ask(REPLACE, .node = 4, .dry_run = true);
     mapped(4)->state = MAP_JOINING;
     ask(REPLACE, .node = 4);
@@ -540,7 +540,7 @@ static void an_id_goes_to_another_machine(void **state)
          "epoch 21 level 11 replicas=4 bytes=525000000: 4.0000beef\n"
          "map 21 next=25 r2=234 r3=341 r70=412\n"
          "  node 4 joining h:400,401,0 zone= disk=beef replica=24 gone=14\n");
-    mapped(4)->incarnation = REFOUND_NO_DIR;
+    mapped(4)->incarnation = RESCUE_NO_DIR;
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef, .dry_run = true);
     mapped(4)->state = MAP_LEAVING;
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef);

@@ -75,7 +75,7 @@ static const struct command *examples(size_t *out_count)
     c[19].key = kv_bytes_str("lock");
     c[20] = c[19];
     c[20].fence.oldest = 9;
-    c[21] = (struct command){.kind = COMMAND_REFOUND, .rev_least = UINT64_MAX};
+    c[21] = (struct command){.kind = COMMAND_RESCUE, .rev_least = UINT64_MAX};
     c[22] = (struct command){.kind = COMMAND_RUN, .slot = 6};
     c[22].effects = kv_bytes(put, sizeof put);
     c[23] = (struct command){.kind = COMMAND_RUN_FREES, .slot = 7};

@@ -63,7 +63,7 @@ static void the_report_has_the_map_and_each_replica(void **state)
         assert_false(replica->is_damaged || replica->is_rollback_suspected || replica->is_unaged);
     }
     assert_int_equal(slots, KV_SLOTS);
-    assert_true(f->r.founded_at_ms > 0);
+    assert_true(f->r.created_at_ms > 0);
 }
 
 static void it_says_whom_it_hears_and_since_when_one_leads(void **state)

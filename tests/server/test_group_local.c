@@ -247,7 +247,7 @@ static void a_token_of_what_never_was_is_refused(void **state)
 
     (void)state;
     put(net, 1, "k", "1", &nothing, &seen);
-    seen.token_len = token_make(forming_cluster(net->nodes[1].node), 1,
+    seen.token_len = token_make(bootstrap_cluster(net->nodes[1].node), 1,
                                 seen.at.rev + 4000, seen.token);
     snprintf(text, sizeof text, "the token names revision %llu, which there is not",
              (unsigned long long)seen.at.rev + 4000);

@@ -126,7 +126,7 @@ static void what_a_receipt_refuses_is_told(void **state)
 static void a_write_from_before_the_founding_is_refused(void **state)
 {
     (void)state;
-    me->group->apply.founded_ms = group_time_ms(me->group);
+    me->group->apply.created_ms = group_time_ms(me->group);
     ask(stamped(-1, once(1, put("a", "1"))));
     ask(stamped(-1, idem(put("a", "1"))));
     ask(idem(put("a", "1")));
@@ -137,11 +137,11 @@ static void a_write_from_before_the_founding_is_refused(void **state)
            "1004 KV_PUT a\n"
            "#3 at 1004\n"
            "= proposals+1 not_done+2");
-    me->group->apply.founded_ms = 0;
+    me->group->apply.created_ms = 0;
     queue(stamped(-1, once(1, put("b", "1"))));
     queue(put("c", "1"));
     queue(stamped(-1, once(2, put("b", "1"))));
-    me->group->apply.founded_ms = group_time_ms(me->group);
+    me->group->apply.created_ms = group_time_ms(me->group);
     group_write_founded(me->group);
     settle();
     expect("#4 SESSION_EXPIRED 1700000099700 is the group's time in ms: this request "

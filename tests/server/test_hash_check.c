@@ -15,19 +15,19 @@ static void more_of_the_others_are_right(void **state)
 {
     static const struct {
         uint64_t hashes[5];
-        enum agree_verdict verdict;
+        enum hash_check_verdict verdict;
     } rows[] = {
-        {{7, 7, 7, 7, 7}, AGREE_SAME},    {{7, 0, 0, 0, 0}, AGREE_SAME},
-        {{0, 8, 8, 9, 0}, AGREE_SAME}, /* We are not that far. */
-        {{7, 8, 0, 0, 0}, AGREE_DIFFER},  {{7, 8, 9, 0, 0}, AGREE_DIFFER},
-        {{7, 7, 8, 0, 0}, AGREE_DIFFER}, /* The other one finds it out itself. */
-        {{7, 8, 8, 0, 0}, AGREE_MISTAKE}, {{7, 7, 8, 8, 0}, AGREE_DIFFER},
-        {{7, 7, 8, 8, 8}, AGREE_MISTAKE}, {{7, 7, 7, 8, 8}, AGREE_DIFFER},
+        {{7, 7, 7, 7, 7}, HASH_CHECK_SAME},    {{7, 0, 0, 0, 0}, HASH_CHECK_SAME},
+        {{0, 8, 8, 9, 0}, HASH_CHECK_SAME}, /* We are not that far. */
+        {{7, 8, 0, 0, 0}, HASH_CHECK_DIFFER},  {{7, 8, 9, 0, 0}, HASH_CHECK_DIFFER},
+        {{7, 7, 8, 0, 0}, HASH_CHECK_DIFFER}, /* The other one finds it out itself. */
+        {{7, 8, 8, 0, 0}, HASH_CHECK_MISTAKE}, {{7, 7, 8, 8, 0}, HASH_CHECK_DIFFER},
+        {{7, 7, 8, 8, 8}, HASH_CHECK_MISTAKE}, {{7, 7, 7, 8, 8}, HASH_CHECK_DIFFER},
     };
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        assert_int_equal(agree_judge(rows[i].hashes, 5), rows[i].verdict);
+        assert_int_equal(hash_check_judge(rows[i].hashes, 5), rows[i].verdict);
     }
 }
 
@@ -78,7 +78,7 @@ static void one_of_three_takes_over_what_the_others_hold(void **state)
         assert_true(net_run_until(net, are_same, NULL, 20000));
         assert_int_equal(net_lines(net, "the other replicas agree on another state"),
                          1);
-        assert_int_equal(agree_disputed(net->nodes[node].node), 0);
+        assert_int_equal(hash_check_disputed(net->nodes[node].node), 0);
         net_free(net);
     }
     portion_set(0);
@@ -95,8 +95,8 @@ static void two_that_differ_are_named(void **state)
     assert_true(net_run_until(net, net_is_ready, NULL, 20000));
     spoil(net, 2);
     write_some(net, 1);
-    assert_int_equal(agree_disputed(net->nodes[1].node), 1);
-    assert_int_equal(agree_disputed(net->nodes[2].node), 1);
+    assert_int_equal(hash_check_disputed(net->nodes[1].node), 1);
+    assert_int_equal(hash_check_disputed(net->nodes[2].node), 1);
     assert_int_equal(net_lines(net, "the replicas of this group hold different"), 2);
 
     assert_int_equal(net_start(net, 3), 0); /* It knows who is right. */
@@ -104,7 +104,7 @@ static void two_that_differ_are_named(void **state)
     write_some(net, 1);
     assert_true(net_run_until(net, are_same, NULL, 20000));
     write_some(net, 1);
-    assert_int_equal(agree_disputed(net->nodes[1].node), 0);
+    assert_int_equal(hash_check_disputed(net->nodes[1].node), 0);
     net_free(net);
     portion_set(0);
 }

@@ -24,21 +24,21 @@ static void later_foundings_begin_higher_up(void **state)
     uint64_t first = founding_begin_ms + 354 * day_ms;
 
     (void)state;
-    assert_true(founding_rev(first + 1000) == founding_rev(first) + (1 << 20));
-    assert_true(founding_rev(first + 999) == founding_rev(first));
-    assert_true(founding_ms(founding_rev(first + 5999)) == first + 5000);
-    assert_true(founding_rev(first + 20 * 365 * day_ms - 1) < (uint64_t)1 << 53);
+    assert_true(initial_rev_at(first + 1000) == initial_rev_at(first) + (1 << 20));
+    assert_true(initial_rev_at(first + 999) == initial_rev_at(first));
+    assert_true(initial_rev_ms(initial_rev_at(first + 5999)) == first + 5000);
+    assert_true(initial_rev_at(first + 20 * 365 * day_ms - 1) < (uint64_t)1 << 53);
 }
 
 static void a_wrong_clock_counts_as_the_first_day(void **state)
 {
-    uint64_t first = founding_rev(founding_begin_ms + 354 * day_ms);
+    uint64_t first = initial_rev_at(founding_begin_ms + 354 * day_ms);
 
     (void)state;
-    assert_true(founding_rev(0) == first);
-    assert_true(founding_rev(founding_begin_ms + 353 * day_ms) == first);
-    assert_true(founding_rev(founding_begin_ms + (354 + 20 * 365) * day_ms) == first);
-    assert_true(founding_rev(UINT64_MAX) == first);
+    assert_true(initial_rev_at(0) == first);
+    assert_true(initial_rev_at(founding_begin_ms + 353 * day_ms) == first);
+    assert_true(initial_rev_at(founding_begin_ms + (354 + 20 * 365) * day_ms) == first);
+    assert_true(initial_rev_at(UINT64_MAX) == first);
 }
 
 /* ---- the state machine ---- */
@@ -50,9 +50,9 @@ static uint64_t put(struct machine *m)
     return machine_run(m, &c).rev;
 }
 
-static struct apply_result refound(struct machine *m, uint64_t least)
+static struct apply_result rescue(struct machine *m, uint64_t least)
 {
-    struct command c = {.kind = COMMAND_REFOUND, .rev_least = least};
+    struct command c = {.kind = COMMAND_RESCUE, .rev_least = least};
 
     return machine_run(m, &c);
 }
@@ -69,19 +69,19 @@ static void a_refounded_group_counts_on_from_higher_up(void **state)
 
         (void)machine_own_all(m, offsets[i]);
         (void)put(m);
-        r = refound(m, (uint64_t)9 << 20);
+        r = rescue(m, (uint64_t)9 << 20);
         assert_true(r.rev == (uint64_t)9 << 20 && r.is_founded);
-        assert_true(m->apply.founded == r.rev && m->apply.founded_ms == 0);
+        assert_true(m->apply.founded == r.rev && m->apply.created_ms == 0);
         assert_true(put(m) == r.rev + 1);
 
         /* A clock that is behind: above all that may have been given. */
         before = put(m);
-        r = refound(m, (uint64_t)8 << 20);
+        r = rescue(m, (uint64_t)8 << 20);
         assert_true(r.rev == before + 1 + (1 << 20));
         assert_true(put(m) == r.rev + 1);
 
         assert_int_equal(apply_reload(&m->apply), 0); /* As after a restart. */
-        assert_true(m->apply.founded == r.rev && m->apply.founded_ms == 0);
+        assert_true(m->apply.founded == r.rev && m->apply.created_ms == 0);
         assert_true(put(m) == r.rev + 2);
         machine_free(m);
     }
@@ -92,10 +92,10 @@ static void a_group_that_never_gave_a_number_is_founded_as_ever(void **state)
     struct machine *m = machine_new();
 
     (void)state;
-    assert_false(refound(m, (uint64_t)9 << 20).is_founded);
+    assert_false(rescue(m, (uint64_t)9 << 20).is_founded);
     assert_true(machine_own_all(m, (uint64_t)10 << 20).is_founded);
     assert_true(m->apply.founded == (uint64_t)10 << 20);
-    assert_true(m->apply.founded_ms == founding_begin_ms + 10000);
+    assert_true(m->apply.created_ms == founding_begin_ms + 10000);
     machine_free(m);
 }
 
@@ -136,7 +136,7 @@ static void a_new_cluster_gives_no_number_again(void **state)
     struct rpc_request q = request_of(RPC_KV_PUT);
     struct net *old = cluster(0, LEVEL_NEWEST);
     struct net *new = cluster(LATER_MS, LEVEL_NEWEST);
-    struct net *older = cluster(LATER_MS, LEVEL_FOUNDED - 1);
+    struct net *older = cluster(LATER_MS, LEVEL_INITIAL_REV - 1);
     struct net_answer a, b;
 
     (void)state;
@@ -158,7 +158,7 @@ static void positions_from_before_are_refused(void **state)
     struct rpc_request get = request_of(RPC_KV_GET);
     struct rpc_request watch = request_of(RPC_KV_WATCH);
     uint8_t token[TOKEN_ONE_BYTES_MAX];
-    size_t len = token_make(forming_cluster(net->nodes[1].node), 1, 70, token);
+    size_t len = token_make(bootstrap_cluster(net->nodes[1].node), 1, 70, token);
     struct net_answer a;
 
     (void)state;

@@ -151,22 +151,22 @@ static bool has_ended(struct net *net, void *ctx)
 /* ---- changing it ---- */
 
 /* The first `founders` of `nodes` that there can be; none runs yet. */
-static struct net *plan(uint32_t nodes, uint32_t founders)
+static struct net *plan(uint32_t nodes, uint32_t bootstrap_nodes)
 {
     struct net_options o = {.nodes = nodes, .groups = GROUPS, .replicas = 3};
     struct net *net = net_new(&o);
 
     for (uint32_t id = 1; id <= nodes; id++) {
-        net->nodes[id].config.nodes_count = founders;
+        net->nodes[id].config.nodes_count = bootstrap_nodes;
     }
     return net;
 }
 
-static struct net *make(uint32_t nodes, uint32_t founders)
+static struct net *make(uint32_t nodes, uint32_t bootstrap_nodes)
 {
-    struct net *net = plan(nodes, founders);
+    struct net *net = plan(nodes, bootstrap_nodes);
 
-    for (uint32_t id = 1; id <= founders; id++) {
+    for (uint32_t id = 1; id <= bootstrap_nodes; id++) {
         assert_int_equal(net_start(net, id), 0);
     }
     settle(net);
@@ -174,7 +174,7 @@ static struct net *make(uint32_t nodes, uint32_t founders)
         char key[16];
 
         snprintf(key, sizeof key, "k%u", i);
-        assert_int_equal(net_put(net, 1 + i % founders, key, key), 0);
+        assert_int_equal(net_put(net, 1 + i % bootstrap_nodes, key, key), 0);
     }
     return net;
 }
@@ -288,7 +288,7 @@ static void twenty_nodes_found_a_cluster(void **state)
 }
 
 /* All sixteen begin in `meta`, as with kvd 0.1.0, and stay there at its level. */
-static void the_sixteenth_founder_gives_its_place_up(void **state)
+static void the_sixteenth_bootstrap_node_gives_its_place_up(void **state)
 {
     struct net *net = plan(16, 16);
 
@@ -318,7 +318,7 @@ static bool is_formed(struct net *net, void *ctx)
 }
 
 /* At level 1 no map is sent to anybody. */
-static void a_founder_is_down_at_the_first_map(void **state)
+static void a_bootstrap_node_is_down_at_the_first_map(void **state)
 {
     struct net *net = plan(17, 17);
 
@@ -795,8 +795,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(twenty_nodes_found_a_cluster),
-        cmocka_unit_test(the_sixteenth_founder_gives_its_place_up),
-        cmocka_unit_test(a_founder_is_down_at_the_first_map),
+        cmocka_unit_test(the_sixteenth_bootstrap_node_gives_its_place_up),
+        cmocka_unit_test(a_bootstrap_node_is_down_at_the_first_map),
         cmocka_unit_test(sixty_four_nodes_are_all_that_fit),
         cmocka_unit_test(a_cluster_grows_to_twenty),
         cmocka_unit_test(a_place_in_meta_is_taken_and_lost),

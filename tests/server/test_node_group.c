@@ -61,7 +61,7 @@ uint32_t node_position(const struct node *n, uint32_t node)
     return node >= 1 && node <= n->config.nodes_count ? node - 1 : UINT32_MAX;
 }
 
-raft_id forming_replica(const struct node *n)
+raft_id bootstrap_replica(const struct node *n)
 {
     (void)n;
     return world.joined_as;
@@ -196,7 +196,7 @@ bool reconcile_have_followed(const struct node *n, group_id group)
     return groups[group].has_followed;
 }
 
-bool unwanted_is_going(const struct node *n, group_id group)
+bool replica_gc_is_going(const struct node *n, group_id group)
 {
     (void)n;
     return groups[group].is_going;
@@ -234,7 +234,7 @@ static void nodes_are(uint32_t count)
 }
 
 /* Nodes are written as their digits. */
-static void map_has(group_id id, const char *nodes, const char *founders)
+static void map_has(group_id id, const char *nodes, const char *bootstrap_nodes)
 {
     struct map_group *g = &self->map.groups[self->map.groups_count++];
 
@@ -244,8 +244,8 @@ static void map_has(group_id id, const char *nodes, const char *founders)
 
         g->replicas[g->replicas_count++] = (struct map_replica){10 + node, node};
     }
-    for (; *founders != '\0'; founders++) {
-        g->founders[g->founders_count++] = 10 + (raft_id)(*founders - '0');
+    for (; *bootstrap_nodes != '\0'; bootstrap_nodes++) {
+        g->bootstrap_nodes[g->bootstrap_nodes_count++] = 10 + (raft_id)(*bootstrap_nodes - '0');
     }
 }
 
@@ -354,7 +354,7 @@ static void a_replica_is_unwanted_where_the_map_has_no_place_for_it(void **state
 
 /* ---- opening ---- */
 
-static void meta_begins_with_its_founders_and_others_need_a_log(void **state)
+static void meta_begins_with_its_bootstrap_nodes_and_others_need_a_log(void **state)
 {
     static const struct {
         uint32_t nodes, id;
@@ -603,7 +603,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         T(replicas_and_nodes_find_each_other_at_each_level),
         T(a_replica_is_unwanted_where_the_map_has_no_place_for_it),
-        T(meta_begins_with_its_founders_and_others_need_a_log),
+        T(meta_begins_with_its_bootstrap_nodes_and_others_need_a_log),
         T(a_group_gets_the_settings_of_its_node),
         T(replicas_are_opened_that_the_map_wants_or_a_group_may_need),
         T(opening_ends_at_the_first_group_that_fails),

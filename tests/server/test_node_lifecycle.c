@@ -22,7 +22,7 @@ static void a_node_that_says_its_secret_is_let_in(void **state)
     (void)leads(NODE_META_GROUP, "123", "");
     wants(1, "123");
     wants(2, "231");
-    assert_int_equal(roster_deadline_ms(self), UINT64_MAX);
+    assert_int_equal(node_lifecycle_deadline_ms(self), UINT64_MAX);
     mapped(4)->state = MAP_JOINING;
     *p = (struct scene_peer){.blank = 0xe4,
                              .secret = 5,
@@ -31,26 +31,26 @@ static void a_node_that_says_its_secret_is_let_in(void **state)
                                        .http_port = 920,
                                        .zone = "west",
                                        .level_max = LEVEL_NEWEST}};
-    after(0, roster_tick);
-    assert_int_equal(roster_deadline_ms(self), self->now_ms + LOOK_MS);
+    after(0, node_lifecycle_tick);
+    assert_int_equal(node_lifecycle_deadline_ms(self), self->now_ms + LOOK_MS);
     p->secret = mapped(4)->incarnation;
     p->hello.level_max--;
-    after(LOOK_MS, roster_tick);
+    after(LOOK_MS, node_lifecycle_tick);
     p->hello.level_max++;
     self->groups[NODE_META_GROUP]->map_epoch--;
-    after(LOOK_MS, roster_tick);
+    after(LOOK_MS, node_lifecycle_tick);
     self->groups[NODE_META_GROUP]->map_epoch++;
-    after(LOOK_MS - 1, roster_tick);
+    after(LOOK_MS - 1, node_lifecycle_tick);
     said("");
-    after(1, roster_tick);
+    after(1, node_lifecycle_tick);
     said("group 0 proposes for 20: map 21 r2=234\n"
          "  node 4 here h:900,910,920 zone=west disk=e4 replica=14 gone=0\n"
          "info: map epoch=21 nodes=4 proposed=yes\n"
          "touched 0\n");
-    after(AGAIN_MS - 1, roster_tick);
+    after(AGAIN_MS - 1, node_lifecycle_tick);
     said("");
     scene.answer = KV_EBUSY;
-    after(1, roster_tick);
+    after(1, node_lifecycle_tick);
     said("group 0 proposes for 20: map 21 r2=234\n"
          "  node 4 here h:900,910,920 zone=west disk=e4 replica=14 gone=0\n"
          "info: map epoch=21 nodes=4 proposed=KV_EBUSY\n"
@@ -59,8 +59,8 @@ static void a_node_that_says_its_secret_is_let_in(void **state)
         self->phase = i == 0 ? NODE_STOPPING : NODE_RUNNING;
         self->map_known = i != 1;
         self->groups[NODE_META_GROUP]->leads = i != 2;
-        after(AGAIN_MS, roster_tick);
-        assert_int_equal(roster_deadline_ms(self), UINT64_MAX);
+        after(AGAIN_MS, node_lifecycle_tick);
+        assert_int_equal(node_lifecycle_deadline_ms(self), UINT64_MAX);
     }
 }
 
@@ -77,12 +77,12 @@ static void a_node_is_forgotten_when_all_groups_do_without_it(void **state)
         self->groups[NODE_META_GROUP]->map_epoch = ++self->map.epoch;
         has_followed(groups[(late + 1) % 3]);
         has_followed(groups[(late + 2) % 3]);
-        after(LOOK_MS, roster_tick);
+        after(LOOK_MS, node_lifecycle_tick);
         said("");
     }
     has_followed(FAR);
     reconcile_heard(self, FAR, EPOCH); /* Late news take nothing back. */
-    after(LOOK_MS, roster_tick);
+    after(LOOK_MS, node_lifecycle_tick);
     said("group 0 proposes for 23: map 24 nodes=3\n"
          "info: map epoch=24 nodes=3 proposed=yes\n"
          "touched 0\n");
@@ -139,13 +139,13 @@ static void a_node_is_away_when_most_miss_it_and_none_needs_it(void **state)
     assert_int_equal(heal_next(self), 4);
     mapped(5)->state = MAP_AWAY; /* One at a time. */
     is_down(5, 9000);
-    after(0, roster_tick);
+    after(0, node_lifecycle_tick);
     said("");
     has_followed(NODE_META_GROUP);
     has_followed(1);
     has_followed(2);
     misses(1, 4);
-    after(LOOK_MS, roster_tick);
+    after(LOOK_MS, node_lifecycle_tick);
     said("group 0 proposes for 20: map 21 r1=213\n"
          "  node 4 away h:400,401,405 zone= disk=d4 replica=14 gone=0\n"
          "info: map epoch=21 nodes=5 proposed=yes\n"
@@ -154,7 +154,7 @@ static void a_node_is_away_when_most_miss_it_and_none_needs_it(void **state)
     self->now_ms += AGAIN_MS;
     assert_false(heal_is_back(self, 5));
     assert_true(heal_is_back(self, SELF));
-    after(1, roster_tick);
+    after(1, node_lifecycle_tick);
     said("group 0 proposes for 20: map 21 r1=452\n"
          "  node 5 here h:500,501,505 zone= disk=d5 replica=15 gone=0\n"
          "info: map epoch=21 nodes=5 proposed=yes\n"
@@ -188,7 +188,7 @@ static void flags_name_three(void)
     nodes_init(self);
 }
 
-static void the_flags_say_where_founders_are(void **state)
+static void the_flags_say_where_bootstrap_nodes_are(void **state)
 {
     const struct peer_hello right = {
         .host = "flag", .client_port = 12, .peer_port = 22};
@@ -252,7 +252,7 @@ static void a_new_node_takes_the_place_of_one_that_is_gone(void **state)
 static void job_ends(int result)
 {
     scene.job->result = result;
-    unwanted_on_job(self, scene.job);
+    replica_gc_on_job(self, scene.job);
 }
 
 static void a_replica_is_closed_and_then_dropped(void **state)
@@ -262,16 +262,16 @@ static void a_replica_is_closed_and_then_dropped(void **state)
     holds(1, "134")->is_unwanted = true;
     (void)holds(2, "123");
     holds(FAR, "134")->is_unwanted = true;
-    assert_int_equal(unwanted_deadline_ms(self), UINT64_MAX);
-    unwanted_map_changed(self);
-    assert_int_equal(unwanted_deadline_ms(self), self->now_ms);
-    after(0, unwanted_tick);
+    assert_int_equal(replica_gc_deadline_ms(self), UINT64_MAX);
+    replica_gc_map_changed(self);
+    assert_int_equal(replica_gc_deadline_ms(self), self->now_ms);
+    after(0, replica_gc_tick);
     for (group_id id = 0; id <= FAR; id++) {
         has_followed(id);
     }
-    after(LOOK_MS - 1, unwanted_tick);
+    after(LOOK_MS - 1, replica_gc_tick);
     said("");
-    after(1, unwanted_tick);
+    after(1, replica_gc_tick);
     said("group 0 shortens its log\n"
          "group 1 shortens its log\n"
          "group 70 shortens its log\n"
@@ -279,28 +279,28 @@ static void a_replica_is_closed_and_then_dropped(void **state)
          "touched 1\n"
          "touched 70\n");
     scene.groups[1].is_busy = true;
-    after(LOOK_MS, unwanted_tick);
+    after(LOOK_MS, replica_gc_tick);
     said("leave 0\n"
          "info: group=0 node=2 replica=closed\n"
          "leave 1\n"
          "leave 70\n"
          "info: group=70 node=2 replica=closed\n"
          "drop 70\n");
-    assert_true(unwanted_is_going(self, FAR));
-    assert_false(unwanted_is_going(self, 1) ||
-                 unwanted_is_going(self, NODE_META_GROUP));
+    assert_true(replica_gc_is_going(self, FAR));
+    assert_false(replica_gc_is_going(self, 1) ||
+                 replica_gc_is_going(self, NODE_META_GROUP));
     scene.groups[1].is_busy = false;
-    after(LOOK_MS, unwanted_tick);
+    after(LOOK_MS, replica_gc_tick);
     said("leave 1\n"
          "info: group=1 node=2 replica=closed\n");
-    assert_int_equal(unwanted_deadline_ms(self), UINT64_MAX);
+    assert_int_equal(replica_gc_deadline_ms(self), UINT64_MAX);
     self->now_ms += 50;
     job_ends(KV_ENOSPACE);
-    assert_int_equal(unwanted_deadline_ms(self), self->now_ms + LOOK_MS);
-    after(LOOK_MS, unwanted_tick);
+    assert_int_equal(replica_gc_deadline_ms(self), self->now_ms + LOOK_MS);
+    after(LOOK_MS, replica_gc_tick);
     job_ends(0);
-    assert_false(unwanted_is_going(self, 1));
-    after(LOOK_MS, unwanted_tick);
+    assert_false(replica_gc_is_going(self, 1));
+    after(LOOK_MS, replica_gc_tick);
     scene.answer = KV_EIO;
     job_ends(0);
     said("drop 1\n"
@@ -309,20 +309,20 @@ static void a_replica_is_closed_and_then_dropped(void **state)
          "open groups\n"
          "halt KV_EIO: a group of the map cannot be opened: an operating system "
          "call failed on disk or socket\n");
-    assert_int_equal(unwanted_deadline_ms(self), UINT64_MAX);
+    assert_int_equal(replica_gc_deadline_ms(self), UINT64_MAX);
     holds(FAR, "134")->is_unwanted = true; /* It came back, and goes again. */
-    unwanted_map_changed(self);
+    replica_gc_map_changed(self);
     for (int i = 0; i < 3; i++) {
         self->phase = i == 0 ? NODE_STOPPING : NODE_RUNNING;
         self->map_known = i != 1;
         self->map.level = i == 2 ? LEVEL_MEMBERS : LEVEL_NODES;
-        after(0, unwanted_tick);
-        assert_int_equal(unwanted_deadline_ms(self), UINT64_MAX);
+        after(0, replica_gc_tick);
+        assert_int_equal(replica_gc_deadline_ms(self), UINT64_MAX);
     }
     said("");
     self->map.level = LEVEL_NODES;
-    assert_int_equal(unwanted_deadline_ms(self), self->now_ms);
-    after(0, unwanted_tick);
+    assert_int_equal(replica_gc_deadline_ms(self), self->now_ms);
+    after(0, replica_gc_tick);
     said("group 70 shortens its log\n"
          "touched 70\n");
 }
@@ -330,7 +330,7 @@ static void a_replica_is_closed_and_then_dropped(void **state)
 /* ---- replicas that differ ---- */
 
 enum {
-    INDEX = AGREE_EVERY * 3 * 5 * 7, /* Noted also where steps are small. */
+    INDEX = HASH_CHECK_EVERY * 3 * 5 * 7, /* Noted also where steps are small. */
 };
 
 static void holds_hash(uint32_t node, raft_index index, uint64_t hash)
@@ -341,12 +341,12 @@ static void holds_hash(uint32_t node, raft_index index, uint64_t hash)
 
     if (node == SELF) {
         self->groups[FAR]->meta.changes_hash = hash;
-        agree_applied(self, self->groups[FAR], index);
+        hash_check_applied(self, self->groups[FAR], index);
         return;
     }
     buf_init(&b, 4096);
     peer_hashes_encode(&b, hashes, 2);
-    assert_int_equal(agree_take(self, &from, buf_bytes(&b)), 0);
+    assert_int_equal(hash_check_take(self, &from, buf_bytes(&b)), 0);
     buf_close(&b);
 }
 
@@ -361,7 +361,7 @@ static void say_hashes(void)
 
     buf_init(&to.out, 4096);
     scene.links.stats.frames_out = 0;
-    agree_frame(self, &to);
+    hash_check_frame(self, &to);
     assert_int_equal(scene.links.stats.frames_out, to.out.len > 0);
     assert_int_equal(scene.links.arena_out.used_bytes, 0);
     if (to.out.len > 0) {
@@ -385,7 +385,7 @@ static void a_hash_is_told_for_ten_seconds(void **state)
     say_hashes();
     said("");
     holds_hash(SELF, INDEX, 0xa0);
-    if (portion(AGREE_EVERY) > 1) {
+    if (portion(HASH_CHECK_EVERY) > 1) {
         holds_hash(SELF, INDEX + 1, 0xb0);
     }
     self->now_ms += 9999;
@@ -405,7 +405,7 @@ static void replicas_that_differ_are_named_once(void **state)
 
     (void)state;
     holds_hash(1, INDEX, 0xb1);
-    for (uint32_t i = 1; i < AGREE_KEPT; i++) {
+    for (uint32_t i = 1; i < HASH_CHECK_KEPT; i++) {
         holds_hash(1, INDEX + i, 0xb1);
         holds_hash(1, INDEX + i, 0xb1); /* Told again, it takes no room. */
     }
@@ -414,11 +414,11 @@ static void replicas_that_differ_are_named_once(void **state)
     said("error: group=70 node=2 state=differs index=430080 text=\"the replicas of "
          "this group hold different data, and too few answer to say which is right: "
          "start the other nodes\"\n");
-    assert_int_equal(agree_disputed(self), 1);
-    agree_node_new(self, node_position(self, 1));
-    agree_node_new(self, node_position(self, 4));
+    assert_int_equal(hash_check_disputed(self), 1);
+    hash_check_node_new(self, node_position(self, 1));
+    hash_check_node_new(self, node_position(self, 4));
     holds_hash(3, INDEX, 0xa1);
-    assert_int_equal(agree_disputed(self), 0);
+    assert_int_equal(hash_check_disputed(self), 0);
     holds_hash(1, INDEX + INDEX, 0xb1);
     holds_hash(3, INDEX + INDEX, 0xb1);
     g->is_hidden = true;
@@ -544,7 +544,7 @@ int main(int argc, char **argv)
         STORY(a_node_is_forgotten_when_all_groups_do_without_it),
         STORY(one_silent_node_is_missed),
         STORY(a_node_is_away_when_most_miss_it_and_none_needs_it),
-        STORY(the_flags_say_where_founders_are),
+        STORY(the_flags_say_where_bootstrap_nodes_are),
         STORY(a_new_node_takes_the_place_of_one_that_is_gone),
         STORY(a_replica_is_closed_and_then_dropped),
         STORY(a_hash_is_told_for_ten_seconds),

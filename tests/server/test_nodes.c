@@ -50,7 +50,7 @@ static bool meta_is_led_by(struct net *net, void *ctx)
 }
 
 /* Their flags have nothing in common. */
-static void founders_and_newcomers_replace_each_other(void **state)
+static void bootstrap_nodes_and_newcomers_replace_each_other(void **state)
 {
     static const struct {
         uint32_t lost, leader;
@@ -81,7 +81,7 @@ static void founders_and_newcomers_replace_each_other(void **state)
 }
 
 /* The other founders were removed, and are started again with empty folders, too. */
-static void an_empty_founder_forms_no_second_cluster(void **state)
+static void an_empty_bootstrap_node_forms_no_second_cluster(void **state)
 {
     struct net *net = make(5, 3, 3);
     uint64_t begin_us;
@@ -393,7 +393,7 @@ static void a_second_process_does_not_move_a_running_node(void **state)
     size_t mark;
 
     (void)state;
-    head.cluster = forming_cluster(n);
+    head.cluster = bootstrap_cluster(n);
     head.incarnation = net->nodes[3].node->identity.incarnation;
     head.flags = PEERS_FLAG_FORMED;
     buf_init(&b, 4096);
@@ -583,7 +583,7 @@ static void an_added_node_with_an_empty_disk_asks_to_be_replaced(void **state)
 }
 
 /* All nodes stop, and the initial ones start first, with empty disks. */
-static struct net *founders_start_empty(bool never_bootstraps)
+static struct net *bootstrap_nodes_start_empty(bool never_bootstraps)
 {
     struct net *net = make(4, 3, 3);
 
@@ -600,7 +600,7 @@ static struct net *founders_start_empty(bool never_bootstraps)
 
 static void nodes_of_another_cluster_are_reported(void **state)
 {
-    struct net *net = founders_start_empty(false);
+    struct net *net = bootstrap_nodes_start_empty(false);
     uint32_t foreign[PEERS_FOREIGN_MAX];
 
     (void)state;
@@ -617,7 +617,7 @@ static void nodes_of_another_cluster_are_reported(void **state)
 
 static void cluster_state_existing_prevents_a_bootstrap(void **state)
 {
-    struct net *net = founders_start_empty(true);
+    struct net *net = bootstrap_nodes_start_empty(true);
 
     (void)state;
     for (uint32_t id = 1; id <= 3; id++) {
@@ -645,8 +645,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_node_is_added_and_takes_its_share),
-        cmocka_unit_test(founders_and_newcomers_replace_each_other),
-        cmocka_unit_test(an_empty_founder_forms_no_second_cluster),
+        cmocka_unit_test(bootstrap_nodes_and_newcomers_replace_each_other),
+        cmocka_unit_test(an_empty_bootstrap_node_forms_no_second_cluster),
         cmocka_unit_test(what_was_done_is_not_done_to_another_node),
         cmocka_unit_test(a_node_is_removed_and_ends),
         cmocka_unit_test(one_that_was_removed_while_it_was_down_ends),

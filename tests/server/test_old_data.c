@@ -249,7 +249,7 @@ static void each_kind_of_command_is_still_to_be_applied(void **state)
     const struct want wants[] = {
 /* Only a rescue writes REFOUND. */
 #define WANT(name, number, since, keys, flags) \
-    {#name, (since) <= f->level && name != COMMAND_REFOUND ? f->commands[number] : 1},
+    {#name, (since) <= f->level && name != COMMAND_RESCUE ? f->commands[number] : 1},
         COMMAND_KINDS(WANT)
 #undef WANT
 #define WANT(name, test) {#name, f->parts[PART_##name]},

@@ -538,7 +538,7 @@ static void the_map_says_who_votes_and_who_learns(void **state)
     nodes_are(9);
     mapped(1)->state = mapped(3)->state = mapped(4)->state = MAP_AWAY;
     mapped(5)->state = MAP_LEAVING;
-    mapped(6)->incarnation = REFOUND_NO_DIR;
+    mapped(6)->incarnation = RESCUE_NO_DIR;
     mapped(7)->is_reader = true;
     say_wish(NODE_META_GROUP, "2345");
     say_wish(NODE_META_GROUP, "134");
@@ -623,22 +623,22 @@ static void the_map_of_a_rescue_is_proposed_until_meta_has_it(void **state)
         meta->leads = i != 1;
         self->map_known = i != 2;
         self->phase = i == 3 ? NODE_STOPPING : NODE_RUNNING;
-        assert_int_equal(refound_deadline_ms(self), UINT64_MAX);
-        after(100, refound_tick);
+        assert_int_equal(rescue_deadline_ms(self), UINT64_MAX);
+        after(100, rescue_tick);
     }
     self->phase = NODE_RUNNING;
     meta->status.can_read = false;
-    after(100, refound_tick);
+    after(100, rescue_tick);
     meta->status.can_read = true;
     meta->status.applied--; /* It may be in the log. */
-    after(100, refound_tick);
+    after(100, rescue_tick);
     meta->status.applied++;
-    assert_int_equal(refound_deadline_ms(self), self->now_ms + 100);
-    after(99, refound_tick);
+    assert_int_equal(rescue_deadline_ms(self), self->now_ms + 100);
+    after(99, rescue_tick);
     said("");
-    after(1, refound_tick);
+    after(1, rescue_tick);
     scene.answer = KV_EBUSY;
-    after(100, refound_tick);
+    after(100, rescue_tick);
     said("group 0 proposes for 17: map 20\n"
          "info: map epoch=20 rescued=yes proposed=yes\n"
          "touched 0\n"

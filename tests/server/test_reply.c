@@ -65,7 +65,7 @@ static void keep_tail(struct kv_bytes tail)
     seen.tail_len = tail.len;
 }
 
-uint64_t forming_cluster(const struct node *n)
+uint64_t bootstrap_cluster(const struct node *n)
 {
     (void)n;
     return 1;

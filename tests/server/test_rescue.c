@@ -70,12 +70,12 @@ static const char lines[] = "lost 2\nlost 3\nleft 1 0000000000000065\n"
 
 static void a_plan_is_read_whole_or_not_at_all(void **state)
 {
-    struct refound_plan *p = kv_mem_zalloc(sizeof *p);
+    struct rescue_order *p = kv_mem_zalloc(sizeof *p);
     char text[TEXT_BYTES];
     size_t len = plan_make(text, lines);
 
     (void)state;
-    assert_int_equal(refound_plan_read(kv_bytes(text, len), p), 0);
+    assert_int_equal(rescue_order_read(kv_bytes(text, len), p), 0);
     assert_true(p->cluster == 7 && p->map.epoch == 5);
     assert_true(p->lost_count == 2 && p->lost[0] == 2 && p->lost[1] == 3);
     assert_true(p->left_count == 1 && p->left[0].node == 1 &&
@@ -87,10 +87,10 @@ static void a_plan_is_read_whole_or_not_at_all(void **state)
     assert_true(p->groups[1].is_new && p->groups[1].id == 2);
     for (size_t i = 0; i < len; i++) {
         assert_int_equal(
-            refound_plan_read(kv_bytes(text, i), p),
+            rescue_order_read(kv_bytes(text, i), p),
             i == len - 1 ? 0 : KV_EPROTO); /* The last newline may be missing. */
         text[i] ^= 0x40;
-        assert_int_equal(refound_plan_read(kv_bytes(text, len), p), KV_EPROTO);
+        assert_int_equal(rescue_order_read(kv_bytes(text, len), p), KV_EPROTO);
         text[i] ^= 0x40;
     }
     kv_mem_free(p);
@@ -104,7 +104,7 @@ static void a_plan_is_read_however_it_was_saved(void **state)
         {"", "\r\n", ""},     {"\xef\xbb\xbf", "\n", ""},       {"", "\n", "\n\n"},
         {"\n", " \n\n", " "}, {"\xef\xbb\xbf", "\r\n", "\r\n"},
     };
-    struct refound_plan *p = kv_mem_zalloc(sizeof *p);
+    struct rescue_order *p = kv_mem_zalloc(sizeof *p);
     char text[TEXT_BYTES];
     size_t len = plan_make(text, lines);
 
@@ -119,7 +119,7 @@ static void a_plan_is_read_however_it_was_saved(void **state)
                                                  : kv_bytes(&text[k], 1));
         }
         buf_append_bytes(&b, kv_bytes_str(rows[i].tail));
-        assert_int_equal(refound_plan_read(buf_bytes(&b), p), 0);
+        assert_int_equal(rescue_order_read(buf_bytes(&b), p), 0);
         assert_int_equal(p->groups_count, 2);
         buf_close(&b);
     }
@@ -146,14 +146,14 @@ static void a_line_that_no_plan_has_is_refused(void **state)
         "else 1\n",
         "map 00\n",
     };
-    struct refound_plan *p = kv_mem_zalloc(sizeof *p);
+    struct rescue_order *p = kv_mem_zalloc(sizeof *p);
     char text[TEXT_BYTES];
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(wrong); i++) {
         size_t len = plan_make(text, wrong[i]);
 
-        if (refound_plan_read(kv_bytes(text, len), p) != KV_EPROTO) {
+        if (rescue_order_read(kv_bytes(text, len), p) != KV_EPROTO) {
             fail_msg("read: %s", wrong[i]);
         }
     }
@@ -167,36 +167,36 @@ static void the_next_map_has_no_lost_disk(void **state)
                                       .incarnation = 101,
                                       .peers_count = 2,
                                       .peers = {{2, 102}, {3, 103}}};
-    struct refound_plan *p = kv_mem_zalloc(sizeof *p);
+    struct rescue_order *p = kv_mem_zalloc(sizeof *p);
     struct map *m = kv_mem_zalloc(sizeof *m);
     char text[TEXT_BYTES];
     size_t len = plan_make(text, lines);
 
     (void)state;
-    assert_int_equal(refound_plan_read(kv_bytes(text, len), p), 0);
-    assert_int_equal(refound_map(p, &id, m), 0);
-    assert_int_equal(m->level, LEVEL_FOUNDED);
-    assert_int_equal(m->epoch, 5 + REFOUND_STEP);
+    assert_int_equal(rescue_order_read(kv_bytes(text, len), p), 0);
+    assert_int_equal(rescue_map(p, &id, m), 0);
+    assert_int_equal(m->level, LEVEL_INITIAL_REV);
+    assert_int_equal(m->epoch, 5 + RESCUE_STEP);
     assert_int_equal(m->nodes[0].incarnation, 101);
     assert_int_equal(m->nodes[0].meta, 1);
     for (uint32_t i = 1; i < 3; i++) {
-        assert_true(m->nodes[i].incarnation == REFOUND_NO_DIR);
-        assert_true(m->nodes[i].meta >= REFOUND_STEP);
+        assert_true(m->nodes[i].incarnation == RESCUE_NO_DIR);
+        assert_true(m->nodes[i].meta >= RESCUE_STEP);
         assert_int_equal(map_replica_on_node(&m->groups[0], i + 1), m->nodes[i].meta);
     }
-    assert_int_equal(m->groups[0].founders_count, 3);
-    assert_int_equal(m->groups[1].founders_count, 1); /* It begins anew, there. */
-    assert_int_equal(m->groups[1].founders[0], 1);
+    assert_int_equal(m->groups[0].bootstrap_nodes_count, 3);
+    assert_int_equal(m->groups[1].bootstrap_nodes_count, 1); /* It begins anew, there. */
+    assert_int_equal(m->groups[1].bootstrap_nodes[0], 1);
     assert_int_equal(m->groups[1].w, 0);
 
     p->groups[1].node = 9;
-    assert_int_equal(refound_map(p, &id, m), KV_EINVAL);
+    assert_int_equal(rescue_map(p, &id, m), KV_EINVAL);
     p->groups[1].is_new = false;
-    assert_int_equal(refound_map(p, &id, m), KV_EINVAL);
+    assert_int_equal(rescue_map(p, &id, m), KV_EINVAL);
     p->groups_count = 1;
-    assert_int_equal(refound_map(p, &id, m), 0);
+    assert_int_equal(rescue_map(p, &id, m), 0);
     p->groups[0].node = 9;
-    assert_int_equal(refound_map(p, &id, m), KV_EINVAL);
+    assert_int_equal(rescue_map(p, &id, m), KV_EINVAL);
     kv_mem_free(m);
     kv_mem_free(p);
 }
@@ -210,21 +210,21 @@ static void a_group_gets_a_place_where_it_goes_on(void **state)
                                       .incarnation = 101,
                                       .peers_count = 2,
                                       .peers = {{2, 102}, {3, 103}}};
-    struct refound_plan *p = kv_mem_zalloc(sizeof *p);
+    struct rescue_order *p = kv_mem_zalloc(sizeof *p);
     struct map *m = kv_mem_zalloc(sizeof *m);
     char text[TEXT_BYTES];
     size_t len = plan_make(text, lines);
     raft_id replica;
 
     (void)state;
-    assert_int_equal(refound_plan_read(kv_bytes(text, len), p), 0);
+    assert_int_equal(rescue_order_read(kv_bytes(text, len), p), 0);
     p->map.groups[1].replicas[0] = p->map.groups[1].replicas[2];
     p->map.groups[1].replicas_count = 2;
     p->map.groups[1].w = 0;
-    assert_int_equal(refound_map(p, &id, m), 0);
+    assert_int_equal(rescue_map(p, &id, m), 0);
     replica = map_replica_on_node(&m->groups[1], 1);
     assert_int_equal(replica, m->nodes[0].meta); /* A node has one number. */
-    assert_int_equal(m->groups[1].founders[0], replica);
+    assert_int_equal(m->groups[1].bootstrap_nodes[0], replica);
     assert_int_equal(m->groups[1].replicas_count, 2);
     p->lost_count = 0; /* Nobody makes room. */
     p->groups[1].is_new = false;
@@ -235,7 +235,7 @@ static void a_group_gets_a_place_where_it_goes_on(void **state)
         p->map.groups[1].replicas[i] =
             (struct map_replica){m->nodes[1 + i].meta, m->nodes[1 + i].id};
     }
-    assert_int_equal(refound_map(p, &id, m), 0);
+    assert_int_equal(rescue_map(p, &id, m), 0);
     assert_int_equal(m->groups[1].replicas_count, 3);
     assert_int_equal(map_replica_on_node(&m->groups[1], 1), m->nodes[0].meta);
     assert_int_equal(m->nodes[0].state, MAP_HERE);
@@ -244,12 +244,12 @@ static void a_group_gets_a_place_where_it_goes_on(void **state)
     kv_mem_free(p);
 }
 
-static int plan_read(const char *more, struct refound_plan *out)
+static int plan_read(const char *more, struct rescue_order *out)
 {
     char text[TEXT_BYTES];
     size_t len = plan_make(text, more);
 
-    return refound_plan_read(kv_bytes(text, len), out);
+    return rescue_order_read(kv_bytes(text, len), out);
 }
 
 static void numbers_and_lists_are_read_up_to_their_limits(void **state)
@@ -273,12 +273,12 @@ static void numbers_and_lists_are_read_up_to_their_limits(void **state)
          KV_EPROTO},
     };
     static const char *const listed[] = {"lost 2\n", "left 1 0000000000000065\n"};
-    struct refound_plan *p = kv_mem_zalloc(sizeof *p);
+    struct rescue_order *p = kv_mem_zalloc(sizeof *p);
     char text[TEXT_BYTES] = "kvd-rescue 1\nlost 2\n";
 
     (void)state;
     assert_int_equal(
-        refound_plan_read(kv_bytes(text, check_add(text, strlen(text))), p),
+        rescue_order_read(kv_bytes(text, check_add(text, strlen(text))), p),
         KV_EPROTO); /* No map. */
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         assert_int_equal(plan_read(rows[i].line, p), rows[i].rc);
@@ -305,18 +305,18 @@ static void a_node_that_never_came_is_forgotten_and_a_full_group_makes_room(
                                       .incarnation = 101,
                                       .peers_count = 2,
                                       .peers = {{2, 102}, {3, 103}}};
-    struct refound_plan *p = kv_mem_zalloc(sizeof *p);
+    struct rescue_order *p = kv_mem_zalloc(sizeof *p);
     struct map *m = kv_mem_zalloc(sizeof *m);
 
     (void)state;
     assert_int_equal(plan_read("", p), 0);
     for (uint32_t node = 1; node <= 4; node++) {
-        assert_int_equal(refound_incarnation(&p->map, &id, node),
+        assert_int_equal(rescue_incarnation(&p->map, &id, node),
                          node < 4 ? 100 + node : 0);
     }
-    assert_int_equal(refound_map(p, &id, m), 0);
-    assert_int_equal(refound_incarnation(m, &(struct store_identity){0}, 3), 103);
-    assert_int_equal(refound_incarnation(m, &id, 4), 0);
+    assert_int_equal(rescue_map(p, &id, m), 0);
+    assert_int_equal(rescue_incarnation(m, &(struct store_identity){0}, 3), 103);
+    assert_int_equal(rescue_incarnation(m, &id, 4), 0);
     for (uint32_t node = 4; node <= 9; node++) {
         m->nodes[m->nodes_count] = m->nodes[0];
         m->nodes[m->nodes_count].id = m->nodes[m->nodes_count].meta = node;
@@ -329,17 +329,17 @@ static void a_node_that_never_came_is_forgotten_and_a_full_group_makes_room(
     m->last_node = 9;
     m->nodes[8].state = MAP_JOINING;
     p->map = *m;
-    p->groups[p->groups_count++] = (struct refound_group){.id = 1, .node = 8};
-    assert_int_equal(refound_map(p, &id, m), 0);
+    p->groups[p->groups_count++] = (struct rescue_order_group){.id = 1, .node = 8};
+    assert_int_equal(rescue_map(p, &id, m), 0);
     assert_int_equal(m->nodes_count, 8);
     assert_int_equal(m->groups[0].replicas_count, KV_REPLICAS_MAX);
     assert_int_equal(m->groups[0].replicas[KV_REPLICAS_MAX - 1].node, 8);
     assert_int_equal(m->groups[0].since, m->epoch);
     assert_int_equal(m->groups[1].since, m->epoch);
     p->groups[0].id = 3;
-    assert_int_equal(refound_map(p, &id, m), KV_EINVAL);
-    p->groups[0] = (struct refound_group){.id = 0, .node = 8, .is_new = true};
-    assert_int_equal(refound_map(p, &id, m), KV_EINVAL);
+    assert_int_equal(rescue_map(p, &id, m), KV_EINVAL);
+    p->groups[0] = (struct rescue_order_group){.id = 0, .node = 8, .is_new = true};
+    assert_int_equal(rescue_map(p, &id, m), KV_EINVAL);
     kv_mem_free(m);
     kv_mem_free(p);
 }

@@ -13,7 +13,7 @@
 
 static const uint64_t wall_ms = 1800000000000;
 
-static struct refound_plan *plan;
+static struct rescue_order *plan;
 static struct store *store;
 static uint32_t fails_in;
 
@@ -65,13 +65,13 @@ static void meta_gets_map(uint64_t replaced, uint64_t epoch)
 }
 
 /* The plan lets the log go on as it is now, in term 6. */
-static struct refound_group *goes_on(group_id group, uint32_t node)
+static struct rescue_order_group *goes_on(group_id group, uint32_t node)
 {
-    struct refound_group *g = &plan->groups[plan->groups_count++];
+    struct rescue_order_group *g = &plan->groups[plan->groups_count++];
     struct report_log log;
 
     assert_int_equal(report_log_read(store, group, &log), 0);
-    *g = (struct refound_group){group,        node, false, log.end.pos,
+    *g = (struct rescue_order_group){group,        node, false, log.end.pos,
                                 log.end.hash, 6,    2,     {2, 3}};
     return g;
 }
@@ -79,7 +79,7 @@ static struct refound_group *goes_on(group_id group, uint32_t node)
 static void begins_anew(group_id group)
 {
     plan->groups[plan->groups_count++] =
-        (struct refound_group){.id = group, .node = SELF, .is_new = true};
+        (struct rescue_order_group){.id = group, .node = SELF, .is_new = true};
 }
 
 /* Node 1 is lost. Here are logs of `meta` and group 1. */
@@ -127,8 +127,8 @@ static void say_entry(struct kv_bytes record, uint64_t *io_hash)
         say_list("voters", config.voters, config.voters_count);
     } else {
         assert_int_equal(command_decode(e.payload, &c), 0);
-        assert_int_equal(c.kind, COMMAND_REFOUND);
-        assert_int_equal(c.rev_least, founding_rev(wall_ms));
+        assert_int_equal(c.kind, COMMAND_RESCUE);
+        assert_int_equal(c.rev_least, initial_rev_at(wall_ms));
         say(" REFOUND");
     }
     say("\n");
@@ -155,8 +155,8 @@ static void say_raft_log(group_id group)
 
 static void carry_out(void)
 {
-    char text[REFOUND_TEXT_BYTES] = "untouched";
-    int rc = refound_carry_out(store, plan, wall_ms, text);
+    char text[RESCUE_TEXT_BYTES] = "untouched";
+    int rc = rescue_carry_out(store, plan, wall_ms, text);
 
     say("%s: %s\n", rc == 0 ? "done" : kv_err_name(rc), text);
 }
@@ -164,7 +164,7 @@ static void carry_out(void)
 static uint64_t noted_epoch(void)
 {
     struct kv_bytes note;
-    int rc = refound_note_read(store, &lone.arena, &note);
+    int rc = rescue_note_read(store, &lone.arena, &note);
 
     if (rc == KV_ENOTFOUND) {
         return 0;
@@ -201,8 +201,8 @@ static void each_kind_is_continued(void)
          "group 2 term=0 vote=0\n"
          "group 70 term=1 vote=2\n"
          "  1 of term 1 at 1800000000000: voters=[2]\n");
-    assert_int_equal(noted_epoch(), EPOCH + REFOUND_STEP);
-    assert_int_equal(lone.told.next, 30 + REFOUND_STEP + 1);
+    assert_int_equal(noted_epoch(), EPOCH + RESCUE_STEP);
+    assert_int_equal(lone.told.next, 30 + RESCUE_STEP + 1);
 }
 
 static void logs_go_on_once_even_on_a_full_disk(void **state)
@@ -224,7 +224,7 @@ static void a_write_that_fails_is_made_up_for(void **state)
         mem_store_fail(lone.store, nth, KV_EIO, false);
         carry_out();
     }
-    assert_int_equal(noted_epoch(), EPOCH + REFOUND_STEP); /* The map comes first. */
+    assert_int_equal(noted_epoch(), EPOCH + RESCUE_STEP); /* The map comes first. */
     carry_out();
     said("KV_EIO: \n"
          "KV_EIO: \n"
@@ -235,7 +235,7 @@ static void a_write_that_fails_is_made_up_for(void **state)
 
 static void without_memory_no_log_is_touched(void **state)
 {
-    char text[REFOUND_TEXT_BYTES];
+    char text[RESCUE_TEXT_BYTES];
 
     (void)state;
     (void)goes_on(1, SELF);
@@ -243,7 +243,7 @@ static void without_memory_no_log_is_touched(void **state)
         int rc;
 
         fails_in = nth;
-        rc = refound_carry_out(store, plan, wall_ms, text);
+        rc = rescue_carry_out(store, plan, wall_ms, text);
         assert_int_equal(fails_in, 0);
         assert_int_equal(rc, KV_ENOMEM);
         assert_string_equal(text, "");
@@ -278,9 +278,9 @@ static void a_replica_that_was_given_away_begins_anew_behind_its_log(void **stat
 
 static void is_refused_with(const char *why)
 {
-    char text[REFOUND_TEXT_BYTES];
+    char text[RESCUE_TEXT_BYTES];
 
-    assert_int_equal(refound_carry_out(store, plan, wall_ms, text), KV_EINVAL);
+    assert_int_equal(rescue_carry_out(store, plan, wall_ms, text), KV_EINVAL);
     assert_string_equal(text, why);
     assert_int_equal(noted_epoch(), 0);
     say_raft_log(NODE_META_GROUP);
@@ -291,7 +291,7 @@ static void a_log_that_is_not_as_reported_is_refused(void **state)
 {
     (void)state;
     for (int i = 0; i < 5; i++) {
-        struct refound_group *g;
+        struct rescue_order_group *g;
 
         plan->groups_count = 0;
         (void)goes_on(NODE_META_GROUP, SELF);
@@ -328,9 +328,9 @@ static void a_plan_for_another_dir_or_time_is_refused(void **state)
     is_refused_with("the plan contradicts itself; make it anew");
     meta_gets_map(EPOCH, EPOCH + 1);
     is_refused_with(changed);
-    meta_gets_map(EPOCH + 1, EPOCH + REFOUND_STEP - 1);
+    meta_gets_map(EPOCH + 1, EPOCH + RESCUE_STEP - 1);
     is_refused_with(changed);
-    meta_gets_map(EPOCH + REFOUND_STEP - 1, EPOCH + REFOUND_STEP);
+    meta_gets_map(EPOCH + RESCUE_STEP - 1, EPOCH + RESCUE_STEP);
     is_refused_with("this plan, or a later one, was carried out before");
 }
 
@@ -341,7 +341,7 @@ static void a_dir_without_meta_takes_the_map_too(void **state)
     disk_is_formed(false);
     carry_out();
     said(READY(0));
-    assert_int_equal(noted_epoch(), EPOCH + REFOUND_STEP);
+    assert_int_equal(noted_epoch(), EPOCH + RESCUE_STEP);
 }
 
 static void a_copied_dir_is_told_how_to_start(void **state)

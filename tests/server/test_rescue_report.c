@@ -134,7 +134,7 @@ static void it_names_the_dir_and_its_map(void **state)
         (unsigned)map.epoch);
     for (uint32_t i = 1; i <= 3; i++) {
         fprintf(to, "[%u,'%016llx']%s", i,
-                (unsigned long long)refound_incarnation(&map, &id, i),
+                (unsigned long long)rescue_incarnation(&map, &id, i),
                 i < 3 ? "," : "],'groups':[{'id':0,'replicas':[[1,1],[2,2],[3,3]]}");
     }
     for (uint32_t i = 0; i < 2; i++) {
@@ -184,8 +184,8 @@ static void map_note(uint32_t level, uint64_t epoch)
     map.groups[0] = (struct map_group){.id = 5,
                                        .replicas_count = 2,
                                        .replicas = {{22, 2}, {23, 3}},
-                                       .founders_count = 1,
-                                       .founders = {22}};
+                                       .bootstrap_nodes_count = 1,
+                                       .bootstrap_nodes = {22}};
     buf_init(&encoded, sizeof text);
     map_encode(&encoded, &map);
     assert_int_equal(encoded.error, 0);

@@ -358,7 +358,7 @@ static void only_so_many_wait_for_a_leader(void **state)
 static void what_a_lower_level_lacks_is_named(void **state)
 {
     (void)state;
-    lone.map.level = LEVEL_FOUNDED;
+    lone.map.level = LEVEL_INITIAL_REV;
     led();
     ask("bf.info [@2]");
     ask("kv.txn [nil [[get @1] [get @2]] nil]");

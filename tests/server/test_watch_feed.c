@@ -104,7 +104,7 @@ raft_id node_replica_on(const struct node *n, group_id group, uint32_t node)
     return world.groups[group].is_unwanted ? 0 : 12;
 }
 
-uint64_t forming_cluster(const struct node *n)
+uint64_t bootstrap_cluster(const struct node *n)
 {
     (void)n;
     return CLUSTER;

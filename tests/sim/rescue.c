@@ -160,7 +160,7 @@ static bool disks_are_replaced(struct sim *s)
         const struct map_node *m = &map->nodes[i];
         struct sim_node *n = &s->nodes[m->id];
 
-        if (m->incarnation != REFOUND_NO_DIR || m->state == MAP_LEAVING) {
+        if (m->incarnation != RESCUE_NO_DIR || m->state == MAP_LEAVING) {
             continue;
         }
         snprintf(s->rescue->why, sizeof s->rescue->why, "node %u is not let in", n->id);

@@ -27,7 +27,7 @@ struct desk {
     struct rescue_report reports[SIM_NODES_MAX];
     uint32_t count;
     struct rescue_group groups[PLAN_REPLICAS_MAX];
-    struct refound_plan plan;
+    struct rescue_order plan;
 };
 
 /* ---- reports ---- */
@@ -80,7 +80,7 @@ static void map_list(const struct store_identity *id, struct dir_diag *f,
 
         if (node->state != MAP_JOINING) {
             f->nodes[r->nodes_count++] =
-                (struct rescue_node){node->id, refound_incarnation(m, id, node->id)};
+                (struct rescue_node){node->id, rescue_incarnation(m, id, node->id)};
             f->replicas[r->replicas_count++] = (struct rescue_replica){
                 NODE_META_GROUP, m->level >= LEVEL_MEMBERS ? node->meta : node->id,
                 node->id};
@@ -168,11 +168,11 @@ static void reports_read(struct sim *s, struct desk *d, bool *io_left)
 
 /* ---- the plan ---- */
 
-static void group_add(struct refound_plan *p, const struct rescue_group *g)
+static void group_add(struct rescue_order *p, const struct rescue_group *g)
 {
-    struct refound_group *r = &p->groups[p->groups_count++];
+    struct rescue_order_group *r = &p->groups[p->groups_count++];
 
-    *r = (struct refound_group){
+    *r = (struct rescue_order_group){
         .id = g->id, .node = g->node, .is_new = g->way == RESCUE_BEGIN};
     if (!r->is_new) {
         r->end = (struct raft_pos){g->log->end_index, g->log->end_term};
@@ -205,7 +205,7 @@ static bool plan_make(struct sim *s, struct desk *d, const bool *left, bool *out
 {
     const struct rescue_report *newest = newest_of(d);
     struct rescue_plan decided = {.groups = d->groups};
-    struct refound_plan *p = &d->plan;
+    struct rescue_order *p = &d->plan;
     char why[RESCUE_WHY_BYTES];
 
     for (uint32_t i = 0; i < newest->nodes_count; i++) {
@@ -243,16 +243,16 @@ static bool plan_make(struct sim *s, struct desk *d, const bool *left, bool *out
 /* ---- carrying it out ---- */
 
 struct errand {
-    const struct refound_plan *plan;
+    const struct rescue_order *plan;
     uint64_t wall_ms;
-    char text[REFOUND_TEXT_BYTES];
+    char text[RESCUE_TEXT_BYTES];
 };
 
 static int errand_run(struct store *store, void *ctx)
 {
     struct errand *e = ctx;
 
-    return refound_carry_out(store, e->plan, e->wall_ms, e->text);
+    return rescue_carry_out(store, e->plan, e->wall_ms, e->text);
 }
 
 bool rescue_carry_out(struct sim *s, bool *io_left, bool *out_whole)
