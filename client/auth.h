@@ -41,8 +41,8 @@ void kv_conn_tls_end(struct kv_conn *conn);
 /* Keeps the certificate of the node's authority for kv_authority_pem(). */
 void kv_conn_tls_note_authority(struct kv_conn *conn);
 
-/* Goes on with the handshake: as tls_shake(). */
-KV_MUST_CHECK int kv_conn_tls_shake(struct kv_conn *conn, struct kv_bytes *io_in);
+/* Goes on with the handshake: as tls_handshake(). */
+KV_MUST_CHECK int kv_conn_tls_handshake(struct kv_conn *conn, struct kv_bytes *io_in);
 
 /* Seals hello, with the login. 0 or an error. */
 KV_MUST_CHECK int kv_conn_tls_hello(struct kv_conn *conn, struct rpc_request *hello);

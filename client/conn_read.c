@@ -190,7 +190,7 @@ static void conn_read_sealed(struct kv_conn *conn, struct kv_bytes sealed)
     int rc = 0;
 
     if (conn->is_shaking) {
-        rc = kv_conn_tls_shake(conn, &sealed);
+        rc = kv_conn_tls_handshake(conn, &sealed);
         if (rc == 0) {
             kv_conn_greet(conn);
         }

@@ -26,7 +26,7 @@ int kv_conn_tls_begin(struct kv_conn *conn)
         return rc;
     }
     conn->is_shaking = true;
-    rc = tls_shake(conn->tls, &none, &conn->sealed);
+    rc = tls_handshake(conn->tls, &none, &conn->sealed);
     return rc == KV_EAGAIN ? 0 : rc;
 }
 
@@ -55,10 +55,10 @@ void kv_conn_tls_note_authority(struct kv_conn *conn)
 
 /* ---- in ---- */
 
-int kv_conn_tls_shake(struct kv_conn *conn, struct kv_bytes *io_in)
+int kv_conn_tls_handshake(struct kv_conn *conn, struct kv_bytes *io_in)
 {
     const struct kv_door *auth = &conn->client->auth;
-    int rc = tls_shake(conn->tls, io_in, &conn->sealed);
+    int rc = tls_handshake(conn->tls, io_in, &conn->sealed);
 
     conn->is_shaking = rc != 0;
     if (rc == 0 && auth->wants_pem && auth->pem.len == 0) {

@@ -382,9 +382,9 @@ static void on_room(uv_handle_t *handle, size_t wanted, uv_buf_t *out)
 }
 
 /* Goes on with the handshake, and says AUTH behind it. */
-static int conn_shake(struct redis_client *c, struct kv_bytes *io_in)
+static int conn_handshake(struct redis_client *c, struct kv_bytes *io_in)
 {
-    int rc = tls_shake(c->conn->tls, io_in, &c->sealed);
+    int rc = tls_handshake(c->conn->tls, io_in, &c->sealed);
 
     buf_reset(&c->out);
     if (rc == 0) {
@@ -401,7 +401,7 @@ static int conn_shake(struct redis_client *c, struct kv_bytes *io_in)
 static bool sealed_take(struct redis_client *c, struct kv_bytes in)
 {
     struct redis_conn *conn = c->conn;
-    int rc = conn->is_shaking ? conn_shake(c, &in) : 0;
+    int rc = conn->is_shaking ? conn_handshake(c, &in) : 0;
     char why[TLS_WHY_BYTES];
     size_t len = 1;
 

@@ -80,7 +80,7 @@ struct rpc_options {
     uint64_t has;               /* RPC_OPT_BIT(...) of each option that was given. */
     enum rpc_level level;       /* RPC_LINEARIZABLE */
     bool forward;               /* true: the node may pass the request on. */
-    bool is_list;               /* None, as an empty array: see rpc_request_mend(). */
+    bool is_list;               /* None, as an empty array: see rpc_request_normalize(). */
     uint32_t r;                 /* 0: replicas that a quorum read asks. */
     uint32_t w;                 /* 0: replicas that must hold a write. */
     uint32_t limit;             /* 0: items of a range, or keys of each group that
@@ -197,7 +197,7 @@ KV_MUST_CHECK int rpc_request_decode(struct rpc_decoder *d, struct kv_bytes mess
 /* Writes what was understood, or was refused for it, in the form that all versions
  * read: whole floats as ints, options that are an empty array as a map. The message
  * keeps its length. False: there is nothing to mend. */
-bool rpc_request_mend(const struct rpc_request *q, uint8_t *message, size_t len);
+bool rpc_request_normalize(const struct rpc_request *q, uint8_t *message, size_t len);
 
 /* Refuses what this version does not carry out: a reserved option, or a level that is
  * not in `levels` (bits 1u << RPC_LINEARIZABLE...). Returns 0 or KV_EBADREQUEST with a

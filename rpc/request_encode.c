@@ -321,12 +321,12 @@ void rpc_request_encode(struct buf *b, const struct rpc_request *q)
     }
 }
 
-bool rpc_request_mend(const struct rpc_request *q, uint8_t *message, size_t len)
+bool rpc_request_normalize(const struct rpc_request *q, uint8_t *message, size_t len)
 {
     bool is_list = q->options.is_list && message[len - 1] == 0x90;
 
     if (is_list) {
         message[len - 1] = 0x80; /* The options come last. */
     }
-    return scan_floats_mend(message, len) > 0 || is_list;
+    return scan_floats_normalize(message, len) > 0 || is_list;
 }

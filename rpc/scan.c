@@ -326,7 +326,7 @@ bool scan_float_whole(const uint8_t *head, int64_t *out)
     return !((double)*out < value) && !((double)*out > value);
 }
 
-uint32_t scan_floats_mend(uint8_t *message, size_t len)
+uint32_t scan_floats_normalize(uint8_t *message, size_t len)
 {
     uint32_t mended = 0;
     uint64_t count;

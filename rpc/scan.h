@@ -75,7 +75,7 @@ KV_MUST_CHECK int scan_whole(const struct scan_limits *limits, const uint8_t *da
 bool scan_float_whole(const uint8_t *head, int64_t *out);
 /* Makes ints of all such floats of a message that was scanned; its length stays.
  * Returns how many there were. */
-uint32_t scan_floats_mend(uint8_t *message, size_t len);
+uint32_t scan_floats_normalize(uint8_t *message, size_t len);
 
 /* One line on what was refused; "" while nothing was. */
 const char *scan_why(const struct scan *s);

@@ -68,7 +68,7 @@ static int request_defaults(struct request *req)
 
 /* Writes the request anew in the form that every node reads. False: it has that form,
  * or there is no memory. */
-static bool request_mend(struct request *req)
+static bool request_normalize(struct request *req)
 {
     uint8_t *copy = arena_alloc(&req->arena, req->message.len);
 
@@ -76,7 +76,7 @@ static bool request_mend(struct request *req)
         return false;
     }
     memcpy(copy, req->message.data, req->message.len);
-    if (!rpc_request_mend(&req->rpc, copy, req->message.len)) {
+    if (!rpc_request_normalize(&req->rpc, copy, req->message.len)) {
         return false;
     }
     req->message = kv_bytes(copy, req->message.len);
@@ -110,7 +110,7 @@ static bool request_decode(struct node *n, struct request *req)
     struct rpc_options asked;
 
     while ((rc == KV_EBADREQUEST || rc == KV_EPROTO || req->rpc.options.is_list) &&
-           request_mend(req)) {
+           request_normalize(req)) {
         rc = rpc_request_decode(&n->decoder, req->message, &req->rpc, &error);
     }
     if (rc == 0) {

@@ -353,10 +353,10 @@ static int call_failed(struct tls *t)
     return t->error;
 }
 
-int tls_shake(struct tls *t, struct kv_bytes *io_in, struct buf *out)
+int tls_handshake(struct tls *t, struct kv_bytes *io_in, struct buf *out)
 {
     bool dials = t->role == TLS_IS_CLIENT || t->role == TLS_DIALS_NODE;
-    size_t room = dials ? SIZE_MAX : TLS_SHAKE_BYTES_MAX - t->shaken_bytes;
+    size_t room = dials ? SIZE_MAX : TLS_HANDSHAKE_BYTES_MAX - t->shaken_bytes;
     size_t len = KV_MIN(io_in->len, room);
     struct kv_bytes piece = kv_bytes(io_in->data, len);
     int rc;
@@ -373,7 +373,7 @@ int tls_shake(struct tls *t, struct kv_bytes *io_in, struct buf *out)
     }
     if (rc == KV_EAGAIN && len == room) {
         (void)snprintf(t->why, sizeof t->why, "its handshake is longer than %d bytes",
-                       TLS_SHAKE_BYTES_MAX);
+                       TLS_HANDSHAKE_BYTES_MAX);
         rc = t->error = KV_EDENIED;
     }
     return rc;

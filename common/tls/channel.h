@@ -1,11 +1,11 @@
 /* common/tls/channel.h - one TLS connection: bytes in, bytes out, no socket.
  *
- *   tls_new ──► tls_shake until it is done ──► tls_open and tls_seal ──► tls_free
+ *   tls_new ──► tls_handshake until it is done ──► tls_open and tls_seal ──► tls_free
  *
  * What is to be sent is appended to `out`, also after an error: that is the alert.
  * Writing never says "try again".
  *
- * Threads:  a context's channels have its owner. tls_shake() alone may run in another
+ * Threads:  a context's channels have its owner. tls_handshake() alone may run in another
  *           thread, beside calls for other channels.
  */
 #ifndef KV_COMMON_TLS_CHANNEL_H
@@ -16,7 +16,7 @@
 
 enum {
     TLS_FIRST_BYTE = 0x16,           /* Of each handshake. */
-    TLS_SHAKE_BYTES_MAX = 16 * 1024, /* Of a handshake, from a stranger. */
+    TLS_HANDSHAKE_BYTES_MAX = 16 * 1024, /* Of a handshake, from a stranger. */
     TLS_EARLY_MS = 5 * 60 * 1000, /* A certificate counts so long before it begins. */
 };
 
@@ -39,7 +39,7 @@ void tls_free(struct tls *t);
 /* Takes bytes off the front of *io_in; whoever dials begins with none. 0: done, and
  * what is left of *io_in is for tls_open(). KV_EAGAIN: all were taken, more are needed.
  * KV_EDENIED: see tls_why(). KV_ENOMEM. */
-KV_MUST_CHECK int tls_shake(struct tls *t, struct kv_bytes *io_in, struct buf *out);
+KV_MUST_CHECK int tls_handshake(struct tls *t, struct kv_bytes *io_in, struct buf *out);
 
 /* Bytes that sealing `len` makes, at most. */
 size_t tls_sealed_bytes(size_t len);

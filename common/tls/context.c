@@ -17,7 +17,7 @@
 enum {
     SECURITY_LEVEL_MIN = 2, /* 112 bits: RSA from 2048 on, no SHA-1. */
     CIPHER_NAMES_BYTES = 4096,
-    CA_NAMES_BYTES_MAX = TLS_SHAKE_BYTES_MAX / 4,
+    CA_NAMES_BYTES_MAX = TLS_HANDSHAKE_BYTES_MAX / 4,
 };
 
 /* One making of a context. */

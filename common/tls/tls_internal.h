@@ -55,7 +55,7 @@ struct tls {
     struct buf *out;
     bool is_dry; /* OpenSSL wanted more than `in` had. */
 
-    size_t shaken_bytes;  /* Taken by tls_shake(). */
+    size_t shaken_bytes;  /* Taken by tls_handshake(). */
     bool wants_node_face; /* A client that knows the cluster's authority, */
     bool wants_root;      /* and lacks its certificate. */
     bool shows_root;

@@ -63,9 +63,9 @@ static int table_take(struct auth *d, struct kv_bytes table, uint64_t rev)
     int rc = users_init(&d->users, table, rev, &before);
 
     if (rc == 0) {
-        principals_judge_anew(d);
+        principals_reauthorize(d);
         users_close(&before);
-        peers_judge_anew(d->node);
+        peers_reauthorize(d->node);
     }
     return rc;
 }
@@ -117,7 +117,7 @@ static void fetch_done(struct node *n, void *owner, const struct rpc_reply *repl
     }
     d->fetch_ms = n->now_ms + (d->wanted_rev == 0 ? AUTH_FETCH_MS : 0);
     if (!had_heard) {
-        principals_judge_anew(d);
+        principals_reauthorize(d);
     }
     if (!had_heard || d->users.rev != rev) {
         peers_tell_state(n);
@@ -183,7 +183,7 @@ void auth_tick(struct node *n)
     if (n->now_ms >= d->look_ms) {
         principals_wake(d, true);
         if (auth_wall_ms(d) >= d->ends_ms) {
-            principals_judge_anew(d);
+            principals_reauthorize(d);
         }
         d->look_ms = n->now_ms + AUTH_LOOK_MS;
     }

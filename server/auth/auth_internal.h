@@ -104,7 +104,7 @@ bool auth_takes_certificate(const struct auth *d, const struct tls_name *name);
 
 /* The table is another one, or time has passed. Accounts of the table before are still
  * there. */
-void principals_judge_anew(struct auth *d);
+void principals_reauthorize(struct auth *d);
 /* Those who wait for a hash ask again, or are told that it takes too long. */
 void principals_wake(struct auth *d, bool only_late);
 /* Closes strangers whose time is up. */

@@ -265,7 +265,7 @@ int principal_login(struct principal *g, struct kv_bytes user, struct kv_bytes s
         ends_note(d, which.until_ms);
         d->stats.logins++;
     }
-    conn_judge_anew(d->node, g->conn);
+    conn_reauthorize(d->node, g->conn);
     return rc;
 }
 
@@ -299,7 +299,7 @@ static bool still_counts(struct principal *g, const struct account *a)
     return false;
 }
 
-static void judge_anew(struct principal *g)
+static void reauthorize(struct principal *g)
 {
     struct account *a =
         g->account == NULL ? NULL : users_find(&g->auth->users, g->account->item.name);
@@ -313,10 +313,10 @@ static void judge_anew(struct principal *g)
         audit_thrown_out(g);
         show_out(g);
     }
-    conn_judge_anew(g->auth->node, g->conn);
+    conn_reauthorize(g->auth->node, g->conn);
 }
 
-void principals_judge_anew(struct auth *d)
+void principals_reauthorize(struct auth *d)
 {
     d->ends_ms = UINT64_MAX;
     /* Who changes his list comes to its end, and may be judged twice. */
@@ -326,7 +326,7 @@ void principals_judge_anew(struct auth *d)
         for (uint32_t left = d->principals[place].count; left > 0; left--) {
             struct principal *next = g->next;
 
-            judge_anew(g);
+            reauthorize(g);
             g = next;
         }
     }
@@ -349,7 +349,7 @@ static void wake(struct principal *g, bool only_late)
     } else if (hello != NULL) {
         node_answer(n, hello);
     }
-    conn_judge_anew(n, g->conn);
+    conn_reauthorize(n, g->conn);
 }
 
 void principals_wake(struct auth *d, bool only_late)

@@ -43,7 +43,7 @@ void peers_node_gone(struct node *n, uint32_t node);
 void peers_link_open(struct node *n, uint64_t link, bool dialed,
                      const struct env_from *from);
 /* Closes links whose certificate was cut (server/auth/auth.h). */
-void peers_judge_anew(struct node *n);
+void peers_reauthorize(struct node *n);
 void peers_link_data(struct node *n, uint64_t link, const uint8_t *data, size_t len);
 void peers_link_closed(struct node *n, uint64_t link, bool refused);
 void peers_tick(struct node *n);

@@ -169,7 +169,7 @@ void link_drop(struct node *n, struct link *l)
 /* ---- events ---- */
 
 /* A link's frames may be on the stack, so links_look() closes it. */
-void peers_judge_anew(struct node *n)
+void peers_reauthorize(struct node *n)
 {
     struct peers *ps = n->peers;
     uint32_t cursor = 0;

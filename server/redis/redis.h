@@ -45,7 +45,7 @@ void redis_dropped(struct redis_session *s);
 bool redis_is_full(const struct redis_session *s);
 bool redis_has_room(const struct redis_session *s);
 /* Its guest may have other rights, or wait no more. */
-void redis_judge_anew(struct redis_session *s);
+void redis_reauthorize(struct redis_session *s);
 /* The client may have read some of its answers. */
 void redis_drained(struct redis_session *s);
 

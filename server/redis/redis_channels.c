@@ -484,7 +484,7 @@ static bool may_subscribe(const struct redis_session *s, uint8_t kind,
     return false;
 }
 
-void redis_judge_anew(struct redis_session *s)
+void redis_reauthorize(struct redis_session *s)
 {
     for (const struct named *sub = names_next(&s->subscriptions, NULL); sub != NULL;
          sub = names_next(&s->subscriptions, sub)) {

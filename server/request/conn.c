@@ -357,7 +357,7 @@ void conn_finish(struct node *n, uint64_t conn, bool is_slow)
     conn_out(n->conns, c)->error = is_slow ? KV_EBUSY : c->out.error;
 }
 
-void conn_judge_anew(struct node *n, uint64_t conn)
+void conn_reauthorize(struct node *n, uint64_t conn)
 {
     const struct conn *c = conn == 0 ? NULL : idmap_find(&n->conns->table, conn);
 
@@ -365,9 +365,9 @@ void conn_judge_anew(struct node *n, uint64_t conn)
         return;
     }
     if (c->resp != NULL) {
-        redis_judge_anew(c->resp);
+        redis_reauthorize(c->resp);
     }
-    watches_judge_anew(n, conn, c->principal);
+    watches_reauthorize(n, conn, c->principal);
     conn_resp_go_on(n, conn);
 }
 

@@ -84,7 +84,7 @@ void conn_finish(struct node *n, uint64_t conn, bool is_slow);
 /* ---- the door (server/auth/) ---- */
 
 /* Its guest may have other rights, or wait no more. It may have gone. */
-void conn_judge_anew(struct node *n, uint64_t conn);
+void conn_reauthorize(struct node *n, uint64_t conn);
 
 /* ---- looking in ---- */
 

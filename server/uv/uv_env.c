@@ -555,11 +555,11 @@ void uv_env_close(struct uv_env *e)
     uv_disk_stop(&e->disk);
     uv_net_stop(&e->net);
     uv_http_stop(&e->http);
-    uv_shakes_stop(&e->shakes);
+    uv_handshakes_stop(&e->handshakes);
     if (loop_drain(e)) {
         uv_net_close(&e->net);
         uv_http_close(&e->http);
-        uv_shakes_close(&e->shakes);
+        uv_handshakes_close(&e->handshakes);
         uv_tls_close(&e->tls);
         kv_mem_free(e->read_buf);
     }

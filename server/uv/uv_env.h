@@ -89,7 +89,7 @@ struct uv_env {
     struct uv_net net;
     struct uv_http http;
     struct uv_tls tls;
-    struct uv_shakes shakes;
+    struct uv_handshakes handshakes;
 };
 
 /* ---- life ---- */

@@ -13,9 +13,9 @@ enum {
     PORTS_COUNT,
 };
 
-_Static_assert((int)UV_NET_LINKS_OUT_MAX <= (int)UV_SHAKE_PLACES,
+_Static_assert((int)UV_NET_LINKS_OUT_MAX <= (int)UV_HANDSHAKE_PLACES,
                "each dial has a place");
-_Static_assert((int)UV_SHAKE_PEER_PLACES < (int)UV_NET_LINKS_IN_MAX,
+_Static_assert((int)UV_HANDSHAKE_PEER_PLACES < (int)UV_NET_LINKS_IN_MAX,
                "strangers leave sockets to links");
 
 static void log_refusal(const struct uv_sock *s, const char *why)
@@ -26,43 +26,43 @@ static void log_refusal(const struct uv_sock *s, const char *why)
 
 /* ---- places ---- */
 
-static struct uv_shake *places_of(const struct uv_shakes *all, uint32_t kind)
+static struct uv_handshake *places_of(const struct uv_handshakes *all, uint32_t kind)
 {
-    return &all->places[(size_t)kind * UV_SHAKE_PLACES];
+    return &all->places[(size_t)kind * UV_HANDSHAKE_PLACES];
 }
 
-static void place_take(struct uv_shakes *all, struct uv_sock *s)
+static void place_take(struct uv_handshakes *all, struct uv_sock *s)
 {
-    struct uv_shake *place = places_of(all, s->kind);
+    struct uv_handshake *place = places_of(all, s->kind);
 
-    KV_ASSERT(all->counts[s->kind] < UV_SHAKE_PLACES);
+    KV_ASSERT(all->counts[s->kind] < UV_HANDSHAKE_PLACES);
     while (place->sock != NULL) {
         place++;
     }
-    *place = (struct uv_shake){.sock = s, .silent_ms = uv_env_now_ms(all->e)};
+    *place = (struct uv_handshake){.sock = s, .silent_ms = uv_env_now_ms(all->e)};
     buf_init(&place->in, UV_ENV_READ_BYTES);
     if (all->counts[s->kind]++ == 0 && s->kind == UV_SOCK_CLIENT) {
         all->patient_ms =
-            place->silent_ms + UV_SHAKE_PATIENT_MS; /* A crowd begins so. */
+            place->silent_ms + UV_HANDSHAKE_PATIENT_MS; /* A crowd begins so. */
     }
-    s->shake = place;
+    s->handshake = place;
 }
 
-void uv_shake_leave(struct uv_sock *s)
+void uv_handshake_leave(struct uv_sock *s)
 {
-    if (s->shake != NULL) {
-        uv_steps_forget(&s->net->e->shakes.steps, s);
-        buf_close(&s->shake->in);
-        *s->shake = (struct uv_shake){0};
-        s->shake = NULL;
-        s->net->e->shakes.counts[s->kind]--;
+    if (s->handshake != NULL) {
+        uv_handshake_worker_forget(&s->net->e->handshakes.steps, s);
+        buf_close(&s->handshake->in);
+        *s->handshake = (struct uv_handshake){0};
+        s->handshake = NULL;
+        s->net->e->handshakes.counts[s->kind]--;
     }
 }
 
 /* It is known who is there: the node hears of it. */
 static void admit(struct uv_sock *s)
 {
-    uv_shake_leave(s);
+    uv_handshake_leave(s);
     if (!s->writing) {
         uv_sock_deadline(s, 0);
     }
@@ -93,19 +93,19 @@ static uint64_t patience_ms(const struct uv_net *net, enum uv_sock_kind kind)
     socklen_t len = sizeof info;
     uv_os_fd_t fd;
 
-    if (kind == UV_SOCK_CLIENT && uv_env_now_ms(net->e) < net->e->shakes.patient_ms) {
-        return UV_SHAKE_PATIENT_MS;
+    if (kind == UV_SOCK_CLIENT && uv_env_now_ms(net->e) < net->e->handshakes.patient_ms) {
+        return UV_HANDSHAKE_PATIENT_MS;
     }
     /* Of a listener these two say how many wait to be accepted, and how many may. */
     return kind == UV_SOCK_CLIENT &&
                    uv_fileno((const uv_handle_t *)&net->clients.tcp, &fd) == 0 &&
                    getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 &&
                    info.tcpi_unacked < info.tcpi_sacked / 8 * 7
-               ? UV_SHAKE_PATIENT_MS
-               : UV_SHAKE_DAWDLE_MS;
+               ? UV_HANDSHAKE_PATIENT_MS
+               : UV_HANDSHAKE_DAWDLE_MS;
 }
 
-static uint64_t waited_ms(const struct uv_shake *place, uint64_t now_ms)
+static uint64_t waited_ms(const struct uv_handshake *place, uint64_t now_ms)
 {
     bool is_silent =
         place->ticket == 0 && !place->is_stepping && now_ms > place->silent_ms;
@@ -113,15 +113,15 @@ static uint64_t waited_ms(const struct uv_shake *place, uint64_t now_ms)
     return place->waited_ms + (is_silent ? now_ms - place->silent_ms : 0);
 }
 
-static bool dawdles(const struct uv_shake *place, uint64_t now_ms, uint64_t most_ms)
+static bool dawdles(const struct uv_handshake *place, uint64_t now_ms, uint64_t most_ms)
 {
-    return waited_ms(place, now_ms) >= most_ms || place->steps >= UV_SHAKE_DAWDLE_STEPS;
+    return waited_ms(place, now_ms) >= most_ms || place->steps >= UV_HANDSHAKE_DAWDLE_STEPS;
 }
 
-void uv_shake_overdue(struct uv_sock *s, uint64_t now_ms)
+void uv_handshake_overdue(struct uv_sock *s, uint64_t now_ms)
 {
-    if (s->phase == UV_SOCK_SHAKING && !dawdles(s->shake, now_ms, UV_SHAKE_MS)) {
-        uv_sock_deadline(s, now_ms + UV_SHAKE_MS - waited_ms(s->shake, now_ms));
+    if (s->phase == UV_SOCK_SHAKING && !dawdles(s->handshake, now_ms, UV_HANDSHAKE_MS)) {
+        uv_sock_deadline(s, now_ms + UV_HANDSHAKE_MS - waited_ms(s->handshake, now_ms));
     } else {
         give_up(s);
     }
@@ -129,15 +129,15 @@ void uv_shake_overdue(struct uv_sock *s, uint64_t now_ms)
 
 static void on_retry(uv_timer_t *timer)
 {
-    const struct uv_shakes *all = timer->data;
+    const struct uv_handshakes *all = timer->data;
 
     uv_net_accept_again(&all->e->net);
 }
 
-bool uv_shakes_make_room(struct uv_shakes *all, enum uv_sock_kind kind, uint32_t max)
+bool uv_handshakes_make_room(struct uv_handshakes *all, enum uv_sock_kind kind, uint32_t max)
 {
     uint32_t places_count =
-        kind == UV_SOCK_CLIENT ? UV_SHAKE_PLACES : UV_SHAKE_PEER_PLACES;
+        kind == UV_SOCK_CLIENT ? UV_HANDSHAKE_PLACES : UV_HANDSHAKE_PEER_PLACES;
     bool has_socket = all->e->net.counts[kind] < max;
     uint64_t now_ms = uv_env_now_ms(all->e);
     struct uv_sock *oldest = NULL;
@@ -148,8 +148,8 @@ bool uv_shakes_make_room(struct uv_shakes *all, enum uv_sock_kind kind, uint32_t
         return true;
     }
     most_ms = patience_ms(&all->e->net, kind);
-    for (uint32_t i = 0; i < UV_SHAKE_PLACES; i++) {
-        const struct uv_shake *place = &places_of(all, kind)[i];
+    for (uint32_t i = 0; i < UV_HANDSHAKE_PLACES; i++) {
+        const struct uv_handshake *place = &places_of(all, kind)[i];
 
         if (place->sock != NULL && dawdles(place, now_ms, most_ms) &&
             (oldest == NULL || place->sock->id < oldest->id)) {
@@ -163,7 +163,7 @@ bool uv_shakes_make_room(struct uv_shakes *all, enum uv_sock_kind kind, uint32_t
         return true;
     }
     /* A socket that was closed is free only when libuv has said so. */
-    (void)uv_timer_start(&all->retry, on_retry, oldest != NULL ? 1 : UV_SHAKE_RETRY_MS,
+    (void)uv_timer_start(&all->retry, on_retry, oldest != NULL ? 1 : UV_HANDSHAKE_RETRY_MS,
                          0);
     return false;
 }
@@ -213,19 +213,19 @@ static void step_failed(struct uv_sock *s, size_t mark)
         return;
     }
     /* Closed at once, bytes that it has sent meanwhile would destroy the alert. */
-    s->shake->steps = UV_SHAKE_DAWDLE_STEPS;
+    s->handshake->steps = UV_HANDSHAKE_DAWDLE_STEPS;
     uv_sock_move(s, UV_SOCK_FLUSHING);
     uv_sock_wrote(s, mark);
 }
 
 /* Many who come at once are slow, and get through. To throw them out for newcomers who
  * are as slow would let nobody in. */
-static void progress_note(struct uv_shakes *all)
+static void progress_note(struct uv_handshakes *all)
 {
     uint64_t now_ms = uv_env_now_ms(all->e);
 
-    all->patient_ms = KV_MIN(KV_MAX(all->patient_ms, now_ms) + UV_SHAKE_DAWDLE_MS,
-                             now_ms + UV_SHAKE_PATIENT_MS);
+    all->patient_ms = KV_MIN(KV_MAX(all->patient_ms, now_ms) + UV_HANDSHAKE_DAWDLE_MS,
+                             now_ms + UV_HANDSHAKE_PATIENT_MS);
 }
 
 static void step_finish(struct uv_step *step)
@@ -236,9 +236,9 @@ static void step_finish(struct uv_step *step)
     int rc = step->rc;
 
     s->tls = step->tls;
-    s->shake->is_stepping = false;
-    s->shake->steps++;
-    s->shake->silent_ms = uv_env_now_ms(e);
+    s->handshake->is_stepping = false;
+    s->handshake->steps++;
+    s->handshake->silent_ms = uv_env_now_ms(e);
     buf_append_bytes(&s->out, buf_bytes(&step->out));
     if (s->out.error != 0 || e->node == NULL || e->halted) {
         buf_rewind(&s->out, mark); /* They were never counted as queued. */
@@ -251,7 +251,7 @@ static void step_finish(struct uv_step *step)
     if (s->phase == UV_SOCK_SHAKING && rc == KV_EAGAIN) {
         uv_sock_read_begin(s);
     } else if (s->phase == UV_SOCK_SHAKING && uv_tls_admit(&e->tls, s->tls)) {
-        progress_note(&e->shakes);
+        progress_note(&e->handshakes);
         admit(s);
         sealed_take(s, step->rest); /* A request may have come with the last message. */
     } else if (s->phase == UV_SOCK_SHAKING) {
@@ -260,11 +260,11 @@ static void step_finish(struct uv_step *step)
     uv_net_accept_again(&e->net);
 }
 
-static bool step_newest(struct uv_shakes *all, uint32_t kind, struct uv_step *out)
+static bool step_newest(struct uv_handshakes *all, uint32_t kind, struct uv_step *out)
 {
-    struct uv_shake *places = places_of(all, kind), *newest = places;
+    struct uv_handshake *places = places_of(all, kind), *newest = places;
 
-    for (uint32_t i = 1; i < UV_SHAKE_PLACES && all->counts[kind] > 0; i++) {
+    for (uint32_t i = 1; i < UV_HANDSHAKE_PLACES && all->counts[kind] > 0; i++) {
         newest = places[i].ticket > newest->ticket ? &places[i] : newest;
     }
     if (newest->ticket == 0) {
@@ -283,7 +283,7 @@ static bool step_newest(struct uv_shakes *all, uint32_t kind, struct uv_step *ou
 
 static bool step_choose(void *ctx, struct uv_step *out)
 {
-    struct uv_shakes *all = ctx;
+    struct uv_handshakes *all = ctx;
     struct uv_env *e = all->e;
 
     for (uint32_t i = 0; i < PORTS_COUNT && e->node != NULL && !e->halted; i++) {
@@ -298,8 +298,8 @@ static bool step_choose(void *ctx, struct uv_step *out)
 
 static void step_later(struct uv_sock *s, struct kv_bytes bytes)
 {
-    struct uv_shakes *all = &s->net->e->shakes;
-    struct uv_shake *place = s->shake;
+    struct uv_handshakes *all = &s->net->e->handshakes;
+    struct uv_handshake *place = s->handshake;
     uint64_t now_ms = uv_env_now_ms(all->e);
 
     buf_append_bytes(&place->in, bytes);
@@ -310,7 +310,7 @@ static void step_later(struct uv_sock *s, struct kv_bytes bytes)
     uv_sock_read_end(s);
     place->waited_ms += now_ms - KV_MIN(now_ms, place->silent_ms);
     place->ticket = ++all->tickets;
-    uv_steps_wake(&all->steps);
+    uv_handshake_worker_wake(&all->steps);
 }
 
 /* ---- first bytes ---- */
@@ -331,13 +331,13 @@ static void handshake_begin(struct uv_sock *s, struct kv_bytes bytes)
     step_later(s, bytes);
 }
 
-void uv_shake_begin(struct uv_sock *s)
+void uv_handshake_begin(struct uv_sock *s)
 {
     struct uv_env *e = s->net->e;
 
-    place_take(&e->shakes, s);
+    place_take(&e->handshakes, s);
     s->is_wary = true;
-    uv_sock_deadline(s, uv_env_now_ms(e) + UV_SHAKE_MS);
+    uv_sock_deadline(s, uv_env_now_ms(e) + UV_HANDSHAKE_MS);
     if (s->kind == UV_SOCK_LINK_OUT) {
         s->may_redial = e->tls.auth == RPC_AUTH_OPTIONAL;
         handshake_begin(s, kv_bytes(NULL, 0));
@@ -375,7 +375,7 @@ static void first_bytes_plain(struct uv_sock *s, struct kv_bytes bytes)
     uv_sock_wrote(s, mark);
 }
 
-void uv_shake_received(struct uv_sock *s, struct kv_bytes bytes)
+void uv_handshake_received(struct uv_sock *s, struct kv_bytes bytes)
 {
     if (s->phase == UV_SOCK_OPEN && s->tls != NULL) {
         sealed_take(s, bytes);
@@ -390,28 +390,28 @@ void uv_shake_received(struct uv_sock *s, struct kv_bytes bytes)
 
 /* ---- life ---- */
 
-int uv_shakes_start(struct uv_shakes *all, struct uv_env *e)
+int uv_handshakes_start(struct uv_handshakes *all, struct uv_env *e)
 {
-    *all = (struct uv_shakes){.e = e};
-    all->places = kv_mem_zalloc((size_t)UV_SOCK_KINDS_COUNT * UV_SHAKE_PLACES *
+    *all = (struct uv_handshakes){.e = e};
+    all->places = kv_mem_zalloc((size_t)UV_SOCK_KINDS_COUNT * UV_HANDSHAKE_PLACES *
                                 sizeof *all->places);
     if (all->places == NULL) {
         return KV_ENOMEM;
     }
     KV_ASSERT(uv_timer_init(&e->loop, &all->retry) == 0);
     all->retry.data = all;
-    return uv_steps_start(&all->steps, &e->loop, step_choose, all);
+    return uv_handshake_worker_start(&all->steps, &e->loop, step_choose, all);
 }
 
-void uv_shakes_stop(struct uv_shakes *all)
+void uv_handshakes_stop(struct uv_handshakes *all)
 {
     if (all->places != NULL) {
-        uv_steps_stop(&all->steps);
+        uv_handshake_worker_stop(&all->steps);
         uv_close((uv_handle_t *)&all->retry, NULL);
     }
 }
 
-void uv_shakes_close(struct uv_shakes *all)
+void uv_handshakes_close(struct uv_handshakes *all)
 {
     kv_mem_free(all->places);
     all->places = NULL;

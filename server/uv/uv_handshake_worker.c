@@ -9,24 +9,24 @@ enum {
 
 static void thread_main(void *arg)
 {
-    struct uv_steps *s = arg;
+    struct uv_handshake_worker *s = arg;
 
     for (uv_sem_wait(&s->go); s->given != NULL; uv_sem_wait(&s->go)) {
         for (uint32_t i = 0; i < s->given->count; i++) {
             struct uv_step *step = &s->given->steps[i];
 
             step->rest = buf_bytes(&step->came);
-            step->rc = tls_shake(step->tls, &step->rest, &step->out);
+            step->rc = tls_handshake(step->tls, &step->rest, &step->out);
         }
         uv_sem_post(&s->done);
         (void)uv_async_send(&s->async);
     }
 }
 
-static void batch_give(struct uv_steps *s, struct uv_steps_batch *b)
+static void batch_give(struct uv_handshake_worker *s, struct uv_handshake_worker_batch *b)
 {
     KV_ASSERT(b->count == 0);
-    while (b->count < UV_STEPS_BATCH && s->choose(s->ctx, &b->steps[b->count])) {
+    while (b->count < UV_HANDSHAKE_WORKER_BATCH && s->choose(s->ctx, &b->steps[b->count])) {
         buf_init(&b->steps[b->count++].out, OUT_BYTES_MAX);
     }
     s->given = b->count > 0 ? b : NULL;
@@ -36,7 +36,7 @@ static void batch_give(struct uv_steps *s, struct uv_steps_batch *b)
 }
 
 /* Finishing one may end the owner of a later one. */
-static void batch_finish(struct uv_steps_batch *b, bool is_wanted)
+static void batch_finish(struct uv_handshake_worker_batch *b, bool is_wanted)
 {
     for (uint32_t i = 0; i < b->count; i++) {
         struct uv_step *step = &b->steps[i];
@@ -54,8 +54,8 @@ static void batch_finish(struct uv_steps_batch *b, bool is_wanted)
 
 static void on_async(uv_async_t *async)
 {
-    struct uv_steps *s = async->data;
-    struct uv_steps_batch *back = s->given;
+    struct uv_handshake_worker *s = async->data;
+    struct uv_handshake_worker_batch *back = s->given;
 
     if (back == NULL) {
         batch_give(s, &s->batches[0]);
@@ -65,14 +65,14 @@ static void on_async(uv_async_t *async)
     }
 }
 
-void uv_steps_wake(struct uv_steps *s)
+void uv_handshake_worker_wake(struct uv_handshake_worker *s)
 {
     if (s->is_open && s->given == NULL) {
         (void)uv_async_send(&s->async);
     }
 }
 
-void uv_steps_forget(struct uv_steps *s, const void *owner)
+void uv_handshake_worker_forget(struct uv_handshake_worker *s, const void *owner)
 {
     for (size_t b = 0; b < KV_ARRAY_COUNT(s->batches); b++) {
         for (uint32_t i = 0; i < s->batches[b].count; i++) {
@@ -85,10 +85,10 @@ void uv_steps_forget(struct uv_steps *s, const void *owner)
 
 /* ---- life ---- */
 
-int uv_steps_start(struct uv_steps *s, uv_loop_t *loop,
+int uv_handshake_worker_start(struct uv_handshake_worker *s, uv_loop_t *loop,
                    bool (*choose)(void *ctx, struct uv_step *out), void *ctx)
 {
-    *s = (struct uv_steps){.choose = choose, .ctx = ctx};
+    *s = (struct uv_handshake_worker){.choose = choose, .ctx = ctx};
     KV_ASSERT(uv_sem_init(&s->go, 0) == 0 && uv_sem_init(&s->done, 0) == 0);
     if (uv_thread_create(&s->thread, thread_main, s) != 0) {
         uv_sem_destroy(&s->go);
@@ -102,7 +102,7 @@ int uv_steps_start(struct uv_steps *s, uv_loop_t *loop,
     return 0;
 }
 
-void uv_steps_stop(struct uv_steps *s)
+void uv_handshake_worker_stop(struct uv_handshake_worker *s)
 {
     if (!s->is_open) {
         return;

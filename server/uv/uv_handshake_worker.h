@@ -20,7 +20,7 @@
 #include "common/tls/channel.h"
 
 enum {
-    UV_STEPS_BATCH = 16, /* Some 5 ms of the thread; finishing them is one turn. */
+    UV_HANDSHAKE_WORKER_BATCH = 16, /* Some 5 ms of the thread; finishing them is one turn. */
 };
 
 struct uv_step {
@@ -30,22 +30,22 @@ struct uv_step {
     struct tls *tls;
     struct buf came; /* Closed behind `finish`. */
 
-    /* For `finish`: what tls_shake() has made. */
+    /* For `finish`: what tls_handshake() has made. */
     int rc;
     struct kv_bytes rest; /* Of `came`. */
     struct buf out;
 };
 
-struct uv_steps_batch {
-    struct uv_step steps[UV_STEPS_BATCH];
+struct uv_handshake_worker_batch {
+    struct uv_step steps[UV_HANDSHAKE_WORKER_BATCH];
     uint32_t count;
 };
 
-struct uv_steps {
+struct uv_handshake_worker {
     bool (*choose)(void *ctx, struct uv_step *out); /* False: nobody waits. */
     void *ctx;
-    struct uv_steps_batch batches[2];
-    struct uv_steps_batch *given; /* The thread's until `done`; NULL: it rests. */
+    struct uv_handshake_worker_batch batches[2];
+    struct uv_handshake_worker_batch *given; /* The thread's until `done`; NULL: it rests. */
     uv_thread_t thread;
     uv_sem_t go, done;
     uv_async_t async;
@@ -53,16 +53,16 @@ struct uv_steps {
 };
 
 /* 0, or KV_ENOMEM: no thread is to be had. */
-KV_MUST_CHECK int uv_steps_start(struct uv_steps *s, uv_loop_t *loop,
+KV_MUST_CHECK int uv_handshake_worker_start(struct uv_handshake_worker *s, uv_loop_t *loop,
                                  bool (*choose)(void *ctx, struct uv_step *out),
                                  void *ctx);
 /* Waits for the thread; nothing is finished any more. A zeroed one is fine. The loop
  * must run once more before `s` may go. */
-void uv_steps_stop(struct uv_steps *s);
+void uv_handshake_worker_stop(struct uv_handshake_worker *s);
 
 /* Somebody waits: `choose` is asked soon, never inside this call. */
-void uv_steps_wake(struct uv_steps *s);
+void uv_handshake_worker_wake(struct uv_handshake_worker *s);
 /* The owner goes; he may have a step under way. */
-void uv_steps_forget(struct uv_steps *s, const void *owner);
+void uv_handshake_worker_forget(struct uv_handshake_worker *s, const void *owner);
 
 #endif

@@ -81,7 +81,7 @@ void uv_http_conn_close(struct uv_http_conn *c)
 {
     if (!c->closing) {
         c->closing = true;
-        uv_steps_forget(&c->http->e->shakes.steps, c);
+        uv_handshake_worker_forget(&c->http->e->handshakes.steps, c);
         uv_close((uv_handle_t *)&c->tcp, on_closed);
     }
 }

@@ -107,7 +107,7 @@ static void handshake_begin(struct uv_http_conn *c)
         uv_http_conn_close(c);
     } else {
         c->phase = UV_HTTP_SHAKING;
-        c->deadline_ms = KV_MIN(c->deadline_ms, uv_env_now_ms(e) + UV_SHAKE_MS);
+        c->deadline_ms = KV_MIN(c->deadline_ms, uv_env_now_ms(e) + UV_HANDSHAKE_MS);
     }
 }
 
@@ -120,7 +120,7 @@ void uv_http_received(struct uv_http_conn *c, struct kv_bytes bytes)
     }
     if (c->phase == UV_HTTP_SHAKING) {
         uv_http_conn_hold(c, UV_HTTP_STEP_DUE, bytes);
-        uv_steps_wake(&c->http->e->shakes.steps);
+        uv_handshake_worker_wake(&c->http->e->handshakes.steps);
     } else if (c->phase == UV_HTTP_SERVING && c->tls != NULL) {
         records_open(c, bytes);
     } else if (c->phase == UV_HTTP_SERVING) {

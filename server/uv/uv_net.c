@@ -113,7 +113,7 @@ static void accept_one(struct uv_listener *l)
     bool has_files = uv_net_has_files(net);
     struct uv_sock *s;
 
-    l->blocked = has_tls && !uv_shakes_make_room(&net->e->shakes, l->kind, max);
+    l->blocked = has_tls && !uv_handshakes_make_room(&net->e->handshakes, l->kind, max);
     if (l->blocked) {
         return;
     }
@@ -143,7 +143,7 @@ static void accept_one(struct uv_listener *l)
         net->stats.turned_away++;
         uv_sock_close(s);
     } else if (has_tls) {
-        uv_shake_begin(s);
+        uv_handshake_begin(s);
     } else {
         uv_sock_open(s);
     }
@@ -325,7 +325,7 @@ static void dial_done(struct uv_sock *s, int status)
         return;
     }
     if (s->net->e->tls.context != NULL && !s->is_redialed) {
-        uv_shake_begin(s);
+        uv_handshake_begin(s);
         return;
     }
     uv_sock_move(s, UV_SOCK_OPEN);
@@ -444,8 +444,8 @@ void uv_net_sweep(struct uv_net *net, uint64_t now_ms)
         if (s->deadline_ms == 0 || now_ms < s->deadline_ms) {
             continue;
         }
-        if (s->shake != NULL) {
-            uv_shake_overdue(s, now_ms);
+        if (s->handshake != NULL) {
+            uv_handshake_overdue(s, now_ms);
             continue;
         }
         if (s->writing) {

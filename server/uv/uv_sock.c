@@ -250,7 +250,7 @@ void uv_sock_close(struct uv_sock *s)
     }
     uv_sock_move(s, UV_SOCK_CLOSING);
     uv_sock_deadline(s, 0);
-    uv_shake_leave(s);
+    uv_handshake_leave(s);
     if (s->in_flush) {
         struct uv_sock **at = &net->flush;
 
@@ -310,7 +310,7 @@ static void on_read(struct stream *stream, const uint8_t *data, ssize_t count)
     } else if (!s->is_wary) {
         uv_sock_deliver(s, kv_bytes(data, (size_t)count));
     } else if (s->net->e->node != NULL && !s->net->e->halted) {
-        uv_shake_received(s, kv_bytes(data, (size_t)count));
+        uv_handshake_received(s, kv_bytes(data, (size_t)count));
     }
 }
 
@@ -420,7 +420,7 @@ static void on_written(struct stream *stream, int status)
         return;
     }
     uv_sock_deadline(
-        s, s->phase == UV_SOCK_SHAKING ? uv_env_now_ms(s->net->e) + UV_SHAKE_MS : 0);
+        s, s->phase == UV_SOCK_SHAKING ? uv_env_now_ms(s->net->e) + UV_HANDSHAKE_MS : 0);
     if (status != 0) {
         uv_sock_close(s);
         return;

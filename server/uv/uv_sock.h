@@ -21,7 +21,7 @@
 
 struct tls;
 struct uv_net;
-struct uv_shake;
+struct uv_handshake;
 
 enum {
     UV_SOCK_CLIENT_OUT_MAX = 33 * 1024 * 1024, /* Queued for one client. */
@@ -70,13 +70,13 @@ struct uv_sock {
     bool resolving;  /* A name is being looked up; memory stays until that ends. */
     bool in_links;   /* Is in net->links. */
     bool closed;     /* The close callback came. */
-    bool is_wary;    /* What it receives goes to uv_shake_received(). */
+    bool is_wary;    /* What it receives goes to uv_handshake_received(). */
     bool may_redial; /* If it closes now, it is dialled again without TLS. */
     bool is_redialed;
     uint16_t port; /* Where a dial goes. */
 
     struct tls *tls;        /* NULL: plain. */
-    struct uv_shake *shake; /* NULL: it has no place there. */
+    struct uv_handshake *handshake; /* NULL: it has no place there. */
 
     struct buf out;    /* Gathered in this turn, or while `writing`. */
     struct buf flying; /* Given to stream_write(). */

@@ -304,7 +304,7 @@ int uv_tls_start(struct uv_env *e, const char *dir, uint32_t node,
                          .source = {.dir = dir, .node = node},
                          .rest_ms = UV_TLS_REST_MS,
                          .plain = kv_mem_zalloc(UV_TLS_PLAIN_BYTES)};
-    if (t->plain == NULL || uv_shakes_start(&e->shakes, e) != 0) {
+    if (t->plain == NULL || uv_handshakes_start(&e->handshakes, e) != 0) {
         (void)snprintf(why, TLS_WHY_BYTES, "out of memory");
         return KV_ENOMEM;
     }

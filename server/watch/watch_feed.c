@@ -135,7 +135,7 @@ void watches_on_reset(struct node *n, struct group *g)
     }
 }
 
-void watches_judge_anew(struct node *n, uint64_t conn, const struct principal *principal)
+void watches_reauthorize(struct node *n, uint64_t conn, const struct principal *principal)
 {
     struct watch *w = idmap_find(&n->watches->by_conn, conn);
     uint32_t needs = rpc_method_needs(RPC_KV_WATCH);

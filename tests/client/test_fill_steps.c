@@ -191,7 +191,7 @@ static void what_is_missing_is_named(void **state)
 }
 
 /* Those that were told make room. */
-static void a_client_has_8192_fills_under_way(void **state)
+static void a_client_has_8192_fills_in_flight(void **state)
 {
     const struct kv_fill_options o = options_of("ann");
 
@@ -644,7 +644,7 @@ int main(int argc, char **argv)
         STAGED(the_defaults_are_those_of_the_header),
         STAGED(each_option_has_its_bounds),
         STAGED(what_is_missing_is_named),
-        STAGED(a_client_has_8192_fills_under_way),
+        STAGED(a_client_has_8192_fills_in_flight),
         STAGED(the_token_is_renewed_while_it_is_computed_with),
         STAGED(nobody_is_told_what_was_asked_for_before_he_came),
         STAGED(a_value_that_was_not_stored_is_for_those_who_asked),

@@ -108,7 +108,7 @@ static void a_node_starts_serves_and_is_silent_after_two_seconds(void **state)
     assert_int_equal(ask(), 3);
     assert_string_equal(shown(), "serves 2000 3, serves 2000 0, serves 2000 2");
     stage_pass(1);
-    assert_int_equal(demo_nodes_mend(&all, 2), 0); /* It has no fault. */
+    assert_int_equal(demo_nodes_repair(&all, 2), 0); /* It has no fault. */
     assert_string_equal(shown(), "silent 2001 3, silent 2001 0, silent 2001 2");
 }
 
@@ -137,7 +137,7 @@ static void each_fault_takes_the_place_of_the_one_before(void **state)
     demo_nodes_break(&all, 2, DEMO_PAUSED);
     assert_paused(local.nodes[2].pid);
     for (uint32_t id = 1; id <= 3; id++) {
-        assert_int_equal(demo_nodes_mend(&all, id), 0);
+        assert_int_equal(demo_nodes_repair(&all, id), 0);
         assert_not_paused(local.nodes[id].pid);
     }
     assert_int_equal(local.nodes[1].pid, first);
@@ -157,7 +157,7 @@ static void a_node_that_ends_by_itself_is_shown_so_and_started_again(void **stat
     assert_int_equal(ask(), 2);
     assert_int_equal(local.nodes[2].ended, 128 + SIGUSR1);
     assert_string_equal(shown(), "serves 0 3, ended 70 0, serves 0 2");
-    assert_int_equal(demo_nodes_mend(&all, 2), 0);
+    assert_int_equal(demo_nodes_repair(&all, 2), 0);
     assert_string_equal(shown(), "serves 0 3, starts 0 0, serves 0 2");
 }
 

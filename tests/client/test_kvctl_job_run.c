@@ -203,7 +203,7 @@ static void its_time_counts_from_the_question(void **state)
     assert_false(keep_at(THIRD_MS + 700, THIRD_MS - 700));
 }
 
-static void one_renewal_is_under_way_and_ends_before_the_next_take(void **state)
+static void one_renewal_is_in_flight_and_ends_before_the_next_take(void **state)
 {
     (void)state;
     assert_true(take("yn"));
@@ -269,7 +269,7 @@ static const struct CMUnitTest tests[] = {
     WITH_JOBS(one_that_is_not_confirmed_is_asked_for_until_its_end),
     WITH_JOBS(a_refusal_loses_it_at_once),
     WITH_JOBS(its_time_counts_from_the_question),
-    WITH_JOBS(one_renewal_is_under_way_and_ends_before_the_next_take),
+    WITH_JOBS(one_renewal_is_in_flight_and_ends_before_the_next_take),
     WITH_JOBS(a_slow_grant_is_confirmed),
     WITH_JOBS(who_is_not_woken_looks_at_all_jobs_again),
     WITH_JOBS(a_pause_lasts_until_its_end_or_a_signal),

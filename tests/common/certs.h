@@ -238,7 +238,7 @@ static inline void end_step(struct end *to, struct end *from, size_t len)
 
     len = in.len;
     if (to->rc == KV_EAGAIN) {
-        to->rc = tls_shake(to->tls, &in, &to->out);
+        to->rc = tls_handshake(to->tls, &in, &to->out);
         KV_ASSERT_IMPLIES(to->rc == KV_EAGAIN, in.len == 0);
         end_drop(from, len - in.len);
     }
@@ -262,7 +262,7 @@ static inline int end_open(struct end *to, struct end *from, struct buf *plain)
 }
 
 /* In TLS 1.3 a client is done before the server has judged it: so it listens, too. */
-static inline void ends_shake(struct end *client, struct end *server)
+static inline void ends_handshake(struct end *client, struct end *server)
 {
     struct buf plain;
 

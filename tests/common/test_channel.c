@@ -69,7 +69,7 @@ static void begin(struct tls_source source, const char *host, enum tls_role role
 static bool dial(struct tls_source source, const char *host)
 {
     begin(source, host, host != NULL ? TLS_SERVES_CLIENTS : TLS_SERVES_NODES);
-    ends_shake(&client, &server);
+    ends_handshake(&client, &server);
     return client.rc == 0 && server.rc == 0;
 }
 
@@ -82,7 +82,7 @@ static bool come(struct made by, struct wish wish, enum tls_role role)
     assert_int_equal(SSL_use_cert_and_key(client.tls->ssl, m.cert, m.key, NULL, 1), 1);
     assert_int_equal(SSL_set_alpn_protos(client.tls->ssl, NULL, 0), 0);
     made_free(m);
-    ends_shake(&client, &server);
+    ends_handshake(&client, &server);
     assert_int_equal(client.rc, server.rc);
     return server.rc == 0;
 }
@@ -210,7 +210,7 @@ static void a_client_demands_authority_host_and_a_nodes_uri(void **state)
     begin(with_file, "localhost", TLS_SERVES_CLIENTS);
     assert_int_equal(
         SSL_use_cert_and_key(server.tls->ssl, user.cert, user.key, NULL, 1), 1);
-    ends_shake(&client, &server);
+    ends_handshake(&client, &server);
     says(&client, "kvd://prod/user/a, not a node's");
     made_free(user);
 }
@@ -237,7 +237,7 @@ static void a_hash_names_the_authority(void **state)
     sk_X509_push(chain, ca.cert);
     assert_int_equal(
         SSL_use_cert_and_key(server.tls->ssl, forged.cert, forged.key, chain, 1), 1);
-    ends_shake(&client, &server);
+    ends_handshake(&client, &server);
     says(&client, "that ca= names");
     sk_X509_free(chain);
     made_free(forged);

@@ -58,7 +58,7 @@ static bool role_accepts(enum tls_role role, const struct offer *offer)
              NULL);
     KV_ASSERT(SSL_set_alpn_protos(client.tls->ssl, NULL, 0) == 0);
     end_offer(dials ? &server : &client, offer);
-    ends_shake(&client, &server);
+    ends_handshake(&client, &server);
     is_accepted = client.rc == 0 && server.rc == 0;
     end_close(&client);
     end_close(&server);

@@ -256,7 +256,7 @@ static void both_sides_report_a_damaged_record(void **state)
     (void)state;
     end_init(&client, caller, TLS_IS_CLIENT, "db");
     end_init(&server, node, TLS_SERVES_CLIENTS, NULL);
-    ends_shake(&client, &server);
+    ends_handshake(&client, &server);
     assert_int_equal(tls_seal(client.tls, kv_bytes_str("hello"), &client.out), 0);
     client.out.data[9] ^= 1;
     assert_int_equal(end_open(&server, &client, &plain), KV_EDENIED);
@@ -326,7 +326,7 @@ static void an_idle_connection_holds_no_record_buffer(void **state)
     (void)state;
     end_init(&client, caller, TLS_IS_CLIENT, "db");
     end_init(&server, node, TLS_SERVES_CLIENTS, NULL);
-    ends_shake(&client, &server);
+    ends_handshake(&client, &server);
     assert_int_equal(tls_seal(client.tls, kv_bytes_str("request"), &client.out), 0);
 
     before = record_buffers; /* A partial record needs one, so the count works. */

@@ -45,10 +45,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         struct kv_bytes in = kv_bytes(data + at, KV_MIN(piece, len - at));
 
         at += in.len;
-        e.rc = tls_shake(e.tls, &in, &e.out);
+        e.rc = tls_handshake(e.tls, &in, &e.out);
         KV_ASSERT_IMPLIES(e.rc == KV_EAGAIN, in.len == 0);
         KV_ASSERT_IMPLIES(e.rc == KV_EAGAIN && (data[0] & 3) != 3,
-                          at <= TLS_SHAKE_BYTES_MAX);
+                          at <= TLS_HANDSHAKE_BYTES_MAX);
     }
     KV_ASSERT(e.rc == KV_EAGAIN || (e.rc == KV_EDENIED && tls_why(e.tls)[0] != '\0'));
     KV_ASSERT(e.out.len < 8192 && strchr(tls_why(e.tls), '\n') == NULL);

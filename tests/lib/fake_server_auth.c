@@ -42,7 +42,7 @@ bool fake_auth_take(struct fake_auth *d, struct buf *in, size_t from, struct buf
     buf_rewind(in, from);
     rest = buf_bytes(&sealed);
     if (!d->is_shaken) {
-        rc = tls_shake(d->tls, &rest, out);
+        rc = tls_handshake(d->tls, &rest, out);
         d->is_shaken = rc == 0;
     }
     while (rc == 0 && len > 0) {

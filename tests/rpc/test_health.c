@@ -444,7 +444,7 @@ static void the_scrubber_does_not_finish(void **state)
     FINDS("note scrubber");
 }
 
-static void work_is_under_way(void **state)
+static void work_is_in_flight(void **state)
 {
     static struct diag_move move = {.group = 4, .why = "node 4 is full"};
 
@@ -527,7 +527,7 @@ static const struct CMUnitTest tests[] = {
     CASE(auth_is_off_somewhere),
     CASE(data_are_damaged),
     CASE(the_scrubber_does_not_finish),
-    CASE(work_is_under_way),
+    CASE(work_is_in_flight),
     CASE(many_of_one_kind_are_counted),
     CASE(a_node_may_stop_only_in_a_whole_cluster),
 };

@@ -299,7 +299,7 @@ static void a_stop_waits_for_each_replica(void **state)
     assert_int_equal(advice.worst, HEALTH_OK);
 }
 
-static void work_under_way_has_its_commands(void **state)
+static void work_in_flight_has_its_commands(void **state)
 {
     static const struct diag_move moves[] = {
         {.group = 2},
@@ -790,7 +790,7 @@ static const struct CMUnitTest tests[] = {
     CASE(a_group_without_a_leader_may_be_with_an_older_node),
     CASE(replicas_that_are_not_well_are_listed_by_node),
     CASE(a_stop_waits_for_each_replica),
-    CASE(work_under_way_has_its_commands),
+    CASE(work_in_flight_has_its_commands),
     CASE(what_may_still_fail_is_counted),
     CASE(disk_or_quota_whichever_is_fuller),
     CASE(a_slow_disk_names_the_groups_that_wait),

@@ -628,12 +628,12 @@ static void nothing_may_be_any_empty_thing(void **state)
                      0);
     assert_true(q.options.is_list);
     copy = test_copy(f->b.data, f->b.len);
-    assert_true(rpc_request_mend(&q, copy, f->b.len));
+    assert_true(rpc_request_normalize(&q, copy, f->b.len));
     assert_int_equal(copy[f->b.len - 1], 0x80);
     assert_int_equal(
         rpc_request_decode(&f->decoder, kv_bytes(copy, f->b.len), &q, &f->error), 0);
     assert_false(q.options.is_list);
-    assert_false(rpc_request_mend(&q, copy, f->b.len));
+    assert_false(rpc_request_normalize(&q, copy, f->b.len));
     free(copy);
 
     for (int i = 0; i < 2; i++) {
@@ -673,7 +673,7 @@ static void floats_are_mended_however_many_there_are(void **state)
             }
         }
         assert_int_equal(decode(f), floats > 0 ? KV_EBADREQUEST : 0);
-        assert_int_equal(rpc_request_mend(&f->q, f->b.data, f->b.len), floats > 0);
+        assert_int_equal(rpc_request_normalize(&f->q, f->b.data, f->b.len), floats > 0);
         assert_int_equal(decode(f), 0);
         assert_int_equal(f->q.options.limit, 3);
         assert_int_equal(f->q.options.deadline_ms, 3);

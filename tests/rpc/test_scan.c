@@ -400,7 +400,7 @@ static void whole_floats_become_ints_where_they_stand(void **state)
                                     "\xca\xc0\x40\0\0";
 
     (void)state;
-    assert_int_equal(scan_floats_mend(message, sizeof message - 6), 2);
+    assert_int_equal(scan_floats_normalize(message, sizeof message - 6), 2);
     assert_memory_equal(message, mended, sizeof mended);
 }
 

@@ -365,7 +365,7 @@ static void say_outcome(struct node *n, void *owner, const struct rpc_reply *rep
         TEXT(reply->error_detail));
 }
 
-static void all_that_is_under_way_ends_with_the_node(void **state)
+static void all_that_is_in_flight_ends_with_the_node(void **state)
 {
     static char requests[][32] = {"kv.put [@2 v]", "kv.get [@2]", "kv.put [@1 v]",
                                   "kv.get [@2 {level quorum}]"};
@@ -525,7 +525,7 @@ int main(int argc, char **argv)
         STORY(a_quorum_read_waits_for_the_disk),
         STORY(each_lack_of_memory_is_named),
         STORY(input_that_cannot_be_kept_is_not_lost_in_silence),
-        STORY(all_that_is_under_way_ends_with_the_node),
+        STORY(all_that_is_in_flight_ends_with_the_node),
         STORY(a_node_that_stops_takes_nothing_of_keys),
         STORY(a_node_that_is_not_formed_cannot_judge_a_token),
         STORY(a_write_whose_answer_has_no_room_is_unknown),

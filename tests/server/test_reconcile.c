@@ -236,7 +236,7 @@ static void groups_grow_and_shrink_safely(void **state)
     }
 }
 
-static void waits_while_a_change_is_under_way(void **state)
+static void waits_while_a_change_is_in_flight(void **state)
 {
     struct story s = {.nodes = 3, .voters = 3, .replaced = 1};
     struct reconcile_wish wish = wish_in(&s, 1);
@@ -254,7 +254,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(each_way_ends_where_the_map_wants_it),
         cmocka_unit_test(a_full_group_has_room_for_a_new_disk),
         cmocka_unit_test(groups_grow_and_shrink_safely),
-        cmocka_unit_test(waits_while_a_change_is_under_way),
+        cmocka_unit_test(waits_while_a_change_is_in_flight),
     };
 
     if (argc > 1) {

@@ -301,7 +301,7 @@ static void commands_of_a_slot_and_a_kind_make_one_run(void **state)
     portion_set(0);
 }
 
-static void a_session_has_so_many_runs_under_way(void **state)
+static void a_session_has_so_many_runs_in_flight(void **state)
 {
     static const struct {
         const char *step;
@@ -718,7 +718,7 @@ REDIS_TESTS_MAIN(ALONE_TEST(info_has_the_counts_of_the_node),
                  cmocka_unit_test(errors_get_the_words_that_clients_act_on),
                  cmocka_unit_test(a_node_without_a_map_says_so),
                  ALONE_TEST(commands_of_a_slot_and_a_kind_make_one_run),
-                 ALONE_TEST(a_session_has_so_many_runs_under_way),
+                 ALONE_TEST(a_session_has_so_many_runs_in_flight),
                  ALONE_TEST(the_rest_of_a_run_keeps_its_order_and_its_protocol),
                  ALONE_TEST(a_fence_goes_around_kvd_once_and_no_neighbour),
                  ALONE_TEST(what_a_client_has_left_behind_may_wait_for_the_cluster),

@@ -655,7 +655,7 @@ static void a_replica_answers_when_it_has_the_goal_or_after_a_while(void **state
     said("link 1 to 3: ANSWER 1034 r70 replica=2 ok=1 found=1\n");
 }
 
-static void only_so_many_quorum_reads_are_under_way(void **state)
+static void only_so_many_quorum_reads_are_in_flight(void **state)
 {
     serving();
     lone.shown = 0;
@@ -712,7 +712,7 @@ int main(int argc, char **argv)
         STORY(a_quorum_read_asks_few_and_then_all),
         STORY(a_quorum_read_waits_for_a_pending_write),
         STORY(a_replica_answers_when_it_has_the_goal_or_after_a_while),
-        STORY(only_so_many_quorum_reads_are_under_way),
+        STORY(only_so_many_quorum_reads_are_in_flight),
         STORY(a_replica_without_a_state_is_not_asked_again_at_once),
     };
 

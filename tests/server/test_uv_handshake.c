@@ -53,7 +53,7 @@ static void the_node_hears_who_it_is_and_then_plain_bytes(void **state)
     for (size_t i = 0; i < sizeof big; i++) {
         big[i] = (uint8_t)(i % 251);
     }
-    principal_shake(&g, root, edge.client_port);
+    principal_handshake(&g, root, edge.client_port);
     assert_int_equal(stub.conns_open, 0);
     assert_int_equal(tls_seal(g.end.tls, kv_bytes(big, sizeof big), &g.end.out), 0);
     EDGE_UNTIL(&edge, principal_pump(&g)->plain.len == sizeof big);
@@ -91,16 +91,16 @@ static void the_silent_end_but_not_while_moving(void **state)
     int fd = dial(edge.client_port);
 
     (void)state;
-    EDGE_UNTIL(&edge, edge.e.shakes.counts[UV_SOCK_CLIENT] == 1);
-    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + UV_SHAKE_MS);
+    EDGE_UNTIL(&edge, edge.e.handshakes.counts[UV_SOCK_CLIENT] == 1);
+    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + UV_HANDSHAKE_MS);
     EDGE_UNTIL(&edge, is_ended(fd));
     assert_int_equal(stub.conns_open + stub.conns_closed, 0);
     close(fd);
 
     edge.e.tls.auth = RPC_AUTH_OPTIONAL;
     fd = dial(edge.client_port);
-    EDGE_UNTIL(&edge, edge.e.shakes.counts[UV_SOCK_CLIENT] == 1);
-    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + UV_SHAKE_MS);
+    EDGE_UNTIL(&edge, edge.e.handshakes.counts[UV_SOCK_CLIENT] == 1);
+    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + UV_HANDSHAKE_MS);
     assert_int_equal(stub.conns_open, 1);
     close(fd);
 }
@@ -108,7 +108,7 @@ static void the_silent_end_but_not_while_moving(void **state)
 static void the_newest_is_first_and_ports_take_turns(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
-    struct uv_shakes *all = &edge.e.shakes;
+    struct uv_handshakes *all = &edge.e.handshakes;
     struct principal g[4];
     uint64_t ids[4];
 
@@ -119,10 +119,10 @@ static void the_newest_is_first_and_ports_take_turns(void **state)
                    i == 0 ? edge.peer_port : edge.client_port);
         EDGE_UNTIL(&edge, all->tickets == i + 1);
         ids[i] =
-            all->places[i == 0 ? UV_SOCK_LINK_IN * UV_SHAKE_PLACES : i - 1].sock->id;
+            all->places[i == 0 ? UV_SOCK_LINK_IN * UV_HANDSHAKE_PLACES : i - 1].sock->id;
     }
     all->steps.is_open = true;
-    uv_steps_wake(&all->steps);
+    uv_handshake_worker_wake(&all->steps);
     uv_run(&edge.e.loop, UV_RUN_NOWAIT);
     assert_int_equal(all->steps.given->count, 4);
     for (uint32_t i = 0; i < 4; i++) {
@@ -137,14 +137,14 @@ static void the_newest_is_first_and_ports_take_turns(void **state)
 
 static void who_is_closed_during_his_step_hears_nothing(void **state)
 {
-    struct uv_shake *place = edge.e.shakes.places;
+    struct uv_handshake *place = edge.e.handshakes.places;
     struct principal g, next;
 
     (void)state;
     principal_init(&g, root, edge.client_port);
     EDGE_UNTIL(&edge, place->is_stepping);
     uv_sock_close(place->sock);
-    principal_shake(&next, root, edge.client_port); /* In the same place. */
+    principal_handshake(&next, root, edge.client_port); /* In the same place. */
     principal_send(&next);
     EDGE_UNTIL(&edge, stub.conns_open == 1 && is_ended(g.fd));
     assert_int_equal(edge.e.tls.handshakes, 1);
@@ -155,7 +155,7 @@ static void who_is_closed_during_his_step_hears_nothing(void **state)
 static void a_link_in_its_step_ends_when_the_authority_changes(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
-    struct uv_shake *place = &edge.e.shakes.places[UV_SOCK_LINK_IN * UV_SHAKE_PLACES];
+    struct uv_handshake *place = &edge.e.handshakes.places[UV_SOCK_LINK_IN * UV_HANDSHAKE_PLACES];
     struct principal g;
 
     (void)state;
@@ -171,23 +171,23 @@ static void a_link_in_its_step_ends_when_the_authority_changes(void **state)
 
 static void only_the_time_that_we_wait_counts(void **state)
 {
-    struct uv_shake *place = edge.e.shakes.places;
+    struct uv_handshake *place = edge.e.handshakes.places;
     struct principal g;
 
     (void)state;
     principal_init(&g, root, edge.client_port);
     EDGE_UNTIL(&edge, place->ticket != 0);
-    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + UV_SHAKE_MS);
+    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + UV_HANDSHAKE_MS);
     assert_non_null(place->sock);
     while (!place->is_stepping) {
         uv_run(&edge.e.loop, UV_RUN_ONCE);
     }
-    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + 2ull * UV_SHAKE_MS);
+    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + 2ull * UV_HANDSHAKE_MS);
     assert_non_null(place->sock);
     while (place->steps == 0) {
         uv_run(&edge.e.loop, UV_RUN_ONCE);
     }
-    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + 8ull * UV_SHAKE_MS);
+    uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + 8ull * UV_HANDSHAKE_MS);
     assert_null(place->sock);
     principal_close(&g);
 }
@@ -195,18 +195,18 @@ static void only_the_time_that_we_wait_counts(void **state)
 static void in_a_flood_the_oldest_makes_room(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
-    int fds[UV_SHAKE_PEER_PLACES + 20];
+    int fds[UV_HANDSHAKE_PEER_PLACES + 20];
     struct principal g;
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
         fds[i] = dial(edge.peer_port);
     }
-    principal_shake(&g, node, edge.peer_port);
+    principal_handshake(&g, node, edge.peer_port);
     EDGE_UNTIL(&edge, principal_pump(&g) != NULL && stub.links_open == 1);
     assert_int_equal(stub.from.name.node, 1);
     assert_true(is_ended(fds[0]));
-    assert_true(edge.e.shakes.counts[UV_SOCK_LINK_IN] < UV_SHAKE_PEER_PLACES);
+    assert_true(edge.e.handshakes.counts[UV_SOCK_LINK_IN] < UV_HANDSHAKE_PEER_PLACES);
     assert_int_equal(edge.e.net.stats.turned_away, 0);
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
         close(fds[i]);
@@ -217,16 +217,16 @@ static void in_a_flood_the_oldest_makes_room(void **state)
 
 static void a_crowd_that_gets_through_is_no_flood(void **state)
 {
-    struct uv_shakes *all = &edge.e.shakes;
-    struct uv_shake *places = &all->places[(size_t)UV_SOCK_CLIENT * UV_SHAKE_PLACES];
-    int fds[UV_SHAKE_PLACES];
+    struct uv_handshakes *all = &edge.e.handshakes;
+    struct uv_handshake *places = &all->places[(size_t)UV_SOCK_CLIENT * UV_HANDSHAKE_PLACES];
+    int fds[UV_HANDSHAKE_PLACES];
     uv_os_fd_t listener;
     struct principal g;
 
     (void)state;
-    principal_shake(&g, root, edge.client_port);
+    principal_handshake(&g, root, edge.client_port);
     assert_true(all->patient_ms >=
-                UV_SHAKE_PATIENT_MS); /* The first one has earned it, */
+                UV_HANDSHAKE_PATIENT_MS); /* The first one has earned it, */
     all->patient_ms = 0;
     EDGE_UNTIL(&edge, principal_pump(&g) != NULL && stub.conns_open == 1);
     assert_true(all->patient_ms > 0); /* and each who is through. */
@@ -234,16 +234,16 @@ static void a_crowd_that_gets_through_is_no_flood(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
         fds[i] = dial(edge.client_port);
     }
-    EDGE_UNTIL(&edge, all->counts[UV_SOCK_CLIENT] == UV_SHAKE_PLACES);
+    EDGE_UNTIL(&edge, all->counts[UV_SOCK_CLIENT] == UV_HANDSHAKE_PLACES);
     assert_int_equal(uv_fileno((uv_handle_t *)&edge.e.net.clients.tcp, &listener), 0);
     assert_int_equal(listen(listener, 0), 0); /* Its backlog is full. */
     for (uint32_t is_flood = 0; is_flood < 2; is_flood++) {
-        for (size_t i = 0; i < UV_SHAKE_PLACES; i++) {
-            places[i].waited_ms = UV_SHAKE_DAWDLE_MS;
+        for (size_t i = 0; i < UV_HANDSHAKE_PLACES; i++) {
+            places[i].waited_ms = UV_HANDSHAKE_DAWDLE_MS;
             places[i].silent_ms = UINT64_MAX;
         }
         all->patient_ms = is_flood ? 0 : UINT64_MAX;
-        assert_int_equal(uv_shakes_make_room(all, UV_SOCK_CLIENT, UINT32_MAX),
+        assert_int_equal(uv_handshakes_make_room(all, UV_SOCK_CLIENT, UINT32_MAX),
                          is_flood);
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
@@ -293,15 +293,15 @@ static void a_removed_authority_ends_only_its_connections(void **state)
     made_write_cert("n", "ca.crt", "a", foreign);
     edge.e.tls.rest_ms = 0;
     EDGE_UNTIL(&edge, edge.e.tls.reloads == 1);
-    principal_shake(&stays, root, edge.client_port);
-    principal_shake(&goes, old, edge.client_port);
+    principal_handshake(&stays, root, edge.client_port);
+    principal_handshake(&goes, old, edge.client_port);
     principal_send(&stays);
     principal_send(&goes);
     EDGE_UNTIL(&edge, stub.conns_open == 2);
     stub.env->ops->certificates(stub.env, &auth);
     assert_int_equal(auth.authorities_count, 2);
     assert_true(auth.authorities[0].signs_node && auth.authorities[1].connections == 1);
-    principal_shake(&late, old, edge.client_port);
+    principal_handshake(&late, old, edge.client_port);
 
     made_write_cert("n", "ca.crt", "w", ca);
     uv_tls_reload(&edge.e.tls);
@@ -325,7 +325,7 @@ static void links_begin_anew_only_below_another_authority(void **state)
     struct principal g;
 
     (void)state;
-    principal_shake(&g, node, edge.peer_port);
+    principal_handshake(&g, node, edge.peer_port);
     principal_send(&g);
     EDGE_UNTIL(&edge, stub.links_open == 1);
     made_dir("n", ca, ca, (struct wish){.names = NODE_1});
@@ -347,7 +347,7 @@ static void http_waits_for_the_auth_and_keeps_the_order(void **state)
 
     (void)state;
     stub.auth_rc = KV_EAGAIN;
-    principal_shake(&g, root, edge.http_port);
+    principal_handshake(&g, root, edge.http_port);
     principal_say(&g, "GET /livez HTTP/1.1\r\nHost: a\r\n\r\n"
                   "GET /metrics?x HTTP/1.1\r\nHost: a\r\n"
                   "authorization: basic YW5uOmE6Yg==\r\n\r\n"

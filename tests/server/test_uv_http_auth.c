@@ -74,7 +74,7 @@ static const char *ask(bool with_tls, const char *request)
 
     got[0] = '\0';
     if (with_tls) {
-        principal_shake(&g, root, edge.http_port);
+        principal_handshake(&g, root, edge.http_port);
         principal_say(&g, request);
         EDGE_UNTIL(&edge,
                    g.end.rc == KV_ECLOSED || principal_pump(&g)->end.rc == KV_ECLOSED);
@@ -624,7 +624,7 @@ static void a_login_counts_for_one_request_and_is_judged_once(void **state)
 
     (void)state;
     secure();
-    principal_shake(&g, root, edge.http_port);
+    principal_handshake(&g, root, edge.http_port);
     stub.laters = 5;
     principal_say(&g, "GET /later" HOST "Authorization: Basic YT");
     principal_say(&g, "pi\r\n\r\n");
@@ -646,11 +646,11 @@ static void a_handshake_has_its_time_and_the_request_its_own(void **state)
 
     (void)state;
     secure();
-    principal_shake(&g, root, edge.http_port);
-    ends_after(UV_SHAKE_MS);
+    principal_handshake(&g, root, edge.http_port);
+    ends_after(UV_HANDSHAKE_MS);
     principal_close(&g);
-    principal_shake(&g, root, edge.http_port);
-    sweep_after(UV_SHAKE_MS - 1);
+    principal_handshake(&g, root, edge.http_port);
+    sweep_after(UV_HANDSHAKE_MS - 1);
     principal_send(&g);
     EDGE_UNTIL(&edge, edge.e.tls.handshakes == 1);
     ends_after(UV_HTTP_HEAD_MS);
@@ -674,7 +674,7 @@ static void what_is_no_tls_ends_the_connection(void **state)
     close(fd);
     EDGE_UNTIL(&edge, http->count == 0);
 
-    principal_shake(&g, root, edge.http_port);
+    principal_handshake(&g, root, edge.http_port);
     principal_say(&g, "GET /livez" HOST "\r\n");
     g.end.out.data[g.end.out.len - 1] ^= 1;
     EDGE_UNTIL(&edge, principal_pump(&g)->has_ended);

@@ -14,7 +14,7 @@
 
 static const uint64_t DAY_MS = 1000ull * DAY_S;
 static struct uv_tls *const tls = &edge.e.tls;
-static struct uv_shakes *const shakes = &edge.e.shakes;
+static struct uv_handshakes *const handshakes = &edge.e.handshakes;
 static struct made ca, foreign;
 static struct tls_context *root;
 static uint64_t begin_ms; /* On the wall clock, when the certificates were made. */
@@ -76,7 +76,7 @@ static void enter(struct principal *g, struct tls_context *c, uint16_t port)
 {
     uint64_t before = tls->handshakes;
 
-    principal_shake(g, c, port);
+    principal_handshake(g, c, port);
     principal_send(g);
     EDGE_UNTIL(&edge, tls->handshakes == before + 1);
 }
@@ -215,7 +215,7 @@ static void authorities_are_told_with_their_ends_and_connections(void **state)
                             tls_context_info(tls->context)->authorities[i].hash,
                             TLS_HASH_BYTES);
     }
-    principal_shake(&g[5], old, edge.http_port);
+    principal_handshake(&g[5], old, edge.http_port);
     made_write_cert("n", "ca.crt", "w", ca);
     uv_tls_reload(tls);
     assert_string_equal(logged(),
@@ -283,16 +283,16 @@ static void a_stranger_gets_an_alert_and_the_node_hears_nothing(void **state)
     (void)state;
     made_dir("s", ca, foreign, (struct wish){.names = "URI:kvd://prod/root"});
     stranger = made_context((struct tls_source){.dir = "s"});
-    principal_shake(&g, stranger, edge.client_port);
+    principal_handshake(&g, stranger, edge.client_port);
     EDGE_UNTIL(&edge, principal_pump(&g)->has_ended);
     assert_int_equal(g.end.rc, KV_EDENIED);
     text = logged();
     assert_memory_equal(text, line, strlen(line));
     assert_null(strstr(text, "out of memory"));
     /* It is the first to go when room is needed. */
-    assert_int_equal(shakes->counts[UV_SOCK_CLIENT], 1);
-    assert_false(uv_shakes_make_room(shakes, UV_SOCK_CLIENT, 1));
-    assert_int_equal(shakes->counts[UV_SOCK_CLIENT], 0);
+    assert_int_equal(handshakes->counts[UV_SOCK_CLIENT], 1);
+    assert_false(uv_handshakes_make_room(handshakes, UV_SOCK_CLIENT, 1));
+    assert_int_equal(handshakes->counts[UV_SOCK_CLIENT], 0);
     principal_close(&g);
     rounds();
     counts_are(0, 1, 0, 0);
@@ -316,7 +316,7 @@ static void a_record_that_was_changed_ends_the_connection(void **state)
 
 static void the_waits_of_a_handshake_add_up(void **state)
 {
-    const struct uv_shake *place = shakes->places;
+    const struct uv_handshake *place = handshakes->places;
 
     (void)state;
     for (uint64_t i = 0; i < 2; i++) {
@@ -332,7 +332,7 @@ static void the_waits_of_a_handshake_add_up(void **state)
         say(fd, "\x03");
         EDGE_UNTIL(&edge, place->steps == 2);
         assert_int_equal(place->waited_ms, 1700);
-        sweep_after(UV_SHAKE_MS - 1700 - 1);
+        sweep_after(UV_HANDSHAKE_MS - 1700 - 1);
         counts_are(0, i, 0, 0);
         sweep_after(1);
         counts_are(0, i + 1, 0, 0);
@@ -348,8 +348,8 @@ static void who_says_nothing_is_no_refusal(void **state)
     (void)state;
     tls->auth = RPC_AUTH_OPTIONAL;
     EDGE_UNTIL(&edge, uv_net_count(&edge.e.net) == 2);
-    sweep_after(UV_SHAKE_MS - 1);
-    assert_int_equal(shakes->counts[UV_SOCK_CLIENT] + shakes->counts[UV_SOCK_LINK_IN],
+    sweep_after(UV_HANDSHAKE_MS - 1);
+    assert_int_equal(handshakes->counts[UV_SOCK_CLIENT] + handshakes->counts[UV_SOCK_LINK_IN],
                      2);
     sweep_after(1);
     assert_int_equal(stub.conns_open, 1);
@@ -365,17 +365,17 @@ static void when_all_sockets_are_taken_the_oldest_who_dawdles_makes_room(void **
     int fds[5];
 
     (void)state;
-    rig.timer = &shakes->retry;
+    rig.timer = &handshakes->retry;
     for (uint32_t i = 0; i < 3; i++) {
         fds[i] = dial(edge.client_port);
-        EDGE_UNTIL(&edge, shakes->counts[UV_SOCK_CLIENT] == i + 1);
+        EDGE_UNTIL(&edge, handshakes->counts[UV_SOCK_CLIENT] == i + 1);
     }
-    assert_int_equal(shakes->patient_ms, rig.now_ms + UV_SHAKE_PATIENT_MS);
-    rig.now_ms += UV_SHAKE_PATIENT_MS - 1;
+    assert_int_equal(handshakes->patient_ms, rig.now_ms + UV_HANDSHAKE_PATIENT_MS);
+    rig.now_ms += UV_HANDSHAKE_PATIENT_MS - 1;
     fds[3] = dial(edge.client_port);
     EDGE_UNTIL(&edge, edge.e.net.clients.blocked);
-    assert_int_equal(rig.timer_ms, UV_SHAKE_RETRY_MS);
-    assert_int_equal(shakes->counts[UV_SOCK_CLIENT], 3);
+    assert_int_equal(rig.timer_ms, UV_HANDSHAKE_RETRY_MS);
+    assert_int_equal(handshakes->counts[UV_SOCK_CLIENT], 3);
     rig.now_ms++;
     EDGE_UNTIL(&edge, is_ended(fds[0]) && !edge.e.net.clients.blocked);
     fds[4] = dial(edge.client_port);
@@ -392,17 +392,17 @@ static void a_peer_dawdles_sooner_than_a_client(void **state)
     int fd = dial(edge.peer_port);
 
     (void)state;
-    EDGE_UNTIL(&edge, shakes->counts[UV_SOCK_LINK_IN] == 1);
-    rig.timer = &shakes->retry;
-    rig.now_ms += UV_SHAKE_DAWDLE_MS - 1;
-    assert_true(uv_shakes_make_room(shakes, UV_SOCK_LINK_IN, 2));
-    assert_false(uv_shakes_make_room(shakes, UV_SOCK_LINK_IN, 1));
-    assert_int_equal(shakes->counts[UV_SOCK_LINK_IN], 1);
+    EDGE_UNTIL(&edge, handshakes->counts[UV_SOCK_LINK_IN] == 1);
+    rig.timer = &handshakes->retry;
+    rig.now_ms += UV_HANDSHAKE_DAWDLE_MS - 1;
+    assert_true(uv_handshakes_make_room(handshakes, UV_SOCK_LINK_IN, 2));
+    assert_false(uv_handshakes_make_room(handshakes, UV_SOCK_LINK_IN, 1));
+    assert_int_equal(handshakes->counts[UV_SOCK_LINK_IN], 1);
     rig.now_ms++;
-    assert_false(uv_shakes_make_room(shakes, UV_SOCK_LINK_IN, 1));
-    assert_int_equal(shakes->counts[UV_SOCK_LINK_IN], 0);
+    assert_false(uv_handshakes_make_room(handshakes, UV_SOCK_LINK_IN, 1));
+    assert_int_equal(handshakes->counts[UV_SOCK_LINK_IN], 0);
     assert_int_equal(rig.timer_ms, 1);
-    assert_true(uv_shakes_make_room(shakes, UV_SOCK_LINK_IN, 1));
+    assert_true(uv_handshakes_make_room(handshakes, UV_SOCK_LINK_IN, 1));
     close(fd);
 }
 
@@ -412,15 +412,15 @@ static void each_who_gets_through_earns_patience_up_to_a_bound(void **state)
 
     (void)state;
     enter(&g[0], root, edge.client_port);
-    assert_int_equal(shakes->patient_ms, rig.now_ms + UV_SHAKE_PATIENT_MS);
-    principal_shake(&g[1], root, edge.client_port);
+    assert_int_equal(handshakes->patient_ms, rig.now_ms + UV_HANDSHAKE_PATIENT_MS);
+    principal_handshake(&g[1], root, edge.client_port);
     rounds();
-    rig.now_ms += UV_SHAKE_PATIENT_MS + 500;
+    rig.now_ms += UV_HANDSHAKE_PATIENT_MS + 500;
     principal_send(&g[1]);
     EDGE_UNTIL(&edge, stub.conns_open == 2);
-    assert_int_equal(shakes->patient_ms, rig.now_ms + UV_SHAKE_DAWDLE_MS);
+    assert_int_equal(handshakes->patient_ms, rig.now_ms + UV_HANDSHAKE_DAWDLE_MS);
     rounds();
-    assert_null(shakes->steps.given);
+    assert_null(handshakes->steps.given);
     principal_close(&g[0]);
     principal_close(&g[1]);
 }

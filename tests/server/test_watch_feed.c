@@ -722,11 +722,11 @@ static void who_has_lost_his_permissions_loses_all_his_watches(void **state)
     WATCH(1, "t", .prefix = true, .group = 3);
     WATCH(2, "a", .ttl = false);
     said_forget();
-    watches_judge_anew(self, 1, NULL);
+    watches_reauthorize(self, 1, NULL);
     stats_are(3, 0, 0, 0);
     world.has_permissions = true;
-    watches_judge_anew(self, 3, NULL);
-    watches_judge_anew(self, 1, NULL);
+    watches_reauthorize(self, 3, NULL);
+    watches_reauthorize(self, 1, NULL);
     put(1, "a");
     flush();
     said("1/1: " DENIED " | 1:100\n1/2: " DENIED " | 3:300\n2/3: put a=@101 | 1:101\n");

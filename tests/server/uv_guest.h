@@ -83,7 +83,7 @@ static inline void principal_init(struct principal *g, struct tls_context *c, ui
 }
 
 /* Its last message of the handshake is not sent yet. */
-static inline void principal_shake(struct principal *g, struct tls_context *c, uint16_t port)
+static inline void principal_handshake(struct principal *g, struct tls_context *c, uint16_t port)
 {
     principal_init(g, c, port);
     EDGE_UNTIL(&edge, g->end.rc == 0 || principal_pump(g)->end.rc == 0);

@@ -460,7 +460,7 @@ static void watch_answer(struct sim *s, struct sim_client *c, const struct rpc_r
         v->by_group = true;
     } else if (r->error == KV_ECOMPACTED &&
                ask_chance(c, 3)) { /* Or another keeps it. */
-        s->counts.backup_anew++;
+        s->counts.backup_restart++;
         v->is_void = true;
     }
 }

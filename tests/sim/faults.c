@@ -175,15 +175,15 @@ static bool all_groups_have_a_time(struct sim *s)
 
 void faults_clock_step(struct sim *s, uint32_t node)
 {
-    bool is_mended = faults_coin(s);
+    bool is_repaired = faults_coin(s);
     bool all = faults_draw_between(s, 1, 4) == 1;
 
-    s->counts.clocks_wrong_at_first += !is_mended && !all_groups_have_a_time(s);
+    s->counts.clocks_wrong_at_first += !is_repaired && !all_groups_have_a_time(s);
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
         if (i != node && !all) {
             continue;
         }
-        if (is_mended) {
+        if (is_repaired) {
             s->nodes[i].wall_off_ms = 0;
             s->counts.clocks_mended++;
         } else {

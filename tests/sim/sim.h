@@ -152,7 +152,7 @@ struct sim_swarm {
     X(backup_keys)       \
     X(backup_changes)    \
     X(backup_held)       \
-    X(backup_anew)       \
+    X(backup_restart)       \
     X(backup_filters)    \
     X(backup_accounts)   \
     X(backup_restless)   \

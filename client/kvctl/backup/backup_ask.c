@@ -64,7 +64,7 @@ int backup_trouble(struct backup *b)
         return backup_denied(b, "a watch of all keys");
     }
     return b->watch_error == 0                  ? CTL_OK
-           : b->watch_error == KV_ERR_COMPACTED ? BACKUP_ANEW
+           : b->watch_error == KV_ERR_COMPACTED ? BACKUP_RESTART
                                                 : ctl_result_fail(b->ctl, &said);
 }
 

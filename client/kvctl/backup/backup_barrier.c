@@ -67,7 +67,7 @@ static int level_ask(struct backup *b, uint32_t *out)
 
 /* ---- from the level on ---- */
 
-/* BACKUP_ANEW: *out_group did not stand still for it. */
+/* BACKUP_RESTART: *out_group did not stand still for it. */
 static int hold_try(struct backup *b, uint32_t hold_ms, uint64_t *revs,
                     uint32_t *out_group)
 {
@@ -90,7 +90,7 @@ static int hold_try(struct backup *b, uint32_t hold_ms, uint64_t *revs,
         status = backup_denied(b, "the right admin for its moment");
     } else if (!r->found) {
         *out_group = r->ats_count > 0 ? r->ats[0].group : 0;
-        status = BACKUP_ANEW;
+        status = BACKUP_RESTART;
     } else if (token.len == 0 || !token_is_valid(token, b->head.cluster)) {
         status = ctl_fail(CTL_REFUSED, "the endpoints are nodes of different clusters");
     } else {
@@ -105,7 +105,7 @@ static int revs_hold(struct backup *b, uint64_t *revs)
     uint32_t hold_ms = MOMENT_HOLD_MS_MIN, group = 0;
     int status = hold_try(b, hold_ms, revs, &group);
 
-    for (int tries = 1; status == BACKUP_ANEW; tries++) {
+    for (int tries = 1; status == BACKUP_RESTART; tries++) {
         /* Groups rest as long as they have held; two backups must not keep in step. */
         uint64_t pause_us = KV_MIN(b->end.took_us, (uint64_t)hold_ms * 1000) +
                             ((uint64_t)MOMENT_PAUSE_US_MIN << KV_MIN(tries / 2, 4));
@@ -156,7 +156,7 @@ int backup_moment_take(struct backup *b)
     }
     if (count == 0 || !backup_merge_moment(&b->merge, ats, count)) {
         (void)snprintf(b->watch_why, sizeof b->watch_why, "the groups have changed");
-        return BACKUP_ANEW;
+        return BACKUP_RESTART;
     }
     return CTL_OK;
 }

@@ -311,11 +311,11 @@ int backup_take(struct backup *b)
     b->is_under_way = true;
     backup_write_head(&b->writer, &b->out.text, &b->head);
     status = try_once(b);
-    for (int tries = 1; status == BACKUP_ANEW && tries < TAKE_TRIES; tries++) {
+    for (int tries = 1; status == BACKUP_RESTART && tries < TAKE_TRIES; tries++) {
         status = begin_anew(b);
         status = status == CTL_OK ? try_once(b) : status;
     }
-    if (status == BACKUP_ANEW) {
+    if (status == BACKUP_RESTART) {
         return ctl_fail(
             CTL_REFUSED,
             "%d times the nodes had forgotten changes before kvctl heard of "

@@ -13,7 +13,7 @@
 #include "client/kvctl/backup/backup_out.h"
 
 enum {
-    BACKUP_ANEW = -1, /* In place of a status: the try was in vain. */
+    BACKUP_RESTART = -1, /* In place of a status: the try was in vain. */
     BACKUP_WHY_BYTES = 512,
 };
 

@@ -87,7 +87,7 @@ static void press(struct demo *d, struct demo_step step)
     }
     for (uint32_t id = 1; id <= d->nodes_count && !d->is_over; id++) {
         if (is_for_all || (step.key == 'b' && id == d->chosen)) {
-            rc = demo_nodes_mend(&d->nodes, id);
+            rc = demo_nodes_repair(&d->nodes, id);
             if (rc != 0) {
                 break_off(d, "cannot start a node again", strerror(rc));
             }

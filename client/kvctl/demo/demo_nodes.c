@@ -62,7 +62,7 @@ void demo_nodes_break(struct demo_nodes *all, uint32_t id, enum demo_state fault
     n->leads = 0;
 }
 
-int demo_nodes_mend(struct demo_nodes *all, uint32_t id)
+int demo_nodes_repair(struct demo_nodes *all, uint32_t id)
 {
     struct demo_node *n = &all->nodes[id];
     bool runs = local_runs(all->local, id);

@@ -38,7 +38,7 @@ void demo_nodes_close(struct demo_nodes *all);
  * to a node that does not run. */
 void demo_nodes_break(struct demo_nodes *all, uint32_t id, enum demo_state fault);
 /* Returns 0, or the errno with which it could not be started. */
-int demo_nodes_mend(struct demo_nodes *all, uint32_t id);
+int demo_nodes_repair(struct demo_nodes *all, uint32_t id);
 /* Pauses all; or lets those go on that are not paused as their fault. */
 void demo_nodes_hold(struct demo_nodes *all, bool on);
 
