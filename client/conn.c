@@ -536,7 +536,7 @@ bool kv_conn_encode(struct kv_conn *conn)
         return false;
     }
     buf_reset(out);
-    while (out->len < portion(CONN_BATCH_BYTES)) {
+    while (out->len < step_size(CONN_BATCH_BYTES)) {
         call = ring_first(&conn->queued);
         if (call == NULL) {
             break;

@@ -195,14 +195,14 @@ static void conn_fetch(const struct kv_conn *conn)
 {
     const struct kv_client *c = conn->client;
 
-    kv_fetch(c, offsetof(struct kv_client, conns[FEW_NODES]));
-    kv_fetch(&c->route, offsetof(struct kv_route, conns[FEW_NODES]));
-    kv_fetch(c->route.leaders, FEW_GROUPS * sizeof c->route.leaders[0]);
-    kv_fetch(c->route.terms, FEW_GROUPS * sizeof c->route.terms[0]);
-    kv_fetch(&c->seen, offsetof(struct kv_seen, revs[FEW_GROUPS + 1]));
-    kv_fetch(&conn->scan, FETCH_LINE_BYTES);
-    kv_fetch(&conn->health, offsetof(struct kv_health, latency));
-    kv_fetch(conn->slots, FETCH_LINE_BYTES);
+    kv_prefetch(c, offsetof(struct kv_client, conns[FEW_NODES]));
+    kv_prefetch(&c->route, offsetof(struct kv_route, conns[FEW_NODES]));
+    kv_prefetch(c->route.leaders, FEW_GROUPS * sizeof c->route.leaders[0]);
+    kv_prefetch(c->route.terms, FEW_GROUPS * sizeof c->route.terms[0]);
+    kv_prefetch(&c->seen, offsetof(struct kv_seen, revs[FEW_GROUPS + 1]));
+    kv_prefetch(&conn->scan, FETCH_LINE_BYTES);
+    kv_prefetch(&conn->health, offsetof(struct kv_health, latency));
+    kv_prefetch(conn->slots, FETCH_LINE_BYTES);
     tls_fetch(conn->tls);
 }
 

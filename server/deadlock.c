@@ -29,7 +29,7 @@ void deadlock_ask(struct node *n, group_id group, struct kv_bytes body,
 
     rpc_request_init(&q, RPC_LOCK_WAITS, 0);
     q.value = body;
-    ask_group(n, group, &q, deadline_ms, done, owner);
+    subrequest_group(n, group, &q, deadline_ms, done, owner);
 }
 
 /* ---- telling ---- */
@@ -112,7 +112,7 @@ static void round_begin(struct node *n, struct deadlock *d)
     }
 }
 
-static void victim_end(struct node *n, struct deadlock *d, const struct waits_victim *v)
+static void victim_end(struct node *n, struct deadlock *d, const struct wait_graph_victim *v)
 {
     uint8_t body[11 + KV_LOCK_NAME_BYTES_MAX + WAITS_TEXT_BYTES] = {DEADLOCK_END};
     uint8_t *p = fields_put_u16(fields_put_u64(body + 1, v->id), v->lock.len);
@@ -127,10 +127,10 @@ static void victim_end(struct node *n, struct deadlock *d, const struct waits_vi
 static void round_judge(struct node *n, struct deadlock *d)
 {
     /* Behind a door, names of locks are for those who have a right to them. */
-    struct waits_rounds rounds = {.before = buf_bytes(&d->before),
+    struct wait_graph_rounds rounds = {.before = buf_bytes(&d->before),
                                   .now = buf_bytes(&d->now),
                                   .names_all = n->auth == NULL};
-    struct waits_victim *victims = NULL;
+    struct wait_graph_victim *victims = NULL;
     struct arena arena;
     uint32_t count = 0;
 
@@ -140,7 +140,7 @@ static void round_judge(struct node *n, struct deadlock *d)
     d->is_round = false;
     d->next_ms = n->now_ms + DEADLOCK_PAUSE_MS;
     arena_init(&arena, 16384, 0);
-    if (waits_judge(&rounds, &arena, &victims, &count) == 0 && count > 0) {
+    if (wait_graph_find_victims(&rounds, &arena, &victims, &count) == 0 && count > 0) {
         node_log(n, LOG_INFO, "deadlocks=%u: the youngest wait of each is given up",
                  count);
         for (uint32_t i = 0; i < count; i++) {

@@ -387,7 +387,7 @@ static uint32_t flush_take(struct disk *d, bool all)
     while (*link != NULL) {
         struct disk_write *q = *link;
 
-        if (bytes >= portion(DISK_JOB_BYTES_MAX) || !flush_wants(d, q, all)) {
+        if (bytes >= step_size(DISK_JOB_BYTES_MAX) || !flush_wants(d, q, all)) {
             q->was_in_job = false;
             previous = q;
             link = &q->next;

@@ -290,7 +290,7 @@ static int kvd_store_open_old(struct kvd *k)
 static uint32_t level_stored(struct store *s)
 {
     struct map *map = kv_mem_zalloc(sizeof *map);
-    int rc = map == NULL ? KV_ENOMEM : report_map_read(s, true, map);
+    int rc = map == NULL ? KV_ENOMEM : rescue_report_map_read(s, true, map);
     uint32_t level = rc == 0              ? map->level
                      : rc == KV_ENOTFOUND ? (uint32_t)LEVEL_FIRST
                                           : (uint32_t)LEVEL_NEWEST;
@@ -340,7 +340,7 @@ static int kvd_report(struct kvd *k)
         return status;
     }
     buf_init(&b, REPORT_BYTES_MAX);
-    rc = report_print(k->store, &b);
+    rc = rescue_report_print(k->store, &b);
     if (rc != 0) {
         fprintf(stderr, "kvd: %s: %s\n", k->config.data_dir,
                 rc == KV_ENOTFOUND ? "this node has never been part of a cluster"
@@ -425,7 +425,7 @@ static int kvd_tls_open(struct kvd *k)
     (void)prctl(PR_SET_DUMPABLE, 0); /* A core file would hold the key. */
     if (uv_tls_start(&k->env, c->tls_dir, c->node.id, c->node.auth, why) != 0) {
         snprintf(line, sizeof line, "--tls %s: %s", c->tls_dir, why);
-        typed_escape(line, error, sizeof error);
+        parse_escape(line, error, sizeof error);
         complain(error);
         return EXIT_USAGE;
     }

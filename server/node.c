@@ -155,11 +155,11 @@ static int parts_new(struct node *n)
     rc = rc != 0 ? rc : index_reads_new(&n->index_reads);
     rc = rc != 0 ? rc : lock_views_new(&n->lock_views);
     rc = rc != 0 ? rc : watches_new(n, memory / 8, &n->watches);
-    rc = rc != 0 ? rc : leaders_new(n, n->config.max_connections, &n->leaders);
+    rc = rc != 0 ? rc : leader_cache_new(n, n->config.max_connections, &n->leaders);
     rc = rc != 0 ? rc : balance_new(&n->balance);
     rc = rc != 0 ? rc : reconcile_new(&n->members);
     rc = rc != 0 ? rc : moves_new(&n->moves);
-    rc = rc != 0 ? rc : news_new(&n->news);
+    rc = rc != 0 ? rc : status_broadcast_new(&n->news);
     rc = rc != 0 ? rc : node_lifecycle_new(&n->node_lifecycle);
     rc = rc != 0 ? rc : replica_gc_new(&n->unwanted);
     rc = rc != 0 ? rc : hash_check_new(&n->agree);
@@ -255,9 +255,9 @@ void node_free(struct node *n)
     }
     index_reads_free(n);
     lock_views_free(n);
-    gather_free(n);
+    diag_collect_free(n);
     router_free(n->router);
-    cross_free(n);
+    coordinator_free(n);
     deadlock_free(n);
     quorums_free(n->quorums);
     ranges_free(n->ranges);
@@ -269,7 +269,7 @@ void node_free(struct node *n)
     balance_free(n->balance);
     reconcile_free(n->members);
     moves_free(n->moves);
-    news_free(n->news);
+    status_broadcast_free(n->news);
     node_lifecycle_free(n->node_lifecycle);
     replica_gc_free(n->unwanted);
     hash_check_free(n->agree);
@@ -279,7 +279,7 @@ void node_free(struct node *n)
     run_free(n->run);
     auth_free(n->auth);
     watches_free(n->watches);
-    leaders_free(n->leaders);
+    leader_cache_free(n->leaders);
     warm_free(n->warm);
     disk_free(n->disk);
     metrics_free(n->metrics);
@@ -398,8 +398,8 @@ void node_tick(struct node *n)
     node_groups_tick(n);
     peers_tick(n);
     router_tick(n);
-    cross_tick(n);
-    gather_tick(n);
+    coordinator_tick(n);
+    diag_collect_tick(n);
     deadlock_tick(n);
     quorum_tick(n);
     watches_tick(n);
@@ -432,12 +432,12 @@ uint64_t node_deadline_ms(const struct node *n)
     first = timers_first_ms(n->timers);
     first = KV_MIN(first, peers_deadline_ms(n->peers));
     first = KV_MIN(first, router_deadline_ms(n->router));
-    first = KV_MIN(first, cross_deadline_ms(n));
-    first = KV_MIN(first, gather_deadline_ms(n));
+    first = KV_MIN(first, coordinator_deadline_ms(n));
+    first = KV_MIN(first, diag_collect_deadline_ms(n));
     first = KV_MIN(first, deadlock_deadline_ms(n));
     first = KV_MIN(first, quorum_deadline_ms(n));
     first = KV_MIN(first, watches_deadline_ms(n));
-    first = KV_MIN(first, leaders_deadline_ms(n));
+    first = KV_MIN(first, leader_cache_deadline_ms(n));
     first = KV_MIN(first, conns_deadline_ms(n->conns));
     first = KV_MIN(first, redis_deadline_ms(n));
     first = KV_MIN(first, auth_deadline_ms(n));
@@ -478,7 +478,7 @@ static void turn_settle(struct node *n)
         busy = router_flush(n);
         busy = node_groups_flush(n) || busy;
         if (n->phase != NODE_HALTED) {
-            busy = cross_flush(n) || busy;
+            busy = coordinator_flush(n) || busy;
             bootstrap_flush(n);
             busy = cluster_map_flush(n) || busy;
         }
@@ -515,7 +515,7 @@ void node_turn_end(struct node *n)
         peers_flush(n);
         (void)KV_FAILPOINT(turn_clients);
         watches_flush(n);
-        leaders_flush(n);
+        leader_cache_flush(n);
         conns_flush(n);
         (void)KV_FAILPOINT(turn_done);
     }

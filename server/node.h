@@ -126,9 +126,9 @@ struct watches;
 struct leaders;
 struct warm;
 struct rollback_detect;
-struct members;
+struct reconcile;
 struct moves;
-struct news;
+struct status_broadcast;
 struct node_lifecycle;
 struct replica_gc;
 struct hash_check;
@@ -138,7 +138,7 @@ struct auth;
 struct redis;
 struct run;
 struct stages;
-struct gather;
+struct diag_collect;
 
 enum {
     NODE_MAGIC = 0x4e4f4445,
@@ -186,13 +186,13 @@ struct node {
     struct rollback_detect *directory;           /* server/cluster/rollback_detect.c: is the data a copy? */
     struct balance *balance;         /* server/cluster/balance.c */
     struct hash_check *agree;             /* cluster/agree.c: do replicas hold the same? */
-    struct members *members;         /* server/cluster/reconcile.c: who votes */
+    struct reconcile *members;         /* server/cluster/reconcile.c: who votes */
     struct moves *moves;             /* cluster/moves.c: replicas on their way */
-    struct news *news;               /* cluster/news.c: groups that others lead */
+    struct status_broadcast *news;               /* cluster/news.c: groups that others lead */
     struct node_lifecycle *node_lifecycle;           /* cluster/roster.c: who comes and who goes */
     struct replica_gc *unwanted;       /* cluster/unwanted.c: replicas that go */
     struct metrics *metrics;         /* server/admin/metrics.c */
-    struct gather *gather;           /* admin/gather.c: NULL until somebody looks */
+    struct diag_collect *gather;           /* admin/gather.c: NULL until somebody looks */
     struct deadlock *deadlock;    /* server/deadlock.c: NULL while none is looked for */
     struct stages *stages;        /* server/stages.c */
     struct upkeep *upkeep;        /* server/upkeep.c: sweeping and scrubbing */

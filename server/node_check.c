@@ -38,7 +38,7 @@ void node_check(const struct node *n, bool is_quiet)
     conns_check(n, now_ms, is_quiet);
     redis_check(n, is_quiet);
     auth_check(n, is_quiet);
-    cross_check(n);
+    coordinator_check(n);
     ranges_check(n, is_quiet);
     router_check(n->router, is_quiet);
     quorums_check(n->quorums, is_quiet);

@@ -101,7 +101,7 @@ raft_id node_own_replica(const struct node *n, group_id group)
 bool node_is_in_meta(const struct node *n, uint32_t node)
 {
     raft_id replica = node_replica_on(n, NODE_META_GROUP, node);
-    struct reconcile_wish wish;
+    struct desired_config wish;
 
     return !meta_is_mapped(n) || !desired_config_of(&n->map, NODE_META_GROUP, NULL, 0, &wish) ||
            members_list_has(wish.voters, wish.voters_count, replica) ||
@@ -327,7 +327,7 @@ void node_group_changed(struct node *n, struct group *g)
     node_log(n, leader != 0 || status.role == RAFT_CANDIDATE ? LOG_INFO : LOG_DEBUG,
              "group=%u node=%u term=%llu became=%s leader=%u", id, n->config.id,
              (unsigned long long)status.term, roles[status.role], leader);
-    leaders_seen(n, id, leader, status.term);
+    leader_cache_seen(n, id, leader, status.term);
     balance_note(n, id, leads);
     if (leads) {
         reconcile_leading(n, id);

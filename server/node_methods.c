@@ -87,7 +87,7 @@ static void request_hello(struct node *n, struct request *req)
         hello.clock_ms = n->env->ops->wall_ms(n->env); /* kvjepsen sees wrong ones. */
         hello.user = principal_name(req->principal);
         if (o->leaders && req->origin == REQ_FROM_CONN) {
-            leaders_subscribe(n, req->conn);
+            leader_cache_subscribe(n, req->conn);
         }
     }
     buf_init(&b, 64 * 1024);
@@ -171,7 +171,7 @@ void node_group_status(const struct node *n, group_id id, struct rpc_group_statu
     const struct group *g = node_group(n, id);
     struct raft_status status;
 
-    *out = (struct rpc_group_status){.id = id, .leader = leaders_find(n, id)};
+    *out = (struct rpc_group_status){.id = id, .leader = leader_cache_find(n, id)};
     if (g != NULL) {
         group_raft_status(g, &status);
         out->term = status.term;
@@ -252,7 +252,7 @@ static void request_map(struct node *n, struct request *req)
         return;
     }
     for (i = 0; i < n->map.groups_count; i++) {
-        leaders[i] = leaders_find(n, n->map.groups[i].id);
+        leaders[i] = leader_cache_find(n, n->map.groups[i].id);
     }
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
     rpc_reply_map(&b, 0, &at, &n->map, leaders);
@@ -273,13 +273,13 @@ void node_answer(struct node *n, struct request *req)
         request_moves(n, req);
         return;
     case RPC_CLUSTER_FACTS:
-        gather_request(n, req);
+        diag_collect_request(n, req);
         return;
     case RPC_CLUSTER_WAITS:
         waiting_list_submit(n, req);
         return;
     case RPC_CLUSTER_MOMENT:
-        moment_submit(n, req);
+        backup_barrier_submit(n, req);
         return;
     case RPC_CLUSTER_MAP:
         request_map(n, req);

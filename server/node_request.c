@@ -202,7 +202,7 @@ static bool request_refuse_level(const struct node *n, struct request *req)
 /* A txn's lists live in the decoder: its command is made here. */
 static void request_txn(struct node *n, struct request *req)
 {
-    if (cross_request(n, req)) {
+    if (coordinator_request(n, req)) {
         router_submit(n, req);
     }
 }
@@ -271,7 +271,7 @@ static void request_route(struct node *n, struct request *req)
         router_submit(n, req);
         return;
     case RPC_KIND_RUN:
-        run_request_submit(n, req);
+        eval_request_submit(n, req);
         return;
     case RPC_KIND_WATCH:
         watch_submit(n, req);

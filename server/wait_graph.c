@@ -51,10 +51,10 @@ struct round {
 };
 
 struct judge {
-    const struct waits_rounds *rounds;
+    const struct wait_graph_rounds *rounds;
     struct round before, now;
     uint32_t searches;
-    struct waits_victim *victims;
+    struct wait_graph_victim *victims;
     uint32_t victims_count;
 };
 
@@ -303,7 +303,7 @@ static void ring_tell(const struct judge *j, const struct edge *victim, char *ou
 
 static void victim_add(struct judge *j, struct edge *e)
 {
-    struct waits_victim *victim = &j->victims[j->victims_count++];
+    struct wait_graph_victim *victim = &j->victims[j->victims_count++];
     struct vertex *root = e->holder->lock->root, *todo = NULL;
     const struct claim *c = e->waiter;
 
@@ -346,8 +346,8 @@ static bool pass(struct judge *j)
     return j->victims_count > count;
 }
 
-int waits_judge(const struct waits_rounds *rounds, struct arena *arena,
-                struct waits_victim **out, uint32_t *out_count)
+int wait_graph_find_victims(const struct wait_graph_rounds *rounds, struct arena *arena,
+                struct wait_graph_victim **out, uint32_t *out_count)
 {
     struct judge j = {.rounds = rounds};
     struct vertex *todo = NULL;

@@ -23,7 +23,7 @@ enum {
     WAITS_TEXT_BYTES = KV_LOCK_VALUE_BYTES_MAX,
 };
 
-struct waits_rounds {
+struct wait_graph_rounds {
     struct kv_bytes before, now; /* Lists (rpc/waits.h) of all groups that answered. */
     bool names_all; /* A victim may hear of locks that it neither holds nor wants. */
 #ifdef KV_MUTANTS
@@ -31,7 +31,7 @@ struct waits_rounds {
 #endif
 };
 
-struct waits_victim {
+struct wait_graph_victim {
     struct kv_bytes lock; /* A view into `now`. */
     uint64_t id;
     /* One line of ASCII: b is held by "x", who waits for a, which you hold */
@@ -40,7 +40,7 @@ struct waits_victim {
 
 /* Finds the victims, in `arena`. Only a wait with a request becomes one: others could
  * not be told. 0 or KV_ENOMEM. Cost: n log n of the lists. */
-KV_MUST_CHECK int waits_judge(const struct waits_rounds *rounds, struct arena *arena,
-                              struct waits_victim **out, uint32_t *out_count);
+KV_MUST_CHECK int wait_graph_find_victims(const struct wait_graph_rounds *rounds, struct arena *arena,
+                              struct wait_graph_victim **out, uint32_t *out_count);
 
 #endif

@@ -132,7 +132,7 @@ static struct disk_span *spans_take(struct warm *w)
         return NULL;
     }
     rows = s->span.rows_max;
-    while (s->next != NULL && rows < portion(WARM_JOB_ROWS)) {
+    while (s->next != NULL && rows < step_size(WARM_JOB_ROWS)) {
         s = s->next;
         rows += s->span.rows_max;
     }

@@ -118,7 +118,7 @@ static uint32_t node_search(const struct delta_node *node, const struct needle *
 
         if (want == have) {
             r = &node->rows[middle]->row;
-            kv_fetch(r, sizeof(struct delta_row) + n->key.len + DELTA_FETCH_BYTES);
+            kv_prefetch(r, sizeof(struct delta_row) + n->key.len + DELTA_FETCH_BYTES);
             order = row_compare(n->kind, n->key, r->kind, r->key);
         }
         if (order == 0) {
@@ -137,7 +137,7 @@ static uint32_t node_search(const struct delta_node *node, const struct needle *
 /* A search looks at a few places of a node, each known only by the one before. */
 static struct delta_node *node_fetch(struct delta_node *node)
 {
-    kv_fetch(node, sizeof *node);
+    kv_prefetch(node, sizeof *node);
     return node;
 }
 

@@ -68,7 +68,7 @@ static int entry_move(struct disklog *l, group_id group, const struct log_leavin
     if (rc == 0) {
         rc = log_rows_add(&m->write, group, e->index, record);
     }
-    return rc == 0 && m->write.bytes >= portion(MOVE_BYTES) ? rows_commit(l) : rc;
+    return rc == 0 && m->write.bytes >= step_size(MOVE_BYTES) ? rows_commit(l) : rc;
 }
 
 /* *out_moved: are there any? */
@@ -85,7 +85,7 @@ static int entries_move(struct disklog *l, uint64_t before, bool *out_moved)
 
         while (rc == 0 && has_more) {
             has_more = log_index_leaving(&l->index, g, before, &next, leaving,
-                                         portion(MOVE_LOOK), &count);
+                                         step_size(MOVE_LOOK), &count);
             *out_moved = *out_moved || count > 0;
             for (uint32_t i = 0; rc == 0 && i < count; i++) {
                 rc = entry_move(l, g, &leaving[i]);

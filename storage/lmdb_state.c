@@ -890,7 +890,7 @@ static int garbage_delete(struct lmdb_store *ls, MDB_cursor *cursor)
         return rc;
     }
     memcpy(prefix, key.mv_data, sizeof prefix);
-    for (uint32_t i = 0; rc == 0 && i < portion(SWEEP_STEP); i++) {
+    for (uint32_t i = 0; rc == 0 && i < step_size(SWEEP_STEP); i++) {
         if (key.mv_size <= STATE_KEY_HEAD_BYTES ||
             memcmp(key.mv_data, prefix, sizeof prefix) != 0) {
             break;

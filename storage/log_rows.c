@@ -426,7 +426,7 @@ static void spans_grow(struct log_rows *r, const struct log_rows_write *w)
 static int rows_write(struct log_rows *r, const struct log_rows_write *w)
 {
     struct lmdb_demand d = demand_of(w, r->env.pages.bytes);
-    uint32_t left = portion(OLD_STEP);
+    uint32_t left = step_size(OLD_STEP);
     MDB_txn *txn;
     int rc = lmdb_write_begin(&r->env, &d, &txn);
 

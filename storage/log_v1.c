@@ -304,7 +304,7 @@ static int group_take(struct v1 *v, const struct log_index *ix, group_id group,
             continue; /* A hole, which the group fills from others. */
         }
         rc = log_rows_add(w, group, i, found.record);
-        if (rc == 0 && w->bytes >= portion(V1_TAKE_BYTES)) {
+        if (rc == 0 && w->bytes >= step_size(V1_TAKE_BYTES)) {
             rc = log_rows_commit(rows, w);
         }
     }
@@ -519,7 +519,7 @@ static int entries_write(struct writer *w, struct disklog *l, group_id group)
         if (rc == 0) {
             rc = log_rows_add(&w->rows, group, i, record);
         }
-        if (rc == 0 && w->rows.bytes >= portion(V1_TAKE_BYTES)) {
+        if (rc == 0 && w->rows.bytes >= step_size(V1_TAKE_BYTES)) {
             rc = frame_write(w, NULL, 0);
         }
     }

@@ -469,7 +469,7 @@ static int merge_refill(struct merge *m, size_t bytes_left, size_t bytes_mean)
     next[last.len] = 0; /* The smallest key behind `last`. */
     count = bytes_left / (bytes_mean + 1) + 2;
     return merge_fetch(m, kv_bytes(next, last.len + 1),
-                       portion((uint32_t)KV_MIN(count, (size_t)STATE_BATCH_MAX)));
+                       step_size((uint32_t)KV_MIN(count, (size_t)STATE_BATCH_MAX)));
 }
 
 /* Takes the smallest next row of the three; the newest source wins among equal keys.
@@ -531,7 +531,7 @@ static int merge_begin(struct merge *m, struct kv_bytes begin)
     if (m->st->is_frozen) {
         m->frozen = delta_seek(frozen_of(m->st), m->kind, begin);
     }
-    return merge_fetch(m, begin, portion(STATE_BATCH_FIRST));
+    return merge_fetch(m, begin, step_size(STATE_BATCH_FIRST));
 }
 
 int state_range(struct state *st, uint8_t kind, struct kv_bytes begin,

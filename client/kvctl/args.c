@@ -106,7 +106,7 @@ static const struct {
 /* Keeps the name if it is nearer to the word than *best. */
 static void nearer(const char *word, const char *name, int *best, const char **out)
 {
-    int edits = words_distance(word, name);
+    int edits = suggest_distance(word, name);
 
     if (edits <= TYPO_EDITS && edits < *best && edits < (int)strlen(name)) {
         *best = edits;
@@ -153,7 +153,7 @@ int ctl_command_unknown(const char *word)
         }
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(command_others); i++) {
-        if (words_one_of(word, command_others[i].names)) {
+        if (suggest_one_of(word, command_others[i].names)) {
             return ctl_fail(CTL_USAGE, "unknown command \"%s\"; here it is: kvctl %s",
                             word, command_others[i].ours);
         }
@@ -181,7 +181,7 @@ static int unknown_option(const char *name, size_t len)
 
     (void)snprintf(word, sizeof word, "%.*s", (int)KV_MIN(len, WORDS_BYTES_MAX), name);
     for (size_t i = 0; i < KV_ARRAY_COUNT(option_others); i++) {
-        if (words_one_of(word, option_others[i].names)) {
+        if (suggest_one_of(word, option_others[i].names)) {
             return ctl_fail(CTL_USAGE, "unknown option --%s; here it is: --%s", word,
                             option_others[i].ours);
         }
@@ -203,7 +203,7 @@ uint32_t ctl_time_parse(const char *text)
 {
     uint64_t ms = 0;
 
-    return typed_time(text, 1000, &ms) && ms <= KV_TTL_MS_MAX ? (uint32_t)ms : 0;
+    return parse_time(text, 1000, &ms) && ms <= KV_TTL_MS_MAX ? (uint32_t)ms : 0;
 }
 
 static int format_parse(struct ctl *ctl, const char *text, const char *from)
@@ -292,7 +292,7 @@ static int values_check(struct ctl *ctl)
         return status;
     }
     if (ctl_has(ctl, CTL_OPT_TOKEN) && access(ctl->values[CTL_OPT_TOKEN], F_OK) != 0 &&
-        typed_home(ctl->values[CTL_OPT_TOKEN], getenv("HOME"), path, sizeof path)) {
+        parse_home(ctl->values[CTL_OPT_TOKEN], getenv("HOME"), path, sizeof path)) {
         ctl->values[CTL_OPT_TOKEN] = ctl_text(ctl, "%s", path);
     }
     ctl->timeout_ms = TIMEOUT_MS_DEFAULT;

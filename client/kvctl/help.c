@@ -45,7 +45,7 @@ static const struct help_topic {
 const char *const *help_topic_find(const char *word)
 {
     for (size_t i = 0; i < KV_ARRAY_COUNT(help_topics); i++) {
-        if (words_one_of(word, help_topics[i].names)) {
+        if (suggest_one_of(word, help_topics[i].names)) {
             return help_topics[i].commands;
         }
     }

@@ -32,7 +32,7 @@ static void environment_tidy(struct ctl *ctl)
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
         const char *text = getenv(names[i]);
-        struct kv_bytes bare = typed_bare(kv_bytes_str(text == NULL ? "" : text));
+        struct kv_bytes bare = parse_bare(kv_bytes_str(text == NULL ? "" : text));
 
         if (text != NULL && bare.len < strlen(text)) {
             (void)setenv(names[i],

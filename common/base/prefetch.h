@@ -20,7 +20,7 @@ enum {
 };
 
 /* Only a hint: nothing is read, so any address will do, NULL too. */
-static inline void kv_fetch(const void *object, size_t bytes)
+static inline void kv_prefetch(const void *object, size_t bytes)
 {
     uintptr_t at = (uintptr_t)object, end = at + KV_MIN(bytes, (size_t)FETCH_BYTES_MAX);
 

@@ -9,12 +9,12 @@
 static uint32_t portion_begun; /* KV_PORTION. */
 static uint32_t portion_most;
 
-void portion_set(uint32_t most)
+void step_size_set(uint32_t most)
 {
     portion_most = most == 0 ? portion_begun : most;
 }
 
-uint32_t portion(uint32_t usual)
+uint32_t step_size(uint32_t usual)
 {
     return portion_most == 0 ? usual : KV_MIN(usual, portion_most);
 }
@@ -24,6 +24,6 @@ __attribute__((constructor)) static void portion_begin(void)
     const char *text = getenv("KV_PORTION");
 
     portion_begun = text == NULL ? 0 : (uint32_t)strtoul(text, NULL, 10);
-    portion_set(0);
+    step_size_set(0);
 }
 #endif

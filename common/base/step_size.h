@@ -8,7 +8,7 @@
  *
  * The simulator gives some seeds a portion of their own.
  *
- * Threads:  any; portion_set() before there are others.
+ * Threads:  any; step_size_set() before there are others.
  */
 #ifndef KV_COMMON_BASE_STEP_SIZE_H
 #define KV_COMMON_BASE_STEP_SIZE_H
@@ -17,17 +17,17 @@
 
 #ifdef KV_DEBUG_CHECKS
 /* From now on each step takes `most` at most; 0: what KV_PORTION says, or the usual. */
-void portion_set(uint32_t most);
+void step_size_set(uint32_t most);
 
 /* How much the next step takes, where `usual` is what users get. At least 1. */
-uint32_t portion(uint32_t usual);
+uint32_t step_size(uint32_t usual);
 #else
-static inline void portion_set(uint32_t most)
+static inline void step_size_set(uint32_t most)
 {
     (void)most;
 }
 
-static inline uint32_t portion(uint32_t usual)
+static inline uint32_t step_size(uint32_t usual)
 {
     return usual;
 }

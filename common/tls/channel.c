@@ -381,7 +381,7 @@ int tls_handshake(struct tls *t, struct kv_bytes *io_in, struct buf *out)
 
 void tls_fetch(const struct tls *t)
 {
-    kv_fetch(t, offsetof(struct tls, shaken_bytes));
+    kv_prefetch(t, offsetof(struct tls, shaken_bytes));
 }
 
 size_t tls_sealed_bytes(size_t len)
@@ -392,7 +392,7 @@ size_t tls_sealed_bytes(size_t len)
 /* Schedules a key update for the next write if the sending key is used up. */
 static bool key_update_if_due(struct tls *t)
 {
-    if (t->sent_bytes / 1024 < portion(KEY_KIB_MAX) ||
+    if (t->sent_bytes / 1024 < step_size(KEY_KIB_MAX) ||
         SSL_version(t->ssl) < TLS1_3_VERSION) {
         return true;
     }

@@ -83,7 +83,7 @@ static bool port_read(struct kv_bytes text, uint16_t *out)
 const char *address_parse(struct kv_bytes text, char out_host[ADDRESS_HOST_BYTES],
                           uint16_t *out_port)
 {
-    struct kv_bytes host = typed_bare(text);
+    struct kv_bytes host = parse_bare(text);
     const char *wrong = scheme_take(&host);
     const uint8_t *colon = memrchr(host.data, ':', host.len);
     const uint8_t *end = host.data + host.len;

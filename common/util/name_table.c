@@ -7,25 +7,25 @@ enum {
     NAMES_FEW = 8,
 };
 
-void names_close(struct names *t)
+void name_table_close(struct name_table *t)
 {
     if (t->arena == NULL) {
         kv_mem_free(t->chains);
     }
-    *t = (struct names){.seed = t->seed, .arena = t->arena};
+    *t = (struct name_table){.seed = t->seed, .arena = t->arena};
 }
 
-static uint32_t hash_of(const struct names *t, uint8_t kind, struct kv_bytes name)
+static uint32_t hash_of(const struct name_table *t, uint8_t kind, struct kv_bytes name)
 {
     return (uint32_t)kv_hash64_seed(name.data, name.len, t->seed) + kind;
 }
 
-static struct named **chain_of(struct names *t, uint32_t hash)
+static struct named **chain_of(struct name_table *t, uint32_t hash)
 {
     return t->chains == NULL ? &t->few : &t->chains[hash & (t->chains_count - 1)];
 }
 
-void *names_find(const struct names *t, uint8_t kind, struct kv_bytes name)
+void *name_table_find(const struct name_table *t, uint8_t kind, struct kv_bytes name)
 {
     struct named *at;
     uint32_t hash;
@@ -42,7 +42,7 @@ void *names_find(const struct names *t, uint8_t kind, struct kv_bytes name)
     return at;
 }
 
-void *names_next(const struct names *t, const struct named *item)
+void *name_table_next(const struct name_table *t, const struct named *item)
 {
     uint32_t i = item == NULL ? 0 : (item->hash & (t->chains_count - 1)) + 1;
 
@@ -58,7 +58,7 @@ void *names_next(const struct names *t, const struct named *item)
     return i < t->chains_count ? t->chains[i] : NULL;
 }
 
-static void link_in(struct names *t, struct named *item)
+static void link_in(struct name_table *t, struct named *item)
 {
     struct named **chain = chain_of(t, item->hash);
 
@@ -66,9 +66,9 @@ static void link_in(struct names *t, struct named *item)
     *chain = item;
 }
 
-static void grow(struct names *t)
+static void grow(struct name_table *t)
 {
-    struct names old = *t;
+    struct name_table old = *t;
     uint32_t count = KV_MAX(2 * t->chains_count, (uint32_t)4 * NAMES_FEW);
     size_t bytes = count * sizeof(struct named *);
     struct named **chains =
@@ -81,14 +81,14 @@ static void grow(struct names *t)
     t->chains = chains;
     t->chains_count = count;
     t->few = NULL;
-    for (struct named *at = names_next(&old, NULL); at != NULL; at = next) {
-        next = names_next(&old, at);
+    for (struct named *at = name_table_next(&old, NULL); at != NULL; at = next) {
+        next = name_table_next(&old, at);
         link_in(t, at);
     }
-    names_close(&old);
+    name_table_close(&old);
 }
 
-void names_add(struct names *t, struct named *item)
+void name_table_add(struct name_table *t, struct named *item)
 {
     if (t->count >= KV_MAX(t->chains_count, (uint32_t)NAMES_FEW)) {
         grow(t);
@@ -98,7 +98,7 @@ void names_add(struct names *t, struct named *item)
     t->count++;
 }
 
-void names_remove(struct names *t, struct named *item)
+void name_table_remove(struct name_table *t, struct named *item)
 {
     struct named **at = chain_of(t, item->hash);
 

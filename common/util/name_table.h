@@ -26,18 +26,18 @@ struct names {
     uint32_t chains_count; /* 0 or a power of two. */
     uint32_t count;
     uint64_t seed;
-    struct arena *arena; /* Gives the chains; NULL: names_close() frees them. */
+    struct arena *arena; /* Gives the chains; NULL: name_table_close() frees them. */
 };
 
 /* Forgets all objects; they are their owner's. */
-void names_close(struct names *t);
+void name_table_close(struct names *t);
 
-void *names_find(const struct names *t, uint8_t kind, struct kv_bytes name);
+void *name_table_find(const struct names *t, uint8_t kind, struct kv_bytes name);
 /* Its name must not be there. */
-void names_add(struct names *t, struct named *item);
-void names_remove(struct names *t, struct named *item);
+void name_table_add(struct names *t, struct named *item);
+void name_table_remove(struct names *t, struct named *item);
 /* The one behind `item`, or the first for NULL; NULL behind the last. Ask before
  * removing `item`; adding changes the order. */
-void *names_next(const struct names *t, const struct named *item);
+void *name_table_next(const struct names *t, const struct named *item);
 
 #endif

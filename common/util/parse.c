@@ -49,7 +49,7 @@ static size_t blank_len(struct kv_bytes text, bool at_end)
     return 0;
 }
 
-struct kv_bytes typed_trim(struct kv_bytes text)
+struct kv_bytes parse_trim(struct kv_bytes text)
 {
     size_t len;
 
@@ -62,9 +62,9 @@ struct kv_bytes typed_trim(struct kv_bytes text)
     return text;
 }
 
-struct kv_bytes typed_bare(struct kv_bytes text)
+struct kv_bytes parse_bare(struct kv_bytes text)
 {
-    text = typed_trim(text);
+    text = parse_trim(text);
     for (size_t i = 0; i < KV_ARRAY_COUNT(quotes); i++) {
         size_t open = strlen(quotes[i][0]);
         size_t both = open + strlen(quotes[i][1]);
@@ -79,7 +79,7 @@ struct kv_bytes typed_bare(struct kv_bytes text)
 
 /* ---- files ---- */
 
-size_t typed_char_len(const uint8_t *p, size_t left)
+size_t parse_char_len(const uint8_t *p, size_t left)
 {
     uint32_t code;
     size_t len;
@@ -105,12 +105,12 @@ size_t typed_char_len(const uint8_t *p, size_t left)
     return len;
 }
 
-bool typed_is_utf8(struct kv_bytes text)
+bool parse_is_utf8(struct kv_bytes text)
 {
     size_t len;
 
     for (size_t i = 0; i < text.len; i += len) {
-        len = typed_char_len(text.data + i, text.len - i);
+        len = parse_char_len(text.data + i, text.len - i);
         if (len == 0) {
             return false;
         }
@@ -118,7 +118,7 @@ bool typed_is_utf8(struct kv_bytes text)
     return true;
 }
 
-size_t typed_utf8_write(uint32_t code, uint8_t *out)
+size_t parse_utf8_write(uint32_t code, uint8_t *out)
 {
     static const uint8_t first[] = {0, 0, 0xc0, 0xe0, 0xf0};
     size_t len = code < 0x80 ? 1 : code < 0x800 ? 2 : code < 0x10000 ? 3 : 4;
@@ -131,7 +131,7 @@ size_t typed_utf8_write(uint32_t code, uint8_t *out)
     return len;
 }
 
-int typed_utf16_high(struct kv_bytes file)
+int parse_utf16_high(struct kv_bytes file)
 {
     if (file.len < 2) {
         return -1;
@@ -143,7 +143,7 @@ int typed_utf16_high(struct kv_bytes file)
                                                                                 : -1;
 }
 
-size_t typed_utf16_next(struct kv_bytes rest, int high, uint32_t *out)
+size_t parse_utf16_next(struct kv_bytes rest, int high, uint32_t *out)
 {
     uint32_t low;
 
@@ -165,9 +165,9 @@ size_t typed_utf16_next(struct kv_bytes rest, int high, uint32_t *out)
     return 4;
 }
 
-bool typed_decode(struct kv_bytes file, struct buf *out)
+bool parse_decode(struct kv_bytes file, struct buf *out)
 {
-    int high = file.len % 2 == 0 ? typed_utf16_high(file) : -1;
+    int high = file.len % 2 == 0 ? parse_utf16_high(file) : -1;
     uint32_t before = 0;
     uint32_t code;
     uint8_t bytes[4];
@@ -179,7 +179,7 @@ bool typed_decode(struct kv_bytes file, struct buf *out)
     for (size_t i = 0; i < file.len; i += len, before = code) {
         code = file.data[i];
         if (high >= 0) {
-            len = typed_utf16_next(kv_bytes(file.data + i, file.len - i), high, &code);
+            len = parse_utf16_next(kv_bytes(file.data + i, file.len - i), high, &code);
         }
         if (code == 0 || len == 0) {
             return false;
@@ -190,7 +190,7 @@ bool typed_decode(struct kv_bytes file, struct buf *out)
         if (high < 0 && code != '\r') {
             buf_append(out, &file.data[i], 1);
         } else {
-            buf_append(out, bytes, typed_utf8_write(code == '\r' ? '\n' : code, bytes));
+            buf_append(out, bytes, parse_utf8_write(code == '\r' ? '\n' : code, bytes));
         }
     }
     return true;
@@ -198,7 +198,7 @@ bool typed_decode(struct kv_bytes file, struct buf *out)
 
 /* ---- messages ---- */
 
-void typed_escape(const char *text, char *out, size_t out_bytes)
+void parse_escape(const char *text, char *out, size_t out_bytes)
 {
     size_t len = 0;
 
@@ -224,7 +224,7 @@ void typed_escape(const char *text, char *out, size_t out_bytes)
 
 /* ---- paths ---- */
 
-bool typed_home(const char *path, const char *home, char *out, size_t out_bytes)
+bool parse_home(const char *path, const char *home, char *out, size_t out_bytes)
 {
     int len;
 
@@ -257,7 +257,7 @@ static uint64_t unit_find(const struct unit *units, size_t count, const char **t
     }
     memcpy(word, *text, len);
     for (size_t i = 0; i < count; i++) {
-        if (words_one_of(word, units[i].names)) {
+        if (suggest_one_of(word, units[i].names)) {
             *text += len;
             return units[i].factor;
         }
@@ -304,7 +304,7 @@ static bool amount_parse(const char *text, const struct unit *units, size_t coun
     return true;
 }
 
-bool typed_size(const char *text, uint64_t *out_bytes)
+bool parse_size(const char *text, uint64_t *out_bytes)
 {
     static const struct unit units[] = {
         {" b byte bytes ", 1},
@@ -319,7 +319,7 @@ bool typed_size(const char *text, uint64_t *out_bytes)
            amount_parse(text, units, KV_ARRAY_COUNT(units), 1, out_bytes);
 }
 
-bool typed_time(const char *text, uint64_t bare_ms, uint64_t *out_ms)
+bool parse_time(const char *text, uint64_t bare_ms, uint64_t *out_ms)
 {
     static const struct unit units[] = {
         {" ms msec msecs millisecond milliseconds ", 1},

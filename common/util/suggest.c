@@ -6,7 +6,7 @@
 
 #include "common/base/check.h"
 
-bool words_one_of(const char *word, const char *words)
+bool suggest_one_of(const char *word, const char *words)
 {
     size_t len = strlen(word);
 
@@ -21,7 +21,7 @@ bool words_one_of(const char *word, const char *words)
     return false;
 }
 
-int words_distance(const char *a, const char *b)
+int suggest_distance(const char *a, const char *b)
 {
     int d[WORDS_BYTES_MAX + 1][WORDS_BYTES_MAX + 1];
     int la = (int)strnlen(a, WORDS_BYTES_MAX + 1);

@@ -12,10 +12,10 @@ enum {
 };
 
 /* Is the word, in capitals or not, one of the words? They have a blank around each. */
-bool words_one_of(const char *word, const char *words);
+bool suggest_one_of(const char *word, const char *words);
 
 /* Edits (insert, delete, replace, swap neighbours) between two words; INT_MAX when one
  * has more than WORDS_BYTES_MAX. */
-int words_distance(const char *a, const char *b);
+int suggest_distance(const char *a, const char *b);
 
 #endif

@@ -285,7 +285,7 @@ static int get_cluster(struct node *n, struct buf *b, const char **out_type)
     if (!is_in_cluster(n, b)) {
         return HTTP_UNAVAILABLE;
     }
-    report = gather_newest(n, GATHER_PAGE, &age_ms);
+    report = diag_collect_newest(n, DIAG_COLLECT_PAGE, &age_ms);
     if (report == NULL || age_ms > REPORT_FRESH_MS) {
         return ADMIN_LATER;
     }

@@ -17,9 +17,9 @@ enum {
 
 static const struct {
     uint32_t every_ms, for_ms;
-} lookers[GATHER_LOOKERS] = {
+} lookers[DIAG_COLLECT_LOOKERS] = {
 #define LOOKER_ROW(name, every_ms, for_ms) [name] = {(every_ms), (for_ms)},
-    GATHER_LOOKER_MAP(LOOKER_ROW)
+    DIAG_COLLECT_LOOKER_MAP(LOOKER_ROW)
 #undef LOOKER_ROW
 };
 
@@ -34,7 +34,7 @@ struct gather_ask {
 };
 
 /* Requests wait only while is_asking. */
-struct gather {
+struct diag_collect {
     bool is_asking;
     uint64_t begin_ms; /* Of the last round, */
     uint64_t begin_us;
@@ -45,7 +45,7 @@ struct gather {
     struct arena heard; /* Their facts. */
     struct request_list waiting;
 
-    uint64_t looks_until_ms[GATHER_LOOKERS];
+    uint64_t looks_until_ms[DIAG_COLLECT_LOOKERS];
     bool has_newest;
     uint64_t newest_ms;
     struct diag_report newest;
@@ -55,7 +55,7 @@ struct gather {
 /* ---- life ---- */
 
 /* NULL: no memory. */
-static struct gather *gather_get(struct node *n)
+static struct diag_collect *gather_get(struct node *n)
 {
     if (n->gather == NULL) {
         n->gather = kv_mem_zalloc(sizeof *n->gather);
@@ -67,9 +67,9 @@ static struct gather *gather_get(struct node *n)
     return n->gather;
 }
 
-void gather_free(struct node *n)
+void diag_collect_free(struct node *n)
 {
-    struct gather *g = n->gather;
+    struct diag_collect *g = n->gather;
 
     if (g == NULL) {
         return;
@@ -85,11 +85,11 @@ void gather_free(struct node *n)
 }
 
 /* When the next round begins for those who look; UINT64_MAX: nobody does. */
-static uint64_t renew_ms(const struct gather *g, uint64_t now_ms)
+static uint64_t renew_ms(const struct diag_collect *g, uint64_t now_ms)
 {
     uint64_t first = UINT64_MAX;
 
-    for (uint32_t i = 0; i < GATHER_LOOKERS; i++) {
+    for (uint32_t i = 0; i < DIAG_COLLECT_LOOKERS; i++) {
         if (now_ms < g->looks_until_ms[i]) {
             first =
                 KV_MIN(first, g->begin_ms == 0 ? 0 : g->begin_ms + lookers[i].every_ms);
@@ -101,7 +101,7 @@ static uint64_t renew_ms(const struct gather *g, uint64_t now_ms)
 /* ---- reports ---- */
 
 /* What this node knows and what `g` (may be NULL) has heard, in a new buffer. */
-static void report_make(struct node *n, const struct gather *g, bool is_whole,
+static void report_make(struct node *n, const struct diag_collect *g, bool is_whole,
                         struct buf *out)
 {
     struct diag_report report;
@@ -154,7 +154,7 @@ static void report_send_all(struct request_list *l, const struct buf *report)
 /* `n->gather` may be gone afterwards. */
 static void round_end(struct node *n)
 {
-    struct gather *g = n->gather;
+    struct diag_collect *g = n->gather;
     struct buf report;
 
     report_make(n, g, true, &report);
@@ -163,7 +163,7 @@ static void round_end(struct node *n)
     arena_close(&g->heard);
     report_send_all(&g->waiting, &report);
     if (renew_ms(g, n->now_ms) == UINT64_MAX) {
-        gather_free(n);
+        diag_collect_free(n);
     } else if (report.error == 0) {
         arena_reset(&g->newest_arena);
         g->has_newest =
@@ -175,7 +175,7 @@ static void round_end(struct node *n)
 
 static void round_begin(struct node *n)
 {
-    struct gather *g = n->gather;
+    struct diag_collect *g = n->gather;
     struct rpc_request q;
     struct buf b;
 
@@ -185,7 +185,7 @@ static void round_begin(struct node *n)
     g->is_asking = true;
     g->begin_ms = n->now_ms;
     g->begin_us = node_clock_us(n);
-    g->wake_ms = n->now_ms + GATHER_ROUND_MS;
+    g->wake_ms = n->now_ms + DIAG_COLLECT_ROUND_MS;
     g->awaited = 0;
     for (uint32_t i = 0; b.error == 0 && i < n->map.nodes_count; i++) {
         struct gather_ask ask = {.node = n->map.nodes[i].id};
@@ -194,7 +194,7 @@ static void round_begin(struct node *n)
             continue;
         }
         if (peers_level(n, ask.node) >= LEVEL_USERS) {
-            ask.id = router_ask(n, ask.node, buf_bytes(&b), GATHER_ROUND_MS);
+            ask.id = router_ask(n, ask.node, buf_bytes(&b), DIAG_COLLECT_ROUND_MS);
         } else if (peers_is_responsive(n, ask.node)) {
             ask.answer = DIAG_NO_MORE; /* It would only refuse the question. */
         }
@@ -206,7 +206,7 @@ static void round_begin(struct node *n)
 
 static void ask_end(struct node *n, struct gather_ask *ask, struct kv_bytes tail)
 {
-    struct gather *g = n->gather;
+    struct diag_collect *g = n->gather;
     uint64_t wall_ms = n->env->ops->wall_ms(n->env);
     const struct diag_node *node;
     struct diag_report report;
@@ -230,9 +230,9 @@ static void ask_end(struct node *n, struct gather_ask *ask, struct kv_bytes tail
     }
 }
 
-bool gather_heard(struct node *n, uint32_t node, uint64_t id, struct kv_bytes tail)
+bool diag_collect_heard(struct node *n, uint32_t node, uint64_t id, struct kv_bytes tail)
 {
-    struct gather *g = n->gather;
+    struct diag_collect *g = n->gather;
 
     for (uint32_t i = 0; g != NULL && id != 0 && i < g->asks_count; i++) {
         if (g->asks[i].node == node && g->asks[i].id == id) {
@@ -249,9 +249,9 @@ bool gather_heard(struct node *n, uint32_t node, uint64_t id, struct kv_bytes ta
 
 /* ---- who looks ---- */
 
-void gather_request(struct node *n, struct request *req)
+void diag_collect_request(struct node *n, struct request *req)
 {
-    struct gather *g;
+    struct diag_collect *g;
     struct buf report;
 
     if (req->origin == REQ_FROM_PEER || !req->rpc.options.forward) {
@@ -261,8 +261,8 @@ void gather_request(struct node *n, struct request *req)
         return;
     }
     g = gather_get(n);
-    if (g == NULL || g->waiting.count >= GATHER_WAITING_MAX) {
-        busy_reply(req, GATHER_WAITING_MAX,
+    if (g == NULL || g->waiting.count >= DIAG_COLLECT_WAITING_MAX) {
+        admission_reply(req, DIAG_COLLECT_WAITING_MAX,
                    "too many wait for the nodes' facts; try again");
         return;
     }
@@ -279,11 +279,11 @@ void gather_request(struct node *n, struct request *req)
     }
 }
 
-const struct diag_report *gather_newest(struct node *n, enum gather_looker who,
+const struct diag_report *diag_collect_newest(struct node *n, enum diag_collect_looker who,
                                          uint64_t *out_age_ms)
 {
     uint64_t now_ms = KV_MAX(n->now_ms, n->env->ops->now_ms(n->env));
-    struct gather *g = gather_get(n);
+    struct diag_collect *g = gather_get(n);
 
     *out_age_ms = 0;
     if (g == NULL) {
@@ -302,41 +302,41 @@ const struct diag_report *gather_newest(struct node *n, enum gather_looker who,
 /* Answers those whose deadline comes before the round's end. */
 static void waiting_expire(struct node *n)
 {
-    struct gather *g = n->gather;
+    struct diag_collect *g = n->gather;
     struct request_list late;
     struct buf report;
 
-    g->wake_ms = g->begin_ms + GATHER_ROUND_MS;
+    g->wake_ms = g->begin_ms + DIAG_COLLECT_ROUND_MS;
     late = request_list_expire(&g->waiting, n->now_ms, &g->wake_ms);
     report_make(n, g, true, &report);
     report_send_all(&late, &report);
     buf_close(&report);
 }
 
-void gather_tick(struct node *n)
+void diag_collect_tick(struct node *n)
 {
-    struct gather *g = n->gather;
+    struct diag_collect *g = n->gather;
 
-    if (g == NULL || n->now_ms < gather_deadline_ms(n)) {
+    if (g == NULL || n->now_ms < diag_collect_deadline_ms(n)) {
         return;
     }
     if (!g->is_asking && renew_ms(g, n->now_ms) == UINT64_MAX) {
-        gather_free(n);
+        diag_collect_free(n);
         return;
     }
     if (!g->is_asking) {
         round_begin(n);
     }
-    if (g->awaited == 0 || n->now_ms >= g->begin_ms + GATHER_ROUND_MS) {
+    if (g->awaited == 0 || n->now_ms >= g->begin_ms + DIAG_COLLECT_ROUND_MS) {
         round_end(n);
     } else if (n->now_ms >= g->wake_ms) {
         waiting_expire(n);
     }
 }
 
-uint64_t gather_deadline_ms(const struct node *n)
+uint64_t diag_collect_deadline_ms(const struct node *n)
 {
-    const struct gather *g = n->gather;
+    const struct diag_collect *g = n->gather;
     uint64_t due_ms;
 
     if (g == NULL || g->is_asking) {

@@ -32,7 +32,7 @@ bool log_level_parse(const char *text, enum log_level *out)
     };
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
-        if (words_one_of(text, names[i])) {
+        if (suggest_one_of(text, names[i])) {
             *out = (enum log_level)i;
             return true;
         }

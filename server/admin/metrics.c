@@ -607,7 +607,7 @@ static void write_report(struct node *n, struct buf *b)
     if (!n->map_known) {
         return;
     }
-    gathered = gather_newest(n, GATHER_METRICS, &age_ms);
+    gathered = diag_collect_newest(n, DIAG_COLLECT_METRICS, &age_ms);
     arena_init(&arena, METRICS_BLOCK_BYTES, DIAG_ARENA_BYTES);
     if (diag_own_report(n, true, &arena, &own) != 0) {
         b->error = KV_ENOMEM;

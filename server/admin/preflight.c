@@ -126,7 +126,7 @@ static void say(FILE *to, const char *mark, const char *format, ...)
     va_start(args, format);
     vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    typed_escape(text, shown, sizeof shown);
+    parse_escape(text, shown, sizeof shown);
     fprintf(to, "%-2s %s\n", mark, shown);
 }
 
@@ -149,7 +149,7 @@ static void disk_print(const struct preflight *p, FILE *to)
 static bool dir_print(const struct config *c, const struct preflight *p, FILE *to)
 {
     const char *fs = p->machine.fs != NULL ? p->machine.fs : "other";
-    bool is_remote = words_one_of(fs, " nfs cifs ceph ");
+    bool is_remote = suggest_one_of(fs, " nfs cifs ceph ");
     /* A node that has data starts on its reserve. */
     bool is_full = !p->is_new && (p->error == ENOSPC || p->error == EDQUOT);
 
@@ -166,7 +166,7 @@ static bool dir_print(const struct config *c, const struct preflight *p, FILE *t
             c->data_dir, fs);
         return false;
     }
-    if (is_remote || words_one_of(fs, " tmpfs ramfs overlay fuse 9p ")) {
+    if (is_remote || suggest_one_of(fs, " tmpfs ramfs overlay fuse 9p ")) {
         say(to, "!",
             "data: %s is on %s, which may lose acknowledged writes; use a local "
             "disk, or a volume",

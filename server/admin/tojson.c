@@ -24,18 +24,18 @@ json_t *tojson_text(const char *text)
     struct buf utf8;
     json_t *string;
 
-    if (typed_is_utf8(rest)) {
+    if (parse_is_utf8(rest)) {
         return json_stringn((const char *)rest.data, rest.len);
     }
     buf_init(&utf8, 2 * rest.len);
     while (rest.len > 0) {
-        size_t len = typed_char_len(rest.data, rest.len);
+        size_t len = parse_char_len(rest.data, rest.len);
         uint8_t encoded[4];
 
         if (len > 0) {
             buf_append(&utf8, rest.data, len);
         } else {
-            buf_append(&utf8, encoded, typed_utf8_write(rest.data[0], encoded));
+            buf_append(&utf8, encoded, parse_utf8_write(rest.data[0], encoded));
             len = 1;
         }
         rest = kv_bytes(rest.data + len, rest.len - len);

@@ -113,7 +113,7 @@ static int marks_next(struct apply *a, struct marks_walk *w, struct arena *arena
 {
     static const uint8_t end[] = {'m' + 1};
     int rc = state_range(a->st, ROW_FENCE, kv_bytes(w->from, w->from_len),
-                         kv_bytes(end, sizeof end), portion(FENCE_PAGE_ROWS),
+                         kv_bytes(end, sizeof end), step_size(FENCE_PAGE_ROWS),
                          FENCE_PAGE_BYTES, arena, &w->rows, &w->count, &w->more);
 
     if (rc == 0 && w->more) {

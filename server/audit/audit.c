@@ -308,7 +308,7 @@ static void seal_begin(struct audit *a)
     audit_seal_encode(&a->asked, seal);
     rpc_request_init(&q, RPC_AUDIT_SEAL, 0);
     q.value = kv_bytes(seal, sizeof seal);
-    ask_group(n, NODE_META_GROUP, &q,
+    subrequest_group(n, NODE_META_GROUP, &q,
               n->now_ms + (is_stopping(a) ? AUDIT_STOP_MS : 2 * AUDIT_STOP_MS),
               seal_done, a);
 }

@@ -133,7 +133,7 @@ static void fetch(struct auth *d)
     q.options.has = RPC_OPT_BIT(RPC_OPT_if_rev);
     d->is_fetching = true;
     d->asked_rev = d->wanted_rev;
-    ask_group(d->node, NODE_META_GROUP, &q, d->node->now_ms + 2 * AUTH_FETCH_MS,
+    subrequest_group(d->node, NODE_META_GROUP, &q, d->node->now_ms + 2 * AUTH_FETCH_MS,
               fetch_done, d);
 }
 

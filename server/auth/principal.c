@@ -396,7 +396,7 @@ bool principal_is_outside(const struct principal *g)
 
 void principal_fetch(const struct principal *g)
 {
-    kv_fetch(g, offsetof(struct principal, from.name));
+    kv_prefetch(g, offsetof(struct principal, from.name));
 }
 
 bool principal_waits(const struct principal *g)

@@ -175,7 +175,7 @@ static void refuse_short(const struct asked *a, const uint64_t *groups,
     uint32_t count = groups_name(groups, names), down_count = 0;
     int code =
         without == 0 ? KV_ENOLEADER : KV_EBADREQUEST; /* Another node may see more. */
-    struct reconcile_wish wish;
+    struct desired_config wish;
 
     (void)desired_config_of(&n->map, g->group, g->voters, g->voters_count, &wish);
     for (uint32_t i = 0; i < n->map.nodes_count; i++) {
@@ -261,7 +261,7 @@ struct cost change_cost(const struct asked *a)
     for (uint32_t i = 0; i < m->groups_count; i++) {
         const struct map_group *next = &m->groups[i];
         const struct map_group *now = &a->n->map.groups[i];
-        uint32_t leader = leaders_find(a->n, now->id);
+        uint32_t leader = leader_cache_find(a->n, now->id);
         struct peer_status_group g;
 
         (void)status_broadcast_of_group(a->n, now->id, &g);

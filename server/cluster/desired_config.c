@@ -31,7 +31,7 @@ static bool has_dir(const struct map_node *node)
     return node == NULL || node->incarnation != RESCUE_NO_DIR;
 }
 
-static bool is_in(const struct reconcile_wish *wish, const struct map_node *node)
+static bool is_in(const struct desired_config *wish, const struct map_node *node)
 {
     return members_list_has(wish->voters, wish->voters_count, node->meta);
 }
@@ -39,7 +39,7 @@ static bool is_in(const struct reconcile_wish *wish, const struct map_node *node
 /* The first five nodes vote in the group `meta`, others learn. One that is away keeps
  * its vote unless another takes it: no quorum shrinks by itself. */
 static void wish_of_meta(const struct map *map, const raft_id *voters,
-                         uint32_t voters_count, struct reconcile_wish *out)
+                         uint32_t voters_count, struct desired_config *out)
 {
     const struct map_node *end = map->nodes + map->nodes_count;
 
@@ -64,11 +64,11 @@ static void wish_of_meta(const struct map *map, const raft_id *voters,
 }
 
 bool desired_config_of(const struct map *map, uint32_t group, const raft_id *voters,
-             uint32_t voters_count, struct reconcile_wish *out)
+             uint32_t voters_count, struct desired_config *out)
 {
     const struct map_group *g = map_group_find(map, (uint16_t)group);
 
-    *out = (struct reconcile_wish){0};
+    *out = (struct desired_config){0};
     if (group == MAP_GROUP_META) {
         wish_of_meta(map, voters, voters_count, out);
         return true;

@@ -14,7 +14,7 @@ enum {
     DESIRED_CONFIG_META_REPLICAS_MAX = RAFT_REPLICAS_MAX - 1,
 };
 
-struct reconcile_wish {
+struct desired_config {
     uint32_t voters_count;
     uint32_t learners_count;
     raft_id voters[RAFT_REPLICAS_MAX];   /* Ascending. */
@@ -28,7 +28,7 @@ struct reconcile_wish {
 /* Fills in all but who is fit; `voters` are those of now. False: there is no such
  * group. */
 bool desired_config_of(const struct map *map, uint32_t group, const raft_id *voters,
-             uint32_t voters_count, struct reconcile_wish *out);
+             uint32_t voters_count, struct desired_config *out);
 
 bool members_list_has(const raft_id *ids, uint32_t count, raft_id id);
 /* Puts an id into an ascending list. */

@@ -170,7 +170,7 @@ void hash_check_applied(struct node *n, struct group *g, raft_index index)
 {
     struct agree_note fresh = {index, group_state_meta(g)->changes_hash | 1};
 
-    if (index % portion(HASH_CHECK_EVERY) != 0 || n->map.level < LEVEL_MEMBERS ||
+    if (index % step_size(HASH_CHECK_EVERY) != 0 || n->map.level < LEVEL_MEMBERS ||
         !note(n, node_position(n, n->config.id), group_id_get(g), fresh)) {
         return;
     }

@@ -34,7 +34,7 @@ struct leaders {
     struct known groups[KV_GROUPS_MAX];
 };
 
-int leaders_new(struct node *n, uint32_t connections_max, struct leaders **out)
+int leader_cache_new(struct node *n, uint32_t connections_max, struct leaders **out)
 {
     struct leaders *ns = kv_mem_zalloc(sizeof *ns);
 
@@ -47,7 +47,7 @@ int leaders_new(struct node *n, uint32_t connections_max, struct leaders **out)
     return 0;
 }
 
-void leaders_free(struct leaders *ns)
+void leader_cache_free(struct leaders *ns)
 {
     struct listener *l;
     uint32_t cursor = 0;
@@ -70,7 +70,7 @@ static void walk_begin(struct leaders *ns)
 
 /* ---- who leads ---- */
 
-uint32_t leaders_find(const struct node *n, group_id group)
+uint32_t leader_cache_find(const struct node *n, group_id group)
 {
     const struct group *g = node_group(n, group);
     uint32_t leader = g == NULL ? 0 : group_leader_node(g);
@@ -119,7 +119,7 @@ static void learn(struct node *n, group_id group, uint32_t leader, raft_term ter
     }
 }
 
-void leaders_seen(struct node *n, group_id group, uint32_t leader, raft_term term)
+void leader_cache_seen(struct node *n, group_id group, uint32_t leader, raft_term term)
 {
     if (leader != 0) {
         learn(n, group, leader, term);
@@ -129,7 +129,7 @@ void leaders_seen(struct node *n, group_id group, uint32_t leader, raft_term ter
     }
 }
 
-void leaders_heard(struct node *n, uint32_t from, group_id group, uint32_t leader,
+void leader_cache_heard(struct node *n, uint32_t from, group_id group, uint32_t leader,
                    raft_term term)
 {
     uint32_t known = n->leaders->groups[group].node;
@@ -140,7 +140,7 @@ void leaders_heard(struct node *n, uint32_t from, group_id group, uint32_t leade
     }
 }
 
-void leaders_missed(struct node *n, group_id group, uint32_t node, uint32_t other)
+void leader_cache_missed(struct node *n, group_id group, uint32_t node, uint32_t other)
 {
     struct known *k = &n->leaders->groups[group];
 
@@ -153,7 +153,7 @@ void leaders_missed(struct node *n, group_id group, uint32_t node, uint32_t othe
 
 /* ---- clients ---- */
 
-void leaders_subscribe(struct node *n, uint64_t conn)
+void leader_cache_subscribe(struct node *n, uint64_t conn)
 {
     struct leaders *ns = n->leaders;
     struct listener *l = idmap_find(&ns->listeners, conn);
@@ -173,7 +173,7 @@ void leaders_subscribe(struct node *n, uint64_t conn)
     walk_begin(ns);
 }
 
-void leaders_conn_closed(struct node *n, uint64_t conn)
+void leader_cache_conn_closed(struct node *n, uint64_t conn)
 {
     kv_mem_free(idmap_remove(&n->leaders->listeners, conn));
 }
@@ -208,7 +208,7 @@ static void tell(const struct leaders *ns, struct listener *l, struct buf *b)
     l->heard = ns->number;
 }
 
-void leaders_flush(struct node *n)
+void leader_cache_flush(struct node *n)
 {
     struct leaders *ns = n->leaders;
     struct listener *l = NULL;
@@ -232,7 +232,7 @@ void leaders_flush(struct node *n)
     }
 }
 
-uint64_t leaders_deadline_ms(const struct node *n)
+uint64_t leader_cache_deadline_ms(const struct node *n)
 {
     return n->leaders->is_walking ? n->now_ms : UINT64_MAX;
 }

@@ -20,32 +20,32 @@ enum {
 };
 
 /* Takes room for so many connections. 0 or KV_ENOMEM. */
-KV_MUST_CHECK int leaders_new(struct node *n, uint32_t connections_max,
+KV_MUST_CHECK int leader_cache_new(struct node *n, uint32_t connections_max,
                               struct leaders **out);
-void leaders_free(struct leaders *ns);
+void leader_cache_free(struct leaders *ns);
 
 /* ---- who leads ---- */
 
 /* The node that leads the group, 0: nobody is known. */
-uint32_t leaders_find(const struct node *n, group_id group);
+uint32_t leader_cache_find(const struct node *n, group_id group);
 /* This node's replica has seen who leads in `term`; 0: nobody. */
-void leaders_seen(struct node *n, group_id group, uint32_t leader, raft_term term);
+void leader_cache_seen(struct node *n, group_id group, uint32_t leader, raft_term term);
 /* Another node says so. */
-void leaders_heard(struct node *n, uint32_t from, group_id group, uint32_t leader,
+void leader_cache_heard(struct node *n, uint32_t from, group_id group, uint32_t leader,
                    raft_term term);
 /* `node` was asked and does not lead. It says that `other` does (0: it knows none). */
-void leaders_missed(struct node *n, group_id group, uint32_t node, uint32_t other);
+void leader_cache_missed(struct node *n, group_id group, uint32_t node, uint32_t other);
 
 /* ---- clients ---- */
 
 /* The connection wants to hear; it hears at once what is known. Without memory for it
  * nothing is promised. */
-void leaders_subscribe(struct node *n, uint64_t conn);
-void leaders_conn_closed(struct node *n, uint64_t conn);
+void leader_cache_subscribe(struct node *n, uint64_t conn);
+void leader_cache_conn_closed(struct node *n, uint64_t conn);
 
 /* Turn end, before conns_flush(): tells those that have not heard yet. */
-void leaders_flush(struct node *n);
+void leader_cache_flush(struct node *n);
 /* Now, while some have still to be told; else UINT64_MAX. */
-uint64_t leaders_deadline_ms(const struct node *n);
+uint64_t leader_cache_deadline_ms(const struct node *n);
 
 #endif

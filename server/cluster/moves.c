@@ -57,7 +57,7 @@ static uint32_t nodes_without(const struct map *map, const raft_id *ids, uint32_
 
 /* From where to where. False: the group does not move, as far as these news tell. */
 static bool way_of(const struct map *map, const struct peer_status_group *g,
-                   struct reconcile_wish *wish, struct rpc_move *out)
+                   struct desired_config *wish, struct rpc_move *out)
 {
     if (g->voters_count == 0 ||
         !desired_config_of(map, g->group, g->voters, g->voters_count, wish)) {
@@ -80,7 +80,7 @@ static bool way_of(const struct map *map, const struct peer_status_group *g,
 
 static bool is_large(const struct peer_status_group *g)
 {
-    return g->group != NODE_META_GROUP && g->bytes > portion(MOVES_SMALL_BYTES);
+    return g->group != NODE_META_GROUP && g->bytes > step_size(MOVES_SMALL_BYTES);
 }
 
 /* Groups that are copied to the node or come before this one. Leaders agree on that
@@ -131,7 +131,7 @@ static uint64_t copied_to(const struct raft_status *s, const struct raft_peer_st
 
 /* Returns the mark; fills in what is copied, and whether anything is. */
 static uint64_t learners_look(const struct node *n, const struct peer_status_group *g,
-                              const struct reconcile_wish *wish,
+                              const struct desired_config *wish,
                               const struct raft_status *s, struct progress *out)
 {
     uint64_t copied = g->bytes;
@@ -161,12 +161,12 @@ static uint64_t learners_look(const struct node *n, const struct peer_status_gro
     return mark;
 }
 
-bool moves_look(struct node *n, group_id group, const struct reconcile_wish *wish)
+bool moves_look(struct node *n, group_id group, const struct desired_config *wish)
 {
     struct progress *p = &n->moves->groups[group];
     uint32_t flags = p->flags;
     struct peer_status_group g;
-    struct reconcile_wish same;
+    struct desired_config same;
     struct raft_status status;
     struct rpc_move way;
     uint64_t mark;
@@ -228,7 +228,7 @@ static const char *trouble_of(const struct node *n, uint32_t node)
 }
 
 /* False: none is known. */
-static bool cause_of(const struct node *n, const struct reconcile_wish *wish,
+static bool cause_of(const struct node *n, const struct desired_config *wish,
                      struct move *out)
 {
     uint32_t nodes[2 * KV_REPLICAS_MAX];
@@ -249,7 +249,7 @@ static bool cause_of(const struct node *n, const struct reconcile_wish *wish,
 }
 
 static enum move_state state_of(const struct node *n, const struct peer_status_group *g,
-                                bool is_led, const struct reconcile_wish *wish,
+                                bool is_led, const struct desired_config *wish,
                                 struct move *out)
 {
     if (!is_led) {
@@ -281,7 +281,7 @@ bool moves_next(const struct node *n, group_id *io_group, struct move *out)
     while (n->map_known && map->level >= LEVEL_MEMBERS && map->groups_count > 0 &&
            *io_group <= map->groups[map->groups_count - 1].id) {
         struct peer_status_group g;
-        struct reconcile_wish wish;
+        struct desired_config wish;
         bool is_led = status_broadcast_of_group(n, (*io_group)++, &g);
 
         /* The replica here may be further than the news. */

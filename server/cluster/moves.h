@@ -53,7 +53,7 @@ void moves_free(struct moves *m);
 
 /* Notes how far the group is. False: it is to wait until others are copied. */
 KV_MUST_CHECK bool moves_look(struct node *n, group_id group,
-                              const struct reconcile_wish *wish);
+                              const struct desired_config *wish);
 /* Adds that to its news. */
 void moves_tell(const struct node *n, group_id group, struct peer_status_group *out);
 /* Of keys and values, by the groups that were led here. */

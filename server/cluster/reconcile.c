@@ -27,7 +27,7 @@ static void list_drop(raft_id *ids, uint32_t *count, raft_id id)
 
 /* W stays what an operator made it, as far as these voters can have it; for another
  * number of replicas the map says it. */
-static void w_next(const struct raft_config *now, const struct reconcile_wish *wish,
+static void w_next(const struct raft_config *now, const struct desired_config *wish,
                    struct raft_config *c)
 {
     if (c->voters_count != now->voters_count && c->voters_count == wish->voters_count) {
@@ -42,7 +42,7 @@ static void w_next(const struct raft_config *now, const struct reconcile_wish *w
 /* Learners: those of now that the map wants or that are to vote, then what is missing,
  * first of all future voters, as far as there is room. */
 static void learners_next(const struct raft_config *now,
-                          const struct reconcile_wish *wish, struct raft_config *out)
+                          const struct desired_config *wish, struct raft_config *out)
 {
     uint32_t room = RAFT_REPLICAS_MAX - now->voters_count;
 
@@ -63,7 +63,7 @@ static void learners_next(const struct raft_config *now,
 }
 
 /* Voters: each replica that has caught up takes the place of one that is to leave. */
-static void voters_next(const struct raft_config *now, const struct reconcile_wish *wish,
+static void voters_next(const struct raft_config *now, const struct desired_config *wish,
                         struct raft_config *out)
 {
     out->voters_count = 0;
@@ -88,7 +88,7 @@ static void voters_next(const struct raft_config *now, const struct reconcile_wi
 /* May the group go on with these voters? They must be able to commit something right
  * now, and not need more votes than before without surviving more. */
 static bool is_safe(const struct raft_config *now, const struct raft_config *next,
-                    const struct reconcile_wish *wish)
+                    const struct desired_config *wish)
 {
     uint32_t fit = 0;
 
@@ -107,7 +107,7 @@ static bool same(const raft_id *a, uint32_t a_count, const raft_id *b, uint32_t 
 }
 
 enum reconcile_step reconcile_next(const struct raft_config *now,
-                               const struct reconcile_wish *wish, struct raft_config *out)
+                               const struct desired_config *wish, struct raft_config *out)
 {
     if (now->voters_old_count > 0) {
         return RECONCILE_WAIT;
@@ -135,7 +135,7 @@ enum reconcile_step reconcile_next(const struct raft_config *now,
 
 /* ---- the node's part ---- */
 
-struct members {
+struct reconcile {
     uint64_t look[NODE_GROUP_WORDS]; /* Groups that may differ from the map. */
     uint64_t look_ms;                /* Not before. */
     /* What a group had committed at the last look, in the same term: who holds it has
@@ -150,13 +150,13 @@ struct members {
 
 int reconcile_new(struct members **out)
 {
-    struct members *m = kv_mem_zalloc(sizeof *m);
+    struct reconcile *m = kv_mem_zalloc(sizeof *m);
 
     *out = m;
     return m != NULL ? 0 : KV_ENOMEM;
 }
 
-void reconcile_free(struct members *m)
+void reconcile_free(struct reconcile *m)
 {
     kv_mem_free(m);
 }
@@ -171,7 +171,7 @@ void reconcile_leading(struct node *n, group_id group)
     n->members->look[group / 64] |= (uint64_t)1 << (group % 64);
 }
 
-static bool wish_here(const struct node *n, group_id group, struct reconcile_wish *out)
+static bool wish_here(const struct node *n, group_id group, struct desired_config *out)
 {
     const struct raft_config *c = group_config(n->groups[group]);
 
@@ -180,9 +180,9 @@ static bool wish_here(const struct node *n, group_id group, struct reconcile_wis
 
 /* Who holds what was committed at the last look, in the same term, can vote at once.
  * False: this leader does not know yet what is committed. */
-static bool look_at_peers(struct node *n, group_id group, struct reconcile_wish *wish)
+static bool look_at_peers(struct node *n, group_id group, struct desired_config *wish)
 {
-    struct members *m = n->members;
+    struct reconcile *m = n->members;
     struct raft_status status;
     raft_index commit;
     bool knows;
@@ -215,7 +215,7 @@ static bool look_at_peers(struct node *n, group_id group, struct reconcile_wish 
  * by it. False: not yet. */
 static bool map_is_named(struct node *n, group_id group)
 {
-    struct members *m = n->members;
+    struct reconcile *m = n->members;
     const struct map_group *g = map_group_find(&n->map, (uint16_t)group);
     uint64_t epoch = group_map_epoch(n->groups[group]);
     struct command c = {
@@ -245,7 +245,7 @@ static bool map_is_named(struct node *n, group_id group)
 bool reconcile_follow(const struct node *n, group_id group)
 {
     struct raft_config next;
-    struct reconcile_wish wish;
+    struct desired_config wish;
 
     return n->map.level < LEVEL_MEMBERS || !wish_here(n, group, &wish) ||
            reconcile_next(group_config(n->groups[group]), &wish, &next) == RECONCILE_DONE;
@@ -277,7 +277,7 @@ static bool config_is_committed(const struct group *g)
 }
 
 static void propose(struct node *n, group_id group, const struct raft_config *next,
-                    const struct reconcile_wish *wish)
+                    const struct desired_config *wish)
 {
     if (group_propose_config(n->groups[group], next) == 0) {
         node_log(n, LOG_INFO, "group=%u node=%u voters=%u learners=%u members=%s",
@@ -300,7 +300,7 @@ static void gone_tell(struct node *n, group_id group)
 static bool group_look(struct node *n, group_id group)
 {
     struct raft_config next;
-    struct reconcile_wish wish;
+    struct desired_config wish;
     enum reconcile_step step;
     bool is_turn;
 
@@ -339,7 +339,7 @@ void reconcile_heard(struct node *n, group_id group, uint64_t epoch)
 
 void reconcile_tick(struct node *n)
 {
-    struct members *m = n->members;
+    struct reconcile *m = n->members;
     uint32_t cursor = 0;
     group_id group;
 
@@ -357,7 +357,7 @@ void reconcile_tick(struct node *n)
 
 uint64_t reconcile_deadline_ms(const struct node *n)
 {
-    const struct members *m = n->members;
+    const struct reconcile *m = n->members;
     uint32_t cursor = 0;
     group_id group;
 

@@ -36,13 +36,13 @@ enum reconcile_step {
 };
 
 enum reconcile_step reconcile_next(const struct raft_config *now,
-                               const struct reconcile_wish *wish,
+                               const struct desired_config *wish,
                                struct raft_config *out);
 
 /* ---- the node's part ---- */
 
 KV_MUST_CHECK int reconcile_new(struct members **out);
-void reconcile_free(struct members *m);
+void reconcile_free(struct reconcile *m);
 
 /* Has this group, as the node's replica knows it, the members that the map wants? */
 bool reconcile_follow(const struct node *n, group_id group);

@@ -174,11 +174,11 @@ int rescue_order_read(struct kv_bytes text, struct rescue_order *out)
 
     buf_init(&decoded, 2 * text.len + 1);
     buf_init(&plain, 2 * text.len + 2);
-    rc = typed_decode(text, &decoded) ? decoded.error : KV_EPROTO;
+    rc = parse_decode(text, &decoded) ? decoded.error : KV_EPROTO;
     for (size_t at = 0; rc == 0 && at < decoded.len; at++) {
         const uint8_t *end = memchr(decoded.data + at, '\n', decoded.len - at);
         size_t len = end != NULL ? (size_t)(end - decoded.data) - at : decoded.len - at;
-        struct kv_bytes line = typed_trim(kv_bytes(decoded.data + at, len));
+        struct kv_bytes line = parse_trim(kv_bytes(decoded.data + at, len));
 
         if (line.len > 0) {
             buf_append_bytes(&plain, line);
@@ -357,7 +357,7 @@ static void entry_add(struct rescue_write *w, struct raft_base *io_end, raft_ter
 
 /* As if this replica had led in that term, and won those that are left. A group that
  * begins anew does so by this clock: its numbers follow from its time. */
-static void log_continue(const struct rescue_order_group *g, const struct report_log *log,
+static void log_continue(const struct rescue_order_group *g, const struct rescue_report_log *log,
                          raft_id self, uint64_t wall_ms, struct rescue_write *out)
 {
     struct command rescue = {.kind = COMMAND_RESCUE,
@@ -408,10 +408,10 @@ static int refuse(char *text, const char *format, ...)
 /* Was the log continued by this plan? KV_EAGAIN: not yet, and it is as it was reported.
  * KV_EINVAL: neither. */
 static int log_look(struct store *s, const struct rescue_order_group *g,
-                    struct report_log *out)
+                    struct rescue_report_log *out)
 {
     struct raft_meta next;
-    int rc = report_log_read(s, g->id, out);
+    int rc = rescue_report_log_read(s, g->id, out);
 
     if (rc == 0 && out->end.pos.index == g->end.index &&
         out->end.pos.term == g->end.term && out->end.hash == g->hash) {
@@ -448,7 +448,7 @@ static int job_make(struct store *s, const struct rescue_order *plan,
     for (uint32_t i = 0; rc == 0 && i < plan->groups_count; i++) {
         const struct rescue_order_group *g = &plan->groups[i];
         const struct map_group *mg = map_group_find(next, (uint16_t)g->id);
-        struct report_log log;
+        struct rescue_report_log log;
 
         if (g->node != node) {
             continue;
@@ -480,7 +480,7 @@ static int dir_look(struct store *s, const struct rescue_order *plan,
 {
     struct map *now = kv_mem_zalloc(sizeof *now);
     bool is_left = false;
-    int rc = now == NULL ? KV_ENOMEM : report_map_read(s, false, now);
+    int rc = now == NULL ? KV_ENOMEM : rescue_report_map_read(s, false, now);
 
     for (uint32_t i = 0; i < plan->left_count; i++) {
         is_left = is_left || (plan->left[i].node == id->node &&

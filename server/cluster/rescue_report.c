@@ -28,7 +28,7 @@ static int entry_read(struct store *s, group_id group, raft_index index,
     return rc != 0 ? rc : raft_record_decode(records[0], out);
 }
 
-int report_log_read(struct store *s, group_id group, struct report_log *out)
+int rescue_report_log_read(struct store *s, group_id group, struct rescue_report_log *out)
 {
     struct state_meta state = {0};
     struct log_state log;
@@ -40,7 +40,7 @@ int report_log_read(struct store *s, group_id group, struct report_log *out)
     rc = rc != 0 ? rc : s->ops->state_load(s, group, &state);
     if (rc == KV_EDAMAGED && state.config.voters_count > 0) {
         *out =
-            (struct report_log){.term = log.term,
+            (struct rescue_report_log){.term = log.term,
                                 .end = {log.last.pos, log.last.hash, log.last.time_ms},
                                 .config = state.config,
                                 .is_damaged = state.rows_count != STATE_ROWS_DROPPED,
@@ -50,7 +50,7 @@ int report_log_read(struct store *s, group_id group, struct report_log *out)
     if (rc != 0) {
         return rc;
     }
-    *out = (struct report_log){
+    *out = (struct rescue_report_log){
         .term = log.term, .end = state.applied, .config = state.config};
     arena_init(&arena, 64 * 1024, 0);
     for (raft_index i = state.applied.pos.index + 1; rc == 0 && i <= log.last.pos.index;
@@ -86,12 +86,12 @@ static int map_take(struct kv_bytes encoded, struct arena *scratch, struct map *
 static int maps_follow(struct store *s, struct arena *arena, struct map *io)
 {
     struct state_meta state;
-    struct report_log log;
+    struct rescue_report_log log;
     struct raft_entry entry;
     struct command c;
     int rc = s->ops->state_load(s, 0, &state);
 
-    rc = rc != 0 ? rc : report_log_read(s, 0, &log);
+    rc = rc != 0 ? rc : rescue_report_log_read(s, 0, &log);
     for (raft_index i = state.applied.pos.index + 1; rc == 0 && i <= log.end.pos.index;
          i++) {
         rc = entry_read(s, 0, i, arena, &entry);
@@ -106,7 +106,7 @@ static int maps_follow(struct store *s, struct arena *arena, struct map *io)
     return rc;
 }
 
-int report_map_read(struct store *s, bool with_note, struct map *out)
+int rescue_report_map_read(struct store *s, bool with_note, struct map *out)
 {
     struct arena arena;
     struct row row;
@@ -173,7 +173,7 @@ static void map_add(json_t **io_report, const struct map *m,
     tojson_set(io_report, "groups", groups);
 }
 
-static json_t *log_json(group_id id, const struct report_log *log)
+static json_t *log_json(group_id id, const struct rescue_report_log *log)
 {
     const struct raft_config *c = &log->config;
     json_t *o = json_object();
@@ -200,9 +200,9 @@ static int logs_add(json_t **io_report, struct store *s)
     int rc = 0;
 
     for (group_id id = 0; rc == 0 && id < KV_GROUPS_MAX; id++) {
-        struct report_log log;
+        struct rescue_report_log log;
 
-        rc = report_log_read(s, id, &log);
+        rc = rescue_report_log_read(s, id, &log);
         if (rc == 0 && log.end.pos.index > 0) {
             tojson_append(&logs, log_json(id, &log));
         }
@@ -230,14 +230,14 @@ static json_t *map_hex(const struct map *map)
     return string;
 }
 
-int report_print(struct store *s, struct buf *out)
+int rescue_report_print(struct store *s, struct buf *out)
 {
     struct map *map = kv_mem_zalloc(sizeof *map);
     struct store_identity id;
     json_t *o = NULL;
     int rc = map == NULL ? KV_ENOMEM : s->ops->identity_load(s, &id);
 
-    rc = rc != 0 ? rc : report_map_read(s, true, map);
+    rc = rc != 0 ? rc : rescue_report_map_read(s, true, map);
     if (rc == 0) {
         o = json_pack("{ss si}", "kvd", "report", "v", 1);
         tojson_set(&o, "cluster", tojson_hex64(id.cluster));

@@ -25,7 +25,7 @@ enum {
 };
 
 /* A group's log, as far as it can be read. */
-struct report_log {
+struct rescue_report_log {
     raft_term term;            /* The newest that this replica has heard of. */
     struct raft_base end;      /* The last entry; index 0: there is none. */
     bool is_damaged;           /* Committed data cannot be read. */
@@ -34,16 +34,16 @@ struct report_log {
 };
 
 /* Reads it. 0, or an error of the store's verbs. */
-KV_MUST_CHECK int report_log_read(struct store *s, group_id group,
-                                  struct report_log *out);
+KV_MUST_CHECK int rescue_report_log_read(struct store *s, group_id group,
+                                  struct rescue_report_log *out);
 
 /* The newest map that the log of `meta` leads to; with_note: or that waits to be
  * proposed there (server/cluster/rescue.h). 0, KV_ENOTFOUND, errors of the store and
  * of map_decode(). */
-KV_MUST_CHECK int report_map_read(struct store *s, bool with_note, struct map *out);
+KV_MUST_CHECK int rescue_report_map_read(struct store *s, bool with_note, struct map *out);
 
 /* Appends the report. 0; KV_ENOTFOUND: no map, so this folder was never part of a
  * cluster; others. */
-KV_MUST_CHECK int report_print(struct store *s, struct buf *out);
+KV_MUST_CHECK int rescue_report_print(struct store *s, struct buf *out);
 
 #endif

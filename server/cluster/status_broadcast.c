@@ -15,19 +15,19 @@ struct news_node {
     uint64_t heard_ms;
 };
 
-struct news {
+struct status_broadcast {
     struct peer_status_group groups[KV_GROUPS_MAX];
     uint64_t heard_ms[KV_GROUPS_MAX];     /* 0: never. */
     struct news_node nodes[KV_NODES_MAX]; /* By place (nodes.h). */
 };
 
-int news_new(struct news **out)
+int status_broadcast_new(struct status_broadcast **out)
 {
     *out = kv_mem_zalloc(sizeof **out);
     return *out != NULL ? 0 : KV_ENOMEM;
 }
 
-void news_free(struct news *s)
+void status_broadcast_free(struct status_broadcast *s)
 {
     kv_mem_free(s);
 }

@@ -19,10 +19,10 @@ enum {
     STATUS_BROADCAST_FRESH_MS = 3000, /* What is older counts as not said. */
 };
 
-struct news; /* One per node. */
+struct status_broadcast; /* One per node. */
 
-KV_MUST_CHECK int news_new(struct news **out);
-void news_free(struct news *s);
+KV_MUST_CHECK int status_broadcast_new(struct status_broadcast **out);
+void status_broadcast_free(struct status_broadcast *s);
 
 /* Appends this node's news for a peer; takes those of one. */
 struct peer;

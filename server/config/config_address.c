@@ -19,7 +19,7 @@ int config_fail(char *error, size_t error_bytes, const char *format, ...)
     va_start(args, format);
     vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    typed_escape(text, error, error_bytes);
+    parse_escape(text, error, error_bytes);
     return KV_EINVAL;
 }
 

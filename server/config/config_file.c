@@ -29,7 +29,7 @@ struct ini {
 /* Adds to the list of nodes what another line says. */
 static int cluster_append(struct ini *f, const char *id, const char *value)
 {
-    struct kv_bytes bare = typed_bare(kv_bytes_str(value));
+    struct kv_bytes bare = parse_bare(kv_bytes_str(value));
     size_t len = strlen(f->config->cluster);
     int more = snprintf(f->config->cluster + len, CONFIG_CLUSTER_BYTES - len,
                         "%s%s%s%.*s", len > 0 ? "," : "", id == NULL ? "" : id,
@@ -83,7 +83,7 @@ static int comment_take(struct ini *f, const struct config_key *key, char *value
     if (comment != NULL) {
         *comment = '\0';
     }
-    if (is_path && !typed_is_utf8(kv_bytes_str(value))) {
+    if (is_path && !parse_is_utf8(kv_bytes_str(value))) {
         return config_fail(
             f->error, f->error_bytes,
             "%s: has letters of an old code page; save the file as UTF-8", key->name);
@@ -128,7 +128,7 @@ static int ini_section(struct ini *f, char *text)
     if (end != NULL) {
         *end = '\0';
     }
-    if (end == NULL || !words_one_of(text, " kvd initial-cluster initial_cluster ")) {
+    if (end == NULL || !suggest_one_of(text, " kvd initial-cluster initial_cluster ")) {
         return config_fail(f->error, f->error_bytes,
                            "[%.40s]: no such section; use [kvd] or [initial-cluster]",
                            text);
@@ -155,7 +155,7 @@ static int ini_line(struct ini *f, struct kv_bytes line, char *room)
     }
     if (line.data[0] == '[') {
         return ini_section(
-            f, text_copy(typed_trim(kv_bytes(line.data + 1, line.len - 1)), room));
+            f, text_copy(parse_trim(kv_bytes(line.data + 1, line.len - 1)), room));
     }
     while (mark < line.len && line.data[mark] != '=' && line.data[mark] != ':') {
         mark++;
@@ -167,10 +167,10 @@ static int ini_line(struct ini *f, struct kv_bytes line, char *room)
             "or # in front of a comment",
             (int)KV_MIN(line.len, (size_t)60), (const char *)line.data);
     }
-    name = text_copy(typed_bare(kv_bytes(line.data, mark)), room);
+    name = text_copy(parse_bare(kv_bytes(line.data, mark)), room);
     return ini_set(
         f, name,
-        text_copy(typed_trim(kv_bytes(line.data + mark + 1, line.len - mark - 1)),
+        text_copy(parse_trim(kv_bytes(line.data + mark + 1, line.len - mark - 1)),
                   room + strlen(name) + 1));
 }
 
@@ -184,7 +184,7 @@ int config_ini_parse(const char *text, size_t len, const char *name, struct conf
     int rc = 0;
 
     buf_init(&lines, 2 * len + 1);
-    if (!typed_decode(kv_bytes(text, len), &lines)) {
+    if (!parse_decode(kv_bytes(text, len), &lines)) {
         rc = config_fail(cause, sizeof cause, "is not a text file");
     } else if (lines.error != 0 || room == NULL) {
         rc = config_fail(cause, sizeof cause, "cannot be read: out of memory");
@@ -196,7 +196,7 @@ int config_ini_parse(const char *text, size_t len, const char *name, struct conf
         size_t line_len = end == NULL ? lines.len - i : (size_t)(end - line);
 
         f.line++;
-        rc = ini_line(&f, typed_trim(kv_bytes(line, line_len)), room);
+        rc = ini_line(&f, parse_trim(kv_bytes(line, line_len)), room);
         i += line_len + 1;
     }
     buf_close(&lines);

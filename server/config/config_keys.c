@@ -136,13 +136,13 @@ static bool number_parse(const struct config_key *key, const char *text, uint64_
     case CONFIG_REV:
         return count_parse(text, out);
     case CONFIG_MS:
-        return typed_time(text, 1, out);
+        return parse_time(text, 1, out);
     case CONFIG_S:
-        ok = typed_time(text, 1000, out);
+        ok = parse_time(text, 1000, out);
         *out /= 1000;
         return ok;
     default:
-        return typed_size(text, out);
+        return parse_size(text, out);
     }
 }
 
@@ -188,7 +188,7 @@ int config_path_settle(const char *flag, const char *value, char *bare,
     if ((bare[0] != '~' && bare[0] != '$') || access(bare, F_OK) == 0) {
         return 0;
     }
-    if (!typed_home(bare, getenv("HOME"), path, KV_MIN(sizeof path, bare_bytes))) {
+    if (!parse_home(bare, getenv("HOME"), path, KV_MIN(sizeof path, bare_bytes))) {
         return config_fail(error, error_bytes,
                            "--%s %.200s: only a shell knows what the %c stands for; "
                            "write the whole path",
@@ -201,9 +201,9 @@ int config_path_settle(const char *flag, const char *value, char *bare,
 static int switch_set(const struct config_key *key, const char *value, bool *at,
                       char *error, size_t error_bytes)
 {
-    bool on = words_one_of(value, " true yes on 1 y enabled ");
+    bool on = suggest_one_of(value, " true yes on 1 y enabled ");
 
-    if (!on && !words_one_of(value, " false no off 0 n disabled ")) {
+    if (!on && !suggest_one_of(value, " false no off 0 n disabled ")) {
         return config_fail(error, error_bytes, "%s = %.40s: must be true or false",
                            key->name, value);
     }
@@ -214,7 +214,7 @@ static int switch_set(const struct config_key *key, const char *value, bool *at,
 int config_key_set(struct config *c, const struct config_key *key, const char *value,
                    char *error, size_t error_bytes)
 {
-    struct kv_bytes view = typed_bare(kv_bytes_str(value));
+    struct kv_bytes view = parse_bare(kv_bytes_str(value));
     void *at = (char *)c + key->offset;
     char bare[CONFIG_CLUSTER_BYTES];
     const char *wrong;

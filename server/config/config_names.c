@@ -68,12 +68,12 @@ static const char *key_nearest(const char *name)
     int best_distance = (int)KV_MIN(strlen(name) / 2 + 1, (size_t)4);
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(others); i++) {
-        if (words_one_of(name, others[i].names)) {
+        if (suggest_one_of(name, others[i].names)) {
             return others[i].ours;
         }
     }
     for (size_t i = 0; i < CONFIG_KEYS_COUNT; i++) {
-        int d = words_distance(name, config_keys[i].name);
+        int d = suggest_distance(name, config_keys[i].name);
 
         if (d < best_distance) {
             best_distance = d;

@@ -35,7 +35,7 @@ static bool has_option(const struct request *req, enum rpc_option option)
 
 static struct fill *find(const struct group *g, struct kv_bytes key)
 {
-    return names_find(&g->fills.keys, 0, key);
+    return name_table_find(&g->fills.keys, 0, key);
 }
 
 static bool is_outdated(const struct group *g)
@@ -87,7 +87,7 @@ static bool is_settled(const struct group *g, const struct fill *f)
 static struct fill *add(struct group *g, struct kv_bytes key)
 {
     struct fills *all = &g->fills;
-    uint32_t most = portion(FILL_KEYS_MAX / KV_MAX(g->node->map.groups_count, 1u));
+    uint32_t most = step_size(FILL_KEYS_MAX / KV_MAX(g->node->map.groups_count, 1u));
     struct fill *f =
         all->keys.count >= most ? NULL : kv_mem_zalloc(sizeof *f + key.len);
 
@@ -100,7 +100,7 @@ static struct fill *add(struct group *g, struct kv_bytes key)
     }
     memcpy(f->key, key.data, key.len);
     f->named.name = kv_bytes(f->key, key.len);
-    names_add(&all->keys, &f->named);
+    name_table_add(&all->keys, &f->named);
     token_end(g, f, pending_find(&g->pending, key, group_applied(g), g->last.index));
     return f;
 }
@@ -108,7 +108,7 @@ static struct fill *add(struct group *g, struct kv_bytes key)
 static void drop(struct group *g, struct fill *f)
 {
     KV_ASSERT(f->waiting.count == 0);
-    names_remove(&g->fills.keys, &f->named);
+    name_table_remove(&g->fills.keys, &f->named);
     kv_mem_free(f);
 }
 
@@ -116,12 +116,12 @@ void fill_stop(struct group *g)
 {
     struct fill *next;
 
-    for (struct fill *f = names_next(&g->fills.keys, NULL); f != NULL; f = next) {
-        next = names_next(&g->fills.keys, &f->named);
+    for (struct fill *f = name_table_next(&g->fills.keys, NULL); f != NULL; f = next) {
+        next = name_table_next(&g->fills.keys, &f->named);
         group_reroute_list(g, &f->waiting, false);
         drop(g, f);
     }
-    names_close(&g->fills.keys);
+    name_table_close(&g->fills.keys);
     g->fills = (struct fills){0};
 }
 
@@ -249,7 +249,7 @@ bool fill_get(struct group *g, struct request *req, struct reply_result *io)
     if ((f->token != 0 && io->found) || due_ms(f, req) <= g->now_ms) {
         return true;
     }
-    if (g->fills.waiting_count >= portion(FILL_WAITERS_MAX)) {
+    if (g->fills.waiting_count >= step_size(FILL_WAITERS_MAX)) {
         return refuse_busy(g, req, io->found);
     }
     /* Where it has missed the key: its answer, should it wait in vain. */
@@ -294,8 +294,8 @@ void fill_end_key(struct group *g, struct kv_bytes key, raft_index index)
 void fill_end_range(struct group *g, struct kv_bytes begin, struct kv_bytes end,
                     raft_index index)
 {
-    for (struct fill *f = names_next(&g->fills.keys, NULL); f != NULL;
-         f = names_next(&g->fills.keys, &f->named)) {
+    for (struct fill *f = name_table_next(&g->fills.keys, NULL); f != NULL;
+         f = name_table_next(&g->fills.keys, &f->named)) {
         if (kv_bytes_compare(f->named.name, begin) >= 0 &&
             (end.len == 0 || kv_bytes_compare(f->named.name, end) < 0)) {
             token_end(g, f, index);
@@ -458,8 +458,8 @@ void fill_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
         return;
     }
     if (now_ms >= all->look_ms) {
-        for (struct fill *f = names_next(&all->keys, NULL); f != NULL;
-             f = names_next(&all->keys, &f->named)) {
+        for (struct fill *f = name_table_next(&all->keys, NULL); f != NULL;
+             f = name_table_next(&all->keys, &f->named)) {
             uint64_t waiting_ms = expire_waiting(g, f);
 
             if (f->token != 0 && f->until_ms <= now_ms) {

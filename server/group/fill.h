@@ -41,7 +41,7 @@ enum {
 
 /* Zeroed, it is empty. */
 struct fills {
-    struct names keys; /* struct fill */
+    struct name_table keys; /* struct fill */
     struct fill
         *changed;     /* Their waiters are looked at, once their writes are applied. */
     raft_term term;   /* Of all in `keys`. */

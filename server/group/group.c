@@ -51,7 +51,7 @@ void group_limits_init(struct group_limits *l)
         .read_batches_max = GROUP_READ_BATCHES,
         .read_count_max = 4096,
         .serve_bytes_max = (size_t)1024 * 1024,
-        .count_max = portion(10000),
+        .count_max = step_size(10000),
         .apply_flush_max = 2048,
         .read_ahead_count = 256,
         .read_ahead_bytes = (size_t)1024 * 1024,
@@ -213,7 +213,7 @@ static void group_free(struct group *g)
     state_close(g->st);
     log_tail_close(&g->tail);
     pending_close(&g->pending);
-    ahead_close(&g->runs.ahead);
+    write_overlay_close(&g->runs.ahead);
     txn_locks_clear(&g->cross.proposed);
     kv_mem_free(g->cross.forget);
     history_close(&g->history);

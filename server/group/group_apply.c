@@ -48,7 +48,7 @@ static int record_of(struct group *g, raft_index index, struct kv_bytes *out)
 
     if (log_tail_has(&g->tail, index)) {
         *out = log_tail_get(&g->tail, index);
-        kv_fetch(out->data, 2 * out->len); /* The next one lies behind it. */
+        kv_prefetch(out->data, 2 * out->len); /* The next one lies behind it. */
         return 0;
     }
     if (g->ahead_count == 0 || index < g->ahead_begin ||
@@ -137,7 +137,7 @@ static void reply_too_large(struct request *req)
                     USERS_MAX, USERS_BYTES_MAX);
         return;
     }
-    cross_refuse_too_large(req);
+    coordinator_refuse_too_large(req);
 }
 
 /* What stands beside `at`. */
@@ -407,7 +407,7 @@ static uint32_t apply_batch(struct group *g, uint32_t max, size_t *io_bytes)
     uint32_t count = 0;
     uint64_t now_us;
 
-    while (count < max && *io_bytes < portion(GROUP_APPLY_BYTES) && may_apply(g) &&
+    while (count < max && *io_bytes < step_size(GROUP_APPLY_BYTES) && may_apply(g) &&
            has_room(g)) {
         raft_index index = group_applied(g) + 1;
 

@@ -105,7 +105,7 @@ bool group_moment_takes(struct group *g, struct request *req)
         return true;
     }
     g->stats.busy++;
-    busy_reply(req, writes->count,
+    admission_reply(req, writes->count,
                "group %u: too many writes wait for the moment of a backup; try again",
                g->id);
     return true;

@@ -55,7 +55,7 @@ static void sweep_ask(struct group *g, struct kv_bytes owner_key)
     if (body.error == 0) {
         g->blooms.is_asking = true;
         /* Its number: the group may go before the answer. */
-        ask_group(g->node, g->id, &q, g->now_ms + BLOOM_ROUND_MS, swept,
+        subrequest_group(g->node, g->id, &q, g->now_ms + BLOOM_ROUND_MS, swept,
                   (void *)(uintptr_t)g->id);
     }
     buf_close(&body);
@@ -81,7 +81,7 @@ static int look(struct group *g)
     struct row *rows;
     uint32_t count = 0;
     int rc = state_range(g->st, ROW_BLOOM, kv_bytes(b->cursor, b->cursor_len),
-                         kv_bytes(end, sizeof end), portion(BLOOM_LOOK_FILTERS),
+                         kv_bytes(end, sizeof end), step_size(BLOOM_LOOK_FILTERS),
                          KV_RANGE_BYTES_MAX, &g->records_arena, &rows, &count, &more);
 
     if (rc == 0 && begins) {

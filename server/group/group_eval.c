@@ -60,7 +60,7 @@ static int sight_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena 
 {
     const struct sight *s = ctx;
     struct group *g = s->g;
-    const struct ahead_row *ahead = NULL;
+    const struct write_overlay_row *ahead = NULL;
     struct ttl ttl = {0};
     struct row row;
     int rc = key_meets(s, kind, key, false);
@@ -76,7 +76,7 @@ static int sight_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena 
         return KV_EAGAIN;
     }
     if (s->writes && !KV_BUG(g->node->config, K122)) {
-        ahead = names_find(&g->runs.ahead.rows, kind, key);
+        ahead = name_table_find(&g->runs.ahead.rows, kind, key);
     }
     if (ahead != NULL) {
         *out = ahead->row;
@@ -278,7 +278,7 @@ void group_run_serve(struct group *g, struct request *req, struct reply_result *
 
 void group_run_forget(struct group *g)
 {
-    ahead_close(&g->runs.ahead);
+    write_overlay_close(&g->runs.ahead);
     g->runs.ahead.rows.seed = g->node->boot_nonce;
     g->runs.term = g->term;
     g->runs.wait_for = g->last.index;
@@ -292,7 +292,7 @@ static bool must_wait(struct group *g, const struct request *req, raft_index bef
         group_run_forget(g);
         runs->wait_for = KV_BUG(g->node->config, K123) ? 0 : runs->wait_for;
     }
-    ahead_drop(&runs->ahead, group_applied(g));
+    write_overlay_drop(&runs->ahead, group_applied(g));
     return group_applied(g) < runs->wait_for ||
            runs->ahead.bytes > GROUP_AHEAD_BYTES_MAX || g->lost.is_lost ||
            g->install_phase != GROUP_INSTALL_NONE ||
@@ -325,7 +325,7 @@ static int keep(struct group *g, struct request *req, const struct run_result *r
     rc = rc != 0 ? rc : arena_copy(&req->arena, result->published, &req->run.published);
     rc = rc != 0 ? rc : arena_copy(&req->arena, result->audit, &req->run.audit);
     rc = rc != 0 ? rc : arena_copy(&g->batch, result->effects, &c->effects);
-    if (rc == 0 && ahead_put(&g->runs.ahead, result->changed, index) != 0) {
+    if (rc == 0 && write_overlay_put(&g->runs.ahead, result->changed, index) != 0) {
         group_run_forget(g);
         g->runs.wait_for = index - 1;
         rc = KV_ENOMEM;
@@ -345,7 +345,7 @@ int group_run_command(struct group *g, struct request *req, raft_index before,
 
     if (n->map.level < LEVEL_REDIS) { /* It came when this node had no map. */
         request_list_remove(&g->queued, req);
-        run_request_refuse_level(n, req);
+        eval_request_refuse_level(n, req);
         return KV_EBADREQUEST;
     }
     if (must_wait(g, req, before)) {
@@ -384,5 +384,5 @@ void group_run_flush(struct group *g)
     if (g->runs.ahead.oldest != NULL && !group_leads(g)) {
         group_run_forget(g);
     }
-    ahead_drop(&g->runs.ahead, group_applied(g));
+    write_overlay_drop(&g->runs.ahead, group_applied(g));
 }

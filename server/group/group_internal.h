@@ -152,7 +152,7 @@ struct group_runs {
     raft_term term;      /* Of `ahead`. */
     raft_index wait_for; /* None is evaluated before this is applied. */
     uint64_t count;      /* Evaluated: each has another chance. */
-    struct ahead ahead;
+    struct write_overlay ahead;
 };
 
 /* The leader's way through the filters. */

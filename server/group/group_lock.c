@@ -355,7 +355,7 @@ static void scan_some(struct group *g)
     g->locks.is_scanning = false;
     arena_init(&arena, 16384, 0);
     rc = state_range(g->st, ROW_LOCK, kv_bytes(g->locks.scan_from, g->locks.scan_len),
-                     kv_bytes(NULL, 0), portion(LOCK_SCAN_ROWS), LOCK_SCAN_BYTES,
+                     kv_bytes(NULL, 0), step_size(LOCK_SCAN_ROWS), LOCK_SCAN_BYTES,
                      &arena, &rows, &count, &more);
     if (rc == KV_EDAMAGED) {
         group_state_damaged(g);
@@ -500,7 +500,7 @@ void group_lock_flush(struct group *g)
         s->quiet_ms = g->now_ms + LOCK_GRACE_MS;
     }
     s->seen_ms = g->now_ms;
-    for (uint32_t i = 0; i < portion(LOCK_DUE_MAX) && is_active(g); i++) {
+    for (uint32_t i = 0; i < step_size(LOCK_DUE_MAX) && is_active(g); i++) {
         l = leases_first(&s->leases);
         if (l == NULL || l->deadline_ms > g->now_ms) {
             break;

@@ -32,7 +32,7 @@ static void propose_sweep(struct group *g, const struct row *first)
 {
     struct group_receipts *r = &g->receipts;
     struct command c = {.kind = COMMAND_RECEIPT_SWEEP,
-                        .rows_max = (uint16_t)portion(RECEIPT_SWEEP_ROWS_MAX),
+                        .rows_max = (uint16_t)step_size(RECEIPT_SWEEP_ROWS_MAX),
                         .key = first->key};
 
     if (group_propose(g, &c) == 0) {
@@ -77,7 +77,7 @@ static void look(struct group *g)
         r->first_ms = UINT64_MAX;
     }
     rc = state_range(g->st, ROW_RECEIPT, kv_bytes(r->cursor, r->cursor_len),
-                     kv_bytes(NULL, 0), portion(RECEIPT_SWEEP_ROWS_MAX),
+                     kv_bytes(NULL, 0), step_size(RECEIPT_SWEEP_ROWS_MAX),
                      RECEIPT_LOOK_BYTES, &g->records_arena, &rows, &count, &more);
     if (rc == KV_EDAMAGED) {
         group_state_damaged(g);

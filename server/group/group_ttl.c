@@ -67,7 +67,7 @@ static void sleep_on(struct group *g, uint64_t time_ms, uint64_t least_ms)
 static void propose_expire(struct group *g)
 {
     struct command c = {.kind = COMMAND_EXPIRE,
-                        .rows_max = (uint16_t)portion(TTL_KEYS_MAX)};
+                        .rows_max = (uint16_t)step_size(TTL_KEYS_MAX)};
 
     /* A checkpoint cannot divide an entry, and this one must fit on a full disk. */
     if (g->node->delete_rows_max != 0) {

@@ -61,7 +61,7 @@ static void serve_ask(struct group *g, struct request *req)
         .is_confirmed = true,
         .is_settled = is_settled(g) || KV_BUG(g->node->config, K103) ||
                       KV_BUG(g->node->config, K163),
-        .is_open = p.id.term == g->term && cross_is_open(g->node, &p.id)};
+        .is_open = p.id.term == g->term && coordinator_is_open(g->node, &p.id)};
     int rc;
 
     if (!group_leads(g)) {
@@ -133,7 +133,7 @@ static void serve_read(struct group *g, struct request *req, struct reply_result
     if (rc != 0) {
         unreadable(g, req, rc);
     } else if (!req->is_part && reply->vote.sums[0].code != 0) {
-        cross_refuse_too_large(req);
+        coordinator_refuse_too_large(req);
     } else {
         reply_result(req, reply);
     }
@@ -235,7 +235,7 @@ bool group_cross_applied(struct group *g, struct request *req, int code)
             g->id);
         return true;
     } else if (held != NULL) { /* One that has waited long may have outlived its try. */
-        held->ask_ms = group_parked_since_ms(g, req) + CROSS_PATIENCE_MS;
+        held->ask_ms = group_parked_since_ms(g, req) + COORDINATOR_PATIENCE_MS;
         (void)KV_FAILPOINT(txn_voted);
     }
     return false;
@@ -258,13 +258,13 @@ static void question_done(struct node *n, void *owner, const struct rpc_reply *r
     bool is_heard = reply->error == 0 && vote_decode(reply->value, &vote);
 
     if (is_heard) {
-        cross_term_heard(n, q->id.group, reply->at.term);
+        coordinator_term_heard(n, q->id.group, reply->at.term);
     }
     if (p != NULL && p->part.rev == q->rev) {
         p->is_asking = false;
         p->is_unheard = !is_heard;
         p->is_void = is_heard ? vote.word == VOTE_VOID : KV_BUG(n->config, K104);
-        p->ask_ms = n->now_ms + (p->is_void ? 0 : CROSS_PATIENCE_MS);
+        p->ask_ms = n->now_ms + (p->is_void ? 0 : COORDINATOR_PATIENCE_MS);
         node_group_touch(n, q->group);
         group_wake(g);
     }
@@ -307,7 +307,7 @@ static void part_ask(struct group *g, struct prepared *p)
     q.value = part_encode(&ask, bytes);
     p->is_asking = true;
     g->stats.txn_asked++;
-    ask_group(g->node, p->part.id.group, &q, g->now_ms + CROSS_ASK_DEADLINE_MS,
+    subrequest_group(g->node, p->part.id.group, &q, g->now_ms + CROSS_ASK_DEADLINE_MS,
               question_done, question);
 }
 
@@ -321,7 +321,7 @@ static void parts_look(struct group *g)
         if (p->is_asking || p->ask_ms > g->now_ms) {
             continue;
         }
-        p->ask_ms = g->now_ms + CROSS_PATIENCE_MS;
+        p->ask_ms = g->now_ms + COORDINATOR_PATIENCE_MS;
         if (p->is_void) { /* If it is refused, or lost, it is proposed again. */
             (void)(group_propose(
                        g, &(struct command){.kind = COMMAND_TXN_END,
@@ -368,7 +368,7 @@ static int decisions_scan(struct group *g)
         uint32_t count = 0;
 
         rc = state_range(g->st, ROW_TXN, begin, kv_bytes(bounds + 1, 1),
-                         portion(CROSS_SCAN_ROWS), KV_RANGE_BYTES_MAX,
+                         step_size(CROSS_SCAN_ROWS), KV_RANGE_BYTES_MAX,
                          &g->records_arena, &rows, &count, &more);
         for (uint32_t i = 0; rc == 0 && i < count; i++) {
             struct part p;
@@ -376,7 +376,7 @@ static int decisions_scan(struct group *g)
             if (!part_decode(rows[i].value, &p)) {
                 return KV_EFORMAT;
             }
-            rc = cross_resume(g->node, &p);
+            rc = coordinator_resume(g->node, &p);
             (void)try_id_put(from + 1, &p.id);
         }
         begin = kv_bytes(from, sizeof from);
@@ -417,7 +417,7 @@ void group_cross_told(struct group *g, const struct try_id *id)
         c->forget_ms = g->now_ms + CROSS_FORGET_MS;
     }
     (void)try_id_put(c->forget + (size_t)c->forget_count++ * PART_ID_BYTES, id);
-    if (c->forget_count >= portion(PART_FORGET_MAX)) {
+    if (c->forget_count >= step_size(PART_FORGET_MAX)) {
         forget_propose(g);
     }
 }

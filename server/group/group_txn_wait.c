@@ -22,7 +22,7 @@ enum {
     PARK_BAR_MS = 5,
     PARK_LOOK_MS = 25,     /* Bars end with time, too. */
     PARK_FOLLOWER_MS = 50, /* Then a read goes to the leader, where it can bar. */
-    PARK_OVERDUE_MS = 2 * CROSS_PATIENCE_MS,
+    PARK_OVERDUE_MS = 2 * COORDINATOR_PATIENCE_MS,
 };
 
 /* What a request waits for; in its arena. */
@@ -141,7 +141,7 @@ static void park(struct group *g, struct request *req)
 
     if (p->turn == 0 && g->cross.parked.count >= g->options.limits.queued_max) {
         g->stats.busy++;
-        busy_reply(req, g->cross.parked.count,
+        admission_reply(req, g->cross.parked.count,
                    "group %u: too many requests wait for keys that transactions hold; "
                    "try again",
                    g->id);
@@ -195,7 +195,7 @@ bool group_park_write(struct group *g, struct request *req, const struct command
         p->part = part_of(c->part);
     }
     holder = holder_of(g, req);
-    if (is_prepare(req) && cross_is_outdated(g->node, &p->part.id)) {
+    if (is_prepare(req) && coordinator_is_outdated(g->node, &p->part.id)) {
         request_list_remove(&g->queued, req);
         group_cross_reply(g, req, VOTE_VOID);
         g->cross.may_go_on = true;
@@ -399,7 +399,7 @@ static void answer_late(struct group *g, struct request *req)
         g->id, wanted->span == CLAIM_KEY ? "" : "a key from ",
         text_quote(wanted->begin, quoted), (unsigned long long)held_ms(g, holder),
         holder->part.id.group,
-        holder->is_unheard || leaders_find(g->node, holder->part.id.group) == 0
+        holder->is_unheard || leader_cache_find(g->node, holder->part.id.group) == 0
             ? "has no leader; see kvctl status"
             : "has not ended it yet; try again");
 }
@@ -417,7 +417,7 @@ void group_park_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
         if (req->deadline_ms <= now_ms) {
             request_list_remove(&g->cross.parked, req);
             answer_late(g, req);
-        } else if (holds_locks(req) && waited_ms >= CROSS_PATIENCE_MS) {
+        } else if (holds_locks(req) && waited_ms >= COORDINATOR_PATIENCE_MS) {
             request_list_remove(&g->cross.parked, req);
             step_back(g, req);
         } else if (!group_is_leader(g) &&

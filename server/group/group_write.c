@@ -61,7 +61,7 @@ static void write_refuse(struct group *g, struct request *req, int code,
 {
     g->stats.busy++;
     if (code == KV_EBUSY) {
-        busy_reply(req, g->queued.count + g->proposed_count, "group %u: %s", g->id,
+        admission_reply(req, g->queued.count + g->proposed_count, "group %u: %s", g->id,
                    why);
     } else {
         reply_error(req, code, "group %u: %s", g->id, why);
@@ -148,7 +148,7 @@ void group_submit(struct group *g, struct request *req)
     }
     if (req->is_cross && !group_held_refuses(g, req)) {
         if (reply_has_room(req)) {
-            cross_submit(g->node, req);
+            coordinator_submit(g->node, req);
         } else {
             write_refuse(g, req, KV_EBUSY,
                          "too many answers were not read yet; read them and try again");

@@ -6,29 +6,29 @@
 
 static size_t bytes_of(struct kv_bytes key, const struct run_row *row)
 {
-    return sizeof(struct ahead_row) + key.len + row->value.len;
+    return sizeof(struct write_overlay_row) + key.len + row->value.len;
 }
 
-static void forget(struct ahead *a, struct ahead_row *r)
+static void forget(struct write_overlay *a, struct write_overlay_row *r)
 {
     *(r->older != NULL ? &r->older->newer : &a->oldest) = r->newer;
     *(r->newer != NULL ? &r->newer->older : &a->newest) = r->older;
-    names_remove(&a->rows, &r->named);
+    name_table_remove(&a->rows, &r->named);
     a->bytes -= bytes_of(r->named.name, &r->row);
     kv_mem_free(r);
 }
 
 /* A row of its own, in no list yet; NULL: no memory. */
-static struct ahead_row *copy_of(const struct run_key *k, raft_index index)
+static struct write_overlay_row *copy_of(const struct run_key *k, raft_index index)
 {
     struct kv_bytes key = k->named.name;
-    struct ahead_row *r = kv_mem_realloc(NULL, bytes_of(key, &k->row));
+    struct write_overlay_row *r = kv_mem_realloc(NULL, bytes_of(key, &k->row));
     uint8_t *value;
 
     if (r == NULL) {
         return NULL;
     }
-    *r = (struct ahead_row){
+    *r = (struct write_overlay_row){
         .named = {.kind = k->named.kind, .name = kv_bytes(r + 1, key.len)},
         .index = index,
         .exists = k->exists,
@@ -39,9 +39,9 @@ static struct ahead_row *copy_of(const struct run_key *k, raft_index index)
     return r;
 }
 
-static void take(struct ahead *a, struct ahead_row *r)
+static void take(struct write_overlay *a, struct write_overlay_row *r)
 {
-    struct ahead_row *old = names_find(&a->rows, r->named.kind, r->named.name);
+    struct write_overlay_row *old = name_table_find(&a->rows, r->named.kind, r->named.name);
 
     if (old != NULL) {
         forget(a, old);
@@ -51,18 +51,18 @@ static void take(struct ahead *a, struct ahead_row *r)
     *(a->newest != NULL ? &a->newest->newer : &a->oldest) = r;
     a->newest = r;
     a->bytes += bytes_of(r->named.name, &r->row);
-    names_add(&a->rows, &r->named);
+    name_table_add(&a->rows, &r->named);
 }
 
-int ahead_put(struct ahead *a, const struct run_key *changed, raft_index index)
+int write_overlay_put(struct write_overlay *a, const struct run_key *changed, raft_index index)
 {
-    struct ahead_row *copies = NULL;
+    struct write_overlay_row *copies = NULL;
     int rc = 0;
 
     /* All are copied before one is replaced: the value that EXPIRE or RENAME writes
      * still lies in the row that it was read from. */
     for (const struct run_key *k = changed; k != NULL && rc == 0; k = k->next_changed) {
-        struct ahead_row *r = copy_of(k, index);
+        struct write_overlay_row *r = copy_of(k, index);
 
         if (r == NULL) {
             rc = KV_ENOMEM;
@@ -71,23 +71,23 @@ int ahead_put(struct ahead *a, const struct run_key *changed, raft_index index)
             copies = r;
         }
     }
-    for (struct ahead_row *next; copies != NULL; copies = next) {
+    for (struct write_overlay_row *next; copies != NULL; copies = next) {
         next = copies->newer;
         take(a, copies);
     }
     return rc;
 }
 
-void ahead_drop(struct ahead *a, raft_index index)
+void write_overlay_drop(struct write_overlay *a, raft_index index)
 {
     while (a->oldest != NULL && a->oldest->index <= index) {
         forget(a, a->oldest);
     }
 }
 
-void ahead_close(struct ahead *a)
+void write_overlay_close(struct write_overlay *a)
 {
-    ahead_drop(a, UINT64_MAX);
+    write_overlay_drop(a, UINT64_MAX);
     KV_ASSERT(a->bytes == 0);
-    names_close(&a->rows);
+    name_table_close(&a->rows);
 }

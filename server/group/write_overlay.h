@@ -12,28 +12,28 @@
 #include "raft/types.h"
 #include "server/redis/eval/eval.h"
 
-struct ahead_row {
+struct write_overlay_row {
     struct named named;
-    struct ahead_row *older, *newer;
+    struct write_overlay_row *older, *newer;
     raft_index index; /* Of its entry. */
     bool exists;
     struct run_row row;
 };
 
 /* Zeroed, it is empty. Indexes ascend from `oldest` on. */
-struct ahead {
-    struct names rows;
-    struct ahead_row *oldest, *newest;
+struct write_overlay {
+    struct name_table rows;
+    struct write_overlay_row *oldest, *newest;
     size_t bytes;
 };
 
 /* Copies the rows that a run has changed; their values may lie in `a`, and are not
  * valid afterwards. 0, or KV_ENOMEM: only some of them. */
-KV_MUST_CHECK int ahead_put(struct ahead *a, const struct run_key *changed,
+KV_MUST_CHECK int write_overlay_put(struct write_overlay *a, const struct run_key *changed,
                             raft_index index);
 /* Forgets the rows of entries up to `index`. */
-void ahead_drop(struct ahead *a, raft_index index);
+void write_overlay_drop(struct write_overlay *a, raft_index index);
 /* Forgets all, and holds no memory. */
-void ahead_close(struct ahead *a);
+void write_overlay_close(struct write_overlay *a);
 
 #endif

@@ -111,7 +111,7 @@ int forward_take(struct node *n, struct peer *p, const struct peer_frame *f)
         forward_refuse(n, p, body.id, KV_EBADREQUEST, "not a request");
         return 0;
     }
-    req = busy_admit(n, body.request, &error);
+    req = admission_admit(n, body.request, &error);
     if (req == NULL) {
         forward_refuse(n, p, body.id, KV_EBUSY, error.text);
         return 0;
@@ -162,7 +162,7 @@ void peers_forward_reply(struct node *n, const struct request_asker *to,
             (to->is_urgent ? answer_bound(to) : FORWARD_VALUES_BYTES_MAX)) {
         struct rpc_error error;
 
-        busy_error(n, to->is_urgent ? LANE_URGENT : LANE_ORDINARY,
+        admission_error(n, to->is_urgent ? LANE_URGENT : LANE_ORDINARY,
                    FORWARD_VALUES_BYTES_MAX / 1024,
                    "the link to the node that was asked is full; try again", &error);
         forward_refuse(n, p, to->id, KV_EBUSY, error.text);

@@ -78,7 +78,7 @@ int state_take(struct node *n, struct peer *p, const struct peer_frame *f)
         if (s->group >= KV_GROUPS_MAX) {
             return KV_EPROTO;
         }
-        leaders_heard(n, p->node, s->group, s->leader, s->term);
+        leader_cache_heard(n, p->node, s->group, s->leader, s->term);
     }
     return 0;
 }

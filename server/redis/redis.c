@@ -241,7 +241,7 @@ static void record_last(struct redis_session *s, const char *why)
 
 void redis_session_fetch(const struct redis_session *s)
 {
-    kv_fetch(s, offsetof(struct redis_session, written));
+    kv_prefetch(s, offsetof(struct redis_session, written));
 }
 
 int redis_feed(struct redis_session *s, const uint8_t *data, size_t len,
@@ -482,7 +482,7 @@ static bool step(struct redis_session *s)
 
 static void session_flush(struct redis_session *s)
 {
-    uint32_t left = portion(REDIS_TURN_COMMANDS);
+    uint32_t left = step_size(REDIS_TURN_COMMANDS);
     bool is_over;
 
     s->last_ms = s->auth->node->now_ms;

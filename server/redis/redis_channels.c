@@ -44,7 +44,7 @@ static enum channel_kind kind_of(const char *name)
 
 /* ---- channels ---- */
 
-static struct names *table_of(struct redis *auth, enum channel_kind kind)
+static struct name_table *table_of(struct redis *auth, enum channel_kind kind)
 {
     return kind == CHANNEL_PATTERN ? &auth->patterns : &auth->channels;
 }
@@ -52,7 +52,7 @@ static struct names *table_of(struct redis *auth, enum channel_kind kind)
 static struct channel *channel_get(struct redis *auth, enum channel_kind kind,
                                    struct kv_bytes name)
 {
-    struct channel *ch = names_find(table_of(auth, kind), (uint8_t)kind, name);
+    struct channel *ch = name_table_find(table_of(auth, kind), (uint8_t)kind, name);
 
     if (ch == NULL) {
         ch = kv_mem_zalloc(sizeof *ch + name.len);
@@ -60,7 +60,7 @@ static struct channel *channel_get(struct redis *auth, enum channel_kind kind,
             memcpy(ch + 1, name.data, name.len);
             ch->named = (struct named){.kind = (uint8_t)kind,
                                        .name = kv_bytes(ch + 1, name.len)};
-            names_add(table_of(auth, kind), &ch->named);
+            name_table_add(table_of(auth, kind), &ch->named);
             auth->patterns_bytes += kind == CHANNEL_PATTERN ? name.len : 0;
         }
     }
@@ -70,7 +70,7 @@ static struct channel *channel_get(struct redis *auth, enum channel_kind kind,
 static void channel_release(struct redis *auth, struct channel *ch)
 {
     if (ch->all == 0) {
-        names_remove(table_of(auth, (enum channel_kind)ch->named.kind), &ch->named);
+        name_table_remove(table_of(auth, (enum channel_kind)ch->named.kind), &ch->named);
         auth->patterns_bytes -=
             ch->named.kind == CHANNEL_PATTERN ? ch->named.name.len : 0;
         kv_mem_free(ch->there);
@@ -81,12 +81,12 @@ static void channel_release(struct redis *auth, struct channel *ch)
 /* Forgets the subscribers of one node, or with UINT32_MAX of all. */
 static void node_forget(struct redis *auth, uint32_t position)
 {
-    struct names *tables[] = {&auth->channels, &auth->patterns};
+    struct name_table *tables[] = {&auth->channels, &auth->patterns};
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(tables); i++) {
-        for (struct channel *ch = names_next(tables[i], NULL), *next; ch != NULL;
+        for (struct channel *ch = name_table_next(tables[i], NULL), *next; ch != NULL;
              ch = next) {
-            next = names_next(tables[i], &ch->named);
+            next = name_table_next(tables[i], &ch->named);
             if (position == UINT32_MAX) {
                 ch->all = 0;
             } else if (ch->there != NULL) {
@@ -101,8 +101,8 @@ static void node_forget(struct redis *auth, uint32_t position)
 void redis_channels_free(struct redis *auth)
 {
     node_forget(auth, UINT32_MAX);
-    names_close(&auth->channels);
-    names_close(&auth->patterns);
+    name_table_close(&auth->channels);
+    name_table_close(&auth->patterns);
 }
 
 /* ---- other nodes ---- */
@@ -149,15 +149,15 @@ static void news_added(struct redis *auth)
 /* All counts, behind a record of no kind, which voids the earlier ones. */
 static bool counts_send(struct redis *auth, uint32_t node)
 {
-    struct names *tables[] = {&auth->channels, &auth->patterns};
+    struct name_table *tables[] = {&auth->channels, &auth->patterns};
     struct buf *b = &auth->news;
     bool ok = true;
 
     record_begin(b, CHANNEL_KINDS, kv_bytes(NULL, 0));
     resp_int((struct resp_out){.buf = b}, 0);
     for (size_t i = 0; i < KV_ARRAY_COUNT(tables); i++) {
-        for (struct channel *ch = names_next(tables[i], NULL); ch != NULL && ok;
-             ch = names_next(tables[i], &ch->named)) {
+        for (struct channel *ch = name_table_next(tables[i], NULL); ch != NULL && ok;
+             ch = name_table_next(tables[i], &ch->named)) {
             if (ch->here > 0) {
                 count_write(b, ch);
             }
@@ -259,7 +259,7 @@ static size_t patterns_work(const struct redis *auth, struct kv_bytes name)
 static uint32_t deliver(struct redis *auth, enum channel_kind kind,
                         struct kv_bytes name, const struct kv_bytes *message)
 {
-    const struct channel *ch = names_find(&auth->channels, (uint8_t)kind, name);
+    const struct channel *ch = name_table_find(&auth->channels, (uint8_t)kind, name);
     uint32_t count = ch == NULL ? 0 : ch->all;
 
     if (ch != NULL && message != NULL) {
@@ -269,8 +269,8 @@ static uint32_t deliver(struct redis *auth, enum channel_kind kind,
         return count;
     }
     auth->turn_work += patterns_work(auth, name);
-    for (ch = names_next(&auth->patterns, NULL); ch != NULL;
-         ch = names_next(&auth->patterns, &ch->named)) {
+    for (ch = name_table_next(&auth->patterns, NULL); ch != NULL;
+         ch = name_table_next(&auth->patterns, &ch->named)) {
         if (!run_glob(ch->named.name, name)) {
             continue;
         }
@@ -285,7 +285,7 @@ static uint32_t deliver(struct redis *auth, enum channel_kind kind,
 void redis_deliver_of_keys(struct redis *auth, struct kv_bytes key,
                            struct kv_bytes name, struct kv_bytes message)
 {
-    const struct channel *ch = names_find(&auth->channels, CHANNEL_PLAIN, name);
+    const struct channel *ch = name_table_find(&auth->channels, CHANNEL_PLAIN, name);
 
     if (ch != NULL) {
         channel_deliver(auth, ch, key, name, message);
@@ -433,7 +433,7 @@ static bool subscribe(struct redis_session *s, enum channel_kind kind,
         ch->first->prev = sub;
     }
     ch->first = sub;
-    names_add(&s->subscriptions, &sub->named);
+    name_table_add(&s->subscriptions, &sub->named);
     subscription_count(sub, 1);
     return true;
 }
@@ -444,7 +444,7 @@ static void unsubscribe(struct subscription *sub)
     if (sub->next != NULL) {
         sub->next->prev = sub->prev;
     }
-    names_remove(&sub->session->subscriptions, &sub->named);
+    name_table_remove(&sub->session->subscriptions, &sub->named);
     subscription_count(sub, UINT32_MAX);
     channel_release(sub->session->auth, sub->channel);
     kv_mem_free(sub);
@@ -452,12 +452,12 @@ static void unsubscribe(struct subscription *sub)
 
 void redis_unsubscribe_all(struct redis_session *s)
 {
-    for (struct subscription *sub = names_next(&s->subscriptions, NULL), *next;
+    for (struct subscription *sub = name_table_next(&s->subscriptions, NULL), *next;
          sub != NULL; sub = next) {
-        next = names_next(&s->subscriptions, &sub->named);
+        next = name_table_next(&s->subscriptions, &sub->named);
         unsubscribe(sub);
     }
-    names_close(&s->subscriptions);
+    name_table_close(&s->subscriptions);
 }
 
 /* Might he hear anything by it? Each message is looked at again. */
@@ -486,8 +486,8 @@ static bool may_subscribe(const struct redis_session *s, uint8_t kind,
 
 void redis_reauthorize(struct redis_session *s)
 {
-    for (const struct named *sub = names_next(&s->subscriptions, NULL); sub != NULL;
-         sub = names_next(&s->subscriptions, sub)) {
+    for (const struct named *sub = name_table_next(&s->subscriptions, NULL); sub != NULL;
+         sub = name_table_next(&s->subscriptions, sub)) {
         if (!may_subscribe(s, sub->kind, sub->name)) {
             redis_finish(s, false); /* The protocol has no other way to say so. */
         }
@@ -524,7 +524,7 @@ static bool name_fits(struct redis_call *c, struct kv_bytes name)
 
 static bool has_place(struct redis *auth, enum channel_kind kind, struct kv_bytes name)
 {
-    const struct channel *ch = names_find(table_of(auth, kind), (uint8_t)kind, name);
+    const struct channel *ch = name_table_find(table_of(auth, kind), (uint8_t)kind, name);
 
     return auth->subscriptions < REDIS_CHANNELS_MAX &&
            (kind != CHANNEL_PATTERN || ch != NULL ||
@@ -540,7 +540,7 @@ void redis_cmd_subscribe(struct redis_call *c)
 
     for (uint32_t i = 1; i < c->a.count && name_fits(c, c->a.v[i]); i++) {
         bool is_new =
-            names_find(&c->s->subscriptions, (uint8_t)kind, c->a.v[i]) == NULL;
+            name_table_find(&c->s->subscriptions, (uint8_t)kind, c->a.v[i]) == NULL;
 
         if (!may_subscribe(c->s, (uint8_t)kind, c->a.v[i])) {
             redis_refuse(c, USER_WATCH);
@@ -566,19 +566,19 @@ void redis_cmd_subscribe(struct redis_call *c)
 void redis_cmd_unsubscribe(struct redis_call *c)
 {
     enum channel_kind kind = kind_of(c->command->name);
-    struct names *mine = &c->s->subscriptions;
+    struct name_table *mine = &c->s->subscriptions;
     struct subscription *sub, *next;
 
     for (uint32_t i = 1; i < c->a.count; i++) {
-        sub = names_find(mine, (uint8_t)kind, c->a.v[i]);
+        sub = name_table_find(mine, (uint8_t)kind, c->a.v[i]);
         confirm(c, &c->a.v[i], sub != NULL);
         if (sub != NULL) {
             unsubscribe(sub);
         }
     }
-    for (sub = c->a.count == 1 ? names_next(mine, NULL) : NULL; sub != NULL;
+    for (sub = c->a.count == 1 ? name_table_next(mine, NULL) : NULL; sub != NULL;
          sub = next) {
-        next = names_next(mine, &sub->named);
+        next = name_table_next(mine, &sub->named);
         if (sub->named.kind == kind) {
             confirm(c, &sub->named.name, 1);
             unsubscribe(sub);
@@ -603,14 +603,14 @@ void redis_cmd_publish(struct redis_call *c)
 
 static void names_list(struct redis_call *c, enum channel_kind kind)
 {
-    const struct names *all = &c->s->auth->channels;
+    const struct name_table *all = &c->s->auth->channels;
     size_t count = 0, work = 0;
 
     if (c->a.count > 2 && !name_fits(c, c->a.v[2])) {
         return;
     }
-    for (const struct named *ch = names_next(all, NULL); ch != NULL;
-         ch = names_next(all, ch)) {
+    for (const struct named *ch = name_table_next(all, NULL); ch != NULL;
+         ch = name_table_next(all, ch)) {
         work += c->a.count == 2 ? 0 : c->a.v[2].len * ch->name.len;
         if (work > 4 * (size_t)RUN_WORK_MAX) {
             buf_reset(c->out.buf);
@@ -642,7 +642,7 @@ void redis_cmd_pubsub(struct redis_call *c)
         resp_list(c->out, RESP_ARRAY, 2 * (size_t)(c->a.count - 2));
         for (uint32_t i = 2; i < c->a.count; i++) {
             const struct channel *ch =
-                names_find(&c->s->auth->channels, (uint8_t)kind, c->a.v[i]);
+                name_table_find(&c->s->auth->channels, (uint8_t)kind, c->a.v[i]);
 
             resp_bulk(c->out, c->a.v[i]);
             resp_int(c->out, ch != NULL && principal_may(c->s->principal, USER_WATCH, c->a.v[i])

@@ -142,7 +142,7 @@ struct redis_session {
     uint32_t multi_count, watched_count;
     struct buf multi, watched; /* Commands; bulk strings: a row's key, its revision. */
 
-    struct names subscriptions;
+    struct name_table subscriptions;
     uint32_t subscribed[CHANNEL_KINDS];
 
     /* From here on, what a GET does not look at. */
@@ -187,7 +187,7 @@ struct redis {
     uint64_t latest_ms, latest_at_ms;
     struct redis_lanes lanes[KV_GROUPS_MAX];
 
-    struct names scripts;
+    struct name_table scripts;
     struct redis_script *scripts_oldest, *scripts_newest;
     size_t scripts_bytes;
 
@@ -197,7 +197,7 @@ struct redis {
     uint64_t census_next_ms;
     uint64_t keys[RUN_DATABASES]; /* What the last one has counted. */
 
-    struct names channels, patterns;
+    struct name_table channels, patterns;
     size_t patterns_bytes;
     uint32_t subscriptions, key_subscriptions; /* Of this node's clients. */
     const struct channel *key_patterns[REDIS_KEY_PATTERNS_MAX]; /* Of them. */

@@ -78,8 +78,8 @@ void redis_on_gap(struct node *n)
         return;
     }
     for (struct redis_session *s = n->redis->sessions; s != NULL; s = s->next) {
-        for (const struct named *sub = names_next(&s->subscriptions, NULL); sub != NULL;
-             sub = names_next(&s->subscriptions, sub)) {
+        for (const struct named *sub = name_table_next(&s->subscriptions, NULL); sub != NULL;
+             sub = name_table_next(&s->subscriptions, sub)) {
             if (redis_is_of_keys(sub->name)) {
                 redis_finish(s, false);
             }

@@ -44,8 +44,8 @@ struct redis_part *redis_part_push(struct redis_session *s, enum redis_part_stat
     if (p != NULL) {
         auth->spare = p->next;
         auth->spare_count--;
-        kv_fetch(auth->spare, sizeof *p);
-        kv_fetch(p->body.data, FETCH_LINE_BYTES);
+        kv_prefetch(auth->spare, sizeof *p);
+        kv_prefetch(p->body.data, FETCH_LINE_BYTES);
     } else {
         p = kv_mem_zalloc(sizeof *p);
         if (p == NULL) {
@@ -220,7 +220,7 @@ static void drain(struct redis_session *s)
     while (s->head != NULL) {
         struct redis_part *p = s->head;
 
-        kv_fetch(p->next, sizeof *p);
+        kv_prefetch(p->next, sizeof *p);
         if (p->answer.len > PART_SMALL_BYTES && !has_room(s, true)) {
             return;
         }
@@ -478,7 +478,7 @@ static void part_send(struct redis_part *p)
     if (!is_whole || request_new(n->requests, buf_bytes(&p->body), &req) != 0) {
         struct rpc_error error;
 
-        busy_pool_error(n, LANE_ORDINARY, &error);
+        admission_pool_error(n, LANE_ORDINARY, &error);
         part_refuse(p, p->count, KV_EBUSY, kv_bytes(error.text, error.len));
         part_end(p);
         return;

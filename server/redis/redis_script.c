@@ -32,7 +32,7 @@ static void oldest_forget(struct redis *auth)
 
     auth->scripts_oldest = s->newer;
     auth->scripts_bytes -= s->text.len;
-    names_remove(&auth->scripts, &s->named);
+    name_table_remove(&auth->scripts, &s->named);
     kv_mem_free(s);
 }
 
@@ -41,7 +41,7 @@ void redis_scripts_free(struct redis *auth)
     while (auth->scripts_oldest != NULL) {
         oldest_forget(auth);
     }
-    names_close(&auth->scripts);
+    name_table_close(&auth->scripts);
 }
 
 static void cache_put(struct redis *auth, struct kv_bytes key, struct kv_bytes text)
@@ -49,7 +49,7 @@ static void cache_put(struct redis *auth, struct kv_bytes key, struct kv_bytes t
     struct redis_script *s;
     uint8_t *behind;
 
-    if (names_find(&auth->scripts, 0, key) != NULL) {
+    if (name_table_find(&auth->scripts, 0, key) != NULL) {
         return;
     }
     while (auth->scripts.count >= REDIS_SCRIPTS_MAX ||
@@ -68,7 +68,7 @@ static void cache_put(struct redis *auth, struct kv_bytes key, struct kv_bytes t
                                    : &auth->scripts_newest->newer) = s;
     auth->scripts_newest = s;
     auth->scripts_bytes += text.len;
-    names_add(&auth->scripts, &s->named);
+    name_table_add(&auth->scripts, &s->named);
 }
 
 /* The key of a script's name; what is no name gets one that no script has. */
@@ -135,7 +135,7 @@ void redis_script_find(struct redis_call *c)
         cache_put(auth, key_of_text(auth, c->a.v[1], room), c->a.v[1]);
         return;
     }
-    known = names_find(&auth->scripts, 0, words[1]);
+    known = name_table_find(&auth->scripts, 0, words[1]);
     if (known != NULL) {
         text_put_in(c, known->text);
     } else if (!c->s->has_fetched) {
@@ -214,7 +214,7 @@ static void script_exists(struct redis_call *c)
             redis_part_add(p, (struct resp_args){words, 2}, false);
         } else if (c->s->has_fetched) {
             resp_int(c->out, (resp_next(&rest, &stored) && stored.number == 1) ||
-                                 names_find(&c->s->auth->scripts, 0, words[1]) != NULL);
+                                 name_table_find(&c->s->auth->scripts, 0, words[1]) != NULL);
         }
     }
 }

@@ -307,7 +307,7 @@ static void step(struct redis_walk *w)
                                         .error_detail = kv_bytes_str(
                                             "the node stops, or has no memory")});
     } else {
-        ask_group(n, g->id, &q, deadline_ms, step_done, w);
+        subrequest_group(n, g->id, &q, deadline_ms, step_done, w);
     }
     buf_close(&body);
 }

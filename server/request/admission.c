@@ -9,16 +9,16 @@
 #include "server/node.h"
 #include "server/request/reply.h"
 
-void busy_error(struct node *n, enum lane lane, uint64_t length, const char *cause,
+void admission_error(struct node *n, enum lane lane, uint64_t length, const char *cause,
                 struct rpc_error *out)
 {
     request_pool_refusals(n->requests)[lane]++;
     (void)rpc_error_set(out, KV_EBUSY, "%u ms: %s", lane_wait_ms(lane, length), cause);
 }
 
-void busy_pool_error(struct node *n, enum lane lane, struct rpc_error *out)
+void admission_pool_error(struct node *n, enum lane lane, struct rpc_error *out)
 {
-    busy_error(n, lane, request_pool_bytes(n->requests) / 1024,
+    admission_error(n, lane, request_pool_bytes(n->requests) / 1024,
                lane == LANE_BULK
                    ? "the node is loaded, and large ranges, counts and range deletes "
                      "give way; try again later"
@@ -26,7 +26,7 @@ void busy_pool_error(struct node *n, enum lane lane, struct rpc_error *out)
                out);
 }
 
-void busy_reply(struct request *req, uint64_t length, const char *format, ...)
+void admission_reply(struct request *req, uint64_t length, const char *format, ...)
 {
     char cause[KV_ERROR_TEXT_MAX + 1];
     struct rpc_error error;
@@ -35,11 +35,11 @@ void busy_reply(struct request *req, uint64_t length, const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(cause, sizeof cause, format, args);
     va_end(args);
-    busy_error(req->node, req->lane, length, cause, &error);
+    admission_error(req->node, req->lane, length, cause, &error);
     reply_error(req, KV_EBUSY, "%s", error.text);
 }
 
-struct request *busy_admit(struct node *n, struct kv_bytes message,
+struct request *admission_admit(struct node *n, struct kv_bytes message,
                            struct rpc_error *out_error)
 {
     enum lane lane = lane_of_message(message);
@@ -47,14 +47,14 @@ struct request *busy_admit(struct node *n, struct kv_bytes message,
 
     if (request_new_in(n->requests, KV_BUG(n->config, K114) ? LANE_ORDINARY : lane,
                        message, &req) != 0) {
-        busy_pool_error(n, lane, out_error);
+        admission_pool_error(n, lane, out_error);
         return NULL;
     }
     req->lane = lane;
     return req;
 }
 
-bool busy_refuses_bulk(struct node *n, struct request *req)
+bool admission_refuses_bulk(struct node *n, struct request *req)
 {
     struct rpc_error error;
 
@@ -65,7 +65,7 @@ bool busy_refuses_bulk(struct node *n, struct request *req)
     if (request_fits_lane(req)) {
         return false;
     }
-    busy_pool_error(n, LANE_BULK, &error);
+    admission_pool_error(n, LANE_BULK, &error);
     reply_error(req, KV_EBUSY, "%s", error.text);
     return true;
 }

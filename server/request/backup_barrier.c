@@ -102,7 +102,7 @@ static void round_begin(struct node *n, struct moment *m, enum moment_round roun
         if (round != MOMENT_END || g->ticket != 0) {
             (void)fields_put_u64(fields_put_u8(body, round), g->ticket);
             m->asked++;
-            ask_group(n, g->id, &q, m->until_ms, group_done, g);
+            subrequest_group(n, g->id, &q, m->until_ms, group_done, g);
         }
     }
     asked_one_less(n, m);
@@ -128,7 +128,7 @@ static bool is_taken(const struct node *n, struct request *req)
     return false;
 }
 
-void moment_submit(struct node *n, struct request *req)
+void backup_barrier_submit(struct node *n, struct request *req)
 {
     struct moment *m;
 

@@ -44,6 +44,6 @@ enum {
 };
 
 /* Takes a cluster.moment of a client. */
-void moment_submit(struct node *n, struct request *req);
+void backup_barrier_submit(struct node *n, struct request *req);
 
 #endif

@@ -453,7 +453,7 @@ static void conn_message(struct node *n, struct conn *c, struct kv_bytes message
     if (!is_request) {
         return;
     }
-    req = busy_admit(n, message, &error);
+    req = admission_admit(n, message, &error);
     if (req == NULL) {
         n->conns->stats.busy++;
         conn_refuse(n->conns, c, KV_EBUSY, error.text);
@@ -520,7 +520,7 @@ static void conn_whole(struct node *n, struct conn *c, const uint8_t *data, size
         struct rpc_error error;
 
         cs->stats.busy++;
-        busy_error(n, LANE_ORDINARY, cs->stats.input_bytes / 1024,
+        admission_error(n, LANE_ORDINARY, cs->stats.input_bytes / 1024,
                    "the node's memory for input is used up; try again later", &error);
         conn_refuse(cs, c, KV_EBUSY, error.text);
     } else if (c->in.len > 0) {
@@ -614,7 +614,7 @@ void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len)
     struct conns *cs = n->conns;
     struct conn *c = idmap_find(&cs->table, id);
 
-    kv_fetch(c, sizeof *c);
+    kv_prefetch(c, sizeof *c);
     if (c == NULL || c->is_closing) {
         return;
     }
@@ -643,7 +643,7 @@ void conn_closed(struct node *n, uint64_t id)
 
     if (c != NULL) {
         watches_conn_closed(n, id);
-        leaders_conn_closed(n, id);
+        leader_cache_conn_closed(n, id);
         conn_forget(n->conns, c);
     }
 }
@@ -653,7 +653,7 @@ static void conn_end(struct node *n, struct conn *c, bool now)
 {
     n->env->ops->conn_close(n->env, c->id, now);
     watches_conn_closed(n, c->id);
-    leaders_conn_closed(n, c->id);
+    leader_cache_conn_closed(n, c->id);
     conn_forget(n->conns, c);
 }
 

@@ -213,7 +213,7 @@ static void share_ask(struct share *s, enum rpc_method method, const struct part
         q.options.has &= options;
     }
     x->asked++;
-    ask_group(x->node, s->member.group, &q, deadline_ms, share_done, s);
+    subrequest_group(x->node, s->member.group, &q, deadline_ms, share_done, s);
     kv_mem_free(bytes);
 }
 
@@ -249,7 +249,7 @@ static void share_drop(struct share *s)
         s->is_sent = false;
         rpc_request_init(&q, RPC_TXN_END, 0);
         q.value = part_encode(&p, bytes);
-        ask_group(n, s->member.group, &q, n->now_ms + CROSS_PATIENCE_MS, nobody_hears,
+        subrequest_group(n, s->member.group, &q, n->now_ms + COORDINATOR_PATIENCE_MS, nobody_hears,
                   NULL);
     }
 }
@@ -411,7 +411,7 @@ static void reads_came(struct cross *x)
     }
     x->rev = x->shares[0].at.rev;
     if (x->sum.code != 0) {
-        cross_refuse_too_large(request_take(x));
+        coordinator_refuse_too_large(request_take(x));
     } else {
         cross_answer(x);
     }
@@ -645,7 +645,7 @@ static void step(struct cross *x)
 
 /* ---- for requests and groups ---- */
 
-void cross_submit(struct node *n, struct request *req)
+void coordinator_submit(struct node *n, struct request *req)
 {
     struct cross *x = crosses_of(n) == NULL ? NULL : cross_split(n, req);
     uint64_t chance = n->env->ops->random(n->env);
@@ -659,7 +659,7 @@ void cross_submit(struct node *n, struct request *req)
     x->age = n->env->ops->wall_ms(n->env) << CROSS_AGE_SHIFT |
              chance >> (64 - CROSS_AGE_SHIFT);
     x->begin_ms = n->now_ms;
-    x->patience_ms = CROSS_PATIENCE_MS;
+    x->patience_ms = COORDINATOR_PATIENCE_MS;
     cross_add(n, x);
 }
 
@@ -674,14 +674,14 @@ static const struct cross *cross_find(const struct node *n, const struct try_id 
     return x;
 }
 
-bool cross_is_open(const struct node *n, const struct try_id *id)
+bool coordinator_is_open(const struct node *n, const struct try_id *id)
 {
     const struct cross *x = cross_find(n, id);
 
     return x != NULL && (x->phase == CROSS_PREPARE || x->phase == CROSS_DECIDE);
 }
 
-int cross_resume(struct node *n, const struct part *decision)
+int coordinator_resume(struct node *n, const struct part *decision)
 {
     const struct cross *known = cross_find(n, &decision->id);
     struct kv_bytes members = decision->members;
@@ -709,21 +709,21 @@ int cross_resume(struct node *n, const struct part *decision)
     return 0;
 }
 
-void cross_term_heard(struct node *n, group_id group, raft_term term)
+void coordinator_term_heard(struct node *n, group_id group, raft_term term)
 {
     if (crosses_of(n) != NULL) {
         n->crosses->terms[group] = KV_MAX(n->crosses->terms[group], term);
     }
 }
 
-bool cross_is_outdated(const struct node *n, const struct try_id *id)
+bool coordinator_is_outdated(const struct node *n, const struct try_id *id)
 {
     return n->crosses != NULL && id->term < n->crosses->terms[id->group];
 }
 
 /* ---- the node's turn ---- */
 
-bool cross_flush(struct node *n)
+bool coordinator_flush(struct node *n)
 {
     struct cross *x = n->crosses == NULL ? NULL : n->crosses->ready;
     struct cross *next;
@@ -740,7 +740,7 @@ bool cross_flush(struct node *n)
     return true;
 }
 
-void cross_tick(struct node *n)
+void coordinator_tick(struct node *n)
 {
     struct crosses *xs = n->crosses;
 
@@ -758,14 +758,14 @@ void cross_tick(struct node *n)
     }
 }
 
-uint64_t cross_deadline_ms(const struct node *n)
+uint64_t coordinator_deadline_ms(const struct node *n)
 {
     return n->crosses == NULL          ? UINT64_MAX
            : n->crosses->ready != NULL ? n->now_ms
                                        : n->crosses->pause_ms;
 }
 
-void cross_free(struct node *n)
+void coordinator_free(struct node *n)
 {
     struct cross *next;
 
@@ -785,7 +785,7 @@ void cross_free(struct node *n)
     n->crosses = NULL;
 }
 
-void cross_check(const struct node *n)
+void coordinator_check(const struct node *n)
 {
     uint32_t idle = 0;
 

@@ -29,38 +29,38 @@
 
 enum {
     /* Who holds locks waits no longer for others; a part then asks why. */
-    CROSS_PATIENCE_MS = 100,
+    COORDINATOR_PATIENCE_MS = 100,
 };
 
 /* ---- requests ---- */
 
 /* A kv.txn or kv.add has just come: makes its body and finds its way. False: it was
  * answered. */
-bool cross_request(struct node *n, struct request *req);
+bool coordinator_request(struct node *n, struct request *req);
 /* Takes a request that is_cross, at the leader of its group. */
-void cross_submit(struct node *n, struct request *req);
+void coordinator_submit(struct node *n, struct request *req);
 /* Ends a transaction that reads or replaces too much. */
-void cross_refuse_too_large(struct request *req);
+void coordinator_refuse_too_large(struct request *req);
 
 /* ---- for groups ---- */
 
 /* Is this try under way here, and not known to be decided? */
-bool cross_is_open(const struct node *n, const struct try_id *id);
+bool coordinator_is_open(const struct node *n, const struct try_id *id);
 /* Tells the parts of a decision, unless that is under way. 0 or KV_ENOMEM. */
-KV_MUST_CHECK int cross_resume(struct node *n, const struct part *decision);
+KV_MUST_CHECK int coordinator_resume(struct node *n, const struct part *decision);
 /* A group has reached this term; tries of its older ones are not worth a lock. */
-void cross_term_heard(struct node *n, group_id group, raft_term term);
-bool cross_is_outdated(const struct node *n, const struct try_id *id);
+void coordinator_term_heard(struct node *n, group_id group, raft_term term);
+bool coordinator_is_outdated(const struct node *n, const struct try_id *id);
 
 /* ---- the node's turn ---- */
 
 /* Those go on whose answers have come. True: there was one. */
-bool cross_flush(struct node *n);
-void cross_tick(struct node *n);
-uint64_t cross_deadline_ms(const struct node *n);
+bool coordinator_flush(struct node *n);
+void coordinator_tick(struct node *n);
+uint64_t coordinator_deadline_ms(const struct node *n);
 /* Behind groups and router, which end what is asked. */
-void cross_free(struct node *n);
+void coordinator_free(struct node *n);
 /* Part of node_check(). */
-void cross_check(const struct node *n);
+void coordinator_check(const struct node *n);
 
 #endif

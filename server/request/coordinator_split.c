@@ -109,7 +109,7 @@ static bool only_reads(const struct node *n, const struct request *req,
            o->fence_lock.len == 0 && o->w == 0 && !(req->is_cross && s->has_lock);
 }
 
-bool cross_request(struct node *n, struct request *req)
+bool coordinator_request(struct node *n, struct request *req)
 {
     struct rpc_error error = {0};
     struct txn_shape shape;
@@ -136,7 +136,7 @@ bool cross_request(struct node *n, struct request *req)
     return true;
 }
 
-void cross_refuse_too_large(struct request *req)
+void coordinator_refuse_too_large(struct request *req)
 {
     reply_error(req, KV_ETOOLARGE,
                 "the transaction reads more than %d bytes or %d items, or replaces "

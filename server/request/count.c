@@ -86,7 +86,7 @@ static void count_step(struct count *c)
             q.begin = p->next_len > 0 ? kv_bytes(p->next, p->next_len) : whole->begin;
             p->is_asked = true;
             c->asked++;
-            ask_group(c->node, p->group, &q, c->parent->deadline_ms, part_done, p);
+            subrequest_group(c->node, p->group, &q, c->parent->deadline_ms, part_done, p);
         }
     }
     c->is_asking = false;
@@ -148,7 +148,7 @@ void count_submit(struct node *n, struct request *req)
 {
     struct count *c;
 
-    if (busy_refuses_bulk(n, req)) {
+    if (admission_refuses_bulk(n, req)) {
         return;
     }
     if (!n->map_known) {

@@ -211,7 +211,7 @@ void delrange_submit(struct node *n, struct request *req)
     struct delrange *d = NULL;
     struct rpc_request q;
 
-    if (busy_refuses_bulk(n, req)) {
+    if (admission_refuses_bulk(n, req)) {
         return;
     }
     if (!n->map_known) {
@@ -233,7 +233,7 @@ void delrange_submit(struct node *n, struct request *req)
     d->is_asking = true;
     for (uint32_t i = 0; i < d->parts_count; i++) {
         d->asked++;
-        ask_group(n, d->parts[i].group, &q, req->deadline_ms, part_done, &d->parts[i]);
+        subrequest_group(n, d->parts[i].group, &q, req->deadline_ms, part_done, &d->parts[i]);
     }
     d->is_asking = false;
     answer(d);

@@ -44,7 +44,7 @@ static int bloom_body(struct request *req)
     return rc;
 }
 
-void run_request_refuse_level(const struct node *n, struct request *req)
+void eval_request_refuse_level(const struct node *n, struct request *req)
 {
     if (req->origin == REQ_FROM_PEER) {
         reply_error(req, KV_ENOLEADER, "this node has not heard of the new level yet");
@@ -56,7 +56,7 @@ void run_request_refuse_level(const struct node *n, struct request *req)
                 LEVEL_REDIS, n->map.level);
 }
 
-void run_request_submit(struct node *n, struct request *req)
+void eval_request_submit(struct node *n, struct request *req)
 {
     const char *name = rpc_method_name(req->rpc.method);
     struct run_head head;
@@ -70,7 +70,7 @@ void run_request_submit(struct node *n, struct request *req)
         reply_error(req, KV_EBADREQUEST,
                     "%s is served at the levels linearizable and stale", name);
     } else if (n->map_known && n->map.level < LEVEL_REDIS) {
-        run_request_refuse_level(n, req);
+        eval_request_refuse_level(n, req);
     } else if (!is_of_nodes(req->rpc.method) && bloom_body(req) != 0) {
         reply_error(req, KV_EBUSY, "no memory for the request; try again");
     } else if (!run_head_decode(req->run.body, &head)) {
@@ -82,7 +82,7 @@ void run_request_submit(struct node *n, struct request *req)
     }
 }
 
-bool run_request_failed(const struct request *req, struct rpc_error *out)
+bool eval_request_failed(const struct request *req, struct rpc_error *out)
 {
     struct kv_bytes rest = req->run.answers;
     struct resp_item item;

@@ -12,12 +12,12 @@
 #include "server/request/request.h"
 
 /* Finds the body and slot of a decoded request, and hands it to the router. */
-void run_request_submit(struct node *n, struct request *req);
+void eval_request_submit(struct node *n, struct request *req);
 
 /* Ends it: the cluster's feature level is too low. */
-void run_request_refuse_level(const struct node *n, struct request *req);
+void eval_request_refuse_level(const struct node *n, struct request *req);
 
 /* Is the answer of a bf.* an error? Then *out is that. */
-bool run_request_failed(const struct request *req, struct rpc_error *out);
+bool eval_request_failed(const struct request *req, struct rpc_error *out);
 
 #endif

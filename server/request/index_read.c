@@ -96,7 +96,7 @@ void index_reads_flush(struct node *n)
     while (n->index_reads->first != NULL) {
         struct index_ask *ask = open_take(n->index_reads);
 
-        ask_group(n, ask->group, &q, ask->deadline_ms, ask_done, ask);
+        subrequest_group(n, ask->group, &q, ask->deadline_ms, ask_done, ask);
     }
 }
 

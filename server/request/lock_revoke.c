@@ -65,7 +65,7 @@ static void release_done(struct node *n, void *owner, const struct rpc_reply *re
 
         if (group != MAP_GROUP_META && group != r->result.at.group) {
             r->pending++;
-            ask_group(n, group, &read, req->deadline_ms, fence_done, r);
+            subrequest_group(n, group, &read, req->deadline_ms, fence_done, r);
         }
     }
     fence_done(n, r, &(struct rpc_reply){0});
@@ -85,5 +85,5 @@ void lock_revoke_submit(struct node *n, struct request *req)
     release.key = req->rpc.key;
     release.token = req->rpc.token;
     request_move(req, REQ_WAITING);
-    ask_key(n, &release, req->deadline_ms, release_done, r);
+    subrequest_key(n, &release, req->deadline_ms, release_done, r);
 }

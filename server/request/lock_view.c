@@ -139,7 +139,7 @@ void lock_views_flush(struct node *n)
 
         rpc_request_init(&info, RPC_LOCK_INFO, 0);
         info.key = name_of(q);
-        ask_key(n, &info, q->deadline_ms, question_done, q);
+        subrequest_key(n, &info, q->deadline_ms, question_done, q);
     }
 }
 

@@ -428,7 +428,7 @@ void quorum_submit(struct node *n, struct request *req)
         q = kv_mem_zalloc(sizeof *q);
     }
     if (q == NULL) {
-        busy_reply(req, request_pool_count(n->requests),
+        admission_reply(req, request_pool_count(n->requests),
                    "too many quorum reads are under way; try again");
         return;
     }

@@ -268,7 +268,7 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
 /* Bytes that are taken of a part's answer. */
 static size_t part_bytes_max(const struct range_part *p)
 {
-    size_t share = portion(2 * KV_RANGE_BYTES_MAX / p->range->parts_count);
+    size_t share = step_size(2 * KV_RANGE_BYTES_MAX / p->range->parts_count);
 
     return KV_MIN(share << KV_MIN(p->asks - 1, 20u), (size_t)KV_RANGE_BYTES_MAX);
 }
@@ -284,7 +284,7 @@ static void part_ask(struct range *g, struct range_part *p)
     rpc_request_init(&q, g->parent->rpc.method, 0);
     q.begin = g->parent->rpc.begin;
     q.end = g->parent->rpc.end;
-    share = portion(2 * g->limit / g->parts_count + RANGE_PART_ITEMS_MIN)
+    share = step_size(2 * g->limit / g->parts_count + RANGE_PART_ITEMS_MIN)
             << KV_MIN(p->asks, 16u);
     p->asks++;
     p->is_long = share >= g->limit && part_bytes_max(p) == KV_RANGE_BYTES_MAX;
@@ -293,7 +293,7 @@ static void part_ask(struct range *g, struct range_part *p)
     q.options.has = (q.options.has & range_part_options) | RPC_OPT_BIT(RPC_OPT_limit);
     p->is_asked = true;
     g->asked++;
-    ask_group(g->node, p->group, &q, g->parent->deadline_ms, part_done, p);
+    subrequest_group(g->node, p->group, &q, g->parent->deadline_ms, part_done, p);
 }
 
 /* Answers when nothing is missing; else asks all parts that have run out. */
@@ -383,7 +383,7 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
     } else if (g->parent != NULL && !g->has_items && range_memory_is_used(n)) {
         struct rpc_error error;
 
-        busy_error(n, g->parent->lane, n->ranges->bytes / 1024, RANGE_BUSY_TEXT,
+        admission_error(n, g->parent->lane, n->ranges->bytes / 1024, RANGE_BUSY_TEXT,
                    &error);
         range_fail(g, KV_EBUSY, kv_bytes(error.text, error.len)); /* Others get on. */
     } else if (g->parent != NULL) {
@@ -438,7 +438,7 @@ void range_submit(struct node *n, struct request *req)
 {
     struct range *g;
 
-    if (busy_refuses_bulk(n, req)) {
+    if (admission_refuses_bulk(n, req)) {
         return;
     }
     if (!n->map_known) {
@@ -454,7 +454,7 @@ void range_submit(struct node *n, struct request *req)
     }
     g = range_memory_is_used(n) ? NULL : range_make(n, req);
     if (g == NULL) {
-        busy_reply(req, n->ranges->bytes / 1024, RANGE_BUSY_TEXT);
+        admission_reply(req, n->ranges->bytes / 1024, RANGE_BUSY_TEXT);
         return;
     }
     request_move(req, REQ_WAITING);

@@ -448,7 +448,7 @@ void reply_result(struct request *req, const struct reply_result *result)
     struct rpc_error error;
 
     full.at.audit = req->run.audit;
-    if (req->run.count > 0 && run_request_failed(req, &error)) {
+    if (req->run.count > 0 && eval_request_failed(req, &error)) {
         send_error(req, &error);
         return;
     }

@@ -273,7 +273,7 @@ static struct pooled *pool_take(struct request_pool *p)
     }
     p->free = item->next_free;
     item->next_free = NULL;
-    kv_fetch(p->free, sizeof *item);
+    kv_prefetch(p->free, sizeof *item);
     return item;
 }
 
@@ -351,13 +351,13 @@ void request_free(struct request *req)
 
 void request_fetch(const struct request *req)
 {
-    kv_fetch(req, sizeof(struct pooled));
+    kv_prefetch(req, sizeof(struct pooled));
 }
 
 void request_fetch_rest(const struct request *req)
 {
-    kv_fetch(req->message.data, req->message.len);
-    kv_fetch(req->owner, REQUEST_OWNER_BYTES);
+    kv_prefetch(req->message.data, req->message.len);
+    kv_prefetch(req->owner, REQUEST_OWNER_BYTES);
 }
 
 uint32_t request_pool_count(const struct request_pool *p)

@@ -112,7 +112,7 @@ static void wait_push(struct node *n, struct request *req, uint32_t list)
     enum lane lane = KV_BUG(n->config, K160) ? LANE_ORDINARY : req->lane;
 
     if (r->waiting[list].count >= lane_bound(lane, n->config.waiting_max)) {
-        busy_reply(req, r->waiting[list].count,
+        admission_reply(req, r->waiting[list].count,
                    "too many requests wait for a leader; try again later");
         return;
     }
@@ -213,7 +213,7 @@ static void answer_late(struct node *n, struct request *req, uint32_t list)
                     n->waiting_for);
     } else if (rpc_method_changes_map(req->rpc.method) && change_is_hopeless(n, req)) {
         return;
-    } else if (leaders_find(n, list) == 0) {
+    } else if (leader_cache_find(n, list) == 0) {
         reply_error(
             req, KV_ENOLEADER,
             "group %u: no leader before the deadline; are most of its nodes up? "
@@ -318,7 +318,7 @@ static void forward_remove(struct node *n, struct request *req)
 static uint32_t replica_node(const struct node *n, const struct request *req)
 {
     const struct map_group *mg = map_group_find(&n->map, (uint16_t)req->group);
-    uint32_t leader = leaders_find(n, req->group);
+    uint32_t leader = leader_cache_find(n, req->group);
     uint32_t i, at;
 
     if (req->tries == 0 && leader != 0 && leader != n->config.id &&
@@ -378,7 +378,7 @@ static void route(struct node *n, struct request *req)
         }
         return;
     }
-    leader = leaders_find(n, req->group);
+    leader = leader_cache_find(n, req->group);
     if (req->origin == REQ_FROM_PEER ||
         (req->origin == REQ_FROM_CONN && !req->rpc.options.forward)) {
         router_send_to(n, req, leader == n->config.id ? 0 : leader);
@@ -435,7 +435,7 @@ void router_submit(struct node *n, struct request *req)
         reply_error(req, KV_ENOLEADER, "the node has stopped");
         return;
     }
-    if ((is_new && busy_refuses_bulk(n, req)) || !group_find(n, req)) {
+    if ((is_new && admission_refuses_bulk(n, req)) || !group_find(n, req)) {
         return;
     }
     if (n->now_ms >= req->deadline_ms) {
@@ -456,7 +456,7 @@ void router_submit(struct node *n, struct request *req)
         /* A group gave it back: not again in this turn. */
         req->retry_ms = KV_MAX(req->retry_ms, n->now_ms + 1);
         if (req->origin == REQ_FROM_PEER && (g == NULL || !group_is_leader(g))) {
-            uint32_t leader = leaders_find(n, req->group);
+            uint32_t leader = leader_cache_find(n, req->group);
 
             router_send_to(n, req, leader == n->config.id ? 0 : leader);
             return;
@@ -542,7 +542,7 @@ static void forward_later(struct node *n, struct request *req)
 /* That node does not lead, or is gone: another way, after a pause. */
 static void forward_again(struct node *n, struct request *req, uint32_t hint)
 {
-    leaders_missed(n, req->group, req->sent_to, hint);
+    leader_cache_missed(n, req->group, req->sent_to, hint);
     forward_later(n, req);
 }
 
@@ -584,7 +584,7 @@ void router_forward_done(struct node *n, uint32_t from_node, uint64_t forward_id
     int code;
 
     if (req == NULL || req->sent_to != from_node) {
-        r->stats.forwards_stale += !gather_heard(n, from_node, forward_id, tail);
+        r->stats.forwards_stale += !diag_collect_heard(n, from_node, forward_id, tail);
         return;
     }
     forward_remove(n, req);

@@ -22,7 +22,7 @@ static struct request *ask_new(struct node *n, const struct rpc_request *q,
     buf_init(&b, KV_REQUEST_BYTES_MAX);
     rpc_request_encode(&b, &plain);
     if (b.error == 0) {
-        req = busy_admit(n, buf_bytes(&b), out_error);
+        req = admission_admit(n, buf_bytes(&b), out_error);
     } else {
         (void)rpc_error_set(out_error, KV_EBUSY,
                             "no memory for the request; try again");
@@ -75,25 +75,25 @@ static void ask(struct node *n, const group_id *group, const struct rpc_request 
     if (rc != 0) {
         reply_error(req, KV_EBUSY, "no memory to decode the request");
     } else if (request_is_run(req)) {
-        run_request_submit(n, req);
+        eval_request_submit(n, req);
     } else if (group_fence_take_outer(n, req)) {
         router_submit(n, req);
     }
 }
 
-void ask_group(struct node *n, group_id group, const struct rpc_request *q,
+void subrequest_group(struct node *n, group_id group, const struct rpc_request *q,
                uint64_t deadline_ms, request_done *done, void *owner)
 {
     ask(n, &group, q, deadline_ms, done, owner);
 }
 
-void ask_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
+void subrequest_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
              request_done *done, void *owner)
 {
     ask(n, NULL, q, deadline_ms, done, owner);
 }
 
-void ask_as_user(struct node *n, struct principal *principal, const struct rpc_request *q,
+void subrequest_as_user(struct node *n, struct principal *principal, const struct rpc_request *q,
                  request_done *done, void *owner)
 {
     struct request *req = ask_begin(n, q, done, owner);

@@ -284,7 +284,7 @@ static bool group_serves(struct node *n, struct request *req, group_id id, bool 
     const struct group *g =
         node_replica_on(n, id, n->config.id) != 0 ? node_group(n, id) : NULL;
     const struct map_group *mg = map_group_find(&n->map, (uint16_t)id);
-    uint32_t leader = leaders_find(n, id);
+    uint32_t leader = leader_cache_find(n, id);
 
     if (g != NULL && group_can_show(g)) {
         return true;

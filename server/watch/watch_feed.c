@@ -231,7 +231,7 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
     while (history_next(&next, &batch)) {
         if (out.count > 0 && (out.count + batch.count > WATCH_NOTE_EVENTS ||
                               b->len - out.mark + batch.bytes + batch.prev_bytes >
-                                  portion(WATCH_NOTE_BYTES))) {
+                                  step_size(WATCH_NOTE_BYTES))) {
             part->is_pending = true;
             break;
         }
@@ -388,7 +388,7 @@ static void sweep(struct watches *ws)
     uint64_t rev = 0;
     uint32_t count = 0;
 
-    while (count < portion(WATCH_SWEEP_COUNT)) {
+    while (count < step_size(WATCH_SWEEP_COUNT)) {
         w = idmap_next(&ws->table, &ws->sweep);
         if (w == NULL) {
             ws->is_sweeping = false;
@@ -448,7 +448,7 @@ void watches_flush(struct node *n)
     struct watch *w = ws->lists[WATCH_READY].head;
 
     ws->looked_bytes = 0;
-    while (w != NULL && ws->looked_bytes < portion(WATCH_FLUSH_BYTES)) {
+    while (w != NULL && ws->looked_bytes < step_size(WATCH_FLUSH_BYTES)) {
         struct watch *next = w->next;
 
         watch_write(ws, w);

@@ -63,7 +63,7 @@ static void writes_at_once_what_a_turn_begins(void **state)
     struct burst burst = {probes, CALLS};
     uint32_t reads;
 
-    portion_set(UINT32_MAX); /* The usual write. */
+    step_size_set(UINT32_MAX); /* The usual write. */
     (void)rig_call(rig, put_request());
     reads = fake_server_reads(rig->server);
     for (size_t i = 0; i < CALLS; i++) {
@@ -77,7 +77,7 @@ static void writes_at_once_what_a_turn_begins(void **state)
     assert_int_equal(kv_start(rig->client, get_request(), burst_on_done, &burst), 0);
     rig_run(rig, probes, CALLS);
     assert_int_equal(fake_server_reads(rig->server), reads + 3);
-    portion_set(0);
+    step_size_set(0);
 }
 
 /* Clients beside each other come and go in any order. */

@@ -366,7 +366,7 @@ static void a_request_without_memory_is_not_sent(void **state)
     expect_works();
     put("first", "1"); /* It goes out, and then there is memory again. */
     stage_start("second", kv_put(kv_str("k"), kv_mem(big, 200000)));
-    stage.fails_in = portion(100000) == 100000; /* Else each is a write. */
+    stage.fails_in = step_size(100000) == 100000; /* Else each is a write. */
     EXPECT("1< kv.put k 1\n1< kv.put k (200000 bytes)\n");
 }
 

@@ -40,13 +40,13 @@ static void text_make(const struct backup_head *h, const struct backup_line *all
     struct backup_writer w;
 
     buf_close(&text);
-    portion_set(200);
+    step_size_set(200);
     backup_write_head(&w, &text, h);
     for (size_t i = 0; i < count; i++) {
         backup_write_line(&w, &all[i]);
     }
     backup_write_end(&w, &end);
-    portion_set(0);
+    step_size_set(0);
     assert_int_equal(text.error, 0);
     assert_int_equal(w.tally.bytes, text.len);
 }

@@ -706,7 +706,7 @@ int main(int argc, char **argv)
     if (getenv("TMPDIR") != NULL) {
         (void)snprintf(temporary, sizeof temporary, "%s", getenv("TMPDIR"));
     }
-    portion_set(UINT32_MAX); /* The files have pages of usual size. */
+    step_size_set(UINT32_MAX); /* The files have pages of usual size. */
     signal_set(SIGINT, SIG_DFL);
     signal_set(SIGHUP, SIG_IGN); /* A terminal of `type` may become this program's. */
     (void)umask(0);

@@ -72,7 +72,7 @@ static void say_bytes(struct buf *out, const void *bytes, size_t len)
     size_t used;
 
     for (size_t i = 0; i < len; i += used) {
-        used = typed_char_len(p + i, len - i);
+        used = parse_char_len(p + i, len - i);
         used = used == 2 && p[i] == 0xc2 ? 0 : used; /* Some cannot be seen. */
         if (p[i] == '\t') {
             say(out, "\\t");

@@ -151,16 +151,16 @@ static void utf_16_is_decoded(void **state)
 
     (void)state;
     assert_null(detect(in));
-    assert_int_equal(utf_decode(typed_utf16_high(in), in, out, &len), in.len);
+    assert_int_equal(utf_decode(parse_utf16_high(in), in, out, &len), in.len);
     assert_memory_equal(out, "\xef\xbb\xbfK\xc3\xb6\xf0\x9f\x98\x80", 10);
     /* Half of a pair waits for the other one. */
     in = kv_bytes(big, sizeof big - 1);
-    assert_int_equal(utf_decode(typed_utf16_high(in), in, out, &len), 4);
+    assert_int_equal(utf_decode(parse_utf16_high(in), in, out, &len), 4);
     assert_int_equal(len, 3);
     in.len++;
-    assert_int_equal(utf_decode(typed_utf16_high(in), in, out, &len), in.len);
+    assert_int_equal(utf_decode(parse_utf16_high(in), in, out, &len), in.len);
     assert_memory_equal(out, "K\xc3\xb6\xf0\x9f\x98\x80", 7);
-    assert_int_equal(typed_utf16_high(kv_bytes_str(A)), -1);
+    assert_int_equal(parse_utf16_high(kv_bytes_str(A)), -1);
     assert_string_equal(detect(kv_bytes_str("\x1f\x8b\x08")),
                         "compressed by gzip; try: zcat FILE | kvctl import -");
 }

@@ -242,7 +242,7 @@ static int lists_sweep(struct ctl *ctl)
 {
     const struct kv_result *r = NULL;
     struct status s;
-    int status = look_all(ctl, &s, &r);
+    int status = view_all(ctl, &s, &r);
     const struct arena own = ctl->arena;
     int least = LISTS_COUNT;
     int marks = 0;
@@ -255,7 +255,7 @@ static int lists_sweep(struct ctl *ctl)
         const struct node_view *v = &s.views[0];
 
         arena_init(&ctl->arena, 64, room);
-        (void)look_auth_again(ctl, &s);
+        (void)view_auth_again(ctl, &s);
         marks = list_mark(v->joining, v->joining_count, 100) +
                 list_mark(v->leaving, v->leaving_count, 200) +
                 list_mark(v->away, v->away_count, 300) +

@@ -14,7 +14,7 @@ enum {
 };
 
 /* Two items at a time have one name, and another kind. */
-static void compare(struct names *t, uint32_t count)
+static void compare(struct name_table *t, uint32_t count)
 {
     static struct named items[ITEMS];
     static uint32_t numbers[ITEMS];
@@ -28,29 +28,29 @@ static void compare(struct names *t, uint32_t count)
         struct kv_bytes name = kv_bytes(&numbers[i], i < 2 ? 0 : sizeof numbers[i]);
 
         numbers[i] = i / 2;
-        assert_ptr_equal(names_find(t, i % 2, name), in[i] ? &items[i] : NULL);
+        assert_ptr_equal(name_table_find(t, i % 2, name), in[i] ? &items[i] : NULL);
         if (in[i]) {
-            names_remove(t, &items[i]);
+            name_table_remove(t, &items[i]);
         } else {
             items[i] = (struct named){.name = name, .kind = i % 2};
-            names_add(t, &items[i]);
+            name_table_add(t, &items[i]);
         }
         in[i] = !in[i];
     }
-    for (struct named *at = names_next(t, NULL); at != NULL; at = next) {
-        next = names_next(t, at);
+    for (struct named *at = name_table_next(t, NULL); at != NULL; at = next) {
+        next = name_table_next(t, at);
         assert_true(in[at - items]);
         in[at - items] = false;
-        names_remove(t, at);
+        name_table_remove(t, at);
     }
     assert_int_equal(t->count, 0);
     assert_null(memchr(in, true, sizeof in));
-    names_close(t);
+    name_table_close(t);
 }
 
 static void finds_and_walks_what_was_added_and_nothing_else(void **state)
 {
-    struct names t = {.seed = 5};
+    struct name_table t = {.seed = 5};
 
     (void)state;
     compare(&t, 6);
@@ -64,7 +64,7 @@ static void works_without_memory_for_more_chains(void **state)
     (void)state;
     for (size_t bytes = 128; bytes <= 8192; bytes *= 4) {
         arena_init(&arena, 64, bytes);
-        compare(&(struct names){.arena = &arena}, ITEMS);
+        compare(&(struct name_table){.arena = &arena}, ITEMS);
         arena_close(&arena);
     }
 }

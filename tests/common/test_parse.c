@@ -36,14 +36,14 @@ static void a_value_is_bare_without_blanks_and_one_pair_of_quotes(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(same); i++) {
-        assert_bytes(typed_bare(kv_bytes_str(same[i])), "a b");
+        assert_bytes(parse_bare(kv_bytes_str(same[i])), "a b");
     }
-    assert_bytes(typed_bare(kv_bytes_str("\"a'")), "\"a'");
-    assert_bytes(typed_bare(kv_bytes_str("\" a \"")), " a ");
-    assert_bytes(typed_bare(kv_bytes_str("\"")), "\"");
-    assert_bytes(typed_bare(kv_bytes_str("\"\"")), "");
-    assert_bytes(typed_bare(kv_bytes_str("''a''")), "'a'");
-    assert_bytes(typed_bare(kv_bytes_str(" \r\n")), "");
+    assert_bytes(parse_bare(kv_bytes_str("\"a'")), "\"a'");
+    assert_bytes(parse_bare(kv_bytes_str("\" a \"")), " a ");
+    assert_bytes(parse_bare(kv_bytes_str("\"")), "\"");
+    assert_bytes(parse_bare(kv_bytes_str("\"\"")), "");
+    assert_bytes(parse_bare(kv_bytes_str("''a''")), "'a'");
+    assert_bytes(parse_bare(kv_bytes_str(" \r\n")), "");
 }
 
 static void a_file_reads_the_same_from_every_editor(void **state)
@@ -66,13 +66,13 @@ static void a_file_reads_the_same_from_every_editor(void **state)
     buf_init(&out, 64);
     for (size_t i = 0; i < KV_ARRAY_COUNT(same); i++) {
         buf_reset(&out);
-        assert_true(typed_decode(same[i], &out));
+        assert_true(parse_decode(same[i], &out));
         assert_bytes(kv_bytes(out.data, out.len), "a=\xc3\xa4\nb");
     }
     buf_reset(&out);
-    assert_true(typed_decode(kv_bytes("\xff\xfe\x3d\xd8\x00\xde", 6), &out));
+    assert_true(parse_decode(kv_bytes("\xff\xfe\x3d\xd8\x00\xde", 6), &out));
     assert_bytes(kv_bytes(out.data, out.len), "\xf0\x9f\x98\x80");
-    assert_false(typed_decode(kv_bytes("ab\0c", 4), &out));
+    assert_false(parse_decode(kv_bytes("ab\0c", 4), &out));
     buf_close(&out);
 }
 
@@ -124,8 +124,8 @@ static void utf8_is_what_its_specification_says(void **state)
                               edges[(i >> 16) / 6]};
         size_t left = 1 + (i >> 16) % 4;
 
-        if (typed_char_len(p, 4) != utf8_len(p, 4) ||
-            typed_char_len(p, left) != utf8_len(p, left)) {
+        if (parse_char_len(p, 4) != utf8_len(p, 4) ||
+            parse_char_len(p, left) != utf8_len(p, left)) {
             fail_msg("%02x %02x %02x %02x, %zu bytes", p[0], p[1], p[2], p[3], left);
         }
     }
@@ -141,7 +141,7 @@ static void utf16_and_utf8_have_the_same_characters(void **state)
         uint16_t units[2] = {(uint16_t)code, 0xdc00};
         size_t len = code < 0x10000 ? 2 : 4;
         uint8_t utf8[4];
-        size_t utf8_bytes = typed_utf8_write(code, utf8);
+        size_t utf8_bytes = parse_utf8_write(code, utf8);
 
         if (len == 4) {
             units[0] = (uint16_t)(0xd800 + (over >> 10));
@@ -157,14 +157,14 @@ static void utf16_and_utf8_have_the_same_characters(void **state)
             if (len == 2) {
                 p[2 + high] = 'x'; /* No second half. */
             }
-            assert_int_equal(typed_utf16_next(kv_bytes(p, 4), high, &got), len);
+            assert_int_equal(parse_utf16_next(kv_bytes(p, 4), high, &got), len);
             assert_int_equal(got, code);
-            assert_int_equal(typed_utf16_next(kv_bytes(p, 1), high, &got), 0);
+            assert_int_equal(parse_utf16_next(kv_bytes(p, 1), high, &got), 0);
             if (len == 4) {
-                assert_int_equal(typed_utf16_next(kv_bytes(p, 3), high, &got), 0);
+                assert_int_equal(parse_utf16_next(kv_bytes(p, 3), high, &got), 0);
             }
         }
-        assert_int_equal(typed_char_len(utf8, utf8_bytes), is_half ? 0 : utf8_bytes);
+        assert_int_equal(parse_char_len(utf8, utf8_bytes), is_half ? 0 : utf8_bytes);
     }
 }
 
@@ -175,7 +175,7 @@ static void a_text_is_utf8_if_all_its_characters_are(void **state)
     (void)state;
     for (size_t len = 0; len < sizeof text;
          len++) { /* What is behind does not count. */
-        assert_int_equal(typed_is_utf8(kv_bytes(text, len)),
+        assert_int_equal(parse_is_utf8(kv_bytes(text, len)),
                          len <= 1 || len == 3 || len == 6 || len == 10);
     }
     for (size_t i = 0; i < sizeof text - 1; i++) {
@@ -183,7 +183,7 @@ static void a_text_is_utf8_if_all_its_characters_are(void **state)
 
         memcpy(bad, text, sizeof text);
         bad[i] = 0xff;
-        assert_false(typed_is_utf8(kv_bytes(bad, sizeof text - 1)));
+        assert_false(parse_is_utf8(kv_bytes(bad, sizeof text - 1)));
     }
 }
 
@@ -197,7 +197,7 @@ static void line_ends_are_counted_right(void **state)
     buf_init(&out, 64);
     for (size_t i = 0; i < KV_ARRAY_COUNT(cases); i++) {
         buf_reset(&out);
-        assert_true(typed_decode(kv_bytes_str(cases[i][0]), &out));
+        assert_true(parse_decode(kv_bytes_str(cases[i][0]), &out));
         assert_bytes(kv_bytes(out.data, out.len), cases[i][1]);
     }
     buf_close(&out);
@@ -210,11 +210,11 @@ static void control_bytes_are_shown(void **state)
     char out[16];
 
     (void)state;
-    typed_escape("a\r\n\x1b[\xc3\xa4", out, sizeof out);
+    parse_escape("a\r\n\x1b[\xc3\xa4", out, sizeof out);
     assert_string_equal(out, "a\\r\\n\\x1b[\xc3\xa4");
-    typed_escape("0123456789abcde\r", out, sizeof out);
+    parse_escape("0123456789abcde\r", out, sizeof out);
     assert_string_equal(out, "0123456789abcde");
-    typed_escape("0123456789abcd\r", out, sizeof out);
+    parse_escape("0123456789abcd\r", out, sizeof out);
     assert_string_equal(out, "0123456789abcd");
     for (int byte = 1; byte < 256; byte++) {
         const char text[] = {(char)byte, '.', '\0'};
@@ -227,7 +227,7 @@ static void control_bytes_are_shown(void **state)
                        : byte < 0x20 || byte == 0x7f ? "\\x%02x."
                                                      : "%c.",
                        byte);
-        typed_escape(text, out, sizeof out);
+        parse_escape(text, out, sizeof out);
         assert_string_equal(out, want);
     }
 }
@@ -267,8 +267,8 @@ static void each_name_of_a_unit_is_known(void **state)
                 for (char *c = text; *c != '\0' && form > 1; c++) {
                     *c = (char)(*c >= 'a' ? *c - 0x20 : *c);
                 }
-                assert_true(units[i].is_time ? typed_time(text, 7, &got)
-                                             : typed_size(text, &got));
+                assert_true(units[i].is_time ? parse_time(text, 7, &got)
+                                             : parse_size(text, &got));
                 assert_int_equal(got, 3 * units[i].factor);
             }
         }
@@ -295,11 +295,11 @@ static void sizes_have_the_units_that_people_write(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(good); i++) {
-        assert_true(typed_size(good[i].text, &bytes));
+        assert_true(parse_size(good[i].text, &bytes));
         assert_int_equal(bytes, good[i].bytes);
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(bad); i++) {
-        if (typed_size(bad[i], &bytes)) {
+        if (parse_size(bad[i], &bytes)) {
             fail_msg("accepted \"%s\"", bad[i]);
         }
     }
@@ -319,13 +319,13 @@ static void times_have_the_units_that_people_write(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(good); i++) {
-        assert_true(typed_time(good[i].text, 1000, &ms));
+        assert_true(parse_time(good[i].text, 1000, &ms));
         assert_int_equal(ms, good[i].ms);
     }
-    assert_true(typed_time("300", 1, &ms));
+    assert_true(parse_time("300", 1, &ms));
     assert_int_equal(ms, 300);
     for (size_t i = 0; i < KV_ARRAY_COUNT(bad); i++) {
-        if (typed_time(bad[i], 1000, &ms)) {
+        if (parse_time(bad[i], 1000, &ms)) {
             fail_msg("accepted \"%s\"", bad[i]);
         }
     }
@@ -336,17 +336,17 @@ static void a_tilde_is_the_home_dir(void **state)
     char out[12];
 
     (void)state;
-    assert_true(typed_home("~/seen", "/h", out, sizeof out));
+    assert_true(parse_home("~/seen", "/h", out, sizeof out));
     assert_string_equal(out, "/h/seen");
-    assert_true(typed_home("~", "/h", out, sizeof out));
+    assert_true(parse_home("~", "/h", out, sizeof out));
     assert_string_equal(out, "/h");
-    assert_false(typed_home("~bob/x", "/h", out, sizeof out));
-    assert_false(typed_home("a~/x", "/h", out, sizeof out));
-    assert_false(typed_home("~/x", NULL, out, sizeof out));
-    assert_false(typed_home("~/x", "", out, sizeof out));
-    assert_true(typed_home("~/01234567", "/h", out, sizeof out));
+    assert_false(parse_home("~bob/x", "/h", out, sizeof out));
+    assert_false(parse_home("a~/x", "/h", out, sizeof out));
+    assert_false(parse_home("~/x", NULL, out, sizeof out));
+    assert_false(parse_home("~/x", "", out, sizeof out));
+    assert_true(parse_home("~/01234567", "/h", out, sizeof out));
     assert_string_equal(out, "/h/01234567");
-    assert_false(typed_home("~/012345678", "/h", out, sizeof out));
+    assert_false(parse_home("~/012345678", "/h", out, sizeof out));
 }
 
 static const struct CMUnitTest tests[] = {

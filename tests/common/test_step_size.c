@@ -15,13 +15,13 @@
 static void no_step_takes_more_than_it_may(void **state)
 {
     (void)state;
-    portion_set(3);
-    assert_int_equal(portion(256), 3);
-    assert_int_equal(portion(3), 3);
-    assert_int_equal(portion(2), 2);
-    portion_set(UINT32_MAX);
-    assert_int_equal(portion(256), 256);
-    portion_set(0);
+    step_size_set(3);
+    assert_int_equal(step_size(256), 3);
+    assert_int_equal(step_size(3), 3);
+    assert_int_equal(step_size(2), 2);
+    step_size_set(UINT32_MAX);
+    assert_int_equal(step_size(256), 256);
+    step_size_set(0);
 }
 
 /* The program starts itself, as those do that run with small steps. */
@@ -55,7 +55,7 @@ int main(int argc, char **argv)
     };
 
     if (argc > 1 && strcmp(argv[1], "--print") == 0) {
-        return (int)portion(100);
+        return (int)step_size(100);
     }
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);

@@ -8,25 +8,25 @@
 static void a_word_is_found_whole_only(void **state)
 {
     (void)state;
-    assert_true(words_one_of("Set", " put set "));
-    assert_false(words_one_of("se", " put set "));
-    assert_false(words_one_of("put set", " put set "));
-    assert_false(words_one_of("", " put set "));
-    assert_true(words_one_of("a", " aa a "));
+    assert_true(suggest_one_of("Set", " put set "));
+    assert_false(suggest_one_of("se", " put set "));
+    assert_false(suggest_one_of("put set", " put set "));
+    assert_false(suggest_one_of("", " put set "));
+    assert_true(suggest_one_of("a", " aa a "));
 }
 
 static void words_are_as_far_apart_as_edits(void **state)
 {
     (void)state;
-    assert_int_equal(words_distance("put", "put"), 0);
-    assert_int_equal(words_distance("putt", "put"), 1);
-    assert_int_equal(words_distance("ptu", "put"), 1); /* Neighbours swapped. */
-    assert_int_equal(words_distance("statsu", "status"), 1);
-    assert_int_equal(words_distance("", "get"), 3);
-    assert_int_equal(words_distance("kitten", "sitting"), 3);
-    assert_int_equal(words_distance("ab", "ba"), 1);
-    assert_int_equal(words_distance("xab", "xba"), 1);
-    assert_int_equal(words_distance("abc", "bca"), 2);
+    assert_int_equal(suggest_distance("put", "put"), 0);
+    assert_int_equal(suggest_distance("putt", "put"), 1);
+    assert_int_equal(suggest_distance("ptu", "put"), 1); /* Neighbours swapped. */
+    assert_int_equal(suggest_distance("statsu", "status"), 1);
+    assert_int_equal(suggest_distance("", "get"), 3);
+    assert_int_equal(suggest_distance("kitten", "sitting"), 3);
+    assert_int_equal(suggest_distance("ab", "ba"), 1);
+    assert_int_equal(suggest_distance("xab", "xba"), 1);
+    assert_int_equal(suggest_distance("abc", "bca"), 2);
 }
 
 /* Both ways, and up to the greatest length. */
@@ -43,10 +43,10 @@ static void a_distance_is_at_most_the_longer_word(void **state)
             memset(a, 'a', sizeof a);
             memset(b, 'b', sizeof b);
             a[i] = b[j] = '\0';
-            assert_int_equal(words_distance(a, b),
+            assert_int_equal(suggest_distance(a, b),
                              longer > WORDS_BYTES_MAX ? INT_MAX : longer);
             memset(b, 'a', (size_t)j);
-            assert_int_equal(words_distance(a, b),
+            assert_int_equal(suggest_distance(a, b),
                              longer > WORDS_BYTES_MAX ? INT_MAX : abs(i - j));
         }
     }

@@ -195,12 +195,12 @@ static void updates_its_key_at_the_byte_limit(void **state)
     for (int we_serve = 0; we_serve < 2; we_serve++) {
         pair_init(&p, "TLS_AES_128_GCM_SHA256", we_serve, 0);
         p.ours.tls->sent_bytes = 0;
-        portion_set(3);
+        step_size_set(3);
         for (int i = 0; i < 10; i++) { /* Each write is 1 KiB on the wire. */
             assert_int_equal(both_ways(&p, 1024 - RECORD_ADDS_BYTES),
                              i > 0 && i % 3 == 0 ? 1024 + UPDATE_BYTES : 1024);
         }
-        portion_set(0);
+        step_size_set(0);
         pair_close(&p);
     }
 }
@@ -218,13 +218,13 @@ static void answers_an_update_request_before_its_next_data(void **state)
     struct pair p;
 
     (void)state;
-    portion_set(UINT32_MAX);
+    step_size_set(UINT32_MAX);
     pair_init(&p, "TLS_AES_128_GCM_SHA256", true, 0);
     peer_updates_keys(&p, 1, SSL_KEY_UPDATE_REQUESTED);
     assert_int_equal(both_ways(&p, 1), 1 + RECORD_ADDS_BYTES + UPDATE_BYTES);
     assert_int_equal(both_ways(&p, 1), 1 + RECORD_ADDS_BYTES);
     pair_close(&p);
-    portion_set(0);
+    step_size_set(0);
 }
 
 static void limits_the_peers_key_updates(void **state)

@@ -97,7 +97,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         uint64_t whole;
         uint64_t bytewise;
 
-        (void)utf_decode(typed_utf16_high(in), in, text, &text_len);
+        (void)utf_decode(parse_utf16_high(in), in, text, &text_len);
         whole = text_read(&ctl, text, text_len, sizeof text);
         bytewise = text_read(&ctl, text, text_len, 1);
         KV_ASSERT(whole == bytewise);

@@ -52,7 +52,7 @@ static struct {
     uint32_t moves_count;
     const struct diag_report *gathered;
     uint64_t gathered_age_ms, disk_bytes, disk_free_bytes;
-    enum gather_looker looker;
+    enum diag_collect_looker looker;
 } parts;
 
 /* clang-format off */
@@ -115,7 +115,7 @@ SAYS(uint32_t, moves_replicas_missing(const struct node *n), 205)
 SAYS(const char *, moves_state_word(enum move_state state),
      MOVE_STATE_MAP(PARTS_WORD) "")
 SAYS(const struct diag_report *,
-     gather_newest(struct node *n, enum gather_looker who, uint64_t *out_age_ms),
+     diag_collect_newest(struct node *n, enum diag_collect_looker who, uint64_t *out_age_ms),
      (parts.looker = who, *out_age_ms = parts.gathered_age_ms, parts.gathered))
 
 bool moves_next(const struct node *n, group_id *io_group, struct move *out)

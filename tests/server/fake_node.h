@@ -68,44 +68,44 @@ void hash_check_forget(struct node *n, group_id group)
 }
 
 /* One group has no transactions over groups: cross_test.h has whole nodes for them. */
-void cross_submit(struct node *n, struct request *req)
+void coordinator_submit(struct node *n, struct request *req)
 {
     (void)n;
     fail_msg("%s over groups", rpc_method_name(req->rpc.method));
 }
 
-void cross_refuse_too_large(struct request *req)
+void coordinator_refuse_too_large(struct request *req)
 {
     reply_error(req, KV_ETOOLARGE, "the transaction is too large");
 }
 
-bool cross_is_open(const struct node *n, const struct try_id *id)
+bool coordinator_is_open(const struct node *n, const struct try_id *id)
 {
     (void)n;
     (void)id;
     return false;
 }
 
-bool cross_is_outdated(const struct node *n, const struct try_id *id)
+bool coordinator_is_outdated(const struct node *n, const struct try_id *id)
 {
-    return cross_is_open(n, id);
+    return coordinator_is_open(n, id);
 }
 
-int cross_resume(struct node *n, const struct part *decision)
+int coordinator_resume(struct node *n, const struct part *decision)
 {
     (void)n;
     fail_msg("a decision of group %u", decision->id.group);
     return 0;
 }
 
-void cross_term_heard(struct node *n, group_id group, raft_term term)
+void coordinator_term_heard(struct node *n, group_id group, raft_term term)
 {
     (void)n;
     (void)group;
     (void)term;
 }
 
-uint32_t leaders_find(const struct node *n, group_id group)
+uint32_t leader_cache_find(const struct node *n, group_id group)
 {
     (void)n;
     (void)group;

@@ -24,12 +24,12 @@
 #define hash_check_forget        plain_agree_forget
 #define conn_reply_end      plain_conn_reply_end
 #define conn_reply_has_room plain_conn_reply_has_room
-#define cross_is_open       plain_cross_is_open
-#define cross_is_outdated   plain_cross_is_outdated
-#define cross_resume        plain_cross_resume
-#define cross_term_heard    plain_cross_term_heard
+#define coordinator_is_open       plain_cross_is_open
+#define coordinator_is_outdated   plain_cross_is_outdated
+#define coordinator_resume        plain_cross_resume
+#define coordinator_term_heard    plain_cross_term_heard
 #define deadlock_tell       plain_deadlock_tell
-#define leaders_find        plain_leaders_find
+#define leader_cache_find        plain_leaders_find
 #define peers_fetch_entry   plain_peers_fetch_entry
 #define router_submit       plain_router_submit
 #define watches_on_reset    plain_watches_on_reset
@@ -38,12 +38,12 @@
 #undef hash_check_forget
 #undef conn_reply_end
 #undef conn_reply_has_room
-#undef cross_is_open
-#undef cross_is_outdated
-#undef cross_resume
-#undef cross_term_heard
+#undef coordinator_is_open
+#undef coordinator_is_outdated
+#undef coordinator_resume
+#undef coordinator_term_heard
 #undef deadlock_tell
-#undef leaders_find
+#undef leader_cache_find
 #undef peers_fetch_entry
 #undef router_submit
 #undef watches_on_reset
@@ -75,7 +75,7 @@ static struct {
     bool tells_stages;              /* An answer says where its time went. */
     bool is_open, is_outdated;      /* Any try of a transaction. */
     uint32_t leader;                /* Of any other group. */
-    int resume_code;                /* Of cross_resume(). */
+    int resume_code;                /* Of coordinator_resume(). */
     int rows_code, entries_code;    /* Of reading the disk, */
     int chunk_code;                 /* and a snapshot's file. */
     int job_code[DISK_KINDS_COUNT]; /* Of the next job of each kind. */
@@ -207,12 +207,12 @@ static inline void expect_at(const char *file, int at, const char *want)
 void hash_check_forget(struct node *n, group_id group);
 void conn_reply_end(struct node *n, const struct request *req, int code);
 bool conn_reply_has_room(const struct node *n, const struct request *req);
-bool cross_is_open(const struct node *n, const struct try_id *id);
-bool cross_is_outdated(const struct node *n, const struct try_id *id);
-int cross_resume(struct node *n, const struct part *decision);
-void cross_term_heard(struct node *n, group_id group, raft_term term);
+bool coordinator_is_open(const struct node *n, const struct try_id *id);
+bool coordinator_is_outdated(const struct node *n, const struct try_id *id);
+int coordinator_resume(struct node *n, const struct part *decision);
+void coordinator_term_heard(struct node *n, group_id group, raft_term term);
 void deadlock_tell(struct node *n, group_id group);
-uint32_t leaders_find(const struct node *n, group_id group);
+uint32_t leader_cache_find(const struct node *n, group_id group);
 void peers_fetch_entry(struct node *n, struct group *g, raft_index index,
                        uint64_t hash);
 void router_submit(struct node *n, struct request *req);
@@ -393,22 +393,22 @@ bool conn_reply_has_room(const struct node *n, const struct request *req)
     return plain_conn_reply_has_room(n, req) && !around.has_no_room;
 }
 
-bool cross_is_open(const struct node *n, const struct try_id *id)
+bool coordinator_is_open(const struct node *n, const struct try_id *id)
 {
     return plain_cross_is_open(n, id) || around.is_open;
 }
 
-bool cross_is_outdated(const struct node *n, const struct try_id *id)
+bool coordinator_is_outdated(const struct node *n, const struct try_id *id)
 {
     return plain_cross_is_outdated(n, id) || around.is_outdated;
 }
 
-uint32_t leaders_find(const struct node *n, group_id group)
+uint32_t leader_cache_find(const struct node *n, group_id group)
 {
     return plain_leaders_find(n, group) + around.leader;
 }
 
-int cross_resume(struct node *n, const struct part *decision)
+int coordinator_resume(struct node *n, const struct part *decision)
 {
     if (line(n)) {
         add("tells decision %llu", (ull)decision->id.number);
@@ -416,7 +416,7 @@ int cross_resume(struct node *n, const struct part *decision)
     return around.resume_code;
 }
 
-void cross_term_heard(struct node *n, group_id group, raft_term term)
+void coordinator_term_heard(struct node *n, group_id group, raft_term term)
 {
     if (line(n)) {
         add("group %u is in term %llu", group, (ull)term);
@@ -666,7 +666,7 @@ static inline void net_goes_on(void)
 /* The story is about the size of a step. */
 static inline void usual_steps(void)
 {
-    portion_set(UINT32_MAX);
+    step_size_set(UINT32_MAX);
 }
 
 static inline void look_at(uint32_t id)
@@ -746,7 +746,7 @@ static inline int story_begin(void **state, group_id id)
                           .rev_offset = REV_OFFSET,
                           .slots = kv_bytes(slots, sizeof slots)};
 
-    portion_set(0);
+    step_size_set(0);
     memset(&around, 0, sizeof around);
     me = NULL;
     *state = world = fake_world_new(3);

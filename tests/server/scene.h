@@ -155,7 +155,7 @@ void node_hand_over(struct node *n, struct group *g)
     say("hand over %u\n", g->id);
 }
 
-uint32_t leaders_find(const struct node *n, group_id group)
+uint32_t leader_cache_find(const struct node *n, group_id group)
 {
     (void)n;
     return scene.leaders[group];
@@ -589,7 +589,7 @@ static inline int scene_begin(void **state)
     arena_init(&scene.links.arena_out, 4096, 0);
     return rpc_decoder_init(&scene.links.decoder) | hash_check_new(&self->agree) |
            balance_new(&self->balance) | reconcile_new(&self->members) |
-           moves_new(&self->moves) | news_new(&self->news) | node_lifecycle_new(&self->node_lifecycle) |
+           moves_new(&self->moves) | status_broadcast_new(&self->news) | node_lifecycle_new(&self->node_lifecycle) |
            replica_gc_new(&self->unwanted);
 }
 
@@ -603,7 +603,7 @@ static inline int scene_end(void **state)
     balance_free(self->balance);
     reconcile_free(self->members);
     moves_free(self->moves);
-    news_free(self->news);
+    status_broadcast_free(self->news);
     node_lifecycle_free(self->node_lifecycle);
     replica_gc_free(self->unwanted);
     said("");

@@ -233,11 +233,11 @@ static void slots_and_the_cluster_are_shown_by_a_node_that_is_in_it(void **state
     }
     assert_int_equal(diag_own_report(n, true, &arena, &r), 0);
     parts.gathered = &r;
-    parts.looker = GATHER_METRICS;
+    parts.looker = DIAG_COLLECT_METRICS;
     parts.gathered_age_ms = 2000;
     assert_memory_equal(get("/v1/cluster", NULL, 200),
                         "{\"cluster\":\"00000000000000c2", 28);
-    assert_int_equal(parts.looker, GATHER_PAGE);
+    assert_int_equal(parts.looker, DIAG_COLLECT_PAGE);
     parts.gathered_age_ms++;
     assert_string_equal(get("/v1/cluster", NULL, ADMIN_LATER), "");
     n->map_known = false;
@@ -425,7 +425,7 @@ static void figures_of_the_cluster_come_from_its_report(void **state)
     (void)state;
     n->map.notes_ms[MAP_NOTE_DRILL] = 1650000000999;
     (void)get("/metrics", NULL, 200);
-    assert_int_equal(parts.looker, GATHER_METRICS);
+    assert_int_equal(parts.looker, DIAG_COLLECT_METRICS);
     assert_string_equal(lines("kvd_hears{" OURS ",node="),
                         "\"2\"} 1\n\"7\"} 0\n\"9\"} 0\n");
     assert_string_equal(lines("kvd_store_free_bytes{" OURS ",env="),

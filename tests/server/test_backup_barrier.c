@@ -177,7 +177,7 @@ static void round_ask(struct fixture *f, group_id group, enum moment_round round
     rpc_request_init(&q, RPC_MOMENT_HOLD, 0);
     q.value = kv_bytes(body, sizeof body);
     *out = (struct word){0};
-    ask_group(n, group, &q, n->now_ms + HOLD_MS, on_word, out);
+    subrequest_group(n, group, &q, n->now_ms + HOLD_MS, on_word, out);
     (void)moment(f, n->config.id, 0); /* It is refused, and gives the node a turn. */
 }
 

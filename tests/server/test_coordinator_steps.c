@@ -54,7 +54,7 @@ static void goes_on(void)
 
 static bool is_open(uint64_t number)
 {
-    return cross_is_open(self, &(struct try_id){FAR, 1, self->boot_nonce + number});
+    return coordinator_is_open(self, &(struct try_id){FAR, 1, self->boot_nonce + number});
 }
 
 static void all_vote_and_then_all_are_told(void **state)
@@ -358,16 +358,16 @@ static void a_decision_that_was_found_is_told_to_who_has_work(void **state)
     (void)part_member_put(
         part_member_put(members, &(struct part_member){1, 41, 1 << RPC_TXN_THEN}),
         &(struct part_member){2, 42, 1 << RPC_TXN_ELSE});
-    assert_int_equal(cross_resume(self, &decision), 0);
-    assert_int_equal(cross_resume(self, &decision), 0);
-    assert_int_equal(cross_deadline_ms(self), self->now_ms);
+    assert_int_equal(coordinator_resume(self, &decision), 0);
+    assert_int_equal(coordinator_resume(self, &decision), 0);
+    assert_int_equal(coordinator_deadline_ms(self), self->now_ms);
     turn();
     said("link 101 to 1: FORWARD 1 flags=8002 left=950 txn.end flags=0 list=2 "
          "rev=42 try=70.1.9\n");
     fails(2, KV_EBUSY, "later");
     later(4);
     decision.id.number++;
-    assert_int_equal(cross_resume(self, &decision), 0);
+    assert_int_equal(coordinator_resume(self, &decision), 0);
     turn();
     fails(2, KV_EBUSY, "later");
     later(10); /* Each has its own pause. */
@@ -378,7 +378,7 @@ static void a_decision_that_was_found_is_told_to_who_has_work(void **state)
          "14 ms, link 101 to 1: FORWARD 4 flags=8002 left=950 txn.end flags=0 "
          "list=2 rev=42 try=70.1.10\n");
     decision.id.group = 2; /* Its next leader will find it. */
-    assert_int_equal(cross_resume(self, &decision), 0);
+    assert_int_equal(coordinator_resume(self, &decision), 0);
     turn();
     said("");
 }
@@ -387,12 +387,12 @@ static void tries_of_older_terms_are_known(void **state)
 {
     (void)state;
     begin();
-    assert_false(cross_is_outdated(self, &(struct try_id){2, 1, 1}));
-    cross_term_heard(self, 2, 5);
-    cross_term_heard(self, 2, 3);
-    assert_true(cross_is_outdated(self, &(struct try_id){2, 4, 1}));
-    assert_false(cross_is_outdated(self, &(struct try_id){2, 5, 1}));
-    assert_false(cross_is_outdated(self, &(struct try_id){1, 4, 1}));
+    assert_false(coordinator_is_outdated(self, &(struct try_id){2, 1, 1}));
+    coordinator_term_heard(self, 2, 5);
+    coordinator_term_heard(self, 2, 3);
+    assert_true(coordinator_is_outdated(self, &(struct try_id){2, 4, 1}));
+    assert_false(coordinator_is_outdated(self, &(struct try_id){2, 5, 1}));
+    assert_false(coordinator_is_outdated(self, &(struct try_id){1, 4, 1}));
 }
 
 static void only_a_plain_read_goes_without_an_entry(void **state)

@@ -135,7 +135,7 @@ static void a_silent_node_is_waited_for_and_a_dead_one_is_not(void **state)
     net_cut(f->net, 1, 3, true);
     ask(f, 1);
     assert_string_equal(answers(&f->r), "GG-");
-    assert_in_range(f->took_ms, GATHER_ROUND_MS - 1, GATHER_ROUND_MS + 2);
+    assert_in_range(f->took_ms, DIAG_COLLECT_ROUND_MS - 1, DIAG_COLLECT_ROUND_MS + 2);
 
     net_cut(f->net, 1, 3, false);
     net_kill(f->net, 3);
@@ -163,7 +163,7 @@ static void a_short_deadline_gets_what_is_there_and_cuts_no_round_short(void **s
     assert_string_equal(answers(&f->r), "GG-");
     assert_in_range(f->took_ms, 20, 39);
     assert_false(net_take(patient, &message));
-    net_run_ms(f->net, GATHER_ROUND_MS);
+    net_run_ms(f->net, DIAG_COLLECT_ROUND_MS);
     assert_true(net_take(patient, &message));
     assert_in_range(questions, 1, 2); /* One round for both. */
 }
@@ -179,7 +179,7 @@ static void too_many_at_once_are_refused_and_the_rest_end_with_the_node(void **s
     for (uint32_t i = 0; i < 4; i++) {
         struct net_client *c = net_connect(f->net, 1);
 
-        for (uint32_t k = 0; k < GATHER_WAITING_MAX / 4; k++) {
+        for (uint32_t k = 0; k < DIAG_COLLECT_WAITING_MAX / 4; k++) {
             (void)net_ask(f->net, c, &q);
         }
     }
@@ -221,10 +221,10 @@ static void before_there_is_a_cluster_a_node_speaks_of_itself(void **state)
 
 /* ---- the newest report ---- */
 
-static const struct diag_report *look(struct net *net, enum gather_looker who,
+static const struct diag_report *look(struct net *net, enum diag_collect_looker who,
                                        uint64_t *out_age_ms)
 {
-    return gather_newest(net->nodes[1].node, who, out_age_ms);
+    return diag_collect_newest(net->nodes[1].node, who, out_age_ms);
 }
 
 static void a_page_gets_a_new_report_each_second_while_it_looks(void **state)
@@ -236,10 +236,10 @@ static void a_page_gets_a_new_report_each_second_while_it_looks(void **state)
     net_run_ms(f->net, 3000);
     assert_int_equal(questions, 0);
 
-    assert_null(look(f->net, GATHER_PAGE, &age_ms));
+    assert_null(look(f->net, DIAG_COLLECT_PAGE, &age_ms));
     for (uint32_t i = 0; i < 20; i++) {
         net_run_ms(f->net, 490);
-        assert_string_equal(answers(look(f->net, GATHER_PAGE, &age_ms)), "GGG");
+        assert_string_equal(answers(look(f->net, DIAG_COLLECT_PAGE, &age_ms)), "GGG");
         assert_true(age_ms <= 1000);
     }
     assert_int_equal(questions, 2 * 10);
@@ -257,10 +257,10 @@ static void metrics_get_one_each_15_seconds(void **state)
     uint64_t age_ms;
 
     listen_in(f->net);
-    assert_null(look(f->net, GATHER_METRICS, &age_ms));
+    assert_null(look(f->net, DIAG_COLLECT_METRICS, &age_ms));
     net_run_ms(f->net, 40000);
 
-    assert_string_equal(answers(look(f->net, GATHER_METRICS, &age_ms)), "GGG");
+    assert_string_equal(answers(look(f->net, DIAG_COLLECT_METRICS, &age_ms)), "GGG");
     assert_in_range(age_ms, 9800, 10000);
     assert_int_equal(questions, 2 * 3);
 }

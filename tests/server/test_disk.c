@@ -565,7 +565,7 @@ static void commits_are_counted_and_timed(void **state)
     struct world *w = *state;
     struct disk_stats stats;
 
-    portion_set(UINT32_MAX); /* The usual job. */
+    step_size_set(UINT32_MAX); /* The usual job. */
     for (uint64_t i = 1; i <= 2; i++) {
         add(w, 1, 1, 17, false);
         add(w, 2, 1, 1, false);
@@ -620,7 +620,7 @@ static void a_full_log_is_told_once_and_tried_at_its_pace(void **state)
 {
     struct world *w = *state;
 
-    portion_set(UINT32_MAX); /* The usual job. */
+    step_size_set(UINT32_MAX); /* The usual job. */
     for (uint32_t i = 1; i <= 2; i++) {
         add(w, 1, 1, 1, false);
         assert_int_equal(jobs_after(w, 1000), 1);
@@ -818,7 +818,7 @@ int main(int argc, char **argv)
         CASE(a_commit_may_carry_each_group_there_can_be),
     };
 
-    portion_set(UINT32_MAX); /* They look at what the usual job carries. */
+    step_size_set(UINT32_MAX); /* They look at what the usual job carries. */
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }

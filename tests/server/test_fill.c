@@ -117,7 +117,7 @@ static void one_computes_and_the_others_wait_for_it(void **state)
     struct net_client *waiters[NODES];
     uint64_t token = token_of(net, KEY);
 
-    portion_set(NODES); /* So many may wait. */
+    step_size_set(NODES); /* So many may wait. */
     assert_in_range(token, 1, (uint64_t)1 << 53);
     assert_int_equal(token_of(net, KEY), 0);
     for (uint32_t i = 0; i < NODES; i++) {
@@ -135,7 +135,7 @@ static void one_computes_and_the_others_wait_for_it(void **state)
     }
     assert_false(is_stored(net, KEY, token));
     assert_int_equal(leader_group(net)->fills.keys.count, 0);
-    portion_set(0);
+    step_size_set(0);
 }
 
 static void waits_and_tokens_end_in_their_time(void **state)
@@ -340,8 +340,8 @@ static void tokens_and_waiters_are_bounded(void **state)
     struct net_client *waiter;
     uint64_t token;
 
-    portion_set(1);
-    if (portion(2) != 1) {
+    step_size_set(1);
+    if (step_size(2) != 1) {
         skip(); /* Only builds with checks have small bounds. */
     }
     token = token_of(net, KEY);
@@ -352,7 +352,7 @@ static void tokens_and_waiters_are_bounded(void **state)
     assert_true(is_stored(net, KEY, token));
     assert_true(end(net, waiter, RPC_KV_GET).found);
     assert_int_not_equal(token_of(net, "{t}other"), 0);
-    portion_set(0);
+    step_size_set(0);
 }
 
 static void wrong_options_and_a_low_level_are_refused(void **state)

@@ -183,7 +183,7 @@ static void receipts_go_when_their_time_has_passed(void **state)
 static void receipts_are_looked_at_stretch_by_stretch(void **state)
 {
     (void)state;
-    portion_set(2);
+    step_size_set(2);
     hand_over(2);
     look_at(2);
     put_once("v", KV_IDEM_TTL_MS_MAX);

@@ -89,7 +89,7 @@ static void reads_of_a_turn_share_a_job_and_later_ones_the_next(void **state)
     struct fake_node *f = cold_leader(w);
     uint64_t gets[2 * WARM_JOB_ROWS];
 
-    portion_set(UINT32_MAX); /* The usual job. */
+    step_size_set(UINT32_MAX); /* The usual job. */
     fake_turn_begin(f);
     for (uint32_t i = 0; i < WARM_JOB_ROWS; i++) {
         struct request *req = fake_request(f, RPC_KV_GET, i % 2 == 0 ? "a" : "b", NULL);
@@ -116,7 +116,7 @@ static void reads_of_a_turn_share_a_job_and_later_ones_the_next(void **state)
         assert_true(is_done(w, gets[i]) && !fake_reply_of(w, gets[i])->found);
     }
     assert_false(fake_run_job(f, DISK_LANE_READ));
-    portion_set(0);
+    step_size_set(0);
 }
 
 static void a_range_waits_as_well(void **state)

@@ -231,7 +231,7 @@ static void a_new_leader_ends_all_leases_that_nobody_keeps_alive(void **state)
         uint32_t group = group_of(f, "{l}0");
         uint32_t leader = net_leader(f->net, group);
 
-        portion_set(step);
+        step_size_set(step);
         f->client = net_connect(f->net, leader % 3 + 1);
         for (int i = 0; i < LOCKS; i++) {
             snprintf(name, sizeof name, "{l}%d", i);
@@ -253,7 +253,7 @@ static void a_new_leader_ends_all_leases_that_nobody_keeps_alive(void **state)
         assert_int_equal(net_start(f->net, leader), 0);
         assert_true(net_run_until(f->net, net_is_ready, NULL, 20000));
     }
-    portion_set(0);
+    step_size_set(0);
 }
 
 static void who_waits_is_led_to_the_next_leader(void **state)

@@ -364,7 +364,7 @@ static void decisions_are_forgotten_a_second_after_the_first_was_heard(void **st
 
 static void a_full_list_of_decisions_is_forgotten_at_once(void **state)
 {
-    uint32_t most = portion(PART_FORGET_MAX);
+    uint32_t most = step_size(PART_FORGET_MAX);
     struct group_stats stats;
 
     (void)state;

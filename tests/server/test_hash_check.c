@@ -65,7 +65,7 @@ static bool are_same(struct net *net, void *ctx)
 static void one_of_three_takes_over_what_the_others_hold(void **state)
 {
     (void)state;
-    portion_set(2);                              /* A note behind every second entry. */
+    step_size_set(2);                              /* A note behind every second entry. */
     for (uint32_t node = 1; node <= 3; node++) { /* One of them leads. */
         struct net *net = net_ready(3, 1);
 
@@ -81,7 +81,7 @@ static void one_of_three_takes_over_what_the_others_hold(void **state)
         assert_int_equal(hash_check_disputed(net->nodes[node].node), 0);
         net_free(net);
     }
-    portion_set(0);
+    step_size_set(0);
 }
 
 static void two_that_differ_are_named(void **state)
@@ -89,7 +89,7 @@ static void two_that_differ_are_named(void **state)
     struct net *net;
 
     (void)state;
-    portion_set(2);
+    step_size_set(2);
     net = net_ready(3, 1);
     net_kill(net, 3);
     assert_true(net_run_until(net, net_is_ready, NULL, 20000));
@@ -106,7 +106,7 @@ static void two_that_differ_are_named(void **state)
     write_some(net, 1);
     assert_int_equal(hash_check_disputed(net->nodes[1].node), 0);
     net_free(net);
-    portion_set(0);
+    step_size_set(0);
 }
 
 int main(int argc, char **argv)

@@ -177,17 +177,17 @@ static void a_leader_is_believed_after_a_term_that_was_lost(void **state)
     uint64_t term = term_of(net, 1);
 
     (void)state;
-    assert_int_equal(leaders_find(n, 1), leader);
-    leaders_heard(n, leader, 1, 0, term + 2);
-    assert_int_equal(leaders_find(n, 1), 0);
-    leaders_heard(n, 7, 1, 7, term + 1);
-    assert_int_equal(leaders_find(n, 1), 7);
-    leaders_heard(n, 8, 1, 8, term); /* But not an older leader. */
-    assert_int_equal(leaders_find(n, 1), 7);
-    leaders_heard(n, 9, 1, 8, term + 3); /* Nor a node that only repeats it. */
-    assert_int_equal(leaders_find(n, 1), 7);
-    leaders_missed(n, 1, 7, 0);
-    assert_int_equal(leaders_find(n, 1), 0);
+    assert_int_equal(leader_cache_find(n, 1), leader);
+    leader_cache_heard(n, leader, 1, 0, term + 2);
+    assert_int_equal(leader_cache_find(n, 1), 0);
+    leader_cache_heard(n, 7, 1, 7, term + 1);
+    assert_int_equal(leader_cache_find(n, 1), 7);
+    leader_cache_heard(n, 8, 1, 8, term); /* But not an older leader. */
+    assert_int_equal(leader_cache_find(n, 1), 7);
+    leader_cache_heard(n, 9, 1, 8, term + 3); /* Nor a node that only repeats it. */
+    assert_int_equal(leader_cache_find(n, 1), 7);
+    leader_cache_missed(n, 1, 7, 0);
+    assert_int_equal(leader_cache_find(n, 1), 0);
     net_free(net);
 }
 
@@ -204,8 +204,8 @@ static void a_leader_that_was_found_by_asking_is_told(void **state)
     net_run_ms(net, 20);
     hear(c, &h);
     assert_int_equal(h.leaders[1].node, leader);
-    leaders_missed(n, 1, leader, next);
-    leaders_heard(n, next, 1, next, term_of(net, 1) + 1);
+    leader_cache_missed(n, 1, leader, next);
+    leader_cache_heard(n, next, 1, next, term_of(net, 1) + 1);
     net_run_ms(net, 20);
     hear(c, &h);
     assert_int_equal(h.leaders[1].node, next);
@@ -228,7 +228,7 @@ static void a_node_without_a_replica_hears_at_once_who_leads(void **state)
             net_run_ms(net, 1);
         }
         begin_us = net->now_us;
-        while (leaders_find(n, 1) != net_leader(net, 1)) {
+        while (leader_cache_find(n, 1) != net_leader(net, 1)) {
             net_run_ms(net, 1);
         }
         assert_true(net->now_us - begin_us < 20000);

@@ -58,7 +58,7 @@ static int setup(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(out); i++) {
         buf_init(&out[i], 4096);
     }
-    return leaders_new(&node, CONNS, &node.leaders);
+    return leader_cache_new(&node, CONNS, &node.leaders);
 }
 
 static int teardown(void **state)
@@ -67,7 +67,7 @@ static int teardown(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(out); i++) {
         buf_close(&out[i]);
     }
-    leaders_free(node.leaders);
+    leader_cache_free(node.leaders);
     return 0;
 }
 
@@ -79,7 +79,7 @@ static const char *told(uint64_t conn)
     struct rpc_list list = {0};
 
     text[0] = '\0';
-    leaders_flush(&node);
+    leader_cache_flush(&node);
     assert_int_equal(rpc_decoder_init(&d), 0);
     if (out[conn].len > 0) {
         assert_int_equal(rpc_leaders_decode(&d, buf_bytes(&out[conn]), &list), 0);
@@ -118,56 +118,56 @@ static void each_word_counts_as_far_as_its_source_can_know(void **state)
     };
 
     (void)state;
-    leaders_subscribe(&node, 1);
+    leader_cache_subscribe(&node, 1);
     assert_string_equal(told(1), "");
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         routed[0] = '\0';
         if (rows[i].how == 'h') {
-            leaders_heard(&node, rows[i].from, 1, rows[i].leader, rows[i].term);
+            leader_cache_heard(&node, rows[i].from, 1, rows[i].leader, rows[i].term);
         } else if (rows[i].how == 's') {
-            leaders_seen(&node, 1, rows[i].leader, rows[i].term);
+            leader_cache_seen(&node, 1, rows[i].leader, rows[i].term);
         } else {
-            leaders_missed(&node, 1, rows[i].from, rows[i].leader);
+            leader_cache_missed(&node, 1, rows[i].from, rows[i].leader);
         }
-        assert_int_equal(leaders_find(&node, 1), rows[i].found);
+        assert_int_equal(leader_cache_find(&node, 1), rows[i].found);
         assert_string_equal(routed, rows[i].routed);
-        assert_int_equal(leaders_deadline_ms(&node),
+        assert_int_equal(leader_cache_deadline_ms(&node),
                          rows[i].told[0] != '\0' ? 123 : UINT64_MAX);
         assert_string_equal(told(1), rows[i].told);
     }
-    leaders_heard(&node, 3, 2, 3, 1);
-    assert_int_equal(leaders_find(&node, 2), 3);
+    leader_cache_heard(&node, 3, 2, 3, 1);
+    assert_int_equal(leader_cache_find(&node, 2), 3);
     group.leader = 9;
-    assert_int_equal(leaders_find(&node, 2), 9);
-    assert_int_equal(leaders_find(&node, KV_GROUPS_MAX), 0);
+    assert_int_equal(leader_cache_find(&node, 2), 9);
+    assert_int_equal(leader_cache_find(&node, KV_GROUPS_MAX), 0);
 }
 
 static void who_could_not_hear_hears_all_that_he_missed_the_next_time(void **state)
 {
     (void)state;
-    leaders_seen(&node, KV_GROUPS_MAX - 1, 2, 3);
-    leaders_seen(&node, 0, 4, 5);
+    leader_cache_seen(&node, KV_GROUPS_MAX - 1, 2, 3);
+    leader_cache_seen(&node, 0, 4, 5);
     assert_string_equal(told(1), "");
-    leaders_subscribe(&node, 1);
+    leader_cache_subscribe(&node, 1);
     assert_string_equal(told(1), "0:4@5 1023:2@3 ");
-    leaders_subscribe(&node, 1);
+    leader_cache_subscribe(&node, 1);
     assert_string_equal(told(1), "");
     deaf = 1;
-    leaders_seen(&node, 1, 6, 7);
+    leader_cache_seen(&node, 1, 6, 7);
     assert_string_equal(told(1), "");
     deaf = 0;
     buf_close(&out[1]);
     buf_init(&out[1], 8);
     buf_append(&out[1], "abc", 3);
-    leaders_seen(&node, 2, 8, 9);
-    leaders_flush(&node);
+    leader_cache_seen(&node, 2, 8, 9);
+    leader_cache_flush(&node);
     assert_true(out[1].len == 3 && out[1].error == 0);
     buf_close(&out[1]);
     buf_init(&out[1], 4096);
-    leaders_seen(&node, 3, 2, 4);
+    leader_cache_seen(&node, 3, 2, 4);
     assert_string_equal(told(1), "1:6@7 2:8@9 3:2@4 ");
-    leaders_conn_closed(&node, 1);
-    leaders_seen(&node, 3, 3, 5);
+    leader_cache_conn_closed(&node, 1);
+    leader_cache_seen(&node, 3, 3, 5);
     assert_string_equal(told(1), "");
 }
 
@@ -175,7 +175,7 @@ static uint32_t told_count(void)
 {
     uint32_t count = 0;
 
-    leaders_flush(&node);
+    leader_cache_flush(&node);
     for (size_t i = 0; i < KV_ARRAY_COUNT(out); i++) {
         count += out[i].len > 0;
         buf_reset(&out[i]);
@@ -187,20 +187,20 @@ static void a_turn_tells_so_many(void **state)
 {
     (void)state;
     for (uint64_t conn = 1; conn <= CONNS + 1; conn++) { /* One too many. */
-        leaders_subscribe(&node, conn);
+        leader_cache_subscribe(&node, conn);
     }
     for (uint32_t term = 1; term <= 2; term++) {
-        leaders_seen(&node, 1, term, term);
+        leader_cache_seen(&node, 1, term, term);
         assert_int_equal(told_count(), LEADERS_TURN_CONNS);
-        assert_int_equal(leaders_deadline_ms(&node), 123);
+        assert_int_equal(leader_cache_deadline_ms(&node), 123);
         assert_int_equal(told_count(), 3);
-        assert_int_equal(leaders_deadline_ms(&node), UINT64_MAX);
+        assert_int_equal(leader_cache_deadline_ms(&node), UINT64_MAX);
     }
     /* Those who have heard all do not count. */
-    leaders_conn_closed(&node, 1);
-    leaders_subscribe(&node, 1);
+    leader_cache_conn_closed(&node, 1);
+    leader_cache_subscribe(&node, 1);
     assert_int_equal(told_count(), 1);
-    assert_int_equal(leaders_deadline_ms(&node), UINT64_MAX);
+    assert_int_equal(leader_cache_deadline_ms(&node), UINT64_MAX);
 }
 
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)

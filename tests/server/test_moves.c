@@ -56,7 +56,7 @@ static void two_groups_at_a_time_are_copied_to_a_node(void **state)
     net_free(net);
     skip(); /* Only there a group can be made to count as large. */
 #endif
-    portion_set(3);
+    step_size_set(3);
     for (uint32_t round = 0; round < 2; round++) {
         lose_disk(net, 3);
         answered(net, asking(RPC_CLUSTER_REPLACE, 3, 0), 0,
@@ -83,7 +83,7 @@ static void two_groups_at_a_time_are_copied_to_a_node(void **state)
                         moves_bytes_copied(net->nodes[2].node) >
                     0);
     }
-    portion_set(0);
+    step_size_set(0);
     assert_keys(net);
     net_free(net);
 }
@@ -380,7 +380,7 @@ static void lost_disks_are_remembered(void **state)
     };
 
     (void)state;
-    portion_set(3); /* Groups move two at a time. */
+    step_size_set(3); /* Groups move two at a time. */
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct net *net = make(rows[i].nodes, rows[i].nodes, 3);
 
@@ -395,7 +395,7 @@ static void lost_disks_are_remembered(void **state)
         assert_keys(net);
         net_free(net);
     }
-    portion_set(0);
+    step_size_set(0);
 }
 
 static void a_group_that_was_left_short_is_counted_and_made_whole(void **state)

@@ -160,7 +160,7 @@ void group_raft_status(const struct group *g, struct raft_status *out)
     *out = (struct raft_status){.term = 9, .role = g->role};
 }
 
-void leaders_seen(struct node *n, group_id group, uint32_t leader, raft_term term)
+void leader_cache_seen(struct node *n, group_id group, uint32_t leader, raft_term term)
 {
     (void)n;
     say("seen %u leader=%u term=%llu, ", group, leader, LLU(term));

@@ -385,7 +385,7 @@ static void a_hash_is_told_for_ten_seconds(void **state)
     say_hashes();
     said("");
     holds_hash(SELF, INDEX, 0xa0);
-    if (portion(HASH_CHECK_EVERY) > 1) {
+    if (step_size(HASH_CHECK_EVERY) > 1) {
         holds_hash(SELF, INDEX + 1, 0xb0);
     }
     self->now_ms += 9999;

@@ -485,9 +485,9 @@ static void a_state_tells_leaders_and_the_auth(void **state)
         assert_true(peers_auth(self, 3, &auth));
         assert_int_equal(auth, i);
     }
-    assert_int_equal(leaders_find(self, 5), 1);
-    assert_int_equal(leaders_find(self, 2), 3);
-    assert_int_equal(leaders_find(self, 6), 0); /* That item is of no group. */
+    assert_int_equal(leader_cache_find(self, 5), 1);
+    assert_int_equal(leader_cache_find(self, 2), 3);
+    assert_int_equal(leader_cache_find(self, 6), 0); /* That item is of no group. */
     assert_true(peers_auth(self, SELF, &auth) && !peers_auth(self, 9, &auth));
     state_comes(1, KV_GROUPS_MAX - 1, 3, 7);
     said("");

@@ -265,7 +265,7 @@ static void large_values_end_a_reply_early(void **state)
     uint32_t i, seen = 0;
     char next[64] = "~";
 
-    portion_set(UINT32_MAX); /* The memory of usual steps. */
+    step_size_set(UINT32_MAX); /* The memory of usual steps. */
     (void)state;
     assert_int_equal(rpc_decoder_init(&a.d), 0);
     for (i = 0; i < 20; i++) {
@@ -289,7 +289,7 @@ static void large_values_end_a_reply_early(void **state)
     kv_mem_free(value);
     rpc_decoder_close(&a.d);
     net_free(net);
-    portion_set(0);
+    step_size_set(0);
 }
 
 /* What many groups have to say at once is far more than one range may hold. */
@@ -306,7 +306,7 @@ static void many_groups_need_little_memory(void **state)
     uint32_t seen = 0;
     char key[16] = "";
 
-    portion_set(UINT32_MAX); /* The memory of usual steps. */
+    step_size_set(UINT32_MAX); /* The memory of usual steps. */
     (void)state;
     net->nodes[1].config.memory_bytes_max = (size_t)80 * 1024 * 1024;
     net_start_all(net);
@@ -338,7 +338,7 @@ static void many_groups_need_little_memory(void **state)
     kv_mem_free(value);
     rpc_decoder_close(&a.d);
     net_free(net);
-    portion_set(0);
+    step_size_set(0);
 }
 
 /* With option ttl: keys of all groups, asked at a node that leads not all of them. */
@@ -408,7 +408,7 @@ static void a_page_shows_all_that_its_token_has_seen(void **state)
     char key[16], value[16];
     uint32_t seen = 0, unseen = 0;
 
-    portion_set(UINT32_MAX); /* Asked once or twice. */
+    step_size_set(UINT32_MAX); /* Asked once or twice. */
     (void)state;
     assert_int_equal(rpc_decoder_init(&a.d), 0);
     assert_int_equal(rpc_decoder_init(&d), 0);
@@ -454,16 +454,16 @@ static void a_page_shows_all_that_its_token_has_seen(void **state)
     rpc_decoder_close(&d);
     rpc_decoder_close(&a.d);
     net_free(net);
-    portion_set(0);
+    step_size_set(0);
 }
 
 static void steps_of_any_size_find_the_same(void **state)
 {
     for (uint32_t most = 1; most <= 3; most++) {
-        portion_set(most);
+        step_size_set(most);
         going_on_at_next_finds_every_key_once(state);
     }
-    portion_set(0);
+    step_size_set(0);
 }
 
 static void a_group_without_leader_fails_the_whole_range(void **state)

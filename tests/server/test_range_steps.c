@@ -41,7 +41,7 @@ static void lists(group_id group, const char *keys, bool more)
 static void a_group_that_runs_out_is_asked_for_twice_as_much(void **state)
 {
     (void)state;
-    portion_set(UINT32_MAX); /* The sizes of steps are what is looked at. */
+    step_size_set(UINT32_MAX); /* The sizes of steps are what is looked at. */
     led_elsewhere();
     ask("kv.range [a y {limit 90, ttl true, trace false, deadline_ms 1000}]");
     said("link 101 to 1: FORWARD 1 flags=8001 left=950 kv.range [a y {limit 76, ttl "
@@ -82,7 +82,7 @@ static void a_group_that_runs_out_is_asked_for_twice_as_much(void **state)
          "link 101 to 1: FORWARD 10 flags=8002 left=4950 kv.range [a y {limit 682}]\n"
          "link 101 to 1: FORWARD 11 flags=8046 left=4950 kv.range [a y {limit 682}]\n"
          "#3 BUSY first\n");
-    portion_set(0);
+    step_size_set(0);
 }
 
 static void ranges_share_their_memory(void **state)
@@ -431,7 +431,7 @@ static void deleted_keys_are_never_denied_for_lack_of_memory(void **state)
 static void a_group_that_gives_all_that_fits_is_not_asked_again(void **state)
 {
     (void)state;
-    portion_set(UINT32_MAX);
+    step_size_set(UINT32_MAX);
     led_elsewhere();
     ask("kv.range [a y {limit 10}]");
     from_now();
@@ -452,7 +452,7 @@ static void a_group_that_gives_all_that_fits_is_not_asked_again(void **state)
          "10000}]\n"
          "#2 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
          "1 linearizable 0]], more false, next nil, items [[b v 1]]}\n");
-    portion_set(0);
+    step_size_set(0);
 }
 
 static void the_only_group_answers_a_range_itself(void **state)

@@ -42,9 +42,9 @@ static void add(raft_id *ids, uint32_t *count, raft_id id)
     ids[at] = id;
 }
 
-static struct reconcile_wish wish_in(const struct story *s, uint32_t fit)
+static struct desired_config wish_in(const struct story *s, uint32_t fit)
 {
-    struct reconcile_wish w = {0};
+    struct desired_config w = {0};
 
     for (uint32_t i = 0; i < s->nodes; i++) {
         if (i < s->voters) {
@@ -112,7 +112,7 @@ static void walk(struct story *s, const struct raft_config *now)
     assert_true(s->seen_count < SEEN_MAX);
     s->seen[s->seen_count++] = *now;
     for (uint32_t fit = 0; fit < 1u << s->nodes; fit++) {
-        struct reconcile_wish wish = wish_in(s, fit);
+        struct desired_config wish = wish_in(s, fit);
         struct raft_config next;
         enum reconcile_step step;
 
@@ -165,7 +165,7 @@ static void each_way_ends_where_the_map_wants_it(void **state)
 static void a_full_group_has_room_for_a_new_disk(void **state)
 {
     struct story s = {.nodes = RAFT_REPLICAS_MAX, .voters = 5, .replaced = 1 << 2};
-    struct reconcile_wish wish = wish_in(&s, s.replaced);
+    struct desired_config wish = wish_in(&s, s.replaced);
     struct raft_config now = founding(&s), next;
     enum reconcile_step step = RECONCILE_CHANGE;
 
@@ -205,7 +205,7 @@ static void groups_grow_and_shrink_safely(void **state)
 
             set_of(from, now.voters, &now.voters_count);
             for (int steps = 0; step != RECONCILE_DONE; steps++) {
-                struct reconcile_wish wish = {0};
+                struct desired_config wish = {0};
                 uint32_t able = 0;
 
                 assert_true(steps < 20);
@@ -239,7 +239,7 @@ static void groups_grow_and_shrink_safely(void **state)
 static void waits_while_a_change_is_in_flight(void **state)
 {
     struct story s = {.nodes = 3, .voters = 3, .replaced = 1};
-    struct reconcile_wish wish = wish_in(&s, 1);
+    struct desired_config wish = wish_in(&s, 1);
     struct raft_config now = founding(&s), next;
 
     (void)state;

@@ -300,7 +300,7 @@ static void a_leader_measures_how_far_the_copy_is(void **state)
 /* Does FAR wait, if this is told of another group that is to go to node 4? */
 static bool waits_for(const char *voters, struct peer_status_group other)
 {
-    struct reconcile_wish wish;
+    struct desired_config wish;
     bool is_turn;
 
     hears_of(voters, other);
@@ -313,7 +313,7 @@ static bool waits_for(const char *voters, struct peer_status_group other)
 static void two_large_groups_at_a_time_are_copied(void **state)
 {
     typedef struct peer_status_group told;
-    const uint64_t small = portion(MOVES_SMALL_BYTES);
+    const uint64_t small = step_size(MOVES_SMALL_BYTES);
     struct group *g;
 
     (void)state;
@@ -517,7 +517,7 @@ static void a_node_tells_of_the_groups_that_it_leads(void **state)
 
 static void say_wish(group_id id, const char *voters)
 {
-    struct reconcile_wish wish;
+    struct desired_config wish;
     raft_id now[RAFT_REPLICAS_MAX];
     uint32_t count = replicas_of(voters, now);
 
@@ -530,7 +530,7 @@ static void say_wish(group_id id, const char *voters)
 
 static void the_map_says_who_votes_and_who_learns(void **state)
 {
-    struct reconcile_wish wish;
+    struct desired_config wish;
 
     (void)state;
     nodes_are(20);
@@ -573,7 +573,7 @@ static void w_is_kept_as_far_as_the_voters_can_have_it(void **state)
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct raft_config now = {.w = rows[i].w}, next;
-        struct reconcile_wish wish = {.w = rows[i].wish_w};
+        struct desired_config wish = {.w = rows[i].wish_w};
 
         now.voters_count = replicas_of(rows[i].now, now.voters);
         wish.voters_count = replicas_of(rows[i].wish, wish.voters);

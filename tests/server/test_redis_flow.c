@@ -74,7 +74,7 @@ static void a_pipeline_in_any_pieces_does_what_one_map_does(void **state)
             command_draw(&prng, counters, &commands, &want);
         }
         buf_append(&want, "", 1);
-        portion_set(most);
+        step_size_set(most);
         for (size_t at = 0, len; at < commands.len; at += len) {
             len = 1 + prng_below(&prng, 200);
             len = KV_MIN(len, commands.len - at);
@@ -83,7 +83,7 @@ static void a_pipeline_in_any_pieces_does_what_one_map_does(void **state)
         }
         assert_string_equal(hear(net, c, COUNT), (const char *)want.data + 1);
     }
-    portion_set(0);
+    step_size_set(0);
     buf_close(&commands);
     buf_close(&want);
 }
@@ -94,7 +94,7 @@ static void the_last_commands_of_a_run_go_again_alone(void **state)
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
 
-    portion_set(1000 * 1000);
+    step_size_set(1000 * 1000);
     hear_well(net, c, tell(net, c, "set {a}big <1048576*x>"));
     (void)tell(net, c, "incr a ; get {a}big ; incr a");
     assert_string_equal(hear(net, c, 1), ":1");
@@ -103,7 +103,7 @@ static void the_last_commands_of_a_run_go_again_alone(void **state)
     (void)tell(net, c, "get {a}big ; ping ; incrby a 5 ; get a");
     assert_true(hear_raw(net, c).len > KV_VALUE_BYTES_MAX);
     assert_string_equal(hear(net, c, 3), "+PONG :7 7");
-    portion_set(0);
+    step_size_set(0);
 }
 
 /* ---- input and turns ---- */
@@ -166,7 +166,7 @@ static void a_pass_takes_so_many_commands_and_a_turn_so_much_work(void **state)
     struct net_client *c = net_connect(net, 1);
     struct node *n = net->nodes[1].node;
 
-    portion_set(1000 * 1000);
+    step_size_set(1000 * 1000);
     hear_well(net, c, tell(net, c, "ping"));
     assert_int_equal(redis_deadline_ms(n), UINT64_MAX);
     input_add(net, "ping", 20000);
@@ -189,7 +189,7 @@ static void a_pass_takes_so_many_commands_and_a_turn_so_much_work(void **state)
     assert_int_equal(commands_of_a_pass(net), 0);
     assert_in_range(auth_of(net)->turn_work, 66 * 30000, 67 * 30000);
     hear_well(net, c, 2);
-    portion_set(0);
+    step_size_set(0);
 }
 
 static void a_transaction_waits_for_memory_only_when_all_have_too_much(void **state)
@@ -234,7 +234,7 @@ static void without_room_reads_go_again_and_writes_say_that_they_were_done(void 
         assert_string_equal(hear(net, c, 1), "last");
     }
 
-    portion_set(1000 * 1000);
+    step_size_set(1000 * 1000);
     net_stall(c, true);
     c->queued = REDIS_UNREAD_BYTES_MAX - 100;
     say(net, c, "ping\n"); /* By its answer the node learns of them. */
@@ -252,7 +252,7 @@ static void without_room_reads_go_again_and_writes_say_that_they_were_done(void 
     }
     assert_in_range(unknown, 2, 5);
     assert_asks(c, "get k5", "small");
-    portion_set(0);
+    step_size_set(0);
 }
 
 static void keys_that_find_no_room_say_why(void **state)

@@ -286,7 +286,7 @@ static void commands_of_a_slot_and_a_kind_make_one_run(void **state)
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
 
-    portion_set(1000 * 1000);
+    step_size_set(1000 * 1000);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         uint64_t reads = runs_of(net, RPC_REDIS_READ);
         uint64_t writes = runs_of(net, RPC_REDIS_WRITE);
@@ -298,7 +298,7 @@ static void commands_of_a_slot_and_a_kind_make_one_run(void **state)
             fail_msg("%s: %d reads, %d writes", rows[i].step, (int)reads, (int)writes);
         }
     }
-    portion_set(0);
+    step_size_set(0);
 }
 
 static void a_session_has_so_many_runs_in_flight(void **state)
@@ -321,7 +321,7 @@ static void a_session_has_so_many_runs_in_flight(void **state)
     struct net_client *c = net_connect(net, 1);
     const struct node *n = net->nodes[1].node;
 
-    portion_set(1000 * 1000);
+    step_size_set(1000 * 1000);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         uint32_t count;
 
@@ -335,7 +335,7 @@ static void a_session_has_so_many_runs_in_flight(void **state)
         hear_well(net, c, count);
         net_run_ms(net, 20);
     }
-    portion_set(0);
+    step_size_set(0);
 }
 
 /* A run ends behind 1 MiB of answers; the rest goes again as what it was. */

@@ -103,7 +103,7 @@ static void counts_add_up_and_flushes_keep_to_their_database(void **state)
         long sum = 0;
 
         fill(net, c);
-        portion_set(step);
+        step_size_set(step);
         for (uint32_t id = 1; id <= NODES; id++) {
             sum += strtol(ask(net, net_connect(net, id), "dbsize") + 1, NULL, 10);
         }
@@ -115,7 +115,7 @@ static void counts_add_up_and_flushes_keep_to_their_database(void **state)
                     "+OK :60 *1 k59 +OK :0");
         assert_has(ask(net, c, "select 10\ndbsize\nrandomkey"), "+OK :60 k");
         assert_asks(c, "flushall\ndbsize", "+OK :0");
-        portion_set(0);
+        step_size_set(0);
     }
 }
 

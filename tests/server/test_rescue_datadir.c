@@ -68,9 +68,9 @@ static void meta_gets_map(uint64_t replaced, uint64_t epoch)
 static struct rescue_order_group *goes_on(group_id group, uint32_t node)
 {
     struct rescue_order_group *g = &plan->groups[plan->groups_count++];
-    struct report_log log;
+    struct rescue_report_log log;
 
-    assert_int_equal(report_log_read(store, group, &log), 0);
+    assert_int_equal(rescue_report_log_read(store, group, &log), 0);
     *g = (struct rescue_order_group){group,        node, false, log.end.pos,
                                 log.end.hash, 6,    2,     {2, 3}};
     return g;
@@ -256,11 +256,11 @@ static void a_replica_that_was_given_away_begins_anew_behind_its_log(void **stat
 {
     struct state_meta meta = {.config = {.voters_count = 3, .voters = {1, 2, 3}},
                               .config_index = 1};
-    struct report_log log;
+    struct rescue_report_log log;
 
     (void)state;
     log_begins(1);
-    assert_int_equal(report_log_read(store, 1, &log), 0);
+    assert_int_equal(rescue_report_log_read(store, 1, &log), 0);
     meta.applied = log.end;
     assert_int_equal(store->ops->checkpoint(store, 1, &meta, NULL, 0), 0);
     assert_int_equal(store->ops->state_drop(store, 1), 0);

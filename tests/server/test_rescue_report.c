@@ -108,7 +108,7 @@ static int print(size_t bytes_max)
     int rc;
 
     buf_init(&b, bytes_max);
-    rc = report_print(store, &b);
+    rc = rescue_report_print(store, &b);
     for (size_t i = 0; i < b.len; i++) {
         text[i] = b.data[i] == '"' ? '\'' : (char)b.data[i];
     }

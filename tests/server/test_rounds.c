@@ -38,7 +38,7 @@ static struct world {
     struct {
         bool is_down, is_old, is_silent;
     } peers[NODES + 1];
-    struct request requests[GATHER_WAITING_MAX + 1];
+    struct request requests[DIAG_COLLECT_WAITING_MAX + 1];
     uint64_t questions, more_us;
     int report_error;
     bool is_full;
@@ -77,7 +77,7 @@ void reply_error(struct request *req, int code, const char *format, ...)
     SAY_LINE(format);
 }
 
-void busy_reply(struct request *req, uint64_t length, const char *format, ...)
+void admission_reply(struct request *req, uint64_t length, const char *format, ...)
 {
     say("%d: BUSY behind %llu, ", (int)(req - world.requests), LLU(length));
     SAY_LINE(format);
@@ -105,7 +105,7 @@ bool group_is_leader(const struct group *g)
     return g->leads;
 }
 
-void ask_group(struct node *n, group_id group, const struct rpc_request *q,
+void subrequest_group(struct node *n, group_id group, const struct rpc_request *q,
                uint64_t deadline_ms, request_done *done, void *owner)
 {
     assert_int_equal(q->method, RPC_LOCK_WAITS);
@@ -142,7 +142,7 @@ uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
 {
     (void)n;
     assert_non_null(memmem(message.data, message.len, "cluster.facts", 13));
-    assert_int_equal(deadline_ms, GATHER_ROUND_MS);
+    assert_int_equal(deadline_ms, DIAG_COLLECT_ROUND_MS);
     say("ask %u #%llu\n", node, LLU(++world.questions));
     return world.questions;
 }
@@ -249,13 +249,13 @@ static void after(uint64_t ms)
 {
     self->now_ms += ms;
     deadlock_tick(self);
-    gather_tick(self);
+    diag_collect_tick(self);
 }
 
 /* The next tick is due in `ms`, and nothing happens before. */
 static void due_in(uint64_t ms)
 {
-    assert_int_equal(KV_MIN(deadlock_deadline_ms(self), gather_deadline_ms(self)),
+    assert_int_equal(KV_MIN(deadlock_deadline_ms(self), diag_collect_deadline_ms(self)),
                      self->now_ms + ms);
     if (ms > 0) {
         after(ms - 1);
@@ -295,7 +295,7 @@ static int teardown(void **state)
     rpc_decoder_close(&self->decoder);
     said("");
     assert_true(self->deadlock == NULL && self->gather == NULL);
-    assert_int_equal(deadlock_deadline_ms(self) & gather_deadline_ms(self), UINT64_MAX);
+    assert_int_equal(deadlock_deadline_ms(self) & diag_collect_deadline_ms(self), UINT64_MAX);
     return 0;
 }
 
@@ -428,7 +428,7 @@ static void client_asks(uint32_t number, uint64_t left_ms)
     *req = (struct request){
         .node = self, .origin = REQ_FROM_CONN, .deadline_ms = self->now_ms + left_ms};
     req->rpc.options.forward = true;
-    gather_request(self, req);
+    diag_collect_request(self, req);
 }
 
 /* With facts of node `of`, whose clock is 1000 ms behind; or with an error. */
@@ -452,7 +452,7 @@ static bool node_answers(uint32_t node, uint64_t id, uint32_t of, int error)
                       &(struct rpc_item){.value = buf_bytes(&diag)});
     }
     assert_int_equal(rpc_response_split(buf_bytes(&b), &msgid, &tail), 0);
-    is_heard = gather_heard(self, node, id, tail);
+    is_heard = diag_collect_heard(self, node, id, tail);
     buf_close(&diag);
     buf_close(&b);
     return is_heard;
@@ -485,7 +485,7 @@ static void what_is_no_answer_to_the_question_counts_as_none(void **state)
     assert_true(node_answers(1, 1, 3, 0));
     assert_true(node_answers(3, 2, 3, KV_EBUSY));
     self->map.nodes_count = 3; /* The fourth has left. */
-    assert_true(gather_heard(self, 4, 3, kv_bytes_str("\xc1")));
+    assert_true(diag_collect_heard(self, 4, 3, kv_bytes_str("\xc1")));
     said("0: 1 2 3\n");
     self->map.nodes_count = 4;
     world.peers[1].is_old = world.peers[3].is_old = world.peers[3].is_silent = true;
@@ -517,14 +517,14 @@ static void a_peer_hears_of_this_node_alone_and_at_once(void **state)
     (void)state;
     *req = (struct request){.node = self, .origin = REQ_FROM_PEER};
     req->rpc.options.forward = true;
-    gather_request(self, req);
+    diag_collect_request(self, req);
     *req = (struct request){.node = self, .origin = REQ_FROM_CONN};
-    gather_request(self, req);
+    diag_collect_request(self, req);
     said("0: 2\n0: 1 2 3 4\n");
     for (int i = 0; i < 2; i++) {
         world.is_full = i == 0;
         world.report_error = i == 0 ? 0 : KV_ENOMEM;
-        gather_request(self, req);
+        diag_collect_request(self, req);
         said("0: BUSY no room for the report; try again\n");
     }
 }
@@ -537,18 +537,18 @@ static void so_many_wait_and_hear_when_the_node_stops(void **state)
 
     (void)state;
     fails_in = 1;
-    assert_null(gather_newest(self, GATHER_PAGE, &age_ms));
+    assert_null(diag_collect_newest(self, DIAG_COLLECT_PAGE, &age_ms));
     assert_int_equal(age_ms, 0);
     fails_in = 1;
     client_asks(0, 5000);
-    for (uint32_t i = 0; i <= GATHER_WAITING_MAX; i++) {
+    for (uint32_t i = 0; i <= DIAG_COLLECT_WAITING_MAX; i++) {
         client_asks(i, 5000);
     }
     said("0: BUSY behind 256, too many wait for the nodes' facts; try again\n"
          "ask 1 #1\nask 3 #2\nask 4 #3\n"
          "256: BUSY behind 256, too many wait for the nodes' facts; try again\n");
-    gather_free(self);
-    for (uint32_t i = 0; i < GATHER_WAITING_MAX; i++) {
+    diag_collect_free(self);
+    for (uint32_t i = 0; i < DIAG_COLLECT_WAITING_MAX; i++) {
         len += (size_t)snprintf(want + len, sizeof want - len,
                                 "%u: NO_LEADER the node has stopped\n", i);
     }
@@ -561,7 +561,7 @@ static void the_newest_report_is_renewed_while_somebody_looks(void **state)
 
     (void)state;
     world.peers[1].is_down = world.peers[4].is_down = true;
-    assert_null(gather_newest(self, GATHER_PAGE, &age_ms));
+    assert_null(diag_collect_newest(self, DIAG_COLLECT_PAGE, &age_ms));
     due_in(0);
     said("ask 3 #1\n");
     after(8);
@@ -569,16 +569,16 @@ static void the_newest_report_is_renewed_while_somebody_looks(void **state)
     due_in(992);
     said("ask 3 #2\n");
     world.report_error = KV_ENOMEM; /* The one before stays. */
-    due_in(GATHER_ROUND_MS);
+    due_in(DIAG_COLLECT_ROUND_MS);
     world.report_error = 0;
     world.more_us = 2000;
-    say_report(gather_newest(self, GATHER_PAGE, &age_ms));
+    say_report(diag_collect_newest(self, DIAG_COLLECT_PAGE, &age_ms));
     said(" 1 2 3(reads=33 trip=8 clock=-996) 4\n");
     assert_int_equal(age_ms, 1294);
     world.more_us = 0;
     world.peers[3].is_down = true;
     due_in(700);
-    say_report(gather_newest(self, GATHER_PAGE, &age_ms));
+    say_report(diag_collect_newest(self, DIAG_COLLECT_PAGE, &age_ms));
     said(" 1 2 3 4\n");
     for (int i = 0; i < 4; i++) {
         due_in(1000);

@@ -360,12 +360,12 @@ static void a_wrong_hint_costs_one_more_way(void **state)
             follower = id;
         }
     }
-    leaders_missed(net->nodes[outsider].node, 1, leader, follower);
+    leader_cache_missed(net->nodes[outsider].node, 1, leader, follower);
     assert_int_equal(net_put(net, outsider, key_of_group(net, 1), "1"), 0);
 
     assert_int_equal(f.seen[outsider][PEER_FORWARD], 2);
     assert_int_equal(f.seen[follower][PEER_FORWARD], 0); /* Never passed on again. */
-    assert_int_equal(leaders_find(net->nodes[outsider].node, 1), leader);
+    assert_int_equal(leader_cache_find(net->nodes[outsider].node, 1), leader);
     net_free(net);
 }
 

@@ -44,7 +44,7 @@ static void ask(struct net *net, uint32_t node, group_id group, enum rpc_method 
 
     *out = (struct heard){0};
     rpc_request_init(&q, method, 0);
-    ask_group(n, group, &q, n->now_ms + PATIENCE_MS, on_done, out);
+    subrequest_group(n, group, &q, n->now_ms + PATIENCE_MS, on_done, out);
 }
 
 static void fill(struct net *net)

@@ -59,7 +59,7 @@ static void asked(const struct rpc_request *q, uint64_t deadline_ms, request_don
     w.asks[w.asks_count++].owner = owner;
 }
 
-void ask_group(struct node *n, group_id group, const struct rpc_request *q,
+void subrequest_group(struct node *n, group_id group, const struct rpc_request *q,
                uint64_t deadline_ms, request_done *done, void *owner)
 {
     (void)n;
@@ -68,7 +68,7 @@ void ask_group(struct node *n, group_id group, const struct rpc_request *q,
     asked(q, deadline_ms, done, owner);
 }
 
-void ask_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
+void subrequest_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
              request_done *done, void *owner)
 {
     (void)n;
@@ -442,7 +442,7 @@ static void a_call_of_a_filter_becomes_its_command(void **state)
 
         req->rpc.items = items;
         req->rpc.items_count = rows[i].items;
-        run_request_submit(self, req);
+        eval_request_submit(self, req);
         buf_reset(&b);
         run_head_encode(&b, &(struct run_head){.flags = RUN_RESP3, .slot = slot});
         buf_append_bytes(&b, kv_bytes_str(rows[i].command));
@@ -467,21 +467,21 @@ static void commands_of_another_node_stay_as_they_are(void **state)
     run_head_encode(&b, &(struct run_head){.flags = RUN_FREES, .slot = 77});
     buf_append_bytes(&b, kv_bytes_str("*2\r\n$3\r\ndel\r\n$1\r\nf\r\n"));
     req->rpc.value = buf_bytes(&b);
-    run_request_submit(self, req);
+    eval_request_submit(self, req);
     req->origin = REQ_FROM_PEER;
-    run_request_submit(self, req);
+    eval_request_submit(self, req);
     assert_int_equal(req->run.body.len, b.len);
     assert_memory_equal(req->run.body.data, b.data, b.len);
     assert_true(req->slot == 77 && req->run.frees);
     req = filter(RPC_BF_EXISTS);
     req->rpc.options.level = RPC_QUORUM;
-    run_request_submit(self, req);
+    eval_request_submit(self, req);
     req->rpc.options.level = RPC_STALE;
     for (uint32_t nth = 1; nth <= 2; nth++) {
         w.fails_in = nth;
-        run_request_submit(self, req);
+        eval_request_submit(self, req);
     }
-    run_request_submit(self, req);
+    eval_request_submit(self, req);
     said("#1 KV_EBADREQUEST redis.write is for nodes; speak RESP to this port\n"
          "#1 routed, tries=0\n"
          "#2 KV_EBADREQUEST bf.exists is served at the levels linearizable and stale\n"
@@ -502,7 +502,7 @@ static void an_error_behind_other_answers_leaves_the_outcome_open(void **state)
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(answers); i++) {
         req->run.answers = kv_bytes_str(answers[i]);
-        if (run_request_failed(req, &error)) {
+        if (eval_request_failed(req, &error)) {
             say("%zu %s %s\n", i, kv_err_name(error.code), error.text);
         }
     }
@@ -512,7 +512,7 @@ static void an_error_behind_other_answers_leaves_the_outcome_open(void **state)
          "4 KV_EBADREQUEST bf.madd: ERRS x\n"
          "6 KV_EUNKNOWN bf.madd: full\n");
     req->rpc.method = RPC_REDIS_READ; /* Its errors are answers. */
-    assert_false(run_request_failed(req, &error));
+    assert_false(eval_request_failed(req, &error));
 }
 
 int main(int argc, char **argv)

@@ -28,7 +28,7 @@ struct world {
 };
 
 static struct arena arena;
-static struct waits_victim *victims;
+static struct wait_graph_victim *victims;
 
 static struct kv_bytes name_of(uint32_t lock)
 {
@@ -98,7 +98,7 @@ static uint32_t judged(const struct world *before, const struct world *now,
     world_write(before, &a);
     world_write(now, &b);
     arena_reset(&arena);
-    assert_int_equal(waits_judge(&(struct waits_rounds){.before = buf_bytes(&a),
+    assert_int_equal(wait_graph_find_victims(&(struct wait_graph_rounds){.before = buf_bytes(&a),
                                                         .now = buf_bytes(&b),
                                                         .names_all = names_all},
                                  &arena, &victims, &count),
@@ -274,7 +274,7 @@ static uint32_t judged_rings(uint32_t locks, uint32_t size, struct arena *a)
         w.under = kv_bytes(under, (size_t)(rpc_under_put(under, &one) - under));
         rpc_wait_append(&b, &w);
     }
-    rc = waits_judge(&(struct waits_rounds){.before = buf_bytes(&b),
+    rc = wait_graph_find_victims(&(struct wait_graph_rounds){.before = buf_bytes(&b),
                                             .now = buf_bytes(&b),
                                             .names_all = true},
                      a, &victims, &count);
@@ -339,11 +339,11 @@ static void link_add(const char *name, const char *who, uint32_t id, const char 
 /* Judges the list as both rounds, and empties it. */
 static uint32_t list_judged(void)
 {
-    struct waits_rounds rounds = {
+    struct wait_graph_rounds rounds = {
         .before = buf_bytes(&list), .now = buf_bytes(&list), .names_all = true};
     uint32_t count = 0;
 
-    assert_int_equal(waits_judge(&rounds, &arena, &victims, &count), 0);
+    assert_int_equal(wait_graph_find_victims(&rounds, &arena, &victims, &count), 0);
     buf_reset(&list);
     return count;
 }

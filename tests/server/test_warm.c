@@ -93,7 +93,7 @@ static int setup(void **state)
                                          .all_is_warm = all_is_warm};
 
     (void)state;
-    portion_set(UINT32_MAX); /* The usual job. */
+    step_size_set(UINT32_MAX); /* The usual job. */
     memset(&node, 0, sizeof node);
     memset(&disk, 0, sizeof disk);
     store.ops = &ops;

@@ -110,7 +110,7 @@ uint64_t bootstrap_cluster(const struct node *n)
     return CLUSTER;
 }
 
-uint32_t leaders_find(const struct node *n, group_id group)
+uint32_t leader_cache_find(const struct node *n, group_id group)
 {
     (void)n, (void)group;
     return world.leader;
@@ -356,7 +356,7 @@ static int setup(void **state)
     (void)state;
     memset(&world, 0, sizeof world);
     said_forget();
-    portion_set(UINT32_MAX);
+    step_size_set(UINT32_MAX);
     world.room = UINT32_MAX;
     self->config.id = 2;
     self->config.max_connections = CONNS;

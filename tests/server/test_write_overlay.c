@@ -49,11 +49,11 @@ static struct run_key row_of(uint32_t i, const char *value)
                             .exists = value[0] != '\0'};
 }
 
-static const struct ahead_row *find(const struct ahead *a, uint32_t i)
+static const struct write_overlay_row *find(const struct write_overlay *a, uint32_t i)
 {
     struct run_key k = row_of(i, "");
 
-    return names_find(&a->rows, k.named.kind, k.named.name);
+    return name_table_find(&a->rows, k.named.kind, k.named.name);
 }
 
 struct model {
@@ -61,13 +61,13 @@ struct model {
     char value[ROWS][16];
 };
 
-static void expect_like(const struct ahead *a, const struct model *m)
+static void expect_like(const struct write_overlay *a, const struct model *m)
 {
-    const struct ahead_row *older = NULL;
+    const struct write_overlay_row *older = NULL;
     size_t bytes = 0, count = 0;
 
     for (uint32_t i = 0; i < ROWS; i++) {
-        const struct ahead_row *r = find(a, i);
+        const struct write_overlay_row *r = find(a, i);
 
         assert_int_equal(r == NULL ? 0 : r->index, m->index[i]);
         if (r != NULL) {
@@ -79,7 +79,7 @@ static void expect_like(const struct ahead *a, const struct model *m)
         }
     }
     assert_int_equal(a->bytes, bytes);
-    for (const struct ahead_row *r = a->oldest; r != NULL; r = r->newer, count--) {
+    for (const struct write_overlay_row *r = a->oldest; r != NULL; r = r->newer, count--) {
         assert_ptr_equal(r->older, older);
         assert_true(older == NULL || older->index <= r->index);
         older = r;
@@ -90,7 +90,7 @@ static void expect_like(const struct ahead *a, const struct model *m)
 
 static void each_row_is_as_its_newest_entry_has_it_until_that_is_applied(void **state)
 {
-    struct ahead a = {0};
+    struct write_overlay a = {0};
     struct model m = {0};
     struct prng p;
 
@@ -111,41 +111,41 @@ static void each_row_is_as_its_newest_entry_has_it_until_that_is_applied(void **
                 changed = &keys[i];
             }
         }
-        assert_int_equal(ahead_put(&a, changed, index), 0);
+        assert_int_equal(write_overlay_put(&a, changed, index), 0);
         memset(values, '?', sizeof values);
         expect_like(&a, &m);
-        ahead_drop(&a, applied);
+        write_overlay_drop(&a, applied);
         for (uint32_t i = 0; i < ROWS; i++) {
             m.index[i] = m.index[i] <= applied ? 0 : m.index[i];
         }
         expect_like(&a, &m);
     }
-    ahead_close(&a);
+    write_overlay_close(&a);
     expect_like(&a, &(struct model){0});
 }
 
 static void two_rows_may_get_each_others_values(void **state)
 {
     struct run_key keys[] = {row_of(0, "one"), row_of(2, "other")};
-    struct ahead a = {0};
+    struct write_overlay a = {0};
 
     (void)state;
     keys[0].next_changed = &keys[1];
-    assert_int_equal(ahead_put(&a, keys, 5), 0);
+    assert_int_equal(write_overlay_put(&a, keys, 5), 0);
     keys[0].row.value = find(&a, 2)->row.value;
     keys[1].row.value = find(&a, 0)->row.value;
-    assert_int_equal(ahead_put(&a, keys, 6), 0);
+    assert_int_equal(write_overlay_put(&a, keys, 6), 0);
     expect_like(&a, &(struct model){{6, 0, 6}, {"other", "", "one"}});
     keys[0] = row_of(0, "new");
     keys[1] = row_of(2, "newer");
     keys[0].next_changed = &keys[1];
     refused_in = 1;
-    assert_int_equal(ahead_put(&a, keys, 7), KV_ENOMEM);
+    assert_int_equal(write_overlay_put(&a, keys, 7), KV_ENOMEM);
     expect_like(&a, &(struct model){{6, 0, 6}, {"other", "", "one"}});
     refused_in = 2;
-    assert_int_equal(ahead_put(&a, keys, 7), KV_ENOMEM);
+    assert_int_equal(write_overlay_put(&a, keys, 7), KV_ENOMEM);
     expect_like(&a, &(struct model){{7, 0, 6}, {"new", "", "one"}});
-    ahead_close(&a);
+    write_overlay_close(&a);
 }
 
 /* ---- leases ---- */

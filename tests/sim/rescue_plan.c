@@ -44,8 +44,8 @@ static int logs_read(struct sim *s, struct store *store, struct dir_diag *f,
                      struct rescue_report *r)
 {
     for (group_id id = 0; id <= s->swarm.groups; id++) {
-        struct report_log log;
-        int rc = report_log_read(store, id, &log);
+        struct rescue_report_log log;
+        int rc = rescue_report_log_read(store, id, &log);
 
         if (rc != 0) {
             return rc;
@@ -106,7 +106,7 @@ static bool report_read(struct sim *s, uint32_t node, struct dir_diag *f,
     struct store *store = store_of(&s->nodes[node]);
 
     rc = rc != 0 ? rc : store->ops->identity_load(store, &id);
-    rc = rc != 0 ? rc : report_map_read(store, true, &f->map);
+    rc = rc != 0 ? rc : rescue_report_map_read(store, true, &f->map);
     if (rc == 0) {
         *out = (struct rescue_report){.name = "a report",
                                       .cluster = id.cluster,

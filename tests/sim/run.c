@@ -310,7 +310,7 @@ static void world_make(struct sim *s)
     char text[256] = "";
     int rc;
 
-    portion_set(s->swarm.f.limit_portion);
+    step_size_set(s->swarm.f.limit_portion);
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
         struct sim_node *n = &s->nodes[i];
 

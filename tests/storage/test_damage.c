@@ -615,7 +615,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_damaged_state_is_replaced_by_a_snapshot),
     };
 
-    portion_set(
+    step_size_set(
         UINT32_MAX); /* Each step is a place to fail: small ones are too many. */
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);

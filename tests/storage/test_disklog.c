@@ -702,7 +702,7 @@ int main(int argc, char **argv)
         cmocka_set_test_filter(argv[1]);
     }
     for (uint32_t steps = 0; steps <= 1 && failed == 0; steps++) { /* Usual ones, 1. */
-        portion_set(steps);
+        step_size_set(steps);
         failed = cmocka_run_group_tests_name("storage/disklog", tests, NULL, NULL);
     }
     return failed;

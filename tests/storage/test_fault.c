@@ -600,7 +600,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(open_fails_at_every_call),
     };
 
-    portion_set(
+    step_size_set(
         UINT32_MAX); /* Each step is a place to fail: small ones are too many. */
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);

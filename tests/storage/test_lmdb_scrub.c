@@ -285,16 +285,16 @@ static void a_sweep_takes_a_portion_of_what_nobody_reads(void **state)
     assert_string_equal(round_of(b, 1 << 20, &read), "");
     record_flip(b, 1); /* Who knows which of its rows count? */
     for (uint32_t most = 2; most >= 1; most--) {
-        portion_set(most);
+        step_size_set(most);
         for (size_t left = 3; left > 0; left -= KV_MIN(left, (size_t)most)) {
             assert_int_equal(swept(b), KV_MIN(left, (size_t)most));
         }
     }
     assert_int_equal(swept(b), 0);
     record_flip(b, 1);
-    portion_set(UINT32_MAX);
+    step_size_set(UINT32_MAX);
     assert_int_equal(swept(b), 3);
-    portion_set(0);
+    step_size_set(0);
     assert_string_equal(states(b), "+DD+D");
 }
 

@@ -62,7 +62,7 @@ static int lab_teardown(void **state)
 {
     struct lab *l = *state;
 
-    portion_set(0);
+    step_size_set(0);
     kv_mem_free(l->write.rows);
     log_rows_close(&l->rows);
     ballast_close(&l->ballast);
@@ -123,8 +123,8 @@ static void compacted_entries_go_a_portion_at_a_time(void **state)
         }
         l->write.edge = prng_below(&p, 2) == 0 ? &l->edge : NULL;
         l->bases[prng_below(&p, GROUPS)] += prng_below(&p, 4);
-        portion_set(left);
-        left = portion(8192);
+        step_size_set(left);
+        left = step_size(8192);
         assert_int_equal(log_rows_commit(&l->rows, &l->write), 0);
         for (group_id g = 0; l->write.edge != NULL && g < GROUPS; g++) {
             for (raft_index i = 1; left > 0 && i <= l->bases[g]; i++) {

@@ -195,9 +195,9 @@ static void old_log_make(struct old_log *o)
         kv_mem_free((void *)(uintptr_t)record.data);
     }
     store_dir_forget(s);
-    portion_set(1);
+    step_size_set(1);
     assert_int_equal(store_close_as_v1(s), 0);
-    portion_set(0);
+    step_size_set(0);
     file = old_log_file(o->whole, "r");
     o->size = fread(o->bytes, 1, sizeof o->bytes, file);
     fclose(file);

@@ -171,7 +171,7 @@ static void the_store_is_asked_for_what_will_be_needed(void **state)
     uint32_t count;
     bool more;
 
-    portion_set(UINT32_MAX);
+    step_size_set(UINT32_MAX);
     (void)rig_fill(b, GROUP, 264, 4); /* Ten bytes each. */
     watch(b);
     assert_int_equal(state_open(b->s, GROUP, 1 << 20, &st), 0);
@@ -190,7 +190,7 @@ static void the_store_is_asked_for_what_will_be_needed(void **state)
     assert_string_equal(asked, "8 256 ");
     state_close(st);
     b->s->ops = real;
-    portion_set(0);
+    step_size_set(0);
 }
 
 /* Each group has a state: what a read took of the store is not kept until the next. */

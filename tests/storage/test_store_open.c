@@ -557,7 +557,7 @@ static void the_way_back_may_fail_at_any_call(void **state)
     struct lab *l = *state;
     bool has_failed = true;
 
-    portion_set(1);
+    step_size_set(1);
     for (uint64_t n = 1; has_failed; n++) {
         const char *call;
         int rc;
@@ -579,7 +579,7 @@ static void the_way_back_may_fail_at_any_call(void **state)
         fault_io_begin("");
         has_entries(l, 2);
     }
-    portion_set(0);
+    step_size_set(0);
 }
 
 /* The frames of one file, each in a file of its own; and one that is unfinished. */
@@ -591,11 +591,11 @@ static void old_files_count_in_the_order_of_their_numbers(void **state)
     char name[64];
     int fd;
 
-    portion_set(1);
+    step_size_set(1);
     started(l);
     assert_int_equal(store_close_as_v1(l->s), 0);
     l->s = NULL;
-    portion_set(0);
+    step_size_set(0);
     fd = openat(l->top.fd, "d/log/0000000000000001.log", O_RDONLY | O_CLOEXEC);
     assert_true(read(fd, old, sizeof old) == sizeof old && close(fd) == 0);
     assert_int_equal(unlinkat(l->top.fd, "d/log/0000000000000001.log", 0), 0);
@@ -625,7 +625,7 @@ static void each_flaw_of_an_old_file_has_its_line(void **state)
     static const char *const first = "d/log/0000000000000001.log";
     struct lab *l = *state;
 
-    portion_set(UINT32_MAX);
+    step_size_set(UINT32_MAX);
     for (int flaw = 0; flaw < 6; flaw++) {
         started(l);
         assert_int_equal(store_close_as_v1(l->s), 0);
@@ -652,7 +652,7 @@ static void each_flaw_of_an_old_file_has_its_line(void **state)
                                   "one is missing");
         }
     }
-    portion_set(0);
+    step_size_set(0);
 }
 
 #define ON_LAB(test) cmocka_unit_test_setup_teardown(test, lab_setup, lab_teardown)

@@ -254,7 +254,7 @@ static int issue(struct cert *c, const char *name, struct tls_order *o)
     int status;
 
     if (ttl != NULL &&
-        (!typed_time(ttl, 1000, &ms) || ms < 1000 || ms > days * TLS_DAY_MS)) {
+        (!parse_time(ttl, 1000, &ms) || ms < 1000 || ms > days * TLS_DAY_MS)) {
         return ctl_fail(CTL_USAGE,
                         "\"%s\" is not a time from 1s to %ud; write it like: --ttl 24h",
                         ttl, (unsigned)days);

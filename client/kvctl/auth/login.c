@@ -41,7 +41,7 @@ int ctl_secret_refuse(const char *word)
  * mouse. Wipes `text`. */
 static int secret_keep(char *text, const char *from, char *out)
 {
-    struct kv_bytes bare = typed_bare(kv_bytes_str(text));
+    struct kv_bytes bare = parse_bare(kv_bytes_str(text));
     struct kv_bytes secret = secret_is_made(bare) ? bare : kv_bytes_str(text);
     const char *wrong = secret.len == 0                      ? "is empty"
                         : secret.len > USER_SECRET_BYTES_MAX ? "has more than 256 bytes"
@@ -127,7 +127,7 @@ static const char *hosts_of(struct ctl *ctl, const struct kv_cluster *map)
     size_t count = 1;
 
     for (size_t i = 0; i < map->nodes_count; i++) {
-        const char *address = look_address(ctl, &map->nodes[i]);
+        const char *address = view_address(ctl, &map->nodes[i]);
 
         if (strcmp(address, ctl->endpoints) == 0) {
             is_node = true;

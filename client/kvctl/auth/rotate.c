@@ -149,7 +149,7 @@ static int nodes_check(struct cert *c, const uint8_t *hash, int step)
                      ? ctl_endpoints(ctl)
                      : ctl_endpoints_as(ctl, cert_path(c, USER_ROOT));
 
-    status = status != CTL_OK ? status : look_auth(ctl, &s, &map);
+    status = status != CTL_OK ? status : view_auth(ctl, &s, &map);
     if (status != CTL_OK) {
         return status;
     }
@@ -182,7 +182,7 @@ static int clients_ask(struct cert *c)
                       "with the new ca.crt? Type yes: ");
     }
     answer =
-        typed_trim(kv_bytes_str(fgets(line, sizeof line, stdin) != NULL ? line : ""));
+        parse_trim(kv_bytes_str(fgets(line, sizeof line, stdin) != NULL ? line : ""));
     return answer.len == 3 && strncasecmp((const char *)answer.data, "yes", 3) == 0
                ? CTL_OK
                : ctl_fail(

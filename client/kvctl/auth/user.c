@@ -48,7 +48,7 @@ static int arguments_take(struct change *c, bool also_reserved)
         status = permissions_parse(ctl, ctl->words[i], &c->permissions[c->permissions_count++]);
     }
     if (status == CTL_OK && span != NULL &&
-        (!typed_time(span, 1000, &c->for_ms) || c->for_ms == 0 ||
+        (!parse_time(span, 1000, &c->for_ms) || c->for_ms == 0 ||
          c->for_ms > SECRET_DAYS_MAX * TLS_DAY_MS)) {
         return ctl_fail(CTL_USAGE, "\"%s\" is not a time; write it like: --for 24h",
                         span);

@@ -158,7 +158,7 @@ int change_wait(const struct change *c, struct status *s)
         int status;
 
         c->ctl->deadline_at = now_ms + CHANGE_SPREAD_MS;
-        status = look_auth_again(c->ctl, s);
+        status = view_auth_again(c->ctl, s);
         behind = nodes_behind(c, s);
         if (status != CTL_OK || behind[0] == '\0') {
             return status;

@@ -101,7 +101,7 @@ static bool is_text(struct kv_view bytes)
     const uint8_t *p = bytes.data;
 
     for (size_t i = 0, len; i < bytes.len; i += len) {
-        len = p[i] < 0x80 ? 1 : typed_char_len(p + i, bytes.len - i);
+        len = p[i] < 0x80 ? 1 : parse_char_len(p + i, bytes.len - i);
         if (len == 0 || (p[i] < ' ' && p[i] != '\t' && p[i] != '\n' && p[i] != '\r')) {
             return false;
         }
@@ -216,7 +216,7 @@ void backup_write_line(struct backup_writer *w, const struct backup_line *line)
     put(b, "}");
     line_close(w, mark);
     (void)tally_line(&w->tally, line);
-    if (w->tally.bytes - w->checked_bytes >= portion(CHECK_EVERY_BYTES)) {
+    if (w->tally.bytes - w->checked_bytes >= step_size(CHECK_EVERY_BYTES)) {
         mark = b->len;
         put_format(b, "{\"check\":\"%016" PRIx64 "\",\"lines\":%" PRIu64 "}",
                    w->tally.hash, w->tally.lines);

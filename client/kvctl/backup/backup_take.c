@@ -101,7 +101,7 @@ static int page_take(struct backup *b)
     uint64_t now_ms;
     int status;
 
-    request.limit = portion(TAKE_PAGE);
+    request.limit = step_size(TAKE_PAGE);
     request.with_ttl = true;
     request.change = b->head.level >= LEVEL_NUMBERS ? KV_CHANGE_LONG_TTL : 0;
     request.level = KV_LEVEL_SESSION;

@@ -45,7 +45,7 @@ struct import {
     uint64_t file_bytes; /* 0: unknown. */
     uint8_t *raw;        /* What was read and is not decoded, */
     size_t raw_len;
-    int high;   /* typed_utf16_high() of the file. */
+    int high;   /* parse_utf16_high() of the file. */
     char *text; /* and what is decoded and not looked at. */
     size_t text_at;
     size_t text_end;
@@ -282,7 +282,7 @@ static bool input_begin(struct import *im)
         return false;
     }
     what = utf_detect(im->ctl, kv_bytes(im->raw, im->raw_len), "import");
-    im->high = typed_utf16_high(kv_bytes(im->raw, im->raw_len));
+    im->high = parse_utf16_high(kv_bytes(im->raw, im->raw_len));
     if (what != NULL && im->status == CTL_OK) {
         im->is_refused = true;
         im->is_ended = true;

@@ -23,7 +23,7 @@ enum {
 const char *utf_detect(struct ctl *ctl, struct kv_bytes head, const char *command);
 
 /* Writes the bytes as UTF-8, at most 3 for each 2; returns how many of them it took:
- * half a character stays. `high` is typed_utf16_high() of the file. */
+ * half a character stays. `high` is parse_utf16_high() of the file. */
 size_t utf_decode(int high, struct kv_bytes in, char *out, size_t *out_len);
 
 /* ---- import_json.c ---- */

@@ -72,10 +72,10 @@ size_t utf_decode(int high, struct kv_bytes in, char *out, size_t *out_len)
         *out_len = in.len;
         return in.len;
     }
-    while ((len = typed_utf16_next(kv_bytes(in.data + at, in.len - at), high, &code)) >
+    while ((len = parse_utf16_next(kv_bytes(in.data + at, in.len - at), high, &code)) >
            0) {
         at += len;
-        used += typed_utf8_write(code, (uint8_t *)out + used);
+        used += parse_utf8_write(code, (uint8_t *)out + used);
     }
     *out_len = used;
     return at;

@@ -84,7 +84,7 @@ static const struct field_row {
 /* The first words of what was found, for a message. */
 static const char *words_of(struct ctl *ctl, struct kv_view text)
 {
-    struct kv_bytes words = typed_trim(kv_bytes(text.data, text.len));
+    struct kv_bytes words = parse_trim(kv_bytes(text.data, text.len));
 
     return ctl_escape(ctl, kv_mem(words.data, words.len));
 }
@@ -227,7 +227,7 @@ static const char *field_unknown(struct ctl *ctl, const json_t *object,
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(own); i++) {
         if (strncasecmp(name, own[i][0], ALIKE) == 0 ||
-            words_distance(name, own[i][0]) <= TYPO_EDITS) {
+            suggest_distance(name, own[i][0]) <= TYPO_EDITS) {
             return ctl_text(ctl, "there is no field \"%s\"; did you mean: %s", shown,
                             own[i][1]);
         }

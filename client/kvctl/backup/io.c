@@ -87,7 +87,7 @@ static int export_begin(const struct ctl *ctl, struct export *e)
         return ctl_fail(CTL_USAGE, "--from lies before the prefix");
     }
     e->request = kv_range(kv_nil(), kv_nil());
-    e->request.limit = portion(IO_PAGE);
+    e->request.limit = step_size(IO_PAGE);
     e->request.with_ttl = true;
     status = ctl_level_take(ctl, &e->request);
     if (status == CTL_OK && e->request.level == KV_LEVEL_DEFAULT) {

@@ -71,7 +71,7 @@ static int epoch_wait(struct ctl *ctl, uint64_t epoch, const char *state)
         const struct kv_result *r;
         uint32_t behind = 0;
         struct status s;
-        int status = look_all(ctl, &s, &r);
+        int status = view_all(ctl, &s, &r);
 
         if (status != CTL_OK) {
             return status;

@@ -130,7 +130,7 @@ static int head_read(const struct source *s, int fd, uint8_t *head, struct kv_vi
         return status;
     }
     what = utf_detect(s->ctl, kv_bytes(head, out->len), command);
-    if (what == NULL && typed_utf16_high(kv_bytes(head, out->len)) >= 0) {
+    if (what == NULL && parse_utf16_high(kv_bytes(head, out->len)) >= 0) {
         what = ctl_text(
             s->ctl,
             "encoded as UTF-16; try: iconv -f UTF-16 -t UTF-8 FILE | kvctl %s -",

@@ -31,7 +31,7 @@ static int number(struct ctl *ctl, enum ctl_option option, uint64_t least,
     if (!ctl_has(ctl, option)) {
         return CTL_OK;
     }
-    if (option == CTL_OPT_BYTES && typed_size(text, &size)) {
+    if (option == CTL_OPT_BYTES && parse_size(text, &size)) {
         text = ctl_text(ctl, "%llu", (unsigned long long)size);
     }
     v = strtoull(text, &end, 10);

@@ -16,7 +16,7 @@ enum {
 static void finding_refine(struct ctl *ctl, const struct status *s,
                            struct health_finding *f)
 {
-    const struct node_view *v = look_node(s, f->node);
+    const struct node_view *v = view_node(s, f->node);
 
     if (v != NULL && v->is_empty && strcmp(f->id, "node-down") == 0) {
         f->what = ctl_text(ctl, "node %u runs with an empty data folder", f->node);
@@ -254,7 +254,7 @@ int ctl_check(struct ctl *ctl)
                         "--without %s: that is no number of a node. See: kvctl status",
                         ctl_escape(ctl, kv_str(node)));
     }
-    status = look_all(ctl, &s, &map);
+    status = view_all(ctl, &s, &map);
     if (status != CTL_OK) {
         return status;
     }

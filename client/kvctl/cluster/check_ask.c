@@ -147,7 +147,7 @@ const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
     }
     kv_result_free(failure);
     for (uint32_t i = 0; i < out->nodes_count && now_ms() < until; i++) {
-        const struct node_view *v = look_node(s, (uint32_t)out->nodes[i].id);
+        const struct node_view *v = view_node(s, (uint32_t)out->nodes[i].id);
         bool is_done = out->nodes[i].answer != DIAG_NONE || v == NULL || !v->is_up;
 
         for (uint32_t k = 0; !is_done && k < out->nodes_count && now_ms() < until;

@@ -77,14 +77,14 @@ static const char *nodes_text(struct ctl *ctl, const struct status *s,
                               const struct kv_group *g)
 {
     const struct kv_group *wanted =
-        look_group(s->map->groups, s->map->groups_count, g->id);
+        view_group(s->map->groups, s->map->groups_count, g->id);
     const char *text = "";
 
     for (size_t i = 0; i < g->nodes_count; i++) {
         text = ctl_text(ctl, "%s%s%u", text, i > 0 ? " " : "", g->nodes[i]);
     }
     for (size_t i = 0; wanted != NULL && i < wanted->nodes_count; i++) {
-        if (!look_has(g, wanted->nodes[i])) {
+        if (!view_has(g, wanted->nodes[i])) {
             text = ctl_text(ctl, "%s +%u%s", text, wanted->nodes[i],
                             percent_text(ctl, s, g->id));
         }
@@ -118,7 +118,7 @@ static void count_wanted(const struct status *s, uint32_t node, uint32_t *out_ha
 
     *out_wanted = 1;
     for (size_t i = 0; i < s->map->groups_count; i++) {
-        *out_wanted += s->map->groups[i].id != 0 && look_has(&s->map->groups[i], node);
+        *out_wanted += s->map->groups[i].id != 0 && view_has(&s->map->groups[i], node);
     }
     for (size_t i = 0; i < s->moves_count; i++) {
         coming += is_in(s->moves[i].to, s->moves[i].to_count, node);
@@ -164,7 +164,7 @@ static const char *down_text(struct ctl *ctl, const struct node_view *newest,
 static const char *state_text(struct ctl *ctl, const struct status *s,
                               const struct node_view *v, uint32_t leads)
 {
-    const struct node_view *newest = look_newest(s);
+    const struct node_view *newest = view_newest(s);
     uint32_t has, wanted;
 
     count_wanted(s, v->node->id, &has, &wanted);
@@ -182,7 +182,7 @@ static void status_tables(struct ctl *ctl, const struct status *s)
                                              "EPOCH"};
     static const char *const group_heads[] = {"GROUP",   "LEADER", "TERM",  "COMMIT",
                                               "APPLIED", "W",      "VOTERS"};
-    const struct node_view *newest = look_newest(s);
+    const struct node_view *newest = view_newest(s);
     struct ctl_table t;
     uint32_t leads;
     uint32_t votes;
@@ -199,7 +199,7 @@ static void status_tables(struct ctl *ctl, const struct status *s)
                                            v->is_up ? number(ctl, v->epoch) : "-"});
     }
     for (size_t i = 0; i < newest->joining_count; i++) {
-        if (look_node(s, newest->joining[i]) != NULL) {
+        if (view_node(s, newest->joining[i]) != NULL) {
             continue; /* It comes from another machine, and has its row. */
         }
         ctl_table_row(&t, (const char *[]){number(ctl, newest->joining[i]), "-",
@@ -228,11 +228,11 @@ static void status_tables(struct ctl *ctl, const struct status *s)
 /* Nodes that do not vote yet. */
 static json_t *json_joining(const struct kv_cluster *map, const struct kv_group *g)
 {
-    const struct kv_group *wanted = look_group(map->groups, map->groups_count, g->id);
+    const struct kv_group *wanted = view_group(map->groups, map->groups_count, g->id);
     json_t *out = json_array();
 
     for (size_t i = 0; wanted != NULL && i < wanted->nodes_count; i++) {
-        if (!look_has(g, wanted->nodes[i])) {
+        if (!view_has(g, wanted->nodes[i])) {
             (void)json_array_append_new(out, json_integer(wanted->nodes[i]));
         }
     }
@@ -281,7 +281,7 @@ static void status_json(struct ctl *ctl, const struct status *s,
     json_t *out = json_object();
     json_t *nodes = json_array();
     json_t *groups = json_array();
-    const struct node_view *newest = look_newest(s);
+    const struct node_view *newest = view_newest(s);
     char id[20];
 
     for (size_t i = 0; i < s->map->nodes_count; i++) {
@@ -324,9 +324,9 @@ static int status_judge(struct ctl *ctl, const struct status *s)
         leaderless += s->groups[i].leader == 0;
     }
     for (size_t i = 0; i < s->moves_count; i++) {
-        if (look_is_stuck(&s->moves[i])) {
+        if (view_is_stuck(&s->moves[i])) {
             return ctl_fail(CTL_NO, "move r%u is %s", s->moves[i].group,
-                            look_stuck_text(ctl, &s->moves[i]));
+                            view_stuck_text(ctl, &s->moves[i]));
         }
     }
     for (size_t i = 0; i < s->map->nodes_count; i++) {
@@ -379,12 +379,12 @@ int ctl_status(struct ctl *ctl)
     struct diag_report report;
     struct fault_tolerance spare;
     struct status s;
-    int status = look_auth(ctl, &s, &r);
+    int status = view_auth(ctl, &s, &r);
 
     if (status != CTL_OK) {
         return status;
     }
-    moves = look_moves(&s);
+    moves = view_moves(&s);
     kv_result_free(check_ask(ctl, &s, &report));
     for (size_t i = 0; s.is_indirect && i < s.map->nodes_count; i++) {
         const struct diag_node *n = diag_node_find(&report, s.views[i].node->id);
@@ -416,7 +416,7 @@ static const char *address_of_id(struct ctl *ctl, const struct kv_cluster *map,
 {
     for (size_t i = 0; i < map->nodes_count; i++) {
         if (map->nodes[i].id == node) {
-            return look_address(ctl, &map->nodes[i]);
+            return view_address(ctl, &map->nodes[i]);
         }
     }
     return "?";

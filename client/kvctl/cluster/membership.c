@@ -71,7 +71,7 @@ static int wait_for_map(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch,
         int status;
 
         ctl->deadline_at = now_ms + ctl->timeout_ms; /* For each look. */
-        status = look_pending(ctl, epoch, awaited, &left);
+        status = view_pending(ctl, epoch, awaited, &left);
         if (status != CTL_OK) {
             return status;
         }

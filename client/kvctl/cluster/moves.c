@@ -9,12 +9,12 @@ static bool is(const struct kv_move *m, const char *state)
     return kv_bytes_equal(kv_bytes(m->state.data, m->state.len), kv_bytes_str(state));
 }
 
-bool look_is_stuck(const struct kv_move *m)
+bool view_is_stuck(const struct kv_move *m)
 {
     return is(m, "stuck");
 }
 
-const char *look_stuck_text(struct ctl *ctl, const struct kv_move *m)
+const char *view_stuck_text(struct ctl *ctl, const struct kv_move *m)
 {
     char span[TEXT_AMOUNT_BYTES];
     const char *text = ctl_text(ctl, "STUCK for %s: %s", text_span(m->still_ms, span),
@@ -62,7 +62,7 @@ static void row_add(struct ctl_table *t, const struct kv_move *m)
                                        : ctl_text(ctl, "replica of group %u", m->group),
                          nodes_text(ctl, m->from, m->from_count),
                          nodes_text(ctl, m->to, m->to_count), done, left,
-                         look_is_stuck(m) ? look_stuck_text(ctl, m) : state});
+                         view_is_stuck(m) ? view_stuck_text(ctl, m) : state});
 }
 
 static void moves_json(const struct kv_result *r)
@@ -103,7 +103,7 @@ static int moves_show(struct ctl *ctl)
     ctl_table_begin(&t, ctl, (uint32_t)r->moves_count, heads, KV_ARRAY_COUNT(heads));
     for (size_t i = 0; i < r->moves_count; i++) {
         row_add(&t, &r->moves[i]);
-        status = look_is_stuck(&r->moves[i]) ? CTL_NO : status;
+        status = view_is_stuck(&r->moves[i]) ? CTL_NO : status;
     }
     if (ctl->format == CTL_JSON) {
         moves_json(r);

@@ -132,7 +132,7 @@ static bool lists_read(struct ctl *ctl, const json_t *o, struct rescue_report *o
     return ok && out->nodes_count > 0 && out->replicas_count > 0;
 }
 
-/* Reads a JSON file in any encoding that typed_decode() accepts. Returns NULL and sets
+/* Reads a JSON file in any encoding that parse_decode() accepts. Returns NULL and sets
  * error->text on failure. */
 static json_t *report_load(const char *name, json_error_t *error)
 {
@@ -152,7 +152,7 @@ static json_t *report_load(const char *name, json_error_t *error)
         buf_append(&bytes, block, len);
     }
     (void)fclose(file);
-    if (bytes.error == 0 && typed_decode(buf_bytes(&bytes), &text) && text.error == 0 &&
+    if (bytes.error == 0 && parse_decode(buf_bytes(&bytes), &text) && text.error == 0 &&
         text.len > 0) {
         o = json_loadb((const char *)text.data, text.len, JSON_REJECT_DUPLICATES,
                        error);

@@ -131,7 +131,7 @@ static void places_take(struct top *t, const struct kv_cluster *map)
         place_add(t, ctl_text(t->ctl, "%.*s", (int)item.len, (const char *)item.data));
     }
     for (size_t i = 0; i < map->nodes_count; i++) {
-        place_add(t, look_address(t->ctl, &map->nodes[i]));
+        place_add(t, view_address(t->ctl, &map->nodes[i]));
     }
     t->epoch = map->epoch;
 }
@@ -143,7 +143,7 @@ static void places_update(struct top *t, const struct diag_report *r)
         const struct kv_node node = {.host = r->nodes[i].host,
                                      .client_port = (uint16_t)r->nodes[i].client_port};
 
-        place_add(t, look_address(t->ctl, &node));
+        place_add(t, view_address(t->ctl, &node));
     }
     t->epoch = KV_MAX(t->epoch, r->epoch);
 }

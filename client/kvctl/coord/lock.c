@@ -469,7 +469,7 @@ static void separator_warn(const struct ctl *ctl, const char *const *command)
     if (ctl->words_ended >= 0) {
         return;
     }
-    if (words_one_of(ctl->words[0], subcommand_guesses)) {
+    if (suggest_one_of(ctl->words[0], subcommand_guesses)) {
         ctl_say(
             "warning: running the program \"%s\" under a lock named \"%s\"; to list "
             "or release locks, use: kvctl locks",
@@ -497,7 +497,7 @@ int ctl_lock(struct ctl *ctl)
     if (is_info(ctl)) {
         return info_print(ctl, ctl->words[1]);
     }
-    if (command == NULL && words_one_of(ctl->words[0], subcommand_guesses)) {
+    if (command == NULL && suggest_one_of(ctl->words[0], subcommand_guesses)) {
         return ctl_fail(CTL_USAGE,
                         "lock has no subcommand \"%s\"; to list or release locks, use: "
                         "kvctl locks",

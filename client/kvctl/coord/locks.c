@@ -164,7 +164,7 @@ static int locks_list(struct ctl *ctl, const char *prefix)
                         "the prefix is longer than a lock's name, 256 bytes");
     }
     list = kv_lock_list(kv_str(prefix), kv_mem(end, ctl_prefix_end(prefix, end)));
-    list.limit = portion(LOCKS_PAGE);
+    list.limit = step_size(LOCKS_PAGE);
     list.level = KV_LEVEL_LINEARIZABLE;
     status = ctl_loop_open(ctl);
     while (status == CTL_OK && more) {

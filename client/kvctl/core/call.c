@@ -28,7 +28,7 @@ void ctl_say(const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    typed_escape(text, shown, sizeof shown);
+    parse_escape(text, shown, sizeof shown);
     (void)fprintf(stderr, "kvctl: %s\n", shown);
 }
 
@@ -192,7 +192,7 @@ static void refusal_print(struct ctl *ctl, const struct kv_result *result)
 {
     char shown[MESSAGE_BYTES];
 
-    typed_escape(said_of(ctl, result->text, result->endpoint), shown, sizeof shown);
+    parse_escape(said_of(ctl, result->text, result->endpoint), shown, sizeof shown);
     (void)fflush(stdout);
     (void)fprintf(stderr, "refused: %s\n", shown);
 }

@@ -115,7 +115,7 @@ static void on_node_status(struct kv_client *client, const struct kv_result *r,
     }
 }
 
-const char *look_address(struct ctl *ctl, const struct kv_node *node)
+const char *view_address(struct ctl *ctl, const struct kv_node *node)
 {
     char address[ADDRESS_TEXT_BYTES];
 
@@ -234,7 +234,7 @@ static int views_ask(struct node_view *views, size_t count, struct node_view *en
  * endpoints and the other nodes have heard from the node recently. */
 static bool is_running(const struct status *s, uint32_t node)
 {
-    const struct node_view *v = look_node(s, node), *newest = look_newest(s);
+    const struct node_view *v = view_node(s, node), *newest = view_newest(s);
     bool is_heard = v != NULL && s->is_indirect && !v->is_empty;
 
     for (size_t i = 0; i < newest->silent_count; i++) {
@@ -289,7 +289,7 @@ static int ask_nodes(struct ctl *ctl, struct status *s, bool wants_auth)
         s->views[i] =
             (struct node_view){.ctl = ctl,
                                .node = &s->map->nodes[i],
-                               .address = look_address(ctl, &s->map->nodes[i])};
+                               .address = view_address(ctl, &s->map->nodes[i])};
     }
     while (ends_count < CTL_ENDPOINTS_MAX && address_next(&list, &item)) {
         ends[ends_count++] = (struct node_view){
@@ -379,7 +379,7 @@ static int merge(struct ctl *ctl, struct status *s)
     return CTL_OK;
 }
 
-bool look_has(const struct kv_group *g, uint32_t node)
+bool view_has(const struct kv_group *g, uint32_t node)
 {
     bool has = false;
 
@@ -389,7 +389,7 @@ bool look_has(const struct kv_group *g, uint32_t node)
     return has;
 }
 
-const struct kv_group *look_group(const struct kv_group *groups, size_t count,
+const struct kv_group *view_group(const struct kv_group *groups, size_t count,
                                   uint32_t id)
 {
     for (size_t i = 0; i < count; i++) {
@@ -419,22 +419,22 @@ static int look(struct ctl *ctl, struct status *s, bool wants_auth,
     return status;
 }
 
-int look_all(struct ctl *ctl, struct status *s, const struct kv_result **out)
+int view_all(struct ctl *ctl, struct status *s, const struct kv_result **out)
 {
     return look(ctl, s, false, out);
 }
 
-int look_auth(struct ctl *ctl, struct status *s, const struct kv_result **out)
+int view_auth(struct ctl *ctl, struct status *s, const struct kv_result **out)
 {
     return look(ctl, s, true, out);
 }
 
-int look_auth_again(struct ctl *ctl, struct status *s)
+int view_auth_again(struct ctl *ctl, struct status *s)
 {
     return ask_nodes(ctl, s, true);
 }
 
-const struct kv_result *look_moves(struct status *s)
+const struct kv_result *view_moves(struct status *s)
 {
     const struct node_view *asked = NULL;
     const struct kv_result *r;
@@ -464,7 +464,7 @@ const struct kv_result *look_moves(struct status *s)
     return r;
 }
 
-const struct node_view *look_newest(const struct status *s)
+const struct node_view *view_newest(const struct status *s)
 {
     const struct node_view *newest = &s->views[0]; /* There is always one. */
 
@@ -490,7 +490,7 @@ static const char *pending_epoch(struct ctl *ctl, const struct status *s,
     return s->map->epoch < epoch ? "the new map is not known everywhere" : "";
 }
 
-const struct node_view *look_node(const struct status *s, uint32_t node)
+const struct node_view *view_node(const struct status *s, uint32_t node)
 {
     for (size_t i = 0; i < s->map->nodes_count; i++) {
         if (s->views[i].node->id == node) {
@@ -505,13 +505,13 @@ const struct node_view *look_node(const struct status *s, uint32_t node)
 static const char *pending_group(struct ctl *ctl, const struct status *s,
                                  const struct kv_group *wanted)
 {
-    const struct kv_group *g = look_group(s->groups, s->groups_count, wanted->id);
+    const struct kv_group *g = view_group(s->groups, s->groups_count, wanted->id);
 
     if (g == NULL) {
         return ctl_text(ctl, "nobody knows group %u", wanted->id);
     }
     for (size_t i = 0; i < wanted->nodes_count; i++) {
-        if (!look_has(g, wanted->nodes[i]) && is_running(s, wanted->nodes[i])) {
+        if (!view_has(g, wanted->nodes[i]) && is_running(s, wanted->nodes[i])) {
             return ctl_text(ctl, "group %u is copied to node %u", wanted->id,
                             wanted->nodes[i]);
         }
@@ -519,18 +519,18 @@ static const char *pending_group(struct ctl *ctl, const struct status *s,
     return "";
 }
 
-int look_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char **out)
+int view_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char **out)
 {
     const struct kv_result *r;
     const struct node_view *newest;
     struct status s;
-    int status = look_all(ctl, &s, &r);
+    int status = view_all(ctl, &s, &r);
 
     if (status != CTL_OK) {
         return status;
     }
     *out = pending_epoch(ctl, &s, epoch);
-    newest = look_newest(&s);
+    newest = view_newest(&s);
     for (size_t i = 0; (*out)[0] == '\0' && i < newest->joining_count; i++) {
         if (awaited == LOOK_ALL || awaited == newest->joining[i]) {
             *out = ctl_text(ctl, "node %u has not come yet", newest->joining[i]);

@@ -57,17 +57,17 @@ struct status {
     size_t groups_count;
     size_t groups_max;
     bool is_indirect; /* A node answered at an endpoint, but not at its own address. */
-    const struct kv_move *moves; /* Behind look_moves(). */
+    const struct kv_move *moves; /* Behind view_moves(). */
     size_t moves_count;
 };
 
 /* Asks for the map, then all nodes. The result is the caller's to free; it holds the
  * map. CTL_OK, or a status after a message. */
-int look_all(struct ctl *ctl, struct status *s, const struct kv_result **out);
+int view_all(struct ctl *ctl, struct status *s, const struct kv_result **out);
 
 /* The same with each node's door; and once more by the same map. */
-int look_auth(struct ctl *ctl, struct status *s, const struct kv_result **out);
-int look_auth_again(struct ctl *ctl, struct status *s);
+int view_auth(struct ctl *ctl, struct status *s, const struct kv_result **out);
+int view_auth_again(struct ctl *ctl, struct status *s);
 
 /* status_auth.c. What `status` says of contexts, doors and certificates. */
 void auth_head_print(struct ctl *ctl);
@@ -77,20 +77,20 @@ void auth_json_node_add(const struct node_view *v, json_t *out);
 
 /* Adds the moves, if a node has said that there are any and tells them in time. The
  * result, or NULL, is the caller's to free. */
-const struct kv_result *look_moves(struct status *s);
+const struct kv_result *view_moves(struct status *s);
 
 /* moves.c. "STUCK for 3 min: node 4 is full. Free space, or: ..." */
-bool look_is_stuck(const struct kv_move *m);
-const char *look_stuck_text(struct ctl *ctl, const struct kv_move *m);
+bool view_is_stuck(const struct kv_move *m);
+const char *view_stuck_text(struct ctl *ctl, const struct kv_move *m);
 
 /* NULL: there is none with this id. */
-const struct node_view *look_node(const struct status *s, uint32_t node);
-const struct kv_group *look_group(const struct kv_group *groups, size_t count,
+const struct node_view *view_node(const struct status *s, uint32_t node);
+const struct kv_group *view_group(const struct kv_group *groups, size_t count,
                                   uint32_t id);
-bool look_has(const struct kv_group *g, uint32_t node);
-const char *look_address(struct ctl *ctl, const struct kv_node *node);
+bool view_has(const struct kv_group *g, uint32_t node);
+const char *view_address(struct ctl *ctl, const struct kv_node *node);
 /* What the node with the newest map says; its counts are 0 when none answered. */
-const struct node_view *look_newest(const struct status *s);
+const struct node_view *view_newest(const struct status *s);
 
 #define LOOK_ALL UINT32_MAX
 
@@ -98,6 +98,6 @@ const struct node_view *look_newest(const struct status *s);
  * one, wants it: "group 3 is copied to node 4". "": nothing. awaited: a node that has
  * to come; 0: none, LOOK_ALL: each that was added. CTL_OK, or a status after a
  * message. */
-int look_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char **out);
+int view_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char **out);
 
 #endif

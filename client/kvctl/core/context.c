@@ -60,7 +60,7 @@ char *file_text(struct ctl *ctl, const char *path)
     }
     buf_init(&text, 2 * sizeof bytes);
     if (buf_grow(&text, 2 * (size_t)len + 1) == 0 &&
-        typed_decode(kv_bytes(bytes, (size_t)len), &text) && text.error == 0) {
+        parse_decode(kv_bytes(bytes, (size_t)len), &text) && text.error == 0) {
         while (text.len > 0 && text.data[text.len - 1] == '\n') {
             text.len--;
         }
@@ -153,7 +153,7 @@ const char *file_path(struct ctl *ctl, const char *typed)
     char path[PATH_MAX];
 
     return access(typed, F_OK) != 0 &&
-                   typed_home(typed, getenv("HOME"), path, sizeof path)
+                   parse_home(typed, getenv("HOME"), path, sizeof path)
                ? ctl_text(ctl, "%s", path)
                : typed;
 }

@@ -65,8 +65,8 @@ static const char *endpoints_read(struct ctl *ctl, const char *directory)
     len = fread(bytes, 1, sizeof bytes, file);
     (void)fclose(file);
     buf_init(&text, sizeof bytes * 2);
-    if (typed_decode(kv_bytes(bytes, len), &text) && text.error == 0) {
-        struct kv_bytes bare = typed_trim(kv_bytes(text.data, text.len));
+    if (parse_decode(kv_bytes(bytes, len), &text) && text.error == 0) {
+        struct kv_bytes bare = parse_trim(kv_bytes(text.data, text.len));
 
         found = bare.len == 0
                     ? NULL
@@ -116,7 +116,7 @@ static const char *variable_mistyped(struct ctl *ctl)
         const char *name = ctl_text(ctl, "%.*s", KV_MIN(len, 32), *at);
 
         if (strncmp(name, "KVCTL_", 6) == 0 &&
-            words_distance(name, "KVCTL_ENDPOINTS") == 1) {
+            suggest_distance(name, "KVCTL_ENDPOINTS") == 1) {
             return name;
         }
     }

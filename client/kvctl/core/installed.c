@@ -33,7 +33,7 @@ static bool setting_next(struct kv_bytes *text, char name[NAME_BYTES],
     while (text->len > 0) {
         const uint8_t *newline = memchr(text->data, '\n', text->len);
         size_t len = newline == NULL ? text->len : (size_t)(newline - text->data) + 1;
-        struct kv_bytes line = typed_trim(kv_bytes(text->data, len)), bare;
+        struct kv_bytes line = parse_trim(kv_bytes(text->data, len)), bare;
         size_t mark = 0, end, at = 0;
 
         *text = kv_bytes(text->data + len, text->len - len);
@@ -49,8 +49,8 @@ static bool setting_next(struct kv_bytes *text, char name[NAME_BYTES],
                 break;
             }
         }
-        *value = typed_bare(kv_bytes(line.data + mark + 1, end - mark - 1));
-        bare = typed_bare(kv_bytes(line.data, mark));
+        *value = parse_bare(kv_bytes(line.data + mark + 1, end - mark - 1));
+        bare = parse_bare(kv_bytes(line.data, mark));
         for (size_t i = 0; i < bare.len && at < NAME_BYTES - 1; i++) {
             if (at > 0 || bare.data[i] != '-') {
                 name[at++] =
@@ -94,11 +94,11 @@ bool installed_parse(struct kv_bytes text, struct installed *out)
     while (setting_next(&rest, name, &value)) {
         (void)snprintf(word, sizeof word, "%.*s", (int)KV_MIN(value.len, sizeof word),
                        (const char *)value.data);
-        id = words_one_of(name, " id join ") ? id_read(value) : id;
+        id = suggest_one_of(name, " id join ") ? id_read(value) : id;
         listen = strcmp(name, "listen") == 0 ? value : listen;
         out->has_tls |= strcmp(name, "tls") == 0;
         out->is_insecure |= strcmp(name, "insecure") == 0 &&
-                            words_one_of(word, " true yes on 1 y enabled ");
+                            suggest_one_of(word, " true yes on 1 y enabled ");
     }
     while (id != 0 && setting_next(&text, name, &value)) {
         uint32_t first = id_read(kv_bytes_str(name));

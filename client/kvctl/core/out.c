@@ -35,7 +35,7 @@ const char *ctl_text(struct ctl *ctl, const char *format, ...)
 static size_t escape_next(const uint8_t *p, size_t left, char *out, size_t *out_len)
 {
     static const char digits[] = "0123456789abcdef";
-    size_t len = typed_char_len(p, left);
+    size_t len = parse_char_len(p, left);
     bool is_control = len == 1 && (p[0] < 0x20 || p[0] == 0x7f || p[0] == '\\');
 
     if (len == 2 && p[0] == 0xc2 && p[1] < 0xa0) {

@@ -41,7 +41,7 @@ static size_t partial_show(struct terminal_filter *f, bool is_final, char *out)
     size_t shown = 0;
 
     while (f->partial_len > 0 && (is_final || !is_incomplete(f))) {
-        size_t len = typed_char_len(f->partial, f->partial_len);
+        size_t len = parse_char_len(f->partial, f->partial_len);
 
         len = len == 0 ? 1 : len;
         shown += char_show(f->partial, len, out + shown);

@@ -22,8 +22,8 @@ static size_t hex_line_read(struct kv_bytes file, uint8_t *out)
     size_t len = 0;
 
     buf_init(&text, (size_t)2 * TEXT_BYTES_MAX);
-    if (typed_decode(file, &text) && text.error == 0) {
-        line = typed_bare(buf_bytes(&text));
+    if (parse_decode(file, &text) && text.error == 0) {
+        line = parse_bare(buf_bytes(&text));
         len = ctl_hex_read(kv_mem(line.data, line.len), out);
     }
     buf_close(&text);

@@ -172,7 +172,7 @@ static void head_draw(struct page *p, const struct demo_view *v)
     for (uint32_t id = 2; id <= v->nodes_count; id++) {
         n = v->nodes[id].state < n->state ? &v->nodes[id] : n;
     }
-    typed_escape(v->directory, directory, sizeof directory);
+    parse_escape(v->directory, directory, sizeof directory);
     line_new(p, RANK_HEAD);
     add(p, BOLD, "kvd demo:");
     add(p, PLAIN, " %u nodes in %s", v->nodes_count, directory);
@@ -311,7 +311,7 @@ static void foot_draw(struct page *p, const struct demo_view *v)
             "%u work together again.",
             v->nodes_count - demo_together(v), v->nodes_count, v->nodes_count / 2 + 1);
     } else if (v->trouble != NULL) {
-        typed_escape(v->trouble, text, sizeof text);
+        parse_escape(v->trouble, text, sizeof text);
     } else {
         return;
     }

@@ -518,7 +518,7 @@ static int range_pages(struct ctl *ctl, struct kv_view begin, struct kv_view end
         uint64_t left = ctl->limit == 0 ? RANGE_PAGE : ctl->limit - out->count;
 
         request = kv_range(begin, end);
-        request.limit = (uint32_t)KV_MIN(left, portion(RANGE_PAGE));
+        request.limit = (uint32_t)KV_MIN(left, step_size(RANGE_PAGE));
         status = ctl_level_take(ctl, &request);
         if (status == CTL_OK) {
             status = ctl_call(ctl, request, &r);

@@ -58,7 +58,7 @@ static const char *hex_of(struct arena *a, struct kv_view bytes)
 /* --from. False: it is none. */
 static bool position_read(struct ctl *ctl, struct kv_view *out)
 {
-    struct kv_bytes text = typed_bare(kv_bytes_str(ctl->values[CTL_OPT_FROM]));
+    struct kv_bytes text = parse_bare(kv_bytes_str(ctl->values[CTL_OPT_FROM]));
     uint8_t *bytes = arena_alloc(&ctl->arena, text.len / 2 + 1);
     size_t len = bytes == NULL ? 0 : ctl_hex_read(kv_mem(text.data, text.len), bytes);
 

@@ -78,7 +78,7 @@ void run_rest(struct run *r)
 void run_begin(struct run *r)
 {
     results_discard(r);
-    r->keys = (struct names){.seed = r->world->seed, .arena = &r->arena};
+    r->keys = (struct name_table){.seed = r->world->seed, .arena = &r->arena};
     r->changed = NULL;
     r->changed_end = &r->changed;
     r->changes = r->rows = r->filters = 0;
@@ -349,7 +349,7 @@ static void begin(struct run *r, const struct run_head *head, struct kv_bytes bo
 static uint32_t evaluate(struct run *r, struct run_head head, struct kv_bytes body)
 {
     char failure[sizeof r->failure];
-    uint32_t most = portion(RUN_UNITS_MAX);
+    uint32_t most = step_size(RUN_UNITS_MAX);
 
     while (most > 0) {
         uint32_t count;

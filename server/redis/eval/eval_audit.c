@@ -105,7 +105,7 @@ static void record_append_once(struct run *r, struct run_audit_record record)
     struct kv_bytes name = record.is_walk ? record.command : record.key;
     struct named *item;
 
-    if (names_find(&r->audit.recorded, record.is_walk, name) != NULL) {
+    if (name_table_find(&r->audit.recorded, record.is_walk, name) != NULL) {
         return;
     }
     item = run_alloc(r, sizeof *item + name.len);
@@ -113,7 +113,7 @@ static void record_append_once(struct run *r, struct run_audit_record record)
         *item = (struct named){.kind = record.is_walk,
                                .name = kv_bytes(item + 1, name.len)};
         (void)fields_put_bytes((uint8_t *)(item + 1), name);
-        names_add(&r->audit.recorded, item);
+        name_table_add(&r->audit.recorded, item);
         record_append(r, record);
     }
 }
@@ -152,7 +152,7 @@ void run_audit_command_begin(struct run *r, struct resp_args a)
     if (c == NULL || !is_recording(r)) {
         return;
     }
-    r->audit.recorded = (struct names){.seed = r->keys.seed, .arena = &r->arena};
+    r->audit.recorded = (struct name_table){.seed = r->keys.seed, .arena = &r->arena};
     prefix = run_prefix(r->head.db, (char *)key).len;
     keys = run_command_keys(c, a);
     for (uint32_t i = keys.first; i < keys.end; i = run_keys_next(keys, i)) {

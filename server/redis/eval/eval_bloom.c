@@ -393,7 +393,7 @@ void run_cmd_bf_sweep(struct run *r, struct resp_args a)
     struct run_range range = {.kind = ROW_BLOOM,
                               .begin = kv_bytes(begin, sizeof begin),
                               .end = kv_bytes(end, sizeof end),
-                              .rows_max = portion(BLOOM_SWEEP_ROWS)};
+                              .rows_max = step_size(BLOOM_SWEEP_ROWS)};
     struct run_key *owner =
         a.v[1].len == sizeof begin ? owner_row(r, a.v[1].data + 1) : NULL;
     const struct run_key *head = NULL;
@@ -441,7 +441,7 @@ static struct kv_bytes part_key(const struct filter *f, uint32_t part,
 void run_cmd_bf_dump(struct run *r, struct resp_args a)
 {
     uint8_t begin[BLOOM_KEY_BYTES], end[BLOOM_KEY_BYTES], *parts, *p;
-    struct run_range range = {.kind = ROW_BLOOM, .rows_max = portion(BLOOM_DUMP_ROWS)};
+    struct run_range range = {.kind = ROW_BLOOM, .rows_max = step_size(BLOOM_DUMP_ROWS)};
     const struct run_key *owner;
     struct filter f;
 

@@ -30,7 +30,7 @@ struct run_audit {
     struct buf report;
     bool has_audited_keys; /* The user has the audit permission on some prefix. */
     const char *command;   /* The client's command; NULL for a node's own command. */
-    struct names recorded; /* The keys that have a record for `command`. */
+    struct name_table recorded; /* The keys that have a record for `command`. */
     size_t unit_mark;      /* The offset of the current unit's first record. */
     bool is_applied;       /* The command took effect even if its reply is an error. */
 };
@@ -50,7 +50,7 @@ struct run {
     struct resp_out out;  /* Into `answers`. */
     struct buf answers, effects, published;
     struct arena arena; /* All that a command is given lives as long as it. */
-    struct names keys;
+    struct name_table keys;
     struct run_audit audit;
     struct run_key *changed, **changed_end;
     uint32_t changes; /* Grows with each one. */

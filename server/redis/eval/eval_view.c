@@ -79,7 +79,7 @@ static bool row_read(struct run *r, struct run_key *k)
 static struct run_key *row_find(struct run *r, uint8_t kind, struct kv_bytes key,
                                 bool is_blind)
 {
-    struct run_key *k = names_find(&r->keys, kind, key);
+    struct run_key *k = name_table_find(&r->keys, kind, key);
 
     if (k != NULL) {
         return k;
@@ -93,7 +93,7 @@ static struct run_key *row_find(struct run *r, uint8_t kind, struct kv_bytes key
     if (!is_blind && !row_read(r, k)) {
         return NULL;
     }
-    names_add(&r->keys, &k->named);
+    name_table_add(&r->keys, &k->named);
     return k;
 }
 

@@ -164,7 +164,7 @@ void run_cmd_walk(struct run *r, struct resp_args a)
         return;
     }
     count = KV_MAX(count, (int64_t)1);
-    range.rows_max = (uint32_t)KV_MIN(count, (int64_t)portion(WALK_ROWS));
+    range.rows_max = (uint32_t)KV_MIN(count, (int64_t)step_size(WALK_ROWS));
     if (!range_read(r, &range)) {
         return;
     }
@@ -193,7 +193,7 @@ static bool database_read(struct run *r, struct kv_bytes match)
 {
     uint8_t begin[KV_KEY_BYTES_MAX], end[RUN_PREFIX_BYTES];
     struct run_range range = {
-        .kind = ROW_KV, .rows_max = portion(WALK_ROWS), .more = true};
+        .kind = ROW_KV, .rows_max = step_size(WALK_ROWS), .more = true};
     size_t prefix = run_prefix(r->head.db, (char *)begin).len;
     struct kv_bytes head = run_glob_head(match, sizeof begin - prefix);
     size_t len = prefix + head.len;
@@ -239,8 +239,8 @@ static size_t database_each(struct run *r, const struct run_scan *scan, enum dee
     if (!database_read(r, scan->match)) {
         return 0;
     }
-    for (struct run_key *k = names_next(&r->keys, NULL); k != NULL && run_spend(r, 0);
-         k = names_next(&r->keys, &k->named)) {
+    for (struct run_key *k = name_table_next(&r->keys, NULL); k != NULL && run_spend(r, 0);
+         k = name_table_next(&r->keys, &k->named)) {
         struct kv_bytes key = k->named.name, name;
 
         if (k->named.kind != ROW_KV || !k->exists || key.len < prefix ||

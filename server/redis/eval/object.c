@@ -156,7 +156,7 @@ static void append(struct object *o, const struct member *from)
     o->bytes += member_bytes(o->type, m);
     *o->work += OBJECT_WORK_MEMBER;
     if (is_indexed(o)) {
-        names_add(&o->index, &m->named);
+        name_table_add(&o->index, &m->named);
     }
 }
 
@@ -206,10 +206,10 @@ static void index_make(struct object *o)
         if (m->is_gone) {
             continue;
         }
-        if (names_find(&o->index, 0, m->named.name) != NULL) {
+        if (name_table_find(&o->index, 0, m->named.name) != NULL) {
             object_remove(o, m);
         } else {
-            names_add(&o->index, &m->named);
+            name_table_add(&o->index, &m->named);
         }
     }
     *o->work += (uint64_t)o->used * 3 * OBJECT_WORK_MEMBER;
@@ -224,7 +224,7 @@ struct member *object_find(struct object *o, struct kv_bytes name)
     if (is_indexed(o)) {
         *o->work +=
             o->used > OBJECT_CACHED_MEMBERS ? OBJECT_WORK_FAR : OBJECT_WORK_MEMBER;
-        return names_find(&o->index, 0, name);
+        return name_table_find(&o->index, 0, name);
     }
     *o->work += o->used;
     for (uint32_t i = 0; i < o->used; i++) {
@@ -243,7 +243,7 @@ void object_remove(struct object *o, struct member *m)
     o->count--;
     o->bytes -= member_bytes(o->type, m);
     if (is_indexed(o)) {
-        names_remove(&o->index, &m->named);
+        name_table_remove(&o->index, &m->named);
     }
 }
 

@@ -50,7 +50,7 @@ struct object {
     uint32_t count, used, cap;
     uint32_t ordered; /* ZSET: so many at the front are. */
     uint32_t looks;   /* A few go through all members; then `index` is made. */
-    struct names index;
+    struct name_table index;
     size_t bytes;   /* When packed. */
     uint64_t *work; /* Counts what it does. */
     int *error;     /* Gets KV_ENOMEM. */
